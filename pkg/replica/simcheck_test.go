@@ -21,7 +21,7 @@ import (
 type oracle struct {
 	mu    sync.Mutex
 	begin time.Time
-	trace [400]event // a ring
+	trace [400]event // a ring buffer of the latest events
 	seen  int        // events so far
 	found *violation // the first one
 	stop  chan struct{}
@@ -33,17 +33,17 @@ type oracle struct {
 	lasts   map[uint64]appliedAt // the result of applying each entry, by index
 	applied uint64               // newest entry applied by any node
 	config  raft.Configuration   // newest committed
-	configs map[place]string     // servers, of each configuration entry
+	configs map[place]string     // the servers in each configuration entry
 	shadows map[string]*shadow
 
 	anyReady bool // nodes may be ready too early, because a test examines the effect
 
 	model   *simModel
-	content []string // by position
-	births  []uint64 // entry, by position
+	content []string // the text of each record, by position
+	births  []uint64 // the index of each record's entry, by position
 	first   map[string]uint64
 	unknown map[string]int // anonymous records whose outcome a producer did not learn
-	acked   uint64         // offset behind the highest one acknowledged
+	acked   uint64         // the highest acknowledged offset plus one
 
 	consumed consumed
 	counts   counts
@@ -191,7 +191,7 @@ func (o *oracle) records(id string, l *raft.Log, outcomes []machine.Outcome, pub
 					delete(o.first, msg) // a request key does not count for a later topic of the same name
 				}
 				if p.Done != nil && p.Done.Action == record.GiveUp {
-					delete(o.first, msg) // an earlier queue of the same name may have buried the record too
+					delete(o.first, msg) // an earlier queue of the same name may have made it a dead letter too
 				}
 				o.born(id, &group, l.Index, msg)
 			}
@@ -202,7 +202,7 @@ func (o *oracle) records(id string, l *raft.Log, outcomes []machine.Outcome, pub
 	}
 }
 
-// born notes a record at the next offset; mu is held. A record may appear twice only if its producer or key was
+// born notes a record at the next position; mu is held. A record may appear twice only if its producer or key was
 // forgotten in between, or if its anonymous producer did not learn the outcome.
 func (o *oracle) born(id string, h *entry.Batch, index uint64, msg string) {
 	if off, ok := o.first[msg]; ok {
@@ -221,7 +221,8 @@ func (o *oracle) born(id string, h *entry.Batch, index uint64, msg string) {
 	o.births = append(o.births, index)
 }
 
-// acks checks the result that a producer got. since is the value of sent when the batch was first sent.
+// acks checks the result that a producer got. The parameter since is what o.sent() returned when the producer first
+// sent the batch.
 func (o *oracle) acks(n *simNode, res Result, msgs []string, since uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

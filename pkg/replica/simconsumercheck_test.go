@@ -6,8 +6,8 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// The rules for cursors and queues. The third, that an input has one output, is part of the check "once": the
-// text of an output names its input.
+// The rules for cursors and queues. A third rule says that each input has one output. The check "once", which detects
+// duplicate records, covers that rule, because the text of an output names its input.
 const (
 	ruleAgain   = "done stays done"    // a call gets no record that was confirmed as done before the call began
 	ruleSkipped = "nothing is skipped" // only a client, a dead letter or retention finishes a record
@@ -34,8 +34,8 @@ func (o *oracle) inputOf(token record.Mark) simInput {
 	return simInput{o.model.epochs[token.Epoch], token.Offset}
 }
 
-// isGone reports whether some node has given the record up; mu is held. A crafted checkpoint may lie above the
-// floors of retention.
+// isGone reports whether some node has dropped the record from its log; mu is held. After a crafted checkpoint, a
+// node's log may start later than retention requires.
 func (o *oracle) isGone(in simInput) bool {
 	return int(in.offset) < in.topic.lowest || in.topic.deleted != nil || in.topic.records[in.offset].position < o.consumed.start
 }
@@ -63,7 +63,8 @@ func (o *oracle) tells(set map[simInput]bool, token record.Mark) {
 	set[o.inputOf(token)] = true
 }
 
-// confirmations returns the number of confirmations so far. delivers uses it as the start time of a call.
+// confirmations returns the number of confirmations so far. It is the logical clock by which oracle.delivers knows when
+// a call began.
 func (o *oracle) confirmations() int {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -91,8 +92,8 @@ func (o *oracle) confirms(n *simNode, token record.Mark) {
 	o.counts.Confirmed++
 }
 
-// delivers checks a record that a client got from n, in a call that began at since. It reports whether the
-// client may use the record.
+// delivers checks a record that a client got from n, and reports whether the client may use it. The parameter since is
+// what o.confirmations() returned when the client's call began.
 func (o *oracle) delivers(n *simNode, client string, token record.Mark, rec []byte, since int) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -18,13 +18,13 @@ type simConsumer struct {
 	epoch    uint64 // 0 until compareConsumers has learnt it
 	settings entry.Settings
 
-	first, top    record.Offset // all records below first are finished; all marks were about records below top
+	first, top    record.Offset // all records below c.first are finished; all marks were for records below c.top
 	finished      map[record.Offset]bool
 	retried       map[record.Offset]record.Mark // the last failed attempt
 	dead, skipped uint64
 }
 
-// simInput is a record as one consumer has it.
+// simInput identifies one record of one consumer.
 type simInput struct {
 	*simConsumer
 	offset record.Offset
@@ -46,7 +46,7 @@ func (c *simConsumer) openBelow(end record.Offset) (open []record.Offset) {
 	return open
 }
 
-// beginEpoch creates a consumer at offset first. It replaces any consumer of that name.
+// beginEpoch creates a consumer that starts at the given offset. It replaces any consumer of that name.
 func (m *simModel) beginEpoch(name record.Consumer, first record.Offset, settings entry.Settings) {
 	m.consumers[name] = &simConsumer{
 		name: name, topic: m.topic(name.Topic), settings: settings, first: first, top: first,
@@ -141,8 +141,8 @@ func (m *simModel) mark(mark *record.Mark, output *record.Part) machine.Verdict 
 	return verdict
 }
 
-// compareConsumers compares the consumers of actual with the model's, and returns the violated rule and the
-// difference. It learns new epochs from actual, and accepts any number that no consumer had before.
+// compareConsumers compares the real state machine's consumers with the model's, and returns the violated rule and the
+// difference. It learns new epochs from the state machine, and accepts any number that no consumer had before.
 func (m *simModel) compareConsumers(actual *machine.Machine) (rule string, _ error) {
 	count := 0
 	for got := range actual.Consumers() {

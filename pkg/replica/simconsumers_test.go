@@ -34,8 +34,8 @@ type simClient struct {
 	rng      *rand.Rand
 	id       string
 	consumer record.Consumer
-	done     string // of a cursor
-	isCalm   bool   // it finishes each record at once
+	done     string // for a cursor: the token of the record that the client handled last
+	isCalm   bool   // the client finishes each record at once
 }
 
 // consumers starts the clients of cursors and queues. The first of them may enable topics.
@@ -60,7 +60,7 @@ func (w *world) consumers() {
 	}
 }
 
-// dawdle pauses for a random time up to most, and reports whether the client should continue.
+// dawdle pauses for a random time up to the given limit, and reports whether the client should continue.
 func (c *simClient) dawdle(most time.Duration) bool {
 	return c.isCalm || c.pause(time.Duration(1+c.rng.Int64N(int64(most))))
 }
@@ -93,7 +93,7 @@ func (c *simClient) feed(ctx context.Context, n *simNode) {
 	_, _ = n.r.Submit(Batch{Count: part.Count, Parts: []record.Part{part}, Timestamp: time.Now().UnixNano()})
 }
 
-// operate does what an operator may do at any time. The model judges the entries.
+// operate makes a random change that an operator could make at any time. The model checks the resulting entries.
 func (c *simClient) operate(ctx context.Context, n *simNode) {
 	name := []record.Consumer{simLoop, simOwned, simBehind, simPlain, simKeyed}[c.rng.IntN(5)]
 	change := dispatch.Change{Op: entry.Remove}
@@ -122,9 +122,9 @@ func verdictOf(err error) (_ machine.Verdict, known bool) {
 	return machine.Accepted, err == nil
 }
 
-// succeeded reports whether err is nil. After a refusal the client forgets its done.
+// succeeded reports whether err is nil. After a refusal the client forgets its token, c.done.
 func (c *simClient) succeeded(n *simNode, err error) bool {
-	// The planted bug shows here too, but ruleAgain has to catch it.
+	// The planted bug NoReadIndex would fail this check too. Skip it then, because ruleAgain has to catch that bug.
 	if v, _ := verdictOf(err); v == machine.NotDelivered && n.alive.Load() && !c.opt.dispatch.NoReadIndex {
 		c.o.violate("consumers", "%s refuses a token that a leader gave: %v", n.id, err)
 	} else if v != machine.Accepted {
@@ -142,7 +142,7 @@ func (c *simClient) next(ctx context.Context, n *simNode) {
 	}
 }
 
-// stream owns a cursor, and reads the available records.
+// stream takes an exclusive hold on the cursor, and reads the available records.
 func (c *simClient) stream(ctx context.Context, n *simNode) {
 	since := c.o.confirmations()
 	h, err := n.r.Consumers().Hold(ctx, dispatch.Caller{}, c.consumer, c.done, true)
@@ -217,8 +217,8 @@ func (c *simClient) work(ctx context.Context, n *simNode) {
 	c.settle(n, got, since)
 }
 
-// settle acknowledges the records that n has delivered. since is the number of confirmations when the call
-// began.
+// settle acknowledges the records that n has delivered. The parameter since is the number of confirmations when the
+// call began.
 func (c *simClient) settle(n *simNode, got []dispatch.Delivery, since int) {
 	for _, d := range got {
 		if !c.o.delivers(n, c.id, d.Receipt, d.Record, since) {

@@ -70,7 +70,7 @@ func (n *simNode) checkpoint(rng *rand.Rand) (meta *raft.SnapshotMeta, state []b
 	return meta, state, err
 }
 
-// crafter is the raft.StreamLayer of an RPC written by hand.
+// crafter is the raft.StreamLayer through which the test sends an RPC that it has built itself.
 type crafter struct {
 	w        *world
 	from, to *simNode

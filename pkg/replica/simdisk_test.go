@@ -14,8 +14,8 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// simDisk is the disk of one life of a node. It is slow, and at times full, broken or stuck. It fails for good
-// when that life ends.
+// simDisk is a node's disk from one start of the node until its death. It is slow, and at times full, broken or stuck.
+// Once the node has died, every operation fails.
 //
 // No operation takes virtual time, because many run under a mutex, and a goroutine that waits for a mutex stops
 // a bubble's clock. Time passes around Raft's calls instead (simStore). A fault in the middle of a write is
@@ -31,7 +31,7 @@ type simDisk struct {
 
 	mu     sync.Mutex
 	rng    *rand.Rand    // guarded by mu
-	slow   time.Duration // mean of a sync; guarded by mu
+	slow   time.Duration // mean duration of a sync; guarded by mu
 	frozen chan struct{} // closed by thaw; nil: it is not frozen; guarded by mu
 	burn   func()        // guarded by mu
 }
@@ -45,7 +45,7 @@ func newSimDisk(mem *memfs.FS, rng *rand.Rand, slow time.Duration, lies bool) *s
 	return d
 }
 
-// arm makes the disk call burn in the middle of the nth changing operation from now on.
+// arm makes the disk run the callback in the middle of the nth operation from now on that modifies the disk.
 func (d *simDisk) arm(n int, burn func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -35,13 +35,13 @@ type simProxy struct {
 	made       int
 	open       []openBatch
 	flight     []*Pending
-	on         *simNode // flight was submitted there; in open's order
+	on         *simNode // the node to which p.flight was submitted, in the order of p.open
 	keyed      *simKeys
 	keyedGroup []record.Part // the newest group with a request key
 	next       func() uint64 // numbers for producer ids
 }
 
-// simKeys are keyed records that another proxy may be asked for again.
+// simKeys holds recent records with a request key, which a client may retry through another proxy.
 type simKeys struct {
 	mu     sync.Mutex
 	recent []openBatch // guarded by mu
@@ -253,7 +253,7 @@ func (p *simProxy) mischief(n *simNode) {
 		p.seq, p.open, p.flight = 0, nil, nil
 		return
 	}
-	heard := p.seq > 0 && len(p.open) == 0 // the table knows this epoch
+	heard := p.seq > 0 && len(p.open) == 0 // the cluster's producer table knows this epoch
 	x, err := p.submit(n, &b)
 	if err != nil {
 		return
@@ -298,7 +298,7 @@ func (w *world) anonymous(rng *rand.Rand) {
 // reader follows the log, and continues each time on a random node.
 func (w *world) reader(rng *rand.Rand) {
 	var next uint64
-	type life struct { // of a node's state machine
+	type life struct { // identifies one instance of a node's state machine
 		n *simNode
 		e *engine
 	}

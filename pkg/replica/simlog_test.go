@@ -25,13 +25,13 @@ type fact struct {
 type shadow struct {
 	known    bool
 	start    place
-	log      []place // behind start, without a gap; index included for reading
-	inflight []place // of a StoreLogs that has not returned
-	cutting  uint64  // of a DeleteRange that has not returned; 0: none
+	log      []place // the entries after s.start, without a gap; each has its index for convenience
+	inflight []place // the entries of a StoreLogs that has not returned
+	cutting  uint64  // the first index of a DeleteRange that has not returned; 0: none
 	state    raft.RaftState
 	applied  uint64 // since Raft started
 	stable   map[string]string
-	setting  map[string]string // of a Set that has not returned
+	setting  map[string]string // the key and value of a Set that has not returned
 	votes    map[string]string // term → candidate, once it is stored
 }
 
@@ -60,7 +60,7 @@ func (s *shadow) last() place {
 	return s.start
 }
 
-// at returns the place at an index, the start included.
+// at returns the index and term of the entry at an index, which may be that of s.start.
 func (s *shadow) at(index uint64) (place, bool) {
 	switch {
 	case index == s.start.index:
@@ -71,8 +71,8 @@ func (s *shadow) at(index uint64) (place, bool) {
 	return s.log[index-s.start.index-1], true
 }
 
-// stored checks an entry against every other node's: log matching by induction,
-// since equal (index, term) means equal content and an equal term before it.
+// stored checks that all nodes' entries with this index and term have the same content, and follow an entry of the same
+// term. By induction, that proves Raft's Log Matching property.
 func (o *oracle) stored(id string, l *raft.Log, prevTerm uint64) {
 	f := fact{typ: l.Type, crc: crc32.Checksum(l.Data, castagnoli), prevTerm: prevTerm}
 	k := place{l.Index, l.Term}
@@ -87,7 +87,7 @@ func (o *oracle) stored(id string, l *raft.Log, prevTerm uint64) {
 	}
 }
 
-// storing precedes StoreLogs, storedAll follows it.
+// storing checks and notes the entries before a call of StoreLogs. Its counterpart after the call is storedAll.
 func (o *oracle) storing(n *simNode, logs []*raft.Log) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -126,7 +126,7 @@ func (o *oracle) storedAll(n *simNode) {
 	s.inflight = s.inflight[:0]
 }
 
-// cutting precedes DeleteRange, cut follows it.
+// cutting checks and notes a deletion before a call of DeleteRange. Its counterpart after the call is oracle.cut.
 func (o *oracle) cutting(n *simNode, first uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -246,7 +246,7 @@ func (o *oracle) compare(id string, s *shadow, now []place) {
 	}
 }
 
-// setting precedes a Set of the stable store, set follows it.
+// setting checks and notes a value before a Set of the stable store. Its counterpart after the call is oracle.set.
 func (o *oracle) setting(n *simNode, key, val string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -29,8 +29,8 @@ func TestConsumersAgainstTheModel(t *testing.T) {
 	}
 }
 
-// playMarks gives a machine and the model the same random entries, and returns their first difference. It counts
-// the verdicts on marks in seen.
+// playMarks gives a machine and the model the same random entries, and returns their first difference. It counts in the
+// given map how often marks got each verdict.
 func playMarks(t *testing.T, seed uint64, bug planted.Machine, seen map[machine.Verdict]int) error {
 	rng, model, m := rand.New(rand.NewPCG(seed, 0)), newSimModel(1, 1<<16), machine.New()
 	data := entry.SetLimits(entry.Limits{Max: 2 + uint32(seed%2), PerMinute: 1})

@@ -108,8 +108,8 @@ func (w *world) remove(id string) {
 	w.o.say(id, fmt.Sprintf("is removed by %s: %v", l.id, err))
 }
 
-// retire stops nodes that have not belonged to the cluster for a while. Their
-// disks stay, in case they still do.
+// retire stops nodes that were created over a minute ago and are not members. It keeps their disks, in case they turn
+// out to be members after all.
 func (w *world) retire() {
 	if w.leader() == nil {
 		return

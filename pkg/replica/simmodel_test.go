@@ -36,13 +36,13 @@ type simBatch struct {
 	firstSeq uint64
 	offset   record.Offset
 	count    uint32
-	placed   map[int]record.Position // of its accepted parts
+	placed   map[int]record.Position // the position of each accepted part, by its index in the batch
 }
 
 type simKey struct {
 	key    [16]byte
 	topic  *simTopic
-	part   int // among its group's parts for the topic
+	part   int // the part's index among its group's parts for the topic
 	offset record.Offset
 }
 

@@ -26,10 +26,10 @@ type simNet struct {
 	delay  time.Duration       // mean delay of a piece; guarded by mu
 	breaks int                 // connections broken per 10,000 pieces; guarded by mu
 	held   map[[2]string]bool  // directions that pass nothing; guarded by mu
-	closed map[[2]string]bool  // {from, to} that cannot connect anew; guarded by mu
+	closed map[[2]string]bool  // {from, to} pairs that cannot open new connections; guarded by mu
 	live   map[*simConn]bool   // ends of open connections; guarded by mu
 	said   []saying            // a ring of old RPCs; guarded by mu
-	place  int                 // the next one to forget
+	place  int                 // the slot of that ring to overwrite next
 	accept map[string]*simNode // the listening node, by id; guarded by mu
 	counts struct{ dials, ghosts, broken int }
 }
@@ -211,7 +211,7 @@ func (n *simNet) ghost(cluster string) bool {
 type simPipe struct {
 	mu       sync.Mutex
 	pieces   []piece   // guarded by mu; in order
-	rest     []byte    // of the piece being read; guarded by mu
+	rest     []byte    // the unread bytes of the current piece; guarded by mu
 	last     time.Time // when the newest piece arrives; guarded by mu
 	err      error     // ends reading; io.EOF does so only after the remaining data; guarded by mu
 	deadline time.Time // of the reader; guarded by mu
@@ -278,8 +278,8 @@ func (p *simPipe) read(b []byte) (int, error) {
 	}
 }
 
-// arrived copies received data into b, or returns the error that ends reading. With neither, the caller tries
-// again when p wakes, or at next if that is not zero.
+// arrived copies received data into b, or returns the error that ends reading. If there is neither data nor an error,
+// the caller tries again when p.wake fires, or at the returned time if that is not zero.
 func (p *simPipe) arrived(b []byte) (n int, next time.Time, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -7,8 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Votes of term 23 may arrive after term 24 has committed an entry of term 22. The leader that they elect lacks
-// that entry, which is no violation.
+// Votes of term 23 may arrive after term 24 has committed an entry of term 22. The leader that they elect lacks that
+// entry, which is not a violation.
 func TestLeaderCompletenessIsOfTheCommittingTerm(t *testing.T) {
 	for by, want := range map[uint64]bool{22: false, 23: true, 24: true} {
 		o := newOracle(newSimModel(1, 1))
@@ -40,7 +40,7 @@ func TestAVoteCountsOnceItIsStored(t *testing.T) {
 				o.recalled(id, o.shadow(id), func(key string) string { return stable[key] })
 			}
 			open()
-			o.setting(n, "LastVoteCand", id) // and it dies
+			o.setting(n, "LastVoteCand", id) // the node dies before this Set returns
 			stable["LastVoteCand"] = tc.stored
 			open()
 			if o.found == nil {

@@ -184,8 +184,8 @@ func replaceFiles(dst, src *memfs.FS, prefix string) error {
 	return nil
 }
 
-// forgets notes that a dead node's disk is no longer what the node stored. Its votes for others
-// count. Its votes for itself ended with its process.
+// forgets notes that a dead node's disk no longer holds what the node stored. The oracle still counts the node's votes
+// for other nodes. It drops the node's votes for itself, because those candidacies ended with the process.
 func (o *oracle) forgets(id, part string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -103,7 +103,7 @@ func (w *world) final() {
 		}
 		for off := log.Lowest(); off < log.Visible(); {
 			batches, err := log.Read(off, 1<<16)
-			if lowest := log.Lowest(); off < lowest { // the age of a topic has raised it
+			if lowest := log.Lowest(); off < lowest { // a topic's retention age has raised the lowest offset
 				off = lowest
 				continue
 			}

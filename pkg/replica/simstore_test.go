@@ -13,7 +13,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// probe connects a life of a node with the oracle.
+// probe returns the hooks through which a node reports to the oracle until the node dies.
 func (h *simHost) probe(n *simNode) *probe {
 	o := h.w.o
 	bugs := h.w.opt.bugs

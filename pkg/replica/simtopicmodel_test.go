@@ -16,8 +16,8 @@ type simTopic struct {
 	name    string
 	age     time.Duration
 	records []simRecord // by offset
-	lowest  int         // the records below it are given up
-	deleted *int64      // when; nil while it exists
+	lowest  int         // retention has dropped the records below this offset
+	deleted *int64      // the time of deletion; nil while the topic exists
 }
 
 type simRecord struct {
@@ -97,7 +97,7 @@ func partsFor(topic string, parts []record.Part) int {
 	return len(slices.DeleteFunc(slices.Clone(parts), func(p record.Part) bool { return p.Topic != topic }))
 }
 
-// judge returns the outcomes of the group of h that begins at from, and changes nothing.
+// judge returns the outcomes of the group that begins at h.Parts[from], and changes nothing.
 func (m *simModel) judge(h *entry.Batch, from int) (out []machine.PartOutcome) {
 	group := maps.Collect(record.Groups(h.Parts))[from]
 	refusal := func(v machine.Verdict, cause int, offset record.Offset) []machine.PartOutcome {
@@ -144,7 +144,7 @@ func (m *simModel) judge(h *entry.Batch, from int) (out []machine.PartOutcome) {
 	return out
 }
 
-// decideParts carries out a new batch with parts. placed has the positions of the accepted ones.
+// decideParts applies a new batch with parts. It returns each part's outcome, and the positions of the accepted parts.
 func (m *simModel) decideParts(index uint64, h *entry.Batch) (out []machine.PartOutcome, placed map[int]record.Position) {
 	placed = map[int]record.Position{}
 	for from := 0; from < len(h.Parts); from = len(out) {

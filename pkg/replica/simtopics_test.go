@@ -20,7 +20,7 @@ var simNames = []string{record.DefaultTopic, "a", "b", "c", "d"}
 
 func simName(rng *rand.Rand) string { return simNames[rng.IntN(len(simNames))] }
 
-// topics starts the clients of topics. Every fourth seed is a cluster that never enables them.
+// topics starts the clients of topics. With every fourth seed, the cluster never enables topics.
 func (w *world) topics() {
 	w.begin(w.topicReader)
 	if w.opt.seed%4 != 0 {
@@ -80,7 +80,7 @@ func (p *simProxy) makeGroup(n *simNode, seq uint64) []record.Part {
 			seq++
 		}
 		if p.rng.IntN(6) == 0 {
-			t, _ := n.r.Topics().Find(part.Topic) // a topic that it does not know begins at 0
+			t, _ := n.r.Topics().Find(part.Topic) // a topic that the node does not know begins at 0
 			part.Conditional, part.Expected = true, t.Next+record.Offset(p.rng.IntN(3)/2)
 		}
 	}
@@ -124,7 +124,7 @@ func (o *oracle) acksParts(n *simNode, b *Batch, res Result) {
 	}
 }
 
-// has reports whether the records in want are at offset, and below the given position.
+// has reports whether the topic has the wanted records from the given offset on, all below the given position.
 func (t *simTopic) has(offset record.Offset, want []string, below record.Position) bool {
 	return int(offset)+len(want) <= len(t.records) && slices.EqualFunc(t.records[offset:][:len(want)], want,
 		func(r simRecord, text string) bool { return r.text == text && r.position < below })
@@ -147,7 +147,7 @@ func (w *world) topicReader(rng *rand.Rand) {
 func (w *world) readTopic(n *simNode, t catalog.Topic, offset record.Offset, maxBytes int) record.Offset {
 	e := n.r.engine.Load()
 	batches, err := n.r.Topics().Read(t, offset, maxBytes, func(n int) []byte { return make([]byte, n) })
-	start := record.Position(n.r.Log().Start().Offset) // a crafted checkpoint may lie above the floors
+	start := record.Position(n.r.Log().Start().Offset) // a crafted checkpoint may move it further than retention did
 	o := w.o
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -182,7 +182,7 @@ func (w *world) readTopic(n *simNode, t catalog.Topic, offset record.Offset, max
 	return offset
 }
 
-// finalTopics checks that a node has exactly the topics of the model, and reads them whole.
+// finalTopics checks that a node has exactly the topics of the model, and reads all their records.
 func (w *world) finalTopics(n *simNode) {
 	for _, name := range append([]string{simJobs, simJobs + record.DeadSuffix}, simNames...) {
 		t, err := n.r.Topics().Find(name)

@@ -167,7 +167,7 @@ func (w *world) crashes(rng *rand.Rand) {
 			}
 		}
 		down(hit...)
-		if rng.IntN(6) == 0 { // away for longer, perhaps until it is behind the start of all logs
+		if rng.IntN(6) == 0 { // a longer outage, perhaps until no log has the entries that the node lacks
 			w.revive(n.host, time.Duration(2+rng.IntN(40))*time.Second)
 			hit = slices.DeleteFunc(hit, func(h *simHost) bool { return h == n.host })
 		}
@@ -250,7 +250,7 @@ func (w *world) disks(rng *rand.Rand) {
 	}
 }
 
-// isolate holds all links of n.
+// isolate blocks all links to and from n.
 func (w *world) isolate(n *simNode) {
 	var links [][2]string
 	for _, x := range w.listeners() {
@@ -259,8 +259,8 @@ func (w *world) isolate(n *simNode) {
 	w.net.hold(links...)
 }
 
-// playStalls is play with one kind of trouble: a leader hangs in a write and is cut off, so it believes that it
-// leads while another one serves.
+// playStalls is like world.play, but causes only one kind of fault: a leader hangs in a write and is cut off, so it
+// believes that it leads while another leader serves.
 func (w *world) playStalls() {
 	w.begin(w.anonymous)
 	w.begin(w.retention)

@@ -36,7 +36,8 @@ func TestSimulation(t *testing.T) {
 	}
 }
 
-// netOf makes the requests of two seeds in five so small that followers catch up through streams.
+// netOf returns the transport settings for a seed. For two seeds in five, it limits requests to so few bytes that
+// followers catch up through streams.
 func netOf(seed uint64) planted.Transport { return planted.Transport{MaxBytes: int(seed%5%2) * 2048} }
 
 func (r simResult) require(t *testing.T, seed uint64) {
@@ -238,7 +239,7 @@ func (s *simRun) follow(r *bufio.Reader) (last uint64, rest string) {
 	}
 }
 
-// end stops every process. bad is the failure, or "" if the run is complete.
+// end stops every process. It takes a description of the failure, or "" if the run is complete.
 func (s *simRun) end(bad string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -23,17 +23,17 @@ const simCluster = "5f0e0d0c-0b0a-4908-8706-050403020100"
 // simOptions configure a simulation.
 type simOptions struct {
 	seed   uint64
-	length time.Duration // of trouble, in virtual time
+	length time.Duration // how long faults are injected, in virtual time
 	bugs   bugs
 	rules  func(*rules)
-	apart  func(*simHost) // bugs outside the replica, of one node
+	apart  func(*simHost) // called for each host, to plant bugs that lie outside the replica
 	log    hclog.Logger
 
 	rollbacks bool // nodes come back on older disks, and nothing else goes wrong
 	stalls    bool // leaders stall, and nothing else goes wrong
 	consumers bool // clients use cursors and queues too
 	dispatch  planted.Dispatch
-	net       planted.Transport // these small records never reach the MaxBytes of production
+	net       planted.Transport // can lower MaxBytes, whose production value these small records never reach
 }
 
 // world is one simulated cluster. Everything in it runs in one bubble of
@@ -44,10 +44,10 @@ type world struct {
 	net    *simNet
 	rng    *rand.Rand // for the goroutine that creates the world
 	stop   chan struct{}
-	wg     sync.WaitGroup // clients, nemeses, administrators
+	wg     sync.WaitGroup // clients, fault injectors, administrators
 	reaped sync.WaitGroup // incarnations that died
 
-	streams uint64 // random sources given out by begin
+	streams uint64 // how many random sources world.begin has created
 
 	heartbeat time.Duration
 	commit    time.Duration
@@ -69,8 +69,8 @@ type simHost struct {
 	checkpoint          uint64
 	slow                time.Duration
 	lies                bool // planted: syncs of segments do nothing
-	forgetVote, oldTerm bool // planted: not persisted
-	shows               bool // planted: shows records once they are stored
+	forgetVote, oldTerm bool // planted: the vote or the term is not persisted
+	shows               bool // planted: records are readable as soon as they are stored
 	oldConfig           bool // planted: restores without the newest member
 
 	maxTopics uint32 // in its configuration
@@ -79,13 +79,13 @@ type simHost struct {
 	leaving atomic.Bool // it may find itself removed, in this life or a later one
 
 	// Guarded by world.mu.
-	mem      *memfs.FS // while it is down
+	mem      *memfs.FS // its disk, while it is down
 	node     *simNode  // nil while it is down
 	away     time.Time // when it went down
 	starting bool
 }
 
-// simNode is one life of a node.
+// simNode is one life (incarnation) of a node: its process from a start until it dies.
 type simNode struct {
 	id     string
 	host   *simHost
@@ -221,7 +221,7 @@ func (h *simHost) start() {
 	}()
 }
 
-// die ends a life, unless it has already ended. left returns the contents of the disk afterwards.
+// die ends a life of a node, unless it has already ended. The callback returns the disk contents that survive.
 func (h *simHost) die(n *simNode, left func() *memfs.FS) bool {
 	w := h.w
 	w.o.mu.Lock()

@@ -15,8 +15,8 @@ import (
 )
 
 // interruptedInstall returns three stopped nodes. The first has the uncommitted entries 2 to 80 of term 4, and was
-// killed while it installed a checkpoint at entry 20 of term 3. One of its segments begins at the entry split. The
-// others have committed entries of term 3 up to lastOf3, and one of term 5.
+// killed while it installed a checkpoint at entry 20 of term 3. The parameter split is the index at which one of its
+// segments begins. The other nodes have committed entries of term 3 up to lastOf3, and one of term 5.
 func interruptedInstall(t *testing.T, split, lastOf3 uint64) (*cluster, []*node) {
 	heartbeat := time.Hour
 	c := newCluster(t, func(cfg *replica.Config) { cfg.Heartbeat = heartbeat })
@@ -36,7 +36,7 @@ func interruptedInstall(t *testing.T, split, lastOf3 uint64) (*cluster, []*node)
 		}
 		if i == 0 {
 			send(1, 1, append(entries(2, split-1, 4, "stale"), entries(split, split, 5, "cut")...))
-			send(4, 1, entries(split, 80, 4, "stale")) // a cut ends its segment
+			send(4, 1, entries(split, 80, 4, "stale")) // truncates the log, which starts a new segment
 		} else {
 			send(1, 20, entries(2, 20, 3, "good"))
 			n.awaitNext(19)
@@ -63,7 +63,8 @@ func interruptedInstall(t *testing.T, split, lastOf3 uint64) (*cluster, []*node)
 	}
 }
 
-// Without the segments up to the checkpoint, a node takes a deposed leader's entries for ones that followed the install.
+// A node that lacks the segments up to its checkpoint mistakes a deposed leader's entries for entries that it received
+// after it installed the checkpoint. Those stale entries must never be committed.
 func TestAStaleTailThatOutlivesAnInstallIsNeverCommitted(t *testing.T) {
 	for name, harm := range map[string]func(*memfs.FS, string) error{
 		"intact":   func(*memfs.FS, string) error { return nil },
@@ -82,7 +83,7 @@ func TestAStaleTailThatOutlivesAnInstallIsNeverCommitted(t *testing.T) {
 						require.NoError(t, n.fs.Remove(segments[0]))
 						require.NoError(t, harm(n.fs, segments[1]))
 						n.start()
-						if name != "intact" || split != 21 { // that header contradicts the checkpoint
+						if name != "intact" || split != 21 { // an intact segment header at entry 21 contradicts the checkpoint
 							require.EqualValues(t, 80, n.r.Log().Last())
 						}
 						nodes[1].start()

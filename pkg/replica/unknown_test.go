@@ -38,7 +38,7 @@ func TestAnEntryOfANewerVersionStopsTheNode(t *testing.T) {
 					return len(n.ended) > 0
 				}, "it ends")
 				err = <-n.ended
-				n.ended <- err // for stop
+				n.ended <- err // put it back for n.stop
 				var fatal *replica.FatalError
 				require.ErrorAs(t, err, &fatal, run)
 				var unread *entry.UnknownError

@@ -10,8 +10,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/dispatch"
 )
 
-// Only changes of leader that a running node sees are counted. Learning of the current leader after a restart
-// is no change. Otherwise a rolling restart would look like a cluster that cannot keep a leader.
+// Only changes of leader that a running node sees are counted. Learning of the current leader after a restart is not a
+// change. Otherwise a rolling restart would look like a cluster that cannot keep a leader.
 func TestAStartIsNoChangeOfLeader(t *testing.T) {
 	reg := prometheus.NewRegistry()
 	r := &Replica{metrics: newMetrics(reg), logger: hclog.NewNullLogger(), viewed: make(chan struct{}), consumers: dispatch.New(nil, nil)}

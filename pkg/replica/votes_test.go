@@ -16,10 +16,10 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 )
 
-// paths loses some of what nodes send to others, as a network does.
+// paths drops selected AppendEntries RPCs between nodes, as a lossy network does.
 type paths struct {
 	mu     sync.Mutex
-	closed map[[2]string]func(rpc []byte) bool // by from and to: which AppendEntries are lost; guarded by mu
+	closed map[[2]string]func(rpc []byte) bool // by {sender, receiver}: which AppendEntries are lost; guarded by mu
 }
 
 func pathsOf(c *cluster) *paths {
@@ -95,13 +95,13 @@ func TestANodeWhoseEntriesWereReplacedElects(t *testing.T) {
 		if third.r.Log().Last() > common {
 			second, third = third, second
 		}
-		time.Sleep(time.Second) // its own frontier reaches its file
+		time.Sleep(time.Second) // the second leader writes its own frontier to disk; see election.Frontiers
 		own := second.r.Log().Last()
 		_ = second.stop()
 		net.lose(second, third, nil)
 		net.lose(third, second, nil)
 
-		// The first leads again, and the second has some of its entries, not all.
+		// The first leader is elected again, and replicates only some of its entries to the second.
 		net.lose(first, third, every)
 		net.lose(first, second, func([]byte) bool { return second.r.Log().Last() > own })
 		c.heal()
@@ -115,8 +115,8 @@ func TestANodeWhoseEntriesWereReplacedElects(t *testing.T) {
 	})
 }
 
-// A node that goes back to a configuration with fewer voters waits for the one that it
-// does not know of.
+// A node restarts on an old disk, whose configuration lacks a voter that joined later. Only that voter has all records,
+// and the nodes elect no leader until it is back.
 func TestANodeFromBeforeAVoterJoined(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := newCluster(t, nil)
@@ -134,7 +134,7 @@ func TestANodeFromBeforeAVoterJoined(t *testing.T) {
 		require.NoError(t, whole.r.Bind(testCluster))
 		require.NoError(t, c.leader().r.AddVoter(t.Context(), whole.id))
 		whole.awaitNext(10)
-		for _, n := range []*node{old, whole} { // heartbeats arrive
+		for _, n := range []*node{old, whole} { // drop the records, but let heartbeats through
 			net.lose(n, late, func(rpc []byte) bool { return bytes.Contains(rpc, []byte("record ")) })
 		}
 		if c.leader() == late {
@@ -185,7 +185,7 @@ func TestTermsThatAreFarAhead(t *testing.T) {
 
 			far.start()
 			late.start()
-			time.Sleep(500 * time.Millisecond) // late has heard the term
+			time.Sleep(500 * time.Millisecond) // the lagging node learns of the high term
 			_ = far.stop()
 			whole.start()
 			c.eventually(func() bool { return whole.r.View().IsLeader }, "the two others elect a leader")
