@@ -104,7 +104,7 @@ func TestStreamsEndWhenTheirCallerMayNotGoOn(t *testing.T) {
 		s, err := p.as(name).ProduceStream(ctxOf(t))
 		require.NoError(t, err)
 		return stream{func() error {
-			_ = s.Send(&logv1.ProduceRequest{Record: &logv1.Record{Value: []byte(name)}}) // Recv has the reason
+			_ = s.Send(&logv1.ProduceRequest{Record: &logv1.Record{Value: []byte(name)}}) // Recv returns the error
 			_, err := s.Recv()
 			return err
 		}}
@@ -145,12 +145,12 @@ func TestStreamsEndWhenTheirCallerMayNotGoOn(t *testing.T) {
 		for name, s := range bob {
 			require.NoError(t, s.next(), name)
 		}
-		p.reload(aliceAndBob + "p, carol, *, produce\n") // changes nothing for them
+		p.reload(aliceAndBob + "p, carol, *, produce\n") // changes nothing for alice and bob
 	}
 	p.reload("p, alice, *, produce\np, alice, *, consume\np, p1, *, impersonate\n")
 	for name, s := range bob {
 		var err error
-		for range 10_000 { // what was under way may still come
+		for range 10_000 { // messages that were in flight may still arrive
 			if err = s.next(); err != nil {
 				break
 			}
@@ -167,7 +167,7 @@ func TestStreamsEndWhenTheirCallerMayNotGoOn(t *testing.T) {
 func TestAReadThatWaitsIsDecidedAgain(t *testing.T) {
 	p := startPoliced(t, aliceAndBob)
 	p.follow()                 // a follower waits; a leader would answer that there is no such position
-	got := make(chan error, 1) // 1: the result
+	got := make(chan error, 1) // room for the one result
 	go func() {
 		_, err := p.proxyFor("p1", "bob").Fetch(ctxOf(t), &nodev1.FetchRequest{MinPosition: 1, WaitMs: 20_000})
 		got <- err

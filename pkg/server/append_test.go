@@ -107,7 +107,7 @@ func TestAppendEndsWithTheFirstRefusal(t *testing.T) {
 				require.NoError(t, stream.Send(batch(uint64(i), "x")))
 			}
 			first, second, third := <-r.arrived, <-r.arrived, <-r.arrived
-			r.settle(third, nil) // behind the refused one: never acknowledged
+			r.settle(third, nil) // follows the refused batch, so it is never acknowledged
 			r.settle(second, tc.err)
 			r.settle(first, nil)
 			ack, err := stream.Recv()
@@ -216,7 +216,7 @@ func TestAppendLimitsBatchesInFlight(t *testing.T) {
 	for range 16 {
 		held = append(held, <-r.arrived)
 	}
-	require.NoError(t, <-sent) // small ones fit the transport; the server took no more
+	require.NoError(t, <-sent) // the small batches fit the transport's buffers; the server submitted only 16
 	require.Equal(t, 16, r.count())
 	for i := range many {
 		r.settle(held[0], nil)
@@ -240,7 +240,7 @@ func TestProduceStreamBoundsItsBytes(t *testing.T) {
 	r.hold()
 	stream, err := r.client().ProduceStream(ctxOf(t))
 	require.NoError(t, err)
-	const many, fit = 20, 4 // of 2 MiB
+	const many, fit = 20, 4 // four of these records fit the stream's limit of 2 MiB
 	sent := make(chan error, 1)
 	go func() {
 		req := &logv1.ProduceRequest{Record: &logv1.Record{Value: make([]byte, 500<<10)}}
@@ -273,7 +273,7 @@ func TestProduceStreamBoundsItsBytes(t *testing.T) {
 // A stream allocates its window only when it is used, because thousands of streams may be idle.
 func TestAnIdleProduceStreamIsSmall(t *testing.T) {
 	const streams = 100
-	least := uint64(math.MaxUint64) // of several tries, since other goroutines' allocations count too
+	least := uint64(math.MaxUint64) // the minimum of several tries, since other goroutines' allocations count too
 	for range 5 {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
@@ -334,14 +334,15 @@ func TestClientThatLeavesAppendLeavesNothingBehind(t *testing.T) {
 	require.NoError(t, stream.Send(batch(0, "x")))
 	<-r.arrived
 	cancel()
-	r.end() // waits for every goroutine of the stream; goleak looks too
+	r.end() // waits for every goroutine of the stream; goleak checks that too
 }
 
 func TestNothingIsSubmittedBehindTheEndOfAStream(t *testing.T) {
 	require.Zero(t, server.TakenAfterEnd(3))
 }
 
-// Large batches are received into memory that the next one reuses.
+// The server receives a large batch into a buffer that the next batch reuses. That must not overwrite the records of
+// batches that wait for their commit.
 func TestWaitingBatchesKeepTheirRecords(t *testing.T) {
 	r := start(t)
 	r.hold()

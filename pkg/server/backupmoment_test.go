@@ -12,7 +12,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/export"
 )
 
-// A restore would repeat an output whose input the backup has as unfinished.
+// A backup captures topics and cursors at the same moment. If it held an output whose input it lists as unfinished, a
+// worker would produce that output again after a restore.
 func TestABackupHasAsManyOutputsAsFinishedInputs(t *testing.T) {
 	const inputs = 500
 	r := startTopics(t, backupPolicy+"p, alice, *, consume\n")
@@ -21,7 +22,7 @@ func TestABackupHasAsManyOutputsAsFinishedInputs(t *testing.T) {
 		values = append(values, fmt.Sprint(i))
 	}
 	call(r.alice.ProduceBatch(r.ctx, batchOf(values))).ok(t)
-	for i := range 500 { // they make planning take longer
+	for i := range 500 { // idle cursors make planning take longer
 		call(r.root.RewindCursor(r.ctx, &logv1.RewindCursorRequest{Topic: "orders", Cursor: fmt.Sprint("idle", i)})).ok(t)
 	}
 	r.rewind(0).ok(t)

@@ -120,7 +120,7 @@ func TestJoin(t *testing.T) {
 	require.NoError(t, join("n2", otherID, ""), "a voter stays what it is")
 	require.Equal(t, []string{"n3.00000003"}, r.added)
 
-	// Bound to the cluster, and not in its configuration: it was removed.
+	// A node that is bound to the cluster but missing from its configuration must have been removed.
 	err := join("n6", "n6.00000006", cluster)
 	require.Equal(t, "id", field(err))
 	require.ErrorContains(t, err, "was removed")
@@ -222,7 +222,8 @@ func TestTransferThatFailsSaysWhy(t *testing.T) {
 	}
 }
 
-// With one of three voters dead, removing a live one would lose the majority. The operator meant the dead one.
+// The removal of a healthy voter is refused if the remaining majority would need a voter that is low on disk space. It
+// is allowed if the voter to remove is itself low on disk space, or dead.
 func TestAVoterWithALowDiskReplacesNoAbleOne(t *testing.T) {
 	const low = "n3.00000003"
 	for removed, refused := range map[error]bool{nil: true, server.ErrDiskLow: false, errors.New("gone"): false} {
@@ -237,7 +238,8 @@ func TestAVoterWithALowDiskReplacesNoAbleOne(t *testing.T) {
 	}
 }
 
-// Each of two removals could count on the voter that the other one removes.
+// Removals run one at a time. Otherwise each of two removals could count, for its majority, the voter that the other
+// one removes.
 func TestRemovalsTakeTurns(t *testing.T) {
 	const third, dead = "n3.00000003", "n4.00000004"
 	var r *rig
@@ -315,6 +317,7 @@ func (r removing) RemovePeerFrom(_ context.Context, id string, _ []replica.Peer)
 	return nil
 }
 
+// With one of three voters dead, removing a live one would lose the majority. The operator meant the dead one.
 func TestARemovalThatLeavesNoLiveMajorityIsRefused(t *testing.T) {
 	const third, fourth = "n3.00000003", "n4.00000004"
 	var dead atomic.Pointer[string]

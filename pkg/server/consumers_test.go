@@ -14,7 +14,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 )
 
-// consumerCalls are alice's calls on the consumers of orders, by the parts of consume that they need.
+// consumerCalls makes alice's calls on the consumers of the topic orders. It returns their errors, grouped by the parts
+// of the "consume" permission that each call needs.
 func consumerCalls(r *topicRig, proxy nodev1.NodeClient) map[string][]error {
 	const done, receipt = "orders~billing~1~1~c", "orders~mail~1~0~1~1~q"
 	return map[string][]error{

@@ -96,7 +96,8 @@ func TestAReusedRequestIDFinishesNoInput(t *testing.T) {
 	require.EqualValues(t, 1, r.queue().Lag)
 }
 
-// I32 of replica, for a proxy's batch: the other records may be in the same batch, and the other groups go on.
+// I32 of replica, for a proxy's batch: the records that first used the request id may be in the same batch. The refusal
+// of one group does not affect the batch's other groups.
 func TestAReusedRequestIDInABatchFinishesNoInput(t *testing.T) {
 	r := startTopics(t, aliceAndBob)
 	r.fill("orders", "a", "b")
@@ -151,7 +152,8 @@ func TestAResentBatchSucceedsOnlyWithItsInputFinished(t *testing.T) {
 	require.Zero(t, r.queue().Lag)
 }
 
-// I32 of replica: the other record is in flight, so the log cannot tell yet whether the id is free.
+// I32 of replica: another record with the same request id is in flight, so the log does not show yet whether the id is
+// free.
 func TestARequestIDUnderWayFinishesNoInput(t *testing.T) {
 	r := startTopics(t, aliceAndBob)
 	r.fill("orders", "a")

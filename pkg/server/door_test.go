@@ -23,8 +23,8 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
-// alive checks that the server still serves a well-behaved client. The first attempt must succeed, unless
-// opts has late.
+// alive checks that the server still serves a well-behaved client. The first attempt must succeed, unless the caller
+// passes the option late().
 func (r *rig) alive(opts ...grpc.CallOption) {
 	r.t.Helper()
 	_, err := r.client().Produce(ctxOf(r.t), &logv1.ProduceRequest{}, opts...)
@@ -69,7 +69,7 @@ func TestDispatchByALPN(t *testing.T) {
 	defer func() { require.NoError(t, conn.Close()) }()
 	defer func() { require.NoError(t, got.Close()) }()
 	require.Equal(t, "n2", got.name)
-	// The dispatched connection is whole, and no deadline of the handshake hits it.
+	// The connection that Raft gets is intact, and the handshake's deadline no longer applies to it.
 	time.AfterFunc(400*time.Millisecond, func() { _, _ = conn.Write([]byte("raft")) })
 	buf := make([]byte, 4)
 	_, err := got.Read(buf)
@@ -83,8 +83,8 @@ func TestDispatchByALPN(t *testing.T) {
 	require.Equal(t, "back", <-heard)
 }
 
-// gRPC clears the deadline of what it accepted once the handshake has returned.
-// That must not undo what Raft's side has set by then.
+// After the handshake has returned, gRPC clears the deadline of the connection that it accepted. That must not undo a
+// deadline that Raft has set by then.
 func TestDispatchedConnectionKeepsItsDeadline(t *testing.T) {
 	ended := make(chan error, 1)
 	r := start(t, func(c *server.Config) {
@@ -154,11 +154,11 @@ func TestDoorRefuses(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			conn, err := tls.Dial("tcp", r.addr, conf())
-			if err == nil { // the client of TLS 1.3 is done before the server has looked
+			if err == nil { // in TLS 1.3, the client finishes before the server has checked its certificate
 				_, err = drainConn(conn)
 				require.NoError(t, conn.Close())
 				if err == nil {
-					return // closed on us, which is a refusal too
+					return // the server closed the connection, which is a refusal too
 				}
 			}
 			require.Error(t, err)
@@ -226,8 +226,8 @@ func TestCloseDoesNotWaitForSlowHandshakes(t *testing.T) {
 	defer func() { _ = conn.Close() }()
 	_, err = conn.Write([]byte{0x16, 0x03})
 	require.NoError(t, err)
-	r.alive() // accepted after it, so it is in its handshake or about to be
-	r.end()   // hangs for an hour when it waits
+	r.alive() // this client is accepted after conn, so conn is in its handshake or about to be
+	r.end()   // would hang for an hour if it waited for the handshake
 	_, _ = drainConn(conn)
 }
 

@@ -38,7 +38,7 @@ func TestDrain(t *testing.T) {
 	_, err = fetch.Header()
 	require.NoError(t, err)
 
-	// Announced first: everything is still answered.
+	// The server first only announces the drain, and still answers every call.
 	r.srv.SetDraining()
 	for {
 		resp, err := health.Recv()
@@ -54,7 +54,7 @@ func TestDrain(t *testing.T) {
 	_, err = tail.Recv()
 	require.NoError(t, err)
 
-	// Two batches are under way when it begins to stop.
+	// Two batches are in flight when the server begins to stop.
 	r.hold()
 	stream := r.append()
 	require.NoError(t, stream.Send(batch(0, "a")))
@@ -73,7 +73,7 @@ func TestDrain(t *testing.T) {
 	_, err = tail.Recv()
 	require.Equal(t, apierr.Draining{}, reasonOf(t, err))
 	for err = nil; err == nil; {
-		_, err = fetch.Recv() // what was there before, then the end
+		_, err = fetch.Recv() // earlier messages arrive first, then the error
 	}
 	require.Equal(t, apierr.Draining{}, reasonOf(t, err))
 	_, err = watch.Recv()
@@ -91,7 +91,7 @@ func TestDrain(t *testing.T) {
 	require.Equal(t, apierr.Draining{}, reasonOf(t, err))
 	require.NoError(t, <-unary)
 	require.NoError(t, <-drained)
-	_, err = health.Recv() // a watcher of health that stays does not hold up a drain
+	_, err = health.Recv() // an open health watch does not delay a drain
 	require.Equal(t, apierr.Draining{}, reasonOf(t, err))
 }
 

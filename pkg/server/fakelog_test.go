@@ -8,7 +8,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/catalog"
 )
 
-// plainLog is a node as the catalog sees a log without topics.
+// plainLog presents the fake node to the catalog as a log without topics.
 type plainLog struct{ *node }
 
 func (plainLog) BatchAt(uint64) (commitlog.Applied, error) { return commitlog.Applied{}, nil }
@@ -61,7 +61,7 @@ func (n *node) Wait(ctx context.Context, off uint64) error {
 	}
 }
 
-// ReadInto puts every batch into the reader's memory, as a log does that reads from the disk.
+// ReadInto copies every batch into the reader's memory, as a real log does when it reads from disk.
 func (n *node) ReadInto(off uint64, maxBytes int, room func(int) []byte) ([]commitlog.RecordBatch, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

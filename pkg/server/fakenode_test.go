@@ -16,7 +16,7 @@ import (
 	"github.com/logd-io/logd/pkg/server"
 )
 
-// pending is a batch the test settles.
+// pending is a submitted batch whose outcome the test decides.
 type pending struct {
 	batch replica.Batch
 	done  chan struct{}
@@ -42,10 +42,10 @@ type node struct {
 	changed   chan struct{}
 	held      bool
 	submitted []*pending
-	arrived   chan *pending // a held batch each; roomy enough for every test
+	arrived   chan *pending // receives each held batch; large enough for every test
 	refuse    func(replica.Batch) error
 	fresh     []replica.Peer
-	keeps     error // what Transfer answers, set before there are calls; nil: it works
+	keeps     error // the error that Transfer returns, set before any call; nil: it succeeds
 	added     []string
 	removed   []string
 	promises  [][]string
@@ -53,7 +53,7 @@ type node struct {
 	extract   func(first, last uint64) (repair.Extract, error) // nil: no entries
 	ckpt      repair.Checkpoint
 	confirm   func(context.Context) (record.Position, error) // what ReadIndex does, if set
-	waits     atomic.Int64                                   // in Wait now
+	waits     atomic.Int64                                   // how many calls are blocked in Wait
 	keys      map[[16]byte]uint64                            // offsets by request key
 	elected   bool                                           // just elected: OffsetOf knows no keys
 }

@@ -37,7 +37,7 @@ type rig struct {
 	ca   *tlstest.CA
 	srv  *server.Server
 	addr string
-	raft chan raftConn // dispatched connections; roomy enough for every test
+	raft chan raftConn // connections passed to Raft; large enough for every test
 	end  func()        // closes the server; once is enough
 }
 
@@ -106,7 +106,8 @@ func (r *rig) proxyFor(name, principal string) nodev1.NodeClient {
 		})))
 }
 
-// testBound only detects a hang. A test with one context takes all its steps within it.
+// testBound is a timeout that only serves to detect a hang. A test with one context must finish all its steps in that
+// time.
 const testBound = 2 * time.Minute
 
 func ctxOf(t *testing.T) context.Context {

@@ -61,7 +61,7 @@ func TestHeadersAreBounded(t *testing.T) {
 		rst, ok := f.(*http2.RSTStreamFrame)
 		return ok && rst.StreamID == id
 	})
-	// A block that never ends ends the connection.
+	// The server closes a connection that sends an endless header block.
 	c.EndlessHeaders(id + 2)
 	r.alive()
 }
@@ -106,14 +106,14 @@ func TestStreamsOfOneConnectionAreBounded(t *testing.T) {
 	select {
 	case err := <-answered:
 		t.Fatalf("a sixth call got in: %v", err)
-	case <-time.After(50 * time.Millisecond): // no event shows that it waits
+	case <-time.After(50 * time.Millisecond): // no event signals that the call is waiting
 	}
 	cancel()
 	require.NoError(t, <-answered)
 }
 
-// A connection ends at its age, so that a replaced certificate or a node that is back gets noticed. No call
-// fails because of that.
+// The server ends a connection when it reaches ConnectionAge, so that a replaced certificate or a node that is back
+// gets noticed. No call fails because of that.
 func TestConnectionsEndAtTheirAge(t *testing.T) {
 	r := start(t, func(c *server.Config) { c.ConnectionAge = 200 * time.Millisecond })
 	c := r.rawConn()

@@ -35,7 +35,7 @@ var linearReads = map[string]func(*rig, context.Context, uint64) error{
 	},
 }
 
-// leaderSays makes the other node, which leads, answer with say.
+// leaderSays makes the given function answer the ReadIndex calls that this node sends to the leader.
 func leaderSays(say func(ctx context.Context, leader string) (record.Position, error)) func(*server.Config) {
 	return func(c *server.Config) {
 		if say == nil {
@@ -66,7 +66,7 @@ func TestLinearizableReadOnTheLeader(t *testing.T) {
 				<-ctx.Done()
 				return 0, context.Cause(ctx)
 			})
-			testutil.Eventually(t, testBound, func() error { // a machine that stalls misses a deadline
+			testutil.Eventually(t, testBound, func() error { // retry, because a stalled machine may miss the deadline
 				err := read(r, testutil.Context(t, time.Second), 1)
 				if status.Code(err) == codes.DeadlineExceeded {
 					return err
@@ -169,8 +169,8 @@ func TestLinearizableReadRefused(t *testing.T) {
 	}
 }
 
-// Reads that come while the leader is being asked share the next question, and do
-// not get the answer to the one under way.
+// Reads that arrive during a ReadIndex call to the leader share the next call. They do not use the result of the call
+// in flight.
 func TestFollowersShareQuestions(t *testing.T) {
 	asked := make(chan struct{}, 64)
 	answer := make(chan record.Position)
@@ -215,7 +215,7 @@ func TestFollowersShareQuestions(t *testing.T) {
 		return 0
 	}
 	require.Eventually(t, func() bool { return started() == 21 }, 20*time.Second, time.Millisecond)
-	// All reads are in their handlers, or about to be, so they need only one more question, or a few.
+	// All reads are in their handlers, or about to be, so they need only one more ReadIndex call, or a few.
 	answer <- 1
 	questions := 1
 	done := make(chan struct{})
@@ -275,14 +275,14 @@ func TestReadIndexIsForNodes(t *testing.T) {
 	r.follow()
 	_, err = peer.ReadIndex(ctxOf(t), &nodev1.ReadIndexRequest{})
 	require.Equal(t, apierr.NotLeader{Leader: otherID, Address: "two:2", Term: 4}, reasonOf(t, err))
-	testutil.Eventually(t, testBound, func() error { // a call that is slow on its way has a later deadline on the node
+	testutil.Eventually(t, testBound, func() error { // retry: a call delayed in transit has a later deadline on the node
 		short := testutil.Context(t, time.Second)
 		callers, _ := short.Deadline()
 		var isEarlier atomic.Bool
 		r.confirmWith(func(ctx context.Context) (record.Position, error) {
 			own, ok := ctx.Deadline()
 			isEarlier.Store(ok && own.Before(callers))
-			return 0, context.DeadlineExceeded // without waiting for it
+			return 0, context.DeadlineExceeded // without waiting for the deadline
 		})
 		_, err := peer.ReadIndex(short, &nodev1.ReadIndexRequest{})
 		if !isEarlier.Load() || status.Code(err) == codes.DeadlineExceeded {

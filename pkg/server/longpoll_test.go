@@ -75,7 +75,7 @@ func TestAWaitEndsEmptyBeforeTheDeadlineAndIsNoLatency(t *testing.T) {
 	next := billing(call(r.alice.Consume(r.ctx, billing(""))).ok(t).Done)
 	next.WaitMs = 1
 	require.Nil(t, call(r.alice.Consume(r.ctx, next)).ok(t).Record)
-	testutil.Eventually(t, testBound, func() error { // a machine that stalls misses a deadline
+	testutil.Eventually(t, testBound, func() error { // retry, because a stalled machine may miss the deadline
 		ctx, cancel := context.WithTimeout(r.ctx, 500*time.Millisecond)
 		defer cancel()
 		return call(r.alice.Receive(ctx, mail(1, longestWaitMs))).err
@@ -107,7 +107,7 @@ func TestCursorsAndQueuesShareTheReadRate(t *testing.T) {
 var manyReceivers = flag.Int("receivers", 1500, "how many receivers wait at once; a multiple of 500")
 
 func TestManyReceiversOfOnePrincipalWait(t *testing.T) {
-	const perConnection = 500 // as a proxy spreads them
+	const perConnection = 500 // a proxy spreads its receivers over connections in the same way
 	r, receivers := startIdle(t), *manyReceivers
 	ctx, cancel := context.WithCancel(metadata.AppendToOutgoingContext(t.Context(), record.MetadataPrincipal, "alice"))
 	var calls sync.WaitGroup

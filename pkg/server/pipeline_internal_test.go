@@ -13,7 +13,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 )
 
-// ackStream passes on the one byte of each acknowledgement that it is sent.
+// ackStream forwards each one-byte acknowledgement to a channel.
 type ackStream struct {
 	grpc.ServerStream
 	sent chan byte
@@ -63,7 +63,7 @@ func TestGatheredAcknowledgementsWaitForNoLaterBatch(t *testing.T) {
 		require.True(t, p.room.TryAcquire(20))
 		require.False(t, p.room.TryAcquire(1))
 
-		batches[4].err = io.EOF // as the outcome of a batch, it is no clean end
+		batches[4].err = io.EOF // as the outcome of a batch, EOF is not a clean end of the stream
 		close(batches[4].done)
 		close(batches[2].done)
 		require.Equal(t, []byte{3, 4}, sent())

@@ -25,7 +25,7 @@ const mib = 1 << 20
 // large is nearly a MiB, as much as a record may be.
 var large = string(make([]byte, mib-8<<10))
 
-// rated is a server on which a principal has rates.
+// rated starts a server with the given rate limits for each principal.
 func rated(t *testing.T, rates throttle.Rates) (*rig, *prometheus.Registry) {
 	t.Helper()
 	reg := prometheus.NewRegistry()
@@ -104,7 +104,7 @@ func TestProduceRateOfCalls(t *testing.T) {
 // proxy's connection is not affected.
 func TestProduceRateOfStreams(t *testing.T) {
 	const batches = 6
-	r, reg := rated(t, throttle.Rates{Produce: mib}) // less than the slowest machine takes
+	r, reg := rated(t, throttle.Rates{Produce: mib}) // a rate that even the slowest machine exceeds
 	begun := time.Now()
 	stream := r.append()
 	sent := make(chan error, 1)
@@ -162,13 +162,13 @@ func TestProduceRateLeavesNoGap(t *testing.T) {
 	require.NoError(t, stream.Send(batch(0, large, large, large)))
 	_, err := stream.Recv()
 	require.NoError(t, err)
-	_ = stream.Send(batch(3, large, large, large)) // half an hour too early
+	_ = stream.Send(batch(3, large, large, large)) // would have to wait half an hour at this rate
 	_ = stream.Send(batch(6, "small"))
 	_, err = stream.Recv()
 	throttletest.RequireOverloaded(t, err)
 	require.Equal(t, 1, r.count(), "nor is the small one behind it submitted")
 	require.EqualValues(t, 1, throttled(t, reg, "produce_rate", "refused"))
-	r.srv.SetRates(throttle.Rates{Produce: 2048}) // a new rate has a new burst
+	r.srv.SetRates(throttle.Rates{Produce: 2048}) // changing the rate grants a fresh burst
 	stream = r.append()
 	for _, b := range []*nodev1.AppendRequest{batch(3, large, large, large), batch(6, "small")} {
 		require.NoError(t, stream.Send(b))
@@ -178,8 +178,8 @@ func TestProduceRateLeavesNoGap(t *testing.T) {
 	}
 }
 
-// A stream above its rate keeps sending heartbeats, and misses no record. Single reads have a share meanwhile,
-// and other principals go on reading.
+// A stream above its rate keeps sending heartbeats, and misses no record. Meanwhile the principal's unary reads still
+// get a part of the rate, and other principals go on reading.
 func TestConsumeRate(t *testing.T) {
 	const records = 7
 	r, reg := rated(t, throttle.Rates{Consume: 1})
@@ -195,7 +195,7 @@ func TestConsumeRate(t *testing.T) {
 		require.NoError(t, err)
 		if len(resp.GetBatches()) == 0 {
 			if beats++; beats == 3 {
-				for range 3 { // the share stores 2 MiB
+				for range 3 { // unary reads have a burst of 2 MiB
 					_, err = proxied.Fetch(ctxOf(t), &nodev1.FetchRequest{MaxBytes: 1})
 					require.NoError(t, err)
 				}
@@ -226,7 +226,7 @@ func TestConsumeRate(t *testing.T) {
 	require.GreaterOrEqual(t, time.Since(begun), 500*time.Millisecond)
 }
 
-// A drain ends the calls that wait for their rate.
+// A drain ends the calls that a rate limit is delaying.
 func TestDrainEndsWaits(t *testing.T) {
 	r, reg := rated(t, throttle.Rates{Produce: 1024, Consume: 1024})
 	for range 6 {

@@ -126,8 +126,8 @@ func TestEndOfTheLog(t *testing.T) {
 	}
 }
 
-// A leader that was deposed and does not know it yet denies no offset: its successor
-// may have it. Only the leader says OUT_OF_RANGE.
+// A leader that was deposed and does not know it yet never reports an offset as beyond the end of the log, because its
+// successor may have that record. Only a confirmed leader answers OUT_OF_RANGE.
 func TestADeposedLeaderDeniesNoOffset(t *testing.T) {
 	for name, read := range map[string]func(*rig) error{
 		"Consume": func(r *rig) error {
@@ -170,7 +170,7 @@ func TestElectedButNotReadyLeaderSaysBehind(t *testing.T) {
 func TestNewLeaderTellsOffsetsOnlyOnceItKnows(t *testing.T) {
 	r := start(t)
 	r.put("0")
-	r.set(func(v *replica.View) { v.IsLeader = false }) // elected
+	r.set(func(v *replica.View) { v.IsLeader = false }) // elected, but not yet serving as leader
 	got := make(chan uint64, 2)
 	ctx, p, c := ctxOf(t), r.proxy(), r.client()
 	go func() {
@@ -181,7 +181,7 @@ func TestNewLeaderTellsOffsetsOnlyOnceItKnows(t *testing.T) {
 		resp, _ := c.GetOffsets(ctx, &logv1.GetOffsetsRequest{})
 		got <- resp.GetNext()
 	}()
-	r.put("1") // what the leader before it had acknowledged
+	r.put("1") // a record that the previous leader had acknowledged
 	r.set(func(v *replica.View) { v.IsLeader = true })
 	require.Equal(t, uint64(2), <-got)
 	require.Equal(t, uint64(2), <-got)

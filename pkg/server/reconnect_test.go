@@ -78,7 +78,7 @@ func TestClientsConnectAnewWhenLeadershipMoves(t *testing.T) {
 	r.follow()
 	all(2)
 	r.put("two")
-	next() // on the connection it was opened on
+	next() // the stream continues on its original connection
 
 	// A change of leader between two other nodes does not disturb this node's clients.
 	require.Zero(t, r.srv.ToConnectAnew())

@@ -55,7 +55,7 @@ func TestRecordIsCheckedAtTheDoor(t *testing.T) {
 	}
 	for name, tc := range map[string]struct {
 		rec  []byte
-		want string // in the refusal; empty: accepted
+		want string // part of the error; empty: accepted
 	}{
 		"empty":                   {nil, ""},
 		"unknown field":           {protowire.AppendString(tag(100, protowire.BytesType), "later"), ""},
@@ -146,7 +146,7 @@ func TestRecordInPartsIsMerged(t *testing.T) {
 func TestRecordSizeLimit(t *testing.T) {
 	r := start(t)
 	c := r.client()
-	// The message around the value: tag and three bytes of length.
+	// The encoding adds four bytes to the value: a tag and three bytes of length.
 	fits := strings.Repeat("x", server.MaxRecordBytes-4)
 	_, err := c.Produce(ctxOf(t), &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte(fits)}})
 	require.NoError(t, err)

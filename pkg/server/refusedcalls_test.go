@@ -20,7 +20,7 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
-// A call that is refused leaves nothing behind, however far its deadline is.
+// A refused call leaks no memory, however distant its deadline is.
 func TestRefusedCallsLeaveNothing(t *testing.T) {
 	const calls = 500
 	produce := func(ctx context.Context, cc *grpc.ClientConn) error {
@@ -60,7 +60,7 @@ func TestRefusedCallsLeaveNothing(t *testing.T) {
 					cancel()
 				}
 			}
-			refuse(calls / 10) // pools and maps have grown
+			refuse(calls / 10) // warm up, so that pools and maps grow before the count
 			before := testutil.Objects()
 			refuse(calls)
 			require.Greater(t, refused, calls, "a rate lets one through now and then")

@@ -20,7 +20,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/repair"
 )
 
-// stored serves the entries [first, last] of a log that is damaged from bad on.
+// stored serves the entries [first, last] of a damaged log. The parameter bad is the index at which the damage begins.
 func stored(first, last, bad uint64) func(uint64, uint64) (repair.Extract, error) {
 	return func(from, to uint64) (repair.Extract, error) {
 		x := repair.Extract{Commit: last - 1, First: first, Last: last}

@@ -64,13 +64,13 @@ func TestARequestIDIsForOneRecord(t *testing.T) {
 	require.EqualValues(t, 2, resp.GetOffset())
 }
 
-// An empty field is an absent one.
+// When the server compares a repeat with the first record, an empty field equals an absent one.
 func TestAnEmptyRecordIsRepeated(t *testing.T) {
 	r := start(t)
 	s, err := r.proxy().Append(ctxOf(t))
 	require.NoError(t, err)
 	empty := protowire.AppendBytes(nil, nil)
-	var spelled []byte // value, key, and a header, all of them empty
+	var spelled []byte // a record with an explicitly empty value and key
 	for _, field := range []protowire.Number{1, 5} {
 		spelled = protowire.AppendBytes(protowire.AppendTag(spelled, field, protowire.BytesType), nil)
 	}
@@ -96,8 +96,8 @@ func TestARepeatOfADeletedRecordGetsItsOffset(t *testing.T) {
 	require.Zero(t, resp.GetOffset())
 }
 
-// While the first record with an id is under way another one is refused, and the same one
-// joins it. The id is free again if the first does not get into the log.
+// While the first record with a request id is in flight, the server refuses a different record with that id, and
+// accepts a repeat of the same record. The id is free again if the first record does not get into the log.
 func TestARequestIDUnderWay(t *testing.T) {
 	r := start(t)
 	r.hold()
@@ -130,13 +130,13 @@ func TestRequestIDsOfClientsThatGaveUp(t *testing.T) {
 	c := r.client()
 	var underWay []*pending
 	for i := range 3 {
-		ctx, giveUp := context.WithCancel(asRequest(t, fmt.Sprint(i%2))) // one of them repeats itself
+		ctx, giveUp := context.WithCancel(asRequest(t, fmt.Sprint(i%2))) // the third call repeats the first id
 		done := make(chan error, 1)                                      // room for the one result
 		go func() { _, err := c.Produce(ctx, &logv1.ProduceRequest{}); done <- err }()
 		underWay = append(underWay, <-r.arrived)
 		giveUp()
 		require.Error(t, <-done)
-		_, err := c.GetOffsets(ctxOf(t), &logv1.GetOffsetsRequest{}) // the node has read that before this
+		_, err := c.GetOffsets(ctxOf(t), &logv1.GetOffsetsRequest{}) // the node reads the cancellation before this call
 		require.NoError(t, err)
 	}
 	require.Equal(t, 3, r.srv.RequestsUnderWay())
@@ -161,7 +161,7 @@ func TestAReusedRequestIDOnAnAppendStream(t *testing.T) {
 	for i, b := range []*nodev1.AppendRequest{batch(0, "one", key), batch(1, "two", nil), batch(2, "three", key), batch(3, "four", nil)} {
 		_ = s.Send(b) // the refusal may have ended the stream
 		if i == 0 {
-			_, err := s.Recv() // it is in the log
+			_, err := s.Recv() // the first batch is in the log
 			require.NoError(t, err)
 		}
 	}

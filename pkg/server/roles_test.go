@@ -56,7 +56,7 @@ var mayCall = map[string]string{
 
 func TestRolesPerMethod(t *testing.T) {
 	r := start(t)
-	all := map[string]bool{} // full method → streams
+	all := map[string]bool{} // by full method name: whether it is a streaming method
 	for _, sd := range []grpc.ServiceDesc{logv1.Log_ServiceDesc, logv1.Topics_ServiceDesc, nodev1.Node_ServiceDesc} {
 		for _, m := range sd.Methods {
 			all["/"+sd.ServiceName+"/"+m.MethodName] = false
@@ -160,7 +160,7 @@ func TestRequestKeyBelongsToPrincipal(t *testing.T) {
 		return r.last().Key
 	}
 	a := key("app", "1")
-	sum := sha256.Sum256([]byte("3:app1")) // a proxy makes the same, so it may not change
+	sum := sha256.Sum256([]byte("3:app1")) // a proxy derives the same key, so the formula must not change
 	require.Equal(t, sum[:16], a[:])
 	require.Equal(t, a, key("app", "1"))
 	require.NotEqual(t, a, key("app", "2"))

@@ -17,7 +17,7 @@ func TestRoomIsFreeWhenAllIsWritten(t *testing.T) {
 	}
 	out, err := codec{}.Marshal(&frame{out: [][]byte{[]byte("head"), b[:60_000], b[60_000:], []byte("tail")}, room: r.buf})
 	require.NoError(t, err)
-	reader := out.Reader() // as the transport does: its own references
+	reader := out.Reader() // takes its own references, as the transport does
 	out.Free()
 
 	var second room

@@ -23,8 +23,8 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// directed is a real replica, the only voter of its cluster, that plays the role which the test gives
-// to a node: it follows, fails to confirm its lead, or refuses.
+// directed is a real replica, the only voter of its cluster, whose apparent role the test controls through a fake node.
+// It can appear to be a follower, fail to confirm its leadership, or refuse batches.
 type directed struct {
 	*replica.Replica
 	role        *node
@@ -81,13 +81,14 @@ func (d directed) ReadIndex(ctx context.Context) (record.Position, error) {
 	return d.Replica.ReadIndex(ctx)
 }
 
-// topicRig is a server over a real replica. root may do everything, and alice what the test's policy says.
+// topicRig is a server over a real replica. The client root may do everything, and the client alice may do what the
+// test's policy allows.
 type topicRig struct {
 	*policed
 	real        *replica.Replica
 	ctx         context.Context
 	root, alice logv1.TopicsClient
-	onConsumers *atomic.Pointer[func()] // runs once, when a call next turns to the dispatcher
+	onConsumers *atomic.Pointer[func()] // runs once, at the server's next call of Consumers
 	onElection  *atomic.Pointer[func()] // runs once, before the next batch; until then the view shows an earlier term
 }
 
@@ -107,7 +108,7 @@ func startTopics(t *testing.T, policy string, tweak ...func(*server.Config)) *to
 	ran := make(chan struct{})
 	go func() {
 		defer close(ran)
-		_ = rep.Run(t.Context()) // an early end fails the calls
+		_ = rep.Run(t.Context()) // if Run ends early, the test's calls fail
 	}()
 	t.Cleanup(func() {
 		<-ran
@@ -156,7 +157,7 @@ func recordAt(topic, value string, offset uint64) *logv1.TopicProduceRequest {
 	return req
 }
 
-// batchOf returns a request with a part for each list of a topic and values.
+// batchOf returns a request with one part for each list. A list holds a topic's name, followed by the values.
 func batchOf(parts ...[]string) *logv1.ProduceBatchRequest {
 	req := &logv1.ProduceBatchRequest{}
 	for _, p := range parts {

@@ -131,7 +131,7 @@ func TestBookClientRunsUnchanged(t *testing.T) {
 		b.checkRecord(t, resp, want, uint64(i))
 	}
 
-	// Past the end: a status with the book's sentence.
+	// A read past the end fails with the error message that the book uses.
 	err := cc.Invoke(ctx, "/log.v1.Log/Consume", b.consume(2), b.new("ConsumeResponse"))
 	require.Equal(t, codes.OutOfRange, status.Code(err))
 	require.Contains(t, status.Convert(err).Proto().String(), "The requested offset is outside the log's range: 2")
@@ -155,7 +155,7 @@ func TestBookClientRunsUnchanged(t *testing.T) {
 		require.NoError(t, cs.RecvMsg(resp))
 		b.checkRecord(t, resp, want, uint64(i))
 	}
-	// It waits at the end of the log, and goes on when there is more.
+	// The consume stream waits at the end of the log, and continues when a record arrives.
 	require.NoError(t, cc.Invoke(ctx, "/log.v1.Log/Produce", b.produce("fifth", 0), b.new("ProduceResponse")))
 	resp := b.new("ConsumeResponse")
 	require.NoError(t, cs.RecvMsg(resp))
