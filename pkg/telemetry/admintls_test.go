@@ -198,7 +198,7 @@ func TestAdminTLSCommands(t *testing.T) {
 	for name, tt := range map[string]struct {
 		address string
 		certs   cli.Certs
-		says    string // empty: it works
+		says    string // part of the error; empty: the command succeeds
 	}{
 		"operator, from elsewhere":       {far, admin, ""},
 		"client, from elsewhere":         {far, client, "role admin is needed"},

@@ -6,7 +6,7 @@ import (
 	metrics "github.com/hashicorp/go-metrics"
 )
 
-// Bridged is the number of go-metrics keys taken over.
+// Bridged returns the number of mappings from go-metrics keys to Prometheus metrics.
 func Bridged() int { return len(bridge()) }
 
 // TouchAll gives every bridged metric a value.

@@ -13,8 +13,8 @@ import (
 	"github.com/logd-io/logd/pkg/telemetry"
 )
 
-// BenchmarkUnaryCounted compares what counting one unary call costs with
-// go-grpc-middleware's provider and here.
+// BenchmarkUnaryCounted compares the cost of counting one unary call in this package with the cost in
+// go-grpc-middleware's provider.
 func BenchmarkUnaryCounted(b *testing.B) {
 	info := &grpc.UnaryServerInfo{FullMethod: logv1.Log_Produce_FullMethodName}
 	ours, err := telemetry.ServerCalls(prometheus.NewRegistry(), logv1.Log_ServiceDesc)

@@ -82,7 +82,7 @@ func TestMonitorDropsLinesForASlowWatcher(t *testing.T) {
 	lines, _ := watchLog(t, a, "log_level=debug")
 	require.Eventually(t, l.IsDebug, 20*time.Second, time.Millisecond)
 	const n = 8000
-	pad := strings.Repeat(".", 4<<10) // more in all than sockets take
+	pad := strings.Repeat(".", 4<<10) // together, the lines exceed the socket buffers
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -158,7 +158,7 @@ func TestTheEndDoesNotWaitForAWatcherThatHangs(t *testing.T) {
 	require.NoError(t, err)
 	require.Eventually(t, l.IsDebug, 20*time.Second, time.Millisecond)
 	pad := strings.Repeat(".", 64<<10)
-	for range 1000 { // more than sockets and the watcher's queue take
+	for range 1000 { // more than the socket buffers and the watcher's queue hold
 		l.Debug("a line that is long", "pad", pad)
 	}
 	a.cancel()

@@ -21,9 +21,9 @@ import (
 	"github.com/logd-io/logd/pkg/telemetry"
 )
 
-// reader is a writer whose Write hangs until the other end reads.
+// reader imitates a pipe with a stalled reader: Write blocks until the test lets the reading begin.
 type reader struct {
-	read  chan struct{} // closed when it begins to read
+	read  chan struct{} // closed to unblock Write
 	lines strings.Builder
 }
 
@@ -78,7 +78,7 @@ logd_log_lines_dropped_total %d
 	}
 }
 
-// disk is full after room bytes.
+// disk is a writer that accepts a limited number of bytes, and then fails like a full disk.
 type disk struct {
 	room  int
 	lines strings.Builder

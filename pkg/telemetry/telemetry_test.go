@@ -49,7 +49,8 @@ type place struct {
 
 func (p place) String() string { return "node at " + p.Addr }
 
-// raft logs whole nodes, and JSON would show their fields.
+// The raft library logs nodes as structs with a String method. Plain JSON encoding would show their fields instead of
+// that text.
 func TestStringersAreLoggedAsText(t *testing.T) {
 	for _, format := range []string{"json", "text"} {
 		var out bytes.Buffer
@@ -79,8 +80,7 @@ func TestStringersAreLoggedAsText(t *testing.T) {
 	}
 }
 
-// newBridged returns a registry as a main makes it, with a value in every bridged metric of raft that
-// the test reads.
+// newBridged returns a registry like the one that the programs create, and a go-metrics instance that feeds it.
 func newBridged(t *testing.T) (*prometheus.Registry, *metrics.Metrics) {
 	t.Helper()
 	reg := telemetry.NewRegistry("logd", telemetry.ReadBuild("1.2.3"))
@@ -102,7 +102,7 @@ func TestSinkRenamesAndScales(t *testing.T) {
 	m.IncrCounterWithLabels([]string{"raft", "replication", "appendEntries", "logs"}, 5, peer)
 	m.IncrCounter([]string{"raft", "replication", "appendEntries", "logs", "n1"}, 5)
 	m.IncrCounter([]string{"serf", "events", "attacker-chosen"}, 1)
-	m.IncrCounter([]string{"serf", "member", "left"}, 2) // has two names
+	m.IncrCounter([]string{"serf", "member", "left"}, 2) // exported under two metric names
 
 	require.NoError(t, promtest.GatherAndCompare(reg, strings.NewReader(`
 # HELP logd_raft_append_entries_total Entries sent to a peer.
@@ -140,7 +140,7 @@ func TestNamesAreLinted(t *testing.T) {
 	require.NoError(t, err)
 	for _, p := range problems {
 		if strings.HasPrefix(p.Metric, "go_") || strings.HasPrefix(p.Metric, "process_") {
-			continue // the library's
+			continue // the Prometheus library's own metrics
 		}
 		t.Errorf("%s: %s", p.Metric, p.Text)
 	}
@@ -171,7 +171,7 @@ func startAdmin(t *testing.T, o telemetry.AdminOptions) admin {
 	a, err := telemetry.OpenAdmin(o)
 	require.NoError(t, err)
 	ctx, cancel := context.WithCancel(t.Context())
-	run := admin{a, cancel, make(chan error, 1)} // 1: Run's result, whenever it is fetched
+	run := admin{a, cancel, make(chan error, 1)} // room for Run's result, whenever the test reads it
 	go func() { run.done <- a.Run(ctx) }()
 	t.Cleanup(func() {
 		cancel()
@@ -188,7 +188,7 @@ func get(t *testing.T, url, host string) (int, string) {
 }
 
 func TestAdmin(t *testing.T) {
-	reasons := make(chan []string, 1) // 1: the result of the next readiness check
+	reasons := make(chan []string, 1) // holds the result of the next readiness check
 	a := startAdmin(t, telemetry.AdminOptions{
 		Gatherer: telemetry.NewRegistry("logd", telemetry.ReadBuild("1.2.3")),
 		Ready:    func() []string { return <-reasons },

@@ -67,7 +67,7 @@ func TestWhereTracesGo(t *testing.T) {
 	}
 }
 
-// Traces come by HTTP, too, and under the name that the environment gives the service.
+// Traces can also be exported over HTTP. They carry the service name that the environment sets.
 func TestTracesByHTTP(t *testing.T) {
 	t.Setenv("OTEL_SERVICE_NAME", "orders-log")
 	t.Setenv("OTEL_RESOURCE_ATTRIBUTES", "team=storage")
