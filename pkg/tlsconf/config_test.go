@@ -27,7 +27,7 @@ func shake(t *testing.T, server, client *tls.Config) (cs tls.ConnectionState, se
 		cs  tls.ConnectionState
 		err error
 	}
-	done := make(chan end, 1) // one end, sent once
+	done := make(chan end, 1) // room for the server's one result
 	go func() {
 		raw, err := lis.Accept()
 		if err != nil {
@@ -111,8 +111,7 @@ func TestServerRefuses(t *testing.T) {
 	node := ca.Source(t, tlsconf.RoleStorage, "n1")
 	server := node.Server([]string{"h2"}, tlsconf.RoleStorage, tlsconf.RoleProxy)
 
-	// A client that shows any certificate and believes any server, so that it is
-	// the server that refuses.
+	// This client presents any certificate and trusts any server, so every refusal comes from the server.
 	raw := func(files *tlsconf.Files, change func(*tls.Config)) *tls.Config {
 		c := &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"h2"}}
 		if files != nil {
@@ -188,7 +187,7 @@ func TestServerRefuses(t *testing.T) {
 			for _, part := range tc.says {
 				require.ErrorContains(t, serverErr, part)
 			}
-			// The same certificate authority still lets the right ones in.
+			// The server still accepts a valid certificate of the same certificate authority.
 			_, serverErr, clientErr = shake(t, server, raw(&good, nil))
 			require.NoError(t, serverErr)
 			require.NoError(t, clientErr)
@@ -212,7 +211,7 @@ func TestClientRefuses(t *testing.T) {
 		require.NoError(t, err)
 		return []*url.URL{u}
 	}
-	// A server that takes anyone, so that it is the client that refuses.
+	// This server accepts any client, so every refusal comes from the client.
 	raw := func(files tlsconf.Files, change func(*tls.Config)) *tls.Config {
 		c := &tls.Config{Certificates: []tls.Certificate{tlstest.KeyPair(t, files)}, NextProtos: []string{tlsconf.ALPNRaft}}
 		if change != nil {

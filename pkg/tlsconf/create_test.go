@@ -166,7 +166,7 @@ func TestLoadNamesTheFile(t *testing.T) {
 	}
 }
 
-// Files put together by hand: one without its last line's end, another out of YAML.
+// Load accepts PEM files that were assembled by hand: concatenated without final newlines, or indented as in YAML.
 func TestPEMFilesMadeByHand(t *testing.T) {
 	ca, other := tlstest.NewCA(t, "prod"), tlstest.NewCA(t, "prod")
 	good := ca.Files(t, tlsconf.RoleStorage, "n1")
@@ -174,7 +174,7 @@ func TestPEMFilesMadeByHand(t *testing.T) {
 	dir := t.TempDir()
 	files := tlsconf.Files{CA: filepath.Join(dir, "ca"), Cert: filepath.Join(dir, "cert"), Key: filepath.Join(dir, "key")}
 	for path, content := range map[string]string{
-		files.CA:   text(other.CertFile) + text(good.CA) + text(good.Cert), // a holder beside CAs does no harm
+		files.CA:   text(other.CertFile) + text(good.CA) + text(good.Cert), // a leaf certificate among the CAs does no harm
 		files.Cert: "    " + strings.ReplaceAll(text(good.Cert), "\n", " \n    "),
 		files.Key:  "\n\t" + strings.ReplaceAll(text(good.Key), "\n", "\r\n\t"),
 	} {
