@@ -12,9 +12,8 @@ import (
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
-// BenchmarkWriteAndSync compares a write and a sync through OS with the bare
-// system calls on a file like it, in turns. The figure to watch is x-bare: the
-// rate as a share of the bare one's.
+// BenchmarkWriteAndSync alternates between a write and sync through vfs.OS and the bare system calls on a similar file.
+// The figure to watch is x-bare: the rate of vfs.OS divided by the rate of the bare calls.
 func BenchmarkWriteAndSync(b *testing.B) {
 	const fileBytes = 64 << 20
 	for _, size := range []int{64 << 10, 4 << 20} {

@@ -64,7 +64,7 @@ func TestHang(t *testing.T) {
 			f := faultfs.Wrap(memfs.New(), faultfs.When(faultfs.Is(faultfs.Sync), hang.Act))
 			file, err := f.Create("/f")
 			require.NoError(t, err)
-			done := make(chan error, 1) // the one sync
+			done := make(chan error, 1) // room for the result of the sync
 			go func() { done <- file.Sync() }()
 			<-hang.Entered()
 			require.Empty(t, done)

@@ -11,7 +11,8 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// all returns what every crash of f now leaves of name: its bytes, or "absent".
+// all returns every content that the named file can have if f crashes at this point. A missing file appears as
+// "absent".
 func all(t *testing.T, f *memfs.FS, name string) map[string]bool {
 	t.Helper()
 	left := map[string]bool{}
@@ -63,7 +64,7 @@ func TestCrashBetweenWrites(t *testing.T) {
 	require.Equal(t, want, all(t, f, "/d/f"))
 }
 
-// A size is lost or kept whatever becomes of the bytes.
+// A crash loses or keeps a file's new size independently of the new bytes.
 func TestCrashOfSize(t *testing.T) {
 	f := recording(t)
 	file := create(t, f, "/d/f", sector('a'))
@@ -77,7 +78,7 @@ func TestCrashOfSize(t *testing.T) {
 	}, all(t, f, "/d/f"))
 }
 
-// A cut zeroes the rest of its block. Those zeros may survive a crash together with the old size.
+// A truncation zeroes the rest of the last block. Those zeros may survive a crash together with the old size.
 func TestCrashInsideACut(t *testing.T) {
 	f := recording(t)
 	file := create(t, f, "/d/f", bytes.Repeat([]byte{'a'}, 5000))
@@ -124,7 +125,8 @@ func TestCrashShowsStaleSectors(t *testing.T) {
 	require.False(t, stale(true))
 }
 
-// A journalling filesystem keeps names in order; a weaker one any of them.
+// A journalling filesystem persists new directory entries in order. A weaker one may keep any subset of them in a
+// crash, and so does memfs.
 func TestCrashOfNamesInAnyOrder(t *testing.T) {
 	f := recording(t)
 	require.NoError(t, create(t, f, "/d/1", nil).Close())
