@@ -17,7 +17,7 @@ import (
 
 const (
 	moveProducers = 16
-	moveTarget    = 5 // heartbeat timeouts, without any acknowledgement
+	moveTarget    = 5 // the longest allowed time without an acknowledgement, in heartbeat timeouts
 	settled       = 200
 )
 

@@ -21,7 +21,7 @@ const (
 	watchMemoryTarget = 40 // MiB
 )
 
-// crowd stands for proxies without calls. It holds their TLS connections and gossip members.
+// crowd simulates idle proxies. It holds their TLS connections and gossip members.
 type crowd struct {
 	watching *errgroup.Group
 	members  []*membershiptest.Sidecar
@@ -88,7 +88,7 @@ func (b *bench) sidecars(ctx context.Context, w *world) (err error) {
 	return nil
 }
 
-// join adds one of that many gossip members, which contacts every node as a proxy does.
+// join adds a gossip member, which contacts every node as a proxy does. It takes the crowd's final number of members.
 func (c *crowd) join(w *world, of int) error {
 	label, text, nodes := w.Gossip()
 	key, err := membership.ParseKey(text)
@@ -120,7 +120,7 @@ func (c *crowd) watch(ctx context.Context, w *world) error {
 
 // close waits for the watchers, whose context has ended, and closes the members.
 func (c *crowd) close() error {
-	_ = c.watching.Wait() // the first error is the cause of the context
+	_ = c.watching.Wait() // its first error is already reported through context.Cause
 	var closing errgroup.Group
 	for _, m := range c.members {
 		closing.Go(m.Close)

@@ -71,8 +71,9 @@ func (b *bench) catchup(ctx context.Context, w *world) error {
 	return nil
 }
 
-// timeToReach returns how long a starting node takes from its first answer until it shows position. It then asks on one
-// connection, because a handshake for each question would take a fifth of the CPU time from the nodes.
+// timeToReach returns how long a starting node takes from its first answer until its Stats report the given position.
+// After that first answer, it polls over one connection, because a handshake for each call would take a fifth of the
+// CPU time from the nodes.
 func (w *world) timeToReach(ctx context.Context, n *harness.Node, position uint64) (time.Duration, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, 5*time.Minute, fmt.Errorf("%s does not catch up; is the disk full?", n.Name))
 	defer cancel()

@@ -18,15 +18,15 @@ type contender struct {
 	written func(context.Context) (uint64, error)
 	// write writes a record and waits for the answer. Clients with different numbers write concurrently.
 	write func(ctx context.Context, client int, record []byte) error
-	// stream writes records of size bytes while more returns true, with at most 1,024 unanswered. It returns
-	// how many were acknowledged. nil: not supported.
+	// stream writes records of the given size as long as the callback returns true, with at most 1,024 unanswered. It
+	// returns how many were acknowledged. nil: not supported.
 	stream func(ctx context.Context, size int, more func(sent int) bool) (acked int, err error)
-	// read reads n records in order, starting at offset from. nil: not supported.
+	// read reads n records in order, starting at the given offset. nil: not supported.
 	read func(ctx context.Context, from uint64, n int) error
-	// follow calls got for each record as it arrives, starting at offset from, until ctx ends.
-	// nil: not supported.
+	// follow passes each record to the callback as it arrives, starting at the given offset, until ctx ends. nil: not
+	// supported.
 	follow func(ctx context.Context, from uint64, got func(value []byte)) error
-	// queue creates a queue for that number of workers, starting at offset from. nil: not supported.
+	// queue creates a queue for that number of workers, starting at the given offset. nil: not supported.
 	queue func(ctx context.Context, from uint64, workers int) (queue, error)
 }
 
@@ -65,7 +65,7 @@ func (c *contender) counted(ctx context.Context, f func() (benchkit.Load, error)
 	return load, err
 }
 
-// compare measures the contenders for which can returns true.
+// compare measures the contenders that satisfy the predicate, and skips the others.
 func (b *bench) compare(ctx context.Context, title string, can func(*contender) bool, measure func(context.Context, *contender, time.Duration) (benchkit.Load, error)) (benchkit.Results, error) {
 	var cs []benchkit.Contender
 	for _, c := range b.contenders {
@@ -86,7 +86,7 @@ func (b *bench) compare(ctx context.Context, title string, can func(*contender) 
 // fill writes n records of size bytes to each cluster that takes streams.
 func (b *bench) fill(ctx context.Context, size, n int) error {
 	for _, c := range b.contenders {
-		if c.stream == nil || c.name == direct { // direct and proxied share one cluster
+		if c.stream == nil || c.name == direct { // logd's two contenders share one cluster
 			continue
 		}
 		if _, err := c.stream(ctx, size, func(sent int) bool { return sent < n }); err != nil {

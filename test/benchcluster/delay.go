@@ -14,9 +14,9 @@ import (
 // jobPause is the time between two records while delays are measured.
 const jobPause = 5 * time.Millisecond
 
-// stopwatch measures how long records take to their receivers. Each record begins with the time of its produce.
+// stopwatch measures how long records take to reach their receivers. Each record begins with the time of its produce.
 type stopwatch struct {
-	begun    time.Time          // those times count from here
+	begun    time.Time          // the times in the records are relative to this one
 	finished chan time.Duration // the delay of each record that a receiver has reported
 }
 
@@ -58,7 +58,7 @@ func (w *stopwatch) delays(ctx context.Context, c *contender, d time.Duration) (
 	return benchkit.Timed(took, time.Since(begun))
 }
 
-// tail measures how long a record takes to a reader at the end of the log.
+// tail measures how long a record takes to reach a reader at the end of the log.
 func (b *bench) tail(ctx context.Context) error {
 	fmt.Printf("\nfrom the start of a produce until a reader, logd's on a follower, has the record, with pauses of %s; CPU in µs a record\n", jobPause)
 	follows := func(c *contender) bool { return c.follow != nil }

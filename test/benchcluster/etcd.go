@@ -17,7 +17,7 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-const etcdHost = 211 // the first of three
+const etcdHost = 211 // the first of three host numbers in the cluster's network
 
 // etcd starts three members and connects to the one that leads. Each record gets its own key, as is
 // usual for a log in etcd. etcd has no streaming writes, and is not meant to be read like a log.
@@ -39,7 +39,7 @@ func (s *setup) etcd(ctx context.Context) (*contender, error) {
 				"--listen-client-urls", url(i, "2379"), "--advertise-client-urls", url(i, "2379"),
 				"--listen-peer-urls", url(i, "2380"), "--initial-advertise-peer-urls", url(i, "2380"),
 				"--initial-cluster", strings.Join(members, ","), "--initial-cluster-state", "new",
-				"--quota-backend-bytes", fmt.Sprint(8 << 30), // all records of a run
+				"--quota-backend-bytes", fmt.Sprint(8 << 30), // enough for all records of a run
 			},
 		}
 		if err := s.start(p); err != nil {
@@ -61,7 +61,7 @@ func (s *setup) etcd(ctx context.Context) (*contender, error) {
 	return &contender{
 		name:    etcd,
 		servers: servers,
-		written: func(ctx context.Context) (uint64, error) { // a write is a revision
+		written: func(ctx context.Context) (uint64, error) { // each write raises etcd's revision by one
 			resp, err := clients[0].Get(ctx, "none")
 			if err != nil {
 				return 0, err

@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	natsHost = 201 // the first of three
+	natsHost = 201 // the first of three host numbers in the cluster's network
 	subject  = "bench"
 	inFlight = 1024
 )
@@ -222,11 +222,11 @@ func readOrdered(ctx context.Context, js jetstream.JetStream, from uint64, n int
 	}, done)
 }
 
-// consumeOrdered passes messages to handle until done has a result or ctx ends. It uses an ordered
+// consumeOrdered passes messages to the handler until the channel delivers a result or ctx ends. It uses an ordered
 // consumer, which repairs gaps by itself.
 func consumeOrdered(ctx context.Context, js jetstream.JetStream, from uint64, handle jetstream.MessageHandler, done <-chan error) error {
 	consumer, err := js.OrderedConsumer(ctx, subject, jetstream.OrderedConsumerConfig{
-		DeliverPolicy: jetstream.DeliverByStartSequencePolicy, OptStartSeq: from + 1, // the first one is number 1
+		DeliverPolicy: jetstream.DeliverByStartSequencePolicy, OptStartSeq: from + 1, // JetStream numbers messages from 1
 	})
 	if err != nil {
 		return err

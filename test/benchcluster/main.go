@@ -62,7 +62,7 @@ type bench struct {
 	contenders []*contender
 }
 
-// around starts logd's cluster, and ends all clusters after the figures.
+// around starts logd's cluster, measures the figures, and then stops all clusters.
 func (s *setup) around(ctx context.Context, figures func(context.Context) error) (err error) {
 	defer func() { err = errors.Join(err, s.closers.Close()) }()
 	c, proxy, leader, err := harness.Up(ctx, harness.Options{Bin: s.bin, Heartbeat: heartbeat})
@@ -101,7 +101,7 @@ func (s *setup) beside(figure func(context.Context) error, peers ...string) func
 type setup struct {
 	*bench
 	dir     string
-	cluster *harness.Cluster // its network has room for the others
+	cluster *harness.Cluster // logd's cluster; the peers use spare addresses of its network
 	proxy   *harness.Proxy
 	leader  *harness.Node
 	closers benchkit.Closers

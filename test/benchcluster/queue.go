@@ -22,9 +22,9 @@ var workerCounts = []int{1, 8, 64}
 
 // queue shares the records of a contender's log among workers.
 type queue interface {
-	// work waits for up to batch records, passes each to got, and acknowledges them. If more returns true, it
-	// goes on with the next batch once the cluster has confirmed the acknowledgements. It returns the number
-	// of confirmed records. Workers with different numbers work concurrently.
+	// work waits for a batch of at most the given size, calls got() for each record, and acknowledges the records. If
+	// more() returns true, it goes on with the next batch once the cluster has confirmed the acknowledgements. It
+	// returns the number of confirmed records. Workers with different numbers work concurrently.
 	work(ctx context.Context, worker, batch int, got func(value []byte), more func() bool) (int, error)
 	// state returns how many records are not finished, and how many workers wait.
 	state(ctx context.Context) (open uint64, waiting int, err error)
@@ -34,8 +34,8 @@ type queue interface {
 
 func hasQueues(c *contender) bool { return c.queue != nil }
 
-// withQueue runs measure on a new queue with the last backlog records of the log. It makes sure that
-// the cluster has finished as many records as measure has counted.
+// withQueue runs a measurement on a new queue, whose backlog is the given number of records at the end of the log. It
+// returns an error unless the cluster has finished as many records as the measurement has counted.
 func (c *contender) withQueue(ctx context.Context, backlog, workers int, measure func(queue) (benchkit.Load, error)) (load benchkit.Load, err error) {
 	end, err := c.written(ctx)
 	if err != nil {
@@ -111,7 +111,7 @@ func workOff(ctx context.Context, q queue, backlog, workers, batch int, d time.D
 	return benchkit.Done(int(finished.Load()), begun), context.Cause(ctx)
 }
 
-// queueDelay measures how long a record takes to a worker that waits for it.
+// queueDelay measures how long a record takes to reach a worker that waits for it.
 func (b *bench) queueDelay(ctx context.Context) error {
 	fmt.Printf("\nfrom the start of a produce until a waiting worker has the record, with pauses of %s; CPU in µs a record\n", jobPause)
 	for _, workers := range workerCounts {
@@ -129,15 +129,16 @@ func (b *bench) queueDelay(ctx context.Context) error {
 	return nil
 }
 
-// crew is workers that wait for single records. They report a record's delay once its acknowledgement
-// is confirmed.
+// crew is a group of workers that wait for single records. They report a record's delay once its acknowledgement is
+// confirmed.
 type crew struct {
 	stopwatch
 	queue   queue
 	workers int
 }
 
-// withCrew runs measure once all workers wait on an empty queue. The error of a worker ends its ctx.
+// withCrew runs a measurement once all workers wait on an empty queue. A worker's error cancels the measurement's
+// context.
 func (c *contender) withCrew(ctx context.Context, workers int, measure func(context.Context, *crew) (benchkit.Load, error)) (benchkit.Load, error) {
 	return c.withQueue(ctx, 0, workers, func(q queue) (benchkit.Load, error) {
 		var wg sync.WaitGroup
@@ -147,7 +148,7 @@ func (c *contender) withCrew(ctx context.Context, workers int, measure func(cont
 		w := &crew{stopwatch: newStopwatch(), queue: q, workers: workers}
 		for i := range workers {
 			wg.Go(func() { end(w.work(ctx, i)) })
-			time.Sleep(time.Until(w.begun.Add(time.Duration(i) * receiveWait / receivers))) // spreads the ends of their waits
+			time.Sleep(time.Until(w.begun.Add(time.Duration(i) * receiveWait / receivers))) // staggers the workers' timeouts
 		}
 		if err := w.gather(ctx); err != nil {
 			return benchkit.Load{}, err

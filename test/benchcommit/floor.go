@@ -47,8 +47,8 @@ func inFloors(results benchkit.Results) float64 {
 	return benchkit.MedianValue(ratios)
 }
 
-// syncs measures small writes and their syncs in a preallocated file. Each sync blocks its thread for longer, as
-// in the programs of build.sh, so the time includes how late the kernel wakes that thread.
+// syncs measures small writes and their syncs in a preallocated file. After each sync it blocks its thread for
+// d.slower, as the programs from build.sh do. So the time includes the kernel's delay in waking that thread.
 func (d disk) syncs(ctx context.Context, dir string, span time.Duration) (_ benchkit.Load, err error) {
 	name := filepath.Join(dir, "sync")
 	f, err := vfs.OS{}.Create(name)
@@ -65,7 +65,7 @@ func (d disk) syncs(ctx context.Context, dir string, span time.Duration) (_ benc
 		at += int64(len(block))
 		err = errors.Join(err, f.Sync())
 		pause := unix.NsecToTimeval(int64(d.slower))
-		_, _ = unix.Select(0, nil, nil, nil, &pause) // a signal only shortens one of many
+		_, _ = unix.Select(0, nil, nil, nil, &pause) // a signal would shorten only one pause of many
 		return err
 	})
 }

@@ -65,7 +65,7 @@ func main() {
 
 func (d disk) name() string { return "sync+" + d.slower.String() }
 
-// The ways to a cluster.
+// The routes by which a client reaches a cluster.
 const (
 	toLeader = iota
 	viaProxy
@@ -74,7 +74,7 @@ const (
 // cluster is a running cluster with its clients.
 type cluster struct {
 	*harness.Cluster
-	clients [2][]logv1.LogClient // by way
+	clients [2][]logv1.LogClient // indexed by toLeader or viaProxy
 }
 
 func (b *bench) start(ctx context.Context, bin, dir string) (*cluster, error) {
@@ -166,7 +166,8 @@ func closedLoop(callers int) loop {
 	}
 }
 
-// contenders returns both versions, under the produces that run makes on that way.
+// contenders returns a contender for each version. Each produces in the given loop, over the given route (toLeader or
+// viaProxy).
 func (b *bench) contenders(clusters map[string]*cluster, way int, run loop) (both []benchkit.Contender) {
 	for _, name := range []string{current, old} {
 		clients := clusters[name].clients[way]

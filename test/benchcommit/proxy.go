@@ -12,11 +12,12 @@ import (
 	"github.com/logd-io/logd/test/benchkit"
 )
 
-// openRate is the calls a second of the open loop.
+// openRate is how many calls the open loop starts per second.
 const openRate = 2000
 
-// throughProxy compares the versions through their proxies. Proxies and leaders wait for callers that they have just
-// answered. That should help callers that wait for their answers, and must not delay an open loop.
+// throughProxy compares the versions through their proxies. Proxies and leaders delay a batch briefly, so that callers
+// that they have just answered can add their next records. That should help a closed loop, and must not delay an open
+// loop.
 func (b *bench) throughProxy(ctx context.Context, d disk, clusters map[string]*cluster) error {
 	for _, l := range []struct {
 		name string

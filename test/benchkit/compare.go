@@ -26,10 +26,10 @@ type Result struct {
 // PerSecond returns the throughput, which most goals compare.
 func PerSecond(r Result) float64 { return r.Load.PerSecond }
 
-// P50 is the median of the calls, in seconds.
+// P50 returns the median duration of a call, in seconds.
 func P50(r Result) float64 { return r.Load.P50.Seconds() }
 
-// P99 is the 99th percentile of the calls, in seconds.
+// P99 returns the 99th percentile of the calls' durations, in seconds.
 func P99(r Result) float64 { return r.Load.P99.Seconds() }
 
 // CPU returns a column's CPU time in microseconds per record, which equals seconds per million records.

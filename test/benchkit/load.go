@@ -44,7 +44,7 @@ func Run(ctx context.Context, workers int, d time.Duration, call func(ctx contex
 	return Timed(slices.Concat(took...), elapsed)
 }
 
-// Timed returns the load of calls with these durations. It sorts all.
+// Timed returns the load of calls with these durations. It sorts the slice in place.
 func Timed(all []time.Duration, elapsed time.Duration) (Load, error) {
 	if len(all) == 0 {
 		return Load{}, errors.New("nothing was done in the time")
@@ -58,8 +58,8 @@ func Timed(all []time.Duration, elapsed time.Duration) (Load, error) {
 	}, nil
 }
 
-// Done returns the load of count records handled since begun. It is for records whose individual durations have
-// no meaning.
+// Done returns the load for a number of records that were handled since the given time. It is for records whose
+// individual durations have no meaning.
 func Done(count int, begun time.Time) Load {
 	return Load{Count: count, PerSecond: float64(count) / time.Since(begun).Seconds()}
 }

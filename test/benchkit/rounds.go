@@ -35,7 +35,8 @@ func Interleave[T any](ctx context.Context, s Settings, n int, measure func(ctx 
 	return got, nil
 }
 
-// Median returns the median of of(x) over xs. Of two middle values it returns the higher one.
+// Median applies the function to each element of xs and returns the median of the results. Of two middle values it
+// returns the higher one.
 func Median[T any](xs []T, of func(T) float64) float64 {
 	v := make([]float64, len(xs))
 	for i, x := range xs {

@@ -52,7 +52,7 @@ func (b *bench) append(ctx context.Context) error {
 	return nil
 }
 
-// appendRound gives every store slices in turn and returns their rates.
+// appendRound lets the stores append in turn, one time slice each, and returns their rates.
 func (b *bench) appendRound(ctx context.Context, size, batch int) (rates []float64, err error) {
 	dir, remove, err := b.temp()
 	if err != nil {

@@ -17,8 +17,8 @@ const (
 	soloUUID = "00000000-0000-4000-8000-000000000001"
 )
 
-// solo is a cluster of one node: the storage of a node with all that a node
-// keeps, checkpoints, votes and the offset index.
+// solo is a cluster of one node. It stores everything that a real node does, including checkpoints, votes and the
+// offset index.
 type solo struct {
 	*replica.Replica
 	cancel context.CancelFunc
@@ -83,8 +83,8 @@ func batch(n, size int) replica.Batch {
 	return b
 }
 
-// produce appends batches until their records have total bytes. inFlight is how many batches are submitted and
-// not yet decided. Batches that wait share an entry.
+// produce appends batches until their records add up to the given number of bytes. inFlight is how many batches are
+// submitted and not yet decided. Batches that wait share an entry.
 func (s *solo) produce(ctx context.Context, b replica.Batch, inFlight int, total int64) error {
 	bytes := int64(len(b.Records))
 	var waiting []*replica.Pending

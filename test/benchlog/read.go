@@ -19,12 +19,12 @@ const (
 	perEntry     = 64 // records in an entry of a log that is read by offset
 	fetchBytes   = 1 << 20
 	readTarget   = 2e6 // records a second
-	coldTarget   = 0.8 // of the file's own speed
+	coldTarget   = 0.8 // as a fraction of the speed of plain file reads
 	coldLogBytes = 1 << 30
 )
 
-// read measures sequential reads of 1 KiB from the page cache: entry by entry
-// beside the peers, and by offset in fetches of 1 MiB, as consumers read.
+// read measures sequential reads of 1 KiB records from the page cache. It reads entry by entry, to compare with the
+// peers, and by offset in fetches of 1 MiB, as consumers do.
 func (b *bench) read(ctx context.Context) error {
 	dir, remove, err := b.temp()
 	if err != nil {
