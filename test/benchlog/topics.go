@@ -15,15 +15,16 @@ import (
 	"github.com/logd-io/logd/test/benchkit"
 )
 
-// The logs of the topics figure. A batch has one record: that is the most work for the index.
+// These constants size the logs of the topics benchmark. Each batch has one record, which is the most work for the
+// index.
 const (
 	topicBatches  = 1_998_000 // the newest offset file, which is in memory, is nearly full
-	topicBytes    = 200       // of a batch
+	topicBytes    = 200       // the size of a batch
 	topicPerEntry = 1000
 )
 
-// topics measures the index of a log without topics, and with 1, 1,000 and 10,000 of them in
-// random order.
+// topics measures the offset index of a log without topics, and of logs with 1, 1,000 and 10,000 topics whose batches
+// are interleaved at random.
 func (b *bench) topics(ctx context.Context) error {
 	fmt.Printf("\n%d batches of %d bytes. Append includes publish. The rest is after a reopen; a read takes one whole topic.\n", topicBatches, topicBytes)
 	fmt.Println("topics  append ns  publish ns  open ms  heap MiB  tail µs  lookup µs  cold ms  read MB/s  cold MB/s")
@@ -92,7 +93,7 @@ func (t *topicLog) measure(rounds int) error {
 	return nil
 }
 
-// timed returns a function that calls f n times and returns the mean time in units.
+// timed returns a function that calls f n times and returns the mean time per call, as a multiple of unit.
 func timed(n int, unit time.Duration, f func() error) func() (float64, error) {
 	return func() (float64, error) {
 		began := time.Now()
@@ -159,7 +160,7 @@ func (t *topicLog) chill() error {
 	return errors.Join(err, t.close(), forget(names), t.open(), forget(names))
 }
 
-// heap opens the log and returns the MiB that it holds after some lookups.
+// heap opens the log and returns how many MiB of heap the log uses after some lookups.
 func (t *topicLog) heap() (float64, error) {
 	inUse := func() float64 {
 		var m runtime.MemStats
@@ -176,7 +177,7 @@ func (t *topicLog) heap() (float64, error) {
 	return inUse() - before, err
 }
 
-// read returns how many batches one read from offset brings.
+// read makes one read at offset, and returns the number of batches that it got.
 func (t *topicLog) read(c commitlog.Chain, offset uint64, maxBytes int) (int, error) {
 	room := func(n int) []byte { return t.buf[:n] }
 	if c.Topic == 0 {
@@ -187,21 +188,21 @@ func (t *topicLog) read(c commitlog.Chain, offset uint64, maxBytes int) (int, er
 	return len(got), err
 }
 
-// tail reads the newest batch of some topic.
+// tail reads the newest batch of a random topic.
 func (t *topicLog) tail() error {
 	c := t.heads[t.random.IntN(len(t.heads))]
 	_, err := t.read(c, c.Next-1, fetchBytes)
 	return err
 }
 
-// lookup reads some batch of some topic.
+// lookup reads a random batch of a random topic.
 func (t *topicLog) lookup() error {
 	c := t.heads[t.random.IntN(len(t.heads))]
 	_, err := t.read(c, t.random.Uint64N(c.Next), 1)
 	return err
 }
 
-// readTopic reads all of the first topic, and returns the MB of its records a second.
+// readTopic reads all of the first topic, and returns the rate in MB of records per second.
 func (t *topicLog) readTopic() (float64, error) {
 	c, began := t.heads[0], time.Now()
 	for offset := uint64(0); offset < c.Next; {

@@ -50,7 +50,7 @@ func main() {
 	os.Exit(c.Main())
 }
 
-// between runs measure while two new clusters are up.
+// between starts a source and a target cluster, passes them to the measure function, and then stops them.
 func (b *bench) between(ctx context.Context, measure func(ctx context.Context, from, to *site) error) (err error) {
 	var from, to site
 	for _, s := range []*site{&from, &to} {
@@ -62,7 +62,7 @@ func (b *bench) between(ctx context.Context, measure func(ctx context.Context, f
 	return measure(ctx, &from, &to)
 }
 
-// speed is a comparison with count records of one size in each round.
+// speed compares the mirror with the plain copy. In each round, both copy the same number of records of one size.
 type speed struct {
 	rounds, size int
 	count        uint64
@@ -122,7 +122,7 @@ func (s *site) await(ctx context.Context, topic string, offset uint64) error {
 	})
 }
 
-// stream appends the records that fill sends, and waits for their acknowledgements.
+// stream appends the records that the fill function sends, and waits for their acknowledgements.
 func (s *site) stream(ctx context.Context, topic string, fill func(send func(*logv1.Record) error) error) error {
 	p, err := s.leader.Topic(topic).Producer(ctx, window)
 	if err != nil {

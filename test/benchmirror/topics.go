@@ -17,7 +17,7 @@ const (
 	idleTime   = 10 * time.Second
 )
 
-// manyTopics prints the cost for a mirror of 10,000 topics to start, to idle and to promote.
+// manyTopics mirrors 10,000 topics, and prints the cost of the mirror's start, of its idling and of a promotion.
 func manyTopics(ctx context.Context, from, to *site) (err error) {
 	for first := 0; first < topicCount; first += partCount {
 		parts := make([]*logv1.TopicRecords, partCount)

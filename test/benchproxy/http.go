@@ -19,7 +19,7 @@ const (
 	liveTails  = 1000
 )
 
-// httpCalls measures what a produce costs logproxy over gRPC and over each way of HTTP.
+// httpCalls measures what a produce costs logproxy over gRPC and over three HTTP routes: raw, base64 and Connect.
 func (b *bench) httpCalls(ctx context.Context, w *world) error {
 	shared, err := w.through(ctx, "grpc", w.proxy, b.conns)
 	if err != nil {

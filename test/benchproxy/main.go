@@ -3,8 +3,9 @@
 // node. The baseline is the same clients connected directly to that node.
 //
 // The same code drives each of them in turn, with the same number of connections, on shared CPUs. After each
-// window it counts the acknowledged records in the log and reads the last ones. One error fails the run. Every
-// goal ends in a line "GOAL <name> <figure> <target> ok|MISS". The line of a future aim begins with NEXT.
+// measurement it counts the acknowledged records in the log and reads the last ones. One error fails the run. The
+// command prints a line "GOAL <name> <figure> <target> ok|MISS" for each goal. For a future goal, the line begins with
+// NEXT instead.
 package main
 
 import (
@@ -65,7 +66,7 @@ type bench struct {
 	targets         []string
 }
 
-// with makes f run against a fresh cluster.
+// with returns a function that starts a fresh cluster and runs f against it.
 func (b *bench) with(f func(context.Context, *world) error) func(context.Context) error {
 	return func(ctx context.Context) (err error) {
 		c, proxy, leader, err := harness.Up(ctx, harness.Options{Bin: b.bin, Heartbeat: heartbeat})

@@ -12,7 +12,7 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// noise is how far two builds that are equally fast differ here.
+// noise is the fraction by which the measurements of two equally fast builds may differ.
 const noise = 0.1
 
 // besideOld measures gRPC through this logproxy and through an older one, in front of the same nodes.

@@ -15,15 +15,15 @@ import (
 //go:embed nginx.conf haproxy.cfg
 var configs embed.FS
 
-// peerHost is where the peers listen, on the network of the cluster.
+// peerHost maps nginx and haproxy to the host numbers at which they listen in the cluster's network.
 var peerHost = map[string]int{nginx: 201, haproxy: 202}
 
-// peerConfig has the values for the configuration of a peer.
+// peerConfig has the values for the configuration file of a peer, which is nginx or haproxy.
 type peerConfig struct {
-	Dir      string // the peer's own
+	Dir      string // the peer's working folder
 	Listen   string // host:port of the plaintext listener
 	Upstream string // host:port of the node
-	Name     string // in the node's certificate
+	Name     string // the name in the node's certificate
 	CA       string
 	Cert     string
 	Key      string

@@ -109,7 +109,8 @@ func (p part) read(ctx context.Context, t *target) (benchkit.Load, error) {
 	return benchkit.Done(int(p.next-p.from), begun), err
 }
 
-// holdStream prints the goals of a stream, which should reach the given share of the direct rate.
+// holdStream checks and prints the goals of a stream. Through logproxy, the stream should reach the given fraction of
+// its rate over a direct connection.
 func holdStream(results benchkit.Results, name string, share float64) {
 	results.Hold(
 		benchkit.Bound{Kind: benchkit.Goal, Name: name, Of: benchkit.PerSecond, Us: logproxy, Them: direct, AtLeast: share},

@@ -22,7 +22,7 @@ const (
 
 var allTargets = []string{direct, logproxy, nginx, haproxy}
 
-// target is one way to a node.
+// target is a set of connections that reach a node, either directly or through one proxy.
 type target struct {
 	name  string
 	conns []grpc.ClientConnInterface

@@ -55,7 +55,7 @@ func (b *bench) unary(ctx context.Context, w *world) error {
 type client struct {
 	logv1.LogClient
 	record benchkit.Record
-	req    *logv1.ProduceRequest // of record
+	req    *logv1.ProduceRequest // the request that carries the record
 	offset uint64                // of the last record that was acknowledged
 	acked  int
 }
@@ -87,7 +87,8 @@ func (c *client) produce(ctx context.Context) error {
 	return nil
 }
 
-// produceUnary lets n clients of t produce for d. way leads directly to the leader, and is used to check the log.
+// produceUnary lets n clients of t produce for the duration d. It checks the log through the other target, which must
+// reach the leader.
 func (w *world) produceUnary(ctx context.Context, way, t *target, n, size int, d time.Duration) (benchkit.Load, error) {
 	from, err := w.next(ctx, way)
 	if err != nil {
@@ -116,7 +117,7 @@ func (w *world) produceUnary(ctx context.Context, way, t *target, n, size int, d
 	return load, nil
 }
 
-// counted checks that the log has grown by acked records since offset from.
+// counted checks that the log has grown, since the given offset, by exactly the number of acknowledged records.
 func (w *world) counted(ctx context.Context, way *target, from uint64, acked int) error {
 	next, err := w.next(ctx, way)
 	if err != nil {

@@ -53,13 +53,13 @@ func (w *world) onlyMutualTLS(ctx context.Context) error {
 	return nil
 }
 
-// next returns the leader's next offset. way must lead to the leader.
+// next returns the leader's next offset. The given target must reach the leader.
 func (w *world) next(ctx context.Context, way *target) (uint64, error) {
 	resp, err := logv1.NewLogClient(way.conns[0]).GetOffsets(ctx, &logv1.GetOffsetsRequest{})
 	return resp.GetNext(), err
 }
 
-// readers returns how many streams of records node n has been asked for.
+// readers returns how many ConsumeStream, Fetch and FetchStream calls node n has received.
 func (w *world) readers(ctx context.Context, n *harness.Node) (float64, error) {
 	values, err := harness.Metrics(ctx, n.Admin)
 	if err != nil {

@@ -1,5 +1,5 @@
-// Command benchtopics measures what topics cost, through a proxy and beside another version of the
-// programs.
+// Command benchtopics measures what topics cost through a proxy, and compares the results with those of another version
+// of the programs.
 //
 // Every goal ends in a line "GOAL <name> <figure> <target> ok|MISS".
 package main
@@ -19,7 +19,7 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// The contenders. Each has a cluster of its own, except that many shares the cluster of named.
+// The names of the contenders. Each has a cluster of its own, except that "64-topics" shares the cluster of "1-topic".
 const (
 	old     = "old"
 	unnamed = "unnamed"
@@ -30,7 +30,7 @@ const (
 const (
 	clients    = 64
 	recordSize = 100
-	readCount  = 300_000 // records that one measurement of reading takes
+	readCount  = 300_000 // the number of records that one read measurement consumes
 )
 
 type bench struct {
@@ -57,7 +57,7 @@ func main() {
 	os.Exit(c.Main())
 }
 
-// around runs the figures while the clusters are up.
+// around starts the clusters, calls the function that takes the measurements, and then stops the clusters.
 func (b *bench) around(ctx context.Context, figures func(context.Context) error) (err error) {
 	for name, bin := range map[string]string{old: b.old, unnamed: b.bin, named: b.bin} {
 		up, proxy, _, failed := harness.Up(ctx, harness.Options{Bin: bin, Heartbeat: time.Second})
