@@ -17,12 +17,12 @@ const (
 // bug is a planted bug, and which checks must catch it.
 type bug struct {
 	name, what string
-	checks     string // one of them catches it
+	checks     string // at least one of these checks must catch the bug
 	plant      func(*config)
 }
 
-// lying plants a bug through a filesystem that does not do what it is asked. Each session, like a process, gets
-// its own lie.
+// lying plants a bug through a filesystem that skips or alters operations and still reports success. Each time the log
+// is opened, f makes a new lie, so that no state survives a simulated restart.
 func lying(f func() lie) func(*config) { return func(c *config) { c.lie = f } }
 
 // skips plants a lie that skips one kind of operation on files with the suffix.
@@ -98,7 +98,7 @@ func removalUnsynced() lie {
 	return dirUnsynced(func(e *event) bool { return e.kind == "remove" && is(e.name, ".seg") })
 }
 
-// dirUnsynced skips the sync of a directory after an event that matches after.
+// dirUnsynced skips the first directory sync that follows each event for which the given function returns true.
 func dirUnsynced(after func(*event) bool) lie {
 	skip := false
 	return func(_ *disk, e *event) bool {

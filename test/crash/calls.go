@@ -11,7 +11,7 @@ import (
 	"github.com/logd-io/logd/pkg/commitlog"
 )
 
-// call makes one call, which changes the log from its current model to after.
+// call runs f, which makes one call to the log. The given model is the expected state once the call has returned.
 func (s *session) call(what string, after *model, f func() error) error {
 	return s.callAs(expect{what: what, before: s.now, after: after}, f)
 }
@@ -26,7 +26,7 @@ func (s *session) callAs(e expect, f func() error) error {
 	return nil
 }
 
-// some makes one call at random.
+// some makes one randomly chosen call to the log or the store.
 func (s *session) some() error {
 	type choice struct {
 		weight int
@@ -83,8 +83,8 @@ func (s *session) append() error {
 	return s.call(fmt.Sprintf("append entries %d to %d", es[0].Index, es[len(es)-1].Index), s.now.with(es), func() error { return s.store1(es) })
 }
 
-// appendTwice appends two entries, each with its own write. Damage that another write follows never looks like a
-// torn tail, even if a power loss removes the durable end.
+// appendTwice appends two entries, each with its own write. Recovery never mistakes damage for a torn tail if a later
+// write follows the damage, even if a power loss has removed the record of the log's durable end.
 func (s *session) appendTwice() error {
 	for range 2 {
 		es := s.fresh(1)
@@ -177,7 +177,7 @@ func (s *session) syncOffsets() error {
 	return s.call("sync the offset index", after, s.log.SyncOffsets)
 }
 
-// startAt returns the start that follows a published batch.
+// startAt returns a log start that lies just after the published batch b.
 func startAt(m *model, b commitlog.Applied) commitlog.Start {
 	return commitlog.Start{Index: b.Index, Term: m.term(b.Index), Offset: b.FirstOffset + uint64(b.Count)}
 }
@@ -223,7 +223,8 @@ func (s *session) sweep() error {
 	return nil
 }
 
-// elsewhere returns the start of another node's checkpoint. This log conflicts with it or does not reach it.
+// elsewhere returns a log start as another node's checkpoint would set it. The local log either has another term at
+// that index or ends before it.
 func (s *session) elsewhere() commitlog.Start {
 	s.term = max(s.term, s.now.term(s.now.last())) + 1
 	low := s.cuttable()

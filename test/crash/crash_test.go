@@ -54,8 +54,7 @@ func TestCrashStates(t *testing.T) {
 	t.Log(stderr + stdout)
 }
 
-// Each planted bug in the table bugs is caught by a check that is meant for it. The same workloads pass without
-// a bug.
+// Each planted bug that bugs() lists is caught by a check that is meant for it. The same workloads pass without a bug.
 func TestPlantedBugs(t *testing.T) {
 	if testing.Short() {
 		t.Skip("make test-race runs it")

@@ -9,9 +9,9 @@ import (
 	"github.com/logd-io/logd/pkg/raftstore"
 )
 
-// damage flips bits in the files that a workload left, in which everything is acknowledged. Each read must then
-// return the right data or report the damage, and nothing may be missing. Some disks also lose the durable end,
-// and may then lose the last write, as README says. These disks do not count as crash states.
+// damage flips bits in the files that a workload left, in which everything is acknowledged. Each read must then return
+// the right data or report the damage, and nothing may be missing. Some disks also lose the record of the log's durable
+// end, and may then lose the last write, as README says. Damaged disks do not count as crash states.
 func (e *enumeration) damage(s *session) *violation {
 	w := newSession(e.cfg, s.mem.Kill(), e.rng)
 	err := w.protect(func() error {
@@ -48,7 +48,7 @@ func (e *enumeration) damage(s *session) *violation {
 	return nil
 }
 
-// flip flips a bit of some file.
+// flip flips one bit of a random file.
 func (s *session) flip() (what string, err error) {
 	var files []string
 	for _, dir := range []string{"/data", "/data/log", "/data/checkpoints"} {
@@ -113,7 +113,7 @@ func (s *session) readDamaged(m *model, mayLose uint64) error {
 	}
 	var gap *commitlog.OffsetGapError
 	if err := s.log.Rewind(next); errors.As(err, &gap) {
-		return nil // replayed from an earlier checkpoint
+		return nil // a node would replay the log from an earlier checkpoint
 	} else if err != nil {
 		return fmt.Errorf("rewind: %w", err)
 	}
@@ -129,7 +129,8 @@ func (s *session) readDamaged(m *model, mayLose uint64) error {
 	return nil
 }
 
-// damagedCheckpoint reports whether a checkpoint is missing or unreadable. An older one is then used.
+// damagedCheckpoint is called when the store differs from m. It reports whether every checkpoint that the store still
+// lists is correct. In that case a missing or unreadable checkpoint explains the difference, and an older one is used.
 func (s *session) damagedCheckpoint(m *model) bool {
 	metas, err := s.store.Snapshots().List()
 	if err != nil {
@@ -137,7 +138,7 @@ func (s *session) damagedCheckpoint(m *model) bool {
 	}
 	for _, meta := range metas {
 		if c, ok := known(meta, m); !ok || readCheckpoint(s.store.Snapshots(), meta, c) != nil {
-			return false // served, and wrong
+			return false // the store lists a wrong checkpoint
 		}
 	}
 	return true

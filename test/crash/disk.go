@@ -10,14 +10,14 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// disk is a memfs that can be made to be full, fail or lie. It knows files by their current names, whereas
-// faultfs knows them by the names they were opened with.
+// disk is a memfs that can simulate a full disk, I/O errors, and operations that falsely report success. It tracks
+// files by their current names, whereas faultfs tracks them by the names they were opened with.
 type disk struct {
 	*memfs.FS
-	lie       lie // nil: honest
+	lie       lie // nil: the disk performs every operation as asked
 	full      bool
 	failSync  int        // the nth sync from now on fails; 0: none
-	failWrite int        // likewise, and that write stops in the middle
+	failWrite int        // the nth write from now on fails halfway; 0: none
 	opening   sync.Mutex // Open opens many files at once, while nothing else runs
 	open      map[string][]*file
 }
@@ -26,7 +26,7 @@ type disk struct {
 type event struct {
 	kind string // sync, syncdir, rename, remove, write, truncate
 	name string // current base name
-	to   string // of a rename, base name
+	to   string // the new base name in a rename
 	dir  string
 	file *file
 	off  int64
@@ -34,7 +34,8 @@ type event struct {
 	size int64
 }
 
-// lie decides about an operation. If it returns true, the disk skips the operation and reports success.
+// lie is a hook that the disk calls before an operation. If it returns true, the disk skips the operation and reports
+// success.
 type lie func(d *disk, e *event) bool
 
 func newDisk(mem *memfs.FS) *disk { return &disk{FS: mem, open: map[string][]*file{}} }
@@ -45,7 +46,7 @@ type file struct {
 	vfs.File
 	d    *disk
 	name string
-	note int // for a lie's own use
+	note int // state that a lie function may keep for this file
 }
 
 func (d *disk) opened(f vfs.File, err error, name string) (vfs.File, error) {

@@ -13,7 +13,7 @@ import (
 
 // limits say how much of a workload is enumerated.
 type limits struct {
-	calls int // of a workload
+	calls int // calls per workload
 	every int // states per operation that are enumerated in order
 	some  int // further states per operation that are drawn at random
 	deep  int // one in this many states has its recovery recorded and crashed after each operation
@@ -24,7 +24,7 @@ type limits struct {
 type run struct {
 	limits
 	seed    uint64
-	want    int64 // states
+	want    int64 // the number of states to check
 	only    int   // the operation to crash at; -1: each
 	cfg     func(*config)
 	hash    maphash.Seed
@@ -59,7 +59,7 @@ func (s *seen) add(sum uint64) bool {
 
 func (r *run) done() bool { return r.stopped.Load() || r.states.Load() >= r.want }
 
-// violation is a promise that was not kept.
+// violation describes a guarantee that the log or the store broke.
 type violation struct {
 	seed, workload uint64
 	check          string // the check that found it
@@ -123,9 +123,10 @@ func (e *enumeration) violation(check string, h history, where string, err error
 	return v
 }
 
-// crash crashes s after each of its operations. again means that s itself began from a crash state.
+// crash checks the states that a crash after each filesystem operation of s can leave. The flag is true if s itself
+// began from a crash state.
 func (e *enumeration) crash(s *session, where string, again bool) *violation {
-	checked := map[[2]uint64]bool{} // by sum and step
+	checked := map[[2]uint64]bool{} // keyed by the state's hash and the step of the history
 	for op := range s.mem.Ops() + 1 {
 		if e.only >= 0 && !again && op != e.only {
 			continue
@@ -172,7 +173,7 @@ func (e *enumeration) crash(s *session, where string, again bool) *violation {
 	return nil
 }
 
-// check opens a crash state and uses it. Sometimes it crashes that session as well.
+// check recovers the log from a crash state and checks that it is usable. Sometimes it crashes that recovery as well.
 func (e *enumeration) check(fs *memfs.FS, want expect, h history, where string, again bool) *violation {
 	deep := !again && e.rng.IntN(e.deep) == 0
 	if deep {

@@ -15,9 +15,9 @@ type model struct {
 	batches []commitlog.Applied // published, in offset order; the first may lie below the start
 	visible uint64
 	synced  uint64 // the offset index is durable up to here
-	high    uint64 // the highest visible of this log, before any rewind
+	high    uint64 // the highest value that the field visible has had; a rewind does not lower it
 	commit  uint64
-	origin  uint64 // the offset at which the log was emptied; topics have batches below it elsewhere
+	origin  uint64 // the offset at which the log was emptied; the topics' earlier batches are not in this log
 
 	// Only for a store.
 	keys   map[string]string
@@ -65,14 +65,14 @@ func (m *model) with(es []commitlog.Entry) *model {
 	return c
 }
 
-// cut returns m without the entries at index from and later.
+// cut returns a copy of m without the entries at the given index and later.
 func (m *model) cut(from uint64) *model {
 	c := m.clone()
 	c.entries = c.entries[:from-m.start.Index-1]
 	return c
 }
 
-// from returns m with its start moved up to s.
+// from returns a copy of m whose log start has advanced to s.
 func (m *model) from(s commitlog.Start) *model {
 	c := m.clone()
 	c.entries = c.entries[s.Index-m.start.Index:]
@@ -81,7 +81,7 @@ func (m *model) from(s commitlog.Start) *model {
 	return c
 }
 
-// rewound returns m without the batches published at offset next and later.
+// rewound returns a copy of m without the batches published at the given offset and later.
 func (m *model) rewound(next uint64) *model {
 	c := m.clone()
 	for len(c.batches) > 0 && c.batches[len(c.batches)-1].FirstOffset >= next {
@@ -122,7 +122,7 @@ func (h history) at(op int) (n int) {
 	return n
 }
 
-// longer returns the model, before or after, that has all entries that may exist.
+// longer returns whichever of e.before and e.after has the higher last index. It has all entries that may exist.
 func (e *expect) longer() *model {
 	if e.after.last() > e.before.last() {
 		return e.after
@@ -130,7 +130,8 @@ func (e *expect) longer() *model {
 	return e.before
 }
 
-// match returns the model to compare with a log that has this start and last entry, cut to that range.
+// match returns the expected model for a recovered log with the given start and last index. The model holds only the
+// entries in that range.
 func (e *expect) match(start commitlog.Start, last uint64) (*model, error) {
 	var side *model
 	switch start {

@@ -20,11 +20,11 @@ import (
 type config struct {
 	store        bool   // use a raftstore, not only a log
 	segmentBytes int64  // small, so that few entries cross segments
-	zeroBytes    int64  // the most zeros ahead of the log's end
-	favour       int    // the call that is made more often than others
+	zeroBytes    int64  // the limit on the zeros that are written ahead of the log's end
+	favour       int    // selects the kind of call that is made more often than the others
 	topicsFrom   uint64 // the first entry whose batches have topics; 0: none
 	bugs         planted.Storage
-	lie          func() lie // nil: the disk is honest
+	lie          func() lie // nil: the disk performs every operation as asked
 }
 
 // session is a log or a store on one filesystem, open or not, and its expected state.
@@ -83,10 +83,10 @@ func (s *session) open(e expect) (err error) {
 	return nil
 }
 
-// start opens the log. If damaged is set, it accepts a damaged one.
+// start opens the log. The flag says whether a damaged log is accepted.
 func (s *session) start(damaged bool) (err error) {
 	if s.cfg.lie != nil {
-		s.disk.lie = s.cfg.lie() // each process gets a new lie
+		s.disk.lie = s.cfg.lie() // the hook's state does not survive a simulated restart
 	}
 	fsys := s.disk
 	if s.cfg.store {
@@ -115,7 +115,8 @@ func (s *session) close() error {
 	return s.log.Close()
 }
 
-// verify checks the open log against e and rewinds it as its owner would. It returns the log's model.
+// verify checks the open log against e, and rewinds the offset index as a starting node would. It returns the log's
+// model.
 func (s *session) verify(e expect) (*model, error) {
 	m, err := e.match(s.log.Start(), s.log.Last())
 	if err != nil {

@@ -15,15 +15,15 @@ import (
 
 const (
 	topics = 5
-	life   = 5 // entries after which a topic with an even number is deleted
+	life   = 5 // a topic with an even number is deleted after this many entries
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 func end(b commitlog.Applied) uint64 { return b.FirstOffset + uint64(b.Count) }
 
-// idOf returns the id that the topic with that number has at an entry. A name that returns after its
-// deletion has a new id, and the batches of the old one stay in the log.
+// idOf returns the id that the topic with the given number has at an entry index. A topic that is deleted and created
+// again gets a new id, and the batches with the old id stay in the log.
 func idOf(number, index uint64) uint64 {
 	if number%2 == 1 {
 		return number
@@ -57,8 +57,8 @@ func (m *model) chain(topic uint64) commitlog.Chain {
 	return commitlog.Chain{Topic: topic, End: m.origin, Next: m.origin / topics, Bytes: m.origin}
 }
 
-// apply adds the batches of e to m, a fresh clone: one without a topic, or three with topics. They
-// depend on nothing random, so a replay makes the same.
+// apply adds the batches of e to m, which must be a fresh clone. It adds three batches with topics if linked is true,
+// and otherwise one without a topic. The batches are deterministic, so a replay produces the same ones.
 func (m *model) apply(e commitlog.Entry, linked bool) {
 	parts := uint32(1)
 	if linked {
@@ -76,7 +76,7 @@ func (m *model) apply(e commitlog.Entry, linked bool) {
 	}
 }
 
-// isBatch reports whether a reader that got g has b.
+// isBatch reports whether g, which a read returned, matches the published batch b.
 func (m *model) isBatch(g commitlog.RecordBatch, b commitlog.Applied) bool {
 	e, _ := m.entry(b.Index)
 	return g.FirstOffset == b.FirstOffset && g.Count == b.Count && g.Timestamp == b.Timestamp &&

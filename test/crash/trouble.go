@@ -6,8 +6,8 @@ import (
 	"syscall"
 )
 
-// fullDisk makes calls while nothing can be created or allocated. A refused call must change nothing. A store
-// ends, however, if it cannot replace entries that it has cut.
+// fullDisk makes calls while the disk can neither create files nor allocate space. A refused call must change nothing.
+// However, a store reports a fatal error if it has truncated entries and cannot write their replacements.
 func (s *session) fullDisk() error {
 	s.disk.full = true
 	defer func() { s.disk.full = false }()
