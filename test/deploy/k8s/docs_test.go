@@ -24,8 +24,8 @@ func fileText(t *testing.T, path string) string {
 	return string(text)
 }
 
-// TestThePagesCommands runs all commands of the page in order, as an operator would. logd's own run unchanged.
-// kubectl and helm are stand-ins that read the same files.
+// TestThePagesCommands runs all commands of docs/ops/kubernetes.md in order, as an operator would. The logd commands
+// run unchanged. kubectl and helm are stand-ins that read the same files as the real tools.
 func TestThePagesCommands(t *testing.T) {
 	o := operator(t)
 	n := 0
@@ -80,7 +80,7 @@ func commands(t *testing.T) (lines []string) {
 	require.Equal(t, 1, len(parts)%2, "a fence is open")
 	for i := 1; i < len(parts); i += 2 {
 		info, body, _ := strings.Cut(parts[i], "\n")
-		if info == "yaml kubernetes" { // TestThePagesPolicyLetsTracesOut has it
+		if info == "yaml kubernetes" { // TestThePagesPolicyLetsTracesOut checks this block
 			continue
 		}
 		require.Equal(t, "sh kubernetes", info, "a block that no test runs")
@@ -89,8 +89,8 @@ func commands(t *testing.T) (lines []string) {
 	return lines
 }
 
-// A desk is where an operator works: a folder that has deploy in it, and a PATH
-// with the programs and the stand-ins.
+// A desk is the shell environment for an operator's commands: a working folder that contains deploy/, and a PATH with
+// the programs and the stand-ins.
 type desk struct{ dir, cluster, path, root string }
 
 func operator(t *testing.T) *desk {

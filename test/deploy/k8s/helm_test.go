@@ -89,7 +89,7 @@ func TestTheSchemaAndTheValuesNameTheSame(t *testing.T) {
 	compare = func(path string, schema, value map[string]any) {
 		require.Equal(t, false, schema["additionalProperties"], path)
 		for name, s := range schema["properties"].(map[string]any) {
-			if path+name == "global" { // Helm's own
+			if path+name == "global" { // Helm itself defines this value
 				continue
 			}
 			require.Contains(t, value, name, path)
@@ -115,8 +115,8 @@ func TestTheChartsNotesRenderWithAllValues(t *testing.T) {
 	}
 }
 
-// The PrometheusRules of the component and of the chart are deploy/prometheus's
-// rules; -update copies them.
+// The PrometheusRule objects of the Kustomize component and of the chart must equal the rules in deploy/prometheus. The
+// flag -update copies the rules from there.
 func TestPrometheusRulesAreThoseOfPrometheus(t *testing.T) {
 	paths, err := filepath.Glob(filepath.Join(repo, "deploy/prometheus/*rules*.y*ml"))
 	require.NoError(t, err)
@@ -124,7 +124,7 @@ func TestPrometheusRulesAreThoseOfPrometheus(t *testing.T) {
 	require.NoError(t, err)
 	want := monv1.PrometheusRuleSpec{Groups: []monv1.RuleGroup{}}
 	for _, path := range append(paths, more...) {
-		if strings.Contains(filepath.Base(path), "test") { // promtool's tests of them
+		if strings.Contains(filepath.Base(path), "test") { // these files are promtool tests, not rules
 			continue
 		}
 		var rules monv1.PrometheusRuleSpec
@@ -152,7 +152,8 @@ func TestPrometheusRulesAreThoseOfPrometheus(t *testing.T) {
 	require.Equal(t, want.Groups, rule.Spec.Groups, "run: go test ./k8s -run PrometheusRule -update")
 }
 
-// The chart warns and still renders: a volume can be larger than nodes.storage.size says.
+// If the retention size does not fit the volume, the chart warns but still renders, because the real volume can be
+// larger than nodes.storage.size says.
 func TestTheChartWarnsOfRetentionBeyondTheVolume(t *testing.T) {
 	for _, c := range []struct {
 		retain, volume string

@@ -98,7 +98,8 @@ func setOf(pod string) string {
 	return "statefulset/" + name[:max(strings.LastIndex(name, "-"), 0)]
 }
 
-// createSecret takes --from-file=[key=]path, once or more. Of a folder it takes each file.
+// createSecret makes a Secret from one or more flags --from-file=[key=]path. If a path is a folder, it adds each file
+// in it.
 func createSecret(dir string, flags []string) error {
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return err
@@ -129,8 +130,8 @@ func createSecret(dir string, flags []string) error {
 	return nil
 }
 
-// applied notes objects by namespace, kind and name. Secrets that pods mount must
-// be there, unless a Certificate makes them.
+// applied records the objects of a manifest by namespace, kind and name. Every Secret that a pod mounts must exist
+// already, unless a Certificate creates it.
 func applied(cluster, namespace string, text []byte) error {
 	var needed, made []string
 	for doc := range bytes.SplitSeq(text, []byte("\n---\n")) {
@@ -187,8 +188,8 @@ func exists(home, kindAndName string) error {
 	return err
 }
 
-// helmCommand takes: upgrade --install NAME CHART -n NAMESPACE --create-namespace
-// with --set and -f.
+// helmCommand is the stand-in for helm. It accepts only "upgrade --install NAME CHART -n NAMESPACE --create-namespace",
+// with optional --set and -f flags.
 func helmCommand(args []string) error {
 	if len(args) < 4 || args[0] != "upgrade" || args[1] != "--install" {
 		return fmt.Errorf("%q is not a form that is known here", args)

@@ -13,7 +13,7 @@ import (
 	"github.com/logd-io/logd/test/gobuild"
 )
 
-// repo is the checkout, from here.
+// repo is the root of the checkout, relative to this package.
 const repo = "../../.."
 
 var update = flag.Bool("update", false, "copy deploy/prometheus's rules to where Kubernetes needs them")

@@ -115,7 +115,7 @@ func TestNodesGoByTheNamesOfTheirPods(t *testing.T) {
 }
 
 func TestEveryJoinAddressExists(t *testing.T) {
-	_, cluster := names(t, rendered(t, "overlays/production")) // what the sidecars use
+	_, cluster := names(t, rendered(t, "overlays/production")) // the node names that the sidecars use
 	for _, r := range renderings(t) {
 		inside, everywhere := names(t, r)
 		if len(inside) == 0 {
@@ -150,7 +150,7 @@ func TestDisruptionTakesOneNodeAtATime(t *testing.T) {
 		budgets := of[*policyv1.PodDisruptionBudget](r)
 		for _, p := range pods(r) {
 			if len(p.spec.InitContainers) > 0 {
-				continue // a program's own affair
+				continue // the budget of a pod with a sidecar is up to the application
 			}
 			over := 0
 			for _, b := range budgets {
@@ -160,7 +160,7 @@ func TestDisruptionTakesOneNodeAtATime(t *testing.T) {
 					require.Nil(t, b.Spec.MinAvailable)
 				}
 			}
-			require.Equal(t, 1, over, "%s: %s", r.name, p.name) // with two, nothing can be evicted
+			require.Equal(t, 1, over, "%s: %s", r.name, p.name) // a pod with two budgets cannot be evicted
 		}
 	}
 }
@@ -279,7 +279,8 @@ func TestNetworkPolicies(t *testing.T) {
 	require.Greater(t, n, 5)
 }
 
-// The shipped policies block the way to a collector, and the page's additional policy opens it.
+// The shipped network policies block connections to a trace collector. The additional policy in docs/ops/kubernetes.md
+// allows them.
 func TestThePagesPolicyLetsTracesOut(t *testing.T) {
 	m := regexp.MustCompile("(?s)\n```yaml kubernetes\n(.*?)\n```").FindStringSubmatch(page(t))
 	require.NotNil(t, m)
@@ -308,7 +309,7 @@ func relabels(configs []monv1.RelabelConfig) map[string]string {
 	return set
 }
 
-// Prometheus finds every agent, by a port that is the admin server's.
+// Prometheus finds every agent, and scrapes the port of its admin server.
 func TestMonitorsFindEveryAgent(t *testing.T) {
 	n := 0
 	for _, r := range renderings(t) {

@@ -109,7 +109,7 @@ func flat(env map[string]string) (list []string) {
 	return list
 }
 
-// A file is what a volume shows, at a path inside a container.
+// A file is the content and mode of one file in a container's mounted volume.
 type file struct {
 	data []byte
 	mode os.FileMode
@@ -198,7 +198,7 @@ func (s setup) admin() string {
 	return s.proxy.Admin.Address
 }
 
-// cluster is the name in its identity.
+// cluster returns the configured cluster name, which is part of the agent's identity.
 func (s setup) cluster() string {
 	if s.node != nil {
 		return s.node.Cluster
@@ -295,7 +295,7 @@ func (p pod) load(t *testing.T, c corev1.Container) setup {
 	}
 }
 
-// write puts files below root, each passed through change.
+// write writes the files below root, after applying the given function to the content of each.
 func write(t *testing.T, root string, files map[string]file, change func([]byte) []byte) {
 	t.Helper()
 	for path, f := range files {

@@ -34,13 +34,13 @@ import (
 
 const manifests = repo + "/deploy/k8s"
 
-// chartDir is the chart's path, from here or from where a stand-in for helm runs.
+// chartDir is the chart's path. The stand-in for helm runs in another folder, and finds the checkout through $REPO.
 var chartDir = filepath.Join(cmp.Or(os.Getenv("REPO"), repo), "deploy/helm/logd")
 
-// A rendering is everything that one way of deploying asks Kubernetes for.
+// A rendering is the set of Kubernetes objects that one Kustomize folder or one set of Helm values produces.
 type rendering struct {
 	name      string
-	namespace string // where objects without one go
+	namespace string // the default for objects that name no namespace
 	objects   []metav1.Object
 }
 
@@ -109,7 +109,7 @@ func render(t *testing.T) []rendering {
 		require.NoError(t, err)
 		all = append(all, rendering{"helm, " + name, "storage", decode(t, text)})
 	}
-	// The names follow the release's.
+	// Object names derive from the release name, so render the chart under a second one too.
 	text, err := helm(t, values["cert-manager"], "orders")
 	require.NoError(t, err)
 	return append(all, rendering{"helm, another release", "storage", decode(t, text)})
@@ -133,7 +133,7 @@ func kustomize(dir string) ([]byte, error) {
 	return m.AsYaml()
 }
 
-// helm does what `helm template` does. The error may be the schema's.
+// helm does what `helm template` does. Its errors include values that violate the chart's schema.
 func helm(t *testing.T, values, release string) ([]byte, error) {
 	t.Helper()
 	given, err := chartutil.ReadValues([]byte(values))

@@ -33,7 +33,7 @@ type kubelet struct {
 	net      [2]byte
 	ips      map[string]string // by pod
 	secrets  func(namespace string) secrets
-	replaces []string // old, new
+	replaces []string // pairs of old and new text for strings.NewReplacer
 }
 
 func newKubelet(t *testing.T, secrets func(string) secrets) *kubelet {
@@ -51,7 +51,7 @@ func (k *kubelet) place(r rendering) []pod {
 	for _, p := range all {
 		k.ips[p.name] = net.IPv4(127, k.net[0], k.net[1], byte(len(k.ips)+1)).String()
 	}
-	for _, known := range []map[string]string{everywhere, inside} { // the longer first
+	for _, known := range []map[string]string{everywhere, inside} { // replace the longer names first
 		for name, pod := range known {
 			for _, port := range []string{":8400", ":8401"} {
 				k.replaces = append(k.replaces, `"`+name+port, `"`+k.ips[pod]+port)
@@ -61,7 +61,7 @@ func (k *kubelet) place(r rendering) []pod {
 	return all
 }
 
-// A container that runs.
+// A process is a running container.
 type process struct {
 	p      pod
 	c      corev1.Container
@@ -99,11 +99,11 @@ func (k *kubelet) start(p pod, c corev1.Container) *process {
 	}
 	switch {
 	case p.set != nil:
-		env["LOGD_BIND_ADDR"] = ip // all addresses of a pod
+		env["LOGD_BIND_ADDR"] = ip // in place of 0.0.0.0
 	case argv[1] == "agent":
 		env["LOGPROXY_GOSSIP_ADDRESS"] = ip + ":8411" // likewise
 	default:
-		env["LOGD_ADDR"] = ip + ":8410" // the pod's loopback
+		env["LOGD_ADDR"] = ip + ":8410" // in place of the pod's loopback address
 	}
 	r := &process{p: p, c: c, done: make(chan struct{}), log: filepath.Join(root, "out")}
 	out, err := os.Create(r.log)
@@ -113,7 +113,7 @@ func (k *kubelet) start(p pod, c corev1.Container) *process {
 	r.cmd.Env, r.cmd.Stdout, r.cmd.Stderr = flat(env), out, out
 	r.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	require.NoError(t, r.cmd.Start())
-	go func() { // ended by the process's end, which the cleanup waits for
+	go func() { // ends when the process exits; the cleanup waits for that
 		r.status = r.cmd.Wait()
 		close(r.done)
 	}()
@@ -255,14 +255,14 @@ func TestThePodsRun(t *testing.T) {
 	}
 	produce("one\ntwo\n")
 
-	// The sidecar starts first. Its program starts when the startup probe succeeds.
+	// The sidecar starts first. The application's container starts when the sidecar's startup probe succeeds.
 	tail := k.place(rendered(t, "sidecar"))[0]
 	sidecar := k.start(tail, tail.agent(t))
 	k.until(sidecar, sidecar.c.StartupProbe)
 	k.until(sidecar, sidecar.c.LivenessProbe)
 	program := k.start(tail, tail.spec.Containers[0])
 	n := 0
-	eventually(t, func() bool { // it follows from the end, once it has begun
+	eventually(t, func() bool { // the application sees only records that are produced after it has connected
 		produce(fmt.Sprintf("more %d\n", n))
 		n++
 		return strings.Contains(program.wrote(t), "more ")
@@ -280,7 +280,7 @@ func TestThePodsRun(t *testing.T) {
 	require.Contains(t, lines[1], `"offset":1`)
 	sidecar.stop(t)
 
-	// A node that is left alone stays alive, so it is not restarted.
+	// A node whose peers have all stopped still passes its liveness probe, so the kubelet does not restart it.
 	gateway.stop(t)
 	nodes[2].stop(t)
 	nodes[1].stop(t)

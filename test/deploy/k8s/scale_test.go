@@ -13,7 +13,7 @@ import (
 	"k8s.io/client-go/dynamic"
 )
 
-// runningSet is a cluster in which every object is a StatefulSet with that many replicas.
+// runningSet is a fake Kubernetes client that answers every lookup with a StatefulSet of the given number of replicas.
 type runningSet struct {
 	dynamic.NamespaceableResourceInterface
 	replicas int64

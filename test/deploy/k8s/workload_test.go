@@ -108,7 +108,7 @@ func probes(c corev1.Container) map[string]*corev1.Probe {
 	return all
 }
 
-// TestThePodsRun checks that the paths answer as the probes need.
+// Probes go to the admin server's port. TestThePodsRun checks the answers at their paths.
 func TestProbesAskTheAdminServer(t *testing.T) {
 	eachPod(t, func(t *testing.T, p pod) {
 		c := p.agent(t)
@@ -146,7 +146,7 @@ func TestPodsGetTheTimeThatADrainTakes(t *testing.T) {
 			// A Service still routes connections for a moment after the pod was told to stop.
 			require.GreaterOrEqual(t, p.load(t, p.agent(t)).proxy.DrainDelay, 5*time.Second)
 		}
-		if len(p.spec.InitContainers) > 0 { // the program ends first, within the same grace period
+		if len(p.spec.InitContainers) > 0 { // the application stops before its sidecar, within the same grace period
 			require.GreaterOrEqual(t, grace, drain+30)
 		}
 		for _, c := range p.containers() {
@@ -211,7 +211,7 @@ func TestRetentionFitsTheVolume(t *testing.T) {
 	})
 }
 
-// A program uses the default address, as on any machine, and finds a proxy there.
+// An application in a pod finds its sidecar at the default address, as it would on any machine.
 func TestSidecarsStartBeforeAndStopAfterThePrograms(t *testing.T) {
 	n := 0
 	eachPod(t, func(t *testing.T, p pod) {
@@ -260,7 +260,7 @@ func TestHowNodesAreRolled(t *testing.T) {
 	require.Greater(t, n, 5)
 }
 
-// An overlay's image is that of all its containers.
+// All containers of a rendering use the same image.
 func TestOneImage(t *testing.T) {
 	for _, r := range renderings(t) {
 		images := map[string]bool{}

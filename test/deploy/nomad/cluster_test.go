@@ -35,7 +35,7 @@ func TestTheClusterIsRolledOneByOne(t *testing.T) {
 	require.Contains(t, clientConfig(t).volumes, volume.Source)
 }
 
-// A client is what client.nomad.hcl says of hosts.
+// A client holds the settings of a Nomad client, as read from client.nomad.hcl.
 type client struct {
 	maxKill time.Duration
 	volumes []string

@@ -61,8 +61,8 @@ func group(t *testing.T, j *api.Job) *api.TaskGroup {
 
 // A place is one task of a job.
 type place struct {
-	job   string // its file
-	id    string // the job's
+	job   string // the first part of the name of the job's file
+	id    string // the job's id
 	group *api.TaskGroup
 	*api.Task
 }

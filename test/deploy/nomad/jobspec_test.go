@@ -14,8 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// parse reads a job as `nomad job run` does, with values for its variables, and fills in
-// what Nomad defaults.
+// parse reads a job as `nomad job run` does, with values for its variables, and fills in Nomad's defaults.
 func parse(path string, vars ...string) (*api.Job, error) {
 	cmd := exec.Command(parser, append([]string{path}, vars...)...)
 	var out, problems bytes.Buffer

@@ -17,7 +17,7 @@ const (
 
 var (
 	programs *program.Programs
-	parser   string // test/nomad, built
+	parser   string // the path of the program built from test/nomad
 )
 
 func TestMain(m *testing.M) {

@@ -19,7 +19,7 @@ func TestTheMirrorsJobHasTheConfiguredFilesAndPort(t *testing.T) {
 	require.Equal(t, portOf(t, c.Mirror.AdminAddress), g.Networks[0].ReservedPorts[0].Value)
 
 	from, to := c.Mirror.From.TLS, c.Mirror.To.TLS
-	items := map[string]string{ // each has the path at which it belongs
+	items := map[string]string{ // each value is the path of the file that the item must be rendered to
 		"source_ca": from.CAFile, "source_cert": from.CertFile, "source_key": from.KeyFile,
 		"target_ca": to.CAFile, "target_cert": to.CertFile, "target_key": to.KeyFile,
 	}

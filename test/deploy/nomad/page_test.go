@@ -11,7 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// docs/ops/nomad.md stores what the templates read, and names every file.
+// The commands in docs/ops/nomad.md store every Nomad variable that the templates read, and the page names every file
+// in deploy/nomad.
 func TestThePage(t *testing.T) {
 	text, err := os.ReadFile(repo + "/docs/ops/nomad.md")
 	require.NoError(t, err)
@@ -38,7 +39,7 @@ func TestThePage(t *testing.T) {
 	for _, p := range agents(t) {
 		vars := map[string]map[string]string{}
 		for path, keys := range items {
-			vars[path] = map[string]string{"host": "CERT", "host-key": "KEY"} // by the page, node1 and so on
+			vars[path] = map[string]string{"host": "CERT", "host-key": "KEY"} // the page's hosts are node1 and so on
 			for _, key := range keys {
 				vars[path][key] = key
 			}
@@ -53,8 +54,8 @@ func TestThePage(t *testing.T) {
 	}
 }
 
-// The test runs the page's logd commands. Its nomad commands must name shipped jobs, variables that these have,
-// and files that exist by then.
+// The test runs the logd commands of docs/ops/nomad.md. The page's nomad commands must name shipped jobs, variables
+// that those jobs declare, and files that exist by then.
 func TestThePagesCommands(t *testing.T) {
 	text, err := os.ReadFile(repo + "/docs/ops/nomad.md")
 	require.NoError(t, err)
@@ -102,7 +103,7 @@ func TestThePagesCommands(t *testing.T) {
 	require.Greater(t, n, 10)
 }
 
-// tasksOf are the names of a job's tasks.
+// tasksOf returns the names of those tasks of a job that run an agent.
 func tasksOf(t *testing.T, job string) (names []string) {
 	t.Helper()
 	for _, p := range agents(t) {

@@ -27,7 +27,7 @@ type service struct {
 	Port    int
 }
 
-// render does what the client does with a template, for a host called host.
+// render expands a template as a Nomad client named "host" would.
 func render(t *testing.T, text string, vars map[string]map[string]string) string {
 	t.Helper()
 	tmpl, err := template.New("").Option("missingkey=error").Funcs(template.FuncMap{
@@ -56,7 +56,7 @@ func render(t *testing.T, text string, vars map[string]map[string]string) string
 	return out.String()
 }
 
-// stored is what docs/ops/nomad.md stores for each job.
+// stored returns the Nomad variables that the commands in docs/ops/nomad.md store for a job.
 func stored(id string) map[string]map[string]string {
 	items := map[string]string{"ca": "CA\n", "gossip": "GOSSIP\n", "cert": "CERT\n", "key": "KEY\n", "host": "CERT\n", "host-key": "KEY\n"}
 	return map[string]map[string]string{"nomad/jobs/" + id: items}

@@ -18,7 +18,7 @@ type Programs struct {
 	dir string
 
 	mu    sync.Mutex
-	usage map[string]string // by words of the command; guarded by mu
+	usage map[string]string // help texts by command, such as "logd agent"; guarded by mu
 }
 
 // Build builds both programs into dir, from the checkout that contains this module.
