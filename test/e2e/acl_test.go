@@ -27,7 +27,7 @@ import (
 )
 
 const (
-	// groundRules are the rules that a cluster with these proxies needs for any clients.
+	// groundRules are the rules that the nodes, the administrator and the proxies need, whatever the clients may do.
 	groundRules = `p, nodes, *, join
 g, node1, nodes
 g, node2, nodes
@@ -47,7 +47,7 @@ g, proxy4, speakers
 type aclCluster struct {
 	*world
 	file    string
-	gateway *harness.Proxy // with TLS: its clients show certificates
+	gateway *harness.Proxy // listens with TLS, and its clients present certificates
 }
 
 // preparePoliced prepares three nodes and a sidecar that is its own principal. It starts nothing.
@@ -86,7 +86,7 @@ func startPoliced(t *testing.T) *aclCluster {
 	return p
 }
 
-// write replaces the policy as a careful operator does.
+// write replaces the policy file atomically.
 func (p *aclCluster) write(text string) {
 	p.t.Helper()
 	replaceFile(p.t, p.file, text)
@@ -104,7 +104,7 @@ func (p *aclCluster) conns(name string, sidecar int) map[string]*grpc.ClientConn
 	}
 }
 
-// produceOne and consumeOne use streams. produce and consume are unary.
+// produceOne and consumeOne use streams. produceUnary and consumeUnary make unary calls.
 func produceOne(ctx context.Context, conn grpc.ClientConnInterface) error {
 	s, err := logv1.NewLogClient(conn).ProduceStream(ctx)
 	if err != nil {
@@ -144,7 +144,7 @@ var (
 	consuming = map[string]func(context.Context, grpc.ClientConnInterface) error{"Consume": consumeUnary, "ConsumeStream": consumeOne}
 )
 
-// audited waits until some node's log has a line with all of parts.
+// audited waits until some node's log has a line that contains all the given strings.
 func (p *aclCluster) audited(parts ...string) {
 	p.t.Helper()
 	p.until("an audit line with "+strings.Join(parts, " "), func() error {
@@ -168,8 +168,8 @@ func (p *aclCluster) audited(parts ...string) {
 	})
 }
 
-// Permissions are the same on every way in. A node or a gateway goes by the client's certificate, and a sidecar
-// names the principal of its clients.
+// A client has the same permissions at a node, a gateway and a sidecar. A node or a gateway takes the principal from
+// the client's certificate, and a sidecar takes it from its own configuration.
 func TestAliceProducesAndBobConsumes(t *testing.T) {
 	t.Parallel()
 	p := startPoliced(t)
@@ -283,7 +283,7 @@ func TestThePolicyChangesWhileStreamsAreOpen(t *testing.T) {
 	p := startPoliced(t)
 	alice, bob := p.conns("alice", 2), p.conns("bob", 3)
 	require.NoError(t, produceUnary(p.ctx, alice["leader"]))
-	ends := make(chan error, len(bob)) // one each
+	ends := make(chan error, len(bob)) // room for one error per stream
 	for _, conn := range bob {
 		s, err := logv1.NewLogClient(conn).ConsumeStream(p.ctx, &logv1.ConsumeRequest{})
 		require.NoError(t, err)
@@ -312,7 +312,7 @@ func TestThePolicyChangesWhileStreamsAreOpen(t *testing.T) {
 	}
 	goesOn()
 
-	// Only the operator notices a truncated file.
+	// A truncated policy file shows in the metrics, and does not affect clients.
 	p.write(groundRules + "p, bob, *, consu")
 	everywhere := func(what string, failing float64) {
 		t.Helper()
@@ -362,7 +362,7 @@ func TestThePolicyChangesWhileStreamsAreOpen(t *testing.T) {
 	}
 }
 
-// A policy that forgets the nodes keeps them from forming a cluster. They say so, and form one once the policy
+// If the policy does not let the nodes join, they cannot form a cluster. They report that, and form one once the policy
 // is fixed.
 func TestAPolicyThatForgetsTheNodes(t *testing.T) {
 	t.Parallel()

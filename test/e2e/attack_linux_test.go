@@ -14,7 +14,7 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// setting appends to a node's configuration, which must not have been started.
+// setting appends text to a node's configuration file. Call it before the node starts.
 func setting(t *testing.T, n *harness.Node, text string) {
 	t.Helper()
 	f, err := os.OpenFile(n.Config, os.O_APPEND|os.O_WRONLY, 0)
@@ -48,7 +48,7 @@ func flood(ctx context.Context, n int, addresses ...string) (stop func()) {
 					end()
 					_ = conn.Close()
 				}
-				select { // the processes under test need some of the machine
+				select { // pause, to leave CPU for the processes under test
 				case <-time.After(100 * time.Millisecond):
 				case <-ctx.Done():
 				}

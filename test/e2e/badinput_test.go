@@ -150,7 +150,7 @@ func command(t *testing.T, name string, args ...string) (code int, output string
 	return code, p.Tail(200)
 }
 
-// A program that cannot start reports the problem, names its cause, and ends with 1.
+// A program that cannot start reports the problem, names its cause, and exits with code 1.
 func TestRefusesToStart(t *testing.T) {
 	w := start(t)
 	tr := w.load()

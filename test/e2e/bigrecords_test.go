@@ -12,8 +12,7 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// A leader that has one follower left keeps its place while 64 clients produce records near
-// the largest size.
+// A leader that has one follower left stays leader while 64 clients produce records near the size limit.
 func TestLongBigRecordsWithANodeDown(t *testing.T) {
 	long(t)
 	w := start(t)

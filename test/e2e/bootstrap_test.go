@@ -73,7 +73,7 @@ func (w *world) readiness(n *harness.Node) (string, error) {
 	return err.Error(), nil
 }
 
-// says waits until a node's readiness contains all of parts.
+// says waits until a node's reason for not being ready contains all the given strings.
 func (w *world) says(n *harness.Node, parts ...string) {
 	w.t.Helper()
 	w.until(fmt.Sprintf("%s says %q", n.Name, parts), func() error {
@@ -90,11 +90,12 @@ func (w *world) says(n *harness.Node, parts ...string) {
 	})
 }
 
-// tells is like says, but also checks the other places where an operator may look: the log and a command.
+// tells waits until all the given strings appear wherever an operator may look: in the node's reason for not being
+// ready, in its log, and in a command's output.
 func (w *world) tells(n *harness.Node, parts ...string) {
 	w.t.Helper()
 	w.says(n, parts...)
-	all := func(where string, look func() string) { // each may show it at a different time
+	all := func(where string, look func() string) { // each source may show the text at a different time
 		w.until(fmt.Sprintf("%s of %s says %q", where, n.Name, parts), func() error {
 			text := look()
 			for _, part := range parts {
@@ -145,7 +146,7 @@ func (w *world) formed(nodes ...*harness.Node) string {
 	return uuids[0]
 }
 
-// without is prepare for a test that only involves nodes.
+// without prepares a cluster with the given number of nodes, for a test that does not use the proxy.
 func without(t *testing.T, nodes int) *world {
 	t.Helper()
 	return prepare(t, nil, func(o *harness.Options) { o.Nodes = nodes })
@@ -203,9 +204,9 @@ func TestOneNodeIsMissing(t *testing.T) {
 	w.formed(w.Nodes...)
 }
 
-// Four nodes start where three are expected. Either all wait, and say so, until one leaves, or three form the
-// cluster first and the fourth joins them. Rarely two nodes each see another three, and at least one of them has to
-// wait for 'logd bootstrap forget'.
+// Four nodes start where three are expected. Either all four report that they are waiting until one leaves, or three
+// form the cluster first and the fourth joins them. Rarely, two nodes each pick a different set of three, and at least
+// one of the two has to wait for 'logd bootstrap forget'.
 func TestOneNodeTooMany(t *testing.T) {
 	slow(t)
 	t.Parallel()
@@ -253,9 +254,10 @@ func TestOneNodeTooMany(t *testing.T) {
 	t.Logf("they waited %d times of 3", waited)
 }
 
-// hasLostItsBid reports whether n has asked for promises, and a node has refused because of another cluster.
+// hasLostItsBid reports whether n has tried to bootstrap a cluster, and another node has refused its promise because
+// that node is promised to, or a member of, a different cluster.
 func (w *world) hasLostItsBid(n *harness.Node) bool {
-	got, _ := w.readiness(n) // a node that does not answer says nothing
+	got, _ := w.readiness(n) // if the node does not answer, the result is false
 	return strings.Contains(got, "refused the promise") && (strings.Contains(got, "already promised to") || strings.Contains(got, "is in a cluster already"))
 }
 
@@ -280,7 +282,8 @@ func TestNodesToldDifferentNumbers(t *testing.T) {
 	for _, n := range groups[0] {
 		rewrite(t, n.Config, expect+"4", expect+"2")
 	}
-	// Start the pair separately, since it could rightly form a cluster before it meets the others.
+	// Start the two nodes that expect 2 separately. Together they could rightly form a cluster before they meet the
+	// others.
 	w.boot(w.Nodes[0], w.Nodes[2], w.Nodes[3])
 	w.tells(w.Nodes[0], "bootstrap_expect is 4 on node", "but 2 here")
 	for _, n := range groups[1] {
@@ -307,8 +310,8 @@ func TestNodesToldDifferentNumbers(t *testing.T) {
 	w.logs(n.Process, "bootstrap_expect has no effect")
 }
 
-// prime gives the stopped nodes their ids. The nodes in promised also get a promise to one cluster of all
-// nodes, as a crash may leave it. prime returns that cluster's uuid.
+// prime writes a node id for each node; all must be stopped. For the given nodes it also writes a bootstrap promise to
+// one cluster of all nodes, as a crash during the bootstrap may leave it. It returns that cluster's uuid.
 func (w *world) prime(promised ...*harness.Node) (uuid string) {
 	w.t.Helper()
 	uuid = fmt.Sprintf("%08x-1111-4111-8111-111111111111", rand.Uint32())

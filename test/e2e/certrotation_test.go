@@ -29,7 +29,7 @@ func TestCertificatesRotateUnderLoad(t *testing.T) {
 	slow(t)
 	t.Parallel()
 	w := prepare(t, nil, func(o *harness.Options) {
-		// Connections are renewed all the time, so that some meet each step.
+		// Connections are renewed all the time, so that handshakes happen during each step of the rotation.
 		o.NodeConfig += "limits { connection_age = \"1s\" }\n"
 	})
 	gateway := w.addGateway("")
@@ -118,7 +118,7 @@ func (w *world) issue(by tlsconf.CAParams, role tlsconf.Role, name, host string)
 	require.NoError(w.t, err)
 }
 
-// tlsSetting is where a process has certificates.
+// tlsSetting identifies one TLS block of a process, by the process's admin address and the name of the setting.
 type tlsSetting struct{ admin, setting string }
 
 func (w *world) tlsSettings(gateway *harness.Proxy) (all []tlsSetting) {

@@ -17,7 +17,8 @@ import (
 // jobsTopic is the topic that the cursors and queues of a crowd read.
 const jobsTopic = "jobs"
 
-// copying is the name of the cursor and of the queue whose clients finish each record with an output.
+// copying is the name of one cursor and one queue. Their clients mark each record as done in the same batch that
+// produces its output records.
 const copying = "copying"
 
 // clerk is a naive client of a cursor or a queue. At times it drops a record, as if it had died.
@@ -25,11 +26,11 @@ type clerk struct {
 	logv1.TopicsClient
 	c             *crowd
 	name, done    string
-	number, count int // of the clerk, and of its outputs
+	number, count int // the clerk's number, and how many outputs it has sent
 }
 
-// startConsumers starts a producer of jobsTopic, and two clerks each for three cursors and two queues. drain
-// stops the producer, and waits until all records are finished.
+// startConsumers starts a producer of jobsTopic, and two clerks each for three cursors and two queues. The returned
+// function stops the producer, and waits until all records are finished.
 func (c *crowd) startConsumers() (drain func()) {
 	o := office{c.w, logv1.NewTopicsClient(c.w.naive())}
 	topics := append(outputsOf(jobsTopic), jobsTopic)
@@ -87,7 +88,8 @@ func (k *clerk) next() error {
 	return err
 }
 
-// stream owns its cursor for some records. A stopped proxy may cost it the cursor.
+// stream consumes and commits a random number of records as the exclusive owner of the cursor. The clerk may lose the
+// cursor while the proxy is paused, which is not an error.
 func (k *clerk) stream() error {
 	ctx, cancel := context.WithCancel(k.c.ending)
 	defer cancel()
@@ -129,7 +131,8 @@ func (k *clerk) receive() error {
 	return err
 }
 
-// output finishes an input with a record in each of two topics, unless the other clerk was quicker.
+// output marks an input record as done and, in the same batch, appends a record to each of two topics. It appends
+// nothing if the other clerk has finished that input first.
 func (k *clerk) output(done string) error {
 	k.count++
 	ctx := metadata.AppendToOutgoingContext(k.c.ctx, "logd-request-id", fmt.Sprint("output ", k.number, k.count))

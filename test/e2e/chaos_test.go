@@ -33,7 +33,7 @@ func TestChaos(t *testing.T) {
 	}
 }
 
-// prepareChaos starts a cluster with two proxies, and returns a function that runs the storm.
+// prepareChaos starts a cluster with two proxies, and returns a function that injects the faults; see storm.
 func prepareChaos(t *testing.T) (*world, func(*crowd)) {
 	slow(t)
 	length := 15 * time.Second
@@ -133,8 +133,8 @@ func (w *world) stopped(d time.Duration, ps ...*harness.Process) {
 	}
 }
 
-// depose hands leadership to some other node. The transfer may fail, since the leader may have lost leadership
-// meanwhile.
+// depose asks the leader to transfer leadership to a random node. The transfer may fail, since the leader may have lost
+// leadership meanwhile.
 func (w *world) depose(rng *rand.Rand) {
 	st := w.stats(w.leader())
 	target := st.GetPeers()[rng.IntN(len(st.GetPeers()))].GetId()

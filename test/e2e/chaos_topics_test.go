@@ -26,8 +26,8 @@ const (
 	scratchTopic = "scratch" // is deleted and created again and again
 )
 
-// TestChaosOverTopics is TestChaos over several topics, with conditions, atomic batches, cursors, queues,
-// and a name that is deleted and returns.
+// TestChaosOverTopics is TestChaos over several topics, with conditional appends, atomic batches, cursors, queues, and
+// a topic that is repeatedly deleted and created again.
 func TestChaosOverTopics(t *testing.T) {
 	w, storm := prepareChaos(t)
 	c := newCrowd(w, "orders", "audit")
@@ -60,7 +60,7 @@ func TestChaosOverTopics(t *testing.T) {
 		})
 	}
 	progress()
-	leader := w.leader() // a short storm need not kill one
+	leader := w.leader() // kill a leader here, because the random faults of a short run may not
 	require.NoError(t, leader.Kill())
 	require.NoError(t, leader.Start())
 	require.NoError(t, w.NodeReady(w.ctx, leader))
@@ -70,7 +70,8 @@ func TestChaosOverTopics(t *testing.T) {
 	c.finish()
 }
 
-// bookkeeper is a mover that competes with others for the offsets of the ledger.
+// bookkeeper is a client that moves between proxies and competes with other bookkeepers in conditional appends to
+// ledgerTopic.
 type bookkeeper struct {
 	*mover
 	held, conflicts *atomic.Uint64
@@ -102,13 +103,14 @@ func (k *bookkeeper) transfer(p int) error {
 	return k.settle(k.once(3, call))
 }
 
-// balance asks where the ledger ends.
+// balance asks for the offsets of ledgerTopic.
 func (k *bookkeeper) balance(p int) error {
 	k.topic = ledgerTopic
 	return k.ends(p)
 }
 
-// settle learns the ledger's end from the outcome of a condition, and returns any other error.
+// settle updates the expected next offset of ledgerTopic from the result of a conditional append. It returns any error
+// other than a conflict.
 func (k *bookkeeper) settle(err error) error {
 	switch info, _ := apierr.From(err); {
 	case err == nil:
@@ -130,8 +132,8 @@ type scratch struct {
 	id              uint64                   // of the last topic
 }
 
-// live runs the nth life of the name. A write creates the first topic. All lives use the same request ids for
-// different records.
+// live creates, fills and deletes the topic for the nth time. When n is 0, the first write creates the topic
+// implicitly. Every round uses the same request ids for different records.
 func (s *scratch) live(n int) error {
 	const records = 10
 	c, topics := s.c, logv1.NewTopicsClient(s.recorded)

@@ -37,7 +37,8 @@ func fiveWith(t *testing.T, autopilot string) *world {
 	})
 }
 
-// health waits until ok accepts the leader's autopilot report on id, and returns the report.
+// health waits until the leader's autopilot report on the node id satisfies the given condition, and returns the
+// report.
 func (w *world) health(what, id string, ok func(*nodev1.ServerHealth) bool) (found *nodev1.ServerHealth) {
 	w.t.Helper()
 	w.until(id+": "+what, func() error {
@@ -75,7 +76,7 @@ func (w *world) killFollowers(n int) (ids []string) {
 	return ids
 }
 
-// gone waits until the configuration is want without ids.
+// gone waits until the Raft configuration has exactly the servers that are listed in want but not in ids.
 func (w *world) gone(want []string, ids ...string) {
 	w.t.Helper()
 	want = slices.DeleteFunc(slices.Clone(want), func(id string) bool { return slices.Contains(ids, id) })
@@ -207,7 +208,7 @@ func TestLongADeadServerThatGossipDoesNotKnowIsReplaced(t *testing.T) {
 	require.Len(t, w.peers(), 3)
 }
 
-// allHealthy waits until the leader sees all of them healthy.
+// allHealthy waits until the leader reports all the given nodes as healthy.
 func (w *world) allHealthy(ids []string) {
 	w.t.Helper()
 	for _, id := range ids {
@@ -215,7 +216,7 @@ func (w *world) allHealthy(ids []string) {
 	}
 }
 
-// voters5 requires that all ids of before and dead are still in the configuration.
+// voters5 requires that the ids in both lists are still in the Raft configuration.
 func (w *world) voters5(before, dead []string) {
 	w.t.Helper()
 	now := w.peers()

@@ -72,7 +72,7 @@ func descriptors(files ...protoreflect.FileDescriptor) *descriptorpb.FileDescrip
 }
 
 func TestSystemPythonClient(t *testing.T) {
-	const python = "/usr/bin/python3" // Debian's, for which there is a package
+	const python = "/usr/bin/python3" // Debian's Python, which finds the python3-grpcio package
 	if out, err := exec.Command(python, "-c", "import grpc, google.protobuf").CombinedOutput(); err != nil {
 		t.Skipf("SKIPPED: Debian's python3-grpcio and python3-protobuf are not here: %v\n%s", err, out)
 	}

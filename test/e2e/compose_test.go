@@ -299,7 +299,7 @@ func (c *compose) healthy() {
 	}
 }
 
-// leads waits until the node leads, or no longer does.
+// leads waits until there is a leader. The flag says whether that leader must be the given node or another one.
 func (c *compose) leads(node string, is bool) {
 	c.t.Helper()
 	c.until("another leader", func() error {
@@ -310,8 +310,8 @@ func (c *compose) leads(node string, is bool) {
 	})
 }
 
-// document runs the blocks of docs/ops/docker.md that are marked `sh <place>`, with the
-// names of this project and its command.
+// document runs the blocks of docs/ops/docker.md that are marked `sh <place>`. It substitutes this project's network
+// name and the Compose command that is installed.
 func (c *compose) document(place string) {
 	c.t.Helper()
 	text, err := os.ReadFile(filepath.Join(repo, "docs", "ops", "docker.md"))
@@ -355,7 +355,7 @@ func newCompose(t *testing.T) *compose {
 	root := t.TempDir()
 	dir := filepath.Join(root, "deploy", "docker")
 	require.NoError(t, os.CopyFS(dir, os.DirFS(filepath.Join(repo, "deploy", "docker"))))
-	require.NoError(t, os.RemoveAll(filepath.Join(dir, "secrets"))) // a developer's own
+	require.NoError(t, os.RemoveAll(filepath.Join(dir, "secrets"))) // drop any secrets copied from a developer's checkout
 	require.NoError(t, os.Symlink(filepath.Join(checkout, "bin"), filepath.Join(root, "bin")))
 	// The images are built only from the checkout, without the network.
 	make := filepath.Join(root, "make")
@@ -455,7 +455,7 @@ func (c *compose) gateway() *grpc.ClientConn {
 	return testutil.Dial(c.t, c.docker("port", c.container("gateway"), "8410/tcp"), credentials.NewTLS(conf))
 }
 
-// answers asks the published admin port of the gateway, from this machine.
+// answers requests path from the gateway's published admin port, and requires the given HTTP status.
 func (c *compose) answers(path string, want int) {
 	c.t.Helper()
 	page := testutil.Get(c.ctx, c.t, "http://"+c.docker("port", c.container("gateway"), "8412/tcp")+path)

@@ -51,8 +51,8 @@ func (nonsense) Unmarshal(b mem.BufferSlice, v any) error {
 	return encoding.GetCodecV2("proto").Unmarshal(b, v)
 }
 
-// Calls that the proxy serves itself look the same to a client as at the leader. Each situation is played
-// straight at the leader and through the proxy.
+// A call that the proxy serves itself gives a client the same result as a call to the leader. The test runs each case
+// directly against the leader and through the proxy.
 func TestServedIsAsDirect(t *testing.T) {
 	w := start(t)
 	ways := []struct {
@@ -172,7 +172,8 @@ func TestServedIsAsDirect(t *testing.T) {
 				_, err := c.Produce(ctx, record(strings.Repeat("x", 1<<20)))
 				s.end(err)
 				_, err = c.Produce(ctx, record(strings.Repeat("x", 2<<20)))
-				// A node reads more than the proxy does before it refuses.
+				// The code differs, because a node accepts larger gRPC messages than the proxy. The node refuses the
+				// record (InvalidArgument), and the proxy refuses the message (ResourceExhausted).
 				if code := status.Code(err); code == codes.InvalidArgument || code == codes.ResourceExhausted {
 					s.add("refused")
 				}

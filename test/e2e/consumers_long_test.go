@@ -25,7 +25,7 @@ func TestLongEachInputHasOneOutput(t *testing.T) {
 	long(t)
 	t.Parallel()
 	o := startOffice(t)
-	roles := []string{"queue", "cursor"} // each reads the topic of its name
+	roles := []string{"queue", "cursor"} // each role reads the topic with the same name
 	o.create(slices.Concat(roles, outputsOf("queue"), outputsOf("cursor"))...)
 	o.createQueue("queue", consumerName, false)
 	ctx, stop := context.WithCancel(o.ctx)
@@ -96,7 +96,7 @@ func TestLongKilledConsumerMissesNothing(t *testing.T) {
 	const topic, kills = "orders", 1000
 	o := startOffice(t)
 	programs := []*harness.Process{o.consumerProcess("print", o.Proxy[0], topic, ""), o.consumerProcess("print", o.Proxy[1], topic, "")}
-	var filled, handled, committed, repeats int // the first three are the offsets that follow such records
+	var filled, handled, committed, repeats int // the next offset to produce, to handle and to commit; a count of repeats
 	var lives []func() []string                 // the next few processes start while one consumes
 	for life := range kills {
 		for len(lives) < min(life+8, kills) {
@@ -133,8 +133,8 @@ func TestLongKilledConsumerMissesNothing(t *testing.T) {
 	require.Positive(t, committed)
 }
 
-// prepareLife starts the program of p. live lets it consume, kills it at a random moment after its first line,
-// and returns its lines.
+// prepareLife starts the program of p. The returned function lets the program consume, kills it at a random moment
+// after its first line of output, and returns all its lines.
 func (o office) prepareLife(p *harness.Process) (live func() []string) {
 	cmd := exec.CommandContext(o.ctx, p.Path, p.Args...)
 	in, err := cmd.StdinPipe()

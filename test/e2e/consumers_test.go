@@ -28,7 +28,7 @@ const (
 	jobKeys      = 4 // the number of keys that fill uses in turn
 )
 
-// office is a cluster with two proxies, and a client of the first, which no test kills.
+// office is a cluster with two proxies, and a client of the first proxy. No test kills that proxy.
 type office struct {
 	*world
 	topics logv1.TopicsClient
@@ -64,7 +64,7 @@ func (o office) fill(topic string, from, next int) {
 	})
 }
 
-// values returns the numbers in a topic.
+// values returns the values of a topic's records, parsed as integers.
 func (o office) values(topic string) (values []int) {
 	records, err := o.ReadTopic(o.ctx, o.leader(), topic, o.topicEnd("client", topic))
 	require.NoError(o.t, err)
@@ -115,10 +115,11 @@ func (o office) failOver() {
 	require.NoError(o.t, o.NodeReady(o.ctx, leader))
 }
 
-// outputsOf returns the topics that get the outputs of a topic.
+// outputsOf returns the two topics to which the consumers of the given topic write their results.
 func outputsOf(topic string) []string { return []string{topic + ".left", topic + ".right"} }
 
-// outputRequest returns the request that finishes an input of the topic with value as its output.
+// outputRequest returns a batch that appends value to both output topics and, with the done token, marks an input
+// record as finished.
 func outputRequest(topic string, value []byte, done string) *logv1.ProduceBatchRequest {
 	req := &logv1.ProduceBatchRequest{Done: done}
 	for _, out := range outputsOf(topic) {
@@ -127,7 +128,7 @@ func outputRequest(topic string, value []byte, done string) *logv1.ProduceBatchR
 	return req
 }
 
-// consumerProcess returns a run of testdata/consumer that has yet to be started. The end of the test kills it.
+// consumerProcess returns a process for testdata/consumer, without starting it. The test's cleanup kills it.
 func (w *world) consumerProcess(role string, proxy *harness.Proxy, topic, worker string) *harness.Process {
 	args := append([]string{role, proxy.Addr, topic, consumerName, worker}, outputsOf(topic)...)
 	p := &harness.Process{Name: role, Path: filepath.Join(bin, "consumer"), Args: args, Log: filepath.Join(w.t.TempDir(), "out")}
@@ -145,7 +146,7 @@ func (o office) printed(p *harness.Process) string {
 	return testutil.ReadFile(o.t, p.Log)
 }
 
-// doneOf waits until the exclusive stream of p has got the record at offset, and returns its done.
+// doneOf waits until the exclusive stream of p has received the record at offset, and returns that record's done token.
 func (o office) doneOf(p *harness.Process, offset int) string {
 	pattern := fmt.Sprintf(`got %d (\S+)\n`, offset)
 	o.logs(p, pattern)
@@ -198,8 +199,8 @@ func (o office) anotherProxyGoesOn() {
 	receive(1)
 }
 
-// startRivals starts two exclusive streams on a new topic. The owner, at the second proxy, has got three records,
-// and the first of them is committed. done is that of the last.
+// startRivals starts two exclusive streams on a new topic. On return the owner, which uses the second proxy, has
+// received three records, and the first of them is committed. The returned string is the done token of the third.
 func (o office) startRivals(topic string) (owner, standby *harness.Process, done string) {
 	o.fill(topic, 0, 3)
 	owner, standby = o.consumerProcess("own", o.Proxy[1], topic, ""), o.consumerProcess("own", o.proxy, topic, "")
@@ -220,8 +221,8 @@ func (o office) takeOver(topic string, kill func(owner *harness.Process) error) 
 	require.NoError(o.t, o.commit(topic, o.doneOf(standby, 2)))
 }
 
-// A new leader waits three seconds for the owner. The test tries a second time, in case the machine stalls that
-// long.
+// The owner of a cursor keeps it through a failover, because a new leader waits three seconds for the owner. The test
+// tries a second time, in case the machine stalls that long.
 func (o office) ownerOutlivesLeader() {
 	slow(o.t)
 	for _, topic := range []string{"first-try", "second-try"} {

@@ -30,7 +30,7 @@ const (
 type crowd struct {
 	w      *world
 	record *history.Recorder
-	topics []string // over which the clients are spread; the first is the unnamed log
+	topics []string // the clients are spread over these topics; the first is the unnamed log
 	quiet  []string // more topics to check, which only the test's own clients write
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -39,14 +39,14 @@ type crowd struct {
 	wg     sync.WaitGroup
 
 	appended atomic.Uint64 // records acknowledged, each once
-	moves    atomic.Uint64 // of movers from one proxy to another
+	moves    atomic.Uint64 // how often a client has switched to another proxy
 
 	mu     sync.Mutex
 	errs   []error // guarded by mu
 	failed chan struct{}
 	once   sync.Once
 
-	tails   []*atomic.Uint64 // the offset after the last one each has read
+	tails   []*atomic.Uint64 // for each tail, the next offset that it will read
 	tailing sync.WaitGroup
 }
 
@@ -199,7 +199,7 @@ func (c *crowd) reader(p int, client logv1.LogClient) {
 	}
 }
 
-// finish ends the crowd and checks its history against every node's log, even if a client got an error.
+// finish stops the clients and checks their history against every node's log, even if a client got an error.
 func (c *crowd) finish() *history.History {
 	t, w := c.w.t, c.w
 	t.Helper()

@@ -18,7 +18,7 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// startSmall is start with many small segments and a small cache.
+// startSmall starts a cluster whose nodes have small segments and a small cache.
 func startSmall(t *testing.T) *world {
 	t.Helper()
 	w := prepare(t, nil, func(o *harness.Options) {
@@ -28,7 +28,7 @@ func startSmall(t *testing.T) *world {
 	return w
 }
 
-// repaired waits until n was damaged and is not any more.
+// repaired waits until n has made at least one repair and has no damaged entries left.
 func (w *world) repaired(n *harness.Node) {
 	w.t.Helper()
 	w.until(n.Name+" is repaired", func() error {
@@ -67,7 +67,7 @@ func segments(t *testing.T, n *harness.Node) []string {
 	return names
 }
 
-// write changes a file's bytes at a place.
+// write overwrites part of a file with b, starting at the given byte offset.
 func write(t *testing.T, name string, at int64, b []byte) {
 	f, err := os.OpenFile(name, os.O_RDWR, 0)
 	require.NoError(t, err)
@@ -87,7 +87,7 @@ func TestADamagedFollowerWithTopicsIsRepaired(t *testing.T) {
 	slow(t)
 	t.Parallel()
 	w := startSmall(t)
-	unnamed := w.load() // its first records are from before topics
+	unnamed := w.load() // its first records are written before any named topic exists
 	unnamed.more(200)
 	named := w.loadOf(w.proxy, "orders", "audit", "payments", "clicks")
 	damageFollowers(named)
@@ -166,7 +166,7 @@ func damageFollowers(tr *traffic) {
 	tr.finish()
 }
 
-// A leader whose disk corrupts a byte hands leadership on and repairs the damage. It never serves wrong data.
+// A leader whose disk corrupts a byte hands over leadership and repairs the damage. It never serves wrong data.
 func TestADamagedLeaderHandsOnAndIsRepaired(t *testing.T) {
 	w := startSmall(t)
 	const marker = "a record that must never change"

@@ -20,7 +20,7 @@ const repo = "../.."
 // of the documentation says `sh not run: <reason>`.
 var docRuns = map[string]struct {
 	folder, test string
-	places       []string // the places that the test runs; nil: the test itself checks that it knows all
+	places       []string // the markers after "sh" of the blocks that it runs; nil: the test checks them itself
 }{
 	"README.md":              {"test/e2e", "TestSystemReadmeCluster", nil}, // and TestSystemReadmeIsRun
 	"docs/clients.md":        {"test/e2e", "TestSystemHTTP", []string{"dev", "program"}},

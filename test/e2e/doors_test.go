@@ -28,8 +28,8 @@ import (
 	"github.com/logd-io/logd/test/promises"
 )
 
-// Programs and scripts that talk to a node or a proxy of the last release find the same
-// routes, gRPC methods and keys in JSON: docs/promises.md.
+// Nodes and proxies still have the HTTP routes, gRPC methods and JSON keys of the last release, as docs/promises.md
+// promises.
 func TestReleasedDoors(t *testing.T) {
 	t.Parallel()
 	profiles := func(o *harness.Options) {
@@ -115,7 +115,7 @@ func routes(t *testing.T, ctx context.Context, program, address string, paths []
 	return lines
 }
 
-// methods asks a server for what it serves.
+// methods lists a server's gRPC methods through reflection.
 func methods(t *testing.T, ctx context.Context, program string, conn grpc.ClientConnInterface) (lines []string) {
 	t.Helper()
 	s, err := reflectionv1.NewServerReflectionClient(conn).ServerReflectionInfo(ctx)

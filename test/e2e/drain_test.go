@@ -120,7 +120,7 @@ func TestProxyDrainsWithoutALeader(t *testing.T) {
 	}
 	ended := make(chan error, 32)
 	for range cap(ended) {
-		go func() { // joined by reading ended
+		go func() { // the test waits for this goroutine by receiving its error
 			_, err := client.Produce(w.ctx, &logv1.ProduceRequest{Record: &logv1.Record{Value: harness.Value(1, nil)}})
 			ended <- err
 		}()

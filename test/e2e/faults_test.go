@@ -102,7 +102,7 @@ func TestAllNodesKilledAtOnce(t *testing.T) {
 	tr.tailReads(v.InLog)
 }
 
-// A rolling restart with SIGTERM shows a naive client nothing at all.
+// A naive client does not notice a rolling restart with SIGTERM.
 func TestRollingRestart(t *testing.T) {
 	t.Parallel()
 	w := start(t)

@@ -34,7 +34,7 @@ type disks struct {
 	sent  int
 }
 
-// fill uses another file to take the free space of a node's disk, except for leave bytes.
+// fill grows an unrelated file on a node's disk until only the given number of bytes is free.
 func (d *disks) fill(n *harness.Node, leave int64) {
 	d.t.Helper()
 	var st syscall.Statfs_t
@@ -240,7 +240,7 @@ func TestSystemFullDisk(t *testing.T) {
 		require.NoError(t, n.Kill())
 	}
 	for _, n := range c.Nodes {
-		// The start frees the node's spare segment.
+		// A node frees its spare segment when it starts.
 		require.NoError(t, n.Start())
 	}
 	for _, n := range c.Nodes {

@@ -43,8 +43,8 @@ func (h *hosts) drop(i int, matches ...string) {
 
 func (h *hosts) undrop(i int) { h.nft(i, "delete table inet lost") }
 
-// failures waits until every running node except n counts want failed storage nodes in gossip. It uses the
-// count because hosts show the members' identities only on loopback.
+// failures waits until every running node except n reports the given number of failed storage nodes in gossip. It uses
+// the count because a node shows the members' identities only to requests from loopback.
 func (w *world) failures(n *harness.Node, want int) {
 	w.t.Helper()
 	w.until(fmt.Sprintf("gossip says that %d have failed", want), func() error {
@@ -70,7 +70,7 @@ func TestSystemGossipBlocked(t *testing.T) {
 	}
 	h := newHosts(t)
 	w := prepare(t, h.Hosts, func(opt *harness.Options) {
-		opt.Nodes = 4 // so that the leader below, which never saw four healthy, could do with three
+		opt.Nodes = 4 // so that three would be enough for the restarted leader below, which never saw four healthy nodes
 		opt.NodeConfig = "autopilot { dead_server_grace = \"1s\" }\n"
 	})
 	w.up()
@@ -109,7 +109,8 @@ func TestSystemGossipBlocked(t *testing.T) {
 		require.Zero(t, s.GetDeadMs(), "it answers")
 		tr.more(100)
 	})
-	// A leader that restarted meanwhile does not know the node in gossip at all, and asks it at its last address.
+	// A leader that restarted meanwhile does not know the blocked node in gossip at all, and contacts that node at its
+	// last known address.
 	ctx, cancel := w.within(patience)
 	defer cancel()
 	require.NoError(t, old.Stop(ctx))

@@ -17,8 +17,8 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// patient keeps the leader in office while the machine is busy. It is for tests that need one leader. Each
-// election takes longer, including the first.
+// patient lengthens the heartbeat timeout, so that a busy machine does not cause elections. It is for tests that need a
+// stable leader. Each election takes longer, including the first.
 func patient(opt *harness.Options) { opt.Heartbeat = 3 * time.Second }
 
 // calm starts three nodes whose leader does not change when the machine is busy.
@@ -30,8 +30,8 @@ func calm(t *testing.T, tweaks ...func(*harness.Options)) *world {
 	return w
 }
 
-// observations waits until gossip on every other running node shows id in state. A node never hears of a member that
-// fails before they have met, so tests must wait for "alive" first.
+// observations waits until gossip on every running node except n reports the given state for the member id. A node
+// never hears of a member that fails before they have met, so tests must wait for "alive" first.
 func (w *world) observations(n *harness.Node, id, state string) {
 	w.t.Helper()
 	w.until(fmt.Sprintf("gossip says that %s is %s", id, state), func() error {

@@ -37,9 +37,9 @@ func (w *world) naiveTo(p *harness.Proxy, opts ...grpc.DialOption) *grpc.ClientC
 	return w.own(harness.Naive(p.Addr, opts...))
 }
 
-// verify reads [from, next) of every node's log. It requires that r's history agrees with the logs and with
-// itself, and that Porcupine accepts it too. It keeps a history that fails. If LOGD_HISTORY names a folder, it
-// also keeps one that passes.
+// verify reads [from, next) of every node's log. It requires that r's history agrees with the logs and with itself, and
+// that Porcupine accepts it too. It saves a failing history to a file. If LOGD_HISTORY names a folder, it saves a
+// passing history too.
 func (w *world) verify(r *history.Recorder, from, next uint64) (*history.History, *history.Report) {
 	w.t.Helper()
 	w.addLogs(r, "", from, next)
@@ -57,7 +57,7 @@ func (w *world) verify(r *history.Recorder, from, next uint64) (*history.History
 	return h, report
 }
 
-// addLogs gives r the records [from, next) that each node has of a topic.
+// addLogs reads the records [from, next) of a topic from each node, and adds them to r.
 func (w *world) addLogs(r *history.Recorder, topic string, from, next uint64) {
 	w.t.Helper()
 	for _, n := range w.Nodes {
@@ -65,7 +65,7 @@ func (w *world) addLogs(r *history.Recorder, topic string, from, next uint64) {
 	}
 }
 
-// addLog fills l up to next, and gives it to r unless that fails.
+// addLog reads the records [l.Base, next) into l. If the read succeeds, it adds l to r.
 func addLog(ctx context.Context, r *history.Recorder, conn grpc.ClientConnInterface, l history.Log, next uint64) error {
 	var gap error
 	err := harness.Tail(ctx, harness.InTopic(conn, l.Topic), l.Base, func(rec *logv1.Record) bool {

@@ -31,7 +31,7 @@ type ledger struct {
 
 func newLedger() *ledger { return &ledger{reasons: map[apierr.Reason]int{}} }
 
-// acknowledged counts answers without an error.
+// acknowledged is the key under which a ledger counts successful answers.
 const acknowledged apierr.Reason = "acknowledged"
 
 func (l *ledger) note(err error) {
@@ -96,7 +96,7 @@ func TestHeldTooLong(t *testing.T) {
 		return &logv1.ProduceRequest{Record: &logv1.Record{Value: harness.Value(n, nil)}}
 	}
 	for p := range 24 {
-		begin(p, func(n uint64) { // some with a deadline of their own, some give up in between
+		begin(p, func(n uint64) { // some calls have a deadline, and some are cancelled midway
 			call, cancel := w.ctx, context.CancelFunc(func() {})
 			switch p % 3 {
 			case 1:
@@ -171,7 +171,7 @@ func TestHeldTooLong(t *testing.T) {
 	var next uint64
 	for i := range proxies {
 		n := uint64(1<<60) + uint64(i)
-		w.until("a record comes after everything", func() error { // it may be held for too long as well
+		w.until("a record comes after everything", func() error { // this produce may exceed the hold timeout too
 			resp, err := clients[i].Produce(w.ctx, record(n))
 			l.note(err)
 			next = max(next, resp.GetOffset()+1)
@@ -185,8 +185,8 @@ func TestHeldTooLong(t *testing.T) {
 	require.NotZero(t, report.Unknown)
 }
 
-// produceStream sends until the stream fails or soon ends. Records after the one that failed must not be in the
-// log either, which the checker verifies.
+// produceStream sends records until the stream fails or the context named soon ends. Records after the one that failed
+// must not be in the log either, which the checker verifies.
 func produceStream(ctx, soon context.Context, client logv1.LogClient, l *ledger, first uint64) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -18,7 +18,7 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// httpUser runs other people's programs against a proxy.
+// httpUser runs third-party client programs against a proxy.
 type httpUser struct {
 	*testing.T
 	w   *world
@@ -44,13 +44,13 @@ func (u httpUser) run(argv ...string) string {
 	return strings.TrimSpace(testutil.Output(u, u.command(argv...)))
 }
 
-// here returns a text of the docs with the address of the test's proxy.
+// here replaces the default proxy address in a text from the docs with the address of the test's proxy.
 func (u httpUser) here(text string) string {
 	return strings.ReplaceAll(text, "localhost:8410", u.w.proxy.Addr)
 }
 
 func TestSystemHTTP(t *testing.T) {
-	const python = "/usr/bin/python3" // Debian's, for which there is a package of gRPC
+	const python = "/usr/bin/python3" // Debian's Python, which finds the python3-grpcio package
 	w := prepare(t, nil, patient)
 	user := func(name, testdata string, test func(httpUser)) {
 		t.Run(name, func(t *testing.T) {
@@ -146,7 +146,8 @@ func (u httpUser) runPrograms() {
 	}
 	require.Subset(u, topics, []string{"in_sh", "in_go"})
 	url := "http://" + u.w.proxy.Addr + "/v1/topics/"
-	// step posts to each topic, and waits until the programs have printed that much and finished it.
+	// step posts body to each topic. It then waits until each consumer and each worker has printed the expected text
+	// and has no lag.
 	step := func(path, body, consumed, worked string) {
 		for _, topic := range topics {
 			u.run("curl", "-sSf", "-d", body, url+topic+path)

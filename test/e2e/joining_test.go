@@ -21,7 +21,7 @@ func (w *world) remove(id string) {
 	w.until(id+" is removed", func() error {
 		_, err := nodev1.NewNodeClient(w.dial("admin", w.leader())).RemovePeer(w.ctx, &nodev1.RemovePeerRequest{Id: id})
 		if err != nil && !slices.Contains(w.peers(), id) {
-			return nil // it was removed, and the answer was lost with the leader
+			return nil // an earlier try removed the node, and its answer was lost with the leader
 		}
 		return err
 	})
@@ -78,8 +78,8 @@ func TestNamesThatDoNotResolve(t *testing.T) {
 	w.formed(w.Nodes...)
 }
 
-// An id that an operator removed cannot return, whether its node was down during the removal or saw it. Both
-// nodes say so. With their data wiped, they return as new nodes.
+// An id that an operator removed cannot rejoin, whether its node was down or running during the removal. In both cases
+// the node reports that it was removed. With its data wiped, it rejoins as a new node.
 func TestLongARemovedIDStaysOut(t *testing.T) {
 	t.Parallel()
 	long(t)
@@ -143,7 +143,7 @@ func TestJoinThroughFollowers(t *testing.T) {
 	require.NoError(t, err)
 	req := &nodev1.JoinRequest{Id: id, RpcAddr: fresh.RPC}
 
-	// By hand: a follower names the leader, and changes nothing itself.
+	// Call Join directly: a follower names the leader, and changes nothing itself.
 	w.underOneLeader(func(leader *harness.Node) error {
 		for _, n := range w.Nodes[:3] {
 			if n == leader {

@@ -25,9 +25,9 @@ type ringKey struct {
 	Members int    `json:"members"`
 }
 
-// TestGossipKeyRotatesUnderLoad changes the gossip key of a cluster and its proxy with the programs. It
-// restarts a node and the proxy on the way, and a node at the end. Clients notice nothing, and no running
-// member is ever considered failed.
+// TestGossipKeyRotatesUnderLoad changes the gossip key of a cluster and its proxies with logd keyring. It restarts a
+// node and a proxy during the rotation and after it. Clients notice nothing, and no running member is ever considered
+// failed.
 func TestGossipKeyRotatesUnderLoad(t *testing.T) {
 	slow(t)
 	t.Parallel()
@@ -75,14 +75,14 @@ func TestGossipKeyRotatesUnderLoad(t *testing.T) {
 	w.undisturbed(func() { w.keyring("install", newFile) })
 	require.Contains(t, w.keyringRefused("remove", oldID), "5 of 5 members encrypt with key "+oldID)
 
-	// The proxy comes back with the old key alone, and would be cut off.
+	// The proxy restarts with only the old key, so a switch to the new key would cut it off.
 	restart(second.Process)
 	awaitKeyring(map[string]int{oldID: 5, newID: 4}, map[string]int{oldID: 5}, 5)
 	require.Contains(t, w.keyringRefused("use", newID), "only 4 of 5 members have key "+newID)
-	// With both keys configured, it is fine.
+	// With both keys in its key file, the proxy has the new key after a restart.
 	replaceFile(t, keyFile, oldText+newText)
 	restart(second.Process)
-	restart(w.follower().Process) // it remembers
+	restart(w.follower().Process) // a node keeps its keyring across a restart
 	awaitKeyring(map[string]int{oldID: 5, newID: 5}, map[string]int{oldID: 5}, 5)
 
 	w.undisturbed(func() {
@@ -91,7 +91,7 @@ func TestGossipKeyRotatesUnderLoad(t *testing.T) {
 		awaitKeyring(map[string]int{oldID: 5, newID: 5}, map[string]int{newID: 5}, 5)
 	})
 	restart(w.follower().Process)
-	restart(second.Process) // which encrypts with the old key again, and is understood
+	restart(second.Process) // the proxy encrypts with the old key again, which the others still accept
 	awaitKeyring(map[string]int{oldID: 5, newID: 5}, map[string]int{oldID: 1, newID: 4}, 5)
 	require.Contains(t, w.keyringRefused("remove", oldID), "1 of 5 members encrypt with key "+oldID)
 	replaceFile(t, keyFile, newText)
@@ -101,7 +101,7 @@ func TestGossipKeyRotatesUnderLoad(t *testing.T) {
 		tr.more(500)
 		awaitKeyring(map[string]int{newID: 5}, map[string]int{newID: 5}, 5)
 	})
-	restart(w.follower().Process) // whose configuration has the old key only
+	restart(w.follower().Process) // the node's configuration has only the old key
 	restart(second.Process)
 	awaitKeyring(map[string]int{newID: 5}, map[string]int{newID: 5}, 5)
 	tr.more(500)

@@ -24,8 +24,8 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// bin holds the programs under test, built once with the race detector when the
-// tests have it, so that a race in a program fails the test that met it.
+// bin is the folder with the programs under test, which are built once. If the tests run with the race detector, so do
+// the programs, and a race in a program fails the test that triggered it.
 var bin string
 
 func TestMain(m *testing.M) {
@@ -38,7 +38,7 @@ func TestMain(m *testing.M) {
 	}}.Run())
 }
 
-// curl writes the content of the URL in the last argument, as the real curl does with -s or -sf.
+// curl fetches the URL that ends the command line and prints the body, as the real curl does with -s or -sf.
 func curl(args []string) int {
 	url := args[len(args)-1]
 	if !strings.Contains(url, "://") {
@@ -67,7 +67,7 @@ func long(t *testing.T) {
 	}
 }
 
-// slow marks a test that make test has no time for. make test-race runs it.
+// slow marks a test that is too slow for `make test`. `make test-race` runs it.
 func slow(t *testing.T) {
 	t.Helper()
 	if testing.Short() {
@@ -107,7 +107,7 @@ func prepare(t *testing.T, hosts *harness.Hosts, tweaks ...func(*harness.Options
 	return prepareFor(t, hosts, 4*time.Minute, tweaks...)
 }
 
-// prepareFor is prepare for a test that may take as long as limit.
+// prepareFor is like prepare, with the given time limit for the test.
 func prepareFor(t *testing.T, hosts *harness.Hosts, limit time.Duration, tweaks ...func(*harness.Options)) *world {
 	t.Helper()
 	ctx, cancel := context.WithTimeoutCause(t.Context(), limit, errors.New("the test took too long"))
@@ -142,7 +142,7 @@ func prepareFor(t *testing.T, hosts *harness.Hosts, limit time.Duration, tweaks 
 	return w
 }
 
-// requireNoRace reads a process's output for what must not be in it.
+// requireNoRace fails the test if a process's output reports a data race, a panic or a fatal error.
 func requireNoRace(t *testing.T, p *harness.Process) {
 	t.Helper()
 	f, err := os.Open(p.Log)
@@ -267,15 +267,15 @@ func (w *world) loadOf(p *harness.Proxy, topics ...string) *traffic {
 	return tr
 }
 
-// logEnd returns the log's next offset by a linearizable read, so all earlier acknowledged records are below
-// it. A node that has just been elected, or one that has not yet heard of its successor, may show less. cert
-// must name a client that may consume.
+// logEnd returns the log's next offset, so all earlier acknowledged records are below it. It uses a linearizable read,
+// because a new leader, or a deposed one that has not yet heard of its successor, may otherwise report a lower offset.
+// cert must name a client that may consume.
 func (w *world) logEnd(cert string) uint64 {
 	w.t.Helper()
 	return w.topicEnd(cert, "")
 }
 
-// topicEnd is logEnd for a topic, which is named as for harness.InTopic.
+// topicEnd is like logEnd for one topic. As in harness.InTopic, "" means the unnamed log.
 func (w *world) topicEnd(cert, topic string) (next uint64) {
 	w.t.Helper()
 	require.NoError(w.t, w.askAny(w.ctx, cert, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {

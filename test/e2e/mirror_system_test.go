@@ -75,10 +75,10 @@ func TestSystemMirrorSurvivesKills(t *testing.T) {
 			return fmt.Errorf("its log ends with\n%s", mirror.Tail(5))
 		})
 	}
-	period := max(18, kills/20) // of the leaders' deaths
+	period := max(18, kills/20) // a leader is killed once per this many kills of the mirror
 	for i := range kills {
 		require.NoError(t, mirror.Start())
-		if i%3 == 0 { // the other kills may hit its start
+		if i%3 == 0 { // in the other rounds, the kill may come while the mirror is starting
 			awaitProgress()
 		}
 		if i%period == 9 {
@@ -86,7 +86,7 @@ func TestSystemMirrorSurvivesKills(t *testing.T) {
 			require.NoError(t, cmp.Or(leader.Kill(), leader.Start()))
 			awaitProgress()
 		}
-		time.Sleep(rand.N(100 * time.Millisecond)) // the random moment
+		time.Sleep(rand.N(100 * time.Millisecond)) // kill the mirror at a random moment
 		require.True(t, mirror.Running(), mirror.Tail(10))
 		require.NoError(t, mirror.Kill())
 	}
@@ -117,7 +117,8 @@ func TestSystemMirrorSurvivesKills(t *testing.T) {
 	t.Logf("%d records of %d topics are equal after %d kills of the mirror and %d of leaders", total, len(topics), kills, (kills+period-10)/period)
 }
 
-// requireCopy requires that every node of b has the same records of a topic as a, and returns them.
+// requireCopy requires that every node of the target cluster has the same records of a topic as the source cluster, and
+// returns the records.
 func requireCopy(t *testing.T, a, b *world, topic *logv1.Topic) []*logv1.Record {
 	t.Helper()
 	require.Equal(t, topic.GetNext(), b.topicEnd("admin", topic.GetName()))
@@ -139,13 +140,13 @@ func requireCopy(t *testing.T, a, b *world, topic *logv1.Topic) []*logv1.Record 
 	return want
 }
 
-// mirrorDesk is where the operator of docs/ops/mirror.md types.
+// mirrorDesk runs the commands of docs/ops/mirror.md against a source cluster (a) and a target cluster (b).
 type mirrorDesk struct {
 	t      *testing.T
 	a, b   *world
 	source *client.Client
 	dir    string
-	mirror *harness.Process // the newest
+	mirror *harness.Process // the mirror that was started last
 }
 
 func TestSystemMirrorRunbook(t *testing.T) {
@@ -175,7 +176,7 @@ func TestSystemMirrorRunbook(t *testing.T) {
 	}
 	d.produce("orders.eu")
 
-	// The tools of a stopped node understand copied batches, and a topic that has skipped.
+	// The offline tools accept mirrored batches, and a topic in which the mirror has skipped offsets.
 	node := d.b.Nodes[0]
 	d.run(d.b, "logd backup -o all.logd")
 	require.NoError(t, node.Stop(d.b.ctx))

@@ -22,19 +22,19 @@ import (
 	"github.com/logd-io/logd/test/history"
 )
 
-// mover is a client with its own session that moves between proxies and takes its position along. It switches
+// mover is a client with its own session that moves between proxies and sends its position with each call. It switches
 // to the other proxy when one is down.
 type mover struct {
 	c       *crowd
 	name    string
 	conns   []grpc.ClientConnInterface // one per proxy
-	streams []grpc.ClientConnInterface // the same, for follow
+	streams []grpc.ClientConnInterface // one per proxy, for the streams that m.follow opens
 	at      int                        // index of its current proxy
 	topic   string                     // of the current step
 	steps   []func(p int) error
 
 	cluster  string
-	position uint64            // the highest that it has received
+	position uint64            // the highest position that it has received
 	next     map[string]uint64 // by topic: the session has seen the offsets below it
 	requests int
 }
@@ -53,14 +53,14 @@ func (c *crowd) newMover(i int, proxies ...*harness.Proxy) *mover {
 		conn := c.w.naiveTo(p, grpc.WithConnectParams(quick))
 		m.conns = append(m.conns, c.record.Conn(conn, identity))
 		if len(c.topics) > 1 {
-			identity.Session = "" // a stream returns offsets, which give no position to take along
+			identity.Session = "" // a stream returns offsets in a topic, from which the client learns no position
 		}
 		m.streams = append(m.streams, c.record.Conn(conn, identity))
 	}
 	return m
 }
 
-// observations returns how far the session has seen the current topic.
+// observations returns the offset in the current topic below which the session knows that records exist.
 func (m *mover) observations() uint64 {
 	if len(m.c.topics) == 1 {
 		return m.position
@@ -68,7 +68,7 @@ func (m *mover) observations() uint64 {
 	return m.next[m.topic]
 }
 
-// context carries the session and its position.
+// context returns a context whose metadata has the session's name and position.
 func (m *mover) context() context.Context {
 	ctx := metadata.AppendToOutgoingContext(m.c.ctx, "logd-session", m.name)
 	if m.cluster != "" {
@@ -77,7 +77,7 @@ func (m *mover) context() context.Context {
 	return ctx
 }
 
-// learn takes the position out of an answer.
+// learn advances the session's position to the one in a response header.
 func (m *mover) learn(md metadata.MD) {
 	for _, v := range md.Get("logd-position") {
 		cluster, offset, _ := strings.Cut(v, ":")
@@ -93,8 +93,8 @@ func (m *mover) move() {
 	m.c.moves.Add(1)
 }
 
-// do repeats call until a proxy answers. It switches to the other proxy if one was killed or is not ready yet.
-// It returns the errors of the log itself.
+// do repeats the call until a proxy answers. It switches to the other proxy if one was killed or is not ready yet. It
+// returns any other error.
 func (m *mover) do(call func(ctx context.Context, client logv1.LogClient, header grpc.CallOption) error) error {
 	for {
 		var md metadata.MD
@@ -144,8 +144,8 @@ func (m *mover) numbered(p int) *logv1.ProduceRequest {
 	return numbered(p, m.requests)
 }
 
-// once appends records with call under one request id, with as many tries as needed. Sometimes it repeats the
-// call after it has succeeded.
+// once makes a call that appends the given number of records, and retries it under one request id as often as needed.
+// Sometimes it repeats the call after it has succeeded.
 func (m *mover) once(records uint64, call func(context.Context, logv1.LogClient, grpc.CallOption) error) error {
 	id := fmt.Sprint(m.name, " ", m.requests)
 	withID := func(ctx context.Context, client logv1.LogClient, header grpc.CallOption) error {
@@ -162,7 +162,7 @@ func (m *mover) once(records uint64, call func(context.Context, logv1.LogClient,
 	return m.do(withID)
 }
 
-// reread reads something that the session has seen to exist.
+// reread reads a recent record that the session knows to exist.
 func (m *mover) reread(int) error {
 	if m.observations() == 0 {
 		return nil
@@ -191,8 +191,8 @@ func (m *mover) ends(int) error {
 	})
 }
 
-// follow takes a few records from a stream that begins at most at the position, and
-// leaves it. Without topics, each of them is at once the session's position.
+// follow opens a stream at or just before the end of the topic as the session knows it, reads a few records, and closes
+// the stream. Without named topics, offsets are positions, so each record advances the session's position at once.
 func (m *mover) follow(int) error {
 	from := m.observations() - min(m.observations(), rand.Uint64N(5))
 	for left := 1 + rand.IntN(20); left > 0 && m.c.ending.Err() == nil; {

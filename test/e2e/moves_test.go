@@ -21,10 +21,11 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// movingTail is a stream that must not notice its moves. It records what it has read, and why it ended.
+// movingTail is a consume stream that the proxy moves between nodes, which the client must not notice. It records what
+// it has read, and why it ended.
 type movingTail struct {
 	next atomic.Uint64 // the offset after the last one it has read
-	sum  atomic.Uint64 // of all values up to there
+	sum  atomic.Uint64 // the checksum of all values that it has read
 	err  chan error    // capacity 1
 }
 
@@ -136,8 +137,8 @@ func TestStreamsMove(t *testing.T) {
 		case "leader changed":
 			w.depose(rng)
 		case "aged":
-			// A node keeps the streams of a connection past its age for a minute, so only a long run waits for
-			// that, once.
+			// After a connection has reached its age limit, a node keeps its streams open for another minute. Only a
+			// long run waits for that, and only once.
 			if moves > 0 && events[kind] == 0 {
 				w.until("a connection has reached its age", func() error {
 					if moved() == before {

@@ -46,7 +46,7 @@ type hosts struct {
 func newHosts(t *testing.T) *hosts {
 	t.Helper()
 	h := &hosts{&harness.Hosts{Bridge: "br0"}, t}
-	// `ip netns` keeps its names under /run/netns; ours stay in our mounts.
+	// `ip netns` keeps its names under /run/netns. A private /run hides the test's names from the machine.
 	require.NoError(t, syscall.Mount("", "/", "", syscall.MS_REC|syscall.MS_PRIVATE, ""))
 	require.NoError(t, syscall.Mount("tmpfs", "/run", "tmpfs", 0, ""))
 	h.ip("link set lo up")

@@ -16,8 +16,8 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// The test checks the messages to a service manager. A node is started once it listens, even if its cluster is
-// days away. A sidecar is started once a program that starts after it can use the log. Both report what they
+// The test checks the messages to a service manager. A node sends READY=1 once it listens, even if its cluster takes
+// days to form. A sidecar sends READY=1 once an application that starts after it can use the log. Both report what they
 // wait for, when they have reloaded, and that they are stopping.
 func TestServiceManager(t *testing.T) {
 	w := prepare(t, nil)
@@ -29,7 +29,7 @@ func TestServiceManager(t *testing.T) {
 	said := ofNode.next()
 	require.Contains(t, said, "STATUS=reading the log in "+node.DataDir)
 	require.Contains(t, said, "EXTEND_TIMEOUT_USEC=30000000")
-	// In one message, or in two: the bootstrap may have looked before or after.
+	// These lines come in one message or in two, depending on whether the bootstrap's first check precedes READY=1.
 	ofNode.until("READY=1", "STATUS=in no cluster yet: waiting for nodes to begin a cluster with: bootstrap_expect is 3")
 
 	t.Setenv("NOTIFY_SOCKET", ofSidecar.Path)
@@ -73,8 +73,8 @@ func (s *notifySocket) next() []string {
 	return s.Next(patience)
 }
 
-// until reads messages until each of lines has arrived, as a whole line or as a prefix. It returns the message
-// that had the last of them.
+// until reads messages until each given string has arrived, as a whole line or as the prefix of one. It returns the
+// last message that it read.
 func (s *notifySocket) until(lines ...string) []string {
 	s.t.Helper()
 	ctx, cancel := context.WithTimeoutCause(s.t.Context(), patience, fmt.Errorf("not all of %q", lines))

@@ -24,7 +24,7 @@ func startOnHosts(t *testing.T) (*world, *hosts) {
 // number returns the host number of a node.
 func (w *world) number(n *harness.Node) int { return slices.Index(w.Nodes, n) + 1 }
 
-// leaderOtherThan waits until another node than old leads.
+// leaderOtherThan waits until a node other than the given one leads, and returns it.
 func (w *world) leaderOtherThan(old *harness.Node) (leader *harness.Node) {
 	w.t.Helper()
 	w.until("another leader", func() error {

@@ -109,7 +109,7 @@ func TestProxiesKilledUnderLoad(t *testing.T) {
 	t.Logf("%d records of %d producers, %d calls repeated", total, producers, repeated.Load())
 }
 
-// The limit of P3: if a client without request ids repeats a request whose answer died with its proxy, the
+// The limit of P3: if a proxy dies before it answers, and the client repeats the request without a request id, the
 // record is in the log twice. README says so.
 func TestWithoutARequestIDAtLeastOnce(t *testing.T) {
 	readme, err := os.ReadFile("../../README.md")

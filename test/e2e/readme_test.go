@@ -50,7 +50,7 @@ func lasts(line string) bool {
 	return strings.Contains(line, " agent ") || strings.Contains(line, " -follow")
 }
 
-// machine is where commands are run.
+// machine runs shell commands, either locally or on a simulated host.
 type machine struct {
 	t      *testing.T
 	ctx    context.Context
@@ -126,7 +126,7 @@ func newMachine(t *testing.T) *machine {
 	return &machine{t: t, ctx: ctx, dir: dir, path: path}
 }
 
-// Every block has a place that a test here knows.
+// Every shell block of README.md has a marker that one of the tests in this file runs.
 func TestSystemReadmeIsRun(t *testing.T) {
 	known := map[string]bool{"make": true, "dev": true, "local": true, "credentials": true, "node": true, "sidecar": true, "operator": true}
 	found := blocks(t)
@@ -235,8 +235,8 @@ func TestSystemReadmeCluster(t *testing.T) {
 	require.Equal(t, 3, strings.Count(seen, "leader"), "members, list-peers and autopilot name one each:\n%s", seen)
 }
 
-// privateEtc replaces /etc with a copy that only this process and its children see. A host sees the files of
-// its netns/<host> folder in /etc.
+// privateEtc replaces /etc with a copy that only this process and its children see. On each host, the files in
+// /etc/netns/<host> appear directly in /etc.
 func privateEtc(t *testing.T, h *hosts) string {
 	t.Helper()
 	const copied, etc = "/run/etc", "/etc"

@@ -67,7 +67,7 @@ func TestRecoverAfterTheMajorityIsLost(t *testing.T) {
 	}
 	require.Len(t, w.peers(), 3)
 
-	// The recovered node is no longer needed either.
+	// The new cluster also survives the loss of the node that it was rebuilt from.
 	w.until("all of them vote", func() error { return w.voters(3) })
 	require.NoError(t, survivor.Kill())
 	_, err = produce(w.ctx, w.naive(), "without the survivor")
@@ -117,7 +117,7 @@ func TestBackupAndRestore(t *testing.T) {
 	require.Equal(t, next, off)
 }
 
-// exported returns the batches of a whole export.
+// exported returns the batches of an export file, which must be complete.
 func exported(t *testing.T, file string) (all []export.Batch) {
 	t.Helper()
 	_, all = exporttest.ReadFile(t, file)

@@ -24,8 +24,8 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// Each release leaves an archive in releasedData. It has a node's data directory and, in the file stored, the
-// records that the release read from it.
+// Each release leaves an archive in releasedData. The archive has a node's data directory, and a file named "records"
+// with the records that the release read from that directory.
 const (
 	releasedData = "../promises/released/data"
 	stored       = "records"
@@ -107,7 +107,7 @@ func TestReleasedCluster(t *testing.T) {
 	}
 }
 
-// moveIn gives each node the data directory of its name in dir, without the addresses of the former processes.
+// moveIn moves dir/<node name> into place as each node's data directory, and removes the files that hold old addresses.
 func (w *world) moveIn(dir string) {
 	w.t.Helper()
 	for _, n := range w.Nodes {
@@ -196,7 +196,7 @@ func storeForReleases(t *testing.T, archive string) {
 		}
 		require.NoError(t, s.CloseSend())
 	}
-	// More batches than come between two checkpoints, and more bytes than are kept.
+	// Produce until the node has taken a checkpoint and retention has moved the log's start.
 	for !hasFile(n, "log/start") || !hasFile(n, "checkpoints/*") {
 		produce(slices.Repeat([]*logv1.Record{{Value: bytes.Repeat([]byte("old "), 100)}}, 500)...)
 	}
