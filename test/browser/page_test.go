@@ -95,17 +95,17 @@ func browser(t *testing.T) context.Context {
 	t.Cleanup(cancel)
 	ctx, cancel = chromedp.NewContext(ctx)
 	t.Cleanup(cancel)
-	require.NoError(t, chromedp.Do(ctx)) // starts it
+	require.NoError(t, chromedp.Do(ctx)) // starts the browser
 	return ctx
 }
 
-// open opens a new tab, runs the steps in do, and loads url.
+// open opens a new tab, runs the given steps, and loads url.
 func open(t *testing.T, b context.Context, url string, do ...step) *tab {
 	t.Helper()
 	ctx, cancel := chromedp.NewContext(b)
 	t.Cleanup(cancel)
 	tb := &tab{Context: ctx, t: t}
-	require.NoError(t, chromedp.Do(ctx)) // starts it
+	require.NoError(t, chromedp.Do(ctx)) // opens the tab
 	require.NoError(t, chromedp.Listen(ctx, func(ev any) {
 		switch ev := ev.(type) {
 		case *network.EventRequestWillBeSent:
@@ -256,8 +256,8 @@ func TestSystemPageShowsALeaderDie(t *testing.T) {
 	tb.until("more of the tail", `document.querySelectorAll('#tail .offset').length > 10`)
 	tb.until("certificates", fmt.Sprintf(`/ days$/.test(%s(%q, 'Certificate'))`, cell, leader.Name))
 
-	// A follower that lags is shown as behind, by more than the records that arrive between two reports of the
-	// nodes' positions.
+	// The page shows the lag of a slow follower. The threshold is above the number of records that arrive between two
+	// reports of the nodes' positions.
 	var late *devcluster.Node
 	for _, n := range c.Nodes() {
 		if n != leader {
@@ -322,7 +322,8 @@ func picture(t *testing.T, tb *tab, scheme, name string) {
 	require.Less(t, len(shot), pictureMost)
 }
 
-// squeeze makes a picture small: the page has few colours, and none that blend.
+// squeeze shrinks a PNG file by reducing it to its 64 most frequent colours. That is enough, because the page has few
+// colours and no gradients.
 func squeeze(shot []byte) ([]byte, error) {
 	img, err := png.Decode(bytes.NewReader(shot))
 	if err != nil {
@@ -343,7 +344,7 @@ func squeeze(shot []byte) ([]byte, error) {
 	return out.Bytes(), err
 }
 
-// A user without a mouse or a screen can reach everything, and everything has a name.
+// A user of a keyboard or a screen reader can reach every control, and every control has an accessible name.
 func TestSystemPageIsAccessible(t *testing.T) {
 	b := browser(t)
 	c, _ := start(t)
@@ -425,7 +426,7 @@ func TestSystemPageWithoutJavaScript(t *testing.T) {
 	tb.clean()
 }
 
-// A page whose process has gone says so.
+// When the process that served the page stops, the page shows that.
 func TestSystemPageSaysWhenTheProcessHasGone(t *testing.T) {
 	b := browser(t)
 	c, _ := start(t)

@@ -23,7 +23,7 @@ import (
 
 const repo = "../.."
 
-// patience bounds a wait that hangs.
+// patience is how long a test waits before it gives up.
 const patience = 90 * time.Second
 
 var programs = []string{"logd", "logproxy"}

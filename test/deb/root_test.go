@@ -23,7 +23,7 @@ type root struct {
 	pid int // of the process that holds the mounts
 }
 
-// The first lines make the overlay; the last waits for the end of the test.
+// mounts is a shell script that sets up the overlay and then waits for the end of the test.
 const mounts = `set -e
 mount -t tmpfs -o mode=0755 tmpfs /mnt
 mkdir /mnt/upper /mnt/work /mnt/root
@@ -59,7 +59,7 @@ func newRoot(t *testing.T) *root {
 }
 
 func (r *root) command(argv ...string) *exec.Cmd {
-	// One argument after the other: chroot's own must not eat the command's.
+	// The command's arguments are passed separately, after those of chroot, so that chroot does not interpret them.
 	cmd := exec.Command("nsenter", append([]string{
 		"--target", strconv.Itoa(r.pid), "--mount", "--", "chroot", "/mnt/root", "env", "-C", "/tmp", "DEBIAN_FRONTEND=noninteractive", "LC_ALL=C",
 	}, argv...)...)

@@ -1,6 +1,6 @@
-// Command demo shows the main job with real processes. It runs three storage nodes and one proxy, with naive
-// producers and tails of three topics on the proxy, and kills the leader twice. It ends with one line of
-// figures, and fails if one is wrong.
+// Command demo shows failover with real processes. It runs three storage nodes and one proxy, connects naive producers
+// and tails of three topics to the proxy, and kills the leader twice. It ends with one line of figures, and fails if a
+// figure is wrong.
 package main
 
 import (
@@ -28,7 +28,7 @@ import (
 //go:embed alice.txt
 var alice string
 
-// topics get the records in turn. The first is the unnamed log.
+// topics lists the topics that receive the records, round robin. The first is the unnamed log.
 var topics = []string{"", "orders", "audit"}
 
 func main() {
@@ -60,7 +60,7 @@ type demo struct {
 	producers int
 
 	start time.Time
-	tty   bool      // progress rewrites its line
+	tty   bool      // stdout is a terminal, so the progress line is rewritten in place
 	shown time.Time // when progress was last shown
 }
 
@@ -105,7 +105,7 @@ func (d *demo) runIn(ctx context.Context, dir string) (err error) {
 	tail := startTail(ctx, tailConn)
 	defer tail.stop()
 	produced := make(chan struct{})
-	go func() { // joined below, and by ctx
+	go func() { // ends with ctx or load.Stop, and is joined below
 		defer close(produced)
 		load.Run(ctx, conns...)
 	}()
@@ -155,7 +155,7 @@ func (d *demo) kill(ctx context.Context, c *harness.Cluster) (*harness.Node, err
 	return leader, nil
 }
 
-// succeeded waits until another node leads.
+// succeeded waits until another node has replaced the dead one as leader.
 func (d *demo) succeeded(ctx context.Context, c *harness.Cluster, dead *harness.Node) error {
 	leader, err := c.Leader(ctx)
 	if err != nil {

@@ -19,7 +19,7 @@ type tail struct {
 	gaps    atomic.Uint64
 	cancel  context.CancelFunc
 	streams sync.WaitGroup
-	ended   chan error // why a stream has ended; it has room for all
+	ended   chan error // the error that ended each stream; buffered for all streams
 }
 
 func startTail(ctx context.Context, conn grpc.ClientConnInterface) *tail {
