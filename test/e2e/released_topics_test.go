@@ -13,10 +13,11 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// storedTopics were written before and after a checkpoint, so one is restored and the other is replayed.
+// storedTopics are the topics in each archive. "early" is written before a checkpoint, so a node restores it from
+// that checkpoint. "late" is written afterwards, so a node replays it from the log.
 var storedTopics = []string{"early", "late"}
 
-// The topics, cursors and queues that a release has stored open completely.
+// The current programs open the data directory of each release and find its topics, cursors and queues intact.
 func TestReleasedTopics(t *testing.T) {
 	t.Parallel()
 	if release := os.Getenv("LOGD_TEST_RELEASE"); release != "" {
@@ -107,7 +108,7 @@ func (w *world) requireStoredState(topic *client.Topic) {
 		attempts[d.GetRecord().GetOffset()] = d.GetAttempt()
 	}
 	require.Equal(w.t, map[uint64]uint32{0: 1, 1: 2, 4: 1}, attempts)
-	for i := range uint64(6) { // five repeats, and a new one
+	for i := range uint64(6) { // five repeated request ids, then a new one
 		at, err := topic.ProduceOnce(w.ctx, fmt.Sprint(i), &logv1.Record{Value: fmt.Append(nil, i)})
 		require.NoError(w.t, err)
 		require.Equal(w.t, i, at)

@@ -16,8 +16,8 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// TestReload changes the configuration of running processes. On SIGHUP they apply all reloadable changes
-// together, and a mistake changes nothing.
+// TestReload changes the configuration of running processes. On SIGHUP they apply all reloadable changes together. If
+// the new configuration has an error, they apply none.
 func TestReload(t *testing.T) {
 	t.Parallel()
 	w := prepare(t, nil, func(o *harness.Options) { o.NodeConfig += "log { segment_size = \"1MiB\" }\n" })
@@ -71,8 +71,8 @@ func TestReload(t *testing.T) {
 	require.NoError(t, os.Chmod(key, 0o600))
 	hangup(n.Process, "reloaded: took=")
 
-	// A rate limit is set, reached and removed again. That is done at all nodes, which count the proxy's
-	// requests for its clients, and at the proxy.
+	// Set a rate limit, exceed it and remove it again: first on all nodes, then on the proxy. The nodes charge the
+	// proxy's requests to the proxy's clients.
 	const limits = "limits { request_rate = 10 }\n"
 	rate := func(set bool, p *harness.Process, file string) {
 		t.Helper()

@@ -14,7 +14,7 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// join starts a new node beside the running nodes, and waits until it votes.
+// join adds a new node to the running cluster, and waits until it is a voter.
 func (w *world) join() *harness.Node {
 	w.t.Helper()
 	n, err := w.AddNode(0)
@@ -25,8 +25,8 @@ func (w *world) join() *harness.Node {
 	return n
 }
 
-// retire takes a running node out of the group, as an operator does: leadership goes to
-// another first, then its id leaves the configuration, then it stops.
+// retire removes a running node from the cluster, as an operator does. It transfers leadership away from the node,
+// removes the node's id from the Raft configuration, and then stops the node.
 func (w *world) retire(n *harness.Node) {
 	w.t.Helper()
 	id := w.stats(n).GetNodeId()

@@ -14,8 +14,8 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// A request id belongs to its first record: through a proxy and at the nodes, and under
-// the next leader, too.
+// The cluster refuses a request id that was already used for a different record. This holds through a proxy, directly
+// at the leader, and after a leadership transfer.
 func TestAReusedRequestIDIsRefused(t *testing.T) {
 	w := start(t)
 	try := func(c logv1.LogClient, value string) (uint64, error) {

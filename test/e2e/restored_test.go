@@ -14,8 +14,8 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// A machine comes back with an old copy of its disk after every process has ended. The node that missed the
-// newest records is up again first. Every acknowledged record is still there.
+// All nodes are killed, and one is restored from an old copy of its disk. That node and a node that missed the newest
+// records start first, before the only node with the complete log. No acknowledged record is lost.
 func TestAMachineIsRestoredFromACopy(t *testing.T) {
 	t.Parallel()
 	w := start(t)

@@ -87,15 +87,16 @@ func TestRetentionBySize(t *testing.T) {
 	require.NoError(t, <-tailed, "a consumer that keeps up")
 	require.EqualValues(t, count, seen.Load())
 
-	// While records flow, a disk holds the retained records, those written since the leader's last check, those
-	// that wait to be removed, and the parts of segments that cannot go. The offset index, checkpoints and the
-	// rest are small.
+	// While records flow, a disk holds the retained records, the records written since the leader's last check, the
+	// records that await removal, and the parts of segments that cannot be deleted yet. The offset index, checkpoints
+	// and other files are small.
 	limit := size + 2*rate + (16*segment + 2*rate) + 4*segment + size/2
 	t.Logf("%d MiB written; the fullest disk held %d KiB, at most %d KiB are allowed", count*bytes>>20, most>>10, limit>>10)
 	require.Less(t, most, limit)
 	w.until("disks are as full as they were told to be", func() error {
 		for _, n := range w.Nodes {
-			// A log begins at a checkpoint: retention took one about every second.
+			// A log begins at a checkpoint, and retention takes one about every second. So allow for one more second
+			// of records.
 			if got := used(n.DataDir); got > size+rate+4*segment+size/4 {
 				return fmt.Errorf("%s takes %d KiB", n.Name, got>>10)
 			}
@@ -104,7 +105,7 @@ func TestRetentionBySize(t *testing.T) {
 	})
 
 	var begins uint64
-	w.until("the log and the refusal begin at the same", func() error { // retention may go on, on one node before another
+	w.until("the log and the refusal begin at the same", func() error { // retention may still advance, at a different time on each node
 		off, err := log.GetOffsets(w.ctx, &logv1.GetOffsetsRequest{})
 		require.NoError(t, err)
 		lowest := off.GetLowest()
@@ -136,8 +137,8 @@ func TestRetentionBySize(t *testing.T) {
 	require.EqualValues(t, count, resp.GetOffset())
 }
 
-// readRetained reads up to next. It begins at from, or at the log's lowest offset if retention has moved that
-// further.
+// readRetained reads the records in [from, next). If retention has removed the start of that range, it begins at the
+// log's lowest offset.
 func (w *world) readRetained(conn *grpc.ClientConn, from, next uint64) (first uint64, recs []*logv1.Record) {
 	w.t.Helper()
 	for {

@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A copy of a node's data directory is started beside the node, and UDP is blocked. The others tell the copy
-// over RPC that they know the node at another address. The copy exits, and the node continues.
+// A second process starts on a copy of a running node's data directory while UDP is blocked. The other nodes tell the
+// copy over RPC that they know the node at another address. The copy exits, and the node continues.
 func TestSystemTwoProcessesWithoutUDP(t *testing.T) {
 	needNft(t)
 	if !inOwnNetwork(t) {

@@ -14,14 +14,15 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// Of two processes with one node id, the copy says why it cannot stay and exits. The node continues.
+// When two processes have the same node id, the one on the copied data directory reports the conflict and exits. The
+// original node continues.
 func TestTwoProcessesWithOneID(t *testing.T) {
 	t.Parallel()
 	twoProcesses(calm(t), bin)
 }
 
-// twoProcesses starts a copy of a follower's data directory with the programs in copied,
-// beside a node that runs and beside one that starts.
+// twoProcesses starts a second logd on a copy of a follower's data directory, both while the follower runs and while
+// it starts, and requires that the second logd exits. The parameter copied is the folder with that logd's binary.
 func twoProcesses(w *world, copied string) {
 	t := w.t
 	t.Helper()
@@ -94,8 +95,8 @@ func twoProcesses(w *world, copied string) {
 
 const twinHost = 210
 
-// twin copies the data directory of f, which must not be running. It returns a process that runs logd from the
-// folder programs on the copy, at another address.
+// twin copies the data directory of f, which must not be running. It returns a process that runs logd on the copy, at
+// another address. The parameter programs is the folder with the logd binary.
 func (w *world) twin(f *harness.Node, programs string) *harness.Process {
 	t := w.t
 	t.Helper()
@@ -121,7 +122,7 @@ func (w *world) twin(f *harness.Node, programs string) *harness.Process {
 	return second
 }
 
-// gaveWay requires that second exits and reports a name conflict for id.
+// gaveWay requires that the second process exits and reports a name conflict for the node id.
 func (w *world) gaveWay(second *harness.Process, id, when string) {
 	w.t.Helper()
 	ctx, cancel := w.within(patience)

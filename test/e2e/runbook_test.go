@@ -18,22 +18,23 @@ import (
 	"github.com/logd-io/logd/internal/testutil"
 )
 
-// happen causes an event that is not a typed command.
+// happen carries out a runbook's <!-- test: … --> comment, which describes an event that the operator does not type,
+// such as the loss of a machine.
 func (s *site) happen(what string) {
 	s.t.Helper()
 	verb, place, _ := strings.Cut(what, " ")
 	data := filepath.Join(s.dir, place, "var/lib/logd/data")
 	switch verb {
-	case "play": // another chapter first, since this one begins where that ends
+	case "play": // run the chapter that this chapter builds on
 		s.play(place)
-	case "lose": // the machine, with its disk
+	case "lose": // lose the machine and its disk
 		s.kill(place)
 		require.NoError(s.t, os.RemoveAll(filepath.Join(s.dir, place)))
 		s.machine(place)
-	case "readdress": // the name gets another address
+	case "readdress": // give the machine another address
 		s.at[place] += 50
 		s.names()
-	case "fill": // its disk, by a reserve of 1.5 times the free space
+	case "fill": // simulate a full disk with a reserve of 1.5 times the free space
 		var fs syscall.Statfs_t
 		require.NoError(s.t, syscall.Statfs(s.dir, &fs))
 		s.env[place] = append(s.env[place], fmt.Sprintf("LOGD_LOG_RESERVE=%dMiB", fs.Bavail*uint64(fs.Bsize)*3/2>>20))
@@ -43,7 +44,7 @@ func (s *site) happen(what string) {
 		s.env[place] = slices.DeleteFunc(s.env[place], func(v string) bool { return strings.HasPrefix(v, "LOGD_LOG_RESERVE=") })
 		require.NoError(s.t, s.unit(place, "restart", "logd"))
 		s.ready(place)
-	case "damage": // a bit in the middle of the written data
+	case "damage": // flip a bit in the middle of the written data
 		names, err := filepath.Glob(filepath.Join(data, "raft", "log", "*.seg"))
 		require.NoError(s.t, err)
 		require.NotEmpty(s.t, names)
@@ -51,12 +52,12 @@ func (s *site) happen(what string) {
 		at := strings.Index(text, "first")
 		require.Positive(s.t, at, "the first record is in the first segment")
 		write(s.t, names[0], int64(at), []byte{text[at] ^ 16})
-	case "diverge": // as pkg/replica marks it
+	case "diverge": // write the file with which pkg/replica marks a diverged node
 		s.kill(place)
 		id := s.id(place)
 		mark := fmt.Sprintf(`{"node":%q,"index":7,"own":1,"majority":2,"votes":2,"voters":3}`+"\n", id)
 		require.NoError(s.t, os.WriteFile(filepath.Join(data, "raft", "diverged"), []byte(mark), 0o600))
-		s.ledWithout(id) // it hands leadership on before it ends
+		s.ledWithout(id) // a real diverged leader does a handover before it exits
 	default:
 		s.t.Fatalf("%s: the test does not know how to %s", s.doc, what)
 	}
@@ -73,7 +74,7 @@ func (s *site) ready(place string) {
 	})
 }
 
-// shows returns an error unless got has all lines of a `text` block, in order.
+// shows returns an error unless the output contains all expected lines of a `text` block, in order.
 func shows(want []string, got string) error {
 	rest := got
 	for _, line := range want {
@@ -152,8 +153,8 @@ func (s *site) play(chapter string) {
 	}
 }
 
-// TestLongClusterRunbook runs what docs/ops/cluster.md says an operator does. Readers begin
-// anywhere, so each chapter is run on a new cluster, with nothing of the other chapters.
+// TestLongClusterRunbook runs the procedures in docs/ops/cluster.md. A reader may begin at any chapter, so each
+// chapter runs on a new cluster, without leftovers from other chapters.
 func TestLongClusterRunbook(t *testing.T) {
 	t.Parallel()
 	long(t)

@@ -15,11 +15,11 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// X28: sessions hold while followers lag, which is when a session could be shown less than it has already seen.
-// Followers are stopped in turns. Then one is stopped, records are acknowledged without it, and the leader is
-// killed. Until there is a new leader, the lagging follower is one of the two nodes that answer. Just before
-// that a proxy is killed too, so it forgets all sessions. Half of the clients use only one proxy, and the
-// others alternate between two. All take their position along.
+// X28: the session guarantees hold while followers lag, which is when a session could be shown less than it has
+// already seen. The test pauses the followers in turn. Then it pauses one follower, lets the cluster acknowledge
+// records without it, and kills the leader. Until there is a new leader, the lagging follower is one of the two nodes
+// that answer. Just before the leader, the test kills a proxy too, which thereby forgets all sessions. Half of the
+// clients use only one proxy, and the others alternate between two. All clients send their position with their calls.
 func TestSessionsOnFollowersThatLag(t *testing.T) {
 	slow(t)
 	t.Parallel()
@@ -60,21 +60,21 @@ func TestSessionsOnFollowersThatLag(t *testing.T) {
 	t.Logf("followers were behind by %v records; %v reads were refused for it, and %v asked the leader first", l.by, l.refused, l.asked)
 }
 
-// lags records the observations of lagging followers.
+// lags records how far followers lagged, and how that affected reads.
 type lags struct {
 	c              *crowd
-	by             []uint64 // acknowledged records that a follower in use lacked
-	refused, asked float64  // reads, by the proxies' metrics
+	by             []uint64 // how many acknowledged records each lagging follower lacked
+	refused, asked float64  // proxy metrics: reads that a lagging follower refused, and that asked the leader first
 }
 
-// count adds what p has counted since it was started.
+// count adds the session counters of proxy p, which cover the time since its last start, to the totals.
 func (l *lags) count(p *harness.Proxy) {
 	l.c.w.t.Helper()
 	l.refused += l.c.w.gauge(p.Admin, "logproxy_forward_session_behind_total")
 	l.asked += l.c.w.gauge(p.Admin, "logproxy_forward_session_asks_total")
 }
 
-// behind makes f lag, kills p and the leader, and waits until all is well again.
+// behind makes follower f lag, kills and restarts proxy p and the leader, and waits until the cluster is ready again.
 func (l *lags) behind(f *harness.Node, p *harness.Proxy) {
 	w := l.c.w
 	t := w.t

@@ -31,27 +31,27 @@ import (
 // has no address. Commands run as written, with these exceptions:
 //
 //   - /etc/logd, /etc/logproxy and /var/lib/logd are below the machine's folder, in
-//     commands and in the configuration files that scp brings;
+//     commands and in the configuration files that scp copies;
 //   - name.example.net and 127.0.0.1 are the machine's loopback address;
-//   - scp copies, and systemctl and journalctl do what they would with the units of
-//     deploy/systemd, which systemd itself would not do for a test;
-//   - node2.1a2b3c4d is the id of node2 as it is then.
+//   - scp copies locally, and the test emulates systemctl and journalctl for the units in
+//     deploy/systemd, since it cannot use systemd itself;
+//   - node2.1a2b3c4d stands for the current id of node2.
 //
-// The places may be followed by `until` or `fails`. With `until`, the block is repeated until its output
-// matches the `text` block after it. With `fails`, it must fail. A `text` block is the expected output of the
-// block before it: each of its lines, in that order, where … matches anything. A comment <!-- test: … -->
-// causes an event that is not a typed command.
+// The machine names may be followed by `until` or `fails`. With `until`, the block is repeated until its output
+// matches the `text` block after it. With `fails`, it must fail. A `text` block is the expected output of the block
+// before it: each of its lines, in that order, where … matches anything. A comment <!-- test: … --> causes an event
+// that the operator does not type; see the method happen.
 type site struct {
 	t        *testing.T
 	ctx      context.Context
 	doc      string
-	dir      string // the machines' folders, by name
+	dir      string // contains one folder per machine, named after it
 	shims    string
 	net      [2]byte
 	at       map[string]int // the last byte of each machine's address
 	env      map[string][]string
 	services map[string]*harness.Process // by machine
-	keep     sync.Map                    // of services: the func that ends their supervision
+	keep     sync.Map                    // by machine: the func that stops supervising its service
 	heard    map[string]chan struct{}    // by machine; capacity 1: the service has said READY=1
 	exports  map[string]string           // by machine
 }
@@ -206,7 +206,7 @@ func (s *site) peers(asked string) (peers []listedPeer) {
 	return peers
 }
 
-// ledWithout waits until all nodes that run know a leader that is not the one with that id.
+// ledWithout waits until every running node reports a leader other than the node with that id.
 func (s *site) ledWithout(id string) {
 	s.t.Helper()
 	s.until("a leader that is not "+id, func() error {

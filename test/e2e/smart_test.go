@@ -47,7 +47,7 @@ func (w *world) smart(address string, opt smart.Options) *grpc.ClientConn {
 	return w.own(smart.Dial(address, opt))
 }
 
-// smartLog has the values that were acknowledged to a client that balances by itself, by offset.
+// smartLog maps offsets to the values that were acknowledged to a client that does its own load balancing.
 type smartLog map[uint64]string
 
 // add produces one more record, and returns the node that took it.
@@ -65,7 +65,7 @@ func (l smartLog) add(ctx context.Context, conn *grpc.ClientConn) (node string, 
 	return from.Addr.String(), nil
 }
 
-// addAt produces 20 records, which go to the leader.
+// addAt produces 20 records, and returns an error unless the given leader accepts them all.
 func (w *world) addAt(leader *harness.Node, conn *grpc.ClientConn, l smartLog) error {
 	for range 20 {
 		node, err := l.add(w.ctx, conn)
@@ -104,9 +104,9 @@ func (w *world) consumeEach(conn *grpc.ClientConn, l smartLog) map[string]int {
 	return by
 }
 
-// (a) Directly at the nodes: produces go to the leader, and consumes evenly to the followers. When the leader
-// is killed, at most the calls in progress fail, and the client continues with the next leader by itself. The
-// broken connection makes it ask for the servers again, for as long as it stays broken.
+// (a) Directly at the nodes: produces go to the leader, and consumes evenly to the followers. When the leader is
+// killed, at most the calls in progress fail, and the client continues with the next leader by itself. The client
+// keeps calling GetServers for as long as its connection to the old leader stays broken.
 func TestSmartClientAtTheNodes(t *testing.T) {
 	w := start(t)
 	var conn *grpc.ClientConn
@@ -151,8 +151,8 @@ func TestSmartClientAtTheNodes(t *testing.T) {
 	})
 	t.Logf("%d produces failed meanwhile: %v", len(refused), refused)
 	for _, err := range refused {
-		// No connection, no known leader in time, or a node that no longer or not yet
-		// leads: never a wrong answer.
+		// A call may fail because there is no connection, no leader became known in time, or the node is not the
+		// leader at that moment. It must never get a wrong answer.
 		require.Contains(t, []codes.Code{codes.Unavailable, codes.DeadlineExceeded, codes.FailedPrecondition, codes.Aborted}, status.Code(err), "%v", err)
 	}
 	for range 20 {
@@ -162,9 +162,10 @@ func TestSmartClientAtTheNodes(t *testing.T) {
 	w.consumeEach(conn, log)
 }
 
-// (a) When leadership moves and no connection breaks, the former leader makes its clients reconnect. The book's
-// client then asks for the servers again, and produces resume within seconds, as they do when the leader is
-// killed. A client that asks after a refusal, and one that goes by health, continue as well.
+// (a) When leadership moves and no connection breaks, the former leader makes its clients reconnect. The default
+// client of package smart then calls GetServers again, and produces resume within seconds, as they do when the leader
+// is killed. A client that calls GetServers after a refusal, and one that finds the leader by health checks, continue
+// as well.
 func TestSmartClientsWhenLeadershipMoves(t *testing.T) {
 	w := start(t)
 	creds := w.strangerTLS()
@@ -212,7 +213,7 @@ func TestSmartClientsWhenLeadershipMoves(t *testing.T) {
 	goOn("after a kill")
 }
 
-// handsOn makes leader hand leadership on, and returns an error if its answer is wrong.
+// handsOn asks the leader for a leadership transfer. It returns an error unless the response names the new leader.
 func (w *world) handsOn(leader *harness.Node) error {
 	w.t.Helper()
 	admin := nodev1.NewNodeClient(w.dial("admin", leader))
@@ -235,8 +236,8 @@ func (w *world) handsOn(leader *harness.Node) error {
 	return nil
 }
 
-// (b) Behind a proxy, which lists itself as the only server and leader: no follower is behind, and a dead
-// leader causes a pause but no error.
+// (b) Behind a proxy, which lists itself as the only server and leader: the client never sees a lagging follower, and
+// a dead leader causes a pause but no error.
 func TestSmartClientBehindAProxy(t *testing.T) {
 	slow(t)
 	t.Parallel()

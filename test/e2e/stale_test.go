@@ -9,9 +9,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The followers lose their leader, but the proxy can still reach it. The old leader acknowledges nothing that
-// it gets before it notices, and its answers about the end of the log are not trusted. Clients see only a
-// pause.
+// The followers are cut off from their leader, but the proxy can still reach it. The old leader acknowledges none of
+// the records that it receives before it notices the partition, and its answers about the end of the log are not
+// trusted. Clients see only a pause.
 func TestSystemLeaderLostByFollowersOnly(t *testing.T) {
 	if !inOwnNetwork(t) {
 		return

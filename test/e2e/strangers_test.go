@@ -91,8 +91,8 @@ func TestMetadataOfStrangers(t *testing.T) {
 
 	}
 
-	// A node alone has no sessions. A proxy accepts only positions of its own cluster. A position that the log
-	// never had does not affect the other clients of the session.
+	// Sessions exist only at a proxy, not at a node. A proxy accepts only positions of its own cluster. A position
+	// that the log never had does not affect the other clients of the session.
 	proxy, cluster := ways["proxy"], w.stats(leader).GetClusterId()
 	for _, bad := range []string{
 		"x", ":", "1", "not-a-uuid:1", cluster + ":-1", cluster + ":99999999999999999999999",
@@ -120,7 +120,7 @@ func TestMetadataOfStrangers(t *testing.T) {
 	}
 	require.Equal(t, codes.PermissionDenied, status.Code(read(w.dial("proxy1", leader))), "a proxy names the principal")
 
-	// No caller can join or promise under another's name, and a proxy cannot do so at all.
+	// No caller can call Join or Promise in the name of another node, and a proxy cannot call them at all.
 	for _, cert := range []string{"client", "admin", "proxy1", w.follower().Name} {
 		node := nodev1.NewNodeClient(w.dial(cert, leader))
 		_, err := node.Join(w.ctx, &nodev1.JoinRequest{Id: "node9.00000009", RpcAddr: "127.0.0.1:1"})

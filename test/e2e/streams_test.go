@@ -17,9 +17,9 @@ import (
 	"github.com/logd-io/logd/test/history"
 )
 
-// TestManyStreams opens hundreds of idle tails, and readers that never read. It takes the leader away from
-// them, and has clients leave in every phase of a call. The proxy's memory stays bounded, and every tail
-// continues. When all clients have left, nothing of them remains in the proxy or in a node.
+// TestManyStreams opens hundreds of idle tails, and readers that never read. It then kills the leader, and has
+// clients abandon calls in every phase. The proxy's memory stays bounded, and every tail continues. When all clients
+// have left, the proxy and the nodes hold no resources for them.
 func TestManyStreams(t *testing.T) {
 	slow(t)
 	w := start(t)
@@ -138,8 +138,8 @@ func TestManyStreams(t *testing.T) {
 		return nil
 	})
 	one()
-	// Batches that are frozen in the proxy may still be on their way after their client has left. A later
-	// record marks the end of the log to check.
+	// A batch that the proxy has already sent may still be in flight after its client has left. A later record marks
+	// the end of the log to check.
 	resp, err := logv1.NewLogClient(quiet).Produce(w.ctx, &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte("last")}})
 	require.NoError(t, err)
 	w.verify(r, bigs, resp.GetOffset()+1)

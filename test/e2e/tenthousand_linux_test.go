@@ -34,8 +34,8 @@ func (w *world) figures(when string) (goroutines, files, resident float64) {
 	return goroutines, files, resident
 }
 
-// idle is a connection of a client that has said hello and answers pings, until it
-// is closed.
+// idle opens a connection and exchanges the HTTP/2 prefaces. The caller has to answer pings until it closes the
+// connection.
 func idle(ctx context.Context, addr string) (net.Conn, error) {
 	c, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
 	if err != nil {
@@ -49,7 +49,7 @@ func greet(c net.Conn) error {
 	hello := append([]byte(http2.ClientPreface), 0, 0, 0, byte(http2.FrameSettings), 0, 0, 0, 0, 0)
 	_, err := c.Write(hello)
 	if err == nil {
-		err = answer(c) // we are in
+		err = answer(c) // the server's first frame shows that it has accepted the connection
 	}
 	if err != nil {
 		_ = c.Close()
@@ -57,7 +57,7 @@ func greet(c net.Conn) error {
 	return err
 }
 
-// answer reads a frame, and acknowledges it if it asks for that.
+// answer reads one HTTP/2 frame, and acknowledges it if it is a PING or SETTINGS frame that needs an ACK.
 func answer(c net.Conn) error {
 	var head [9]byte
 	if _, err := io.ReadFull(c, head[:]); err != nil {
@@ -79,16 +79,16 @@ func answer(c net.Conn) error {
 	return err
 }
 
-// The proxy gets ten thousand idle connections, twice a thousand silent ones, ten thousand streams, and a
-// client that wants ten thousand streams on one connection. Working clients notice nothing, even if the leader
-// is killed. When the others have left, nothing of them remains.
+// The proxy gets ten thousand idle connections, two thousand silent ones, ten thousand streams, and a client that
+// wants ten thousand streams on one connection. Working clients notice nothing, even if the leader is killed. When
+// the extra clients have left, the proxy holds no resources for them.
 func TestSystemTenThousand(t *testing.T) {
 	const many = 10_000
 	w := prepare(t, nil, func(o *harness.Options) {
 		o.ProxyConfig = "limits {\n max_calls = 11000\n}\nproduce {\n hold_timeout = \"60s\"\n}\n"
 	})
-	// The soft limit is that of most shells; the program raises it to the hard one,
-	// half of which is for connections.
+	// Start the proxy with the soft limit on open files that most shells have. The proxy raises it to the hard limit,
+	// and allows half of that for connections.
 	w.proxy.Args = append([]string{"-c", `ulimit -S -n 1024 && exec "$0" "$@"`, w.proxy.Path}, w.proxy.Args...)
 	w.proxy.Path = "/bin/sh"
 	w.up()
@@ -160,7 +160,7 @@ func TestSystemTenThousand(t *testing.T) {
 		conn := w.naive()
 		conns = append(conns, conn)
 		for range many / 10 {
-			go func() { // ends with ctx; all are received from below
+			go func() { // ends with ctx; the test collects every result below
 				reached <- harness.Tail(ctx, conn, next, func(*logv1.Record) bool { return false })
 			}()
 		}
@@ -172,7 +172,7 @@ func TestSystemTenThousand(t *testing.T) {
 		return nil
 	})
 	w.figures("with 10,000 tails")
-	// One client wants as many more on one connection.
+	// One client tries to open another ten thousand tails on a single connection.
 	greedy := w.naive()
 	var wants sync.WaitGroup
 	wanting, enough := context.WithCancel(ctx)
@@ -244,7 +244,7 @@ func TestSystemTenThousandAtANode(t *testing.T) {
 	before, _ := figures("at the start")
 
 	require.NoError(t, w.AddCert(tlsconf.RoleClient, "other"))
-	var confs []*tls.Config // one client may use only half of the room
+	var confs []*tls.Config // two clients, since each may use only half of the connection limit
 	for _, name := range []string{"client", "other"} {
 		conf, err := w.TLS(name, n, tlsconf.ALPNgRPC)
 		require.NoError(t, err)
@@ -267,7 +267,7 @@ func TestSystemTenThousandAtANode(t *testing.T) {
 				c := tls.Client(plain, conf)
 				if greet(c) != nil {
 					mu.Lock()
-					refused++ // at once, and not left to wait
+					refused++ // the node refuses at once instead of letting the client wait
 					mu.Unlock()
 					continue
 				}
@@ -295,13 +295,13 @@ func TestSystemTenThousandAtANode(t *testing.T) {
 
 	for what, say := range map[string][]byte{
 		"say nothing":       nil,
-		"begin a handshake": {22, 3, 1, 1, 0}, // a record of 256 bytes, of which none comes
+		"begin a handshake": {22, 3, 1, 1, 0}, // the header of a TLS record whose 256 bytes never arrive
 	} {
 		var silent []net.Conn
 		for range many {
 			c, err := new(net.Dialer).DialContext(w.ctx, "tcp", n.RPC)
 			if err != nil {
-				break // its queue is full: as good as refused
+				break // the node's accept queue is full, which counts as a refusal
 			}
 			_, _ = c.Write(say) // it may be closed already
 			silent = append(silent, c)

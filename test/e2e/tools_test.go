@@ -12,7 +12,8 @@ import (
 	"github.com/logd-io/logd/test/gobuild"
 )
 
-// toolsMark passes the tools to the process with its own network, which could not fetch them.
+// toolsMark is the environment variable that names the folder with the built tools. A test process in its own network
+// namespace needs it, since that process cannot download them.
 const toolsMark = "LOGD_TEST_TOOLS"
 
 // clientTool returns the path of a client that tools/test pins. It builds the client unless make test-system

@@ -23,7 +23,7 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// topicTail is a consume stream whose methods end the test if it does not go on as expected.
+// topicTail is a consume stream whose methods fail the test on an unexpected record or error.
 type topicTail struct {
 	t *testing.T
 	grpc.ServerStreamingClient[logv1.ConsumeResponse]
@@ -64,7 +64,8 @@ func batchToEach(value string, topics []string) *logv1.ProduceBatchRequest {
 	return req
 }
 
-// The proxy's principal has no right on "default", and its listener means "orders".
+// Clients read topics through a proxy whose principal has no permission on the topic "default". The proxy's listener
+// directs calls of the service Log to the topic "orders".
 func TestProxyReadsTopics(t *testing.T) {
 	t.Parallel()
 	rights := func(topics ...string) string {
@@ -138,8 +139,8 @@ func TestProxyReadsTopics(t *testing.T) {
 	require.Equal(t, apierr.ReasonDraining, apierr.ReasonOf(err), "%v", err)
 }
 
-// pageTails waits until the newest records on the proxy's page have the value before, calls write, and
-// waits for the value after.
+// pageTails follows the newest records on the proxy's admin page. It waits for a record with the value `before`,
+// calls write, and waits for a record with the value `after`.
 func (w *world) pageTails(before string, write func(), after string) {
 	w.t.Helper()
 	resp, err := testutil.Open(w.ctx, http.DefaultClient, "http://"+w.proxy.Admin+"/api/tail")
@@ -179,7 +180,7 @@ func TestUpgradedProxyReadsFromOldNodes(t *testing.T) {
 	}
 }
 
-// It logs what idle tails of 10,000 topics cost.
+// TestLongIdleTailsOfManyTopics logs the resources that idle tails of 10,000 topics use.
 func TestLongIdleTailsOfManyTopics(t *testing.T) {
 	long(t)
 	const count, aBatch, idle = 10_000, 50, 30 * time.Second
@@ -199,7 +200,7 @@ func TestLongIdleTailsOfManyTopics(t *testing.T) {
 		if len(tails)%500 == 0 {
 			through = logv1.NewTopicsClient(w.naive())
 		}
-		w.until("the topics are created", func() error { // by an administrator, who is not limited to a share
+		w.until("the topics are created", func() error { // as an administrator, whose share of topics is not limited
 			_, err := admin.ProduceBatch(metadata.AppendToOutgoingContext(w.ctx, "logd-request-id", some[0]), batchToEach(value, some))
 			if err != nil {
 				admin = logv1.NewTopicsClient(w.dial("admin", w.leader()))

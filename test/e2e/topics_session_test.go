@@ -15,8 +15,8 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// A client that has written orders reads everything that audit got before, although the proxy reads
-// from followers, one of which has just missed those records. The first round creates both topics.
+// A client that has written to the topic "orders" sees all earlier records of the topic "audit". This holds although
+// the proxy reads from followers, one of which has just missed those records. The first round creates both topics.
 func TestWriteOrdersThenReadAudit(t *testing.T) {
 	slow(t)
 	t.Parallel()

@@ -14,7 +14,7 @@ import (
 // traffic is a set of naive producers and a naive tail that run while a test breaks things.
 type traffic struct {
 	*harness.Load
-	awaited atomic.Uint64 // the acknowledgements that the last call of more waited for
+	awaited atomic.Uint64 // the number of acknowledgements that more() last waited for
 	w       *world
 	ended   chan struct{} // closed when the producers have stopped
 	tailed  chan error    // one value: why the tail ended
@@ -34,8 +34,8 @@ func (tr *traffic) more(n uint64) {
 	})
 }
 
-// pace leaves the CPU to other tests while this one waits for something other than records. The producers keep
-// their full speed for a while after more, since a fault usually follows.
+// pace leaves the CPU to other tests while this one waits for something other than records. The producers keep their
+// full speed for a while after a call of more(), since a fault usually follows.
 func (tr *traffic) pace() {
 	if tr.Acked() > tr.awaited.Load()+500 {
 		const beat = 50 * time.Millisecond
@@ -65,8 +65,8 @@ func (tr *traffic) halt() {
 	<-tr.ended
 }
 
-// check reads every running node's whole log: every acknowledged record at its
-// offset, none twice, all nodes equal.
+// check reads the complete log of every running node. It requires that every acknowledged record is at its offset,
+// that no record appears twice, and that all nodes have the same log.
 func (tr *traffic) check() harness.Verdict {
 	tr.w.t.Helper()
 	return tr.checkTopic("")
@@ -97,14 +97,14 @@ func (tr *traffic) checkTopic(topic string) harness.Verdict {
 	return verdict
 }
 
-// tailReads waits until the tail, which was never opened again, has read
-// everything below next.
+// tailReads waits until the tail has read the offsets [0, next) on its original stream.
 func (tr *traffic) tailReads(next uint64) {
 	tr.w.t.Helper()
 	reaches(tr.w, "the tail", tr.seen.Load, next, tr.tailed)
 }
 
-// reaches waits until count returns at least want. It ends the test if failed yields an error first. name is for messages.
+// reaches waits until count() >= want. It fails the test if the channel yields an error first. The name appears in
+// failure messages.
 func reaches[N int64 | uint64](w *world, name string, count func() N, want N, failed <-chan error) {
 	w.t.Helper()
 	w.until(name, func() error {

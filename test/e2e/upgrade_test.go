@@ -35,7 +35,8 @@ func TestUpgrade(t *testing.T) {
 	}
 }
 
-// A follower that is many full requests behind catches up with a leader of the other version.
+// A follower catches up with a leader of the other version, even if that takes many replication requests of the
+// maximum size.
 func TestUpgradeCatchingUp(t *testing.T) {
 	old := oldPrograms(t)
 	for name, c := range map[string]struct{ leader, follower string }{
@@ -69,7 +70,7 @@ func TestUpgradeTwoProcessesWithOneID(t *testing.T) {
 	})
 	t.Run("one of the others is of before", func(t *testing.T) {
 		w := prepare(t, nil, patient)
-		w.Nodes[2].Path = filepath.Join(old, "logd") // the first follower is copied
+		w.Nodes[2].Path = filepath.Join(old, "logd") // the last node, since the test copies the first follower
 		w.up()
 		twoProcesses(w, bin)
 	})

@@ -19,8 +19,8 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// startBeforeTopics starts nodes and w.proxy of a version without topics, and two proxies of this
-// version, of which bound has listener { topic = "orders" }.
+// startBeforeTopics starts the nodes and w.proxy from a version without topics. It also starts and returns two
+// proxies of this version. The one named bound has listener { topic = "orders" }.
 func startBeforeTopics(t *testing.T) (w *world, current, bound *harness.Proxy) {
 	old := oldPrograms(t)
 	w = prepare(t, nil, ofApp, func(o *harness.Options) { o.Bin = old })
@@ -40,8 +40,8 @@ func startBeforeTopics(t *testing.T) (w *world, current, bound *harness.Proxy) {
 	return w, current, bound
 }
 
-// While any node is old, the cluster refuses every call that needs topics, on every way in. None of them
-// reaches the unnamed log, and a downgrade stays possible.
+// While any node is old, the cluster refuses every call that needs topics, whether it comes directly or through an
+// old or a new proxy. None of these calls reaches the unnamed log, and a downgrade stays possible.
 func TestUpgradeRefusesTopicsWhileANodeIsOld(t *testing.T) {
 	w, current, bound := startBeforeTopics(t)
 	tr := w.loadOf(current, "")
@@ -60,11 +60,11 @@ func TestUpgradeRefusesTopicsWhileANodeIsOld(t *testing.T) {
 				require.Error(t, err, what)
 			}
 			for what, err := range answers {
-				onlyOld := leader == old && !strings.HasSuffix(what, "new proxy") // no program on the way knows topics
+				onlyOld := leader == old && !strings.HasSuffix(what, "new proxy") // neither the proxy, if any, nor the leader supports topics
 				if onlyOld && status.Code(err) == codes.Unimplemented || strings.Contains(err.Error(), old.Name) && strings.Contains(err.Error(), "upgrade") {
 					continue
 				}
-				return fmt.Errorf("%s: %w", what, err) // after an election, or before the proxies know of it
+				return fmt.Errorf("%s: %w", what, err) // retry: the leader may have changed, or the proxies do not know it yet
 			}
 			return nil
 		})
@@ -124,9 +124,9 @@ func (w *world) elect(n *harness.Node) {
 	})
 }
 
-// An old proxy keeps every promise about the unnamed log while the cluster begins to use topics,
-// positions run ahead of offsets, and the leader dies. An old node cannot start on that data, and
-// does it no harm. A new node joins only once it is upgraded.
+// An old proxy keeps every guarantee for the unnamed log while the cluster begins to use topics, positions run ahead
+// of offsets, and the leader dies. An old node cannot start on data with topics, and does not damage that data. An
+// added node joins only once it is upgraded.
 func TestUpgradeLeavesAnOldProxyBesideTopics(t *testing.T) {
 	w, current, bound := startBeforeTopics(t)
 	c := newCrowd(w)
@@ -144,7 +144,8 @@ func TestUpgradeLeavesAnOldProxyBesideTopics(t *testing.T) {
 	for _, n := range w.Nodes {
 		w.restart(n, bin)
 	}
-	// The first cursor enables topics, also through the old proxy, and begins at what the old nodes stored.
+	// The first use of a cursor enables topics, even through the old proxy. The cursor begins at the first record
+	// that the old nodes stored.
 	w.until("the first cursor", func() error {
 		resp, err := logv1.NewTopicsClient(w.naive()).Consume(w.ctx, &logv1.TopicConsumeRequest{Topic: "default", Cursor: "billing"})
 		if err == nil {

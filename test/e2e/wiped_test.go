@@ -18,8 +18,8 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// A node that promised loses all its data before the cluster has formed, so the cluster never forms. The others
-// say so, and how to proceed.
+// A node of the planned cluster loses all its data, including its bootstrap promise, before the cluster has formed.
+// The cluster therefore never forms. The other nodes report this and explain how to proceed.
 func TestWipedBeforeTheyBegan(t *testing.T) {
 	w := without(t, 3)
 	uuid := w.prime(w.Nodes[:2]...)
@@ -49,7 +49,7 @@ func TestWipedAfterTheyBegan(t *testing.T) {
 	w.wipe(n)
 	w.boot(n)
 	w.says(n, "in no cluster yet", n.Name+" is in the configuration as "+old, "logd operator raft remove-peer "+old)
-	w.until("members says so too", func() error { // the nodes are asked again and again
+	w.until("members says so too", func() error { // the node keeps asking the other nodes
 		if said := w.logd("members", "-admin", n.Admin); !strings.Contains(said, "remove-peer "+old) {
 			return errors.New(said)
 		}
@@ -167,7 +167,7 @@ func TestAllAreWipedAndAProxyRemembers(t *testing.T) {
 		what string
 		err  error
 	}
-	answers := make(chan sentRecord, 2) // one each
+	answers := make(chan sentRecord, 2) // one per goroutine below
 	go func() {
 		ctx, cancel := context.WithTimeout(w.ctx, 5*time.Second)
 		defer cancel()

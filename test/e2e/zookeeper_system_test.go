@@ -25,15 +25,14 @@ import (
 
 const zooPath = "/discovery/test/logd"
 
-// zoo is a cluster that registers in a real ZooKeeper, and a proxy that knows the nodes
-// from there alone.
+// zoo is a cluster that registers in a real ZooKeeper, and a proxy that discovers the nodes only through ZooKeeper.
 type zoo struct {
 	*world
 	server *harness.ZooKeeper
-	place  zk.Config // as the nodes write it
+	place  zk.Config // the servers, path and credentials with which the nodes register
 }
 
-// prepareZoo starts nothing. With tls nodes and proxy use ZooKeeper's other port.
+// prepareZoo configures a zoo without starting it. If tls is true, the nodes and the proxy use ZooKeeper's TLS port.
 func prepareZoo(t *testing.T, tls bool) *zoo {
 	t.Helper()
 	z := &zoo{place: zk.Config{Path: zooPath, User: "logd", Password: "secret"}}
@@ -162,11 +161,11 @@ func (z *zoo) serves(what string) {
 	require.NoError(z.t, err, what)
 }
 
-// The registrations in ZooKeeper follow the nodes as they are killed, stopped, or paused until their session
-// expires. The cluster and the proxy serve whatever happens to ZooKeeper.
+// The registrations in ZooKeeper follow the nodes as they are killed, stopped, or paused until their session expires.
+// The cluster and the proxy keep serving, no matter what happens to ZooKeeper.
 func TestSystemZooKeeper(t *testing.T) {
 	z := prepareZoo(t, false)
-	require.NoError(t, z.Start()) // all of them before there is a ZooKeeper
+	require.NoError(t, z.Start()) // the nodes and the proxy start before ZooKeeper
 	for _, n := range z.Nodes {
 		require.NoError(t, z.NodeReady(z.ctx, n), "a node does not need ZooKeeper")
 	}
@@ -181,7 +180,7 @@ func TestSystemZooKeeper(t *testing.T) {
 		require.Equal(t, 1.0, z.metric(n, "logd_registered"))
 	}
 
-	// A user other than the nodes' can read, but cannot remove anything.
+	// A client without the nodes' credentials can read, but cannot remove anything.
 	stranger := z.session(zk.Config{Servers: z.place.Servers, Path: zooPath})
 	found, err := z.members()
 	require.NoError(t, err)
@@ -211,7 +210,7 @@ func TestSystemZooKeeper(t *testing.T) {
 	require.NoError(t, victim.Signal(syscall.SIGCONT))
 	z.registered(z.Nodes...)
 
-	// An operator removes the member of a running node.
+	// An operator removes the znodes of running nodes, which then register again.
 	mine := z.session(z.place)
 	for name := range found {
 		require.NoError(t, mine.Remove(z.ctx, zooPath+"/"+name))
