@@ -39,7 +39,7 @@ type Options struct {
 	// NodeConfig and ProxyConfig are appended to every configuration file.
 	NodeConfig  string
 	ProxyConfig string
-	// Hosts places the processes on test hosts; nil: they get loopback addresses of their own.
+	// Hosts puts each process in its own network namespace; nil: each gets its own loopback address.
 	Hosts *Hosts
 }
 
@@ -247,8 +247,8 @@ func (c *Cluster) Gossip() (label, key string, join []string) {
 	return clusterName, c.key, []string{c.gossip(1), c.gossip(2), c.gossip(3)}
 }
 
-// listener returns the address for a proxy's clients: a loopback address or, on test hosts, a
-// unix socket, since plaintext must not leave the machine.
+// listener returns the address for a proxy's clients. That is a loopback address or, with Options.Hosts, a unix
+// socket, since plaintext must not leave the machine.
 func (c *Cluster) listener(name, host string) string {
 	if c.opt.Hosts != nil {
 		return "unix://" + filepath.Join(c.opt.Dir, name+".sock")

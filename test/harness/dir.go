@@ -2,8 +2,8 @@ package harness
 
 import "os"
 
-// InDir calls run with dir. If dir is empty, it makes a temporary folder whose name begins with prefix.
-// It removes that folder if run succeeds, and otherwise says where the folder is.
+// InDir calls run(dir). If dir is "", it passes a new temporary folder whose name begins with prefix. It removes that
+// folder on success, and otherwise reports the folder's path through say().
 func InDir(dir, prefix string, say func(format string, args ...any), run func(dir string) error) error {
 	if dir != "" {
 		return run(dir)

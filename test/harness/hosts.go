@@ -10,7 +10,7 @@ import (
 
 // Hosts are network namespaces, one per process. They need root.
 type Hosts struct {
-	Bridge string // connects them; the caller makes it
+	Bridge string // the network bridge that connects the hosts; the caller creates it
 }
 
 // Address returns the address of host i. Nodes begin at 1, proxies at 101.

@@ -36,7 +36,7 @@ func (c *Cluster) askAll(ctx context.Context) <-chan answer {
 	for _, n := range running {
 		asked := *n // the test may change n before the call ends
 		c.asking.Go(func() {
-			stats, _ := c.Stats(context.WithoutCancel(ctx), &asked) // a silent node has no say
+			stats, _ := c.Stats(context.WithoutCancel(ctx), &asked) // a node that does not answer is ignored
 			answers <- answer{n, stats}
 		})
 	}
@@ -65,9 +65,9 @@ func awaitLeader(ctx context.Context, answers <-chan answer) (*Node, error) {
 
 // isLeader reports whether the node with these stats is a ready leader without a successor.
 //
-// A successor needs a majority of the voters in a later term. So there is none if a majority is
-// still in the leader's term or before it, whatever term an isolated node has reached. Without
-// such a majority, the answers must be complete, and none may have a later term.
+// A successor needs a majority of the voters in a later term. So there is no successor if a majority is still in the
+// leader's term or an earlier one, whatever term an isolated node has reached. Without such a majority, every call to
+// a node must have ended (complete is true), and no node may report a later term.
 func isLeader(stats *nodev1.StatsResponse, answers []answer, complete bool) bool {
 	if stats.GetState() != "leader" || !stats.GetReady() {
 		return false

@@ -133,10 +133,10 @@ func (l *Load) Err() error {
 	return errors.Join(l.errs...)
 }
 
-// Offsets returns the offsets of the acknowledged records of the unnamed log by their numbers.
+// Offsets maps the number of each acknowledged record of the unnamed log to its offset.
 func (l *Load) Offsets() map[uint64]uint64 { return l.OffsetsIn("") }
 
-// OffsetsIn is Offsets for one of Topics.
+// OffsetsIn is like Offsets, for one of the topics in l.Topics.
 func (l *Load) OffsetsIn(topic string) map[uint64]uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -158,7 +158,7 @@ func Value(n uint64, text []string) []byte {
 	return fmt.Appendf(nil, "%010d %s", n, line)
 }
 
-// Number returns the number in a value from Value.
+// Number extracts the record number from a value that Value has built.
 func Number(value []byte) (uint64, error) {
 	head, _, ok := strings.Cut(string(value), " ")
 	if !ok {
@@ -167,9 +167,8 @@ func Number(value []byte) (uint64, error) {
 	return strconv.ParseUint(head, 10, 64)
 }
 
-// Tail reads the log from offset from on and passes each record to f. It blocks until f returns
-// false, ctx ends or the stream fails. It returns a *GapError if a record does not have the next
-// offset.
+// Tail reads the log, starting at the given offset, and passes each record to f. It blocks until f returns false, ctx
+// ends or the stream fails. It returns a *GapError if a record does not have the next offset.
 func Tail(ctx context.Context, conn grpc.ClientConnInterface, from uint64, f func(*logv1.Record) (more bool)) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

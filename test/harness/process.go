@@ -148,8 +148,8 @@ func (p *Process) PeakMemory() (int64, error) {
 	return peakMemory(p.PID())
 }
 
-// OwnMemory returns the resident memory of the process without its program and other files, in
-// bytes.
+// OwnMemory returns the anonymous resident memory of the process in bytes. That excludes its executable and other
+// mapped files.
 func (p *Process) OwnMemory() (int64, error) {
 	return ownMemory(p.PID())
 }

@@ -26,7 +26,7 @@ func cpuTime(pid int) (time.Duration, error) {
 	return time.Duration(ts.Nano()), nil
 }
 
-// memory reads a value from the status of a process, which is in KiB.
+// memory returns a field of /proc/<pid>/status, converted from KiB to bytes.
 func memory(pid int, what string) (int64, error) {
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
@@ -45,6 +45,5 @@ func memory(pid int, what string) (int64, error) {
 func residentMemory(pid int) (int64, error) { return memory(pid, "VmRSS") }
 func peakMemory(pid int) (int64, error)     { return memory(pid, "VmHWM") }
 
-// ownMemory returns the resident memory of a process that does not belong to files, such as its
-// program.
+// ownMemory returns the anonymous resident memory of a process. That excludes its executable and other mapped files.
 func ownMemory(pid int) (int64, error) { return memory(pid, "RssAnon") }

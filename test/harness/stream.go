@@ -15,9 +15,9 @@ import (
 // inFlight is how many records may be unacknowledged in Produce.
 const inFlight = 1024
 
-// Produce sends records of size bytes on one ProduceStream while more returns true; sent is the
-// number of records so far. It waits for all acknowledgements and returns their number. It fails
-// if they are not in the order of the log.
+// Produce sends records of the given size in bytes on one ProduceStream for as long as more(sent) returns true, where
+// sent counts the records so far. It waits for all acknowledgements and returns their number. It fails if they are
+// not in the order of the log.
 func Produce(ctx context.Context, conn grpc.ClientConnInterface, size int, more func(sent int) bool) (acked int, err error) {
 	g, ctx := errgroup.WithContext(ctx)
 	stream, err := logv1.NewLogClient(conn).ProduceStream(ctx)
@@ -36,7 +36,7 @@ func Produce(ctx context.Context, conn grpc.ClientConnInterface, size int, more 
 			}
 			if err := stream.Send(req); err != nil {
 				if errors.Is(err, io.EOF) {
-					return nil // the reader has the reason
+					return nil // the receiving goroutine gets the stream's actual error
 				}
 				return err
 			}

@@ -16,8 +16,8 @@ import (
 // changes.
 const probeEvery = 20 * time.Millisecond
 
-// Until calls ok until it returns nil. If ctx ends first, the error contains the last one of ok.
-// If ok returns an error from Ended, Until returns it at once.
+// Until calls ok() until that returns nil. If ctx ends first, the returned error includes the last error from ok().
+// If ok() returns an error wrapped by Ended, Until returns it at once.
 func Until(ctx context.Context, ok func() error) error {
 	tick := time.NewTicker(probeEvery)
 	defer tick.Stop()
@@ -38,8 +38,8 @@ func Until(ctx context.Context, ok func() error) error {
 	}
 }
 
-// Within is Until with a time limit. If the limit passes, the error names it and what, the awaited
-// condition.
+// Within is Until with a time limit. The parameter what describes the awaited condition. After a timeout, the error
+// contains the limit and that description.
 func Within(ctx context.Context, limit time.Duration, what string, ok func() error) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("waited %s for: %s", limit, what))
 	defer cancel()
@@ -51,7 +51,7 @@ func Sleep(ctx context.Context, d time.Duration) {
 	wait.Until(d, ctx.Done())
 }
 
-// Ended marks an error after which Until stops.
+// Ended wraps err so that Until stops retrying.
 func Ended(err error) error { return &endedError{err} }
 
 type endedError struct{ err error }

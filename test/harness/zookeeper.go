@@ -26,8 +26,8 @@ type ZooKeeper struct {
 // ZooKeeperOptions describes a server.
 type ZooKeeperOptions struct {
 	Dir, Host string
-	// PEM is a file with a key and its certificate. CA is the file of the CA that clients need.
-	// Without them there is no TLS.
+	// PEM is a file with the server's key and certificate. CA is the file of the CA that must have signed the
+	// clients' certificates. Without these files there is no TLS.
 	PEM, CA string
 }
 
