@@ -66,7 +66,7 @@ func BenchmarkCheck(b *testing.B) {
 	}
 }
 
-// instant answers at once.
+// instant is a connection whose unary calls succeed at once.
 type instant struct{ grpc.ClientConnInterface }
 
 func (instant) Invoke(context.Context, string, any, any, ...grpc.CallOption) error { return nil }

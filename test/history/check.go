@@ -67,7 +67,7 @@ type Report struct {
 	Conditions int // conditional produces
 	Conflicts  int // of these, the ones that met a conflict
 	Taken      int // deliveries by cursors and queues
-	Outputs    int // appended with the done of an input
+	Outputs    int // outputs appended by a call that also marks an input as done
 }
 
 // mostShown is how many violations of one rule a report keeps. One fault often causes many.
@@ -140,15 +140,15 @@ type check struct {
 	log  *Log
 	next uint64 // log.Next()
 
-	owner []int32 // by place in the log: the produce that sent the record, or noEvent
-	sent  []int64 // by place: when the record was first sent
-	// stands has the offsets of the records of unacknowledged produces, by event, as identified by their
-	// content. It is not used for produces that share their content with another.
+	owner []int32 // by index in log.Records: the produce that sent the record, or noEvent
+	sent  []int64 // by index in log.Records: when the record was first sent
+	// stands maps the event index of an unacknowledged produce to the offset of its record, which is identified by
+	// its content. It is not used for a produce with the same content as another.
 	stands map[int32]uint64
 	shared map[int32]bool // unacknowledged produces with the same content as another
 }
 
-// noEvent stands in the place of an event's index if there is no event.
+// noEvent is the event index that means "no event".
 const noEvent = -1
 
 // Check checks all events and logs of h against each other. For one topic it takes time and memory in
@@ -174,7 +174,7 @@ func Check(h *History) *Report {
 	return r
 }
 
-// check adds what it finds in the history of one topic to r.
+// check checks the history of one topic and adds the findings to r.
 func (r *Report) check(h *History) *check {
 	c := &check{Report: r, h: h, log: &Log{}, stands: map[int32]uint64{}, shared: map[int32]bool{}}
 	if len(h.Logs) > 0 {
@@ -237,7 +237,8 @@ func (c *check) nodes() {
 	}
 }
 
-// at returns the record at off, if the log has it.
+// at returns the record at the given offset and its place, which is its index in c.log.Records. ok is false if the
+// log lacks the record.
 func (c *check) at(off uint64) (r Record, place int, ok bool) {
 	if off < c.log.Base || off >= c.next {
 		return Record{}, 0, false
@@ -246,8 +247,8 @@ func (c *check) at(off uint64) (r Record, place int, ok bool) {
 	return c.log.Records[place], place, true
 }
 
-// level returns the bucket for a log length. Lengths up to the base share bucket 0, and lengths beyond the
-// log's share the last one.
+// level returns the bucket for a log length. Lengths up to log.Base share bucket 0, and lengths beyond the end of the
+// log share the last bucket.
 func (c *check) level(length uint64) int {
 	if length < c.log.Base {
 		return 0
@@ -273,8 +274,8 @@ func (c *check) ranges() {
 	}
 }
 
-// contents compares every record that was read with the log. If the log lacks the record, it compares with the
-// first reader's.
+// contents compares every record that a client read with the record in the log. If the log lacks that offset, it
+// compares the record with the one that the first reader got.
 func (c *check) contents() {
 	beyond := map[uint64]int{} // offset → first reader
 	first := make([]int32, len(c.log.Records))

@@ -51,8 +51,8 @@ func (c *check) acknowledged() (keyed []int32, waiting []send) {
 	return keyed, waiting
 }
 
-// take assigns the record at the acknowledged offset to produce i. It returns false if the record cannot be
-// that produce's.
+// take assigns the record at the acknowledged offset to the produce with event index i. It returns false if the
+// record cannot have come from that produce.
 func (c *check) take(i int32, start int64) bool {
 	e := &c.h.Events[i]
 	rec, place, ok := c.at(e.Offset)
@@ -166,7 +166,7 @@ func (c *check) rest(waiting []send) {
 	c.orphans(orphans)
 }
 
-// orphans reports the violations for records that no send is left for.
+// orphans reports a violation for each record that could not be matched to a send.
 func (c *check) orphans(places []int) {
 	if len(places) == 0 {
 		return

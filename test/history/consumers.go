@@ -30,7 +30,7 @@ func (a *across) consumers() {
 		c, name := a.topics[e.Topic], consumer{e.Topic, e.Consumer, e.Queue}
 		_, place, ok := c.at(e.Offset)
 		if !ok {
-			continue // Unseen covers it
+			continue // the rule Unseen reports this
 		}
 		if all[name] == nil {
 			all[name] = slices.Repeat([]input{{said: noEvent, confirmed: noEvent}}, len(c.log.Records))
@@ -79,7 +79,7 @@ func (a *across) appendedBatches() map[int32]bool {
 	return appended
 }
 
-// finish notes that the Finish i, unless it is noEvent, covers the record.
+// finish notes that the Finish event with index i marks the input's record as done. It does nothing for noEvent.
 func (a *across) finish(in *input, i int) {
 	if i == noEvent {
 		return

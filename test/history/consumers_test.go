@@ -13,7 +13,7 @@ import (
 // jobs is the content of the topic that the consumers read.
 const jobs = "ab"
 
-// job returns a record of jobs and its token.
+// job returns the record at an offset of the topic "jobs", and the token that marks it as done.
 func job(queue bool, offset int) (*logv1.Record, string) {
 	rec := letters(jobs)[offset]
 	rec.Offset = uint64(offset)

@@ -22,12 +22,13 @@
 //     unknown outcome may be there or not;
 //   - stranger: every record in the log was sent by a client;
 //   - real-time: a record that was acknowledged or read before another was sent
-//     precedes it. With linearizable it is the exact condition for the appends
-//     and reads to be linearizable;
-//   - linearizable: such a read sees every record that any client knew before it began;
+//     precedes it. This rule and the next together are the exact condition for the
+//     appends and reads to be linearizable;
+//   - linearizable: a linearizable read sees every record that any client knew of
+//     before the read began;
 //   - producer: the records of a ProduceStream are in its order, and form a prefix
 //     of it: when one is not in the log, none after it is;
-//   - stream: a ConsumeStream delivers exactly the offsets from the asked one on;
+//   - stream: a ConsumeStream delivers consecutive offsets, starting at the requested one;
 //   - content: a record is the same to every reader, at any time, and in the log;
 //   - unseen: a record that was once read, or reported to exist, is in the log;
 //   - read-your-writes, monotonic-reads: no answer about the end of the log contradicts
@@ -51,8 +52,8 @@
 //     a record only after that;
 //   - exactly-once: the log has one output for an input that clients finish with an output.
 //
-// These three need consumers that have reached the end of their topic, without a rewind,
-// a dead letter, or a done on a ProduceStream.
+// These three rules apply only if each consumer has reached the end of its topic. The history must have no rewind, no
+// dead letter, and no ProduceStream request that marks a record as done.
 //
 // The clients define the sessions. Clients of a plaintext sidecar that name no session share one. A client that
 // moves between proxies carries its position along.

@@ -17,10 +17,10 @@ type Op uint8
 const (
 	Produce Op = iota + 1 // one record was sent, alone or on a ProduceStream
 	Consume               // the record at one offset was asked for
-	Open                  // a ConsumeStream was asked for; it ends with the stream
+	Open                  // a ConsumeStream was asked for; the event ends when the stream ends
 	Deliver               // a ConsumeStream delivered a record
 	Ends                  // GetOffsets
-	Take                  // a cursor or a queue delivered a record; it starts with its call or stream
+	Take                  // a cursor or a queue delivered a record; Start is that of the call or stream
 	Finish                // a client said that the record at Offset is done; OK: that was confirmed
 )
 
@@ -48,25 +48,25 @@ type Event struct {
 	Stream  int32  // the number of its ProduceStream or ConsumeStream, from 1; 0: none
 	Start   int64  // before the request can have been sent
 	End     int64  // after the answer had come
-	Asked   uint64 // Consume, Open: the offset asked for; Take: that in the token
+	Asked   uint64 // Consume, Open: the offset asked for; Take: the offset in the token
 	Offset  uint64 // of the record, when OK
 	Lowest  uint64 // Ends, OutOfRange
 	Next    uint64 // Ends, OutOfRange, PositionUnknown
 	Sum     uint64 // Produce, Consume, Deliver: the record's Sum
-	Time    int64  // its timestamp; 0 in a Produce that leaves it to the log
+	Time    int64  // the record's timestamp; 0 in a Produce that lets the log assign it
 	Key     uint64 // Produce: hash of principal and request id; 0: it had no id
 
-	Topic string // empty: the unnamed log. The second topic that has the name x is "x#2"
-	Batch int32  // the number of its ProduceBatch, or Produce with a done, from 1; 0: none
-	// Conditional marks a Produce whose record must get the offset Asked, and the Ends that
-	// stands for its conflict.
+	Topic string // empty: the unnamed log. A topic x that is deleted and created again becomes "x#2"
+	Batch int32  // numbers each ProduceBatch, and each Produce that marks an input as done, from 1; 0: neither
+	// Conditional marks a Produce whose record must get the offset in Asked. It also marks the Ends event that is
+	// recorded when such a Produce meets a conflict.
 	Conditional bool
 
 	Consumer string // Take, Finish: the name of the cursor or the queue
 	Queue    bool
 }
 
-// knows returns the log length that e proves to exist by its end, or 0 if it proves nothing.
+// knows returns the length that the log must have reached when e ended, or 0 if e proves nothing about it.
 func (e *Event) knows() uint64 {
 	switch {
 	case e.Outcome == OutOfRange || e.Outcome == PositionUnknown || e.Outcome == OK && e.Op == Ends:

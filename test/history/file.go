@@ -35,7 +35,7 @@ type line struct {
 	Consumer    string `json:"consumer,omitempty"`
 	Queue       bool   `json:"queue,omitempty"`
 
-	Log *string `json:"log,omitempty"` // the node's name; At is its first offset
+	Log *string `json:"log,omitempty"` // the node's name; Offset is then the log's first offset
 	Rec bool    `json:"rec,omitempty"`
 }
 

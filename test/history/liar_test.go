@@ -41,12 +41,12 @@ const (
 	refusesExisting lie = "refuses an offset inside the range that it names"
 )
 
-// liar serves an in-memory log over gRPC as one of its two proxies, with a configurable lie. It takes every
-// seventh chance to lie.
+// liar is a gRPC server that acts as one of two proxies in front of a shared in-memory log. It has one configurable
+// fault, its lie, which it shows at every seventh opportunity.
 type liar struct {
 	logv1.UnimplementedLogServer
 	lie    lie
-	second bool // the other proxy
+	second bool // it is the second of the two proxies
 	*liarLog
 }
 
@@ -56,7 +56,7 @@ type liarLog struct {
 	keys    map[string]uint64
 	grew    chan struct{} // closed and replaced, under mu, when records grows
 	chances int
-	hole    int // place of a record that comes later, plus one
+	hole    int // 1 + the offset of a placeholder that a later record overwrites; 0: none
 }
 
 // lies reports whether l takes this chance to lie. mu is held.
@@ -129,7 +129,7 @@ func (l *liar) ProduceStream(s grpc.BidiStreamingServer[logv1.ProduceRequest, lo
 		}
 		recs := []*logv1.Record{req.GetRecord()}
 		l.mu.Lock()
-		if l.lies(turnsStream) { // this one comes after the next one
+		if l.lies(turnsStream) { // append this record after the next one
 			l.mu.Unlock()
 			if req, err = s.Recv(); err == nil {
 				recs = append(recs, req.GetRecord())
@@ -186,7 +186,7 @@ func (l *liar) Consume(_ context.Context, req *logv1.ConsumeRequest) (*logv1.Con
 	return &logv1.ConsumeResponse{Record: l.shown(off)}, nil
 }
 
-// shown returns the record at off as a reader gets it. mu is held.
+// shown returns the record that a reader gets for the offset, which a lie may alter. mu is held.
 func (l *liar) shown(off uint64) *logv1.Record {
 	rec := l.records[off]
 	if l.lies(showsDifferent) {

@@ -124,7 +124,7 @@ func tail(ctx context.Context, conn grpc.ClientConnInterface, stop <-chan uint64
 	}
 }
 
-// produceAll sends n records on streams, with a new one where one ends early.
+// produceAll sends n records on ProduceStreams. It opens a new stream whenever one ends early.
 func produceAll(ctx context.Context, client logv1.LogClient, n int, caller string, record func(string, int) *logv1.ProduceRequest) {
 	for i := 0; i < n; {
 		s, err := client.ProduceStream(ctx)

@@ -2,10 +2,10 @@ package history
 
 import "math"
 
-// order checks real time. Appends happen in the order of their offsets, so each has an earliest moment. That is
-// the latest start among the append, all earlier appends, and the linearizable answers that the log ends
-// between them. A history of appends and reads is linearizable exactly when no event that proves an append
-// ended before that append's earliest moment.
+// order checks the real-time order. Appends take effect in the order of their offsets, so each has an earliest moment
+// at which it can have taken effect. That moment is the latest start time among the append itself, all earlier
+// appends, and the linearizable answers that the log ends before its record. A history of appends and reads is
+// linearizable exactly when no event that proves an append ended before that append's earliest moment.
 func (c *check) order() {
 	// By level: the latest start of a linearizable answer that the log ends there.
 	ended, by := make([]int64, len(c.sent)+2), make([]int32, len(c.sent)+2)
@@ -20,8 +20,8 @@ func (c *check) order() {
 			}
 		}
 	}
-	// By place: the earliest moment, and the event that starts then. sent considers only the sends, which are
-	// blamed first.
+	// For each record: its earliest moment, and the event that starts then. The variable sent ignores the answers and
+	// covers only the sends, because a violation is blamed on a send where possible.
 	all, sent := newMoments(len(c.sent)), newMoments(len(c.sent))
 	for place := range c.sent {
 		all.note(place, ended[place], by[place])
@@ -52,8 +52,8 @@ func (c *check) order() {
 	}
 }
 
-// moments has, for each place in the log, the latest known start at or before that place, and the event with
-// that start.
+// moments holds, for each record of the log, the latest start time noted for that record or an earlier one, and the
+// event that started then.
 type moments struct {
 	at     []int64
 	by     []int32
@@ -65,7 +65,8 @@ func newMoments(places int) *moments {
 	return &moments{at: make([]int64, places), by: make([]int32, places), most: math.MinInt64, mostBy: noEvent}
 }
 
-// note records a start at a place. Calls must come in the order of the places, once for each start.
+// note records an event's start time for the record at that place in the log. Calls must come in log order, once for
+// each start time.
 func (m *moments) note(place int, start int64, event int32) {
 	if start > m.most {
 		m.most, m.mostBy = start, event
@@ -73,7 +74,8 @@ func (m *moments) note(place int, start int64, event int32) {
 	m.at[place], m.by[place] = m.most, m.mostBy
 }
 
-// after returns the event with the latest start up to place, and whether it started after end.
+// after returns the event with the latest start time for the records up to that place, and reports whether the event
+// started after the given end time.
 func (m *moments) after(place int, end int64) (event int32, is bool) {
 	return m.by[place], end < m.at[place]
 }

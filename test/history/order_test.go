@@ -8,8 +8,8 @@ import (
 	"github.com/logd-io/logd/test/history"
 )
 
-// A record that was read before it was sent breaks real time, even if a client was told still later that the
-// log ends before the record.
+// A record that was read before it was sent counts as a violation of the rule RealTime. That holds even if, after the
+// send, a client was also told that the log ends before the record.
 func TestASendAccusesFirst(t *testing.T) {
 	h := large(2000)
 	var sent, told int64

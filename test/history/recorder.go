@@ -52,7 +52,7 @@ func (r *Recorder) Conn(cc grpc.ClientConnInterface, caller Caller) *Conn {
 	return c
 }
 
-// AddLog adds what a node holds at the end. Its records belong to r from now on.
+// AddLog adds a node's final log. The Recorder takes ownership of l.Records.
 func (r *Recorder) AddLog(l Log) {
 	l.Topic = r.topic(l.Topic)
 	r.mu.Lock()
@@ -93,7 +93,7 @@ func (c *Conn) begin(e Event) int {
 	return len(c.events) - 1
 }
 
-// end records that event i got its answer at time at. what fills in the answer.
+// end sets the end time of event i, and calls the given function to fill in the answer.
 func (c *Conn) end(i int, at int64, what func(*Event)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -162,7 +162,7 @@ type consuming struct {
 	grpc.ClientStream
 	c      *Conn
 	stream int32
-	open   int // place of the Open event; noEvent for a stream with a cursor
+	open   int // index of the Open event; noEvent for a stream with a cursor
 	began  int64
 	topic  string
 }
@@ -268,7 +268,7 @@ func (e *Event) failed(err error) {
 	}
 }
 
-// requestID is the metadata that makes two sends one.
+// requestID is the metadata key of the request id. Produces with the same id count as one send.
 const requestID = "logd-request-id"
 
 // key returns a hash of the principal and the request id of a call, or 0 if the call has no id.

@@ -8,7 +8,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// tokenEvent returns an event about the record of a token. ok is false if the token names none.
+// tokenEvent returns an event about the record that a token refers to. ok is false if it refers to no record.
 func (r *Recorder) tokenEvent(op Op, token string) (_ Event, ok bool) {
 	m, err := record.ParseToken("token", token)
 	if err != nil || !m.Queue && m.Offset == 0 {
@@ -20,8 +20,9 @@ func (r *Recorder) tokenEvent(op Op, token string) (_ Event, ok bool) {
 	return Event{Op: op, Topic: r.topic(m.Topic), Consumer: m.Name, Queue: m.Queue, Offset: uint64(m.Offset)}, true
 }
 
-// finishing begins a Finish for each token. batch is the number of the output that goes with them, or 0. The
-// returned function ends the events with the error of the call; without it their outcome stays unknown.
+// finishing begins a Finish event for each token. batch is the batch number of the output that goes with the tokens,
+// or 0. The returned function takes the error of the call, and ends the events as OK if the call has confirmed them.
+// Otherwise their outcome stays unknown.
 func (c *Conn) finishing(batch int32, tokens ...string) func(error) {
 	var events []int
 	for _, token := range tokens {
@@ -55,7 +56,7 @@ func (c *Conn) consumer(args, reply any, call func() error) error {
 	start, ended := c.r.now(), func(error) {}
 	switch req := args.(type) {
 	case *logv1.TopicConsumeRequest:
-		c.finishing(0, req.GetDone()) // the answer does not confirm it
+		c.finishing(0, req.GetDone()) // the answer does not confirm that the record is done
 	case *logv1.CommitRequest:
 		ended = c.finishing(0, req.GetDone())
 	case *logv1.AckRequest:

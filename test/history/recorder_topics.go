@@ -9,14 +9,15 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// Deleted notes that the name means another topic from here on. No call for it may be under way.
+// Deleted notes that a topic was deleted, so later calls with its name refer to a new topic. No call for that name
+// may be in progress.
 func (r *Recorder) Deleted(name string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.deletions[name]++
 }
 
-// topic returns what the history calls the topic that has this name.
+// topic returns the value of Event.Topic for the topic that currently has this name.
 func (r *Recorder) topic(name string) string {
 	if name == "" || name == record.DefaultTopic {
 		return ""
@@ -56,7 +57,7 @@ func (r *Recorder) asked(request any) (e Event, ok bool) {
 	return e, true
 }
 
-// batch records a ProduceBatch, which call makes, as one produce for each record.
+// batch runs call(), which makes a ProduceBatch call, and records one Produce event for each record.
 func (c *Conn) batch(ctx context.Context, req *logv1.ProduceBatchRequest, resp *logv1.ProduceBatchResponse, call func() error) error {
 	number := c.r.batches.Add(1)
 	parts := make([][]int, len(req.GetParts()))

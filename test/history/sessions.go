@@ -6,7 +6,8 @@ import (
 	"slices"
 )
 
-// known has the times since which a session knows that the log is longer than the current length of the walk.
+// known holds the earliest times at which a session learned that the log is longer than the length that
+// check.sessions is currently examining.
 type known struct {
 	wrote, read     int64 // the earliest end of a write's acknowledgement, and of a read
 	wroteBy, readBy int32
@@ -84,8 +85,8 @@ func (c *check) oneLength(state []known, session []int, events []int32) {
 	}
 }
 
-// byLevel does a counting sort of the events that want accepts, by the length that they prove. The events of
-// level l are order[begin[l]:begin[l+1]].
+// byLevel does a counting sort of the events that satisfy the predicate, by the log length that they prove. The
+// events of level l are order[begin[l]:begin[l+1]].
 func (c *check) byLevel(want func(*Event) bool) (order []int32, begin []int) {
 	begin = make([]int, len(c.log.Records)+3)
 	for i := range c.h.Events {

@@ -18,7 +18,7 @@ type simulated struct {
 	log   []uint64
 	keys  map[uint64]uint64 // request → offset
 	sums  uint64
-	floor []uint64 // by client, what its session knows
+	floor []uint64 // by client: the log length that its session has seen
 }
 
 // pendingOp is a client's current operation.
@@ -102,7 +102,7 @@ func (s *simulated) effect(c int, op *pendingOp) {
 	case 0:
 		e.Outcome = history.Refused
 		return
-	case 1: // unknown, and lost
+	case 1: // the outcome stays unknown, and the record is not appended
 		return
 	}
 	known, ok := s.keys[e.Key]

@@ -1,7 +1,6 @@
 package history
 
-// streams checks that every ConsumeStream delivered exactly the offsets from the
-// asked one on.
+// streams checks that every ConsumeStream delivered consecutive offsets, starting at the requested one.
 func (c *check) streams() {
 	type state struct {
 		open int32
@@ -40,10 +39,10 @@ func (c *check) streams() {
 // producers checks that the log has a prefix of each ProduceStream's records, in the stream's order.
 func (c *check) producers() {
 	type state struct {
-		last   int32 // the stream's latest record that is in the log
+		last   int32 // event index of the stream's latest record that is in the log
 		at     uint64
 		any    bool
-		absent int32 // its first record that is not, plus one
+		absent int32 // 1 + the event index of the stream's first record that is not in the log; 0: none
 		blind  bool  // content is shared with other sends, so unacknowledged records are not checked
 	}
 	var all []state // by stream

@@ -121,7 +121,7 @@ func (a *across) batches() {
 	}
 }
 
-// witness is a number, and the event that proves it.
+// witness is a log length or a time, with the index of the event that proves it.
 type witness struct {
 	n  int64
 	by int
@@ -129,8 +129,8 @@ type witness struct {
 
 // sight is what a session has seen.
 type sight struct {
-	lengths map[string]witness // by topic
-	sent    witness            // the latest time at which one of these records was sent
+	lengths map[string]witness // by topic: the greatest log length that the session has seen
+	sent    witness            // the latest time at which a record that the session has seen was sent
 }
 
 // sessions checks that a session which has seen a record also sees, in every topic, the rest of the
@@ -177,7 +177,8 @@ func (a *across) sessions() {
 	}
 }
 
-// missed checks that answer i was allowed to omit the record at the next offset that it reports.
+// missed checks event i, an answer that a topic ends at Next. It reports a violation if the session must already see
+// the record at that offset.
 func (a *across) missed(i int, s *sight, first []int) {
 	e := &a.h.Events[i]
 	if _, place, ok := a.topics[e.Topic].at(e.Next); ok && place < len(first) && a.h.Events[first[place]].End < s.sent.n {

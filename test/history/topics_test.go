@@ -56,7 +56,7 @@ func (p *play) write(session, topic, letter string, expected *uint64, answer any
 	_, _ = p.client(session, answer).Produce(ctx, &logv1.TopicProduceRequest{Topic: topic, Record: letters(letter)[0], ExpectedOffset: expected})
 }
 
-// batch sends a and b to orders, and c to audit.
+// batch sends the records "a" and "b" to the topic "orders", and the record "c" to the topic "audit".
 func (p *play) batch(answer any) {
 	_, _ = p.client("batch", answer).ProduceBatch(p.ctx, &logv1.ProduceBatchRequest{Parts: []*logv1.TopicRecords{
 		{Topic: "orders", Records: letters("ab")}, {Topic: "audit", Records: letters("c")},

@@ -1,6 +1,6 @@
-// Package linear checks histories, or samples of them, with Porcupine. Porcupine searches for an order in which
-// an append-only log could have done the operations one after the other. This check is independent of the one
-// in package history, and takes exponential time where that takes linear time. The two must agree.
+// Package linear checks histories, or samples of them, with Porcupine. Porcupine searches for an order in which an
+// append-only log could have done the operations one after the other. This check is independent of history.Check, and
+// takes exponential time while history.Check takes linear time. The two must agree.
 //
 // The model's log appends a record and returns its offset. A read returns the record at an offset, or where the
 // log ends. A read that is not linearizable may reflect any moment before its answer, because its only
@@ -36,9 +36,9 @@ type input struct {
 	sum    uint64
 }
 
-// model returns a model of the log from offset base on. Its states are slices of sums. final is the log as read
-// at the end. An append with an unknown offset may go only where final has its record, because any other step
-// is a dead end and there are too many of them.
+// model returns a model of the log that starts at the base offset. Its states are slices of record sums. The
+// parameter final is the log as read at the end. An append with an unknown offset may go only where the final log has
+// its record. Any other step is a dead end, and there are too many dead ends to search.
 func model(base uint64, final []history.Record) porcupine.Model {
 	end := base + uint64(len(final))
 	return porcupine.Model{
@@ -51,7 +51,7 @@ func model(base uint64, final []history.Record) porcupine.Model {
 				return op.offset == next, append(slices.Clip(log), op.sum)
 			case unsure:
 				if next == end {
-					return true, log // beyond the window, or never
+					return true, log // the append took effect beyond the window, or never
 				}
 				return next < end && final[next-base].Sum == op.sum, append(slices.Clip(log), op.sum)
 			case reads:
@@ -72,8 +72,8 @@ func model(base uint64, final []history.Record) porcupine.Model {
 	}
 }
 
-// Check searches for an order of h's operations on the offsets [from, to) of the log: the appends, the reads,
-// the answers that the log ends at one of these offsets or at to, and the log's final content there. If h is
+// Check searches for a linearization of h's operations on the offsets [from, to) of the log. These are the appends,
+// the reads, the answers that put the end of the log within [from, to], and reads of the log's final content. If h is
 // linearizable, this part is linearizable by itself. Check also returns the number of operations.
 func Check(h *history.History, from, to uint64, limit time.Duration) (porcupine.CheckResult, int) {
 	ops := operations(h, from, to)
@@ -95,7 +95,7 @@ func operations(h *history.History, from, to uint64) []porcupine.Operation {
 		ops = append(ops, porcupine.Operation{Input: in, Call: call, Return: ret})
 	}
 	type request struct{ key, sum uint64 }
-	byKey := map[request]int{} // place in ops
+	byKey := map[request]int{} // index in ops
 	last := int64(0)
 	for i := range h.Events {
 		e := &h.Events[i]
@@ -143,7 +143,7 @@ func operations(h *history.History, from, to uint64) []porcupine.Operation {
 		}
 	}
 	ops = possible(ops, within)
-	// Read the final content after all operations that end.
+	// Read the final content after every answered operation has returned.
 	for off := from; off < to; off++ {
 		add(input{kind: reads, offset: off, sum: log.Records[off-log.Base].Sum}, last+1, last+1)
 	}
@@ -180,8 +180,8 @@ type Sampled struct {
 	Unknown      int // windows that timed out
 }
 
-// Sample checks windows of width offsets at random places, in the topics of h in turn, and
-// fails on the first that has no order.
+// Sample checks randomly placed windows, taking the topics of h in turn. width is the number of offsets per window.
+// Sample fails on the first window that is not linearizable.
 func Sample(h *history.History, rng *rand.Rand, windows int, width uint64, limit time.Duration) (s Sampled, err error) {
 	parts := []*history.History{h}
 	if topics := h.Topics(); len(topics) > 1 {

@@ -1,6 +1,6 @@
-// Package plant puts violations into clean histories. Each plant is one kind of violation, as small as
-// possible, and leaves the rest of the history consistent. A checker must catch them all. A history that has no
-// place for one proves little.
+// Package plant injects violations into clean histories. Each Plant is one kind of violation, as small as possible,
+// and leaves the rest of the history consistent. A checker must catch them all. If a history lacks the events that a
+// Plant needs, a clean check of that history proves little.
 package plant
 
 import (
@@ -15,11 +15,12 @@ import (
 type Plant struct {
 	Name string
 	Rule history.Rule // the checker must report this rule, and may report others too
-	// Into changes h at a random place, and reports whether h had a place for the violation.
+	// Into injects the violation at a random point of h. It returns false if h has no suitable events.
 	Into func(h *history.History, rng *rand.Rand) bool
 }
 
-// Check puts the violation into a copy of clean. It returns an error if it finds no place or the checker misses it.
+// Check injects the violation into a copy of a clean history. It returns an error if the history has no suitable
+// events or the checker misses the violation.
 func (p Plant) Check(clean *history.History) error {
 	h, seed := clean.Clone(), rand.Uint64()
 	if !p.Into(h, rand.New(rand.NewPCG(seed, 0))) {
@@ -59,7 +60,7 @@ var All = []Plant{
 	{"a node's log is shorter", history.Nodes, nodeShorter},
 }
 
-// pick returns the index of a random event that fits, or false.
+// pick returns the index of a random event that satisfies the predicate, or false if there is none.
 func pick(h *history.History, rng *rand.Rand, fits func(e *history.Event) bool) (int, bool) {
 	if len(h.Events) == 0 {
 		return 0, false
@@ -90,7 +91,7 @@ func each(h *history.History, do func(*history.Log)) bool {
 	return len(h.Logs) > 0
 }
 
-// rewrite makes rec the record at off, in every log and for every reader.
+// rewrite replaces the record at the given offset with rec, in every log and for every reader.
 func rewrite(h *history.History, off uint64, rec history.Record) {
 	each(h, func(l *history.Log) { l.Records[off-l.Base] = rec })
 	for i := range h.Events {
@@ -320,8 +321,8 @@ func unseen(h *history.History, rng *rand.Rand) bool {
 	return ok
 }
 
-// answer returns a session's answer about the end of the log, and an earlier event of the same session, such
-// that fits accepts the pair.
+// answer returns the indexes of two events of one session that satisfy the predicate: an earlier event, and an answer
+// about the end of the log.
 func answer(h *history.History, rng *rand.Rand, fits func(before, e *history.Event) bool) (before, i int, ok bool) {
 	i, ok = pick(h, rng, func(e *history.Event) bool {
 		session := h.Conns[e.Conn].Session

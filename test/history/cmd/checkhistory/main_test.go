@@ -29,7 +29,7 @@ func small() *history.History {
 	return h
 }
 
-// A kept file is checked like the original history, and violations are shown with the events involved.
+// A history that was saved to a file is checked like the original, and violations are shown with the events involved.
 func TestKeptFiles(t *testing.T) {
 	file := func(h *history.History) string {
 		name := filepath.Join(t.TempDir(), "kept.jsonl.gz")
