@@ -13,7 +13,7 @@ const (
 	// The labels that distinguish clusters. Prometheus ignores absent ones. namespace comes from Kubernetes,
 	// and cluster from the scrape configuration.
 	by = "cluster, namespace, job"
-	// The Prometheus operator puts the namespace before a job.
+	// The Prometheus operator prefixes the job label with the namespace.
 	nodes   = `job=~"(.*/)?logd"`
 	proxies = `job=~"(.*/)?logproxy"`
 
@@ -26,10 +26,10 @@ const (
 	unary    = `method!~".*Stream|Watch"`
 )
 
-// failed returns the rate of unary calls that failed through no fault of their callers, grouped by the labels
-// in by. more is added to each selector. One code covers both a proxy or node that has no room, which counts,
-// and a client over its own rate, which does not. The second kind is subtracted. Rates are estimates, so each
-// proxy's difference is clamped at 0.
+// failed returns an expression for the rate of unary calls that failed through no fault of their callers. `by` lists
+// the labels to group by, and `more` holds extra matchers for each selector. ResourceExhausted covers both an
+// overloaded proxy or node, which counts, and a client over its own rate limit, which does not. The second kind is
+// subtracted. Rates are estimates, so each proxy's difference is clamped at 0.
 func failed(by, more, window string) string {
 	if by != "" {
 		by += ", "
@@ -84,8 +84,8 @@ func nodeAlerts() []Rule {
 			`sum by (`+by+`) (logd_replica_leader) > 1`,
 			"{{ $labels.job }} has {{ $value }} leaders.",
 			"One cluster cannot have two leaders for a minute. Either two clusters are scraped as one job, or their nodes have been mixed."),
-		// A node counts only the changes that it sees while it runs, so the highest count is used. A rolling
-		// restart can move the lead once per voter, if each new leader restarts next.
+		// A node counts only the changes that it sees while it runs, so the highest count is used. A rolling restart
+		// can change the leader once per voter, if each new leader restarts next.
 		alert(warning, "LogdLeaderFlaps", "1m",
 			`max by (`+by+`) (increase(logd_replica_leader_changes_total[15m])) >= 1 + max by (`+by+`) (max_over_time(logd_replica_voters[15m]))`,
 			"{{ $labels.job }} changed its leader {{ printf \"%.0f\" $value }} times in 15 minutes.",
@@ -167,8 +167,8 @@ func nodeAlerts() []Rule {
 			`logd_topics_blocks_failing == 1`,
 			"The leader at {{ $labels.instance }} cannot apply a topic block.",
 			"A declared topic is missing or has a different age. The leader's log and admin page say why."),
-		// A node that is behind overstates the lag, so the lowest figure counts. It may also be the only one
-		// to name the consumer, so the other nodes must see some lag too.
+		// A node that is behind overstates the lag, so the lowest figure counts. That node may also be the only one
+		// that exports a series for the consumer, so the other nodes must see some lag too.
 		alert(warning, "LogdConsumerBehind", "10m",
 			`min by (`+by+`, topic, kind, consumer) (logd_consumer_lag_seconds) > 900`+
 				` and on (`+by+`) min by (`+by+`) (logd_consumers_max_lag_seconds) > 900`,

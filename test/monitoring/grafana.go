@@ -135,7 +135,7 @@ func (d Dashboard) JSON() ([]byte, error) {
 // filter replaces @ in the queries below.
 const filter = `cluster=~"$cluster",job=~"$job",instance=~"$instance"`
 
-// newDashboard lays out the rows. build is a metric that every process of the program has.
+// newDashboard lays out the rows. The parameter build names a metric that every process of the program exports.
 func newDashboard(uid, title, description, build string, rows []row) Dashboard {
 	d := Dashboard{
 		UID: uid, Title: title, Description: description, Tags: []string{"logd"}, SchemaVersion: 39, Version: 1,
@@ -177,7 +177,8 @@ func newDashboard(uid, title, description, build string, rows []row) Dashboard {
 // width of a dashboard, in Grafana's columns.
 const width = 24
 
-// values returns a variable with the values of a label. Its choice All also matches series without the label.
+// values returns a dashboard variable that offers the values of a label. Its option "All" also matches series without
+// the label.
 func values(name, label, query string) variable {
 	return variable{
 		Name: name, Label: label, Type: "query", Datasource: &prometheus, Definition: query,

@@ -17,7 +17,7 @@ type Metric struct {
 	Kind     string
 	Labels   []string
 	Help     string
-	Worry    string // optional; it is written on the page, not in the code
+	Worry    string // optional advice on when to worry; it is written on the page, not in the code
 }
 
 // The chapters of the page.
@@ -51,7 +51,7 @@ var sections = []section{
 	{ofMirrors, "", ``},
 }
 
-// WriteMetrics returns the chapters of the page. A node's metric and the same one of a proxy share a line.
+// WriteMetrics returns the chapters of the page. A node's metric and the matching proxy metric share a line.
 func WriteMetrics(all map[string]Metric) string {
 	lines := map[section][]string{}
 	shared := map[string]bool{}
@@ -109,7 +109,7 @@ func (m Metric) series(name string) string {
 	return "`" + name + "{" + strings.Join(m.Labels, ", ") + "}`"
 }
 
-// impliedKind is the kind of a metric for which the page names none.
+// impliedKind returns the kind that a metric has if the page does not state its kind.
 func impliedKind(name string) string {
 	if strings.HasSuffix(name, "_total") {
 		return "counter"

@@ -238,7 +238,7 @@ func Node() Dashboard {
 	})
 }
 
-// gossip returns the program's panels about gossip, except for its members.
+// gossip returns the program's panels about gossip, except for those about gossip members.
 func gossip(program string) []Panel {
 	of := func(metric string) string {
 		return "sum by (instance) (increase(" + program + metric + "{@}[$__rate_interval]))"

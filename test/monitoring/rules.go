@@ -13,7 +13,7 @@ const Runbook = "docs/ops/monitoring.md"
 // runbookURL is where operators read the Runbook.
 const runbookURL = "https://github.com/logd-io/logd/blob/main/" + Runbook + "#"
 
-// A Group is evaluated in order, at one time.
+// A Group is a list of rules that Prometheus evaluates in order, with one evaluation timestamp.
 type Group struct {
 	Name  string `yaml:"name"`
 	Rules []Rule `yaml:"rules"`

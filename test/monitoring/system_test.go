@@ -33,7 +33,7 @@ import (
 	"github.com/logd-io/logd/test/monitoring"
 )
 
-// program finds Prometheus' programs, installed or where .ci/run unpacks them.
+// program returns the path of a Prometheus binary. It looks in the folder where .ci/run unpacks tools, then in PATH.
 func program(t *testing.T, name string) string {
 	t.Helper()
 	if tools := os.Getenv("LOGD_TEST_TOOLS"); tools != "" {
@@ -64,7 +64,7 @@ func TestSystemPromtoolTakesTheRules(t *testing.T) {
 	}
 }
 
-// rightlyEmpty are selectors, or metrics, that need not have a value here, and why.
+// rightlyEmpty maps the selectors and metrics that may have no data in this test to the reason.
 var rightlyEmpty = map[string]string{
 	`logproxy_requests_total{code="PermissionDenied"}`: "the series begins with the first denied call",
 	`up{job=~"(.*/)?logd-mirror"}`:                     "this test has no mirror",
@@ -241,7 +241,7 @@ func TestSystemPrometheusSeesTheCluster(t *testing.T) {
 // ofASlowMachine are alerts that may rightly be pending on a machine that is busy with other tests.
 var ofASlowMachine = []string{"LogdSyncSlow", "LogdGossipUnhealthy", "LogproxyHolds", "LogdLeaderFlaps"}
 
-// rules let the nodes join, the proxy's clients do everything, and the harness observe.
+// rules is the access policy. It lets the nodes join, the proxy's clients do everything, and the harness observe.
 const rules = `p, nodes, *, join
 g, node1, nodes
 g, node2, nodes
@@ -270,7 +270,7 @@ func work(ctx context.Context, t *testing.T, proxy *harness.Proxy) {
 	run(func() { load.Run(ctx, conn) })
 	run(func() { _ = harness.Tail(ctx, conn, 0, func(*logv1.Record) bool { return true }) })
 	run(func() { mixed(ctx, client) })
-	run(func() { // a worker that waits in vain
+	run(func() { // a queue worker that waits for records and gets none
 		for ctx.Err() == nil {
 			call, cancel := context.WithTimeout(ctx, 10*time.Second)
 			if _, err := logv1.NewTopicsClient(conn).Receive(call, &logv1.ReceiveRequest{Topic: "orders", Queue: "mail", WaitMs: 2000}); err != nil {
