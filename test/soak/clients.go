@@ -107,13 +107,13 @@ func (s *soak) clients(do func(string, func(ctx, load context.Context) error)) {
 	}
 }
 
-// paced calls f at regular intervals until load ends. If each call handles each records, all workers of one
-// kind together reach half of s.rate.
+// paced calls f at regular intervals until the load context ends. The parameter each is the number of records per
+// call. The interval is chosen so that all workers of one kind together reach half of s.rate.
 func (s *soak) paced(load context.Context, workers, each int, f func() error) error {
 	return repeat(load, time.Second*time.Duration(workers*each)/time.Duration(max(s.rate/2, 1)), f)
 }
 
-// repeat calls f after each d until load ends.
+// repeat calls f at intervals of d until the load context ends.
 func repeat(load context.Context, d time.Duration, f func() error) error {
 	tick := time.NewTicker(d)
 	defer tick.Stop()
@@ -166,7 +166,7 @@ func (s *soak) produce(ctx, load context.Context) error {
 	})
 }
 
-// produceStream opens streams of some hundred records, sent a few at a time.
+// produceStream opens one stream after another, and sends a few hundred records on each, a few at a time.
 func (s *soak) produceStream(ctx, load context.Context) error {
 	const ahead, life = 8, 50
 	conn, err := harness.Naive(s.proxy.Addr)
@@ -175,7 +175,7 @@ func (s *soak) produceStream(ctx, load context.Context) error {
 	}
 	defer conn.Close()
 	var stream grpc.BidiStreamingClient[logv1.ProduceRequest, logv1.ProduceResponse]
-	used := 0 // rounds
+	used := 0 // rounds of sends on the current stream
 	return s.paced(load, streamers, ahead, func() (err error) {
 		if stream == nil {
 			if stream, err = logv1.NewLogClient(conn).ProduceStream(ctx); err != nil {
@@ -213,7 +213,7 @@ func (s *soak) produceStream(ctx, load context.Context) error {
 	})
 }
 
-// churn is a client that connects, writes, reads what it wrote, and goes.
+// churn is a client that repeatedly connects, writes a record, reads it back, and disconnects.
 func (s *soak) churn(ctx, load context.Context) error {
 	return s.paced(load, churners*30, 1, func() error {
 		conn, err := harness.Naive(s.proxy.Addr)
@@ -272,7 +272,7 @@ func (s *soak) tail(ctx context.Context, quiet <-chan struct{}) error {
 	return err
 }
 
-// stream passes f streams that begin at random offsets, each for a while.
+// stream opens one consume stream after another, each at a random offset, and lets f use each for a while.
 func (s *soak) stream(ctx, load context.Context, f func(context.Context, uint64, grpc.ServerStreamingClient[logv1.ConsumeResponse]) error) error {
 	for load.Err() == nil {
 		err := func() error {
@@ -352,7 +352,7 @@ func (s *soak) leave(ctx, load context.Context) error {
 		switch status.Code(err) {
 		case codes.OK, codes.Canceled, codes.DeadlineExceeded, codes.OutOfRange:
 		default:
-			// The proxy found no node that could answer in the short time.
+			// Accept the errors which mean that the proxy found no node that could answer before the short deadline.
 			switch apierr.ReasonOf(err) {
 			case apierr.ReasonNotSent, apierr.ReasonNotRead, apierr.ReasonBehind, apierr.ReasonDraining:
 			default:

@@ -115,7 +115,7 @@ func speak(attack func(context.Context, *http2.Framer, net.Conn)) func(context.C
 	}
 }
 
-// open begins a ConsumeStream with extra additional bytes of headers.
+// open sends the headers of a ConsumeStream, padded with the given number of extra bytes.
 func open(f *http2.Framer, id uint32, extra int) error {
 	var b bytes.Buffer
 	enc := hpack.NewEncoder(&b)

@@ -31,7 +31,7 @@ func main() {
 	flag.Parse()
 
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	limit := s.lasts + 6*time.Minute // to start, to end, to read everything
+	limit := s.lasts + 6*time.Minute // extra time to start, to shut down and to read all logs
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("the soak took more than %s", limit))
 	err := s.run(ctx)
 	cancel()

@@ -11,7 +11,8 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// How much more than at the start the proxy may use after all clients have left.
+// After all clients have left, the proxy may keep this many more goroutines and files than it had at the start. It
+// must get there within goneWithin.
 const (
 	goroutinesKept = 30
 	filesKept      = 10
@@ -33,7 +34,7 @@ type soak struct {
 	lasts     time.Duration
 	heartbeat time.Duration
 	hold      time.Duration
-	kept      float64 // memoryKept, or more after a load so short that nothing was given back
+	kept      float64 // memoryKept, or more for a run too short for the runtime to return memory
 	rate      int
 	seed      uint64
 	out       io.Writer
@@ -85,7 +86,8 @@ func (s *soak) runIn(ctx context.Context, dir string) (err error) {
 	return s.verdict(ctx, start)
 }
 
-// phase runs all clients for d, with trouble or without, and waits for each of them.
+// phase runs all clients for the duration d, and waits for each of them. If trouble is true, it also runs a hostile
+// client and restarts nodes.
 func (s *soak) phase(ctx context.Context, d time.Duration, trouble bool) error {
 	// Clients stop when load ends. Their calls use ctx, so the last ones finish.
 	load, stop := context.WithTimeout(ctx, d)

@@ -11,7 +11,7 @@ import (
 	"github.com/logd-io/logd/test/gobuild"
 )
 
-// A sample of what make soak runs for ten minutes.
+// TestSoakSample is a short version of the soak that `make soak` runs for ten minutes.
 func TestSoakSample(t *testing.T) {
 	if testing.Short() {
 		t.Skip("make test-race runs it")
