@@ -11,8 +11,8 @@ import (
 	"strings"
 )
 
-// Command returns a go build that runs in dir and writes to out. out is a file, or a directory that
-// exists. args are further flags and the packages.
+// Command returns a go build command that runs in dir. The output path out is a file or an existing directory. args
+// are further flags and the packages.
 func Command(dir, out string, args ...string) *exec.Cmd {
 	cmd := exec.Command("go", append([]string{"build", "-o", out}, args...)...)
 	cmd.Dir = dir
@@ -27,8 +27,8 @@ func Run(build *exec.Cmd) error {
 	return nil
 }
 
-// Programs builds logd and logproxy into the directory bin, which exists. It builds in the checkout,
-// with the go.mod that ships. args are further flags, then further packages relative to the checkout.
+// Programs builds logd and logproxy into the existing directory bin. It builds in the root of the checkout, with the
+// go.mod that releases use. args are further flags, then further packages relative to the checkout.
 func Programs(bin string, args ...string) error {
 	root, err := exec.Command("go", "list", "-m", "-f", "{{.Dir}}", "github.com/logd-io/logd").Output()
 	if err != nil {

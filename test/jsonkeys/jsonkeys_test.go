@@ -16,7 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// written are the folders whose types are written as JSON for others.
+// written lists the folders whose types are encoded as JSON for users and other programs.
 var written = []string{
 	"cmd/logd", "cmd/logproxy", "internal/cli", "internal/cli/validate",
 	"pkg/agent", "pkg/proxy", "pkg/telemetry", "pkg/internal/events", "pkg/internal/adminpage",
@@ -58,7 +58,7 @@ var instead = map[string]string{
 	"cluster_name": "cluster", "cluster_uuid": "cluster_id", "leader_name": "leader_id",
 }
 
-// units lists, for a number with such a key, the units that the key may end in.
+// units maps a word to a list of units. If the key of an integer contains the word, one of the units must follow it.
 var units = map[string][]string{
 	"lowest": {"offset", "position"}, "next": {"offset", "index"}, "first": {"offset", "index", "sequence"}, "last": {"offset", "index", "term"},
 	"free": {"bytes"}, "lag": {"records"}, "held": {"produces", "bytes"}, "commit": {"index"},

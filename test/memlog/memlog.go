@@ -31,8 +31,8 @@ type Log struct {
 	records []*logv1.Record // guarded by mu
 	grew    wait.Signal     // guarded by mu; fired by each append
 	breaks  uint64          // the offset at which the next consume stream breaks; guarded by mu; 0: none
-	broken  error           // the error that breaks it; guarded by mu; nil: that of a server that stops
-	cluster string          // the cluster that a position must name, as at a proxy; guarded by mu; empty: it is a node
+	broken  error           // the error that breaks the stream; guarded by mu; nil: Unavailable
+	cluster string          // the cluster that a position must name, as at a proxy; guarded by mu; empty: act as a node
 	next    string          // the cluster after a break; guarded by mu; empty: the same
 }
 
@@ -45,7 +45,8 @@ func Of(values ...string) *Log {
 	return s
 }
 
-// Append gives r its offset and a time of one hour per offset, appends it and returns the offset.
+// Append sets the offset of r, sets its timestamp to that many hours after the epoch, appends r and returns the
+// offset.
 func (s *Log) Append(r *logv1.Record) (uint64, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -94,14 +95,15 @@ func (s *Log) BreakAt(offset uint64, err error) {
 	s.breaks, s.broken = offset, err
 }
 
-// WillBreak reports whether the break of BreakAt is still to come.
+// WillBreak reports whether the failure that BreakAt has scheduled is still pending.
 func (s *Log) WillBreak() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.breaks > 0
 }
 
-// ActAsProxy makes consume streams name and check a cluster: now until a stream breaks, and then next.
+// ActAsProxy makes consume streams report a cluster id and check the client's position against it, as a proxy does.
+// The id is `now` until a stream breaks, and `next` afterwards.
 func (s *Log) ActAsProxy(now, next string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -42,9 +42,9 @@ const (
 
 func TestMain(m *testing.M) { testutil.VerifyClusterMain(m) }
 
-// family is one metric as the page shows it.
+// family is one metric as docs/ops/metrics.md lists it.
 type family struct {
-	in            map[string]bool // programs
+	in            map[string]bool // the programs that export it
 	kind, meaning string
 	labels        []string
 }
@@ -112,7 +112,7 @@ func gather(t *testing.T) (map[string]*family, map[string][]*dto.MetricFamily) {
 	all := map[string]*family{}
 	scraped := map[string][]*dto.MetricFamily{}
 	for name, reg := range registries {
-		if name != leader && strings.HasPrefix(name, "node") && name != "node1" { // node1 has what raft and serf report
+		if name != leader && strings.HasPrefix(name, "node") && name != "node1" { // node1 has the metrics of the raft and serf libraries
 			continue
 		}
 		families, err := reg.Gather()
@@ -248,7 +248,7 @@ func TestNamesFollowTheRules(t *testing.T) {
 		problems, err := promlint.New(&text).Lint()
 		require.NoError(t, err)
 		for _, p := range problems {
-			if !strings.HasPrefix(p.Metric, "go_") && !strings.HasPrefix(p.Metric, "process_") { // the library's
+			if !strings.HasPrefix(p.Metric, "go_") && !strings.HasPrefix(p.Metric, "process_") { // the Prometheus library names those
 				t.Errorf("%s: %s: %s", process, p.Metric, p.Text)
 			}
 		}

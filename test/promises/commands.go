@@ -10,8 +10,7 @@ import (
 // variable matches an environment variable in a flag's usage.
 var variable = regexp.MustCompile(`\bLOG(D|PROXY)_[A-Z_]+\b`)
 
-// Commands lists a program's commands, with the flags that each takes and the variables
-// that stand for them.
+// Commands lists a program's commands, the flags of each, and the environment variables that can set those flags.
 func Commands(program string, commands []cli.Command) (lines []string) {
 	for _, c := range commands {
 		if c.Setup == nil { // a group

@@ -18,8 +18,8 @@ import (
 // repository's root.
 const released = "../../test/promises/released"
 
-// Hold fails t for each line of the last release's list that today lacks. If LOGD_TEST_RELEASE is set, Hold
-// writes today as the new list.
+// Hold compares the current lines, in the parameter today, with the named list of the last release. It fails t for
+// each released line that is missing. If LOGD_TEST_RELEASE is set, Hold saves the current lines as the new list.
 func Hold(t *testing.T, list string, today []string) {
 	t.Helper()
 	require.NotEmpty(t, today, "%s: found nothing", list)
@@ -34,7 +34,8 @@ func Hold(t *testing.T, list string, today []string) {
 	}
 }
 
-// Released returns a list of the last release, or nil while the list is first being written.
+// Released returns the named list of the last release. It returns nil if LOGD_TEST_RELEASE is set and the list does
+// not exist yet.
 func Released(t *testing.T, list string) []string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(released, list+".txt"))
@@ -45,7 +46,7 @@ func Released(t *testing.T, list string) []string {
 	return strings.Split(strings.TrimSpace(string(text)), "\n")
 }
 
-// missing returns the lines of list that today lacks.
+// missing returns the lines of a released list that are not among the current lines.
 func missing(list, today []string) (gone []string) {
 	for _, line := range list {
 		if !slices.Contains(today, line) {

@@ -16,7 +16,7 @@ import (
 	"github.com/logd-io/logd/internal/cli"
 )
 
-// A setting keeps its name in files, its kind, and its variable.
+// A released setting keeps its name in configuration files, its type, and its environment variable.
 func TestReleasedSettings(t *testing.T) {
 	node := settings("logd", "LOGD_", reflect.TypeFor[config.Node](), "")
 	proxy := settings("logproxy", "LOGPROXY_", reflect.TypeFor[config.Proxy](), "")
@@ -33,7 +33,7 @@ func settings(program, prefix string, block reflect.Type, path string) (lines []
 		line := program + " " + path + name
 		switch {
 		case kind == "block" && f.Type.Kind() == reflect.Slice:
-			// A repeated block has no variables.
+			// A repeated block has no environment variables.
 			lines = append(lines, settings(program, "", f.Type.Elem(), path+name+".*.")...)
 		case kind == "block":
 			lines = append(lines, settings(program, prefix, f.Type, path+name+".")...)

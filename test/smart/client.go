@@ -10,10 +10,11 @@ type Options struct {
 	// Servers are the credentials for the servers that calls go to. The host of each
 	// server's address is the name its certificate must have.
 	Servers credentials.TransportCredentials
-	// Ask is the credentials for the server that lists the servers; nil: the same as Servers.
+	// Ask holds the credentials for the server that answers GetServers; nil: the same as Servers.
 	Ask credentials.TransportCredentials
-	// AskOnRefusal makes the client ask for the servers again when one refuses a call with FailedPrecondition,
-	// as a former leader does. The book's client asks again only when a connection breaks.
+	// AskOnRefusal makes the client call GetServers again when a server refuses a call with FailedPrecondition, as a
+	// former leader does. By default, like the client in the book (see the package comment), it does so only when a
+	// connection breaks.
 	AskOnRefusal bool
 }
 

@@ -47,10 +47,10 @@ func (b builder) Build(target resolver.Target, cc resolver.ClientConn, _ resolve
 type asker struct {
 	cc        resolver.ClientConn
 	conn      *grpc.ClientConn // to that server
-	onRefusal *asker           // itself, if the picker is to call it
-	wanted    chan struct{}    // capacity 1: there is a question to ask
+	onRefusal *asker           // this asker if Options.AskOnRefusal is set, otherwise nil
+	wanted    chan struct{}    // capacity 1: a call of GetServers is due
 	cancel    context.CancelFunc
-	running   sync.WaitGroup // run
+	running   sync.WaitGroup // the goroutine that executes run()
 }
 
 // ResolveNow implements resolver.Resolver; it does not wait for the answer.
@@ -88,7 +88,7 @@ func (r *asker) run(ctx context.Context) {
 	}
 }
 
-// about is what the picker learns of an address.
+// about holds the attributes of an address that the resolver passes to the picker.
 type about struct {
 	leader bool
 	refuse *asker // to be asked after a refusal; may be nil

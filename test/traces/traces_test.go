@@ -1,5 +1,4 @@
-// Package traces_test follows calls of clients through a proxy and a node with a
-// collector of its own.
+// Package traces_test runs its own OTLP collector to follow the traces of client calls through a proxy and a node.
 package traces_test
 
 import (
@@ -69,7 +68,7 @@ func (r *receiver) Export(_ context.Context, req *collector.ExportTraceServiceRe
 	return &collector.ExportTraceServiceResponse{}, nil
 }
 
-// find returns the spans that fit.
+// find returns the spans that satisfy the predicate.
 func (r *receiver) find(fits func(span) bool) (found []span) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -119,7 +118,7 @@ func start(t *testing.T, url string, nodes int) *devcluster.Cluster {
 		AnyPort: true, Nodes: nodes, Heartbeat: time.Second,
 		Tracing: func(name string) *telemetry.Tracing {
 			if name == "proxy1" {
-				return traced(t, "logproxy", url, 0) // it records what clients begin
+				return traced(t, "logproxy", url, 0) // ratio 0: record only the traces that clients start
 			}
 			return traced(t, "logd", url, 0)
 		},
@@ -225,7 +224,7 @@ func TestNoSpanIsRecordedUnlessATraceIsRequested(t *testing.T) {
 	require.Empty(t, r.find(func(span) bool { return true }))
 }
 
-// An unreachable collector costs only spans.
+// If the collector is unreachable, spans are lost but calls are not affected.
 func TestACollectorThatIsNotThereHarmsNothing(t *testing.T) {
 	silent := testutil.Listen(t) // takes connections and says nothing
 	defer silent.Close()
