@@ -9,7 +9,7 @@ import (
 	"golang.org/x/exp/apidiff"
 )
 
-// compare returns the changes from before to today that break importers.
+// compare returns the differences between the released and the current packages that break importers.
 func compare(before, today map[string]*types.Package) (broken []string) {
 	for _, path := range slices.Sorted(maps.Keys(before)) {
 		if today[path] == nil {

@@ -5,8 +5,7 @@ import (
 	"strings"
 )
 
-// handed finds the types that an importer of promised packages can get hold of, by
-// package and name.
+// handed collects the types that an importer of the promised packages can reach, by package and name.
 type handed struct {
 	module string
 	types  map[*types.Package]map[string]bool

@@ -16,8 +16,7 @@ import (
 	"golang.org/x/tools/txtar"
 )
 
-// load returns the packages that patterns match, by path, as they are today, and the
-// module they are in.
+// load returns the current source's packages that match the patterns, by import path, and the path of their module.
 func load(patterns []string) (map[string]*types.Package, string, error) {
 	loaded, err := packages.Load(&packages.Config{Mode: packages.NeedName | packages.NeedTypes | packages.NeedModule}, patterns...)
 	if err != nil {
@@ -36,8 +35,8 @@ func load(patterns []string) (map[string]*types.Package, string, error) {
 	return found, module, err
 }
 
-// write writes the baseline of the packages that patterns match to file. It is a txtar archive with one
-// stub per package.
+// write saves a baseline of the packages that match the patterns. The file is a txtar archive with one stub per
+// package.
 func write(file string, patterns []string) error {
 	promised, module, err := load(patterns)
 	if err != nil {

@@ -63,7 +63,7 @@ func (s *stub) declare(o types.Object) {
 		}
 		value := o.Val().ExactString()
 		if o.Val().Kind() == constant.Float {
-			value = "1.0*" + value // which may be a fraction of two integers
+			value = "1.0*" + value // avoids integer division, since the value may be a fraction such as 1/3
 		}
 		fmt.Fprintf(&s.body, "const %s %s = %s\n", o.Name(), typ, value)
 	case *types.Var:

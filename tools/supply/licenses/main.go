@@ -1,5 +1,5 @@
-// Command licenses lists the modules that programs are built from with their licences, as
-// Markdown, and fails where one is unknown or not permissive enough to ship in a binary.
+// Command licenses prints a Markdown list of the modules that the given programs link, with their licences. It fails
+// if a licence is unknown or not permissive enough to ship in a binary.
 //
 //	licenses <module dir> <package>...
 package main
@@ -20,8 +20,8 @@ import (
 	"github.com/google/licensecheck"
 )
 
-// allowed are licences under which a module may be linked into our programs. MPL-2.0 asks
-// for the source of its own files only, which are public as they are.
+// allowed lists the licences under which a module may be linked into our programs. MPL-2.0 requires only that the
+// source of the licensed files is available, and that source is already public.
 var allowed = []string{"Apache-2.0", "BSD-2-Clause", "BSD-3-Clause", "ISC", "MIT", "MPL-2.0", "Unicode-DFS-2016"}
 
 // enough is the percentage of a file that must match known licences.
