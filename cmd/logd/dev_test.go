@@ -104,7 +104,7 @@ func TestDevConsole(t *testing.T) {
 	// The node may still be elected right after the failure, but only once. If that repeats, the command
 	// reports failures for transfers that succeeded.
 	late := 0
-	handOn := func(done func(leader *devcluster.Node) bool, flags ...string) (got result) {
+	requestTransfer := func(done func(leader *devcluster.Node) bool, flags ...string) (got result) {
 		t.Helper()
 		for {
 			got = logd(t, "", slices.Concat(transfer, flags)...)
@@ -114,19 +114,19 @@ func TestDevConsole(t *testing.T) {
 			require.NoError(t, ctx.Err(), got.stderr)
 			if done(leads()) {
 				late++
-				require.Equal(t, 1, late, "it is handed on, and the command says %q", got.stderr)
+				require.Equal(t, 1, late, "leadership has moved, and the command says %q", got.stderr)
 			}
 		}
 	}
 	for _, n := range c.Nodes() {
-		got = handOn(func(leader *devcluster.Node) bool { return leader == n }, "-id", n.Agent().ID())
+		got = requestTransfer(func(leader *devcluster.Node) bool { return leader == n }, "-id", n.Agent().ID())
 		require.Equal(t, result{0, "==> " + n.Agent().ID() + " leads\n", ""}, got)
 	}
 	third := c.Nodes()[2]
-	got = handOn(func(leader *devcluster.Node) bool { return leader == third }, "-id", third.Agent().ID(), "-format", "json")
+	got = requestTransfer(func(leader *devcluster.Node) bool { return leader == third }, "-id", third.Agent().ID(), "-format", "json")
 	require.JSONEq(t, `{"leader_id": "`+third.Agent().ID()+`"}`, got.stdout, "it leads already")
 	old := leads()
-	got = handOn(func(leader *devcluster.Node) bool { return leader != old })
+	got = requestTransfer(func(leader *devcluster.Node) bool { return leader != old })
 	require.NotContains(t, got.stdout, old.Agent().ID(), "another one leads")
 	whole(t, c)
 	got = logd(t, "", "members", "-admin", c.Nodes()[0].Agent().AdminAddr())

@@ -341,7 +341,7 @@ func TestRecoverWarnsOfADamagedSurvivorThatMayBeLonger(t *testing.T) {
 
 func TestRecoverAsksAndThenGoesOn(t *testing.T) {
 	home, id := stoppedNode(t)
-	// Two more voters, which are gone for good.
+	// The listing of another survivor, which has more entries.
 	other := filepath.Join(t.TempDir(), "other.json")
 	d := inspection{DataDir: "/elsewhere", NodeID: "n2.00000002", Cluster: inspectedCluster, NextStart: inspectedNext{Last: 1000, LastTerm: 99}}
 	b, err := json.Marshal(d)

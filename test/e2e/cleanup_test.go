@@ -184,9 +184,9 @@ func TestLongADeadServerThatGossipDoesNotKnowIsReplaced(t *testing.T) {
 	before := w.peers()
 	f := w.follower()
 	dead := w.stats(f).GetNodeId()
-	w.observations(f, dead, "alive")
+	w.awaitGossip(f, dead, "alive")
 	require.NoError(t, f.Kill())
-	w.observations(f, dead, "failed")
+	w.awaitGossip(f, dead, "failed")
 	for _, n := range w.Nodes {
 		if n == f {
 			continue

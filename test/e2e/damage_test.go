@@ -167,7 +167,7 @@ func damageFollowers(tr *traffic) {
 }
 
 // A leader whose disk corrupts a byte hands over leadership and repairs the damage. It never serves wrong data.
-func TestADamagedLeaderHandsOnAndIsRepaired(t *testing.T) {
+func TestADamagedLeaderHandsOverAndIsRepaired(t *testing.T) {
 	w := startSmall(t)
 	const marker = "a record that must never change"
 	off, err := produce(w.ctx, w.naive(), marker)

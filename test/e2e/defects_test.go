@@ -160,15 +160,15 @@ func TestDefect06FailedMemberIsRemoved(t *testing.T) {
 	before := w.peers()
 	f := w.follower()
 	id := w.stats(f).GetNodeId()
-	w.observations(f, id, "alive")
+	w.awaitGossip(f, id, "alive")
 	for range 2 { // the second time shows that events are still heard
 		require.NoError(t, f.Kill())
-		w.observations(f, id, "failed")
+		w.awaitGossip(f, id, "failed")
 		require.Equal(t, before, w.peers())
 		_, err := produce(w.ctx, w.naive(), "with two of three")
 		require.NoError(t, err)
 		require.NoError(t, f.Process.Start())
-		w.observations(f, id, "alive")
+		w.awaitGossip(f, id, "alive")
 		require.NoError(t, w.NodeReady(w.ctx, f))
 	}
 	require.Equal(t, before, w.peers())

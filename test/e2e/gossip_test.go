@@ -30,9 +30,9 @@ func calm(t *testing.T, tweaks ...func(*harness.Options)) *world {
 	return w
 }
 
-// observations waits until gossip on every running node except n reports the given state for the member id. A node
+// awaitGossip waits until gossip on every running node except n reports the given state for the member id. A node
 // never hears of a member that fails before they have met, so tests must wait for "alive" first.
-func (w *world) observations(n *harness.Node, id, state string) {
+func (w *world) awaitGossip(n *harness.Node, id, state string) {
 	w.t.Helper()
 	w.until(fmt.Sprintf("gossip says that %s is %s", id, state), func() error {
 		for _, other := range w.Nodes {
@@ -75,14 +75,14 @@ func TestGossipFlaps(t *testing.T) {
 	tr.more(200)
 	f := w.follower()
 	id := w.stats(f).GetNodeId()
-	w.observations(f, id, "alive")
+	w.awaitGossip(f, id, "alive")
 	w.steady(func() {
 		for range 4 {
 			require.NoError(t, f.Signal(syscall.SIGSTOP))
-			w.observations(f, id, "failed")
+			w.awaitGossip(f, id, "failed")
 			tr.more(100)
 			require.NoError(t, f.Signal(syscall.SIGCONT))
-			w.observations(f, id, "alive")
+			w.awaitGossip(f, id, "alive")
 			tr.more(50)
 		}
 		require.NoError(t, w.NodeReady(w.ctx, f))
@@ -101,7 +101,7 @@ func TestRejoinFromTheSnapshot(t *testing.T) {
 	w.up()
 	f := w.follower()
 	id := w.stats(f).GetNodeId()
-	w.observations(f, id, "alive")
+	w.awaitGossip(f, id, "alive")
 	nowhere := func(text string) string {
 		for i := 1; i <= 3; i++ {
 			text = strings.ReplaceAll(text, fmt.Sprintf("%q", w.Host(i)+":8401"), fmt.Sprintf("%q", w.Host(200+i)+":8401"))
@@ -122,7 +122,7 @@ func TestRejoinFromTheSnapshot(t *testing.T) {
 			require.NoError(t, w.ProxyReady(w.ctx, w.proxy))
 		} else {
 			require.NoError(t, w.NodeReady(w.ctx, n))
-			w.observations(n, id, "alive")
+			w.awaitGossip(n, id, "alive")
 			w.until(n.Name+" sees the others", func() error {
 				states, err := w.gossip(n)
 				if err != nil {
@@ -162,7 +162,7 @@ func TestRejoinFromTheSnapshot(t *testing.T) {
 		again(x.p, x.n, x.snapshot)
 		require.NoError(t, x.p.Kill())
 		if x.n != nil {
-			w.observations(x.n, id, "failed")
+			w.awaitGossip(x.n, id, "failed")
 		}
 		require.NoError(t, x.p.Start())
 		again(x.p, x.n, x.snapshot)
@@ -170,7 +170,7 @@ func TestRejoinFromTheSnapshot(t *testing.T) {
 
 		require.NoError(t, x.p.Kill())
 		if x.n != nil {
-			w.observations(x.n, id, "failed")
+			w.awaitGossip(x.n, id, "failed")
 		}
 		edit(t, x.snapshot, func(text string) string {
 			return "\x00\x00garbage\nclock: 99999999999999999999\n" + text + "not-ali"

@@ -60,8 +60,8 @@ func (c *crowd) newMover(i int, proxies ...*harness.Proxy) *mover {
 	return m
 }
 
-// observations returns the offset in the current topic below which the session knows that records exist.
-func (m *mover) observations() uint64 {
+// knownNext returns the offset in the current topic below which the session knows that records exist.
+func (m *mover) knownNext() uint64 {
 	if len(m.c.topics) == 1 {
 		return m.position
 	}
@@ -164,10 +164,10 @@ func (m *mover) once(records uint64, call func(context.Context, logv1.LogClient,
 
 // reread reads a recent record that the session knows to exist.
 func (m *mover) reread(int) error {
-	if m.observations() == 0 {
+	if m.knownNext() == 0 {
 		return nil
 	}
-	req := &logv1.ConsumeRequest{Offset: m.observations() - 1 - rand.Uint64N(min(m.observations(), 20)), Linearizable: rand.IntN(4) == 0}
+	req := &logv1.ConsumeRequest{Offset: m.knownNext() - 1 - rand.Uint64N(min(m.knownNext(), 20)), Linearizable: rand.IntN(4) == 0}
 	return m.do(func(ctx context.Context, client logv1.LogClient, header grpc.CallOption) error {
 		_, err := client.Consume(ctx, req, header)
 		return err
@@ -176,7 +176,7 @@ func (m *mover) reread(int) error {
 
 // beyond reads at the end of the log as the session knows it, or a little further.
 func (m *mover) beyond(int) error {
-	req := &logv1.ConsumeRequest{Offset: m.observations() + rand.Uint64N(10), Linearizable: rand.IntN(3) == 0}
+	req := &logv1.ConsumeRequest{Offset: m.knownNext() + rand.Uint64N(10), Linearizable: rand.IntN(3) == 0}
 	return unless(apierr.ReasonOutOfRange, m.do(func(ctx context.Context, client logv1.LogClient, header grpc.CallOption) error {
 		_, err := client.Consume(ctx, req, header)
 		return err
@@ -194,7 +194,7 @@ func (m *mover) ends(int) error {
 // follow opens a stream at or just before the end of the topic as the session knows it, reads a few records, and closes
 // the stream. Without named topics, offsets are positions, so each record advances the session's position at once.
 func (m *mover) follow(int) error {
-	from := m.observations() - min(m.observations(), rand.Uint64N(5))
+	from := m.knownNext() - min(m.knownNext(), rand.Uint64N(5))
 	for left := 1 + rand.IntN(20); left > 0 && m.c.ending.Err() == nil; {
 		err := m.do(func(ctx context.Context, _ logv1.LogClient, _ grpc.CallOption) error {
 			client := logv1.NewLogClient(harness.InTopic(m.streams[m.at], m.topic))

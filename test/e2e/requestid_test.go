@@ -50,7 +50,7 @@ func TestAReusedRequestIDIsRefused(t *testing.T) {
 		})
 	}
 	refused()
-	w.underOneLeader(w.handsOn)
+	w.underOneLeader(w.requestTransfer)
 	refused()
 	resp, err := proxied.GetOffsets(w.ctx, &logv1.GetOffsetsRequest{})
 	require.NoError(t, err)

@@ -86,7 +86,7 @@ func twoProcesses(w *world, copied string) {
 			w.gaveWay(second, id, order.when)
 			require.True(t, f.Running(), order.when)
 			require.NoError(t, w.NodeReady(w.ctx, f), order.when)
-			w.observations(f, id, "alive")
+			w.awaitGossip(f, id, "alive")
 			tr.more(50)
 		}
 	})

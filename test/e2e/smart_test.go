@@ -200,12 +200,12 @@ func TestSmartClientsWhenLeadershipMoves(t *testing.T) {
 		}
 	}
 	for range 3 {
-		w.underOneLeader(w.handsOn)
+		w.underOneLeader(w.requestTransfer)
 		goOn("after a transfer")
 	}
 	w.until("a node leads that the clients do not ask", func() error {
 		if leader := w.leader(); leader == asked {
-			return cmp.Or(w.handsOn(leader), errors.New("it is the one they ask"))
+			return cmp.Or(w.requestTransfer(leader), errors.New("it is the one they ask"))
 		}
 		return nil
 	})
@@ -213,13 +213,13 @@ func TestSmartClientsWhenLeadershipMoves(t *testing.T) {
 	goOn("after a kill")
 }
 
-// handsOn asks the leader for a leadership transfer. It returns an error unless the response names the new leader.
-func (w *world) handsOn(leader *harness.Node) error {
+// requestTransfer asks the leader for a leadership transfer. It returns an error unless the response names the new leader.
+func (w *world) requestTransfer(leader *harness.Node) error {
 	w.t.Helper()
 	admin := nodev1.NewNodeClient(w.dial("admin", leader))
 	var resp *nodev1.TransferLeadershipResponse
 	var failed error
-	w.until("leadership is handed on", func() error {
+	w.until("leadership is transferred", func() error {
 		resp, failed = admin.TransferLeadership(w.ctx, &nodev1.TransferLeadershipRequest{})
 		if failed != nil && w.leader() == leader {
 			return failed // Raft gives up on a target that does not stand for election in time
