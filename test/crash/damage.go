@@ -104,6 +104,9 @@ func (s *session) readDamaged(m *model, mayLose uint64) error {
 	}
 	next := m.synced
 	if s.store != nil {
+		if _, err := s.verifyVotes(exactly("damage", m), m); err != nil {
+			return err // a damaged checkpoint does not excuse a wrong vote
+		}
 		if _, err := s.verifyStore(exactly("damage", m), m); err != nil && s.damagedCheckpoint(m) {
 			return nil
 		} else if err != nil {

@@ -181,8 +181,8 @@ func (s *session) verifyOffsets(m *model) error {
 	return nil
 }
 
-// verifyStore checks votes and checkpoints against e.
-func (s *session) verifyStore(e expect, m *model) (*model, error) {
+// verifyVotes checks the term and the vote against e, and returns a copy of m with the stored values.
+func (s *session) verifyVotes(e expect, m *model) (*model, error) {
 	m = m.clone()
 	m.keys = map[string]string{}
 	for k := range e.after.keys {
@@ -197,6 +197,15 @@ func (s *session) verifyStore(e expect, m *model) (*model, error) {
 		if err == nil {
 			m.keys[k] = got
 		}
+	}
+	return m, nil
+}
+
+// verifyStore checks votes and checkpoints against e.
+func (s *session) verifyStore(e expect, m *model) (*model, error) {
+	m, err := s.verifyVotes(e, m)
+	if err != nil {
+		return nil, err
 	}
 	view := s.store.Snapshots()
 	metas, err := view.List()
