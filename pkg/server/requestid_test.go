@@ -14,6 +14,7 @@ import (
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
@@ -97,7 +98,7 @@ func TestARepeatOfADeletedRecordGetsItsOffset(t *testing.T) {
 }
 
 // While the first record with a request id is in flight, the server refuses a different record with that id, and
-// accepts a repeat of the same record. The id is free again if the first record does not get into the log.
+// accepts a repeat of the same record.
 func TestARequestIDUnderWay(t *testing.T) {
 	r := start(t)
 	r.hold()
@@ -120,6 +121,27 @@ func TestARequestIDUnderWay(t *testing.T) {
 	require.NoError(t, <-one)
 	r.settle(second, nil)
 	require.NoError(t, <-again)
+	require.EqualValues(t, 1, r.Visible())
+}
+
+func TestARequestIDIsFreeAfterItsRecordWasRefused(t *testing.T) {
+	r := start(t)
+	r.hold()
+	c := r.client()
+	for i, outcome := range []error{replica.ErrDraining, nil} {
+		done := make(chan error, 1) // room for the one result
+		go func() {
+			_, err := c.Produce(asRequest(t, "1"), &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte{byte(i)}}})
+			done <- err
+		}()
+		select {
+		case p := <-r.arrived:
+			r.settle(p, outcome)
+		case err := <-done:
+			t.Fatalf("record %d did not reach the replica: %v", i, err)
+		}
+		require.Equal(t, outcome == nil, <-done == nil)
+	}
 	require.EqualValues(t, 1, r.Visible())
 }
 

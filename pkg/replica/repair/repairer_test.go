@@ -5,6 +5,7 @@ import (
 	"context"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
@@ -68,27 +69,16 @@ func (p peer) Checkpoint(context.Context, string, uint64) (repair.Checkpoint, er
 // even if the damage is repaired by that time.
 func TestRaftLosesAGoroutineWhileItStarts(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		fs := memfs.New()
-		store, err := raftstore.Open(raftstore.Options{FS: fs, Dir: "data"})
-		require.NoError(t, err)
-		var logs []*raft.Log
-		var p peer
-		for i := range uint64(5) {
-			data := bytes.Repeat([]byte{byte('a' + i)}, 100)
-			logs = append(logs, &raft.Log{Index: i + 1, Term: 1, Type: raft.LogNoop, Data: data})
-			p.entries = append(p.entries, commitlog.Entry{Index: i + 1, Term: 1, Type: uint8(raft.LogNoop), Data: data})
-		}
-		require.NoError(t, store.StoreLogs(logs))
-		require.NoError(t, store.Close())
-
+		fs, p := fiveEntries(t)
 		node := &starting{rounds: make(chan struct{}), stopped: make(chan struct{})}
 		r := repair.New(repair.Config{
 			ID: "a.00000001", Node: node, Source: p, Logger: hclog.NewNullLogger(),
 			Installs: prometheus.NewCounter(prometheus.CounterOpts{Name: "installs"}),
 		})
+		var err error
 		r.Store, err = raftstore.Open(raftstore.Options{FS: fs, Dir: "data", AllowDamage: true, OnDamage: r.Wake})
 		require.NoError(t, err)
-		damage(t, fs, logs[2].Data)
+		damage(t, fs, p.entries[2].Data)
 		read := make(chan struct{})
 		go func() {
 			defer close(read)
@@ -116,8 +106,55 @@ func TestRaftLosesAGoroutineWhileItStarts(t *testing.T) {
 	})
 }
 
+// The peer's entry after the damage has another term, so the Repairer takes the committed entries one at a time.
+func TestEntriesThatAreRepairedSinglyAreCounted(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		fs, p := fiveEntries(t)
+		p.entries[3].Term, p.entries[4].Term = 2, 2
+		damageBefore(t, fs, p.entries[2].Data, 24) // in the frame's header
+		node, reg := new(starting), prometheus.NewRegistry()
+		node.started.Store(true)
+		r := repair.New(repair.Config{ID: "a.00000001", Node: node, Source: p, Logger: hclog.NewNullLogger(), Registerer: reg})
+		var err error
+		r.Store, err = raftstore.Open(raftstore.Options{FS: fs, Dir: "data", AllowDamage: true, OnDamage: r.Wake})
+		require.NoError(t, err)
+		_, err = r.Store.Log().Entry(3)
+		require.Error(t, err)
+
+		stop := testutil.Start(t.Context(), func(ctx context.Context) error { r.Run(ctx); return nil })
+		synctest.Wait()
+		require.Empty(t, r.Store.Damage().Log)
+		require.NoError(t, stop())
+		require.NoError(t, r.Store.Close())
+		require.InDelta(t, 1, testutil.Metric(t, reg, "logd_replica_repaired_entries_total"), 0)
+	})
+}
+
+// fiveEntries returns a disk with a log of five entries, and a peer that has the same ones.
+func fiveEntries(t *testing.T) (*memfs.FS, peer) {
+	fs := memfs.New()
+	store, err := raftstore.Open(raftstore.Options{FS: fs, Dir: "data"})
+	require.NoError(t, err)
+	var logs []*raft.Log
+	var p peer
+	for i := range uint64(5) {
+		data := bytes.Repeat([]byte{byte('a' + i)}, 100)
+		logs = append(logs, &raft.Log{Index: i + 1, Term: 1, Type: raft.LogNoop, Data: data})
+		p.entries = append(p.entries, commitlog.Entry{Index: i + 1, Term: 1, Type: uint8(raft.LogNoop), Data: data})
+	}
+	require.NoError(t, store.StoreLogs(logs))
+	require.NoError(t, store.Close())
+	return fs, p
+}
+
 // damage flips a bit in data, on the disk.
 func damage(t *testing.T, fs *memfs.FS, data []byte) {
+	t.Helper()
+	damageBefore(t, fs, data, 0)
+}
+
+// damageBefore flips a bit n bytes before data, on the disk.
+func damageBefore(t *testing.T, fs *memfs.FS, data []byte, n int) {
 	t.Helper()
 	names, err := fs.List("data/log")
 	require.NoError(t, err)
@@ -125,7 +162,7 @@ func damage(t *testing.T, fs *memfs.FS, data []byte) {
 		b, err := vfs.ReadFile(fs, "data/log/"+name)
 		require.NoError(t, err)
 		if at := bytes.Index(b, data); at >= 0 {
-			require.NoError(t, fs.Corrupt("data/log/"+name, int64(at), 1))
+			require.NoError(t, fs.Corrupt("data/log/"+name, int64(at-n), 1))
 			return
 		}
 	}
