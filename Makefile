@@ -94,11 +94,11 @@ soak: build ## run real processes under load, with hostile clients, kills and dr
 TESTED = $(if $(filter ./...,$(PKG)),./test/e2e ./pkg/replica ./pkg/proxy/produce ./pkg/commitlog ./pkg/devcluster) $(PKG)
 
 # The packages whose tests start clusters, and take longest.
-SLOW = /test/|/pkg/replica$$|/pkg/devcluster|/pkg/agent$$|/cmd/logd$$
+SLOW = /test/|/pkg/replica$$|/pkg/devcluster|/pkg/agent$$|/pkg/mirror$$|/cmd/logd$$
 check: ## build, vet and test the quick packages, in under two minutes
 	$(GO) build ./...
 	$(GO) vet ./...
-	$(GO) test -short -vet off $$($(GO) list ./... | grep -Ev '$(SLOW)')
+	$(GO) test -short -vet off -p 4 $$($(GO) list ./... | grep -Ev '$(SLOW)')
 
 # -vet off: make lint runs vet.
 # -count 1: the cache of go test does not see changes to the programs that tests build and start.
