@@ -5,21 +5,43 @@ import (
 	"time"
 )
 
-const (
-	backoffMin = 500 * time.Millisecond
-	backoffMax = 30 * time.Second
-)
+// Backoff yields the pauses between attempts. The first pause is Min, and each further pause is twice as long,
+// up to Max. A Backoff is not safe for concurrent use.
+type Backoff struct {
+	Min, Max time.Duration
+	// Jitter shortens each pause by a random amount of up to a half, so that many processes do not retry together.
+	Jitter bool
 
-// Backoff paces the attempts to reach a service that many processes share, such as DNS or ZooKeeper. Its limit
-// begins at half a second and doubles with each failure, up to 30 seconds. The zero value is ready for use.
-type Backoff struct{ limit time.Duration }
-
-// Next returns the pause after one more failure. It is a random time between half of the limit and the limit,
-// so that the processes do not all return at once.
-func (b *Backoff) Next() time.Duration {
-	b.limit = min(max(2*b.limit, backoffMin), backoffMax)
-	return b.limit/2 + rand.N(b.limit/2)
+	doublings int // how often the pause has doubled
 }
 
-// Reset forgets the failures.
-func (b *Backoff) Reset() { b.limit = 0 }
+// ServiceBackoff returns the Backoff for a service that many processes share, such as DNS or ZooKeeper.
+func ServiceBackoff() Backoff {
+	return Backoff{Min: 500 * time.Millisecond, Max: 30 * time.Second, Jitter: true}
+}
+
+// Next returns the next pause.
+func (b *Backoff) Next() time.Duration {
+	pause := Doubled(b.Min, b.doublings, b.Max)
+	if pause < b.Max {
+		b.doublings++
+	}
+	if b.Jitter {
+		return Jitter(pause)
+	}
+	return pause
+}
+
+// Reset makes the next pause the shortest one.
+func (b *Backoff) Reset() { b.doublings = 0 }
+
+// Doubled returns d doubled n times, but at most limit. It treats a negative n as 0.
+func Doubled(d time.Duration, n int, limit time.Duration) time.Duration {
+	if n = max(n, 0); d > limit>>n {
+		return limit
+	}
+	return max(d, 0) << n
+}
+
+// Jitter returns a random duration of at least d/2 and less than d. The caller passes a positive d.
+func Jitter(d time.Duration) time.Duration { return d/2 + rand.N(d-d/2) }

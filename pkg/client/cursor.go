@@ -59,7 +59,7 @@ func (c *Cursor) Each(ctx context.Context, fn func(*logv1.ConsumeResponse) error
 		if err := c.checkExists(ctx); err != nil {
 			return err
 		}
-		if err := wait.Sleep(ctx, pauseLeast); err != nil { // fn may return the same error again
+		if err := wait.Sleep(ctx, minPause); err != nil { // fn may return the same error again
 			return err
 		}
 	}
@@ -159,10 +159,12 @@ func (c *Cursor) Follow(ctx context.Context, opt FollowOptions, fn func(*logv1.C
 	}
 	var done string
 	var skipped uint64 // since the last record
-	for pause := pauseLeast; ; pause = min(2*pause, pauseMost) {
+	backoff := newBackoff()
+	for {
 		var own error // the error of fn
 		err := c.stream(ctx, done, opt, func(res *logv1.ConsumeResponse) error {
-			done, pause = res.GetDone(), pauseLeast
+			done = res.GetDone()
+			backoff.Reset()
 			if skipped += res.GetSkipped(); res.GetRecord() != nil {
 				res.Skipped, skipped = skipped, 0
 			}
@@ -178,7 +180,7 @@ func (c *Cursor) Follow(ctx context.Context, opt FollowOptions, fn func(*logv1.C
 		case own != nil, !waitsAfter(done != "")(err):
 			return cmp.Or(own, ctx.Err(), err)
 		}
-		if pauseAfter(ctx, err, pause) != nil {
+		if pauseAfter(ctx, err, backoff.Next()) != nil {
 			return ctx.Err()
 		}
 	}

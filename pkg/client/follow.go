@@ -53,13 +53,15 @@ func (t *Topic) Follow(ctx context.Context, from uint64, fn func(*logv1.Record) 
 			reading = metadata.AppendToOutgoingContext(ctx, record.MetadataPosition, position)
 		}
 	}
-	for pause := pauseLeast; ; pause = min(2*pause, pauseMost) {
+	backoff := newBackoff()
+	for {
 		var own error // the error of fn
 		pinned, err := t.Pin(ctx)
 		if err == nil {
 			t = pinned
 			err = t.consume(reading, from, ours, func(r *logv1.Record) error {
-				from, pause = r.GetOffset()+1, pauseLeast
+				from = r.GetOffset() + 1
+				backoff.Reset()
 				own = fn(r)
 				return own
 			})
@@ -73,7 +75,7 @@ func (t *Topic) Follow(ctx context.Context, from uint64, fn func(*logv1.Record) 
 			return fmt.Errorf("the followed log no longer exists: %s", invalid.Why)
 		case !isTransient(err):
 			return err
-		case pauseAfter(ctx, err, pause) != nil:
+		case pauseAfter(ctx, err, backoff.Next()) != nil:
 			return ctx.Err()
 		}
 	}

@@ -60,7 +60,7 @@ type watch struct {
 }
 
 func (w *watch) run(ctx context.Context) {
-	pause := againMin
+	backoff := wait.Backoff{Min: againMin, Max: againMax}
 	for {
 		looking, cancel := context.WithTimeout(ctx, lookupIn)
 		addrs, err := w.names.lookup.LookupNetIP(looking, "ip", w.host)
@@ -74,17 +74,16 @@ func (w *watch) run(ctx context.Context) {
 			w.conn.ReportError(err)
 		}
 		if err == nil {
-			pause = againMin
+			backoff.Reset()
 			select {
 			case <-w.now:
 			case <-ctx.Done():
 				return
 			}
 		}
-		if wait.Sleep(ctx, pause) != nil {
+		if wait.Sleep(ctx, backoff.Next()) != nil {
 			return
 		}
-		pause = min(2*pause, againMax)
 	}
 }
 

@@ -100,7 +100,8 @@ func once[T any](ctx context.Context, requestID string, produce func(context.Con
 	named := metadata.AppendToOutgoingContext(ctx, record.MetadataRequestID, requestID)
 	var unknown error // the error of the newest attempt that may have appended the record
 	var sent bool     // such an attempt had a connection
-	for pause := pauseLeast; ; pause = min(2*pause, pauseMost) {
+	backoff := newBackoff()
+	for {
 		var server peer.Peer
 		res, err := produce(named, grpc.Peer(&server))
 		info, _ := apierr.From(err)
@@ -116,7 +117,7 @@ func once[T any](ctx context.Context, requestID string, produce func(context.Con
 		if info.Reason == apierr.ReasonOutcomeUnknown || !apierr.Answered(err) && !RefusedByTLS(err) {
 			unknown, sent = err, sent || server.Addr != nil || apierr.Answered(err)
 		}
-		if !canRepeatProduce(err) || pauseAfter(ctx, err, pause) != nil {
+		if !canRepeatProduce(err) || pauseAfter(ctx, err, backoff.Next()) != nil {
 			return res, cmp.Or(unknown, err)
 		}
 	}

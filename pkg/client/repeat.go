@@ -19,11 +19,11 @@ const (
 	lastCallTime = 15 * time.Second
 )
 
-// The bounds of the pause between two attempts to reach a server.
-const (
-	pauseLeast = 100 * time.Millisecond
-	pauseMost  = time.Second
-)
+// minPause is the shortest pause between two attempts to reach a server.
+const minPause = 100 * time.Millisecond
+
+// newBackoff returns the pauses between the attempts of one call.
+func newBackoff() wait.Backoff { return wait.Backoff{Min: minPause, Max: time.Second} }
 
 // canRepeatCall reports whether a call about a cursor or a queue may succeed if it is repeated.
 func canRepeatCall(err error) bool {
@@ -40,11 +40,12 @@ func isWorthWaiting(err error) bool {
 
 // repeat retries a call until it succeeds, canRetry rejects its error, or ctx ends. It returns the last result.
 func repeat[T any](ctx context.Context, canRetry func(error) bool, call func(context.Context) (T, error)) (T, error) {
-	for pause := pauseLeast; ; pause = min(2*pause, pauseMost) {
+	backoff := newBackoff()
+	for {
 		attempt, cancel := context.WithTimeout(ctx, attemptTime)
 		res, err := call(attempt)
 		cancel()
-		if err == nil || !canRetry(err) || pauseAfter(ctx, err, pause) != nil {
+		if err == nil || !canRetry(err) || pauseAfter(ctx, err, backoff.Next()) != nil {
 			return res, err
 		}
 	}

@@ -49,10 +49,7 @@ type WorkOptions struct {
 func (o *WorkOptions) delay(attempt uint32) time.Duration {
 	d := cmp.Or(o.Backoff, defaults.WorkBackoff)
 	most := min(cmp.Or(o.MaxBackoff, max(d, 10*time.Minute)), 12*time.Hour)
-	for ; attempt > 1 && d < most; attempt-- {
-		d *= 2
-	}
-	return min(d, most)
+	return wait.Doubled(d, int(attempt)-1, most)
 }
 
 // Work calls fn for the records of the queue, and extends the lease of each while fn runs. If fn returns
@@ -162,7 +159,7 @@ func (p *pool) receive(ctx context.Context, worker string) ([]*logv1.Delivery, e
 // awaitRate blocks while the limit request_rate delays an acknowledgement or an extension. It returns false if ctx has
 // ended.
 func (p *pool) awaitRate(ctx context.Context) bool {
-	for p.refused.Load() > 0 && wait.Sleep(ctx, pauseLeast) == nil {
+	for p.refused.Load() > 0 && wait.Sleep(ctx, minPause) == nil {
 	}
 	return ctx.Err() == nil
 }

@@ -3,7 +3,6 @@ package membership
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"time"
@@ -71,7 +70,7 @@ func (g *Gossip) keepJoined(ctx context.Context) {
 	pending, unasked := slices.Clone(g.retryJoin), slices.Clone(g.remembered)
 	company := false // another member was alive in the last round
 	var told string  // the last failure that was logged as a warning
-	backoff := joinBackoffMin
+	rounds := 0      // since the backoff was last reset
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for waitFor(ctx, g, timer.C) {
@@ -80,7 +79,7 @@ func (g *Gossip) keepJoined(ctx context.Context) {
 			pending = slices.Clone(g.retryJoin)
 			if company {
 				g.log.Warn("no other member is alive; joining again", "addresses", g.retryJoin)
-				company, backoff = false, joinBackoffMin
+				company, rounds = false, 0
 			}
 		}
 		var failure error
@@ -123,15 +122,15 @@ func (g *Gossip) keepJoined(ctx context.Context) {
 		case failure != nil && failure.Error() != told:
 			told = failure.Error()
 			g.log.Warn("no other member yet, still joining", "addresses", distinct(pending, g.remembered), "err", failure, "hint", hint(failure))
-		case backoff == joinBackoffMin:
+		case rounds == 0:
 			g.log.Info("no other member yet, still joining", "addresses", g.retryJoin)
 		}
 		// Even if nothing is pending, keepJoined checks now and then whether other members are
 		// alive.
-		if backoff = min(2*backoff, joinBackoffMax); len(unasked) > 0 && g.hasLiveOthers() {
-			backoff = joinBackoffMin
+		if rounds++; len(unasked) > 0 && g.hasLiveOthers() {
+			rounds = 0
 		}
-		timer.Reset(backoff/2 + rand.N(backoff/2))
+		timer.Reset(wait.Jitter(wait.Doubled(joinBackoffMin, rounds, joinBackoffMax)))
 	}
 }
 

@@ -55,7 +55,8 @@ func (c *cluster) call(ctx context.Context, timeout time.Duration, do func(conte
 		return fmt.Errorf("no address of the %s is given", c.role)
 	}
 	began, lastTurn, leader := time.Now(), c.turn+len(addresses), ""
-	for pause := retryPause; ; pause = min(2*pause, maxRetryPause) {
+	backoff := wait.Backoff{Min: retryPause, Max: maxRetryPause}
+	for {
 		hinted := leader != ""
 		if c.conn == nil {
 			if c.address = leader; !hinted {
@@ -73,7 +74,7 @@ func (c *cluster) call(ctx context.Context, timeout time.Duration, do func(conte
 		if leader = ""; !hinted && errors.As(info.Err(), &other) {
 			leader = other.Address
 		}
-		if leader == "" && (time.Since(began) > c.patience && c.turn >= lastTurn || wait.Sleep(ctx, pause) != nil) {
+		if leader == "" && (time.Since(began) > c.patience && c.turn >= lastTurn || wait.Sleep(ctx, backoff.Next()) != nil) {
 			return err
 		}
 	}

@@ -56,19 +56,21 @@ func (m *Mirror) Follow(ctx context.Context) error {
 
 // run runs one session after the other. A hurried run gives up if its sessions copy nothing within the timeout.
 func (m *Mirror) run(ctx context.Context, t *task) error {
-	for pause, moved := retryPause, time.Now(); ; pause = min(2*pause, 4*maxRetryPause) {
+	backoff, moved := wait.Backoff{Min: retryPause, Max: 4 * maxRetryPause}, time.Now()
+	for {
 		before := m.records.Load()
 		err := (&session{Mirror: m, task: t}).follow(ctx)
 		if err == nil || ctx.Err() != nil || errors.As(err, new(*RefusedError)) {
 			return err
 		}
 		if m.records.Load() > before {
-			pause, moved = retryPause, time.Now()
+			backoff.Reset()
+			moved = time.Now()
 		}
 		if !errors.Is(err, errReplan) {
 			m.fail(err)
 		}
-		if t.isHurried && time.Since(moved) > m.cfg.Timeout || wait.Sleep(ctx, pause) != nil {
+		if t.isHurried && time.Since(moved) > m.cfg.Timeout || wait.Sleep(ctx, backoff.Next()) != nil {
 			return err
 		}
 	}

@@ -78,7 +78,7 @@ func New(cfg Config) (*Registrar, error) {
 	if cfg.Failed == nil {
 		cfg.Failed = func() {}
 	}
-	return &Registrar{cfg: cfg, data: data, changed: make(chan struct{})}, nil
+	return &Registrar{cfg: cfg, data: data, changed: make(chan struct{}), backoff: wait.ServiceBackoff()}, nil
 }
 
 // SetReady tells the Registrar whether the process is ready. It does not block.

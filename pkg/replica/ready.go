@@ -80,12 +80,13 @@ const (
 func (e *engine) askEnd(ctx context.Context) (position record.Position, err error) {
 	again := time.NewTimer(0)
 	defer again.Stop()
-	pause, asked := firstAsk, ""
+	backoff, asked := wait.Backoff{Min: firstAsk, Max: lastAsk}, ""
 	for !e.ready.Load() {
 		changed := e.r.Changes()
 		leader := e.r.View().LeaderID
 		if leader != asked {
-			pause, asked = firstAsk, leader
+			backoff.Reset()
+			asked = leader
 		}
 		if leader != "" && leader != e.r.cfg.ID {
 			bounded, cancel := context.WithTimeout(ctx, askTimeout)
@@ -95,8 +96,7 @@ func (e *engine) askEnd(ctx context.Context) (position record.Position, err erro
 				return position, nil
 			}
 			e.r.logger.Debug("the leader did not report its committed position", "node", e.r.cfg.ID, "leader", leader, "err", err)
-			again.Reset(pause)
-			pause = min(2*pause, lastAsk)
+			again.Reset(backoff.Next())
 		}
 		select {
 		case <-changed:

@@ -77,7 +77,7 @@ func New(cfg Config) (*Source, error) {
 func (s *Source) Run(ctx context.Context, up chan<- []discovery.Node) error {
 	var last []discovery.Node
 	var logged string
-	var backoff wait.Backoff
+	backoff := wait.ServiceBackoff()
 	for {
 		set, err := s.lookup(ctx)
 		if ctx.Err() != nil {

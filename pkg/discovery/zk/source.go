@@ -82,7 +82,7 @@ type run struct {
 // Run implements discovery.Source. It sends nothing while no live member is known: an empty set
 // is of no use, and an empty serverset usually means that the sessions of its members have ended.
 func (s *Source) Run(ctx context.Context, up chan<- []discovery.Node) error {
-	r := &run{Source: s, up: up, odd: map[string]string{}}
+	r := &run{Source: s, up: up, odd: map[string]string{}, backoff: wait.ServiceBackoff()}
 	for {
 		err := r.runSession(ctx)
 		if ctx.Err() != nil {

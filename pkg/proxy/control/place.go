@@ -1,6 +1,10 @@
 package control
 
-import "time"
+import (
+	"time"
+
+	"github.com/logd-io/logd/internal/wait"
+)
 
 // place returns the address at which to connect to m, given its discovered address. That address may be stale after a
 // node has moved. So while m is unreachable, the result alternates between the discovered address and the one that the
@@ -25,5 +29,5 @@ func (l *loop) place(m *member, found string, now time.Time) string {
 
 // nextSwing returns when an unreachable m may be tried at its other address.
 func (m *member) nextSwing() time.Time {
-	return m.since.Add(time.Second << min(m.swings, 6))
+	return m.since.Add(wait.Doubled(time.Second, m.swings, 64*time.Second))
 }

@@ -1,6 +1,10 @@
 package control
 
-import "time"
+import (
+	"time"
+
+	"github.com/logd-io/logd/internal/wait"
+)
 
 const (
 	// failuresInARow is how many requests must fail on a follower, with no answer between them, before it is
@@ -42,7 +46,7 @@ func (t *trust) fail(now time.Time, answers int64, base time.Duration) bool {
 	if t.inARow++; t.inARow < failuresInARow {
 		return false
 	}
-	t.ejectedUntil = now.Add(min(base<<min(t.ejections, 10), max(base, maxEjection)))
+	t.ejectedUntil = now.Add(wait.Doubled(base, t.ejections, max(base, maxEjection)))
 	t.ejections++
 	return true
 }

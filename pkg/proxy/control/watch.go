@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/status"
 
+	"github.com/logd-io/logd/internal/wait"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 )
 
@@ -74,7 +75,7 @@ func (c *Control) viewsAt(ctx context.Context, k *link, p *pace) error {
 
 // retryIn returns the pause after n watches in a row without a view.
 func retryIn(n int) time.Duration {
-	return min(watchRetryBase<<min(n, 10), watchRetryMax)
+	return wait.Doubled(watchRetryBase, n, watchRetryMax)
 }
 
 // reasonOf returns a metric label for why a watch ended: a gRPC code or "stalled".

@@ -98,7 +98,8 @@ func (x *exchange) tail(ctx context.Context, sel selection) error {
 
 // run delivers the selection and retries after errors. It returns an error that a retry cannot fix.
 func (t *liveTail) run(ctx context.Context) error {
-	for pause := shortestPause; ; pause = min(2*pause, longestPause) {
+	backoff := wait.Backoff{Min: shortestPause, Max: longestPause}
+	for {
 		err := t.deliver(ctx)
 		switch {
 		case err == nil:
@@ -109,7 +110,7 @@ func (t *liveTail) run(ctx context.Context) error {
 		if err := t.prepareRetry(err); err != nil {
 			return err
 		}
-		if err := wait.Sleep(ctx, pause); err != nil {
+		if err := wait.Sleep(ctx, backoff.Next()); err != nil {
 			return err
 		}
 	}

@@ -1,9 +1,10 @@
 package relay
 
 import (
-	"math/rand/v2"
 	"sync"
 	"time"
+
+	"github.com/logd-io/logd/internal/wait"
 )
 
 // Budget limits retries to a fraction of the work. Each retry costs a token, and each success earns a tenth
@@ -52,9 +53,5 @@ const MaxBackoff = time.Second
 // Backoff returns the pause before the n-th retry in a row, n from 1. It doubles, and its
 // upper half is random so that proxies do not retry in step.
 func Backoff(n int) time.Duration {
-	d := MaxBackoff
-	if n < 9 {
-		d = min(MaxBackoff, minBackoff<<(n-1))
-	}
-	return d/2 + rand.N(d/2)
+	return wait.Jitter(wait.Doubled(minBackoff, n-1, MaxBackoff))
 }

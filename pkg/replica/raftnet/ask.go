@@ -20,7 +20,8 @@ func (t *Transport) Ask(ctx context.Context, id string) (election.Answer, bool) 
 	req := &raft.RequestPreVoteRequest{
 		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(t.opt.ID), Addr: []byte(t.opt.ID)},
 	}
-	for pause := firstRetry; ctx.Err() == nil; pause = min(2*pause, lastRetry) {
+	backoff := wait.Backoff{Min: firstRetry, Max: lastRetry}
+	for ctx.Err() == nil {
 		resp := &raft.RequestPreVoteResponse{}
 		err := t.again(func() error {
 			return t.out.RequestPreVote(raft.ServerID(id), raft.ServerAddress(id), req, resp)
@@ -29,7 +30,7 @@ func (t *Transport) Ask(ctx context.Context, id string) (election.Answer, bool) 
 			frontiers, _ := election.Decode(resp.Addr) // none from an older version
 			return election.Answer{Term: resp.Term, Frontiers: frontiers}, true
 		}
-		wait.Until(pause, ctx.Done())
+		wait.Until(backoff.Next(), ctx.Done())
 	}
 	return election.Answer{}, false
 }

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/logd-io/logd/internal/wait"
 )
 
 const (
@@ -24,7 +26,8 @@ const (
 // Raft waits for its replication goroutines when it shuts down, which also ends t.ctx. It does not wait for
 // them when it steps down.
 func (t *Transport) persist(id raft.ServerID, term uint64, again func(error) bool, call func() error) error {
-	for pause := firstRetry; ; pause = min(2*pause, lastRetry) {
+	backoff := wait.Backoff{Min: firstRetry, Max: lastRetry}
+	for {
 		err := t.again(call)
 		if err == nil || !again(err) || t.opt.Planted.NoPersist || !t.opt.Replicates(string(id), term) {
 			return err
@@ -32,12 +35,12 @@ func (t *Transport) persist(id raft.ServerID, term uint64, again func(error) boo
 		t.mu.Lock()
 		arrived := t.arrived.Next()
 		t.mu.Unlock()
-		timer := time.NewTimer(pause)
+		timer := time.NewTimer(backoff.Next())
 		select {
 		case <-timer.C:
 		case <-arrived:
 			timer.Stop()
-			pause = firstRetry // the peer may not accept connections yet
+			backoff.Reset() // the peer may not accept connections yet
 		case <-t.ctx.Done():
 			timer.Stop()
 			return err

@@ -109,12 +109,12 @@ func (r *Repairer) WaitsFor() string {
 
 // Run repairs until ctx ends.
 func (r *Repairer) Run(ctx context.Context) {
-	pause := firstPause
+	backoff := wait.Backoff{Min: firstPause, Max: lastPause}
 	for ctx.Err() == nil {
 		left, progress := r.round(ctx)
 		if !left {
 			r.done()
-			pause = firstPause
+			backoff.Reset()
 			select {
 			case <-r.wake:
 			case <-ctx.Done():
@@ -122,15 +122,14 @@ func (r *Repairer) Run(ctx context.Context) {
 			continue
 		}
 		if progress {
-			pause = firstPause
+			backoff.Reset()
 			continue
 		}
-		timer := time.NewTimer(pause)
+		timer := time.NewTimer(backoff.Next())
 		select {
 		case <-r.wake:
-			pause = firstPause
+			backoff.Reset()
 		case <-timer.C:
-			pause = min(2*pause, lastPause)
 		case <-ctx.Done():
 		}
 		timer.Stop()
