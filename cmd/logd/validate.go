@@ -8,6 +8,7 @@ import (
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/cli/validate"
 	"github.com/logd-io/logd/pkg/agent"
+	"github.com/logd-io/logd/pkg/replica/datadir"
 )
 
 // nodes returns the help text and the checks that the validate command uses for a node's configuration.
@@ -61,7 +62,7 @@ func checkDataDir(conf config.Node) error {
 	if dir == "" {
 		return nil
 	}
-	if _, err := os.Stat(filepath.Join(dir, "node-id")); err != nil {
+	if _, err := os.Stat(filepath.Join(dir, datadir.NodeIDFile)); err != nil {
 		return nil //nolint:nilerr // there is no node's data
 	}
 	return fmt.Errorf("LOGD_DATA_DIR is %q, which means %s, but a node has its data in a directory with the literal name %q: "+

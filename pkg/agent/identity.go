@@ -20,7 +20,7 @@ func (a *Agent) raftDir() string { return filepath.Join(a.cfg.DataDir, "raft") }
 // loadID finds out the id of this node, whose certificate has that name. If node-id is damaged,
 // or missing while the log exists, loadID restores it from other files.
 func (a *Agent) loadID(name string) (err error) {
-	file := filepath.Join(a.cfg.DataDir, "node-id")
+	file := filepath.Join(a.cfg.DataDir, datadir.NodeIDFile)
 	_, err = a.deps.FS.Stat(file)
 	missing := errors.Is(err, fs.ErrNotExist)
 	if !missing {
