@@ -3,7 +3,7 @@ package cli_test
 import (
 	"context"
 	"errors"
-	"net"
+	"fmt"
 	"path/filepath"
 	"testing"
 	"time"
@@ -33,18 +33,22 @@ func (n names) LookupHost(ctx context.Context, _ string) ([]string, error) {
 // AwaitHost waits for a name that is published late, and reports the reason without flooding the log.
 func TestAwaitHost(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		why := &net.DNSError{Err: "no such host", Name: "node1.example", IsNotFound: true}
+		port := 30000
+		why := func() error { // each lookup has its own source port
+			port++
+			return fmt.Errorf("read udp 127.0.0.1:%d: connection refused", port)
+		}
 		var said []time.Duration
 		start := time.Now()
 		say := func(_ string, args ...any) {
 			require.Contains(t, args, "node1.example")
 			said = append(said, time.Since(start))
 		}
-		require.NoError(t, cli.AwaitHost(t.Context(), cli.Env{}, names{start.Add(4 * time.Hour), func() error { return why }}, "advertise_addr", "node1.example", say))
+		require.NoError(t, cli.AwaitHost(t.Context(), cli.Env{}, names{start.Add(4 * time.Hour), why}, "advertise_addr", "node1.example", say))
 		require.Less(t, time.Since(start), 4*time.Hour+time.Minute)
 		require.Zero(t, said[0])
-		require.Greater(t, len(said), 20)
-		require.Less(t, len(said), 4*12+10)
+		require.Greater(t, len(said), 4*4)
+		require.Less(t, len(said), 4*4+10)
 	})
 }
 

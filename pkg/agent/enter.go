@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/grpc/status"
 
+	"github.com/logd-io/logd/internal/loglimit"
 	"github.com/logd-io/logd/internal/wait"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -112,7 +113,7 @@ func (a *Agent) noticeRemoval(ctx context.Context) {
 	tick := time.NewTicker(leaderCheck)
 	defer tick.Stop()
 	lost := false
-	var pace bootstrap.Pace
+	var repeats loglimit.Repeats
 	for {
 		select {
 		case <-tick.C:
@@ -140,7 +141,7 @@ func (a *Agent) noticeRemoval(ctx context.Context) {
 			if old := a.refused.Swap(&why); old == nil {
 				a.notifyReadiness()
 			}
-			if pace.Allow(why) {
+			if repeats.Allow(why) {
 				a.logger.Error("this node is not part of the cluster any more", "node", a.id, "through", m.ID, "err", plain(err))
 			}
 			break
@@ -208,7 +209,7 @@ func plain(err error) string {
 func (a *Agent) joinUntilTaken(ctx context.Context) error {
 	tick := time.NewTicker(joinEvery)
 	defer tick.Stop()
-	var pace bootstrap.Pace
+	var repeats loglimit.Repeats
 	for !a.replica.HasState() {
 		gossip, raft := a.gossip.Changes(), a.replica.Changes()
 		asked, taken := false, false
@@ -234,13 +235,13 @@ func (a *Agent) joinUntilTaken(ctx context.Context) error {
 			a.setWaitReason("accepted by the cluster, waiting for the leader's first entries")
 		case asked:
 			a.setWaitReason(fmt.Sprintf("join through %s: %s", why.through, plain(why.err)))
-			if ctx.Err() == nil && pace.Allow(why.err.Error()) {
+			if ctx.Err() == nil && repeats.Allow(why.err.Error()) {
 				a.logger.Warn("not taken in yet", "node", a.id, "through", why.through, "err", plain(why.err))
 			}
 		default:
 			what := "waiting for a node of a cluster to show up in gossip (retry_join)" + a.failedNodes()
 			a.setWaitReason(what)
-			if pace.Allow(what) {
+			if repeats.Allow(what) {
 				a.logger.Info("no cluster yet", "node", a.id, "why", what)
 			}
 		}

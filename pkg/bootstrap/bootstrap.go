@@ -11,6 +11,8 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/logd-io/logd/internal/loglimit"
 )
 
 // Peer is another storage node as gossip describes it. Nodes that have left gossip are not peers.
@@ -73,8 +75,8 @@ type Bootstrap struct {
 	// granting is held while a promise is checked and made, so that the checks still hold when it
 	// is made.
 	granting sync.Mutex
-	reported string // the reason that was reported last; used only by Run
-	pace     Pace   // limits repeated log lines; used only by Run
+	reported string           // the reason that was reported last; used only by Run
+	repeats  loglimit.Repeats // limits repeated log lines; used only by Run
 }
 
 // New returns a Bootstrap whose Grant may be called at once.
@@ -250,7 +252,7 @@ func (b *Bootstrap) report(level hclog.Level, what string) {
 		b.reported = what
 		b.cfg.Say(what)
 	}
-	if b.pace.Allow(what) {
+	if b.repeats.Allow(what) {
 		b.log.Log(level, "no cluster yet", "node", b.cfg.ID, "why", what)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/codes"
 
+	"github.com/logd-io/logd/internal/loglimit"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/telemetry"
 )
@@ -48,14 +49,15 @@ func TestAccessLogIsSampled(t *testing.T) {
 	})
 }
 
-func TestAccessLogKeepsNoMoreThanItMay(t *testing.T) {
-	var out bytes.Buffer
-	a := telemetry.NewAccessLog(hclog.New(&hclog.LoggerOptions{Level: hclog.Debug, Output: &out}))
-	for i := range 20_000 {
-		a.Note(telemetry.Call{Method: strconv.Itoa(i), Code: codes.OK})
-	}
-	require.LessOrEqual(t, a.Kinds(), 1025)
-	require.Less(t, bytes.Count(out.Bytes(), []byte("\n")), 1025*10+100)
+func TestAccessLogStaysShortWithManyMethods(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		var out bytes.Buffer
+		a := telemetry.NewAccessLog(hclog.New(&hclog.LoggerOptions{Level: hclog.Debug, Output: &out}))
+		for i := range 20_000 {
+			a.Note(telemetry.Call{Method: strconv.Itoa(i), Code: codes.OK})
+		}
+		require.Less(t, bytes.Count(out.Bytes(), []byte("\n")), loglimit.MaxKinds+100)
+	})
 }
 
 func BenchmarkAccessLogOff(b *testing.B) {

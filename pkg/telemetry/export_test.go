@@ -23,13 +23,6 @@ func TouchAll(m *metrics.Metrics) {
 	}
 }
 
-// Kinds returns how many pairs of method and code are distinguished.
-func (a *AccessLog) Kinds() int {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return len(a.kinds)
-}
-
 // Watchers returns how many clients watch the log.
 func (l *Logger) Watchers() int {
 	l.watch.mu.Lock()

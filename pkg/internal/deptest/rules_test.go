@@ -41,6 +41,7 @@ var may = deptest.May{
 	{Package: "internal/wait"},
 	{Package: "internal/wholefile"},
 	{Package: "internal/znode"},
+	{Package: "internal/loglimit"},
 	{Package: "internal/lookup"},
 	{Package: "internal/owner"},
 	{Package: "internal/startat"},
@@ -133,7 +134,7 @@ var may = deptest.May{
 var always = []string{
 	"pkg/tlsconf", "pkg/telemetry", "pkg/internal/...", "internal/ascii", "internal/lookup", "internal/owner", "internal/startat", "internal/textfile",
 	"internal/defaults", "internal/diskfull", "internal/wait", "internal/wholefile", "internal/znode", "internal/testutil", "internal/exampletest",
-	"internal/bytesize", "internal/quorum",
+	"internal/bytesize", "internal/loglimit", "internal/quorum",
 }
 
 // dataPath are the packages that a client's calls go through in a proxy.

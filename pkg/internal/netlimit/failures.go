@@ -4,22 +4,20 @@ import (
 	"errors"
 	"io"
 	"net"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/logd-io/logd/internal/loglimit"
 )
 
-// tellEvery is the time between two warnings about failed handshakes, since any host that can
-// connect can cause them.
-const tellEvery = time.Minute
+// warningRule limits the warnings about failed handshakes, since any host that can connect can cause them.
+var warningRule = loglimit.Rule{Period: time.Minute, Burst: 1}
 
 // Failures logs failed handshakes: each at level debug, and once a minute a warning with the
 // newest and how many there were. The zero value is ready; it is safe for concurrent use.
 type Failures struct {
-	mu    sync.Mutex
-	told  time.Time // when the last warning was logged; guarded by mu
-	since int       // failures since then; guarded by mu
+	warnings loglimit.Limiter[struct{}]
 }
 
 // Log logs a failed handshake with remote. There is no warning if the peer closed the connection
@@ -29,22 +27,7 @@ func (f *Failures) Log(log hclog.Logger, remote net.Addr, err error) {
 	if errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) {
 		return
 	}
-	if n := f.count(); n > 0 {
-		log.Warn("handshakes with clients fail", "failed", n, "newest", remote, "err", err)
+	if dropped, ok := f.warnings.Allow(warningRule, struct{}{}); ok {
+		log.Warn("handshakes with clients fail", "failed", dropped+1, "newest", remote, "err", err)
 	}
-}
-
-// count counts a failure. If a warning is due, it returns the number of failures since the last
-// one, otherwise 0.
-func (f *Failures) count() int {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.since++
-	now := time.Now()
-	if !f.told.IsZero() && now.Sub(f.told) < tellEvery {
-		return 0
-	}
-	n := f.since
-	f.told, f.since = now, 0
-	return n
 }

@@ -5,12 +5,11 @@ package raftlog
 
 import (
 	"fmt"
-	"maps"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/logd-io/logd/internal/loglimit"
 	"github.com/logd-io/logd/pkg/replica/election"
 )
 
@@ -18,29 +17,32 @@ import (
 const (
 	raftLogBurst = 5
 	raftLogEvery = 10 * time.Second
-	// raftLogKinds bounds how many kinds of lines are counted separately.
-	raftLogKinds = 256
 )
+
+var rule = loglimit.Rule{Period: raftLogEvery, Burst: raftLogBurst, Sustained: 1}
+
+// limiters has one limiter for each level, so that many kinds of harmless lines cannot hide an error.
+type limiters [hclog.Error + 1]loglimit.Limiter[raftLine]
 
 type raftLog struct {
 	hclog.Logger
 	stopping func() bool
-	pace     *raftPace
+	limiters *limiters
 }
 
 // New returns a logger for Raft. While stopping returns true, all lines have the level debug.
 func New(to hclog.Logger, stopping func() bool) hclog.Logger {
-	return &raftLog{Logger: to, stopping: stopping, pace: &raftPace{kinds: map[raftLine]*raftWindow{}}}
+	return &raftLog{Logger: to, stopping: stopping, limiters: new(limiters)}
 }
 
 // Named implements hclog.Logger.
 func (l *raftLog) Named(name string) hclog.Logger {
-	return &raftLog{Logger: l.Logger.Named(name), stopping: l.stopping, pace: l.pace}
+	return &raftLog{Logger: l.Logger.Named(name), stopping: l.stopping, limiters: l.limiters}
 }
 
 // With implements hclog.Logger.
 func (l *raftLog) With(args ...any) hclog.Logger {
-	return &raftLog{Logger: l.Logger.With(args...), stopping: l.stopping, pace: l.pace}
+	return &raftLog{Logger: l.Logger.With(args...), stopping: l.stopping, limiters: l.limiters}
 }
 
 // Info implements hclog.Logger.
@@ -68,14 +70,9 @@ func (l *raftLog) line(level hclog.Level, msg string, args []any) {
 		l.Debug(msg, args...)
 		return
 	}
-	out, ok := l.pace.take(raftLine{level, msg, peerOf(args)}, time.Now())
-	if !ok {
-		return
+	if dropped, ok := l.limiters[level].Allow(rule, raftLine{msg, peerOf(args)}); ok {
+		l.Log(level, msg, loglimit.WithDropped(args, dropped)...)
 	}
-	if out > 0 {
-		args = append(args[:len(args):len(args)], "left_out", out)
-	}
-	l.Log(level, msg, args...)
 }
 
 // hasJustStarted reports whether a line is about a peer that does not vote yet.
@@ -101,64 +98,6 @@ func peerOf(args []any) string {
 
 // raftLine identifies a kind of line.
 type raftLine struct {
-	level hclog.Level
-	msg   string
-	peer  string
-}
-
-// raftPace counts the lines of each kind.
-type raftPace struct {
-	mu    sync.Mutex
-	kinds map[raftLine]*raftWindow // guarded by mu; at most raftLogKinds, plus one per level
-}
-
-// raftWindow counts the lines of one kind for a period of raftLogEvery, which begins with such a line.
-type raftWindow struct {
-	until time.Time
-	left  int // lines that may still be written in it
-	out   int // lines left out since the last one that was written
-}
-
-// take reports whether a line of that kind may be written now, and how many were left
-// out before it.
-func (p *raftPace) take(kind raftLine, now time.Time) (out int, ok bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	w := p.kinds[kind]
-	if w == nil {
-		if len(p.kinds) >= raftLogKinds {
-			p.forget(now)
-		}
-		if len(p.kinds) >= raftLogKinds {
-			kind = raftLine{level: kind.level}
-			w = p.kinds[kind]
-		}
-		if w == nil {
-			w = &raftWindow{}
-			p.kinds[kind] = w
-		}
-	}
-	if !now.Before(w.until) {
-		w.left = raftLogBurst
-		if w.out > 0 {
-			w.left = 1
-		}
-		w.until = now.Add(raftLogEvery)
-	}
-	if w.left == 0 {
-		w.out++
-		return 0, false
-	}
-	w.left--
-	out, w.out = w.out, 0
-	return out, true
-}
-
-// forget drops the kinds whose window has ended. A kind with omitted lines that are not reported yet stays
-// for six more windows. p.mu is held.
-func (p *raftPace) forget(now time.Time) {
-	maps.DeleteFunc(p.kinds, func(_ raftLine, w *raftWindow) bool {
-		quiet := now.Sub(w.until)
-		return quiet >= 6*raftLogEvery || quiet >= 0 && w.out == 0
-	})
+	msg  string
+	peer string
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/loglimit"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/replica/election"
 )
@@ -59,10 +60,10 @@ func TestRaftLogIsPaced(t *testing.T) {
 		said = lines()
 		require.Contains(t, said[0], "[INFO]")
 		require.Contains(t, said[1], "[ERROR]")
-		for i := range 10 * raftLogKinds {
+		for i := range 10 * loglimit.MaxKinds {
 			l.Info(fmt.Sprint("kind ", i))
 		}
-		require.Less(t, len(lines()), raftLogKinds+raftLogBurst+1, "kinds beyond the bound are one")
+		require.Less(t, len(lines()), loglimit.MaxKinds+raftLogBurst+1, "kinds beyond the bound are one")
 
 		l.Error("one of many")
 		require.NotEqual(t, []string{""}, lines(), "and each level has its own")

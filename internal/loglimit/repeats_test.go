@@ -1,4 +1,4 @@
-package bootstrap_test
+package loglimit_test
 
 import (
 	"fmt"
@@ -7,13 +7,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/loglimit"
 	"github.com/logd-io/logd/internal/testutil"
-	"github.com/logd-io/logd/pkg/bootstrap"
 )
 
 // A text that repeats for a day is logged often enough to be found, and no more. A different port does not
 // make a new text. Two alternating texts are each logged as often as they would be alone.
-func TestPace(t *testing.T) {
+func TestRepeats(t *testing.T) {
 	for name, what := range map[string]func(second int) string{
 		"the same": func(int) string { return "join through n1: it does not answer" },
 		"a port":   func(s int) string { return fmt.Sprintf("read 127.0.0.1:%d: connection reset", 30000+s) },
@@ -21,10 +21,10 @@ func TestPace(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			testutil.Bubble(t, func(t *testing.T) {
-				var pace bootstrap.Pace
+				var repeats loglimit.Repeats
 				said, last := 0, 0
 				for second := range 24 * 60 * 60 {
-					if pace.Allow(what(second)) {
+					if repeats.Allow(what(second)) {
 						said++
 						require.LessOrEqual(t, second-last, 16*60)
 						last = second
@@ -39,14 +39,14 @@ func TestPace(t *testing.T) {
 }
 
 // Memory stays bounded, whatever texts are logged.
-func TestPaceForgets(t *testing.T) {
+func TestRepeatsForgets(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		var pace bootstrap.Pace
+		var repeats loglimit.Repeats
 		for i := range 1000 {
 			time.Sleep(time.Millisecond)
-			require.True(t, pace.Allow(fmt.Sprintf("%c%c", 'a'+i%26, 'a'+i/26)))
+			require.True(t, repeats.Allow(fmt.Sprintf("%c%c", 'a'+i%26, 'a'+i/26)))
 		}
-		require.False(t, pace.Allow(fmt.Sprintf("%c%c", 'a'+999%26, 'a'+999/26)), "the newest are known")
-		require.True(t, pace.Allow("aa"))
+		require.False(t, repeats.Allow(fmt.Sprintf("%c%c", 'a'+999%26, 'a'+999/26)), "the newest are known")
+		require.True(t, repeats.Allow("aa"))
 	})
 }
