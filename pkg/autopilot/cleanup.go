@@ -12,7 +12,7 @@ import (
 
 // cleanup decides which dead servers to remove from the configuration, while this node leads in
 // one term. A server is dead if gossip does not see it alive and it does not answer this leader
-// either (see silence). Gossip alone is not enough: a node that restarted after a server had died
+// either (see prober). Gossip alone is not enough: a node that restarted after a server had died
 // never hears of that server, so it could not tell the dead one from a live one that it has not
 // seen yet. No server counts as dead for longer than this node has led.
 //
@@ -26,12 +26,12 @@ type cleanup struct {
 	minQuorum int
 
 	lastRound time.Time            // zero: none yet
-	since     map[string]time.Time // when each dead server was first seen dead
+	deadSince map[string]time.Time // when each dead server was first seen dead
 	voters    map[string]int       // the number of voters when each server was last healthy
 }
 
 func newCleanup(grace time.Duration, minQuorum int) *cleanup {
-	return &cleanup{grace: grace, minQuorum: minQuorum, since: make(map[string]time.Time), voters: make(map[string]int)}
+	return &cleanup{grace: grace, minQuorum: minQuorum, deadSince: make(map[string]time.Time), voters: make(map[string]int)}
 }
 
 // server is one server of the configuration in one round.
@@ -40,15 +40,15 @@ type server struct {
 	voter, healthy, dead bool
 }
 
-// maxGap is the longest normal time between two rounds. A longer gap means that this process stood still, and
+// maxRoundGap is the longest normal time between two rounds. A longer gap means that this process was paused, and
 // a dead server may have been alive in between. Its grace period then begins again.
-const maxGap = 10 * time.Second
+const maxRoundGap = 10 * time.Second
 
 // beginRound forgets how long servers have been dead if the last round was too long ago. Call it before
 // overdue.
 func (c *cleanup) beginRound(now time.Time) {
-	if !c.lastRound.IsZero() && now.Sub(c.lastRound) > maxGap {
-		clear(c.since)
+	if !c.lastRound.IsZero() && now.Sub(c.lastRound) > maxRoundGap {
+		clear(c.deadSince)
 	}
 	c.lastRound = now
 }
@@ -56,13 +56,13 @@ func (c *cleanup) beginRound(now time.Time) {
 // serversOf combines the configuration with the health that the library found. For each server that the library knows,
 // the callback decides whether the server is dead. The callback's second argument is true if the server is unhealthy
 // and gossip does not see it alive.
-func serversOf(peers []replica.Peer, health map[string]*lib.ServerState, silent func(id string, missed bool) bool) []server {
+func serversOf(peers []replica.Peer, health map[string]*lib.ServerState, isSilent func(id string, suspected bool) bool) []server {
 	servers := make([]server, 0, len(peers))
 	for _, p := range peers {
 		s := server{id: p.ID, voter: p.Voter}
 		if h := health[p.ID]; h != nil {
 			s.healthy = h.Health.Healthy
-			s.dead = silent(p.ID, !s.healthy && h.Server.NodeStatus != lib.NodeAlive)
+			s.dead = isSilent(p.ID, !s.healthy && h.Server.NodeStatus != lib.NodeAlive)
 		}
 		servers = append(servers, s)
 	}
@@ -71,9 +71,9 @@ func serversOf(peers []replica.Peer, health map[string]*lib.ServerState, silent 
 
 // overdue returns the servers to remove now, the one that has been dead for longest first.
 func (c *cleanup) overdue(now time.Time, servers []server) (remove []string) {
-	voters, healthy, there := 0, 0, make(map[string]bool, len(servers))
+	voters, healthy, configured := 0, 0, make(map[string]bool, len(servers))
 	for _, s := range servers {
-		there[s.id] = true
+		configured[s.id] = true
 		if s.voter {
 			voters++
 			if s.healthy {
@@ -81,26 +81,26 @@ func (c *cleanup) overdue(now time.Time, servers []server) (remove []string) {
 			}
 		}
 	}
-	maps.DeleteFunc(c.since, func(id string, _ time.Time) bool { return !there[id] })
-	maps.DeleteFunc(c.voters, func(id string, _ int) bool { return !there[id] })
+	maps.DeleteFunc(c.deadSince, func(id string, _ time.Time) bool { return !configured[id] })
+	maps.DeleteFunc(c.voters, func(id string, _ int) bool { return !configured[id] })
 	var dead []server
 	for _, s := range servers {
 		if s.healthy {
 			c.voters[s.id] = voters
 		}
 		if !s.dead {
-			delete(c.since, s.id)
+			delete(c.deadSince, s.id)
 			continue
 		}
-		if _, known := c.since[s.id]; !known {
-			c.since[s.id] = now
+		if _, known := c.deadSince[s.id]; !known {
+			c.deadSince[s.id] = now
 		}
-		if now.Sub(c.since[s.id]) >= c.grace {
+		if now.Sub(c.deadSince[s.id]) >= c.grace {
 			dead = append(dead, s)
 		}
 	}
-	slices.SortStableFunc(dead, func(a, b server) int { return c.since[a.id].Compare(c.since[b.id]) })
-	most := (voters - 1) / 2
+	slices.SortStableFunc(dead, func(a, b server) int { return c.deadSince[a.id].Compare(c.deadSince[b.id]) })
+	maxRemovals := (voters - 1) / 2
 	for _, s := range dead {
 		if !s.voter {
 			remove = append(remove, s.id)
@@ -110,9 +110,9 @@ func (c *cleanup) overdue(now time.Time, servers []server) (remove []string) {
 		if !seen {
 			needed = voters - (voters+1)%2
 		}
-		if most > 0 && healthy >= max(needed, c.minQuorum) {
+		if maxRemovals > 0 && healthy >= max(needed, c.minQuorum) {
 			remove = append(remove, s.id)
-			most--
+			maxRemovals--
 			voters--
 		}
 	}

@@ -24,8 +24,8 @@ type delegate struct {
 func (d *delegate) AutopilotConfig() *lib.Config {
 	return &lib.Config{
 		CleanupDeadServers:      false,
-		LastContactThreshold:    maxContact,
-		MaxTrailingLogs:         maxTrailing,
+		LastContactThreshold:    maxContactAge,
+		MaxTrailingLogs:         maxTrailingEntries,
 		ServerStabilizationTime: d.cfg.Stabilization,
 	}
 }

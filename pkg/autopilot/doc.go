@@ -7,8 +7,8 @@
 // majority at a time. A server that merely failed, or that gossip has merely not seen, stays in
 // Raft's configuration. A proxy never becomes a server, whatever it announces.
 //
-// The agent runs one Pilot per node, which works while the node leads. Which nodes may join is
-// not decided here, but by the RPC server, with a certificate.
+// The agent runs one Pilot per node, which works while the node leads. The RPC server, not this
+// package, decides from their certificates which nodes may join.
 //
 // Importable, not promised.
 package autopilot

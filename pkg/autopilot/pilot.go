@@ -23,12 +23,12 @@ const (
 	DefaultReconcile     = time.Second
 	DefaultStabilization = 5 * time.Second
 
-	// maxContact is the longest time since a healthy node last heard from its leader. A node hears from it
+	// maxContactAge is the longest time since a healthy node last heard from its leader. A node hears from it
 	// several times in each heartbeat timeout.
-	maxContact = 2 * time.Second
-	// maxTrailing is how many entries a healthy node may lack. Under load, that many are on their
+	maxContactAge = 2 * time.Second
+	// maxTrailingEntries is how many entries a healthy node may lack. Under load, that many are on their
 	// way to a node that keeps up.
-	maxTrailing = 128
+	maxTrailingEntries = 128
 )
 
 // Replica is the part of this node's replica that a Pilot uses.
@@ -48,14 +48,14 @@ type Replica interface {
 
 // Stats is what a node reports about itself.
 type Stats struct {
-	LastContact time.Duration // since it heard from a leader; negative: never
+	LastContact time.Duration // since the node heard from a leader; negative: never
 	LastIndex   uint64
 	LastTerm    uint64
 }
 
 // Config is what New needs.
 type Config struct {
-	ID      string // this node's
+	ID      string // this node's id
 	Replica Replica
 	// Members returns what gossip knows.
 	Members func() []membership.Member
@@ -115,7 +115,7 @@ func (p *Pilot) lead(ctx context.Context, r *raft.Raft, term uint64) {
 	defer cancel()
 	defer p.state.Store(nil)
 	d := &delegate{cfg: p.cfg, stable: newStability(p.cfg.Stabilization), states: make(chan *lib.State, 1)}
-	ap := lib.New(promoting{r, func(id string) error { return p.cfg.Replica.Promote(ctx, id) }}, d,
+	ap := lib.New(promoteOnlyRaft{r, func(id string) error { return p.cfg.Replica.Promote(ctx, id) }}, d,
 		lib.WithLogger(p.cfg.Logger),
 		lib.WithUpdateInterval(p.cfg.Update),
 		lib.WithReconcileInterval(p.cfg.Reconcile),
@@ -123,8 +123,8 @@ func (p *Pilot) lead(ctx context.Context, r *raft.Raft, term uint64) {
 	)
 	ap.Start(ctx)
 	dead := newCleanup(p.cfg.Grace, p.cfg.MinQuorum)
-	quiet := newSilence(p.cfg.Stats)
-	defer func() { cancel(); quiet.wait() }()
+	probes := newProber(p.cfg.Stats)
+	defer func() { cancel(); probes.wait() }()
 	for {
 		changed := p.cfg.Replica.Changes()
 		if v := p.cfg.Replica.View(); !v.IsLeader || v.Term != term {
@@ -134,7 +134,7 @@ func (p *Pilot) lead(ctx context.Context, r *raft.Raft, term uint64) {
 		case <-changed:
 			continue
 		case st := <-d.states:
-			p.clean(ctx, d, dead, quiet, st)
+			p.clean(ctx, d, dead, probes, st)
 			continue
 		case <-ctx.Done():
 		}
@@ -145,15 +145,15 @@ func (p *Pilot) lead(ctx context.Context, r *raft.Raft, term uint64) {
 
 // clean publishes the state that the library found, and removes servers that have been dead for
 // too long.
-func (p *Pilot) clean(ctx context.Context, d *delegate, dead *cleanup, quiet *silence, st *lib.State) {
+func (p *Pilot) clean(ctx context.Context, d *delegate, dead *cleanup, probes *prober, st *lib.State) {
 	now, peers := time.Now(), p.cfg.Replica.Peers()
 	dead.beginRound(now)
-	servers := serversOf(peers, healthOf(st), func(id string, missed bool) bool {
-		if !missed {
-			quiet.forget(id)
+	servers := serversOf(peers, healthOf(st), func(id string, suspected bool) bool {
+		if !suspected {
+			probes.forget(id)
 			return false
 		}
-		return quiet.probe(ctx, id)
+		return probes.probe(ctx, id)
 	})
 	remove := dead.overdue(now, servers)
 	p.state.Store(stateOf(now, peers, st, d.stable, dead))
@@ -174,7 +174,7 @@ func (p *Pilot) clean(ctx context.Context, d *delegate, dead *cleanup, quiet *si
 			return
 		}
 		p.cfg.Logger.Warn("a dead server leaves the configuration: gossip does not see it alive, it has not answered for longer than dead_server_grace, and the other servers can replace it",
-			"node", id, "dead_for", time.Since(dead.since[id]).Round(time.Second), "grace", p.cfg.Grace,
+			"node", id, "dead_for", time.Since(dead.deadSince[id]).Round(time.Second), "grace", p.cfg.Grace,
 			"healthy_voters", healthyVoters(servers), "min_quorum", p.cfg.MinQuorum)
 		peers = slices.DeleteFunc(peers, func(peer replica.Peer) bool { return peer.ID == id })
 	}

@@ -16,17 +16,17 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 )
 
-// contested is a configuration from which an operator removes a node just before the pilot does.
-type contested struct {
+// racingReplica is a fake replica from whose configuration an operator removes a node just before the pilot does.
+type racingReplica struct {
 	Replica
 	peers      []replica.Peer
 	byOperator string
 	failures   []error // the results of the first removals
 }
 
-func (c *contested) Peers() []replica.Peer { return slices.Clone(c.peers) }
+func (c *racingReplica) Peers() []replica.Peer { return slices.Clone(c.peers) }
 
-func (c *contested) RemovePeerFrom(_ context.Context, id string, peers []replica.Peer) error {
+func (c *racingReplica) RemovePeerFrom(_ context.Context, id string, peers []replica.Peer) error {
 	c.drop(c.byOperator)
 	if !slices.Equal(peers, c.peers) {
 		return replica.ErrPeersChanged
@@ -40,7 +40,7 @@ func (c *contested) RemovePeerFrom(_ context.Context, id string, peers []replica
 	return nil
 }
 
-func (c *contested) drop(id string) {
+func (c *racingReplica) drop(id string) {
 	c.peers = slices.DeleteFunc(c.peers, func(p replica.Peer) bool { return p.ID == id })
 }
 
@@ -58,7 +58,7 @@ func TestCleanupKeepsMinQuorumBesideAnotherRemoval(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			testutil.Bubble(t, func(t *testing.T) {
-				c, log := &contested{byOperator: tc.byOperator, failures: tc.failures}, new(testutil.Log)
+				c, log := &racingReplica{byOperator: tc.byOperator, failures: tc.failures}, new(testutil.Log)
 				p := New(Config{Replica: c, Grace: time.Second, MinQuorum: 3, Logger: hclog.New(&hclog.LoggerOptions{Output: log})})
 				dead := newCleanup(p.cfg.Grace, p.cfg.MinQuorum)
 				st := &lib.State{Servers: map[raft.ServerID]*lib.ServerState{}}
@@ -67,10 +67,10 @@ func TestCleanupKeepsMinQuorumBesideAnotherRemoval(t *testing.T) {
 					st.Servers[raft.ServerID(id)] = &lib.ServerState{Health: lib.ServerHealth{Healthy: i < len(tc.healthy)}}
 					dead.voters[string(id)] = 1 // so that only minQuorum keeps a dead server
 				}
-				quiet := newSilence(func(context.Context, string) (Stats, error) { return Stats{}, errors.New("gone") })
+				probes := newProber(func(context.Context, string) (Stats, error) { return Stats{}, errors.New("gone") })
 				for range 2 + tc.rounds { // round 1 asks the dead servers, and round 2 begins their grace period
-					p.clean(t.Context(), &delegate{stable: newStability(time.Second)}, dead, quiet, st)
-					quiet.wait()
+					p.clean(t.Context(), &delegate{stable: newStability(time.Second)}, dead, probes, st)
+					probes.wait()
 					time.Sleep(p.cfg.Grace)
 				}
 				var left string

@@ -30,12 +30,12 @@ const (
 	idD = "d.00000004"
 )
 
-// noState is a state machine that keeps nothing.
-type noState struct{}
+// nopFSM is a state machine that keeps nothing.
+type nopFSM struct{}
 
-func (noState) Apply(*raft.Log) any                 { return nil }
-func (noState) Snapshot() (raft.FSMSnapshot, error) { return nil, errors.New("no snapshots") }
-func (noState) Restore(r io.ReadCloser) error       { return r.Close() }
+func (nopFSM) Apply(*raft.Log) any                 { return nil }
+func (nopFSM) Snapshot() (raft.FSMSnapshot, error) { return nil, errors.New("no snapshots") }
+func (nopFSM) Restore(r io.ReadCloser) error       { return r.Close() }
 
 // group is a cluster of real Raft servers in memory, one of which leads.
 type group struct {
@@ -77,7 +77,7 @@ func newGroup(t *testing.T, voters []string, running ...string) *group {
 			}
 			require.NoError(t, raft.BootstrapCluster(conf, store, store, snaps, trans[id], raft.Configuration{Servers: servers}))
 		}
-		r, err := raft.NewRaft(conf, noState{}, store, store, snaps, trans[id])
+		r, err := raft.NewRaft(conf, nopFSM{}, store, store, snaps, trans[id])
 		require.NoError(t, err)
 		g.servers[id] = r
 		t.Cleanup(func() { require.NoError(t, r.Shutdown().Error()) })
@@ -111,7 +111,7 @@ func (g *group) Stats() replica.Stats {
 }
 
 func (g *group) Promote(_ context.Context, id string) error {
-	g.set(func() { g.promoted = append(g.promoted, id) })
+	g.withLock(func() { g.promoted = append(g.promoted, id) })
 	return g.leader.AddVoter(raft.ServerID(id), raft.ServerAddress(id), 0, time.Minute).Error()
 }
 
@@ -139,13 +139,13 @@ func (g *group) Members() []membership.Member {
 	return g.members
 }
 
-func (g *group) set(f func()) {
+func (g *group) withLock(f func()) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	f()
 }
 
-func (g *group) fly() *autopilot.Pilot {
+func (g *group) startPilot() *autopilot.Pilot {
 	stabilization := 100 * time.Millisecond
 	if g.stabilization > 0 {
 		stabilization = g.stabilization
@@ -168,11 +168,11 @@ func (g *group) peers() map[string]bool {
 	return m
 }
 
-// rounds waits until the pilot has looked at id n more times.
-func (g *group) rounds(id string, n int) {
+// awaitRounds waits until the pilot has looked at id n more times.
+func (g *group) awaitRounds(id string, n int) {
 	g.t.Helper()
 	var from int
-	g.set(func() { from = g.asked[id] })
+	g.withLock(func() { from = g.asked[id] })
 	testutil.Eventually(g.t, time.Minute, func() error {
 		g.mu.Lock()
 		defer g.mu.Unlock()
@@ -190,7 +190,7 @@ func alive(id string, role membership.Role) membership.Member {
 func TestNonVoterIsPromotedWhenItHasCaughtUp(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, []string{idA}, idA, idB)
-		g.set(func() {
+		g.withLock(func() {
 			g.members = []membership.Member{alive(idA, membership.RoleStorage), alive(idB, membership.RoleStorage)}
 			g.behind[idB] = true
 		})
@@ -198,19 +198,19 @@ func TestNonVoterIsPromotedWhenItHasCaughtUp(t *testing.T) {
 			require.NoError(t, g.leader.Apply([]byte("x"), time.Minute).Error())
 		}
 		require.NoError(t, g.leader.AddNonvoter(idB, idB, 0, time.Minute).Error())
-		g.fly()
-		g.rounds(idB, 20)
-		require.Equal(t, map[string]bool{idA: true, idB: false}, g.peers(), "it is behind")
+		g.startPilot()
+		g.awaitRounds(idB, 20)
+		require.Equal(t, map[string]bool{idA: true, idB: false}, g.peers(), "a non-voter that is behind is not promoted")
 
-		g.set(func() { g.behind[idB] = false })
+		g.withLock(func() { g.behind[idB] = false })
 		testutil.Eventually(t, time.Minute, func() error {
 			if !g.peers()[idB] {
 				return errors.New("not promoted")
 			}
 			return nil
 		})
-		g.set(func() {
-			require.Contains(t, g.promoted, idB, "only the replica can tell that it was not removed meanwhile")
+		g.withLock(func() {
+			require.Contains(t, g.promoted, idB, "the promotion goes through the replica, which knows whether the server was removed")
 		})
 	})
 }
@@ -224,12 +224,12 @@ func TestDefect06FailedMemberIsRemoved(t *testing.T) {
 		before := g.peers()
 		failed := membership.Member{ID: idB, Role: membership.RoleStorage, State: membership.Failed}
 		left := membership.Member{ID: idC, Role: membership.RoleStorage, State: membership.Left}
-		// Gossip has never seen server d, and does not list the leader yet. Later d appears as a live member that does not
-		// run Raft, so that the test can count the pilot's rounds by its requests to d.
-		g.set(func() { g.members = []membership.Member{failed, left} })
-		g.fly()
-		g.set(func() { g.members = []membership.Member{failed, left, alive(idD, membership.RoleStorage)} })
-		g.rounds(idD, 30)
+		// Gossip has never seen server d, and does not list the leader yet. Later d appears as a live member that does
+		// not run Raft, so that the test can count the pilot's rounds by its requests to d.
+		g.withLock(func() { g.members = []membership.Member{failed, left} })
+		g.startPilot()
+		g.withLock(func() { g.members = []membership.Member{failed, left, alive(idD, membership.RoleStorage)} })
+		g.awaitRounds(idD, 30)
 		require.Equal(t, before, g.peers())
 	})
 }
@@ -240,20 +240,20 @@ func TestADeadServerIsReplaced(t *testing.T) {
 		g := newGroup(t, []string{idA, idB}, idA, idB, idC)
 		g.grace = 100 * time.Millisecond
 		all := []membership.Member{alive(idA, membership.RoleStorage), alive(idB, membership.RoleStorage), alive(idC, membership.RoleStorage)}
-		g.set(func() { g.members = all })
-		g.fly()
-		g.rounds(idB, 30)
+		g.withLock(func() { g.members = all })
+		g.startPilot()
+		g.awaitRounds(idB, 30)
 		for range 300 { // more than a healthy node may lack
 			require.NoError(t, g.leader.Apply([]byte("x"), time.Minute).Error())
 		}
 		all = slices.Clone(all)
 		all[1].State = membership.Failed
-		g.set(func() { g.members = all; g.behind[idC] = true; g.silent[idB] = true })
+		g.withLock(func() { g.members = all; g.behind[idC] = true; g.silent[idB] = true })
 		require.NoError(t, g.leader.AddNonvoter(idC, idC, 0, time.Minute).Error())
-		g.rounds(idC, 30)
+		g.awaitRounds(idC, 30)
 		require.Equal(t, map[string]bool{idA: true, idB: true, idC: false}, g.peers(), "no voter replaces the dead one yet")
 
-		g.set(func() { g.behind[idC] = false })
+		g.withLock(func() { g.behind[idC] = false })
 		testutil.Eventually(t, time.Minute, func() error {
 			if got := g.peers(); !maps.Equal(got, map[string]bool{idA: true, idC: true}) {
 				return fmt.Errorf("%v", got)
@@ -274,13 +274,13 @@ func TestAServerThatAnswersIsNotDead(t *testing.T) {
 			alive(idC, membership.RoleStorage), alive(idD, membership.RoleStorage),
 		}
 		all[1].State = membership.Failed
-		g.set(func() { g.members = all })
-		g.fly()
-		g.rounds(idB, 30)
-		g.rounds(idC, 30)
+		g.withLock(func() { g.members = all })
+		g.startPilot()
+		g.awaitRounds(idB, 30)
+		g.awaitRounds(idC, 30)
 		require.Equal(t, map[string]bool{idA: true, idB: true, idC: true, idD: true}, g.peers())
 
-		g.set(func() { g.silent[idB] = true })
+		g.withLock(func() { g.silent[idB] = true })
 		testutil.Eventually(t, time.Minute, func() error {
 			if got := g.peers(); !maps.Equal(got, map[string]bool{idA: true, idC: true, idD: true}) {
 				return fmt.Errorf("%v", got)
@@ -298,12 +298,12 @@ func TestADeadServerThatGossipDoesNotKnowIsReplaced(t *testing.T) {
 		all := []string{idA, idB, idC, idD}
 		g := newGroup(t, all, all...)
 		g.grace = time.Minute
-		g.set(func() {
+		g.withLock(func() {
 			g.members = []membership.Member{alive(idA, membership.RoleStorage), alive(idC, membership.RoleStorage), alive(idD, membership.RoleStorage)}
 			g.silent[idB] = true
 		})
 		voters := map[string]bool{idA: true, idB: true, idC: true, idD: true}
-		p := g.fly()
+		p := g.startPilot()
 		dead := func() time.Duration {
 			for _, s := range p.State().Servers {
 				if s.ID == idB {
@@ -322,14 +322,14 @@ func TestADeadServerThatGossipDoesNotKnowIsReplaced(t *testing.T) {
 		}
 		require.LessOrEqual(t, dead(), g.grace-time.Second)
 
-		g.set(func() { g.silent[idB] = false })
+		g.withLock(func() { g.silent[idB] = false })
 		time.Sleep(3 * g.grace)
-		require.Equal(t, voters, g.peers(), "it answers")
+		require.Equal(t, voters, g.peers(), "a server that answers is kept")
 		require.Zero(t, dead())
 
-		g.set(func() { g.silent[idB] = true })
+		g.withLock(func() { g.silent[idB] = true })
 		time.Sleep(g.grace - time.Second)
-		require.Equal(t, voters, g.peers(), "its grace has begun again")
+		require.Equal(t, voters, g.peers(), "the grace period has restarted")
 		time.Sleep(2 * time.Second)
 		require.Equal(t, map[string]bool{idA: true, idC: true, idD: true}, g.peers())
 	})
@@ -337,27 +337,27 @@ func TestADeadServerThatGossipDoesNotKnowIsReplaced(t *testing.T) {
 
 // A non-voter that is healthy only for short periods is never promoted, however many there are. It is promoted once it
 // stays healthy for long enough.
-func TestANonVoterThatComesAndGoesIsNotPromoted(t *testing.T) {
+func TestAFlappingNonVoterIsNotPromoted(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, []string{idA}, idA, idB)
 		g.stabilization = 5 * time.Second
-		g.set(func() {
+		g.withLock(func() {
 			g.members = []membership.Member{alive(idA, membership.RoleStorage), alive(idB, membership.RoleStorage)}
 		})
 		for range 300 { // more than a healthy node may lack
 			require.NoError(t, g.leader.Apply([]byte("x"), time.Minute).Error())
 		}
-		g.set(func() { g.behind[idB] = true })
-		g.fly()
+		g.withLock(func() { g.behind[idB] = true })
+		g.startPilot()
 		require.NoError(t, g.leader.AddNonvoter(idB, idB, 0, time.Minute).Error())
 		for range 20 {
-			g.set(func() { g.behind[idB] = false })
+			g.withLock(func() { g.behind[idB] = false })
 			time.Sleep(4 * time.Second)
 			require.Equal(t, map[string]bool{idA: true, idB: false}, g.peers())
-			g.set(func() { g.behind[idB] = true })
+			g.withLock(func() { g.behind[idB] = true })
 			time.Sleep(time.Second)
 		}
-		g.set(func() { g.behind[idB] = false })
+		g.withLock(func() { g.behind[idB] = false })
 		time.Sleep(6 * time.Second)
 		require.Equal(t, map[string]bool{idA: true, idB: true}, g.peers())
 	})
@@ -370,17 +370,17 @@ func TestDefect05ProxyInGossipBecomesVoter(t *testing.T) {
 		require.NoError(t, g.leader.AddNonvoter(idB, idB, 0, time.Minute).Error())
 		proxy := alive("proxy1.0000000f", membership.RoleProxy)
 		proxy.RPCAddr = "127.0.0.1:8410"
-		g.set(func() {
+		g.withLock(func() {
 			g.members = []membership.Member{alive(idA, membership.RoleStorage), alive(idB, membership.RoleStorage), proxy}
 		})
-		g.fly()
+		g.startPilot()
 		testutil.Eventually(t, time.Minute, func() error {
 			if !g.peers()[idB] {
 				return errors.New("not promoted")
 			}
 			return nil
 		})
-		g.rounds(idB, 10)
+		g.awaitRounds(idB, 10)
 		require.Equal(t, map[string]bool{idA: true, idB: true}, g.peers())
 		g.mu.Lock()
 		defer g.mu.Unlock()

@@ -18,16 +18,16 @@ import (
 // for long enough without a break, also right after an election.
 type stability struct {
 	lib.Promoter
-	need time.Duration // how long a non-voter must be healthy before it gets a vote
+	minHealthyTime time.Duration // how long a non-voter must be healthy before it gets a vote
 
 	mu      sync.Mutex
 	healthy map[raft.ServerID]bool      // at the last check; guarded by mu
 	since   map[raft.ServerID]time.Time // when healthy last changed; guarded by mu
 }
 
-func newStability(need time.Duration) *stability {
+func newStability(minHealthyTime time.Duration) *stability {
 	return &stability{
-		Promoter: lib.DefaultPromoter(), need: need,
+		Promoter: lib.DefaultPromoter(), minHealthyTime: minHealthyTime,
 		healthy: make(map[raft.ServerID]bool), since: make(map[raft.ServerID]time.Time),
 	}
 }
@@ -66,27 +66,27 @@ func (s *stability) CalculatePromotionsAndDemotions(_ *lib.Config, st *lib.State
 	s.note(now, st)
 	var changes lib.RaftChanges
 	for id, server := range st.Servers {
-		if server.State == lib.RaftNonVoter && server.Health.Healthy && s.unchangedFor(now, string(id)) >= s.need {
+		if server.State == lib.RaftNonVoter && server.Health.Healthy && s.unchangedFor(now, string(id)) >= s.minHealthyTime {
 			changes.Promotions = append(changes.Promotions, id)
 		}
 	}
 	return changes
 }
 
-// promoting wraps Raft for the library, and replaces AddVoter with a call that only promotes existing non-voters. The
-// library decides from a state that is up to one update old, so Raft's own AddVoter could add back a node that has been
-// removed since.
-type promoting struct {
+// promoteOnlyRaft wraps Raft for the library, and replaces AddVoter with a call that only promotes existing non-voters.
+// The library decides from a state that is up to one update old, so Raft's own AddVoter could add back a node that has
+// been removed since.
+type promoteOnlyRaft struct {
 	*raft.Raft
 	promote func(id string) error
 }
 
-func (p promoting) AddVoter(id raft.ServerID, _ raft.ServerAddress, _ uint64, _ time.Duration) raft.IndexFuture {
-	return finished{p.promote(string(id))}
+func (p promoteOnlyRaft) AddVoter(id raft.ServerID, _ raft.ServerAddress, _ uint64, _ time.Duration) raft.IndexFuture {
+	return completedFuture{p.promote(string(id))}
 }
 
-// finished is a future whose result is known.
-type finished struct{ err error }
+// completedFuture is a future whose result is known.
+type completedFuture struct{ err error }
 
-func (f finished) Error() error { return f.err }
-func (finished) Index() uint64  { return 0 }
+func (f completedFuture) Error() error { return f.err }
+func (completedFuture) Index() uint64  { return 0 }

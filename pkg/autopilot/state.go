@@ -25,10 +25,10 @@ type Server struct {
 	Gossip      string // alive, failed or unknown
 	Healthy     bool
 	Stable      time.Duration // since Healthy last changed
-	LastContact time.Duration // since it heard from the leader, as it reports; negative: it did not report
+	LastContact time.Duration // since the server heard from the leader, by its own report; negative: no report
 	LastIndex   uint64
 	LastTerm    uint64
-	Dead        time.Duration // since it was found dead; 0: it is alive
+	Dead        time.Duration // since the leader found the server dead; 0: alive
 }
 
 // State returns the newest state that this node found, or nil while it does not lead.
@@ -47,7 +47,7 @@ func stateOf(now time.Time, peers []replica.Peer, st *lib.State, stable *stabili
 				s.LastContact, s.LastIndex, s.LastTerm = h.Stats.LastContact, h.Stats.LastIndex, h.Stats.LastTerm
 			}
 		}
-		if since, ok := dead.since[p.ID]; ok {
+		if since, ok := dead.deadSince[p.ID]; ok {
 			s.Dead = max(now.Sub(since), 1)
 		}
 		out.Servers = append(out.Servers, s)
