@@ -43,14 +43,14 @@ type savedAddrs struct {
 }
 
 func (a *Agent) writeAddrs() error {
-	now := savedAddrs{a.id, a.addrs}
-	b, err := json.MarshalIndent(now, "", "  ")
+	current := savedAddrs{a.id, a.addrs}
+	b, err := json.MarshalIndent(current, "", "  ")
 	if err != nil {
 		return err
 	}
 	name := filepath.Join(a.cfg.DataDir, addrsFile)
 	var old savedAddrs
-	if readJSON(a.deps.FS, name, &old) == nil && old == now {
+	if readJSON(a.deps.FS, name, &old) == nil && old == current {
 		return nil // write nothing, so that a restart works on a full disk
 	}
 	if err := vfs.WriteFileAtomic(a.deps.FS, name, append(b, '\n')); err != nil {
@@ -60,7 +60,7 @@ func (a *Agent) writeAddrs() error {
 }
 
 // withOldPort returns addr with the port that it had before this restart, if its port is 0.
-func (a *Agent) withOldPort(addr string, of func(Addrs) string) (string, error) {
+func (a *Agent) withOldPort(addr string, pick func(Addrs) string) (string, error) {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil || port != "0" {
 		return addr, err
@@ -76,8 +76,8 @@ func (a *Agent) withOldPort(addr string, of func(Addrs) string) (string, error) 
 	case err != nil:
 		return "", err
 	}
-	if _, port, err = net.SplitHostPort(of(old)); err != nil {
-		return addr, nil //nolint:nilerr // it was not bound last time
+	if _, port, err = net.SplitHostPort(pick(old)); err != nil {
+		return addr, nil //nolint:nilerr // the file has no old address for this listener
 	}
 	return net.JoinHostPort(host, port), nil
 }
@@ -91,7 +91,7 @@ func (a *Agent) openListener() error {
 	if err != nil {
 		return explainPort("ports.rpc", fmt.Errorf("RPC listener: %w", err))
 	}
-	a.open.push(closeOnce(a.listener))
+	a.closers.push(closeOnce(a.listener))
 	a.addrs.RPC = a.listener.Addr().String()
 	return nil
 }
@@ -145,7 +145,7 @@ func (a *Agent) address(id string) string {
 	return a.book.address(id)
 }
 
-// dialRaft opens a connection for Raft to a node, and verifies that it is that node.
+// dialRaft opens a connection for Raft to a node, and verifies the peer's name.
 func (a *Agent) dialRaft(ctx context.Context, id string) (net.Conn, error) {
 	return a.dial(ctx, id, tlsconf.ALPNRaft)
 }
@@ -153,7 +153,7 @@ func (a *Agent) dialRaft(ctx context.Context, id string) (net.Conn, error) {
 func (a *Agent) dial(ctx context.Context, id, alpn string) (net.Conn, error) {
 	addr := a.address(id)
 	if addr == "" {
-		return nil, errors.New("gossip has never announced an address for it")
+		return nil, errors.New("gossip has never announced an address for this peer")
 	}
 	raw, err := a.names.DialContext(ctx, "tcp", addr)
 	if err != nil {
@@ -210,7 +210,7 @@ func (b *addressBook) others(self string) (ids []string) {
 }
 
 // learn takes the addresses of storage nodes from gossip and saves them. If it cannot write the
-// file, it uses them all the same, and the next call writes them.
+// file, the addresses are still used, and the next call writes them.
 func (b *addressBook) learn(members []membership.Member) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -243,8 +243,8 @@ type formatError struct {
 func (e *formatError) Error() string { return fmt.Sprintf("%s is damaged: %v", e.name, e.err) }
 func (e *formatError) Unwrap() error { return e.err }
 
-// maxJSON is the largest file that readJSON reads.
-const maxJSON = 1 << 20
+// maxJSONBytes is the largest file that readJSON reads.
+const maxJSONBytes = 1 << 20
 
 func readJSON(files vfs.FS, name string, into any) error {
 	f, err := files.Open(name)
@@ -256,7 +256,7 @@ func readJSON(files vfs.FS, name string, into any) error {
 	if err != nil {
 		return err
 	}
-	if size > maxJSON {
+	if size > maxJSONBytes {
 		return &formatError{name, fmt.Errorf("%d bytes are too many", size)}
 	}
 	text := make([]byte, size)

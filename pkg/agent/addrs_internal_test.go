@@ -28,7 +28,7 @@ func (f *fullFS) Create(name string) (vfs.File, error) {
 }
 
 // A node can run without saving its address book, so it must not stop if a full disk refuses that file.
-func TestAddressBookOutlivesAFullDisk(t *testing.T) {
+func TestAddressBookWorksOnAFullDisk(t *testing.T) {
 	disk := &fullFS{FS: memfs.New()}
 	require.NoError(t, disk.MkdirAll("/data"))
 	b, err := openAddressBook(disk, "/data/peers.json", hclog.NewNullLogger())
@@ -39,7 +39,7 @@ func TestAddressBookOutlivesAFullDisk(t *testing.T) {
 	}
 	disk.on = true
 	require.ErrorIs(t, b.learn(members), errFull)
-	require.Equal(t, "10.0.0.1:8400", b.address("n1.00000001"), "known all the same")
+	require.Equal(t, "10.0.0.1:8400", b.address("n1.00000001"), "the address is known although the write failed")
 	require.Empty(t, b.address("proxy.00000002"), "a proxy is not a Raft peer")
 
 	disk.on = false
@@ -51,7 +51,7 @@ func TestAddressBookOutlivesAFullDisk(t *testing.T) {
 
 // A damaged address book only delays a node, which learns the addresses from gossip again.
 func TestAddressBookStartsAnewWhenDamaged(t *testing.T) {
-	for name, text := range map[string]string{"empty": "", "cut off": `{"n1.00000001": "10.0`, "something else": "[1]", "nothing": "null", "huge": string(make([]byte, maxJSON+1))} {
+	for name, text := range map[string]string{"empty": "", "cut off": `{"n1.00000001": "10.0`, "not an object": "[1]", "nothing": "null", "huge": string(make([]byte, maxJSONBytes+1))} {
 		disk := memfs.New()
 		require.NoError(t, disk.MkdirAll("/data"))
 		require.NoError(t, vfs.WriteFileAtomic(disk, "/data/peers.json", []byte(text)))

@@ -18,7 +18,7 @@ func TestAdminSpeaksTLS(t *testing.T) {
 	n := w.start(c)
 	src, err := tlsconf.Load(w.files(tlsconf.RoleClient, "app"))
 	require.NoError(t, err)
-	client := http.Client{Timeout: patience, Transport: &http.Transport{
+	client := http.Client{Timeout: timeout, Transport: &http.Transport{
 		DisableKeepAlives: true, TLSClientConfig: src.Client("", tlsconf.RoleStorage, "n1"),
 	}}
 	res, err := client.Get("https://" + n.AdminAddr() + "/healthz")

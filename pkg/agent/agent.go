@@ -58,16 +58,16 @@ type Deps struct {
 
 // Agent is one storage node.
 type Agent struct {
-	cfg     config.Node
-	deps    Deps
-	logger  hclog.Logger
-	id      string
-	process string // random; distinguishes this process from others with the same id
-	hold    *hold  // this process's claim to the id
-	tls     *tlsconf.Source
-	certs   *certwatch.Watcher // reloads tls
-	conns   *openConns
-	authz   *authz.Authorizer
+	cfg       config.Node
+	deps      Deps
+	logger    hclog.Logger
+	id        string
+	processID string // random; distinguishes this process from others with the same id
+	hold      *hold  // this process's claim to the id
+	tls       *tlsconf.Source
+	certs     *certwatch.Watcher // reloads tls
+	conns     *openConns
+	authz     *authz.Authorizer
 
 	names     *dial.Names
 	replica   *replica.Replica
@@ -98,16 +98,16 @@ type Agent struct {
 	retention atomic.Pointer[retention.Settings] // the retention settings in a.live
 	reports   retention.Reports                  // the other nodes' retention settings, while this one leads
 
-	undeclared atomic.Pointer[string]     // why this leader cannot apply a topic block; nil: it can
-	usage      atomic.Pointer[topicUsage] // as the observer saw it last
+	declareFailure atomic.Pointer[string]     // why this leader cannot apply a topic block; nil: it can
+	usage          atomic.Pointer[topicUsage] // the observer's last measurement
 
-	waitsFor  atomic.Pointer[string] // what a node without a cluster waits for
-	readiness chan struct{}          // one token: NotReady may have changed; received only by Follow
-	refused   atomic.Pointer[string] // why the cluster refuses this node as removed; nil: it does not
+	waitReason    atomic.Pointer[string] // what a node without a cluster waits for
+	readiness     chan struct{}          // one token: NotReady may have changed; received only by Follow
+	removalReason atomic.Pointer[string] // why the cluster refuses this node as removed; nil: it does not
 
 	replaced chan error // capacity 1: the files in data_dir are not those that this node opened
 
-	open stack // what Open acquired; Close releases it in reverse order
+	closers closerStack // what Open acquired; Close releases it in reverse order
 
 	mu     sync.Mutex
 	cancel context.CancelFunc // ends Run; guarded by mu
@@ -120,18 +120,18 @@ type Agent struct {
 func Open(cfg config.Node, deps Deps) (_ *Agent, err error) {
 	setDefaults(&deps)
 	a := &Agent{
-		cfg: cfg, deps: deps, logger: deps.Logger, process: rand.Text(),
+		cfg: cfg, deps: deps, logger: deps.Logger, processID: rand.Text(),
 		readiness: make(chan struct{}, 1), redeclare: make(chan struct{}, 1), replaced: make(chan error, 1),
 		events: events.New(), began: time.Now(),
 	}
 	a.live.Store(&cfg)
 	a.usage.Store(&topicUsage{})
 	a.retention.Store(retentionOf(&a.cfg))
-	a.hold = &hold{process: a.process, look: a.currentHold}
-	a.open.push(deps.Tracing) // released last, so that the shutdown is traced
+	a.hold = &hold{process: a.processID, measure: a.currentHold}
+	a.closers.push(deps.Tracing) // released last, so that the shutdown is traced
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, a.open.Close())
+			err = errors.Join(err, a.closers.Close())
 		}
 	}()
 	for _, step := range []func() error{
@@ -171,9 +171,9 @@ func (a *Agent) openNames() (err error) {
 	if err != nil {
 		return err
 	}
-	a.open.push(a.names)
+	a.closers.push(a.names)
 	a.conns = &openConns{connect: a.connect, conns: map[string]*openConn{}}
-	a.open.push(a.conns)
+	a.closers.push(a.conns)
 	return nil
 }
 
@@ -229,7 +229,7 @@ func (a *Agent) openReplica() (err error) {
 		ZeroAheadBytes:   vfs.ZeroAheadBytes(a.cfg.DataDir),
 		CacheBytes:       int64(a.cfg.Log.CacheSize),
 		Reserve:          int64(a.cfg.Log.Reserve),
-		Announce:         announce(a.cfg.Raft.AnnounceInterval),
+		Announce:         announceInterval(a.cfg.Raft.AnnounceInterval),
 		Compare:          a.compare,
 		ReadIndex:        a.readIndex,
 		Retain:           retain(a.cfg.Retain),
@@ -241,7 +241,7 @@ func (a *Agent) openReplica() (err error) {
 		HasReaders:       a.readers.HasAny,
 		Clock:            a.deps.Clock,
 		Dial:             a.dialRaft,
-		Source:           source{a},
+		Source:           repairSource{a},
 		ScrubRate:        int64(a.cfg.Log.ScrubRate),
 		Logger:           a.logger.Named("replica"),
 		Registerer:       a.deps.Registry,
@@ -249,7 +249,7 @@ func (a *Agent) openReplica() (err error) {
 	if err != nil {
 		return fmt.Errorf("open the log in %s: %w", dir, err)
 	}
-	a.open.push(a.replica)
+	a.closers.push(a.replica)
 	return nil
 }
 
@@ -275,11 +275,11 @@ func (a *Agent) openServer() (err error) {
 	if err := a.openMetrics(); err != nil {
 		return err
 	}
-	a.open.push(&a.leader) // used by the server
+	a.closers.push(&a.leader) // used by the server
 	a.server, err = server.New(server.Config{
 		NodeID:               a.id,
 		Version:              a.deps.Version,
-		Process:              a.process,
+		Process:              a.processID,
 		Retention:            a.reportRetention,
 		Hold:                 a.hold.report,
 		Replica:              submitter{a.replica},
@@ -293,7 +293,7 @@ func (a *Agent) openServer() (err error) {
 		Addresses:            a.address,
 		ReadIndex:            a.readPoint,
 		Autopilot:            a.autopilotState,
-		Answers:              a.answers,
+		Answers:              a.checkPeer,
 		RaftConn:             a.replica.Accept,
 		MaxRecordBytes:       int(a.cfg.Log.MaxRecordSize),
 		MaxConcurrentStreams: uint32(a.cfg.Limits.MaxConcurrentStreams),
@@ -309,7 +309,7 @@ func (a *Agent) openServer() (err error) {
 	if err != nil {
 		return err
 	}
-	a.open.push(a.server)
+	a.closers.push(a.server)
 	return nil
 }
 
@@ -334,7 +334,7 @@ func (a *Agent) openAdmin() (err error) {
 		Address:  addr,
 		Gatherer: a.deps.Registry,
 		Ready:    a.NotReady,
-		Voter:    a.notCounting,
+		Voter:    a.notVoterReasons,
 		Status:   func() any { return a.status() },
 		Page:     a.page,
 		Reload:   reload,
@@ -346,7 +346,7 @@ func (a *Agent) openAdmin() (err error) {
 	if err != nil {
 		return explainPort("ports.admin", err)
 	}
-	a.open.push(a.admin)
+	a.closers.push(a.admin)
 	a.addrs.Admin = a.admin.Addr().String()
 	return nil
 }
@@ -355,7 +355,7 @@ func (a *Agent) openAdmin() (err error) {
 func (a *Agent) ID() string { return a.id }
 
 // Close ends everything at once, as a crash of the process would, and releases what Open
-// acquired. It waits for Run to end. To call it again is harmless. For an orderly shutdown, end
+// acquired. It waits for Run to end. A second call is harmless. For an orderly shutdown, end
 // the context of Run instead.
 func (a *Agent) Close() error {
 	a.mu.Lock()
@@ -371,15 +371,15 @@ func (a *Agent) Close() error {
 	if closed {
 		return nil
 	}
-	return a.open.Close()
+	return a.closers.Close()
 }
 
-// stack holds closers, and closes the last one first.
-type stack []io.Closer
+// closerStack holds closers, and closes the last one first.
+type closerStack []io.Closer
 
-func (s *stack) push(c io.Closer) { *s = append(*s, c) }
+func (s *closerStack) push(c io.Closer) { *s = append(*s, c) }
 
-func (s *stack) Close() (err error) {
+func (s *closerStack) Close() (err error) {
 	for i := len(*s) - 1; i >= 0; i-- {
 		err = errors.Join(err, (*s)[i].Close())
 	}

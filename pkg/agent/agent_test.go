@@ -30,8 +30,8 @@ import (
 
 func TestMain(m *testing.M) { testutil.VerifyMain(m) }
 
-// patience is the timeout that ends a test if the machine hangs. No test asserts how long a step takes.
-const patience = 2 * time.Minute
+// timeout ends a test if the machine hangs. No test asserts how long a step takes.
+const timeout = 2 * time.Minute
 
 const cluster = "test"
 
@@ -109,9 +109,9 @@ func (n *node) crash() {
 	require.ErrorIs(n.t, <-n.ended, agent.ErrClosed)
 }
 
-func (n *node) until(what string, ok func(v replica.View) bool) {
+func (n *node) waitUntil(what string, ok func(v replica.View) bool) {
 	n.t.Helper()
-	testutil.Eventually(n.t, patience, func() error {
+	testutil.Eventually(n.t, timeout, func() error {
 		select {
 		case err := <-n.ended:
 			n.ended <- err
@@ -129,7 +129,7 @@ func isReady(v replica.View) bool { return v.Ready && v.LeaderID != "" }
 
 func leaderOf(t *testing.T, nodes ...*node) (leader *node) {
 	t.Helper()
-	testutil.Eventually(t, patience, func() error {
+	testutil.Eventually(t, timeout, func() error {
 		for _, n := range nodes {
 			if n.View().IsLeader {
 				leader = n
@@ -155,8 +155,8 @@ func (w *world) dial(n *node, role tlsconf.Role) *grpc.ClientConn {
 // machine can cause an election.
 func (w *world) produce(value string, nodes ...*node) (offset uint64) {
 	w.t.Helper()
-	ctx := metadata.AppendToOutgoingContext(testutil.Context(w.t, patience), "logd-request-id", fmt.Sprint(rand.Uint64()))
-	testutil.Eventually(w.t, patience, func() error {
+	ctx := metadata.AppendToOutgoingContext(testutil.Context(w.t, timeout), "logd-request-id", fmt.Sprint(rand.Uint64()))
+	testutil.Eventually(w.t, timeout, func() error {
 		resp, err := w.client(leaderOf(w.t, nodes...)).Produce(ctx, &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte(value)}})
 		switch apierr.ReasonOf(err) {
 		case apierr.ReasonNotLeader, apierr.ReasonOutcomeUnknown, apierr.ReasonDraining:
@@ -172,7 +172,7 @@ func (w *world) produce(value string, nodes ...*node) (offset uint64) {
 // requireReads reads one record from a node, waiting until it is there.
 func (w *world) requireReads(n *node, off uint64, value string) {
 	w.t.Helper()
-	ctx, cancel := context.WithTimeout(w.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(w.t.Context(), timeout)
 	defer cancel()
 	s, err := w.client(n).ConsumeStream(ctx, &logv1.ConsumeRequest{Offset: off})
 	require.NoError(w.t, err)
@@ -183,7 +183,7 @@ func (w *world) requireReads(n *node, off uint64, value string) {
 }
 
 // Three nodes that start at once, in any order, become one cluster.
-func TestThreeAtOnceAreOneCluster(t *testing.T) {
+func TestThreeNodesStartedAtOnceFormOneCluster(t *testing.T) {
 	rounds := 10
 	if testing.Short() {
 		rounds = 2
@@ -204,7 +204,7 @@ func TestThreeAtOnceAreOneCluster(t *testing.T) {
 				nodes = append(nodes, w.run(a))
 			}
 			for _, n := range nodes {
-				n.until("ready", isReady)
+				n.waitUntil("ready", isReady)
 			}
 			for _, n := range nodes {
 				require.Equal(t, nodes[0].View().ClusterID, n.View().ClusterID)
@@ -221,33 +221,33 @@ func TestThreeAtOnceAreOneCluster(t *testing.T) {
 	}
 }
 
-func (w *world) three() []*node {
+func (w *world) startThree() []*node {
 	w.t.Helper()
 	var nodes []*node
 	for i := range 3 {
 		nodes = append(nodes, w.start(w.config(fmt.Sprintf("n%d", i+1), 3)))
 	}
 	for _, n := range nodes {
-		n.until("ready", isReady)
+		n.waitUntil("ready", isReady)
 	}
 	return nodes
 }
 
-func TestFourthNodeIsTakenInAndPromoted(t *testing.T) {
+func TestFourthNodeJoinsAndIsPromoted(t *testing.T) {
 	t.Parallel() // most of its time is the wait for a stable node
 	w := newWorld(t)
-	nodes := w.three()
+	nodes := w.startThree()
 	off := w.produce("before it came", nodes...)
 	fourth := w.start(w.config("n4", 0))
 	readiness := func(query string) string {
-		return testutil.Get(testutil.Context(t, patience), t, "http://"+fourth.AdminAddr()+"/readyz"+query).Body
+		return testutil.Get(testutil.Context(t, timeout), t, "http://"+fourth.AdminAddr()+"/readyz"+query).Body
 	}
-	fourth.until("ready", isReady)
+	fourth.waitUntil("ready", isReady)
 	require.Equal(t, "ready\n", readiness(""))
-	if said := readiness("?voter"); slices.Contains(fourth.View().Peers, replica.Peer{ID: fourth.ID()}) {
-		require.Equal(t, "does not vote yet\n", said)
+	if answer := readiness("?voter"); slices.Contains(fourth.View().Peers, replica.Peer{ID: fourth.ID()}) {
+		require.Equal(t, "does not vote yet\n", answer)
 	}
-	fourth.until("a voter", func(v replica.View) bool {
+	fourth.waitUntil("a voter", func(v replica.View) bool {
 		for _, p := range v.Peers {
 			if p.ID == fourth.ID() {
 				return p.Voter && v.Ready
@@ -261,7 +261,7 @@ func TestFourthNodeIsTakenInAndPromoted(t *testing.T) {
 
 func TestLeaderCrashesAndComesBackOnItsPorts(t *testing.T) {
 	w := newWorld(t)
-	nodes := w.three()
+	nodes := w.startThree()
 	off := w.produce("before", nodes...)
 	old := leaderOf(t, nodes...)
 	addr, gossip, admin := old.Addr(), old.GossipAddr(), old.AdminAddr()
@@ -282,7 +282,7 @@ func TestLeaderCrashesAndComesBackOnItsPorts(t *testing.T) {
 	back := w.start(conf)
 	require.Equal(t, id, back.ID())
 	require.Equal(t, []string{addr, gossip, admin}, []string{back.Addr(), back.GossipAddr(), back.AdminAddr()})
-	back.until("ready", isReady)
+	back.waitUntil("ready", isReady)
 	w.requireReads(back, off+1, "after")
 }
 
@@ -290,7 +290,7 @@ func TestLeaderCrashesAndComesBackOnItsPorts(t *testing.T) {
 func TestDrainHandsLeadershipOn(t *testing.T) {
 	w := newWorld(t)
 	w.heartbeat = 3 * time.Second // long, so that a busy machine causes no election
-	nodes := w.three()
+	nodes := w.startThree()
 	old := leaderOf(t, nodes...)
 	term := old.View().Term
 	old.drain()
@@ -311,7 +311,7 @@ func TestDrainHandsLeadershipOn(t *testing.T) {
 func TestOpenReportsWhyItFails(t *testing.T) {
 	w := newWorld(t)
 	first := w.start(w.config("n1", 1))
-	first.until("ready", isReady)
+	first.waitUntil("ready", isReady)
 	taken, err := net.Listen("tcp", w.config("n2", 1).BindAddr+":0")
 	require.NoError(t, err)
 	defer taken.Close()
@@ -321,8 +321,8 @@ func TestOpenReportsWhyItFails(t *testing.T) {
 	require.NoError(t, err)
 
 	for name, tc := range map[string]struct {
-		change func(*config.Node)
-		says   []string
+		change    func(*config.Node)
+		wantParts []string
 	}{
 		"directory in use": {
 			func(c *config.Node) { c.DataDir = filepath.Join(w.dir, "n1") }, []string{filepath.Join(w.dir, "n1"), "in use"},
@@ -346,7 +346,7 @@ func TestOpenReportsWhyItFails(t *testing.T) {
 			tc.change(&c)
 			_, err := agent.Open(c, agent.Deps{})
 			require.Error(t, err)
-			for _, s := range tc.says {
+			for _, s := range tc.wantParts {
 				require.Contains(t, err.Error(), s)
 			}
 		})
@@ -383,7 +383,7 @@ func TestNodeThatLostItsLogIsRefused(t *testing.T) {
 // A node whose disk was wiped gets a new id. It cannot join under the same name until its old id is removed.
 func TestWipedNodeIsRefusedUntilItsOldIDIsRemoved(t *testing.T) {
 	w := newWorld(t)
-	nodes := w.three()
+	nodes := w.startThree()
 	leader := leaderOf(t, nodes...)
 	var victim *node
 	for _, n := range nodes {
@@ -400,10 +400,10 @@ func TestWipedNodeIsRefusedUntilItsOldIDIsRemoved(t *testing.T) {
 	back := w.start(w.config(name, 3))
 	require.NotEqual(t, old, back.ID())
 	var why string
-	testutil.Eventually(t, patience, func() error {
+	testutil.Eventually(t, timeout, func() error {
 		leader, why = leaderOf(t, rest...), strings.Join(back.NotReady(), " ")
 		if !strings.Contains(why, "logd operator raft remove-peer "+old+" -address "+leader.Addr()) {
-			return fmt.Errorf("no command that works as it is: %q", why)
+			return fmt.Errorf("the reason has no complete remove-peer command: %q", why)
 		}
 		return nil
 	})

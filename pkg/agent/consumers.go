@@ -22,12 +22,12 @@ const (
 	maxNamed   = 50
 	maxOldest  = adminpage.ConsumersShown
 	maxFailing = 20
-	// namedFrom is how old a consumer's lag must be before the consumer is chosen for its lag. This threshold keeps the
-	// set of series stable in a healthy cluster.
-	namedFrom = time.Minute
-	// A survey is reused for surveyRest times as long as it took, and at most for surveyLife.
-	surveyRest = 50
-	surveyLife = time.Minute
+	// minNamedAge is how old a consumer's lag must be before the consumer is chosen for its lag. This threshold keeps
+	// the set of series stable in a healthy cluster.
+	minNamedAge = time.Minute
+	// A survey is reused for surveyReuseFactor times as long as it took, and at most for maxSurveyAge.
+	surveyReuseFactor = 50
+	maxSurveyAge      = time.Minute
 )
 
 // consumerCatalog is what a survey needs of a *catalog.Catalog. Lowest and Lag read the index.
@@ -38,17 +38,17 @@ type consumerCatalog interface {
 	Lag(*machine.Consumer, time.Time) (catalog.Lag, error)
 }
 
-// figures holds the measurements of one consumer, or the totals of all consumers.
-type figures struct {
+// consumerStats holds the measurements of one consumer, or the totals of all consumers.
+type consumerStats struct {
 	catalog.Lag // in the totals: the sum of the records, and the highest age
 	dispatch.Activity
 	dead, skipped uint64
 }
 
-// surveyedConsumer is a consumer with its figures. Its age is measured only if it may be shown.
+// surveyedConsumer is a consumer with its stats. Its age is measured only if metrics or the page may show it.
 type surveyedConsumer struct {
 	*machine.Consumer
-	figures
+	consumerStats
 	first    record.Offset // the offset of its first readable, unfinished record
 	lastDead time.Time     // when a survey last found more dead letters; zero: never
 }
@@ -56,8 +56,8 @@ type surveyedConsumer struct {
 // survey describes all cursors and queues of one moment. It is immutable once published.
 type survey struct {
 	cursors, queues int
-	total           figures
-	worst           uint64 // the highest lag in records
+	total           consumerStats
+	maxLag          uint64 // the highest lag in records
 	oldest, named   []*surveyedConsumer
 }
 
@@ -74,13 +74,13 @@ type surveyor struct {
 	queues  map[record.Consumer]*surveyedConsumer // the queues in the last survey that have dead letters
 }
 
-// survey returns a recent survey, and makes one if need be.
+// survey returns a recent survey, and makes a new one if the last has expired.
 func (s *surveyor) survey() *survey {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if began := time.Now(); !began.Before(s.expires) {
 		s.last = s.measure(s.clock())
-		s.expires = time.Now().Add(min(surveyRest*time.Since(began), surveyLife))
+		s.expires = time.Now().Add(min(surveyReuseFactor*time.Since(began), maxSurveyAge))
 	}
 	return s.last
 }
@@ -90,7 +90,7 @@ func (s *surveyor) measure(now time.Time) *survey {
 	var all []*surveyedConsumer
 	byTopic := map[string][]*surveyedConsumer{}
 	for _, state := range s.catalog.Consumers() {
-		c := &surveyedConsumer{Consumer: state, figures: figures{dead: state.Dead, skipped: state.Skipped}}
+		c := &surveyedConsumer{Consumer: state, consumerStats: consumerStats{dead: state.Dead, skipped: state.Skipped}}
 		if c.Queue {
 			v.queues++
 			c.Activity = s.activity(state)
@@ -101,28 +101,28 @@ func (s *surveyor) measure(now time.Time) *survey {
 	}
 
 	// Only the topics with the oldest lag can have the consumers with the oldest lag.
-	var lasts []*surveyedConsumer
+	var slowestPerTopic []*surveyedConsumer
 	for _, consumers := range byTopic {
 		s.count(consumers)
-		lasts = append(lasts, consumers[0])
+		slowestPerTopic = append(slowestPerTopic, consumers[0])
 	}
-	for _, last := range s.oldestOf(lasts, now) {
+	for _, last := range s.oldestOf(slowestPerTopic, now) {
 		v.oldest = append(v.oldest, firstOf(byTopic[last.Topic], maxOldest)...)
 	}
 	v.oldest = s.oldestOf(v.oldest, now)
 
-	late := slices.DeleteFunc(slices.Clone(v.oldest), func(c *surveyedConsumer) bool { return c.Age < namedFrom })
+	late := slices.DeleteFunc(slices.Clone(v.oldest), func(c *surveyedConsumer) bool { return c.Age < minNamedAge })
 	v.named = firstOf(union(late, s.noteDeadLetters(all, now), firstOf(all, maxNamed)), maxNamed)
 	s.measureAges(v.named, now)
 	for _, c := range all {
-		v.add(&c.figures)
+		v.add(&c.consumerStats)
 	}
 	return v
 }
 
-func (v *survey) add(f *figures) {
+func (v *survey) add(f *consumerStats) {
 	t := &v.total
-	t.Records, t.Age, v.worst = t.Records+f.Records, max(t.Age, f.Age), max(v.worst, f.Records)
+	t.Records, t.Age, v.maxLag = t.Records+f.Records, max(t.Age, f.Age), max(v.maxLag, f.Records)
 	t.InFlight, t.Waiting = t.InFlight+f.InFlight, t.Waiting+f.Waiting
 	t.dead, t.skipped = t.dead+f.dead, t.skipped+f.skipped
 }

@@ -46,7 +46,7 @@ func (m *consumerMetrics) Collect(ch chan<- prometheus.Metric) {
 	gauge(m.count, float64(v.cursors), "cursor")
 	gauge(m.count, float64(v.queues), "queue")
 	gauge(m.allLag, float64(v.total.Records))
-	gauge(m.worstLag, float64(v.worst))
+	gauge(m.worstLag, float64(v.maxLag))
 	gauge(m.worstAge, v.total.Age.Seconds())
 	gauge(m.allSkipped, float64(v.total.skipped))
 	gauge(m.allDead, float64(v.total.dead))

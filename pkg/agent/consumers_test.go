@@ -13,14 +13,14 @@ func TestTheOperatorSeesCursorsAndQueues(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	o := w.operate(w.config("n1", 1))
-	o.until("ready", isReady)
-	o.shows("/metrics", `\nlogd_consumers{kind="queue"} 0\n`)
+	o.waitUntil("ready", isReady)
+	o.awaitPage("/metrics", `\nlogd_consumers{kind="queue"} 0\n`)
 	ok := func(_ any, err error) {
 		t.Helper()
 		require.NoError(t, err)
 	}
 	o.write("orders", 5, 1)
-	o.ahead.Store(int64(time.Hour))
+	o.clockSkew.Store(int64(time.Hour))
 	ok(o.client.RewindCursor(o.ctx, &logv1.RewindCursorRequest{Topic: "orders", Cursor: "billing", Offset: 2}))
 	settings := &logv1.QueueSettings{LeaseMs: new(uint32(3600_000))}
 	ok(o.client.SetQueue(o.ctx, &logv1.SetQueueRequest{Topic: "orders", Queue: "mail", Create: true, Settings: settings}))
@@ -36,14 +36,14 @@ func TestTheOperatorSeesCursorsAndQueues(t *testing.T) {
 	}()
 
 	const billing, mail = `{consumer="billing",kind="cursor",topic="orders"} `, `{consumer="mail",kind="queue",topic="orders"} `
-	o.shows("/metrics", `_lag_records`+billing+`3\n`, `_lag_seconds`+billing+`3[67]\d\d\b`, `_in_flight_records`+mail+`2\n`,
+	o.awaitPage("/metrics", `_lag_records`+billing+`3\n`, `_lag_seconds`+billing+`3[67]\d\d\b`, `_in_flight_records`+mail+`2\n`,
 		`_dead_letters_total`+mail+`1\n`, `_timestamp_seconds`+mail+`[1-9]`, `_waiting_receivers{consumer="idle".*} 1\n`,
 		`\nlogd_consumers_lag_records 7\n`, `\nlogd_consumers_max_lag_records 4\n`, `\nlogd_consumers_dead_letters 1\n`)
-	o.shows("/", `data-key="orders queue mail".*>4<.*>1h\w+ \(behind\)<.*>2<.*>0<.*>1<.*>0<`, `(?s)orders cursor billing.*default queue idle`)
+	o.awaitPage("/", `data-key="orders queue mail".*>4<.*>1h\w+ \(behind\)<.*>2<.*>0<.*>1<.*>0<`, `(?s)orders cursor billing.*default queue idle`)
 	o.write("default", 1, 1)
 	require.NoError(t, <-waited)
 
 	ok(o.admin.DeleteTopic(o.ctx, &logv1.DeleteTopicRequest{Topic: "orders"}))
-	o.shows("/metrics", `\nlogd_consumers{kind="queue"} 1\n`)
+	o.awaitPage("/metrics", `\nlogd_consumers{kind="queue"} 1\n`)
 	require.NotContains(t, o.get("/metrics"), `topic="orders"`)
 }

@@ -30,7 +30,7 @@ func (a *Agent) openDir() error {
 	case err != nil:
 		return fmt.Errorf("data_dir %s: %w", a.cfg.DataDir, err)
 	}
-	a.open.push(lock)
+	a.closers.push(lock)
 	// This is only a warning: some volumes are mounted like that and cannot be changed.
 	if st, err := os.Stat(a.cfg.DataDir); isOS && err == nil && st.Mode().Perm()&0o077 != 0 {
 		a.logger.Warn("data_dir is open to users other than its owner; run chmod 0700 on it", "data_dir", a.cfg.DataDir, "mode", st.Mode().Perm())
@@ -60,14 +60,14 @@ type pinnedFS struct {
 	locks []*os.File // guarded by mu
 }
 
-// pin is a lock of a pinnedFS.
-type pin struct {
+// pinnedLock is a lock of a pinnedFS.
+type pinnedLock struct {
 	fs   *pinnedFS
 	file *os.File
 }
 
 func (p *pinnedFS) Lock(name string) (io.Closer, error) {
-	lock, err := pinned(p, p.OS.Lock, name)
+	lock, err := callChecked(p, p.OS.Lock, name)
 	file, ok := lock.(*os.File)
 	if !ok {
 		return lock, err
@@ -75,10 +75,10 @@ func (p *pinnedFS) Lock(name string) (io.Closer, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.locks = append(p.locks, file)
-	return pin{p, file}, nil
+	return pinnedLock{p, file}, nil
 }
 
-func (l pin) Close() error {
+func (l pinnedLock) Close() error {
 	l.fs.mu.Lock()
 	defer l.fs.mu.Unlock()
 	l.fs.locks = slices.DeleteFunc(slices.Clone(l.fs.locks), func(f *os.File) bool { return f == l.file })
@@ -93,8 +93,8 @@ func (p *pinnedFS) check() error {
 	p.mu.Unlock()
 	for _, lock := range locks {
 		named, err := os.Stat(lock.Name())
-		held, failed := lock.Stat() // fails if the lock has been released meanwhile
-		if failed == nil && (errors.Is(err, fs.ErrNotExist) || err == nil && !os.SameFile(named, held)) {
+		held, heldErr := lock.Stat() // fails if the lock has been released meanwhile
+		if heldErr == nil && (errors.Is(err, fs.ErrNotExist) || err == nil && !os.SameFile(named, held)) {
 			err := fmt.Errorf("%s is not the directory in which this node started: it was moved or emptied, or a disk was mounted or unmounted there",
 				filepath.Dir(lock.Name()))
 			select {
@@ -107,8 +107,8 @@ func (p *pinnedFS) check() error {
 	return nil
 }
 
-// pinned calls op unless p.check fails.
-func pinned[T any](p *pinnedFS, op func(string) (T, error), name string) (none T, err error) {
+// callChecked calls op unless p.check fails.
+func callChecked[T any](p *pinnedFS, op func(string) (T, error), name string) (none T, err error) {
 	if err := p.check(); err != nil {
 		return none, err
 	}
@@ -122,10 +122,10 @@ func (p *pinnedFS) do(op func(string) error, name string) error {
 	return op(name)
 }
 
-func (p *pinnedFS) Create(name string) (vfs.File, error) { return pinned(p, p.OS.Create, name) }
+func (p *pinnedFS) Create(name string) (vfs.File, error) { return callChecked(p, p.OS.Create, name) }
 
 func (p *pinnedFS) OpenReadWrite(name string) (vfs.File, error) {
-	return pinned(p, p.OS.OpenReadWrite, name)
+	return callChecked(p, p.OS.OpenReadWrite, name)
 }
 
 func (p *pinnedFS) Rename(from, to string) error {
@@ -138,4 +138,4 @@ func (p *pinnedFS) SyncDir(dir string) error  { return p.do(p.OS.SyncDir, dir) }
 
 // Free changes nothing, but also calls check. A node calls Free regularly, so it soon notices a replaced directory and
 // stops, even if it only appends to open files.
-func (p *pinnedFS) Free(dir string) (uint64, error) { return pinned(p, p.OS.Free, dir) }
+func (p *pinnedFS) Free(dir string) (uint64, error) { return callChecked(p, p.OS.Free, dir) }

@@ -41,39 +41,39 @@ func TestNoDataDirWithoutACertificate(t *testing.T) {
 
 // A new data directory is accessible only to its owner. One that others can access causes only a
 // warning, since some volumes are mounted like that.
-func TestDataDirOpenToOthersIsTold(t *testing.T) {
+func TestDataDirOpenToOthersCausesAWarning(t *testing.T) {
 	w := newWorld(t)
 	c := w.config("n1", 1)
-	opened := func() string {
+	logOfOpen := func() string {
 		var log bytes.Buffer
 		a, err := agent.Open(c, agent.Deps{Logger: hclog.New(&hclog.LoggerOptions{Output: &log})})
 		require.NoError(t, err)
 		require.NoError(t, a.Close())
 		return log.String()
 	}
-	const told = "data_dir is open to users other than its owner"
-	require.NotContains(t, opened(), told)
+	const warning = "data_dir is open to users other than its owner"
+	require.NotContains(t, logOfOpen(), warning)
 	info, err := os.Stat(c.DataDir)
 	require.NoError(t, err)
 	require.Equal(t, os.FileMode(0o700), info.Mode().Perm())
 	for _, mode := range []os.FileMode{0o710, 0o740, 0o770, 0o701, 0o755} {
 		require.NoError(t, os.Chmod(c.DataDir, mode))
-		require.Contains(t, opened(), told, "%v", mode)
+		require.Contains(t, logOfOpen(), warning, "%v", mode)
 	}
 }
 
 // An import with a wrong -name leaves a single node whose name differs from the name in its data. Such a node never
 // elects a leader.
-func TestASoleNodeUnderAnotherNameSaysSo(t *testing.T) {
+func TestASingleNodeReportsDataOfAnotherName(t *testing.T) {
 	w := newWorld(t)
 	c := w.config("n1", 1)
 	n := w.start(c)
-	n.until("ready", isReady)
+	n.waitUntil("ready", isReady)
 	n.crash()
 	other := w.config("n2", 0)
 	other.DataDir = c.DataDir
 	n = w.start(other)
-	testutil.Eventually(t, patience, func() error {
+	testutil.Eventually(t, timeout, func() error {
 		if why := fmt.Sprint(n.NotReady()); !strings.Contains(why, "but its certificate names n2") {
 			return errors.New(why)
 		}
@@ -95,7 +95,7 @@ func TestANodeWritesNothingIntoADirectoryThatReplacesItsOwn(t *testing.T) {
 	files, err := os.ReadDir(c.DataDir)
 	require.NoError(t, err)
 	for _, f := range files {
-		require.Equal(t, "gossip.snapshot", f.Name(), "the library writes that by itself, and it has only hints")
+		require.Equal(t, "gossip.snapshot", f.Name(), "only the gossip snapshot, which holds just hints, bypasses the check")
 	}
 }
 
@@ -107,7 +107,7 @@ func TestANodeEndsWhenItsFilesAreRemoved(t *testing.T) {
 			w := newWorld(t)
 			c := w.config("n1", 1)
 			n := w.start(c)
-			n.until("ready", isReady)
+			n.waitUntil("ready", isReady)
 			require.NoError(t, os.Rename(filepath.Join(c.DataDir, part), c.DataDir+".old"))
 			require.ErrorContains(t, <-n.ended, "is not the directory in which this node started")
 		})

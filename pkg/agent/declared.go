@@ -13,8 +13,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// declareRetry is how long the leader waits before it tries a failed topic block again.
-const declareRetry = 2 * time.Second
+// declareRetryPause is how long the leader waits before it tries a failed topic block again.
+const declareRetryPause = 2 * time.Second
 
 // declare applies the topic blocks of the configuration whenever this node leads, until ctx ends: it creates their
 // topics and sets their retention ages. It never deletes a topic.
@@ -28,10 +28,10 @@ func (a *Agent) declare(ctx context.Context) error {
 		var retry <-chan time.Time
 		err := a.declareAll(ctx, declared)
 		if err == nil {
-			a.undeclared.Store(nil)
+			a.declareFailure.Store(nil)
 		} else {
-			a.undeclared.Store(new(err.Error()))
-			retry, topics = time.NewTimer(declareRetry).C, nil
+			a.declareFailure.Store(new(err.Error()))
+			retry, topics = time.NewTimer(declareRetryPause).C, nil
 		}
 		select {
 		case <-raft:

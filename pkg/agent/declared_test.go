@@ -17,7 +17,7 @@ import (
 
 func TestABlockWithoutAMajorityKeepsALongerAgeThatACallerHasJustSet(t *testing.T) {
 	t.Parallel()
-	w, ctx := newWorld(t), testutil.Context(t, patience)
+	w, ctx := newWorld(t), testutil.Context(t, timeout)
 	var meanwhile func()
 	a, err := agent.Open(w.config("n1", 1), agent.Deps{Clock: func() time.Time {
 		if bytes.Contains(debug.Stack(), []byte("declareOne")) { // declareOne has read the age, and timestamps its change
@@ -27,7 +27,7 @@ func TestABlockWithoutAMajorityKeepsALongerAgeThatACallerHasJustSet(t *testing.T
 	}})
 	require.NoError(t, err)
 	n := w.run(a)
-	n.until("ready", isReady)
+	n.waitUntil("ready", isReady)
 	admin := logv1.NewTopicsClient(w.dial(n, tlsconf.RoleAdmin))
 	set := func(seconds uint64) {
 		_, err := admin.SetTopic(ctx, &logv1.SetTopicRequest{Topic: "default", RetainSeconds: &seconds})

@@ -19,8 +19,8 @@ import (
 	"github.com/logd-io/logd/pkg/membership"
 )
 
-// joinEvery is the time between two attempts to join.
-const joinEvery = time.Second
+// joinInterval is the time between two attempts to join.
+const joinInterval = time.Second
 
 // openPromises reads the promise that this node has made, if any.
 //
@@ -47,7 +47,7 @@ func (a *Agent) openPromises() error {
 		return nil
 	}
 	if bound := a.replica.View().ClusterID; bound != "" && bound != p.Cluster {
-		return nil // it has joined another cluster since
+		return nil // this node has joined another cluster since
 	}
 	// Remove the promise last, as the command does, so that an interruption repeats all of this.
 	if err := a.replica.Unbind(p.Cluster); err != nil {
@@ -64,19 +64,19 @@ func (a *Agent) openPromises() error {
 func (a *Agent) openBootstrap() error {
 	a.boot = bootstrap.New(bootstrap.Config{
 		ID: a.id, Expect: a.cfg.BootstrapExpect,
-		Store: a.promises, Replica: a.replica, Peers: peers{a}, Asker: asker{a},
-		Unanswered: a.gossip.Unanswered,
-		Bound:      func() string { return a.replica.View().ClusterID },
-		Say:        a.setWaitReason,
-		Logger:     a.logger.Named("bootstrap"),
+		Store: a.promises, Replica: a.replica, Peers: gossipPeers{a}, Asker: promiseAsker{a},
+		Unanswered:   a.gossip.Unanswered,
+		Bound:        func() string { return a.replica.View().ClusterID },
+		OnWaitReason: a.setWaitReason,
+		Logger:       a.logger.Named("bootstrap"),
 	})
 	return nil
 }
 
-// enter brings a node without state into a cluster: either it begins one together with others, or
-// it joins an existing one. Then enter blocks until ctx ends, and checks whether this node was
+// enterCluster brings a node without state into a cluster: either it begins one together with others, or
+// it joins an existing one. Then enterCluster blocks until ctx ends, and checks whether this node was
 // removed.
-func (a *Agent) enter(ctx context.Context) error {
+func (a *Agent) enterCluster(ctx context.Context) error {
 	if p, ok := a.promises.Promised(); ok && a.cfg.BootstrapExpect > 0 && len(p.Servers) != a.cfg.BootstrapExpect && a.replica.HasState() {
 		a.logger.Info("bootstrap_expect has no effect: this node is in a cluster", "node", a.id,
 			"bootstrap_expect", a.cfg.BootstrapExpect, "began_with", len(p.Servers))
@@ -87,7 +87,7 @@ func (a *Agent) enter(ctx context.Context) error {
 		switch {
 		case err == nil:
 		case ctx.Err() != nil:
-			return nil //nolint:nilerr // asked to end
+			return nil //nolint:nilerr // the node is stopping
 		case errors.As(err, &exists):
 			a.logger.Info("a cluster exists already; joining it", "node", a.id, "why", err)
 			a.setWaitReason(err.Error())
@@ -95,24 +95,24 @@ func (a *Agent) enter(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := a.joinUntilTaken(ctx); err != nil {
+	if err := a.joinUntilAccepted(ctx); err != nil {
 		return err
 	}
-	a.noticeRemoval(ctx)
+	a.detectRemoval(ctx)
 	return nil
 }
 
-// leaderCheck is how often a node with Raft state checks that it knows a leader. If it knows none in two checks in a
-// row, it asks other nodes whether it still belongs to the cluster.
-const leaderCheck = 5 * time.Second
+// leaderCheckInterval is how often a node with Raft state checks that it knows a leader. If it knows none in two checks
+// in a row, it asks other nodes whether it still belongs to the cluster.
+const leaderCheckInterval = 5 * time.Second
 
-// noticeRemoval finds out whether this node was removed from the configuration while it was down or cut off. No other
+// detectRemoval finds out whether this node was removed from the configuration while it was down or cut off. No other
 // node reports the removal, and the configuration in this node's own log still lists this node. So while this node
 // hears from no leader, it sends a Join, which changes nothing for a node that is in the configuration.
-func (a *Agent) noticeRemoval(ctx context.Context) {
-	tick := time.NewTicker(leaderCheck)
+func (a *Agent) detectRemoval(ctx context.Context) {
+	tick := time.NewTicker(leaderCheckInterval)
 	defer tick.Stop()
-	lost := false
+	leaderless := false
 	var repeats loglimit.Repeats
 	for {
 		select {
@@ -120,13 +120,13 @@ func (a *Agent) noticeRemoval(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		was := lost
-		if lost = a.replica.View().LeaderID == ""; !lost {
-			if a.refused.Swap(nil) != nil {
+		wasLeaderless := leaderless
+		if leaderless = a.replica.View().LeaderID == ""; !leaderless {
+			if a.removalReason.Swap(nil) != nil {
 				a.notifyReadiness()
 			}
 		}
-		if !was || !lost {
+		if !wasLeaderless || !leaderless {
 			continue
 		}
 		for _, m := range a.gossip.Members() {
@@ -137,12 +137,12 @@ func (a *Agent) noticeRemoval(ctx context.Context) {
 			if info, _ := apierr.From(err); err == nil || info.Reason != apierr.ReasonInvalid {
 				continue // this node is still a member, or the other node does not know
 			}
-			why := fmt.Sprintf("refused by %s: %s", m.ID, plain(err))
-			if old := a.refused.Swap(&why); old == nil {
+			why := fmt.Sprintf("refused by %s: %s", m.ID, operatorText(err))
+			if old := a.removalReason.Swap(&why); old == nil {
 				a.notifyReadiness()
 			}
 			if repeats.Allow(why) {
-				a.logger.Error("this node is not part of the cluster any more", "node", a.id, "through", m.ID, "err", plain(err))
+				a.logger.Error("this node is not part of the cluster any more", "node", a.id, "through", m.ID, "err", operatorText(err))
 			}
 			break
 		}
@@ -186,9 +186,9 @@ func (r refusal) isDecision() bool {
 	return info.Reason == apierr.ReasonInvalid || errors.As(info.Err(), &denied)
 }
 
-// plain returns the text of err for an operator. It removes the prefix that gRPC adds to another node's message, and
-// the name of the invalid request field, which means nothing to an operator.
-func plain(err error) string {
+// operatorText returns the text of err for an operator. It removes the prefix that gRPC adds to another node's message,
+// and the name of the invalid request field, which means nothing to an operator.
+func operatorText(err error) string {
 	var call interface {
 		error
 		GRPCStatus() *status.Status
@@ -197,22 +197,22 @@ func plain(err error) string {
 		return err.Error()
 	}
 	info, _ := apierr.From(call)
-	said := info.Message
+	message := info.Message
 	if invalid := (apierr.Invalid{}); errors.As(info.Err(), &invalid) {
-		said = invalid.Why
+		message = invalid.Why
 	}
-	return strings.Replace(err.Error(), call.Error(), said, 1)
+	return strings.Replace(err.Error(), call.Error(), message, 1)
 }
 
-// joinUntilTaken asks the nodes of the cluster to add this one, until Raft's log has reached it.
+// joinUntilAccepted asks the nodes of the cluster to add this node, until it has Raft state.
 // Repeated requests change nothing.
-func (a *Agent) joinUntilTaken(ctx context.Context) error {
-	tick := time.NewTicker(joinEvery)
+func (a *Agent) joinUntilAccepted(ctx context.Context) error {
+	tick := time.NewTicker(joinInterval)
 	defer tick.Stop()
 	var repeats loglimit.Repeats
 	for !a.replica.HasState() {
 		gossip, raft := a.gossip.Changes(), a.replica.Changes()
-		asked, taken := false, false
+		asked, accepted := false, false
 		var why refusal
 		for _, m := range a.gossip.Members() {
 			if !a.isJoinable(m) {
@@ -223,7 +223,7 @@ func (a *Agent) joinUntilTaken(ctx context.Context) error {
 			if err == nil {
 				err = a.replica.Bind(cluster)
 			}
-			if taken = err == nil; taken {
+			if accepted = err == nil; accepted {
 				break
 			}
 			if r := (refusal{m.ID, err}); r.isMoreInformative(why) {
@@ -231,15 +231,15 @@ func (a *Agent) joinUntilTaken(ctx context.Context) error {
 			}
 		}
 		switch {
-		case taken:
+		case accepted:
 			a.setWaitReason("accepted by the cluster, waiting for the leader's first entries")
 		case asked:
-			a.setWaitReason(fmt.Sprintf("join through %s: %s", why.through, plain(why.err)))
+			a.setWaitReason(fmt.Sprintf("join through %s: %s", why.through, operatorText(why.err)))
 			if ctx.Err() == nil && repeats.Allow(why.err.Error()) {
-				a.logger.Warn("not taken in yet", "node", a.id, "through", why.through, "err", plain(why.err))
+				a.logger.Warn("not taken in yet", "node", a.id, "through", why.through, "err", operatorText(why.err))
 			}
 		default:
-			what := "waiting for a node of a cluster to show up in gossip (retry_join)" + a.failedNodes()
+			what := "waiting for a node of a cluster to show up in gossip (retry_join)" + a.failedNodesText()
 			a.setWaitReason(what)
 			if repeats.Allow(what) {
 				a.logger.Info("no cluster yet", "node", a.id, "why", what)
@@ -256,8 +256,8 @@ func (a *Agent) joinUntilTaken(ctx context.Context) error {
 	return nil
 }
 
-// failedNodes returns a text that names the failed nodes with state that gossip knows.
-func (a *Agent) failedNodes() string {
+// failedNodesText returns a text that names the failed nodes with state that gossip knows.
+func (a *Agent) failedNodesText() string {
 	var gone []string
 	for _, m := range a.gossip.Members() {
 		if m.ID != a.id && m.Role == membership.RoleStorage && m.State == membership.Failed && m.HasState {
@@ -273,7 +273,7 @@ func (a *Agent) failedNodes() string {
 
 // setWaitReason sets what this node waits for, which /readyz shows.
 func (a *Agent) setWaitReason(what string) {
-	if before := a.waitsFor.Swap(&what); before != nil && *before == what {
+	if before := a.waitReason.Swap(&what); before != nil && *before == what {
 		return
 	}
 	a.notifyReadiness()
@@ -282,19 +282,19 @@ func (a *Agent) setWaitReason(what string) {
 // notifyReadiness makes Follow check readiness again.
 func (a *Agent) notifyReadiness() { wait.Wake(a.readiness) }
 
-func (a *Agent) waiting() string {
-	if s := a.waitsFor.Load(); s != nil {
+func (a *Agent) currentWaitReason() string {
+	if s := a.waitReason.Load(); s != nil {
 		return *s
 	}
 	return "just started"
 }
 
-// peers adapts gossip to the interface bootstrap.Peers.
-type peers struct{ *Agent }
+// gossipPeers adapts gossip to the interface bootstrap.Peers.
+type gossipPeers struct{ *Agent }
 
-func (p peers) Changes() <-chan struct{} { return p.gossip.Changes() }
+func (p gossipPeers) Changes() <-chan struct{} { return p.gossip.Changes() }
 
-func (p peers) Peers() (all []bootstrap.Peer) {
+func (p gossipPeers) Peers() (all []bootstrap.Peer) {
 	for _, m := range p.gossip.Members() {
 		if m.Role == membership.RoleStorage && m.State != membership.Left {
 			all = append(all, bootstrap.Peer{
@@ -305,21 +305,21 @@ func (p peers) Peers() (all []bootstrap.Peer) {
 	return all
 }
 
-// asker asks other nodes for promises.
-type asker struct{ *Agent }
+// promiseAsker asks other nodes for promises.
+type promiseAsker struct{ *Agent }
 
-func (k asker) Promise(ctx context.Context, id string, p bootstrap.Promise) error {
+func (k promiseAsker) Promise(ctx context.Context, id string, p bootstrap.Promise) error {
 	err := k.promise(ctx, id, &nodev1.PromiseRequest{ClusterId: p.Cluster, Initiator: p.Initiator, Servers: p.Servers})
 	info, _ := apierr.From(err)
 	if info.Reason == apierr.ReasonInvalid {
-		return &bootstrap.RefusedError{Peer: id, Err: errors.New(plain(err))}
+		return &bootstrap.RefusedError{Peer: id, Err: errors.New(operatorText(err))}
 	}
 	if denied := (apierr.PermissionDenied{}); err != nil && errors.As(info.Err(), &denied) {
 		// An operator can correct the policy while this node waits.
-		text := "the acl of other nodes does not let this node begin a cluster with them: " + plain(err)
-		if k.waiting() != text {
+		text := "the acl of other nodes does not let this node begin a cluster with them: " + operatorText(err)
+		if k.currentWaitReason() != text {
 			k.setWaitReason(text)
-			k.logger.Warn("no promise yet", "node", k.id, "peer", id, "err", plain(err))
+			k.logger.Warn("no promise yet", "node", k.id, "peer", id, "err", operatorText(err))
 		}
 	}
 	return err

@@ -15,27 +15,27 @@ import (
 // A node that cannot join reports the leader's reason if it has one, rather than that another node knows
 // no leader.
 func TestTheMostInformativeJoinRefusalIsPreferred(t *testing.T) {
-	reads := func(err interface{ GRPCStatus() *status.Status }) refusal {
+	refusalOf := func(err interface{ GRPCStatus() *status.Status }) refusal {
 		return refusal{"n2", err.GRPCStatus().Err()}
 	}
 	vague := []refusal{
-		reads(apierr.NotLeader{}), {"n2", status.Error(codes.Unavailable, "connection refused")}, {"n2", errors.New("no address")},
+		refusalOf(apierr.NotLeader{}), {"n2", status.Error(codes.Unavailable, "connection refused")}, {"n2", errors.New("no address")},
 	}
-	for _, said := range []refusal{reads(apierr.Invalid{Why: "node1 is in the configuration as another"}), reads(apierr.PermissionDenied{Why: "no join"})} {
-		require.True(t, said.isMoreInformative(refusal{}))
-		require.False(t, said.isMoreInformative(said), "the first stays")
+	for _, decision := range []refusal{refusalOf(apierr.Invalid{Why: "node1 is in the configuration as another"}), refusalOf(apierr.PermissionDenied{Why: "no join"})} {
+		require.True(t, decision.isMoreInformative(refusal{}))
+		require.False(t, decision.isMoreInformative(decision), "of two equal refusals, the first is kept")
 		for _, v := range vague {
 			require.True(t, v.isMoreInformative(refusal{}))
-			require.True(t, said.isMoreInformative(v))
-			require.False(t, v.isMoreInformative(said))
+			require.True(t, decision.isMoreInformative(v))
+			require.False(t, v.isMoreInformative(decision))
 			require.False(t, v.isMoreInformative(vague[0]))
 		}
 	}
 }
 
-// The function plain keeps the other node's message and the context that this node adds. It drops gRPC's prefix, and the
+// operatorText keeps the other node's message and the context that this node adds. It drops gRPC's prefix, and the
 // name of the request's field, which means nothing to an operator.
-func TestPlain(t *testing.T) {
+func TestOperatorText(t *testing.T) {
 	invalid := apierr.Invalid{Field: "id", Why: "remove that id first"}.GRPCStatus().Err()
 	for want, err := range map[string]error{
 		"remove that id first":          errors.Join(invalid, nil),
@@ -44,6 +44,6 @@ func TestPlain(t *testing.T) {
 		"connection refused":            status.Error(codes.Unavailable, "connection refused"),
 		"its address is not known here": errors.New("its address is not known here"),
 	} {
-		require.Equal(t, want, plain(err))
+		require.Equal(t, want, operatorText(err))
 	}
 }

@@ -22,11 +22,11 @@ import (
 func TestForgettingThatWasInterruptedIsFinishedByTheNode(t *testing.T) {
 	const uuid = "11111111-1111-4111-8111-111111111111"
 	w := newWorld(t)
-	changes := func(n int64) *faultfs.FS {
+	failingFrom := func(n int64) *faultfs.FS {
 		return faultfs.Wrap(vfs.OS{}, faultfs.When(
 			faultfs.All(faultfs.Is(faultfs.Remove, faultfs.SyncDir), faultfs.From(n)), faultfs.Fail(syscall.EIO)))
 	}
-	for n, whole := int64(1), false; !whole; n++ {
+	for n, completed := int64(1), false; !completed; n++ {
 		c := w.config("n1", 3)
 		c.DataDir = t.TempDir()
 		id, err := datadir.LoadNodeID(vfs.OS{}, c.DataDir, "n1")
@@ -41,7 +41,7 @@ func TestForgettingThatWasInterruptedIsFinishedByTheNode(t *testing.T) {
 		require.NoError(t, store.Make(promise))
 
 		// Do what the command does.
-		disk := changes(n)
+		disk := failingFrom(n)
 		o, err := offline.Open(disk, c.DataDir, "raft")
 		require.NoError(t, err)
 		dropped, err := bootstrap.Open(disk, c.DataDir) // Open syncs, so the fault can hit it too
@@ -51,7 +51,7 @@ func TestForgettingThatWasInterruptedIsFinishedByTheNode(t *testing.T) {
 		if err == nil {
 			err = dropped.Forget()
 		}
-		whole = err == nil
+		completed = err == nil
 		require.NoError(t, o.Close())
 
 		// The node may be killed, too.

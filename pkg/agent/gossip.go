@@ -59,19 +59,19 @@ func (a *Agent) openGossip() error {
 	if err != nil {
 		return explainPort("ports.gossip", err)
 	}
-	a.open.push(a.gossip)
+	a.closers.push(a.gossip)
 	a.addrs.Gossip = a.gossip.Addr()
 	return nil
 }
 
-// forgetEvery is the time between two attempts to make gossip forget a node.
-const forgetEvery = 5 * time.Second
+// forgetInterval is the time between two attempts to make gossip forget a node.
+const forgetInterval = 5 * time.Second
 
-// forget makes gossip forget removed nodes, while this node leads: the failed storage nodes that
+// forgetRemovedNodes makes gossip forget removed nodes, while this node leads: the failed storage nodes that
 // are not in Raft's configuration. Their ids never come back, and every proxy would otherwise
 // count them as down for days.
-func (a *Agent) forget(ctx context.Context) error {
-	retry := time.NewTicker(forgetEvery)
+func (a *Agent) forgetRemovedNodes(ctx context.Context) error {
+	retry := time.NewTicker(forgetInterval)
 	defer retry.Stop()
 	for {
 		gossip, raft := a.gossip.Changes(), a.replica.Changes()
@@ -104,7 +104,7 @@ func (a *Agent) openAutopilot() error {
 		ID:      a.id,
 		Replica: a.replica,
 		Members: a.gossip.Members,
-		Stats:   a.health,
+		Stats:   a.fetchHealth,
 
 		KeepDead:  !a.cfg.Autopilot.CleanupDeadServers,
 		Grace:     a.cfg.Autopilot.DeadServerGrace,
@@ -140,8 +140,8 @@ func serverHealth(h autopilot.Server) *nodev1.ServerHealth {
 	}
 }
 
-// answers returns nil if a node with that id answers, and its disk is above the reserve.
-func (a *Agent) answers(ctx context.Context, id string) error {
+// checkPeer returns nil if a node with that id answers, and its disk is above the reserve.
+func (a *Agent) checkPeer(ctx context.Context, id string) error {
 	st, err := a.stats(ctx, id)
 	switch {
 	case err != nil:
@@ -154,9 +154,9 @@ func (a *Agent) answers(ctx context.Context, id string) error {
 	return nil
 }
 
-// health asks another node for what autopilot needs to know. It also notes that node's clock and
+// fetchHealth asks another node for what autopilot needs to know. It also notes that node's clock and
 // settings, for retention.
-func (a *Agent) health(ctx context.Context, id string) (autopilot.Stats, error) {
+func (a *Agent) fetchHealth(ctx context.Context, id string) (autopilot.Stats, error) {
 	sent := time.Now()
 	st, err := a.stats(ctx, id)
 	switch {

@@ -39,7 +39,7 @@ func (a *Agent) loadID(name string) (err error) {
 		a.id, err = datadir.LoadNodeID(a.deps.FS, a.cfg.DataDir, name)
 		return err
 	}
-	id, candidates := a.recallID(name, known)
+	id, candidates := a.inferID(name, known)
 	if id == "" {
 		hint := ""
 		if len(candidates) > 0 {
@@ -56,10 +56,10 @@ func (a *Agent) loadID(name string) (err error) {
 	return nil
 }
 
-// recallID returns the id that the other files in data_dir give this node. If they do not agree
+// inferID returns the id that the other files in data_dir give this node. If they do not agree
 // on one, it returns "" and all candidates with that name. The configuration in the log is not
 // enough: a node that replaces one with the same name finds the old id there first.
-func (a *Agent) recallID(name string, known offline.Recollection) (id string, candidates []string) {
+func (a *Agent) inferID(name string, known offline.Recollection) (id string, candidates []string) {
 	add := func(id string) {
 		if identity.NameOf(id) == name && !slices.Contains(candidates, id) {
 			candidates = append(candidates, id)
@@ -79,7 +79,7 @@ func (a *Agent) recallID(name string, known offline.Recollection) (id string, ca
 	if len(candidates) == 1 { // a promise always has the id of the node that made it
 		return candidates[0], nil
 	}
-	var book map[string]string // it includes this node
+	var book map[string]string // the address book includes this node
 	if err := readJSON(a.deps.FS, filepath.Join(a.cfg.DataDir, peersFile), &book); err == nil {
 		for id := range book {
 			add(id)
@@ -117,7 +117,7 @@ func (a *Agent) repairClusterID() error {
 	}
 	uuid = known.Cluster
 	if uuid == "" {
-		uuid = a.promisedTo(known)
+		uuid = a.promisedCluster(known)
 	}
 	file := filepath.Join(dir, "cluster-id")
 	if uuid == "" {
@@ -132,9 +132,9 @@ func (a *Agent) repairClusterID() error {
 	return nil
 }
 
-// promisedTo returns the cluster of this node's promise. It returns "" if there is none, or if
+// promisedCluster returns the cluster of this node's promise. It returns "" if there is none, or if
 // the log belongs to another cluster.
-func (a *Agent) promisedTo(known offline.Recollection) string {
+func (a *Agent) promisedCluster(known offline.Recollection) string {
 	store, err := bootstrap.Open(a.deps.FS, a.cfg.DataDir)
 	if err != nil {
 		return ""

@@ -33,11 +33,11 @@ func (l loss) String() string {
 // sentences. A typo of one letter can cause such a change. Records are deleted only once the leader and a majority have
 // the new setting, so an operator who sees the warning on the first node can still correct it.
 func (a *Agent) warnOfLosses(was, next *config.Node) (warnings []string) {
-	add := func(l loss, logged bool) {
+	add := func(l loss, shouldLog bool) {
 		if l.records > 0 {
 			warnings = append(warnings, l.String())
 		}
-		if logged {
+		if shouldLog {
 			a.warn(l)
 		}
 	}

@@ -84,7 +84,7 @@ func (g *peerGauges) Collect(ch chan<- prometheus.Metric) {
 		if s.ID == g.a.id {
 			continue
 		}
-		if s.LastIndex > 0 { // it has answered
+		if s.LastIndex > 0 { // the server has answered
 			gauge(g.lag, float64(last-min(last, s.LastIndex)), s.ID)
 		}
 		if s.LastContact >= 0 {

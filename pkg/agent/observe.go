@@ -13,34 +13,34 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 )
 
-const observeEvery = time.Second
+const observeInterval = time.Second
 
-// observer compares the node's state with the last one and adds an event for each change. Only
+// observer compares the node's state with its previous state and adds an event for each change. Only
 // the goroutine of run uses it.
 type observer struct {
 	*Agent
-	view    replica.View
-	listed  []membership.Member
-	members map[string]membership.Member // the members in o.listed, by id
-	stats   replica.Stats
-	slow    uint64 // slow syncs of the log
-	begun   bool   // the fields above are set
+	view        replica.View
+	listed      []membership.Member
+	members     map[string]membership.Member // the members in o.listed, by id
+	stats       replica.Stats
+	slowSyncs   uint64 // slow syncs of the log
+	hasPrevious bool   // the fields above are set
 
 	hasTopics bool // topics are enabled, so events call the record numbers in stats positions, not offsets
 }
 
 func (o *observer) run(ctx context.Context) error {
-	tick := time.NewTicker(observeEvery)
+	tick := time.NewTicker(observeInterval)
 	defer tick.Stop()
 	for {
 		raft, gossip := o.replica.Changes(), o.gossip.Changes()
 		o.hasTopics = o.replica.Topics().IsEnabled()
-		o.look(o.replica.View(), o.gossip.Members(), o.replica.Stats(), o.replica.Log().Stats().SlowSyncs)
+		o.observe(o.replica.View(), o.gossip.Members(), o.replica.Stats(), o.replica.Log().Stats().SlowSyncs)
 		select {
 		case <-raft:
 		case <-gossip:
 		case <-tick.C:
-			o.lookAtTopics(o.measureTopics())
+			o.observeTopics(o.measureTopics())
 			o.events.Flush()
 		case <-ctx.Done():
 			return nil
@@ -48,17 +48,17 @@ func (o *observer) run(ctx context.Context) error {
 	}
 }
 
-// look adds the events since the last call.
-func (o *observer) look(v replica.View, members []membership.Member, st replica.Stats, slow uint64) {
-	o.lookAtRaft(v)
-	o.lookAtMembers(members)
-	if o.begun {
-		o.lookAtStats(st, slow)
+// observe adds the events since the last call.
+func (o *observer) observe(v replica.View, members []membership.Member, st replica.Stats, slowSyncs uint64) {
+	o.observeRaft(v)
+	o.observeMembers(members)
+	if o.hasPrevious {
+		o.observeStats(st, slowSyncs)
 	}
-	o.view, o.stats, o.slow, o.begun = v, st, slow, true
+	o.view, o.stats, o.slowSyncs, o.hasPrevious = v, st, slowSyncs, true
 }
 
-func (o *observer) lookAtRaft(v replica.View) {
+func (o *observer) observeRaft(v replica.View) {
 	was := o.view
 	if was.ClusterID == "" && v.ClusterID != "" {
 		o.events.Addf("cluster", events.Info, "", "this node is part of cluster %s", v.ClusterID)
@@ -84,7 +84,7 @@ func (o *observer) lookAtRaft(v replica.View) {
 	case was.Ready && !v.Ready && !v.Draining:
 		o.events.Addf("unready", events.Warning, o.id, "this node does not serve: its state is %s", v.State)
 	}
-	if len(v.Peers) == 0 || !o.begun {
+	if len(v.Peers) == 0 || !o.hasPrevious {
 		return // Raft does not run, or has just started
 	}
 	old := make(map[string]replica.Peer, len(was.Peers))
@@ -92,13 +92,13 @@ func (o *observer) lookAtRaft(v replica.View) {
 		old[p.ID] = p
 	}
 	for _, p := range v.Peers {
-		before, there := old[p.ID]
+		before, existed := old[p.ID]
 		delete(old, p.ID)
 		switch {
 		case len(was.Peers) == 0:
-		case !there && p.Voter:
+		case !existed && p.Voter:
 			o.events.Addf("server", events.Info, p.ID, "was added to Raft's configuration, with a vote")
-		case !there:
+		case !existed:
 			o.events.Addf("server", events.Info, p.ID, "was added to Raft's configuration, without a vote yet")
 		case p.Voter && !before.Voter:
 			o.events.Addf("promoted", events.Info, p.ID, "was promoted to voter")
@@ -111,32 +111,32 @@ func (o *observer) lookAtRaft(v replica.View) {
 	}
 }
 
-func (o *observer) lookAtMembers(members []membership.Member) {
+func (o *observer) observeMembers(members []membership.Member) {
 	if slices.Equal(members, o.listed) {
 		return
 	}
 	now := make(map[string]membership.Member, len(members))
 	for _, m := range members {
 		now[m.ID] = m
-		was, there := o.members[m.ID]
+		was, existed := o.members[m.ID]
 		switch {
 		case m.ID == o.id:
-		case !there && m.State == membership.Alive:
+		case !existed && m.State == membership.Alive:
 			o.events.Addf("joined", events.Info, m.ID, "%s joined gossip at %s", m.Role, m.GossipAddr)
-		case there && m.State != was.State && m.State == membership.Alive:
+		case existed && m.State != was.State && m.State == membership.Alive:
 			o.events.Addf("back", events.Info, m.ID, "is alive again, according to gossip")
-		case there && m.State != was.State && m.State == membership.Failed:
+		case existed && m.State != was.State && m.State == membership.Failed:
 			o.events.Addf("failed", events.Warning, m.ID, "does not answer gossip")
-		case there && m.State != was.State:
+		case existed && m.State != was.State:
 			o.events.Addf("left", events.Info, m.ID, "left gossip")
-		case there && m.Draining && !was.Draining:
+		case existed && m.Draining && !was.Draining:
 			o.events.Addf("draining", events.Info, m.ID, "drains")
 		}
 	}
 	o.listed, o.members = members, now
 }
 
-func (o *observer) lookAtStats(st replica.Stats, slow uint64) {
+func (o *observer) observeStats(st replica.Stats, slowSyncs uint64) {
 	was := o.stats
 	switch {
 	case st.Damaged > 0 && was.Damaged == 0:
@@ -155,8 +155,8 @@ func (o *observer) lookAtStats(st replica.Stats, slow uint64) {
 		o.events.Add(events.Event{Kind: "retention", Node: o.id, Count: uint64(st.Lowest - was.Lowest),
 			Text: fmt.Sprintf("retention removed %d records; the log begins at %s %d", st.Lowest-was.Lowest, numbering(o.hasTopics), st.Lowest)})
 	}
-	if slow > o.slow {
-		o.events.Add(events.Event{Kind: "slow_sync", Severity: events.Warning, Node: o.id, Count: slow - o.slow,
-			Text: fmt.Sprintf("the disk took %v or longer to sync, %d times", commitlog.SlowSync, slow-o.slow)})
+	if slowSyncs > o.slowSyncs {
+		o.events.Add(events.Event{Kind: "slow_sync", Severity: events.Warning, Node: o.id, Count: slowSyncs - o.slowSyncs,
+			Text: fmt.Sprintf("the disk took %v or longer to sync, %d times", commitlog.SlowSync, slowSyncs-o.slowSyncs)})
 	}
 }

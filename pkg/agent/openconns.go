@@ -12,7 +12,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/identity"
 )
 
-// maxOpenConns is how many connections are kept. Clusters are smaller.
+// maxOpenConns is how many connections are kept. Clusters have fewer nodes than that.
 const maxOpenConns = 32
 
 // openConns keeps connections to the nodes that this node calls repeatedly, since a handshake costs more than a call.
@@ -26,8 +26,8 @@ type openConns struct {
 
 type openConn struct {
 	*grpc.ClientConn
-	addr string
-	made time.Time
+	addr    string
+	created time.Time
 }
 
 // get returns a connection to a node. It stays open until drop or Close.
@@ -97,13 +97,13 @@ func (k *openConns) call(ctx context.Context, id, addr string, f func(context.Co
 	err = f(ctx, nodev1.NewNodeClient(conn))
 	deadline, _ := ctx.Deadline()
 	gaveUp := ctx.Err() != nil || !time.Now().Before(deadline) // gRPC may notice the deadline before ctx does
-	if err != nil && (!gaveUp || time.Since(conn.made) >= peerTimeout) {
+	if err != nil && (!gaveUp || time.Since(conn.created) >= peerTimeout) {
 		k.drop(id, conn)
 	}
 	return err
 }
 
-// ask calls the node with that id.
-func (a *Agent) ask(ctx context.Context, id string, f func(context.Context, nodev1.NodeClient) error) error {
+// callPeer calls the node with that id.
+func (a *Agent) callPeer(ctx context.Context, id string, f func(context.Context, nodev1.NodeClient) error) error {
 	return a.conns.call(ctx, id, a.address(id), f)
 }

@@ -23,21 +23,21 @@ func (answeringNode) Stats(context.Context, *nodev1.StatsRequest) (*nodev1.Stats
 	return new(nodev1.StatsResponse), nil
 }
 
-func TestImpatientCallersReachADistantNode(t *testing.T) {
+func TestCallsWithShortDeadlinesReachADistantNode(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		lis, server := bufconn.Listen(1<<16), grpc.NewServer()
 		nodev1.RegisterNodeServer(server, answeringNode{})
 		go func() { _ = server.Serve(lis) }() // ends with Stop
 		defer server.Stop()
 
-		made, dialTime := 0, time.Hour
+		dials, dialTime := 0, time.Hour
 		conns := openConns{conns: map[string]*openConn{}, connect: func(addr, _ string) (*grpc.ClientConn, error) {
-			made++
-			takes := dialTime
+			dials++
+			delay := dialTime
 			return grpc.NewClient("passthrough:///"+addr, grpc.WithTransportCredentials(insecure.NewCredentials()),
 				grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
 					select {
-					case <-time.After(takes):
+					case <-time.After(delay):
 					case <-ctx.Done():
 					}
 					return lis.DialContext(ctx)
@@ -59,6 +59,6 @@ func TestImpatientCallersReachADistantNode(t *testing.T) {
 		dialTime = 1500 * time.Millisecond
 		require.Equal(t, codes.DeadlineExceeded, askForASecond())
 		require.Equal(t, codes.OK, askForASecond())
-		require.Equal(t, 2, made, "the dial that hung was given up, and the slow one was not")
+		require.Equal(t, 2, dials, "the dial that hung was given up, and the slow one was not")
 	})
 }

@@ -91,7 +91,7 @@ func (a *Agent) promise(ctx context.Context, id string, req *nodev1.PromiseReque
 
 // stats asks a node for its state.
 func (a *Agent) stats(ctx context.Context, id string) (resp *nodev1.StatsResponse, err error) {
-	err = a.ask(ctx, id, func(ctx context.Context, c nodev1.NodeClient) error {
+	err = a.callPeer(ctx, id, func(ctx context.Context, c nodev1.NodeClient) error {
 		resp, err = c.Stats(ctx, &nodev1.StatsRequest{})
 		return err
 	})
@@ -115,7 +115,7 @@ func (a *Agent) formatOf(ctx context.Context, id string) (uint32, error) {
 // compare exchanges the hash of the state at an announced entry with a node. known is false if
 // that node has no hash for the entry.
 func (a *Agent) compare(ctx context.Context, id string, index, digest uint64) (known bool, theirs uint64, err error) {
-	err = a.ask(ctx, id, func(ctx context.Context, c nodev1.NodeClient) error {
+	err = a.callPeer(ctx, id, func(ctx context.Context, c nodev1.NodeClient) error {
 		resp, err := c.CompareHash(ctx, &nodev1.CompareHashRequest{Index: index, Hash: digest})
 		known, theirs = resp.GetKnown(), resp.GetHash()
 		return err
@@ -123,8 +123,8 @@ func (a *Agent) compare(ctx context.Context, id string, index, digest uint64) (k
 	return known, theirs, err
 }
 
-// announce converts the configured interval of announcements for the replica: 0 (off) becomes -1.
-func announce(configured time.Duration) time.Duration {
+// announceInterval converts the configured interval of announcements for the replica: 0 (off) becomes -1.
+func announceInterval(configured time.Duration) time.Duration {
 	if configured == 0 {
 		return -1
 	}

@@ -7,8 +7,8 @@ import (
 	"github.com/logd-io/logd/pkg/registrar"
 )
 
-// readyEvery is how often readiness is polled, since some of its changes send no notification.
-const readyEvery = time.Second
+// readyPollInterval is how often readiness is polled, since some of its changes send no notification.
+const readyPollInterval = time.Second
 
 // openRegister prepares the registration of this node in ZooKeeper, if it is configured.
 func (a *Agent) openRegister() (err error) {
@@ -19,17 +19,17 @@ func (a *Agent) openRegister() (err error) {
 	return err
 }
 
-// member returns the path at which this node is registered, or "".
-func (a *Agent) member() string {
+// registeredPath returns the path at which this node is registered, or "".
+func (a *Agent) registeredPath() string {
 	if a.registrar == nil {
 		return ""
 	}
 	return a.registrar.Member()
 }
 
-// tellReady tells the registrar whether this node can serve, until ctx ends.
-func (a *Agent) tellReady(ctx context.Context) error {
-	tick := time.NewTicker(readyEvery)
+// reportReadiness tells the registrar whether this node can serve, until ctx ends.
+func (a *Agent) reportReadiness(ctx context.Context) error {
+	tick := time.NewTicker(readyPollInterval)
 	defer tick.Stop()
 	for {
 		changed := a.replica.Changes()

@@ -19,15 +19,15 @@ import (
 
 const serverset = "/discovery/test/logd"
 
-func registers(c config.Node, server string) config.Node {
+func withRegister(c config.Node, server string) config.Node {
 	c.Register = []config.Register{{Kind: "zookeeper", Servers: []string{server}, Path: serverset}}
 	return c
 }
 
-// isMember waits until the serverset has exactly these addresses.
-func isMember(t *testing.T, s *zktest.Server, addrs ...string) {
+// awaitMembers waits until the serverset has exactly these addresses.
+func awaitMembers(t *testing.T, s *zktest.Server, addrs ...string) {
 	t.Helper()
-	testutil.Eventually(t, patience, func() error {
+	testutil.Eventually(t, timeout, func() error {
 		found := map[string]bool{}
 		for _, data := range s.Children(serverset) {
 			found[data] = true
@@ -49,38 +49,38 @@ func isMember(t *testing.T, s *zktest.Server, addrs ...string) {
 func TestANodeIsRegisteredWhileItIsReady(t *testing.T) {
 	s := zktest.New(t)
 	elsewhere := newWorld(t)
-	waiting := elsewhere.start(registers(elsewhere.config("n2", 2), s.Addr())) // waits forever, since no other node joins
+	waiting := elsewhere.start(withRegister(elsewhere.config("n2", 2), s.Addr())) // waits forever, since no other node joins
 	w := newWorld(t)
-	n := w.start(registers(w.config("n1", 1), s.Addr()))
-	n.until("ready", isReady)
-	isMember(t, s, n.Addr())
+	n := w.start(withRegister(w.config("n1", 1), s.Addr()))
+	n.waitUntil("ready", isReady)
+	awaitMembers(t, s, n.Addr())
 	before := s.Children(serverset)
 	s.Cut()
-	testutil.Eventually(t, patience, func() error {
+	testutil.Eventually(t, timeout, func() error {
 		if maps.Equal(before, s.Children(serverset)) {
 			return errors.New("the member of the lost session is still there")
 		}
 		return nil
 	})
-	isMember(t, s, n.Addr())
-	require.NotEmpty(t, waiting.NotReady(), "a node that is not ready is no member")
+	awaitMembers(t, s, n.Addr())
+	require.NotEmpty(t, waiting.NotReady(), "the unregistered node is the one that is not ready")
 	n.drain()
 	require.Empty(t, s.Children(serverset), "an orderly end leaves no member")
 }
 
 func TestANodeServesWithoutItsZooKeeper(t *testing.T) {
 	w := newWorld(t)
-	c := registers(w.config("n1", 1), "127.0.0.1:1")
+	c := withRegister(w.config("n1", 1), "127.0.0.1:1")
 	c.Register[0].User, c.Register[0].PasswordFile = "u", filepath.Join(w.dir, "missing")
 	n := w.start(c)
-	n.until("ready", isReady)
+	n.waitUntil("ready", isReady)
 	require.Equal(t, uint64(0), w.produce("x", n))
 	n.drain()
 }
 
 func TestCheckOpensTheFilesOfTheRegisterBlock(t *testing.T) {
 	w := newWorld(t)
-	c := registers(w.config("n1", 1), "127.0.0.1:1")
+	c := withRegister(w.config("n1", 1), "127.0.0.1:1")
 	require.NoError(t, agent.Check(c))
 	r := &c.Register[0]
 	r.User, r.PasswordFile, r.TLS = "u", filepath.Join(w.dir, "missing"), config.TLS{CAFile: c.TLS.KeyFile, CertFile: c.TLS.CertFile, KeyFile: c.TLS.KeyFile}

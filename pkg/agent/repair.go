@@ -20,24 +20,24 @@ import (
 )
 
 const (
-	// transferTime is how long a peer may take to send a checkpoint or the next part of its entries. That is enough
+	// transferTimeout is how long a peer may take to send a checkpoint or the next part of its entries. That is enough
 	// for 4 MiB on the slowest link (I33 of replica). Keepalives notice a dead peer sooner.
-	transferTime = 80 * time.Second
+	transferTimeout = 80 * time.Second
 	// maxCheckpointBytes is more than any checkpoint with its configuration takes.
 	maxCheckpointBytes = 16 << 20
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// source asks other nodes for data that this node's replica has lost. It trusts a node if its
+// repairSource asks other nodes for data that this node's replica has lost. It trusts a node if its
 // certificate has the name in the id, and if the node reports that id and this cluster.
-type source struct{ *Agent }
+type repairSource struct{ *Agent }
 
-var _ repair.Source = source{}
+var _ repair.Source = repairSource{}
 
-func (s source) Known() []string { return s.book.ids() }
+func (s repairSource) Known() []string { return s.book.ids() }
 
-func (s source) Standing(ctx context.Context, id string) (st repair.Standing, err error) {
+func (s repairSource) Standing(ctx context.Context, id string) (st repair.Standing, err error) {
 	err = s.ask(ctx, id, peerTimeout, func(_ context.Context, _ func(), _ nodev1.NodeClient, stats *nodev1.StatsResponse) error {
 		st.Newest.Index, st.Newest.Term = stats.GetLastIndex(), stats.GetLastTerm()
 		st.Term, st.Frontiers = stats.GetTerm(), stats.GetFrontiers()
@@ -53,8 +53,8 @@ func (s source) Standing(ctx context.Context, id string) (st repair.Standing, er
 	return st, err
 }
 
-func (s source) Entries(ctx context.Context, id string, first, last uint64, take func(repair.Extract) error) error {
-	return s.ask(ctx, id, transferTime, func(ctx context.Context, onProgress func(), c nodev1.NodeClient, _ *nodev1.StatsResponse) error {
+func (s repairSource) Entries(ctx context.Context, id string, first, last uint64, take func(repair.Extract) error) error {
+	return s.ask(ctx, id, transferTimeout, func(ctx context.Context, onProgress func(), c nodev1.NodeClient, _ *nodev1.StatsResponse) error {
 		stream, err := c.FetchEntries(ctx, &nodev1.FetchEntriesRequest{First: first, Last: last})
 		if err != nil {
 			return err
@@ -85,8 +85,8 @@ func (s source) Entries(ctx context.Context, id string, first, last uint64, take
 	})
 }
 
-func (s source) Checkpoint(ctx context.Context, id string, max uint64) (ckpt repair.Checkpoint, err error) {
-	err = s.ask(ctx, id, transferTime, func(ctx context.Context, _ func(), c nodev1.NodeClient, _ *nodev1.StatsResponse) error {
+func (s repairSource) Checkpoint(ctx context.Context, id string, max uint64) (ckpt repair.Checkpoint, err error) {
+	err = s.ask(ctx, id, transferTimeout, func(ctx context.Context, _ func(), c nodev1.NodeClient, _ *nodev1.StatsResponse) error {
 		resp, err := c.FetchCheckpoint(ctx, &nodev1.FetchCheckpointRequest{MaxIndex: max}, grpc.MaxCallRecvMsgSize(maxCheckpointBytes))
 		ckpt = repair.Checkpoint{
 			Index: resp.GetIndex(), Term: resp.GetTerm(), Next: record.Position(resp.GetNextOffset()), Bytes: resp.GetLogBytes(),
@@ -99,7 +99,7 @@ func (s source) Checkpoint(ctx context.Context, id string, max uint64) (ckpt rep
 
 // ask connects to a node, verifies its id and cluster, and calls f with its stats. It cancels the call if the stats
 // take longer than peerTimeout. From then on, it cancels the call if f goes for idleTimeout without calling onProgress.
-func (s source) ask(ctx context.Context, id string, idleTimeout time.Duration,
+func (s repairSource) ask(ctx context.Context, id string, idleTimeout time.Duration,
 	f func(ctx context.Context, onProgress func(), c nodev1.NodeClient, stats *nodev1.StatsResponse) error) error {
 	addr := s.address(id)
 	if addr == "" {
@@ -107,9 +107,9 @@ func (s source) ask(ctx context.Context, id string, idleTimeout time.Duration,
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	late := time.AfterFunc(peerTimeout, func() { cancel(fmt.Errorf("%s has not answered in time", id)) })
-	defer late.Stop()
-	onProgress := func() { late.Reset(idleTimeout) }
+	idleTimer := time.AfterFunc(peerTimeout, func() { cancel(fmt.Errorf("%s has not answered in time", id)) })
+	defer idleTimer.Stop()
+	onProgress := func() { idleTimer.Reset(idleTimeout) }
 	conn, err := s.connect(addr, identity.NameOf(id))
 	if err != nil {
 		return err

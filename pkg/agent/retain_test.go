@@ -26,11 +26,11 @@ func TestAChangeOfRetainReportsHowManyRecordsItDeletes(t *testing.T) {
 	a, err := agent.Open(c, agent.Deps{Version: "test", Logger: hclog.New(&hclog.LoggerOptions{Output: log})})
 	require.NoError(t, err)
 	n := w.run(a)
-	n.until("ready", isReady)
+	n.waitUntil("ready", isReady)
 	for i := range 10 {
 		w.produce(fmt.Sprint(i), n)
 	}
-	const told = "this change of retain deletes records"
+	const warning = "this change of retain deletes records"
 	reload := func(keep config.Retain) {
 		_, err := a.Reload(func() (config.Node, error) {
 			next := c
@@ -40,24 +40,24 @@ func TestAChangeOfRetainReportsHowManyRecordsItDeletes(t *testing.T) {
 		require.NoError(t, err)
 	}
 	reload(config.Retain{Age: 30 * 24 * time.Hour, Size: 1 << 40})
-	require.Empty(t, log.With(told))
+	require.Empty(t, log.With(warning))
 
 	reload(config.Retain{Age: time.Nanosecond}) // on a fast machine, the tenth record may be less than a millisecond old
-	warned := log.With(told)
+	warned := log.With(warning)
 	require.Len(t, warned, 1)
 	for _, part := range []string{"[WARN]", "records=10", "bytes=", "lowest=0", "lowest_after=10", "left=0", "age=1ns"} {
 		require.Contains(t, warned[0], part)
 	}
-	testutil.Eventually(t, patience, func() error {
+	testutil.Eventually(t, timeout, func() error {
 		if found := log.With("lowest offset moved"); len(found) == 0 {
-			return fmt.Errorf("it has not come to that")
+			return fmt.Errorf("the lowest offset has not moved yet")
 		}
 		return nil
 	})
 	reload(config.Retain{Age: 2 * time.Nanosecond})
-	require.Len(t, log.With(told), 1, "nothing is left to go")
+	require.Len(t, log.With(warning), 1, "a change that deletes no records is not logged")
 
-	req, err := http.NewRequestWithContext(testutil.Context(t, patience), http.MethodGet, "http://"+a.AdminAddr()+"/api/events", nil)
+	req, err := http.NewRequestWithContext(testutil.Context(t, timeout), http.MethodGet, "http://"+a.AdminAddr()+"/api/events", nil)
 	require.NoError(t, err)
 	resp, err := http.DefaultClient.Do(req)
 	require.NoError(t, err)
@@ -78,13 +78,13 @@ func TestAReloadAnswersWithTheTopicsThatLoseRecords(t *testing.T) {
 	c := w.config("n1", 1)
 	c.Declared = []config.Topic{{Name: "audit", RetainAge: 24 * time.Hour}}
 	o := w.operate(c)
-	o.lists("audit 0-0 24h", "default 0-0 0h")
+	o.awaitTopics("audit 0-0 24h", "default 0-0 0h")
 	for i, topic := range []string{"a", "b", "c", "d", "e", "f", "g", "audit", "exempted", "deleted"} {
 		o.write(topic, i+1, 1)
 	}
 	_, err := o.admin.DeleteTopic(o.ctx, &logv1.DeleteTopicRequest{Topic: "deleted"})
 	require.NoError(t, err)
-	o.ahead.Store(int64(2 * time.Hour))
+	o.clockSkew.Store(int64(2 * time.Hour))
 	o.write("g", 2, 1)
 
 	o.cfg.Retain.Age = time.Hour
@@ -93,6 +93,6 @@ func TestAReloadAnswersWithTheTopicsThatLoseRecords(t *testing.T) {
 		"a change of retain deletes 28 records: 7 of 9 in g, 6 of 6 in f, 5 of 5 in e, 4 of 4 in d, 3 of 3 in c, the rest in 2 more",
 		`a change of retain_age deletes 8 records of topic "audit": its lowest offset goes from 0 to 8, and 0 are left`,
 	}, o.reload())
-	o.lists("a 1-1 0h", "audit 8-8 1h", "b 2-2 0h", "c 3-3 0h", "d 4-4 0h", "default 0-0 0h", "e 5-5 0h", "exempted 0-9 24h", "f 6-6 0h", "g 7-9 0h")
+	o.awaitTopics("a 1-1 0h", "audit 8-8 1h", "b 2-2 0h", "c 3-3 0h", "d 4-4 0h", "default 0-0 0h", "e 5-5 0h", "exempted 0-9 24h", "f 6-6 0h", "g 7-9 0h")
 	require.Empty(t, o.reload())
 }

@@ -34,11 +34,11 @@ func (a *Agent) reportRetention() *nodev1.Retention {
 }
 
 // noteRetention records the settings from another node's Stats.
-func (a *Agent) noteRetention(id string, told *nodev1.Retention) {
+func (a *Agent) noteRetention(id string, reported *nodev1.Retention) {
 	var s *retention.Settings
-	if told != nil {
-		limits := replica.Retain{Age: time.Duration(told.GetAgeNanos()), Bytes: told.GetBytes()}
-		s = &retention.Settings{Limits: limits, TopicAges: told.GetTopicAgeNanos()}
+	if reported != nil {
+		limits := replica.Retain{Age: time.Duration(reported.GetAgeNanos()), Bytes: reported.GetBytes()}
+		s = &retention.Settings{Limits: limits, TopicAges: reported.GetTopicAgeNanos()}
 	}
 	if a.reports.Note(id, s) {
 		wait.Wake(a.redeclare)

@@ -33,37 +33,37 @@ func TestANodeWithOldSettingsDeletesNothing(t *testing.T) {
 	w := newWorld(t)
 	all := w.operateThree(config.Retain{Age: 9 * time.Hour}, config.Topic{Name: "audit", RetainAge: 9 * time.Hour}, config.Topic{Name: "brief", RetainAge: time.Hour})
 	leader, stale, third := all[0], all[1], all[2]
-	leader.lists("audit 0-0 9h", "brief 0-0 1h", "default 0-0 0h")
+	leader.awaitTopics("audit 0-0 9h", "brief 0-0 1h", "default 0-0 0h")
 	leader.write("audit", 1, 1)
 	leader.write("default", 1, 1)
 
 	stale.cfg.Retain.Age = time.Hour
 	stale.cfg.Declared = []config.Topic{{Name: "audit", RetainAge: time.Hour}, {Name: "brief", RetainAge: time.Hour}}
 	stale.reload()
-	leader.shows("/api/status", "differs between this leader and "+stale.ID())
+	leader.awaitPage("/api/status", "differs between this leader and "+stale.ID())
 	_, err := nodev1.NewNodeClient(w.dial(leader.node, tlsconf.RoleAdmin)).TransferLeadership(leader.ctx, &nodev1.TransferLeadershipRequest{TargetId: stale.ID()})
 	require.NoError(t, err)
-	stale.until("leads", func(v replica.View) bool { return v.IsLeader && v.Ready })
+	stale.waitUntil("leads", func(v replica.View) bool { return v.IsLeader && v.Ready })
 
 	stale.write("brief", 1, 1)
 	for _, o := range all {
-		o.ahead.Store(int64(2 * time.Hour))
+		o.clockSkew.Store(int64(2 * time.Hour))
 	}
-	stale.lists("audit 0-1 9h", "brief 1-1 1h", "default 0-1 0h")
+	stale.awaitTopics("audit 0-1 9h", "brief 1-1 1h", "default 0-1 0h")
 
 	third.cfg.Retain, third.cfg.Declared = stale.cfg.Retain, stale.cfg.Declared
 	third.reload()
-	stale.lists("audit 1-1 1h", "brief 1-1 1h", "default 1-1 0h")
+	stale.awaitTopics("audit 1-1 1h", "brief 1-1 1h", "default 1-1 0h")
 }
 
-// The followers have a topic block that exempts a topic from the retain settings. The leader lacks that block, but keeps
-// the topic's records. A new topic block that only the leader has takes no effect.
-func TestTheBlocksOfAMajorityCount(t *testing.T) {
+// The followers have a topic block that exempts a topic from the retain settings. The leader lacks that block, but
+// keeps the topic's records. A new topic block that only the leader has takes no effect.
+func TestTheTopicBlocksOfAMajorityDecide(t *testing.T) {
 	t.Parallel()
 	brief := config.Topic{Name: "brief", RetainAge: time.Hour}
 	all := newWorld(t).operateThree(config.Retain{Age: time.Hour}, brief)
 	leader := all[0]
-	leader.lists("brief 0-0 1h", "default 0-0 0h")
+	leader.awaitTopics("brief 0-0 1h", "default 0-0 0h")
 	leader.write("audit", 1, 1)
 	leader.write("brief", 1, 1)
 	for _, o := range all {
@@ -73,14 +73,14 @@ func TestTheBlocksOfAMajorityCount(t *testing.T) {
 		}
 		o.reload()
 	}
-	leader.shows("/api/status", `differs between this leader and \S+, `, `own.* is not in force: no majority`)
+	leader.awaitPage("/api/status", `differs between this leader and \S+, `, `own.* is not in force: no majority`)
 	for _, o := range all {
-		o.ahead.Store(int64(2 * time.Hour))
+		o.clockSkew.Store(int64(2 * time.Hour))
 	}
-	leader.lists("audit 0-1 0h", "brief 1-1 1h", "default 0-0 0h")
+	leader.awaitTopics("audit 0-1 0h", "brief 1-1 1h", "default 0-0 0h")
 
 	leader.cfg.Declared = []config.Topic{brief}
 	leader.reload()
-	leader.shows("/api/status", `retention is paused for topic \S+audit`)
-	leader.shows("/metrics", `logd_topics_blocks_failing 1`)
+	leader.awaitPage("/api/status", `retention is paused for topic \S+audit`)
+	leader.awaitPage("/metrics", `logd_topics_blocks_failing 1`)
 }

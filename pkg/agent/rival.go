@@ -28,10 +28,10 @@ import (
 // hold is the strength of one process's claim to its node's id. It is safe for concurrent use.
 type hold struct {
 	process string              // distinguishes this process from the other one
-	look    func() *nodev1.Hold // returns the current hold, with Settled unset
+	measure func() *nodev1.Hold // returns the current hold, with Settled unset
 
 	mu      sync.Mutex
-	now     *nodev1.Hold // the value is immutable; guarded by mu
+	current *nodev1.Hold // the value is immutable; guarded by mu
 	settled bool         // as in nodev1.Hold; guarded by mu
 	yielded bool         // this process gives way to another one; guarded by mu
 }
@@ -46,14 +46,14 @@ func (h *hold) report() *nodev1.Hold {
 // renew updates and returns the hold. The caller holds mu.
 func (h *hold) renew() *nodev1.Hold {
 	if h.yielded {
-		return h.now
+		return h.current
 	}
-	next := h.look()
+	next := h.measure()
 	next.Settled = h.settled
-	if old := h.now; cmp.Or(cmp.Compare(old.GetTerm(), next.GetTerm()), cmp.Compare(old.GetIndex(), next.GetIndex())) > 0 {
+	if old := h.current; cmp.Or(cmp.Compare(old.GetTerm(), next.GetTerm()), cmp.Compare(old.GetIndex(), next.GetIndex())) > 0 {
 		next.Term, next.Index = old.GetTerm(), old.GetIndex()
 	}
-	h.now = next
+	h.current = next
 	return next
 }
 
@@ -80,12 +80,12 @@ func (h *hold) hasToYield(other *nodev1.Hold, process string) bool {
 func isStronger(other, own *nodev1.Hold, ownProcess, otherProcess string) bool {
 	return cmp.Or(
 		cmp.Compare(other.GetTerm(), own.GetTerm()), cmp.Compare(other.GetIndex(), own.GetIndex()),
-		cmp.Compare(number(other.GetSettled()), number(own.GetSettled())), cmp.Compare(other.GetAge(), own.GetAge()),
+		cmp.Compare(boolToInt(other.GetSettled()), boolToInt(own.GetSettled())), cmp.Compare(other.GetAge(), own.GetAge()),
 		cmp.Compare(ownProcess, otherProcess),
 	) > 0
 }
 
-func number(b bool) int {
+func boolToInt(b bool) int {
 	if b {
 		return 1
 	}
@@ -106,17 +106,17 @@ func (a *Agent) currentHold() *nodev1.Hold {
 }
 
 // How long this node waits for a process that may have the same id. A connection to a machine
-// that is off fails after connectFor. A process that has accepted a connection may be slow to
+// that is off fails after rivalDialTimeout. A process that has accepted a connection may be slow to
 // answer.
 const (
-	connectFor = time.Second
-	answerFor  = 5 * time.Second
+	rivalDialTimeout = time.Second
+	rivalCallTimeout = 5 * time.Second
 )
 
-// answerAt returns the stats of the process at addr, the host:port of its RPC listener. It
+// rivalStats returns the stats of the process at addr, the host:port of its RPC listener. It
 // returns nil if no process with this node's name answers.
-func (a *Agent) answerAt(ctx context.Context, addr string) *nodev1.StatsResponse {
-	connecting, cancel := context.WithTimeout(ctx, connectFor)
+func (a *Agent) rivalStats(ctx context.Context, addr string) *nodev1.StatsResponse {
+	connecting, cancel := context.WithTimeout(ctx, rivalDialTimeout)
 	defer cancel()
 	conn, err := a.names.DialContext(connecting, "tcp", addr)
 	if err == nil {
@@ -124,7 +124,7 @@ func (a *Agent) answerAt(ctx context.Context, addr string) *nodev1.StatsResponse
 	}
 	var st *nodev1.StatsResponse
 	if err == nil {
-		ctx, cancel := context.WithTimeout(ctx, answerFor)
+		ctx, cancel := context.WithTimeout(ctx, rivalCallTimeout)
 		defer cancel()
 		err = a.call(ctx, addr, identity.NameOf(a.id), func(ctx context.Context, c nodev1.NodeClient) (err error) {
 			st, err = c.Stats(ctx, &nodev1.StatsRequest{})
@@ -150,11 +150,11 @@ func (a *Agent) askRival(ctx context.Context, c membership.Claim) membership.Ans
 	if err != nil {
 		return membership.NoAnswer
 	}
-	st := a.answerAt(ctx, net.JoinHostPort(host, port))
+	st := a.rivalStats(ctx, net.JoinHostPort(host, port))
 	switch {
 	case st == nil && !c.Gossips:
 		return membership.NoAnswer
-	case st == nil || st.GetNodeId() == a.id && st.GetProcess() != a.process && st.GetHold() == nil:
+	case st == nil || st.GetNodeId() == a.id && st.GetProcess() != a.processID && st.GetHold() == nil:
 		// The process cannot be asked, or is too old to report its hold. The other nodes decide.
 		if a.isOutvoted(ctx, c) {
 			return membership.Stronger
@@ -170,7 +170,7 @@ func (a *Agent) compareTo(st *nodev1.StatsResponse) membership.Answer {
 	switch {
 	case st.GetNodeId() != a.id: // a new node with the same name
 		return membership.NoAnswer
-	case st.GetProcess() == a.process:
+	case st.GetProcess() == a.processID:
 		return membership.Myself
 	case a.hold.hasToYield(st.GetHold(), st.GetProcess()):
 		return membership.Stronger
@@ -185,11 +185,11 @@ func (a *Agent) isOutvoted(ctx context.Context, c membership.Claim) bool {
 	if c.RPCAddr == own { // one host name leads to both
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, answerFor)
+	ctx, cancel := context.WithTimeout(ctx, rivalCallTimeout)
 	defer cancel()
 	here, there := 0, 0
 	nodes := a.aliveNodes()
-	for _, addr := range a.knownAt(ctx, nodes, len(nodes)) {
+	for _, addr := range a.ownAddrsKnownTo(ctx, nodes, len(nodes)) {
 		switch addr {
 		case own:
 			here++
@@ -210,9 +210,9 @@ func (a *Agent) aliveNodes() (ids []string) {
 	return ids
 }
 
-// knownAt asks the nodes at the same time for the RPC address at which they know this node. It
+// ownAddrsKnownTo asks the nodes at the same time for the RPC address at which they know this node. It
 // returns the first answers to arrive, at most maxAnswers of them.
-func (a *Agent) knownAt(ctx context.Context, ids []string, maxAnswers int) (addrs []string) {
+func (a *Agent) ownAddrsKnownTo(ctx context.Context, ids []string, maxAnswers int) (addrs []string) {
 	ctx, cancel := context.WithCancel(ctx)
 	answers := make(chan string, len(ids)) // room for all: no goroutine blocks
 	var asking sync.WaitGroup
@@ -246,21 +246,21 @@ func (a *Agent) knownAt(ctx context.Context, ids []string, maxAnswers int) (addr
 // be starting, too. After a conflict, a process looks for longer: its supervisor starts it again
 // and again, also while the other process restarts.
 const (
-	lookFor      = 2 * time.Second
-	lookAgainFor = 30 * time.Second
-	lookEvery    = 200 * time.Millisecond
+	searchTime              = 2 * time.Second
+	searchTimeAfterConflict = 30 * time.Second
+	searchInterval          = 200 * time.Millisecond
 )
 
 // conflictFile names the file that a process writes to its data directory when it ends because of a conflict. The file
 // contains the address of the other process. A later start removes it if it finds no stronger process.
 const conflictFile = "conflict"
 
-// isAtHome returns whether this process starts at the node's last address and has had no
+// isOrdinaryStart returns whether this process starts at the node's last address and has had no
 // conflict. Then it holds the id from the start, and a copy that starts at the same time does
 // not.
-func (a *Agent) isAtHome() bool {
-	kept := a.book.address(a.id)
-	return (kept == "" || kept == a.address(a.id)) && !a.hasConflict()
+func (a *Agent) isOrdinaryStart() bool {
+	saved := a.book.address(a.id)
+	return (saved == "" || saved == a.address(a.id)) && !a.hasConflict()
 }
 
 func (a *Agent) hasConflict() bool {
@@ -284,20 +284,20 @@ func (a *Agent) noteConflict(err error) {
 // of a data directory still knows the node's address, and so do the other nodes. It returns a
 // *membership.ConflictError if another process has the stronger hold.
 func (a *Agent) settle(ctx context.Context) error {
-	places, wait := a.rivalAddrs(ctx), time.Duration(0)
+	addrs, wait := a.rivalAddrs(ctx), time.Duration(0)
 	switch {
 	case a.hasConflict():
-		wait = lookAgainFor
-	case !a.isAtHome():
-		wait = lookFor
+		wait = searchTimeAfterConflict
+	case !a.isOrdinaryStart():
+		wait = searchTime
 	}
 	if wait > 0 {
-		a.logger.Info("another process may have this node's id; looking for it first", "node", a.id, "at", places, "for", wait)
+		a.logger.Info("another process may have this node's id; looking for it first", "node", a.id, "at", addrs, "for", wait)
 	}
-	tick := time.NewTicker(lookEvery)
+	tick := time.NewTicker(searchInterval)
 	defer tick.Stop()
 	for began := time.Now(); ; {
-		if err := a.meet(ctx, places); err != nil {
+		if err := a.findConflict(ctx, addrs); err != nil {
 			return err
 		}
 		if time.Since(began) >= wait {
@@ -322,16 +322,16 @@ func (a *Agent) settle(ctx context.Context) error {
 // rivalAddrs returns where another process with this node's id may be, each as the host:port of
 // RPC.
 func (a *Agent) rivalAddrs(ctx context.Context) (addrs []string) {
-	own, kept := a.address(a.id), a.book.address(a.id)
-	if kept != "" && kept != own {
-		addrs = append(addrs, kept)
+	own, saved := a.address(a.id), a.book.address(a.id)
+	if saved != "" && saved != own {
+		addrs = append(addrs, saved)
 	}
 	if host, _, err := net.SplitHostPort(own); err == nil && !isIP(host) {
 		addrs = append(addrs, own) // the host name may lead to another machine
 	}
-	ctx, cancel := context.WithTimeout(ctx, connectFor)
+	ctx, cancel := context.WithTimeout(ctx, rivalDialTimeout)
 	defer cancel()
-	for _, addr := range a.knownAt(ctx, a.book.others(a.id), 1) { // one answer is enough: all know it from the same gossip
+	for _, addr := range a.ownAddrsKnownTo(ctx, a.book.others(a.id), 1) { // one answer is enough: all nodes share the same gossip
 		if addr != own && !slices.Contains(addrs, addr) {
 			addrs = append(addrs, addr)
 		}
@@ -339,25 +339,25 @@ func (a *Agent) rivalAddrs(ctx context.Context) (addrs []string) {
 	return addrs
 }
 
-// meet asks all addresses at the same time. It returns a *membership.ConflictError if a process
+// findConflict asks all addresses at the same time. It returns a *membership.ConflictError if a process
 // there has the stronger hold on this node's id.
-func (a *Agent) meet(ctx context.Context, places []string) (conflict error) {
-	met := make(chan error, len(places)) // room for all: no goroutine blocks
-	for _, addr := range places {
+func (a *Agent) findConflict(ctx context.Context, addrs []string) (conflict error) {
+	results := make(chan error, len(addrs)) // room for all: no goroutine blocks
+	for _, addr := range addrs {
 		go func() {
-			st := a.answerAt(ctx, addr)
-			if st != nil && st.GetHold() == nil { // the process is of an older version without holds; it runs already
+			st := a.rivalStats(ctx, addr)
+			if st != nil && st.GetHold() == nil { // an older version reports no hold, and counts as settled and oldest
 				st.Hold = &nodev1.Hold{Settled: true, Age: math.MaxUint32}
 			}
 			if st != nil && a.compareTo(st) == membership.Stronger {
-				met <- &membership.ConflictError{ID: a.id, Addr: addr}
+				results <- &membership.ConflictError{ID: a.id, Addr: addr}
 				return
 			}
-			met <- nil
+			results <- nil
 		}()
 	}
-	for range places {
-		if err := <-met; err != nil {
+	for range addrs {
+		if err := <-results; err != nil {
 			conflict = err
 		}
 	}

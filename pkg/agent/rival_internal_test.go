@@ -9,9 +9,9 @@ import (
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 )
 
-// Two processes claim the same node id. They read each other's hold (the strength of the claim) in every possible order,
-// while the holds grow. They never both yield, and in the end one does.
-func TestOneOfTwoGoesOn(t *testing.T) {
+// Two processes claim the same node id. They read each other's hold (the strength of the claim) in every possible
+// order, while the holds grow. They never both yield, and in the end one does.
+func TestExactlyOneOfTwoProcessesYields(t *testing.T) {
 	const (
 		ask1    = iota // the first process reads the hold of the second
 		ask2           // and the other way round
@@ -32,7 +32,7 @@ func TestOneOfTwoGoesOn(t *testing.T) {
 		standing := [2]nodev1.Hold{}
 		var h [2]*hold
 		for i := range h {
-			h[i] = &hold{process: fmt.Sprint(i), look: func() *nodev1.Hold {
+			h[i] = &hold{process: fmt.Sprint(i), measure: func() *nodev1.Hold {
 				return &nodev1.Hold{Term: standing[i].GetTerm(), Index: standing[i].GetIndex(), Age: standing[i].GetAge()}
 			}}
 		}
@@ -71,7 +71,7 @@ func TestOneOfTwoGoesOn(t *testing.T) {
 }
 
 // The fields of a hold decide in this order, whichever process compares them.
-func TestFirmerHold(t *testing.T) {
+func TestOrderOfHolds(t *testing.T) {
 	holds := []*nodev1.Hold{ // each is stronger than the one before
 		{},
 		{Age: 5},
@@ -95,13 +95,13 @@ func TestFirmerHold(t *testing.T) {
 // A process's hold on the id never becomes weaker.
 func TestAHoldNeverShrinks(t *testing.T) {
 	next := &nodev1.Hold{Term: 3, Index: 9}
-	h := &hold{process: "a", look: func() *nodev1.Hold { return &nodev1.Hold{Term: next.GetTerm(), Index: next.GetIndex()} }}
+	h := &hold{process: "a", measure: func() *nodev1.Hold { return &nodev1.Hold{Term: next.GetTerm(), Index: next.GetIndex()} }}
 	require.Equal(t, uint64(9), h.report().GetIndex())
 	next = &nodev1.Hold{} // for example, Raft stops
 	require.Equal(t, uint64(3), h.report().GetTerm())
 	require.Equal(t, uint64(9), h.report().GetIndex())
 	require.True(t, h.hasToYield(&nodev1.Hold{Term: 4}, "b"))
 	next = &nodev1.Hold{Term: 5} // the process sees a higher term after it has yielded
-	require.Equal(t, uint64(3), h.report().GetTerm(), "it has given way")
+	require.Equal(t, uint64(3), h.report().GetTerm(), "the hold does not change after the process has yielded")
 	require.True(t, h.hasToYield(&nodev1.Hold{}, "b"))
 }

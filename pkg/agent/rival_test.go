@@ -22,44 +22,44 @@ import (
 	"github.com/logd-io/logd/pkg/replica/identity"
 )
 
-// copied returns the configuration of a node whose data directory was copied to another machine. If a
+// copyDataDir returns the configuration of a node whose data directory was copied to another machine. If a
 // running node renames a file meanwhile, the copy begins again.
-func (w *world) copied(c config.Node) config.Node {
+func (w *world) copyDataDir(c config.Node) config.Node {
 	w.t.Helper()
 	c.DataDir = filepath.Join(w.t.TempDir(), "copy")
-	testutil.Eventually(w.t, patience, func() error {
+	testutil.Eventually(w.t, timeout, func() error {
 		require.NoError(w.t, os.RemoveAll(c.DataDir))
 		return os.CopyFS(c.DataDir, os.DirFS(filepath.Join(w.dir, c.Name)))
 	})
-	return elsewhere(c)
+	return onOtherHost(c)
 }
 
-// elsewhere returns c with the address of another machine and the same ports.
-func elsewhere(c config.Node) config.Node {
+// onOtherHost returns c with the address of another machine and the same ports.
+func onOtherHost(c config.Node) config.Node {
 	c.BindAddr = testutil.Loopback(c.DataDir + " elsewhere")
 	return c
 }
 
-func conflicts(t *testing.T, n *node) {
+func requireConflict(t *testing.T, n *node) {
 	t.Helper()
 	var conflict *membership.ConflictError
 	select {
 	case err := <-n.ended:
 		require.ErrorAs(t, err, &conflict)
-	case <-time.After(patience):
-		t.Fatal("a second process goes on under the id " + n.ID())
+	case <-time.After(timeout):
+		t.Fatal("a second process keeps running with the id " + n.ID())
 	}
 	require.Equal(t, n.ID(), conflict.ID)
 	require.NoError(t, n.Close())
 }
 
-// alone returns the configuration of a one-node cluster that was ready and has stopped.
-func (w *world) alone() config.Node {
+// stoppedSingleNode returns the configuration of a one-node cluster that was ready and has stopped.
+func (w *world) stoppedSingleNode() config.Node {
 	w.t.Helper()
 	w.heartbeat = 100 * time.Millisecond // no other node can begin an election
 	c := w.config("n1", 1)
 	n := w.start(c)
-	n.until("ready", isReady)
+	n.waitUntil("ready", isReady)
 	n.drain()
 	w.join = nil
 	return c
@@ -67,37 +67,37 @@ func (w *world) alone() config.Node {
 
 // A process starts on a copy of a data directory. The original process continues, whichever of the two
 // hears of the other first.
-func TestACopyEnds(t *testing.T) {
+func TestAProcessOnACopiedDataDirEnds(t *testing.T) {
 	t.Run("the node runs", func(t *testing.T) {
 		w := newWorld(t)
-		c := w.alone()
-		second := w.copied(c)
+		c := w.stoppedSingleNode()
+		second := w.copyDataDir(c)
 		n := w.start(c)
-		n.until("ready", isReady)
-		conflicts(t, w.start(second))
-		n.until("ready", isReady)
+		n.waitUntil("ready", isReady)
+		requireConflict(t, w.start(second))
+		n.waitUntil("ready", isReady)
 	})
 	t.Run("both start at once", func(t *testing.T) {
 		w := newWorld(t)
-		c := w.alone()
-		second := w.copied(c)
+		c := w.stoppedSingleNode()
+		second := w.copyDataDir(c)
 		first, err := agent.Open(c, agent.Deps{Version: "test"})
 		require.NoError(t, err)
 		other, err := agent.Open(second, agent.Deps{Version: "test"})
 		require.NoError(t, err)
 		copied := w.run(other)
 		n := w.run(first)
-		conflicts(t, copied)
-		n.until("ready", isReady)
+		requireConflict(t, copied)
+		n.waitUntil("ready", isReady)
 	})
 	t.Run("the copy starts first", func(t *testing.T) {
 		w := newWorld(t)
-		c := w.alone()
+		c := w.stoppedSingleNode()
 		starting, started := context.WithCancel(t.Context())
 		defer started()
 		var tried atomic.Bool
 		// The copy's first try finds no node. Its second waits for the node, however long that takes to start.
-		copied := w.looking(w.copied(c), func(_ context.Context, network, address string) (net.Conn, error) {
+		copied := w.startSearching(w.copyDataDir(c), func(_ context.Context, network, address string) (net.Conn, error) {
 			if !tried.Swap(true) {
 				return nil, syscall.ECONNREFUSED
 			}
@@ -106,39 +106,39 @@ func TestACopyEnds(t *testing.T) {
 		})
 		n := w.start(c)
 		started()
-		conflicts(t, copied)
-		n.until("ready", isReady)
+		requireConflict(t, copied)
+		n.waitUntil("ready", isReady)
 	})
 	t.Run("the copy does not know where the node was", func(t *testing.T) {
 		w := newWorld(t)
-		c := w.alone()
-		second := w.copied(c)
+		c := w.stoppedSingleNode()
+		second := w.copyDataDir(c)
 		require.NoError(t, os.Remove(filepath.Join(second.DataDir, "peers.json")))
 		n := w.start(c)
-		n.until("ready", isReady)
+		n.waitUntil("ready", isReady)
 		second.RetryJoin = []string{n.GossipAddr()}
-		conflicts(t, w.start(second))
-		n.until("ready", isReady)
+		requireConflict(t, w.start(second))
+		n.waitUntil("ready", isReady)
 	})
 	t.Run("the copy was there first", func(t *testing.T) {
 		w := newWorld(t)
-		c := w.alone()
-		copied := w.start(w.copied(c)) // as a node that has moved
-		copied.until("ready", isReady)
+		c := w.stoppedSingleNode()
+		copied := w.start(w.copyDataDir(c)) // as a node that has moved
+		copied.waitUntil("ready", isReady)
 		c.RetryJoin = []string{copied.GossipAddr()}
-		conflicts(t, w.start(c))
-		copied.until("ready", isReady)
+		requireConflict(t, w.start(c))
+		copied.waitUntil("ready", isReady)
 	})
 }
 
-// looking starts a node, and waits until it searches for the process that used its id before. dial may be nil.
-func (w *world) looking(c config.Node, dial func(context.Context, string, string) (net.Conn, error)) *node {
+// startSearching starts a node, and waits until it searches for the process that used its id before. dial may be nil.
+func (w *world) startSearching(c config.Node, dial func(context.Context, string, string) (net.Conn, error)) *node {
 	w.t.Helper()
 	var log testutil.Log
 	a, err := agent.Open(c, agent.Deps{Version: "test", Dial: dial, Logger: hclog.New(&hclog.LoggerOptions{Output: &log})})
 	require.NoError(w.t, err)
 	n := w.run(a)
-	testutil.Eventually(w.t, patience, func() error {
+	testutil.Eventually(w.t, timeout, func() error {
 		if text := log.String(); !strings.Contains(text, "looking for it first") {
 			return errors.New(text)
 		}
@@ -148,13 +148,13 @@ func (w *world) looking(c config.Node, dial func(context.Context, string, string
 }
 
 // A process can be stopped while it still searches for another process with its id.
-func TestLookingForAnotherProcessEnds(t *testing.T) {
+func TestTheSearchForAnotherProcessCanBeStopped(t *testing.T) {
 	w := newWorld(t)
-	c := w.alone()
-	require.NoError(t, os.WriteFile(filepath.Join(c.DataDir, "conflict"), []byte(elsewhere(c).BindAddr+":8400\n"), 0o600))
-	n := w.looking(c, nil)
+	c := w.stoppedSingleNode()
+	require.NoError(t, os.WriteFile(filepath.Join(c.DataDir, "conflict"), []byte(onOtherHost(c).BindAddr+":8400\n"), 0o600))
+	n := w.startSearching(c, nil)
 	n.drain()
-	require.FileExists(t, filepath.Join(c.DataDir, "conflict"), "it has looked to the end")
+	require.FileExists(t, filepath.Join(c.DataDir, "conflict"), "an interrupted search keeps the conflict file")
 }
 
 // A node that was killed starts at another address within seconds.
@@ -163,10 +163,10 @@ func TestAKilledNodeMoves(t *testing.T) {
 	w.heartbeat = 100 * time.Millisecond
 	c := w.config("n1", 1)
 	n := w.start(c)
-	n.until("ready", isReady)
+	n.waitUntil("ready", isReady)
 	n.crash()
-	n = w.start(elsewhere(c))
-	n.until("ready", isReady)
+	n = w.start(onOtherHost(c))
+	n.waitUntil("ready", isReady)
 }
 
 // In a cluster of three, the data directory of each node is copied. Processes that start on the copies exit, even while
@@ -182,28 +182,28 @@ func TestCopiesInACluster(t *testing.T) {
 		nodes = append(nodes, w.start(configs[name]))
 	}
 	for _, n := range nodes {
-		n.until("ready", isReady)
+		n.waitUntil("ready", isReady)
 	}
 	leader := leaderOf(t, nodes...)
 	term := leader.View().Term
 	copies := make([]config.Node, len(nodes))
 	for i, n := range nodes {
-		copies[i] = w.copied(configs[identity.NameOf(n.ID())])
+		copies[i] = w.copyDataDir(configs[identity.NameOf(n.ID())])
 	}
 	for i, n := range nodes {
 		if n != leader {
 			n.drain()
-			conflicts(t, w.start(copies[0]))
+			requireConflict(t, w.start(copies[0]))
 			nodes[i] = w.start(configs[identity.NameOf(n.ID())])
-			nodes[i].until("ready", isReady)
+			nodes[i].waitUntil("ready", isReady)
 			break
 		}
 	}
 	for _, c := range copies {
-		conflicts(t, w.start(c))
+		requireConflict(t, w.start(c))
 	}
 	for _, n := range nodes {
-		n.until("ready", isReady)
+		n.waitUntil("ready", isReady)
 	}
 	require.Equal(t, term, leaderOf(t, nodes...).View().Term)
 }

@@ -35,14 +35,14 @@ func (a *Agent) Run(ctx context.Context) error {
 
 	g, life := errgroup.WithContext(life)
 	fatal := make(chan error, 1) // capacity 1: only the first error of g gets there
-	part := func(name string, run func(context.Context) error) {
+	startPart := func(name string, run func(context.Context) error) {
 		g.Go(func() error {
 			err := run(life)
 			if life.Err() != nil {
-				return nil //nolint:nilerr // it was asked to end
+				return nil //nolint:nilerr // the part was cancelled
 			}
 			if err == nil {
-				err = errors.New("it ended by itself")
+				err = errors.New("stopped unexpectedly")
 			}
 			err = fmt.Errorf("%s: %w", name, err)
 			if f := (*replica.FatalError)(nil); errors.As(err, &f) {
@@ -51,14 +51,14 @@ func (a *Agent) Run(ctx context.Context) error {
 			return err
 		})
 	}
-	if a.isAtHome() {
+	if a.isOrdinaryStart() {
 		a.hold.settle() // before another process can ask for the hold
 	}
-	// The parts that use the node's id begin once settle has found that it belongs to this
+	// The parts that use the node's id begin once settle has found that the id belongs to this
 	// process.
 	settled := make(chan struct{})
-	member := func(name string, run func(context.Context) error) {
-		part(name, func(life context.Context) error {
+	startWhenSettled := func(name string, run func(context.Context) error) {
+		startPart(name, func(life context.Context) error {
 			select {
 			case <-settled:
 				return run(life)
@@ -67,7 +67,7 @@ func (a *Agent) Run(ctx context.Context) error {
 			}
 		})
 	}
-	part("identity", func(life context.Context) error {
+	startPart("identity", func(life context.Context) error {
 		if err := a.settle(life); err != nil {
 			return err
 		}
@@ -75,25 +75,25 @@ func (a *Agent) Run(ctx context.Context) error {
 		<-life.Done()
 		return nil
 	})
-	member("replica", a.replica.Run)                       // the replicated log
-	member("gossip", a.gossip.Run)                         // finds the other members
-	part("admin server", a.admin.Run)                      // serves probes and metrics
-	part("observer", (&observer{Agent: a}).run)            // collects events for people
-	context.AfterFunc(life, func() { _ = a.page.Close() }) // otherwise its streams delay the end of the admin server
-	part("data_dir", a.watchDir)                           // ends the node if its directory is replaced
-	part("certificates", a.certs.Run)                      // reloads them when their files change
-	member("autopilot", a.pilot.Run)                       // promotes and removes servers
-	part("acl", a.authz.Run)                               // reloads the policy when its files change
-	member("membership", a.follow)                         // saves addresses and updates tags
-	member("gossip's memory", a.forget)                    // forgets removed nodes
-	member("cluster", a.enter)                             // begins or joins a cluster
-	member("topic blocks", a.declare)                      // creates the declared topics
-	part("table of topics", a.topics.Run)                  // lists topics for the page
+	startWhenSettled("replica", a.replica.Run)               // the replicated log
+	startWhenSettled("gossip", a.gossip.Run)                 // finds the other members
+	startPart("admin server", a.admin.Run)                   // serves probes and metrics
+	startPart("observer", (&observer{Agent: a}).run)         // collects events for the admin page
+	context.AfterFunc(life, func() { _ = a.page.Close() })   // otherwise its streams delay the end of the admin server
+	startPart("data_dir", a.watchDir)                        // ends the node if its directory is replaced
+	startPart("certificates", a.certs.Run)                   // reloads them when their files change
+	startWhenSettled("autopilot", a.pilot.Run)               // promotes and removes servers
+	startPart("acl", a.authz.Run)                            // reloads the policy when its files change
+	startWhenSettled("membership", a.syncGossip)             // saves addresses and updates tags
+	startWhenSettled("gossip cleanup", a.forgetRemovedNodes) // forgets removed nodes
+	startWhenSettled("cluster", a.enterCluster)              // begins or joins a cluster
+	startWhenSettled("topic blocks", a.declare)              // creates the declared topics
+	startPart("table of topics", a.topics.Run)               // lists topics for the page
 	if a.registrar != nil {
-		part("readiness", a.tellReady)     // tells the registrar whether this node is ready
-		part("registrar", a.registrar.Run) // registers this node in ZooKeeper
+		startPart("readiness", a.reportReadiness) // tells the registrar whether this node is ready
+		startPart("registrar", a.registrar.Run)   // registers this node in ZooKeeper
 	}
-	part("RPC server", func(life context.Context) error {
+	startPart("RPC server", func(life context.Context) error {
 		return a.serve(ctx, life, func() { end(nil) })
 	})
 	err := waitAll(g.Wait, fatal)
@@ -122,7 +122,7 @@ func waitAll(wait func() error, fatal <-chan error) error {
 		timer := time.NewTimer(fatalWait)
 		defer timer.Stop()
 		select {
-		case <-ended: //nolint:errcheck // the fatal error says more
+		case <-ended: //nolint:errcheck // the fatal error is more informative
 		case <-timer.C:
 		}
 		return err
@@ -175,8 +175,8 @@ func (a *Agent) handOver(ctx context.Context) {
 	}
 }
 
-// follow updates the address book from gossip, and this node's tags from the replica.
-func (a *Agent) follow(ctx context.Context) error {
+// syncGossip updates the address book from gossip, and this node's tags from the replica.
+func (a *Agent) syncGossip(ctx context.Context) error {
 	for {
 		gossip, raft := a.gossip.Changes(), a.replica.Changes()
 		if err := a.book.learn(a.gossip.Members()); err != nil {

@@ -29,7 +29,7 @@ var damages = map[string]func(text []byte) []byte{
 	"too long":          func(b []byte) []byte { return append(b, bytes.Repeat([]byte("0"), 2<<20)...) },
 	"missing":           func([]byte) []byte { return nil },
 	"a byte-order mark": func(b []byte) []byte { return append([]byte("\ufeff"), b...) },
-	"ends of DOS":       func(b []byte) []byte { return bytes.ReplaceAll(b, []byte("\n"), []byte("\r\n")) },
+	"CRLF line ends":    func(b []byte) []byte { return bytes.ReplaceAll(b, []byte("\n"), []byte("\r\n")) },
 }
 
 // stoppedNode is a node that was ready and has stopped, whose directory can be copied.
@@ -43,14 +43,14 @@ func (w *world) stoppedNode() stoppedNode {
 	c := w.config("n1", 1)
 	c.Log.SegmentSize = 64 << 10
 	n := w.start(c)
-	n.until("ready", isReady)
+	n.waitUntil("ready", isReady)
 	s := stoppedNode{c, n.ID(), n.View().ClusterID}
 	n.drain()
 	return s
 }
 
-// copied copies the data directory, lets the callback modify the copy, and returns a configuration for the copy.
-func (s stoppedNode) copied(t *testing.T, change func(dir string)) config.Node {
+// modifiedCopy copies the data directory, lets the callback modify the copy, and returns a configuration for the copy.
+func (s stoppedNode) modifiedCopy(t *testing.T, change func(dir string)) config.Node {
 	t.Helper()
 	c := s.Node
 	c.DataDir = filepath.Join(t.TempDir(), "data")
@@ -59,8 +59,8 @@ func (s stoppedNode) copied(t *testing.T, change func(dir string)) config.Node {
 	return c
 }
 
-// opens opens the node, requires that its identity is unchanged, and returns its warnings.
-func (s stoppedNode) opens(t *testing.T, c config.Node) string {
+// requireOpens opens the node, requires that its identity is unchanged, and returns its warnings.
+func (s stoppedNode) requireOpens(t *testing.T, c config.Node) string {
 	t.Helper()
 	var log bytes.Buffer
 	a, err := agent.Open(c, agent.Deps{Logger: hclog.New(&hclog.LoggerOptions{Output: &log, Level: hclog.Warn})})
@@ -101,12 +101,12 @@ func TestSmallFiles(t *testing.T) {
 	for _, file := range files {
 		for what, how := range damages {
 			t.Run(file+"/"+what, func(t *testing.T) {
-				c := s.copied(t, func(dir string) { damage(t, filepath.Join(dir, file), how) })
-				first := s.opens(t, c)
+				c := s.modifiedCopy(t, func(dir string) { damage(t, filepath.Join(dir, file), how) })
+				first := s.requireOpens(t, c)
 				if file == "node-id" || file == "raft/cluster-id" {
-					harmless := what == "a byte-order mark" || what == "ends of DOS"
+					harmless := what == "a byte-order mark" || what == "CRLF line ends"
 					require.Equal(t, !harmless, strings.Contains(first, "has been restored from other files"), "%s", first)
-					require.NotContains(t, s.opens(t, c), "has been restored")
+					require.NotContains(t, s.requireOpens(t, c), "has been restored")
 				}
 			})
 		}
@@ -116,10 +116,10 @@ func TestSmallFiles(t *testing.T) {
 // A file that forbids a node to start still does so when it is damaged, and the error says what to do.
 func TestDamagedFilesThatForbidAStart(t *testing.T) {
 	s := newWorld(t).stoppedNode()
-	for file, does := range map[string]string{"diverged": "start it with an empty data_dir", "unfinished": "run logd recover again"} {
+	for file, advice := range map[string]string{"diverged": "start it with an empty data_dir", "unfinished": "run logd recover again"} {
 		for what, how := range damages {
 			t.Run(file+"/"+what, func(t *testing.T) {
-				c := s.copied(t, func(dir string) {
+				c := s.modifiedCopy(t, func(dir string) {
 					name := filepath.Join(dir, "raft", file)
 					require.NoError(t, os.WriteFile(name, []byte("{\"node\": \"n1\", \"index\": 7\n"), 0o600))
 					damage(t, name, how)
@@ -131,30 +131,30 @@ func TestDamagedFilesThatForbidAStart(t *testing.T) {
 					return
 				}
 				require.ErrorContains(t, err, file)
-				require.ErrorContains(t, err, does)
+				require.ErrorContains(t, err, advice)
 			})
 		}
 	}
 }
 
 // A node refuses to guess an id or a cluster that its files leave uncertain, and the error says what to do.
-func TestNamesThatCannotBeKnown(t *testing.T) {
+func TestAnUncertainNodeIDIsNotGuessed(t *testing.T) {
 	s := newWorld(t).stoppedNode()
 	remove := func(dir string, names ...string) {
 		for _, name := range names {
 			require.NoError(t, os.Remove(filepath.Join(dir, name)))
 		}
 	}
-	refuses := func(what string, says []string, change func(dir string)) {
+	refuses := func(what string, wantParts []string, change func(dir string)) {
 		t.Run(what, func(t *testing.T) {
-			c := s.copied(t, change)
+			c := s.modifiedCopy(t, change)
 			_, err := agent.Open(c, agent.Deps{})
-			for _, text := range says {
+			for _, text := range wantParts {
 				require.ErrorContains(t, err, text)
 			}
 		})
 	}
-	book := func(dir string, ids ...string) {
+	writePeers := func(dir string, ids ...string) {
 		text := "{"
 		for i, id := range ids {
 			text += fmt.Sprintf("%.*s%q: \"127.0.0.1:1\"", min(i, 1), ",", id)
@@ -164,23 +164,23 @@ func TestNamesThatCannotBeKnown(t *testing.T) {
 	refuses("only the log names the node", []string{s.id, "logd members", "node-id", "remove all of data_dir"}, func(dir string) {
 		remove(dir, "node-id", "addrs.json", "promise", "peers.json", "raft/raft-state")
 	})
-	refuses("it has replaced another of its name", []string{s.id, "n1.00000000", "node-id"}, func(dir string) {
+	refuses("the node has replaced another with the same name", []string{s.id, "n1.00000000", "node-id"}, func(dir string) {
 		remove(dir, "node-id", "addrs.json", "promise")
-		book(dir, s.id, "n1.00000000")
+		writePeers(dir, s.id, "n1.00000000")
 	})
-	t.Run("one that was written before addrs.json had the id", func(t *testing.T) {
-		s.opens(t, s.copied(t, func(dir string) {
+	t.Run("without addrs.json, the promise gives the id", func(t *testing.T) {
+		s.requireOpens(t, s.modifiedCopy(t, func(dir string) {
 			remove(dir, "node-id", "addrs.json")
-			book(dir, s.id, "n1.00000000")
+			writePeers(dir, s.id, "n1.00000000")
 		}))
 	})
-	t.Run("one that joined then", func(t *testing.T) {
-		s.opens(t, s.copied(t, func(dir string) {
+	t.Run("without addrs.json and a promise, peers.json gives the id", func(t *testing.T) {
+		s.requireOpens(t, s.modifiedCopy(t, func(dir string) {
 			remove(dir, "node-id", "addrs.json", "promise")
-			book(dir, s.id, "n2.00000000")
+			writePeers(dir, s.id, "n2.00000000")
 		}))
 	})
-	t.Run("a node without state is a new one without its id", func(t *testing.T) {
+	t.Run("a node without state gets a new id if node-id is missing", func(t *testing.T) {
 		w := newWorld(t)
 		c := w.config("n1", 0)
 		a, err := agent.Open(c, agent.Deps{})

@@ -86,7 +86,7 @@ func (a *Agent) status() Status {
 		ID: a.id, Version: a.deps.Version, ClusterID: v.ClusterID, State: string(v.State), Term: v.Term, LeaderID: v.LeaderID, Unreached: v.Unreached,
 		Reasons: append([]string{}, a.NotReady()...), Position: uint64(st.Next), Topics: a.topicsStatus(), LogBytes: st.LogBytes,
 		Damaged: st.Damaged, Repairs: a.replica.WaitsFor(), Scrubbed: st.Scrub.Bytes, Scrubs: st.Scrub.Passes,
-		DiskFree: st.DiskFree, DiskLow: st.DiskLow, Addrs: a.addrs, Member: a.member(), Members: []Member{},
+		DiskFree: st.DiskFree, DiskLow: st.DiskLow, Addrs: a.addrs, Member: a.registeredPath(), Members: []Member{},
 	}
 	s.Lowest, s.Next = a.defaultOffsets()
 	s.Ready = len(s.Reasons) == 0
@@ -111,12 +111,12 @@ func setOldIDs(members []Member, configured []replica.Peer) {
 	for _, m := range members {
 		alive[m.ID] = m.State == membership.Alive.String()
 	}
-	in := func(id string) bool {
+	isConfigured := func(id string) bool {
 		return slices.ContainsFunc(configured, func(p replica.Peer) bool { return p.ID == id })
 	}
 	for i := range members {
 		m := &members[i]
-		if m.Role != string(membership.RoleStorage) || !alive[m.ID] || in(m.ID) {
+		if m.Role != string(membership.RoleStorage) || !alive[m.ID] || isConfigured(m.ID) {
 			continue
 		}
 		for _, p := range configured {
@@ -132,7 +132,7 @@ func (a *Agent) NotReady() []string {
 	v := a.replica.View()
 	switch {
 	case v.ClusterID == "" || !a.replica.HasState() && v.State != replica.StateIdle:
-		return []string{"in no cluster yet: " + a.waiting()}
+		return []string{"in no cluster yet: " + a.currentWaitReason()}
 	case v.Draining:
 		return []string{"draining"}
 	case v.State == replica.StateIdle && a.replica.WaitsFor() != "":
@@ -144,7 +144,7 @@ func (a *Agent) NotReady() []string {
 				"start with an empty directory. Otherwise use that node's certificate, or import the backup with -name %[2]s", p.ID, identity.NameOf(a.id))}
 		}
 	}
-	if why := a.refused.Load(); why != nil {
+	if why := a.removalReason.Load(); why != nil {
 		return []string{"not part of the cluster any more: " + *why}
 	}
 	if !v.Ready && v.LeaderID != "" && slices.Contains(v.Unreached, v.LeaderID) {
@@ -156,8 +156,8 @@ func (a *Agent) NotReady() []string {
 	return nil
 }
 
-// notCounting returns the reasons why this node does not count for the majority that acknowledges records.
-func (a *Agent) notCounting() []string {
+// notVoterReasons returns the reasons why this node does not count for the majority that acknowledges records.
+func (a *Agent) notVoterReasons() []string {
 	switch {
 	case !slices.ContainsFunc(a.replica.View().Peers, func(p replica.Peer) bool { return p.ID == a.id && p.Voter }):
 		return []string{"does not vote yet"}

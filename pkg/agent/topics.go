@@ -12,16 +12,16 @@ import (
 	"github.com/logd-io/logd/pkg/replica/catalog"
 )
 
-// A warning begins at warnPercent of a limit and ends below calmPercent, so that it does not come
-// and go with each segment.
+// A warning begins at warnPercent of a limit and ends below clearPercent, so that it does not flap
+// with each segment.
 const (
-	warnPercent = 80
-	calmPercent = 75
+	warnPercent  = 80
+	clearPercent = 75
 )
 
-// troubledChecks is how many checks in a row must find the nodes' settings in disagreement before the leader warns. The
-// leader learns that other nodes have reloaded their settings only with their next report.
-const troubledChecks = 3
+// checksBeforeWarning is how many checks in a row must find the nodes' settings in disagreement before the leader
+// warns. The leader learns that other nodes have reloaded their settings only with their next report.
+const checksBeforeWarning = 3
 
 // unknownRoom stands for the space on a disk that cannot be measured.
 const unknownRoom = 1 << 56
@@ -29,20 +29,20 @@ const unknownRoom = 1 << 56
 // topicUsage says how near the topics are to their limits. It is immutable once published.
 type topicUsage struct {
 	catalog.Usage
-	pinner     string            // the topic with its own age that holds most disk space; empty: none has records
-	pinned     uint64            // the bytes that it holds, which retain cannot free
-	room       uint64            // the bytes that the log may take
-	roomBy     string            // the name of the limit that determines room
-	undeclared string            // why a topic block is not in force; empty: all are, or this node does not lead
-	differing  string            // the warning that voters have other retention settings; empty: all agree
-	troubled   int               // for how many checks in a row u.undeclared or u.differing was set
-	warnings   map[string]string // by the kind of their event
+	pinningTopic string            // the topic with its own age that holds most disk space; empty: none has records
+	pinned       uint64            // the bytes that this topic holds, which retain cannot free
+	room         uint64            // the bytes that the log may take
+	limitName    string            // the name of the limit that determines room
+	undeclared   string            // why a topic block is not in force; empty: all are, or this node does not lead
+	differing    string            // the warning that voters have other retention settings; empty: all agree
+	failedChecks int               // for how many checks in a row u.undeclared or u.differing was set
+	warnings     map[string]string // by the kind of their event
 }
 
 // measureTopics returns the usage of this moment, without warnings.
 func (a *Agent) measureTopics() *topicUsage {
 	topics, st := a.replica.Topics(), a.replica.Stats()
-	u := &topicUsage{Usage: topics.Usage(), roomBy: "the disk", differing: a.retentionWarning()}
+	u := &topicUsage{Usage: topics.Usage(), limitName: "the disk", differing: a.retentionWarning()}
 	u.MaxTopics = cmp.Or(u.MaxTopics, int(a.replica.TopicLimits().Max))
 	u.room = unknownRoom
 	if st.DiskReserve != 0 { // the disk has been measured; DiskFree includes the log's unused space
@@ -50,9 +50,9 @@ func (a *Agent) measureTopics() *topicUsage {
 		u.room = max(uint64(max(log.Bytes-log.Unused, 0))+st.DiskFree, st.DiskReserve) - st.DiskReserve
 	}
 	if size := uint64(a.live.Load().Retain.Size); size != 0 && size < u.room {
-		u.room, u.roomBy = size, "retain.size"
+		u.room, u.limitName = size, "retain.size"
 	}
-	if why := a.undeclared.Load(); why != nil {
+	if why := a.declareFailure.Load(); why != nil {
 		u.undeclared = *why
 	} else if kept := a.keptByOthers(); len(kept) > 0 {
 		u.undeclared = fmt.Sprintf("retention is paused for topic %q and all others of its age: this leader lacks the longer retain_age of other voters", kept[0].Name)
@@ -69,26 +69,26 @@ func (a *Agent) measureTopics() *topicUsage {
 	}
 	if oldest != nil {
 		extent, _ := topics.Extent(*oldest) // zero if the index is damaged, which has an alarm of its own
-		u.pinner, u.pinned = oldest.Name, extent.Held
+		u.pinningTopic, u.pinned = oldest.Name, extent.Held
 	}
 	return u
 }
 
-// lookAtTopics sets the warnings of u, publishes it, and reports the warnings that begin or end.
-func (a *Agent) lookAtTopics(u *topicUsage) {
+// observeTopics sets the warnings of u, publishes it, and reports the warnings that begin or end.
+func (a *Agent) observeTopics(u *topicUsage) {
 	was := a.usage.Load().warnings
 	u.warnings = map[string]string{}
-	check := func(kind string, used, limit uint64, warning, over string) {
+	check := func(kind string, used, limit uint64, warning, allClear string) {
 		switch warned := was[kind] != ""; {
 		case used > 0 && !warned && 100*float64(used) >= warnPercent*float64(limit):
 			u.warnings[kind] = warning
 			a.logger.Warn(warning, "node", a.id)
 			a.events.Addf(kind, events.Warning, a.id, "%s", warning)
-		case used > 0 && warned && 100*float64(used) >= calmPercent*float64(limit):
+		case used > 0 && warned && 100*float64(used) >= clearPercent*float64(limit):
 			u.warnings[kind] = warning
 		case warned:
-			a.logger.Info(over, "node", a.id)
-			a.events.Addf(kind+"_over", events.Info, a.id, "%s", over)
+			a.logger.Info(allClear, "node", a.id)
+			a.events.Addf(kind+"_over", events.Info, a.id, "%s", allClear)
 		}
 	}
 	check("topics_max", uint64(u.Topics), uint64(u.MaxTopics),
@@ -99,12 +99,12 @@ func (a *Agent) lookAtTopics(u *topicUsage) {
 		"the state of topics, cursors and queues is well below its limit again")
 	check("topic_pins", u.pinned, u.room,
 		fmt.Sprintf("topic %q holds %s that retain cannot free, and %s allows %s: shorten the topic's age, or give the log more space",
-			u.pinner, bytesize.Text(u.pinned), u.roomBy, bytesize.Text(u.room)),
+			u.pinningTopic, bytesize.Text(u.pinned), u.limitName, bytesize.Text(u.room)),
 		"topics with an age of their own leave the log enough space again")
 	if u.undeclared != "" || u.differing != "" {
-		u.troubled = a.usage.Load().troubled + 1
+		u.failedChecks = a.usage.Load().failedChecks + 1
 	}
-	if u.troubled < troubledChecks {
+	if u.failedChecks < checksBeforeWarning {
 		u.undeclared, u.differing = "", ""
 	}
 	check("topic_block", u.blocksFailing(), 1, u.undeclared, "this node has no topic block left to apply")

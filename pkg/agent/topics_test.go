@@ -28,16 +28,16 @@ type operatedNode struct {
 	cfg           config.Node
 	saved         atomic.Pointer[config.Node] // what a reload reads
 	log           testutil.Log
-	ahead         atomic.Int64 // how far its clock is ahead
+	clockSkew     atomic.Int64 // how far its clock is ahead
 	admin, client logv1.TopicsClient
 }
 
 func (w *world) operate(c config.Node) *operatedNode {
-	o := &operatedNode{cfg: c, ctx: testutil.Context(w.t, patience)}
+	o := &operatedNode{cfg: c, ctx: testutil.Context(w.t, timeout)}
 	a, err := agent.Open(c, agent.Deps{
 		Logger: hclog.New(&hclog.LoggerOptions{Output: &o.log}),
 		Load:   func() (config.Node, error) { return *o.saved.Load(), nil },
-		Clock:  func() time.Time { return time.Now().Add(time.Duration(o.ahead.Load())) },
+		Clock:  func() time.Time { return time.Now().Add(time.Duration(o.clockSkew.Load())) },
 	})
 	require.NoError(w.t, err)
 	o.node = w.run(a)
@@ -64,10 +64,10 @@ func (o *operatedNode) write(topic string, records, size int) {
 	}
 }
 
-// lists waits until the topics equal want, each as "name lowest-next age".
-func (o *operatedNode) lists(want ...string) {
+// awaitTopics waits until the topics equal want, each as "name lowest-next age".
+func (o *operatedNode) awaitTopics(want ...string) {
 	o.t.Helper()
-	testutil.Eventually(o.t, patience, func() error {
+	testutil.Eventually(o.t, timeout, func() error {
 		resp, err := o.admin.ListTopics(o.ctx, &logv1.ListTopicsRequest{})
 		var got []string
 		for _, t := range resp.GetTopics() {
@@ -84,10 +84,10 @@ func (o *operatedNode) get(path string) string {
 	return testutil.Get(o.ctx, o.t, "http://"+o.AdminAddr()+path).Body
 }
 
-// shows waits until the admin server's answer matches all patterns.
-func (o *operatedNode) shows(path string, patterns ...string) {
+// awaitPage waits until the admin server's answer matches all patterns.
+func (o *operatedNode) awaitPage(path string, patterns ...string) {
 	o.t.Helper()
-	testutil.Eventually(o.t, patience/2, func() error {
+	testutil.Eventually(o.t, timeout/2, func() error {
 		body := o.get(path)
 		for _, p := range patterns {
 			if !regexp.MustCompile(p).MatchString(body) {
@@ -105,7 +105,7 @@ func TestTheLeaderAppliesTopicBlocks(t *testing.T) {
 	c.Topics.Create = false
 	c.Declared = []config.Topic{{Name: "audit", RetainAge: 24 * time.Hour}, {Name: "orders"}}
 	o := w.operate(c)
-	o.lists("audit 0-0 24h", "default 0-0 0h", "orders 0-0 0h")
+	o.awaitTopics("audit 0-0 24h", "default 0-0 0h", "orders 0-0 0h")
 	_, err := o.client.Produce(o.ctx, &logv1.TopicProduceRequest{Topic: "ordres", Record: &logv1.Record{}})
 	require.Equal(t, apierr.ReasonTopicNotFound, apierr.ReasonOf(err), err)
 
@@ -114,25 +114,25 @@ func TestTheLeaderAppliesTopicBlocks(t *testing.T) {
 	_, err = o.admin.SetTopic(o.ctx, &logv1.SetTopicRequest{Topic: "audit", RetainSeconds: new(uint64(9 * 3600))})
 	require.ErrorContains(t, err, "would undo this: change retain_age")
 	_, err = o.admin.SetTopic(o.ctx, &logv1.SetTopicRequest{Topic: "orders", RetainSeconds: new(uint64(9 * 3600))})
-	require.NoError(t, err, "its block has no age")
-	o.lists("audit 0-0 24h", "default 0-0 0h", "orders 0-0 9h")
+	require.NoError(t, err, "the topic block of orders sets no age")
+	o.awaitTopics("audit 0-0 24h", "default 0-0 0h", "orders 0-0 9h")
 
-	const told = "this change of retain_age deletes records"
+	const warning = "this change of retain_age deletes records"
 	o.write("orders", 4, 1)
 	o.write("audit", 3, 1)
-	o.ahead.Store(int64(2 * time.Hour))
+	o.clockSkew.Store(int64(2 * time.Hour))
 	o.write("audit", 2, 1)
 	o.cfg.Declared = []config.Topic{{Name: "audit", RetainAge: 3 * time.Hour}}
 	o.reload()
-	o.lists("audit 0-5 3h", "default 0-0 0h", "orders 0-4 9h")
-	require.Empty(t, o.log.With(told))
+	o.awaitTopics("audit 0-5 3h", "default 0-0 0h", "orders 0-4 9h")
+	require.Empty(t, o.log.With(warning))
 
 	o.cfg.Declared = []config.Topic{{Name: "audit", RetainAge: time.Hour}}
 	o.reload()
-	o.lists("audit 3-5 1h", "default 0-0 0h", "orders 0-4 9h")
-	require.Len(t, o.log.With(told), 1)
-	require.Contains(t, o.log.With(told)[0], "topic=audit records=3 lowest=0 lowest_after=3 left=2")
-	o.shows("/", "a change of retain_age deletes 3 records")
+	o.awaitTopics("audit 3-5 1h", "default 0-0 0h", "orders 0-4 9h")
+	require.Len(t, o.log.With(warning), 1)
+	require.Contains(t, o.log.With(warning)[0], "topic=audit records=3 lowest=0 lowest_after=3 left=2")
+	o.awaitPage("/", "a change of retain_age deletes 3 records")
 }
 
 // One reload shortens retain.age and gives a topic a longer age of its own. That age cannot take effect while a member
@@ -145,7 +145,7 @@ func TestRetainWaitsForADeclaredAge(t *testing.T) {
 		all = append(all, w.operate(w.config(fmt.Sprint("n", i), 3)))
 	}
 	for _, o := range all {
-		o.until("ready", isReady)
+		o.waitUntil("ready", isReady)
 	}
 	all[2].drain()
 	w.produce("keep me", all[0].node, all[1].node)
@@ -155,7 +155,7 @@ func TestRetainWaitsForADeclaredAge(t *testing.T) {
 	}
 	all[0].reload()
 	all[1].reload()
-	testutil.Eventually(t, patience, func() error {
+	testutil.Eventually(t, timeout, func() error {
 		if regexp.MustCompile(`is not in force: .*` + all[2].ID()).MatchString(all[0].get("/api/status") + all[1].get("/api/status")) {
 			return nil
 		}
@@ -163,7 +163,7 @@ func TestRetainWaitsForADeclaredAge(t *testing.T) {
 	})
 	all[2] = w.operate(all[2].cfg)
 	asked := 0
-	testutil.Eventually(t, patience, func() error {
+	testutil.Eventually(t, timeout, func() error {
 		asked++
 		o := all[asked%3]
 		_, _ = o.client.Produce(o.ctx, &logv1.TopicProduceRequest{Topic: "brief", Record: &logv1.Record{}}) // only the leader takes it
@@ -182,8 +182,8 @@ func TestTheOperatorSeesTopicsAndTheirLimits(t *testing.T) {
 	c.Log.SegmentSize, c.Retain.Size = 64*config.KiB, 2*config.MiB
 	c.Topics.Max, c.Topics.Metrics = 5, []string{"orders", "missing"}
 	o := w.operate(c)
-	o.until("ready", isReady)
-	o.shows("/metrics", `\nlogd_topics_enabled 0\n`, `\nlogd_topics 0\n`, `\nlogd_topics_limit 5\n`)
+	o.waitUntil("ready", isReady)
+	o.awaitPage("/metrics", `\nlogd_topics_enabled 0\n`, `\nlogd_topics 0\n`, `\nlogd_topics_limit 5\n`)
 
 	_, err := o.admin.CreateTopic(o.ctx, &logv1.CreateTopicRequest{Topic: "audit", RetainSeconds: 3600})
 	require.NoError(t, err)
@@ -191,18 +191,18 @@ func TestTheOperatorSeesTopicsAndTheirLimits(t *testing.T) {
 		o.write(topic, 1, 10)
 	}
 	o.write("orders", 28, 62_000) // 83 % of retain.size
-	o.shows("/api/status", `"next_offset": ?1,`, `"position": ?32,`, `"holds_most": ?"audit"`)
-	o.shows("/", `(?s)data-key="orders".*>28<.*>1\.7 MiB<.*data-key="b".*data-key="default".*data-key="audit"`, `before position 32`,
+	o.awaitPage("/api/status", `"next_offset": ?1,`, `"position": ?32,`, `"holds_most": ?"audit"`)
+	o.awaitPage("/", `(?s)data-key="orders".*>28<.*>1\.7 MiB<.*data-key="b".*data-key="default".*data-key="audit"`, `before position 32`,
 		`class="why">4 of at most 5 topics exist.*audit\S* holds 1\.\d MiB .*retain.size allows 2.0 MiB`, `Warning.*4 of at most 5`, `Warning.*audit\S* holds`)
-	o.shows("/metrics", `\nlogd_topics 4\n`, `\nlogd_topic_records_total{topic="orders"} 28\n`, `\nlogd_topics_pinned_bytes 1\.\d+e\+06`)
+	o.awaitPage("/metrics", `\nlogd_topics 4\n`, `\nlogd_topic_records_total{topic="orders"} 28\n`, `\nlogd_topics_pinned_bytes 1\.\d+e\+06`)
 	require.NotRegexp(t, `topic="(audit|missing)"`, o.get("/metrics"))
 
 	_, err = o.admin.SetTopic(o.ctx, &logv1.SetTopicRequest{Topic: "audit", RetainSeconds: new(uint64(0))})
 	require.NoError(t, err)
 	o.cfg.Topics.Max, o.cfg.Topics.Metrics = 100, []string{"audit"}
 	o.reload()
-	o.shows("/", "well within their limits", "well below topics.max again", "enough space again")
-	o.shows("/metrics", `\nlogd_topics_limit 100\n`, `topic="audit"`)
+	o.awaitPage("/", "well within their limits", "well below topics.max again", "enough space again")
+	o.awaitPage("/metrics", `\nlogd_topics_limit 100\n`, `topic="audit"`)
 	require.NotContains(t, o.get("/metrics"), `topic="orders"`)
 	require.Len(t, o.log.With("4 of at most 5"), 1)
 	require.Len(t, o.log.With(`topic "audit" holds`), 1)

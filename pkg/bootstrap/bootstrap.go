@@ -39,7 +39,7 @@ type Asker interface {
 // Replica is the part of this node's Raft that bootstrap uses.
 type Replica interface {
 	HasState() bool
-	// Bind durably binds the node to the cluster. To repeat it is harmless.
+	// Bind durably binds the node to the cluster. A repeated call is harmless.
 	Bind(uuid string) error
 	Bootstrap(ctx context.Context, uuid string, servers []string) error
 	Changes() <-chan struct{} // closed at the next change, also of HasState
@@ -60,12 +60,12 @@ type Config struct {
 	// Bound returns the uuid this node is bound to, "" for none; nil: always "".
 	Bound func() string
 
-	Retry   time.Duration // between two rounds of questions; 0: 500 ms. After a refusal, ten times as long
+	Retry   time.Duration // between two rounds of requests; 0: 500 ms. After a refusal, ten times as long
 	Settle  time.Duration // how long there may be too many candidates before Run reports it; 0: 10 s
 	NewUUID func() string // nil: random
-	// Say is called whenever Run's reason for waiting changes. It must not block. It may be nil.
-	Say    func(what string)
-	Logger hclog.Logger // nil: quiet
+	// OnWaitReason is called whenever Run's reason for waiting changes. It must not block. It may be nil.
+	OnWaitReason func(reason string)
+	Logger       hclog.Logger // nil: quiet
 }
 
 // Bootstrap is one node's part in beginning a cluster.
@@ -97,8 +97,8 @@ func New(cfg Config) *Bootstrap {
 	if cfg.NewUUID == nil {
 		cfg.NewUUID = uuid.NewString
 	}
-	if cfg.Say == nil {
-		cfg.Say = func(string) {}
+	if cfg.OnWaitReason == nil {
+		cfg.OnWaitReason = func(string) {}
 	}
 	if cfg.Logger == nil {
 		cfg.Logger = hclog.NewNullLogger()
@@ -130,14 +130,14 @@ func (b *Bootstrap) Grant(_ context.Context, cluster, initiator string, servers 
 	if b.cfg.Replica.HasState() {
 		return &HasStateError{ID: b.cfg.ID, Cluster: b.cfg.Bound()}
 	}
-	_, had := b.cfg.Store.Promised()
-	if bound := b.cfg.Bound(); !had && bound != "" && bound != cluster {
+	_, hadPromised := b.cfg.Store.Promised()
+	if bound := b.cfg.Bound(); !hadPromised && bound != "" && bound != cluster {
 		return &HasStateError{ID: b.cfg.ID, Cluster: bound}
 	}
 	if err := b.cfg.Store.Make(p); err != nil {
 		return err
 	}
-	if !had {
+	if !hadPromised {
 		b.log.Info("promised", "node", b.cfg.ID, "cluster", cluster, "initiator", initiator, "servers", servers)
 	}
 	return b.cfg.Replica.Bind(cluster)
@@ -157,8 +157,8 @@ func (b *Bootstrap) Run(ctx context.Context) error {
 	}
 	retry := time.NewTimer(b.cfg.Retry)
 	defer retry.Stop()
-	var crowded time.Time // since when there have been too many candidates; zero: there are not
-	var granted []string  // the nodes that have promised since Run began
+	var tooManySince time.Time // since when there have been too many candidates; zero: there are not
+	var granted []string       // the nodes that have promised since Run began
 	for {
 		peers, raft := b.cfg.Peers.Changes(), b.cfg.Replica.Changes()
 		if b.cfg.Replica.HasState() {
@@ -169,12 +169,12 @@ func (b *Bootstrap) Run(ctx context.Context) error {
 		switch {
 		case promised && p.Initiator == b.cfg.ID:
 			var refused error
-			granted, refused = b.ask(ctx, p, granted)
+			granted, refused = b.requestPromises(ctx, p, granted)
 			if ctx.Err() != nil {
 				return context.Cause(ctx)
 			}
 			if len(granted) == len(p.Servers)-1 {
-				return b.carryOut(ctx, p)
+				return b.bootstrapCluster(ctx, p)
 			}
 			if refused != nil {
 				b.warn(fmt.Sprintf("%v; this node has promised itself to %s", refused, p))
@@ -183,50 +183,50 @@ func (b *Bootstrap) Run(ctx context.Context) error {
 				peers = nil
 				break
 			}
-			b.say(b.missingPromises(p, granted))
+			b.inform(b.missingPromises(p, granted))
 		case promised:
 			// A crash may have come between the promise and the binding.
 			if err := b.cfg.Replica.Bind(p.Cluster); err != nil {
 				return err
 			}
-			b.say(fmt.Sprintf("promised to %s; waiting for it to begin. If %s will never come back, %s", p, p.Initiator, howToForget(p)))
+			b.inform(fmt.Sprintf("promised to %s; waiting for it to begin. If %s will never come back, %s", p, p.Initiator, howToForget(p)))
 		case b.cfg.Bound() != "":
 			return nil
 		default:
-			silent := b.cfg.Unanswered() // read before Peers, so that Peers includes all nodes that have answered
-			servers, err := decide(b.cfg.ID, b.cfg.Expect, b.cfg.Peers.Peers())
+			unanswered := b.cfg.Unanswered() // read before Peers, so that Peers includes all nodes that have answered
+			servers, err := candidatesOf(b.cfg.ID, b.cfg.Expect, b.cfg.Peers.Peers())
 			var exists *PeerStateError
-			var many *TooManyError
+			var tooMany *TooManyError
 			switch {
 			case errors.As(err, &exists):
 				return err
-			case errors.As(err, &many):
+			case errors.As(err, &tooMany):
 				// One of the candidates may have died, and gossip may not know it yet.
-				if crowded.IsZero() {
-					crowded = time.Now()
+				if tooManySince.IsZero() {
+					tooManySince = time.Now()
 				}
-				if time.Since(crowded) >= b.cfg.Settle {
+				if time.Since(tooManySince) >= b.cfg.Settle {
 					b.warn(err.Error())
 				}
 			case err != nil:
 				b.warn(err.Error())
 			case len(servers) < b.cfg.Expect:
-				b.say(fmt.Sprintf("waiting for nodes to begin a cluster with: bootstrap_expect is %d, and %d without state are here (%s)",
+				b.inform(fmt.Sprintf("waiting for nodes to begin a cluster with: bootstrap_expect is %d, and %d without state are here (%s)",
 					b.cfg.Expect, len(servers), strings.Join(servers, ", ")))
-			case b.cfg.Expect == 1 && len(silent) > 0:
+			case b.cfg.Expect == 1 && len(unanswered) > 0:
 				b.warn(fmt.Sprintf("bootstrap_expect is 1, and no node has answered yet at %s: this node waits, because a cluster may already exist there. "+
-					"If there are no nodes there yet, take them out of retry_join until there are", strings.Join(silent, ", ")))
+					"If there are no nodes there yet, take them out of retry_join until there are", strings.Join(unanswered, ", ")))
 			case servers[0] == b.cfg.ID:
 				if err := b.initiate(servers); err != nil {
 					return err
 				}
 				continue // with the promise that initiate made, or that Grant made in between
 			default:
-				b.say(fmt.Sprintf("all expected nodes are here (%s); waiting for %s to ask for this node's promise",
+				b.inform(fmt.Sprintf("all expected nodes are here (%s); waiting for %s to ask for this node's promise",
 					strings.Join(servers, ", "), servers[0]))
 			}
-			if many == nil {
-				crowded = time.Time{}
+			if tooMany == nil {
+				tooManySince = time.Time{}
 			}
 		}
 		retry.Reset(pause)
@@ -240,20 +240,20 @@ func (b *Bootstrap) Run(ctx context.Context) error {
 	}
 }
 
-// say reports what this node waits for.
-func (b *Bootstrap) say(what string) { b.report(hclog.Info, what) }
+// inform reports what this node waits for.
+func (b *Bootstrap) inform(reason string) { b.report(hclog.Info, reason) }
 
 // warn reports a problem that only an operator can solve.
-func (b *Bootstrap) warn(what string) { b.report(hclog.Warn, what) }
+func (b *Bootstrap) warn(reason string) { b.report(hclog.Warn, reason) }
 
-// report passes a new reason to Config.Say. It logs a new reason at once, and repeats it at growing intervals.
-func (b *Bootstrap) report(level hclog.Level, what string) {
-	if b.reported != what {
-		b.reported = what
-		b.cfg.Say(what)
+// report passes a new reason to Config.OnWaitReason. It logs a new reason at once, and repeats it at growing intervals.
+func (b *Bootstrap) report(level hclog.Level, reason string) {
+	if b.reported != reason {
+		b.reported = reason
+		b.cfg.OnWaitReason(reason)
 	}
-	if b.repeats.Allow(what) {
-		b.log.Log(level, "no cluster yet", "node", b.cfg.ID, "why", what)
+	if b.repeats.Allow(reason) {
+		b.log.Log(level, "no cluster yet", "node", b.cfg.ID, "why", reason)
 	}
 }
 
@@ -276,10 +276,10 @@ func howToForget(p Promise) string {
 	return fmt.Sprintf("stop all of %s, run 'logd bootstrap forget' on each, and start them again", strings.Join(p.Servers, ", "))
 }
 
-// decide returns the candidates in ascending order: this node and the others that could begin a
-// cluster with it. If there are exactly expect candidates, the first is the initiator. decide
+// candidatesOf returns the candidates in ascending order: this node and the others that could begin a
+// cluster with it. If there are exactly expect candidates, the first is the initiator. candidatesOf
 // returns an error if only an operator can decide.
-func decide(self string, expect int, peers []Peer) ([]string, error) {
+func candidatesOf(self string, expect int, peers []Peer) ([]string, error) {
 	var stateful []Peer
 	for _, p := range peers {
 		if p.ID != self && p.HasState {
@@ -324,9 +324,9 @@ func (b *Bootstrap) initiate(servers []string) error {
 	return nil
 }
 
-// ask asks all nodes that have not promised yet, at the same time. It returns all that have
+// requestPromises asks all nodes that have not promised yet, at the same time. It returns the nodes that have
 // promised, and the refusals.
-func (b *Bootstrap) ask(ctx context.Context, p Promise, granted []string) ([]string, error) {
+func (b *Bootstrap) requestPromises(ctx context.Context, p Promise, granted []string) ([]string, error) {
 	type answer struct {
 		id  string
 		err error
@@ -343,12 +343,12 @@ func (b *Bootstrap) ask(ctx context.Context, p Promise, granted []string) ([]str
 	var refusals []*RefusedError
 	for range asked {
 		a := <-answers
-		var no *RefusedError
+		var refusal *RefusedError
 		switch {
 		case a.err == nil:
 			granted = append(granted, a.id)
-		case errors.As(a.err, &no):
-			refusals = append(refusals, no)
+		case errors.As(a.err, &refusal):
+			refusals = append(refusals, refusal)
 		default:
 			b.log.Debug("no answer about the promise yet", "peer", a.id, "err", a.err)
 		}
@@ -356,14 +356,14 @@ func (b *Bootstrap) ask(ctx context.Context, p Promise, granted []string) ([]str
 	// Sort them, so that the same refusals give the same text.
 	slices.SortFunc(refusals, func(a, b *RefusedError) int { return strings.Compare(a.Peer, b.Peer) })
 	var refused error
-	for _, no := range refusals {
-		refused = errors.Join(refused, no)
+	for _, refusal := range refusals {
+		refused = errors.Join(refused, refusal)
 	}
 	return granted, refused
 }
 
-// carryOut bootstraps the cluster after every server has promised.
-func (b *Bootstrap) carryOut(ctx context.Context, p Promise) error {
+// bootstrapCluster bootstraps the cluster after every server has promised.
+func (b *Bootstrap) bootstrapCluster(ctx context.Context, p Promise) error {
 	if err := b.cfg.Replica.Bootstrap(ctx, p.Cluster, p.Servers); err != nil {
 		return fmt.Errorf("bootstrap %s: %w", p, err)
 	}

@@ -13,54 +13,54 @@ import (
 	"github.com/logd-io/logd/pkg/bootstrap"
 )
 
-// raft is a node's Raft as far as bootstrap sees it, in memory.
-type raft struct {
-	mu       sync.Mutex
-	bound    string
-	state    bool
-	servers  []string
-	bindFail error
-	changed  chan struct{}
+// fakeRaft is a node's Raft as far as bootstrap sees it, in memory.
+type fakeRaft struct {
+	mu      sync.Mutex
+	bound   string
+	state   bool
+	servers []string
+	bindErr error
+	changed chan struct{}
 }
 
-func newRaft() *raft { return &raft{changed: make(chan struct{})} }
+func newFakeRaft() *fakeRaft { return &fakeRaft{changed: make(chan struct{})} }
 
-func (r *raft) HasState() bool {
+func (r *fakeRaft) HasState() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.state
 }
 
-func (r *raft) Bound() string {
+func (r *fakeRaft) Bound() string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.bound
 }
 
-func (r *raft) Bind(uuid string) error {
+func (r *fakeRaft) Bind(uuid string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.bindFail == nil {
+	if r.bindErr == nil {
 		r.bound = uuid
 	}
-	return r.bindFail
+	return r.bindErr
 }
 
-func (r *raft) Bootstrap(_ context.Context, uuid string, servers []string) error {
+func (r *fakeRaft) Bootstrap(_ context.Context, uuid string, servers []string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.bound, r.servers, r.state = uuid, servers, true
 	return nil
 }
 
-func (r *raft) Changes() <-chan struct{} {
+func (r *fakeRaft) Changes() <-chan struct{} {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.changed
 }
 
-// replicated simulates state that arrives from another node.
-func (r *raft) replicated() {
+// receiveState simulates state that arrives from another node.
+func (r *fakeRaft) receiveState() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.state = true
@@ -79,12 +79,13 @@ func (a asker) Promise(_ context.Context, id string, p bootstrap.Promise) error 
 
 func candidate(id string) bootstrap.Peer { return bootstrap.Peer{ID: id, Expect: 3, Alive: true} }
 
-// begin returns the configuration and the fake Raft of a node that expects a cluster of three. A test may change both.
-func begin(t *testing.T, id string, peers ...bootstrap.Peer) (bootstrap.Config, *raft) {
+// newConfig returns the configuration and the fake Raft of a node that expects a cluster of three. A test may change
+// both.
+func newConfig(t *testing.T, id string, peers ...bootstrap.Peer) (bootstrap.Config, *fakeRaft) {
 	t.Helper()
 	store, err := bootstrap.Open(newFS(t), dir)
 	require.NoError(t, err)
-	r := newRaft()
+	r := newFakeRaft()
 	return bootstrap.Config{
 		ID: id, Expect: 3, Store: store, Replica: r, Bound: r.Bound, Peers: fixedPeers(peers),
 		Asker:   asker(func(string, bootstrap.Promise) error { return nil }),
@@ -99,7 +100,7 @@ func run(t *testing.T, cfg bootstrap.Config) error {
 }
 
 func TestInitiatorBootstrapsWhenAllHavePromised(t *testing.T) {
-	cfg, r := begin(t, "a", candidate("c"), candidate("b"), bootstrap.Peer{ID: "joiner", Alive: true},
+	cfg, r := newConfig(t, "a", candidate("c"), candidate("b"), bootstrap.Peer{ID: "joiner", Alive: true},
 		bootstrap.Peer{ID: "dead", Expect: 3})
 	var mu sync.Mutex
 	asks := map[string]int{}
@@ -108,7 +109,7 @@ func TestInitiatorBootstrapsWhenAllHavePromised(t *testing.T) {
 		defer mu.Unlock()
 		require.Equal(t, promise(u1, "a", "b", "c"), p)
 		own, ok := cfg.Store.Promised()
-		require.True(t, ok, "its own promise comes first")
+		require.True(t, ok, "the initiator makes its own promise first")
 		require.Equal(t, p, own)
 		require.False(t, r.HasState())
 		asks[id]++
@@ -125,7 +126,7 @@ func TestInitiatorBootstrapsWhenAllHavePromised(t *testing.T) {
 }
 
 func TestOneNodeBootstrapsItself(t *testing.T) {
-	cfg, r := begin(t, "a")
+	cfg, r := newConfig(t, "a")
 	cfg.Expect = 1
 	require.NoError(t, run(t, cfg))
 	require.Equal(t, []string{"a"}, r.servers)
@@ -139,7 +140,7 @@ func TestPromiseIsCarriedOutAfterARestart(t *testing.T) {
 		"too many":    {candidate("b"), candidate("c"), candidate("d")},
 	} {
 		t.Run(name, func(t *testing.T) {
-			cfg, r := begin(t, "a", peers...)
+			cfg, r := newConfig(t, "a", peers...)
 			require.NoError(t, cfg.Store.Make(promise(u2, "a", "b", "c")))
 			require.NoError(t, run(t, cfg))
 			require.Equal(t, u2, r.Bound())
@@ -149,7 +150,7 @@ func TestPromiseIsCarriedOutAfterARestart(t *testing.T) {
 }
 
 func TestOthersWaitForState(t *testing.T) {
-	cfg, r := begin(t, "b", candidate("a"), candidate("c"))
+	cfg, r := newConfig(t, "b", candidate("a"), candidate("c"))
 	b := bootstrap.New(cfg)
 	ended := make(chan error, 1)
 	ctx := testutil.Context(t, time.Minute)
@@ -157,17 +158,17 @@ func TestOthersWaitForState(t *testing.T) {
 	require.NoError(t, b.Grant(ctx, u1, "a", []string{"a", "b", "c"}))
 	require.Equal(t, u1, r.Bound())
 	require.Empty(t, ended)
-	r.replicated()
+	r.receiveState()
 	require.NoError(t, <-ended)
-	require.Nil(t, r.servers, "it bootstrapped nothing")
+	require.Nil(t, r.servers, "only the initiator bootstraps")
 }
 
 // After a crash between promise and bind, the next start binds the node.
 func TestBindIsRepeated(t *testing.T) {
-	cfg, r := begin(t, "b")
-	r.bindFail = errors.New("crash")
-	require.ErrorIs(t, bootstrap.New(cfg).Grant(t.Context(), u1, "a", []string{"a", "b", "c"}), r.bindFail)
-	r.bindFail = nil
+	cfg, r := newConfig(t, "b")
+	r.bindErr = errors.New("crash")
+	require.ErrorIs(t, bootstrap.New(cfg).Grant(t.Context(), u1, "a", []string{"a", "b", "c"}), r.bindErr)
+	r.bindErr = nil
 	ended := make(chan error, 1)
 	ctx := testutil.Context(t, time.Minute)
 	go func() { ended <- bootstrap.New(cfg).Run(ctx) }()
@@ -177,13 +178,13 @@ func TestBindIsRepeated(t *testing.T) {
 		}
 		return nil
 	})
-	r.replicated()
+	r.receiveState()
 	require.NoError(t, <-ended)
 }
 
 func TestGrantRefuses(t *testing.T) {
 	servers := []string{"a", "b", "c"}
-	cfg, r := begin(t, "b")
+	cfg, r := newConfig(t, "b")
 	b := bootstrap.New(cfg)
 	grant := func(cluster, initiator string, servers ...string) error {
 		return b.Grant(t.Context(), cluster, initiator, servers)
@@ -194,33 +195,33 @@ func TestGrantRefuses(t *testing.T) {
 		promised *bootstrap.PromisedError
 		state    *bootstrap.HasStateError
 	)
-	require.ErrorAs(t, grant(u1, "a", "a", "c", "d"), &invalid, "we are not on it")
-	require.ErrorAs(t, grant(u1, "b", "b", "c", "d"), &invalid, "in our own name")
+	require.ErrorAs(t, grant(u1, "a", "a", "c", "d"), &invalid, "the list lacks this node")
+	require.ErrorAs(t, grant(u1, "b", "b", "c", "d"), &invalid, "the initiator is this node")
 	require.ErrorAs(t, grant("x", "a", servers...), &invalid)
 	require.ErrorAs(t, grant(u1, "a", "a", "b"), &expect)
 	_, ok := cfg.Store.Promised()
 	require.False(t, ok, "a refusal promises nothing")
 
 	require.NoError(t, grant(u1, "a", servers...))
-	require.NoError(t, grant(u1, "a", servers...), "identical: granted again")
+	require.NoError(t, grant(u1, "a", servers...), "the same promise is granted again")
 	require.ErrorAs(t, grant(u2, "a", servers...), &promised)
 	require.Equal(t, promise(u1, servers...), promised.To)
 	require.ErrorAs(t, grant(u1, "0", "0", "b", "c"), &promised)
 
-	r.replicated()
-	require.ErrorAs(t, grant(u1, "a", servers...), &state, "with state: not even the same")
+	r.receiveState()
+	require.ErrorAs(t, grant(u1, "a", servers...), &state, "a node with state refuses even the same promise")
 	require.Equal(t, u1, state.Cluster)
 
 	t.Run("bound by a join", func(t *testing.T) {
-		cfg, r := begin(t, "b")
+		cfg, r := newConfig(t, "b")
 		require.NoError(t, r.Bind(u2))
 		require.ErrorAs(t, bootstrap.New(cfg).Grant(t.Context(), u1, "a", servers), &state)
 		_, ok := cfg.Store.Promised()
 		require.False(t, ok)
-		require.NoError(t, run(t, cfg), "it needs no bootstrap")
+		require.NoError(t, run(t, cfg), "a bound node needs no bootstrap")
 	})
 	t.Run("a node that only joins", func(t *testing.T) {
-		cfg, r := begin(t, "b", candidate("a"), candidate("c"))
+		cfg, r := newConfig(t, "b", candidate("a"), candidate("c"))
 		cfg.Expect = 0
 		require.ErrorAs(t, bootstrap.New(cfg).Grant(t.Context(), u1, "a", servers), &expect)
 		require.NoError(t, run(t, cfg))
@@ -244,43 +245,43 @@ func TestRunReportsWhyItWaits(t *testing.T) {
 	})
 	all := []bootstrap.Peer{candidate("b"), candidate("c")}
 	for name, tc := range map[string]struct {
-		id     string
-		peers  []bootstrap.Peer
-		asker  bootstrap.Asker
-		before func(*testing.T, *bootstrap.Config)
-		says   []string
+		id        string
+		peers     []bootstrap.Peer
+		asker     bootstrap.Asker
+		before    func(*testing.T, *bootstrap.Config)
+		wantParts []string
 	}{
 		"one missing": {id: "a", peers: []bootstrap.Peer{candidate("b")},
-			says: []string{"bootstrap_expect is 3", "2 without state", "a, b"}},
-		"not the first": {id: "b", peers: []bootstrap.Peer{candidate("a"), candidate("c")},
-			says: []string{"all expected nodes are here", "waiting for a to ask"}},
+			wantParts: []string{"bootstrap_expect is 3", "2 without state", "a, b"}},
+		"not the initiator": {id: "b", peers: []bootstrap.Peer{candidate("a"), candidate("c")},
+			wantParts: []string{"all expected nodes are here", "waiting for a to ask"}},
 		"too many": {id: "a", peers: []bootstrap.Peer{candidate("b"), candidate("c"), candidate("d")},
-			says: []string{"bootstrap_expect is 3", "4 nodes", "a, b, c, d"}},
-		"told another number": {id: "a", peers: []bootstrap.Peer{candidate("b"), {ID: "c", Expect: 5, Alive: true}},
-			says: []string{"bootstrap_expect is 5 on c", "3 here"}},
+			wantParts: []string{"bootstrap_expect is 3", "4 nodes", "a, b, c, d"}},
+		"another bootstrap_expect": {id: "a", peers: []bootstrap.Peer{candidate("b"), {ID: "c", Expect: 5, Alive: true}},
+			wantParts: []string{"bootstrap_expect is 5 on c", "3 here"}},
 		"a promise missing": {id: "a", peers: all, asker: silent,
-			says: []string{"the promise of c", "stop all of a, b, c", "bootstrap forget"}},
+			wantParts: []string{"the promise of c", "stop all of a, b, c", "bootstrap forget"}},
 		"a refused promise": {id: "a", peers: all, asker: refusing,
-			says: []string{"c refused", u2, "bootstrap forget", "promised itself to cluster " + u1}},
+			wantParts: []string{"c refused", u2, "bootstrap forget", "promised itself to cluster " + u1}},
 		"promised": {id: "b", before: func(t *testing.T, c *bootstrap.Config) {
 			require.NoError(t, c.Store.Make(promise(u1, "a", "b", "c")))
-		}, says: []string{u1, "waiting for it to begin", "If a will never come back", "stop all of a, b, c", "bootstrap forget"}},
+		}, wantParts: []string{u1, "waiting for it to begin", "If a will never come back", "stop all of a, b, c", "bootstrap forget"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			cfg, r := begin(t, tc.id, tc.peers...)
+			cfg, r := newConfig(t, tc.id, tc.peers...)
 			if tc.asker != nil {
 				cfg.Asker = tc.asker
 			}
 			if tc.before != nil {
 				tc.before(t, &cfg)
 			}
-			said := make(chan string, 64)
-			cfg.Say = func(what string) { said <- what }
+			reasons := make(chan string, 64)
+			cfg.OnWaitReason = func(what string) { reasons <- what }
 			ctx, cancel := context.WithCancelCause(testutil.Context(t, time.Minute))
 			ended := make(chan error, 1)
 			go func() { ended <- bootstrap.New(cfg).Run(ctx) }()
-			got := <-said
-			for _, part := range tc.says {
+			got := <-reasons
+			for _, part := range tc.wantParts {
 				require.Contains(t, got, part)
 			}
 			require.Empty(t, ended)
@@ -288,7 +289,7 @@ func TestRunReportsWhyItWaits(t *testing.T) {
 			why := errors.New("enough")
 			cancel(why)
 			require.ErrorIs(t, <-ended, why)
-			require.Empty(t, said, "the same is said once")
+			require.Empty(t, reasons, "an unchanged reason is reported once")
 		})
 	}
 }
@@ -301,10 +302,10 @@ func (p changingPeers) Peers() []bootstrap.Peer { return p.Items() }
 // Once the problem is solved, no node needs a restart.
 func TestRunContinuesOnceTheProblemIsSolved(t *testing.T) {
 	gossip := changingPeers{testutil.NewList[bootstrap.Peer]()}
-	cfg, r := begin(t, "a")
+	cfg, r := newConfig(t, "a")
 	cfg.Peers = gossip
-	said := make(chan string, 64)
-	cfg.Say = func(what string) { said <- what }
+	reasons := make(chan string, 64)
+	cfg.OnWaitReason = func(what string) { reasons <- what }
 	var refused sync.Once
 	cfg.Asker = asker(func(id string, _ bootstrap.Promise) (err error) {
 		refused.Do(func() { err = &bootstrap.RefusedError{Peer: id, Err: errors.New("not yet")} })
@@ -313,21 +314,21 @@ func TestRunContinuesOnceTheProblemIsSolved(t *testing.T) {
 	ended := make(chan error, 1)
 	ctx := testutil.Context(t, time.Minute)
 	go func() { ended <- bootstrap.New(cfg).Run(ctx) }()
-	require.Contains(t, <-said, "1 without state")
+	require.Contains(t, <-reasons, "1 without state")
 	gossip.Set(candidate("b"), bootstrap.Peer{ID: "c", Expect: 5, Alive: true})
-	require.Contains(t, <-said, "bootstrap_expect is 5 on c")
+	require.Contains(t, <-reasons, "bootstrap_expect is 5 on c")
 	gossip.Set(candidate("b"), candidate("c"), candidate("d"))
-	require.Contains(t, <-said, "4 nodes without state")
+	require.Contains(t, <-reasons, "4 nodes without state")
 	gossip.Set(candidate("b"), candidate("c"))
-	require.Contains(t, <-said, "not yet")
+	require.Contains(t, <-reasons, "not yet")
 	require.NoError(t, <-ended)
 	require.Equal(t, []string{"a", "b", "c"}, r.servers)
 }
 
 func TestRunEnds(t *testing.T) {
 	for name, tc := range map[string]struct {
-		peers []bootstrap.Peer
-		says  []string
+		peers     []bootstrap.Peer
+		wantParts []string
 	}{
 		"a peer with state": {[]bootstrap.Peer{candidate("b"), {ID: "c", Expect: 3, HasState: true, Cluster: u2, Alive: true}},
 			[]string{"c", u2, "only join"}},
@@ -335,11 +336,11 @@ func TestRunEnds(t *testing.T) {
 			[]string{"d"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			cfg, r := begin(t, "a", tc.peers...)
+			cfg, r := newConfig(t, "a", tc.peers...)
 			err := run(t, cfg)
 			var state *bootstrap.PeerStateError
 			require.ErrorAs(t, err, &state)
-			for _, part := range tc.says {
+			for _, part := range tc.wantParts {
 				require.ErrorContains(t, err, part)
 			}
 			require.False(t, r.HasState())
@@ -347,16 +348,16 @@ func TestRunEnds(t *testing.T) {
 			require.False(t, ok)
 		})
 	}
-	t.Run("its context", func(t *testing.T) {
-		cfg, _ := begin(t, "a")
+	t.Run("a cancelled context", func(t *testing.T) {
+		cfg, _ := newConfig(t, "a")
 		ctx, cancel := context.WithCancelCause(t.Context())
 		why := errors.New("enough")
 		cancel(why)
 		require.ErrorIs(t, bootstrap.New(cfg).Run(ctx), why)
 	})
 	t.Run("a promise that could not be written", func(t *testing.T) {
-		cfg, r := begin(t, "a", candidate("b"), candidate("c"))
-		fs := &failing{FS: newFS(t), failSyncDir: true}
+		cfg, r := newConfig(t, "a", candidate("b"), candidate("c"))
+		fs := &failingFS{FS: newFS(t), failSyncDir: true}
 		var err error
 		cfg.Store, err = bootstrap.Open(fs, dir)
 		require.NoError(t, err)
@@ -369,27 +370,27 @@ func TestRunEnds(t *testing.T) {
 // therefore first waits for an answer from every configured address.
 func TestASingleNodeBootstrapsOnlyAfterAllAddressesAnswer(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		r := newRaft()
+		r := newFakeRaft()
 		store, err := bootstrap.Open(newFS(t), dir)
 		require.NoError(t, err)
 		var mu sync.Mutex
-		unheard, said := []string{"node2:8401"}, ""
+		unanswered, reasons := []string{"node2:8401"}, ""
 		b := bootstrap.New(bootstrap.Config{
 			ID: "n1", Expect: 1, Store: store, Replica: r, Peers: fixedPeers{{ID: "n1", Expect: 1, Alive: true}},
 			Unanswered: func() []string {
 				mu.Lock()
 				defer mu.Unlock()
-				return unheard
+				return unanswered
 			},
-			Say: func(what string) { said = what },
+			OnWaitReason: func(what string) { reasons = what },
 		})
 		done := make(chan error, 1) // 1: Run's result
 		go func() { done <- b.Run(t.Context()) }()
 		time.Sleep(time.Hour)
 		require.False(t, r.HasState())
-		require.Contains(t, said, "node2:8401")
+		require.Contains(t, reasons, "node2:8401")
 		mu.Lock()
-		unheard = nil
+		unanswered = nil
 		mu.Unlock()
 		require.NoError(t, <-done)
 		require.Equal(t, []string{"n1"}, r.servers)

@@ -30,9 +30,9 @@ func TestNeverTwoClusters(t *testing.T) {
 			for seed := range seeds {
 				testutil.Bubble(t, func(t *testing.T) {
 					w := simulate(t, seed, n, n)
-					require.Empty(t, w.broken, "seed %d", seed)
-					require.Len(t, w.began, 1, "seed %d", seed)
-					require.Empty(t, w.stops, "seed %d", seed)
+					require.Empty(t, w.violations, "seed %d", seed)
+					require.Len(t, w.bootstrapped, 1, "seed %d", seed)
+					require.Empty(t, w.runErrors, "seed %d", seed)
 					states := map[string]bool{}
 					for _, n := range w.nodes {
 						data, err := vfs.ReadFile(n.disk, path.Join(dir, "state"))
@@ -55,10 +55,10 @@ func TestNeverTwoClustersWithOneTooMany(t *testing.T) {
 		for seed := range seeds {
 			testutil.Bubble(t, func(t *testing.T) {
 				w := simulate(t, seed, n, 3)
-				require.Empty(t, w.broken, "seed %d", seed)
-				require.LessOrEqual(t, len(w.began), 1, "seed %d: %v", seed, w.began)
-				one += len(w.began)
-				none += 1 - len(w.began)
+				require.Empty(t, w.violations, "seed %d", seed)
+				require.LessOrEqual(t, len(w.bootstrapped), 1, "seed %d: %v", seed, w.bootstrapped)
+				one += len(w.bootstrapped)
+				none += 1 - len(w.bootstrapped)
 			})
 		}
 	}
@@ -76,8 +76,8 @@ func TestNoServerIsInTwoClusters(t *testing.T) {
 		for seed := range seedCount() {
 			testutil.Bubble(t, func(t *testing.T) {
 				w := simulate(t, seed, n, 3, withLosses)
-				require.Empty(t, w.broken, "seed %d, %d nodes", seed, n)
-				clusters[min(len(w.began), 2)]++
+				require.Empty(t, w.violations, "seed %d, %d nodes", seed, n)
+				clusters[min(len(w.bootstrapped), 2)]++
 			})
 		}
 	}
@@ -87,27 +87,27 @@ func TestNoServerIsInTwoClusters(t *testing.T) {
 
 // The simulation finds the planted bugs that would put one server in two clusters.
 func TestPlantedBugsAreFound(t *testing.T) {
-	const most = 400
+	const maxSeeds = 400
 	for name, b := range map[string]bug{
-		"a crash takes the promise along":           losesPromise,
-		"no answer is taken for a promise":          believes,
+		"a crash loses the promise":                 losesPromise,
+		"a missing answer counts as a promise":      assumesPromise,
 		"a node that forgot a promise keeps its id": forgetKeepsID,
 		"a node that lost its data keeps its id":    wipeKeepsID,
 	} {
 		t.Run(name, func(t *testing.T) {
-			for seed := range uint64(most) {
+			for seed := range uint64(maxSeeds) {
 				found := false
 				testutil.Bubble(t, func(t *testing.T) {
 					w := simulate(t, seed, 4, 3, withLosses, func(w *world) { w.bug = b })
-					if found = len(w.broken) > 0; found {
-						t.Logf("seed %d: %s", seed, w.broken[0])
+					if found = len(w.violations) > 0; found {
+						t.Logf("seed %d: %s", seed, w.violations[0])
 					}
 				})
 				if found {
 					return
 				}
 			}
-			t.Fatalf("not found in %d histories", most)
+			t.Fatalf("not found in %d histories", maxSeeds)
 		})
 	}
 }

@@ -55,8 +55,8 @@ func (p Promise) check() error {
 // line with the CRC-32C of the first one in hex.
 const fileName = "promise"
 
-// maxFile is the largest file that is read.
-const maxFile = 1 << 20
+// maxFileBytes is the largest file that is read.
+const maxFileBytes = 1 << 20
 
 // Store keeps a node's promise on disk. It is safe for concurrent use.
 type Store struct {
@@ -82,7 +82,7 @@ func Open(fsys vfs.FS, dir string) (*Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open promise %s: %w", s.name, err)
 	}
-	if info.Size > maxFile {
+	if info.Size > maxFileBytes {
 		return nil, &CorruptError{Path: s.name, Reason: fmt.Sprintf("%d bytes", info.Size)}
 	}
 	data, err := vfs.ReadFile(fsys, s.name)
@@ -119,7 +119,7 @@ func (s *Store) Promised() (Promise, bool) {
 	return *s.promise, true
 }
 
-// Make makes the promise durable. To make the same promise again is harmless. Once one is made,
+// Make makes the promise durable. Repeating the same promise is harmless. Once one is made,
 // Make refuses all others with a *PromisedError.
 func (s *Store) Make(p Promise) error {
 	if err := p.check(); err != nil {

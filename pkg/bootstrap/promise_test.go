@@ -102,13 +102,13 @@ func TestCrashWhileMakingAPromise(t *testing.T) {
 
 // After a failed write the contents of the disk are unknown, so the node makes no other promise.
 func TestFailedWriteStillBinds(t *testing.T) {
-	fs := &failing{FS: newFS(t), failSyncDir: true}
+	fs := &failingFS{FS: newFS(t), failSyncDir: true}
 	s, err := bootstrap.Open(fs, dir)
 	require.NoError(t, err)
 	want := promise(u1, "a", "b", "c")
 	require.ErrorContains(t, s.Make(want), "no disk today")
 	_, ok := s.Promised()
-	require.False(t, ok, "it is not known to be durable")
+	require.False(t, ok, "the promise is not known to be durable")
 	var pe *bootstrap.PromisedError
 	require.ErrorAs(t, s.Make(promise(u2, "a", "b", "c")), &pe)
 	fs.failSyncDir = false
@@ -117,31 +117,31 @@ func TestFailedWriteStillBinds(t *testing.T) {
 	require.True(t, ok)
 }
 
-type failing struct {
+type failingFS struct {
 	vfs.FS
 	failSyncDir bool
 }
 
-func (f *failing) SyncDir(dir string) error {
+func (f *failingFS) SyncDir(dir string) error {
 	if f.failSyncDir {
 		return fmt.Errorf("no disk today")
 	}
 	return f.FS.SyncDir(dir)
 }
 
-func TestDamagedPromiseIsNotNone(t *testing.T) {
+func TestDamagedPromiseIsAnError(t *testing.T) {
 	fs := newFS(t)
 	s, err := bootstrap.Open(fs, dir)
 	require.NoError(t, err)
 	require.NoError(t, s.Make(promise(u1, "a", "b", "c")))
 	info, err := fs.Stat(dir + "/promise")
 	require.NoError(t, err)
-	for place := range info.Size {
+	for offset := range info.Size {
 		damaged := fs.Kill()
-		require.NoError(t, damaged.Corrupt(dir+"/promise", place, 0x04))
+		require.NoError(t, damaged.Corrupt(dir+"/promise", offset, 0x04))
 		_, err := bootstrap.Open(damaged, dir)
 		var ce *bootstrap.CorruptError
-		require.ErrorAs(t, err, &ce, "byte %d", place)
+		require.ErrorAs(t, err, &ce, "byte %d", offset)
 		require.Equal(t, dir+"/promise", ce.Path)
 	}
 }
@@ -155,11 +155,11 @@ func TestInvalidPromisesAreRefused(t *testing.T) {
 		"uuid in braces":       promise("{"+u1+"}", "a", "b"),
 		"no servers":           {Cluster: u1, Initiator: "a"},
 		"not sorted":           promise(u1, "b", "a"),
-		"twice the same":       promise(u1, "a", "a"),
+		"duplicate id":         promise(u1, "a", "a"),
 		"an empty id":          promise(u1, "", "a"),
 		"initiator not first":  {Cluster: u1, Initiator: "b", Servers: []string{"a", "b"}},
-		"initiator not on it":  {Cluster: u1, Initiator: "0", Servers: []string{"a", "b"}},
-		"initiator not at all": {Cluster: u1, Servers: []string{"a", "b"}},
+		"initiator not listed": {Cluster: u1, Initiator: "0", Servers: []string{"a", "b"}},
+		"no initiator":         {Cluster: u1, Servers: []string{"a", "b"}},
 	} {
 		var ie *bootstrap.InvalidError
 		require.ErrorAs(t, s.Make(p), &ie, name)

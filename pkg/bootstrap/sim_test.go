@@ -31,29 +31,29 @@ type world struct {
 	expect int
 	ctx    context.Context
 
-	mu     sync.Mutex
-	rng    *rand.Rand
-	calm   bool // no more faults
-	nodes  []*node
-	hidden map[[2]string]bool  // pairs in which the first node does not see the second
-	began  map[string][]string // lists that were bootstrapped, or may have been, by uuid
-	broken []string            // violated invariants
-	losses bool                // the faults include wiped nodes and forgotten promises
-	bug    bug                 // the planted bug, if any
-	late   sync.WaitGroup      // requests that are still on their way
-	stops  []error             // errors with which Runs ended by themselves
-	told   chan struct{}       // gossip changed
+	mu            sync.Mutex
+	rng           *rand.Rand
+	faultsOff     bool // no more faults
+	nodes         []*node
+	hidden        map[[2]string]bool  // pairs in which the first node does not see the second
+	bootstrapped  map[string][]string // lists that were bootstrapped, or may have been, by uuid
+	violations    []string            // violated invariants
+	losses        bool                // the faults include wiped nodes and forgotten promises
+	bug           bug                 // the planted bug, if any
+	delayed       sync.WaitGroup      // requests that are still on their way
+	runErrors     []error             // errors with which Runs ended by themselves
+	gossipChanged chan struct{}       // gossip changed
 }
 
 // bug is a fault that the simulation has to notice.
 type bug int
 
 const (
-	noBug         bug = iota
-	losesPromise      // a crash loses the promise
-	believes          // the initiator treats a missing answer as a promise
-	forgetKeepsID     // a node that has forgotten its promise keeps the id it promised under
-	wipeKeepsID       // a node that has lost all its data keeps its old id
+	noBug          bug = iota
+	losesPromise       // a crash loses the promise
+	assumesPromise     // the initiator treats a missing answer as a promise
+	forgetKeepsID      // a node that has forgotten its promise keeps the id it promised under
+	wipeKeepsID        // a node that has lost all its data keeps its old id
 )
 
 // node is one data directory, and the process on it when there is one.
@@ -63,30 +63,30 @@ type node struct {
 	id   string // a new disk gets a new id; guarded by w.mu once the world runs
 	gen  int
 	disk *memfs.FS
-	life *life // nil: down
+	proc *process // nil: down
 	wg   sync.WaitGroup
 }
 
 func (w *world) chance(p float64) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return !w.calm && w.rng.Float64() < p
+	return !w.faultsOff && w.rng.Float64() < p
 }
 
-func (w *world) pause(ctx context.Context, most time.Duration) {
+func (w *world) pause(ctx context.Context, limit time.Duration) {
 	w.mu.Lock()
-	d := time.Duration(w.rng.Int64N(int64(most)))
+	d := time.Duration(w.rng.Int64N(int64(limit)))
 	w.mu.Unlock()
 	wait.Until(d, ctx.Done())
 }
 
-// lose removes all data, or only the promise, of a node that is down. w.mu is held.
-func (n *node) lose(everything bool) {
+// loseData removes all data, or only the promise, of a node that is down. w.mu is held.
+func (n *node) loseData(everything bool) {
 	keeps := wipeKeepsID
 	if everything {
 		n.disk = memfs.New()
 		if err := n.disk.MkdirAll(dir); err != nil {
-			n.w.broken = append(n.w.broken, err.Error())
+			n.w.violations = append(n.w.violations, err.Error())
 		}
 	} else {
 		keeps = forgetKeepsID
@@ -96,7 +96,7 @@ func (n *node) lose(everything bool) {
 		_ = n.disk.Remove(path.Join(dir, "promise"))
 		_ = n.disk.Remove(path.Join(dir, "bound"))
 		if err := n.disk.SyncDir(dir); err != nil {
-			n.w.broken = append(n.w.broken, err.Error())
+			n.w.violations = append(n.w.violations, err.Error())
 		}
 	}
 	if n.w.bug != keeps {
@@ -105,70 +105,70 @@ func (n *node) lose(everything bool) {
 	}
 }
 
-// begin checks that no two clusters share a server. A cluster that is begun again after a crash counts as the
+// recordBootstrap checks that no two clusters share a server. A cluster that is begun again after a crash counts as the
 // same one. w.mu is held.
-func (w *world) begin(id, uuid string, servers []string) {
-	for other, list := range w.began {
+func (w *world) recordBootstrap(id, uuid string, servers []string) {
+	for other, list := range w.bootstrapped {
 		if other == uuid && slices.Equal(list, servers) {
 			continue
 		}
 		for _, s := range list {
 			if other == uuid || slices.Contains(servers, s) {
-				w.broken = append(w.broken, fmt.Sprintf("%s begins %s of %v, and %s of %v has begun", id, uuid, servers, other, list))
+				w.violations = append(w.violations, fmt.Sprintf("%s begins %s of %v, and %s of %v has begun", id, uuid, servers, other, list))
 				break
 			}
 		}
 	}
 	if !slices.Contains(servers, id) {
-		w.broken = append(w.broken, fmt.Sprintf("%s begins a cluster of %v", id, servers))
+		w.violations = append(w.violations, fmt.Sprintf("%s begins a cluster of %v", id, servers))
 	}
-	w.began[uuid] = slices.Clone(servers)
+	w.bootstrapped[uuid] = slices.Clone(servers)
 }
 
-// reach returns the process that has that id now, or nil.
-func (w *world) reach(id string) *life {
+// processOf returns the process that has that id now, or nil.
+func (w *world) processOf(id string) *process {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, n := range w.nodes {
-		if n.life != nil && n.life.id == id && n.life.b != nil {
-			return n.life
+		if n.proc != nil && n.proc.id == id && n.proc.b != nil {
+			return n.proc
 		}
 	}
 	return nil
 }
 
-// again may deliver a request much later, as a duplicate or for the first time. By then the sender may have
+// maybeRedeliver may deliver a request much later, as a duplicate or for the first time. By then the sender may have
 // given up, died, or got a new id.
-func (w *world) again(id string, p bootstrap.Promise) {
+func (w *world) maybeRedeliver(id string, p bootstrap.Promise) {
 	if !w.chance(0.2) {
 		return
 	}
-	w.late.Go(func() {
+	w.delayed.Go(func() {
 		w.pause(w.ctx, 10*time.Second)
-		if peer := w.reach(id); peer != nil {
+		if peer := w.processOf(id); peer != nil {
 			_ = peer.b.Grant(w.ctx, p.Cluster, p.Initiator, p.Servers)
 		}
 	})
 }
 
-type gossip struct{ *life }
+type gossip struct{ *process }
 
 func (g gossip) Changes() <-chan struct{} { return g.n.w.changes() }
 
 func (w *world) changes() <-chan struct{} {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.told
+	return w.gossipChanged
 }
 
 // start starts a process on the node. The process dies after the given number of disk operations, unless that number is
 // negative.
-func (n *node) start(left int) {
+func (n *node) start(stepsLeft int) {
 	w := n.w
 	ctx, cancel := context.WithCancel(w.ctx)
 	w.mu.Lock()
-	l := &life{FS: n.disk, n: n, id: n.id, left: left, cancel: cancel}
-	n.life = l
+	l := &process{FS: n.disk, n: n, id: n.id, stepsLeft: stepsLeft, cancel: cancel}
+	n.proc = l
 	w.mu.Unlock()
 	store, err := bootstrap.Open(l, dir)
 	if err != nil {
@@ -186,7 +186,7 @@ func (n *node) start(left int) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		if err != nil && !l.dead && ctx.Err() == nil {
-			w.stops = append(w.stops, fmt.Errorf("%s: %w", l.id, err))
+			w.runErrors = append(w.runErrors, fmt.Errorf("%s: %w", l.id, err))
 		}
 	})
 }
@@ -194,36 +194,36 @@ func (n *node) start(left int) {
 // tick simulates one step of the nodes' environment: gossip, replication, and processes that start or die.
 func (w *world) tick() {
 	w.mu.Lock()
-	var leaders, followers []*life
+	var leaders, followers []*process
 	var starts []*node
 	for _, n := range w.nodes {
 		switch {
-		case n.life == nil && w.losses && !w.calm && w.rng.IntN(30) == 0:
-			n.lose(w.rng.IntN(2) == 0)
-		case n.life == nil && (w.calm || w.rng.IntN(8) == 0):
+		case n.proc == nil && w.losses && !w.faultsOff && w.rng.IntN(30) == 0:
+			n.loseData(w.rng.IntN(2) == 0)
+		case n.proc == nil && (w.faultsOff || w.rng.IntN(8) == 0):
 			starts = append(starts, n)
-		case n.life != nil && !w.calm && w.rng.IntN(40) == 0:
-			n.life.die()
-		case n.life != nil && n.life.b != nil:
-			if n.life.HasState() {
-				leaders = append(leaders, n.life)
+		case n.proc != nil && !w.faultsOff && w.rng.IntN(40) == 0:
+			n.proc.die()
+		case n.proc != nil && n.proc.b != nil:
+			if n.proc.HasState() {
+				leaders = append(leaders, n.proc)
 			} else {
-				followers = append(followers, n.life)
+				followers = append(followers, n.proc)
 			}
 		}
 		for _, other := range w.nodes {
-			w.hidden[[2]string{n.name, other.name}] = !w.calm && w.rng.IntN(3) == 0
+			w.hidden[[2]string{n.name, other.name}] = !w.faultsOff && w.rng.IntN(3) == 0
 		}
 	}
-	close(w.told)
-	w.told = make(chan struct{})
-	var lives []int
+	close(w.gossipChanged)
+	w.gossipChanged = make(chan struct{})
+	var lifetimes []int
 	for range starts {
-		lives = append(lives, w.rng.IntN(30))
+		lifetimes = append(lifetimes, w.rng.IntN(30))
 	}
 	w.mu.Unlock()
 	for i, n := range starts {
-		n.start(lives[i])
+		n.start(lifetimes[i])
 	}
 	for _, from := range leaders {
 		var p bootstrap.Promise
@@ -242,7 +242,7 @@ func simulate(t *testing.T, seed uint64, n, expect int, edit ...func(*world)) *w
 	ctx, cancel := context.WithCancel(t.Context())
 	w := &world{
 		t: t, expect: expect, ctx: ctx, rng: rand.New(rand.NewPCG(seed, 1)),
-		hidden: map[[2]string]bool{}, began: map[string][]string{}, told: make(chan struct{}),
+		hidden: map[[2]string]bool{}, bootstrapped: map[string][]string{}, gossipChanged: make(chan struct{}),
 	}
 	for _, e := range edit {
 		e(w)
@@ -255,7 +255,7 @@ func simulate(t *testing.T, seed uint64, n, expect int, edit ...func(*world)) *w
 	for i := range 600 {
 		if i == 300 {
 			w.mu.Lock()
-			w.calm = true
+			w.faultsOff = true
 			w.mu.Unlock()
 		}
 		w.tick()
@@ -265,6 +265,6 @@ func simulate(t *testing.T, seed uint64, n, expect int, edit ...func(*world)) *w
 	for _, n := range w.nodes {
 		n.wg.Wait()
 	}
-	w.late.Wait()
+	w.delayed.Wait()
 	return w
 }

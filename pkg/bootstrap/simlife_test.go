@@ -11,39 +11,39 @@ import (
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
-// life is one process of a node. After the process has died, its calls have no effect.
-type life struct {
+// process is one run of a node. After the process has died, its calls have no effect.
+type process struct {
 	vfs.FS
-	n      *node
-	id     string
-	left   int // steps on disk until it dies; < 0: it does not. Guarded by w.mu
-	dead   bool
-	b      *bootstrap.Bootstrap
-	cancel context.CancelFunc
+	n         *node
+	id        string
+	stepsLeft int // disk operations until the process dies; < 0: no limit. Guarded by w.mu
+	dead      bool
+	b         *bootstrap.Bootstrap
+	cancel    context.CancelFunc
 }
 
 // step counts one change on disk, and returns an error if the process dies before it makes the change.
-func (l *life) step() error {
+func (l *process) step() error {
 	w := l.n.w
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if l.left == 0 && !w.calm {
+	if l.stepsLeft == 0 && !w.faultsOff {
 		l.die()
 	}
 	if l.dead {
 		return errDead
 	}
-	l.left--
+	l.stepsLeft--
 	return nil
 }
 
 // die ends the process, and leaves the disk as a kill or a power loss would. w.mu is held.
-func (l *life) die() {
+func (l *process) die() {
 	if l.dead {
 		return
 	}
 	l.dead = true
-	l.n.life = nil
+	l.n.proc = nil
 	l.cancel()
 	if l.n.w.rng.IntN(2) == 0 {
 		l.n.disk = l.n.disk.Kill()
@@ -55,13 +55,13 @@ func (l *life) die() {
 	}
 }
 
-func (l *life) isAlive() bool {
+func (l *process) isAlive() bool {
 	l.n.w.mu.Lock()
 	defer l.n.w.mu.Unlock()
 	return !l.dead
 }
 
-func (l *life) Create(name string) (vfs.File, error) {
+func (l *process) Create(name string) (vfs.File, error) {
 	if err := l.step(); err != nil {
 		return nil, err
 	}
@@ -69,21 +69,21 @@ func (l *life) Create(name string) (vfs.File, error) {
 	return &file{f, l}, err
 }
 
-func (l *life) Rename(from, to string) error {
+func (l *process) Rename(from, to string) error {
 	if err := l.step(); err != nil {
 		return err
 	}
 	return l.FS.Rename(from, to)
 }
 
-func (l *life) Remove(name string) error {
+func (l *process) Remove(name string) error {
 	if err := l.step(); err != nil {
 		return err
 	}
 	return l.FS.Remove(name)
 }
 
-func (l *life) SyncDir(dir string) error {
+func (l *process) SyncDir(dir string) error {
 	if err := l.step(); err != nil {
 		return err
 	}
@@ -92,7 +92,7 @@ func (l *life) SyncDir(dir string) error {
 
 type file struct {
 	vfs.File
-	l *life
+	l *process
 }
 
 func (f *file) WriteAt(b []byte, off int64) (int, error) {
@@ -110,7 +110,7 @@ func (f *file) Sync() error {
 }
 
 // The methods below simulate the replica, which durably stores a bound uuid and a configuration.
-func (l *life) read(name string) string {
+func (l *process) read(name string) string {
 	data, err := vfs.ReadFile(l.FS, path.Join(dir, name))
 	if err != nil {
 		return ""
@@ -118,23 +118,23 @@ func (l *life) read(name string) string {
 	return string(data)
 }
 
-func (l *life) write(name, data string) error {
+func (l *process) write(name, data string) error {
 	return vfs.WriteFileAtomic(l, path.Join(dir, name), []byte(data))
 }
 
-func (l *life) HasState() bool           { return l.read("state") != "" }
-func (l *life) Bound() string            { return l.read("bound") }
-func (l *life) Changes() <-chan struct{} { return l.n.w.changes() }
+func (l *process) HasState() bool           { return l.read("state") != "" }
+func (l *process) Bound() string            { return l.read("bound") }
+func (l *process) Changes() <-chan struct{} { return l.n.w.changes() }
 
 // Bind, unlike the real one, accepts a second uuid, so that the promises alone must prevent two clusters.
-func (l *life) Bind(uuid string) error {
+func (l *process) Bind(uuid string) error {
 	if l.Bound() == uuid {
 		return nil
 	}
 	return l.write("bound", uuid)
 }
 
-func (l *life) Bootstrap(_ context.Context, uuid string, servers []string) error {
+func (l *process) Bootstrap(_ context.Context, uuid string, servers []string) error {
 	if !l.isAlive() {
 		return errDead
 	}
@@ -145,7 +145,7 @@ func (l *life) Bootstrap(_ context.Context, uuid string, servers []string) error
 		return err
 	}
 	l.n.w.mu.Lock()
-	l.n.w.begin(l.id, uuid, servers) // counts even if the process dies below, since the write may reach the disk
+	l.n.w.recordBootstrap(l.id, uuid, servers) // counts even if the process dies below, since the write may reach the disk
 	l.n.w.mu.Unlock()
 	state, err := json.Marshal(promise(uuid, servers...))
 	if err != nil {
@@ -154,20 +154,20 @@ func (l *life) Bootstrap(_ context.Context, uuid string, servers []string) error
 	return l.write("state", string(state))
 }
 
-// The network. A request may be lost, doubled or late, and so may an answer.
-func (l *life) Promise(ctx context.Context, id string, p bootstrap.Promise) error {
+// Promise simulates the network. A request may be lost, doubled or late, and so may an answer.
+func (l *process) Promise(ctx context.Context, id string, p bootstrap.Promise) error {
 	w := l.n.w
 	w.pause(ctx, 300*time.Millisecond)
 	if l.isAlive() {
-		w.again(id, p)
+		w.maybeRedeliver(id, p)
 	}
-	if w.bug == believes && w.chance(0.3) {
+	if w.bug == assumesPromise && w.chance(0.3) {
 		return nil
 	}
 	if !l.isAlive() || w.chance(0.3) {
 		return errLost
 	}
-	peer := w.reach(id)
+	peer := w.processOf(id)
 	if peer == nil {
 		return errLost
 	}
@@ -182,16 +182,16 @@ func (l *life) Promise(ctx context.Context, id string, p bootstrap.Promise) erro
 	return nil
 }
 
-// Gossip.
-func (l *life) Peers() []bootstrap.Peer {
+// Peers simulates gossip.
+func (l *process) Peers() []bootstrap.Peer {
 	w := l.n.w
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	var peers []bootstrap.Peer
 	for _, n := range w.nodes {
-		if n != l.n && n.life != nil && !w.hidden[[2]string{l.n.name, n.name}] {
+		if n != l.n && n.proc != nil && !w.hidden[[2]string{l.n.name, n.name}] {
 			peers = append(peers, bootstrap.Peer{
-				ID: n.life.id, Expect: w.expect, Alive: true, HasState: n.life.HasState(), Cluster: n.life.Bound(),
+				ID: n.proc.id, Expect: w.expect, Alive: true, HasState: n.proc.HasState(), Cluster: n.proc.Bound(),
 			})
 		}
 	}
