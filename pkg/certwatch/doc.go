@@ -6,7 +6,7 @@
 //
 // The files are read every two seconds and compared by content. Notifications (inotify) would be
 // faster, but they would have to follow the symlinks that Kubernetes swaps and files that are
-// renamed, and some file systems send none. To read three small files costs almost nothing.
+// renamed, and some file systems send none. Reading three small files costs almost nothing.
 //
 // The agent and the proxy run a Watcher. It never ends a connection. Importable, not promised.
 package certwatch

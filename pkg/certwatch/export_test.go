@@ -2,5 +2,5 @@ package certwatch
 
 import "time"
 
-// LookEvery sets the time between two checks of the files. Call it before Run.
-func (w *Watcher) LookEvery(d time.Duration) { w.every = d }
+// SetCheckInterval sets the time between two checks of the files. Call it before Run.
+func (w *Watcher) SetCheckInterval(d time.Duration) { w.interval = d }

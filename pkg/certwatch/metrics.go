@@ -41,13 +41,13 @@ func newMetrics(setting string, reg prometheus.Registerer) (*metrics, error) {
 	return m, nil
 }
 
-// reloaded counts a reload and notes its time.
-func (m *metrics) reloaded(result string) {
+// countReload counts a reload and notes its time.
+func (m *metrics) countReload(result string) {
 	m.reloads.WithLabelValues(result).Inc()
 	m.last.WithLabelValues(result).SetToCurrentTime()
 }
 
-func (m *metrics) show(leaf, ca *x509.Certificate) {
+func (m *metrics) setExpiry(leaf, ca *x509.Certificate) {
 	m.notAfter.WithLabelValues("leaf").Set(float64(leaf.NotAfter.Unix()))
 	m.notAfter.WithLabelValues("ca").Set(float64(ca.NotAfter.Unix()))
 }

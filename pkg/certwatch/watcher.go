@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	checkEvery = 2 * time.Second
-	warnEvery  = 24 * time.Hour
+	checkInterval = 2 * time.Second
+	warnInterval  = 24 * time.Hour
 )
 
 // Config says which source to watch and where to report.
@@ -35,23 +35,23 @@ type Config struct {
 
 // Watcher reloads the certificates of one source.
 type Watcher struct {
-	src     *tlsconf.Source
-	setting string
-	log     hclog.Logger
-	events  *events.Log
-	metrics *metrics
-	every   time.Duration // between two checks of the files
+	src      *tlsconf.Source
+	setting  string
+	log      hclog.Logger
+	events   *events.Log
+	metrics  *metrics
+	interval time.Duration // between two checks of the files
 
-	mu     sync.Mutex // guards all fields below
-	tried  digest     // the files at the last attempt to load them
-	seen   digest     // the files at the last check
-	failed bool       // the last attempt to load them failed
-	warned time.Time  // when the last warning about expiring certificates was logged
+	mu         sync.Mutex // guards all fields below
+	tried      digest     // the files at the last attempt to load them
+	seen       digest     // the files at the last check
+	failed     bool       // the last attempt to load them failed
+	lastWarned time.Time  // when the last warning about expiring certificates was logged
 }
 
 // New returns a Watcher for a source that has just been loaded.
 func New(cfg Config) (*Watcher, error) {
-	w := &Watcher{src: cfg.Source, setting: cfg.Setting, log: cfg.Logger, events: cfg.Events, every: checkEvery}
+	w := &Watcher{src: cfg.Source, setting: cfg.Setting, log: cfg.Logger, events: cfg.Events, interval: checkInterval}
 	if w.log == nil {
 		w.log = hclog.NewNullLogger()
 	}
@@ -63,7 +63,7 @@ func New(cfg Config) (*Watcher, error) {
 	w.tried = digestOf(w.src.Files())
 	w.seen = w.tried
 	w.failed = w.src.Reload() != nil // if it failed, Run tries again
-	w.metrics.show(w.src.Certificates())
+	w.metrics.setExpiry(w.src.Certificates())
 	return w, nil
 }
 
@@ -72,31 +72,31 @@ func (w *Watcher) Prepare() (use func(), err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	files := digestOf(w.src.Files())
-	take, err := w.src.Prepare()
+	apply, err := w.src.Prepare()
 	if err != nil {
-		w.refuse(files, err, true)
+		w.recordFailure(files, err, true)
 		return nil, err
 	}
 	return func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		w.take(files, take)
+		w.apply(files, apply)
 	}, nil
 }
 
 // Run reloads changed files until ctx ends, and then returns nil. Call it once.
 func (w *Watcher) Run(ctx context.Context) error {
-	tick := time.NewTicker(w.every)
+	tick := time.NewTicker(w.interval)
 	defer tick.Stop()
 	w.mu.Lock()
-	w.warn()
+	w.warnOfExpiry()
 	w.mu.Unlock()
 	for {
 		select {
 		case <-tick.C:
 			w.mu.Lock()
 			w.check()
-			w.warn()
+			w.warnOfExpiry()
 			w.mu.Unlock()
 		case <-ctx.Done():
 			return nil
@@ -119,54 +119,54 @@ func (w *Watcher) check() {
 	}
 }
 
-// load loads the files. If that fails, it logs and counts the failure if report is set.
+// load loads the files. It logs and counts a failure only if report is set.
 func (w *Watcher) load(files digest, report bool) {
 	use, err := w.src.Prepare()
 	if err != nil {
-		w.refuse(files, err, report)
+		w.recordFailure(files, err, report)
 		return
 	}
-	w.take(files, use)
+	w.apply(files, use)
 }
 
-func (w *Watcher) refuse(files digest, err error, report bool) {
+func (w *Watcher) recordFailure(files digest, err error, report bool) {
 	w.tried, w.failed = files, true
 	if report {
-		w.metrics.reloaded("failed")
+		w.metrics.countReload("failed")
 		w.log.Error("certificates kept as they were", "setting", w.setting, "err", err)
 		w.events.Addf("certificates", events.Error, "", "%s: the new certificates cannot be used, the old ones stay: %v", w.setting, err)
 	}
 }
 
-func (w *Watcher) take(files digest, use func()) {
+func (w *Watcher) apply(files digest, use func()) {
 	use()
 	w.tried, w.failed = files, false
-	w.metrics.reloaded("loaded")
+	w.metrics.countReload("loaded")
 	leaf, ca := w.src.Certificates()
-	w.metrics.show(leaf, ca)
+	w.metrics.setExpiry(leaf, ca)
 	w.log.Info("certificates reloaded", "setting", w.setting, "identity", w.src.Identity(),
 		"not_after", leaf.NotAfter.UTC().Format(time.RFC3339), "ca_not_after", ca.NotAfter.UTC().Format(time.RFC3339))
 	w.events.Addf("certificates", events.Info, "", "%s: certificates were read again; they expire on %s", w.setting, leaf.NotAfter.UTC().Format(time.DateOnly))
-	w.warned = time.Time{}
-	w.warn()
+	w.lastWarned = time.Time{}
+	w.warnOfExpiry()
 }
 
-// warn logs, once a day, that a certificate expires soon.
-func (w *Watcher) warn() {
+// warnOfExpiry logs, once a day, that a certificate expires soon.
+func (w *Watcher) warnOfExpiry() {
 	now := time.Now()
-	if now.Sub(w.warned) < warnEvery {
+	if now.Sub(w.lastWarned) < warnInterval {
 		return
 	}
 	leaf, ca := w.src.Certificates()
 	files := w.src.Files()
 	if tlsconf.IsEndingSoon(leaf, now) {
-		w.warned = now
+		w.lastWarned = now
 		w.log.Warn("the certificate expires soon; replace the file", "setting", w.setting,
 			"file", files.Cert, "not_after", leaf.NotAfter.UTC().Format(time.RFC3339))
 		w.events.Addf("certificate_ends", events.Warning, "", "%s: the certificate expires on %s", w.setting, leaf.NotAfter.UTC().Format(time.DateTime))
 	}
 	if tlsconf.IsEndingSoon(ca, now) {
-		w.warned = now
+		w.lastWarned = now
 		w.log.Warn("the CA expires soon, and all its certificates with it; rotate it", "setting", w.setting,
 			"file", files.CA, "not_after", ca.NotAfter.UTC().Format(time.RFC3339))
 		w.events.Addf("ca_ends", events.Warning, "", "%s: the CA, and all its certificates with it, expires on %s", w.setting, ca.NotAfter.UTC().Format(time.DateTime))
@@ -179,7 +179,7 @@ type digest [sha256.Size]byte
 // digestOf reads the files. A file that cannot be read counts as different from every readable
 // one. Only the first 4 MiB of a file count, which is enough for a thousand CAs.
 func digestOf(files tlsconf.Files) (sum digest) {
-	const most = 4 << 20
+	const maxBytes = 4 << 20
 	h := sha256.New()
 	for _, path := range []string{files.CA, files.Cert, files.Key} {
 		fmt.Fprintf(h, "%s\x00", path)
@@ -188,7 +188,7 @@ func digestOf(files tlsconf.Files) (sum digest) {
 			fmt.Fprintf(h, "error %v\x00", err)
 			continue
 		}
-		n, err := io.Copy(h, io.LimitReader(f, most))
+		n, err := io.Copy(h, io.LimitReader(f, maxBytes))
 		_ = f.Close() // reading needs no flush
 		fmt.Fprintf(h, "\x00%d %v\x00", n, err)
 	}

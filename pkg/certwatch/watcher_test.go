@@ -85,8 +85,8 @@ func (w *watchedFiles) write(path string, text []byte) {
 	require.NoError(w.t, os.WriteFile(path, text, 0o600))
 }
 
-// later advances the fake clock by half a minute and waits for the watcher.
-func (w *watchedFiles) later() {
+// advanceClock advances the fake clock by half a minute and waits for the watcher.
+func (w *watchedFiles) advanceClock() {
 	time.Sleep(30 * time.Second)
 	synctest.Wait()
 }
@@ -96,7 +96,7 @@ func (w *watchedFiles) serial() string {
 	return leaf.SerialNumber.String()
 }
 
-func (w *watchedFiles) reloads(loaded, failed int) {
+func (w *watchedFiles) requireReloads(loaded, failed int) {
 	w.t.Helper()
 	const name = "logd_tls_reloads_total"
 	require.NoError(w.t, promtest.GatherAndCompare(w.reg, strings.NewReader(
@@ -111,12 +111,12 @@ func TestFilesThatChangeAreLoaded(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		w := watch(t)
 		before := w.serial()
-		w.later()
-		w.reloads(0, 0)
+		w.advanceClock()
+		w.requireReloads(0, 0)
 		w.put(w.ca.Files(t, tlsconf.RoleStorage, "n1"))
-		w.later()
+		w.advanceClock()
 		require.NotEqual(t, before, w.serial())
-		w.reloads(1, 0)
+		w.requireReloads(1, 0)
 		leaf, ca := w.src.Certificates()
 		series, err := testutil.FindSeries(w.reg, "logd_tls_not_after_seconds")
 		require.NoError(t, err)
@@ -144,26 +144,26 @@ func TestFilesBehindALinkThatIsSwapped(t *testing.T) {
 			require.NoError(t, os.Remove(path))
 			require.NoError(t, os.Symlink(filepath.Join("..data", filepath.Base(path)), path))
 		}
-		w.later()
+		w.advanceClock()
 		first := w.serial()
 		version("..2")
-		w.later()
+		w.advanceClock()
 		require.NotEqual(t, first, w.serial())
-		w.reloads(2, 0)
+		w.requireReloads(2, 0)
 	})
 }
 
 // If a set of files does not load, the previous set stays in use, and the failure is reported once.
-func TestSetThatDoesNotLoad(t *testing.T) {
+func TestInvalidFilesKeepTheOldCertificates(t *testing.T) {
 	for name, breakFiles := range map[string]func(w *watchedFiles){
-		"gone":               func(w *watchedFiles) { require.NoError(w.t, os.Remove(w.files.Cert)) },
-		"empty":              func(w *watchedFiles) { w.write(w.files.CA, nil) },
-		"half a certificate": func(w *watchedFiles) { b := read(w.t, w.files.Cert); w.write(w.files.Cert, b[:len(b)/2]) },
-		"half a key":         func(w *watchedFiles) { b := read(w.t, w.files.Key); w.write(w.files.Key, b[:len(b)/2]) },
-		"another's key":      func(w *watchedFiles) { w.write(w.files.Key, read(w.t, w.ca.Files(w.t, tlsconf.RoleStorage, "n1").Key)) },
-		"another CA":         func(w *watchedFiles) { w.write(w.files.CA, read(w.t, tlstest.NewCA(w.t, "prod").CertFile)) },
-		"another holder":     func(w *watchedFiles) { w.put(w.ca.Files(w.t, tlsconf.RoleStorage, "n2")) },
-		"another role":       func(w *watchedFiles) { w.put(w.ca.Files(w.t, tlsconf.RoleClient, "n1")) },
+		"gone":                      func(w *watchedFiles) { require.NoError(w.t, os.Remove(w.files.Cert)) },
+		"empty":                     func(w *watchedFiles) { w.write(w.files.CA, nil) },
+		"half a certificate":        func(w *watchedFiles) { b := read(w.t, w.files.Cert); w.write(w.files.Cert, b[:len(b)/2]) },
+		"half a key":                func(w *watchedFiles) { b := read(w.t, w.files.Key); w.write(w.files.Key, b[:len(b)/2]) },
+		"a key that does not match": func(w *watchedFiles) { w.write(w.files.Key, read(w.t, w.ca.Files(w.t, tlsconf.RoleStorage, "n1").Key)) },
+		"another CA":                func(w *watchedFiles) { w.write(w.files.CA, read(w.t, tlstest.NewCA(w.t, "prod").CertFile)) },
+		"another name":              func(w *watchedFiles) { w.put(w.ca.Files(w.t, tlsconf.RoleStorage, "n2")) },
+		"another role":              func(w *watchedFiles) { w.put(w.ca.Files(w.t, tlsconf.RoleClient, "n1")) },
 		"a world-readable key": func(w *watchedFiles) {
 			w.put(w.ca.Files(w.t, tlsconf.RoleStorage, "n1"))
 			require.NoError(w.t, os.Chmod(w.files.Key, 0o644))
@@ -185,17 +185,17 @@ func TestSetThatDoesNotLoad(t *testing.T) {
 				before := w.serial()
 				good := w.ca.Files(t, tlsconf.RoleStorage, "n1")
 				breakFiles(w)
-				w.later()
-				w.later()
+				w.advanceClock()
+				w.advanceClock()
 				require.Equal(t, before, w.serial())
-				w.reloads(0, 1)
+				w.requireReloads(0, 1)
 				require.Equal(t, 1, w.log.count("certificates kept as they were"))
 
 				require.NoError(t, os.Chmod(w.files.Key, 0o600))
 				w.put(good)
-				w.later()
+				w.advanceClock()
 				require.NotEqual(t, before, w.serial())
-				w.reloads(1, 1)
+				w.requireReloads(1, 1)
 			})
 		})
 	}
@@ -210,9 +210,9 @@ func TestFilesReplacedOneByOne(t *testing.T) {
 		w.write(w.files.Key, read(t, next.Key))
 		time.Sleep(3 * time.Second) // one and a half intervals
 		w.write(w.files.Cert, read(t, next.Cert))
-		w.later()
+		w.advanceClock()
 		require.NotEqual(t, before, w.serial())
-		w.reloads(1, 0)
+		w.requireReloads(1, 0)
 	})
 }
 
@@ -223,11 +223,11 @@ func TestReloadIsDoneAtOnce(t *testing.T) {
 		w.put(w.ca.Files(t, tlsconf.RoleStorage, "n1"))
 		use, err := w.Prepare()
 		require.NoError(t, err)
-		require.Equal(t, before, w.serial(), "not yet: another part may refuse")
+		require.Equal(t, before, w.serial(), "Prepare alone changes nothing, since another part may refuse the reload")
 		use()
 		require.NotEqual(t, before, w.serial())
-		w.later()
-		w.reloads(1, 0)
+		w.advanceClock()
+		w.requireReloads(1, 0)
 	})
 }
 
@@ -238,33 +238,33 @@ func TestAKeyIsLoadedOnceItsModeIsCorrected(t *testing.T) {
 		before := w.serial()
 		w.put(w.ca.Files(t, tlsconf.RoleStorage, "n1"))
 		require.NoError(t, os.Chmod(w.files.Key, 0o644))
-		w.later()
+		w.advanceClock()
 		require.Equal(t, before, w.serial())
 		require.NoError(t, os.Chmod(w.files.Key, 0o600))
-		w.later()
+		w.advanceClock()
 		require.NotEqual(t, before, w.serial())
-		w.reloads(1, 1)
+		w.requireReloads(1, 1)
 	})
 }
 
-func TestCertificateThatEndsSoonIsToldDaily(t *testing.T) {
+func TestAnExpiringCertificateIsLoggedDaily(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		w := watch(t, func(w *certwatch.Watcher) { w.LookEvery(10 * time.Second) }) // fewer checks, since the test simulates a day
+		w := watch(t, func(w *certwatch.Watcher) { w.SetCheckInterval(10 * time.Second) }) // fewer checks, since the test simulates a day
 		const line = "the certificate expires soon"
-		w.later()
+		w.advanceClock()
 		require.Zero(t, w.log.count(line))
 		w.put(w.ca.Sign(t, &x509.Certificate{
 			URIs:      []*url.URL{(tlsconf.Identity{Cluster: "prod", Role: tlsconf.RoleStorage, Name: "n1"}).URI()},
 			NotBefore: time.Now().Add(-6 * 24 * time.Hour), NotAfter: time.Now().Add(30 * time.Hour),
 		}))
-		w.later()
+		w.advanceClock()
 		require.Equal(t, 1, w.log.count(line))
 		time.Sleep(24 * time.Hour)
 		synctest.Wait()
 		require.Equal(t, 2, w.log.count(line))
 		w.put(w.ca.Files(t, tlsconf.RoleStorage, "n1"))
-		w.later()
-		w.later()
+		w.advanceClock()
+		w.advanceClock()
 		require.Equal(t, 2, w.log.count(line))
 	})
 }
