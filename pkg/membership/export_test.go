@@ -2,8 +2,8 @@ package membership
 
 import "errors"
 
-// QueriesOnTheirWay returns how many of Serf's queries this member still passes on.
-func (g *Gossip) QueriesOnTheirWay() string { return g.serf.Stats()["query_queue"] }
+// QueuedQueries returns how many of Serf's queries this member still passes on.
+func (g *Gossip) QueuedQueries() string { return g.serf.Stats()["query_queue"] }
 
 // OpenHeld is like Open, but the member reads no event from Serf until the caller calls the returned function, which it
 // must do.
@@ -34,11 +34,11 @@ func (g *Gossip) EventsFull() error {
 	return nil
 }
 
-// Deafen sets whether the member drops all UDP packets.
-func (g *Gossip) Deafen(deaf bool) { g.transport.deaf.Store(deaf) }
+// DropPackets sets whether the member drops all UDP packets.
+func (g *Gossip) DropPackets(drop bool) { g.transport.dropPackets.Store(drop) }
 
-// SayTags makes Serf announce the tags at once. It returns the error of our check, or else Serf's.
-func (g *Gossip) SayTags(t Tags) (ours, serfs error) {
+// AnnounceTags makes Serf announce the tags at once. It returns the error of our check, or else Serf's.
+func (g *Gossip) AnnounceTags(t Tags) (encodeErr, serfErr error) {
 	tags, err := encodeTags(g.role, t)
 	if err != nil {
 		return err, nil

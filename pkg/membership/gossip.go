@@ -32,7 +32,7 @@ type Config struct {
 	Key           []byte   // 16, 24 or 32 bytes; empty: not encrypted, for development only
 	OtherKeys     [][]byte // also accepted, while the keys are being changed
 	KeyringPath   string   // file with the keys that gossip changed. It takes precedence over Key; empty: none
-	RetryJoin     []string // Run joins each of them until it has answered once
+	RetryJoin     []string // Run joins each of these addresses until it has answered once
 	SnapshotPath  string   // file that keeps the members for the next start; empty: none
 	Tags          Tags     // the initial tags; see SetTags
 
@@ -71,9 +71,9 @@ func (e *ConflictError) Error() string {
 // view is what Members, Unanswered and Changes return. It is immutable; changed is closed when
 // the next view is in place.
 type view struct {
-	members []Member
-	silent  []string // addresses of retryJoin that have not answered since Open
-	changed chan struct{}
+	members    []Member
+	unanswered []string // addresses of retryJoin that have not answered since Open
+	changed    chan struct{}
 }
 
 // Gossip is this process's part in gossip. It is safe for concurrent use.
@@ -85,7 +85,7 @@ type Gossip struct {
 	remembered []string // host:port of the members in snapshot at the start
 	moved      bool     // snapshot had this member at another address
 	bound      string
-	own        string // ip:port that this member announces
+	ownAddr    string // ip:port that this member announces
 	log        hclog.Logger
 	lines      *pacedWriter // passes the lines of Serf and memberlist to log
 	reg        prometheus.Registerer
@@ -105,21 +105,21 @@ type Gossip struct {
 	joining   chan struct{}     // holds a token during a join or Leave; see tryJoin
 	closing   chan struct{}     // closed by Close
 	stopPump  chan struct{}     // closed when Serf has ended; ends pump
-	pumped    chan struct{}     // closed when pump has ended
+	pumpDone  chan struct{}     // closed when pump has ended
 	view      atomic.Pointer[view]
 	wanted    atomic.Pointer[Tags]         // the tags to announce; the value is immutable
 	refused   atomic.Pointer[ForeignError] // the newest member that was refused; nil: none
 	rival     atomic.Pointer[string]       // address of the process that made this one end; nil: none
 	announced Tags                         // the tags that gossip announces; used only by keepTagged
 
-	mu       sync.Mutex
-	answered map[string]bool // addresses of retryJoin that have answered; guarded by mu
-	closed   bool            // guarded by mu; once it is true, nothing is added to g.worker
-	result   error           // what Close returns; set within g.once
-	once     sync.Once       // the work of Close
-	keysMu   sync.Mutex      // held during a change of the keys
-	tagsMu   sync.Mutex      // held while g.wanted is read, changed and stored
-	worker   sync.WaitGroup  // calls and goroutines that may block on the network; Add under mu while not closed
+	mu        sync.Mutex
+	answered  map[string]bool // addresses of retryJoin that have answered; guarded by mu
+	closed    bool            // guarded by mu; once it is true, nothing is added to g.worker
+	closeErr  error           // what Close returns; set within g.once
+	closeOnce sync.Once       // the work of Close
+	keysMu    sync.Mutex      // held during a change of the keys
+	tagsMu    sync.Mutex      // held while g.wanted is read, changed and stored
+	worker    sync.WaitGroup  // calls and goroutines that may block on the network; Add under mu while not closed
 }
 
 // switches are the settings of a Gossip that only tests change.
@@ -186,8 +186,8 @@ func open(cfg Config, sw switches) (_ *Gossip, err error) {
 	if err != nil {
 		return nil, err
 	}
-	own := net.JoinHostPort(advertise.host, strconv.Itoa(advertise.port))
-	remembered, moved, err := openSnapshot(cfg.SnapshotPath, cfg.ID, own, seedLine(cfg.Role, cfg.RetryJoin), logger)
+	ownAddr := net.JoinHostPort(advertise.host, strconv.Itoa(advertise.port))
+	remembered, moved, err := openSnapshot(cfg.SnapshotPath, cfg.ID, ownAddr, seedLine(cfg.Role, cfg.RetryJoin), logger)
 	if err != nil {
 		return nil, err
 	}
@@ -197,8 +197,8 @@ func open(cfg Config, sw switches) (_ *Gossip, err error) {
 	}
 	g := &Gossip{
 		id: cfg.ID, role: cfg.Role, retryJoin: slices.Clone(cfg.RetryJoin), answered: make(map[string]bool), snapshot: cfg.SnapshotPath, remembered: remembered,
-		bound: net.JoinHostPort(bind.IP.String(), strconv.Itoa(port)),
-		own:   own, switches: sw,
+		bound:   net.JoinHostPort(bind.IP.String(), strconv.Itoa(port)),
+		ownAddr: ownAddr, switches: sw,
 		ask: cfg.Ask, gone: cfg.Gone, moved: moved,
 		log: logger, lines: lines, reg: cfg.Registerer, metrics: m, transport: tr, names: cfg.Names, ring: ring,
 		events:  make(chan serf.Event, 512), // room for a burst while pump is not scheduled
@@ -206,15 +206,15 @@ func open(cfg Config, sw switches) (_ *Gossip, err error) {
 		claimed: make(chan Claim, 1),
 		retag:   make(chan struct{}, 1),
 		joining: make(chan struct{}, 1),
-		closing: make(chan struct{}), stopPump: make(chan struct{}), pumped: make(chan struct{}),
+		closing: make(chan struct{}), stopPump: make(chan struct{}), pumpDone: make(chan struct{}),
 	}
 	g.wanted.Store(&cfg.Tags)
 	g.announced = cfg.Tags
-	g.view.Store(&view{silent: g.retryJoin, changed: make(chan struct{})})
+	g.view.Store(&view{unanswered: g.retryJoin, changed: make(chan struct{})})
 	go g.pump() // joined by Close
 	if g.serf, err = serf.Create(g.serfConfig(cfg, tags, std, advertise, port)); err != nil {
 		close(g.stopPump)
-		<-g.pumped
+		<-g.pumpDone
 		m.unregister(cfg.Registerer)
 		return nil, err
 	}
@@ -279,7 +279,7 @@ func (g *Gossip) Members() []Member { return g.view.Load().members }
 
 // Unanswered returns the configured addresses that have not answered since Open. For every address that has answered,
 // Members already includes the members that it reported. The slice must not be changed.
-func (g *Gossip) Unanswered() []string { return g.view.Load().silent }
+func (g *Gossip) Unanswered() []string { return g.view.Load().unanswered }
 
 // Changes returns a channel that is closed when Members or Unanswered change. Get the channel
 // first, then call them.
@@ -303,7 +303,7 @@ func (g *Gossip) SetTags(change func(*Tags)) {
 // Join contacts members and returns how many answered. The error is nil if at least one did. Join
 // blocks for up to ten seconds per address.
 func (g *Gossip) Join(addrs []string) (int, error) {
-	if !g.begin() {
+	if !g.beginWork() {
 		return 0, ErrClosed
 	}
 	defer g.worker.Done()
@@ -332,18 +332,18 @@ func (g *Gossip) tryJoin(addrs []string) (int, error) {
 	return g.serf.Join(addrs, true)
 }
 
-// leaveAfter is how long Leave waits before it ends a join in progress. A join that reaches a
+// leaveJoinTimeout is how long Leave waits before it ends a join in progress. A join that reaches a
 // member takes less.
-const leaveAfter = 2 * time.Second
+const leaveJoinTimeout = 2 * time.Second
 
-// Leave tells the others that this member goes for good, and blocks for a few seconds until the
+// Leave tells the others that this member leaves permanently, and blocks for a few seconds until the
 // news has spread. A node that only restarts must not call it. Close comes after Leave.
 func (g *Gossip) Leave() error {
-	if !g.begin() {
+	if !g.beginWork() {
 		return ErrClosed
 	}
 	defer g.worker.Done()
-	timer := time.NewTimer(leaveAfter)
+	timer := time.NewTimer(leaveJoinTimeout)
 	defer timer.Stop()
 	select {
 	case g.joining <- struct{}{}:
@@ -362,7 +362,7 @@ func (g *Gossip) Leave() error {
 // and no longer count it as missing. If it is alive after all, it appears again. Forget blocks
 // for seconds, until the news has spread.
 func (g *Gossip) Forget(id string) error {
-	if !g.begin() {
+	if !g.beginWork() {
 		return ErrClosed
 	}
 	defer g.worker.Done()
@@ -376,27 +376,27 @@ func (g *Gossip) Forget(id string) error {
 // for a Leave in progress and for all goroutines of this package. Serf's own goroutines end
 // within its probe interval.
 func (g *Gossip) Close() error {
-	g.once.Do(func() {
+	g.closeOnce.Do(func() {
 		g.mu.Lock()
 		g.closed = true
 		g.mu.Unlock()
 		close(g.closing)
-		g.lines.end()     // until Serf has ended, it complains of closed sockets
+		g.lines.end()     // Serf logs errors about closed sockets until it has ended
 		g.transport.end() // ends a Join in progress
 		g.worker.Wait()
 		if err := g.serf.Shutdown(); err != nil {
-			g.result = fmt.Errorf("close gossip: %w", err)
+			g.closeErr = fmt.Errorf("close gossip: %w", err)
 		}
 		close(g.stopPump)
-		<-g.pumped
+		<-g.pumpDone
 		g.metrics.unregister(g.reg)
 	})
-	return g.result
+	return g.closeErr
 }
 
-// begin counts a call that may block on the network, so that Close waits for it. The caller ends
-// it with worker.Done. After Close, begin returns false and counts nothing.
-func (g *Gossip) begin() bool {
+// beginWork counts a call that may block on the network, so that Close waits for it. The caller ends
+// it with worker.Done. After Close, beginWork returns false and counts nothing.
+func (g *Gossip) beginWork() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.closed {
@@ -410,7 +410,7 @@ func (g *Gossip) begin() bool {
 // is full. So pump must never call a method that takes that lock, such as Serf.Members. It treats an event only as a
 // signal that something changed.
 func (g *Gossip) pump() {
-	defer close(g.pumped)
+	defer close(g.pumpDone)
 	if g.switches.held != nil {
 		<-g.switches.held
 	}
@@ -434,7 +434,7 @@ func (g *Gossip) pump() {
 func (g *Gossip) refresh() {
 	// Read g.answered before the members, so that the list includes every member that an answered address reported.
 	g.mu.Lock()
-	silent := slices.DeleteFunc(slices.Clone(g.retryJoin), func(addr string) bool { return g.answered[addr] })
+	unanswered := slices.DeleteFunc(slices.Clone(g.retryJoin), func(addr string) bool { return g.answered[addr] })
 	g.mu.Unlock()
 	var members []Member
 	for _, m := range g.serf.Members() {
@@ -443,13 +443,13 @@ func (g *Gossip) refresh() {
 		}
 	}
 	sortMembers(members)
-	g.hint(members)
+	g.hintAddresses(members)
 	old := g.view.Load()
-	if slices.Equal(old.members, members) && slices.Equal(old.silent, silent) {
+	if slices.Equal(old.members, members) && slices.Equal(old.unanswered, unanswered) {
 		return
 	}
-	g.view.Store(&view{members: members, silent: silent, changed: make(chan struct{})})
-	g.metrics.show(members)
+	g.view.Store(&view{members: members, unanswered: unanswered, changed: make(chan struct{})})
+	g.metrics.setMembers(members)
 	close(old.changed)
 }
 

@@ -23,19 +23,19 @@ const (
 	uuidB = "22222222-2222-4222-8222-222222222222"
 )
 
-func TestFailedStaysAndLeftLeaves(t *testing.T) {
+func TestMembersAreListedAsFailedOrLeft(t *testing.T) {
 	first := config("n1", membership.RoleStorage)
 	first.Tags = membership.Tags{RPCAddr: "n1.example:8400", Expect: 3, HasState: true, Version: "v1", Cluster: uuidA}
 	n1 := start(t, first)
-	join := func(id string, role membership.Role) *running {
+	join := func(id string, role membership.Role) *testMember {
 		cfg := config(id, role)
 		cfg.RetryJoin = []string{n1.Addr()}
 		return start(t, cfg)
 	}
 	n2, n3, p1 := join("n2", membership.RoleStorage), join("n3", membership.RoleStorage), join("p1", membership.RoleProxy)
-	all := []*running{n1, n2, n3, p1}
+	all := []*testMember{n1, n2, n3, p1}
 	for _, g := range all {
-		sees(t, g, "n1:alive", "n2:alive", "n3:alive", "p1:alive")
+		awaitMembers(t, g, "n1:alive", "n2:alive", "n3:alive", "p1:alive")
 	}
 	require.Equal(t, membership.Member{
 		ID: "n1", Role: membership.RoleStorage, State: membership.Alive,
@@ -47,17 +47,17 @@ func TestFailedStaysAndLeftLeaves(t *testing.T) {
 	before := n1.Members()
 	held := fmt.Sprint(before)
 	require.NoError(t, n3.stop()) // stops without leaving
-	for _, g := range []*running{n1, n2, p1} {
-		sees(t, g, "n1:alive", "n2:alive", "n3:failed", "p1:alive")
+	for _, g := range []*testMember{n1, n2, p1} {
+		awaitMembers(t, g, "n1:alive", "n2:alive", "n3:failed", "p1:alive")
 	}
 	require.Equal(t, held, fmt.Sprint(before), "a published value never changes")
 
 	require.NoError(t, n2.Leave())
-	for _, g := range []*running{n1, p1} {
-		sees(t, g, "n1:alive", "n2:left", "n3:failed", "p1:alive")
+	for _, g := range []*testMember{n1, p1} {
+		awaitMembers(t, g, "n1:alive", "n2:left", "n3:failed", "p1:alive")
 	}
 	// Run has not returned for any of these members, although one has left and n3 has died.
-	for _, g := range []*running{n1, n2, p1} {
+	for _, g := range []*testMember{n1, n2, p1} {
 		require.Empty(t, g.ended)
 	}
 }
@@ -67,7 +67,7 @@ func TestTagsSpread(t *testing.T) {
 	cfg := config("n2", membership.RoleStorage)
 	cfg.RetryJoin = []string{n1.Addr()}
 	n2 := start(t, cfg)
-	sees(t, n1, "n1:alive", "n2:alive")
+	awaitMembers(t, n1, "n1:alive", "n2:alive")
 
 	for i := range 50 { // only the newest needs to be announced
 		n2.SetTags(func(tags *membership.Tags) { tags.RPCAddr = fmt.Sprintf("n2:%d", i) })
@@ -75,8 +75,8 @@ func TestTagsSpread(t *testing.T) {
 	n2.SetTags(func(tags *membership.Tags) { tags.Draining, tags.Cluster = true, uuidA })
 	// Tags that are too long are dropped, and the previous ones stay.
 	n2.SetTags(func(tags *membership.Tags) { tags.Version = strings.Repeat("v", 600) })
-	for _, g := range []*running{n1, n2} {
-		testutil.EventuallyOn(t, bound, g.Changes, func() error {
+	for _, g := range []*testMember{n1, n2} {
+		testutil.EventuallyOn(t, timeout, g.Changes, func() error {
 			m := find(g, "n2")
 			if m.RPCAddr != "n2:49" || !m.Draining || m.Cluster != uuidA || m.Version != "" {
 				return fmt.Errorf("n2 is %+v", m)
@@ -86,7 +86,7 @@ func TestTagsSpread(t *testing.T) {
 	}
 }
 
-func TestStrangersAreRefused(t *testing.T) {
+func TestAWrongKeyOrLabelIsRefused(t *testing.T) {
 	n1 := start(t, config("n1", membership.RoleStorage))
 	for name, change := range map[string]func(*membership.Config){
 		"wrong key":     func(c *membership.Config) { c.Key = []byte("another-key-16by") },
@@ -102,8 +102,8 @@ func TestStrangersAreRefused(t *testing.T) {
 			require.Error(t, err)
 			require.ErrorContains(t, err, n1.Addr())
 			require.Zero(t, n)
-			sees(t, n2, "n2:alive")
-			sees(t, n1, "n1:alive")
+			awaitMembers(t, n2, "n2:alive")
+			awaitMembers(t, n1, "n1:alive")
 		})
 	}
 	// The cluster still admits its own members.
@@ -111,7 +111,7 @@ func TestStrangersAreRefused(t *testing.T) {
 	n, err := good.Join([]string{n1.Addr()})
 	require.NoError(t, err)
 	require.Equal(t, 1, n)
-	sees(t, n1, "n1:alive", "n3:alive")
+	awaitMembers(t, n1, "n1:alive", "n3:alive")
 }
 
 func TestMembersOfAnotherClusterAreKeptOut(t *testing.T) {
@@ -127,21 +127,21 @@ func TestMembersOfAnotherClusterAreKeptOut(t *testing.T) {
 	require.ErrorContains(t, err, uuidB)
 	_, err = a2.Join([]string{a1.Addr()})
 	require.NoError(t, err)
-	sees(t, a1, "a1:alive", "a2:alive")
+	awaitMembers(t, a1, "a1:alive", "a2:alive")
 	// The two clusters do not meet through a member that is in neither.
 	_, err = b1.Join([]string{a2.Addr()})
 	require.NoError(t, err)
-	sees(t, a2, "a1:alive", "a2:alive", "b1:alive")
-	sees(t, b1, "a2:alive", "b1:alive")
+	awaitMembers(t, a2, "a1:alive", "a2:alive", "b1:alive")
+	awaitMembers(t, b1, "a2:alive", "b1:alive")
 	a2.SetTags(func(tags *membership.Tags) { tags.Cluster = uuidA })
-	testutil.EventuallyOn(t, bound, a1.Changes, func() error {
+	testutil.EventuallyOn(t, timeout, a1.Changes, func() error {
 		if got := find(a1, "a2").Cluster; got != uuidA {
 			return fmt.Errorf("a2 is in %q", got)
 		}
 		return nil
 	})
-	sees(t, a1, "a1:alive", "a2:alive")
-	sees(t, b1, "a2:alive", "b1:alive")
+	awaitMembers(t, a1, "a1:alive", "a2:alive")
+	awaitMembers(t, b1, "a2:alive", "b1:alive")
 }
 
 // A member of another program, with the right key, is not listed and does no harm.
@@ -159,8 +159,8 @@ func TestMembersWithoutARoleAreKeptOut(t *testing.T) {
 	n2 := start(t, config("n2", membership.RoleStorage))
 	_, err = n2.Join([]string{n1.Addr()})
 	require.NoError(t, err)
-	sees(t, n1, "n1:alive", "n2:alive")
-	sees(t, n2, "n1:alive", "n2:alive")
+	awaitMembers(t, n1, "n1:alive", "n2:alive")
+	awaitMembers(t, n2, "n1:alive", "n2:alive")
 }
 
 func TestRestartRejoinsFromTheSnapshot(t *testing.T) {
@@ -170,66 +170,66 @@ func TestRestartRejoinsFromTheSnapshot(t *testing.T) {
 	n2 := start(t, cfg)
 	_, err := n2.Join([]string{n1.Addr()})
 	require.NoError(t, err)
-	sees(t, n2, "n1:alive", "n2:alive")
-	sees(t, n1, "n1:alive", "n2:alive")
+	awaitMembers(t, n2, "n1:alive", "n2:alive")
+	awaitMembers(t, n1, "n1:alive", "n2:alive")
 	require.NoError(t, n2.stop())
-	sees(t, n1, "n1:alive", "n2:failed")
+	awaitMembers(t, n1, "n1:alive", "n2:failed")
 
 	cfg.BindAddr = n2.Addr() // the same address, and no address to join
 	again := start(t, cfg)
-	sees(t, again, "n1:alive", "n2:alive")
-	sees(t, n1, "n1:alive", "n2:alive")
+	awaitMembers(t, again, "n1:alive", "n2:alive")
+	awaitMembers(t, n1, "n1:alive", "n2:alive")
 
 	// It also rejoins after it has left, since an operator must have started it again.
 	require.NoError(t, again.Leave())
-	sees(t, n1, "n1:alive", "n2:left")
+	awaitMembers(t, n1, "n1:alive", "n2:left")
 	require.NoError(t, again.stop())
 	third := start(t, cfg)
-	sees(t, third, "n1:alive", "n2:alive")
-	sees(t, n1, "n1:alive", "n2:alive")
+	awaitMembers(t, third, "n1:alive", "n2:alive")
+	awaitMembers(t, n1, "n1:alive", "n2:alive")
 }
 
 // All members forget a removed member. Forgetting a live member by mistake does no harm.
 func TestForget(t *testing.T) {
 	n1 := start(t, config("n1", membership.RoleStorage))
-	join := func(id string, role membership.Role) *running {
+	join := func(id string, role membership.Role) *testMember {
 		cfg := config(id, role)
 		cfg.RetryJoin = []string{n1.Addr()}
 		return start(t, cfg)
 	}
 	n2, n3, p1 := join("n2", membership.RoleStorage), join("n3", membership.RoleStorage), join("p1", membership.RoleProxy)
-	sees(t, p1, "n1:alive", "n2:alive", "n3:alive", "p1:alive")
+	awaitMembers(t, p1, "n1:alive", "n2:alive", "n3:alive", "p1:alive")
 	require.NoError(t, n3.stop())
-	for _, g := range []*running{n1, n2, p1} {
-		sees(t, g, "n1:alive", "n2:alive", "n3:failed", "p1:alive")
+	for _, g := range []*testMember{n1, n2, p1} {
+		awaitMembers(t, g, "n1:alive", "n2:alive", "n3:failed", "p1:alive")
 	}
 	require.NoError(t, n1.Forget("n3"))
-	for _, g := range []*running{n1, n2, p1} {
-		sees(t, g, "n1:alive", "n2:alive", "n3:left", "p1:alive")
+	for _, g := range []*testMember{n1, n2, p1} {
+		awaitMembers(t, g, "n1:alive", "n2:alive", "n3:left", "p1:alive")
 	}
 	require.NoError(t, n1.Forget("n2"))
 	require.NoError(t, n1.Forget("nobody"))
-	for _, g := range []*running{n1, n2, p1} {
-		sees(t, g, "n1:alive", "n2:alive", "n3:left", "p1:alive")
+	for _, g := range []*testMember{n1, n2, p1} {
+		awaitMembers(t, g, "n1:alive", "n2:alive", "n3:left", "p1:alive")
 	}
 }
 
 // All nodes come back at other addresses, and find each other. The proxy knows only their old addresses,
 // but they remember the proxy's.
-func TestInCompanyTheRememberedAreAskedToo(t *testing.T) {
+func TestRememberedMembersAreContactedAfterAJoin(t *testing.T) {
 	p1 := start(t, config("p1", membership.RoleProxy))
 	cfg := config("n1", membership.RoleStorage)
 	cfg.SnapshotPath, cfg.RetryJoin = snapshot(t), []string{p1.Addr()}
 	n1 := start(t, cfg)
-	sees(t, n1, "n1:alive", "p1:alive")
+	awaitMembers(t, n1, "n1:alive", "p1:alive")
 	require.NoError(t, n1.stop())
-	sees(t, p1, "n1:failed", "p1:alive")
+	awaitMembers(t, p1, "n1:failed", "p1:alive")
 
 	n2 := start(t, config("n2", membership.RoleStorage))
 	cfg.RetryJoin = []string{n2.Addr()}
 	start(t, cfg)
-	sees(t, n2, "n1:alive", "n2:alive", "p1:alive")
-	sees(t, p1, "n1:alive", "n2:alive", "p1:alive")
+	awaitMembers(t, n2, "n1:alive", "n2:alive", "p1:alive")
+	awaitMembers(t, p1, "n1:alive", "n2:alive", "p1:alive")
 }
 
 // The members that a proxy remembers may be those of the cluster that its operator has moved it away from.
@@ -238,7 +238,7 @@ func TestAProxyWithAnotherRetryJoinForgetsItsSnapshot(t *testing.T) {
 	cfg := config("p1", membership.RoleProxy)
 	cfg.SnapshotPath, cfg.RetryJoin = snapshot(t), []string{blue.Addr()}
 	first := start(t, cfg)
-	sees(t, first, "blue:alive", "p1:alive")
+	awaitMembers(t, first, "blue:alive", "p1:alive")
 	require.NoError(t, first.Leave())
 	require.NoError(t, first.stop())
 
@@ -266,7 +266,7 @@ func TestRunJoinsAMemberThatStartsLater(t *testing.T) {
 	reg := prometheus.NewPedanticRegistry()
 	cfg.Registerer = reg
 	n1 := start(t, cfg)
-	testutil.Eventually(t, bound, func() error {
+	testutil.Eventually(t, timeout, func() error {
 		if testutil.Metric(t, reg, "logd_gossip_join_failures_total") == 0 {
 			return fmt.Errorf("no attempt yet")
 		}
@@ -275,8 +275,8 @@ func TestRunJoinsAMemberThatStartsLater(t *testing.T) {
 	second := config("n2", membership.RoleStorage)
 	second.BindAddr = later
 	n2 := start(t, second)
-	sees(t, n1, "n1:alive", "n2:alive")
-	sees(t, n2, "n1:alive", "n2:alive")
+	awaitMembers(t, n1, "n1:alive", "n2:alive")
+	awaitMembers(t, n2, "n1:alive", "n2:alive")
 }
 
 // A peer that accepts and stays silent blocks a Join. Close ends the Join.
@@ -305,7 +305,7 @@ func TestCloseEndsAJoin(t *testing.T) {
 	require.Error(t, <-joined)
 	require.Less(t, time.Since(began), 8*time.Second, "memberlist itself waits 10 s")
 
-	require.NoError(t, g.Close(), "twice is harmless")
+	require.NoError(t, g.Close(), "a second Close is harmless")
 	_, err = g.Join([]string{lis.Addr().String()})
 	require.ErrorIs(t, err, membership.ErrClosed)
 	require.ErrorIs(t, g.Leave(), membership.ErrClosed)
@@ -330,33 +330,33 @@ func TestLeaveEndsASlowJoin(t *testing.T) {
 	defer conn.Close()
 	began := time.Now()
 	require.NoError(t, n2.Leave())
-	require.Len(t, joined, 1, "the join outlasts Leave")
+	require.Len(t, joined, 1, "the join must end before Leave returns")
 	require.Less(t, time.Since(began), 18*time.Second, "memberlist itself waits 10 s for each address")
-	sees(t, n1, "n1:alive", "n2:left")
+	awaitMembers(t, n1, "n1:alive", "n2:left")
 }
 
 func TestOpenRefuses(t *testing.T) {
 	taken := start(t, config("n1", membership.RoleStorage))
 	for name, tc := range map[string]struct {
-		change func(*membership.Config)
-		says   string
+		change  func(*membership.Config)
+		wantErr string
 	}{
-		"no id":                  {func(c *membership.Config) { c.ID = "" }, "no id"},
-		"role client":            {func(c *membership.Config) { c.Role = "client" }, `"client"`},
-		"short key":              {func(c *membership.Config) { c.Key = []byte("short") }, "5 bytes"},
-		"long label":             {func(c *membership.Config) { c.Label = strings.Repeat("x", 256) }, "label"},
-		"long tags":              {func(c *membership.Config) { c.Tags.Version = strings.Repeat("x", 600) }, "512"},
-		"address in use":         {func(c *membership.Config) { c.BindAddr = taken.Addr() }, taken.Addr()},
-		"address without a port": {func(c *membership.Config) { c.BindAddr = "127.0.0.1" }, "missing port"},
-		"advertises any":         {func(c *membership.Config) { c.AdvertiseAddr = "0.0.0.0:0" }, "other members cannot reach"},
-		"snapshot in no place":   {func(c *membership.Config) { c.SnapshotPath = "/nonexistent/serf" }, "snapshot"},
+		"no id":                      {func(c *membership.Config) { c.ID = "" }, "no id"},
+		"role client":                {func(c *membership.Config) { c.Role = "client" }, `"client"`},
+		"short key":                  {func(c *membership.Config) { c.Key = []byte("short") }, "5 bytes"},
+		"long label":                 {func(c *membership.Config) { c.Label = strings.Repeat("x", 256) }, "label"},
+		"long tags":                  {func(c *membership.Config) { c.Tags.Version = strings.Repeat("x", 600) }, "512"},
+		"address in use":             {func(c *membership.Config) { c.BindAddr = taken.Addr() }, taken.Addr()},
+		"address without a port":     {func(c *membership.Config) { c.BindAddr = "127.0.0.1" }, "missing port"},
+		"advertises 0.0.0.0":         {func(c *membership.Config) { c.AdvertiseAddr = "0.0.0.0:0" }, "other members cannot reach"},
+		"snapshot directory missing": {func(c *membership.Config) { c.SnapshotPath = "/nonexistent/serf" }, "snapshot"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cfg := config("n2", membership.RoleStorage)
 			cfg.Registerer = prometheus.NewPedanticRegistry()
 			tc.change(&cfg)
 			_, err := membership.Open(cfg)
-			require.ErrorContains(t, err, tc.says)
+			require.ErrorContains(t, err, tc.wantErr)
 		})
 	}
 }

@@ -44,7 +44,7 @@ func TestASilentAddressDoesNotDelayTheOthers(t *testing.T) {
 				text = fmt.Appendf(text, "alive: m%d %s\n", i, addr(kind))
 			}
 			require.NoError(t, os.WriteFile(cfg.SnapshotPath, text, 0o600))
-			sees(t, start(t, cfg), "n1:alive", "n2:alive")
+			awaitMembers(t, start(t, cfg), "n1:alive", "n2:alive")
 			require.Zero(t, testutil.Metric(t, reg, "logd_gossip_join_failures_total"))
 		})
 	}

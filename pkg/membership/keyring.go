@@ -20,8 +20,8 @@ import (
 const (
 	// maxKeys limits the size of the keyring, since memberlist tries every key on a packet that it cannot decrypt.
 	maxKeys = 8
-	// keyTries is the number of attempts to reach members that do not answer.
-	keyTries = 3
+	// keyAttempts is the number of attempts to reach members that do not answer.
+	keyAttempts = 3
 	// maxKeyringBytes is far more than maxKeys keys take.
 	maxKeyringBytes = 64 << 10
 )
@@ -64,18 +64,18 @@ func openKeyring(cfg Config, logger hclog.Logger) (*memberlist.Keyring, error) {
 		return nil, nil //nolint:nilnil // not encrypted
 	}
 	keys := append([][]byte{cfg.Key}, cfg.OtherKeys...)
-	kept, err := readKeyring(cfg.KeyringPath)
+	saved, err := readKeyring(cfg.KeyringPath)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
 		// A power loss can do this: Serf does not write the file atomically.
 		logger.Error("gossip keyring cannot be read; using the configured keys", "file", cfg.KeyringPath, "err", err)
-	case len(kept) > 0:
-		if !slices.ContainsFunc(kept, func(k []byte) bool { return bytes.Equal(k, cfg.Key) }) {
+	case len(saved) > 0:
+		if !slices.ContainsFunc(saved, func(k []byte) bool { return bytes.Equal(k, cfg.Key) }) {
 			logger.Warn("the configured gossip key is not in the keyring, which is used instead; to use the configured key, stop the node and remove the keyring file",
-				"file", cfg.KeyringPath, "configured", KeyID(cfg.Key), "speaks", KeyID(kept[0]))
+				"file", cfg.KeyringPath, "configured", KeyID(cfg.Key), "speaks", KeyID(saved[0]))
 		}
-		keys = kept
+		keys = saved
 	}
 	for _, k := range keys {
 		if err := checkKey(k); err != nil {
@@ -217,7 +217,7 @@ func (g *Gossip) beginKeys() (done func(), err error) {
 	if g.ring == nil {
 		return nil, keyringErrorf("this cluster's gossip is not encrypted")
 	}
-	if !g.begin() {
+	if !g.beginWork() {
 		return nil, ErrClosed
 	}
 	g.keysMu.Lock()
@@ -256,10 +256,10 @@ func (g *Gossip) changeConfirmed(before Keyring, what string, key []byte, op key
 // keyOp asks every member to change a key, which is given in base64.
 type keyOp func(key string) (*serf.KeyResponse, error)
 
-// confirm lists the keys until check returns nil, at most keyTries times, since answers can get
+// confirm lists the keys until check returns nil, at most keyAttempts times, since answers can get
 // lost.
 func (g *Gossip) confirm(check func(Keyring) error) (ring Keyring, err error) {
-	for range keyTries {
+	for range keyAttempts {
 		if ring, _, err = g.listKeys(); err != nil {
 			continue
 		}
@@ -273,7 +273,7 @@ func (g *Gossip) confirm(check func(Keyring) error) (ring Keyring, err error) {
 // change asks every member to make a change, and again if answers are missing. It fails only if a
 // member refuses. The caller has to check the result with confirm.
 func (g *Gossip) change(what string, key []byte, op keyOp) error {
-	for range keyTries {
+	for range keyAttempts {
 		resp, err := op(base64.StdEncoding.EncodeToString(key))
 		switch {
 		case err == nil:
@@ -299,7 +299,7 @@ func refusals(resp *serf.KeyResponse) string {
 // keys by their ids.
 func (g *Gossip) listKeys() (Keyring, map[string][]byte, error) {
 	var resp *serf.KeyResponse
-	for range keyTries {
+	for range keyAttempts {
 		next, err := g.serf.KeyManager().ListKeys()
 		if resp == nil || next.NumResp >= resp.NumResp {
 			resp = next

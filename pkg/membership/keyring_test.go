@@ -14,10 +14,10 @@ import (
 	"github.com/logd-io/logd/pkg/membership"
 )
 
-var next = bytes.Repeat([]byte("k"), membership.KeyBytes)
+var newKey = bytes.Repeat([]byte("k"), membership.KeyBytes)
 
-// keyed starts a cluster of two nodes that store their keys in a file, and a proxy that does not.
-func keyed(t *testing.T) (n1, n2, p1 *running, n2conf membership.Config) {
+// startKeyedCluster starts a cluster of two nodes that store their keys in a file, and a proxy that does not.
+func startKeyedCluster(t *testing.T) (n1, n2, p1 *testMember, n2conf membership.Config) {
 	t.Helper()
 	node := func(id string) membership.Config {
 		cfg := config(id, membership.RoleStorage)
@@ -25,46 +25,46 @@ func keyed(t *testing.T) (n1, n2, p1 *running, n2conf membership.Config) {
 		return cfg
 	}
 	n1 = start(t, node("n1"))
-	join := func(cfg membership.Config) *running {
+	join := func(cfg membership.Config) *testMember {
 		cfg.RetryJoin = []string{n1.Addr()}
 		return start(t, cfg)
 	}
 	n2conf = node("n2")
 	n2conf.RetryJoin = []string{n1.Addr()}
 	n2, p1 = start(t, n2conf), join(config("p1", membership.RoleProxy))
-	for _, g := range []*running{n1, n2, p1} {
-		sees(t, g, "n1:alive", "n2:alive", "p1:alive")
+	for _, g := range []*testMember{n1, n2, p1} {
+		awaitMembers(t, g, "n1:alive", "n2:alive", "p1:alive")
 	}
 	return n1, n2, p1, n2conf
 }
 
-func refused(t *testing.T, err error, says string) {
+func requireRefused(t *testing.T, err error, want string) {
 	t.Helper()
 	var ke *membership.KeyringError
 	require.ErrorAs(t, err, &ke)
-	require.ErrorContains(t, err, says)
+	require.ErrorContains(t, err, want)
 	require.NotContains(t, err.Error(), "kkkk")
 }
 
 func TestKeysAreRotated(t *testing.T) {
-	n1, n2, p1, n2conf := keyed(t)
-	before, after := membership.KeyID(key), membership.KeyID(next)
+	n1, n2, p1, n2conf := startKeyedCluster(t)
+	before, after := membership.KeyID(key), membership.KeyID(newKey)
 	ring, err := n1.Keyring()
 	require.NoError(t, err)
 	require.Equal(t, membership.Keyring{Keys: []membership.Key{{ID: before, Has: 3, Speaks: 3}}, Members: 3, Answered: 3}, ring)
 
 	_, err = n1.UseKey(after, false)
-	refused(t, err, "no member has a key")
-	ring, err = p1.InstallKey(next) // any member can do it
+	requireRefused(t, err, "no member has a key")
+	ring, err = p1.InstallKey(newKey) // any member can do it
 	require.NoError(t, err)
 	require.ElementsMatch(t, []membership.Key{{ID: before, Has: 3, Speaks: 3}, {ID: after, Has: 3}}, ring.Keys)
 
 	// A proxy that has only the old key would be cut off by a switch to the new one. Such a proxy joins below, after
 	// the members have stopped gossiping the new key.
-	for _, g := range []*running{n1, n2, p1} {
+	for _, g := range []*testMember{n1, n2, p1} {
 		testutil.Eventually(t, time.Minute, func() error {
-			if n := g.QueriesOnTheirWay(); n != "0" {
-				return fmt.Errorf("%s queries are on their way", n)
+			if n := g.QueuedQueries(); n != "0" {
+				return fmt.Errorf("%s queries are still queued", n)
 			}
 			return nil
 		})
@@ -72,19 +72,19 @@ func TestKeysAreRotated(t *testing.T) {
 	late := config("p2", membership.RoleProxy)
 	late.RetryJoin = []string{n1.Addr()}
 	start(t, late)
-	sees(t, n1, "n1:alive", "n2:alive", "p1:alive", "p2:alive")
+	awaitMembers(t, n1, "n1:alive", "n2:alive", "p1:alive", "p2:alive")
 	_, err = n1.UseKey(after, false)
-	refused(t, err, "only 3 of 4 members have key "+after)
-	_, err = n1.InstallKey(next)
+	requireRefused(t, err, "only 3 of 4 members have key "+after)
+	_, err = n1.InstallKey(newKey)
 	require.NoError(t, err)
 
 	_, err = n1.RemoveKey(before, false)
-	refused(t, err, "4 of 4 members encrypt with key "+before)
+	requireRefused(t, err, "4 of 4 members encrypt with key "+before)
 	ring, err = n1.UseKey(after, false)
 	require.NoError(t, err)
 	require.ElementsMatch(t, []membership.Key{{ID: before, Has: 4}, {ID: after, Has: 4, Speaks: 4}}, ring.Keys)
 	_, err = n1.RemoveKey(after, false)
-	refused(t, err, "encrypt with key "+after)
+	requireRefused(t, err, "encrypt with key "+after)
 	ring, err = n2.RemoveKey(before, false)
 	require.NoError(t, err)
 	require.Equal(t, []membership.Key{{ID: after, Has: 4, Speaks: 4}}, ring.Keys)
@@ -92,7 +92,7 @@ func TestKeysAreRotated(t *testing.T) {
 	// A restarted node uses the keys in its keyring file, whatever its configuration says.
 	require.NoError(t, n2.stop())
 	n2 = start(t, n2conf)
-	sees(t, n2, "n1:alive", "n2:alive", "p1:alive", "p2:alive")
+	awaitMembers(t, n2, "n1:alive", "n2:alive", "p1:alive", "p2:alive")
 	info, err := os.Stat(n2conf.KeyringPath)
 	require.NoError(t, err)
 	require.Equal(t, os.FileMode(0o600), info.Mode().Perm())
@@ -102,29 +102,29 @@ func TestKeysAreRotated(t *testing.T) {
 	_, err = stale.Join([]string{n1.Addr()})
 	require.Error(t, err)
 	both := config("p3", membership.RoleProxy)
-	both.Key, both.OtherKeys = next, [][]byte{key}
+	both.Key, both.OtherKeys = newKey, [][]byte{key}
 	_, err = start(t, both).Join([]string{n1.Addr()})
 	require.NoError(t, err)
 }
 
 // A node that is down has only the old keys.
 func TestKeysWaitForNodesThatAreDown(t *testing.T) {
-	n1, n2, p1, _ := keyed(t)
+	n1, n2, p1, _ := startKeyedCluster(t)
 	require.NoError(t, p1.stop()) // a stopped proxy restarts with the keys of its configuration
-	sees(t, n1, "n1:alive", "n2:alive", "p1:failed")
-	_, err := n1.InstallKey(next)
+	awaitMembers(t, n1, "n1:alive", "n2:alive", "p1:failed")
+	_, err := n1.InstallKey(newKey)
 	require.NoError(t, err)
 	require.NoError(t, n2.stop())
-	sees(t, n1, "n1:alive", "n2:failed", "p1:failed")
+	awaitMembers(t, n1, "n1:alive", "n2:failed", "p1:failed")
 	ring, err := n1.Keyring()
 	require.NoError(t, err)
 	require.Equal(t, []string{"n2"}, ring.Down)
-	_, err = n1.UseKey(membership.KeyID(next), false)
-	refused(t, err, "n2")
-	_, err = n1.UseKey(membership.KeyID(next), true)
+	_, err = n1.UseKey(membership.KeyID(newKey), false)
+	requireRefused(t, err, "n2")
+	_, err = n1.UseKey(membership.KeyID(newKey), true)
 	require.NoError(t, err)
 	_, err = n1.RemoveKey(membership.KeyID(key), false)
-	refused(t, err, "n2")
+	requireRefused(t, err, "n2")
 }
 
 // A removed node does not come back, so changes of keys do not wait for it.
@@ -132,24 +132,24 @@ func TestKeysDoNotWaitForNodesThatAreGone(t *testing.T) {
 	conf := config("n1", membership.RoleStorage)
 	conf.Gone = func(id string) bool { return id == "n2" }
 	n1 := start(t, conf)
-	var others []*running
+	var others []*testMember
 	for _, id := range []string{"n2", "n3"} {
 		c := config(id, membership.RoleStorage)
 		c.RetryJoin = []string{n1.Addr()}
 		others = append(others, start(t, c))
 	}
-	sees(t, n1, "n1:alive", "n2:alive", "n3:alive")
-	_, err := n1.InstallKey(next)
+	awaitMembers(t, n1, "n1:alive", "n2:alive", "n3:alive")
+	_, err := n1.InstallKey(newKey)
 	require.NoError(t, err)
 	require.NoError(t, others[0].stop())
-	sees(t, n1, "n1:alive", "n2:failed", "n3:alive")
-	ring, err := n1.UseKey(membership.KeyID(next), false)
+	awaitMembers(t, n1, "n1:alive", "n2:failed", "n3:alive")
+	ring, err := n1.UseKey(membership.KeyID(newKey), false)
 	require.NoError(t, err)
 	require.Empty(t, ring.Down)
 	require.NoError(t, others[1].stop())
-	sees(t, n1, "n1:alive", "n2:failed", "n3:failed")
+	awaitMembers(t, n1, "n1:alive", "n2:failed", "n3:failed")
 	_, err = n1.RemoveKey(membership.KeyID(key), false)
-	refused(t, err, "n3")
+	requireRefused(t, err, "n3")
 	require.NotContains(t, err.Error(), "n2")
 }
 
@@ -159,17 +159,17 @@ func TestKeysAreBounded(t *testing.T) {
 		_, err := n1.InstallKey(bytes.Repeat([]byte{i}, membership.KeyBytes))
 		require.NoError(t, err)
 	}
-	_, err := n1.InstallKey(next)
-	refused(t, err, "8 keys already")
+	_, err := n1.InstallKey(newKey)
+	requireRefused(t, err, "8 keys already")
 	_, err = n1.InstallKey([]byte("short"))
-	refused(t, err, "5 bytes")
+	requireRefused(t, err, "5 bytes")
 }
 
 func TestKeysWithoutEncryption(t *testing.T) {
 	cfg := config("n1", membership.RoleStorage)
 	cfg.Key = nil
 	_, err := start(t, cfg).Keyring()
-	refused(t, err, "not encrypted")
+	requireRefused(t, err, "not encrypted")
 }
 
 // Serf writes the file in place. A file that a power loss has damaged must not keep the node down, and
@@ -182,13 +182,13 @@ func TestKeyringThatIsDamaged(t *testing.T) {
 			cfg.KeyringPath = filepath.Join(t.TempDir(), "keyring")
 			require.NoError(t, os.WriteFile(cfg.KeyringPath, fmt.Append(nil, text), 0o600))
 			cfg.RetryJoin = []string{n1.Addr()}
-			var said logged // a memberlist probe may still log after the member has stopped
-			cfg.Logger = said.logger()
+			var out logBuffer // a memberlist probe may still log after the member has stopped
+			cfg.Logger = out.logger()
 			n2 := start(t, cfg)
-			sees(t, n1, "n1:alive", "n2:alive")
+			awaitMembers(t, n1, "n1:alive", "n2:alive")
 			require.NoError(t, n2.stop())
-			require.True(t, said.has("gossip keyring cannot be read"))
-			require.False(t, said.has("MDEy"))
+			require.True(t, out.has("gossip keyring cannot be read"))
+			require.False(t, out.has("MDEy"))
 		})
 	}
 }

@@ -16,8 +16,8 @@ import (
 
 func TestMain(m *testing.M) { testutil.VerifyMain(m) }
 
-// bound ends a test on a machine that hangs. Nothing here takes nearly as long.
-const bound = time.Minute
+// timeout ends a test on a machine that hangs. Nothing here takes nearly as long.
+const timeout = time.Minute
 
 var key = []byte("0123456789abcdef0123456789abcdef")
 
@@ -29,24 +29,24 @@ func config(id string, role membership.Role) membership.Config {
 	return membership.Config{ID: id, Role: role, BindAddr: anyPort(), Label: "test", Key: key}
 }
 
-// running is a Gossip whose Run method runs until the test calls stop.
-type running struct {
+// testMember is a Gossip whose Run method runs until the test calls stop.
+type testMember struct {
 	*membership.Gossip
 	ended chan error // Run's result, sent once
 	stop  func() error
 }
 
-func start(t *testing.T, cfg membership.Config) *running {
+func start(t *testing.T, cfg membership.Config) *testMember {
 	t.Helper()
 	g, err := membership.Open(cfg)
 	require.NoError(t, err)
 	return run(t, g)
 }
 
-func run(t *testing.T, g *membership.Gossip) *running {
+func run(t *testing.T, g *membership.Gossip) *testMember {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
-	r := &running{Gossip: g, ended: make(chan error, 1)}
+	r := &testMember{Gossip: g, ended: make(chan error, 1)}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -62,7 +62,7 @@ func run(t *testing.T, g *membership.Gossip) *running {
 }
 
 // id returns the member's id from its own list of members.
-func (r *running) id(t *testing.T) string {
+func (r *testMember) id(t *testing.T) string {
 	t.Helper()
 	for _, m := range r.Members() {
 		if m.GossipAddr == r.Addr() {
@@ -73,10 +73,10 @@ func (r *running) id(t *testing.T) string {
 	return ""
 }
 
-// sees waits until g lists exactly the members, as id:state, in that order.
-func sees(t *testing.T, g *running, want ...string) {
+// awaitMembers waits until g lists exactly the members, as id:state, in that order.
+func awaitMembers(t *testing.T, g *testMember, want ...string) {
 	t.Helper()
-	testutil.EventuallyOn(t, bound, g.Changes, func() error {
+	testutil.EventuallyOn(t, timeout, g.Changes, func() error {
 		var got []string
 		for _, m := range g.Members() {
 			got = append(got, m.ID+":"+m.State.String())
@@ -88,7 +88,7 @@ func sees(t *testing.T, g *running, want ...string) {
 	})
 }
 
-func find(g *running, id string) membership.Member {
+func find(g *testMember, id string) membership.Member {
 	for _, m := range g.Members() {
 		if m.ID == id {
 			return m

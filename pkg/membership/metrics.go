@@ -55,7 +55,7 @@ func (m *metrics) unregister(reg prometheus.Registerer) {
 	}
 }
 
-func (m *metrics) show(members []Member) {
+func (m *metrics) setMembers(members []Member) {
 	for _, role := range []Role{RoleStorage, RoleProxy} {
 		for _, state := range []State{Alive, Failed, Left} {
 			n := 0

@@ -35,84 +35,84 @@ const (
 )
 
 // claim handles an address that gossip reports for this member's id. If it is not this member's own address, claim
-// passes it to keepPlace and returns an error, which makes Serf ignore the address.
+// passes it to handleClaims and returns an error, which makes Serf ignore the address.
 func (g *Gossip) claim(c Claim) error {
-	if c.Addr == g.own {
+	if c.Addr == g.ownAddr {
 		return nil
 	}
 	select {
 	case g.claimed <- c:
-	default: // keepPlace is busy with another address; gossip repeats this one
+	default: // handleClaims is busy with another address; gossip repeats this one
 	}
-	return fmt.Errorf("%s is at %s, and not at %s", g.id, g.own, c.Addr)
+	return fmt.Errorf("%s is at %s, and not at %s", g.id, g.ownAddr, c.Addr)
 }
 
 const (
-	// pings is how often an address is tried before it counts as silent.
-	pings = 5
-	// askEvery is how long an answer for an address is cached. Gossip repeats claims far more often.
-	askEvery = time.Second
+	// pingAttempts is how often an address is tried before it counts as silent.
+	pingAttempts = 5
+	// answerTTL is how long an answer for an address is cached. Gossip repeats claims far more often.
+	answerTTL = time.Second
 )
 
 // How a node that has moved announces its new address. Members that know it at the old address do
 // not contact it, so it contacts them until they have found the old address dead. That takes a
 // few seconds, in which they do not repeat the old address.
 const (
-	introduceEvery = time.Second
-	introduceFor   = 10 * time.Second // since the last claim of the old address
-	introduceTo    = 16               // members per round; they tell the others
+	introduceInterval = time.Second
+	introduceDuration = 10 * time.Second // since the last claim of the old address
+	introduceFanout   = 16               // members per round; they tell the others
 )
 
-// keepPlace handles claims that this member's id is at another address. It finds out which process is there, and
-// announces this member's own address. If the other process is the one to keep running, keepPlace ends gossip.
-func (g *Gossip) keepPlace(ctx context.Context) {
-	told := ""
+// handleClaims handles claims that this member's id is at another address. It finds out which process is there, and
+// announces this member's own address. If the other process is the one to keep running, handleClaims ends gossip.
+func (g *Gossip) handleClaims(ctx context.Context) {
+	lastLogged := ""
 	var until time.Time // introduce this member until then
 	tick := time.NewTimer(0)
 	<-tick.C
 	defer tick.Stop()
 	if g.moved { // do not wait for a Claim: members that already suspect the old address do not repeat it
-		until = time.Now().Add(introduceFor)
-		tick.Reset(introduceEvery)
+		until = time.Now().Add(introduceDuration)
+		tick.Reset(introduceInterval)
 	}
-	var asked lastAnswer
+	var cache answerCache
 	for {
 		select {
 		case c := <-g.claimed:
-			there := asked.ask(ctx, g, c)
-			news := c.Addr != told
-			told = c.Addr
-			switch there {
+			answer := cache.ask(ctx, g, c)
+			isNew := c.Addr != lastLogged
+			lastLogged = c.Addr
+			switch answer {
 			case Stronger:
 				g.concede(c.Addr)
 				return
 			case Myself:
-				if news {
-					g.log.Info("other members know this node at another address, which also leads to this process", "node", g.id, "there", c.Addr, "here", g.own)
+				if isNew {
+					g.log.Info("other members know this node at another address, which also leads to this process", "node", g.id, "there", c.Addr, "here", g.ownAddr)
 				}
 				continue
 			case Weaker:
-				if news {
-					g.log.Warn("another process has this node's id; that process must stop", "node", g.id, "there", c.Addr, "here", g.own)
+				if isNew {
+					g.log.Warn("another process has this node's id; that process must stop", "node", g.id, "there", c.Addr, "here", g.ownAddr)
 					g.introduce(c.Addr) // otherwise that process may never learn of this one
 				}
 			case NoAnswer:
-				if news {
-					g.log.Info("other members still know this node at its old address", "node", g.id, "old", c.Addr, "new", g.own)
+				if isNew {
+					g.log.Info("other members still know this node at its old address", "node", g.id, "old", c.Addr, "new", g.ownAddr)
 				}
 			}
-			until = time.Now().Add(introduceFor)
-			tick.Reset(introduceEvery)
+			until = time.Now().Add(introduceDuration)
+			tick.Reset(introduceInterval)
 		case <-tick.C:
 			var to []string
 			for _, m := range g.serf.Members() {
-				if m.Name != g.id && m.Status == serf.StatusAlive && len(to) < introduceTo {
+				if m.Name != g.id && m.Status == serf.StatusAlive && len(to) < introduceFanout {
 					to = append(to, net.JoinHostPort(m.Addr.String(), strconv.Itoa(int(m.Port))))
 				}
 			}
 			g.introduce(to...)
 			if time.Now().Before(until) {
-				tick.Reset(introduceEvery)
+				tick.Reset(introduceInterval)
 			}
 		case <-g.closing:
 			return
@@ -132,29 +132,29 @@ func (g *Gossip) introduce(to ...string) {
 	}
 }
 
-// lastAnswer keeps the last answer of Config.Ask for askEvery.
-type lastAnswer struct {
+// answerCache keeps the last answer of Config.Ask for answerTTL.
+type answerCache struct {
 	addr   string
 	answer Answer
 	until  time.Time
 }
 
 // ask returns which process is at the address of c.
-func (l *lastAnswer) ask(ctx context.Context, g *Gossip, c Claim) Answer {
+func (l *answerCache) ask(ctx context.Context, g *Gossip, c Claim) Answer {
 	if g.ask == nil || c.RPCAddr == "" {
 		return NoAnswer
 	}
 	if l.addr != c.Addr || !time.Now().Before(l.until) {
 		c.Gossips = g.isGossipingAt(ctx, c.Addr)
 		l.addr, l.answer = c.Addr, g.ask(ctx, c)
-		l.until = time.Now().Add(askEvery)
+		l.until = time.Now().Add(answerTTL)
 	}
 	return l.answer
 }
 
 // concede ends gossip, and so Run, in favour of the process at that address.
 func (g *Gossip) concede(to string) {
-	g.log.Error("another process has this node's id and keeps running; this process stops", "node", g.id, "there", to, "here", g.own)
+	g.log.Error("another process has this node's id and keeps running; this process stops", "node", g.id, "there", to, "here", g.ownAddr)
 	g.rival.Store(&to)
 	if err := g.serf.Shutdown(); err != nil {
 		g.log.Warn("gossip did not end cleanly", "err", err)
@@ -168,7 +168,7 @@ func (g *Gossip) isGossipingAt(ctx context.Context, addr string) bool {
 	if err != nil {
 		return false
 	}
-	for range pings {
+	for range pingAttempts {
 		if ctx.Err() != nil {
 			return false
 		}

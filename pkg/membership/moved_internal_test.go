@@ -17,7 +17,7 @@ func TestAProxyFollowsMovedNodesWhileItHoldsAProduce(t *testing.T) {
 	const nodes = 3
 	probing := time.Duration(1+nodes*ml.AwarenessMaxMultiplier) * ml.ProbeInterval
 	suspecting := time.Duration(ml.SuspicionMult*ml.SuspicionMaxTimeoutMult) * ml.ProbeInterval
-	require.Less(t, probing+suspecting+introduceEvery, 10*time.Second)
+	require.Less(t, probing+suspecting+introduceInterval, 10*time.Second)
 }
 
 func TestANodeKnowsFromItsSnapshotThatItHasMoved(t *testing.T) {

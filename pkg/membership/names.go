@@ -69,9 +69,9 @@ func withIPs(ctx context.Context, names *dial.Names, addr string) ([]string, err
 	return found, nil
 }
 
-// hint tells g.names the IP addresses of nodes that announce a host name. Gossip knows them, so
+// hintAddresses tells g.names the IP addresses of nodes that announce a host name. Gossip knows them, so
 // that this process can reach the nodes without a name server.
-func (g *Gossip) hint(members []Member) {
+func (g *Gossip) hintAddresses(members []Member) {
 	if g.names == nil {
 		return
 	}

@@ -31,10 +31,10 @@ func TestJoiningByName(t *testing.T) {
 	cfg.BindAddr, cfg.Names, cfg.AdvertiseAddr = "127.0.0.1:0", names, "n2.test.:0"
 	cfg.RetryJoin = []string{"missing.test.:" + port, "n1.test.:" + port}
 	n2 := start(t, cfg)
-	sees(t, n1, "n1:alive", "n2:alive")
+	awaitMembers(t, n1, "n1:alive", "n2:alive")
 	require.Equal(t, n2.Addr(), find(n1, "n2").GossipAddr)
 
-	sees(t, n2, "n1:alive", "n2:alive")
+	awaitMembers(t, n2, "n1:alive", "n2:alive")
 	s.Mute(true)
 	at, err := names.LookupNetIP(t.Context(), "rpc1.test.")
 	require.NoError(t, err)

@@ -12,8 +12,8 @@ import (
 
 // The rate at which memberlist's warnings and errors ("complaints") are logged.
 const (
-	pacedBurst = 50          // lines in a burst
-	pacedEvery = time.Second // the time between lines after a burst
+	pacedBurst    = 50          // lines in a burst
+	pacedInterval = time.Second // the time between lines after a burst
 )
 
 // pacedWriter passes lines of Serf and memberlist to the log, but limits the complaints of
@@ -23,20 +23,20 @@ type pacedWriter struct {
 	w     io.Writer
 	limit *rate.Limiter // of complaints
 
-	mu     sync.Mutex
-	missed int  // complaints dropped since the last one that was written; guarded by mu
-	over   bool // end was called; guarded by mu
+	mu      sync.Mutex
+	dropped int  // complaints dropped since the last one that was written; guarded by mu
+	ended   bool // end was called; guarded by mu
 }
 
 func newPacedWriter(w io.Writer) *pacedWriter {
-	return &pacedWriter{w: w, limit: rate.NewLimiter(rate.Every(pacedEvery), pacedBurst)}
+	return &pacedWriter{w: w, limit: rate.NewLimiter(rate.Every(pacedInterval), pacedBurst)}
 }
 
 // end drops all complaints from now on.
 func (p *pacedWriter) end() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.over = true
+	p.ended = true
 }
 
 // isProbe returns whether a line is about a connection without data, such as a health check that tries the port. A
@@ -60,18 +60,18 @@ func (p *pacedWriter) Write(line []byte) (int, error) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.over {
+	if p.ended {
 		return len(line), nil
 	}
 	if !p.limit.Allow() {
-		p.missed++
+		p.dropped++
 		return len(line), nil
 	}
-	if p.missed > 0 {
-		if _, err := fmt.Fprintf(p.w, "[WARN] memberlist: %d lines like the next were left out\n", p.missed); err != nil {
+	if p.dropped > 0 {
+		if _, err := fmt.Fprintf(p.w, "[WARN] memberlist: %d lines like the next were left out\n", p.dropped); err != nil {
 			return 0, err
 		}
-		p.missed = 0
+		p.dropped = 0
 	}
 	return p.w.Write(line)
 }

@@ -25,8 +25,8 @@ func TestComplaintsArePaced(t *testing.T) {
 		fmt.Fprint(p, "[INFO] serf: EventMemberJoin: node1\n")
 		fmt.Fprint(p, "[DEBUG] memberlist: Stream connection\n")
 		fmt.Fprint(p, "[WARN] serf: Shutdown without a Leave\n")
-		require.Equal(t, pacedBurst+2, lines(), "what is no complaint passes, and a stop is none")
-		time.Sleep(pacedEvery)
+		require.Equal(t, pacedBurst+2, lines(), "info and debug lines pass, and the line about the shutdown is dropped")
+		time.Sleep(pacedInterval)
 		fmt.Fprint(p, "[ERR] memberlist: one more\n")
 		fmt.Fprint(p, "[ERR] memberlist: and not this\n")
 		require.True(t, strings.HasSuffix(out.String(),
@@ -36,7 +36,7 @@ func TestComplaintsArePaced(t *testing.T) {
 		for range 1000 {
 			fmt.Fprint(p, "[ERR] memberlist: x\n")
 		}
-		require.Equal(t, pacedBurst+1, lines(), "an hour saves up no more than one burst")
+		require.Equal(t, pacedBurst+1, lines(), "an idle hour allows only one burst")
 		time.Sleep(time.Hour)
 		out.Reset()
 		p.end()

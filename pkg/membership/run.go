@@ -25,8 +25,8 @@ func (g *Gossip) Run(ctx context.Context) error {
 	defer cancel()
 	// These goroutines may block in network calls that take no context. Only Close can interrupt those calls, so Close
 	// waits for the goroutines and Run does not.
-	for _, work := range []func(context.Context){g.keepJoined, g.keepTagged, g.keepPlace, g.keepSnapshot, g.watchUDP} {
-		if !g.begin() {
+	for _, work := range []func(context.Context){g.keepJoined, g.keepTagged, g.handleClaims, g.keepSnapshot, g.watchUDP} {
+		if !g.beginWork() {
 			return nil
 		}
 		go func() {
@@ -68,18 +68,18 @@ func (g *Gossip) keepJoined(ctx context.Context) {
 		return
 	}
 	pending, unasked := slices.Clone(g.retryJoin), slices.Clone(g.remembered)
-	company := false // another member was alive in the last round
-	var told string  // the last failure that was logged as a warning
-	rounds := 0      // since the backoff was last reset
+	hadPeers := false     // another member was alive in the last round
+	var lastLogged string // the last failure that was logged as a warning
+	rounds := 0           // since the backoff was last reset
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for waitFor(ctx, g, timer.C) {
 		alone := !g.hasLiveOthers()
 		if alone {
 			pending = slices.Clone(g.retryJoin)
-			if company {
+			if hadPeers {
 				g.log.Warn("no other member is alive; joining again", "addresses", g.retryJoin)
-				company, rounds = false, 0
+				hadPeers, rounds = false, 0
 			}
 		}
 		var failure error
@@ -99,29 +99,29 @@ func (g *Gossip) keepJoined(ctx context.Context) {
 			return err == nil
 		}
 		pending = slices.DeleteFunc(pending, func(addr string) bool { return join(addr) && g.noteAnswer(addr) })
-		recall := func(addr string) {
+		joinRemembered := func(addr string) {
 			if join(addr) {
 				g.log.Info("joined a member of the gossip snapshot", "address", addr)
 			}
 		}
 		for _, addr := range g.remembered {
 			if alone && !g.hasLiveOthers() {
-				recall(addr)
+				joinRemembered(addr)
 			}
 		}
 		if g.hasLiveOthers() { // one per round: a dead address takes long to fail
 			unasked = slices.DeleteFunc(unasked, g.isAliveAt)
 			if len(unasked) > 0 {
-				recall(unasked[0])
+				joinRemembered(unasked[0])
 				unasked = unasked[1:]
 			}
 		}
 		switch {
 		case g.hasLiveOthers():
-			company, told = true, ""
-		case failure != nil && failure.Error() != told:
-			told = failure.Error()
-			g.log.Warn("no other member yet, still joining", "addresses", distinct(pending, g.remembered), "err", failure, "hint", hint(failure))
+			hadPeers, lastLogged = true, ""
+		case failure != nil && failure.Error() != lastLogged:
+			lastLogged = failure.Error()
+			g.log.Warn("no other member yet, still joining", "addresses", distinct(pending, g.remembered), "err", failure, "hint", joinHint(failure))
 		case rounds == 0:
 			g.log.Info("no other member yet, still joining", "addresses", g.retryJoin)
 		}
@@ -150,10 +150,10 @@ func (g *Gossip) noteAnswer(addr string) bool {
 	return true
 }
 
-// hint returns the usual cause of a failed join. A member with another key answers with an error
+// joinHint returns the usual cause of a failed join. A member with another key answers with an error
 // about it. A member with another cluster name, or one that requires a key, closes the
 // connection.
-func hint(err error) string {
+func joinHint(err error) string {
 	switch why := err.Error(); {
 	case strings.Contains(why, "could decrypt"):
 		return "is gossip_key the same there?"

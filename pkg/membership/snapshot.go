@@ -28,8 +28,8 @@ const (
 	maxSnapshotLine = 512
 	// maxRemembered is how many members the file keeps.
 	maxRemembered = 64
-	// snapshotPace is the shortest time between two writes of the file.
-	snapshotPace = time.Second
+	// snapshotInterval is the shortest time between two writes of the file.
+	snapshotInterval = time.Second
 )
 
 // seedPrefix begins a seedLine. Serf and older versions read such a line as a member that has gone.
@@ -88,7 +88,7 @@ func (g *Gossip) keepSnapshot(ctx context.Context) {
 	if g.snapshot == "" {
 		return
 	}
-	written, warned := "", ""
+	written, lastLogged := "", ""
 	write := func() {
 		text := g.snapshotText()
 		if text == written {
@@ -97,9 +97,9 @@ func (g *Gossip) keepSnapshot(ctx context.Context) {
 		err := vfs.WriteFileAtomic(vfs.OS{}, g.snapshot, []byte(text))
 		switch {
 		case err == nil:
-			written, warned = text, ""
-		case err.Error() != warned:
-			warned = err.Error()
+			written, lastLogged = text, ""
+		case err.Error() != lastLogged:
+			lastLogged = err.Error()
 			g.log.Warn("the gossip snapshot cannot be written; the next start will not know the current members", "err", err)
 		}
 	}
@@ -109,7 +109,7 @@ func (g *Gossip) keepSnapshot(ctx context.Context) {
 	for {
 		changed := g.Changes()
 		write()
-		pace.Reset(snapshotPace)
+		pace.Reset(snapshotInterval)
 		if !waitFor(ctx, g, changed) || !waitFor(ctx, g, pace.C) {
 			return
 		}
@@ -139,20 +139,20 @@ func (g *Gossip) snapshotText() string {
 
 // readSnapshot returns the addresses in the lines, except ownAddr, and the number of bad lines.
 func readSnapshot(text []byte, ownAddr string) (addrs []string, bad int) {
-	type place struct{ name, addr string }
-	var seen []place
+	type entry struct{ name, addr string }
+	var seen []entry
 	for line := range bytes.Lines(text) {
 		whole := bytes.TrimSuffix(line, []byte("\n"))
-		name, addr, ok := snapshotLine(string(whole))
+		name, addr, ok := parseSnapshotLine(string(whole))
 		switch {
 		case !ok || len(whole) == len(line):
 			bad++
 		case addr != "" && addr != ownAddr:
-			seen = slices.DeleteFunc(seen, func(p place) bool { return p.name == name || p.addr == addr })
+			seen = slices.DeleteFunc(seen, func(p entry) bool { return p.name == name || p.addr == addr })
 			if len(seen) == maxRemembered {
 				seen = slices.Delete(seen, 0, 1)
 			}
-			seen = append(seen, place{name, addr})
+			seen = append(seen, entry{name, addr})
 		}
 	}
 	for _, p := range seen {
@@ -161,9 +161,9 @@ func readSnapshot(text []byte, ownAddr string) (addrs []string, bad int) {
 	return addrs, bad
 }
 
-// snapshotLine parses a line that this package or Serf wrote. It returns a name and an address
+// parseSnapshotLine parses a line that this package or Serf wrote. It returns a name and an address
 // only for a live member.
-func snapshotLine(line string) (name, addr string, ok bool) {
+func parseSnapshotLine(line string) (name, addr string, ok bool) {
 	if len(line) > maxSnapshotLine {
 		return "", "", false
 	}

@@ -39,11 +39,11 @@ func TestTagsOfANewerMemberAreUnderstood(t *testing.T) {
 func TestTagsRefused(t *testing.T) {
 	var te *TagsError
 	for name, m := range map[string]map[string]string{
-		"no role":         {},
-		"unknown role":    {"role": "king"},
-		"admin":           {"role": "admin"},
-		"expect no digit": {"role": "storage", "exp": "three"},
-		"expect negative": {"role": "storage", "exp": "-1"},
+		"no role":             {},
+		"unknown role":        {"role": "king"},
+		"admin":               {"role": "admin"},
+		"expect not a number": {"role": "storage", "exp": "three"},
+		"expect negative":     {"role": "storage", "exp": "-1"},
 	} {
 		t.Run("decode "+name, func(t *testing.T) {
 			_, _, err := decodeTags(m)
@@ -60,7 +60,7 @@ func TestTagsRefused(t *testing.T) {
 
 // memberlist must accept all tags that pass our check, since it panics above its limit. A DNS name of
 // the greatest length passes.
-func TestTagsAtTheLimitAreTaken(t *testing.T) {
+func TestTagsAtTheLimitAreAccepted(t *testing.T) {
 	tags := Tags{RPCAddr: strings.Repeat("x", 253) + ":65535", HasState: true, Expect: 100, Draining: true,
 		Cluster: "9b2d6c1e-52a4-4d6e-9a68-2f0f5f2f8d01"}
 	for {

@@ -41,13 +41,13 @@ type transport struct {
 	dials       context.Context //nolint:containedctx // ends the dials; memberlist's interface has no context
 	cancelDials context.CancelFunc
 
-	accepted   chan net.Conn           // what StreamCh returns; unbuffered
-	packets    chan *memberlist.Packet // what PacketCh returns; unbuffered
-	born       time.Time
-	lastPacket atomic.Int64   // when the last packet came, in nanoseconds after born; 0: never
-	deaf       atomic.Bool    // drops all packets. For tests
-	passing    sync.WaitGroup // passStreams and passPackets
-	shutdown   sync.Once
+	accepted    chan net.Conn           // what StreamCh returns; unbuffered
+	packets     chan *memberlist.Packet // what PacketCh returns; unbuffered
+	created     time.Time
+	lastPacket  atomic.Int64   // when the last packet came, in nanoseconds after created; 0: never
+	dropPackets atomic.Bool    // drops all packets. For tests
+	readers     sync.WaitGroup // passStreams and passPackets
+	shutdown    sync.Once
 
 	mu    sync.Mutex
 	open  map[net.Conn]struct{} // connections dialled and not yet closed; guarded by mu
@@ -68,13 +68,13 @@ func listen(ip net.IP, port int, logger *log.Logger) (*transport, error) {
 	}
 	_ = udp.SetReadBuffer(socketBufferBytes) // if the system refuses, its default is good enough
 	t := &transport{
-		tcp: tcp, udp: udp, logger: logger, born: time.Now(),
+		tcp: tcp, udp: udp, logger: logger, created: time.Now(),
 		accepted: make(chan net.Conn), packets: make(chan *memberlist.Packet), open: map[net.Conn]struct{}{},
 	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.dials, t.cancelDials = context.WithCancel(t.ctx)
-	t.passing.Go(t.passStreams) // both end with their sockets; Shutdown waits for them
-	t.passing.Go(t.passPackets)
+	t.readers.Go(t.passStreams) // both end with their sockets; Shutdown waits for them
+	t.readers.Go(t.passPackets)
 	return t, nil
 }
 
@@ -99,7 +99,7 @@ func portOf(l *net.TCPListener) int {
 // passStreams passes accepted connections on to memberlist. It bounds their number by closing the
 // oldest ones, since any host can open a connection and needs the key only to send.
 func (t *transport) passStreams() {
-	fresh := netlimit.NewNewest(netlimit.Aside(netlimit.Files()), nil)
+	limiter := netlimit.NewNewest(netlimit.Aside(netlimit.Files()), nil)
 	for {
 		c, err := t.tcp.Accept()
 		if err != nil {
@@ -108,7 +108,7 @@ func (t *transport) passStreams() {
 			}
 			continue
 		}
-		c = fresh.Add(c)
+		c = limiter.Add(c)
 		select {
 		case t.accepted <- c:
 		case <-t.ctx.Done():
@@ -125,11 +125,11 @@ func (t *transport) passPackets() {
 		if err != nil && !t.pauseAfter(err) {
 			return
 		}
-		if n == 0 || t.deaf.Load() { // memberlist expects a first byte
+		if n == 0 || t.dropPackets.Load() { // memberlist expects a first byte
 			continue
 		}
 		now := time.Now()
-		t.lastPacket.Store(int64(now.Sub(t.born)))
+		t.lastPacket.Store(int64(now.Sub(t.created)))
 		gometrics.IncrCounter([]string{"memberlist", "udp", "received"}, float32(n))
 		select {
 		case t.packets <- &memberlist.Packet{Buf: bytes.Clone(buf[:n]), From: from, Timestamp: now}:
@@ -165,9 +165,11 @@ func (t *transport) WriteTo(b []byte, addr string) (time.Time, error) {
 	return time.Now(), err
 }
 
-// packetAt returns when the last packet came. Before the first one, it returns when the transport
+// lastPacketTime returns when the last packet came. Before the first one, it returns when the transport
 // was made.
-func (t *transport) packetAt() time.Time { return t.born.Add(time.Duration(t.lastPacket.Load())) }
+func (t *transport) lastPacketTime() time.Time {
+	return t.created.Add(time.Duration(t.lastPacket.Load()))
+}
 
 func (t *transport) PacketCh() <-chan *memberlist.Packet { return t.packets }
 
@@ -220,7 +222,7 @@ func (t *transport) endDials() {
 func (t *transport) Shutdown() (err error) {
 	t.end()
 	t.shutdown.Do(func() { err = errors.Join(t.tcp.Close(), t.udp.Close()) })
-	t.passing.Wait()
+	t.readers.Wait()
 	return err
 }
 

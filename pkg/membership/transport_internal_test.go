@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func listening(t *testing.T) *transport {
+func newTestTransport(t *testing.T) *transport {
 	t.Helper()
 	tr, err := listen(net.IPv4(127, 0, 0, 1), 0, log.New(io.Discard, "", 0))
 	require.NoError(t, err)
@@ -19,8 +19,8 @@ func listening(t *testing.T) *transport {
 }
 
 // memberlist keeps a packet while the next is read, and panics on an empty one.
-func TestPacketsAreWholeAndTheirOwn(t *testing.T) {
-	from, to := listening(t), listening(t)
+func TestEachPacketIsCompleteAndHasItsOwnBuffer(t *testing.T) {
+	from, to := newTestTransport(t), newTestTransport(t)
 	largest := bytes.Repeat([]byte{7}, 65507)
 	for _, b := range [][]byte{[]byte("first"), {}, largest} {
 		_, err := from.WriteTo(b, to.udp.LocalAddr().String())
@@ -34,7 +34,7 @@ func TestPacketsAreWholeAndTheirOwn(t *testing.T) {
 }
 
 func TestShutdownWaitsForNoReceiver(t *testing.T) {
-	tr := listening(t)
+	tr := newTestTransport(t)
 	_, err := tr.WriteTo([]byte("never taken"), tr.udp.LocalAddr().String())
 	require.NoError(t, err)
 	conn, err := net.Dial("tcp", tr.tcp.Addr().String())

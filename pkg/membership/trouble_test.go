@@ -18,14 +18,14 @@ import (
 	"github.com/logd-io/logd/pkg/membership"
 )
 
-// logged collects log output.
-type logged struct{ testutil.Log }
+// logBuffer collects log output.
+type logBuffer struct{ testutil.Log }
 
-func (l *logged) has(text string) bool {
+func (l *logBuffer) has(text string) bool {
 	return strings.Contains(l.String(), text)
 }
 
-func (l *logged) logger() hclog.Logger {
+func (l *logBuffer) logger() hclog.Logger {
 	return hclog.New(&hclog.LoggerOptions{Level: hclog.Info, Output: l})
 }
 
@@ -37,15 +37,15 @@ func TestEventsOverflow(t *testing.T) {
 	n1 := run(t, g)
 	t.Cleanup(released) // before g is closed
 	require.NoError(t, g.FillEvents())
-	testutil.Eventually(t, bound, g.EventsFull)
+	testutil.Eventually(t, timeout, g.EventsFull)
 	second := config("n2", membership.RoleStorage)
 	second.RetryJoin = []string{g.Addr()}
 	n2 := start(t, second)
-	sees(t, n2, "n1:alive", "n2:alive")
-	require.NoError(t, g.EventsFull(), "the event of n2 found no room")
-	sees(t, n1, "n1:alive")
+	awaitMembers(t, n2, "n1:alive", "n2:alive")
+	require.NoError(t, g.EventsFull(), "the channel was full when n2 joined")
+	awaitMembers(t, n1, "n1:alive")
 	released()
-	sees(t, n1, "n1:alive", "n2:alive")
+	awaitMembers(t, n1, "n1:alive", "n2:alive")
 }
 
 // Without UDP, the members still find each other and see one fail and come back. They report when UDP is
@@ -54,54 +54,54 @@ func TestUDPBlocked(t *testing.T) {
 	if testing.Short() {
 		t.Skip("make test-race runs it")
 	}
-	var out logged
+	var out logBuffer
 	reg := prometheus.NewPedanticRegistry()
 	first := config("n1", membership.RoleStorage)
 	first.Logger, first.Registerer = out.logger(), reg
 	n1 := start(t, first)
-	n1.Deafen(true)
-	silent := func(want float64) {
+	n1.DropPackets(true)
+	awaitUDPSilent := func(want float64) {
 		t.Helper()
-		testutil.Eventually(t, bound, func() error {
+		testutil.Eventually(t, timeout, func() error {
 			if got := testutil.Metric(t, reg, "logd_gossip_udp_silent"); got != want {
 				return fmt.Errorf("%v", got)
 			}
 			return nil
 		})
 	}
-	join := func(cfg membership.Config) *running {
+	join := func(cfg membership.Config) *testMember {
 		cfg.RetryJoin = []string{n1.Addr()}
 		g := start(t, cfg)
-		g.Deafen(true)
+		g.DropPackets(true)
 		return g
 	}
 	n2 := join(config("n2", membership.RoleStorage))
 	third := config("n3", membership.RoleStorage)
 	n3 := join(third)
 	p1 := join(config("p1", membership.RoleProxy))
-	for _, g := range []*running{n1, n2, n3, p1} {
-		sees(t, g, "n1:alive", "n2:alive", "n3:alive", "p1:alive")
+	for _, g := range []*testMember{n1, n2, n3, p1} {
+		awaitMembers(t, g, "n1:alive", "n2:alive", "n3:alive", "p1:alive")
 	}
-	silent(1)
+	awaitUDPSilent(1)
 	require.True(t, out.has("none of their gossip comes over UDP"))
-	sees(t, n1, "n1:alive", "n2:alive", "n3:alive", "p1:alive")
+	awaitMembers(t, n1, "n1:alive", "n2:alive", "n3:alive", "p1:alive")
 
 	third.BindAddr = n3.Addr()
 	require.NoError(t, n3.stop())
-	for _, g := range []*running{n1, n2, p1} {
-		sees(t, g, "n1:alive", "n2:alive", "n3:failed", "p1:alive")
+	for _, g := range []*testMember{n1, n2, p1} {
+		awaitMembers(t, g, "n1:alive", "n2:alive", "n3:failed", "p1:alive")
 	}
 	join(third)
-	for _, g := range []*running{n1, n2, p1} {
-		sees(t, g, "n1:alive", "n2:alive", "n3:alive", "p1:alive")
+	for _, g := range []*testMember{n1, n2, p1} {
+		awaitMembers(t, g, "n1:alive", "n2:alive", "n3:alive", "p1:alive")
 	}
-	n1.Deafen(false)
-	silent(0)
+	n1.DropPackets(false)
+	awaitUDPSilent(0)
 	require.True(t, out.has("over UDP again"))
 }
 
 // A member that is alone expects no packets.
-func TestAloneIsNotSilent(t *testing.T) {
+func TestALoneMemberReportsNoUDPSilence(t *testing.T) {
 	reg := prometheus.NewPedanticRegistry()
 	cfg := config("n1", membership.RoleStorage)
 	cfg.Registerer = reg
@@ -115,30 +115,30 @@ func TestDamagedSnapshot(t *testing.T) {
 	alive := "alive: n1 " + n1.Addr() + "\n"
 	made := 1
 	for name, tc := range map[string]struct {
-		text string
-		says string // expected in the log; empty if no message is expected
+		text    string
+		wantLog string // expected in the log; empty if no message is expected
 	}{
-		"whole":                  {"alive: n2 127.0.0.1:1\n" + alive + "clock: 7\nevent-clock: 0\nquery-clock: 3\nleave\n", ""},
-		"cut short":              {alive + "not-alive: n", "lines_left_out=1"},
-		"cut in the address":     {alive + "alive: n3 127.0.", "lines_left_out=1"},
-		"zeros at the end":       {alive + strings.Repeat("\x00", 4096), "lines_left_out=1"},
-		"zeros in it":            {"clock: 3\n" + strings.Repeat("\x00", 64<<10) + "\n" + alive, "lines_left_out=1"},
-		"no snapshot of Serf":    {"{\"version\": 2}\n\xff\xfe\n" + alive, "lines_left_out=2"},
-		"no clock":               {"clock: -1\n" + alive, "lines_left_out=1"},
-		"no address":             {"alive: n9 nowhere\nalive: \n" + alive, "lines_left_out=2"},
-		"gone when it was seen":  {alive + "not-alive: n1\n", ""},
-		"one that is long ended": {"alive: n8 127.0.0.1:1\n" + alive + "not-alive: n8\n", ""},
+		"whole":                              {"alive: n2 127.0.0.1:1\n" + alive + "clock: 7\nevent-clock: 0\nquery-clock: 3\nleave\n", ""},
+		"cut short":                          {alive + "not-alive: n", "lines_left_out=1"},
+		"cut in the address":                 {alive + "alive: n3 127.0.", "lines_left_out=1"},
+		"zeros at the end":                   {alive + strings.Repeat("\x00", 4096), "lines_left_out=1"},
+		"zeros in the middle":                {"clock: 3\n" + strings.Repeat("\x00", 64<<10) + "\n" + alive, "lines_left_out=1"},
+		"another format":                     {"{\"version\": 2}\n\xff\xfe\n" + alive, "lines_left_out=2"},
+		"invalid clock":                      {"clock: -1\n" + alive, "lines_left_out=1"},
+		"no address":                         {"alive: n9 nowhere\nalive: \n" + alive, "lines_left_out=2"},
+		"the member is marked not alive":     {alive + "not-alive: n1\n", ""},
+		"another member is marked not alive": {"alive: n8 127.0.0.1:1\n" + alive + "not-alive: n8\n", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			var out logged
+			var out logBuffer
 			made++
 			cfg := config(fmt.Sprintf("n%d", made), membership.RoleStorage)
 			cfg.SnapshotPath, cfg.Logger = snapshot(t), out.logger()
 			require.NoError(t, os.WriteFile(cfg.SnapshotPath, []byte(tc.text), 0o600))
 			n2 := start(t, cfg)
-			require.Equal(t, tc.says != "", out.has("damaged or cut short"))
-			require.True(t, out.has(tc.says), "%s", out.String())
-			testutil.EventuallyOn(t, bound, n2.Changes, func() error {
+			require.Equal(t, tc.wantLog != "", out.has("damaged or cut short"))
+			require.True(t, out.has(tc.wantLog), "%s", out.String())
+			testutil.EventuallyOn(t, timeout, n2.Changes, func() error {
 				if m := find(n2, "n1"); m.State != membership.Alive {
 					return fmt.Errorf("n1 is %+v", m)
 				}
@@ -146,7 +146,7 @@ func TestDamagedSnapshot(t *testing.T) {
 			})
 			require.NoError(t, n2.stop())
 
-			var again logged // the damaged lines are gone at the next start
+			var again logBuffer // the damaged lines are gone at the next start
 			cfg.Logger, cfg.BindAddr = again.logger(), n2.Addr()
 			n2 = start(t, cfg)
 			require.False(t, again.has("damaged or cut short"))
@@ -157,7 +157,7 @@ func TestDamagedSnapshot(t *testing.T) {
 
 // An oversized file, which Serf would read whole, is discarded.
 func TestSnapshotIsBounded(t *testing.T) {
-	var out logged
+	var out logBuffer
 	cfg := config("n1", membership.RoleStorage)
 	cfg.SnapshotPath, cfg.Logger = snapshot(t), out.logger()
 	f, err := os.Create(cfg.SnapshotPath)
@@ -180,13 +180,13 @@ func TestSnapshotIsWrittenAtOnce(t *testing.T) {
 	proxy := config("p1", membership.RoleProxy)
 	proxy.RetryJoin = cfg.RetryJoin
 	p1 := start(t, proxy)
-	keeps := func(want ...*running) {
+	awaitSnapshot := func(want ...*testMember) {
 		t.Helper()
 		var text string
 		for _, g := range want {
 			text += "alive: " + g.id(t) + " " + g.Addr() + "\n"
 		}
-		testutil.Eventually(t, bound, func() error {
+		testutil.Eventually(t, timeout, func() error {
 			got, err := os.ReadFile(cfg.SnapshotPath)
 			if err == nil && string(got) != text {
 				err = fmt.Errorf("%s\nwant\n%s", got, text)
@@ -194,18 +194,18 @@ func TestSnapshotIsWrittenAtOnce(t *testing.T) {
 			return err
 		})
 	}
-	keeps(n1, n2, p1)
+	awaitSnapshot(n1, n2, p1)
 	require.NoError(t, p1.Leave())
-	keeps(n1, n2)
-	require.NoError(t, n1.stop()) // it may come back
-	sees(t, n2, "n1:failed", "n2:alive", "p1:left")
-	keeps(n1, n2)
+	awaitSnapshot(n1, n2)
+	require.NoError(t, n1.stop()) // a failed member may come back, so the snapshot keeps it
+	awaitMembers(t, n2, "n1:failed", "n2:alive", "p1:left")
+	awaitSnapshot(n1, n2)
 	// A start that reaches no other member keeps the snapshot.
 	require.NoError(t, n2.stop())
 	cfg.RetryJoin = nil
 	again := start(t, cfg)
-	sees(t, again, "n2:alive")
-	testutil.Eventually(t, bound, func() error {
+	awaitMembers(t, again, "n2:alive")
+	testutil.Eventually(t, timeout, func() error {
 		got, err := os.ReadFile(cfg.SnapshotPath)
 		if err == nil && !strings.Contains(string(got), " "+n1.Addr()+"\n") {
 			err = fmt.Errorf("%s", got)
@@ -216,7 +216,7 @@ func TestSnapshotIsWrittenAtOnce(t *testing.T) {
 
 // A snapshot that cannot be written is reported once, and has no other effect.
 func TestSnapshotCannotBeWritten(t *testing.T) {
-	var out logged
+	var out logBuffer
 	cfg := config("n1", membership.RoleStorage)
 	cfg.SnapshotPath, cfg.Logger = snapshot(t), out.logger()
 	require.NoError(t, os.MkdirAll(cfg.SnapshotPath+".tmp/in-the-way", 0o700))
@@ -224,10 +224,10 @@ func TestSnapshotCannotBeWritten(t *testing.T) {
 	second := config("n2", membership.RoleStorage)
 	second.RetryJoin = []string{n1.Addr()}
 	start(t, second)
-	sees(t, n1, "n1:alive", "n2:alive")
-	testutil.Eventually(t, bound, func() error {
+	awaitMembers(t, n1, "n1:alive", "n2:alive")
+	testutil.Eventually(t, timeout, func() error {
 		if !out.has("gossip snapshot cannot be written") {
-			return errors.New("not said")
+			return errors.New("the warning is not logged yet")
 		}
 		return nil
 	})
@@ -238,7 +238,7 @@ func TestSnapshotCannotBeWritten(t *testing.T) {
 func TestAllRejoinFromSnapshots(t *testing.T) {
 	const members = 3
 	cfgs := make([]membership.Config, members)
-	gs := make([]*running, members)
+	gs := make([]*testMember, members)
 	want := make([]string, members)
 	for i := range members {
 		id := fmt.Sprintf("n%d", i+1)
@@ -252,7 +252,7 @@ func TestAllRejoinFromSnapshots(t *testing.T) {
 		}
 	}
 	for i, g := range gs {
-		sees(t, g, want...)
+		awaitMembers(t, g, want...)
 		cfgs[i].BindAddr = g.Addr()
 	}
 	for i := members - 1; i >= 0; i-- {
@@ -264,34 +264,34 @@ func TestAllRejoinFromSnapshots(t *testing.T) {
 			}
 			left = append(left, fmt.Sprintf("n%d:%v", j+1, state))
 		}
-		sees(t, gs[i], left...)
+		awaitMembers(t, gs[i], left...)
 		require.NoError(t, gs[i].stop())
 	}
 	for i := members - 1; i >= 0; i-- {
 		gs[i] = start(t, cfgs[i])
 	}
 	for _, g := range gs {
-		sees(t, g, want...)
+		awaitMembers(t, g, want...)
 	}
 }
 
 // A proxy comes back under another id at its old address, which is in its snapshot. It does not mistake
 // itself for another member.
-func TestOwnAddressIsNoCompany(t *testing.T) {
+func TestAMemberIgnoresItsOwnAddressInTheSnapshot(t *testing.T) {
 	n1 := start(t, config("n1", membership.RoleStorage))
 	cfg := config("p1", membership.RoleProxy)
 	cfg.SnapshotPath = snapshot(t)
 	p1 := start(t, cfg)
 	_, err := p1.Join([]string{n1.Addr()})
 	require.NoError(t, err)
-	sees(t, p1, "n1:alive", "p1:alive")
+	awaitMembers(t, p1, "n1:alive", "p1:alive")
 	require.NoError(t, p1.stop())
 	require.NoError(t, os.WriteFile(cfg.SnapshotPath, []byte("alive: p1 "+p1.Addr()+"\nalive: n1 "+n1.Addr()+"\n"), 0o600))
 	cfg.ID, cfg.BindAddr = "p2", p1.Addr()
-	var out logged
+	var out logBuffer
 	cfg.Logger = out.logger()
 	p2 := start(t, cfg)
-	testutil.EventuallyOn(t, bound, p2.Changes, func() error {
+	testutil.EventuallyOn(t, timeout, p2.Changes, func() error {
 		if m := find(p2, "n1"); m.State != membership.Alive {
 			return fmt.Errorf("n1 is %+v", m)
 		}
@@ -313,10 +313,10 @@ func TestThereIsRoomForLaterTags(t *testing.T) {
 		require.NoError(t, err)
 		now := cfg.Tags
 		now.HasState, now.Draining, now.Cluster = true, true, uuidA
-		ours, serfs := g.SayTags(now)
+		encodeErr, serfErr := g.AnnounceTags(now)
 		require.NoError(t, g.Close())
-		require.NoError(t, ours)
-		require.NoError(t, serfs)
+		require.NoError(t, encodeErr)
+		require.NoError(t, serfErr)
 		require.Less(t, len(cfg.Tags.Version), membership.TagsBytes)
 		cfg.Tags.Version += strings.Repeat("v", 16)
 	}
@@ -342,17 +342,17 @@ func FuzzTagsAreTaken(f *testing.F) {
 			RPCAddr: repeat(rpc, rpcs), Version: repeat(version, versions), Expect: expect,
 			HasState: true, Draining: true, Cluster: uuidA,
 		}
-		ours, serfs := g.SayTags(tags)
-		if ours != nil {
+		encodeErr, serfErr := g.AnnounceTags(tags)
+		if encodeErr != nil {
 			return
 		}
-		require.NoError(t, serfs)
+		require.NoError(t, serfErr)
 	})
 }
 
 // A health check opens a connection to the port and closes it, or resets it.
-func TestHealthChecksAreNoErrors(t *testing.T) {
-	var out logged
+func TestHealthChecksAreNotLoggedAsErrors(t *testing.T) {
+	var out logBuffer
 	cfg := config("n1", membership.RoleStorage)
 	cfg.Logger = hclog.New(&hclog.LoggerOptions{Level: hclog.Debug, Output: &out})
 	n1 := start(t, cfg)
@@ -361,7 +361,7 @@ func TestHealthChecksAreNoErrors(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, conn.Close())
 	}
-	require.Eventually(t, func() bool { return out.has("discarding stream") }, bound, time.Millisecond)
-	require.NoError(t, n1.stop()) // after it nothing is logged
+	require.Eventually(t, func() bool { return out.has("discarding stream") }, timeout, time.Millisecond)
+	require.NoError(t, n1.stop()) // nothing is logged after this
 	require.False(t, out.has("[ERROR]"))
 }

@@ -44,9 +44,9 @@ func Join(cfg Config) (*Sidecar, error) {
 	c.BindAddr, c.BindPort = cfg.Host, 0
 	c.Delegate, c.LogOutput = tags, io.Discard
 	c.DelegateProtocolMin, c.DelegateProtocolMax, c.DelegateProtocolVersion = serf.ProtocolVersionMin, serf.ProtocolVersionMax, serf.ProtocolVersionMax
-	c.Alive, c.EnableCompression = ignoreSidecars{own: cfg.ID, tags: tags}, false
-	rarer := time.Duration(max(1, cfg.Crowd/max(1, len(cfg.Nodes))))
-	c.ProbeInterval, c.PushPullInterval = rarer*c.ProbeInterval, rarer*ExchangeEvery(cfg.Crowd)
+	c.Alive, c.EnableCompression = ignoreSidecars{ownID: cfg.ID, tags: tags}, false
+	slowdown := time.Duration(max(1, cfg.Crowd/max(1, len(cfg.Nodes))))
+	c.ProbeInterval, c.PushPullInterval = slowdown*c.ProbeInterval, slowdown*ExchangeEvery(cfg.Crowd)
 	list, err := memberlist.Create(c)
 	if err != nil {
 		return nil, fmt.Errorf("start %s: %w", cfg.ID, err)
@@ -70,14 +70,14 @@ func ExchangeEvery(members int) time.Duration {
 
 // ignoreSidecars is a memberlist.AliveDelegate that refuses the other members with these tags.
 type ignoreSidecars struct {
-	own  string
-	tags onlyTags
+	ownID string
+	tags  onlyTags
 }
 
 var errIgnored = errors.New("a sidecar ignores other sidecars")
 
 func (d ignoreSidecars) NotifyAlive(n *memberlist.Node) error {
-	if n.Name != d.own && bytes.Equal(n.Meta, d.tags) {
+	if n.Name != d.ownID && bytes.Equal(n.Meta, d.tags) {
 		return errIgnored
 	}
 	return nil
