@@ -36,14 +36,14 @@ func Open(blocks []config.Register, p Process) (r *Registrar, _ error) {
 		if err != nil {
 			return nil, err
 		}
-		place := named.Serverset(c)
-		place.Dial = p.Dial
-		dialer := &zk.Dialer{Config: place}
+		zkConfig := named.Serverset(c)
+		zkConfig.Dial = p.Dial
+		dialer := &zk.Dialer{Config: zkConfig}
 		r, err = New(Config{
 			Dial: func(ctx context.Context) (Session, error) { return dialer.Dial(ctx) },
 			Path: c.Path, Address: address, Failed: failures.Inc, Logger: p.Logger, Events: p.Events,
 		})
-		if err := errors.Join(place.Check(), err); err != nil {
+		if err := errors.Join(zkConfig.Check(), err); err != nil {
 			return nil, fmt.Errorf("register.%s: %w", c.Kind, err)
 		}
 	}
@@ -53,7 +53,7 @@ func Open(blocks []config.Register, p Process) (r *Registrar, _ error) {
 	return r, errors.Join(p.Registerer.Register(failures), p.Registerer.Register(registered))
 }
 
-// gauge returns 1 while r, which may be nil, has a member.
+// gauge returns 1 while the process is registered, and 0 otherwise. r may be nil.
 func (r *Registrar) gauge() float64 {
 	if r == nil || r.Member() == "" {
 		return 0
@@ -61,8 +61,8 @@ func (r *Registrar) gauge() float64 {
 	return 1
 }
 
-// CheckFiles returns the problems of the files that the blocks name. A process serves without them, but an
-// operator who checks the files wants to know.
+// CheckFiles returns the problems of the files that the blocks name. A process can serve without these files,
+// but a check of the configuration should still report them.
 func CheckFiles(blocks []config.Register) (found config.Findings) {
 	for _, r := range blocks {
 		found = append(found, named.ServersetFiles("register."+r.Kind, r)...)

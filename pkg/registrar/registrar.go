@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	againAfter = time.Second // before the registrar recreates a member that was removed
+	recreatePause = time.Second // before the registrar recreates a member that was removed
 
 	// A member that lasts for a whole session timeout proves that registration works.
 	steadyAfter = zk.DefaultSessionTimeout
@@ -55,11 +55,11 @@ type Registrar struct {
 	member  string        // path of the member, empty if there is none, as far as is known; guarded by mu
 
 	// Used only by Run:
-	stale    string         // the member of a lost session, still to be removed
-	warned   bool           // a warning was logged that a stale member could not be removed
-	troubled bool           // a failure was logged, and no member has existed for steadyAfter since
-	causes   errline.Causes // of the failures since a member last reached the age steadyAfter
-	backoff  wait.Backoff
+	stale   string         // the member of a lost session, still to be removed
+	warned  bool           // a warning was logged that a stale member could not be removed
+	failing bool           // a failure was logged, and no member has existed for steadyAfter since
+	causes  errline.Causes // of the failures since a member last reached the age steadyAfter
+	backoff wait.Backoff
 }
 
 // New returns a Registrar for a process that is not ready yet.
@@ -135,22 +135,22 @@ func (r *Registrar) Run(ctx context.Context) error {
 			r.cfg.Events.Addf("unregistered", events.Info, "", "is not ready, so it is no longer registered in ZooKeeper")
 			continue
 		}
-		r.failed(err)
+		r.onFailure(err)
 		if err := wait.Sleep(ctx, r.backoff.Next()); err != nil {
 			return err
 		}
 	}
 }
 
-// failed counts a failure. It logs the first of each cause as a warning.
-func (r *Registrar) failed(err error) {
+// onFailure counts a failure. It logs the first of each cause as a warning.
+func (r *Registrar) onFailure(err error) {
 	r.cfg.Failed()
 	level := hclog.Debug
 	if r.causes.Add(err) {
 		level = hclog.Warn
 		r.cfg.Events.Addf("unregistered", events.Warning, "", "cannot be registered in ZooKeeper: %v", err)
 	}
-	r.troubled = true
+	r.failing = true
 	r.cfg.Logger.Log(level, "the process is not registered in ZooKeeper; trying again", "path", r.cfg.Path, "err", err)
 }
 
@@ -173,7 +173,7 @@ func (r *Registrar) runSession(ctx context.Context) (err error) {
 		if err != nil {
 			return err
 		}
-		r.created(member)
+		r.onCreated(member)
 		if err := r.removeStale(ctx, s); err != nil {
 			return err
 		}
@@ -182,7 +182,7 @@ func (r *Registrar) runSession(ctx context.Context) (err error) {
 		case errors.Is(err, errRemoved):
 			r.setMember("")
 			r.cfg.Logger.Warn("the process's member in ZooKeeper was removed; creating it again", "member", member)
-			if err := wait.Sleep(ctx, againAfter); err != nil {
+			if err := wait.Sleep(ctx, recreatePause); err != nil {
 				return err
 			}
 		case errors.Is(err, zk.ErrLost):
@@ -194,19 +194,19 @@ func (r *Registrar) runSession(ctx context.Context) (err error) {
 	}
 }
 
-// created records a new member. After a failure, the member is logged only once it has existed for steadyAfter.
-func (r *Registrar) created(member string) {
+// onCreated records a new member. After a failure, the member is logged only once it has existed for steadyAfter.
+func (r *Registrar) onCreated(member string) {
 	r.setMember(member)
-	if !r.troubled {
+	if !r.failing {
 		r.logMember(member)
 	}
 }
 
-// lasted notes that the member has existed for steadyAfter.
-func (r *Registrar) lasted(member string) {
+// onSteady notes that the member has existed for steadyAfter.
+func (r *Registrar) onSteady(member string) {
 	r.backoff.Reset()
-	if r.troubled {
-		r.troubled, r.causes = false, errline.Causes{}
+	if r.failing {
+		r.failing, r.causes = false, errline.Causes{}
 		r.logMember(member)
 	}
 }
@@ -222,20 +222,20 @@ var errRemoved = errors.New("the member was removed")
 // watch blocks while the member exists and the process is ready. It returns nil when the process is no longer ready,
 // and errRemoved when the member was removed.
 func (r *Registrar) watch(ctx context.Context, s Session, member string, changed <-chan struct{}) error {
-	lasts := time.NewTimer(steadyAfter)
-	defer lasts.Stop()
+	steady := time.NewTimer(steadyAfter)
+	defer steady.Stop()
 	for {
-		there, touched, err := s.Exists(ctx, member)
+		exists, watchFired, err := s.Exists(ctx, member)
 		switch {
 		case err != nil:
 			return err
-		case !there:
+		case !exists:
 			return errRemoved
 		}
 		select {
-		case <-lasts.C:
-			r.lasted(member)
-		case <-touched: // also fires when the session has ended
+		case <-steady.C:
+			r.onSteady(member)
+		case <-watchFired: // also fires when the session has ended
 			select {
 			case <-s.Lost():
 				return s.Err()
