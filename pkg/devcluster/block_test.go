@@ -16,19 +16,19 @@ import (
 func TestProducesResumeWhenNothingConnectsToTheLeader(t *testing.T) {
 	c := start(t, devcluster.Options{})
 	old := leader(t, c)
-	naive := naive(t, c)
+	naive := proxyClient(t, c)
 	require.Equal(t, []uint64{0, 1, 2}, produce(t, naive, 3))
 	old.Block()
 	begin := time.Now()
-	require.Equal(t, []uint64{3}, produce(t, naive, 1), "nothing is lost, and nothing is there twice")
-	t.Logf("the record after it took %v", time.Since(begin))
+	require.Equal(t, []uint64{3}, produce(t, naive, 1), "no record is lost or duplicated")
+	t.Logf("the first produce after the block took %v", time.Since(begin))
 	next := leader(t, c)
 	require.NotEqual(t, old.Name, next.Name)
 
 	old.Heal()
-	testutil.Eventually(t, patience, func() error {
+	testutil.Eventually(t, timeout, func() error {
 		if old.Agent().View().LeaderID != next.Agent().ID() {
-			return errors.New("it does not follow yet")
+			return errors.New("the old leader does not follow the new one yet")
 		}
 		return nil
 	})

@@ -29,10 +29,10 @@ func dialNode(t *testing.T, c *devcluster.Cluster, n *devcluster.Node, role tlsc
 	return tlstest.DialNode(t, c.Files(role), n.Addr(), n.Name)
 }
 
-// lead makes n the leader.
-func lead(t *testing.T, c *devcluster.Cluster, n *devcluster.Node) {
+// makeLeader makes n the leader.
+func makeLeader(t *testing.T, c *devcluster.Cluster, n *devcluster.Node) {
 	t.Helper()
-	testutil.Eventually(t, patience, func() error {
+	testutil.Eventually(t, timeout, func() error {
 		at := c.Leader()
 		switch {
 		case at == nil:
@@ -58,15 +58,15 @@ func TestClockAnHourBack(t *testing.T) {
 	// The long heartbeat keeps a busy machine from causing an election, after which another node would stamp records.
 	c := start(t, devcluster.Options{Heartbeat: 3 * time.Second, Clocks: map[string]func() time.Time{behind: clock.now}})
 	slow, other := c.Node(behind), c.Node("node1")
-	log := naive(t, c)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	log := proxyClient(t, c)
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
 
-	const each = 20
+	const perPhase = 20
 	next := uint64(0)
 	produce := func(phase string) (began time.Time) {
 		began = time.Now()
-		for range each {
+		for range perPhase {
 			resp, err := log.Produce(ctx, &logv1.ProduceRequest{Record: &logv1.Record{Value: fmt.Append(nil, phase, next)}})
 			require.NoError(t, err, phase)
 			require.Equal(t, next, resp.GetOffset(), phase)
@@ -74,22 +74,22 @@ func TestClockAnHourBack(t *testing.T) {
 		}
 		return began
 	}
-	lead(t, c, other)
+	makeLeader(t, c, other)
 	first := produce("before ")
 	clock.Store(int64(-time.Hour))
 	produce("follower ")
-	lead(t, c, slow)
+	makeLeader(t, c, slow)
 	produce("leader ")
 	clock.Store(0)
-	right := produce("again ")
-	lead(t, c, other)
+	corrected := produce("again ")
+	makeLeader(t, c, other)
 	produce("after ")
 
 	// at waits until a node has all records, and returns the offset that it finds for the given time.
 	at := func(n *devcluster.Node, when time.Time) uint64 {
 		ns, log := when.UnixNano(), logv1.NewLogClient(dialNode(t, c, n, tlsconf.RoleClient))
 		var resp *logv1.GetOffsetsResponse
-		testutil.Eventually(t, patience, func() (err error) {
+		testutil.Eventually(t, timeout, func() (err error) {
 			resp, err = log.GetOffsets(ctx, &logv1.GetOffsetsRequest{Time: &ns})
 			if err == nil && resp.GetNext() < next {
 				err = fmt.Errorf("%s has %d of %d", n.Name, resp.GetNext(), next)
@@ -102,8 +102,8 @@ func TestClockAnHourBack(t *testing.T) {
 	check := func() {
 		for _, n := range c.Nodes() {
 			require.Zero(t, at(n, first.Add(-2*time.Hour)), n.Name)
-			require.Zero(t, at(n, first.Add(-30*time.Minute)), "%s: the stamps that went back hide nothing before them", n.Name)
-			require.Equal(t, uint64(3*each), at(n, right), n.Name)
+			require.Zero(t, at(n, first.Add(-30*time.Minute)), "%s: timestamps that go backwards do not hide earlier records", n.Name)
+			require.Equal(t, uint64(3*perPhase), at(n, corrected), n.Name)
 			require.Equal(t, next, at(n, time.Now().Add(time.Hour)), n.Name)
 
 			stream, err := logv1.NewLogClient(dialNode(t, c, n, tlsconf.RoleClient)).ConsumeStream(ctx, &logv1.ConsumeRequest{})
@@ -113,7 +113,7 @@ func TestClockAnHourBack(t *testing.T) {
 				require.NoError(t, err)
 				rec := resp.GetRecord()
 				require.Equal(t, off, rec.GetOffset())
-				phase := []string{"before ", "follower ", "leader ", "again ", "after "}[off/each]
+				phase := []string{"before ", "follower ", "leader ", "again ", "after "}[off/perPhase]
 				require.Equal(t, fmt.Sprint(phase, off), string(rec.GetValue()), n.Name)
 				late := first.Sub(time.Unix(0, rec.GetTimestamp()))
 				require.Equal(t, phase == "leader ", late > 30*time.Minute, "%s: offset %d is stamped %s before the start", n.Name, off, late)
@@ -130,6 +130,6 @@ func TestClockAnHourBack(t *testing.T) {
 	}
 	leader(t, c)
 	check()
-	lead(t, c, slow)
+	makeLeader(t, c, slow)
 	produce("")
 }

@@ -21,13 +21,13 @@ const clusterName = "dev"
 
 // Cluster is a set of nodes and a proxy in this process. It is safe for concurrent use.
 type Cluster struct {
-	opt     Options
-	certs   certs
-	key     string // the gossip key
-	nodes   []*Node
-	proxy   *proxy.Proxy
-	removed bool     // Close removes opt.Dir
-	lags    sync.Map // address of a node → time.Duration
+	opt       Options
+	certs     certs
+	key       string // the gossip key
+	nodes     []*Node
+	proxy     *proxy.Proxy
+	isTempDir bool     // Close removes opt.Dir
+	lags      sync.Map // address of a node → time.Duration
 
 	wg        sync.WaitGroup // the calls of Run
 	failed    chan error     // capacity 1: the first Run that failed
@@ -61,7 +61,7 @@ func Start(opt Options) (_ *Cluster, err error) {
 		if c.opt.Dir, err = os.MkdirTemp("", "logd-dev-"); err != nil {
 			return nil, err
 		}
-		c.removed = true
+		c.isTempDir = true
 	}
 	defer func() {
 		if err != nil {
@@ -72,7 +72,7 @@ func Start(opt Options) (_ *Cluster, err error) {
 		return nil, err
 	}
 	for i := range c.opt.Nodes {
-		n := c.node(i + 1)
+		n := c.newNode(i + 1)
 		c.nodes = append(c.nodes, n)
 		if err := n.Revive(); err != nil {
 			return nil, err
@@ -111,12 +111,12 @@ func (c *Cluster) prepare() (err error) {
 
 func (c *Cluster) policyFile() string { return filepath.Join(c.opt.Dir, "policy.csv") }
 
-func (c *Cluster) node(i int) *Node {
+func (c *Cluster) newNode(i int) *Node {
 	name := nodeName(i)
 	conf := config.DefaultNode()
 	conf.Name, conf.Cluster = name, clusterName
 	conf.DataDir = filepath.Join(c.opt.Dir, name)
-	conf.BindAddr, conf.Ports = c.opt.place(i)
+	conf.BindAddr, conf.Ports = c.opt.nodeAddr(i)
 	conf.BootstrapExpect = c.opt.Nodes
 	conf.GossipKey = c.key
 	conf.TLS = c.certs.config(name)
@@ -130,8 +130,8 @@ func (c *Cluster) node(i int) *Node {
 	return &Node{Name: name, cluster: c, link: newLink(&c.lags), config: conf}
 }
 
-// gossip returns the gossip addresses of the running nodes, without the excluded node.
-func (c *Cluster) gossip(excluded *Node) (addrs []string) {
+// gossipAddrs returns the gossip addresses of the running nodes, without the excluded node.
+func (c *Cluster) gossipAddrs(excluded *Node) (addrs []string) {
 	for _, n := range c.nodes {
 		if n == excluded {
 			continue
@@ -147,9 +147,9 @@ func (c *Cluster) startProxy() (err error) {
 	conf := config.DefaultProxy()
 	conf.Name, conf.Cluster = proxyName, clusterName
 	conf.DataDir = filepath.Join(c.opt.Dir, proxyName)
-	conf.Listener.Address, conf.Gossip.Address, conf.Admin.Address = c.opt.proxyPlace()
+	conf.Listener.Address, conf.Gossip.Address, conf.Admin.Address = c.opt.proxyAddrs()
 	conf.Gossip.Key = c.key
-	conf.Gossip.RetryJoin = c.gossip(nil)
+	conf.Gossip.RetryJoin = c.gossipAddrs(nil)
 	conf.Upstream.TLS = c.certs.config(proxyName)
 	c.proxy, err = proxy.Open(conf, proxy.Deps{
 		Logger:     c.opt.Logger.Named(proxyName),
@@ -163,12 +163,12 @@ func (c *Cluster) startProxy() (err error) {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	c.endProxy = cancel
-	c.wg.Go(func() { c.note(proxyName, c.proxy.Run(ctx)) })
+	c.wg.Go(func() { c.recordFailure(proxyName, c.proxy.Run(ctx)) })
 	return nil
 }
 
-// note keeps the first error of a Run.
-func (c *Cluster) note(name string, err error) {
+// recordFailure keeps the first error of a Run.
+func (c *Cluster) recordFailure(name string, err error) {
 	if err == nil {
 		return
 	}
@@ -226,7 +226,7 @@ func (c *Cluster) close() error {
 	if c.proxy != nil {
 		errs = append(errs, c.proxy.Close())
 	}
-	if c.removed {
+	if c.isTempDir {
 		errs = append(errs, os.RemoveAll(c.opt.Dir))
 	}
 	return errors.Join(errs...)

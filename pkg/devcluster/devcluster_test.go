@@ -27,11 +27,11 @@ import (
 
 func TestMain(m *testing.M) { testutil.VerifyMain(m) }
 
-const patience = 90 * time.Second
+const timeout = 90 * time.Second
 
-// apart returns opt, changed so that each node has a loopback address of its own. No other socket then takes a node's
-// ports while the node is down.
-func apart(opt devcluster.Options) devcluster.Options {
+// withOwnAddresses returns opt, changed so that each node has a loopback address of its own. No other socket then takes
+// a node's ports while the node is down.
+func withOwnAddresses(opt devcluster.Options) devcluster.Options {
 	configure := opt.Configure
 	opt.AnyPort, opt.Heartbeat = true, max(opt.Heartbeat, time.Second)
 	opt.Configure = func(c *config.Node) {
@@ -48,7 +48,7 @@ func start(t *testing.T, opt devcluster.Options) *devcluster.Cluster {
 	if testing.Verbose() {
 		opt.Logger = hclog.New(&hclog.LoggerOptions{Level: hclog.Info, Output: os.Stderr})
 	}
-	c, err := devcluster.Start(apart(opt))
+	c, err := devcluster.Start(withOwnAddresses(opt))
 	require.NoError(t, err)
 	t.Cleanup(func() {
 		require.NoError(t, c.Close())
@@ -63,7 +63,7 @@ func start(t *testing.T, opt devcluster.Options) *devcluster.Cluster {
 
 func leader(t *testing.T, c *devcluster.Cluster) (n *devcluster.Node) {
 	t.Helper()
-	testutil.Eventually(t, patience, func() error {
+	testutil.Eventually(t, timeout, func() error {
 		if n = c.Leader(); n == nil {
 			return errors.New("no leader")
 		}
@@ -72,14 +72,14 @@ func leader(t *testing.T, c *devcluster.Cluster) (n *devcluster.Node) {
 	return n
 }
 
-func naive(t *testing.T, c *devcluster.Cluster) logv1.LogClient {
+func proxyClient(t *testing.T, c *devcluster.Cluster) logv1.LogClient {
 	t.Helper()
 	return logv1.NewLogClient(testutil.Dial(t, c.Proxy(), nil))
 }
 
 func produce(t *testing.T, c logv1.LogClient, n int) (offsets []uint64) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
 	for i := range n {
 		resp, err := c.Produce(ctx, &logv1.ProduceRequest{Record: &logv1.Record{Value: fmt.Appendf(nil, "record %d", i)}}, grpc.WaitForReady(true))
@@ -92,66 +92,66 @@ func produce(t *testing.T, c logv1.LogClient, n int) (offsets []uint64) {
 func TestKillAndRevive(t *testing.T) {
 	c := start(t, devcluster.Options{})
 	first := leader(t, c)
-	naive := naive(t, c)
-	require.Equal(t, []uint64{0, 1, 2}, produce(t, naive, 3))
+	proxyClient := proxyClient(t, c)
+	require.Equal(t, []uint64{0, 1, 2}, produce(t, proxyClient, 3))
 
 	require.NoError(t, first.Kill())
 	require.False(t, first.Running())
 	require.Error(t, first.Kill())
-	require.Equal(t, []uint64{3, 4, 5}, produce(t, naive, 3))
+	require.Equal(t, []uint64{3, 4, 5}, produce(t, proxyClient, 3))
 	second := leader(t, c)
 	require.NotSame(t, first, second)
 
 	addr := second.Addr()
 	require.NoError(t, first.Revive())
 	require.Error(t, first.Revive())
-	testutil.Eventually(t, patience, func() error {
+	testutil.Eventually(t, timeout, func() error {
 		if v := first.Agent().View(); !v.Ready {
 			return fmt.Errorf("%s is not ready: %+v", first.Name, v)
 		}
 		return nil
 	})
 	require.Equal(t, addr, second.Addr())
-	require.Equal(t, []uint64{6, 7, 8}, produce(t, naive, 3))
+	require.Equal(t, []uint64{6, 7, 8}, produce(t, proxyClient, 3))
 }
 
 func TestPartitionedLeaderIsReplaced(t *testing.T) {
 	c := start(t, devcluster.Options{})
 	old := leader(t, c)
-	naive := naive(t, c)
-	produce(t, naive, 3)
+	proxyClient := proxyClient(t, c)
+	produce(t, proxyClient, 3)
 	old.Partition()
 	require.True(t, old.Partitioned())
-	require.Equal(t, []uint64{3, 4, 5}, produce(t, naive, 3))
+	require.Equal(t, []uint64{3, 4, 5}, produce(t, proxyClient, 3))
 	old.Heal()
-	testutil.Eventually(t, patience, func() error {
+	testutil.Eventually(t, timeout, func() error {
 		if v := old.Agent().View(); v.LeaderID == "" || v.LeaderID == old.Agent().ID() {
 			return fmt.Errorf("%s does not follow: %+v", old.Name, v)
 		}
 		return nil
 	})
-	require.Equal(t, []uint64{6}, produce(t, naive, 1))
+	require.Equal(t, []uint64{6}, produce(t, proxyClient, 1))
 }
 
 // A cluster restarts from its folder, on its old ports.
-func TestFolderIsKept(t *testing.T) {
+func TestAClusterRestartsFromItsDirectory(t *testing.T) {
 	dir := t.TempDir()
-	c, err := devcluster.Start(apart(devcluster.Options{Dir: dir, Nodes: 1}))
+	c, err := devcluster.Start(withOwnAddresses(devcluster.Options{Dir: dir, Nodes: 1}))
 	require.NoError(t, err)
 	leader(t, c)
 	addr := c.Nodes()[0].Addr()
-	produce(t, naive(t, c), 5)
+	produce(t, proxyClient(t, c), 5)
 	require.NoError(t, c.Close())
 
 	c = start(t, devcluster.Options{Dir: dir, Nodes: 1})
 	require.Equal(t, addr, c.Nodes()[0].Addr())
-	require.Equal(t, []uint64{5}, produce(t, naive(t, c), 1))
+	require.Equal(t, []uint64{5}, produce(t, proxyClient(t, c), 1))
 }
 
 func TestOptionsAreChecked(t *testing.T) {
 	for name, opt := range map[string]devcluster.Options{
-		"too many nodes":     {Nodes: 100},
-		"ports that are not": {PortBase: 65530},
+		"too many nodes":    {Nodes: 100},
+		"ports above 65535": {PortBase: 65530},
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, err := devcluster.Start(opt)

@@ -27,7 +27,7 @@ func TestANodeWhoseDiskFailsEndsAlone(t *testing.T) {
 			faultfs.All(broken[name].On, faultfs.Is(faultfs.Sync)), faultfs.Fail(syscall.EIO)))
 	}
 	c := start(t, devcluster.Options{Disks: disks})
-	log := naive(t, c)
+	log := proxyClient(t, c)
 	put := func() uint64 {
 		resp, err := log.Produce(t.Context(), &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte("x")}})
 		require.NoError(t, err)
@@ -43,16 +43,16 @@ func TestANodeWhoseDiskFailsEndsAlone(t *testing.T) {
 	require.ErrorIs(t, err, syscall.EIO)
 	require.True(t, strings.HasPrefix(err.Error(), n.Name+": "), err)
 	put()
-	testutil.Eventually(t, patience, func() error {
+	testutil.Eventually(t, timeout, func() error {
 		if n.Running() {
-			return errors.New("it is being closed")
+			return errors.New("the node is still closing")
 		}
 		return nil
 	})
 	broken[n.Name].Set(false)
 	require.NoError(t, n.Revive())
 	last := put()
-	testutil.Eventually(t, patience, func() error {
+	testutil.Eventually(t, timeout, func() error {
 		a := n.Agent()
 		if v := a.View(); !v.Ready {
 			return errors.New("not ready")

@@ -57,17 +57,17 @@ func TestDivergedNodeEndsItsProcess(t *testing.T) {
 		c.Log.SegmentSize = 64 << 10
 		c.Retain.Size = 256 << 10 // deleting records makes a checkpoint due
 	}}
-	c, err := devcluster.Start(apart(opt))
+	c, err := devcluster.Start(withOwnAddresses(opt))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
-	log := naive(t, c)
+	log := proxyClient(t, c)
 	value := make([]byte, 32<<10)
 	put := func() {
 		_, err := log.Produce(t.Context(), &logv1.ProduceRequest{Record: &logv1.Record{Value: value}})
 		require.NoError(t, err)
 	}
 	var wrong *devcluster.Node
-	testutil.Eventually(t, patience, func() error {
+	testutil.Eventually(t, timeout, func() error {
 		put()
 		for _, n := range c.Nodes() {
 			if n != c.Leader() && len(checkpoints(t, filepath.Join(dir, n.Name))) > 0 {
@@ -81,13 +81,13 @@ func TestDivergedNodeEndsItsProcess(t *testing.T) {
 	tamper(t, slices.Max(checkpoints(t, filepath.Join(dir, wrong.Name))))
 	require.NoError(t, wrong.Revive())
 	var failed error
-	testutil.Eventually(t, patience, func() error {
+	testutil.Eventually(t, timeout, func() error {
 		put()
 		select {
 		case failed = <-c.Failed():
 			return nil
 		default:
-			return errors.New("it has not ended")
+			return errors.New("the diverged node has not ended")
 		}
 	})
 	require.True(t, strings.HasPrefix(failed.Error(), wrong.Name+": "), failed)
@@ -97,9 +97,9 @@ func TestDivergedNodeEndsItsProcess(t *testing.T) {
 	require.ErrorAs(t, failed, &diverged)
 	require.Equal(t, 2, diverged.Votes)
 	put()
-	testutil.Eventually(t, patience, func() error {
+	testutil.Eventually(t, timeout, func() error {
 		if wrong.Running() {
-			return errors.New("it is being closed")
+			return errors.New("the node is still closing")
 		}
 		return nil
 	})
@@ -110,7 +110,7 @@ func TestDivergedNodeEndsItsProcess(t *testing.T) {
 }
 
 // Records expire by the timestamps from their leader's clock, as long as the other clocks agree.
-func TestRetentionByAgeGoesByTheClocksOfAll(t *testing.T) {
+func TestRetentionByAgeNeedsClocksThatAgree(t *testing.T) {
 	clocks := map[string]func() time.Time{}
 	skew := map[string]*skewedClock{}
 	for i := 1; i <= 3; i++ {
@@ -119,7 +119,7 @@ func TestRetentionByAgeGoesByTheClocksOfAll(t *testing.T) {
 		clocks[name] = skew[name].now
 	}
 	c := start(t, devcluster.Options{Clocks: clocks, Configure: func(c *config.Node) { c.Retain.Age = time.Hour }})
-	log := naive(t, c)
+	log := proxyClient(t, c)
 	for range 10 {
 		_, err := log.Produce(t.Context(), &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte("a")}})
 		require.NoError(t, err)
@@ -133,7 +133,7 @@ func TestRetentionByAgeGoesByTheClocksOfAll(t *testing.T) {
 	// retention by age is paused.
 	l := leader(t, c)
 	skew[l.Name].Store(int64(2 * time.Hour))
-	testutil.Eventually(t, patience, func() error {
+	testutil.Eventually(t, timeout, func() error {
 		if testutil.Scrape(t.Context(), t, l.Agent().AdminAddr())["logd_replica_retention_paused"] != 1 {
 			return errors.New("retention is not paused")
 		}
@@ -143,7 +143,7 @@ func TestRetentionByAgeGoesByTheClocksOfAll(t *testing.T) {
 	for _, s := range skew {
 		s.Store(int64(2 * time.Hour))
 	}
-	testutil.Eventually(t, patience, func() error {
+	testutil.Eventually(t, timeout, func() error {
 		if o := offsets(); o.GetLowest() != 10 || o.GetNext() != 10 {
 			return fmt.Errorf("offsets are %v", o)
 		}

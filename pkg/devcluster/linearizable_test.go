@@ -14,8 +14,8 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
-// direct returns a client of one node, without a proxy and therefore without a session.
-func direct(t *testing.T, c *devcluster.Cluster, n *devcluster.Node) logv1.LogClient {
+// nodeClient returns a client of one node, without a proxy and therefore without a session.
+func nodeClient(t *testing.T, c *devcluster.Cluster, n *devcluster.Node) logv1.LogClient {
 	t.Helper()
 	return logv1.NewLogClient(dialNode(t, c, n, tlsconf.RoleClient))
 }
@@ -31,8 +31,8 @@ func TestLinearizableReadOnALaggingFollower(t *testing.T) {
 			follower = n
 		}
 	}
-	writer, reader, atLeader := naive(t, c), direct(t, c, follower), direct(t, c, lead)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	writer, reader, atLeader := proxyClient(t, c), nodeClient(t, c, follower), nodeClient(t, c, lead)
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
 	// linear makes a linearizable read, and repeats it while the node answers NOT_LEADER or BEHIND. The node must never
 	// report that an existing record is missing.
@@ -70,9 +70,9 @@ func TestLinearizableReadOnALaggingFollower(t *testing.T) {
 		_, err = linear(reader, off+1)
 		require.Equal(t, apierr.ReasonOutOfRange, apierr.ReasonOf(err), "%v", err)
 	}
-	t.Logf("%d of %d ordinary reads met the lag", stale, rounds)
+	t.Logf("%d of %d ordinary reads found the follower behind", stale, rounds)
 	require.Less(t, repeated, rounds, "linearizable reads wait out the lag, unless the machine stalls")
-	require.Positive(t, stale, "a follower that does not lag tests nothing")
+	require.Positive(t, stale, "the test needs a follower that lags")
 
 	// The follower also finds the next leader.
 	require.NoError(t, lead.Kill())

@@ -15,11 +15,11 @@ var errCut = errors.New("this node is partitioned from the others")
 // broken and new ones fail. Gossip does not use it: leadership does not depend on gossip, and a
 // member that is visible but cannot be reached is the harder case.
 type link struct {
-	lags  *sync.Map // of the cluster: address → time.Duration; see Node.Lag
-	mu    sync.Mutex
-	down  bool                      // guarded by mu
-	shut  bool                      // no connection is accepted, but outgoing ones work; guarded by mu
-	conns map[*trackedConn]struct{} // guarded by mu
+	lags    *sync.Map // of the cluster: address → time.Duration; see Node.Lag
+	mu      sync.Mutex
+	down    bool                      // guarded by mu
+	blocked bool                      // no connection is accepted, but outgoing ones work; guarded by mu
+	conns   map[*trackedConn]struct{} // guarded by mu
 }
 
 func newLink(lags *sync.Map) *link { return &link{lags: lags, conns: make(map[*trackedConn]struct{})} }
@@ -32,14 +32,14 @@ func (l *link) cut() {
 	l.conns = make(map[*trackedConn]struct{})
 	l.mu.Unlock()
 	for c := range conns {
-		_ = c.Conn.Close() // it is meant to break
+		_ = c.Conn.Close() // the error does not matter: the aim is to break the connection
 	}
 }
 
 // block breaks the incoming connections of the node and refuses new ones until link.heal is called.
 func (l *link) block() {
 	l.mu.Lock()
-	l.shut = true
+	l.blocked = true
 	var accepted []*trackedConn
 	for c := range l.conns {
 		if c.to == "" {
@@ -49,14 +49,14 @@ func (l *link) block() {
 	}
 	l.mu.Unlock()
 	for _, c := range accepted {
-		_ = c.Conn.Close() // it is meant to break
+		_ = c.Conn.Close() // the error does not matter: the aim is to break the connection
 	}
 }
 
 func (l *link) heal() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.down, l.shut = false, false
+	l.down, l.blocked = false, false
 }
 
 func (l *link) isDown() bool {
@@ -71,7 +71,7 @@ func (l *link) track(conn net.Conn, addr string) (net.Conn, bool) {
 	t := &trackedConn{Conn: conn, link: l, to: addr}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.down || l.shut && addr == "" {
+	if l.down || l.blocked && addr == "" {
 		_ = conn.Close()
 		return nil, false
 	}

@@ -24,13 +24,13 @@ func TestFailoverWorksWhileNoNameserverAnswers(t *testing.T) {
 		},
 	})
 	first := leader(t, c)
-	naive := naive(t, c)
+	naive := proxyClient(t, c)
 	produce(t, naive, 3)
 
 	s.Mute(true)
 	began := time.Now()
 	require.NoError(t, first.Kill())
-	testutil.Eventually(t, patience, func() error {
+	testutil.Eventually(t, timeout, func() error {
 		if l := c.Leader(); l == nil || l == first {
 			return errors.New("no new leader")
 		}

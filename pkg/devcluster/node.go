@@ -36,7 +36,7 @@ func (n *Node) Addr() string {
 
 // Revive starts a node that does not run, with its old data and addresses.
 func (n *Node) Revive() error {
-	others := n.cluster.gossip(n)
+	others := n.cluster.gossipAddrs(n)
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.agent != nil {
@@ -67,8 +67,8 @@ func (n *Node) Revive() error {
 		if errors.Is(err, agent.ErrClosed) {
 			return // killed
 		}
-		n.cluster.note(n.Name, err)
-		n.cluster.note(n.Name, a.Close())
+		n.cluster.recordFailure(n.Name, err)
+		n.cluster.recordFailure(n.Name, a.Close())
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		if n.agent == a {

@@ -96,8 +96,8 @@ func (o *Options) tracing(name string) *telemetry.Tracing {
 	return o.Tracing(name)
 }
 
-// place returns the address and the ports of node i, counted from 1.
-func (o *Options) place(i int) (host string, ports config.Ports) {
+// nodeAddr returns the address and the ports of node i, counted from 1.
+func (o *Options) nodeAddr(i int) (host string, ports config.Ports) {
 	switch {
 	case o.AnyPort:
 		return "127.0.0.1", config.Ports{}
@@ -108,8 +108,8 @@ func (o *Options) place(i int) (host string, ports config.Ports) {
 	return net.IPv4(127, 0, 0, byte(i)).String(), config.DefaultNode().Ports
 }
 
-// proxyPlace returns the addresses of the proxy.
-func (o *Options) proxyPlace() (listener, gossip, admin string) {
+// proxyAddrs returns the addresses of the proxy.
+func (o *Options) proxyAddrs() (listener, gossip, admin string) {
 	at := func(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
 	switch {
 	case o.AnyPort:

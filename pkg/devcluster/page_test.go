@@ -15,9 +15,9 @@ import (
 )
 
 func TestThePageOfTheProxyShowsCursorsAndQueues(t *testing.T) {
-	c, ctx := start(t, devcluster.Options{Nodes: 1}), testutil.Context(t, patience)
+	c, ctx := start(t, devcluster.Options{Nodes: 1}), testutil.Context(t, timeout)
 	leader(t, c)
-	produce(t, naive(t, c), 3)
+	produce(t, proxyClient(t, c), 3)
 	topics := logv1.NewTopicsClient(clustertest.Dial(t, c).Conn())
 	_, err := topics.RewindCursor(ctx, &logv1.RewindCursorRequest{Topic: "default", Cursor: "billing", Offset: 1})
 	require.NoError(t, err)
@@ -32,6 +32,6 @@ func TestThePageOfTheProxyShowsCursorsAndQueues(t *testing.T) {
 	cursor := regexp.MustCompile(`"default cursor billing"[^\]]*"2"`)
 	queue := regexp.MustCompile(`"default queue mail"[^\]]*"3"[^\]]*"1"`)
 	for lines := bufio.NewScanner(resp.Body); !cursor.Match(lines.Bytes()) || !queue.Match(lines.Bytes()); {
-		require.True(t, lines.Scan(), "the page never showed both")
+		require.True(t, lines.Scan(), "the page never showed both the cursor and the queue")
 	}
 }

@@ -55,7 +55,7 @@ func (c *Cluster) WaitLeader(ctx context.Context) (*Node, error) {
 // viewChanges returns a channel that gets a value when the view of a node changes, until stop is
 // closed. The returned function waits for the goroutines that feed the channel.
 func (c *Cluster) viewChanges(stop <-chan struct{}) (changed <-chan struct{}, done func()) {
-	any := make(chan struct{}, len(c.nodes))
+	changes := make(chan struct{}, len(c.nodes))
 	var wg sync.WaitGroup
 	for _, n := range c.nodes {
 		a := n.running()
@@ -66,10 +66,10 @@ func (c *Cluster) viewChanges(stop <-chan struct{}) (changed <-chan struct{}, do
 		wg.Go(func() {
 			select {
 			case <-view:
-				any <- struct{}{}
+				changes <- struct{}{}
 			case <-stop:
 			}
 		})
 	}
-	return any, wg.Wait
+	return changes, wg.Wait
 }

@@ -49,8 +49,8 @@ func (s cutStream) RecvMsg(m any) error {
 	return forwardtest.ErrCut
 }
 
-// crowd appends a record for each of n new producers.
-func crowd(ctx context.Context, t *testing.T, conn grpc.ClientConnInterface, n int) {
+// addProducers appends a record for each of n new producers.
+func addProducers(ctx context.Context, t *testing.T, conn grpc.ClientConnInterface, n int) {
 	t.Helper()
 	stream, err := nodev1.NewNodeClient(conn).Append(relay.ForPrincipal(ctx, "client"))
 	require.NoError(t, err)
@@ -81,7 +81,7 @@ func TestAResentFirstBatchIsAppendedOnce(t *testing.T) {
 		return node.Conn()
 	}
 	direct, log := dial(), clustertest.Dial(t, c).Log()
-	crowd(ctx, t, direct, remembered)
+	addProducers(ctx, t, direct, remembered)
 
 	for name, tc := range map[string]struct {
 		isDelivered bool
@@ -102,7 +102,7 @@ func TestAResentFirstBatchIsAppendedOnce(t *testing.T) {
 				if err != nil || isCut.Swap(true) {
 					return s, err
 				}
-				return cutStream{s, tc.isDelivered, make(chan struct{}), func() { crowd(ctx, t, direct, tc.others) }}, nil
+				return cutStream{s, tc.isDelivered, make(chan struct{}), func() { addProducers(ctx, t, direct, tc.others) }}, nil
 			}))
 			before, err := log.Offsets(ctx)
 			require.NoError(t, err)

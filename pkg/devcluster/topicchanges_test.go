@@ -19,7 +19,7 @@ import (
 // changes has caught up.
 func TestALaggingFollowerSeesTopicsComeAndGo(t *testing.T) {
 	c := start(t, devcluster.Options{})
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
 	src, err := tlsconf.Load(c.Files(tlsconf.RoleAdmin))
 	require.NoError(t, err)

@@ -26,8 +26,8 @@ import (
 	"github.com/logd-io/logd/pkg/devcluster"
 )
 
-// patience is how long a cluster may take to elect a leader on a busy machine.
-const patience = time.Minute
+// readyTimeout is how long a cluster may take to elect a leader on a busy machine.
+const readyTimeout = time.Minute
 
 // Start starts a cluster and waits until it takes records. The cluster ends with the test, which fails
 // if a node or the proxy ended by itself. With -test.v, the cluster logs to the test's log.
@@ -58,7 +58,7 @@ func Start(t testing.TB, changes ...func(*devcluster.Options)) *devcluster.Clust
 		default:
 		}
 	})
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), readyTimeout)
 	defer cancel()
 	if err := c.Ready(ctx); err != nil {
 		t.Fatalf("the cluster does not take records: %v", err)
