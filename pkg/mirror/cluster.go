@@ -23,22 +23,23 @@ const (
 	// probeTimeout bounds one attempt of a call without payload, and callTimeout one attempt of any other call.
 	probeTimeout = 5 * time.Second
 	callTimeout  = 30 * time.Second
-	// retryPause is the first pause between two attempts. It doubles up to maxRetryPause.
-	retryPause    = 10 * time.Millisecond
+	// minRetryPause is the first pause between two attempts. It doubles up to maxRetryPause.
+	minRetryPause = 10 * time.Millisecond
 	maxRetryPause = 500 * time.Millisecond
-	// maxMessage bounds a received message. It exceeds the description of a cluster whose state has its maximum size.
-	maxMessage = 16 << 20
-	// changeItems bounds the topics or consumers of one change, and changeBytes the consumers' size.
-	changeItems = 2000
-	changeBytes = 256 << 10
+	// maxMessageBytes bounds a received message. It exceeds the description of a cluster whose state has its maximum
+	// size.
+	maxMessageBytes = 16 << 20
+	// maxChangeItems bounds the topics or consumers of one change, and maxChangeBytes the consumers' size.
+	maxChangeItems = 2000
+	maxChangeBytes = 256 << 10
 )
 
 // cluster calls the leader of one cluster. One goroutine uses it at a time.
 type cluster struct {
-	role     string // "source" or "target"
-	given    []string
-	tls      *tlsconf.Source
-	patience time.Duration // how long a call looks for a leader
+	role          string // "source" or "target"
+	configured    []string
+	tls           *tlsconf.Source
+	leaderTimeout time.Duration // how long a call looks for a leader
 
 	id      string   // the cluster's uuid; empty until its first answer
 	learned []string // addresses of the nodes, as the cluster reports them
@@ -50,12 +51,12 @@ type cluster struct {
 // call runs the given function against the leader, and limits each attempt to timeout. It tries every known address
 // before it gives up.
 func (c *cluster) call(ctx context.Context, timeout time.Duration, do func(context.Context, nodev1.MirrorClient) error) error {
-	addresses := slices.Concat(c.given, slices.DeleteFunc(slices.Clone(c.learned), func(a string) bool { return slices.Contains(c.given, a) }))
+	addresses := slices.Concat(c.configured, slices.DeleteFunc(slices.Clone(c.learned), func(a string) bool { return slices.Contains(c.configured, a) }))
 	if len(addresses) == 0 {
 		return fmt.Errorf("no address of the %s is given", c.role)
 	}
 	began, lastTurn, leader := time.Now(), c.turn+len(addresses), ""
-	backoff := wait.Backoff{Min: retryPause, Max: maxRetryPause}
+	backoff := wait.Backoff{Min: minRetryPause, Max: maxRetryPause}
 	for {
 		hinted := leader != ""
 		if c.conn == nil {
@@ -65,7 +66,7 @@ func (c *cluster) call(ctx context.Context, timeout time.Duration, do func(conte
 			}
 		}
 		err := c.try(ctx, timeout, do)
-		if err == nil || !isElsewhere(err) {
+		if err == nil || !canRetryElsewhere(err) {
 			return err
 		}
 		c.close()
@@ -74,7 +75,7 @@ func (c *cluster) call(ctx context.Context, timeout time.Duration, do func(conte
 		if leader = ""; !hinted && errors.As(info.Err(), &other) {
 			leader = other.Address
 		}
-		if leader == "" && (time.Since(began) > c.patience && c.turn >= lastTurn || wait.Sleep(ctx, backoff.Next()) != nil) {
+		if leader == "" && (time.Since(began) > c.leaderTimeout && c.turn >= lastTurn || wait.Sleep(ctx, backoff.Next()) != nil) {
 			return err
 		}
 	}
@@ -84,7 +85,7 @@ func (c *cluster) call(ctx context.Context, timeout time.Duration, do func(conte
 func (c *cluster) try(ctx context.Context, timeout time.Duration, do func(context.Context, nodev1.MirrorClient) error) (err error) {
 	if c.conn == nil {
 		conf := c.tls.Client(tlsconf.ALPNgRPC, tlsconf.RoleStorage, "")
-		if c.conn, err = client.Dial(c.address, conf, grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessage))); err != nil {
+		if c.conn, err = client.Dial(c.address, conf, grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessageBytes))); err != nil {
 			return err
 		}
 	}
@@ -99,8 +100,8 @@ func (c *cluster) try(ctx context.Context, timeout time.Duration, do func(contex
 	return nil
 }
 
-// isElsewhere reports whether another node may answer a call that failed with err.
-func isElsewhere(err error) bool {
+// canRetryElsewhere reports whether another node may answer a call that failed with err.
+func canRetryElsewhere(err error) bool {
 	switch info, _ := apierr.From(err); info.Reason {
 	case "": // an error of the transport, or from an older version
 		return !errors.As(info.Err(), new(apierr.PermissionDenied))
@@ -112,7 +113,7 @@ func isElsewhere(err error) bool {
 
 func (c *cluster) close() {
 	if c.conn != nil {
-		_ = c.conn.Close() // it fails only if it is closed
+		_ = c.conn.Close() // Close fails only on a closed connection
 		c.conn = nil
 	}
 }

@@ -18,17 +18,17 @@ import (
 // target lacks the output that its consumer wrote to another topic, unless that topic is stopped. Queues are not
 // created or updated while their dead-letter topic is stopped.
 func (s *session) copyConsumers(ctx context.Context) (refusal string, _ error) {
-	flowing := make(map[uint64]*pair, len(s.now.pairs))
-	for _, p := range s.now.pairs {
+	flowing := make(map[uint64]*pair, len(s.current.pairs))
+	for _, p := range s.current.pairs {
 		if p.isFlowing() {
 			flowing[p.source.GetId()] = p
 		}
 	}
 	due := s.awaited
-	if due != nil && s.now.isBehind(due) { // its consumers have finished records that the source has lost
+	if due != nil && s.current.isBehind(due) { // its consumers have finished records that the source has lost
 		due = nil
 	}
-	switch now := s.now; {
+	switch now := s.current; {
 	case isCopied(now.source, flowing):
 		due, s.awaited = now, nil
 	case due != nil && isCopied(due.source, flowing):
@@ -40,11 +40,11 @@ func (s *session) copyConsumers(ctx context.Context) (refusal string, _ error) {
 	var all []entry.CopiedConsumer
 	for _, t := range due.source.GetTopics() {
 		if p := flowing[t.GetId()]; p != nil {
-			changes, err := differences(t, p.target)
+			changes, err := consumerChanges(t, p.target)
 			if err != nil {
 				return "", err
 			}
-			if dead := s.now.find(p.name + record.DeadSuffix); dead != nil && dead.problem != "" {
+			if dead := s.current.find(p.name + record.DeadSuffix); dead != nil && dead.problem != "" {
 				changes = slices.DeleteFunc(changes, func(c entry.CopiedConsumer) bool { return c.Queue && !c.Remove })
 			}
 			all = append(all, changes...)
@@ -61,7 +61,7 @@ func (s *session) copyConsumers(ctx context.Context) (refusal string, _ error) {
 func (s *session) setConsumers(ctx context.Context, version uint64, all []entry.CopiedConsumer) (refusal string, _ error) {
 	for len(all) > 0 {
 		n := 0
-		for size := 0; n < min(len(all), changeItems) && size < changeBytes; n++ {
+		for size := 0; n < min(len(all), maxChangeItems) && size < maxChangeBytes; n++ {
 			size += all[n].MaxSize()
 		}
 		why, err := s.target.change(ctx, entry.MirrorChange{Op: entry.Bind, Peer: s.source.id, Version: version, Consumers: all[:n]})
@@ -99,21 +99,21 @@ func isCopied(d *nodev1.Description, flowing map[uint64]*pair) bool {
 	return true
 }
 
-// differences returns the changes that give a copy the consumers of its origin.
-func differences(origin, copied *nodev1.MirrorTopic) (changes []entry.CopiedConsumer, _ error) {
+// consumerChanges returns the changes that give a copy the consumers of its origin.
+func consumerChanges(origin, copied *nodev1.MirrorTopic) (changes []entry.CopiedConsumer, _ error) {
 	want, err := decodeConsumers(origin)
 	if err != nil {
 		return nil, err
 	}
 	delete(want, stopOf(origin))
-	has, err := decodeConsumers(copied)
-	for name, p := range has {
+	got, err := decodeConsumers(copied)
+	for name, p := range got {
 		if want[name] == nil {
 			changes = append(changes, entry.CopiedConsumer{SourceID: origin.GetId(), Remove: true, Progress: *p})
 		}
 	}
 	for name, p := range want {
-		if has[name] == nil || !bytes.Equal(has[name].Append(nil), p.Append(nil)) {
+		if got[name] == nil || !bytes.Equal(got[name].Append(nil), p.Append(nil)) {
 			changes = append(changes, entry.CopiedConsumer{SourceID: origin.GetId(), Progress: *p})
 		}
 	}

@@ -12,12 +12,12 @@ import (
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
-// force promotes the target site by force, as if the source site were lost.
-func force(from, to *site) {
+// forcePromote promotes the target site by force, as if the source site were lost.
+func forcePromote(from, to *site) {
 	from.t.Helper()
-	blind := between(from, to)
-	blind.source.given = nil
-	_, err := blind.Promote(from.t.Context(), "", true)
+	m := newMirror(from, to)
+	m.source.configured = nil
+	_, err := m.Promote(from.t.Context(), "", true)
 	require.NoError(from.t, err)
 }
 
@@ -37,17 +37,17 @@ func TestAPlannedTakeoverLetsNoConsumerSkipDroppedRecords(t *testing.T) {
 	billing := a.Topic("orders").Cursor("billing")
 	_, err := billing.Rewind(ctx, 4)
 	require.NoError(t, err)
-	require.Empty(t, once(a, b).Problems)
+	require.Empty(t, mirrorOnce(a, b).Problems)
 	b.expire("orders")
 
-	s, err := between(a, b).Promote(ctx, "", false)
+	s, err := newMirror(a, b).Promote(ctx, "", false)
 	require.ErrorIs(t, err, ErrIncomplete)
 	require.ErrorContains(t, err, `cursor "billing" of topic "orders" has not finished the offsets below 5`)
 	require.False(t, s.SourceSealed)
 
 	_, err = billing.Rewind(ctx, 5)
 	require.NoError(t, err)
-	s, err = between(a, b).Promote(ctx, "", false)
+	s, err = newMirror(a, b).Promote(ctx, "", false)
 	require.NoError(t, err)
 	require.Equal(t, []uint64{5, 5}, []uint64{s.Dropped, topicOf(s, "orders").Dropped})
 }
@@ -85,8 +85,8 @@ func TestTheStreamSetsNoOutdatedAge(t *testing.T) {
 	ctx, a, b := twoSites(t)
 	topic, err := a.Topic("orders").Create(ctx, 24*time.Hour)
 	require.NoError(t, err)
-	once(a, b)
-	s := &session{Mirror: between(a, b), task: &task{}, read: &nodev1.ReadRequest{Offsets: map[uint64]uint64{}}}
+	mirrorOnce(a, b)
+	s := &session{Mirror: newMirror(a, b), task: &task{}, read: &nodev1.ReadRequest{Offsets: map[uint64]uint64{}}}
 	require.NoError(t, s.survey(ctx))
 	require.NoError(t, s.write(ctx, &nodev1.ReadResponse{
 		Topics:  []*nodev1.MirrorTopic{{Name: "orders", Id: topic.GetId(), RetainNanos: int64(time.Second)}},
@@ -103,17 +103,17 @@ func TestAQueueWaitsForItsStoppedDeadLetters(t *testing.T) {
 	mail := a.Topic("orders").Queue("mail")
 	_, err := mail.Ensure(ctx, nil)
 	require.NoError(t, err)
-	once(a, b)
+	mirrorOnce(a, b)
 	require.NoError(t, mail.Delete(ctx))
 	_, err = a.Topic("orders.dead").Delete(ctx)
 	require.NoError(t, err)
 	giveUpNext(t, mail)
-	require.Equal(t, Recreated, topicOf(once(a, b), "orders.dead").State)
+	require.Equal(t, Recreated, topicOf(mirrorOnce(a, b), "orders.dead").State)
 
-	force(a, b)
+	forcePromote(a, b)
 	got, err := b.Topic("orders").Queue("mail").Receive(ctx, client.ReceiveOptions{Max: 5})
 	require.NoError(t, err)
-	require.Len(t, got, 2, "the target has no dead letter, so the record comes again")
+	require.Len(t, got, 2, "the target has no dead letter, so the record is delivered again")
 }
 
 func TestAPromotionGivesEachQueueATopicForDeadLetters(t *testing.T) {
@@ -121,11 +121,11 @@ func TestAPromotionGivesEachQueueATopicForDeadLetters(t *testing.T) {
 	a.produce("orders", 1)
 	_, err := a.Topic("orders").Queue("mail").Ensure(ctx, nil)
 	require.NoError(t, err)
-	once(a, b)
+	mirrorOnce(a, b)
 	_, err = b.Topic("orders.dead").Delete(ctx)
 	require.NoError(t, err)
 
-	force(a, b)
+	forcePromote(a, b)
 	giveUpNext(t, b.Topic("orders").Queue("mail"))
 	letters, err := b.records("orders.dead")
 	require.NoError(t, err)

@@ -20,15 +20,15 @@ const (
 	readAhead = 16
 	// copyBytes is the size at which the mirror stops adding messages to a Copy request.
 	copyBytes = 768 << 10
-	// hurriedPeriod is the time between surveys while a promotion waits.
-	hurriedPeriod = 20 * time.Millisecond
+	// catchUpPeriod is the time between surveys while a promotion waits.
+	catchUpPeriod = 20 * time.Millisecond
 )
 
 // task holds the options and the state that the sessions of one call of Mirror.run share.
 type task struct {
 	patterns  []string // to add to the link
 	rate      config.Size
-	isHurried bool // the run ends when it has caught up
+	isCatchUp bool // the run ends when it has caught up
 	// hasLink is set once the target has a link that follows the source. The run never creates that link again, even if
 	// a promotion has happened without the run noticing it.
 	hasLink bool
@@ -40,7 +40,7 @@ type task struct {
 type session struct {
 	*Mirror
 	*task
-	now         *comparison
+	current     *comparison
 	read        *nodev1.ReadRequest // Offsets has all topics of the stream
 	isSettled   bool                // the last survey found nothing to do
 	hasCaughtUp bool                // the target has all that the source had at some moment of the run
@@ -54,9 +54,9 @@ func (m *Mirror) Follow(ctx context.Context) error {
 	return nil
 }
 
-// run runs one session after the other. A hurried run gives up if its sessions copy nothing within the timeout.
+// run runs one session after the other. A catch-up run gives up if its sessions copy nothing within the timeout.
 func (m *Mirror) run(ctx context.Context, t *task) error {
-	backoff, moved := wait.Backoff{Min: retryPause, Max: 4 * maxRetryPause}, time.Now()
+	backoff, lastProgress := wait.Backoff{Min: minRetryPause, Max: 4 * maxRetryPause}, time.Now()
 	for {
 		before := m.records.Load()
 		err := (&session{Mirror: m, task: t}).follow(ctx)
@@ -65,12 +65,12 @@ func (m *Mirror) run(ctx context.Context, t *task) error {
 		}
 		if m.records.Load() > before {
 			backoff.Reset()
-			moved = time.Now()
+			lastProgress = time.Now()
 		}
 		if !errors.Is(err, errReplan) {
 			m.fail(err)
 		}
-		if t.isHurried && time.Since(moved) > m.cfg.Timeout || wait.Sleep(ctx, backoff.Next()) != nil {
+		if t.isCatchUp && time.Since(lastProgress) > m.cfg.Timeout || wait.Sleep(ctx, backoff.Next()) != nil {
 			return err
 		}
 	}
@@ -79,7 +79,7 @@ func (m *Mirror) run(ctx context.Context, t *task) error {
 // follow alternates between copying records and surveying the clusters. Only one Copy request is in flight at a time,
 // so the target always has a prefix of the source's log.
 func (s *session) follow(ctx context.Context) error {
-	if err := s.survey(ctx); err != nil || s.isHurried && s.hasCaughtUp {
+	if err := s.survey(ctx); err != nil || s.isCatchUp && s.hasCaughtUp {
 		return err
 	}
 	var reader sync.WaitGroup
@@ -91,15 +91,15 @@ func (s *session) follow(ctx context.Context) error {
 		return err
 	}
 	messages := make(chan *nodev1.ReadResponse, readAhead)
-	var broken error // valid once messages is closed
+	var readErr error // valid once messages is closed
 	reader.Go(func() {
 		defer close(messages)
-		broken = receive(ctx, stream, messages)
+		readErr = receive(ctx, stream, messages)
 	})
 	due, resume := time.NewTimer(s.pause()), time.NewTimer(0)
 	defer due.Stop()
 	defer resume.Stop()
-	for err == nil && (!s.isHurried || !s.hasCaughtUp) {
+	for err == nil && (!s.isCatchUp || !s.hasCaughtUp) {
 		next := messages
 		if d := time.Until(s.resume); d > 0 && s.rate > 0 {
 			next = nil
@@ -110,13 +110,13 @@ func (s *session) follow(ctx context.Context) error {
 			return context.Cause(ctx)
 		case <-resume.C:
 		case <-due.C:
-			if err = s.survey(ctx); err == nil && !s.isStreamRight() {
+			if err = s.survey(ctx); err == nil && !s.isStreamCurrent() {
 				err = errReplan
 			}
 			due.Reset(s.pause())
 		case first, ok := <-next:
 			if !ok {
-				return fmt.Errorf("read the source: %w", broken)
+				return fmt.Errorf("read the source: %w", readErr)
 			}
 			err = s.write(ctx, first, messages)
 		}
@@ -126,21 +126,21 @@ func (s *session) follow(ctx context.Context) error {
 
 // pause returns the time until the next survey.
 func (s *session) pause() time.Duration {
-	topics := time.Duration(len(s.now.pairs)) * periodPerTopic
-	if s.isHurried {
-		return hurriedPeriod + topics/8
+	topics := time.Duration(len(s.current.pairs)) * periodPerTopic
+	if s.isCatchUp {
+		return catchUpPeriod + topics/8
 	}
 	return s.period + topics
 }
 
 // openStream opens a stream of the flowing topics' records from the node that has just described the source.
 func (s *session) openStream(ctx context.Context) (nodev1.Mirror_ReadClient, error) {
-	d := s.now.source
+	d := s.current.source
 	s.read = &nodev1.ReadRequest{
 		ClusterId: d.GetClusterId(), Position: d.GetPosition(), NextTopicId: d.GetNextTopicId(),
-		Patterns: s.now.link.GetPatterns(), Offsets: map[uint64]uint64{},
+		Patterns: s.current.link.GetPatterns(), Offsets: map[uint64]uint64{},
 	}
-	for _, p := range s.now.pairs {
+	for _, p := range s.current.pairs {
 		if p.isFlowing() {
 			s.read.Offsets[p.source.GetId()] = p.next
 		}
@@ -148,17 +148,17 @@ func (s *session) openStream(ctx context.Context) (nodev1.Mirror_ReadClient, err
 	return nodev1.NewMirrorClient(s.source.conn.Conn()).Read(ctx, s.read)
 }
 
-// isStreamRight reports whether the stream matches the last survey. It must carry each flowing topic
+// isStreamCurrent reports whether the stream matches the last survey. It must carry each flowing topic
 // from where its copy ends, and no stopped topic.
-func (s *session) isStreamRight() bool {
-	for _, p := range s.now.pairs {
+func (s *session) isStreamCurrent() bool {
+	for _, p := range s.current.pairs {
 		id := p.source.GetId()
 		next, has := s.read.GetOffsets()[id]
 		if (has || id >= s.read.GetNextTopicId()) != p.isFlowing() || p.isFlowing() && p.next < next {
 			return false
 		}
 	}
-	return slices.Equal(s.read.GetPatterns(), s.now.link.GetPatterns())
+	return slices.Equal(s.read.GetPatterns(), s.current.link.GetPatterns())
 }
 
 func receive(ctx context.Context, stream nodev1.Mirror_ReadClient, messages chan<- *nodev1.ReadResponse) error {
@@ -181,8 +181,8 @@ func (s *session) write(ctx context.Context, resp *nodev1.ReadResponse, more <-c
 	var size, bytes, records int
 	for {
 		for _, t := range resp.GetTopics() {
-			switch p := s.now.find(t.GetName()); {
-			case s.now.isFlowing(t): // a survey has bound it, and the retention age in the stream may be outdated
+			switch p := s.current.find(t.GetName()); {
+			case s.current.isFlowing(t): // a survey has bound it, and the retention age in the stream may be outdated
 			case p != nil && p.target.GetWritten(): // a restored source may use the id of the old copy again
 				return errReplan
 			default:

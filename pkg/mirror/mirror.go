@@ -36,8 +36,8 @@ func Open(file config.MirrorFile, log hclog.Logger) (*Mirror, error) {
 	m.last.Store(&Status{State: "starting", Topics: []TopicStatus{}, Problems: []string{"the mirror has not compared the clusters yet"}, At: time.Now()})
 	found := checkPatterns(cfg)
 	open := func(role, path string, end config.MirrorCluster, holder named.Holder) cluster {
-		c := cluster{role: role, given: end.Addresses, patience: cfg.Timeout}
-		if len(c.given) > 0 {
+		c := cluster{role: role, configured: end.Addresses, leaderTimeout: cfg.Timeout}
+		if len(c.configured) > 0 {
 			var more config.Findings
 			c.tls, more = named.Certificate(path, end.TLS, holder)
 			found = append(found, more...)
@@ -116,5 +116,5 @@ func (m *Mirror) compare(ctx context.Context, link *nodev1.MirrorLink) (*compari
 	if err != nil {
 		return compare(nil, target, link, nil), err
 	}
-	return m.judgeOvertakenStops(ctx, compare(source, target, link, nil))
+	return m.checkOvertakenStops(ctx, compare(source, target, link, nil))
 }

@@ -32,7 +32,7 @@ func TestTheCopyIsEqual(t *testing.T) {
 	t.Parallel()
 	ctx, a, b := t.Context(), newSite(t), newSite(t, func(n *config.Node) { n.Log.MaxRecordSize = 1000 })
 	a.produce("default", 3)
-	once(a, b, "default", "orders.*") // from a source without topics
+	mirrorOnce(a, b, "default", "orders.*") // from a source without topics
 	a.produce("default", 2)
 	a.produce("orders.eu", 3)
 	a.produce("private", 1)
@@ -42,7 +42,7 @@ func TestTheCopyIsEqual(t *testing.T) {
 		require.NoError(t, err)
 	}
 	a.produce("default", 2)
-	first, second := between(a, b), between(a, b)
+	first, second := newMirror(a, b), newMirror(a, b)
 	background(t, first.Follow)
 	background(t, second.Follow)
 	awaitEqual(a, b, "default", "orders.eu")
@@ -88,10 +88,10 @@ func TestATakeoverUnderLoadLosesNothingAndTheWayBackCopiesOnlyTheRest(t *testing
 		_, err := a.Topic("jobs").Cursor(name).Rewind(ctx, 4)
 		require.NoError(t, err)
 	}
-	once(a, b)
+	mirrorOnce(a, b)
 	_, err = b.Topic("jobs").Cursor("billing").Next(ctx, "", 0)
 	require.ErrorContains(t, err, "is a mirror's copy")
-	_, ended := background(t, between(a, b).Follow)
+	_, ended := background(t, newMirror(a, b).Follow)
 
 	var acknowledged atomic.Uint64
 	proxy := clustertest.Dial(t, a.cluster)
@@ -104,7 +104,7 @@ func TestATakeoverUnderLoadLosesNothingAndTheWayBackCopiesOnlyTheRest(t *testing
 			acknowledged.Store(at)
 		}
 	})
-	require.Eventually(t, func() bool { return acknowledged.Load() > start+10 }, bound, time.Millisecond)
+	require.Eventually(t, func() bool { return acknowledged.Load() > start+10 }, testTimeout, time.Millisecond)
 	require.NoError(t, a.Topic("jobs").Cursor("gone").Delete(ctx))
 	_, err = a.Topic("jobs").Cursor("billing").Rewind(ctx, 2)
 	require.NoError(t, err)
@@ -114,20 +114,20 @@ func TestATakeoverUnderLoadLosesNothingAndTheWayBackCopiesOnlyTheRest(t *testing
 	require.NoError(t, err)
 
 	for range 2 {
-		s, err := between(a, b).Promote(ctx, "", false)
+		s, err := newMirror(a, b).Promote(ctx, "", false)
 		require.NoError(t, err)
 		require.True(t, s.IsComplete(), "%+v", s)
 		require.ErrorContains(t, refused(), "is sealed")
 		require.Equal(t, acknowledged.Load(), *topicOf(s, "default").LastCopied)
 	}
-	require.NoError(t, differ(a, b, "default", "jobs"))
+	require.NoError(t, checkEqual(a, b, "default", "jobs"))
 	for _, c := range []*client.Client{proxy, clustertest.Dial(t, b.cluster)} {
 		require.NoError(t, c.ConsumeRange(ctx, start, acknowledged.Load(), func(*logv1.Record) error { return nil }))
 		_, err = c.Read(ctx, acknowledged.Load())
 		require.NoError(t, err)
 	}
 	require.ErrorIs(t, ended(), ErrPromoted)
-	require.ErrorIs(t, between(a, b, "other").Follow(ctx), ErrPromoted)
+	require.ErrorIs(t, newMirror(a, b, "other").Follow(ctx), ErrPromoted)
 	_, err = a.Topic("new").Produce(ctx, sample(0))
 	require.ErrorContains(t, err, "is sealed")
 
@@ -146,45 +146,45 @@ func TestATakeoverUnderLoadLosesNothingAndTheWayBackCopiesOnlyTheRest(t *testing
 		a, b = b, a
 		a.produce("default", 2)
 		a.produce("new", 1)
-		back := between(a, b)
-		require.ErrorIs(t, back.catchUp(ctx), ErrPromoted, "a run that has missed the promotions")
-		require.NoError(t, back.run(ctx, &task{isHurried: true}))
+		back := newMirror(a, b)
+		require.ErrorIs(t, back.catchUp(ctx), ErrPromoted, "a run that has missed the promotions creates no link")
+		require.NoError(t, back.run(ctx, &task{isCatchUp: true}))
 		require.EqualValues(t, 3, back.records.Load())
 		_, err = back.Promote(ctx, "", false)
 		require.NoError(t, err)
-		require.NoError(t, differ(a, b, "default", "jobs", "new"))
+		require.NoError(t, checkEqual(a, b, "default", "jobs", "new"))
 	}
 }
 
 // When the former source becomes the target, it takes over the new source's retention age. With its old age, it would
 // drop records that the new source has promised to keep.
-func TestTheWayBackTakesTheAgeOfTheNewSource(t *testing.T) {
+func TestMirroringBackUsesTheAgeOfTheNewSource(t *testing.T) {
 	ctx, a, b := twoSites(t)
 	_, err := a.Topic("orders").Create(ctx, time.Hour)
 	require.NoError(t, err)
 	a.produce("orders", 1)
-	once(a, b)
-	_, err = between(a, b).Promote(ctx, "", false)
+	mirrorOnce(a, b)
+	_, err = newMirror(a, b).Promote(ctx, "", false)
 	require.NoError(t, err)
 	_, err = b.Topic("orders").SetRetention(ctx, 0)
 	require.NoError(t, err)
 	b.produce("orders", 1)
-	once(b, a)
+	mirrorOnce(b, a)
 	back, err := a.Topic("orders").Describe(ctx)
 	require.NoError(t, err)
 	require.Zero(t, back.GetRetainSeconds())
-	require.NoError(t, differ(a, b, "orders"))
+	require.NoError(t, checkEqual(a, b, "orders"))
 }
 
-// stall runs a mirror whose rate lets one message through.
-func stall(t *testing.T, a, b *site) (m *Mirror, stop func() error) {
+// startStalled runs a mirror whose rate lets one message through.
+func startStalled(t *testing.T, a, b *site) (m *Mirror, stop func() error) {
 	t.Helper()
-	m = between(a, b)
+	m = newMirror(a, b)
 	m.cfg.Rate = 1
 	stop, _ = background(t, m.Follow)
-	require.Eventually(t, func() bool { return m.records.Load() > 0 }, bound, time.Millisecond)
+	require.Eventually(t, func() bool { return m.records.Load() > 0 }, testTimeout, time.Millisecond)
 	copied := time.Now()
-	require.Eventually(t, func() bool { return m.Last().At.After(copied) }, bound, time.Millisecond)
+	require.Eventually(t, func() bool { return m.Last().At.After(copied) }, testTimeout, time.Millisecond)
 	return m, stop
 }
 
@@ -193,7 +193,7 @@ func TestAForcedTakeoverTearsNoBatchAndReportsMissingRecords(t *testing.T) {
 	a.produce("input", 1)
 	_, err := a.Topic("input").Cursor("job").Rewind(ctx, 0)
 	require.NoError(t, err)
-	once(a, b)
+	mirrorOnce(a, b)
 	large := &logv1.Record{Value: make([]byte, 200<<10)}
 	for i := range 3 {
 		_, err := a.ProduceBatch(ctx, fmt.Sprint(i), a.Topic("x").Part(large), a.Topic("y").Part(large), a.Topic("z").Part(large))
@@ -201,15 +201,15 @@ func TestAForcedTakeoverTearsNoBatchAndReportsMissingRecords(t *testing.T) {
 	}
 	_, err = a.Topic("input").Cursor("job").Rewind(ctx, 1)
 	require.NoError(t, err)
-	slow, stop := stall(t, a, b)
+	slow, stop := startStalled(t, a, b)
 	require.EqualValues(t, 6, slow.Last().LagRecords)
 	require.Positive(t, slow.Last().LagSeconds)
 	require.NoError(t, stop())
 	require.NoError(t, a.cluster.Nodes()[0].Kill())
 	b.restart()
 
-	m := between(a, b)
-	m.source.patience = 0
+	m := newMirror(a, b)
+	m.source.leaderTimeout = 0
 	s, err := m.Promote(ctx, "", false)
 	require.ErrorIs(t, err, ErrIncomplete)
 	require.Equal(t, "following", s.State)
@@ -225,11 +225,11 @@ func TestAForcedTakeoverTearsNoBatchAndReportsMissingRecords(t *testing.T) {
 
 	b.produce("x", 2) // as many records as the copy is missing
 	a.restart()
-	s, err = between(a, b).Seal(ctx)
+	s, err = newMirror(a, b).Seal(ctx)
 	require.NoError(t, err)
 	require.EqualValues(t, 6, s.LagRecords)
-	require.ErrorContains(t, between(b, a).Follow(ctx), `topic "x": the record at offset 1 in the target is not from the source`)
-	_, err = between(a, b).Unseal(ctx, "")
+	require.ErrorContains(t, newMirror(b, a).Follow(ctx), `topic "x": the record at offset 1 in the target is not from the source`)
+	_, err = newMirror(a, b).Unseal(ctx, "")
 	require.NoError(t, err)
 	a.produce("x", 1)
 }
@@ -247,14 +247,14 @@ func TestAGapStopsATopicUntilItIsSkipped(t *testing.T) {
 	require.ErrorContains(t, start("orders", 100), "has records")
 	require.NoError(t, start("old", 100))
 	a.produce("old", 1)
-	require.EqualValues(t, 100, *topicOf(once(a, b), "old").LastCopied)
+	require.EqualValues(t, 100, *topicOf(mirrorOnce(a, b), "old").LastCopied)
 
 	lossy := []string{"default", "orders", "young"}
 	for _, name := range lossy {
 		a.produce(name, 3)
 	}
 	a.expire(lossy...)
-	m := between(a, b)
+	m := newMirror(a, b)
 	background(t, m.Follow)
 	for _, name := range append(lossy, "old") {
 		a.produce(name, 1)
@@ -262,33 +262,33 @@ func TestAGapStopsATopicUntilItIsSkipped(t *testing.T) {
 	require.Contains(t, awaitState(t, m, "orders", Gap).Problem, "offsets 2 to 4")
 	require.Contains(t, awaitState(t, m, "young", Gap).Problem, "offsets 0 to 2")
 	awaitEqual(a, b, "old")
-	_, err = between(a, b).Promote(ctx, "", false)
+	_, err = newMirror(a, b).Promote(ctx, "", false)
 	require.ErrorIs(t, err, ErrIncomplete)
 	a.produce("old", 1) // the source is not sealed
 
 	no := errors.New("no")
-	_, err = between(a, b).Skip(ctx, []string{"*"}, func([]Skipped) error { return no })
+	_, err = newMirror(a, b).Skip(ctx, []string{"*"}, func([]Skipped) error { return no })
 	require.ErrorIs(t, err, no)
-	gaps, err := between(a, b).Skip(ctx, []string{"*"}, func([]Skipped) error { return nil })
+	gaps, err := newMirror(a, b).Skip(ctx, []string{"*"}, func([]Skipped) error { return nil })
 	require.NoError(t, err)
 	require.Equal(t, []Skipped{{"default", 0, 2, 5}, {"orders", 0, 2, 5}, {"young", 0, 0, 3}}, gaps)
 	a.produce("orders", 1)
 	awaitEqual(a, b, lossy...)
 	b.restart()
-	require.NoError(t, differ(a, b, lossy...))
+	require.NoError(t, checkEqual(a, b, lossy...))
 }
 
 func TestMistakesAreNamedAndChangeNothing(t *testing.T) {
 	t.Parallel()
-	ctx, a, b := testutil.Context(t, bound), newSite(t), newSite(t, func(n *config.Node) { n.Topics.Max = 2 })
+	ctx, a, b := testutil.Context(t, testTimeout), newSite(t), newSite(t, func(n *config.Node) { n.Topics.Max = 2 })
 	a.produce("orders", 2)
-	require.ErrorContains(t, between(a, a).Follow(ctx), "the same cluster")
-	require.ErrorContains(t, between(b, a).Follow(ctx), `topic "orders": the record at offset 0`)
+	require.ErrorContains(t, newMirror(a, a).Follow(ctx), "the same cluster")
+	require.ErrorContains(t, newMirror(b, a).Follow(ctx), `topic "orders": the record at offset 0`)
 	a.produce("orders", 1)
-	_, err := between(a, b).Promote(ctx, "", true)
+	_, err := newMirror(a, b).Promote(ctx, "", true)
 	require.ErrorContains(t, err, "follows no cluster")
 
-	m := between(a, b)
+	m := newMirror(a, b)
 	p, err := m.Listen(prometheus.NewRegistry())
 	require.NoError(t, err)
 	background(t, p.Run)
@@ -305,7 +305,7 @@ func TestMistakesAreNamedAndChangeNothing(t *testing.T) {
 	}
 	awaitEqual(a, b, "orders")
 	require.Equal(t, "ready\n", get("/readyz"))
-	require.ErrorContains(t, between(b, a).Follow(ctx), "is itself a mirror")
+	require.ErrorContains(t, newMirror(b, a).Follow(ctx), "is itself a mirror")
 
 	_, err = a.Topic("orders").Delete(ctx)
 	require.NoError(t, err)
@@ -340,27 +340,27 @@ func TestThePolicyBoundsAMirror(t *testing.T) {
 	policy := filepath.Join(t.TempDir(), "policy.csv")
 	require.NoError(t, os.WriteFile(policy, []byte("p, node1, *, join\np, proxy1, *, impersonate\np, client, *, produce\np, client, *, consume\n"+
 		"p, admin, open, produce\np, admin, open, consume\np, admin, open, admin\np, admin, secret, produce\n"), 0o600))
-	ctx, a := testutil.Context(t, bound), newSite(t, func(n *config.Node) { n.ACL.Policy = policy })
+	ctx, a := testutil.Context(t, testTimeout), newSite(t, func(n *config.Node) { n.ACL.Policy = policy })
 	node := nodev1.NewMirrorClient(a.Conn())
 	a.produce("open", 1)
 	d, err := node.Describe(ctx, &nodev1.DescribeRequest{Patterns: []string{"open"}})
 	require.NoError(t, err)
 	a.produce("secret", 1)
-	isDenied := func(_ any, err error) {
+	requireDenied := func(_ any, err error) {
 		t.Helper()
 		require.Equal(t, codes.PermissionDenied, status.Code(err), "%v", err)
 	}
 	certificate, err := tlsconf.Load(a.cluster.Files(tlsconf.RoleClient))
 	require.NoError(t, err)
-	user, err := client.Dial(a.end.Addresses[0], certificate.Client(tlsconf.ALPNgRPC, "", ""))
+	user, err := client.Dial(a.endpoint.Addresses[0], certificate.Client(tlsconf.ALPNgRPC, "", ""))
 	require.NoError(t, err)
 	defer user.Close()
 	for _, c := range []*client.Client{user, clustertest.Dial(t, a.cluster)} {
 		for _, method := range nodev1.Mirror_ServiceDesc.Methods {
-			isDenied(nil, c.Conn().Invoke(ctx, "/node.v1.Mirror/"+method.MethodName, &nodev1.CopyRequest{}, &nodev1.CopyResponse{}))
+			requireDenied(nil, c.Conn().Invoke(ctx, "/node.v1.Mirror/"+method.MethodName, &nodev1.CopyRequest{}, &nodev1.CopyResponse{}))
 		}
 	}
-	isDenied(node.Describe(ctx, &nodev1.DescribeRequest{Patterns: []string{"s*"}}))
+	requireDenied(node.Describe(ctx, &nodev1.DescribeRequest{Patterns: []string{"s*"}}))
 	for _, req := range []*nodev1.ReadRequest{
 		{Patterns: []string{"*"}, NextTopicId: d.GetNextTopicId()},
 		{Offsets: map[uint64]uint64{d.GetNextTopicId(): 0}},
@@ -368,18 +368,18 @@ func TestThePolicyBoundsAMirror(t *testing.T) {
 		req.ClusterId = d.GetClusterId()
 		stream, err := node.Read(ctx, req)
 		require.NoError(t, err)
-		isDenied(stream.Recv())
+		requireDenied(stream.Recv())
 	}
-	isDenied(node.Copy(ctx, &nodev1.CopyRequest{Batches: []*nodev1.MirrorBatch{{Topic: "other"}}}))
-	isDenied(node.StartTopic(ctx, &nodev1.StartTopicRequest{Topic: "secret"}))
+	requireDenied(node.Copy(ctx, &nodev1.CopyRequest{Batches: []*nodev1.MirrorBatch{{Topic: "other"}}}))
+	requireDenied(node.StartTopic(ctx, &nodev1.StartTopicRequest{Topic: "secret"}))
 	request := func(c entry.MirrorChange) *nodev1.MirrorChangeRequest {
 		c.Peer = d.GetClusterId()
 		return &nodev1.MirrorChangeRequest{ClusterId: d.GetClusterId(), Change: entry.ChangeMirror(c)}
 	}
-	isDenied(node.ChangeCopies(ctx, request(entry.MirrorChange{Op: entry.SkipGap, Bindings: []entry.Binding{{Name: "secret", SourceID: 1}}})))
+	requireDenied(node.ChangeCopies(ctx, request(entry.MirrorChange{Op: entry.SkipGap, Bindings: []entry.Binding{{Name: "secret", SourceID: 1}}})))
 	cursor := entry.CopiedConsumer{SourceID: 1, Progress: entry.Progress{Consumer: record.Consumer{Topic: "open", Name: "c"}}}
-	isDenied(node.ChangeCopies(ctx, request(entry.MirrorChange{Op: entry.Bind, Consumers: []entry.CopiedConsumer{cursor}})))
-	isDenied(node.ChangeLink(ctx, request(entry.MirrorChange{Op: entry.Seal})))
+	requireDenied(node.ChangeCopies(ctx, request(entry.MirrorChange{Op: entry.Bind, Consumers: []entry.CopiedConsumer{cursor}})))
+	requireDenied(node.ChangeLink(ctx, request(entry.MirrorChange{Op: entry.Seal})))
 	_, err = node.ChangeCopies(ctx, request(entry.MirrorChange{Op: entry.Seal}))
 	require.Equal(t, codes.InvalidArgument, status.Code(err))
 }

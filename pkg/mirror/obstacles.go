@@ -27,19 +27,19 @@ func (c *comparison) unfollowed(configured []string) []string {
 
 // otherSources names the links that would still keep clients from writing the topics in the target.
 func (c *comparison) otherSources() []string {
-	return c.rivals(c.target, c.link.GetPeer(), entry.Follow,
+	return c.conflictingLinks(c.target, c.link.GetPeer(), entry.Follow,
 		"the target also follows cluster %[1]s for topic %[2]q, and refuses producers until logd mirror promote -cluster %[1]s ends that (with -force, if that cluster is gone)")
 }
 
 // otherTargets names the clusters that have taken the topics over from the source, or are about to.
 func (c *comparison) otherTargets() []string {
-	return c.rivals(c.source, c.target.GetClusterId(), entry.Seal,
+	return c.conflictingLinks(c.source, c.target.GetClusterId(), entry.Seal,
 		"the source is sealed for cluster %s, which may have taken over topic %q: the two would have different records at the same offsets")
 }
 
-// rivals returns a message for each link of d that has the given state and covers a topic of c, except the link to
-// peer. The format takes the link's peer and the name of one covered topic.
-func (c *comparison) rivals(d *nodev1.Description, peer string, state entry.MirrorOp, format string) (found []string) {
+// conflictingLinks returns a message for each link of d that has the given state and covers a topic of c, except the
+// link to peer. The format takes the link's peer and the name of one covered topic.
+func (c *comparison) conflictingLinks(d *nodev1.Description, peer string, state entry.MirrorOp, format string) (found []string) {
 	named := map[string]bool{}
 	for _, p := range c.pairs {
 		if l := otherLink(d, peer, state, p.name); l != nil && !named[l.GetPeer()] {

@@ -15,35 +15,35 @@ import (
 // ErrIncomplete refuses a promotion that may lose records, or that meets one of the obstacles in obstacles.go.
 var ErrIncomplete = errors.New("the target is not promoted")
 
-// look compares the clusters and changes nothing. peer chooses among the target's sources if the source does not
-// answer. In that case look returns the error together with a comparison that describes only the target.
-func (m *Mirror) look(ctx context.Context, peer string) (*comparison, error) {
+// inspect compares the clusters and changes nothing. peer chooses among the target's sources if the source does not
+// answer. In that case inspect returns the error together with a comparison that describes only the target.
+func (m *Mirror) inspect(ctx context.Context, peer string) (*comparison, error) {
 	target, err := m.target.probe(ctx)
 	if err != nil {
 		return nil, err
 	}
-	_, silent := m.source.probe(ctx)
+	_, sourceErr := m.source.probe(ctx)
 	switch {
-	case silent != nil:
+	case sourceErr != nil:
 		m.source.id = ""
 	case peer == "":
 		peer = m.source.id
 	case peer != m.source.id:
-		silent = fmt.Errorf("%s belongs to cluster %s", m.source.address, m.source.id)
+		sourceErr = fmt.Errorf("%s belongs to cluster %s", m.source.address, m.source.id)
 	}
-	link, err := choose(target, peer, entry.Follow, entry.Promote)
-	if _, none := choose(target, "", entry.Follow); err != nil && silent == nil && none == nil {
+	link, err := chooseLink(target, peer, entry.Follow, entry.Promote)
+	if _, noSingleSource := chooseLink(target, "", entry.Follow); err != nil && sourceErr == nil && noSingleSource == nil {
 		err = fmt.Errorf("%w, which answers at %s; if it has replaced a lost source, status and promote take that source as -cluster", err, m.source.address)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("the target follows %w", err)
 	}
 	c, err := m.compare(ctx, link)
-	return c, errors.Join(silent, err)
+	return c, errors.Join(sourceErr, err)
 }
 
-// choose returns the link to peer, or the only link if peer is empty, among those in the given states.
-func choose(d *nodev1.Description, peer string, states ...entry.MirrorOp) (*nodev1.MirrorLink, error) {
+// chooseLink returns the link to peer, or the only link if peer is empty, among those in the given states.
+func chooseLink(d *nodev1.Description, peer string, states ...entry.MirrorOp) (*nodev1.MirrorLink, error) {
 	var peers []string
 	for _, l := range d.GetLinks() {
 		if slices.Contains(states, stateOf(l)) {
@@ -63,8 +63,8 @@ func choose(d *nodev1.Description, peer string, states ...entry.MirrorOp) (*node
 	return nil, fmt.Errorf("cluster %s, and not %s", strings.Join(peers, ", "), peer)
 }
 
-// report converts the result of look or compare to a Status. It fails only if the target has failed.
-func report(c *comparison, err error) (Status, error) {
+// statusOf converts the result of inspect or compare to a Status. It fails only if the target has failed.
+func statusOf(c *comparison, err error) (Status, error) {
 	if c == nil {
 		return Status{}, err
 	}
@@ -75,55 +75,55 @@ func report(c *comparison, err error) (Status, error) {
 	return s, nil
 }
 
-// Status compares the clusters, with or without a running mirror. If the source does not answer, the status has what the
-// target remembers of it; peer then chooses among several sources.
+// Status compares the clusters, with or without a running mirror. If the source does not answer, the status has what
+// the target remembers of it; peer then chooses among several sources.
 func (m *Mirror) Status(ctx context.Context, peer string) (Status, error) {
-	c, err := m.look(ctx, peer)
-	s, err := report(c, err)
+	c, err := m.inspect(ctx, peer)
+	s, err := statusOf(c, err)
 	if err == nil {
 		s.Problems = slices.Concat(s.Problems, c.unfollowed(m.cfg.Topics), c.otherSources())
 	}
-	return m.judgeLag(s), err
+	return m.withLagProblem(s), err
 }
 
 // Promote makes the target take over. It catches up, seals the source, copies the rest, and sets the
 // target's fence. If a step fails, it returns the status with ErrIncomplete, unless force is set. It may
 // be repeated after any failure.
 func (m *Mirror) Promote(ctx context.Context, peer string, force bool) (Status, error) {
-	c, silent := m.look(ctx, peer)
+	c, sourceErr := m.inspect(ctx, peer)
 	if c == nil {
-		return Status{}, silent
+		return Status{}, sourceErr
 	}
 	if stateOf(c.link) == entry.Promote {
-		s, _ := report(c, silent) // c is not nil
+		s, _ := statusOf(c, sourceErr) // c is not nil
 		s.Problems = append(s.Problems, c.otherSources()...)
 		return s, m.createDeadLetterTopics(ctx, c)
 	}
 	obstacles := slices.Concat(c.unfollowed(m.cfg.Topics), c.otherSources(), c.otherTargets())
 	if obstacles != nil && !force {
-		s, _ := report(c, silent) // c is not nil
+		s, _ := statusOf(c, sourceErr) // c is not nil
 		return s, fmt.Errorf("%w: %s", ErrIncomplete, strings.Join(obstacles, "\n"))
 	}
-	why := silent
-	if silent == nil {
-		why = m.drain(ctx, c.link, force)
+	drainErr := sourceErr
+	if sourceErr == nil {
+		drainErr = m.drain(ctx, c.link, force)
 	}
-	if why == nil || force || errors.Is(why, ErrPromoted) {
+	if drainErr == nil || force || errors.Is(drainErr, ErrPromoted) {
 		if err := m.target.require(ctx, entry.MirrorChange{Op: entry.Promote, Peer: c.link.GetPeer(), Patterns: c.link.GetPatterns()}); err != nil {
 			return Status{}, fmt.Errorf("%w; the source may be sealed: repeat the promotion", err)
 		}
 	}
 	c, err := m.compare(ctx, c.link)
-	s, err := report(c, errors.Join(silent, err))
+	s, err := statusOf(c, errors.Join(sourceErr, err))
 	switch {
 	case err != nil:
 		return s, fmt.Errorf("%w; repeat the promotion to learn its outcome", err)
 	case s.State != string(Promoted):
-		return s, fmt.Errorf("%w, since it may lack records that the source has acknowledged: %w", ErrIncomplete, why)
-	case why == nil && !s.SourceAnswers:
-		s.SourceSealed = true // drain has seen it
-	case why != nil && silent == nil && !errors.Is(why, ErrPromoted):
-		s.Problems = append(s.Problems, "the promotion was forced: "+why.Error())
+		return s, fmt.Errorf("%w, since it may lack records that the source has acknowledged: %w", ErrIncomplete, drainErr)
+	case drainErr == nil && !s.SourceAnswers:
+		s.SourceSealed = true // drain has confirmed the seal
+	case drainErr != nil && sourceErr == nil && !errors.Is(drainErr, ErrPromoted):
+		s.Problems = append(s.Problems, "the promotion was forced: "+drainErr.Error())
 	}
 	s.Problems = append(s.Problems, obstacles...)
 	if err := m.createDeadLetterTopics(ctx, c); err != nil {
@@ -152,7 +152,7 @@ func (m *Mirror) drain(ctx context.Context, link *nodev1.MirrorLink, force bool)
 
 // catchUp returns nil once the target has the records, cursors and queues that the source had at the call.
 func (m *Mirror) catchUp(ctx context.Context) error {
-	if err := m.run(ctx, &task{isHurried: true, hasLink: true}); err != nil {
+	if err := m.run(ctx, &task{isCatchUp: true, hasLink: true}); err != nil {
 		return err
 	}
 	if problems := m.last.Load().Problems; len(problems) > 0 {
@@ -167,14 +167,14 @@ func (m *Mirror) seal(ctx context.Context, link *nodev1.MirrorLink) error {
 
 // Seal makes the source refuse records for the mirror's topics, and returns the status after that.
 func (m *Mirror) Seal(ctx context.Context) (Status, error) {
-	c, err := m.look(ctx, "")
+	c, err := m.inspect(ctx, "")
 	if err == nil {
 		err = m.seal(ctx, c.link)
 	}
 	if err != nil {
 		return Status{}, err
 	}
-	return report(m.compare(ctx, c.link))
+	return statusOf(m.compare(ctx, c.link))
 }
 
 // Unseal makes the source accept records again. It does not contact the target. If the source is sealed for several
@@ -184,7 +184,7 @@ func (m *Mirror) Unseal(ctx context.Context, peer string) (patterns []string, _ 
 	if err != nil {
 		return nil, err
 	}
-	link, err := choose(source, peer, entry.Seal)
+	link, err := chooseLink(source, peer, entry.Seal)
 	if err != nil {
 		return nil, fmt.Errorf("the source is sealed for %w", err)
 	}
@@ -206,7 +206,7 @@ func (m *Mirror) Skip(ctx context.Context, patterns entry.Patterns, confirm func
 	if err := patterns.Check(); err != nil {
 		return nil, err
 	}
-	c, err := m.look(ctx, "")
+	c, err := m.inspect(ctx, "")
 	if err != nil {
 		return nil, err
 	}
@@ -225,13 +225,13 @@ func (m *Mirror) Skip(ctx context.Context, patterns entry.Patterns, confirm func
 	if err := confirm(gaps); err != nil {
 		return nil, err
 	}
-	for some := range slices.Chunk(bindings, changeItems) {
-		if err := m.target.require(ctx, entry.MirrorChange{Op: entry.SkipGap, Peer: m.source.id, Bindings: some}); err != nil {
+	for chunk := range slices.Chunk(bindings, maxChangeItems) {
+		if err := m.target.require(ctx, entry.MirrorChange{Op: entry.SkipGap, Peer: m.source.id, Bindings: chunk}); err != nil {
 			return nil, err
 		}
 	}
 	// The source's lowest offset keeps rising, so copy at once rather than wait for a running mirror to notice.
-	if err := m.run(ctx, &task{isHurried: true, hasLink: true, rate: m.cfg.Rate}); err != nil {
+	if err := m.run(ctx, &task{isCatchUp: true, hasLink: true, rate: m.cfg.Rate}); err != nil {
 		return gaps, err
 	}
 	for _, t := range m.last.Load().Topics {

@@ -13,10 +13,10 @@ import (
 	"github.com/logd-io/logd/pkg/devcluster/clustertest"
 )
 
-func agree([]Skipped) error { return nil }
+func confirmSkip([]Skipped) error { return nil }
 
-// lose appends three records to each topic, and has the site drop them with all older ones.
-func (s *site) lose(topics ...string) {
+// produceAndExpire appends three records to each topic, and has the site drop them with all older ones.
+func (s *site) produceAndExpire(topics ...string) {
 	s.t.Helper()
 	for _, name := range topics {
 		s.produce(name, 3)
@@ -31,62 +31,62 @@ func TestASkipTouchesOnlyItsTopicsAndKeepsTheirConsumers(t *testing.T) {
 	}
 	_, err := a.Topic("orders").Cursor("billing").Rewind(ctx, 1)
 	require.NoError(t, err)
-	once(a, b)
-	a.lose("orders", "other")
+	mirrorOnce(a, b)
+	a.produceAndExpire("orders", "other")
 	a.produce("orders", 1)
 
-	_, err = between(a, b).Skip(ctx, []string{"whole", "absent"}, agree)
+	_, err = newMirror(a, b).Skip(ctx, []string{"whole", "absent"}, confirmSkip)
 	require.ErrorContains(t, err, "no copy of whole, absent has a gap")
-	gaps, err := between(a, b).Skip(ctx, []string{"orders", "whole"}, agree)
+	gaps, err := newMirror(a, b).Skip(ctx, []string{"orders", "whole"}, confirmSkip)
 	require.NoError(t, err)
 	require.Equal(t, []Skipped{{"orders", 0, 2, 5}}, gaps)
-	require.NoError(t, differ(a, b, "orders", "whole"), "with no mirror running")
+	require.NoError(t, checkEqual(a, b, "orders", "whole"), "Skip copies the records without a running mirror")
 	kept, err := b.records("other")
 	require.NoError(t, err)
 	require.Len(t, kept, 2)
 
-	s, err := between(a, b).Promote(ctx, "", true)
+	s, err := newMirror(a, b).Promote(ctx, "", true)
 	require.NoError(t, err)
 	require.False(t, s.IsComplete())
 	require.EqualValues(t, 3, topicOf(s, "other").LagRecords)
 	next, err := b.Topic("orders").Cursor("billing").Next(ctx, "", 0)
 	require.NoError(t, err)
 	require.Equal(t, []uint64{5, 4}, []uint64{next.GetRecord().GetOffset(), next.GetSkipped()})
-	_, err = between(a, b).Skip(ctx, []string{"other"}, agree)
-	require.ErrorContains(t, err, "has a gap", "a promoted target gives up nothing")
+	_, err = newMirror(a, b).Skip(ctx, []string{"other"}, confirmSkip)
+	require.ErrorContains(t, err, "has a gap", "Skip drops no records of a promoted target")
 }
 
 func TestASkipFailsIfTheSourceDropsMoreWhileTheOperatorDecides(t *testing.T) {
 	ctx, a, b := twoSites(t)
 	a.produce("orders", 2)
-	once(a, b)
-	a.lose("orders")
-	gaps, err := between(a, b).Skip(ctx, []string{"orders"}, func([]Skipped) error {
-		a.lose("orders")
+	mirrorOnce(a, b)
+	a.produceAndExpire("orders")
+	gaps, err := newMirror(a, b).Skip(ctx, []string{"orders"}, func([]Skipped) error {
+		a.produceAndExpire("orders")
 		return nil
 	})
 	require.ErrorContains(t, err, "offsets 5 to 7")
 	require.Equal(t, []Skipped{{"orders", 0, 2, 5}}, gaps)
 	a.produce("orders", 1)
-	_, err = between(a, b).Skip(ctx, []string{"orders"}, agree)
+	_, err = newMirror(a, b).Skip(ctx, []string{"orders"}, confirmSkip)
 	require.NoError(t, err)
-	require.NoError(t, differ(a, b, "orders"))
+	require.NoError(t, checkEqual(a, b, "orders"))
 }
 
-func TestTheWayBackAfterAForcedTakeoverReplacesTheTopicsThatDiffer(t *testing.T) {
+func TestMirroringBackAfterAForcedTakeoverReplacesTheTopicsThatDiffer(t *testing.T) {
 	ctx, a, b := twoSites(t)
 	a.produce("orders", 3)
 	a.produce("bills", 1)
 	giveUpNext(t, a.Topic("orders").Queue("mail"))
-	once(a, b)
+	mirrorOnce(a, b)
 	a.produce("bills", 1)
 	giveUpNext(t, a.Topic("orders").Queue("mail"))
-	force(a, b)
+	forcePromote(a, b)
 	b.produce("bills", 2)
-	_, err := between(a, b).Seal(ctx)
+	_, err := newMirror(a, b).Seal(ctx)
 	require.NoError(t, err)
 
-	err = between(b, a).Follow(ctx)
+	err = newMirror(b, a).Follow(ctx)
 	require.ErrorContains(t, err, `topic "bills": the record at offset 1`)
 	require.ErrorContains(t, err, `topic "orders.dead": the record at offset 1`)
 	require.NoError(t, a.Topic("orders").Queue("mail").Delete(ctx))
@@ -94,17 +94,17 @@ func TestTheWayBackAfterAForcedTakeoverReplacesTheTopicsThatDiffer(t *testing.T)
 		_, err = a.Topic(name).Delete(ctx)
 		require.NoError(t, err)
 	}
-	once(b, a)
-	_, err = between(b, a).Promote(ctx, "", false)
+	mirrorOnce(b, a)
+	_, err = newMirror(b, a).Promote(ctx, "", false)
 	require.NoError(t, err)
-	require.NoError(t, differ(a, b, "orders", "orders.dead", "bills"))
+	require.NoError(t, checkEqual(a, b, "orders", "orders.dead", "bills"))
 	mail, err := a.Topic("orders").Queue("mail").Describe(ctx)
 	require.NoError(t, err)
 	require.EqualValues(t, 1, mail.GetFirstOpen(), "the record whose dead letter was deleted is open again")
 }
 
-// policed returns a site whose administrator has those rules, and a client that may produce and consume.
-func policed(t *testing.T, rules string) (*site, *client.Client) {
+// siteWithPolicy returns a site whose administrator has those rules, and a client that may produce and consume.
+func siteWithPolicy(t *testing.T, rules string) (*site, *client.Client) {
 	t.Helper()
 	policy := filepath.Join(t.TempDir(), "policy.csv")
 	const others = "p, node1, *, join\np, proxy1, *, impersonate\np, proxy1, *, produce\np, proxy1, *, consume\np, client, *, produce\np, client, *, consume\n"
@@ -114,11 +114,11 @@ func policed(t *testing.T, rules string) (*site, *client.Client) {
 }
 
 // The test uses the rules that docs/ops/mirror.md names.
-func TestTheLeastRightsCopyCursorsAndQueues(t *testing.T) {
+func TestMinimalPermissionsSufficeToCopyCursorsAndQueues(t *testing.T) {
 	t.Parallel()
-	ctx := testutil.Context(t, bound)
-	a, before := policed(t, "p, admin, orders*, consume.read\n")
-	b, after := policed(t, "p, admin, *, consume.read\np, admin, *, produce\np, admin, *, admin\n")
+	ctx := testutil.Context(t, testTimeout)
+	a, before := siteWithPolicy(t, "p, admin, orders*, consume.read\n")
+	b, after := siteWithPolicy(t, "p, admin, *, consume.read\np, admin, *, produce\np, admin, *, admin\n")
 	for i := range 2 {
 		_, err := before.Topic("orders").Produce(ctx, sample(i))
 		require.NoError(t, err)
@@ -127,12 +127,12 @@ func TestTheLeastRightsCopyCursorsAndQueues(t *testing.T) {
 	require.NoError(t, err)
 	_, err = before.Topic("orders").Queue("mail").EnsureAt(ctx, 1, nil)
 	require.NoError(t, err)
-	require.Empty(t, once(a, b, "orders").Problems)
+	require.Empty(t, mirrorOnce(a, b, "orders").Problems)
 
-	_, err = between(a, b).Promote(ctx, "", false)
-	require.ErrorIs(t, err, ErrIncomplete, "sealing takes admin on * in the source")
+	_, err = newMirror(a, b).Promote(ctx, "", false)
+	require.ErrorIs(t, err, ErrIncomplete, "sealing requires admin on * in the source")
 	require.ErrorContains(t, err, "PermissionDenied")
-	_, err = between(a, b).Promote(ctx, "", true)
+	_, err = newMirror(a, b).Promote(ctx, "", true)
 	require.NoError(t, err)
 	next, err := after.Topic("orders").Cursor("billing").Next(ctx, "", 0)
 	require.NoError(t, err)
@@ -146,11 +146,11 @@ func TestTheLeastRightsCopyCursorsAndQueues(t *testing.T) {
 func TestALostSourceIsNamedWhenAnotherClusterHasItsAddress(t *testing.T) {
 	ctx, a, b := twoSites(t)
 	a.produce("orders", 2)
-	lost, other := once(a, b).Source, newSite(t)
-	_, err := between(other, b).Promote(ctx, "", true)
+	lost, other := mirrorOnce(a, b).Source, newSite(t)
+	_, err := newMirror(other, b).Promote(ctx, "", true)
 	require.ErrorContains(t, err, lost)
 	require.ErrorContains(t, err, "-cluster")
-	s, err := between(other, b).Promote(ctx, lost, true)
+	s, err := newMirror(other, b).Promote(ctx, lost, true)
 	require.NoError(t, err)
 	require.False(t, s.IsComplete())
 	require.EqualValues(t, 1, *topicOf(s, "orders").LastCopied)

@@ -12,16 +12,16 @@ import (
 // openSession returns a mirror that has surveyed the sites, and its stream.
 func openSession(ctx context.Context, a, b *site) (*session, nodev1.Mirror_ReadClient) {
 	a.t.Helper()
-	s := &session{Mirror: between(a, b), task: &task{}}
+	s := &session{Mirror: newMirror(a, b), task: &task{}}
 	require.NoError(a.t, s.survey(ctx))
 	stream, err := s.openStream(ctx)
 	require.NoError(a.t, err)
 	return s, stream
 }
 
-// buffer produces n records to "orders", and lets a mirror read them. The returned function makes that mirror write
-// them without another survey.
-func buffer(ctx context.Context, a, b *site, n int) (flush func()) {
+// bufferRecords produces n records to "orders", and lets a mirror read them. The returned function makes that mirror
+// write them without another survey.
+func bufferRecords(ctx context.Context, a, b *site, n int) (flush func()) {
 	a.t.Helper()
 	s, stream := openSession(ctx, a, b)
 	a.produce("orders", n)
@@ -36,15 +36,15 @@ func buffer(ctx context.Context, a, b *site, n int) (flush func()) {
 
 // overtakeStop leaves a copy of "orders" with five records and a stop (see stopCursor) at offset 3. The source has lost
 // all records but the first. The returned function restores them.
-func overtakeStop(ctx context.Context, a, b *site) (newest func()) {
+func overtakeStop(ctx context.Context, a, b *site) (restoreNewest func()) {
 	a.t.Helper()
-	older := copyThree(a, b, "orders")
-	flush := buffer(ctx, a, b, 2)
-	newest = a.snapshot()
-	older()
-	require.Equal(a.t, 1, once(a, b).Stopped)
+	restoreOlder := copyThree(a, b, "orders")
+	flush := bufferRecords(ctx, a, b, 2)
+	restoreNewest = a.snapshot()
+	restoreOlder()
+	require.Equal(a.t, 1, mirrorOnce(a, b).Stopped)
 	flush()
-	return newest
+	return restoreNewest
 }
 
 func TestAStopOutlastsTheBufferedRecordsOfASecondMirror(t *testing.T) {
@@ -57,31 +57,31 @@ func TestAStopOutlastsTheBufferedRecordsOfASecondMirror(t *testing.T) {
 		},
 		"read after the restore": func(ctx context.Context, a, b *site) { // so the last records are equal
 			a.produce("orders", 1)
-			once(a, b)
+			mirrorOnce(a, b)
 			restore := a.snapshot()
-			flushLost := buffer(ctx, a, b, 2)
+			flushLost := bufferRecords(ctx, a, b, 2)
 			restore()
-			flush := buffer(ctx, a, b, 4)
+			flush := bufferRecords(ctx, a, b, 4)
 			flushLost()
-			require.Equal(a.t, 1, once(a, b).Stopped)
+			require.Equal(a.t, 1, mirrorOnce(a, b).Stopped)
 			flush()
 		},
 	} {
 		t.Run(name+"/following", func(t *testing.T) {
 			ctx, a, b := twoSites(t)
 			overtake(ctx, a, b)
-			require.Equal(t, Foreign, topicOf(once(a, b), "orders").State)
-			_, err := between(a, b).Promote(ctx, "", false)
+			require.Equal(t, Foreign, topicOf(mirrorOnce(a, b), "orders").State)
+			_, err := newMirror(a, b).Promote(ctx, "", false)
 			require.ErrorIs(t, err, ErrIncomplete)
 		})
 		t.Run(name+"/promoted", func(t *testing.T) {
 			ctx, a, b := twoSites(t)
 			overtake(ctx, a, b)
-			force(a, b)
-			s, err := between(a, b).Seal(ctx)
+			forcePromote(a, b)
+			s, err := newMirror(a, b).Seal(ctx)
 			require.NoError(t, err)
 			require.Equal(t, 1, s.Stopped)
-			require.ErrorContains(t, between(b, a).run(ctx, &task{isHurried: true}), "is not from the source")
+			require.ErrorContains(t, newMirror(b, a).run(ctx, &task{isCatchUp: true}), "is not from the source")
 		})
 	}
 }
@@ -89,7 +89,7 @@ func TestAStopOutlastsTheBufferedRecordsOfASecondMirror(t *testing.T) {
 func TestAnOvertakenStopEndsWhenTheSourceGetsItsNewestDisksBack(t *testing.T) {
 	ctx, a, b := twoSites(t)
 	overtakeStop(ctx, a, b)()
-	require.Empty(t, once(a, b).Problems)
+	require.Empty(t, mirrorOnce(a, b).Problems)
 	require.Empty(t, b.cursorNames("orders"))
 }
 

@@ -64,13 +64,13 @@ func compare(source, target *nodev1.Description, link *nodev1.MirrorLink, matche
 		p := byName[name]
 		switch origin := p.target.GetOrigin(); {
 		case stateOf(link) == entry.Promote:
-			c.judgePromoted(p)
+			c.classifyPromoted(p)
 		case origin == nil || origin.GetPromoted():
-			c.judgeNew(p)
+			c.classifyNew(p)
 		case origin.GetClusterId() != link.GetPeer():
 			p.stop(Foreign, "the target copies it from cluster %s", origin.GetClusterId())
 		default:
-			c.judgeCopy(p)
+			c.classifyCopy(p)
 		}
 		if seal := otherLink(target, link.GetPeer(), entry.Seal, name); seal != nil && (p.state == New || p.isFlowing()) && stateOf(link) != entry.Promote {
 			p.stop(Refused, "the target is sealed for cluster %[1]s: if that one is gone, run logd mirror unseal -cluster %[1]s with the target as its source", seal.GetPeer())
@@ -109,15 +109,15 @@ func (p *pair) stopForeign(offset uint64) {
 	p.stop(Foreign, "the record at offset %d in the target is not from the source: %s", offset, advice)
 }
 
-// judgePromoted sets how much of a topic the target had when it took over.
-func (c *comparison) judgePromoted(p *pair) {
+// classifyPromoted sets how much of a topic the target had when it took over.
+func (c *comparison) classifyPromoted(p *pair) {
 	switch o := p.target.GetOrigin(); {
 	case o.GetClusterId() == c.link.GetPeer() && (p.source == nil || p.source.GetId() == o.GetTopicId()):
 		p.state, p.next = Promoted, o.GetCopied()
 		if p.source == nil && c.source != nil {
 			p.state = Deleted
 		}
-		if p.source != nil && p.next > 0 && (p.next > p.source.GetNext() || p.endsDiffer() || p.isStoppedAt(p.target, p.next)) {
+		if p.source != nil && p.next > 0 && (p.next > p.source.GetNext() || p.hasDifferentAppendTime() || p.isStoppedAt(p.target, p.next)) {
 			p.stop(Promoted, "the source had lost records of the copy, so the two may differ below offset %d", p.next)
 		}
 	case p.source != nil:
@@ -125,28 +125,28 @@ func (c *comparison) judgePromoted(p *pair) {
 	}
 }
 
-// isBack reports whether p is mirrored back: the source's topic is a promoted copy of the target's topic, and the
-// target's topic is not currently a copy itself.
-func (c *comparison) isBack(p *pair) bool {
+// isMirroredBack reports whether p is mirrored back: the source's topic is a promoted copy of the target's topic, and
+// the target's topic is not currently a copy itself.
+func (c *comparison) isMirroredBack(p *pair) bool {
 	back, own := p.source.GetOrigin(), p.target.GetOrigin()
 	return stateOf(c.link) != entry.Promote && (own == nil || own.GetPromoted()) &&
 		back.GetPromoted() && back.GetClusterId() == c.target.GetClusterId() && back.GetTopicId() == p.target.GetId()
 }
 
-// judgeNew sets the state of a topic that is not a copy, and the offset at which its copy would begin.
-func (c *comparison) judgeNew(p *pair) {
+// classifyNew sets the state of a topic that is not a copy, and the offset at which its copy would begin.
+func (c *comparison) classifyNew(p *pair) {
 	src, dst := p.source, p.target
 	// When mirroring back, the source knows how much of this same topic it once copied.
-	back, isBack := src.GetOrigin(), c.isBack(p)
+	back, isMirroredBack := src.GetOrigin(), c.isMirroredBack(p)
 	switch {
 	case c.source == nil:
-	case isBack && dst.GetNext() == back.GetCopied() && p.isStoppedBy(src):
+	case isMirroredBack && dst.GetNext() == back.GetCopied() && p.isStoppedBy(src):
 		p.stopForeign(storedStop(src) - 1)
-	case isBack && dst.GetNext() == back.GetCopied() && p.endsDiffer():
+	case isMirroredBack && dst.GetNext() == back.GetCopied() && p.hasDifferentAppendTime():
 		p.stopForeign(dst.GetNext() - 1)
-	case isBack && dst.GetNext() == back.GetCopied():
+	case isMirroredBack && dst.GetNext() == back.GetCopied():
 		p.state, p.next = New, dst.GetNext()
-	case isBack && dst.GetNext() > back.GetCopied():
+	case isMirroredBack && dst.GetNext() > back.GetCopied():
 		p.stopForeign(back.GetCopied())
 	case dst.GetWritten() && src == nil:
 		p.stopForeign(min(dst.GetLowest(), dst.GetNext()-1))
@@ -163,8 +163,8 @@ func (c *comparison) judgeNew(p *pair) {
 	}
 }
 
-// judgeCopy sets the state of a topic that the target copies from the source.
-func (c *comparison) judgeCopy(p *pair) {
+// classifyCopy sets the state of a topic that the target copies from the source.
+func (c *comparison) classifyCopy(p *pair) {
 	src, origin := p.source, p.target.GetOrigin()
 	p.state, p.next = Copying, p.target.GetNext()
 	switch {
@@ -184,7 +184,7 @@ func (c *comparison) judgeCopy(p *pair) {
 		p.stopLost(src.GetNext())
 	case p.isStoppedBy(p.target):
 		p.stopLost(storedStop(p.target) - 1)
-	case p.endsDiffer():
+	case p.hasDifferentAppendTime():
 		p.stopLost(p.next - 1)
 	default:
 		p.checkGap()
@@ -209,20 +209,21 @@ func (p *pair) isStoppedBy(t *nodev1.MirrorTopic) bool { return p.isStoppedAt(t,
 // void if the target's topic never had a record.
 func (p *pair) isStoppedAt(t *nodev1.MirrorTopic, next uint64) bool {
 	stop := storedStop(t)
-	isProved := p.endsMatch() && (stop == next || stop == p.matchedStop)
+	isProved := p.hasSameAppendTime() && (stop == next || stop == p.matchedStop)
 	return p.target.GetWritten() && !isProved && stop > 0 && stop <= next
 }
 
-// endsMatch reports whether both clusters have given the same append time for the record that they were asked about.
-func (p *pair) endsMatch() bool {
+// hasSameAppendTime reports whether both clusters have given the same append time for the record that they were asked
+// about.
+func (p *pair) hasSameAppendTime() bool {
 	appended := p.source.GetAppendedUnixNano()
 	return appended != 0 && appended == p.target.GetAppendedUnixNano()
 }
 
-// endsDiffer reports whether the two clusters have different records at the copy's last offset. It compares their
-// append times, since a copied record keeps the time of its original. It cannot detect a difference if the source has
-// later records and has dropped the one at that offset.
-func (p *pair) endsDiffer() bool {
+// hasDifferentAppendTime reports whether the two clusters have different records at the copy's last offset. It compares
+// their append times, since a copied record keeps the time of its original. It cannot detect a difference if the source
+// has later records and has dropped the one at that offset.
+func (p *pair) hasDifferentAppendTime() bool {
 	src, dst := p.source.GetAppendedUnixNano(), p.target.GetAppendedUnixNano()
 	return src != 0 && dst != 0 && src != dst
 }
@@ -231,7 +232,7 @@ func (p *pair) endsDiffer() bool {
 // copied record.
 func (p *pair) isUnchecked() bool {
 	isCopy := (p.state == Copying || p.state == Promoted) && p.problem == ""
-	return isCopy && p.source != nil && p.next > 0 && p.target.GetWritten() && !p.endsMatch()
+	return isCopy && p.source != nil && p.next > 0 && p.target.GetWritten() && !p.hasSameAppendTime()
 }
 
 // stopLost stops a copy whose record at offset came from the source, which has lost it since.

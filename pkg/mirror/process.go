@@ -35,7 +35,7 @@ func (m *Mirror) Listen(reg *prometheus.Registry) (_ *Process, err error) {
 	if err := m.register(reg); err != nil {
 		return nil, err
 	}
-	brief := func() any { // the page gets it every second
+	brief := func() any { // without the topics, since the page fetches the status every second
 		s := m.Last()
 		s.Topics = nil
 		return s

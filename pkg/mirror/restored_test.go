@@ -32,14 +32,14 @@ func TestACopyStaysStoppedIfItsSourceGoesBackAndGrowsAgain(t *testing.T) {
 	restore := a.snapshot()
 	a.produce("orders", 3)
 	a.produce("young", 2)
-	once(a, b)
+	mirrorOnce(a, b)
 	restore()
-	require.Equal(t, 2, once(a, b).Stopped)
+	require.Equal(t, 2, mirrorOnce(a, b).Stopped)
 
 	a.produce("orders", 4)
 	a.produce("young", 3) // it has the id of the lost topic
 	a.produce("quiet", 1)
-	s := once(a, b)
+	s := mirrorOnce(a, b)
 	for name, want := range map[string]int{"orders": 6, "young": 2} {
 		require.Equal(t, Foreign, topicOf(s, name).State, name)
 		require.Contains(t, topicOf(s, name).Problem, "restored")
@@ -47,8 +47,8 @@ func TestACopyStaysStoppedIfItsSourceGoesBackAndGrowsAgain(t *testing.T) {
 		require.NoError(t, err)
 		require.Len(t, kept, want)
 	}
-	require.NoError(t, differ(a, b, "quiet"))
-	_, err := between(a, b).Promote(ctx, "", false)
+	require.NoError(t, checkEqual(a, b, "quiet"))
+	_, err := newMirror(a, b).Promote(ctx, "", false)
 	require.ErrorIs(t, err, ErrIncomplete)
 }
 
@@ -57,11 +57,11 @@ func TestACopyWithoutRecordsNoticesThatItsSourceWentBack(t *testing.T) {
 	a.produce("orders", 1)
 	restore := a.snapshot()
 	a.produce("orders", 2)
-	once(a, b)
+	mirrorOnce(a, b)
 	b.expire("orders")
 	restore()
 	a.produce("orders", 3)
-	require.Equal(t, Foreign, topicOf(once(a, b), "orders").State)
+	require.Equal(t, Foreign, topicOf(mirrorOnce(a, b), "orders").State)
 }
 
 // A stream brings a new topic before any survey has compared it.
@@ -70,9 +70,9 @@ func TestAStreamDoesNotContinueACopyUnderAReusedID(t *testing.T) {
 	a.produce("quiet", 1)
 	restore := a.snapshot()
 	a.produce("young", 1)
-	once(a, b)
+	mirrorOnce(a, b)
 	restore()
-	s := &session{Mirror: between(a, b), task: &task{}}
+	s := &session{Mirror: newMirror(a, b), task: &task{}}
 	require.NoError(t, s.survey(ctx))
 	stream, err := s.openStream(ctx)
 	require.NoError(t, err)
@@ -91,47 +91,47 @@ func TestConsumersAreCopiedAfterTheSourceGoesBack(t *testing.T) {
 	a.produce("orders", 50)
 	_, err = a.Topic("orders").Cursor("billing").Rewind(ctx, 40)
 	require.NoError(t, err)
-	once(a, b)
+	mirrorOnce(a, b)
 	restore()
 	_, err = b.Topic("orders").Delete(ctx)
 	require.NoError(t, err)
-	_, err = between(a, b).Promote(ctx, "", false)
+	_, err = newMirror(a, b).Promote(ctx, "", false)
 	require.NoError(t, err)
 	cursor, err := b.Topic("orders").Cursor("billing").Describe(ctx)
 	require.NoError(t, err)
 	require.EqualValues(t, 1, cursor.GetNext())
 }
 
-func TestTheWayBackNoticesOtherRecordsOfTheSameNumber(t *testing.T) {
+func TestMirroringBackDetectsDifferentRecordsAtTheSameOffsets(t *testing.T) {
 	ctx, a, b := twoSites(t)
 	a.produce("orders", 1)
 	restore := a.snapshot()
 	a.produce("orders", 2)
-	once(a, b)
-	force(a, b)
+	mirrorOnce(a, b)
+	forcePromote(a, b)
 	restore()
 	a.produce("orders", 2)
-	require.ErrorContains(t, between(b, a).Follow(ctx), `topic "orders": the record at offset 2`)
+	require.ErrorContains(t, newMirror(b, a).Follow(ctx), `topic "orders": the record at offset 2`)
 }
 
 func TestADeletedTopicShowsItsLastCopiedAndLastSeenOffsets(t *testing.T) {
 	ctx, a, b := twoSites(t)
 	a.produce("orders", 2)
-	once(a, b)
-	a.lose("orders")
-	once(a, b)
+	mirrorOnce(a, b)
+	a.produceAndExpire("orders")
+	mirrorOnce(a, b)
 	_, err := a.Topic("orders").Delete(ctx)
 	require.NoError(t, err)
-	require.Equal(t, TopicStatus{Name: "orders", State: Deleted, LastCopied: new(uint64(1)), LastSeen: new(uint64(4))}, topicOf(once(a, b), "orders"))
+	require.Equal(t, TopicStatus{Name: "orders", State: Deleted, LastCopied: new(uint64(1)), LastSeen: new(uint64(4))}, topicOf(mirrorOnce(a, b), "orders"))
 }
 
 // A lagging mirror copies a consumer only after it has copied the records that the consumer has read. Meanwhile the
 // source may lose both the records and the consumer's progress.
 func TestConsumersThatTheSourceHasLostAreNotAwaited(t *testing.T) {
 	for name, tc := range map[string]struct{ orders, others int }{ // the records after the restore
-		"the topic stays shorter":     {orders: 1},
-		"the topic grows as long":     {orders: 20},
-		"the version is higher again": {orders: 20, others: 40},
+		"the topic stays shorter":      {orders: 1},
+		"the topic regains its length": {orders: 20},
+		"the version is higher again":  {orders: 20, others: 40},
 	} {
 		t.Run(name, func(t *testing.T) {
 			ctx, a, b := twoSites(t)
@@ -141,11 +141,11 @@ func TestConsumersThatTheSourceHasLostAreNotAwaited(t *testing.T) {
 			}
 			a.produce("orders", 3)
 			moveCursor(1)
-			once(a, b)
+			mirrorOnce(a, b)
 			restore := a.snapshot()
 			a.produce("orders", 20)
 			moveCursor(23)
-			s := &session{Mirror: between(a, b), task: &task{}}
+			s := &session{Mirror: newMirror(a, b), task: &task{}}
 			require.NoError(t, s.survey(ctx))
 
 			restore()
@@ -164,7 +164,7 @@ func TestConsumersThatTheSourceHasLostAreNotAwaited(t *testing.T) {
 			a.produce("orders", 1) // a busy source is always ahead
 			require.NoError(t, s.survey(ctx))
 
-			force(a, b)
+			forcePromote(a, b)
 			cursor, err := b.Topic("orders").Cursor("billing").Describe(ctx)
 			require.NoError(t, err)
 			require.EqualValues(t, 2, cursor.GetNext())

@@ -21,15 +21,15 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
-// bound ends a test that hangs.
-const bound = time.Minute
+// testTimeout ends a test that hangs.
+const testTimeout = time.Minute
 
 // site is a cluster of one node, with a certificate authority of its own. Its client is an administrator's.
 type site struct {
 	*client.Client
-	t       *testing.T
-	cluster *devcluster.Cluster
-	end     config.MirrorCluster
+	t        *testing.T
+	cluster  *devcluster.Cluster
+	endpoint config.MirrorCluster
 }
 
 func newSite(t *testing.T, changes ...func(*config.Node)) *site {
@@ -55,7 +55,7 @@ func newSite(t *testing.T, changes ...func(*config.Node)) *site {
 func twoSites(t *testing.T) (context.Context, *site, *site) {
 	t.Helper()
 	t.Parallel()
-	return testutil.Context(t, 2*bound), newSite(t), newSite(t)
+	return testutil.Context(t, 2*testTimeout), newSite(t), newSite(t)
 }
 
 func sample(i int) *logv1.Record {
@@ -95,7 +95,7 @@ func (s *site) expire(topics ...string) {
 		require.NoError(s.t, err)
 	}
 	for _, name := range topics {
-		require.Eventually(s.t, func() bool { r, err := s.records(name); return err == nil && r == nil }, bound, 20*time.Millisecond)
+		require.Eventually(s.t, func() bool { r, err := s.records(name); return err == nil && r == nil }, testTimeout, 20*time.Millisecond)
 		_, err := s.Topic(name).SetRetention(s.t.Context(), 0)
 		require.NoError(s.t, err)
 	}
@@ -108,15 +108,15 @@ func (s *site) restart() {
 		require.NoError(s.t, node.Kill())
 	}
 	require.NoError(s.t, s.cluster.Nodes()[0].Revive())
-	testutil.Eventually(s.t, bound, func() error {
+	testutil.Eventually(s.t, testTimeout, func() error {
 		s.Conn().ResetConnectBackoff()
 		_, err := s.Topics(s.t.Context(), "")
 		return err
 	})
 }
 
-// differ returns an error unless the topics have equal records in both sites, and at least one.
-func differ(a, b *site, topics ...string) error {
+// checkEqual returns an error unless the topics have equal records in both sites, and at least one.
+func checkEqual(a, b *site, topics ...string) error {
 	for _, topic := range topics {
 		want, err := a.records(topic)
 		if err != nil {
@@ -135,12 +135,12 @@ func differ(a, b *site, topics ...string) error {
 
 func awaitEqual(a, b *site, topics ...string) {
 	a.t.Helper()
-	testutil.Eventually(a.t, bound, func() error { return differ(a, b, topics...) })
+	testutil.Eventually(a.t, testTimeout, func() error { return checkEqual(a, b, topics...) })
 }
 
-func between(from, to *site, patterns ...string) *Mirror {
+func newMirror(from, to *site, patterns ...string) *Mirror {
 	c := config.DefaultMirror()
-	c.Mirror.From, c.Mirror.To, c.Mirror.Topics, c.Mirror.Timeout = from.end, to.end, patterns, bound
+	c.Mirror.From, c.Mirror.To, c.Mirror.Topics, c.Mirror.Timeout = from.endpoint, to.endpoint, patterns, testTimeout
 	c.Mirror.AdminAddress, c.Mirror.MaxLag = "127.0.0.1:0", time.Hour
 	m, err := Open(c, hclog.New(&hclog.LoggerOptions{Output: from.t.Output()}))
 	require.NoError(from.t, err)
@@ -152,7 +152,7 @@ func between(from, to *site, patterns ...string) *Mirror {
 // background runs f in a goroutine until the test calls stop or ends. Both returned functions wait for f and return its
 // error.
 func background(t *testing.T, f func(context.Context) error) (stop, wait func() error) {
-	ctx, cancel := context.WithTimeout(t.Context(), 2*bound)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*testTimeout)
 	done := make(chan error, 1)
 	go func() { done <- f(ctx) }()
 	wait = sync.OnceValue(func() error { return <-done })
@@ -161,11 +161,11 @@ func background(t *testing.T, f func(context.Context) error) (stop, wait func() 
 	return stop, wait
 }
 
-// once runs a mirror until it has caught up, and returns its status.
-func once(from, to *site, patterns ...string) Status {
+// mirrorOnce runs a mirror until it has caught up, and returns its status.
+func mirrorOnce(from, to *site, patterns ...string) Status {
 	from.t.Helper()
-	m := between(from, to)
-	require.NoError(from.t, m.run(testutil.Context(from.t, bound), &task{patterns: patterns, isHurried: true}))
+	m := newMirror(from, to)
+	require.NoError(from.t, m.run(testutil.Context(from.t, testTimeout), &task{patterns: patterns, isCatchUp: true}))
 	return m.Last()
 }
 
@@ -180,7 +180,7 @@ func topicOf(s Status, name string) TopicStatus {
 
 func awaitState(t *testing.T, m *Mirror, name string, state State) (got TopicStatus) {
 	t.Helper()
-	testutil.Eventually(t, bound, func() error {
+	testutil.Eventually(t, testTimeout, func() error {
 		if got = topicOf(m.Last(), name); got.State != state {
 			return fmt.Errorf("%+v", m.Last())
 		}

@@ -79,9 +79,9 @@ func (c *comparison) status() Status {
 			seen = p.target.GetOrigin().GetSeen()
 		}
 		seen = max(seen, p.next)
-		t := TopicStatus{Name: p.name, State: p.state, LastCopied: before(p.next), LastSeen: before(seen), LagRecords: seen - p.next, Problem: p.problem}
+		t := TopicStatus{Name: p.name, State: p.state, LastCopied: lastOffset(p.next), LastSeen: lastOffset(seen), LagRecords: seen - p.next, Problem: p.problem}
 		if p.state == Deleted { // no lag, since these records will never come
-			t.LastSeen = before(max(p.target.GetOrigin().GetSeen(), p.next))
+			t.LastSeen = lastOffset(max(p.target.GetOrigin().GetSeen(), p.next))
 		}
 		if t.LagRecords > 0 {
 			t.LagSeconds = time.Duration(p.source.GetLagNanos()).Seconds()
@@ -99,18 +99,18 @@ func (c *comparison) status() Status {
 		s.Dropped += t.Dropped
 		s.LagRecords, s.LagSeconds, s.Topics = s.LagRecords+t.LagRecords, max(s.LagSeconds, t.LagSeconds), append(s.Topics, t)
 	}
-	s.Problems = abridge(s.Problems)
+	s.Problems = truncateProblems(s.Problems)
 	return s
 }
 
-func before(next uint64) *uint64 {
+func lastOffset(next uint64) *uint64 {
 	if next == 0 {
 		return nil
 	}
 	return new(next - 1)
 }
 
-func abridge(problems []string) []string {
+func truncateProblems(problems []string) []string {
 	if len(problems) <= maxProblems {
 		return problems
 	}
@@ -127,11 +127,11 @@ func (m *Mirror) Last() Status {
 	if s.failure != "" {
 		s.Problems = slices.Concat(s.Problems, []string{s.failure})
 	}
-	return m.judgeLag(s)
+	return m.withLagProblem(s)
 }
 
-// judgeLag adds a problem if the lag is too large.
-func (m *Mirror) judgeLag(s Status) Status {
+// withLagProblem adds a problem if the lag is too large.
+func (m *Mirror) withLagProblem(s Status) Status {
 	if s.State != string(Promoted) && s.LagSeconds > m.cfg.MaxLag.Seconds() {
 		s.Problems = slices.Concat(s.Problems, []string{fmt.Sprintf("the target is %.0fs behind, and max_lag is %s", s.LagSeconds, m.cfg.MaxLag)})
 	}

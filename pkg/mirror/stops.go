@@ -36,17 +36,17 @@ func stopRemoval(t *nodev1.MirrorTopic) entry.CopiedConsumer {
 	return entry.CopiedConsumer{SourceID: t.GetOrigin().GetTopicId(), Remove: true, Progress: entry.Progress{Consumer: stopOf(t)}}
 }
 
-// judgeOvertakenStops asks both clusters about the record just before each overtaken stop (see stopCursor). It returns
+// checkOvertakenStops asks both clusters about the record just before each overtaken stop (see stopCursor). It returns
 // a comparison like c in which a stop is void if the two records match. If only the source fails, it returns the error
 // together with a comparison that describes only the target.
-func (m *Mirror) judgeOvertakenStops(ctx context.Context, c *comparison) (*comparison, error) {
+func (m *Mirror) checkOvertakenStops(ctx context.Context, c *comparison) (*comparison, error) {
 	req := &nodev1.DescribeRequest{Patterns: c.link.GetPatterns(), Dated: map[string]uint64{}}
 	for _, p := range c.pairs {
 		stop := storedStop(p.target)
-		if c.isBack(p) {
+		if c.isMirroredBack(p) {
 			stop = storedStop(p.source)
 		}
-		if stop > 0 && stop < p.target.GetNext() && p.problem != "" && p.endsMatch() {
+		if stop > 0 && stop < p.target.GetNext() && p.problem != "" && p.hasSameAppendTime() {
 			req.Dated[p.name] = stop - 1
 		}
 	}
@@ -63,7 +63,7 @@ func (m *Mirror) judgeOvertakenStops(ctx context.Context, c *comparison) (*compa
 	}
 	matched := map[string]uint64{}
 	for _, p := range compare(source, target, c.link, nil).pairs {
-		if offset, ok := req.GetDated()[p.name]; ok && p.endsMatch() {
+		if offset, ok := req.GetDated()[p.name]; ok && p.hasSameAppendTime() {
 			matched[p.name] = offset + 1
 		}
 	}
@@ -83,9 +83,9 @@ func (s *session) removeVoidStops(ctx context.Context, c *comparison) error {
 	return err
 }
 
-// storeStops sets the stopCursor of each copy whose records the source has lost. It returns why the target has refused one.
-// An overtaken stop stays where it is, since the records after it may be the source's.
-// The target ignores the change if another mirror has copied consumers meanwhile. The next survey then repeats it.
+// storeStops sets the stopCursor of each copy whose records the source has lost. It returns why the target has refused
+// one. An overtaken stop stays where it is, since the records after it may be the source's. The target ignores the
+// change if another mirror has copied consumers meanwhile. The next survey then repeats it.
 func (s *session) storeStops(ctx context.Context, c *comparison) (refusal string, _ error) {
 	var stops []entry.CopiedConsumer
 	for _, p := range c.pairs {

@@ -24,34 +24,34 @@ func copyThree(a, b *site, topic string) (restore func()) {
 	a.produce(topic, 1)
 	restore = a.snapshot()
 	a.produce(topic, 2)
-	once(a, b)
+	mirrorOnce(a, b)
 	return restore
 }
 
-// goBack leaves three records of the topic in the target, and the first of them in the restored source.
-func goBack(a, b *site, topic string) {
+// rollBackSource leaves three records of the topic in the target, and the first of them in the restored source.
+func rollBackSource(a, b *site, topic string) {
 	a.t.Helper()
 	copyThree(a, b, topic)()
 }
 
-// stoppedSites returns two sites after goBack. The mirror has stored a stop (see stopCursor) in the copy.
+// stoppedSites returns two sites after rollBackSource. The mirror has stored a stop (see stopCursor) in the copy.
 func stoppedSites(t *testing.T, topic string) (context.Context, *site, *site) {
 	t.Helper()
 	ctx, a, b := twoSites(t)
-	goBack(a, b, topic)
-	require.Equal(t, Foreign, topicOf(once(a, b), topic).State)
+	rollBackSource(a, b, topic)
+	require.Equal(t, Foreign, topicOf(mirrorOnce(a, b), topic).State)
 	return ctx, a, b
 }
 
 // stopReversibly makes the source lose records of "orders", so that the mirror stops copying the topic. The returned
 // function restores those records.
-func stopReversibly(a, b *site) (newest func()) {
+func stopReversibly(a, b *site) (restoreNewest func()) {
 	a.t.Helper()
-	older := copyThree(a, b, "orders")
-	newest = a.snapshot()
-	older()
-	require.Equal(a.t, 1, once(a, b).Stopped)
-	return newest
+	restoreOlder := copyThree(a, b, "orders")
+	restoreNewest = a.snapshot()
+	restoreOlder()
+	require.Equal(a.t, 1, mirrorOnce(a, b).Stopped)
+	return restoreNewest
 }
 
 func (s *site) cursorNames(topic string) (names []string) {
@@ -86,10 +86,10 @@ func TestAStopOutlastsTheRecordThatDiffers(t *testing.T) {
 			a.produce(tc.topic, 1)
 			b.restart()
 
-			require.Equal(t, Foreign, topicOf(once(a, b), tc.topic).State)
-			_, err := between(a, b).Promote(ctx, "", false)
+			require.Equal(t, Foreign, topicOf(mirrorOnce(a, b), tc.topic).State)
+			_, err := newMirror(a, b).Promote(ctx, "", false)
 			require.ErrorIs(t, err, ErrIncomplete)
-			_, err = between(a, b).Skip(ctx, []string{"*"}, agree)
+			_, err = newMirror(a, b).Skip(ctx, []string{"*"}, confirmSkip)
 			require.ErrorContains(t, err, "no copy of * has a gap")
 			kept, err := b.records(tc.topic)
 			require.NoError(t, err)
@@ -101,21 +101,21 @@ func TestAStopOutlastsTheRecordThatDiffers(t *testing.T) {
 func TestAStopOutlastsTheSourcesTopicAndEndsWithTheCopy(t *testing.T) {
 	ctx, a, b := stoppedSites(t, "orders")
 	a.deleteTopic("orders")
-	require.Equal(t, Foreign, topicOf(once(a, b), "orders").State)
+	require.Equal(t, Foreign, topicOf(mirrorOnce(a, b), "orders").State)
 	b.deleteTopic("orders")
-	_, err := between(a, b).Promote(ctx, "", false)
+	_, err := newMirror(a, b).Promote(ctx, "", false)
 	require.NoError(t, err)
 }
 
 func TestAStopIsWrittenOnceAndShowsWithoutTheSource(t *testing.T) {
 	ctx, a, b := stoppedSites(t, "orders")
-	m := between(a, b)
-	c, err := m.look(ctx, "")
+	m := newMirror(a, b)
+	c, err := m.inspect(ctx, "")
 	require.NoError(t, err)
 	_, err = (&session{Mirror: &Mirror{}}).storeStops(ctx, c)
-	require.NoError(t, err, "a mirror without addresses fails at its first call")
+	require.NoError(t, err, "storeStops makes no call, which would fail without addresses")
 
-	m.source.given = nil
+	m.source.configured = nil
 	s, err := m.Status(ctx, "")
 	require.NoError(t, err)
 	require.Equal(t, Foreign, topicOf(s, "orders").State)
@@ -123,7 +123,7 @@ func TestAStopIsWrittenOnceAndShowsWithoutTheSource(t *testing.T) {
 
 func TestALostTopicStaysForeignWhenItsIDIsReused(t *testing.T) {
 	for name, tc := range map[string]struct {
-		heir       string
+		newTopic   string
 		isSurveyed bool
 	}{
 		"outside the patterns, after a survey": {"private", true},
@@ -134,16 +134,16 @@ func TestALostTopicStaysForeignWhenItsIDIsReused(t *testing.T) {
 			a.produce("orders.old", 1)
 			restore := a.snapshot()
 			a.produce("orders.lost", 2)
-			once(a, b, "orders.*")
+			mirrorOnce(a, b, "orders.*")
 			restore()
 			if tc.isSurveyed {
-				once(a, b)
+				mirrorOnce(a, b)
 			}
-			a.produce(tc.heir, 1)
-			s := once(a, b)
+			a.produce(tc.newTopic, 1)
+			s := mirrorOnce(a, b)
 			require.Equal(t, Foreign, topicOf(s, "orders.lost").State)
 			require.Equal(t, 1, s.Stopped)
-			_, err := between(a, b).Promote(ctx, "", false)
+			_, err := newMirror(a, b).Promote(ctx, "", false)
 			require.ErrorIs(t, err, ErrIncomplete)
 		})
 	}
@@ -157,63 +157,63 @@ func TestASourceWithAnEarlierTopicOfTheNameHasLostTheCopysTopic(t *testing.T) {
 	_, err := a.Topic("orders").Create(ctx, 0)
 	require.NoError(t, err)
 	a.produce("orders", 2)
-	once(a, b, "orders")
+	mirrorOnce(a, b, "orders")
 	restore()
 	a.produce("private", 1)
-	require.Equal(t, Foreign, topicOf(once(a, b), "orders").State)
+	require.Equal(t, Foreign, topicOf(mirrorOnce(a, b), "orders").State)
 }
 
 func TestAStopEndsWhenTheSourceGetsItsNewestDisksBack(t *testing.T) {
 	_, a, b := twoSites(t)
-	newest := stopReversibly(a, b)
+	restoreNewest := stopReversibly(a, b)
 	require.Equal(t, []string{"logd-mirror.foreign"}, b.cursorNames("orders"))
-	newest()
-	require.Empty(t, once(a, b).Problems)
+	restoreNewest()
+	require.Empty(t, mirrorOnce(a, b).Problems)
 	require.Empty(t, b.cursorNames("orders"))
 }
 
 func TestAnIdleTopicGoesOnAfterItsRecordsExpire(t *testing.T) {
 	ctx, a, b := twoSites(t)
 	a.produce("orders", 2)
-	once(a, b)
+	mirrorOnce(a, b)
 	a.expire("orders")
 	a.produce("orders", 1)
-	s, err := between(a, b).Promote(ctx, "", false)
+	s, err := newMirror(a, b).Promote(ctx, "", false)
 	require.NoError(t, err)
 	require.EqualValues(t, 2, *topicOf(s, "orders").LastCopied)
 }
 
-func TestTheWayBackHeedsAStopAndDoesNotCopyIt(t *testing.T) {
+func TestMirroringBackRespectsAStopAndDoesNotCopyIt(t *testing.T) {
 	ctx, a, b := twoSites(t)
-	goBack(a, b, "orders")
+	rollBackSource(a, b, "orders")
 	a.produce("orders", 2)
-	s, err := between(a, b).Promote(ctx, "", true)
+	s, err := newMirror(a, b).Promote(ctx, "", true)
 	require.NoError(t, err)
 	b.expire("orders")
 	b.produce("orders", 1)
-	require.ErrorContains(t, between(b, a).run(ctx, &task{isHurried: true}), `topic "orders": the record at offset 2`)
+	require.ErrorContains(t, newMirror(b, a).run(ctx, &task{isCatchUp: true}), `topic "orders": the record at offset 2`)
 	require.False(t, s.IsComplete(), "the target has other records than the source at two offsets")
 
 	a.deleteTopic("orders")
-	require.Empty(t, once(b, a).Problems)
-	require.NoError(t, differ(a, b, "orders"))
+	require.Empty(t, mirrorOnce(b, a).Problems)
+	require.NoError(t, checkEqual(a, b, "orders"))
 	require.Empty(t, a.cursorNames("orders"))
 }
 
 func TestAStopFromBeforeAPromotionDoesNotStopTheNextCopy(t *testing.T) {
 	ctx, a, b := stoppedSites(t, "orders")
-	force(a, b)
+	forcePromote(a, b)
 	a.deleteTopic("orders")
-	once(b, a)
-	_, err := between(b, a).Promote(ctx, "", false)
+	mirrorOnce(b, a)
+	_, err := newMirror(b, a).Promote(ctx, "", false)
 	require.NoError(t, err)
 	a.expire("orders")
 	a.produce("orders", 1)
 
-	s := &session{Mirror: between(a, b), task: &task{}}
+	s := &session{Mirror: newMirror(a, b), task: &task{}}
 	require.ErrorIs(t, s.survey(ctx), errReplan)
 	require.NoError(t, s.survey(ctx)) // with a backlog, the next survey comes before the topic's first record
-	require.Empty(t, once(a, b).Problems)
+	require.Empty(t, mirrorOnce(a, b).Problems)
 	require.Empty(t, b.cursorNames("orders"))
 }
 
@@ -221,16 +221,16 @@ func TestASlowMirrorDoesNotStopTheCopyThatReplacedAForeignOne(t *testing.T) {
 	for name, isEmpty := range map[string]bool{"empty": true, "with records that the source has dropped since": false} {
 		t.Run(name, func(t *testing.T) {
 			ctx, a, b := twoSites(t)
-			goBack(a, b, "orders")
-			slow := &session{Mirror: between(a, b)}
-			outdated, err := slow.look(ctx, "")
+			rollBackSource(a, b, "orders")
+			slow := &session{Mirror: newMirror(a, b)}
+			outdated, err := slow.inspect(ctx, "")
 			require.NoError(t, err)
 			a.produce("orders", 2)
 			if isEmpty {
 				a.expire("orders")
 			}
 			b.deleteTopic("orders")
-			require.Empty(t, once(a, b).Problems)
+			require.Empty(t, mirrorOnce(a, b).Problems)
 			if !isEmpty {
 				a.expire("orders")
 				a.produce("orders", 1)
@@ -238,7 +238,7 @@ func TestASlowMirrorDoesNotStopTheCopyThatReplacedAForeignOne(t *testing.T) {
 
 			_, err = slow.storeStops(ctx, outdated)
 			require.NoError(t, err)
-			require.Empty(t, once(a, b).Problems)
+			require.Empty(t, mirrorOnce(a, b).Problems)
 			require.Empty(t, b.cursorNames("orders"))
 		})
 	}
@@ -246,18 +246,18 @@ func TestASlowMirrorDoesNotStopTheCopyThatReplacedAForeignOne(t *testing.T) {
 
 func TestAPromotedCopyIsIncompleteIfTheSourceReturnsWithOlderDisks(t *testing.T) {
 	for name, tc := range map[string]struct{ source, target int }{ // the records after the promotion
-		"the source stays shorter": {source: 1},
-		"the source grows as long": {source: 2},
-		"the target grows too":     {source: 2, target: 1},
+		"the source stays shorter":      {source: 1},
+		"the source regains its length": {source: 2},
+		"the target grows too":          {source: 2, target: 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			ctx, a, b := twoSites(t)
 			restore := copyThree(a, b, "orders")
-			force(a, b)
+			forcePromote(a, b)
 			restore()
 			a.produce("orders", tc.source)
 			b.produce("orders", tc.target)
-			s, err := between(a, b).Seal(ctx)
+			s, err := newMirror(a, b).Seal(ctx)
 			require.NoError(t, err)
 			require.False(t, s.IsComplete())
 		})
@@ -266,14 +266,14 @@ func TestAPromotedCopyIsIncompleteIfTheSourceReturnsWithOlderDisks(t *testing.T)
 
 func TestAPromotedCopyIsCompleteIfTheSourceReturnsWithItsNewestDisks(t *testing.T) {
 	ctx, a, b := twoSites(t)
-	newest := stopReversibly(a, b)
-	force(a, b)
-	newest()
-	s, err := between(a, b).Seal(ctx)
+	restoreNewest := stopReversibly(a, b)
+	forcePromote(a, b)
+	restoreNewest()
+	s, err := newMirror(a, b).Seal(ctx)
 	require.NoError(t, err)
 	require.True(t, s.IsComplete(), s.Problems)
 	b.produce("orders", 1)
-	s, err = between(a, b).Status(ctx, "")
+	s, err = newMirror(a, b).Status(ctx, "")
 	require.NoError(t, err)
 	require.True(t, s.IsComplete(), s.Problems)
 }
@@ -306,11 +306,11 @@ func (s *site) fillState(topic string) {
 func TestAFullTargetReportsTheStopThatItRefusesAndStoresItOnceItHasRoom(t *testing.T) {
 	_, a, b := twoSites(t)
 	a.produce("other", 1)
-	once(a, b, "orders", "other")
-	goBack(a, b, "orders")
+	mirrorOnce(a, b, "orders", "other")
+	rollBackSource(a, b, "orders")
 	b.fillState("own")
 
-	m := between(a, b)
+	m := newMirror(a, b)
 	background(t, m.Follow)
 	awaitState(t, m, "orders", Foreign)
 	require.Contains(t, fmt.Sprint(m.Last().Problems), "the target refuses the cursor that keeps a foreign topic stopped")
@@ -319,7 +319,7 @@ func TestAFullTargetReportsTheStopThatItRefusesAndStoresItOnceItHasRoom(t *testi
 	awaitEqual(a, b, "other")
 
 	b.deleteTopic("own")
-	require.Eventually(t, func() bool { return len(m.Last().Problems) == 1 }, bound, m.period)
+	require.Eventually(t, func() bool { return len(m.Last().Problems) == 1 }, testTimeout, m.period)
 	require.Equal(t, []string{stopCursor}, b.cursorNames("orders"))
 	require.Equal(t, Foreign, topicOf(m.Last(), "orders").State)
 }
@@ -327,20 +327,20 @@ func TestAFullTargetReportsTheStopThatItRefusesAndStoresItOnceItHasRoom(t *testi
 func TestASlowMirrorRepeatsAWithdrawalThatTheTargetIgnores(t *testing.T) {
 	ctx, a, b := twoSites(t)
 	a.produce("other", 1)
-	goBack(a, b, "orders")
-	slow := &session{Mirror: between(a, b)}
-	outdated, err := slow.look(ctx, "")
+	rollBackSource(a, b, "orders")
+	slow := &session{Mirror: newMirror(a, b)}
+	outdated, err := slow.inspect(ctx, "")
 	require.NoError(t, err)
 	a.produce("orders", 2)
 	b.deleteTopic("orders")
-	once(a, b)
+	mirrorOnce(a, b)
 	a.expire("orders")
 	a.produce("orders", 1)
 
 	raiseVersion := sync.OnceFunc(func() {
 		_, err := a.Topic("other").Cursor("billing").Rewind(ctx, 1)
 		require.NoError(t, err)
-		once(a, b)
+		mirrorOnce(a, b)
 	})
 	afterDescribe := func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 		if method == nodev1.Mirror_Describe_FullMethodName {
@@ -355,5 +355,5 @@ func TestASlowMirrorRepeatsAWithdrawalThatTheTargetIgnores(t *testing.T) {
 
 	_, err = slow.storeStops(ctx, outdated)
 	require.NoError(t, err)
-	require.Empty(t, once(a, b).Problems)
+	require.Empty(t, mirrorOnce(a, b).Problems)
 }

@@ -36,7 +36,7 @@ func (s *session) survey(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if s.isSettled && source.GetVersion() == s.now.source.GetVersion() && target.GetVersion() == s.now.target.GetVersion() {
+	if s.isSettled && source.GetVersion() == s.current.source.GetVersion() && target.GetVersion() == s.current.target.GetVersion() {
 		s.publish(*s.last.Load())
 		return nil
 	}
@@ -51,7 +51,7 @@ func (s *session) survey(ctx context.Context) error {
 	case stateOf(c.link) == entry.Promote:
 		return ErrPromoted
 	}
-	unstored, err := s.storeStops(ctx, c)
+	stopRefusal, err := s.storeStops(ctx, c)
 	if err != nil {
 		return err
 	}
@@ -61,7 +61,7 @@ func (s *session) survey(ctx context.Context) error {
 	if err := s.bind(ctx, c); err != nil {
 		return err
 	}
-	s.now = c
+	s.current = c
 	refusal, err := s.copyConsumers(ctx)
 	if err != nil {
 		return err
@@ -70,8 +70,8 @@ func (s *session) survey(ctx context.Context) error {
 	if refusal != "" {
 		status.Problems = append(status.Problems, "the target refuses a cursor or a queue: "+refusal)
 	}
-	if unstored != "" {
-		status.Problems = append(status.Problems, "the target refuses the cursor that keeps a foreign topic stopped: "+unstored)
+	if stopRefusal != "" {
+		status.Problems = append(status.Problems, "the target refuses the cursor that keeps a foreign topic stopped: "+stopRefusal)
 	}
 	s.isSettled = status.LagRecords == 0 && len(status.Problems) == 0
 	s.publish(status)
@@ -110,7 +110,7 @@ func (s *session) attach(ctx context.Context, source, target *nodev1.Description
 		}
 	}
 	if foreign != nil {
-		return nil, refusedf("the mirror has not begun, and has changed nothing:\n%s", strings.Join(abridge(foreign), "\n"))
+		return nil, refusedf("the mirror has not begun, and has changed nothing:\n%s", strings.Join(truncateProblems(foreign), "\n"))
 	}
 	if err := s.target.require(ctx, entry.MirrorChange{Op: entry.Follow, Peer: s.source.id, Patterns: patterns, NextID: c.source.GetNextTopicId()}); err != nil {
 		return nil, err
@@ -127,7 +127,7 @@ func (c *comparison) bindings() (changes []entry.MirrorChange) {
 		if !p.isBindingNeeded() {
 			continue
 		}
-		if last == nil || len(last.Bindings)+len(last.Consumers) >= changeItems {
+		if last == nil || len(last.Bindings)+len(last.Consumers) >= maxChangeItems {
 			peer := c.link.GetPeer()
 			changes = append(changes, entry.MirrorChange{Op: entry.Bind, Peer: peer, Version: linkTo(c.target, peer).GetVersion()})
 			last = &changes[len(changes)-1]
@@ -176,7 +176,7 @@ func (s *session) bind(ctx context.Context, c *comparison) error {
 		}
 	}
 	for _, p := range fresh {
-		if refusal == "" { // an operator has deleted it since
+		if refusal == "" { // an operator has deleted the new copy meanwhile
 			return errReplan
 		}
 		p.stop(Refused, "the target refuses to make a copy: %s", refusal)

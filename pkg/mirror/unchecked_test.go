@@ -12,7 +12,7 @@ func TestAPromotedCopyIsUncheckedOnceItDropsItsLastCopiedRecord(t *testing.T) {
 	_, err := a.Topic("empty").Create(ctx, 0)
 	require.NoError(t, err)
 	restore := copyThree(a, b, "orders")
-	force(a, b)
+	forcePromote(a, b)
 	restore()
 	a.produce("orders", 2) // the target never gets these
 	b.produce("orders", 1)
@@ -24,9 +24,9 @@ func TestAPromotedCopyIsUncheckedOnceItDropsItsLastCopiedRecord(t *testing.T) {
 		require.NoError(t, err)
 		require.False(t, s.IsComplete())
 		require.Equal(t, []string{"orders"}, s.Unchecked)
-		require.Empty(t, s.Problems, "a problem changes the exit code")
+		require.Empty(t, s.Problems, "an unchecked copy is not listed as a problem, which would change the exit code")
 	}
-	m := between(a, b)
+	m := newMirror(a, b)
 	check(m.Seal(ctx))
 	check(m.Status(ctx, ""))
 	check(m.Promote(ctx, "", false))
@@ -35,10 +35,10 @@ func TestAPromotedCopyIsUncheckedOnceItDropsItsLastCopiedRecord(t *testing.T) {
 func TestACopyIsUncheckedWhileTheSourceLacksItsLastRecord(t *testing.T) {
 	ctx, a, b := twoSites(t)
 	a.produce("orders", 2)
-	require.Empty(t, once(a, b).Unchecked)
+	require.Empty(t, mirrorOnce(a, b).Unchecked)
 	a.expire("orders")
 	a.produce("orders", 1)
-	s, err := between(a, b).Status(ctx, "")
+	s, err := newMirror(a, b).Status(ctx, "")
 	require.NoError(t, err)
 	require.Equal(t, []string{"orders"}, s.Unchecked)
 	require.Empty(t, s.Problems)
