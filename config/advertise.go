@@ -15,10 +15,10 @@ import (
 
 // candidate is a private address of this machine.
 type candidate struct {
-	host, device string
-	off          bool // the device has no link
-	bridge       bool // the device is a bridge, usually for containers or virtual machines on this machine
-	first        bool // the default route uses the device
+	host, device    string
+	isDown          bool // the device has no link
+	isBridge        bool // the device is a bridge, usually for containers or virtual machines on this machine
+	hasDefaultRoute bool // the default route uses the device
 }
 
 // advertised returns the host to advertise if the operator has set none. If a specific host is
@@ -37,23 +37,23 @@ func advertised(bound, setting string) (string, error) {
 		_, err := os.Stat(filepath.Join("/sys/class/net", a.Name, "bridge"))
 		candidates[i] = candidate{
 			host: (*sockaddr.ToIPAddr(a.SockAddr)).NetIP().String(), device: a.Name,
-			off: a.Flags&net.FlagRunning == 0, bridge: err == nil, first: a.Name == route,
+			isDown: a.Flags&net.FlagRunning == 0, isBridge: err == nil, hasDefaultRoute: a.Name == route,
 		}
 	}
-	return choose(candidates, setting)
+	return chooseAddress(candidates, setting)
 }
 
-// choose returns the address at which other machines reach this one: that of the default route,
+// chooseAddress returns the address at which other machines reach this one: that of the default route,
 // or the only one. If there are several, the operator has to choose.
-func choose(all []candidate, setting string) (string, error) {
+func chooseAddress(all []candidate, setting string) (string, error) {
 	var found []candidate
 	var named []string
 	for _, c := range all {
-		if c.first && !c.off {
+		if c.hasDefaultRoute && !c.isDown {
 			return c.host, nil
 		}
 		named = append(named, c.host+" of "+c.device)
-		if !c.off && !c.bridge {
+		if !c.isDown && !c.isBridge {
 			found = append(found, c)
 		}
 	}

@@ -10,7 +10,7 @@ import (
 
 // A boolean setting can be set in a file or in the environment. An optional one, such as admin.tail, stays nil if
 // neither sets it.
-func TestTrueAndFalse(t *testing.T) {
+func TestBooleanSettings(t *testing.T) {
 	load := func(text string, environ ...string) (config.Proxy, error) {
 		return config.LoadProxy(config.From{
 			Paths: []string{write(t, t.TempDir(), "p.hcl", `

@@ -29,17 +29,17 @@ func (e *RestartError) Error() string {
 	return fmt.Sprintf("a restart is needed for %s: undo the change, or restart", strings.Join(e.Settings, ", "))
 }
 
-func changed(was, is reflect.Value, path string) (live, restart []string) {
-	for i := range was.NumField() {
-		f := was.Type().Field(i)
+func changed(old, next reflect.Value, path string) (live, restart []string) {
+	for i := range old.NumField() {
+		f := old.Type().Field(i)
 		name, kind := tag(f)
 		name = join(path, name)
 		switch {
 		case !f.IsExported() || kind == "":
 		case kind == "block" && f.Type.Kind() == reflect.Struct:
-			l, r := changed(was.Field(i), is.Field(i), name)
+			l, r := changed(old.Field(i), next.Field(i), name)
 			live, restart = append(live, l...), append(restart, r...)
-		case isEqual(was.Field(i), is.Field(i)):
+		case isEqual(old.Field(i), next.Field(i)):
 		case f.Tag.Get("reload") != "":
 			live = append(live, name)
 		default:

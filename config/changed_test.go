@@ -14,7 +14,7 @@ func TestChanged(t *testing.T) {
 	next := was
 	next.RetryJoin = []string{}
 	live, restart := was.Changed(next)
-	require.Empty(t, append(live, restart...), "no list is an empty one")
+	require.Empty(t, append(live, restart...), "a nil list equals an empty list")
 
 	next.LogLevel, next.Retain.Age = "debug", time.Hour
 	next.Autopilot.MinQuorum, next.Ports.RPC, next.RetryJoin, next.TLS.CAFile = 5, 1, []string{"a:1"}, "other.pem"

@@ -67,7 +67,7 @@ func (l *loader) body(body hcl.Body, v reflect.Value, path string) {
 	schema, _ := gohcl.ImpliedBodySchema(v.Interface())
 	content, diags := body.Content(schema)
 	for _, d := range diags {
-		l.problems = append(l.problems, diagnosed(path, d))
+		l.problems = append(l.problems, problemOf(path, d))
 	}
 	for i := range v.NumField() {
 		name, kind := tag(v.Type().Field(i))
@@ -77,7 +77,7 @@ func (l *loader) body(body hcl.Body, v reflect.Value, path string) {
 			l.blocks(content.Blocks.OfType(name), v.Field(i), join(path, name))
 		case kind == "optional":
 			if attr := content.Attributes[name]; attr != nil {
-				l.attribute(attr, field{join(path, name), v.Field(i)})
+				l.applyAttribute(attr, field{join(path, name), v.Field(i)})
 			}
 		}
 	}
@@ -123,7 +123,7 @@ func labelled(slice reflect.Value, label string) reflect.Value {
 	return last
 }
 
-func (l *loader) attribute(attr *hcl.Attribute, f field) {
+func (l *loader) applyAttribute(attr *hcl.Attribute, f field) {
 	l.origins[f.path] = fileOrigin(attr.Range)
 	value, diags := attr.Expr.Value(nil)
 	if diags.HasErrors() {
@@ -146,11 +146,11 @@ func (l *loader) attribute(attr *hcl.Attribute, f field) {
 // allowed range.
 func (l *loader) assign(f field, value cty.Value) bool {
 	err := set(f.value, value)
-	var beyond *beyondError
-	if errors.As(err, &beyond) {
-		f.value.SetInt(beyond.nearest)
+	var overflow *overflowError
+	if errors.As(err, &overflow) {
+		f.value.SetInt(overflow.nearest)
 		at := l.origins[f.path]
-		at.beyond = beyond
+		at.overflow = overflow
 		l.origins[f.path] = at
 		return true
 	}
@@ -161,19 +161,19 @@ func (l *loader) assign(f field, value cty.Value) bool {
 	return true
 }
 
-// beyondError reports a value that its type cannot hold.
-type beyondError struct {
+// overflowError reports a value that its type cannot hold.
+type overflowError struct {
 	written string
 	nearest int64  // the nearest value that the type can hold
 	limit   string // that nearest value, as an operator would write it
 }
 
-func (e *beyondError) Error() string {
-	most := "at most"
+func (e *overflowError) Error() string {
+	bound := "at most"
 	if e.nearest < 0 {
-		most = "at least"
+		bound = "at least"
 	}
-	return fmt.Sprintf("%s is out of range: %s %s", e.written, most, e.limit)
+	return fmt.Sprintf("%s is out of range: %s %s", e.written, bound, e.limit)
 }
 
 // durationPattern matches the syntax of a duration, even if the value overflows time.Duration.
@@ -181,16 +181,16 @@ var durationPattern = regexp.MustCompile(`^[+-]?(([0-9]+(\.[0-9]*)?|\.[0-9]+)(ns
 
 // The largest time.Duration and the largest Size, as an operator would write them.
 const (
-	longest   = "2562047h"
-	mostBytes = "8388607TiB"
+	maxDurationText = "2562047h"
+	maxSizeText     = "8388607TiB"
 )
 
-// text sets a field from a flag or a variable.
-func (l *loader) text(f field, text, where string) {
-	value := cty.StringVal(text)
+// applyText sets a field from a flag or a variable.
+func (l *loader) applyText(f field, applyText, where string) {
+	value := cty.StringVal(applyText)
 	if f.value.Kind() == reflect.Slice {
 		var items []cty.Value
-		for item := range strings.SplitSeq(text, ",") {
+		for item := range strings.SplitSeq(applyText, ",") {
 			if item = strings.TrimSpace(item); item != "" {
 				items = append(items, cty.StringVal(item))
 			}
@@ -204,7 +204,7 @@ func (l *loader) text(f field, text, where string) {
 // fail records a diagnostic of the parser for the value or block at path.
 func (l *loader) fail(path string, d *hcl.Diagnostic) {
 	l.failed[path] = true
-	l.problems = append(l.problems, diagnosed(path, d))
+	l.problems = append(l.problems, problemOf(path, d))
 }
 
 // invalid records that the value at path has the wrong type.
@@ -220,15 +220,15 @@ func set(v reflect.Value, value cty.Value) error {
 	}
 	switch {
 	case v.Type() == durationType:
-		text, ok := text(value)
+		text, ok := asText(value)
 		d, err := time.ParseDuration(text)
 		switch {
 		case ok && err != nil && durationPattern.MatchString(text) && text[0] == '-':
-			return &beyondError{written(value), math.MinInt64, "-" + longest}
+			return &overflowError{describeValue(value), math.MinInt64, "-" + maxDurationText}
 		case ok && err != nil && durationPattern.MatchString(text):
-			return &beyondError{written(value), math.MaxInt64, longest}
+			return &overflowError{describeValue(value), math.MaxInt64, maxDurationText}
 		case !ok || err != nil:
-			return fmt.Errorf(`%s is not a duration: write a number and a unit, like "300ms", "10s" or "1h"`, written(value))
+			return fmt.Errorf(`%s is not a duration: write a number and a unit, like "300ms", "10s" or "1h"`, describeValue(value))
 		}
 		v.SetInt(int64(d))
 		return nil
@@ -236,9 +236,9 @@ func set(v reflect.Value, value cty.Value) error {
 		if value.Type() == cty.Number {
 			break
 		}
-		text, ok := text(value)
+		text, ok := asText(value)
 		if !ok {
-			return fmt.Errorf(`%s is not a size: write "64MiB"`, written(value))
+			return fmt.Errorf(`%s is not a size: write "64MiB"`, describeValue(value))
 		}
 		n, err := ParseSize(text)
 		v.SetInt(int64(n))
@@ -246,7 +246,7 @@ func set(v reflect.Value, value cty.Value) error {
 	case v.Kind() == reflect.Slice:
 		list, err := convert.Convert(value, cty.List(cty.String))
 		if err != nil {
-			return fmt.Errorf(`%s is not a list of strings: write ["a", "b"]`, written(value))
+			return fmt.Errorf(`%s is not a list of strings: write ["a", "b"]`, describeValue(value))
 		}
 		items := []string{}
 		for _, item := range list.AsValueSlice() {
@@ -267,23 +267,23 @@ func set(v reflect.Value, value cty.Value) error {
 	case v.Kind() == reflect.Bool:
 		b, err := convert.Convert(value, cty.Bool)
 		if err != nil || value.Type() == cty.Number {
-			return fmt.Errorf("%s is neither true nor false", written(value))
+			return fmt.Errorf("%s is neither true nor false", describeValue(value))
 		}
 		v.SetBool(b.True())
 		return nil
 	case v.Kind() == reflect.String:
-		text, ok := text(value)
+		text, ok := asText(value)
 		if !ok {
-			return fmt.Errorf("%s is not a string", written(value))
+			return fmt.Errorf("%s is not a string", describeValue(value))
 		}
 		v.SetString(text)
 		return nil
 	}
 	number, err := convert.Convert(value, cty.Number)
 	if err != nil {
-		return fmt.Errorf("%s is not a number", written(value))
+		return fmt.Errorf("%s is not a number", describeValue(value))
 	}
-	return setNumber(v, number.AsBigFloat(), written(value))
+	return setNumber(v, number.AsBigFloat(), describeValue(value))
 }
 
 func setNumber(v reflect.Value, n *big.Float, written string) error {
@@ -297,22 +297,22 @@ func setNumber(v reflect.Value, n *big.Float, written string) error {
 	}
 	least, most, limit := int64(math.MinInt32), int64(math.MaxInt32), strconv.Itoa(math.MaxInt32)
 	if v.Type() == sizeType {
-		least, most, limit = math.MinInt64, math.MaxInt64, mostBytes
+		least, most, limit = math.MinInt64, math.MaxInt64, maxSizeText
 	}
 	i, accuracy := n.Int64() // the nearest integer if n is out of range
 	switch {
 	case i > most || accuracy == big.Below:
-		return &beyondError{written, most, limit}
+		return &overflowError{written, most, limit}
 	case i < least || accuracy == big.Above:
-		return &beyondError{written, least, "-" + limit}
+		return &overflowError{written, least, "-" + limit}
 	}
 	v.SetInt(i)
 	return nil
 }
 
-// text converts a string or a number to text. It returns false for other types, since a bool or a list in place of a
+// asText converts a string or a number to text. It returns false for other types, since a bool or a list in place of a
 // string is a mistake.
-func text(value cty.Value) (string, bool) {
+func asText(value cty.Value) (string, bool) {
 	if value.Type() != cty.String && value.Type() != cty.Number {
 		return "", false
 	}
@@ -323,9 +323,9 @@ func text(value cty.Value) (string, bool) {
 	return s.AsString(), true
 }
 
-// written formats a value for a message.
-func written(value cty.Value) string {
-	if s, ok := text(value); ok {
+// describeValue formats a value for a message.
+func describeValue(value cty.Value) string {
+	if s, ok := asText(value); ok {
 		if value.Type() == cty.String {
 			return fmt.Sprintf("%q", s)
 		}

@@ -7,7 +7,7 @@ import (
 )
 
 // http checks the listener's settings for HTTP.
-func (v *verdict) http(l Listener) {
+func (v *validator) http(l Listener) {
 	matches := func(pattern, text string) bool { return regexp.MustCompile(pattern).MatchString(text) }
 	for _, host := range l.Hosts {
 		if !matches(`^[\w.-]+$`, host) {

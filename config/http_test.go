@@ -8,7 +8,7 @@ import (
 
 func TestListenerSettingsForHTTP(t *testing.T) {
 	check := func(l Listener) error {
-		var v verdict
+		var v validator
 		v.http(l)
 		return v.err()
 	}

@@ -38,7 +38,7 @@ func LoadNode(from From) (Node, error) {
 	l := newLoader()
 	l.load(from, nodePrefix, reflect.ValueOf(&c).Elem())
 	c.origins, c.sources = l.origins, l.parser.Files()
-	return c, l.verdict(c.Validate())
+	return c, l.combineProblems(c.Validate())
 }
 
 // LoadProxy loads and validates a proxy's configuration. Its error is an *Error.
@@ -47,7 +47,7 @@ func LoadProxy(from From) (Proxy, error) {
 	l := newLoader()
 	l.load(from, proxyPrefix, reflect.ValueOf(&c).Elem())
 	c.origins, c.sources = l.origins, l.parser.Files()
-	return c, l.verdict(c.Validate())
+	return c, l.combineProblems(c.Validate())
 }
 
 type loader struct {
@@ -131,7 +131,7 @@ func (l *loader) parse(name string) hcl.Body {
 	}
 	file, diags := parse(src, name)
 	for _, d := range diags {
-		l.problems = append(l.problems, diagnosed("", d))
+		l.problems = append(l.problems, problemOf("", d))
 	}
 	l.partial = l.partial || diags.HasErrors()
 	if file == nil {
@@ -144,7 +144,7 @@ func (l *loader) parse(name string) hcl.Body {
 // that only the other program knows with the number that only this program knows. For a foreign file it records a
 // single problem, instead of one for each unknown setting.
 func (l *loader) isForeign(body hcl.Body, target reflect.Value) bool {
-	var most []hcl.Range
+	var bestRanges []hcl.Range
 	var program, commands string
 	for _, p := range []struct {
 		settings          any
@@ -155,26 +155,26 @@ func (l *loader) isForeign(body hcl.Body, target reflect.Value) bool {
 		{MirrorFile{}, "a mirror", "logd validate and logd mirror"},
 	} {
 		other := reflect.ValueOf(p.settings)
-		if theirs := only(body, other, target); len(theirs) > max(len(only(body, target, other)), len(most)) {
-			most, program, commands = theirs, p.program, p.commands
+		if theirs := exclusiveRanges(body, other, target); len(theirs) > max(len(exclusiveRanges(body, target, other)), len(bestRanges)) {
+			bestRanges, program, commands = theirs, p.program, p.commands
 		}
 	}
-	if most == nil {
+	if bestRanges == nil {
 		return false
 	}
 	l.partial = true
-	l.problems = append(l.problems, diagnosed("", &hcl.Diagnostic{
+	l.problems = append(l.problems, problemOf("", &hcl.Diagnostic{
 		Severity: hcl.DiagError,
 		Summary:  "This is a configuration of " + program,
 		Detail:   "It is for " + commands + ".",
-		Subject:  &most[0],
+		Subject:  &bestRanges[0],
 	}))
 	return true
 }
 
-// only returns the source ranges of the top-level settings and blocks in body that the first struct defines and the
-// second does not.
-func only(body hcl.Body, one, other reflect.Value) (at []hcl.Range) {
+// exclusiveRanges returns the source ranges of the top-level settings and blocks in body that the first struct defines
+// and the second does not.
+func exclusiveRanges(body hcl.Body, one, other reflect.Value) (at []hcl.Range) {
 	schema, _ := gohcl.ImpliedBodySchema(one.Interface())
 	content, _, _ := body.PartialContent(schema) // errors are reported elsewhere
 	known := map[string]bool{}
@@ -198,7 +198,7 @@ func only(body hcl.Body, one, other reflect.Value) (at []hcl.Range) {
 
 func (l *loader) unreadable(path string, err error) {
 	l.partial = true
-	l.problems = append(l.problems, diagnosed("", &hcl.Diagnostic{
+	l.problems = append(l.problems, problemOf("", &hcl.Diagnostic{
 		Severity: hcl.DiagError,
 		Summary:  "Cannot read " + path,
 		Detail:   err.Error(),
@@ -218,7 +218,7 @@ func (l *loader) environ(environ []string, prefix string, target reflect.Value) 
 	for _, f := range leaves(target, "") {
 		name := variable(prefix, f.path)
 		if value := textfile.Unwrap(vars[name]); value != "" {
-			l.text(f, value, "environment "+name)
+			l.applyText(f, value, "environment "+name)
 			at := l.origins[f.path]
 			at.raw = vars[name]
 			l.origins[f.path] = at
@@ -241,21 +241,21 @@ func (l *loader) flags(flags map[string]string, target reflect.Value) {
 		if !ok {
 			panic("config: a flag for " + path + ", which is not a setting") // a mistake in a command, not of the user
 		}
-		l.text(f, flags[path], "flag -"+flagName(path))
+		l.applyText(f, flags[path], "flag -"+flagName(path))
 	}
 }
 
-// verdict joins the problems from loading with those from Validate. It leaves out problems that
+// combineProblems joins the problems from loading with those from Validate. It leaves out problems that
 // only follow from others.
-func (l *loader) verdict(invalid error) error {
+func (l *loader) combineProblems(invalid error) error {
 	problems := l.problems
 	var e *Error
-	ranged := map[string]bool{}
+	reported := map[string]bool{}
 	if errors.As(invalid, &e) {
 		for _, p := range e.Problems {
-			ranged[p.Path] = true
-			_, said := l.origins[p.Path]
-			if l.failed[p.Path] || l.partial && !said {
+			reported[p.Path] = true
+			_, isSet := l.origins[p.Path]
+			if l.failed[p.Path] || l.partial && !isSet {
 				continue
 			}
 			problems = append(problems, p)
@@ -264,22 +264,22 @@ func (l *loader) verdict(invalid error) error {
 	for _, path := range slices.Sorted(maps.Keys(l.origins)) {
 		at := l.origins[path]
 		// Report a value that is too large for its type if Validate has no range for the setting.
-		if at.beyond != nil && !ranged[path] && !l.failed[path] {
-			problems = append(problems, l.origins.problem(path, "%v", at.beyond))
+		if at.overflow != nil && !reported[path] && !l.failed[path] {
+			problems = append(problems, l.origins.problem(path, "%v", at.overflow))
 		}
 	}
 	if len(problems) == 0 {
 		return nil
 	}
 	slices.SortStableFunc(problems, func(a, b Problem) int {
-		return cmp.Or(cmp.Compare(l.place(a), l.place(b)), cmp.Compare(a.line(), b.line()))
+		return cmp.Or(cmp.Compare(l.fileIndex(a), l.fileIndex(b)), cmp.Compare(a.line(), b.line()))
 	})
 	return &Error{Problems: problems, files: l.parser.Files()}
 }
 
-// place returns the sort key of a problem: the index of its file in the order of reading. Problems without a file come
-// last.
-func (l *loader) place(p Problem) int {
+// fileIndex returns the sort key of a problem: the index of its file in the order of reading. Problems without a file
+// come last.
+func (l *loader) fileIndex(p Problem) int {
 	if p.diag.Subject != nil {
 		return slices.Index(l.read, p.diag.Subject.Filename)
 	}

@@ -71,7 +71,7 @@ func TestTheOtherProgramsFile(t *testing.T) {
 		require.Contains(t, err.Error(), want)
 	}
 	_, err := config.LoadNode(config.From{Paths: []string{write(t, dir, "mixed.hcl", minimal+"produce {}\n")}})
-	require.ErrorContains(t, err, `"produce"`, "a setting that strayed")
+	require.ErrorContains(t, err, `"produce"`, "a single setting of the other program is reported by name")
 }
 
 func TestMinimalNodeGetsTheDefaults(t *testing.T) {
@@ -85,7 +85,7 @@ func TestMinimalNodeGetsTheDefaults(t *testing.T) {
 	require.Equal(t, "node.pem", c.TLS.CertFile)
 }
 
-func TestJSONSaysTheSame(t *testing.T) {
+func TestAJSONFileLoads(t *testing.T) {
 	path := write(t, t.TempDir(), "n.json", `{
 	  "data_dir": "/data", "bootstrap_expect": 1, "gossip_key": "`+testKey+`",
 	  "tls": {"ca_file": "ca.pem", "cert_file": "node.pem", "key_file": "node.key"},
@@ -137,7 +137,7 @@ ports {
 	})
 	require.NoError(t, err)
 	require.Equal(t, config.Ports{RPC: 3000, Gossip: 1001, Admin: 2002}, c.Ports, "files merge by setting, later wins")
-	require.Equal(t, "warn", c.LogLevel, "an empty variable says nothing")
+	require.Equal(t, "warn", c.LogLevel, "an empty variable counts as unset")
 	require.Equal(t, "env", c.Cluster, "environment over file")
 	require.Equal(t, "flag", c.Name, "flag over environment")
 	require.Equal(t, []string{"a:1", "b:2"}, c.RetryJoin)
@@ -154,7 +154,7 @@ func TestAMissingFileIsTheOnlyProblemReported(t *testing.T) {
 	}
 	require.Equal(t, []string{"Cannot read " + dir + ": there is no *.hcl or *.json in it"}, problems(t, load(dir)))
 	require.Equal(t, []string{"Cannot read " + none + ": stat " + none + ": no such file or directory"}, problems(t, load(none)))
-	require.NoError(t, load(write(t, t.TempDir(), "n.hcl", minimal), dir), "a directory for more may be empty")
+	require.NoError(t, load(write(t, t.TempDir(), "n.hcl", minimal), dir), "a directory may be empty if another path has a file")
 }
 
 func TestEveryProblemAtOnce(t *testing.T) {
@@ -192,14 +192,14 @@ func TestEveryProblemAtOnce(t *testing.T) {
 				`retain: Unsupported argument: An argument named "keep" is not expected here (n.hcl:13)`,
 			},
 		},
-		"retention that cannot be": {
+		"retention out of range": {
 			text: minimal + "retain {\n  age = \"30s\"\n  size = \"100MiB\"\n}\n",
 			want: []string{
 				`retain.age: 30s is out of range: 1m0s to 876000h0m0s (n.hcl:11)`,
 				`retain.size: 100MiB is too little: at least 4 segments are needed, 256MiB (log.segment_size is 64MiB) (n.hcl:12)`,
 			},
 		},
-		"more than a number can be": {
+		"values that overflow": {
 			text: minimal + "drain_timeout = \"99999999h\"\nlog {\n  segment_size = \"99999999TiB\"\n  cache_size = 99999999999999999999\n}\nports {\n  rpc = 99999999999\n  gossip = -99999999999\n}\n" +
 				"raft {\n  heartbeat_timeout = \"-99999999h30m\"\n}\nretain {\n  size = \"99999999TiB\"\n}\n",
 			environ: []string{"LOGD_RETAIN_AGE=99999999h"},
@@ -221,7 +221,7 @@ func TestEveryProblemAtOnce(t *testing.T) {
 				`raft: Duplicate block: There is a raft block in this file already (n.hcl:14)`,
 			},
 		},
-		"a syntax error hides neither a wrong value nor invents a missing one": {
+		"after a syntax error, wrong values are reported and missing values are not": {
 			text: "ports {\n  rpc = 70000\n}\ndata_dir = = \"x\"\n",
 			want: []string{
 				`ports.rpc: 70000 is out of range: 0 to 65535 (n.hcl:2)`,
@@ -238,7 +238,7 @@ func TestEveryProblemAtOnce(t *testing.T) {
 				`log_format: "xml": must be text or json (environment LOGD_LOG_FORMAT)`,
 			},
 		},
-		"nothing said": {
+		"an empty file": {
 			text: "",
 			want: []string{
 				"data_dir: required",
@@ -249,7 +249,7 @@ func TestEveryProblemAtOnce(t *testing.T) {
 				"tls.key_file: required",
 			},
 		},
-		"a corrected value is no problem any more": {
+		"a wrong value is reported even if a variable overrides it": {
 			text:    minimal + "drain_timeout = \"10\"\n",
 			environ: []string{"LOGD_DRAIN_TIMEOUT=10s"},
 			want: []string{

@@ -60,7 +60,7 @@ func LoadMirror(from From, shared TLS) (MirrorFile, error) {
 	l.load(from, nodePrefix, reflect.ValueOf(&c).Elem())
 	c.Mirror.From.TLS, c.Mirror.To.TLS = cmp.Or(c.Mirror.From.TLS, shared), cmp.Or(c.Mirror.To.TLS, shared)
 	c.origins, c.sources = l.origins, l.parser.Files()
-	return c, l.verdict(c.Validate())
+	return c, l.combineProblems(c.Validate())
 }
 
 // IsMirror returns whether the files in from.Paths configure a mirror. They do if they have at least one mirror block,
@@ -72,7 +72,7 @@ func IsMirror(from From) bool {
 		files, _ := l.expand(path) // loading reports the problems
 		for _, file := range files {
 			if body := l.parse(file); body != nil {
-				blocks, others = blocks+len(only(body, mirror, node)), others+len(only(body, node, mirror))
+				blocks, others = blocks+len(exclusiveRanges(body, mirror, node)), others+len(exclusiveRanges(body, node, mirror))
 			}
 		}
 	}
@@ -89,16 +89,16 @@ func (c *MirrorFile) Settings() []Setting { return settings(reflect.ValueOf(c).E
 
 // Validate returns all problems as an *Error, or nil. A cluster may be missing, since some commands need only one.
 func (c *MirrorFile) Validate() error {
-	v, m := &verdict{origins: c.origins}, &c.Mirror
-	v.joins("mirror.from.addresses", m.From.Addresses)
+	v, m := &validator{origins: c.origins}, &c.Mirror
+	v.dialAddrs("mirror.from.addresses", m.From.Addresses)
 	v.tls("mirror.from.tls", m.From.TLS, len(m.From.Addresses) > 0)
-	v.joins("mirror.to.addresses", m.To.Addresses)
+	v.dialAddrs("mirror.to.addresses", m.To.Addresses)
 	v.tls("mirror.to.tls", m.To.TLS, len(m.To.Addresses) > 0)
 	if m.Rate != 0 {
-		within(v, "mirror.rate", m.Rate, 64*KiB, 1024*GiB)
+		checkRange(v, "mirror.rate", m.Rate, 64*KiB, 1024*GiB)
 	}
-	within(v, "mirror.max_lag", m.MaxLag, time.Second, 30*24*time.Hour)
-	within(v, "mirror.timeout", m.Timeout, 100*time.Millisecond, time.Hour)
+	checkRange(v, "mirror.max_lag", m.MaxLag, time.Second, 30*24*time.Hour)
+	checkRange(v, "mirror.timeout", m.Timeout, 100*time.Millisecond, time.Hour)
 	v.bind("mirror.admin_address", m.AdminAddress)
 	v.logging(c.LogLevel, c.LogFormat)
 	v.texts(reflect.ValueOf(c).Elem(), "")

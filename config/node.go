@@ -126,7 +126,8 @@ type Log struct {
 }
 
 // Retain is what the cluster keeps. Use the same on all nodes. 0: no limit.
-// A lower limit deletes as soon as the leader and a majority of voters have one as low. Topics with an age of their own are exempt.
+// A lower limit deletes as soon as the leader and a majority of voters have one as low. Topics with an age of their own
+// are exempt.
 type Retain struct {
 	// The maximum age of records, by the leader's clock and not their timestamps. It applies only while a
 	// majority's clocks are within a minute of the leader's.

@@ -59,7 +59,8 @@ func (e *Error) Error() string {
 	return strings.Join(lines, "\n")
 }
 
-// maxShown is the most problems that Render shows. A file that is not a configuration has a problem in every line.
+// maxShown is the maximum number of problems that Render shows. A file that is not a configuration has a problem in
+// every line.
 const maxShown = 20
 
 // Render writes err for people. It shows the first maxShown problems of an *Error as diagnostics
@@ -88,9 +89,9 @@ func Render(w io.Writer, err error, width uint, color bool) error {
 type origin struct {
 	where string
 	rng   *hcl.Range // only for files
-	// beyond is set if the field cannot hold the value. The field then holds the nearest value that fits.
-	beyond *beyondError
-	raw    string // the value of a variable before Unwrap; empty for other origins
+	// overflow is set if the field cannot hold the value. The field then holds the nearest value that fits.
+	overflow *overflowError
+	raw      string // the value of a variable before Unwrap; empty for other origins
 }
 
 // sources maps file names to their content, for the diagnostics.
@@ -134,8 +135,8 @@ func (o origins) problem(path, format string, args ...any) Problem {
 	return p
 }
 
-// diagnosed converts a diagnostic of the parser to a Problem.
-func diagnosed(path string, d *hcl.Diagnostic) Problem {
+// problemOf converts a diagnostic of the parser to a Problem.
+func problemOf(path string, d *hcl.Diagnostic) Problem {
 	p := Problem{Path: path, Message: d.Summary, diag: *d}
 	if d.Detail != "" {
 		p.Message += ": " + strings.TrimSuffix(d.Detail, ".")

@@ -208,7 +208,8 @@ type ProxyLimits struct {
 	MaxConcurrentStreams int `hcl:"max_concurrent_streams,optional"`
 	// Concurrent calls on all connections. The same number again may wait for records with wait_ms.
 	MaxCalls int `hcl:"max_calls,optional"`
-	// How many streams may go unread by their clients. Beyond it, the oldest get OVERLOADED, or OUTCOME_UNKNOWN if they write.
+	// How many streams may go unread by their clients. Beyond it, the oldest get OVERLOADED, or OUTCOME_UNKNOWN if they
+	// write.
 	MaxUnread int `hcl:"max_unread,optional"`
 	// How long a client may take to present its certificate or, in plaintext, to send its first bytes. An
 	// HTTP request gets this long for its headers, and three times as long including its body.

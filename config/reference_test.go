@@ -47,7 +47,7 @@ func TestReference(t *testing.T) {
 	proxy.Discovery = []config.Discovery{{}} // so that its settings are listed
 	node.Register, proxy.Register = []config.Register{{}}, []config.Register{{}}
 	node.Declared = []config.Topic{{}}
-	r := &reference{t: t, docs: comments(t), described: map[reflect.Type]string{}, ofNode: map[string]bool{}}
+	r := &reference{t: t, docs: comments(t), described: map[reflect.Type]string{}, nodeLines: map[string]bool{}}
 	r.WriteString(strings.ReplaceAll(referenceHead, "~", "`"))
 	r.describe("logd", reflect.ValueOf(node))
 	r.describe("logproxy", reflect.ValueOf(proxy))
@@ -104,7 +104,7 @@ type reference struct {
 	docs      map[string]string
 	program   string
 	described map[reflect.Type]string // the path of the section for each type, which is described once
-	ofNode    map[string]bool         // the path and line of each setting of logd
+	nodeLines map[string]bool         // the path and line of each setting of logd
 }
 
 // describe writes the settings of a program, then those of its blocks.
@@ -129,7 +129,7 @@ func (r *reference) section(path string, v reflect.Value) {
 		inner = append(inner, b)
 	}
 	for _, b := range inner {
-		fmt.Fprintf(r, "\n### `%s`\n\n%s\n", b.path, about(r.t, r.docs, b.value.Type()))
+		fmt.Fprintf(r, "\n### `%s`\n\n%s\n", b.path, blockDescription(r.t, r.docs, b.value.Type()))
 		r.section(b.path, b.value)
 	}
 }
@@ -159,8 +159,8 @@ func blocks(path string, v reflect.Value) (all []block) {
 	return all
 }
 
-// about returns the description of a block: the comment of its type, without the Go name at the beginning.
-func about(t *testing.T, docs map[string]string, typ reflect.Type) string {
+// blockDescription returns the description of a block: the comment of its type, without the Go name at the beginning.
+func blockDescription(t *testing.T, docs map[string]string, typ reflect.Type) string {
 	t.Helper()
 	text := docs[typ.Name()]
 	require.NotEmpty(t, text, "%s has no comment", typ.Name())
@@ -185,8 +185,9 @@ func hasSettings(v reflect.Value) bool {
 	return false
 }
 
-// ofKind matches the prefix that marks a setting's comment if the setting applies only to blocks with a certain label.
-var ofKind = regexp.MustCompile(`^Of ("\w+"): `)
+// kindPrefix matches the prefix that marks a setting's comment if the setting applies only to blocks with a certain
+// label.
+var kindPrefix = regexp.MustCompile(`^Of ("\w+"): `)
 
 // settings writes a line for each setting in v. Settings that logd has too share one line.
 func (r *reference) settings(path string, v reflect.Value) {
@@ -199,18 +200,18 @@ func (r *reference) settings(path string, v reflect.Value) {
 			continue
 		}
 		text := r.docs[v.Type().Name()+"."+f.Name]
-		require.True(r.t, strings.HasSuffix(text, "."), "the comment of %s.%s is no sentence: operators read it", v.Type().Name(), f.Name)
+		require.True(r.t, strings.HasSuffix(text, "."), "the comment of %s.%s must end with a period: operators read it", v.Type().Name(), f.Name)
 		show := "`" + name + "`"
 		if kind == "label" {
 			show = "The block's label"
-		} else if value := written(v.Field(i)); value != "" {
+		} else if value := formatDefault(v.Field(i)); value != "" {
 			show += " (" + value + ")"
 		}
 		if f.Tag.Get("reload") != "" {
 			show += " ↻"
 		}
 		indent := ""
-		if m := ofKind.FindStringSubmatch(text); m != nil {
+		if m := kindPrefix.FindStringSubmatch(text); m != nil {
 			if m[1] != group {
 				group = m[1]
 				fmt.Fprintf(r, "- For %s:\n", group)
@@ -218,11 +219,11 @@ func (r *reference) settings(path string, v reflect.Value) {
 			indent, text = "  ", text[len(m[0]):]
 		}
 		line := fmt.Sprintf("%s- %s: %s\n", indent, show, strings.ReplaceAll(text, "<", "&lt;"))
-		if r.ofNode[path+line] {
+		if r.nodeLines[path+line] {
 			same = append(same, "`"+name+"`")
 			continue
 		}
-		r.ofNode[path+line] = r.program == "logd"
+		r.nodeLines[path+line] = r.program == "logd"
 		r.WriteString(line)
 	}
 	if len(same) > 0 {
@@ -230,9 +231,9 @@ func (r *reference) settings(path string, v reflect.Value) {
 	}
 }
 
-// written formats a default value as it would appear in a configuration file. It returns "" for an empty string, a list
-// or an unset boolean.
-func written(v reflect.Value) string {
+// formatDefault formats a default value as it would appear in a configuration file. It returns "" for an empty string,
+// a list or an unset boolean.
+func formatDefault(v reflect.Value) string {
 	switch x := v.Interface().(type) {
 	case time.Duration:
 		text := x.String()

@@ -19,13 +19,13 @@ func (l Listener) Advertised(bound string) (string, error) {
 
 // registerProxy checks a proxy's register blocks and advertise address. Clients that find the proxy in ZooKeeper must
 // be able to connect to it, and must not find nodes under the same path.
-func (v *verdict) registerProxy(c *Proxy) {
+func (v *validator) registerProxy(c *Proxy) {
 	v.register(c.Register)
 	if address := c.Listener.AdvertiseAddress; address != "" {
 		const path = "listener.advertise_address"
 		host, _, err := net.SplitHostPort(address)
 		if err == nil {
-			v.joins(path, []string{address})
+			v.dialAddrs(path, []string{address})
 		} else {
 			host = address
 			v.host(path, host)

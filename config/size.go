@@ -46,7 +46,7 @@ func ParseSize(s string) (Size, error) {
 	}
 	n, err := strconv.ParseUint(strings.TrimSpace(text), 10, 63)
 	if errors.Is(err, strconv.ErrRange) || err == nil && n > uint64(math.MaxInt64/int64(unit)) {
-		return 0, &beyondError{strconv.Quote(s), math.MaxInt64, mostBytes}
+		return 0, &overflowError{strconv.Quote(s), math.MaxInt64, maxSizeText}
 	}
 	if err != nil {
 		return 0, fmt.Errorf("%q is not a size: write a whole number with B, KiB, MiB, GiB or TiB, like \"64MiB\"", s)

@@ -18,7 +18,7 @@ var sourceSettings = map[string][]string{
 	"zookeeper": {"servers", "path", "user", "password", "password_file", "session_timeout", "tls"},
 }
 
-func (v *verdict) discovery(c *Proxy) {
+func (v *validator) discovery(c *Proxy) {
 	for _, d := range c.Discovery {
 		path := "discovery." + d.Kind
 		if _, known := sourceSettings[d.Kind]; !known {
@@ -31,7 +31,7 @@ func (v *verdict) discovery(c *Proxy) {
 			if len(d.Nodes) == 0 {
 				v.add(path+".nodes", "required: the host:port RPC addresses of the nodes")
 			}
-			v.joins(path+".nodes", d.Nodes)
+			v.dialAddrs(path+".nodes", d.Nodes)
 		case "dns":
 			v.dns(path, d)
 		case "zookeeper":
@@ -41,7 +41,7 @@ func (v *verdict) discovery(c *Proxy) {
 }
 
 // foreignSettings reports settings that belong to another kind of discovery.
-func (v *verdict) foreignSettings(path string, d Discovery) {
+func (v *validator) foreignSettings(path string, d Discovery) {
 	value := reflect.ValueOf(d)
 	for i := range value.NumField() {
 		name, kind := tag(value.Type().Field(i))
@@ -62,7 +62,7 @@ func (v *verdict) foreignSettings(path string, d Discovery) {
 	}
 }
 
-func (v *verdict) dns(path string, d Discovery) {
+func (v *validator) dns(path string, d Discovery) {
 	if v.required(path+".name", d.Name) {
 		v.host(path+".name", d.Name)
 		if !ascii.IsVisible(d.Name) || strings.ContainsAny(d.Name, "/:[]") {
@@ -78,10 +78,10 @@ func (v *verdict) dns(path string, d Discovery) {
 	case d.Port == 0:
 		v.add(path+".port", "required: the port on which the nodes listen, or srv = true if SRV records give it")
 	default:
-		within(v, path+".port", d.Port, 1, 65535)
+		checkRange(v, path+".port", d.Port, 1, 65535)
 	}
 	if d.Interval != 0 {
-		within(v, path+".interval", d.Interval, time.Second, time.Hour)
+		checkRange(v, path+".interval", d.Interval, time.Second, time.Hour)
 	}
 }
 
@@ -95,11 +95,11 @@ func hasLabels(name string) bool {
 	return true
 }
 
-func (v *verdict) register(blocks []Register) {
+func (v *validator) register(blocks []Register) {
 	for _, r := range blocks {
 		path := "register." + r.Kind
 		if r.Kind != "zookeeper" {
-			v.add(path, "unknown place %q: there is \"zookeeper\"", r.Kind)
+			v.add(path, "unknown kind %q: only \"zookeeper\" is supported", r.Kind)
 			continue
 		}
 		v.zookeeper(path, r)
@@ -107,7 +107,7 @@ func (v *verdict) register(blocks []Register) {
 }
 
 // zookeeper checks the settings that discovery and register share.
-func (v *verdict) zookeeper(path string, r Register) {
+func (v *validator) zookeeper(path string, r Register) {
 	if len(r.Servers) == 0 {
 		v.add(path+".servers", "required: the host:port addresses of ZooKeeper's servers")
 	}
@@ -115,7 +115,7 @@ func (v *verdict) zookeeper(path string, r Register) {
 		if _, chroot, has := strings.Cut(server, "/"); has && !strings.Contains(server, "://") {
 			v.add(path+".servers", "%q is not host:port: write /%s at the beginning of path", server, chroot)
 		} else {
-			v.joins(path+".servers", []string{server})
+			v.dialAddrs(path+".servers", []string{server})
 		}
 	}
 	if v.required(path+".path", r.Path) {
@@ -136,7 +136,7 @@ func (v *verdict) zookeeper(path string, r Register) {
 		v.add(path+".user", "%q: a colon ends a user's name in ZooKeeper", r.User)
 	}
 	if r.SessionTimeout != 0 {
-		within(v, path+".session_timeout", r.SessionTimeout, time.Second, 5*time.Minute)
+		checkRange(v, path+".session_timeout", r.SessionTimeout, time.Second, 5*time.Minute)
 	}
 	v.tls(path+".tls", r.TLS, false)
 }

@@ -13,7 +13,7 @@ type Telemetry struct {
 
 func defaultTelemetry() Telemetry { return Telemetry{SampleRatio: 1} }
 
-func (v *verdict) telemetry(t Telemetry) {
+func (v *validator) telemetry(t Telemetry) {
 	if u, err := url.Parse(t.OTLPEndpoint); t.OTLPEndpoint != "" && (err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https") {
 		v.add("telemetry.otlp_endpoint", "%q: a URL, like http://127.0.0.1:4317 (plaintext) or https://collector.example.net:4317", t.OTLPEndpoint)
 	}

@@ -11,7 +11,7 @@ import (
 
 // texts reports likely mistakes in string values, such as stray spaces or quotes. It skips settings that already have
 // a problem. It also skips secrets: a password may be anything, and no message should show one.
-func (v *verdict) texts(c reflect.Value, path string) {
+func (v *validator) texts(c reflect.Value, path string) {
 	for i := range c.NumField() {
 		name, kind := tag(c.Type().Field(i))
 		f, path := c.Field(i), join(path, name)
@@ -33,7 +33,7 @@ func (v *verdict) texts(c reflect.Value, path string) {
 	}
 }
 
-func (v *verdict) text(path, value string) {
+func (v *validator) text(path, value string) {
 	if slices.ContainsFunc(v.problems, func(p Problem) bool { return p.Path == path }) {
 		return
 	}

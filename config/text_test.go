@@ -9,9 +9,9 @@ import (
 	"github.com/logd-io/logd/config"
 )
 
-// Spaces, line endings and quotes around a variable's value are ignored. The value may come from a file in which Docker,
-// Kubernetes, an editor or Windows has left them.
-func TestVariablesAsFilesHoldThem(t *testing.T) {
+// Spaces, line endings and quotes around a variable's value are ignored. The value may come from a file in which
+// Docker, Kubernetes, an editor or Windows has left them.
+func TestSpacesAndQuotesAroundVariablesAreIgnored(t *testing.T) {
 	file := write(t, t.TempDir(), "n.hcl", minimal)
 	for _, value := range []string{"/srv/logd", "/srv/logd\n", "/srv/logd\r\n", " /srv/logd\t", `"/srv/logd"`, `'/srv/logd'`, "“/srv/logd”", "\" /srv/logd \"\r\n"} {
 		c, err := config.LoadNode(config.From{Paths: []string{file}, Environ: []string{
@@ -31,11 +31,11 @@ func TestVariablesAsFilesHoldThem(t *testing.T) {
 	}
 	c, err := config.LoadNode(config.From{Paths: []string{file}, Environ: []string{"LOGD_DATA_DIR=\"\"\n"}})
 	require.NoError(t, err)
-	require.Equal(t, "/data", c.DataDir, "nothing in quotes says nothing")
+	require.Equal(t, "/data", c.DataDir, "a variable with only quotes counts as unset")
 }
 
 // In any setting, a string that is almost certainly a mistake is refused, such as one that ends with a space.
-func TestTextThatIsNotMeant(t *testing.T) {
+func TestLikelyMistakesInStringsAreRefused(t *testing.T) {
 	for value, want := range map[string]string{
 		`"/srv/logd "`:      "begins or ends with a space",
 		`"\n/srv/logd"`:     "begins or ends with a space",

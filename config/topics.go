@@ -31,13 +31,14 @@ type Topic struct {
 	// The name: 1 to 128 letters, digits, dots, underscores and hyphens.
 	Name string `hcl:"name,label" reload:"yes"`
 	// How long the topic keeps records, regardless of retain. Later records of other topics stay on disk
-	// just as long. A lower age deletes once the leader and a majority have it. 0: keep the current age, which logd topic set can change.
+	// just as long. A lower age deletes once the leader and a majority have it. 0: keep the current age, which logd
+	// topic set can change.
 	RetainAge time.Duration `hcl:"retain_age,optional" reload:"yes"`
 }
 
-func (v *verdict) topics(t Topics, declared []Topic) {
-	within(v, "topics.max", t.Max, 1, 100_000)
-	within(v, "topics.creations_per_minute", t.CreationsPerMinute, 1, 1_000_000)
+func (v *validator) topics(t Topics, declared []Topic) {
+	checkRange(v, "topics.max", t.Max, 1, 100_000)
+	checkRange(v, "topics.creations_per_minute", t.CreationsPerMinute, 1, 1_000_000)
 	if len(t.Metrics) > maxTopicMetrics {
 		v.add("topics.metrics", "%d names: at most %d topics can have metrics of their own", len(t.Metrics), maxTopicMetrics)
 	}
@@ -61,7 +62,7 @@ func (v *verdict) topics(t Topics, declared []Topic) {
 }
 
 // topicName reports an invalid name, and returns whether the name is valid.
-func (v *verdict) topicName(path, name string) bool {
+func (v *validator) topicName(path, name string) bool {
 	var invalid *record.InvalidError
 	if errors.As(record.CheckTopic(name), &invalid) {
 		v.add(path, "%s", invalid.Why)
@@ -70,8 +71,8 @@ func (v *verdict) topicName(path, name string) bool {
 }
 
 // age checks a retention age. It must be 0 or at least a minute, since the nodes' clocks may differ by that much.
-func (v *verdict) age(path string, age time.Duration) {
+func (v *validator) age(path string, age time.Duration) {
 	if age != 0 {
-		within(v, path, age, time.Minute, 100*365*24*time.Hour)
+		checkRange(v, path, age, time.Minute, 100*365*24*time.Hour)
 	}
 }

@@ -64,20 +64,20 @@ func typos(environ []string, prefix string, settings reflect.Value) (found []Typ
 			found = append(found, Typo{Name: name})
 			continue
 		}
-		best := tooFar
+		best := typoDistanceLimit
 		var meant string
 		for _, known := range names {
 			// In a short name, a few letters already make another word: Kubernetes sets
 			// LOGD_PORT, which is not a misspelled LOGD_CERT.
 			d := levenshtein.Distance(name, known, nil)
-			if short(name) == short(known) {
+			if shortenAddress(name) == shortenAddress(known) {
 				d = min(d, 1)
 			}
 			if d < best && d <= (len(known)-len(prefix))/3 {
 				best, meant = d, known
 			}
 		}
-		if 0 < best && best < tooFar {
+		if 0 < best && best < typoDistanceLimit {
 			found = append(found, Typo{Name: name, Meant: meant})
 		}
 	}
@@ -101,15 +101,15 @@ func isOfLabelledBlock(name, prefix string, settings reflect.Value) bool {
 	return false
 }
 
-// short shortens a name that ends in _ADDRESS to _ADDR, since our names use both: LOGD_ADMIN_ADDR
+// shortenAddress shortens a name that ends in _ADDRESS to _ADDR, since our names use both: LOGD_ADMIN_ADDR
 // and LOGPROXY_ADMIN_ADDRESS.
-func short(name string) string {
+func shortenAddress(name string) string {
 	if s, ok := strings.CutSuffix(name, "_ADDRESS"); ok {
 		return s + "_ADDR"
 	}
 	return name
 }
 
-// tooFar is the smallest edit distance at which a name does not count as a typo. The same limit applies to names in
-// configuration files.
-const tooFar = 3
+// typoDistanceLimit is the smallest edit distance at which a name does not count as a typo. The same limit applies to
+// names in configuration files.
+const typoDistanceLimit = 3

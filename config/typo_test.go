@@ -29,7 +29,7 @@ func TestTyposInTheEnvironment(t *testing.T) {
 }
 
 // Kubernetes and the client commands also use variables that begin with LOGD_ or LOGPROXY_. These are not typos.
-func TestVariablesOfOthersAreNoTypos(t *testing.T) {
+func TestVariablesOfOtherProgramsAreNotTypos(t *testing.T) {
 	require.Empty(t, config.NodeTypos([]string{
 		"LOGD_ADDR=a:1", "LOGD_CACERT=a", "LOGD_CERT=a", "LOGD_KEY=a", "LOGD_ADMIN_ADDR=a:1",
 		"LOGD_SERVICE_HOST=10.0.0.1", "LOGD_SERVICE_PORT=8400", "LOGD_SERVICE_PORT_RPC=8400", "LOGD_SERVICE_PORT_GOSSIP=8401",

@@ -17,31 +17,31 @@ import (
 	"github.com/logd-io/logd/internal/lookup"
 )
 
-// verdict collects the problems that Validate finds.
-type verdict struct {
+// validator collects the problems that Validate finds.
+type validator struct {
 	origins  origins
 	problems []Problem
 }
 
-func (v *verdict) add(path, format string, args ...any) {
+func (v *validator) add(path, format string, args ...any) {
 	v.problems = append(v.problems, v.origins.problem(path, format, args...))
 }
 
-func (v *verdict) err() error {
+func (v *validator) err() error {
 	if len(v.problems) == 0 {
 		return nil
 	}
 	return &Error{Problems: v.problems}
 }
 
-// minRetained is the smallest limit for retention by size, in segments. Only whole segments are
+// minRetainedSegments is the smallest limit for retention by size, in segments. Only whole segments are
 // removed, one of them is being written, and one contains the start of the log.
-const minRetained = 4
+const minRetainedSegments = 4
 
 // Validate returns all problems as an *Error, or nil if the configuration is valid. It checks
 // only the struct itself.
 func (c *Node) Validate() error {
-	v := &verdict{origins: c.origins}
+	v := &validator{origins: c.origins}
 	v.identity(c.Name, c.Cluster)
 	v.required("data_dir", c.DataDir)
 	if v.required("bind_addr", c.BindAddr) && strings.Contains(c.BindAddr, ":") && net.ParseIP(c.BindAddr) == nil {
@@ -55,47 +55,47 @@ func (c *Node) Validate() error {
 	v.host("bind_addr", c.BindAddr)
 	v.host("advertise_addr", c.AdvertiseAddr)
 	v.ports(c.Ports)
-	within(v, "bootstrap_expect", c.BootstrapExpect, 0, 99)
+	checkRange(v, "bootstrap_expect", c.BootstrapExpect, 0, 99)
 	if c.BootstrapExpect == 0 && len(c.RetryJoin) == 0 {
 		v.add("bootstrap_expect", "one of bootstrap_expect and retry_join is required: this node could neither form a cluster nor join one")
 	}
-	v.joins("retry_join", c.RetryJoin)
+	v.dialAddrs("retry_join", c.RetryJoin)
 	v.gossipKey("gossip_key", c.GossipKey, "gossip_key_file", c.GossipKeyFile)
 	v.tls("tls", c.TLS, true)
 	if _, block := c.origins["acl"]; c.ACL.Policy == "" && (block || c.ACL.Model != "") {
 		v.add("acl.policy", "required: the file of rules. Without an acl block, roles decide alone")
 	}
-	within(v, "raft.heartbeat_timeout", c.Raft.HeartbeatTimeout, 10*time.Millisecond, time.Minute)
-	within(v, "log.segment_size", c.Log.SegmentSize, 64*KiB, GiB)
-	within(v, "log.cache_size", c.Log.CacheSize, MiB, 64*GiB)
-	within(v, "log.max_record_size", c.Log.MaxRecordSize, 1, MaxRecordSize)
-	within(v, "log.max_in_flight", c.Log.MaxInFlight, 2*MiB, 4*GiB)
+	checkRange(v, "raft.heartbeat_timeout", c.Raft.HeartbeatTimeout, 10*time.Millisecond, time.Minute)
+	checkRange(v, "log.segment_size", c.Log.SegmentSize, 64*KiB, GiB)
+	checkRange(v, "log.cache_size", c.Log.CacheSize, MiB, 64*GiB)
+	checkRange(v, "log.max_record_size", c.Log.MaxRecordSize, 1, MaxRecordSize)
+	checkRange(v, "log.max_in_flight", c.Log.MaxInFlight, 2*MiB, 4*GiB)
 	if c.Log.Reserve != 0 {
-		within(v, "log.reserve", c.Log.Reserve, MiB, 16*1024*GiB)
+		checkRange(v, "log.reserve", c.Log.Reserve, MiB, 16*1024*GiB)
 	}
 	if c.Log.ScrubRate != 0 {
-		within(v, "log.scrub_rate", c.Log.ScrubRate, 16*KiB, 16*GiB)
+		checkRange(v, "log.scrub_rate", c.Log.ScrubRate, 16*KiB, 16*GiB)
 	}
 	if c.Raft.AnnounceInterval != 0 {
-		within(v, "raft.announce_interval", c.Raft.AnnounceInterval, 100*time.Millisecond, time.Hour)
+		checkRange(v, "raft.announce_interval", c.Raft.AnnounceInterval, 100*time.Millisecond, time.Hour)
 	}
 	v.age("retain.age", c.Retain.Age)
-	if least := minRetained * c.Log.SegmentSize; c.Retain.Size != 0 && c.Retain.Size < least {
+	if least := minRetainedSegments * c.Log.SegmentSize; c.Retain.Size != 0 && c.Retain.Size < least {
 		v.add("retain.size", "%v is too little: at least %d segments are needed, %v (log.segment_size is %v)",
-			c.Retain.Size, minRetained, least, c.Log.SegmentSize)
+			c.Retain.Size, minRetainedSegments, least, c.Log.SegmentSize)
 	}
-	within(v, "limits.max_concurrent_streams", c.Limits.MaxConcurrentStreams, 1, 1_000_000)
-	within(v, "limits.handshake_timeout", c.Limits.HandshakeTimeout, 100*time.Millisecond, time.Minute)
+	checkRange(v, "limits.max_concurrent_streams", c.Limits.MaxConcurrentStreams, 1, 1_000_000)
+	checkRange(v, "limits.handshake_timeout", c.Limits.HandshakeTimeout, 100*time.Millisecond, time.Minute)
 	if c.Limits.ConnectionAge != 0 {
-		within(v, "limits.connection_age", c.Limits.ConnectionAge, time.Second, 30*24*time.Hour)
+		checkRange(v, "limits.connection_age", c.Limits.ConnectionAge, time.Second, 30*24*time.Hour)
 	}
-	within(v, "limits.send_timeout", c.Limits.SendTimeout, 100*time.Millisecond, time.Hour)
+	checkRange(v, "limits.send_timeout", c.Limits.SendTimeout, 100*time.Millisecond, time.Hour)
 	v.rates(c.Limits.ProduceRate, c.Limits.ConsumeRate, c.Limits.RequestRate)
-	within(v, "autopilot.dead_server_grace", c.Autopilot.DeadServerGrace, time.Second, 30*24*time.Hour)
-	within(v, "autopilot.min_quorum", c.Autopilot.MinQuorum, 1, 99)
+	checkRange(v, "autopilot.dead_server_grace", c.Autopilot.DeadServerGrace, time.Second, 30*24*time.Hour)
+	checkRange(v, "autopilot.min_quorum", c.Autopilot.MinQuorum, 1, 99)
 	v.topics(c.Topics, c.Declared)
 	v.register(c.Register)
-	within(v, "drain_timeout", c.DrainTimeout, 0, time.Hour)
+	checkRange(v, "drain_timeout", c.DrainTimeout, 0, time.Hour)
 	v.telemetry(c.Telemetry)
 	v.logging(c.LogLevel, c.LogFormat)
 	v.texts(reflect.ValueOf(c).Elem(), "")
@@ -105,7 +105,7 @@ func (c *Node) Validate() error {
 // Validate returns all problems as an *Error, or nil if the configuration is valid. It checks
 // only the struct itself.
 func (c *Proxy) Validate() error {
-	v := &verdict{origins: c.origins}
+	v := &validator{origins: c.origins}
 	v.identity(c.Name, c.Cluster)
 	v.listener(c.Listener)
 	v.http(c.Listener)
@@ -119,32 +119,32 @@ func (c *Proxy) Validate() error {
 			v.add("gossip.retry_join", "required: the gossip address of at least one node")
 		}
 		v.host("gossip.advertise_address", c.Gossip.AdvertiseAddress)
-		v.joins("gossip.retry_join", c.Gossip.RetryJoin)
+		v.dialAddrs("gossip.retry_join", c.Gossip.RetryJoin)
 		v.gossipKey("gossip.key", c.Gossip.Key, "gossip.key_file", c.Gossip.KeyFile)
 	}
-	within(v, "produce.hold_timeout", c.Produce.HoldTimeout, 0, time.Hour)
-	within(v, "produce.max_held", c.Produce.MaxHeld, 1, 10_000_000)
-	within(v, "produce.max_held_bytes", c.Produce.MaxHeldBytes, 2*MiB, 64*GiB)
+	checkRange(v, "produce.hold_timeout", c.Produce.HoldTimeout, 0, time.Hour)
+	checkRange(v, "produce.max_held", c.Produce.MaxHeld, 1, 10_000_000)
+	checkRange(v, "produce.max_held_bytes", c.Produce.MaxHeldBytes, 2*MiB, 64*GiB)
 	v.oneOf("consume.balance", c.Consume.Balance, Policies()...)
-	within(v, "consume.max_lag", c.Consume.MaxLag, 0, 2_000_000_000)
-	within(v, "session.max_sessions", c.Session.MaxSessions, 1, 10_000_000)
+	checkRange(v, "consume.max_lag", c.Consume.MaxLag, 0, 2_000_000_000)
+	checkRange(v, "session.max_sessions", c.Session.MaxSessions, 1, 10_000_000)
 	if c.Limits.MaxConnections != 0 {
-		within(v, "limits.max_connections", c.Limits.MaxConnections, 2, 1<<20)
+		checkRange(v, "limits.max_connections", c.Limits.MaxConnections, 2, 1<<20)
 	}
-	within(v, "limits.max_concurrent_streams", c.Limits.MaxConcurrentStreams, 1, 1_000_000)
-	within(v, "limits.max_calls", c.Limits.MaxCalls, 2, 10_000_000)
-	within(v, "limits.max_unread", c.Limits.MaxUnread, 1, 1_000_000)
-	within(v, "limits.handshake_timeout", c.Limits.HandshakeTimeout, 100*time.Millisecond, time.Minute)
+	checkRange(v, "limits.max_concurrent_streams", c.Limits.MaxConcurrentStreams, 1, 1_000_000)
+	checkRange(v, "limits.max_calls", c.Limits.MaxCalls, 2, 10_000_000)
+	checkRange(v, "limits.max_unread", c.Limits.MaxUnread, 1, 1_000_000)
+	checkRange(v, "limits.handshake_timeout", c.Limits.HandshakeTimeout, 100*time.Millisecond, time.Minute)
 	if c.Limits.Memory != 0 {
-		within(v, "limits.memory", c.Limits.Memory, 64*MiB, 16*1024*GiB)
+		checkRange(v, "limits.memory", c.Limits.Memory, 64*MiB, 16*1024*GiB)
 	}
 	v.rates(c.Limits.ProduceRate, c.Limits.ConsumeRate, c.Limits.RequestRate)
 	v.oneOf("get_servers", c.GetServers, "proxy", "cluster")
 	if !ascii.IsVisible(c.Principal) {
 		v.add("principal", "%q: only printable ASCII without spaces", c.Principal)
 	}
-	within(v, "drain_delay", c.DrainDelay, 0, time.Hour)
-	within(v, "drain_timeout", c.DrainTimeout, 0, time.Hour)
+	checkRange(v, "drain_delay", c.DrainDelay, 0, time.Hour)
+	checkRange(v, "drain_timeout", c.DrainTimeout, 0, time.Hour)
 	v.telemetry(c.Telemetry)
 	v.logging(c.LogLevel, c.LogFormat)
 	v.texts(reflect.ValueOf(c).Elem(), "")
@@ -153,21 +153,21 @@ func (c *Proxy) Validate() error {
 
 // rates checks the rate limits. A byte rate must allow one record of the maximum size per second, since a client that
 // had to wait longer for a record would seem dead.
-func (v *verdict) rates(produce, consume Size, requests int) {
+func (v *validator) rates(produce, consume Size, requests int) {
 	for _, rate := range []struct {
 		path  string
 		value Size
 	}{{"limits.produce_rate", produce}, {"limits.consume_rate", consume}} {
 		if rate.value != 0 {
-			within(v, rate.path, rate.value, MiB, 1024*GiB)
+			checkRange(v, rate.path, rate.value, MiB, 1024*GiB)
 		}
 	}
 	if requests != 0 {
-		within(v, "limits.request_rate", requests, 10, 10_000_000)
+		checkRange(v, "limits.request_rate", requests, 10, 10_000_000)
 	}
 }
 
-func (v *verdict) required(path, value string) bool {
+func (v *validator) required(path, value string) bool {
 	if value == "" {
 		v.add(path, "required")
 	}
@@ -177,7 +177,7 @@ func (v *verdict) required(path, value string) bool {
 // identityPattern matches the names that a certificate's role URI can contain.
 var identityPattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,99}$`)
 
-func (v *verdict) identity(name, cluster string) {
+func (v *validator) identity(name, cluster string) {
 	for _, part := range []struct{ path, value string }{{"name", name}, {"cluster", cluster}} {
 		if part.value != "" && !identityPattern.MatchString(part.value) {
 			v.add(part.path, "%q: use at most 100 letters, digits and . _ -, and begin with a letter or a digit", part.value)
@@ -188,19 +188,19 @@ func (v *verdict) identity(name, cluster string) {
 // maxHost is the longest DNS name. Gossip sends it in the tags of a member, which have 512 bytes.
 const maxHost = 253
 
-func (v *verdict) host(path, host string) {
+func (v *validator) host(path, host string) {
 	if len(host) > maxHost {
 		v.add(path, "%d bytes: a host has at most %d", len(host), maxHost)
 	}
 }
 
-func (v *verdict) ports(p Ports) {
+func (v *validator) ports(p Ports) {
 	seen := map[int]string{}
 	for _, port := range []struct {
 		path  string
 		value int
 	}{{"ports.rpc", p.RPC}, {"ports.gossip", p.Gossip}, {"ports.admin", p.Admin}} {
-		within(v, port.path, port.value, 0, 65535)
+		checkRange(v, port.path, port.value, 0, 65535)
 		if other := seen[port.value]; other != "" {
 			v.add(port.path, "%d is already %s", port.value, other)
 		}
@@ -210,7 +210,7 @@ func (v *verdict) ports(p Ports) {
 	}
 }
 
-func (v *verdict) joins(path string, addrs []string) {
+func (v *validator) dialAddrs(path string, addrs []string) {
 	for _, addr := range addrs {
 		if err := checkHostPort(addr, false); err != nil {
 			v.add(path, "%v", err)
@@ -218,7 +218,7 @@ func (v *verdict) joins(path string, addrs []string) {
 	}
 }
 
-func (v *verdict) gossipKey(path, key, filePath, file string) {
+func (v *validator) gossipKey(path, key, filePath, file string) {
 	switch {
 	case key == "" && file == "":
 		v.add(path, "required, here or as %s: make one with `logd keygen`", filePath)
@@ -231,7 +231,7 @@ func (v *verdict) gossipKey(path, key, filePath, file string) {
 	}
 }
 
-func (v *verdict) tls(path string, t TLS, required bool) {
+func (v *validator) tls(path string, t TLS, required bool) {
 	if t.IsZero() && !required {
 		return
 	}
@@ -244,7 +244,7 @@ func (v *verdict) tls(path string, t TLS, required bool) {
 // and the last one must be 0.
 const maxSocketPath = len(syscall.RawSockaddrUnix{}.Path) - 1
 
-func (v *verdict) listener(l Listener) {
+func (v *validator) listener(l Listener) {
 	const path = "listener.address"
 	v.tls("listener.tls", l.TLS, false)
 	if l.Topic != "" {
@@ -271,7 +271,7 @@ func (v *verdict) listener(l Listener) {
 	}
 }
 
-func (v *verdict) bind(path, addr string) {
+func (v *validator) bind(path, addr string) {
 	if v.required(path, addr) {
 		if err := checkHostPort(addr, true); err != nil {
 			v.add(path, "%v", err)
@@ -279,26 +279,26 @@ func (v *verdict) bind(path, addr string) {
 	}
 }
 
-func (v *verdict) logging(level, format string) {
+func (v *validator) logging(level, format string) {
 	if hclog.LevelFromString(level) == hclog.NoLevel {
 		v.add("log_level", "%q: one of trace, debug, info, warn, error, off", level)
 	}
 	v.oneOf("log_format", format, "text", "json")
 }
 
-func (v *verdict) oneOf(path, value string, allowed ...string) {
+func (v *validator) oneOf(path, value string, allowed ...string) {
 	if !slices.Contains(allowed, value) {
 		v.add(path, "%q: must be %s", value, strings.Join(allowed, " or "))
 	}
 }
 
-// within reports a value outside [least, most].
-func within[T cmp.Ordered](v *verdict, path string, value, least, most T) {
+// checkRange reports a value outside [least, most].
+func checkRange[T cmp.Ordered](v *validator, path string, value, least, most T) {
 	if value < least || value > most {
-		said := fmt.Sprint(value)
-		if beyond := v.origins[path].beyond; beyond != nil {
-			said = beyond.written
+		text := fmt.Sprint(value)
+		if overflow := v.origins[path].overflow; overflow != nil {
+			text = overflow.written
 		}
-		v.add(path, "%s is out of range: %v to %v", said, least, most)
+		v.add(path, "%s is out of range: %v to %v", text, least, most)
 	}
 }

@@ -39,47 +39,47 @@ func TestValidateNode(t *testing.T) {
 		change func(*config.Node)
 		path   string // the setting that the only problem names
 	}{
-		"no data directory":           {func(c *config.Node) { c.DataDir = "" }, "data_dir"},
-		"slash in name":               {func(c *config.Node) { c.Name = "a/b" }, "name"},
-		"space in cluster":            {func(c *config.Node) { c.Cluster = "a b" }, "cluster"},
-		"bind with port":              {func(c *config.Node) { c.BindAddr = "10.0.0.1:8400" }, "bind_addr"},
-		"advertise unspecified":       {func(c *config.Node) { c.AdvertiseAddr = "::" }, "advertise_addr"},
-		"bind a name with no end":     {func(c *config.Node) { c.BindAddr = strings.Repeat("a.", 127) }, "bind_addr"},
-		"advertise a name of 254":     {func(c *config.Node) { c.AdvertiseAddr = strings.Repeat("a", 254) }, "advertise_addr"},
-		"advertise with port":         {func(c *config.Node) { c.AdvertiseAddr = "db-0:8400" }, "advertise_addr"},
-		"two ports the same":          {func(c *config.Node) { c.Ports.Admin = c.Ports.RPC }, "ports.admin"},
-		"endpoint without a scheme":   {func(c *config.Node) { c.Telemetry.OTLPEndpoint = "127.0.0.1:4317" }, "telemetry.otlp_endpoint"},
-		"sampling more than all":      {func(c *config.Node) { c.Telemetry.SampleRatio = 1.5 }, "telemetry.sample_ratio"},
-		"negative port":               {func(c *config.Node) { c.Ports.Gossip = -1 }, "ports.gossip"},
-		"no address to join":          {func(c *config.Node) { c.BootstrapExpect = 0 }, "bootstrap_expect"},
-		"join address":                {func(c *config.Node) { c.RetryJoin = []string{"a:b"} }, "retry_join"},
-		"join without a port":         {func(c *config.Node) { c.RetryJoin = []string{"logd-0"} }, "retry_join"},
-		"empty join address":          {func(c *config.Node) { c.RetryJoin = []string{""} }, "retry_join"},
-		"no gossip key":               {func(c *config.Node) { c.GossipKey = "" }, "gossip_key"},
-		"short gossip key":            {func(c *config.Node) { c.GossipKey = "c2hvcnQ=" }, "gossip_key"},
-		"gossip key of 16 bytes":      {func(c *config.Node) { c.GossipKey = base64.StdEncoding.EncodeToString(make([]byte, 16)) }, "gossip_key"},
-		"two gossip keys":             {func(c *config.Node) { c.GossipKeyFile = "/k" }, "gossip_key_file"},
-		"no key file":                 {func(c *config.Node) { c.TLS.KeyFile = "" }, "tls.key_file"},
-		"a model without a policy":    {func(c *config.Node) { c.ACL.Model = "m" }, "acl.policy"},
-		"heartbeat too short":         {func(c *config.Node) { c.Raft.HeartbeatTimeout = time.Millisecond }, "raft.heartbeat_timeout"},
-		"record larger than allowed":  {func(c *config.Node) { c.Log.MaxRecordSize = config.MiB }, "log.max_record_size"},
-		"tiny reserve":                {func(c *config.Node) { c.Log.Reserve = config.KiB }, "log.reserve"},
-		"negative reserve":            {func(c *config.Node) { c.Log.Reserve = -1 }, "log.reserve"},
-		"scrub that never ends":       {func(c *config.Node) { c.Log.ScrubRate = config.KiB }, "log.scrub_rate"},
-		"negative scrub rate":         {func(c *config.Node) { c.Log.ScrubRate = -1 }, "log.scrub_rate"},
-		"negative segment":            {func(c *config.Node) { c.Log.SegmentSize = -1 }, "log.segment_size"},
-		"announcing too often":        {func(c *config.Node) { c.Raft.AnnounceInterval = time.Millisecond }, "raft.announce_interval"},
-		"negative announcing":         {func(c *config.Node) { c.Raft.AnnounceInterval = -1 }, "raft.announce_interval"},
-		"age below what clocks err":   {func(c *config.Node) { c.Retain.Age = 59 * time.Second }, "retain.age"},
-		"negative age":                {func(c *config.Node) { c.Retain.Age = -time.Hour }, "retain.age"},
-		"age of centuries":            {func(c *config.Node) { c.Retain.Age = 200 * 365 * 24 * time.Hour }, "retain.age"},
-		"three segments retained":     {func(c *config.Node) { c.Retain.Size = 3 * c.Log.SegmentSize }, "retain.size"},
-		"negative size retained":      {func(c *config.Node) { c.Retain.Size = -1 }, "retain.size"},
-		"less than a record a second": {func(c *config.Node) { c.Limits.ProduceRate = config.MiB - 1 }, "limits.produce_rate"},
-		"negative rate":               {func(c *config.Node) { c.Limits.ConsumeRate = -1 }, "limits.consume_rate"},
-		"hardly a request":            {func(c *config.Node) { c.Limits.RequestRate = 1 }, "limits.request_rate"},
-		"log level":                   {func(c *config.Node) { c.LogLevel = "loud" }, "log_level"},
-		"log format":                  {func(c *config.Node) { c.LogFormat = "xml" }, "log_format"},
+		"no data directory":          {func(c *config.Node) { c.DataDir = "" }, "data_dir"},
+		"slash in name":              {func(c *config.Node) { c.Name = "a/b" }, "name"},
+		"space in cluster":           {func(c *config.Node) { c.Cluster = "a b" }, "cluster"},
+		"bind with port":             {func(c *config.Node) { c.BindAddr = "10.0.0.1:8400" }, "bind_addr"},
+		"advertise unspecified":      {func(c *config.Node) { c.AdvertiseAddr = "::" }, "advertise_addr"},
+		"bind name too long":         {func(c *config.Node) { c.BindAddr = strings.Repeat("a.", 127) }, "bind_addr"},
+		"advertised name too long":   {func(c *config.Node) { c.AdvertiseAddr = strings.Repeat("a", 254) }, "advertise_addr"},
+		"advertise with port":        {func(c *config.Node) { c.AdvertiseAddr = "db-0:8400" }, "advertise_addr"},
+		"two ports the same":         {func(c *config.Node) { c.Ports.Admin = c.Ports.RPC }, "ports.admin"},
+		"endpoint without a scheme":  {func(c *config.Node) { c.Telemetry.OTLPEndpoint = "127.0.0.1:4317" }, "telemetry.otlp_endpoint"},
+		"sample ratio above 1":       {func(c *config.Node) { c.Telemetry.SampleRatio = 1.5 }, "telemetry.sample_ratio"},
+		"negative port":              {func(c *config.Node) { c.Ports.Gossip = -1 }, "ports.gossip"},
+		"no address to join":         {func(c *config.Node) { c.BootstrapExpect = 0 }, "bootstrap_expect"},
+		"join address":               {func(c *config.Node) { c.RetryJoin = []string{"a:b"} }, "retry_join"},
+		"join without a port":        {func(c *config.Node) { c.RetryJoin = []string{"logd-0"} }, "retry_join"},
+		"empty join address":         {func(c *config.Node) { c.RetryJoin = []string{""} }, "retry_join"},
+		"no gossip key":              {func(c *config.Node) { c.GossipKey = "" }, "gossip_key"},
+		"short gossip key":           {func(c *config.Node) { c.GossipKey = "c2hvcnQ=" }, "gossip_key"},
+		"gossip key of 16 bytes":     {func(c *config.Node) { c.GossipKey = base64.StdEncoding.EncodeToString(make([]byte, 16)) }, "gossip_key"},
+		"two gossip keys":            {func(c *config.Node) { c.GossipKeyFile = "/k" }, "gossip_key_file"},
+		"no key file":                {func(c *config.Node) { c.TLS.KeyFile = "" }, "tls.key_file"},
+		"a model without a policy":   {func(c *config.Node) { c.ACL.Model = "m" }, "acl.policy"},
+		"heartbeat too short":        {func(c *config.Node) { c.Raft.HeartbeatTimeout = time.Millisecond }, "raft.heartbeat_timeout"},
+		"record larger than allowed": {func(c *config.Node) { c.Log.MaxRecordSize = config.MiB }, "log.max_record_size"},
+		"tiny reserve":               {func(c *config.Node) { c.Log.Reserve = config.KiB }, "log.reserve"},
+		"negative reserve":           {func(c *config.Node) { c.Log.Reserve = -1 }, "log.reserve"},
+		"scrub rate too low":         {func(c *config.Node) { c.Log.ScrubRate = config.KiB }, "log.scrub_rate"},
+		"negative scrub rate":        {func(c *config.Node) { c.Log.ScrubRate = -1 }, "log.scrub_rate"},
+		"negative segment":           {func(c *config.Node) { c.Log.SegmentSize = -1 }, "log.segment_size"},
+		"announcing too often":       {func(c *config.Node) { c.Raft.AnnounceInterval = time.Millisecond }, "raft.announce_interval"},
+		"negative announce interval": {func(c *config.Node) { c.Raft.AnnounceInterval = -1 }, "raft.announce_interval"},
+		"age below a minute":         {func(c *config.Node) { c.Retain.Age = 59 * time.Second }, "retain.age"},
+		"negative age":               {func(c *config.Node) { c.Retain.Age = -time.Hour }, "retain.age"},
+		"age of centuries":           {func(c *config.Node) { c.Retain.Age = 200 * 365 * 24 * time.Hour }, "retain.age"},
+		"three segments retained":    {func(c *config.Node) { c.Retain.Size = 3 * c.Log.SegmentSize }, "retain.size"},
+		"negative size retained":     {func(c *config.Node) { c.Retain.Size = -1 }, "retain.size"},
+		"produce rate too low":       {func(c *config.Node) { c.Limits.ProduceRate = config.MiB - 1 }, "limits.produce_rate"},
+		"negative rate":              {func(c *config.Node) { c.Limits.ConsumeRate = -1 }, "limits.consume_rate"},
+		"request rate too low":       {func(c *config.Node) { c.Limits.RequestRate = 1 }, "limits.request_rate"},
+		"log level":                  {func(c *config.Node) { c.LogLevel = "loud" }, "log_level"},
+		"log format":                 {func(c *config.Node) { c.LogFormat = "xml" }, "log_format"},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
@@ -101,14 +101,14 @@ func TestValidateProxy(t *testing.T) {
 		"plaintext on all interfaces": {func(c *config.Proxy) { c.Listener.Address = "0.0.0.0:8410" }, "listener.address"},
 		"plaintext without a host":    {func(c *config.Proxy) { c.Listener.Address = ":8410" }, "listener.address"},
 		"plaintext on IPv6 any":       {func(c *config.Proxy) { c.Listener.Address = "[::]:8410" }, "listener.address"},
-		"plaintext on a private one":  {func(c *config.Proxy) { c.Listener.Address = "10.1.2.3:8410" }, "listener.address"},
+		"plaintext on a private IP":   {func(c *config.Proxy) { c.Listener.Address = "10.1.2.3:8410" }, "listener.address"},
 		"plaintext on a name":         {func(c *config.Proxy) { c.Listener.Address = "sidecar:8410" }, "listener.address"},
 		"relative socket":             {func(c *config.Proxy) { c.Listener.Address = "unix://sock" }, "listener.address"},
 		"no listener port":            {func(c *config.Proxy) { c.Listener.Address = "127.0.0.1" }, "listener.address"},
-		"half a listener tls":         {func(c *config.Proxy) { c.Listener.TLS = config.TLS{CAFile: "a", CertFile: "b"} }, "listener.tls.key_file"},
+		"listener tls without a key":  {func(c *config.Proxy) { c.Listener.TLS = config.TLS{CAFile: "a", CertFile: "b"} }, "listener.tls.key_file"},
 		"no upstream key":             {func(c *config.Proxy) { c.Upstream.TLS.KeyFile = "" }, "upstream.tls.key_file"},
 		"no address to join":          {func(c *config.Proxy) { c.Gossip.RetryJoin = nil }, "gossip.retry_join"},
-		"advertise a name of 254":     {func(c *config.Proxy) { c.Gossip.AdvertiseAddress = strings.Repeat("a", 254) }, "gossip.advertise_address"},
+		"advertised name too long":    {func(c *config.Proxy) { c.Gossip.AdvertiseAddress = strings.Repeat("a", 254) }, "gossip.advertise_address"},
 		"no gossip key":               {func(c *config.Proxy) { c.Gossip.Key = "" }, "gossip.key"},
 		"unknown discovery":           {func(c *config.Proxy) { c.Discovery = []config.Discovery{{Kind: "consul"}} }, "discovery.consul"},
 		"static without nodes":        {func(c *config.Proxy) { c.Discovery = []config.Discovery{{Kind: "static"}} }, "discovery.static.nodes"},
@@ -160,56 +160,56 @@ func TestListenersThatAreAllowed(t *testing.T) {
 }
 
 func TestValidateSources(t *testing.T) {
-	zoo := config.Discovery{Kind: "zookeeper", Servers: []string{"zk1:2181"}, Path: "/discovery/prod/logd"}
+	zk := config.Discovery{Kind: "zookeeper", Servers: []string{"zk1:2181"}, Path: "/discovery/prod/logd"}
 	dns := config.Discovery{Kind: "dns", Name: "logd.default.svc", Port: 8400}
 	srv := config.Discovery{Kind: "dns", Name: "_logd._tcp.logd.default.svc.", SRV: true, Interval: time.Minute}
 	serf := config.Discovery{Kind: "serf"}
 	tests := map[string]struct {
-		of     config.Discovery
+		base   config.Discovery
 		change func(*config.Discovery)
 		path   string // the setting that the problem names; "": the configuration is valid
 	}{
-		"zookeeper":                {zoo, func(*config.Discovery) {}, ""},
-		"zookeeper with a user":    {zoo, func(d *config.Discovery) { d.User, d.PasswordFile = "logd", "/k" }, ""},
-		"no servers":               {zoo, func(d *config.Discovery) { d.Servers = nil }, "discovery.zookeeper.servers"},
-		"a chroot":                 {zoo, func(d *config.Discovery) { d.Servers = []string{"zk1:2181/app"} }, "discovery.zookeeper.servers"},
-		"a server without a port":  {zoo, func(d *config.Discovery) { d.Servers = []string{"zk1"} }, "discovery.zookeeper.servers"},
-		"no path":                  {zoo, func(d *config.Discovery) { d.Path = "" }, "discovery.zookeeper.path"},
-		"the root":                 {zoo, func(d *config.Discovery) { d.Path = "/" }, "discovery.zookeeper.path"},
-		"a relative path":          {zoo, func(d *config.Discovery) { d.Path = "discovery" }, "discovery.zookeeper.path"},
-		"a path that ends in /":    {zoo, func(d *config.Discovery) { d.Path = "/discovery/" }, "discovery.zookeeper.path"},
-		"a path with ..":           {zoo, func(d *config.Discovery) { d.Path = "/a/../b" }, "discovery.zookeeper.path"},
-		"a path of 1025":           {zoo, func(d *config.Discovery) { d.Path = "/" + strings.Repeat("a", 1024) }, "discovery.zookeeper.path"},
-		"a password alone":         {zoo, func(d *config.Discovery) { d.Password = "p" }, "discovery.zookeeper.user"},
-		"a user alone":             {zoo, func(d *config.Discovery) { d.User = "u" }, "discovery.zookeeper.password"},
-		"two passwords":            {zoo, func(d *config.Discovery) { d.User, d.Password, d.PasswordFile = "u", "p", "/p" }, "discovery.zookeeper.password_file"},
-		"a user with a colon":      {zoo, func(d *config.Discovery) { d.User, d.Password = "u:v", "p" }, "discovery.zookeeper.user"},
-		"a hasty session":          {zoo, func(d *config.Discovery) { d.SessionTimeout = time.Millisecond }, "discovery.zookeeper.session_timeout"},
-		"half a tls":               {zoo, func(d *config.Discovery) { d.TLS = config.TLS{CAFile: "a", CertFile: "b"} }, "discovery.zookeeper.tls.key_file"},
-		"zookeeper with a port":    {zoo, func(d *config.Discovery) { d.Port = 1 }, "discovery.zookeeper.port"},
-		"dns":                      {dns, func(*config.Discovery) {}, ""},
-		"srv":                      {srv, func(*config.Discovery) {}, ""},
-		"no name":                  {dns, func(d *config.Discovery) { d.Name = "" }, "discovery.dns.name"},
-		"a name with a port":       {dns, func(d *config.Discovery) { d.Name = "a:8400" }, "discovery.dns.name"},
-		"a name of dots":           {dns, func(d *config.Discovery) { d.Name = ".." }, "discovery.dns.name"},
-		"the root of all names":    {dns, func(d *config.Discovery) { d.Name = "." }, "discovery.dns.name"},
-		"a name with a hole":       {dns, func(d *config.Discovery) { d.Name = "a..b" }, "discovery.dns.name"},
-		"a label of 64":            {dns, func(d *config.Discovery) { d.Name = strings.Repeat("a", 64) + ".b" }, "discovery.dns.name"},
-		"a name of 254":            {dns, func(d *config.Discovery) { d.Name = strings.Repeat("aa.", 84) + "aa" }, "discovery.dns.name"},
-		"no port":                  {dns, func(d *config.Discovery) { d.Port = 0 }, "discovery.dns.port"},
-		"a port beyond":            {dns, func(d *config.Discovery) { d.Port = 65536 }, "discovery.dns.port"},
-		"srv with a port":          {srv, func(d *config.Discovery) { d.Port = 8400 }, "discovery.dns.port"},
-		"asked too often":          {dns, func(d *config.Discovery) { d.Interval = time.Millisecond }, "discovery.dns.interval"},
-		"dns with servers":         {dns, func(d *config.Discovery) { d.Servers = []string{"a:1"} }, "discovery.dns.servers"},
-		"dns with tls":             {dns, func(d *config.Discovery) { d.TLS.CAFile = "a" }, "discovery.dns.tls"},
-		"serf with an interval":    {serf, func(d *config.Discovery) { d.Interval = time.Second }, "discovery.serf.interval"},
-		"serf with zookeeper's":    {serf, func(d *config.Discovery) { d.Path = "/a" }, "discovery.serf.path"},
-		"serf with a static's":     {serf, func(d *config.Discovery) { d.Nodes = []string{"a:1"} }, "discovery.serf.nodes"},
-		"serf with srv, of course": {serf, func(d *config.Discovery) { d.SRV = true }, "discovery.serf.srv"},
+		"zookeeper":               {zk, func(*config.Discovery) {}, ""},
+		"zookeeper with a user":   {zk, func(d *config.Discovery) { d.User, d.PasswordFile = "logd", "/k" }, ""},
+		"no servers":              {zk, func(d *config.Discovery) { d.Servers = nil }, "discovery.zookeeper.servers"},
+		"a chroot":                {zk, func(d *config.Discovery) { d.Servers = []string{"zk1:2181/app"} }, "discovery.zookeeper.servers"},
+		"a server without a port": {zk, func(d *config.Discovery) { d.Servers = []string{"zk1"} }, "discovery.zookeeper.servers"},
+		"no path":                 {zk, func(d *config.Discovery) { d.Path = "" }, "discovery.zookeeper.path"},
+		"the root":                {zk, func(d *config.Discovery) { d.Path = "/" }, "discovery.zookeeper.path"},
+		"a relative path":         {zk, func(d *config.Discovery) { d.Path = "discovery" }, "discovery.zookeeper.path"},
+		"a path that ends in /":   {zk, func(d *config.Discovery) { d.Path = "/discovery/" }, "discovery.zookeeper.path"},
+		"a path with ..":          {zk, func(d *config.Discovery) { d.Path = "/a/../b" }, "discovery.zookeeper.path"},
+		"a path of 1025 bytes":    {zk, func(d *config.Discovery) { d.Path = "/" + strings.Repeat("a", 1024) }, "discovery.zookeeper.path"},
+		"a password alone":        {zk, func(d *config.Discovery) { d.Password = "p" }, "discovery.zookeeper.user"},
+		"a user alone":            {zk, func(d *config.Discovery) { d.User = "u" }, "discovery.zookeeper.password"},
+		"two passwords":           {zk, func(d *config.Discovery) { d.User, d.Password, d.PasswordFile = "u", "p", "/p" }, "discovery.zookeeper.password_file"},
+		"a user with a colon":     {zk, func(d *config.Discovery) { d.User, d.Password = "u:v", "p" }, "discovery.zookeeper.user"},
+		"a session too short":     {zk, func(d *config.Discovery) { d.SessionTimeout = time.Millisecond }, "discovery.zookeeper.session_timeout"},
+		"tls without a key":       {zk, func(d *config.Discovery) { d.TLS = config.TLS{CAFile: "a", CertFile: "b"} }, "discovery.zookeeper.tls.key_file"},
+		"zookeeper with a port":   {zk, func(d *config.Discovery) { d.Port = 1 }, "discovery.zookeeper.port"},
+		"dns":                     {dns, func(*config.Discovery) {}, ""},
+		"srv":                     {srv, func(*config.Discovery) {}, ""},
+		"no name":                 {dns, func(d *config.Discovery) { d.Name = "" }, "discovery.dns.name"},
+		"a name with a port":      {dns, func(d *config.Discovery) { d.Name = "a:8400" }, "discovery.dns.name"},
+		"a name of dots":          {dns, func(d *config.Discovery) { d.Name = ".." }, "discovery.dns.name"},
+		"the DNS root":            {dns, func(d *config.Discovery) { d.Name = "." }, "discovery.dns.name"},
+		"an empty label":          {dns, func(d *config.Discovery) { d.Name = "a..b" }, "discovery.dns.name"},
+		"a label of 64 bytes":     {dns, func(d *config.Discovery) { d.Name = strings.Repeat("a", 64) + ".b" }, "discovery.dns.name"},
+		"a name of 254 bytes":     {dns, func(d *config.Discovery) { d.Name = strings.Repeat("aa.", 84) + "aa" }, "discovery.dns.name"},
+		"no port":                 {dns, func(d *config.Discovery) { d.Port = 0 }, "discovery.dns.port"},
+		"a port above 65535":      {dns, func(d *config.Discovery) { d.Port = 65536 }, "discovery.dns.port"},
+		"srv with a port":         {srv, func(d *config.Discovery) { d.Port = 8400 }, "discovery.dns.port"},
+		"an interval too short":   {dns, func(d *config.Discovery) { d.Interval = time.Millisecond }, "discovery.dns.interval"},
+		"dns with servers":        {dns, func(d *config.Discovery) { d.Servers = []string{"a:1"} }, "discovery.dns.servers"},
+		"dns with tls":            {dns, func(d *config.Discovery) { d.TLS.CAFile = "a" }, "discovery.dns.tls"},
+		"serf with an interval":   {serf, func(d *config.Discovery) { d.Interval = time.Second }, "discovery.serf.interval"},
+		"serf with a path":        {serf, func(d *config.Discovery) { d.Path = "/a" }, "discovery.serf.path"},
+		"serf with nodes":         {serf, func(d *config.Discovery) { d.Nodes = []string{"a:1"} }, "discovery.serf.nodes"},
+		"serf with srv":           {serf, func(d *config.Discovery) { d.SRV = true }, "discovery.serf.srv"},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
-			c, d := validProxy(), tt.of
+			c, d := validProxy(), tt.base
 			tt.change(&d)
 			c.Discovery = []config.Discovery{d}
 			if tt.path == "" {
@@ -294,10 +294,10 @@ func TestGossipKeyFile(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, keys, 2)
 	require.Equal(t, byte(7), keys[1][0], "the order is kept")
-	for text, says := range map[string]string{"\n": "contains no key", testKey + "\nshort\n": "keygen"} {
+	for text, wantErr := range map[string]string{"\n": "contains no key", testKey + "\nshort\n": "keygen"} {
 		c.GossipKeyFile = write(t, t.TempDir(), "keys", text)
 		_, err = c.GossipKeys()
-		require.ErrorContains(t, err, says)
+		require.ErrorContains(t, err, wantErr)
 	}
 
 	require.NoError(t, os.Chmod(c.GossipKeyFile, 0o644))
