@@ -18,24 +18,24 @@ const (
 	proxies = `job=~"(.*/)?logproxy"`
 
 	// The error budget: one call in a thousand.
-	budget = "0.001"
+	errorBudget = "0.001"
 	// Codes that are not the caller's fault. Streams are left out, because they end when their client leaves
 	// and have their own alert.
-	ourFault = `code=~"Aborted|DataLoss|DeadlineExceeded|Internal|Unavailable|Unknown",` + unary
-	overload = `code="ResourceExhausted",` + unary
-	unary    = `method!~".*Stream|Watch"`
+	serverFault = `code=~"Aborted|DataLoss|DeadlineExceeded|Internal|Unavailable|Unknown",` + unary
+	overload    = `code="ResourceExhausted",` + unary
+	unary       = `method!~".*Stream|Watch"`
 )
 
-// failed returns an expression for the rate of unary calls that failed through no fault of their callers. `by` lists
-// the labels to group by, and `more` holds extra matchers for each selector. ResourceExhausted covers both an
+// failureRate returns an expression for the rate of unary calls that failed through no fault of their callers. `by`
+// lists the labels to group by, and `more` holds extra matchers for each selector. ResourceExhausted covers both an
 // overloaded proxy or node, which counts, and a client over its own rate limit, which does not. The second kind is
 // subtracted. Rates are estimates, so each proxy's difference is clamped at 0.
-func failed(by, more, window string) string {
+func failureRate(by, more, window string) string {
 	if by != "" {
 		by += ", "
 	}
 	return strings.NewReplacer("MORE", more, "WINDOW", window, "EACH", by+"instance", "BY", strings.TrimSuffix(by, ", ")).Replace(
-		`(sum by (BY) (rate(logproxy_requests_total{` + ourFault + `MORE}[WINDOW])) or 0 * sum by (BY) (rate(logproxy_requests_total{` + unary + `MORE}[WINDOW])))` +
+		`(sum by (BY) (rate(logproxy_requests_total{` + serverFault + `MORE}[WINDOW])) or 0 * sum by (BY) (rate(logproxy_requests_total{` + unary + `MORE}[WINDOW])))` +
 			` + (sum by (BY) (clamp_min(sum by (EACH) (rate(logproxy_requests_total{` + overload + `MORE}[WINDOW]))` +
 			` - (sum by (EACH) (rate(logproxy_requests_past_rate_total{` + unary + `MORE}[WINDOW])) or 0 * sum by (EACH) (rate(logproxy_requests_total{` + overload + `MORE}[WINDOW]))), 0))` +
 			` or 0 * sum by (BY) (rate(logproxy_requests_total{` + unary + `MORE}[WINDOW])))`)
@@ -44,7 +44,7 @@ func failed(by, more, window string) string {
 // Rules returns all groups of rules.
 func Rules() []Group {
 	return []Group{
-		{Name: "logd.records", Rules: records()},
+		{Name: "logd.records", Rules: recordingRules()},
 		{Name: "logd.alerts", Rules: nodeAlerts()},
 		{Name: "logd.shared.alerts", Rules: sharedAlerts()},
 		{Name: "logproxy.alerts", Rules: proxyAlerts()},
@@ -54,14 +54,14 @@ func Rules() []Group {
 
 func errorRatio(window string) string { return "job:logproxy_request_errors:ratio_rate" + window }
 
-func records() []Rule {
+func recordingRules() []Rule {
 	all := []Rule{
 		{Record: "job:logd_records:rate5m", Expr: `sum by (` + by + `) (rate(logd_replica_batch_records_sum[5m]))`},
 		{Record: "instance:logd_sync_seconds:p99_rate5m", Expr: `histogram_quantile(0.99, sum by (` + by + `, instance, le) (rate(logd_commitlog_sync_seconds_bucket[5m])))`},
 	}
 	for _, w := range []string{"5m", "30m", "1h", "6h"} {
 		total := fmt.Sprintf(`sum by (%s) (rate(logproxy_requests_total{%s}[%s]))`, by, unary, w)
-		all = append(all, Rule{Record: errorRatio(w), Expr: fmt.Sprintf("(%s) / %s", failed(by, "", w), total)})
+		all = append(all, Rule{Record: errorRatio(w), Expr: fmt.Sprintf("(%s) / %s", failureRate(by, "", w), total)})
 	}
 	return all
 }
@@ -258,8 +258,8 @@ func proxyAlerts() []Rule {
 		return strings.NewReplacer("M", metric, "BY", perProxy).Replace(
 			`(sum by (BY) (M) or 0 * sum by (BY) (logproxy_build_info)) == 0`)
 	}
-	burns := func(long, short, factor string) string {
-		return fmt.Sprintf("%s > %s * %s and %s > %s * %s", errorRatio(long), factor, budget, errorRatio(short), factor, budget)
+	burnRate := func(long, short, factor string) string {
+		return fmt.Sprintf("%s > %s * %s and %s > %s * %s", errorRatio(long), factor, errorBudget, errorRatio(short), factor, errorBudget)
 	}
 	return []Rule{
 		alert(warning, "LogproxyDown", "5m",
@@ -315,11 +315,11 @@ func proxyAlerts() []Rule {
 			"Streams of {{ $labels.job }} end with {{ $labels.code }}.",
 			"{{ $labels.method }} has kept failing for ten minutes, and its clients are not the cause."),
 		alert(critical, "LogproxyErrorsBurnFast", "2m",
-			burns("1h", "5m", "14.4"),
+			burnRate("1h", "5m", "14.4"),
 			"{{ $value | humanizePercentage }} of the calls through {{ $labels.job }} failed in the last hour.",
 			"At this rate, the monthly error budget of 0.1 % lasts two days."),
 		alert(warning, "LogproxyErrorsBurnSlowly", "15m",
-			burns("6h", "30m", "6"),
+			burnRate("6h", "30m", "6"),
 			"{{ $value | humanizePercentage }} of the calls through {{ $labels.job }} failed in the last six hours.",
 			"At this rate, the monthly error budget of 0.1 % lasts five days."),
 	}

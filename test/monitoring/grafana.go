@@ -146,9 +146,9 @@ func newDashboard(uid, title, description, build string, rows []row) Dashboard {
 	}
 	d.Templating.List = []variable{
 		{Name: "datasource", Label: "Data source", Type: "datasource", Query: "prometheus", Refresh: 1, Current: map[string]any{"text": "", "value": ""}},
-		values("cluster", "Cluster", "label_values("+build+", cluster)"),
-		values("job", "Job", `label_values(`+build+`{cluster=~"$cluster"}, job)`),
-		values("instance", "Instance", `label_values(`+build+`{cluster=~"$cluster",job=~"$job"}, instance)`),
+		labelVariable("cluster", "Cluster", "label_values("+build+", cluster)"),
+		labelVariable("job", "Job", `label_values(`+build+`{cluster=~"$cluster"}, job)`),
+		labelVariable("instance", "Instance", `label_values(`+build+`{cluster=~"$cluster",job=~"$job"}, instance)`),
 	}
 	id, y := 0, 0
 	place := func(p Panel, x int) {
@@ -158,18 +158,18 @@ func newDashboard(uid, title, description, build string, rows []row) Dashboard {
 		d.Panels = append(d.Panels, p)
 	}
 	for _, r := range rows {
-		shut := false
-		place(Panel{Type: "row", Title: r.title, GridPos: gridPos{H: 1, W: width}, Collapsed: &shut, Panels: []Panel{}}, 0)
+		collapsed := false
+		place(Panel{Type: "row", Title: r.title, GridPos: gridPos{H: 1, W: width}, Collapsed: &collapsed, Panels: []Panel{}}, 0)
 		y++
-		x, high := 0, 0
+		x, height := 0, 0
 		for _, p := range r.panels {
 			if x+p.GridPos.W > width {
-				x, y, high = 0, y+high, 0
+				x, y, height = 0, y+height, 0
 			}
 			place(p, x)
-			x, high = x+p.GridPos.W, max(high, p.GridPos.H)
+			x, height = x+p.GridPos.W, max(height, p.GridPos.H)
 		}
-		y += high
+		y += height
 	}
 	return d
 }
@@ -177,9 +177,9 @@ func newDashboard(uid, title, description, build string, rows []row) Dashboard {
 // width of a dashboard, in Grafana's columns.
 const width = 24
 
-// values returns a dashboard variable that offers the values of a label. Its option "All" also matches series without
-// the label.
-func values(name, label, query string) variable {
+// labelVariable returns a dashboard variable that offers the values of a label. Its option "All" also matches series
+// without the label.
+func labelVariable(name, label, query string) variable {
 	return variable{
 		Name: name, Label: label, Type: "query", Datasource: &prometheus, Definition: query,
 		Query: variableQuery{Query: query, RefID: "values"}, Refresh: 2, Sort: 1, Multi: true, IncludeAll: true, AllValue: ".*",
@@ -246,8 +246,8 @@ func stat(title, unit, description, expr string, colors ...any) Panel {
 	return p
 }
 
-// names returns a stat panel that shows its legends.
-func names(title, description string, queries ...query) Panel {
+// legendStat returns a stat panel that shows its legends.
+func legendStat(title, description string, queries ...query) Panel {
 	p := stat(title, "none", description, "")
 	p.GridPos = gridPos{H: 8, W: 8}
 	p.Targets = targets(queries, true)

@@ -22,33 +22,33 @@ type Metric struct {
 
 // The chapters of the page.
 const (
-	ofNodes   = "Nodes"
-	ofProxies = "Proxies"
-	ofBoth    = "Nodes and proxies"
-	ofMirrors = "Mirrors"
+	nodeChapter   = "Nodes"
+	proxyChapter  = "Proxies"
+	sharedChapter = "Nodes and proxies"
+	mirrorChapter = "Mirrors"
 )
 
 var programsOf = map[string][]string{
-	ofNodes: {"logd"}, ofProxies: {"logproxy"}, ofBoth: {"logd", "logproxy"}, ofMirrors: {"logd"},
+	nodeChapter: {"logd"}, proxyChapter: {"logproxy"}, sharedChapter: {"logd", "logproxy"}, mirrorChapter: {"logd"},
 }
 
 // A section has the metrics of its chapter whose names match, except those of earlier sections.
 type section struct{ chapter, title, names string }
 
 var sections = []section{
-	{ofNodes, "Replication", `^logd_(replica|peer)_`},
-	{ofNodes, "The Raft library", `^logd_raft_`},
-	{ofNodes, "Disk", `^logd_commitlog_`},
-	{ofNodes, "Topics", `^logd_topic`},
-	{ofNodes, "Cursors and queues", `^logd_consumer`},
-	{ofNodes, "Access", ``},
-	{ofProxies, "Produces and reads", `^logproxy_forward_`},
-	{ofProxies, "Routing", `^logproxy_(alien|discovery|hints|leader|route|upstream|watch)_`},
-	{ofProxies, "Clients", ``},
-	{ofBoth, "gRPC", `^grpc_`},
-	{ofBoth, "Gossip", `^logd_(gossip|serf)_`},
-	{ofBoth, "The process", ``},
-	{ofMirrors, "", ``},
+	{nodeChapter, "Replication", `^logd_(replica|peer)_`},
+	{nodeChapter, "The Raft library", `^logd_raft_`},
+	{nodeChapter, "Disk", `^logd_commitlog_`},
+	{nodeChapter, "Topics", `^logd_topic`},
+	{nodeChapter, "Cursors and queues", `^logd_consumer`},
+	{nodeChapter, "Access", ``},
+	{proxyChapter, "Produces and reads", `^logproxy_forward_`},
+	{proxyChapter, "Routing", `^logproxy_(alien|discovery|hints|leader|route|upstream|watch)_`},
+	{proxyChapter, "Clients", ``},
+	{sharedChapter, "gRPC", `^grpc_`},
+	{sharedChapter, "Gossip", `^logd_(gossip|serf)_`},
+	{sharedChapter, "The process", ``},
+	{mirrorChapter, "", ``},
 }
 
 // WriteMetrics returns the chapters of the page. A node's metric and the matching proxy metric share a line.
@@ -62,8 +62,8 @@ func WriteMetrics(all map[string]Metric) string {
 		m := all[name]
 		line, chapter := "- "+m.series(name), m.chapter(name)
 		twin := strings.Replace(name, "logd_", "logproxy_", 1)
-		if p := all[twin]; chapter == ofNodes && twin != name && p.Kind == m.Kind && p.Help == m.Help {
-			line, chapter, shared[twin] = line+", "+p.series(twin), ofBoth, true
+		if p := all[twin]; chapter == nodeChapter && twin != name && p.Kind == m.Kind && p.Help == m.Help {
+			line, chapter, shared[twin] = line+", "+p.series(twin), sharedChapter, true
 		}
 		if m.Kind != impliedKind(name) {
 			line += " (" + m.Kind + ")"
@@ -93,13 +93,13 @@ func WriteMetrics(all map[string]Metric) string {
 func (m Metric) chapter(name string) string {
 	switch {
 	case len(m.Programs) > 1:
-		return ofBoth
+		return sharedChapter
 	case m.Programs[0] == "logproxy":
-		return ofProxies
+		return proxyChapter
 	case strings.HasPrefix(name, "logd_mirror_"):
-		return ofMirrors
+		return mirrorChapter
 	}
-	return ofNodes
+	return nodeChapter
 }
 
 func (m Metric) series(name string) string {
@@ -136,7 +136,7 @@ func ReadMetrics(page string) (head string, all map[string]Metric, err error) {
 		}
 		parts := metricLine.FindStringSubmatch(line)
 		if parts == nil {
-			return "", nil, fmt.Errorf("%s: this line is no metric: %s", MetricsPage, line)
+			return "", nil, fmt.Errorf("%s: this line does not describe a metric: %s", MetricsPage, line)
 		}
 		names := metricSeries.FindAllStringSubmatch(parts[1], -1)
 		for _, series := range names {

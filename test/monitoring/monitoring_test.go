@@ -49,19 +49,19 @@ func metrics(t *testing.T) map[string]monitoring.Metric {
 	return all
 }
 
-// asked is one expression and the place where it is used.
-type asked struct{ place, expr string }
+// usedExpr is one expression and the place where it is used.
+type usedExpr struct{ place, expr string }
 
-func expressions() (all []asked) {
+func expressions() (all []usedExpr) {
 	for _, g := range monitoring.Rules() {
 		for _, r := range g.Rules {
-			all = append(all, asked{g.Name + ": " + r.Alert + r.Record, r.Expr})
+			all = append(all, usedExpr{g.Name + ": " + r.Alert + r.Record, r.Expr})
 		}
 	}
 	for _, d := range []monitoring.Dashboard{monitoring.Node(), monitoring.Proxy()} {
 		for _, p := range d.Panels {
 			for _, target := range p.Targets {
-				all = append(all, asked{d.Title + ": " + p.Title, target.Expr})
+				all = append(all, usedExpr{d.Title + ": " + p.Title, target.Expr})
 			}
 		}
 	}
@@ -69,10 +69,10 @@ func expressions() (all []asked) {
 }
 
 // The labels that a scrape adds to every series.
-var ofTheScrape = []string{"job", "instance", "cluster", "namespace"}
+var scrapeLabels = []string{"job", "instance", "cluster", "namespace"}
 
 // The words of PromQL that the expressions use.
-var ofPromQL = strings.Fields(`sum clamp_min max min count rate increase histogram_quantile min_over_time max_over_time predict_linear
+var promQLWords = strings.Fields(`sum clamp_min max min count rate increase histogram_quantile min_over_time max_over_time predict_linear
 	absent changes time vector floor and or unless on group_right by`)
 
 func TestEveryMetricAndLabelExists(t *testing.T) {
@@ -86,9 +86,9 @@ func TestEveryMetricAndLabelExists(t *testing.T) {
 	for _, a := range expressions() {
 		selectors := monitoring.Selectors(a.expr)
 		require.NotEmpty(t, selectors, "%s: no metric in %s", a.place, a.expr)
-		grouped := append([]string{"le"}, ofTheScrape...)
+		grouped := append([]string{"le"}, scrapeLabels...)
 		for _, s := range selectors {
-			labels := slices.Clone(ofTheScrape)
+			labels := slices.Clone(scrapeLabels)
 			switch {
 			case s.Metric == "up" || strings.HasPrefix(s.Metric, "go_") || strings.HasPrefix(s.Metric, "process_") || recorded[s.Metric]:
 			default:
@@ -104,7 +104,7 @@ func TestEveryMetricAndLabelExists(t *testing.T) {
 					}
 					require.Contains(t, []string{"histogram", "summary"}, known[name].Kind, "%s: there is no %s", a.place, s.Metric)
 				} else {
-					require.Contains(t, []string{"gauge", "counter"}, known[name].Kind, "%s: %s has no value of its own", a.place, name)
+					require.Contains(t, []string{"gauge", "counter"}, known[name].Kind, "%s: %s needs a suffix, since it is neither a gauge nor a counter", a.place, name)
 				}
 				m := known[name]
 				if strings.HasPrefix(a.place, "logproxy: ") {
@@ -114,20 +114,20 @@ func TestEveryMetricAndLabelExists(t *testing.T) {
 					require.Contains(t, m.Programs, "logd", "%s: a node has no %s", a.place, name)
 				}
 				if m.Kind == "counter" {
-					require.Regexp(t, `(rate|increase)\(`+name, a.expr, "%s: a counter is shown by its growth", a.place)
+					require.Regexp(t, `(rate|increase)\(`+name, a.expr, "%s: a counter needs rate or increase", a.place)
 				}
 				labels = append(labels, m.Labels...)
 			}
 			for _, l := range s.Labels() {
-				require.Contains(t, labels, l, "%s: a label that %s has not", a.place, s.Metric)
+				require.Contains(t, labels, l, "%s: %s lacks this label", a.place, s.Metric)
 			}
 			grouped = append(grouped, labels...)
 		}
 		for _, l := range monitoring.Groupings(a.expr) {
-			require.Contains(t, grouped, l, "%s: a label that no metric of %s has", a.place, a.expr)
+			require.Contains(t, grouped, l, "%s: no metric of %s has this label", a.place, a.expr)
 		}
 		for _, w := range monitoring.Words(a.expr) {
-			require.Contains(t, ofPromQL, w, "%s: neither a metric nor a function in %s", a.place, a.expr)
+			require.Contains(t, promQLWords, w, "%s: neither a metric nor a function in %s", a.place, a.expr)
 		}
 	}
 }
@@ -169,7 +169,7 @@ func alerts() []monitoring.Rule {
 // The annotations of an alert say what it means, and its section says what to do.
 func TestEveryAlertHasItsSection(t *testing.T) {
 	page := read(t, monitoring.Runbook)
-	there := headings(t, monitoring.Runbook)
+	anchors := headings(t, monitoring.Runbook)
 	var names []string
 	for _, r := range alerts() {
 		names = append(names, r.Alert)
@@ -178,19 +178,19 @@ func TestEveryAlertHasItsSection(t *testing.T) {
 		require.NotEmpty(t, r.Annotations.Description, r.Alert)
 		base, at, ok := strings.Cut(r.Annotations.RunbookURL, "#")
 		require.True(t, ok && strings.HasSuffix(base, "/"+monitoring.Runbook), r.Annotations.RunbookURL)
-		require.Contains(t, there, at, "%s has no section of its own", r.Alert)
+		require.Contains(t, anchors, at, "%s has no section of its own", r.Alert)
 		_, section, _ := strings.Cut(page, "\n### "+r.Alert+"\n")
 		section, _, _ = strings.Cut(section, "\n#")
 		require.NotEmpty(t, strings.TrimSpace(section), "%s: its section does not say what to do", r.Alert)
 	}
 	slices.Sort(names)
-	require.Equal(t, names, slices.Compact(slices.Clone(names)), "a name is given twice")
+	require.Equal(t, names, slices.Compact(slices.Clone(names)), "two alerts have the same name")
 	for _, m := range regexp.MustCompile(`(?m)^### (\w+)$`).FindAllStringSubmatch(page, -1) {
 		require.Contains(t, names, m[1], "%s has a section of an alert that is gone", monitoring.Runbook)
 	}
 }
 
-func TestLinksOfThePageLeadSomewhere(t *testing.T) {
+func TestRunbookLinksResolve(t *testing.T) {
 	for _, m := range link.FindAllStringSubmatch(read(t, monitoring.Runbook), -1) {
 		target := monitoring.Runbook
 		if m[1] != "" {
@@ -245,14 +245,14 @@ func TestEveryAlertIsTested(t *testing.T) {
 // firing is the query with which a test of the rules lists the firing alerts.
 const firing = `count by (alertname) (ALERTS{alertstate="firing"})`
 
-func TestDashboardsAreWhole(t *testing.T) {
+func TestDashboardsAreWellFormed(t *testing.T) {
 	for _, d := range []monitoring.Dashboard{monitoring.Node(), monitoring.Proxy()} {
 		require.NotEmpty(t, d.UID)
 		ids, titles := map[int]bool{}, map[string]bool{}
 		taken := map[[2]int]string{}
 		row := ""
 		for _, p := range d.Panels {
-			require.False(t, ids[p.ID], "%s: an id twice", p.Title)
+			require.False(t, ids[p.ID], "%s: duplicate panel id", p.Title)
 			ids[p.ID] = true
 			if p.Type == "row" {
 				row = p.Title
@@ -260,14 +260,14 @@ func TestDashboardsAreWhole(t *testing.T) {
 			}
 			require.False(t, titles[row+"/"+p.Title], "%s twice in %s", p.Title, row)
 			titles[row+"/"+p.Title] = true
-			require.Contains(t, []string{"stat", "timeseries"}, p.Type, "what Grafana has without a plugin")
+			require.Contains(t, []string{"stat", "timeseries"}, p.Type, "the panel type must not need a Grafana plugin")
 			require.NotEmpty(t, p.Description, p.Title)
 			require.NotEmpty(t, p.FieldConfig.Defaults.Unit, p.Title)
 			require.LessOrEqual(t, p.GridPos.X+p.GridPos.W, 24, p.Title)
 			for x := range p.GridPos.W {
 				for y := range p.GridPos.H {
 					at := [2]int{p.GridPos.X + x, p.GridPos.Y + y}
-					require.Empty(t, taken[at], "%s lies on it", p.Title)
+					require.Empty(t, taken[at], "%s overlaps this panel", p.Title)
 					taken[at] = p.Title
 				}
 			}
@@ -276,7 +276,7 @@ func TestDashboardsAreWhole(t *testing.T) {
 				require.Equal(t, "${datasource}", target.Datasource.UID, p.Title)
 				require.NotContains(t, target.Expr, "@", p.Title)
 				for _, s := range monitoring.Selectors(target.Expr) {
-					require.Contains(t, s.Matchers, `cluster=~"$cluster",job=~"$job",instance=~"$instance"}`, "%s: %s is not of the chosen", p.Title, s)
+					require.Contains(t, s.Matchers, `cluster=~"$cluster",job=~"$job",instance=~"$instance"}`, "%s: %s does not filter by the dashboard's variables", p.Title, s)
 				}
 				if !strings.Contains(target.Expr, " by ") && p.Type == "timeseries" {
 					require.NotEmpty(t, target.LegendFormat, p.Title)
@@ -293,8 +293,8 @@ func TestDashboardsAreJSON(t *testing.T) {
 		var d map[string]any
 		require.NoError(t, json.Unmarshal([]byte(read(t, path)), &d))
 		require.Subset(t, slices.Collect(maps.Keys(d)), []string{"uid", "title", "schemaVersion", "panels", "templating", "time"})
-		require.NotContains(t, d, "id", "that is the server's")
-		require.NotContains(t, d, "__inputs", "it is imported by hand and provisioned alike")
+		require.NotContains(t, d, "id", "Grafana assigns the id")
+		require.NotContains(t, d, "__inputs", "the file must work for both manual import and provisioning")
 		uids[d["uid"].(string)] = true
 	}
 	require.Len(t, uids, 2)

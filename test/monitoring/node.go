@@ -1,10 +1,10 @@
 package monitoring
 
 const (
-	perNode     = "{{instance}}"
-	listed      = "Only the topics in `topics { metrics }`."
-	named       = " It shows at most 50 consumers, including those in trouble."
-	perConsumer = "{{topic}}: {{kind}} {{consumer}}"
+	perNode            = "{{instance}}"
+	listedTopicsNote   = "Only the topics in `topics { metrics }`."
+	namedConsumersNote = " It shows at most 50 consumers, including those in trouble."
+	perConsumer        = "{{topic}}: {{kind}} {{consumer}}"
 )
 
 // Node returns the dashboard of logd.
@@ -105,37 +105,37 @@ func Node() Dashboard {
 			graph("Disk pinned by topics", "bytes", "The space that `retain` cannot free because of topics with an age of their own, and the space that the log may take.",
 				query{`logd_topics_pinned_bytes{@}`, "pinned " + perNode},
 				query{`logd_topics_room_bytes{@}`, "room " + perNode}),
-			graph("Records by topic", "cps", listed,
+			graph("Records by topic", "cps", listedTopicsNote,
 				query{`max by (topic) (rate(logd_topic_records_total{@}[$__rate_interval]))`, "{{topic}}"}),
-			graph("Written by topic", "Bps", listed,
+			graph("Written by topic", "Bps", listedTopicsNote,
 				query{`max by (topic) (rate(logd_topic_written_bytes_total{@}[$__rate_interval]))`, "{{topic}}"}),
-			graph("Size by topic", "bytes", listed+" A topic also holds the later records of other topics on disk.",
+			graph("Size by topic", "bytes", listedTopicsNote+" A topic also holds the later records of other topics on disk.",
 				query{`max by (topic) (logd_topic_bytes{@})`, "{{topic}}"},
 				query{`max by (topic) (logd_topic_held_bytes{@})`, "{{topic}} holds"}),
-			graph("Lowest offset by topic", "none", listed+" Retention raises it.",
+			graph("Lowest offset by topic", "none", listedTopicsNote+" Retention raises it.",
 				query{`max by (topic) (logd_topic_lowest_offset{@})`, "{{topic}}"}),
-			graph("Since the last write", "s", listed,
+			graph("Since the last write", "s", listedTopicsNote,
 				query{`time() - max by (topic) (logd_topic_last_write_timestamp_seconds{@} > 0)`, "{{topic}}"}),
 		}},
 		{"Cursors and queues", []Panel{
-			graph("Lag in time", "s", "The age of the oldest unfinished record."+named,
+			graph("Lag in time", "s", "The age of the oldest unfinished record."+namedConsumersNote,
 				query{`min(logd_consumers_max_lag_seconds{@})`, "worst"},
 				query{`min by (topic, kind, consumer) (logd_consumer_lag_seconds{@})`, perConsumer}),
-			graph("Lag in records", "none", "Readable records that are not finished."+named,
+			graph("Lag in records", "none", "Readable records that are not finished."+namedConsumersNote,
 				query{`min(logd_consumers_lag_records{@})`, "all"},
 				query{`min(logd_consumers_max_lag_records{@})`, "worst"},
 				query{`min by (topic, kind, consumer) (logd_consumer_lag_records{@})`, perConsumer}),
-			graph("New dead letters", "none", "Records that a queue gave up on, per interval."+named,
+			graph("New dead letters", "none", "Records that a queue gave up on, per interval."+namedConsumersNote,
 				query{`max by (topic, kind, consumer) (increase(logd_consumer_dead_letters_total{@}[$__rate_interval]))`, perConsumer}),
 			graph("All dead letters", "none", "Dead letters of all existing queues since their creation.",
 				query{`max(logd_consumers_dead_letters{@})`, "all"}),
-			graph("In flight", "none", "Records that workers hold."+named,
+			graph("In flight", "none", "Records that workers hold."+namedConsumersNote,
 				query{`max(logd_consumers_in_flight_records{@})`, "all"},
 				query{`max by (topic, kind, consumer) (logd_consumer_in_flight_records{@})`, perConsumer}),
-			graph("Waiting workers", "none", "Calls of Receive that wait for a record."+named,
+			graph("Waiting workers", "none", "Calls of Receive that wait for a record."+namedConsumersNote,
 				query{`max(logd_consumers_waiting_receivers{@})`, "all"},
 				query{`max by (topic, kind, consumer) (logd_consumer_waiting_receivers{@})`, perConsumer}),
-			graph("Skipped records", "none", "Records that retention deleted unfinished."+named,
+			graph("Skipped records", "none", "Records that retention deleted unfinished."+namedConsumersNote,
 				query{`max(logd_consumers_skipped_records{@})`, "all"},
 				query{`max by (topic, kind, consumer) (logd_consumer_skipped_records{@})`, perConsumer}),
 			graph("Cursors and queues", "none", "They stay until they, or their topics, are deleted.",
@@ -213,7 +213,7 @@ func Node() Dashboard {
 				query{`logd_connections_unknown{@}`, "said nothing yet " + perNode}),
 			graph("Connections refused", "cps", "Connections closed after a failed handshake, or at the limit for a role or for unidentified callers.",
 				rateOf("logd_connections_refused_total", "why", "{{why}}")),
-		}, throttled("logd")...)},
+		}, throttlePanels("logd")...)},
 		{"Gossip", append([]Panel{
 			graph("Members", "none", "The highest count that any node reports.",
 				query{`max by (role, state) (logd_gossip_members{@})`, "{{role}} {{state}}"}),
@@ -222,7 +222,7 @@ func Node() Dashboard {
 			graph("Changes and failures to join", "none", "Changes of the member list and failed attempts to join, per interval.",
 				query{`sum by (instance) (increase(logd_gossip_changes_total{@}[$__rate_interval]))`, "changes " + perNode},
 				query{`sum by (instance) (increase(logd_gossip_join_failures_total{@}[$__rate_interval]))`, "not joined " + perNode}),
-		}, gossip("logd")...)},
+		}, gossipPanels("logd")...)},
 		{"Access", []Panel{
 			graph("Certificates end in", "s", "Time until each node's certificate and its CA expire.",
 				query{`logd_tls_not_after_seconds{@} - time()`, "{{certificate}} " + perNode}),
@@ -234,13 +234,13 @@ func Node() Dashboard {
 				query{`sum by (result) (increase(logd_tls_reloads_total{@}[$__rate_interval]))`, "certificates {{result}}"},
 				query{`sum by (result) (increase(logd_acl_reloads_total{@}[$__rate_interval]))`, "acl {{result}}"}),
 		}},
-		{"Process", process("logd")},
+		{"Process", processPanels("logd")},
 	})
 }
 
-// gossip returns the program's panels about gossip, except for those about gossip members.
-func gossip(program string) []Panel {
-	of := func(metric string) string {
+// gossipPanels returns the program's panels about gossip, except for those about gossip members.
+func gossipPanels(program string) []Panel {
+	increaseOf := func(metric string) string {
 		return "sum by (instance) (increase(" + program + metric + "{@}[$__rate_interval]))"
 	}
 	return []Panel{
@@ -251,18 +251,18 @@ func gossip(program string) []Panel {
 			rateOf(program+"_gossip_udp_sent_bytes_total", "instance", "UDP sent "+perNode),
 			rateOf(program+"_gossip_tcp_sent_bytes_total", "instance", "TCP sent "+perNode)),
 		graph("Suspicions and failures", "none", "Per interval: messages that a member is suspected or dead, members that failed, and members that soon came back.",
-			query{of("_gossip_suspect_messages_total"), "suspected " + perNode},
-			query{of("_gossip_dead_messages_total"), "dead " + perNode},
-			query{of("_serf_failures_total"), "failed " + perNode},
-			query{of("_serf_flaps_total"), "came back " + perNode}),
+			query{increaseOf("_gossip_suspect_messages_total"), "suspected " + perNode},
+			query{increaseOf("_gossip_dead_messages_total"), "dead " + perNode},
+			query{increaseOf("_serf_failures_total"), "failed " + perNode},
+			query{increaseOf("_serf_flaps_total"), "came back " + perNode}),
 		graph("Gossip under stress", "none", "Per interval: probes sent while this process was slow, and members declared dead with fewer confirmations than expected.",
-			query{of("_gossip_degraded_probes_total"), "probes " + perNode},
-			query{of("_gossip_degraded_timeouts_total"), "suspicions " + perNode}),
+			query{increaseOf("_gossip_degraded_probes_total"), "probes " + perNode},
+			query{increaseOf("_gossip_degraded_timeouts_total"), "suspicions " + perNode}),
 	}
 }
 
-// throttled returns the program's panels about principals and their rates.
-func throttled(program string) []Panel {
+// throttlePanels returns the program's panels about principals and their rates.
+func throttlePanels(program string) []Panel {
 	return []Panel{
 		graph("Principals over their rates", "cps", "Times a principal exceeded a rate in `limits`, and had to wait or was refused.",
 			rateOf(program+"_throttled_total", "limit, outcome", "{{limit}} {{outcome}}")),
@@ -273,8 +273,8 @@ func throttled(program string) []Panel {
 	}
 }
 
-// process returns the panels about the program's processes.
-func process(program string) []Panel {
+// processPanels returns the panels about the program's processes.
+func processPanels(program string) []Panel {
 	return []Panel{
 		graph("Memory", "bytes", "Resident, and Go's heap in use.",
 			query{`process_resident_memory_bytes{@}`, "resident " + perNode},
@@ -293,7 +293,7 @@ func process(program string) []Panel {
 		graph("Host names", "none", "Per interval: lookups that found no address, and remembered addresses that were used instead of a late answer.",
 			query{`sum by (instance) (increase(logd_names_lookup_failures_total{@}[$__rate_interval]))`, perNode + " failed"},
 			query{`sum by (instance) (increase(logd_names_remembered_total{@}[$__rate_interval]))`, perNode + " remembered"}),
-		names("Builds", "Processes by version.",
+		legendStat("Builds", "Processes by version.",
 			query{`count by (version, revision, goversion) (` + program + `_build_info{@})`, "{{version}} {{revision}} {{goversion}}"}),
 	}
 }

@@ -11,7 +11,7 @@ func Proxy() Dashboard {
 			stat("Calls a second", "reqps", "Finished calls, including streams.",
 				`sum(rate(logproxy_requests_total{@}[$__rate_interval]))`),
 			stat("Failed calls", "percentunit", "Share of unary calls that failed through no fault of the client. The alerts allow 0.1 %.",
-				`(`+failed("", ",@", "$__rate_interval")+`) / sum(rate(logproxy_requests_total{`+unary+`,@}[$__rate_interval]))`, "green"),
+				`(`+failureRate("", ",@", "$__rate_interval")+`) / sum(rate(logproxy_requests_total{`+unary+`,@}[$__rate_interval]))`, "green"),
 			stat("Records held", "none", "Produced records that await an outcome.",
 				`sum(logproxy_forward_produce_records_held{@})`),
 			stat("First certificate ends in", "s", "Time until the first listener, upstream or CA certificate expires.",
@@ -109,7 +109,7 @@ func Proxy() Dashboard {
 			graph("Streams that are not read", "none", "Open streams whose clients do not read, and those that the proxy ended per interval.",
 				query{`logproxy_unread_streams{@}`, "open " + perNode},
 				query{`sum by (instance) (increase(logproxy_unread_streams_ended_total{@}[$__rate_interval]))`, "ended " + perNode}),
-		}, throttled("logproxy")...)},
+		}, throttlePanels("logproxy")...)},
 		{"Gossip and certificates", append([]Panel{
 			graph("Members", "none", "The highest count that any proxy reports.",
 				query{`max by (role, state) (logd_gossip_members{@})`, "{{role}} {{state}}"}),
@@ -119,7 +119,7 @@ func Proxy() Dashboard {
 				query{`logd_tls_not_after_seconds{@} - time()`, "{{setting}} {{certificate}} " + perNode}),
 			graph("Reloads", "none", "0 if the last reload failed, otherwise 1.",
 				query{`logproxy_config_last_reload_successful{@}`, perNode}),
-		}, gossip("logproxy")...)},
-		{"Process", process("logproxy")},
+		}, gossipPanels("logproxy")...)},
+		{"Process", processPanels("logproxy")},
 	})
 }

@@ -14,24 +14,24 @@ import (
 var notShown = map[string]string{
 	`logd_mirror_.*`: "a mirror has its own page, and alerts",
 
-	`grpc_(client|server)_started_total`:                                                           "those that ended are shown, and those that are open",
+	`grpc_(client|server)_started_total`:                                                           "finished calls and open calls are shown",
 	`grpc_client_(handling_seconds|msg_received_total|msg_sent_total)`:                             "the nodes' side of the same calls is shown",
-	`(logd|logproxy)_config_last_reload_success_timestamp_seconds`:                                 "when it was; whether it failed is shown",
-	`logd_(acl|tls)_last_reload_timestamp_seconds`:                                                 "when it was; whether it failed is shown, or an alert",
-	`logd_(commitlog_entries_total|replica_(last|state_agreed)_index)`:                             "entries of raft's; records and bytes are shown",
-	`logd_raft_((proposals|append_entries)_total|(commit|dispatch|fsm_apply_batch)_entries)`:       "entries of raft's; records and bytes are shown",
+	`(logd|logproxy)_config_last_reload_success_timestamp_seconds`:                                 "a timestamp; failures are shown",
+	`logd_(acl|tls)_last_reload_timestamp_seconds`:                                                 "a timestamp; failures are shown or raise an alert",
+	`logd_(commitlog_entries_total|replica_(last|state_agreed)_index)`:                             "counts Raft entries; records and bytes are shown",
+	`logd_raft_((proposals|append_entries)_total|(commit|dispatch|fsm_apply_batch)_entries)`:       "counts Raft entries; records and bytes are shown",
 	`logd_raft_(append_handle|fsm_apply|fsm_enqueue)_duration_seconds`:                             "parts of a duration that is shown",
 	`logd_raft_((became_(leader|follower)_total)|(election|vote_handle)_duration_seconds)`:         "the leader and the candidacies are shown",
-	`logd_raft_(install_handle|install_rpc|checkpoint|fsm_restore)_duration_seconds`:               "seldom; how often is shown",
+	`logd_raft_(install_handle|install_rpc|checkpoint|fsm_restore)_duration_seconds`:               "rare events, whose count is shown",
 	`logd_(raft_leader_checks_total|replica_read_index_calls)`:                                     "parts of linearizable reads, whose duration is shown",
-	`logd_(replica_(repairs|repaired_entries)|commitlog_scrub_passes)_total`:                       "what was repaired and read is shown",
+	`logd_(replica_(repairs|repaired_entries)|commitlog_scrub_passes)_total`:                       "repaired entries and scrubbed bytes are shown",
 	`(logd|logproxy)_gossip_(alive_messages_total|tcp_(accepts|connects)_total)`:                   "members and traffic are shown",
-	`(logd|logproxy)_gossip_(probe|round|sync)_duration_seconds`:                                   "health and what is late are shown",
+	`(logd|logproxy)_gossip_(probe|round|sync)_duration_seconds`:                                   "the health score and degraded probes are shown",
 	`(logd|logproxy)_serf_((events|queries|joins|leaves|left|updates)_total|.*_message(s|_bytes))`: "members and their changes are shown",
-	`logproxy_forward_dropped_records_total`:                                                       "their clients had left",
+	`logproxy_forward_dropped_records_total`:                                                       "the clients of these records had left",
 	`logd_consumer_last_dead_letter_timestamp_seconds`:                                             "for an alert; the dead letters are shown",
 	`logd_topics_fullest_share_ratio`:                                                              "for an alert; the whole state is shown",
-	`logproxy_route_tables_total`:                                                                  "what a table changes is shown",
+	`logproxy_route_tables_total`:                                                                  "the effects of a new table are shown",
 }
 
 // Every metric needs a panel or a reason in notShown, or operators would see it too late.
@@ -55,16 +55,16 @@ func TestEveryMetricIsShown(t *testing.T) {
 		if shown[name] {
 			continue
 		}
-		by := 0
+		reasons := 0
 		for pattern := range notShown {
 			if regexp.MustCompile("^(?:" + pattern + ")$").MatchString(name) {
 				excused[pattern]++
-				by++
+				reasons++
 			}
 		}
-		require.Equal(t, 1, by, "%s is in no panel, or left out for more than one reason", name)
+		require.Equal(t, 1, reasons, "%s is in no panel, or left out for more than one reason", name)
 	}
 	for pattern := range notShown {
-		require.Positive(t, excused[pattern], "%s: all of them are shown", pattern)
+		require.Positive(t, excused[pattern], "%s is needless in notShown: all its metrics are shown", pattern)
 	}
 }

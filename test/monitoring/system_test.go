@@ -48,7 +48,7 @@ func program(t *testing.T, name string) string {
 	return path
 }
 
-func TestSystemPromtoolTakesTheRules(t *testing.T) {
+func TestSystemPromtoolAcceptsTheRules(t *testing.T) {
 	promtool := program(t, "promtool")
 	folder, err := filepath.Abs(filepath.Join(repo, "deploy/prometheus"))
 	require.NoError(t, err)
@@ -64,23 +64,23 @@ func TestSystemPromtoolTakesTheRules(t *testing.T) {
 	}
 }
 
-// rightlyEmpty maps the selectors and metrics that may have no data in this test to the reason.
-var rightlyEmpty = map[string]string{
+// mayBeEmpty maps the selectors and metrics that may have no data in this test to the reason.
+var mayBeEmpty = map[string]string{
 	`logproxy_requests_total{code="PermissionDenied"}`: "the series begins with the first denied call",
 	`up{job=~"(.*/)?logd-mirror"}`:                     "this test has no mirror",
 	"logd_mirror_ready":                                "this test has no mirror",
 	"logd_mirror_stopped_topics":                       "this test has no mirror",
 
-	"logd_gossip_health_score":     "memberlist shows it first when it changes",
-	"logproxy_gossip_health_score": "memberlist shows it first when it changes",
-	`logproxy_requests_total{method=~".*Stream",code=~"DataLoss|Internal|Unavailable|Unknown"}`: "no stream of this test's fails, and a code that never was has no series",
+	"logd_gossip_health_score":     "memberlist exports the score only after it changes",
+	"logproxy_gossip_health_score": "memberlist exports the score only after it changes",
+	`logproxy_requests_total{method=~".*Stream",code=~"DataLoss|Internal|Unavailable|Unknown"}`: "no stream fails in this test, and a code has no series until it occurs",
 }
 
 // afterAFailure are the metrics that have no series until a node has failed.
 var afterAFailure = []string{"logproxy_watch_failures_total"}
 
-// patience bounds every wait. The test does not check timing.
-const patience = 80 * time.Second
+// timeout bounds every wait. The test does not check timing.
+const timeout = 80 * time.Second
 
 // A real Prometheus with the shipped configuration scrapes a real cluster under load. Every query of the
 // dashboards has data, every rule is evaluated, and no alert fires. Then a node is killed, and the alerts
@@ -100,7 +100,7 @@ func TestSystemPrometheusSeesTheCluster(t *testing.T) {
 	})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
-	work(ctx, t, proxy)
+	startTraffic(ctx, t, proxy)
 
 	p := &server{t: t, ctx: ctx, base: "http://" + net.JoinHostPort(c.Host(201), "9090")}
 	p.start(prometheus, c, proxy)
@@ -128,38 +128,38 @@ func TestSystemPrometheusSeesTheCluster(t *testing.T) {
 	})
 
 	// Every query has data.
-	wanting, later := map[asked]bool{}, map[asked]bool{}
-	want := func(a asked) {
+	pending, later := map[usedExpr]bool{}, map[usedExpr]bool{}
+	want := func(a usedExpr) {
 		asksFor := func(which func(monitoring.Selector) bool) bool {
 			return slices.ContainsFunc(monitoring.Selectors(a.expr), which)
 		}
 		switch {
-		case asksFor(func(s monitoring.Selector) bool { return rightlyEmpty[s.String()]+rightlyEmpty[s.Metric] != "" }):
+		case asksFor(func(s monitoring.Selector) bool { return mayBeEmpty[s.String()]+mayBeEmpty[s.Metric] != "" }):
 		case asksFor(func(s monitoring.Selector) bool { return slices.Contains(afterAFailure, s.Metric) }):
 			later[a] = true
 		default:
-			wanting[a] = true
+			pending[a] = true
 		}
 	}
-	raises := map[string]bool{}
+	isAlert := map[string]bool{}
 	for _, r := range alerts() {
-		raises[r.Expr] = true
+		isAlert[r.Expr] = true
 	}
 	for _, a := range expressions() {
-		if !raises[a.expr] {
+		if !isAlert[a.expr] {
 			want(a)
 			continue
 		}
 		for _, s := range monitoring.Selectors(a.expr) { // an alert itself has no value when all is well
-			want(asked{a.place, s.String()})
+			want(usedExpr{a.place, s.String()})
 		}
 	}
 	require.NotEmpty(t, later)
-	for excused := range rightlyEmpty {
-		require.True(t, slices.ContainsFunc(expressions(), func(a asked) bool { return strings.Contains(a.expr, excused) }), "no expression uses %s", excused)
+	for excused := range mayBeEmpty {
+		require.True(t, slices.ContainsFunc(expressions(), func(a usedExpr) bool { return strings.Contains(a.expr, excused) }), "no expression uses %s", excused)
 	}
-	total := len(wanting) + len(later)
-	p.until("every query has data", func() error { return p.lacking(wanting) })
+	total := len(pending) + len(later)
+	p.until("every query has data", func() error { return p.checkForData(pending) })
 	for _, d := range []monitoring.Dashboard{monitoring.Node(), monitoring.Proxy()} {
 		for _, v := range d.Templating.List {
 			m := labelValues.FindStringSubmatch(v.Definition)
@@ -168,11 +168,11 @@ func TestSystemPrometheusSeesTheCluster(t *testing.T) {
 				continue
 			}
 			var choices []string
-			require.NoError(t, p.get("/api/v1/label/"+m[2]+"/values", url.Values{"match[]": {ofGrafana.Replace(m[1])}}, &choices))
+			require.NoError(t, p.get("/api/v1/label/"+m[2]+"/values", url.Values{"match[]": {grafanaVars.Replace(m[1])}}, &choices))
 			require.NotEmpty(t, choices, "%s: nothing to choose from for %s", d.Title, v.Name)
 		}
 	}
-	t.Logf("%d queries had data %s after the cluster was begun", total-len(later), time.Since(began).Round(time.Second))
+	t.Logf("%d queries had data %s after the cluster started", total-len(later), time.Since(began).Round(time.Second))
 
 	// Every rule is evaluated, and no alert fires.
 	states := func() map[string]string {
@@ -203,7 +203,7 @@ func TestSystemPrometheusSeesTheCluster(t *testing.T) {
 			if state == "firing" {
 				return harness.Ended(fmt.Errorf("%s fires", name))
 			}
-			if state == "pending" && !slices.Contains(ofASlowMachine, name) {
+			if state == "pending" && !slices.Contains(slowMachineAlerts, name) {
 				return fmt.Errorf("%s is pending", name)
 			}
 		}
@@ -219,13 +219,13 @@ func TestSystemPrometheusSeesTheCluster(t *testing.T) {
 				return fmt.Errorf("%s is %s", name, now[name])
 			}
 		}
-		return p.lacking(later)
+		return p.checkForData(later)
 	})
-	var told struct {
+	var active struct {
 		Alerts []struct{ Labels, Annotations map[string]string }
 	}
-	require.NoError(t, p.get("/api/v1/alerts", nil, &told))
-	for _, a := range told.Alerts {
+	require.NoError(t, p.get("/api/v1/alerts", nil, &active))
+	for _, a := range active.Alerts {
 		for _, text := range a.Annotations {
 			require.NotContains(t, text, "no value", a.Labels["alertname"])
 			require.NotContains(t, text, "error", a.Labels["alertname"])
@@ -235,11 +235,11 @@ func TestSystemPrometheusSeesTheCluster(t *testing.T) {
 			require.Contains(t, a.Annotations["summary"], leader.Admin)
 		}
 	}
-	t.Logf("all %d had, and the killed node was seen, after %s", total, time.Since(began).Round(time.Second))
+	t.Logf("all %d queries had data, and the alerts noticed the killed node, after %s", total, time.Since(began).Round(time.Second))
 }
 
-// ofASlowMachine are alerts that may rightly be pending on a machine that is busy with other tests.
-var ofASlowMachine = []string{"LogdSyncSlow", "LogdGossipUnhealthy", "LogproxyHolds", "LogdLeaderFlaps"}
+// slowMachineAlerts are alerts that are allowed to be pending on a machine that is busy with other tests.
+var slowMachineAlerts = []string{"LogdSyncSlow", "LogdGossipUnhealthy", "LogproxyHolds", "LogdLeaderFlaps"}
 
 // rules is the access policy. It lets the nodes join, the proxy's clients do everything, and the harness observe.
 const rules = `p, nodes, *, join
@@ -252,8 +252,8 @@ p, proxy1, *, produce
 p, proxy1, *, consume
 `
 
-// work starts traffic of every kind that the dashboards show.
-func work(ctx context.Context, t *testing.T, proxy *harness.Proxy) {
+// startTraffic starts traffic of every kind that the dashboards show.
+func startTraffic(ctx context.Context, t *testing.T, proxy *harness.Proxy) {
 	t.Helper()
 	ctx, stop := context.WithCancel(ctx)
 	conn, err := harness.Naive(proxy.Addr)
@@ -269,7 +269,7 @@ func work(ctx context.Context, t *testing.T, proxy *harness.Proxy) {
 	}
 	run(func() { load.Run(ctx, conn) })
 	run(func() { _ = harness.Tail(ctx, conn, 0, func(*logv1.Record) bool { return true }) })
-	run(func() { mixed(ctx, client) })
+	run(func() { makeRareCalls(ctx, client) })
 	run(func() { // a queue worker that waits for records and gets none
 		for ctx.Err() == nil {
 			call, cancel := context.WithTimeout(ctx, 10*time.Second)
@@ -288,8 +288,8 @@ func work(ctx context.Context, t *testing.T, proxy *harness.Proxy) {
 	})
 }
 
-// mixed makes the rarer calls: session reads, linearizable reads, GetOffsets, and a produce that is refused.
-func mixed(ctx context.Context, client logv1.LogClient) {
+// makeRareCalls makes the rarer calls: session reads, linearizable reads, GetOffsets, and a produce that is refused.
+func makeRareCalls(ctx context.Context, client logv1.LogClient) {
 	session := metadata.AppendToOutgoingContext(ctx, "logd-session", "watched")
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
@@ -352,7 +352,7 @@ func (p *server) start(path string, c *harness.Cluster, proxy *harness.Proxy) {
 	})
 	p.until("Prometheus is ready", func() error {
 		if !process.Running() {
-			return harness.Ended(errors.New("it has ended: " + process.Tail(20)))
+			return harness.Ended(errors.New("the Prometheus process has ended: " + process.Tail(20)))
 		}
 		_, err := harness.Get(p.ctx, p.base+"/-/ready")
 		return err
@@ -361,7 +361,7 @@ func (p *server) start(path string, c *harness.Cluster, proxy *harness.Proxy) {
 
 func (p *server) until(what string, ok func() error) {
 	p.t.Helper()
-	require.NoError(p.t, harness.Within(p.ctx, patience, what, ok))
+	require.NoError(p.t, harness.Within(p.ctx, timeout, what, ok))
 }
 
 // get asks Prometheus' API, and decodes the data of the answer.
@@ -383,8 +383,8 @@ func (p *server) get(path string, form url.Values, data any) error {
 	return json.Unmarshal(answer.Data, data)
 }
 
-// ofGrafana replaces Grafana's variables as if All were chosen everywhere.
-var ofGrafana = strings.NewReplacer("$__rate_interval", "10s", "$cluster", ".*", "$job", ".*", "$instance", ".*")
+// grafanaVars replaces Grafana's variables as if All were chosen everywhere.
+var grafanaVars = strings.NewReplacer("$__rate_interval", "10s", "$cluster", ".*", "$job", ".*", "$instance", ".*")
 
 // values returns how many numeric values an expression has.
 func (p *server) values(expr string) (n int, err error) {
@@ -393,7 +393,7 @@ func (p *server) values(expr string) (n int, err error) {
 			Value [2]any
 		}
 	}
-	if err := p.get("/api/v1/query", url.Values{"query": {ofGrafana.Replace(expr)}}, &vector); err != nil {
+	if err := p.get("/api/v1/query", url.Values{"query": {grafanaVars.Replace(expr)}}, &vector); err != nil {
 		return 0, err
 	}
 	for _, r := range vector.Result {
@@ -405,8 +405,8 @@ func (p *server) values(expr string) (n int, err error) {
 	return n, nil
 }
 
-// lacking runs each query and removes it if it has data. It returns an error that lists the rest.
-func (p *server) lacking(queries map[asked]bool) error {
+// checkForData runs each query and removes it if it has data. It returns an error that lists the rest.
+func (p *server) checkForData(queries map[usedExpr]bool) error {
 	var missing []string
 	for a := range queries {
 		n, err := p.values(a.expr)
