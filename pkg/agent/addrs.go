@@ -1,20 +1,22 @@
 package agent
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"net"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/logd-io/logd/internal/textfile"
 	"github.com/logd-io/logd/pkg/membership"
 	"github.com/logd-io/logd/pkg/replica/identity"
 	"github.com/logd-io/logd/pkg/tlsconf"
@@ -44,19 +46,12 @@ type savedAddrs struct {
 
 func (a *Agent) writeAddrs() error {
 	current := savedAddrs{a.id, a.addrs}
-	b, err := json.MarshalIndent(current, "", "  ")
-	if err != nil {
-		return err
-	}
 	name := filepath.Join(a.cfg.DataDir, addrsFile)
 	var old savedAddrs
 	if readJSON(a.deps.FS, name, &old) == nil && old == current {
 		return nil // write nothing, so that a restart works on a full disk
 	}
-	if err := vfs.WriteFileAtomic(a.deps.FS, name, append(b, '\n')); err != nil {
-		return fmt.Errorf("write %s: %w", name, err)
-	}
-	return nil
+	return writeJSON(a.deps.FS, name, current)
 }
 
 // withOldPort returns addr with the port that it had before this restart, if its port is 0.
@@ -197,16 +192,16 @@ func (b *addressBook) address(id string) string {
 	return b.m[id]
 }
 
-// others returns all ids with an address, except self.
-func (b *addressBook) others(self string) (ids []string) {
+// ids returns the sorted ids of the nodes with an address.
+func (b *addressBook) ids() []string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for id := range b.m {
-		if id != self {
-			ids = append(ids, id)
-		}
-	}
-	return ids
+	return slices.Sorted(maps.Keys(b.m))
+}
+
+// others returns all ids with an address, except self.
+func (b *addressBook) others(self string) []string {
+	return slices.DeleteFunc(b.ids(), func(id string) bool { return id == self })
 }
 
 // learn takes the addresses of storage nodes from gossip and saves them. If it cannot write the
@@ -223,12 +218,8 @@ func (b *addressBook) learn(members []membership.Member) error {
 	if !b.dirty {
 		return nil
 	}
-	text, err := json.MarshalIndent(b.m, "", "  ")
-	if err != nil {
+	if err := writeJSON(b.fs, b.name, b.m); err != nil {
 		return err
-	}
-	if err := vfs.WriteFileAtomic(b.fs, b.name, append(text, '\n')); err != nil {
-		return fmt.Errorf("write %s: %w", b.name, err)
 	}
 	b.dirty = false
 	return nil
@@ -263,8 +254,23 @@ func readJSON(files vfs.FS, name string, into any) error {
 	if _, err := f.ReadAt(text, 0); err != nil && size > 0 {
 		return fmt.Errorf("read %s: %w", name, err)
 	}
-	if err := json.Unmarshal(bytes.TrimPrefix(text, []byte("\ufeff")), into); err != nil {
+	if text, err = textfile.UTF8(text); err == nil {
+		err = json.Unmarshal(text, into)
+	}
+	if err != nil {
 		return &formatError{name, err}
+	}
+	return nil
+}
+
+// writeJSON atomically replaces the file with the indented JSON of value.
+func writeJSON(files vfs.FS, name string, value any) error {
+	text, err := json.MarshalIndent(value, "", "  ")
+	if err != nil {
+		return err
+	}
+	if err := vfs.WriteFileAtomic(files, name, append(text, '\n')); err != nil {
+		return fmt.Errorf("write %s: %w", name, err)
 	}
 	return nil
 }

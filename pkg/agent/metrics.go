@@ -43,27 +43,17 @@ func (all *descs) Describe(ch chan<- *prometheus.Desc) {
 // peerGauges reads its values at each scrape, so that a removed node leaves no stale series. The values of the label
 // "peer" are the ids in the Raft configuration.
 type peerGauges struct {
+	descs
 	a                     *Agent
 	lag, contact, healthy *prometheus.Desc
 }
 
 func newPeerGauges(a *Agent) *peerGauges {
-	desc := func(name, help string) *prometheus.Desc {
-		return prometheus.NewDesc("logd_peer_"+name, help, []string{"peer"}, nil)
-	}
-	return &peerGauges{
-		a:       a,
-		lag:     desc("lag_entries", "Entries that the server lacks, as of autopilot's last check. Leader only."),
-		contact: desc("contact_age_seconds", "Time since the server last heard from its leader, as of autopilot's last check. Leader only."),
-		healthy: desc("healthy", "1 if autopilot considers the server healthy. Leader only."),
-	}
-}
-
-// Describe implements prometheus.Collector.
-func (g *peerGauges) Describe(ch chan<- *prometheus.Desc) {
-	ch <- g.lag
-	ch <- g.contact
-	ch <- g.healthy
+	g := &peerGauges{a: a}
+	g.lag = g.add("logd_peer_lag_entries", "Entries that the server lacks, as of autopilot's last check. Leader only.", "peer")
+	g.contact = g.add("logd_peer_contact_age_seconds", "Time since the server last heard from its leader, as of autopilot's last check. Leader only.", "peer")
+	g.healthy = g.add("logd_peer_healthy", "1 if autopilot considers the server healthy. Leader only.", "peer")
+	return g
 }
 
 // Collect implements prometheus.Collector.

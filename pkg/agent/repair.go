@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
-	"slices"
 	"time"
 
 	"google.golang.org/grpc"
@@ -130,15 +129,4 @@ func (s repairSource) ask(ctx context.Context, id string, idleTimeout time.Durat
 		return cause
 	}
 	return err
-}
-
-// ids returns the nodes with an address.
-func (b *addressBook) ids() (ids []string) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for id := range b.m {
-		ids = append(ids, id)
-	}
-	slices.Sort(ids)
-	return ids
 }

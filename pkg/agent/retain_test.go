@@ -3,7 +3,6 @@ package agent_test
 import (
 	"bufio"
 	"fmt"
-	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -57,9 +56,7 @@ func TestAChangeOfRetainReportsHowManyRecordsItDeletes(t *testing.T) {
 	reload(config.Retain{Age: 2 * time.Nanosecond})
 	require.Len(t, log.With(warning), 1, "a change that deletes no records is not logged")
 
-	req, err := http.NewRequestWithContext(testutil.Context(t, timeout), http.MethodGet, "http://"+a.AdminAddr()+"/api/events", nil)
-	require.NoError(t, err)
-	resp, err := http.DefaultClient.Do(req)
+	resp, err := testutil.Open(testutil.Context(t, timeout), testutil.OneShot(), "http://"+a.AdminAddr()+"/api/events")
 	require.NoError(t, err)
 	defer resp.Body.Close()
 	events := bufio.NewScanner(resp.Body)
@@ -67,7 +64,6 @@ func TestAChangeOfRetainReportsHowManyRecordsItDeletes(t *testing.T) {
 	}
 	require.NoError(t, events.Err())
 	require.Contains(t, events.Text(), "the lowest offset goes from 0 to 10, and 0 are left")
-	http.DefaultClient.CloseIdleConnections()
 }
 
 // The operator reads the warning in the output of logd reload. The warning counts only the topics to which the node's

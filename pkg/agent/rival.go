@@ -14,7 +14,6 @@ import (
 
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/membership"
-	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/identity"
 	"github.com/logd-io/logd/pkg/vfs"
 )
@@ -96,9 +95,7 @@ func boolToInt(b bool) int {
 // node is ready. They also stay 0 on the only voter, which always leads, so its term proves nothing.
 func (a *Agent) currentHold() *nodev1.Hold {
 	h := &nodev1.Hold{Age: uint32(time.Since(a.began) / (100 * time.Millisecond))}
-	v := a.replica.View()
-	others := slices.ContainsFunc(v.Peers, func(p replica.Peer) bool { return p.Voter && p.ID != a.id })
-	if v.Ready && others {
+	if v := a.replica.View(); v.Ready && a.hasOtherVoters(v) {
 		st := a.replica.Stats()
 		h.Term, h.Index = st.Term, st.CommitIndex
 	}

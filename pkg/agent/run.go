@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -158,13 +159,7 @@ func (a *Agent) serve(ctx, life context.Context, end func()) error {
 // handOver transfers leadership to another voter, if this node leads and there is one.
 func (a *Agent) handOver(ctx context.Context) {
 	v := a.replica.View()
-	others := 0
-	for _, p := range v.Peers {
-		if p.Voter && p.ID != a.id {
-			others++
-		}
-	}
-	if v.LeaderID != a.id || others == 0 {
+	if v.LeaderID != a.id || !a.hasOtherVoters(v) {
 		return
 	}
 	// Wait no longer than an election takes: after that, the others elect a leader themselves.
@@ -173,6 +168,11 @@ func (a *Agent) handOver(ctx context.Context) {
 	if err := a.replica.Transfer(ctx, ""); err != nil {
 		a.logger.Warn("leadership was not handed over; an election will follow", "node", a.id, "err", err)
 	}
+}
+
+// hasOtherVoters returns whether v has a voter besides this node.
+func (a *Agent) hasOtherVoters(v replica.View) bool {
+	return slices.ContainsFunc(v.Peers, func(p replica.Peer) bool { return p.Voter && p.ID != a.id })
 }
 
 // syncGossip updates the address book from gossip, and this node's tags from the replica.
