@@ -456,7 +456,7 @@ func (g *Gossip) refresh() {
 // isAliveAt reports whether a live member has that gossip address.
 func (g *Gossip) isAliveAt(addr string) bool {
 	return slices.ContainsFunc(g.serf.Members(), func(m serf.Member) bool {
-		return m.Status == serf.StatusAlive && net.JoinHostPort(m.Addr.String(), strconv.Itoa(int(m.Port))) == addr
+		return m.Status == serf.StatusAlive && gossipAddr(&m) == addr
 	})
 }
 

@@ -3,7 +3,6 @@ package membership
 import (
 	"fmt"
 	"net"
-	"strconv"
 	"time"
 
 	"github.com/hashicorp/serf/serf"
@@ -39,7 +38,7 @@ func (d guard) NotifyMerge(members []*serf.Member) error {
 	m := members[0]
 	if m.Name == d.g.id {
 		return d.g.claim(Claim{
-			Addr:    net.JoinHostPort(m.Addr.String(), strconv.Itoa(int(m.Port))),
+			Addr:    gossipAddr(m),
 			RPCAddr: m.Tags[tagRPCAddr],
 		})
 	}

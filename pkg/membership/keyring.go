@@ -160,46 +160,32 @@ func (g *Gossip) InstallKey(key []byte) (Keyring, error) {
 // Without force, it also fails if storage nodes are down: they might lack the key and be cut off
 // when they come back.
 func (g *Gossip) UseKey(id string, force bool) (Keyring, error) {
-	done, err := g.beginKeys()
-	if err != nil {
-		return Keyring{}, err
-	}
-	defer done()
-	ring, key, err := g.completeRing(id, force)
-	if err != nil {
-		return ring, err
-	}
-	if k := ring.find(id); k.Has < ring.Members {
-		return ring, keyringErrorf("only %d of %d members have key %s, and the others would be cut off; install it first", k.Has, ring.Members, id)
-	}
-	return g.changeConfirmed(ring, "use", key, g.serf.KeyManager().UseKey, func(r Keyring) error {
-		if k := r.find(id); k.Speaks < r.Members {
-			return keyringErrorf("%d of %d members encrypt with key %s; use it again", k.Speaks, r.Members, id)
+	return g.withKey(id, force, func(ring Keyring, key []byte) (Keyring, error) {
+		if k := ring.find(id); k.Has < ring.Members {
+			return ring, keyringErrorf("only %d of %d members have key %s, and the others would be cut off; install it first", k.Has, ring.Members, id)
 		}
-		return nil
+		return g.changeConfirmed(ring, "use", key, g.serf.KeyManager().UseKey, func(r Keyring) error {
+			if k := r.find(id); k.Speaks < r.Members {
+				return keyringErrorf("%d of %d members encrypt with key %s; use it again", k.Speaks, r.Members, id)
+			}
+			return nil
+		})
 	})
 }
 
 // RemoveKey makes all members forget a key. It fails while a live member encrypts with the key.
 // Without force, it also fails if storage nodes are down.
 func (g *Gossip) RemoveKey(id string, force bool) (Keyring, error) {
-	done, err := g.beginKeys()
-	if err != nil {
-		return Keyring{}, err
-	}
-	defer done()
-	ring, key, err := g.completeRing(id, force)
-	if err != nil {
-		return ring, err
-	}
-	if k := ring.find(id); k.Speaks > 0 {
-		return ring, keyringErrorf("%d of %d members encrypt with key %s; use another first", k.Speaks, ring.Members, id)
-	}
-	return g.changeConfirmed(ring, "remove", key, g.serf.KeyManager().RemoveKey, func(r Keyring) error {
-		if k := r.find(id); k.Has > 0 {
-			return keyringErrorf("%d of %d members still have key %s; remove it again", k.Has, r.Members, id)
+	return g.withKey(id, force, func(ring Keyring, key []byte) (Keyring, error) {
+		if k := ring.find(id); k.Speaks > 0 {
+			return ring, keyringErrorf("%d of %d members encrypt with key %s; use another first", k.Speaks, ring.Members, id)
 		}
-		return nil
+		return g.changeConfirmed(ring, "remove", key, g.serf.KeyManager().RemoveKey, func(r Keyring) error {
+			if k := r.find(id); k.Has > 0 {
+				return keyringErrorf("%d of %d members still have key %s; remove it again", k.Has, r.Members, id)
+			}
+			return nil
+		})
 	})
 }
 
@@ -224,22 +210,27 @@ func (g *Gossip) beginKeys() (done func(), err error) {
 	return func() { g.keysMu.Unlock(); g.worker.Done() }, nil
 }
 
-// completeRing returns the keyring and the key with that id. It fails if a live member has not
-// answered. Without force, it also fails if storage nodes are down.
-func (g *Gossip) completeRing(id string, force bool) (Keyring, []byte, error) {
+// withKey calls change with the keyring and the key with that id, and blocks other keyring operations meanwhile. It
+// fails if a live member has not answered. Without force, it also fails if storage nodes are down.
+func (g *Gossip) withKey(id string, force bool, change func(Keyring, []byte) (Keyring, error)) (Keyring, error) {
+	done, err := g.beginKeys()
+	if err != nil {
+		return Keyring{}, err
+	}
+	defer done()
 	ring, byID, err := g.listKeys()
 	if err != nil {
-		return ring, nil, err
+		return ring, err
 	}
 	switch key, known := byID[id]; {
 	case !known:
-		return ring, nil, keyringErrorf("no member has a key %q; list shows their ids", id)
+		return ring, keyringErrorf("no member has a key %q; list shows their ids", id)
 	case ring.Answered < ring.Members:
-		return ring, nil, keyringErrorf("only %d of %d members have answered", ring.Answered, ring.Members)
+		return ring, keyringErrorf("only %d of %d members have answered", ring.Answered, ring.Members)
 	case len(ring.Down) > 0 && !force:
-		return ring, nil, keyringErrorf("%v may lack the key and cannot be asked; bring them back, or force the change and give them the keys before they start", ring.Down)
+		return ring, keyringErrorf("%v may lack the key and cannot be asked; bring them back, or force the change and give them the keys before they start", ring.Down)
 	default:
-		return ring, key, nil
+		return change(ring, key)
 	}
 }
 

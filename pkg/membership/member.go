@@ -76,10 +76,15 @@ func memberOf(m serf.Member) (Member, error) {
 	return Member{
 		ID: m.Name, Role: role, State: state,
 		RPCAddr:    tags.RPCAddr,
-		GossipAddr: net.JoinHostPort(m.Addr.String(), strconv.Itoa(int(m.Port))),
+		GossipAddr: gossipAddr(&m),
 		HasState:   tags.HasState, Expect: tags.Expect, Draining: tags.Draining,
 		Version: tags.Version, Cluster: tags.Cluster,
 	}, nil
+}
+
+// gossipAddr returns the ip:port at which m gossips.
+func gossipAddr(m *serf.Member) string {
+	return net.JoinHostPort(m.Addr.String(), strconv.Itoa(int(m.Port)))
 }
 
 func sortMembers(ms []Member) {

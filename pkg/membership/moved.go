@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"strconv"
 	"time"
 
 	"github.com/hashicorp/serf/serf"
@@ -107,7 +106,7 @@ func (g *Gossip) handleClaims(ctx context.Context) {
 			var to []string
 			for _, m := range g.serf.Members() {
 				if m.Name != g.id && m.Status == serf.StatusAlive && len(to) < introduceFanout {
-					to = append(to, net.JoinHostPort(m.Addr.String(), strconv.Itoa(int(m.Port))))
+					to = append(to, gossipAddr(&m))
 				}
 			}
 			g.introduce(to...)

@@ -51,10 +51,17 @@ func checkRoom(role Role, t Tags) error {
 // uuidBytes is the length of a cluster's uuid.
 const uuidBytes = 36
 
+func checkRole(role Role) error {
+	if role != RoleStorage && role != RoleProxy {
+		return &TagsError{fmt.Sprintf("role %q is neither %s nor %s", role, RoleStorage, RoleProxy)}
+	}
+	return nil
+}
+
 // encodeTags returns the tags for Serf, and omits tags whose value is zero.
 func encodeTags(role Role, t Tags) (map[string]string, error) {
-	if role != RoleStorage && role != RoleProxy {
-		return nil, &TagsError{fmt.Sprintf("role %q is neither %s nor %s", role, RoleStorage, RoleProxy)}
+	if err := checkRole(role); err != nil {
+		return nil, err
 	}
 	if t.Expect < 0 {
 		return nil, &TagsError{fmt.Sprintf("bootstrap_expect %d: negative", t.Expect)}
@@ -93,8 +100,8 @@ func encodeTags(role Role, t Tags) (map[string]string, error) {
 
 func decodeTags(m map[string]string) (Role, Tags, error) {
 	role := Role(m[tagRole])
-	if role != RoleStorage && role != RoleProxy {
-		return "", Tags{}, &TagsError{fmt.Sprintf("role %q is neither %s nor %s", role, RoleStorage, RoleProxy)}
+	if err := checkRole(role); err != nil {
+		return "", Tags{}, err
 	}
 	t := Tags{
 		RPCAddr: m[tagRPCAddr], Version: m[tagVersion], Cluster: m[tagCluster],
