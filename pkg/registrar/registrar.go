@@ -50,9 +50,9 @@ type Registrar struct {
 	data []byte // of the member; never changed
 
 	mu      sync.Mutex
-	ready   bool          // guarded by mu
-	changed chan struct{} // closed and replaced, under mu, whenever ready changes
-	member  string        // path of the member, empty if there is none, as far as is known; guarded by mu
+	ready   bool        // guarded by mu
+	changed wait.Signal // fires whenever ready changes; guarded by mu
+	member  string      // path of the member, empty if there is none, as far as is known; guarded by mu
 
 	// Used only by Run:
 	stale   string         // the member of a lost session, still to be removed
@@ -78,7 +78,7 @@ func New(cfg Config) (*Registrar, error) {
 	if cfg.Failed == nil {
 		cfg.Failed = func() {}
 	}
-	return &Registrar{cfg: cfg, data: data, changed: make(chan struct{}), backoff: wait.ServiceBackoff()}, nil
+	return &Registrar{cfg: cfg, data: data, backoff: wait.ServiceBackoff()}, nil
 }
 
 // SetReady tells the Registrar whether the process is ready. It does not block.
@@ -87,8 +87,7 @@ func (r *Registrar) SetReady(ready bool) {
 	defer r.mu.Unlock()
 	if ready != r.ready {
 		r.ready = ready
-		close(r.changed)
-		r.changed = make(chan struct{})
+		r.changed.Fire()
 	}
 }
 
@@ -103,7 +102,7 @@ func (r *Registrar) Member() string {
 func (r *Registrar) readiness() (bool, <-chan struct{}) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.ready, r.changed
+	return r.ready, r.changed.Next()
 }
 
 func (r *Registrar) setMember(path string) {
