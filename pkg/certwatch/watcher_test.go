@@ -5,6 +5,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -101,11 +102,9 @@ func (w *watchedFiles) requireReloads(loaded, failed int) {
 	const name = "logd_tls_reloads_total"
 	require.NoError(w.t, promtest.GatherAndCompare(w.reg, strings.NewReader(
 		"# HELP "+name+" Reloads of changed certificate files.\n# TYPE "+name+" counter\n"+
-			name+`{result="failed",setting="tls"} `+digits(failed)+"\n"+
-			name+`{result="loaded",setting="tls"} `+digits(loaded)+"\n"), name))
+			name+`{result="failed",setting="tls"} `+strconv.Itoa(failed)+"\n"+
+			name+`{result="loaded",setting="tls"} `+strconv.Itoa(loaded)+"\n"), name))
 }
-
-func digits(n int) string { return string(rune('0' + n)) }
 
 func TestFilesThatChangeAreLoaded(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
