@@ -136,7 +136,7 @@ func (c *Cluster) gossipAddrs(excluded *Node) (addrs []string) {
 		if n == excluded {
 			continue
 		}
-		if a := n.running(); a != nil {
+		if a := n.Agent(); a != nil {
 			addrs = append(addrs, a.GossipAddr())
 		}
 	}

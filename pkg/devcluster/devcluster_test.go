@@ -14,7 +14,6 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/status"
 
 	"github.com/logd-io/logd/config"
@@ -169,12 +168,7 @@ func TestAClusterHasAPolicy(t *testing.T) {
 	defer func() { require.NoError(t, c.Close()) }()
 	file := filepath.Join(dir, "policy.csv")
 	require.NoError(t, authz.Verify(authz.Files{Policy: file}))
-	src, err := tlsconf.Load(c.Files(tlsconf.RoleClient))
-	require.NoError(t, err)
-	conn, err := grpc.NewClient("passthrough:///"+c.Nodes()[0].Addr(),
-		grpc.WithTransportCredentials(credentials.NewTLS(src.Client(tlsconf.ALPNgRPC, tlsconf.RoleStorage, "node1"))))
-	require.NoError(t, err)
-	defer func() { require.NoError(t, conn.Close()) }()
+	conn := dialNode(t, c, c.Nodes()[0], tlsconf.RoleClient)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	produce := func() codes.Code {

@@ -7,7 +7,7 @@ import "github.com/logd-io/logd/pkg/replica"
 func (c *Cluster) Leader() *Node {
 	views := make(map[*Node]replica.View)
 	for _, n := range c.nodes {
-		if a := n.running(); a != nil && !n.link.isDown() {
+		if a := n.Agent(); a != nil && !n.link.isDown() {
 			views[n] = a.View()
 		}
 	}

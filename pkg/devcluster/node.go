@@ -10,25 +10,22 @@ import (
 	"github.com/logd-io/logd/pkg/agent"
 )
 
-// running returns the node's agent, or nil while it is killed.
-func (n *Node) running() *agent.Agent {
+// Agent returns the node's agent, or nil while it is killed.
+func (n *Node) Agent() *agent.Agent {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.agent
 }
 
 // Running returns whether the node runs.
-func (n *Node) Running() bool { return n.running() != nil }
-
-// Agent returns the node's agent, or nil while it is killed.
-func (n *Node) Agent() *agent.Agent { return n.running() }
+func (n *Node) Running() bool { return n.Agent() != nil }
 
 // Config returns the node's configuration.
 func (n *Node) Config() config.Node { return n.config }
 
 // Addr returns the host:port of the node's RPC listener, or "" while it is killed.
 func (n *Node) Addr() string {
-	if a := n.running(); a != nil {
+	if a := n.Agent(); a != nil {
 		return a.Addr()
 	}
 	return ""

@@ -24,9 +24,7 @@ func TestThePageOfTheProxyShowsCursorsAndQueues(t *testing.T) {
 	_, err = topics.Receive(ctx, &logv1.ReceiveRequest{Topic: "default", Queue: "mail"})
 	require.NoError(t, err)
 
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+c.ProxyAdmin()+"/api/events?page=1", nil)
-	require.NoError(t, err)
-	resp, err := http.DefaultClient.Do(req)
+	resp, err := testutil.Open(ctx, http.DefaultClient, "http://"+c.ProxyAdmin()+"/api/events?page=1")
 	require.NoError(t, err)
 	defer resp.Body.Close()
 	cursor := regexp.MustCompile(`"default cursor billing"[^\]]*"2"`)

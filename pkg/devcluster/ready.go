@@ -58,7 +58,7 @@ func (c *Cluster) viewChanges(stop <-chan struct{}) (changed <-chan struct{}, do
 	changes := make(chan struct{}, len(c.nodes))
 	var wg sync.WaitGroup
 	for _, n := range c.nodes {
-		a := n.running()
+		a := n.Agent()
 		if a == nil {
 			continue
 		}

@@ -6,8 +6,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -21,16 +19,10 @@ func TestALaggingFollowerSeesTopicsComeAndGo(t *testing.T) {
 	c := start(t, devcluster.Options{})
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
-	src, err := tlsconf.Load(c.Files(tlsconf.RoleAdmin))
-	require.NoError(t, err)
 	var follower *devcluster.Node
 	first, at := leader(t, c), map[*devcluster.Node]logv1.TopicsClient{}
 	for _, n := range c.Nodes() {
-		conn, err := grpc.NewClient(n.Addr(), grpc.WithTransportCredentials(
-			credentials.NewTLS(src.Client(tlsconf.ALPNgRPC, tlsconf.RoleStorage, n.Name))))
-		require.NoError(t, err)
-		defer conn.Close()
-		if at[n] = logv1.NewTopicsClient(conn); n != first {
+		if at[n] = logv1.NewTopicsClient(dialNode(t, c, n, tlsconf.RoleAdmin)); n != first {
 			follower = n
 		}
 	}
