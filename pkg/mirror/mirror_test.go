@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
 	"os"
 	"path/filepath"
 	"sync/atomic"
@@ -292,17 +290,7 @@ func TestMistakesAreNamedAndChangeNothing(t *testing.T) {
 	p, err := m.Listen(prometheus.NewRegistry())
 	require.NoError(t, err)
 	background(t, p.Run)
-	get := func(path string) string {
-		req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+p.AdminAddr()+path, nil)
-		require.NoError(t, err)
-		req.Close = true
-		resp, err := http.DefaultClient.Do(req)
-		require.NoError(t, err)
-		defer resp.Body.Close()
-		body, err := io.ReadAll(resp.Body)
-		require.NoError(t, err)
-		return string(body)
-	}
+	get := func(path string) string { return testutil.Get(ctx, t, "http://"+p.AdminAddr()+path).Body }
 	awaitEqual(a, b, "orders")
 	require.Equal(t, "ready\n", get("/readyz"))
 	require.ErrorContains(t, newMirror(b, a).Follow(ctx), "is itself a mirror")
