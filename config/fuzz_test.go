@@ -1,6 +1,7 @@
 package config_test
 
 import (
+	"io"
 	"os"
 	"path/filepath"
 	"testing"
@@ -27,13 +28,8 @@ func FuzzFile(f *testing.F) {
 		} {
 			if err := load(); err != nil {
 				require.NotEmpty(t, err.Error())
-				var out nullWriter
-				require.NoError(t, config.Render(&out, err, 80, false))
+				require.NoError(t, config.Render(io.Discard, err, 80, false))
 			}
 		}
 	})
 }
-
-type nullWriter struct{}
-
-func (*nullWriter) Write(b []byte) (int, error) { return len(b), nil }

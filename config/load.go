@@ -231,12 +231,7 @@ func (l *loader) flags(flags map[string]string, target reflect.Value) {
 	for _, f := range leaves(target, "") {
 		fields[f.path] = f
 	}
-	paths := make([]string, 0, len(flags))
-	for path := range flags {
-		paths = append(paths, path)
-	}
-	slices.Sort(paths)
-	for _, path := range paths {
+	for _, path := range slices.Sorted(maps.Keys(flags)) {
 		f, ok := fields[path]
 		if !ok {
 			panic("config: a flag for " + path + ", which is not a setting") // a mistake in a command, not of the user
