@@ -12,7 +12,7 @@ import (
 )
 
 // BenchmarkAppend compares a durable append with the same bytes written to a
-// preallocated file and synced, in turns, so that both meet the same disk. The
+// preallocated file and synced, in turns, so that both see the same disk conditions. The
 // figure to watch is x-raw: the log's rate as a share of the raw file's.
 func BenchmarkAppend(b *testing.B) {
 	for _, c := range []struct{ size, batch int }{{100, 1}, {100, 64}, {1024, 64}} {

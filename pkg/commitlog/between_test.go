@@ -22,19 +22,19 @@ func TestFullDiskRefusesATruncation(t *testing.T) {
 	var full faultfs.Switch
 	var fatal []error
 	mem := memfs.New()
-	l := faulty(t, faultfs.Wrap(mem, faultfs.When(faultfs.All(full.On, faultfs.Is(faultfs.Allocate, faultfs.Create)), faultfs.Fail(syscall.ENOSPC))), &fatal)
+	l := openFaulty(t, faultfs.Wrap(mem, faultfs.When(faultfs.All(full.On, faultfs.Is(faultfs.Allocate, faultfs.Create)), faultfs.Fail(syscall.ENOSPC))), &fatal)
 	want := entries(1, 3, 1, 60)
 	require.NoError(t, l.Append(want))
 	full.Set(true)
 	require.False(t, l.Stats().Spare)
 	var noSpace *commitlog.NoSpaceError
 	require.ErrorAs(t, l.TruncateSuffix(3), &noSpace)
-	requireEntries(t, l, want, "nothing is cut")
+	requireEntries(t, l, want, "a refused truncation drops no entry")
 	full.Set(false)
 	require.NoError(t, l.TruncateSuffix(3))
 	full.Set(true)
 	more := entries(3, 4, 2, 60)
-	require.NoError(t, l.Append(more), "their segment was there before the cut")
+	require.NoError(t, l.Append(more), "the truncation has preallocated the next segment")
 	requireEntries(t, l, append(want[:2:2], more...))
 	require.Empty(t, fatal)
 }
@@ -42,7 +42,7 @@ func TestFullDiskRefusesATruncation(t *testing.T) {
 // A read during Close returns its record or ErrClosed.
 func TestReadsWhileClosing(t *testing.T) {
 	for range 300 {
-		l, err := commitlog.Open(small(memfs.New()))
+		l, err := commitlog.Open(smallOptions(memfs.New()))
 		require.NoError(t, err)
 		es := entries(1, 20, 1, 60)
 		require.NoError(t, l.Append(es))
@@ -74,7 +74,7 @@ func TestReadsWhileClosing(t *testing.T) {
 // node answers reads while it restores its newest checkpoint.
 func TestReadsWhileRewinding(t *testing.T) {
 	mem := memfs.New()
-	l := open(t, small(mem))
+	l := open(t, smallOptions(mem))
 	es := entries(1, 18, 1, 60)
 	require.NoError(t, l.Append(es))
 	require.NoError(t, l.Publish(batches(es, 0, 1)))
@@ -82,7 +82,7 @@ func TestReadsWhileRewinding(t *testing.T) {
 
 	var on faultfs.Switch
 	hang := faultfs.NewHang()
-	o := small(faultfs.Wrap(mem, faultfs.When(faultfs.All(on.On, faultfs.Is(faultfs.Read), faultfs.Name("*.off"), faultfs.Nth(1)), hang.Act)))
+	o := smallOptions(faultfs.Wrap(mem, faultfs.When(faultfs.All(on.On, faultfs.Is(faultfs.Read), faultfs.Name("*.off"), faultfs.Nth(1)), hang.Act)))
 	l = open(t, o)
 	t.Cleanup(func() { hang.Release(nil) })
 	read := func(off uint64) error {
@@ -111,25 +111,25 @@ func TestReadsWhileRewinding(t *testing.T) {
 	require.NoError(t, read(17))
 }
 
-// truncating is a filesystem that runs a callback after it has truncated a file.
-type truncating struct {
+// truncateHookFS is a filesystem that runs a callback after it has truncated a file.
+type truncateHookFS struct {
 	vfs.FS
-	then func()
+	afterTruncate func()
 }
 
-type truncatingFile struct {
+type truncateHookFile struct {
 	vfs.File
-	then func()
+	afterTruncate func()
 }
 
-func (t truncating) OpenReadWrite(name string) (vfs.File, error) {
+func (t truncateHookFS) OpenReadWrite(name string) (vfs.File, error) {
 	f, err := t.FS.OpenReadWrite(name)
-	return truncatingFile{f, t.then}, err
+	return truncateHookFile{f, t.afterTruncate}, err
 }
 
-func (f truncatingFile) Truncate(size int64) error {
+func (f truncateHookFile) Truncate(size int64) error {
 	err := f.File.Truncate(size)
-	f.then()
+	f.afterTruncate()
 	return err
 }
 
@@ -137,7 +137,7 @@ func (f truncatingFile) Truncate(size int64) error {
 // the cut must not fail at the new end of the file.
 func TestReadsWhileCutting(t *testing.T) {
 	mem := memfs.New()
-	o := small(mem)
+	o := smallOptions(mem)
 	o.SegmentBytes = 1 << 20
 	l := open(t, o)
 	es := entries(1, 40, 1, 60)
@@ -145,11 +145,11 @@ func TestReadsWhileCutting(t *testing.T) {
 	require.NoError(t, l.Close())
 
 	var on atomic.Bool
-	cut, gone := make(chan struct{}), make(chan struct{})
-	o.FS = truncating{mem, func() {
+	cut, resume := make(chan struct{}), make(chan struct{})
+	o.FS = truncateHookFS{mem, func() {
 		if on.Swap(false) {
 			close(cut)
-			<-gone
+			<-resume
 		}
 	}}
 	l = open(t, o) // nothing is cached
@@ -157,25 +157,25 @@ func TestReadsWhileCutting(t *testing.T) {
 	done := make(chan error)
 	go func() { done <- l.TruncateSuffix(30) }()
 	<-cut
-	published := l.Publish(batches(es[:25], 0, 1))
-	_, entry := l.Entry(27)
-	close(gone)
+	publishErr := l.Publish(batches(es[:25], 0, 1))
+	_, entryErr := l.Entry(27)
+	close(resume)
 	require.NoError(t, <-done)
-	require.NoError(t, published)
-	require.NoError(t, entry)
+	require.NoError(t, publishErr)
+	require.NoError(t, entryErr)
 	requireEntries(t, l, es[:29])
 }
 
 // The log examines how far damage reaches, while a new leader cuts the damaged entries off and stores others
 // in their place. The new entries must not count as damaged. The test puts the cut at each read of the
 // examination in turn.
-func TestDamageThatIsCutWhileItIsLookedInto(t *testing.T) {
+func TestTruncationWhileDamageIsExamined(t *testing.T) {
 	for n := int64(1); ; n++ {
 		mem := memfs.New()
 		var on, hit atomic.Bool
 		nth := faultfs.Nth(n)
 		var cut func()
-		o := small(faultfs.Wrap(mem, faultfs.When(func(op faultfs.Op) bool {
+		o := smallOptions(faultfs.Wrap(mem, faultfs.When(func(op faultfs.Op) bool {
 			if op.Kind == faultfs.Read && on.Load() && nth(op) {
 				on.Store(false)
 				hit.Store(true)
@@ -205,7 +205,7 @@ func TestDamageThatIsCutWhileItIsLookedInto(t *testing.T) {
 			require.Greater(t, n, int64(3))
 			return
 		}
-		require.Empty(t, l.Damage(), "cut in at read %d", n)
-		requireEntries(t, l, want, "cut in at read %d", n)
+		require.Empty(t, l.Damage(), "truncation at read %d", n)
+		requireEntries(t, l, want, "truncation at read %d", n)
 	}
 }

@@ -53,16 +53,16 @@ func (c *cache) push(e *Entry, place int64) {
 	if e.Index>>chunkBits-c.first>>chunkBits >= uint64(len(c.chunks)) {
 		c.grow()
 	}
-	at := c.chunk(e.Index)
-	if *at == nil {
-		if *at = c.spare; *at == nil {
-			*at = new(chunk)
+	slot := c.chunk(e.Index)
+	if *slot == nil {
+		if *slot = c.spare; *slot == nil {
+			*slot = new(chunk)
 		}
 		c.spare = nil
 	}
-	(*at)[e.Index%chunkEntries] = cachedEntry{*e, place}
+	(*slot)[e.Index%chunkEntries] = cachedEntry{*e, place}
 	c.n++
-	c.bytes += cost(e)
+	c.bytes += cacheCost(e)
 	for c.bytes > c.limit {
 		c.drop(c.first)
 		c.first++
@@ -87,15 +87,15 @@ func (c *cache) truncate(from uint64) {
 
 // drop forgets the entry at index.
 func (c *cache) drop(index uint64) {
-	it := &(*c.chunk(index))[index%chunkEntries]
-	c.bytes -= cost(&it.entry)
-	*it = cachedEntry{}
+	cached := &(*c.chunk(index))[index%chunkEntries]
+	c.bytes -= cacheCost(&cached.entry)
+	*cached = cachedEntry{}
 }
 
 // release takes the chunk of index, which is empty, out of the ring.
 func (c *cache) release(index uint64) {
-	at := c.chunk(index)
-	c.spare, *at = *at, nil
+	slot := c.chunk(index)
+	c.spare, *slot = *slot, nil
 }
 
 // grow doubles the ring of chunks.
@@ -110,5 +110,5 @@ func (c *cache) grow() {
 	}
 }
 
-// cost returns the memory that the cache counts for e.
-func cost(e *Entry) int64 { return int64(len(e.Data)) + entryOverhead }
+// cacheCost returns the memory that the cache counts for e.
+func cacheCost(e *Entry) int64 { return int64(len(e.Data)) + entryOverhead }

@@ -36,10 +36,10 @@ func TestCacheAgainstAList(t *testing.T) {
 			}
 			var bytes int64
 			for _, e := range held {
-				bytes += cost(&e)
+				bytes += cacheCost(&e)
 			}
 			for bytes > c.limit {
-				bytes -= cost(&held[0])
+				bytes -= cacheCost(&held[0])
 				held = held[1:]
 			}
 			require.Equal(t, bytes, c.bytes, "seed %d", seed)

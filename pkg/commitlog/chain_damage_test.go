@@ -15,8 +15,8 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// switched returns a log of six batches without a topic, and then n entries over five topics.
-func switched(t *testing.T, o commitlog.Options, n int) *topicLog {
+// newMixedLog returns a log of six batches without a topic, and then n entries over five topics.
+func newMixedLog(t *testing.T, o commitlog.Options, n int) *topicLog {
 	o.CacheBytes = 1
 	l := newTopicLog(t, o, 1)
 	for range 6 {
@@ -24,7 +24,7 @@ func switched(t *testing.T, o commitlog.Options, n int) *topicLog {
 	}
 	l.write(1, 2, 3, 4, 5)
 	for range n - 1 {
-		l.write(l.some()...)
+		l.write(l.randomTopics()...)
 	}
 	return l
 }
@@ -33,8 +33,8 @@ func switched(t *testing.T, o commitlog.Options, n int) *topicLog {
 // injected faults.
 func unmapped(fs vfs.FS) vfs.FS { return struct{ vfs.FS }{fs} }
 
-// on returns a copy of l whose log is opened on the given filesystem.
-func (l *topicLog) on(fs vfs.FS) *topicLog {
+// openOn returns a copy of l whose log is opened on the given filesystem.
+func (l *topicLog) openOn(fs vfs.FS) *topicLog {
 	c := *l
 	c.options.FS = fs
 	c.Log = open(l.t, c.options)
@@ -65,11 +65,11 @@ func (l *topicLog) findings() (found []commitlog.Finding) {
 	return found
 }
 
-// refused starts a read at each retained batch of each topic, and returns how many reads fail with a *CorruptError. All
-// other reads must return the right batches.
-func (l *topicLog) refused() (n int) {
+// countRefusedReads starts a read at each retained batch of each topic, and returns how many reads fail with a
+// *CorruptError. All other reads must return the right batches.
+func (l *topicLog) countRefusedReads() (n int) {
 	for topic, c := range l.heads {
-		for want := l.of(topic); len(want) > 0; want = want[1:] {
+		for want := l.batchesOf(topic); len(want) > 0; want = want[1:] {
 			if want[0].FirstOffset < l.Lowest() {
 				continue
 			}
@@ -93,7 +93,7 @@ func (l *topicLog) repairAll() {
 		require.NoError(l.t, err)
 	}
 	for _, d := range l.DamagedOffsets() {
-		require.NoError(l.t, l.RepairOffsets(d.First, l.within(d.First, d.Next)))
+		require.NoError(l.t, l.RepairOffsets(d.First, l.batchesIn(d.First, d.Next)))
 	}
 }
 
@@ -101,33 +101,33 @@ func (l *topicLog) repairAll() {
 // restores exactly the original bytes.
 func TestFlippedBitsAmongTopics(t *testing.T) {
 	mem := memfs.New()
-	whole := switched(t, small(mem), 8)
+	intact := newMixedLog(t, smallOptions(mem), 8)
 	stride := 1
 	if testing.Short() {
 		stride = 7
 	}
 	for _, ext := range []string{".off", ".seg"} {
 		refusals := 0
-		for _, name := range whole.files(ext) {
-			for place := 0; place < len(get(t, mem, name)); place += stride {
+		for _, name := range intact.files(ext) {
+			for place := 0; place < len(readFile(t, mem, name)); place += stride {
 				what := fmt.Sprint(name, " at ", place)
 				fs := mem.Kill()
-				l := whole.on(unmapped(fs))
+				l := intact.openOn(unmapped(fs))
 				require.NoError(t, fs.Corrupt(name, int64(place), 1<<(place%8)))
 				if ext == ".off" {
 					require.NotEmpty(t, l.findings(), what)
-					restarted := whole.on(fs.Kill())
+					restarted := intact.openOn(fs.Kill())
 					require.NoError(t, restarted.Publish(l.batches), what)
 					restarted.scrub()
 					restarted.repairAll()
-					require.Zero(t, restarted.refused(), what)
+					require.Zero(t, restarted.countRefusedReads(), what)
 				}
-				if l.refused() > 0 {
+				if l.countRefusedReads() > 0 {
 					refusals++
 					require.Equal(t, 1, len(l.Damage())+len(l.DamagedOffsets()), what)
 					l.repairAll()
-					require.Zero(t, l.refused(), what)
-					require.Equal(t, get(t, mem, name), get(t, fs, name), what)
+					require.Zero(t, l.countRefusedReads(), what)
+					require.Equal(t, readFile(t, mem, name), readFile(t, fs, name), what)
 				}
 			}
 		}
@@ -137,9 +137,9 @@ func TestFlippedBitsAmongTopics(t *testing.T) {
 
 // I17: damage must never raise the result of OffsetWithin or OffsetAt, since retention permanently deletes the records
 // below that result on all nodes.
-func TestDamageRaisesNoAnswerOfASearch(t *testing.T) {
+func TestDamageNeverRaisesASearchResult(t *testing.T) {
 	mem := memfs.New()
-	whole := switched(t, small(mem), 40)
+	intact := newMixedLog(t, smallOptions(mem), 40)
 	searches := func(l *topicLog) (answers []uint64) {
 		for limit := int64(1); limit < l.Stats().Bytes; limit += l.options.SegmentBytes {
 			answers = append(answers, l.OffsetWithin(limit))
@@ -149,11 +149,11 @@ func TestDamageRaisesNoAnswerOfASearch(t *testing.T) {
 		}
 		return answers
 	}
-	want, lowered, files := searches(whole.on(mem.Kill())), 0, whole.files(".off")
+	want, lowered, files := searches(intact.openOn(mem.Kill())), 0, intact.files(".off")
 	try := func(name string, place int, data []byte) {
 		fs := mem.Kill()
-		l := whole.on(unmapped(fs))
-		for i, was := range get(t, mem, name)[place:][:len(data)] {
+		l := intact.openOn(unmapped(fs))
+		for i, was := range readFile(t, mem, name)[place:][:len(data)] {
 			require.NoError(t, fs.Corrupt(name, int64(place+i), was^data[i]))
 		}
 		for i, b := range l.batches {
@@ -165,19 +165,19 @@ func TestDamageRaisesNoAnswerOfASearch(t *testing.T) {
 			require.LessOrEqual(t, got, want[i], "%s at %d", name, place)
 			if got < want[i] {
 				lowered++
-				require.NotEmpty(t, l.DamagedOffsets(), "without a repair, retention would stand still")
+				require.NotEmpty(t, l.DamagedOffsets(), "the search must report the damage, or no repair would unblock retention")
 			}
 		}
 	}
 	for _, name := range files {
-		for data, place := get(t, mem, name), 0; place < len(data); place += 52 {
+		for data, place := readFile(t, mem, name), 0; place < len(data); place += 52 {
 			try(name, place, []byte{data[place] ^ 1})
 		}
 	}
 	for _, name := range files[2 : len(files)-1] { // two intact records of an old or a new file land in the wrong file
 		for _, from := range []string{files[2], files[len(files)-2]} {
 			for place := 104; place < 4*104; place += 104 {
-				try(name, place, get(t, mem, from)[104:3*104])
+				try(name, place, readFile(t, mem, from)[104:3*104])
 			}
 		}
 	}
@@ -187,7 +187,7 @@ func TestDamageRaisesNoAnswerOfASearch(t *testing.T) {
 // withDamagedOffsets returns a log of 18 entries whose start is at index, and whose first offset file is damaged.
 func withDamagedOffsets(t *testing.T, index uint64) *topicLog {
 	mem := memfs.New()
-	l := switched(t, small(mem), 12)
+	l := newMixedLog(t, smallOptions(mem), 12)
 	require.NoError(t, l.SetStart(l.startAt(index)))
 	l.reopen()
 	require.NoError(t, mem.Corrupt(l.files(".off")[0], 120, 1))
@@ -200,18 +200,18 @@ func TestARewindNeverEndsTheIndexBelowTheStart(t *testing.T) {
 		l := withDamagedOffsets(t, index)
 		require.NoError(t, l.Rewind(l.Start().Offset), index)
 		require.NoError(t, l.Publish(l.batches))
-		l.requireWhole()
+		l.requireIntact()
 		l.reopen()
-		l.requireWhole()
+		l.requireIntact()
 	}
 }
 
 // I15: reads succeed despite a wrong skip pointer. The reads, the scrub and an inspection each report the pointer.
 func TestAWrongSkipPointerIsCaught(t *testing.T) {
-	o := small(memfs.New())
+	o := smallOptions(memfs.New())
 	o.Planted.WrongSkip = true
-	l := switched(t, o, 30)
-	require.Zero(t, l.refused())
+	l := newMixedLog(t, o, 30)
+	require.Zero(t, l.countRefusedReads())
 	require.NotEmpty(t, l.DamagedOffsets())
 	require.Contains(t, l.findings()[0].What, "no earlier batch of its topic")
 
@@ -221,38 +221,38 @@ func TestAWrongSkipPointerIsCaught(t *testing.T) {
 	l.scrub()
 	require.NotEmpty(t, l.DamagedOffsets())
 	l.repairAll()
-	l.requireWhole()
+	l.requireIntact()
 }
 
 // I15: a wrong link with a valid checksum is reported as damage, and never makes a read return other records.
 func TestAWrongLinkIsDamage(t *testing.T) {
 	for name, breakLink := range map[string]func(l *topicLog, b *commitlog.Applied){
 		"another topic":    func(l *topicLog, b *commitlog.Applied) { b.Link.Previous = l.heads[2].End },
-		"a batch left out": func(l *topicLog, b *commitlog.Applied) { b.Link.Previous = end(l.of(1)[0]) },
+		"a batch left out": func(l *topicLog, b *commitlog.Applied) { b.Link.Previous = end(l.batchesOf(1)[0]) },
 		"itself":           func(_ *topicLog, b *commitlog.Applied) { b.Link.Previous = end(*b) },
-		"behind the end":   func(_ *topicLog, b *commitlog.Applied) { b.Link.Previous = 1 << 60 },
+		"past the end":     func(_ *topicLog, b *commitlog.Applied) { b.Link.Previous = 1 << 60 },
 		"no topic":         func(l *topicLog, b *commitlog.Applied) { b.Link.Previous = end(l.batches[0]) },
 		"checksum":         func(_ *topicLog, b *commitlog.Applied) { b.Link.CRC++ },
 		"other bytes":      func(_ *topicLog, b *commitlog.Applied) { b.Pos-- },
 	} {
 		t.Run(name, func(t *testing.T) {
-			l := switched(t, small(memfs.New()), 8)
+			l := newMixedLog(t, smallOptions(memfs.New()), 8)
 			e, bs := l.compose(1)
 			wrong := bs[0]
 			breakLink(l, &wrong)
 			require.NoError(t, l.Append([]commitlog.Entry{e}))
 			require.NoError(t, l.Publish([]commitlog.Applied{wrong}))
 			l.write(1, 1, 1, 1, 1)
-			require.NotZero(t, l.refused())
+			require.NotZero(t, l.countRefusedReads())
 			require.Len(t, l.DamagedOffsets(), 1)
 			l.repairAll()
-			l.requireWhole()
+			l.requireIntact()
 		})
 	}
 }
 
 func TestAChainMustEndAtABatchOfItsTopic(t *testing.T) {
-	l := switched(t, small(memfs.New()), 8)
+	l := newMixedLog(t, smallOptions(memfs.New()), 8)
 	c := l.heads[1]
 	c.End = l.heads[2].End
 	_, err := l.ReadChain(c, c.Next-1, 1, nil)
@@ -262,22 +262,22 @@ func TestAChainMustEndAtABatchOfItsTopic(t *testing.T) {
 	require.ErrorAs(t, err, new(*commitlog.OffsetGapError))
 }
 
-func TestPublishGoesOnBehindDamagedRecords(t *testing.T) {
+func TestPublishContinuesAfterDamagedRecords(t *testing.T) {
 	mem := memfs.New()
-	l := switched(t, small(unmapped(mem)), 20)
+	l := newMixedLog(t, smallOptions(unmapped(mem)), 20)
 	l.write(5, 5, 5, 5)
 	for _, name := range l.files(".off") {
-		for place := 110; place < len(get(t, mem, name)); place += 104 {
+		for place := 110; place < len(readFile(t, mem, name)); place += 104 {
 			require.NoError(t, mem.Corrupt(name, int64(place), 1))
 		}
 	}
 	for range 20 {
-		l.write(l.some()...)
+		l.write(l.randomTopics()...)
 	}
-	require.NotZero(t, l.refused())
+	require.NotZero(t, l.countRefusedReads())
 	l.scrub()
 	l.repairAll()
-	l.requireWhole()
+	l.requireIntact()
 }
 
 // The entries below the start are gone, so the repair has only the batches from there on.
@@ -287,16 +287,16 @@ func TestRepairOfAnOffsetFileThatBeginsBelowTheStart(t *testing.T) {
 		l.scrub()
 		d := l.DamagedOffsets()[0]
 		require.Equal(t, l.Start().Offset, d.First)
-		require.ErrorAs(t, l.RepairOffsets(d.First, l.within(d.First, d.Next)[1:]), new(*commitlog.OffsetGapError))
+		require.ErrorAs(t, l.RepairOffsets(d.First, l.batchesIn(d.First, d.Next)[1:]), new(*commitlog.OffsetGapError))
 		l.repairAll()
-		l.requireWhole()
+		l.requireIntact()
 		require.Empty(t, l.findings())
 		l.reopen()
-		l.requireWhole()
+		l.requireIntact()
 		require.NoError(t, l.Rewind(d.First))
 		require.Equal(t, index, l.Applied())
 		require.NoError(t, l.Publish(l.batches))
-		l.requireWhole()
+		l.requireIntact()
 	}
 }
 
@@ -304,7 +304,7 @@ func TestRepairOfAnOffsetFileThatBeginsBelowTheStart(t *testing.T) {
 // does not have to.
 func TestDamageWhollyBelowTheStartIsIgnored(t *testing.T) {
 	mem := memfs.New()
-	l := newTopicLog(t, small(mem), 1)
+	l := newTopicLog(t, smallOptions(mem), 1)
 	l.write(0, 0)
 	require.NoError(t, l.SetStart(l.startAt(1)))
 	l.write(1)
@@ -320,34 +320,34 @@ func TestTopicsOnAFullDisk(t *testing.T) {
 		full.Set(true)
 		mem := memfs.New()
 		when := faultfs.All(full.On, faultfs.Is(faultfs.Create, faultfs.Write), faultfs.Name("*.off"), faultfs.From(n))
-		l := switched(t, small(faultfs.Wrap(mem, faultfs.When(when, faultfs.Short(20, syscall.ENOSPC)))), 8)
-		require.Zero(t, l.refused())
+		l := newMixedLog(t, smallOptions(faultfs.Wrap(mem, faultfs.When(when, faultfs.Short(20, syscall.ENOSPC)))), 8)
+		require.Zero(t, l.countRefusedReads())
 		require.ErrorAs(t, l.SyncOffsets(), new(*commitlog.NoSpaceError))
 		full.Set(false)
 		require.NoError(t, l.SyncOffsets())
-		l.on(mem.Crash(uint64(n))).requireWhole()
+		l.openOn(mem.Crash(uint64(n))).requireIntact()
 	}
 }
 
 func TestAnEmptyOffsetFileTakesTheFormatOfItsFirstBatch(t *testing.T) {
-	l := newTopicLog(t, small(memfs.New()), 1)
+	l := newTopicLog(t, smallOptions(memfs.New()), 1)
 	l.write(0)
 	require.NoError(t, l.Rewind(0))
 	l.batches, l.next = nil, 0
 	l.write(1, 2)
 	l.reopen()
-	l.requireWhole()
+	l.requireIntact()
 }
 
-func TestAFailedReadOfATopicIsNoDamage(t *testing.T) {
+func TestAFailedReadOfATopicIsNotDamage(t *testing.T) {
 	for _, pattern := range []string{"*.off", "*.free"} { // a new segment is opened as a spare
 		var broken faultfs.Switch
 		when := faultfs.All(broken.On, faultfs.Is(faultfs.Read), faultfs.Name(pattern))
-		l := switched(t, small(unmapped(faultfs.Wrap(memfs.New(), faultfs.When(when, faultfs.Fail(syscall.EIO))))), 8)
+		l := newMixedLog(t, smallOptions(unmapped(faultfs.Wrap(memfs.New(), faultfs.When(when, faultfs.Fail(syscall.EIO))))), 8)
 		broken.Set(true)
 		_, err := l.ReadChain(l.heads[2], 0, 100, nil)
 		require.ErrorIs(t, err, syscall.EIO)
 		broken.Set(false)
-		l.requireWhole()
+		l.requireIntact()
 	}
 }

@@ -27,21 +27,21 @@ func (h heads) link(b *commitlog.Applied, topic uint64, records []byte) {
 
 func end(b commitlog.Applied) uint64 { return b.FirstOffset + uint64(b.Count) }
 
-// topicLog is a log with topics, beside the plain lists that it must agree with.
+// topicLog is a log with topics, together with the lists of its expected entries and batches.
 type topicLog struct {
 	*commitlog.Log
-	t       *testing.T
-	options commitlog.Options
-	random  *rand.Rand
-	size    int // a batch has up to that many bytes
-	entries []commitlog.Entry
-	batches []commitlog.Applied
-	heads   heads
-	next    uint64
+	t             *testing.T
+	options       commitlog.Options
+	random        *rand.Rand
+	maxBatchBytes int
+	entries       []commitlog.Entry
+	batches       []commitlog.Applied
+	heads         heads
+	next          uint64
 }
 
 func newTopicLog(t *testing.T, o commitlog.Options, seed uint64) *topicLog {
-	return &topicLog{Log: open(t, o), t: t, options: o, random: rand.New(rand.NewPCG(seed, 1)), size: 24,
+	return &topicLog{Log: open(t, o), t: t, options: o, random: rand.New(rand.NewPCG(seed, 1)), maxBatchBytes: 24,
 		heads: heads{1: {Topic: 1, Next: 7, Bytes: 70}}}
 }
 
@@ -51,7 +51,7 @@ func (l *topicLog) compose(topics ...uint64) (commitlog.Entry, []commitlog.Appli
 	e := commitlog.Entry{Index: uint64(len(l.entries) + 1), Term: 1, Data: []byte("head")}
 	for _, topic := range topics {
 		b := commitlog.Applied{FirstOffset: l.next, Count: 1 + l.random.Uint32N(3), Index: e.Index,
-			Pos: uint32(len(e.Data)), Len: uint32(1 + l.random.IntN(l.size)), Timestamp: int64(e.Index)}
+			Pos: uint32(len(e.Data)), Len: uint32(1 + l.random.IntN(l.maxBatchBytes)), Timestamp: int64(e.Index)}
 		for range b.Len {
 			e.Data = append(e.Data, byte(l.random.Uint32()))
 		}
@@ -71,8 +71,8 @@ func (l *topicLog) write(topics ...uint64) {
 	require.NoError(l.t, l.Publish(bs))
 }
 
-// some returns up to four of five topics. Topic 1 is busy and topic 5 is rare.
-func (l *topicLog) some() (topics []uint64) {
+// randomTopics returns up to four of five topics. Topic 1 is busy and topic 5 is rare.
+func (l *topicLog) randomTopics() (topics []uint64) {
 	for range 1 + l.random.IntN(4) {
 		topics = append(topics, 1+min(l.random.Uint64N(5), l.random.Uint64N(5)))
 	}
@@ -93,13 +93,13 @@ func (l *topicLog) startAt(index uint64) commitlog.Start {
 	return s
 }
 
-// within returns the batches that begin in [from, to).
-func (l *topicLog) within(from, to uint64) []commitlog.Applied {
+// batchesIn returns the batches that begin in [from, to).
+func (l *topicLog) batchesIn(from, to uint64) []commitlog.Applied {
 	return slices.DeleteFunc(slices.Clone(l.batches), func(b commitlog.Applied) bool { return b.FirstOffset < from || b.FirstOffset >= to })
 }
 
-// of returns the batches of a topic.
-func (l *topicLog) of(topic uint64) []commitlog.Applied {
+// batchesOf returns the batches of a topic.
+func (l *topicLog) batchesOf(topic uint64) []commitlog.Applied {
 	return slices.DeleteFunc(slices.Clone(l.batches), func(b commitlog.Applied) bool { return b.Link.Topic != topic })
 }
 
@@ -112,7 +112,7 @@ func (l *topicLog) asRead(b commitlog.Applied) commitlog.RecordBatch {
 // seek computes the expected result of SeekChain by scanning every record.
 func (l *topicLog) seek(c commitlog.Chain, position uint64) (offset, bytes uint64) {
 	position = max(position, c.Floor, l.Lowest())
-	for _, b := range l.of(c.Topic) {
+	for _, b := range l.batchesOf(c.Topic) {
 		for i := range uint64(b.Count) {
 			if b.FirstOffset+i >= position {
 				return b.Link.Offset + i, b.Link.Bytes
@@ -132,12 +132,12 @@ func (l *topicLog) requireChain(c commitlog.Chain) {
 			require.Equal(t, &commitlog.OutOfRangeError{Offset: offset, Lowest: lowest, Next: c.Next}, err)
 		}
 	}
-	want := l.of(c.Topic)
+	want := l.batchesOf(c.Topic)
 	for offset := lowest; offset < c.Next; offset++ {
 		for want[0].Link.Offset+uint64(want[0].Count) <= offset {
 			want = want[1:]
 		}
-		left := l.random.IntN(5 * l.size)
+		left := l.random.IntN(5 * l.maxBatchBytes)
 		got, err := l.ReadChain(c, offset, left, nil)
 		require.NoError(t, err)
 		require.NotEmpty(t, got)
@@ -146,7 +146,7 @@ func (l *topicLog) requireChain(c commitlog.Chain) {
 			left -= len(got[i].Records)
 		}
 		require.True(t, left >= 0 || len(got) == 1, "too many bytes")
-		require.True(t, len(got) == len(want) || int(want[len(got)].Len) > left, "another batch fits")
+		require.True(t, len(got) == len(want) || int(want[len(got)].Len) > left, "the read left out a batch that fits")
 	}
 	for range 5 {
 		position := l.random.Uint64N(l.next + 2)
@@ -158,11 +158,11 @@ func (l *topicLog) requireChain(c commitlog.Chain) {
 }
 
 func (l *topicLog) scrub() {
-	require.NoError(l.t, l.Scrub(l.t.Context(), 0, free))
+	require.NoError(l.t, l.Scrub(l.t.Context(), 0, noPacing))
 }
 
-// requireWhole compares all topics and positions with the lists, and requires that the log reports no damage.
-func (l *topicLog) requireWhole() {
+// requireIntact compares all topics and positions with the lists, and requires that the log reports no damage.
+func (l *topicLog) requireIntact() {
 	t := l.t
 	require.Equal(t, l.next, l.Visible())
 	for topic := uint64(1); topic <= 5; topic++ {
@@ -196,11 +196,11 @@ func (l *topicLog) requireWhole() {
 func TestTopicsAgreeWithTheirModel(t *testing.T) {
 	for seed := range uint64(30) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			o := small(memfs.New())
+			o := smallOptions(memfs.New())
 			o.OffsetBatches = 1 + int(seed%4)*5
 			l := newTopicLog(t, o, seed)
 			if seed%5 == 0 {
-				l.size, l.options.SegmentBytes = 4000, 128<<10
+				l.maxBatchBytes, l.options.SegmentBytes = 4000, 128<<10
 				l.reopen()
 			}
 			for range l.random.IntN(9) {
@@ -210,7 +210,7 @@ func TestTopicsAgreeWithTheirModel(t *testing.T) {
 			for step := range 120 {
 				l.step()
 				if step%20 == 19 {
-					l.requireWhole()
+					l.requireIntact()
 				}
 			}
 			l.reopen()
@@ -222,25 +222,25 @@ func TestTopicsAgreeWithTheirModel(t *testing.T) {
 // step does one random thing to the log.
 func (l *topicLog) step() {
 	t := l.t
-	some := l.startAt(l.Start().Index + l.random.Uint64N(l.Last()-l.Start().Index+1))
+	start := l.startAt(l.Start().Index + l.random.Uint64N(l.Last()-l.Start().Index+1))
 	switch n := l.random.IntN(100); {
 	case n < 6:
 		l.reopen()
 		require.Equal(t, l.next, l.Visible())
 	case n < 12:
-		require.NoError(t, l.Rewind(some.Offset))
+		require.NoError(t, l.Rewind(start.Offset))
 		require.NoError(t, l.Publish(l.batches))
 	case n < 15:
-		require.NoError(t, l.SetStart(some))
+		require.NoError(t, l.SetStart(start))
 	case n < 18:
 		_, err := l.Sweep()
 		require.NoError(t, err)
 	case n < 20:
 		l.SetLowest(l.random.Uint64N(l.next))
 	case n < 21:
-		e, _ := l.compose(l.some()...) // this node never gets it
+		e, _ := l.compose(l.randomTopics()...) // this node never gets it
 		require.NoError(t, l.Reset(l.startAt(e.Index)))
 	default:
-		l.write(l.some()...)
+		l.write(l.randomTopics()...)
 	}
 }

@@ -41,10 +41,10 @@ func (f watchedFile) ReadAt(b []byte, place int64) (int, error) {
 	return f.File.ReadAt(b, place)
 }
 
-// work counts what a call has read: the index records, and the number and total bytes of its reads from segments.
-type work struct{ records, reads, bytes int }
+// readCounts counts what a call has read: the index records, and the number and total bytes of its reads from segments.
+type readCounts struct{ records, reads, bytes int }
 
-func (w *watchedFS) workOf(call func()) (sum work) {
+func (w *watchedFS) countReads(call func()) (sum readCounts) {
 	w.onRead = func(isIndex bool, bytes int) {
 		if isIndex {
 			sum.records++
@@ -74,12 +74,12 @@ func TestLookupsStayLogarithmicUnderRetention(t *testing.T) {
 		for range 10 {
 			b := l.batches[len(l.batches)-1-l.random.IntN(4000)]
 			c := l.heads[b.Link.Topic]
-			require.Less(t, fs.workOf(func() {
+			require.Less(t, fs.countReads(func() {
 				got, err := l.ReadChain(c, b.Link.Offset, 1, nil)
 				require.NoError(t, err)
 				require.Equal(t, l.asRead(b), got[0])
 			}).records, 45)
-			require.Less(t, fs.workOf(func() {
+			require.Less(t, fs.countReads(func() {
 				offset, _, err := l.SeekChain(c, b.FirstOffset)
 				require.NoError(t, err)
 				require.Equal(t, b.Link.Offset, offset)
@@ -95,8 +95,8 @@ func TestPublishAndTailReadLookAtFewRecords(t *testing.T) {
 	for i := range topics {
 		topics[i] = 1 + l.random.Uint64N(200)
 	}
-	require.Less(t, fs.workOf(func() { l.write(topics...) }).records, 3*len(topics))
-	require.Less(t, fs.workOf(func() {
+	require.Less(t, fs.countReads(func() { l.write(topics...) }).records, 3*len(topics))
+	require.Less(t, fs.countReads(func() {
 		for _, c := range l.heads {
 			_, err := l.ReadChain(c, c.Next-1, 1<<20, nil)
 			require.NoError(t, err)
@@ -104,18 +104,18 @@ func TestPublishAndTailReadLookAtFewRecords(t *testing.T) {
 	}).records, 3*len(l.heads))
 }
 
-func TestAReadOfATopicTakesItsPartsAndNeighboursTogether(t *testing.T) {
+func TestReadChainMergesNearbyBatchesIntoOneRead(t *testing.T) {
 	l, fs := watchedLog(t)
-	l.size = 200
+	l.maxBatchBytes = 200
 	const busy, mixed, rare = 2, 3, 4
 	for range 20 {
 		l.write(append(slices.Repeat([]uint64{busy, busy, busy, busy, mixed}, 20), rare)...)
 	}
 	for topic, reads := range map[uint64]int{busy: 1, mixed: 4, rare: 20} {
-		c, want, memory := l.heads[topic], l.of(topic), 0
-		w := fs.workOf(func() {
+		c, want, memory := l.heads[topic], l.batchesOf(topic), 0
+		w := fs.countReads(func() {
 			got, err := l.ReadChain(c, 0, 1<<20, func(n int) []byte {
-				require.Zero(t, memory, "one call")
+				require.Zero(t, memory, "ReadChain must ask for memory only once")
 				memory = n
 				return make([]byte, n)
 			})
@@ -137,7 +137,7 @@ func TestAReadOfATopicTakesItsPartsAndNeighboursTogether(t *testing.T) {
 func TestRetentionOvertakesAReadOfATopic(t *testing.T) {
 	for n, overtaken := 1, true; overtaken; n++ {
 		fs := &watchedFS{FS: memfs.New()}
-		l := switched(t, small(fs), 30)
+		l := newMixedLog(t, smallOptions(fs), 30)
 		c, reads := l.heads[2], 0
 		fs.onRead = func(bool, int) {
 			if reads++; reads != n {
@@ -150,7 +150,7 @@ func TestRetentionOvertakesAReadOfATopic(t *testing.T) {
 			}
 		}
 		if got, err := l.ReadChain(c, 0, 60, nil); err == nil {
-			require.Equal(t, l.asRead(l.of(2)[0]), got[0])
+			require.Equal(t, l.asRead(l.batchesOf(2)[0]), got[0])
 		} else {
 			lowest, _ := l.seek(c, 0)
 			require.Equal(t, &commitlog.OutOfRangeError{Lowest: lowest, Next: c.Next}, err)
@@ -161,18 +161,18 @@ func TestRetentionOvertakesAReadOfATopic(t *testing.T) {
 }
 
 // I8
-func TestTopicsAreReadBesideTheWriter(t *testing.T) {
-	l := switched(t, small(memfs.New()), 30)
-	type moment struct {
+func TestTopicsAreReadDuringWrites(t *testing.T) {
+	l := newMixedLog(t, smallOptions(memfs.New()), 30)
+	type readCase struct {
 		chain commitlog.Chain
 		want  commitlog.RecordBatch
 	}
-	var newest atomic.Pointer[moment]
-	show := func() {
+	var newest atomic.Pointer[readCase]
+	pickCase := func() {
 		b := l.batches[len(l.batches)-1-l.random.IntN(50)]
-		newest.Store(&moment{l.heads[b.Link.Topic], l.asRead(b)})
+		newest.Store(&readCase{l.heads[b.Link.Topic], l.asRead(b)})
 	}
-	show()
+	pickCase()
 	var readers sync.WaitGroup
 	defer readers.Wait()
 	defer l.Close()
@@ -191,8 +191,8 @@ func TestTopicsAreReadBesideTheWriter(t *testing.T) {
 		})
 	}
 	for range 500 {
-		l.write(l.some()...)
-		show()
+		l.write(l.randomTopics()...)
+		pickCase()
 		require.NoError(t, l.SetStart(l.startAt(l.Last()-15)))
 		_, err := l.Sweep()
 		require.NoError(t, err)

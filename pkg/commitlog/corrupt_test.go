@@ -31,7 +31,7 @@ func contents(t *testing.T, fs vfs.FS) map[string]string {
 // header, and changes nothing because of it.
 func TestFlippedBitIsCorruption(t *testing.T) {
 	mem := memfs.New()
-	l := open(t, small(mem))
+	l := open(t, smallOptions(mem))
 	for i := uint64(1); i <= 12; i++ {
 		require.NoError(t, l.Append(entries(i, i, 1, 91)))
 	}
@@ -50,14 +50,14 @@ func TestFlippedBitIsCorruption(t *testing.T) {
 			fs := mem.Kill()
 			require.NoError(t, fs.Corrupt(dir+"/"+name, int64(place), 1<<(place%8)))
 			before := contents(t, fs)
-			_, err := commitlog.Open(small(fs))
+			_, err := commitlog.Open(smallOptions(fs))
 			var corrupt *commitlog.CorruptError
 			require.ErrorAs(t, err, &corrupt, "%s at %d", name, place)
 			require.NotEmpty(t, corrupt.Path)
 			after := contents(t, fs)
 			for n, c := range before {
 				if strings.HasSuffix(n, ".seg") {
-					require.Equal(t, c, after[n], "%s at %d: nothing is cut", name, place)
+					require.Equal(t, c, after[n], "%s at %d: Open must not change a segment", name, place)
 				}
 			}
 			flipped++
@@ -66,12 +66,12 @@ func TestFlippedBitIsCorruption(t *testing.T) {
 	require.Greater(t, flipped, 1500)
 }
 
-// tail creates a log whose second Append, of count entries, is on the disk but not known to be
+// withUnsyncedTail creates a log whose second Append, of count entries, is on the disk but not known to be
 // durable, as after a power loss. It returns the place of each of its frames.
-func tail(t *testing.T, count int) (mem *memfs.FS, path string, places []int64) {
+func withUnsyncedTail(t *testing.T, count int) (mem *memfs.FS, path string, places []int64) {
 	t.Helper()
 	mem = memfs.New()
-	o := small(mem)
+	o := smallOptions(mem)
 	o.SegmentBytes = 1 << 16
 	l := open(t, o)
 	require.NoError(t, l.Append(entries(1, 2, 1, 100)))
@@ -96,9 +96,9 @@ func tail(t *testing.T, count int) (mem *memfs.FS, path string, places []int64) 
 func TestTornTailIsCut(t *testing.T) {
 	for torn := range 4 {
 		for _, within := range []int64{0, 8, 30, 47, 48, 90, 147} {
-			mem, path, places := tail(t, 4)
+			mem, path, places := withUnsyncedTail(t, 4)
 			require.NoError(t, mem.Corrupt(path, places[torn]+within, 0xff))
-			o := small(mem)
+			o := smallOptions(mem)
 			o.SegmentBytes = 1 << 16
 			l := open(t, o)
 			want := entries(1, uint64(2+torn), 1, 100)
@@ -113,13 +113,13 @@ func TestTornTailIsCut(t *testing.T) {
 }
 
 // I2: each of three facts proves that damage is not a torn tail.
-func TestDamageThatIsNoTornTail(t *testing.T) {
+func TestDamageThatIsNotATornTail(t *testing.T) {
 	big := func(fs vfs.FS) commitlog.Options {
-		o := small(fs)
+		o := smallOptions(fs)
 		o.SegmentBytes = 1 << 16
 		return o
 	}
-	refused := func(t *testing.T, o commitlog.Options, reason string) {
+	requireRefused := func(t *testing.T, o commitlog.Options, reason string) {
 		t.Helper()
 		_, err := commitlog.Open(o)
 		var corrupt *commitlog.CorruptError
@@ -127,30 +127,30 @@ func TestDamageThatIsNoTornTail(t *testing.T) {
 		require.Contains(t, corrupt.Reason, reason)
 		require.Equal(t, uint64(3), corrupt.Index)
 	}
-	t.Run("a later write is whole", func(t *testing.T) {
-		mem, path, places := tail(t, 1)
+	t.Run("a later write is intact", func(t *testing.T) {
+		mem, path, places := withUnsyncedTail(t, 1)
 		l := open(t, big(mem))
 		require.NoError(t, l.Append(entries(4, 4, 1, 100)))
 		require.NoError(t, l.Close())
 		require.NoError(t, mem.Remove(dir+"/durable-end"))
 		require.NoError(t, mem.Corrupt(path, places[0], 1))
-		refused(t, big(mem), "was written after it")
+		requireRefused(t, big(mem), "was written after it")
 	})
 	t.Run("below the durable end", func(t *testing.T) {
-		mem, path, places := tail(t, 1)
+		mem, path, places := withUnsyncedTail(t, 1)
 		require.NoError(t, open(t, big(mem)).Close()) // raises the durable end
 		require.NoError(t, mem.Corrupt(path, places[0], 1))
-		refused(t, big(mem), "below the durable end")
+		requireRefused(t, big(mem), "below the durable end")
 	})
-	t.Run("a checkpoint knows the entry", func(t *testing.T) {
-		mem, path, places := tail(t, 1)
+	t.Run("a checkpoint says that the entry is committed", func(t *testing.T) {
+		mem, path, places := withUnsyncedTail(t, 1)
 		require.NoError(t, mem.Corrupt(path, places[0], 1))
 		o := big(mem)
 		o.KnownCommit = 3
-		refused(t, o, "committed")
+		requireRefused(t, o, "committed")
 	})
 	t.Run("the file is gone", func(t *testing.T) {
-		mem, path, _ := tail(t, 1)
+		mem, path, _ := withUnsyncedTail(t, 1)
 		require.NoError(t, mem.Remove(path))
 		for range 2 { // the first Open must not erase the evidence
 			_, err := commitlog.Open(big(mem))
@@ -161,7 +161,7 @@ func TestDamageThatIsNoTornTail(t *testing.T) {
 	})
 	t.Run("a segment in the middle is gone", func(t *testing.T) {
 		mem := memfs.New()
-		l := open(t, small(mem))
+		l := open(t, smallOptions(mem))
 		require.NoError(t, l.Append(entries(1, 30, 1, 100)))
 		require.NoError(t, l.Close())
 		names := segments(t, mem)
@@ -169,7 +169,7 @@ func TestDamageThatIsNoTornTail(t *testing.T) {
 			fs := mem.Kill()
 			require.NoError(t, fs.Remove(dir+"/"+names[i]))
 			for range 2 {
-				_, err := commitlog.Open(small(fs))
+				_, err := commitlog.Open(smallOptions(fs))
 				var corrupt *commitlog.CorruptError
 				require.ErrorAs(t, err, &corrupt)
 			}
@@ -183,7 +183,7 @@ func TestDamageBelowTheCheckpoint(t *testing.T) {
 	for name, place := range map[string]int64{"header": 64 + 152 + 9, "payload": 64 + 152 + 60} {
 		t.Run(name, func(t *testing.T) {
 			mem := memfs.New()
-			l := open(t, small(mem))
+			l := open(t, smallOptions(mem))
 			es := entries(1, 30, 1, 100)
 			require.NoError(t, l.Append(es))
 			require.NoError(t, l.Publish(batches(es, 0, 1)))
@@ -193,7 +193,7 @@ func TestDamageBelowTheCheckpoint(t *testing.T) {
 			for _, n := range []string{names[0], names[len(names)-1]} {
 				fs := mem.Kill()
 				require.NoError(t, fs.Corrupt(dir+"/"+n, place, 4))
-				o := small(fs)
+				o := smallOptions(fs)
 				o.VerifiedTo = 30
 				l := open(t, o)
 				require.NoError(t, l.Rewind(30))
@@ -224,7 +224,7 @@ func TestDamageBelowTheCheckpoint(t *testing.T) {
 // I9: the offset index is never trusted.
 func TestDamagedOffsetIndex(t *testing.T) {
 	mem := memfs.New()
-	l := open(t, small(mem))
+	l := open(t, smallOptions(mem))
 	es := entries(1, 10, 1, 60)
 	require.NoError(t, l.Append(es))
 	require.NoError(t, l.Publish(batches(es, 0, 1)))
@@ -240,7 +240,7 @@ func TestDamagedOffsetIndex(t *testing.T) {
 			}
 			fs := mem.Kill()
 			require.NoError(t, fs.Corrupt(dir+"/"+name, int64(place), 0x10))
-			l, err := commitlog.Open(small(fs))
+			l, err := commitlog.Open(smallOptions(fs))
 			require.NoError(t, err)
 			if l.Visible() == 10 {
 				// Damage inside a sealed file shows when a reader comes to it.
@@ -260,7 +260,7 @@ func TestDamagedOffsetIndex(t *testing.T) {
 				continue
 			}
 			var gap *commitlog.OffsetGapError
-			require.ErrorAs(t, l.Rewind(10), &gap, "the checkpoint is told")
+			require.ErrorAs(t, l.Rewind(10), &gap, "Rewind reports that the index ends before the checkpoint")
 			require.NoError(t, l.Rewind(0))
 			require.NoError(t, l.Publish(batches(es, 0, 1)))
 			for off := range uint64(10) {
@@ -274,9 +274,9 @@ func TestDamagedOffsetIndex(t *testing.T) {
 }
 
 func TestOpenWarnsOfSegmentsWithoutADurableEnd(t *testing.T) {
-	mem, _, _ := tail(t, 1)
+	mem, _, _ := withUnsyncedTail(t, 1)
 	var log testutil.Log
-	o := small(mem)
+	o := smallOptions(mem)
 	o.Logger = hclog.New(&hclog.LoggerOptions{Output: &log})
 	require.NoError(t, open(t, o).Close())
 	require.Empty(t, log.With("no durable end"))
@@ -288,12 +288,12 @@ func TestOpenWarnsOfSegmentsWithoutADurableEnd(t *testing.T) {
 func TestADamagedHeaderOfTheNewestExpiredFrame(t *testing.T) {
 	// damage returns a log that starts after entry 3. Its durable end is old.
 	damage := func(t *testing.T, retained int, headers ...int) *memfs.FS {
-		fs, path, places := tail(t, 1+retained)
-		end := get(t, fs, dir+"/durable-end")
-		l := open(t, small(fs))
+		fs, path, places := withUnsyncedTail(t, 1+retained)
+		end := readFile(t, fs, dir+"/durable-end")
+		l := open(t, smallOptions(fs))
 		require.NoError(t, l.SetStart(commitlog.Start{Index: 3, Term: 1}))
 		require.NoError(t, l.Close())
-		put(t, fs, dir+"/durable-end", end)
+		writeFile(t, fs, dir+"/durable-end", end)
 		for _, index := range headers {
 			require.NoError(t, fs.Corrupt(path, places[index-3], 1))
 		}
@@ -301,19 +301,19 @@ func TestADamagedHeaderOfTheNewestExpiredFrame(t *testing.T) {
 	}
 	t.Run("lets the log cut the entries after it", func(t *testing.T) {
 		fs := damage(t, 2, 3)
-		l := open(t, small(fs))
+		l := open(t, smallOptions(fs))
 		requireEntries(t, l, entries(4, 5, 1, 100))
 		require.NoError(t, l.TruncateSuffix(4))
 		later := entries(4, 6, 2, 100)
 		require.NoError(t, l.Append(later))
-		require.NoError(t, l.Scrub(t.Context(), 0, free))
+		require.NoError(t, l.Scrub(t.Context(), 0, noPacing))
 		require.Empty(t, l.Damage())
 		requireEntries(t, l, later)
-		requireEntries(t, open(t, small(fs.Crash(1))), later)
+		requireEntries(t, open(t, smallOptions(fs.Crash(1))), later)
 	})
 	t.Run("stops Open if no frame follows, since it may hide an entry", func(t *testing.T) {
 		for _, fs := range []*memfs.FS{damage(t, 0, 3), damage(t, 1, 3, 4)} {
-			_, err := commitlog.Open(small(fs))
+			_, err := commitlog.Open(smallOptions(fs))
 			var corrupt *commitlog.CorruptError
 			require.ErrorAs(t, err, &corrupt)
 		}

@@ -67,18 +67,18 @@ func (e *ProofError) Error() string {
 // damage is a Damage plus the details that a repair needs. It is immutable.
 type damage struct {
 	Damage
-	seg    *segment    // its file has the frames, or should have them; nil: there is no such file
-	header frameHeader // of the one frame, if Pinned
-	end    int64       // place of the frame after the damage; 0: the file ends with the damage
-	clean  bool        // the file ends cleanly where the damage begins: the frames are missing, not garbled
+	seg         *segment    // its file has the frames, or should have them; nil: there is no such file
+	header      frameHeader // of the one frame, if Pinned
+	end         int64       // place of the frame after the damage; 0: the file ends with the damage
+	endsCleanly bool        // the file ends cleanly where the damage begins: the frames are missing, not garbled
 }
 
-// corrupt returns the error of a read of the entry at index, which is damaged.
-func (d *damage) corrupt(index uint64) error {
+// corruptError returns the error of a read of the entry at index, which is damaged.
+func (d *damage) corruptError(index uint64) error {
 	return &CorruptError{Path: d.Path, Place: d.Place, Index: index, Reason: d.Reason}
 }
 
-// damageList is what a log knows of its damage. Log.mu guards it.
+// damageList lists the known damage of a log. Log.mu guards it.
 type damageList struct {
 	metrics *metrics
 	runs    []*damage // sorted by index, not overlapping; replaced, never changed in place

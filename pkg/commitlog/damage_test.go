@@ -16,17 +16,17 @@ import (
 )
 
 var (
-	damageRounds = flag.Int("damage.rounds", 300, "damages that TestRandomDamageIsRepaired makes")
-	damageSeed   = flag.Uint64("damage.seed", 1, "its seed")
+	damageRounds = flag.Int("damage.rounds", 300, "number of rounds of TestRandomDamageIsRepaired")
+	damageSeed   = flag.Uint64("damage.seed", 1, "seed of TestRandomDamageIsRepaired")
 )
 
-// put replaces the contents of a file, durably.
-func put(t testing.TB, fs vfs.FS, name string, b []byte) {
+// writeFile replaces the contents of a file, durably.
+func writeFile(t testing.TB, fs vfs.FS, name string, b []byte) {
 	t.Helper()
 	require.NoError(t, vfs.WriteFileAtomic(fs, name, b))
 }
 
-func get(t testing.TB, fs vfs.FS, name string) []byte {
+func readFile(t testing.TB, fs vfs.FS, name string) []byte {
 	t.Helper()
 	b, err := vfs.ReadFile(fs, name)
 	require.NoError(t, err)
@@ -43,7 +43,7 @@ func zeroed(b []byte, from, to int) []byte {
 // A segment that is damaged as a whole, in any way, is repaired: at the beginning, in the
 // middle and at the end of the log.
 func TestDamagedSegmentIsRepaired(t *testing.T) {
-	mem, m := build(t, 40, 60)
+	mem, m := buildLog(t, 40, 60)
 	names := segments(t, mem)
 	last := len(names) - 1
 	require.Greater(t, last, 3)
@@ -54,48 +54,50 @@ func TestDamagedSegmentIsRepaired(t *testing.T) {
 		"renamed, still a segment": func(fs *memfs.FS, name string) {
 			require.NoError(t, fs.Rename(name, path.Dir(name)+"/x.seg"))
 		},
-		"empty":           func(fs *memfs.FS, name string) { put(t, fs, name, nil) },
-		"zeros":           func(fs *memfs.FS, name string) { put(t, fs, name, make([]byte, len(get(t, fs, name)))) },
-		"header zeroed":   func(fs *memfs.FS, name string) { put(t, fs, name, zeroed(get(t, fs, name), 0, 64)) },
-		"first page lost": func(fs *memfs.FS, name string) { put(t, fs, name, zeroed(get(t, fs, name), 0, 512)) },
+		"empty":           func(fs *memfs.FS, name string) { writeFile(t, fs, name, nil) },
+		"zeros":           func(fs *memfs.FS, name string) { writeFile(t, fs, name, make([]byte, len(readFile(t, fs, name)))) },
+		"header zeroed":   func(fs *memfs.FS, name string) { writeFile(t, fs, name, zeroed(readFile(t, fs, name), 0, 64)) },
+		"first page lost": func(fs *memfs.FS, name string) { writeFile(t, fs, name, zeroed(readFile(t, fs, name), 0, 512)) },
 		"page in the middle lost": func(fs *memfs.FS, name string) {
-			b := get(t, fs, name)
-			put(t, fs, name, zeroed(b, used(b)/2, used(b)/2+256))
+			b := readFile(t, fs, name)
+			writeFile(t, fs, name, zeroed(b, used(b)/2, used(b)/2+256))
 		},
 		"last page lost": func(fs *memfs.FS, name string) {
-			b := get(t, fs, name)
-			put(t, fs, name, zeroed(b, used(b)-200, len(b)))
+			b := readFile(t, fs, name)
+			writeFile(t, fs, name, zeroed(b, used(b)-200, len(b)))
 		},
-		"cut in the header":     func(fs *memfs.FS, name string) { put(t, fs, name, get(t, fs, name)[:40]) },
-		"cut behind the header": func(fs *memfs.FS, name string) { put(t, fs, name, get(t, fs, name)[:64]) },
+		"cut in the header":    func(fs *memfs.FS, name string) { writeFile(t, fs, name, readFile(t, fs, name)[:40]) },
+		"cut after the header": func(fs *memfs.FS, name string) { writeFile(t, fs, name, readFile(t, fs, name)[:64]) },
 		"cut in a frame": func(fs *memfs.FS, name string) {
-			b := get(t, fs, name)
-			put(t, fs, name, b[:used(b)/2])
+			b := readFile(t, fs, name)
+			writeFile(t, fs, name, b[:used(b)/2])
 		},
 		"cut between frames": func(fs *memfs.FS, name string) {
-			put(t, fs, name, get(t, fs, name)[:64+48+72]) // entries of 60 bytes and more
+			writeFile(t, fs, name, readFile(t, fs, name)[:64+48+72]) // entries of 60 bytes and more
 		},
-		"cut by a byte": func(fs *memfs.FS, name string) { b := get(t, fs, name); put(t, fs, name, b[:used(b)-1]) },
-		"longer":        func(fs *memfs.FS, name string) { put(t, fs, name, append(get(t, fs, name), make([]byte, 100)...)) },
-		"garbage behind": func(fs *memfs.FS, name string) {
-			put(t, fs, name, append(get(t, fs, name), []byte(strings.Repeat("x", 100))...))
+		"cut by a byte": func(fs *memfs.FS, name string) { b := readFile(t, fs, name); writeFile(t, fs, name, b[:used(b)-1]) },
+		"zeros appended": func(fs *memfs.FS, name string) {
+			writeFile(t, fs, name, append(readFile(t, fs, name), make([]byte, 100)...))
 		},
-		"another one's bytes": func(fs *memfs.FS, name string) {
+		"garbage appended": func(fs *memfs.FS, name string) {
+			writeFile(t, fs, name, append(readFile(t, fs, name), []byte(strings.Repeat("x", 100))...))
+		},
+		"overwritten with another segment": func(fs *memfs.FS, name string) {
 			for _, n := range names {
 				if dir+"/"+n != name {
-					put(t, fs, name, get(t, fs, dir+"/"+n))
+					writeFile(t, fs, name, readFile(t, fs, dir+"/"+n))
 					return
 				}
 			}
 		},
 	}
-	for kind, harm := range kinds {
+	for kind, damage := range kinds {
 		for i, name := range names {
 			for _, c := range []struct{ verified, committed uint64 }{{0, 0}, {m.last() / 2, m.last()}, {m.last(), 0}} {
 				what := fmt.Sprintf("%s, segment %d of %d, checkpoint at %d, committed %d", kind, i, last, c.verified, c.committed)
 				fs := mem.Kill()
-				harm(fs, dir+"/"+name)
-				m.repaired(t, fs, c.verified, c.committed, what)
+				damage(fs, dir+"/"+name)
+				m.requireRepairable(t, fs, c.verified, c.committed, what)
 			}
 		}
 	}
@@ -106,36 +108,36 @@ func TestDamagedSegmentIsRepaired(t *testing.T) {
 			require.NoError(t, fs.Rename(a, dir+"/z"))
 			require.NoError(t, fs.Rename(b, a))
 			require.NoError(t, fs.Rename(dir+"/z", b))
-			l, err := damaged(fs, 0)
+			l, err := openDamaged(fs, 0)
 			require.NoError(t, err)
-			require.Empty(t, l.Damage(), "segments %d and %d swapped: their headers tell", i, j)
-			m.is(t, l, fs, fmt.Sprintf("segments %d and %d swapped", i, j))
+			require.Empty(t, l.Damage(), "segments %d and %d swapped: Open restores the names from the headers", i, j)
+			m.requireMatches(t, l, fs, fmt.Sprintf("segments %d and %d swapped", i, j))
 		}
 	}
 }
 
-// repaired opens a damaged log, checks that it serves no wrong entry, repairs it, and
-// checks that it is what it was.
-func (m *model) repaired(t *testing.T, fs *memfs.FS, verified, proof uint64, what string) {
+// requireRepairable opens a damaged log, checks that it serves no wrong entry, repairs it, and
+// checks that it matches the model again.
+func (m *model) requireRepairable(t *testing.T, fs *memfs.FS, verified, proof uint64, what string) {
 	t.Helper()
-	l, err := damaged(fs, verified)
+	l, err := openDamaged(fs, verified)
 	require.NoError(t, err, what)
 	require.Equal(t, m.last(), l.Last(), what)
-	_, err = m.serves(l)
+	_, err = m.checkEntries(l)
 	require.NoError(t, err, what)
 	if !l.Quarantined() && verified == 0 {
-		bad, err := m.serves(l)
+		bad, err := m.checkEntries(l)
 		require.NoError(t, err, what)
 		require.Zero(t, bad, what)
 	}
 	require.NoError(t, m.repairLog(l, proof), what)
-	m.is(t, l, fs, what)
+	m.requireMatches(t, l, fs, what)
 }
 
 // Whatever the damage and wherever it is, with and without a checkpoint above it, the log never
 // returns a wrong entry, and has all of them after the repair.
 func TestRandomDamageIsRepaired(t *testing.T) {
-	mem, m := build(t, 60, 40)
+	mem, m := buildLog(t, 60, 40)
 	names := append(segments(t, mem), "durable-end")
 	rng := rand.New(rand.NewPCG(*damageSeed, 2))
 	for round := range *damageRounds {
@@ -148,38 +150,38 @@ func TestRandomDamageIsRepaired(t *testing.T) {
 				n-- // spare durable-end: without it, the log cannot detect a lost tail
 			}
 			name := dir + "/" + names[rng.IntN(n)]
-			b := get(t, fs, name)
+			b := readFile(t, fs, name)
 			at := rng.IntN(len(b) + 1)
 			kind := rng.IntN(6)
 			switch kind {
 			case 0, 1, 2:
 				require.NoError(t, fs.Corrupt(name, int64(at), 1<<rng.IntN(8)))
 			case 3:
-				put(t, fs, name, zeroed(b, at, at+1+rng.IntN(600)))
+				writeFile(t, fs, name, zeroed(b, at, at+1+rng.IntN(600)))
 			case 4:
-				put(t, fs, name, b[:at])
+				writeFile(t, fs, name, b[:at])
 			case 5:
 				c := append([]byte(nil), b...)
 				for i := at; i < min(len(c), at+1+rng.IntN(300)); i++ {
 					c[i] = byte(rng.Uint32())
 				}
-				put(t, fs, name, c)
+				writeFile(t, fs, name, c)
 			}
 			what += fmt.Sprintf(" kind %d at %d of %s;", kind, at, name)
 		}
 		proof := []uint64{0, m.last()}[rng.IntN(2)]
 		if rng.IntN(3) > 0 {
-			m.repaired(t, fs, []uint64{0, 0, rng.Uint64N(m.last() + 1)}[rng.IntN(3)], proof, what)
+			m.requireRepairable(t, fs, []uint64{0, 0, rng.Uint64N(m.last() + 1)}[rng.IntN(3)], proof, what)
 			continue
 		}
 		// With a checkpoint in the middle, damage below it does not keep the log from taking
 		// entries. It shows when it is read.
-		l, err := damaged(fs, m.last()/2)
+		l, err := openDamaged(fs, m.last()/2)
 		require.NoError(t, err, what)
-		_, err = m.serves(l)
+		_, err = m.checkEntries(l)
 		require.NoError(t, err, what)
 		require.NoError(t, m.repairLog(l, proof), what)
-		bad, err := m.serves(l)
+		bad, err := m.checkEntries(l)
 		require.NoError(t, err, what)
 		require.Zero(t, bad, what)
 		require.Equal(t, m.last(), l.Last(), what)
@@ -191,19 +193,19 @@ func TestRandomDamageIsRepaired(t *testing.T) {
 // A crash anywhere in a repair leaves the damage, or less of it, or none. The next repair
 // goes on from there.
 func TestCrashDuringRepair(t *testing.T) {
-	mem, m := build(t, 40, 60)
+	mem, m := buildLog(t, 40, 60)
 	names := segments(t, mem)
-	states, halves := 0, 0
-	for kind, harm := range map[string]func(fs *memfs.FS){
+	states, partlyRepaired := 0, 0
+	for kind, damage := range map[string]func(fs *memfs.FS){
 		"payload": func(fs *memfs.FS) { require.NoError(t, fs.Corrupt(dir+"/"+names[1], 64+60, 1)) },
 		"header":  func(fs *memfs.FS) { require.NoError(t, fs.Corrupt(dir+"/"+names[1], 64+9, 1)) },
 		"header at the end": func(fs *memfs.FS) {
-			b := get(t, fs, dir+"/"+names[len(names)-1])
+			b := readFile(t, fs, dir+"/"+names[len(names)-1])
 			require.NoError(t, fs.Corrupt(dir+"/"+names[len(names)-1], int64(len(strings.TrimRight(string(b), "\x00"))-80), 1))
 		},
-		"first page":       func(fs *memfs.FS) { n := dir + "/" + names[2]; put(t, fs, n, zeroed(get(t, fs, n), 0, 512)) },
-		"cut":              func(fs *memfs.FS) { n := dir + "/" + names[2]; put(t, fs, n, get(t, fs, n)[:300]) },
-		"empty":            func(fs *memfs.FS) { put(t, fs, dir+"/"+names[0], nil) },
+		"first page":       func(fs *memfs.FS) { n := dir + "/" + names[2]; writeFile(t, fs, n, zeroed(readFile(t, fs, n), 0, 512)) },
+		"cut":              func(fs *memfs.FS) { n := dir + "/" + names[2]; writeFile(t, fs, n, readFile(t, fs, n)[:300]) },
+		"empty":            func(fs *memfs.FS) { writeFile(t, fs, dir+"/"+names[0], nil) },
 		"missing":          func(fs *memfs.FS) { require.NoError(t, fs.Remove(dir+"/"+names[2])) },
 		"first is missing": func(fs *memfs.FS) { require.NoError(t, fs.Remove(dir+"/"+names[0])) },
 		"last is missing":  func(fs *memfs.FS) { require.NoError(t, fs.Remove(dir+"/"+names[len(names)-1])) },
@@ -219,43 +221,44 @@ func TestCrashDuringRepair(t *testing.T) {
 		},
 	} {
 		fs := mem.Kill()
-		harm(fs)
-		put(t, fs, dir+"/durable-end", get(t, fs, dir+"/durable-end")) // so that a power loss cannot also make it old
+		damage(fs)
+		// Sync the durable end, so that a power loss cannot also revert it.
+		writeFile(t, fs, dir+"/durable-end", readFile(t, fs, dir+"/durable-end"))
 		require.NoError(t, fs.SyncDir(dir))
 		fs.Record()
-		l, err := damaged(fs, 0)
+		l, err := openDamaged(fs, 0)
 		require.NoError(t, err, kind)
-		was := entriesOf(l.Damage())
+		before := damagedEntries(l.Damage())
 		require.NoError(t, m.repairLog(l, m.last()), kind)
 		require.NoError(t, l.Close(), kind)
 		for n := range fs.Ops() + 1 {
 			for seed := range uint64(3) {
 				what := fmt.Sprintf("%s, crash after operation %d of %d, seed %d", kind, n, fs.Ops(), seed)
 				c := fs.CrashAt(n, seed)
-				l, err := damaged(c, 0)
+				l, err := openDamaged(c, 0)
 				require.NoError(t, err, what)
 				require.Equal(t, m.last(), l.Last(), what)
-				left := entriesOf(l.Damage())
-				require.LessOrEqual(t, left, was, what)
+				left := damagedEntries(l.Damage())
+				require.LessOrEqual(t, left, before, what)
 				if n == fs.Ops() {
-					require.Zero(t, left, "%s: what was repaired stays", what)
+					require.Zero(t, left, "%s: a finished repair survives the crash", what)
 				}
-				if left > 0 && left < was {
-					halves++
+				if left > 0 && left < before {
+					partlyRepaired++
 				}
-				_, err = m.serves(l)
+				_, err = m.checkEntries(l)
 				require.NoError(t, err, what)
 				require.NoError(t, m.repairLog(l, m.last()), what)
-				m.is(t, l, c, what)
+				m.requireMatches(t, l, c, what)
 				states++
 			}
 		}
 	}
-	require.NotZero(t, halves)
-	t.Logf("%d states, %d of them half repaired", states, halves)
+	require.NotZero(t, partlyRepaired)
+	t.Logf("%d states, %d of them half repaired", states, partlyRepaired)
 }
 
-func entriesOf(list []commitlog.Damage) (n uint64) {
+func damagedEntries(list []commitlog.Damage) (n uint64) {
 	for _, d := range list {
 		n += d.Entries()
 	}

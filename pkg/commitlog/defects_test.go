@@ -19,7 +19,7 @@ func TestDefect01KillLosesAcknowledgedRecords(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			fs := memfs.New()
-			l := open(t, small(fs))
+			l := open(t, smallOptions(fs))
 			var want []commitlog.Entry
 			for i := range uint64(40) { // across segments, all of them preallocated
 				es := entries(2*i+1, 2*i+2, 1, 50)
@@ -27,7 +27,7 @@ func TestDefect01KillLosesAcknowledgedRecords(t *testing.T) {
 				require.NoError(t, l.Publish(batches(es, 2*i, 1)))
 				want = append(want, es...)
 
-				again := open(t, small(end(fs)))
+				again := open(t, smallOptions(end(fs)))
 				requireEntries(t, again, want, "after entry %d", len(want))
 				// The offset index is derived and may end early. When the batches are published
 				// again, the log goes on at the right offset.

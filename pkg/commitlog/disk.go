@@ -27,7 +27,7 @@ type disk struct {
 	wake    func()      // wakes the callers of Wait after the first failure
 
 	failed    atomic.Pointer[FatalError]
-	lastSync  atomic.Int64  // ns that the newest sync of entries took
+	lastSync  atomic.Int64  // duration of the newest sync of entries, in ns
 	slowSyncs atomic.Uint64 // syncs of entries that took SlowSync or longer
 }
 
@@ -88,9 +88,9 @@ func (d *disk) report(err error) error {
 	return first.FatalError
 }
 
-// unreported unwraps a firstFailure as disk.report does, but neither logs it nor calls OnFatal. Open uses it, because
-// there is no log yet that could fail.
-func unreported(err error) error {
+// unwrapFailure unwraps a firstFailure as disk.report does, but neither logs it nor calls OnFatal. Open uses it,
+// because there is no log yet that could fail.
+func unwrapFailure(err error) error {
 	var first firstFailure
 	if errors.As(err, &first) {
 		return first.FatalError
@@ -122,7 +122,7 @@ func (d *disk) discard(name string, h *handle) error {
 // write writes all of b at place in f. Any error marks the disk as failed, even a full disk.
 func (d *disk) write(f vfs.File, path string, b []byte, place int64) error {
 	if n, err := f.WriteAt(b, place); err != nil || n < len(b) {
-		return d.fail("write", path, shortWrite(err))
+		return d.fail("write", path, shortWriteError(err))
 	}
 	return nil
 }
@@ -166,9 +166,9 @@ func (d *disk) rename(from, to string) error {
 	return nil
 }
 
-// shortWrite returns the error of a write that wrote too few bytes. err is what
+// shortWriteError returns the error of a write that wrote too few bytes. err is what
 // the write itself returned.
-func shortWrite(err error) error {
+func shortWriteError(err error) error {
 	if err == nil {
 		return io.ErrShortWrite
 	}
@@ -178,14 +178,14 @@ func shortWrite(err error) error {
 // readFull reads len(b) bytes at off, or fails.
 func readFull(f vfs.File, b []byte, off int64) error {
 	if n, err := f.ReadAt(b, off); n < len(b) {
-		return shortRead(n, len(b), err)
+		return shortReadError(n, len(b), err)
 	}
 	return nil
 }
 
-// shortRead returns the error of a read that returned n of want bytes. err is
+// shortReadError returns the error of a read that returned n of want bytes. err is
 // what the read itself returned.
-func shortRead(n, want int, err error) error {
+func shortReadError(n, want int, err error) error {
 	if err == nil {
 		err = fmt.Errorf("short read: %d of %d bytes", n, want)
 	}

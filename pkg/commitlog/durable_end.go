@@ -36,8 +36,8 @@ type durableEnd struct {
 type durableEndFile struct {
 	disk  *disk
 	file  vfs.File
-	buf   [smallBytes]byte // what the file holds
-	isNew bool             // open has created the file
+	buf   [smallFileBytes]byte // what the file holds
+	isNew bool                 // open has created the file
 }
 
 // open opens the file, or creates it, and returns the durable end. ok is false if
@@ -67,7 +67,7 @@ func (f *durableEndFile) create() error {
 		return fmt.Errorf("create %s: %w", p, err)
 	}
 	f.file = file
-	if err := file.Allocate(smallBytes); err != nil {
+	if err := file.Allocate(smallFileBytes); err != nil {
 		return fmt.Errorf("allocate %s: %w", p, err)
 	}
 	if err := errors.Join(file.Sync(), f.disk.fs.SyncDir(f.disk.dir)); err != nil {
@@ -92,7 +92,7 @@ func (f *durableEndFile) lower(d durableEnd) error {
 
 // restore durably undoes a call of lower, if the log was not shortened after all. saved is a copy of f.buf from before
 // that call.
-func (f *durableEndFile) restore(saved [smallBytes]byte) error {
+func (f *durableEndFile) restore(saved [smallFileBytes]byte) error {
 	f.buf = saved
 	if err := f.flush(); err != nil {
 		return err
@@ -101,8 +101,8 @@ func (f *durableEndFile) restore(saved [smallBytes]byte) error {
 }
 
 func (f *durableEndFile) flush() error {
-	if n, err := f.file.WriteAt(f.buf[:], 0); err != nil || n < smallBytes {
-		return f.disk.fail("write", f.disk.path(durableFile), shortWrite(err))
+	if n, err := f.file.WriteAt(f.buf[:], 0); err != nil || n < smallFileBytes {
+		return f.disk.fail("write", f.disk.path(durableFile), shortWriteError(err))
 	}
 	return nil
 }

@@ -15,10 +15,10 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// faulty opens a log on a filesystem with injected faults, and collects the errors that OnFatal receives.
-func faulty(t *testing.T, fs vfs.FS, fatal *[]error) *commitlog.Log {
+// openFaulty opens a log on a filesystem with injected faults, and collects the errors that OnFatal receives.
+func openFaulty(t *testing.T, fs vfs.FS, fatal *[]error) *commitlog.Log {
 	t.Helper()
-	o := small(fs)
+	o := smallOptions(fs)
 	o.OnFatal = func(err error) { *fatal = append(*fatal, err) }
 	l, err := commitlog.Open(o)
 	require.NoError(t, err)
@@ -28,35 +28,35 @@ func faulty(t *testing.T, fs vfs.FS, fatal *[]error) *commitlog.Log {
 
 // I4: if any operation of a write fails, the log fails, once, and acknowledges nothing.
 func TestFailedWriteIsFatal(t *testing.T) {
-	boom := syscall.EIO
+	errIO := syscall.EIO
 	for name, tc := range map[string]struct {
 		when faultfs.Predicate
 		then faultfs.Action
 		do   func(*commitlog.Log) error
 	}{
-		"sync of a segment":          {faultfs.All(faultfs.Is(faultfs.Sync), faultfs.Name("*.free")), faultfs.Fail(boom), nil},
-		"write of a segment":         {faultfs.All(faultfs.Is(faultfs.Write), faultfs.Name("*.free")), faultfs.Fail(boom), nil},
+		"sync of a segment":          {faultfs.All(faultfs.Is(faultfs.Sync), faultfs.Name("*.free")), faultfs.Fail(errIO), nil},
+		"write of a segment":         {faultfs.All(faultfs.Is(faultfs.Write), faultfs.Name("*.free")), faultfs.Fail(errIO), nil},
 		"short write":                {faultfs.All(faultfs.Is(faultfs.Write), faultfs.Name("*.free")), faultfs.Short(60, nil), nil},
 		"short write, disk full":     {faultfs.All(faultfs.Is(faultfs.Write), faultfs.Name("*.free")), faultfs.Short(60, syscall.ENOSPC), nil},
-		"durable end":                {faultfs.All(faultfs.Is(faultfs.Write), faultfs.Name("durable-end")), faultfs.Fail(boom), nil},
-		"rename of a new segment":    {faultfs.Is(faultfs.Rename), faultfs.Fail(boom), roll},
-		"sync of the directory":      {faultfs.Is(faultfs.SyncDir), faultfs.Fail(boom), roll},
-		"creation of a segment":      {faultfs.All(faultfs.Is(faultfs.Create), faultfs.Name("*.free")), faultfs.Fail(boom), roll},
-		"end of a segment":           {faultfs.Is(faultfs.Truncate), faultfs.Fail(boom), roll},
-		"truncation":                 {faultfs.Is(faultfs.Truncate), faultfs.Fail(boom), cut},
-		"lowering the durable end":   {faultfs.All(faultfs.Is(faultfs.Sync), faultfs.Name("durable-end")), faultfs.Fail(boom), cut},
-		"sync of a truncation":       {faultfs.All(faultfs.Is(faultfs.Sync), faultfs.Name("*.free")), faultfs.Fail(boom), cut},
-		"start record":               {faultfs.All(faultfs.Is(faultfs.Sync), faultfs.Name("start.tmp")), faultfs.Fail(boom), retain},
-		"removal of a segment":       {faultfs.All(faultfs.Is(faultfs.Remove), faultfs.Name("*.seg")), faultfs.Fail(boom), reset},
-		"write of the offset index":  {faultfs.All(faultfs.Is(faultfs.Write), faultfs.Name("*.off")), faultfs.Fail(boom), publish},
-		"sync of the offset index":   {faultfs.All(faultfs.Is(faultfs.Sync), faultfs.Name("*.off")), faultfs.Fail(boom), checkpoint},
-		"rewinding the offset index": {faultfs.All(faultfs.Is(faultfs.Truncate), faultfs.Name("*.off")), faultfs.Fail(boom), rewind},
+		"durable end":                {faultfs.All(faultfs.Is(faultfs.Write), faultfs.Name("durable-end")), faultfs.Fail(errIO), nil},
+		"rename of a new segment":    {faultfs.Is(faultfs.Rename), faultfs.Fail(errIO), roll},
+		"sync of the directory":      {faultfs.Is(faultfs.SyncDir), faultfs.Fail(errIO), roll},
+		"creation of a segment":      {faultfs.All(faultfs.Is(faultfs.Create), faultfs.Name("*.free")), faultfs.Fail(errIO), roll},
+		"end of a segment":           {faultfs.Is(faultfs.Truncate), faultfs.Fail(errIO), roll},
+		"truncation":                 {faultfs.Is(faultfs.Truncate), faultfs.Fail(errIO), cut},
+		"lowering the durable end":   {faultfs.All(faultfs.Is(faultfs.Sync), faultfs.Name("durable-end")), faultfs.Fail(errIO), cut},
+		"sync of a truncation":       {faultfs.All(faultfs.Is(faultfs.Sync), faultfs.Name("*.free")), faultfs.Fail(errIO), cut},
+		"start record":               {faultfs.All(faultfs.Is(faultfs.Sync), faultfs.Name("start.tmp")), faultfs.Fail(errIO), retain},
+		"removal of a segment":       {faultfs.All(faultfs.Is(faultfs.Remove), faultfs.Name("*.seg")), faultfs.Fail(errIO), reset},
+		"write of the offset index":  {faultfs.All(faultfs.Is(faultfs.Write), faultfs.Name("*.off")), faultfs.Fail(errIO), publish},
+		"sync of the offset index":   {faultfs.All(faultfs.Is(faultfs.Sync), faultfs.Name("*.off")), faultfs.Fail(errIO), checkpoint},
+		"rewinding the offset index": {faultfs.All(faultfs.Is(faultfs.Truncate), faultfs.Name("*.off")), faultfs.Fail(errIO), rewind},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var on faultfs.Switch
 			mem := memfs.New()
 			var fatal []error
-			l := faulty(t, faultfs.Wrap(mem, faultfs.When(faultfs.All(on.On, tc.when), tc.then)), &fatal)
+			l := openFaulty(t, faultfs.Wrap(mem, faultfs.When(faultfs.All(on.On, tc.when), tc.then)), &fatal)
 			es := entries(1, 3, 1, 60)
 			require.NoError(t, l.Append(es))
 			require.NoError(t, l.Publish(batches(es[:1], 0, 1)))
@@ -68,7 +68,7 @@ func TestFailedWriteIsFatal(t *testing.T) {
 			first := do(l)
 			var failed *commitlog.FatalError
 			require.ErrorAs(t, first, &failed)
-			require.Equal(t, []error{failed}, fatal, "told once")
+			require.Equal(t, []error{failed}, fatal, "OnFatal is called once")
 			on.Set(false)
 			syncs := mem.Syncs()
 			for call, err := range map[string]error{
@@ -107,12 +107,12 @@ func TestFullDisk(t *testing.T) {
 			var full faultfs.Switch
 			mem := memfs.New()
 			var fatal []error
-			l := faulty(t, faultfs.Wrap(mem, faultfs.When(faultfs.All(full.On, faultfs.Is(kind), faultfs.Name("*.free")), faultfs.Fail(syscall.ENOSPC))), &fatal)
+			l := openFaulty(t, faultfs.Wrap(mem, faultfs.When(faultfs.All(full.On, faultfs.Is(kind), faultfs.Name("*.free")), faultfs.Fail(syscall.ENOSPC))), &fatal)
 			want := entries(1, 1, 1, 60)
 			require.NoError(t, l.Append(want))
 			full.Set(true)
 			more := entries(2, 7, 1, 60)
-			require.NoError(t, l.Append(more), "what is preallocated is there")
+			require.NoError(t, l.Append(more), "preallocated space stays usable on a full disk")
 			want = append(want, more...)
 			require.False(t, l.Stats().Spare)
 			var noSpace *commitlog.NoSpaceError
@@ -137,7 +137,7 @@ func TestTailIsWrittenAgain(t *testing.T) {
 	var on faultfs.Switch
 	mem := memfs.New()
 	var fatal []error
-	l := faulty(t, faultfs.Wrap(mem, faultfs.When(faultfs.All(on.On, faultfs.Is(faultfs.Sync)), faultfs.Fail(syscall.EIO))), &fatal)
+	l := openFaulty(t, faultfs.Wrap(mem, faultfs.When(faultfs.All(on.On, faultfs.Is(faultfs.Sync)), faultfs.Fail(syscall.EIO))), &fatal)
 	want := entries(1, 3, 1, 60)
 	require.NoError(t, l.Append(want[:2]))
 	on.Set(true)
@@ -145,10 +145,10 @@ func TestTailIsWrittenAgain(t *testing.T) {
 	require.NoError(t, mem.MarkClean(dir+"/"+segments(t, mem)[0]))
 
 	killed := mem.Kill()
-	l = open(t, small(killed))
+	l = open(t, smallOptions(killed))
 	require.Equal(t, uint64(3), l.Last())
 	for seed := range uint64(16) {
-		requireEntries(t, open(t, small(killed.Crash(seed))), want, "what Last reports survives")
+		requireEntries(t, open(t, smallOptions(killed.Crash(seed))), want, "the entries up to Last survive a power loss")
 	}
 }
 
@@ -159,7 +159,7 @@ func TestFailWhileAWriteHangs(t *testing.T) {
 	hang := faultfs.NewHang()
 	mem := memfs.New()
 	var fatal []error
-	l := faulty(t, faultfs.Wrap(mem, faultfs.When(faultfs.All(on.On, faultfs.Is(faultfs.Sync)), hang.Act)), &fatal)
+	l := openFaulty(t, faultfs.Wrap(mem, faultfs.When(faultfs.All(on.On, faultfs.Is(faultfs.Sync)), hang.Act)), &fatal)
 	require.NoError(t, l.Append(entries(1, 1, 1, 60)))
 	on.Set(true)
 	appended := make(chan error, 1) // the one append
@@ -173,12 +173,12 @@ func TestFailWhileAWriteHangs(t *testing.T) {
 	require.ErrorIs(t, fatal[0], slow)
 	require.ErrorIs(t, l.Wait(t.Context(), 0), slow)
 	require.NoError(t, l.Close())
-	_, err = commitlog.Open(small(mem))
-	require.ErrorIs(t, err, vfs.ErrLocked, "the disk still has the write")
+	_, err = commitlog.Open(smallOptions(mem))
+	require.ErrorIs(t, err, vfs.ErrLocked, "the log stays locked while the write hangs")
 	hang.Release(nil)
 	require.ErrorIs(t, <-appended, slow)
 	on.Set(false)
-	l, err = commitlog.Open(small(mem))
+	l, err = commitlog.Open(smallOptions(mem))
 	require.NoError(t, err)
 	require.NoError(t, l.Close())
 	require.Len(t, fatal, 1)
@@ -187,7 +187,7 @@ func TestFailWhileAWriteHangs(t *testing.T) {
 // If the disk fails, Open returns an error and leaves no file open. It works again afterwards.
 func TestOpenOnAFailingDisk(t *testing.T) {
 	mem := memfs.New()
-	l := open(t, small(mem))
+	l := open(t, smallOptions(mem))
 	want := entries(1, 20, 1, 90)
 	require.NoError(t, l.Append(want))
 	require.NoError(t, l.Publish(batches(want, 0, 1)))
@@ -204,7 +204,7 @@ func TestOpenOnAFailingDisk(t *testing.T) {
 			hit.Store(true)
 			return true
 		}, faultfs.Fail(syscall.EIO)))
-		l, err := commitlog.Open(small(f))
+		l, err := commitlog.Open(smallOptions(f))
 		if !hit.Load() {
 			require.NoError(t, err)
 			require.NoError(t, l.Close())
@@ -212,6 +212,6 @@ func TestOpenOnAFailingDisk(t *testing.T) {
 			return
 		}
 		require.ErrorIs(t, err, syscall.EIO, fmt.Sprintf("operation %d", n))
-		requireEntries(t, open(t, small(fs)), want)
+		requireEntries(t, open(t, smallOptions(fs)), want)
 	}
 }

@@ -17,8 +17,8 @@ import (
 )
 
 // On a full disk the offset index grows in memory, by any number of files, and records stay
-// readable. When there is room again, the files become what they would have been. Meanwhile
-// SyncOffsets refuses, since a checkpoint must not cover what the files lack.
+// readable. When there is room again, the log writes the missing records. Meanwhile
+// SyncOffsets refuses, since a checkpoint must not cover unwritten records.
 func TestOffsetIndexOnAFullDisk(t *testing.T) {
 	for _, kind := range []faultfs.Kind{faultfs.Create, faultfs.Write} {
 		for n := int64(1); ; n++ {
@@ -31,7 +31,7 @@ func TestOffsetIndexOnAFullDisk(t *testing.T) {
 			}
 			hit := false
 			from := faultfs.From(n)
-			l := faulty(t, faultfs.Wrap(mem, faultfs.When(faultfs.All(on.On, faultfs.Is(kind), faultfs.Name("*.off"), func(op faultfs.Op) bool {
+			l := openFaulty(t, faultfs.Wrap(mem, faultfs.When(faultfs.All(on.On, faultfs.Is(kind), faultfs.Name("*.off"), func(op faultfs.Op) bool {
 				m := from(op)
 				hit = hit || m
 				return m
@@ -57,7 +57,7 @@ func TestOffsetIndexOnAFullDisk(t *testing.T) {
 			require.NoError(t, l.SyncOffsets())
 			requireOffsets(t, l, all)
 			require.Empty(t, fatal)
-			l = open(t, small(mem.Crash(uint64(n))))
+			l = open(t, smallOptions(mem.Crash(uint64(n))))
 			requireOffsets(t, l, all)
 			require.Equal(t, uint64(len(all)), l.Stats().OffsetBatches)
 			require.NoError(t, l.Close())
@@ -70,7 +70,7 @@ func TestRewindOnAFullDisk(t *testing.T) {
 	var on faultfs.Switch
 	mem := memfs.New()
 	var fatal []error
-	l := faulty(t, faultfs.Wrap(mem, faultfs.When(faultfs.All(on.On, faultfs.Is(faultfs.Create, faultfs.Write), faultfs.Name("*.off")), faultfs.Fail(syscall.ENOSPC))), &fatal)
+	l := openFaulty(t, faultfs.Wrap(mem, faultfs.When(faultfs.All(on.On, faultfs.Is(faultfs.Create, faultfs.Write), faultfs.Name("*.off")), faultfs.Fail(syscall.ENOSPC))), &fatal)
 	want := entries(1, 40, 1, 60)
 	require.NoError(t, l.Append(want))
 	all := batches(want, 0, 1)
@@ -86,7 +86,7 @@ func TestRewindOnAFullDisk(t *testing.T) {
 	on.Set(false)
 	require.NoError(t, l.SyncOffsets())
 	require.NoError(t, l.Close())
-	l = open(t, small(mem))
+	l = open(t, smallOptions(mem))
 	requireOffsets(t, l, all)
 	require.NoError(t, l.Close())
 	require.Empty(t, fatal)
@@ -96,7 +96,7 @@ func TestRewindOnAFullDisk(t *testing.T) {
 func TestSetStartOnAFullDisk(t *testing.T) {
 	q, err := faultfs.NewQuota(memfs.New(), dir, 1<<20)
 	require.NoError(t, err)
-	l := open(t, small(q))
+	l := open(t, smallOptions(q))
 	want := entries(1, 60, 1, 60)
 	for i := range want { // one by one, so that a spare is preallocated
 		require.NoError(t, l.Append(want[i:i+1]))
@@ -139,7 +139,7 @@ func TestRollOnAFullDisk(t *testing.T) {
 	var on faultfs.Switch
 	mem := memfs.New()
 	var fatal []error
-	l := faulty(t, faultfs.Wrap(mem, faultfs.When(faultfs.All(on.On, faultfs.Is(faultfs.Rename)), faultfs.Fail(syscall.ENOSPC))), &fatal)
+	l := openFaulty(t, faultfs.Wrap(mem, faultfs.When(faultfs.All(on.On, faultfs.Is(faultfs.Rename)), faultfs.Fail(syscall.ENOSPC))), &fatal)
 	want := entries(1, 60, 1, 60)
 	refused := 0
 	for i := range want {
@@ -157,30 +157,30 @@ func TestRollOnAFullDisk(t *testing.T) {
 	require.Greater(t, refused, 2)
 	requireEntries(t, l, want)
 	require.NoError(t, l.Close())
-	requireEntries(t, open(t, small(mem.Crash(1))), want)
+	requireEntries(t, open(t, smallOptions(mem.Crash(1))), want)
 	require.Empty(t, fatal)
 }
 
-// halfAllocating behaves like a full ext4 filesystem: a refused allocation keeps the blocks that fitted.
-type halfAllocating struct {
+// partialAllocFS behaves like a full ext4 filesystem: a refused allocation keeps the blocks that fitted.
+type partialAllocFS struct {
 	vfs.FS
 	isFull  bool
 	refused int
 }
 
-type halfAllocated struct {
+type partialAllocFile struct {
 	vfs.File
-	disk *halfAllocating
+	disk *partialAllocFS
 }
 
-func (d *halfAllocating) Create(name string) (vfs.File, error) {
+func (d *partialAllocFS) Create(name string) (vfs.File, error) {
 	f, err := d.FS.Create(name)
-	return halfAllocated{f, d}, err
+	return partialAllocFile{f, d}, err
 }
 
-func (d *halfAllocating) Free(string) (uint64, error) { return 0, nil }
+func (d *partialAllocFS) Free(string) (uint64, error) { return 0, nil }
 
-func (f halfAllocated) Allocate(size int64) error {
+func (f partialAllocFile) Allocate(size int64) error {
 	if !f.disk.isFull {
 		return f.File.Allocate(size)
 	}
@@ -189,8 +189,8 @@ func (f halfAllocated) Allocate(size int64) error {
 }
 
 func TestARefusedSpareTakesNoSpace(t *testing.T) {
-	disk := &halfAllocating{FS: memfs.New()}
-	options := small(disk)
+	disk := &partialAllocFS{FS: memfs.New()}
+	options := smallOptions(disk)
 	options.SegmentBytes = 4096
 	l := open(t, options)
 	all := entries(1, 30, 1, 60)
@@ -211,21 +211,21 @@ func TestARefusedSpareTakesNoSpace(t *testing.T) {
 // is readable, and takes entries in the space that it has preallocated.
 func TestOpenOnAFullDisk(t *testing.T) {
 	mem := memfs.New()
-	l := open(t, small(mem))
+	l := open(t, smallOptions(mem))
 	want := entries(1, 40, 1, 60)
 	for i := range want {
 		require.NoError(t, l.Append(want[i:i+1]))
 		require.NoError(t, l.Publish(batches(want[i:i+1], uint64(i), 1)))
 		var fatal []error
-		full := faulty(t, faultfs.Wrap(mem.Kill(), faultfs.When(
+		full := openFaulty(t, faultfs.Wrap(mem.Kill(), faultfs.When(
 			faultfs.Is(faultfs.Create, faultfs.Allocate, faultfs.Rename), faultfs.Fail(syscall.ENOSPC))), &fatal)
 		requireEntries(t, full, want[:i+1])
 		requireOffsets(t, full, batches(want[:i+1], 0, 1))
 		for next := uint64(i + 2); ; next++ {
 			err := full.Append(entries(next, next, 1, 60))
 			if err != nil {
-				var none *commitlog.NoSpaceError
-				require.ErrorAs(t, err, &none)
+				var noSpace *commitlog.NoSpaceError
+				require.ErrorAs(t, err, &noSpace)
 				break
 			}
 			require.Less(t, next, uint64(i+100))

@@ -32,7 +32,7 @@ func FuzzFrame(f *testing.F) {
 			require.True(t, ok)
 			if h.hasValidPayload(b) {
 				got := h.entry(b)
-				require.Equal(t, b[:h.bytes()], appendFrame(nil, &got, id, place, h.ordinal, h.commit), "one encoding only")
+				require.Equal(t, b[:h.bytes()], appendFrame(nil, &got, id, place, h.ordinal, h.commit), "the encoding must be canonical")
 			}
 		}
 	})
@@ -46,11 +46,11 @@ func FuzzOffsetRecord(f *testing.F) {
 			if len(b) < format.bytes() {
 				return
 			}
-			n := format.checked()
+			n := format.checksummedBytes()
 			binary.LittleEndian.PutUint32(b[n:], crc(b[:n]))
 			if r := (batch{}); format.decode(b, 0, &r) {
 				require.NotZero(t, r.Count)
-				require.Equal(t, b[:n+4], format.append(nil, &r)[:n+4], "one encoding only")
+				require.Equal(t, b[:n+4], format.append(nil, &r)[:n+4], "the encoding must be canonical")
 			}
 		}
 	})
@@ -58,19 +58,19 @@ func FuzzOffsetRecord(f *testing.F) {
 
 func FuzzSmallFiles(f *testing.F) {
 	for _, magic := range []string{startMagic, durableMagic} {
-		b := make([]byte, smallBytes)
+		b := make([]byte, smallFileBytes)
 		encodeSmall(b, magic, [5]uint64{1, 2, 3, 4, 1})
 		f.Add(b)
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if len(b) >= smallBytes {
+		if len(b) >= smallFileBytes {
 			binary.LittleEndian.PutUint32(b[48:], crc(b[:48]))
 		}
 		for _, magic := range []string{startMagic, durableMagic} {
 			if v, ok := decodeSmall(b, magic); ok {
-				again := make([]byte, smallBytes)
+				again := make([]byte, smallFileBytes)
 				encodeSmall(again, magic, v)
-				require.Equal(t, again[:52], b[:52], "one encoding only")
+				require.Equal(t, again[:52], b[:52], "the encoding must be canonical")
 			}
 		}
 	})

@@ -26,7 +26,7 @@ var healthy = sync.OnceValue(func() (h struct {
 		}
 	}
 	h.fs = memfs.New()
-	l, err := commitlog.Open(small(h.fs))
+	l, err := commitlog.Open(smallOptions(h.fs))
 	must(err)
 	h.entries = entries(1, 30, 1, 100)
 	for i := range 10 {
@@ -88,7 +88,7 @@ func inspectAll(t *testing.T, fs vfs.FS) (findings int) {
 
 func readAll(t *testing.T, fs vfs.FS, allow bool, findings int) {
 	h := healthy()
-	o := small(fs)
+	o := smallOptions(fs)
 	o.AllowDamage = allow
 	l, err := commitlog.Open(o)
 	var corrupt *commitlog.CorruptError

@@ -9,10 +9,10 @@ import (
 // handle is an open file that the log shares with its readers. The last holder closes
 // it, so that readers can finish when retention removes the file.
 type handle struct {
-	file vfs.File
-	mm   vfs.Mapping  // may be nil
-	refs atomic.Int64 // holders; 0: the file is closed, for good
-	err  error        // of the close; only the last holder reads it
+	file    vfs.File
+	mapping vfs.Mapping  // may be nil
+	refs    atomic.Int64 // holders; 0: the file is permanently closed
+	err     error        // of the close; only the last holder reads it
 }
 
 // newHandle returns a handle with one holder, the caller.
@@ -40,8 +40,8 @@ func (h *handle) release() error {
 	if h.refs.Add(-1) != 0 {
 		return nil
 	}
-	if h.mm != nil {
-		h.err = h.mm.Close()
+	if h.mapping != nil {
+		h.err = h.mapping.Close()
 	}
 	if h.file != nil {
 		if err := h.file.Close(); h.err == nil {

@@ -14,13 +14,13 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// counting is a filesystem that counts its open files.
-type counting struct {
+// countingFS is a filesystem that counts its open files.
+type countingFS struct {
 	vfs.FS
 	open *atomic.Int64
 }
 
-func (c counting) file(f vfs.File, err error) (vfs.File, error) {
+func (c countingFS) file(f vfs.File, err error) (vfs.File, error) {
 	if err != nil {
 		return nil, err
 	}
@@ -28,13 +28,13 @@ func (c counting) file(f vfs.File, err error) (vfs.File, error) {
 	return &countedFile{File: f, open: c.open}, nil
 }
 
-func (c counting) Create(name string) (vfs.File, error) { return c.file(c.FS.Create(name)) }
-func (c counting) Open(name string) (vfs.File, error)   { return c.file(c.FS.Open(name)) }
-func (c counting) OpenReadWrite(name string) (vfs.File, error) {
+func (c countingFS) Create(name string) (vfs.File, error) { return c.file(c.FS.Create(name)) }
+func (c countingFS) Open(name string) (vfs.File, error)   { return c.file(c.FS.Open(name)) }
+func (c countingFS) OpenReadWrite(name string) (vfs.File, error) {
 	return c.file(c.FS.OpenReadWrite(name))
 }
 
-func (c counting) Lock(name string) (io.Closer, error) {
+func (c countingFS) Lock(name string) (io.Closer, error) {
 	l, err := c.FS.Lock(name)
 	if err != nil {
 		return nil, err
@@ -69,7 +69,7 @@ func (l *countedLock) Close() error {
 // I4: whichever operation fails, Close leaves no file open. This matters because a process with several logs keeps
 // running after one has failed.
 func TestNothingStaysOpenAfterAFault(t *testing.T) {
-	life := func(l *commitlog.Log) error {
+	runSteps := func(l *commitlog.Log) error {
 		es := entries(1, 40, 1, 90)
 		steps := []func() error{
 			func() error { return l.Append(es) },
@@ -98,7 +98,7 @@ func TestNothingStaysOpenAfterAFault(t *testing.T) {
 		hit := false
 		nth := faultfs.Nth(n)
 		var open atomic.Int64
-		o := small(faultfs.Wrap(counting{memfs.New(), &open}, faultfs.When(func(op faultfs.Op) bool {
+		o := smallOptions(faultfs.Wrap(countingFS{memfs.New(), &open}, faultfs.When(func(op faultfs.Op) bool {
 			match := on.On(op) && op.Kind != faultfs.Close && nth(op)
 			hit = hit || match
 			return match
@@ -106,9 +106,9 @@ func TestNothingStaysOpenAfterAFault(t *testing.T) {
 		l, err := commitlog.Open(o)
 		require.NoError(t, err)
 		on.Set(true)
-		err = life(l)
-		_ = l.Close() // what a failed log says on close does not matter here
-		require.Zero(t, open.Load(), "open after a fault at operation %d: %v", n, err)
+		err = runSteps(l)
+		_ = l.Close() // Close may fail on a failed log
+		require.Zero(t, open.Load(), "files left open after a fault at operation %d: %v", n, err)
 		if !hit {
 			require.NoError(t, err)
 			require.Greater(t, n, int64(100))

@@ -22,10 +22,10 @@ type Inspection struct {
 	Segments []SegmentInfo // by first entry
 	Offsets  []OffsetFileInfo
 
-	fs       vfs.FS
-	dir      string
-	found    func(Finding)
-	segments []*segment // the open files of Segments; nil for those of an emptied log
+	fs        vfs.FS
+	dir       string
+	onFinding func(Finding)
+	segments  []*segment // the open files of Segments; nil for those of an emptied log
 }
 
 // DurableEnd is the newest entry known to be synced.
@@ -110,14 +110,14 @@ type OffsetRecord struct {
 
 // Inspect reads the start record, the durable end and the segment headers in dir. It passes each piece of damage to
 // the callback. An error means that the disk cannot be read. The caller closes the Inspection.
-func Inspect(fsys vfs.FS, dir string, found func(Finding)) (_ *Inspection, err error) {
-	n := &Inspection{fs: fsys, dir: dir, found: found}
+func Inspect(fsys vfs.FS, dir string, onFinding func(Finding)) (_ *Inspection, err error) {
+	n := &Inspection{fs: fsys, dir: dir, onFinding: onFinding}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, n.Close())
 		}
 	}()
-	if err := n.readSmall(); err != nil {
+	if err := n.readSmallFiles(); err != nil {
 		return nil, err
 	}
 	names, err := fsys.List(dir)
@@ -133,14 +133,14 @@ func Inspect(fsys vfs.FS, dir string, found func(Finding)) (_ *Inspection, err e
 		case strings.HasSuffix(name, segmentSuffix):
 			first, id, ok := parseSegmentName(name)
 			if !ok {
-				n.find(FindFile, name, 0, 0, "not a segment's name")
+				n.report(FindFile, name, 0, 0, "not a segment's name")
 				continue
 			}
 			n.Segments = append(n.Segments, SegmentInfo{File: name, ID: id, First: first, Bytes: info.Size})
 		case strings.HasSuffix(name, offsetSuffix):
 			first, err := strconv.ParseUint(strings.TrimSuffix(name, offsetSuffix), 10, 64)
 			if err != nil || offsetFileName(first) != name {
-				n.find(FindFile, name, 0, 0, "not an offset file's name")
+				n.report(FindFile, name, 0, 0, "not an offset file's name")
 				continue
 			}
 			n.Offsets = append(n.Offsets, OffsetFileInfo{File: name, First: first, Bytes: info.Size})
@@ -151,39 +151,39 @@ func Inspect(fsys vfs.FS, dir string, found func(Finding)) (_ *Inspection, err e
 
 func (n *Inspection) path(name string) string { return n.dir + "/" + name }
 
-func (n *Inspection) find(kind FindingKind, name string, place int64, index uint64, what string) {
-	n.found(Finding{Kind: kind, Path: n.path(name), Place: place, Index: index, What: what})
+func (n *Inspection) report(kind FindingKind, name string, place int64, index uint64, what string) {
+	n.onFinding(Finding{Kind: kind, Path: n.path(name), Place: place, Index: index, What: what})
 }
 
-// readSmall reads the start record, its copy, and the durable end.
-func (n *Inspection) readSmall() error {
-	start, _, err := n.small(startFile, startMagic, FindStart)
+// readSmallFiles reads the start record, its copy, and the durable end.
+func (n *Inspection) readSmallFiles() error {
+	start, _, err := n.readSmallFile(startFile, startMagic, FindStart)
 	if err != nil {
 		return err
 	}
-	second, _, err := n.small(startCopy, startMagic, FindStart)
+	startOfCopy, _, err := n.readSmallFile(startCopy, startMagic, FindStart)
 	if err != nil {
 		return err
 	}
 	switch {
 	case start == nil:
-		start = second
-	case second != nil && *second != *start:
-		n.find(FindStart, startCopy, 0, 0, "not the same as "+startFile)
+		start = startOfCopy
+	case startOfCopy != nil && *startOfCopy != *start:
+		n.report(FindStart, startCopy, 0, 0, "not the same as "+startFile)
 	}
 	if start != nil {
 		n.Start, n.Floor = Start{start[0], start[1], start[2]}, start[3]
 	}
-	end, zero, err := n.small(durableFile, durableMagic, FindEnd)
+	end, zero, err := n.readSmallFile(durableFile, durableMagic, FindEnd)
 	if err == nil && end != nil && !zero {
 		n.End = &DurableEnd{end[0], end[1], end[2], int64(end[3]), end[4] == 1}
 	}
 	return err
 }
 
-// small reads the start record, its copy, or the durable end. f is nil if the file is absent or does not verify. zero
-// is true if the file was created and never written to.
-func (n *Inspection) small(name, magic string, kind FindingKind) (f *[5]uint64, zero bool, err error) {
+// readSmallFile reads the start record, its copy, or the durable end. f is nil if the file is absent or does not
+// verify. zero is true if the file was created and never written to.
+func (n *Inspection) readSmallFile(name, magic string, kind FindingKind) (f *[5]uint64, zero bool, err error) {
 	b, err := vfs.ReadFile(n.fs, n.path(name))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, false, nil
@@ -196,10 +196,10 @@ func (n *Inspection) small(name, magic string, kind FindingKind) (f *[5]uint64, 
 	case kind == FindEnd && isAllZeros(b):
 		return nil, true, nil
 	case !ok:
-		n.find(kind, name, 0, 0, "does not verify")
+		n.report(kind, name, 0, 0, "does not verify")
 		return nil, false, nil
-	case len(b) != smallBytes || !isAllZeros(b[52:]):
-		n.find(kind, name, 52, 0, "bytes that must be zero are not zero")
+	case len(b) != smallFileBytes || !isAllZeros(b[52:]):
+		n.report(kind, name, 52, 0, "bytes that must be zero are not zero")
 	}
 	return &fields, false, nil
 }
@@ -250,7 +250,7 @@ func (n *Inspection) readHeader(s *segment) error {
 	var corrupt *CorruptError
 	switch {
 	case errors.As(err, &corrupt):
-		n.find(FindSegment, s.name, 0, s.first, corrupt.Reason)
+		n.report(FindSegment, s.name, 0, s.first, corrupt.Reason)
 		s.prevIndex, s.prevTerm = s.first-1, 0
 		return nil
 	case err != nil:
@@ -261,7 +261,7 @@ func (n *Inspection) readHeader(s *segment) error {
 		return fmt.Errorf("read segment %s: %w", s.path, err)
 	}
 	if !isAllZeros(b[52:]) {
-		n.find(FindSegment, s.name, 52, s.first, "bytes that must be zero are not zero")
+		n.report(FindSegment, s.name, 52, s.first, "bytes that must be zero are not zero")
 	}
 	return nil
 }

@@ -20,13 +20,13 @@ func (n *Inspection) Frames(from uint64, each func(*Frame) error) error {
 		switch {
 		case !known && from > n.Start.Index+1:
 		case !known && s.prevIndex > n.Start.Index:
-			n.find(FindMissing, s.name, 0, n.Start.Index+1, fmt.Sprintf("entries %d to %d are missing before it", n.Start.Index+1, s.prevIndex))
+			n.report(FindMissing, s.name, 0, n.Start.Index+1, fmt.Sprintf("entries %d to %d are missing before it", n.Start.Index+1, s.prevIndex))
 		case known && s.prevIndex != prev.index:
-			n.find(FindMissing, s.name, 0, min(prev.index+1, s.first), fmt.Sprintf("it follows entry %d, but the segment before it ends with %d", s.prevIndex, prev.index))
+			n.report(FindMissing, s.name, 0, min(prev.index+1, s.first), fmt.Sprintf("it follows entry %d, but the segment before it ends with %d", s.prevIndex, prev.index))
 		case known && s.prevTerm != prev.term && s.prevTerm != 0:
-			n.find(FindSegment, s.name, 32, s.first, fmt.Sprintf("it follows term %d, but the segment before it ends in %d", s.prevTerm, prev.term))
+			n.report(FindSegment, s.name, 32, s.first, fmt.Sprintf("it follows term %d, but the segment before it ends in %d", s.prevTerm, prev.term))
 		case known && s.id < n.Segments[i-1].ID:
-			n.find(FindSegment, s.name, 40, s.first, "older than the segment before it")
+			n.report(FindSegment, s.name, 40, s.first, "older than the segment before it")
 		}
 		var err error
 		if prev, err = n.walk(s, n.Segments[i].State == SegmentActive, each); err != nil {
@@ -38,7 +38,7 @@ func (n *Inspection) Frames(from uint64, each func(*Frame) error) error {
 		}
 	}
 	if d := n.End; d != nil && d.Index > prev.index && n.isCurrent(d) {
-		n.find(FindMissing, durableFile, 0, prev.index+1, fmt.Sprintf("the log ends at entry %d, but %d was durable", prev.index, d.Index))
+		n.report(FindMissing, durableFile, 0, prev.index+1, fmt.Sprintf("the log ends at entry %d, but %d was durable", prev.index, d.Index))
 	}
 	return nil
 }
@@ -85,30 +85,30 @@ func (n *Inspection) walk(s *segment, active bool, each func(*Frame) error) (tai
 			case err != nil:
 				return prev, err
 			case !more:
-				n.find(FindHeader, s.name, place, prev.index+1, "no frame verifies from here to the end of the segment, and it is not empty")
+				n.report(FindHeader, s.name, place, prev.index+1, "no frame verifies from here to the end of the segment, and it is not empty")
 				return prev, nil
 			}
-			n.find(FindHeader, s.name, place, prev.index+1, fmt.Sprintf("frame header checksum; the next good frame is entry %d at %d", at.index, next))
+			n.report(FindHeader, s.name, place, prev.index+1, fmt.Sprintf("frame header checksum; the next good frame is entry %d at %d", at.index, next))
 			h, place = at, next
 			prev.index = h.index - 1
 		}
 		if h.index != prev.index+1 {
-			n.find(FindHeader, s.name, place, h.index, fmt.Sprintf("entry %d follows entry %d", h.index, prev.index))
+			n.report(FindHeader, s.name, place, h.index, fmt.Sprintf("entry %d follows entry %d", h.index, prev.index))
 		}
 		if h.term < prev.term {
-			n.find(FindHeader, s.name, place, h.index, fmt.Sprintf("term %d follows term %d", h.term, prev.term))
+			n.report(FindHeader, s.name, place, h.index, fmt.Sprintf("term %d follows term %d", h.term, prev.term))
 		}
 		b, err := w.at(place, h.bytes())
 		if err != nil {
 			return prev, err
 		}
-		whole := h.hasValidPayload(b)
-		if !whole {
-			n.find(FindPayload, s.name, place, h.index, "payload checksum")
+		intact := h.hasValidPayload(b)
+		if !intact {
+			n.report(FindPayload, s.name, place, h.index, "payload checksum")
 		}
 		err = each(&Frame{
 			Entry: h.entry(b), Segment: s.name, Place: place, Ordinal: h.ordinal,
-			Commit: h.commit, PayloadCRC: h.payloadCRC, Damaged: !whole,
+			Commit: h.commit, PayloadCRC: h.payloadCRC, Damaged: !intact,
 		})
 		if err != nil {
 			return prev, err

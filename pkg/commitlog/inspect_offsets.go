@@ -25,15 +25,15 @@ func (n *Inspection) OffsetRecords(each func(*OffsetRecord) error) error {
 		h, ok := decodeOffsetHeader(b)
 		switch {
 		case !ok || !isAllZeros(b[offsetHeaderBytes:h.format.bytes()]):
-			n.find(FindOffsets, o.File, 0, 0, "header does not verify")
+			n.report(FindOffsets, o.File, 0, 0, "header does not verify")
 			return nil
 		case h.first != o.First:
-			n.find(FindOffsets, o.File, 8, 0, "belongs to another file")
+			n.report(FindOffsets, o.File, 8, 0, "belongs to another file")
 			return nil
 		case h.floor != n.Floor:
 			return nil // of a log that was emptied
 		case i > 0 && o.First != v.next, i == 0 && o.First > n.Start.Offset:
-			n.find(FindOffsets, o.File, 0, 0, fmt.Sprintf("begins with offset %d where %d must come next", o.First, max(v.next, n.Start.Offset)))
+			n.report(FindOffsets, o.File, 0, 0, fmt.Sprintf("begins with offset %d where %d must come next", o.First, max(v.next, n.Start.Offset)))
 			return nil
 		}
 		f := &offsetFile{name: o.File, path: n.path(o.File), first: o.First, format: h.format}
@@ -63,20 +63,20 @@ func (n *Inspection) fileRecords(v *view, f *offsetFile, b []byte, each func(*Of
 		at := f.place(slot)
 		var r batch
 		switch rest := b[at:]; {
-		case len(rest) < size || !f.format.decode(rest, slot, &r) || !isAllZeros(rest[f.format.checked()+4:size]):
-			n.find(FindOffsets, f.name, at, 0, fmt.Sprintf("record of offset %d does not verify", v.next))
+		case len(rest) < size || !f.format.decode(rest, slot, &r) || !isAllZeros(rest[f.format.checksummedBytes()+4:size]):
+			n.report(FindOffsets, f.name, at, 0, fmt.Sprintf("record of offset %d does not verify", v.next))
 			return false, nil
 		case r.FirstOffset != v.next || r.newest < max(f.newest, r.Timestamp) && !r.isFiller():
-			n.find(FindOffsets, f.name, at, r.Index, fmt.Sprintf("record of offset %d where %d must come next", r.FirstOffset, v.next))
+			n.report(FindOffsets, f.name, at, r.Index, fmt.Sprintf("record of offset %d where %d must come next", r.FirstOffset, v.next))
 			return false, nil
 		}
 		v.recent, v.next, f.newest = append(v.recent, r), r.next(), r.newest
 		if r.isFiller() {
 			continue
 		}
-		var wrong *CorruptError
-		if err := v.verifyLinks(&r); errors.As(err, &wrong) {
-			n.find(FindOffsets, f.name, at, r.Index, wrong.Reason)
+		var corrupt *CorruptError
+		if err := v.verifyLinks(&r); errors.As(err, &corrupt) {
+			n.report(FindOffsets, f.name, at, r.Index, corrupt.Reason)
 		} else if err != nil {
 			return false, err
 		}

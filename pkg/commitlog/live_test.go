@@ -20,11 +20,11 @@ import (
 // While a log is written, read and scrubbed, its sealed segments are damaged and repaired
 // all the time. No wrong entry is read, no append waits for a repair, and in the end all
 // entries are there.
-func TestRepairBesideEverything(t *testing.T) {
+func TestRepairDuringAppendsReadsAndScrubs(t *testing.T) {
 	const rounds = 300
 	mem := memfs.New()
-	o := small(mem)
-	damage := make(chan struct{}, 1) // capacity 1: "look again"
+	o := smallOptions(mem)
+	damage := make(chan struct{}, 1) // signals new damage
 	o.OnDamage = func(commitlog.Damage) {
 		select {
 		case damage <- struct{}{}:
@@ -58,7 +58,7 @@ func TestRepairBesideEverything(t *testing.T) {
 		run(func(rng *rand.Rand) error {
 			n := last.Load()
 			m := &model{entries: all.entries[:n]}
-			if _, err := m.reads(l); err != nil {
+			if _, err := m.checkRecords(l); err != nil {
 				return err
 			}
 			// The damage may not be listed yet: this goroutine only reads.
@@ -70,13 +70,13 @@ func TestRepairBesideEverything(t *testing.T) {
 					return err
 				}
 				if err == nil && string(e.Data) != string(all.entries[i-1].Data) {
-					return errors.New("an entry is not what it was")
+					return errors.New("an entry differs from the one that was appended")
 				}
 			}
 			return nil
 		})
 	}
-	run(func(*rand.Rand) error { return l.Scrub(t.Context(), 0, free) })
+	run(func(*rand.Rand) error { return l.Scrub(t.Context(), 0, noPacing) })
 	repair := func() error {
 		for _, d := range l.Damage() {
 			n, err := l.Repair(all.slice(d.First, d.Last+1), d.Last)
@@ -93,10 +93,10 @@ func TestRepairBesideEverything(t *testing.T) {
 		return repair()
 	})
 	rng := rand.New(rand.NewPCG(4, 4))
-	harm := func() {
+	flipBit := func() {
 		names := segments(t, mem)
 		name := dir + "/" + names[rng.IntN(len(names)-1)]
-		b := get(t, mem, name)
+		b := readFile(t, mem, name)
 		require.NoError(t, mem.Corrupt(name, 64+rng.Int64N(int64(len(strings.TrimRight(string(b), "\x00"))-64)), 1<<rng.IntN(8)))
 	}
 	for i := uint64(61); i <= 60+rounds; i++ {
@@ -104,7 +104,7 @@ func TestRepairBesideEverything(t *testing.T) {
 		require.NoError(t, l.Publish(batches(all.entries[i-1:i], i-1, 1)))
 		last.Store(i)
 		if i%3 == 0 && len(l.Damage()) < 3 {
-			harm()
+			flipBit()
 		}
 		select {
 		case err := <-fail:
@@ -116,7 +116,7 @@ func TestRepairBesideEverything(t *testing.T) {
 	for until := time.Now().Add(time.Minute); repaired.Load() <= 20 && len(fail) == 0; time.Sleep(time.Millisecond) {
 		require.True(t, time.Now().Before(until), "%d entries repaired, damaged: %v", repaired.Load(), l.Damage())
 		if len(l.Damage()) == 0 {
-			harm()
+			flipBit()
 		}
 	}
 	done.Store(true)
@@ -125,21 +125,21 @@ func TestRepairBesideEverything(t *testing.T) {
 	close(fail)
 	require.NoError(t, <-fail)
 	for range 5 {
-		require.NoError(t, l.Scrub(t.Context(), 0, free))
+		require.NoError(t, l.Scrub(t.Context(), 0, noPacing))
 		require.NoError(t, repair())
 	}
 	require.Empty(t, l.Damage())
 	t.Logf("%d entries repaired", repaired.Load())
-	all.is(t, l, mem, "in the end")
+	all.requireMatches(t, l, mem, "after the last repair")
 }
 
-// A full disk stops a repair, which continues when there is room. An I/O error is fatal to the log. In both cases intact
-// entries stay intact.
-func TestRepairOnATroubledDisk(t *testing.T) {
-	mem, m := build(t, 40, 60)
+// A full disk stops a repair, which continues when there is room. An I/O error is fatal to the log. In both cases
+// intact entries stay intact.
+func TestRepairOnAFullOrFailingDisk(t *testing.T) {
+	mem, m := buildLog(t, 40, 60)
 	names := segments(t, mem)
-	for what, harm := range map[string]func(fs *memfs.FS){
-		"in place": func(fs *memfs.FS) { n := dir + "/" + names[2]; put(t, fs, n, get(t, fs, n)[:300]) },
+	for what, flipBit := range map[string]func(fs *memfs.FS){
+		"in place": func(fs *memfs.FS) { n := dir + "/" + names[2]; writeFile(t, fs, n, readFile(t, fs, n)[:300]) },
 		"missing":  func(fs *memfs.FS) { require.NoError(t, fs.Remove(dir+"/"+names[2])) },
 	} {
 		for _, errno := range []error{syscall.ENOSPC, syscall.EIO} {
@@ -148,9 +148,9 @@ func TestRepairOnATroubledDisk(t *testing.T) {
 					continue // a full disk fails the write, not the sync
 				}
 				fs := mem.Kill()
-				harm(fs)
+				flipBit(fs)
 				var on faultfs.Switch
-				o := small(faultfs.Wrap(fs, faultfs.When(faultfs.All(on.On, faultfs.Is(op)), faultfs.Fail(errno))))
+				o := smallOptions(faultfs.Wrap(fs, faultfs.When(faultfs.All(on.On, faultfs.Is(op)), faultfs.Fail(errno))))
 				var fatal []error
 				o.AllowDamage, o.OnFatal = true, func(err error) { fatal = append(fatal, err) }
 				l, err := commitlog.Open(o)
@@ -165,17 +165,17 @@ func TestRepairOnATroubledDisk(t *testing.T) {
 					require.ErrorAs(t, err, &full)
 					require.Empty(t, fatal)
 					require.True(t, l.Quarantined())
-					_, err = m.serves(l)
+					_, err = m.checkEntries(l)
 					require.NoError(t, err)
 					require.NoError(t, m.repairLog(l, m.last()), what)
-					m.is(t, l, fs, what)
+					m.requireMatches(t, l, fs, what)
 					continue
 				}
 				require.Len(t, fatal, 1)
 				_, err = l.Repair(m.slice(d.First, d.Last), m.last())
-				require.Equal(t, fatal[0], err, "for good")
-				_ = l.Close() // what a failed log says on close does not matter here
-				m.repaired(t, fs, 0, m.last(), what)
+				require.Equal(t, fatal[0], err, "the failure is permanent")
+				_ = l.Close() // Close may fail on a failed log
+				m.requireRepairable(t, fs, 0, m.last(), what)
 			}
 		}
 	}

@@ -38,21 +38,21 @@ type Log struct {
 	active   *segment       // gets the next frame; nil: the next write begins a new segment
 	zeros    zerosAhead     // in the active segment
 	buf      []byte         // encode buffer of Append, reused
-	placed   []int64        // places of the frames of one Append, reused
+	places   []int64        // places of the frames of one Append, reused
 	points   []point        // index and place of the frames that are not written yet
 	released bool           // the files are closed
 
 	sweeping sync.Mutex // held by Sweep, across I/O; Close takes it while holding l.writing, which Sweep never takes
 
-	mu       sync.RWMutex // guards this group; a call that changes these fields holds l.writing, too
-	closed   bool         // Close may set it without holding l.writing
-	start    startRecord  // the log begins after it
-	last     tail         // the newest durable entry; start if there is none
-	segments []*segment   // ascending; replaced, never changed in place
-	expired  []*segment   // below the start, until Sweep removes them; Sweep does not hold l.writing
-	cache    cache        // the newest entries
-	shape    uint64       // a generation counter, incremented when entries are removed or repaired
-	damage   damageList   // the scrubber changes it without holding l.writing
+	mu         sync.RWMutex // guards this group; a call that changes these fields holds l.writing, too
+	closed     bool         // Close may set it without holding l.writing
+	start      startRecord  // the log begins after it
+	last       tail         // the newest durable entry; start if there is none
+	segments   []*segment   // ascending; replaced, never changed in place
+	expired    []*segment   // below the start, until Sweep removes them; Sweep does not hold l.writing
+	cache      cache        // the newest entries
+	generation uint64       // incremented when entries are removed or repaired
+	damage     damageList   // the scrubber changes it without holding l.writing
 
 	committed atomic.Uint64 // highest commit index known; never falls
 }
@@ -90,7 +90,7 @@ func Open(o Options) (_ *Log, err error) {
 	}
 	defer func() {
 		if err != nil {
-			err = errors.Join(unreported(err), l.release())
+			err = errors.Join(unwrapFailure(err), l.release())
 		}
 	}()
 	if err := l.recover(); err != nil {
@@ -100,7 +100,7 @@ func Open(o Options) (_ *Log, err error) {
 		return nil, fmt.Errorf("open offset index %s: %w", o.Dir, err)
 	}
 	for _, d := range l.damage.runs {
-		l.scrubber.announce(d)
+		l.scrubber.reportDamage(d)
 	}
 	return l, nil
 }
@@ -115,7 +115,7 @@ func newLog(o Options, m *metrics) *Log {
 	}
 	l.scrubber.log, l.repairs.log = l, l
 	l.offsets = &offsetIndex{
-		disk: d, logger: o.Logger, metrics: m, placeOf: l.placeOf, misplacement: l.misplacement,
+		disk: d, logger: o.Logger, metrics: m, placeOf: l.placeOf, misplacementReason: l.misplacementReason,
 		perFile: o.OffsetBatches, onDamage: o.OnOffsetDamage, planted: o.Planted,
 	}
 	d.wake = l.offsets.diskFailed
@@ -202,11 +202,11 @@ func (l *Log) Stats() Stats {
 // write that hangs: the call that made the write closes the files when the write returns.
 func (l *Log) Close() error {
 	l.mu.Lock()
-	again := l.closed
+	wasClosed := l.closed
 	l.closed = true
 	l.offsets.close()
 	l.mu.Unlock()
-	if again {
+	if wasClosed {
 		return nil
 	}
 	if !l.writing.TryLock() {
@@ -222,7 +222,7 @@ func (l *Log) Close() error {
 // changeStart calls change(s) with l.writing held and the offset index paused, unless the log is closed or has failed.
 func (l *Log) changeStart(change func(Start) error, s Start) error {
 	l.writing.Lock()
-	defer l.finish()
+	defer l.unlockWriting()
 	l.offsets.pause()
 	defer l.offsets.resume()
 	if err := l.check(); err != nil {
@@ -231,9 +231,9 @@ func (l *Log) changeStart(change func(Start) error, s Start) error {
 	return change(s)
 }
 
-// finish unlocks l.writing at the end of a call. If Close has returned without waiting for that call, finish first
-// closes the files.
-func (l *Log) finish() {
+// unlockWriting unlocks l.writing at the end of a call. If Close has returned without waiting for that call,
+// unlockWriting first closes the files.
+func (l *Log) unlockWriting() {
 	l.mu.RLock()
 	abandoned := l.closed && l.disk.failure() != nil
 	l.mu.RUnlock()
@@ -253,16 +253,16 @@ func (l *Log) release() error {
 	}
 	l.released = true
 	err := l.offsets.release()
-	idle := l.sweeping.TryLock()
-	if !idle && l.disk.failure() == nil {
+	locked := l.sweeping.TryLock()
+	if !locked && l.disk.failure() == nil {
 		l.sweeping.Lock()
-		idle = true
+		locked = true
 	}
 	l.mu.Lock()
 	segments := slices.Concat(l.segments, l.expired)
 	l.segments, l.expired = nil, nil
 	l.mu.Unlock()
-	if idle {
+	if locked {
 		l.sweeping.Unlock()
 	}
 	for _, s := range segments {

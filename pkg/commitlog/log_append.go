@@ -28,18 +28,18 @@ func (l *Log) Append(entries []Entry) error {
 
 func (l *Log) append(entries []Entry) error {
 	l.writing.Lock()
-	defer l.finish()
+	defer l.unlockWriting()
 	if err := l.check(); err != nil {
 		return err
 	}
 	if len(entries) == 0 {
 		return nil
 	}
-	if err := l.repairs.refusal(); err != nil {
+	if err := l.repairs.checkQuarantine(); err != nil {
 		return err
 	}
 	prev := l.last
-	if err := follow(prev, entries); err != nil {
+	if err := checkAppendable(prev, entries); err != nil {
 		return err
 	}
 	if err := l.reserve(entries); err != nil {
@@ -61,7 +61,7 @@ func (l *Log) append(entries []Entry) error {
 	}
 	l.mu.Lock()
 	for i := range entries {
-		l.cache.push(&entries[i], l.placed[i])
+		l.cache.push(&entries[i], l.places[i])
 	}
 	l.last = tail{end.index, end.term}
 	l.mu.Unlock()
@@ -73,8 +73,8 @@ func (l *Log) append(entries []Entry) error {
 	return l.prepareNext()
 }
 
-// follow returns an error unless the entries may follow prev.
-func follow(prev tail, entries []Entry) error {
+// checkAppendable returns an error unless the entries may follow prev.
+func checkAppendable(prev tail, entries []Entry) error {
 	for i := range entries {
 		e := &entries[i]
 		switch {
@@ -142,7 +142,7 @@ func (l *Log) prepareNext() error {
 func (l *Log) write(prev tail, entries []Entry) (durableEnd, error) {
 	// The commit index in a frame never exceeds the last entry that is already stored.
 	commit := min(l.committed.Load(), prev.index)
-	l.buf, l.points, l.placed = l.buf[:0], l.points[:0], l.placed[:0]
+	l.buf, l.points, l.places = l.buf[:0], l.points[:0], l.places[:0]
 	var place int64
 	if l.active != nil {
 		place = l.active.end
@@ -166,7 +166,7 @@ func (l *Log) write(prev tail, entries []Entry) (durableEnd, error) {
 		}
 		l.buf = appendFrame(l.buf, e, l.active.id, place, uint16(len(l.points)), commit)
 		l.points = append(l.points, point{e.Index, place})
-		l.placed = append(l.placed, place)
+		l.places = append(l.places, place)
 		place += n
 		prev = tail{e.Index, e.Term}
 	}
@@ -250,7 +250,7 @@ func (l *Log) roll(prev tail) error {
 	s := &segment{
 		name: name, path: l.disk.path(name), id: sp.id, handle: newHandle(sp.file),
 		first: first, prevIndex: prev.index, prevTerm: prev.term,
-		size: sp.size, end: segmentHeaderBytes, trust: l.options.Planted.TrustPayloads,
+		size: sp.size, end: segmentHeaderBytes, skipVerify: l.options.Planted.TrustPayloads,
 	}
 	l.spares.take()
 	l.active = s

@@ -19,7 +19,7 @@ func (l *Log) ReadChain(c Chain, offset uint64, maxBytes int, room func(int) []b
 		return nil, err
 	}
 	if room == nil {
-		room = heap
+		room = allocOnHeap
 	}
 	list := batchPool.Get().(*[]batch)
 	defer batchPool.Put(list)
@@ -81,29 +81,29 @@ func (l *Log) readWithEntry(b *batch, offset uint64, room func(int) []byte) ([]R
 		return nil, err
 	}
 	if crc(out[0].Records) != b.Link.CRC {
-		return nil, l.offsets.refute(b, fmt.Sprintf("the records at position %d have another checksum than their link", b.FirstOffset))
+		return nil, l.offsets.reportDamagedRecord(b, fmt.Sprintf("the records at position %d have another checksum than their link", b.FirstOffset))
 	}
 	return out[:1], nil
 }
 
-// partGap is the largest gap between the records of two batches that is cheaper to read than to skip with a second
+// maxPartGap is the largest gap between the records of two batches that is cheaper to read than to skip with a second
 // read.
-const partGap = 4 << 10
+const maxPartGap = 4 << 10
 
-// stretch is a run of one topic's batches in a segment, which one read fetches.
-type stretch struct {
+// span is a run of one topic's batches in a segment, which one read fetches.
+type span struct {
 	segment    *segment // its handle is acquired
 	batches    []batch
 	begin, end int64 // places
 	records    int64 // bytes that belong to the batches
 }
 
-// isDense reports whether at least half of the stretch is records. A dense stretch is read directly into the caller's
-// memory. Any other stretch fits into a window's buffer, and its records are copied from there.
-func (s *stretch) isDense() bool { return s.end-s.begin <= 2*s.records }
+// isDense reports whether at least half of the span is records. A dense span is read directly into the caller's
+// memory. Any other span fits into a window's buffer, and its records are copied from there.
+func (s *span) isDense() bool { return s.end-s.begin <= 2*s.records }
 
-// memory returns how many bytes of the caller's memory the stretch takes.
-func (s *stretch) memory() int64 {
+// memory returns how many bytes of the caller's memory the span takes.
+func (s *span) memory() int64 {
 	if s.isDense() {
 		return s.end - s.begin
 	}
@@ -118,7 +118,7 @@ func (b *batch) recordsPlace() int64 { return b.place + frameHeaderBytes + int64
 func (l *Log) readParts(found []batch, room func(int) []byte) []RecordBatch {
 	out := make([]RecordBatch, 0, len(found))
 	l.mu.RLock()
-	out, _ = l.cutCached(out, found) // stops at a batch that reaches beyond its entry's data
+	out, _ = l.appendCached(out, found) // stops at a batch that reaches beyond its entry's data
 	segments, damage, start := l.segments, l.damage, l.start.Index
 	l.mu.RUnlock()
 	if len(out) > 0 {
@@ -132,13 +132,13 @@ func (l *Log) readParts(found []batch, room func(int) []byte) []RecordBatch {
 			break
 		}
 	}
-	stretches, size := planStretches(segments, found)
-	if len(stretches) == 0 {
+	spans, size := planSpans(segments, found)
+	if len(spans) == 0 {
 		return nil
 	}
 	memory, intact := room(int(size)), true
-	for i := range stretches {
-		s := &stretches[i]
+	for i := range spans {
+		s := &spans[i]
 		if intact {
 			out, intact = s.read(out, memory[:s.memory()])
 			memory = memory[s.memory():]
@@ -148,9 +148,9 @@ func (l *Log) readParts(found []batch, room func(int) []byte) []RecordBatch {
 	return out
 }
 
-// planStretches divides batches into stretches, up to the first batch whose segment is gone. It
-// also returns the memory that they take. The caller drops the segment handle of each stretch.
-func planStretches(segments []*segment, found []batch) (stretches []stretch, size int64) {
+// planSpans divides batches into spans, up to the first batch whose segment is gone. It
+// also returns the memory that they take. The caller drops the segment handle of each span.
+func planSpans(segments []*segment, found []batch) (spans []span, size int64) {
 	for len(found) > 0 {
 		n := sort.Search(len(segments), func(i int) bool { return segments[i].first > found[0].Index })
 		if n == 0 || found[0].Len > MaxEntryBytes || !segments[n-1].handle.acquire() {
@@ -160,36 +160,36 @@ func planStretches(segments []*segment, found []batch) (stretches []stretch, siz
 		if n < len(segments) {
 			nextSegment = segments[n].first
 		}
-		s := stretch{segment: segments[n-1], begin: found[0].recordsPlace(), end: found[0].recordsPlace()}
+		s := span{segment: segments[n-1], begin: found[0].recordsPlace(), end: found[0].recordsPlace()}
 		taken := 0
-		for taken < len(found) && found[taken].Index < nextSegment && s.take(&found[taken]) {
+		for taken < len(found) && found[taken].Index < nextSegment && s.tryExtend(&found[taken]) {
 			taken++
 		}
 		s.batches, found = found[:taken], found[taken:]
-		stretches, size = append(stretches, s), size+s.memory()
+		spans, size = append(spans, s), size+s.memory()
 	}
-	return stretches, size
+	return spans, size
 }
 
-// take extends the stretch to the end of b, and reports false if b is too far away for that.
-func (s *stretch) take(b *batch) bool {
+// tryExtend extends the span to the end of b, and reports false if b is too far away for that.
+func (s *span) tryExtend(b *batch) bool {
 	gap := b.recordsPlace() - s.end
-	longer := stretch{begin: s.begin, end: b.recordsPlace() + int64(b.Len), records: s.records + int64(b.Len)}
-	if gap < 0 || gap > partGap || !longer.isDense() && longer.end-longer.begin > windowBytes {
+	longer := span{begin: s.begin, end: b.recordsPlace() + int64(b.Len), records: s.records + int64(b.Len)}
+	if gap < 0 || gap > maxPartGap || !longer.isDense() && longer.end-longer.begin > windowBytes {
 		return false
 	}
 	s.end, s.records = longer.end, longer.records
 	return true
 }
 
-// read appends the stretch's batches to out, up to the first one that does not verify. It stores their records in the
+// read appends the span's batches to out, up to the first one that does not verify. It stores their records in the
 // given buffer. intact is true if all batches verify.
-func (s *stretch) read(out []RecordBatch, memory []byte) (_ []RecordBatch, intact bool) {
+func (s *span) read(out []RecordBatch, memory []byte) (_ []RecordBatch, intact bool) {
 	buf, dense := memory, s.isDense()
 	if !dense {
 		w := newWindow(s.segment, s.end)
 		defer w.free()
-		buf = w.room[:s.end-s.begin]
+		buf = w.storage[:s.end-s.begin]
 	}
 	if readFull(s.segment.handle.file, buf, s.begin) != nil {
 		return out, false
@@ -197,7 +197,7 @@ func (s *stretch) read(out []RecordBatch, memory []byte) (_ []RecordBatch, intac
 	for i := range s.batches {
 		b := &s.batches[i]
 		records := buf[b.recordsPlace()-s.begin:][:b.Len:b.Len]
-		if crc(records) != b.Link.CRC && !s.segment.trust {
+		if crc(records) != b.Link.CRC && !s.segment.skipVerify {
 			return out, false
 		}
 		if !dense {

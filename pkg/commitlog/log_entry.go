@@ -18,23 +18,23 @@ func (l *Log) Entry(index uint64) (Entry, error) {
 			l.mu.RUnlock()
 			return Entry{}, ErrNotFound
 		}
-		if it, ok := l.cache.get(index); ok {
-			e := it.entry
+		if cached, ok := l.cache.get(index); ok {
+			e := cached.entry
 			l.mu.RUnlock()
 			return e, nil
 		}
 		if d := l.damage.at(index); d != nil {
 			l.mu.RUnlock()
-			return Entry{}, d.corrupt(index)
+			return Entry{}, d.corruptError(index)
 		}
-		s, shape := l.acquire(index), l.shape
+		s, generation := l.acquireSegment(index), l.generation
 		l.mu.RUnlock()
 		e, err := s.entry(index)
 		s.handle.drop()
 		if err == nil {
 			return e, nil
 		}
-		if !l.hasChanged(shape) {
+		if !l.hasChanged(generation) {
 			return e, l.scrubber.examine(index, err)
 		}
 		// The entry was truncated, expired or repaired during the read: look again.
@@ -48,16 +48,16 @@ func (l *Log) Cached(index uint64) (Entry, bool) {
 	if index <= l.start.Index || l.closed {
 		return Entry{}, false
 	}
-	it, ok := l.cache.get(index)
+	cached, ok := l.cache.get(index)
 	if !ok {
 		return Entry{}, false
 	}
-	return it.entry, true
+	return cached.entry, true
 }
 
-// acquire returns the segment that contains the entry at index, and acquires its handle, which the caller drops. The
-// entry must be in the log, and the caller holds mu.
-func (l *Log) acquire(index uint64) *segment {
+// acquireSegment returns the segment that contains the entry at index, and acquires its handle, which the caller drops.
+// The entry must be in the log, and the caller holds mu.
+func (l *Log) acquireSegment(index uint64) *segment {
 	n := sort.Search(len(l.segments), func(i int) bool { return l.segments[i].first > index })
 	s := l.segments[n-1]
 	if !s.handle.acquire() {
@@ -66,12 +66,12 @@ func (l *Log) acquire(index uint64) *segment {
 	return s
 }
 
-// hasChanged reports whether entries were removed or repaired since l.shape had the given value. If so, the result of
-// a read in between is invalid.
-func (l *Log) hasChanged(shape uint64) bool {
+// hasChanged reports whether entries were removed or repaired since l.generation had the given value. If so, the result
+// of a read in between is invalid.
+func (l *Log) hasChanged(generation uint64) bool {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	return l.shape != shape
+	return l.generation != generation
 }
 
 // termOf returns the term of the entry at index. known is false if damage makes the term unreadable.
@@ -89,7 +89,7 @@ func (l *Log) termOf(index uint64) (term uint64, known bool) {
 		l.mu.RUnlock()
 		return 0, false
 	}
-	s := l.acquire(index)
+	s := l.acquireSegment(index)
 	l.mu.RUnlock()
 	defer s.handle.drop()
 	_, h, err := s.find(index)
@@ -104,28 +104,28 @@ func (l *Log) placeOf(index uint64) (int64, error) {
 			l.mu.RUnlock()
 			return 0, ErrNotFound
 		}
-		if it, ok := l.cache.get(index); ok {
-			place := it.place
+		if cached, ok := l.cache.get(index); ok {
+			place := cached.place
 			l.mu.RUnlock()
 			return place, nil
 		}
 		if d := l.damage.at(index); d != nil && !d.Pinned {
 			l.mu.RUnlock()
-			return 0, d.corrupt(index)
+			return 0, d.corruptError(index)
 		}
-		s, shape := l.acquire(index), l.shape
+		s, generation := l.acquireSegment(index), l.generation
 		l.mu.RUnlock()
 		p, _, err := s.find(index)
 		s.handle.drop()
-		if err == nil || !l.hasChanged(shape) {
+		if err == nil || !l.hasChanged(generation) {
 			return p.place, err
 		}
 	}
 }
 
-// misplacement checks that b.place points to the frame of b's entry. If it does not, misplacement returns the reason.
-// It returns "" if the place is right, or if the frame itself is damaged.
-func (l *Log) misplacement(b *batch) string {
+// misplacementReason checks that b.place points to the frame of b's entry. If it does not, misplacementReason returns
+// the reason. It returns "" if the place is right, or if the frame itself is damaged.
+func (l *Log) misplacementReason(b *batch) string {
 	l.mu.RLock()
 	if b.Index <= l.start.Index || l.closed {
 		l.mu.RUnlock()
@@ -139,7 +139,7 @@ func (l *Log) misplacement(b *batch) string {
 		l.mu.RUnlock()
 		return ""
 	}
-	s := l.acquire(b.Index)
+	s := l.acquireSegment(b.Index)
 	l.mu.RUnlock()
 	defer s.handle.drop()
 	var raw [frameHeaderBytes]byte

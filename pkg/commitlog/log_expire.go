@@ -36,25 +36,25 @@ func (l *Log) setStart(s Start) error {
 	l.expired = slices.Concat(l.expired, l.segments[:n])
 	l.segments = slices.Clone(l.segments[n:])
 	l.offsets.setStart(r)
-	var overtaken []*offsetFile
+	var obsoleteFiles []*offsetFile
 	if s.Offset > l.offsets.nextOffset() {
-		overtaken = l.offsets.reset(r)
+		obsoleteFiles = l.offsets.reset(r)
 	}
 	l.damage.forget(s.Index, ^uint64(0))
 	isQuarantined := l.damage.quarantined
-	l.shape++
+	l.generation++
 	l.mu.Unlock()
 	l.SetCommitted(s.Index)
-	if overtaken != nil {
-		if err := l.discardAll(nil, overtaken); err != nil {
+	if obsoleteFiles != nil {
+		if err := l.discardAll(nil, obsoleteFiles); err != nil {
 			return err
 		}
 	}
 	if !isQuarantined {
 		return nil
 	}
-	if l.repairs.openEnd.index < s.Index {
-		l.repairs.openEnd = durableEnd{}
+	if l.repairs.endAtOpen.index < s.Index {
+		l.repairs.endAtOpen = durableEnd{}
 	}
 	return l.repairs.endQuarantine()
 }
@@ -93,7 +93,7 @@ func (l *Log) DropSpare() error { return l.disk.report(l.dropSpare()) }
 
 func (l *Log) dropSpare() error {
 	l.writing.Lock()
-	defer l.finish()
+	defer l.unlockWriting()
 	if err := l.check(); err != nil {
 		return err
 	}

@@ -24,10 +24,10 @@ var batchPool = sync.Pool{New: func() any { return new([]batch) }}
 // Read verifies what comes from the disk against its frame's checksum. It never waits for
 // a writer, and any number of readers may call it.
 func (l *Log) Read(off uint64, maxBytes int) ([]RecordBatch, error) {
-	return l.ReadInto(off, maxBytes, heap)
+	return l.ReadInto(off, maxBytes, allocOnHeap)
 }
 
-func heap(n int) []byte { return make([]byte, n) }
+func allocOnHeap(n int) []byte { return make([]byte, n) }
 
 // ReadInto is like Read, but reads into memory that the caller provides. For each disk read it calls room(n), which
 // returns n bytes that need not be zeroed. That usually happens once, and never for entries in the tail cache. The
@@ -45,13 +45,13 @@ func (l *Log) ReadInto(off uint64, maxBytes int, room func(n int) []byte) ([]Rec
 	maxBytes = min(maxBytes, maxReadBytes)
 	for {
 		l.mu.RLock()
-		shape := l.shape
+		generation := l.generation
 		l.mu.RUnlock()
 		out, err := l.read(off, maxBytes, found, room)
 		if err == nil {
 			return out, nil
 		}
-		if !l.hasChanged(shape) {
+		if !l.hasChanged(generation) {
 			var corrupt *CorruptError
 			if errors.As(err, &corrupt) && corrupt.Index != 0 {
 				err = l.scrubber.examine(corrupt.Index, err)
@@ -75,7 +75,7 @@ func (l *Log) read(off uint64, maxBytes int, list *[]batch, room func(int) []byt
 		l.mu.RUnlock()
 		return nil, ErrClosed
 	}
-	if out, err = l.cutCached(out, found); err != nil {
+	if out, err = l.appendCached(out, found); err != nil {
 		l.mu.RUnlock()
 		return nil, err
 	}
@@ -87,13 +87,13 @@ func (l *Log) read(off uint64, maxBytes int, list *[]batch, room func(int) []byt
 	first := found[0].Index
 	if first <= l.start.Index || first > l.last.index {
 		l.mu.RUnlock()
-		return nil, l.noRecords(&found[0])
+		return nil, l.noRecordsError(&found[0])
 	}
 	if d := l.damage.at(first); d != nil {
 		l.mu.RUnlock()
-		return nil, d.corrupt(first)
+		return nil, d.corruptError(first)
 	}
-	s := l.acquire(first)
+	s := l.acquireSegment(first)
 	// Batches of the next segment are left to the next Read.
 	if i := sort.Search(len(l.segments), func(i int) bool { return l.segments[i].first > first }); i < len(l.segments) {
 		next := l.segments[i].first
@@ -102,28 +102,28 @@ func (l *Log) read(off uint64, maxBytes int, list *[]batch, room func(int) []byt
 	l.mu.RUnlock()
 	defer s.handle.drop()
 	l.metrics.misses.Inc()
-	return l.readFrames(s, near(found, int64(maxBytes)), out, room)
+	return l.readFrames(s, withinOneRead(found, int64(maxBytes)), out, room)
 }
 
-// cutCached appends the given batches to out, with their records from the tail cache. It stops at the first batch
+// appendCached appends the given batches to out, with their records from the tail cache. It stops at the first batch
 // whose entry is not cached. The caller holds mu.
-func (l *Log) cutCached(out []RecordBatch, found []batch) ([]RecordBatch, error) {
+func (l *Log) appendCached(out []RecordBatch, found []batch) ([]RecordBatch, error) {
 	for i := range found {
 		b := &found[i]
-		it, ok := l.cache.get(b.Index)
+		cached, ok := l.cache.get(b.Index)
 		if !ok {
 			break
 		}
-		if out, ok = b.cut(out, it.entry.Data); !ok {
-			return out, l.noRecords(b)
+		if out, ok = b.appendRecords(out, cached.entry.Data); !ok {
+			return out, l.noRecordsError(b)
 		}
 	}
 	return out, nil
 }
 
-// near returns the leading batches that are close enough to the first one to be fetched with one disk read.
+// withinOneRead returns the leading batches that are close enough to the first one to be fetched with one disk read.
 // Consecutive batches can be far apart, because any number of entries without a batch may lie between them.
-func near(found []batch, maxBytes int64) []batch {
+func withinOneRead(found []batch, maxBytes int64) []batch {
 	n := len(found)
 	for n > 1 && found[n-1].frameEnd()-found[0].place > 2*maxBytes+readSlack {
 		n--
@@ -150,7 +150,7 @@ func (l *Log) readFrames(s *segment, found []batch, out []RecordBatch, room func
 	}
 	n, err := s.handle.file.ReadAt(buf, begin.place)
 	if n < len(buf) && !errors.Is(err, io.EOF) {
-		return nil, fmt.Errorf("read %s at %d: %w", s.path, begin.place, shortRead(n, len(buf), err))
+		return nil, fmt.Errorf("read %s at %d: %w", s.path, begin.place, shortReadError(n, len(buf), err))
 	}
 	clear(buf[n:]) // the file is too short: zeros do not verify
 	h, ok := decodeHeader(buf, s.id, begin.place)
@@ -160,16 +160,16 @@ func (l *Log) readFrames(s *segment, found []batch, out []RecordBatch, room func
 		if err != nil {
 			return nil, err
 		}
-		return l.cutAll(out, found, e)
+		return l.appendFromEntry(out, found, e)
 	}
 	if n := h.bytes(); n > int64(len(buf)) {
-		whole := room(int(n))
-		if err := readFull(s.handle.file, whole[copy(whole, buf):], begin.place+int64(len(buf))); errors.Is(err, io.EOF) {
-			return nil, s.corrupt(begin, "the file is too short")
+		frame := room(int(n))
+		if err := readFull(s.handle.file, frame[copy(frame, buf):], begin.place+int64(len(buf))); errors.Is(err, io.EOF) {
+			return nil, s.corruptError(begin, "the file is too short")
 		} else if err != nil {
 			return nil, fmt.Errorf("read %s at %d: %w", s.path, begin.place, err)
 		}
-		buf = whole
+		buf = frame
 	}
 	for len(found) > 0 {
 		p := point{found[0].Index, found[0].place}
@@ -182,16 +182,16 @@ func (l *Log) readFrames(s *segment, found []batch, out []RecordBatch, room func
 			if ok || len(out) > 0 {
 				break // buf has only a part of the frame; the next Read begins with it
 			}
-			return nil, s.corrupt(p, "frame header checksum")
+			return nil, s.corruptError(p, "frame header checksum")
 		}
-		e, err := s.verified(buf[at:], p)
+		e, err := s.decodeEntry(buf[at:], p)
 		if err != nil {
 			if len(out) > 0 {
 				break // the next Read returns the error
 			}
 			return nil, err
 		}
-		if out, err = l.cutAll(out, found, e); err != nil {
+		if out, err = l.appendFromEntry(out, found, e); err != nil {
 			return nil, err
 		}
 		for found = found[1:]; len(found) > 0 && found[0].Index == e.Index; {
@@ -201,23 +201,24 @@ func (l *Log) readFrames(s *segment, found []batch, out []RecordBatch, room func
 	return out, nil
 }
 
-// cutAll appends the given batches to out, with their records from e. It stops at the first batch of another entry.
-func (l *Log) cutAll(out []RecordBatch, found []batch, e Entry) ([]RecordBatch, error) {
+// appendFromEntry appends the given batches to out, with their records from e. It stops at the first batch of another
+// entry.
+func (l *Log) appendFromEntry(out []RecordBatch, found []batch, e Entry) ([]RecordBatch, error) {
 	for i := range found {
 		if found[i].Index != e.Index {
 			break
 		}
 		var ok bool
-		if out, ok = found[i].cut(out, e.Data); !ok {
-			return nil, l.noRecords(&found[i])
+		if out, ok = found[i].appendRecords(out, e.Data); !ok {
+			return nil, l.noRecordsError(&found[i])
 		}
 	}
 	return out, nil
 }
 
-// cut slices b's records out of its entry's data, and appends the resulting RecordBatch to out. ok is false if the
-// data is too short.
-func (b *batch) cut(out []RecordBatch, data []byte) (_ []RecordBatch, ok bool) {
+// appendRecords slices b's records out of its entry's data, and appends the resulting RecordBatch to out. ok is false
+// if the data is too short.
+func (b *batch) appendRecords(out []RecordBatch, data []byte) (_ []RecordBatch, ok bool) {
 	end := uint64(b.Pos) + uint64(b.Len)
 	if end > uint64(len(data)) {
 		return out, false
@@ -237,8 +238,8 @@ func (b *batch) toRecordBatch(records []byte) RecordBatch {
 	}
 }
 
-// noRecords returns the *CorruptError for a batch whose records are not where the offset index says.
-func (l *Log) noRecords(b *batch) error {
+// noRecordsError returns the *CorruptError for a batch whose records are not where the offset index says.
+func (l *Log) noRecordsError(b *batch) error {
 	return &CorruptError{Path: l.disk.dir, Index: b.Index,
 		Reason: fmt.Sprintf("the offset index places offset %d where its entry has no records", b.FirstOffset)}
 }

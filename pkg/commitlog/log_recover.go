@@ -11,8 +11,8 @@ import (
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
-// openAtOnce is how many segments Open opens at the same time.
-const openAtOnce = 16
+// maxParallelOpens is how many segments Open opens at the same time.
+const maxParallelOpens = 16
 
 // recover restores the entries: all that Append acknowledged, and a prefix of the entries that it was writing
 // when the process ended.
@@ -66,7 +66,7 @@ func (l *Log) recover() error {
 // recoverOrQuarantine recovers the segments using the durable end d, which is zero if none is known. If
 // damage prevents that and Options.AllowDamage is set, it quarantines the log instead.
 func (l *Log) recoverOrQuarantine(d durableEnd) error {
-	l.repairs.openEnd = d
+	l.repairs.endAtOpen = d
 	if err := l.repairs.restoreHeaders(); err != nil {
 		return err
 	}
@@ -144,9 +144,9 @@ func (l *Log) openSegments(names []string) error {
 	for i, s := range l.segments {
 		switch {
 		case i > 0 && s.first == l.segments[i-1].first:
-			return s.corrupt(point{s.first, 0}, "two segments begin at this entry")
+			return s.corruptError(point{s.first, 0}, "two segments begin at this entry")
 		case i > 0 && s.id < l.segments[i-1].id:
-			return s.corrupt(point{s.first, 0}, "older than the segment before it")
+			return s.corruptError(point{s.first, 0}, "older than the segment before it")
 		}
 	}
 	l.metrics.segments.Set(float64(len(l.segments)))
@@ -163,7 +163,7 @@ func (s *segment) isBelow(start uint64, next *segment) bool {
 func (l *Log) openFiles(names []string) error {
 	opened := make([]*segment, len(names))
 	var g errgroup.Group
-	g.SetLimit(openAtOnce)
+	g.SetLimit(maxParallelOpens)
 	for i, name := range names {
 		g.Go(func() (err error) {
 			first, id, _ := parseSegmentName(name)
@@ -174,7 +174,7 @@ func (l *Log) openFiles(names []string) error {
 	err := g.Wait()
 	for _, s := range opened {
 		if s != nil {
-			s.trust = l.options.Planted.TrustPayloads
+			s.skipVerify = l.options.Planted.TrustPayloads
 			l.segments = append(l.segments, s)
 		}
 	}
@@ -184,27 +184,27 @@ func (l *Log) openFiles(names []string) error {
 // recoverSegments verifies the segments that have entries above the newest checkpoint (I7),
 // and recovers the end of the last one.
 func (l *Log) recoverSegments(d durableEnd) error {
-	above := l.verifiedTo()
-	if s := l.segmentAfterGap(); s != nil && (s.prevIndex > above || !l.options.AllowDamage) {
-		return s.corrupt(point{s.first, 0}, fmt.Sprintf("entries from %d on are missing before it", l.start.Index+1))
+	verifiedTo := l.verifiedTo()
+	if s := l.segmentAfterGap(); s != nil && (s.prevIndex > verifiedTo || !l.options.AllowDamage) {
+		return s.corruptError(point{s.first, 0}, fmt.Sprintf("entries from %d on are missing before it", l.start.Index+1))
 	}
 	for i, s := range l.segments {
 		if i+1 == len(l.segments) {
 			return l.recoverTail(s, d)
 		}
 		next := l.segments[i+1]
-		if next.prevIndex <= above {
-			continue // not read
+		if next.prevIndex <= verifiedTo {
+			continue // the segment ends at or below verifiedTo
 		}
 		v, err := l.walk(s, next.prevIndex, d)
 		if err != nil {
 			return err
 		}
 		if v.damage != "" {
-			return s.corrupt(v.next, v.damage+", and a later segment exists")
+			return s.corruptError(v.next, v.damage+", and a later segment exists")
 		}
 		if v.last.index != next.prevIndex || v.last.term != next.prevTerm && !next.headless {
-			return next.corrupt(point{next.first, 0}, "does not follow the segment before it")
+			return next.corruptError(point{next.first, 0}, "does not follow the segment before it")
 		}
 		// A repair may have been killed between its write and its sync.
 		if err := l.disk.syncEntries(s.handle.file, s.path); err != nil {
@@ -241,8 +241,8 @@ func (l *Log) checkReaches(last uint64, d durableEnd) error {
 	return nil
 }
 
-// verdict is what a walk found.
-type verdict struct {
+// walkResult is the result of Log.walk.
+type walkResult struct {
 	last    tail
 	next    point  // where the frame after the last good one is, or would be
 	damage  string // why no frame is at next, although the file goes on there; "": a clean end
@@ -252,11 +252,11 @@ type verdict struct {
 
 // walk verifies the frames of s in order, up to the index limit. It checks all headers, and the payloads above the
 // newest checkpoint. It skips damage below the checkpoint; a later read of those entries detects it.
-func (l *Log) walk(s *segment, limit uint64, d durableEnd) (verdict, error) {
-	above := l.verifiedTo()
+func (l *Log) walk(s *segment, limit uint64, d durableEnd) (walkResult, error) {
+	verifiedTo := l.verifiedTo()
 	w := newWindow(s, s.size)
 	defer w.free()
-	v := verdict{last: tail{s.prevIndex, s.prevTerm}, next: point{s.first, segmentHeaderBytes}, rewrite: segmentHeaderBytes}
+	v := walkResult{last: tail{s.prevIndex, s.prevTerm}, next: point{s.first, segmentHeaderBytes}, rewrite: segmentHeaderBytes}
 	var found []point
 	for v.next.index <= limit {
 		h, ok, err := w.header(s.id, v.next.place)
@@ -268,38 +268,38 @@ func (l *Log) walk(s *segment, limit uint64, d durableEnd) (verdict, error) {
 				return v, err
 			}
 			skip := l.options.Planted.SkipDamage
-			if v.damage == "" || v.next.index > above && !skip {
+			if v.damage == "" || v.next.index > verifiedTo && !skip {
 				break
 			}
 			at, place, more, err := w.search(s.id, v.next.place+frameAlign)
 			if err != nil {
 				return v, err
 			}
-			if !more || at.index <= v.next.index || at.index > above+1 && !skip {
+			if !more || at.index <= v.next.index || at.index > verifiedTo+1 && !skip {
 				break
 			}
 			v.damage, v.next, h = "", point{at.index, place}, at
 		}
 		if h.index != v.next.index || h.term < v.last.term {
-			return v, s.corrupt(v.next, fmt.Sprintf("entry %d of term %d follows entry %d of term %d", h.index, h.term, v.last.index, v.last.term))
+			return v, s.corruptError(v.next, fmt.Sprintf("entry %d of term %d follows entry %d of term %d", h.index, h.term, v.last.index, v.last.term))
 		}
 		v.commit = max(v.commit, h.commit)
-		if h.index > above {
+		if h.index > verifiedTo {
 			b, err := w.at(v.next.place, h.bytes())
 			if err != nil {
 				return v, err
 			}
-			if !h.hasValidPayload(b) && !s.trust {
+			if !h.hasValidPayload(b) && !s.skipVerify {
 				v.damage = "payload checksum"
 				break
 			}
 		}
-		if len(found) == 0 || v.next.place >= found[len(found)-1].place+pointEvery {
+		if len(found) == 0 || v.next.place >= found[len(found)-1].place+pointSpacing {
 			found = append(found, v.next)
 		}
 		v.last = tail{h.index, h.term}
 		v.next = point{h.index + 1, v.next.place + h.bytes()}
-		if h.index <= above {
+		if h.index <= verifiedTo {
 			v.rewrite = v.next.place
 		}
 	}
@@ -318,7 +318,7 @@ func (l *Log) recoverTail(s *segment, d durableEnd) error {
 		return err
 	}
 	if v.damage != "" {
-		if err := l.judge(s, v, d); err != nil {
+		if err := l.checkTornWrite(s, v, d); err != nil {
 			return err
 		}
 	}
@@ -402,25 +402,25 @@ func (l *Log) lowerBeforeCut(s *segment, d durableEnd) error {
 	return l.durable.lower(d)
 }
 
-// judge returns nil if damage at v.next in the last segment is a torn write: one that a crash interrupted
+// checkTornWrite returns nil if damage at v.next in the last segment is a torn write: one that a crash interrupted
 // before it was acknowledged. It returns a *CorruptError otherwise.
 //
 // Damage is a torn write only if it lies above the durable end and above every known commit index, and no frame of a
 // later write follows it. Such a frame would prove that the damaged write was synced, because a write begins only
 // after the previous one is synced. An intact frame of the same write proves nothing, since a disk may keep any subset
 // of the sectors of an unsynced write.
-func (l *Log) judge(s *segment, v verdict, d durableEnd) error {
+func (l *Log) checkTornWrite(s *segment, v walkResult, d durableEnd) error {
 	if l.options.Planted.CutAnyDamage {
 		return nil
 	}
 	index := v.next.index
 	switch {
 	case d.index >= index:
-		return s.corrupt(v.next, v.damage+" below the durable end")
+		return s.corruptError(v.next, v.damage+" below the durable end")
 	case l.committed.Load() >= index:
-		return s.corrupt(v.next, v.damage+" in a committed entry")
+		return s.corruptError(v.next, v.damage+" in a committed entry")
 	case v.commit >= index:
-		return s.corrupt(v.next, v.damage+" in an entry that an earlier frame says is committed")
+		return s.corruptError(v.next, v.damage+" in an entry that an earlier frame says is committed")
 	case d.cut != 0 && d.id == s.id && d.place <= v.next.place:
 		return nil // a crash interrupted a truncation, which zeroes the rest of its block first
 	}
@@ -434,9 +434,9 @@ func (l *Log) judge(s *segment, v verdict, d durableEnd) error {
 		case !ok:
 			return nil
 		case h.index-min(uint64(h.ordinal), h.index) > index:
-			return s.corrupt(v.next, fmt.Sprintf("%s, and entry %d was written after it", v.damage, h.index))
+			return s.corruptError(v.next, fmt.Sprintf("%s, and entry %d was written after it", v.damage, h.index))
 		case h.commit >= index:
-			return s.corrupt(v.next, fmt.Sprintf("%s in an entry that a later frame says is committed", v.damage))
+			return s.corruptError(v.next, fmt.Sprintf("%s in an entry that a later frame says is committed", v.damage))
 		}
 		place = at + frameAlign
 	}

@@ -85,6 +85,6 @@ func firstSegmentAfter(s Start, segments []*segment) (uint64, error) {
 	case old == nil:
 		return unknown.id, nil
 	}
-	return 0, unknown.corrupt(point{unknown.first, 0},
+	return 0, unknown.corruptError(point{unknown.first, 0},
 		fmt.Sprintf("no start record tells whether this segment is older or newer than the checkpoint that was installed at entry %d", s.Index))
 }

@@ -23,7 +23,7 @@ func TestAppendThenReopen(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			fs := memfs.New()
-			l := open(t, small(fs))
+			l := open(t, smallOptions(fs))
 			var want []commitlog.Entry
 			for _, n := range sizes {
 				es := entries(uint64(len(want)+1), uint64(len(want)+n), 1, 100)
@@ -32,7 +32,7 @@ func TestAppendThenReopen(t *testing.T) {
 				requireEntries(t, l, want)
 			}
 			require.NoError(t, l.Close())
-			l = open(t, small(fs))
+			l = open(t, smallOptions(fs))
 			requireEntries(t, l, want)
 			require.NoError(t, l.Append(entries(uint64(len(want)+1), uint64(len(want)+1), 2, 10)))
 		})
@@ -41,7 +41,7 @@ func TestAppendThenReopen(t *testing.T) {
 
 func TestAppendRefusesAndChangesNothing(t *testing.T) {
 	fs := memfs.New()
-	l := open(t, small(fs))
+	l := open(t, smallOptions(fs))
 	want := entries(1, 3, 5, 50)
 	require.NoError(t, l.Append(want))
 	before := fs.Ops()
@@ -61,23 +61,23 @@ func TestAppendRefusesAndChangesNothing(t *testing.T) {
 // I1: a call makes one write and one sync.
 func TestAppendIsOneWriteAndOneSync(t *testing.T) {
 	fs := memfs.New()
-	o := small(fs)
+	o := smallOptions(fs)
 	o.SegmentBytes = 1 << 20
 	l := open(t, o)
 	require.NoError(t, l.Append(entries(1, 1, 1, 10)))
 	ops, syncs := fs.Ops(), fs.Syncs()
 	require.NoError(t, l.Append(entries(2, 65, 1, 100)))
 	require.Equal(t, 1, fs.Syncs()-syncs)
-	require.Equal(t, 3, fs.Ops()-ops, "the frames, their sync, the durable end")
+	require.Equal(t, 3, fs.Ops()-ops, "one write of the frames, one sync, and one write of the durable end")
 }
 
 func TestEntryLargerThanASegment(t *testing.T) {
 	fs := memfs.New()
-	l := open(t, small(fs))
+	l := open(t, smallOptions(fs))
 	want := append(entries(1, 1, 1, 10), append(entries(2, 2, 1, 5000), entries(3, 3, 1, 10)...)...)
 	require.NoError(t, l.Append(want))
 	require.NoError(t, l.Close())
-	requireEntries(t, open(t, small(fs)), want)
+	requireEntries(t, open(t, smallOptions(fs)), want)
 }
 
 func TestTruncateSuffix(t *testing.T) {
@@ -91,7 +91,7 @@ func TestTruncateSuffix(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			fs := memfs.New()
-			l := open(t, small(fs))
+			l := open(t, smallOptions(fs))
 			want := entries(1, 30, 1, 100)
 			require.NoError(t, l.Append(want))
 			require.NoError(t, l.TruncateSuffix(from))
@@ -105,7 +105,7 @@ func TestTruncateSuffix(t *testing.T) {
 			}
 			requireEntries(t, l, want)
 			require.NoError(t, l.Close())
-			requireEntries(t, open(t, small(fs)), want)
+			requireEntries(t, open(t, smallOptions(fs)), want)
 		})
 	}
 }
@@ -113,7 +113,7 @@ func TestTruncateSuffix(t *testing.T) {
 // I6: a committed entry is never cut.
 func TestTruncateRefusesCommitted(t *testing.T) {
 	fs := memfs.New()
-	l := open(t, small(fs))
+	l := open(t, smallOptions(fs))
 	want := entries(1, 6, 1, 20)
 	require.NoError(t, l.Append(want[:5]))
 	l.SetCommitted(3)
@@ -125,13 +125,13 @@ func TestTruncateRefusesCommitted(t *testing.T) {
 	requireEntries(t, l, want)
 	require.NoError(t, l.Close())
 
-	l = open(t, small(fs))
-	require.ErrorAs(t, l.TruncateSuffix(3), &committed, "the frame of entry 6 says so")
+	l = open(t, smallOptions(fs))
+	require.ErrorAs(t, l.TruncateSuffix(3), &committed, "the frame of entry 6 records commit index 3")
 	require.NoError(t, l.TruncateSuffix(4))
 	requireEntries(t, l, want[:3])
 	require.NoError(t, l.Publish(batches(want[2:3], 0, 1)))
 	require.NoError(t, l.Close())
-	o := small(fs)
+	o := smallOptions(fs)
 	o.KnownCommit = 3
 	l = open(t, o)
 	require.ErrorAs(t, l.TruncateSuffix(2), &committed)
@@ -139,7 +139,7 @@ func TestTruncateRefusesCommitted(t *testing.T) {
 
 func TestResetAndSetStart(t *testing.T) {
 	fs := memfs.New()
-	l := open(t, small(fs))
+	l := open(t, smallOptions(fs))
 	es := entries(1, 30, 1, 100)
 	require.NoError(t, l.Append(es))
 	require.NoError(t, l.Publish(batches(es, 0, 2)))
@@ -161,7 +161,7 @@ func TestResetAndSetStart(t *testing.T) {
 	require.NoError(t, l.SyncOffsets())
 	require.NoError(t, l.Close())
 
-	l = open(t, small(fs))
+	l = open(t, smallOptions(fs))
 	requireEntries(t, l, es[20:])
 	require.Equal(t, uint64(60), l.Visible())
 	require.NoError(t, l.Rewind(60))
@@ -175,7 +175,7 @@ func TestResetAndSetStart(t *testing.T) {
 	require.NoError(t, l.Append(more))
 	require.NoError(t, l.Publish(batches(more, 500, 1)))
 	require.NoError(t, l.Close())
-	l = open(t, small(fs))
+	l = open(t, smallOptions(fs))
 	requireEntries(t, l, more)
 	require.NoError(t, l.Rewind(503))
 	got, err := l.Read(501, 1)
@@ -187,14 +187,14 @@ func TestResetAndSetStart(t *testing.T) {
 // empties it.
 func TestOpenFinishesReset(t *testing.T) {
 	fs := memfs.New()
-	l := open(t, small(fs))
+	l := open(t, smallOptions(fs))
 	require.NoError(t, l.Append(entries(1, 10, 1, 100)))
 	require.NoError(t, l.Close())
-	o := small(fs)
+	o := smallOptions(fs)
 	o.VerifiedTo = 50
 	var corrupt *commitlog.CorruptError
 	_, err := commitlog.Open(o)
-	require.ErrorAs(t, err, &corrupt, "without the mark the entries below the checkpoint are lost")
+	require.ErrorAs(t, err, &corrupt, "without Options.Reset, the entries below the checkpoint count as lost")
 	o.Reset = &commitlog.Start{Index: 50, Term: 3, Offset: 70}
 	l = open(t, o)
 	require.Equal(t, *o.Reset, l.Start())
@@ -207,7 +207,7 @@ func TestReadByOffset(t *testing.T) {
 	for name, cacheBytes := range map[string]int64{"from segments": 1, "from the cache": 1 << 20, "from both": 600} {
 		t.Run(name, func(t *testing.T) {
 			fs := memfs.New()
-			o := small(fs)
+			o := smallOptions(fs)
 			o.CacheBytes = cacheBytes
 			l := open(t, o)
 			es := entries(1, 40, 1, 100)
@@ -247,7 +247,7 @@ func TestReadByOffset(t *testing.T) {
 func TestSeveralBatchesInOneEntry(t *testing.T) {
 	for name, cacheBytes := range map[string]int64{"disk": 1, "cache": 1 << 20} {
 		t.Run(name, func(t *testing.T) {
-			o := small(memfs.New())
+			o := smallOptions(memfs.New())
 			o.CacheBytes = cacheBytes
 			l := open(t, o)
 			e := entry(1, 1, 300, 0)
@@ -271,7 +271,7 @@ func TestSeveralBatchesInOneEntry(t *testing.T) {
 
 func TestPublishAndRewind(t *testing.T) {
 	fs := memfs.New()
-	l := open(t, small(fs))
+	l := open(t, smallOptions(fs))
 	es := entries(1, 20, 1, 50)
 	require.NoError(t, l.Append(es))
 	bs := batches(es, 0, 2)
@@ -285,7 +285,7 @@ func TestPublishAndRewind(t *testing.T) {
 	require.NoError(t, l.Close())
 
 	for next := uint64(40); ; next -= 2 {
-		l := open(t, small(fs))
+		l := open(t, smallOptions(fs))
 		require.NoError(t, l.Rewind(next))
 		require.Equal(t, next, l.Visible())
 		require.NoError(t, l.Publish(bs))
@@ -300,13 +300,13 @@ func TestPublishAndRewind(t *testing.T) {
 			break
 		}
 	}
-	l = open(t, small(fs))
+	l = open(t, smallOptions(fs))
 	require.ErrorAs(t, l.Rewind(41), &gap)
-	require.ErrorAs(t, l.Rewind(13), &gap, "within a batch")
+	require.ErrorAs(t, l.Rewind(13), &gap, "Rewind refuses an offset within a batch")
 }
 
 func TestOffsetAt(t *testing.T) {
-	l := open(t, small(memfs.New()))
+	l := open(t, smallOptions(memfs.New()))
 	es := entries(1, 20, 1, 20)
 	for i := range es {
 		es[i].AppendedAt = int64(10 * i)
@@ -323,7 +323,7 @@ func TestOffsetAt(t *testing.T) {
 
 func TestWait(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		l, err := commitlog.Open(small(memfs.New()))
+		l, err := commitlog.Open(smallOptions(memfs.New()))
 		require.NoError(t, err)
 		es := entries(1, 5, 1, 20)
 		require.NoError(t, l.Append(es))
@@ -369,7 +369,7 @@ func TestSecondOpenerIsRefused(t *testing.T) {
 }
 
 func TestAfterClose(t *testing.T) {
-	l := open(t, small(memfs.New()))
+	l := open(t, smallOptions(memfs.New()))
 	require.NoError(t, l.Append(entries(1, 1, 1, 1)))
 	require.NoError(t, l.Close())
 	require.NoError(t, l.Close(), "closing twice is harmless")

@@ -16,7 +16,7 @@ func (l *Log) TruncateSuffix(from uint64) error { return l.disk.report(l.truncat
 
 func (l *Log) truncateSuffix(from uint64) error {
 	l.writing.Lock()
-	defer l.finish()
+	defer l.unlockWriting()
 	if err := l.check(); err != nil {
 		return err
 	}
@@ -26,7 +26,7 @@ func (l *Log) truncateSuffix(from uint64) error {
 	if c := l.committed.Load(); from <= c && !l.options.Planted.CutCommitted {
 		return &CommittedError{From: from, Committed: c}
 	}
-	if err := l.repairs.refusal(); err != nil {
+	if err := l.repairs.checkQuarantine(); err != nil {
 		return err
 	}
 	if err := l.spares.allocate(0, l.options.SegmentBytes); err != nil {
@@ -78,7 +78,7 @@ func (l *Log) cutAt(n int, cutIndex uint64, end durableEnd) error {
 		// reads no further than the file will reach. One that began before looks again.
 		s.cut(cutIndex, end.place)
 	}
-	l.shape++
+	l.generation++
 	l.mu.Unlock()
 	l.active = nil
 
@@ -162,7 +162,7 @@ func (l *Log) reset(s Start) error {
 	l.start, l.last, l.segments = r, tail{s.Index, s.Term}, nil
 	l.cache = cache{limit: l.options.CacheBytes}
 	l.repairs.reset()
-	l.shape++
+	l.generation++
 	l.mu.Unlock()
 	l.SetCommitted(s.Index)
 	return l.discardAll(segments, files)
@@ -171,7 +171,7 @@ func (l *Log) reset(s Start) error {
 // invalidateFiles durably writes a start record that invalidates all present files, and returns it. A *NoSpaceError
 // changes nothing but the preallocated segments.
 func (l *Log) invalidateFiles(s Start) (startRecord, error) {
-	was := l.durable.buf
+	savedEnd := l.durable.buf
 	// Clear the durable end first: until the start record is durable, a crash may leave either the old or the new log.
 	if err := l.durable.lower(durableEnd{}); err != nil {
 		return startRecord{}, err
@@ -184,7 +184,7 @@ func (l *Log) invalidateFiles(s Start) (startRecord, error) {
 	err := l.starts.write(r)
 	var full *NoSpaceError
 	if errors.As(err, &full) {
-		if err := l.durable.restore(was); err != nil {
+		if err := l.durable.restore(savedEnd); err != nil {
 			return startRecord{}, err
 		}
 	}

@@ -15,8 +15,8 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 const dir = "/log"
 
-// small returns options with which a few entries suffice to fill segments and offset files.
-func small(fs vfs.FS) commitlog.Options {
+// smallOptions returns options with which a few entries suffice to fill segments and offset files.
+func smallOptions(fs vfs.FS) commitlog.Options {
 	return commitlog.Options{FS: fs, Dir: dir, SegmentBytes: 1024, CacheBytes: 600, OffsetBatches: 4}
 }
 
@@ -62,13 +62,13 @@ func requireEntries(t testing.TB, l *commitlog.Log, want []commitlog.Entry, msg 
 		require.Equal(t, w, got, msg...)
 	}
 	_, err := l.Entry(l.Last() + 1)
-	require.Equal(t, commitlog.ErrNotFound, err, "bare, behind the last entry")
+	require.Equal(t, commitlog.ErrNotFound, err, "the index after the last entry gives an unwrapped ErrNotFound")
 	_, err = l.Entry(l.First() - 1)
-	require.Equal(t, commitlog.ErrNotFound, err, "bare, before the first entry")
+	require.Equal(t, commitlog.ErrNotFound, err, "the index before the first entry gives an unwrapped ErrNotFound")
 }
 
-// batches returns one batch of count records for each entry, beginning at the given offset. Each batch covers all of its
-// entry's data.
+// batches returns one batch of count records for each entry, beginning at the given offset. Each batch covers all of
+// its entry's data.
 func batches(es []commitlog.Entry, off uint64, count uint32) (bs []commitlog.Applied) {
 	for _, e := range es {
 		bs = append(bs, commitlog.Applied{FirstOffset: off, Count: count, Index: e.Index, Pos: 0, Len: uint32(len(e.Data)), Timestamp: e.AppendedAt})

@@ -77,9 +77,9 @@ func newMetrics(r prometheus.Registerer) (*metrics, error) {
 // error to prev.
 func register[C prometheus.Collector](r prometheus.Registerer, c C, prev error) (C, error) {
 	err := r.Register(c)
-	var again prometheus.AlreadyRegisteredError
-	if errors.As(err, &again) {
-		if old, ok := again.ExistingCollector.(C); ok {
+	var duplicate prometheus.AlreadyRegisteredError
+	if errors.As(err, &duplicate) {
+		if old, ok := duplicate.ExistingCollector.(C); ok {
 			return old, prev
 		}
 	}

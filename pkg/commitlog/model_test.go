@@ -17,9 +17,9 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// drive makes the calls that script encodes, on a log and on a map, and compares the two.
-func drive(t *testing.T, fs vfs.FS, script []byte) {
-	l := open(t, small(fs))
+// runScript makes the calls that script encodes, on a log and on a map, and compares the two.
+func runScript(t *testing.T, fs vfs.FS, script []byte) {
+	l := open(t, smallOptions(fs))
 	var (
 		want      = map[uint64]commitlog.Entry{}
 		start     commitlog.Start
@@ -80,7 +80,7 @@ func drive(t *testing.T, fs vfs.FS, script []byte) {
 			}
 		case 6:
 			require.NoError(t, l.Close())
-			l = open(t, small(fs))
+			l = open(t, smallOptions(fs))
 			require.NoError(t, l.Rewind(visible))
 		case 7:
 			if arg < 32 {
@@ -118,48 +118,48 @@ func TestAgainstAMap(t *testing.T) {
 		for i := range script {
 			script[i] = byte(rng.Uint32())
 		}
-		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) { drive(t, memfs.New(), script) })
+		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) { runScript(t, memfs.New(), script) })
 	}
 	rng := rand.New(rand.NewPCG(7, 3))
 	script := make([]byte, 120)
 	for i := range script {
 		script[i] = byte(rng.Uint32())
 	}
-	drive(t, relocated{vfs.OS{}, t.TempDir()}, script)
+	runScript(t, relocatedFS{vfs.OS{}, t.TempDir()}, script)
 }
 
 func FuzzAgainstAMap(f *testing.F) {
 	f.Add([]byte{0, 5, 3, 4, 5, 1, 6, 0, 7, 3, 1, 2})
 	f.Fuzz(func(t *testing.T, script []byte) {
-		drive(t, memfs.New(), script[:min(len(script), 200)])
+		runScript(t, memfs.New(), script[:min(len(script), 200)])
 	})
 }
 
-// relocated is a filesystem that puts the directory of the tests under another one.
-type relocated struct {
+// relocatedFS is a filesystem that puts the directory of the tests under another one.
+type relocatedFS struct {
 	vfs.OS
 	root string
 }
 
-func (r relocated) Create(name string) (vfs.File, error) { return r.OS.Create(r.root + name) }
-func (r relocated) Open(name string) (vfs.File, error)   { return r.OS.Open(r.root + name) }
-func (r relocated) OpenReadWrite(name string) (vfs.File, error) {
+func (r relocatedFS) Create(name string) (vfs.File, error) { return r.OS.Create(r.root + name) }
+func (r relocatedFS) Open(name string) (vfs.File, error)   { return r.OS.Open(r.root + name) }
+func (r relocatedFS) OpenReadWrite(name string) (vfs.File, error) {
 	return r.OS.OpenReadWrite(r.root + name)
 }
-func (r relocated) Rename(a, b string) error             { return r.OS.Rename(r.root+a, r.root+b) }
-func (r relocated) Remove(name string) error             { return r.OS.Remove(r.root + name) }
-func (r relocated) List(dir string) ([]string, error)    { return r.OS.List(r.root + dir) }
-func (r relocated) MkdirAll(dir string) error            { return r.OS.MkdirAll(r.root + dir) }
-func (r relocated) SyncDir(dir string) error             { return r.OS.SyncDir(r.root + dir) }
-func (r relocated) Lock(name string) (io.Closer, error)  { return r.OS.Lock(r.root + name) }
-func (r relocated) Map(name string) (vfs.Mapping, error) { return r.OS.Map(r.root + name) }
+func (r relocatedFS) Rename(a, b string) error             { return r.OS.Rename(r.root+a, r.root+b) }
+func (r relocatedFS) Remove(name string) error             { return r.OS.Remove(r.root + name) }
+func (r relocatedFS) List(dir string) ([]string, error)    { return r.OS.List(r.root + dir) }
+func (r relocatedFS) MkdirAll(dir string) error            { return r.OS.MkdirAll(r.root + dir) }
+func (r relocatedFS) SyncDir(dir string) error             { return r.OS.SyncDir(r.root + dir) }
+func (r relocatedFS) Lock(name string) (io.Closer, error)  { return r.OS.Lock(r.root + name) }
+func (r relocatedFS) Map(name string) (vfs.Mapping, error) { return r.OS.Map(r.root + name) }
 
 // I8: readers see every visible record, intact and in order, while entries are appended, uncommitted ones cut, and old
 // ones removed.
 func TestReadersWhileWriting(t *testing.T) {
 	for name, cacheBytes := range map[string]int64{"no cache": 1, "a small cache": 2000, "a large cache": 1 << 20} {
 		t.Run(name, func(t *testing.T) {
-			o := small(memfs.New())
+			o := smallOptions(memfs.New())
 			o.CacheBytes = cacheBytes
 			l := open(t, o)
 			const total = 600

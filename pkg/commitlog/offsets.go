@@ -18,7 +18,7 @@ import (
 // offsetIndex finds records by offset: it knows which batch has which offsets, and
 // in which entry the batch is. The log tells it what the state machine applied
 // (publish), asks it where an offset is (find), and names the offset to go back to
-// (rewind). The index asks the log only where an entry is, by placeOf and misplacement.
+// (rewind). The index asks the log only where an entry is, by placeOf and misplacementReason.
 //
 // Its files are derived from the entries and never trusted (I9). offsets_format.go shows their layout.
 //
@@ -38,9 +38,9 @@ type offsetIndex struct {
 	//
 	// placeOf returns the place of the entry's frame in its segment.
 	placeOf func(index uint64) (int64, error)
-	// misplacement returns why the batch is not where its place says. It returns "" if the
+	// misplacementReason returns why the batch is not where its place says. It returns "" if the
 	// batch is there, or if the frame there is damaged itself.
-	misplacement func(b *batch) string
+	misplacementReason func(b *batch) string
 
 	publishing sync.Mutex
 	current    *offsetFile // gets the next batch; nil: that batch creates it; guarded by publishing
@@ -58,7 +58,7 @@ type offsetIndex struct {
 	lowest  uint64         // lowest readable offset
 	expired []*offsetFile  // below the start, until takeExpired
 	damaged []OffsetDamage // ascending; replaced, never changed in place
-	grew    wait.Signal    // fired when next or closed changes, or the disk fails
+	changed wait.Signal    // fired when next or closed changes, or the disk fails
 
 	applied atomic.Uint64 // see lastApplied
 }
@@ -145,8 +145,8 @@ func (x *offsetIndex) unseal() error {
 		}
 		return err
 	}
-	isUseless := f.next < x.start.Offset
-	if x.current = f; isUseless {
+	isBelowStart := f.next < x.start.Offset
+	if x.current = f; isBelowStart {
 		x.current, recs = nil, nil
 	}
 	x.mu.Lock()
@@ -157,7 +157,7 @@ func (x *offsetIndex) unseal() error {
 	if err := sealed.handle.release(); err != nil {
 		return fmt.Errorf("close %s: %w", sealed.path, err)
 	}
-	if isUseless {
+	if isBelowStart {
 		return x.remove(f)
 	}
 	return nil
@@ -180,17 +180,17 @@ func (x *offsetIndex) sync() error {
 		x.publishing.Unlock()
 		return nil // sealed files are synced
 	}
-	named := f.synced
+	isNameDurable := f.isNameDurable
 	x.publishing.Unlock()
 	err := f.handle.file.Sync()
 	if err != nil {
 		err = x.disk.fail("sync", f.path, err)
-	} else if !named {
+	} else if !isNameDurable {
 		err = x.disk.syncDir()
 	}
 	x.publishing.Lock()
 	defer x.publishing.Unlock()
-	f.synced = f.synced || err == nil
+	f.isNameDurable = f.isNameDurable || err == nil
 	f.handle.drop()
 	return err
 }
@@ -211,14 +211,14 @@ func (x *offsetIndex) wait(ctx context.Context, off uint64) error {
 			x.mu.Unlock()
 			return ErrClosed
 		}
-		grew := x.grew.Next()
+		changed := x.changed.Next()
 		x.mu.Unlock()
 		// A failure from here on closes the channel. This check catches a failure from before the channel existed.
 		if err := x.disk.failure(); err != nil {
 			return err
 		}
 		select {
-		case <-grew:
+		case <-changed:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
@@ -229,7 +229,7 @@ func (x *offsetIndex) wait(ctx context.Context, off uint64) error {
 func (x *offsetIndex) diskFailed() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.grew.Fire()
+	x.changed.Fire()
 }
 
 // nextOffset returns the offset that the next record gets.
@@ -295,7 +295,7 @@ func (x *offsetIndex) reset(start startRecord) []*offsetFile {
 	x.start, x.sealed, x.recent = start, nil, nil
 	x.next, x.lowest = start.Offset, start.Offset
 	x.setDamaged(nil)
-	x.grew.Fire()
+	x.changed.Fire()
 	return files
 }
 
@@ -338,22 +338,22 @@ func (x *offsetIndex) close() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.closed = true
-	x.grew.Fire()
+	x.changed.Fire()
 }
 
 // release closes the files. After a failure it does not wait for a write that
 // hangs, and leaves the file of that write open.
 func (x *offsetIndex) release() (err error) {
-	idle := x.publishing.TryLock()
-	if !idle && x.disk.failure() == nil {
+	locked := x.publishing.TryLock()
+	if !locked && x.disk.failure() == nil {
 		x.publishing.Lock()
-		idle = true
+		locked = true
 	}
 	x.mu.Lock()
 	files := slices.Concat(x.sealed, x.expired)
 	x.sealed, x.expired = nil, nil
 	x.mu.Unlock()
-	if idle {
+	if locked {
 		if x.current != nil {
 			err = x.current.handle.release()
 		}

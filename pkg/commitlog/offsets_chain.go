@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// shortcuts are what a node adds to a Link, so that a search need not visit every batch of the
+// shortcuts are the pointers that a node adds to a Link, so that a search need not visit every batch of the
 // topic. They differ from node to node, and only the speed of a search depends on them.
 //
 // The skip pointers form a skew-binary list. A batch's skip pointer leads either to the previous batch, or to the
@@ -53,11 +53,11 @@ func (v *view) hop(src *batch, end uint64, slot int, dst *batch) error {
 		if err := v.locate(end-1, slot, dst); err != nil {
 			return err
 		}
-		if v.trust || dst.next() == end && dst.Link.Topic == src.Link.Topic && dst.topicNext() <= src.Link.Offset {
+		if v.skipVerify || dst.next() == end && dst.Link.Topic == src.Link.Topic && dst.topicNext() <= src.Link.Offset {
 			return nil
 		}
 	}
-	return v.blame(src.FirstOffset, src.slot,
+	return v.markDamaged(src.FirstOffset, src.slot,
 		fmt.Sprintf("the batch at position %d points to %d, where no earlier batch of its topic ends", src.FirstOffset, end))
 }
 
@@ -69,8 +69,8 @@ func (v *view) previous(src *batch, slot int, dst *batch) error {
 	if err := v.hop(src, src.Link.Previous, slot, dst); err != nil {
 		return err
 	}
-	if dst.topicNext() != src.Link.Offset && !v.trust {
-		return v.blame(src.FirstOffset, src.slot,
+	if dst.topicNext() != src.Link.Offset && !v.skipVerify {
+		return v.markDamaged(src.FirstOffset, src.slot,
 			fmt.Sprintf("the batch at position %d has offset %d of its topic, but the one before it ends at %d", src.FirstOffset, src.Link.Offset, dst.topicNext()))
 	}
 	return nil
@@ -99,7 +99,7 @@ func (v *view) head(c Chain, b *batch) error {
 		return err
 	}
 	if b.next() != c.End || b.Link.Topic != c.Topic || b.topicNext() != c.Next {
-		return v.blame(b.FirstOffset, b.slot, fmt.Sprintf("no batch of topic %d ends at position %d and offset %d", c.Topic, c.End, c.Next))
+		return v.markDamaged(b.FirstOffset, b.slot, fmt.Sprintf("no batch of topic %d ends at position %d and offset %d", c.Topic, c.End, c.Next))
 	}
 	return nil
 }
@@ -208,8 +208,8 @@ func (v *view) follow(c Chain, offset uint64, maxBytes int, dst []batch) ([]batc
 // nothing: a later read gets the error if it needs that record.
 func (v *view) extend(dst []batch, b *batch, maxBytes int) []batch {
 	first := dst[0]
-	enough := goal{first.Link.Offset + readRecords, first.FirstOffset + readPositions, first.Link.Bytes + uint64(maxBytes)}
-	if enough.isReached(b) && v.descend(b, first.next(), enough) != nil {
+	readLimit := goal{first.Link.Offset + readRecords, first.FirstOffset + readPositions, first.Link.Bytes + uint64(maxBytes)}
+	if readLimit.isReached(b) && v.descend(b, first.next(), readLimit) != nil {
 		return dst
 	}
 	for dst = append(dst, *b); b.Link.Previous > first.next(); dst = append(dst, *b) {
@@ -232,7 +232,7 @@ func (v *view) extend(dst []batch, b *batch, maxBytes int) []batch {
 // findChain is like offsetIndex.find, but takes a topic offset and returns only that topic's batches. It overwrites
 // dst.
 func (x *offsetIndex) findChain(c Chain, offset uint64, maxBytes int, dst []batch) ([]batch, error) {
-	err := x.look(func(v *view) (err error) {
+	err := x.withView(func(v *view) (err error) {
 		dst, err = v.follow(c, offset, maxBytes, dst[:0])
 		return err
 	})
@@ -241,15 +241,15 @@ func (x *offsetIndex) findChain(c Chain, offset uint64, maxBytes int, dst []batc
 
 // seekChain is Log.SeekChain.
 func (x *offsetIndex) seekChain(c Chain, position uint64) (offset, bytes uint64, err error) {
-	err = x.look(func(v *view) (err error) {
+	err = x.withView(func(v *view) (err error) {
 		offset, bytes, err = v.seek(c, position)
 		return err
 	})
 	return offset, bytes, err
 }
 
-// refute notes the record of b as damaged, since its entry contradicts it, and returns the error
+// reportDamagedRecord marks the index record b as damaged, since b's entry contradicts it, and returns the error
 // for the reader. The caller holds no lock.
-func (x *offsetIndex) refute(b *batch, reason string) error {
-	return x.look(func(v *view) error { return v.blame(b.FirstOffset, b.slot, reason) })
+func (x *offsetIndex) reportDamagedRecord(b *batch, reason string) error {
+	return x.withView(func(v *view) error { return v.markDamaged(b.FirstOffset, b.slot, reason) })
 }

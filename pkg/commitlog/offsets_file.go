@@ -14,20 +14,20 @@ import (
 
 // offsetFile is a file of the offset index.
 type offsetFile struct {
-	name   string
-	path   string
-	first  uint64 // its first offset
-	format offsetFormat
-	handle *handle
-	trust  bool // a deliberate bug for tests: records are not verified
+	name       string
+	path       string
+	first      uint64 // its first offset
+	format     offsetFormat
+	handle     *handle
+	skipVerify bool // a deliberate bug for tests: records are not verified
 
-	// The index sets these when it seals the file. Until then it has them in memory.
+	// The index sets these fields when it seals the file. Until then, offsetIndex.recent has the file's records.
 	count  int    // records
 	next   uint64 // offset after its last batch
 	newest int64  // highest time in this and all earlier files
 	data   []byte // the file, mapped; nil if the FS cannot map
 
-	synced bool // the file's name is durable; guarded by offsetIndex.publishing
+	isNameDurable bool // the file's name is durable; guarded by offsetIndex.publishing
 }
 
 // header returns the file's encoded header. floor comes from the log's start record.
@@ -57,7 +57,7 @@ func (f *offsetFile) read(n int, b *batch) error {
 			return fmt.Errorf("read %s: %w", f.path, err)
 		}
 	}
-	if !f.format.decode(r, n, b) && !f.trust {
+	if !f.format.decode(r, n, b) && !f.skipVerify {
 		return &CorruptError{Path: f.path, Place: f.place(n), Reason: "offset record"}
 	}
 	return nil
@@ -78,7 +78,7 @@ func (f *offsetFile) atChecked(n int) (b batch, err error) {
 	if n < f.count {
 		err = f.read(n, &b)
 	}
-	if err == nil && b.FirstOffset != begin && !f.trust {
+	if err == nil && b.FirstOffset != begin && !f.skipVerify {
 		err = &CorruptError{Path: f.path, Place: f.place(n), Reason: "offset record does not follow the one before it"}
 	}
 	return b, err
@@ -114,7 +114,7 @@ func (f *offsetFile) load() (recs []batch, err error) {
 	for n := 0; f.place(n+1) <= size; n++ {
 		var r batch
 		ok := f.format.decode(b[f.place(n):], n, &r)
-		if !ok && !(f.trust && r.Count > 0) || r.FirstOffset != f.next {
+		if !ok && !(f.skipVerify && r.Count > 0) || r.FirstOffset != f.next {
 			break
 		}
 		recs = append(recs, r)
@@ -133,7 +133,7 @@ func (f *offsetFile) mapInto(fsys vfs.FS) error {
 	if err != nil {
 		return fmt.Errorf("map %s: %w", f.path, err)
 	}
-	f.handle.mm, f.data = mm, mm.Bytes()
+	f.handle.mapping, f.data = mm, mm.Bytes()
 	return nil
 }
 
@@ -154,7 +154,7 @@ func (x *offsetIndex) createFile(first uint64, format offsetFormat) (*offsetFile
 		return nil, &NoSpaceError{Err: err}
 	}
 	if err != nil || n < format.bytes() {
-		return nil, x.disk.fail("write", f.path, errors.Join(shortWrite(err), f.handle.release()))
+		return nil, x.disk.fail("write", f.path, errors.Join(shortWriteError(err), f.handle.release()))
 	}
 	return f, nil
 }
@@ -166,7 +166,7 @@ func (x *offsetIndex) openFile(name string) (f *offsetFile, ok bool, err error) 
 	if err != nil || offsetFileName(first) != name {
 		return nil, false, nil //nolint:nilerr // the index has no such name
 	}
-	f = &offsetFile{name: name, path: x.disk.path(name), first: first, next: first, trust: x.planted.TrustOffsets}
+	f = &offsetFile{name: name, path: x.disk.path(name), first: first, next: first, skipVerify: x.planted.TrustOffsets}
 	file, err := x.disk.fs.OpenReadWrite(f.path)
 	if err != nil {
 		return nil, false, fmt.Errorf("open %s: %w", f.path, err)

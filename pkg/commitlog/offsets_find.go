@@ -45,7 +45,7 @@ func (x *offsetIndex) find(off uint64, maxBytes int, dst []batch) ([]batch, erro
 	}
 	for i = max(i-1, 0); i < f.count; i++ {
 		b, err := f.at(i)
-		if err == nil && (off < b.FirstOffset || off >= b.next()) && !f.trust { // a misdirected write, see atChecked
+		if err == nil && (off < b.FirstOffset || off >= b.next()) && !f.skipVerify { // a misdirected write, see atChecked
 			err = &CorruptError{Path: f.path, Place: f.place(i), Reason: "offset record is misplaced"}
 		}
 		if err != nil && len(dst) > 0 {
@@ -66,17 +66,17 @@ func (x *offsetIndex) find(off uint64, maxBytes int, dst []batch) ([]batch, erro
 // after unixNano, or x.next if there is none. Where the index cannot be read, it returns
 // an offset that may be lower, and the error.
 func (x *offsetIndex) findTime(unixNano int64) (uint64, error) {
-	late := func(b *batch) bool { return b.newest >= unixNano }
+	isAtOrAfter := func(b *batch) bool { return b.newest >= unixNano }
 	x.mu.RLock()
 	lowest := x.lowest
 	i := sort.Search(len(x.sealed), func(i int) bool { return x.sealed[i].newest >= unixNano })
 	if i == len(x.sealed) {
 		defer x.mu.RUnlock()
-		return max(firstOffset(x.recent, late, x.next), lowest), nil
+		return max(firstOffset(x.recent, isAtOrAfter, x.next), lowest), nil
 	}
 	f := x.sealed[i]
 	x.mu.RUnlock()
-	off, ok, err := x.findIn(f, late)
+	off, ok, err := x.findIn(f, isAtOrAfter)
 	if !ok {
 		off = f.first
 	}
@@ -153,38 +153,38 @@ func firstOffset(batches []batch, matches func(*batch) bool, fallback uint64) ui
 	return batches[n].FirstOffset
 }
 
-// scanFiles limits how many files of the index one call of findExpired reads batch
+// maxScanFiles limits how many files of the index one call of findExpired reads batch
 // by batch.
-const scanFiles = 16
+const maxScanFiles = 16
 
 // findExpired is Log.Expired.
-func (x *offsetIndex) findExpired(cutoff, future int64, was Expiry) (Expiry, error) {
+func (x *offsetIndex) findExpired(cutoff, future int64, prev Expiry) (Expiry, error) {
 	below, _ := x.findTime(cutoff) // too low after an error (I17)
-	now := Expiry{Below: max(was.Below, below)}
-	now.Scanned = max(was.Scanned, now.Below)
+	expiry := Expiry{Below: max(prev.Below, below)}
+	expiry.Scanned = max(prev.Scanned, expiry.Below)
 	var found []batch
 	// The first round reads only one batch, because that one is usually not expired.
-	for files, bytes := 0, 1; files < scanFiles; files, bytes = files+1, math.MaxInt {
+	for files, bytes := 0, 1; files < maxScanFiles; files, bytes = files+1, math.MaxInt {
 		var err error
-		found, err = x.find(now.Scanned, bytes, found[:0])
-		var outOf *OutOfRangeError
+		found, err = x.find(expiry.Scanned, bytes, found[:0])
+		var outOfRange *OutOfRangeError
 		switch {
-		case errors.As(err, &outOf):
-			return now, nil // it has reached the end, or the start has moved
+		case errors.As(err, &outOfRange):
+			return expiry, nil // the scan has reached the end, or the start has moved
 		case err != nil:
-			return now, err
+			return expiry, err
 		}
 		for i := range found {
 			b := &found[i]
 			switch {
 			case b.Timestamp > future:
 			case b.Timestamp >= cutoff:
-				return now, nil
+				return expiry, nil
 			default:
-				now.Below = b.next()
+				expiry.Below = b.next()
 			}
-			now.Scanned = b.next()
+			expiry.Scanned = b.next()
 		}
 	}
-	return now, nil
+	return expiry, nil
 }

@@ -53,8 +53,8 @@ const (
 // bytes returns the size of a record, and of the header.
 func (f offsetFormat) bytes() int { return int(f) }
 
-// checked returns how many bytes of a record come before its checksum.
-func (f offsetFormat) checked() int {
+// checksummedBytes returns how many bytes of a record come before its checksum.
+func (f offsetFormat) checksummedBytes() int {
 	if f == linkedFormat {
 		return 100
 	}
@@ -120,7 +120,7 @@ func (f offsetFormat) append(buf []byte, b *batch) []byte {
 		le.PutUint16(r[96:], b.previousSlot)
 		le.PutUint16(r[98:], b.skipSlot)
 	}
-	le.PutUint32(r[f.checked():], crc(r[:f.checked()]))
+	le.PutUint32(r[f.checksummedBytes():], crc(r[:f.checksummedBytes()]))
 	return buf
 }
 
@@ -148,7 +148,7 @@ func (f offsetFormat) decode(r []byte, slot int, b *batch) bool {
 		b.previousSlot = le.Uint16(r[96:])
 		b.skipSlot = le.Uint16(r[98:])
 	}
-	return b.Count > 0 && crc(r[:f.checked()]) == le.Uint32(r[f.checked():])
+	return b.Count > 0 && crc(r[:f.checksummedBytes()]) == le.Uint32(r[f.checksummedBytes():])
 }
 
 // offsetHeader is the header of a file of the index.

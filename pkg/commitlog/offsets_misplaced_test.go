@@ -11,29 +11,29 @@ import (
 
 // A misdirected write puts index records with valid checksums into the wrong place. A read then returns the right
 // batches or reports the damage, whether the write happens before or after Open.
-func TestMisplacedIndexRecordsMisleadNoRead(t *testing.T) {
+func TestMisplacedIndexRecordsNeverCauseAWrongRead(t *testing.T) {
 	const recordBytes = 104
 	mem := memfs.New()
-	intact := switched(t, small(mem), 40)
+	intact := newMixedLog(t, smallOptions(mem), 40)
 	files := intact.files(".off")
 	for name, beforeOpen := range map[string]bool{"before Open": true, "after Open": false} {
 		t.Run(name, func(t *testing.T) {
 			refused := 0
 			for _, file := range files[2:6] {
-				old := get(t, mem, file)
+				old := readFile(t, mem, file)
 				for _, source := range []string{files[2], file, files[len(files)-2]} {
-					stray := get(t, mem, source)[recordBytes : 3*recordBytes]
+					stray := readFile(t, mem, source)[recordBytes : 3*recordBytes]
 					for place := recordBytes; place+len(stray) <= len(old); place += recordBytes {
 						fs := mem.Kill()
 						var l *topicLog
 						if !beforeOpen {
-							l = intact.on(unmapped(fs))
+							l = intact.openOn(unmapped(fs))
 						}
 						for i := range stray {
 							require.NoError(t, fs.Corrupt(file, int64(place+i), old[place+i]^stray[i]))
 						}
 						if beforeOpen {
-							l = intact.on(unmapped(fs))
+							l = intact.openOn(unmapped(fs))
 						}
 						refused += readEveryOffset(t, l.Log)
 						l.repairAll()

@@ -77,18 +77,18 @@ func (x *offsetIndex) derive(v *view, a *Applied) (err error) {
 // disk is full, they stay only in memory: the index can be derived again, so a full disk must not stop the node. The
 // caller holds x.publishing.
 func (x *offsetIndex) add(recent []batch) error {
-	fresh := len(recent) - len(x.recent)
+	added := len(recent) - len(x.recent)
 	x.mu.Lock()
 	x.recent = recent
 	x.next = x.recent[len(x.recent)-1].next()
-	x.grew.Fire()
+	x.changed.Fire()
 	x.mu.Unlock()
-	x.unwritten += fresh
+	x.unwritten += added
 	var full *NoSpaceError
 	if err := x.write(); !errors.As(err, &full) {
 		return err
 	}
-	if x.metrics.noSpace.Inc(); x.unwritten == fresh {
+	if x.metrics.noSpace.Inc(); x.unwritten == added {
 		x.logger.Warn("the disk is full: the offset index grows in memory only", "err", full)
 	}
 	return nil
@@ -142,7 +142,7 @@ func (x *offsetIndex) writeBatches(batches []batch, n int) error {
 	case vfs.IsFull(err):
 		return &NoSpaceError{Err: err} // the next call writes all of them again
 	case err != nil || n < len(x.buf):
-		return x.disk.fail("write", f.path, shortWrite(err))
+		return x.disk.fail("write", f.path, shortWriteError(err))
 	}
 	return nil
 }
@@ -154,7 +154,7 @@ func (x *offsetIndex) seal(n int) error {
 	if err := f.handle.file.Sync(); err != nil {
 		return x.disk.fail("sync", f.path, err)
 	}
-	if !f.synced {
+	if !f.isNameDurable {
 		if err := x.disk.syncDir(); err != nil {
 			return err
 		}

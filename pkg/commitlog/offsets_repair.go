@@ -98,7 +98,7 @@ func (x *offsetIndex) repair(first uint64, batches []Applied) error {
 		return x.disk.fail("open", old.path, err)
 	}
 	f := &offsetFile{name: old.name, path: old.path, first: old.first, format: old.format, handle: newHandle(file),
-		count: old.count, next: old.next, newest: records[len(records)-1].newest, synced: true}
+		count: old.count, next: old.next, newest: records[len(records)-1].newest, isNameDurable: true}
 	if err := f.mapInto(x.disk.fs); err != nil {
 		f.handle.drop()
 		return x.disk.fail("map", f.path, err)

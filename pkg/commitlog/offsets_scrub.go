@@ -36,11 +36,10 @@ func (x *offsetIndex) scrub(step func(bytes int64) error) error {
 	return x.scrubCurrent(step)
 }
 
-// scrubSealed verifies a sealed file, up to the first damage. floor is what its
-// header must say.
+// scrubSealed verifies a sealed file, up to the first damage. Its header must have the given floor.
 func (x *offsetIndex) scrubSealed(f *offsetFile, floor uint64, step func(int64) error) error {
 	size := f.format.bytes()
-	some := windowBytes / size
+	recordsPerRead := windowBytes / size
 	header := make([]byte, offsetHeaderBytes)
 	if err := readFull(f.handle.file, header, 0); err != nil && !errors.Is(err, io.EOF) {
 		return fmt.Errorf("read %s: %w", f.path, err)
@@ -53,9 +52,9 @@ func (x *offsetIndex) scrubSealed(f *offsetFile, floor uint64, step func(int64) 
 	var buf []byte
 	var b batch
 	for n := range f.count {
-		if n%some == 0 {
+		if n%recordsPerRead == 0 {
 			// Read the file, not the mapping, so that an unreadable disk gives an error instead of a signal.
-			buf = make([]byte, min(some, f.count-n)*size)
+			buf = make([]byte, min(recordsPerRead, f.count-n)*size)
 			if err := step(int64(len(buf))); err != nil {
 				return err
 			}
@@ -63,7 +62,7 @@ func (x *offsetIndex) scrubSealed(f *offsetFile, floor uint64, step func(int64) 
 				return fmt.Errorf("read %s: %w", f.path, err)
 			}
 		}
-		ok := f.format.decode(buf[n%some*size:], n, &b)
+		ok := f.format.decode(buf[n%recordsPerRead*size:], n, &b)
 		switch {
 		case !ok:
 			x.noteDamage(f, fmt.Sprintf("record %d does not verify", n))
@@ -73,13 +72,13 @@ func (x *offsetIndex) scrubSealed(f *offsetFile, floor uint64, step func(int64) 
 			return nil
 		}
 		next = b.next()
-		if reason := x.misplacement(&b); reason != "" {
+		if reason := x.misplacementReason(&b); reason != "" {
 			x.noteDamage(f, fmt.Sprintf("record %d: %s", n, reason))
 			return nil
 		}
 		if f.format == linkedFormat {
-			// x.look records the damage, which may be in the file that a pointer leads to.
-			if err := x.look(func(v *view) error { return v.verifyLinks(&b) }); err != nil && !isCorrupt(err) {
+			// x.withView records the damage, which may be in the file that a pointer leads to.
+			if err := x.withView(func(v *view) error { return v.verifyLinks(&b) }); err != nil && !isCorrupt(err) {
 				return err
 			}
 		}

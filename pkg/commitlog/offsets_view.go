@@ -20,7 +20,7 @@ type view struct {
 	recent       []batch
 	start        uint64 // the log's first offset; the index need not have anything below it
 	lowest, next uint64
-	trust        bool // a deliberate bug for tests: links are not verified
+	skipVerify   bool // a deliberate bug for tests: links are not verified
 
 	held    *offsetFile  // the file that was read last; the view holds its handle
 	damaged []fileDamage // the damage that lookups found, at most once for each file
@@ -34,7 +34,7 @@ type fileDamage struct {
 
 // snapshot returns a view of the index; mu is held.
 func (x *offsetIndex) snapshot() view {
-	return view{sealed: x.sealed, recent: x.recent, start: x.start.Offset, lowest: x.lowest, next: x.next, trust: x.planted.TrustLinks}
+	return view{sealed: x.sealed, recent: x.recent, start: x.start.Offset, lowest: x.lowest, next: x.next, skipVerify: x.planted.TrustLinks}
 }
 
 // view returns a view of the index, or ErrClosed.
@@ -47,9 +47,9 @@ func (x *offsetIndex) view() (view, error) {
 	return x.snapshot(), nil
 }
 
-// look calls f with a view of the index, and retries with a new view if f returns errStaleView. It records any damage
-// that f found. The caller holds no lock.
-func (x *offsetIndex) look(f func(*view) error) error {
+// withView calls f with a view of the index, and retries with a new view if f returns errStaleView. It records any
+// damage that f found. The caller holds no lock.
+func (x *offsetIndex) withView(f func(*view) error) error {
 	for {
 		v, err := x.view()
 		if err != nil {
@@ -66,7 +66,7 @@ func (x *offsetIndex) look(f func(*view) error) error {
 	}
 }
 
-// release lets go of the file that the view holds.
+// release drops the handle of the file that the view holds.
 func (v *view) release() {
 	if v.held != nil {
 		v.held.handle.drop()
@@ -97,9 +97,9 @@ func (v *view) fileOf(position uint64) *offsetFile {
 	return v.sealed[n]
 }
 
-// blame records in the view that the file covering position has a damaged record in the given slot. It returns the
-// *CorruptError for that record.
-func (v *view) blame(position uint64, slot int, reason string) error {
+// markDamaged records in the view that the file covering position has a damaged record in the given slot. It returns
+// the *CorruptError for that record.
+func (v *view) markDamaged(position uint64, slot int, reason string) error {
 	f := v.fileOf(position)
 	if f == nil {
 		return &CorruptError{Path: "offset index", Reason: reason}
@@ -124,7 +124,7 @@ func (v *view) locate(position uint64, slot int, b *batch) error {
 	}
 	f := v.fileOf(position)
 	if f == nil {
-		return v.blame(position, 0, fmt.Sprintf("no record has position %d", position))
+		return v.markDamaged(position, 0, fmt.Sprintf("no record has position %d", position))
 	}
 	if f != v.held {
 		if v.release(); !f.handle.acquire() {
@@ -135,13 +135,13 @@ func (v *view) locate(position uint64, slot int, b *batch) error {
 	for s := newSlotSearch(position, f.first, f.next, f.count, slot); ; {
 		switch err := f.read(s.slot, b); {
 		case err != nil && isCorrupt(err):
-			return v.blame(position, s.slot, "offset record")
+			return v.markDamaged(position, s.slot, "offset record")
 		case err != nil:
 			return err
 		case s.isAt(b):
 			return nil
 		case !s.narrow(b):
-			return v.blame(position, s.slot, fmt.Sprintf("no record has position %d", position))
+			return v.markDamaged(position, s.slot, fmt.Sprintf("no record has position %d", position))
 		}
 	}
 }
@@ -195,7 +195,7 @@ func (s *slotSearch) guess() {
 // batchAt is Log.BatchAt.
 func (x *offsetIndex) batchAt(position uint64) (Applied, error) {
 	var b batch
-	err := x.look(func(v *view) error {
+	err := x.withView(func(v *view) error {
 		if v.first() <= position && position < v.next {
 			if err := v.locate(position, noSlot, &b); err != nil || !b.isFiller() {
 				return err

@@ -14,23 +14,23 @@ import (
 // entries after that damage.
 func TestAnAbandonedCutDoesNotComeBack(t *testing.T) {
 	cutting := memfs.New()
-	l := open(t, small(cutting))
+	l := open(t, smallOptions(cutting))
 	require.NoError(t, l.Append(entries(1, 3, 1, 100)))
 	cutting.Record()
 	require.NoError(t, l.TruncateSuffix(3))
 	for i := range cutting.Ops() {
 		opening := cutting.KillAt(i).Record()
-		if open(t, small(opening)).Last() != 3 {
+		if open(t, smallOptions(opening)).Last() != 3 {
 			continue
 		}
 		for j := range opening.Ops() + 1 {
 			fs := opening.KillAt(j).Record()
-			require.NoError(t, open(t, small(fs)).Append(entries(4, 4, 1, 100)))
+			require.NoError(t, open(t, smallOptions(fs)).Append(entries(4, 4, 1, 100)))
 			file, place := findFrame(t, fs.Kill(), 3)
 			for every := new(memfs.Every); every.Next(); {
-				rotten := fs.CrashWith(fs.Ops(), every)
-				require.NoError(t, rotten.Corrupt(file, place+4, 1))
-				_, err := commitlog.Open(small(rotten))
+				corrupted := fs.CrashWith(fs.Ops(), every)
+				require.NoError(t, corrupted.Corrupt(file, place+4, 1))
+				_, err := commitlog.Open(smallOptions(corrupted))
 				require.ErrorAs(t, err, new(*commitlog.CorruptError), "kills after %d and %d operations", i, j)
 			}
 		}
@@ -55,11 +55,11 @@ func findFrame(t *testing.T, fs *memfs.FS, index uint64) (file string, place int
 // A kill interrupts the repair of a full segment. If the next Open finds the entry intact, it stays intact.
 func TestAnUnsyncedRepairOutlivesAPowerLoss(t *testing.T) {
 	repairing, want := memfs.New(), entries(1, 20, 1, 100)
-	require.NoError(t, open(t, small(repairing)).Append(want))
+	require.NoError(t, open(t, smallOptions(repairing)).Append(want))
 	repairing = repairing.Kill()
 	file, place := findFrame(t, repairing, 3)
 	require.NoError(t, repairing.Corrupt(file, place+70, 1))
-	o := small(repairing)
+	o := smallOptions(repairing)
 	o.AllowDamage = true
 	l := open(t, o)
 	repairing.Record()
@@ -71,7 +71,7 @@ func TestAnUnsyncedRepairOutlivesAPowerLoss(t *testing.T) {
 			continue
 		}
 		for every := new(memfs.Every); every.Next(); {
-			requireEntries(t, open(t, small(fs.CrashWith(fs.Ops(), every))), want)
+			requireEntries(t, open(t, smallOptions(fs.CrashWith(fs.Ops(), every))), want)
 		}
 	}
 }

@@ -16,7 +16,7 @@ var resetTo = commitlog.Start{Index: 50, Term: 3, Offset: 70}
 
 // afterReset returns the options of a node whose newest checkpoint is the installed one at resetTo.
 func afterReset(fs vfs.FS) commitlog.Options {
-	o := small(fs)
+	o := smallOptions(fs)
 	o.Reset, o.VerifiedTo, o.AllowDamage = &resetTo, resetTo.Index, true
 	return o
 }
@@ -25,7 +25,7 @@ func afterReset(fs vfs.FS) commitlog.Options {
 // filesystem, and a copy from before the reset.
 func withoutStart(t *testing.T, later []commitlog.Entry) (fs, before *memfs.FS) {
 	fs = memfs.New()
-	l := open(t, small(fs))
+	l := open(t, smallOptions(fs))
 	require.NoError(t, l.Append(entries(1, 10, 1, 100)))
 	before = fs.Kill()
 	require.NoError(t, l.Reset(resetTo))
@@ -38,7 +38,7 @@ func withoutStart(t *testing.T, later []commitlog.Entry) (fs, before *memfs.FS) 
 
 // I2: a finished Reset is not repeated, whatever the terms of the later entries are.
 func TestEntriesAfterAResetOutliveTheStartRecordAndTheFirstSegment(t *testing.T) {
-	for name, harm := range map[string]func(*memfs.FS, string) error{
+	for name, damage := range map[string]func(*memfs.FS, string) error{
 		"removed":  (*memfs.FS).Remove,
 		"headless": func(fs *memfs.FS, p string) error { return fs.Corrupt(p, 20, 1) },
 		"empty":    func(fs *memfs.FS, p string) error { return vfs.WriteFileAtomic(fs, p, nil) },
@@ -47,7 +47,7 @@ func TestEntriesAfterAResetOutliveTheStartRecordAndTheFirstSegment(t *testing.T)
 			t.Run(fmt.Sprintf("%s, to entry %d of term %d", name, c.last, c.term), func(t *testing.T) {
 				later := entries(51, c.last, c.term, 100)
 				fs, _ := withoutStart(t, later)
-				require.NoError(t, harm(fs, path.Join(dir, segments(t, fs)[0])))
+				require.NoError(t, damage(fs, path.Join(dir, segments(t, fs)[0])))
 				want := segments(t, fs)
 				require.NoError(t, open(t, afterReset(fs)).Close())
 				require.Equal(t, want, segments(t, fs))
@@ -84,7 +84,7 @@ func TestOpenFinishesTheResetOfALongerLog(t *testing.T) {
 		for _, step := range []uint64{5, 80} { // 5: a segment begins right after the checkpoint
 			fs := memfs.New()
 			for i := uint64(0); i < 80; i += step {
-				l := open(t, small(fs))
+				l := open(t, smallOptions(fs))
 				require.NoError(t, l.Append(entries(i+1, i+step+1, term, 100)))
 				require.NoError(t, l.TruncateSuffix(i+step+1))
 				require.NoError(t, l.Close())

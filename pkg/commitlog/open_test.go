@@ -24,7 +24,7 @@ func TestOpenReadsAFixedPart(t *testing.T) {
 				read.Add(int64(op.Bytes))
 				return false
 			}), nil)
-			o := small(memfs.New())
+			o := smallOptions(memfs.New())
 			o.FS, o.OffsetBatches = faultfs.Wrap(o.FS, count), perFile
 			l, err := commitlog.Open(o)
 			require.NoError(t, err)
@@ -52,7 +52,7 @@ func TestOpenReadsAFixedPart(t *testing.T) {
 func TestOpenRemovesNeitherOfTwoFirstSegments(t *testing.T) {
 	fs, other := memfs.New(), memfs.New()
 	for _, disk := range []vfs.FS{fs, other} {
-		l := open(t, small(disk))
+		l := open(t, smallOptions(disk))
 		require.NoError(t, l.Append(entries(1, 3, 1, 10)))
 		require.NoError(t, l.Close())
 	}
@@ -61,7 +61,7 @@ func TestOpenRemovesNeitherOfTwoFirstSegments(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, vfs.WriteFileAtomic(fs, name, foreign))
 	for _, allowDamage := range []bool{false, true} {
-		o := small(fs)
+		o := smallOptions(fs)
 		o.AllowDamage = allowDamage
 		_, err = commitlog.Open(o)
 		require.ErrorContains(t, err, "two segments begin at this entry")
@@ -78,14 +78,14 @@ func TestOpenRemovesNeitherOfTwoFirstSegments(t *testing.T) {
 // Retention has given up all entries, and a power loss has undone the removal of the first segment only.
 func TestOpenRemovesALastSegmentThatEndsBelowTheStart(t *testing.T) {
 	fs := memfs.New()
-	l := open(t, small(fs))
+	l := open(t, smallOptions(fs))
 	require.NoError(t, l.Append(entries(1, 20, 1, 100)))
 	require.NoError(t, l.SetStart(commitlog.Start{Index: 20, Term: 1}))
 	require.NoError(t, l.Close())
 	for _, name := range segments(t, fs)[1:] {
 		require.NoError(t, fs.Remove(path.Join(dir, name)))
 	}
-	l = open(t, small(fs))
+	l = open(t, smallOptions(fs))
 	require.Empty(t, segments(t, fs))
 	later := entries(21, 22, 1, 100)
 	require.NoError(t, l.Append(later))

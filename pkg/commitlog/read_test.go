@@ -27,20 +27,20 @@ func TestAReadIsBoundedAcrossEntriesWithoutBatches(t *testing.T) {
 	}
 	require.NoError(t, l.Publish(bs))
 	const maxBytes = 1000
-	next, reads, most := uint64(0), 0, 0
+	next, reads, maxBatches := uint64(0), 0, 0
 	for next < off {
-		asked := 0
-		got, err := l.ReadInto(next, maxBytes, func(n int) []byte { asked += n; return make([]byte, n) })
+		allocated := 0
+		got, err := l.ReadInto(next, maxBytes, func(n int) []byte { allocated += n; return make([]byte, n) })
 		require.NoError(t, err)
-		require.LessOrEqual(t, asked, 2*maxBytes+64<<10)
+		require.LessOrEqual(t, allocated, 2*maxBytes+64<<10)
 		for _, b := range got {
 			require.Equal(t, next, b.FirstOffset)
 			require.Equal(t, "record", string(b.Records))
 			next++
 		}
 		reads++
-		most = max(most, len(got))
+		maxBatches = max(maxBatches, len(got))
 	}
-	require.GreaterOrEqual(t, most, 10, "those that are near each other come at once")
+	require.GreaterOrEqual(t, maxBatches, 10, "one read returns batches that are close together")
 	require.Less(t, reads, int(off))
 }

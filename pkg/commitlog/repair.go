@@ -13,23 +13,23 @@ import (
 // Log.writing is held for all methods unless their comment says otherwise, so only the repairer changes entries.
 type repairer struct {
 	log *Log
-	// openEnd holds, while the log is quarantined, the durable end that Open found. Recovery uses it once the log is
+	// endAtOpen holds, while the log is quarantined, the durable end that Open found. Recovery uses it once the log is
 	// repaired. It is zero if none was known. Log.writing guards it.
-	openEnd durableEnd
+	endAtOpen durableEnd
 }
 
 // repair is Log.Repair.
 func (r *repairer) repair(entries []Entry, committed uint64) (n uint64, err error) {
 	l := r.log
 	l.writing.Lock()
-	defer l.finish()
+	defer l.unlockWriting()
 	if err := l.check(); err != nil {
 		return 0, err
 	}
 	if len(entries) == 0 {
 		return 0, nil
 	}
-	if err := follow(tail{entries[0].Index - 1, 0}, entries); err != nil {
+	if err := checkAppendable(tail{entries[0].Index - 1, 0}, entries); err != nil {
 		return 0, err
 	}
 	l.mu.RLock()
@@ -99,12 +99,12 @@ func (r *repairer) repairRun(d *damage, entries []Entry, matched, committed uint
 		return 0, &ProofError{Damage: d.Damage, Reason: fmt.Sprintf(format, args...)}
 	}
 	// First: do the entries contradict the readable entries before and after the damage?
-	before, known := r.log.termOf(d.First - 1)
-	if known && part[0].Term < before {
-		return refuse("entry %d has term %d, below its predecessor's %d", d.First, part[0].Term, before)
+	prevTerm, known := r.log.termOf(d.First - 1)
+	if known && part[0].Term < prevTerm {
+		return refuse("entry %d has term %d, below its predecessor's %d", d.First, part[0].Term, prevTerm)
 	}
-	if known && d.First > head && entries[d.First-1-head].Term != before {
-		return refuse("entry %d has term %d there and %d here", d.First-1, entries[d.First-1-head].Term, before)
+	if known && d.First > head && entries[d.First-1-head].Term != prevTerm {
+		return refuse("entry %d has term %d there and %d here", d.First-1, entries[d.First-1-head].Term, prevTerm)
 	}
 	a := d.After
 	if a.Known && a.Index == d.Last+1 && part[len(part)-1].Term > a.Term {
@@ -130,7 +130,7 @@ func (r *repairer) repairRun(d *damage, entries []Entry, matched, committed uint
 	if d.seg != nil && d.seg.headless && d.First == d.seg.first && !known {
 		return refuse("the damage before it must be repaired first")
 	}
-	if err := r.writeFrames(d, part, before); err != nil {
+	if err := r.writeFrames(d, part, prevTerm); err != nil {
 		return 0, err
 	}
 	return uint64(len(part)), nil
@@ -140,7 +140,7 @@ func (r *repairer) repairRun(d *damage, entries []Entry, matched, committed uint
 func (r *repairer) dropTail(from uint64) error {
 	l := r.log
 	l.writing.Lock()
-	defer l.finish()
+	defer l.unlockWriting()
 	if err := l.check(); err != nil {
 		return err
 	}
@@ -148,13 +148,13 @@ func (r *repairer) dropTail(from uint64) error {
 		return &CommittedError{From: from, Committed: c}
 	}
 	l.mu.RLock()
-	begins := slices.ContainsFunc(l.damage.runs, func(d *damage) bool { return d.First == from })
+	isDamageStart := slices.ContainsFunc(l.damage.runs, func(d *damage) bool { return d.First == from })
 	last, quarantined := l.last.index, l.damage.quarantined
 	l.mu.RUnlock()
 	switch {
-	case !begins && !quarantined:
+	case !isDamageStart && !quarantined:
 		return errNotDamaged
-	case !begins && from > last:
+	case !isDamageStart && from > last:
 		return nil
 	}
 	term, known := l.termOf(from - 1)
@@ -182,7 +182,7 @@ func (r *repairer) dropTail(from uint64) error {
 		return err
 	}
 	if quarantined {
-		r.openEnd = end
+		r.endAtOpen = end
 	}
 	return r.endQuarantine()
 }
@@ -204,7 +204,7 @@ func (r *repairer) restoreHeaders() error {
 		if ok && h.index != s.first || !ok && i+1 < len(l.segments) {
 			continue // the name or the first frame is wrong as well
 		}
-		if !ok && max(r.openEnd.index, l.committed.Load(), l.options.VerifiedTo) > s.prevIndex {
+		if !ok && max(r.endAtOpen.index, l.committed.Load(), l.options.VerifiedTo) > s.prevIndex {
 			continue
 		}
 		term, known := uint64(0), true
@@ -230,7 +230,7 @@ func (r *repairer) restoreHeaders() error {
 func (r *repairer) restoreHeader(s *segment) error {
 	l := r.log
 	l.writing.Lock()
-	defer l.finish()
+	defer l.unlockWriting()
 	if err := l.check(); err != nil {
 		return err
 	}
@@ -249,12 +249,12 @@ func (r *repairer) restoreHeader(s *segment) error {
 func (r *repairer) restoreStart() error {
 	l := r.log
 	l.writing.Lock()
-	defer l.finish()
+	defer l.unlockWriting()
 	if err := l.check(); err != nil {
 		return err
 	}
 	if l.start == (startRecord{}) {
-		return nil // there is none
+		return nil // the log has no start record
 	}
 	for _, name := range []string{startFile, startCopy} {
 		record, state, err := l.starts.readFile(name)

@@ -9,8 +9,8 @@ import (
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
-// lostSuffix marks the temporary name of a misnamed segment that is being renamed.
-const lostSuffix = ".lost"
+// renamingSuffix marks the temporary name of a misnamed segment that is being renamed.
+const renamingSuffix = ".lost"
 
 // renameSegments corrects the names of misnamed segments, for example of two files that were swapped. The right name
 // follows from the first index and the id in the checksummed header. All misnamed segments get temporary names before
@@ -21,7 +21,7 @@ func renameSegments(d *disk) error {
 		return fmt.Errorf("list %s: %w", d.dir, err)
 	}
 	taken := map[string]bool{}
-	own := map[string]string{} // current name → correct name
+	correctNames := map[string]string{} // current name → correct name
 	for _, name := range names {
 		taken[name] = true
 		if !canBeSegment(name) {
@@ -31,25 +31,25 @@ func renameSegments(d *disk) error {
 		if err != nil {
 			return err
 		}
-		if is := segmentName(first, id); ok && is != name {
-			own[name] = is
+		if correct := segmentName(first, id); ok && correct != name {
+			correctNames[name] = correct
 		}
 	}
 	moved := map[string]string{}
 	for _, name := range names {
-		is := own[name]
-		if is == "" || taken[is] && own[is] == "" {
+		correct := correctNames[name]
+		if correct == "" || taken[correct] && correctNames[correct] == "" {
 			continue // the file that has the name is the right one, or damaged as well
 		}
 		from := name
-		if !strings.HasSuffix(name, lostSuffix) {
-			from += lostSuffix
-			d.logger.Warn("segment file has a wrong name", "file", name, "is", is)
+		if !strings.HasSuffix(name, renamingSuffix) {
+			from += renamingSuffix
+			d.logger.Warn("segment file has a wrong name", "file", name, "is", correct)
 			if err := d.rename(name, from); err != nil {
 				return err
 			}
 		}
-		moved[from] = is
+		moved[from] = correct
 	}
 	if len(moved) == 0 {
 		return nil
@@ -57,8 +57,8 @@ func renameSegments(d *disk) error {
 	if err := d.syncDir(); err != nil {
 		return err
 	}
-	for from, is := range moved {
-		if err := d.rename(from, is); err != nil {
+	for from, correct := range moved {
+		if err := d.rename(from, correct); err != nil {
 			return err
 		}
 	}

@@ -25,7 +25,7 @@ func (r *repairer) quarantine(end durableEnd, cause error) error {
 	l.damage.quarantined = slices.ContainsFunc(runs, r.isBlocking)
 	quarantined := l.damage.quarantined
 	l.mu.Unlock()
-	r.openEnd = end
+	r.endAtOpen = end
 	if !quarantined {
 		return cause
 	}
@@ -36,21 +36,21 @@ func (r *repairer) quarantine(end durableEnd, cause error) error {
 // at the end does not count as damage.
 func (r *repairer) survey(end durableEnd) (runs []*damage, last tail, err error) {
 	l := r.log
-	above := l.verifiedTo()
+	verifiedTo := l.verifiedTo()
 	last = tail{l.start.Index, l.start.Term}
 	if len(l.segments) == 0 {
 		if known := max(end.index, l.options.VerifiedTo, l.committed.Load()); known > last.index {
-			d := r.missing(known, end.anchor(known))
+			d := r.missingSegments(known, end.anchor(known))
 			d.Open = !d.After.Known
 			runs, last = append(runs, d), tail{known, d.After.Term}
 		}
 	} else if s := l.segmentAfterGap(); s != nil {
-		runs = append(runs, r.missing(s.prevIndex, s.anchorBefore()))
+		runs = append(runs, r.missingSegments(s.prevIndex, s.anchorBefore()))
 	}
 	for i, s := range l.segments {
 		var next *segment
 		if i+1 < len(l.segments) {
-			if next = l.segments[i+1]; next.prevIndex <= above {
+			if next = l.segments[i+1]; next.prevIndex <= verifiedTo {
 				continue
 			}
 		}
@@ -80,7 +80,7 @@ func (r *repairer) surveyTail(s *segment, end durableEnd) ([]*damage, tail, erro
 		return nil, tail{}, err
 	}
 	for i, d := range v.damage {
-		err := l.judge(s, verdict{next: point{d.First, d.Place}, damage: d.Reason, commit: v.commit}, end)
+		err := l.checkTornWrite(s, walkResult{next: point{d.First, d.Place}, damage: d.Reason, commit: v.commit}, end)
 		switch {
 		case err == nil:
 			return v.damage[:i], tail{d.Before.Index, d.Before.Term}, nil
@@ -95,9 +95,9 @@ func (r *repairer) surveyTail(s *segment, end durableEnd) ([]*damage, tail, erro
 		if after.Known && end.id == s.id {
 			place = end.place
 		}
-		d := v.rest(s, known, after, place)
+		d := v.remainingDamage(s, known, after, place)
 		d.Open = !after.Known
-		d.clean = d.clean && v.next.place == s.length()
+		d.endsCleanly = d.endsCleanly && v.next.place == s.length()
 		v.damage, last = append(v.damage, d), tail{known, after.Term}
 	}
 	return v.damage, last, nil
@@ -111,7 +111,7 @@ func (r *repairer) noteMissingHead() {
 	if s == nil {
 		return
 	}
-	d := r.missing(s.prevIndex, s.anchorBefore())
+	d := r.missingSegments(s.prevIndex, s.anchorBefore())
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.damage.at(d.First) == nil {
@@ -119,10 +119,11 @@ func (r *repairer) noteMissingHead() {
 	}
 }
 
-// missing returns the damage for a log that has no segment file for the entries from its start up to the given index.
-func (r *repairer) missing(last uint64, after Anchor) *damage {
+// missingSegments returns the damage for a log that has no segment file for the entries from its start up to the given
+// index.
+func (r *repairer) missingSegments(last uint64, after Anchor) *damage {
 	start := r.log.start
-	return &damage{clean: true, Damage: Damage{
+	return &damage{endsCleanly: true, Damage: Damage{
 		First: start.Index + 1, Last: last, After: after,
 		Before: Anchor{Index: start.Index, Term: start.Term, Known: true},
 		Path:   r.log.disk.dir, Reason: "the segment is missing",
@@ -145,9 +146,9 @@ func (r *repairer) isBlocking(d *damage) bool {
 	return d.Open || d.Last > l.verifiedTo() || d.Last >= l.last.index
 }
 
-// refusal returns a *DamagedError if damage keeps the log from taking or dropping
+// checkQuarantine returns a *DamagedError if damage keeps the log from taking or dropping
 // entries, else nil.
-func (r *repairer) refusal() error {
+func (r *repairer) checkQuarantine() error {
 	l := r.log
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -173,15 +174,15 @@ func (r *repairer) endQuarantine() error {
 	if blocked || !quarantined {
 		return r.restoreHeaders()
 	}
-	if err := l.recoverOrQuarantine(r.openEnd); err != nil {
+	if err := l.recoverOrQuarantine(r.endAtOpen); err != nil {
 		return err
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.damage.quarantined = slices.ContainsFunc(l.damage.runs, r.isBlocking)
 	if !l.damage.quarantined {
-		r.openEnd = durableEnd{}
-		l.logger.Info("the log is whole again", "last", l.last.index)
+		r.endAtOpen = durableEnd{}
+		l.logger.Info("the log is repaired and accepts entries again", "last", l.last.index)
 	}
 	return nil
 }
@@ -190,5 +191,5 @@ func (r *repairer) endQuarantine() error {
 func (r *repairer) reset() {
 	r.log.damage.set(nil)
 	r.log.damage.quarantined = false
-	r.openEnd = durableEnd{}
+	r.endAtOpen = durableEnd{}
 }

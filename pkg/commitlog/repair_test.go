@@ -13,9 +13,9 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// damaged opens a log that may be damaged, and allows a quarantine.
-func damaged(fs vfs.FS, verified uint64) (*commitlog.Log, error) {
-	o := small(fs)
+// openDamaged opens a log that may be damaged, and allows a quarantine.
+func openDamaged(fs vfs.FS, verified uint64) (*commitlog.Log, error) {
+	o := smallOptions(fs)
 	o.AllowDamage, o.VerifiedTo = true, verified
 	return commitlog.Open(o)
 }
@@ -36,28 +36,28 @@ func (m *model) slice(from, to uint64) []commitlog.Entry {
 	return m.entries[from-m.start.Index-1 : to-m.start.Index]
 }
 
-// serves checks that the log returns every entry as it was, or refuses it and knows that it
+// checkEntries checks that the log returns every entry as it was, or refuses it and knows that it
 // is damaged. It returns how many are damaged.
-func (m *model) serves(l *commitlog.Log) (bad int, err error) {
+func (m *model) checkEntries(l *commitlog.Log) (bad int, err error) {
 	for _, want := range m.entries {
 		got, err := l.Entry(want.Index)
 		var c *commitlog.CorruptError
 		switch {
 		case errors.As(err, &c):
 			bad++
-			if !inDamage(l.Damage(), want.Index) {
+			if !isDamaged(l.Damage(), want.Index) {
 				return bad, fmt.Errorf("entry %d is refused (%w), but not in %v", want.Index, err, l.Damage())
 			}
 		case err != nil:
 			return bad, fmt.Errorf("entry %d: %w", want.Index, err)
 		case fmt.Sprint(got) != fmt.Sprint(want):
-			return bad, fmt.Errorf("entry %d is not what it was", want.Index)
+			return bad, fmt.Errorf("entry %d differs from the model", want.Index)
 		}
 	}
 	return bad, nil
 }
 
-func inDamage(list []commitlog.Damage, index uint64) bool {
+func isDamaged(list []commitlog.Damage, index uint64) bool {
 	for _, d := range list {
 		if d.First <= index && index <= d.Last {
 			return true
@@ -83,7 +83,7 @@ func (m *model) repairLog(l *commitlog.Log, committed uint64) error {
 		}
 		// Also pass the entries after the damage, up to one whose term is known for sure.
 		last := d.Last + 1
-		for inDamage(list, last) && last < m.last() {
+		for isDamaged(list, last) && last < m.last() {
 			last++
 		}
 		if _, err := l.Repair(m.slice(d.First, last), committed); err != nil {
@@ -93,16 +93,16 @@ func (m *model) repairLog(l *commitlog.Log, committed uint64) error {
 	return fmt.Errorf("still damaged: %v", l.Damage())
 }
 
-// is checks that the log is exactly the model, also when it is reopened without AllowDamage.
-func (m *model) is(t *testing.T, l *commitlog.Log, fs vfs.FS, what string) {
+// requireMatches checks that the log is exactly the model, also when it is reopened without AllowDamage.
+func (m *model) requireMatches(t *testing.T, l *commitlog.Log, fs vfs.FS, what string) {
 	t.Helper()
 	require.False(t, l.Quarantined(), what)
 	require.Equal(t, m.last(), l.Last(), what)
-	bad, err := m.serves(l)
+	bad, err := m.checkEntries(l)
 	require.NoError(t, err, what)
 	require.Zero(t, bad, what)
 	require.NoError(t, l.Close(), what)
-	l, err = commitlog.Open(small(fs))
+	l, err = commitlog.Open(smallOptions(fs))
 	require.NoError(t, err, what)
 	requireEntries(t, l, m.entries, what)
 	next := entry(m.last()+1, 1<<30, 40, 3)
@@ -113,11 +113,11 @@ func (m *model) is(t *testing.T, l *commitlog.Log, fs vfs.FS, what string) {
 	require.NoError(t, l.Close(), what)
 }
 
-// build creates a log of a few segments, with rising terms and a cut in the middle.
-func build(t *testing.T, n uint64, size int) (*memfs.FS, *model) {
+// buildLog creates a log of a few segments, with rising terms and a cut in the middle.
+func buildLog(t *testing.T, n uint64, size int) (*memfs.FS, *model) {
 	t.Helper()
 	mem, m := memfs.New(), &model{}
-	l, err := commitlog.Open(small(mem))
+	l, err := commitlog.Open(smallOptions(mem))
 	require.NoError(t, err)
 	for i := uint64(1); i <= n; i++ {
 		e := entry(i, 1+i/7, size+int(i%5)*8, 0)
@@ -135,7 +135,7 @@ func build(t *testing.T, n uint64, size int) (*memfs.FS, *model) {
 // I12: Open finds every flipped bit in every segment. The log does not serve the damaged
 // entry until it is repaired from a peer, and serves the others all the time.
 func TestFlippedBitIsRepaired(t *testing.T) {
-	mem, m := build(t, 24, 50)
+	mem, m := buildLog(t, 24, 50)
 	names := segments(t, mem)
 	require.Greater(t, len(names), 3)
 	for i, proof := range []uint64{0, m.last()} { // by Log Matching, or as committed
@@ -150,10 +150,10 @@ func TestFlippedBitIsRepaired(t *testing.T) {
 				fs := mem.Kill()
 				require.NoError(t, fs.Corrupt(dir+"/"+name, int64(place), 1<<(place%8)))
 				what := fmt.Sprintf("%s at %d", name, place)
-				l, err := damaged(fs, 0)
+				l, err := openDamaged(fs, 0)
 				require.NoError(t, err, what)
 				require.Equal(t, m.last(), l.Last(), what)
-				bad, err := m.serves(l)
+				bad, err := m.checkEntries(l)
 				require.NoError(t, err, what)
 				require.LessOrEqual(t, bad, 1, what)
 				if place >= 64 {
@@ -164,7 +164,7 @@ func TestFlippedBitIsRepaired(t *testing.T) {
 					require.ErrorAs(t, l.TruncateSuffix(m.last()), &refused, what)
 				}
 				require.NoError(t, m.repairLog(l, proof), what)
-				m.is(t, l, fs, what)
+				m.requireMatches(t, l, fs, what)
 			}
 		}
 	}
@@ -172,29 +172,29 @@ func TestFlippedBitIsRepaired(t *testing.T) {
 
 // I12: Repair replaces an entry only with one of the three proofs.
 func TestRepairNeedsAProof(t *testing.T) {
-	mem, m := build(t, 24, 50)
+	mem, m := buildLog(t, 24, 50)
 	names := segments(t, mem)
 	damagedLog := func(t *testing.T, place int64) (*commitlog.Log, commitlog.Damage) {
 		fs := mem.Kill()
 		require.NoError(t, fs.Corrupt(dir+"/"+names[1], place, 1))
-		l, err := damaged(fs, 0)
+		l, err := openDamaged(fs, 0)
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, l.Close()) })
 		require.Len(t, l.Damage(), 1)
 		return l, l.Damage()[0]
 	}
-	refused := func(t *testing.T, l *commitlog.Log, es []commitlog.Entry, committed uint64, why string, unproven bool) {
+	requireRefused := func(t *testing.T, l *commitlog.Log, es []commitlog.Entry, committed uint64, why string, unproven bool) {
 		t.Helper()
-		was := l.Damage()
+		before := l.Damage()
 		n, err := l.Repair(es, committed)
 		var proof *commitlog.ProofError
 		require.ErrorAs(t, err, &proof)
 		require.Contains(t, proof.Reason, why)
 		require.Equal(t, unproven, proof.Unproven)
 		require.Zero(t, n)
-		require.Equal(t, was, l.Damage())
+		require.Equal(t, before, l.Damage())
 	}
-	other := func(es []commitlog.Entry, i int, change func(e *commitlog.Entry)) []commitlog.Entry {
+	withChange := func(es []commitlog.Entry, i int, change func(e *commitlog.Entry)) []commitlog.Entry {
 		es = append([]commitlog.Entry(nil), es...)
 		change(&es[i])
 		return es
@@ -205,8 +205,8 @@ func TestRepairNeedsAProof(t *testing.T) {
 		require.Equal(t, d.First, d.Last)
 		es := m.slice(d.First, d.Last)
 		require.Equal(t, es[0].Term, d.Term)
-		refused(t, l, other(es, 0, func(e *commitlog.Entry) { e.Data = append([]byte("x"), e.Data[1:]...) }), 99, "does not match the frame header", false)
-		refused(t, l, other(es, 0, func(e *commitlog.Entry) { e.Term++ }), 99, "term", false)
+		requireRefused(t, l, withChange(es, 0, func(e *commitlog.Entry) { e.Data = append([]byte("x"), e.Data[1:]...) }), 99, "does not match the frame header", false)
+		requireRefused(t, l, withChange(es, 0, func(e *commitlog.Entry) { e.Term++ }), 99, "term", false)
 		n, err := l.Repair(es, 0) // the local header is proof enough
 		require.NoError(t, err)
 		require.EqualValues(t, 1, n)
@@ -218,12 +218,12 @@ func TestRepairNeedsAProof(t *testing.T) {
 		require.Equal(t, commitlog.Anchor{Index: d.First - 1, Term: m.slice(d.First-1, d.First-1)[0].Term, Known: true}, d.Before)
 		require.Equal(t, commitlog.Anchor{Index: d.Last + 1, Term: m.slice(d.Last+1, d.Last+1)[0].Term, Known: true}, d.After)
 		es := m.slice(d.First-1, d.Last+1)
-		refused(t, l, es[1:2], d.First-1, "nothing proves", true)
-		refused(t, l, other(es, 2, func(e *commitlog.Entry) { e.Term++ }), 99, "there and", false)
-		refused(t, l, other(es, 0, func(e *commitlog.Entry) { e.Term-- }), 99, "there and", false)
-		refused(t, l, other(es[1:2], 0, func(e *commitlog.Entry) { e.Term = d.Before.Term - 1 }), 99, "below its predecessor", false)
-		refused(t, l, other(es[1:2], 0, func(e *commitlog.Entry) { e.Term = d.After.Term + 1 }), 99, "above", false)
-		refused(t, l, other(es[1:], 0, func(e *commitlog.Entry) { e.Data = make([]byte, 200) }), 99, "but the damaged range has", false)
+		requireRefused(t, l, es[1:2], d.First-1, "nothing proves", true)
+		requireRefused(t, l, withChange(es, 2, func(e *commitlog.Entry) { e.Term++ }), 99, "there and", false)
+		requireRefused(t, l, withChange(es, 0, func(e *commitlog.Entry) { e.Term-- }), 99, "there and", false)
+		requireRefused(t, l, withChange(es[1:2], 0, func(e *commitlog.Entry) { e.Term = d.Before.Term - 1 }), 99, "below its predecessor", false)
+		requireRefused(t, l, withChange(es[1:2], 0, func(e *commitlog.Entry) { e.Term = d.After.Term + 1 }), 99, "above", false)
+		requireRefused(t, l, withChange(es[1:], 0, func(e *commitlog.Entry) { e.Data = make([]byte, 200) }), 99, "but the damaged range has", false)
 		var gap *commitlog.GapError
 		_, err := l.Repair([]commitlog.Entry{es[0], es[2]}, 99)
 		require.ErrorAs(t, err, &gap)
@@ -241,14 +241,14 @@ func TestRepairNeedsAProof(t *testing.T) {
 
 // Committed entries can be repaired piece by piece, however many they are.
 func TestRepairInPieces(t *testing.T) {
-	mem, m := build(t, 60, 50)
+	mem, m := buildLog(t, 60, 50)
 	names := segments(t, mem)
 	for _, gone := range [][]string{names[:2], names[2:4], names[len(names)-2:], names} {
 		fs := mem.Kill()
 		for _, n := range gone {
 			require.NoError(t, fs.Remove(dir+"/"+n))
 		}
-		l, err := damaged(fs, 0)
+		l, err := openDamaged(fs, 0)
 		require.NoError(t, err)
 		require.Len(t, l.Damage(), 1)
 		first, steps := l.Damage()[0].First, 0
@@ -261,25 +261,25 @@ func TestRepairInPieces(t *testing.T) {
 				require.Equal(t, d.Last, d.First+2)
 			}
 			first, steps = first+n, steps+1
-			_, err = m.serves(l)
+			_, err = m.checkEntries(l)
 			require.NoError(t, err)
 		}
 		require.Greater(t, steps, 3)
-		m.is(t, l, fs, fmt.Sprint(gone))
+		m.requireMatches(t, l, fs, fmt.Sprint(gone))
 	}
 }
 
 // DropDamagedTail drops a damaged tail when the caller asks, but never entries that are known to be committed
 // here.
 func TestDropDamagedTail(t *testing.T) {
-	mem, m := build(t, 24, 50)
+	mem, m := buildLog(t, 24, 50)
 	names := segments(t, mem)
 	last := dir + "/" + names[len(names)-1]
-	end := int64(len(strings.TrimRight(string(get(t, mem, last)), "\x00")))
+	end := int64(len(strings.TrimRight(string(readFile(t, mem, last)), "\x00")))
 	damagedLog := func(t *testing.T, commit uint64) (*memfs.FS, *commitlog.Log) {
 		fs := mem.Kill()
 		require.NoError(t, fs.Corrupt(last, end-80, 1)) // the header of the last entry
-		o := small(fs)
+		o := smallOptions(fs)
 		o.AllowDamage, o.KnownCommit = true, commit
 		l, err := commitlog.Open(o)
 		require.NoError(t, err)
@@ -294,19 +294,19 @@ func TestDropDamagedTail(t *testing.T) {
 		require.ErrorAs(t, l.DropDamagedTail(m.last()), &committed)
 		require.True(t, l.Quarantined())
 	})
-	t.Run("unknown to all", func(t *testing.T) {
+	t.Run("not known to be committed", func(t *testing.T) {
 		fs, l := damagedLog(t, 0)
 		require.NoError(t, l.DropDamagedTail(m.last()))
-		(&model{entries: m.slice(1, m.last()-1)}).is(t, l, fs, "cut")
+		(&model{entries: m.slice(1, m.last()-1)}).requireMatches(t, l, fs, "after dropping the tail")
 	})
-	t.Run("and what follows", func(t *testing.T) { // an uncommitted fork, with intact entries
+	t.Run("from an intact entry before the damage", func(t *testing.T) { // an uncommitted fork, with intact entries
 		fs, l := damagedLog(t, 0)
 		from := m.last() - 5
 		require.NoError(t, l.DropDamagedTail(from))
-		(&model{entries: m.slice(1, from-1)}).is(t, l, fs, "cut")
+		(&model{entries: m.slice(1, from-1)}).requireMatches(t, l, fs, "after dropping the tail")
 	})
-	t.Run("not in a whole log", func(t *testing.T) {
-		l, err := damaged(mem.Kill(), 0)
+	t.Run("refused in an intact log", func(t *testing.T) {
+		l, err := openDamaged(mem.Kill(), 0)
 		require.NoError(t, err)
 		defer l.Close()
 		require.Error(t, l.DropDamagedTail(m.last()))
@@ -314,9 +314,9 @@ func TestDropDamagedTail(t *testing.T) {
 	})
 	t.Run("without a durable end", func(t *testing.T) { // the log cannot know how many entries it had
 		fs := mem.Kill()
-		put(t, fs, last, get(t, fs, last)[:64+48+30])
+		writeFile(t, fs, last, readFile(t, fs, last)[:64+48+30])
 		require.NoError(t, fs.Remove(dir+"/durable-end"))
-		o := small(fs)
+		o := smallOptions(fs)
 		first := m.last()
 		for ; first > 0; first-- { // find the first index of the last segment
 			if strings.HasPrefix(names[len(names)-1], fmt.Sprintf("%020d-", first)) {
@@ -336,7 +336,7 @@ func TestDropDamagedTail(t *testing.T) {
 		require.Equal(t, []uint64{first + 3, first + 2}, []uint64{d.First, d.Last})
 		require.True(t, l.Quarantined())
 		require.NoError(t, l.DropDamagedTail(d.First))
-		(&model{entries: m.slice(1, d.Last)}).is(t, l, fs, "cut")
+		(&model{entries: m.slice(1, d.Last)}).requireMatches(t, l, fs, "after dropping the tail")
 	})
 }
 
@@ -344,17 +344,17 @@ func TestDropDamagedTail(t *testing.T) {
 // or it was cut or joined later. Each segment of a log, lost or with a damaged header, is
 // repaired from such a peer.
 func TestRepairFromALogWithOtherSegments(t *testing.T) {
-	mem, m := build(t, 24, 50)
-	twins := map[string]func(o *commitlog.Options){
+	mem, m := buildLog(t, 24, 50)
+	peers := map[string]func(o *commitlog.Options){
 		"larger segments":  func(o *commitlog.Options) { o.SegmentBytes = 2777 },
 		"smaller segments": func(o *commitlog.Options) { o.SegmentBytes = 512 },
 	}
-	for name, change := range twins {
-		o := small(memfs.New())
+	for name, change := range peers {
+		o := smallOptions(memfs.New())
 		change(&o)
-		twin := open(t, o)
+		peer := open(t, o)
 		for i := uint64(1); i <= m.last(); i += 5 { // the peer also groups its appends differently
-			require.NoError(t, twin.Append(m.slice(i, i+4)))
+			require.NoError(t, peer.Append(m.slice(i, i+4)))
 		}
 		require.NotEqual(t, segments(t, mem), segments(t, o.FS))
 		for _, seg := range segments(t, mem) {
@@ -368,15 +368,15 @@ func TestRepairFromALogWithOtherSegments(t *testing.T) {
 						require.NoError(t, fs.Corrupt(p, 20, 1))
 						require.NoError(t, fs.Corrupt(p, 70, 1)) // and the first frame's header
 					case "cut":
-						put(t, fs, p, get(t, fs, p)[:200])
+						writeFile(t, fs, p, readFile(t, fs, p)[:200])
 					}
-					l, err := damaged(fs, 0)
+					l, err := openDamaged(fs, 0)
 					require.NoError(t, err)
 					for len(l.Damage()) > 0 {
 						d := l.Damage()[0]
 						var run []commitlog.Entry
-						for i := d.First; i <= max(d.Last, d.After.Index) && i <= twin.Last(); i++ {
-							e, err := twin.Entry(i)
+						for i := d.First; i <= max(d.Last, d.After.Index) && i <= peer.Last(); i++ {
+							e, err := peer.Entry(i)
 							require.NoError(t, err)
 							run = append(run, e)
 						}
@@ -384,10 +384,10 @@ func TestRepairFromALogWithOtherSegments(t *testing.T) {
 							require.NoError(t, l.DropDamagedTail(d.First))
 							continue
 						}
-						_, err := l.Repair(run, twin.Last())
+						_, err := l.Repair(run, peer.Last())
 						require.NoError(t, err)
 					}
-					m.is(t, l, fs, seg)
+					m.requireMatches(t, l, fs, seg)
 				})
 			}
 		}
@@ -396,12 +396,12 @@ func TestRepairFromALogWithOtherSegments(t *testing.T) {
 
 // Open does not sync the segments below the checkpoint (I7), so a power loss can undo a killed repair there.
 func TestAScrubFindsTheDamageOfAnUndoneRepair(t *testing.T) {
-	fs, m := build(t, 24, 50)
+	fs, m := buildLog(t, 24, 50)
 	require.NoError(t, fs.Corrupt(dir+"/"+segments(t, fs)[0], 64, 1))
 	scrubbed := func(fs vfs.FS) *commitlog.Log {
-		l, err := damaged(fs, m.last())
+		l, err := openDamaged(fs, m.last())
 		require.NoError(t, err)
-		require.NoError(t, l.Scrub(t.Context(), 0, free))
+		require.NoError(t, l.Scrub(t.Context(), 0, noPacing))
 		return l
 	}
 	l := scrubbed(fs)
@@ -419,7 +419,7 @@ func TestAScrubFindsTheDamageOfAnUndoneRepair(t *testing.T) {
 		l := scrubbed(crashed)
 		undone += len(l.Damage())
 		require.NoError(t, m.repairLog(l, m.last()))
-		m.is(t, l, crashed, "after the power loss")
+		m.requireMatches(t, l, crashed, "after the power loss")
 	}
 	require.Positive(t, undone)
 }

@@ -12,8 +12,8 @@ import (
 // This file is the part of the repairer that writes. It writes the original bytes to their original places, so a crash
 // during a repair never adds damage.
 
-// repairBytes is about how much the repairer writes at once.
-const repairBytes = 1 << 20
+// repairWriteBytes is about how much the repairer writes at once.
+const repairWriteBytes = 1 << 20
 
 // writePayload rewrites the payload of the single entry of d, which is pinned.
 func (r *repairer) writePayload(d *damage, e *Entry) error {
@@ -38,16 +38,16 @@ func (r *repairer) writeFrames(d *damage, part []Entry, prevTerm uint64) error {
 		need += frameBytes(len(part[i].Data))
 	}
 	last := &part[len(part)-1]
-	whole := last.Index >= d.Last
+	isComplete := last.Index >= d.Last
 	s := d.seg
-	if s == nil || d.clean && d.end == 0 && !s.headless && s.length()+need > max(l.options.SegmentBytes, need+segmentHeaderBytes) {
+	if s == nil || d.endsCleanly && d.end == 0 && !s.headless && s.length()+need > max(l.options.SegmentBytes, need+segmentHeaderBytes) {
 		return r.writeSegments(d, part, prevTerm)
 	}
 	end := d.Place + need
 	if d.end != 0 {
 		// There is room for exactly the frames that were there.
 		left := int64(d.Last-min(d.Last, last.Index)) * frameHeaderBytes
-		if whole && end != d.end || !whole && end+left > d.end {
+		if isComplete && end != d.end || !isComplete && end+left > d.end {
 			return &ProofError{Damage: d.Damage, Reason: fmt.Sprintf("they need %d bytes, but the damaged range has %d", need, d.end-d.Place)}
 		}
 	}
@@ -60,15 +60,15 @@ func (r *repairer) writeFrames(d *damage, part []Entry, prevTerm uint64) error {
 	buf, place := []byte(nil), d.Place
 	for i := range part {
 		buf = appendFrame(buf, &part[i], s.id, place+int64(len(buf)), 0, commit)
-		if len(buf) >= repairBytes || i+1 == len(part) {
+		if len(buf) >= repairWriteBytes || i+1 == len(part) {
 			if err := r.overwrite(s, buf, place); err != nil {
 				return err
 			}
 			place, buf = place+int64(len(buf)), buf[:0]
 		}
 	}
-	s.reach(end)
-	if whole && d.end == 0 && l.segments[len(l.segments)-1] != s && s.length() > end {
+	s.growTo(end)
+	if isComplete && d.end == 0 && l.segments[len(l.segments)-1] != s && s.length() > end {
 		if err := s.handle.file.Truncate(end); err != nil {
 			return l.disk.fail("truncate", s.path, err)
 		}
@@ -89,7 +89,7 @@ func (r *repairer) overwrite(s *segment, b []byte, place int64) error {
 		return &NoSpaceError{Err: err}
 	}
 	if err != nil || n < len(b) {
-		return r.log.disk.fail("write", s.path, shortWrite(err))
+		return r.log.disk.fail("write", s.path, shortWriteError(err))
 	}
 	r.log.metrics.bytes.Add(float64(n))
 	return nil
@@ -101,7 +101,7 @@ func (r *repairer) writeHeader(s *segment, prevTerm uint64) error {
 		return err
 	}
 	s.setTermBefore(prevTerm)
-	s.reach(segmentHeaderBytes)
+	s.growTo(segmentHeaderBytes)
 	return nil
 }
 
@@ -120,7 +120,7 @@ func (r *repairer) noteRepaired(d *damage, last tail, place int64) {
 			c := *o
 			c.First, c.Place, c.Last = last.index+1, place, max(o.Last, last.index)
 			c.Before = Anchor{Index: last.index, Term: last.term, Known: true}
-			c.clean = d.clean && d.seg != nil
+			c.endsCleanly = d.endsCleanly && d.seg != nil
 			kept = append(kept, &c)
 		}
 	}
@@ -128,7 +128,7 @@ func (r *repairer) noteRepaired(d *damage, last tail, place int64) {
 		l.last = last
 	}
 	l.damage.set(kept)
-	l.shape++
+	l.generation++
 }
 
 // writeSegments writes the given entries into new segments that take the place of
@@ -145,10 +145,10 @@ func (r *repairer) writeSegments(d *damage, part []Entry, prevTerm uint64) error
 	}
 	if at < len(l.segments) {
 		high = l.segments[at].id
-	} else if r.openEnd.id > low {
+	} else if r.endAtOpen.id > low {
 		// Stay below the segment id in the durable end. A higher id would make recovery treat the durable end as
 		// outdated.
-		high = r.openEnd.id
+		high = r.endAtOpen.id
 	}
 	prev := tail{d.First - 1, prevTerm}
 	for len(part) > 0 {
@@ -198,7 +198,7 @@ func (r *repairer) moveDamage(first uint64, s *segment, place int64) {
 	for i, o := range runs {
 		if o.First == first {
 			c := *o
-			c.seg, c.clean, c.Path, c.Place, c.end = s, true, s.path, place, 0
+			c.seg, c.endsCleanly, c.Path, c.Place, c.end = s, true, s.path, place, 0
 			runs[i] = &c
 		}
 	}
@@ -233,7 +233,7 @@ func (r *repairer) createSegment(prev tail, id uint64, b []byte) (*segment, erro
 	}
 	n, err := f.WriteAt(b, 0)
 	if err == nil && n < len(b) {
-		err = shortWrite(nil)
+		err = shortWriteError(nil)
 	}
 	if err == nil {
 		err = f.Sync()

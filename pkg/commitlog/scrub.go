@@ -32,9 +32,9 @@ type scrubber struct {
 // storedSegment is a segment plus the state of the log that a survey of the segment needs.
 type storedSegment struct {
 	*segment
-	next  *segment // the one after it; nil: it is the last one
-	last  tail     // the log's newest entry
-	shape uint64   // Log.shape when the other fields were read
+	next       *segment // the one after it; nil: it is the last one
+	last       tail     // the log's newest entry
+	generation uint64   // Log.generation when the other fields were read
 }
 
 // lastIndex returns the index of the last entry in the segment.
@@ -45,11 +45,11 @@ func (s *storedSegment) lastIndex() uint64 {
 	return s.last.index
 }
 
-// stored returns the segment that contains the entry at index, and acquires its handle, which the caller drops. The
-// entry must be in the log, and the caller holds Log.mu.
-func (c *scrubber) stored(index uint64) storedSegment {
+// acquireStored returns the segment that contains the entry at index, and acquires its handle, which the caller drops.
+// The entry must be in the log, and the caller holds Log.mu.
+func (c *scrubber) acquireStored(index uint64) storedSegment {
 	l := c.log
-	s := storedSegment{segment: l.acquire(index), last: l.last, shape: l.shape}
+	s := storedSegment{segment: l.acquireSegment(index), last: l.last, generation: l.generation}
 	for _, next := range l.segments {
 		if next.first > index {
 			s.next = next
@@ -75,39 +75,39 @@ func (c *scrubber) examine(index uint64, err error) error {
 			l.mu.RUnlock()
 			return err
 		}
-		s := c.stored(index)
+		s := c.acquireStored(index)
 		l.mu.RUnlock()
 		found, serr := s.surveyStored(s.next, s.last, nil)
 		s.handle.drop()
 		if serr != nil {
 			return err // serr only means that the disk cannot be read or the log is closed
 		}
-		if c.note(&s, found) {
+		if c.recordDamage(&s, found) {
 			return err
 		}
 	}
 }
 
-// note replaces the known damage of s with the result of a survey, and tells the operator of new damage. It
+// recordDamage replaces the known damage of s with the result of a survey, and tells the operator of new damage. It
 // reports false, and changes nothing, if entries were cut or repaired since the survey began, because the result
 // may then be out of date. The caller holds no lock of the log.
-func (c *scrubber) note(s *storedSegment, found []*damage) bool {
+func (c *scrubber) recordDamage(s *storedSegment, found []*damage) bool {
 	l := c.log
 	l.mu.Lock()
-	if l.shape != s.shape {
+	if l.generation != s.generation {
 		l.mu.Unlock()
 		return false
 	}
 	fresh := l.damage.replace(s.first, s.lastIndex(), found, l.start.Index)
 	l.mu.Unlock()
 	for _, d := range fresh {
-		c.announce(d)
+		c.reportDamage(d)
 	}
 	return true
 }
 
-// announce logs the damage and calls Options.OnDamage. The caller holds no lock of the log.
-func (c *scrubber) announce(d *damage) {
+// reportDamage logs the damage and calls Options.OnDamage. The caller holds no lock of the log.
+func (c *scrubber) reportDamage(d *damage) {
 	c.log.logger.Error("entries are damaged", "first", d.First, "last", d.Last, "file", d.Path, "place", d.Place, "reason", d.Reason)
 	if c.log.options.OnDamage != nil {
 		c.log.options.OnDamage(d.Damage)
@@ -151,7 +151,7 @@ func (c *scrubber) scrub(ctx context.Context, from uint64, pace func(ctx context
 	if err := l.offsets.scrub(step); err != nil {
 		return err
 	}
-	if err := step(2 * smallBytes); err != nil {
+	if err := step(2 * smallFileBytes); err != nil {
 		return err
 	}
 	if err := l.repairs.restoreStart(); err != nil {
@@ -182,7 +182,7 @@ func (c *scrubber) scrubSegment(index uint64, step func(int64) error) (uint64, e
 			return 0, nil
 		}
 		index = max(index, l.segments[0].first)
-		s := c.stored(index)
+		s := c.acquireStored(index)
 		quarantined := l.damage.quarantined
 		l.mu.RUnlock()
 		if quarantined {
@@ -194,13 +194,13 @@ func (c *scrubber) scrubSegment(index uint64, step func(int64) error) (uint64, e
 		l.mu.Unlock()
 		found, err := s.surveyStored(s.next, s.last, step)
 		s.handle.drop()
-		if l.hasChanged(s.shape) {
+		if l.hasChanged(s.generation) {
 			continue // entries were cut or repaired meanwhile
 		}
 		if err != nil {
 			return 0, err
 		}
-		if !c.note(&s, found) {
+		if !c.recordDamage(&s, found) {
 			continue
 		}
 		return s.lastIndex() + 1, c.scrubHeader(s.segment)

@@ -15,13 +15,13 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// free is a pacing function for Scrub that never blocks.
-func free(context.Context, int64) error { return nil }
+// noPacing is a pacing function for Scrub that never blocks.
+func noPacing(context.Context, int64) error { return nil }
 
-// used creates a log of n entries with one record each. Its start has moved.
-func used(t *testing.T, fs *memfs.FS, n uint64) (*commitlog.Log, *model) {
+// newTrimmedLog creates a log of n entries with one record each. Its start has moved.
+func newTrimmedLog(t *testing.T, fs *memfs.FS, n uint64) (*commitlog.Log, *model) {
 	t.Helper()
-	l, err := commitlog.Open(small(fs))
+	l, err := commitlog.Open(smallOptions(fs))
 	require.NoError(t, err)
 	es := entries(1, n, 2, 60)
 	for i := 0; i < len(es); i += 3 {
@@ -33,9 +33,9 @@ func used(t *testing.T, fs *memfs.FS, n uint64) (*commitlog.Log, *model) {
 	return l, &model{start: commitlog.Start{Index: 4, Term: 2, Offset: 4}, entries: es[4:]}
 }
 
-// reads checks that the log returns every record as it was, or refuses it as damaged. It
+// checkRecords checks that the log returns every record as it was, or refuses it as damaged. It
 // returns how many it refuses.
-func (m *model) reads(l *commitlog.Log) (bad int, err error) {
+func (m *model) checkRecords(l *commitlog.Log) (bad int, err error) {
 	for i, e := range m.entries {
 		got, err := l.Read(m.start.Offset+uint64(i), 1)
 		var c *commitlog.CorruptError
@@ -45,19 +45,19 @@ func (m *model) reads(l *commitlog.Log) (bad int, err error) {
 		case err != nil:
 			return bad, fmt.Errorf("offset %d: %w", m.start.Offset+uint64(i), err)
 		case string(got[0].Records) != string(e.Data) || got[0].FirstOffset != m.start.Offset+uint64(i):
-			return bad, fmt.Errorf("offset %d is not what it was", m.start.Offset+uint64(i))
+			return bad, fmt.Errorf("offset %d differs from the model", m.start.Offset+uint64(i))
 		}
 	}
 	return bad, nil
 }
 
-// I12: the scrub finds every flipped bit in every file of a log in use. It rewrites the data that the log can restore by
-// itself, and reports all other damage. After the repair, neither a second pass nor Open finds damage.
+// I12: the scrub finds every flipped bit in every file of a log in use. It rewrites the data that the log can restore
+// by itself, and reports all other damage. After the repair, neither a second pass nor Open finds damage.
 func TestScrubFindsEveryFlippedBit(t *testing.T) {
 	mem := memfs.New()
-	l, m := used(t, mem, 30)
+	l, m := newTrimmedLog(t, mem, 30)
 	require.NoError(t, l.Close())
-	l, err := commitlog.Open(small(mem)) // Open removes the files below the start
+	l, err := commitlog.Open(smallOptions(mem)) // Open removes the files below the start
 	require.NoError(t, err)
 	require.NoError(t, l.Close())
 	names, err := mem.List(dir)
@@ -65,7 +65,7 @@ func TestScrubFindsEveryFlippedBit(t *testing.T) {
 	rng := rand.New(rand.NewPCG(7, 7))
 	found := map[string]int{}
 	for _, name := range names {
-		b := get(t, mem, dir+"/"+name)
+		b := readFile(t, mem, dir+"/"+name)
 		end := len(strings.TrimRight(string(b), "\x00"))
 		kind := name[strings.LastIndex(name, ".")+1:]
 		for place := 0; place < end; place++ {
@@ -83,26 +83,26 @@ func TestScrubFindsEveryFlippedBit(t *testing.T) {
 			}
 			what := fmt.Sprintf("%s at %d", name, place)
 			fs := mem.Kill()
-			var told []commitlog.Damage
+			var reported []commitlog.Damage
 			var offsets []commitlog.OffsetDamage
-			o := small(fs)
-			o.OnDamage = func(d commitlog.Damage) { told = append(told, d) }
+			o := smallOptions(fs)
+			o.OnDamage = func(d commitlog.Damage) { reported = append(reported, d) }
 			o.OnOffsetDamage = func(d commitlog.OffsetDamage) { offsets = append(offsets, d) }
 			l, err := commitlog.Open(o)
 			require.NoError(t, err, what)
 			require.NoError(t, fs.Corrupt(dir+"/"+name, int64(place), 1<<rng.IntN(8)))
-			require.NoError(t, l.Scrub(t.Context(), 0, free), what)
-			require.NoError(t, l.Scrub(t.Context(), 0, free), what) // reports no damage twice
-			if len(told) > 0 {
+			require.NoError(t, l.Scrub(t.Context(), 0, noPacing), what)
+			require.NoError(t, l.Scrub(t.Context(), 0, noPacing), what) // reports no damage twice
+			if len(reported) > 0 {
 				found["entries"]++
-				require.Len(t, told, 1, what)
-				require.Equal(t, told, l.Damage(), what)
-				bad, err := m.serves(l)
+				require.Len(t, reported, 1, what)
+				require.Equal(t, reported, l.Damage(), what)
+				bad, err := m.checkEntries(l)
 				require.NoError(t, err, what)
-				require.LessOrEqual(t, uint64(bad), told[0].Entries(), what)
-				_, err = m.reads(l)
+				require.LessOrEqual(t, uint64(bad), reported[0].Entries(), what)
+				_, err = m.checkRecords(l)
 				require.NoError(t, err, what)
-				require.NoError(t, l.Append([]commitlog.Entry{entry(31, 2, 60, 0)}), "%s: the log goes on", what)
+				require.NoError(t, l.Append([]commitlog.Entry{entry(31, 2, 60, 0)}), "%s: the log still accepts entries", what)
 				require.NoError(t, m.repairLog(l, 0), what)
 				_, err = l.Entry(31)
 				require.NoError(t, err, what)
@@ -121,22 +121,22 @@ func TestScrubFindsEveryFlippedBit(t *testing.T) {
 			}
 			require.Empty(t, l.DamagedOffsets(), what)
 			require.Empty(t, l.Damage(), what)
-			bad, err := m.reads(l)
+			bad, err := m.checkRecords(l)
 			require.NoError(t, err, what)
 			require.Zero(t, bad, what)
-			n := len(told) + len(offsets)
-			require.NoError(t, l.Scrub(t.Context(), 0, free), what)
-			require.Equal(t, n, len(told)+len(offsets), what)
+			n := len(reported) + len(offsets)
+			require.NoError(t, l.Scrub(t.Context(), 0, noPacing), what)
+			require.Equal(t, n, len(reported)+len(offsets), what)
 			require.NoError(t, l.Close(), what)
 			if n == 0 {
 				found[kind]++ // the scrub has rewritten the damaged data
-				now := get(t, fs, dir+"/"+name)
+				now := readFile(t, fs, dir+"/"+name)
 				require.True(t, string(b[:end]) == string(now[:end]), what)
 			}
-			l, err = commitlog.Open(small(fs))
+			l, err = commitlog.Open(smallOptions(fs))
 			require.NoError(t, err, what)
 			require.Equal(t, uint64(30), l.Visible(), what)
-			bad, err = m.serves(l)
+			bad, err = m.checkEntries(l)
 			require.NoError(t, err, what)
 			require.Zero(t, bad, what)
 			require.NoError(t, l.Close(), what)
@@ -150,14 +150,14 @@ func TestScrubFindsEveryFlippedBit(t *testing.T) {
 
 // The scrub keeps its pace, ends with its context, and runs beside writers, cuts, retention
 // and a reset.
-func TestScrubBesideEverything(t *testing.T) {
-	l, _ := used(t, memfs.New(), 60)
+func TestScrubDuringAppendsTruncationsAndResets(t *testing.T) {
+	l, _ := newTrimmedLog(t, memfs.New(), 60)
 	ctx, cancel := context.WithCancelCause(t.Context())
 	var wg sync.WaitGroup
 	passes := make(chan struct{}, 1)
 	wg.Go(func() {
 		for {
-			err := l.Scrub(ctx, 0, free)
+			err := l.Scrub(ctx, 0, noPacing)
 			if err != nil {
 				require.Error(t, context.Cause(ctx))
 				require.ErrorIs(t, err, context.Cause(ctx))
@@ -204,32 +204,32 @@ func TestScrubBesideEverything(t *testing.T) {
 	stop := errors.New("stop")
 	require.ErrorIs(t, l.Scrub(t.Context(), 0, func(context.Context, int64) error { return stop }), stop)
 	require.NoError(t, l.Close())
-	require.ErrorIs(t, l.Scrub(t.Context(), 0, free), commitlog.ErrClosed)
+	require.ErrorIs(t, l.Scrub(t.Context(), 0, noPacing), commitlog.ErrClosed)
 }
 
 // A pass that begins with an entry reads the log from there on. If the log has no such entry,
 // the pass begins at the start.
-func TestScrubGoesOn(t *testing.T) {
-	l, err := commitlog.Open(small(memfs.New()))
+func TestScrubResumesAtAnIndex(t *testing.T) {
+	l, err := commitlog.Open(smallOptions(memfs.New()))
 	require.NoError(t, err)
 	require.NoError(t, l.Append(entries(1, 100, 1, 60)))
-	reads := func(from uint64) (total int64) {
+	bytesRead := func(from uint64) (total int64) {
 		require.NoError(t, l.Scrub(t.Context(), from, func(_ context.Context, n int64) error { total += n; return nil }))
 		return total
 	}
-	all := reads(0)
-	require.InDelta(t, all/4, reads(75), float64(all)/8)
-	require.Equal(t, all, reads(1))
-	require.Equal(t, all, reads(101))
+	all := bytesRead(0)
+	require.InDelta(t, all/4, bytesRead(75), float64(all)/8)
+	require.Equal(t, all, bytesRead(1))
+	require.Equal(t, all, bytesRead(101))
 	require.NoError(t, l.Close())
 }
 
 // Rewind notices damage that a sealed file got since Open, in whichever record it is. The
 // caller has to restore an older checkpoint.
-func TestRewindIntoARottenFile(t *testing.T) {
+func TestRewindIntoADamagedFile(t *testing.T) {
 	for rec := range 4 {
 		mem := memfs.New()
-		o := small(mem) // four batches per offset file
+		o := smallOptions(mem) // four batches per offset file
 		l, err := commitlog.Open(o)
 		require.NoError(t, err)
 		es := entries(1, 20, 1, 60)
@@ -247,23 +247,23 @@ func TestRewindIntoARottenFile(t *testing.T) {
 			require.Equal(t, uint64(8+rec), gap.Want)
 			require.Equal(t, gap.Want, l.Visible())
 		default:
-			require.NoError(t, err, "it is cut off")
+			require.NoError(t, err, "Rewind drops the damaged record")
 		}
 		require.NoError(t, l.Close())
 	}
 }
 
 // If a repair ends while the scrub reads the segment, the scrub does not list the damage again.
-func TestScrubWhileItsFindIsRepaired(t *testing.T) {
+func TestScrubIgnoresDamageRepairedMeanwhile(t *testing.T) {
 	mem := memfs.New()
-	o := small(mem)
+	o := smallOptions(mem)
 	o.SegmentBytes = 1 << 20
 	l, err := commitlog.Open(o)
 	require.NoError(t, err)
 	m := &model{entries: entries(1, 8, 1, 40<<10)}
 	require.NoError(t, l.Append(m.entries))
 	require.NoError(t, mem.Corrupt(dir+"/"+segments(t, mem)[0], 64+100, 1))
-	require.NoError(t, l.Scrub(t.Context(), 0, free))
+	require.NoError(t, l.Scrub(t.Context(), 0, noPacing))
 	require.Len(t, l.Damage(), 1)
 	reads := 0
 	require.NoError(t, l.Scrub(t.Context(), 0, func(context.Context, int64) error {
@@ -278,32 +278,32 @@ func TestScrubWhileItsFindIsRepaired(t *testing.T) {
 
 // There are two copies of the start record. Any byte of one may be flipped, and either file
 // may be missing.
-func TestStartRecordIsThereTwice(t *testing.T) {
+func TestStartRecordIsRestoredFromEitherCopy(t *testing.T) {
 	mem := memfs.New()
-	l, m := used(t, mem, 30)
+	l, m := newTrimmedLog(t, mem, 30)
 	require.NoError(t, l.Close())
 	for _, name := range []string{"start", "start.copy"} {
-		was := get(t, mem, dir+"/"+name)
-		for place := range len(was) + 1 {
+		original := readFile(t, mem, dir+"/"+name)
+		for place := range len(original) + 1 {
 			fs := mem.Kill()
-			if place == len(was) {
+			if place == len(original) {
 				require.NoError(t, fs.Remove(dir+"/"+name))
 			} else {
 				require.NoError(t, fs.Corrupt(dir+"/"+name, int64(place), 1<<(place%8)))
 			}
-			l, err := commitlog.Open(small(fs))
+			l, err := commitlog.Open(smallOptions(fs))
 			require.NoError(t, err, "%s at %d", name, place)
 			require.Equal(t, m.start, l.Start())
 			require.NoError(t, l.Close())
-			if place < 52 || place == len(was) {
-				require.True(t, string(was) == string(get(t, fs, dir+"/"+name)), "%s at %d: written again", name, place)
+			if place < 52 || place == len(original) {
+				require.True(t, string(original) == string(readFile(t, fs, dir+"/"+name)), "%s at %d: Open rewrites the file", name, place)
 			}
 		}
 	}
 	fs := mem.Kill()
 	require.NoError(t, fs.Corrupt(dir+"/start", 9, 1))
 	require.NoError(t, fs.Corrupt(dir+"/start.copy", 9, 1))
-	_, err := commitlog.Open(small(fs))
+	_, err := commitlog.Open(smallOptions(fs))
 	var corrupt *commitlog.CorruptError
 	require.ErrorAs(t, err, &corrupt)
 }

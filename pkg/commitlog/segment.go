@@ -33,20 +33,20 @@ const (
 	segmentHeaderBytes = 64
 	segmentSuffix      = ".seg"
 	freeSuffix         = ".free"
-	// pointEvery is how far apart the remembered places of a segment are. A lookup by index
+	// pointSpacing is how far apart the remembered places of a segment are. A lookup by index
 	// scans no more than that.
-	pointEvery = 64 << 10
+	pointSpacing = 64 << 10
 )
 
 // segment is an open segment file.
 type segment struct {
-	name      string
-	path      string
-	id        uint64
-	first     uint64 // index of its first frame
-	prevIndex uint64
-	handle    *handle
-	trust     bool // a deliberate bug for tests: payloads are not verified
+	name       string
+	path       string
+	id         uint64
+	first      uint64 // index of its first frame
+	prevIndex  uint64
+	handle     *handle
+	skipVerify bool // a deliberate bug for tests: payloads are not verified
 
 	// mu guards the fields below, which change during concurrent reads. It is never held across I/O, and
 	// no lock is taken under it. A call that changes the segment holds Log.writing, too, and
@@ -56,7 +56,7 @@ type segment struct {
 	headless bool    // the header is damaged: prevTerm is not known
 	end      int64   // place after the last frame; 0: not known yet
 	size     int64   // of the file
-	points   []point // ascending; known frames, about one every pointEvery bytes
+	points   []point // ascending; known frames, about one every pointSpacing bytes
 	hint     point   // the frame after the one read last
 }
 
@@ -171,21 +171,21 @@ func (s *segment) extend(end int64, points []point) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, p := range points {
-		s.note(p)
+		s.addPoint(p)
 	}
 	s.end = end
 }
 
-// note remembers p if it is far enough after the last remembered place; mu is held.
-func (s *segment) note(p point) {
-	if n := len(s.points); n > 0 && p.place < s.points[n-1].place+pointEvery {
+// addPoint remembers p if it is far enough after the last remembered place; mu is held.
+func (s *segment) addPoint(p point) {
+	if n := len(s.points); n > 0 && p.place < s.points[n-1].place+pointSpacing {
 		return
 	}
 	s.points = append(s.points, p)
 }
 
-// reach notes that the frames reach at least up to place.
-func (s *segment) reach(place int64) {
+// growTo notes that the frames reach at least up to place.
+func (s *segment) growTo(place int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.size = max(s.size, place)
@@ -245,7 +245,7 @@ func (s *segment) remember(found []point, next point) {
 	}
 	for _, p := range found {
 		if n := len(s.points); n == 0 || p.index > s.points[n-1].index {
-			s.note(p)
+			s.addPoint(p)
 		}
 	}
 	s.hint = next

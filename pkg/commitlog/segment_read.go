@@ -15,28 +15,28 @@ func (s *segment) entry(index uint64) (Entry, error) {
 	}
 	b := make([]byte, h.bytes())
 	if err := readFull(s.handle.file, b, p.place); errors.Is(err, io.EOF) {
-		return Entry{}, s.corrupt(p, "the file is too short")
+		return Entry{}, s.corruptError(p, "the file is too short")
 	} else if err != nil {
 		return Entry{}, fmt.Errorf("read %s at %d: %w", s.path, p.place, err)
 	}
-	return s.verified(b, p)
+	return s.decodeEntry(b, p)
 }
 
-// verified returns the entry in b, which begins with the whole frame expected at p.
-func (s *segment) verified(b []byte, p point) (Entry, error) {
+// decodeEntry returns the entry in b, which begins with the whole frame expected at p.
+func (s *segment) decodeEntry(b []byte, p point) (Entry, error) {
 	h, ok := decodeHeader(b, s.id, p.place)
 	switch {
 	case !ok:
-		return Entry{}, s.corrupt(p, "frame header checksum")
+		return Entry{}, s.corruptError(p, "frame header checksum")
 	case h.index != p.index:
-		return Entry{}, s.corrupt(p, fmt.Sprintf("frame of entry %d in its place", h.index))
-	case !h.hasValidPayload(b) && !s.trust:
-		return Entry{}, s.corrupt(p, "payload checksum")
+		return Entry{}, s.corruptError(p, fmt.Sprintf("frame of entry %d in its place", h.index))
+	case !h.hasValidPayload(b) && !s.skipVerify:
+		return Entry{}, s.corruptError(p, "payload checksum")
 	}
 	return h.entry(b), nil
 }
 
-func (s *segment) corrupt(p point, reason string) error {
+func (s *segment) corruptError(p point, reason string) error {
 	return &CorruptError{Path: s.path, Place: p.place, Index: p.index, Reason: reason}
 }
 
@@ -50,7 +50,7 @@ func (s *segment) find(index uint64) (point, frameHeader, error) {
 	w := newWindow(s, end)
 	defer w.free()
 	var passed []point
-	step := p.place
+	lastPoint := p.place
 	for {
 		h, ok, err := w.header(s.id, p.place)
 		if err != nil {
@@ -65,7 +65,7 @@ func (s *segment) find(index uint64) (point, frameHeader, error) {
 			}
 			if !ok || h.index > index || h.index <= damaged.index {
 				damaged.index = index
-				return damaged, h, s.corrupt(damaged, "frame header checksum")
+				return damaged, h, s.corruptError(damaged, "frame header checksum")
 			}
 			p.index = h.index
 		}
@@ -74,8 +74,8 @@ func (s *segment) find(index uint64) (point, frameHeader, error) {
 			return p, h, nil
 		}
 		p = point{p.index + 1, p.place + h.bytes()}
-		if p.place >= step+pointEvery {
-			passed, step = append(passed, p), p.place
+		if p.place >= lastPoint+pointSpacing {
+			passed, lastPoint = append(passed, p), p.place
 		}
 	}
 }

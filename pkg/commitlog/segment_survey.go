@@ -2,14 +2,14 @@ package commitlog
 
 import "fmt"
 
-// surveyResult is what a survey of one segment found.
+// surveyResult is the result of segment.survey.
 type surveyResult struct {
-	damage []*damage
-	last   tail   // of the last frame whose header verifies
-	next   point  // after it
-	commit uint64 // highest in any frame
-	headed bool   // the term before the first frame is known
-	tail   string // why no frame is at next, although the file goes on there; "": a clean end
+	damage      []*damage
+	last        tail   // of the last frame whose header verifies
+	next        point  // where the frame after that one is, or would be
+	commit      uint64 // highest in any frame
+	hasPrevTerm bool   // the term before the first frame is known
+	tail        string // why no frame is at next, although the file goes on there; "": a clean end
 }
 
 // survey verifies every frame of s, header and payload, up to the entry limit and the place end, and
@@ -21,7 +21,7 @@ func (s *segment) survey(limit uint64, end int64, pace func(bytes int64) error) 
 	defer w.free()
 	w.pace = pace
 	prevTerm, known := s.termBefore()
-	v = surveyResult{last: tail{s.prevIndex, prevTerm}, next: point{s.first, segmentHeaderBytes}, headed: known}
+	v = surveyResult{last: tail{s.prevIndex, prevTerm}, next: point{s.first, segmentHeaderBytes}, hasPrevTerm: known}
 	add := func(d *damage) {
 		d.seg, d.Path, d.Place = s, s.path, v.next.place
 		d.Before = Anchor{Index: v.last.index, Term: v.last.term, Known: known}
@@ -70,11 +70,11 @@ func (s *segment) surveySealed(next *segment, pace func(bytes int64) error) ([]*
 	}
 	after := next.anchorBefore()
 	if v.next.index <= next.prevIndex {
-		r := v.rest(s, next.prevIndex, after, 0)
-		r.clean = r.clean && v.next.place == s.length()
+		r := v.remainingDamage(s, next.prevIndex, after, 0)
+		r.endsCleanly = r.endsCleanly && v.next.place == s.length()
 		v.damage = append(v.damage, r)
 	} else if after.Known && after.Index == next.prevIndex && v.last.term != after.Term {
-		return nil, next.corrupt(point{next.first, 0}, "does not follow the segment before it")
+		return nil, next.corruptError(point{next.first, 0}, "does not follow the segment before it")
 	}
 	return v.damage, nil
 }
@@ -90,23 +90,23 @@ func (s *segment) surveyStored(next *segment, last tail, pace func(bytes int64) 
 		return nil, err
 	}
 	if v.next.index <= last.index {
-		r := v.rest(s, last.index, Anchor{Index: last.index, Term: last.term, Known: last.term != 0}, s.frameEnd())
-		r.clean = false
+		r := v.remainingDamage(s, last.index, Anchor{Index: last.index, Term: last.term, Known: last.term != 0}, s.frameEnd())
+		r.endsCleanly = false
 		v.damage = append(v.damage, r)
 	}
 	return v.damage, nil
 }
 
-// rest returns the damaged run that begins after the survey's last good frame. last is the index of the run's final
-// entry, and end is the place where that entry's frame ends (0: unknown).
-func (v *surveyResult) rest(s *segment, last uint64, after Anchor, end int64) *damage {
+// remainingDamage returns the damaged run that begins after the survey's last good frame. last is the index of the
+// run's final entry, and end is the place where that entry's frame ends (0: unknown).
+func (v *surveyResult) remainingDamage(s *segment, last uint64, after Anchor, end int64) *damage {
 	reason := v.tail
 	clean := reason == ""
 	if clean {
 		reason = "frames are missing"
 	}
-	known := v.headed || v.last.index != s.prevIndex
-	return &damage{seg: s, end: end, clean: clean, Damage: Damage{
+	known := v.hasPrevTerm || v.last.index != s.prevIndex
+	return &damage{seg: s, end: end, endsCleanly: clean, Damage: Damage{
 		First: v.next.index, Last: last, After: after,
 		Before: Anchor{Index: v.last.index, Term: v.last.term, Known: known},
 		Path:   s.path, Place: v.next.place, Reason: reason,

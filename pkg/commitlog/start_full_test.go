@@ -27,7 +27,7 @@ func TestNoRoomForTheCopyOfTheStart(t *testing.T) {
 				var on faultfs.Switch
 				var fatal []error
 				mem := memfs.New()
-				l := faulty(t, faultfs.Wrap(mem, faultfs.When(faultfs.All(on.On, faultfs.Is(faultfs.Create), faultfs.Name(file)), faultfs.Fail(syscall.ENOSPC))), &fatal)
+				l := openFaulty(t, faultfs.Wrap(mem, faultfs.When(faultfs.All(on.On, faultfs.Is(faultfs.Create), faultfs.Name(file)), faultfs.Fail(syscall.ENOSPC))), &fatal)
 				want := entries(1, 30, 1, 60)
 				require.NoError(t, l.Append(want))
 				require.NoError(t, l.SetStart(commitlog.Start{Index: 3, Term: 1, Offset: 3}))
@@ -35,7 +35,7 @@ func TestNoRoomForTheCopyOfTheStart(t *testing.T) {
 				err := move(l)
 				moved := file == "start.copy.tmp"
 				if moved {
-					require.NoError(t, err, "it is durable: a copy that is missing delays nothing")
+					require.NoError(t, err, "the start record is durable, so the call succeeds without the copy")
 				} else {
 					var full *commitlog.NoSpaceError
 					require.ErrorAs(t, err, &full)
@@ -49,12 +49,12 @@ func TestNoRoomForTheCopyOfTheStart(t *testing.T) {
 					requireEntries(t, l, want[first-1:])
 				}
 				check(l)
-				check(open(t, small(mem.Kill())))
+				check(open(t, smallOptions(mem.Kill())))
 				// If the start record is damaged and has no copy, Open refuses. It never
 				// takes an older record in its place.
-				rotten := mem.Kill()
-				require.NoError(t, rotten.Corrupt(dir+"/start", 20, 1))
-				if o, err := commitlog.Open(small(rotten)); err == nil {
+				corrupted := mem.Kill()
+				require.NoError(t, corrupted.Corrupt(dir+"/start", 20, 1))
+				if o, err := commitlog.Open(smallOptions(corrupted)); err == nil {
 					check(o)
 					require.NoError(t, o.Close())
 				} else {
@@ -62,7 +62,7 @@ func TestNoRoomForTheCopyOfTheStart(t *testing.T) {
 				}
 				// The next Open that finds room writes the copy.
 				again := mem.Kill()
-				require.NoError(t, open(t, small(again)).Close())
+				require.NoError(t, open(t, smallOptions(again)).Close())
 				a, err := vfs.ReadFile(again, dir+"/start")
 				require.NoError(t, err)
 				b, err := vfs.ReadFile(again, dir+"/start.copy")
@@ -84,15 +84,15 @@ func TestAResetThatIsHalfDoneIsFatal(t *testing.T) {
 	}
 	var full faultfs.Switch
 	var fatal []error
-	l := faulty(t, faultfs.Wrap(mem, faultfs.When(faultfs.All(full.On, faultfs.Is(faultfs.SyncDir), started), faultfs.Fail(syscall.ENOSPC))), &fatal)
+	l := openFaulty(t, faultfs.Wrap(mem, faultfs.When(faultfs.All(full.On, faultfs.Is(faultfs.SyncDir), started), faultfs.Fail(syscall.ENOSPC))), &fatal)
 	require.NoError(t, l.Append(entries(1, 30, 1, 60)))
 	full.Set(true)
-	var is *commitlog.FatalError
-	require.ErrorAs(t, l.Reset(commitlog.Start{Index: 35, Term: 1, Offset: 35}), &is)
+	var failed *commitlog.FatalError
+	require.ErrorAs(t, l.Reset(commitlog.Start{Index: 35, Term: 1, Offset: 35}), &failed)
 	require.Len(t, fatal, 1)
 	full.Set(false)
-	require.ErrorAs(t, l.Append(entries(31, 40, 1, 60)), &is)
-	require.Equal(t, uint64(35), open(t, small(mem.Kill())).Last())
+	require.ErrorAs(t, l.Append(entries(31, 40, 1, 60)), &failed)
+	require.Equal(t, uint64(35), open(t, smallOptions(mem.Kill())).Last())
 }
 
 // A refused reset leaves the durable end as it was. An entry that is damaged afterwards
@@ -104,35 +104,35 @@ func TestARefusedResetKeepsTheDurableEnd(t *testing.T) {
 			var full faultfs.Switch
 			var fatal []error
 			disk := faultfs.Wrap(mem, faultfs.When(faultfs.All(full.On, faultfs.Is(faultfs.Create), faultfs.Name("start*")), faultfs.Fail(syscall.ENOSPC)))
-			l := faulty(t, disk, &fatal)
+			l := openFaulty(t, disk, &fatal)
 			for _, e := range entries(1, 5, 1, 60) {
 				require.NoError(t, l.Append([]commitlog.Entry{e}))
 			}
 			if reopened { // Open reads the durable end from the file
 				require.NoError(t, l.Close())
-				l = faulty(t, disk, &fatal)
+				l = openFaulty(t, disk, &fatal)
 			}
 			full.Set(true)
-			var is *commitlog.NoSpaceError
-			require.ErrorAs(t, l.Reset(commitlog.Start{Index: 35, Term: 1, Offset: 35}), &is)
+			var noSpace *commitlog.NoSpaceError
+			require.ErrorAs(t, l.Reset(commitlog.Start{Index: 35, Term: 1, Offset: 35}), &noSpace)
 			require.Equal(t, uint64(5), l.Last())
 
-			rotten := crash(mem)
-			names, err := rotten.List(dir)
+			corrupted := crash(mem)
+			names, err := corrupted.List(dir)
 			require.NoError(t, err)
 			hit := 0
 			for _, n := range names {
 				if !strings.HasSuffix(n, ".seg") {
 					continue
 				}
-				b, err := vfs.ReadFile(rotten, dir+"/"+n)
+				b, err := vfs.ReadFile(corrupted, dir+"/"+n)
 				require.NoError(t, err)
 				last := len(bytes.TrimRight(b, "\x00")) - 1
-				require.NoError(t, rotten.Corrupt(dir+"/"+n, int64(last), 1))
+				require.NoError(t, corrupted.Corrupt(dir+"/"+n, int64(last), 1))
 				hit++
 			}
 			require.Equal(t, 1, hit)
-			_, err = commitlog.Open(small(rotten))
+			_, err = commitlog.Open(smallOptions(corrupted))
 			var corrupt *commitlog.CorruptError
 			require.ErrorAs(t, err, &corrupt)
 			require.Equal(t, uint64(5), corrupt.Index)

@@ -24,7 +24,7 @@ const (
 	startFile  = "start"
 	startCopy  = "start.copy"
 
-	smallBytes = 64 // size of start, start.copy and durable-end
+	smallFileBytes = 64 // size of start, start.copy and durable-end
 )
 
 type startRecord struct {
@@ -51,16 +51,16 @@ func (f startFiles) read() (startRecord, error) {
 	if err != nil {
 		return r, err
 	}
-	second, copied, err := f.readFile(startCopy)
+	fromCopy, copyState, err := f.readFile(startCopy)
 	switch {
 	case err != nil:
 		return r, err
-	case state != startGood && copied == startGood:
-		f.disk.logger.Warn("start record restored from its copy", "index", second.Index)
-		return second, f.ignoreFull(f.write(second))
-	case state == startDamaged || copied == startDamaged && state == startAbsent:
+	case state != startGood && copyState == startGood:
+		f.disk.logger.Warn("start record restored from its copy", "index", fromCopy.Index)
+		return fromCopy, f.ignoreFull(f.write(fromCopy))
+	case state == startDamaged || copyState == startDamaged && state == startAbsent:
 		return r, &CorruptError{Path: f.disk.path(startFile), Reason: "start record"}
-	case state == startGood && (copied != startGood || second != r):
+	case state == startGood && (copyState != startGood || fromCopy != r):
 		return r, f.writeCopy(r)
 	}
 	return r, nil
@@ -110,7 +110,7 @@ func (f startFiles) writeCopy(r startRecord) error {
 }
 
 func (f startFiles) writeFile(name string, r startRecord) error {
-	var b [smallBytes]byte
+	var b [smallFileBytes]byte
 	encodeSmall(b[:], startMagic, [5]uint64{r.Index, r.Term, r.Offset, r.floor})
 	if err := vfs.WriteFileAtomic(f.disk.fs, f.disk.path(name), b[:]); err != nil {
 		return f.disk.failUnlessFull("write", f.disk.path(name), err)
@@ -118,7 +118,7 @@ func (f startFiles) writeFile(name string, r startRecord) error {
 	return nil
 }
 
-// ignoreFull returns err unless it reports a full disk. One copy of the start record is enough to go on with.
+// ignoreFull returns err unless it reports a full disk. One copy of the start record is enough to continue.
 func (f startFiles) ignoreFull(err error) error {
 	var full *NoSpaceError
 	if !errors.As(err, &full) {
@@ -128,9 +128,9 @@ func (f startFiles) ignoreFull(err error) error {
 	return nil
 }
 
-// encodeSmall encodes the record of a small file into the first smallBytes of b.
+// encodeSmall encodes the record of a small file into the first smallFileBytes of b.
 func encodeSmall(b []byte, magic string, f [5]uint64) {
-	clear(b[:smallBytes])
+	clear(b[:smallFileBytes])
 	copy(b, magic)
 	for i, v := range f {
 		binary.LittleEndian.PutUint64(b[8+8*i:], v)
@@ -140,7 +140,7 @@ func encodeSmall(b []byte, magic string, f [5]uint64) {
 
 // decodeSmall is the inverse of encodeSmall. ok is false if b does not verify.
 func decodeSmall(b []byte, magic string) (f [5]uint64, ok bool) {
-	if len(b) < smallBytes || string(b[:8]) != magic || crc(b[:48]) != binary.LittleEndian.Uint32(b[48:]) {
+	if len(b) < smallFileBytes || string(b[:8]) != magic || crc(b[:48]) != binary.LittleEndian.Uint32(b[48:]) {
 		return f, false
 	}
 	for i := range f {

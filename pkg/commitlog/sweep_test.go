@@ -41,7 +41,7 @@ func offsetFiles(t *testing.T, fs vfs.FS) (names []string) {
 // segment, the oldest.
 func TestSweepRemovesOneSegmentAtATime(t *testing.T) {
 	fs := memfs.New()
-	l := open(t, small(fs))
+	l := open(t, smallOptions(fs))
 	es := entries(1, 60, 1, 100)
 	require.NoError(t, l.Append(es))
 	require.NoError(t, l.Publish(batches(es, 0, 2)))
@@ -56,7 +56,7 @@ func TestSweepRemovesOneSegmentAtATime(t *testing.T) {
 		more, err := l.Sweep()
 		require.NoError(t, err)
 		if now := segments(t, fs); len(now) < len(left) {
-			require.Equal(t, left[1:], now, "the oldest, and only that")
+			require.Equal(t, left[1:], now, "Sweep removes only the oldest segment")
 			left = now
 		}
 		if !more {
@@ -76,7 +76,7 @@ func TestSweepRemovesOneSegmentAtATime(t *testing.T) {
 // The next process removes the files that this one has not swept.
 func TestOpenRemovesUnsweptSegments(t *testing.T) {
 	fs := memfs.New()
-	l := open(t, small(fs))
+	l := open(t, smallOptions(fs))
 	es := entries(1, 60, 1, 100)
 	require.NoError(t, l.Append(es))
 	require.NoError(t, l.SetStart(commitlog.Start{Index: 50, Term: 1, Offset: 100}))
@@ -85,7 +85,7 @@ func TestOpenRemovesUnsweptSegments(t *testing.T) {
 	require.True(t, more)
 	keep := l.Stats().Segments
 	require.NoError(t, l.Close())
-	l = open(t, small(fs))
+	l = open(t, smallOptions(fs))
 	require.Len(t, segments(t, fs), keep)
 	requireEntries(t, l, es[50:])
 	require.NoError(t, l.Close())
@@ -98,14 +98,14 @@ func TestReadersOutliveTheirFiles(t *testing.T) {
 	fs := memfs.New()
 	var l *commitlog.Log
 	es := entries(1, 60, 1, 100)
-	armed, met := false, false
+	armed, fired := false, false
 	// The start moves, and all files below it are removed, after the reader has found its
 	// segment and before it reads from it.
-	o := small(nil)
+	o := smallOptions(nil)
 	o.CacheBytes = 1
 	o.FS = faultfs.Wrap(fs, faultfs.When(faultfs.All(faultfs.Is(faultfs.Read), faultfs.Not(faultfs.Name("*.off"))), func(faultfs.Op) (int, error) {
 		if armed {
-			armed, met = false, true
+			armed, fired = false, true
 			require.NoError(t, l.SetStart(commitlog.Start{Index: 50, Term: 1, Offset: 100}))
 			sweepAll(t, l)
 		}
@@ -116,19 +116,19 @@ func TestReadersOutliveTheirFiles(t *testing.T) {
 	require.NoError(t, l.Publish(batches(es, 0, 2)))
 	armed = true
 	got, err := l.Read(6, 1)
-	require.True(t, met)
+	require.True(t, fired)
 	require.NoError(t, err)
 	require.Equal(t, es[3].Data, got[0].Records)
-	var outOf *commitlog.OutOfRangeError
+	var outOfRange *commitlog.OutOfRangeError
 	_, err = l.Read(8, 1)
-	require.ErrorAs(t, err, &outOf)
-	require.Equal(t, commitlog.OutOfRangeError{Offset: 8, Lowest: 100, Next: 120}, *outOf)
+	require.ErrorAs(t, err, &outOfRange)
+	require.Equal(t, commitlog.OutOfRangeError{Offset: 8, Lowest: 100, Next: 120}, *outOfRange)
 }
 
 // After a failed removal the log fails, since the state on disk is unknown.
 func TestFailedSweepIsFatal(t *testing.T) {
 	fs := faultfs.Wrap(memfs.New(), faultfs.When(faultfs.All(faultfs.Is(faultfs.Remove), faultfs.Name("*.seg")), faultfs.Fail(syscall.EIO)))
-	l := open(t, small(fs))
+	l := open(t, smallOptions(fs))
 	require.NoError(t, l.Append(entries(1, 60, 1, 100)))
 	require.NoError(t, l.SetStart(commitlog.Start{Index: 50, Term: 1, Offset: 50}))
 	var fatal *commitlog.FatalError
@@ -145,7 +145,7 @@ func TestOffsetWithin(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 30 {
 		fs := memfs.New()
-		l := open(t, small(fs))
+		l := open(t, smallOptions(fs))
 		require.Zero(t, l.OffsetWithin(1))
 		index := map[uint64]uint64{} // entry → its first offset
 		entry := map[uint64]uint64{} // first offset → the entry with the record
@@ -189,13 +189,13 @@ func TestOffsetWithin(t *testing.T) {
 				want = max(want, index[first[k]])
 			}
 			require.Equal(t, want, l.OffsetWithin(limit), "within %d", limit)
-			going := int64(0)
+			freed := int64(0)
 			for i := range size[1:] {
 				if e, ok := entry[want]; !ok || first[i+1] <= e {
-					going += size[i]
+					freed += size[i]
 				}
 			}
-			require.Equal(t, going, l.BytesBelow(want), "below %d", want)
+			require.Equal(t, freed, l.BytesBelow(want), "below %d", want)
 		}
 		require.NoError(t, l.Close())
 	}
@@ -209,7 +209,7 @@ func TestExpired(t *testing.T) {
 		stamps []int64
 		below  uint64 // the number of expired batches
 	}{
-		"nothing there":                         {nil, 0},
+		"empty log":                             {nil, 0},
 		"all young":                             {[]int64{100, 120, 200}, 0},
 		"all old":                               {[]int64{1, 2, 3, 99}, 4},
 		"some old":                              {[]int64{1, 50, 100, 130}, 2},
@@ -227,7 +227,7 @@ func TestExpired(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			for _, perFile := range []int{1, 2, 100} {
-				o := small(memfs.New())
+				o := smallOptions(memfs.New())
 				o.OffsetBatches = perFile
 				l := open(t, o)
 				for i, ts := range tc.stamps {
@@ -240,7 +240,7 @@ func TestExpired(t *testing.T) {
 				require.Equal(t, 2*tc.below, got.Below)
 				again, err := l.Expired(cutoff, future, got)
 				require.NoError(t, err)
-				require.Equal(t, got, again, "asked again it says the same")
+				require.Equal(t, got, again, "a second call returns the same result")
 				if len(tc.stamps) > 0 {
 					ts, ok := l.TimeAt(1)
 					require.True(t, ok)
@@ -257,7 +257,7 @@ func TestExpired(t *testing.T) {
 // In a long run of batches with future timestamps, Expired examines each batch only once, and only a limited number of
 // batches per call.
 func TestExpiredIsBounded(t *testing.T) {
-	o := small(memfs.New())
+	o := smallOptions(memfs.New())
 	o.OffsetBatches = 4
 	l := open(t, o)
 	const n = 400
@@ -275,12 +275,12 @@ func TestExpiredIsBounded(t *testing.T) {
 	var e commitlog.Expiry
 	calls := 0
 	for e.Scanned <= n {
-		was := e
+		prev := e
 		var err error
 		e, err = l.Expired(100, 200, e)
 		require.NoError(t, err)
-		require.Greater(t, e.Scanned, was.Scanned)
-		require.LessOrEqual(t, e.Scanned-was.Scanned, uint64(100))
+		require.Greater(t, e.Scanned, prev.Scanned)
+		require.LessOrEqual(t, e.Scanned-prev.Scanned, uint64(100))
 		calls++
 	}
 	require.Greater(t, calls, 3)

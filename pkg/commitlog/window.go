@@ -12,30 +12,30 @@ const windowBytes = 64 << 10
 
 // window reads a segment forward through a buffer, and searches it for frames.
 type window struct {
-	file vfs.File
-	path string
-	end  int64 // the window reads nothing beyond this place
-	off  int64 // place of buf
-	buf  []byte
-	room []byte
-	pace func(bytes int64) error // called before each read; nil: as fast as the disk allows
+	file    vfs.File
+	path    string
+	end     int64 // the window reads nothing beyond this place
+	off     int64 // place of buf
+	buf     []byte
+	storage []byte
+	pace    func(bytes int64) error // called before each read; nil: as fast as the disk allows
 }
 
-var windowPool = sync.Pool{New: func() any { return &window{room: make([]byte, windowBytes)} }}
+var windowPool = sync.Pool{New: func() any { return &window{storage: make([]byte, windowBytes)} }}
 
 // newWindow returns a window on s up to the place end. The caller calls its free method when done.
 func newWindow(s *segment, end int64) *window {
 	w := windowPool.Get().(*window)
-	*w = window{file: s.handle.file, path: s.path, end: end, room: w.room}
+	*w = window{file: s.handle.file, path: s.path, end: end, storage: w.storage}
 	return w
 }
 
 func (w *window) free() {
-	room := w.room
-	if len(room) > 16*windowBytes {
-		room = make([]byte, windowBytes) // do not pool a buffer that grew for a very large frame
+	storage := w.storage
+	if len(storage) > 16*windowBytes {
+		storage = make([]byte, windowBytes) // do not pool a buffer that grew for a very large frame
 	}
-	*w = window{room: room}
+	*w = window{storage: storage}
 	windowPool.Put(w)
 }
 
@@ -46,10 +46,10 @@ func (w *window) at(place, n int64) ([]byte, error) {
 		return nil, nil
 	}
 	if place < w.off || place+n > w.off+int64(len(w.buf)) {
-		if int64(len(w.room)) < n {
-			w.room = make([]byte, n)
+		if int64(len(w.storage)) < n {
+			w.storage = make([]byte, n)
 		}
-		w.buf, w.off = w.room[:min(int64(len(w.room)), w.end-place)], place
+		w.buf, w.off = w.storage[:min(int64(len(w.storage)), w.end-place)], place
 		if w.pace != nil {
 			if err := w.pace(int64(len(w.buf))); err != nil {
 				w.buf = nil
@@ -94,7 +94,7 @@ func (w *window) header(id uint64, place int64) (h frameHeader, ok bool, err err
 // search returns the first frame header that verifies at place or after it, and where it is.
 func (w *window) search(id uint64, place int64) (h frameHeader, at int64, ok bool, err error) {
 	for place+frameHeaderBytes <= w.end {
-		b, err := w.at(place, min(int64(len(w.room)), w.end-place))
+		b, err := w.at(place, min(int64(len(w.storage)), w.end-place))
 		if err != nil {
 			return h, 0, false, err
 		}
@@ -118,8 +118,8 @@ func (w *window) searchAfter(id uint64, p point, limit, term uint64) (h frameHea
 		if err != nil || !ok {
 			return h, at, false, err
 		}
-		room := uint64(at-p.place) / frameHeaderBytes
-		if h.index > p.index && h.index <= limit && h.index-p.index <= room && h.term >= term {
+		maxFrames := uint64(at-p.place) / frameHeaderBytes
+		if h.index > p.index && h.index <= limit && h.index-p.index <= maxFrames && h.term >= term {
 			return h, at, true, nil
 		}
 	}
@@ -138,7 +138,7 @@ func (w *window) tailDamage(place int64) (string, error) {
 // isZero reports whether nothing but zeros follows from place on.
 func (w *window) isZero(place int64) (bool, error) {
 	for place < w.end {
-		b, err := w.at(place, min(int64(len(w.room)), w.end-place))
+		b, err := w.at(place, min(int64(len(w.storage)), w.end-place))
 		if err != nil {
 			return false, err
 		}

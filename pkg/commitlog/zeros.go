@@ -1,7 +1,8 @@
 package commitlog
 
-// Only small writes are followed by zeros. A write is small if it has at most Options.ZeroAheadBytes/zeroPart bytes.
-const zeroPart = 4
+// Only small writes are followed by zeros. A write is small if it has at most Options.ZeroAheadBytes/smallWriteDivisor
+// bytes.
+const smallWriteDivisor = 4
 
 // zerosAhead decides how many zeros a write adds after its frames.
 //
@@ -12,22 +13,22 @@ const zeroPart = 4
 // The zeroed range is written twice, first with zeros and then with frames. For a large write, that would cost more
 // than the journal commit.
 type zerosAhead struct {
-	segment uint64 // the id of the segment that got the last zeros
-	end     int64  // the place after them
-	small   int64  // bytes of frames since the last large write
+	segment         uint64 // the id of the segment that got the last zeros
+	end             int64  // the place after them
+	smallWriteBytes int64  // bytes of frames since the last large write
 }
 
 // next records a write of n bytes of frames that ends at the given place in s, and returns the number of zeros to add.
 // After a large write that number starts small, so that few zeros are wasted if another large write follows.
-func (z *zerosAhead) next(s *segment, end, n, most int64) int64 {
-	if n > most/zeroPart {
-		z.small = 0
+func (z *zerosAhead) next(s *segment, end, n, maxZeros int64) int64 {
+	if n > maxZeros/smallWriteDivisor {
+		z.smallWriteBytes = 0
 		return 0
 	}
-	z.small += n
+	z.smallWriteBytes += n
 	if z.segment == s.id && end <= z.end {
 		return 0
 	}
-	z.segment, z.end = s.id, min(end+min(z.small, most), s.size)
+	z.segment, z.end = s.id, min(end+min(z.smallWriteBytes, maxZeros), s.size)
 	return z.end - end
 }

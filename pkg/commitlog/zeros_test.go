@@ -14,15 +14,15 @@ import (
 // Most small appends overwrite zeros that the log has written ahead. Large appends write no zeros ahead. No write goes
 // beyond the preallocated size.
 func TestZerosAhead(t *testing.T) {
-	const most, segment, appends = 64 << 10, 1 << 20, 1000
+	const maxZeros, segment, appends = 64 << 10, 1 << 20, 1000
 	for name, c := range map[string]struct {
 		sizes         []int   // of the appends, in turn
 		fresh         int     // at most this many writes reach bytes that were never written
 		amplification float64 // the highest allowed ratio of bytes written to bytes of data
 	}{
 		"small": {[]int{4000}, appends / 12, 2},
-		"large": {[]int{most / 4}, appends, 1.01},
-		"mixed": {[]int{100, most}, appends, 1.01},
+		"large": {[]int{maxZeros / 4}, appends, 1.01},
+		"mixed": {[]int{100, maxZeros}, appends, 1.01},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var fresh, written, data int
@@ -36,8 +36,8 @@ func TestZerosAhead(t *testing.T) {
 				written += op.Bytes
 				return false
 			}
-			o := small(faultfs.Wrap(memfs.New(), faultfs.When(faultfs.All(faultfs.Is(faultfs.Write), faultfs.Name("*.free"), count), nil)))
-			o.SegmentBytes, o.ZeroAheadBytes = segment, most
+			o := smallOptions(faultfs.Wrap(memfs.New(), faultfs.When(faultfs.All(faultfs.Is(faultfs.Write), faultfs.Name("*.free"), count), nil)))
+			o.SegmentBytes, o.ZeroAheadBytes = segment, maxZeros
 			l := open(t, o)
 			var want []commitlog.Entry
 			for i, size := range slices.Repeat(c.sizes, appends/len(c.sizes)) {
