@@ -27,7 +27,7 @@ const (
 	MaxOpen  = 10_000
 )
 
-// Settings are those of a queue.
+// Settings are the settings of a queue.
 type Settings struct {
 	Lease         time.Duration
 	MaxAttempts   uint8
@@ -79,14 +79,14 @@ type Open struct {
 	Due      uint32 // as in record.Mark
 }
 
-// Progress is what a cursor or a queue has done. A backup keeps it.
+// Progress records how far a cursor or a queue has got. Backups include it.
 type Progress struct {
 	record.Consumer
-	// The records from Next on are open and have no failed attempt. Those below it are finished, unless they
+	// The records from Next on are open and have no failed attempt. The records below Next are finished, unless they
 	// are in Open.
 	Next record.Offset
 
-	// A cursor has none of these.
+	// Only a queue uses the following fields.
 	Settings
 	Dead, Skipped uint64 // records that became dead letters; unfinished records that retention deleted
 	Open          []Open // sorted by offset, at most MaxOpen
@@ -135,7 +135,7 @@ func (p *Progress) Append(b []byte) []byte {
 	}
 	le := binary.LittleEndian
 	b = le.AppendUint32(append(AppendU64(b, uint64(p.Lease)), p.MaxAttempts), p.MaxOpen)
-	b = AppendU64(append(b, bit(p.ByKey, 1)|bit(p.Paused, 2)), p.Dead, p.Skipped)
+	b = AppendU64(append(b, flagIf(p.ByKey, 1)|flagIf(p.Paused, 2)), p.Dead, p.Skipped)
 	b = le.AppendUint32(b, uint32(len(p.Open)))
 	for _, o := range p.Open {
 		b = le.AppendUint32(append(AppendU64(b, uint64(o.Offset)), o.Failures), o.Due)
@@ -163,7 +163,7 @@ type ConsumerOp uint8
 
 // The changes of a cursor or a queue.
 const (
-	Ensure    ConsumerOp = iota + 1 // creates it with the Progress; if it exists, as Configure
+	Ensure    ConsumerOp = iota + 1 // creates the consumer with the Progress; acts like Configure if it exists
 	Configure                       // changes the settings that Sets names
 	Rewind                          // puts a cursor at Next, in a new epoch, or creates it there
 	TakeOver                        // gives a cursor a new epoch, for an exclusive stream
@@ -204,13 +204,13 @@ func ChangeConsumer(c ConsumerChange) []byte {
 	return AppendU64(append(b, byte(c.Sets)), c.Creator, uint64(c.Time))
 }
 
-// decodeConsumer reads the body of what ChangeConsumer wrote.
+// decodeConsumer decodes the body of an entry from ChangeConsumer.
 func decodeConsumer(body []byte) (Control, error) {
 	f := Fields{Rest: body}
 	c := &ConsumerChange{Op: ConsumerOp(f.U8()), Progress: f.Progress(), TopicID: f.U64(), Sets: Sets(f.U8()), Creator: f.U64(), Time: int64(f.U64())}
 	switch {
 	case c.Op > Remove:
-		return Control{}, &unknownKind{fmt.Sprintf("change %d of a cursor or a queue", c.Op)}
+		return Control{}, &unknownKindError{fmt.Sprintf("change %d of a cursor or a queue", c.Op)}
 	case c.Op == 0 || !f.IsDone() || c.Check() != nil:
 		return Control{}, fmt.Errorf("%w: change of a cursor or a queue", ErrMalformed)
 	}

@@ -12,7 +12,7 @@ import (
 // Control is a decoded control entry. One field is set, or Cluster and Former.
 type Control struct {
 	Cluster   string
-	Former    string // the cluster that this one takes the place of; "" for none
+	Former    string // the cluster that Cluster replaces; "" for none
 	Lowest    record.Position
 	Announced *Announcement
 	Limits    *Limits
@@ -53,7 +53,7 @@ type Announcement struct {
 
 // Announce returns the control entry that carries the announcement.
 func Announce(a Announcement) []byte {
-	b := binary.LittleEndian.AppendUint64([]byte{kindControl, controlState}, a.Index)
+	b := binary.LittleEndian.AppendUint64([]byte{kindControl, controlAnnounce}, a.Index)
 	return append(binary.LittleEndian.AppendUint64(b, a.Digest), a.By...)
 }
 
@@ -100,7 +100,7 @@ func DecodeControl(payload []byte) (Control, error) {
 			return Control{}, fmt.Errorf("%w: lowest position of %d bytes", ErrMalformed, len(body))
 		}
 		return Control{Lowest: record.Position(binary.LittleEndian.Uint64(body))}, nil
-	case controlState:
+	case controlAnnounce:
 		if len(body) < 16 || len(body) > 16+identity.MaxNodeID {
 			return Control{}, fmt.Errorf("%w: announcement of %d bytes", ErrMalformed, len(body))
 		}
@@ -114,6 +114,6 @@ func DecodeControl(payload []byte) (Control, error) {
 	case controlMirror:
 		return decodeMirror(body)
 	default:
-		return Control{}, &unknownKind{fmt.Sprintf("control entry of type %d", payload[1])}
+		return Control{}, &unknownKindError{fmt.Sprintf("control entry of type %d", payload[1])}
 	}
 }

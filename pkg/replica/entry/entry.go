@@ -44,34 +44,34 @@ const (
 	kindData    = 1
 	kindControl = 2
 
-	controlCluster = 1
-	controlLowest  = 2
-	controlState   = 3
-	controlSucceed = 4
+	controlCluster  = 1
+	controlLowest   = 2
+	controlAnnounce = 3
+	controlSucceed  = 4
 
 	flagKeyed  = 1
 	flagParts  = 2
 	flagMarks  = 4
 	flagCopied = 8
 
-	batchFixed   = 16 + 8 + 4 + 8 + 4 + 1 + 8 + 4
-	batchFlagsAt = 16 + 8 + 4 + 8 + 4
-	keyBytes     = 16
+	batchFixedBytes = 16 + 8 + 4 + 8 + 4 + 1 + 8 + 4
+	batchFlagsAt    = 16 + 8 + 4 + 8 + 4
+	keyBytes        = 16
 )
 
 // ErrMalformed reports data that is not a valid entry of any version.
 var ErrMalformed = errors.New("malformed entry payload")
 
-// unknownKind is the error for an entry that is intact, but of a kind that this version does not know. Located adds
-// the entry's index and term.
-type unknownKind struct{ what string }
+// unknownKindError is the error for an entry that is intact, but of a kind that this version does not know. Located
+// adds the entry's index and term.
+type unknownKindError struct{ what string }
 
-func (e *unknownKind) Error() string { return "unknown " + e.what }
+func (e *unknownKindError) Error() string { return "unknown " + e.what }
 
 // Located returns err, which a decoder gave for the entry at index, as an error that names the
 // entry.
 func Located(index, term uint64, err error) error {
-	var u *unknownKind
+	var u *unknownKindError
 	if errors.As(err, &u) {
 		return &UnknownError{Index: index, Term: term, What: u.what}
 	}
@@ -126,9 +126,9 @@ func (h *Batch) HasKey() bool { return h.Key != [16]byte{} }
 // HeaderSize returns how many bytes a batch takes in an entry besides its records.
 func HeaderSize(keyed bool) int {
 	if keyed {
-		return batchFixed + keyBytes
+		return batchFixedBytes + keyBytes
 	}
-	return batchFixed
+	return batchFixedBytes
 }
 
 // AppendHeader appends h for records of n bytes, which the caller appends next.
@@ -155,14 +155,14 @@ func Batches(payload []byte, each func(h *Batch)) error {
 		return ErrMalformed
 	}
 	if payload[0] != kindData {
-		return &unknownKind{fmt.Sprintf("payload of kind %d", payload[0])}
+		return &unknownKindError{fmt.Sprintf("payload of kind %d", payload[0])}
 	}
 	n, w := binary.Uvarint(payload[1:])
 	if w <= 0 {
 		return ErrMalformed
 	}
 	pos := 1 + w
-	if n == 0 || n > uint64(len(payload)-pos)/batchFixed {
+	if n == 0 || n > uint64(len(payload)-pos)/batchFixedBytes {
 		return fmt.Errorf("%w: %d batches in %d bytes", ErrMalformed, n, len(payload))
 	}
 	var h Batch
@@ -170,7 +170,7 @@ func Batches(payload []byte, each func(h *Batch)) error {
 	var partPos []uint32
 	for range n {
 		p := payload[pos:]
-		if len(p) < batchFixed {
+		if len(p) < batchFixedBytes {
 			return fmt.Errorf("%w: batch header at %d", ErrMalformed, pos)
 		}
 		h = Batch{
@@ -182,10 +182,10 @@ func Batches(payload []byte, each func(h *Batch)) error {
 		copy(h.Producer[:], p)
 		flags, at := p[batchFlagsAt], batchFlagsAt+1
 		if flags&^(flagKeyed|flagParts) != 0 && flags != flagMarks && flags != flagParts|flagCopied {
-			return &unknownKind{fmt.Sprintf("batch with flags %#x", flags)}
+			return &unknownKindError{fmt.Sprintf("batch with flags %#x", flags)}
 		}
 		if flags&flagKeyed != 0 {
-			if len(p) < batchFixed+keyBytes {
+			if len(p) < batchFixedBytes+keyBytes {
 				return fmt.Errorf("%w: batch header at %d", ErrMalformed, pos)
 			}
 			copy(h.Key[:], p[at:])

@@ -11,7 +11,7 @@ import (
 //
 //	mark      consumer | epoch u64 | offset u64 | action u8 | attempt u8 | due u32
 //	consumer  is a queue u8 | length u8 | topic name | length u8 | name
-const markFixed = 3 + 8 + 8 + 1 + 1 + 4
+const markFixedBytes = 3 + 8 + 8 + 1 + 1 + 4
 
 // MaxMarks is how many marks a batch may have.
 const MaxMarks = 500
@@ -19,7 +19,7 @@ const MaxMarks = 500
 // MarksSize returns how many bytes the marks take in an entry.
 func MarksSize(marks ...record.Mark) (size int) {
 	for i := range marks {
-		size += markFixed + len(marks[i].Topic) + len(marks[i].Name)
+		size += markFixedBytes + len(marks[i].Topic) + len(marks[i].Name)
 	}
 	return size
 }
@@ -58,7 +58,7 @@ func appendMark(dst []byte, m *record.Mark) []byte {
 }
 
 func appendConsumer(dst []byte, c record.Consumer) []byte {
-	return AppendName(AppendName(append(dst, bit(c.Queue, 1)), c.Topic), c.Name)
+	return AppendName(AppendName(append(dst, flagIf(c.Queue, 1)), c.Topic), c.Name)
 }
 
 func (f *Fields) consumer() record.Consumer {
@@ -90,7 +90,7 @@ func HasRecords(payload []byte) bool {
 	_, w := binary.Uvarint(payload[1:])
 	f := Fields{Rest: payload}
 	for f.Take(1 + w); !f.IsDone(); f.Take(int(f.U32())) {
-		if header := f.Take(batchFixed - 4); f.Short || header[batchFlagsAt] != flagMarks {
+		if header := f.Take(batchFixedBytes - 4); f.Short || header[batchFlagsAt] != flagMarks {
 			return true
 		}
 	}

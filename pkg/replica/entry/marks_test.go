@@ -22,7 +22,7 @@ func TestEntriesAboutConsumers(t *testing.T) {
 	}}
 	first := slices.Clip(entry.AppendMarks(entry.BeginData(nil, 2), mark, mark))
 	marks, mixed, control := entry.AppendMarks(first, mark), entry.AppendParts(first, &output), entry.ChangeConsumer(change)
-	require.Equal(t, "140e6d4880a9f5511738f4cf94f31324dc8e92535de279a49c3722ea", fmt.Sprintf("%x", sha256.Sum224(slices.Concat(marks, mixed, control))), "the format is stored")
+	require.Equal(t, "140e6d4880a9f5511738f4cf94f31324dc8e92535de279a49c3722ea", fmt.Sprintf("%x", sha256.Sum224(slices.Concat(marks, mixed, control))), "the stored format must not change")
 
 	var got []record.Mark
 	require.NoError(t, entry.Batches(mixed, func(b *entry.Batch) {

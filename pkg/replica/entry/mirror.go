@@ -28,9 +28,9 @@ const (
 	// MaxPatterns is how many patterns a link may have.
 	MaxPatterns = 64
 	// CopyOverhead is how many bytes a copied batch takes in an entry besides its records and its topic's name.
-	CopyOverhead = batchFixed + 8 + partFixed + 8
-	// maxStart is the highest offset at which a topic can be started. It leaves room to grow without overflow.
-	maxStart = 1 << 62
+	CopyOverhead = batchFixedBytes + 8 + partFixedBytes + 8
+	// maxStartOffset is the highest offset at which a topic can be started. It leaves room to grow without overflow.
+	maxStartOffset = 1 << 62
 )
 
 // Patterns select topics by name. In a pattern, * stands for any text.
@@ -156,17 +156,17 @@ func ChangeMirror(c MirrorChange) []byte {
 	}
 	b = le.AppendUint32(b, uint32(len(c.Consumers)))
 	for _, k := range c.Consumers {
-		b = k.Append(append(AppendU64(b, k.SourceID), bit(k.Remove, 1)))
+		b = k.Append(append(AppendU64(b, k.SourceID), flagIf(k.Remove, 1)))
 	}
 	return b
 }
 
-// decodeMirror reads the body of what ChangeMirror wrote.
+// decodeMirror decodes the body of an entry from ChangeMirror.
 func decodeMirror(body []byte) (Control, error) {
 	f := Fields{Rest: body}
 	c := &MirrorChange{Op: MirrorOp(f.U8()), Peer: f.Name(), Version: f.U64(), NextID: f.U64(), Patterns: f.Patterns()}
 	if c.Op > SkipGap {
-		return Control{}, &unknownKind{fmt.Sprintf("change %d of a mirror", c.Op)}
+		return Control{}, &unknownKindError{fmt.Sprintf("change %d of a mirror", c.Op)}
 	}
 	for n := f.U32(); n > 0 && !f.Short; n-- {
 		c.Bindings = append(c.Bindings, Binding{f.Name(), f.U64(), f.U64(), record.Offset(f.U64()), record.Offset(f.U64()), time.Duration(f.U64())})

@@ -24,14 +24,14 @@ const (
 	partDone
 	partFlags = 1<<iota - 1
 
-	partFixed = 1 + 1 + 4 + 4
+	partFixedBytes = 1 + 1 + 4 + 4
 )
 
 // PartsSize returns an upper bound on the bytes that the parts take after the header of their batch.
 func PartsSize(parts []record.Part) int {
 	size := 8
 	for i := range parts {
-		size += partFixed + keyBytes + 8 + len(parts[i].Topic) + len(parts[i].Records)
+		size += partFixedBytes + keyBytes + 8 + len(parts[i].Topic) + len(parts[i].Records)
 		if done := parts[i].Done; done != nil {
 			size += MarksSize(*done)
 		}
@@ -53,8 +53,8 @@ func AppendParts(dst []byte, h *Batch, more ...[]byte) []byte {
 			p.Topic, p.Records, p.Done = "", nil, nil
 		}
 		keyed := p.Key != record.Key{}
-		dst = append(dst, bit(keyed, partKeyed)|bit(p.Conditional, partConditional)|bit(p.Joined, partJoined)|
-			bit(p.Refused, partRefused)|bit(p.Done != nil, partDone))
+		dst = append(dst, flagIf(keyed, partKeyed)|flagIf(p.Conditional, partConditional)|flagIf(p.Joined, partJoined)|
+			flagIf(p.Refused, partRefused)|flagIf(p.Done != nil, partDone))
 		dst = le.AppendUint32(AppendName(dst, p.Topic), p.Count)
 		if keyed {
 			dst = append(dst, p.Key[:]...)
@@ -79,7 +79,7 @@ func AppendParts(dst []byte, h *Batch, more ...[]byte) []byte {
 	return dst
 }
 
-func bit(set bool, value byte) byte {
+func flagIf(set bool, value byte) byte {
 	if set {
 		return value
 	}
@@ -125,7 +125,7 @@ func (h *Batch) decodeParts(body []byte) error {
 	for len(f.Rest) > 0 && !f.Short && len(h.Parts) < record.MaxParts {
 		flags := f.U8()
 		if flags&^partFlags != 0 {
-			return &unknownKind{fmt.Sprintf("part with flags %#x", flags)}
+			return &unknownKindError{fmt.Sprintf("part with flags %#x", flags)}
 		}
 		p := record.Part{
 			Topic: f.Name(), Count: f.U32(),

@@ -31,7 +31,7 @@ type Limits struct {
 // Append appends the limits in the encoding that entries and checkpoints use.
 func (l Limits) Append(dst []byte) []byte {
 	le := binary.LittleEndian
-	return append(le.AppendUint32(le.AppendUint32(dst, l.Max), l.PerMinute), bit(l.NoCreate, 1))
+	return append(le.AppendUint32(le.AppendUint32(dst, l.Max), l.PerMinute), flagIf(l.NoCreate, 1))
 }
 
 // Limits returns what Limits.Append wrote.
@@ -83,7 +83,7 @@ func (c *TopicChange) Check() error {
 		return &record.InvalidError{Field: "retain_seconds", Why: "the age is negative"}
 	case c.Op == Create && c.ID > math.MaxInt64:
 		return &record.InvalidError{Field: "topic_id", Why: "the id is too large"}
-	case c.Op == Start && c.First > maxStart:
+	case c.Op == Start && c.First > maxStartOffset:
 		return &record.InvalidError{Field: "offset", Why: "a topic starts at 2^62 at most"}
 	case c.Op == Delete && c.Name == record.DefaultTopic:
 		return &record.InvalidError{Field: "topic", Why: `"default" cannot be deleted`}
@@ -124,7 +124,7 @@ func decodeTopics(typ byte, body []byte) (c Control, err error) {
 			First: record.Offset(f.U64()), Creator: f.U64(), Time: int64(f.U64()),
 		}
 		if op := c.Topic.Op; op < Create || op > Start {
-			return Control{}, &unknownKind{fmt.Sprintf("change %d of a topic", op)}
+			return Control{}, &unknownKindError{fmt.Sprintf("change %d of a topic", op)}
 		}
 		err = c.Topic.Check()
 	default:
