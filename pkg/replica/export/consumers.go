@@ -72,13 +72,13 @@ func (h Header) checkConsumers() error {
 
 func appendConsumer(b []byte, p *entry.Progress) []byte {
 	at, body := len(b), p.Append(nil)
-	b = summed(binary.LittleEndian.AppendUint32(append(b, kindConsumer), uint32(len(body))), at)
-	return summed(append(b, body...), at+consumerBytes)
+	b = appendChecksum(binary.LittleEndian.AppendUint32(append(b, kindConsumer), uint32(len(body))), at)
+	return appendChecksum(append(b, body...), at+consumerBytes)
 }
 
 // readConsumers reads the cursors and queues that follow the topics.
 func (x *Reader) readConsumers() (all []entry.Progress, _ error) {
-	for room := uint32(maxConsumerBytes); ; {
+	for bytesLeft := uint32(maxConsumerBytes); ; {
 		if kind, err := x.peekKind(); err != nil || kind != kindConsumer {
 			return all, err
 		}
@@ -89,20 +89,20 @@ func (x *Reader) readConsumers() (all []entry.Progress, _ error) {
 		n := binary.LittleEndian.Uint32(b[1:])
 		switch {
 		case !hasValidChecksum(b):
-			return nil, x.bad("checksum of the size of a cursor or a queue")
-		case n > room:
-			return nil, x.bad("more than %d bytes of cursors and queues", maxConsumerBytes)
+			return nil, x.errorf("checksum of the size of a cursor or a queue")
+		case n > bytesLeft:
+			return nil, x.errorf("more than %d bytes of cursors and queues", maxConsumerBytes)
 		}
 		if b, err = x.take(int(n) + 4); err != nil {
 			return nil, err
 		}
 		if !hasValidChecksum(b) {
-			return nil, x.bad("checksum of a cursor or a queue")
+			return nil, x.errorf("checksum of a cursor or a queue")
 		}
 		p, err := ParseConsumer(b[:n])
 		if err != nil {
-			return nil, x.bad("%v", err)
+			return nil, x.errorf("%v", err)
 		}
-		all, room = append(all, p), room-n
+		all, bytesLeft = append(all, p), bytesLeft-n
 	}
 }

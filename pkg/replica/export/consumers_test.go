@@ -41,7 +41,7 @@ func TestNoConsumerIsPastTheEndOfAPartialExport(t *testing.T) {
 	require.Equal(t, someConsumers[1].Open[:1], got[1].Open)
 }
 
-func TestAQueueWithoutItsDeadLettersStopsNoExport(t *testing.T) {
+func TestAQueueWithoutItsDeadLetterTopicIsLeftOut(t *testing.T) {
 	h := NewHeader(someCluster, []Topic{{Name: "a", Next: 10}}, someConsumers...)
 	require.Equal(t, someConsumers[:1], h.Consumers)
 	require.NoError(t, h.checkConsumers())
@@ -52,7 +52,7 @@ func TestConsumersThatNoImportCanCreateAreRefused(t *testing.T) {
 		cursor = headerBytes + 2*(topicBytes+4) + len("aa.dead") + consumerBytes
 		queue  = cursor + 13 + 4 + consumerBytes
 	)
-	for says, change := range map[string][2]int{
+	for wantErr, change := range map[string][2]int{
 		"bytes of cursors and queues":    {cursor - 5, 1},
 		"is malformed":                   {cursor, 1},
 		"lacks its topic":                {cursor + 2, 'b'},
@@ -63,8 +63,8 @@ func TestConsumersThatNoImportCanCreateAreRefused(t *testing.T) {
 	} {
 		b := withConsumers(t)
 		b[change[0]] = byte(change[1])
-		repair(b)
+		fixChecksums(b)
 		_, _, err := Check(bytes.NewReader(b))
-		require.ErrorContains(t, err, says)
+		require.ErrorContains(t, err, wantErr)
 	}
 }

@@ -99,9 +99,9 @@ func (e *Batch) Cut(to record.Offset) {
 // Writer writes an export. The records must begin at the offsets in the header and continue without a gap.
 // The output is a valid export only after End.
 type Writer struct {
-	w       *bufio.Writer
-	sum     hash.Hash32       // of everything written
-	numbers map[string]uint32 // of the topics
+	w            *bufio.Writer
+	sum          hash.Hash32       // of everything written
+	topicNumbers map[string]uint32 // of the topics
 	tally
 	buf []byte
 }
@@ -112,12 +112,12 @@ func NewWriter(w io.Writer, h Header) (*Writer, error) {
 	if err != nil {
 		return nil, fmt.Errorf("write export: %w", err)
 	}
-	x := &Writer{w: bufio.NewWriterSize(w, 256<<10), sum: crc32.New(castagnoli), tally: c, numbers: map[string]uint32{}}
-	for i, t := range c.missing {
-		x.numbers[t.Name] = uint32(i)
+	x := &Writer{w: bufio.NewWriterSize(w, 256<<10), sum: crc32.New(castagnoli), tally: c, topicNumbers: map[string]uint32{}}
+	for i, t := range c.remaining {
+		x.topicNumbers[t.Name] = uint32(i)
 	}
 	v, first := uint32(version), uint64(h.First)
-	if c.named {
+	if c.hasTopics {
 		v, first = versionTopics, uint64(len(h.Topics))
 	}
 	b := append(x.buf, magic...)
@@ -125,7 +125,7 @@ func NewWriter(w io.Writer, h Header) (*Writer, error) {
 	b = append(b, h.Cluster...)
 	b = binary.LittleEndian.AppendUint64(b, first)
 	b = binary.LittleEndian.AppendUint64(b, uint64(h.MadeAt))
-	b = summed(b, 0)
+	b = appendChecksum(b, 0)
 	for _, t := range h.Topics {
 		b = appendTopic(b, t)
 	}
@@ -135,8 +135,8 @@ func NewWriter(w io.Writer, h Header) (*Writer, error) {
 	return x, x.write(b)
 }
 
-// summed appends the CRC of b[from:] to b.
-func summed(b []byte, from int) []byte {
+// appendChecksum appends the CRC of b[from:] to b.
+func appendChecksum(b []byte, from int) []byte {
 	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b[from:], castagnoli))
 }
 
@@ -149,7 +149,7 @@ func (x *Writer) write(b []byte) error {
 
 // Batch writes a batch. It refuses a batch that a reader would refuse.
 func (x *Writer) Batch(e *Batch) error {
-	number, known := x.numbers[cmp.Or(e.Topic, record.DefaultTopic)]
+	number, known := x.topicNumbers[cmp.Or(e.Topic, record.DefaultTopic)]
 	switch {
 	case !known:
 		return fmt.Errorf("write export: topic %q is not in the header", e.Topic)
@@ -167,17 +167,17 @@ func (x *Writer) Batch(e *Batch) error {
 	b = binary.LittleEndian.AppendUint32(b, e.Count)
 	b = binary.LittleEndian.AppendUint64(b, uint64(e.Timestamp))
 	b = binary.LittleEndian.AppendUint32(b, uint32(len(e.Records)))
-	if x.named {
+	if x.hasTopics {
 		b = binary.LittleEndian.AppendUint32(b, number)
 	}
-	b = summed(b, 0)
+	b = appendChecksum(b, 0)
 	at := len(b)
-	b = summed(append(b, e.Records...), at)
+	b = appendChecksum(append(b, e.Records...), at)
 	return x.write(b)
 }
 
 // Next returns the offset after the last batch of a topic of the header.
-func (x *Writer) Next(topic string) record.Offset { return x.missing[x.numbers[topic]].First }
+func (x *Writer) Next(topic string) record.Offset { return x.remaining[x.topicNumbers[topic]].First }
 
 // Batches returns how many batches were written.
 func (x *Writer) Batches() uint64 { return x.batches }
@@ -191,7 +191,7 @@ func (x *Writer) End() error {
 	b = binary.LittleEndian.AppendUint64(b, x.next)
 	b = binary.LittleEndian.AppendUint64(b, x.batches)
 	b = binary.LittleEndian.AppendUint32(b, x.sum.Sum32())
-	return errors.Join(x.write(summed(b, 0)), x.w.Flush())
+	return errors.Join(x.write(appendChecksum(b, 0)), x.w.Flush())
 }
 
 // Reader reads an export and checks every byte of it.
@@ -234,7 +234,7 @@ func NewReader(r io.Reader) (*Reader, error) {
 		h.First = 0
 	}
 	if x.tally, err = newTally(h); err != nil {
-		return nil, x.bad("%v", err)
+		return nil, x.errorf("%v", err)
 	}
 	x.Header = h
 	return x, nil
@@ -254,7 +254,7 @@ func (x *Reader) take(n int) ([]byte, error) {
 	b := x.buf[:n]
 	got, err := io.ReadFull(x.r, b)
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return nil, x.bad("it is cut short here")
+		return nil, x.errorf("it is cut short here")
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read export at %d: %w", x.place, err)
@@ -264,7 +264,7 @@ func (x *Reader) take(n int) ([]byte, error) {
 	return b, nil
 }
 
-func (x *Reader) bad(reason string, args ...any) error {
+func (x *Reader) errorf(reason string, args ...any) error {
 	return &Error{Place: x.place, Reason: fmt.Sprintf(reason, args...)}
 }
 
@@ -273,7 +273,7 @@ func (x *Reader) peekKind() (byte, error) {
 	kind, err := x.r.Peek(1)
 	switch {
 	case errors.Is(err, io.EOF):
-		return 0, x.bad("it is cut short here")
+		return 0, x.errorf("it is cut short here")
 	case err != nil:
 		return 0, fmt.Errorf("read export at %d: %w", x.place, err)
 	}
@@ -287,12 +287,12 @@ func (x *Reader) Next() (*Batch, error) {
 	case err != nil:
 		return nil, err
 	case kind == kindEnd:
-		return nil, x.end()
+		return nil, x.readEnd()
 	case kind != kindBatch:
-		return nil, x.bad("neither a batch nor the end")
+		return nil, x.errorf("neither a batch nor the end")
 	}
 	size := batchBytes
-	if x.named {
+	if x.hasTopics {
 		size += 4
 	}
 	b, err := x.take(size)
@@ -306,29 +306,29 @@ func (x *Reader) Next() (*Batch, error) {
 	n := binary.LittleEndian.Uint32(b[21:])
 	switch {
 	case !hasValidChecksum(b):
-		return nil, x.bad("batch header checksum")
+		return nil, x.errorf("batch header checksum")
 	case n > entry.MaxBatchBytes:
-		return nil, x.bad("a batch of %d bytes, more than %d", n, entry.MaxBatchBytes)
+		return nil, x.errorf("a batch of %d bytes, more than %d", n, entry.MaxBatchBytes)
 	}
 	var number uint32
-	if x.named {
+	if x.hasTopics {
 		number = binary.LittleEndian.Uint32(b[25:])
 	}
 	if err := x.add(number, e); err != nil {
-		return nil, x.bad("%v", err)
+		return nil, x.errorf("%v", err)
 	}
-	if x.named {
-		e.Topic = x.missing[number].Name
+	if x.hasTopics {
+		e.Topic = x.remaining[number].Name
 	}
 	if b, err = x.take(int(n) + 4); err != nil {
 		return nil, err
 	}
 	if !hasValidChecksum(b) {
-		return nil, x.bad("checksum of the records from offset %d on", e.FirstOffset)
+		return nil, x.errorf("checksum of the records from offset %d on", e.FirstOffset)
 	}
 	e.Records = b[:n]
 	if err := record.CheckBatch(e.Records, e.Count); err != nil {
-		return nil, x.bad("records from offset %d on: %v", e.FirstOffset, err)
+		return nil, x.errorf("records from offset %d on: %v", e.FirstOffset, err)
 	}
 	return e, nil
 }
@@ -336,7 +336,7 @@ func (x *Reader) Next() (*Batch, error) {
 // Reached returns the offset after the last batch that was read or, in version 2, the number of records.
 func (x *Reader) Reached() uint64 { return x.next }
 
-func (x *Reader) end() error {
+func (x *Reader) readEnd() error {
 	sum := x.sum.Sum32()
 	b, err := x.take(endBytes)
 	if err != nil {
@@ -345,17 +345,17 @@ func (x *Reader) end() error {
 	le := binary.LittleEndian
 	switch {
 	case !hasValidChecksum(b):
-		return x.bad("checksum of the end")
+		return x.errorf("checksum of the end")
 	case le.Uint32(b[17:]) != sum:
-		return x.bad("checksum of everything before the end")
+		return x.errorf("checksum of everything before the end")
 	case le.Uint64(b[1:]) != x.next || le.Uint64(b[9:]) != x.batches:
-		return x.bad("%d batches up to offset %d, where %d up to %d were read", le.Uint64(b[9:]), le.Uint64(b[1:]), x.batches, x.next)
+		return x.errorf("%d batches up to offset %d, where %d up to %d were read", le.Uint64(b[9:]), le.Uint64(b[1:]), x.batches, x.next)
 	}
 	if err := x.checkComplete(); err != nil {
-		return x.bad("%v", err)
+		return x.errorf("%v", err)
 	}
 	if _, err := x.r.Peek(1); !errors.Is(err, io.EOF) {
-		return x.bad("something follows the end")
+		return x.errorf("something follows the end")
 	}
 	return io.EOF
 }

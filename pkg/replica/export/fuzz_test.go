@@ -37,7 +37,7 @@ func FuzzReader(f *testing.F) {
 	f.Add(withTopics(f))
 	f.Add(withConsumers(f))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		repair(b)
+		fixChecksums(b)
 		var batches []Batch
 		var h Header
 		var err error
@@ -73,8 +73,8 @@ func FuzzReader(f *testing.F) {
 	})
 }
 
-// repair corrects the checksums of a possible export, so that fuzzed bytes get past them.
-func repair(b []byte) {
+// fixChecksums corrects the checksums of a possible export, so that fuzzed bytes get past them.
+func fixChecksums(b []byte) {
 	sum := func(from, to int) {
 		binary.LittleEndian.PutUint32(b[to:], crc32.Checksum(b[from:to], castagnoli))
 	}

@@ -32,15 +32,15 @@ func Narrow(topics []Topic, from, to record.Offset) error {
 		return fmt.Errorf("offsets need one topic, but there are %d topics: name one with -topic", len(topics))
 	}
 	t := &topics[0]
-	first, next, asked := from, to, fmt.Sprintf("[%d, %d)", from, to)
+	first, next, requested := from, to, fmt.Sprintf("[%d, %d)", from, to)
 	if from == 0 {
 		first = t.First
 	}
 	if to == math.MaxUint64 {
-		next, asked = t.Next, fmt.Sprintf("all from %d on", from)
+		next, requested = t.Next, fmt.Sprintf("all from %d on", from)
 	}
 	if first < t.First || first > next || next > t.Next {
-		return fmt.Errorf("%s was asked for, but the log has [%d, %d)", asked, t.First, t.Next)
+		return fmt.Errorf("%s was asked for, but the log has [%d, %d)", requested, t.First, t.Next)
 	}
 	t.First, t.Next = first, next
 	return nil
@@ -89,14 +89,14 @@ func appendTopic(b []byte, t Topic) []byte {
 	b = binary.LittleEndian.AppendUint64(b, uint64(t.Next))
 	b = binary.LittleEndian.AppendUint64(b, uint64(t.Age))
 	b = binary.LittleEndian.AppendUint64(b, t.ID)
-	b = summed(append(b, byte(len(t.Name))), at)
-	return summed(append(b, t.Name...), at+topicBytes)
+	b = appendChecksum(append(b, byte(len(t.Name))), at)
+	return appendChecksum(append(b, t.Name...), at+topicBytes)
 }
 
 // readTopics reads the n topics that follow a header of version 2.
 func (x *Reader) readTopics(n uint64) (topics []Topic, _ error) {
 	if n == 0 || n > maxTopics {
-		return nil, x.bad("%d topics", n)
+		return nil, x.errorf("%d topics", n)
 	}
 	for le := binary.LittleEndian; n > 0; n-- {
 		b, err := x.take(topicBytes)
@@ -104,7 +104,7 @@ func (x *Reader) readTopics(n uint64) (topics []Topic, _ error) {
 			return nil, err
 		}
 		if !hasValidChecksum(b) {
-			return nil, x.bad("checksum of a topic")
+			return nil, x.errorf("checksum of a topic")
 		}
 		t := Topic{First: record.Offset(le.Uint64(b)), Next: record.Offset(le.Uint64(b[8:])), Age: time.Duration(le.Uint64(b[16:])), ID: le.Uint64(b[24:])}
 		length := int(b[32])
@@ -112,7 +112,7 @@ func (x *Reader) readTopics(n uint64) (topics []Topic, _ error) {
 			return nil, err
 		}
 		if !hasValidChecksum(b) {
-			return nil, x.bad("checksum of a topic's name")
+			return nil, x.errorf("checksum of a topic's name")
 		}
 		t.Name = string(b[:length])
 		topics = append(topics, t)
@@ -122,35 +122,35 @@ func (x *Reader) readTopics(n uint64) (topics []Topic, _ error) {
 
 // tally checks the batches of an export against its header, for both the writer and the reader.
 type tally struct {
-	named   bool    // version 2
-	missing []Topic // of each topic, the offsets that are still to come
-	next    uint64  // the value that the export's end holds: an offset or, in version 2, the number of records
-	batches uint64
+	hasTopics bool    // version 2
+	remaining []Topic // of each topic, the offsets that are still to come
+	next      uint64  // the value that the export's end holds: an offset or, in version 2, the number of records
+	batches   uint64
 }
 
 func newTally(h Header) (tally, error) {
-	c := tally{named: len(h.Topics) > 0, next: uint64(h.First)}
-	before := ""
+	c := tally{hasTopics: len(h.Topics) > 0, next: uint64(h.First)}
+	prevName := ""
 	for _, t := range h.Contents(math.MaxUint64) {
 		switch err := record.CheckTopic(t.Name); {
 		case err != nil:
 			return c, err
-		case t.Name <= before:
-			return c, fmt.Errorf("topic %q follows %q", t.Name, before)
-		case t.First > t.Next || t.Age < 0 || c.named && t.Next > math.MaxInt64:
+		case t.Name <= prevName:
+			return c, fmt.Errorf("topic %q follows %q", t.Name, prevName)
+		case t.First > t.Next || t.Age < 0 || c.hasTopics && t.Next > math.MaxInt64:
 			return c, fmt.Errorf("topic %q has the offsets [%d, %d) and the age %v", t.Name, t.First, t.Next, t.Age)
 		}
-		c.missing, before = append(c.missing, t), t.Name
+		c.remaining, prevName = append(c.remaining, t), t.Name
 	}
 	return c, h.checkConsumers()
 }
 
 // add counts a batch for the topic with that number, unless it leaves a gap or passes the topic's end.
 func (c *tally) add(number uint32, e *Batch) error {
-	if uint64(number) >= uint64(len(c.missing)) {
-		return fmt.Errorf("topic number %d, of %d topics", number, len(c.missing))
+	if uint64(number) >= uint64(len(c.remaining)) {
+		return fmt.Errorf("topic number %d, of %d topics", number, len(c.remaining))
 	}
-	t, count := &c.missing[number], record.Offset(e.Count)
+	t, count := &c.remaining[number], record.Offset(e.Count)
 	switch {
 	case e.FirstOffset != t.First:
 		return fmt.Errorf("offset %d where %d must come next in topic %q", e.FirstOffset, t.First, t.Name)
@@ -163,8 +163,8 @@ func (c *tally) add(number uint32, e *Batch) error {
 
 // checkComplete returns an error if records that the header announces have not come.
 func (c *tally) checkComplete() error {
-	for _, t := range c.missing {
-		if c.named && t.First < t.Next {
+	for _, t := range c.remaining {
+		if c.hasTopics && t.First < t.Next {
 			return fmt.Errorf("the records [%d, %d) of topic %q are missing", t.First, t.Next, t.Name)
 		}
 	}

@@ -61,20 +61,20 @@ func TestEveryChangedOrMissingByteIsNoticed(t *testing.T) {
 	requireChangesNoticed(t, withConsumers(t))
 }
 
-func requireChangesNoticed(t *testing.T, whole []byte) {
-	for i := range whole {
-		changed := bytes.Clone(whole)
+func requireChangesNoticed(t *testing.T, intact []byte) {
+	for i := range intact {
+		changed := bytes.Clone(intact)
 		changed[i] ^= 1 << (i % 8)
-		for _, b := range [][]byte{changed, whole[:i]} {
+		for _, b := range [][]byte{changed, intact[:i]} {
 			_, _, err := Check(bytes.NewReader(b))
 			require.ErrorAs(t, err, new(*Error), "byte %d", i)
 		}
 	}
 }
 
-func TestContradictionsWithSoundChecksumsAreRefused(t *testing.T) {
+func TestContradictionsWithValidChecksumsAreRefused(t *testing.T) {
 	const topic, batch = headerBytes, headerBytes + 3*(topicBytes+4) + len("abdefault")
-	for says, change := range map[string][2]int{
+	for wantErr, change := range map[string][2]int{
 		"0 topics":                        {48, 0},
 		"has the offsets [9, 8)":          {topic, 9},
 		"offset 5 where 4 must come next": {topic, 4},
@@ -87,8 +87,8 @@ func TestContradictionsWithSoundChecksumsAreRefused(t *testing.T) {
 	} {
 		b := withTopics(t)
 		b[change[0]] = byte(change[1])
-		repair(b)
+		fixChecksums(b)
 		_, _, err := Check(bytes.NewReader(b))
-		require.ErrorContains(t, err, says)
+		require.ErrorContains(t, err, wantErr)
 	}
 }
