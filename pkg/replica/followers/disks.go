@@ -17,7 +17,7 @@ func (t *Table) Disks(voters []string, isLeaderLow bool) (d Disks) {
 	for _, id := range voters {
 		isLow, isCurrent := isLeaderLow, true
 		if id != t.leader {
-			r := t.of(id)
+			r := t.reportOf(id)
 			isLow, isCurrent = r.low, t.isCurrent(r)
 		}
 		switch {
@@ -40,7 +40,7 @@ func (d Disks) IsMajorityAbove() bool { return len(d.Above) > len(d.Low)+len(d.S
 func (t *Table) CanMajorityFreeSpace(voters []string) bool {
 	able := 0
 	for _, id := range voters {
-		if r := t.of(id); id == t.leader || !r.spent && t.isCurrent(r) {
+		if r := t.reportOf(id); id == t.leader || !r.spent && t.isCurrent(r) {
 			able++
 		}
 	}

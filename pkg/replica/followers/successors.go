@@ -22,8 +22,8 @@ func (t *Table) Successor(voters []string, target string, last uint64, since tim
 		if id == t.leader || target != "" && id != target {
 			continue
 		}
-		switch r := t.of(id); {
-		case !r.last.After(since):
+		switch r := t.reportOf(id); {
+		case !r.answeredAt.After(since):
 		case r.log.end() < last:
 			if successor == "" {
 				err = fmt.Errorf("%s is behind by %d entries", id, last-r.log.end())
@@ -40,7 +40,7 @@ func (t *Table) Successor(voters []string, target string, last uint64, since tim
 func (t *Table) BetterConnected(voters []string) (successors, complaints []string) {
 	unreached := map[string][]string{t.leader: nil}
 	for _, id := range voters {
-		if r := t.of(id); id != t.leader && t.isCurrent(r) {
+		if r := t.reportOf(id); id != t.leader && t.isCurrent(r) {
 			if unreached[id] = r.unreached; slices.Contains(r.unreached, t.leader) {
 				complaints = append(complaints, id)
 			}
@@ -49,17 +49,17 @@ func (t *Table) BetterConnected(voters []string) (successors, complaints []strin
 	if len(complaints) == 0 {
 		return nil, nil
 	}
-	successors = better(t.leader, len(voters), unreached)
-	return slices.DeleteFunc(successors, func(id string) bool { return t.of(id).low }), complaints
+	successors = betterConnected(t.leader, len(voters), unreached)
+	return slices.DeleteFunc(successors, func(id string) bool { return t.reportOf(id).low }), complaints
 }
 
-// better returns, sorted, the voters that can connect to a majority and that a majority can connect to. It
+// betterConnected returns, sorted, the voters that can connect to a majority and that a majority can connect to. It
 // returns none while a majority can connect to the leader. unreached maps each voter that answers to the
 // voters that it cannot connect to.
-func better(leader string, voters int, unreached map[string][]string) (successors []string) {
-	reached := func(id string) (by, to int) {
-		for other, cannot := range unreached {
-			if !slices.Contains(cannot, id) {
+func betterConnected(leader string, voters int, unreached map[string][]string) (successors []string) {
+	countConnections := func(id string) (by, to int) {
+		for other, unreachable := range unreached {
+			if !slices.Contains(unreachable, id) {
 				by++
 			}
 			if !slices.Contains(unreached[id], other) {
@@ -68,11 +68,11 @@ func better(leader string, voters int, unreached map[string][]string) (successor
 		}
 		return by, to
 	}
-	if by, _ := reached(leader); by >= quorum.Of(voters) {
+	if by, _ := countConnections(leader); by >= quorum.Of(voters) {
 		return nil
 	}
 	for id := range unreached {
-		if by, to := reached(id); id != leader && by >= quorum.Of(voters) && to >= quorum.Of(voters) {
+		if by, to := countConnections(id); id != leader && by >= quorum.Of(voters) && to >= quorum.Of(voters) {
 			successors = append(successors, id)
 		}
 	}

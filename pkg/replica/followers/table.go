@@ -16,10 +16,10 @@ import (
 
 // Table holds the last report of each follower. Its methods take the ids of all voters, the leader included.
 type Table struct {
-	leader    string
-	silence   time.Duration // a report counts for this long
-	transfers chan Transfer // capacity 1
-	anyLow    atomic.Bool   // some report is low; every produce reads it
+	leader       string
+	maxReportAge time.Duration // an older report does not count
+	transfers    chan Transfer // capacity 1
+	anyLow       atomic.Bool   // some report is low; every produce reads it
 
 	mu       sync.Mutex
 	reports  map[string]report // by id; guarded by mu
@@ -29,19 +29,19 @@ type Table struct {
 // New returns an empty table for the leader with the given node id. heartbeat is Raft's heartbeat timeout.
 func New(leader string, heartbeat time.Duration) *Table {
 	return &Table{
-		leader: leader, silence: max(2*time.Second, 4*heartbeat),
+		leader: leader, maxReportAge: max(2*time.Second, 4*heartbeat),
 		transfers: make(chan Transfer, 1), reports: make(map[string]report),
 	}
 }
 
-// report is what a follower's answers say of it.
+// report is the state of a follower according to its answers.
 type report struct {
-	low       bool // its disk is below its reserve
-	spent     bool // as reserve.Disk.IsSpent
-	log       peerLog
-	last      time.Time // when it last answered
-	unreached []string  // voters that it cannot connect to
-	request   uint64    // number of the last transfer it asked for
+	low          bool // its disk is below its reserve
+	spent        bool // as reserve.Disk.IsSpent
+	log          peerLog
+	answeredAt   time.Time // when it last answered
+	unreached    []string  // voters that it cannot connect to
+	lastTransfer uint64    // number of the last transfer it asked for
 }
 
 // Transfer is a request for a transfer of leadership, with the follower that made it.
@@ -59,23 +59,23 @@ func (t *Table) Record(id string, req *raft.AppendEntriesRequest, resp *raft.App
 	low := refused || raftnet.IsLow(resp)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	was := t.reports[id]
-	now := report{low: low, spent: was.spent, log: was.log, last: time.Now(), unreached: was.unreached, request: was.request}
+	prev := t.reports[id]
+	next := report{low: low, spent: prev.spent, log: prev.log, answeredAt: time.Now(), unreached: prev.unreached, lastTransfer: prev.lastTransfer}
 	if err == nil {
-		now.log = was.log.after(req, resp)
-		said := raftnet.ReadRemarks(resp.Addr)
-		now.unreached, now.spent = said.Unreached, said.IsSpent
-		if asked := said.Transfer; asked != nil && asked.Number != was.request {
+		next.log = prev.log.after(req, resp)
+		remarks := raftnet.ReadRemarks(resp.Addr)
+		next.unreached, next.spent = remarks.Unreached, remarks.IsSpent
+		if transfer := remarks.Transfer; transfer != nil && transfer.Number != prev.lastTransfer {
 			select {
-			case t.transfers <- Transfer{id, *asked}:
-				now.request = asked.Number
-			default: // one is under way; the next answer asks again
+			case t.transfers <- Transfer{id, *transfer}:
+				next.lastTransfer = transfer.Number
+			default: // another request is pending; the next answer asks again
 			}
 		}
 	}
-	t.reports[id] = now
+	t.reports[id] = next
 	t.answered.Fire()
-	if was.low == low {
+	if prev.low == low {
 		return
 	}
 	anyLow := false
@@ -110,21 +110,21 @@ func (p peerLog) after(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesR
 	case raftnet.IsHeartbeat(req):
 		p.length = resp.LastLog
 	default:
-		has := req.PrevLogEntry + uint64(len(req.Entries))
-		p.accepted, p.length = max(p.accepted, has), max(p.length, has)
+		lastIndex := req.PrevLogEntry + uint64(len(req.Entries))
+		p.accepted, p.length = max(p.accepted, lastIndex), max(p.length, lastIndex)
 	}
 	return p
 }
 
-// of returns the last report of a follower.
-func (t *Table) of(id string) report {
+// reportOf returns the last report of a follower.
+func (t *Table) reportOf(id string) report {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.reports[id]
 }
 
 // isCurrent reports whether r is recent enough to describe its follower.
-func (t *Table) isCurrent(r report) bool { return time.Since(r.last) < t.silence }
+func (t *Table) isCurrent(r report) bool { return time.Since(r.answeredAt) < t.maxReportAge }
 
 // NextAnswer returns a channel that the next answer of any follower closes.
 func (t *Table) NextAnswer() <-chan struct{} {

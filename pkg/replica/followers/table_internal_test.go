@@ -11,7 +11,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/raftnet"
 )
 
-func TestHowFarAPeerIsKnownToBe(t *testing.T) {
+func TestAnswersDetermineAPeersLastEntry(t *testing.T) {
 	type answer struct {
 		req  raft.AppendEntriesRequest
 		resp raft.AppendEntriesResponse
@@ -23,7 +23,7 @@ func TestHowFarAPeerIsKnownToBe(t *testing.T) {
 			resp: raft.AppendEntriesResponse{Success: true, LastLog: prev},
 		}
 	}
-	beat := func(term, length uint64) answer {
+	heartbeat := func(term, length uint64) answer {
 		return answer{req: raft.AppendEntriesRequest{Term: term}, resp: raft.AppendEntriesResponse{Success: true, LastLog: length}}
 	}
 	ten := accepts(2, 7, 3)
@@ -33,48 +33,48 @@ func TestHowFarAPeerIsKnownToBe(t *testing.T) {
 		answers []answer
 		want    uint64
 	}{
-		"it accepts entries":                             {[]answer{accepts(2, 4, 1), ten}, 10},
-		"a heartbeat shows entries of an unknown leader": {[]answer{beat(2, 99)}, 0},
-		"a heartbeat shows more than it accepted":        {[]answer{ten, beat(2, 12)}, 10},
-		"a heartbeat shows that it lost entries":         {[]answer{ten, beat(2, 4)}, 4},
-		"it gets a part of the lost entries again":       {[]answer{ten, beat(2, 4), rejects, accepts(2, 4, 2)}, 6},
-		"the next heartbeat corrects a late one":         {[]answer{ten, beat(2, 7), beat(2, 10)}, 10},
+		"the peer accepts entries":                       {[]answer{accepts(2, 4, 1), ten}, 10},
+		"a heartbeat shows entries of an unknown leader": {[]answer{heartbeat(2, 99)}, 0},
+		"a heartbeat shows more than it accepted":        {[]answer{ten, heartbeat(2, 12)}, 10},
+		"a heartbeat shows that it lost entries":         {[]answer{ten, heartbeat(2, 4)}, 4},
+		"the peer gets some lost entries again":          {[]answer{ten, heartbeat(2, 4), rejects, accepts(2, 4, 2)}, 6},
+		"the next heartbeat corrects a late one":         {[]answer{ten, heartbeat(2, 7), heartbeat(2, 10)}, 10},
 		"the answer to an announcement comes late":       {[]answer{ten, accepts(2, 7, 0)}, 10},
-		"it rejects entries":                             {[]answer{ten, rejects, beat(2, 12)}, 0},
+		"the peer rejects entries":                       {[]answer{ten, rejects, heartbeat(2, 12)}, 0},
 		"a request fails":                                {[]answer{ten, fails}, 10},
-		"a new term begins":                              {[]answer{ten, beat(4, 10)}, 0},
+		"a new term begins":                              {[]answer{ten, heartbeat(4, 10)}, 0},
 		"an answer of an earlier term comes late":        {[]answer{accepts(4, 5, 1), ten}, 6},
 	} {
 		v := New("leader", time.Second)
 		for _, a := range tc.answers {
 			v.Record("n1.00000001", &a.req, &a.resp, a.err)
 		}
-		require.Equal(t, tc.want, v.of("n1.00000001").log.end(), name)
+		require.Equal(t, tc.want, v.reportOf("n1.00000001").log.end(), name)
 	}
 }
 
 // A leader takes note of what a follower says about its disk, its connections and transfers.
-func TestALeaderHearsItsFollowers(t *testing.T) {
+func TestALeaderRecordsItsFollowersRemarks(t *testing.T) {
 	v := New("leader", time.Second)
-	say := func(remarks string) {
+	answerWith := func(remarks string) {
 		resp := &raft.AppendEntriesResponse{RPCHeader: raft.RPCHeader{Addr: []byte("n1.00000001" + remarks)}, Success: true}
 		v.Record("n1.00000001", &raft.AppendEntriesRequest{}, resp, nil)
 	}
-	say("\x00!n2.00000002\x00to:7:8:\x00low")
+	answerWith("\x00!n2.00000002\x00to:7:8:\x00low")
 	require.True(t, v.IsAnyLow())
-	require.True(t, v.of("n1.00000001").low)
-	require.Equal(t, []string{"n2.00000002"}, v.of("n1.00000001").unreached)
-	say("\x00to:7:8:") // the request is repeated until it is answered
+	require.True(t, v.reportOf("n1.00000001").low)
+	require.Equal(t, []string{"n2.00000002"}, v.reportOf("n1.00000001").unreached)
+	answerWith("\x00to:7:8:") // the request is repeated until it is answered
 	require.Len(t, v.Transfers(), 1)
 	require.Equal(t, Transfer{By: "n1.00000001", TransferRequest: raftnet.TransferRequest{Term: 7, Number: 8}}, <-v.Transfers())
-	say("")
+	answerWith("")
 	require.False(t, v.IsAnyLow())
-	require.Empty(t, v.of("n1.00000001").unreached)
+	require.Empty(t, v.reportOf("n1.00000001").unreached)
 }
 
 func TestTheDisksOfAMajority(t *testing.T) {
 	now := time.Now().Add(time.Hour)
-	above, low, spent, silent := report{last: now}, report{last: now, low: true}, report{last: now, low: true, spent: true}, report{}
+	above, low, spent, silent := report{answeredAt: now}, report{answeredAt: now, low: true}, report{answeredAt: now, low: true, spent: true}, report{}
 	for name, tc := range map[string]struct {
 		isLeaderLow      bool
 		b, c             report
