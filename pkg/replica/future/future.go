@@ -1,4 +1,5 @@
-// Package future waits for the futures of hashicorp/raft, and ends the wait if Raft forgets one (I13 in replica's DESIGN.md).
+// Package future waits for the futures of hashicorp/raft, and ends the wait if Raft forgets one (I13 in replica's
+// DESIGN.md).
 package future
 
 import (
@@ -28,7 +29,7 @@ func EndWith(f raft.Future, done chan struct{}) bool {
 	return true
 }
 
-// Await waits for a future until ctx ends or Raft is gone. If ctx ends first, the outcome of the operation is
+// Await waits for a future until ctx ends or raftGone is closed. If ctx ends first, the outcome of the operation is
 // unknown.
 func Await(ctx context.Context, f raft.Future, raftGone <-chan struct{}) error {
 	end := make(chan struct{})
