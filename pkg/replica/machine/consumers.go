@@ -89,28 +89,28 @@ func (s *topics) insertConsumer(c *Consumer) {
 }
 
 // removeConsumers deletes s.consumers[from:to].
-func (s *topics) removeConsumers(from, to int, made *Result) {
+func (s *topics) removeConsumers(from, to int, result *Result) {
 	for _, c := range s.consumers[from:to] {
 		s.charge(c.Creator, -c.size())
-		made.touch(c)
+		result.touch(c)
 	}
 	s.consumers = slices.Delete(s.consumers, from, to)
 }
 
 // renewEpochs gives every consumer a new epoch, which invalidates all tokens. A rebuilt cluster needs that, because it
 // may give the offsets in old tokens to other records.
-func (m *Machine) renewEpochs(made *Result) {
+func (m *Machine) renewEpochs(result *Result) {
 	if m.topics == nil {
 		return
 	}
 	for _, c := range m.topics.consumers {
 		c.Epoch = mix(m.Hash, c.Epoch)
-		made.touch(c)
+		result.touch(c)
 	}
 }
 
 // changeConsumer returns the verdict on a change of a cursor or a queue, and carries it out.
-func (m *Machine) changeConsumer(change *entry.ConsumerChange, made *Result) Verdict {
+func (m *Machine) changeConsumer(change *entry.ConsumerChange, result *Result) Verdict {
 	s := m.topics
 	t, c := s.byName[change.Topic], s.consumer(change.Consumer)
 	switch {
@@ -119,11 +119,11 @@ func (m *Machine) changeConsumer(change *entry.ConsumerChange, made *Result) Ver
 	case change.Next > t.Next:
 		return NotDelivered
 	case c == nil && (change.Op == entry.Ensure || change.Op == entry.Rewind):
-		return m.createConsumer(change, made)
+		return m.createConsumer(change, result)
 	case c == nil:
 		return NoConsumer
 	}
-	made.touch(c)
+	result.touch(c)
 	switch change.Op {
 	case entry.Rewind:
 		c.Next, c.Term = change.Next, 0
@@ -134,7 +134,7 @@ func (m *Machine) changeConsumer(change *entry.ConsumerChange, made *Result) Ver
 		c.Epoch, c.Term = m.Hash, m.term
 	case entry.Remove:
 		i, _ := s.searchConsumer(c.Consumer)
-		s.removeConsumers(i, i+1, made)
+		s.removeConsumers(i, i+1, result)
 	default:
 		return s.configure(c, change)
 	}
@@ -142,10 +142,10 @@ func (m *Machine) changeConsumer(change *entry.ConsumerChange, made *Result) Ver
 }
 
 // createConsumer adds a consumer if the limits allow it, and for a queue the topic of its dead letters.
-func (m *Machine) createConsumer(change *entry.ConsumerChange, made *Result) Verdict {
+func (m *Machine) createConsumer(change *entry.ConsumerChange, result *Result) Verdict {
 	s := m.topics
 	c := &Consumer{Progress: change.Progress, Epoch: m.Hash, Creator: change.Creator}
-	if v := s.fits(c.size(), c.Creator); v != Accepted {
+	if v := s.checkSpace(c.size(), c.Creator); v != Accepted {
 		return v
 	}
 	if dead := c.Topic + record.DeadSuffix; c.Queue && s.byName[dead] == nil {
@@ -158,7 +158,7 @@ func (m *Machine) createConsumer(change *entry.ConsumerChange, made *Result) Ver
 		c.Term = m.term
 	}
 	s.insertConsumer(c)
-	made.touch(c)
+	result.touch(c)
 	return Accepted
 }
 
@@ -174,7 +174,7 @@ func (s *topics) configure(c *Consumer, change *entry.ConsumerChange) Verdict {
 	case next.MaxOpen > c.MaxOpen:
 		next.Creator = change.Creator
 		s.charge(c.Creator, -c.size())
-		if v := s.fits(next.size(), next.Creator); v != Accepted {
+		if v := s.checkSpace(next.size(), next.Creator); v != Accepted {
 			s.charge(c.Creator, c.size())
 			return v
 		}

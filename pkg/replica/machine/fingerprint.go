@@ -2,13 +2,13 @@ package machine
 
 import "hash/crc32"
 
-// printVersion is the lowest byte of every fingerprint. A change of what goes into a
+// fingerprintVersion is the lowest byte of every fingerprint. A change of what goes into a
 // fingerprint raises it, since fingerprints of two versions cannot be compared.
-const printVersion = 1
+const fingerprintVersion = 1
 
 // IsComparable reports whether digest has the version of this package's Fingerprint, so that the two can be
 // compared.
-func IsComparable(digest uint64) bool { return byte(digest) == printVersion }
+func IsComparable(digest uint64) bool { return byte(digest) == fingerprintVersion }
 
 // Fingerprint returns one number for the whole machine. It covers the rolling hash of the applied entries and
 // the resulting state. The request keys are many, so each fingerprint covers only a sixteenth of them, chosen
@@ -42,7 +42,7 @@ func (m *Machine) Fingerprint() uint64 {
 	if s := m.topics; s != nil {
 		h = mix(h, uint64(crc32.Checksum(s.encode(make([]byte, 0, s.size())), castagnoli)))
 	}
-	return h&^0xff | printVersion
+	return h&^0xff | fingerprintVersion
 }
 
 func mixID(h uint64, id [16]byte) uint64 {

@@ -2,8 +2,8 @@
 // order. It decides whether a batch of records is new, and gives it offsets:
 //
 //	m := machine.New()
-//	var made machine.Result
-//	fresh, err := m.Apply(index, term, false, data, &made)
+//	var result machine.Result
+//	fresh, err := m.Apply(index, term, false, data, &result)
 //
 // Equal entries in equal order leave equal machines, on every node and in every version. So the
 // package does no I/O, reads no clock, and forgets producers and request keys by their place in
@@ -72,7 +72,7 @@ func (r *Result) touch(c *Consumer) {
 // Apply gives the machine the next committed entry: the data of a command, or if config is true
 // a configuration of Raft, which changes no offset. It returns false, and changes nothing, if the
 // entry was applied before (I3). After an error the machine must not be used.
-func (m *Machine) Apply(index, term uint64, config bool, data []byte, made *Result) (fresh bool, err error) {
+func (m *Machine) Apply(index, term uint64, config bool, data []byte, result *Result) (fresh bool, err error) {
 	switch {
 	case index > m.Applied:
 		m.Applied, m.term = index, term
@@ -84,9 +84,9 @@ func (m *Machine) Apply(index, term uint64, config bool, data []byte, made *Resu
 	switch {
 	case config:
 	case entry.IsControl(data):
-		made.Change, err = m.control(data, made)
+		result.Change, err = m.applyControl(data, result)
 	default:
-		err = m.batches(index, data, made)
+		err = m.applyBatches(index, data, result)
 	}
 	if err != nil {
 		return true, entry.Located(index, term, err)
@@ -109,22 +109,22 @@ func mix(h, v uint64) uint64 {
 // errNoTopics refuses an entry that no leader writes before it has enabled topics.
 var errNoTopics = fmt.Errorf("%w: topics are not enabled", entry.ErrMalformed)
 
-// batches carries out the data entry at index.
-func (m *Machine) batches(index uint64, data []byte, made *Result) error {
-	var early error
+// applyBatches carries out the data entry at index.
+func (m *Machine) applyBatches(index uint64, data []byte, result *Result) error {
+	var topicsErr error
 	err := entry.Batches(data, func(b *entry.Batch) {
 		switch {
 		case m.topics == nil && (b.Parts != nil || b.Marks != nil):
-			early = errNoTopics
+			topicsErr = errNoTopics
 			return
 		case b.Marks != nil:
-			made.Outcomes = append(made.Outcomes, m.decideMarks(b.Marks, made))
+			result.Outcomes = append(result.Outcomes, m.decideMarks(b.Marks, result))
 			return
 		case b.Copied:
-			made.Outcomes = append(made.Outcomes, m.decideCopy(b, index, made))
+			result.Outcomes = append(result.Outcomes, m.decideCopy(b, index, result))
 			return
 		case b.Parts != nil:
-			made.Outcomes = append(made.Outcomes, m.decideParts(b, index, made))
+			result.Outcomes = append(result.Outcomes, m.decideParts(b, index, result))
 			return
 		}
 		a := commitlog.Applied{FirstOffset: uint64(m.Next), Count: b.Count, Index: index, Pos: b.Pos, Len: b.Len, Timestamp: b.Timestamp}
@@ -133,15 +133,15 @@ func (m *Machine) batches(index uint64, data []byte, made *Result) error {
 			if m.topics != nil {
 				m.topics.link(m.topics.byID[0], &a, data[b.Pos:b.Pos+b.Len])
 			}
-			made.Accepted = append(made.Accepted, a)
+			result.Accepted = append(result.Accepted, a)
 		}
-		made.Outcomes = append(made.Outcomes, o)
+		result.Outcomes = append(result.Outcomes, o)
 	})
-	return cmp.Or(err, early)
+	return cmp.Or(err, topicsErr)
 }
 
-// sequence returns the verdict on the sequence of a batch. For a duplicate it returns the remembered batch too.
-func (m *Machine) sequence(b *entry.Batch) (Outcome, rememberedBatch) {
+// checkSequence returns the verdict on the sequence of a batch. For a duplicate it returns the remembered batch too.
+func (m *Machine) checkSequence(b *entry.Batch) (Outcome, rememberedBatch) {
 	if b.Producer == [16]byte{} || m.planted.NoSequence {
 		return Outcome{Verdict: Accepted, Count: b.Count}, rememberedBatch{}
 	}
@@ -157,7 +157,7 @@ func (m *Machine) decide(b *entry.Batch) Outcome {
 	if m.topics != nil {
 		next = m.topics.byID[0].Next
 	}
-	o, _ := m.sequence(b)
+	o, _ := m.checkSequence(b)
 	if o.Verdict != Accepted {
 		if o.Verdict == Duplicate && m.planted.NewOffsets {
 			o.Offset = next
@@ -165,7 +165,7 @@ func (m *Machine) decide(b *entry.Batch) Outcome {
 		return o
 	}
 	if m.topics != nil {
-		if v := m.topics.guard(record.DefaultTopic); v != Accepted {
+		if v := m.topics.checkWritable(record.DefaultTopic); v != Accepted {
 			if _, known := m.keys.find(b.Key); !known {
 				return Outcome{Verdict: v}
 			}
@@ -188,14 +188,14 @@ func (m *Machine) decide(b *entry.Batch) Outcome {
 	return o
 }
 
-// control carries out a control entry and returns the verdict on it. An announcement changes nothing.
-func (m *Machine) control(data []byte, made *Result) (Verdict, error) {
+// applyControl carries out a control entry and returns the verdict on it. An announcement changes nothing.
+func (m *Machine) applyControl(data []byte, result *Result) (Verdict, error) {
 	c, err := entry.DecodeControl(data)
 	switch {
 	case err != nil:
 	case c.Former != "" && (m.Cluster == c.Former || m.Cluster == ""):
 		m.Cluster = c.Cluster // a rebuilt cluster is a different cluster
-		m.renewEpochs(made)
+		m.renewEpochs(result)
 	case c.Cluster != "" && m.Cluster == "":
 		m.Cluster = c.Cluster
 	case c.Cluster != "" && m.Cluster != c.Cluster:
@@ -205,15 +205,15 @@ func (m *Machine) control(data []byte, made *Result) (Verdict, error) {
 	case m.topics == nil && (c.Topic != nil || c.Floors != nil || c.Consumer != nil || c.Mirror != nil):
 		err = errNoTopics
 	case c.Topic != nil:
-		return m.change(c.Topic, made), nil
+		return m.changeTopic(c.Topic, result), nil
 	case c.Consumer != nil:
-		v := m.changeConsumer(c.Consumer, made)
+		v := m.changeConsumer(c.Consumer, result)
 		if v == Accepted && c.Consumer.Op != entry.TakeOver {
 			m.topics.Changes++
 		}
 		return v, nil
 	case c.Mirror != nil:
-		return m.changeMirror(c.Mirror, made), nil
+		return m.changeMirror(c.Mirror, result), nil
 	case c.Floors != nil:
 		m.raiseFloors(c.Floors...)
 	case c.Cluster == "" && c.Announced == nil:

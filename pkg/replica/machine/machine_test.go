@@ -38,7 +38,7 @@ func TestProducerTable(t *testing.T) {
 		"a gap is refused and changes nothing": {
 			{at(p, 0, 0, 1), ok(0, 1)}, {at(p, 0, 2, 1), Outcome{Verdict: Gap, Want: 1}}, {at(p, 0, 1, 1), ok(1, 1)},
 		},
-		"other bounds than the first time are a gap": {
+		"a repeat with another sequence range is a gap": {
 			{at(p, 0, 0, 4), ok(0, 4)}, {at(p, 0, 0, 2), Outcome{Verdict: Gap, Want: 4}}, {at(p, 0, 2, 4), Outcome{Verdict: Gap, Want: 4}},
 		},
 		"a new epoch starts at 0 and fences the old one": {
@@ -48,7 +48,7 @@ func TestProducerTable(t *testing.T) {
 		"an unknown producer must start at 0": {
 			{at(p, 0, 3, 1), Outcome{Verdict: UnknownProducer}}, {at(p, 0, 0, 1), ok(0, 1)},
 		},
-		"another owner is a stranger": {
+		"another principal gets UnknownProducer": {
 			{at(p, 0, 0, 1), ok(0, 1)},
 			{entry.Batch{Producer: p, Owner: 2, FirstSeq: 1, Count: 1}, Outcome{Verdict: UnknownProducer}},
 			{entry.Batch{Producer: p, Owner: 2, Epoch: 9, Count: 1}, Outcome{Verdict: UnknownProducer}},
@@ -90,7 +90,7 @@ func TestProducerTable(t *testing.T) {
 	}
 }
 
-func TestProducersExpireByPlaceInTheLog(t *testing.T) {
+func TestProducersAreEvictedInLogOrder(t *testing.T) {
 	m := New()
 	m.producers = newProducers(2)
 	id := func(n byte) *entry.Batch { return &entry.Batch{Producer: [16]byte{n}, Count: 1} }
@@ -104,7 +104,7 @@ func TestProducersExpireByPlaceInTheLog(t *testing.T) {
 	require.Len(t, m.producers.byID, 2)
 }
 
-func TestRequestKeysExpireByPlaceInTheLog(t *testing.T) {
+func TestRequestKeysAreEvictedInLogOrder(t *testing.T) {
 	k := newRequestKeys(3)
 	for i := range byte(5) {
 		k.add([16]byte{i, 1}, record.Offset(i))
@@ -128,12 +128,12 @@ func TestRestartAtEveryEntryAppliesNothingTwice(t *testing.T) {
 	t.Logf("seed %d", seed)
 	entries := randomEntries(rand.New(rand.NewPCG(uint64(seed), 0)), 40)
 	states := [][]byte{New().Encode()}
-	whole := New()
+	uninterrupted := New()
 	var published [][]commitlog.Applied
 	for i, e := range entries {
-		pub := applyEntry(t, whole, uint64(i+1), e)
+		pub := applyEntry(t, uninterrupted, uint64(i+1), e)
 		published = append(published, pub)
-		states = append(states, whole.Encode())
+		states = append(states, uninterrupted.Encode())
 	}
 	for at, state := range states {
 		for from := 0; from <= at; from++ {
@@ -142,12 +142,12 @@ func TestRestartAtEveryEntryAppliesNothingTwice(t *testing.T) {
 			for i := from; i < len(entries); i++ {
 				pub := applyEntry(t, m, uint64(i+1), entries[i])
 				if i < at {
-					require.Empty(t, pub, "restarted at %d, entry %d again", at, i+1)
+					require.Empty(t, pub, "restarted at %d, entry %d was applied twice", at, i+1)
 				} else {
 					require.Equal(t, published[i], pub)
 				}
 			}
-			require.Equal(t, whole.Encode(), m.Encode(), "restarted at %d from %d", at, from)
+			require.Equal(t, uninterrupted.Encode(), m.Encode(), "restarted at %d from %d", at, from)
 		}
 	}
 }
@@ -203,7 +203,7 @@ func TestASecondClusterIsFatal(t *testing.T) {
 
 func TestAnAnnouncementChangesNothing(t *testing.T) {
 	m := New()
-	_, err := m.control(entry.Announce(entry.Announcement{Index: 7, Digest: 1 << 63, By: "n1.00000001"}), new(Result))
+	_, err := m.applyControl(entry.Announce(entry.Announcement{Index: 7, Digest: 1 << 63, By: "n1.00000001"}), new(Result))
 	require.NoError(t, err)
 	require.Equal(t, New(), m)
 }

@@ -76,44 +76,44 @@ func (m *Machine) judgeMark(mark *record.Mark) Verdict {
 }
 
 // decideMarks returns the verdicts on a batch of marks, and carries them out one by one.
-func (m *Machine) decideMarks(marks []record.Mark, made *Result) Outcome {
+func (m *Machine) decideMarks(marks []record.Mark, result *Result) Outcome {
 	o := Outcome{Marks: make([]Verdict, len(marks))}
 	for i := range marks {
-		o.Marks[i] = m.mark(&marks[i], made)
+		o.Marks[i] = m.applyMark(&marks[i], result)
 	}
 	return o
 }
 
 // mark returns the verdict on a mark, and carries it out.
-func (m *Machine) mark(mark *record.Mark, made *Result) Verdict {
-	if v := m.judgeMark(mark); v != Accepted {
+func (m *Machine) applyMark(applyMark *record.Mark, result *Result) Verdict {
+	if v := m.judgeMark(applyMark); v != Accepted {
 		return v
 	}
-	c := m.topics.consumer(mark.Consumer)
-	made.touch(c)
+	c := m.topics.consumer(applyMark.Consumer)
+	result.touch(c)
 	switch {
 	case !c.Queue:
-		c.Next = mark.Offset
-	case mark.Action == record.Skip:
-		c.skip(mark.Offset)
-	case mark.Action == record.Retry:
-		i := c.reach(mark.Offset)
-		c.Open[i].Failures, c.Open[i].Due = min(mark.Attempt, math.MaxUint8-1), mark.Due
+		c.Next = applyMark.Offset
+	case applyMark.Action == record.Skip:
+		c.skip(applyMark.Offset)
+	case applyMark.Action == record.Retry:
+		i := c.advancePast(applyMark.Offset)
+		c.Open[i].Failures, c.Open[i].Due = min(applyMark.Attempt, math.MaxUint8-1), applyMark.Due
 	default:
 		if m.planted.DoneFinishesEarlier {
-			c.Next = max(c.Next, mark.Offset)
+			c.Next = max(c.Next, applyMark.Offset)
 		}
-		i := c.reach(mark.Offset)
+		i := c.advancePast(applyMark.Offset)
 		c.Open = slices.Delete(c.Open, i, i+1)
-		if mark.Action == record.GiveUp {
+		if applyMark.Action == record.GiveUp {
 			c.Dead++
 		}
 	}
 	return Accepted
 }
 
-// reach moves Next past an open record, and returns the record's index in Open.
-func (c *Consumer) reach(offset record.Offset) int {
+// advancePast moves Next past an open record, and returns the record's index in Open.
+func (c *Consumer) advancePast(offset record.Offset) int {
 	for ; c.Next <= offset; c.Next++ {
 		c.Open = append(c.Open, entry.Open{Offset: c.Next})
 	}

@@ -18,7 +18,7 @@ type Link struct {
 	NextID   uint64 // the peer's topics with this id or a higher one were created while this cluster followed it
 	Version  uint64 // of the newest cursors and queues that were copied
 
-	packed [16]byte // Peer in binary form
+	peerID [16]byte // Peer in binary form
 }
 
 // Origin names the topic that a topic copies. It is zero for a topic that never was a copy.
@@ -47,8 +47,8 @@ func (m *Machine) Links() []Link {
 	return m.topics.links
 }
 
-// guard returns Sealed or Mirrored if a link keeps clients from writing the topic, else Accepted.
-func (s *topics) guard(name string) Verdict {
+// checkWritable returns Sealed or Mirrored if a link keeps clients from writing the topic, else Accepted.
+func (s *topics) checkWritable(name string) Verdict {
 	v := Accepted
 	for i := range s.links {
 		switch l := &s.links[i]; {
@@ -64,11 +64,11 @@ func (s *topics) guard(name string) Verdict {
 // linkTo returns the link to a peer and its index, or a link without state and the next free index.
 func (s *topics) linkTo(peer [16]byte) (Link, int) {
 	for i := range s.links {
-		if s.links[i].packed == peer {
+		if s.links[i].peerID == peer {
 			return s.links[i], i
 		}
 	}
-	return Link{packed: peer}, len(s.links)
+	return Link{peerID: peer}, len(s.links)
 }
 
 // setLink replaces or adds a link, in a new slice because the catalog shares the old one.
@@ -78,7 +78,7 @@ func (s *topics) setLink(i int, l Link) {
 
 // decideCopy returns the verdict on a copied batch in the entry at index, and carries it out. All records of a copy
 // come from the same source topic, so a batch that lies entirely below the copy's next offset is a duplicate.
-func (m *Machine) decideCopy(b *entry.Batch, index uint64, made *Result) Outcome {
+func (m *Machine) decideCopy(b *entry.Batch, index uint64, result *Result) Outcome {
 	s, p := m.topics, &b.Parts[0]
 	l, link := s.linkTo(b.Producer)
 	o := Outcome{Count: b.Count, Offset: p.Expected}
@@ -91,17 +91,17 @@ func (m *Machine) decideCopy(b *entry.Batch, index uint64, made *Result) Outcome
 		o.Verdict = Duplicate
 	case p.Expected != t.Next:
 		o.Verdict, o.Offset = Conflict, t.Next
-	case s.guard(t.Name) == Sealed:
+	case s.checkWritable(t.Name) == Sealed:
 		o.Verdict = Sealed
 	default:
-		m.accept(t, b, 0, index, made)
+		m.accept(t, b, 0, index, result)
 	}
 	return o
 }
 
 // changeMirror carries out a change of a mirror. It judges each binding and consumer by itself, and returns
 // the first refusal.
-func (m *Machine) changeMirror(c *entry.MirrorChange, made *Result) (v Verdict) {
+func (m *Machine) changeMirror(c *entry.MirrorChange, result *Result) (v Verdict) {
 	s := m.topics
 	l, link := s.linkTo(entry.PackUUID(c.Peer))
 	switch {
@@ -122,30 +122,30 @@ func (m *Machine) changeMirror(c *entry.MirrorChange, made *Result) (v Verdict) 
 	s.setLink(link, l)
 	s.Changes++
 	for i := range c.Consumers {
-		v = cmp.Or(v, m.copyConsumer(link, &c.Consumers[i], made))
+		v = cmp.Or(v, m.copyConsumer(link, &c.Consumers[i], result))
 	}
 	return v
 }
 
 // changeLink returns the verdict on a change of a link's state, and carries it out. It takes the link's current value
 // and its index in s.links.
-func (s *topics) changeLink(was Link, link int, c *entry.MirrorChange) Verdict {
-	l := was
+func (s *topics) changeLink(old Link, link int, c *entry.MirrorChange) Verdict {
+	l := old
 	l.Peer, l.State = c.Peer, c.Op
-	l.Patterns = slices.Compact(slices.Sorted(slices.Values(slices.Concat(was.Patterns, c.Patterns))))
-	grows := l.size() - was.size()
+	l.Patterns = slices.Compact(slices.Sorted(slices.Values(slices.Concat(old.Patterns, c.Patterns))))
+	addedBytes := l.size() - old.size()
 	switch {
-	case l.State == was.State && grows == 0:
+	case l.State == old.State && addedBytes == 0:
 		return Accepted
-	case c.Op == entry.Follow && was.State == entry.Promote, c.Op == entry.Promote && was.State != entry.Follow:
+	case c.Op == entry.Follow && old.State == entry.Promote, c.Op == entry.Promote && old.State != entry.Follow:
 		return NotFollowing
-	case c.Op == entry.Seal && was.State == entry.Follow:
+	case c.Op == entry.Seal && old.State == entry.Follow:
 		return Mirrored
-	case c.Op == entry.Unseal && was.State != entry.Seal, c.Op == entry.Promote && !slices.Equal(c.Patterns, was.Patterns):
+	case c.Op == entry.Unseal && old.State != entry.Seal, c.Op == entry.Promote && !slices.Equal(c.Patterns, old.Patterns):
 		return Conflict
-	case len(l.Patterns) > entry.MaxPatterns || s.fits(grows, 0) != Accepted:
+	case len(l.Patterns) > entry.MaxPatterns || s.checkSpace(addedBytes, 0) != Accepted:
 		return StateFull
-	case c.Op == entry.Follow && was.State != entry.Follow:
+	case c.Op == entry.Follow && old.State != entry.Follow:
 		l.NextID, l.Version = c.NextID, 0
 	case c.Op == entry.Promote:
 		for _, t := range s.byID {
@@ -154,7 +154,7 @@ func (s *topics) changeLink(was Link, link int, c *entry.MirrorChange) Verdict {
 			}
 		}
 	}
-	s.charge(0, grows)
+	s.charge(0, addedBytes)
 	s.setLink(link, l)
 	s.Changes++
 	return Accepted
@@ -178,7 +178,7 @@ func (m *Machine) bind(link int, b *entry.Binding, skip bool) Verdict {
 		t = s.create(b.Name, 0, 0)
 	case t.IsCopy(), t.Next > b.First, t.End > 0 && (b.TargetID == 0 || t.Next != b.First):
 		return Conflict
-	case s.fits(originSize-t.Origin.size(), 0) != Accepted:
+	case s.checkSpace(originSize-t.Origin.size(), 0) != Accepted:
 		return StateFull
 	}
 	if !t.IsCopy() {
@@ -200,19 +200,19 @@ func (m *Machine) startAt(t *Topic, first record.Offset) {
 	if first <= t.Next {
 		return
 	}
-	held := t.HasRecords()
+	hadRecords := t.HasRecords()
 	t.Next, t.End, t.Floor = first, 0, m.Next
 	m.topics.Changes++
-	if held {
+	if hadRecords {
 		m.raiseFloors()
 	}
 }
 
-// start returns the verdict on an administrator's start of a topic, and carries it out.
-func (m *Machine) start(c *entry.TopicChange) Verdict {
+// startTopic returns the verdict on an administrator's start of a topic, and carries it out.
+func (m *Machine) startTopic(c *entry.TopicChange) Verdict {
 	s := m.topics
 	t := s.byName[c.Name]
-	switch v := s.guard(c.Name); {
+	switch v := s.checkWritable(c.Name); {
 	case v != Accepted:
 		return v
 	case t == nil:
@@ -228,7 +228,7 @@ func (m *Machine) start(c *entry.TopicChange) Verdict {
 }
 
 // copyConsumer returns the verdict on a cursor or a queue of a copy, and replaces or removes it.
-func (m *Machine) copyConsumer(link int, c *entry.CopiedConsumer, made *Result) Verdict {
+func (m *Machine) copyConsumer(link int, c *entry.CopiedConsumer, result *Result) Verdict {
 	s := m.topics
 	switch t := s.byName[c.Topic]; {
 	case !t.isCopyOf(link, c.SourceID):
@@ -236,16 +236,16 @@ func (m *Machine) copyConsumer(link int, c *entry.CopiedConsumer, made *Result) 
 	case c.Next > t.Next:
 		return NotDelivered
 	}
-	was := s.consumer(c.Consumer)
+	old := s.consumer(c.Consumer)
 	if i, ok := s.searchConsumer(c.Consumer); ok {
-		s.removeConsumers(i, i+1, made)
+		s.removeConsumers(i, i+1, result)
 	}
 	if c.Remove {
 		return Accepted
 	}
-	v := m.createConsumer(&entry.ConsumerChange{Progress: c.Progress}, made)
-	if v != Accepted && was != nil {
-		s.insertConsumer(was)
+	v := m.createConsumer(&entry.ConsumerChange{Progress: c.Progress}, result)
+	if v != Accepted && old != nil {
+		s.insertConsumer(old)
 	}
 	return v
 }

@@ -26,17 +26,17 @@ type target struct {
 
 func newTarget(t *testing.T) *target {
 	m := &target{machine.New(), t}
-	m.want(machine.Accepted, entry.SetLimits(entry.Limits{Max: 10_000}))
+	m.requireVerdict(machine.Accepted, entry.SetLimits(entry.Limits{Max: 10_000}))
 	return m
 }
 
-func (m *target) want(v machine.Verdict, data []byte) {
+func (m *target) requireVerdict(v machine.Verdict, data []byte) {
 	m.t.Helper()
-	var made machine.Result
-	_, err := m.Apply(m.Applied+1, 1, false, data, &made)
+	var result machine.Result
+	_, err := m.Apply(m.Applied+1, 1, false, data, &result)
 	require.NoError(m.t, err)
-	got := made.Change
-	for _, o := range made.Outcomes {
+	got := result.Change
+	for _, o := range result.Outcomes {
 		if got = o.Verdict; o.Parts != nil {
 			got = o.Parts[0].Verdict
 		}
@@ -49,43 +49,44 @@ func (m *target) want(v machine.Verdict, data []byte) {
 	m.Machine = again
 }
 
-func linking(op entry.MirrorOp, peer string, patterns ...string) []byte {
+func linkEntry(op entry.MirrorOp, peer string, patterns ...string) []byte {
 	return entry.ChangeMirror(entry.MirrorChange{Op: op, Peer: peer, Patterns: patterns})
 }
 
-func binding(b ...entry.Binding) []byte {
+func bindEntry(b ...entry.Binding) []byte {
 	return entry.ChangeMirror(entry.MirrorChange{Op: entry.Bind, Peer: sourceUUID, Bindings: b})
 }
 
-func (m *target) copying(peer string, id uint64, first record.Offset, count uint32) []byte {
+func (m *target) copyEntry(peer string, id uint64, first record.Offset, count uint32) []byte {
 	data, err := entry.Copy(peer, []entry.Copied{{Topic: "t", SourceID: id, Batch: record.Batch{First: first, Count: count, Records: make([]byte, count)}}})
 	require.NoError(m.t, err)
 	return data
 }
 
-func writing(topic string) []byte {
+func writeEntry(topic string) []byte {
 	return entry.AppendParts(entry.BeginData(nil, 1), &entry.Batch{Count: 1, Parts: []record.Part{{Topic: topic, Count: 1, Records: []byte{0}}}})
 }
 
 func TestOnlyTheOriginWritesACopyUntilThePromotion(t *testing.T) {
 	m := newTarget(t)
-	m.want(machine.Accepted, writing("taken"))
-	m.want(machine.NotFollowing, binding(entry.Binding{Name: "t", SourceID: 7}))
-	m.want(machine.Accepted, linking(entry.Follow, sourceUUID, "t*"))
-	m.want(machine.Conflict, binding(entry.Binding{Name: "taken", SourceID: 6, First: 1}))
-	m.want(machine.Conflict, binding(entry.Binding{Name: "taken", SourceID: 6, TargetID: 2, First: 5}))
-	m.want(machine.NotFound, binding(entry.Binding{Name: "unmatched", SourceID: 6}))
-	m.want(machine.Accepted, binding(entry.Binding{Name: "t", SourceID: 7, First: 10, Seen: 20, Age: time.Hour}))
-	m.want(machine.Accepted, binding(entry.Binding{Name: "t", SourceID: 7, First: 15, Age: time.Hour})) // as a second mirror would send it
-	m.want(machine.Conflict, binding(entry.Binding{Name: "t", SourceID: 8, First: 10}))
-	m.want(machine.Mirrored, writing("t"))
-	m.want(machine.Mirrored, entry.ChangeTopic(entry.TopicChange{Op: entry.Start, Name: "t", First: 99}))
-	m.want(machine.Accepted, m.copying(sourceUUID, 7, 10, 2))
-	m.want(machine.Duplicate, m.copying(sourceUUID, 7, 10, 2))
-	m.want(machine.Conflict, m.copying(sourceUUID, 7, 11, 2))
-	m.want(machine.Conflict, m.copying(sourceUUID, 7, 13, 1))
-	m.want(machine.NotFound, m.copying(sourceUUID, 8, 12, 1))
-	m.want(machine.NotFollowing, m.copying(thirdUUID, 7, 12, 1))
+	m.requireVerdict(machine.Accepted, writeEntry("taken"))
+	m.requireVerdict(machine.NotFollowing, bindEntry(entry.Binding{Name: "t", SourceID: 7}))
+	m.requireVerdict(machine.Accepted, linkEntry(entry.Follow, sourceUUID, "t*"))
+	m.requireVerdict(machine.Conflict, bindEntry(entry.Binding{Name: "taken", SourceID: 6, First: 1}))
+	m.requireVerdict(machine.Conflict, bindEntry(entry.Binding{Name: "taken", SourceID: 6, TargetID: 2, First: 5}))
+	m.requireVerdict(machine.NotFound, bindEntry(entry.Binding{Name: "unmatched", SourceID: 6}))
+	m.requireVerdict(machine.Accepted, bindEntry(entry.Binding{Name: "t", SourceID: 7, First: 10, Seen: 20, Age: time.Hour}))
+	// A second mirror would send this binding.
+	m.requireVerdict(machine.Accepted, bindEntry(entry.Binding{Name: "t", SourceID: 7, First: 15, Age: time.Hour}))
+	m.requireVerdict(machine.Conflict, bindEntry(entry.Binding{Name: "t", SourceID: 8, First: 10}))
+	m.requireVerdict(machine.Mirrored, writeEntry("t"))
+	m.requireVerdict(machine.Mirrored, entry.ChangeTopic(entry.TopicChange{Op: entry.Start, Name: "t", First: 99}))
+	m.requireVerdict(machine.Accepted, m.copyEntry(sourceUUID, 7, 10, 2))
+	m.requireVerdict(machine.Duplicate, m.copyEntry(sourceUUID, 7, 10, 2))
+	m.requireVerdict(machine.Conflict, m.copyEntry(sourceUUID, 7, 11, 2))
+	m.requireVerdict(machine.Conflict, m.copyEntry(sourceUUID, 7, 13, 1))
+	m.requireVerdict(machine.NotFound, m.copyEntry(sourceUUID, 8, 12, 1))
+	m.requireVerdict(machine.NotFollowing, m.copyEntry(thirdUUID, 7, 12, 1))
 
 	name := record.Consumer{Topic: "t", Name: "c"}
 	cursor := func(version uint64, next record.Offset) []byte {
@@ -93,29 +94,29 @@ func TestOnlyTheOriginWritesACopyUntilThePromotion(t *testing.T) {
 			{SourceID: 7, Progress: entry.Progress{Consumer: name, Next: next}},
 		}})
 	}
-	m.want(machine.Accepted, cursor(5, 12))
-	m.want(machine.Accepted, cursor(4, 11))
-	m.want(machine.NotDelivered, cursor(6, 13))
+	m.requireVerdict(machine.Accepted, cursor(5, 12))
+	m.requireVerdict(machine.Accepted, cursor(4, 11))
+	m.requireVerdict(machine.NotDelivered, cursor(6, 13))
 	require.EqualValues(t, 12, m.Consumer(name).Next)
 
-	m.want(machine.Accepted, linking(entry.Seal, thirdUUID, "t"))
-	m.want(machine.Sealed, m.copying(sourceUUID, 7, 12, 1))
-	m.want(machine.Accepted, linking(entry.Unseal, thirdUUID))
-	m.want(machine.Mirrored, linking(entry.Seal, sourceUUID))
-	m.want(machine.Conflict, linking(entry.Promote, sourceUUID))
-	m.want(machine.Accepted, linking(entry.Promote, sourceUUID, "t*"))
-	m.want(machine.Conflict, linking(entry.Unseal, sourceUUID))
+	m.requireVerdict(machine.Accepted, linkEntry(entry.Seal, thirdUUID, "t"))
+	m.requireVerdict(machine.Sealed, m.copyEntry(sourceUUID, 7, 12, 1))
+	m.requireVerdict(machine.Accepted, linkEntry(entry.Unseal, thirdUUID))
+	m.requireVerdict(machine.Mirrored, linkEntry(entry.Seal, sourceUUID))
+	m.requireVerdict(machine.Conflict, linkEntry(entry.Promote, sourceUUID))
+	m.requireVerdict(machine.Accepted, linkEntry(entry.Promote, sourceUUID, "t*"))
+	m.requireVerdict(machine.Conflict, linkEntry(entry.Unseal, sourceUUID))
 	for _, late := range [][]byte{
-		m.copying(sourceUUID, 7, 12, 1), binding(entry.Binding{Name: "t2", SourceID: 9}), cursor(9, 10), linking(entry.Follow, sourceUUID, "t*"),
+		m.copyEntry(sourceUUID, 7, 12, 1), bindEntry(entry.Binding{Name: "t2", SourceID: 9}), cursor(9, 10), linkEntry(entry.Follow, sourceUUID, "t*"),
 	} {
-		m.want(machine.NotFollowing, late)
+		m.requireVerdict(machine.NotFollowing, late)
 	}
-	m.want(machine.Accepted, writing("t"))
-	m.want(machine.Accepted, linking(entry.Promote, sourceUUID, "t*"))
+	m.requireVerdict(machine.Accepted, writeEntry("t"))
+	m.requireVerdict(machine.Accepted, linkEntry(entry.Promote, sourceUUID, "t*"))
 	topic, _ := m.Topic("t")
 	require.Equal(t, machine.Origin{ID: 7, Seen: 20, Until: 12, Age: time.Hour, Promoted: true}, topic.Origin)
 	require.Equal(t, "beabc0f793bfb72b", fmt.Sprintf("%.8x", sha256.Sum256(m.Encode())), "the format of entries or of the state has changed")
-	m.want(machine.Accepted, entry.ChangeTopic(entry.TopicChange{Op: entry.Delete, Name: "t"}))
+	m.requireVerdict(machine.Accepted, entry.ChangeTopic(entry.TopicChange{Op: entry.Delete, Name: "t"}))
 }
 
 func TestASealStillAnswersRepeats(t *testing.T) {
@@ -124,13 +125,13 @@ func TestASealStillAnswersRepeats(t *testing.T) {
 		return append(entry.AppendHeader(entry.BeginData(nil, 1), &b, 1), 0)
 	}
 	m, sequenced, keyed := newTarget(t), plain(entry.Batch{Producer: [16]byte{1}}), plain(entry.Batch{Key: [16]byte{1}})
-	m.want(machine.Accepted, sequenced)
-	m.want(machine.Accepted, keyed)
-	m.want(machine.Accepted, linking(entry.Seal, thirdUUID, "*"))
-	m.want(machine.Duplicate, sequenced)
-	m.want(machine.Duplicate, keyed)
-	m.want(machine.Sealed, plain(entry.Batch{Producer: [16]byte{1}, FirstSeq: 1}))
-	m.want(machine.Sealed, plain(entry.Batch{Key: [16]byte{2}}))
+	m.requireVerdict(machine.Accepted, sequenced)
+	m.requireVerdict(machine.Accepted, keyed)
+	m.requireVerdict(machine.Accepted, linkEntry(entry.Seal, thirdUUID, "*"))
+	m.requireVerdict(machine.Duplicate, sequenced)
+	m.requireVerdict(machine.Duplicate, keyed)
+	m.requireVerdict(machine.Sealed, plain(entry.Batch{Producer: [16]byte{1}, FirstSeq: 1}))
+	m.requireVerdict(machine.Sealed, plain(entry.Batch{Key: [16]byte{2}}))
 	require.EqualValues(t, 2, m.Next)
 }
 
@@ -139,13 +140,13 @@ func TestTenThousandCopiesFit(t *testing.T) {
 	for i := range all {
 		all[i] = entry.Binding{Name: fmt.Sprintf("%064d", i), SourceID: uint64(i + 2)}
 	}
-	m.want(machine.Accepted, linking(entry.Follow, sourceUUID, "*"))
-	m.want(machine.Accepted, binding(all...))
+	m.requireVerdict(machine.Accepted, linkEntry(entry.Follow, sourceUUID, "*"))
+	m.requireVerdict(machine.Accepted, bindEntry(all...))
 	require.Less(t, len(m.Encode()), machine.MaxTopicBytes)
 }
 
-func TestACutChangeOfAMirrorIsRefused(t *testing.T) {
-	data := binding(entry.Binding{Name: "t", SourceID: 7})
+func TestATruncatedMirrorChangeIsRefused(t *testing.T) {
+	data := bindEntry(entry.Binding{Name: "t", SourceID: 7})
 	for n := range data {
 		_, err := entry.DecodeControl(data[:n])
 		require.ErrorIs(t, err, entry.ErrMalformed)
@@ -156,20 +157,20 @@ func TestACutChangeOfAMirrorIsRefused(t *testing.T) {
 // replaces it.
 func TestANewCopyGetsTheAgeOfItsSource(t *testing.T) {
 	m := newTarget(t)
-	m.want(machine.Accepted, entry.ChangeTopic(entry.TopicChange{Op: entry.Create, Name: "t", Age: time.Second}))
-	m.want(machine.Accepted, linking(entry.Follow, sourceUUID, "t"))
-	m.want(machine.Accepted, binding(entry.Binding{Name: "t", SourceID: 7}))
+	m.requireVerdict(machine.Accepted, entry.ChangeTopic(entry.TopicChange{Op: entry.Create, Name: "t", Age: time.Second}))
+	m.requireVerdict(machine.Accepted, linkEntry(entry.Follow, sourceUUID, "t"))
+	m.requireVerdict(machine.Accepted, bindEntry(entry.Binding{Name: "t", SourceID: 7}))
 	copied, _ := m.Topic("t")
 	require.Zero(t, copied.Age)
 }
 
 func TestACopyOfDeadLettersCanBeReplaced(t *testing.T) {
 	m := newTarget(t)
-	m.want(machine.Accepted, linking(entry.Follow, sourceUUID, "t"))
-	m.want(machine.Accepted, binding(entry.Binding{Name: "t", SourceID: 7}, entry.Binding{Name: "t.dead", SourceID: 8}))
-	m.want(machine.Accepted, entry.ChangeMirror(entry.MirrorChange{Op: entry.Bind, Peer: sourceUUID, Consumers: []entry.CopiedConsumer{
+	m.requireVerdict(machine.Accepted, linkEntry(entry.Follow, sourceUUID, "t"))
+	m.requireVerdict(machine.Accepted, bindEntry(entry.Binding{Name: "t", SourceID: 7}, entry.Binding{Name: "t.dead", SourceID: 8}))
+	m.requireVerdict(machine.Accepted, entry.ChangeMirror(entry.MirrorChange{Op: entry.Bind, Peer: sourceUUID, Consumers: []entry.CopiedConsumer{
 		{SourceID: 7, Progress: entry.Progress{Consumer: record.Consumer{Topic: "t", Name: "q", Queue: true}, Settings: entry.DefaultSettings()}},
 	}}))
-	m.want(machine.Accepted, entry.ChangeTopic(entry.TopicChange{Op: entry.Delete, Name: "t.dead"}))
-	m.want(machine.Accepted, binding(entry.Binding{Name: "t.dead", SourceID: 9}))
+	m.requireVerdict(machine.Accepted, entry.ChangeTopic(entry.TopicChange{Op: entry.Delete, Name: "t.dead"}))
+	m.requireVerdict(machine.Accepted, bindEntry(entry.Binding{Name: "t.dead", SourceID: 9}))
 }

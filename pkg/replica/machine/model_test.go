@@ -22,28 +22,28 @@ var onceSeed = flag.Uint64("once-seed", 1, "first seed of the differential test 
 type history struct {
 	producers, keys int // how many producers and keys the tables hold at most
 	next            record.Offset
-	placed          []placed // everything that took a sequence, in log order
-	keyed           []keyed  // every key that was added, in log order
+	batches         []sequencedBatch // every batch that advanced a sequence, in log order
+	keyed           []keyOffset      // every key that was added, in log order
 }
 
-type placed struct {
+type sequencedBatch struct {
 	h      entry.Batch
 	offset record.Offset
-	began  bool // the producer was not known just before it
+	isNew  bool // the producer was unknown before this batch
 }
 
-type keyed struct {
+type keyOffset struct {
 	key    [16]byte
 	offset record.Offset
 }
 
-// of looks up a producer. It returns the batches of the producer's current epoch since the producer last entered the
-// table, or nil batches if the producer is not known.
-func (m *history) of(id [16]byte) (owner uint64, epoch uint32, batches []placed) {
+// lookupProducer looks up a producer. It returns the batches of the producer's current epoch since the producer last
+// entered the table, or nil batches if the producer is not known.
+func (m *history) lookupProducer(id [16]byte) (owner uint64, epoch uint32, batches []sequencedBatch) {
 	others := map[[16]byte]bool{}
 	last := -1
-	for i := len(m.placed) - 1; i >= 0 && last < 0; i-- {
-		switch other := m.placed[i].h.Producer; {
+	for i := len(m.batches) - 1; i >= 0 && last < 0; i-- {
+		switch other := m.batches[i].h.Producer; {
 		case other == id:
 			last = i
 		default:
@@ -53,20 +53,20 @@ func (m *history) of(id [16]byte) (owner uint64, epoch uint32, batches []placed)
 	if last < 0 || len(others) >= m.producers {
 		return 0, 0, nil
 	}
-	epoch = m.placed[last].h.Epoch
+	epoch = m.batches[last].h.Epoch
 	for i := last; i >= 0; i-- {
-		if p := m.placed[i]; p.h.Producer == id {
+		if p := m.batches[i]; p.h.Producer == id {
 			if p.h.Epoch != epoch {
 				break
 			}
 			batches = append(batches, p)
-			if p.began {
+			if p.isNew {
 				break
 			}
 		}
 	}
 	slices.Reverse(batches)
-	return m.placed[last].h.Owner, epoch, batches
+	return m.batches[last].h.Owner, epoch, batches
 }
 
 func (m *history) key(key [16]byte) (offset record.Offset, ok bool) {
@@ -80,22 +80,22 @@ func (m *history) key(key [16]byte) (offset record.Offset, ok bool) {
 
 func (m *history) decide(h *entry.Batch) Outcome {
 	sequenced := h.Producer != [16]byte{}
-	began := false
+	isNew := false
 	if sequenced {
-		owner, epoch, batches := m.of(h.Producer)
-		began = batches == nil
+		owner, epoch, batches := m.lookupProducer(h.Producer)
+		isNew = batches == nil
 		var next uint64
-		if !began {
+		if !isNew {
 			last := batches[len(batches)-1].h
 			next = last.FirstSeq + uint64(last.Count)
 		}
-		known := slices.IndexFunc(batches[max(0, len(batches)-record.Window):], func(p placed) bool {
+		known := slices.IndexFunc(batches[max(0, len(batches)-record.Window):], func(p sequencedBatch) bool {
 			return p.h.FirstSeq == h.FirstSeq && p.h.Count == h.Count
 		})
 		switch {
-		case began && h.FirstSeq != 0, !began && owner != h.Owner:
+		case isNew && h.FirstSeq != 0, !isNew && owner != h.Owner:
 			return Outcome{Verdict: UnknownProducer}
-		case began:
+		case isNew:
 		case h.Epoch < epoch:
 			return Outcome{Verdict: Fenced, Epoch: epoch}
 		case h.Epoch > epoch && h.FirstSeq != 0:
@@ -113,11 +113,11 @@ func (m *history) decide(h *entry.Batch) Outcome {
 		if off, ok := m.key(h.Key); ok {
 			o.Verdict, o.Offset = Duplicate, off
 		} else {
-			m.keyed = append(m.keyed, keyed{h.Key, m.next})
+			m.keyed = append(m.keyed, keyOffset{h.Key, m.next})
 		}
 	}
 	if sequenced {
-		m.placed = append(m.placed, placed{h: *h, offset: o.Offset, began: began})
+		m.batches = append(m.batches, sequencedBatch{h: *h, offset: o.Offset, isNew: isNew})
 	}
 	if o.Verdict == Accepted {
 		m.next += record.Offset(h.Count)
@@ -180,7 +180,7 @@ func (s *script) next() entry.Batch {
 // I4: the tables give the same verdicts as a model with the whole log, whatever they have forgotten and
 // however often the state went through a checkpoint. A restored machine forgets the same things as one that
 // was never restored.
-func TestOnceAgainstTheWholeLog(t *testing.T) {
+func TestDeduplicationMatchesItsModel(t *testing.T) {
 	const maxP, maxK = 4, 6
 	capped := func(m *Machine) *Machine {
 		m.producers.max, m.keys.max = maxP, maxK
@@ -191,14 +191,14 @@ func TestOnceAgainstTheWholeLog(t *testing.T) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		s := &script{rng: rng, sent: map[[16]byte][]entry.Batch{}}
 		model := &history{producers: maxP, keys: maxK}
-		whole, restored := capped(New()), capped(New())
+		uninterrupted, restored := capped(New()), capped(New())
 		for i := range 600 {
 			h := s.next()
 			want := model.decide(&h)
 			at := fmt.Sprintf("seed %d, batch %d: %+v", seed, i, h)
-			require.Equal(t, want, whole.decide(&h), at)
+			require.Equal(t, want, uninterrupted.decide(&h), at)
 			require.Equal(t, want, restored.decide(&h), "restored; %s", at)
-			require.Equal(t, model.next, record.Offset(whole.Next), at)
+			require.Equal(t, model.next, record.Offset(uninterrupted.Next), at)
 			seen[want.Verdict]++
 			if rng.IntN(10) == 0 {
 				m, err := Decode(restored.Encode())
@@ -206,17 +206,17 @@ func TestOnceAgainstTheWholeLog(t *testing.T) {
 				restored = capped(m)
 			}
 		}
-		require.Equal(t, whole.Encode(), restored.Encode(), "seed %d", seed)
+		require.Equal(t, uninterrupted.Encode(), restored.Encode(), "seed %d", seed)
 	}
 	t.Logf("seeds from %d on; verdicts: %v", *onceSeed, seen)
 	for v := Accepted; v <= UnknownProducer; v++ {
-		require.Greater(t, seen[v], 100, "verdict %d hardly came up", v)
+		require.Greater(t, seen[v], 100, "verdict %d occurred too rarely", v)
 	}
 }
 
 // The machine remembers 4,096 producers with five batches each, and 65,536 request keys. The full tables fit into a
 // checkpoint.
-func TestTheWindow(t *testing.T) {
+func TestDeduplicationWindowSizes(t *testing.T) {
 	m := New()
 	id := func(i int) (id [16]byte) {
 		id[0], id[1], id[2], id[15] = byte(i), byte(i>>8), byte(i>>16), 1
@@ -230,7 +230,7 @@ func TestTheWindow(t *testing.T) {
 			require.Equal(t, Accepted, m.decide(h(p, seq)).Verdict)
 		}
 	}
-	require.Equal(t, Outcome{Verdict: Gap, Want: 6}, m.decide(h(0, 0)), "six batches back")
+	require.Equal(t, Outcome{Verdict: Gap, Want: 6}, m.decide(h(0, 0)), "the sixth newest batch is outside the window")
 	for seq := range uint64(5) {
 		require.Equal(t, Outcome{Verdict: Duplicate, Count: 1, Offset: record.Offset(1 + seq)}, m.decide(h(0, 1+seq)))
 	}
@@ -246,7 +246,7 @@ func TestTheWindow(t *testing.T) {
 	}
 	require.Equal(t, Outcome{Verdict: Duplicate, Count: 1, Offset: record.Offset(base)}, m.decide(key(0)))
 	require.Equal(t, Accepted, m.decide(key(65536)).Verdict)
-	require.Equal(t, Accepted, m.decide(key(0)).Verdict, "it was forgotten, and is new")
+	require.Equal(t, Accepted, m.decide(key(0)).Verdict, "an evicted key counts as new")
 	require.Equal(t, Duplicate, m.decide(key(2)).Verdict)
 	require.Less(t, len(m.Encode()), raftstore.MaxStateBytes)
 }

@@ -19,22 +19,22 @@ type PartOutcome struct {
 }
 
 // decideParts returns the verdict on a batch with parts in the entry at index, and carries it out.
-func (m *Machine) decideParts(b *entry.Batch, index uint64, made *Result) Outcome {
-	o, first := m.sequence(b)
+func (m *Machine) decideParts(b *entry.Batch, index uint64, result *Result) Outcome {
+	o, first := m.checkSequence(b)
 	if o.Verdict != Accepted && o.Verdict != Duplicate {
 		return o
 	}
 	o.Offset, o.Parts = 0, make([]PartOutcome, len(b.Parts))
 	if o.Verdict == Duplicate {
-		m.repeat(b, first, o.Parts)
+		m.judgeRepeat(b, first, o.Parts)
 		return o
 	}
 	r := rememberedBatch{at: uint64(m.Next), parts: uint8(len(b.Parts))}
 	for from, group := range record.Groups(b.Parts) {
 		to := from + len(group)
-		m.judge(b, from, to, o.Parts)
+		m.judgeGroup(b, from, to, o.Parts)
 		if done, v := b.Parts[from].Done, o.Parts[from].Verdict; done != nil && (v == Accepted || v == Duplicate) {
-			m.mark(done, made) // also for a known request key: the leader has compared the records (I32)
+			m.applyMark(done, result) // also for a known request key: the leader has compared the records (I32)
 		}
 		for i := from; i < to; i++ {
 			if o.Parts[i].Verdict != Accepted {
@@ -52,7 +52,7 @@ func (m *Machine) decideParts(b *entry.Batch, index uint64, made *Result) Outcom
 			if m.planted.OffsetIsPosition {
 				o.Parts[i].Offset = record.Offset(m.Next)
 			}
-			m.accept(t, b, i, index, made)
+			m.accept(t, b, i, index, result)
 		}
 	}
 	if r.skipped == 0 || !m.planted.RefusalEndsBatch {
@@ -62,7 +62,7 @@ func (m *Machine) decideParts(b *entry.Batch, index uint64, made *Result) Outcom
 }
 
 // accept appends part i of a batch in the entry at index to t.
-func (m *Machine) accept(t *Topic, b *entry.Batch, i int, index uint64, made *Result) {
+func (m *Machine) accept(t *Topic, b *entry.Batch, i int, index uint64, result *Result) {
 	p := &b.Parts[i]
 	a := commitlog.Applied{
 		FirstOffset: uint64(m.Next), Count: p.Count, Index: index,
@@ -70,17 +70,17 @@ func (m *Machine) accept(t *Topic, b *entry.Batch, i int, index uint64, made *Re
 	}
 	m.topics.link(t, &a, p.Records)
 	m.Next = t.End
-	made.Accepted = append(made.Accepted, a)
+	result.Accepted = append(result.Accepted, a)
 }
 
-// repeat fills in the outcomes of a batch that was applied before, and changes nothing. The machine remembers which
-// parts it skipped, but not why, so it judges those again. If a skipped part looks like a duplicate but the record of
-// its Done mark is still unfinished, the part must have been refused the first time.
-func (m *Machine) repeat(b *entry.Batch, first rememberedBatch, out []PartOutcome) {
+// judgeRepeat fills in the outcomes of a batch that was applied before, and changes nothing. The machine remembers
+// which parts it skipped, but not why, so it judges those again. If a skipped part looks like a duplicate but the
+// record of its Done mark is still unfinished, the part must have been refused the first time.
+func (m *Machine) judgeRepeat(b *entry.Batch, first rememberedBatch, out []PartOutcome) {
 	at := record.Position(first.at)
 	for from, group := range record.Groups(b.Parts) {
 		to := from + len(group)
-		m.judge(b, from, to, out)
+		m.judgeGroup(b, from, to, out)
 		done := group[0].Done
 		for i := from; i < to; i++ {
 			switch {
@@ -94,10 +94,10 @@ func (m *Machine) repeat(b *entry.Batch, first rememberedBatch, out []PartOutcom
 	}
 }
 
-// judge fills in the outcomes of the group b.Parts[from:to], and changes nothing. It checks the request key
+// judgeGroup fills in the outcomes of the group b.Parts[from:to], and changes nothing. It checks the request key
 // before the mark and the conditions, so that a client that repeats a request gets its original offsets
 // instead of a refusal.
-func (m *Machine) judge(b *entry.Batch, from, to int, out []PartOutcome) {
+func (m *Machine) judgeGroup(b *entry.Batch, from, to int, out []PartOutcome) {
 	group, out := b.Parts[from:to], out[from:to]
 	refuse := func(v Verdict, cause int, next record.Offset) {
 		for i := range out {
@@ -123,7 +123,7 @@ func (m *Machine) judge(b *entry.Batch, from, to int, out []PartOutcome) {
 		}
 	}
 	s := m.topics
-	var fresh, size int // topics that the group creates
+	var newTopics, size int // topics that the group creates
 	for i := range group {
 		p := &group[i]
 		var next record.Offset
@@ -132,7 +132,7 @@ func (m *Machine) judge(b *entry.Batch, from, to int, out []PartOutcome) {
 				next += record.Offset(earlier.Count)
 			}
 		}
-		v := s.guard(p.Topic)
+		v := s.checkWritable(p.Topic)
 		switch t := s.byName[p.Topic]; {
 		case v != Accepted:
 		case t != nil:
@@ -143,8 +143,8 @@ func (m *Machine) judge(b *entry.Batch, from, to int, out []PartOutcome) {
 		case s.Limits.NoCreate && b.Creator != 0:
 			v = NotCreated
 		default:
-			fresh, size = fresh+1, size+stateSize(p.Topic)
-			v = m.admit(fresh, size, b.Creator, b.Timestamp)
+			newTopics, size = newTopics+1, size+stateSize(p.Topic)
+			v = m.admit(newTopics, size, b.Creator, b.Timestamp)
 		}
 		if v == Accepted && p.Conditional && p.Expected != next {
 			v = Conflict

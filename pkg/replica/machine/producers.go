@@ -11,7 +11,7 @@ import (
 // the oldest in the log.
 const maxProducers = 4096
 
-// Outcome is the verdict on a batch, with the facts that its producer is told.
+// Outcome is the verdict on a batch, with the details for the answer to its producer.
 type Outcome struct {
 	Verdict Verdict
 	Count   uint32
@@ -41,8 +41,8 @@ type producer struct {
 	epoch   uint32
 	nextSeq uint64
 	window  [record.Window]rememberedBatch // oldest first
-	kept    int                            // how many of window are used
-	place   *list.Element                  // in producers.order
+	kept    int                            // number of used elements of window
+	element *list.Element                  // in producers.order
 	// end is the position after the producer's last batch, or after the checkpoint that the producer was decoded from.
 	// The value can differ between nodes, so no verdict may depend on it.
 	end record.Position
@@ -59,7 +59,7 @@ func (p *producer) remember(r rememberedBatch) {
 	p.nextSeq = r.firstSeq + uint64(r.count)
 }
 
-// producers is the table. It is deterministic: equal calls in equal order leave
+// producers is the table of known producers. It is deterministic: equal calls in equal order leave
 // equal tables.
 type producers struct {
 	byID  map[[16]byte]*producer
@@ -71,7 +71,7 @@ func newProducers(max int) *producers {
 	return &producers{byID: make(map[[16]byte]*producer), order: list.New(), max: max}
 }
 
-// check decides about h without changing the table. For a duplicate it returns the remembered batch too.
+// check returns the verdict on h without changing the table. For a duplicate it returns the remembered batch too.
 func (t *producers) check(h *entry.Batch) (_ Outcome, first rememberedBatch) {
 	p := t.byID[h.Producer]
 	switch {
@@ -118,12 +118,12 @@ func (t *producers) append(h *entry.Batch, r rememberedBatch, end record.Positio
 	r.firstSeq, r.count = h.FirstSeq, h.Count
 	p.remember(r)
 	p.end = end
-	t.order.MoveToBack(p.place)
+	t.order.MoveToBack(p.element)
 }
 
 // insert adds p as the most recent one and forgets the oldest beyond the limit.
 func (t *producers) insert(p *producer) {
-	p.place = t.order.PushBack(p)
+	p.element = t.order.PushBack(p)
 	t.byID[p.id] = p
 	if len(t.byID) > t.max {
 		oldest := t.order.Remove(t.order.Front()).(*producer)
@@ -139,7 +139,7 @@ func (m *Machine) CanRecognize(id [16]byte, since record.Position, ahead map[[16
 	if len(t.byID)+len(ahead) < t.max {
 		return true
 	}
-	newer := len(ahead) // producers that may write after it
+	newer := len(ahead) // producers that may write after the producer id
 	for e := t.order.Back(); e != nil; e = e.Prev() {
 		p := e.Value.(*producer)
 		if p.id == id || p.end <= since {

@@ -70,7 +70,7 @@ func (s *topics) decodeLinks(f *entry.Fields) error {
 		if f.Short || identity.CheckCluster(l.Peer) != nil || l.State < entry.Follow || l.State > entry.Unseal || l.Patterns.Check() != nil {
 			return fmt.Errorf("%w: link to %q", ErrMalformed, l.Peer)
 		}
-		l.packed = entry.PackUUID(l.Peer)
+		l.peerID = entry.PackUUID(l.Peer)
 		s.links = append(s.links, l)
 		s.charge(0, l.size())
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // The state has version 2 once topics are enabled. Each remembered batch of a producer then ends with
-// {parts u8, skipped u64}, and behind the keys come the topics:
+// {parts u8, skipped u64}, and the topics follow the keys:
 //
 //	max u32 | per minute u32 | no create u8
 //	| split u64 | split bytes u64 | next id u64 | changes u64 | minute i64 | created u64

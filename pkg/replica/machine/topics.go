@@ -16,10 +16,10 @@ const (
 	MaxTopicBytes = 1_800_000
 	// maxShare is how much the topics, cursors and queues of one creator may take.
 	maxShare = MaxTopicBytes / 10
-	// A write cannot recreate a topic within deletedFor of its deletion. This applies to the last maxDeleted
+	// A write cannot recreate a topic within recreateDelay of its deletion. This applies to the last maxDeleted
 	// deleted names.
-	deletedFor = time.Hour
-	maxDeleted = 512
+	recreateDelay = time.Hour
+	maxDeleted    = 512
 )
 
 // Topic is the state of one topic.
@@ -159,19 +159,19 @@ func (s *topics) charge(creator uint64, size int) {
 // FullestShare returns the highest fraction of maxShare that any creator uses, from 0 to 1. Administrators do not
 // count.
 func (m *Machine) FullestShare() float64 {
-	most := 0
+	largest := 0
 	if m.topics != nil {
 		for creator, size := range m.topics.shares {
 			if creator != 0 {
-				most = max(most, size)
+				largest = max(largest, size)
 			}
 		}
 	}
-	return float64(most) / maxShare
+	return float64(largest) / maxShare
 }
 
-// fits returns Accepted if a creator may add the given number of bytes to the state, else StateFull or ShareFull.
-func (s *topics) fits(size int, creator uint64) Verdict {
+// checkSpace returns Accepted if a creator may add the given number of bytes to the state, else StateFull or ShareFull.
+func (s *topics) checkSpace(size int, creator uint64) Verdict {
 	switch {
 	case s.StateBytes+size > MaxTopicBytes:
 		return StateFull
@@ -185,20 +185,20 @@ func (s *topics) fits(size int, creator uint64) Verdict {
 // the verdict names the exceeded limit.
 func (m *Machine) admit(n, size int, creator uint64, now int64) Verdict {
 	s := m.topics
-	switch v := s.fits(size, creator); {
+	switch v := s.checkSpace(size, creator); {
 	case uint64(len(s.byID)-1+n) > uint64(cmp.Or(m.planted.MaxTopics, s.Limits.Max)):
 		return TooMany
 	case v != Accepted || creator == 0:
 		return v
-	case s.createdAt(now)+uint64(n) > uint64(s.Limits.PerMinute):
+	case s.createdInMinute(now)+uint64(n) > uint64(s.Limits.PerMinute):
 		return TooFast
 	}
 	return Accepted
 }
 
-// createdAt returns how many topics clients have created in the minute that contains the given timestamp. The minute
-// before s.minute counts as s.minute, since timestamps are not quite in order.
-func (s *topics) createdAt(now int64) uint64 {
+// createdInMinute returns how many topics clients have created in the minute that contains the given timestamp. The
+// minute before s.minute counts as s.minute, since timestamps are not quite in order.
+func (s *topics) createdInMinute(now int64) uint64 {
 	if minute := now / int64(time.Minute); minute == s.minute || minute == s.minute-1 {
 		return s.created
 	}
@@ -207,7 +207,7 @@ func (s *topics) createdAt(now int64) uint64 {
 
 // isDeleted reports whether the name was deleted recently.
 func (s *topics) isDeleted(name string, now int64) bool {
-	return slices.ContainsFunc(s.deleted, func(d deletion) bool { return d.name == name && now-d.time < int64(deletedFor) })
+	return slices.ContainsFunc(s.deleted, func(d deletion) bool { return d.name == name && now-d.time < int64(recreateDelay) })
 }
 
 // create adds an empty topic that admit has accepted.
@@ -218,7 +218,7 @@ func (s *topics) create(name string, creator uint64, now int64) *Topic {
 	s.insert(t)
 	s.deleted = slices.DeleteFunc(s.deleted, func(d deletion) bool { return d.name == name })
 	if creator != 0 {
-		if s.created = s.createdAt(now) + 1; s.created == 1 {
+		if s.created = s.createdInMinute(now) + 1; s.created == 1 {
 			s.minute = now / int64(time.Minute)
 		}
 	}
@@ -239,12 +239,12 @@ func (s *topics) remove(t *Topic, now int64) {
 }
 
 // change returns the verdict on a change of a topic, and carries it out.
-func (m *Machine) change(c *entry.TopicChange, made *Result) Verdict {
+func (m *Machine) changeTopic(c *entry.TopicChange, result *Result) Verdict {
 	s := m.topics
 	t := s.byName[c.Name]
 	switch {
 	case c.Op == entry.Start:
-		return m.start(c)
+		return m.startTopic(c)
 	case c.Op == entry.Create && t != nil:
 		return Exists
 	case c.Op == entry.Create && s.Limits.NoCreate && c.Creator != 0:
@@ -265,7 +265,7 @@ func (m *Machine) change(c *entry.TopicChange, made *Result) Verdict {
 		return InUse
 	default:
 		from, to := s.consumersOf(t.Name)
-		s.removeConsumers(from, to, made)
+		s.removeConsumers(from, to, result)
 		s.remove(t, c.Time)
 		m.raiseFloors()
 	}

@@ -12,33 +12,33 @@ import (
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
-// driven is a machine with topics that a test gives one entry after another.
-type driven struct {
+// testMachine is a machine with topics that a test gives one entry after another.
+type testMachine struct {
 	*Machine
 	t   testing.TB
 	now time.Duration
 }
 
-var roomy = entry.Limits{Max: 1 << 20, PerMinute: 1 << 20}
+var highLimits = entry.Limits{Max: 1 << 20, PerMinute: 1 << 20}
 
-func enabled(t testing.TB, limits entry.Limits) *driven {
-	d := &driven{Machine: New(), t: t, now: 1000 * time.Hour}
+func newWithTopics(t testing.TB, limits entry.Limits) *testMachine {
+	d := &testMachine{Machine: New(), t: t, now: 1000 * time.Hour}
 	d.apply(entry.SetLimits(limits))
 	return d
 }
 
-func (d *driven) apply(data []byte) (made Result) {
-	_, err := d.Apply(d.Applied+1, 1, false, data, &made)
+func (d *testMachine) apply(data []byte) (result Result) {
+	_, err := d.Apply(d.Applied+1, 1, false, data, &result)
 	require.NoError(d.t, err)
-	return made
+	return result
 }
 
-func one(topic string) record.Part {
+func partFor(topic string) record.Part {
 	return record.Part{Topic: topic, Count: 1, Records: []byte{1, 'x'}}
 }
 
-func joined(topic string) record.Part {
-	p := one(topic)
+func joinedPartFor(topic string) record.Part {
+	p := partFor(topic)
 	p.Joined = true
 	return p
 }
@@ -49,17 +49,17 @@ func partsEntry(b entry.Batch, parts ...record.Part) []byte {
 }
 
 // write returns the verdict on the first of the parts.
-func (d *driven) write(creator uint64, parts ...record.Part) Verdict {
+func (d *testMachine) write(creator uint64, parts ...record.Part) Verdict {
 	return d.apply(partsEntry(entry.Batch{Creator: creator, Timestamp: int64(d.now)}, parts...)).Outcomes[0].Parts[0].Verdict
 }
 
-func (d *driven) do(c entry.TopicChange) Verdict {
+func (d *testMachine) applyChange(c entry.TopicChange) Verdict {
 	c.Time = int64(d.now)
 	return d.apply(entry.ChangeTopic(c)).Change
 }
 
 // restart replaces the machine with the one from its checkpoint.
-func (d *driven) restart() {
+func (d *testMachine) restart() {
 	m, err := Decode(d.Encode())
 	require.NoError(d.t, err)
 	require.Equal(d.t, d.Fingerprint(), m.Fingerprint())
@@ -79,59 +79,59 @@ func TestEachLimitRefusesOnlyNewTopics(t *testing.T) {
 	}{
 		{entry.Limits{Max: 3, PerMinute: 9}, 0, 3, TooMany},
 		{entry.Limits{Max: 9, PerMinute: 3}, 1, 3, TooFast},
-		{roomy, 1, 932, ShareFull},
-		{roomy, 0, 9326, StateFull},
+		{highLimits, 1, 932, ShareFull},
+		{highLimits, 0, 9326, StateFull},
 	} {
 		t.Run(tc.want.String(), func(t *testing.T) {
-			d := enabled(t, tc.limits)
+			d := newWithTopics(t, tc.limits)
 			for i := range tc.fit - 1 {
-				require.Equal(t, Accepted, d.write(tc.creator, one(longName(i))))
+				require.Equal(t, Accepted, d.write(tc.creator, partFor(longName(i))))
 			}
 			d.restart()
-			require.Equal(t, tc.want, d.write(tc.creator, one(longName(1e6)), joined(longName(2e6))), "a group creates all its topics or none")
-			require.Equal(t, Accepted, d.write(tc.creator, one(longName(3e6)), joined(longName(3e6))))
-			require.Equal(t, tc.want, d.write(tc.creator, one(longName(1e6))))
-			require.Equal(t, tc.want, d.do(entry.TopicChange{Op: entry.Create, Name: longName(1e6), Creator: tc.creator}))
-			require.Equal(t, Accepted, d.write(tc.creator, one(longName(0))))
+			require.Equal(t, tc.want, d.write(tc.creator, partFor(longName(1e6)), joinedPartFor(longName(2e6))), "a group creates all its topics or none")
+			require.Equal(t, Accepted, d.write(tc.creator, partFor(longName(3e6)), joinedPartFor(longName(3e6))))
+			require.Equal(t, tc.want, d.write(tc.creator, partFor(longName(1e6))))
+			require.Equal(t, tc.want, d.applyChange(entry.TopicChange{Op: entry.Create, Name: longName(1e6), Creator: tc.creator}))
+			require.Equal(t, Accepted, d.write(tc.creator, partFor(longName(0))))
 
 			d.now += time.Minute
-			require.Equal(t, Accepted, d.do(entry.TopicChange{Op: entry.Delete, Name: longName(0)}))
-			require.Equal(t, Accepted, d.write(tc.creator, one(longName(1e6))))
+			require.Equal(t, Accepted, d.applyChange(entry.TopicChange{Op: entry.Delete, Name: longName(0)}))
+			require.Equal(t, Accepted, d.write(tc.creator, partFor(longName(1e6))))
 		})
 	}
 }
 
-func TestOnlyAdministratorsCreateWhereThatIsSet(t *testing.T) {
-	d := enabled(t, entry.Limits{Max: 9, PerMinute: 9, NoCreate: true})
-	require.Equal(t, NotCreated, d.write(1, one("a")))
-	require.Equal(t, NotCreated, d.do(entry.TopicChange{Op: entry.Create, Name: "a", Creator: 1}))
-	require.Equal(t, Accepted, d.do(entry.TopicChange{Op: entry.Create, Name: "a"}))
-	require.Equal(t, Accepted, d.write(1, one("a")))
+func TestOnlyAdministratorsCreateTopicsUnderNoCreate(t *testing.T) {
+	d := newWithTopics(t, entry.Limits{Max: 9, PerMinute: 9, NoCreate: true})
+	require.Equal(t, NotCreated, d.write(1, partFor("a")))
+	require.Equal(t, NotCreated, d.applyChange(entry.TopicChange{Op: entry.Create, Name: "a", Creator: 1}))
+	require.Equal(t, Accepted, d.applyChange(entry.TopicChange{Op: entry.Create, Name: "a"}))
+	require.Equal(t, Accepted, d.write(1, partFor("a")))
 }
 
-func TestANameReturnsAsAnotherTopic(t *testing.T) {
-	d := enabled(t, roomy)
-	keyed := one("a")
+func TestARecreatedTopicIsANewTopic(t *testing.T) {
+	d := newWithTopics(t, highLimits)
+	keyed := partFor("a")
 	keyed.Key, keyed.Conditional = record.Key{1}, true
 	require.Equal(t, Accepted, d.write(1, keyed))
-	require.Equal(t, Duplicate, d.write(1, keyed), "the request key counts before the condition")
+	require.Equal(t, Duplicate, d.write(1, keyed), "the request key is checked before the condition")
 	first, _ := d.Topic("a")
 	remove := entry.TopicChange{Op: entry.Delete, Name: "a", ID: first.ID}
-	require.Equal(t, Accepted, d.do(remove))
+	require.Equal(t, Accepted, d.applyChange(remove))
 	d.restart()
 	require.Equal(t, Deleted, d.write(1, keyed))
 	d.now += time.Hour
 	require.Equal(t, Accepted, d.write(1, keyed))
-	require.Equal(t, NotFound, d.do(remove))
+	require.Equal(t, NotFound, d.applyChange(remove))
 }
 
 // A checkpoint of more than 4 MiB could be neither stored nor sent.
 func TestTheLargestStateFitsACheckpoint(t *testing.T) {
-	d := enabled(t, roomy)
+	d := newWithTopics(t, highLimits)
 	d.apply(entry.GiveTo("0f0e0d0c-0b0a-4908-8706-050403020100"))
-	for i := 0; d.write(0, one(longName(i))) == Accepted; i++ {
+	for i := 0; d.write(0, partFor(longName(i))) == Accepted; i++ {
 		if i < 2*maxDeleted {
-			d.do(entry.TopicChange{Op: entry.Delete, Name: longName(i)})
+			d.applyChange(entry.TopicChange{Op: entry.Delete, Name: longName(i)})
 		}
 	}
 	for i := range maxKeys {
@@ -142,7 +142,7 @@ func TestTheLargestStateFitsACheckpoint(t *testing.T) {
 	d.restart()
 }
 
-func TestEntriesOfTopicsNeedThemEnabled(t *testing.T) {
+func TestTopicEntriesAreRefusedUntilTopicsAreEnabled(t *testing.T) {
 	for _, data := range topicEntries() {
 		_, err := New().Apply(1, 1, false, data, new(Result))
 		require.ErrorIs(t, err, entry.ErrMalformed)
@@ -150,10 +150,10 @@ func TestEntriesOfTopicsNeedThemEnabled(t *testing.T) {
 }
 
 func TestEntriesAndStatesThatAreCutShortAreRefused(t *testing.T) {
-	d := enabled(t, roomy)
+	d := newWithTopics(t, highLimits)
 	for _, data := range topicEntries() {
 		for n := range data {
-			_, err := enabled(t, roomy).Apply(2, 1, false, data[:n], new(Result))
+			_, err := newWithTopics(t, highLimits).Apply(2, 1, false, data[:n], new(Result))
 			require.Error(t, err, "%x", data[:n])
 		}
 		d.apply(data)
@@ -166,8 +166,8 @@ func TestEntriesAndStatesThatAreCutShortAreRefused(t *testing.T) {
 }
 
 // Stored entries and checkpoints must mean the same to every later version.
-func TestTheFormatOfTopicsStays(t *testing.T) {
-	d := enabled(t, roomy)
+func TestTheFormatOfTopicsIsStable(t *testing.T) {
+	d := newWithTopics(t, highLimits)
 	for _, data := range topicEntries() {
 		d.apply(data)
 	}
@@ -175,10 +175,10 @@ func TestTheFormatOfTopicsStays(t *testing.T) {
 }
 
 func topicEntries() [][]byte {
-	keyed := one("a")
+	keyed := partFor("a")
 	keyed.Key, keyed.Conditional = record.Key{1}, true
 	return [][]byte{
-		partsEntry(entry.Batch{Producer: [16]byte{1}, Creator: 2, Timestamp: 3}, keyed, joined("b"), record.Part{Count: 1, Refused: true}),
+		partsEntry(entry.Batch{Producer: [16]byte{1}, Creator: 2, Timestamp: 3}, keyed, joinedPartFor("b"), record.Part{Count: 1, Refused: true}),
 		entry.ChangeTopic(entry.TopicChange{Op: entry.Create, Name: "c", Age: 4, First: 5}),
 		entry.ChangeTopic(entry.TopicChange{Op: entry.Delete, Name: "a", Time: 6}),
 		entry.SetFloors([]entry.Floor{{Age: 4, Position: 1}}),
@@ -191,7 +191,7 @@ func FuzzTopicEntry(f *testing.F) {
 		f.Add(data)
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
-		d := enabled(t, roomy)
+		d := newWithTopics(t, highLimits)
 		d.apply(topicEntries()[0])
 		if _, err := d.Apply(d.Applied+1, 1, false, data, new(Result)); err == nil {
 			d.restart()
