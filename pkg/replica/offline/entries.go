@@ -26,7 +26,7 @@ type Entry struct {
 	Err     error            // why it could not be decoded or decided; nil on success
 }
 
-// Mark is a mark in an entry. One that belongs to a part has the part's verdict.
+// Mark is a mark in an entry. A mark that belongs to a part has the part's verdict.
 type Mark struct {
 	record.Mark
 	Verdict string
@@ -66,8 +66,8 @@ func (o *Node) Entries(startAt uint64, byPosition bool, each func(*Entry) error)
 
 // replay passes every entry that r has not seen to the callback.
 func (o *Node) replay(r *replayer, each func(*Entry) error) error {
-	return o.Store.Log.Frames(r.at+1, func(f *commitlog.Frame) error {
-		if f.Index <= r.at {
+	return o.Store.Log.Frames(r.lastIndex+1, func(f *commitlog.Frame) error {
+		if f.Index <= r.lastIndex {
 			return nil
 		}
 		return each(r.entry(f))
@@ -76,9 +76,9 @@ func (o *Node) replay(r *replayer, each func(*Entry) error) error {
 
 // replayer judges consecutive entries.
 type replayer struct {
-	m      *machine.Machine // nil if the state is unknown
-	at     uint64           // the entry seen last
-	failed bool             // the machine failed in the middle of an entry
+	m         *machine.Machine // nil if the state is unknown
+	lastIndex uint64           // the entry seen last
+	failed    bool             // the machine failed in the middle of an entry
 }
 
 // replayerBefore returns a replayer that begins at the newest checkpoint before the given entry index (or position, if
@@ -87,15 +87,15 @@ func (o *Node) replayerBefore(from uint64, byPosition bool) (*replayer, error) {
 	all := o.Store.Checkpoints
 	for i := len(all) - 1; i >= 0; i-- {
 		c := &all[i]
-		early := !byPosition && c.Index < from || byPosition && c.Next <= record.Position(from)
-		if c.Damage != "" || c.Index < o.Store.Log.Start.Index || !early {
+		isBefore := !byPosition && c.Index < from || byPosition && c.Next <= record.Position(from)
+		if c.Damage != "" || c.Index < o.Store.Log.Start.Index || !isBefore {
 			continue
 		}
 		m, err := o.machineAt(c)
-		return &replayer{m: m, at: c.Index}, err
+		return &replayer{m: m, lastIndex: c.Index}, err
 	}
-	r := &replayer{at: o.Store.Log.Start.Index}
-	if r.at == 0 {
+	r := &replayer{lastIndex: o.Store.Log.Start.Index}
+	if r.lastIndex == 0 {
 		r.m = machine.New()
 	} else if c := o.Store.Base(); c != nil {
 		var err error
@@ -121,10 +121,10 @@ func (o *Node) machineAt(c *raftstore.CheckpointInfo) (*machine.Machine, error) 
 // entry decodes an entry, and judges it if the replayer has seen all earlier entries.
 func (r *replayer) entry(f *commitlog.Frame) *Entry {
 	e := &Entry{Frame: f}
-	if f.Index != r.at+1 || f.Damaged {
+	if f.Index != r.lastIndex+1 || f.Damaged {
 		r.m = nil
 	}
-	r.at = f.Index
+	r.lastIndex = f.Index
 	typ := raft.LogType(f.Type)
 	switch {
 	case f.Damaged:
@@ -180,24 +180,24 @@ func (r *replayer) decide(e *Entry, typ raft.LogType) {
 	if r.m == nil || e.Err != nil || typ != raft.LogCommand && typ != raft.LogConfiguration {
 		return
 	}
-	var made machine.Result
-	_, e.Err = r.m.Apply(e.Index, e.Term, typ == raft.LogConfiguration, e.Data, &made)
+	var result machine.Result
+	_, e.Err = r.m.Apply(e.Index, e.Term, typ == raft.LogConfiguration, e.Data, &result)
 	if r.failed = e.Err != nil; r.failed {
 		return
 	}
-	batches, marks, accepted := e.Batches, e.Marks, made.Accepted
-	for _, whole := range made.Outcomes {
-		for _, v := range whole.Marks {
+	batches, marks, accepted := e.Batches, e.Marks, result.Accepted
+	for _, outcome := range result.Outcomes {
+		for _, v := range outcome.Marks {
 			marks[0].Verdict, marks = v.String(), marks[1:]
 		}
-		if whole.Marks != nil {
+		if outcome.Marks != nil {
 			continue
 		}
 		n := max(1, len(batches[0].Parts))
 		for i := range n {
-			b, out := &batches[i], machine.PartOutcome{Verdict: whole.Verdict, Offset: whole.Offset}
-			if whole.Parts != nil {
-				out = whole.Parts[i]
+			b, out := &batches[i], machine.PartOutcome{Verdict: outcome.Verdict, Offset: outcome.Offset}
+			if outcome.Parts != nil {
+				out = outcome.Parts[i]
 			}
 			b.Verdict = out.Verdict.String()
 			if b.Part != nil && b.Part.Done != nil {

@@ -53,11 +53,11 @@ func (o *Node) Export(w io.Writer, s Selection, progress func(index, last uint64
 // exporter is one run of Export.
 type exporter struct {
 	Exported
-	node     *Node
-	progress func(index, last uint64) error // may be nil
-	topics   []Topic                        // in the order of Exported.Topics
-	dead     []export.Topic                 // if the one selected topic has a queue: its dead-letter topic, without records
-	begin    record.Position                // no record of the export lies below it
+	node             *Node
+	progress         func(index, last uint64) error // may be nil
+	topics           []Topic                        // in the order of Exported.Topics
+	deadLetterTopics []export.Topic                 // of the one selected topic, if that has a queue; without records
+	begin            record.Position                // no record of the export lies below it
 }
 
 // plan determines the topics to export and their offsets. It reads only as much of the log as the range [from, to)
@@ -83,7 +83,7 @@ func (x *exporter) plan(name string, from, to record.Offset) error {
 		return errors.Join(fmt.Errorf("select from this node's committed records: %w", err), damage)
 	}
 	if t, ok := m.Topic(name + record.DeadSuffix); ok && name != "" && slices.ContainsFunc(x.Consumers, func(p entry.Progress) bool { return p.Queue }) {
-		x.dead = []export.Topic{{Name: t.Name, First: t.Next, Next: t.Next, Age: t.Age, ID: t.ID}}
+		x.deadLetterTopics = []export.Topic{{Name: t.Name, First: t.Next, Next: t.Next, Age: t.Age, ID: t.ID}}
 	}
 	return nil
 }
@@ -98,15 +98,15 @@ func (x *exporter) findFirst(from record.Offset) error {
 		}
 		x.begin = max(x.begin, near)
 	}
-	search := searchLowest(x.topics)
+	search := newLowestSearch(x.topics)
 	return x.walk(func() bool { return len(search) == 0 }, func(b *Batch) error {
-		search.see(b.TopicID, b.Position, b.FirstOffset, b.Count)
+		search.observe(b.TopicID, b.Position, b.FirstOffset, b.Count)
 		return nil
 	})
 }
 
 func (x *exporter) write(w io.Writer) error {
-	out, err := export.NewWriter(w, export.NewHeader(x.node.Cluster, slices.Concat(x.Topics, x.dead), x.Consumers...))
+	out, err := export.NewWriter(w, export.NewHeader(x.node.Cluster, slices.Concat(x.Topics, x.deadLetterTopics), x.Consumers...))
 	if err != nil {
 		return err
 	}
@@ -152,7 +152,7 @@ func (x *exporter) walk(isDone func() bool, each func(*Batch) error) error {
 			}
 		}
 		if err == nil && isDone() {
-			return errEnough
+			return errStopWalk
 		}
 		return err
 	})
@@ -164,14 +164,14 @@ func (x *exporter) walk(isDone func() bool, each func(*Batch) error) error {
 
 // findEnd sets Commit, Through and Last.
 func (x *exporter) findEnd(uncommitted bool) error {
-	if a, b, found := twins(x.node.Store.Log.Segments); found {
+	if a, b, found := findDuplicateSegments(x.node.Store.Log.Segments); found {
 		return fmt.Errorf("%s and %s begin at the same entry, so one of them belongs to another log: move that one away", a, b)
 	}
 	next, err := x.node.NextStart()
 	if err != nil {
 		return err
 	}
-	if x.Commit, x.Last, err = x.node.reach(next); err != nil {
+	if x.Commit, x.Last, err = x.node.commitAndLast(next); err != nil {
 		return err
 	}
 	x.Damaged = x.Last > x.Commit && x.node.hasDamagedEntries()
@@ -186,10 +186,10 @@ func (x *exporter) findEnd(uncommitted bool) error {
 	return nil
 }
 
-// reach returns the highest index that this directory shows to be committed, and the highest index of which it has any
-// evidence. It reads the frames after the newest checkpoint, because NextStart has little information if the log does
-// not open.
-func (o *Node) reach(next NextStart) (commit, last uint64, err error) {
+// commitAndLast returns the highest index that this directory shows to be committed, and the highest index of which it
+// has any evidence. It reads the frames after the newest checkpoint, because NextStart has little information if the
+// log does not open.
+func (o *Node) commitAndLast(next NextStart) (commit, last uint64, err error) {
 	commit = o.Store.Log.Start.Index
 	for _, c := range o.Store.Checkpoints {
 		if c.Damage == "" {
@@ -221,8 +221,8 @@ func (o *Node) hasDamagedEntries() bool {
 	})
 }
 
-// twins returns the files of two segments in use that begin at the same entry.
-func twins(segments []commitlog.SegmentInfo) (a, b string, found bool) {
+// findDuplicateSegments returns the files of two segments in use that begin at the same entry.
+func findDuplicateSegments(segments []commitlog.SegmentInfo) (a, b string, found bool) {
 	for i := 1; i < len(segments); i++ {
 		if s := segments[i-1]; s.State == commitlog.SegmentSealed && s.First == segments[i].First {
 			return s.File, segments[i].File, true

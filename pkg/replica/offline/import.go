@@ -24,8 +24,8 @@ import (
 )
 
 const (
-	// importCallBytes bounds what an import stores with one sync.
-	importCallBytes = 4 << 20
+	// importFlushBytes bounds the bytes that an import stores with one sync.
+	importFlushBytes = 4 << 20
 	// importCheckpointBytes is how many bytes of entries lie between two checkpoints.
 	importCheckpointBytes = 64 << 20
 )
@@ -63,7 +63,8 @@ func (im Import) Run(from io.Reader) (out Imported, err error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return out, err
 	}
-	if slices.ContainsFunc(names, func(name string) bool { return name != "lost+found" }) { // a new volume has that
+	// A new volume has the directory lost+found.
+	if slices.ContainsFunc(names, func(name string) bool { return name != "lost+found" }) {
 		return out, fmt.Errorf("%s is not empty: an import makes a new data directory", im.Home)
 	}
 	x, err := export.NewReader(from)
@@ -95,8 +96,8 @@ func (im Import) Run(from io.Reader) (out Imported, err error) {
 	if out.NodeID, err = datadir.LoadNodeID(im.FS, im.Home, im.Name); err != nil {
 		return out, err
 	}
-	err = guarded(func(fail func(error)) error {
-		return opened(raftstore.Options{FS: im.FS, Dir: dir, SegmentBytes: im.Planted.SegmentBytes, OnFatal: fail}, func(s *raftstore.Store) error {
+	err = runGuarded(func(fail func(error)) error {
+		return withStore(raftstore.Options{FS: im.FS, Dir: dir, SegmentBytes: im.Planted.SegmentBytes, OnFatal: fail}, func(s *raftstore.Store) error {
 			i := &importer{im: im, store: s, x: x, ages: ages, expired: out.Expired}
 			return i.run(out.NodeID)
 		})
@@ -117,7 +118,7 @@ type importer struct {
 	store  *raftstore.Store
 	x      *export.Reader
 	m      *machine.Machine
-	made   machine.Result // of one flush, reused
+	result machine.Result // of one flush, reused
 	config raft.Configuration
 
 	ages    map[string]time.Duration // by topic
@@ -161,7 +162,7 @@ func (i *importer) run(id string) error {
 			return err
 		}
 	}
-	for _, step := range []func() error{i.entry, i.createConsumers, i.flush, i.checkpoint} {
+	for _, step := range []func() error{i.finishEntry, i.createConsumers, i.flush, i.checkpoint} {
 		if err := step(); err != nil {
 			return err
 		}
@@ -229,7 +230,7 @@ func (i *importer) add(b *export.Batch) error {
 	}
 	h := entry.Batch{Count: b.Count, Timestamp: b.Timestamp}
 	if i.batches > 0 && len(i.data)+entry.HeaderSize(false)+len(b.Records) > entry.FullBytes {
-		if err := i.entry(); err != nil {
+		if err := i.finishEntry(); err != nil {
 			return err
 		}
 	}
@@ -246,8 +247,8 @@ func (i *importer) add(b *export.Batch) error {
 	return nil
 }
 
-// entry turns the gathered batches into an entry.
-func (i *importer) entry() error {
+// finishEntry turns the gathered batches into an entry.
+func (i *importer) finishEntry() error {
 	if i.batches == 0 {
 		return nil
 	}
@@ -262,7 +263,7 @@ func (i *importer) append(data []byte) error {
 	i.index++
 	i.logs = append(i.logs, &raft.Log{Index: i.index, Term: importTerm, Type: raft.LogCommand, Data: data, AppendedAt: time.Now()})
 	i.bytes += len(data)
-	if i.bytes < importCallBytes {
+	if i.bytes < importFlushBytes {
 		return nil
 	}
 	return i.flush()
@@ -276,19 +277,19 @@ func (i *importer) flush() error {
 	if err := i.store.StoreLogs(i.logs); err != nil {
 		return err
 	}
-	i.made = machine.Result{Outcomes: i.made.Outcomes[:0], Accepted: i.made.Accepted[:0]}
+	i.result = machine.Result{Outcomes: i.result.Outcomes[:0], Accepted: i.result.Accepted[:0]}
 	for _, l := range i.logs {
-		if _, err := i.m.Apply(l.Index, l.Term, false, l.Data, &i.made); err != nil {
+		if _, err := i.m.Apply(l.Index, l.Term, false, l.Data, &i.result); err != nil {
 			return err
 		}
-		if i.made.Change != machine.Accepted {
-			return fmt.Errorf("the export has more topics, cursors and queues than a cluster can hold: %v", i.made.Change)
+		if i.result.Change != machine.Accepted {
+			return fmt.Errorf("the export has more topics, cursors and queues than a cluster can hold: %v", i.result.Change)
 		}
 	}
 	i.logs, i.bytes = nil, 0
 	log := i.store.Log()
 	log.SetCommitted(i.m.Applied)
-	if err := log.Publish(i.made.Accepted); err != nil {
+	if err := log.Publish(i.result.Accepted); err != nil {
 		return fmt.Errorf("publish offsets: %w", err)
 	}
 	if i.m.Bytes-i.checkpointed >= importCheckpointBytes {

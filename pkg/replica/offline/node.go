@@ -35,8 +35,8 @@ const (
 	FindScrub   commitlog.FindingKind = "scrub note"
 )
 
-// errEnough ends a walk over entries.
-var errEnough = errors.New("enough")
+// errStopWalk ends a walk over entries.
+var errStopWalk = errors.New("enough")
 
 // RunningError reports that a node has its directory open.
 type RunningError struct{ Dir string }
@@ -46,7 +46,7 @@ func (e *RunningError) Error() string {
 }
 
 // Node is the directory of a node that is stopped. Everything is read
-// through an overlay, so nothing in it changes. While it is held, no node
+// through an overlay, so nothing in it changes. Until Close, no node
 // starts there.
 type Node struct {
 	NodeID  string             // "" when no configuration names a node with this directory's suffix
@@ -57,7 +57,7 @@ type Node struct {
 	// Diverged is the reason why the node may not start on this data again; nil: there is none.
 	Diverged error
 
-	below    vfs.FS
+	fs       vfs.FS
 	home     string // the node's data directory
 	dir      string // the replica's, within it
 	suffix   string // of the node id
@@ -69,7 +69,7 @@ type Node struct {
 // The error is a *RunningError if the node is running, and fs.ErrNotExist if there is no node. Damage is not
 // an error: Findings returns it.
 func Open(fsys vfs.FS, home, dir string) (_ *Node, err error) {
-	o := &Node{below: fsys, home: home, dir: path.Join(home, dir)}
+	o := &Node{fs: fsys, home: home, dir: path.Join(home, dir)}
 	if _, err := fsys.Stat(o.dir); err != nil {
 		return nil, fmt.Errorf("no node's directory: %w", err)
 	}
@@ -87,20 +87,20 @@ func Open(fsys vfs.FS, home, dir string) (_ *Node, err error) {
 		return nil, err
 	}
 	if o.Task, err = datadir.ReadTask(view, o.dir); err != nil {
-		o.find(FindTask, path.Join(o.dir, datadir.TaskFile), 0, err.Error())
+		o.report(FindTask, path.Join(o.dir, datadir.TaskFile), 0, err.Error())
 	}
-	if err := o.readNames(view); err != nil {
+	if err := o.readIDs(view); err != nil {
 		return nil, err
 	}
 	if o.Scrub, err = datadir.ReadScrubNote(view, o.dir); err != nil {
-		o.find(FindScrub, path.Join(o.dir, datadir.ScrubFile), 0, err.Error())
+		o.report(FindScrub, path.Join(o.dir, datadir.ScrubFile), 0, err.Error())
 	}
 	o.Diverged = datadir.CheckDiverged(view, o.dir)
-	if o.Store, err = raftstore.Inspect(view, o.dir, o.found); err != nil {
+	if o.Store, err = raftstore.Inspect(view, o.dir, o.addFinding); err != nil {
 		return nil, err
 	}
 	for i := range o.Store.Checkpoints {
-		o.named(o.Store.Checkpoints[i].Config)
+		o.learnNodeID(o.Store.Checkpoints[i].Config)
 	}
 	return o, nil
 }
@@ -139,19 +139,19 @@ func unlock(locks []io.Closer) (err error) {
 // Findings returns the damage that Open and Verify have found so far.
 func (o *Node) Findings() []commitlog.Finding { return o.findings }
 
-// found records a finding, unless it is already recorded.
-func (o *Node) found(f commitlog.Finding) {
+// addFinding records a finding, unless it is already recorded.
+func (o *Node) addFinding(f commitlog.Finding) {
 	if !slices.Contains(o.findings, f) {
 		o.findings = append(o.findings, f)
 	}
 }
 
-func (o *Node) find(kind commitlog.FindingKind, path string, index uint64, what string) {
-	o.found(commitlog.Finding{Kind: kind, Path: path, Index: index, What: what})
+func (o *Node) report(kind commitlog.FindingKind, path string, index uint64, what string) {
+	o.addFinding(commitlog.Finding{Kind: kind, Path: path, Index: index, What: what})
 }
 
-// readNames reads the ids of the node and of its cluster.
-func (o *Node) readNames(view vfs.FS) error {
+// readIDs reads the ids of the node and of its cluster.
+func (o *Node) readIDs(view vfs.FS) error {
 	for _, s := range []struct {
 		kind  commitlog.FindingKind
 		path  string
@@ -170,7 +170,7 @@ func (o *Node) readNames(view vfs.FS) error {
 		}
 		line := datadir.Line(b)
 		if s.check(line) != nil {
-			o.find(s.kind, s.path, 0, fmt.Sprintf("%.80q is not valid content for this file", b))
+			o.report(s.kind, s.path, 0, fmt.Sprintf("%.80q is not valid content for this file", b))
 			continue
 		}
 		*s.value = line
@@ -178,8 +178,8 @@ func (o *Node) readNames(view vfs.FS) error {
 	return nil
 }
 
-// named sets NodeID if the configuration contains this node.
-func (o *Node) named(c raft.Configuration) {
+// learnNodeID sets NodeID if the configuration contains this node.
+func (o *Node) learnNodeID(c raft.Configuration) {
 	for _, s := range c.Servers {
 		if o.suffix != "" && strings.HasSuffix(string(s.ID), "."+o.suffix) {
 			o.NodeID = string(s.ID)
@@ -202,7 +202,7 @@ type NextStart struct {
 // NextStart opens the stores in memory over the files, as a start would.
 func (o *Node) NextStart() (NextStart, error) {
 	var n NextStart
-	view := overlay.New(o.below)
+	view := overlay.New(o.fs)
 	err := o.open(view, func(s *raftstore.Store) error {
 		log := s.Log()
 		st := log.Stats()
@@ -232,7 +232,7 @@ func (o *Node) NextStart() (NextStart, error) {
 		return nil
 	})
 	if err == nil {
-		err = o.identify()
+		err = o.findNodeID()
 	}
 	if n.Refused != nil {
 		n.Last = 0
@@ -240,8 +240,8 @@ func (o *Node) NextStart() (NextStart, error) {
 	return n, err
 }
 
-// identify looks for the node's id in the configurations after the newest checkpoint.
-func (o *Node) identify() error {
+// findNodeID looks for the node's id in the configurations after the newest checkpoint.
+func (o *Node) findNodeID() error {
 	if o.NodeID != "" || o.suffix == "" {
 		return nil
 	}
@@ -251,8 +251,8 @@ func (o *Node) identify() error {
 	}
 	return o.Store.Log.Frames(from, func(f *commitlog.Frame) error {
 		if raft.LogType(f.Type) == raft.LogConfiguration && !f.Damaged {
-			c, _ := raftstore.DecodeConfiguration(f.Data) // one that does not decode names no node
-			o.named(c)
+			c, _ := raftstore.DecodeConfiguration(f.Data) // a configuration that does not decode names no node
+			o.learnNodeID(c)
 		}
 		return nil
 	})
@@ -261,13 +261,13 @@ func (o *Node) identify() error {
 // open opens the stores over a view of the files and passes them to the callback. A fatal fault of the stores ends the
 // goroutine on which it occurs, and open returns the fault as an error.
 func (o *Node) open(view vfs.FS, use func(*raftstore.Store) error) error {
-	return guarded(func(fail func(error)) error {
-		return opened(raftstore.Options{FS: view, Dir: o.dir, OnFatal: fail}, use)
+	return runGuarded(func(fail func(error)) error {
+		return withStore(raftstore.Options{FS: view, Dir: o.dir, OnFatal: fail}, use)
 	})
 }
 
-// opened opens a store, passes it to the callback, and closes it, even if the goroutine ends inside the callback.
-func opened(options raftstore.Options, use func(*raftstore.Store) error) (err error) {
+// withStore opens a store, passes it to the callback, and closes it, even if the goroutine ends inside the callback.
+func withStore(options raftstore.Options, use func(*raftstore.Store) error) (err error) {
 	s, err := raftstore.Open(options)
 	if err != nil {
 		return err
@@ -276,9 +276,9 @@ func opened(options raftstore.Options, use func(*raftstore.Store) error) (err er
 	return use(s)
 }
 
-// guarded runs f on its own goroutine and waits for it. A store may end that goroutine after it has reported a fatal
-// fault to the fail callback; guarded then returns the fault.
-func guarded(f func(fail func(error)) error) error {
+// runGuarded runs f on its own goroutine and waits for it. A store may end that goroutine after it has reported a fatal
+// fault to the fail callback; runGuarded then returns the fault.
+func runGuarded(f func(fail func(error)) error) error {
 	var fault error // written by f's goroutine before it ends
 	result := make(chan error, 1)
 	go func() {

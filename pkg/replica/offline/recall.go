@@ -42,7 +42,7 @@ func Recall(fsys vfs.FS, dir string) (r Recollection, err error) {
 	from := uint64(0)
 	if c := store.AtOrBefore(math.MaxUint64); c != nil {
 		r.State, from = true, c.Index+1
-		r.configured(c.Config)
+		r.setServers(c.Config)
 		if state, err := store.State(c); err == nil {
 			if m, err := machine.Decode(state); err == nil {
 				r.Cluster = m.Cluster
@@ -57,7 +57,7 @@ func Recall(fsys vfs.FS, dir string) (r Recollection, err error) {
 		switch raft.LogType(f.Type) {
 		case raft.LogConfiguration:
 			if c, err := raftstore.DecodeConfiguration(f.Data); err == nil {
-				r.configured(c)
+				r.setServers(c)
 			}
 		case raft.LogCommand:
 			if c, err := entry.DecodeControl(f.Data); err == nil && c.Cluster != "" {
@@ -70,7 +70,7 @@ func Recall(fsys vfs.FS, dir string) (r Recollection, err error) {
 	return r, err
 }
 
-func (r *Recollection) configured(c raft.Configuration) {
+func (r *Recollection) setServers(c raft.Configuration) {
 	r.Servers = nil
 	for _, s := range c.Servers {
 		r.Servers = append(r.Servers, string(s.ID))

@@ -57,16 +57,16 @@ func (o *Node) PlanRebuild(cluster string) (*datadir.Task, error) {
 //
 // raft.RecoverCluster is not used: it takes a snapshot and deletes the log.
 func (o *Node) Rebuild(t *datadir.Task) error {
-	if err := t.Begin(o.below, o.dir); err != nil {
+	if err := t.Begin(o.fs, o.dir); err != nil {
 		return err
 	}
-	if err := o.open(o.below, func(s *raftstore.Store) error { return extendLog(s, t) }); err != nil {
+	if err := o.open(o.fs, func(s *raftstore.Store) error { return extendLog(s, t) }); err != nil {
 		return err
 	}
-	if err := datadir.WriteClusterID(o.below, o.dir, t.Cluster); err != nil {
+	if err := datadir.WriteClusterID(o.fs, o.dir, t.Cluster); err != nil {
 		return err
 	}
-	return t.End(o.below, o.dir)
+	return t.End(o.fs, o.dir)
 }
 
 // rebuildEntries returns the entries that a rebuild appends: a configuration of one voter, and the log's new

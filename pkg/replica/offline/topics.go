@@ -32,9 +32,9 @@ func (o *Node) Topics(commit uint64) ([]Topic, error) {
 		return nil, nil
 	}
 	topics := o.topicsOf(m)
-	search := searchLowest(topics)
+	search := newLowestSearch(topics)
 	err = o.Store.Log.OffsetRecords(func(r *commitlog.OffsetRecord) error {
-		search.see(r.Link.Topic, record.Position(r.FirstOffset), record.Offset(r.Link.Offset), r.Count)
+		search.observe(r.Link.Topic, record.Position(r.FirstOffset), record.Offset(r.Link.Offset), r.Count)
 		return nil
 	})
 	if err == nil && len(search) > 0 {
@@ -69,26 +69,26 @@ func (o *Node) stateAt(commit uint64) (*machine.Machine, error) {
 }
 
 // replayCommitted passes the entries up to the commit index to the callback, and stops early if the callback returns
-// errEnough. It returns a damageError at the first entry that it cannot apply.
+// errStopWalk. It returns a damageError at the first entry that it cannot apply.
 func (o *Node) replayCommitted(r *replayer, commit uint64, each func(*Entry) error) error {
-	decided := r.at
-	if r.m != nil && decided >= commit {
+	applied := r.lastIndex
+	if r.m != nil && applied >= commit {
 		return nil
 	}
 	err := o.replay(r, func(e *Entry) error {
 		if r.m == nil {
-			return damageError{decided + 1}
+			return damageError{applied + 1}
 		}
-		decided = e.Index
-		if err := each(e); err != nil || decided < commit {
+		applied = e.Index
+		if err := each(e); err != nil || applied < commit {
 			return err
 		}
-		return errEnough
+		return errStopWalk
 	})
-	if errors.Is(err, errEnough) {
+	if errors.Is(err, errStopWalk) {
 		return nil
 	}
-	return cmp.Or[error](err, damageError{decided + 1})
+	return cmp.Or[error](err, damageError{applied + 1})
 }
 
 // topicsOf returns the topics of m, sorted by name. If a topic's lowest offset can only be found from its batches,
@@ -113,7 +113,7 @@ func (o *Node) topicsOf(m *machine.Machine) (topics []Topic) {
 // lowestSearch holds, by id, the topics whose lowest offset is not known yet.
 type lowestSearch map[uint64]*Topic
 
-func searchLowest(topics []Topic) lowestSearch {
+func newLowestSearch(topics []Topic) lowestSearch {
 	s := lowestSearch{}
 	for i := range topics {
 		if t := &topics[i]; t.HasRecords() && t.Lowest == t.Next {
@@ -123,9 +123,9 @@ func searchLowest(topics []Topic) lowestSearch {
 	return s
 }
 
-// see sets the Lowest of a topic if the given batch contains the topic's lowest record. The caller passes batches in
-// log order.
-func (s lowestSearch) see(id uint64, at record.Position, first record.Offset, count uint32) {
+// observe sets the Lowest of a topic if the given batch contains the topic's lowest record. The caller passes batches
+// in log order.
+func (s lowestSearch) observe(id uint64, at record.Position, first record.Offset, count uint32) {
 	if t := s[id]; t != nil && at+record.Position(count) > t.Floor {
 		t.Lowest = first + record.Offset(max(at, t.Floor)-at)
 		delete(s, id)

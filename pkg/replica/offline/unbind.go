@@ -24,9 +24,9 @@ func (o *Node) Unbind(cluster string) error {
 	if o.Task != nil {
 		return &datadir.UnfinishedError{Dir: o.dir, Kind: o.Task.Kind}
 	}
-	state := false
-	err := o.open(overlay.New(o.below), func(s *raftstore.Store) error {
-		state = s.HasState()
+	hasState := false
+	err := o.open(overlay.New(o.fs), func(s *raftstore.Store) error {
+		hasState = s.HasState()
 		return nil
 	})
 	switch {
@@ -34,11 +34,11 @@ func (o *Node) Unbind(cluster string) error {
 		return fmt.Errorf("cannot tell whether this node has state: %w", err)
 	case len(o.findings) > 0:
 		return fmt.Errorf("cannot tell whether this node has state: %s: %s", o.findings[0].Path, o.findings[0].What)
-	case state:
+	case hasState:
 		return ErrInCluster
 	}
-	if err := datadir.RemoveNodeID(o.below, o.home); err != nil {
+	if err := datadir.RemoveNodeID(o.fs, o.home); err != nil {
 		return err
 	}
-	return datadir.RemoveClusterID(o.below, o.dir)
+	return datadir.RemoveClusterID(o.fs, o.dir)
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// Verdict is what Verify found.
+// Verdict is the result of Verify.
 type Verdict struct {
 	Entries, Records uint64
 	Bytes            int64 // of payload
@@ -34,24 +34,24 @@ func (o *Node) Verify(progress func(index, last uint64) error) (*Verdict, error)
 	if err != nil {
 		return nil, err
 	}
-	a := &audit{o: o, at: o.Store.Log.Start.Index, last: next.Last, progress: progress}
-	records, stop := iter.Pull(a.index)
+	a := &audit{o: o, replayed: o.Store.Log.Start.Index, last: next.Last, progress: progress}
+	records, stop := iter.Pull(a.indexRecords)
 	defer stop()
 	a.pull = records
 	a.advance()
 	if o.Store.Log.Start.Index == 0 {
 		a.m = machine.New()
 	}
-	a.checkpoints()
-	if err := o.Store.Log.Frames(0, a.frame); err != nil {
+	a.compareCheckpoints()
+	if err := o.Store.Log.Frames(0, a.checkFrame); err != nil {
 		return nil, err
 	}
-	a.end()
+	a.checkBeyondEnd()
 	if a.indexErr != nil {
 		return nil, a.indexErr
 	}
-	o.identity(a)
-	a.v.Findings, a.v.Next, a.v.Doubt = o.findings, next, a.doubt()
+	o.checkIdentity(a)
+	a.v.Findings, a.v.Next, a.v.Doubt = o.findings, next, a.rebuildRisk()
 	return &a.v, nil
 }
 
@@ -59,8 +59,8 @@ func (o *Node) Verify(progress func(index, last uint64) error) (*Verdict, error)
 // repair. A torn write at the log's end does not count.
 func (o *Node) DamagedEntry(v *Verdict) (_ commitlog.Finding, found bool) {
 	for _, f := range v.Findings {
-		isOfFrames := f.Kind == commitlog.FindHeader || f.Kind == commitlog.FindPayload
-		if f.Index <= v.Next.Last && (f.Kind == commitlog.FindMissing || isOfFrames && f.Index > o.Store.Log.Start.Index) {
+		isFrameDamage := f.Kind == commitlog.FindHeader || f.Kind == commitlog.FindPayload
+		if f.Index <= v.Next.Last && (f.Kind == commitlog.FindMissing || isFrameDamage && f.Index > o.Store.Log.Start.Index) {
 			return f, true
 		}
 	}
@@ -71,26 +71,26 @@ func (o *Node) DamagedEntry(v *Verdict) (_ commitlog.Finding, found bool) {
 type audit struct {
 	o        *Node
 	v        Verdict
-	at       uint64 // the entry replayed last
+	replayed uint64 // the entry replayed last
 	term     uint64 // its term
 	last     uint64
 	progress func(index, last uint64) error
 
-	m    *machine.Machine // nil if the state is unknown because entries are missing
-	n    int              // checkpoints passed
-	made machine.Result
+	m              *machine.Machine // nil if the state is unknown because entries are missing
+	nextCheckpoint int              // index into Store.Checkpoints
+	result         machine.Result
 
 	pull      func() (commitlog.OffsetRecord, bool)
-	rec       commitlog.OffsetRecord // the next one of the index
+	rec       commitlog.OffsetRecord // the next record of the offset index
 	hasRecord bool                   // rec is valid
 	indexErr  error
 }
 
-// index yields the records of the offset index.
-func (a *audit) index(yield func(commitlog.OffsetRecord) bool) {
+// indexRecords yields the records of the offset index.
+func (a *audit) indexRecords(yield func(commitlog.OffsetRecord) bool) {
 	a.indexErr = a.o.Store.Log.OffsetRecords(func(r *commitlog.OffsetRecord) error {
 		if !yield(*r) {
-			return errEnough
+			return errStopWalk
 		}
 		return nil
 	})
@@ -98,7 +98,7 @@ func (a *audit) index(yield func(commitlog.OffsetRecord) bool) {
 
 func (a *audit) advance() { a.rec, a.hasRecord = a.pull() }
 
-func (a *audit) frame(f *commitlog.Frame) error {
+func (a *audit) checkFrame(f *commitlog.Frame) error {
 	if f.Index <= a.o.Store.Log.Start.Index {
 		return nil
 	}
@@ -109,18 +109,18 @@ func (a *audit) frame(f *commitlog.Frame) error {
 	}
 	a.v.Entries++
 	a.v.Bytes += int64(len(f.Data))
-	if f.Index != a.at+1 {
+	if f.Index != a.replayed+1 {
 		a.m = nil
-		a.at = f.Index - 1
-		a.checkpoints()
+		a.replayed = f.Index - 1
+		a.compareCheckpoints()
 	}
-	a.at, a.term = f.Index, f.Term
+	a.replayed, a.term = f.Index, f.Term
 	if f.Damaged {
 		a.m = nil
 	} else {
 		a.apply(f)
 	}
-	a.checkpoints()
+	a.compareCheckpoints()
 	return nil
 }
 
@@ -130,28 +130,28 @@ func (a *audit) apply(f *commitlog.Frame) {
 	if typ == raft.LogConfiguration {
 		c, err := raftstore.DecodeConfiguration(f.Data)
 		if err != nil {
-			a.undecodable(f, err)
+			a.reportUndecodable(f, err)
 			return
 		}
-		a.o.named(c)
+		a.o.learnNodeID(c)
 	}
 	if a.m == nil || typ != raft.LogCommand && typ != raft.LogConfiguration {
 		return
 	}
-	a.made.Outcomes, a.made.Accepted = a.made.Outcomes[:0], a.made.Accepted[:0]
-	_, err := a.m.Apply(f.Index, f.Term, typ == raft.LogConfiguration, f.Data, &a.made)
-	for i := range a.made.Accepted {
-		a.v.Records += uint64(a.made.Accepted[i].Count)
-		a.compare(&a.made.Accepted[i], f)
+	a.result.Outcomes, a.result.Accepted = a.result.Outcomes[:0], a.result.Accepted[:0]
+	_, err := a.m.Apply(f.Index, f.Term, typ == raft.LogConfiguration, f.Data, &a.result)
+	for i := range a.result.Accepted {
+		a.v.Records += uint64(a.result.Accepted[i].Count)
+		a.compare(&a.result.Accepted[i], f)
 	}
 	if err != nil {
-		a.undecodable(f, err)
+		a.reportUndecodable(f, err)
 	}
 }
 
-func (a *audit) undecodable(f *commitlog.Frame, err error) {
+func (a *audit) reportUndecodable(f *commitlog.Frame, err error) {
 	a.m = nil
-	a.o.found(commitlog.Finding{Kind: FindEntry, Path: path.Join(a.o.dir, "log", f.Segment), Place: f.Place, Index: f.Index, What: err.Error()})
+	a.o.addFinding(commitlog.Finding{Kind: FindEntry, Path: path.Join(a.o.dir, "log", f.Segment), Place: f.Place, Index: f.Index, What: err.Error()})
 }
 
 // compare checks a batch against the offset index. An index that ends early is not damage, because the node
@@ -168,18 +168,18 @@ func (a *audit) compare(b *commitlog.Applied, f *commitlog.Frame) {
 		if a.rec.Link != b.Link {
 			what = fmt.Sprintf("position %d is linked to its topic as %+v, but the entries make it %+v", b.FirstOffset, a.rec.Link, b.Link)
 		}
-		a.o.found(commitlog.Finding{Kind: commitlog.FindOffsets, Path: path.Join(a.o.dir, "log", a.rec.File), Place: a.rec.FilePlace, Index: b.Index, What: what})
+		a.o.addFinding(commitlog.Finding{Kind: commitlog.FindOffsets, Path: path.Join(a.o.dir, "log", a.rec.File), Place: a.rec.FilePlace, Index: b.Index, What: what})
 	}
 	a.advance()
 }
 
-// checkpoints compares the checkpoints at the current entry with the replayed state. If that state is
+// compareCheckpoints compares the checkpoints at the current entry with the replayed state. If that state is
 // unknown, the replay continues from one of them.
-func (a *audit) checkpoints() {
+func (a *audit) compareCheckpoints() {
 	all := a.o.Store.Checkpoints
-	for ; a.n < len(all) && all[a.n].Index <= a.at; a.n++ {
-		c := &all[a.n]
-		if c.Damage != "" || c.Index != a.at {
+	for ; a.nextCheckpoint < len(all) && all[a.nextCheckpoint].Index <= a.replayed; a.nextCheckpoint++ {
+		c := &all[a.nextCheckpoint]
+		if c.Damage != "" || c.Index != a.replayed {
 			continue
 		}
 		state, err := a.o.Store.State(c)
@@ -189,44 +189,44 @@ func (a *audit) checkpoints() {
 		}
 		switch {
 		case err != nil:
-			a.checkpoint(c, err.Error())
+			a.reportCheckpoint(c, err.Error())
 		case a.m == nil:
 			a.m = m
 		case !bytes.Equal(state, a.m.Encode()):
-			a.checkpoint(c, "its state differs from the result of replaying the entries up to it")
+			a.reportCheckpoint(c, "its state differs from the result of replaying the entries up to it")
 		case c.Next != m.Next || c.LogBytes != m.Bytes:
-			a.checkpoint(c, fmt.Sprintf("it says that it covers %d records and %d bytes, but its state has %d and %d", c.Next, c.LogBytes, m.Next, m.Bytes))
+			a.reportCheckpoint(c, fmt.Sprintf("it says that it covers %d records and %d bytes, but its state has %d and %d", c.Next, c.LogBytes, m.Next, m.Bytes))
 		case a.term != 0 && c.Term != a.term:
-			a.checkpoint(c, fmt.Sprintf("it has term %d, but its entry has term %d", c.Term, a.term))
+			a.reportCheckpoint(c, fmt.Sprintf("it has term %d, but its entry has term %d", c.Term, a.term))
 		}
 	}
 }
 
-func (a *audit) checkpoint(c *raftstore.CheckpointInfo, what string) {
-	a.o.find(raftstore.FindCheckpoint, path.Join(a.o.dir, "checkpoints", c.File), c.Index, what)
+func (a *audit) reportCheckpoint(c *raftstore.CheckpointInfo, what string) {
+	a.o.report(raftstore.FindCheckpoint, path.Join(a.o.dir, "checkpoints", c.File), c.Index, what)
 }
 
-// end reports checkpoints and index records that lie beyond the last entry.
-func (a *audit) end() {
-	for _, c := range a.o.Store.Checkpoints[a.n:] {
+// checkBeyondEnd reports checkpoints and index records that lie beyond the last entry.
+func (a *audit) checkBeyondEnd() {
+	for _, c := range a.o.Store.Checkpoints[a.nextCheckpoint:] {
 		if c.Damage == "" {
-			a.checkpoint(&c, fmt.Sprintf("the log ends at entry %d", a.at))
+			a.reportCheckpoint(&c, fmt.Sprintf("the log ends at entry %d", a.replayed))
 		}
 	}
-	for a.hasRecord && a.rec.Index <= a.at {
+	for a.hasRecord && a.rec.Index <= a.replayed {
 		if a.m != nil && a.rec.FirstOffset >= uint64(a.m.Next) {
 			break
 		}
 		a.advance()
 	}
 	if a.hasRecord {
-		a.o.found(commitlog.Finding{Kind: commitlog.FindOffsets, Path: path.Join(a.o.dir, "log", a.rec.File), Place: a.rec.FilePlace, Index: a.rec.Index,
+		a.o.addFinding(commitlog.Finding{Kind: commitlog.FindOffsets, Path: path.Join(a.o.dir, "log", a.rec.File), Place: a.rec.FilePlace, Index: a.rec.Index,
 			What: fmt.Sprintf("it goes on with position %d in entry %d, where the entries have none", a.rec.FirstOffset, a.rec.Index)})
 	}
 }
 
-// doubt returns Verdict.Doubt, once all entries are replayed.
-func (a *audit) doubt() string {
+// rebuildRisk returns Verdict.Doubt, once all entries are replayed.
+func (a *audit) rebuildRisk() string {
 	start := a.o.Store.Log.Start
 	if a.m == nil || start.Index == 0 {
 		return ""
@@ -243,20 +243,20 @@ func (a *audit) doubt() string {
 	return ""
 }
 
-// identity compares the node's and the cluster's id with the log.
-func (o *Node) identity(a *audit) {
+// checkIdentity compares the node's and the cluster's id with the log.
+func (o *Node) checkIdentity(a *audit) {
 	cluster := path.Join(o.dir, datadir.ClusterIDFile)
 	switch {
-	case o.Cluster == "" && a.at > 0:
-		o.find(FindCluster, cluster, 0, "missing or damaged, but there is a log")
+	case o.Cluster == "" && a.replayed > 0:
+		o.report(FindCluster, cluster, 0, "missing or damaged, but there is a log")
 	case a.m != nil && a.m.Cluster != "" && o.Cluster != "" && a.m.Cluster != o.Cluster && o.Task == nil:
-		o.find(FindCluster, cluster, 0, fmt.Sprintf("it says %s, but the log is of cluster %s", o.Cluster, a.m.Cluster))
+		o.report(FindCluster, cluster, 0, fmt.Sprintf("it says %s, but the log is of cluster %s", o.Cluster, a.m.Cluster))
 	}
-	if o.suffix != "" && o.NodeID == "" && a.at > 0 {
-		o.find(FindNode, path.Join(o.home, datadir.NodeIDFile), 0, fmt.Sprintf("no configuration in the log names a node %s", o.suffix))
+	if o.suffix != "" && o.NodeID == "" && a.replayed > 0 {
+		o.report(FindNode, path.Join(o.home, datadir.NodeIDFile), 0, fmt.Sprintf("no configuration in the log names a node %s", o.suffix))
 	}
 	if o.Task != nil {
-		o.find(FindTask, path.Join(o.dir, datadir.TaskFile), 0, (&datadir.UnfinishedError{Dir: o.dir, Kind: o.Task.Kind}).Error())
+		o.report(FindTask, path.Join(o.dir, datadir.TaskFile), 0, (&datadir.UnfinishedError{Dir: o.dir, Kind: o.Task.Kind}).Error())
 	}
 }
 
