@@ -13,16 +13,16 @@ import (
 	"github.com/logd-io/logd/pkg/replica/election"
 )
 
-// Raft logs raftLogBurst lines of one kind in a row, and then one every raftLogEvery.
+// Raft logs raftLogBurst lines of one kind in a row, and then one every raftLogInterval.
 const (
-	raftLogBurst = 5
-	raftLogEvery = 10 * time.Second
+	raftLogBurst    = 5
+	raftLogInterval = 10 * time.Second
 )
 
-var rule = loglimit.Rule{Period: raftLogEvery, Burst: raftLogBurst, Sustained: 1}
+var rule = loglimit.Rule{Period: raftLogInterval, Burst: raftLogBurst, Sustained: 1}
 
 // limiters has one limiter for each level, so that many kinds of harmless lines cannot hide an error.
-type limiters [hclog.Error + 1]loglimit.Limiter[raftLine]
+type limiters [hclog.Error + 1]loglimit.Limiter[lineKind]
 
 type raftLog struct {
 	hclog.Logger
@@ -46,10 +46,10 @@ func (l *raftLog) With(args ...any) hclog.Logger {
 }
 
 // Info implements hclog.Logger.
-func (l *raftLog) Info(msg string, args ...any) { l.line(hclog.Info, msg, args) }
+func (l *raftLog) Info(msg string, args ...any) { l.logLimited(hclog.Info, msg, args) }
 
 // Warn implements hclog.Logger.
-func (l *raftLog) Warn(msg string, args ...any) { l.line(hclog.Warn, msg, args) }
+func (l *raftLog) Warn(msg string, args ...any) { l.logLimited(hclog.Warn, msg, args) }
 
 // Error implements hclog.Logger.
 func (l *raftLog) Error(msg string, args ...any) {
@@ -62,15 +62,15 @@ func (l *raftLog) Error(msg string, args ...any) {
 			level = hclog.Info // the peer will vote in a moment
 		}
 	}
-	l.line(level, msg, args)
+	l.logLimited(level, msg, args)
 }
 
-func (l *raftLog) line(level hclog.Level, msg string, args []any) {
+func (l *raftLog) logLimited(level hclog.Level, msg string, args []any) {
 	if l.stopping() {
 		l.Debug(msg, args...)
 		return
 	}
-	if dropped, ok := l.limiters[level].Allow(rule, raftLine{msg, peerOf(args)}); ok {
+	if dropped, ok := l.limiters[level].Allow(rule, lineKind{msg, peerOf(args)}); ok {
 		l.Log(level, msg, loglimit.WithDropped(args, dropped)...)
 	}
 }
@@ -96,8 +96,8 @@ func peerOf(args []any) string {
 	return ""
 }
 
-// raftLine identifies a kind of line.
-type raftLine struct {
+// lineKind identifies a kind of line.
+type lineKind struct {
 	msg  string
 	peer string
 }
