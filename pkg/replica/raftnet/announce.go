@@ -8,23 +8,23 @@ import (
 )
 
 const (
-	// announceAfter is how long the leader delays the announcement of a commit, in case new entries carry the commit
+	// announceDelay is how long the leader delays the announcement of a commit, in case new entries carry the commit
 	// index to the followers anyway. An idle Go process has no shorter timer.
-	announceAfter = time.Millisecond
-	// announceCrowd is the delay for a commit of at least crowdRecords records. Their producers take longer to send
-	// again, and a shorter delay would slow them down without bringing the records to readers sooner.
-	announceCrowd = 6 * time.Millisecond
-	crowdRecords  = 8
-	// announceLate is the delay for a commit that no reader on a follower waits for.
-	announceLate = 10 * time.Millisecond
-	// If no entries arrive during the delay of eagerAfter commits in a row, the next eagerFor commits are announced at
-	// once. The count of eagerFor starts again whenever the next entries arrive so late that a delay would clearly
-	// have been useless.
-	eagerAfter = 2
-	eagerFor   = 16
-	// readersFor is how long a follower's report that it has readers stays valid, in multiples of Options.Fresh. That
-	// time spans several heartbeats.
-	readersFor = 10
+	announceDelay = time.Millisecond
+	// largeCommitDelay is the delay for a commit of at least largeCommitRecords records. Their producers take longer to
+	// send again, and a shorter delay would slow them down without bringing the records to readers sooner.
+	largeCommitDelay   = 6 * time.Millisecond
+	largeCommitRecords = 8
+	// noReadersDelay is the delay for a commit that no reader on a follower waits for.
+	noReadersDelay = 10 * time.Millisecond
+	// If no entries arrive during the delay of missesUntilEager commits in a row, the next eagerCommits commits are
+	// announced at once. The count of eagerCommits starts again whenever the next entries arrive so late that a delay
+	// would clearly have been useless.
+	missesUntilEager = 2
+	eagerCommits     = 16
+	// readersTTLFactor is how long a follower's report that it has readers stays valid, in multiples of Options.Fresh.
+	// That time spans several heartbeats.
+	readersTTLFactor = 10
 )
 
 // pace decides when a leader announces a commit. A busy leader waits for the next entry to carry the commit
@@ -43,12 +43,12 @@ type pace struct {
 func (c *pace) committed(awaited int) {
 	switch {
 	case awaited == 0:
-		c.wait = announceLate
+		c.wait = noReadersDelay
 		return
-	case awaited >= crowdRecords:
-		c.wait = announceCrowd
+	case awaited >= largeCommitRecords:
+		c.wait = largeCommitDelay
 	default:
-		c.wait = announceAfter
+		c.wait = announceDelay
 	}
 	if c.eager > 0 {
 		c.quietAt = time.Now().Add(2 * c.wait) // twice, since the announcement itself delays the producers
@@ -57,12 +57,12 @@ func (c *pace) committed(awaited int) {
 }
 
 // isAwaited reports whether the timer runs for a commit that readers await.
-func (c *pace) isAwaited() bool { return c.armed > 0 && c.armed < announceLate }
+func (c *pace) isAwaited() bool { return c.armed > 0 && c.armed < noReadersDelay }
 
-// overtaken ends the wait, since entries go out with the commit index.
-func (c *pace) overtaken() {
+// cancelWait ends the wait, since entries go out with the commit index.
+func (c *pace) cancelWait() {
 	if !c.quietAt.IsZero() && time.Now().After(c.quietAt) {
-		c.eager = eagerFor
+		c.eager = eagerCommits
 	}
 	c.quietAt = time.Time{}
 	if c.isAwaited() {
@@ -77,8 +77,8 @@ func (c *pace) overtaken() {
 // expired counts a wait in which no entries came.
 func (c *pace) expired() {
 	if c.isAwaited() {
-		if c.missed++; c.missed >= eagerAfter {
-			c.eager = eagerFor
+		if c.missed++; c.missed >= missesUntilEager {
+			c.eager = eagerCommits
 		}
 	}
 	c.armed = 0
@@ -86,32 +86,32 @@ func (c *pace) expired() {
 
 // Committed tells the leader's transport that the commit index has advanced. The argument is the number of records and
 // changes that the newly committed entries make visible to readers.
-func (t *Transport) Committed(news int) {
+func (t *Transport) Committed(awaited int) {
 	if p := t.push; p != nil {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		if !time.Now().Before(p.readUntil) {
-			news = 0
+		if !time.Now().Before(p.hasReadersUntil) {
+			awaited = 0
 		}
-		p.pace.committed(news)
+		p.pace.committed(awaited)
 		p.announceSoon()
 	}
 }
 
-// reached notes whether a request reached a follower, and whether the follower has readers. A follower that
+// noteContact notes whether a request reached a follower, and whether the follower has readers. A follower that
 // restarts forgets the commit index, so the leader sends it again.
-func (p *pusher) reached(id string, ok, hasReaders bool) {
+func (p *pusher) noteContact(id string, ok, hasReaders bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if hasReaders {
-		p.readUntil = time.Now().Add(readersFor * p.freshFor)
+		p.hasReadersUntil = time.Now().Add(readersTTLFactor * p.freshFor)
 	}
 	f := p.followers[id]
 	switch {
 	case f == nil:
 	case !ok:
-		f.told = 0
-	case f.asked == nil && !f.isAnnouncing && f.told < min(p.commit(), f.end):
+		f.knownCommit = 0
+	case f.inFlight == nil && !f.isAnnouncing && f.knownCommit < min(p.commit(), f.end):
 		p.announceSoon()
 	}
 }
@@ -138,18 +138,18 @@ func (p *pusher) announceSoon() {
 // entries. Entries that come meanwhile do not wait for the answer. The caller holds mu.
 func (p *pusher) announce() {
 	for _, f := range p.followers {
-		if f.asked == nil && !f.isAnnouncing && f.told < min(p.commit(), f.end) && p.t.begin() {
+		if f.inFlight == nil && !f.isAnnouncing && f.knownCommit < min(p.commit(), f.end) && p.t.begin() {
 			f.isAnnouncing = true
 			req := p.request(f, nil)
-			p.start(func() { p.tell(f, req) })
+			p.start(func() { p.sendCommit(f, req) })
 		}
 	}
 }
 
-// tell sends a follower the commit index.
-func (p *pusher) tell(f *follower, req *raft.AppendEntriesRequest) {
+// sendCommit sends a follower the commit index.
+func (p *pusher) sendCommit(f *follower, req *raft.AppendEntriesRequest) {
 	defer p.t.wg.Done()
-	resp, err := p.ask(f.id, req)
+	resp, err := p.sendOnce(f.id, req)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	f.isAnnouncing = false
@@ -160,8 +160,8 @@ func (p *pusher) tell(f *follower, req *raft.AppendEntriesRequest) {
 	case !resp.Success || resp.Term != req.Term:
 		f.end = 0
 	default:
-		f.told = max(f.told, min(req.PrevLogEntry, req.LeaderCommitIndex))
-		if f.asked == nil && f.told < min(p.commit(), f.end) {
+		f.knownCommit = max(f.knownCommit, min(req.PrevLogEntry, req.LeaderCommitIndex))
+		if f.inFlight == nil && f.knownCommit < min(p.commit(), f.end) {
 			p.announceSoon()
 		}
 	}

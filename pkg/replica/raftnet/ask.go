@@ -20,10 +20,10 @@ func (t *Transport) Ask(ctx context.Context, id string) (election.Answer, bool) 
 	req := &raft.RequestPreVoteRequest{
 		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(t.opt.ID), Addr: []byte(t.opt.ID)},
 	}
-	backoff := wait.Backoff{Min: firstRetry, Max: lastRetry}
+	backoff := wait.Backoff{Min: minRetryPause, Max: maxRetryPause}
 	for ctx.Err() == nil {
 		resp := &raft.RequestPreVoteResponse{}
-		err := t.again(func() error {
+		err := t.retryOnClosedConn(func() error {
 			return t.out.RequestPreVote(raft.ServerID(id), raft.ServerAddress(id), req, resp)
 		})
 		if err == nil {
@@ -35,8 +35,8 @@ func (t *Transport) Ask(ctx context.Context, id string) (election.Answer, bool) 
 	return election.Answer{}, false
 }
 
-// tell answers another node's Ask.
-func (t *Transport) tell(rpc raft.RPC, asker string) error {
+// answerAsk answers another node's Ask.
+func (t *Transport) answerAsk(rpc raft.RPC, asker string) error {
 	voters := t.opt.VoterIDs()
 	if len(voters) == 0 {
 		return errStarting // the other node asks again
@@ -70,14 +70,14 @@ func newestOf(req *raft.AppendEntriesRequest) raftstore.EntryID {
 	return raftstore.EntryID{Index: req.PrevLogEntry, Term: req.PrevLogTerm}
 }
 
-// inHeartbeat returns the field of a heartbeat that carries frontiers.
-func inHeartbeat(req *raft.AppendEntriesRequest) *[]byte {
-	return &req.Leader //nolint:staticcheck // SA1019: free, since nothing reads it any more
+// heartbeatFrontiers returns the field of a heartbeat that carries frontiers.
+func heartbeatFrontiers(req *raft.AppendEntriesRequest) *[]byte {
+	return &req.Leader //nolint:staticcheck // SA1019: Raft ignores this field when the header has an address
 }
 
-// inVote returns the field of a request for a vote that carries frontiers.
-func inVote(req *raft.RequestVoteRequest) *[]byte {
-	return &req.Candidate //nolint:staticcheck // SA1019: likewise
+// voteFrontiers returns the field of a request for a vote that carries frontiers.
+func voteFrontiers(req *raft.RequestVoteRequest) *[]byte {
+	return &req.Candidate //nolint:staticcheck // SA1019: Raft ignores this field when the header has an address
 }
 
 // tryTimeout bounds an attempt to connect.

@@ -17,7 +17,7 @@ import (
 // remarks.
 func (t *Transport) checkEntries(ex *exchange, req *raft.AppendEntriesRequest) (done bool, err error) {
 	if t.opt.Votes != nil && IsHeartbeat(req) {
-		t.opt.Votes.Frontiers.Merge(*inHeartbeat(req))
+		t.opt.Votes.Frontiers.Merge(*heartbeatFrontiers(req))
 	}
 	if handler := t.heartbeats.Load(); handler != nil && IsHeartbeat(req) {
 		(*handler)(ex.rpc)
@@ -27,8 +27,8 @@ func (t *Transport) checkEntries(ex *exchange, req *raft.AppendEntriesRequest) (
 		return false, err
 	}
 	if t.opt.Remarks != nil {
-		if more := t.opt.Remarks(); len(more) > 0 {
-			ex.edits = append(ex.edits, func(r *raft.RPCResponse) { addRemarks(r, more) })
+		if remarks := t.opt.Remarks(); len(remarks) > 0 {
+			ex.edits = append(ex.edits, func(r *raft.RPCResponse) { addRemarks(r, remarks) })
 		}
 	}
 	if t.opt.Low != nil && t.opt.Low() { // lowSuffix must come last
@@ -41,34 +41,34 @@ func (t *Transport) checkEntries(ex *exchange, req *raft.AppendEntriesRequest) (
 // checkPreVote applies Options.Votes to a request for a pre-vote, and answers the question of Ask.
 func (t *Transport) checkPreVote(rpc raft.RPC, req *raft.RequestPreVoteRequest, peer string) (done bool, err error) {
 	if req.Term == 0 && t.opt.Votes != nil {
-		return true, t.tell(rpc, peer)
+		return true, t.answerAsk(rpc, peer)
 	}
-	offer := raftstore.EntryID{Index: req.LastLogIndex, Term: req.LastLogTerm}
-	if err := t.opt.Votes.Admits(peer, offer); err != nil {
+	candidateLast := raftstore.EntryID{Index: req.LastLogIndex, Term: req.LastLogTerm}
+	if err := t.opt.Votes.Admits(peer, candidateLast); err != nil {
 		return false, err
 	}
 	if !t.opt.Votes.IsFree(req.Term) && t.opt.Leaderless() { // with a leader, Raft refuses without disturbing it
 		t.answerWithLaterTerm(rpc)
 		return true, nil
 	}
-	t.introduce(&req.RPCHeader, offer)
+	t.admitUnknownCandidate(&req.RPCHeader, candidateLast)
 	return false, nil
 }
 
 // checkVote applies Options.Votes to a request for a vote.
 func (t *Transport) checkVote(rpc raft.RPC, req *raft.RequestVoteRequest, peer string) (done bool, err error) {
 	if t.opt.Votes != nil {
-		t.opt.Votes.Frontiers.Merge(*inVote(req))
+		t.opt.Votes.Frontiers.Merge(*voteFrontiers(req))
 	}
-	offer := raftstore.EntryID{Index: req.LastLogIndex, Term: req.LastLogTerm}
-	if err := t.opt.Votes.Admits(peer, offer); err != nil {
+	candidateLast := raftstore.EntryID{Index: req.LastLogIndex, Term: req.LastLogTerm}
+	if err := t.opt.Votes.Admits(peer, candidateLast); err != nil {
 		return false, err
 	}
 	if !t.opt.Votes.IsFree(req.Term) {
 		t.answerWithLaterTerm(rpc)
 		return true, nil
 	}
-	t.introduce(&req.RPCHeader, offer)
+	t.admitUnknownCandidate(&req.RPCHeader, candidateLast)
 	return false, nil
 }
 
@@ -80,20 +80,20 @@ func (t *Transport) checkTimeoutNow() error {
 	if err := t.opt.Votes.Stands(); err != nil {
 		return err
 	}
-	if t.opt.Votes != nil && !t.opt.Votes.IsFree(t.opt.Term()+1) { // it would stand without a pre-vote
+	if t.opt.Votes != nil && !t.opt.Votes.IsFree(t.opt.Term()+1) { // this node would stand without a pre-vote
 		return election.Refuse("%s may have voted in the next term before it started", t.opt.ID)
 	}
 	return nil
 }
 
-// introduce makes Raft consider a candidate that is not a voter in this node's configuration but has a newer log, in
-// which it may have become a voter. It replaces the id in the header with that of a known voter; Raft reads this id
-// only to check membership.
-func (t *Transport) introduce(h *raft.RPCHeader, offer raftstore.EntryID) {
+// admitUnknownCandidate makes Raft consider a candidate that is not a voter in this node's configuration but has a
+// newer log, in which it may have become a voter. It replaces the id in the header with that of a known voter; Raft
+// reads this id only to check membership.
+func (t *Transport) admitUnknownCandidate(h *raft.RPCHeader, candidateLast raftstore.EntryID) {
 	if t.opt.Votes == nil {
 		return
 	}
-	if voters := t.opt.VoterIDs(); len(voters) > 0 && !slices.Contains(voters, string(h.ID)) && election.IsOlder(t.opt.Votes.Newest(), offer) {
+	if voters := t.opt.VoterIDs(); len(voters) > 0 && !slices.Contains(voters, string(h.ID)) && election.IsOlder(t.opt.Votes.Newest(), candidateLast) {
 		h.ID = []byte(voters[0])
 	}
 }
@@ -110,7 +110,7 @@ func (t *Transport) harden(req *raft.AppendEntriesRequest) (answered func(), err
 		switch e.Type {
 		case raft.LogCommand, raft.LogNoop, raft.LogBarrier:
 		case raft.LogConfiguration:
-			// Raft panics on one that does not decode.
+			// Raft panics on a configuration that does not decode.
 			if _, err := raftstore.DecodeConfiguration(e.Data); err != nil {
 				return nil, fmt.Errorf("entry %d: %w", e.Index, err)
 			}
@@ -122,7 +122,7 @@ func (t *Transport) harden(req *raft.AppendEntriesRequest) (answered func(), err
 		answered = t.opt.Heard(req.Term, req.LeaderCommitIndex)
 	}
 	if !t.opt.Planted.NoRaise {
-		raise(req, t.opt.Start)
+		raiseToStart(req, t.opt.Start)
 	}
 	if verified := req.PrevLogEntry + uint64(len(req.Entries)); !t.opt.Planted.NoClamp && req.LeaderCommitIndex > verified {
 		req.LeaderCommitIndex = verified
@@ -135,10 +135,10 @@ func (t *Transport) harden(req *raft.AppendEntriesRequest) (answered func(), err
 	return answered, nil
 }
 
-// raise moves an AppendEntries that begins below this node's log to the log's start. Everything below the
+// raiseToStart moves an AppendEntries that begins below this node's log to the log's start. Everything below the
 // start is committed, and so equal to the leader's. Otherwise Raft would not find the previous entry, and
 // the leader would forever send a checkpoint that this node already covers.
-func raise(req *raft.AppendEntriesRequest, start func() (index, term uint64)) {
+func raiseToStart(req *raft.AppendEntriesRequest, start func() (index, term uint64)) {
 	index, term := start()
 	if req.PrevLogEntry >= index || req.PrevLogEntry == 0 && len(req.Entries) == 0 {
 		return

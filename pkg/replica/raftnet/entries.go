@@ -13,7 +13,7 @@ const maxRequestEntries = 1025
 // extend it. A limit of bytes alone would not bound the memory, since one byte can stand for an empty entry.
 type entrySlots [maxRequestEntries]entrySlot
 
-// entrySlot is the place of one entry. The decoder sets it to the zero value for a nil entry.
+// entrySlot holds one entry. The decoder sets it to the zero value for a nil entry.
 type entrySlot struct {
 	entry  *raft.Log
 	isFree bool

@@ -36,8 +36,8 @@ func (t *Transport) Accept(conn net.Conn, certName string) {
 			}
 			return
 		}
-		in := &inbound{t: t, peer: peer, wire: newWire(conn, forAnswers), ousted: tracked.ousted}
-		in.report(in.serve())
+		in := &inbound{t: t, peer: peer, wire: newWire(conn, answerSettings), evicted: tracked.evicted}
+		in.logFailure(in.serve())
 	}()
 }
 
@@ -58,8 +58,8 @@ func (t *Transport) admit(conn *trackedConn, certName string) (string, error) {
 	}
 	oldest, err := t.assign(conn, pre.From)
 	if oldest != nil {
-		close(oldest.ousted)
-		_ = oldest.Conn.Close() // its goroutine ends, and releases it
+		close(oldest.evicted)
+		_ = oldest.Conn.Close() // the goroutine that serves the connection ends, and releases it
 	}
 	return pre.From, err
 }
@@ -70,10 +70,10 @@ func (t *Transport) assign(conn *trackedConn, peer string) (oldest *trackedConn,
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	others := make(map[string]bool)
-	var own []*trackedConn
+	var peerConns []*trackedConn
 	for c := range t.conns {
 		if c.peer == peer {
-			own = append(own, c)
+			peerConns = append(peerConns, c)
 		} else if c.peer != "" {
 			others[c.peer] = true
 		}
@@ -84,8 +84,8 @@ func (t *Transport) assign(conn *trackedConn, peer string) (oldest *trackedConn,
 	t.admitted++
 	t.arrived.Fire()
 	conn.peer, conn.number = peer, t.admitted
-	if len(own) >= maxInbound && peer != "" {
-		oldest = slices.MinFunc(own, func(a, b *trackedConn) int { return cmp.Compare(a.number, b.number) })
+	if len(peerConns) >= maxInbound && peer != "" {
+		oldest = slices.MinFunc(peerConns, func(a, b *trackedConn) int { return cmp.Compare(a.number, b.number) })
 		oldest.peer = ""
 	}
 	return oldest, nil
@@ -94,15 +94,15 @@ func (t *Transport) assign(conn *trackedConn, peer string) (oldest *trackedConn,
 // inbound is a connection on which an authenticated peer sends RPCs. It may stay idle indefinitely, since
 // peers keep a few for the next election.
 type inbound struct {
-	t      *Transport
-	peer   string
-	wire   *wire
-	ousted <-chan struct{} // of its trackedConn
+	t       *Transport
+	peer    string
+	wire    *wire
+	evicted <-chan struct{} // of its trackedConn
 }
 
-// report logs the error that ends the connection, unless one of the two nodes has closed it.
-func (in *inbound) report(err error) {
-	if err = withoutCodec(err); err != nil && !isClosedConn(err) && !errors.Is(err, io.ErrUnexpectedEOF) && in.t.ctx.Err() == nil {
+// logFailure logs the error that ends the connection, unless one of the two nodes has closed it.
+func (in *inbound) logFailure(err error) {
+	if err = unwrapCodecError(err); err != nil && !isClosedConn(err) && !errors.Is(err, io.ErrUnexpectedEOF) && in.t.ctx.Err() == nil {
 		in.t.opt.Logger.Error("raft connection failed", "peer", in.peer, "err", err)
 	}
 }
@@ -134,14 +134,14 @@ func (in *inbound) serve() error {
 		ex := newExchange(req)
 		entries, isAppend := req.(*raft.AppendEntriesRequest)
 		large := isAppend && in.t.isLarge(entries) // before Raft owns the request
-		if err := in.pass(ex); err != nil {
+		if err := in.dispatch(ex); err != nil {
 			ex.edits, ex.answered = nil, nil
 			ex.rpc.Respond(nil, err)
 		}
 		if large {
 			answering.Go(func() {
 				if err := in.answer(ex); err != nil {
-					in.report(err)
+					in.logFailure(err)
 					_ = in.wire.conn.Close() // ends the read of the next request
 				}
 			})
@@ -150,7 +150,7 @@ func (in *inbound) serve() error {
 		if err := in.answer(ex); err != nil {
 			return err
 		}
-		if _, is := req.(*raft.InstallSnapshotRequest); is {
+		if _, isInstall := req.(*raft.InstallSnapshotRequest); isInstall {
 			return nil // a part of the checkpoint may be unread; the sender closes the connection too
 		}
 	}
@@ -172,9 +172,9 @@ func (in *inbound) answer(ex *exchange) error {
 	}
 }
 
-// pass checks an RPC and gives it to Raft, unless the transport answers it. The caller sends a returned error to the
-// peer as the answer.
-func (in *inbound) pass(ex *exchange) error {
+// dispatch checks an RPC and gives it to Raft, unless the transport answers it. The caller sends a returned error to
+// the peer as the answer.
+func (in *inbound) dispatch(ex *exchange) error {
 	t := in.t
 	if h := ex.rpc.Command.(raft.WithRPCHeader).GetRPCHeader(); string(h.ID) != in.peer || string(h.Addr) != in.peer {
 		return fmt.Errorf("rpc claims to come from %q, but the connection belongs to %s", h.ID, in.peer)
@@ -192,7 +192,7 @@ func (in *inbound) pass(ex *exchange) error {
 		err = t.checkTimeoutNow()
 	case *raft.InstallSnapshotRequest:
 		if !t.opt.Planted.NoInstall {
-			return in.receive(ex.rpc, req)
+			return in.receiveCheckpoint(ex.rpc, req)
 		}
 		ex.rpc.Reader = io.LimitReader(in.wire.r, req.Size)
 	}
@@ -202,20 +202,20 @@ func (in *inbound) pass(ex *exchange) error {
 	select {
 	case t.rpcs <- ex.rpc:
 		return nil
-	case <-in.ousted:
+	case <-in.evicted:
 		return net.ErrClosed
 	case <-t.ctx.Done():
 		return errTransportClosed
 	}
 }
 
-// receive reads the whole checkpoint of an InstallSnapshot, and passes it to Options.Install. Raft itself
+// receiveCheckpoint reads the whole checkpoint of an InstallSnapshot, and passes it to Options.Install. Raft itself
 // never sees it.
-func (in *inbound) receive(rpc raft.RPC, req *raft.InstallSnapshotRequest) error {
+func (in *inbound) receiveCheckpoint(rpc raft.RPC, req *raft.InstallSnapshotRequest) error {
 	if req.Size < 0 || req.Size > raftstore.MaxStateBytes || len(req.Configuration) > raftstore.MaxStateBytes {
 		return fmt.Errorf("checkpoint of %d bytes is too large", req.Size)
 	}
-	if err := in.wire.conn.SetReadDeadline(time.Now().Add(installTimeout + timeFor(req.Size, lastExtra))); err != nil {
+	if err := in.wire.conn.SetReadDeadline(time.Now().Add(installTimeout + timeFor(req.Size, maxExtraPerMiB))); err != nil {
 		return err
 	}
 	state := make([]byte, req.Size)

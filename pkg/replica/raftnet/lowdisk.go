@@ -48,11 +48,11 @@ func IsRefusal(err error) bool {
 // IsLow reports whether the node that gave an answer is below its reserve.
 func IsLow(resp *raft.AppendEntriesResponse) bool { return bytes.HasSuffix(resp.Addr, lowSuffix) }
 
-// withoutRecords retries a request to a peer that refuses records. It sends only the commit index and the entries
+// retryWithoutRecords retries a request to a peer that refuses records. It sends only the commit index and the entries
 // before the first entry with records, so that the peer applies the retention entries that it has. It pauses first: an
 // error would make Raft back off longer and longer, and a quick success would make it retry at once. It shortens req
 // in place; Raft reads req afterwards, and so knows which entries were left out.
-func (t *Transport) withoutRecords(req *raft.AppendEntriesRequest, call func() error) error {
+func (t *Transport) retryWithoutRecords(req *raft.AppendEntriesRequest, call func() error) error {
 	if !wait.Until(refusedPause, t.ctx.Done()) {
 		return errTransportClosed
 	}
@@ -61,10 +61,10 @@ func (t *Transport) withoutRecords(req *raft.AppendEntriesRequest, call func() e
 		n++
 	}
 	req.Entries = req.Entries[:n]
-	err := t.again(call)
+	err := t.retryOnClosedConn(call)
 	if IsRefusal(err) && n > 0 { // there is no room for these either
 		req.Entries = nil
-		err = t.again(call)
+		err = t.retryOnClosedConn(call)
 	}
 	return err
 }

@@ -13,23 +13,23 @@ import (
 )
 
 const (
-	// firstRetry and lastRetry are the shortest and the longest pause between two attempts to reach a peer.
-	firstRetry = 10 * time.Millisecond
-	lastRetry  = 250 * time.Millisecond
+	// minRetryPause and maxRetryPause are the shortest and the longest pause between two attempts to reach a peer.
+	minRetryPause = 10 * time.Millisecond
+	maxRetryPause = 250 * time.Millisecond
 )
 
-// persist retries a call to an unreachable peer as long as this node has to replicate to it. If Raft saw
+// retryWhileReplicating retries a call to an unreachable peer as long as this node has to replicate to it. If Raft saw
 // each failure, it would back off for up to ten seconds, and a returning peer would stay behind that long.
 // Heartbeats have their own short pause. A starting node asks the voters a question (Ask), so any new inbound
 // connection ends the pause.
 //
 // Raft waits for its replication goroutines when it shuts down, which also ends t.ctx. It does not wait for
 // them when it steps down.
-func (t *Transport) persist(id raft.ServerID, term uint64, again func(error) bool, call func() error) error {
-	backoff := wait.Backoff{Min: firstRetry, Max: lastRetry}
+func (t *Transport) retryWhileReplicating(id raft.ServerID, term uint64, isRetryable func(error) bool, call func() error) error {
+	backoff := wait.Backoff{Min: minRetryPause, Max: maxRetryPause}
 	for {
-		err := t.again(call)
-		if err == nil || !again(err) || t.opt.Planted.NoPersist || !t.opt.Replicates(string(id), term) {
+		err := t.retryOnClosedConn(call)
+		if err == nil || !isRetryable(err) || t.opt.Planted.NoPersist || !t.opt.Replicates(string(id), term) {
 			return err
 		}
 		t.mu.Lock()

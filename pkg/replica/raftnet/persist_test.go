@@ -22,7 +22,7 @@ import (
 
 // Retries to an absent peer end when replication is no longer wanted, or when the transport closes. A
 // heartbeat reports its failure at once.
-func TestPersistEnds(t *testing.T) {
+func TestRetriesToAnAbsentPeerEnd(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		var wanted atomic.Bool
 		dials := 0
@@ -38,15 +38,15 @@ func TestPersistEnds(t *testing.T) {
 			require.ErrorContains(t, a.call("b.00000002", req), "refused")
 			return time.Since(begin)
 		}
-		require.Zero(t, took(append1), "not the leader")
+		require.Zero(t, took(append1), "a node that does not lead does not retry")
 		wanted.Store(true)
-		require.Zero(t, took(&raft.AppendEntriesRequest{Term: 3}), "a heartbeat")
-		require.Zero(t, took(&raft.AppendEntriesRequest{Term: 2, LeaderCommitIndex: 1}), "an older term")
+		require.Zero(t, took(&raft.AppendEntriesRequest{Term: 3}), "a heartbeat is not retried")
+		require.Zero(t, took(&raft.AppendEntriesRequest{Term: 2, LeaderCommitIndex: 1}), "a request of an older term is not retried")
 
 		time.AfterFunc(time.Minute, func() { wanted.Store(false) })
 		dials = 0
-		require.InDelta(t, time.Minute, took(append1), float64(lastRetry))
-		require.Less(t, dials, 300, "it does not spin")
+		require.InDelta(t, time.Minute, took(append1), float64(maxRetryPause))
+		require.Less(t, dials, 300, "the transport pauses between retries")
 
 		wanted.Store(true)
 		time.AfterFunc(time.Second, func() { _ = a.Close() })
@@ -58,7 +58,7 @@ func TestPersistEnds(t *testing.T) {
 // timeout.
 func TestATimeoutIsRetried(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		l := newLagging(t, 1, nil)
+		l := newLaggingPair(t, 1, nil)
 		var requests int
 		l.fault = func(raft.RPC, *raft.AppendEntriesRequest) bool { requests++; return requests == 1 }
 		l.replicate(t, 0, 1)
@@ -79,9 +79,9 @@ func (c resetConn) Read(b []byte) (int, error) {
 	return c.Conn.Read(b)
 }
 
-func TestAResetConnectionCostsNoVote(t *testing.T) {
+func TestAVoteRequestSurvivesAResetConnection(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		a, b := link(t, planted.Transport{})
+		a, b := newTransportPair(t, planted.Transport{})
 		var isReset atomic.Bool
 		dial := a.opt.Dial
 		a.opt.Dial = func(ctx context.Context, id string) (net.Conn, error) {
@@ -107,7 +107,7 @@ func TestAResetConnectionCostsNoVote(t *testing.T) {
 // I12: a follower whose Raft is stalled keeps only the newest requests that the leader has given up.
 func TestAbandonedRequestsAreBounded(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		a, b := link(t, planted.Transport{})
+		a, b := newTransportPair(t, planted.Transport{})
 		for term := range uint64(3 * maxInbound) {
 			require.ErrorIs(t, a.call(followerID, &raft.AppendEntriesRequest{Term: term}), os.ErrDeadlineExceeded)
 		}
@@ -116,16 +116,16 @@ func TestAbandonedRequestsAreBounded(t *testing.T) {
 		for range maxInbound {
 			terms = append(terms, (<-b.Consumer()).Command.(*raft.AppendEntriesRequest).Term)
 		}
-		require.EqualValues(t, 2*maxInbound, slices.Min(terms), "the newest stay")
+		require.EqualValues(t, 2*maxInbound, slices.Min(terms), "the follower keeps the newest requests")
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		require.Len(t, b.conns, maxInbound)
 	})
 }
 
-func TestARemovedFollowerIsToldOfNoCommit(t *testing.T) {
+func TestCommitsAreNotAnnouncedToARemovedFollower(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		l := newLagging(t, 1, nil)
+		l := newLaggingPair(t, 1, nil)
 		l.replicate(t, 0, 1)
 		var tries atomic.Int32
 		l.leader.opt.Replicates = func(string, uint64) bool { tries.Add(1); return false }
@@ -140,7 +140,7 @@ func TestARemovedFollowerIsToldOfNoCommit(t *testing.T) {
 
 func TestAPeerThatConnectsEndsThePause(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		a, b := link(t, planted.Transport{})
+		a, b := newTransportPair(t, planted.Transport{})
 		back, dial := time.Now().Add(time.Minute), a.opt.Dial
 		a.opt.Replicates = func(string, uint64) bool { return true }
 		a.opt.Dial = func(ctx context.Context, id string) (net.Conn, error) {

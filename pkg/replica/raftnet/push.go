@@ -30,26 +30,26 @@ type pusher struct {
 	// node's log yet; 0: none. See Replica.Entries.
 	offered atomic.Uint64
 
-	mu        sync.Mutex
-	storing   []*raft.Log          // the entries that this node is storing, all commands of one term; guarded by mu
-	followers map[string]*follower // by id; guarded by mu
-	pace      pace                 // guarded by mu
-	readUntil time.Time            // until then, a follower is taken to have readers; guarded by mu
+	mu              sync.Mutex
+	storing         []*raft.Log          // the entries that this node is storing, all commands of one term; guarded by mu
+	followers       map[string]*follower // by id; guarded by mu
+	pace            pace                 // guarded by mu
+	hasReadersUntil time.Time            // until then, a follower is taken to have readers; guarded by mu
 }
 
-// follower is this leader's knowledge of a follower in one term. pusher.mu guards all but catchingUp.
+// follower is this leader's knowledge of a follower in one term. pusher.mu guards all but catchUpState.
 type follower struct {
 	id           string
 	term         uint64
 	header       raft.RPCHeader // of the library's requests
 	end          uint64         // the follower has this leader's log up to there; 0: nothing is known
 	endTerm      uint64         // the term of that entry
-	told         uint64         // the follower knows that entries up to there are committed
+	knownCommit  uint64         // the follower knows that entries up to there are committed
 	confirmedAt  time.Time      // when the follower last confirmed how much of the log it has
-	asked        chan struct{}  // closed when the call with entries that is in progress ends; nil if there is none
+	inFlight     chan struct{}  // closed when the call with entries that is in progress ends; nil if there is none
 	isAnnouncing bool           // an AppendEntries without entries is outstanding
 
-	catchingUp
+	catchUpState
 }
 
 // Store calls put, which stores logs on this node, and sends logs to the followers meanwhile.
@@ -82,7 +82,7 @@ func (p *pusher) begin(logs []*raft.Log) (sends bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.storing = logs
-	p.pace.overtaken()
+	p.pace.cancelWait()
 	for _, f := range p.followers {
 		sends = p.offer(f) || sends
 	}
@@ -103,10 +103,10 @@ func (p *pusher) offer(f *follower) bool {
 		return false
 	}
 	first, last := p.storing[0].Index, p.storing[len(p.storing)-1].Index
-	if f.asked != nil || f.end+1 < first || f.end >= last || !p.t.begin() {
+	if f.inFlight != nil || f.end+1 < first || f.end >= last || !p.t.begin() {
 		return false
 	}
-	f.asked = make(chan struct{})
+	f.inFlight = make(chan struct{})
 	req := p.request(f, p.storing[f.end+1-first:])
 	p.start(func() { p.send(f, req) })
 	return true
@@ -146,9 +146,9 @@ func (p *pusher) request(f *follower, entries []*raft.Log) *raft.AppendEntriesRe
 
 var errNotReplicated = errors.New("this node does not replicate to that peer any more")
 
-// ask makes one request, without the library's retries: if it fails, the library's own request
+// sendOnce makes one request, without the library's retries: if it fails, the library's own request
 // follows.
-func (p *pusher) ask(id string, req *raft.AppendEntriesRequest) (resp raft.AppendEntriesResponse, err error) {
+func (p *pusher) sendOnce(id string, req *raft.AppendEntriesRequest) (resp raft.AppendEntriesResponse, err error) {
 	t := p.t
 	if t.opt.Planted.Sends != nil {
 		t.opt.Planted.Sends(req)
@@ -160,7 +160,7 @@ func (p *pusher) ask(id string, req *raft.AppendEntriesRequest) (resp raft.Appen
 	if !t.opt.Replicates(id, req.Term) { // a peer that was removed has had its last request
 		return resp, errNotReplicated
 	}
-	err = t.again(func() error { return t.appendOnce(raft.ServerID(id), raft.ServerAddress(id), req, &resp) })
+	err = t.retryOnClosedConn(func() error { return t.appendOnce(raft.ServerID(id), raft.ServerAddress(id), req, &resp) })
 	if err == nil && resp.Success && resp.Term == req.Term {
 		t.countAnswer(id, req.Term, started)
 	}
@@ -170,7 +170,7 @@ func (p *pusher) ask(id string, req *raft.AppendEntriesRequest) (resp raft.Appen
 // send sends a follower entries that this node is storing.
 func (p *pusher) send(f *follower, req *raft.AppendEntriesRequest) {
 	defer p.t.wg.Done()
-	resp, err := p.ask(f.id, req)
+	resp, err := p.sendOnce(f.id, req)
 	p.answered(f, req, err == nil && resp.Success && resp.Term == req.Term || p.t.opt.Planted.CountRefusals)
 }
 
@@ -196,24 +196,24 @@ func (p *pusher) take(id string, req *raft.AppendEntriesRequest, resp *raft.Appe
 			req.Entries = req.Entries[:min(f.end-req.PrevLogEntry, uint64(len(req.Entries)))]
 			*resp = raft.AppendEntriesResponse{Term: req.Term, LastLog: f.end, Success: true}
 			return f, true
-		case f.asked == nil:
-			f.asked = make(chan struct{})
+		case f.inFlight == nil:
+			f.inFlight = make(chan struct{})
 			end := f.end
 			if end <= req.PrevLogEntry {
 				return f, false
 			}
 			p.mu.Unlock()
-			has := p.reconfirm(f, end, req, resp)
+			confirmed := p.reconfirm(f, end, req, resp)
 			p.mu.Lock()
-			if has {
+			if confirmed {
 				return f, true
 			}
 			continue
 		}
-		asked := f.asked
+		inFlight := f.inFlight
 		p.mu.Unlock()
 		select {
-		case <-asked:
+		case <-inFlight:
 		case <-p.t.ctx.Done():
 		}
 		p.mu.Lock()
@@ -228,15 +228,15 @@ func (p *pusher) take(id string, req *raft.AppendEntriesRequest, resp *raft.Appe
 func (p *pusher) reconfirm(f *follower, end uint64, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) bool {
 	n := min(end-req.PrevLogEntry, uint64(len(req.Entries)))
 	last := req.Entries[n-1]
-	question := *req
-	question.PrevLogEntry, question.PrevLogTerm, question.Entries = last.Index, last.Term, nil
-	got, err := p.ask(f.id, &question)
-	has := err == nil && got.Success && got.Term == req.Term
-	p.answered(f, &question, has)
-	if has {
+	probe := *req
+	probe.PrevLogEntry, probe.PrevLogTerm, probe.Entries = last.Index, last.Term, nil
+	got, err := p.sendOnce(f.id, &probe)
+	confirmed := err == nil && got.Success && got.Term == req.Term
+	p.answered(f, &probe, confirmed)
+	if confirmed {
 		req.Entries, *resp = req.Entries[:n], got
 	}
-	return has
+	return confirmed
 }
 
 // answered records whether a follower has accepted the entries of req, and offers it the entries that are
@@ -248,12 +248,12 @@ func (p *pusher) answered(f *follower, req *raft.AppendEntriesRequest, accepted 
 	if accepted {
 		newest := newestOf(req)
 		f.end, f.endTerm, f.confirmedAt = newest.Index, newest.Term, time.Now()
-		f.told = max(f.told, min(f.end, req.LeaderCommitIndex))
+		f.knownCommit = max(f.knownCommit, min(f.end, req.LeaderCommitIndex))
 	}
-	close(f.asked)
-	f.asked = nil
+	close(f.inFlight)
+	f.inFlight = nil
 	p.offer(f)
-	if f.told < min(p.commit(), f.end) {
+	if f.knownCommit < min(p.commit(), f.end) {
 		p.announceSoon()
 	}
 }

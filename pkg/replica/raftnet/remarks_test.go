@@ -15,12 +15,12 @@ func TestRemarksInAnAnswer(t *testing.T) {
 	}
 	addr := func(r raft.RPCResponse) []byte { return r.Response.(*raft.AppendEntriesResponse).Addr }
 	for name, want := range map[string]Remarks{
-		"none":       {},
-		"unreached":  {Unreached: []string{"n2.00000002", "n3.00000003"}},
-		"a transfer": {Transfer: &TransferRequest{Term: 7, Number: 8, Target: "n:3.00000003"}},
-		"spent":      {IsSpent: true},
-		"readers":    {HasReaders: true},
-		"both":       {Unreached: []string{"n2.00000002"}, Transfer: &TransferRequest{Term: 7, Number: 8}},
+		"none":                     {},
+		"unreached":                {Unreached: []string{"n2.00000002", "n3.00000003"}},
+		"a transfer":               {Transfer: &TransferRequest{Term: 7, Number: 8, Target: "n:3.00000003"}},
+		"spent":                    {IsSpent: true},
+		"readers":                  {HasReaders: true},
+		"unreached and a transfer": {Unreached: []string{"n2.00000002"}, Transfer: &TransferRequest{Term: 7, Number: 8}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for _, low := range []bool{false, true} {
@@ -34,7 +34,7 @@ func TestRemarksInAnAnswer(t *testing.T) {
 			}
 		})
 	}
-	for _, odd := range []string{"n1\x00", "n1\x00later", "n1\x00to:", "n1\x00to:1:x:", "n1\x00to:-1:1:n2"} {
-		require.Equal(t, Remarks{}, ReadRemarks([]byte(odd)), "%q", odd)
+	for _, malformed := range []string{"n1\x00", "n1\x00later", "n1\x00to:", "n1\x00to:1:x:", "n1\x00to:-1:1:n2"} {
+		require.Equal(t, Remarks{}, ReadRemarks([]byte(malformed)), "%q", malformed)
 	}
 }

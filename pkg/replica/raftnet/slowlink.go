@@ -9,10 +9,10 @@ import (
 )
 
 const (
-	// firstExtra and lastExtra bound the time that a request to a slow peer gets for each MiB, besides
+	// minExtraPerMiB and maxExtraPerMiB bound the time that a request to a slow peer gets for each MiB, besides
 	// rpcTimeout. So a link has to carry about 64 KiB a second.
-	firstExtra = time.Second
-	lastExtra  = 16 * time.Second
+	minExtraPerMiB = time.Second
+	maxExtraPerMiB = 16 * time.Second
 	// fastPerMiB is the time per MiB at which a full request takes half of rpcTimeout.
 	fastPerMiB = rpcTimeout / 2 / (maxAppendBytes >> 20)
 	// largeBytes is the size from which the duration of a request says something about the link.
@@ -93,7 +93,7 @@ func (c *timedConn) Write(b []byte) (int, error) {
 	}
 	n, err := c.Conn.Write(b)
 	if err != nil {
-		c.judge(err)
+		c.finishRPC(err)
 	}
 	return n, err
 }
@@ -101,13 +101,13 @@ func (c *timedConn) Write(b []byte) (int, error) {
 // Read reads the answer.
 func (c *timedConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	c.judge(err)
+	c.finishRPC(err)
 	return n, err
 }
 
-// judge ends the timing of a request that has failed with err or got its answer, and adjusts the peer's
+// finishRPC ends the timing of a request that has failed with err or got its answer, and adjusts the peer's
 // extra time.
-func (c *timedConn) judge(err error) {
+func (c *timedConn) finishRPC(err error) {
 	c.mu.Lock()
 	rpc := c.rpc
 	c.rpc = timedRPC{}
@@ -115,7 +115,7 @@ func (c *timedConn) judge(err error) {
 	switch {
 	case rpc.deadline.IsZero() || rpc.sent < largeBytes:
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		c.t.slow.set(c.peer, min(max(2*rpc.perMiB, firstExtra), lastExtra))
+		c.t.slow.set(c.peer, min(max(2*rpc.perMiB, minExtraPerMiB), maxExtraPerMiB))
 		c.t.opt.Logger.Warn("a large request to a node timed out, so the next gets more time: check the network and the node's disk",
 			"peer", c.peer, "bytes", rpc.sent, "after", time.Since(rpc.begun).Round(time.Millisecond))
 	case err == nil && rpc.perMiB > 0 && time.Since(rpc.begun) < timeFor(rpc.sent, fastPerMiB):

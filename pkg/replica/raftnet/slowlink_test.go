@@ -13,41 +13,41 @@ import (
 	"github.com/logd-io/logd/pkg/replica/identity"
 )
 
-// narrowConn reads at most rate bytes a second. If it is buffered, it takes what the sender writes at once,
+// throttledConn reads at most rate bytes a second. If it is buffered, it takes what the sender writes at once,
 // as a kernel does.
-type narrowConn struct {
+type throttledConn struct {
 	net.Conn
 	rate     *atomic.Int64
 	buffered bool
-	owed     time.Duration
+	delay    time.Duration
 }
 
-func (c *narrowConn) Read(b []byte) (int, error) {
+func (c *throttledConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b[:min(len(b), 16<<10)])
-	if c.owed += time.Duration(n) * time.Second / time.Duration(c.rate.Load()); !c.buffered {
-		c.pay()
+	if c.delay += time.Duration(n) * time.Second / time.Duration(c.rate.Load()); !c.buffered {
+		c.sleep()
 	}
 	return n, err
 }
 
-func (c *narrowConn) Write(b []byte) (int, error) {
-	c.pay()
+func (c *throttledConn) Write(b []byte) (int, error) {
+	c.sleep()
 	return c.Conn.Write(b)
 }
 
 // SetWriteDeadline does nothing, because the delay in Write simulates time spent on reading.
-func (c *narrowConn) SetWriteDeadline(time.Time) error { return nil }
+func (c *throttledConn) SetWriteDeadline(time.Time) error { return nil }
 
-func (c *narrowConn) pay() {
-	owed := c.owed
-	c.owed = 0
-	time.Sleep(owed)
+func (c *throttledConn) sleep() {
+	delay := c.delay
+	c.delay = 0
+	time.Sleep(delay)
 }
 
-// newNarrow returns a leader with that many entries of 1 MB, behind a link of that rate.
-func newNarrow(t *testing.T, entries int, rate *atomic.Int64, buffered bool) (l *lagging) {
-	l = newLagging(t, entries, func(far net.Conn) {
-		l.follower.Accept(&narrowConn{Conn: far, rate: rate, buffered: buffered}, identity.NameOf(leaderID))
+// newThrottledPair returns a leader with that many entries of 1 MB, behind a link of that rate.
+func newThrottledPair(t *testing.T, entries int, rate *atomic.Int64, buffered bool) (l *laggingPair) {
+	l = newLaggingPair(t, entries, func(far net.Conn) {
+		l.follower.Accept(&throttledConn{Conn: far, rate: rate, buffered: buffered}, identity.NameOf(leaderID))
 	})
 	l.leader.opt.Planted.MaxBytes, l.follower.opt.Planted.MaxBytes = maxAppendBytes, 1<<40 // the follower reads and writes in turn
 	data := make([]byte, 1e6)
@@ -67,10 +67,10 @@ func TestAFollowerCatchesUpOnASlowLink(t *testing.T) {
 				const entries = 24
 				var rate atomic.Int64
 				rate.Store(perSecond)
-				l, begun := newNarrow(t, entries, &rate, buffered), time.Now()
+				l, begun := newThrottledPair(t, entries, &rate, buffered), time.Now()
 				l.replicate(t, 0, entries)
-				alone := entries * 1e6 * time.Second / time.Duration(perSecond)
-				require.Less(t, time.Since(begun), alone*3/2, "at %d bytes a second", perSecond)
+				transferTime := entries * 1e6 * time.Second / time.Duration(perSecond)
+				require.Less(t, time.Since(begun), transferTime*3/2, "at %d bytes a second", perSecond)
 			})
 		}
 	}
@@ -81,7 +81,7 @@ func TestAFastLinkHasNoExtraTime(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		var rate atomic.Int64
 		rate.Store(400e3)
-		l := newNarrow(t, 12, &rate, false)
+		l := newThrottledPair(t, 12, &rate, false)
 		l.replicate(t, 0, 4)
 		rate.Store(100e6)
 		l.replicate(t, 4, 8)

@@ -34,11 +34,11 @@ type sentRequest struct {
 	started uint64 // see Answers.started
 }
 
-// catchingUp decides whether a follower gets a stream. Only the goroutine that has set follower.asked uses it.
-type catchingUp struct {
-	isBehind bool      // the follower accepted the last request, an ordinary one that had no room for all entries
-	pausedTo time.Time // no stream begins before this time
-	stream   *stream   // has sent the next entries; nil if there is none
+// catchUpState decides whether a follower gets a stream. Only the goroutine that has set follower.inFlight uses it.
+type catchUpState struct {
+	isBehind    bool      // the follower accepted the last request, an ordinary one that had no room for all entries
+	pausedUntil time.Time // no stream begins before this time
+	stream      *stream   // has sent the next entries; nil if there is none
 }
 
 // isLarge reports whether the entries of req take long enough to store that a follower should meanwhile read
@@ -56,7 +56,7 @@ func (t *Transport) isLarge(req *raft.AppendEntriesRequest) bool {
 // canFillRequest reports whether there are more entries than fit into one request. A stream sends only full requests,
 // because each costs the follower a sync.
 func (t *Transport) canFillRequest(entries []*raft.Log) bool {
-	return fitting(entries, t.maxBytes()) < len(entries)
+	return countFitting(entries, t.maxBytes()) < len(entries)
 }
 
 // catchUp sends the first entries of req through the follower's stream. If the follower accepts them, catchUp
@@ -70,13 +70,13 @@ func (t *Transport) catchUp(f *follower, req *raft.AppendEntriesRequest, resp *r
 		}
 		return 0, false
 	}
-	due, first, rest := s.ahead, *req, *req
-	first.Entries, first.LeaderCommitIndex = req.Entries[:due.entries], due.commit
+	pending, first, rest := s.ahead, *req, *req
+	first.Entries, first.LeaderCommitIndex = req.Entries[:pending.entries], pending.commit
 	last := newestOf(&first)
-	rest.PrevLogEntry, rest.PrevLogTerm, rest.Entries = last.Index, last.Term, req.Entries[due.entries:]
+	rest.PrevLogEntry, rest.PrevLogTerm, rest.Entries = last.Index, last.Term, req.Entries[pending.entries:]
 
-	goesOn := t.canFillRequest(rest.Entries)
-	if goesOn {
+	hasMore := t.canFillRequest(rest.Entries)
+	if hasMore {
 		err = t.sendAhead(s, rest)
 	}
 	var got raft.AppendEntriesResponse
@@ -86,7 +86,7 @@ func (t *Transport) catchUp(f *follower, req *raft.AppendEntriesRequest, resp *r
 	if err == nil && (!got.Success || got.Term != req.Term) {
 		err = errNotAccepted
 	}
-	if err == nil && goesOn {
+	if err == nil && hasMore {
 		s.idle = time.AfterFunc(rpcTimeout, s.close)
 	} else {
 		t.endStream(f, err)
@@ -95,8 +95,8 @@ func (t *Transport) catchUp(f *follower, req *raft.AppendEntriesRequest, resp *r
 		return 0, false
 	}
 	*req, *resp = first, got
-	t.heard(f.id, req, resp, nil)
-	return due.started, true
+	t.reportAnswer(f.id, req, resp, nil)
+	return pending.started, true
 }
 
 var errNotAccepted = errors.New("the follower did not accept the entries")
@@ -110,15 +110,15 @@ func (t *Transport) streamFor(f *follower, req *raft.AppendEntriesRequest) (*str
 		}
 		return nil, errNotContinued
 	}
-	if !f.isBehind || time.Now().Before(f.pausedTo) || t.slow.extra(f.id) > 0 ||
-		!t.canFillRequest(req.Entries[fitting(req.Entries, t.maxBytes()):]) {
+	if !f.isBehind || time.Now().Before(f.pausedUntil) || t.slow.extra(f.id) > 0 ||
+		!t.canFillRequest(req.Entries[countFitting(req.Entries, t.maxBytes()):]) {
 		return nil, nil
 	}
 	conn, err := (&outbound{t: t}).Dial(raft.ServerAddress(f.id), rpcTimeout)
 	if err != nil {
 		return nil, err
 	}
-	f.stream = &stream{wire: newWire(conn, forEntries)}
+	f.stream = &stream{wire: newWire(conn, entrySettings)}
 	if err := t.sendAhead(f.stream, *req); err != nil {
 		return nil, err
 	}
@@ -140,9 +140,9 @@ func (t *Transport) endStream(f *follower, cause error) {
 	if f.stream != nil {
 		f.stream.close()
 	}
-	f.catchingUp = catchingUp{}
+	f.catchUpState = catchUpState{}
 	if cause != nil {
-		f.pausedTo = time.Now().Add(streamPause)
+		f.pausedUntil = time.Now().Add(streamPause)
 		t.opt.Logger.Debug("a follower catches up with one request at a time", "peer", f.id, "for", streamPause, "err", cause)
 	}
 }

@@ -32,8 +32,8 @@ const (
 	requestTime = 100 * time.Millisecond
 )
 
-// lagging is a leader with a log, and a follower that has none of it.
-type lagging struct {
+// laggingPair is a leader with a log, and a follower that has none of it.
+type laggingPair struct {
 	leader, follower *Transport
 	log              []*raft.Log
 	dials            atomic.Int32
@@ -55,10 +55,10 @@ func (c slowConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// newLagging returns a leader with the given number of entries, and its follower. The accept function receives the
+// newLaggingPair returns a leader with the given number of entries, and its follower. The accept function receives the
 // follower's connections; if it is nil, the follower's Transport does.
-func newLagging(t *testing.T, entries int, accept func(net.Conn)) *lagging {
-	l := &lagging{perCall: 4 * perRequest}
+func newLaggingPair(t *testing.T, entries int, accept func(net.Conn)) *laggingPair {
+	l := &laggingPair{perCall: 4 * perRequest}
 	for i := range entries {
 		data := make([]byte, entryBytes)
 		data[0] = byte(i)
@@ -94,7 +94,7 @@ func newLagging(t *testing.T, entries int, accept func(net.Conn)) *lagging {
 }
 
 // follow answers requests as a follower's Raft does, until the follower closes. Each takes diskTime.
-func (l *lagging) follow(rpcs <-chan raft.RPC, diskTime time.Duration) {
+func (l *laggingPair) follow(rpcs <-chan raft.RPC, diskTime time.Duration) {
 	for {
 		select {
 		case rpc := <-rpcs:
@@ -106,7 +106,7 @@ func (l *lagging) follow(rpcs <-chan raft.RPC, diskTime time.Duration) {
 	}
 }
 
-func (l *lagging) store(rpc raft.RPC, req *raft.AppendEntriesRequest) {
+func (l *laggingPair) store(rpc raft.RPC, req *raft.AppendEntriesRequest) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.fault != nil && l.fault(rpc, req) {
@@ -119,7 +119,7 @@ func (l *lagging) store(rpc raft.RPC, req *raft.AppendEntriesRequest) {
 	rpc.Respond(&raft.AppendEntriesResponse{Term: req.Term, LastLog: uint64(len(l.stored)), Success: follows}, nil)
 }
 
-func (l *lagging) has() []*raft.Log {
+func (l *laggingPair) storedEntries() []*raft.Log {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.stored
@@ -127,7 +127,7 @@ func (l *lagging) has() []*raft.Log {
 
 // step makes one AppendEntries call as the Raft library does. It returns how many entries the library then believes the
 // follower to have.
-func (l *lagging) step(t *testing.T, counted int) (int, raft.AppendEntriesResponse, error) {
+func (l *laggingPair) step(t *testing.T, counted int) (int, raft.AppendEntriesResponse, error) {
 	req := &raft.AppendEntriesRequest{
 		RPCHeader: rpcHeader(leaderID), Term: 1, PrevLogEntry: uint64(counted), PrevLogTerm: 1, LeaderCommitIndex: uint64(counted),
 		Entries: l.log[counted:min(len(l.log), counted+l.perCall)],
@@ -136,13 +136,13 @@ func (l *lagging) step(t *testing.T, counted int) (int, raft.AppendEntriesRespon
 	err := l.leader.AppendEntries(followerID, followerID, req, &resp)
 	if err == nil && resp.Success {
 		counted += len(req.Entries)
-		require.GreaterOrEqual(t, len(l.has()), counted, "the library counts entries that the follower lacks")
+		require.GreaterOrEqual(t, len(l.storedEntries()), counted, "the library counts entries that the follower lacks")
 	}
 	return counted, resp, err
 }
 
 // replicate brings the follower from one number of entries to another.
-func (l *lagging) replicate(t *testing.T, from, to int) {
+func (l *laggingPair) replicate(t *testing.T, from, to int) {
 	for from < to {
 		counted, resp, err := l.step(t, from)
 		require.NoError(t, err)
@@ -152,8 +152,8 @@ func (l *lagging) replicate(t *testing.T, from, to int) {
 	require.Equal(t, to, from)
 }
 
-// open returns how many connections the leader has.
-func (l *lagging) open() int {
+// openConns returns how many connections the leader has.
+func (l *laggingPair) openConns() int {
 	l.leader.mu.Lock()
 	defer l.leader.mu.Unlock()
 	return len(l.leader.conns)
@@ -163,7 +163,7 @@ func (l *lagging) open() int {
 func TestAFollowerReadsTheNextRequestWhileItStores(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		const requests = 20
-		l := newLagging(t, requests*perRequest, nil)
+		l := newLaggingPair(t, requests*perRequest, nil)
 		seen := 0
 		l.fault = func(_ raft.RPC, req *raft.AppendEntriesRequest) bool {
 			if len(req.Entries) == perRequest {
@@ -173,25 +173,25 @@ func TestAFollowerReadsTheNextRequestWhileItStores(t *testing.T) {
 		}
 		begun := time.Now()
 		l.replicate(t, 0, len(l.log))
-		require.Less(t, time.Since(begun), requests*requestTime*13/10, "one after the other takes twice the disk's time")
-		require.Equal(t, l.log, l.has())
-		require.Equal(t, requests, seen, "each entry travels once")
+		require.Less(t, time.Since(begun), requests*requestTime*13/10, "network and disk must overlap; in sequence they take twice as long")
+		require.Equal(t, l.log, l.storedEntries())
+		require.Equal(t, requests, seen, "each entry is sent once")
 		require.EqualValues(t, 2, l.dials.Load())
-		require.Equal(t, 1, l.open(), "the stream has ended")
+		require.Equal(t, 1, l.openConns(), "the stream has ended")
 	})
 }
 
 // If a request on the stream fails in any way, the transport sends an ordinary request, and the Raft library gets that
 // request's outcome.
-func TestAFailedStreamGivesWayToAnOrdinaryRequest(t *testing.T) {
-	faults := map[string]func(*lagging, raft.RPC){
-		"an error":  func(_ *lagging, rpc raft.RPC) { rpc.Respond(nil, errors.New("no")) },
-		"a refusal": func(_ *lagging, rpc raft.RPC) { rpc.Respond(&raft.AppendEntriesResponse{Term: 1}, nil) },
-		"a success of another term": func(_ *lagging, rpc raft.RPC) {
+func TestAFailedStreamFallsBackToAnOrdinaryRequest(t *testing.T) {
+	faults := map[string]func(*laggingPair, raft.RPC){
+		"an error":  func(_ *laggingPair, rpc raft.RPC) { rpc.Respond(nil, errors.New("no")) },
+		"a refusal": func(_ *laggingPair, rpc raft.RPC) { rpc.Respond(&raft.AppendEntriesResponse{Term: 1}, nil) },
+		"a success of another term": func(_ *laggingPair, rpc raft.RPC) {
 			rpc.Respond(&raft.AppendEntriesResponse{Term: 2, Success: true}, nil)
 		},
-		"no answer": func(*lagging, raft.RPC) {},
-		"closed connections": func(l *lagging, _ raft.RPC) {
+		"no answer": func(*laggingPair, raft.RPC) {},
+		"closed connections": func(l *laggingPair, _ raft.RPC) {
 			l.follower.mu.Lock()
 			defer l.follower.mu.Unlock()
 			for c := range l.follower.conns {
@@ -203,19 +203,19 @@ func TestAFailedStreamGivesWayToAnOrdinaryRequest(t *testing.T) {
 		for _, request := range []uint64{1, 2, 4} { // the stream's first, one in the middle, and its last
 			t.Run(name, func(t *testing.T) {
 				testutil.Bubble(t, func(t *testing.T) {
-					l := newLagging(t, 6*perRequest, nil)
-					struck := false
+					l := newLaggingPair(t, 6*perRequest, nil)
+					injected := false
 					l.fault = func(rpc raft.RPC, req *raft.AppendEntriesRequest) bool {
-						if struck || req.PrevLogEntry != request*perRequest {
+						if injected || req.PrevLogEntry != request*perRequest {
 							return false
 						}
-						struck = true
+						injected = true
 						fault(l, rpc)
 						return true
 					}
 					l.replicate(t, 0, len(l.log))
-					require.Equal(t, l.log, l.has())
-					require.True(t, struck)
+					require.Equal(t, l.log, l.storedEntries())
+					require.True(t, injected)
 				})
 			})
 		}
@@ -224,7 +224,7 @@ func TestAFailedStreamGivesWayToAnOrdinaryRequest(t *testing.T) {
 
 func TestTheLibraryLearnsOfANewerTermDuringAStream(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		l := newLagging(t, 6*perRequest, nil)
+		l := newLaggingPair(t, 6*perRequest, nil)
 		l.fault = func(rpc raft.RPC, req *raft.AppendEntriesRequest) bool {
 			deposed := req.PrevLogEntry >= 2*perRequest
 			if deposed {
@@ -244,30 +244,30 @@ func TestTheLibraryLearnsOfANewerTermDuringAStream(t *testing.T) {
 // other entries.
 func TestAStreamAnswersOnlyForItsEntries(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		l := newLagging(t, 8*perRequest, nil)
+		l := newLaggingPair(t, 8*perRequest, nil)
 		l.replicate(t, 0, 2*perRequest)
 		_, resp, err := l.step(t, 5*perRequest)
 		require.NoError(t, err)
 		require.False(t, resp.Success)
 	})
 	testutil.Bubble(t, func(t *testing.T) {
-		l := newLagging(t, 8*perRequest, nil)
+		l := newLaggingPair(t, 8*perRequest, nil)
 		l.replicate(t, 0, 2*perRequest)
 		l.perCall = 1
 		l.replicate(t, 2*perRequest, 2*perRequest+1)
 	})
 }
 
-// I27: the leader records what a follower has accepted through a stream. It also hears each answer, with the
-// commit index that its request carried.
+// I27: the leader records what a follower has accepted through a stream. Options.Answered also gets each answer, with
+// the commit index that its request carried.
 func TestAStreamReportsItsAnswers(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		l := newLagging(t, 8*perRequest, nil)
+		l := newLaggingPair(t, 8*perRequest, nil)
 		frontiers := election.Open(memfs.New(), "/", leaderID, hclog.NewNullLogger())
 		l.leader.opt.Votes = &election.Votes{Frontiers: frontiers}
-		var heard, carried []uint64
+		var reported, carried []uint64
 		l.leader.opt.Answered = func(_ string, req *raft.AppendEntriesRequest, _ *raft.AppendEntriesResponse, _ error) {
-			heard = append(heard, req.LeaderCommitIndex)
+			reported = append(reported, req.LeaderCommitIndex)
 		}
 		l.fault = func(_ raft.RPC, req *raft.AppendEntriesRequest) bool {
 			carried = append(carried, req.LeaderCommitIndex)
@@ -277,7 +277,7 @@ func TestAStreamReportsItsAnswers(t *testing.T) {
 			l.replicate(t, has, has+perRequest)
 			require.EqualValues(t, has+perRequest, frontiers.Of(followerID).Index)
 		}
-		require.Equal(t, carried, heard)
+		require.Equal(t, carried, reported)
 	})
 }
 
@@ -286,7 +286,7 @@ func TestAStreamReportsItsAnswers(t *testing.T) {
 func TestAStreamSendsOnlyFullRequests(t *testing.T) {
 	for perCall := perRequest + 1; perCall <= 3*perRequest; perCall++ {
 		testutil.Bubble(t, func(t *testing.T) {
-			l := newLagging(t, 10*perRequest, nil)
+			l := newLaggingPair(t, 10*perRequest, nil)
 			l.perCall = perCall
 			var sizes []int
 			l.fault = func(_ raft.RPC, req *raft.AppendEntriesRequest) bool {
@@ -302,7 +302,7 @@ func TestAStreamSendsOnlyFullRequests(t *testing.T) {
 
 func TestAFailedStreamIsNotTriedAgainAtOnce(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		l := newLagging(t, 20*perRequest, nil)
+		l := newLaggingPair(t, 20*perRequest, nil)
 		l.replicate(t, 0, perRequest)
 		l.refuses = true
 		l.replicate(t, perRequest, 10*perRequest)
@@ -310,27 +310,27 @@ func TestAFailedStreamIsNotTriedAgainAtOnce(t *testing.T) {
 		l.refuses = false
 		time.Sleep(streamPause)
 		l.replicate(t, 10*perRequest, 11*perRequest)
-		require.Equal(t, 2, l.open())
+		require.Equal(t, 2, l.openConns())
 	})
 }
 
 func TestAnAbandonedStreamCloses(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		l := newLagging(t, 6*perRequest, nil)
+		l := newLaggingPair(t, 6*perRequest, nil)
 		l.replicate(t, 0, 2*perRequest)
-		require.Equal(t, 2, l.open())
+		require.Equal(t, 2, l.openConns())
 		time.Sleep(rpcTimeout)
 		synctest.Wait()
-		require.Equal(t, 1, l.open())
+		require.Equal(t, 1, l.openConns())
 		l.replicate(t, 2*perRequest, len(l.log))
-		require.Equal(t, l.log, l.has())
+		require.Equal(t, l.log, l.storedEntries())
 	})
 }
 
 // I16: the answer to a request that was sent before a read began does not confirm the leader for that read.
 func TestARequestAheadOfAReadDoesNotConfirmIt(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		l := newLagging(t, 6*perRequest, nil)
+		l := newLaggingPair(t, 6*perRequest, nil)
 		l.replicate(t, 0, 2*perRequest)
 		answers := l.leader.opt.Answers
 		answers.Begin(1)
@@ -362,7 +362,7 @@ func TestAStreamReachesTheLibrarysTransport(t *testing.T) {
 	defer sockets.Close()
 	var copying sync.WaitGroup
 	t.Cleanup(copying.Wait)
-	l := newLagging(t, 5*perRequest, func(far net.Conn) {
+	l := newLaggingPair(t, 5*perRequest, func(far net.Conn) {
 		out, err := net.Dial("tcp", sockets.Addr().String())
 		require.NoError(t, err)
 		in, err := sockets.Accept()
@@ -382,6 +382,6 @@ func TestAStreamReachesTheLibrarysTransport(t *testing.T) {
 	defer old.Close()
 
 	l.replicate(t, 0, len(l.log))
-	require.Equal(t, l.log, l.has())
+	require.Equal(t, l.log, l.storedEntries())
 	require.EqualValues(t, 2, l.dials.Load(), "one stream, and the connection of the ordinary requests")
 }

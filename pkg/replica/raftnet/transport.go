@@ -30,9 +30,9 @@ const (
 	// maxPool is how many idle connections to a peer are kept: heartbeat,
 	// replication, votes.
 	maxPool = 3
-	// maxAppendBytes is where an outgoing AppendEntries is cut.
+	// maxAppendBytes is the size at which an outgoing AppendEntries is cut.
 	maxAppendBytes = 4 << 20
-	// entryOverhead is what an entry takes on the wire besides its data, roughly.
+	// entryOverhead is roughly how many bytes an entry takes on the wire besides its data.
 	entryOverhead = 128
 	// maxPeers bounds the peers that one node talks to, and the peers from which it has inbound connections
 	// at a time.
@@ -140,7 +140,7 @@ func (t *Transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req
 	if t.push != nil && len(req.Entries) > 0 {
 		var done bool
 		if f, done = t.push.take(string(id), req, resp); done {
-			t.acknowledged(string(id), req)
+			t.raiseFrontier(string(id), req)
 			return nil // does not count for reads: the answer may be older than a read
 		}
 	}
@@ -151,7 +151,7 @@ func (t *Transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req
 	}
 	if accepted {
 		t.countAnswer(string(id), req.Term, started)
-		t.acknowledged(string(id), req)
+		t.raiseFrontier(string(id), req)
 	}
 	return err
 }
@@ -176,10 +176,10 @@ func (t *Transport) deliver(f *follower, id raft.ServerID, addr raft.ServerAddre
 	return started, err
 }
 
-// acknowledged records how far a peer has this leader's log, before the library counts the peer. It is not
+// raiseFrontier records how far a peer has this leader's log, before the library counts the peer. It is not
 // called for entries that this node is still storing: if the node dies, those may be on no disk, and no
 // election may wait for them.
-func (t *Transport) acknowledged(id string, req *raft.AppendEntriesRequest) {
+func (t *Transport) raiseFrontier(id string, req *raft.AppendEntriesRequest) {
 	if t.opt.Votes != nil && !IsHeartbeat(req) {
 		t.opt.Votes.Frontiers.Raise(id, newestOf(req))
 	}
@@ -190,13 +190,13 @@ func (t *Transport) appendEntries(id raft.ServerID, addr raft.ServerAddress, req
 	if IsHeartbeat(req) {
 		if t.opt.Votes != nil {
 			t.opt.Votes.Frontiers.Raise(t.opt.ID, t.opt.Votes.Newest())
-			*inHeartbeat(req) = t.opt.Votes.Frontiers.Wire()
+			*heartbeatFrontiers(req) = t.opt.Votes.Frontiers.Wire()
 		}
-		return t.again(call)
+		return t.retryOnClosedConn(call)
 	}
-	err := t.persist(id, req.Term, isUnreachable, call)
+	err := t.retryWhileReplicating(id, req.Term, isUnreachable, call)
 	if IsRefusal(err) && !t.opt.Planted.NoRefused {
-		return t.withoutRecords(req, call)
+		return t.retryWithoutRecords(req, call)
 	}
 	return err
 }
@@ -204,27 +204,27 @@ func (t *Transport) appendEntries(id raft.ServerID, addr raft.ServerAddress, req
 // appendOnce sends one AppendEntries, and notes whether the peer answers.
 func (t *Transport) appendOnce(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	err := t.out.AppendEntries(id, addr, req, resp)
-	t.heard(string(id), req, resp, err)
+	t.reportAnswer(string(id), req, resp, err)
 	return err
 }
 
-// heard passes the outcome of an AppendEntries to the node and the pusher.
-func (t *Transport) heard(id string, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, err error) {
+// reportAnswer passes the outcome of an AppendEntries to the node and the pusher.
+func (t *Transport) reportAnswer(id string, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, err error) {
 	if t.opt.Answered != nil {
 		t.opt.Answered(id, req, resp, err)
 	}
 	if t.push != nil {
-		t.push.reached(id, err == nil, err == nil && ReadRemarks(resp.Addr).HasReaders)
+		t.push.noteContact(id, err == nil, err == nil && ReadRemarks(resp.Addr).HasReaders)
 	}
 }
 
 // shorten cuts req to the entries that fit into the byte limit. It always keeps the first entry.
 func shorten(req *raft.AppendEntriesRequest, limit int) {
-	req.Entries = req.Entries[:fitting(req.Entries, limit)]
+	req.Entries = req.Entries[:countFitting(req.Entries, limit)]
 }
 
-// fitting returns how many of the first entries fit into limit bytes. The first one always fits.
-func fitting(entries []*raft.Log, limit int) int {
+// countFitting returns how many of the first entries fit into limit bytes. The first one always fits.
+func countFitting(entries []*raft.Log, limit int) int {
 	size := 0
 	for i, e := range entries {
 		size += len(e.Data) + entryOverhead
@@ -241,11 +241,11 @@ func (t *Transport) RequestVote(id raft.ServerID, addr raft.ServerAddress, req *
 		if err := t.opt.Votes.Stands(); err != nil {
 			return err
 		}
-		with := *req // copy it, since Raft shares one request among all voters
-		*inVote(&with) = t.opt.Votes.Frontiers.Wire()
-		req = &with
+		withFrontiers := *req // copy it, since Raft shares one request among all voters
+		*voteFrontiers(&withFrontiers) = t.opt.Votes.Frontiers.Wire()
+		req = &withFrontiers
 	}
-	return t.again(func() error { return t.out.RequestVote(id, addr, req, resp) })
+	return t.retryOnClosedConn(func() error { return t.out.RequestVote(id, addr, req, resp) })
 }
 
 // RequestPreVote implements raft.WithPreVote.
@@ -256,7 +256,7 @@ func (t *Transport) RequestPreVote(id raft.ServerID, addr raft.ServerAddress, re
 	if err := t.opt.Votes.Stands(); err != nil {
 		return err
 	}
-	err := t.again(func() error { return t.out.RequestPreVote(id, addr, req, resp) })
+	err := t.retryOnClosedConn(func() error { return t.out.RequestPreVote(id, addr, req, resp) })
 	if err == nil && resp.Granted && !t.opt.Votes.IsFree(req.Term) {
 		// Raft adopts the term in a peer's answer, and stands in the next one.
 		resp.Granted, resp.Term = false, t.opt.Votes.FreeTerm()
@@ -270,7 +270,7 @@ func (t *Transport) isCandidacyDelayed() bool {
 
 // TimeoutNow implements raft.Transport.
 func (t *Transport) TimeoutNow(id raft.ServerID, addr raft.ServerAddress, req *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
-	return t.again(func() error { return t.out.TimeoutNow(id, addr, req, resp) })
+	return t.retryOnClosedConn(func() error { return t.out.TimeoutNow(id, addr, req, resp) })
 }
 
 // InstallSnapshot implements raft.Transport. A follower that installs a checkpoint restarts its Raft and answers only
@@ -280,29 +280,29 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, addr raft.ServerAddress, r
 	if err != nil {
 		return fmt.Errorf("read checkpoint: %w", err)
 	}
-	err = t.persist(id, req.Term, isDialError, func() error { return t.out.InstallSnapshot(id, addr, req, resp, bytes.NewReader(state)) })
+	err = t.retryWhileReplicating(id, req.Term, isDialError, func() error { return t.out.InstallSnapshot(id, addr, req, resp, bytes.NewReader(state)) })
 	if t.opt.Votes != nil && err == nil && resp.Success {
 		t.opt.Votes.Frontiers.Raise(string(id), raftstore.EntryID{Index: req.LastLogIndex, Term: req.LastLogTerm})
 	}
 	return err
 }
 
-// again repeats an RPC that failed on a pooled connection that the peer had closed, as happens after the
+// retryOnClosedConn repeats an RPC that failed on a pooled connection that the peer had closed, as happens after the
 // peer restarts. Otherwise the first vote request to that peer would fail, and the election with it. All
 // these RPCs are safe to receive twice.
-func (t *Transport) again(call func() error) error {
+func (t *Transport) retryOnClosedConn(call func() error) error {
 	var err error
 	for range maxPool + 1 {
-		if err = withoutCodec(call()); err == nil || !isClosedConn(err) || t.ctx.Err() != nil {
+		if err = unwrapCodecError(call()); err == nil || !isClosedConn(err) || t.ctx.Err() != nil {
 			return err
 		}
 	}
 	return err
 }
 
-// withoutCodec unwraps an error of the MessagePack codec, which hides its cause from errors.Is. It returns any other
-// error unchanged.
-func withoutCodec(err error) error {
+// unwrapCodecError unwraps an error of the MessagePack codec, which hides its cause from errors.Is. It returns any
+// other error unchanged.
+func unwrapCodecError(err error) error {
 	for {
 		coded, ok := err.(interface{ Cause() error })
 		if !ok || coded.Cause() == nil {
@@ -333,7 +333,7 @@ func (t *Transport) Close() error {
 	err := t.out.Close()
 	t.cancel()
 	for c := range conns {
-		_ = c.Conn.Close() // the goroutine that reads from it reports it, and ends
+		_ = c.Conn.Close() // the goroutine that reads from c gets an error, and ends
 	}
 	t.wg.Wait()
 	return err
@@ -355,7 +355,7 @@ type trackedConn struct {
 	net.Conn
 	peer    string        // id of the peer, for an inbound connection; guarded by Transport.mu
 	number  uint64        // its sequence number among the inbound connections; guarded by Transport.mu
-	ousted  chan struct{} // closed when the connection has to make room for a newer one
+	evicted chan struct{} // closed when the connection has to make room for a newer one
 	once    sync.Once
 	release func()
 }
@@ -374,7 +374,7 @@ func (t *Transport) track(conn net.Conn, counted bool) (*trackedConn, error) {
 	if t.closed {
 		return nil, errTransportClosed
 	}
-	c := &trackedConn{Conn: conn, ousted: make(chan struct{})}
+	c := &trackedConn{Conn: conn, evicted: make(chan struct{})}
 	c.release = func() {
 		t.mu.Lock()
 		delete(t.conns, c)
@@ -418,7 +418,7 @@ func (o *outbound) Dial(addr raft.ServerAddress, timeout time.Duration) (net.Con
 	return &timedConn{Conn: tracked, t: t, peer: string(addr)}, nil
 }
 
-// Accept implements net.Listener: nothing ever comes in here.
+// Accept implements net.Listener. It blocks until the transport closes, and accepts no connection.
 func (o *outbound) Accept() (net.Conn, error) {
 	<-o.t.ctx.Done()
 	return nil, errTransportClosed

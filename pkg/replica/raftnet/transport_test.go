@@ -21,8 +21,8 @@ import (
 
 const transportCluster = "00000000-0000-4000-8000-000000000000"
 
-// link returns two transports. Transport "a" dials transport "b".
-func link(t *testing.T, r planted.Transport) (a, b *Transport) {
+// newTransportPair returns two transports. Transport "a" dials transport "b".
+func newTransportPair(t *testing.T, r planted.Transport) (a, b *Transport) {
 	ids := []string{"a.00000001", "b.00000002"}
 	ts := make([]*Transport, 2)
 	for i := range ts {
@@ -55,8 +55,8 @@ func TestHeartbeatsArriveOnConsumer(t *testing.T) {
 	for _, on := range []bool{true, false} {
 		t.Run(fmt.Sprint("rule ", on), func(t *testing.T) {
 			r := planted.Transport{FastHeartbeats: !on}
-			a, b := link(t, r)
-			loop, beside := 0, 0
+			a, b := newTransportPair(t, r)
+			viaConsumer, viaHandler := 0, 0
 			var wg sync.WaitGroup
 			wg.Add(1)
 			stop := make(chan struct{})
@@ -65,7 +65,7 @@ func TestHeartbeatsArriveOnConsumer(t *testing.T) {
 				for {
 					select {
 					case rpc := <-b.Consumer():
-						loop++
+						viaConsumer++
 						rpc.Respond(&raft.AppendEntriesResponse{Success: true}, nil)
 					case <-stop:
 						return
@@ -74,16 +74,16 @@ func TestHeartbeatsArriveOnConsumer(t *testing.T) {
 			}()
 			require.NoError(t, a.call(b.opt.ID, &raft.AppendEntriesRequest{Term: 1}))
 			b.SetHeartbeatHandler(func(rpc raft.RPC) {
-				beside++
+				viaHandler++
 				rpc.Respond(&raft.AppendEntriesResponse{Success: true}, nil)
 			})
 			require.NoError(t, a.call(b.opt.ID, &raft.AppendEntriesRequest{Term: 1}))
 			close(stop)
 			wg.Wait()
 			if on {
-				require.Equal(t, []int{2, 0}, []int{loop, beside})
+				require.Equal(t, []int{2, 0}, []int{viaConsumer, viaHandler})
 			} else {
-				require.Equal(t, []int{1, 1}, []int{loop, beside})
+				require.Equal(t, []int{1, 1}, []int{viaConsumer, viaHandler})
 			}
 		})
 	}
@@ -94,7 +94,7 @@ func TestAppendEntriesAreCutByBytes(t *testing.T) {
 	for _, on := range []bool{true, false} {
 		t.Run(fmt.Sprint("rule ", on), func(t *testing.T) {
 			r := planted.Transport{NoShorten: !on}
-			a, b := link(t, r)
+			a, b := newTransportPair(t, r)
 			send := func(n, size int) (sent, received int) {
 				req := &raft.AppendEntriesRequest{Term: 1}
 				for i := range n {
@@ -116,7 +116,7 @@ func TestAppendEntriesAreCutByBytes(t *testing.T) {
 				require.Equal(t, 10, received)
 			}
 			_, received = send(1, 5<<20)
-			require.Equal(t, 1, received, "at least one")
+			require.Equal(t, 1, received, "an entry above the limit is still sent")
 			_, received = send(64, 100)
 			require.Equal(t, 64, received)
 		})
@@ -125,7 +125,7 @@ func TestAppendEntriesAreCutByBytes(t *testing.T) {
 
 // A vote request succeeds even if the pooled connections to the peer have died.
 func TestVotesSurviveConnectionsThatDiedInThePool(t *testing.T) {
-	a, b := link(t, planted.Transport{})
+	a, b := newTransportPair(t, planted.Transport{})
 	var wg sync.WaitGroup
 	stop := make(chan struct{})
 	wg.Add(1)
@@ -165,7 +165,7 @@ func TestVotesSurviveConnectionsThatDiedInThePool(t *testing.T) {
 
 // Raft's addresses are the node ids, unchanged: Raft persists votes in this form.
 func TestAddressesAreIDs(t *testing.T) {
-	a, _ := link(t, planted.Transport{})
+	a, _ := newTransportPair(t, planted.Transport{})
 	require.Equal(t, raft.ServerAddress(a.opt.ID), a.LocalAddr())
 	require.Equal(t, []byte("x.00000009"), a.EncodePeer("y", "x.00000009"))
 	require.Equal(t, raft.ServerAddress("x.00000009"), a.DecodePeer([]byte("x.00000009")))
@@ -192,7 +192,7 @@ func TestPeersThatAreGoneDoNotCount(t *testing.T) {
 			synctest.Wait()
 			return near
 		}
-		taken := func() bool {
+		isAdmitted := func() bool {
 			tr.mu.Lock()
 			defer tr.mu.Unlock()
 			for c := range tr.conns {
@@ -204,7 +204,7 @@ func TestPeersThatAreGoneDoNotCount(t *testing.T) {
 		}
 		for range 3 * maxPeers { // one after the other
 			c := connect()
-			require.True(t, taken(), n)
+			require.True(t, isAdmitted(), n)
 			require.NoError(t, c.Close())
 			synctest.Wait()
 		}
@@ -212,14 +212,14 @@ func TestPeersThatAreGoneDoNotCount(t *testing.T) {
 		var open []net.Conn
 		for range maxPeers { // at the same time
 			open = append(open, connect())
-			require.True(t, taken(), n)
+			require.True(t, isAdmitted(), n)
 		}
 		_ = connect()
-		require.False(t, taken())
+		require.False(t, isAdmitted())
 		require.NoError(t, open[7].Close())
 		synctest.Wait()
 		last := connect()
-		require.True(t, taken())
+		require.True(t, isAdmitted())
 		for _, c := range append(open, last) {
 			_ = c.Close()
 		}
@@ -233,7 +233,7 @@ func TestOneAppendEntriesIsUnderWay(t *testing.T) {
 	for _, on := range []bool{true, false} {
 		t.Run(fmt.Sprint("rule ", on), func(t *testing.T) {
 			r := planted.Transport{Pipeline: !on}
-			a, b := link(t, r)
+			a, b := newTransportPair(t, r)
 			pipeline, err := a.AppendEntriesPipeline(raft.ServerID(b.opt.ID), raft.ServerAddress(b.opt.ID))
 			if on {
 				require.ErrorIs(t, err, raft.ErrPipelineReplicationNotSupported)
@@ -251,7 +251,7 @@ func TestOneAppendEntriesIsUnderWay(t *testing.T) {
 					sent <- err
 				}()
 				rpc := <-b.Consumer()
-				require.Len(t, rpc.Command.(*raft.AppendEntriesRequest).Entries, 10, "this is what one at a time prevents")
+				require.Len(t, rpc.Command.(*raft.AppendEntriesRequest).Entries, 10, "a pipelined request is not shortened")
 				rpc.Respond(&raft.AppendEntriesResponse{Success: true}, nil)
 				require.NoError(t, <-sent)
 				require.NoError(t, (<-pipeline.Consumer()).Error())
@@ -268,7 +268,7 @@ func TestARefusalLeavesTheRecordsOut(t *testing.T) {
 	for _, on := range []bool{true, false} {
 		testutil.Bubble(t, func(t *testing.T) {
 			r := planted.Transport{NoRefused: !on}
-			a, b := link(t, r)
+			a, b := newTransportPair(t, r)
 			var low []bool
 			a.opt.Answered = func(id string, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, err error) {
 				low = append(low, IsRefusal(err) || IsLow(resp))
@@ -311,11 +311,11 @@ func TestARefusalLeavesTheRecordsOut(t *testing.T) {
 			} else {
 				require.NoError(t, err)
 				require.Equal(t, refusedPause, time.Since(begin))
-				require.Len(t, req.Entries, 2, "Raft knows what was sent")
+				require.Len(t, req.Entries, 2, "the request is shortened to the entries that were sent")
 				require.Len(t, got, 1)
 				require.Len(t, got[0], 2)
 				require.Equal(t, []uint64{4}, commits)
-				require.Equal(t, []bool{true, true}, low, "by the refusal, and by the suffix")
+				require.Equal(t, []bool{true, true}, low, "both the refusal and the next answer's suffix report the low disk")
 			}
 			require.NoError(t, a.Close())
 			require.NoError(t, b.Close())
@@ -332,8 +332,8 @@ func TestAFullStoreIsAnError(t *testing.T) {
 	require.True(t, IsRefusal(resp.Error))
 	resp = &raft.RPCResponse{Response: &raft.AppendEntriesResponse{RPCHeader: rpcHeader("b.00000002"), Success: true}}
 	addLowSuffix(resp, true)
-	require.NoError(t, resp.Error, "something else met the full disk")
+	require.NoError(t, resp.Error, "a success stays a success if another write hit the full disk")
 	resp = &raft.RPCResponse{Response: &raft.AppendEntriesResponse{RPCHeader: rpcHeader("b.00000002")}}
 	addLowSuffix(resp, false)
-	require.NoError(t, resp.Error, "a refusal of Raft's own stays one")
+	require.NoError(t, resp.Error, "Raft's own rejection does not become an error")
 }

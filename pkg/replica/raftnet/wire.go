@@ -36,14 +36,14 @@ const maxRequestBytes = commitlog.MaxEntryBytes + maxAppendBytes
 var errRequestSize = fmt.Errorf("request is larger than %d bytes", maxRequestBytes)
 
 // The settings of a wire that answers requests, and of one that sends entries.
-var forAnswers, forEntries = newSettings(1 << 10), newSettings(256 << 10)
+var answerSettings, entrySettings = newCodecSettings(1 << 10), newCodecSettings(256 << 10)
 
-// settings are those of an encoder and a decoder. They are shared, since they cache how each type is coded.
-type settings struct{ enc, dec codec.MsgpackHandle }
+// codecSettings configure an encoder and a decoder. They are shared, since they cache how each type is coded.
+type codecSettings struct{ enc, dec codec.MsgpackHandle }
 
-// newSettings returns settings with which a message is written in pieces of that size.
-func newSettings(writeBytes int) *settings {
-	s := new(settings)
+// newCodecSettings returns settings with which a message is written in pieces of that size.
+func newCodecSettings(writeBytes int) *codecSettings {
+	s := new(codecSettings)
 	s.enc.WriterBufferSize = writeBytes
 	s.enc.TimeNotBuiltin = true // the form in which the library sends times
 	// By default the decoder would copy an entry again after each 256 KiB of it.
@@ -84,7 +84,7 @@ func (s *source) Read(b []byte) (n int, err error) {
 	return n, s.err
 }
 
-func newWire(conn net.Conn, s *settings) *wire {
+func newWire(conn net.Conn, s *codecSettings) *wire {
 	w := &wire{conn: conn, from: source{conn: conn, left: math.MaxInt64}, w: bufio.NewWriter(conn)}
 	w.r = bufio.NewReader(&w.from)
 	w.dec, w.enc = codec.NewDecoder(w.r, &s.dec), codec.NewEncoder(w.w, &s.enc)
@@ -132,7 +132,7 @@ func (w *wire) decode(req raft.WithRPCHeader) error {
 	return w.slots.decode(w.dec, entries)
 }
 
-// writeAnswer sends the answer to the oldest request that has none.
+// writeAnswer sends the answer to the oldest unanswered request.
 func (w *wire) writeAnswer(resp raft.RPCResponse) error {
 	text := ""
 	if resp.Error != nil {
@@ -166,7 +166,7 @@ func (w *wire) flush(last any) error {
 	return w.w.Flush()
 }
 
-// readAnswer waits for the answer to the oldest AppendEntries that has none.
+// readAnswer waits for the answer to the oldest unanswered AppendEntries.
 func (w *wire) readAnswer() (resp raft.AppendEntriesResponse, err error) {
 	if err := w.conn.SetReadDeadline(time.Now().Add(rpcTimeout)); err != nil {
 		return resp, err

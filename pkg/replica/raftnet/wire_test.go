@@ -31,7 +31,7 @@ func (c bufferConn) SetWriteDeadline(time.Time) error { return nil }
 // encoded returns the bytes of a request.
 func encoded(t testing.TB, kind byte, req any) []byte {
 	b := bytes.NewBuffer([]byte{kind})
-	require.NoError(t, newWire(bufferConn{w: b}, forAnswers).flush(req))
+	require.NoError(t, newWire(bufferConn{w: b}, answerSettings).flush(req))
 	return b.Bytes()
 }
 
@@ -49,7 +49,7 @@ func TestARequestIsBounded(t *testing.T) {
 	const mib = maxRequestBytes >> 20
 	half := encoded(t, kindAppendEntries, entriesOf(mib/2+1, 1<<20))
 	whole := encoded(t, kindAppendEntries, entriesOf(mib, 1<<20))
-	w := newWire(bufferConn{r: io.MultiReader(bytes.NewReader(half), bytes.NewReader(half), bytes.NewReader(whole))}, forAnswers)
+	w := newWire(bufferConn{r: io.MultiReader(bytes.NewReader(half), bytes.NewReader(half), bytes.NewReader(whole))}, answerSettings)
 	for range 2 {
 		_, err := w.readRequest()
 		require.NoError(t, err)
@@ -60,14 +60,14 @@ func TestARequestIsBounded(t *testing.T) {
 
 // I12: a peer cannot make a node allocate an entry for each byte that it sends.
 func TestTheEntriesOfARequestAreBounded(t *testing.T) {
-	most := encoded(t, kindAppendEntries, entriesOf(maxRequestEntries, 1))
-	req, err := newWire(bufferConn{r: bytes.NewReader(most)}, forAnswers).readRequest()
+	largest := encoded(t, kindAppendEntries, entriesOf(maxRequestEntries, 1))
+	req, err := newWire(bufferConn{r: bytes.NewReader(largest)}, answerSettings).readRequest()
 	require.NoError(t, err)
 	require.Len(t, req.(*raft.AppendEntriesRequest).Entries, maxRequestEntries)
 
 	for name, entry := range map[string]byte{"empty entries": 0x80, "nil entries": 0xc0} {
 		million := append([]byte("\x00\x81\xa7Entries\xdd\x00\x10\x00\x00"), bytes.Repeat([]byte{entry}, 1<<20)...)
-		w := newWire(bufferConn{r: bytes.NewReader(million)}, forAnswers)
+		w := newWire(bufferConn{r: bytes.NewReader(million)}, answerSettings)
 		require.Less(t, testutil.Allocated(func() { _, err = w.readRequest() }), uint64(1<<20), name)
 		require.ErrorContains(t, err, "cannot expand array", name)
 	}
@@ -90,7 +90,7 @@ func TestRequestsArriveAsTheyWereSent(t *testing.T) {
 	for _, req := range sent {
 		stream.Write(encoded(t, kindAppendEntries, req))
 	}
-	w := newWire(bufferConn{r: &stream}, forAnswers)
+	w := newWire(bufferConn{r: &stream}, answerSettings)
 	var got []*raft.AppendEntriesRequest
 	for range sent {
 		req, err := w.readRequest()
@@ -102,16 +102,16 @@ func TestRequestsArriveAsTheyWereSent(t *testing.T) {
 }
 
 // If a leader dies in the middle of a request, the follower reports the connection's error, not malformed data.
-func TestACutRequestHasTheErrorOfItsConnection(t *testing.T) {
+func TestATruncatedRequestReturnsTheConnectionError(t *testing.T) {
 	whole := encoded(t, kindAppendEntries, entriesOf(2, 10_000))
 	cut := io.MultiReader(bytes.NewReader(whole[:len(whole)/2]), iotest.ErrReader(syscall.ECONNRESET))
-	_, err := newWire(bufferConn{r: cut}, forAnswers).readRequest()
+	_, err := newWire(bufferConn{r: cut}, answerSettings).readRequest()
 	require.True(t, isClosedConn(err), err)
 	require.NotContains(t, err.Error(), "msgpack")
 }
 
 func TestALargeEntryIsAllocatedOnce(t *testing.T) {
-	w := newWire(bufferConn{r: bytes.NewReader(encoded(t, kindAppendEntries, entriesOf(3, 1<<20)))}, forAnswers)
+	w := newWire(bufferConn{r: bytes.NewReader(encoded(t, kindAppendEntries, entriesOf(3, 1<<20)))}, answerSettings)
 	var err error
 	require.Less(t, testutil.Allocated(func() { _, err = w.readRequest() }), uint64(4<<20))
 	require.NoError(t, err)
@@ -158,7 +158,7 @@ func FuzzRequest(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var req raft.WithRPCHeader
 		var err error
-		w := newWire(bufferConn{r: bytes.NewReader(b)}, forAnswers)
+		w := newWire(bufferConn{r: bytes.NewReader(b)}, answerSettings)
 		// The decoder allocates up to MaxInitLen bytes for data that claims to be long, and an entry for as little as
 		// one byte.
 		require.Less(t, testutil.Allocated(func() { req, err = w.readRequest() }), uint64(8<<20+256*len(b)))
