@@ -20,8 +20,8 @@ import (
 // covers. Only a node's base, the checkpoint at the start of its log, is known to cover no record that the cluster
 // still retains. So the code in this file never starts the log at any other checkpoint (I34 in replica's DESIGN.md).
 
-// checkpoint fetches a checkpoint from a peer, for a node that has no checkpoint left.
-func (r *Repairer) checkpoint(ctx context.Context, peers []string) error {
+// repairCheckpoint fetches a checkpoint from a peer, for a node that has no checkpoint left.
+func (r *Repairer) repairCheckpoint(ctx context.Context, peers []string) error {
 	log := r.Store.Log()
 	last := log.Last()
 	if r.Node.IsRaftRunning() {
@@ -35,7 +35,7 @@ func (r *Repairer) checkpoint(ctx context.Context, peers []string) error {
 		if c.Index < log.Start().Index {
 			return false, fmt.Errorf("has no checkpoint between entries %d and %d", log.Start().Index, last)
 		}
-		in, err := c.installed()
+		in, err := c.toInstalled()
 		if err == nil {
 			err = r.putCheckpoint(id, in)
 		}
@@ -44,8 +44,8 @@ func (r *Repairer) checkpoint(ctx context.Context, peers []string) error {
 	if err == nil {
 		return nil
 	}
-	if failed := r.base(ctx, r.startsOf(ctx, peers)); failed != nil {
-		return errors.Join(err, failed)
+	if baseErr := r.repairBase(ctx, r.startsOf(ctx, peers)); baseErr != nil {
+		return errors.Join(err, baseErr)
 	}
 	return nil
 }
@@ -81,18 +81,18 @@ func (r *Repairer) canBaseWait(d raftstore.Damage) bool {
 	return !r.Node.IsRaftRunning() && (len(d.Log) > 0 || d.Stable != nil) && len(d.Offsets) == 0 && r.Store.HasCheckpoint()
 }
 
-// base fetches a base checkpoint from one of the given peers. It prefers the peer whose log starts earliest.
-func (r *Repairer) base(ctx context.Context, starts map[string]uint64) error {
+// repairBase fetches a base checkpoint from one of the given peers. It prefers the peer whose log starts earliest.
+func (r *Repairer) repairBase(ctx context.Context, starts map[string]uint64) error {
 	if len(starts) == 0 {
 		return errors.New("no other node answers")
 	}
 	peers := slices.SortedFunc(maps.Keys(starts), func(a, b string) int { return cmp.Or(cmp.Compare(starts[a], starts[b]), cmp.Compare(a, b)) })
-	return tryPeers(ctx, peers, func(ctx context.Context, id string) (bool, error) { return r.baseFrom(ctx, id, starts[id]) })
+	return tryPeers(ctx, peers, func(ctx context.Context, id string) (bool, error) { return r.repairBaseFrom(ctx, id, starts[id]) })
 }
 
-// baseFrom fetches a base checkpoint from a peer whose log starts after the index peerStart. If this node's log starts
-// earlier than that, its start moves forward to peerStart.
-func (r *Repairer) baseFrom(ctx context.Context, id string, peerStart uint64) (bool, error) {
+// repairBaseFrom fetches a base checkpoint from a peer whose log starts after the index peerStart. If this node's log
+// starts earlier than that, its start moves forward to peerStart.
+func (r *Repairer) repairBaseFrom(ctx context.Context, id string, peerStart uint64) (bool, error) {
 	ownStart := r.Store.Log().Start().Index
 	c, err := r.Source.Checkpoint(ctx, id, max(ownStart, peerStart))
 	switch {
@@ -103,7 +103,7 @@ func (r *Repairer) baseFrom(ctx context.Context, id string, peerStart uint64) (b
 	}
 	in := raftstore.Installed{State: machine.New().Encode()}
 	if c.Index > 0 {
-		in, err = c.installed()
+		in, err = c.toInstalled()
 	}
 	newest, _, _ := r.Store.Checkpoint(^uint64(0))
 	switch {
@@ -134,14 +134,14 @@ func (r *Repairer) advance(ctx context.Context, id string, in *raftstore.Install
 	if err != nil {
 		return err
 	}
-	var made machine.Result
+	var result machine.Result
 	err = r.Source.Entries(ctx, id, in.Index+1, lastIndex, func(x Extract) (err error) {
 		for _, e := range x.Entries {
 			if raft.LogType(e.Type) == raft.LogConfiguration {
 				in.ConfigIndex = e.Index
 				in.Config, err = raftstore.DecodeConfiguration(e.Data)
 			}
-			if err = errors.Join(err, apply(m, e, &made)); err != nil {
+			if err = errors.Join(err, apply(m, e, &result)); err != nil {
 				return err
 			}
 			in.Index, in.Term = e.Index, e.Term
@@ -172,7 +172,7 @@ func (r *Repairer) moveStart(from string, in raftstore.Installed) error {
 	case in.Index >= last:
 		return fmt.Errorf("its log starts after entry %d, and this node's lost entries may reach beyond that; replace this node", in.Index)
 	default:
-		return startsWithin(in.Index)
+		return startsWithinDamageError(in.Index)
 	}
 	if err := move(in); err != nil {
 		return err
@@ -182,9 +182,9 @@ func (r *Repairer) moveStart(from string, in raftstore.Installed) error {
 	return nil
 }
 
-// startsWithin returns the error for a peer whose log starts within a run of damaged entries. A repair in place needs
-// the whole run.
-func startsWithin(index uint64) error {
+// startsWithinDamageError returns the error for a peer whose log starts within a run of damaged entries. A repair in
+// place needs the whole run.
+func startsWithinDamageError(index uint64) error {
 	return fmt.Errorf("its log starts after entry %d, within this node's damage; wait until retention passes the damage, or replace this node", index)
 }
 

@@ -18,22 +18,22 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// stopped is a node whose Raft does not run, and which knows the entries up to 5 to be committed.
-type stopped struct{ starting }
+// stoppedNode is a node whose Raft does not run, and which knows the entries up to 5 to be committed.
+type stoppedNode struct{ startingNode }
 
-func (*stopped) Resume() (again bool) { return false }
+func (*stoppedNode) Resume() (again bool) { return false }
 
-// shortPeer has a log that starts at a checkpoint.
-type shortPeer struct {
+// trimmedPeer has a log that starts at a checkpoint.
+type trimmedPeer struct {
 	peer
 	index, term uint64
 }
 
-func (p shortPeer) Entries(_ context.Context, _ string, _, _ uint64, take func(repair.Extract) error) error {
+func (p trimmedPeer) Entries(_ context.Context, _ string, _, _ uint64, take func(repair.Extract) error) error {
 	return take(repair.Extract{Commit: 100, First: p.index + 1, Last: 100})
 }
 
-func (p shortPeer) Checkpoint(_ context.Context, _ string, max uint64) (repair.Checkpoint, error) {
+func (p trimmedPeer) Checkpoint(_ context.Context, _ string, max uint64) (repair.Checkpoint, error) {
 	c := repair.Checkpoint{Index: p.index, Term: p.term, Config: raft.EncodeConfiguration(raft.Configuration{}), State: machine.New().Encode()}
 	if max >= 90 {
 		c.Index = 90 // the newest
@@ -44,14 +44,14 @@ func (p shortPeer) Checkpoint(_ context.Context, _ string, max uint64) (repair.C
 // I34: the log has ten entries of term 1. The third is damaged, and the peer no longer has it.
 func TestALogStartsAtThePeersBase(t *testing.T) {
 	for name, c := range map[string]struct {
-		peer        shortPeer
+		peer        trimmedPeer
 		start, last uint64
 	}{
-		"at the damage":              {shortPeer{index: 3, term: 1}, 3, 10},
-		"within the log":             {shortPeer{index: 7, term: 1}, 7, 10},
-		"beyond the log":             {shortPeer{index: 20, term: 1}, 20, 20},
-		"against an uncommitted end": {shortPeer{index: 7, term: 2}, 7, 7},
-		"against a committed entry":  {shortPeer{index: 5, term: 2}, 0, 10},
+		"at the damage":                     {trimmedPeer{index: 3, term: 1}, 3, 10},
+		"within the log":                    {trimmedPeer{index: 7, term: 1}, 7, 10},
+		"beyond the log":                    {trimmedPeer{index: 20, term: 1}, 20, 20},
+		"contradicting an uncommitted tail": {trimmedPeer{index: 7, term: 2}, 7, 7},
+		"contradicting a committed entry":   {trimmedPeer{index: 5, term: 2}, 0, 10},
 	} {
 		t.Run(name, func(t *testing.T) {
 			testutil.Bubble(t, func(t *testing.T) {
@@ -66,7 +66,7 @@ func TestALogStartsAtThePeersBase(t *testing.T) {
 				damage(t, o.FS.(*memfs.FS), data(3))
 
 				r := repair.New(repair.Config{
-					ID: "a.00000001", Node: new(stopped), Source: c.peer, Logger: hclog.NewNullLogger(),
+					ID: "a.00000001", Node: new(stoppedNode), Source: c.peer, Logger: hclog.NewNullLogger(),
 					Installs: prometheus.NewCounter(prometheus.CounterOpts{Name: "installs"}),
 				})
 				r.Store, err = raftstore.Open(o)

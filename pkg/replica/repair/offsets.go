@@ -13,14 +13,14 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// offsets regenerates a file of the offset index. The index is derived from the entries, so it asks no peer:
+// repairOffsets regenerates a file of the offset index. The index is derived from the entries, so it asks no peer:
 // a separate state machine replays the entries from a checkpoint.
-func (r *Repairer) offsets(d commitlog.OffsetDamage) error {
+func (r *Repairer) repairOffsets(d commitlog.OffsetDamage) error {
 	m, from, err := machineBelow(r.Store, record.Position(d.First))
 	var batches []commitlog.Applied
 	if err == nil {
-		err = replay(r.Store, m, from, record.Position(d.Next), func(pub []commitlog.Applied) error {
-			for _, b := range pub {
+		err = replay(r.Store, m, from, record.Position(d.Next), func(accepted []commitlog.Applied) error {
+			for _, b := range accepted {
 				if b.FirstOffset >= d.First && b.FirstOffset < d.Next {
 					batches = append(batches, b)
 				}
@@ -41,14 +41,14 @@ func (r *Repairer) offsets(d commitlog.OffsetDamage) error {
 // replay applies the entries that follow afterIndex to m, until m reaches endPosition. It calls onAccepted with the
 // batches that the state machine accepts, in the form in which they were originally published.
 func replay(store *raftstore.Store, m *machine.Machine, afterIndex uint64, endPosition record.Position, onAccepted func([]commitlog.Applied) error) error {
-	var made machine.Result
+	var result machine.Result
 	for i := afterIndex + 1; m.Next < endPosition; i++ {
 		e, err := store.Log().Entry(i)
 		if err != nil {
 			return fmt.Errorf("replay entry %d: %w", i, err)
 		}
-		if err = apply(m, e, &made); err == nil && len(made.Accepted) > 0 {
-			err = onAccepted(made.Accepted)
+		if err = apply(m, e, &result); err == nil && len(result.Accepted) > 0 {
+			err = onAccepted(result.Accepted)
 		}
 		if err != nil {
 			return err
@@ -69,11 +69,11 @@ func apply(m *machine.Machine, e commitlog.Entry, result *machine.Result) (err e
 // machineBelow finds the newest checkpoint whose records all lie below the given position. It returns that
 // checkpoint's state machine and entry index.
 func machineBelow(store *raftstore.Store, first record.Position) (*machine.Machine, uint64, error) {
-	for max := ^uint64(0); ; {
-		c, ok, err := store.Checkpoint(max)
+	for maxIndex := ^uint64(0); ; {
+		c, ok, err := store.Checkpoint(maxIndex)
 		switch {
 		case ok && c.Next > first && c.Index > 0:
-			max = c.Index - 1
+			maxIndex = c.Index - 1
 			continue
 		case ok:
 			m, err := machine.Decode(c.State)
@@ -87,9 +87,9 @@ func machineBelow(store *raftstore.Store, first record.Position) (*machine.Machi
 	}
 }
 
-// installed checks a checkpoint from a peer of this cluster, and converts it for the store. The checkpoint
+// toInstalled checks a checkpoint from a peer of this cluster, and converts it for the store. The checkpoint
 // may name an earlier cluster from which this one was rebuilt.
-func (c *Checkpoint) installed() (raftstore.Installed, error) {
+func (c *Checkpoint) toInstalled() (raftstore.Installed, error) {
 	config, err := raftstore.DecodeConfiguration(c.Config)
 	if err != nil {
 		return raftstore.Installed{}, err

@@ -11,22 +11,22 @@ import (
 	"github.com/logd-io/logd/pkg/raftstore"
 )
 
-// maxUnproved bounds the bytes of a peer's entries that wait in memory for a later entry to prove them. It is
+// maxUnprovenBytes bounds the bytes of a peer's entries that wait in memory for a later entry to prove them. It is
 // more than a leader has in flight.
-const maxUnproved = 64 << 20
+const maxUnprovenBytes = 64 << 20
 
-// patience is how many heartbeats a node that lost its term waits for the remaining voters, although enough
+// voterWaitHeartbeats is how many heartbeats a node that lost its term waits for the remaining voters, although enough
 // voters have answered.
-const patience = 20
+const voterWaitHeartbeats = 20
 
-// errEnough ends a walk over entries.
-var errEnough = errors.New("enough")
+// errStopWalk ends a walk over entries.
+var errStopWalk = errors.New("enough")
 
-// entries repairs one run of damaged entries. It asks the peers in turn, and accepts only replacements that are proven
-// correct. If no peer supplies any, and retention has removed the entries from a peer, it moves the start of this
-// node's log forward to the start of that peer's log.
-func (r *Repairer) entries(ctx context.Context, d commitlog.Damage, peers []string) error {
-	later := map[string]uint64{} // by peer, the start of its log, if starting there would remove the damage
+// repairEntries repairs one run of damaged entries. It asks the peers in turn, and accepts only replacements that are
+// proven correct. If no peer supplies any, and retention has removed the entries from a peer, it moves the start of
+// this node's log forward to the start of that peer's log.
+func (r *Repairer) repairEntries(ctx context.Context, d commitlog.Damage, peers []string) error {
+	laterStarts := map[string]uint64{} // by peer, the start of its log, if starting there would remove the damage
 	first := d.First
 	err := tryPeers(ctx, peers, func(ctx context.Context, id string) (bool, error) {
 		f := &runRepair{r: r, d: d, anchor: anchorOf(r.Store.Damage().Log, d)}
@@ -35,7 +35,7 @@ func (r *Repairer) entries(ctx context.Context, d commitlog.Damage, peers []stri
 			last = ^uint64(0)
 		}
 		err := r.Source.Entries(ctx, id, d.First, last, f.take)
-		if errors.Is(err, errEnough) {
+		if errors.Is(err, errStopWalk) {
 			err = nil
 		}
 		if f.n > 0 {
@@ -43,22 +43,22 @@ func (r *Repairer) entries(ctx context.Context, d commitlog.Damage, peers []stri
 		}
 		d.First += f.n
 		switch {
-		case f.theirs < d.First:
-		case f.theirs >= d.Last || !r.Node.IsRaftRunning():
-			later[id] = f.theirs
+		case f.peerStart < d.First:
+		case f.peerStart >= d.Last || !r.Node.IsRaftRunning():
+			laterStarts[id] = f.peerStart
 		default:
-			return false, startsWithin(f.theirs)
+			return false, startsWithinDamageError(f.peerStart)
 		}
 		if err == nil {
 			err = f.refused
 		}
 		return d.First > d.Last && !d.Open, err
 	})
-	if err == nil || len(later) == 0 || d.First > first {
+	if err == nil || len(laterStarts) == 0 || d.First > first {
 		return err
 	}
-	if failed := r.base(ctx, later); failed != nil {
-		return errors.Join(err, failed)
+	if baseErr := r.repairBase(ctx, laterStarts); baseErr != nil {
+		return errors.Join(err, baseErr)
 	}
 	return nil
 }
@@ -79,20 +79,20 @@ func anchorOf(list []commitlog.Damage, d commitlog.Damage) commitlog.Anchor {
 
 // runRepair replaces one run of damaged entries with a peer's entries.
 type runRepair struct {
-	r       *Repairer
-	d       commitlog.Damage // as it was before the repair
-	anchor  commitlog.Anchor // this node's next entry after d whose term is known
-	run     []commitlog.Entry
-	bytes   int
-	n       uint64 // entries replaced
-	refused error  // why the rest were not replaced
-	theirs  uint64 // the index just before the peer's log; set if the peer lacks the requested entry
+	r         *Repairer
+	d         commitlog.Damage // as it was before the repair
+	anchor    commitlog.Anchor // this node's next entry after d whose term is known
+	run       []commitlog.Entry
+	bytes     int
+	n         uint64 // entries replaced
+	refused   error  // why the rest were not replaced
+	peerStart uint64 // the index just before the peer's log; set if the peer lacks the requested entry
 }
 
 // take implements Source.Entries' callback.
 func (f *runRepair) take(x Extract) error {
 	if len(x.Entries) == 0 {
-		f.theirs = x.First - 1
+		f.peerStart = x.First - 1
 		f.refused = fmt.Errorf("has no readable entry %d, its log is [%d, %d]", f.d.First+f.n, x.First, x.Last)
 		return nil
 	}
@@ -116,18 +116,18 @@ func (f *runRepair) take(x Extract) error {
 	if len(part) == 0 {
 		switch {
 		case f.d.Open:
-			return errEnough
-		case f.bytes > maxUnproved:
+			return errStopWalk
+		case f.bytes > maxUnprovenBytes:
 			f.refused = fmt.Errorf("this node cannot verify the peer's %d bytes of entries from entry %d on", f.bytes, f.run[0].Index)
-			return errEnough
+			return errStopWalk
 		}
 		return nil
 	}
-	n, err := f.r.put(part, commit)
+	n, err := f.r.storeEntries(part, commit)
 	f.n += n
 	if err != nil {
 		f.refused = err
-		return errEnough
+		return errStopWalk
 	}
 	f.run = f.run[len(part):]
 	f.bytes = 0
@@ -146,10 +146,10 @@ func committedOf(run []commitlog.Entry, commit uint64) []commitlog.Entry {
 	return run[:n]
 }
 
-// put passes proven entries to the store. If the store finds that a committed entry differs from its own,
+// storeEntries passes proven entries to the store. If the store finds that a committed entry differs from its own,
 // then its own entry and all later ones were never committed: an old leader wrote them, and no other node has
-// them. put cuts that tail off.
-func (r *Repairer) put(part []commitlog.Entry, commit uint64) (n uint64, err error) {
+// them. storeEntries cuts that tail off.
+func (r *Repairer) storeEntries(part []commitlog.Entry, commit uint64) (n uint64, err error) {
 	store := r.Store
 	err = r.Node.Guard(func() (err error) {
 		n, err = store.Repair(part, commit)
@@ -185,14 +185,14 @@ func (r *Repairer) put(part []commitlog.Entry, commit uint64) (n uint64, err err
 			return n, rerr
 		}
 		r.Logger.Warn("the end of the log was never committed and is cut off", "node", r.ID, "from", e.Index, "why", rerr)
-		return n, r.drop(e.Index)
+		return n, r.dropTail(e.Index)
 	}
 	return n, err
 }
 
-// drop truncates the log, starting at a damaged entry. The caller has proved that this entry was never committed and
-// never can be.
-func (r *Repairer) drop(from uint64) error {
+// dropTail truncates the log, starting at a damaged entry. The caller has proved that this entry was never committed
+// and never can be.
+func (r *Repairer) dropTail(from uint64) error {
 	r.metrics.drops.Inc()
 	return r.Node.Guard(func() error { return r.Store.DropDamagedTail(from) })
 }
@@ -210,22 +210,22 @@ func damageAt(d raftstore.Damage, first uint64) (commitlog.Damage, bool) {
 // observation is a voter's answer about its log at one entry.
 type observation struct {
 	Standing
-	last  uint64 // the last index of its log
-	at    uint64 // the entry asked for
-	term  uint64 // of its entry there; 0: it has none
-	whole bool   // the voter has the entry, or its log ends before it
+	last         uint64 // the last index of its log
+	at           uint64 // the entry asked for
+	term         uint64 // of its entry there; 0: it has none
+	isConclusive bool   // the voter has the entry, or its log ends before it
 }
 
-// tail cuts off a damaged end of the log that no peer could prove, if the voters' answers show that it was
+// repairTail cuts off a damaged end of the log that no peer could prove, if the voters' answers show that it was
 // never committed and never can be (see isNeverCommitted). Otherwise the tail stays, and the node waits.
-func (r *Repairer) tail(ctx context.Context, d commitlog.Damage, known []string) error {
+func (r *Repairer) repairTail(ctx context.Context, d commitlog.Damage, knownVoters []string) error {
 	ownTerm := uint64(0)
 	if r.Store.Damage().Stable == nil {
 		ownTerm = r.Store.Term()
 	}
-	var said []witness
+	var witnesses []witness
 	var errs []error
-	for _, id := range known {
+	for _, id := range knownVoters {
 		if id == r.ID {
 			continue
 		}
@@ -236,34 +236,34 @@ func (r *Repairer) tail(ctx context.Context, d commitlog.Damage, known []string)
 		}
 		if r.Forgot != nil && r.Forgot(id, d.First, o.Newest) {
 			errs = append(errs, fmt.Errorf("%s: lacks entries that it had acknowledged", id))
-			said = append(said, witness{id: id, Standing: o.Standing})
+			witnesses = append(witnesses, witness{id: id, Standing: o.Standing})
 			continue
 		}
-		first, ok := r.first[id]
+		first, ok := r.firstAnswers[id]
 		if !ok {
 			first = o
-			r.first[id] = o
+			r.firstAnswers[id] = o
 		}
 		w := witness{id: id, Standing: o.Standing}
-		w.lacks = o.whole && (o.term == 0 || ownTerm != 0 && o.term > ownTerm)
+		w.lacks = o.isConclusive && (o.term == 0 || ownTerm != 0 && o.term > ownTerm)
 		if !w.lacks && first.Running && first.last < d.First {
 			// The voter's log ended before the damage when it first answered. This node cannot have acknowledged more
 			// entries than that log had, either to the voter or to the leader that the voter followed.
 			w.Standing, w.lacks = first.Standing, true
 		}
-		said = append(said, w)
+		witnesses = append(witnesses, w)
 	}
-	if isNeverCommitted(r.ID, ownTerm, [][]string{known}, said) {
+	if isNeverCommitted(r.ID, ownTerm, [][]string{knownVoters}, witnesses) {
 		r.Logger.Warn("the damaged end of the log was never committed and is cut off", "node", r.ID, "from", d.First, "own_term", ownTerm)
-		return r.drop(d.First)
+		return r.dropTail(d.First)
 	}
-	lack := 0
-	for _, w := range said {
+	lacking := 0
+	for _, w := range witnesses {
 		if w.lacks {
-			lack++
+			lacking++
 		}
 	}
-	errs = append(errs, fmt.Errorf("entry %d may have been committed: %d of %d other voters say that they lack it", d.First, lack, len(known)-1))
+	errs = append(errs, fmt.Errorf("entry %d may have been committed: %d of %d other voters say that they lack it", d.First, lacking, len(knownVoters)-1))
 	return errors.Join(errs...)
 }
 
@@ -278,27 +278,27 @@ func (r *Repairer) observe(ctx context.Context, id string, at uint64) (o observa
 	err = r.Source.Entries(ctx, id, at, at, func(x Extract) error {
 		o.last = x.Last
 		if len(x.Entries) > 0 {
-			o.term, o.whole = x.Entries[0].Term, true
+			o.term, o.isConclusive = x.Entries[0].Term, true
 		} else {
-			o.whole = x.Last < at
+			o.isConclusive = x.Last < at
 		}
 		return nil
 	})
 	return o, err
 }
 
-// stable repairs a lost term and vote. It moves this node to a new term in which it has certainly not voted (see
+// repairStable repairs a lost term and vote. It moves this node to a new term in which it has certainly not voted (see
 // safeTerm).
-func (r *Repairer) stable(ctx context.Context, known []string) error {
-	var said []witness
+func (r *Repairer) repairStable(ctx context.Context, knownVoters []string) error {
+	var witnesses []witness
 	var errs []error
-	for voters, i := slices.Clone(known), 0; i < min(len(voters), maxPeers); i++ {
+	for voters, i := slices.Clone(knownVoters), 0; i < min(len(voters), maxPeers); i++ {
 		id := voters[i]
 		if id == r.ID {
 			continue
 		}
-		ask, cancel := context.WithTimeout(ctx, answerTimeout)
-		st, err := r.Source.Standing(ask, id)
+		askCtx, cancel := context.WithTimeout(ctx, answerTimeout)
+		st, err := r.Source.Standing(askCtx, id)
 		cancel()
 		if err == nil && st.Term == 0 {
 			err = errors.New("does not know its term")
@@ -307,20 +307,20 @@ func (r *Repairer) stable(ctx context.Context, known []string) error {
 			errs = append(errs, fmt.Errorf("%s: %w", id, err))
 			continue
 		}
-		said = append(said, witness{id: id, Standing: st})
+		witnesses = append(witnesses, witness{id: id, Standing: st})
 		for _, voter := range st.Voters { // the cluster may have grown while this node was away
 			if !slices.Contains(voters, voter) {
 				voters = append(voters, voter)
 			}
 		}
 	}
-	term, ok := safeTerm(r.ID, r.Store.Damage().TermAtLeast, [][]string{known}, said)
+	term, ok := safeTerm(r.ID, r.Store.Damage().TermAtLeast, [][]string{knownVoters}, witnesses)
 	if !ok {
-		return errors.Join(append(errs, fmt.Errorf("only %d other voters reported their term, which is too few; if a voter has been replaced, replace this node too", len(said)))...)
+		return errors.Join(append(errs, fmt.Errorf("only %d other voters reported their term, which is too few; if a voter has been replaced, replace this node too", len(witnesses)))...)
 	}
-	if len(said) < len(known)-1 && time.Since(r.since) < patience*r.Heartbeat {
-		return errors.Join(errs...) // if all voters answer, the new term need not jump by unheardTerms
+	if len(witnesses) < len(knownVoters)-1 && time.Since(r.damagedSince) < voterWaitHeartbeats*r.Heartbeat {
+		return errors.Join(errs...) // if all voters answer, the new term need not jump by termMargin
 	}
-	r.Logger.Warn("this node has lost its term and vote; it moves to a new term in which it cannot have voted", "node", r.ID, "term", term, "told_by", len(said))
+	r.Logger.Warn("this node has lost its term and vote; it moves to a new term in which it cannot have voted", "node", r.ID, "term", term, "told_by", len(witnesses))
 	return r.Node.Guard(func() error { return r.Store.RepairStable(term) })
 }

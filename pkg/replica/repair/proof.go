@@ -35,46 +35,46 @@ type witness struct {
 // majority of any configuration that we or a witness know. The damage may hide one configuration change, so the same
 // must hold with one voter more or fewer. It cannot hide two: a second change is appended only after the first is
 // committed, and the voters that answered would then have the first.
-func isNeverCommitted(self string, ownTerm uint64, configs [][]string, said []witness) bool {
+func isNeverCommitted(self string, ownTerm uint64, configs [][]string, witnesses []witness) bool {
 	configs = slices.Clone(configs)
-	var lack, above []string
-	leads := false
-	for _, w := range said {
+	var lacking, inLaterTerm []string
+	leaderLacks := false
+	for _, w := range witnesses {
 		configs = append(configs, w.Voters)
 		if !w.Running || !w.lacks {
 			continue
 		}
 		if ownTerm != 0 && w.Term >= ownTerm {
-			leads = leads || w.Leads && w.Term == ownTerm
+			leaderLacks = leaderLacks || w.Leads && w.Term == ownTerm
 			if w.Term > ownTerm {
-				above = append(above, w.id)
+				inLaterTerm = append(inLaterTerm, w.id)
 			}
 		}
-		lack = append(lack, w.id)
+		lacking = append(lacking, w.id)
 	}
-	asked := 0
+	checkedConfigs := 0
 	for _, voters := range configs {
 		if len(voters) == 0 {
 			continue
 		}
-		asked++
-		if holders(self, voters, lack) == 1 && isMinority(1, len(voters)) {
+		checkedConfigs++
+		if holders(self, voters, lacking) == 1 && isMinority(1, len(voters)) {
 			continue // no other node has it
 		}
-		silent := above
-		if leads && ownTerm != 0 {
-			silent = lackingFromTerm(said, ownTerm)
+		ruledOut := inLaterTerm
+		if leaderLacks && ownTerm != 0 {
+			ruledOut = lackingFromTerm(witnesses, ownTerm)
 		}
-		if !isMinority(holders(self, voters, silent), len(voters)) {
+		if !isMinority(holders(self, voters, ruledOut), len(voters)) {
 			return false
 		}
 	}
-	return asked > 0
+	return checkedConfigs > 0
 }
 
 // lackingFromTerm returns the running voters that lack the entry and whose term is at least minTerm.
-func lackingFromTerm(said []witness, minTerm uint64) (ids []string) {
-	for _, w := range said {
+func lackingFromTerm(witnesses []witness, minTerm uint64) (ids []string) {
+	for _, w := range witnesses {
 		if w.Running && w.lacks && w.Term >= minTerm {
 			ids = append(ids, w.id)
 		}
@@ -84,10 +84,10 @@ func lackingFromTerm(said []witness, minTerm uint64) (ids []string) {
 
 // holders counts the voters that may hold an entry: all voters except those that are listed as lacking it.
 // This node counts, whether it is in the configuration or not.
-func holders(self string, voters, lack []string) int {
+func holders(self string, voters, lacking []string) int {
 	n := 1
 	for _, v := range voters {
-		if v != self && !slices.Contains(lack, v) {
+		if v != self && !slices.Contains(lacking, v) {
 			n++
 		}
 	}
@@ -100,8 +100,8 @@ func isMinority(holders, n int) bool {
 	return holders < quorum.Of(n) && holders+1 < quorum.Of(n+1) && (n < 2 || holders < quorum.Of(n-1))
 }
 
-// unheardTerms is how much safeTerm raises the term if some voters did not answer.
-const unheardTerms = 1 << 20
+// termMargin is how much safeTerm raises the term if some voters did not answer.
+const termMargin = 1 << 20
 
 // safeTerm returns a term for a node that has lost its term and vote. The node has certainly not voted in that term,
 // nor promised anything in a later one. seenTerm is a term that the node is known to have reached. ok is false if too
@@ -116,32 +116,32 @@ const unheardTerms = 1 << 20
 // needs pre-votes from a majority for each term that it tries. The silent voters and this node are not a majority, so
 // it needs a pre-vote from a voter that answered. For X to stay unknown, that voter must then have missed the vote
 // request, which follows on the same connection. Even so, the term rises only by one per election timeout. It would
-// take days to rise unnoticed by unheardTerms, so safeTerm adds that margin.
-func safeTerm(self string, seenTerm uint64, configs [][]string, said []witness) (term uint64, ok bool) {
+// take days to rise unnoticed by termMargin, so safeTerm adds that margin.
+func safeTerm(self string, seenTerm uint64, configs [][]string, witnesses []witness) (term uint64, ok bool) {
 	configs = slices.Clone(configs)
-	var heard []string
+	var answered []string
 	term = seenTerm
-	for _, w := range said {
+	for _, w := range witnesses {
 		configs = append(configs, w.Voters)
 		if w.Term > 0 {
-			heard = append(heard, w.id)
+			answered = append(answered, w.id)
 			term = max(term, w.Term)
 		}
 	}
-	all, asked := true, 0
+	allAnswered, checkedConfigs := true, 0
 	for _, voters := range configs {
 		if len(voters) == 0 {
 			continue
 		}
-		asked++
-		unheard := holders(self, voters, heard)
-		if unheard >= quorum.Of(len(voters)) {
+		checkedConfigs++
+		unanswered := holders(self, voters, answered)
+		if unanswered >= quorum.Of(len(voters)) {
 			return 0, false
 		}
-		all = all && unheard == 1
+		allAnswered = allAnswered && unanswered == 1
 	}
-	if !all {
-		term += unheardTerms
+	if !allAnswered {
+		term += termMargin
 	}
-	return term + 1, asked > 0
+	return term + 1, checkedConfigs > 0
 }

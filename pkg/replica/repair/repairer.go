@@ -26,9 +26,9 @@ import (
 )
 
 const (
-	// firstPause and lastPause bound the pause between two attempts to repair.
-	firstPause = 50 * time.Millisecond
-	lastPause  = 5 * time.Second
+	// minPause and maxPause bound the pause between two attempts to repair.
+	minPause = 50 * time.Millisecond
+	maxPause = 5 * time.Second
 	// answerTimeout bounds one request to a peer. The Source bounds transfers of entries and checkpoints itself.
 	answerTimeout = 5 * time.Second
 )
@@ -65,7 +65,7 @@ type Config struct {
 	Logger    hclog.Logger
 	// Forgot reports whether a node has lost entries that it had acknowledged, at or after the given index. The last
 	// argument is the newest entry that the node's log has. Forgot may be nil.
-	Forgot func(id string, first uint64, newest raftstore.EntryID) bool
+	Forgot func(id string, firstAnswers uint64, newest raftstore.EntryID) bool
 	// Installs counts checkpoints that replaced all of this node's data.
 	Installs   prometheus.Counter
 	Registerer prometheus.Registerer // may be nil
@@ -85,10 +85,10 @@ type Repairer struct {
 
 	// Only the goroutine of Run uses these:
 
-	said    string                 // the damage that was logged last
-	first   map[string]observation // each voter's first answer; see tail
-	damaged bool                   // an episode of damage is under way
-	since   time.Time              // when it began
+	lastLogged   string                 // the damage that was logged last
+	firstAnswers map[string]observation // each voter's first answer; see repairTail
+	damaged      bool                   // an episode of damage is under way
+	damagedSince time.Time              // when the episode began
 }
 
 // New returns a Repairer that Run starts.
@@ -109,11 +109,11 @@ func (r *Repairer) WaitsFor() string {
 
 // Run repairs until ctx ends.
 func (r *Repairer) Run(ctx context.Context) {
-	backoff := wait.Backoff{Min: firstPause, Max: lastPause}
+	backoff := wait.Backoff{Min: minPause, Max: maxPause}
 	for ctx.Err() == nil {
 		left, progress := r.round(ctx)
 		if !left {
-			r.done()
+			r.endEpisode()
 			backoff.Reset()
 			select {
 			case <-r.wake:
@@ -146,8 +146,8 @@ func (r *Repairer) round(ctx context.Context) (left, progress bool) {
 		return r.Node.Resume(), false
 	}
 	if !r.damaged {
-		r.damaged, r.since = true, time.Now()
-		r.first = make(map[string]observation)
+		r.damaged, r.damagedSince = true, time.Now()
+		r.firstAnswers = make(map[string]observation)
 		r.metrics.damages.Inc()
 		r.metrics.repairing.Set(1)
 	}
@@ -158,12 +158,12 @@ func (r *Repairer) round(ctx context.Context) (left, progress bool) {
 	if ctx.Err() != nil {
 		return true, false
 	}
-	now := r.Store.Damage()
-	if len(now.Log) > 0 && !r.Node.IsRaftRunning() && err == nil {
-		err = fmt.Errorf("%s", now.Log[0])
+	after := r.Store.Damage()
+	if len(after.Log) > 0 && !r.Node.IsRaftRunning() && err == nil {
+		err = fmt.Errorf("%s", after.Log[0])
 	}
-	r.reportRemaining(now, err)
-	return r.Node.Resume() || now.NeedsRepair(), hasLessDamage(d, now)
+	r.reportRemaining(after, err)
+	return r.Node.Resume() || after.NeedsRepair(), hasLessDamage(d, after)
 }
 
 // errorsOf returns the damage to the term and vote, and to checkpoints.
@@ -172,22 +172,22 @@ func errorsOf(d raftstore.Damage) []error {
 }
 
 // hasLessDamage reports whether the second report lists less damage than the first.
-func hasLessDamage(was, now raftstore.Damage) bool {
+func hasLessDamage(before, after raftstore.Damage) bool {
 	count := func(d raftstore.Damage) (n uint64) {
 		for _, l := range d.Log {
 			n += l.Entries() + 1
 		}
 		return n + uint64(len(d.Offsets)+len(errorsOf(d)))
 	}
-	return count(now) < count(was)
+	return count(after) < count(before)
 }
 
-// done ends an episode of damage.
-func (r *Repairer) done() {
+// endEpisode ends an episode of damage.
+func (r *Repairer) endEpisode() {
 	if !r.damaged {
 		return
 	}
-	r.damaged, r.said, r.first = false, "", nil
+	r.damaged, r.lastLogged, r.firstAnswers = false, "", nil
 	r.waitsFor.Store(nil)
 	r.metrics.repairs.Inc()
 	r.metrics.repairing.Set(0)
@@ -214,8 +214,8 @@ func (r *Repairer) reportRemaining(d raftstore.Damage, err error) {
 		s += ": " + err.Error()
 	}
 	r.waitsFor.Store(&s)
-	if s != r.said {
-		r.said = s
+	if s != r.lastLogged {
+		r.lastLogged = s
 		r.Logger.Warn("repairing", "node", r.ID, "damage", s, "raft", r.Node.IsRaftRunning())
 	}
 }
@@ -229,27 +229,27 @@ func (r *Repairer) repair(ctx context.Context, d raftstore.Damage) error {
 	}
 	var errs []error
 	if d.Checkpoint != nil {
-		return r.checkpoint(ctx, peers) // gaps in the log show only after the checkpoint is repaired
+		return r.repairCheckpoint(ctx, peers) // gaps in the log show only after the checkpoint is repaired
 	}
 	if d.Base != nil && len(peers) == 0 {
 		errs = append(errs, r.noPeerError(d))
 	} else if d.Base != nil && !r.canBaseWait(d) {
-		errs = append(errs, r.base(ctx, r.startsOf(ctx, peers)))
+		errs = append(errs, r.repairBase(ctx, r.startsOf(ctx, peers)))
 		d = r.Store.Damage() // the start may have moved
 	}
 	for _, l := range d.Log {
-		if err := r.entries(ctx, l, peers); err != nil {
+		if err := r.repairEntries(ctx, l, peers); err != nil {
 			errs = append(errs, err)
 		}
 	}
 	if d, ok := r.uncommittedDamage(); ok {
-		errs = append(errs, r.tail(ctx, d, votersOf(config)))
+		errs = append(errs, r.repairTail(ctx, d, votersOf(config)))
 	}
 	if d.Stable != nil && len(r.Store.Damage().Log) == 0 {
-		errs = append(errs, r.stable(ctx, votersOf(config)))
+		errs = append(errs, r.repairStable(ctx, votersOf(config)))
 	}
 	for _, o := range d.Offsets {
-		if err := r.offsets(o); err != nil {
+		if err := r.repairOffsets(o); err != nil {
 			errs = append(errs, err)
 		}
 	}

@@ -20,20 +20,20 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// starting is a node on which Raft is being started.
-type starting struct {
+// startingNode is a node on which Raft is being started.
+type startingNode struct {
 	started atomic.Bool
 	rounds  chan struct{} // gets one value for each call of Resume until Raft has started
-	stopped chan struct{} // closed when Raft is stopped since it has lost a goroutine
+	stopped chan struct{} // closed when the Repairer stops Raft because Raft has lost a goroutine
 }
 
-func (n *starting) Guard(f func() error) error       { return f() }
-func (n *starting) WithoutRaft(f func() error) error { return f() }
-func (n *starting) IsRaftRunning() bool              { return n.started.Load() }
-func (n *starting) Committed() uint64                { return 5 }
-func (n *starting) Fail(err error)                   { panic(err) }
+func (n *startingNode) Guard(f func() error) error       { return f() }
+func (n *startingNode) WithoutRaft(f func() error) error { return f() }
+func (n *startingNode) IsRaftRunning() bool              { return n.started.Load() }
+func (n *startingNode) Committed() uint64                { return 5 }
+func (n *startingNode) Fail(err error)                   { panic(err) }
 
-func (n *starting) Resume() (again bool) {
+func (n *startingNode) Resume() (again bool) {
 	if n.started.Load() {
 		return false
 	}
@@ -41,7 +41,7 @@ func (n *starting) Resume() (again bool) {
 	return true
 }
 
-func (n *starting) StandBack(_ context.Context, _ raftstore.Damage, interrupted bool) bool {
+func (n *startingNode) StandBack(_ context.Context, _ raftstore.Damage, interrupted bool) bool {
 	if interrupted {
 		close(n.stopped)
 	}
@@ -70,7 +70,7 @@ func (p peer) Checkpoint(context.Context, string, uint64) (repair.Checkpoint, er
 func TestRaftLosesAGoroutineWhileItStarts(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		fs, p := fiveEntries(t)
-		node := &starting{rounds: make(chan struct{}), stopped: make(chan struct{})}
+		node := &startingNode{rounds: make(chan struct{}), stopped: make(chan struct{})}
 		r := repair.New(repair.Config{
 			ID: "a.00000001", Node: node, Source: p, Logger: hclog.NewNullLogger(),
 			Installs: prometheus.NewCounter(prometheus.CounterOpts{Name: "installs"}),
@@ -112,7 +112,7 @@ func TestEntriesThatAreRepairedSinglyAreCounted(t *testing.T) {
 		fs, p := fiveEntries(t)
 		p.entries[3].Term, p.entries[4].Term = 2, 2
 		damageBefore(t, fs, p.entries[2].Data, 24) // in the frame's header
-		node, reg := new(starting), prometheus.NewRegistry()
+		node, reg := new(startingNode), prometheus.NewRegistry()
 		node.started.Store(true)
 		r := repair.New(repair.Config{ID: "a.00000001", Node: node, Source: p, Logger: hclog.NewNullLogger(), Registerer: reg})
 		var err error

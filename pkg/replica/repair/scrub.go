@@ -16,8 +16,8 @@ import (
 // all the time.
 const scrubPause = time.Minute
 
-// scrubNoted is how often the Scrubber saves its progress during a pass.
-const scrubNoted = time.Minute
+// scrubSaveInterval is how often the Scrubber saves its progress during a pass.
+const scrubSaveInterval = time.Minute
 
 // Scrubber reads everything in a store repeatedly, so that damage is found while the other nodes still have
 // the data. A Repairer repairs that damage.
@@ -30,9 +30,9 @@ type Scrubber struct {
 	Guard  func(func() error) error
 	Logger hclog.Logger
 
-	pace  pacer
-	note  datadir.ScrubNote
-	noted time.Time // when the note was last saved
+	pace    pacer
+	note    datadir.ScrubNote
+	savedAt time.Time // when the note was last saved
 }
 
 // Run reads until ctx ends. It resumes where the node's last run stopped.
@@ -60,12 +60,12 @@ func (s *Scrubber) pass(ctx context.Context) error {
 	if s.note.Began.IsZero() {
 		s.note.Began = time.Now()
 	}
-	s.noted = time.Now()
+	s.savedAt = time.Now()
 	err := s.Store.Scrub(ctx, s.note.Position, func(ctx context.Context, bytes int64) error {
 		s.note.Bytes += uint64(bytes)
 		s.note.Position = s.Store.Log().Stats().Scrub.Position
-		if time.Since(s.noted) >= scrubNoted {
-			s.write()
+		if time.Since(s.savedAt) >= scrubSaveInterval {
+			s.saveProgress()
 		}
 		return s.pace.wait(ctx, bytes)
 	})
@@ -77,13 +77,13 @@ func (s *Scrubber) pass(ctx context.Context) error {
 		// read the earlier data.
 		s.note = datadir.ScrubNote{Passes: s.note.Passes, Finished: s.note.Finished}
 	}
-	s.write()
+	s.saveProgress()
 	return err
 }
 
-// write saves the progress durably. A failure loses no data, so it is only logged.
-func (s *Scrubber) write() {
-	s.noted = time.Now()
+// saveProgress saves the progress durably. A failure loses no data, so it is only logged.
+func (s *Scrubber) saveProgress() {
+	s.savedAt = time.Now()
 	s.note.Damaged = s.Store.Log().Stats().Damaged
 	if err := s.note.Write(s.FS, s.Dir); err != nil {
 		s.Logger.Warn("cannot store the scrub's progress", "node", s.ID, "err", err)
