@@ -32,9 +32,9 @@ type ballast struct {
 	size    int64
 	segment int64 // the size of the log's segments
 
-	mu      sync.Mutex
-	isWhole bool      // this process has allocated the file at its full size; guarded by mu
-	shrunk  time.Time // when it last shrank; guarded by mu
+	mu         sync.Mutex
+	isFullSize bool      // this process has allocated the file at its full size; guarded by mu
+	shrunkAt   time.Time // when it last shrank; guarded by mu
 }
 
 func (b *ballast) path() string { return path.Join(b.dir, ballastFile) }
@@ -44,7 +44,7 @@ func (b *ballast) path() string { return path.Join(b.dir, ballastFile) }
 func (b *ballast) grow() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.isWhole || time.Since(b.shrunk) < ballastPause {
+	if b.isFullSize || time.Since(b.shrunkAt) < ballastPause {
 		return nil
 	}
 	free, err := b.fs.Free(b.dir)
@@ -59,7 +59,7 @@ func (b *ballast) grow() error {
 		return err
 	}
 	err = errors.Join(f.Allocate(b.size), f.Close())
-	b.isWhole = err == nil
+	b.isFullSize = err == nil
 	return err
 }
 
@@ -67,7 +67,7 @@ func (b *ballast) grow() error {
 func (b *ballast) shrink() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.isWhole = false
+	b.isFullSize = false
 	f, err := b.fs.OpenReadWrite(b.path())
 	if err != nil {
 		return false
@@ -77,14 +77,14 @@ func (b *ballast) shrink() bool {
 	if err != nil || size == 0 || f.Truncate(max(size-max(b.size/ballastSteps, 1), 0)) != nil {
 		return false
 	}
-	b.shrunk = time.Now()
+	b.shrunkAt = time.Now()
 	_ = f.Sync() // some filesystems free the blocks only at a sync
 	return true
 }
 
 // growBallast restores the ballast file, and logs the first failure that is not a full disk. Only Run calls it.
 func (d *Disk) growBallast() {
-	if err := d.ballast.grow(); err != nil && !vfs.IsFull(err) && !d.unknown && !d.hasWarnedOfBallast {
+	if err := d.ballast.grow(); err != nil && !vfs.IsFull(err) && !d.checkFailed && !d.hasWarnedOfBallast {
 		d.hasWarnedOfBallast = true
 		d.cfg.Logger.Warn("could not allocate the ballast file, so retention cannot free a completely full disk", "err", err)
 	}

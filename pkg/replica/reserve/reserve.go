@@ -20,16 +20,16 @@ import (
 )
 
 const (
-	// reservePeriod is how often a node checks its disk, which other programs may fill too. It also checks
-	// each time it has accepted 1/reservePart of the reserve.
-	reservePeriod = 250 * time.Millisecond
-	reservePart   = 16
-	// leastReserve and usualReserve bound the default reserve; see reserveOf.
-	leastReserve = 4 * raftstore.MaxStateBytes
-	usualReserve = 256 << 20
-	// lastRecordBytes is how many bytes of records a node still accepts once it is bare (below half its reserve; see
-	// Disk). It is twice the size of the entries that can be in flight when the disk fills. Accepting those entries
-	// lets the node also receive the entries that follow them in the log.
+	// checkInterval is how often a node checks its disk, which other programs may fill too. It also checks
+	// each time it has accepted 1/checksPerReserve of the reserve.
+	checkInterval    = 250 * time.Millisecond
+	checksPerReserve = 16
+	// minReserve and typicalReserve bound the default reserve; see defaultReserve.
+	minReserve     = 4 * raftstore.MaxStateBytes
+	typicalReserve = 256 << 20
+	// lastRecordBytes is how many bytes of records a node still accepts once its disk is critical (below half its
+	// reserve; see Disk). It is twice the size of the entries that can be in flight when the disk fills. Accepting
+	// those entries lets the node also receive the entries that follow them in the log.
 	lastRecordBytes = 2 * batcher.MaxEntriesInFlight * entry.MaxBatchBytes
 )
 
@@ -52,7 +52,7 @@ type Config struct {
 //	                      it and a majority of voters are above the reserve;
 //	                      a follower still accepts all entries, since each segment
 //	                      of records is followed by retention that frees as much
-//	bare: below half      a follower takes entries without records only, and the
+//	critical: below half  a follower takes entries without records only, and the
 //	                      few records that were on their way (lastRecordBytes)
 //
 // Cursor commits and queue acknowledgements are accepted as long as the leader and a majority can still append an
@@ -68,14 +68,14 @@ type Disk struct {
 	diskReserve prometheus.Gauge
 	diskLow     prometheus.Gauge
 
-	state   atomic.Pointer[diskState] // only the method look writes it
-	taken   atomic.Int64              // bytes of records accepted since the node became bare
-	since   atomic.Int64              // bytes of records accepted since Note last requested a check
-	refused atomic.Uint64             // the log's last index + 1 at Admit's last refusal; 0: none since becoming bare
-	soon    chan struct{}             // capacity 1: check now
+	state              atomic.Pointer[diskState] // only the method check writes it
+	bytesWhileCritical atomic.Int64              // bytes of records accepted since the disk became critical
+	uncheckedBytes     atomic.Int64              // bytes of records accepted since Note last requested a check
+	refusedIndex       atomic.Uint64             // last index + 1 at Admit's latest refusal; 0: none since turning critical
+	checkNow           chan struct{}             // capacity 1
 	// Planted is zero outside tests.
-	Planted planted.Reserve
-	unknown bool // the last check failed; used only by look and Run
+	Planted     planted.Reserve
+	checkFailed bool // the last check failed; used only by check and Run
 
 	hasWarnedOfBallast bool // used only by Run
 }
@@ -83,7 +83,7 @@ type Disk struct {
 // New returns a Disk that has already checked the free space once.
 func New(cfg Config) *Disk {
 	d := &Disk{
-		cfg: cfg, soon: make(chan struct{}, 1),
+		cfg: cfg, checkNow: make(chan struct{}, 1),
 		ballast: ballast{fs: cfg.FS, dir: cfg.Dir, size: int64(min(cfg.Segment, ballastBytes)), segment: int64(cfg.Segment)},
 		diskFree: prometheus.NewGauge(prometheus.GaugeOpts{
 			Namespace: "logd", Subsystem: "replica", Name: "disk_free_bytes", Help: "Free space for the data directory, including preallocated space.",
@@ -98,7 +98,7 @@ func New(cfg Config) *Disk {
 	if cfg.Registerer != nil {
 		cfg.Registerer.MustRegister(d.diskFree, d.diskReserve, d.diskLow)
 	}
-	d.look()
+	d.check()
 	return d
 }
 
@@ -112,96 +112,96 @@ func (d *Disk) State() (room, reserve uint64, low bool) {
 type diskState struct {
 	room, reserve uint64 // bytes
 	preallocated  uint64 // the part of room that is in the log's files
-	low, bare     bool
+	low, critical bool
 }
 
-// reserveOf returns the default reserve: four segments and at least 256 MiB, but at most a quarter of the
+// defaultReserve returns the default reserve: four segments and at least 256 MiB, but at most a quarter of the
 // log's size plus the room, so that a small disk is usable. It is never less than one segment and four of
 // the largest checkpoints, which every log needs.
-func reserveOf(room, used, segment uint64) uint64 {
-	return max(min(max(usualReserve, 4*segment), (room+used)/4), segment+leastReserve)
+func defaultReserve(room, used, segment uint64) uint64 {
+	return max(min(max(typicalReserve, 4*segment), (room+used)/4), segment+minReserve)
 }
 
 // Run checks the free space and maintains the ballast file, until stop is closed.
 func (d *Disk) Run(stop <-chan struct{}) {
-	ticks := time.NewTicker(reservePeriod)
+	ticks := time.NewTicker(checkInterval)
 	defer ticks.Stop()
 	for {
 		select {
 		case <-ticks.C:
-			d.look()
+			d.check()
 			d.growBallast()
-		case <-d.soon:
-			d.look()
+		case <-d.checkNow:
+			d.check()
 		case <-stop:
 			return
 		}
 	}
 }
 
-// look measures the room and logs changes. If it cannot measure, it keeps the last state, and a full disk
+// check measures the room and logs changes. If it cannot measure, it keeps the last state, and a full disk
 // shows at the next write.
-func (d *Disk) look() {
-	was := d.state.Load()
-	if was == nil {
-		was = &diskState{}
-		d.state.Store(was)
+func (d *Disk) check() {
+	prev := d.state.Load()
+	if prev == nil {
+		prev = &diskState{}
+		d.state.Store(prev)
 	}
 	free, err := d.cfg.FS.Free(d.cfg.Dir)
 	if err != nil {
-		if !d.unknown {
+		if !d.checkFailed {
 			d.cfg.Logger.Warn("the free space of the disk is unknown", "dir", d.cfg.Dir, "err", err)
 		}
-		d.unknown = true
+		d.checkFailed = true
 		return
 	}
-	d.unknown = false
+	d.checkFailed = false
 	st := d.cfg.Log.Stats()
-	now := &diskState{room: free + uint64(st.Unused), preallocated: uint64(st.Unused), reserve: d.cfg.Fixed}
-	if now.reserve == 0 {
-		now.reserve = reserveOf(now.room, uint64(max(st.Bytes-st.Unused, 0)), d.cfg.Segment)
+	state := &diskState{room: free + uint64(st.Unused), preallocated: uint64(st.Unused), reserve: d.cfg.Fixed}
+	if state.reserve == 0 {
+		state.reserve = defaultReserve(state.room, uint64(max(st.Bytes-st.Unused, 0)), d.cfg.Segment)
 	}
-	below := func(was bool, bound uint64) bool {
-		if was {
-			bound += now.reserve / 8
+	isBelow := func(wasBelow bool, bound uint64) bool {
+		if wasBelow {
+			bound += state.reserve / 8
 		}
-		return now.room < bound
+		return state.room < bound
 	}
-	now.low = below(was.low, now.reserve)
-	now.bare = below(was.bare, now.reserve/2)
-	if !now.bare {
-		d.taken.Store(0)
-		d.refused.Store(0)
+	state.low = isBelow(prev.low, state.reserve)
+	state.critical = isBelow(prev.critical, state.reserve/2)
+	if !state.critical {
+		d.bytesWhileCritical.Store(0)
+		d.refusedIndex.Store(0)
 	}
-	d.state.Store(now)
-	d.diskFree.Set(float64(now.room))
-	d.diskReserve.Set(float64(now.reserve))
+	d.state.Store(state)
+	d.diskFree.Set(float64(state.room))
+	d.diskReserve.Set(float64(state.reserve))
 	d.diskLow.Set(0)
-	if now.low {
+	if state.low {
 		d.diskLow.Set(1)
 	}
-	if now.low == was.low && now.bare == was.bare {
+	if state.low == prev.low && state.critical == prev.critical {
 		return
 	}
-	args := []any{"dir", d.cfg.Dir, "free", now.room, "reserve", now.reserve}
+	args := []any{"dir", d.cfg.Dir, "free", state.room, "reserve", state.reserve}
 	switch {
-	case now.bare:
+	case state.critical:
 		d.cfg.Logger.Error("disk almost full: this node takes no more records; free space on it", args...)
-	case now.low:
+	case state.low:
 		d.cfg.Logger.Warn("disk below its reserve: the cluster refuses records once a majority of nodes is below the reserve; free space on this disk", args...)
 	default:
 		d.cfg.Logger.Info("disk above its reserve again", args...)
 	}
 }
 
-// Note counts size bytes of accepted records. It requests an early check after each 1/reservePart of the
+// Note counts size bytes of accepted records. It requests an early check after each 1/checksPerReserve of the
 // reserve, since the reserve could otherwise be gone by the next check. It does not wait.
 func (d *Disk) Note(size int64) {
-	if n := d.since.Add(size); uint64(n) < d.state.Load().reserve/reservePart {
+	if n := d.uncheckedBytes.Add(size); uint64(n) < d.state.Load().reserve/checksPerReserve {
 		return
 	}
-	d.since.Store(0)
-	wait.Wake(d.soon)
+	d.uncheckedBytes.Store(0)
+	wait.Wake(d.checkNow)
 }
 
 // IsLow reports whether this node is below its reserve.
@@ -214,10 +214,10 @@ func (d *Disk) IsSpent() bool {
 }
 
 // IsRefusing reports whether Admit has refused records, and the log's last index has not changed since.
-func (d *Disk) IsRefusing() bool { return d.refused.Load() == d.cfg.Log.Last()+1 }
+func (d *Disk) IsRefusing() bool { return d.refusedIndex.Load() == d.cfg.Log.Last()+1 }
 
-// Admit refuses entries with records while this node is bare (see Disk), once it has accepted lastRecordBytes. Entries
-// that are already in its log do not count.
+// Admit refuses entries with records while the disk is critical (see Disk), once it has accepted lastRecordBytes.
+// Entries that are already in its log do not count.
 func (d *Disk) Admit(entries []*raft.Log) error {
 	last := d.cfg.Log.Last()
 	var size int64
@@ -227,13 +227,13 @@ func (d *Disk) Admit(entries []*raft.Log) error {
 		}
 	}
 	d.Note(size)
-	if !d.state.Load().bare {
+	if !d.state.Load().critical {
 		return nil
 	}
 	// Each connection's goroutine calls Admit, but a leader's entries come one request at a time.
-	if size > 0 && (d.taken.Add(size) > lastRecordBytes || d.Planted.NoLastRecords) {
-		d.taken.Add(-size)
-		d.refused.Store(last + 1)
+	if size > 0 && (d.bytesWhileCritical.Add(size) > lastRecordBytes || d.Planted.NoLastRecords) {
+		d.bytesWhileCritical.Add(-size)
+		d.refusedIndex.Store(last + 1)
 		return raftnet.ErrRefused
 	}
 	return nil

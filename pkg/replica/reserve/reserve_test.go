@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestReserveOf(t *testing.T) {
+func TestDefaultReserve(t *testing.T) {
 	const mib = 1 << 20
 	for name, tc := range map[string]struct{ room, used, segment, want uint64 }{
 		"a usual disk":               {room: 100_000, used: 1000, segment: 64, want: 256},
@@ -14,9 +14,9 @@ func TestReserveOf(t *testing.T) {
 		"a full disk, a large log":   {room: 0, used: 2000, segment: 64, want: 256},
 		"a small disk":               {room: 500, used: 0, segment: 64, want: 125},
 		"a small disk, well filled":  {room: 100, used: 400, segment: 64, want: 125},
-		"never less than it can do":  {room: 100, used: 0, segment: 64, want: 80},
+		"the minimum reserve":        {room: 100, used: 0, segment: 64, want: 80},
 		"small segments, small disk": {room: 30, used: 0, segment: 1, want: 17},
 	} {
-		require.Equal(t, tc.want*mib, reserveOf(tc.room*mib, tc.used*mib, tc.segment*mib), name)
+		require.Equal(t, tc.want*mib, defaultReserve(tc.room*mib, tc.used*mib, tc.segment*mib), name)
 	}
 }
