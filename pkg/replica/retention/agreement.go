@@ -44,20 +44,20 @@ type report struct {
 	received time.Time
 }
 
-func (r report) isStale() bool { return time.Since(r.received) > readingAge }
+func (r report) isStale() bool { return time.Since(r.received) > maxReadingAge }
 
 // Note records the settings of a node, and reports whether they are new or have changed. s is nil if the node runs a
 // version of logd that does not report its settings.
-func (r *Reports) Note(id string, s *Settings) (isNews bool) {
+func (r *Reports) Note(id string, s *Settings) (changed bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.byID == nil {
 		r.byID = make(map[string]report)
 	}
-	maps.DeleteFunc(r.byID, func(_ string, was report) bool { return was.isStale() })
-	was, known := r.byID[id]
+	maps.DeleteFunc(r.byID, func(_ string, prev report) bool { return prev.isStale() })
+	prev, known := r.byID[id]
 	r.byID[id] = report{s, time.Now()}
-	return !known || !was.settings.equals(s)
+	return !known || !prev.settings.equals(s)
 }
 
 // Agreement compares the leader's settings with those that the voters have reported. The first two arguments are the

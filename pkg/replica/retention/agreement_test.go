@@ -21,21 +21,21 @@ func TestALeaderDeletesNoMoreThanAMajorityWould(t *testing.T) {
 		others []int64
 		want   int64
 	}{
-		"alone":                       {5, nil, 5},
-		"all agree":                   {5, []int64{5, 5}, 5},
-		"the leader missed a raise":   {5, []int64{9, 9}, 9},
-		"the leader missed a removal": {5, []int64{0, 0}, 0},
-		"a follower missed a raise":   {9, []int64{5, 9}, 9},
-		"only the leader is raised":   {9, []int64{5, 5}, 9},
-		"only the leader has none":    {0, []int64{5, 5}, 0},
-		"a follower missed a cut":     {5, []int64{5, 9}, 5},
-		"all differ":                  {5, []int64{9, 7}, 7},
-		"one is down":                 {5, []int64{silent, 5}, 5},
-		"one is down, one differs":    {5, []int64{silent, 9}, 9},
-		"none has reported":           {5, []int64{silent, silent}, 0},
-		"older versions":              {5, []int64{old, old}, 5},
-		"two of five":                 {5, []int64{5, 9, 9, silent}, 9},
-		"two of four":                 {5, []int64{5, 9, 9}, 9},
+		"alone":                           {5, nil, 5},
+		"all agree":                       {5, []int64{5, 5}, 5},
+		"the leader missed an increase":   {5, []int64{9, 9}, 9},
+		"the leader missed a removal":     {5, []int64{0, 0}, 0},
+		"a follower missed an increase":   {9, []int64{5, 9}, 9},
+		"only the leader got an increase": {9, []int64{5, 5}, 9},
+		"only the leader has no limit":    {0, []int64{5, 5}, 0},
+		"a follower missed a decrease":    {5, []int64{5, 9}, 5},
+		"all differ":                      {5, []int64{9, 7}, 7},
+		"one is down":                     {5, []int64{silent, 5}, 5},
+		"one is down, one differs":        {5, []int64{silent, 9}, 9},
+		"none has reported":               {5, []int64{silent, silent}, 0},
+		"older versions":                  {5, []int64{old, old}, 5},
+		"two of five":                     {5, []int64{5, 9, 9, silent}, 9},
+		"two of four":                     {5, []int64{5, 9, 9}, 9},
 	} {
 		var reports Reports
 		voters := []string{"leader"}
@@ -66,7 +66,7 @@ func TestReportsGrowStale(t *testing.T) {
 		require.True(t, reports.Note("b", settingsOf(4)))
 		require.Equal(t, []string{"b"}, agreement().Differing)
 
-		time.Sleep(readingAge + time.Second)
+		time.Sleep(maxReadingAge + time.Second)
 		require.Zero(t, agreement().Limits())
 		require.True(t, reports.Note("b", settingsOf(4)))
 	})

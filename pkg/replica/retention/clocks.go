@@ -10,8 +10,8 @@ import (
 	"github.com/logd-io/logd/internal/quorum"
 )
 
-// readingAge is how old a reading of another node's clock or settings may be.
-const readingAge = 10 * time.Second
+// maxReadingAge is how old a reading of another node's clock or settings may be.
+const maxReadingAge = 10 * time.Second
 
 // reading is the time that another node reported, with the local times of the request and of the answer. The local
 // times come from the monotonic clock, so a jump of this node's wall clock does not affect them.
@@ -21,7 +21,7 @@ type reading struct {
 }
 
 // skewBounds returns a lower and an upper bound on how far the other node's clock is ahead of the given time.
-func (g reading) skewBounds(now time.Time) (least, most time.Duration) {
+func (g reading) skewBounds(now time.Time) (minSkew, maxSkew time.Duration) {
 	return g.clock.Add(time.Since(g.received)).Sub(now), g.clock.Add(time.Since(g.sent)).Sub(now)
 }
 
@@ -39,8 +39,8 @@ func (c *Clocks) Note(id string, clock, sent, received time.Time) {
 	if c.byID == nil {
 		c.byID = make(map[string]reading)
 	}
-	for id, g := range c.byID { // nodes come and go
-		if time.Since(g.received) > readingAge {
+	for id, g := range c.byID { // forget the nodes that have stopped answering
+		if time.Since(g.received) > maxReadingAge {
 			delete(c.byID, id)
 		}
 	}
@@ -58,8 +58,8 @@ func (c *Clocks) IsInAgreement(self string, voters []string, now time.Time) bool
 		switch {
 		case id == self:
 			agreeing++
-		case ok && time.Since(g.received) <= readingAge:
-			if least, most := g.skewBounds(now); least >= -clockTolerance && most <= clockTolerance {
+		case ok && time.Since(g.received) <= maxReadingAge:
+			if minSkew, maxSkew := g.skewBounds(now); minSkew >= -clockTolerance && maxSkew <= clockTolerance {
 				agreeing++
 			}
 		}
@@ -76,7 +76,7 @@ func (c *Clocks) MajorityTime(self string, voters []string) (_ time.Time, ok boo
 	defer c.mu.Unlock()
 	var times []time.Time
 	for _, id := range voters {
-		if g, known := c.byID[id]; known && id != self && time.Since(g.received) <= readingAge {
+		if g, known := c.byID[id]; known && id != self && time.Since(g.received) <= maxReadingAge {
 			times = append(times, g.clock.Add(time.Since(g.received)))
 		}
 	}
@@ -100,7 +100,7 @@ func (s *Stamper) Set(majority time.Time) {
 func (s *Stamper) Correct(stamp int64) int64 {
 	if g := s.majority.Load(); g != nil {
 		age := time.Since(g.received)
-		if now := g.clock.Add(age).UnixNano(); age <= readingAge && now-int64(clockTolerance) > stamp {
+		if now := g.clock.Add(age).UnixNano(); age <= maxReadingAge && now-int64(clockTolerance) > stamp {
 			return now
 		}
 	}
@@ -116,12 +116,12 @@ func (c *Clocks) Differences(self string, voters []string, now time.Time) (all [
 			continue
 		}
 		g, ok := c.byID[id]
-		if !ok || time.Since(g.received) > readingAge {
+		if !ok || time.Since(g.received) > maxReadingAge {
 			all = append(all, id+": unknown")
 			continue
 		}
-		least, most := g.skewBounds(now)
-		all = append(all, fmt.Sprintf("%s: %v", id, ((least+most)/2).Round(time.Millisecond)))
+		minSkew, maxSkew := g.skewBounds(now)
+		all = append(all, fmt.Sprintf("%s: %v", id, ((minSkew+maxSkew)/2).Round(time.Millisecond)))
 	}
 	return all
 }

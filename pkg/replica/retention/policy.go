@@ -34,15 +34,15 @@ type Limits struct {
 type Log interface {
 	Lowest() uint64
 	OffsetWithin(bytes int64) uint64
-	Expired(cutoff, future int64, was commitlog.Expiry) (commitlog.Expiry, error)
+	Expired(cutoff, future int64, prev commitlog.Expiry) (commitlog.Expiry, error)
 }
 
 // Policy decides which records the cluster deletes. Only the leader has a Policy, and it starts with a new one each
 // time it becomes leader.
 type Policy struct {
 	Limits
-	expiry commitlog.Expiry
-	aged   time.Time // when age last moved the lowest position
+	expiry      commitlog.Expiry
+	lastAgeStep time.Time // when age last moved the lowest position
 }
 
 // Decide returns the lowest position to keep, which is log.Lowest() if no record may be deleted. trustClock says
@@ -56,14 +56,14 @@ func (p *Policy) Decide(log Log, now time.Time, trustClock bool) (lowest record.
 		return lowest, nil
 	}
 	if !trustClock {
-		p.expiry = commitlog.Expiry{} // it was found with a clock that is now in doubt
+		p.expiry = commitlog.Expiry{} // the expiry was computed with a clock that is now in doubt
 		return lowest, nil
 	}
 	p.expiry, err = log.Expired(now.Add(-p.Age).UnixNano(), now.Add(clockTolerance).UnixNano(), p.expiry)
 	step := min(max(p.Age/ageSteps, minAgeStep), maxAgeStep)
-	since := now.Sub(p.aged)
+	since := now.Sub(p.lastAgeStep)
 	if below := record.Position(p.expiry.Below); below > lowest && (since >= step || since < 0) {
-		lowest, p.aged = below, now
+		lowest, p.lastAgeStep = below, now
 	}
 	return lowest, err
 }

@@ -12,24 +12,24 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// stamped is a log with one record per second, and one record per segment of 100 bytes.
-type stamped struct {
-	lowest uint64
-	stamps []time.Time
-	asked  int
-	err    error
+// fakeLog is a log with one record per second, and one record per segment of 100 bytes.
+type fakeLog struct {
+	lowest       uint64
+	stamps       []time.Time
+	expiredCalls int
+	err          error
 }
 
-func (s *stamped) Lowest() uint64 { return s.lowest }
+func (s *fakeLog) Lowest() uint64 { return s.lowest }
 
-func (s *stamped) OffsetWithin(bytes int64) uint64 {
+func (s *fakeLog) OffsetWithin(bytes int64) uint64 {
 	keep := max(uint64(bytes)/100, 1)
 	return max(s.lowest, uint64(len(s.stamps))-min(keep, uint64(len(s.stamps))))
 }
 
-func (s *stamped) Expired(cutoff, future int64, was commitlog.Expiry) (commitlog.Expiry, error) {
-	s.asked++
-	now := was
+func (s *fakeLog) Expired(cutoff, future int64, prev commitlog.Expiry) (commitlog.Expiry, error) {
+	s.expiredCalls++
+	now := prev
 	for i := now.Scanned; i < uint64(len(s.stamps)); i++ {
 		switch ts := s.stamps[i].UnixNano(); {
 		case ts > future:
@@ -43,8 +43,8 @@ func (s *stamped) Expired(cutoff, future int64, was commitlog.Expiry) (commitlog
 	return now, s.err
 }
 
-func seconds(from time.Time, n int) *stamped {
-	s := &stamped{}
+func newFakeLog(from time.Time, n int) *fakeLog {
+	s := &fakeLog{}
 	for i := range n {
 		s.stamps = append(s.stamps, from.Add(time.Duration(i)*time.Second))
 	}
@@ -54,14 +54,14 @@ func seconds(from time.Time, n int) *stamped {
 func TestPolicy(t *testing.T) {
 	t0 := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	for name, tc := range map[string]struct {
-		retain Limits
-		now    time.Duration // since t0
-		clock  bool
-		lowest uint64 // the lowest position before the decision
-		want   record.Position
-		asked  int
+		retain       Limits
+		now          time.Duration // since t0
+		clock        bool
+		lowest       uint64 // the lowest position before the decision
+		want         record.Position
+		expiredCalls int
 	}{
-		"nothing is said":            {Limits{}, time.Hour, true, 3, 3, 0},
+		"no limits":                  {Limits{}, time.Hour, true, 3, 3, 0},
 		"by size":                    {Limits{Bytes: 1000}, 0, false, 3, 90, 0},
 		"by size, all of it fits":    {Limits{Bytes: 1 << 40}, 0, false, 3, 3, 0},
 		"by size, never the newest":  {Limits{Bytes: 1}, 0, false, 3, 99, 0},
@@ -72,16 +72,16 @@ func TestPolicy(t *testing.T) {
 		"both, size is stricter":     {Limits{Age: 50 * time.Second, Bytes: 1000}, 100 * time.Second, true, 0, 90, 1},
 		"both, age is stricter":      {Limits{Age: 5 * time.Second, Bytes: 1000}, 100 * time.Second, true, 0, 95, 1},
 		"both, the clock is wrong":   {Limits{Age: 5 * time.Second, Bytes: 1000}, 100 * time.Second, false, 0, 90, 0},
-		"lower than what is gone":    {Limits{Age: 50 * time.Second}, 100 * time.Second, true, 80, 80, 1},
+		"by age, already deleted":    {Limits{Age: 50 * time.Second}, 100 * time.Second, true, 80, 80, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			log := seconds(t0, 100)
+			log := newFakeLog(t0, 100)
 			log.lowest = tc.lowest
 			p := Policy{Limits: tc.retain}
 			got, err := p.Decide(log, t0.Add(tc.now), tc.clock)
 			require.NoError(t, err)
 			require.Equal(t, tc.want, got)
-			require.Equal(t, tc.asked, log.asked)
+			require.Equal(t, tc.expiredCalls, log.expiredCalls)
 		})
 	}
 }
@@ -89,7 +89,7 @@ func TestPolicy(t *testing.T) {
 // Age moves the lowest position in steps, not with every record. It keeps doing so after the clock goes back.
 func TestAgeMovesInSteps(t *testing.T) {
 	t0 := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
-	log := seconds(t0, 10_000)
+	log := newFakeLog(t0, 10_000)
 	p := Policy{Limits: Limits{Age: 1000 * time.Second}}
 	moves := 0
 	for at := 1000 * time.Second; at < 2000*time.Second; at += time.Second {
@@ -102,7 +102,7 @@ func TestAgeMovesInSteps(t *testing.T) {
 	}
 	require.InDelta(t, 100, moves, 2)
 	require.InDelta(t, 1000, log.lowest, 12)
-	p.aged = p.aged.Add(time.Hour)
+	p.lastAgeStep = p.lastAgeStep.Add(time.Hour)
 	lowest, err := p.Decide(log, t0.Add(2020*time.Second), true)
 	require.NoError(t, err)
 	require.Greater(t, uint64(lowest), log.lowest)
@@ -111,7 +111,7 @@ func TestAgeMovesInSteps(t *testing.T) {
 // Damage in the index stops retention by age, but not retention by size.
 func TestPolicyWithADamagedIndex(t *testing.T) {
 	t0 := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
-	log := seconds(t0, 100)
+	log := newFakeLog(t0, 100)
 	log.err = errors.New("damaged")
 	p := Policy{Limits: Limits{Age: 24 * time.Hour, Bytes: 1000}}
 	lowest, err := p.Decide(log, t0.Add(100*time.Second), true)
@@ -123,7 +123,7 @@ func TestPolicyWithADamagedIndex(t *testing.T) {
 // must.
 func TestPolicyWhenTheClockJumps(t *testing.T) {
 	t0 := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
-	log := seconds(t0, 100)
+	log := newFakeLog(t0, 100)
 	for i := 40; i < 60; i++ { // a year ahead for a while
 		log.stamps[i] = log.stamps[i].Add(365 * 24 * time.Hour)
 	}
@@ -133,43 +133,43 @@ func TestPolicyWhenTheClockJumps(t *testing.T) {
 		require.NoError(t, err)
 		return uint64(lowest)
 	}
-	require.Equal(t, uint64(0), decide(365*24*time.Hour, false), "while it is ahead, the others do not agree")
-	require.Equal(t, uint64(40), decide(80*time.Second, true), "what it stamped then is kept as long as what came after")
-	require.Equal(t, uint64(70), decide(100*time.Second, true), "and no longer")
-	require.Zero(t, decide(365*24*time.Hour, false), "ahead again")
+	require.Equal(t, uint64(0), decide(365*24*time.Hour, false), "no record expires while the clock is ahead and not trusted")
+	require.Equal(t, uint64(40), decide(80*time.Second, true), "records with future timestamps stay while the next records do")
+	require.Equal(t, uint64(70), decide(100*time.Second, true), "records with future timestamps expire with the next records")
+	require.Zero(t, decide(365*24*time.Hour, false), "no record expires when the clock is ahead again")
 }
 
 func TestClocksAgree(t *testing.T) {
 	const self, b, c, d = "a.00000001", "b.00000002", "c.00000003", "d.00000004"
 	three := []string{self, b, c}
-	type said struct {
+	type answer struct {
 		ahead, took, ago time.Duration
 	}
 	for name, tc := range map[string]struct {
-		peers []string
-		said  map[string]said
-		want  bool
+		peers   []string
+		answers map[string]answer
+		want    bool
 	}{
 		"alone":                            {[]string{self}, nil, true},
 		"not a voter, and no voters":       {nil, nil, false},
 		"no peer has reported":             {three, nil, false},
-		"one of two agrees":                {three, map[string]said{b: {ahead: 2 * time.Second}}, true},
-		"a second behind":                  {three, map[string]said{b: {ahead: -time.Second}}, true},
-		"both are off":                     {three, map[string]said{b: {ahead: 2 * time.Minute}, c: {ahead: -2 * time.Minute}}, false},
-		"one is off":                       {three, map[string]said{b: {ahead: 24 * time.Hour}, c: {}}, true},
-		"a non-voter does not count":       {three, map[string]said{d: {}}, false},
-		"within a minute":                  {three, map[string]said{b: {ahead: 59 * time.Second}}, true},
-		"perhaps not within a minute":      {three, map[string]said{b: {ahead: 61 * time.Second, took: 3 * time.Second}}, false},
-		"an answer took long":              {three, map[string]said{b: {took: 30 * time.Second}}, true},
-		"an answer took longer than that":  {three, map[string]said{b: {took: 61 * time.Second}}, false},
-		"said long ago":                    {three, map[string]said{b: {ago: 11 * time.Second}}, false},
-		"said a while ago":                 {three, map[string]said{b: {ago: 9 * time.Second}}, true},
-		"one of four voters is not enough": {append([]string{d}, three...), map[string]said{b: {}}, false},
+		"one of two agrees":                {three, map[string]answer{b: {ahead: 2 * time.Second}}, true},
+		"a second behind":                  {three, map[string]answer{b: {ahead: -time.Second}}, true},
+		"both are off":                     {three, map[string]answer{b: {ahead: 2 * time.Minute}, c: {ahead: -2 * time.Minute}}, false},
+		"one is off":                       {three, map[string]answer{b: {ahead: 24 * time.Hour}, c: {}}, true},
+		"a non-voter does not count":       {three, map[string]answer{d: {}}, false},
+		"within a minute":                  {three, map[string]answer{b: {ahead: 59 * time.Second}}, true},
+		"perhaps not within a minute":      {three, map[string]answer{b: {ahead: 61 * time.Second, took: 3 * time.Second}}, false},
+		"an answer took long":              {three, map[string]answer{b: {took: 30 * time.Second}}, true},
+		"an answer took over a minute":     {three, map[string]answer{b: {took: 61 * time.Second}}, false},
+		"a stale reading":                  {three, map[string]answer{b: {ago: 11 * time.Second}}, false},
+		"a reading that is almost stale":   {three, map[string]answer{b: {ago: 9 * time.Second}}, true},
+		"one of four voters is not enough": {append([]string{d}, three...), map[string]answer{b: {}}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			testutil.Bubble(t, func(t *testing.T) {
 				r := new(Clocks)
-				for id, s := range tc.said {
+				for id, s := range tc.answers {
 					sent := time.Now()
 					clock := sent.Add(s.ahead) // the peer reads its clock when the request arrives
 					time.Sleep(s.took)
@@ -195,13 +195,13 @@ func TestClocksAgree(t *testing.T) {
 func TestPaceOfSweeping(t *testing.T) {
 	var s Sweeping
 	now := time.Unix(100, 0)
-	require.Equal(t, 1, s.Due(now, 0), "offset files alone")
+	require.Equal(t, 1, s.Due(now, 0), "a sweep is due without waiting segments, for the offset files")
 	now = now.Add(time.Minute)
 	require.Equal(t, 1, s.Due(now, 1))
 	require.Zero(t, s.Due(now.Add(SweepPeriod), 5))
-	require.Zero(t, s.Due(now.Add(sweepPace-1), 5))
-	require.Equal(t, 1, s.Due(now.Add(sweepPace), 5))
-	now = now.Add(sweepPace + SweepPeriod)
+	require.Zero(t, s.Due(now.Add(removalInterval-1), 5))
+	require.Equal(t, 1, s.Due(now.Add(removalInterval), 5))
+	now = now.Add(removalInterval + SweepPeriod)
 	require.Equal(t, 1, s.Due(now, sweepBacklog+1))
 	require.Equal(t, 10, s.Due(now, 10*sweepBacklog+1))
 	// However fast the log grows, the backlog is bounded by its rate of growth.

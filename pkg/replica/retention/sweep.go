@@ -5,12 +5,12 @@ import "time"
 const (
 	// SweepPeriod is how often maintenance looks for segments to remove.
 	SweepPeriod = 100 * time.Millisecond
-	// sweepPace is how often maintenance removes one segment, because a filesystem that frees large files
+	// removalInterval is how often maintenance removes one segment, because a filesystem that frees large files
 	// keeps writers waiting. A full disk is worse. So if more than sweepBacklog segments wait, it removes
 	// 1/sweepBacklog of them every SweepPeriod. The backlog then never exceeds about two seconds of the log's
 	// growth.
-	sweepPace    = time.Second
-	sweepBacklog = 16
+	removalInterval = time.Second
+	sweepBacklog    = 16
 )
 
 // Sweeping is the pace at which segments are removed.
@@ -18,7 +18,7 @@ type Sweeping struct{ last time.Time }
 
 // Due returns how many of the waiting segments to remove now.
 func (s *Sweeping) Due(now time.Time, waiting int) int {
-	if waiting <= sweepBacklog && now.Sub(s.last) < sweepPace {
+	if waiting <= sweepBacklog && now.Sub(s.last) < removalInterval {
 		return 0
 	}
 	s.last = now
