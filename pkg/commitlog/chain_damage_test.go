@@ -2,7 +2,6 @@ package commitlog_test
 
 import (
 	"fmt"
-	"path"
 	"slices"
 	"syscall"
 	"testing"
@@ -43,12 +42,8 @@ func (l *topicLog) openOn(fs vfs.FS) *topicLog {
 
 // files returns the paths of the log's files with that extension, in ascending order.
 func (l *topicLog) files(ext string) (paths []string) {
-	names, err := l.options.FS.List(dir)
-	require.NoError(l.t, err)
-	for _, name := range names {
-		if path.Ext(name) == ext {
-			paths = append(paths, dir+"/"+name)
-		}
+	for _, name := range fileNames(l.t, l.options.FS, ext) {
+		paths = append(paths, dir+"/"+name)
 	}
 	return paths
 }

@@ -42,7 +42,7 @@ func TestFlippedBitIsCorruption(t *testing.T) {
 	for _, name := range segments(t, mem) {
 		b, err := vfs.ReadFile(mem, dir+"/"+name)
 		require.NoError(t, err)
-		used := len(strings.TrimRight(string(b), "\x00"))
+		used := usedBytes(b)
 		for place := 0; place < used; place++ {
 			if place >= 52 && place < 64 {
 				continue // unused padding in the header

@@ -47,7 +47,6 @@ func TestDamagedSegmentIsRepaired(t *testing.T) {
 	names := segments(t, mem)
 	last := len(names) - 1
 	require.Greater(t, last, 3)
-	used := func(b []byte) int { return len(strings.TrimRight(string(b), "\x00")) }
 	kinds := map[string]func(fs *memfs.FS, name string){
 		"missing": func(fs *memfs.FS, name string) { require.NoError(t, fs.Remove(name)) },
 		"renamed": func(fs *memfs.FS, name string) { require.NoError(t, fs.Rename(name, path.Dir(name)+"/somewhere")) },
@@ -60,22 +59,25 @@ func TestDamagedSegmentIsRepaired(t *testing.T) {
 		"first page lost": func(fs *memfs.FS, name string) { writeFile(t, fs, name, zeroed(readFile(t, fs, name), 0, 512)) },
 		"page in the middle lost": func(fs *memfs.FS, name string) {
 			b := readFile(t, fs, name)
-			writeFile(t, fs, name, zeroed(b, used(b)/2, used(b)/2+256))
+			writeFile(t, fs, name, zeroed(b, usedBytes(b)/2, usedBytes(b)/2+256))
 		},
 		"last page lost": func(fs *memfs.FS, name string) {
 			b := readFile(t, fs, name)
-			writeFile(t, fs, name, zeroed(b, used(b)-200, len(b)))
+			writeFile(t, fs, name, zeroed(b, usedBytes(b)-200, len(b)))
 		},
 		"cut in the header":    func(fs *memfs.FS, name string) { writeFile(t, fs, name, readFile(t, fs, name)[:40]) },
 		"cut after the header": func(fs *memfs.FS, name string) { writeFile(t, fs, name, readFile(t, fs, name)[:64]) },
 		"cut in a frame": func(fs *memfs.FS, name string) {
 			b := readFile(t, fs, name)
-			writeFile(t, fs, name, b[:used(b)/2])
+			writeFile(t, fs, name, b[:usedBytes(b)/2])
 		},
 		"cut between frames": func(fs *memfs.FS, name string) {
 			writeFile(t, fs, name, readFile(t, fs, name)[:64+48+72]) // entries of 60 bytes and more
 		},
-		"cut by a byte": func(fs *memfs.FS, name string) { b := readFile(t, fs, name); writeFile(t, fs, name, b[:used(b)-1]) },
+		"cut by a byte": func(fs *memfs.FS, name string) {
+			b := readFile(t, fs, name)
+			writeFile(t, fs, name, b[:usedBytes(b)-1])
+		},
 		"zeros appended": func(fs *memfs.FS, name string) {
 			writeFile(t, fs, name, append(readFile(t, fs, name), make([]byte, 100)...))
 		},
@@ -201,7 +203,7 @@ func TestCrashDuringRepair(t *testing.T) {
 		"header":  func(fs *memfs.FS) { require.NoError(t, fs.Corrupt(dir+"/"+names[1], 64+9, 1)) },
 		"header at the end": func(fs *memfs.FS) {
 			b := readFile(t, fs, dir+"/"+names[len(names)-1])
-			require.NoError(t, fs.Corrupt(dir+"/"+names[len(names)-1], int64(len(strings.TrimRight(string(b), "\x00"))-80), 1))
+			require.NoError(t, fs.Corrupt(dir+"/"+names[len(names)-1], int64(usedBytes(b)-80), 1))
 		},
 		"first page":       func(fs *memfs.FS) { n := dir + "/" + names[2]; writeFile(t, fs, n, zeroed(readFile(t, fs, n), 0, 512)) },
 		"cut":              func(fs *memfs.FS) { n := dir + "/" + names[2]; writeFile(t, fs, n, readFile(t, fs, n)[:300]) },

@@ -60,6 +60,19 @@ func (d *disk) check(mu *sync.RWMutex, closed *bool) error {
 	return nil
 }
 
+// lockUnlessHung locks mu and returns true. If mu is held and the disk has failed, it returns false at once, because
+// the holder may hang in I/O.
+func (d *disk) lockUnlessHung(mu *sync.Mutex) bool {
+	if mu.TryLock() {
+		return true
+	}
+	if d.failure() != nil {
+		return false
+	}
+	mu.Lock()
+	return true
+}
+
 // fail records that op failed. It always returns the disk's first failure, even if that came from another operation.
 // The caller must not hold a lock that readers take.
 func (d *disk) fail(op, path string, err error) error {

@@ -124,7 +124,11 @@ func (h *frameHeader) hasValidPayload(b []byte) bool {
 	if int64(len(b)) < h.bytes() || crc(b[frameHeaderBytes:end]) != h.payloadCRC {
 		return false
 	}
-	for _, z := range b[end:h.bytes()] {
+	return isAllZeros(b[end:h.bytes()])
+}
+
+func isAllZeros(b []byte) bool {
+	for _, z := range b {
 		if z != 0 {
 			return false
 		}

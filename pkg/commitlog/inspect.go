@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/logd-io/logd/pkg/vfs"
@@ -138,8 +137,8 @@ func Inspect(fsys vfs.FS, dir string, onFinding func(Finding)) (_ *Inspection, e
 			}
 			n.Segments = append(n.Segments, SegmentInfo{File: name, ID: id, First: first, Bytes: info.Size})
 		case strings.HasSuffix(name, offsetSuffix):
-			first, err := strconv.ParseUint(strings.TrimSuffix(name, offsetSuffix), 10, 64)
-			if err != nil || offsetFileName(first) != name {
+			first, ok := parseOffsetFileName(name)
+			if !ok {
 				n.report(FindFile, name, 0, 0, "not an offset file's name")
 				continue
 			}
@@ -203,8 +202,6 @@ func (n *Inspection) readSmallFile(name, magic string, kind FindingKind) (f *[5]
 	}
 	return &fields, false, nil
 }
-
-func isAllZeros(b []byte) bool { return !slices.ContainsFunc(b, func(c byte) bool { return c != 0 }) }
 
 // openSegments opens the segments that Open would open, checks their headers, and sets
 // their states.

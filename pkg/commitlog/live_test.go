@@ -3,7 +3,6 @@ package commitlog_test
 import (
 	"errors"
 	"math/rand/v2"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/vfs/faultfs"
 	"github.com/logd-io/logd/pkg/vfs/memfs"
@@ -25,12 +25,7 @@ func TestRepairDuringAppendsReadsAndScrubs(t *testing.T) {
 	mem := memfs.New()
 	o := smallOptions(mem)
 	damage := make(chan struct{}, 1) // signals new damage
-	o.OnDamage = func(commitlog.Damage) {
-		select {
-		case damage <- struct{}{}:
-		default:
-		}
-	}
+	o.OnDamage = func(commitlog.Damage) { wait.Wake(damage) }
 	l, err := commitlog.Open(o)
 	require.NoError(t, err)
 	all := &model{entries: entries(1, 60+rounds, 2, 60)}
@@ -97,7 +92,7 @@ func TestRepairDuringAppendsReadsAndScrubs(t *testing.T) {
 		names := segments(t, mem)
 		name := dir + "/" + names[rng.IntN(len(names)-1)]
 		b := readFile(t, mem, name)
-		require.NoError(t, mem.Corrupt(name, 64+rng.Int64N(int64(len(strings.TrimRight(string(b), "\x00"))-64)), 1<<rng.IntN(8)))
+		require.NoError(t, mem.Corrupt(name, 64+rng.Int64N(int64(usedBytes(b)-64)), 1<<rng.IntN(8)))
 	}
 	for i := uint64(61); i <= 60+rounds; i++ {
 		require.NoError(t, l.Append(all.entries[i-1:i]))

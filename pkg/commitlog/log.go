@@ -206,14 +206,8 @@ func (l *Log) Close() error {
 	l.closed = true
 	l.offsets.close()
 	l.mu.Unlock()
-	if wasClosed {
+	if wasClosed || !l.disk.lockUnlessHung(&l.writing) {
 		return nil
-	}
-	if !l.writing.TryLock() {
-		if l.disk.failure() != nil {
-			return nil
-		}
-		l.writing.Lock()
 	}
 	defer l.writing.Unlock()
 	return l.release()
@@ -253,11 +247,7 @@ func (l *Log) release() error {
 	}
 	l.released = true
 	err := l.offsets.release()
-	locked := l.sweeping.TryLock()
-	if !locked && l.disk.failure() == nil {
-		l.sweeping.Lock()
-		locked = true
-	}
+	locked := l.disk.lockUnlessHung(&l.sweeping)
 	l.mu.Lock()
 	segments := slices.Concat(l.segments, l.expired)
 	l.segments, l.expired = nil, nil

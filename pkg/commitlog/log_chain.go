@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"sort"
 )
 
 // ReadChain returns complete consecutive batches of a topic, beginning with the batch that contains offset, which is
@@ -152,7 +151,7 @@ func (l *Log) readParts(found []batch, room func(int) []byte) []RecordBatch {
 // also returns the memory that they take. The caller drops the segment handle of each span.
 func planSpans(segments []*segment, found []batch) (spans []span, size int64) {
 	for len(found) > 0 {
-		n := sort.Search(len(segments), func(i int) bool { return segments[i].first > found[0].Index })
+		n := segmentsUpTo(segments, found[0].Index)
 		if n == 0 || found[0].Len > MaxEntryBytes || !segments[n-1].handle.acquire() {
 			break
 		}

@@ -1,9 +1,6 @@
 package commitlog
 
-import (
-	"fmt"
-	"sort"
-)
+import "fmt"
 
 // Entry returns the entry at index, from the cache or, verified, from its segment. It
 // returns an unwrapped ErrNotFound outside [First, Last], and a *CorruptError if the entry is
@@ -58,8 +55,7 @@ func (l *Log) Cached(index uint64) (Entry, bool) {
 // acquireSegment returns the segment that contains the entry at index, and acquires its handle, which the caller drops.
 // The entry must be in the log, and the caller holds mu.
 func (l *Log) acquireSegment(index uint64) *segment {
-	n := sort.Search(len(l.segments), func(i int) bool { return l.segments[i].first > index })
-	s := l.segments[n-1]
+	s := l.segments[segmentsUpTo(l.segments, index)-1]
 	if !s.handle.acquire() {
 		panic(fmt.Sprintf("commitlog: listed segment %s is closed", s.name))
 	}

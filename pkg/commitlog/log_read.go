@@ -95,7 +95,7 @@ func (l *Log) read(off uint64, maxBytes int, list *[]batch, room func(int) []byt
 	}
 	s := l.acquireSegment(first)
 	// Batches of the next segment are left to the next Read.
-	if i := sort.Search(len(l.segments), func(i int) bool { return l.segments[i].first > first }); i < len(l.segments) {
+	if i := segmentsUpTo(l.segments, first); i < len(l.segments) {
 		next := l.segments[i].first
 		found = found[:sort.Search(len(found), func(i int) bool { return found[i].Index >= next })]
 	}

@@ -3,7 +3,6 @@ package commitlog
 import (
 	"errors"
 	"slices"
-	"sort"
 )
 
 // TruncateSuffix durably drops the entry at the given index and all later ones. If one of them is known to be
@@ -32,7 +31,7 @@ func (l *Log) truncateSuffix(from uint64) error {
 	if err := l.spares.allocate(0, l.options.SegmentBytes); err != nil {
 		return err
 	}
-	n := sort.Search(len(l.segments), func(i int) bool { return l.segments[i].first > from }) - 1
+	n := segmentsUpTo(l.segments, from) - 1
 	end, err := l.endBefore(l.segments[n], from)
 	if err != nil {
 		return err

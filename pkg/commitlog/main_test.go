@@ -1,7 +1,9 @@
 package commitlog_test
 
 import (
+	"bytes"
 	"encoding/binary"
+	"path"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -77,12 +79,21 @@ func batches(es []commitlog.Entry, off uint64, count uint32) (bs []commitlog.App
 	return bs
 }
 
-func segments(t testing.TB, fs vfs.FS) (names []string) {
+// usedBytes returns the length of a file's contents without the zeros at the end.
+func usedBytes(b []byte) int { return len(bytes.TrimRight(b, "\x00")) }
+
+func segments(t testing.TB, fs vfs.FS) []string {
+	t.Helper()
+	return fileNames(t, fs, ".seg")
+}
+
+// fileNames returns the names of the log's files with that extension, in ascending order.
+func fileNames(t testing.TB, fs vfs.FS, ext string) (names []string) {
 	t.Helper()
 	all, err := fs.List(dir)
 	require.NoError(t, err)
 	for _, n := range all {
-		if len(n) > 4 && n[len(n)-4:] == ".seg" {
+		if path.Ext(n) == ext {
 			names = append(names, n)
 		}
 	}

@@ -344,11 +344,7 @@ func (x *offsetIndex) close() {
 // release closes the files. After a failure it does not wait for a write that
 // hangs, and leaves the file of that write open.
 func (x *offsetIndex) release() (err error) {
-	locked := x.publishing.TryLock()
-	if !locked && x.disk.failure() == nil {
-		x.publishing.Lock()
-		locked = true
-	}
+	locked := x.disk.lockUnlessHung(&x.publishing)
 	x.mu.Lock()
 	files := slices.Concat(x.sealed, x.expired)
 	x.sealed, x.expired = nil, nil

@@ -37,6 +37,12 @@ func (f *offsetFile) header(floor uint64) []byte {
 
 func offsetFileName(first uint64) string { return fmt.Sprintf("%020d%s", first, offsetSuffix) }
 
+// parseOffsetFileName is the inverse of offsetFileName.
+func parseOffsetFileName(name string) (first uint64, ok bool) {
+	first, err := strconv.ParseUint(strings.TrimSuffix(name, offsetSuffix), 10, 64)
+	return first, err == nil && offsetFileName(first) == name
+}
+
 // place returns where in the file record n is.
 func (f *offsetFile) place(n int) int64 { return int64(n+1) * int64(f.format.bytes()) }
 
@@ -162,9 +168,9 @@ func (x *offsetIndex) createFile(first uint64, format offsetFormat) (*offsetFile
 // openFile opens a file of the index. ok is false if its name or header does not verify, or if it belongs to
 // a log that was emptied. f is nil if the name is invalid.
 func (x *offsetIndex) openFile(name string) (f *offsetFile, ok bool, err error) {
-	first, err := strconv.ParseUint(strings.TrimSuffix(name, offsetSuffix), 10, 64)
-	if err != nil || offsetFileName(first) != name {
-		return nil, false, nil //nolint:nilerr // the index has no such name
+	first, ok := parseOffsetFileName(name)
+	if !ok {
+		return nil, false, nil
 	}
 	f = &offsetFile{name: name, path: x.disk.path(name), first: first, next: first, skipVerify: x.planted.TrustOffsets}
 	file, err := x.disk.fs.OpenReadWrite(f.path)

@@ -161,10 +161,7 @@ func (r *repairer) dropTail(from uint64) error {
 	if !known {
 		return &DamagedError{Damage: Damage{First: from - 1, Last: from - 1, Path: l.disk.dir, Reason: "the entry before the cut is damaged"}}
 	}
-	n := len(l.segments) - 1
-	for n >= 0 && l.segments[n].first > from {
-		n--
-	}
+	n := segmentsUpTo(l.segments, from) - 1
 	end := durableEnd{index: from - 1, term: term, cut: 1}
 	switch {
 	case n < 0: // the entries are in no file

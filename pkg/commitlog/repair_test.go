@@ -142,7 +142,7 @@ func TestFlippedBitIsRepaired(t *testing.T) {
 		for _, name := range names {
 			b, err := vfs.ReadFile(mem, dir+"/"+name)
 			require.NoError(t, err)
-			used := len(strings.TrimRight(string(b), "\x00"))
+			used := usedBytes(b)
 			for place := i; place < used; place += 2 {
 				if place > 256 && place%5 > 1 {
 					continue // the frames are alike
@@ -275,7 +275,7 @@ func TestDropDamagedTail(t *testing.T) {
 	mem, m := buildLog(t, 24, 50)
 	names := segments(t, mem)
 	last := dir + "/" + names[len(names)-1]
-	end := int64(len(strings.TrimRight(string(readFile(t, mem, last)), "\x00")))
+	end := int64(usedBytes(readFile(t, mem, last)))
 	damagedLog := func(t *testing.T, commit uint64) (*memfs.FS, *commitlog.Log) {
 		fs := mem.Kill()
 		require.NoError(t, fs.Corrupt(last, end-80, 1)) // the header of the last entry

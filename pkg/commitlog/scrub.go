@@ -50,11 +50,8 @@ func (s *storedSegment) lastIndex() uint64 {
 func (c *scrubber) acquireStored(index uint64) storedSegment {
 	l := c.log
 	s := storedSegment{segment: l.acquireSegment(index), last: l.last, generation: l.generation}
-	for _, next := range l.segments {
-		if next.first > index {
-			s.next = next
-			break
-		}
+	if n := segmentsUpTo(l.segments, index); n < len(l.segments) {
+		s.next = l.segments[n]
 	}
 	return s
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
@@ -66,7 +67,7 @@ func TestScrubFindsEveryFlippedBit(t *testing.T) {
 	found := map[string]int{}
 	for _, name := range names {
 		b := readFile(t, mem, dir+"/"+name)
-		end := len(strings.TrimRight(string(b), "\x00"))
+		end := usedBytes(b)
 		kind := name[strings.LastIndex(name, ".")+1:]
 		for place := 0; place < end; place++ {
 			within := place % 56
@@ -163,10 +164,7 @@ func TestScrubDuringAppendsTruncationsAndResets(t *testing.T) {
 				require.ErrorIs(t, err, context.Cause(ctx))
 				return
 			}
-			select {
-			case passes <- struct{}{}:
-			default:
-			}
+			wait.Wake(passes)
 		}
 	})
 	last, visible := uint64(60), uint64(60)

@@ -66,6 +66,11 @@ type point struct {
 	place int64
 }
 
+// segmentsUpTo returns how many of the sorted segments begin at or below the given entry index.
+func segmentsUpTo(segments []*segment, index uint64) int {
+	return sort.Search(len(segments), func(i int) bool { return segments[i].first > index })
+}
+
 func segmentName(first, id uint64) string {
 	return fmt.Sprintf("%020d-%016x%s", first, id, segmentSuffix)
 }

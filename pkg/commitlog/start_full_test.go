@@ -1,8 +1,6 @@
 package commitlog_test
 
 import (
-	"bytes"
-	"strings"
 	"syscall"
 	"testing"
 
@@ -118,21 +116,11 @@ func TestARefusedResetKeepsTheDurableEnd(t *testing.T) {
 			require.Equal(t, uint64(5), l.Last())
 
 			corrupted := crash(mem)
-			names, err := corrupted.List(dir)
-			require.NoError(t, err)
-			hit := 0
-			for _, n := range names {
-				if !strings.HasSuffix(n, ".seg") {
-					continue
-				}
-				b, err := vfs.ReadFile(corrupted, dir+"/"+n)
-				require.NoError(t, err)
-				last := len(bytes.TrimRight(b, "\x00")) - 1
-				require.NoError(t, corrupted.Corrupt(dir+"/"+n, int64(last), 1))
-				hit++
-			}
-			require.Equal(t, 1, hit)
-			_, err = commitlog.Open(smallOptions(corrupted))
+			names := segments(t, corrupted)
+			require.Len(t, names, 1)
+			file := dir + "/" + names[0]
+			require.NoError(t, corrupted.Corrupt(file, int64(usedBytes(readFile(t, corrupted, file))-1), 1))
+			_, err := commitlog.Open(smallOptions(corrupted))
 			var corrupt *commitlog.CorruptError
 			require.ErrorAs(t, err, &corrupt)
 			require.Equal(t, uint64(5), corrupt.Index)

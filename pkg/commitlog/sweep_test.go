@@ -3,14 +3,12 @@ package commitlog_test
 import (
 	"fmt"
 	"math/rand/v2"
-	"strings"
 	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/pkg/commitlog"
-	"github.com/logd-io/logd/pkg/vfs"
 	"github.com/logd-io/logd/pkg/vfs/faultfs"
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
@@ -25,18 +23,6 @@ func sweepAll(t *testing.T, l *commitlog.Log) {
 	}
 }
 
-func offsetFiles(t *testing.T, fs vfs.FS) (names []string) {
-	t.Helper()
-	all, err := fs.List(dir)
-	require.NoError(t, err)
-	for _, n := range all {
-		if strings.HasSuffix(n, ".off") {
-			names = append(names, n)
-		}
-	}
-	return names
-}
-
 // I13: SetStart removes no file, however far it moves the start. Each Sweep removes one
 // segment, the oldest.
 func TestSweepRemovesOneSegmentAtATime(t *testing.T) {
@@ -45,7 +31,7 @@ func TestSweepRemovesOneSegmentAtATime(t *testing.T) {
 	es := entries(1, 60, 1, 100)
 	require.NoError(t, l.Append(es))
 	require.NoError(t, l.Publish(batches(es, 0, 2)))
-	before, index := segments(t, fs), offsetFiles(t, fs)
+	before, index := segments(t, fs), fileNames(t, fs, ".off")
 	require.NoError(t, l.SetStart(commitlog.Start{Index: 50, Term: 1, Offset: 100}))
 	require.Equal(t, before, segments(t, fs))
 	st := l.Stats()
@@ -64,7 +50,7 @@ func TestSweepRemovesOneSegmentAtATime(t *testing.T) {
 		}
 	}
 	require.Len(t, segments(t, fs), st.Segments)
-	require.Less(t, len(offsetFiles(t, fs)), len(index))
+	require.Less(t, len(fileNames(t, fs, ".off")), len(index))
 	require.Zero(t, l.Stats().Going)
 	require.Zero(t, l.Stats().GoingBytes)
 	more, err := l.Sweep()

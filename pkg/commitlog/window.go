@@ -142,10 +142,8 @@ func (w *window) isZero(place int64) (bool, error) {
 		if err != nil {
 			return false, err
 		}
-		for _, c := range b {
-			if c != 0 {
-				return false, nil
-			}
+		if !isAllZeros(b) {
+			return false, nil
 		}
 		place += int64(len(b))
 	}
