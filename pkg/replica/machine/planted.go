@@ -29,8 +29,7 @@ func WithoutProducers(state []byte) []byte {
 
 // expire is a planted bug: it lets the clock decide when to forget a producer.
 func (t *producers) expire() {
-	if front := t.order.Front(); front != nil && time.Now().Unix()%16 == 0 {
-		oldest := t.order.Remove(front).(*producer)
-		delete(t.byID, oldest.id)
+	if t.order.Len() > 0 && time.Now().Unix()%16 == 0 {
+		t.evictOldest()
 	}
 }

@@ -126,9 +126,14 @@ func (t *producers) insert(p *producer) {
 	p.element = t.order.PushBack(p)
 	t.byID[p.id] = p
 	if len(t.byID) > t.max {
-		oldest := t.order.Remove(t.order.Front()).(*producer)
-		delete(t.byID, oldest.id)
+		t.evictOldest()
 	}
+}
+
+// evictOldest forgets the producer whose last batch is the oldest. The table must not be empty.
+func (t *producers) evictOldest() {
+	oldest := t.order.Remove(t.order.Front()).(*producer)
+	delete(t.byID, oldest.id)
 }
 
 // CanRecognize reports whether the machine would still remember the producer id, assuming that the producer has

@@ -31,11 +31,8 @@ func (m *Machine) Encode() []byte {
 		version, size = topicsVersion, size+m.producers.order.Len()*record.Window*9+m.topics.size()
 	}
 	b := make([]byte, 0, size)
-	b = append(b, version, byte(len(m.Cluster)))
-	b = append(b, m.Cluster...)
-	for _, v := range []uint64{m.Applied, m.term, uint64(m.Next), uint64(m.Lowest), m.Bytes, m.Hash} {
-		b = binary.LittleEndian.AppendUint64(b, v)
-	}
+	b = entry.AppendName(append(b, version), m.Cluster)
+	b = entry.AppendU64(b, m.Applied, m.term, uint64(m.Next), uint64(m.Lowest), m.Bytes, m.Hash)
 	b = binary.LittleEndian.AppendUint32(b, uint32(m.producers.order.Len()))
 	for e := m.producers.order.Front(); e != nil; e = e.Next() {
 		p := e.Value.(*producer)
