@@ -111,10 +111,14 @@ func (p *pusher) noteContact(id string, ok, hasReaders bool) {
 	case f == nil:
 	case !ok:
 		f.knownCommit = 0
-	case f.inFlight == nil && !f.isAnnouncing && f.knownCommit < min(p.commit(), f.end):
+	case f.inFlight == nil && !f.isAnnouncing && p.isCommitUnknownTo(f):
 		p.announceSoon()
 	}
 }
+
+// isCommitUnknownTo reports whether a follower has committed entries that it does not know to be committed. The caller
+// holds mu.
+func (p *pusher) isCommitUnknownTo(f *follower) bool { return f.knownCommit < min(p.commit(), f.end) }
 
 // announceSoon schedules announce for when the pace allows. The caller holds mu.
 func (p *pusher) announceSoon() {
@@ -138,7 +142,7 @@ func (p *pusher) announceSoon() {
 // entries. Entries that come meanwhile do not wait for the answer. The caller holds mu.
 func (p *pusher) announce() {
 	for _, f := range p.followers {
-		if f.inFlight == nil && !f.isAnnouncing && f.knownCommit < min(p.commit(), f.end) && p.t.begin() {
+		if f.inFlight == nil && !f.isAnnouncing && p.isCommitUnknownTo(f) && p.t.begin() {
 			f.isAnnouncing = true
 			req := p.request(f, nil)
 			p.start(func() { p.sendCommit(f, req) })
@@ -157,11 +161,11 @@ func (p *pusher) sendCommit(f *follower, req *raft.AppendEntriesRequest) {
 	case errors.Is(err, errNotReplicated):
 		f.end = 0
 	case err != nil: // sent again when a heartbeat reaches the follower
-	case !resp.Success || resp.Term != req.Term:
+	case !isAccepted(req, &resp):
 		f.end = 0
 	default:
 		f.knownCommit = max(f.knownCommit, min(req.PrevLogEntry, req.LeaderCommitIndex))
-		if f.inFlight == nil && f.knownCommit < min(p.commit(), f.end) {
+		if f.inFlight == nil && p.isCommitUnknownTo(f) {
 			p.announceSoon()
 		}
 	}

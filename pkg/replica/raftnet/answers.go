@@ -1,6 +1,7 @@
 package raftnet
 
 import (
+	"maps"
 	"sync"
 	"sync/atomic"
 
@@ -63,9 +64,7 @@ func (s *Answers) Of() map[string]bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	ids := make(map[string]bool, len(s.from))
-	for id := range s.from {
-		ids[id] = true
-	}
+	maps.Copy(ids, s.from)
 	return ids
 }
 

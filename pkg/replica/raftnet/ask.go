@@ -17,9 +17,7 @@ import (
 // The question is a request for a pre-vote in term 0, which changes nothing at a voter
 // of any version.
 func (t *Transport) Ask(ctx context.Context, id string) (election.Answer, bool) {
-	req := &raft.RequestPreVoteRequest{
-		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(t.opt.ID), Addr: []byte(t.opt.ID)},
-	}
+	req := &raft.RequestPreVoteRequest{RPCHeader: t.header()}
 	backoff := wait.Backoff{Min: minRetryPause, Max: maxRetryPause}
 	for ctx.Err() == nil {
 		resp := &raft.RequestPreVoteResponse{}
@@ -35,16 +33,20 @@ func (t *Transport) Ask(ctx context.Context, id string) (election.Answer, bool) 
 	return election.Answer{}, false
 }
 
+// header returns the header of a request or an answer from this node.
+func (t *Transport) header() raft.RPCHeader {
+	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(t.opt.ID), Addr: []byte(t.opt.ID)}
+}
+
 // answerAsk answers another node's Ask.
 func (t *Transport) answerAsk(rpc raft.RPC, asker string) error {
 	voters := t.opt.VoterIDs()
 	if len(voters) == 0 {
 		return errStarting // the other node asks again
 	}
-	rpc.Respond(&raft.RequestPreVoteResponse{
-		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(t.opt.ID), Addr: t.opt.Votes.Answer(asker, voters)},
-		Term:      t.opt.Term(),
-	}, nil)
+	header := t.header()
+	header.Addr = t.opt.Votes.Answer(asker, voters)
+	rpc.Respond(&raft.RequestPreVoteResponse{RPCHeader: header, Term: t.opt.Term()}, nil)
 	return nil
 }
 
@@ -53,7 +55,7 @@ var errStarting = errors.New("this node has just started and cannot tell yet")
 // answerWithLaterTerm answers a candidate of a term in which this node may have voted. The answer names a later term.
 // The candidate adopts that term, and stands for election in the following one.
 func (t *Transport) answerWithLaterTerm(rpc raft.RPC) {
-	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(t.opt.ID), Addr: []byte(t.opt.ID)}
+	header := t.header()
 	term := max(t.opt.Term(), t.opt.Votes.FreeTerm())
 	if _, pre := rpc.Command.(*raft.RequestPreVoteRequest); pre {
 		rpc.Respond(&raft.RequestPreVoteResponse{RPCHeader: header, Term: term}, nil)

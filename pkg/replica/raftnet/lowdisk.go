@@ -37,7 +37,7 @@ func addLowSuffix(resp *raft.RPCResponse, full bool) {
 		resp.Error = ErrRefused
 		return
 	}
-	r.RPCHeader.Addr = append(bytes.Clone(r.RPCHeader.Addr), lowSuffix...)
+	addRemarks(resp, lowSuffix)
 }
 
 // IsRefusal reports whether err says that a peer refused entries because it is low on disk space.

@@ -161,7 +161,7 @@ func (p *pusher) sendOnce(id string, req *raft.AppendEntriesRequest) (resp raft.
 		return resp, errNotReplicated
 	}
 	err = t.retryOnClosedConn(func() error { return t.appendOnce(raft.ServerID(id), raft.ServerAddress(id), req, &resp) })
-	if err == nil && resp.Success && resp.Term == req.Term {
+	if err == nil && isAccepted(req, &resp) {
 		t.countAnswer(id, req.Term, started)
 	}
 	return resp, err
@@ -171,7 +171,7 @@ func (p *pusher) sendOnce(id string, req *raft.AppendEntriesRequest) (resp raft.
 func (p *pusher) send(f *follower, req *raft.AppendEntriesRequest) {
 	defer p.t.wg.Done()
 	resp, err := p.sendOnce(f.id, req)
-	p.answered(f, req, err == nil && resp.Success && resp.Term == req.Term || p.t.opt.Planted.CountRefusals)
+	p.answered(f, req, err == nil && isAccepted(req, &resp) || p.t.opt.Planted.CountRefusals)
 }
 
 // take is called before the library sends a request with entries. It waits for any outstanding request to
@@ -231,7 +231,7 @@ func (p *pusher) reconfirm(f *follower, end uint64, req *raft.AppendEntriesReque
 	probe := *req
 	probe.PrevLogEntry, probe.PrevLogTerm, probe.Entries = last.Index, last.Term, nil
 	got, err := p.sendOnce(f.id, &probe)
-	confirmed := err == nil && got.Success && got.Term == req.Term
+	confirmed := err == nil && isAccepted(req, &got)
 	p.answered(f, &probe, confirmed)
 	if confirmed {
 		req.Entries, *resp = req.Entries[:n], got
@@ -253,7 +253,7 @@ func (p *pusher) answered(f *follower, req *raft.AppendEntriesRequest, accepted 
 	close(f.inFlight)
 	f.inFlight = nil
 	p.offer(f)
-	if f.knownCommit < min(p.commit(), f.end) {
+	if p.isCommitUnknownTo(f) {
 		p.announceSoon()
 	}
 }

@@ -83,7 +83,7 @@ func (t *Transport) catchUp(f *follower, req *raft.AppendEntriesRequest, resp *r
 	if err == nil {
 		got, err = s.wire.readAnswer()
 	}
-	if err == nil && (!got.Success || got.Term != req.Term) {
+	if err == nil && !isAccepted(req, &got) {
 		err = errNotAccepted
 	}
 	if err == nil && hasMore {

@@ -145,7 +145,7 @@ func (t *Transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req
 		}
 	}
 	started, err := t.deliver(f, id, addr, req, resp)
-	accepted := err == nil && resp.Success && resp.Term == req.Term
+	accepted := err == nil && isAccepted(req, resp)
 	if f != nil {
 		t.push.answered(f, req, accepted)
 	}
@@ -154,6 +154,11 @@ func (t *Transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req
 		t.raiseFrontier(string(id), req)
 	}
 	return err
+}
+
+// isAccepted reports whether the peer accepted req in the term of req.
+func isAccepted(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) bool {
+	return resp.Success && resp.Term == req.Term
 }
 
 // deliver sends req, or its first entries, through the stream of f or in an ordinary request. f may be nil.
