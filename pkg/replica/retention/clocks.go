@@ -2,6 +2,7 @@ package retention
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -19,6 +20,8 @@ type reading struct {
 	clock          time.Time
 	sent, received time.Time
 }
+
+func (g reading) isStale() bool { return time.Since(g.received) > maxReadingAge }
 
 // skewBounds returns a lower and an upper bound on how far the other node's clock is ahead of the given time.
 func (g reading) skewBounds(now time.Time) (minSkew, maxSkew time.Duration) {
@@ -39,11 +42,7 @@ func (c *Clocks) Note(id string, clock, sent, received time.Time) {
 	if c.byID == nil {
 		c.byID = make(map[string]reading)
 	}
-	for id, g := range c.byID { // forget the nodes that have stopped answering
-		if time.Since(g.received) > maxReadingAge {
-			delete(c.byID, id)
-		}
-	}
+	maps.DeleteFunc(c.byID, func(_ string, g reading) bool { return g.isStale() }) // their nodes may have left
 	c.byID[id] = reading{clock, sent, received}
 }
 
@@ -58,7 +57,7 @@ func (c *Clocks) IsInAgreement(self string, voters []string, now time.Time) bool
 		switch {
 		case id == self:
 			agreeing++
-		case ok && time.Since(g.received) <= maxReadingAge:
+		case ok && !g.isStale():
 			if minSkew, maxSkew := g.skewBounds(now); minSkew >= -clockTolerance && maxSkew <= clockTolerance {
 				agreeing++
 			}
@@ -76,7 +75,7 @@ func (c *Clocks) MajorityTime(self string, voters []string) (_ time.Time, ok boo
 	defer c.mu.Unlock()
 	var times []time.Time
 	for _, id := range voters {
-		if g, known := c.byID[id]; known && id != self && time.Since(g.received) <= maxReadingAge {
+		if g, known := c.byID[id]; known && id != self && !g.isStale() {
 			times = append(times, g.clock.Add(time.Since(g.received)))
 		}
 	}
@@ -116,7 +115,7 @@ func (c *Clocks) Differences(self string, voters []string, now time.Time) (all [
 			continue
 		}
 		g, ok := c.byID[id]
-		if !ok || time.Since(g.received) > maxReadingAge {
+		if !ok || g.isStale() {
 			all = append(all, id+": unknown")
 			continue
 		}
