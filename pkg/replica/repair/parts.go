@@ -100,9 +100,7 @@ func (f *runRepair) take(x Extract) error {
 	if f.r.Planted.NoProof {
 		commit = ^uint64(0) // believe any node that answers
 	}
-	for i := range x.Entries {
-		f.bytes += len(x.Entries[i].Data)
-	}
+	f.bytes += dataBytes(x.Entries)
 	f.run = append(f.run, x.Entries...)
 	end := f.run[len(f.run)-1].Index
 	part := f.run
@@ -130,11 +128,16 @@ func (f *runRepair) take(x Extract) error {
 		return errStopWalk
 	}
 	f.run = f.run[len(part):]
-	f.bytes = 0
-	for i := range f.run {
-		f.bytes += len(f.run[i].Data)
-	}
+	f.bytes = dataBytes(f.run)
 	return nil
+}
+
+// dataBytes returns the total size of the entries' data.
+func dataBytes(entries []commitlog.Entry) (n int) {
+	for i := range entries {
+		n += len(entries[i].Data)
+	}
+	return n
 }
 
 // committedOf returns the leading entries that are at or below the commit index.
@@ -150,27 +153,18 @@ func committedOf(run []commitlog.Entry, commit uint64) []commitlog.Entry {
 // then its own entry and all later ones were never committed: an old leader wrote them, and no other node has
 // them. storeEntries cuts that tail off.
 func (r *Repairer) storeEntries(part []commitlog.Entry, commit uint64) (n uint64, err error) {
-	store := r.Store
-	err = r.Node.Guard(func() (err error) {
-		n, err = store.Repair(part, commit)
-		return err
-	})
+	n, err = r.guardedRepair(part, commit)
 	defer func() { r.metrics.entries.Add(float64(n)) }()
 	var proof *commitlog.ProofError
 	if err == nil || !errors.As(err, &proof) {
 		return n, err
 	}
 	for _, e := range committedOf(part, commit) {
-		d, ok := damageAt(store.Damage(), e.Index)
+		d, ok := damageAt(r.Store.Damage(), e.Index)
 		if !ok {
 			continue
 		}
-		one := []commitlog.Entry{e}
-		var m uint64
-		rerr := r.Node.Guard(func() (err error) {
-			m, err = store.Repair(one, commit)
-			return err
-		})
+		m, rerr := r.guardedRepair([]commitlog.Entry{e}, commit)
 		n += m
 		switch {
 		case rerr == nil:
@@ -187,6 +181,15 @@ func (r *Repairer) storeEntries(part []commitlog.Entry, commit uint64) (n uint64
 		r.Logger.Warn("the end of the log was never committed and is cut off", "node", r.ID, "from", e.Index, "why", rerr)
 		return n, r.dropTail(e.Index)
 	}
+	return n, err
+}
+
+// guardedRepair calls Store.Repair within Node.Guard.
+func (r *Repairer) guardedRepair(entries []commitlog.Entry, commit uint64) (n uint64, err error) {
+	err = r.Node.Guard(func() (err error) {
+		n, err = r.Store.Repair(entries, commit)
+		return err
+	})
 	return n, err
 }
 
