@@ -143,7 +143,7 @@ const (
 )
 
 func (i *importer) run(id string) error {
-	i.config.Servers = []raft.Server{{Suffrage: raft.Voter, ID: raft.ServerID(id), Address: raft.ServerAddress(id)}}
+	i.config = singleVoter(id)
 	if err := i.begin(); err != nil {
 		return err
 	}

@@ -69,12 +69,17 @@ func (o *Node) Rebuild(t *datadir.Task) error {
 	return t.End(o.fs, o.dir)
 }
 
+// singleVoter returns the configuration of a cluster that has only the node with that id.
+func singleVoter(id string) raft.Configuration {
+	return raft.Configuration{Servers: []raft.Server{{
+		Suffrage: raft.Voter, ID: raft.ServerID(id), Address: raft.ServerAddress(id),
+	}}}
+}
+
 // rebuildEntries returns the entries that a rebuild appends: a configuration of one voter, and the log's new
 // cluster.
 func rebuildEntries(t *datadir.Task) []*raft.Log {
-	config := raft.Configuration{Servers: []raft.Server{{
-		Suffrage: raft.Voter, ID: raft.ServerID(t.NodeID), Address: raft.ServerAddress(t.NodeID),
-	}}}
+	config := singleVoter(t.NodeID)
 	now := time.Now()
 	return []*raft.Log{
 		{Index: t.Index, Term: t.Term, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(config), AppendedAt: now},
