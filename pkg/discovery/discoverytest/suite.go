@@ -29,14 +29,14 @@ func (s Suite) Run(t *testing.T) {
 		up = make(chan []discovery.Node) // unbuffered: a source must cope with a busy receiver
 		done := make(chan error, 1)
 		go func() { done <- src.Run(ctx, up) }()
-		why := errors.New("enough")
+		cause := errors.New("enough")
 		stop = func() error {
-			cancel(why)
+			cancel(cause)
 			limit, release := context.WithTimeout(context.Background(), bound)
 			defer release()
 			select {
 			case err := <-done:
-				if !errors.Is(err, why) {
+				if !errors.Is(err, cause) {
 					return errors.Join(errors.New("the source did not return the cause"), err)
 				}
 				return nil
@@ -44,7 +44,7 @@ func (s Suite) Run(t *testing.T) {
 				return errors.New("the source does not stop")
 			}
 		}
-		t.Cleanup(func() { cancel(why) })
+		t.Cleanup(func() { cancel(cause) })
 		return up, stop
 	}
 	receive := func(t *testing.T, up chan []discovery.Node) []discovery.Node {
