@@ -17,7 +17,7 @@ import (
 const bound = 30 * time.Second // for a machine that hangs; not a claim about speed
 
 // The source handles the answers and errors that Go's own resolver returns from a server.
-func TestWithGoesResolver(t *testing.T) {
+func TestWithTheStandardResolver(t *testing.T) {
 	s := dnstest.New(t)
 	src, err := dns.New(dns.Config{Name: "logd.test.", Port: 8400, Interval: 10 * time.Millisecond, Resolver: s.Resolver()})
 	require.NoError(t, err)
@@ -34,10 +34,10 @@ func TestWithGoesResolver(t *testing.T) {
 		case set := <-up:
 			require.Equal(t, nodes(want...), set)
 		case <-time.After(bound):
-			t.Fatal("nothing is said")
+			t.Fatal("the source sends no set")
 		}
 	}
-	askedMore := func() {
+	awaitMoreQueries := func() {
 		t.Helper()
 		n := s.Asked() + 4 // A and AAAA, for the current lookup and for the next
 		testutil.Eventually(t, bound, func() error {
@@ -48,18 +48,18 @@ func TestWithGoesResolver(t *testing.T) {
 		})
 	}
 
-	askedMore() // NXDOMAIN
+	awaitMoreQueries() // NXDOMAIN
 	s.Set("logd.test.", "10.0.0.2", "10.0.0.1", "fd00::1")
 	next("10.0.0.1:8400", "10.0.0.2:8400", "[fd00::1]:8400")
-	for _, trouble := range []func(){func() { s.Fail(true) }, func() { s.Fail(false); s.Set("logd.test.") }} {
-		trouble()
-		askedMore()
+	for _, fail := range []func(){func() { s.Fail(true) }, func() { s.Fail(false); s.Set("logd.test.") }} {
+		fail()
+		awaitMoreQueries()
 	}
 	s.Set("logd.test.", "10.0.0.3")
 	next("10.0.0.3:8400") // the source sent no set during the failures
 }
 
-func TestSRVWithGoesResolver(t *testing.T) {
+func TestSRVWithTheStandardResolver(t *testing.T) {
 	s := dnstest.New(t)
 	s.SetSRV("_rpc._tcp.logd.test.", dnstest.SRV{Host: "logd-1.logd.test.", Port: 8401}, dnstest.SRV{Host: "logd-0.logd.test.", Port: 8400})
 	src, err := dns.New(dns.Config{Name: "_rpc._tcp.logd.test.", SRV: true, Resolver: s.Resolver()})

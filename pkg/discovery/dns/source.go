@@ -23,10 +23,10 @@ const (
 	// DefaultInterval is the time between two lookups if Config sets none.
 	DefaultInterval = 10 * time.Second
 
-	nodesMost = 256 // how many addresses of an answer are used
-	// answerIn limits one lookup over all name servers and search domains. Go's resolver waits
+	maxNodes = 256 // how many addresses of an answer are used
+	// lookupTimeout limits one lookup over all name servers and search domains. Go's resolver waits
 	// five seconds for each name server that is silent.
-	answerIn = 20 * time.Second
+	lookupTimeout = 20 * time.Second
 )
 
 // Resolver is the part of a *net.Resolver that the source uses.
@@ -93,10 +93,10 @@ func (s *Source) Run(ctx context.Context, up chan<- []discovery.Node) error {
 			next = backoff.Next()
 		} else {
 			backoff.Reset()
-			if len(set) > nodesMost {
+			if len(set) > maxNodes {
 				state = "the name has too many addresses; the proxy uses only some"
-				err = fmt.Errorf("%d addresses, of which %d are used", len(set), nodesMost)
-				set = set[:nodesMost]
+				err = fmt.Errorf("%d addresses, of which %d are used", len(set), maxNodes)
+				set = set[:maxNodes]
 			}
 			if !slices.Equal(set, last) {
 				last = slices.Clone(set)
@@ -127,7 +127,7 @@ func (s *Source) logState(state, last string, err error) {
 
 // lookup returns the nodes of the name, at least one.
 func (s *Source) lookup(ctx context.Context) ([]discovery.Node, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, answerIn, fmt.Errorf("no answer in %s", answerIn))
+	ctx, cancel := context.WithTimeoutCause(ctx, lookupTimeout, fmt.Errorf("no answer in %s", lookupTimeout))
 	defer cancel()
 	var set []discovery.Node
 	var err error

@@ -27,19 +27,19 @@ func TestMain(m *testing.M) { testutil.VerifyMain(m) }
 
 var _ dns.Resolver = (*net.Resolver)(nil)
 
-// names is a resolver whose answers the test sets.
-type names struct {
-	mu    sync.Mutex
-	addrs []string
-	srv   []*net.SRV
-	err   error
-	asked int
+// fakeResolver is a resolver whose answers the test sets.
+type fakeResolver struct {
+	mu      sync.Mutex
+	addrs   []string
+	srv     []*net.SRV
+	err     error
+	lookups int
 }
 
-func (n *names) LookupNetIP(_ context.Context, network, host string) (addrs []netip.Addr, _ error) {
+func (n *fakeResolver) LookupNetIP(_ context.Context, network, host string) (addrs []netip.Addr, _ error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.asked++
+	n.lookups++
 	if network != "ip" || host != "logd.default.svc" {
 		return nil, fmt.Errorf("asked for %s %s", network, host)
 	}
@@ -49,17 +49,17 @@ func (n *names) LookupNetIP(_ context.Context, network, host string) (addrs []ne
 	return addrs, n.err
 }
 
-func (n *names) LookupSRV(_ context.Context, service, proto, name string) (string, []*net.SRV, error) {
+func (n *fakeResolver) LookupSRV(_ context.Context, service, proto, name string) (string, []*net.SRV, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.asked++
+	n.lookups++
 	if service != "" || proto != "" || name != "_logd._tcp.logd.default.svc" {
 		return "", nil, fmt.Errorf("asked for %s %s %s", service, proto, name)
 	}
 	return name, n.srv, n.err
 }
 
-func (n *names) set(err error, addrs ...string) {
+func (n *fakeResolver) set(err error, addrs ...string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.addrs, n.err = addrs, err
@@ -88,7 +88,7 @@ func TestConformance(t *testing.T) {
 	t.Run("addresses", func(t *testing.T) {
 		discoverytest.Suite{
 			New: func(t *testing.T) discovery.Source {
-				return source(t, dns.Config{Resolver: &names{addrs: []string{"10.0.0.2", "10.0.0.1", "::1", "::ffff:10.0.0.1"}}})
+				return source(t, dns.Config{Resolver: &fakeResolver{addrs: []string{"10.0.0.2", "10.0.0.1", "::1", "::ffff:10.0.0.1"}}})
 			},
 			First: nodes("10.0.0.1:8400", "10.0.0.2:8400", "[::1]:8400"),
 		}.Run(t)
@@ -96,7 +96,7 @@ func TestConformance(t *testing.T) {
 	t.Run("SRV", func(t *testing.T) {
 		discoverytest.Suite{
 			New: func(t *testing.T) discovery.Source {
-				return source(t, dns.Config{SRV: true, Resolver: &names{
+				return source(t, dns.Config{SRV: true, Resolver: &fakeResolver{
 					srv: []*net.SRV{
 						{Target: "logd-1.logd.default.svc.", Port: 8401, Priority: 9}, {Target: "logd-0.logd.default.svc.", Port: 8400},
 						{Target: ".", Port: 1}, {Target: "portless.", Port: 0}, {Target: "logd-0.logd.default.svc.", Port: 8400},
@@ -117,12 +117,12 @@ func follow(t *testing.T, cfg dns.Config) (next func() []discovery.Node) {
 
 func TestChangesAreFollowedAtTheInterval(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		n := &names{addrs: []string{"10.0.0.1"}}
+		n := &fakeResolver{addrs: []string{"10.0.0.1"}}
 		next := follow(t, dns.Config{Resolver: n, Interval: time.Minute})
 		require.Equal(t, nodes("10.0.0.1:8400"), next())
 		require.Nil(t, next(), "nothing has changed")
 		synctest.Wait()
-		require.InDelta(t, 60, n.asked, 7)
+		require.InDelta(t, 60, n.lookups, 7)
 		n.set(nil, "10.0.0.2", "10.0.0.1")
 		began := time.Now()
 		require.Equal(t, nodes("10.0.0.1:8400", "10.0.0.2:8400"), next())
@@ -140,7 +140,7 @@ func TestTheLastGoodSetStays(t *testing.T) {
 			testutil.Bubble(t, func(t *testing.T) {
 				var log bytes.Buffer
 				failures := 0
-				n := &names{addrs: []string{"10.0.0.1", "10.0.0.2"}}
+				n := &fakeResolver{addrs: []string{"10.0.0.1", "10.0.0.2"}}
 				next := follow(t, dns.Config{
 					Resolver: n, Interval: 10 * time.Minute,
 					Logger: hclog.New(&hclog.LoggerOptions{Output: &log}), Failed: func() { failures++ },
@@ -150,7 +150,7 @@ func TestTheLastGoodSetStays(t *testing.T) {
 				require.Nil(t, next())
 				synctest.Wait()
 				require.Equal(t, 1, strings.Count(log.String(), "lookup of the nodes failed"), "%s", &log)
-				require.Greater(t, failures, 100, "asked again each half a minute and not only at the interval")
+				require.Greater(t, failures, 100, "the source retries every half minute, sooner than the interval")
 				require.Less(t, failures, 300)
 				n.set(nil, "10.0.0.3")
 				began := time.Now()
@@ -163,9 +163,9 @@ func TestTheLastGoodSetStays(t *testing.T) {
 	}
 }
 
-func TestAFirstFailureIsMadeUpForSoon(t *testing.T) {
+func TestAFirstFailureIsRetriedSoon(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		n := &names{err: errors.New("the network is not there yet")}
+		n := &fakeResolver{err: errors.New("the network is not there yet")}
 		next := follow(t, dns.Config{Resolver: n})
 		synctest.Wait()
 		n.set(nil, "10.0.0.1")
@@ -175,9 +175,9 @@ func TestAFirstFailureIsMadeUpForSoon(t *testing.T) {
 	})
 }
 
-func TestACrowdIsCut(t *testing.T) {
+func TestALargeAnswerIsTruncated(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		n := &names{}
+		n := &fakeResolver{}
 		for i := range 1000 {
 			n.addrs = append(n.addrs, fmt.Sprintf("10.0.%d.%d", i/250, i%250))
 		}
@@ -193,26 +193,26 @@ func TestNewRefusesAMissingNameOrAnInvalidPort(t *testing.T) {
 }
 
 // slow is a resolver that takes 12 s to answer, which is longer than Go's resolver waits for a silent nameserver.
-type slow struct{ names }
+type slowResolver struct{ fakeResolver }
 
-func (s *slow) LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error) {
+func (s *slowResolver) LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error) {
 	if err := wait.Sleep(ctx, 12*time.Second); err != nil {
 		return nil, err
 	}
-	return s.names.LookupNetIP(ctx, network, host)
+	return s.fakeResolver.LookupNetIP(ctx, network, host)
 }
 
 func TestASlowResolverIsWaitedFor(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		next := follow(t, dns.Config{Resolver: &slow{names{addrs: []string{"10.0.0.1"}}}})
+		next := follow(t, dns.Config{Resolver: &slowResolver{fakeResolver{addrs: []string{"10.0.0.1"}}}})
 		require.Equal(t, nodes("10.0.0.1:8400"), next())
 	})
 }
 
-// hanging is a resolver that never answers. The source must give up on it, and cancel the lookup when it stops.
-type hanging struct{ names }
+// hangingResolver is a resolver that never answers. The source must give up on it, and cancel the lookup when it stops.
+type hangingResolver struct{ fakeResolver }
 
-func (*hanging) LookupNetIP(ctx context.Context, _, _ string) ([]netip.Addr, error) {
+func (*hangingResolver) LookupNetIP(ctx context.Context, _, _ string) ([]netip.Addr, error) {
 	<-ctx.Done()
 	return nil, context.Cause(ctx)
 }
@@ -220,7 +220,7 @@ func (*hanging) LookupNetIP(ctx context.Context, _, _ string) ([]netip.Addr, err
 func TestAResolverThatHangs(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		failures := 0
-		next := follow(t, dns.Config{Resolver: &hanging{}, Failed: func() { failures++ }})
+		next := follow(t, dns.Config{Resolver: &hangingResolver{}, Failed: func() { failures++ }})
 		require.Nil(t, next())
 		synctest.Wait()
 		require.Greater(t, failures, 50)
