@@ -24,14 +24,14 @@ type SRV struct {
 type Server struct {
 	conn net.PacketConn
 
-	mu    sync.Mutex
-	addrs map[string][]netip.Addr // by absolute name; guarded by mu
-	srv   map[string][]SRV        // by absolute name; guarded by mu
-	fail  bool                    // guarded by mu
-	mute  bool                    // guarded by mu
-	lossy bool                    // guarded by mu
-	asked int                     // guarded by mu
-	times map[string]int          // how often each question came; guarded by mu
+	mu             sync.Mutex
+	addrs          map[string][]netip.Addr // by absolute name; guarded by mu
+	srv            map[string][]SRV        // by absolute name; guarded by mu
+	fail           bool                    // guarded by mu
+	mute           bool                    // guarded by mu
+	lossy          bool                    // guarded by mu
+	answered       int                     // guarded by mu
+	questionCounts map[string]int          // how often each question came; guarded by mu
 }
 
 // New starts a Server that ends with the test.
@@ -39,7 +39,7 @@ func New(t testing.TB) *Server {
 	t.Helper()
 	conn, err := net.ListenPacket("udp", "127.0.0.1:0")
 	require.NoError(t, err)
-	s := &Server{conn: conn, addrs: map[string][]netip.Addr{}, srv: map[string][]SRV{}, times: map[string]int{}}
+	s := &Server{conn: conn, addrs: map[string][]netip.Addr{}, srv: map[string][]SRV{}, questionCounts: map[string]int{}}
 	done := make(chan struct{})
 	go func() { defer close(done); s.serve() }()
 	t.Cleanup(func() { _ = conn.Close(); <-done })
@@ -93,14 +93,14 @@ func (s *Server) Lose(lose bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.lossy = lose
-	clear(s.times)
+	clear(s.questionCounts)
 }
 
 // Asked returns how many questions the server has answered.
 func (s *Server) Asked() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.asked
+	return s.answered
 }
 
 func (s *Server) serve() {
@@ -114,7 +114,7 @@ func (s *Server) serve() {
 		if m.Unpack(buf[:n]) != nil || len(m.Questions) != 1 {
 			continue
 		}
-		if s.ignores(m.Questions[0]) {
+		if s.shouldIgnore(m.Questions[0]) {
 			continue
 		}
 		answer := s.answer(m)
@@ -124,17 +124,17 @@ func (s *Server) serve() {
 	}
 }
 
-func (s *Server) ignores(q dnsmessage.Question) bool {
+func (s *Server) shouldIgnore(q dnsmessage.Question) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.times[q.GoString()]++
-	return s.mute || s.lossy && s.times[q.GoString()]%2 == 1
+	s.questionCounts[q.GoString()]++
+	return s.mute || s.lossy && s.questionCounts[q.GoString()]%2 == 1
 }
 
 func (s *Server) answer(m dnsmessage.Message) dnsmessage.Message {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.asked++
+	s.answered++
 	q := m.Questions[0]
 	m.Response, m.Authoritative, m.RecursionAvailable = true, true, true
 	m.Additionals = nil
