@@ -41,9 +41,9 @@ func TestConformance(t *testing.T) {
 }
 
 func TestTheSourceListsAliveAndFailedStorageMembers(t *testing.T) {
-	mute := storage("mute", membership.Alive)
-	mute.RPCAddr = "" // not able to serve
-	g := newGossip()  // no members yet: the source sends nothing
+	noAddress := storage("mute", membership.Alive)
+	noAddress.RPCAddr = "" // not able to serve
+	g := newGossip()       // no members yet: the source sends nothing
 	ctx, cancel := context.WithCancel(context.Background())
 	up, done := make(chan []discovery.Node), make(chan error, 1)
 	go func() { done <- serf.New(g).Run(ctx, up) }()
@@ -52,7 +52,7 @@ func TestTheSourceListsAliveAndFailedStorageMembers(t *testing.T) {
 		case set := <-up:
 			return set
 		case <-time.After(30 * time.Second):
-			t.Fatal("nothing is said")
+			t.Fatal("the source sends no set")
 			return nil
 		}
 	}
@@ -62,7 +62,7 @@ func TestTheSourceListsAliveAndFailedStorageMembers(t *testing.T) {
 		storage("failed", membership.Failed),
 		storage("left", membership.Left),
 		membership.Member{ID: "proxy", Role: membership.RoleProxy, State: membership.Alive, RPCAddr: "proxy.example:8410"},
-		mute,
+		noAddress,
 	)
 	want := []discovery.Node{{ID: "alive", RPCAddr: "alive.example:8400"}, {ID: "failed", RPCAddr: "failed.example:8400"}}
 	require.Equal(t, want, next())
