@@ -19,7 +19,7 @@ const (
 	// DefaultSessionTimeout is how long a server keeps the session of a silent client.
 	DefaultSessionTimeout = 10 * time.Second
 
-	dialIn = 5 * time.Second // limit for connecting to one server and opening a session
+	dialTimeout = 5 * time.Second // limit for connecting to one server and opening a session
 )
 
 // Config says where a serverset is and how to reach it.

@@ -16,12 +16,12 @@ import (
 )
 
 const (
-	answerMost  = 1 << 20  // the largest answer in bytes that is kept; a server's default limit
-	skippedMost = 64 << 20 // the largest answer in bytes that is skipped
-	greetMost   = 1 << 10  // the largest answer to connect in bytes; 41 are usual
-	closeIn     = time.Second
+	maxAnswerBytes        = 1 << 20  // the largest answer in bytes that is kept; a server's default limit
+	maxSkippedBytes       = 64 << 20 // the largest answer in bytes that is skipped
+	maxConnectAnswerBytes = 1 << 10  // the largest answer to connect in bytes; 41 are usual
+	closeTimeout          = time.Second
 
-	timeoutLeast, timeoutMost = 500 * time.Millisecond, 2 * time.Minute
+	minSessionTimeout, maxSessionTimeout = 500 * time.Millisecond, 2 * time.Minute
 )
 
 // ErrLost is returned by the methods of a Conn whose connection has ended.
@@ -34,7 +34,7 @@ type Conn struct {
 	timeout time.Duration // of the session, as the server granted it
 	acl     []acl         // for the znodes that this Conn makes
 
-	writing sync.Mutex // held while a request is written
+	writeMu sync.Mutex // held while a request is written
 
 	mu      sync.Mutex
 	xid     int32                    // of the newest request; guarded by mu
@@ -88,7 +88,7 @@ func (d *Dialer) Dial(ctx context.Context) (*Conn, error) {
 }
 
 func dial(ctx context.Context, cfg Config, server string) (c *Conn, err error) {
-	ctx, cancel := context.WithTimeout(ctx, dialIn)
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	user, err := cfg.credentials()
 	if err != nil {
@@ -111,13 +111,13 @@ func dial(ctx context.Context, cfg Config, server string) (c *Conn, err error) {
 		switch {
 		case err == nil:
 		case c != nil:
-			c.cut()
+			c.disconnect()
 			c = nil
 		default:
 			_ = raw.Close()
 		}
 	}()
-	timeout, err := greet(raw, cfg.sessionTimeout())
+	timeout, err := openSession(raw, cfg.sessionTimeout())
 	if err != nil {
 		return nil, err
 	}
@@ -143,8 +143,8 @@ func dial(ctx context.Context, cfg Config, server string) (c *Conn, err error) {
 	return c, nil
 }
 
-// greet opens a session and returns its timeout.
-func greet(raw net.Conn, timeout time.Duration) (time.Duration, error) {
+// openSession opens a session and returns its timeout.
+func openSession(raw net.Conn, timeout time.Duration) (time.Duration, error) {
 	var e encoder
 	e.int32(0)
 	e.int64(0)
@@ -155,7 +155,7 @@ func greet(raw net.Conn, timeout time.Duration) (time.Duration, error) {
 	if err := writeFrame(raw, e); err != nil {
 		return 0, err
 	}
-	n, err := frameLen(raw, 0, greetMost)
+	n, err := frameLen(raw, 0, maxConnectAnswerBytes)
 	if errors.Is(err, io.EOF) {
 		return 0, fmt.Errorf("it opens no session, so it may lack a quorum or expect TLS: %w", err)
 	} else if err != nil {
@@ -176,7 +176,7 @@ func greet(raw net.Conn, timeout time.Duration) (time.Duration, error) {
 	}
 	// The server may grant an unreasonable timeout. The bounds only affect how often this side
 	// pings.
-	return min(max(time.Duration(granted)*time.Millisecond, timeoutLeast), timeoutMost), nil
+	return min(max(time.Duration(granted)*time.Millisecond, minSessionTimeout), maxSessionTimeout), nil
 }
 
 func writeFrame(w io.Writer, body []byte) error {
@@ -185,13 +185,13 @@ func writeFrame(w io.Writer, body []byte) error {
 	return err
 }
 
-func frameLen(r io.Reader, least, most uint32) (int, error) {
+func frameLen(r io.Reader, minLen, maxLen uint32) (int, error) {
 	var head [4]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
 		return 0, err
 	}
 	n := binary.BigEndian.Uint32(head[:])
-	if n < least || n > most {
+	if n < minLen || n > maxLen {
 		return 0, fmt.Errorf("an answer of %d bytes; is this ZooKeeper's port for clients?", n)
 	}
 	return int(n), nil
@@ -214,15 +214,15 @@ func (c *Conn) Err() error {
 // Close ends the session, so that the server removes its ephemeral znodes. It waits for at most a
 // second. Calling it again is harmless.
 func (c *Conn) Close() error {
-	ctx, cancel := context.WithTimeout(context.Background(), closeIn)
+	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
 	_, _ = c.call(ctx, opClose, nil) // without an answer, the session ends by its timeout
-	c.cut()
+	c.disconnect()
 	return nil
 }
 
-// cut ends the connection and waits for its goroutines. It leaves the session to its timeout.
-func (c *Conn) cut() {
+// disconnect ends the connection and waits for its goroutines. It leaves the session to its timeout.
+func (c *Conn) disconnect() {
 	c.end(net.ErrClosed)
 	c.workers.Wait()
 }
@@ -246,7 +246,7 @@ func (c *Conn) end(err error) {
 // read passes answers on to the callers until the connection ends.
 func (c *Conn) read() {
 	for {
-		// By then, the server should have answered two pings. Enough of the timeout is left to
+		// The server should answer two pings before this deadline. Enough of the timeout is left to
 		// reach another server before the session ends.
 		err := c.raw.SetReadDeadline(time.Now().Add(c.timeout * 2 / 3))
 		if err == nil {
@@ -260,13 +260,13 @@ func (c *Conn) read() {
 }
 
 func (c *Conn) readOne() error {
-	n, err := frameLen(c.raw, replyHead, skippedMost)
+	n, err := frameLen(c.raw, replyHeaderBytes, maxSkippedBytes)
 	if err != nil {
 		return err
 	}
-	frame := make([]byte, min(n, replyHead+answerMost))
+	frame := make([]byte, min(n, replyHeaderBytes+maxAnswerBytes))
 	if n > len(frame) {
-		frame = frame[:replyHead]
+		frame = frame[:replyHeaderBytes]
 	}
 	if _, err := io.ReadFull(c.raw, frame); err != nil {
 		return err
@@ -283,7 +283,7 @@ func (c *Conn) readOne() error {
 		r = reply{err: ErrTooLarge}
 	}
 	if xid == xidEvent {
-		c.fire(d)
+		c.fireWatch(d)
 		return nil
 	}
 	c.mu.Lock()
@@ -295,8 +295,8 @@ func (c *Conn) readOne() error {
 	return nil
 }
 
-// fire closes the watch of a changed path. Events of the session itself have no path.
-func (c *Conn) fire(d decoder) {
+// fireWatch closes the watch of a changed path. Events of the session itself have no path.
+func (c *Conn) fireWatch(d decoder) {
 	d.int32() // type
 	d.int32() // state
 	path := string(d.bytes())
@@ -345,8 +345,8 @@ func (c *Conn) write(xid, op int32, body []byte) error {
 	var e encoder
 	e.int32(xid)
 	e.int32(op)
-	c.writing.Lock()
-	defer c.writing.Unlock()
+	c.writeMu.Lock()
+	defer c.writeMu.Unlock()
 	if err := c.raw.SetWriteDeadline(time.Now().Add(c.timeout)); err != nil {
 		return err
 	}

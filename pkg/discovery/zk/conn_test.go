@@ -63,8 +63,8 @@ func frame(parts ...any) []byte {
 	return append(binary.BigEndian.AppendUint32(nil, uint32(len(body))), body...)
 }
 
-// hello returns the answer to a connect request. It grants a session with a timeout of ten seconds.
-func hello() []byte {
+// connectAnswer returns the answer to a connect request. It grants a session with a timeout of ten seconds.
+func connectAnswer() []byte {
 	return frame(int32(0), int32(10_000), int64(7), string(make([]byte, 16)), []byte{0})
 }
 
@@ -76,12 +76,12 @@ func dial(t testing.TB, cfg zk.Config) (*zk.Conn, error) {
 
 func TestDialRefusesAServerThatIsNotZooKeeper(t *testing.T) {
 	for name, answer := range map[string]string{
-		"HTTP":           "HTTP/1.1 400 Bad Request\r\n\r\n",
-		"nothing":        "",
-		"no session":     string(frame(int32(0), int32(0), int64(0), string(make([]byte, 16)))),
-		"short":          string(frame(int32(0))),
-		"cut off":        "\x00\x00\x00\x24\x00",
-		"a huge promise": "\xff\xff\xff\xff",
+		"HTTP":          "HTTP/1.1 400 Bad Request\r\n\r\n",
+		"nothing":       "",
+		"no session":    string(frame(int32(0), int32(0), int64(0), string(make([]byte, 16)))),
+		"short":         string(frame(int32(0))),
+		"cut off":       "\x00\x00\x00\x24\x00",
+		"a huge length": "\xff\xff\xff\xff",
 	} {
 		t.Run(name, func(t *testing.T) {
 			cfg := server(t, func(c net.Conn) {
@@ -94,7 +94,7 @@ func TestDialRefusesAServerThatIsNotZooKeeper(t *testing.T) {
 	}
 }
 
-func TestAServerThatSaysNothingIsGivenUp(t *testing.T) {
+func TestDialTimesOutOnASilentServer(t *testing.T) {
 	cfg := server(t, func(c net.Conn) { _, _ = io.Copy(io.Discard, c) })
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
@@ -117,20 +117,20 @@ func TestNoServerAnswers(t *testing.T) {
 func TestTheNextServerIsTried(t *testing.T) {
 	cfg := server(t, func(c net.Conn) {
 		zkwiretest.Read(c)
-		_, _ = c.Write(hello())
+		_, _ = c.Write(connectAnswer())
 		_, _ = io.Copy(io.Discard, c)
 	})
 	cfg.Servers = append(cfg.Servers, "127.0.0.1:1", "127.0.0.1:2", "nowhere.invalid:2181")
 	c, err := dial(t, cfg)
 	require.NoError(t, err)
 	require.Equal(t, cfg.Servers[0], c.Server())
-	cut(c)
+	closeConn(c)
 }
 
 func TestTheServerOfTheLastConnectionIsTriedLast(t *testing.T) {
 	greet := func(c net.Conn) {
 		zkwiretest.Read(c)
-		_, _ = c.Write(hello())
+		_, _ = c.Write(connectAnswer())
 		zkwiretest.Read(c) // the end of the session
 		_ = c.Close()
 	}
@@ -142,33 +142,33 @@ func TestTheServerOfTheLastConnectionIsTriedLast(t *testing.T) {
 		require.NoError(t, err)
 		require.NotEqual(t, last, c.Server())
 		last = c.Server()
-		cut(c)
+		closeConn(c)
 	}
 }
 
-// cut closes c and ignores the error.
-func cut(c *zk.Conn) { _ = c.Close() }
+// closeConn closes c and ignores the error.
+func closeConn(c *zk.Conn) { _ = c.Close() }
 
-// head returns the header of an answer, with the given request id and error code.
-func head(xid, code int32) []byte { return frame(xid, int64(1), code)[4:] }
+// answerHeader returns the header of an answer, with the given request id and error code.
+func answerHeader(xid, code int32) []byte { return frame(xid, int64(1), code)[4:] }
 
-func TestAnswersThatAreWrongEndTheCallOrTheConnection(t *testing.T) {
+func TestInvalidAnswersEndTheCallOrTheConnection(t *testing.T) {
 	for name, answer := range map[string][]byte{
-		"less than its head":         frame(int32(1)),
-		"nothing":                    frame(),
-		"a list without end":         frame(head(1, 0), int32(-2)),
-		"a list longer than it is":   frame(head(1, 0), int32(1<<31-1)),
-		"a list of nothing":          frame(head(1, 0)),
-		"a string of negative size":  frame(head(1, 0), int32(1), int32(-7)),
-		"a string longer than it is": frame(head(1, 0), int32(1), int32(1<<30), []byte("x")),
-		"half an event, and the end": frame(head(-1, 0), int32(4)),
-		"an answer to nothing":       frame(head(99, 0)),
-		"a frame of 4 GiB":           {0xff, 0xff, 0xff, 0xff, 0, 0, 0, 1},
+		"a truncated header":             frame(int32(1)),
+		"an empty frame":                 frame(),
+		"a list of negative length":      frame(answerHeader(1, 0), int32(-2)),
+		"a list longer than the frame":   frame(answerHeader(1, 0), int32(1<<31-1)),
+		"a missing list":                 frame(answerHeader(1, 0)),
+		"a string of negative size":      frame(answerHeader(1, 0), int32(1), int32(-7)),
+		"a string longer than the frame": frame(answerHeader(1, 0), int32(1), int32(1<<30), []byte("x")),
+		"a truncated event":              frame(answerHeader(-1, 0), int32(4)),
+		"an unknown request id":          frame(answerHeader(99, 0)),
+		"a frame of 4 GiB":               {0xff, 0xff, 0xff, 0xff, 0, 0, 0, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cfg := server(t, func(c net.Conn) {
 				zkwiretest.Read(c)
-				_, _ = c.Write(hello())
+				_, _ = c.Write(connectAnswer())
 				zkwiretest.Read(c)
 				_, _ = c.Write(answer)
 			})
@@ -177,8 +177,8 @@ func TestAnswersThatAreWrongEndTheCallOrTheConnection(t *testing.T) {
 			defer c.Close()
 			var names []string
 			_, err = c.Children(t.Context(), "/a/b", func(n string) { names = append(names, n) })
-			if name == "a list without end" {
-				require.NoError(t, err, "ZooKeeper has lists of negative length, which are none")
+			if name == "a list of negative length" {
+				require.NoError(t, err, "ZooKeeper encodes a null list with a negative length")
 			} else {
 				require.Error(t, err)
 			}
@@ -187,7 +187,7 @@ func TestAnswersThatAreWrongEndTheCallOrTheConnection(t *testing.T) {
 			case <-c.Lost():
 				require.ErrorIs(t, c.Err(), zk.ErrLost)
 			case <-time.After(bound):
-				t.Fatal("the connection is not seen to be over")
+				t.Fatal("the client does not notice the lost connection")
 			}
 		})
 	}
@@ -216,9 +216,9 @@ func (w *lateWriter) Close() error {
 func TestAnAnswerBeforeTheEndOfTheConnectionCounts(t *testing.T) {
 	cfg := server(t, func(c net.Conn) {
 		zkwiretest.Read(c)
-		_, _ = c.Write(hello())
+		_, _ = c.Write(connectAnswer())
 		zkwiretest.Read(c)
-		_, _ = c.Write(frame(head(1, 0), "last"))
+		_, _ = c.Write(frame(answerHeader(1, 0), "last"))
 	})
 	cfg.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
 		conn, err := new(net.Dialer).DialContext(ctx, network, address)
@@ -228,20 +228,20 @@ func TestAnAnswerBeforeTheEndOfTheConnectionCounts(t *testing.T) {
 		c, err := dial(t, cfg)
 		require.NoError(t, err)
 		data, err := c.Get(t.Context(), "/a/b")
-		cut(c)
+		closeConn(c)
 		require.NoError(t, err)
 		require.Equal(t, "last", string(data))
 	}
 }
 
-func TestAHugeAnswerIsReadOver(t *testing.T) {
+func TestAHugeAnswerIsSkipped(t *testing.T) {
 	cfg := server(t, func(c net.Conn) {
 		zkwiretest.Read(c)
-		_, _ = c.Write(hello())
+		_, _ = c.Write(connectAnswer())
 		zkwiretest.Read(c)
-		_, _ = c.Write(frame(head(1, 0), string(make([]byte, 2<<20))))
+		_, _ = c.Write(frame(answerHeader(1, 0), string(make([]byte, 2<<20))))
 		zkwiretest.Read(c)
-		_, _ = c.Write(frame(head(2, 0), "small"))
+		_, _ = c.Write(frame(answerHeader(2, 0), "small"))
 		_, _ = io.Copy(io.Discard, c)
 	})
 	c, err := dial(t, cfg)
@@ -255,13 +255,13 @@ func TestAHugeAnswerIsReadOver(t *testing.T) {
 }
 
 // A lost connection ends all calls and watches that wait on it.
-func TestALostConnectionIsHeardOf(t *testing.T) {
+func TestALostConnectionEndsCallsAndWatches(t *testing.T) {
 	end := make(chan struct{})
 	cfg := server(t, func(c net.Conn) {
 		zkwiretest.Read(c)
-		_, _ = c.Write(hello())
+		_, _ = c.Write(connectAnswer())
 		zkwiretest.Read(c)
-		_, _ = c.Write(frame(head(1, 0), int32(0)))
+		_, _ = c.Write(frame(answerHeader(1, 0), int32(0)))
 		<-end
 	})
 	c, err := dial(t, cfg)
@@ -269,13 +269,13 @@ func TestALostConnectionIsHeardOf(t *testing.T) {
 	defer c.Close()
 	changed, err := c.Children(t.Context(), "/a/b", func(string) {})
 	require.NoError(t, err)
-	asked := make(chan error, 1)
+	getErr := make(chan error, 1)
 	go func() {
 		_, err := c.Get(t.Context(), "/a/b")
-		asked <- err
+		getErr <- err
 	}()
 	close(end)
-	require.ErrorIs(t, <-asked, zk.ErrLost)
+	require.ErrorIs(t, <-getErr, zk.ErrLost)
 	<-changed
 	<-c.Lost()
 	late, err := c.Children(t.Context(), "/a/c", func(string) {})
@@ -286,7 +286,7 @@ func TestALostConnectionIsHeardOf(t *testing.T) {
 func TestACallEndsWithItsContext(t *testing.T) {
 	cfg := server(t, func(c net.Conn) {
 		zkwiretest.Read(c)
-		_, _ = c.Write(hello())
+		_, _ = c.Write(connectAnswer())
 		_, _ = io.Copy(io.Discard, c)
 	})
 	c, err := dial(t, cfg)
@@ -306,12 +306,12 @@ func TestCredentialsAndCertificatesThatCannotBeRead(t *testing.T) {
 	require.ErrorIs(t, err, os.ErrNotExist)
 }
 
-func refuses(t *testing.T, err error, says string) {
+func requireErrorIfWanted(t *testing.T, err error, want string) {
 	t.Helper()
-	if says == "" {
+	if want == "" {
 		require.NoError(t, err)
 	} else {
-		require.ErrorContains(t, err, says)
+		require.ErrorContains(t, err, want)
 	}
 }
 
@@ -326,19 +326,19 @@ func TestFilesThatAreNotSafe(t *testing.T) {
 	}
 	good := ca.Files(t, tlsconf.RoleStorage, "n1")
 	expired := ca.Sign(t, &x509.Certificate{NotBefore: time.Now().Add(-2 * time.Hour), NotAfter: time.Now().Add(-time.Hour)})
-	open := ca.Files(t, tlsconf.RoleStorage, "n1")
-	require.NoError(t, os.Chmod(open.Key, 0o644))
+	readableKey := ca.Files(t, tlsconf.RoleStorage, "n1")
+	require.NoError(t, os.Chmod(readableKey.Key, 0o644))
 	for name, tt := range map[string]struct {
-		password      string
-		files         tlsconf.Files
-		wrong, broken string
+		password                    string
+		files                       tlsconf.Files
+		wantPasswordErr, wantTLSErr string
 	}{
-		"all is well":                  {write("p\n", 0o640), good, "", ""},
+		"valid files":                  {write("p\n", 0o640), good, "", ""},
 		"a password others can read":   {write("p\n", 0o644), good, "0644", ""},
 		"a password others can change": {write("p\n", 0o666), good, "0666", ""},
 		"an empty password":            {write("\n", 0o600), good, "empty", ""},
 		"an expired certificate":       {write("p", 0o600), expired, "", "expired"},
-		"a key others can read":        {write("p", 0o600), open, "", "0644"},
+		"a key others can read":        {write("p", 0o600), readableKey, "", "0644"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cfg := zk.Config{
@@ -346,8 +346,8 @@ func TestFilesThatAreNotSafe(t *testing.T) {
 				CAFile: tt.files.CA, CertFile: tt.files.Cert, KeyFile: tt.files.Key,
 			}
 			password, tls := cfg.Files()
-			refuses(t, password, tt.wrong)
-			refuses(t, tls, tt.broken)
+			requireErrorIfWanted(t, password, tt.wantPasswordErr)
+			requireErrorIfWanted(t, tls, tt.wantTLSErr)
 		})
 	}
 	password, _ := zk.Config{User: "u"}.Files()
@@ -370,14 +370,14 @@ func TestCheck(t *testing.T) {
 }
 
 func FuzzAnswers(f *testing.F) {
-	f.Add(frame(head(1, 0), int32(1), "member_0000000000"))
-	f.Add(frame(head(-1, 0), int32(4), int32(3), "/a/b"))
-	f.Add(frame(head(1, -101)))
-	f.Add(frame(head(1, 0), int32(1<<31-1)))
+	f.Add(frame(answerHeader(1, 0), int32(1), "member_0000000000"))
+	f.Add(frame(answerHeader(-1, 0), int32(4), int32(3), "/a/b"))
+	f.Add(frame(answerHeader(1, -101)))
+	f.Add(frame(answerHeader(1, 0), int32(1<<31-1)))
 	answers := make(chan []byte, 1) // holds the answer for the next connection
 	cfg := server(f, func(c net.Conn) {
 		zkwiretest.Read(c)
-		_, _ = c.Write(hello())
+		_, _ = c.Write(connectAnswer())
 		zkwiretest.Read(c)
 		_, _ = c.Write(<-answers)
 	})
@@ -386,7 +386,7 @@ func FuzzAnswers(f *testing.F) {
 		c, err := dial(t, cfg)
 		require.NoError(t, err)
 		_, _ = c.Children(t.Context(), "/a/b", func(string) {})
-		cut(c)
+		closeConn(c)
 	})
 }
 

@@ -3,7 +3,8 @@
 //
 // Invariants:
 //
-//   - A Conn is one connection with one session. A new connection has a new session and new watches, so that no state outlives a connection.
+//   - A Conn is one connection with one session. A new connection has a new session and new watches, so that no
+//     state outlives a connection.
 //   - The answers of a server take bounded memory. A wrong answer can only end the connection.
 //
 // Package registrar writes members over a Conn. This package implements the few requests of

@@ -18,8 +18,8 @@ const MemberPrefix = "member_"
 const Alive = "ALIVE"
 
 const (
-	memberMost = 16 << 10 // the largest member in bytes; they usually have one or two hundred
-	hostMost   = 253
+	maxMemberBytes = 16 << 10 // the largest member in bytes; they usually have one or two hundred
+	maxHostLen     = 253
 )
 
 // Endpoint is the address of a listener.
@@ -53,8 +53,8 @@ func NewMember(addr string) (Member, error) {
 
 // ParseMember decodes the data of a member's znode.
 func ParseMember(data []byte) (m Member, err error) {
-	if len(data) > memberMost {
-		return m, fmt.Errorf("%d bytes, but at most %d are allowed", len(data), memberMost)
+	if len(data) > maxMemberBytes {
+		return m, fmt.Errorf("%d bytes, but at most %d are allowed", len(data), maxMemberBytes)
 	}
 	if err := json.Unmarshal(data, &m); err != nil {
 		return m, err
@@ -72,7 +72,7 @@ func (m Member) Addr() (string, error) {
 	switch {
 	case host == "":
 		return "", errors.New("serviceEndpoint has no host")
-	case len(host) > hostMost || !ascii.IsVisible(host) || strings.ContainsAny(host, "[]/"):
+	case len(host) > maxHostLen || !ascii.IsVisible(host) || strings.ContainsAny(host, "[]/"):
 		return "", fmt.Errorf("serviceEndpoint has the invalid host %.40q", host)
 	case port < 1 || port > 65535:
 		return "", fmt.Errorf("serviceEndpoint has the invalid port %d", port)

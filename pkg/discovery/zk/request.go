@@ -12,9 +12,9 @@ import (
 func (c *Conn) Children(ctx context.Context, path string, f func(name string)) (<-chan struct{}, error) {
 	for {
 		changed := c.watch(path)
-		body, err := c.call(ctx, opChildren, watched(path))
+		body, err := c.call(ctx, opChildren, watchRequest(path))
 		if errors.Is(err, ErrNoNode) {
-			if _, err = c.call(ctx, opExists, watched(path)); err == nil {
+			if _, err = c.call(ctx, opExists, watchRequest(path)); err == nil {
 				continue // it was made in between
 			}
 		}
@@ -31,15 +31,15 @@ func (c *Conn) Children(ctx context.Context, path string, f func(name string)) (
 // data may have changed.
 func (c *Conn) Exists(ctx context.Context, path string) (bool, <-chan struct{}, error) {
 	changed := c.watch(path)
-	_, err := c.call(ctx, opExists, watched(path))
+	_, err := c.call(ctx, opExists, watchRequest(path))
 	if errors.Is(err, ErrNoNode) {
 		return false, changed, nil
 	}
 	return err == nil, changed, err
 }
 
-// watched encodes a request for path that also sets a watch.
-func watched(path string) []byte {
+// watchRequest encodes a request for path that also sets a watch.
+func watchRequest(path string) []byte {
 	var e encoder
 	e.string(path)
 	e.bool(true)
@@ -89,7 +89,7 @@ func (c *Conn) makePath(ctx context.Context, path string) error {
 		}
 		if _, err := c.create(ctx, path[:i], nil, 0); err != nil && !errors.Is(err, ErrNodeExists) {
 			// A user without permission to create the znode gets a permission error even if it exists already.
-			if there, _, e := c.Exists(ctx, path[:i]); e != nil || !there {
+			if exists, _, e := c.Exists(ctx, path[:i]); e != nil || !exists {
 				return fmt.Errorf("create %s: %w", path[:i], err)
 			}
 		}

@@ -13,7 +13,7 @@ import (
 	"github.com/logd-io/logd/pkg/discovery/zk/zktest"
 )
 
-func data(t *testing.T, addr string) string {
+func memberJSON(t *testing.T, addr string) string {
 	m, err := zk.NewMember(addr)
 	require.NoError(t, err)
 	text, err := m.Data()
@@ -24,7 +24,7 @@ func data(t *testing.T, addr string) string {
 // The source also passes the suite over a real connection, not only over a fake session.
 func TestConformanceOverAConnection(t *testing.T) {
 	s := zktest.New(t)
-	s.Set("/a/b/member_0000000000", data(t, "n1:8400"))
+	s.Set("/a/b/member_0000000000", memberJSON(t, "n1:8400"))
 	discoverytest.Suite{
 		New: func(t *testing.T) discovery.Source {
 			src, err := zk.New(zk.Config{Servers: []string{s.Addr()}, Path: "/a/b"}, zk.Options{})
@@ -53,31 +53,31 @@ func TestMembersComeAndGo(t *testing.T) {
 		case set := <-up:
 			require.Equal(t, want, set)
 		case <-time.After(bound):
-			t.Fatal("nothing is said")
+			t.Fatal("the source sends no set")
 		}
 	}
-	dialled := func() *zk.Conn {
+	connect := func() *zk.Conn {
 		c, err := dial(t, cfg)
 		require.NoError(t, err)
 		return c
 	}
 
-	one, two := dialled(), dialled()
-	name, err := one.Add(t.Context(), "/a/b", zk.MemberPrefix, []byte(data(t, "n1:8400")))
+	one, two := connect(), connect()
+	name, err := one.Add(t.Context(), "/a/b", zk.MemberPrefix, []byte(memberJSON(t, "n1:8400")))
 	require.NoError(t, err)
 	require.Equal(t, "/a/b/member_0000000000", name)
 	next("n1:8400")
-	there, gone, err := one.Exists(t.Context(), name)
+	exists, gone, err := one.Exists(t.Context(), name)
 	require.NoError(t, err)
-	require.True(t, there)
-	second, err := two.Add(t.Context(), "/a/b", zk.MemberPrefix, []byte(data(t, "n2:8400")))
+	require.True(t, exists)
+	second, err := two.Add(t.Context(), "/a/b", zk.MemberPrefix, []byte(memberJSON(t, "n2:8400")))
 	require.NoError(t, err)
 	next("n1:8400", "n2:8400")
 	require.NoError(t, two.Remove(t.Context(), name))
-	require.NoError(t, two.Remove(t.Context(), name), "it is gone already")
+	require.NoError(t, two.Remove(t.Context(), name), "removing a missing znode succeeds")
 	<-gone
 	next("n2:8400")
-	s.Set("/a/b/member_0000000009", data(t, "n3:8400"))
+	s.Set("/a/b/member_0000000009", memberJSON(t, "n3:8400"))
 	next("n2:8400", "n3:8400")
 	require.NoError(t, two.Close())
 	next("n3:8400")
@@ -87,7 +87,7 @@ func TestMembersComeAndGo(t *testing.T) {
 	// All connections are lost; the source makes another, and watches anew.
 	s.Cut()
 	<-one.Lost()
-	s.Set("/a/b/member_0000000010", data(t, "n4:8400"))
+	s.Set("/a/b/member_0000000010", memberJSON(t, "n4:8400"))
 	next("n3:8400", "n4:8400")
 	require.NoError(t, one.Close())
 	cancel()
@@ -97,8 +97,8 @@ func TestMembersComeAndGo(t *testing.T) {
 // If an ACL forbids reading one member, the source still reads the others.
 func TestAMemberThatMayNotBeRead(t *testing.T) {
 	s := zktest.New(t)
-	s.Set("/a/b/member_0000000000", data(t, "n0:8400"))
-	s.Set("/a/b/member_0000000001", data(t, "n1:8400"))
+	s.Set("/a/b/member_0000000000", memberJSON(t, "n0:8400"))
+	s.Set("/a/b/member_0000000001", memberJSON(t, "n1:8400"))
 	s.Lock("/a/b/member_0000000000")
 	src, err := zk.New(zk.Config{Servers: []string{s.Addr()}, Path: "/a/b"}, zk.Options{})
 	require.NoError(t, err)
@@ -110,7 +110,7 @@ func TestAMemberThatMayNotBeRead(t *testing.T) {
 	case set := <-up:
 		require.Equal(t, []discovery.Node{{RPCAddr: "n1:8400"}}, set)
 	case <-ctx.Done():
-		t.Fatal("nothing is said")
+		t.Fatal("the source sends no set")
 	}
 	cancel()
 	require.ErrorIs(t, <-done, context.Canceled)

@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	membersMost = 1024                  // how many members of a set are read
-	settle      = 50 * time.Millisecond // changes within this time are read together
-	readAgain   = time.Minute           // polling interval for changes that no watch reports: a member's new data
+	maxMembers    = 1024                  // how many members of a set are read
+	debounceDelay = 50 * time.Millisecond // changes within this time are read together
+	pollInterval  = time.Minute           // polling interval for changes that no watch reports: a member's new data
 
 	// A session that lasts for a whole session timeout proves that reading works.
 	steadyAfter = DefaultSessionTimeout
@@ -67,22 +67,22 @@ func newSource(path string, opt Options, dial func(context.Context) (session, er
 	return s
 }
 
-// run is the state of one call of Run.
-type run struct {
+// runState is the state of one call of Run.
+type runState struct {
 	*Source
-	up       chan<- []discovery.Node
-	last     []discovery.Node  // the set that was sent last
-	odd      map[string]string // the members that were skipped, and why
-	state    string            // the state that was logged last
-	troubled bool              // a failure was logged, and no session has lasted for steadyAfter since
-	causes   errline.Causes    // of the failures since a session last reached steadyAfter
-	backoff  wait.Backoff
+	up      chan<- []discovery.Node
+	last    []discovery.Node  // the set that was sent last
+	skipped map[string]string // the members that were skipped, and why
+	state   string            // the state that was logged last
+	failing bool              // a failure was logged, and no session has lasted for steadyAfter since
+	causes  errline.Causes    // the causes of the failures since a session last reached steadyAfter
+	backoff wait.Backoff
 }
 
 // Run implements discovery.Source. It sends nothing while no live member is known: an empty set
 // is of no use, and an empty serverset usually means that the sessions of its members have ended.
 func (s *Source) Run(ctx context.Context, up chan<- []discovery.Node) error {
-	r := &run{Source: s, up: up, odd: map[string]string{}, backoff: wait.ServiceBackoff()}
+	r := &runState{Source: s, up: up, skipped: map[string]string{}, backoff: wait.ServiceBackoff()}
 	for {
 		err := r.runSession(ctx)
 		if ctx.Err() != nil {
@@ -90,45 +90,45 @@ func (s *Source) Run(ctx context.Context, up chan<- []discovery.Node) error {
 		}
 		r.fail()
 		if r.causes.Add(err) {
-			r.troubled, r.state = false, ""
+			r.failing, r.state = false, ""
 		}
 		r.logState(hclog.Warn, "the nodes cannot be read from ZooKeeper; the known ones stay in use", err.Error())
-		r.troubled = true
+		r.failing = true
 		if err := wait.Sleep(ctx, r.backoff.Next()); err != nil {
 			return err
 		}
 	}
 }
 
-// logState logs a new state at the given level, and a repeated one at debug level. After a failure (r.troubled), it
+// logState logs a new state at the given level, and a repeated one at debug level. After a failure (r.failing), it
 // logs every state at debug level until a session has lasted for steadyAfter.
-func (r *run) logState(level hclog.Level, what, why string) {
+func (r *runState) logState(level hclog.Level, state, reason string) {
 	if level != hclog.Warn {
-		why = ""
+		reason = ""
 	}
-	if r.troubled || what == r.state {
+	if r.failing || state == r.state {
 		level = hclog.Debug
 	} else {
-		r.state = what
+		r.state = state
 	}
 	args := []any{"path", r.path}
-	if why != "" {
-		args = append(args, "err", why)
+	if reason != "" {
+		args = append(args, "err", reason)
 	}
-	r.log.Log(level, what, args...)
+	r.log.Log(level, state, args...)
 }
 
 // runSession opens a session and follows the set until the session ends.
-func (r *run) runSession(ctx context.Context) error {
+func (r *runState) runSession(ctx context.Context) error {
 	s, err := r.dial(ctx)
 	if err != nil {
 		return err
 	}
 	defer s.Close()
-	again := time.NewTimer(readAgain)
-	defer again.Stop()
-	lasts := time.NewTimer(steadyAfter)
-	defer lasts.Stop()
+	poll := time.NewTimer(pollInterval)
+	defer poll.Stop()
+	steady := time.NewTimer(steadyAfter)
+	defer steady.Stop()
 	for {
 		set, changed, err := r.read(ctx, s)
 		if err != nil {
@@ -140,14 +140,14 @@ func (r *run) runSession(ctx context.Context) error {
 				return err
 			}
 		}
-		again.Reset(readAgain)
+		poll.Reset(pollInterval)
 		select {
-		case <-lasts.C:
+		case <-steady.C:
 			r.backoff.Reset()
-			r.troubled, r.causes = false, errline.Causes{} // from now on, states are logged again
+			r.failing, r.causes = false, errline.Causes{} // from now on, states are logged again
 		case <-changed:
-			err = wait.Sleep(ctx, settle)
-		case <-again.C:
+			err = wait.Sleep(ctx, debounceDelay)
+		case <-poll.C:
 		case <-s.Lost():
 			err = s.Err()
 		case <-ctx.Done():
@@ -160,14 +160,14 @@ func (r *run) runSession(ctx context.Context) error {
 }
 
 // read returns the live members, and a channel that is closed when they may have changed.
-func (r *run) read(ctx context.Context, s session) (set []discovery.Node, changed <-chan struct{}, err error) {
+func (r *runState) read(ctx context.Context, s session) (set []discovery.Node, changed <-chan struct{}, err error) {
 	var names []string
-	more := 0
+	unread := 0
 	changed, err = s.Children(ctx, r.path, func(name string) {
 		switch {
 		case !strings.HasPrefix(name, MemberPrefix):
-		case len(names) == membersMost:
-			more++
+		case len(names) == maxMembers:
+			unread++
 		default:
 			names = append(names, name)
 		}
@@ -179,7 +179,7 @@ func (r *run) read(ctx context.Context, s session) (set []discovery.Node, change
 	case err != nil:
 		return nil, nil, fmt.Errorf("list %s: %w", r.path, err)
 	}
-	odd := map[string]string{}
+	skipped := map[string]string{}
 	for _, name := range names {
 		data, err := s.Get(ctx, r.path+"/"+name)
 		var m Member
@@ -194,22 +194,22 @@ func (r *run) read(ctx context.Context, s session) (set []discovery.Node, change
 		}
 		switch {
 		case err != nil:
-			odd[name] = err.Error()
+			skipped[name] = err.Error()
 		case m.Status == Alive:
 			addr, _ := m.Addr() // ParseMember has checked it
 			set = append(set, discovery.Node{RPCAddr: addr})
 		}
 	}
-	for name, why := range odd {
-		if r.odd[name] == "" {
-			r.log.Warn("a member in ZooKeeper is skipped", "path", r.path, "member", name, "err", why)
+	for name, reason := range skipped {
+		if r.skipped[name] == "" {
+			r.log.Warn("a member in ZooKeeper is skipped", "path", r.path, "member", name, "err", reason)
 		}
 	}
-	r.odd = odd
+	r.skipped = skipped
 	set = discovery.Set(set)
 	switch {
-	case more > 0:
-		r.logState(hclog.Warn, "ZooKeeper has more members than are read", fmt.Sprintf("%d members, of which %d are read", len(names)+more, membersMost))
+	case unread > 0:
+		r.logState(hclog.Warn, "ZooKeeper has more members than are read", fmt.Sprintf("%d members, of which %d are read", len(names)+unread, maxMembers))
 	case len(set) == 0:
 		r.logState(hclog.Info, "ZooKeeper has no live member; the known nodes stay in use", "")
 	default:

@@ -19,49 +19,49 @@ import (
 	"github.com/logd-io/logd/pkg/discovery/discoverytest"
 )
 
-const place = "/discovery/test/logd"
+const serversetPath = "/discovery/test/logd"
 
-// zoo is a fake ZooKeeper. It holds the children of the watched path; a nil map means that the path does not exist.
-type zoo struct {
+// fakeZooKeeper holds the children of the watched path; a nil map means that the path does not exist.
+type fakeZooKeeper struct {
 	mu       sync.Mutex
 	children map[string]string
 	changed  chan struct{}
 	lost     chan struct{} // shared by the current sessions
-	refuse   error         // the error of a dial
-	broken   error         // the error of a read
+	dialErr  error         // the error of a dial
+	readErr  error         // the error of a read
 	dialled  int
 	reads    int
 	open     int // sessions
 }
 
-func newZoo(children map[string]string) *zoo {
-	return &zoo{children: children, changed: make(chan struct{}), lost: make(chan struct{})}
+func newFakeZooKeeper(children map[string]string) *fakeZooKeeper {
+	return &fakeZooKeeper{children: children, changed: make(chan struct{}), lost: make(chan struct{})}
 }
 
-func (z *zoo) dial(context.Context) (session, error) {
+func (z *fakeZooKeeper) dial(context.Context) (session, error) {
 	z.mu.Lock()
 	defer z.mu.Unlock()
 	z.dialled++
-	if z.refuse != nil {
-		return nil, z.refuse
+	if z.dialErr != nil {
+		return nil, z.dialErr
 	}
 	z.open++
-	return &visit{z, z.lost}, nil
+	return &fakeSession{z, z.lost}, nil
 }
 
-func (z *zoo) dials() (n int) {
+func (z *fakeZooKeeper) dials() (n int) {
 	z.do(func() { n = z.dialled })
 	return n
 }
 
-func (z *zoo) do(f func()) {
+func (z *fakeZooKeeper) do(f func()) {
 	z.mu.Lock()
 	defer z.mu.Unlock()
 	f()
 }
 
 // set changes the children and fires the watches.
-func (z *zoo) set(children map[string]string) {
+func (z *fakeZooKeeper) set(children map[string]string) {
 	z.do(func() {
 		z.children = maps.Clone(children)
 		close(z.changed)
@@ -70,27 +70,27 @@ func (z *zoo) set(children map[string]string) {
 }
 
 // expire ends all sessions. Their watches never fire.
-func (z *zoo) expire() {
+func (z *fakeZooKeeper) expire() {
 	z.do(func() {
 		close(z.lost)
 		z.lost, z.changed = make(chan struct{}), make(chan struct{})
 	})
 }
 
-type visit struct {
-	*zoo
-	mine chan struct{}
+type fakeSession struct {
+	*fakeZooKeeper
+	sessionLost chan struct{}
 }
 
-func (v *visit) Children(_ context.Context, path string, f func(string)) (<-chan struct{}, error) {
+func (v *fakeSession) Children(_ context.Context, path string, f func(string)) (<-chan struct{}, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.reads++
 	switch {
-	case path != place:
+	case path != serversetPath:
 		return nil, fmt.Errorf("asked for %s", path)
-	case v.broken != nil:
-		return nil, v.broken
+	case v.readErr != nil:
+		return nil, v.readErr
 	case v.children == nil:
 		return v.changed, ErrNoNode
 	}
@@ -100,10 +100,10 @@ func (v *visit) Children(_ context.Context, path string, f func(string)) (<-chan
 	return v.changed, nil
 }
 
-func (v *visit) Get(_ context.Context, path string) ([]byte, error) {
+func (v *fakeSession) Get(_ context.Context, path string) ([]byte, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	data, ok := v.children[strings.TrimPrefix(path, place+"/")]
+	data, ok := v.children[strings.TrimPrefix(path, serversetPath+"/")]
 	switch {
 	case !ok:
 		return nil, ErrNoNode
@@ -119,9 +119,9 @@ func (v *visit) Get(_ context.Context, path string) ([]byte, error) {
 	return []byte(data), nil
 }
 
-func (v *visit) Lost() <-chan struct{} { return v.mine }
-func (v *visit) Err() error            { return ErrLost }
-func (v *visit) Close() error          { v.do(func() { v.open-- }); return nil }
+func (v *fakeSession) Lost() <-chan struct{} { return v.sessionLost }
+func (v *fakeSession) Err() error            { return ErrLost }
+func (v *fakeSession) Close() error          { v.do(func() { v.open-- }); return nil }
 
 func member(host string) string {
 	return fmt.Sprintf(`{"serviceEndpoint":{"host":%q,"port":8400},"additionalEndpoints":{},"status":"ALIVE"}`, host)
@@ -137,8 +137,8 @@ func set(hosts ...string) (nodes []discovery.Node) {
 func TestConformance(t *testing.T) {
 	discoverytest.Suite{
 		New: func(*testing.T) discovery.Source {
-			z := newZoo(map[string]string{"member_0000000001": member("b"), "member_0000000000": member("a"), "member_0000000002": member("b")})
-			return newSource(place, Options{}, z.dial)
+			z := newFakeZooKeeper(map[string]string{"member_0000000001": member("b"), "member_0000000000": member("a"), "member_0000000002": member("b")})
+			return newSource(serversetPath, Options{}, z.dial)
 		},
 		First: set("a", "b"),
 	}.Run(t)
@@ -146,15 +146,15 @@ func TestConformance(t *testing.T) {
 
 // follow runs a source in a synctest bubble. The returned function waits for the next set of nodes, and returns nil if
 // none comes within ten minutes.
-func follow(t *testing.T, z *zoo, opt Options) (next func() []discovery.Node) {
+func follow(t *testing.T, z *fakeZooKeeper, opt Options) (next func() []discovery.Node) {
 	t.Cleanup(func() { require.Zero(t, z.open, "sessions that were not closed") }) // runs after the source has ended
-	return discoverytest.Follow(t, newSource(place, opt, z.dial), 10*time.Minute)
+	return discoverytest.Follow(t, newSource(serversetPath, opt, z.dial), 10*time.Minute)
 }
 
 func TestOnlyLiveMembersCount(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		var log testutil.Log
-		z := newZoo(map[string]string{
+		z := newFakeZooKeeper(map[string]string{
 			"member_0000000000": member("a"),
 			"member_0000000001": `{"serviceEndpoint":{"host":"::1","port":9},"additionalEndpoints":{"admin":{"host":"b","port":8402}},"status":"ALIVE","shard":3,"metadata":{"x":"y"}}`,
 			"member_0000000002": `{"serviceEndpoint":{"host":"dead","port":8400},"status":"DEAD"}`,
@@ -165,7 +165,7 @@ func TestOnlyLiveMembersCount(t *testing.T) {
 			"member_0000000007": "huge",
 			"member_0000000008": "gone",
 			"member_0000000009": `{"serviceEndpoint":{"host":"a b","port":8400},"status":"ALIVE"}`,
-			"member_0000000010": `{"serviceEndpoint":{"host":"` + strings.Repeat("a", memberMost) + `","port":8400},"status":"ALIVE"}`,
+			"member_0000000010": `{"serviceEndpoint":{"host":"` + strings.Repeat("a", maxMemberBytes) + `","port":8400},"status":"ALIVE"}`,
 			"member_0000000011": "secret",
 			"vector_0000000011": member("vector"),
 			"lock":              member("lock"),
@@ -173,7 +173,7 @@ func TestOnlyLiveMembersCount(t *testing.T) {
 		next := follow(t, z, Options{Logger: hclog.New(&hclog.LoggerOptions{Output: &log})})
 		require.Equal(t, []discovery.Node{{RPCAddr: "[::1]:9"}, {RPCAddr: "a:8400"}}, next())
 		require.Nil(t, next(), "nothing has changed")
-		require.Equal(t, 7, strings.Count(log.String(), "is skipped"), "each is said once:\n%s", log.String())
+		require.Equal(t, 7, strings.Count(log.String(), "is skipped"), "each skipped member is logged once:\n%s", log.String())
 
 		// A member that is repaired and then breaks again is logged again.
 		z.set(map[string]string{"member_0000000000": member("a"), "member_0000000004": member("b")})
@@ -186,8 +186,8 @@ func TestOnlyLiveMembersCount(t *testing.T) {
 
 func TestThePathIsWaitedFor(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		z := newZoo(nil)
-		next := follow(t, z, Options{Failed: func() { t.Error("that is no failure") }})
+		z := newFakeZooKeeper(nil)
+		next := follow(t, z, Options{Failed: func() { t.Error("a missing or empty path was counted as a failure") }})
 		require.Nil(t, next())
 		z.set(map[string]string{})
 		require.Nil(t, next())
@@ -198,35 +198,35 @@ func TestThePathIsWaitedFor(t *testing.T) {
 }
 
 func TestTheLastGoodSetStays(t *testing.T) {
-	tests := map[string]struct{ trouble, end func(z *zoo) }{
-		"no member is left":   {func(z *zoo) { z.set(map[string]string{}) }, func(*zoo) {}},
-		"the path is gone":    {func(z *zoo) { z.set(nil) }, func(*zoo) {}},
-		"all are broken":      {func(z *zoo) { z.set(map[string]string{"member_0000000000": "x", "member_0000000001": "y"}) }, func(*zoo) {}},
-		"the session expired": {func(z *zoo) { z.expire() }, func(*zoo) {}},
-		"a read says so": {
-			func(z *zoo) {
+	tests := map[string]struct{ fail, restore func(z *fakeZooKeeper) }{
+		"no member is left":       {func(z *fakeZooKeeper) { z.set(map[string]string{}) }, func(*fakeZooKeeper) {}},
+		"the path is gone":        {func(z *fakeZooKeeper) { z.set(nil) }, func(*fakeZooKeeper) {}},
+		"all members are invalid": {func(z *fakeZooKeeper) { z.set(map[string]string{"member_0000000000": "x", "member_0000000001": "y"}) }, func(*fakeZooKeeper) {}},
+		"the session expired":     {func(z *fakeZooKeeper) { z.expire() }, func(*fakeZooKeeper) {}},
+		"a read finds the session expired": {
+			func(z *fakeZooKeeper) {
 				z.set(map[string]string{"member_0000000000": member("a"), "member_0000000001": "expired"})
 			},
-			func(*zoo) {},
+			func(*fakeZooKeeper) {},
 		},
-		"it cannot be reached": {
-			func(z *zoo) { z.do(func() { z.refuse = errors.New("connection refused") }); z.expire() },
-			func(z *zoo) { z.do(func() { z.refuse = nil }) },
+		"ZooKeeper is unreachable": {
+			func(z *fakeZooKeeper) { z.do(func() { z.dialErr = errors.New("connection refused") }); z.expire() },
+			func(z *fakeZooKeeper) { z.do(func() { z.dialErr = nil }) },
 		},
-		"it answers with errors": {
-			func(z *zoo) { z.do(func() { z.broken = &ServerError{Code: -102} }); z.set(nil) },
-			func(z *zoo) { z.do(func() { z.broken = nil }) },
+		"ZooKeeper answers with errors": {
+			func(z *fakeZooKeeper) { z.do(func() { z.readErr = &ServerError{Code: -102} }); z.set(nil) },
+			func(z *fakeZooKeeper) { z.do(func() { z.readErr = nil }) },
 		},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
 			testutil.Bubble(t, func(t *testing.T) {
-				z := newZoo(map[string]string{"member_0000000000": member("a"), "member_0000000001": member("b")})
+				z := newFakeZooKeeper(map[string]string{"member_0000000000": member("a"), "member_0000000001": member("b")})
 				next := follow(t, z, Options{})
 				require.Equal(t, set("a", "b"), next())
-				tt.trouble(z)
+				tt.fail(z)
 				require.Nil(t, next())
-				tt.end(z)
+				tt.restore(z)
 				z.set(map[string]string{"member_0000000000": member("a"), "member_0000000002": member("c")})
 				require.Equal(t, set("a", "c"), next())
 			})
@@ -234,24 +234,24 @@ func TestTheLastGoodSetStays(t *testing.T) {
 	}
 }
 
-func TestFailuresAreCountedSaidOnceAndTriedLessOften(t *testing.T) {
+func TestFailuresAreCountedLoggedOnceAndRetriedWithBackoff(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		var log testutil.Log
 		failures := 0
-		z := newZoo(map[string]string{"member_0000000000": member("a")})
-		z.refuse = errors.New("connection refused")
+		z := newFakeZooKeeper(map[string]string{"member_0000000000": member("a")})
+		z.dialErr = errors.New("connection refused")
 		next := follow(t, z, Options{Logger: hclog.New(&hclog.LoggerOptions{Output: &log}), Failed: func() { failures++ }})
 		require.Nil(t, next())
 		synctest.Wait()
 		require.Equal(t, z.dials(), failures)
-		require.Less(t, failures, 60, "in ten minutes, at most each 15 s to 30 s in the end")
+		require.Less(t, failures, 60, "the backoff grows to between 15 s and 30 s")
 		require.Greater(t, failures, 15)
 		require.Equal(t, 1, strings.Count(log.String(), "cannot be read"), "%s", log.String())
 		require.Contains(t, log.String(), "connection refused")
-		z.do(func() { z.refuse = &ServerError{Code: -102} })
+		z.do(func() { z.dialErr = &ServerError{Code: -102} })
 		require.Nil(t, next())
-		require.Len(t, log.With("cannot be read", "NoAuth"), 1, "another cause")
-		z.do(func() { z.refuse = nil })
+		require.Len(t, log.With("cannot be read", "NoAuth"), 1, "a new cause is logged")
+		z.do(func() { z.dialErr = nil })
 		require.Equal(t, set("a"), next())
 		require.Nil(t, next())
 		require.Equal(t, 1, strings.Count(log.String(), "the nodes are read from ZooKeeper"), "%s", log.String())
@@ -262,7 +262,7 @@ func TestFailuresAreCountedSaidOnceAndTriedLessOften(t *testing.T) {
 func TestSessionsThatDoNotLast(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		var log testutil.Log
-		z := newZoo(map[string]string{"member_0000000000": member("a")})
+		z := newFakeZooKeeper(map[string]string{"member_0000000000": member("a")})
 		next := follow(t, z, Options{Logger: hclog.New(&hclog.LoggerOptions{Output: &log})})
 		require.Equal(t, set("a"), next())
 		for range 25_000 {
@@ -290,9 +290,9 @@ func TestSessionsThatDoNotLast(t *testing.T) {
 }
 
 // The watch fires only for changes of the children, but Twitter's ServerSets could change a member's data.
-func TestAMembersNewDataIsReadInTheEnd(t *testing.T) {
+func TestAMembersNewDataIsReadEventually(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		z := newZoo(map[string]string{"member_0000000000": `{"serviceEndpoint":{"host":"a","port":8400},"status":"STARTING"}`})
+		z := newFakeZooKeeper(map[string]string{"member_0000000000": `{"serviceEndpoint":{"host":"a","port":8400},"status":"STARTING"}`})
 		next := follow(t, z, Options{})
 		require.Nil(t, next())
 		z.do(func() { z.children["member_0000000000"] = member("a") })
@@ -301,20 +301,20 @@ func TestAMembersNewDataIsReadInTheEnd(t *testing.T) {
 	})
 }
 
-func TestNotEveryMemberOfACrowdIsRead(t *testing.T) {
+func TestTheNumberOfMembersReadIsBounded(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		crowd := map[string]string{}
-		for i := range 3 * membersMost {
-			crowd[fmt.Sprintf("member_%010d", i)] = member(fmt.Sprint("h", i))
+		members := map[string]string{}
+		for i := range 3 * maxMembers {
+			members[fmt.Sprintf("member_%010d", i)] = member(fmt.Sprint("h", i))
 		}
-		require.Len(t, follow(t, newZoo(crowd), Options{})(), membersMost)
+		require.Len(t, follow(t, newFakeZooKeeper(members), Options{})(), maxMembers)
 	})
 }
 
 // The source limits how often it reads a set that changes constantly.
-func TestChangesThatComeTogetherAreOne(t *testing.T) {
+func TestChangesInQuickSuccessionAreReadTogether(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		z := newZoo(map[string]string{"member_0000000000": member("a")})
+		z := newFakeZooKeeper(map[string]string{"member_0000000000": member("a")})
 		next := follow(t, z, Options{})
 		require.Equal(t, set("a"), next())
 		for i := range 1000 {

@@ -41,7 +41,7 @@ const (
 	permRead = 1
 	permAll  = 31
 
-	replyHead = 16 // bytes of an answer before its body
+	replyHeaderBytes = 16 // bytes of an answer before its body
 )
 
 // The errors that callers act on.
