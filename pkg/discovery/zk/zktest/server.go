@@ -26,19 +26,19 @@ type Server struct {
 
 	mu       sync.Mutex
 	nodes    map[string]*znode // by path; guarded by mu
-	visitors map[*visitor]bool // the open connections; guarded by mu
+	sessions map[*session]bool // the open connections; guarded by mu
 	served   sync.WaitGroup
 }
 
 type znode struct {
 	data     []byte
-	owner    *visitor // of an ephemeral znode
+	owner    *session // of an ephemeral znode
 	children int      // how many were ever made, for sequential names
 	locked   bool     // no client may read it or remove its children
 }
 
-// visitor is a connection and its session.
-type visitor struct {
+// session is a connection and its session.
+type session struct {
 	conn    net.Conn
 	watches map[string]bool // paths; guarded by the server's mu
 }
@@ -48,7 +48,7 @@ func New(t testing.TB) *Server {
 	t.Helper()
 	lis, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	s := &Server{lis: lis, nodes: map[string]*znode{"/": {}}, visitors: map[*visitor]bool{}}
+	s := &Server{lis: lis, nodes: map[string]*znode{"/": {}}, sessions: map[*session]bool{}}
 	s.served.Go(s.accept)
 	t.Cleanup(func() {
 		_ = lis.Close()
@@ -65,7 +65,7 @@ func (s *Server) Addr() string { return s.lis.Addr().String() }
 func (s *Server) Cut() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for v := range s.visitors {
+	for v := range s.sessions {
 		_ = v.conn.Close()
 	}
 }
@@ -76,7 +76,7 @@ func (s *Server) Set(name, data string) {
 	defer s.mu.Unlock()
 	for p := name; s.nodes[p] == nil; p = path.Dir(p) {
 		s.nodes[p] = &znode{}
-		defer s.changed(p)
+		defer s.fireWatches(p)
 	}
 	s.nodes[name].data = []byte(data)
 }
@@ -107,23 +107,23 @@ func (s *Server) accept() {
 		if err != nil {
 			return
 		}
-		v := &visitor{conn: conn, watches: map[string]bool{}}
+		v := &session{conn: conn, watches: map[string]bool{}}
 		s.mu.Lock()
-		s.visitors[v] = true
+		s.sessions[v] = true
 		s.mu.Unlock()
 		s.served.Go(func() { s.serve(v) })
 	}
 }
 
 // serve answers requests until the connection ends.
-func (s *Server) serve(v *visitor) {
-	defer s.leave(v)
+func (s *Server) serve(v *session) {
+	defer s.disconnect(v)
 	hello := zkwiretest.Read(v.conn)
 	if len(hello) < 16 {
 		return
 	}
 	timeout := hello[12:16]
-	write(v.conn, []byte{0, 0, 0, 0}, timeout, []byte{0, 0, 0, 0, 0, 0, 0, 1}, text(string(make([]byte, 16))), []byte{0})
+	write(v.conn, []byte{0, 0, 0, 0}, timeout, []byte{0, 0, 0, 0, 0, 0, 0, 1}, encodeString(string(make([]byte, 16))), []byte{0})
 	for {
 		req := zkwiretest.Read(v.conn)
 		if len(req) < 8 {
@@ -132,7 +132,7 @@ func (s *Server) serve(v *visitor) {
 		op := int32(binary.BigEndian.Uint32(req[4:]))
 		s.mu.Lock()
 		code, body := s.do(v, op, req[8:])
-		write(v.conn, req[:4], make([]byte, 8), number(code), body)
+		write(v.conn, req[:4], make([]byte, 8), encodeInt(code), body)
 		s.mu.Unlock()
 		if op == -11 {
 			return
@@ -140,16 +140,16 @@ func (s *Server) serve(v *visitor) {
 	}
 }
 
-func (s *Server) leave(v *visitor) {
+func (s *Server) disconnect(v *session) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	_ = v.conn.Close()
-	delete(s.visitors, v)
+	delete(s.sessions, v)
 	s.endSession(v)
 }
 
 // endSession removes the ephemeral znodes of v. The caller holds mu.
-func (s *Server) endSession(v *visitor) {
+func (s *Server) endSession(v *session) {
 	for p, n := range s.nodes {
 		if n.owner == v {
 			s.remove(p)
@@ -160,18 +160,18 @@ func (s *Server) endSession(v *visitor) {
 const noNode, noAuth, nodeExists = -101, -102, -110
 
 // do carries out one request. The caller holds mu.
-func (s *Server) do(v *visitor, op int32, body []byte) (code int32, answer []byte) {
+func (s *Server) do(v *session, op int32, body []byte) (code int32, answer []byte) {
 	if op == -11 {
 		s.endSession(v) // before the answer, as ZooKeeper does
 	}
 	if op == 11 || op == 100 || op == -11 {
 		return 0, nil
 	}
-	name, rest := take(body)
+	name, rest := decodeString(body)
 	n := s.nodes[name]
 	switch op {
 	case 1:
-		data, rest := take(rest)
+		data, rest := decodeString(rest)
 		parent := s.nodes[path.Dir(name)]
 		switch {
 		case parent == nil:
@@ -186,8 +186,8 @@ func (s *Server) do(v *visitor, op int32, body []byte) (code int32, answer []byt
 		}
 		parent.children++
 		s.nodes[name] = made
-		s.changed(name)
-		return 0, text(name)
+		s.fireWatches(name)
+		return 0, encodeString(name)
 	case 2:
 		switch {
 		case n == nil:
@@ -208,31 +208,31 @@ func (s *Server) do(v *visitor, op int32, body []byte) (code int32, answer []byt
 	case n.locked && (op == 4 || op == 8):
 		return noAuth, nil
 	case op == 4:
-		return 0, text(string(n.data))
+		return 0, encodeString(string(n.data))
 	case op == 8:
 		var names []string
 		for _, p := range slices.Sorted(maps.Keys(s.nodes)) {
 			if path.Dir(p) == name && p != name {
-				names = append(names, string(text(path.Base(p))))
+				names = append(names, string(encodeString(path.Base(p))))
 			}
 		}
-		return 0, append(number(int32(len(names))), strings.Join(names, "")...)
+		return 0, append(encodeInt(int32(len(names))), strings.Join(names, "")...)
 	}
 	return 0, make([]byte, 68)
 }
 
 func (s *Server) remove(name string) {
 	delete(s.nodes, name)
-	s.changed(name)
+	s.fireWatches(name)
 }
 
-// changed notifies the connections that watch a znode or its parent.
-func (s *Server) changed(name string) {
+// fireWatches notifies the connections that watch a znode or its parent.
+func (s *Server) fireWatches(name string) {
 	for _, p := range []string{name, path.Dir(name)} {
-		for v := range s.visitors {
+		for v := range s.sessions {
 			if v.watches[p] {
 				delete(v.watches, p)
-				write(v.conn, number(-1), make([]byte, 12), number(4), number(3), text(p))
+				write(v.conn, encodeInt(-1), make([]byte, 12), encodeInt(4), encodeInt(3), encodeString(p))
 			}
 		}
 	}
@@ -241,12 +241,12 @@ func (s *Server) changed(name string) {
 // write ignores errors: the next read fails as well.
 func write(w io.Writer, parts ...[]byte) {
 	body := slices.Concat(parts...)
-	_, _ = w.Write(append(number(int32(len(body))), body...))
+	_, _ = w.Write(append(encodeInt(int32(len(body))), body...))
 }
 
-func number(n int32) []byte { return binary.BigEndian.AppendUint32(nil, uint32(n)) }
-func text(s string) []byte  { return append(number(int32(len(s))), s...) }
-func take(b []byte) (string, []byte) {
+func encodeInt(n int32) []byte     { return binary.BigEndian.AppendUint32(nil, uint32(n)) }
+func encodeString(s string) []byte { return append(encodeInt(int32(len(s))), s...) }
+func decodeString(b []byte) (string, []byte) {
 	n := binary.BigEndian.Uint32(b)
 	return string(b[4 : 4+n]), b[4+n:]
 }
