@@ -21,7 +21,7 @@ type Consumer struct {
 	Topic, Name   string
 	Queue, Paused bool
 	Lag           uint64        // records
-	Age           time.Duration // of the oldest of them
+	Age           time.Duration // the age of the oldest unfinished record
 	Dead, Skipped uint64
 	// FromLeader says that InFlight and Waiting are known.
 	FromLeader        bool
@@ -37,8 +37,8 @@ func IsRedrive(topic, cursor string) bool {
 // function may block, and must return at least the consumers with the oldest unfinished records.
 func (t *Topics) ShowConsumers(list func(context.Context) ([]Consumer, error)) { t.consumers = list }
 
-// lookAtConsumers returns the rows of the consumers that are furthest behind.
-func (t *Topics) lookAtConsumers(ctx context.Context) rows {
+// listConsumers returns the rows of the consumers that are furthest behind.
+func (t *Topics) listConsumers(ctx context.Context) rows {
 	r := noRows("This process sees no cursor and no queue.")
 	if t.consumers == nil {
 		return r

@@ -25,10 +25,10 @@ var pageHTML string
 
 // Limits for the viewers of a page.
 const (
-	streamsMost   = 16               // streams of events at a time
-	tailsMost     = 4                // streams of records at a time
-	writePatience = 10 * time.Second // a write that takes longer ends the stream
-	eventsShown   = 50               // events on the page, and at the beginning of a stream that does not resume
+	maxEventStreams = 16               // streams of events at a time
+	maxTailStreams  = 4                // streams of records at a time
+	writeTimeout    = 10 * time.Second // a write that takes longer ends the stream
+	eventsShown     = 50               // events on the page, and at the beginning of a stream that does not resume
 )
 
 // policy is the Content-Security-Policy. It stops the page from loading or running anything from another origin, and
@@ -63,13 +63,13 @@ type Page struct {
 func New(cfg Config) (*Page, error) {
 	p := &Page{
 		cfg: cfg, log: cfg.Logger, mux: http.NewServeMux(), closed: make(chan struct{}),
-		streams: make(chan struct{}, streamsMost), tails: make(chan struct{}, tailsMost),
+		streams: make(chan struct{}, maxEventStreams), tails: make(chan struct{}, maxTailStreams),
 	}
 	if p.log == nil {
 		p.log = hclog.NewNullLogger()
 	}
 	var err error
-	if p.template, err = template.New("page").Funcs(template.FuncMap{"clock": clock, "word": word}).Parse(pageHTML); err != nil {
+	if p.template, err = template.New("page").Funcs(template.FuncMap{"clock": formatClock, "word": severityName}).Parse(pageHTML); err != nil {
 		return nil, fmt.Errorf("admin page: %w", err)
 	}
 	files, err := fs.Sub(assets, "assets")
@@ -143,11 +143,11 @@ func (p *Page) page(w http.ResponseWriter, _ *http.Request) {
 	_, _ = body.WriteTo(w) // if the viewer has gone, there is nothing to do
 }
 
-// clock formats a time of day for the page.
-func clock(t time.Time) string { return t.UTC().Format("15:04:05") }
+// formatClock formats a time of day for the page.
+func formatClock(t time.Time) string { return t.UTC().Format("15:04:05") }
 
-// word returns the name of a severity on the page.
-func word(s events.Severity) string {
+// severityName returns the name of a severity on the page.
+func severityName(s events.Severity) string {
 	switch s {
 	case events.Error:
 		return "Error"
@@ -166,7 +166,7 @@ type stream struct {
 // enter takes a slot of the given semaphore and starts an event stream on w. It returns the stream and a function that
 // frees the slot. If the page is closed or there are too many streams, it answers with an error and returns nil. It
 // also returns nil if the viewer has gone.
-func (p *Page) enter(w http.ResponseWriter, places chan struct{}) (*stream, func()) {
+func (p *Page) openStream(w http.ResponseWriter, slots chan struct{}) (*stream, func()) {
 	select {
 	case <-p.closed:
 		http.Error(w, "stopping", http.StatusServiceUnavailable)
@@ -174,10 +174,10 @@ func (p *Page) enter(w http.ResponseWriter, places chan struct{}) (*stream, func
 	default:
 	}
 	select {
-	case places <- struct{}{}:
+	case slots <- struct{}{}:
 	default:
 		w.Header().Set("Retry-After", "5")
-		http.Error(w, fmt.Sprintf("%d streams are open already", cap(places)), http.StatusServiceUnavailable)
+		http.Error(w, fmt.Sprintf("%d streams are open already", cap(slots)), http.StatusServiceUnavailable)
 		return nil, nil
 	}
 	s := &stream{w: w, control: http.NewResponseController(w)}
@@ -185,26 +185,26 @@ func (p *Page) enter(w http.ResponseWriter, places chan struct{}) (*stream, func
 	w.Header().Set("Cache-Control", "no-store")
 	w.WriteHeader(http.StatusOK)
 	if !s.send([]byte("retry: 2000\n\n")) {
-		<-places
+		<-slots
 		return nil, nil
 	}
-	return s, func() { <-places }
+	return s, func() { <-slots }
 }
 
 // send writes and flushes b, and returns whether the viewer still reads. It extends the write
 // deadline of the server, which is meant for short requests. If that is not possible, the stream
 // ends at the deadline, and the browser reconnects.
 func (s *stream) send(b []byte) bool {
-	_ = s.control.SetWriteDeadline(time.Now().Add(writePatience))
+	_ = s.control.SetWriteDeadline(time.Now().Add(writeTimeout))
 	if _, err := s.w.Write(b); err != nil {
 		return false
 	}
 	return s.control.Flush() == nil
 }
 
-// message appends a server-sent event to b. JSON contains no line breaks, so the data is one
+// appendEvent appends a server-sent event to b. JSON contains no line breaks, so the data is one
 // line.
-func message(b []byte, kind string, id uint64, v any) ([]byte, error) {
+func appendEvent(b []byte, kind string, id uint64, v any) ([]byte, error) {
 	data, err := json.Marshal(v)
 	if err != nil {
 		return b, err
@@ -221,12 +221,12 @@ func message(b []byte, kind string, id uint64, v any) ([]byte, error) {
 //	after=N  begin with the events above that id, instead of the newest few.
 //	         A Last-Event-ID header takes precedence.
 func (p *Page) events(w http.ResponseWriter, r *http.Request) {
-	kind, look := "status", func() any { return p.cfg.Status() }
+	kind, snapshot := "status", func() any { return p.cfg.Status() }
 	if r.URL.Query().Get("page") != "" {
-		kind, look = "page", func() any { return p.cfg.View() }
+		kind, snapshot = "page", func() any { return p.cfg.View() }
 	}
 	last, resumes := lastID(r)
-	s, leave := p.enter(w, p.streams)
+	s, leave := p.openStream(w, p.streams)
 	if s == nil {
 		return
 	}
@@ -239,20 +239,20 @@ func (p *Page) events(w http.ResponseWriter, r *http.Request) {
 	}
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
-	due := true // the status is due
+	statusDue := true // the status is due
 	for {
-		grew := p.cfg.Events.Changes()
+		changed := p.cfg.Events.Changes()
 		b, err := []byte(nil), error(nil)
-		if due {
-			b, err = message(b, kind, 0, look())
+		if statusDue {
+			b, err = appendEvent(b, kind, 0, snapshot())
 		}
 		es, gone := p.cfg.Events.Since(last)
 		if gone > 0 && err == nil {
-			b, err = message(b, "gone", 0, map[string]uint64{"count": gone})
+			b, err = appendEvent(b, "gone", 0, map[string]uint64{"count": gone})
 		}
 		for _, e := range es {
 			if err == nil {
-				b, err = message(b, "event", e.ID, e)
+				b, err = appendEvent(b, "event", e.ID, e)
 			}
 			last = e.ID
 		}
@@ -263,11 +263,11 @@ func (p *Page) events(w http.ResponseWriter, r *http.Request) {
 		if len(b) > 0 && !s.send(b) {
 			return
 		}
-		due = false
+		statusDue = false
 		select {
-		case <-grew:
+		case <-changed:
 		case <-tick.C:
-			due = true
+			statusDue = true
 		case <-p.closed:
 			s.send([]byte("event: end\ndata: {}\n\n"))
 			return

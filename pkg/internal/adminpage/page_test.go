@@ -28,7 +28,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 const bound = 30 * time.Second // for a machine that hangs; not a claim about speed
 
-const nasty = `<script>alert("x")</script>`
+const scriptInjection = `<script>alert("x")</script>`
 
 // view returns a View with text in every field that outside data can reach.
 func view(text string) *adminpage.View {
@@ -86,7 +86,7 @@ func listen(t *testing.T, url string, header ...string) <-chan message {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), bound)
 	t.Cleanup(cancel)
-	res, err := testutil.Open(ctx, http.DefaultClient, url, header...) //nolint:bodyclose // the goroutine below does
+	res, err := testutil.Open(ctx, http.DefaultClient, url, header...) //nolint:bodyclose // closed below
 	require.NoError(t, err)
 	require.Equal(t, http.StatusOK, res.StatusCode)
 	require.Equal(t, "text/event-stream; charset=utf-8", res.Header.Get("Content-Type"))
@@ -123,8 +123,8 @@ func next(t *testing.T, ms <-chan message, kind string) message {
 // A node's name and messages are escaped everywhere on the page.
 func TestThePageEscapesNamesAndMessages(t *testing.T) {
 	log := events.New()
-	log.Addf("leader", events.Severity(`"><i>`), nasty, "%s", nasty)
-	_, s := serve(t, adminpage.Config{View: func() *adminpage.View { return view(nasty) }, Events: log, NoTail: nasty})
+	log.Addf("leader", events.Severity(`"><i>`), scriptInjection, "%s", scriptInjection)
+	_, s := serve(t, adminpage.Config{View: func() *adminpage.View { return view(scriptInjection) }, Events: log, NoTail: scriptInjection})
 	_, body := get(t, s.URL)
 	require.NotContains(t, body, "<script>alert")
 	require.NotContains(t, body, `"><i>`)
@@ -132,7 +132,7 @@ func TestThePageEscapesNamesAndMessages(t *testing.T) {
 }
 
 // The page requests nothing from another origin, and needs no exception from its strict Content-Security-Policy.
-func TestPageIsItsOwn(t *testing.T) {
+func TestPageLoadsNothingFromOtherOrigins(t *testing.T) {
 	_, s := serve(t, adminpage.Config{})
 	res, body := get(t, s.URL)
 	require.Equal(t, "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self'; "+
@@ -145,7 +145,7 @@ func TestPageIsItsOwn(t *testing.T) {
 		require.Regexp(t, `src="assets/[a-z.]+"></?$|src="assets/[a-z.]+">$`, tag)
 	}
 	for _, m := range regexp.MustCompile(`(?:href|src)="([^"]*)"`).FindAllStringSubmatch(body, -1) {
-		require.NotRegexp(t, `^(//|[a-z]+:|/)`, m[1], "it has to work below a path, and leave nothing")
+		require.NotRegexp(t, `^(//|[a-z]+:|/)`, m[1], "links are relative, so they work below a path prefix and stay on this origin")
 	}
 	for _, asset := range []struct{ name, kind string }{{"page.js", "text/javascript"}, {"page.css", "text/css"}, {"icon.svg", "image/svg+xml"}} {
 		res, body := get(t, s.URL+"/assets/"+asset.name)
@@ -194,11 +194,11 @@ func TestEventsCarryTheStatusAndResume(t *testing.T) {
 		log.Addf(fmt.Sprint("kind", i), events.Info, "", "more")
 	}
 	ms = listen(t, s.URL+"/api/events", "Last-Event-ID", one.id)
-	require.JSONEq(t, `{"count":46}`, next(t, ms, "gone").data, "302 since, and 256 are kept")
+	require.JSONEq(t, `{"count":46}`, next(t, ms, "gone").data, "302 events have followed, and the log keeps 256")
 	next(t, ms, "event")
 }
 
-func TestListenersAreBounded(t *testing.T) {
+func TestStreamsAreBounded(t *testing.T) {
 	_, s := serve(t, adminpage.Config{Tail: &adminpage.Tail{Bounds: func() (_ uint64, _, _ record.Offset) { return 1, 0, 0 }}})
 	for range 16 {
 		next(t, listen(t, s.URL+"/api/events"), "status")
@@ -212,10 +212,10 @@ func TestListenersAreBounded(t *testing.T) {
 	res, _ = get(t, s.URL+"/api/tail")
 	require.Equal(t, http.StatusServiceUnavailable, res.StatusCode)
 	res, _ = get(t, s.URL)
-	require.Equal(t, http.StatusOK, res.StatusCode, "the page itself has no end to its places")
+	require.Equal(t, http.StatusOK, res.StatusCode, "the stream limit does not apply to the page itself")
 }
 
-func TestALeftPlaceIsFree(t *testing.T) {
+func TestAClosedStreamFreesItsSlot(t *testing.T) {
 	_, s := serve(t, adminpage.Config{})
 	for range 40 {
 		ctx, cancel := context.WithCancel(t.Context())

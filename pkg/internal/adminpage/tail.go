@@ -13,13 +13,13 @@ import (
 )
 
 const (
-	tailFirst    = 10                     // records at the beginning of a stream
-	tailRate     = 20                     // records a second; more are only counted
-	tailLook     = 250 * time.Millisecond // time between two checks for new records
-	tailReadWait = 2 * time.Second        // limit for reading one record
-	tailRest     = 2 * time.Second        // pause after a record that could not be read
-	tailPulse    = 15 * time.Second       // time between two keepalives on a quiet stream
-	valueMost    = 1024                   // bytes of a value or key that are shown
+	tailInitialRecords = 10                     // records at the beginning of a stream
+	tailRate           = 20                     // records a second; more are only counted
+	tailPollInterval   = 250 * time.Millisecond // time between two checks for new records
+	tailReadTimeout    = 2 * time.Second        // limit for reading one record
+	tailRetryPause     = 2 * time.Second        // pause after a record that could not be read
+	tailKeepalive      = 15 * time.Second       // time between two keepalives on a quiet stream
+	maxValueBytes      = 1024                   // bytes of a value or key that are shown
 )
 
 // ErrGone is returned by Tail.Read for a record that retention has removed.
@@ -61,8 +61,8 @@ type content struct {
 
 func contentOf(b []byte) content {
 	c := content{Bytes: len(b)}
-	if len(b) > valueMost {
-		b, c.Cut = b[:valueMost], true
+	if len(b) > maxValueBytes {
+		b, c.Cut = b[:maxValueBytes], true
 		for range utf8.UTFMax - 1 { // do not cut within a character
 			if r, n := utf8.DecodeLastRune(b); r != utf8.RuneError || n != 1 {
 				break
@@ -103,15 +103,15 @@ func (p *Page) tail(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, why, http.StatusNotFound)
 		return
 	}
-	s, leave := p.enter(w, p.tails)
+	s, leave := p.openStream(w, p.tails)
 	if s == nil {
 		return
 	}
 	defer leave()
-	t := &tailer{Tail: p.cfg.Tail, filled: time.Now(), tokens: tailRate}
-	tick := time.NewTicker(tailLook)
+	t := &tailer{Tail: p.cfg.Tail, refilledAt: time.Now(), tokens: tailRate}
+	tick := time.NewTicker(tailPollInterval)
 	defer tick.Stop()
-	quiet := time.Now()
+	lastSent := time.Now()
 	for {
 		b, err := t.next(r.Context())
 		switch {
@@ -119,12 +119,12 @@ func (p *Page) tail(w http.ResponseWriter, r *http.Request) {
 			p.log.Error("a record cannot be encoded", "err", err)
 			return
 		case len(b) > 0:
-			quiet = time.Now()
+			lastSent = time.Now()
 			if !s.send(b) {
 				return
 			}
-		case time.Since(quiet) >= tailPulse:
-			quiet = time.Now()
+		case time.Since(lastSent) >= tailKeepalive:
+			lastSent = time.Now()
 			if !s.send([]byte(": quiet\n\n")) {
 				return
 			}
@@ -143,58 +143,58 @@ func (p *Page) tail(w http.ResponseWriter, r *http.Request) {
 // tailer is the state of one stream of records.
 type tailer struct {
 	*Tail
-	begun  bool
-	id     uint64        // of the topic that cursor belongs to
-	cursor record.Offset // the next offset to show
-	tokens float64       // records that may be sent now
-	filled time.Time     // when tokens was last increased
-	rests  time.Time     // do not read before this time
+	started    bool
+	id         uint64        // of the topic that cursor belongs to
+	cursor     record.Offset // the next offset to show
+	tokens     float64       // records that may be sent now
+	refilledAt time.Time     // when tokens was last increased
+	retryAt    time.Time     // do not read before this time
 }
 
 // next returns the messages to send now.
 func (t *tailer) next(ctx context.Context) (b []byte, err error) {
 	now := time.Now()
-	t.tokens = min(tailRate, t.tokens+now.Sub(t.filled).Seconds()*tailRate)
-	t.filled = now
+	t.tokens = min(tailRate, t.tokens+now.Sub(t.refilledAt).Seconds()*tailRate)
+	t.refilledAt = now
 	id, lowest, next := t.Bounds()
-	if now.Before(t.rests) || next == 0 {
+	if now.Before(t.retryAt) || next == 0 {
 		return nil, nil
 	}
-	if !t.begun || id != 0 && id != t.id {
+	if !t.started || id != 0 && id != t.id {
 		if t.id != 0 {
 			b = append(b, "event: recreated\ndata: {}\n\n"...)
 		}
-		t.begun, t.id, t.cursor = true, id, max(lowest, next-min(next, tailFirst))
+		t.started, t.id, t.cursor = true, id, max(lowest, next-min(next, tailInitialRecords))
 	}
 	from := max(t.cursor, lowest)
 	if n := record.Offset(t.tokens); next > from && next-from > n {
 		from = next - n
 	}
 	if skipped := uint64(from - t.cursor); skipped > 0 {
-		if b, err = message(b, "skipped", 0, map[string]uint64{"count": skipped}); err != nil {
+		if b, err = appendEvent(b, "skipped", 0, map[string]uint64{"count": skipped}); err != nil {
 			return nil, err
 		}
 		t.cursor = from
 	}
 	for t.cursor < next && t.tokens >= 1 {
-		read, cancel := context.WithTimeout(ctx, tailReadWait)
+		read, cancel := context.WithTimeout(ctx, tailReadTimeout)
 		rec, rerr := t.Read(read, t.cursor)
 		cancel()
 		switch {
 		case errors.Is(rerr, ErrGone):
-			b, err = message(b, "skipped", 0, map[string]uint64{"count": 1})
+			b, err = appendEvent(b, "skipped", 0, map[string]uint64{"count": 1})
 		case ctx.Err() != nil:
 			return nil, nil //nolint:nilerr // the viewer has gone
 		case rerr != nil:
-			t.rests = time.Now().Add(tailRest)
-			return message(b, "trouble", 0, map[string]string{"text": rerr.Error()})
+			t.retryAt = time.Now().Add(tailRetryPause)
+			return appendEvent(b, "trouble", 0, map[string]string{"text": rerr.Error()})
 		default:
 			shown := tailRecord{Offset: rec.Offset, Time: rec.Time, Value: contentOf(rec.Value), Headers: rec.Headers}
 			if len(rec.Key) > 0 {
 				key := contentOf(rec.Key)
 				shown.Key = &key
 			}
-			b, err = message(b, "record", 0, shown)
+			b, err = appendEvent(b, "record", 0, shown)
 		}
 		if err != nil {
 			return nil, err

@@ -18,7 +18,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-type shown struct {
+type tailEvent struct {
 	Offset  uint64
 	Time    time.Time
 	Key     *content
@@ -35,7 +35,7 @@ type content struct {
 	Cut    bool
 }
 
-func decode(t *testing.T, m message) (s shown) {
+func decode(t *testing.T, m message) (s tailEvent) {
 	t.Helper()
 	require.NoError(t, json.Unmarshal([]byte(m.data), &s))
 	return s
@@ -48,14 +48,14 @@ func TestTailBeginsWithTheNewestAndFollows(t *testing.T) {
 	_, s := serve(t, adminpage.Config{Tail: &adminpage.Tail{
 		Bounds: func() (_ uint64, _, _ record.Offset) { return 1, 0, record.Offset(end.Load()) },
 		Read: func(_ context.Context, o record.Offset) (adminpage.Record, error) {
-			return adminpage.Record{Offset: o, Time: at, Key: []byte("k"), Value: []byte(nasty), Headers: 2}, nil
+			return adminpage.Record{Offset: o, Time: at, Key: []byte("k"), Value: []byte(scriptInjection), Headers: 2}, nil
 		},
 	}})
 	ms := listen(t, s.URL+"/api/tail")
 	for o := uint64(5); o < 15; o++ {
 		r := decode(t, next(t, ms, "record"))
 		require.Equal(t, o, r.Offset)
-		require.Equal(t, nasty, r.Value.Text, "JSON carries it; the script makes it text")
+		require.Equal(t, scriptInjection, r.Value.Text, "the stream carries the value unchanged; the page's script shows it as text")
 		require.Equal(t, "k", r.Key.Text)
 		require.Equal(t, 2, r.Headers)
 		require.Equal(t, at, r.Time)
@@ -66,11 +66,11 @@ func TestTailBeginsWithTheNewestAndFollows(t *testing.T) {
 
 func TestValuesAreTextOrBase64AndCut(t *testing.T) {
 	long := strings.Repeat("é", 600) // 1,200 bytes; the first KiB ends between letters
-	odd := "x" + long                // and here in the middle of one
-	values := []string{"plain\ntext\t", "\xff\x00", "bell\a", long, odd, strings.Repeat("\x01", 2000), ""}
+	misaligned := "x" + long         // the first KiB ends inside a letter
+	values := []string{"plain\ntext\t", "\xff\x00", "bell\a", long, misaligned, strings.Repeat("\x01", 2000), ""}
 	// The text has a no-break space, a wide space, a zero-width non-joiner, and an emoji that is joined from three.
-	people := "10\u00a0km　日本 می\u200cخواهم 👨\u200d👩\u200d👧"
-	values = append(values, people)
+	unicodeText := "10\u00a0km　日本 می\u200cخواهم 👨\u200d👩\u200d👧"
+	values = append(values, unicodeText)
 	_, s := serve(t, adminpage.Config{Tail: &adminpage.Tail{
 		Bounds: func() (_ uint64, _, _ record.Offset) { return 1, 0, record.Offset(len(values)) },
 		Read: func(_ context.Context, o record.Offset) (adminpage.Record, error) {
@@ -87,7 +87,7 @@ func TestValuesAreTextOrBase64AndCut(t *testing.T) {
 		{Text: "x" + strings.Repeat("é", 511), Bytes: 1201, Cut: true},
 		{Text: b64(strings.Repeat("\x01", 1024)), Base64: true, Bytes: 2000, Cut: true},
 		{},
-		{Text: people, Bytes: len(people)},
+		{Text: unicodeText, Bytes: len(unicodeText)},
 	} {
 		require.Equal(t, want, decode(t, next(t, ms, "record")).Value, i)
 	}
@@ -130,11 +130,11 @@ func TestTailIsPaced(t *testing.T) {
 				skips += m.Count
 				continue
 			}
-			require.Equal(t, at, m.Offset, "neither shown nor counted")
+			require.Equal(t, at, m.Offset, "a record was neither shown nor counted as skipped")
 			at++
 			records++
 		}
-		require.InDelta(t, reads.Load(), records, 5, "but for those read when the client left")
+		require.InDelta(t, reads.Load(), records, 5, "every record read is sent, except the last few before the client left")
 		require.InDelta(t, 60_000-20*seconds, skips, 500)
 	})
 }
@@ -169,7 +169,7 @@ func TestTailReportsSkippedRecordsAndReadErrors(t *testing.T) {
 	ms := listen(t, s.URL+"/api/tail")
 	require.EqualValues(t, 1, decode(t, next(t, ms, "skipped")).Count)
 	require.Equal(t, "proxy1 may not consume", decode(t, next(t, ms, "trouble")).Text)
-	require.EqualValues(t, 1, decode(t, next(t, ms, "record")).Offset, "it is tried again")
+	require.EqualValues(t, 1, decode(t, next(t, ms, "record")).Offset, "the failed read is retried")
 }
 
 func TestNoTail(t *testing.T) {
@@ -182,7 +182,7 @@ func TestNoTail(t *testing.T) {
 	require.NotContains(t, page, `id="tail"`)
 }
 
-func TestTailBeginsAgainWithANewTopicOfTheName(t *testing.T) {
+func TestTailRestartsWhenItsTopicIsRecreated(t *testing.T) {
 	var topic atomic.Uint64
 	topic.Store(1)
 	ends := []record.Offset{1: 100, 2: 2, 3: 5}

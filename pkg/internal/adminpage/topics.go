@@ -14,14 +14,14 @@ import (
 )
 
 const (
-	topicsShown   = 20
-	topicsEvery   = 2 * time.Second        // the shortest pause between two listings
-	topicsTimeout = 5 * time.Second        // for one listing
-	topicsStale   = time.Minute            // an older listing is not shown, and gives no rate
-	topicsWait    = 500 * time.Millisecond // how long a viewer waits for the first listing
-	// topicsRest sets the pause after a listing, as a multiple of the listing's duration. So an open
+	topicsShown      = 20
+	minListingPause  = 2 * time.Second        // the shortest pause between two listings
+	listingTimeout   = 5 * time.Second        // for one listing
+	maxListingAge    = time.Minute            // an older listing is not shown, and gives no rate
+	firstListingWait = 500 * time.Millisecond // how long a viewer waits for the first listing
+	// listingPauseFactor sets the pause after a listing, as a multiple of the listing's duration. So an open
 	// page costs little, even in a cluster with many topics.
-	topicsRest = 10
+	listingPauseFactor = 10
 )
 
 // Topic is what the page shows of a topic.
@@ -78,22 +78,22 @@ func (t *Topics) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		}
-		was, began := t.last.Load(), time.Now()
-		t.last.Store(t.look(ctx, was))
-		close(was.replaced)
-		pause, cancel := context.WithTimeout(ctx, min(max(topicsEvery, topicsRest*time.Since(began)), topicsStale/4))
+		previous, began := t.last.Load(), time.Now()
+		t.last.Store(t.newListing(ctx, previous))
+		close(previous.replaced)
+		pause, cancel := context.WithTimeout(ctx, min(max(minListingPause, listingPauseFactor*time.Since(began)), maxListingAge/4))
 		<-pause.Done()
 		cancel()
 	}
 }
 
 // look returns a new listing. It computes the write rates against the given previous listing.
-func (t *Topics) look(ctx context.Context, was *listing) *listing {
-	ctx, cancel := context.WithTimeout(ctx, topicsTimeout)
+func (t *Topics) newListing(ctx context.Context, previous *listing) *listing {
+	ctx, cancel := context.WithTimeout(ctx, listingTimeout)
 	defer cancel()
 	all, err := t.list(ctx)
 	l := &listing{at: time.Now(), topics: noRows("This process may see no topic."), replaced: make(chan struct{})}
-	l.consumers = t.lookAtConsumers(ctx)
+	l.consumers = t.listConsumers(ctx)
 	if err != nil {
 		l.topics.empty = "The topics cannot be listed: " + err.Error()
 		return l
@@ -106,18 +106,18 @@ func (t *Topics) look(ctx context.Context, was *listing) *listing {
 		return cmp.Or(cmp.Compare(b.LastWrite, a.LastWrite), cmp.Compare(a.Name, b.Name))
 	})
 	for _, topic := range all[:min(len(all), topicsShown)] {
-		l.topics.rows = append(l.topics.rows, t.row(topic, l.at, was))
+		l.topics.rows = append(l.topics.rows, t.row(topic, l.at, previous))
 	}
 	return l
 }
 
-func (t *Topics) row(topic Topic, now time.Time, was *listing) Row {
+func (t *Topics) row(topic Topic, now time.Time, previous *listing) Row {
 	written, rate, lowest, size, held, age := "never", "–", "–", "–", "–", "–"
 	if topic.LastWrite != 0 {
 		written = max(now.Sub(time.Unix(0, topic.LastWrite)), 0).Round(time.Second).String() + " ago"
 	}
-	if before, ok := was.next[topic.ID]; ok && before <= topic.Next && now.Sub(was.at) < topicsStale {
-		rate = fmt.Sprintf("%.1f", float64(topic.Next-before)/now.Sub(was.at).Seconds())
+	if before, ok := previous.next[topic.ID]; ok && before <= topic.Next && now.Sub(previous.at) < maxListingAge {
+		rate = fmt.Sprintf("%.1f", float64(topic.Next-before)/now.Sub(previous.at).Seconds())
 	}
 	if t.measure == nil || t.measure(&topic) == nil {
 		lowest, size, held = strconv.FormatUint(topic.Lowest, 10), bytesize.Text(topic.Bytes), bytesize.Text(topic.Held)
@@ -136,8 +136,8 @@ func (t *Topics) row(topic Topic, now time.Time, was *listing) Row {
 func (t *Topics) Tables() []Table {
 	l := t.last.Load()
 	wait.Wake(t.wanted)
-	if time.Since(l.at) >= topicsStale {
-		timer := time.NewTimer(topicsWait)
+	if time.Since(l.at) >= maxListingAge {
+		timer := time.NewTimer(firstListingWait)
 		defer timer.Stop()
 		select {
 		case <-l.replaced:

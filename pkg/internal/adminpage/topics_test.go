@@ -75,7 +75,7 @@ func TestAListingThatHangsDoesNotHoldThePage(t *testing.T) {
 		time.Sleep(6 * time.Second)
 		table := topics.Tables()[0]
 		require.Equal(t, "The topics cannot be listed: no leader", table.Empty)
-		require.NotNil(t, table.Rows, "the script cannot walk null")
+		require.NotNil(t, table.Rows, "the page's script cannot iterate over null")
 	})
 }
 
