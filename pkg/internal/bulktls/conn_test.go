@@ -72,8 +72,8 @@ func (l link) write(p []byte) <-chan error {
 	return done
 }
 
-// pass checks that one Write of size bytes reaches the server. It returns the sizes of the socket's writes.
-func (l link) pass(t *testing.T, size int) []int {
+// transfer checks that one Write of size bytes reaches the server. It returns the sizes of the socket's writes.
+func (l link) transfer(t *testing.T, size int) []int {
 	t.Helper()
 	sent, got := make([]byte, size), make([]byte, size)
 	_, _ = rand.Read(sent) // never fails
@@ -93,7 +93,7 @@ func TestEveryWriteArrivesWhole(t *testing.T) {
 	onLink(t, func(t *testing.T, l link) {
 		for _, records := range []int{0, 1, 2, 15, 16, 31} {
 			for _, more := range []int{1, 21, 22, 23, 329, 330, 331, record - 1, record} {
-				l.pass(t, records*record+more)
+				l.transfer(t, records*record+more)
 			}
 		}
 	})
@@ -101,10 +101,10 @@ func TestEveryWriteArrivesWhole(t *testing.T) {
 
 func TestALargeWriteTakesFewCalls(t *testing.T) {
 	onLink(t, func(t *testing.T, l link) {
-		l.pass(t, 1<<20) // records have their full size after this
-		require.Len(t, l.pass(t, 100), 1)
-		require.Len(t, l.pass(t, 100_000), 1)
-		writes := l.pass(t, 1<<20)
+		l.transfer(t, 1<<20) // records have their full size after this
+		require.Len(t, l.transfer(t, 100), 1)
+		require.Len(t, l.transfer(t, 100_000), 1)
+		writes := l.transfer(t, 1<<20)
 		require.Len(t, writes, 5)
 		require.LessOrEqual(t, slices.Max(writes), 256<<10)
 	})
