@@ -70,7 +70,7 @@ func TestAMessageMayExceedItsAnnouncedSize(t *testing.T) {
 	require.Equal(t, []string{"first", string(long)}, contents(m))
 }
 
-func TestTheRestOutlivesTheWhole(t *testing.T) {
+func TestASuffixStaysValidAfterItsBurstIsFreed(t *testing.T) {
 	var b burst.Builder
 	one, other := bytes.Repeat([]byte("1"), 6000), bytes.Repeat([]byte("2"), 6000)
 	add(&b, one)

@@ -71,7 +71,7 @@ type preparedKey struct{}
 // stream is a stream whose SendMsg also takes Messages.
 type stream struct {
 	grpc.ServerStream
-	ctx   context.Context       //nolint:containedctx // what Context answers
+	ctx   context.Context       //nolint:containedctx // returned by Context
 	write func(mem.Buffer) bool // nil before the first burst
 }
 
@@ -93,7 +93,8 @@ func (s *stream) SendMsg(v any) error {
 
 // writerOf returns a function that queues all of data on a stream of gRPC's transport, or nothing, and reports whether
 // it did. It waits for flow control like SendMsg, which calls the same method. The type of that method's options is
-// internal to gRPC, so only reflection can call it. If a version of gRPC has no such method, the function queues nothing.
+// internal to gRPC, so only reflection can call it. If a version of gRPC has no such method, the function queues
+// nothing.
 func writerOf(transport any) func(data mem.Buffer) bool {
 	method := reflect.ValueOf(transport).MethodByName("Write")
 	if !method.IsValid() || !isWrite(method.Type()) {
