@@ -15,7 +15,7 @@ type Never struct {
 
 // Check returns a message for each package in From and each pattern in To that break the rule.
 func (n Never) Check(g Graph) []string {
-	var broken []string
+	var violations []string
 	for _, rel := range g.Ours() {
 		if !MatchAny(n.From, rel) || MatchAny(n.Except, rel) {
 			continue
@@ -23,11 +23,11 @@ func (n Never) Check(g Graph) []string {
 		for _, to := range n.To {
 			path := g.Path(Module+"/"+rel, func(p string) bool { return Match(to, p) })
 			if path != nil {
-				broken = append(broken, fmt.Sprintf("%s must not reach %s (%s), but does: %s", rel, to, n.Why, strings.Join(path, " → ")))
+				violations = append(violations, fmt.Sprintf("%s must not reach %s (%s), but does: %s", rel, to, n.Why, strings.Join(path, " → ")))
 			}
 		}
 	}
-	return broken
+	return violations
 }
 
 // NeverBoth forbids a package to reach, or be, something in A as well as something in B. Except
@@ -40,21 +40,21 @@ type NeverBoth struct {
 
 // Check lists the packages that break the rule.
 func (n NeverBoth) Check(g Graph) []string {
-	var broken []string
+	var violations []string
 	for _, rel := range g.Ours() {
 		if MatchAny(n.Except, rel) {
 			continue
 		}
-		a, b := g.sees(rel, n.A), g.sees(rel, n.B)
+		a, b := g.pathTo(rel, n.A), g.pathTo(rel, n.B)
 		if a != nil && b != nil {
-			broken = append(broken, fmt.Sprintf("%s must not see both %s and %s (%s), but does: %s; %s",
+			violations = append(violations, fmt.Sprintf("%s must not see both %s and %s (%s), but does: %s; %s",
 				rel, n.A, n.B, n.Why, strings.Join(a, " → "), strings.Join(b, " → ")))
 		}
 	}
-	return broken
+	return violations
 }
 
-func (g Graph) sees(rel, pattern string) []string {
+func (g Graph) pathTo(rel, pattern string) []string {
 	if Match(pattern, rel) {
 		return []string{rel}
 	}
@@ -70,18 +70,18 @@ type Only struct {
 
 // Check returns a message for each other package that imports the library.
 func (o Only) Check(g Graph) []string {
-	var broken []string
+	var violations []string
 	for _, rel := range g.Ours() {
 		if MatchAny(o.By, rel) {
 			continue
 		}
 		for _, imported := range g[Module+"/"+rel].Imports {
 			if Match(o.Library, imported) {
-				broken = append(broken, fmt.Sprintf("%s must not import %s (%s)", rel, imported, o.Why))
+				violations = append(violations, fmt.Sprintf("%s must not import %s (%s)", rel, imported, o.Why))
 			}
 		}
 	}
-	return broken
+	return violations
 }
 
 // May lists for each package of the module which other packages of the module it may import
@@ -94,24 +94,24 @@ type Row struct {
 	Imports []string
 }
 
-// Check returns a message for each import that no row allows, and for each package without a row. The list named always
-// has the packages that every package may import.
+// Check returns a message for each import that no row allows, and for each package without a row. Every package may
+// import the packages in always.
 func (m May) Check(g Graph, always []string) []string {
-	var broken []string
+	var violations []string
 	for _, rel := range g.Ours() {
 		i := slices.IndexFunc(m, func(r Row) bool { return Match(r.Package, rel) })
 		if i < 0 {
-			broken = append(broken, rel+" is in no row of the import table: give it one there and in ARCHITECTURE.md")
+			violations = append(violations, rel+" is in no row of the import table: give it one there and in ARCHITECTURE.md")
 			continue
 		}
 		for _, imported := range g[Module+"/"+rel].Imports {
 			to, ours := Rel(imported)
 			if ours && !MatchAny(always, to) && !MatchAny(m[i].Imports, to) {
-				broken = append(broken, fmt.Sprintf("%s must not import %s: its row allows %s", rel, to, list(m[i].Imports)))
+				violations = append(violations, fmt.Sprintf("%s must not import %s: its row allows %s", rel, to, list(m[i].Imports)))
 			}
 		}
 	}
-	return broken
+	return violations
 }
 
 func list(patterns []string) string {
@@ -123,27 +123,27 @@ func list(patterns []string) string {
 
 // Names returns a message for each package with one of the banned words as a path element.
 func (g Graph) Names(banned ...string) []string {
-	var broken []string
+	var violations []string
 	for _, rel := range g.Ours() {
 		for element := range strings.SplitSeq(rel, "/") {
 			if slices.Contains(banned, element) {
-				broken = append(broken, fmt.Sprintf("%s is called %q: name it for the one thing it does", rel, element))
+				violations = append(violations, fmt.Sprintf("%s is called %q: name it for the one thing it does", rel, element))
 			}
 		}
 	}
-	return broken
+	return violations
 }
 
 // Undocumented returns a message for each package without a package comment. It skips packages
 // with only generated code, which their .proto files describe, and those with only tests.
 func (g Graph) Undocumented() []string {
-	var broken []string
+	var violations []string
 	for _, rel := range g.Ours() {
 		p := g[Module+"/"+rel]
 		written := slices.ContainsFunc(p.GoFiles, func(f string) bool { return !strings.HasSuffix(f, ".pb.go") })
 		if written && p.Doc == "" {
-			broken = append(broken, rel+" has no package comment")
+			violations = append(violations, rel+" has no package comment")
 		}
 	}
-	return broken
+	return violations
 }

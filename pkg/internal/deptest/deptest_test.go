@@ -8,19 +8,19 @@ import (
 	"github.com/logd-io/logd/pkg/internal/deptest"
 )
 
-// made returns a small graph. Paths that begin with @ are outside the module.
-func made(edges map[string][]string) deptest.Graph {
+// newGraph returns a small graph. Paths that begin with @ are outside the module.
+func newGraph(edges map[string][]string) deptest.Graph {
 	g := deptest.Graph{}
-	ours := func(p string) string {
+	importPath := func(p string) string {
 		if p[0] == '@' {
 			return p[1:]
 		}
 		return deptest.Module + "/" + p
 	}
 	for from, tos := range edges {
-		p := &deptest.Package{ImportPath: ours(from), Doc: "Package x.", GoFiles: []string{"x.go"}}
+		p := &deptest.Package{ImportPath: importPath(from), Doc: "Package x.", GoFiles: []string{"x.go"}}
 		for _, to := range tos {
-			p.Imports = append(p.Imports, ours(to))
+			p.Imports = append(p.Imports, importPath(to))
 		}
 		g[p.ImportPath] = p
 	}
@@ -28,7 +28,7 @@ func made(edges map[string][]string) deptest.Graph {
 }
 
 func TestEveryKindOfRuleFindsItsViolations(t *testing.T) {
-	g := made(map[string][]string{
+	g := newGraph(map[string][]string{
 		"a":        {"b"},
 		"b":        {"c", "@lib/raft"},
 		"c":        {"d"},
@@ -58,11 +58,11 @@ func TestEveryKindOfRuleFindsItsViolations(t *testing.T) {
 			deptest.Never{From: []string{"lone"}, To: []string{"d"}}.Check(g),
 			nil,
 		},
-		"both of two": {
+		"a package that reaches both of a pair": {
 			deptest.NeverBoth{A: "c", B: "lib/raft", Except: []string{"a"}, Why: "why"}.Check(g),
 			[]string{"b must not see both c and lib/raft (why), but does: b → c; b → lib/raft"},
 		},
-		"a library in the wrong hands": {
+		"a library imported by the wrong package": {
 			deptest.Only{Library: "lib/raft", By: []string{"c"}, Why: "why"}.Check(g),
 			[]string{"b must not import lib/raft (why)"},
 		},
@@ -73,7 +73,7 @@ func TestEveryKindOfRuleFindsItsViolations(t *testing.T) {
 				"c is in no row of the import table: give it one there and in ARCHITECTURE.md",
 			},
 		},
-		"a name that says nothing": {
+		"a banned package name": {
 			g.Names("util", "core"),
 			[]string{`pkg/util is called "util": name it for the one thing it does`},
 		},
@@ -94,12 +94,12 @@ func TestMatch(t *testing.T) {
 		pattern, path string
 		want          bool
 	}{
-		"itself":                     {"pkg/vfs", deptest.Module + "/pkg/vfs", true},
-		"below, without dots":        {"pkg/vfs", deptest.Module + "/pkg/vfs/memfs", false},
-		"below, with dots":           {"pkg/vfs/...", deptest.Module + "/pkg/vfs/memfs", true},
-		"the top of a tree":          {"pkg/vfs/...", deptest.Module + "/pkg/vfs", true},
-		"a name that only begins so": {"github.com/hashicorp/raft/...", "github.com/hashicorp/raft-autopilot", false},
-		"a library":                  {"github.com/hashicorp/raft", "github.com/hashicorp/raft", true},
+		"itself":                      {"pkg/vfs", deptest.Module + "/pkg/vfs", true},
+		"below, without dots":         {"pkg/vfs", deptest.Module + "/pkg/vfs/memfs", false},
+		"below, with dots":            {"pkg/vfs/...", deptest.Module + "/pkg/vfs/memfs", true},
+		"the top of a tree":           {"pkg/vfs/...", deptest.Module + "/pkg/vfs", true},
+		"a name with the same prefix": {"github.com/hashicorp/raft/...", "github.com/hashicorp/raft-autopilot", false},
+		"a library":                   {"github.com/hashicorp/raft", "github.com/hashicorp/raft", true},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {

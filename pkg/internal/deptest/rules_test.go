@@ -12,8 +12,8 @@ import (
 	"github.com/logd-io/logd/pkg/internal/deptest"
 )
 
-// may is the package table of the design. It lists the module's packages that each package may import directly.
-var may = deptest.May{
+// importTable is the package table of the design. It lists the module's packages that each package may import directly.
+var importTable = deptest.May{
 	{Package: "cmd/logd", Imports: []string{
 		"internal/cli/...", "config", "pkg/agent", "pkg/devcluster", "pkg/client/...", "pkg/api/...", "pkg/apierr",
 		"pkg/commitlog", "pkg/raftstore", "pkg/replica/...", "pkg/vfs", "pkg/membership", "pkg/autopilot", "pkg/bootstrap", "pkg/server",
@@ -129,9 +129,9 @@ var may = deptest.May{
 	{Package: "test/...", Imports: []string{"test/...", "config", "pkg/...", "internal/cli/...", "internal/planted"}},
 }
 
-// always lists the packages that every package may import. The rules below limit pkg/tlsconf and pkg/telemetry to
-// packages that assemble a program or implement a transport.
-var always = []string{
+// alwaysAllowed lists the packages that every package may import. The rules below limit pkg/tlsconf and pkg/telemetry
+// to packages that assemble a program or implement a transport.
+var alwaysAllowed = []string{
 	"pkg/tlsconf", "pkg/telemetry", "pkg/internal/...", "internal/ascii", "internal/lookup", "internal/owner", "internal/startat", "internal/textfile",
 	"internal/defaults", "internal/diskfull", "internal/wait", "internal/wholefile", "internal/znode", "internal/testutil", "internal/exampletest",
 	"internal/bytesize", "internal/loglimit", "internal/quorum",
@@ -181,7 +181,7 @@ var never = map[string]deptest.Never{
 			"pkg/bootstrap/...", "pkg/balance/...", "pkg/authz", "pkg/proxy/route",
 		},
 		To:  []string{"pkg/tlsconf/...", "pkg/telemetry/..."},
-		Why: "what they need of them is passed in",
+		Why: "their callers pass in the parts that they need",
 	},
 	"nothing that ships knows the tests' harness": {
 		From: []string{"cmd/...", "config", "internal/...", "pkg/..."}, To: []string{"test/..."},
@@ -210,37 +210,37 @@ var only = map[string]deptest.Only{
 	},
 	"raft": {
 		Library: "github.com/hashicorp/raft/...", By: []string{"pkg/replica/...", "pkg/raftstore/...", "pkg/autopilot", "test/crash"},
-		Why: "replica is the one door to consensus, and could be another library behind it",
+		Why: "only replica gives access to consensus, so the library stays replaceable",
 	},
 	"raft-autopilot": {Library: "github.com/hashicorp/raft-autopilot/...", By: []string{"pkg/autopilot"}, Why: "it has one wrapper"},
-	"serf":           {Library: "github.com/hashicorp/serf/...", By: []string{"pkg/membership/..."}, Why: "membership answers with values"},
-	"memberlist":     {Library: "github.com/hashicorp/memberlist/...", By: []string{"pkg/membership/..."}, Why: "membership answers with values"},
+	"serf":           {Library: "github.com/hashicorp/serf/...", By: []string{"pkg/membership/..."}, Why: "membership hides the library behind plain values"},
+	"memberlist":     {Library: "github.com/hashicorp/memberlist/...", By: []string{"pkg/membership/..."}, Why: "membership hides the library behind plain values"},
 	"grpc-proxy":     {Library: "github.com/mwitkow/grpc-proxy/...", By: []string{"pkg/proxy"}, Why: "it passes through what the proxy does not know"},
 	"connect":        {Library: "connectrpc.com/connect/...", By: []string{"pkg/proxy/httpdoor"}, Why: "the services know gRPC only"},
 	"casbin":         {Library: "github.com/casbin/casbin/v3/...", By: []string{"pkg/authz"}, Why: "authz makes the access decisions, and could use another library"},
-	"otel-sdk":       {Library: "go.opentelemetry.io/otel/sdk/...", By: []string{"pkg/telemetry"}, Why: "the others start spans, and do not know where they go"},
-	"otelgrpc":       {Library: "go.opentelemetry.io/contrib/...", By: []string{"pkg/telemetry"}, Why: "it has one place"},
+	"otel-sdk":       {Library: "go.opentelemetry.io/otel/sdk/...", By: []string{"pkg/telemetry"}, Why: "other packages start spans, but do not export them"},
+	"otelgrpc":       {Library: "go.opentelemetry.io/contrib/...", By: []string{"pkg/telemetry"}, Why: "only telemetry instruments gRPC"},
 	"hcl":            {Library: "github.com/hashicorp/hcl/v2/...", By: []string{"config", "test/..."}, Why: "the others see the decoded structs"},
 }
 
 func TestImportRules(t *testing.T) {
 	g := load(t)
 
-	t.Run("import table", func(t *testing.T) { holds(t, may.Check(g, always)) })
+	t.Run("import table", func(t *testing.T) { reportViolations(t, importTable.Check(g, alwaysAllowed)) })
 	for name, rule := range never {
-		t.Run(name, func(t *testing.T) { holds(t, rule.Check(g)) })
+		t.Run(name, func(t *testing.T) { reportViolations(t, rule.Check(g)) })
 	}
-	t.Run("one process, one role", func(t *testing.T) { holds(t, neverBoth.Check(g)) })
+	t.Run("one process, one role", func(t *testing.T) { reportViolations(t, neverBoth.Check(g)) })
 	for name, rule := range only {
-		t.Run(name+" has its place", func(t *testing.T) { holds(t, rule.Check(g)) })
+		t.Run(name+" has only allowed importers", func(t *testing.T) { reportViolations(t, rule.Check(g)) })
 	}
-	t.Run("names", func(t *testing.T) { holds(t, g.Names("util", "utils", "common", "types", "core")) })
-	t.Run("package comments", func(t *testing.T) { holds(t, g.Undocumented()) })
+	t.Run("names", func(t *testing.T) { reportViolations(t, g.Names("util", "utils", "common", "types", "core")) })
+	t.Run("package comments", func(t *testing.T) { reportViolations(t, g.Undocumented()) })
 }
 
-func holds(t *testing.T, broken []string) {
+func reportViolations(t *testing.T, violations []string) {
 	t.Helper()
-	for _, b := range broken {
+	for _, b := range violations {
 		t.Error(b)
 	}
 }
