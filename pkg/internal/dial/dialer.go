@@ -13,9 +13,9 @@ import (
 	"github.com/logd-io/logd/pkg/internal/errline"
 )
 
-// stagger is how long an address has to answer before the next one is tried at the same time, as
+// attemptDelay is how long an address has to answer before the next one is tried at the same time, as
 // RFC 8305 recommends.
-const stagger = 250 * time.Millisecond
+const attemptDelay = 250 * time.Millisecond
 
 // DialContext connects to address, a host:port. It tries the addresses of the host in turn, and
 // does not wait long for a silent one before it also tries the next. It fails when no known
@@ -61,9 +61,9 @@ type result struct {
 }
 
 func (r *race) run(ctx context.Context, name string) (net.Conn, error) {
-	l, known := r.names.look(name)
-	r.queue = alternate(known)
-	next := time.NewTimer(time.Until(l.began.Add(grace)))
+	l, known := r.names.ensureLookup(name)
+	r.queue = interleaveFamilies(known)
+	next := time.NewTimer(time.Until(l.began.Add(lookupGrace)))
 	defer next.Stop()
 	if len(known) == 0 {
 		next.Stop()
@@ -79,7 +79,7 @@ func (r *race) run(ctx context.Context, name string) (net.Conn, error) {
 				start = r.running == 0
 				break
 			}
-			r.queue = alternate(slices.DeleteFunc(slices.Clone(l.likely), r.hasTried))
+			r.queue = interleaveFamilies(slices.DeleteFunc(slices.Clone(l.candidates), r.hasTried))
 			start = !slices.ContainsFunc(l.addrs, r.hasTried) // the remembered address is wrong
 		case <-next.C:
 		case got := <-r.results:
@@ -90,7 +90,7 @@ func (r *race) run(ctx context.Context, name string) (net.Conn, error) {
 			r.errs = append(r.errs, got.err)
 		case <-ctx.Done():
 			if len(r.tried) == 0 {
-				return nil, unanswered(ctx, name)
+				return nil, unansweredError(ctx, name)
 			}
 			return nil, append(r.errs, context.Cause(ctx))
 		}
@@ -104,7 +104,7 @@ func (r *race) run(ctx context.Context, name string) (net.Conn, error) {
 			return nil, r.errs
 		}
 		if len(r.queue) > 0 {
-			next.Reset(stagger)
+			next.Reset(attemptDelay)
 		}
 	}
 }
@@ -115,7 +115,7 @@ func (r *race) hasTried(a netip.Addr) bool { return slices.Contains(r.tried, a) 
 func (r *race) try(ctx context.Context) {
 	addr := r.queue[0]
 	r.queue, r.tried = r.queue[1:], append(r.tried, addr)
-	begun := r.names.spawn(func() {
+	started := r.names.spawn(func() {
 		conn, err := r.names.cfg.Connect(ctx, "tcp", net.JoinHostPort(addr.String(), r.port))
 		select {
 		case r.results <- result{conn, err}:
@@ -125,16 +125,16 @@ func (r *race) try(ctx context.Context) {
 			}
 		}
 	})
-	if begun {
+	if started {
 		r.running++
 	} else {
 		r.errs = append(r.errs, ErrClosed)
 	}
 }
 
-// alternate orders addresses so that IPv6 and IPv4 take turns, beginning with the kind of the
+// interleaveFamilies orders addresses so that IPv6 and IPv4 take turns, beginning with the kind of the
 // first. Often, one of the two kinds does not work at all.
-func alternate(addrs []netip.Addr) []netip.Addr {
+func interleaveFamilies(addrs []netip.Addr) []netip.Addr {
 	var first, second, mixed []netip.Addr
 	for _, a := range addrs {
 		if a.Is4() == addrs[0].Is4() {

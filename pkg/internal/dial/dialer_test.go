@@ -21,22 +21,22 @@ import (
 
 func TestMain(m *testing.M) { testutil.VerifyMain(m) }
 
-// world is a network and its nameservers, in a synctest bubble.
-type world struct {
+// fakeNetwork is a network and its nameservers, in a synctest bubble.
+type fakeNetwork struct {
 	*dial.Names
 	reg *prometheus.Registry
 
-	mu      sync.Mutex
-	names   map[string][]string // host → addresses
-	slow    time.Duration       // the duration of a lookup
-	lookups int
-	up      map[string]bool // by address: true accepts, false refuses, and a missing address is silent
-	dialled []string
-	open    int // connections
+	mu          sync.Mutex
+	names       map[string][]string // host → addresses
+	lookupDelay time.Duration       // the duration of a lookup
+	lookups     int
+	up          map[string]bool // by address: true accepts, false refuses, and a missing address is silent
+	dialled     []string
+	open        int // connections
 }
 
-func newWorld(t *testing.T) *world {
-	w := &world{reg: prometheus.NewRegistry(), names: map[string][]string{}, up: map[string]bool{}}
+func newFakeNetwork(t *testing.T) *fakeNetwork {
+	w := &fakeNetwork{reg: prometheus.NewRegistry(), names: map[string][]string{}, up: map[string]bool{}}
 	var err error
 	w.Names, err = dial.New(dial.Config{Resolver: w, Connect: w.connect, Registerer: w.reg})
 	require.NoError(t, err)
@@ -44,12 +44,12 @@ func newWorld(t *testing.T) *world {
 	return w
 }
 
-func (w *world) LookupNetIP(ctx context.Context, _, host string) (addrs []netip.Addr, err error) {
+func (w *fakeNetwork) LookupNetIP(ctx context.Context, _, host string) (addrs []netip.Addr, err error) {
 	w.mu.Lock()
 	w.lookups++
-	slow := w.slow
+	lookupDelay := w.lookupDelay
 	w.mu.Unlock()
-	if err := pause(ctx, slow); err != nil {
+	if err := pause(ctx, lookupDelay); err != nil {
 		return nil, err
 	}
 	w.mu.Lock()
@@ -63,22 +63,22 @@ func (w *world) LookupNetIP(ctx context.Context, _, host string) (addrs []netip.
 	return addrs, nil
 }
 
-func (w *world) connect(ctx context.Context, _, address string) (net.Conn, error) {
+func (w *fakeNetwork) connect(ctx context.Context, _, address string) (net.Conn, error) {
 	w.mu.Lock()
 	w.dialled = append(w.dialled, address)
-	takes, there := w.up[address]
+	accepts, known := w.up[address]
 	w.mu.Unlock()
 	switch {
-	case !there:
+	case !known:
 		<-ctx.Done()
 		return nil, context.Cause(ctx)
-	case !takes:
+	case !accepts:
 		return nil, errRefused
 	}
 	ours, theirs := net.Pipe()
 	_ = theirs.Close()
 	w.set(func() { w.open++ })
-	return &place{Conn: ours, w: w, address: address}, nil
+	return &fakeConn{Conn: ours, w: w, address: address}, nil
 }
 
 var errRefused = errors.New("connection refused")
@@ -90,27 +90,27 @@ func pause(ctx context.Context, d time.Duration) error {
 	return wait.Sleep(ctx, d)
 }
 
-type place struct {
+type fakeConn struct {
 	net.Conn
-	w       *world
+	w       *fakeNetwork
 	address string
 	once    sync.Once
 }
 
-func (p *place) Close() error {
+func (p *fakeConn) Close() error {
 	p.once.Do(func() { p.w.set(func() { p.w.open-- }) })
 	return p.Conn.Close()
 }
 
-func (w *world) set(change func()) {
+func (w *fakeNetwork) set(change func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	change()
 }
 
-// reach dials with the timeout of a Raft connection. It returns the address that it connected to, and how long that
+// timedDial dials with the timeout of a Raft connection. It returns the address that it connected to, and how long that
 // took.
-func (w *world) reach(t *testing.T, address string) (string, time.Duration, error) {
+func (w *fakeNetwork) timedDial(t *testing.T, address string) (string, time.Duration, error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 	defer cancel()
@@ -120,25 +120,25 @@ func (w *world) reach(t *testing.T, address string) (string, time.Duration, erro
 		return "", time.Since(began), err
 	}
 	require.NoError(t, conn.Close())
-	return conn.(*place).address, time.Since(began), nil
+	return conn.(*fakeConn).address, time.Since(began), nil
 }
 
 func TestADialDoesNotWaitForNameservers(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFakeNetwork(t)
 		w.names["node2"], w.up["10.0.0.2:8400"] = []string{"10.0.0.2"}, true
-		_, took, err := w.reach(t, "node2:8400")
+		_, took, err := w.timedDial(t, "node2:8400")
 		require.NoError(t, err)
 		require.Zero(t, took)
 
-		w.set(func() { w.slow = time.Hour })
+		w.set(func() { w.lookupDelay = time.Hour })
 		for i := range 250 { // lookups are given up meanwhile, and begun again
-			at, took, err := w.reach(t, "node2:8400")
+			reached, took, err := w.timedDial(t, "node2:8400")
 			require.NoError(t, err)
-			require.Equal(t, "10.0.0.2:8400", at)
+			require.Equal(t, "10.0.0.2:8400", reached)
 			require.LessOrEqual(t, took, 50*time.Millisecond)
 			if i == 1 {
-				require.Zero(t, took, "a lookup that is late already is not waited for")
+				require.Zero(t, took, "a dial does not wait for a lookup that is already late")
 			}
 			require.NoError(t, pause(t.Context(), 400*time.Millisecond))
 		}
@@ -146,11 +146,11 @@ func TestADialDoesNotWaitForNameservers(t *testing.T) {
 		require.EqualValues(t, 250, testutil.Metric(t, w.reg, "logd_names_remembered_total"))
 		require.EqualValues(t, w.lookups-2, testutil.Metric(t, w.reg, "logd_names_lookup_failures_total"))
 
-		w.set(func() { w.slow, w.names = 0, nil })
+		w.set(func() { w.lookupDelay, w.names = 0, nil })
 		require.NoError(t, pause(t.Context(), time.Minute))
-		at, took, err := w.reach(t, "node2:8400")
-		require.NoError(t, err, "a name that is gone is remembered, too")
-		require.Equal(t, "10.0.0.2:8400", at)
+		reached, took, err := w.timedDial(t, "node2:8400")
+		require.NoError(t, err, "the address of a deleted name is remembered too")
+		require.Equal(t, "10.0.0.2:8400", reached)
 		require.Zero(t, took)
 	})
 }
@@ -159,11 +159,11 @@ func TestADialDoesNotWaitForNameservers(t *testing.T) {
 // any dial may. Later dials have its answer.
 func TestALookupOutlivesTheDialThatBeganIt(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.names["node2"], w.up["10.0.0.2:8400"], w.slow = []string{"10.0.0.2"}, true, 15*time.Second
+		w := newFakeNetwork(t)
+		w.names["node2"], w.up["10.0.0.2:8400"], w.lookupDelay = []string{"10.0.0.2"}, true, 15*time.Second
 		began := time.Now()
 		for {
-			_, took, err := w.reach(t, "node2:8400")
+			_, took, err := w.timedDial(t, "node2:8400")
 			if err == nil {
 				break
 			}
@@ -178,16 +178,16 @@ func TestALookupOutlivesTheDialThatBeganIt(t *testing.T) {
 
 func TestAHostThatMovedIsFound(t *testing.T) {
 	for _, old := range []string{"refuses", "is silent", "is another host"} {
-		for _, slow := range []time.Duration{0, 20 * time.Millisecond, time.Second} {
-			t.Run(fmt.Sprintf("the old address %s, and a lookup takes %s", old, slow), func(t *testing.T) {
+		for _, lookupDelay := range []time.Duration{0, 20 * time.Millisecond, time.Second} {
+			t.Run(fmt.Sprintf("the old address %s, and a lookup takes %s", old, lookupDelay), func(t *testing.T) {
 				testutil.Bubble(t, func(t *testing.T) {
-					w := newWorld(t)
+					w := newFakeNetwork(t)
 					w.names["node2"], w.up["10.0.0.2:8400"] = []string{"10.0.0.2"}, true
-					_, _, err := w.reach(t, "node2:8400")
+					_, _, err := w.timedDial(t, "node2:8400")
 					require.NoError(t, err)
 
 					w.set(func() {
-						w.names["node2"], w.up["10.0.0.3:8400"], w.slow = []string{"10.0.0.3"}, true, slow
+						w.names["node2"], w.up["10.0.0.3:8400"], w.lookupDelay = []string{"10.0.0.3"}, true, lookupDelay
 						switch old {
 						case "refuses":
 							w.up["10.0.0.2:8400"] = false
@@ -196,38 +196,38 @@ func TestAHostThatMovedIsFound(t *testing.T) {
 						}
 					})
 					began := time.Now()
-					for at := ""; at != "10.0.0.3:8400"; { // dial again after reaching another host, as after a failed handshake
-						at, _, _ = w.reach(t, "node2:8400")
+					for reached := ""; reached != "10.0.0.3:8400"; { // dial again after reaching another host, as after a failed handshake
+						reached, _, _ = w.timedDial(t, "node2:8400")
 						require.NoError(t, pause(t.Context(), 10*time.Millisecond))
 					}
-					require.LessOrEqual(t, time.Since(began), slow+100*time.Millisecond)
+					require.LessOrEqual(t, time.Since(began), lookupDelay+100*time.Millisecond)
 				})
 			})
 		}
 	}
 }
 
-func TestSilentAddressesAreTriedBesideOthers(t *testing.T) {
+func TestSilentAddressesAreTriedConcurrentlyWithOthers(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFakeNetwork(t)
 		w.names["log"] = []string{"fd00::1", "fd00::2", "10.0.0.1", "10.0.0.2", "10.0.0.3"}
 		w.up["10.0.0.2:8400"], w.up["10.0.0.1:8400"] = true, false
-		at, took, err := w.reach(t, "log:8400")
+		reached, took, err := w.timedDial(t, "log:8400")
 		require.NoError(t, err)
-		require.Equal(t, "10.0.0.2:8400", at)
+		require.Equal(t, "10.0.0.2:8400", reached)
 		require.Equal(t, []string{"[fd00::1]:8400", "10.0.0.1:8400", "[fd00::2]:8400", "10.0.0.2:8400"}, w.dialled)
 		require.Equal(t, 500*time.Millisecond, took)
 
 		w.set(func() {
 			w.up = map[string]bool{"[fd00::1]:8400": false, "[fd00::2]:8400": false, "10.0.0.1:8400": false, "10.0.0.2:8400": false, "10.0.0.3:8400": false}
 		})
-		_, took, err = w.reach(t, "log:8400")
+		_, took, err = w.timedDial(t, "log:8400")
 		require.ErrorIs(t, err, errRefused)
-		require.Zero(t, took, "it fails at once")
+		require.Zero(t, took, "the dial fails at once")
 
 		// Two addresses accept connections. The dial leaves no extra connection open.
 		w.set(func() { w.up = map[string]bool{"10.0.0.1:8400": true, "[fd00::1]:8400": true} })
-		_, _, err = w.reach(t, "log:8400")
+		_, _, err = w.timedDial(t, "log:8400")
 		require.NoError(t, err)
 		synctest.Wait()
 		require.Zero(t, w.open)
@@ -236,12 +236,12 @@ func TestSilentAddressesAreTriedBesideOthers(t *testing.T) {
 
 func TestDialsShareALookup(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.names["node2"], w.up["10.0.0.2:8400"], w.slow = []string{"10.0.0.2"}, true, time.Second
+		w := newFakeNetwork(t)
+		w.names["node2"], w.up["10.0.0.2:8400"], w.lookupDelay = []string{"10.0.0.2"}, true, time.Second
 		var dials sync.WaitGroup
 		for range 100 {
 			dials.Go(func() {
-				_, _, err := w.reach(t, "node2:8400")
+				_, _, err := w.timedDial(t, "node2:8400")
 				if err != nil {
 					t.Error(err)
 				}
@@ -256,36 +256,36 @@ func TestDialsShareALookup(t *testing.T) {
 // dies.
 func TestAHintStandsInForALookup(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.slow = time.Hour
+		w := newFakeNetwork(t)
+		w.lookupDelay = time.Hour
 		w.up["10.0.0.2:8400"], w.up["10.0.0.3:8400"] = true, true
 		w.Hint("node2", netip.MustParseAddr("::ffff:10.0.0.2"))
-		at, took, err := w.reach(t, "node2:8400")
+		reached, took, err := w.timedDial(t, "node2:8400")
 		require.NoError(t, err)
-		require.Equal(t, "10.0.0.2:8400", at)
+		require.Equal(t, "10.0.0.2:8400", reached)
 		require.Equal(t, 50*time.Millisecond, took)
 
 		w.Hint("node2", netip.MustParseAddr("10.0.0.3")) // it moved
-		at, _, err = w.reach(t, "node2:8400")
+		reached, _, err = w.timedDial(t, "node2:8400")
 		require.NoError(t, err)
-		require.Equal(t, "10.0.0.3:8400", at)
+		require.Equal(t, "10.0.0.3:8400", reached)
 
 		// The result of a lookup takes precedence, but the hint is kept.
-		w.set(func() { w.slow, w.names["node2"], w.up["10.0.0.4:8400"] = 0, []string{"10.0.0.4"}, true })
+		w.set(func() { w.lookupDelay, w.names["node2"], w.up["10.0.0.4:8400"] = 0, []string{"10.0.0.4"}, true })
 		require.NoError(t, pause(t.Context(), time.Minute))
-		at, _, err = w.reach(t, "node2:8400")
+		reached, _, err = w.timedDial(t, "node2:8400")
 		require.NoError(t, err)
-		require.Equal(t, "10.0.0.4:8400", at)
+		require.Equal(t, "10.0.0.4:8400", reached)
 		w.set(func() { w.up["10.0.0.4:8400"] = false })
-		at, _, err = w.reach(t, "node2:8400")
+		reached, _, err = w.timedDial(t, "node2:8400")
 		require.NoError(t, err)
-		require.Equal(t, "10.0.0.3:8400", at)
+		require.Equal(t, "10.0.0.3:8400", reached)
 	})
 }
 
 func TestTheNamesUsedLastAreRemembered(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFakeNetwork(t)
 		w.up["10.0.0.1:8400"] = true
 		for i := range 1000 {
 			w.set(func() { w.names[fmt.Sprint("host", i)] = []string{"10.0.0.1"} })
@@ -304,12 +304,12 @@ func TestTheNamesUsedLastAreRemembered(t *testing.T) {
 
 func TestAnAddressWithoutAHostNameIsNotLookedUp(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFakeNetwork(t)
 		for _, address := range []string{"10.0.0.1:8400", "[::1]:8400", "[fe80::1%eth0]:8400", ":8400"} {
 			w.set(func() { w.up[address] = true })
-			at, took, err := w.reach(t, address)
+			reached, took, err := w.timedDial(t, address)
 			require.NoError(t, err)
-			require.Equal(t, address, at)
+			require.Equal(t, address, reached)
 			require.Zero(t, took)
 		}
 		require.Zero(t, w.lookups)
@@ -318,7 +318,7 @@ func TestAnAddressWithoutAHostNameIsNotLookedUp(t *testing.T) {
 
 func TestCloseEndsDials(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFakeNetwork(t)
 		w.names["silent"] = []string{"10.0.0.1"}
 		ended := make(chan error, 2)
 		for _, address := range []string{"silent:8400", "nameless:8400"} {
@@ -327,7 +327,7 @@ func TestCloseEndsDials(t *testing.T) {
 				ended <- err
 			}()
 			synctest.Wait()
-			w.set(func() { w.slow = time.Hour })
+			w.set(func() { w.lookupDelay = time.Hour })
 		}
 		require.NoError(t, w.Close())
 		for range 2 {

@@ -16,15 +16,15 @@ import (
 )
 
 const (
-	namesMost     = 256 // how many names are remembered; the least recently used one is forgotten first
-	addressesMost = 64  // how many addresses of a name are remembered
+	maxNames     = 256 // how many names are remembered; the least recently used one is forgotten first
+	maxAddresses = 64  // how many addresses of a name are remembered
 
-	// grace is how long a dial waits for a lookup if it knows an address. It is a fraction of the
+	// lookupGrace is how long a dial waits for a lookup if it knows an address. It is a fraction of the
 	// shortest heartbeat timeout, but more than a nearby name server takes.
-	grace = 50 * time.Millisecond
-	// lookupIn limits a lookup. It is long: with several search domains and a silent name server,
+	lookupGrace = 50 * time.Millisecond
+	// lookupTimeout limits a lookup. It is long: with several search domains and a silent name server,
 	// each domain takes a second or more.
-	lookupIn = 30 * time.Second
+	lookupTimeout = 30 * time.Second
 )
 
 // ErrClosed is returned after Close.
@@ -37,7 +37,7 @@ type Resolver interface {
 
 // Config is the configuration of Names. The zero value is right for a program.
 type Config struct {
-	Resolver Resolver // nil: the one of package lookup
+	Resolver Resolver // nil: a lookup.Resolver
 	// Connect opens a connection to an IP address and port; if it is nil, a net.Dialer is used.
 	Connect func(ctx context.Context, network, address string) (net.Conn, error)
 
@@ -60,21 +60,21 @@ type Names struct {
 
 // host holds the known addresses of a name. It is guarded by the mu of Names.
 type host struct {
-	used   uint64         // value of Names.uses at the last use
-	answer []netip.Addr   // the result of the newest successful lookup; never changed in place
-	hint   netip.Addr     // see Names.Hint; the zero value: none
-	newer  bool           // the hint is more recent than the answer
-	now    *pendingLookup // the current lookup; may be nil
+	lastUse     uint64         // value of Names.uses at the last use
+	answer      []netip.Addr   // the result of the newest successful lookup; never changed in place
+	hint        netip.Addr     // see Names.Hint; the zero value: none
+	hintIsNewer bool           // the hint is more recent than the answer
+	pending     *pendingLookup // the current lookup; may be nil
 }
 
 // pendingLookup is a lookup in progress. Its results are written before done is closed.
 type pendingLookup struct {
-	began  time.Time
-	cancel context.CancelFunc
-	done   chan struct{}
-	addrs  []netip.Addr // the addresses that it found
-	likely []netip.Addr // addrs and the hint
-	err    error
+	began      time.Time
+	cancel     context.CancelFunc
+	done       chan struct{}
+	addrs      []netip.Addr // the addresses that it found
+	candidates []netip.Addr // addrs and the hint
+	err        error
 }
 
 // New returns Names that know no address yet.
@@ -112,7 +112,7 @@ func (n *Names) Hint(name string, addr netip.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if h := n.host(name); h.hint != addr.Unmap() {
-		h.hint, h.newer = addr.Unmap(), true
+		h.hint, h.hintIsNewer = addr.Unmap(), true
 	}
 }
 
@@ -123,10 +123,10 @@ func (n *Names) LookupNetIP(ctx context.Context, name string) ([]netip.Addr, err
 	if addr, err := netip.ParseAddr(name); err == nil {
 		return []netip.Addr{addr}, nil
 	}
-	l, known := n.look(name)
+	l, known := n.ensureLookup(name)
 	var late <-chan time.Time
 	if len(known) > 0 {
-		timer := time.NewTimer(time.Until(l.began.Add(grace)))
+		timer := time.NewTimer(time.Until(l.began.Add(lookupGrace)))
 		defer timer.Stop()
 		late = timer.C
 	}
@@ -140,26 +140,26 @@ func (n *Names) LookupNetIP(ctx context.Context, name string) ([]netip.Addr, err
 		}
 	case <-late:
 	case <-ctx.Done():
-		return nil, unanswered(ctx, name)
+		return nil, unansweredError(ctx, name)
 	}
 	n.metrics.remembered.Inc()
 	return known, nil
 }
 
-func unanswered(ctx context.Context, name string) error {
+func unansweredError(ctx context.Context, name string) error {
 	return fmt.Errorf("lookup %s: no nameserver has answered yet: %w", name, context.Cause(ctx))
 }
 
-// look starts a lookup of a name, unless there is one in progress. It also returns the remembered
+// ensureLookup starts a lookup of a name, unless there is one in progress. It also returns the remembered
 // addresses, the most likely first.
-func (n *Names) look(name string) (_ *pendingLookup, known []netip.Addr) {
+func (n *Names) ensureLookup(name string) (_ *pendingLookup, known []netip.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	h := n.host(name)
-	if h.now == nil {
-		h.now = n.begin(name, h)
+	if h.pending == nil {
+		h.pending = n.startLookup(name, h)
 	}
-	return h.now, h.known()
+	return h.pending, h.known()
 }
 
 // known returns the addresses of h, the newest first.
@@ -167,7 +167,7 @@ func (h *host) known() []netip.Addr {
 	switch {
 	case !h.hint.IsValid():
 		return h.answer
-	case h.newer:
+	case h.hintIsNewer:
 		others := slices.DeleteFunc(slices.Clone(h.answer), func(a netip.Addr) bool { return a == h.hint })
 		return append([]netip.Addr{h.hint}, others...)
 	case slices.Contains(h.answer, h.hint):
@@ -182,33 +182,33 @@ func (n *Names) host(name string) *host {
 	n.uses++
 	h := n.hosts[name]
 	if h == nil {
-		if len(n.hosts) >= namesMost {
-			n.forget()
+		if len(n.hosts) >= maxNames {
+			n.evictOldest()
 		}
 		h = &host{}
 		n.hosts[name] = h
 	}
-	h.used = n.uses
+	h.lastUse = n.uses
 	return h
 }
 
-// forget removes the least recently used name. The caller holds mu.
-func (n *Names) forget() {
+// evictOldest removes the least recently used name. The caller holds mu.
+func (n *Names) evictOldest() {
 	var oldest string
 	for name, h := range n.hosts {
-		if o := n.hosts[oldest]; o == nil || h.used < o.used {
+		if o := n.hosts[oldest]; o == nil || h.lastUse < o.lastUse {
 			oldest = name
 		}
 	}
-	if l := n.hosts[oldest].now; l != nil {
+	if l := n.hosts[oldest].pending; l != nil {
 		l.cancel()
 	}
 	delete(n.hosts, oldest)
 }
 
-// begin starts a lookup of name for h. The caller holds mu.
-func (n *Names) begin(name string, h *host) *pendingLookup {
-	ctx, cancel := context.WithTimeoutCause(n.ctx, lookupIn, fmt.Errorf("no answer in %s", lookupIn))
+// startLookup starts a lookup of name for h. The caller holds mu.
+func (n *Names) startLookup(name string, h *host) *pendingLookup {
+	ctx, cancel := context.WithTimeoutCause(n.ctx, lookupTimeout, fmt.Errorf("no answer in %s", lookupTimeout))
 	l := &pendingLookup{began: time.Now(), cancel: cancel, done: make(chan struct{})}
 	if n.closed {
 		cancel()
@@ -226,15 +226,15 @@ func (n *Names) begin(name string, h *host) *pendingLookup {
 		if l.err = err; err != nil && n.ctx.Err() == nil {
 			n.metrics.failures.Inc()
 		}
-		for _, a := range addrs[:min(len(addrs), addressesMost)] {
+		for _, a := range addrs[:min(len(addrs), maxAddresses)] {
 			l.addrs = append(l.addrs, a.Unmap())
 		}
 		n.mu.Lock()
 		defer n.mu.Unlock()
-		h.now = nil
+		h.pending = nil
 		if err == nil {
-			h.answer, h.newer = l.addrs, false
-			l.likely = h.known()
+			h.answer, h.hintIsNewer = l.addrs, false
+			l.candidates = h.known()
 		}
 	})
 	return l
