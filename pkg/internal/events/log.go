@@ -33,23 +33,26 @@ type Event struct {
 
 // Limits of a Log.
 const (
-	kept     = 256                    // how many events are kept
-	textMost = 512                    // bytes of a text
-	nameMost = 128                    // bytes of a kind or node
-	window   = 900 * time.Millisecond // events of one kind and node within this time are combined. It is below a second, so that events reported once a second are not combined
-	keysMost = 256                    // pairs of kind and node that are distinguished within the window
+	maxEvents    = 256 // how many events are kept
+	maxTextBytes = 512 // bytes of a text
+	maxNameBytes = 128 // bytes of a kind or node
+	maxKeys      = 256 // pairs of kind and node that are distinguished within the window
+
+	// Events of one kind and node within this window are combined. The window is below a second, so that events
+	// reported once a second stay separate.
+	window = 900 * time.Millisecond
 )
 
 // Log holds the newest events. All methods are safe for concurrent use. On a nil Log they do
 // nothing.
 type Log struct {
-	mu      sync.Mutex
-	ring    [kept]Event       // event id is at id % kept; guarded by mu
-	first   uint64            // id of the first event ever; guarded by mu, but never changed
-	next    uint64            // id of the next event; guarded by mu
-	grew    chan struct{}     // closed and replaced, under mu, whenever next changes
-	added   map[key]time.Time // when the last event of each key was added; guarded by mu
-	pending map[key]*Event    // the events that came within the window after that; guarded by mu
+	mu        sync.Mutex
+	ring      [maxEvents]Event  // event id is at id % maxEvents; guarded by mu
+	first     uint64            // id of the first event ever; guarded by mu, but never changed
+	next      uint64            // id of the next event; guarded by mu
+	changed   chan struct{}     // closed and replaced, under mu, whenever next changes
+	lastAdded map[key]time.Time // when the last event of each key was added; guarded by mu
+	pending   map[key]*Event    // the events that came within the window after that; guarded by mu
 }
 
 type key struct{ kind, node string }
@@ -58,7 +61,7 @@ type key struct{ kind, node string }
 // above those of earlier processes.
 func New() *Log {
 	first := uint64(time.Now().UnixMicro())
-	return &Log{first: first, next: first, grew: make(chan struct{}), added: map[key]time.Time{}, pending: map[key]*Event{}}
+	return &Log{first: first, next: first, changed: make(chan struct{}), lastAdded: map[key]time.Time{}, pending: map[key]*Event{}}
 }
 
 // Add adds e and sets its ID and Time. If an event of the same kind and node came just before,
@@ -68,18 +71,18 @@ func (l *Log) Add(e Event) {
 		return
 	}
 	e.Time = time.Now()
-	e.Kind, e.Node, e.Text = clip(e.Kind, nameMost), clip(e.Node, nameMost), clip(e.Text, textMost)
+	e.Kind, e.Node, e.Text = clip(e.Kind, maxNameBytes), clip(e.Node, maxNameBytes), clip(e.Text, maxTextBytes)
 	e.Severity = cmp.Or(e.Severity, Info)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	k := key{e.Kind, e.Node}
-	last, before := l.added[k]
+	last, seen := l.lastAdded[k]
 	switch p := l.pending[k]; {
 	case p != nil:
 		e.Count += p.Count
 		e.Times = p.Times + 1
 		l.pending[k] = &e
-	case before && e.Time.Sub(last) < window:
+	case seen && e.Time.Sub(last) < window:
 		e.Times = 1
 		l.pending[k] = &e
 	default:
@@ -97,17 +100,17 @@ func (l *Log) Addf(kind string, severity Severity, node, format string, args ...
 
 // put gives e an id and stores it. The caller holds mu.
 func (l *Log) put(k key, e Event) {
-	if len(l.added) < keysMost {
-		l.added[k] = e.Time
+	if len(l.lastAdded) < maxKeys {
+		l.lastAdded[k] = e.Time
 	}
 	if e.Times == 1 {
 		e.Times = 0
 	}
 	e.ID = l.next
-	l.ring[l.next%kept] = e
+	l.ring[l.next%maxEvents] = e
 	l.next++
-	close(l.grew)
-	l.grew = make(chan struct{})
+	close(l.changed)
+	l.changed = make(chan struct{})
 }
 
 // Flush adds the events that Add has only counted, if their window is over. Call it about once a
@@ -119,11 +122,11 @@ func (l *Log) Flush() {
 	now := time.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for k, at := range l.added {
+	for k, at := range l.lastAdded {
 		if now.Sub(at) < window {
 			continue
 		}
-		delete(l.added, k)
+		delete(l.lastAdded, k)
 		if p := l.pending[k]; p != nil {
 			delete(l.pending, k)
 			l.put(k, *p)
@@ -139,34 +142,34 @@ func (l *Log) Changes() <-chan struct{} {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.grew
+	return l.changed
 }
 
 // Since returns the events with ids above id, oldest first, and how many of them are no longer
 // kept. If this Log has never assigned the id, for instance because it comes from another
 // process, Since returns all events.
-func (l *Log) Since(id uint64) (es []Event, gone uint64) {
+func (l *Log) Since(id uint64) (es []Event, dropped uint64) {
 	if l == nil {
 		return nil, 0
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	oldest := l.first
-	if l.next-l.first > kept {
-		oldest = l.next - kept
+	if l.next-l.first > maxEvents {
+		oldest = l.next - maxEvents
 	}
 	from := oldest
 	switch {
 	case id >= l.next || id < l.first: // not an id of this Log
 	case id+1 < oldest:
-		gone = oldest - (id + 1)
+		dropped = oldest - (id + 1)
 	default:
 		from = id + 1
 	}
 	for i := from; i < l.next; i++ {
-		es = append(es, l.ring[i%kept])
+		es = append(es, l.ring[i%maxEvents])
 	}
-	return es, gone
+	return es, dropped
 }
 
 // Last returns the newest n events, oldest first.

@@ -33,27 +33,27 @@ func TestSinceReturnsLaterEventsAndCountsDroppedOnes(t *testing.T) {
 			}
 		}
 		add(3)
-		all, gone := l.Since(0)
+		all, dropped := l.Since(0)
 		require.Len(t, all, 3)
-		require.Zero(t, gone)
+		require.Zero(t, dropped)
 		require.Equal(t, all[0].ID+1, all[1].ID)
-		rest, gone := l.Since(all[1].ID)
+		rest, dropped := l.Since(all[1].ID)
 		require.Equal(t, all[2:], rest)
-		require.Zero(t, gone)
-		none, gone := l.Since(all[2].ID)
+		require.Zero(t, dropped)
+		none, dropped := l.Since(all[2].ID)
 		require.Empty(t, none)
-		require.Zero(t, gone)
+		require.Zero(t, dropped)
 
 		add(300) // more than are kept
-		rest, gone = l.Since(all[2].ID)
+		rest, dropped = l.Since(all[2].ID)
 		require.Len(t, rest, 256)
-		require.EqualValues(t, 300-256, gone)
+		require.EqualValues(t, 300-256, dropped)
 		require.Equal(t, rest[250:], l.Last(6))
 	})
 }
 
 // A browser reconnects to a process that was started again: its last id is from before.
-func TestIdsOfAnotherProcessAreAsGoodAsNone(t *testing.T) {
+func TestSinceReturnsAllEventsForAnIDOfAnotherProcess(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		before := events.New()
 		before.Addf("leader", events.Info, "", "old")
@@ -61,16 +61,16 @@ func TestIdsOfAnotherProcessAreAsGoodAsNone(t *testing.T) {
 		now := events.New()
 		now.Addf("leader", events.Info, "", "new")
 		old := before.Last(1)[0].ID
-		es, gone := now.Since(old)
+		es, dropped := now.Since(old)
 		require.Equal(t, []string{"new"}, texts(es))
-		require.Zero(t, gone)
+		require.Zero(t, dropped)
 		require.Greater(t, es[0].ID, old)
 		es, _ = now.Since(es[0].ID + 1_000_000)
-		require.Equal(t, []string{"new"}, texts(es), "an id from the future would wait for ever")
+		require.Equal(t, []string{"new"}, texts(es), "an id from the future does not make the reader wait for ever")
 	})
 }
 
-func TestAStormOfOneKindIsTwoEvents(t *testing.T) {
+func TestABurstOfOneKindBecomesTwoEvents(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		l := events.New()
 		for range 10_000 {
@@ -78,7 +78,7 @@ func TestAStormOfOneKindIsTwoEvents(t *testing.T) {
 		}
 		l.Addf("ejected", events.Warning, "n2", "another node's is its own")
 		l.Flush()
-		require.Len(t, l.Last(9), 2, "the first of each at once")
+		require.Len(t, l.Last(9), 2, "the first event of each node is added at once")
 		time.Sleep(time.Second)
 		l.Flush()
 		es := l.Last(9)
@@ -92,7 +92,7 @@ func TestAStormOfOneKindIsTwoEvents(t *testing.T) {
 		time.Sleep(time.Second)
 		l.Flush()
 		require.Equal(t, "once more", l.Last(1)[0].Text)
-		require.Zero(t, l.Last(1)[0].Times, "one is told as one")
+		require.Zero(t, l.Last(1)[0].Times, "a single pending event has no repeat count")
 	})
 }
 
@@ -104,13 +104,13 @@ func TestAReaderThatCallsChangesFirstMissesNoEvent(t *testing.T) {
 		wg.Go(func() {
 			var last uint64
 			for seen := 0; seen < kinds; {
-				grew := l.Changes()
-				es, gone := l.Since(last)
-				if gone > 0 {
-					t.Errorf("%d gone", gone)
+				changed := l.Changes()
+				es, dropped := l.Since(last)
+				if dropped > 0 {
+					t.Errorf("%d events were dropped", dropped)
 				}
 				if len(es) == 0 {
-					<-grew
+					<-changed
 					continue
 				}
 				seen += len(es)
@@ -124,7 +124,7 @@ func TestAReaderThatCallsChangesFirstMissesNoEvent(t *testing.T) {
 	wg.Wait()
 }
 
-func TestTextsAreBoundedAndText(t *testing.T) {
+func TestTextsAreTruncatedAndValidUTF8(t *testing.T) {
 	l := events.New()
 	l.Addf(strings.Repeat("k", 1<<20), events.Info, strings.Repeat("n", 1<<20), "%s", strings.Repeat("é", 1<<20))
 	l.Addf("x", events.Info, "", "a\xff")
@@ -134,7 +134,7 @@ func TestTextsAreBoundedAndText(t *testing.T) {
 	require.Equal(t, "a�", es[1].Text)
 }
 
-func TestNilIsQuiet(t *testing.T) {
+func TestANilLogDoesNothing(t *testing.T) {
 	var l *events.Log
 	l.Add(events.Event{})
 	l.Addf("x", events.Info, "", "x")
