@@ -113,7 +113,7 @@ func (c *Conn) IsClosed() {
 	for {
 		if _, err := c.Read(b); err != nil {
 			var late net.Error
-			require.False(c.t, errors.As(err, &late) && late.Timeout(), "the connection was kept")
+			require.False(c.t, errors.As(err, &late) && late.Timeout(), "the server did not close the connection")
 			return
 		}
 	}
