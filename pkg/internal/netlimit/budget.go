@@ -8,14 +8,14 @@ type Budget struct {
 	Kept int // connections with a finished handshake, except those of nodes
 }
 
-// unknownFiles is used if the system does not report its limit.
-const unknownFiles = 1024
+// defaultFileLimit is used if the system does not report its limit.
+const defaultFileLimit = 1024
 
 // Files returns how many file descriptors this process may have open.
 func Files() int {
 	var r syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &r); err != nil {
-		return unknownFiles
+		return defaultFileLimit
 	}
 	return int(min(uint64(r.Cur), 1<<20)) //nolint:unconvert // its type differs between systems
 }
@@ -24,11 +24,11 @@ func Files() int {
 // finished handshake, and an eighth for those without. The rest is for gossip, the admin server,
 // files, and outgoing connections.
 func Clients(files int) Budget {
-	return Budget{New: within(files / 8), Kept: max(files/2, 1)}
+	return Budget{New: clampLimit(files / 8), Kept: max(files/2, 1)}
 }
 
 // Aside returns the connection limit for a port that clients do not use, such as the gossip port.
 // Each of those connections is short.
-func Aside(files int) int { return within(files / 16) }
+func Aside(files int) int { return clampLimit(files / 16) }
 
-func within(n int) int { return min(max(n, 8), 1024) }
+func clampLimit(n int) int { return min(max(n, 8), 1024) }

@@ -17,7 +17,7 @@ import (
 	"github.com/logd-io/logd/pkg/internal/netlimit"
 )
 
-func TestFailedHandshakesAreToldOfOnceAMinute(t *testing.T) {
+func TestFailedHandshakesAreLoggedOnceAMinute(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		var out bytes.Buffer
 		log := hclog.New(&hclog.LoggerOptions{Output: &out, Level: hclog.Warn})

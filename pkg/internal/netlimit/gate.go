@@ -26,20 +26,20 @@ func (e *FullError) Error() string {
 // Gate limits how many connections, or other resources, are open, in total and for each client.
 // It is safe for concurrent use.
 type Gate struct {
-	most, each int
+	limit, clientLimit int
 
-	mu   sync.Mutex
-	open int            // never above g.most; guarded by mu
-	of   map[string]int // by client, never above g.each; without entries for 0; guarded by mu
+	mu           sync.Mutex
+	open         int            // never above g.limit; guarded by mu
+	openByClient map[string]int // by client, never above g.clientLimit; without entries for 0; guarded by mu
 }
 
 // NewGate returns a Gate with the given limit on open connections, and no separate limit per client.
-func NewGate(most int) *Gate { return NewFairGate(most, most) }
+func NewGate(limit int) *Gate { return NewFairGate(limit, limit) }
 
 // NewFairGate returns a Gate with two limits on open connections: the first for all clients together, the second for
 // each client.
-func NewFairGate(most, each int) *Gate {
-	return &Gate{most: most, each: each, of: make(map[string]int)}
+func NewFairGate(limit, clientLimit int) *Gate {
+	return &Gate{limit: limit, clientLimit: clientLimit, openByClient: make(map[string]int)}
 }
 
 // Enter counts a connection of client. At a limit, it returns a *FullError.
@@ -47,14 +47,14 @@ func (g *Gate) Enter(client string) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	switch {
-	case g.open >= g.most:
-		return &FullError{Most: g.most}
-	case g.of[client] >= g.each:
-		return &FullError{Most: g.each, Of: client}
+	case g.open >= g.limit:
+		return &FullError{Most: g.limit}
+	case g.openByClient[client] >= g.clientLimit:
+		return &FullError{Most: g.clientLimit, Of: client}
 	}
 	g.open++
-	if g.each < g.most {
-		g.of[client]++
+	if g.clientLimit < g.limit {
+		g.openByClient[client]++
 	}
 	return nil
 }
@@ -64,8 +64,8 @@ func (g *Gate) Leave(client string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.open--
-	if g.of[client]--; g.of[client] <= 0 {
-		delete(g.of, client)
+	if g.openByClient[client]--; g.openByClient[client] <= 0 {
+		delete(g.openByClient, client)
 	}
 }
 
@@ -77,7 +77,7 @@ func (g *Gate) Open() int {
 }
 
 // Most returns how many connections may be open.
-func (g *Gate) Most() int { return g.most }
+func (g *Gate) Most() int { return g.limit }
 
 // Door says how a server admits connections.
 type Door struct {

@@ -17,7 +17,7 @@ import (
 
 func TestMain(m *testing.M) { testutil.VerifyMain(m) }
 
-const patience = 10 * time.Second
+const timeout = 10 * time.Second
 
 // pair returns both ends of a connection through lis.
 func pair(t *testing.T, lis net.Listener) (server *netlimit.Conn, client net.Conn) {
@@ -28,7 +28,7 @@ func pair(t *testing.T, lis net.Listener) (server *netlimit.Conn, client net.Con
 	c, err := lis.Accept()
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = c.Close() })
-	require.NoError(t, client.SetDeadline(time.Now().Add(patience)))
+	require.NoError(t, client.SetDeadline(time.Now().Add(timeout)))
 	return c.(*netlimit.Conn), client
 }
 
@@ -49,19 +49,19 @@ func canTalk(server, client net.Conn) bool {
 	return err == nil
 }
 
-func TestTheOldestGivesWay(t *testing.T) {
-	gone := 0
-	n := netlimit.NewNewest(2, func() { gone++ })
+func TestTheOldestConnectionIsEvicted(t *testing.T) {
+	evicted := 0
+	n := netlimit.NewNewest(2, func() { evicted++ })
 	lis := listen(t, n)
 	s1, c1 := pair(t, lis)
 	s2, c2 := pair(t, lis)
 	require.NoError(t, s1.Keep(nil))
 	s3, c3 := pair(t, lis)
-	require.Zero(t, gone, "what is kept does not count")
+	require.Zero(t, evicted, "a kept connection does not count against the limit")
 	s4, c4 := pair(t, lis)
-	require.Equal(t, 1, gone)
+	require.Equal(t, 1, evicted)
 	require.Equal(t, 2, n.Len())
-	require.True(t, canTalk(s1, c1), "what is kept stays")
+	require.True(t, canTalk(s1, c1), "a kept connection stays open")
 	require.False(t, canTalk(s2, c2))
 	require.True(t, canTalk(s3, c3))
 	require.True(t, canTalk(s4, c4))
@@ -89,12 +89,12 @@ func TestGateCountsUntilClosed(t *testing.T) {
 	require.ErrorAs(t, s4.Keep(g), &full)
 }
 
-// refusing is a handshake that fails.
-type refusing struct {
+// failingHandshake is a handshake that fails.
+type failingHandshake struct {
 	credentials.TransportCredentials
 }
 
-func (refusing) ServerHandshake(net.Conn) (net.Conn, credentials.AuthInfo, error) {
+func (failingHandshake) ServerHandshake(net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	return nil, nil, errors.New("no")
 }
 
@@ -117,10 +117,10 @@ func TestOnlyASuccessfulHandshakeCountsAgainstTheLimit(t *testing.T) {
 	require.Equal(t, 1, refused)
 	require.True(t, canTalk(conn, c1))
 	require.NoError(t, conn.Close())
-	_, _, err = netlimit.Credentials(refusing{}, door).ServerHandshake(s2)
+	_, _, err = netlimit.Credentials(failingHandshake{}, door).ServerHandshake(s2)
 	require.EqualError(t, err, "no")
 	_, _, err = creds.ServerHandshake(s2)
-	require.NoError(t, err, "what failed holds no place")
+	require.NoError(t, err, "a failed handshake holds no slot")
 }
 
 // One client cannot use up the limit of all clients.
@@ -165,12 +165,12 @@ func TestStrikesAreForgotten(t *testing.T) {
 			time.Sleep(24 * time.Hour)
 		}
 		for i := range 40 {
-			require.Equal(t, i+1, c.Strike(), "at once they add up")
+			require.Equal(t, i+1, c.Strike(), "strikes in quick succession add up")
 		}
 		time.Sleep(10*time.Hour + 50*time.Minute)
-		require.Equal(t, 31, c.Strike(), "one an hour is forgotten")
+		require.Equal(t, 31, c.Strike(), "one strike per hour is forgotten")
 		time.Sleep(10 * time.Minute)
-		require.Equal(t, 31, c.Strike(), "and what is left of an hour is not lost")
+		require.Equal(t, 31, c.Strike(), "a partial hour counts towards the next expiry")
 		time.Sleep(30 * time.Minute)
 		require.Equal(t, 32, c.Strike())
 	})

@@ -10,49 +10,49 @@ import (
 // Newest holds a limited number of connections. For each new one above the limit, it closes the
 // oldest. It is safe for concurrent use.
 type Newest struct {
-	most   int
-	closed func() // called for each connection that was closed for a newer one; may be nil
+	limit   int
+	onEvict func() // called for each connection that was closed for a newer one; may be nil
 
-	mu  sync.Mutex
-	age list.List // of *Conn, oldest first; guarded by mu
+	mu    sync.Mutex
+	byAge list.List // of *Conn, oldest first; guarded by mu
 }
 
 // NewNewest returns a Newest with the given limit on connections. Whenever the Newest closes a connection to make
 // room, it calls the callback without holding a lock.
-func NewNewest(most int, closed func()) *Newest {
-	return &Newest{most: max(most, 1), closed: closed}
+func NewNewest(limit int, onEvict func()) *Newest {
+	return &Newest{limit: max(limit, 1), onEvict: onEvict}
 }
 
 // Conn is a connection of a Newest.
 type Conn struct {
 	net.Conn
-	of     *Newest
-	place  *list.Element // its element in Newest.age; nil after Keep or Close; guarded by of.mu
-	gate   *Gate         // the gate that counts it; nil before Keep and after Close; guarded by of.mu
-	client string        // its client; guarded by of.mu
+	owner   *Newest
+	element *list.Element // its element in Newest.byAge; nil after Keep or Close; guarded by owner.mu
+	gate    *Gate         // the gate that counts it; nil before Keep and after Close; guarded by owner.mu
+	client  string        // its client; guarded by owner.mu
 
-	strikes int       // the number of strikes as of c.counted; guarded by of.mu
-	counted time.Time // guarded by of.mu
+	strikes   int       // the number of strikes as of c.countedAt; guarded by owner.mu
+	countedAt time.Time // guarded by owner.mu
 }
 
-// strikeLasts is how long it takes to forget one strike. It is long because the misbehaviour may tie up resources in
+// strikeLifetime is how long it takes to forget one strike. It is long because the misbehaviour may tie up resources in
 // this process that are freed only when the connection closes.
-const strikeLasts = time.Hour
+const strikeLifetime = time.Hour
 
 // Add adds c. If there are too many connections then, it closes the oldest.
 func (n *Newest) Add(c net.Conn) *Conn {
-	conn := &Conn{Conn: c, of: n}
+	conn := &Conn{Conn: c, owner: n}
 	var oldest *Conn
 	n.mu.Lock()
-	conn.place = n.age.PushBack(conn)
-	if n.age.Len() > n.most {
-		oldest = n.age.Front().Value.(*Conn)
+	conn.element = n.byAge.PushBack(conn)
+	if n.byAge.Len() > n.limit {
+		oldest = n.byAge.Front().Value.(*Conn)
 	}
 	n.mu.Unlock()
 	if oldest != nil {
 		_ = oldest.Close() // its user gets an error
-		if n.closed != nil {
-			n.closed()
+		if n.onEvict != nil {
+			n.onEvict()
 		}
 	}
 	return conn
@@ -62,7 +62,7 @@ func (n *Newest) Add(c net.Conn) *Conn {
 func (n *Newest) Len() int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.age.Len()
+	return n.byAge.Len()
 }
 
 // Keep takes the connection out of the Newest, so that it is no longer closed for newer ones. Unless g is nil, the
@@ -72,9 +72,9 @@ func (c *Conn) Keep(g *Gate) error { return c.KeepFor(g, "") }
 
 // KeepFor is Keep for a connection of the given client.
 func (c *Conn) KeepFor(g *Gate, client string) error {
-	c.of.mu.Lock()
-	defer c.of.mu.Unlock()
-	if c.place == nil {
+	c.owner.mu.Lock()
+	defer c.owner.mu.Unlock()
+	if c.element == nil {
 		return net.ErrClosed
 	}
 	if g != nil {
@@ -83,22 +83,22 @@ func (c *Conn) KeepFor(g *Gate, client string) error {
 		}
 		c.gate, c.client = g, client
 	}
-	c.of.age.Remove(c.place)
-	c.place = nil
+	c.owner.byAge.Remove(c.element)
+	c.element = nil
 	return nil
 }
 
 // Strike counts a misbehaviour of the connection and returns the number of its strikes. One
 // strike per hour is forgotten, so that a client that is slow now and then is not disconnected.
 func (c *Conn) Strike() int {
-	c.of.mu.Lock()
-	defer c.of.mu.Unlock()
+	c.owner.mu.Lock()
+	defer c.owner.mu.Unlock()
 	now := time.Now()
-	if forgotten := int(now.Sub(c.counted) / strikeLasts); forgotten < c.strikes {
+	if forgotten := int(now.Sub(c.countedAt) / strikeLifetime); forgotten < c.strikes {
 		c.strikes -= forgotten
-		c.counted = c.counted.Add(time.Duration(forgotten) * strikeLasts)
+		c.countedAt = c.countedAt.Add(time.Duration(forgotten) * strikeLifetime)
 	} else {
-		c.strikes, c.counted = 0, now
+		c.strikes, c.countedAt = 0, now
 	}
 	c.strikes++
 	return c.strikes
@@ -106,16 +106,16 @@ func (c *Conn) Strike() int {
 
 // Close closes the connection. Calling it again is harmless.
 func (c *Conn) Close() error {
-	c.of.mu.Lock()
-	if c.place != nil {
-		c.of.age.Remove(c.place)
-		c.place = nil
+	c.owner.mu.Lock()
+	if c.element != nil {
+		c.owner.byAge.Remove(c.element)
+		c.element = nil
 	}
 	if c.gate != nil {
 		c.gate.Leave(c.client)
 		c.gate = nil
 	}
-	c.of.mu.Unlock()
+	c.owner.mu.Unlock()
 	return c.Conn.Close()
 }
 

@@ -6,8 +6,8 @@ import (
 	"sync"
 )
 
-// crowded is how many connections may wait for a turn before no more are accepted.
-const crowded = 64
+// maxWaiting is how many connections may wait for a turn before no more are accepted.
+const maxWaiting = 64
 
 // Turns lets only as many handshakes compute at a time as there are CPUs, in the order in which
 // their peers have sent data. If a thousand clients connect at the same time, the first ones are
@@ -20,13 +20,13 @@ type Turns struct {
 
 	mu      sync.Mutex
 	waiting int       // connections that wait for a token; guarded by mu
-	fewer   sync.Cond // signalled when t.waiting falls to the constant crowded; its lock is mu
+	hasRoom sync.Cond // signalled when t.waiting falls to maxWaiting; its lock is mu
 }
 
 // NewTurns returns Turns for this process's CPUs.
 func NewTurns() *Turns {
 	t := &Turns{free: make(chan struct{}, runtime.GOMAXPROCS(0))}
-	t.fewer.L = &t.mu
+	t.hasRoom.L = &t.mu
 	for range cap(t.free) {
 		t.free <- struct{}{}
 	}
@@ -38,33 +38,33 @@ func NewTurns() *Turns {
 func (t *Turns) Accept() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for t.waiting > crowded {
-		t.fewer.Wait()
+	for t.waiting > maxWaiting {
+		t.hasRoom.Wait()
 	}
 }
 
-func (t *Turns) take() {
+func (t *Turns) acquire() {
 	t.mu.Lock()
 	t.waiting++
 	t.mu.Unlock()
 	<-t.free
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.waiting--; t.waiting == crowded {
-		t.fewer.Broadcast()
+	if t.waiting--; t.waiting == maxWaiting {
+		t.hasRoom.Broadcast()
 	}
 }
 
 // Begin returns a Turn for the handshake of conn at a server. The caller calls End after the
 // handshake, and may then continue to use the Turn as a connection.
-func (t *Turns) Begin(conn net.Conn) *Turn { return &Turn{Conn: conn, of: t} }
+func (t *Turns) Begin(conn net.Conn) *Turn { return &Turn{Conn: conn, turns: t} }
 
 // Turn is a connection whose handshake takes turns. Before End, only the goroutine of the
 // handshake uses it.
 type Turn struct {
 	net.Conn
-	of    *Turns
-	has   bool
+	turns *Turns
+	held  bool
 	ended bool
 }
 
@@ -73,22 +73,22 @@ func (t *Turn) Read(b []byte) (int, error) {
 	if t.ended {
 		return t.Conn.Read(b)
 	}
-	t.giveBack()
+	t.release()
 	n, err := t.Conn.Read(b)
-	t.of.take()
-	t.has = true
+	t.turns.acquire()
+	t.held = true
 	return n, err
 }
 
 // End gives the turn back for good.
 func (t *Turn) End() {
-	t.giveBack()
+	t.release()
 	t.ended = true
 }
 
-func (t *Turn) giveBack() {
-	if t.has {
-		t.has = false
-		t.of.free <- struct{}{}
+func (t *Turn) release() {
+	if t.held {
+		t.held = false
+		t.turns.free <- struct{}{}
 	}
 }

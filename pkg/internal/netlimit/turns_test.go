@@ -14,8 +14,8 @@ import (
 	"github.com/logd-io/logd/pkg/internal/netlimit"
 )
 
-// shaking starts a fake handshake that reads one byte and then computes for a millisecond.
-func shaking(t *testing.T, turns *netlimit.Turns) (peer net.Conn, over <-chan time.Time) {
+// startHandshake starts a fake handshake that reads one byte and then computes for a millisecond.
+func startHandshake(t *testing.T, turns *netlimit.Turns) (peer net.Conn, finished <-chan time.Time) {
 	near, far := net.Pipe()
 	done := make(chan time.Time, 1)
 	go func() {
@@ -39,21 +39,21 @@ func TestHandshakesTakeTurns(t *testing.T) {
 		cpus := runtime.GOMAXPROCS(0)
 		var silent []net.Conn
 		for range 10 * cpus {
-			peer, _ := shaking(t, turns)
+			peer, _ := startHandshake(t, turns)
 			silent = append(silent, peer)
 		}
 		synctest.Wait()
 		began := time.Now()
 		var all []<-chan time.Time
 		for range 50 * cpus {
-			peer, over := shaking(t, turns)
+			peer, finished := startHandshake(t, turns)
 			_, err := peer.Write([]byte("x"))
 			require.NoError(t, err)
 			synctest.Wait()
-			all = append(all, over)
+			all = append(all, finished)
 		}
-		for i, over := range all {
-			require.Equal(t, time.Duration(i/cpus+1)*time.Millisecond, (<-over).Sub(began), "the %d. of them", i)
+		for i, finished := range all {
+			require.Equal(t, time.Duration(i/cpus+1)*time.Millisecond, (<-finished).Sub(began), "handshake %d", i)
 		}
 		for _, peer := range silent {
 			_ = peer.Close()
@@ -62,23 +62,23 @@ func TestHandshakesTakeTurns(t *testing.T) {
 }
 
 // While many connections wait for their turn, Accept blocks. It continues when fewer wait.
-func TestACrowdWaitsOutside(t *testing.T) {
+func TestAcceptBlocksWhileTooManyHandshakesWait(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		turns := netlimit.NewTurns()
 		turns.Accept() // no connection waits
 		began := time.Now()
-		var crowd sync.WaitGroup
-		inside := 64 + runtime.GOMAXPROCS(0)
-		for range inside + 1 {
-			peer, over := shaking(t, turns)
+		var handshakes sync.WaitGroup
+		capacity := 64 + runtime.GOMAXPROCS(0)
+		for range capacity + 1 {
+			peer, finished := startHandshake(t, turns)
 			_, err := peer.Write([]byte("x"))
 			require.NoError(t, err)
-			crowd.Go(func() { <-over })
+			handshakes.Go(func() { <-finished })
 		}
 		synctest.Wait()
 		turns.Accept()
-		require.Equal(t, time.Millisecond, time.Since(began), "one too many waited, until the first were through")
-		crowd.Wait()
+		require.Equal(t, time.Millisecond, time.Since(began), "Accept blocks until the first handshakes have finished")
+		handshakes.Wait()
 	})
 }
 
