@@ -19,35 +19,35 @@ import (
 // Part is something that can be reloaded. Prepare does everything that can fail, and returns a function that applies
 // the new state. That function is called at once or never.
 type Part interface {
-	Prepare() (use func(), err error)
+	Prepare() (apply func(), err error)
 }
 
 // Func adapts a function to the Part interface.
-type Func func() (use func(), err error)
+type Func func() (apply func(), err error)
 
 // Prepare calls f.
-func (f Func) Prepare() (use func(), err error) { return f() }
+func (f Func) Prepare() (apply func(), err error) { return f() }
 
 // Reloader reloads parts and exports the result as metrics. It is not safe for concurrent use.
 type Reloader struct {
-	logger hclog.Logger
-	ok, at prometheus.Gauge
+	logger                  hclog.Logger
+	successful, successTime prometheus.Gauge
 }
 
 // New returns a Reloader and registers the metrics of program ("logd") with reg.
 func New(program string, logger hclog.Logger, reg prometheus.Registerer) (*Reloader, error) {
 	r := &Reloader{
 		logger: logger,
-		ok: prometheus.NewGauge(prometheus.GaugeOpts{
+		successful: prometheus.NewGauge(prometheus.GaugeOpts{
 			Namespace: program, Subsystem: "config", Name: "last_reload_successful",
 			Help: "0 if the last reload failed, otherwise 1.",
 		}),
-		at: prometheus.NewGauge(prometheus.GaugeOpts{
+		successTime: prometheus.NewGauge(prometheus.GaugeOpts{
 			Namespace: program, Subsystem: "config", Name: "last_reload_success_timestamp_seconds",
 			Help: "Unix time of the start or the last successful reload.",
 		}),
 	}
-	if err := series.Register(reg, r.ok, r.at); err != nil {
+	if err := series.Register(reg, r.successful, r.successTime); err != nil {
 		return nil, err
 	}
 	r.succeeded()
@@ -55,26 +55,26 @@ func New(program string, logger hclog.Logger, reg prometheus.Registerer) (*Reloa
 }
 
 func (r *Reloader) succeeded() {
-	r.ok.Set(1)
-	r.at.SetToCurrentTime()
+	r.successful.Set(1)
+	r.successTime.SetToCurrentTime()
 }
 
 // All reloads the parts together. It logs the result.
 func (r *Reloader) All(parts ...Part) error {
 	began := time.Now()
-	var uses []func()
+	var applies []func()
 	var errs []error
 	for _, p := range parts {
-		use, err := p.Prepare()
-		uses, errs = append(uses, use), append(errs, err)
+		apply, err := p.Prepare()
+		applies, errs = append(applies, apply), append(errs, err)
 	}
 	if err := errors.Join(errs...); err != nil {
-		r.ok.Set(0)
+		r.successful.Set(0)
 		r.logger.Error("reload failed; nothing has changed", "err", err)
 		return err
 	}
-	for _, use := range uses {
-		use()
+	for _, apply := range applies {
+		apply()
 	}
 	r.succeeded()
 	r.logger.Info("reloaded", "took", time.Since(began))

@@ -25,7 +25,7 @@ func TestAllOrNothing(t *testing.T) {
 	broken := errors.New("broken")
 	bad := reload.Func(func() (func(), error) { return nil, broken })
 	require.ErrorIs(t, r.All(fine, bad, fine), broken)
-	require.Zero(t, used, "one that failed keeps the others from being used")
+	require.Zero(t, used, "if one part fails, no part is applied")
 	require.InDelta(t, 0, successful(), 0)
 
 	require.NoError(t, r.All(fine, fine))
