@@ -17,15 +17,15 @@ import (
 // ErrClosed is returned by calls that Close ends, and by later ones.
 var ErrClosed = errors.New("closed")
 
-var errLeft = errors.New("no call waits for the answer any more")
+var errAbandoned = errors.New("no call waits for the answer any more")
 
 // Group runs rounds of one kind, one at a time. A goroutine runs them while there are calls;
 // Close waits for it.
 type Group[T any] struct {
-	run  func(ctx context.Context, calls int) (T, error)
-	life context.Context //nolint:containedctx // ends with Close
-	end  context.CancelCauseFunc
-	wg   sync.WaitGroup
+	run    func(ctx context.Context, calls int) (T, error)
+	ctx    context.Context //nolint:containedctx // ends with Close
+	cancel context.CancelCauseFunc
+	wg     sync.WaitGroup
 
 	mu     sync.Mutex
 	next   *round[T] // collects calls and has not begun; nil: there are no calls; guarded by mu
@@ -46,7 +46,7 @@ type round[T any] struct {
 // round. Its context ends when all of these calls have given up, or at Close.
 func New[T any](run func(ctx context.Context, calls int) (T, error)) *Group[T] {
 	g := &Group[T]{run: run}
-	g.life, g.end = context.WithCancelCause(context.Background())
+	g.ctx, g.cancel = context.WithCancelCause(context.Background())
 	return g
 }
 
@@ -74,7 +74,7 @@ func (g *Group[T]) join() (*round[T], error) {
 	}
 	if g.next == nil {
 		g.next = &round[T]{done: make(chan struct{})}
-		g.next.ctx, g.next.cancel = context.WithCancelCause(g.life)
+		g.next.ctx, g.next.cancel = context.WithCancelCause(g.ctx)
 	}
 	if !g.busy {
 		g.busy = true
@@ -91,7 +91,7 @@ func (g *Group[T]) leave(r *round[T]) {
 	if r.calls--; r.calls > 0 {
 		return
 	}
-	r.cancel(errLeft)
+	r.cancel(errAbandoned)
 	if g.next == r {
 		g.next = nil // later calls get a new round
 	}
@@ -123,6 +123,6 @@ func (g *Group[T]) Close() {
 	g.mu.Lock()
 	g.closed = true
 	g.mu.Unlock()
-	g.end(ErrClosed)
+	g.cancel(ErrClosed)
 	g.wg.Wait()
 }

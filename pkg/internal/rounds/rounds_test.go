@@ -14,19 +14,19 @@ import (
 
 // script runs rounds that the test releases one by one.
 type script struct {
-	began chan int      // receives the number of calls in each round when it begins
-	let   chan struct{} // each value lets one round end
-	n     int           // rounds begun
+	began   chan int      // receives the number of calls in each round when it begins
+	release chan struct{} // each value lets one round end
+	n       int           // rounds begun
 }
 
-func newScript() *script { return &script{began: make(chan int, 16), let: make(chan struct{})} }
+func newScript() *script { return &script{began: make(chan int, 16), release: make(chan struct{})} }
 
 func (s *script) run(ctx context.Context, calls int) (int, error) {
 	s.n++
 	n := s.n
 	s.began <- calls
 	select {
-	case <-s.let:
+	case <-s.release:
 		return n, nil
 	case <-ctx.Done():
 		return 0, context.Cause(ctx)
@@ -52,18 +52,18 @@ func TestCallsShareTheRoundThatHasNotBegun(t *testing.T) {
 			go call()
 		}
 		synctest.Wait() // all ten wait
-		s.let <- struct{}{}
+		s.release <- struct{}{}
 		require.Equal(t, 1, <-answers)
 		require.Equal(t, 10, <-s.began)
 		synctest.Wait()
 		require.Empty(t, answers)
-		s.let <- struct{}{}
+		s.release <- struct{}{}
 		for range 10 {
 			require.Equal(t, 2, <-answers)
 		}
 		go call()
 		require.Equal(t, 1, <-s.began)
-		s.let <- struct{}{}
+		s.release <- struct{}{}
 		require.Equal(t, 3, <-answers)
 	})
 }
@@ -93,7 +93,7 @@ func TestARoundEndsWhenAllItsCallsGiveUp(t *testing.T) {
 		first(gone) // the only call of the round under way, which ends
 		require.ErrorIs(t, <-ended, gone)
 		require.Equal(t, 1, <-s.began, "the second round is for the third call only")
-		s.let <- struct{}{}
+		s.release <- struct{}{}
 		require.NoError(t, <-ended)
 		third(nil)
 
@@ -107,12 +107,12 @@ func TestARoundEndsWhenAllItsCallsGiveUp(t *testing.T) {
 		fourth(gone)
 		require.ErrorIs(t, <-ended, gone)
 		require.Equal(t, 1, <-s.began)
-		s.let <- struct{}{}
+		s.release <- struct{}{}
 		require.NoError(t, <-ended)
 	})
 }
 
-func TestCloseEndsEveryone(t *testing.T) {
+func TestCloseEndsAllCalls(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		s := newScript()
 		g := rounds.New(s.run)
