@@ -32,8 +32,8 @@ func bucketFor[T int | int64](perSecond, oldRate T, old *bucket, minBurst T) *bu
 	return &bucket{all: rate.NewLimiter(limit, burst), ahead: rate.NewLimiter(limit/2, (burst+1)/2)}
 }
 
-// streamWaits records that a stream waits for d from now.
-func (b *bucket) streamWaits(d time.Duration) {
+// noteStreamWait records that a stream waits for d from now.
+func (b *bucket) noteStreamWait(d time.Duration) {
 	end := time.Now().Add(d + streamPause)
 	if known := b.streamsEnd.Load(); known == nil || end.After(*known) {
 		b.streamsEnd.Store(&end)

@@ -5,7 +5,7 @@
 // would keep its data in memory. The error says when the client may try again. Reads are counted afterwards, when
 // their size is known. A principal that has read too much waits before its next read.
 //
-// Each rate allows bursts of one second's worth, and of at least [leastStore] bytes, so that one
+// Each rate allows bursts of one second's worth, and of at least [minBurstBytes] bytes, so that one
 // message always fits.
 //
 // Invariant: the memory for principals is bounded. A principal is forgotten only when it is idle and its token buckets

@@ -27,12 +27,12 @@ const (
 
 // metrics has no label for the principal, since there can be any number of them.
 type metrics struct {
-	throttled *prometheus.CounterVec
-	seconds   prometheus.Counter
-	known     prometheus.GaugeFunc
+	throttled  *prometheus.CounterVec
+	seconds    prometheus.Counter
+	principals prometheus.GaugeFunc
 }
 
-func newMetrics(namespace string, known func() int) *metrics {
+func newMetrics(namespace string, principals func() int) *metrics {
 	m := &metrics{
 		throttled: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Namespace: namespace, Name: "throttled_total",
@@ -42,10 +42,10 @@ func newMetrics(namespace string, known func() int) *metrics {
 			Namespace: namespace, Name: "throttled_seconds_total",
 			Help: "Time that streams waited at a principal's rate limit.",
 		}),
-		known: prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		principals: prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Namespace: namespace, Name: "throttle_principals",
 			Help: "Principals whose rates are tracked.",
-		}, func() float64 { return float64(known()) }),
+		}, func() float64 { return float64(principals()) }),
 	}
 	for _, l := range []limit{produce, consume, requests} {
 		for _, o := range []outcome{waited, refused} {
@@ -56,10 +56,10 @@ func newMetrics(namespace string, known func() int) *metrics {
 }
 
 func (m *metrics) register(reg prometheus.Registerer) error {
-	return series.Register(reg, m.throttled, m.seconds, m.known)
+	return series.Register(reg, m.throttled, m.seconds, m.principals)
 }
 
-func (m *metrics) met(what limit, how outcome, d time.Duration) {
-	m.throttled.WithLabelValues(string(what), string(how)).Inc()
+func (m *metrics) count(setting limit, result outcome, d time.Duration) {
+	m.throttled.WithLabelValues(string(setting), string(result)).Inc()
 	m.seconds.Add(d.Seconds())
 }

@@ -12,21 +12,21 @@ import (
 )
 
 const (
-	// leastStore is the smallest burst in bytes. It is more than the largest message of either
+	// minBurstBytes is the smallest burst in bytes. It is more than the largest message of either
 	// program.
-	leastStore = 4 << 20
+	minBurstBytes = 4 << 20
 	// maxAccounts is how many principals are distinguished.
 	maxAccounts = 4096
-	// idleAfter is how long an account must be unused before it may be forgotten. sweepEvery is
+	// idleAfter is how long an account must be unused before it may be forgotten. sweepInterval is
 	// the shortest time between two searches for such accounts.
-	idleAfter  = time.Minute
-	sweepEvery = time.Second
-	// tellEvery is the shortest time between two log lines about the same principal, and
-	// tellPause between any two.
-	tellEvery = time.Minute
-	tellPause = time.Second
-	// leastAfter is the shortest time after which a client may try again.
-	leastAfter = 10 * time.Millisecond
+	idleAfter     = time.Minute
+	sweepInterval = time.Second
+	// principalLogInterval is the shortest time between two log lines about the same principal, and
+	// logInterval between any two.
+	principalLogInterval = time.Minute
+	logInterval          = time.Second
+	// minRetryAfter is the shortest time after which a client may try again.
+	minRetryAfter = 10 * time.Millisecond
 )
 
 // Rates are the limits per second for one principal. 0 means no limit.
@@ -59,28 +59,28 @@ type Throttle struct {
 	logger  hclog.Logger
 	metrics *metrics
 
-	terms atomic.Pointer[terms] // nil: there are no limits; stored under mu
+	current atomic.Pointer[rateSet] // nil: there are no limits; stored under mu
 
-	mu       sync.Mutex
-	accounts map[string]*account // at most maxAccounts; guarded by mu
-	rest     *account            // shared by the principals above maxAccounts; guarded by mu, nil before the first
-	swept    time.Time           // guarded by mu
-	told     time.Time           // when the log last named a principal; guarded by mu
+	mu         sync.Mutex
+	accounts   map[string]*account // at most maxAccounts; guarded by mu
+	overflow   *account            // shared by the principals above maxAccounts; guarded by mu, nil before the first
+	lastSweep  time.Time           // guarded by mu
+	lastLogged time.Time           // when the log last named a principal; guarded by mu
 }
 
-// terms holds the rates that are in force until the next Set. It has nothing to do with Raft's terms.
-type terms struct {
+// rateSet holds the rates that are in force until the next Set.
+type rateSet struct {
 	Rates
-	ended chan struct{} // closed when other terms are in force, so that waiting calls check again
+	superseded chan struct{} // closed when Set replaces these rates, so that waiting calls check again
 }
 
 // account is the state of one principal under one set of rates. A bucket is nil if there is no limit.
 type account struct {
 	produce, consume, requests *bucket
-	ended                      <-chan struct{} // terms.ended
+	superseded                 <-chan struct{} // the channel of the account's rateSet
 
-	used time.Time // guarded by Throttle.mu
-	told time.Time // guarded by Throttle.mu
+	lastUsed   time.Time // guarded by Throttle.mu
+	lastLogged time.Time // guarded by Throttle.mu
 }
 
 // New returns a Throttle.
@@ -99,57 +99,57 @@ func New(cfg Config) (*Throttle, error) {
 func (t *Throttle) Set(r Rates) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	was := t.terms.Load()
-	if was == nil && r == (Rates{}) || was != nil && was.Rates == r {
+	previous := t.current.Load()
+	if previous == nil && r == (Rates{}) || previous != nil && previous.Rates == r {
 		return
 	}
 	if r == (Rates{}) {
-		t.terms.Store(nil)
+		t.current.Store(nil)
 		clear(t.accounts)
-		t.rest = nil
+		t.overflow = nil
 	} else {
-		next := &terms{Rates: r, ended: make(chan struct{})}
-		t.terms.Store(next)
+		next := &rateSet{Rates: r, superseded: make(chan struct{})}
+		t.current.Store(next)
 		for name, a := range t.accounts {
-			t.accounts[name] = next.account(was, a)
+			t.accounts[name] = next.account(previous, a)
 		}
-		if t.rest != nil {
-			t.rest = next.account(was, t.rest)
+		if t.overflow != nil {
+			t.overflow = next.account(previous, t.overflow)
 		}
 	}
-	if was != nil {
-		close(was.ended)
+	if previous != nil {
+		close(previous.superseded)
 	}
 }
 
-// bounds returns the current rates, or the zero Rates if there are none.
-func (t *Throttle) bounds() (r Rates) {
+// rates returns the current rates, or the zero Rates if there are none.
+func (t *Throttle) rates() (r Rates) {
 	if t == nil {
 		return r
 	}
-	if now := t.terms.Load(); now != nil {
-		return now.Rates
+	if current := t.current.Load(); current != nil {
+		return current.Rates
 	}
 	return r
 }
 
 // hasReadLimit returns whether reads are limited.
-func (t *Throttle) hasReadLimit() bool { return t.bounds().Consume != 0 }
+func (t *Throttle) hasReadLimit() bool { return t.rates().Consume != 0 }
 
 // Call counts a call or a new stream. It returns an *Error if that is above the rate.
 func (t *Throttle) Call(principal string) error {
-	if t.bounds().Requests == 0 {
+	if t.rates().Requests == 0 {
 		return nil
 	}
-	return t.take(principal, t.of(principal).requests, 1, requests)
+	return t.take(principal, t.accountOf(principal).requests, 1, requests)
 }
 
 // Produce counts n bytes that came with a call. It returns an *Error if that is above the rate.
 func (t *Throttle) Produce(principal string, n int) error {
-	if t.bounds().Produce == 0 {
+	if t.rates().Produce == 0 {
 		return nil
 	}
-	return t.take(principal, t.of(principal).produce, n, produce)
+	return t.take(principal, t.accountOf(principal).produce, n, produce)
 }
 
 // Message counts a message of n bytes on a stream and blocks until the stream may process it. Unless maxWait is 0, it
@@ -158,7 +158,7 @@ func (t *Throttle) Produce(principal string, n int) error {
 // *Error; if ctx ends, it returns the cause. In both cases the message does not count against the rate that it waited
 // for.
 func (t *Throttle) Message(ctx context.Context, principal string, n int, maxWait time.Duration) error {
-	r := t.bounds()
+	r := t.rates()
 	if r.Requests != 0 {
 		if err := t.wait(ctx, principal, 1, maxWait, requests); err != nil {
 			return err
@@ -173,7 +173,7 @@ func (t *Throttle) Message(ctx context.Context, principal string, n int, maxWait
 // MayRead checks whether a single call may read. It returns an *Error if the principal's earlier reads exceed its
 // rate.
 func (t *Throttle) MayRead(principal string) error {
-	b := t.reads(principal)
+	b := t.readBucket(principal)
 	if b == nil {
 		return nil
 	}
@@ -187,7 +187,7 @@ func (t *Throttle) MayRead(principal string) error {
 
 // HasRead counts n bytes that a single call has sent to the principal.
 func (t *Throttle) HasRead(principal string, n int) {
-	if b := t.reads(principal); b != nil {
+	if b := t.readBucket(principal); b != nil {
 		now := time.Now()
 		charge(b.all, now, n)
 		if b.hasWaitingStreams(now) {
@@ -198,17 +198,17 @@ func (t *Throttle) HasRead(principal string, n int) {
 
 // HasStreamed counts n bytes that a stream has sent to the principal.
 func (t *Throttle) HasStreamed(principal string, n int) {
-	if b := t.reads(principal); b != nil {
+	if b := t.readBucket(principal); b != nil {
 		charge(b.all, time.Now(), n)
 	}
 }
 
-// reads returns the principal's bucket for reading, or nil if there is no limit.
-func (t *Throttle) reads(principal string) *bucket {
+// readBucket returns the principal's bucket for reading, or nil if there is no limit.
+func (t *Throttle) readBucket(principal string) *bucket {
 	if !t.hasReadLimit() {
 		return nil
 	}
-	return t.of(principal).consume
+	return t.accountOf(principal).consume
 }
 
 // WaitRead blocks a stream until the principal may read, but no longer than maxWait; 0 means no limit. It returns
@@ -217,9 +217,9 @@ func (t *Throttle) WaitRead(ctx context.Context, principal string, maxWait time.
 	if !t.hasReadLimit() {
 		return true, nil
 	}
-	begun := time.Now()
+	start := time.Now()
 	for t.hasReadLimit() {
-		a := t.of(principal)
+		a := t.accountOf(principal)
 		if a.consume == nil {
 			break
 		}
@@ -227,12 +227,12 @@ func (t *Throttle) WaitRead(ctx context.Context, principal string, maxWait time.
 		if d <= 0 {
 			break
 		}
-		left := maxWait - time.Since(begun)
+		left := maxWait - time.Since(start)
 		may := maxWait == 0 || d <= left
 		if !may {
 			d = max(left, 0)
 		}
-		t.note(principal, consume, waited, d)
+		t.noteThrottled(principal, consume, waited, d)
 		if again, err := t.sleep(ctx, principal, a, consume, d); err != nil || !again {
 			return may, err
 		}
@@ -240,29 +240,29 @@ func (t *Throttle) WaitRead(ctx context.Context, principal string, maxWait time.
 	return true, nil
 }
 
-func (t *Throttle) take(principal string, b *bucket, n int, what limit) error {
+func (t *Throttle) take(principal string, b *bucket, n int, setting limit) error {
 	if b == nil { // the rates have changed in between
 		return nil
 	}
-	return t.refuseFor(b.take(n), principal, what)
+	return t.refuseFor(b.take(n), principal, setting)
 }
 
 // refuseFor returns an *Error that asks the client to wait for d, or nil if d is not positive.
-func (t *Throttle) refuseFor(d time.Duration, principal string, what limit) error {
+func (t *Throttle) refuseFor(d time.Duration, principal string, setting limit) error {
 	if d <= 0 {
 		return nil
 	}
-	t.note(principal, what, refused, 0)
-	return &Error{Limit: string(what), After: max(d, leastAfter)}
+	t.noteThrottled(principal, setting, refused, 0)
+	return &Error{Limit: string(setting), After: max(d, minRetryAfter)}
 }
 
 // wait takes n tokens from the principal's bucket for requests or for produced bytes, and blocks until they are
 // available. Message describes maxWait.
-func (t *Throttle) wait(ctx context.Context, principal string, n int, maxWait time.Duration, what limit) error {
-	begun := time.Now()
-	for t.terms.Load() != nil {
-		a := t.of(principal)
-		b := a.bucket(what)
+func (t *Throttle) wait(ctx context.Context, principal string, n int, maxWait time.Duration, setting limit) error {
+	start := time.Now()
+	for t.current.Load() != nil {
+		a := t.accountOf(principal)
+		b := a.bucket(setting)
 		if b == nil {
 			return nil
 		}
@@ -273,12 +273,12 @@ func (t *Throttle) wait(ctx context.Context, principal string, n int, maxWait ti
 		if d == 0 {
 			return nil
 		}
-		if over := d - min(d-before, maxWait) - (maxWait - now.Sub(begun)); maxWait != 0 && over > 0 {
+		if excess := d - min(d-before, maxWait) - (maxWait - now.Sub(start)); maxWait != 0 && excess > 0 {
 			r.CancelAt(now)
-			return t.refuseFor(over, principal, what)
+			return t.refuseFor(excess, principal, setting)
 		}
-		t.note(principal, what, waited, d)
-		again, err := t.sleep(ctx, principal, a, what, d)
+		t.noteThrottled(principal, setting, waited, d)
+		again, err := t.sleep(ctx, principal, a, setting, d)
 		if err != nil || again {
 			r.Cancel()
 		}
@@ -291,17 +291,17 @@ func (t *Throttle) wait(ctx context.Context, principal string, n int, maxWait ti
 
 // sleep blocks a stream for d, the delay that the account's bucket requires. If Set replaces that bucket meanwhile,
 // sleep returns true early, and the caller has to check again.
-func (t *Throttle) sleep(ctx context.Context, principal string, a *account, what limit, d time.Duration) (again bool, err error) {
+func (t *Throttle) sleep(ctx context.Context, principal string, a *account, setting limit, d time.Duration) (again bool, err error) {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
-	b := a.bucket(what)
-	b.streamWaits(d)
+	b := a.bucket(setting)
+	b.noteStreamWait(d)
 	for {
 		select {
 		case <-timer.C:
 			return false, nil
-		case <-a.ended:
-			if a = t.of(principal); a.bucket(what) != b {
+		case <-a.superseded:
+			if a = t.accountOf(principal); a.bucket(setting) != b {
 				return true, nil
 			}
 		case <-ctx.Done():
@@ -310,8 +310,8 @@ func (t *Throttle) sleep(ctx context.Context, principal string, a *account, what
 	}
 }
 
-func (a *account) bucket(what limit) *bucket {
-	switch what {
+func (a *account) bucket(setting limit) *bucket {
+	switch setting {
 	case produce:
 		return a.produce
 	case consume:
@@ -320,41 +320,41 @@ func (a *account) bucket(what limit) *bucket {
 	return a.requests
 }
 
-// of returns the principal's account. It makes one if there is none.
-func (t *Throttle) of(principal string) *account {
+// accountOf returns the principal's account. It makes one if there is none.
+func (t *Throttle) accountOf(principal string) *account {
 	now := time.Now()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	terms := t.terms.Load()
-	if terms == nil { // the limits were removed in between
+	current := t.current.Load()
+	if current == nil { // the limits were removed in between
 		return new(account)
 	}
 	a := t.accounts[principal]
 	switch {
 	case a != nil:
 	case len(t.accounts) < maxAccounts || t.sweep(now):
-		a = terms.account(nil, nil)
+		a = current.account(nil, nil)
 		t.accounts[principal] = a
 	default:
-		if t.rest == nil {
-			t.rest = terms.account(nil, nil)
+		if t.overflow == nil {
+			t.overflow = current.account(nil, nil)
 		}
-		a = t.rest
+		a = t.overflow
 	}
-	a.used = now
+	a.lastUsed = now
 	return a
 }
 
 // sweep forgets idle accounts whose buckets are full, and returns whether there were any. The
 // caller holds mu.
 func (t *Throttle) sweep(now time.Time) bool {
-	if now.Sub(t.swept) < sweepEvery {
+	if now.Sub(t.lastSweep) < sweepInterval {
 		return false
 	}
-	t.swept = now
+	t.lastSweep = now
 	before := len(t.accounts)
 	for name, a := range t.accounts {
-		if now.Sub(a.used) >= idleAfter && a.produce.isFull(now) && a.consume.isFull(now) && a.requests.isFull(now) {
+		if now.Sub(a.lastUsed) >= idleAfter && a.produce.isFull(now) && a.consume.isFull(now) && a.requests.isFull(now) {
 			delete(t.accounts, name)
 		}
 	}
@@ -367,32 +367,32 @@ func (t *Throttle) len() int {
 	return len(t.accounts)
 }
 
-// account returns a principal's account under the rates in r. oldAccount is the principal's account under oldTerms.
+// account returns a principal's account under the rates in r. oldAccount is the principal's account under oldRates.
 // Both arguments are nil for a new principal.
-func (r *terms) account(oldTerms *terms, oldAccount *account) *account {
+func (r *rateSet) account(oldRates *rateSet, oldAccount *account) *account {
 	if oldAccount == nil {
-		oldTerms, oldAccount = &terms{}, &account{}
+		oldRates, oldAccount = &rateSet{}, &account{}
 	}
 	return &account{
-		ended: r.ended, used: oldAccount.used, told: oldAccount.told,
-		produce:  bucketFor(r.Produce, oldTerms.Produce, oldAccount.produce, leastStore),
-		consume:  bucketFor(r.Consume, oldTerms.Consume, oldAccount.consume, leastStore),
-		requests: bucketFor(r.Requests, oldTerms.Requests, oldAccount.requests, 0),
+		superseded: r.superseded, lastUsed: oldAccount.lastUsed, lastLogged: oldAccount.lastLogged,
+		produce:  bucketFor(r.Produce, oldRates.Produce, oldAccount.produce, minBurstBytes),
+		consume:  bucketFor(r.Consume, oldRates.Consume, oldAccount.consume, minBurstBytes),
+		requests: bucketFor(r.Requests, oldRates.Requests, oldAccount.requests, 0),
 	}
 }
 
 // note counts that a principal exceeded a limit, and logs its name now and then.
-func (t *Throttle) note(principal string, what limit, how outcome, d time.Duration) {
-	t.metrics.met(what, how, d)
+func (t *Throttle) noteThrottled(principal string, setting limit, result outcome, d time.Duration) {
+	t.metrics.count(setting, result, d)
 	now := time.Now()
 	t.mu.Lock()
 	a := t.accounts[principal] // principals that share an account are not named
-	tell := a != nil && now.Sub(a.told) >= tellEvery && now.Sub(t.told) >= tellPause
-	if tell {
-		a.told, t.told = now, now
+	shouldLog := a != nil && now.Sub(a.lastLogged) >= principalLogInterval && now.Sub(t.lastLogged) >= logInterval
+	if shouldLog {
+		a.lastLogged, t.lastLogged = now, now
 	}
 	t.mu.Unlock()
-	if tell {
-		t.logger.Info("a principal exceeds its rate limit", "principal", principal, "limit", string(what))
+	if shouldLog {
+		t.logger.Info("a principal exceeds its rate limit", "principal", principal, "limit", string(setting))
 	}
 }

@@ -22,7 +22,7 @@ func TestMain(m *testing.M) { testutil.VerifyMain(m) }
 
 const mib = 1 << 20
 
-func made(t *testing.T, r throttle.Rates) (*throttle.Throttle, *prometheus.Registry) {
+func newThrottle(t *testing.T, r throttle.Rates) (*throttle.Throttle, *prometheus.Registry) {
 	t.Helper()
 	reg := prometheus.NewRegistry()
 	th, err := throttle.New(throttle.Config{Rates: r, Namespace: "x", Registerer: reg})
@@ -30,15 +30,15 @@ func made(t *testing.T, r throttle.Rates) (*throttle.Throttle, *prometheus.Regis
 	return th, reg
 }
 
-func after(t *testing.T, err error) time.Duration {
+func retryAfter(t *testing.T, err error) time.Duration {
 	t.Helper()
-	var past *throttle.Error
-	require.ErrorAs(t, err, &past)
-	return past.After
+	var rateErr *throttle.Error
+	require.ErrorAs(t, err, &rateErr)
+	return rateErr.After
 }
 
 func TestNothingIsBoundedByDefault(t *testing.T) {
-	th, reg := made(t, throttle.Rates{})
+	th, reg := newThrottle(t, throttle.Rates{})
 	for range 1000 {
 		require.NoError(t, th.Call("a"))
 		require.NoError(t, th.Produce("a", 1<<30))
@@ -78,7 +78,7 @@ func BenchmarkNoRates(b *testing.B) {
 // earlier use of an unchanged rate still counts.
 func TestRatesChange(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		th, _ := made(t, throttle.Rates{})
+		th, _ := newThrottle(t, throttle.Rates{})
 		require.NoError(t, th.Produce("a", 100*mib))
 		th.Set(throttle.Rates{Produce: mib, Consume: mib, Requests: 10})
 		begun := time.Now()
@@ -99,7 +99,7 @@ func TestRatesChange(t *testing.T) {
 			})
 			synctest.Wait()
 		}
-		// It first waits 100 ms for the request rate.
+		// The message first waits 100 ms for the request rate.
 		wait("message", func() error { return th.Message(t.Context(), "a", 1, 0) })
 		wait("read", func() error { _, err := th.WaitRead(t.Context(), "a", 0); return err })
 		time.Sleep(50 * time.Millisecond)
@@ -107,11 +107,11 @@ func TestRatesChange(t *testing.T) {
 		th.Set(throttle.Rates{Produce: 8 * mib, Consume: mib, Requests: 10})
 		synctest.Wait()
 		require.Empty(t, ended)
-		require.Equal(t, "message 100ms", <-ended, "as long as it would have taken")
-		require.NoError(t, th.Produce("a", 7*mib), "this store is new")
+		require.Equal(t, "message 100ms", <-ended, "the wait for an unchanged rate keeps its length")
+		require.NoError(t, th.Produce("a", 7*mib), "a changed rate gets a new, full bucket")
 		time.Sleep(time.Second)
 		th.Set(throttle.Rates{Produce: 8 * mib, Consume: 100 * mib, Requests: 10})
-		require.Equal(t, "read 1.1s", <-ended, "and not six seconds")
+		require.Equal(t, "read 1.1s", <-ended, "the higher rate ends the six-second wait early")
 
 		begun = time.Now()
 		th.HasRead("a", 200*mib)
@@ -130,7 +130,7 @@ func TestRatesChange(t *testing.T) {
 
 // No call blocks forever if the rates change while they are in use.
 func TestRatesChangeUnderLoad(t *testing.T) {
-	th, _ := made(t, throttle.Rates{})
+	th, _ := newThrottle(t, throttle.Rates{})
 	ctx, cancel := context.WithCancel(t.Context())
 	var using sync.WaitGroup
 	for i := range 4 {
@@ -159,18 +159,18 @@ func TestRatesChangeUnderLoad(t *testing.T) {
 // A call above a rate is refused with a time to retry, and succeeds after that time.
 func TestCallsAreRefused(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		th, reg := made(t, throttle.Rates{Produce: 2 * mib, Requests: 10})
+		th, reg := newThrottle(t, throttle.Rates{Produce: 2 * mib, Requests: 10})
 		for range 10 {
 			require.NoError(t, th.Call("a"))
 		}
-		require.Equal(t, 100*time.Millisecond, after(t, th.Call("a")))
-		require.Equal(t, 100*time.Millisecond, after(t, th.Call("a")), "what was refused is not counted")
-		require.NoError(t, th.Call("b"), "others have rates of their own")
+		require.Equal(t, 100*time.Millisecond, retryAfter(t, th.Call("a")))
+		require.Equal(t, 100*time.Millisecond, retryAfter(t, th.Call("a")), "a refused call is not counted")
+		require.NoError(t, th.Call("b"), "each principal has its own rate")
 
 		for range 4 {
-			require.NoError(t, th.Produce("a", mib), "one store is more than the rate, so that a message fits")
+			require.NoError(t, th.Produce("a", mib), "the burst exceeds the rate, so that a message fits")
 		}
-		d := after(t, th.Produce("a", mib))
+		d := retryAfter(t, th.Produce("a", mib))
 		require.Equal(t, time.Second/2, d)
 		time.Sleep(d - time.Millisecond)
 		require.Error(t, th.Produce("a", mib))
@@ -192,14 +192,14 @@ x_throttled_total{limit="request_rate",outcome="waited"} 0
 // A stream above a rate waits exactly as long as necessary.
 func TestStreamsWait(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		th, reg := made(t, throttle.Rates{Produce: mib, Requests: 1000})
+		th, reg := newThrottle(t, throttle.Rates{Produce: mib, Requests: 1000})
 		begun := time.Now()
 		for range 14 {
 			require.NoError(t, th.Message(t.Context(), "a", mib, 0))
 		}
-		require.Equal(t, 10*time.Second, time.Since(begun), "four in store, and then one a second")
+		require.Equal(t, 10*time.Second, time.Since(begun), "a burst of four messages, and then one a second")
 		require.NoError(t, th.Message(t.Context(), "b", 4*mib, 0))
-		require.Equal(t, 10*time.Second, time.Since(begun), "others have rates of their own")
+		require.Equal(t, 10*time.Second, time.Since(begun), "each principal has its own rate")
 		require.InDelta(t, 10, testutil.Metric(t, reg, "x_throttled_seconds_total"), 0.001)
 		for range 1000 {
 			require.NoError(t, th.Message(t.Context(), "c", 1, 0))
@@ -215,29 +215,29 @@ func TestStreamsWait(t *testing.T) {
 // A wait that would exceed its limit, or that is cancelled, uses none of the rate.
 func TestWaitsAreBounded(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		th, _ := made(t, throttle.Rates{Produce: mib})
+		th, _ := newThrottle(t, throttle.Rates{Produce: mib})
 		require.NoError(t, th.Message(t.Context(), "a", 4*mib, 0))
-		require.Equal(t, time.Second, after(t, th.Message(t.Context(), "a", 3*mib, time.Second)))
+		require.Equal(t, time.Second, retryAfter(t, th.Message(t.Context(), "a", 3*mib, time.Second)))
 		ctx, cancel := context.WithCancelCause(t.Context())
 		why := errors.New("gone")
 		time.AfterFunc(time.Second, func() {
-			require.Equal(t, 2*time.Second, after(t, th.Message(t.Context(), "a", 1, time.Second)))
+			require.Equal(t, 2*time.Second, retryAfter(t, th.Message(t.Context(), "a", 1, time.Second)))
 			cancel(why)
 		})
 		require.ErrorIs(t, th.Message(ctx, "a", 4*mib, 0), why)
 		begun := time.Now()
-		require.NoError(t, th.Message(t.Context(), "a", 2*mib, 600*time.Millisecond), "its own size has an allowance too")
-		require.Equal(t, time.Second, time.Since(begun), "one second's worth had come")
+		require.NoError(t, th.Message(t.Context(), "a", 2*mib, 600*time.Millisecond), "the message's own tokens get a second allowance")
+		require.Equal(t, time.Second, time.Since(begun), "the bucket had refilled for one second")
 	})
 }
 
 // Reads are counted afterwards. A principal that has read too much waits before its next read.
 func TestReads(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		th, _ := made(t, throttle.Rates{Consume: mib})
+		th, _ := newThrottle(t, throttle.Rates{Consume: mib})
 		require.NoError(t, th.MayRead("a"))
 		th.HasRead("a", 7*mib) // more than the burst
-		require.Equal(t, 3*time.Second, after(t, th.MayRead("a")))
+		require.Equal(t, 3*time.Second, retryAfter(t, th.MayRead("a")))
 		require.NoError(t, th.MayRead("b"))
 		may, err := th.WaitRead(t.Context(), "a", time.Second)
 		require.NoError(t, err)
@@ -276,7 +276,7 @@ func TestCallsGetHalfOfARateBesideAStream(t *testing.T) {
 	} {
 		for tried, want := range map[int]int{10: 10, 4 * perSecond: perSecond / 2} { // calls a second
 			testutil.Bubble(t, func(t *testing.T) {
-				th, _ := made(t, c.rates)
+				th, _ := newThrottle(t, c.rates)
 				ctx, cancel := context.WithTimeout(t.Context(), seconds*time.Second)
 				defer cancel()
 				var streamed, called int
@@ -304,7 +304,7 @@ func TestCallsGetHalfOfARateBesideAStream(t *testing.T) {
 // higher rate.
 func TestPrincipalsAreForgotten(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		th, reg := made(t, throttle.Rates{Produce: mib})
+		th, reg := newThrottle(t, throttle.Rates{Produce: mib})
 		known := func() int { return int(testutil.Metric(t, reg, "x_throttle_principals")) }
 		require.NoError(t, th.Produce("greedy", 4*mib))
 		for i := range 4095 {
@@ -314,14 +314,14 @@ func TestPrincipalsAreForgotten(t *testing.T) {
 		for i := range 4 {
 			require.NoError(t, th.Produce(fmt.Sprint("q", i), mib))
 		}
-		require.Error(t, th.Produce("r", mib), "those without a place share one")
+		require.Error(t, th.Produce("r", mib), "principals beyond the limit share one account")
 		require.NoError(t, th.Produce("p7", mib))
 		require.Equal(t, 4096, known())
 
 		time.Sleep(2 * time.Minute)
 		require.NoError(t, th.Produce("greedy", 4*mib))
 		require.NoError(t, th.Produce("r", 4*mib))
-		require.Equal(t, 2, known(), "all were idle and full, but for one")
+		require.Equal(t, 2, known(), "all idle accounts with full buckets are forgotten")
 		require.Error(t, th.Produce("greedy", mib))
 	})
 }
