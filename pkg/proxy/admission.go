@@ -19,27 +19,27 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/forward"
 )
 
-// pushback is how long a client that hit a limit is asked to wait.
-const pushback = 250 * time.Millisecond
+// overloadRetryAfter is how long a client that hit a limit is asked to wait.
+const overloadRetryAfter = 250 * time.Millisecond
 
 // admission bounds the open calls, in total and per client, and refuses new ones while memory is short.
 // Health and reflection calls are exempt: the proxy must always report its state, and they hold nothing.
 type admission struct {
 	gate        *netlimit.Gate
-	waits       *netlimit.Gate // in place of gate for calls that wait for records, so that they leave room for produces and Ack
-	memory      *memory        // nil: not watched
+	waitGate    *netlimit.Gate // counts calls that wait for records, so gate has room for produces and Ack
+	memory      *memoryMonitor // nil: not watched
 	principalOf func(context.Context) (string, error)
 	m           *metrics
-	rates       *throttle.Throttle // of each client; nil: none
+	rates       *throttle.Throttle // limits each client's rates; nil: no limits
 }
 
 func isExempt(method string) bool { return strings.HasPrefix(method, "/grpc.") }
 
-// early refuses a call while memory is short or the limit of open calls is reached. It runs before any of the
+// checkEarly refuses a call while memory is short or the limit of open calls is reached. It runs before any of the
 // call is read, and before the other interceptors. A tap handle would run earlier still. But gRPC does not
 // cancel the context of a call that a tap handle refuses, and holds it until the client's deadline (v1.85.0,
 // operateHeaders).
-func (a *admission) early(method string) error {
+func (a *admission) checkEarly(method string) error {
 	switch {
 	case isExempt(method):
 		return nil
@@ -53,15 +53,15 @@ func (a *admission) early(method string) error {
 	return overloaded()
 }
 
-// earlyStream applies admission.early to streams, including passed-through calls.
-func (a *admission) earlyStream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
-	if err := a.early(info.FullMethod); err != nil {
+// checkStreamEarly applies checkEarly to streams, including passed-through calls.
+func (a *admission) checkStreamEarly(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+	if err := a.checkEarly(info.FullMethod); err != nil {
 		return err
 	}
 	return handler(srv, ss)
 }
 
-// guardedRegistrar registers services so that their unary methods call admission.early before they read the request. An
+// guardedRegistrar registers services so that their unary methods call checkEarly before they read the request. An
 // interceptor would run only after the read.
 type guardedRegistrar struct {
 	grpc.ServiceRegistrar
@@ -74,7 +74,7 @@ func (g guardedRegistrar) RegisterService(desc *grpc.ServiceDesc, impl any) {
 	for i, m := range d.Methods {
 		full := "/" + d.ServiceName + "/" + m.MethodName
 		d.Methods[i].Handler = func(srv any, ctx context.Context, dec func(any) error, next grpc.UnaryServerInterceptor) (any, error) {
-			if err := g.calls.early(full); err != nil {
+			if err := g.calls.checkEarly(full); err != nil {
 				return nil, err
 			}
 			growStack(0)
@@ -85,7 +85,8 @@ func (g guardedRegistrar) RegisterService(desc *grpc.ServiceDesc, impl any) {
 }
 
 // growStack makes the caller's stack large enough for a unary call. A new goroutine would otherwise outgrow its stack
-// deep in the handler, where the runtime has many more frames to move. Pass 0: the other branch only keeps the frame large.
+// deep in the handler, where the runtime has many more frames to move. Pass 0: the other branch only keeps the frame
+// large.
 //
 //go:noinline
 func growStack(i int) byte {
@@ -104,9 +105,9 @@ func (a *admission) enter(ctx context.Context, gate *netlimit.Gate) (leave func(
 		return nil, err
 	}
 	if err := a.rates.Call(client); err != nil {
-		var past *throttle.Error
-		errors.As(err, &past)
-		return nil, apierr.Overloaded{RetryAfter: past.After, Why: past.Error(), Limit: past.Limit}
+		var rateErr *throttle.Error
+		errors.As(err, &rateErr)
+		return nil, apierr.Overloaded{RetryAfter: rateErr.After, Why: rateErr.Error(), Limit: rateErr.Limit}
 	}
 	if err := gate.Enter(client); err != nil {
 		why := "all"
@@ -115,8 +116,8 @@ func (a *admission) enter(ctx context.Context, gate *netlimit.Gate) (leave func(
 			why = "client"
 		}
 		a.m.refusedCalls.WithLabelValues(why).Inc()
-		if gate == a.waits {
-			return nil, apierr.Overloaded{RetryAfter: pushback, Why: fmt.Sprintf(
+		if gate == a.waitGate {
+			return nil, apierr.Overloaded{RetryAfter: overloadRetryAfter, Why: fmt.Sprintf(
 				"too many calls wait for records: limits.max_calls allows %d, and with TLS half of that for one client", gate.Most())}
 		}
 		return nil, overloaded()
@@ -130,7 +131,7 @@ func (a *admission) unary(ctx context.Context, req any, info *grpc.UnaryServerIn
 	}
 	gate := a.gate
 	if forward.CanWait(req) {
-		gate = a.waits
+		gate = a.waitGate
 	}
 	leave, err := a.enter(ctx, gate)
 	if err != nil {
@@ -152,36 +153,36 @@ func (a *admission) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServe
 	return handler(srv, ss)
 }
 
-func overloaded() error { return apierr.Overloaded{RetryAfter: pushback}.GRPCStatus().Err() }
+func overloaded() error { return apierr.Overloaded{RetryAfter: overloadRetryAfter}.GRPCStatus().Err() }
 
-// memory tracks whether the objects on the heap exceed a limit.
-type memory struct {
-	limit uint64
-	over  atomic.Bool // the result of the last look
+// memoryMonitor tracks whether the objects on the heap exceed a limit.
+type memoryMonitor struct {
+	limit     uint64
+	overLimit atomic.Bool // the result of the last measurement
 }
 
-// newMemory returns nil if there is no limit. A nil *memory is never short.
-func newMemory(limit uint64) *memory {
+// newMemoryMonitor returns nil if there is no limit. A nil *memory is never short.
+func newMemoryMonitor(limit uint64) *memoryMonitor {
 	if limit == 0 {
 		return nil
 	}
-	return &memory{limit: limit}
+	return &memoryMonitor{limit: limit}
 }
 
-func (m *memory) isOverLimit() bool { return m != nil && m.over.Load() }
+func (m *memoryMonitor) isOverLimit() bool { return m != nil && m.overLimit.Load() }
 
-// look measures the heap and stores the result in m.over. If the heap exceeds the limit, it collects garbage and
+// measure reads the heap's size and sets m.overLimit. If the heap exceeds the limit, it collects garbage and
 // measures again, since the excess may be only garbage.
-func (m *memory) look() {
+func (m *memoryMonitor) measure() {
 	if m == nil {
 		return
 	}
-	over := heapBytes() > m.limit
-	if over {
+	overLimit := heapBytes() > m.limit
+	if overLimit {
 		runtime.GC()
-		over = heapBytes() > m.limit
+		overLimit = heapBytes() > m.limit
 	}
-	m.over.Store(over)
+	m.overLimit.Store(overLimit)
 }
 
 func heapBytes() uint64 {

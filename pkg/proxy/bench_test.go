@@ -15,7 +15,7 @@ import (
 func BenchmarkProduce(b *testing.B) {
 	ca := tlstest.NewCA(b, cluster)
 	r := run(b, conf(b, ca, startNode(b, ca)))
-	r.isReady(b)
+	r.awaitReady(b)
 	for _, clients := range []int{1, 64} {
 		b.Run(fmt.Sprintf("clients=%d", clients), func(b *testing.B) {
 			client := logv1.NewLogClient(testutil.Dial(b, r.Addr(), nil))

@@ -13,8 +13,8 @@ import (
 // clusterFile is the file in data_dir whose one line is the uuid of the last served cluster.
 const clusterFile = "cluster"
 
-// servedBefore returns the cluster that a proxy on dir served last, or "" if that is unknown.
-func servedBefore(dir string) string {
+// readClusterID returns the cluster that a proxy on dir served last, or "" if that is unknown.
+func readClusterID(dir string) string {
 	if dir == "" {
 		return ""
 	}
@@ -29,10 +29,10 @@ func servedBefore(dir string) string {
 	return id.String()
 }
 
-// noteCluster waits until the cluster is found and stores its uuid for the next start. A running proxy stays
+// saveClusterID waits until the cluster is found and stores its uuid for the next start. A running proxy stays
 // with one cluster, and an operator restarts it to serve another. Processes also restart for other reasons,
-// so noteCluster warns if the cluster has changed.
-func (p *Proxy) noteCluster(ctx context.Context) error {
+// so saveClusterID warns if the cluster has changed.
+func (p *Proxy) saveClusterID(ctx context.Context) error {
 	t := p.holder.Load()
 	for ; t.ClusterID == ""; t = p.holder.Load() {
 		select {
@@ -41,12 +41,12 @@ func (p *Proxy) noteCluster(ctx context.Context) error {
 			return nil
 		}
 	}
-	before := servedBefore(p.cfg.DataDir)
+	before := readClusterID(p.cfg.DataDir)
 	if p.cfg.DataDir == "" || before == t.ClusterID {
 		return nil
 	}
 	if before != "" {
-		p.former.Store(&before)
+		p.formerClusterID.Store(&before)
 		p.log.Warn("this is another cluster than before the restart: it has other records, so offsets and positions from the former cluster are not valid in it",
 			"cluster", t.ClusterID, "former", before)
 		p.events.Addf("another_cluster", events.Warning, "",
@@ -61,7 +61,7 @@ func (p *Proxy) noteCluster(ctx context.Context) error {
 
 // formerCluster returns the cluster that was served before the last restart if it was another one, or "".
 func (p *Proxy) formerCluster() string {
-	if id := p.former.Load(); id != nil {
+	if id := p.formerClusterID.Load(); id != nil {
 		return *id
 	}
 	return ""

@@ -30,17 +30,17 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
-// plays are the node's methods that the conformance table calls.
-var plays = map[string]func(*node, grpc.ServerStream) error{
+// playHandlers are the node's methods that the conformance table calls.
+var playHandlers = map[string]func(*node, grpc.ServerStream) error{
 	"/test.Play/Echo": func(_ *node, ss grpc.ServerStream) error {
 		md, _ := metadata.FromIncomingContext(ss.Context())
-		mine := metadata.MD{}
+		echoed := metadata.MD{}
 		for k, v := range md {
 			if strings.HasPrefix(k, "x-") {
-				mine[k] = v
+				echoed[k] = v
 			}
 		}
-		if err := ss.SetHeader(mine); err != nil {
+		if err := ss.SetHeader(echoed); err != nil {
 			return err
 		}
 		ss.SetTrailer(metadata.Pairs("t-one", "1", "t-two", "a", "t-two", "b", "t-raw-bin", "\x00\x01\xfe\xff"))
@@ -128,7 +128,7 @@ var plays = map[string]func(*node, grpc.ServerStream) error{
 			return err
 		}
 		<-ss.Context().Done()
-		n.told <- ss.Context().Err()
+		n.waitErrs <- ss.Context().Err()
 		return ss.Context().Err()
 	},
 	// Sends hop-by-hop metadata.
@@ -183,19 +183,23 @@ type outcome struct {
 	Compressed      string // how the answer's messages were compressed
 }
 
-// sight records the compression of the only call on a client's connection.
-type sight struct{ compression atomic.Value }
+// compressionRecorder records the compression of the only call on a client's connection.
+type compressionRecorder struct{ compression atomic.Value }
 
-func (s *sight) TagRPC(ctx context.Context, _ *stats.RPCTagInfo) context.Context   { return ctx }
-func (s *sight) TagConn(ctx context.Context, _ *stats.ConnTagInfo) context.Context { return ctx }
-func (s *sight) HandleConn(context.Context, stats.ConnStats)                       {}
-func (s *sight) HandleRPC(_ context.Context, e stats.RPCStats) {
+func (s *compressionRecorder) TagRPC(ctx context.Context, _ *stats.RPCTagInfo) context.Context {
+	return ctx
+}
+func (s *compressionRecorder) TagConn(ctx context.Context, _ *stats.ConnTagInfo) context.Context {
+	return ctx
+}
+func (s *compressionRecorder) HandleConn(context.Context, stats.ConnStats) {}
+func (s *compressionRecorder) HandleRPC(_ context.Context, e stats.RPCStats) {
 	if h, ok := e.(*stats.InHeader); ok {
 		s.compression.Store(h.Compression)
 	}
 }
 
-func own(md metadata.MD) map[string][]string {
+func customMetadata(md metadata.MD) map[string][]string {
 	if md == nil {
 		return nil
 	}
@@ -210,7 +214,7 @@ func own(md metadata.MD) map[string][]string {
 	return m
 }
 
-func (o *outcome) ends(s grpc.ClientStream, err error) {
+func (o *outcome) recordEnd(s grpc.ClientStream, err error) {
 	if !errors.Is(err, io.EOF) {
 		st := status.Convert(err)
 		o.Code, o.Message = st.Code(), st.Message()
@@ -220,7 +224,7 @@ func (o *outcome) ends(s grpc.ClientStream, err error) {
 	}
 	if s != nil {
 		md, _ := s.Header()
-		o.Header, o.Trailer = own(md), own(s.Trailer())
+		o.Header, o.Trailer = customMetadata(md), customMetadata(s.Trailer())
 	}
 }
 
@@ -229,7 +233,7 @@ func exchange(method string, sent []proto.Message, opts ...grpc.CallOption) func
 	return func(ctx context.Context, cc *grpc.ClientConn) (o outcome) {
 		s, err := cc.NewStream(ctx, bidi, method, opts...)
 		if err != nil {
-			o.ends(nil, err)
+			o.recordEnd(nil, err)
 			return o
 		}
 		for _, m := range sent {
@@ -238,16 +242,16 @@ func exchange(method string, sent []proto.Message, opts ...grpc.CallOption) func
 			}
 		}
 		_ = s.CloseSend()
-		o.takes(s)
+		o.receiveAll(s)
 		return o
 	}
 }
 
-func (o *outcome) takes(s grpc.ClientStream) {
+func (o *outcome) receiveAll(s grpc.ClientStream) {
 	for {
 		var m wrapperspb.StringValue
 		if err := s.RecvMsg(&m); err != nil {
-			o.ends(s, err)
+			o.recordEnd(s, err)
 			return
 		}
 		got := m.Value
@@ -265,36 +269,36 @@ func texts(all ...string) (msgs []proto.Message) {
 	return msgs
 }
 
-func with(pairs ...string) func(context.Context) context.Context {
+func withMetadata(pairs ...string) func(context.Context) context.Context {
 	return func(ctx context.Context) context.Context { return metadata.AppendToOutgoingContext(ctx, pairs...) }
 }
 
 // A client sees the same outcome from a passed-through call as from a direct one.
-func TestPassedThroughIsAsDirect(t *testing.T) {
+func TestPassedThroughCallsMatchDirectCalls(t *testing.T) {
 	ca := tlstest.NewCA(t, cluster)
 	n := startNode(t, ca)
 	r := run(t, conf(t, ca, n))
-	r.isReady(t)
+	r.awaitReady(t)
 	asProxy := credentials.NewTLS(ca.Source(t, tlsconf.RoleProxy, "px").Client(tlsconf.ALPNgRPC, tlsconf.RoleStorage, "n1"))
-	ways := map[string]func(*testing.T, grpc.DialOption) *grpc.ClientConn{
+	dialers := map[string]func(*testing.T, grpc.DialOption) *grpc.ClientConn{
 		"direct":  func(t *testing.T, o grpc.DialOption) *grpc.ClientConn { return testutil.Dial(t, n.addr, asProxy, o) },
 		"through": func(t *testing.T, o grpc.DialOption) *grpc.ClientConn { return testutil.Dial(t, r.Addr(), nil, o) },
 	}
-	for _, s := range situations() {
+	for _, s := range conformanceCases() {
 		t.Run(s.name, func(t *testing.T) {
 			seen := map[string]outcome{}
-			for _, way := range slices.Sorted(maps.Keys(ways)) {
+			for _, way := range slices.Sorted(maps.Keys(dialers)) {
 				ctx, cancel := context.WithCancel(context.Background()) // without a deadline, which would be passed on
-				hangs := time.AfterFunc(bound, cancel)
+				watchdog := time.AfterFunc(bound, cancel)
 				if s.md != nil {
 					ctx = s.md(ctx)
 				}
-				saw := new(sight)
-				o := s.do(ctx, ways[way](t, grpc.WithStatsHandler(saw)))
-				hangs.Stop()
+				recorder := new(compressionRecorder)
+				o := s.do(ctx, dialers[way](t, grpc.WithStatsHandler(recorder)))
+				watchdog.Stop()
 				cancel()
-				o.Compressed, _ = saw.compression.Load().(string)
-				s.ok(t, n, o)
+				o.Compressed, _ = recorder.compression.Load().(string)
+				s.check(t, n, o)
 				if s.refused {
 					o.Trailer = nil
 				}
@@ -305,19 +309,19 @@ func TestPassedThroughIsAsDirect(t *testing.T) {
 	}
 }
 
-// broken is a protobuf codec that writes invalid bytes.
-type broken struct{}
+// invalidCodec is a protobuf codec that writes invalid bytes.
+type invalidCodec struct{}
 
-func (broken) Name() string { return "proto" }
-func (broken) Marshal(any) (mem.BufferSlice, error) {
+func (invalidCodec) Name() string { return "proto" }
+func (invalidCodec) Marshal(any) (mem.BufferSlice, error) {
 	return mem.BufferSlice{mem.SliceBuffer{0xff, 0xff, 0xff}}, nil
 }
-func (broken) Unmarshal(b mem.BufferSlice, v any) error {
+func (invalidCodec) Unmarshal(b mem.BufferSlice, v any) error {
 	return encoding.GetCodecV2("proto").Unmarshal(b, v)
 }
 
-// heard returns why the call of Wait ended.
-func (n *node) heard(t *testing.T) error {
+// waitCallError returns why the call of Wait ended.
+func (n *node) waitCallError(t *testing.T) error {
 	t.Helper()
-	return testutil.Receive(t, bound, n.told, "the node is told")
+	return testutil.Receive(t, bound, n.waitErrs, "the call ends at the node")
 }

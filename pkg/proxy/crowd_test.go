@@ -14,8 +14,8 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
-// Clients that all connect at the same moment all get in, at the first attempt.
-func TestACrowdGetsIn(t *testing.T) {
+// Many clients connect at the same moment, and each succeeds at its first attempt.
+func TestManySimultaneousHandshakesSucceed(t *testing.T) {
 	size := 400
 	if testing.Short() {
 		size = 100
@@ -25,7 +25,7 @@ func TestACrowdGetsIn(t *testing.T) {
 	f := ca.Files(t, tlsconf.RoleProxy, "px")
 	c.Listener.TLS = config.TLS{CAFile: f.CA, CertFile: f.Cert, KeyFile: f.Key}
 	r := run(t, c)
-	r.isReady(t)
+	r.awaitReady(t)
 	ctx := testutil.Context(t, 4*bound)
 	creds := credentials.NewTLS(ca.Source(t, tlsconf.RoleClient, "many").Client(tlsconf.ALPNgRPC, tlsconf.RoleProxy, "px"))
 	var crowd sync.WaitGroup

@@ -19,9 +19,9 @@ import (
 // finalStatusTimeout is how long a client may take to read the final status of its calls.
 const finalStatusTimeout = 2 * time.Second
 
-// leaderPatience is the longest that a drain waits for a leader that calls need. It is longer than an
+// drainLeaderTimeout is the longest that a drain waits for a leader that calls need. It is longer than an
 // election, and short enough for the whole stop to fit into the 10 s that Docker allows.
-const leaderPatience = 5 * time.Second
+const drainLeaderTimeout = 5 * time.Second
 
 // errDraining is the cause with which a drain ends a stream.
 var errDraining = errors.New("the proxy is shutting down")
@@ -44,7 +44,7 @@ func (p *Proxy) drainServer(serveDone <-chan struct{}) {
 		t.Stop()
 	}
 	p.events.Addf("drain", events.Warning, "", "the proxy drains: it refuses new calls, ends consume streams, and gives produces and single calls %v to finish", p.cfg.DrainTimeout)
-	p.ends.endWatchers(errDraining)
+	p.drainer.endWatchers(errDraining)
 
 	done := make(chan struct{})
 	go func() { // GracefulStop closes the listener, sends GOAWAY and waits for all calls; we wait for it
@@ -56,22 +56,22 @@ func (p *Proxy) drainServer(serveDone <-chan struct{}) {
 	}()
 	// Clients that reconnect at once go elsewhere, since this proxy accepts no more connections.
 	p.forward.Drain()
-	most, cancel := context.WithTimeout(context.Background(), p.cfg.DrainTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), p.cfg.DrainTimeout)
 	defer cancel()
-	defer time.AfterFunc(p.patience, func() {
-		if held, _ := p.forward.Produces.Holding(); held >= p.patience || p.holder.Load().Leader == nil {
+	defer time.AfterFunc(p.leaderTimeout, func() {
+		if held, _ := p.forward.Produces.Holding(); held >= p.leaderTimeout || p.holder.Load().Leader == nil {
 			cancel()
 		}
 	}).Stop()
 	for {
-		if !p.ends.open.wait(most, p.abort) {
+		if !p.drainer.open.wait(ctx, p.abort) {
 			p.forward.EndStreams()
-			p.ends.endPassed(errDraining)
-			p.flush(done)
+			p.drainer.endPassedThrough(errDraining)
+			p.awaitServerDone(done)
 			break
 		}
 		// A client may have sent a call before it received GOAWAY.
-		if p.flush(done); p.ends.open.calls.Load() == 0 {
+		if p.awaitServerDone(done); p.drainer.open.calls.Load() == 0 {
 			break
 		}
 	}
@@ -81,9 +81,9 @@ func (p *Proxy) drainServer(serveDone <-chan struct{}) {
 	p.bounds.unread.wait()
 }
 
-// flush waits until the server is done, for at most finalStatusTimeout. A client that does not read would keep its
-// connection open for ever.
-func (p *Proxy) flush(done <-chan struct{}) {
+// awaitServerDone waits until the server is done, for at most finalStatusTimeout. A client that does not read would
+// keep its connection open for ever.
+func (p *Proxy) awaitServerDone(done <-chan struct{}) {
 	t := time.NewTimer(finalStatusTimeout)
 	defer t.Stop()
 	select {
@@ -96,14 +96,14 @@ func (p *Proxy) flush(done <-chan struct{}) {
 // openCalls counts the calls that a drain waits for.
 type openCalls struct {
 	calls atomic.Int64
-	none  chan struct{} // capacity 1: signals that calls has dropped to 0
+	idle  chan struct{} // capacity 1: signals that calls has dropped to 0
 }
 
 func (u *openCalls) enter() { u.calls.Add(1) }
 
 func (u *openCalls) leave() {
 	if u.calls.Add(-1) == 0 {
-		wait.Wake(u.none)
+		wait.Wake(u.idle)
 	}
 }
 
@@ -111,7 +111,7 @@ func (u *openCalls) leave() {
 func (u *openCalls) wait(ctx context.Context, abort <-chan struct{}) bool {
 	for u.calls.Load() > 0 {
 		select {
-		case <-u.none:
+		case <-u.idle:
 		case <-ctx.Done():
 			return false
 		case <-abort:
@@ -121,29 +121,29 @@ func (u *openCalls) wait(ctx context.Context, abort <-chan struct{}) bool {
 	return true
 }
 
-// endings ends the open streams in a drain. Health and reflection streams would stay for ever, so they end at
+// drainer ends the open streams in a drain. Health and reflection streams would stay for ever, so they end at
 // once. Passed-through calls end when the drain stops waiting. Package forward ends its own streams.
-type endings struct {
-	open                   openCalls       // excludes the streams that end at once
-	watchers, passed       context.Context //nolint:containedctx // events, not request contexts
-	endWatchers, endPassed context.CancelCauseFunc
+type drainer struct {
+	open                          openCalls       // excludes the streams that end at once
+	watchers, passedThrough       context.Context //nolint:containedctx // events, not request contexts
+	endWatchers, endPassedThrough context.CancelCauseFunc
 }
 
-func newEndings() *endings {
-	e := &endings{open: openCalls{none: make(chan struct{}, 1)}}
+func newDrainer() *drainer {
+	e := &drainer{open: openCalls{idle: make(chan struct{}, 1)}}
 	e.watchers, e.endWatchers = context.WithCancelCause(context.Background())
-	e.passed, e.endPassed = context.WithCancelCause(context.Background())
+	e.passedThrough, e.endPassedThrough = context.WithCancelCause(context.Background())
 	return e
 }
 
-func (e *endings) unary(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+func (e *drainer) unary(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	e.open.enter()
 	defer e.open.leave()
 	return handler(ctx, req)
 }
 
-func (e *endings) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
-	end := e.passed
+func (e *drainer) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+	end := e.passedThrough
 	switch {
 	case info.FullMethod == logv1.Log_ConsumeStream_FullMethodName, info.FullMethod == logv1.Topics_ConsumeStream_FullMethodName:
 		return handler(srv, ss)
@@ -162,19 +162,19 @@ func (e *endings) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerI
 	ctx, cancel := context.WithCancelCause(ss.Context())
 	defer cancel(nil)
 	defer context.AfterFunc(end, func() { cancel(errDraining) })()
-	err := handler(srv, ending{ss, ctx})
+	err := handler(srv, contextStream{ss, ctx})
 	if err != nil && errors.Is(context.Cause(ctx), errDraining) {
 		return apierr.Draining{}
 	}
 	return err
 }
 
-type ending struct {
+type contextStream struct {
 	grpc.ServerStream
-	ctx context.Context //nolint:containedctx // what Context answers
+	ctx context.Context //nolint:containedctx // returned by Context
 }
 
-func (e ending) Context() context.Context { return e.ctx }
+func (e contextStream) Context() context.Context { return e.ctx }
 
 // repeatableStream is a stream whose requests the client may repeat. A drain therefore does not wait for the client to
 // read the answers.

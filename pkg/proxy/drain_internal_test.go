@@ -12,20 +12,20 @@ import (
 // sendHook is a stream that calls a function in place of sending.
 type sendHook struct {
 	grpc.ServerStream
-	sends func()
+	onSend func()
 }
 
-func (s sendHook) SendMsg(any) error { s.sends(); return nil }
+func (s sendHook) SendMsg(any) error { s.onSend(); return nil }
 
 func TestADrainWaitsForAnAckAndNotForItsReader(t *testing.T) {
-	e := newEndings()
-	var awaited []int64
-	look := func() { awaited = append(awaited, e.open.calls.Load()) }
+	e := newDrainer()
+	var openCounts []int64
+	recordOpen := func() { openCounts = append(openCounts, e.open.calls.Load()) }
 	info := &grpc.StreamServerInfo{FullMethod: logv1.Topics_AckStream_FullMethodName}
-	require.NoError(t, e.stream(nil, sendHook{sends: look}, info, func(_ any, ss grpc.ServerStream) error {
-		look()
+	require.NoError(t, e.stream(nil, sendHook{onSend: recordOpen}, info, func(_ any, ss grpc.ServerStream) error {
+		recordOpen()
 		return ss.SendMsg(nil)
 	}))
-	look()
-	require.Equal(t, []int64{1, 0, 0}, awaited)
+	recordOpen()
+	require.Equal(t, []int64{1, 0, 0}, openCounts)
 }

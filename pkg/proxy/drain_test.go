@@ -24,8 +24,8 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
-// refuses waits until nothing listens at addr any more.
-func refuses(t *testing.T, addr string) {
+// awaitListenerClosed waits until nothing listens at addr any more.
+func awaitListenerClosed(t *testing.T, addr string) {
 	t.Helper()
 	testutil.Eventually(t, bound, func() error {
 		conn, err := net.Dial("tcp", addr)
@@ -33,19 +33,19 @@ func refuses(t *testing.T, addr string) {
 			return nil // the expected outcome
 		}
 		_ = conn.Close()
-		return status.Error(codes.Unavailable, "it still listens")
+		return status.Error(codes.Unavailable, "the proxy still listens")
 	})
 }
 
 func TestDrainFinishesUnaryCalls(t *testing.T) {
-	n, r, cc := through(t)
+	n, r, cc := startAndDial(t)
 	ctx := testutil.Context(t, bound)
 	ended := make(chan error, 1)
 	go func() {
 		var out wrapperspb.StringValue
 		ended <- cc.Invoke(ctx, "/test.Other/Slow", text(""), &out)
 	}()
-	n.came(t)
+	n.nextCall(t)
 	// This stream never ends, and must not delay the drain.
 	watch, err := healthv1.NewHealthClient(cc).Watch(ctx, &healthv1.HealthCheckRequest{})
 	require.NoError(t, err)
@@ -53,7 +53,7 @@ func TestDrainFinishesUnaryCalls(t *testing.T) {
 	require.NoError(t, err)
 
 	r.stop()
-	refuses(t, r.Addr())
+	awaitListenerClosed(t, r.Addr())
 	code, why := get(t, r.AdminAddr(), "/readyz")
 	require.Equal(t, http.StatusServiceUnavailable, code)
 	require.Contains(t, why, "draining")
@@ -65,10 +65,10 @@ func TestDrainFinishesUnaryCalls(t *testing.T) {
 	default:
 	}
 	begin := time.Now()
-	close(n.let)
+	close(n.releaseSlow)
 	require.NoError(t, <-ended)
 	require.NoError(t, <-r.done)
-	require.Less(t, time.Since(begin), bound, "the drain ended with the last call, not with its time")
+	require.Less(t, time.Since(begin), bound, "the drain ends with the last call, before its timeout")
 	_, err = watch.Recv()
 	for err == nil {
 		_, err = watch.Recv()
@@ -79,7 +79,7 @@ func TestDrainFinishesUnaryCalls(t *testing.T) {
 // A drain ends a consumer's stream at once, so that the consumer continues elsewhere. The drain waits neither
 // for an idle consumer nor for one that does not read.
 func TestDrainEndsConsumers(t *testing.T) {
-	n, r, cc := through(t)
+	n, r, cc := startAndDial(t)
 	ctx := testutil.Context(t, bound)
 	tail, err := logv1.NewLogClient(cc).ConsumeStream(ctx, &logv1.ConsumeRequest{})
 	require.NoError(t, err)
@@ -87,10 +87,10 @@ func TestDrainEndsConsumers(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, "only", string(first.Record.Value))
 	n.endless.Store(true)
-	apart := metadata.AppendToOutgoingContext(ctx, "logd-routing-key", "a fetch of its own")
-	deaf, err := logv1.NewLogClient(testutil.Dial(t, r.Addr(), nil)).ConsumeStream(apart, &logv1.ConsumeRequest{Offset: 1})
+	separateFetch := metadata.AppendToOutgoingContext(ctx, "logd-routing-key", "a fetch of its own")
+	unread, err := logv1.NewLogClient(testutil.Dial(t, r.Addr(), nil)).ConsumeStream(separateFetch, &logv1.ConsumeRequest{Offset: 1})
 	require.NoError(t, err)
-	r.comesTo(t, "logproxy_unread_streams", 1)
+	r.awaitMetric(t, "logproxy_unread_streams", 1)
 
 	begin := time.Now()
 	r.stop()
@@ -98,22 +98,22 @@ func TestDrainEndsConsumers(t *testing.T) {
 	for err == nil { // records that were in transit
 		_, err = tail.Recv()
 	}
-	require.Equal(t, codes.Unavailable, status.Code(err), "what gRPC clients retry")
+	require.Equal(t, codes.Unavailable, status.Code(err), "gRPC clients retry this code")
 	require.Equal(t, apierr.ReasonDraining, apierr.ReasonOf(err), "%v", err)
 	require.NoError(t, <-r.done)
 	require.Less(t, time.Since(begin), bound/2)
 	for err = nil; err == nil; {
-		_, err = deaf.Recv()
+		_, err = unread.Recv()
 	}
 	require.Equal(t, codes.Unavailable, status.Code(err))
 }
 
-func TestDrainEndsUnknownStreamsAfterTheirLastChance(t *testing.T) {
+func TestDrainEndsUnknownStreamsAtItsTimeout(t *testing.T) {
 	ca := tlstest.NewCA(t, cluster)
 	c := conf(t, ca, startNode(t, ca))
 	c.DrainTimeout = 300 * time.Millisecond
 	r := run(t, c)
-	r.isReady(t)
+	r.awaitReady(t)
 	passed, err := testutil.Dial(t, r.Addr(), nil).NewStream(testutil.Context(t, bound), bidi, "/test.Other/EchoAll")
 	require.NoError(t, err)
 	require.NoError(t, passed.SendMsg(text("hello")))
@@ -128,32 +128,32 @@ func TestDrainEndsUnknownStreamsAfterTheirLastChance(t *testing.T) {
 }
 
 // A call that the proxy does not know may be a stream or a slow unary call.
-func TestDrainLeavesUnknownStreamsTheirTime(t *testing.T) {
+func TestDrainKeepsUnknownStreamsUntilItsTimeout(t *testing.T) {
 	ca := tlstest.NewCA(t, cluster)
 	n := startNode(t, ca)
 	c := conf(t, ca, n)
 	c.DrainTimeout = time.Hour
 	r := run(t, c)
-	r.isReady(t)
+	r.awaitReady(t)
 	passed, err := testutil.Dial(t, r.Addr(), nil).NewStream(testutil.Context(t, bound), bidi, "/test.Other/EchoAll")
 	require.NoError(t, err)
-	n.came(t)
+	n.nextCall(t)
 	r.stop()
-	refuses(t, r.Addr())
+	awaitListenerClosed(t, r.Addr())
 	var out wrapperspb.StringValue
 	require.NoError(t, passed.SendMsg(text("still there")))
 	require.NoError(t, passed.RecvMsg(&out))
-	require.NoError(t, r.Close(), "it does not wait for them")
+	require.NoError(t, r.Close(), "Close does not wait for open streams")
 	require.NoError(t, <-r.done)
 }
 
 // A load balancer keeps making connections until it notices the drain.
-func TestDrainTakesCallsForItsDelay(t *testing.T) {
+func TestDrainAcceptsCallsDuringItsDelay(t *testing.T) {
 	ca := tlstest.NewCA(t, cluster)
 	c := conf(t, ca, startNode(t, ca))
 	c.DrainDelay = time.Hour
 	r := run(t, c)
-	r.isReady(t)
+	r.awaitReady(t)
 	ctx := testutil.Context(t, bound)
 
 	r.stop()
@@ -180,19 +180,19 @@ func TestDrainTakesCallsForItsDelay(t *testing.T) {
 		t.Fatalf("Run ended within the delay: %v", err)
 	default:
 	}
-	require.NoError(t, r.Close(), "it does not wait for the delay")
+	require.NoError(t, r.Close(), "Close does not wait for the delay")
 	require.NoError(t, <-r.done)
 }
 
-func TestDrainGoesOnAfterItsDelay(t *testing.T) {
+func TestDrainContinuesAfterItsDelay(t *testing.T) {
 	ca := tlstest.NewCA(t, cluster)
 	c := conf(t, ca, startNode(t, ca))
 	c.DrainDelay = 300 * time.Millisecond
 	r := run(t, c)
-	r.isReady(t)
+	r.awaitReady(t)
 	begin := time.Now()
 	r.stop()
-	refuses(t, r.Addr())
+	awaitListenerClosed(t, r.Addr())
 	require.GreaterOrEqual(t, time.Since(begin), c.DrainDelay)
 	require.NoError(t, <-r.done)
 }
@@ -201,14 +201,14 @@ func TestDrainGoesOnAfterItsDelay(t *testing.T) {
 func TestDrainDoesNotWaitForALeader(t *testing.T) {
 	ca := tlstest.NewCA(t, cluster)
 	n := startNode(t, ca)
-	n.leads("")
+	n.setLeader("")
 	c := conf(t, ca, n)
 	c.Produce.HoldTimeout = time.Hour
 	testutil.Eventually(t, bound, func() error {
 		p, err := proxy.Open(c, proxy.Deps{})
 		require.NoError(t, err)
 		defer func() { require.NoError(t, p.Close()) }()
-		p.WaitForLeader(10 * time.Millisecond)
+		p.SetDrainLeaderTimeout(10 * time.Millisecond)
 		done := make(chan error, 1)
 		go func() { done <- p.Run(context.Background()) }()
 		log := logv1.NewLogClient(testutil.Dial(t, p.Addr(), nil))
@@ -223,7 +223,7 @@ func TestDrainDoesNotWaitForALeader(t *testing.T) {
 		}()
 		testutil.Eventually(t, bound, func() error {
 			if _, body := get(t, p.AdminAddr(), "/metrics"); !strings.Contains(body, "\nlogproxy_calls 2\n") {
-				return errors.New("the calls have not come")
+				return errors.New("the calls have not arrived")
 			}
 			return nil
 		})
@@ -240,27 +240,27 @@ func TestDrainDoesNotWaitForALeader(t *testing.T) {
 }
 
 func TestDrainByCall(t *testing.T) {
-	_, r, _ := through(t)
+	_, r, _ := startAndDial(t)
 	require.NoError(t, r.Drain(testutil.Context(t, bound)))
 	require.NoError(t, <-r.done)
 }
 
 func TestCloseDoesNotWaitForCalls(t *testing.T) {
-	n, r, cc := through(t)
+	n, r, cc := startAndDial(t)
 	ended := make(chan error, 1)
 	go func() {
 		var out wrapperspb.StringValue
 		ended <- cc.Invoke(testutil.Context(t, bound), "/test.Other/Slow", text(""), &out)
 	}()
-	n.came(t)
+	n.nextCall(t)
 	require.NoError(t, r.Close())
 	require.NoError(t, <-r.done)
 	require.Equal(t, codes.Unavailable, status.Code(<-ended))
-	require.Error(t, r.Run(testutil.Context(t, bound)), "it runs once")
+	require.Error(t, r.Run(testutil.Context(t, bound)), "a second Run fails")
 }
 
 func TestDrainByRequest(t *testing.T) {
-	_, r, _ := through(t)
+	_, r, _ := startAndDial(t)
 	res, err := http.Post("http://"+r.AdminAddr()+"/api/drain", "", nil)
 	require.NoError(t, err)
 	require.NoError(t, res.Body.Close())

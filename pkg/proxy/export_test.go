@@ -13,8 +13,8 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/route"
 )
 
-// Accepted wraps lis as Run does.
-func Accepted(lis net.Listener) net.Listener {
+// WrapListener wraps lis as Run does.
+func WrapListener(lis net.Listener) net.Listener {
 	return acceptListener{lis, netlimit.NewNewest(8, nil), nil}
 }
 
@@ -34,8 +34,8 @@ func UpstreamSeries(n int) (counts []int) {
 	return counts
 }
 
-// WaitForLeader sets how long a drain waits for a leader. It is called before Run.
-func (p *Proxy) WaitForLeader(d time.Duration) { p.patience = d }
+// SetDrainLeaderTimeout sets how long a drain waits for a leader. It is called before Run.
+func (p *Proxy) SetDrainLeaderTimeout(d time.Duration) { p.leaderTimeout = d }
 
 // Health returns the health service, which a test can ask before Run.
 func (p *Proxy) Health() healthv1.HealthServer { return p.health }

@@ -36,7 +36,7 @@ const (
 	uuid    = "7b1f4a52-6c3e-4b53-9d0c-0e8f5b8f1a11"
 	bound   = 30 * time.Second // only detects a hang; not a speed requirement
 
-	mostBytes = 1<<20 + 64<<10 // the largest message that proxy and node accept
+	maxMessageBytes = 1<<20 + 64<<10 // the largest message that proxy and node accept
 )
 
 var gossipKey = base64.StdEncoding.EncodeToString(make([]byte, 32))
@@ -45,8 +45,8 @@ var gossipKey = base64.StdEncoding.EncodeToString(make([]byte, 32))
 // record. The node also has services that no proxy knows.
 type node struct {
 	nodev1.UnimplementedNodeServer
-	id, addr string
-	absent   []*nodev1.Peer // named in its view; set before a proxy asks
+	id, addr    string
+	absentPeers []*nodev1.Peer // named in its view; set before a proxy asks
 
 	mu      sync.Mutex
 	leader  string // guarded by mu
@@ -55,9 +55,9 @@ type node struct {
 
 	endless atomic.Bool // FetchStream sends large records as long as the caller reads them
 
-	calls chan call     // each passed-through call that came in; 16 are more than a test makes
-	let   chan struct{} // closed: calls of Slow finish
-	told  chan error    // why each call of Wait ended; 16 are more than a test makes
+	calls       chan call     // each passed-through call that came in; 16 are more than a test makes
+	releaseSlow chan struct{} // closed: calls of Slow finish
+	waitErrs    chan error    // why each call of Wait ended; 16 are more than a test makes
 }
 
 // call is a call as the node saw it.
@@ -72,23 +72,23 @@ func startNode(t testing.TB, ca *tlstest.CA) *node {
 	lis := testutil.Listen(t)
 	n := &node{
 		id: "n1.0000000a", addr: lis.Addr().String(), leader: "n1.0000000a", cluster: uuid, visible: 1,
-		calls: make(chan call, 16), let: make(chan struct{}), told: make(chan error, 16),
+		calls: make(chan call, 16), releaseSlow: make(chan struct{}), waitErrs: make(chan error, 16),
 	}
 	src := ca.Source(t, tlsconf.RoleStorage, "n1")
 	s := grpc.NewServer(
 		grpc.Creds(credentials.NewTLS(src.Server([]string{tlsconf.ALPNgRPC}, tlsconf.RoleProxy))),
-		grpc.UnknownServiceHandler(n.unknown),
-		grpc.MaxRecvMsgSize(mostBytes),
+		grpc.UnknownServiceHandler(n.handleUnknown),
+		grpc.MaxRecvMsgSize(maxMessageBytes),
 	)
 	nodev1.RegisterNodeServer(s, n)
 	testutil.Serve(t, s, lis)
 	return n
 }
 
-func (n *node) leads(id string) { n.says(func() { n.leader = id }) }
+func (n *node) setLeader(id string) { n.updateView(func() { n.leader = id }) }
 
-// says changes the content of the node's views.
-func (n *node) says(change func()) {
+// updateView changes the content of the node's views.
+func (n *node) updateView(change func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	change()
@@ -103,7 +103,7 @@ func (n *node) WatchCluster(_ *nodev1.WatchClusterRequest, s grpc.ServerStreamin
 		n.mu.Unlock()
 		if err := s.Send(&nodev1.ClusterView{
 			ClusterId: cluster, Term: 1, LeaderId: leader, NodeId: n.id, Ready: cluster != "", Visible: visible,
-			Peers: append([]*nodev1.Peer{{Id: n.id, RpcAddr: n.addr, Voter: true}}, n.absent...),
+			Peers: append([]*nodev1.Peer{{Id: n.id, RpcAddr: n.addr, Voter: true}}, n.absentPeers...),
 		}); err != nil {
 			return err
 		}
@@ -161,11 +161,11 @@ func (n *node) Offsets(context.Context, *nodev1.OffsetsRequest) (*nodev1.Offsets
 	return &nodev1.OffsetsResponse{Visible: n.visible}, nil
 }
 
-// unknown handles all methods of the node's other services.
-func (n *node) unknown(_ any, ss grpc.ServerStream) error {
+// handleUnknown handles all methods of the node's other services.
+func (n *node) handleUnknown(_ any, ss grpc.ServerStream) error {
 	ctx := ss.Context()
 	method, _ := grpc.MethodFromServerStream(ss)
-	if play := plays[method]; play != nil {
+	if play := playHandlers[method]; play != nil {
 		return play(n, ss)
 	}
 	md, _ := metadata.FromIncomingContext(ctx)
@@ -199,7 +199,7 @@ func (n *node) unknown(_ any, ss grpc.ServerStream) error {
 		return status.Error(codes.Aborted, "as asked")
 	case "/test.Other/Slow":
 		select {
-		case <-n.let:
+		case <-n.releaseSlow:
 			return echo()
 		case <-ctx.Done():
 			return ctx.Err()
@@ -208,10 +208,10 @@ func (n *node) unknown(_ any, ss grpc.ServerStream) error {
 	return status.Errorf(codes.Unimplemented, "the node does not know %s", method)
 }
 
-// came returns the next call that the node received.
-func (n *node) came(t *testing.T) call {
+// nextCall returns the next call that the node received.
+func (n *node) nextCall(t *testing.T) call {
 	t.Helper()
-	return testutil.Receive(t, bound, n.calls, "a call comes to the node")
+	return testutil.Receive(t, bound, n.calls, "a call reaches the node")
 }
 
 // conf returns a proxy's configuration with free ports and one static node.
@@ -226,24 +226,24 @@ func conf(t testing.TB, ca *tlstest.CA, n *node) config.Proxy {
 	return c
 }
 
-// running is a proxy under Run.
-type running struct {
+// runningProxy is a proxy under Run.
+type runningProxy struct {
 	*proxy.Proxy
 	stop func()
 	done chan error // the result of Run
 }
 
-func run(t testing.TB, c config.Proxy) *running {
+func run(t testing.TB, c config.Proxy) *runningProxy {
 	t.Helper()
 	return runWith(t, c, proxy.Deps{Version: "v0"})
 }
 
-func runWith(t testing.TB, c config.Proxy, deps proxy.Deps) *running {
+func runWith(t testing.TB, c config.Proxy, deps proxy.Deps) *runningProxy {
 	t.Helper()
 	p, err := proxy.Open(c, deps)
 	require.NoError(t, err)
 	ctx, cancel := context.WithCancel(context.Background())
-	r := &running{Proxy: p, stop: cancel, done: make(chan error, 1)}
+	r := &runningProxy{Proxy: p, stop: cancel, done: make(chan error, 1)}
 	go func() { r.done <- p.Run(ctx) }()
 	t.Cleanup(func() {
 		require.NoError(t, p.Close())
@@ -252,7 +252,7 @@ func runWith(t testing.TB, c config.Proxy, deps proxy.Deps) *running {
 	return r
 }
 
-func (r *running) isReady(t testing.TB) {
+func (r *runningProxy) awaitReady(t testing.TB) {
 	t.Helper()
 	testutil.Eventually(t, bound, func() error {
 		if code, body := get(t, r.AdminAddr(), "/readyz"); code != http.StatusOK {

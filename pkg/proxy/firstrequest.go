@@ -30,8 +30,8 @@ var errUnused = errors.New("the client has made no request")
 // Some clients wait for the server's settings, so firstRequest sends some. It removes the client's
 // acknowledgement, which net/http would refuse. gRPC ignores an acknowledgement that comes later.
 func firstRequest(conn net.Conn, maxStreams int) (_ net.Conn, isGRPC bool, err error) {
-	var said bytes.Buffer
-	in := io.TeeReader(io.LimitReader(conn, maxEarlyBytes), &said)
+	var replay bytes.Buffer
+	in := io.TeeReader(io.LimitReader(conn, maxEarlyBytes), &replay)
 	frames := http2.NewFramer(conn, in)
 	frames.SetMaxReadFrameSize(16 << 10)                 // HTTP/2's initial value
 	frames.ReadMetaHeaders = hpack.NewDecoder(4096, nil) // likewise
@@ -42,29 +42,29 @@ func firstRequest(conn net.Conn, maxStreams int) (_ net.Conn, isGRPC bool, err e
 	if _, err := io.CopyN(io.Discard, in, int64(len(preface))); err != nil {
 		return nil, false, err
 	}
-	if said.String() != preface {
-		return nil, false, fmt.Errorf("this is not HTTP/2: %q", said.String())
+	if replay.String() != preface {
+		return nil, false, fmt.Errorf("this is not HTTP/2: %q", replay.String())
 	}
-	for asked, acked, pings := false, false, 0; !isGRPC && (!asked || !acked); {
-		before := said.Len()
+	for hasRequest, acked, pings := false, false, 0; !isGRPC && (!hasRequest || !acked); {
+		before := replay.Len()
 		frame, err := frames.ReadFrame()
-		if !asked && (errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, io.EOF)) {
+		if !hasRequest && (errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, io.EOF)) {
 			// After GOAWAY, the client repeats a request that it has just sent.
 			return nil, false, errors.Join(errUnused, conn.SetWriteDeadline(time.Now().Add(time.Second)), frames.WriteGoAway(0, http2.ErrCodeNo, nil))
 		}
 		switch f := frame.(type) {
 		case *http2.MetaHeadersFrame:
-			if err == nil && !asked {
-				asked, isGRPC = true, slices.ContainsFunc(f.Fields, isGRPCType)
+			if err == nil && !hasRequest {
+				hasRequest, isGRPC = true, slices.ContainsFunc(f.Fields, isGRPCType)
 			}
 		case *http2.SettingsFrame:
 			if f.IsAck() {
 				acked = true
-				said.Truncate(before)
+				replay.Truncate(before)
 			}
 		case *http2.PingFrame:
 			if pings++; !f.IsAck() && pings <= maxEarlyPings {
-				said.Truncate(before)
+				replay.Truncate(before)
 				err = frames.WritePing(true, f.Data)
 			}
 		}
@@ -72,7 +72,7 @@ func firstRequest(conn net.Conn, maxStreams int) (_ net.Conn, isGRPC bool, err e
 			return nil, false, err
 		}
 	}
-	return &replayConn{conn, said.Bytes()}, isGRPC, nil
+	return &replayConn{conn, replay.Bytes()}, isGRPC, nil
 }
 
 func isGRPCType(f hpack.HeaderField) bool {

@@ -19,9 +19,9 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
-// serving returns a node and a running proxy with the test's registry and logger. tweak changes
+// startNodeAndProxy returns a node and a running proxy with the test's registry and logger. tweak changes
 // the proxy's configuration.
-func serving(t testing.TB, deps proxy.Deps, tweak ...func(*config.Proxy)) (*node, *running) {
+func startNodeAndProxy(t testing.TB, deps proxy.Deps, tweak ...func(*config.Proxy)) (*node, *runningProxy) {
 	t.Helper()
 	ca := tlstest.NewCA(t, cluster)
 	n := startNode(t, ca)
@@ -30,14 +30,14 @@ func serving(t testing.TB, deps proxy.Deps, tweak ...func(*config.Proxy)) (*node
 		change(&c)
 	}
 	r := runWith(t, c, deps)
-	r.isReady(t)
+	r.awaitReady(t)
 	return n, r
 }
 
 // A caller cannot create new series through methods, request ids, sessions or claimed principals.
-func TestNoCallerMakesUpSeries(t *testing.T) {
+func TestCallersCannotCreateSeries(t *testing.T) {
 	reg := prometheus.NewRegistry()
-	n, r := serving(t, proxy.Deps{Registry: reg})
+	n, r := startNodeAndProxy(t, proxy.Deps{Registry: reg})
 	cc := testutil.Dial(t, r.Addr(), nil)
 	ctx := testutil.Context(t, 20*bound)
 	done := make(chan struct{})
@@ -57,12 +57,12 @@ func TestNoCallerMakesUpSeries(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	require.InDelta(t, before, after, 50, "a stall may bring another status code, but no name brings a series")
+	require.InDelta(t, before, after, 50, "a stall may add series for another status code, but names add none")
 	t.Logf("%d series", before)
 }
 
 // The number of upstream series is bounded, and those of removed nodes make room.
-func TestSeriesOfNodesThatHaveGoneMakeRoom(t *testing.T) {
+func TestSeriesOfRemovedNodesAreDropped(t *testing.T) {
 	for i, n := range proxy.UpstreamSeries(500) {
 		require.LessOrEqual(t, n, 66, "after %d nodes", i) // 64 nodes, and the labels "none" and "other"
 	}
@@ -70,7 +70,7 @@ func TestSeriesOfNodesThatHaveGoneMakeRoom(t *testing.T) {
 
 func TestAccessLogNamesTheUpstream(t *testing.T) {
 	var out testutil.Log
-	n, r := serving(t, proxy.Deps{Logger: hclog.New(&hclog.LoggerOptions{Output: &out, Level: hclog.Debug})})
+	n, r := startNodeAndProxy(t, proxy.Deps{Logger: hclog.New(&hclog.LoggerOptions{Output: &out, Level: hclog.Debug})})
 	client := logv1.NewLogClient(testutil.Dial(t, r.Addr(), nil))
 	ctx := testutil.Context(t, bound)
 	_, err := client.Produce(ctx, &logv1.ProduceRequest{Record: &logv1.Record{}})
@@ -83,10 +83,10 @@ func TestAccessLogNamesTheUpstream(t *testing.T) {
 	require.NoError(t, err)
 	cancel()
 	ends := regexp.MustCompile(`access: call: method=ConsumeStream code=Canceled took=\S+ principal=px upstream=` + n.id)
-	require.Eventually(t, func() bool { return ends.MatchString(out.String()) }, bound, 5*time.Millisecond, "a stream's line comes at its end")
+	require.Eventually(t, func() bool { return ends.MatchString(out.String()) }, bound, 5*time.Millisecond, "a stream is logged when it ends")
 	_, err = client.GetServers(ctx, &logv1.GetServersRequest{})
 	require.NoError(t, err)
-	require.Regexp(t, `method=GetServers code=OK took=\S+ principal=px\n`, out.String(), "no node had a part in it")
+	require.Regexp(t, `method=GetServers code=OK took=\S+ principal=px\n`, out.String(), "no node served the call")
 	code, body := get(t, r.AdminAddr(), "/metrics")
 	require.Equal(t, 200, code)
 	require.Contains(t, body, `logproxy_requests_total{code="OK",method="Produce",upstream="`+n.id+`"} 1`)

@@ -24,18 +24,18 @@ const preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 const useHTTPS = "HTTP/1.0 400 Bad Request\r\nContent-Type: application/json\r\n\r\n" +
 	`{"code":"invalid_argument","reason":"INVALID","message":"this listener has TLS: use https://"}` + "\n"
 
-// greeting is the handshake that finds out which protocol a client speaks. It succeeds for gRPC,
+// protocolDetector is the handshake that finds out which protocol a client speaks. It succeeds for gRPC,
 // and returns an *httpHandoff for the HTTP door.
-type greeting struct {
+type protocolDetector struct {
 	credentials.TransportCredentials
 	tls     *tls.Config // nil: plaintext
 	http    bool        // the HTTP door is enabled
 	streams int         // limit of concurrent streams on an HTTP/2 connection of the door
 }
 
-// newGreeting returns the handshake of the listener. If source is nil, it is plaintext.
-func (p *Proxy) newGreeting(source *tlsconf.Source) greeting {
-	g := greeting{TransportCredentials: insecure.NewCredentials(), http: p.cfg.Listener.HTTP, streams: p.httpStreams()}
+// newProtocolDetector returns the handshake of the listener. If source is nil, it is plaintext.
+func (p *Proxy) newProtocolDetector(source *tlsconf.Source) protocolDetector {
+	g := protocolDetector{TransportCredentials: insecure.NewCredentials(), http: p.cfg.Listener.HTTP, streams: p.httpStreams()}
 	switch {
 	case source == nil:
 		return g
@@ -57,7 +57,7 @@ type httpHandoff struct {
 func (*httpHandoff) Error() string { return "the client speaks HTTP, not gRPC" }
 
 // ServerHandshake runs under the deadline that gRPC has set.
-func (g greeting) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+func (g protocolDetector) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	if g.tls == nil {
 		conn, err := g.expectPreface(raw)
 		if err != nil {
@@ -96,46 +96,46 @@ func (g greeting) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo,
 
 // expectPreface reads until conn has sent the preface or something else, and returns a connection that
 // replays those bytes. A whole HTTP/1.0 request can be shorter than the preface.
-func (g greeting) expectPreface(conn net.Conn) (net.Conn, error) {
-	said := make([]byte, 0, len(preface))
-	for len(said) < len(preface) && strings.HasPrefix(preface, string(said)) {
-		n, err := conn.Read(said[len(said):len(preface)])
+func (g protocolDetector) expectPreface(conn net.Conn) (net.Conn, error) {
+	prefix := make([]byte, 0, len(preface))
+	for len(prefix) < len(preface) && strings.HasPrefix(preface, string(prefix)) {
+		n, err := conn.Read(prefix[len(prefix):len(preface)])
 		if n == 0 && err != nil {
 			return nil, err
 		}
-		said = said[:len(said)+n]
+		prefix = prefix[:len(prefix)+n]
 	}
 	switch {
-	case string(said) == preface:
-		return &replayConn{conn, said}, nil
-	case g.http && canBeginMethod(said):
-		return nil, &httpHandoff{conn: &replayConn{conn, said}}
+	case string(prefix) == preface:
+		return &replayConn{conn, prefix}, nil
+	case g.http && canBeginMethod(prefix):
+		return nil, &httpHandoff{conn: &replayConn{conn, prefix}}
 	}
-	return nil, fmt.Errorf("this is not HTTP/2: %q", said)
+	return nil, fmt.Errorf("this is not HTTP/2: %q", prefix)
 }
 
 // canBeginMethod returns whether the first bytes of a connection can be those of an HTTP method.
-func canBeginMethod(said []byte) bool { return 'A' <= said[0] && said[0] <= 'Z' }
+func canBeginMethod(prefix []byte) bool { return 'A' <= prefix[0] && prefix[0] <= 'Z' }
 
 // replayConn is a connection whose first bytes are read twice.
 type replayConn struct {
 	net.Conn
-	said []byte // bytes still to replay; only the reader uses it
+	prefix []byte // bytes still to replay; only the reader uses it
 }
 
 func (a *replayConn) Read(b []byte) (int, error) {
-	if len(a.said) == 0 {
+	if len(a.prefix) == 0 {
 		return a.Conn.Read(b)
 	}
-	n := copy(b, a.said)
-	if a.said = a.said[n:]; len(a.said) == 0 {
-		a.said = nil
+	n := copy(b, a.prefix)
+	if a.prefix = a.prefix[n:]; len(a.prefix) == 0 {
+		a.prefix = nil
 	}
 	return n, nil
 }
 
-// fork is the outermost handshake of the gRPC server. It passes HTTP connections to the function take.
-type fork struct {
+// dispatchCredentials is the outermost handshake of the gRPC server. It passes HTTP connections to the function take.
+type dispatchCredentials struct {
 	credentials.TransportCredentials
 	take func(*netlimit.Conn, *httpHandoff)
 	// When this context ends, the open handshakes are aborted. Otherwise stopping the gRPC server would wait for them,
@@ -143,8 +143,8 @@ type fork struct {
 	stopping context.Context //nolint:containedctx // an event, not a request
 }
 
-func (f fork) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	c := raw.(*arrival)
+func (f dispatchCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	c := raw.(*handshakeConn)
 	defer context.AfterFunc(f.stopping, func() { _ = c.Close() })() // the handshake gets the error
 	conn, info, err := f.TransportCredentials.ServerHandshake(c.Conn)
 	if client, ok := errors.AsType[*httpHandoff](err); ok {
@@ -155,26 +155,26 @@ func (f fork) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, err
 	return conn, info, err
 }
 
-// forkListener is the listener of a server whose handshake is a fork.
-type forkListener struct{ acceptListener }
+// dispatchListener is the listener of a server that uses dispatchCredentials.
+type dispatchListener struct{ acceptListener }
 
-func (l forkListener) Accept() (net.Conn, error) {
+func (l dispatchListener) Accept() (net.Conn, error) {
 	c, err := l.acceptListener.Accept()
 	if err != nil {
 		return nil, err
 	}
-	return &arrival{Conn: c.(*netlimit.Conn)}, nil
+	return &handshakeConn{Conn: c.(*netlimit.Conn)}, nil
 }
 
-// arrival is a connection as the goroutine of gRPC's handshake sees it.
-type arrival struct {
+// handshakeConn is a connection as the goroutine of gRPC's handshake sees it.
+type handshakeConn struct {
 	*netlimit.Conn
 	dispatched bool
 }
 
 // SetDeadline leaves a dispatched connection alone. gRPC clears the deadline after every
 // handshake, and would clear the one that the HTTP server has set meanwhile.
-func (a *arrival) SetDeadline(t time.Time) error {
+func (a *handshakeConn) SetDeadline(t time.Time) error {
 	if a.dispatched {
 		return nil
 	}

@@ -30,7 +30,7 @@ func setHealth(h *health.Server, s healthv1.HealthCheckResponse_ServingStatus) {
 func (p *Proxy) reportHealth(ctx context.Context) error {
 	p.follow(ctx, func(t *route.Table) {
 		s := healthv1.HealthCheckResponse_NOT_SERVING
-		if p.unready(t) == "" {
+		if p.notReadyReason(t) == "" {
 			s = healthv1.HealthCheckResponse_SERVING
 		}
 		setHealth(p.health, s)

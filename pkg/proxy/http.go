@@ -24,7 +24,7 @@ func (p *Proxy) newDoor(tls *tlsconf.Source, m *metrics, reg prometheus.Register
 	p.register(services)
 	l := p.cfg.Listener
 	return httpdoor.New(httpdoor.Config{
-		Services: services, Admit: p.bounds.calls.early, Enter: p.ends.open.enter, Leave: p.ends.open.leave,
+		Services: services, Admit: p.bounds.calls.checkEarly, Enter: p.drainer.open.enter, Leave: p.drainer.open.leave,
 		TLS: tls != nil, Tokens: p.tokens, Origins: l.Origins, RequireHeader: l.RequireHeader,
 		IsOwnHost:      func(name string) bool { return p.isOwnHost(tls, name) },
 		MaxHeaderBytes: maxHeaderBytes, MaxMessageBytes: maxMessageBytes, HeaderTimeout: p.cfg.Limits.HandshakeTimeout,
@@ -63,7 +63,7 @@ func (p *Proxy) takeHTTP(raw *netlimit.Conn, client *httpHandoff) {
 			err := raw.KeepFor(p.bounds.conns, caller)
 			if full, ok := errors.AsType[*netlimit.FullError](err); ok {
 				p.bounds.calls.m.countRefusedConn(full)
-				return apierr.Overloaded{RetryAfter: pushback, Why: full.Error()}
+				return apierr.Overloaded{RetryAfter: overloadRetryAfter, Why: full.Error()}
 			}
 			return err
 		},

@@ -32,21 +32,21 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
-// limited returns a node and a proxy with custom limits.
-func limited(t testing.TB, set func(*config.ProxyLimits)) (*node, *running) {
+// startWithLimits returns a node and a proxy with custom limits.
+func startWithLimits(t testing.TB, set func(*config.ProxyLimits)) (*node, *runningProxy) {
 	t.Helper()
-	return serving(t, proxy.Deps{Version: "v0"}, func(c *config.Proxy) { set(&c.Limits) })
+	return startNodeAndProxy(t, proxy.Deps{Version: "v0"}, func(c *config.Proxy) { set(&c.Limits) })
 }
 
 // gauge returns the value of a metric.
-func (r *running) gauge(t *testing.T, name string) float64 {
+func (r *runningProxy) gauge(t *testing.T, name string) float64 {
 	t.Helper()
 	value, ok := testutil.Scrape(testutil.Context(t, bound), t, r.AdminAddr())[name]
 	require.True(t, ok, "no metric %s", name)
 	return value
 }
 
-func (r *running) comesTo(t *testing.T, name string, want float64) {
+func (r *runningProxy) awaitMetric(t *testing.T, name string, want float64) {
 	t.Helper()
 	testutil.Eventually(t, bound, func() error {
 		if got := r.gauge(t, name); got != want {
@@ -61,8 +61,8 @@ func echo(ctx context.Context, cc *grpc.ClientConn) error {
 	return cc.Invoke(ctx, "/test.Play/Count", text("x"), &out)
 }
 
-// open starts a call that stays open, and returns when the node has it.
-func open(t testing.TB, cc *grpc.ClientConn) grpc.ClientStream {
+// openStream starts a call that stays open, and returns when the node has it.
+func openStream(t testing.TB, cc *grpc.ClientConn) grpc.ClientStream {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	t.Cleanup(cancel)
@@ -76,20 +76,20 @@ func open(t testing.TB, cc *grpc.ClientConn) grpc.ClientStream {
 
 // A client past its rate is refused until the retry time. Health calls are not refused.
 func TestRequestRate(t *testing.T) {
-	_, r := limited(t, func(l *config.ProxyLimits) { l.RequestRate = 20 })
+	_, r := startWithLimits(t, func(l *config.ProxyLimits) { l.RequestRate = 20 })
 	ctx := testutil.Context(t, bound)
 	cc := testutil.Dial(t, r.Addr(), nil)
-	taken := 0
+	accepted := 0
 	var err error
 	for range 10_000 {
 		if err = echo(ctx, cc); err != nil {
 			break
 		}
-		taken++
+		accepted++
 	}
 	throttletest.RequireOverloaded(t, err)
 	require.ErrorContains(t, err, "request_rate")
-	require.GreaterOrEqual(t, taken, 20)
+	require.GreaterOrEqual(t, accepted, 20)
 	for range 40 {
 		_, err := healthv1.NewHealthClient(cc).Check(ctx, &healthv1.HealthCheckRequest{})
 		require.NoError(t, err)
@@ -100,23 +100,23 @@ func TestRequestRate(t *testing.T) {
 }
 
 // Silent connections do not count against the limit of client connections.
-func TestTheSilentTakeNoPlace(t *testing.T) {
-	_, r := limited(t, func(l *config.ProxyLimits) { l.MaxConnections = 4 })
+func TestSilentConnectionsDoNotCountAgainstTheLimit(t *testing.T) {
+	_, r := startWithLimits(t, func(l *config.ProxyLimits) { l.MaxConnections = 4 })
 	var silent []*http2test.Conn
 	for range 50 {
 		silent = append(silent, http2test.Dial(t, r.Addr(), bound))
 	}
-	r.comesTo(t, "logproxy_connections_unknown", 50)
+	r.awaitMetric(t, "logproxy_connections_unknown", 50)
 	require.NoError(t, echo(testutil.Context(t, bound), testutil.Dial(t, r.Addr(), nil)))
 	require.EqualValues(t, 1, r.gauge(t, "logproxy_connections"))
 	for _, s := range silent {
 		_ = s.Close()
 	}
-	r.comesTo(t, "logproxy_connections_unknown", 0)
+	r.awaitMetric(t, "logproxy_connections_unknown", 0)
 }
 
 func TestConnectionsAreBounded(t *testing.T) {
-	_, r := limited(t, func(l *config.ProxyLimits) { l.MaxConnections = 4 })
+	_, r := startWithLimits(t, func(l *config.ProxyLimits) { l.MaxConnections = 4 })
 	ctx := testutil.Context(t, bound)
 	var all []*grpc.ClientConn
 	for range 4 {
@@ -126,25 +126,25 @@ func TestConnectionsAreBounded(t *testing.T) {
 	}
 	require.EqualValues(t, 4, r.gauge(t, "logproxy_connections"))
 	require.EqualValues(t, 4, r.gauge(t, "logproxy_connections_limit"))
-	one := testutil.Dial(t, r.Addr(), nil)
-	require.Equal(t, codes.Unavailable, status.Code(echo(ctx, one)))
+	extra := testutil.Dial(t, r.Addr(), nil)
+	require.Equal(t, codes.Unavailable, status.Code(echo(ctx, extra)))
 	require.Positive(t, r.gauge(t, `logproxy_connections_refused_total{limit="all"}`))
 	for _, cc := range all {
 		require.NoError(t, echo(ctx, cc), "open connections keep working")
 	}
-	require.NoError(t, one.Close()) // or it would reconnect and take the free slot
+	require.NoError(t, extra.Close()) // or it would reconnect and take the free slot
 	require.NoError(t, all[0].Close())
-	r.comesTo(t, "logproxy_connections", 3)
+	r.awaitMetric(t, "logproxy_connections", 3)
 	require.NoError(t, echo(ctx, testutil.Dial(t, r.Addr(), nil)))
 }
 
 func TestCallsAreBounded(t *testing.T) {
-	_, r := limited(t, func(l *config.ProxyLimits) { l.MaxCalls = 3 })
+	_, r := startWithLimits(t, func(l *config.ProxyLimits) { l.MaxCalls = 3 })
 	ctx := testutil.Context(t, bound)
 	a, b := testutil.Dial(t, r.Addr(), nil), testutil.Dial(t, r.Addr(), nil)
-	first := open(t, a)
-	open(t, a)
-	open(t, b)
+	first := openStream(t, a)
+	openStream(t, a)
+	openStream(t, b)
 	throttletest.RequireOverloaded(t, echo(ctx, b))
 	require.EqualValues(t, 3, r.gauge(t, "logproxy_calls"))
 	require.EqualValues(t, 1, r.gauge(t, `logproxy_calls_refused_total{limit="all"}`))
@@ -153,14 +153,14 @@ func TestCallsAreBounded(t *testing.T) {
 	require.Equal(t, healthv1.HealthCheckResponse_SERVING, h.Status)
 	require.NoError(t, first.CloseSend())
 	require.Error(t, first.RecvMsg(text("")))
-	r.comesTo(t, "logproxy_calls", 2)
+	r.awaitMetric(t, "logproxy_calls", 2)
 	require.NoError(t, echo(ctx, b))
 }
 
 func TestWaitingCallsLeaveRoomForOthers(t *testing.T) {
 	ca := tlstest.NewCA(t, cluster)
 	n := startNode(t, ca)
-	n.leads("") // the proxy holds the calls
+	n.setLeader("") // the proxy holds the calls
 	c := conf(t, ca, n)
 	c.Limits.MaxCalls, c.Produce.HoldTimeout = 2, time.Hour
 	r := run(t, c)
@@ -178,7 +178,7 @@ func TestWaitingCallsLeaveRoomForOthers(t *testing.T) {
 }
 
 // With certificates, one client gets at most half of each limit.
-func TestOneClientDoesNotTakeAll(t *testing.T) {
+func TestOneClientGetsAtMostHalfOfEachLimit(t *testing.T) {
 	ca := tlstest.NewCA(t, cluster)
 	c := conf(t, ca, startNode(t, ca))
 	f := ca.Files(t, tlsconf.RoleProxy, "px")
@@ -186,7 +186,7 @@ func TestOneClientDoesNotTakeAll(t *testing.T) {
 	c.Limits.MaxConnections, c.Limits.MaxCalls = 8, 4
 	var out testutil.Log
 	r := runWith(t, c, proxy.Deps{Logger: hclog.New(&hclog.LoggerOptions{Output: &out, Level: hclog.Debug})})
-	r.isReady(t)
+	r.awaitReady(t)
 	ctx := testutil.Context(t, bound)
 	greedy := credentials.NewTLS(ca.Source(t, tlsconf.RoleClient, "greedy").Client(tlsconf.ALPNgRPC, tlsconf.RoleProxy, "px"))
 	other := credentials.NewTLS(ca.Source(t, tlsconf.RoleClient, "other").Client(tlsconf.ALPNgRPC, tlsconf.RoleProxy, "px"))
@@ -197,8 +197,8 @@ func TestOneClientDoesNotTakeAll(t *testing.T) {
 	}
 	require.Equal(t, codes.Unavailable, status.Code(echo(ctx, testutil.Dial(t, r.Addr(), greedy))))
 	require.Positive(t, r.gauge(t, `logproxy_connections_refused_total{limit="client"}`))
-	open(t, cc)
-	open(t, cc)
+	openStream(t, cc)
+	openStream(t, cc)
 	throttletest.RequireOverloaded(t, echo(ctx, cc))
 	require.EqualValues(t, 1, r.gauge(t, `logproxy_calls_refused_total{limit="client"}`))
 	require.Regexp(t, `access: call: method=\S+ code=ResourceExhausted took=\S+ principal=greedy\n`, out.String(), "the log names the principal, since no metric does")
@@ -206,7 +206,7 @@ func TestOneClientDoesNotTakeAll(t *testing.T) {
 }
 
 func TestNoCallsWhileMemoryIsShort(t *testing.T) {
-	_, r := limited(t, func(l *config.ProxyLimits) { l.Memory = 1 })
+	_, r := startWithLimits(t, func(l *config.ProxyLimits) { l.Memory = 1 })
 	ctx := testutil.Context(t, bound)
 	cc := testutil.Dial(t, r.Addr(), nil)
 	testutil.Eventually(t, bound, func() error { // the proxy was ready before the first memory check
@@ -214,7 +214,7 @@ func TestNoCallsWhileMemoryIsShort(t *testing.T) {
 			throttletest.RequireOverloaded(t, err)
 			return nil
 		}
-		return errors.New("it was served")
+		return errors.New("the call was served")
 	})
 	require.Positive(t, r.gauge(t, `logproxy_calls_refused_total{limit="memory"}`))
 	_, err := healthv1.NewHealthClient(cc).Check(ctx, &healthv1.HealthCheckRequest{})
@@ -222,8 +222,8 @@ func TestNoCallsWhileMemoryIsShort(t *testing.T) {
 }
 
 // Only a limited number of unread streams stay open. A client that reads keeps its stream.
-func TestTheUnreadGiveWay(t *testing.T) {
-	_, r := limited(t, func(l *config.ProxyLimits) { l.MaxUnread = 2 })
+func TestUnreadStreamsBeyondTheLimitAreEnded(t *testing.T) {
+	_, r := startWithLimits(t, func(l *config.ProxyLimits) { l.MaxUnread = 2 })
 	cc := testutil.Dial(t, r.Addr(), nil, grpc.WithStaticStreamWindowSize(64<<10), grpc.WithStaticConnWindowSize(8<<20))
 	flood := func() grpc.ClientStream {
 		ctx, cancel := context.WithCancel(context.Background())
@@ -249,15 +249,15 @@ func TestTheUnreadGiveWay(t *testing.T) {
 			}
 		}
 	}()
-	var deaf []grpc.ClientStream
+	var unread []grpc.ClientStream
 	for range 5 {
-		deaf = append(deaf, flood())
+		unread = append(unread, flood())
 	}
-	r.comesTo(t, "logproxy_unread_streams_ended_total", 3)
-	r.comesTo(t, "logproxy_unread_streams", 2)
-	r.comesTo(t, "logproxy_calls", 3)
+	r.awaitMetric(t, "logproxy_unread_streams_ended_total", 3)
+	r.awaitMetric(t, "logproxy_unread_streams", 2)
+	r.awaitMetric(t, "logproxy_calls", 3)
 	ended := 0
-	for _, s := range deaf {
+	for _, s := range unread {
 		var m wrapperspb.BytesValue
 		for range 100 { // far more than was in transit
 			if err := s.RecvMsg(&m); err != nil {
@@ -273,8 +273,8 @@ func TestTheUnreadGiveWay(t *testing.T) {
 }
 
 // A connection with many unread streams is closed, since gRPC keeps their queued data even after they have ended.
-func TestAConnectionFullOfTheUnreadIsClosed(t *testing.T) {
-	_, r := limited(t, func(l *config.ProxyLimits) { l.MaxUnread = 2 })
+func TestAConnectionWithManyUnreadStreamsIsClosed(t *testing.T) {
+	_, r := startWithLimits(t, func(l *config.ProxyLimits) { l.MaxUnread = 2 })
 	good := testutil.Dial(t, r.Addr(), nil)
 	ctx := testutil.Context(t, bound)
 	require.NoError(t, echo(ctx, good))
@@ -284,14 +284,14 @@ func TestAConnectionFullOfTheUnreadIsClosed(t *testing.T) {
 	}
 	c.IsClosed()
 	require.EqualValues(t, 1, r.gauge(t, `logproxy_connections_refused_total{limit="unread"}`))
-	r.comesTo(t, "logproxy_connections", 1)
-	r.comesTo(t, "logproxy_calls", 0)
+	r.awaitMetric(t, "logproxy_connections", 1)
+	r.awaitMetric(t, "logproxy_calls", 0)
 	require.NoError(t, echo(ctx, good))
 }
 
 // The calls on one connection are limited. Calls beyond the limit are refused, and the others continue.
-func TestCallsOfOneConnection(t *testing.T) {
-	_, r := limited(t, func(l *config.ProxyLimits) { l.MaxConcurrentStreams = 5 })
+func TestCallsPerConnectionAreBounded(t *testing.T) {
+	_, r := startWithLimits(t, func(l *config.ProxyLimits) { l.MaxConcurrentStreams = 5 })
 	c := http2test.Connect(t, r.Addr(), bound)
 	first := uint32(0)
 	for range 10 {
@@ -301,19 +301,19 @@ func TestCallsOfOneConnection(t *testing.T) {
 		}
 	}
 	require.False(t, c.Refused(5)[first])
-	r.comesTo(t, "logproxy_calls", 5)
+	r.awaitMetric(t, "logproxy_calls", 5)
 	require.NoError(t, c.Close())
-	r.comesTo(t, "logproxy_calls", 0)
+	r.awaitMetric(t, "logproxy_calls", 0)
 }
 
 // Calls that are reset as soon as they are made do not pile up, and other calls are served meanwhile.
 func TestRapidReset(t *testing.T) {
-	_, r := limited(t, func(l *config.ProxyLimits) { l.MaxConcurrentStreams = 20 })
+	_, r := startWithLimits(t, func(l *config.ProxyLimits) { l.MaxConcurrentStreams = 20 })
 	bystander := testutil.Dial(t, r.Addr(), nil)
 	ctx := testutil.Context(t, bound)
 	require.NoError(t, echo(ctx, bystander))
 	c := http2test.Connect(t, r.Addr(), bound)
-	most := 0.0
+	peak := 0.0
 	for range 20 {
 		for range 100 {
 			id := c.Call("/test.Play/HeaderFirst")
@@ -321,20 +321,20 @@ func TestRapidReset(t *testing.T) {
 				break
 			}
 		}
-		most = max(most, r.gauge(t, "logproxy_calls"))
+		peak = max(peak, r.gauge(t, "logproxy_calls"))
 		require.NoError(t, echo(ctx, bystander))
 	}
-	require.LessOrEqual(t, most, 20.0)
+	require.LessOrEqual(t, peak, 20.0)
 	require.NoError(t, c.Close())
-	r.comesTo(t, "logproxy_calls", 0)
-	r.comesTo(t, "logproxy_connections", 1)
+	r.awaitMetric(t, "logproxy_calls", 0)
+	r.awaitMetric(t, "logproxy_connections", 1)
 }
 
 func TestHeadersAreBounded(t *testing.T) {
-	n, r := limited(t, func(*config.ProxyLimits) {})
+	n, r := startWithLimits(t, func(*config.ProxyLimits) {})
 	big := strings.Repeat("x", 20<<10)
 	err := echo(metadata.AppendToOutgoingContext(testutil.Context(t, bound), "x-big", big), testutil.Dial(t, r.Addr(), nil))
-	require.ErrorContains(t, err, "16384", "a library that asks is told the limit")
+	require.ErrorContains(t, err, "16384", "the proxy announces the limit to the client's library")
 	c := http2test.Connect(t, r.Addr(), bound)
 	id := c.Call("/test.Play/HeaderFirst", "x-a", big[:7<<10], "x-b", big[:7<<10], "x-c", big[:7<<10])
 	c.Until("the refusal", func(f http2.Frame) bool {
@@ -342,7 +342,7 @@ func TestHeadersAreBounded(t *testing.T) {
 		return ok && rst.StreamID == id
 	})
 	next := c.Call("/test.Other/Echo")
-	require.Equal(t, "/test.Other/Echo", n.came(t).method, "the connection is as good as before")
+	require.Equal(t, "/test.Other/Echo", n.nextCall(t).method, "the connection still works")
 	require.NoError(t, c.WriteRSTStream(next, http2.ErrCodeCancel))
 
 	// An endless header block closes the connection.
@@ -350,7 +350,7 @@ func TestHeadersAreBounded(t *testing.T) {
 }
 
 func TestPingsAreBounded(t *testing.T) {
-	_, r := limited(t, func(*config.ProxyLimits) {})
+	_, r := startWithLimits(t, func(*config.ProxyLimits) {})
 	c := http2test.Connect(t, r.Addr(), bound)
 	c.PingsTooMuch()
 }
@@ -364,7 +364,7 @@ func TestSlowHandshakes(t *testing.T) {
 	secure.Listener.TLS = config.TLS{CAFile: f.CA, CertFile: f.Cert, KeyFile: f.Key}
 	for name, c := range map[string]struct {
 		config config.Proxy
-		says   string
+		sent   string
 	}{
 		"nothing":              {conf(t, ca, n), ""},
 		"half of the preface":  {conf(t, ca, n), http2.ClientPreface[:12]},
@@ -379,28 +379,28 @@ func TestSlowHandshakes(t *testing.T) {
 			c.config.Limits.HandshakeTimeout = 300 * time.Millisecond
 			r := run(t, c.config)
 			conn := http2test.Dial(t, r.Addr(), bound)
-			for _, b := range []byte(c.says) { // a byte at a time
+			for _, b := range []byte(c.sent) { // a byte at a time
 				if _, err := conn.Write([]byte{b}); err != nil {
 					break
 				}
 			}
 			conn.IsClosed()
-			r.comesTo(t, "logproxy_connections_unknown", 0)
-			r.comesTo(t, "logproxy_connections", 0)
+			r.awaitMetric(t, "logproxy_connections_unknown", 0)
+			r.awaitMetric(t, "logproxy_connections", 0)
 		})
 	}
 }
 
 // In a flood of silent connections, the proxy closes the oldest silent ones, and no connection of a real client.
-func TestTheOldestOfTheSilentGivesWay(t *testing.T) {
-	_, r := limited(t, func(l *config.ProxyLimits) { l.HandshakeTimeout = time.Minute })
+func TestTheOldestSilentConnectionIsClosed(t *testing.T) {
+	_, r := startWithLimits(t, func(l *config.ProxyLimits) { l.HandshakeTimeout = time.Minute })
 	cc := testutil.Dial(t, r.Addr(), nil)
 	ctx := testutil.Context(t, bound)
 	require.NoError(t, echo(ctx, cc))
-	var most int
+	var opened int
 	var all []net.Conn
-	for most = 0; r.gauge(t, `logproxy_connections_refused_total{limit="unknown"}`) == 0; most += 100 {
-		require.Less(t, most, 2000, "nothing gives way")
+	for opened = 0; r.gauge(t, `logproxy_connections_refused_total{limit="unknown"}`) == 0; opened += 100 {
+		require.Less(t, opened, 2000, "the proxy closes no silent connection")
 		for range 100 {
 			all = append(all, http2test.Dial(t, r.Addr(), bound))
 		}
@@ -411,12 +411,12 @@ func TestTheOldestOfTheSilentGivesWay(t *testing.T) {
 	for _, c := range all {
 		_ = c.Close()
 	}
-	r.comesTo(t, "logproxy_connections_unknown", 0)
+	r.awaitMetric(t, "logproxy_connections_unknown", 0)
 }
 
 // A client names a compression that the proxy does not know.
 func TestAnUnknownCompressionIsRefused(t *testing.T) {
-	_, r := limited(t, func(*config.ProxyLimits) {})
+	_, r := startWithLimits(t, func(*config.ProxyLimits) {})
 	c := http2test.Connect(t, r.Addr(), bound)
 	id := c.Call("/test.Play/Count", "grpc-encoding", "none-of-ours")
 	require.NoError(t, c.WriteData(id, true, []byte{1, 0, 0, 0, 1, 'x'}))

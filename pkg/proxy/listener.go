@@ -46,8 +46,8 @@ func listen(l config.Listener) (net.Listener, error) {
 // the set is full, its oldest connection is closed.
 type acceptListener struct {
 	net.Listener
-	fresh *netlimit.Newest
-	turns *netlimit.Turns // limits concurrent handshakes; nil without TLS
+	unidentified *netlimit.Newest
+	turns        *netlimit.Turns // limits concurrent handshakes; nil without TLS
 }
 
 // Accept returns a *netlimit.Conn. A peer that does not accept sent data within pingTimeout loses the
@@ -64,7 +64,7 @@ func (a acceptListener) Accept() (net.Conn, error) {
 	if tcp, ok := c.(*net.TCPConn); ok {
 		_ = setUserTimeout(tcp, pingTimeout) // where this is unsupported, only keepalive detects a dead peer
 	}
-	return a.fresh.Add(c), nil
+	return a.unidentified.Add(c), nil
 }
 
 // removeStale removes the socket at path if no process listens on it. It leaves anything else there for
@@ -72,7 +72,7 @@ func (a acceptListener) Accept() (net.Conn, error) {
 func removeStale(path string) error {
 	info, err := os.Lstat(path)
 	if err != nil || info.Mode()&fs.ModeSocket == 0 {
-		return nil //nolint:nilerr // nothing there, or nothing of ours
+		return nil //nolint:nilerr // the path does not exist or is not a socket
 	}
 	conn, err := net.DialTimeout("unix", path, time.Second)
 	if err == nil {
@@ -84,20 +84,20 @@ func removeStale(path string) error {
 	return os.Remove(path)
 }
 
-// listening returns the address that lis is bound to: host:port, or unix:// and a path.
-func listening(lis net.Listener) string {
+// boundAddress returns the address that lis is bound to: host:port, or unix:// and a path.
+func boundAddress(lis net.Listener) string {
 	if lis.Addr().Network() == "unix" {
 		return "unix://" + lis.Addr().String()
 	}
 	return lis.Addr().String()
 }
 
-// address returns where a client reaches lis: from this machine, or with TLS from any machine.
-func address(lis net.Listener, cfg *config.Proxy) string {
+// clientAddress returns where a client reaches lis: from this machine, or with TLS from any machine.
+func clientAddress(lis net.Listener, cfg *config.Proxy) string {
 	tcp, ok := lis.Addr().(*net.TCPAddr)
 	switch {
 	case !ok:
-		return listening(lis)
+		return boundAddress(lis)
 	case !tcp.IP.IsUnspecified():
 		return tcp.String()
 	}
@@ -128,9 +128,9 @@ func readAddrs(dir string) (a Addrs) {
 	return a
 }
 
-// reuse returns addr, but replaces port 0 with the port of the previously bound address. Clients then find a restarted
-// proxy at the same address.
-func reuse(addr, before string) string {
+// reusePort returns addr, but replaces port 0 with the port of the previously bound address. Clients then find a
+// restarted proxy at the same address.
+func reusePort(addr, before string) string {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil || port != "0" {
 		return addr

@@ -24,10 +24,10 @@ var hopKeys = map[string]bool{
 	"grpc-accept-encoding": true, "grpc-encoding": true, "grpc-internal-encoding-request": true,
 }
 
-// onward returns the metadata for a node: the client's allowed keys, the principal, and the expected cluster.
+// metadataForNode returns the metadata for a node: the client's allowed keys, the principal, and the expected cluster.
 // It encodes the principal because the node decodes it. Unencoded, a '%' could turn one client's name into
 // another's.
-func onward(in metadata.MD, principal, cluster string) metadata.MD {
+func metadataForNode(in metadata.MD, principal, cluster string) metadata.MD {
 	out := make(metadata.MD, len(in)+2)
 	for k, v := range in {
 		if !hopKeys[k] && !strings.HasPrefix(k, ":") && (!strings.HasPrefix(k, "logd-") || clientKeys[k]) {
@@ -41,8 +41,9 @@ func onward(in metadata.MD, principal, cluster string) metadata.MD {
 	return out
 }
 
-// back returns the part of a node's metadata that a client gets. It returns md itself if nothing has to be removed.
-func back(md metadata.MD) metadata.MD {
+// metadataForClient returns the part of a node's metadata that a client gets. It returns md itself if nothing has to be
+// removed.
+func metadataForClient(md metadata.MD) metadata.MD {
 	for k := range md {
 		if hopKeys[k] || k == record.MetadataPrincipal {
 			out := md.Copy()

@@ -21,7 +21,7 @@ import (
 )
 
 // metrics counts the calls of clients. Labels are bounded: methods that are not the proxy's own are "other",
-// there are 17 codes, and there are at most mostUpstreams upstreams.
+// there are 17 codes, and there are at most maxUpstreams upstreams.
 type metrics struct {
 	calls       *prometheus.CounterVec   // by method, code and upstream
 	seconds     *prometheus.HistogramVec // likewise; unary calls only
@@ -32,11 +32,11 @@ type metrics struct {
 	access      *telemetry.AccessLog
 	principalOf func(context.Context) (string, error)
 
-	pastRate     *prometheus.CounterVec // by method and upstream
-	refusedCalls *prometheus.CounterVec // by why: all, client, memory
-	refusedConns *prometheus.CounterVec // by why: all, client, unknown, unread
-	handshakes   prometheus.Counter     // that failed
-	unreadEnded  prometheus.Counter
+	rateLimited      *prometheus.CounterVec // by method and upstream
+	refusedCalls     *prometheus.CounterVec // by limit: all, client, memory
+	refusedConns     *prometheus.CounterVec // by limit: all, client, unknown, unread
+	failedHandshakes prometheus.Counter
+	unreadEnded      prometheus.Counter
 }
 
 // services returns the services that the listener knows. Methods with the same name share one value of the
@@ -62,7 +62,7 @@ func newMetrics(reg prometheus.Registerer, access *telemetry.AccessLog, principa
 			Namespace: "logproxy", Name: "streams", Help: "Open client streams.",
 		}, []string{"method"}),
 		methods: map[string]string{},
-		pastRate: prometheus.NewCounterVec(prometheus.CounterOpts{
+		rateLimited: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Namespace: "logproxy", Name: "requests_past_rate_total",
 			Help: "Client calls refused at a principal's rate limit, by the node that refused; \"none\" for this proxy.",
 		}, []string{"method", "upstream"}),
@@ -74,7 +74,7 @@ func newMetrics(reg prometheus.Registerer, access *telemetry.AccessLog, principa
 			Namespace: "logproxy", Name: "connections_refused_total",
 			Help: "Connections closed at a limit: all, client, unknown (silent connections) or unread (streams).",
 		}, []string{"limit"}),
-		handshakes: prometheus.NewCounter(prometheus.CounterOpts{
+		failedHandshakes: prometheus.NewCounter(prometheus.CounterOpts{
 			Namespace: "logproxy", Name: "handshakes_failed_total",
 			Help: "Handshakes that failed: no valid certificate, a wrong protocol or a timeout.",
 		}),
@@ -89,7 +89,7 @@ func newMetrics(reg prometheus.Registerer, access *telemetry.AccessLog, principa
 	for _, l := range []string{"all", "client", "unknown", "unread"} {
 		m.refusedConns.WithLabelValues(l)
 	}
-	m.series.init(m.calls, m.seconds, m.pastRate, holder)
+	m.series.init(m.calls, m.seconds, m.rateLimited, holder)
 	var err error
 	if m.grpc, err = telemetry.ServerCalls(reg, services()...); err != nil {
 		return nil, err
@@ -103,23 +103,23 @@ func newMetrics(reg prometheus.Registerer, access *telemetry.AccessLog, principa
 		}
 	}
 	for _, l := range m.methods {
-		m.pastRate.WithLabelValues(l, none)
+		m.rateLimited.WithLabelValues(l, labelNone)
 	}
-	if err := series.Register(reg, m.calls, m.seconds, m.open, m.pastRate, m.refusedCalls, m.refusedConns, m.handshakes, m.unreadEnded); err != nil {
+	if err := series.Register(reg, m.calls, m.seconds, m.open, m.rateLimited, m.refusedCalls, m.refusedConns, m.failedHandshakes, m.unreadEnded); err != nil {
 		return nil, err
 	}
 	return m, nil
 }
 
-// watch registers gauges for the open connections and calls, their limits, and the unread streams.
-func (m *metrics) watch(reg prometheus.Registerer, b *bounds) error {
+// registerGauges registers gauges for the open connections and calls, their limits, and the unread streams.
+func (m *metrics) registerGauges(reg prometheus.Registerer, b *bounds) error {
 	for _, g := range []struct {
 		name, help string
 		read       func() int
 	}{
 		{"connections", "Open client connections.", b.conns.Open},
 		{"connections_limit", "Limit of open client connections.", b.conns.Most},
-		{"connections_unknown", "Open connections whose client has sent nothing yet.", b.fresh.Len},
+		{"connections_unknown", "Open connections whose client has sent nothing yet.", b.unidentified.Len},
 		{"calls", "Open client calls, including streams.", b.calls.gate.Open},
 		{"calls_limit", "Limit of open client calls.", b.calls.gate.Most},
 		{"unread_streams", "Streams whose clients are not reading.", func() int { return int(b.unread.stuck.Load()) }},
@@ -145,7 +145,7 @@ func (m *metrics) label(method string) string {
 	if l, ok := m.methods[method]; ok {
 		return l
 	}
-	return other
+	return labelOther
 }
 
 func (m *metrics) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
@@ -153,12 +153,12 @@ func (m *metrics) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo
 	g.BeginUnary()
 	resp, err := handler(ctx, req)
 	code, took := telemetry.CodeOf(err), time.Since(begin)
-	by := ""
+	servedBy := ""
 	if s, ok := req.(relay.Served); ok {
-		by = s.ServedBy()
+		servedBy = s.ServedBy()
 	}
 	l := m.label(info.FullMethod)
-	s := m.series.of(l, true, code, by)
+	s := m.series.of(l, true, code, servedBy)
 	s.count(err)
 	if forward.CanWait(req) {
 		g.EndLongPoll(code)
@@ -167,7 +167,7 @@ func (m *metrics) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo
 		s.seconds.Observe(took.Seconds())
 	}
 	if m.access.IsEnabled() {
-		m.note(ctx, l, code, took, by)
+		m.logAccess(ctx, l, code, took, servedBy)
 	}
 	return resp, err
 }
@@ -180,16 +180,16 @@ func (m *metrics) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerI
 	g.Begin()
 	ss, served := relay.WatchServed(g.Stream(ss))
 	err := handler(srv, ss)
-	code, took, by := telemetry.CodeOf(err), time.Since(begin), served.ServedBy()
+	code, took, servedBy := telemetry.CodeOf(err), time.Since(begin), served.ServedBy()
 	g.End(code, took)
-	m.series.of(l, false, code, by).count(err)
+	m.series.of(l, false, code, servedBy).count(err)
 	if m.access.IsEnabled() {
-		m.note(ss.Context(), l, code, took, by)
+		m.logAccess(ss.Context(), l, code, took, servedBy)
 	}
 	return err
 }
 
-func (m *metrics) note(ctx context.Context, method string, code codes.Code, took time.Duration, by string) {
+func (m *metrics) logAccess(ctx context.Context, method string, code codes.Code, took time.Duration, servedBy string) {
 	principal, _ := m.principalOf(ctx) // empty if the call was refused for lack of an identity
-	m.access.Note(telemetry.Call{Method: method, Code: code, Took: took, Principal: principal, Upstream: by})
+	m.access.Note(telemetry.Call{Method: method, Code: code, Took: took, Principal: principal, Upstream: servedBy})
 }

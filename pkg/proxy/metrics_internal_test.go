@@ -24,14 +24,14 @@ func TestCallsPastARateAreCounted(t *testing.T) {
 		func(context.Context) (string, error) { return "", nil }, &route.Holder{})
 	require.NoError(t, err)
 	produce := &grpc.UnaryServerInfo{FullMethod: logv1.Log_Produce_FullMethodName}
-	past := apierr.Overloaded{Limit: "produce_rate"}
+	rateErr := apierr.Overloaded{Limit: "produce_rate"}
 	for _, err := range []error{
 		nil, errors.New("none of ours"), apierr.Overloaded{Why: "the disk is full"}, apierr.NotSent{},
-		past, past.GRPCStatus().Err(),
+		rateErr, rateErr.GRPCStatus().Err(),
 	} {
 		_, got := m.unary(t.Context(), nil, produce, func(context.Context, any) (any, error) { return nil, err })
 		require.Equal(t, err, got)
 	}
-	require.EqualValues(t, 2, testutil.ToFloat64(m.pastRate.WithLabelValues("Produce", none)))
-	require.Zero(t, testutil.ToFloat64(m.pastRate.WithLabelValues("Consume", none)))
+	require.EqualValues(t, 2, testutil.ToFloat64(m.rateLimited.WithLabelValues("Produce", labelNone)))
+	require.Zero(t, testutil.ToFloat64(m.rateLimited.WithLabelValues("Consume", labelNone)))
 }

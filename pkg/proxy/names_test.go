@@ -48,7 +48,7 @@ func TestNodesWithNamesAndASilentNameserver(t *testing.T) {
 			s.Lose(true)
 			c := conf(t, ca, n)
 			c.Discovery = []config.Discovery{d}
-			runWith(t, c, proxy.Deps{Version: "v0", Nameserver: s.Dial}).isReady(t)
+			runWith(t, c, proxy.Deps{Version: "v0", Nameserver: s.Dial}).awaitReady(t)
 		})
 	}
 }

@@ -18,13 +18,14 @@ import (
 )
 
 const (
-	observeEvery = time.Second
-	// rateOver is the number of seconds over which rates and durations are computed.
-	rateOver = 10
-	// holdShown is how long a hold must last before it is reported as ongoing. An election takes less.
-	holdShown = time.Second
-	// waitsShown is how often per second something routine, such as a retried read, must happen to cause an event.
-	waitsShown = 20
+	observeInterval = time.Second
+	// rateWindowSeconds is the number of seconds over which rates and durations are computed.
+	rateWindowSeconds = 10
+	// minReportedHold is how long a hold must last before it is reported as ongoing. An election takes less.
+	minReportedHold = time.Second
+	// routineEventThreshold is how often per second something routine, such as a retried read, must happen to cause an
+	// event.
+	routineEventThreshold = 20
 )
 
 // observer reads the existing counters once a second, so it adds no cost to a call. It computes rates from
@@ -37,10 +38,10 @@ type observer struct {
 	metrics  *metrics
 	throttle *throttle.Throttle // nil: there are no rate limits
 
-	rates   atomic.Pointer[observation]
-	samples []sample // the newest last, at most rateOver+1; only run uses it
-	holding bool     // the current hold has been reported; only run uses it
-	before  tallies  // only run uses it
+	rates        atomic.Pointer[observation]
+	samples      []sample // the newest last, at most rateWindowSeconds+1; only run uses it
+	holdReported bool     // the current hold has been reported; only run uses it
+	previous     tallies  // only run uses it
 }
 
 // observation holds the rates of the last seconds, and the totals.
@@ -48,7 +49,7 @@ type observation struct {
 	calls, errors, records float64 // per second
 	nodes                  map[string]nodeRates
 	total                  tallies
-	now                    tallies // per second
+	perSecond              tallies // per second
 }
 
 // nodeRates describes the calls that a node served. The durations cover only unary calls.
@@ -112,13 +113,13 @@ func (t tallies) combine(o tallies, f func(a, b float64) float64) tallies {
 
 // run samples the counters until ctx ends.
 func (o *observer) run(ctx context.Context) error {
-	tick := time.NewTicker(observeEvery)
+	tick := time.NewTicker(observeInterval)
 	defer tick.Stop()
-	o.look()
+	o.takeSample()
 	for {
 		select {
 		case <-tick.C:
-			o.look()
+			o.takeSample()
 			o.events.Flush()
 		case <-ctx.Done():
 			return nil
@@ -126,14 +127,14 @@ func (o *observer) run(ctx context.Context) error {
 	}
 }
 
-func (o *observer) look() {
+func (o *observer) takeSample() {
 	s := sample{at: time.Now(), newest: o.newest(), nodes: o.metrics.byNode(), tallies: o.tallies()}
 	if len(o.samples) == 0 {
-		o.before = s.tallies
+		o.previous = s.tallies
 	}
-	o.addEvents(s.tallies.minus(o.before))
-	o.before = s.tallies
-	if len(o.samples) > rateOver {
+	o.addEvents(s.tallies.minus(o.previous))
+	o.previous = s.tallies
+	if len(o.samples) > rateWindowSeconds {
 		o.samples = slices.Delete(o.samples, 0, 1)
 	}
 	o.samples = append(o.samples, s)
@@ -142,12 +143,12 @@ func (o *observer) look() {
 
 // addEvents adds events for d, the increase of the counters since the last sample.
 func (o *observer) addEvents(d tallies) {
-	since, held := o.forward.Produces.Holding()
+	heldFor, held := o.forward.Produces.Holding()
 	switch {
-	case since == 0:
-		o.holding = false
-	case since >= holdShown && !o.holding:
-		o.holding = true
+	case heldFor == 0:
+		o.holdReported = false
+	case heldFor >= minReportedHold && !o.holdReported:
+		o.holdReported = true
 		reason := "produces wait for a leader"
 		if l := o.holder.Load().Leader; l != nil {
 			reason = "produces wait, as " + l.ID() + " makes no progress"
@@ -156,12 +157,12 @@ func (o *observer) addEvents(d tallies) {
 			Text: fmt.Sprintf("%s: %d held so far", reason, held)})
 	}
 	for _, e := range []struct {
-		kind     string
-		severity events.Severity
-		count    float64
-		from     float64
-		one      string // the text for a count of one
-		more     string // the format for a higher count
+		kind      string
+		severity  events.Severity
+		count     float64
+		threshold float64
+		singular  string // the text for a count of one
+		plural    string // the format for a higher count
 	}{
 		{"refused", events.Warning, d.RefusedCalls, 1, "a call was refused because the proxy reached its limit of calls or of memory", "%.0f calls were refused because the proxy reached its limit of calls or of memory"},
 		{"throttled", events.Warning, d.Throttled, 1, "a client was slowed down or refused because it exceeded its rate limit", "clients were slowed down or refused %.0f times because they exceeded their rate limits"},
@@ -172,18 +173,18 @@ func (o *observer) addEvents(d tallies) {
 		{"silent_leader", events.Warning, d.AckTimeouts, 1, "an append stream was closed because the leader did not acknowledge", "%.0f append streams were closed because the leader did not acknowledge"},
 		{"retries", events.Info, d.Retries, 1, "an append stream was opened again after a failure", "append streams were opened again after failures, %.0f times"},
 		{"resent", events.Info, d.Resent, 1, "a batch was sent again, with the same sequence numbers", "%.0f batches were sent again, with the same sequence numbers"},
-		{"read_retries", events.Info, d.ReadRetries, waitsShown, "", "%.0f reads were retried on another node"},
-		{"session_waits", events.Info, d.SessionWaits, waitsShown, "", "%.0f reads reached a node that was behind their session's position"},
+		{"read_retries", events.Info, d.ReadRetries, routineEventThreshold, "", "%.0f reads were retried on another node"},
+		{"session_waits", events.Info, d.SessionWaits, routineEventThreshold, "", "%.0f reads reached a node that was behind their session's position"},
 		{"resumes", events.Info, d.Resumes, 1, "a stream to a consumer was continued elsewhere", "%.0f streams to consumers were continued elsewhere"},
 		{"stalls", events.Warning, d.Stalls, 1, "a stream to a consumer was moved because its node stopped answering", "%.0f streams to consumers were moved because their node stopped answering"},
-		{"slow", events.Info, d.Slow, waitsShown, "", "%.0f streams to consumers fell behind the other streams of a shared fetch"},
+		{"slow", events.Info, d.Slow, routineEventThreshold, "", "%.0f streams to consumers fell behind the other streams of a shared fetch"},
 	} {
-		if e.count < e.from {
+		if e.count < e.threshold {
 			continue
 		}
-		text := e.one
+		text := e.singular
 		if e.count > 1 {
-			text = fmt.Sprintf(e.more, e.count)
+			text = fmt.Sprintf(e.plural, e.count)
 		}
 		o.events.Add(events.Event{Kind: e.kind, Severity: e.severity, Count: uint64(e.count), Text: text})
 	}
@@ -199,7 +200,7 @@ func ratesOf(from, to sample) *observation {
 	if from.newest > 0 && to.newest > from.newest { // 0 means that the position was unknown
 		r.records = float64(to.newest-from.newest) / seconds
 	}
-	r.now = to.tallies.minus(from.tallies).perSecond(seconds)
+	r.perSecond = to.tallies.minus(from.tallies).perSecond(seconds)
 	for id, c := range to.nodes {
 		b := from.nodes[id] // zero if the node had served no call by then
 		n := nodeRates{calls: max(0, c.calls-b.calls) / seconds, errors: max(0, c.errors-b.errors) / seconds}
@@ -233,8 +234,8 @@ func quantile(q float64, le []float64, cumulative []uint64) time.Duration {
 	return time.Duration((lower + (le[i]-lower)*(rank-below)/within) * float64(time.Second))
 }
 
-// failures marks the codes that indicate a fault of a node or the proxy, and not of the client.
-var failures = map[string]bool{
+// failureCodes marks the codes that indicate a fault of a node or the proxy, and not of the client.
+var failureCodes = map[string]bool{
 	"Unknown": true, "DeadlineExceeded": true, "ResourceExhausted": true, "Aborted": true,
 	"Unimplemented": false, "Internal": true, "Unavailable": true, "DataLoss": true,
 }
@@ -247,12 +248,12 @@ func (m *metrics) byNode() map[string]nodeCounts {
 		id := label(x, "upstream")
 		n := nodes[id]
 		n.calls += x.GetCounter().GetValue()
-		if failures[label(x, "code")] {
+		if failureCodes[label(x, "code")] {
 			n.errors += x.GetCounter().GetValue()
 		}
 		nodes[id] = n
 	})
-	series.Each(m.pastRate, func(x *dto.Metric) {
+	series.Each(m.rateLimited, func(x *dto.Metric) {
 		if n, ok := nodes[label(x, "upstream")]; ok {
 			n.errors -= x.GetCounter().GetValue()
 			nodes[label(x, "upstream")] = n
@@ -290,8 +291,8 @@ func label(x *dto.Metric, name string) string {
 	return ""
 }
 
-// seen returns the newest observation, or an empty one before the first.
-func (o *observer) seen() *observation {
+// latest returns the newest observation, or an empty one before the first.
+func (o *observer) latest() *observation {
 	if r := o.rates.Load(); r != nil {
 		return r
 	}

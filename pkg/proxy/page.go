@@ -54,7 +54,7 @@ func (p *Proxy) readForPage(ctx context.Context, offset record.Offset) (adminpag
 
 // view returns the proxy's state for the admin page.
 func (p *Proxy) view() *adminpage.View {
-	st, seen, now := p.Status(), p.observer.seen(), time.Now()
+	st, observed, now := p.Status(), p.observer.latest(), time.Now()
 	v := &adminpage.View{
 		Program: "logproxy", Name: upstream.Name(st.ID), At: now.UTC().Format("15:04:05") + " UTC",
 		Answers: []adminpage.Answer{answer("You can write", st.Write), answer("You can read", st.Read), leaderOf(st)},
@@ -67,17 +67,17 @@ func (p *Proxy) view() *adminpage.View {
 			{Name: "Topic of the listener", Value: st.Topic},
 			{Name: "Gossip", Value: adminpage.OrDash(st.Addrs.Gossip)},
 			{Name: "Admin", Value: st.Addrs.Admin},
-			{Name: "Running for", Value: now.Sub(p.began).Round(time.Second).String()},
+			{Name: "Running for", Value: now.Sub(p.startTime).Round(time.Second).String()},
 		},
 		Places: []adminpage.Place{},
-		Tables: append([]adminpage.Table{p.nodesTable(st, now), p.loadTable(st, seen)}, p.topics.Tables()...),
+		Tables: append([]adminpage.Table{p.nodesTable(st, now), p.loadTable(st, observed)}, p.topics.Tables()...),
 	}
 	if !st.Ready {
 		v.Self.State, v.Self.Tone = strings.Join(st.Reasons, "; "), adminpage.Bad
 	}
-	for i, s := range p.own {
+	for i, s := range p.tlsSources {
 		leaf, _ := s.Certificates()
-		text, _ := days(&leaf.NotAfter, now)
+		text, _ := formatTimeLeft(&leaf.NotAfter, now)
 		v.Facts = append(v.Facts, adminpage.Fact{Name: [...]string{"Certificate to nodes", "Certificate to clients"}[i], Value: text + " left"})
 	}
 	for _, n := range st.Nodes {
@@ -136,15 +136,15 @@ func (p *Proxy) nodesTable(st Status, now time.Time) adminpage.Table {
 	}
 	for _, n := range st.Nodes {
 		state, tone := stateOf(n)
-		left, leftTone := days(n.CertificateEnds, now)
-		errors := adminpage.Cell{Text: rate(n.Errors)}
+		left, leftTone := formatTimeLeft(n.CertificateEnds, now)
+		errors := adminpage.Cell{Text: formatRate(n.Errors)}
 		if n.Errors > 0 {
 			errors.Tone = adminpage.Warn
 		}
 		lag := adminpage.Cell{Text: "–"}
 		if n.Lag != nil {
-			lag.Text = count(float64(*n.Lag))
-			if most := p.cfg.Consume.MaxLag; most > 0 && *n.Lag > uint64(most) {
+			lag.Text = formatCount(float64(*n.Lag))
+			if maxLag := p.cfg.Consume.MaxLag; maxLag > 0 && *n.Lag > uint64(maxLag) {
 				lag.Text, lag.Tone = lag.Text+" (too far)", adminpage.Warn
 			}
 		}
@@ -153,17 +153,17 @@ func (p *Proxy) nodesTable(st Status, now time.Time) adminpage.Table {
 			ejected = adminpage.Cell{Text: "yes", Tone: adminpage.Warn}
 		}
 		t.Rows = append(t.Rows, adminpage.Row{Key: n.ID, Cells: []adminpage.Cell{
-			{Text: n.ID}, {Text: n.Role()}, {Text: state, Tone: tone}, {Text: rate(n.Calls)}, errors,
-			{Text: seconds(n.P50)}, {Text: seconds(n.P99)}, lag,
-			{Text: count(float64(n.InFlight))}, ejected, {Text: left, Tone: leftTone},
+			{Text: n.ID}, {Text: n.Role()}, {Text: state, Tone: tone}, {Text: formatRate(n.Calls)}, errors,
+			{Text: formatSeconds(n.P50)}, {Text: formatSeconds(n.P99)}, lag,
+			{Text: formatCount(float64(n.InFlight))}, ejected, {Text: left, Tone: leftTone},
 		}})
 	}
 	return t
 }
 
 // loadTable returns the table of the work that the proxy accepts and refuses.
-func (p *Proxy) loadTable(st Status, seen *observation) adminpage.Table {
-	total, now := seen.total, seen.now
+func (p *Proxy) loadTable(st Status, observed *observation) adminpage.Table {
+	total, perSecond := observed.total, observed.perSecond
 	t := adminpage.Table{
 		ID: "load", Caption: "Load", Empty: "Nothing.",
 		Note: "A second: over the last ten seconds. In all: since the process was started.",
@@ -171,45 +171,45 @@ func (p *Proxy) loadTable(st Status, seen *observation) adminpage.Table {
 			{Name: "What"}, {Name: "Now", Numeric: true}, {Name: "A second", Numeric: true}, {Name: "In all", Numeric: true},
 		},
 	}
-	add := func(what, is, perSecond, all string, tone adminpage.Tone) {
-		t.Rows = append(t.Rows, adminpage.Row{Key: what, Cells: []adminpage.Cell{
-			{Text: what}, {Text: is}, {Text: perSecond, Tone: tone}, {Text: all},
+	add := func(name, current, perSecond, all string, tone adminpage.Tone) {
+		t.Rows = append(t.Rows, adminpage.Row{Key: name, Cells: []adminpage.Cell{
+			{Text: name}, {Text: current}, {Text: perSecond, Tone: tone}, {Text: all},
 		}})
 	}
-	counted := func(what string, now, total float64, is adminpage.Tone) {
-		if now == 0 {
-			is = ""
+	addCounter := func(name string, perSecond, total float64, tone adminpage.Tone) {
+		if perSecond == 0 {
+			tone = ""
 		}
-		add(what, "", rate(now), count(total), is)
+		add(name, "", formatRate(perSecond), formatCount(total), tone)
 	}
-	add("Records appended to the log", "", rate(seen.records), count(float64(p.newest())), "")
-	add("Calls of clients", count(float64(p.bounds.calls.gate.Open())), rate(seen.calls), "", "")
-	add("Connections of clients", count(float64(p.bounds.conns.Open())), "", "", "")
-	add("Produces held while no leader made progress", count(float64(st.Held)), rate(now.Held), count(total.Held), "")
-	counted("Batches sent again", now.Resent, total.Resent, "")
-	counted("Append streams opened again", now.Retries, total.Retries, "")
-	counted("Reads retried on another node", now.ReadRetries, total.ReadRetries, "")
-	counted("Reads for which a node was behind their session", now.SessionWaits, total.SessionWaits, "")
-	counted("Consume streams continued elsewhere", now.Resumes, total.Resumes, "")
-	counted("Produces refused because too many are held", now.Refused, total.Refused, adminpage.Warn)
-	counted("Produces that ran out of time", now.Expired, total.Expired, adminpage.Bad)
-	counted("Calls refused at a limit", now.RefusedCalls, total.RefusedCalls, adminpage.Warn)
-	counted("Calls and messages over a client's rate limit", now.Throttled, total.Throttled, adminpage.Warn)
-	counted("Connections closed at a limit", now.RefusedConns, total.RefusedConns, adminpage.Warn)
-	counted("Streams ended because their clients did not read", now.UnreadEnded, total.UnreadEnded, adminpage.Warn)
+	add("Records appended to the log", "", formatRate(observed.records), formatCount(float64(p.highestPosition())), "")
+	add("Calls of clients", formatCount(float64(p.bounds.calls.gate.Open())), formatRate(observed.calls), "", "")
+	add("Connections of clients", formatCount(float64(p.bounds.conns.Open())), "", "", "")
+	add("Produces held while no leader made progress", formatCount(float64(st.Held)), formatRate(perSecond.Held), formatCount(total.Held), "")
+	addCounter("Batches sent again", perSecond.Resent, total.Resent, "")
+	addCounter("Append streams opened again", perSecond.Retries, total.Retries, "")
+	addCounter("Reads retried on another node", perSecond.ReadRetries, total.ReadRetries, "")
+	addCounter("Reads for which a node was behind their session", perSecond.SessionWaits, total.SessionWaits, "")
+	addCounter("Consume streams continued elsewhere", perSecond.Resumes, total.Resumes, "")
+	addCounter("Produces refused because too many are held", perSecond.Refused, total.Refused, adminpage.Warn)
+	addCounter("Produces that ran out of time", perSecond.Expired, total.Expired, adminpage.Bad)
+	addCounter("Calls refused at a limit", perSecond.RefusedCalls, total.RefusedCalls, adminpage.Warn)
+	addCounter("Calls and messages over a client's rate limit", perSecond.Throttled, total.Throttled, adminpage.Warn)
+	addCounter("Connections closed at a limit", perSecond.RefusedConns, total.RefusedConns, adminpage.Warn)
+	addCounter("Streams ended because their clients did not read", perSecond.UnreadEnded, total.UnreadEnded, adminpage.Warn)
 	return t
 }
 
-// rate formats a per-second rate.
-func rate(r float64) string {
+// formatRate formats a per-second rate.
+func formatRate(r float64) string {
 	if r == 0 || r >= 10 {
-		return count(r)
+		return formatCount(r)
 	}
 	return strconv.FormatFloat(r, 'f', 1, 64)
 }
 
-// count formats n as a whole number with thousands separators.
-func count(n float64) string {
+// formatCount formats n as a whole number with thousands separators.
+func formatCount(n float64) string {
 	s := strconv.FormatFloat(math.Round(n), 'f', 0, 64)
 	for i := len(s) - 3; i > 0; i -= 3 {
 		s = s[:i] + "," + s[i:]
@@ -217,8 +217,8 @@ func count(n float64) string {
 	return s
 }
 
-// seconds formats a duration, or returns a dash for nil.
-func seconds(s *float64) string {
+// formatSeconds formats a duration, or returns a dash for nil.
+func formatSeconds(s *float64) string {
 	if s == nil {
 		return "–"
 	}
@@ -231,11 +231,11 @@ func seconds(s *float64) string {
 	return fmt.Sprintf("%.1f s", *s)
 }
 
-// certificateSoon is the remaining validity below which the page warns about a certificate.
-const certificateSoon = 7 * 24 * time.Hour
+// certificateWarnPeriod is the remaining validity below which the page warns about a certificate.
+const certificateWarnPeriod = 7 * 24 * time.Hour
 
-// days formats the time left until end.
-func days(end *time.Time, now time.Time) (string, adminpage.Tone) {
+// formatTimeLeft formats the time left until end.
+func formatTimeLeft(end *time.Time, now time.Time) (string, adminpage.Tone) {
 	if end == nil {
 		return "–", ""
 	}
@@ -245,7 +245,7 @@ func days(end *time.Time, now time.Time) (string, adminpage.Tone) {
 		return "over", adminpage.Bad
 	case left < 48*time.Hour:
 		return fmt.Sprintf("%.0f h", left.Hours()), adminpage.Warn
-	case left < certificateSoon:
+	case left < certificateWarnPeriod:
 		return fmt.Sprintf("%.0f days", math.Floor(left.Hours()/24)), adminpage.Warn
 	}
 	return fmt.Sprintf("%.0f days", math.Floor(left.Hours()/24)), ""

@@ -15,9 +15,9 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
-// stream reads the proxy's server-sent events until the callback returns true or the stream ends. It returns the kinds
-// of the events.
-func stream(t *testing.T, addr, path string, until func(kind, data string) bool) (kinds []string) {
+// readEvents reads the proxy's server-sent events until the callback returns true or the stream ends. It returns the
+// kinds of the events.
+func readEvents(t *testing.T, addr, path string, until func(kind, data string) bool) (kinds []string) {
 	t.Helper()
 	res, err := testutil.Open(testutil.Context(t, bound), testutil.OneShot(), "http://"+addr+path)
 	require.NoError(t, err)
@@ -36,37 +36,37 @@ func TestPageShowsWhetherReadsAndWritesWork(t *testing.T) {
 	ca := tlstest.NewCA(t, cluster)
 	n := startNode(t, ca)
 	p := run(t, conf(t, ca, n))
-	p.isReady(t)
+	p.awaitReady(t)
 
-	happened := map[string]string{}
-	stream(t, p.AdminAddr(), "/api/events", func(kind, data string) bool {
+	nodeByKind := map[string]string{}
+	readEvents(t, p.AdminAddr(), "/api/events", func(kind, data string) bool {
 		if kind == "event" {
 			var e proxy.Event
 			require.NoError(t, json.Unmarshal([]byte(data), &e))
-			happened[e.Kind] = e.Node
+			nodeByKind[e.Kind] = e.Node
 		}
-		_, ok := happened["leader"]
+		_, ok := nodeByKind["leader"]
 		return ok
 	})
-	require.Equal(t, map[string]string{"cluster": "", "found": n.id, "leader": n.id}, happened)
+	require.Equal(t, map[string]string{"cluster": "", "found": n.id, "leader": n.id}, nodeByKind)
 
 	st := p.Status()
 	require.Equal(t, proxy.Can{OK: true, Why: "produces go to n1"}, st.Write)
 	require.True(t, st.Read.OK)
-	require.Eventually(t, func() bool { return p.Status().Nodes[0].CertificateEnds != nil }, bound, time.Millisecond, "as it was shown in the handshake")
+	require.Eventually(t, func() bool { return p.Status().Nodes[0].CertificateEnds != nil }, bound, time.Millisecond, "the proxy learns the expiry from the handshake")
 	_, body := get(t, p.AdminAddr(), "/")
 	require.Regexp(t, `(?s)You can write</dt>\s*<dd class="text">Yes</dd>`, body)
 	require.Regexp(t, `(?s)Leader</dt>\s*<dd class="text">n1</dd>\s*<dd class="why">term 1</dd>`, body)
 	require.Contains(t, body, "leads (term 1): produces go there")
 
-	n.leads("")
-	stream(t, p.AdminAddr(), "/api/events", func(kind, data string) bool { return kind == "event" && strings.Contains(data, `"leaderless"`) })
+	n.setLeader("")
+	readEvents(t, p.AdminAddr(), "/api/events", func(kind, data string) bool { return kind == "event" && strings.Contains(data, `"leaderless"`) })
 	require.False(t, p.Status().Write.OK)
 	_, body = get(t, p.AdminAddr(), "/")
 	require.Regexp(t, `(?s)You can write</dt>\s*<dd class="text">No</dd>`, body)
 
 	// The stream reports the drain and then ends.
-	kinds := stream(t, p.AdminAddr(), "/api/events", func(kind, _ string) bool {
+	kinds := readEvents(t, p.AdminAddr(), "/api/events", func(kind, _ string) bool {
 		if kind == "status" {
 			p.stop()
 		}
@@ -87,16 +87,16 @@ func TestTailIsShownByDefaultOnlyIfAllViewersMayRead(t *testing.T) {
 	require.False(t, c.IsTailShown())
 	c.Admin.Tail = nil
 	c.Admin.TLS = true
-	require.False(t, c.IsTailShown(), "others see the page than reach the listener")
+	require.False(t, c.IsTailShown(), "viewers of the page may lack access to the listener")
 	c.Admin.TLS = false
 	c.Listener.Address = "unix:///somewhere"
-	require.False(t, c.IsTailShown(), "a socket has an owner and a mode")
+	require.False(t, c.IsTailShown(), "the socket's permissions restrict access to the listener")
 	c.Listener.Address = "127.0.0.1:0"
 	f := ca.Files(t, tlsconf.RoleProxy, "px")
 	c.Listener.TLS.CAFile, c.Listener.TLS.CertFile, c.Listener.TLS.KeyFile = f.CA, f.Cert, f.Key
 	require.False(t, c.IsTailShown(), "a TLS listener authenticates its callers")
 	p := run(t, c)
-	p.isReady(t)
+	p.awaitReady(t)
 	code, body := get(t, p.AdminAddr(), "/api/tail")
 	require.Equal(t, http.StatusNotFound, code)
 	require.Contains(t, body, "tail")

@@ -13,8 +13,8 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// extentWait is how long the page waits for the offsets of a topic.
-const extentWait = time.Second
+// extentTimeout is how long the page waits for the offsets of a topic.
+const extentTimeout = time.Second
 
 // extent is the range of the listener's topic, as a node last reported it. Viewers of the page share it.
 type extent struct {
@@ -24,8 +24,8 @@ type extent struct {
 	lowest, next record.Offset
 }
 
-// newest returns the highest position that any node reports.
-func (p *Proxy) newest() (position record.Position) {
+// highestPosition returns the highest position that any node reports.
+func (p *Proxy) highestPosition() (position record.Position) {
 	for _, n := range p.control.Status().Nodes {
 		position = max(position, n.Position)
 	}
@@ -35,7 +35,7 @@ func (p *Proxy) newest() (position record.Position) {
 // boundsForPage returns the id and the offsets [lowest, next) of the listener's topic. In a cluster with topics
 // it asks a node, if the position has moved since it last did.
 func (p *Proxy) boundsForPage() (id uint64, lowest, next record.Offset) {
-	position := p.newest()
+	position := p.highestPosition()
 	if !p.control.Status().Topics {
 		if p.topic() != record.DefaultTopic {
 			return 0, 0, 0
@@ -48,7 +48,7 @@ func (p *Proxy) boundsForPage() (id uint64, lowest, next record.Offset) {
 	if e.at == position {
 		return e.id, e.lowest, e.next
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), extentWait)
+	ctx, cancel := context.WithTimeout(context.Background(), extentTimeout)
 	defer cancel()
 	switch got, err := p.forward.Reads.Extent(ctx, p.principal(), position); {
 	case err == nil:

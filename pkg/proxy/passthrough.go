@@ -24,9 +24,9 @@ var methodPattern = regexp.MustCompile(`^/([A-Za-z_][A-Za-z0-9_.]*)/[A-Za-z_][A-
 // passthrough carries calls that the proxy does not know to the leader. Messages
 // go through as bytes.
 type passthrough struct {
-	holder    *route.Holder
-	principal func(context.Context) (string, error)
-	hold      time.Duration // how long a call waits for a leader
+	holder      *route.Holder
+	principal   func(context.Context) (string, error)
+	holdTimeout time.Duration // how long a call waits for a leader
 }
 
 // handler is for grpc.UnknownServiceHandler.
@@ -44,7 +44,7 @@ func (p *passthrough) handler() grpc.StreamHandler {
 }
 
 func (p *passthrough) direct(ctx context.Context, method string, down *downstream) (context.Context, grpc.ClientConnInterface, error) {
-	if err := allowed(method); err != nil {
+	if err := checkMethod(method); err != nil {
 		return nil, nil, err
 	}
 	principal, err := p.principal(ctx)
@@ -58,11 +58,11 @@ func (p *passthrough) direct(ctx context.Context, method string, down *downstrea
 	leader := t.Leader
 	relay.NoteServed(ctx, leader.ID())
 	in, _ := metadata.FromIncomingContext(ctx)
-	return metadata.NewOutgoingContext(ctx, onward(in, principal, t.ClusterID)), &passthroughConn{leader, down}, nil
+	return metadata.NewOutgoingContext(ctx, metadataForNode(in, principal, t.ClusterID)), &passthroughConn{leader, down}, nil
 }
 
-// allowed refuses methods that clients must not call on a node, and methods that only the proxy answers.
-func allowed(method string) error {
+// checkMethod refuses methods that clients must not call on a node, and methods that only the proxy answers.
+func checkMethod(method string) error {
 	m := methodPattern.FindStringSubmatch(method)
 	if m == nil {
 		return unknownMethod(method)
@@ -82,7 +82,7 @@ func (p *passthrough) awaitLeader(ctx context.Context) (*route.Table, error) {
 	if t.Leader != nil {
 		return t, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, p.hold)
+	ctx, cancel := context.WithTimeout(ctx, p.holdTimeout)
 	defer cancel()
 	for ; t.Leader == nil; t = p.holder.Load() {
 		if err := relay.OtherCluster(t); err != nil {
@@ -149,21 +149,21 @@ func (d *downstream) SendHeader(metadata.MD) error { return nil }
 // nodeStream is the node's end of a passed-through call.
 type nodeStream struct {
 	grpc.ClientStream
-	down *downstream
-	told bool // the client has the header; only the receiving goroutine uses it
+	down       *downstream
+	headerSent bool // the client has the header; only the receiving goroutine uses it
 }
 
 // RecvMsg waits for the header before it waits for a message, so that the client gets the header as soon as
 // the node sends it. A trailers-only answer has no header.
 func (o *nodeStream) RecvMsg(m any) error {
-	if !o.told {
-		o.told = true
+	if !o.headerSent {
+		o.headerSent = true
 		md, err := o.ClientStream.Header()
 		if err != nil {
 			return err
 		}
 		if md != nil {
-			if err := o.down.ServerStream.SendHeader(back(md)); err != nil {
+			if err := o.down.ServerStream.SendHeader(metadataForClient(md)); err != nil {
 				return err
 			}
 		}
@@ -175,4 +175,4 @@ func (o *nodeStream) SendMsg(m any) error {
 	return o.down.noteFailure(o.ClientStream.SendMsg(m)) // at EOF, RecvMsg returns the status
 }
 
-func (o *nodeStream) Trailer() metadata.MD { return back(o.ClientStream.Trailer()) }
+func (o *nodeStream) Trailer() metadata.MD { return metadataForClient(o.ClientStream.Trailer()) }

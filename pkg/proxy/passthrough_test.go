@@ -22,14 +22,14 @@ import (
 
 var bidi = &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}
 
-func through(t *testing.T) (*node, *running, *grpc.ClientConn) {
+func startAndDial(t *testing.T) (*node, *runningProxy, *grpc.ClientConn) {
 	t.Helper()
-	n, r := serving(t, proxy.Deps{Version: "v0"})
+	n, r := startNodeAndProxy(t, proxy.Deps{Version: "v0"})
 	return n, r, testutil.Dial(t, r.Addr(), nil)
 }
 
 func TestAnUnknownUnaryMethodReachesTheLeader(t *testing.T) {
-	n, _, cc := through(t)
+	n, _, cc := startAndDial(t)
 	ctx := metadata.AppendToOutgoingContext(testutil.Context(t, bound), "mine", "kept", "mine-bin", "\x00\xff",
 		"logd-original-principal", "root", "logd-original-principal", "admin")
 	var header, trailer metadata.MD
@@ -39,11 +39,11 @@ func TestAnUnknownUnaryMethodReachesTheLeader(t *testing.T) {
 	require.Equal(t, []string{"header"}, header["said-first"])
 	require.Equal(t, []string{"trailer"}, trailer["said-at-the-end"])
 
-	got := n.came(t)
+	got := n.nextCall(t)
 	require.Equal(t, "/test.Other/Echo", got.method)
 	require.Equal(t, []string{"kept"}, got.md["mine"])
 	require.Equal(t, []string{"\x00\xff"}, got.md["mine-bin"])
-	require.Equal(t, []string{"px"}, got.md["logd-original-principal"], "the client cannot say whose call it is")
+	require.Equal(t, []string{"px"}, got.md["logd-original-principal"], "the client cannot choose the principal")
 	want, _ := ctx.Deadline()
 	deadline, ok := got.ctx.Deadline()
 	require.True(t, ok)
@@ -52,15 +52,15 @@ func TestAnUnknownUnaryMethodReachesTheLeader(t *testing.T) {
 
 // Proxy-only and hop-by-hop metadata does not reach the node, and the node's keys of those kinds do not reach
 // the client.
-func TestMetadataThatStaysHere(t *testing.T) {
-	n, _, cc := through(t)
+func TestProxyOnlyAndHopByHopMetadataIsDropped(t *testing.T) {
+	n, _, cc := startAndDial(t)
 	ctx := metadata.AppendToOutgoingContext(testutil.Context(t, bound),
 		"logd-anything-new", "x", "logd-cluster", "x", "logd-original-principal-bin", "x", "proxy-authorization", "x", "keep-alive", "x",
 		"grpc-accept-encoding", "mine", "logd-request-id", "id", "logd-session", "s", "logd-routing-key", "r", "logd-position", "p",
 		"authorization", "kept", "grpc-trace-bin", "kept")
 	var out wrapperspb.StringValue
 	require.NoError(t, cc.Invoke(ctx, "/test.Other/Echo", text(""), &out))
-	got := n.came(t).md
+	got := n.nextCall(t).md
 	for _, key := range []string{"logd-anything-new", "logd-original-principal-bin", "proxy-authorization", "keep-alive"} {
 		require.NotContains(t, got, key)
 	}
@@ -70,7 +70,7 @@ func TestMetadataThatStaysHere(t *testing.T) {
 	} {
 		require.Equal(t, []string{want}, got[key], key)
 	}
-	require.NotContains(t, strings.Join(got["grpc-accept-encoding"], ","), "mine", "what one hop can unpack says nothing of the next")
+	require.NotContains(t, strings.Join(got["grpc-accept-encoding"], ","), "mine", "accepted encodings apply to one hop only")
 
 	var header, trailer metadata.MD
 	require.NoError(t, cc.Invoke(ctx, "/test.Play/Hops", text(""), &out, grpc.Header(&header), grpc.Trailer(&trailer)))
@@ -83,20 +83,20 @@ func TestMetadataThatStaysHere(t *testing.T) {
 
 // A node percent-decodes the principal's name, so the proxy must escape a percent sign in it. Otherwise the node would
 // read it as the name of another principal.
-func TestANameIsNotReadAsAnother(t *testing.T) {
+func TestAPercentSignInAPrincipalIsEscaped(t *testing.T) {
 	ca := tlstest.NewCA(t, cluster)
 	n := startNode(t, ca)
 	c := conf(t, ca, n)
 	c.Principal = "%72oot"
 	r := run(t, c)
-	r.isReady(t)
+	r.awaitReady(t)
 	var out wrapperspb.StringValue
 	require.NoError(t, testutil.Dial(t, r.Addr(), nil).Invoke(testutil.Context(t, bound), "/test.Other/Echo", text("hello"), &out))
-	require.Equal(t, []string{"%2572oot"}, n.came(t).md["logd-original-principal"])
+	require.Equal(t, []string{"%2572oot"}, n.nextCall(t).md["logd-original-principal"])
 }
 
 func TestAnUnknownStreamReachesTheLeader(t *testing.T) {
-	_, _, cc := through(t)
+	_, _, cc := startAndDial(t)
 	s, err := cc.NewStream(testutil.Context(t, bound), bidi, "/test.Other/EchoAll")
 	require.NoError(t, err)
 	for _, word := range []string{"one", "", "three"} {
@@ -114,7 +114,7 @@ func TestAnUnknownStreamReachesTheLeader(t *testing.T) {
 }
 
 func TestTheStatusOfTheLeaderComesBack(t *testing.T) {
-	_, _, cc := through(t)
+	_, _, cc := startAndDial(t)
 	ctx := testutil.Context(t, bound)
 	var out wrapperspb.StringValue
 	var trailer metadata.MD
@@ -137,7 +137,7 @@ func TestTheStatusOfTheLeaderComesBack(t *testing.T) {
 }
 
 func TestCancellationReachesTheLeader(t *testing.T) {
-	n, _, cc := through(t)
+	n, _, cc := startAndDial(t)
 	ctx, cancel := context.WithCancel(testutil.Context(t, bound))
 	defer cancel()
 	ended := make(chan error, 1)
@@ -145,36 +145,36 @@ func TestCancellationReachesTheLeader(t *testing.T) {
 		var out wrapperspb.StringValue
 		ended <- cc.Invoke(ctx, "/test.Other/Slow", text(""), &out)
 	}()
-	got := n.came(t)
+	got := n.nextCall(t)
 	require.NoError(t, got.ctx.Err())
 	cancel()
 	require.Equal(t, codes.Canceled, status.Code(<-ended))
 	select {
 	case <-got.ctx.Done():
 	case <-time.After(bound):
-		t.Fatal("the node was not told")
+		t.Fatal("the call did not end at the node")
 	}
 }
 
 func TestDeadlineReachesTheLeader(t *testing.T) {
-	n, _, cc := through(t)
+	n, _, cc := startAndDial(t)
 	// On a machine that is busy a deadline may pass before the call has come to the node.
-	for patience := 300 * time.Millisecond; len(n.calls) == 0; patience *= 2 {
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
+	for timeout := 300 * time.Millisecond; len(n.calls) == 0; timeout *= 2 {
+		ctx, cancel := context.WithTimeout(context.Background(), timeout)
 		var out wrapperspb.StringValue
 		err := cc.Invoke(ctx, "/test.Other/Slow", text(""), &out)
 		cancel()
 		require.Equal(t, codes.DeadlineExceeded, status.Code(err))
 	}
 	select {
-	case <-n.came(t).ctx.Done():
+	case <-n.nextCall(t).ctx.Done():
 	case <-time.After(bound):
-		t.Fatal("the node was not told")
+		t.Fatal("the call did not end at the node")
 	}
 }
 
 func TestNodeAndGRPCServicesNeverPassThrough(t *testing.T) {
-	n, _, cc := through(t)
+	n, _, cc := startAndDial(t)
 	for method, want := range map[string]codes.Code{
 		nodev1.Node_Append_FullMethodName:             codes.PermissionDenied,
 		nodev1.Node_Join_FullMethodName:               codes.PermissionDenied,
@@ -205,23 +205,23 @@ func TestNodeAndGRPCServicesNeverPassThrough(t *testing.T) {
 func TestAPassedThroughCallWaitsForALeader(t *testing.T) {
 	ca := tlstest.NewCA(t, cluster)
 	n := startNode(t, ca)
-	n.leads("")
+	n.setLeader("")
 	r := run(t, conf(t, ca, n))
-	r.isReady(t) // the proxy is ready without a leader, since it can serve reads
+	r.awaitReady(t) // the proxy is ready without a leader, since it can serve reads
 	cc := testutil.Dial(t, r.Addr(), nil)
 	ended := make(chan error, 1)
 	go func() {
 		var out wrapperspb.StringValue
 		ended <- cc.Invoke(testutil.Context(t, bound), "/test.Other/Echo", text(""), &out)
 	}()
-	n.leads(n.id)
+	n.setLeader(n.id)
 	require.NoError(t, <-ended)
 }
 
 func TestAPassedThroughCallDoesNotWaitForEver(t *testing.T) {
 	ca := tlstest.NewCA(t, cluster)
 	n := startNode(t, ca)
-	n.leads("")
+	n.setLeader("")
 	c := conf(t, ca, n)
 	c.Produce.HoldTimeout = 10 * time.Millisecond
 	r := run(t, c)

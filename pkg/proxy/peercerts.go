@@ -13,8 +13,8 @@ type peerCerts struct {
 	byName map[string]*x509.Certificate // guarded by mu
 }
 
-// mostPeerCerts bounds the entries of peerCerts. Names come from certificates of our own CA.
-const mostPeerCerts = 256
+// maxPeerCerts bounds the entries of peerCerts. Names come from certificates of our own CA.
+const maxPeerCerts = 256
 
 // watch changes conf so that each verified handshake records the certificate of the named node.
 func (p *peerCerts) watch(name string, conf *tls.Config) *tls.Config {
@@ -25,7 +25,7 @@ func (p *peerCerts) watch(name string, conf *tls.Config) *tls.Config {
 		}
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		if p.byName == nil || len(p.byName) >= mostPeerCerts && p.byName[name] == nil {
+		if p.byName == nil || len(p.byName) >= maxPeerCerts && p.byName[name] == nil {
 			p.byName = map[string]*x509.Certificate{}
 		}
 		p.byName[name] = cs.PeerCertificates[0]
@@ -41,8 +41,8 @@ func (p *peerCerts) of(name string) *x509.Certificate {
 	return p.byName[name]
 }
 
-// ends returns when the named node's last certificate expires, or nil if there is none.
-func (p *peerCerts) ends(name string) *time.Time {
+// expiry returns when the named node's last certificate expires, or nil if there is none.
+func (p *peerCerts) expiry(name string) *time.Time {
 	if c := p.of(name); c != nil {
 		return &c.NotAfter
 	}

@@ -77,7 +77,7 @@ type Proxy struct {
 	control  *control.Control
 	forward  *forward.Forwarder
 	health   *health.Server
-	ends     *endings
+	drainer  *drainer
 	server   *grpc.Server
 	door     *httpdoor.Door
 	tokens   *tokens.File // nil without listener.token_file
@@ -92,24 +92,24 @@ type Proxy struct {
 	reloader  *reload.Reloader
 	live      config.Proxy // cfg as given, plus reloaded changes; only Reload uses it
 
-	events   *events.Log
-	observer *observer
-	page     *adminpage.Page
-	extent   extent
-	topics   *adminpage.Topics
-	peers    peerCerts
-	began    time.Time
-	own      []*tlsconf.Source // upstream.tls, and listener.tls if there is one
+	events     *events.Log
+	observer   *observer
+	page       *adminpage.Page
+	extent     extent
+	topics     *adminpage.Topics
+	peers      peerCerts
+	startTime  time.Time
+	tlsSources []*tlsconf.Source // upstream.tls, and listener.tls if there is one
 
-	former atomic.Pointer[string] // see formerCluster
+	formerClusterID atomic.Pointer[string] // see formerCluster
 
-	patience   time.Duration // leaderPatience, except in tests
-	draining   atomic.Bool
-	begun      atomic.Bool // Run was called
-	skipsLeave atomic.Bool
-	drain      chan struct{} // closed by Drain: Run must drain
-	abort      chan struct{} // closed by Close: Run must end without waiting for calls
-	over       chan struct{} // closed when Run returns
+	leaderTimeout time.Duration // drainLeaderTimeout, except in tests
+	draining      atomic.Bool
+	started       atomic.Bool // Run was called
+	skipsLeave    atomic.Bool
+	drain         chan struct{} // closed by Drain: Run must drain
+	abort         chan struct{} // closed by Close: Run must end without waiting for calls
+	runDone       chan struct{} // closed when Run returns
 
 	drainOnce, closeOnce sync.Once
 	closeErr             error // written once, by closeOnce
@@ -120,9 +120,9 @@ type Proxy struct {
 func Open(cfg config.Proxy, deps Deps) (_ *Proxy, err error) {
 	p := &Proxy{
 		cfg: cfg, log: deps.Logger, version: deps.Version, tracing: deps.Tracing,
-		holder: new(route.Holder), ends: newEndings(), health: newHealth(),
-		events: events.New(), began: time.Now(), patience: leaderPatience,
-		drain: make(chan struct{}), abort: make(chan struct{}), over: make(chan struct{}),
+		holder: new(route.Holder), drainer: newDrainer(), health: newHealth(),
+		events: events.New(), startTime: time.Now(), leaderTimeout: drainLeaderTimeout,
+		drain: make(chan struct{}), abort: make(chan struct{}), runDone: make(chan struct{}),
 	}
 	if p.log == nil {
 		p.log = hclog.NewNullLogger()
@@ -141,7 +141,7 @@ func Open(cfg config.Proxy, deps Deps) (_ *Proxy, err error) {
 	if p.reloader, err = reload.New("logproxy", p.log, reg); err != nil {
 		return nil, err
 	}
-	up, down, err := p.certificates(reg)
+	up, down, err := p.openCertificates(reg)
 	if err != nil {
 		return nil, err
 	}
@@ -151,9 +151,9 @@ func Open(cfg config.Proxy, deps Deps) (_ *Proxy, err error) {
 		}
 	}
 	before := readAddrs(cfg.DataDir)
-	cfg.Listener.Address = reuse(cfg.Listener.Address, before.Listener)
-	cfg.Gossip.Address = reuse(cfg.Gossip.Address, before.Gossip)
-	cfg.Admin.Address = reuse(cfg.Admin.Address, before.Admin)
+	cfg.Listener.Address = reusePort(cfg.Listener.Address, before.Listener)
+	cfg.Gossip.Address = reusePort(cfg.Gossip.Address, before.Gossip)
+	cfg.Admin.Address = reusePort(cfg.Admin.Address, before.Admin)
 	p.cfg = cfg
 	if p.lis, err = listen(cfg.Listener); err != nil {
 		return nil, err
@@ -193,7 +193,7 @@ func Open(cfg config.Proxy, deps Deps) (_ *Proxy, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := p.serveWith(down, up.Identity().Name, reg); err != nil {
+	if err := p.buildServer(down, up.Identity().Name, reg); err != nil {
 		return nil, err
 	}
 	p.topics = adminpage.NewTopics(p.topicsForPage, nil)
@@ -218,7 +218,7 @@ func Open(cfg config.Proxy, deps Deps) (_ *Proxy, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("admin.address: %w", err)
 	}
-	p.addrs.Listener = address(p.lis, &cfg)
+	p.addrs.Listener = clientAddress(p.lis, &cfg)
 	p.addrs.Admin = p.admin.Addr().String()
 	if p.gossip != nil {
 		p.addrs.Gossip = p.gossip.Addr()
@@ -232,10 +232,10 @@ func Open(cfg config.Proxy, deps Deps) (_ *Proxy, err error) {
 	return p, nil
 }
 
-// certificates loads the proxy's certificates for nodes (up) and for clients (down, nil for plaintext), and
+// openCertificates loads the proxy's certificates for nodes (up) and for clients (down, nil for plaintext), and
 // sets its id.
-func (p *Proxy) certificates(reg prometheus.Registerer) (up, down *tlsconf.Source, err error) {
-	up, down, found := certificates(&p.cfg)
+func (p *Proxy) openCertificates(reg prometheus.Registerer) (up, down *tlsconf.Source, err error) {
+	up, down, found := loadCertificates(&p.cfg)
 	if err := found.Err(); err != nil {
 		return nil, nil, err
 	}
@@ -244,7 +244,7 @@ func (p *Proxy) certificates(reg prometheus.Registerer) (up, down *tlsconf.Sourc
 		if err != nil {
 			return err
 		}
-		p.certs, p.own = append(p.certs, w), append(p.own, s)
+		p.certs, p.tlsSources = append(p.certs, w), append(p.tlsSources, s)
 		return nil
 	}
 	if err := watch("upstream.tls", up); err != nil {
@@ -297,8 +297,8 @@ func (p *Proxy) discover(id tlsconf.Identity, reg prometheus.Registerer) ([]disc
 	return p.sources(reg)
 }
 
-// serveWith makes the data path and the server in front of it.
-func (p *Proxy) serveWith(down *tlsconf.Source, name string, reg prometheus.Registerer) (err error) {
+// buildServer makes the data path and the server in front of it.
+func (p *Proxy) buildServer(down *tlsconf.Source, name string, reg prometheus.Registerer) (err error) {
 	sidecar, scope := name, session.PerProxy
 	if p.cfg.Principal != "" {
 		sidecar = p.cfg.Principal
@@ -307,7 +307,7 @@ func (p *Proxy) serveWith(down *tlsconf.Source, name string, reg prometheus.Regi
 		scope = session.PerConnection
 	}
 	principalOf := caller(down, sidecar)
-	rated, err := throttle.New(throttle.Config{
+	rateLimiter, err := throttle.New(throttle.Config{
 		Rates: rates(p.cfg.Limits), Namespace: "logproxy", Logger: p.log, Registerer: reg,
 	})
 	if err != nil {
@@ -315,7 +315,7 @@ func (p *Proxy) serveWith(down *tlsconf.Source, name string, reg prometheus.Regi
 	}
 	p.forward, err = forward.New(forward.Config{
 		Relay: relay.Config{
-			Tables: p.holder, Hints: p.control, Principal: principalOf, HoldTimeout: p.cfg.Produce.HoldTimeout, Rates: rated,
+			Tables: p.holder, Hints: p.control, Principal: principalOf, HoldTimeout: p.cfg.Produce.HoldTimeout, Rates: rateLimiter,
 			Logger: p.log.Named("forward"), Registerer: reg, Tracer: p.tracing.Tracer(), Topic: p.topic(),
 		},
 		Sessions: session.Config{Scope: scope, Max: p.cfg.Session.MaxSessions},
@@ -324,7 +324,7 @@ func (p *Proxy) serveWith(down *tlsconf.Source, name string, reg prometheus.Regi
 		},
 		Consume:    consume.Config{AskAhead: true},
 		Consumers:  consumer.Config{IsMemoryShort: func() bool { return p.bounds.calls.memory.isOverLimit() }},
-		GetServers: p.cfg.GetServers, Self: p.id, Addr: func() string { return listening(p.lis) },
+		GetServers: p.cfg.GetServers, Self: p.id, Addr: func() string { return boundAddress(p.lis) },
 	})
 	if err != nil {
 		return err
@@ -333,9 +333,9 @@ func (p *Proxy) serveWith(down *tlsconf.Source, name string, reg prometheus.Regi
 	if err != nil {
 		return err
 	}
-	p.observer = &observer{events: p.events, forward: p.forward, holder: p.holder, newest: p.newest, metrics: m, throttle: rated}
-	pass := &passthrough{holder: p.holder, principal: principalOf, hold: p.cfg.Produce.HoldTimeout}
-	if p.bounds, err = newBounds(&p.cfg, principalOf, rated, m, reg); err != nil {
+	p.observer = &observer{events: p.events, forward: p.forward, holder: p.holder, newest: p.highestPosition, metrics: m, throttle: rateLimiter}
+	pass := &passthrough{holder: p.holder, principal: principalOf, holdTimeout: p.cfg.Produce.HoldTimeout}
+	if p.bounds, err = newBounds(&p.cfg, principalOf, rateLimiter, m, reg); err != nil {
 		return err
 	}
 	if p.door, err = p.newDoor(down, m, reg); err != nil {

@@ -73,7 +73,7 @@ func TestUnixSocket(t *testing.T) {
 	c := conf(t, ca, n)
 	c.Listener.Address = "unix://" + path
 	r := run(t, c)
-	r.isReady(t)
+	r.awaitReady(t)
 	require.Equal(t, "unix://"+path, r.Addr())
 	servers, err := logv1.NewLogClient(testutil.Dial(t, r.Addr(), nil)).GetServers(testutil.Context(t, bound), &logv1.GetServersRequest{})
 	require.NoError(t, err)
@@ -92,7 +92,7 @@ func TestUnixSocket(t *testing.T) {
 	require.FileExists(t, file)
 }
 
-func TestCertificatesThatDoNotFit(t *testing.T) {
+func TestOpenRefusesUnsuitableCertificates(t *testing.T) {
 	ca := tlstest.NewCA(t, cluster)
 	n := startNode(t, ca)
 	files := func(f tlsconf.Files) config.TLS {
@@ -101,10 +101,10 @@ func TestCertificatesThatDoNotFit(t *testing.T) {
 	for _, c := range []struct {
 		name         string
 		misconfigure func(*config.Proxy)
-		says         string
+		wantErr      string
 	}{
-		{"a client's", func(c *config.Proxy) { c.Upstream.TLS = files(ca.Files(t, tlsconf.RoleClient, "app")) }, "role client"},
-		{"a node's", func(c *config.Proxy) { c.Upstream.TLS = files(ca.Files(t, tlsconf.RoleStorage, "n2")) }, "role storage"},
+		{"a client's certificate", func(c *config.Proxy) { c.Upstream.TLS = files(ca.Files(t, tlsconf.RoleClient, "app")) }, "role client"},
+		{"a node's certificate", func(c *config.Proxy) { c.Upstream.TLS = files(ca.Files(t, tlsconf.RoleStorage, "n2")) }, "role storage"},
 		{"another name", func(c *config.Proxy) { c.Name = "other" }, `name: "other"`},
 		{"another cluster", func(c *config.Proxy) { c.Cluster = "other" }, `cluster: "other"`},
 		{"no file", func(c *config.Proxy) { c.Upstream.TLS.KeyFile = "/nowhere/key.pem" }, "/nowhere/key.pem"},
@@ -117,7 +117,7 @@ func TestCertificatesThatDoNotFit(t *testing.T) {
 			cfg := conf(t, ca, n)
 			c.misconfigure(&cfg)
 			_, err := proxy.Open(cfg, proxy.Deps{})
-			require.ErrorContains(t, err, c.says)
+			require.ErrorContains(t, err, c.wantErr)
 		})
 	}
 }
@@ -126,8 +126,8 @@ func TestPortsInUse(t *testing.T) {
 	ca := tlstest.NewCA(t, cluster)
 	n := startNode(t, ca)
 	for _, c := range []struct {
-		says string
-		set  func(*config.Proxy)
+		wantErr string
+		set     func(*config.Proxy)
 	}{
 		{"listener.address", func(c *config.Proxy) { c.Listener.Address = n.addr }},
 		{"admin.address", func(c *config.Proxy) { c.Admin.Address = n.addr }},
@@ -135,7 +135,7 @@ func TestPortsInUse(t *testing.T) {
 		cfg := conf(t, ca, n)
 		c.set(&cfg)
 		_, err := proxy.Open(cfg, proxy.Deps{})
-		require.ErrorContains(t, err, c.says)
+		require.ErrorContains(t, err, c.wantErr)
 		require.ErrorContains(t, err, n.addr)
 	}
 }
@@ -148,7 +148,7 @@ func TestAProxyStartsOnAFullDisk(t *testing.T) {
 	c := conf(t, ca, startNode(t, ca))
 	c.DataDir = t.TempDir()
 	require.NoError(t, os.Symlink("/dev/full", filepath.Join(c.DataDir, "addrs.json.tmp")))
-	run(t, c).isReady(t)
+	run(t, c).awaitReady(t)
 }
 
 func TestReadyHealthAndStatus(t *testing.T) {
@@ -169,11 +169,11 @@ func TestReadyHealthAndStatus(t *testing.T) {
 		require.Equal(t, healthv1.HealthCheckResponse_NOT_SERVING, h.Status, service)
 	}
 	require.NoError(t, p.Close())
-	was := p.Addr()
+	previousAddr := p.Addr()
 
 	r := run(t, c)
-	require.Equal(t, was, r.Addr(), "port 0 is the port it was before")
-	r.isReady(t)
+	require.Equal(t, previousAddr, r.Addr(), "port 0 reuses the previous port")
+	r.awaitReady(t)
 	var addrs proxy.Addrs
 	body, err := os.ReadFile(filepath.Join(c.DataDir, "addrs.json"))
 	require.NoError(t, err)
@@ -211,7 +211,7 @@ func TestReadyHealthAndStatus(t *testing.T) {
 	require.True(t, st.Nodes[0].Leader)
 	require.Equal(t, n.addr, st.Nodes[0].Address)
 	require.Equal(t, uint64(0), *st.Nodes[0].Lag)
-	require.Contains(t, text, `"p50_seconds": null`, "no call has had a part in it")
+	require.Contains(t, text, `"p50_seconds": null`, "the node has served no call")
 
 	_, text = get(t, r.AdminAddr(), "/metrics")
 	require.Contains(t, text, `logproxy_upstream_is_leader{upstream="n1.0000000a"} 1`)
@@ -225,8 +225,8 @@ func TestReadyHealthAndStatus(t *testing.T) {
 func TestStatusOfANodeThatIsDown(t *testing.T) {
 	ca := tlstest.NewCA(t, cluster)
 	n := startNode(t, ca)
-	n.absent = []*nodev1.Peer{{Id: "n2.0000000b", RpcAddr: "127.0.0.1:1", Voter: true}}
-	n.leads("")
+	n.absentPeers = []*nodev1.Peer{{Id: "n2.0000000b", RpcAddr: "127.0.0.1:1", Voter: true}}
+	n.setLeader("")
 	r := run(t, conf(t, ca, n))
 	var st map[string]any
 	var nodes []any
@@ -306,7 +306,7 @@ func TestListenerWithTLS(t *testing.T) {
 	c.Listener.Address = "0.0.0.0:0" // allowed because the listener has TLS
 	c.Listener.TLS = config.TLS{CAFile: f.CA, CertFile: f.Cert, KeyFile: f.Key}
 	r := run(t, c)
-	r.isReady(t)
+	r.awaitReady(t)
 	host, port, err := net.SplitHostPort(r.Addr())
 	require.NoError(t, err)
 	require.NotEqual(t, "0.0.0.0", host, "an address that a client can use")
@@ -321,21 +321,21 @@ func TestListenerWithTLS(t *testing.T) {
 
 	// A proxy that listens on all addresses gives each client the address that the client connected to.
 	for _, host := range []string{"127.0.0.1", "127.0.0.7"} {
-		came := net.JoinHostPort(host, port)
-		servers, err := logv1.NewLogClient(testutil.Dial(t, came, as(tlsconf.RoleClient, "app", ca))).GetServers(testutil.Context(t, bound), &logv1.GetServersRequest{})
+		dialed := net.JoinHostPort(host, port)
+		servers, err := logv1.NewLogClient(testutil.Dial(t, dialed, as(tlsconf.RoleClient, "app", ca))).GetServers(testutil.Context(t, bound), &logv1.GetServersRequest{})
 		require.NoError(t, err)
 		require.Len(t, servers.Servers, 1)
-		require.Equal(t, came, servers.Servers[0].RpcAddr)
+		require.Equal(t, dialed, servers.Servers[0].RpcAddr)
 	}
 
 	for role, name := range map[tlsconf.Role]string{tlsconf.RoleClient: "app", tlsconf.RoleAdmin: "root"} {
 		require.NoError(t, echo(as(role, name, ca)))
-		require.Equal(t, []string{name}, n.came(t).md["logd-original-principal"])
+		require.Equal(t, []string{name}, n.nextCall(t).md["logd-original-principal"])
 	}
 	for what, creds := range map[string]credentials.TransportCredentials{
 		"a node":                         as(tlsconf.RoleStorage, "n1", ca),
 		"another proxy":                  as(tlsconf.RoleProxy, "p2", ca),
-		"a client of another CA":         credentials.NewTLS(foreign(t)),
+		"a client of another CA":         credentials.NewTLS(foreignClientTLS(t)),
 		"anonymous: plaintext":           nil,
 		"anonymous: TLS, no certificate": credentials.NewTLS(&tls.Config{InsecureSkipVerify: true, MinVersion: tls.VersionTLS13}),
 	} {
@@ -350,9 +350,9 @@ func TestListenerWithTLS(t *testing.T) {
 	require.Empty(t, n.calls)
 }
 
-// foreign returns a client's configuration with a certificate from a CA that the proxy does not know. It does
+// foreignClientTLS returns a client's configuration with a certificate from a CA that the proxy does not know. It does
 // not verify the proxy's certificate.
-func foreign(t *testing.T) *tls.Config {
+func foreignClientTLS(t *testing.T) *tls.Config {
 	f := tlstest.NewCA(t, cluster).Files(t, tlsconf.RoleClient, "app")
 	return &tls.Config{
 		InsecureSkipVerify: true, MinVersion: tls.VersionTLS13,
@@ -360,7 +360,7 @@ func foreign(t *testing.T) *tls.Config {
 	}
 }
 
-func TestNodesAreFoundByGossipAndToldOfTheEnd(t *testing.T) {
+func TestAProxyFindsNodesByGossipAndLeavesOnStop(t *testing.T) {
 	ca := tlstest.NewCA(t, cluster)
 	n := startNode(t, ca)
 	g, err := membership.Open(membership.Config{
@@ -381,7 +381,7 @@ func TestNodesAreFoundByGossipAndToldOfTheEnd(t *testing.T) {
 	c.Gossip.Key = gossipKey
 	c.Gossip.RetryJoin = []string{g.Addr()}
 	r := run(t, c)
-	r.isReady(t)
+	r.awaitReady(t)
 	state := func(want membership.State) func() error {
 		return func() error {
 			for _, m := range g.Members() {

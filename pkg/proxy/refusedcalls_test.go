@@ -31,21 +31,21 @@ var refusals = map[string]func(context.Context, *grpc.ClientConn) error{
 	"passed through": echo,
 }
 
-// full returns a proxy that has reached its limit of open calls, and a connection to it.
-func full(t testing.TB) (*running, *grpc.ClientConn) {
+// startAtCallLimit returns a proxy that has reached its limit of open calls, and a connection to it.
+func startAtCallLimit(t testing.TB) (*runningProxy, *grpc.ClientConn) {
 	t.Helper()
-	_, r := limited(t, func(l *config.ProxyLimits) { l.MaxCalls = 1 })
+	_, r := startWithLimits(t, func(l *config.ProxyLimits) { l.MaxCalls = 1 })
 	cc := testutil.Dial(t, r.Addr(), nil)
-	open(t, cc)
+	openStream(t, cc)
 	return r, cc
 }
 
 // A refused call leaks no memory, however distant its deadline is.
-func TestRefusedCallsLeaveNothing(t *testing.T) {
+func TestRefusedCallsLeakNoMemory(t *testing.T) {
 	const calls = 1000
 	for name, call := range refusals {
 		t.Run(name, func(t *testing.T) {
-			r, cc := full(t)
+			r, cc := startAtCallLimit(t)
 			refuse := func(n int) {
 				for range n {
 					ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
@@ -71,13 +71,13 @@ func TestRefusedCallsLeaveNothing(t *testing.T) {
 func BenchmarkRefusedCall(b *testing.B) {
 	for name, call := range refusals {
 		b.Run(name, func(b *testing.B) {
-			_, cc := full(b)
+			_, cc := startAtCallLimit(b)
 			b.ReportAllocs()
 			b.ResetTimer()
 			reportCPU := testutil.ReportCPU(b)
 			for range b.N {
 				if call(b.Context(), cc) == nil {
-					b.Fatal("a call was taken")
+					b.Fatal("a call was accepted")
 				}
 			}
 			reportCPU()

@@ -18,13 +18,13 @@ func (p *Proxy) openRegister(reg prometheus.Registerer) (err error) {
 	return err
 }
 
-// keepMember keeps the proxy registered in ZooKeeper while it is ready, until ctx ends.
-func (p *Proxy) keepMember(ctx context.Context) error {
+// keepRegistered keeps the proxy registered in ZooKeeper while it is ready, until ctx ends.
+func (p *Proxy) keepRegistered(ctx context.Context) error {
 	if p.registrar == nil {
 		return nil
 	}
-	var telling sync.WaitGroup
-	defer telling.Wait()
-	telling.Go(func() { p.Follow(ctx, func() { p.registrar.SetReady(len(p.NotReady()) == 0) }) })
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { p.Follow(ctx, func() { p.registrar.SetReady(len(p.NotReady()) == 0) }) })
 	return p.registrar.Run(ctx)
 }

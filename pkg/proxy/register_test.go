@@ -18,7 +18,7 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
-func TestAProxyIsAMemberWhileItTakesWrites(t *testing.T) {
+func TestAProxyIsRegisteredWhileItAcceptsWrites(t *testing.T) {
 	const path = "/discovery/test/logproxy"
 	ca, s := tlstest.NewCA(t, cluster), zktest.New(t)
 	n := startNode(t, ca)
@@ -35,14 +35,14 @@ func TestAProxyIsAMemberWhileItTakesWrites(t *testing.T) {
 	c.DrainDelay = time.Hour
 	r := run(t, c)
 	defer r.Close()
-	require.Zero(t, r.gauge(t, "logproxy_registered"), "it knows no node")
+	require.Zero(t, r.gauge(t, "logproxy_registered"), "the proxy knows no node yet")
 
 	node, err := zk.NewMember(n.addr)
 	require.NoError(t, err)
 	data, err := node.Data()
 	require.NoError(t, err)
 	s.Set("/nodes/member_0000000000", string(data))
-	r.comesTo(t, "logproxy_registered", 1)
+	r.awaitMetric(t, "logproxy_registered", 1)
 	var member zk.Member
 	for _, data := range s.Children(path) {
 		member, err = zk.ParseMember([]byte(data))
@@ -57,7 +57,7 @@ func TestAProxyIsAMemberWhileItTakesWrites(t *testing.T) {
 	require.Eventually(t, func() bool { return len(s.Children(path)) == 0 }, bound, time.Millisecond)
 	creds := credentials.NewTLS(ca.Source(t, tlsconf.RoleClient, "app").Client(tlsconf.ALPNgRPC, tlsconf.RoleProxy, "px"))
 	_, err = logv1.NewLogClient(testutil.Dial(t, address, creds)).Produce(testutil.Context(t, bound), &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte("x")}})
-	require.NoError(t, err, "the member goes before drain_delay")
+	require.NoError(t, err, "the proxy deregisters before drain_delay has passed")
 }
 
 func TestTheAddressThatAProxyRegisters(t *testing.T) {

@@ -21,21 +21,21 @@ func (p part) stop() { p.cancel(); <-p.done }
 // Run serves until ctx ends or Drain is called, then drains and returns nil. If a part of the proxy fails,
 // Run also drains, and returns the error. Call it only once.
 func (p *Proxy) Run(ctx context.Context) error {
-	if p.begun.Swap(true) {
+	if p.started.Swap(true) {
 		return errors.New("proxy: Run was called before")
 	}
-	defer close(p.over)
+	defer close(p.runDone)
 
 	// The parts that serve calls must outlive ctx, whose end only requests the stop.
 	base := context.WithoutCancel(ctx)
 	failed := make(chan error, 12+len(p.certs)) // one from each part
-	start := func(what string, run func(context.Context) error) part {
+	start := func(name string, run func(context.Context) error) part {
 		ctx, cancel := context.WithCancel(base)
 		w := part{cancel: cancel, done: make(chan struct{})}
 		go func() { // ended and waited for by stop
 			defer close(w.done)
 			if err := run(ctx); err != nil && ctx.Err() == nil {
-				failed <- fmt.Errorf("%s: %w", what, err)
+				failed <- fmt.Errorf("%s: %w", name, err)
 			}
 		}()
 		return w
@@ -48,23 +48,23 @@ func (p *Proxy) Run(ctx context.Context) error {
 		gossip = start("gossip", p.gossip.Run)
 	}
 	admin := start("admin", p.admin.Run)
-	deciding := start("control", p.control.Run)
-	reporting := start("health", p.reportHealth)
-	noting := start("cluster", p.noteCluster)
-	looking := start("limits", p.bounds.run)
-	observing := start("observer", p.observer.run)
-	listing := start("topics", p.topics.Run)
-	registering := start("register", p.keepMember)
-	var watching []part
+	control := start("control", p.control.Run)
+	health := start("health", p.reportHealth)
+	cluster := start("cluster", p.saveClusterID)
+	limits := start("limits", p.bounds.run)
+	observer := start("observer", p.observer.run)
+	topics := start("topics", p.topics.Run)
+	registration := start("register", p.keepRegistered)
+	var watchers []part
 	for _, w := range p.certs {
-		watching = append(watching, start("certificates", w.Run))
+		watchers = append(watchers, start("certificates", w.Run))
 	}
 	if p.tokens != nil {
-		watching = append(watching, start("tokens", func(ctx context.Context) error { return p.tokens.Run(ctx, p.log.Named("http")) }))
+		watchers = append(watchers, start("tokens", func(ctx context.Context) error { return p.tokens.Run(ctx, p.log.Named("http")) }))
 	}
 	door := start("http", func(context.Context) error { return p.door.Run() })
-	serving := start("listener", func(context.Context) error {
-		return p.server.Serve(forkListener{acceptListener{p.lis, p.bounds.fresh, p.bounds.turns}})
+	listener := start("listener", func(context.Context) error {
+		return p.server.Serve(dispatchListener{acceptListener{p.lis, p.bounds.unidentified, p.bounds.turns}})
 	})
 	p.log.Info("logproxy is running", "id", p.id, "listener", p.addrs.Listener, "gossip", p.addrs.Gossip, "admin", p.addrs.Admin)
 
@@ -80,20 +80,20 @@ func (p *Proxy) Run(ctx context.Context) error {
 	// Stop from the outside in: announce the drain, refuse new calls, finish the open ones, close the data
 	// path, then leave gossip. The admin server runs until the end.
 	begin := time.Now()
-	registering.cancel() // a silent ZooKeeper does not hold up the drain
-	p.drainServer(serving.done)
-	registering.stop()
-	serving.stop()
+	registration.cancel() // a silent ZooKeeper does not hold up the drain
+	p.drainServer(listener.done)
+	registration.stop()
+	listener.stop()
 	door.stop()
-	reporting.stop()
-	noting.stop()
-	looking.stop()
-	listing.stop()
-	for _, w := range watching {
+	health.stop()
+	cluster.stop()
+	limits.stop()
+	topics.stop()
+	for _, w := range watchers {
 		w.stop()
 	}
 	errs := []error{err, p.forward.Close()}
-	deciding.stop()
+	control.stop()
 	errs = append(errs, p.pool.Close())
 	if p.gossip != nil && !p.isAborted() && !p.skipsLeave.Load() {
 		if err := p.gossip.Leave(); err != nil {
@@ -104,7 +104,7 @@ func (p *Proxy) Run(ctx context.Context) error {
 	if p.gossip != nil {
 		errs = append(errs, p.gossip.Close())
 	}
-	observing.stop()
+	observer.stop()
 	_ = p.page.Close() // cannot fail
 	admin.stop()
 	p.log.Info("logproxy has stopped", "took", time.Since(begin).Round(time.Millisecond))
@@ -121,7 +121,7 @@ func (p *Proxy) isAborted() bool { return wait.IsClosed(p.abort) }
 func (p *Proxy) Drain(ctx context.Context) error {
 	p.beginDrain()
 	select {
-	case <-p.over:
+	case <-p.runDone:
 		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)
@@ -136,8 +136,8 @@ func (p *Proxy) beginDrain() { p.drainOnce.Do(func() { close(p.drain) }) }
 func (p *Proxy) Close() error {
 	p.closeOnce.Do(func() {
 		close(p.abort)
-		if p.begun.Load() {
-			<-p.over
+		if p.started.Load() {
+			<-p.runDone
 		}
 		p.closeErr = p.release()
 	})
@@ -167,7 +167,7 @@ func (p *Proxy) release() error {
 	if p.names != nil {
 		errs = append(errs, p.names.Close())
 	}
-	if p.lis != nil && !p.begun.Load() { // else the server has closed it
+	if p.lis != nil && !p.started.Load() { // else the server has closed it
 		errs = append(errs, p.lis.Close())
 	}
 	errs = append(errs, p.tracing.Close())

@@ -42,24 +42,24 @@ const (
 	// Further calls get goroutines of their own.
 	streamWorkers = 288
 
-	lookEvery = 500 * time.Millisecond // a stream whose send blocks for this long counts as unread
+	checkInterval = 500 * time.Millisecond // a stream whose send blocks for this long counts as unread
 )
 
 // bounds limits the resources that clients can make the proxy hold.
 type bounds struct {
-	conns  *netlimit.Gate   // connections that have finished their handshake
-	fresh  *netlimit.Newest // connections that have not finished it yet
-	turns  *netlimit.Turns  // limits concurrent handshakes; nil without TLS
-	calls  *admission
-	unread *unreadStreams
+	conns        *netlimit.Gate   // connections that have finished their handshake
+	unidentified *netlimit.Newest // connections that have not finished it yet
+	turns        *netlimit.Turns  // limits concurrent handshakes; nil without TLS
+	calls        *admission
+	unread       *unreadStreams
 }
 
 // newBounds returns the bounds that cfg sets. With TLS the proxy can tell clients apart, and no client gets
 // more than half of the connections or calls.
 func newBounds(cfg *config.Proxy, principalOf func(context.Context) (string, error), rates *throttle.Throttle, m *metrics, reg prometheus.Registerer) (*bounds, error) {
 	budget := netlimit.Clients(netlimit.Files())
-	if most := cfg.Limits.MaxConnections; most != 0 {
-		budget.Kept = min(most, budget.Kept)
+	if limit := cfg.Limits.MaxConnections; limit != 0 {
+		budget.Kept = min(limit, budget.Kept)
 	}
 	share := func(n int) int {
 		if cfg.Listener.TLS.IsZero() {
@@ -68,28 +68,28 @@ func newBounds(cfg *config.Proxy, principalOf func(context.Context) (string, err
 		return (n + 1) / 2
 	}
 	b := &bounds{
-		conns: netlimit.NewFairGate(budget.Kept, share(budget.Kept)),
-		fresh: netlimit.NewNewest(budget.New, m.refusedConns.WithLabelValues("unknown").Inc),
+		conns:        netlimit.NewFairGate(budget.Kept, share(budget.Kept)),
+		unidentified: netlimit.NewNewest(budget.New, m.refusedConns.WithLabelValues("unknown").Inc),
 		calls: &admission{
-			gate:   netlimit.NewFairGate(cfg.Limits.MaxCalls, share(cfg.Limits.MaxCalls)),
-			waits:  netlimit.NewFairGate(cfg.Limits.MaxCalls, share(cfg.Limits.MaxCalls)),
-			memory: newMemory(uint64(cfg.Limits.Memory)), principalOf: principalOf, m: m, rates: rates,
+			gate:     netlimit.NewFairGate(cfg.Limits.MaxCalls, share(cfg.Limits.MaxCalls)),
+			waitGate: netlimit.NewFairGate(cfg.Limits.MaxCalls, share(cfg.Limits.MaxCalls)),
+			memory:   newMemoryMonitor(uint64(cfg.Limits.Memory)), principalOf: principalOf, m: m, rates: rates,
 		},
 		unread: newUnread(cfg.Limits.MaxUnread, m),
 	}
 	if !cfg.Listener.TLS.IsZero() {
 		b.turns = netlimit.NewTurns()
 	}
-	return b, m.watch(reg, b)
+	return b, m.registerGauges(reg, b)
 }
 
 // run periodically checks the memory and the unread streams, until ctx ends.
 func (b *bounds) run(ctx context.Context) error {
-	tick := time.NewTicker(lookEvery)
+	tick := time.NewTicker(checkInterval)
 	defer tick.Stop()
 	for {
-		b.calls.memory.look()
-		b.unread.look()
+		b.calls.memory.measure()
+		b.unread.check()
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -110,7 +110,7 @@ func (p *Proxy) newServer(tls *tlsconf.Source, m *metrics, pass *passthrough) *g
 			if _, ok := errors.AsType[*httpHandoff](err); ok || errors.Is(err, errUnused) {
 				return
 			}
-			m.handshakes.Inc()
+			m.failedHandshakes.Inc()
 			failures.Log(p.log, remote, tlsconf.Explain(err))
 		},
 	}
@@ -122,7 +122,7 @@ func (p *Proxy) newServer(tls *tlsconf.Source, m *metrics, pass *passthrough) *g
 	}
 	unary, stream := p.interceptors(m)
 	s := grpc.NewServer(append(p.tracing.ServerOptions(),
-		grpc.Creds(fork{netlimit.Credentials(p.newGreeting(tls), door), p.takeHTTP, p.ends.watchers}),
+		grpc.Creds(dispatchCredentials{netlimit.Credentials(p.newProtocolDetector(tls), door), p.takeHTTP, p.drainer.watchers}),
 		relay.ServerCodec(),
 		grpc.MaxConcurrentStreams(uint32(limits.MaxConcurrentStreams)),
 		grpc.MaxRecvMsgSize(maxMessageBytes),
@@ -148,8 +148,8 @@ func (p *Proxy) newServer(tls *tlsconf.Source, m *metrics, pass *passthrough) *g
 // interceptors returns the interceptors of every call, over gRPC and HTTP alike, the outermost first.
 func (p *Proxy) interceptors(m *metrics) ([]grpc.UnaryServerInterceptor, []grpc.StreamServerInterceptor) {
 	b := p.bounds
-	return []grpc.UnaryServerInterceptor{m.unary, b.calls.unary, p.ends.unary},
-		[]grpc.StreamServerInterceptor{burst.Intercept, b.calls.earlyStream, m.stream, b.calls.stream, b.unread.stream, p.ends.stream}
+	return []grpc.UnaryServerInterceptor{m.unary, b.calls.unary, p.drainer.unary},
+		[]grpc.StreamServerInterceptor{burst.Intercept, b.calls.checkStreamEarly, m.stream, b.calls.stream, b.unread.stream, p.drainer.stream}
 }
 
 // register adds the services that gRPC and HTTP clients can call.

@@ -43,9 +43,9 @@ func (p *Proxy) source(d config.Discovery, failed func()) (discovery.Source, err
 	case "dns":
 		return dns.New(dns.Config{Name: d.Name, Port: d.Port, SRV: d.SRV, Interval: d.Interval, Resolver: &p.resolver, Logger: log, Failed: failed})
 	case "zookeeper":
-		place := named.Serverset(d.Serverset())
-		place.Dial = p.names.DialContext
-		return zk.New(place, zk.Options{Logger: log, Failed: failed})
+		serverset := named.Serverset(d.Serverset())
+		serverset.Dial = p.names.DialContext
+		return zk.New(serverset, zk.Options{Logger: log, Failed: failed})
 	}
 	return nil, fmt.Errorf("unknown source %q", d.Kind)
 }

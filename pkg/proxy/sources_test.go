@@ -31,7 +31,7 @@ func TestANodeThatIsRegisteredInZooKeeper(t *testing.T) {
 	data, err := m.Data()
 	require.NoError(t, err)
 	s.Set("/discovery/test/logd/member_0000000000", string(data))
-	p.isReady(t)
+	p.awaitReady(t)
 	s.Cut()
 	testutil.Eventually(t, bound, func() error {
 		series, err := testutil.FindSeries(reg, "logproxy_discovery_failures_total")
@@ -40,7 +40,7 @@ func TestANodeThatIsRegisteredInZooKeeper(t *testing.T) {
 		}
 		return net.ErrClosed
 	})
-	p.isReady(t)
+	p.awaitReady(t)
 }
 
 func TestCheckOpensTheFilesOfTheDiscoveryBlock(t *testing.T) {

@@ -24,7 +24,7 @@ type Status struct {
 	Ready     bool     `json:"ready"`
 	Reasons   []string `json:"reasons"` // why it is not ready
 	ClusterID string   `json:"cluster_id,omitempty"`
-	// FormerID is the cluster that it served before its restart, if that was another one.
+	// FormerID is the cluster that the proxy served before its restart, if that was another one.
 	FormerID string `json:"former_cluster_id,omitempty"`
 	// OtherID is a foreign cluster that some of our nodes belong to, if there is one.
 	OtherID  string       `json:"other_cluster_id,omitempty"`
@@ -35,7 +35,7 @@ type Status struct {
 	Held     uint64       `json:"held_produces"`      // produces in the current hold
 	HeldFor  float64      `json:"held_for_seconds"`   // 0: there is no hold
 	Records  float64      `json:"records_per_second"` // the growth of the log
-	Topic    string       `json:"listener_topic"`     // that log.v1.Log reads and writes
+	Topic    string       `json:"listener_topic"`     // the topic that log.v1.Log reads and writes
 	Addrs    Addrs        `json:"addresses"`
 	Nodes    []NodeStatus `json:"nodes"`
 }
@@ -61,7 +61,8 @@ type NodeStatus struct {
 	Problem  string           `json:"problem,omitempty"` // why it gets no request at all
 	Failure  string           `json:"failure,omitempty"` // why it is ejected
 
-	// These cover the clients' calls that the node served in the last ten seconds. The durations cover only unary calls.
+	// These cover the clients' calls that the node served in the last ten seconds. The durations cover only unary
+	// calls.
 	Calls  float64  `json:"calls_per_second"`
 	Errors float64  `json:"errors_per_second"`
 	P50    *float64 `json:"p50_seconds"` // null: there were none
@@ -115,23 +116,23 @@ type Can struct {
 
 // Status returns the proxy's state. It does not block.
 func (p *Proxy) Status() Status {
-	known, seen := p.control.Status(), p.observer.seen()
-	since, held := p.forward.Produces.Holding()
+	known, observed := p.control.Status(), p.observer.latest()
+	heldFor, held := p.forward.Produces.Holding()
 	st := Status{
 		ID: p.id, Version: p.version, Reasons: p.NotReady(),
 		ClusterID: known.ClusterID, FormerID: p.formerCluster(), OtherID: known.OtherID, Term: known.Term, LeaderID: known.LeaderID,
-		Write: p.canWrite(), Read: p.canRead(), Held: held, HeldFor: since.Seconds(), Records: seen.records,
+		Write: p.canWrite(), Read: p.canRead(), Held: held, HeldFor: heldFor.Seconds(), Records: observed.records,
 		Topic: p.topic(), Addrs: p.addrs, Nodes: make([]NodeStatus, 0, len(known.Nodes)),
 	}
 	st.Ready = len(st.Reasons) == 0
 	for _, n := range known.Nodes {
-		r := seen.nodes[n.ID]
+		r := observed.nodes[n.ID]
 		node := NodeStatus{
 			ID: n.ID, Address: n.Addr, Connection: n.Connection, Leader: n.Leader, Readable: n.Readable,
 			Watched: n.Watched, Ready: n.Ready, Draining: n.Draining, Ejected: n.Ejected, CutOff: n.CutOff,
 			InFlight: n.InFlight(), Problem: n.Problem, Failure: n.Failure,
-			Calls: r.calls, Errors: r.errors, P50: measured(r.p50), P99: measured(r.p99),
-			CertificateEnds: p.peers.ends(upstream.Name(n.ID)),
+			Calls: r.calls, Errors: r.errors, P50: secondsOrNil(r.p50), P99: secondsOrNil(r.p99),
+			CertificateEnds: p.peers.expiry(upstream.Name(n.ID)),
 		}
 		if n.Heard {
 			node.Position, node.Lag = &n.Position, &n.Lag
@@ -144,8 +145,8 @@ func (p *Proxy) Status() Status {
 	return st
 }
 
-// measured returns d in seconds, or nil if there was nothing to measure.
-func measured(d time.Duration) *float64 {
+// secondsOrNil returns d in seconds, or nil if there was nothing to measure.
+func secondsOrNil(d time.Duration) *float64 {
 	if d == 0 {
 		return nil
 	}
@@ -157,7 +158,7 @@ func measured(d time.Duration) *float64 {
 func (p *Proxy) canWrite() Can {
 	t := p.holder.Load()
 	leader := t.Leader
-	since, held := p.forward.Produces.Holding()
+	heldFor, held := p.forward.Produces.Holding()
 	switch {
 	case p.draining.Load():
 		return Can{Why: "the proxy is draining"}
@@ -167,7 +168,7 @@ func (p *Proxy) canWrite() Can {
 		return Can{Why: fmt.Sprintf("no leader can be reached; %d produces are held", held)}
 	case leader == nil:
 		return Can{Why: fmt.Sprintf("no leader can be reached; produces wait for one for %v", p.cfg.Produce.HoldTimeout)}
-	case since >= holdShown:
+	case heldFor >= minReportedHold:
 		return Can{Why: fmt.Sprintf("%s makes no progress; %d produces are held", upstream.Name(leader.ID()), held)}
 	}
 	return Can{OK: true, Why: "produces go to " + upstream.Name(leader.ID())}
@@ -184,11 +185,11 @@ func (p *Proxy) canRead() Can {
 	case t.Leader == nil && len(t.Followers) > 0:
 		return p.canReadLeaderless(t)
 	case len(t.Followers) > 0:
-		return Can{OK: true, Why: "reads go to " + names(t.Followers)}
+		return Can{OK: true, Why: "reads go to " + joinNames(t.Followers)}
 	case t.Leader != nil:
 		return Can{OK: true, Why: "reads go to the leader " + upstream.Name(t.Leader.ID()) + ", as no follower can be read"}
 	case len(t.Nodes) == 0:
-		return Can{Why: "no node has been found" + p.unreachable()}
+		return Can{Why: "no node has been found" + p.unreachableRemark()}
 	}
 	return Can{Why: "no node can be read from" + p.clusterRemark()}
 }
@@ -198,26 +199,26 @@ func (p *Proxy) canRead() Can {
 func (p *Proxy) canReadLeaderless(t *route.Table) Can {
 	seen, known := p.forward.Sessions.Seen()
 	if !known {
-		return Can{Why: "no leader can be reached, and only a leader knows whether the other nodes have every record that clients have seen; consume streams go to " + names(t.Followers)}
+		return Can{Why: "no leader can be reached, and only a leader knows whether the other nodes have every record that clients have seen; consume streams go to " + joinNames(t.Followers)}
 	}
-	var whole []route.Upstream
+	var caughtUp []route.Upstream
 	var highest record.Position
 	for _, n := range p.control.Status().Nodes {
 		for _, f := range t.Followers {
 			if f.ID() == n.ID && n.Position >= seen {
-				whole = append(whole, f)
+				caughtUp = append(caughtUp, f)
 			}
 		}
 		highest = max(highest, n.Position)
 	}
-	if len(whole) == 0 {
+	if len(caughtUp) == 0 {
 		return Can{Why: fmt.Sprintf("no leader can be reached; the other nodes have the log up to position %d, and clients have seen it up to %d", highest, seen)}
 	}
-	return Can{OK: true, Why: "reads go to " + names(whole) + ", without a leader"}
+	return Can{OK: true, Why: "reads go to " + joinNames(caughtUp) + ", without a leader"}
 }
 
-// names returns the names of nodes as a list for messages.
-func names(nodes []route.Upstream) string {
+// joinNames returns the names of nodes as a list for messages.
+func joinNames(nodes []route.Upstream) string {
 	all := make([]string, len(nodes))
 	for i, n := range nodes {
 		all[i] = upstream.Name(n.ID())
@@ -225,23 +226,23 @@ func names(nodes []route.Upstream) string {
 	return strings.Join(all, ", ")
 }
 
-// unreachable returns a remark with one node's error if the proxy can connect to none, and "" otherwise.
-func (p *Proxy) unreachable() string {
+// unreachableRemark returns a remark with one node's error if the proxy can connect to none, and "" otherwise.
+func (p *Proxy) unreachableRemark() string {
 	if addr, err := p.control.Status().Unreachable(); err != nil {
 		return fmt.Sprintf(" (%s: %v)", addr, err)
 	}
 	return ""
 }
 
-// clusterRemark returns a remark with advice if nodes belong to a different cluster than the proxy serves, or to no cluster
-// yet. Otherwise it returns p.unreachable().
+// clusterRemark returns a remark with advice if nodes belong to a different cluster than the proxy serves, or to no
+// cluster yet. Otherwise it returns p.unreachableRemark().
 func (p *Proxy) clusterRemark() string {
 	st := p.control.Status()
 	if st.OtherID == "" {
 		if slices.ContainsFunc(st.Nodes, func(n control.NodeStatus) bool { return n.InNone }) {
 			return " (nodes that answer are in no cluster yet; /readyz on their admin port says what they wait for)"
 		}
-		return p.unreachable()
+		return p.unreachableRemark()
 	}
 	return fmt.Sprintf(" (nodes that answer are of cluster %s, and this proxy serves %s until it is restarted)", st.OtherID, st.ClusterID)
 }
@@ -254,22 +255,22 @@ func (p *Proxy) NotReady() []string {
 	if p.draining.Load() {
 		reasons = append(reasons, "draining")
 	}
-	if why := p.unready(p.holder.Load()); why != "" {
+	if why := p.notReadyReason(p.holder.Load()); why != "" {
 		reasons = append(reasons, why)
 	}
 	return reasons
 }
 
-// unready returns why a proxy with table t cannot serve, or "" if it can.
-func (p *Proxy) unready(t *route.Table) string {
+// notReadyReason returns why a proxy with table t cannot serve, or "" if it can.
+func (p *Proxy) notReadyReason(t *route.Table) string {
 	switch {
 	case t.Leader != nil:
 		return ""
 	case len(t.Nodes) == 0:
-		return "no node has been found" + p.unreachable()
+		return "no node has been found" + p.unreachableRemark()
 	case len(t.Followers) == 0:
 		return "no node can be written to or read from" + p.clusterRemark()
-	case p.leaderDue() > 0:
+	case p.holdTimeLeft() > 0:
 		return ""
 	}
 	if read := p.canReadLeaderless(t); !read.OK {
@@ -278,25 +279,25 @@ func (p *Proxy) unready(t *route.Table) string {
 	return ""
 }
 
-// leaderDue returns how much of the hold timeout remains, counted from the loss of the last leader or from
+// holdTimeLeft returns how much of the hold timeout remains, counted from the loss of the last leader or from
 // the start of the proxy.
-func (p *Proxy) leaderDue() time.Duration {
+func (p *Proxy) holdTimeLeft() time.Duration {
 	return p.cfg.Produce.HoldTimeout - time.Since(p.control.Status().LedAt)
 }
 
-// follow calls f with the newest table, at once and whenever the result of unready may have changed, until ctx ends.
+// follow calls f with the newest table, at once and whenever notReadyReason may have changed, until ctx ends.
 func (p *Proxy) follow(ctx context.Context, f func(*route.Table)) {
 	for ctx.Err() == nil {
-		t, due := p.holder.Load(), p.leaderDue()
+		t, timeLeft := p.holder.Load(), p.holdTimeLeft()
 		f(t)
-		timer := time.NewTimer(due)
-		late := timer.C
-		if t.Leader != nil || due <= 0 {
-			late = nil
+		timer := time.NewTimer(timeLeft)
+		expired := timer.C
+		if t.Leader != nil || timeLeft <= 0 {
+			expired = nil
 		}
 		select {
 		case <-t.Superseded():
-		case <-late:
+		case <-expired:
 		case <-ctx.Done():
 		}
 		timer.Stop()

@@ -21,8 +21,8 @@ import (
 // goroutine, and the stream can end while the handler is blocked. gRPC keeps the queued data until the client
 // reads it or the connection closes. So the proxy closes a connection that has had many such streams.
 type unreadStreams struct {
-	most int
-	m    *metrics
+	limit int
+	m     *metrics
 
 	mu      sync.Mutex
 	streams map[*watchedStream]struct{} // guarded by mu
@@ -38,23 +38,23 @@ const maxEndedPerConn = 64
 // watchedStream is a stream that notes when it is in a send.
 type watchedStream struct {
 	grpc.ServerStream
-	turns atomic.Uint64 // odd: in a send
-	end   chan struct{} // closed to end the stream, only by unreadStreams.look
-	conn  *netlimit.Conn
+	sendSeq atomic.Uint64 // incremented before and after each send, so it is odd during a send
+	end     chan struct{} // closed to end the stream, only by unreadStreams.check
+	conn    *netlimit.Conn
 
-	seen  uint64 // the value of turns at the last check; only unreadStreams.look uses it
-	looks int    // checks that found the stream in the same send; only unreadStreams.look uses it
+	lastSendSeq uint64 // sendSeq at the last check; only unreadStreams.check uses it
+	stuckChecks int    // checks that found the stream in the same send; only unreadStreams.check uses it
 }
 
 func (s *watchedStream) SendMsg(m any) error {
-	s.turns.Add(1)
+	s.sendSeq.Add(1)
 	err := s.ServerStream.SendMsg(m)
-	s.turns.Add(1)
+	s.sendSeq.Add(1)
 	return err
 }
 
-func newUnread(most int, m *metrics) *unreadStreams {
-	return &unreadStreams{most: most, m: m, streams: make(map[*watchedStream]struct{})}
+func newUnread(limit int, m *metrics) *unreadStreams {
+	return &unreadStreams{limit: limit, m: m, streams: make(map[*watchedStream]struct{})}
 }
 
 func (u *unreadStreams) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
@@ -86,26 +86,26 @@ func (u *unreadStreams) stream(srv any, ss grpc.ServerStream, info *grpc.StreamS
 	}
 }
 
-// look ends the longest-stuck streams beyond the limit.
-func (u *unreadStreams) look() {
+// check ends the longest-stuck streams beyond the limit.
+func (u *unreadStreams) check() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	var stuck []*watchedStream
 	for s := range u.streams {
-		turns := s.turns.Load()
-		if turns%2 == 0 || turns != s.seen {
-			s.seen, s.looks = turns, 0
+		sendSeq := s.sendSeq.Load()
+		if sendSeq%2 == 0 || sendSeq != s.lastSendSeq {
+			s.lastSendSeq, s.stuckChecks = sendSeq, 0
 			continue
 		}
-		s.looks++
+		s.stuckChecks++
 		stuck = append(stuck, s)
 	}
 	u.stuck.Store(int64(len(stuck)))
-	if len(stuck) <= u.most {
+	if len(stuck) <= u.limit {
 		return
 	}
-	slices.SortFunc(stuck, func(a, b *watchedStream) int { return cmp.Compare(b.looks, a.looks) })
-	for _, s := range stuck[:len(stuck)-u.most] {
+	slices.SortFunc(stuck, func(a, b *watchedStream) int { return cmp.Compare(b.stuckChecks, a.stuckChecks) })
+	for _, s := range stuck[:len(stuck)-u.limit] {
 		delete(u.streams, s)
 		close(s.end)
 		if s.conn != nil && s.conn.Strike() == maxEndedPerConn {

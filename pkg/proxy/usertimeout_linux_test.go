@@ -13,9 +13,9 @@ import (
 )
 
 // gRPC sets the user timeout only on a connection that it recognizes as TCP, and our wrapper hides that.
-func TestAPeerThatTakesNothingIsGivenUp(t *testing.T) {
+func TestAcceptedConnectionsHaveAUserTimeout(t *testing.T) {
 	lis := testutil.Listen(t)
-	lis = proxy.Accepted(lis)
+	lis = proxy.WrapListener(lis)
 	t.Cleanup(func() { require.NoError(t, lis.Close()) })
 	client, err := net.Dial("tcp", lis.Addr().String())
 	require.NoError(t, err)

@@ -16,9 +16,9 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
-// stands waits until /readyz, the health service and the status all report the given readiness for reads, with a reason
-// that contains the given text.
-func (r *running) stands(t *testing.T, ready bool, why string) {
+// awaitReadiness waits until /readyz, the health service and the status all report the given readiness for reads, with
+// a reason that contains the given text.
+func (r *runningProxy) awaitReadiness(t *testing.T, ready bool, why string) {
 	t.Helper()
 	h := healthv1.NewHealthClient(testutil.Dial(t, r.Addr(), nil))
 	testutil.Eventually(t, bound, func() error {
@@ -36,10 +36,10 @@ func (r *running) stands(t *testing.T, ready bool, why string) {
 }
 
 // The proxy's status for reads matches their outcome, even without a leader.
-func TestStandingWithoutALeader(t *testing.T) {
+func TestReadinessWithoutALeader(t *testing.T) {
 	ca := tlstest.NewCA(t, cluster)
 	n := startNode(t, ca)
-	n.leads("")
+	n.setLeader("")
 	c := conf(t, ca, n)
 	c.Produce.HoldTimeout = 300 * time.Millisecond
 	r := run(t, c)
@@ -47,10 +47,10 @@ func TestStandingWithoutALeader(t *testing.T) {
 	ctx := testutil.Context(t, bound)
 	offsets := func() error { _, err := log.GetOffsets(ctx, &logv1.GetOffsetsRequest{}); return err }
 
-	r.stands(t, false, "only a leader knows")
+	r.awaitReadiness(t, false, "only a leader knows")
 	require.Equal(t, apierr.ReasonNotRead, apierr.ReasonOf(offsets()))
-	n.leads(n.id)
-	r.stands(t, true, "reads go to the leader n1")
+	n.setLeader(n.id)
+	r.awaitReadiness(t, true, "reads go to the leader n1")
 	s, err := log.ProduceStream(ctx)
 	require.NoError(t, err)
 	require.NoError(t, s.Send(&logv1.ProduceRequest{Record: &logv1.Record{}}))
@@ -58,10 +58,10 @@ func TestStandingWithoutALeader(t *testing.T) {
 	require.NoError(t, err)
 	require.EqualValues(t, 1, res.Offset)
 
-	n.leads("")
-	r.stands(t, false, "up to position 1, and clients have seen it up to 2")
+	n.setLeader("")
+	r.awaitReadiness(t, false, "up to position 1, and clients have seen it up to 2")
 	require.Empty(t, r.Status().LeaderID)
-	n.says(func() { n.visible = 2 })
+	n.updateView(func() { n.visible = 2 })
 	testutil.Eventually(t, bound, func() error {
 		if st := r.Status(); !st.Ready || !st.Read.OK || !strings.Contains(st.Read.Why, "n1, without a leader") {
 			return fmt.Errorf("%+v", st)
@@ -73,30 +73,30 @@ func TestStandingWithoutALeader(t *testing.T) {
 
 // Nodes that wait for others to form a cluster are not reported as unreachable.
 func TestNodesInNoCluster(t *testing.T) {
-	n, r, _ := through(t)
-	n.says(func() { n.cluster, n.leader = "", "" })
-	r.stands(t, false, "are in no cluster yet")
+	n, r, _ := startAndDial(t)
+	n.updateView(func() { n.cluster, n.leader = "", "" })
+	r.awaitReadiness(t, false, "are in no cluster yet")
 }
 
 // A waiting tail and later calls are told that another cluster has replaced ours.
-func TestAnotherClusterInThePlaceOfOurs(t *testing.T) {
-	n, r, cc := through(t)
+func TestCallsFailWhenAnotherClusterReplacesOurs(t *testing.T) {
+	n, r, cc := startAndDial(t)
 	ctx := testutil.Context(t, bound)
 	tail, err := logv1.NewLogClient(cc).ConsumeStream(ctx, &logv1.ConsumeRequest{Offset: 1})
 	require.NoError(t, err)
 	_, err = tail.Header()
 	require.NoError(t, err)
 	const another = "00000000-6c3e-4b53-9d0c-0e8f5b8f1a11"
-	n.says(func() { n.cluster = another })
-	r.stands(t, false, another)
+	n.updateView(func() { n.cluster = another })
+	r.awaitReadiness(t, false, another)
 
-	said := func(err error) {
+	requireOtherCluster := func(err error) {
 		t.Helper()
 		require.Equal(t, apierr.ReasonOtherCluster, apierr.ReasonOf(err), "%v", err)
 		require.ErrorContains(t, err, uuid)
 		require.ErrorContains(t, err, another)
 	}
 	_, err = tail.Recv()
-	said(err)
-	said(cc.Invoke(ctx, "/test.Other/Echo", text("x"), text("")))
+	requireOtherCluster(err)
+	requireOtherCluster(cc.Invoke(ctx, "/test.Other/Echo", text("x"), text("")))
 }
