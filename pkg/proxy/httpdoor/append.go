@@ -77,7 +77,7 @@ func (x *exchange) appendLines(ctx context.Context, expected *uint64, done strin
 	if err != nil {
 		return err
 	}
-	batches, err := x.door.cutBatches(text)
+	batches, err := x.door.splitIntoBatches(text)
 	if err != nil {
 		return err
 	}
@@ -114,9 +114,9 @@ func (x *exchange) appendBatch(ctx context.Context, i int, req *logv1.ProduceBat
 		md.Set(record.MetadataRequestID, fmt.Sprintf("%x/%d", sha256.Sum256([]byte(md[record.MetadataRequestID][0])), i))
 		ctx = metadata.NewIncomingContext(ctx, md)
 	}
-	waiting, cancel := x.lasting(ctx)
+	waitCtx, cancel := x.untilDrain(ctx)
 	defer cancel(nil)
-	for giveUp := time.Now().Add(x.door.timeout); ; {
+	for deadline := time.Now().Add(x.door.timeout); ; {
 		if i > 0 && x.door.draining.Err() != nil {
 			return 0, apierr.Draining{}
 		}
@@ -126,10 +126,10 @@ func (x *exchange) appendBatch(ctx context.Context, i int, req *logv1.ProduceBat
 			return record.Offset(resp.GetOffsets()[0]), nil
 		}
 		info, _ := apierr.From(err)
-		if i == 0 || info.Reason != apierr.ReasonOverloaded || info.RetryAfter() > time.Until(giveUp) {
+		if i == 0 || info.Reason != apierr.ReasonOverloaded || info.RetryAfter() > time.Until(deadline) {
 			return 0, err
 		}
-		if err := wait.Sleep(waiting, max(info.RetryAfter(), time.Millisecond)); err != nil {
+		if err := wait.Sleep(waitCtx, max(info.RetryAfter(), time.Millisecond)); err != nil {
 			return 0, err
 		}
 	}
@@ -143,8 +143,8 @@ type batch struct {
 	size    int // the bytes that count towards record.MaxProduceBatch
 }
 
-// cutBatches returns the records of JSON lines in batches. It skips empty lines.
-func (d *Door) cutBatches(text []byte) ([]*batch, error) {
+// splitIntoBatches returns the records of JSON lines in batches. It skips empty lines.
+func (d *Door) splitIntoBatches(text []byte) ([]*batch, error) {
 	const form = `a line looks like {"value":"...","key":"...","headers":{"name":"..."}}`
 	b := new(batch)
 	batches, number, count := []*batch{b}, 0, 0

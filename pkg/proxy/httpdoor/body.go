@@ -23,34 +23,34 @@ const (
 	maxBodiesBytes = 64 << 20 // of all requests that are under way
 )
 
-// budget bounds the bytes of request bodies in memory, in total and for each caller.
-type budget struct {
-	each int
+// bodyBudget bounds the bytes of request bodies in memory, in total and for each caller.
+type bodyBudget struct {
+	callerLimit int
 
-	mu  sync.Mutex
-	all int            // guarded by mu
-	of  map[string]int // without entries for 0; guarded by mu
+	mu       sync.Mutex
+	total    int            // guarded by mu
+	byCaller map[string]int // without entries for 0; guarded by mu
 }
 
 // take counts n bytes for caller, and returns false if they do not fit.
-func (b *budget) take(caller string, n int) bool {
+func (b *bodyBudget) take(caller string, n int) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.all+n > maxBodiesBytes || b.of[caller]+n > b.each {
+	if b.total+n > maxBodiesBytes || b.byCaller[caller]+n > b.callerLimit {
 		return false
 	}
-	b.all += n
-	b.of[caller] += n
+	b.total += n
+	b.byCaller[caller] += n
 	return true
 }
 
-// give releases n bytes that budget.take has counted.
-func (b *budget) give(caller string, n int) {
+// release releases n bytes that take has counted.
+func (b *bodyBudget) release(caller string, n int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.all -= n
-	if b.of[caller] -= n; b.of[caller] == 0 {
-		delete(b.of, caller)
+	b.total -= n
+	if b.byCaller[caller] -= n; b.byCaller[caller] == 0 {
+		delete(b.byCaller, caller)
 	}
 }
 
@@ -58,14 +58,14 @@ func (b *budget) give(caller string, n int) {
 // up the budget just by announcing a large Content-Length.
 type countedBody struct{ *exchange }
 
-var errBodies = apierr.Overloaded{RetryAfter: time.Second, Why: "the proxy has reached its memory limit for the bodies of HTTP requests"}
+var errBodyBudget = apierr.Overloaded{RetryAfter: time.Second, Why: "the proxy has reached its memory limit for the bodies of HTTP requests"}
 
 func (c countedBody) Read(b []byte) (int, error) {
 	n, err := c.r.Body.Read(b)
 	if !c.door.bodies.take(c.caller, n) {
-		return 0, errBodies
+		return 0, errBodyBudget
 	}
-	c.held += n
+	c.bodyBytes += n
 	return n, err
 }
 
@@ -79,7 +79,7 @@ func (x *exchange) readBody(limit int) ([]byte, error) {
 	}
 	body, err := io.ReadAll(io.LimitReader(countedBody{x}, int64(limit)+1))
 	switch {
-	case errors.Is(err, errBodies):
+	case errors.Is(err, errBodyBudget):
 		return nil, x.refuse("bodies", err)
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return nil, invalidAs(http.StatusRequestTimeout, "the request did not arrive within %v", x.door.timeout)
@@ -134,11 +134,11 @@ func decodeJSON(text []byte, v any) error {
 	dec := json.NewDecoder(bytes.NewReader(text))
 	dec.DisallowUnknownFields()
 	err := dec.Decode(v)
-	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-		if wrong.Field == "" {
-			return fmt.Errorf("write an object, not a JSON %.40s", wrong.Value)
+	if typeErr, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+		if typeErr.Field == "" {
+			return fmt.Errorf("write an object, not a JSON %.40s", typeErr.Value)
 		}
-		return fmt.Errorf("%s cannot be a JSON %.40s", wrong.Field, wrong.Value)
+		return fmt.Errorf("%s cannot be a JSON %.40s", typeErr.Field, typeErr.Value)
 	}
 	switch {
 	case errors.Is(err, io.ErrUnexpectedEOF):

@@ -24,8 +24,8 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/inproc"
 )
 
-// compressFrom is the size of the smallest answer that is worth compressing.
-const compressFrom = 4 << 10
+// minCompressBytes is the size of the smallest answer that is worth compressing.
+const minCompressBytes = 4 << 10
 
 type exchangeKey struct{}
 
@@ -82,7 +82,7 @@ func (x *exchange) isGRPC() bool {
 func (d *Door) rpc(name string, method protoreflect.MethodDescriptor) handler {
 	options := connect.WithHandlerOptions(
 		connect.WithCodec(codec{"proto", method, d}), connect.WithCodec(codec{"json", method, d}), connect.WithCodec(codec{"json; charset=utf-8", method, d}),
-		connect.WithReadMaxBytes(maxJSONBytes), connect.WithCompressMinBytes(compressFrom),
+		connect.WithReadMaxBytes(maxJSONBytes), connect.WithCompressMinBytes(minCompressBytes),
 	)
 	var h http.Handler
 	switch {
@@ -124,7 +124,7 @@ func (d *Door) rpc(name string, method protoreflect.MethodDescriptor) handler {
 func (d *Door) unaryRPC(ctx context.Context, req *connect.Request[wireMessage]) (*connect.Response[wireMessage], error) {
 	reply, err := d.cfg.Services.Unary(ctx, req.Spec().Procedure, *req.Msg)
 	if err != nil {
-		failed := connectError(explain(ctx, err))
+		failed := connectError(withCancelReason(ctx, err))
 		addMetadata(failed.Meta(), metadata.Join(reply.Header, reply.Trailer))
 		return nil, failed
 	}
@@ -150,7 +150,7 @@ func (w burstWriter) Flush() {
 // streamRPC serves a server stream, and flushes once for each burst.
 func streamRPC(ctx context.Context, req *connect.Request[wireMessage], out *connect.ServerStream[wireMessage]) error {
 	x := ctx.Value(exchangeKey{}).(*exchange)
-	ctx, cancel := x.lasting(ctx)
+	ctx, cancel := x.untilDrain(ctx)
 	defer cancel(nil)
 	trailer, err := x.stream(ctx, req.Spec().Procedure, *req.Msg, inproc.Sink{
 		Header: func(md metadata.MD) error {
@@ -172,11 +172,11 @@ func streamRPC(ctx context.Context, req *connect.Request[wireMessage], out *conn
 }
 
 // duplexRPC serves a client stream. In a drain, the service itself ends the stream after its last answers.
-func duplexRPC(ctx context.Context, both *connect.BidiStream[wireMessage, wireMessage]) error {
+func duplexRPC(ctx context.Context, stream *connect.BidiStream[wireMessage, wireMessage]) error {
 	x := ctx.Value(exchangeKey{}).(*exchange)
-	trailer, err := x.door.cfg.Services.Stream(ctx, both.Spec().Procedure, inproc.Source{
+	trailer, err := x.door.cfg.Services.Stream(ctx, stream.Spec().Procedure, inproc.Source{
 		Next: func() ([]byte, error) {
-			request, err := both.Receive()
+			request, err := stream.Receive()
 			if errors.Is(err, io.EOF) {
 				return nil, io.EOF
 			} else if err != nil {
@@ -187,13 +187,13 @@ func duplexRPC(ctx context.Context, both *connect.BidiStream[wireMessage, wireMe
 		Stop: func() { _ = x.r.Body.Close() }, // never fails on HTTP/2
 	}, inproc.Sink{
 		Header: func(md metadata.MD) error {
-			addMetadata(both.ResponseHeader(), md)
-			return both.Send(nil)
+			addMetadata(stream.ResponseHeader(), md)
+			return stream.Send(nil)
 		},
-		Message: func(message []byte) error { return both.Send(new(wireMessage(message))) },
+		Message: func(message []byte) error { return stream.Send(new(wireMessage(message))) },
 		Abort:   x.abort,
 	})
-	addMetadata(both.ResponseTrailer(), trailer)
+	addMetadata(stream.ResponseTrailer(), trailer)
 	if err != nil {
 		return connectError(err)
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-type shownCursor struct {
+type cursorJSON struct {
 	Topic string        `json:"topic"`
 	Name  string        `json:"name"`
 	Next  record.Offset `json:"next_offset"`
@@ -19,8 +19,8 @@ type shownCursor struct {
 	Owned bool          `json:"owned"`
 }
 
-func showCursor(c *logv1.Cursor) shownCursor {
-	return shownCursor{c.GetTopic(), c.GetName(), record.Offset(c.GetNext()), c.GetLag(), c.GetLagMs(), c.GetOwned()}
+func cursorToJSON(c *logv1.Cursor) cursorJSON {
+	return cursorJSON{c.GetTopic(), c.GetName(), record.Offset(c.GetNext()), c.GetLag(), c.GetLagMs(), c.GetOwned()}
 }
 
 // name returns the cursor or the queue in the path.
@@ -28,7 +28,7 @@ func (x *exchange) name() string { return x.r.PathValue("name") }
 
 // listRequest returns the request for the consumer named in the path, or else for a page of the topic's consumers.
 func (x *exchange) listRequest() *logv1.ListConsumersRequest {
-	req := &logv1.ListConsumersRequest{Topic: x.topic, Name: x.name(), Limit: or(x.params.count("n"), 0)}
+	req := &logv1.ListConsumersRequest{Topic: x.topic, Name: x.name(), Limit: valueOr(x.params.count("n"), 0)}
 	if after := x.params.Get("after"); after != "" {
 		req.AfterTopic, req.AfterName = x.topic, after
 	}
@@ -40,7 +40,7 @@ func (x *exchange) getCursors(ctx context.Context) error {
 	if err := x.call(ctx, logv1.Topics_ListCursors_FullMethodName, x.listRequest(), &resp); err != nil {
 		return err
 	}
-	return answerConsumers(x, "cursors", showAll(resp.GetCursors(), showCursor), resp.GetMore(), apierr.CursorNotFound{Topic: x.topic, Cursor: x.name()})
+	return answerConsumers(x, "cursors", convertAll(resp.GetCursors(), cursorToJSON), resp.GetMore(), apierr.CursorNotFound{Topic: x.topic, Cursor: x.name()})
 }
 
 // answerConsumers writes the result of a listRequest: a page under the given JSON key, or the one consumer named in the
@@ -56,7 +56,7 @@ func answerConsumers[T any](x *exchange, key string, page []T, more bool, notFou
 }
 
 func (x *exchange) nextRecord(ctx context.Context) error {
-	req := &logv1.TopicConsumeRequest{Topic: x.topic, Cursor: x.name(), Done: x.params.Get("done"), WaitMs: or(x.params.millis("wait"), 0)}
+	req := &logv1.TopicConsumeRequest{Topic: x.topic, Cursor: x.name(), Done: x.params.Get("done"), WaitMs: valueOr(x.params.millis("wait"), 0)}
 	var resp logv1.ConsumeResponse
 	if err := x.call(ctx, logv1.Topics_Consume_FullMethodName, req, &resp); err != nil {
 		return err
@@ -67,14 +67,14 @@ func (x *exchange) nextRecord(ctx context.Context) error {
 		return x.sendValue(resp.GetRecord())
 	}
 	return x.answer(http.StatusOK, struct {
-		Record  *shownRecord `json:"record,omitempty"`
-		Done    string       `json:"done"`
-		Skipped uint64       `json:"skipped,omitempty"`
-	}{showRecord(resp.GetRecord()), resp.GetDone(), resp.GetSkipped()})
+		Record  *recordJSON `json:"record,omitempty"`
+		Done    string      `json:"done"`
+		Skipped uint64      `json:"skipped,omitempty"`
+	}{recordToJSON(resp.GetRecord()), resp.GetDone(), resp.GetSkipped()})
 }
 
 func (x *exchange) commit(ctx context.Context) error {
-	return x.perform(ctx, logv1.Topics_Commit_FullMethodName, &logv1.CommitRequest{Topic: x.topic, Cursor: x.name(), Done: x.params.Get("done")})
+	return x.callNoContent(ctx, logv1.Topics_Commit_FullMethodName, &logv1.CommitRequest{Topic: x.topic, Cursor: x.name(), Done: x.params.Get("done")})
 }
 
 func (x *exchange) rewindCursor(ctx context.Context) error {
@@ -90,9 +90,9 @@ func (x *exchange) rewindCursor(ctx context.Context) error {
 	if err := x.call(ctx, logv1.Topics_RewindCursor_FullMethodName, &logv1.RewindCursorRequest{Topic: x.topic, Cursor: x.name(), Offset: to.Offset}, &resp); err != nil {
 		return err
 	}
-	return x.answer(http.StatusOK, showCursor(&resp))
+	return x.answer(http.StatusOK, cursorToJSON(&resp))
 }
 
 func (x *exchange) deleteCursor(ctx context.Context) error {
-	return x.perform(ctx, logv1.Topics_DeleteCursor_FullMethodName, &logv1.DeleteCursorRequest{Topic: x.topic, Cursor: x.name()})
+	return x.callNoContent(ctx, logv1.Topics_DeleteCursor_FullMethodName, &logv1.DeleteCursorRequest{Topic: x.topic, Cursor: x.name()})
 }

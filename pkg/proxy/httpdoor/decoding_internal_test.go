@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestOnlyTextsWithManyItemsTakeTurns(t *testing.T) {
+func TestOnlyTextsWithManyItemsAreDecodedOneAtATime(t *testing.T) {
 	for commas, waits := range map[int]bool{manyItems: false, manyItems + 1: true} {
 		var d decodeBudget
 		require.NoError(t, d.run(bytes.Repeat([]byte("1,"), commas), func() error {

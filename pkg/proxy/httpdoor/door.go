@@ -56,26 +56,26 @@ type Door struct {
 	cfg      Config
 	timeout  time.Duration // of a whole request, and of a write
 	server   *http.Server
-	arrivals *arrivals
+	listener *handoffListener
 	conns    sync.WaitGroup
 	handlers sync.RWMutex          // each handler holds a read lock: on HTTP/2, handlers outlive their connection
 	mux      func() *http.ServeMux // made for the first request: many proxies never get one
 	origins  http.CrossOriginProtection
-	bodies   budget
+	bodies   bodyBudget
 	decoding decodeBudget
 	refused  *prometheus.CounterVec // by guard
 
-	draining context.Context //nolint:containedctx // over once Drain was called
+	draining context.Context //nolint:containedctx // ends when Drain is called
 	drain    context.CancelFunc
-	closed   context.Context //nolint:containedctx // over once Close was called
+	closed   context.Context //nolint:containedctx // ends when Close is called
 	close    context.CancelFunc
 }
 
 // New returns a Door, and adds gRPC's reflection to cfg.Services. It starts no goroutine.
 func New(cfg Config) (*Door, error) {
-	d := &Door{cfg: cfg, timeout: 3 * cfg.HeaderTimeout, bodies: budget{each: maxBodiesBytes, of: map[string]int{}}}
+	d := &Door{cfg: cfg, timeout: 3 * cfg.HeaderTimeout, bodies: bodyBudget{callerLimit: maxBodiesBytes, byCaller: map[string]int{}}}
 	if cfg.TLS {
-		d.bodies.each /= 2
+		d.bodies.callerLimit /= 2
 	}
 	d.refused = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Namespace: "logproxy", Name: "http_refused_total",
@@ -90,7 +90,7 @@ func New(cfg Config) (*Door, error) {
 	reflection.Register(cfg.Services) // for gRPC on a connection that began with another request
 	d.closed, d.close = context.WithCancel(context.Background())
 	d.draining, d.drain = context.WithCancel(d.closed)
-	d.arrivals = &arrivals{conns: make(chan net.Conn), closed: d.draining.Done(), close: d.drain}
+	d.listener = &handoffListener{conns: make(chan net.Conn), closed: d.draining.Done(), close: d.drain}
 	d.mux = sync.OnceValue(d.newMux)
 	d.server = &http.Server{
 		Handler:   http.HandlerFunc(d.serve),
@@ -144,7 +144,7 @@ func (d *Door) serve(w http.ResponseWriter, r *http.Request) {
 
 // Run serves until Drain or Close is called.
 func (d *Door) Run() error {
-	if err := d.server.Serve(d.arrivals); !errors.Is(err, http.ErrServerClosed) && d.draining.Err() == nil {
+	if err := d.server.Serve(d.listener); !errors.Is(err, http.ErrServerClosed) && d.draining.Err() == nil {
 		return err
 	}
 	return nil
@@ -154,7 +154,7 @@ func (d *Door) Run() error {
 func (d *Door) Take(c *Conn) {
 	c.timeout = d.timeout
 	select {
-	case d.arrivals.conns <- c:
+	case d.listener.conns <- c:
 	case <-d.draining.Done():
 		c.Abort()
 	}
@@ -169,7 +169,7 @@ func (d *Door) Drain() {
 
 // Close ends all connections and waits for their handlers.
 func (d *Door) Close() {
-	_ = d.server.Close() // it only returns the error of arrivals.Close, which is nil
+	_ = d.server.Close() // it only returns the error of handoffListener.Close, which is nil
 	d.close()
 	d.handlers.Lock()
 	defer d.handlers.Unlock()
@@ -186,9 +186,9 @@ type Conn struct {
 	// Abort closes the connection without sending anything more.
 	Abort func()
 
-	timeout time.Duration // of a write
-	keep    sync.Once
-	refusal error // of Keep
+	timeout  time.Duration // of a write
+	keepOnce sync.Once
+	keepErr  error // the result of Keep
 }
 
 type connKey struct{}
@@ -202,14 +202,14 @@ func (c *Conn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// arrivals is the listener from which the server accepts the connections passed to Door.Take.
-type arrivals struct {
+// handoffListener is the listener from which the server accepts the connections passed to Door.Take.
+type handoffListener struct {
 	conns  chan net.Conn
 	closed <-chan struct{}
 	close  func()
 }
 
-func (a *arrivals) Accept() (net.Conn, error) {
+func (a *handoffListener) Accept() (net.Conn, error) {
 	select {
 	case c := <-a.conns:
 		return c, nil
@@ -218,5 +218,5 @@ func (a *arrivals) Accept() (net.Conn, error) {
 	}
 }
 
-func (a *arrivals) Close() error   { a.close(); return nil }
-func (a *arrivals) Addr() net.Addr { return new(net.TCPAddr) }
+func (a *handoffListener) Close() error   { a.close(); return nil }
+func (a *handoffListener) Addr() net.Addr { return new(net.TCPAddr) }

@@ -113,7 +113,7 @@ func (x *exchange) fail(err error) {
 	switch {
 	case p.isTransient() && x.isTail():
 		// Send the error as an event: after any status other than 200, a browser never reconnects.
-		_ = (&events{w: x.w}).send(eventFailure, "", p) // fails only when the client has gone
+		_ = (&eventWriter{w: x.w}).send(eventFailure, "", p) // fails only when the client has gone
 		return
 	case p.status == http.StatusTooManyRequests, p.status == http.StatusServiceUnavailable:
 		info, _ := apierr.From(err)

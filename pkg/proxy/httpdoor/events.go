@@ -14,50 +14,50 @@ const (
 	eventReset   = "reset"   // records are gone, and the tail goes on at the earliest one
 	eventFailure = "failure" // the tail ends
 
-	openWithin = time.Second      // a tail sends status 200 after this time, even if no node has answered
-	beatEvery  = 15 * time.Second // keeps intermediate HTTP proxies from closing an idle tail
+	maxHeaderDelay    = time.Second      // a tail sends status 200 after this time, even if no node has answered
+	keepaliveInterval = 15 * time.Second // keeps intermediate HTTP proxies from closing an idle tail
 )
 
-// events writes server-sent events. The first write answers 200.
-type events struct {
-	mu    sync.Mutex
-	w     http.ResponseWriter // guarded by mu
-	open  bool                // guarded by mu
-	beat  *time.Timer         // nil: stopped; guarded by mu
-	cause string              // the reason for waiting that the client last received; guarded by mu
+// eventWriter writes server-sent events. The first write answers 200.
+type eventWriter struct {
+	mu        sync.Mutex
+	w         http.ResponseWriter // guarded by mu
+	open      bool                // guarded by mu
+	keepalive *time.Timer         // nil: stopped; guarded by mu
+	cause     string              // the reason for waiting that the client last received; guarded by mu
 }
 
 // startEvents returns an event writer that sends periodic keepalive comments until its stop method is called.
-func startEvents(w http.ResponseWriter) *events {
-	e := &events{w: w}
+func startEvents(w http.ResponseWriter) *eventWriter {
+	e := &eventWriter{w: w}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.beat = time.AfterFunc(openWithin, func() {
+	e.keepalive = time.AfterFunc(maxHeaderDelay, func() {
 		e.mu.Lock()
 		defer e.mu.Unlock()
-		if e.beat != nil && e.comment("") == nil {
-			e.beat.Reset(beatEvery)
+		if e.keepalive != nil && e.comment("") == nil {
+			e.keepalive.Reset(keepaliveInterval)
 		}
 	})
 	return e
 }
 
 // stop ends the keepalive comments. Once it returns, the timer's goroutine writes nothing more.
-func (e *events) stop() {
+func (e *eventWriter) stop() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.beat.Stop()
-	e.beat = nil
+	e.keepalive.Stop()
+	e.keepalive = nil
 }
 
-func (e *events) isOpen() bool {
+func (e *eventWriter) isOpen() bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.open
 }
 
 // send adds an event and flushes.
-func (e *events) send(name, id string, data any) error {
+func (e *eventWriter) send(name, id string, data any) error {
 	if err := e.add(name, id, data); err != nil {
 		return err
 	}
@@ -65,7 +65,7 @@ func (e *events) send(name, id string, data any) error {
 }
 
 // flush sends the buffered events to the client.
-func (e *events) flush() error {
+func (e *eventWriter) flush() error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return http.NewResponseController(e.w).Flush()
@@ -73,7 +73,7 @@ func (e *events) flush() error {
 
 // add buffers an event, of which each part is optional. An id without data only moves the point
 // at which a browser resumes.
-func (e *events) add(name, id string, data any) error {
+func (e *eventWriter) add(name, id string, data any) error {
 	var head string
 	if name != "" {
 		head = "event: " + name + "\n"
@@ -87,8 +87,8 @@ func (e *events) add(name, id string, data any) error {
 	return e.write(head, data)
 }
 
-// waiting writes a comment that says why no records come, unless the last one said the same.
-func (e *events) waiting(cause string) error {
+// reportWaiting writes a comment that says why no records come, unless the last one said the same.
+func (e *eventWriter) reportWaiting(cause string) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if cause == e.cause {
@@ -99,7 +99,7 @@ func (e *events) waiting(cause string) error {
 }
 
 // comment sends a comment, after the buffered events. mu is held.
-func (e *events) comment(text string) error {
+func (e *eventWriter) comment(text string) error {
 	if err := e.write(":"+text+"\n", nil); err != nil {
 		return err
 	}
@@ -107,14 +107,14 @@ func (e *events) comment(text string) error {
 }
 
 // write buffers one block. mu is held.
-func (e *events) write(head string, data any) error {
+func (e *eventWriter) write(head string, data any) error {
 	if !e.open {
 		e.open = true
 		e.w.Header().Set("Content-Type", eventsType)
 		e.w.Header().Set("X-Accel-Buffering", "no") // for nginx
 		head = "retry: 1000\n" + head
-		if e.beat != nil {
-			e.beat.Reset(beatEvery)
+		if e.keepalive != nil {
+			e.keepalive.Reset(keepaliveInterval)
 		}
 	}
 	fmt.Fprint(e.w, head) // if this write fails, the final write below fails too

@@ -22,12 +22,12 @@ import (
 
 // exchange is one request with its answer.
 type exchange struct {
-	door   *Door
-	w      http.ResponseWriter
-	r      *http.Request
-	conn   *Conn
-	caller string
-	held   int // the bytes that this request has taken from door.bodies
+	door      *Door
+	w         http.ResponseWriter
+	r         *http.Request
+	conn      *Conn
+	caller    string
+	bodyBytes int // the bytes that this request has taken from door.bodies
 
 	isInBurst bool // streamRPC is writing a message, and will flush by itself
 
@@ -81,13 +81,13 @@ func (x *exchange) call(ctx context.Context, method string, req, resp proto.Mess
 		x.position = position
 	}
 	if err != nil {
-		return explain(ctx, err)
+		return withCancelReason(ctx, err)
 	}
 	return proto.Unmarshal(reply.Message, resp)
 }
 
-// perform makes a unary call whose answer is empty, and answers 204.
-func (x *exchange) perform(ctx context.Context, method string, req proto.Message) error {
+// callNoContent makes a unary call whose answer is empty, and answers 204.
+func (x *exchange) callNoContent(ctx context.Context, method string, req proto.Message) error {
 	if err := x.call(ctx, method, req, new(emptypb.Empty)); err != nil {
 		return err
 	}
@@ -98,19 +98,20 @@ func (x *exchange) perform(ctx context.Context, method string, req proto.Message
 func (x *exchange) stream(ctx context.Context, method string, req []byte, sink inproc.Sink) (metadata.MD, error) {
 	sink.Abort = x.abort
 	trailer, err := x.door.cfg.Services.Stream(ctx, method, inproc.Single(req), sink)
-	return trailer, explain(ctx, err)
+	return trailer, withCancelReason(ctx, err)
 }
 
-// explain returns a call's error unchanged, unless the door has cancelled the call. It then returns the door's reason.
-func explain(ctx context.Context, err error) error {
+// withCancelReason returns a call's error unchanged, unless the door has cancelled the call. It then returns the door's
+// reason.
+func withCancelReason(ctx context.Context, err error) error {
 	if st, ok := status.FromError(context.Cause(ctx)); ok && st != nil && status.Code(err) == codes.Canceled {
 		return st.Err()
 	}
 	return err
 }
 
-// begin writes the status and the headers of the answer.
-func (x *exchange) begin(code int, contentType string) {
+// writeHeader writes the status and the headers of the answer.
+func (x *exchange) writeHeader(code int, contentType string) {
 	x.w.Header().Set("Content-Type", contentType)
 	if x.position != nil {
 		x.w.Header()["Logd-Position"] = x.position
@@ -121,14 +122,14 @@ func (x *exchange) begin(code int, contentType string) {
 // send answers with body.
 func (x *exchange) send(contentType string, body []byte) error {
 	x.w.Header().Set("Content-Length", strconv.Itoa(len(body)))
-	x.begin(http.StatusOK, contentType)
+	x.writeHeader(http.StatusOK, contentType)
 	_, _ = x.w.Write(body) // fails only when the client has gone
 	return nil
 }
 
 // answer answers with v as JSON.
 func (x *exchange) answer(code int, v any) error {
-	x.begin(code, "application/json")
+	x.writeHeader(code, "application/json")
 	_ = writeJSON(x.w, v) // fails only when the client has gone
 	return nil
 }
@@ -145,11 +146,11 @@ func (x *exchange) isAccepted(mediaType string) bool {
 	return strings.Contains(strings.ToLower(strings.Join(x.r.Header["Accept"], ",")), mediaType)
 }
 
-// showAll converts each item with the given function. The result is never null in JSON.
-func showAll[T, S any](items []T, show func(T) S) []S {
-	shown := make([]S, len(items))
+// convertAll converts each item with the given function. The result is never null in JSON.
+func convertAll[T, S any](items []T, convert func(T) S) []S {
+	converted := make([]S, len(items))
 	for i, item := range items {
-		shown[i] = show(item)
+		converted[i] = convert(item)
 	}
-	return shown
+	return converted
 }

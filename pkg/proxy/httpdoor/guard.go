@@ -24,16 +24,17 @@ func (Caller) AuthType() string { return "http" }
 // A handler answers a request that has passed the guards, or returns the error to answer with.
 type handler func(*exchange, context.Context) error
 
-// refusedBodyTime is how long a request that a guard has refused may take to send its body.
-const refusedBodyTime = time.Second
+// refusedBodyTimeout is how long a request that a guard has refused may take to send its body.
+const refusedBodyTimeout = time.Second
 
 var errRevoked = apierr.Unauthenticated{Why: "the token was revoked"}
 
-// guarded returns a handler that runs the guards and then h. The fail callback writes an error from either to the client.
+// guarded returns a handler that runs the guards and then h. The fail callback writes an error from either to the
+// client.
 func (d *Door) guarded(h handler, fail func(*exchange, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		x := &exchange{door: d, w: w, r: r, conn: r.Context().Value(connKey{}).(*Conn)}
-		defer func() { d.bodies.give(x.caller, x.held) }()
+		defer func() { d.bodies.release(x.caller, x.bodyBytes) }()
 		header := w.Header()
 		header.Set("Cache-Control", "no-store")
 		header.Set("X-Content-Type-Options", "nosniff")
@@ -52,7 +53,7 @@ func (x *exchange) guard(ctx context.Context, h handler) error {
 		return x.refuse("host", err)
 	}
 	if origin := x.r.Header.Get("Origin"); slices.Contains(x.door.cfg.Origins, origin) {
-		x.shareWith(origin)
+		x.allowOrigin(origin)
 		if x.r.Method == http.MethodOptions {
 			x.answerPreflight()
 			return nil
@@ -71,13 +72,13 @@ func (x *exchange) guard(ctx context.Context, h handler) error {
 	if grant != nil {
 		x.caller = grant.Principal
 		var cancel context.CancelCauseFunc
-		ctx, cancel = until(ctx, grant.Valid, errRevoked)
+		ctx, cancel = cancelWhen(ctx, grant.Valid, errRevoked)
 		defer cancel(nil)
 	}
-	x.conn.keep.Do(func() { x.conn.refusal = x.conn.Keep(x.caller) })
-	if x.conn.refusal != nil {
+	x.conn.keepOnce.Do(func() { x.conn.keepErr = x.conn.Keep(x.caller) })
+	if x.conn.keepErr != nil {
 		x.w.Header().Set("Connection", "close")
-		return x.conn.refusal
+		return x.conn.keepErr
 	}
 	return h(x, x.callContext(ctx))
 }
@@ -87,7 +88,7 @@ func (x *exchange) refuse(guard string, err error) error {
 	x.door.refused.WithLabelValues(guard).Inc()
 	x.door.cfg.Logger.Debug("request refused", "remote", x.r.RemoteAddr, "err", err)
 	x.w.Header().Set("Connection", "close")
-	x.setReadDeadline(time.Now().Add(min(refusedBodyTime, x.door.timeout)))
+	x.setReadDeadline(time.Now().Add(min(refusedBodyTimeout, x.door.timeout)))
 	return err
 }
 
@@ -123,8 +124,8 @@ func (x *exchange) checkHeader() error {
 	return apierr.PermissionDenied{Why: fmt.Sprintf("this proxy requires the header %s, with any value", name)}
 }
 
-// shareWith lets a page of origin read the answer.
-func (x *exchange) shareWith(origin string) {
+// allowOrigin lets a page of origin read the answer.
+func (x *exchange) allowOrigin(origin string) {
 	h := x.w.Header()
 	h.Set("Access-Control-Allow-Origin", origin)
 	h.Set("Access-Control-Allow-Credentials", "true") // otherwise a browser sends no client certificate
@@ -162,13 +163,13 @@ func (x *exchange) findGrant() (*tokens.Grant, error) {
 	return nil, apierr.Unauthenticated{Why: "this proxy does not know the token"}
 }
 
-// lasting returns the context for a long-lived answer. A drain cancels it instead of waiting for the answer.
-func (x *exchange) lasting(ctx context.Context) (context.Context, context.CancelCauseFunc) {
-	return until(ctx, x.door.draining, apierr.Draining{})
+// untilDrain returns the context for a long-lived answer. A drain cancels it instead of waiting for the answer.
+func (x *exchange) untilDrain(ctx context.Context) (context.Context, context.CancelCauseFunc) {
+	return cancelWhen(ctx, x.door.draining, apierr.Draining{})
 }
 
-// until returns a child of ctx that is cancelled with the given cause when the second context ends.
-func until(ctx, end context.Context, cause error) (context.Context, context.CancelCauseFunc) {
+// cancelWhen returns a child of ctx that is cancelled with the given cause when the second context ends.
+func cancelWhen(ctx, end context.Context, cause error) (context.Context, context.CancelCauseFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	stop := context.AfterFunc(end, func() { cancel(cause) })
 	return ctx, func(err error) {

@@ -24,46 +24,46 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
-func strangersAreRefused(w world) {
-	const at, friend = "/v1/topics/guarded/records", "https://app.example"
+func testForeignHostsAndOriginsAreRefused(w fixture) {
+	const records, allowedOrigin = "/v1/topics/guarded/records", "https://app.example"
 	s := w.start(func(c *config.Proxy) {
-		c.Listener.Hosts, c.Listener.Origins = []string{"Logd.example"}, []string{friend}
+		c.Listener.Hosts, c.Listener.Origins = []string{"Logd.example"}, []string{allowedOrigin}
 	})
 	for _, header := range []string{"Host: localhost:1", "Host: [::1]:1", "Host: logd.EXAMPLE.", "Origin: " + s.url, "Sec-Fetch-Site: same-origin"} {
-		require.Empty(w, s.post(at, "a", header).has(200).header.Get("Access-Control-Allow-Origin"))
+		require.Empty(w, s.post(records, "a", header).expect(200).header.Get("Access-Control-Allow-Origin"))
 	}
 	for _, header := range []string{
 		"Host: rebound.example", "Host: localhost.example", "Host: 127.0.0.1.example",
-		"Origin: https://other.example", "Origin: null", "Origin: " + friend + ".example", "Sec-Fetch-Site: same-site", "Sec-Fetch-Site: cross-site",
+		"Origin: https://other.example", "Origin: null", "Origin: " + allowedOrigin + ".example", "Sec-Fetch-Site: same-site", "Sec-Fetch-Site: cross-site",
 	} {
 		for _, got := range []answer{
-			s.post(at, "x", header), s.get(at, header), s.get(at, header, asEvents), s.do("OPTIONS", at, "", header),
+			s.post(records, "x", header), s.get(records, header), s.get(records, header, asEvents), s.do("OPTIONS", records, "", header),
 			s.do("GET", "/", "{}", header), s.post("/log.v1.Topics/Produce", `{"topic":"guarded"}`, asJSON, header),
 		} {
-			require.Empty(w, got.has(403, "listener {").header.Get("Access-Control-Allow-Origin"))
+			require.Empty(w, got.expect(403, "listener {").header.Get("Access-Control-Allow-Origin"))
 		}
 	}
-	s.shows("/metrics", `logproxy_http_refused_total{reason="host"} 18`)
-	s.get("/", "Sec-Fetch-Site: cross-site").has(200)
-	asked := s.do("OPTIONS", at, "", "Origin: "+friend, "Access-Control-Request-Headers: logd-key").has(204)
-	require.Equal(w, "logd-key", asked.header.Get("Access-Control-Allow-Headers"))
-	require.Equal(w, friend, s.post(at, "b", "Origin: "+friend, "Sec-Fetch-Site: cross-site").has(200).header.Get("Access-Control-Allow-Origin"))
-	s.post(at, "x", "Authorization: Bearer secret").has(401, "TLS")
+	s.awaitAdminLine("/metrics", `logproxy_http_refused_total{reason="host"} 18`)
+	s.get("/", "Sec-Fetch-Site: cross-site").expect(200)
+	preflight := s.do("OPTIONS", records, "", "Origin: "+allowedOrigin, "Access-Control-Request-Headers: logd-key").expect(204)
+	require.Equal(w, "logd-key", preflight.header.Get("Access-Control-Allow-Headers"))
+	require.Equal(w, allowedOrigin, s.post(records, "b", "Origin: "+allowedOrigin, "Sec-Fetch-Site: cross-site").expect(200).header.Get("Access-Control-Allow-Origin"))
+	s.post(records, "x", "Authorization: Bearer secret").expect(401, "TLS")
 
 	s = w.start(func(c *config.Proxy) { c.Listener.RequireHeader = "Logd-Client" })
-	s.get(at).has(403, "Logd-Client")
-	s.post(at, "x").has(403)
-	require.Equal(w, "aaaaab", s.get(at, "Logd-Client: 1").values())
+	s.get(records).expect(403, "Logd-Client")
+	s.post(records, "x").expect(403)
+	require.Equal(w, "aaaaab", s.get(records, "Logd-Client: 1").values())
 }
 
-func slowAndHugeRequestsEnd(w world) {
-	const at = "/v1/topics/slow/records"
-	const head = "POST " + at + " HTTP/1.1\r\nHost: localhost\r\n"
-	s, hasty := w.start(), w.start(func(c *config.Proxy) { c.Limits.HandshakeTimeout = 100 * time.Millisecond })
+func testSlowAndHugeRequestsEnd(w fixture) {
+	const records = "/v1/topics/slow/records"
+	const head = "POST " + records + " HTTP/1.1\r\nHost: localhost\r\n"
+	s, shortTimeout := w.start(), w.start(func(c *config.Proxy) { c.Limits.HandshakeTimeout = 100 * time.Millisecond })
 	var live answer
-	testutil.Eventually(w, bound, func() (err error) { live, err = hasty.send("GET", at, "", asEvents); return err })
+	testutil.Eventually(w, bound, func() (err error) { live, err = shortTimeout.send("GET", records, "", asEvents); return err })
 	live.next("id: -1 ")
-	for _, conn := range []net.Conn{hasty.say("P"), hasty.say(head), hasty.say(head + "Content-Length: 2\r\n\r\nx"), hasty.say("GET / HTTP/1.1\r\nHost: localhost\r\n\r\n")} {
+	for _, conn := range []net.Conn{shortTimeout.sendRaw("P"), shortTimeout.sendRaw(head), shortTimeout.sendRaw(head + "Content-Length: 2\r\n\r\nx"), shortTimeout.sendRaw("GET / HTTP/1.1\r\nHost: localhost\r\n\r\n")} {
 		_, err := io.Copy(io.Discard, conn)
 		require.NotErrorIs(w, err, os.ErrDeadlineExceeded)
 	}
@@ -72,61 +72,61 @@ func slowAndHugeRequestsEnd(w world) {
 		"Content-Length: 99999999999\r\n\r\n":                                                           " 413 ",
 		"Transfer-Encoding: chunked\r\n\r\n100001\r\n" + strings.Repeat("x", 1<<20+1) + "\r\n0\r\n\r\n": " 413 ",
 	} {
-		line, _ := bufio.NewReader(s.say(head + request)).ReadString('\n')
+		line, _ := bufio.NewReader(s.sendRaw(head + request)).ReadString('\n')
 		require.Contains(w, line, want)
 	}
-	cut := s.say(head + "Content-Length: 2\r\n\r\nx")
-	require.NoError(w, cut.(*net.TCPConn).CloseWrite())
-	require.Contains(w, readAll(w.T, cut), " 400 ")
+	truncated := s.sendRaw(head + "Content-Length: 2\r\n\r\nx")
+	require.NoError(w, truncated.(*net.TCPConn).CloseWrite())
+	require.Contains(w, readAll(w.T, truncated), " 400 ")
 
-	s.post(at, "a").has(200, `"offset":0`)
+	s.post(records, "a").expect(200, `"offset":0`)
 	live.next("id: -1@")
 	live.next(`id: 0@.*"a"`) // a tail stays open beyond the timeout for requests
 }
 
-func limitsHold(w world) {
-	const at = "/v1/topics/limits/records"
-	w.start().post(at, "a").has(200)
+func testLimits(w fixture) {
+	const records = "/v1/topics/limits/records"
+	w.start().post(records, "a").expect(200)
 	for gauge, limit := range map[string]func(*config.Proxy){
 		"logproxy_calls":       func(c *config.Proxy) { c.Limits.MaxCalls = 1 },
 		"logproxy_connections": func(c *config.Proxy) { c.Limits.MaxConnections = 1 },
 	} {
 		s := w.start(limit)
-		only := s.tail(at + "?from=0")
+		only := s.tail(records + "?from=0")
 		only.next("id: -1@")
 		only.next("id: 0@")
-		require.Equal(w, "1", s.post(at, "x").has(429, "OVERLOADED").header.Get("Retry-After"))
-		s.post("/log.v1.Topics/ListTopics", "{}", asJSON).has(429)
-		s.tail(at).next("event: failure .*OVERLOADED")
-		s.shows("/metrics", gauge+`_refused_total{limit="all"} 3`)
+		require.Equal(w, "1", s.post(records, "x").expect(429, "OVERLOADED").header.Get("Retry-After"))
+		s.post("/log.v1.Topics/ListTopics", "{}", asJSON).expect(429)
+		s.tail(records).next("event: failure .*OVERLOADED")
+		s.awaitAdminLine("/metrics", gauge+`_refused_total{limit="all"} 3`)
 		only.close()
-		s.shows("/metrics", gauge+" 0")
-		require.Equal(w, "a", s.get(at).values())
+		s.awaitAdminLine("/metrics", gauge+" 0")
+		require.Equal(w, "a", s.get(records).values())
 	}
 	s := w.start()
 	_, err := s.Reload(func() (config.Proxy, error) { s.conf.Limits.RequestRate = 1; return s.conf, nil })
 	require.NoError(w, err)
-	got := s.get(at + "/0")
+	got := s.get(records + "/0")
 	for i := 0; got.status == 200 && i < 100; i++ {
-		got = s.get(at + "/0")
+		got = s.get(records + "/0")
 	}
-	got.has(429, `"limit":"request_rate"`)
+	got.expect(429, `"limit":"request_rate"`)
 }
 
-func unreadTailsEnd(w world) {
-	const at = "/v1/topics/unread/records"
+func testUnreadTailsEnd(w fixture) {
+	const records = "/v1/topics/unread/records"
 	s := w.start(func(c *config.Proxy) { c.Limits.MaxUnread = 1 })
 	for range 3 { // each value is six times as large in JSON, so a list fills the connection's buffers
-		s.post(at, string(make([]byte, 900_000))).has(200)
+		s.post(records, string(make([]byte, 900_000))).expect(200)
 	}
 	var lists []answer
 	for range 2 {
-		list, err := s.send("GET", at, "")
+		list, err := s.send("GET", records, "")
 		require.NoError(w, err)
 		lists = append(lists, list)
 	}
-	s.shows("/metrics", "logproxy_unread_streams_ended_total 1")
-	s.shows("/metrics", "logproxy_connections 1")
+	s.awaitAdminLine("/metrics", "logproxy_unread_streams_ended_total 1")
+	s.awaitAdminLine("/metrics", "logproxy_connections 1")
 	_, first := io.Copy(io.Discard, lists[0].rest)
 	_, second := io.Copy(io.Discard, lists[1].rest)
 	require.NotEqual(w, first == nil, second == nil, "one list is whole, and the other ends with an error")
@@ -134,34 +134,34 @@ func unreadTailsEnd(w world) {
 
 // Many tails share one request rate. If a tail asked for the offsets again after each refusal of its stream, it would
 // use up the rate that the other tails need.
-func tailsShareARate(w world) {
-	const at, tails = "/v1/topics/crowd/records", 20
-	w.start().post(at, "a").has(200)
+func testTailsShareARate(w fixture) {
+	const records, tails = "/v1/topics/crowd/records", 20
+	w.start().post(records, "a").expect(200)
 	s := w.start(func(c *config.Proxy) { c.Limits.RequestRate = 10 })
-	var crowd errgroup.Group
+	var group errgroup.Group
 	for range tails {
-		crowd.Go(func() error {
-			tail, err := s.send("GET", at+"?from=0&n=1", "", asEvents)
+		group.Go(func() error {
+			tail, err := s.send("GET", records+"?from=0&n=1", "", asEvents)
 			if err == nil {
 				_, err = io.Copy(io.Discard, tail.rest)
 			}
 			return err
 		})
 	}
-	require.NoError(w, crowd.Wait())
+	require.NoError(w, group.Wait())
 	for _, method := range []string{"GetOffsets", "ConsumeStream"} {
-		s.shows("/metrics", fmt.Sprintf(`logproxy_requests_total{code="OK",method="[^"]*%s",.*} %d`, method, tails))
+		s.awaitAdminLine("/metrics", fmt.Sprintf(`logproxy_requests_total{code="OK",method="[^"]*%s",.*} %d`, method, tails))
 	}
 }
 
 // X39: in HTTP/1.0, a list that fails partway ends with a line that is not JSON.
-func aCutListOfHTTP10IsNoJSON(w world) {
-	const at = "/v1/topics/cut/records"
+func testTruncatedHTTP10ListIsNotJSON(w fixture) {
+	const records = "/v1/topics/cut/records"
 	s := w.start()
 	for range 12 { // far more data than the buffers between node and client hold
-		s.post(at, string(make([]byte, 900_000))).has(200)
+		s.post(records, string(make([]byte, 900_000))).expect(200)
 	}
-	list := bufio.NewReader(s.say("GET " + at + " HTTP/1.0\r\n\r\n"))
+	list := bufio.NewReader(s.sendRaw("GET " + records + " HTTP/1.0\r\n\r\n"))
 	resp, err := http.ReadResponse(list, nil)
 	require.NoError(w, err)
 	defer resp.Body.Close()
@@ -172,7 +172,7 @@ func aCutListOfHTTP10IsNoJSON(w world) {
 	require.Regexp(w, "}\nthe list is incomplete\n$", body[max(0, len(body)-100):])
 }
 
-func callsAreTraced(w world) {
+func testCallsAreTraced(w fixture) {
 	const id = "sixteen letters."
 	exported := new(testutil.Log)
 	collector := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { _, _ = io.Copy(exported, r.Body) }))
@@ -180,21 +180,21 @@ func callsAreTraced(w world) {
 	tracing, err := telemetry.OpenTracing(telemetry.TraceOptions{Program: "logproxy", Collector: telemetry.Collector{URL: collector.URL, HTTP: true}})
 	require.NoError(w, err)
 	s := w.run(proxy.Deps{Tracing: tracing})
-	s.post("/v1/topics/traced/records", "a", fmt.Sprintf("Traceparent: 00-%x-0102030405060708-01", id)).has(200)
+	s.post("/v1/topics/traced/records", "a", fmt.Sprintf("Traceparent: 00-%x-0102030405060708-01", id)).expect(200)
 	require.NoError(w, s.Close())
 	require.Contains(w, exported.String(), id)
 	require.Contains(w, exported.String(), "log.v1.Topics/Produce")
 }
 
-func drainAnswersAndEnds(w world) {
-	const at = "/v1/topics/drain/records"
+func testDrain(w fixture) {
+	const records = "/v1/topics/drain/records"
 	s := w.start(func(c *config.Proxy) { c.Limits.HandshakeTimeout = time.Hour })
-	s.post(at, "a").has(200)
-	s.say("") // an unused connection, such as a browser opens in advance
-	live := s.tail(at)
+	s.post(records, "a").expect(200)
+	s.sendRaw("") // an unused connection, such as a browser opens in advance
+	live := s.tail(records)
 	live.next("id: 0@")
 	body := linesOf(strings.Repeat("b", 1001))
-	upload := s.say(fmt.Sprintf("POST %s HTTP/1.1\r\nHost: localhost\r\n%s\r\nExpect: 100-continue\r\nContent-Length: %d\r\n\r\n", at, asLines, len(body)))
+	upload := s.sendRaw(fmt.Sprintf("POST %s HTTP/1.1\r\nHost: localhost\r\n%s\r\nExpect: 100-continue\r\nContent-Length: %d\r\n\r\n", records, asLines, len(body)))
 	_, err := upload.Read(make([]byte, 1))
 	require.NoError(w, err)
 
@@ -206,19 +206,19 @@ func drainAnswersAndEnds(w world) {
 	require.NoError(w, <-drained)
 }
 
-func protocolsShareThePort(w world) {
+func testProtocolsShareThePort(w fixture) {
 	s := w.start()
-	require.Contains(w, readAll(w.T, s.say("GET / HTTP/1.0\n\n")), "200 OK")
+	require.Contains(w, readAll(w.T, s.sendRaw("GET / HTTP/1.0\n\n")), "200 OK")
 
 	h2 := &http.Transport{Protocols: new(http.Protocols)}
 	h2.Protocols.SetUnencryptedHTTP2(true)
-	require.Contains(w, s.at(s.url, h2).get("/v1/topics").has(415).header.Get("Grpc-Message"), "gRPC")
+	require.Contains(w, s.withTransport(s.url, h2).get("/v1/topics").expect(415).header.Get("Grpc-Message"), "gRPC")
 
 	_, err := w.start(func(c *config.Proxy) { c.Listener.HTTP = false }).send("GET", "/", "")
 	require.Error(w, err)
 
 	socket := filepath.Join(w.TempDir(), "s")
 	w.start(func(c *config.Proxy) { c.Listener.Address = socket }).
-		at("http://any.example", &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) { return net.Dial("unix", socket) }}).
-		post("/v1/topics/unix/records", "a").has(200)
+		withTransport("http://any.example", &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) { return net.Dial("unix", socket) }}).
+		post("/v1/topics/unix/records", "a").expect(200)
 }

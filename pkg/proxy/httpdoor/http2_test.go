@@ -21,16 +21,16 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
-// offeringBoth returns s with a client that offers h2 and http/1.1, and keeps its connection.
-func (w world) offeringBoth(s site) site {
+// withBothProtocols returns s with a client that offers h2 and http/1.1, and keeps its connection.
+func (w fixture) withBothProtocols(s proxyClient) proxyClient {
 	transport := &http.Transport{TLSClientConfig: w.tls(tlsconf.RoleClient), ForceAttemptHTTP2: true, HTTP2: &http.HTTP2Config{MaxReceiveBufferPerStream: 64 << 10}}
-	s = s.at("https://"+s.Addr(), transport)
+	s = s.withTransport("https://"+s.Addr(), transport)
 	transport.DisableKeepAlives = false
 	return s
 }
 
-func grpcWorksForClientsThatOfferBoth(w world) {
-	s, ctx := w.offeringBoth(w.start(secure)), w.Context()
+func testGRPCForClientsThatOfferBothProtocols(w fixture) {
+	s, ctx := w.withBothProtocols(w.start(enableTLS)), w.Context()
 	produces := connect.NewClient[logv1.TopicProduceRequest, logv1.ProduceResponse](s.client, s.url+logv1.Topics_ProduceStream_FullMethodName, connect.WithGRPC()).CallBidiStream(ctx)
 	for i := range uint64(2) {
 		require.NoError(w, produces.Send(&logv1.TopicProduceRequest{Topic: "both", Record: &logv1.Record{Value: make([]byte, 300_000)}}))
@@ -54,33 +54,33 @@ func grpcWorksForClientsThatOfferBoth(w world) {
 	require.NoError(w, err)
 }
 
-func routesWorkOverHTTP2(w world) {
-	const at = "/v1/topics/h2/records"
-	s := w.offeringBoth(w.start(secure, func(c *config.Proxy) { c.Limits.MaxUnread = 0 }))
-	s.post(at, strings.Repeat("a", 300_000)).has(200)
-	live := s.tail(at)
+func testRoutesOverHTTP2(w fixture) {
+	const records = "/v1/topics/h2/records"
+	s := w.withBothProtocols(w.start(enableTLS, func(c *config.Proxy) { c.Limits.MaxUnread = 0 }))
+	s.post(records, strings.Repeat("a", 300_000)).expect(200)
+	live := s.tail(records)
 	live.next("id: 0@")
-	unread, err := s.send("GET", at, "")
+	unread, err := s.send("GET", records, "")
 	require.NoError(w, err)
-	s.shows("/metrics", "logproxy_unread_streams_ended_total 1")
-	s.shows("/metrics", "logproxy_unread_streams 0")
+	s.awaitAdminLine("/metrics", "logproxy_unread_streams_ended_total 1")
+	s.awaitAdminLine("/metrics", "logproxy_unread_streams 0")
 	_, err = io.Copy(io.Discard, unread.rest)
 	require.Error(w, err)
-	s.post("/log.v1.Topics/Produce", `{"topic":"h2"}`, asJSON).has(200)
+	s.post("/log.v1.Topics/Produce", `{"topic":"h2"}`, asJSON).expect(200)
 	live.next("id: 1@")
-	s.shows("/metrics", "logproxy_connections 1")
+	s.awaitAdminLine("/metrics", "logproxy_connections 1")
 	require.NoError(w, s.Drain(w.Context()))
 	live.next("event: failure .*DRAINING")
 }
 
-func slowHTTP2Ends(w world) {
-	const at = "/v1/topics/h2slow/records"
-	patient := w.start()
-	patient.post(at, strings.Repeat("a", 300_000)).has(200)
-	hasty := w.start(secure, func(c *config.Proxy) { c.Limits.HandshakeTimeout = 250 * time.Millisecond })
+func testSlowHTTP2Ends(w fixture) {
+	const records = "/v1/topics/h2slow/records"
+	defaultTimeout := w.start()
+	defaultTimeout.post(records, strings.Repeat("a", 300_000)).expect(200)
+	shortTimeout := w.start(enableTLS, func(c *config.Proxy) { c.Limits.HandshakeTimeout = 250 * time.Millisecond })
 	// A machine that stalls makes an attempt fail, so each part is repeated.
 	testutil.Eventually(w, bound, func() error {
-		conn, err := tls.Dial("tcp", hasty.Addr(), w.tls(tlsconf.RoleClient, "h2", "http/1.1"))
+		conn, err := tls.Dial("tcp", shortTimeout.Addr(), w.tls(tlsconf.RoleClient, "h2", "http/1.1"))
 		if err != nil {
 			return err
 		}
@@ -96,18 +96,18 @@ func slowHTTP2Ends(w world) {
 		return err
 	})
 	testutil.Eventually(w, bound, func() error {
-		s := w.offeringBoth(hasty)
-		live, err := s.send("GET", at+"?n=1", "", asEvents)
+		s := w.withBothProtocols(shortTimeout)
+		live, err := s.send("GET", records+"?n=1", "", asEvents)
 		if err != nil {
 			return err
 		}
 		defer live.close()
-		if _, err := s.send("GET", at+"?from=0", "", asEvents); err != nil {
+		if _, err := s.send("GET", records+"?from=0", "", asEvents); err != nil {
 			return err
 		}
 		// The proxy cancels the second tail, which the client does not read.
-		s.shows("/metrics", `logproxy_requests_total{code="Canceled",method="ConsumeStream".*`)
-		patient.post(at, "b").has(200)
+		s.awaitAdminLine("/metrics", `logproxy_requests_total{code="Canceled",method="ConsumeStream".*`)
+		defaultTimeout.post(records, "b").expect(200)
 		_, err = io.Copy(io.Discard, live.rest) // the idle tail has outlived the unread one
 		return err
 	})

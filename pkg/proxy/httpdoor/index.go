@@ -35,7 +35,7 @@ func (x *exchange) getRoot(ctx context.Context) error {
 	var text bytes.Buffer
 	table := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
 	for _, r := range routes() {
-		fmt.Fprintf(table, "%s\t%s\t%s\n", r.method, r.path, r.about)
+		fmt.Fprintf(table, "%s\t%s\t%s\n", r.method, r.path, r.summary)
 	}
 	_ = table.Flush() // writing to a buffer cannot fail
 	return x.send("text/plain; charset=utf-8", text.Bytes())
@@ -44,7 +44,7 @@ func (x *exchange) getRoot(ctx context.Context) error {
 func (x *exchange) showPage() error {
 	var rows strings.Builder
 	for _, r := range routes() {
-		fmt.Fprintf(&rows, "<tr><td><code>%s</code><td><code>%s</code><td>%s\n", r.method, strings.ReplaceAll(r.path, "/", "<wbr>/"), html.EscapeString(r.about))
+		fmt.Fprintf(&rows, "<tr><td><code>%s</code><td><code>%s</code><td>%s\n", r.method, strings.ReplaceAll(r.path, "/", "<wbr>/"), html.EscapeString(r.summary))
 	}
 	x.w.Header().Set("Content-Security-Policy", fmt.Sprintf(
 		"default-src 'none'; script-src %s; style-src %s; connect-src 'self'; img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'",

@@ -49,7 +49,7 @@ func TestOpenAPIHasTheRoutesAndTheirParameters(t *testing.T) {
 		}
 	}
 	for _, r := range routes() {
-		served[r.method+r.path+r.about] = slices.Sorted(strings.FieldsSeq(r.params))
+		served[r.method+r.path+r.summary] = slices.Sorted(strings.FieldsSeq(r.params))
 	}
 	require.Equal(t, served, described)
 }
@@ -63,12 +63,12 @@ func TestStatusOfErrorsThatNeedABrokenCluster(t *testing.T) {
 	}
 }
 
-func TestTailSaysThatRetentionOvertookIt(t *testing.T) {
+func TestTailReportsThatRetentionOvertookIt(t *testing.T) {
 	w := httptest.NewRecorder()
-	tail := &liveTail{out: &events{w: w}, sel: selection{from: startat.Start{Offset: 3, Exact: true}, topicID: 7}}
+	tail := &liveTail{out: &eventWriter{w: w}, sel: selection{from: startat.Start{Offset: 3, Exact: true}, topicID: 7}}
 	gone := apierr.OutOfRange{Offset: 3, Lowest: 10, Next: 20}
 	require.Error(t, tail.prepareRetry(gone), "the client named that offset itself")
-	tail.placed = true
+	tail.fromEventID = true
 	require.NoError(t, tail.prepareRetry(gone))
 	require.Equal(t, selection{topicID: 7}, tail.sel)
 	require.Regexp(t, "event: reset\ndata: .*\"lowest\":\"10\"", w.Body.String())
@@ -76,18 +76,18 @@ func TestTailSaysThatRetentionOvertookIt(t *testing.T) {
 
 func TestBodiesShareABudget(t *testing.T) {
 	const half = maxBodiesBytes / 2
-	d := &Door{bodies: budget{each: half, of: map[string]int{}}}
+	d := &Door{bodies: bodyBudget{callerLimit: half, byCaller: map[string]int{}}}
 	read := func(caller string) error {
 		_, err := countedBody{&exchange{door: d, caller: caller, r: httptest.NewRequest("POST", "/", strings.NewReader("x"))}}.Read(make([]byte, 1))
 		return err
 	}
 	require.True(t, d.bodies.take("a", half))
-	require.ErrorIs(t, read("a"), errBodies)
+	require.ErrorIs(t, read("a"), errBodyBudget)
 	require.True(t, d.bodies.take("b", half))
-	require.ErrorIs(t, read("c"), errBodies)
-	d.bodies.give("a", half)
+	require.ErrorIs(t, read("c"), errBodyBudget)
+	d.bodies.release("a", half)
 	require.NoError(t, read("c"))
-	require.Equal(t, map[string]int{"b": half, "c": 1}, d.bodies.of)
+	require.Equal(t, map[string]int{"b": half, "c": 1}, d.bodies.byCaller)
 }
 
 // Arbitrary bytes survive a round trip through both HTTP forms of a record, and cannot break out of their header or
@@ -112,7 +112,7 @@ func FuzzRecordForms(f *testing.F) {
 
 		want.Value, want.Timestamp = b, 17
 		var line strings.Builder
-		require.NoError(t, writeJSON(&line, showRecord(want)))
+		require.NoError(t, writeJSON(&line, recordToJSON(want)))
 		require.Equal(t, line.Len()-1, strings.IndexAny(line.String(), "\r\n"))
 		got, err = parseRecord([]byte(line.String()))
 		require.NoError(t, err)

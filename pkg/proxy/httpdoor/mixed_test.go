@@ -20,7 +20,7 @@ import (
 
 type produceStream = *connect.BidiStreamForClient[logv1.TopicProduceRequest, logv1.ProduceResponse]
 
-func (s site) produceStream(ctx context.Context, protocol connect.ClientOption) produceStream {
+func (s proxyClient) produceStream(ctx context.Context, protocol connect.ClientOption) produceStream {
 	return connect.NewClient[logv1.TopicProduceRequest, logv1.ProduceResponse](s.client, s.url+logv1.Topics_ProduceStream_FullMethodName, protocol).CallBidiStream(ctx)
 }
 
@@ -33,18 +33,18 @@ func produceOn(stream produceStream, topic string, size int) (uint64, error) {
 	return resp.GetOffset(), err
 }
 
-// renamed is a transport that sets the Host of each request to the name of a load balancer.
-type renamed struct{ http.RoundTripper }
+// balancerTransport is a transport that sets the Host of each request to the name of a load balancer.
+type balancerTransport struct{ http.RoundTripper }
 
-func (r renamed) RoundTrip(req *http.Request) (*http.Response, error) {
+func (r balancerTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	req.Host = "balancer.example"
 	return r.RoundTripper.RoundTrip(req)
 }
 
-func grpcFollowsHTTP(w world) {
-	s, ctx := w.offeringBoth(w.start(secure, func(c *config.Proxy) { c.Listener.RequireHeader = "Logd-Client" })), testutil.Context(w, bound)
-	s.get("/").has(200)
-	s.client = &http.Client{Transport: renamed{s.client.Transport}}
+func testGRPCAfterHTTP(w fixture) {
+	s, ctx := w.withBothProtocols(w.start(enableTLS, func(c *config.Proxy) { c.Listener.RequireHeader = "Logd-Client" })), testutil.Context(w, bound)
+	s.get("/").expect(200)
+	s.client = &http.Client{Transport: balancerTransport{s.client.Transport}}
 
 	ended, open := s.produceStream(ctx, connect.WithGRPC()), s.produceStream(ctx, connect.WithGRPC())
 	for i, stream := range []produceStream{ended, open, ended} {
@@ -71,11 +71,11 @@ func grpcFollowsHTTP(w world) {
 	services, err := reflects.CloseAndReceive()
 	require.NoError(w, err)
 	require.Contains(w, services.Msg.String(), `"log.v1.Topics"`)
-	s.shows("/metrics", "logproxy_connections 1")
+	s.awaitAdminLine("/metrics", "logproxy_connections 1")
 
 	// The guards exempt only requests that gRPC's server would take.
-	s.post("/v1/topics/mixed/records", "x", "Content-Type: application/grpc", "Logd-Client: 1").has(403, "hosts")
-	s.post("/log.v1.Topics/Produce", `{"topic":"mixed"}`, asJSON, "Logd-Client: 1").has(403, "hosts")
+	s.post("/v1/topics/mixed/records", "x", "Content-Type: application/grpc", "Logd-Client: 1").expect(403, "hosts")
+	s.post("/log.v1.Topics/Produce", `{"topic":"mixed"}`, asJSON, "Logd-Client: 1").expect(403, "hosts")
 
 	require.NoError(w, s.Drain(ctx))
 	_, err = open.Receive()
@@ -84,11 +84,11 @@ func grpcFollowsHTTP(w world) {
 	require.NoError(w, errors.Join(open.CloseRequest(), open.CloseResponse()))
 }
 
-func clientStreamsOutlastRequests(w world) {
-	hasty, ctx := w.start(secure, func(c *config.Proxy) { c.Limits.HandshakeTimeout = 250 * time.Millisecond }), testutil.Context(w, bound)
+func testClientStreamsOutlastRequests(w fixture) {
+	shortTimeout, ctx := w.start(enableTLS, func(c *config.Proxy) { c.Limits.HandshakeTimeout = 250 * time.Millisecond }), testutil.Context(w, bound)
 	// Retry, because an attempt fails if the machine stalls.
 	testutil.Eventually(w, bound/2, func() error {
-		s := w.offeringBoth(hasty)
+		s := w.withBothProtocols(shortTimeout)
 		if _, err := s.send("GET", "/", ""); err != nil {
 			return err
 		}
@@ -98,13 +98,13 @@ func clientStreamsOutlastRequests(w world) {
 			return err
 		}
 		for range 2 { // two requests time out in turn, so the stream stays open for twice the request timeout
-			never, unwritten := io.Pipe()
-			later, err := s.client.Post(s.url+"/v1/topics/lasting/records", "", never)
+			stalledBody, bodyWriter := io.Pipe()
+			resp, err := s.client.Post(s.url+"/v1/topics/lasting/records", "", stalledBody)
 			if err != nil {
 				return err
 			}
-			require.NoError(w, errors.Join(unwritten.Close(), later.Body.Close()))
-			require.Equal(w, http.StatusRequestTimeout, later.StatusCode)
+			require.NoError(w, errors.Join(bodyWriter.Close(), resp.Body.Close()))
+			require.Equal(w, http.StatusRequestTimeout, resp.StatusCode)
 		}
 		_, err := produceOn(stream, "lasting", 1)
 		return err

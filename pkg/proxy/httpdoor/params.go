@@ -94,8 +94,8 @@ func (p *params) start(name, fallback string) startat.Start {
 	return start
 }
 
-// or returns *v, or the fallback if v is nil.
-func or[T any](v *T, fallback T) T {
+// valueOr returns *v, or the fallback if v is nil.
+func valueOr[T any](v *T, fallback T) T {
 	if v == nil {
 		return fallback
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-type shownQueue struct {
+type queueJSON struct {
 	Topic       string        `json:"topic"`
 	Name        string        `json:"name"`
 	LeaseMs     uint32        `json:"lease_ms"`
@@ -29,23 +29,23 @@ type shownQueue struct {
 	Skipped     uint64        `json:"skipped"`
 }
 
-func showQueue(q *logv1.Queue) shownQueue {
+func queueToJSON(q *logv1.Queue) queueJSON {
 	s := q.GetSettings()
-	return shownQueue{
+	return queueJSON{
 		q.GetTopic(), q.GetName(), s.GetLeaseMs(), s.GetMaxAttempts(), s.GetMaxInFlight(), s.GetByKey(), s.GetPaused(),
 		record.Offset(q.GetFirstOpen()), q.GetLag(), q.GetLagMs(), q.GetInFlight(), q.GetWaiting(), q.GetDead(), q.GetSkipped(),
 	}
 }
 
-type shownDelivery struct {
-	Record  *shownRecord `json:"record"`
-	Receipt string       `json:"receipt"`
-	Attempt uint32       `json:"attempt"`
-	LeaseMs uint32       `json:"lease_ms"`
+type deliveryJSON struct {
+	Record  *recordJSON `json:"record"`
+	Receipt string      `json:"receipt"`
+	Attempt uint32      `json:"attempt"`
+	LeaseMs uint32      `json:"lease_ms"`
 }
 
-func showDelivery(d *logv1.Delivery) shownDelivery {
-	return shownDelivery{showRecord(d.GetRecord()), d.GetReceipt(), d.GetAttempt(), d.GetLeaseMs()}
+func deliveryToJSON(d *logv1.Delivery) deliveryJSON {
+	return deliveryJSON{recordToJSON(d.GetRecord()), d.GetReceipt(), d.GetAttempt(), d.GetLeaseMs()}
 }
 
 func (x *exchange) getQueues(ctx context.Context) error {
@@ -53,12 +53,12 @@ func (x *exchange) getQueues(ctx context.Context) error {
 	if err := x.call(ctx, logv1.Topics_ListQueues_FullMethodName, x.listRequest(), &resp); err != nil {
 		return err
 	}
-	return answerConsumers(x, "queues", showAll(resp.GetQueues(), showQueue), resp.GetMore(), apierr.QueueNotFound{Topic: x.topic, Queue: x.name()})
+	return answerConsumers(x, "queues", convertAll(resp.GetQueues(), queueToJSON), resp.GetMore(), apierr.QueueNotFound{Topic: x.topic, Queue: x.name()})
 }
 
 func (x *exchange) receive(ctx context.Context) error {
 	p := &x.params
-	req := &logv1.ReceiveRequest{Topic: x.topic, Queue: x.name(), Worker: p.Get("worker"), MaxRecords: or(p.count("n"), 1), WaitMs: or(p.millis("wait"), 0)}
+	req := &logv1.ReceiveRequest{Topic: x.topic, Queue: x.name(), Worker: p.Get("worker"), MaxRecords: valueOr(p.count("n"), 1), WaitMs: valueOr(p.millis("wait"), 0)}
 	if x.isValueWanted() && req.GetMaxRecords() > 1 {
 		p.refuse("n", "an answer in %s has one record", valueType)
 	}
@@ -68,7 +68,7 @@ func (x *exchange) receive(ctx context.Context) error {
 	}
 	switch {
 	case !x.isValueWanted():
-		return x.answer(http.StatusOK, map[string]any{"deliveries": showAll(resp.GetDeliveries(), showDelivery)})
+		return x.answer(http.StatusOK, map[string]any{"deliveries": convertAll(resp.GetDeliveries(), deliveryToJSON)})
 	case len(resp.GetDeliveries()) == 0:
 		return x.sendValue(nil)
 	}
@@ -88,23 +88,23 @@ func (x *exchange) ack(ctx context.Context) error {
 	const tooMany = 1000 // above the service's own limit of receipts
 	req := &logv1.AckRequest{
 		Topic: x.topic, Queue: x.name(), Receipts: strings.SplitN(p.Get("receipts"), ",", tooMany),
-		Action: cmp.Or(action, logv1.AckAction_ACK_ACTION_DONE), DelayMs: or(p.millis("delay"), 0), Reason: strings.ToValidUTF8(p.Get("reason"), "?"),
-		NextRecords: or(p.count("n"), 0), Worker: p.Get("worker"),
+		Action: cmp.Or(action, logv1.AckAction_ACK_ACTION_DONE), DelayMs: valueOr(p.millis("delay"), 0), Reason: strings.ToValidUTF8(p.Get("reason"), "?"),
+		NextRecords: valueOr(p.count("n"), 0), Worker: p.Get("worker"),
 	}
 	var resp logv1.AckResponse
 	if err := x.call(ctx, logv1.Topics_Ack_FullMethodName, req, &resp); err != nil {
 		return err
 	}
-	shown := map[string]any{"results": showAll(resp.GetResults(), func(r logv1.AckResult) string {
+	body := map[string]any{"results": convertAll(resp.GetResults(), func(r logv1.AckResult) string {
 		return strings.ToLower(strings.TrimPrefix(r.String(), "ACK_RESULT_"))
 	})}
 	if resp.GetLeaseMs() > 0 {
-		shown["lease_ms"] = resp.GetLeaseMs()
+		body["lease_ms"] = resp.GetLeaseMs()
 	}
 	if req.GetNextRecords() > 0 {
-		shown["deliveries"] = showAll(resp.GetDeliveries(), showDelivery)
+		body["deliveries"] = convertAll(resp.GetDeliveries(), deliveryToJSON)
 	}
-	return x.answer(http.StatusOK, shown)
+	return x.answer(http.StatusOK, body)
 }
 
 func (x *exchange) setQueue(ctx context.Context) error {
@@ -116,9 +116,9 @@ func (x *exchange) setQueue(ctx context.Context) error {
 	if err := x.call(ctx, logv1.Topics_SetQueue_FullMethodName, req, &resp); err != nil {
 		return err
 	}
-	return x.answer(http.StatusOK, showQueue(&resp))
+	return x.answer(http.StatusOK, queueToJSON(&resp))
 }
 
 func (x *exchange) deleteQueue(ctx context.Context) error {
-	return x.perform(ctx, logv1.Topics_DeleteQueue_FullMethodName, &logv1.DeleteQueueRequest{Topic: x.topic, Queue: x.name()})
+	return x.callNoContent(ctx, logv1.Topics_DeleteQueue_FullMethodName, &logv1.DeleteQueueRequest{Topic: x.topic, Queue: x.name()})
 }

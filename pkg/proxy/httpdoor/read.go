@@ -18,13 +18,13 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// listed is how many records a list has unless the client asks for another number.
-const listed = 100
+// defaultListRecords is how many records a list has unless the client asks for another number.
+const defaultListRecords = 100
 
 func (x *exchange) readRecord(ctx context.Context) error {
 	p := &x.params
 	p.Set("offset", x.r.PathValue("offset"))
-	req := &logv1.TopicConsumeRequest{Topic: x.topic, TopicId: or(p.number("topic_id"), 0), Offset: *p.number("offset"), Linearizable: or(p.flag("linearizable"), false)}
+	req := &logv1.TopicConsumeRequest{Topic: x.topic, TopicId: valueOr(p.number("topic_id"), 0), Offset: *p.number("offset"), Linearizable: valueOr(p.flag("linearizable"), false)}
 	var resp logv1.ConsumeResponse
 	if err := x.call(ctx, logv1.Topics_Consume_FullMethodName, req, &resp); err != nil {
 		return err
@@ -42,7 +42,7 @@ func (x *exchange) isValueWanted() bool {
 // sendValue answers with the value of r, or with 204 if r is nil.
 func (x *exchange) sendValue(r *logv1.Record) error {
 	if r == nil {
-		x.begin(http.StatusNoContent, valueType)
+		x.writeHeader(http.StatusNoContent, valueType)
 		return nil
 	}
 	setRecordHeaders(x.w.Header(), r)
@@ -59,7 +59,7 @@ type selection struct {
 // selection returns what the query selects, with these defaults.
 func (x *exchange) selection(from string, n uint64) (selection, error) {
 	p := &x.params
-	sel := selection{p.start("from", from), or(p.number("topic_id"), 0), or(p.number("n"), n)}
+	sel := selection{p.start("from", from), valueOr(p.number("topic_id"), 0), valueOr(p.number("n"), n)}
 	if sel.n == 0 {
 		p.refuse("n", "must be at least 1")
 	}
@@ -128,7 +128,7 @@ func (x *exchange) listRecords(ctx context.Context) error {
 		}
 		return x.tail(ctx, sel)
 	}
-	sel, err := x.selection("earliest", listed)
+	sel, err := x.selection("earliest", defaultListRecords)
 	if err != nil {
 		return err
 	}
@@ -139,9 +139,9 @@ func (x *exchange) listRecords(ctx context.Context) error {
 	return err
 }
 
-// cutLine ends a failed list on HTTP/1.0, which cannot signal a truncated body. It is not valid JSON, so no client
-// mistakes it for a record.
-const cutLine = "the list is incomplete\n"
+// truncatedListLine ends a failed list on HTTP/1.0, which cannot signal a truncated body. It is not valid JSON, so no
+// client mistakes it for a record.
+const truncatedListLine = "the list is incomplete\n"
 
 // list answers with the selected records that exist, as JSON lines.
 func (x *exchange) list(ctx context.Context, sel selection) error {
@@ -154,13 +154,13 @@ func (x *exchange) list(ctx context.Context, sel selection) error {
 		begun = true
 		x.w.Header().Set("Logd-Next", strconv.FormatUint(uint64(s.first)+n, 10))
 		x.w.Header().Set("Logd-Topic-Id", strconv.FormatUint(s.topicID, 10))
-		x.begin(http.StatusOK, linesType)
+		x.writeHeader(http.StatusOK, linesType)
 	}
 	if n == 0 || x.r.Method == http.MethodHead {
 		begin()
 		return nil
 	}
-	ctx, cancel := x.lasting(ctx)
+	ctx, cancel := x.untilDrain(ctx)
 	defer cancel(nil)
 	stalled := time.AfterFunc(x.door.timeout, func() { cancel(apierr.NotRead{Why: "no node sent the records in time"}) })
 	defer stalled.Stop()
@@ -169,11 +169,11 @@ func (x *exchange) list(ctx context.Context, sel selection) error {
 			begin()
 		}
 		stalled.Reset(x.door.timeout)
-		return writeJSON(x.w, showRecord(r))
+		return writeJSON(x.w, recordToJSON(r))
 	})
 	if err != nil && begun {
 		if !x.r.ProtoAtLeast(1, 1) { // every body of HTTP/1.0 ends with its connection
-			_, _ = io.WriteString(x.w, cutLine) // if these fail, the client has gone
+			_, _ = io.WriteString(x.w, truncatedListLine) // if these fail, the client has gone
 			_ = http.NewResponseController(x.w).Flush()
 		}
 		x.abort() // so that the client cannot take a part of the list for all of it

@@ -61,7 +61,7 @@ func recordOfHeaders(h http.Header) (*logv1.Record, error) {
 // setRecordHeaders sets the HTTP headers that carry the record's offset, time, key and headers.
 func setRecordHeaders(h http.Header, r *logv1.Record) {
 	h.Set("Logd-Offset", strconv.FormatUint(r.GetOffset(), 10))
-	h.Set("Logd-Time", showTime(r.GetTimestamp()).Format(time.RFC3339Nano))
+	h.Set("Logd-Time", timeOf(r.GetTimestamp()).Format(time.RFC3339Nano))
 	if key := escapeValue(r.GetKey()); len(key) > maxShownBytes {
 		h.Add("Logd-Omitted", "key")
 	} else if key != "" {

@@ -15,8 +15,8 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// shownRecord is a record in JSON. parseRecord reads the same form.
-type shownRecord struct {
+// recordJSON is a record in JSON. parseRecord reads the same form.
+type recordJSON struct {
 	Offset  record.Offset  `json:"offset"`
 	Time    time.Time      `json:"time,omitzero"`
 	Key     any            `json:"key,omitempty"`
@@ -29,37 +29,37 @@ type base64Bytes struct {
 	Base64 []byte `json:"base64"`
 }
 
-func showRecord(r *logv1.Record) *shownRecord {
+func recordToJSON(r *logv1.Record) *recordJSON {
 	if r == nil {
 		return nil
 	}
-	shown := &shownRecord{Offset: record.Offset(r.GetOffset()), Time: showTime(r.GetTimestamp()), Value: showBytes(r.GetValue()), Headers: map[string]any{}}
+	out := &recordJSON{Offset: record.Offset(r.GetOffset()), Time: timeOf(r.GetTimestamp()), Value: bytesToJSON(r.GetValue()), Headers: map[string]any{}}
 	if len(r.GetKey()) > 0 {
-		shown.Key = showBytes(r.GetKey())
+		out.Key = bytesToJSON(r.GetKey())
 	}
 	for _, h := range r.GetHeaders() {
-		value := showBytes(h.GetValue())
-		switch before := shown.Headers[h.GetKey()].(type) {
+		value := bytesToJSON(h.GetValue())
+		switch before := out.Headers[h.GetKey()].(type) {
 		case nil:
 		case []any:
 			value = append(before, value)
 		default:
 			value = []any{before, value}
 		}
-		shown.Headers[h.GetKey()] = value
+		out.Headers[h.GetKey()] = value
 	}
-	return shown
+	return out
 }
 
-func showBytes(b []byte) any {
+func bytesToJSON(b []byte) any {
 	if utf8.Valid(b) {
 		return string(b)
 	}
 	return base64Bytes{b}
 }
 
-// showTime returns the time of Unix nanoseconds, and the zero time for 0.
-func showTime(ns int64) time.Time {
+// timeOf returns the time of Unix nanoseconds, and the zero time for 0.
+func timeOf(ns int64) time.Time {
 	if ns == 0 {
 		return time.Time{}
 	}
@@ -69,37 +69,37 @@ func showTime(ns int64) time.Time {
 // parseRecord returns the record of a JSON line. It ignores an offset, so that a list can be
 // appended to another topic.
 func parseRecord(line []byte) (*logv1.Record, error) {
-	var given struct {
+	var input struct {
 		Offset  uint64               `json:"offset"`
 		Time    time.Time            `json:"time"`
-		Key     givenBytes           `json:"key"`
-		Headers map[string]givenList `json:"headers"`
-		Value   *givenBytes          `json:"value"`
+		Key     inputBytes           `json:"key"`
+		Headers map[string]inputList `json:"headers"`
+		Value   *inputBytes          `json:"value"`
 	}
-	if err := decodeJSON(line, &given); err != nil {
+	if err := decodeJSON(line, &input); err != nil {
 		return nil, err
 	}
-	if given.Value == nil {
+	if input.Value == nil {
 		return nil, errors.New("the value is missing")
 	}
-	r := &logv1.Record{Value: *given.Value, Key: given.Key}
-	if !given.Time.IsZero() {
-		if r.Timestamp = given.Time.UnixNano(); !time.Unix(0, r.Timestamp).Equal(given.Time) {
-			return nil, fmt.Errorf("a record cannot have a time in the year %d", given.Time.Year())
+	r := &logv1.Record{Value: *input.Value, Key: input.Key}
+	if !input.Time.IsZero() {
+		if r.Timestamp = input.Time.UnixNano(); !time.Unix(0, r.Timestamp).Equal(input.Time) {
+			return nil, fmt.Errorf("a record cannot have a time in the year %d", input.Time.Year())
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(given.Headers)) {
-		for _, value := range given.Headers[name] {
+	for _, name := range slices.Sorted(maps.Keys(input.Headers)) {
+		for _, value := range input.Headers[name] {
 			r.Headers = append(r.Headers, &logv1.Header{Key: name, Value: value})
 		}
 	}
 	return r, nil
 }
 
-// givenBytes decodes what showBytes returns.
-type givenBytes []byte
+// inputBytes decodes what bytesToJSON returns.
+type inputBytes []byte
 
-func (g *givenBytes) UnmarshalJSON(raw []byte) error {
+func (g *inputBytes) UnmarshalJSON(raw []byte) error {
 	var text string
 	if json.Unmarshal(raw, &text) == nil {
 		// The decoder puts U+FFFD in the place of half a surrogate pair.
@@ -117,13 +117,13 @@ func (g *givenBytes) UnmarshalJSON(raw []byte) error {
 	return nil
 }
 
-// givenList decodes the values of a header: one, or a list.
-type givenList []givenBytes
+// inputList decodes the values of a header: one, or a list.
+type inputList []inputBytes
 
-func (g *givenList) UnmarshalJSON(raw []byte) error {
+func (g *inputList) UnmarshalJSON(raw []byte) error {
 	if raw[0] == '[' {
-		return json.Unmarshal(raw, (*[]givenBytes)(g))
+		return json.Unmarshal(raw, (*[]inputBytes)(g))
 	}
-	*g = make(givenList, 1)
+	*g = make(inputList, 1)
 	return (*g)[0].UnmarshalJSON(raw)
 }

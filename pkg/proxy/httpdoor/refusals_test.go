@@ -25,9 +25,9 @@ func (u *upload) Read(b []byte) (int, error) {
 }
 
 // HTTP/2 resets a stream whose body is unread, and curl then drops the answer.
-func refusalsFollowTheBody(w world) {
-	const at, size = "/v1/topics/refused/records", 1_000_000
-	s := w.offeringBoth(w.start(secure))
+func testRefusalsFollowTheBody(w fixture) {
+	const records, size = "/v1/topics/refused/records", 1_000_000
+	s := w.withBothProtocols(w.start(enableTLS))
 	post := func(path, host string, body io.Reader) int {
 		req, err := http.NewRequest("POST", s.url+path, body)
 		require.NoError(w, err)
@@ -40,18 +40,18 @@ func refusalsFollowTheBody(w world) {
 	for host, want := range map[string]int{"localhost": 400, "rebound.example": 403} {
 		testutil.Eventually(w, bound/4, func() error { // a machine that stalls makes an attempt fail
 			body := &upload{Reader: strings.NewReader(strings.Repeat("x", size))}
-			require.Equal(w, want, post(at+"?unknown=1", host, body))
+			require.Equal(w, want, post(records+"?unknown=1", host, body))
 			if sent := body.sent.Load(); sent < size {
 				return fmt.Errorf("the %d came after %d bytes", want, sent)
 			}
 			return nil
 		})
 	}
-	never, unwritten := io.Pipe()
-	defer unwritten.Close()
-	require.Equal(w, 403, post(at, "rebound.example", never))
+	stalledBody, bodyWriter := io.Pipe()
+	defer bodyWriter.Close()
+	require.Equal(w, 403, post(records, "rebound.example", stalledBody))
 }
 
-func plaintextIsSentToHTTPS(w world) {
-	w.start(secure).get("/v1/topics").has(400, "https://")
+func testPlaintextIsSentToHTTPS(w fixture) {
+	w.start(enableTLS).get("/v1/topics").expect(400, "https://")
 }

@@ -19,7 +19,7 @@ import (
 type route struct {
 	method, path string
 	params       string // the names of the allowed query parameters, separated by spaces
-	about        string
+	summary      string
 	handle       handler
 }
 
@@ -57,11 +57,11 @@ func (d *Door) newMux() *http.ServeMux {
 	for _, r := range routes() {
 		byPath[r.path] = append(byPath[r.path], r)
 	}
-	for path, same := range byPath {
+	for path, pathRoutes := range byPath {
 		if path == "/" {
 			path = "/{$}"
 		}
-		mux.Handle(path, d.guarded(func(x *exchange, ctx context.Context) error { return x.dispatch(ctx, same) }, (*exchange).fail))
+		mux.Handle(path, d.guarded(func(x *exchange, ctx context.Context) error { return x.dispatch(ctx, pathRoutes) }, (*exchange).fail))
 	}
 	d.addRPCs(mux)
 	mux.Handle("/", d.guarded((*exchange).noRoute, (*exchange).fail))
@@ -69,9 +69,9 @@ func (d *Door) newMux() *http.ServeMux {
 }
 
 // dispatch runs the route that has the request's method, out of the routes that have its path.
-func (x *exchange) dispatch(ctx context.Context, same []route) error {
+func (x *exchange) dispatch(ctx context.Context, pathRoutes []route) error {
 	var allowed []string
-	for _, r := range same {
+	for _, r := range pathRoutes {
 		if r.method == x.r.Method || r.method == http.MethodGet && x.r.Method == http.MethodHead {
 			if err := x.parse(r); err != nil {
 				return err

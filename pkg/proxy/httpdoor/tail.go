@@ -19,8 +19,8 @@ import (
 
 // A tail that waits for its topic or for a node asks again after a pause, which doubles.
 const (
-	shortestPause = 50 * time.Millisecond
-	longestPause  = time.Second
+	minPause = 50 * time.Millisecond
+	maxPause = time.Second
 )
 
 // earliestID is the event id that resumes at the earliest record of whichever topic has the name.
@@ -66,12 +66,12 @@ func (x *exchange) isTail() bool {
 // liveTail is the state of a live tail.
 type liveTail struct {
 	*exchange
-	out     *events
-	sel     selection // the records that remain to be sent
-	cluster string    // the cluster that the offsets of sel belong to; "": any
-	began   time.Time
-	pinned  bool // the query names a topic's id, so the tail ends with that topic
-	placed  bool // sel comes from an event's id, not from the query
+	out         *eventWriter
+	sel         selection // the records that remain to be sent
+	cluster     string    // the cluster that the offsets of sel belong to; "": any
+	began       time.Time
+	pinned      bool // the query names a topic's id, so the tail ends with that topic
+	fromEventID bool // sel comes from an event's id, not from the query
 }
 
 // tail answers with the selected records as events, for as long as the client listens.
@@ -82,9 +82,9 @@ func (x *exchange) tail(ctx context.Context, sel selection) error {
 		if err := t.sel.resume(id); err != nil {
 			return err
 		}
-		t.placed = true
+		t.fromEventID = true
 	}
-	ctx, cancel := x.lasting(ctx)
+	ctx, cancel := x.untilDrain(ctx)
 	defer cancel(nil)
 	t.out = startEvents(x.w)
 	err := t.run(ctx)
@@ -98,7 +98,7 @@ func (x *exchange) tail(ctx context.Context, sel selection) error {
 
 // run delivers the selection and retries after errors. It returns an error that a retry cannot fix.
 func (t *liveTail) run(ctx context.Context) error {
-	backoff := wait.Backoff{Min: shortestPause, Max: longestPause}
+	backoff := wait.Backoff{Min: minPause, Max: maxPause}
 	for {
 		err := t.deliver(ctx)
 		switch {
@@ -136,7 +136,7 @@ func (t *liveTail) deliver(ctx context.Context) error {
 		return err
 	}
 	// A browser that connects again before its first record must not begin at a later "latest".
-	t.sel.from, t.sel.topicID, t.placed = startat.Start{Offset: uint64(s.first), Exact: true}, s.topicID, true
+	t.sel.from, t.sel.topicID, t.fromEventID = startat.Start{Offset: uint64(s.first), Exact: true}, s.topicID, true
 	if err := t.out.send("", t.eventID(s.first), nil); err != nil {
 		return err
 	}
@@ -150,16 +150,16 @@ func (t *liveTail) sendRecords(ctx context.Context) error {
 	for {
 		err := t.follow(ctx, span{topicID: t.sel.topicID, first: record.Offset(t.sel.from.Offset)}, t.sel.n, t.out.flush, func(r *logv1.Record) error {
 			t.sel.from.Offset, t.sel.n = r.GetOffset()+1, t.sel.n-1
-			return t.out.add("", t.eventID(record.Offset(r.GetOffset())+1), showRecord(r))
+			return t.out.add("", t.eventID(record.Offset(r.GetOffset())+1), recordToJSON(r))
 		})
 		info, _ := apierr.From(err)
 		if info.Reason != apierr.ReasonOverloaded || info.Metadata[apierr.KeyLimit] == "" {
 			return err
 		}
-		if err := t.out.waiting(string(info.Reason)); err != nil {
+		if err := t.out.reportWaiting(string(info.Reason)); err != nil {
 			return err
 		}
-		if err := wait.Sleep(ctx, shortestPause+rand.N(longestPause)); err != nil {
+		if err := wait.Sleep(ctx, minPause+rand.N(maxPause)); err != nil {
 			return err
 		}
 	}
@@ -171,7 +171,7 @@ func (t *liveTail) prepareRetry(err error) error {
 	p := problemOf(err)
 	outside, isOutside := asOutOfRange(err)
 	switch reason := apierr.Reason(p.Reason); {
-	case isOutside && outside.Offset < outside.Lowest && t.placed:
+	case isOutside && outside.Offset < outside.Lowest && t.fromEventID:
 		t.sel.from = startat.Start{}
 		return t.out.send(eventReset, "", p)
 	case reason == apierr.ReasonTopicNotFound && !t.pinned:
@@ -190,5 +190,5 @@ func (t *liveTail) prepareRetry(err error) error {
 	case !p.isTransient():
 		return err
 	}
-	return t.out.waiting(p.Reason)
+	return t.out.reportWaiting(p.Reason)
 }

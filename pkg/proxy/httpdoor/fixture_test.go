@@ -31,54 +31,54 @@ func TestMain(m *testing.M) { testutil.VerifyMain(m) }
 // The tests share one real node. Each has topics of its own, and starts the proxies that it needs.
 func TestDoor(t *testing.T) {
 	c := clustertest.Start(t, func(o *devcluster.Options) { o.Nodes, o.Heartbeat, o.Logger = 1, 0, nil })
-	for name, test := range map[string]func(world){
-		"values come back":          valuesComeBack,
-		"lines":                     linesAreAppended,
-		"many lines":                manyLinesAreRepeatable,
-		"lists":                     listsSelect,
-		"the book":                  theBookWorks,
-		"errors":                    errorsSayWhy,
-		"tails resume":              tailsResume,
-		"tails outlive their topic": tailsOutliveTheirTopic,
-		"cursors":                   cursorsRemember,
-		"queues":                    queuesShare,
-		"gRPC with both protocols":  grpcWorksForClientsThatOfferBoth,
-		"HTTP2":                     routesWorkOverHTTP2,
-		"gRPC after HTTP":           grpcFollowsHTTP,
-		"lasting client streams":    clientStreamsOutlastRequests,
-		"slow HTTP2":                slowHTTP2Ends,
-		"no node":                   withoutANode,
-		"connect":                   connectClientsWork,
-		"strangers":                 strangersAreRefused,
-		"dense JSON":                denseJSONIsRefused,
-		"slips":                     slipsAreExplained,
-		"refusals of uploads":       refusalsFollowTheBody,
-		"plaintext with TLS":        plaintextIsSentToHTTPS,
-		"slow and huge":             slowAndHugeRequestsEnd,
-		"limits":                    limitsHold,
-		"unread tails":              unreadTailsEnd,
-		"tails at a rate":           tailsShareARate,
-		"a cut list of HTTP 1.0":    aCutListOfHTTP10IsNoJSON,
-		"traces":                    callsAreTraced,
-		"drain":                     drainAnswersAndEnds,
-		"protocols":                 protocolsShareThePort,
-		"certificates":              certificatesNameTheCaller,
-		"tokens":                    tokensNameTheCaller,
+	for name, test := range map[string]func(fixture){
+		"value round trip":          testValuesRoundTrip,
+		"lines":                     testLinesAreAppended,
+		"many lines":                testManyLinesAreRepeatable,
+		"lists":                     testListSelection,
+		"the book's API":            testBookAPI,
+		"errors":                    testErrors,
+		"tails resume":              testTailsResume,
+		"tails outlive their topic": testTailsOutliveTheirTopic,
+		"cursors":                   testCursors,
+		"queues":                    testQueues,
+		"gRPC with both protocols":  testGRPCForClientsThatOfferBothProtocols,
+		"HTTP2":                     testRoutesOverHTTP2,
+		"gRPC after HTTP":           testGRPCAfterHTTP,
+		"long-lived client streams": testClientStreamsOutlastRequests,
+		"slow HTTP2":                testSlowHTTP2Ends,
+		"no node":                   testWithoutANode,
+		"connect":                   testConnectClients,
+		"foreign hosts and origins": testForeignHostsAndOriginsAreRefused,
+		"dense JSON":                testDenseJSONIsRefused,
+		"common mistakes":           testMistakesAreExplained,
+		"refusals of uploads":       testRefusalsFollowTheBody,
+		"plaintext with TLS":        testPlaintextIsSentToHTTPS,
+		"slow and huge":             testSlowAndHugeRequestsEnd,
+		"limits":                    testLimits,
+		"unread tails":              testUnreadTailsEnd,
+		"tails at a rate":           testTailsShareARate,
+		"truncated HTTP 1.0 list":   testTruncatedHTTP10ListIsNotJSON,
+		"traces":                    testCallsAreTraced,
+		"drain":                     testDrain,
+		"protocols":                 testProtocolsShareThePort,
+		"certificates":              testCertificatesNameTheCaller,
+		"tokens":                    testTokensNameTheCaller,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			test(world{t, c})
+			test(fixture{t, c})
 		})
 	}
 }
 
-type world struct {
+type fixture struct {
 	*testing.T
 	cluster *devcluster.Cluster
 }
 
-// site is a proxy and a client of it. Like curl, the client makes a connection for each request.
-type site struct {
+// proxyClient is a proxy and a client of it. Like curl, the client makes a connection for each request.
+type proxyClient struct {
 	*proxy.Proxy
 	t      *testing.T
 	conf   config.Proxy
@@ -87,17 +87,17 @@ type site struct {
 }
 
 // start returns a proxy that is ready.
-func (w world) start(changes ...func(*config.Proxy)) site {
+func (w fixture) start(changes ...func(*config.Proxy)) proxyClient {
 	s := w.run(proxy.Deps{}, changes...)
-	s.shows("/readyz", "ready")
+	s.awaitAdminLine("/readyz", "ready")
 	return s
 }
 
-func (w world) run(deps proxy.Deps, changes ...func(*config.Proxy)) site {
+func (w fixture) run(deps proxy.Deps, changes ...func(*config.Proxy)) proxyClient {
 	c := config.DefaultProxy()
 	ca := w.cluster.Files(tlsconf.RoleClient).CA
-	own := filepath.Join(filepath.Dir(ca), "proxy1")
-	c.Upstream.TLS = config.TLS{CAFile: ca, CertFile: own + ".pem", KeyFile: own + "-key.pem"}
+	certBase := filepath.Join(filepath.Dir(ca), "proxy1")
+	c.Upstream.TLS = config.TLS{CAFile: ca, CertFile: certBase + ".pem", KeyFile: certBase + "-key.pem"}
 	c.Listener.Address, c.Admin.Address, c.Produce.HoldTimeout = "127.0.0.1:0", "127.0.0.1:0", bound
 	c.Discovery = []config.Discovery{{Kind: "static", Nodes: []string{w.cluster.Nodes()[0].Addr()}}}
 	for _, change := range changes {
@@ -111,20 +111,20 @@ func (w world) run(deps proxy.Deps, changes ...func(*config.Proxy)) site {
 		require.NoError(w, p.Close())
 		require.NoError(w, <-done)
 	})
-	return site{Proxy: p, t: w.T, conf: c}.at("http://"+p.Addr(), new(http.Transport))
+	return proxyClient{Proxy: p, t: w.T, conf: c}.withTransport("http://"+p.Addr(), new(http.Transport))
 }
 
-// at returns s with another client.
-func (s site) at(url string, transport *http.Transport) site {
+// withTransport returns s with another client.
+func (s proxyClient) withTransport(url string, transport *http.Transport) proxyClient {
 	transport.DisableKeepAlives = true
 	s.url, s.client = url, &http.Client{Timeout: bound, Transport: transport}
 	return s
 }
 
-// shows waits until a page of the admin port has a line that matches pattern.
-func (s site) shows(path, pattern string) {
+// awaitAdminLine waits until a page of the admin port has a line that matches pattern.
+func (s proxyClient) awaitAdminLine(path, pattern string) {
 	s.t.Helper()
-	admin := s.at("http://"+s.AdminAddr(), new(http.Transport))
+	admin := s.withTransport("http://"+s.AdminAddr(), new(http.Transport))
 	testutil.Eventually(s.t, bound, func() error {
 		if !regexp.MustCompile("(?m)^" + pattern + "$").MatchString(admin.get(path).body) {
 			return fmt.Errorf("%s lacks %s", path, pattern)
@@ -133,7 +133,7 @@ func (s site) shows(path, pattern string) {
 	})
 }
 
-// answer is an HTTP response. Its body has already been read, unless the answer comes directly from site.send.
+// answer is an HTTP response. Its body has already been read, unless the answer comes directly from proxyClient.send.
 type answer struct {
 	t      *testing.T
 	status int
@@ -144,7 +144,7 @@ type answer struct {
 }
 
 // send makes a request with headers of the form "Name: value".
-func (s site) send(method, path, body string, headers ...string) (answer, error) {
+func (s proxyClient) send(method, path, body string, headers ...string) (answer, error) {
 	req, err := http.NewRequest(method, s.url+path, strings.NewReader(body))
 	require.NoError(s.t, err)
 	for _, h := range headers {
@@ -161,7 +161,7 @@ func (s site) send(method, path, body string, headers ...string) (answer, error)
 	return answer{s.t, resp.StatusCode, resp.Header, "", bufio.NewReader(resp.Body), func() { _ = resp.Body.Close() }}, nil
 }
 
-func (s site) do(method, path, body string, headers ...string) answer {
+func (s proxyClient) do(method, path, body string, headers ...string) answer {
 	s.t.Helper()
 	a, err := s.send(method, path, body, headers...)
 	require.NoError(s.t, err)
@@ -169,9 +169,11 @@ func (s site) do(method, path, body string, headers ...string) answer {
 	return a
 }
 
-func (s site) get(path string, headers ...string) answer { return s.do("GET", path, "", headers...) }
+func (s proxyClient) get(path string, headers ...string) answer {
+	return s.do("GET", path, "", headers...)
+}
 
-func (s site) post(path, body string, headers ...string) answer {
+func (s proxyClient) post(path, body string, headers ...string) answer {
 	return s.do("POST", path, body, headers...)
 }
 
@@ -182,8 +184,8 @@ func readAll(t *testing.T, r io.Reader) string {
 	return string(all)
 }
 
-// has requires that the answer has the given status, and that its body contains each of the parts.
-func (a answer) has(status int, parts ...string) answer {
+// expect requires that the answer has the given status, and that its body contains each of the parts.
+func (a answer) expect(status int, parts ...string) answer {
 	a.t.Helper()
 	require.Equal(a.t, status, a.status, "%.300s", a.body)
 	for _, part := range parts {
@@ -195,7 +197,7 @@ func (a answer) has(status int, parts ...string) answer {
 // values returns the values of a list, joined.
 func (a answer) values() (all string) {
 	a.t.Helper()
-	for line := range strings.Lines(a.has(200).body) {
+	for line := range strings.Lines(a.expect(200).body) {
 		var r struct{ Value string }
 		require.NoError(a.t, json.Unmarshal([]byte(line), &r))
 		all += r.Value
@@ -209,11 +211,11 @@ const (
 	asEvents = "Accept: text/event-stream"
 )
 
-func (s site) tail(path string, headers ...string) answer {
+func (s proxyClient) tail(path string, headers ...string) answer {
 	s.t.Helper()
 	a, err := s.send("GET", path, "", append(headers, asEvents)...)
 	require.NoError(s.t, err)
-	require.Equal(s.t, "text/event-stream", a.has(200).header.Get("Content-Type"))
+	require.Equal(s.t, "text/event-stream", a.expect(200).header.Get("Content-Type"))
 	return a
 }
 
@@ -236,8 +238,8 @@ func (a answer) next(pattern string) (id string) {
 	}
 }
 
-// say opens a connection and writes text.
-func (s site) say(text string) net.Conn {
+// sendRaw opens a connection and writes text.
+func (s proxyClient) sendRaw(text string) net.Conn {
 	conn, err := net.Dial("tcp", s.Addr())
 	require.NoError(s.t, err)
 	s.t.Cleanup(func() { _ = conn.Close() })
