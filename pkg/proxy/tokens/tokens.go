@@ -24,7 +24,7 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
-const checkEvery = time.Second
+const checkInterval = time.Second
 
 type hash = [sha256.Size]byte
 
@@ -49,11 +49,11 @@ type File struct {
 func Open(path string) (*File, error) {
 	f := &File{path: path}
 	f.grants.Store(new([]*Grant))
-	use, err := f.Prepare()
+	apply, err := f.Prepare()
 	if err != nil {
 		return nil, err
 	}
-	use()
+	apply()
 	return f, nil
 }
 
@@ -69,7 +69,7 @@ func (f *File) Find(token string) (found *Grant) {
 }
 
 // Prepare reads the file again, and returns a function that activates its tokens.
-func (f *File) Prepare() (use func(), err error) {
+func (f *File) Prepare() (apply func(), err error) {
 	lines, err := read(f.path)
 	if err != nil {
 		return nil, err
@@ -77,7 +77,7 @@ func (f *File) Prepare() (use func(), err error) {
 	return func() {
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		f.use(lines)
+		f.apply(lines)
 	}, nil
 }
 
@@ -85,10 +85,10 @@ func (f *File) Prepare() (use func(), err error) {
 // read the same lines, so that a half-written file revokes nothing. While the file has a mistake, the old
 // tokens stay.
 func (f *File) Run(ctx context.Context, log hclog.Logger) error {
-	tick := time.NewTicker(checkEvery)
+	tick := time.NewTicker(checkInterval)
 	defer tick.Stop()
-	var before map[hash]string // nil: the last check failed
-	var reported string
+	var previous map[hash]string // nil: the last check failed
+	var lastLogged string
 	for {
 		select {
 		case <-tick.C:
@@ -97,23 +97,23 @@ func (f *File) Run(ctx context.Context, log hclog.Logger) error {
 		}
 		f.mu.Lock() // held during the read, so that these lines cannot replace newer ones from a reload
 		lines, err := read(f.path)
-		changed := err == nil && before != nil && maps.Equal(lines, before) && f.use(lines)
+		changed := err == nil && previous != nil && maps.Equal(lines, previous) && f.apply(lines)
 		f.mu.Unlock()
-		before = lines
+		previous = lines
 		if changed {
 			log.Info("tokens reloaded", "file", f.path, "tokens", len(lines))
 		}
 		if err == nil {
-			reported = ""
-		} else if err.Error() != reported {
-			reported = err.Error()
+			lastLogged = ""
+		} else if err.Error() != lastLogged {
+			lastLogged = err.Error()
 			log.Error("the proxy cannot reload the token file; it keeps the previous tokens", "err", err)
 		}
 	}
 }
 
-// use replaces the grants with those of the given lines, and returns whether any grant changed. mu is held.
-func (f *File) use(lines map[hash]string) (changed bool) {
+// apply replaces the grants with those of the given lines, and returns whether any grant changed. mu is held.
+func (f *File) apply(lines map[hash]string) (changed bool) {
 	added := maps.Clone(lines)
 	var grants []*Grant
 	for _, g := range *f.grants.Load() {

@@ -20,7 +20,7 @@ import (
 
 func sum(token string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(token))) }
 
-func TestFilesAsPeopleSaveThem(t *testing.T) {
+func TestOpenAcceptsCommonEncodingsAndRefusesInvalidLines(t *testing.T) {
 	open := func(text string) (*tokens.File, error) {
 		path := filepath.Join(t.TempDir(), "tokens")
 		require.NoError(t, os.WriteFile(path, []byte(text), 0o600))
@@ -45,20 +45,20 @@ func TestFilesAsPeopleSaveThem(t *testing.T) {
 func TestChangesAreFollowed(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "tokens")
-		keep := func(text string, d time.Duration) {
+		writeAndWait := func(text string, d time.Duration) {
 			require.NoError(t, os.WriteFile(path, []byte(text), 0o600))
 			time.Sleep(d)
 			synctest.Wait()
 		}
-		keep(sum("a")+" alice\n"+sum("b")+" bob", 0)
+		writeAndWait(sum("a")+" alice\n"+sum("b")+" bob", 0)
 		f, err := tokens.Open(path)
 		require.NoError(t, err)
 		go func() { _ = f.Run(t.Context(), hclog.NewNullLogger()) }()
 		alice, bob := f.Find("a"), f.Find("b")
-		keep("", time.Second) // an editor has truncated the file
-		keep("a mistake", time.Minute)
+		writeAndWait("", time.Second) // an editor has truncated the file
+		writeAndWait("a mistake", time.Minute)
 		require.NoError(t, bob.Valid.Err())
-		keep(sum("a")+" alice\n"+sum("b")+" carol", 2*time.Second)
+		writeAndWait(sum("a")+" alice\n"+sum("b")+" carol", 2*time.Second)
 		require.NoError(t, alice.Valid.Err())
 		require.Error(t, bob.Valid.Err())
 		require.Equal(t, "carol", f.Find("b").Principal)
