@@ -39,13 +39,13 @@ func TestAccessLogIsSampled(t *testing.T) {
 		require.Contains(t, got[10], "left_out=999")
 
 		note(3, "Produce", codes.Unavailable)
-		require.Len(t, lines(), 3, "what is rare is not drowned by what is not")
+		require.Len(t, lines(), 3, "frequent calls do not suppress the lines of rare calls")
 
 		time.Sleep(time.Second)
 		note(1, "Produce", codes.OK)
 		got = lines()
 		require.Len(t, got, 1)
-		require.Contains(t, got[0], "left_out=990", "all that was left out is told in the end")
+		require.Contains(t, got[0], "left_out=990", "the next line reports the remaining dropped lines")
 	})
 }
 

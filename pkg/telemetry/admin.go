@@ -88,7 +88,7 @@ func OpenAdmin(o AdminOptions) (*Admin, error) {
 		WriteTimeout:      30 * time.Second,
 		IdleTimeout:       2 * time.Minute,
 		MaxHeaderBytes:    16 << 10,
-		ErrorLog:          logger.StandardLogger(httpLogs()),
+		ErrorLog:          logger.StandardLogger(httpLogOptions()),
 	}
 	a.server.RegisterOnShutdown(func() { close(a.stopping) })
 	if o.TLS != nil {
@@ -97,8 +97,8 @@ func OpenAdmin(o AdminOptions) (*Admin, error) {
 	return a, nil
 }
 
-// httpLogs returns the options for messages that net/http would write to standard error.
-func httpLogs() *hclog.StandardLoggerOptions {
+// httpLogOptions returns the options for messages that net/http would write to standard error.
+func httpLogOptions() *hclog.StandardLoggerOptions {
 	return &hclog.StandardLoggerOptions{ForceLevel: hclog.Debug}
 }
 
@@ -156,14 +156,14 @@ func (a *Admin) handler(o AdminOptions, logger hclog.Logger) http.Handler {
 	mux := http.NewServeMux()
 	if o.Gatherer != nil {
 		mux.Handle("GET /metrics", promhttp.HandlerFor(o.Gatherer, promhttp.HandlerOpts{
-			ErrorLog:            logger.StandardLogger(httpLogs()),
+			ErrorLog:            logger.StandardLogger(httpLogOptions()),
 			ErrorHandling:       promhttp.ContinueOnError, // a broken collector does not hide the others
 			MaxRequestsInFlight: 4,
 			Timeout:             20 * time.Second,
 		}))
 	}
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) {
-		plain(w, http.StatusOK, "ok")
+		writeText(w, http.StatusOK, "ok")
 	})
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) {
 		var reasons []string
@@ -174,17 +174,17 @@ func (a *Admin) handler(o AdminOptions, logger hclog.Logger) http.Handler {
 			reasons = o.Voter()
 		}
 		if len(reasons) > 0 {
-			plain(w, http.StatusServiceUnavailable, strings.Join(reasons, "\n"))
+			writeText(w, http.StatusServiceUnavailable, strings.Join(reasons, "\n"))
 			return
 		}
-		plain(w, http.StatusOK, "ready")
+		writeText(w, http.StatusOK, "ready")
 	})
 	if o.Status != nil {
 		mux.HandleFunc("GET /api/status", func(w http.ResponseWriter, _ *http.Request) {
 			body, err := json.MarshalIndent(o.Status(), "", "  ")
 			if err != nil {
 				logger.Error("status cannot be encoded", "err", err)
-				plain(w, http.StatusInternalServerError, "status cannot be encoded")
+				writeText(w, http.StatusInternalServerError, "status cannot be encoded")
 				return
 			}
 			w.Header().Set("Content-Type", "application/json")
@@ -195,7 +195,7 @@ func (a *Admin) handler(o AdminOptions, logger hclog.Logger) http.Handler {
 		handlePost(mux, "/api/drain", func(w http.ResponseWriter, r *http.Request) {
 			logger.Info("asked to drain", "by", r.RemoteAddr)
 			o.Drain()
-			plain(w, http.StatusAccepted, "draining")
+			writeText(w, http.StatusAccepted, "draining")
 		})
 	}
 	if o.Reload != nil {
@@ -203,13 +203,13 @@ func (a *Admin) handler(o AdminOptions, logger hclog.Logger) http.Handler {
 			logger.Info("asked to reload", "by", r.RemoteAddr)
 			result, err := o.Reload()
 			if err != nil {
-				plain(w, http.StatusConflict, err.Error())
+				writeText(w, http.StatusConflict, err.Error())
 				return
 			}
 			result.Changed = append([]string{}, result.Changed...)
 			body, err := json.Marshal(result)
 			if err != nil {
-				plain(w, http.StatusInternalServerError, err.Error())
+				writeText(w, http.StatusInternalServerError, err.Error())
 				return
 			}
 			w.Header().Set("Content-Type", "application/json")
@@ -260,27 +260,29 @@ func handlePost(mux *http.ServeMux, path string, do http.HandlerFunc) {
 // maxBodyBytes is the largest body of a request. No path here reads one.
 const maxBodyBytes = 4 << 10
 
-// isOpen returns whether any caller that reaches the port may use a path.
-func isOpen(path string) bool { return path == "/healthz" || path == "/readyz" || path == "/metrics" }
+// isPublicPath returns whether any caller that reaches the port may use a path.
+func isPublicPath(path string) bool {
+	return path == "/healthz" || path == "/readyz" || path == "/metrics"
+}
 
-// guard protects all paths that are not open. It lets in admins, by their certificate, and
+// guard protects all paths that are not public. It lets in admins, by their certificate, and
 // clients on this machine, by the address of the connection.
 //
 // Clients on this machine must also use a name of this machine as the host. Otherwise a web page
 // could resolve its own name to 127.0.0.1 and read the answers. guard refuses all requests from
 // pages of other sites.
-func guard(next http.Handler, own *tlsconf.Source) http.Handler {
+func guard(next http.Handler, certs *tlsconf.Source) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r.Body = http.MaxBytesReader(w, r.Body, maxBodyBytes)
-		if !isOpen(r.URL.Path) {
+		if !isPublicPath(r.URL.Path) {
 			remote, _, err := net.SplitHostPort(r.RemoteAddr)
-			here := err == nil && isPlainLoopback(remote) && lookup.IsLoopback(hostOnly(r.Host))
-			if !here && !isOperator(r, own) || isCrossSite(r.Header.Get("Sec-Fetch-Site")) {
+			isLocal := err == nil && isPlainLoopback(remote) && lookup.IsLoopback(hostOnly(r.Host))
+			if !isLocal && !isAdmin(r, certs) || isCrossSite(r.Header.Get("Sec-Fetch-Site")) {
 				why := "only from this machine"
-				if own != nil {
+				if certs != nil {
 					why += ", or with a certificate of role " + string(tlsconf.RoleAdmin)
 				}
-				plain(w, http.StatusForbidden, why)
+				writeText(w, http.StatusForbidden, why)
 				return
 			}
 		}
@@ -288,8 +290,8 @@ func guard(next http.Handler, own *tlsconf.Source) http.Handler {
 	})
 }
 
-func isOperator(r *http.Request, own *tlsconf.Source) bool {
-	return own != nil && r.TLS != nil && own.Holds(*r.TLS, tlsconf.RoleAdmin) == nil
+func isAdmin(r *http.Request, certs *tlsconf.Source) bool {
+	return certs != nil && r.TLS != nil && certs.Holds(*r.TLS, tlsconf.RoleAdmin) == nil
 }
 
 // isCrossSite returns whether a browser makes the request for a page of another site. Other
@@ -311,7 +313,7 @@ func isPlainLoopback(remote string) bool {
 	return ip.Equal(net.IPv4(127, 0, 0, 1)) || ip.Equal(net.IPv6loopback)
 }
 
-func plain(w http.ResponseWriter, code int, text string) {
+func writeText(w http.ResponseWriter, code int, text string) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	w.WriteHeader(code)

@@ -21,9 +21,9 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
-// visitor returns a client for a TLS admin port, which reuses its connection if it can. It presents
+// newTLSClient returns a client for a TLS admin port, which reuses its connection if it can. It presents
 // cert, whichever CAs the server asks for; nil: no certificate.
-func visitor(t *testing.T, cert *tls.Certificate) *http.Client {
+func newTLSClient(t *testing.T, cert *tls.Certificate) *http.Client {
 	t.Helper()
 	tr := &http.Transport{TLSClientConfig: &tls.Config{
 		InsecureSkipVerify: true, // the test checks only how the server treats the client
@@ -38,11 +38,11 @@ func visitor(t *testing.T, cert *tls.Certificate) *http.Client {
 	return &http.Client{Transport: tr, Timeout: 20 * time.Second}
 }
 
-func visit(t *testing.T, c *http.Client, url string) (int, string, error) {
+func fetchWith(t *testing.T, c *http.Client, url string) (int, string, error) {
 	t.Helper()
 	page, err := testutil.Fetch(t.Context(), c, url)
 	if page.Code != 0 {
-		require.NoError(t, err, "an answer that has begun is whole")
+		require.NoError(t, err, "a response that has begun arrives completely")
 	}
 	return page.Code, page.Body, err
 }
@@ -51,7 +51,7 @@ func visit(t *testing.T, c *http.Client, url string) (int, string, error) {
 // An invalid certificate gives no access.
 func TestAdminTLSFromElsewhere(t *testing.T) {
 	ca := tlstest.NewCA(t, "test")
-	addr := exposed(t, net.JoinHostPort(outside(t), "0"), telemetry.AdminOptions{TLS: ca.Source(t, tlsconf.RoleStorage, "n1"), Profiling: true})
+	addr := startAdminAt(t, net.JoinHostPort(nonLoopbackIP(t), "0"), telemetry.AdminOptions{TLS: ca.Source(t, tlsconf.RoleStorage, "n1"), Profiling: true})
 	slow, err := net.Dial("tcp", addr)
 	require.NoError(t, err)
 	defer slow.Close()
@@ -91,9 +91,9 @@ func TestAdminTLSFromElsewhere(t *testing.T) {
 		"not for clients": {pair(ca.Sign(t, &x509.Certificate{URIs: root, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}})), 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := visitor(t, tt.cert)
+			c := newTLSClient(t, tt.cert)
 			for _, path := range []string{"/healthz", "/readyz", "/metrics", "/api/status", "/debug/pprof/", "/nothing"} {
-				code, body, err := visit(t, c, "https://"+addr+path)
+				code, body, err := fetchWith(t, c, "https://"+addr+path)
 				switch {
 				case tt.code == 0:
 					require.Error(t, err, path)
@@ -114,7 +114,7 @@ func TestAdminTLSFromElsewhere(t *testing.T) {
 	}
 
 	t.Run("plaintext", func(t *testing.T) {
-		code, body, err := visit(t, visitor(t, nil), "http://"+addr+"/healthz")
+		code, body, err := fetchWith(t, newTLSClient(t, nil), "http://"+addr+"/healthz")
 		require.NoError(t, err)
 		require.Equal(t, 400, code)
 		require.Contains(t, body, "HTTPS")
@@ -127,7 +127,7 @@ func TestAdminTLSFromElsewhere(t *testing.T) {
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "https://"+addr+"/api/status", nil)
 		require.NoError(t, err)
 		req.Header.Set("Sec-Fetch-Site", "cross-site")
-		res, err := visitor(t, role(tlsconf.RoleAdmin)).Do(req)
+		res, err := newTLSClient(t, role(tlsconf.RoleAdmin)).Do(req)
 		require.NoError(t, err)
 		require.NoError(t, res.Body.Close())
 		require.Equal(t, 403, res.StatusCode)
@@ -135,79 +135,79 @@ func TestAdminTLSFromElsewhere(t *testing.T) {
 	t.Run("half of a handshake", func(t *testing.T) {
 		require.NoError(t, slow.SetReadDeadline(time.Now().Add(20*time.Second)))
 		_, err := io.ReadAll(slow)
-		require.NotErrorIs(t, err, os.ErrDeadlineExceeded, "it is still open")
+		require.NotErrorIs(t, err, os.ErrDeadlineExceeded, "the server did not close the connection")
 	})
 }
 
 // A change of the CA also applies to existing connections.
 func TestAdminTLSRotation(t *testing.T) {
-	was, is := tlstest.NewCA(t, "test"), tlstest.NewCA(t, "test")
-	files := was.Files(t, tlsconf.RoleStorage, "n1")
-	before, after := tlstest.KeyPair(t, was.Files(t, tlsconf.RoleAdmin, "root")), tlstest.KeyPair(t, is.Files(t, tlsconf.RoleAdmin, "root"))
-	own, err := tlsconf.Load(files)
+	oldCA, newCA := tlstest.NewCA(t, "test"), tlstest.NewCA(t, "test")
+	files := oldCA.Files(t, tlsconf.RoleStorage, "n1")
+	oldCert, newCert := tlstest.KeyPair(t, oldCA.Files(t, tlsconf.RoleAdmin, "root")), tlstest.KeyPair(t, newCA.Files(t, tlsconf.RoleAdmin, "root"))
+	source, err := tlsconf.Load(files)
 	require.NoError(t, err)
-	addr := exposed(t, net.JoinHostPort(outside(t), "0"), telemetry.AdminOptions{TLS: own})
+	addr := startAdminAt(t, net.JoinHostPort(nonLoopbackIP(t), "0"), telemetry.AdminOptions{TLS: source})
 	status := "https://" + addr + "/api/status"
-	old, young := visitor(t, &before), visitor(t, &after)
-	var shown []byte
-	seen := func(c *http.Client) {
+	oldClient, newClient := newTLSClient(t, &oldCert), newTLSClient(t, &newCert)
+	var serverCert []byte
+	recordServerCert := func(c *http.Client) {
 		c.Transport.(*http.Transport).TLSClientConfig.VerifyConnection = func(cs tls.ConnectionState) error {
-			shown = cs.PeerCertificates[0].Raw
+			serverCert = cs.PeerCertificates[0].Raw
 			return nil
 		}
 	}
-	seen(old)
-	seen(young)
-	code, _, err := visit(t, old, status)
+	recordServerCert(oldClient)
+	recordServerCert(newClient)
+	code, _, err := fetchWith(t, oldClient, status)
 	require.NoError(t, err)
 	require.Equal(t, 200, code)
-	first := shown
-	_, _, err = visit(t, young, status)
+	first := serverCert
+	_, _, err = fetchWith(t, newClient, status)
 	require.Error(t, err)
 
-	next := is.Files(t, tlsconf.RoleStorage, "n1")
+	next := newCA.Files(t, tlsconf.RoleStorage, "n1")
 	for from, to := range map[string]string{next.CA: files.CA, next.Cert: files.Cert, next.Key: files.Key} {
 		text, err := os.ReadFile(from)
 		require.NoError(t, err)
 		require.NoError(t, os.WriteFile(to, text, 0o600))
 	}
-	require.NoError(t, own.Reload())
-	code, _, err = visit(t, old, status)
-	require.NoError(t, err, "the connection is still there")
+	require.NoError(t, source.Reload())
+	code, _, err = fetchWith(t, oldClient, status)
+	require.NoError(t, err, "the existing connection stays open")
 	require.Equal(t, 403, code)
-	code, _, err = visit(t, young, status)
+	code, _, err = fetchWith(t, newClient, status)
 	require.NoError(t, err)
 	require.Equal(t, 200, code)
-	require.NotEqual(t, first, shown, "and the port's own certificate is the new one")
-	old.CloseIdleConnections()
-	_, _, err = visit(t, old, "https://"+addr+"/healthz")
+	require.NotEqual(t, first, serverCert, "the port presents its new certificate")
+	oldClient.CloseIdleConnections()
+	_, _, err = fetchWith(t, oldClient, "https://"+addr+"/healthz")
 	require.Error(t, err)
 }
 
 // The commands work with an admin port that speaks TLS.
 func TestAdminTLSCommands(t *testing.T) {
 	ca := tlstest.NewCA(t, "test")
-	own := ca.Source(t, tlsconf.RoleStorage, "n1")
-	far := exposed(t, net.JoinHostPort(outside(t), "0"), telemetry.AdminOptions{TLS: own})
-	near := exposed(t, "127.0.0.1:0", telemetry.AdminOptions{TLS: own})
-	plain := exposed(t, "127.0.0.1:0", telemetry.AdminOptions{})
-	farPlain := exposed(t, net.JoinHostPort(outside(t), "0"), telemetry.AdminOptions{})
+	source := ca.Source(t, tlsconf.RoleStorage, "n1")
+	remote := startAdminAt(t, net.JoinHostPort(nonLoopbackIP(t), "0"), telemetry.AdminOptions{TLS: source})
+	local := startAdminAt(t, "127.0.0.1:0", telemetry.AdminOptions{TLS: source})
+	plain := startAdminAt(t, "127.0.0.1:0", telemetry.AdminOptions{})
+	remotePlain := startAdminAt(t, net.JoinHostPort(nonLoopbackIP(t), "0"), telemetry.AdminOptions{})
 	certs := func(f tlsconf.Files) cli.Certs { return cli.Certs{CACert: f.CA, Cert: f.Cert, Key: f.Key} }
 	admin, client := certs(ca.Files(t, tlsconf.RoleAdmin, "root")), certs(ca.Files(t, tlsconf.RoleClient, "app"))
 	other := certs(tlstest.NewCA(t, "test").Files(t, tlsconf.RoleAdmin, "root"))
 	for name, tt := range map[string]struct {
 		address string
 		certs   cli.Certs
-		says    string // part of the error; empty: the command succeeds
+		wantErr string // part of the error; empty: the command succeeds
 	}{
-		"operator, from elsewhere":       {far, admin, ""},
-		"client, from elsewhere":         {far, client, "role admin is needed"},
-		"client, on the machine":         {near, client, ""},
-		"of another CA":                  {near, other, "certificate"},
-		"without certificates":           {near, cli.Certs{}, "-ca-cert"},
-		"certificates, and no TLS there": {plain, admin, ""},
-		"no TLS, and not here":           {farPlain, admin, "HTTP response to HTTPS"},
-		"half of the files":              {near, cli.Certs{CACert: admin.CACert}, "needs all of"},
+		"operator, from elsewhere":            {remote, admin, ""},
+		"client, from elsewhere":              {remote, client, "role admin is needed"},
+		"client, on the machine":              {local, client, ""},
+		"certificate of another CA":           {local, other, "certificate"},
+		"without certificates":                {local, cli.Certs{}, "-ca-cert"},
+		"certificates, local plaintext port":  {plain, admin, ""},
+		"certificates, remote plaintext port": {remotePlain, admin, "HTTP response to HTTPS"},
+		"half of the files":                   {local, cli.Certs{CACert: admin.CACert}, "needs all of"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
@@ -217,8 +217,8 @@ func TestAdminTLSCommands(t *testing.T) {
 			if err == nil {
 				err = a.Status(ctx, &st)
 			}
-			if tt.says != "" {
-				require.ErrorContains(t, err, tt.says)
+			if tt.wantErr != "" {
+				require.ErrorContains(t, err, tt.wantErr)
 				return
 			}
 			require.NoError(t, err)

@@ -19,8 +19,8 @@ import (
 	"github.com/logd-io/logd/pkg/telemetry"
 )
 
-// outside returns an address of this machine that is not loopback.
-func outside(t *testing.T) string {
+// nonLoopbackIP returns an address of this machine that is not loopback.
+func nonLoopbackIP(t *testing.T) string {
 	t.Helper()
 	addrs, err := net.InterfaceAddrs()
 	require.NoError(t, err)
@@ -33,7 +33,7 @@ func outside(t *testing.T) string {
 	return ""
 }
 
-func exposed(t *testing.T, address string, o telemetry.AdminOptions) string {
+func startAdminAt(t *testing.T, address string, o telemetry.AdminOptions) string {
 	t.Helper()
 	o.Address = address
 	o.Gatherer = telemetry.NewRegistry("logd", telemetry.ReadBuild("1.2.3"))
@@ -51,7 +51,7 @@ func exposed(t *testing.T, address string, o telemetry.AdminOptions) string {
 // Other machines get only probes and metrics, whatever a request claims. The answers do not reveal which
 // other paths exist.
 func TestAdminFromElsewhere(t *testing.T) {
-	addr := exposed(t, net.JoinHostPort(outside(t), "0"), telemetry.AdminOptions{Profiling: true})
+	addr := startAdminAt(t, net.JoinHostPort(nonLoopbackIP(t), "0"), telemetry.AdminOptions{Profiling: true})
 	for _, path := range []string{"/healthz", "/readyz", "/metrics"} {
 		code, _ := get(t, "http://"+addr+path, "")
 		require.Equal(t, http.StatusOK, code, path)
@@ -76,8 +76,8 @@ func TestAdminFromElsewhere(t *testing.T) {
 }
 
 // A service mesh's sidecar forwards outside connections from a loopback address.
-func TestAMeshIsElsewhere(t *testing.T) {
-	addr := exposed(t, "127.0.0.1:0", telemetry.AdminOptions{})
+func TestAMeshSidecarCountsAsRemote(t *testing.T) {
+	addr := startAdminAt(t, "127.0.0.1:0", telemetry.AdminOptions{})
 	for from, want := range map[string]int{"127.0.0.1": http.StatusOK, "127.0.0.6": http.StatusForbidden} {
 		tr := &http.Transport{DialContext: (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}).DialContext}
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+addr+"/api/status", nil)
@@ -91,10 +91,10 @@ func TestAMeshIsElsewhere(t *testing.T) {
 }
 
 func TestProfilingOnlyWhenAsked(t *testing.T) {
-	off := exposed(t, "127.0.0.1:0", telemetry.AdminOptions{})
+	off := startAdminAt(t, "127.0.0.1:0", telemetry.AdminOptions{})
 	code, _ := get(t, "http://"+off+"/debug/pprof/heap", "")
 	require.Equal(t, http.StatusNotFound, code)
-	on := exposed(t, "127.0.0.1:0", telemetry.AdminOptions{Profiling: true})
+	on := startAdminAt(t, "127.0.0.1:0", telemetry.AdminOptions{Profiling: true})
 	code, body := get(t, "http://"+on+"/debug/pprof/goroutine?debug=1", "")
 	require.Equal(t, http.StatusOK, code)
 	require.Contains(t, body, "goroutine profile")
@@ -105,7 +105,7 @@ func TestProfilingOnlyWhenAsked(t *testing.T) {
 // The server closes a connection whose request never ends or whose header is too large. It answers
 // others meanwhile.
 func TestSlowAndLargeRequests(t *testing.T) {
-	addr := exposed(t, "127.0.0.1:0", telemetry.AdminOptions{})
+	addr := startAdminAt(t, "127.0.0.1:0", telemetry.AdminOptions{})
 	begin := func(text string) net.Conn {
 		c, err := new(net.Dialer).DialContext(t.Context(), "tcp", addr)
 		require.NoError(t, err)
@@ -131,18 +131,18 @@ func TestSlowAndLargeRequests(t *testing.T) {
 }
 
 // A web page can make a browser on this machine post a form to any address.
-func TestOrdersAreNotForOtherSites(t *testing.T) {
+func TestDrainAndReloadRefuseCrossSiteRequests(t *testing.T) {
 	drained, reloaded := 0, 0
 	t.Run("drain", func(t *testing.T) {
-		notForOtherSites(t, "/api/drain", telemetry.AdminOptions{Drain: func() { drained++ }}, &drained, http.StatusAccepted)
+		checkCrossSitePostIsRefused(t, "/api/drain", telemetry.AdminOptions{Drain: func() { drained++ }}, &drained, http.StatusAccepted)
 	})
 	t.Run("reload", func(t *testing.T) {
 		reload := func() (none telemetry.Reloaded, _ error) { reloaded++; return none, nil }
-		notForOtherSites(t, "/api/reload", telemetry.AdminOptions{Reload: reload}, &reloaded, http.StatusOK)
+		checkCrossSitePostIsRefused(t, "/api/reload", telemetry.AdminOptions{Reload: reload}, &reloaded, http.StatusOK)
 	})
 }
 
-func notForOtherSites(t *testing.T, path string, order telemetry.AdminOptions, done *int, ok int) {
+func checkCrossSitePostIsRefused(t *testing.T, path string, options telemetry.AdminOptions, calls *int, wantStatus int) {
 	post := func(addr string, headers ...string) int {
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+addr+path, nil)
 		require.NoError(t, err)
@@ -154,22 +154,22 @@ func notForOtherSites(t *testing.T, path string, order telemetry.AdminOptions, d
 		require.NoError(t, res.Body.Close())
 		return res.StatusCode
 	}
-	addr := exposed(t, "127.0.0.1:0", order)
+	addr := startAdminAt(t, "127.0.0.1:0", options)
 	require.Equal(t, http.StatusForbidden, post(addr, "Sec-Fetch-Site", "cross-site"))
-	require.Equal(t, http.StatusForbidden, post(addr, "Origin", "http://elsewhere.example"), "from before browsers said more")
+	require.Equal(t, http.StatusForbidden, post(addr, "Origin", "http://elsewhere.example"), "older browsers send Origin without Sec-Fetch-Site")
 	require.Equal(t, http.StatusForbidden, post(addr, "Origin", "null"))
 	code, _ := get(t, "http://"+addr+path, "")
-	require.Equal(t, http.StatusMethodNotAllowed, code, "a link does nothing")
-	require.Equal(t, http.StatusForbidden, post(exposed(t, net.JoinHostPort(outside(t), "0"), order)))
-	require.Equal(t, http.StatusNotFound, post(exposed(t, "127.0.0.1:0", telemetry.AdminOptions{})))
-	require.Zero(t, *done)
-	require.Equal(t, ok, post(addr))
-	require.Equal(t, 1, *done)
+	require.Equal(t, http.StatusMethodNotAllowed, code, "a GET, as from a link, is refused")
+	require.Equal(t, http.StatusForbidden, post(startAdminAt(t, net.JoinHostPort(nonLoopbackIP(t), "0"), options)))
+	require.Equal(t, http.StatusNotFound, post(startAdminAt(t, "127.0.0.1:0", telemetry.AdminOptions{})))
+	require.Zero(t, *calls)
+	require.Equal(t, wantStatus, post(addr))
+	require.Equal(t, 1, *calls)
 }
 
 // Idle connections displace each other, the oldest first. A client with a request still gets in.
 func TestConnectionsToTheAdminPortAreBounded(t *testing.T) {
-	addr := exposed(t, "127.0.0.1:0", telemetry.AdminOptions{})
+	addr := startAdminAt(t, "127.0.0.1:0", telemetry.AdminOptions{})
 	dial := func() net.Conn {
 		c, err := new(net.Dialer).DialContext(t.Context(), "tcp", addr)
 		require.NoError(t, err)
@@ -193,5 +193,5 @@ func TestConnectionsToTheAdminPortAreBounded(t *testing.T) {
 	require.Equal(t, http.StatusOK, code)
 	_, err = answers.ReadByte()
 	require.Error(t, err)
-	require.NotErrorIs(t, err, os.ErrDeadlineExceeded, "it was kept")
+	require.NotErrorIs(t, err, os.ErrDeadlineExceeded, "the server did not close the oldest connection")
 }

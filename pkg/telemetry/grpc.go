@@ -30,7 +30,7 @@ type Method struct {
 	started, received, sent prometheus.Counter
 	seconds                 prometheus.Observer
 	handled                 [codes.Unauthenticated + 1]atomic.Pointer[prometheus.Counter] // by code; made at the first use
-	handle                  func(codes.Code) prometheus.Counter
+	handledForCode          func(codes.Code) prometheus.Counter
 }
 
 // ServerCalls registers grpc_server_* for the methods of these services.
@@ -69,10 +69,10 @@ func newCalls(reg prometheus.Registerer, side, where string, services []grpc.Ser
 			started: started.WithLabelValues(kind, service, name), received: received.WithLabelValues(kind, service, name),
 			sent: sent.WithLabelValues(kind, service, name), seconds: seconds.WithLabelValues(kind, service, name),
 		}
-		m.handle = func(code codes.Code) prometheus.Counter {
+		m.handledForCode = func(code codes.Code) prometheus.Counter {
 			return handled.WithLabelValues(kind, service, name, code.String())
 		}
-		m.handledBy(codes.OK)
+		m.handledCounter(codes.OK)
 		return m
 	}
 	c := &Calls{methods: map[string]*Method{}, other: method("other", "other", "other")}
@@ -110,18 +110,18 @@ func (m *Method) Begin() { m.started.Inc() }
 
 // End counts the end of a call.
 func (m *Method) End(code codes.Code, took time.Duration) {
-	m.handledBy(code).Inc()
+	m.handledCounter(code).Inc()
 	m.seconds.Observe(took.Seconds())
 }
 
-func (m *Method) handledBy(code codes.Code) prometheus.Counter {
+func (m *Method) handledCounter(code codes.Code) prometheus.Counter {
 	if code > codes.Unauthenticated {
 		code = codes.Unknown // not a code of gRPC
 	}
 	if c := m.handled[code].Load(); c != nil {
 		return *c
 	}
-	c := m.handle(code)
+	c := m.handledForCode(code)
 	m.handled[code].Store(&c)
 	return c
 }
@@ -144,7 +144,7 @@ func (m *Method) EndLongPoll(code codes.Code) {
 	if code == codes.OK {
 		m.sent.Inc()
 	}
-	m.handledBy(code).Inc()
+	m.handledCounter(code).Inc()
 }
 
 // CodeOf returns the code that gRPC sends for a handler's error.
@@ -226,7 +226,7 @@ func (c *Calls) StreamClient(ctx context.Context, desc *grpc.StreamDesc, cc *grp
 		m.End(CodeOf(err), time.Since(begin))
 		return nil, err
 	}
-	return &countedClient{ClientStream: cs, m: m, begin: begin, many: desc.ServerStreams}, nil
+	return &countedClient{ClientStream: cs, m: m, begin: begin, serverStreams: desc.ServerStreams}, nil
 }
 
 // DialOptions returns the options for a client connection that counts its calls.
@@ -238,10 +238,10 @@ func (c *Calls) DialOptions() []grpc.DialOption {
 // response.
 type countedClient struct {
 	grpc.ClientStream
-	m     *Method
-	begin time.Time
-	many  bool // the server may send several messages
-	over  bool // used only by the receiving goroutine
+	m             *Method
+	begin         time.Time
+	serverStreams bool // the server may send several messages
+	ended         bool // used only by the receiving goroutine
 }
 
 func (s *countedClient) SendMsg(v any) error {
@@ -256,12 +256,12 @@ func (s *countedClient) RecvMsg(v any) error {
 	err := s.ClientStream.RecvMsg(v)
 	if err == nil {
 		s.m.received.Inc()
-		if s.many {
+		if s.serverStreams {
 			return nil
 		}
 	}
-	if !s.over {
-		s.over = true
+	if !s.ended {
+		s.ended = true
 		code := codes.OK
 		if !errors.Is(err, io.EOF) {
 			code = CodeOf(err)

@@ -19,23 +19,23 @@ import (
 
 // The limits for watchers of the log.
 const (
-	monitorLines   = 512              // lines that wait for a watcher
-	monitorBytes   = 1 << 20          // bytes of those lines
-	monitorMost    = 8                // watchers at a time
-	monitorWrite   = 10 * time.Second // a write that takes longer ends the watcher
-	monitorPulse   = 15 * time.Second // time between empty lines, which show whether the client is still there
-	monitorNameMax = 256
+	maxWatcherLines     = 512              // lines that wait for a watcher
+	maxWatcherBytes     = 1 << 20          // bytes of those lines
+	maxWatchers         = 8                // watchers at a time
+	monitorWriteTimeout = 10 * time.Second // a write that takes longer ends the watcher
+	monitorKeepalive    = 15 * time.Second // time between empty lines, which show whether the client is still there
+	maxLoggerNameBytes  = 256
 )
 
 // Logger is a root logger that can be watched while the process runs, at other levels than its
 // own.
 type Logger struct {
 	hclog.InterceptLogger
-	watch *watch
+	watch *watcherSet
 }
 
-// watch is shared by a Logger and all loggers derived from it.
-type watch struct {
+// watcherSet is shared by a Logger and all loggers derived from it.
+type watcherSet struct {
 	root hclog.InterceptLogger
 	json bool
 
@@ -47,13 +47,13 @@ type watch struct {
 
 func newWatched(o *hclog.LoggerOptions) *Logger {
 	root := hclog.NewInterceptLogger(o)
-	w := &watch{root: root, json: o.JSONFormat, watchers: map[*watcher]struct{}{}}
+	w := &watcherSet{root: root, json: o.JSONFormat, watchers: map[*watcher]struct{}{}}
 	w.level.Store(int32(hclog.Off))
 	return &Logger{root, w}
 }
 
 // isWatched returns whether a watcher sees lines of that level.
-func (w *watch) isWatched(level hclog.Level) bool { return int32(level) >= w.level.Load() }
+func (w *watcherSet) isWatched(level hclog.Level) bool { return int32(level) >= w.level.Load() }
 
 // IsTrace and the similar methods return whether the log itself or a watcher receives such
 // lines.
@@ -107,16 +107,16 @@ func (l *Logger) stringifyArgs(args []any) []any {
 	}
 	copied := false
 	for i, arg := range args {
-		if _, itself := arg.(encoding.TextMarshaler); itself {
+		if _, isMarshaler := arg.(encoding.TextMarshaler); isMarshaler {
 			continue
 		}
-		if _, named := arg.(fmt.Stringer); !named {
+		if _, isStringer := arg.(fmt.Stringer); !isStringer {
 			continue
 		}
 		if !copied {
 			args, copied = slices.Clone(args), true
 		}
-		args[i] = fmt.Sprint(arg) // which accepts a nil pointer
+		args[i] = fmt.Sprint(arg) // Sprint accepts a nil pointer
 	}
 	return args
 }
@@ -155,20 +155,20 @@ type watcher struct {
 	lines   [][]byte // guarded by mu, like the fields below
 	bytes   int
 	dropped uint64
-	news    chan struct{} // holds a token if there are lines
+	wake    chan struct{} // holds a token if there are lines
 }
 
 // Write queues a line from the formatter.
 func (w *watcher) Write(line []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if len(w.lines) >= monitorLines || w.bytes+len(line) > monitorBytes {
+	if len(w.lines) >= maxWatcherLines || w.bytes+len(line) > maxWatcherBytes {
 		w.dropped++
 		return len(line), nil
 	}
 	w.lines = append(w.lines, bytes.Clone(line))
 	w.bytes += len(line)
-	wait.Wake(w.news)
+	wait.Wake(w.wake)
 	return len(line), nil
 }
 
@@ -180,11 +180,11 @@ func (w *watcher) Accept(name string, level hclog.Level, msg string, args ...any
 	w.out.Accept(name, level, msg, args...)
 }
 
-// isUnder reports whether the logger named by the first argument is the one named by the second, or a descendant of
-// it. The second name may omit leading components, such as the name of the program.
-func isUnder(name, part string) bool {
+// isUnder reports whether the logger called name is ancestor or one of its descendants. The ancestor may omit leading
+// components: "logd.replica.raft" is under both "logd.replica" and "replica".
+func isUnder(name, ancestor string) bool {
 	for {
-		if name == part || strings.HasPrefix(name, part+".") {
+		if name == ancestor || strings.HasPrefix(name, ancestor+".") {
 			return true
 		}
 		_, rest, ok := strings.Cut(name, ".")
@@ -205,35 +205,35 @@ func (w *watcher) takeLines() (lines [][]byte, dropped uint64) {
 	return lines, dropped
 }
 
-func (w *watch) add(level hclog.Level, name string, json bool) (*watcher, error) {
+func (w *watcherSet) add(level hclog.Level, name string, json bool) (*watcher, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if len(w.watchers) >= monitorMost {
-		return nil, fmt.Errorf("%d clients are watching the log already", monitorMost)
+	if len(w.watchers) >= maxWatchers {
+		return nil, fmt.Errorf("%d clients are watching the log already", maxWatchers)
 	}
-	one := &watcher{level: level, name: name, news: make(chan struct{}, 1)}
-	one.out = hclog.NewSinkAdapter(&hclog.LoggerOptions{Level: level, Output: one, JSONFormat: json})
-	w.watchers[one] = struct{}{}
-	w.update()
-	w.root.RegisterSink(one)
-	return one, nil
+	client := &watcher{level: level, name: name, wake: make(chan struct{}, 1)}
+	client.out = hclog.NewSinkAdapter(&hclog.LoggerOptions{Level: level, Output: client, JSONFormat: json})
+	w.watchers[client] = struct{}{}
+	w.updateLevel()
+	w.root.RegisterSink(client)
+	return client, nil
 }
 
-func (w *watch) remove(one *watcher) {
-	w.root.DeregisterSink(one)
+func (w *watcherSet) remove(client *watcher) {
+	w.root.DeregisterSink(client)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	delete(w.watchers, one)
-	w.update()
+	delete(w.watchers, client)
+	w.updateLevel()
 }
 
-// update sets level after a change of the watchers. The caller holds mu.
-func (w *watch) update() {
-	most := hclog.Off
-	for one := range w.watchers {
-		most = min(most, one.level)
+// updateLevel sets level after a change of the watchers. The caller holds mu.
+func (w *watcherSet) updateLevel() {
+	lowest := hclog.Off
+	for client := range w.watchers {
+		lowest = min(lowest, client.level)
 	}
-	w.level.Store(int32(most))
+	w.level.Store(int32(lowest))
 }
 
 // monitor answers GET /api/monitor with the new lines of the log, until the client goes or the
@@ -251,59 +251,59 @@ func (a *Admin) monitor(l *Logger) http.HandlerFunc {
 		}
 		switch {
 		case level == hclog.NoLevel || level == hclog.Off:
-			plain(rw, http.StatusBadRequest, "log_level: one of trace, debug, info, warn, error")
+			writeText(rw, http.StatusBadRequest, "log_level: one of trace, debug, info, warn, error")
 			return
 		case !slices.Contains([]string{"", "text", "json"}, format):
-			plain(rw, http.StatusBadRequest, "format: text or json")
+			writeText(rw, http.StatusBadRequest, "format: text or json")
 			return
-		case len(name) > monitorNameMax:
-			plain(rw, http.StatusBadRequest, "name: too long")
+		case len(name) > maxLoggerNameBytes:
+			writeText(rw, http.StatusBadRequest, "name: too long")
 			return
 		}
-		one, err := l.watch.add(level, name, format == "json" || format == "" && l.watch.json)
+		client, err := l.watch.add(level, name, format == "json" || format == "" && l.watch.json)
 		if err != nil {
-			plain(rw, http.StatusServiceUnavailable, err.Error())
+			writeText(rw, http.StatusServiceUnavailable, err.Error())
 			return
 		}
-		defer l.watch.remove(one)
+		defer l.watch.remove(client)
 		rw.Header().Set("Content-Type", "text/plain; charset=utf-8")
 		rw.Header().Set("X-Content-Type-Options", "nosniff")
 		rw.WriteHeader(http.StatusOK)
-		a.follow(rw, r, one)
+		a.follow(rw, r, client)
 	}
 }
 
 // follow writes the lines for a watcher until the client goes or the server stops.
-func (a *Admin) follow(rw http.ResponseWriter, r *http.Request, one *watcher) {
+func (a *Admin) follow(rw http.ResponseWriter, r *http.Request, client *watcher) {
 	control := http.NewResponseController(rw)
 	_ = control.SetReadDeadline(time.Time{}) // otherwise the server would end the request
 	write := func(b []byte) bool {
-		_ = control.SetWriteDeadline(time.Now().Add(monitorWrite))
+		_ = control.SetWriteDeadline(time.Now().Add(monitorWriteTimeout))
 		if _, err := rw.Write(b); err != nil {
 			return false
 		}
 		return control.Flush() == nil
 	}
 	flush := func() bool {
-		lines, dropped := one.takeLines()
+		lines, dropped := client.takeLines()
 		out := bytes.Join(lines, nil)
 		if dropped > 0 {
 			out = fmt.Appendf(out, "# %d lines were dropped here: they came faster than they were read\n", dropped)
 		}
 		return len(out) == 0 || write(out)
 	}
-	pulse := time.NewTicker(monitorPulse)
-	defer pulse.Stop()
+	keepalive := time.NewTicker(monitorKeepalive)
+	defer keepalive.Stop()
 	if control.Flush() != nil {
 		return
 	}
 	for {
 		select {
-		case <-one.news:
+		case <-client.wake:
 			if !flush() {
 				return
 			}
-		case <-pulse.C:
+		case <-keepalive.C:
 			if !write([]byte("\n")) {
 				return
 			}

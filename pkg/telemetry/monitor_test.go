@@ -20,8 +20,8 @@ import (
 	"github.com/logd-io/logd/pkg/telemetry"
 )
 
-// monitored is an admin server over a logger at level warn.
-func monitored(t *testing.T, format string) (admin, *telemetry.Logger, *bytes.Buffer) {
+// startMonitoredAdmin starts an admin server with a logger at level warn.
+func startMonitoredAdmin(t *testing.T, format string) (admin, *telemetry.Logger, *bytes.Buffer) {
 	t.Helper()
 	var out bytes.Buffer
 	l, err := telemetry.NewLogger(telemetry.LogOptions{Name: "logd", Level: "warn", Format: format, Output: &out})
@@ -48,7 +48,7 @@ func next(t *testing.T, s *bufio.Scanner) string {
 }
 
 func TestMonitorShowsLinesBelowTheLogLevel(t *testing.T) {
-	a, l, out := monitored(t, "text")
+	a, l, out := startMonitoredAdmin(t, "text")
 	sub := l.Named("replica").With("node", "n1")
 	require.False(t, sub.IsDebug())
 	all, stop := watchLog(t, a, "log_level=debug")
@@ -60,10 +60,10 @@ func TestMonitorShowsLinesBelowTheLogLevel(t *testing.T) {
 	require.Regexp(t, `\[DEBUG\] logd\.replica: checkpoint: node=n1 index=7$`, next(t, all))
 	sub.Trace("not for the first")
 	sub.Named("raft").Trace("vote", "term", 3)
-	require.Regexp(t, `"@module":"logd.replica.raft".*"term":3`, next(t, raft), "of one name, and below")
+	require.Regexp(t, `"@module":"logd.replica.raft".*"term":3`, next(t, raft), "the watcher sees only the named logger and its descendants")
 	sub.Warn("seen by both")
 	require.Contains(t, next(t, all), "seen by both")
-	require.Equal(t, 1, strings.Count(out.String(), "\n"), "the log itself is as it was: %s", out.String())
+	require.Equal(t, 1, strings.Count(out.String(), "\n"), "watchers do not change the level of the log itself: %s", out.String())
 
 	stop()
 	require.Eventually(t, func() bool { return sub.IsTrace() && l.Watchers() == 1 }, 20*time.Second, time.Millisecond)
@@ -71,14 +71,14 @@ func TestMonitorShowsLinesBelowTheLogLevel(t *testing.T) {
 	require.NoError(t, <-a.done)
 	require.Equal(t, "# the process has stopped", next(t, raft))
 	require.False(t, raft.Scan())
-	require.NoError(t, raft.Err(), "a clean end")
+	require.NoError(t, raft.Err(), "the stream ends cleanly")
 	require.Eventually(t, func() bool { return l.Watchers() == 0 }, 20*time.Second, time.Millisecond)
 	require.False(t, sub.IsDebug())
 }
 
 // Logging never waits for a watcher, and the watcher learns how many lines it missed.
 func TestMonitorDropsLinesForASlowWatcher(t *testing.T) {
-	a, l, _ := monitored(t, "text")
+	a, l, _ := startMonitoredAdmin(t, "text")
 	lines, _ := watchLog(t, a, "log_level=debug")
 	require.Eventually(t, l.IsDebug, 20*time.Second, time.Millisecond)
 	const n = 8000
@@ -121,11 +121,11 @@ func TestMonitorDropsLinesForASlowWatcher(t *testing.T) {
 	require.NoError(t, lines.Err())
 	require.Positive(t, dropped)
 	t.Logf("%d lines came, %d were dropped", got, dropped)
-	require.GreaterOrEqual(t, got+dropped, n, "every line came, or is counted")
+	require.GreaterOrEqual(t, got+dropped, n, "every line arrived or was counted as dropped")
 }
 
 func TestMonitorIsForThisMachineAndBounded(t *testing.T) {
-	a, l, _ := monitored(t, "text")
+	a, l, _ := startMonitoredAdmin(t, "text")
 	base := "http://" + a.Addr().String() + "/api/monitor"
 	code, _ := get(t, base, "evil.example:80")
 	require.Equal(t, http.StatusForbidden, code)
@@ -149,8 +149,8 @@ func TestMonitorIsNotServedForAPlainLogger(t *testing.T) {
 }
 
 // A client of the admin port that never reads delays neither logging nor the shutdown.
-func TestTheEndDoesNotWaitForAWatcherThatHangs(t *testing.T) {
-	a, l, _ := monitored(t, "text")
+func TestShutdownDoesNotWaitForAWatcherThatHangs(t *testing.T) {
+	a, l, _ := startMonitoredAdmin(t, "text")
 	conn, err := net.Dial("tcp", a.Addr().String())
 	require.NoError(t, err)
 	defer conn.Close()

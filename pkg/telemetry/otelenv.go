@@ -31,19 +31,19 @@ func TraceCollector(configured string, getenv func(string) string) (Collector, e
 		return Collector{}, fmt.Errorf("OTEL_TRACES_EXPORTER=%s: only otlp and none are supported", getenv("OTEL_TRACES_EXPORTER"))
 	}
 	// Variables for traces take precedence over the general ones.
-	of := func(name string) string {
+	otlpVar := func(name string) string {
 		if v := strings.TrimSpace(getenv("OTEL_EXPORTER_OTLP_TRACES_" + name)); v != "" {
 			return v
 		}
 		return strings.TrimSpace(getenv("OTEL_EXPORTER_OTLP_" + name))
 	}
-	endpoint := of("ENDPOINT")
+	endpoint := otlpVar("ENDPOINT")
 	if endpoint == "" {
 		return Collector{}, nil
 	}
 	if !strings.Contains(endpoint, "://") {
 		scheme := "https://"
-		if strings.EqualFold(of("INSECURE"), "true") {
+		if strings.EqualFold(otlpVar("INSECURE"), "true") {
 			scheme = "http://"
 		}
 		endpoint = scheme + endpoint
@@ -51,7 +51,7 @@ func TraceCollector(configured string, getenv func(string) string) (Collector, e
 	if err := checkCollector(endpoint); err != nil {
 		return Collector{}, fmt.Errorf("OTEL_EXPORTER_OTLP_ENDPOINT: %w", err)
 	}
-	switch protocol := of("PROTOCOL"); protocol {
+	switch protocol := otlpVar("PROTOCOL"); protocol {
 	case "", "grpc":
 		return Collector{URL: endpoint}, nil
 	case "http/protobuf":

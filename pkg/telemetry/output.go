@@ -13,10 +13,10 @@ import (
 
 // The limits of an Output.
 const (
-	outputWaiting = 512 << 10         // bytes that may wait, while up to as many are being written
-	outputSpare   = outputWaiting / 4 // the part of them that is only for warnings and errors
-	outputWrite   = 4 << 10           // bytes in one write: a pipe takes this many completely or not at all
-	outputKept    = 64 << 10          // the largest buffer that is kept for reuse
+	maxQueuedBytes = 512 << 10          // bytes that may wait, while up to as many are being written
+	reservedBytes  = maxQueuedBytes / 4 // the part of them that is only for warnings and errors
+	maxWriteBytes  = 4 << 10            // bytes in one write: a pipe takes this many completely or not at all
+	maxReusedBytes = 64 << 10           // the largest buffer that is kept for reuse
 )
 
 // Output passes lines on to a writer that may hang or fail, in their order. To write to an Output
@@ -25,14 +25,14 @@ const (
 type Output struct {
 	to      io.Writer
 	dropped atomic.Uint64 // lines dropped since the start
-	ended   chan struct{} // closed when pass has returned
+	ended   chan struct{} // closed when writeLoop has returned
 
-	mu      sync.Mutex
-	news    sync.Cond                 // signalled if there are lines or closed is set; its lock is mu
-	waiting []byte                    // whole lines; guarded by mu
-	full    uint64                    // lines that did not fit since the last call of take; guarded by mu
-	closed  bool                      // guarded by mu
-	missing func(lines uint64) []byte // formats the line about missing lines; guarded by mu
+	mu       sync.Mutex
+	wake     sync.Cond                 // signalled if there are lines or closed is set; its lock is mu
+	queued   []byte                    // whole lines; guarded by mu
+	overflow uint64                    // lines that did not fit since the last call of take; guarded by mu
+	closed   bool                      // guarded by mu
+	missing  func(lines uint64) []byte // formats the line about missing lines; guarded by mu
 }
 
 // NewOutput returns an Output that writes to w until Close.
@@ -40,8 +40,8 @@ func NewOutput(w io.Writer) *Output {
 	o := &Output{to: w, ended: make(chan struct{}), missing: func(lines uint64) []byte {
 		return fmt.Appendf(nil, "==> %d lines are missing here: they could not be written\n", lines)
 	}}
-	o.news.L = &o.mu
-	go o.pass() // Close waits for it
+	o.wake.L = &o.mu
+	go o.writeLoop() // Close waits for it
 	return o
 }
 
@@ -51,9 +51,9 @@ func (o *Output) Write(lines []byte) (int, error) { return o.LevelWrite(hclog.Er
 // LevelWrite is Write for lines of a level. Warnings and errors still fit when other lines do
 // not.
 func (o *Output) LevelWrite(level hclog.Level, lines []byte) (int, error) {
-	room := outputWaiting
+	room := maxQueuedBytes
 	if level < hclog.Warn {
-		room -= outputSpare
+		room -= reservedBytes
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -61,14 +61,14 @@ func (o *Output) LevelWrite(level hclog.Level, lines []byte) (int, error) {
 		o.dropped.Add(countLines(lines))
 		return len(lines), nil
 	}
-	if len(o.waiting)+len(lines) <= room {
-		o.waiting = append(o.waiting, lines...)
+	if len(o.queued)+len(lines) <= room {
+		o.queued = append(o.queued, lines...)
 	} else {
 		n := countLines(lines)
 		o.dropped.Add(n)
-		o.full += n
+		o.overflow += n
 	}
-	o.news.Signal()
+	o.wake.Signal()
 	return len(lines), nil
 }
 
@@ -80,7 +80,7 @@ func (o *Output) Dropped() uint64 { return o.dropped.Load() }
 func (o *Output) Close(ctx context.Context) {
 	o.mu.Lock()
 	o.closed = true
-	o.news.Signal()
+	o.wake.Signal()
 	o.mu.Unlock()
 	select {
 	case <-o.ended:
@@ -88,47 +88,47 @@ func (o *Output) Close(ctx context.Context) {
 	}
 }
 
-// pass writes lines until Close.
-func (o *Output) pass() {
+// writeLoop writes lines until Close.
+func (o *Output) writeLoop() {
 	defer close(o.ended)
 	w := lineWriter{to: o.to}
 	var missing uint64 // missing lines that were not reported yet
-	tell := func() {
+	reportMissing := func() {
 		if missing > 0 && w.write(o.missingLine(missing)) == 0 {
 			missing = 0
 		}
 	}
 	var lines []byte
 	for {
-		var full uint64
+		var overflow uint64
 		var more bool
-		if lines, full, more = o.take(lines); !more {
+		if lines, overflow, more = o.take(lines); !more {
 			return
 		}
-		tell()
+		reportMissing()
 		refused := w.write(lines)
 		o.dropped.Add(refused)
-		missing += refused + full
-		if full > 0 {
-			tell()
+		missing += refused + overflow
+		if overflow > 0 {
+			reportMissing()
 		}
 	}
 }
 
 // take blocks until there are lines, and returns them with the number of later lines that did not fit. The argument is
 // the previous result, whose memory it reuses. It returns false once the Output is closed and empty.
-func (o *Output) take(done []byte) (lines []byte, full uint64, more bool) {
-	if cap(done) > outputKept {
-		done = nil
+func (o *Output) take(previous []byte) (lines []byte, overflow uint64, more bool) {
+	if cap(previous) > maxReusedBytes {
+		previous = nil
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for len(o.waiting) == 0 && o.full == 0 && !o.closed {
-		o.news.Wait()
+	for len(o.queued) == 0 && o.overflow == 0 && !o.closed {
+		o.wake.Wait()
 	}
-	lines, full = o.waiting, o.full
-	o.waiting, o.full = done[:0], 0
-	return lines, full, len(lines) > 0 || full > 0
+	lines, overflow = o.queued, o.overflow
+	o.queued, o.overflow = previous[:0], 0
+	return lines, overflow, len(lines) > 0 || overflow > 0
 }
 
 func (o *Output) missingLine(lines uint64) []byte {
@@ -182,10 +182,10 @@ func (w *lineWriter) write(lines []byte) (refused uint64) {
 // wholeLines returns the length of the lines at the start of b that fit into one write. A longer
 // line is a write of its own.
 func wholeLines(b []byte) int {
-	if len(b) <= outputWrite {
+	if len(b) <= maxWriteBytes {
 		return len(b)
 	}
-	if end := bytes.LastIndexByte(b[:outputWrite], '\n'); end >= 0 {
+	if end := bytes.LastIndexByte(b[:maxWriteBytes], '\n'); end >= 0 {
 		return end + 1
 	}
 	if end := bytes.IndexByte(b, '\n'); end >= 0 {

@@ -21,24 +21,24 @@ import (
 	"github.com/logd-io/logd/pkg/telemetry"
 )
 
-// reader imitates a pipe with a stalled reader: Write blocks until the test lets the reading begin.
-type reader struct {
+// stalledPipe imitates a pipe with a stalled reader: Write blocks until the test lets the reading begin.
+type stalledPipe struct {
 	read  chan struct{} // closed to unblock Write
 	lines strings.Builder
 }
 
-func (r *reader) Write(p []byte) (int, error) {
+func (r *stalledPipe) Write(p []byte) (int, error) {
 	<-r.read
 	return r.lines.Write(p)
 }
 
-var missing = regexp.MustCompile(`lines are missing here.*\blines"?[:=](\d+)`)
+var missingLinesPattern = regexp.MustCompile(`lines are missing here.*\blines"?[:=](\d+)`)
 
 func TestLoggingDoesNotWaitForAReaderThatHangs(t *testing.T) {
 	for format, number := range map[string]string{"text": " n=%d ", "json": `"n":%d,`} {
 		t.Run(format, func(t *testing.T) {
 			testutil.Bubble(t, func(t *testing.T) {
-				r := &reader{read: make(chan struct{})}
+				r := &stalledPipe{read: make(chan struct{})}
 				out := telemetry.NewOutput(r)
 				reg := prometheus.NewRegistry()
 				l, err := telemetry.NewLogger(telemetry.LogOptions{Name: "logd", Level: "debug", Format: format, Output: out, Registerer: reg})
@@ -69,9 +69,9 @@ logd_log_lines_dropped_total %d
 					require.Contains(t, line, fmt.Sprintf(number, i))
 				}
 				require.Contains(t, lines[written], "a fault", "room is kept for errors")
-				told := missing.FindStringSubmatch(lines[written+1])
-				require.NotNil(t, told, lines[written+1])
-				require.Equal(t, strconv.FormatUint(out.Dropped(), 10), told[1])
+				notice := missingLinesPattern.FindStringSubmatch(lines[written+1])
+				require.NotNil(t, notice, lines[written+1])
+				require.Equal(t, strconv.FormatUint(out.Dropped(), 10), notice[1])
 				require.Contains(t, lines[written+2], fmt.Sprintf(number, n))
 			})
 		})
@@ -112,16 +112,16 @@ func TestOutputReportsLinesLostToAFullDisk(t *testing.T) {
 	})
 }
 
-// sizes records each write.
-type sizes struct{ writes []string }
+// writeRecorder records each write.
+type writeRecorder struct{ writes []string }
 
-func (s *sizes) Write(p []byte) (int, error) {
+func (s *writeRecorder) Write(p []byte) (int, error) {
 	s.writes = append(s.writes, string(p))
 	return len(p), nil
 }
 
 func TestLinesStayWhole(t *testing.T) {
-	var s sizes
+	var s writeRecorder
 	out := telemetry.NewOutput(&s)
 	long := strings.Repeat("x", 10_000) + "\n"
 	var want strings.Builder
@@ -142,7 +142,7 @@ func TestLinesStayWhole(t *testing.T) {
 }
 
 // A pipe that is never read blocks neither Write nor Close.
-func TestTheEndDoesNotWaitForAReaderThatHangs(t *testing.T) {
+func TestCloseDoesNotWaitForAReaderThatHangs(t *testing.T) {
 	r, w, err := os.Pipe()
 	require.NoError(t, err)
 	out := telemetry.NewOutput(w)

@@ -42,12 +42,12 @@ func TestLogger(t *testing.T) {
 	require.ErrorContains(t, err, "xml")
 }
 
-type place struct {
+type stringerNode struct {
 	Addr  string
 	Inner bool
 }
 
-func (p place) String() string { return "node at " + p.Addr }
+func (p stringerNode) String() string { return "node at " + p.Addr }
 
 // The raft library logs nodes as structs with a String method. Plain JSON encoding would show their fields instead of
 // that text.
@@ -57,7 +57,7 @@ func TestStringersAreLoggedAsText(t *testing.T) {
 		logger, err := telemetry.NewLogger(telemetry.LogOptions{Name: "logd", Level: "debug", Format: format, Output: &out})
 		require.NoError(t, err)
 		args := []any{
-			"node", place{"10.0.0.1", true}, "state", http.StateActive, "took", 1500 * time.Millisecond,
+			"node", stringerNode{"10.0.0.1", true}, "state", http.StateActive, "took", 1500 * time.Millisecond,
 			"nil_url", (*url.URL)(nil), "err", errors.New("gone"), "n", 7, "at", time.Unix(0, 0).UTC(),
 		}
 		before := slices.Clone(args)
@@ -73,7 +73,7 @@ func TestStringersAreLoggedAsText(t *testing.T) {
 			}
 			require.NotContains(t, text, "Inner")
 		}
-		require.Equal(t, before, args, "they are the caller's")
+		require.Equal(t, before, args, "the logger does not modify the caller's arguments")
 		out.Reset()
 		logger.Trace("not asked for", args...)
 		require.Empty(t, out.String())

@@ -27,12 +27,12 @@ import (
 
 // The limits of tracing.
 const (
-	traceQueue  = 2048 // spans that wait to be exported; more are dropped
-	traceBatch  = 512  // spans in one export
-	traceEvery  = 2 * time.Second
-	traceExport = 5 * time.Second // time for one export
-	traceLinks  = 1024            // links of one span; the span of a batch has one for each call in it
-	traceFlush  = 3 * time.Second // time for the last export
+	maxQueuedSpans = 2048 // spans that wait to be exported; more are dropped
+	maxExportSpans = 512  // spans in one export
+	exportInterval = 2 * time.Second
+	exportTimeout  = 5 * time.Second // time for one export
+	maxSpanLinks   = 1024            // links of one span; the span of a batch has one for each call in it
+	flushTimeout   = 3 * time.Second // time for the last export
 )
 
 // TraceOptions says which spans are recorded and where they go.
@@ -62,37 +62,37 @@ func OpenTracing(o TraceOptions) (*Tracing, error) {
 	if err := checkCollector(o.Collector.URL); err != nil {
 		return nil, err
 	}
-	client := exporter(o.Collector)
+	client := newExporter(o.Collector)
 	if err := client.Start(context.Background()); err != nil { // does not connect yet
 		return nil, fmt.Errorf("otlp exporter: %w", err)
 	}
-	out := &exports{SpanExporter: client, log: o.Logger}
+	out := &countingExporter{SpanExporter: client, log: o.Logger}
 	if out.log == nil {
 		out.log = hclog.NewNullLogger()
 	}
-	out.count(o.Program, o.Registerer)
+	out.registerCounters(o.Program, o.Registerer)
 	limits := sdktrace.NewSpanLimits()
-	limits.LinkCountLimit = traceLinks
+	limits.LinkCountLimit = maxSpanLinks
 	return &Tracing{program: o.Program, provider: sdktrace.NewTracerProvider(
 		sdktrace.WithSampler(sdktrace.ParentBased(sdktrace.TraceIDRatioBased(o.SampleRatio))),
 		sdktrace.WithRawSpanLimits(limits),
 		sdktrace.WithResource(resourceOf(o, out.log)),
 		sdktrace.WithSpanProcessor(countingProcessor{out.ended, sdktrace.NewBatchSpanProcessor(out,
-			sdktrace.WithMaxQueueSize(traceQueue), sdktrace.WithMaxExportBatchSize(traceBatch),
-			sdktrace.WithBatchTimeout(traceEvery), sdktrace.WithExportTimeout(traceExport))}),
+			sdktrace.WithMaxQueueSize(maxQueuedSpans), sdktrace.WithMaxExportBatchSize(maxExportSpans),
+			sdktrace.WithBatchTimeout(exportInterval), sdktrace.WithExportTimeout(exportTimeout))}),
 	)}, nil
 }
 
-// exporter returns the library's exporter, which also reads the environment variables for headers, compression and
+// newExporter returns the library's exporter, which also reads the environment variables for headers, compression and
 // certificates. It drops spans that it cannot export at once, so that a collector does not get a long backlog after an
 // outage.
-func exporter(to Collector) *otlptrace.Exporter {
+func newExporter(to Collector) *otlptrace.Exporter {
 	if to.HTTP {
 		return otlptrace.NewUnstarted(otlptracehttp.NewClient(otlptracehttp.WithEndpointURL(to.URL),
-			otlptracehttp.WithTimeout(traceExport), otlptracehttp.WithRetry(otlptracehttp.RetryConfig{Enabled: false})))
+			otlptracehttp.WithTimeout(exportTimeout), otlptracehttp.WithRetry(otlptracehttp.RetryConfig{Enabled: false})))
 	}
 	return otlptracegrpc.NewUnstarted(otlptracegrpc.WithEndpointURL(to.URL),
-		otlptracegrpc.WithTimeout(traceExport), otlptracegrpc.WithRetry(otlptracegrpc.RetryConfig{Enabled: false}))
+		otlptracegrpc.WithTimeout(exportTimeout), otlptracegrpc.WithRetry(otlptracegrpc.RetryConfig{Enabled: false}))
 }
 
 // resourceOf returns the description of this process for spans. OTEL_SERVICE_NAME and
@@ -160,7 +160,7 @@ func (t *Tracing) Close() error {
 	if t == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), traceFlush)
+	ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
 	defer cancel()
 	if err := t.provider.Shutdown(ctx); err != nil && !errors.Is(err, context.DeadlineExceeded) {
 		return fmt.Errorf("end of tracing: %w", err)
@@ -181,9 +181,9 @@ func (c countingProcessor) OnEnd(s sdktrace.ReadOnlySpan) {
 	c.SpanProcessor.OnEnd(s)
 }
 
-// exports counts exported spans, and logs when exports begin to fail and when they work again.
+// countingExporter counts exported spans, and logs when exports begin to fail and when they work again.
 // The library would write each failure to standard error.
-type exports struct {
+type countingExporter struct {
 	sdktrace.SpanExporter
 	log     hclog.Logger
 	failing atomic.Bool
@@ -191,7 +191,7 @@ type exports struct {
 	ended, exported, failed prometheus.Counter
 }
 
-func (e *exports) count(program string, reg prometheus.Registerer) {
+func (e *countingExporter) registerCounters(program string, reg prometheus.Registerer) {
 	counter := func(name, help string) prometheus.Counter {
 		return promauto.With(reg).NewCounter(prometheus.CounterOpts{Namespace: program, Subsystem: "trace", Name: name, Help: help})
 	}
@@ -200,7 +200,7 @@ func (e *exports) count(program string, reg prometheus.Registerer) {
 	e.failed = counter("spans_failed_total", "Spans that could not be sent to the collector.")
 }
 
-func (e *exports) ExportSpans(ctx context.Context, spans []sdktrace.ReadOnlySpan) error {
+func (e *countingExporter) ExportSpans(ctx context.Context, spans []sdktrace.ReadOnlySpan) error {
 	if err := e.SpanExporter.ExportSpans(ctx, spans); err != nil {
 		e.failed.Add(float64(len(spans)))
 		if !e.failing.Swap(true) {

@@ -41,19 +41,19 @@ func TestWhereTracesGo(t *testing.T) {
 		want       telemetry.Collector
 		err        string
 	}{
-		"nowhere":             {},
-		"configured":          {configured: "http://a:1", env: map[string]string{endpoint: "http://b:1", protocol: "http/protobuf"}, want: telemetry.Collector{URL: "http://a:1"}},
-		"the environment":     {env: map[string]string{endpoint: "http://b:1"}, want: telemetry.Collector{URL: "http://b:1"}},
-		"that for traces":     {env: map[string]string{endpoint: "http://b:1", traces: "http://c:1"}, want: telemetry.Collector{URL: "http://c:1"}},
-		"disabled for all":    {configured: "http://a:1", env: map[string]string{"OTEL_SDK_DISABLED": "true"}},
-		"no exporter":         {configured: "http://a:1", env: map[string]string{"OTEL_TRACES_EXPORTER": "none"}},
-		"another exporter":    {env: map[string]string{"OTEL_TRACES_EXPORTER": "zipkin", endpoint: "http://b:1"}, err: "only otlp and none are supported"},
-		"no scheme":           {env: map[string]string{endpoint: "b:4317"}, want: telemetry.Collector{URL: "https://b:4317"}},
-		"no scheme, insecure": {env: map[string]string{endpoint: "b:4317", "OTEL_EXPORTER_OTLP_INSECURE": "true"}, want: telemetry.Collector{URL: "http://b:4317"}},
-		"no URL":              {env: map[string]string{endpoint: "tcp://b:4317"}, err: "http://host:port"},
-		"by HTTP":             {env: map[string]string{endpoint: "http://b:4318/", protocol: "http/protobuf"}, want: telemetry.Collector{URL: "http://b:4318/v1/traces", HTTP: true}},
-		"by HTTP, a path":     {env: map[string]string{traces: "http://b:4318/x", protocol: "http/protobuf"}, want: telemetry.Collector{URL: "http://b:4318/x", HTTP: true}},
-		"in JSON":             {env: map[string]string{endpoint: "http://b:4318", protocol: "http/json"}, err: "only grpc and http/protobuf are supported"},
+		"nowhere":                  {},
+		"configured":               {configured: "http://a:1", env: map[string]string{endpoint: "http://b:1", protocol: "http/protobuf"}, want: telemetry.Collector{URL: "http://a:1"}},
+		"the environment":          {env: map[string]string{endpoint: "http://b:1"}, want: telemetry.Collector{URL: "http://b:1"}},
+		"the traces endpoint wins": {env: map[string]string{endpoint: "http://b:1", traces: "http://c:1"}, want: telemetry.Collector{URL: "http://c:1"}},
+		"disabled for all":         {configured: "http://a:1", env: map[string]string{"OTEL_SDK_DISABLED": "true"}},
+		"no exporter":              {configured: "http://a:1", env: map[string]string{"OTEL_TRACES_EXPORTER": "none"}},
+		"another exporter":         {env: map[string]string{"OTEL_TRACES_EXPORTER": "zipkin", endpoint: "http://b:1"}, err: "only otlp and none are supported"},
+		"no scheme":                {env: map[string]string{endpoint: "b:4317"}, want: telemetry.Collector{URL: "https://b:4317"}},
+		"no scheme, insecure":      {env: map[string]string{endpoint: "b:4317", "OTEL_EXPORTER_OTLP_INSECURE": "true"}, want: telemetry.Collector{URL: "http://b:4317"}},
+		"no URL":                   {env: map[string]string{endpoint: "tcp://b:4317"}, err: "http://host:port"},
+		"by HTTP":                  {env: map[string]string{endpoint: "http://b:4318/", protocol: "http/protobuf"}, want: telemetry.Collector{URL: "http://b:4318/v1/traces", HTTP: true}},
+		"by HTTP, a path":          {env: map[string]string{traces: "http://b:4318/x", protocol: "http/protobuf"}, want: telemetry.Collector{URL: "http://b:4318/x", HTTP: true}},
+		"in JSON":                  {env: map[string]string{endpoint: "http://b:4318", protocol: "http/json"}, err: "only grpc and http/protobuf are supported"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got, err := telemetry.TraceCollector(c.configured, func(k string) string { return c.env[k] })
@@ -116,5 +116,5 @@ func TestSpansAreDroppedIfTheCollectorHangs(t *testing.T) {
 	counts := testutil.Metrics(t, reg)
 	require.InDelta(t, n, counts["logd_trace_spans_ended_total"], 0)
 	require.Zero(t, counts["logd_trace_spans_exported_total"])
-	require.LessOrEqual(t, counts["logd_trace_spans_failed_total"], 4096.0, "no more than the queue and what was taken from it was ever kept")
+	require.LessOrEqual(t, counts["logd_trace_spans_failed_total"], 4096.0, "at most the queue and the batches taken from it were kept")
 }
