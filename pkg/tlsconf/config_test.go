@@ -16,9 +16,9 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
-// shake connects both ends over loopback, lets the client send one byte and the server answer it, and returns
+// handshake connects both ends over loopback, lets the client send one byte and the server answer it, and returns
 // the result at each end. In TLS 1.3 the client learns of a refusal only by reading.
-func shake(t *testing.T, server, client *tls.Config) (cs tls.ConnectionState, serverErr, clientErr error) {
+func handshake(t *testing.T, server, client *tls.Config) (cs tls.ConnectionState, serverErr, clientErr error) {
 	t.Helper()
 	lis, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
@@ -71,7 +71,7 @@ func TestHandshakeAdmits(t *testing.T) {
 	for _, role := range tlsconf.Roles() {
 		t.Run(string(role), func(t *testing.T) {
 			peer := ca.Source(t, role, "peer")
-			cs, serverErr, clientErr := shake(t, node.Server(protos, tlsconf.Roles()...),
+			cs, serverErr, clientErr := handshake(t, node.Server(protos, tlsconf.Roles()...),
 				peer.Client(tlsconf.ALPNRaft, tlsconf.RoleStorage, "n1"))
 			require.NoError(t, serverErr)
 			require.NoError(t, clientErr)
@@ -95,11 +95,11 @@ func TestCertificateWithoutRoleURIIsAClient(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, tlsconf.Identity{Role: tlsconf.RoleClient, Name: "root"}, plain.Identity())
 
-	_, serverErr, clientErr := shake(t, node.Server([]string{"h2"}, tlsconf.RoleClient), plain.Client("h2", "", ""))
+	_, serverErr, clientErr := handshake(t, node.Server([]string{"h2"}, tlsconf.RoleClient), plain.Client("h2", "", ""))
 	require.NoError(t, serverErr)
 	require.NoError(t, clientErr)
 
-	_, serverErr, _ = shake(t, node.Server([]string{"h2"}, tlsconf.RoleStorage, tlsconf.RoleAdmin), plain.Client("h2", "", ""))
+	_, serverErr, _ = handshake(t, node.Server([]string{"h2"}, tlsconf.RoleStorage, tlsconf.RoleAdmin), plain.Client("h2", "", ""))
 	var re *tlsconf.RoleError
 	require.ErrorAs(t, serverErr, &re)
 	require.Equal(t, tlsconf.RoleClient, re.Got.Role)
@@ -151,10 +151,10 @@ func TestServerRefuses(t *testing.T) {
 		alpnErr    *tlsconf.ALPNError
 	)
 	for _, tc := range []struct {
-		name   string
-		client *tls.Config // nil: plaintext
-		as     any
-		says   []string
+		name      string
+		client    *tls.Config // nil: plaintext
+		wantType  any
+		wantParts []string
 	}{
 		{"wrong CA", raw(&foreign, nil), &chainErr, []string{"CN=p1", "logd CA prod", "unknown authority"}},
 		{"another cluster's CA", raw(&farCluster, nil), &chainErr, []string{"logd CA test"}},
@@ -172,30 +172,30 @@ func TestServerRefuses(t *testing.T) {
 		{"another ALPN", raw(&good, func(c *tls.Config) { c.NextProtos = []string{"spdy/3"} }), nil, []string{"unsupported application protocols"}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			_, serverErr, clientErr := shake(t, server, tc.client)
+			_, serverErr, clientErr := handshake(t, server, tc.client)
 			require.Error(t, serverErr)
 			serverErr = tlsconf.Explain(serverErr)
 			if tc.client != nil {
 				require.Error(t, clientErr)
 			}
-			if tc.as == &alpnErr {
-				require.NotContains(t, clientErr.Error(), "certificate", "it is a good one")
+			if tc.wantType == &alpnErr {
+				require.NotContains(t, clientErr.Error(), "certificate", "the error does not blame the valid certificate")
 			}
-			if tc.as != nil {
-				require.ErrorAs(t, serverErr, tc.as)
+			if tc.wantType != nil {
+				require.ErrorAs(t, serverErr, tc.wantType)
 			}
-			for _, part := range tc.says {
+			for _, part := range tc.wantParts {
 				require.ErrorContains(t, serverErr, part)
 			}
 			// The server still accepts a valid certificate of the same certificate authority.
-			_, serverErr, clientErr = shake(t, server, raw(&good, nil))
+			_, serverErr, clientErr = handshake(t, server, raw(&good, nil))
 			require.NoError(t, serverErr)
 			require.NoError(t, clientErr)
 		})
 	}
 
 	t.Run("no role allowed", func(t *testing.T) {
-		_, serverErr, _ := shake(t, node.Server(nil), raw(&good, nil))
+		_, serverErr, _ := handshake(t, node.Server(nil), raw(&good, nil))
 		require.ErrorAs(t, serverErr, &roleErr)
 		require.ErrorContains(t, serverErr, "allowed here: none")
 	})
@@ -228,10 +228,10 @@ func TestClientRefuses(t *testing.T) {
 		alpnErr    *tlsconf.ALPNError
 	)
 	for _, tc := range []struct {
-		name   string
-		server *tls.Config
-		as     any
-		says   []string
+		name      string
+		server    *tls.Config
+		wantType  any
+		wantParts []string
 	}{
 		{"wrong CA", raw(otherCA.Files(t, tlsconf.RoleStorage, "n1"), nil), &chainErr, []string{"CN=n1", "unknown authority"}},
 		{"expired", raw(ca.Sign(t, &x509.Certificate{
@@ -246,17 +246,17 @@ func TestClientRefuses(t *testing.T) {
 		{"no ALPN", raw(good, func(c *tls.Config) { c.NextProtos = nil }), &alpnErr, []string{"none", tlsconf.ALPNRaft}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			_, _, clientErr := shake(t, tc.server, dial)
+			_, _, clientErr := handshake(t, tc.server, dial)
 			require.Error(t, clientErr)
-			if tc.as != nil {
-				require.ErrorAs(t, clientErr, tc.as)
+			if tc.wantType != nil {
+				require.ErrorAs(t, clientErr, tc.wantType)
 			}
-			for _, part := range tc.says {
+			for _, part := range tc.wantParts {
 				require.ErrorContains(t, clientErr, part)
 			}
 		})
 	}
-	_, _, clientErr := shake(t, raw(good, nil), dial)
+	_, _, clientErr := handshake(t, raw(good, nil), dial)
 	require.NoError(t, clientErr)
 }
 
@@ -269,7 +269,7 @@ func TestSessionsAreNotResumed(t *testing.T) {
 	client.ServerName = "localhost"
 	client.ClientSessionCache = tls.NewLRUClientSessionCache(8)
 	for range 2 {
-		cs, serverErr, clientErr := shake(t, server, client)
+		cs, serverErr, clientErr := handshake(t, server, client)
 		require.NoError(t, serverErr)
 		require.NoError(t, clientErr)
 		require.False(t, cs.DidResume)

@@ -137,11 +137,11 @@ func clusterOf(ca *x509.Certificate) string {
 	return ""
 }
 
-func template(validFor, otherwise time.Duration) (*x509.Certificate, error) {
+func template(validFor, fallback time.Duration) (*x509.Certificate, error) {
 	if validFor < 0 {
 		return nil, fmt.Errorf("validity %v: negative", validFor)
 	}
-	validFor = cmp.Or(validFor, otherwise)
+	validFor = cmp.Or(validFor, fallback)
 	serial, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127))
 	if err != nil {
 		return nil, err
@@ -156,13 +156,13 @@ func template(validFor, otherwise time.Duration) (*x509.Certificate, error) {
 }
 
 func loadCA(certFile, keyFile string) (*x509.Certificate, *ecdsa.PrivateKey, error) {
-	certPEM, bad := readFile("CA file", certFile)
-	if bad != nil {
-		return nil, nil, bad
+	certPEM, fileErr := readFile("CA file", certFile)
+	if fileErr != nil {
+		return nil, nil, fileErr
 	}
-	keyPEM, bad := readKey(keyFile)
-	if bad != nil {
-		return nil, nil, bad
+	keyPEM, fileErr := readKey(keyFile)
+	if fileErr != nil {
+		return nil, nil, fileErr
 	}
 	pair, err := tls.X509KeyPair(certPEM, keyPEM)
 	if err != nil {
@@ -178,7 +178,7 @@ func loadCA(certFile, keyFile string) (*x509.Certificate, *ecdsa.PrivateKey, err
 	return pair.Leaf, key, nil
 }
 
-var errLeft = fmt.Errorf("%w; it is left as it is", fs.ErrExist)
+var errExists = fmt.Errorf("%w; it is left as it is", fs.ErrExist)
 
 // issue signs tmpl and writes the key and the certificate. It writes the key first: if it fails
 // in between, a certificate without its key would be more confusing.
@@ -194,7 +194,7 @@ func issue(tmpl, parent *x509.Certificate, key, signer *ecdsa.PrivateKey, certFi
 	if !force {
 		for _, path := range []string{certFile, keyFile} {
 			if _, err := os.Lstat(path); err == nil {
-				return &FileError{path, errLeft}
+				return &FileError{path, errExists}
 			}
 		}
 	}
@@ -221,7 +221,7 @@ func writePEM(path string, mode fs.FileMode, kind string, der []byte, force bool
 	}
 	switch err := write(path, mode, func(w io.Writer) error { return pem.Encode(w, &pem.Block{Type: kind, Bytes: der}) }); {
 	case errors.Is(err, fs.ErrExist):
-		return &FileError{path, errLeft}
+		return &FileError{path, errExists}
 	case err != nil:
 		return &FileError{path, textfile.Cause(err)}
 	}

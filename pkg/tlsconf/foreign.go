@@ -11,20 +11,20 @@ import (
 // with its key. It does not check the certificate's issuer or holder, since those matter only to that service.
 // Otherwise it checks the files as Load does, and returns the same errors.
 func Foreign(files Files) (roots *x509.CertPool, cert tls.Certificate, err error) {
-	cas, wrong := readCAs(files.CA)
-	cert, _, badPair := loadPair(files)
-	if len(badPair) == 0 {
-		if err := validNow(cert.Leaf); err != nil {
-			badPair = FilesError{{files.Cert, err}}
+	cas, errs := readCAs(files.CA)
+	cert, _, pairErrs := loadPair(files)
+	if len(pairErrs) == 0 {
+		if err := checkValidity(cert.Leaf); err != nil {
+			pairErrs = FilesError{{files.Cert, err}}
 		}
 	}
-	if wrong = append(wrong, badPair...); len(wrong) > 0 {
-		return nil, tls.Certificate{}, wrong
+	if errs = append(errs, pairErrs...); len(errs) > 0 {
+		return nil, tls.Certificate{}, errs
 	}
 	return poolOf(cas), cert, nil
 }
 
-func validNow(c *x509.Certificate) error {
+func checkValidity(c *x509.Certificate) error {
 	now := time.Now()
 	switch {
 	case now.After(c.NotAfter):
@@ -38,9 +38,9 @@ func validNow(c *x509.Certificate) error {
 // Secret reads a file with a password. The file must have the permissions of a key file: only its owner may write it,
 // and only its owner and group may read it. label describes the file in errors, which are of type *FileError.
 func Secret(label, path string) ([]byte, error) {
-	b, wrong := readSecret(label, path)
-	if wrong != nil {
-		return nil, wrong
+	b, errs := readSecret(label, path)
+	if errs != nil {
+		return nil, errs
 	}
 	return b, nil
 }

@@ -24,7 +24,7 @@ func TestForeign(t *testing.T) {
 	mixed := good
 	mixed.CA = other.Files(t, tlsconf.RoleClient, "c").CA
 	_, _, err = tlsconf.Foreign(mixed)
-	require.NoError(t, err, "the service's certificate may be another CA's than ours")
+	require.NoError(t, err, "the service may have a different CA than our certificate")
 
 	nameless := ca.Sign(t, &x509.Certificate{})
 	_, _, err = tlsconf.Foreign(nameless)
@@ -44,7 +44,7 @@ func TestForeign(t *testing.T) {
 	open.CA = open.Key
 	_, _, err = tlsconf.Foreign(open)
 	require.ErrorContains(t, err, "0644")
-	require.ErrorContains(t, err, "no CA certificate", "everything that is wrong is said")
+	require.ErrorContains(t, err, "no CA certificate", "the error lists all problems")
 	var file *tlsconf.FileError
 	require.ErrorAs(t, err, &file)
 }

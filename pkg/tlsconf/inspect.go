@@ -41,10 +41,10 @@ func Inspect(file, caFile string, now time.Time) ([]Report, error) {
 	return reports, nil
 }
 
-func parseFile(what, path string) ([]*x509.Certificate, error) {
-	certs, bad := readCertificates(what, path, "certificate")
-	if bad != nil {
-		return nil, bad
+func parseFile(label, path string) ([]*x509.Certificate, error) {
+	certs, fileErr := readCertificates(label, path, "certificate")
+	if fileErr != nil {
+		return nil, fileErr
 	}
 	return certs, nil
 }
@@ -67,18 +67,18 @@ func inspect(c *x509.Certificate, now time.Time) Report {
 	}
 	id, err := IdentityOf(c)
 	if err != nil {
-		problem("%s", err.(*IdentityError).Reason) //nolint:errorlint,forcetypeassert // the one type it returns, bare
+		problem("%s", err.(*IdentityError).Reason) //nolint:errorlint,forcetypeassert // IdentityOf's only error type
 		return r
 	}
 	r.Identity = id
-	may := func(usage x509.ExtKeyUsage) bool {
+	hasUsage := func(usage x509.ExtKeyUsage) bool {
 		return slices.Contains(c.ExtKeyUsage, usage) || slices.Contains(c.ExtKeyUsage, x509.ExtKeyUsageAny) ||
 			len(c.ExtKeyUsage) == 0 && len(c.UnknownExtKeyUsage) == 0
 	}
-	if !may(x509.ExtKeyUsageClientAuth) {
+	if !hasUsage(x509.ExtKeyUsageClientAuth) {
 		problem("it is not for clients (extended key usage), but every role makes connections")
 	}
-	if id.Role == RoleStorage && !may(x509.ExtKeyUsageServerAuth) {
+	if id.Role == RoleStorage && !hasUsage(x509.ExtKeyUsageServerAuth) {
 		problem("it is not for servers (extended key usage), which role %s needs", id.Role)
 	}
 	return r

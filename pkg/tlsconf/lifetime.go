@@ -10,7 +10,7 @@ import (
 // suit certificates that last years, which people need days to renew.
 func IsEndingSoon(c *x509.Certificate, now time.Time) bool {
 	fifth := c.NotAfter.Sub(c.NotBefore) / 5
-	return c.NotAfter.Sub(now) < min(fifth, endsSoon)
+	return c.NotAfter.Sub(now) < min(fifth, maxExpiryWarning)
 }
 
-const endsSoon = 7 * 24 * time.Hour
+const maxExpiryWarning = 7 * 24 * time.Hour

@@ -15,21 +15,21 @@ import (
 
 // readCAs returns the certificates in a file of CAs. There is at least one.
 func readCAs(path string) ([]*x509.Certificate, FilesError) {
-	cas, wrong := readCertificates("CA file", path, "CA certificate")
-	if wrong != nil {
-		return nil, FilesError{wrong}
+	cas, fileErr := readCertificates("CA file", path, "CA certificate")
+	if fileErr != nil {
+		return nil, FilesError{fileErr}
 	}
 	return cas, nil
 }
 
-// readCertificates returns the certificates in a file, and fails if there are none. For error messages, the first
-// argument describes the file, and the last one the kind of certificate.
-func readCertificates(what, path, kind string) ([]*x509.Certificate, *FileError) {
-	text, wrong := readPEM(what, path)
-	if wrong != nil {
-		return nil, wrong
+// readCertificates returns the certificates in a file, and fails if there are none. In error messages, label
+// describes the file, and kind describes the certificates.
+func readCertificates(label, path, kind string) ([]*x509.Certificate, *FileError) {
+	text, fileErr := readPEM(label, path)
+	if fileErr != nil {
+		return nil, fileErr
 	}
-	certs, err := parse(text)
+	certs, err := parseCertificates(text)
 	if err == nil && len(certs) == 0 {
 		err = fmt.Errorf("holds no %s in PEM form", kind)
 	}
@@ -74,10 +74,10 @@ func isEncrypted(key []byte) bool {
 	}
 }
 
-// belongsTo returns the number of the certificate in a file that the key belongs to, counted from
+// matchingCertNumber returns the number of the certificate in a file that the key belongs to, counted from
 // 1. It returns 0 if there is none.
-func belongsTo(key, certs []byte) int {
-	chain, err := parse(certs)
+func matchingCertNumber(key, certs []byte) int {
+	chain, err := parseCertificates(certs)
 	if err != nil {
 		return 0
 	}
@@ -90,9 +90,9 @@ func belongsTo(key, certs []byte) int {
 	return 0
 }
 
-// parse returns all certificates in a PEM text. It fails if the text ends with an incomplete one,
+// parseCertificates returns all certificates in a PEM text. It fails if the text ends with an incomplete one,
 // since the file may still be being written.
-func parse(text []byte) (certs []*x509.Certificate, err error) {
+func parseCertificates(text []byte) (certs []*x509.Certificate, err error) {
 	for {
 		var block *pem.Block
 		if block, text = pem.Decode(text); block == nil {
@@ -113,28 +113,28 @@ func parse(text []byte) (certs []*x509.Certificate, err error) {
 	return certs, nil
 }
 
-func readFile(what, path string) ([]byte, *FileError) {
+func readFile(label, path string) ([]byte, *FileError) {
 	if path == "" {
-		return nil, &FileError{what, errors.New("no path given")}
+		return nil, &FileError{label, errors.New("no path given")}
 	}
 	b, err := os.ReadFile(path)
 	if err != nil {
-		return nil, &FileError{path, fmt.Errorf("read %s: %w", what, textfile.Cause(err))}
+		return nil, &FileError{path, fmt.Errorf("read %s: %w", label, textfile.Cause(err))}
 	}
 	if b, err = textfile.UTF8(b); err != nil {
-		return nil, &FileError{path, fmt.Errorf("read %s: %w", what, err)}
+		return nil, &FileError{path, fmt.Errorf("read %s: %w", label, err)}
 	}
 	return b, nil
 }
 
 // readPEM reads a PEM file and corrects two common mistakes: indented lines, as in YAML, and a missing newline between
 // concatenated files.
-func readPEM(what, path string) ([]byte, *FileError) {
-	b, wrong := readFile(what, path)
-	return tidy(b), wrong
+func readPEM(label, path string) ([]byte, *FileError) {
+	b, fileErr := readFile(label, path)
+	return normalizePEM(b), fileErr
 }
 
-func tidy(text []byte) []byte {
+func normalizePEM(text []byte) []byte {
 	text = bytes.ReplaceAll(text, []byte("----------BEGIN "), []byte("-----\n-----BEGIN "))
 	lines := bytes.Split(text, []byte("\n"))
 	for i := range lines {
@@ -148,17 +148,17 @@ func readKey(path string) ([]byte, *FileError) { return readSecret("key file", p
 
 // readSecret reads a file and refuses it if others can access it or its group can write it. The
 // group may read it: secrets are mounted with mode 0640 for a process without root.
-func readSecret(what, path string) ([]byte, *FileError) {
-	b, wrong := readFile(what, path)
-	if wrong != nil {
-		return nil, wrong
+func readSecret(label, path string) ([]byte, *FileError) {
+	b, fileErr := readFile(label, path)
+	if fileErr != nil {
+		return nil, fileErr
 	}
 	info, err := os.Stat(path)
 	if err != nil {
-		return nil, &FileError{path, fmt.Errorf("stat %s: %w", what, textfile.Cause(err))}
+		return nil, &FileError{path, fmt.Errorf("stat %s: %w", label, textfile.Cause(err))}
 	}
 	if mode := info.Mode().Perm(); mode&0o027 != 0 {
-		return nil, &FileError{path, fmt.Errorf("%s has mode %04o, which gives others access; run chmod 600 on it", what, mode)}
+		return nil, &FileError{path, fmt.Errorf("%s has mode %04o, which gives others access; run chmod 600 on it", label, mode)}
 	}
 	return b, nil
 }

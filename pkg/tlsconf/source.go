@@ -75,19 +75,19 @@ func Load(files Files) (*Source, error) {
 // connections continue. If the files do not load, or contain the certificate of another holder,
 // nothing changes.
 func (s *Source) Reload() error {
-	use, err := s.Prepare()
+	apply, err := s.Prepare()
 	if err == nil {
-		use()
+		apply()
 	}
 	return err
 }
 
 // Prepare is the part of Reload that can fail. The returned function activates the new files.
-func (s *Source) Prepare() (use func(), err error) {
+func (s *Source) Prepare() (apply func(), err error) {
 	m, err := load(s.files)
 	if err == nil {
-		if was := s.Identity(); m.identity != was {
-			err = &FileError{s.files.Cert, fmt.Errorf("is the certificate of %s, but this process runs as %s", m.identity, was)}
+		if current := s.Identity(); m.identity != current {
+			err = &FileError{s.files.Cert, fmt.Errorf("is the certificate of %s, but this process runs as %s", m.identity, current)}
 		}
 	}
 	if err != nil {
@@ -110,15 +110,15 @@ func (s *Source) Identity() Identity { return s.current.Load().identity }
 func (s *Source) Files() Files { return s.files }
 
 func load(files Files) (*material, error) {
-	cas, badRoots := readCAs(files.CA)
+	cas, caErrs := readCAs(files.CA)
 	if err := checkCAs(cas); err != nil {
-		badRoots = FilesError{{files.CA, err}}
+		caErrs = FilesError{{files.CA, err}}
 	}
-	m, chain, badHolder := loadHolder(files)
-	if wrong := append(badRoots, badHolder...); len(wrong) == 1 {
-		return nil, wrong[0]
-	} else if len(wrong) > 1 {
-		return nil, wrong
+	m, chain, holderErrs := loadHolder(files)
+	if errs := append(caErrs, holderErrs...); len(errs) == 1 {
+		return nil, errs[0]
+	} else if len(errs) > 1 {
+		return nil, errs
 	}
 	m.roots = poolOf(cas)
 	// Refuse a certificate here that every peer would refuse, since the error can name the file.
@@ -143,10 +143,10 @@ func load(files Files) (*material, error) {
 
 // loadHolder loads the certificate, its key and its identity, but not the CAs. chain begins with
 // the certificate.
-func loadHolder(files Files) (m *material, chain []*x509.Certificate, wrong FilesError) {
-	cert, chain, wrong := loadPair(files)
-	if len(wrong) > 0 {
-		return nil, nil, wrong
+func loadHolder(files Files) (m *material, chain []*x509.Certificate, errs FilesError) {
+	cert, chain, errs := loadPair(files)
+	if len(errs) > 0 {
+		return nil, nil, errs
 	}
 	identity, err := IdentityOf(cert.Leaf)
 	if err != nil {
@@ -156,30 +156,30 @@ func loadHolder(files Files) (m *material, chain []*x509.Certificate, wrong File
 }
 
 // loadPair loads a certificate and its key. It does not read the identity.
-func loadPair(files Files) (cert tls.Certificate, chain []*x509.Certificate, wrong FilesError) {
-	certPEM, bad := readPEM("certificate file", files.Cert)
-	if bad != nil {
-		wrong = append(wrong, bad)
+func loadPair(files Files) (cert tls.Certificate, chain []*x509.Certificate, errs FilesError) {
+	certPEM, fileErr := readPEM("certificate file", files.Cert)
+	if fileErr != nil {
+		errs = append(errs, fileErr)
 	}
-	keyPEM, bad := readKey(files.Key)
-	if bad != nil {
-		wrong = append(wrong, bad)
+	keyPEM, fileErr := readKey(files.Key)
+	if fileErr != nil {
+		errs = append(errs, fileErr)
 	}
-	keyPEM = tidy(keyPEM)
-	if len(wrong) > 0 {
-		return cert, nil, wrong
+	keyPEM = normalizePEM(keyPEM)
+	if len(errs) > 0 {
+		return cert, nil, errs
 	}
 	if isEncrypted(keyPEM) {
 		return cert, nil, FilesError{{files.Key, fmt.Errorf("the key is encrypted, and there is no way to give a passphrase: write it without one (openssl pkey -in %s -out <file>)", files.Key)}}
 	}
 	cert, err := tls.X509KeyPair(certPEM, keyPEM)
 	if err != nil {
-		if n := belongsTo(keyPEM, certPEM); n > 1 {
+		if n := matchingCertNumber(keyPEM, certPEM); n > 1 {
 			err = fmt.Errorf("the key is that of certificate %d in it: the holder's certificate comes first, then the one that signed it, and so on", n)
 		}
 		return cert, nil, FilesError{{files.Cert, fmt.Errorf("with key file %s: %w", files.Key, err)}}
 	}
-	if chain, err = parse(certPEM); err != nil {
+	if chain, err = parseCertificates(certPEM); err != nil {
 		return cert, nil, FilesError{{files.Cert, err}}
 	}
 	return cert, chain, nil

@@ -21,15 +21,15 @@ func TestAnIntermediateCAThatExpiresFirstIsTheOneToWatch(t *testing.T) {
 		NotBefore: time.Now().Add(-time.Minute), NotAfter: time.Now().Add(48 * time.Hour),
 	})
 	root.CertFile, root.KeyFile = files.Cert, files.Key // unlike logd's own CA, this one may have intermediates
-	between := root.Sign(t, &x509.Certificate{IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign, Subject: pkix.Name{CommonName: "between"}})
-	root.CertFile, root.KeyFile = between.Cert, between.Key
+	intermediate := root.Sign(t, &x509.Certificate{IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign, Subject: pkix.Name{CommonName: "between"}})
+	root.CertFile, root.KeyFile = intermediate.Cert, intermediate.Key
 	leaf := root.Sign(t, &x509.Certificate{Subject: pkix.Name{CommonName: "alice"}})
 	read := func(file string) []byte {
 		b, err := os.ReadFile(file)
 		require.NoError(t, err)
 		return b
 	}
-	require.NoError(t, os.WriteFile(leaf.Cert, slices.Concat(read(leaf.Cert), read(between.Cert)), 0o600))
+	require.NoError(t, os.WriteFile(leaf.Cert, slices.Concat(read(leaf.Cert), read(intermediate.Cert)), 0o600))
 	leaf.CA = files.Cert
 	source, err := tlsconf.Load(leaf)
 	require.NoError(t, err)
