@@ -6,7 +6,6 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"net/http"
-	"strings"
 	"time"
 
 	"google.golang.org/grpc/metadata"
@@ -52,8 +51,7 @@ func (x *exchange) appendRecords(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	mediaType, _, _ := strings.Cut(x.r.Header.Get("Content-Type"), ";")
-	switch strings.ToLower(strings.TrimSpace(mediaType)) {
+	switch mediaTypeOf(x.r) {
 	case linesType, "application/ndjson", "application/jsonl":
 		if len(rec.GetKey())+len(rec.GetHeaders()) > 0 {
 			return apierr.Invalid{Why: "JSON lines have their own keys and headers: leave out Logd-Key and Logd-Header-*"}

@@ -99,6 +99,12 @@ func (x *exchange) discardBody() {
 	}
 }
 
+// mediaTypeOf returns the Content-Type of r in lower case, without parameters.
+func mediaTypeOf(r *http.Request) string {
+	mediaType, _, _ := strings.Cut(r.Header.Get("Content-Type"), ";")
+	return strings.ToLower(strings.TrimSpace(mediaType))
+}
+
 // readText returns the body converted to UTF-8, since editors also write other encodings (see textfile.UTF8).
 func (x *exchange) readText(limit int) ([]byte, error) {
 	body, err := x.readBody(limit)

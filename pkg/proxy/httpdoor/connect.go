@@ -56,8 +56,7 @@ func (d *Door) addRPCs(mux *http.ServeMux) {
 
 // isRPCType returns whether r has a Content-Type of a protocol that connect-go speaks.
 func isRPCType(r *http.Request) bool {
-	mediaType, _, _ := strings.Cut(strings.ToLower(r.Header.Get("Content-Type")), ";")
-	switch protocol, _, _ := strings.Cut(strings.TrimSpace(mediaType), "+"); protocol {
+	switch protocol, _, _ := strings.Cut(mediaTypeOf(r), "+"); protocol {
 	case "application/json", "application/proto", "application/connect", "application/grpc-web", "application/grpc":
 		return true
 	}

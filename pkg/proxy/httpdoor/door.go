@@ -8,7 +8,6 @@ package httpdoor
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net"
 	"net/http"
 	"path"
@@ -20,6 +19,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc/reflection"
 
+	"github.com/logd-io/logd/pkg/internal/series"
 	"github.com/logd-io/logd/pkg/proxy/inproc"
 	"github.com/logd-io/logd/pkg/proxy/tokens"
 )
@@ -84,8 +84,8 @@ func New(cfg Config) (*Door, error) {
 	for _, guard := range []string{"host", "origin", "token", "header", "bodies"} {
 		d.refused.WithLabelValues(guard)
 	}
-	if err := cfg.Registerer.Register(d.refused); err != nil {
-		return nil, fmt.Errorf("register metrics: %w", err)
+	if err := series.Register(cfg.Registerer, d.refused); err != nil {
+		return nil, err
 	}
 	reflection.Register(cfg.Services) // for gRPC on a connection that began with another request
 	d.closed, d.close = context.WithCancel(context.Background())
