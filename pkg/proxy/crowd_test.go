@@ -8,7 +8,6 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/credentials"
 
-	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
@@ -23,7 +22,7 @@ func TestManySimultaneousHandshakesSucceed(t *testing.T) {
 	ca := tlstest.NewCA(t, cluster)
 	c := conf(t, ca, startNode(t, ca))
 	f := ca.Files(t, tlsconf.RoleProxy, "px")
-	c.Listener.TLS = config.TLS{CAFile: f.CA, CertFile: f.Cert, KeyFile: f.Key}
+	c.Listener.TLS = tlsBlock(f)
 	r := run(t, c)
 	r.awaitReady(t)
 	ctx := testutil.Context(t, 4*bound)

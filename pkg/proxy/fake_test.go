@@ -3,9 +3,7 @@ package proxy_test
 import (
 	"context"
 	"encoding/base64"
-	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"sync"
 	"sync/atomic"
@@ -185,13 +183,7 @@ func (n *node) handleUnknown(_ any, ss grpc.ServerStream) error {
 	case "/test.Other/Echo":
 		return echo()
 	case "/test.Other/EchoAll":
-		for {
-			if err := echo(); errors.Is(err, io.EOF) {
-				return nil
-			} else if err != nil {
-				return err
-			}
-		}
+		return echoAll(ss)
 	case "/test.Other/EchoAndFail":
 		if err := echo(); err != nil {
 			return err
@@ -219,7 +211,7 @@ func conf(t testing.TB, ca *tlstest.CA, n *node) config.Proxy {
 	t.Helper()
 	c := config.DefaultProxy()
 	f := ca.Files(t, tlsconf.RoleProxy, "px")
-	c.Upstream.TLS = config.TLS{CAFile: f.CA, CertFile: f.Cert, KeyFile: f.Key}
+	c.Upstream.TLS = tlsBlock(f)
 	c.Listener.Address, c.Admin.Address, c.Gossip.Address = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
 	c.Discovery = []config.Discovery{{Kind: "static", Nodes: []string{n.addr}}}
 	c.DrainTimeout = bound
@@ -271,3 +263,8 @@ func get(t testing.TB, addr, path string) (code int, body string) {
 }
 
 func text(s string) *wrapperspb.StringValue { return wrapperspb.String(s) }
+
+// tlsBlock returns the configuration block that names the files.
+func tlsBlock(f tlsconf.Files) config.TLS {
+	return config.TLS{CAFile: f.CA, CertFile: f.Cert, KeyFile: f.Key}
+}

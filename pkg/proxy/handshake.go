@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/net/http2"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 
@@ -18,7 +19,7 @@ import (
 )
 
 // preface is what an HTTP/2 client sends first (RFC 9113, 3.4).
-const preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
+const preface = http2.ClientPreface
 
 // useHTTPS answers a plaintext request on a listener with TLS.
 const useHTTPS = "HTTP/1.0 400 Bad Request\r\nContent-Type: application/json\r\n\r\n" +

@@ -182,7 +182,7 @@ func TestOneClientGetsAtMostHalfOfEachLimit(t *testing.T) {
 	ca := tlstest.NewCA(t, cluster)
 	c := conf(t, ca, startNode(t, ca))
 	f := ca.Files(t, tlsconf.RoleProxy, "px")
-	c.Listener.TLS = config.TLS{CAFile: f.CA, CertFile: f.Cert, KeyFile: f.Key}
+	c.Listener.TLS = tlsBlock(f)
 	c.Limits.MaxConnections, c.Limits.MaxCalls = 8, 4
 	var out testutil.Log
 	r := runWith(t, c, proxy.Deps{Logger: hclog.New(&hclog.LoggerOptions{Output: &out, Level: hclog.Debug})})
@@ -361,7 +361,7 @@ func TestSlowHandshakes(t *testing.T) {
 	n := startNode(t, ca)
 	secure := conf(t, ca, n)
 	f := ca.Files(t, tlsconf.RoleProxy, "px")
-	secure.Listener.TLS = config.TLS{CAFile: f.CA, CertFile: f.Cert, KeyFile: f.Key}
+	secure.Listener.TLS = tlsBlock(f)
 	for name, c := range map[string]struct {
 		config config.Proxy
 		sent   string

@@ -44,27 +44,20 @@ func listen(l config.Listener) (net.Listener, error) {
 
 // acceptListener is a listener that tracks its connections in a bounded set until their clients are identified. When
 // the set is full, its oldest connection is closed.
-type acceptListener struct {
-	net.Listener
-	unidentified *netlimit.Newest
-	turns        *netlimit.Turns // limits concurrent handshakes; nil without TLS
-}
+type acceptListener struct{ netlimit.Listener }
 
 // Accept returns a *netlimit.Conn. A peer that does not accept sent data within pingTimeout loses the
 // connection. gRPC would set this timeout itself if it could see that the connection is TCP. Without it, a
 // peer that keeps sending and never reads is never pinged.
 func (a acceptListener) Accept() (net.Conn, error) {
-	if a.turns != nil {
-		a.turns.Accept()
-	}
 	c, err := a.Listener.Accept()
 	if err != nil {
 		return nil, err
 	}
-	if tcp, ok := c.(*net.TCPConn); ok {
+	if tcp, ok := c.(*netlimit.Conn).Conn.(*net.TCPConn); ok {
 		_ = setUserTimeout(tcp, pingTimeout) // where this is unsupported, only keepalive detects a dead peer
 	}
-	return a.unidentified.Add(c), nil
+	return c, nil
 }
 
 // removeStale removes the socket at path if no process listens on it. It leaves anything else there for

@@ -45,10 +45,10 @@ func metadataForNode(in metadata.MD, principal, cluster string) metadata.MD {
 // removed.
 func metadataForClient(md metadata.MD) metadata.MD {
 	for k := range md {
-		if hopKeys[k] || k == record.MetadataPrincipal {
+		if isHiddenFromClients(k) {
 			out := md.Copy()
 			for k := range md {
-				if hopKeys[k] || k == record.MetadataPrincipal {
+				if isHiddenFromClients(k) {
 					delete(out, k)
 				}
 			}
@@ -57,3 +57,5 @@ func metadataForClient(md metadata.MD) metadata.MD {
 	}
 	return md
 }
+
+func isHiddenFromClients(key string) bool { return hopKeys[key] || key == record.MetadataPrincipal }

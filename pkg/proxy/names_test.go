@@ -9,7 +9,6 @@ import (
 
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/pkg/discovery/dns/dnstest"
-	"github.com/logd-io/logd/pkg/discovery/zk"
 	"github.com/logd-io/logd/pkg/discovery/zk/zktest"
 	"github.com/logd-io/logd/pkg/proxy"
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
@@ -25,11 +24,7 @@ func TestNodesWithNamesAndASilentNameserver(t *testing.T) {
 	require.NoError(t, err)
 
 	zoo := zktest.New(t)
-	m, err := zk.NewMember("node1.test.:" + port)
-	require.NoError(t, err)
-	data, err := m.Data()
-	require.NoError(t, err)
-	zoo.Set("/logd/member_0000000000", string(data))
+	zoo.Set("/logd/member_0000000000", memberJSON(t, "node1.test.:"+port))
 	_, zooPort, err := net.SplitHostPort(zoo.Addr())
 	require.NoError(t, err)
 

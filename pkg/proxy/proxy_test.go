@@ -95,21 +95,18 @@ func TestUnixSocket(t *testing.T) {
 func TestOpenRefusesUnsuitableCertificates(t *testing.T) {
 	ca := tlstest.NewCA(t, cluster)
 	n := startNode(t, ca)
-	files := func(f tlsconf.Files) config.TLS {
-		return config.TLS{CAFile: f.CA, CertFile: f.Cert, KeyFile: f.Key}
-	}
 	for _, c := range []struct {
 		name         string
 		misconfigure func(*config.Proxy)
 		wantErr      string
 	}{
-		{"a client's certificate", func(c *config.Proxy) { c.Upstream.TLS = files(ca.Files(t, tlsconf.RoleClient, "app")) }, "role client"},
-		{"a node's certificate", func(c *config.Proxy) { c.Upstream.TLS = files(ca.Files(t, tlsconf.RoleStorage, "n2")) }, "role storage"},
+		{"a client's certificate", func(c *config.Proxy) { c.Upstream.TLS = tlsBlock(ca.Files(t, tlsconf.RoleClient, "app")) }, "role client"},
+		{"a node's certificate", func(c *config.Proxy) { c.Upstream.TLS = tlsBlock(ca.Files(t, tlsconf.RoleStorage, "n2")) }, "role storage"},
 		{"another name", func(c *config.Proxy) { c.Name = "other" }, `name: "other"`},
 		{"another cluster", func(c *config.Proxy) { c.Cluster = "other" }, `cluster: "other"`},
 		{"no file", func(c *config.Proxy) { c.Upstream.TLS.KeyFile = "/nowhere/key.pem" }, "/nowhere/key.pem"},
 		{"no file for clients", func(c *config.Proxy) {
-			c.Listener.TLS = files(ca.Files(t, tlsconf.RoleProxy, "px"))
+			c.Listener.TLS = tlsBlock(ca.Files(t, tlsconf.RoleProxy, "px"))
 			c.Listener.TLS.CAFile = "/nowhere/ca.pem"
 		}, "listener.tls"},
 	} {
@@ -304,7 +301,7 @@ func TestListenerWithTLS(t *testing.T) {
 	c := conf(t, ca, n)
 	f := ca.Files(t, tlsconf.RoleProxy, "px")
 	c.Listener.Address = "0.0.0.0:0" // allowed because the listener has TLS
-	c.Listener.TLS = config.TLS{CAFile: f.CA, CertFile: f.Cert, KeyFile: f.Key}
+	c.Listener.TLS = tlsBlock(f)
 	r := run(t, c)
 	r.awaitReady(t)
 	host, port, err := net.SplitHostPort(r.Addr())

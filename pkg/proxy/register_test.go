@@ -31,20 +31,17 @@ func TestAProxyIsRegisteredWhileItAcceptsWrites(t *testing.T) {
 	}
 	require.ErrorContains(t, proxy.Check(c), "missing")
 	c.Register[0] = config.Register{Kind: "zookeeper", Servers: []string{s.Addr()}, Path: path}
-	c.Listener.TLS, c.Listener.AdvertiseAddress = config.TLS{CAFile: f.CA, CertFile: f.Cert, KeyFile: f.Key}, ""
+	c.Listener.TLS, c.Listener.AdvertiseAddress = tlsBlock(f), ""
 	c.DrainDelay = time.Hour
 	r := run(t, c)
 	defer r.Close()
 	require.Zero(t, r.gauge(t, "logproxy_registered"), "the proxy knows no node yet")
 
-	node, err := zk.NewMember(n.addr)
-	require.NoError(t, err)
-	data, err := node.Data()
-	require.NoError(t, err)
-	s.Set("/nodes/member_0000000000", string(data))
+	s.Set("/nodes/member_0000000000", memberJSON(t, n.addr))
 	r.awaitMetric(t, "logproxy_registered", 1)
 	var member zk.Member
 	for _, data := range s.Children(path) {
+		var err error
 		member, err = zk.ParseMember([]byte(data))
 		require.NoError(t, err)
 	}

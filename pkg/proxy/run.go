@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/pkg/internal/netlimit"
 )
 
 // part is a goroutine of Run.
@@ -64,7 +65,8 @@ func (p *Proxy) Run(ctx context.Context) error {
 	}
 	door := start("http", func(context.Context) error { return p.door.Run() })
 	listener := start("listener", func(context.Context) error {
-		return p.server.Serve(dispatchListener{acceptListener{p.lis, p.bounds.unidentified, p.bounds.turns}})
+		limited := netlimit.Listener{Listener: p.lis, Newest: p.bounds.unidentified, Turns: p.bounds.turns}
+		return p.server.Serve(dispatchListener{acceptListener{limited}})
 	})
 	p.log.Info("logproxy is running", "id", p.id, "listener", p.addrs.Listener, "gossip", p.addrs.Gossip, "admin", p.addrs.Admin)
 

@@ -12,6 +12,7 @@ import (
 	"github.com/logd-io/logd/pkg/discovery/static"
 	"github.com/logd-io/logd/pkg/discovery/zk"
 	"github.com/logd-io/logd/pkg/internal/named"
+	"github.com/logd-io/logd/pkg/internal/series"
 )
 
 // sources returns the sources of the discovery blocks. There is at most one of each kind.
@@ -19,8 +20,8 @@ func (p *Proxy) sources(reg prometheus.Registerer) ([]discovery.Source, error) {
 	failures := prometheus.NewCounterVec(prometheus.CounterOpts{
 		Namespace: "logproxy", Name: "discovery_failures_total", Help: "Failed reads of a discovery source. The proxy keeps its last result.",
 	}, []string{"source"})
-	if err := reg.Register(failures); err != nil {
-		return nil, fmt.Errorf("register metrics: %w", err)
+	if err := series.Register(reg, failures); err != nil {
+		return nil, err
 	}
 	var all []discovery.Source
 	for _, d := range p.cfg.Sources() {
