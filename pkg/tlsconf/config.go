@@ -13,6 +13,8 @@ const (
 	ALPNRaft = "logd-raft/1"
 )
 
+var errNoCertificate = errors.New("the peer showed no certificate")
+
 // Server returns the configuration of a listener for the protocols in alpn. It accepts peers of
 // this cluster with one of the allowed roles, so without a role it accepts no peer. If alpn is
 // not empty, a peer must offer one of its protocols. A handshake fails with a *RoleError,
@@ -98,7 +100,7 @@ func (s *Source) Open() *tls.Config {
 // not end connections, so ask again whenever the connection is used.
 func (s *Source) Holds(cs tls.ConnectionState, allow ...Role) error {
 	if len(cs.PeerCertificates) == 0 {
-		return errors.New("the peer showed no certificate")
+		return errNoCertificate
 	}
 	m := s.current.Load()
 	if err := m.verifyChain(cs.PeerCertificates, x509.ExtKeyUsageClientAuth); err != nil {
@@ -156,7 +158,7 @@ func (s *Source) Client(alpn string, wantRole Role, wantName string) *tls.Config
 		VerifyConnection: func(cs tls.ConnectionState) error {
 			m := s.current.Load()
 			if len(cs.PeerCertificates) == 0 {
-				return errors.New("the peer showed no certificate")
+				return errNoCertificate
 			}
 			if err := m.verifyChain(cs.PeerCertificates, x509.ExtKeyUsageServerAuth); err != nil {
 				return err
@@ -196,7 +198,7 @@ func (m *material) admit(cs tls.ConnectionState, allow []Role) (Identity, error)
 // Peer returns the identity of the peer of an established connection.
 func Peer(cs tls.ConnectionState) (Identity, error) {
 	if len(cs.PeerCertificates) == 0 {
-		return Identity{}, errors.New("the peer showed no certificate")
+		return Identity{}, errNoCertificate
 	}
 	return IdentityOf(cs.PeerCertificates[0])
 }

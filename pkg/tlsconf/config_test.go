@@ -6,7 +6,6 @@ import (
 	"crypto/x509/pkix"
 	"io"
 	"net"
-	"net/url"
 	"testing"
 	"time"
 
@@ -123,24 +122,19 @@ func TestServerRefuses(t *testing.T) {
 		}
 		return c
 	}
-	uri := func(s string) []*url.URL {
-		u, err := url.Parse(s)
-		require.NoError(t, err)
-		return []*url.URL{u}
-	}
 	good := ca.Files(t, tlsconf.RoleProxy, "p1")
 	foreign := otherCA.Files(t, tlsconf.RoleProxy, "p1")
 	client := ca.Files(t, tlsconf.RoleClient, "web")
 	expired := ca.Sign(t, &x509.Certificate{
-		Subject: pkix.Name{CommonName: "p1"}, URIs: uri("spiffe://prod/proxy/p1"),
+		Subject: pkix.Name{CommonName: "p1"}, URIs: uris(t, "spiffe://prod/proxy/p1"),
 		NotBefore: time.Now().Add(-2 * time.Hour), NotAfter: time.Now().Add(-time.Hour),
 	})
 	serverOnly := ca.Sign(t, &x509.Certificate{
-		Subject: pkix.Name{CommonName: "p1"}, URIs: uri("spiffe://prod/proxy/p1"),
+		Subject: pkix.Name{CommonName: "p1"}, URIs: uris(t, "spiffe://prod/proxy/p1"),
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 	})
-	twoNames := ca.Sign(t, &x509.Certificate{Subject: pkix.Name{CommonName: "root"}, URIs: uri("spiffe://prod/proxy/p1")})
-	cluster := ca.Sign(t, &x509.Certificate{URIs: uri("spiffe://test/proxy/p1")})
+	twoNames := ca.Sign(t, &x509.Certificate{Subject: pkix.Name{CommonName: "root"}, URIs: uris(t, "spiffe://prod/proxy/p1")})
+	cluster := ca.Sign(t, &x509.Certificate{URIs: uris(t, "spiffe://test/proxy/p1")})
 	farCluster := otherCluster.Files(t, tlsconf.RoleProxy, "p1")
 
 	var (
@@ -206,11 +200,6 @@ func TestClientRefuses(t *testing.T) {
 	ca, otherCA := tlstest.NewCA(t, "prod"), tlstest.NewCA(t, "prod")
 	proxy := ca.Source(t, tlsconf.RoleProxy, "p1")
 	dial := proxy.Client(tlsconf.ALPNRaft, tlsconf.RoleStorage, "n1")
-	uri := func(s string) []*url.URL {
-		u, err := url.Parse(s)
-		require.NoError(t, err)
-		return []*url.URL{u}
-	}
 	// This server accepts any client, so every refusal comes from the client.
 	raw := func(files tlsconf.Files, change func(*tls.Config)) *tls.Config {
 		c := &tls.Config{Certificates: []tls.Certificate{tlstest.KeyPair(t, files)}, NextProtos: []string{tlsconf.ALPNRaft}}
@@ -235,13 +224,13 @@ func TestClientRefuses(t *testing.T) {
 	}{
 		{"wrong CA", raw(otherCA.Files(t, tlsconf.RoleStorage, "n1"), nil), &chainErr, []string{"CN=n1", "unknown authority"}},
 		{"expired", raw(ca.Sign(t, &x509.Certificate{
-			URIs:      uri("spiffe://prod/storage/n1"),
+			URIs:      uris(t, "spiffe://prod/storage/n1"),
 			NotBefore: time.Now().Add(-2 * time.Hour), NotAfter: time.Now().Add(-time.Hour),
 		}), nil), &chainErr, []string{"spiffe://prod/storage/n1", "expired"}},
 		{"wrong role", raw(ca.Files(t, tlsconf.RoleProxy, "n1"), nil), &roleErr, []string{"role proxy", "allowed here: storage"}},
 		{"a client's certificate serving", raw(ca.Files(t, tlsconf.RoleClient, "n1"), nil), &chainErr, []string{"incompatible key usage"}},
 		{"name mismatch", raw(ca.Files(t, tlsconf.RoleStorage, "n2"), nil), &nameErr, []string{"spiffe://prod/storage/n2", `"n1"`}},
-		{"wrong cluster", raw(ca.Sign(t, &x509.Certificate{URIs: uri("spiffe://test/storage/n1")}), nil), &clusterErr, []string{"spiffe://test/storage/n1"}},
+		{"wrong cluster", raw(ca.Sign(t, &x509.Certificate{URIs: uris(t, "spiffe://test/storage/n1")}), nil), &clusterErr, []string{"spiffe://test/storage/n1"}},
 		{"TLS 1.2", raw(good, func(c *tls.Config) { c.MaxVersion = tls.VersionTLS12 }), nil, []string{"protocol version"}},
 		{"no ALPN", raw(good, func(c *tls.Config) { c.NextProtos = nil }), &alpnErr, []string{"none", tlsconf.ALPNRaft}},
 	} {

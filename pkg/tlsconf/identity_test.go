@@ -13,15 +13,20 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
-func certWith(t *testing.T, cn string, uris ...string) *x509.Certificate {
+func certWith(t *testing.T, cn string, texts ...string) *x509.Certificate {
 	t.Helper()
-	c := &x509.Certificate{SerialNumber: big.NewInt(7), Subject: pkix.Name{CommonName: cn}}
-	for _, s := range uris {
+	return &x509.Certificate{SerialNumber: big.NewInt(7), Subject: pkix.Name{CommonName: cn}, URIs: uris(t, texts...)}
+}
+
+// uris parses the URIs for a certificate.
+func uris(t *testing.T, texts ...string) (parsed []*url.URL) {
+	t.Helper()
+	for _, s := range texts {
 		u, err := url.Parse(s)
 		require.NoError(t, err)
-		c.URIs = append(c.URIs, u)
+		parsed = append(parsed, u)
 	}
-	return c
+	return parsed
 }
 
 func TestIdentityOf(t *testing.T) {

@@ -86,18 +86,12 @@ func inspect(c *x509.Certificate, now time.Time) Report {
 
 // checkChain adds a problem if none of roots vouches for the certificate.
 func (r *Report) checkChain(sent, roots []*x509.Certificate, now time.Time) {
-	pool, between := x509.NewCertPool(), x509.NewCertPool()
-	for _, c := range roots {
-		pool.AddCert(c)
-	}
-	for _, c := range sent {
-		between.AddCert(c)
-	}
 	if now.Before(r.Cert.NotBefore) || now.After(r.Cert.NotAfter) {
 		now = r.Cert.NotAfter // that problem is reported already; look for others
 	}
 	chains, err := r.Cert.Verify(x509.VerifyOptions{
-		Roots: pool, Intermediates: between, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny},
+		Roots: poolOf(roots), Intermediates: poolOf(sent),
+		CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny},
 	})
 	if err != nil {
 		r.Problems = append(r.Problems, fmt.Sprintf("it cannot be verified with the given CAs: issued by %q: %v", r.Cert.Issuer, err))

@@ -194,13 +194,9 @@ func (m *material) verifyChain(chain []*x509.Certificate, usage x509.ExtKeyUsage
 
 // chains returns the chains from chain[0] to the current CAs. There is at least one.
 func (m *material) chains(chain []*x509.Certificate, usage x509.ExtKeyUsage) ([][]*x509.Certificate, error) {
-	intermediates := x509.NewCertPool()
-	for _, c := range chain[1:] {
-		intermediates.AddCert(c)
-	}
 	verified, err := chain[0].Verify(x509.VerifyOptions{
 		Roots:         m.roots,
-		Intermediates: intermediates,
+		Intermediates: poolOf(chain[1:]),
 		CurrentTime:   time.Now(),
 		KeyUsages:     []x509.ExtKeyUsage{usage},
 	})
