@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/internal/events"
 )
 
@@ -167,11 +168,9 @@ type stream struct {
 // frees the slot. If the page is closed or there are too many streams, it answers with an error and returns nil. It
 // also returns nil if the viewer has gone.
 func (p *Page) openStream(w http.ResponseWriter, slots chan struct{}) (*stream, func()) {
-	select {
-	case <-p.closed:
+	if wait.IsClosed(p.closed) {
 		http.Error(w, "stopping", http.StatusServiceUnavailable)
 		return nil, nil
-	default:
 	}
 	select {
 	case slots <- struct{}{}:

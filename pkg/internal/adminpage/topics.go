@@ -81,9 +81,7 @@ func (t *Topics) Run(ctx context.Context) error {
 		previous, began := t.last.Load(), time.Now()
 		t.last.Store(t.newListing(ctx, previous))
 		close(previous.replaced)
-		pause, cancel := context.WithTimeout(ctx, min(max(minListingPause, listingPauseFactor*time.Since(began)), maxListingAge/4))
-		<-pause.Done()
-		cancel()
+		wait.Until(min(max(minListingPause, listingPauseFactor*time.Since(began)), maxListingAge/4), ctx.Done())
 	}
 }
 
