@@ -9,7 +9,7 @@ import (
 
 	"github.com/logd-io/logd/internal/lookup"
 	"github.com/logd-io/logd/internal/testutil"
-	"github.com/logd-io/logd/pkg/discovery"
+	"github.com/logd-io/logd/pkg/discovery/discoverytest"
 	"github.com/logd-io/logd/pkg/discovery/dns"
 	"github.com/logd-io/logd/pkg/discovery/dns/dnstest"
 )
@@ -21,22 +21,7 @@ func TestWithTheStandardResolver(t *testing.T) {
 	s := dnstest.New(t)
 	src, err := dns.New(dns.Config{Name: "logd.test.", Port: 8400, Interval: 10 * time.Millisecond, Resolver: s.Resolver()})
 	require.NoError(t, err)
-	ctx, cancel := context.WithCancel(t.Context())
-	up, done := make(chan []discovery.Node, 1), make(chan error, 1)
-	go func() { done <- src.Run(ctx, up) }()
-	defer func() {
-		cancel()
-		require.ErrorIs(t, <-done, context.Canceled)
-	}()
-	next := func(want ...string) {
-		t.Helper()
-		select {
-		case set := <-up:
-			require.Equal(t, nodes(want...), set)
-		case <-time.After(bound):
-			t.Fatal("the source sends no set")
-		}
-	}
+	next := discoverytest.Follow(t, src, bound)
 	awaitMoreQueries := func() {
 		t.Helper()
 		n := s.Asked() + 4 // A and AAAA, for the current lookup and for the next
@@ -50,13 +35,13 @@ func TestWithTheStandardResolver(t *testing.T) {
 
 	awaitMoreQueries() // NXDOMAIN
 	s.Set("logd.test.", "10.0.0.2", "10.0.0.1", "fd00::1")
-	next("10.0.0.1:8400", "10.0.0.2:8400", "[fd00::1]:8400")
+	require.Equal(t, nodes("10.0.0.1:8400", "10.0.0.2:8400", "[fd00::1]:8400"), next())
 	for _, fail := range []func(){func() { s.Fail(true) }, func() { s.Fail(false); s.Set("logd.test.") }} {
 		fail()
 		awaitMoreQueries()
 	}
 	s.Set("logd.test.", "10.0.0.3")
-	next("10.0.0.3:8400") // the source sent no set during the failures
+	require.Equal(t, nodes("10.0.0.3:8400"), next()) // the source sent no set during the failures
 }
 
 func TestSRVWithTheStandardResolver(t *testing.T) {
@@ -64,12 +49,8 @@ func TestSRVWithTheStandardResolver(t *testing.T) {
 	s.SetSRV("_rpc._tcp.logd.test.", dnstest.SRV{Host: "logd-1.logd.test.", Port: 8401}, dnstest.SRV{Host: "logd-0.logd.test.", Port: 8400})
 	src, err := dns.New(dns.Config{Name: "_rpc._tcp.logd.test.", SRV: true, Resolver: s.Resolver()})
 	require.NoError(t, err)
-	ctx, cancel := context.WithTimeout(t.Context(), bound)
-	up, done := make(chan []discovery.Node), make(chan error, 1)
-	go func() { done <- src.Run(ctx, up) }()
-	require.Equal(t, nodes("logd-0.logd.test:8400", "logd-1.logd.test:8401"), <-up)
-	cancel()
-	require.Error(t, <-done)
+	next := discoverytest.Follow(t, src, bound)
+	require.Equal(t, nodes("logd-0.logd.test:8400", "logd-1.logd.test:8401"), next())
 }
 
 // The first of two nameservers is gone. The source finds the nodes through the second.
@@ -79,10 +60,6 @@ func TestWithASilentNameserver(t *testing.T) {
 	s.Lose(true)
 	src, err := dns.New(dns.Config{Name: "logd.test.", Port: 8400, Resolver: &lookup.Resolver{Nameserver: s.Dial}})
 	require.NoError(t, err)
-	ctx, cancel := context.WithTimeout(t.Context(), bound)
-	up, done := make(chan []discovery.Node), make(chan error, 1)
-	go func() { done <- src.Run(ctx, up) }()
-	require.Equal(t, nodes("10.0.0.1:8400"), <-up)
-	cancel()
-	require.Error(t, <-done)
+	next := discoverytest.Follow(t, src, bound)
+	require.Equal(t, nodes("10.0.0.1:8400"), next())
 }

@@ -1,7 +1,6 @@
 package serf_test
 
 import (
-	"context"
 	"testing"
 	"time"
 
@@ -44,18 +43,7 @@ func TestTheSourceListsAliveAndFailedStorageMembers(t *testing.T) {
 	noAddress := storage("mute", membership.Alive)
 	noAddress.RPCAddr = "" // not able to serve
 	g := newGossip()       // no members yet: the source sends nothing
-	ctx, cancel := context.WithCancel(context.Background())
-	up, done := make(chan []discovery.Node), make(chan error, 1)
-	go func() { done <- serf.New(g).Run(ctx, up) }()
-	next := func() []discovery.Node {
-		select {
-		case set := <-up:
-			return set
-		case <-time.After(30 * time.Second):
-			t.Fatal("the source sends no set")
-			return nil
-		}
-	}
+	next := discoverytest.Follow(t, serf.New(g), 30*time.Second)
 
 	g.Set(
 		storage("alive", membership.Alive),
@@ -73,6 +61,4 @@ func TestTheSourceListsAliveAndFailedStorageMembers(t *testing.T) {
 	g.Set(storage("alive", membership.Failed), storage("failed", membership.Alive))
 	g.Set(storage("alive", membership.Alive))
 	require.Equal(t, want[:1], next())
-	cancel()
-	require.ErrorIs(t, <-done, context.Canceled)
 }

@@ -1,9 +1,7 @@
 package zk_test
 
 import (
-	"context"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -40,21 +38,14 @@ func TestMembersComeAndGo(t *testing.T) {
 	cfg := zk.Config{Servers: []string{s.Addr()}, Path: "/a/b", User: "u", Password: "p"}
 	src, err := zk.New(cfg, zk.Options{})
 	require.NoError(t, err)
-	ctx, cancel := context.WithCancel(t.Context())
-	up, done := make(chan []discovery.Node), make(chan error, 1)
-	go func() { done <- src.Run(ctx, up) }()
+	receive := discoverytest.Follow(t, src, bound)
 	next := func(addrs ...string) {
 		t.Helper()
 		var want []discovery.Node
 		for _, a := range addrs {
 			want = append(want, discovery.Node{RPCAddr: a})
 		}
-		select {
-		case set := <-up:
-			require.Equal(t, want, set)
-		case <-time.After(bound):
-			t.Fatal("the source sends no set")
-		}
+		require.Equal(t, want, receive())
 	}
 	connect := func() *zk.Conn {
 		c, err := dial(t, cfg)
@@ -90,8 +81,6 @@ func TestMembersComeAndGo(t *testing.T) {
 	s.Set("/a/b/member_0000000010", memberJSON(t, "n4:8400"))
 	next("n3:8400", "n4:8400")
 	require.NoError(t, one.Close())
-	cancel()
-	require.ErrorIs(t, <-done, context.Canceled)
 }
 
 // If an ACL forbids reading one member, the source still reads the others.
@@ -102,16 +91,6 @@ func TestAMemberThatMayNotBeRead(t *testing.T) {
 	s.Lock("/a/b/member_0000000000")
 	src, err := zk.New(zk.Config{Servers: []string{s.Addr()}, Path: "/a/b"}, zk.Options{})
 	require.NoError(t, err)
-	ctx, cancel := context.WithTimeout(t.Context(), bound)
-	defer cancel()
-	up, done := make(chan []discovery.Node), make(chan error, 1)
-	go func() { done <- src.Run(ctx, up) }()
-	select {
-	case set := <-up:
-		require.Equal(t, []discovery.Node{{RPCAddr: "n1:8400"}}, set)
-	case <-ctx.Done():
-		t.Fatal("the source sends no set")
-	}
-	cancel()
-	require.ErrorIs(t, <-done, context.Canceled)
+	next := discoverytest.Follow(t, src, bound)
+	require.Equal(t, []discovery.Node{{RPCAddr: "n1:8400"}}, next())
 }
