@@ -68,13 +68,13 @@ func (s *Server) ackStream(stream grpc.ServerStream) error {
 		return snd.send(out)
 	}
 	return s.supervise(snd, apierr.OutcomeUnknown{}, func(why error) bool { end(why); return true },
-		func() error { return lockstep.Serve(stop, stream, s.helpers.Go, answer) })
+		func() error { return lockstep.Serve(stop, stream, s.goroutines.Go, answer) })
 }
 
 // answerAck carries out a request. If the answer has records, position is this node's next position.
 func (s *Server) answerAck(ctx context.Context, in *frame) (_ *frame, position record.Position, _ error) {
 	by, c := callerOf(ctx), new(ackCall)
-	if err := s.openAck(ctx, in, c); err != nil {
+	if err := s.parseAck(ctx, in, c); err != nil {
 		return nil, 0, err
 	}
 	if c.action == dispatch.Done {
@@ -101,7 +101,7 @@ func (s *Server) Finish(ctx context.Context, req *nodev1.FinishRequest) (*nodev1
 			c.Err = by.rates.Call(by.principal)
 		}
 		if c.Err == nil {
-			c.Err = s.openAck(ctx, &frame{in: acks[i]}, c)
+			c.Err = s.parseAck(ctx, &frame{in: acks[i]}, c)
 		}
 		if c.Err == nil && c.action != dispatch.Done {
 			c.Err = apierr.Invalid{Field: "action", Why: "Finish takes only the action done"}
@@ -122,9 +122,9 @@ func (s *Server) Finish(ctx context.Context, req *nodev1.FinishRequest) (*nodev1
 	return resp, nil
 }
 
-// openAck decodes a request into c, and returns an error if the request is refused. If the caller lacks the right to
+// parseAck decodes a request into c, and returns an error if the request is refused. If the caller lacks the right to
 // receive or is over its read rate, the acknowledgement proceeds, but leases no further records.
-func (s *Server) openAck(ctx context.Context, in *frame, c *ackCall) error {
+func (s *Server) parseAck(ctx context.Context, in *frame, c *ackCall) error {
 	req := &c.req
 	if err := in.decode(req); err != nil {
 		return err

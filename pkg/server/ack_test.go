@@ -33,7 +33,7 @@ func delivered(resp *logv1.AckResponse) (values string) {
 }
 
 // finish makes one call for alice, as a proxy does, and returns each answer.
-func (r *topicRig) finish(acks ...*logv1.AckRequest) (answers []got[*logv1.AckResponse]) {
+func (r *topicRig) finish(acks ...*logv1.AckRequest) (answers []callResult[*logv1.AckResponse]) {
 	var req nodev1.FinishRequest
 	for _, ack := range acks {
 		req.Acks = append(req.Acks, call(proto.Marshal(ack)).ok(r.t))
@@ -72,7 +72,7 @@ func TestAckLeasesTheNextRecords(t *testing.T) {
 }
 
 // Consumers first runs the function that the test has left in onConsumers.
-func (d directed) Consumers() *dispatch.Dispatcher {
+func (d controlledReplica) Consumers() *dispatch.Dispatcher {
 	if f := d.onConsumers.Swap(nil); f != nil {
 		(*f)()
 	}
@@ -92,7 +92,7 @@ func TestAnExtensionReportsTheLeaseThatItGave(t *testing.T) {
 	}
 }
 
-func TestFinishJudgesEachAckByItself(t *testing.T) {
+func TestFinishChecksEachAckSeparately(t *testing.T) {
 	r := startTopics(t, onlyOrders)
 	large := strings.Repeat(".", 600<<10)
 	for _, value := range []string{"a", "b", "c", "d", "e" + large, "f" + large, "g"} {
@@ -114,7 +114,7 @@ func TestFinishJudgesEachAckByItself(t *testing.T) {
 	requireField(t, "acks", call(r.proxy().Finish(r.ctx, &nodev1.FinishRequest{Acks: make([][]byte, record.MaxFinishes+1)})).err)
 }
 
-func TestTheNextRecordsTakeTheRightToReceive(t *testing.T) {
+func TestNextRecordsNeedTheRightToReceive(t *testing.T) {
 	r := startTopics(t, "p, alice, orders, consume.ack\n")
 	r.fill("orders", "a", "b")
 	req := doneWith(call(r.root.Receive(r.ctx, mail(1, 0))).ok(t).Deliveries[0], 1, "")

@@ -26,8 +26,8 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
-// policed is a server with a policy.
-type policed struct {
+// policyRig is a server with a policy.
+type policyRig struct {
 	*rig
 	authz *authz.Authorizer
 	file  string
@@ -35,9 +35,9 @@ type policed struct {
 	reg   *prometheus.Registry
 }
 
-func startPoliced(t *testing.T, policy string, tweak ...func(*server.Config)) *policed {
+func startWithPolicy(t *testing.T, policy string, tweak ...func(*server.Config)) *policyRig {
 	t.Helper()
-	p := &policed{file: filepath.Join(t.TempDir(), "policy.csv"), log: new(testutil.Log), reg: prometheus.NewRegistry()}
+	p := &policyRig{file: filepath.Join(t.TempDir(), "policy.csv"), log: new(testutil.Log), reg: prometheus.NewRegistry()}
 	require.NoError(t, os.WriteFile(p.file, []byte(policy), 0o600))
 	a, err := authz.Open(authz.Options{Files: authz.Files{Policy: p.file}})
 	require.NoError(t, err)
@@ -49,13 +49,13 @@ func startPoliced(t *testing.T, policy string, tweak ...func(*server.Config)) *p
 	return p
 }
 
-func (p *policed) reload(policy string) {
+func (p *policyRig) reload(policy string) {
 	p.t.Helper()
 	require.NoError(p.t, os.WriteFile(p.file, []byte(policy), 0o600))
 	require.NoError(p.t, p.authz.Reload())
 }
 
-func (p *policed) as(name string) logv1.LogClient {
+func (p *policyRig) as(name string) logv1.LogClient {
 	return logv1.NewLogClient(p.dial(tlsconf.RoleClient, name))
 }
 
@@ -69,8 +69,8 @@ func requireDenied(t *testing.T, err error, parts ...string) {
 
 const aliceAndBob = "p, alice, *, produce\np, alice, *, consume\np, bob, *, produce\np, bob, *, consume\np, p1, *, impersonate\n"
 
-func TestAPolicyDecides(t *testing.T) {
-	p := startPoliced(t, "p, alice, *, produce\np, bob, *, consume\np, p1, *, impersonate\n")
+func TestAPolicyAllowsAndDeniesCalls(t *testing.T) {
+	p := startWithPolicy(t, "p, alice, *, produce\np, bob, *, consume\np, p1, *, impersonate\n")
 	_, err := p.as("alice").Produce(ctxOf(t), &logv1.ProduceRequest{})
 	require.NoError(t, err)
 	_, err = p.as("bob").Produce(ctxOf(t), &logv1.ProduceRequest{})
@@ -93,8 +93,8 @@ func TestAPolicyDecides(t *testing.T) {
 }
 
 // The rights of open streams are checked again after a reload, and only then.
-func TestStreamsEndWhenTheirCallerMayNotGoOn(t *testing.T) {
-	p := startPoliced(t, aliceAndBob)
+func TestStreamsEndWhenTheirCallerLosesItsRight(t *testing.T) {
+	p := startWithPolicy(t, aliceAndBob)
 	p.put("one")
 	type stream struct {
 		// next returns nil if the stream goes on, that is, if it gets an answer about another record.
@@ -164,10 +164,10 @@ func TestStreamsEndWhenTheirCallerMayNotGoOn(t *testing.T) {
 }
 
 // A read that has waited returns no record that arrived after its caller lost the right.
-func TestAReadThatWaitsIsDecidedAgain(t *testing.T) {
-	p := startPoliced(t, aliceAndBob)
-	p.follow()                 // a follower waits; a leader would answer that there is no such position
-	got := make(chan error, 1) // room for the one result
+func TestAWaitingReadIsAuthorizedAgain(t *testing.T) {
+	p := startWithPolicy(t, aliceAndBob)
+	p.becomeFollower()         // a follower waits; a leader would answer that there is no such position
+	got := make(chan error, 1) // buffered, so that the goroutine never blocks
 	go func() {
 		_, err := p.proxyFor("p1", "bob").Fetch(ctxOf(t), &nodev1.FetchRequest{MinPosition: 1, WaitMs: 20_000})
 		got <- err
@@ -179,8 +179,8 @@ func TestAReadThatWaitsIsDecidedAgain(t *testing.T) {
 }
 
 // Streams also end when their proxy loses the right to impersonate.
-func TestAProxyThatMayNotSpeakAnyMore(t *testing.T) {
-	p := startPoliced(t, aliceAndBob)
+func TestStreamsEndWhenTheirProxyMayNotImpersonate(t *testing.T) {
+	p := startWithPolicy(t, aliceAndBob)
 	s, err := p.proxyFor("p1", "alice").FetchStream(ctxOf(t), &nodev1.FetchRequest{HeartbeatMs: 10})
 	require.NoError(t, err)
 	_, err = s.Recv()
@@ -194,7 +194,7 @@ func TestAProxyThatMayNotSpeakAnyMore(t *testing.T) {
 
 // A submitted batch is acknowledged before its stream ends, so no appended batch is reported as refused.
 func TestSubmittedBatchesAreAcknowledgedBeforeADenial(t *testing.T) {
-	p := startPoliced(t, aliceAndBob)
+	p := startWithPolicy(t, aliceAndBob)
 	p.hold()
 	s, err := p.proxyFor("p1", "bob").Append(ctxOf(t))
 	require.NoError(t, err)
@@ -213,12 +213,12 @@ func TestSubmittedBatchesAreAcknowledgedBeforeADenial(t *testing.T) {
 	}
 	_, err = s.Recv()
 	requireDenied(t, err, "bob, calling through p1, may not produce")
-	require.Equal(t, 3, p.count(), "a batch was taken after the rules had changed")
+	require.Equal(t, 3, p.count(), "a batch was submitted after the rules had changed")
 }
 
 // The stream of a reader that does not read also ends, and soon.
 func TestAStuckReaderIsCutOff(t *testing.T) {
-	p := startPoliced(t, aliceAndBob) // with a send timeout of half a minute
+	p := startWithPolicy(t, aliceAndBob) // with a send timeout of half a minute
 	for range 64 {
 		p.put(strings.Repeat("x", 64<<10))
 	}
@@ -237,8 +237,8 @@ func TestAStuckReaderIsCutOff(t *testing.T) {
 	requireDenied(t, err, "bob may not consume")
 }
 
-func TestAuditNamesBoth(t *testing.T) {
-	p := startPoliced(t, "p, alice, *, produce\np, p1, *, impersonate\np, ops, *, admin\np, n2, *, join\n")
+func TestAuditNamesCertificateAndPrincipal(t *testing.T) {
+	p := startWithPolicy(t, "p, alice, *, produce\np, p1, *, impersonate\np, ops, *, admin\np, n2, *, join\n")
 	_, err := p.proxyFor("p1", "mallory").Fetch(ctxOf(t), &nodev1.FetchRequest{})
 	requireDenied(t, err)
 	require.Len(t, p.log.With("[WARN]", "audit: denied", "method=/node.v1.Node/Fetch", "/proxy/p1", "principal=mallory", "may not consume"), 1)
@@ -263,12 +263,12 @@ func TestAuditNamesBoth(t *testing.T) {
 	require.Len(t, p.log.With("audit: allowed", "Join", "/storage/n2"), 1)
 	_, err = p.as("alice").Produce(ctxOf(t), &logv1.ProduceRequest{})
 	require.NoError(t, err)
-	require.Empty(t, p.log.With("audit: allowed", "Produce"), "one line for every record would be no audit")
+	require.Empty(t, p.log.With("audit: allowed", "Produce"), "allowed produce calls are not audited")
 }
 
 // A caller that is refused ten thousand times neither fills the disk nor hides other callers' lines.
 func TestAuditIsBounded(t *testing.T) {
-	p := startPoliced(t, "p, ops, *, admin\n")
+	p := startWithPolicy(t, "p, ops, *, admin\n")
 	mallory := p.as("mallory")
 	began := time.Now()
 	for range 500 {
@@ -288,7 +288,7 @@ func TestAuditIsBounded(t *testing.T) {
 // Calls and streams that arrive during a reload are decided by the old rules or by the new ones. A stream
 // that the new rules refuse does not go on under the old ones.
 func TestCallsRaceReloads(t *testing.T) {
-	p := startPoliced(t, aliceAndBob)
+	p := startWithPolicy(t, aliceAndBob)
 	p.put("one")
 	ctx, cancel := context.WithCancel(ctxOf(t))
 	var wg sync.WaitGroup

@@ -25,10 +25,10 @@ const (
 	// most five, each of 256 KiB or of one record.
 	appendWindow = 16
 	appendBytes  = 8 << 20
-	// appendPatience is how long the principal's rate limit may delay a batch because of earlier batches. The batch's
+	// maxAppendDelay is how long the principal's rate limit may delay a batch because of earlier batches. The batch's
 	// own size adds at most another second. The total must stay short, because a proxy treats a leader that is silent
 	// for three seconds as gone. After OVERLOADED, the proxy retries at the given time with the same sequence numbers.
-	appendPatience = time.Second
+	maxAppendDelay = time.Second
 )
 
 // appendStream answers Node.Append. The owner of its producer ids is fixed when the stream opens.
@@ -38,13 +38,13 @@ func (s *Server) appendStream(stream grpc.ServerStream) error {
 	if err := stream.SetHeader(metadata.Pairs(record.MetadataMaxRecordSize, strconv.Itoa(s.cfg.MaxRecordBytes))); err != nil {
 		return err
 	}
-	return newPipeline(appendWindow, appendBytes, by.pace(appendPatience), stages{
+	return newPipeline(appendWindow, appendBytes, by.pace(maxAppendDelay), stages{
 		prepare: func(ctx context.Context, in []byte) (write, error) {
 			w, err := s.parseAppend(ctx, by, in)
 			w.batch.Owner = owner
 			w.batch.SentAt, sentAt = sentAt, nil
 			if err == nil && w.batch.SentAt != nil && !s.replica.View().IsLeader {
-				err = s.leads(ctx) // a new leader would refuse the batch until it has applied its log
+				err = s.confirmLeader(ctx) // a new leader would refuse the batch until it has applied its log
 			}
 			return w, err
 		},
@@ -53,7 +53,8 @@ func (s *Server) appendStream(stream grpc.ServerStream) error {
 	}).run(s, stream)
 }
 
-// sentAtOf returns the position in a stream's record.MetadataSentAt, or nil. A malformed one is 0, which is always safe.
+// sentAtOf returns the position in a stream's record.MetadataSentAt, or nil. A malformed value counts as 0,
+// which is always safe.
 func sentAtOf(ctx context.Context) *record.Position {
 	v := metadata.ValueFromIncomingContext(ctx, record.MetadataSentAt)
 	if len(v) == 0 {
@@ -100,18 +101,18 @@ func (s *Server) appendDefault(by caller, r *record.AppendRequest) (write, error
 // may since have been restored from an older copy. In that case, the first permitted group of parts enables topics
 // again.
 func (s *Server) appendParts(ctx context.Context, by caller, parts []record.Part) (w write, err error) {
-	w = s.judge(by, parts)
+	w = s.prepareParts(by, parts)
 	if s.topics.IsEnabled() {
 		return w, nil
 	}
-	if err := s.leads(ctx); err != nil || s.topics.IsEnabled() {
+	if err := s.confirmLeader(ctx); err != nil || s.topics.IsEnabled() {
 		return w, err
 	}
 	for at, group := range record.Groups(parts) {
 		if group[0].Refused {
 			err = w.refused[at]
-		} else if err = s.mayEnable(by, group); err == nil {
-			return w, s.enableFor(ctx, by, group...)
+		} else if err = s.checkCanEnable(by, group); err == nil {
+			return w, s.enableTopicsFor(ctx, by, group...)
 		}
 	}
 	return w, apierr.Invalid{Field: "parts", Why: "the cluster has not enabled topics: " + err.Error()}
@@ -133,21 +134,21 @@ func (s *Server) submitAppend(w write) (submission, error) {
 // appendResponse encodes a node.v1.AppendResponse.
 func (s *Server) appendResponse(b submission, r replica.Result) ([]byte, error) {
 	out := make([]byte, 0, 32+8*len(r.Parts))
-	out = appendNumber(out, 1, b.seq)
-	out = appendNumber(out, 2, uint64(r.FirstOffset))
-	out = appendNumber(out, 3, uint64(b.count))
-	out = appendNumber(out, 4, protowire.EncodeBool(r.Duplicate))
+	out = appendVarintField(out, 1, b.seq)
+	out = appendVarintField(out, 2, uint64(r.FirstOffset))
+	out = appendVarintField(out, 3, uint64(b.count))
+	out = appendVarintField(out, 4, protowire.EncodeBool(r.Duplicate))
 	if len(r.Parts) > 0 || uint64(r.Position) != uint64(r.FirstOffset)+uint64(b.count) {
-		out = appendNumber(out, 5, uint64(r.Position))
+		out = appendVarintField(out, 5, uint64(r.Position))
 	}
 	for _, p := range r.Parts {
-		part := appendNumber(make([]byte, 0, 16), 1, uint64(p.Offset))
+		part := appendVarintField(make([]byte, 0, 16), 1, uint64(p.Offset))
 		if p.Err != nil {
 			refusal := status.Convert(s.status(nodev1.Node_Append_FullMethodName, p.Err)).Proto()
 			refusal.Message = strings.ToValidUTF8(refusal.Message, "?") // a principal's name may be any bytes
 			encoded, err := proto.Marshal(refusal)
 			if err != nil {
-				return nil, settled(err)
+				return nil, outcomeError(err)
 			}
 			part = appendBytesField(nil, 2, encoded)
 		}
@@ -156,8 +157,8 @@ func (s *Server) appendResponse(b submission, r replica.Result) ([]byte, error) 
 	return out, nil
 }
 
-// appendNumber appends a varint field, unless it is 0.
-func appendNumber(b []byte, num protowire.Number, v uint64) []byte {
+// appendVarintField appends a varint field, unless it is 0.
+func appendVarintField(b []byte, num protowire.Number, v uint64) []byte {
 	if v == 0 {
 		return b
 	}

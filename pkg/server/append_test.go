@@ -95,9 +95,9 @@ func TestAppendEndsWithTheFirstRefusal(t *testing.T) {
 		"leadership lost":  {replica.ErrOutcomeUnknown, apierr.ReasonOutcomeUnknown},
 		"not proposed":     {replica.ErrDraining, apierr.ReasonDraining},
 		// Whatever else goes wrong, the batch may have been appended.
-		"closed":        {replica.ErrClosed, apierr.ReasonOutcomeUnknown},
-		"a fatal fault": {&replica.FatalError{Err: errors.New("disk")}, apierr.ReasonOutcomeUnknown},
-		"anything":      {errors.New("surprise"), apierr.ReasonOutcomeUnknown},
+		"closed":          {replica.ErrClosed, apierr.ReasonOutcomeUnknown},
+		"a fatal fault":   {&replica.FatalError{Err: errors.New("disk")}, apierr.ReasonOutcomeUnknown},
+		"any other error": {errors.New("surprise"), apierr.ReasonOutcomeUnknown},
 	} {
 		t.Run("when settled: "+name, func(t *testing.T) {
 			r := start(t)
@@ -145,12 +145,12 @@ func TestAppendEndsWithTheFirstRefusal(t *testing.T) {
 			}
 			r.settle(<-r.arrived, nil)
 			_, err := stream.Recv()
-			require.NoError(t, err, "what was accepted before is acknowledged before the refusal")
+			require.NoError(t, err, "the earlier batch is acknowledged before the refusal")
 			_, err = stream.Recv()
 			info, ok := apierr.From(err)
 			require.True(t, ok, "%v", err)
 			require.Equal(t, tc.want, info.Err())
-			require.Equal(t, 1, r.count(), "a batch behind a refused one was submitted")
+			require.Equal(t, 1, r.count(), "a batch after a refused one was submitted")
 		})
 	}
 }
@@ -163,13 +163,13 @@ func TestAppendRefusesMalformedBatches(t *testing.T) {
 	}{
 		"no records":                {func(b *nodev1.AppendRequest) { b.Count, b.Records = 0, nil }, "count"},
 		"count too high":            {func(b *nodev1.AppendRequest) { b.Count = 3 }, "records[2]"},
-		"count absurd":              {func(b *nodev1.AppendRequest) { b.Count = 1<<32 - 1 }, "records[2]"},
+		"maximum count":             {func(b *nodev1.AppendRequest) { b.Count = 1<<32 - 1 }, "records[2]"},
 		"count too low":             {func(b *nodev1.AppendRequest) { b.Count = 1 }, "records"},
 		"short producer id":         {func(b *nodev1.AppendRequest) { b.ProducerId = []byte("short") }, "producer_id"},
 		"zero producer id":          {func(b *nodev1.AppendRequest) { b.ProducerId = make([]byte, 16) }, "producer_id"},
 		"short request key":         {func(b *nodev1.AppendRequest) { b.RequestKey = []byte("short") }, "request_key"},
-		"a key for two":             {func(b *nodev1.AppendRequest) { b.RequestKey = []byte("0123456789abcdef") }, "request_key"},
-		"sequence at its end":       {func(b *nodev1.AppendRequest) { b.FirstSequence = 1<<64 - 1 }, "first_sequence"},
+		"a key for two records":     {func(b *nodev1.AppendRequest) { b.RequestKey = []byte("0123456789abcdef") }, "request_key"},
+		"sequence overflows":        {func(b *nodev1.AppendRequest) { b.FirstSequence = 1<<64 - 1 }, "first_sequence"},
 		"second record is garbage":  {func(b *nodev1.AppendRequest) { b.Records[len(b.Records)-2] = 0xff }, "records[1]"},
 		"length beyond the message": {func(b *nodev1.AppendRequest) { b.Records[0] = 0x7f }, "records[0]"},
 	} {
@@ -188,7 +188,7 @@ func TestAppendRefusesMalformedBatches(t *testing.T) {
 }
 
 // A proxy is told how large a record may be before it sends one.
-func TestAppendTellsTheLargestRecord(t *testing.T) {
+func TestAppendReportsTheMaxRecordSize(t *testing.T) {
 	r := start(t, func(cfg *server.Config) { cfg.MaxRecordBytes = 1000 })
 	s, err := r.proxy().Append(ctxOf(t))
 	require.NoError(t, err)
@@ -273,7 +273,7 @@ func TestProduceStreamBoundsItsBytes(t *testing.T) {
 // A stream allocates its window only when it is used, because thousands of streams may be idle.
 func TestAnIdleProduceStreamIsSmall(t *testing.T) {
 	const streams = 100
-	least := uint64(math.MaxUint64) // the minimum of several tries, since other goroutines' allocations count too
+	minBytes := uint64(math.MaxUint64) // the minimum of several tries, since other goroutines' allocations count too
 	for range 5 {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
@@ -281,12 +281,12 @@ func TestAnIdleProduceStreamIsSmall(t *testing.T) {
 			_ = server.NewProduceStream()
 		}
 		runtime.ReadMemStats(&after)
-		least = min(least, (after.TotalAlloc-before.TotalAlloc)/streams)
+		minBytes = min(minBytes, (after.TotalAlloc-before.TotalAlloc)/streams)
 	}
-	require.Less(t, least, uint64(2<<10))
+	require.Less(t, minBytes, uint64(2<<10))
 }
 
-func TestProduceStreamFailsFromTheFirstFailureOn(t *testing.T) {
+func TestProduceStreamEndsAtTheFirstFailure(t *testing.T) {
 	r := start(t)
 	r.hold()
 	stream, err := r.client().ProduceStream(ctxOf(t))
@@ -325,7 +325,7 @@ func TestProduceRefusals(t *testing.T) {
 	}
 }
 
-func TestClientThatLeavesAppendLeavesNothingBehind(t *testing.T) {
+func TestACancelledAppendLeaksNoGoroutine(t *testing.T) {
 	r := start(t)
 	r.hold()
 	ctx, cancel := context.WithCancel(ctxOf(t))
@@ -334,11 +334,11 @@ func TestClientThatLeavesAppendLeavesNothingBehind(t *testing.T) {
 	require.NoError(t, stream.Send(batch(0, "x")))
 	<-r.arrived
 	cancel()
-	r.end() // waits for every goroutine of the stream; goleak checks that too
+	r.stop() // waits for every goroutine of the stream; goleak checks that too
 }
 
-func TestNothingIsSubmittedBehindTheEndOfAStream(t *testing.T) {
-	require.Zero(t, server.TakenAfterEnd(3))
+func TestNothingIsSubmittedAfterAStreamEnds(t *testing.T) {
+	require.Zero(t, server.SubmittedAfterEnd(3))
 }
 
 // The server receives a large batch into a buffer that the next batch reuses. That must not overwrite the records of

@@ -25,18 +25,18 @@ const (
 // audit logs refused calls, and calls that changed the cluster, with their certificates. Refusals have their
 // own limits, so that they cannot crowd out the other lines.
 type audit struct {
-	logger  hclog.Logger
-	left    prometheus.Counter
-	limiter loglimit.Limiter[auditKind]
+	logger       hclog.Logger
+	droppedLines prometheus.Counter
+	limiter      loglimit.Limiter[auditKind]
 }
 
 func newAudit(logger hclog.Logger, reg prometheus.Registerer) *audit {
-	a := &audit{logger: logger, left: prometheus.NewCounter(prometheus.CounterOpts{
+	a := &audit{logger: logger, droppedLines: prometheus.NewCounter(prometheus.CounterOpts{
 		Namespace: "logd", Subsystem: "audit", Name: "lines_left_out_total",
 		Help: "Audit lines dropped because there were too many.",
 	})}
 	if reg != nil {
-		reg.MustRegister(a.left)
+		reg.MustRegister(a.droppedLines)
 	}
 	return a
 }
@@ -65,7 +65,7 @@ func (a *audit) consumer(by caller, name record.Consumer, more ...any) {
 func (a *audit) write(kind auditKind, by caller, method string, more ...any) {
 	dropped, ok := a.limiter.AllowFrom(auditRule, kind, by.identity.Name)
 	if !ok {
-		a.left.Inc()
+		a.droppedLines.Inc()
 		return
 	}
 	pairs := append([]any{"method", method, "certificate", by.identity.String(), "principal", by.principal}, more...)

@@ -37,10 +37,12 @@ type caller struct {
 
 // owner returns a number for the owner of a producer id: the principal together with
 // the certificate it came under.
-func (c caller) owner() uint64 { return hash(c.principal, string(c.identity.Role), c.identity.Name) }
+func (c caller) owner() uint64 {
+	return hashNames(c.principal, string(c.identity.Role), c.identity.Name)
+}
 
-// hash returns a number for the names. The replicated state keeps such numbers, so they may not change.
-func hash(names ...string) uint64 {
+// hashNames returns a number for the names. The replicated state keeps such numbers, so they may not change.
+func hashNames(names ...string) uint64 {
 	h := sha256.New()
 	for _, s := range names {
 		h.Write(binary.BigEndian.AppendUint32(nil, uint32(len(s))))
@@ -68,17 +70,17 @@ func (s *Server) admit(ctx context.Context, method string) (context.Context, err
 	}
 	id := info.identity
 	by := caller{identity: id, principal: id.Name, connected: info.opened}
-	ask := authz.Caller{Role: string(id.Role), Name: id.Name}
+	authzCaller := authz.Caller{Role: string(id.Role), Name: id.Name}
 	if claimed := metadata.ValueFromIncomingContext(ctx, record.MetadataPrincipal); len(claimed) > 0 {
 		name, err := principalOf(claimed)
 		if err != nil && id.Role == tlsconf.RoleProxy {
-			return nil, s.refused(by, method, err)
+			return nil, s.deny(by, method, err)
 		}
-		by.principal, ask.Principal, ask.Proxied = name, name, true
+		by.principal, authzCaller.Principal, authzCaller.Proxied = name, name, true
 	}
-	grant, err := s.authz.Check(ask, method)
+	grant, err := s.authz.Check(authzCaller, method)
 	if err != nil {
-		return nil, s.refused(by, method, err)
+		return nil, s.deny(by, method, err)
 	}
 	by.grant = grant
 	if authz.IsPublic(method) {
@@ -89,17 +91,17 @@ func (s *Server) admit(ctx context.Context, method string) (context.Context, err
 		return nil, apierr.Draining{}
 	default:
 	}
-	if ask.Proxied {
+	if authzCaller.Proxied {
 		if err := s.checkProxyCluster(ctx, by, method); err != nil {
 			return nil, err
 		}
 	}
 	// A proxy's own calls, such as watching the cluster, do not count against its clients' rate limits. Peers and
 	// operators have no rate limits, because they must get through especially under load.
-	if id.Role == tlsconf.RoleClient || ask.Proxied {
+	if id.Role == tlsconf.RoleClient || authzCaller.Proxied {
 		by.rates = s.rates
 		if err := by.rates.Call(by.principal); err != nil {
-			return nil, s.kind(err)
+			return nil, s.toAPIError(err)
 		}
 	}
 	if authz.IsAudited(method) {
@@ -112,18 +114,18 @@ func (s *Server) admit(ctx context.Context, method string) (context.Context, err
 // wiped, and this cluster started at their addresses. This cluster lacks the records that the proxy's clients wrote,
 // and must not receive their new ones. The proxy tries another node, as it does when a node is not ready.
 func (s *Server) checkProxyCluster(ctx context.Context, by caller, method string) error {
-	meant := metadata.ValueFromIncomingContext(ctx, record.MetadataCluster)
-	if len(meant) == 0 {
+	wantIDs := metadata.ValueFromIncomingContext(ctx, record.MetadataCluster)
+	if len(wantIDs) == 0 {
 		return nil // an older proxy, or one that knows of no cluster yet
 	}
-	is := s.view().ClusterID
-	if is == "" || slices.Contains(meant, is) {
+	clusterID := s.view().ClusterID
+	if clusterID == "" || slices.Contains(wantIDs, clusterID) {
 		return nil
 	}
 	now := time.Now().UnixNano()
-	if last := s.strayed.Load(); now-last >= int64(time.Minute) && s.strayed.CompareAndSwap(last, now) {
+	if last := s.wrongClusterLog.Load(); now-last >= int64(time.Minute) && s.wrongClusterLog.CompareAndSwap(last, now) {
 		s.logger.Warn("calls for another cluster are refused; restart the proxy if its clients should use this cluster",
-			"proxy", by.identity.Name, "method", method, "meant", meant[0], "cluster", is)
+			"proxy", by.identity.Name, "method", method, "meant", wantIDs[0], "cluster", clusterID)
 	}
 	return apierr.Draining{}
 }
@@ -141,8 +143,8 @@ func principalOf(claimed []string) (string, error) {
 	return name, nil
 }
 
-// refused audits a denial and returns the error for the caller.
-func (s *Server) refused(by caller, method string, err error) error {
+// deny audits a denial and returns the error for the caller.
+func (s *Server) deny(by caller, method string, err error) error {
 	s.audit.denied(by, method, err)
 	return apierr.PermissionDenied{Why: err.Error()}
 }
@@ -156,11 +158,11 @@ type grantWatch struct {
 // changed returns a channel that is closed when the access rules have changed since the grant was last checked.
 func (g *grantWatch) changed() <-chan struct{} { return g.by.grant.Changed() }
 
-// look renews the grant. It returns the refusal if the stream may not go on.
-func (g *grantWatch) look() error {
+// renew renews the grant. It returns the refusal if the stream may not go on.
+func (g *grantWatch) renew() error {
 	grant, err := g.s.authz.Renew(g.by.grant)
 	if err != nil {
-		return g.s.refused(g.by, g.by.grant.Method(), err)
+		return g.s.deny(g.by, g.by.grant.Method(), err)
 	}
 	g.by.grant = grant
 	return nil
@@ -168,24 +170,24 @@ func (g *grantWatch) look() error {
 
 // recheckGrant refuses a read whose caller has lost the right while the read waited.
 func (s *Server) recheckGrant(by caller) error {
-	leave := grantWatch{s, by}
+	watch := grantWatch{s, by}
 	select {
-	case <-leave.changed():
-		return leave.look()
+	case <-watch.changed():
+		return watch.renew()
 	default:
 		return nil
 	}
 }
 
-func (s *Server) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (resp any, err error) {
+func (s *Server) interceptUnary(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (resp any, err error) {
 	if s.access.IsEnabled() {
-		defer s.note(&ctx, info.FullMethod, time.Now(), &err)
+		defer s.logAccess(&ctx, info.FullMethod, time.Now(), &err)
 	}
-	known, err := s.admit(ctx, info.FullMethod)
+	admitted, err := s.admit(ctx, info.FullMethod)
 	if err != nil {
 		return nil, err
 	}
-	ctx = known
+	ctx = admitted
 	if s.cfg.Readers.begin(info.FullMethod) {
 		defer s.cfg.Readers.end()
 	}
@@ -196,9 +198,9 @@ func (s *Server) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo,
 	return resp, nil
 }
 
-// note writes the access log's line for a call that has ended. A refused call is logged under the
+// logAccess writes the access log's line for a call that has ended. A refused call is logged under the
 // certificate's name.
-func (s *Server) note(ctx *context.Context, method string, begin time.Time, err *error) {
+func (s *Server) logAccess(ctx *context.Context, method string, begin time.Time, err *error) {
 	by := callerOf(*ctx).principal
 	if p, ok := peer.FromContext(*ctx); ok && by == "" {
 		if info, ok := p.AuthInfo.(peerInfo); ok {
@@ -208,22 +210,22 @@ func (s *Server) note(ctx *context.Context, method string, begin time.Time, err 
 	s.access.Note(telemetry.Call{Method: path.Base(method), Code: telemetry.CodeOf(*err), Took: time.Since(begin), Principal: by})
 }
 
-func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) (err error) {
+func (s *Server) interceptStream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) (err error) {
 	ctx := ss.Context()
 	if s.access.IsEnabled() {
-		defer s.note(&ctx, info.FullMethod, time.Now(), &err)
+		defer s.logAccess(&ctx, info.FullMethod, time.Now(), &err)
 	}
-	known, err := s.admit(ctx, info.FullMethod)
+	admitted, err := s.admit(ctx, info.FullMethod)
 	if err != nil {
 		return err
 	}
-	ctx = known
+	ctx = admitted
 	if s.cfg.Readers.begin(info.FullMethod) {
 		defer s.cfg.Readers.end()
 	}
 	ss = &callerStream{ServerStream: ss, ctx: ctx}
 	if authz.IsPublic(info.FullMethod) {
-		return s.untilStop(func() error { return next(srv, ss) })
+		return s.runUntilStop(func() error { return next(srv, ss) })
 	}
 	if err := next(srv, ss); err != nil {
 		return s.status(info.FullMethod, callerOf(ctx).redact(err))
@@ -231,11 +233,11 @@ func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerIn
 	return nil
 }
 
-// untilStop runs a library's stream handler, and ends the stream when the server stops. A health watch would
+// runUntilStop runs a library's stream handler, and ends the stream when the server stops. A health watch would
 // otherwise last until its client leaves, and hold up a drain.
-func (s *Server) untilStop(handler func() error) error {
-	done := make(chan error, 1) // room for the one result, which may not be waited for
-	s.helpers.Go(func() { done <- handler() })
+func (s *Server) runUntilStop(handler func() error) error {
+	done := make(chan error, 1) // buffered, because this function may return without receiving
+	s.goroutines.Go(func() { done <- handler() })
 	select {
 	case err := <-done:
 		return err
@@ -247,7 +249,7 @@ func (s *Server) untilStop(handler func() error) error {
 // callerStream is a stream whose context knows the caller.
 type callerStream struct {
 	grpc.ServerStream
-	ctx context.Context //nolint:containedctx // what Context answers
+	ctx context.Context //nolint:containedctx // the Context method returns this field
 }
 
 func (s *callerStream) Context() context.Context { return s.ctx }

@@ -122,12 +122,12 @@ func (s *Server) FetchBackup(req *nodev1.FetchBackupRequest, stream nodev1.Node_
 	case err != nil:
 		return err
 	case cluster == "":
-		return apierr.Draining{} // it may be about to join one
+		return apierr.Draining{} // the node may be about to join a cluster
 	case cluster != plan.GetClusterId():
 		return apierr.Failed{Why: fmt.Sprintf("the node belongs to cluster %s, but the backup belongs to %.40q", cluster, plan.GetClusterId())}
 	}
-	return s.tail(stream, func(ctx context.Context, snd *sender) error {
-		if _, err := s.progress.reach(ctx, record.Position(plan.GetEnd()), waitOf(req.GetWaitMs())); err != nil {
+	return s.serveReadStream(stream, func(ctx context.Context, snd *sender) error {
+		if _, err := s.progress.awaitPosition(ctx, record.Position(plan.GetEnd()), waitOf(req.GetWaitMs())); err != nil {
 			return err
 		}
 		b, err := s.openBackup(plan)
@@ -149,16 +149,16 @@ func (s *Server) FetchBackup(req *nodev1.FetchBackupRequest, stream nodev1.Node_
 
 // backupStream is the state of one FetchBackup.
 type backupStream struct {
-	s       *Server
-	at, end record.Position
-	missing map[uint64]*nodev1.BackupTopic // by id, the topics with records still to send; First advances
-	single  *catalog.Topic                 // set if the plan has a single topic, which is read without the others
+	s             *Server
+	position, end record.Position
+	missing       map[uint64]*nodev1.BackupTopic // by id, the topics with records still to send; First advances
+	single        *catalog.Topic                 // set if the plan has a single topic, which is read without the others
 }
 
 // openBackup starts reading a plan. It checks that each topic id in the plan matches its name, since rights are
 // checked by name but records are read by id.
 func (s *Server) openBackup(plan *nodev1.BackupPlan) (*backupStream, error) {
-	b := &backupStream{s: s, at: record.Position(plan.GetBegin()), end: record.Position(plan.GetEnd()), missing: map[uint64]*nodev1.BackupTopic{}}
+	b := &backupStream{s: s, position: record.Position(plan.GetBegin()), end: record.Position(plan.GetEnd()), missing: map[uint64]*nodev1.BackupTopic{}}
 	for _, want := range plan.GetTopics() {
 		if want.GetFirst() >= want.GetNext() {
 			continue
@@ -179,14 +179,14 @@ func (s *Server) openBackup(plan *nodev1.BackupPlan) (*backupStream, error) {
 
 // send sends the next message.
 func (b *backupStream) send(snd *sender) (err error) {
-	var r room
+	var r readBuffer
 	defer r.free() // sending encodes a copy
 	resp := new(nodev1.FetchBackupResponse)
 	switch {
 	case len(b.missing) == 0:
 	case b.single != nil:
 		err = b.readTopic(resp, &r)
-	case b.at >= b.end:
+	case b.position >= b.end:
 		err = apierr.Invalid{Field: "plan", Why: "it has offsets that do not lie between its positions"}
 	default:
 		err = b.readLog(resp, &r)
@@ -194,38 +194,38 @@ func (b *backupStream) send(snd *sender) (err error) {
 	if err != nil {
 		return err
 	}
-	resp.Position = uint64(b.at)
+	resp.Position = uint64(b.position)
 	return snd.send(resp)
 }
 
-func (b *backupStream) readTopic(resp *nodev1.FetchBackupResponse, r *room) error {
+func (b *backupStream) readTopic(resp *nodev1.FetchBackupResponse, r *readBuffer) error {
 	t := *b.single
 	batches, err := b.s.read(t, record.Offset(b.missing[t.ID].GetFirst()), backupReadBytes, r)
 	for _, batch := range batches[:min(len(batches), backupBatches)] {
-		b.take(resp, t.ID, batch)
+		b.addBatch(resp, t.ID, batch)
 	}
 	return err
 }
 
-func (b *backupStream) readLog(resp *nodev1.FetchBackupResponse, r *room) error {
-	got, err := b.s.log.ReadInto(uint64(b.at), backupReadBytes, r.get)
+func (b *backupStream) readLog(resp *nodev1.FetchBackupResponse, r *readBuffer) error {
+	got, err := b.s.log.ReadInto(uint64(b.position), backupReadBytes, r.get)
 	if err != nil && b.s.progress.nextPosition() < b.end {
-		return b.s.progress.behind() // the node replays its log after a repair
+		return b.s.progress.behindError() // the node replays its log after a repair
 	}
 	for _, g := range got[:min(len(got), backupBatches)] {
 		batch := record.Batch{First: record.Offset(g.TopicOffset), Position: record.Position(g.FirstOffset), Count: g.Count, Records: g.Records, Timestamp: g.Timestamp}
 		if g.Topic == 0 { // from before topics were enabled
 			batch.First = record.Offset(g.FirstOffset)
 		}
-		b.take(resp, cmp.Or(g.Topic, record.DefaultTopicID), batch)
+		b.addBatch(resp, cmp.Or(g.Topic, record.DefaultTopicID), batch)
 	}
 	return err
 }
 
-// take advances the stream past a batch of the topic with that id. It adds to resp the batch's records that the plan
-// needs next.
-func (b *backupStream) take(resp *nodev1.FetchBackupResponse, id uint64, batch record.Batch) {
-	b.at = batch.End()
+// addBatch advances the stream past a batch of the topic with that id. It adds to resp the batch's records that the
+// plan needs next.
+func (b *backupStream) addBatch(resp *nodev1.FetchBackupResponse, id uint64, batch record.Batch) {
+	b.position = batch.End()
 	t, first := b.missing[id], uint64(batch.First)
 	if t == nil || t.GetFirst() < first || t.GetFirst() >= uint64(batch.Next()) {
 		return

@@ -21,17 +21,17 @@ const (
 	backupPolicy = backupWriter + "p, keeper, *, consume\n"
 )
 
-func (r *topicRig) keeper() nodev1.NodeClient {
+func (r *topicRig) backupClient() nodev1.NodeClient {
 	return nodev1.NewNodeClient(r.dial(tlsconf.RoleAdmin, "keeper"))
 }
 
-func (r *topicRig) planBackup(topic string) got[*nodev1.BackupPlan] {
-	return call(r.keeper().PlanBackup(r.ctx, &nodev1.PlanBackupRequest{Topic: topic}))
+func (r *topicRig) planBackup(topic string) callResult[*nodev1.BackupPlan] {
+	return call(r.backupClient().PlanBackup(r.ctx, &nodev1.PlanBackupRequest{Topic: topic}))
 }
 
 // fetchBackup returns the batches of a plan, each as its topic, first offset and count.
-func (r *topicRig) fetchBackup(plan *nodev1.BackupPlan) (all got[[]string]) {
-	s, err := r.keeper().FetchBackup(r.ctx, &nodev1.FetchBackupRequest{Plan: plan})
+func (r *topicRig) fetchBackup(plan *nodev1.BackupPlan) (all callResult[[]string]) {
+	s, err := r.backupClient().FetchBackup(r.ctx, &nodev1.FetchBackupRequest{Plan: plan})
 	for err == nil {
 		var resp *nodev1.FetchBackupResponse
 		resp, err = s.Recv()
@@ -45,7 +45,7 @@ func (r *topicRig) fetchBackup(plan *nodev1.BackupPlan) (all got[[]string]) {
 	return all
 }
 
-func TestBackupIsOneCutWithoutDeletedAndExpiredRecords(t *testing.T) {
+func TestBackupIsConsistentAndOmitsDeletedAndExpiredRecords(t *testing.T) {
 	r := startTopics(t, backupPolicy)
 	require.NoError(t, r.real.CreateTopic(r.ctx, "aged", time.Hour, 0))
 	both := batchOf([]string{"aged", "a"}, []string{"orders", "b", "c"}, []string{"gone", "d"})
@@ -66,7 +66,7 @@ func TestBackupIsOneCutWithoutDeletedAndExpiredRecords(t *testing.T) {
 	require.Empty(t, r.fetchBackup(r.planBackup("default").ok(t)).ok(t))
 
 	plan.Begin = 1
-	require.ErrorAs(t, r.fetchBackup(plan).refusal(t), new(apierr.Invalid), "a record of the plan lies before it")
+	require.ErrorAs(t, r.fetchBackup(plan).refusal(t), new(apierr.Invalid), "a record of the plan lies before the plan's first position")
 	require.NoError(t, r.real.DeleteTopic(r.ctx, "aged", 0))
 	require.ErrorAs(t, r.fetchBackup(plan).refusal(t), new(apierr.TopicNotFound))
 	plan.Topics[0].First = plan.Topics[0].Next
@@ -88,7 +88,7 @@ func TestBackupNeedsTheRightOnEveryTopic(t *testing.T) {
 	slow := nodev1.NewNodeClient(r.dial(tlsconf.RoleAdmin, "keeper", grpc.WithStaticStreamWindowSize(64<<10)))
 	open := call(slow.FetchBackup(r.ctx, &nodev1.FetchBackupRequest{Plan: plan})).ok(t)
 	call(open.Recv()).ok(t)
-	r.reload(staff + backupWriter + "p, keeper, orders, consume\np, keeper, default, consume\n")
+	r.reload(basePolicy + backupWriter + "p, keeper, orders, consume\np, keeper, default, consume\n")
 	var err error
 	for err == nil {
 		_, err = open.Recv()
@@ -105,10 +105,10 @@ func TestBackupNeedsTheRightOnEveryTopic(t *testing.T) {
 	require.ErrorAs(t, r.fetchBackup(one).refusal(t), new(apierr.TopicNotFound), "the id of another topic")
 }
 
-func TestBackupWithoutTopicsIsRefusedWhileNamesExist(t *testing.T) {
+func TestBackupByAnOldVersionIsRefusedWhileNamedTopicsExist(t *testing.T) {
 	r := startTopics(t, backupPolicy)
 	old := func() error {
-		_, err := call(r.keeper().FetchStream(r.ctx, &nodev1.FetchRequest{ForBackup: true})).ok(t).Recv()
+		_, err := call(r.backupClient().FetchStream(r.ctx, &nodev1.FetchRequest{ForBackup: true})).ok(t).Recv()
 		return err
 	}
 	r.fill("default", "a")

@@ -42,7 +42,7 @@ func TestABackupHasAsManyOutputsAsFinishedInputs(t *testing.T) {
 		return nil
 	})
 	defer func() { require.NoError(t, worker.Wait()) }()
-	keeper := r.keeper()
+	keeper := r.backupClient()
 	for outputs := uint64(0); outputs < inputs && working.Err() == nil; {
 		plan := call(keeper.PlanBackup(r.ctx, &nodev1.PlanBackupRequest{})).ok(t)
 		if len(plan.Topics) == 3 {

@@ -19,8 +19,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 )
 
-// answerTime limits the wait for the voters to confirm that they are alive.
-const answerTime = 2 * time.Second
+// probeTimeout limits the wait for the voters to confirm that they are alive.
+const probeTimeout = 2 * time.Second
 
 // GetServers lists the storage nodes of the Raft configuration whose address is
 // known.
@@ -42,9 +42,9 @@ func (s *Server) WatchCluster(req *nodev1.WatchClusterRequest, stream grpc.Serve
 	if heartbeat == 0 {
 		heartbeat = s.cfg.OffsetsInterval
 	}
-	return s.tail(stream, func(ctx context.Context, snd *sender) error {
-		silence := time.NewTimer(heartbeat)
-		defer silence.Stop()
+	return s.serveReadStream(stream, func(ctx context.Context, snd *sender) error {
+		heartbeatTimer := time.NewTimer(heartbeat)
+		defer heartbeatTimer.Stop()
 		draining := s.draining
 		for {
 			changed := s.replica.Changes()
@@ -52,29 +52,29 @@ func (s *Server) WatchCluster(req *nodev1.WatchClusterRequest, stream grpc.Serve
 			if step > 0 {
 				grown = s.growth.next(s)
 			}
-			enabling := s.topics.Changed()
+			topicsChanged := s.topics.Changed()
 			v := s.clusterView(req.GetPositions())
 			if v.Topics {
-				enabling = nil // other changes of topics are not in the view
+				topicsChanged = nil // other changes of topics are not in the view
 			}
 			if err := snd.send(v); err != nil {
 				return err
 			}
-			silence.Reset(heartbeat)
+			heartbeatTimer.Reset(heartbeat)
 			for due := false; !due; {
 				select {
 				case <-grown:
 					grown = s.growth.next(s)
 					_, next := s.wireBounds(req.GetPositions())
 					due = next-v.Visible >= step
-				case <-enabling:
+				case <-topicsChanged:
 					due = true
 				case <-changed:
 					due = true
-				case <-silence.C:
+				case <-heartbeatTimer.C:
 					due = true
 				case <-draining:
-					draining, due = nil, true // closed for good
+					draining, due = nil, true // the channel stays closed, so stop selecting on it
 				case <-ctx.Done():
 					if draining != nil {
 						_ = snd.send(s.clusterView(req.GetPositions())) // the last view; the stream ends either way
@@ -86,9 +86,9 @@ func (s *Server) WatchCluster(req *nodev1.WatchClusterRequest, stream grpc.Serve
 	})
 }
 
-// growth signals that the log has grown, at most once per OffsetsInterval. The streams of a thousand proxies
+// growthNotifier signals that the log has grown, at most once per OffsetsInterval. The streams of a thousand proxies
 // thus neither wake for each record nor poll.
-type growth struct {
+type growthNotifier struct {
 	once sync.Once
 
 	mu     sync.Mutex
@@ -96,10 +96,10 @@ type growth struct {
 }
 
 // next returns a channel that is closed when the log has grown.
-func (g *growth) next(s *Server) <-chan struct{} {
+func (g *growthNotifier) next(s *Server) <-chan struct{} {
 	g.once.Do(func() {
-		told := s.log.Visible() // read before the goroutine starts, so that it misses no growth
-		s.helpers.Go(func() { g.follow(s, told) })
+		signalled := s.log.Visible() // read before the goroutine starts, so that it misses no growth
+		s.goroutines.Go(func() { g.follow(s, signalled) })
 	})
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -107,10 +107,10 @@ func (g *growth) next(s *Server) <-chan struct{} {
 }
 
 // follow fires the signal whenever the log has grown, until the server stops.
-func (g *growth) follow(s *Server, told uint64) {
+func (g *growthNotifier) follow(s *Server, signalled uint64) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	s.helpers.Go(func() {
+	s.goroutines.Go(func() {
 		select {
 		case <-s.stopping:
 			cancel()
@@ -119,8 +119,8 @@ func (g *growth) follow(s *Server, told uint64) {
 	})
 	pause := time.NewTimer(s.cfg.OffsetsInterval)
 	defer pause.Stop()
-	for s.log.Wait(ctx, told) == nil {
-		told = s.log.Visible()
+	for s.log.Wait(ctx, signalled) == nil {
+		signalled = s.log.Visible()
 		g.mu.Lock()
 		g.signal.Fire()
 		g.mu.Unlock()
@@ -184,9 +184,9 @@ func (s *Server) Join(ctx context.Context, req *nodev1.JoinRequest) (*nodev1.Joi
 	if !isIDOf(req.GetId(), name) {
 		return nil, apierr.Invalid{Field: "id", Why: fmt.Sprintf("the id %q does not belong to %s, the name in the certificate", req.GetId(), name)}
 	}
-	s.joins.Lock()
-	defer s.joins.Unlock()
-	if err := s.leaderOnly(); err != nil {
+	s.joinMu.Lock()
+	defer s.joinMu.Unlock()
+	if err := s.checkLeader(); err != nil {
 		return nil, err
 	}
 	v := s.replica.View()
@@ -249,9 +249,9 @@ func (s *Server) Promise(ctx context.Context, req *nodev1.PromiseRequest) (*node
 // Stats returns the state of this node's Raft and log.
 func (s *Server) Stats(context.Context, *nodev1.StatsRequest) (*nodev1.StatsResponse, error) {
 	st, v := s.replica.Stats(), s.view()
-	var pilot *nodev1.Autopilot
+	var autopilot *nodev1.Autopilot
 	if s.cfg.Autopilot != nil {
-		pilot = s.cfg.Autopilot()
+		autopilot = s.cfg.Autopilot()
 	}
 	contact := int64(-1)
 	if st.LastContact >= 0 {
@@ -264,7 +264,7 @@ func (s *Server) Stats(context.Context, *nodev1.StatsRequest) (*nodev1.StatsResp
 		LogBytes: uint64(max(st.LogBytes, 0)), Segments: uint32(st.Segments), Version: s.cfg.Version, Peers: s.peers(v),
 		DiskFreeBytes: st.DiskFree, DiskLow: st.DiskLow,
 		ClockUnixNano: s.cfg.Clock().UnixNano(), DamagedEntries: st.Damaged,
-		Autopilot: pilot, Process: s.cfg.Process, Hold: s.cfg.Hold(), Format: replica.Format, Retention: s.cfg.Retention(),
+		Autopilot: autopilot, Process: s.cfg.Process, Hold: s.cfg.Hold(), Format: replica.Format, Retention: s.cfg.Retention(),
 		Frontiers: st.Frontiers,
 	}, nil
 }
@@ -272,17 +272,17 @@ func (s *Server) Stats(context.Context, *nodev1.StatsRequest) (*nodev1.StatsResp
 // TransferLeadership transfers leadership and returns the next leader. A follower forwards the request to its
 // leader if the caller asks for that.
 func (s *Server) TransferLeadership(ctx context.Context, req *nodev1.TransferLeadershipRequest) (*nodev1.TransferLeadershipResponse, error) {
-	follows := s.leaderOnly()
-	if follows != nil && !req.GetPassOn() {
-		return nil, follows
+	notLeaderErr := s.checkLeader()
+	if notLeaderErr != nil && !req.GetPassOn() {
+		return nil, notLeaderErr
 	}
 	target := req.GetTargetId()
 	if target != "" && !slices.ContainsFunc(s.replica.View().Peers, func(p replica.Peer) bool { return p.ID == target && p.Voter }) {
 		return nil, apierr.Invalid{Field: "target_id", Why: fmt.Sprintf("%q is not a voter", target)}
 	}
 	by := callerOf(ctx)
-	s.logger.Info("leadership transfer", "by", by.identity.Name, "to", target, "passed_on", follows != nil)
-	if follows != nil {
+	s.logger.Info("leadership transfer", "by", by.identity.Name, "to", target, "passed_on", notLeaderErr != nil)
+	if notLeaderErr != nil {
 		leader, err := s.replica.PassTransfer(ctx, target)
 		if err != nil {
 			return nil, fmt.Errorf("transfer leadership: %w", err)
@@ -312,8 +312,8 @@ func (s *Server) TransferLeadership(ctx context.Context, req *nodev1.TransferLea
 // RemovePeer takes a node out of the configuration. A leader does not remove
 // itself: its clients would learn nothing.
 func (s *Server) RemovePeer(ctx context.Context, req *nodev1.RemovePeerRequest) (*nodev1.RemovePeerResponse, error) {
-	s.removals.Lock()
-	defer s.removals.Unlock()
+	s.removeMu.Lock()
+	defer s.removeMu.Unlock()
 	err := replica.ErrPeersChanged
 	for errors.Is(err, replica.ErrPeersChanged) { // autopilot and joins change the configuration too
 		err = s.tryRemoval(ctx, req.GetId())
@@ -327,7 +327,7 @@ func (s *Server) RemovePeer(ctx context.Context, req *nodev1.RemovePeerRequest) 
 
 // tryRemoval is one attempt of RemovePeer, on one configuration.
 func (s *Server) tryRemoval(ctx context.Context, id string) error {
-	if err := s.leaderOnly(); err != nil {
+	if err := s.checkLeader(); err != nil {
 		return err
 	}
 	peers := s.replica.Peers()
@@ -376,36 +376,36 @@ func (s *Server) checkRemoval(ctx context.Context, id string, peers []replica.Pe
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	ask := func(id string) error {
-		ctx, cancel := context.WithTimeout(ctx, answerTime)
+	probe := func(id string) error {
+		ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 		defer cancel()
 		return s.cfg.Answers(ctx, id)
 	}
-	isAble := sync.OnceValue(func() bool { return ask(id) == nil })
+	isTargetHealthy := sync.OnceValue(func() bool { return probe(id) == nil })
 	type answer struct {
 		id  string
 		err error
 	}
-	answers := make(chan answer, len(others)) // one each: no goroutine waits to answer
+	answers := make(chan answer, len(others)) // buffered, so that no probe blocks on its send
 	for _, other := range others {
-		s.helpers.Go(func() { answers <- answer{other, ask(other)} })
+		s.goroutines.Go(func() { answers <- answer{other, probe(other)} })
 	}
 	need := (len(others) + 1) / 2 // with this node, a majority of the len(others)+1 remaining voters
-	var silent []string
+	var unavailable []string
 	for range others {
 		if need == 0 {
 			return nil
 		}
-		if a := <-answers; a.err == nil || errors.Is(a.err, ErrDiskLow) && !isAble() {
+		if a := <-answers; a.err == nil || errors.Is(a.err, ErrDiskLow) && !isTargetHealthy() {
 			need--
 		} else {
-			silent = append(silent, a.id)
+			unavailable = append(unavailable, a.id)
 		}
 	}
 	if need == 0 {
 		return nil
 	}
-	slices.Sort(silent)
+	slices.Sort(unavailable)
 	return apierr.Invalid{Field: "id", Why: fmt.Sprintf(
-		"without %s too few voters would be left to go on: %s does not answer, or is low on disk space; bring it back first, or remove it instead of %s", id, strings.Join(silent, ", "), id)}
+		"without %s too few voters would be left to go on: %s does not answer, or is low on disk space; bring it back first, or remove it instead of %s", id, strings.Join(unavailable, ", "), id)}
 }

@@ -43,7 +43,7 @@ func TestWatchClusterIsPushed(t *testing.T) {
 	require.True(t, v.Ready)
 	require.Len(t, v.Peers, 2)
 	require.Equal(t, "two:2", v.Peers[1].RpcAddr)
-	r.set(func(v *replica.View) { v.Term, v.LeaderID = 5, "" })
+	r.updateView(func(v *replica.View) { v.Term, v.LeaderID = 5, "" })
 	v, err = w.Recv()
 	require.NoError(t, err)
 	require.Equal(t, uint64(5), v.Term)
@@ -67,7 +67,7 @@ func TestWatchClusterTicksForOffsets(t *testing.T) {
 }
 
 // On request, a proxy gets new offsets only when they have moved far, and otherwise a heartbeat.
-func TestWatchClusterIsQuiet(t *testing.T) {
+func TestWatchClusterObeysOffsetsStepAndHeartbeat(t *testing.T) {
 	r := start(t, func(c *server.Config) { c.OffsetsInterval = 5 * time.Millisecond })
 	w, err := r.proxy().WatchCluster(ctxOf(t), &nodev1.WatchClusterRequest{HeartbeatMs: uint32(time.Hour.Milliseconds()), OffsetsStep: 3})
 	require.NoError(t, err)
@@ -116,8 +116,8 @@ func TestJoin(t *testing.T) {
 	require.NoError(t, join("n3", "n3.00000003", cluster), "replayed")
 	require.NoError(t, join("n3", "n3.00000003", ""), "replayed")
 	require.Equal(t, []string{"n3.00000003"}, r.added)
-	require.Equal(t, "id", field(join("n3", "n3.aaaaaaaa", "")), "a wiped node, its old id not removed")
-	require.NoError(t, join("n2", otherID, ""), "a voter stays what it is")
+	require.Equal(t, "id", field(join("n3", "n3.aaaaaaaa", "")), "a wiped node is refused until its old id is removed")
+	require.NoError(t, join("n2", otherID, ""), "a voter stays a voter")
 	require.Equal(t, []string{"n3.00000003"}, r.added)
 
 	// A node that is bound to the cluster but missing from its configuration must have been removed.
@@ -132,12 +132,12 @@ func TestJoin(t *testing.T) {
 	require.Equal(t, apierr.ReasonNotLeader, apierr.ReasonOf(join("n6", "n6.00000006", cluster)), "a deposed leader does not know which nodes were removed")
 	r.confirmWith(nil)
 	r.mu.Lock()
-	r.fresh = []replica.Peer{{ID: "n6.00000006"}}
+	r.extraPeers = []replica.Peer{{ID: "n6.00000006"}}
 	r.mu.Unlock()
-	require.NoError(t, join("n6", "n6.00000006", cluster), "it has just been taken in")
+	require.NoError(t, join("n6", "n6.00000006", cluster), "a node that was just added does not count as removed")
 	require.Equal(t, []string{"n3.00000003"}, r.added)
 
-	r.follow()
+	r.becomeFollower()
 	require.Equal(t, apierr.NotLeader{Leader: otherID, Address: "two:2", Term: 4}, reasonOf(t, join("n5", "n5.00000005", "")))
 }
 
@@ -150,15 +150,15 @@ func TestPromise(t *testing.T) {
 	require.NoError(t, ask("n2", otherID, selfID, otherID))
 	require.Equal(t, [][]string{{selfID, otherID}}, r.promises)
 	for name, err := range map[string]error{
-		"in another's name":     ask("n3", otherID, selfID, otherID),
-		"without this node":     ask("n2", otherID, otherID, "n3.00000003"),
-		"without the initiator": ask("n2", otherID, selfID, "n3.00000003"),
+		"with another node's id": ask("n3", otherID, selfID, otherID),
+		"without this node":      ask("n2", otherID, otherID, "n3.00000003"),
+		"without the initiator":  ask("n2", otherID, selfID, "n3.00000003"),
 	} {
 		require.Equal(t, apierr.ReasonInvalid, apierr.ReasonOf(err), name)
 	}
 	require.Len(t, r.promises, 1)
 	r.mu.Lock()
-	r.grant = errors.New("bound to another list")
+	r.grantErr = errors.New("bound to another list")
 	r.mu.Unlock()
 	err := ask("n2", otherID, selfID, otherID)
 	require.Equal(t, apierr.ReasonInvalid, apierr.ReasonOf(err))
@@ -214,7 +214,7 @@ func TestTransferThatFailsSaysWhy(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := start(t)
-			r.keeps = tc.err
+			r.transferErr = tc.err
 			_, err := r.admin().TransferLeadership(ctxOf(t), &nodev1.TransferLeadershipRequest{})
 			require.Equal(t, tc.code, status.Code(err), "%v", err)
 			require.ErrorContains(t, err, tc.why)
@@ -224,7 +224,7 @@ func TestTransferThatFailsSaysWhy(t *testing.T) {
 
 // The removal of a healthy voter is refused if the remaining majority would need a voter that is low on disk space. It
 // is allowed if the voter to remove is itself low on disk space, or dead.
-func TestAVoterWithALowDiskReplacesNoAbleOne(t *testing.T) {
+func TestRemovingAHealthyVoterDoesNotRelyOnALowDiskVoter(t *testing.T) {
 	const low = "n3.00000003"
 	for removed, refused := range map[error]bool{nil: true, server.ErrDiskLow: false, errors.New("gone"): false} {
 		r := start(t, func(c *server.Config) {
@@ -232,7 +232,7 @@ func TestAVoterWithALowDiskReplacesNoAbleOne(t *testing.T) {
 				return map[string]error{low: server.ErrDiskLow, otherID: removed}[id]
 			}
 		})
-		r.set(func(v *replica.View) { v.Peers = append(v.Peers, replica.Peer{ID: low, Voter: true}) })
+		r.updateView(func(v *replica.View) { v.Peers = append(v.Peers, replica.Peer{ID: low, Voter: true}) })
 		_, err := r.admin().RemovePeer(ctxOf(t), &nodev1.RemovePeerRequest{Id: otherID})
 		require.Equal(t, refused, err != nil, err)
 	}
@@ -240,20 +240,20 @@ func TestAVoterWithALowDiskReplacesNoAbleOne(t *testing.T) {
 
 // Removals run one at a time. Otherwise each of two removals could count, for its majority, the voter that the other
 // one removes.
-func TestRemovalsTakeTurns(t *testing.T) {
+func TestRemovalsAreSerialized(t *testing.T) {
 	const third, dead = "n3.00000003", "n4.00000004"
 	var r *rig
 	r = start(t, func(c *server.Config) {
 		c.Answers = func(_ context.Context, id string) error { return map[string]error{dead: errors.New("gone")}[id] }
-		c.Replica = removing{c.Replica, func(id string) {
-			r.set(func(v *replica.View) {
+		c.Replica = removalHook{c.Replica, func(id string) {
+			r.updateView(func(v *replica.View) {
 				v.Peers = slices.DeleteFunc(slices.Clone(v.Peers), func(p replica.Peer) bool { return p.ID == id })
 			})
 		}}
 	})
 	admin := r.admin()
 	for range 200 {
-		r.set(func(v *replica.View) {
+		r.updateView(func(v *replica.View) {
 			v.Peers = []replica.Peer{{ID: selfID, Voter: true}, {ID: otherID, Voter: true}, {ID: third, Voter: true}, {ID: dead, Voter: true}}
 		})
 		var both sync.WaitGroup
@@ -279,7 +279,7 @@ func TestARemovalDoesNotCountOnARemovedVoter(t *testing.T) {
 				return map[string]error{dead: errors.New("gone")}[id]
 			}
 		})
-		r.set(func(v *replica.View) { v.Peers = peers })
+		r.updateView(func(v *replica.View) { v.Peers = peers })
 		_, err := r.admin().RemovePeer(ctxOf(t), &nodev1.RemovePeerRequest{Id: otherID})
 		if refused {
 			require.ErrorContains(t, err, fourth+" does not answer")
@@ -306,13 +306,13 @@ func (a *aheadOfView) RemovePeerFrom(ctx context.Context, id string, peers []rep
 	return a.Replica.RemovePeerFrom(ctx, id, peers)
 }
 
-// removing is a replica that passes removals to a function.
-type removing struct {
+// removalHook is a replica that passes removals to a function.
+type removalHook struct {
 	server.Replica
 	remove func(id string)
 }
 
-func (r removing) RemovePeerFrom(_ context.Context, id string, _ []replica.Peer) error {
+func (r removalHook) RemovePeerFrom(_ context.Context, id string, _ []replica.Peer) error {
 	r.remove(id)
 	return nil
 }
@@ -329,7 +329,7 @@ func TestARemovalThatLeavesNoLiveMajorityIsRefused(t *testing.T) {
 			return nil
 		}
 	})
-	r.set(func(v *replica.View) {
+	r.updateView(func(v *replica.View) {
 		v.Peers = []replica.Peer{{ID: selfID, Voter: true}, {ID: otherID, Voter: true}, {ID: third, Voter: true}, {ID: fourth}}
 	})
 	remove := func(id string) error {
@@ -342,14 +342,14 @@ func TestARemovalThatLeavesNoLiveMajorityIsRefused(t *testing.T) {
 	require.Equal(t, apierr.ReasonInvalid, apierr.ReasonOf(err))
 	require.ErrorContains(t, err, third+" does not answer")
 	require.Empty(t, r.removed)
-	require.NoError(t, remove(fourth), "it has no vote")
+	require.NoError(t, remove(fourth), "removing a non-voter does not affect the majority")
 	require.NoError(t, remove(third))
 	noNode := ""
 	dead.Store(&noNode)
 	require.NoError(t, remove(otherID))
 	// With four voters, removing a live one while another is dead leaves two of three.
 	dead.Store(&died)
-	r.set(func(v *replica.View) { v.Peers[3].Voter = true })
+	r.updateView(func(v *replica.View) { v.Peers[3].Voter = true })
 	require.NoError(t, remove(otherID))
 	require.Equal(t, []string{fourth, third, otherID, otherID}, r.removed)
 }

@@ -17,23 +17,23 @@ import (
 type frame struct {
 	// in is a received message; it belongs to the receiver.
 	in []byte
-	// borrows asks the codec to copy a large message into a pooled buffer, and to set the next field to it. The
+	// usePool asks the codec to copy a large message into a pooled buffer, and to store that buffer in pooled. The
 	// receiver returns that buffer to the pool.
-	borrows bool
+	usePool bool
 	pooled  *[]byte
-	// waits is true if the request asks to wait for a record.
-	waits bool
-	// out is a message to send, in pieces. The pieces never change, except that pooled memory (see the next field) is
+	// longPoll is true if the request asks to wait for a record.
+	longPoll bool
+	// out is a message to send, in pieces. The pieces never change, except that pooled memory (see outBuffer) is
 	// reused after the send.
 	out [][]byte
-	// room is the pooled memory that backs pieces of the outgoing message, or nil. The frame is sent only once, and
-	// gRPC then owns this memory. gRPC returns it to the pool when the whole message is written.
-	room mem.Buffer
+	// outBuffer is the pooled memory that backs pieces of the outgoing message, or nil. The frame is sent only once,
+	// and gRPC then owns this memory. gRPC returns it to the pool when the whole message is written.
+	outBuffer mem.Buffer
 }
 
 // IsLongPoll reports whether the request waits for records. Package telemetry leaves such calls out of its latency
 // histogram.
-func (f *frame) IsLongPoll() bool { return f.waits }
+func (f *frame) IsLongPoll() bool { return f.longPoll }
 
 // receiveRequest decodes the only request of a stream into m.
 func receiveRequest(stream grpc.ServerStream, m proto.Message) error {
@@ -69,8 +69,8 @@ func (codec) Marshal(v any) (mem.BufferSlice, error) {
 		for i, piece := range m.out {
 			s[i] = mem.SliceBuffer(piece)
 		}
-		if m.room != nil {
-			s = append(s, m.room) // empty, and last: freed when all before it is written
+		if m.outBuffer != nil {
+			s = append(s, m.outBuffer) // empty and last, so gRPC frees it after writing all pieces
 		}
 		return s, nil
 	case burst.Message:
@@ -88,7 +88,7 @@ func (codec) Marshal(v any) (mem.BufferSlice, error) {
 func (codec) Unmarshal(data mem.BufferSlice, v any) error {
 	switch m := v.(type) {
 	case *frame:
-		if n := data.Len(); m.borrows && n >= buffers.MinPooled {
+		if n := data.Len(); m.usePool && n >= buffers.MinPooled {
 			m.pooled = buffers.Pool.Get(n)
 			m.in = *m.pooled
 			data.CopyTo(m.in)

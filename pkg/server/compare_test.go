@@ -34,5 +34,5 @@ func TestCompareHash(t *testing.T) {
 	require.NoError(t, err)
 	require.False(t, resp.GetKnown())
 	_, err = peer.CompareHash(ctxOf(t), &nodev1.CompareHashRequest{Index: 24, Hash: 1})
-	require.Equal(t, apierr.ReasonBehind, apierr.ReasonOf(err), "not an answer: it may come to know it")
+	require.Equal(t, apierr.ReasonBehind, apierr.ReasonOf(err), "a node that has not reached the entry reports BEHIND")
 }

@@ -31,7 +31,7 @@ const (
 	// MaxRecordBytes is the largest record, key and headers included.
 	MaxRecordBytes = record.MaxBytes
 
-	defaultOffsets = 250 * time.Millisecond
+	defaultOffsetsInterval = 250 * time.Millisecond
 
 	// ageGrace is how long calls on a connection past its age may still run.
 	ageGrace = time.Minute
@@ -109,7 +109,7 @@ type Log interface {
 	Wait(ctx context.Context, off uint64) error
 	// ReadInto returns complete batches, starting with the one that contains the given position. It calls the given
 	// function to allocate memory for data that it reads from the disk.
-	ReadInto(off uint64, maxBytes int, room func(n int) []byte) ([]commitlog.RecordBatch, error)
+	ReadInto(off uint64, maxBytes int, alloc func(n int) []byte) ([]commitlog.RecordBatch, error)
 }
 
 // Promises keeps the node's one promise about its cluster (package bootstrap).
@@ -127,7 +127,7 @@ type Keyring interface {
 	RemoveKey(id string, force bool) (*nodev1.Keyring, error)
 }
 
-// Config is what New needs. Zero limits mean the defaults.
+// Config holds the dependencies and limits of a Server. Zero limits mean the defaults.
 type Config struct {
 	NodeID  string
 	Version string
@@ -186,13 +186,13 @@ type Config struct {
 	Registerer prometheus.Registerer // nil: no metrics
 }
 
-func (c *Config) fill() {
+func (c *Config) setDefaults() {
 	c.MaxRecordBytes = cmp.Or(c.MaxRecordBytes, MaxRecordBytes)
 	c.MaxConcurrentStreams = cmp.Or(c.MaxConcurrentStreams, defaults.MaxConcurrentStreams)
 	c.HandshakeTimeout = cmp.Or(c.HandshakeTimeout, defaults.HandshakeTimeout)
 	c.ConnectionAge = cmp.Or(c.ConnectionAge, defaults.ConnectionAge)
 	c.SendTimeout = cmp.Or(c.SendTimeout, defaults.SendTimeout)
-	c.OffsetsInterval = cmp.Or(c.OffsetsInterval, defaultOffsets)
+	c.OffsetsInterval = cmp.Or(c.OffsetsInterval, defaultOffsetsInterval)
 	if c.Connections == (netlimit.Budget{}) {
 		c.Connections = netlimit.Clients(netlimit.Files())
 	}

@@ -15,15 +15,15 @@ import (
 // client that leaks connections cannot lock out a proxy. One client may use at most half of the clients' limit, so
 // that it cannot lock out all other clients. Nodes and admins are only counted.
 type connections struct {
-	fresh   *netlimit.Newest // connections that have not presented a certificate yet
-	known   map[tlsconf.Role]*netlimit.Gate
-	refused *prometheus.CounterVec // by reason: client, proxy, unknown, handshake
+	unidentified *netlimit.Newest // connections that have not presented a certificate yet
+	byRole       map[tlsconf.Role]*netlimit.Gate
+	refused      *prometheus.CounterVec // by reason: client, proxy, unknown, handshake
 }
 
 func newConnections(b netlimit.Budget, reg prometheus.Registerer) (*connections, error) {
 	half := (b.Kept + 1) / 2
 	c := &connections{
-		known: map[tlsconf.Role]*netlimit.Gate{
+		byRole: map[tlsconf.Role]*netlimit.Gate{
 			tlsconf.RoleClient:  netlimit.NewFairGate(half, (half+1)/2),
 			tlsconf.RoleProxy:   netlimit.NewGate(half), // sidecars may share a certificate
 			tlsconf.RoleStorage: netlimit.NewGate(math.MaxInt),
@@ -34,7 +34,7 @@ func newConnections(b netlimit.Budget, reg prometheus.Registerer) (*connections,
 			Help: "Connections closed after a failed handshake, or at the limit for clients, proxies or unidentified callers.",
 		}, []string{"why"}),
 	}
-	c.fresh = netlimit.NewNewest(b.New, c.refused.WithLabelValues("unknown").Inc)
+	c.unidentified = netlimit.NewNewest(b.New, c.refused.WithLabelValues("unknown").Inc)
 	for _, why := range []string{"client", "proxy", "handshake"} {
 		c.refused.WithLabelValues(why)
 	}
@@ -43,8 +43,8 @@ func newConnections(b netlimit.Budget, reg prometheus.Registerer) (*connections,
 	}
 	all := []prometheus.Collector{c.refused, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Namespace: "logd", Name: "connections_unknown", Help: "Open connections whose caller is not identified yet.",
-	}, func() float64 { return float64(c.fresh.Len()) })}
-	for role, gate := range c.known {
+	}, func() float64 { return float64(c.unidentified.Len()) })}
+	for role, gate := range c.byRole {
 		labels := prometheus.Labels{"role": string(role)}
 		all = append(all, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Namespace: "logd", Name: "connections", Help: "Open connections, by the caller's role.", ConstLabels: labels,
@@ -63,7 +63,7 @@ func newConnections(b netlimit.Budget, reg prometheus.Registerer) (*connections,
 
 // keep lets a connection stay open indefinitely, once its caller is identified.
 func (c *connections) keep(conn *netlimit.Conn, id tlsconf.Identity) error {
-	err := conn.KeepFor(c.known[id.Role], id.Name)
+	err := conn.KeepFor(c.byRole[id.Role], id.Name)
 	var full *netlimit.FullError
 	if errors.As(err, &full) {
 		c.refused.WithLabelValues(string(id.Role)).Inc()

@@ -29,7 +29,7 @@ func TestConnectionsAreBounded(t *testing.T) {
 	first := r.dial(tlsconf.RoleClient, "app")
 	require.NoError(t, ask(first))
 	second := r.dial(tlsconf.RoleClient, "app")
-	require.Equal(t, codes.Unavailable, status.Code(ask(second)), "half is for one")
+	require.Equal(t, codes.Unavailable, status.Code(ask(second)), "one client gets only half of the clients' limit")
 	require.NoError(t, second.Close())
 	require.NoError(t, ask(r.dial(tlsconf.RoleClient, "other")))
 	third := r.dial(tlsconf.RoleClient, "third")
@@ -39,9 +39,9 @@ func TestConnectionsAreBounded(t *testing.T) {
 	require.Equal(t, codes.Unavailable, status.Code(ask(r.dial(tlsconf.RoleProxy, "p3"))))
 	for range 3 {
 		require.NoError(t, ask(r.dial(tlsconf.RoleAdmin, "root")))
-		require.Equal(t, codes.PermissionDenied, status.Code(ask(r.dial(tlsconf.RoleStorage, "n2"))), "it is in, and asks the wrong thing")
+		require.Equal(t, codes.PermissionDenied, status.Code(ask(r.dial(tlsconf.RoleStorage, "n2"))), "a node connects, but its role may not call this method")
 	}
-	told := map[string]float64{}
+	metrics := map[string]float64{}
 	families, err := reg.Gather()
 	require.NoError(t, err)
 	for _, f := range families {
@@ -51,7 +51,7 @@ func TestConnectionsAreBounded(t *testing.T) {
 				for _, l := range m.GetLabel() {
 					name += " " + l.GetValue()
 				}
-				told[name] = m.GetGauge().GetValue() + m.GetCounter().GetValue()
+				metrics[name] = m.GetGauge().GetValue() + m.GetCounter().GetValue()
 			}
 		}
 	}
@@ -59,10 +59,10 @@ func TestConnectionsAreBounded(t *testing.T) {
 		"connections client": 2, "connections proxy": 2, "connections admin": 3, "connections storage": 3,
 		"connections_limit client": 2, "connections_limit proxy": 2,
 	} {
-		require.Equal(t, n, told[name], "%s in %v", name, told)
+		require.Equal(t, n, metrics[name], "%s in %v", name, metrics)
 	}
-	require.Positive(t, told["connections_refused_total client"])
-	require.Positive(t, told["connections_refused_total proxy"])
+	require.Positive(t, metrics["connections_refused_total client"])
+	require.Positive(t, metrics["connections_refused_total proxy"])
 	require.NoError(t, first.Close())
 	require.Equal(t, connectivity.Shutdown, first.GetState())
 	_, err = logv1.NewLogClient(third).GetOffsets(ctxOf(t), &logv1.GetOffsetsRequest{}, grpc.WaitForReady(true))

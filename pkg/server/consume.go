@@ -17,7 +17,7 @@ const consumeBytes = 256 << 10
 // logRead returns the read that a request asks for.
 func (s *Server) logRead(by caller, req *logv1.ConsumeRequest) readCall {
 	q := s.readDefault(by)
-	q.offset, q.linear = record.Offset(req.GetOffset()), req.GetLinearizable()
+	q.offset, q.linearizable = record.Offset(req.GetOffset()), req.GetLinearizable()
 	return q
 }
 
@@ -27,7 +27,7 @@ func (s *Server) topicRead(by caller, req *logv1.TopicConsumeRequest) (readCall,
 		return readCall{}, err
 	}
 	q, err := s.readTopic(by, req.GetTopic(), req.GetTopicId())
-	q.offset, q.linear = record.Offset(req.GetOffset()), req.GetLinearizable()
+	q.offset, q.linearizable = record.Offset(req.GetOffset()), req.GetLinearizable()
 	return q, err
 }
 
@@ -39,7 +39,7 @@ func (s *Server) consumeLog(ctx context.Context, in *frame) (*frame, error) {
 	}
 	q := s.logRead(callerOf(ctx), &req)
 	out, err := s.consumeOne(ctx, &q)
-	return out, q.explain(err)
+	return out, q.translateError(err)
 }
 
 // consumeTopic answers Topics.Consume.
@@ -49,7 +49,7 @@ func (s *Server) consumeTopic(ctx context.Context, in *frame) (*frame, error) {
 		return nil, err
 	}
 	if req.GetCursor() != "" {
-		in.waits = req.GetWaitMs() > 0
+		in.longPoll = req.GetWaitMs() > 0
 		return s.consumeCursor(ctx, &req)
 	}
 	q, err := s.topicRead(callerOf(ctx), &req)
@@ -57,7 +57,7 @@ func (s *Server) consumeTopic(ctx context.Context, in *frame) (*frame, error) {
 		return nil, err
 	}
 	out, err := s.consumeOne(ctx, &q)
-	return out, q.explain(err)
+	return out, q.translateError(err)
 }
 
 func (s *Server) consumeOne(ctx context.Context, q *readCall) (*frame, error) {
@@ -65,16 +65,16 @@ func (s *Server) consumeOne(ctx context.Context, q *readCall) (*frame, error) {
 	if err := by.rates.MayRead(by.principal); err != nil {
 		return nil, err
 	}
-	if _, err := q.open(ctx, 0, linearWait); err != nil {
+	if _, err := q.open(ctx, 0, linearizableTimeout); err != nil {
 		return nil, err
 	}
-	if err := q.find(ctx, defaultWait, false); err != nil {
+	if err := q.awaitRecord(ctx, defaultWait, false); err != nil {
 		return nil, err
 	}
 	if err := s.recheckGrant(by); err != nil {
 		return nil, err
 	}
-	var r room
+	var r readBuffer
 	defer r.free() // the response is a copy
 	batches, err := s.read(q.topic, q.offset, 1, &r)
 	if err != nil {
@@ -115,8 +115,8 @@ func (s *Server) streamTopic(stream grpc.ServerStream) error {
 
 // streamFrom sends the records from q.offset on, until the stream ends.
 func (s *Server) streamFrom(stream grpc.ServerStream, q readCall) error {
-	return s.follow(stream, &q, 0, defaultWait, func(ctx context.Context, snd *sender) error {
-		return s.sendSome(ctx, snd, &q, responder{encode: record.AppendConsumeResponse})
+	return s.followTopic(stream, &q, 0, defaultWait, func(ctx context.Context, snd *sender) error {
+		return s.sendNextRecords(ctx, snd, &q, responder{encode: record.AppendConsumeResponse})
 	})
 }
 
@@ -126,22 +126,22 @@ type responder struct {
 	extra  int                                               // the most that encode adds to a plain response
 }
 
-// sendSome waits until the record at q.offset exists and the caller's rate limit allows a read. It sends some of the
-// records from there on, and moves q.offset past them.
-func (s *Server) sendSome(ctx context.Context, snd *sender, q *readCall, respond responder) error {
+// sendNextRecords waits until the record at q.offset exists and the caller's rate limit allows a read. It sends some of
+// the records from there on, and moves q.offset past them.
+func (s *Server) sendNextRecords(ctx context.Context, snd *sender, q *readCall, respond responder) error {
 	if err := q.wait(ctx, q.offset); err != nil {
 		return err
 	}
 	if _, err := q.by.rates.WaitRead(ctx, q.by.principal, 0); err != nil {
 		return err
 	}
-	var r room
+	var r readBuffer
 	defer r.free() // the responses hold copies
 	batches, err := s.read(q.topic, q.offset, consumeBytes, &r)
 	if err != nil {
 		return err
 	}
-	q.by.rates.HasStreamed(q.by.principal, size(batches))
+	q.by.rates.HasStreamed(q.by.principal, recordBytes(batches))
 	return sendRecords(ctx, snd, batches, &q.offset, respond)
 }
 

@@ -75,11 +75,11 @@ func (s *Server) changeConsumer(ctx context.Context, name record.Consumer, chang
 // callback. It reports whether another page follows.
 func (s *Server) listConsumers(ctx context.Context, req *logv1.ListConsumersRequest, queues bool, add func(consumerState)) (more bool, _ error) {
 	by, topic, name := callerOf(ctx), req.GetTopic(), req.GetName()
-	if err := s.openList(ctx, by, topic); err != nil {
+	if err := s.checkListRequest(ctx, by, topic); err != nil {
 		return false, err
 	}
 	after := record.Consumer{Topic: cmp.Or(req.GetAfterTopic(), topic), Name: req.GetAfterName(), Queue: queues}
-	room := min(cmp.Or(req.GetLimit(), maxListed), maxListed)
+	remaining := min(cmp.Or(req.GetLimit(), maxListed), maxListed)
 	for _, c := range s.topics.Consumers() {
 		if err := ctx.Err(); err != nil { // with a large access policy, checking each name may be slow
 			return false, err
@@ -87,13 +87,13 @@ func (s *Server) listConsumers(ctx context.Context, req *logv1.ListConsumersRequ
 		if c.Queue != queues || c.Compare(after) <= 0 || topic != "" && c.Topic != topic || name != "" && c.Name != name || !by.canSee(c.Topic) {
 			continue
 		}
-		if room == 0 {
+		if remaining == 0 {
 			return true, nil
 		}
 		switch state, err := s.stateOf(c); {
 		case err == nil, state.lag.Records > 0: // retention may just have removed the record that gives the age
 			add(state)
-			room--
+			remaining--
 		case !errors.Is(err, catalog.ErrNotFound):
 			return false, err
 		}
@@ -101,15 +101,16 @@ func (s *Server) listConsumers(ctx context.Context, req *logv1.ListConsumersRequ
 	return false, nil
 }
 
-// openList returns nil if this node leads and, unless topic is empty, the caller may see that topic and it exists.
-func (s *Server) openList(ctx context.Context, by caller, topic string) error {
+// checkListRequest returns nil if this node leads and, unless topic is empty, the caller may see that topic and it
+// exists.
+func (s *Server) checkListRequest(ctx context.Context, by caller, topic string) error {
 	if topic == "" {
-		return s.leads(ctx)
+		return s.confirmLeader(ctx)
 	}
 	if _, err := s.permit(by, topic); err != nil {
 		return err
 	}
-	if err := s.leads(ctx); err != nil {
+	if err := s.confirmLeader(ctx); err != nil {
 		return err
 	}
 	_, err := s.topics.Find(topic)

@@ -24,9 +24,9 @@ func consumerCalls(r *topicRig, proxy nodev1.NodeClient) map[string][]error {
 			call(call(r.alice.ConsumeStream(r.ctx, billing(done))).ok(r.t).Recv()).err,
 			call(call(proxy.HoldCursor(r.ctx, &nodev1.HoldCursorRequest{Topic: "orders", Cursor: "billing", Done: done})).ok(r.t).Recv()).err,
 		},
-		"commit":  {r.commit(done).err, call(r.alice.Produce(r.ctx, finishing("out", "v", done))).err},
+		"commit":  {r.commit(done).err, call(r.alice.Produce(r.ctx, recordWithDone("out", "v", done))).err},
 		"receive": {call(r.alice.Receive(r.ctx, mail(1, 0))).err},
-		"ack":     {r.ack(0, receipt).err, call(r.alice.Produce(r.ctx, finishing("out", "v", receipt))).err},
+		"ack":     {r.ack(0, receipt).err, call(r.alice.Produce(r.ctx, recordWithDone("out", "v", receipt))).err},
 		"manage": {
 			r.rewind(0).err, r.setMail(nil).err,
 			call(r.alice.DeleteCursor(r.ctx, &logv1.DeleteCursorRequest{Topic: "orders", Cursor: "billing"})).err,
@@ -39,7 +39,7 @@ func TestEachCallNeedsItsPartOfConsumeOnItsTopic(t *testing.T) {
 	r := startTopics(t, "")
 	proxy := r.proxy()
 	for _, granted := range []string{"", "read", "commit", "read commit", "receive", "ack", "manage"} {
-		policy := []string{staff, "p, alice, *, produce", "p, alice, out, consume"}
+		policy := []string{basePolicy, "p, alice, *, produce", "p, alice, out, consume"}
 		for part := range strings.FieldsSeq(granted) {
 			policy = append(policy, "p, alice, orders, consume."+part)
 		}
@@ -55,7 +55,7 @@ func TestEachCallNeedsItsPartOfConsumeOnItsTopic(t *testing.T) {
 
 func TestOnlyTheLeaderAnswersForConsumers(t *testing.T) {
 	r := startTopics(t, aliceAndBob)
-	r.set(func(v *replica.View) { v.LeaderID, v.IsLeader = otherID, false })
+	r.updateView(func(v *replica.View) { v.LeaderID, v.IsLeader = otherID, false })
 	calls := consumerCalls(r, r.proxy())
 	calls["any"] = []error{call(r.alice.ListCursors(r.ctx, &logv1.ListConsumersRequest{})).err}
 	for _, errs := range calls {

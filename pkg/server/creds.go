@@ -17,29 +17,29 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
-// door is the transport credentials of the RPC port. It does the TLS handshake
+// serverCreds is the transport credentials of the RPC port. It does the TLS handshake
 // inside gRPC's goroutine for the connection, under gRPC's connection timeout,
 // and passes the connection to gRPC or Raft, depending on the negotiated protocol.
-type door struct {
+type serverCreds struct {
 	tls     *tls.Config
 	timeout time.Duration
 	raft    func(conn net.Conn, name string)
 
 	conns *connections
 	turns *netlimit.Turns // limits concurrent handshakes
-	// client wraps a client's connection before gRPC gets it.
-	client func(net.Conn) net.Conn
+	// wrapClient wraps a client's connection before gRPC gets it.
+	wrapClient func(net.Conn) net.Conn
 
-	// failed is called for each failed handshake. refused is called for each connection that is rejected
+	// onFailed is called for each failed handshake. onRefused is called for each connection that is rejected
 	// after its handshake.
-	failed, refused func(remote net.Addr, err error)
+	onFailed, onRefused func(remote net.Addr, err error)
 
-	mu      sync.Mutex
-	closed  bool                  // guarded by mu; once true, no handshake begins
-	shaking map[net.Conn]struct{} // guarded by mu: connections in ServerHandshake
+	mu          sync.Mutex
+	closed      bool                  // guarded by mu; once true, no handshake begins
+	handshaking map[net.Conn]struct{} // guarded by mu: connections in ServerHandshake
 }
 
-var _ credentials.TransportCredentials = (*door)(nil)
+var _ credentials.TransportCredentials = (*serverCreds)(nil)
 
 // peerInfo describes the other side of a connection, as the handshake identified it.
 type peerInfo struct {
@@ -48,64 +48,64 @@ type peerInfo struct {
 	opened   time.Time // the end of the handshake
 }
 
-func (d *door) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	if !d.begin(raw) {
+func (sc *serverCreds) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	if !sc.track(raw) {
 		return nil, nil, net.ErrClosed
 	}
-	defer d.end(raw)
-	held, _ := raw.(*heldConn)
-	under := raw
-	if held != nil {
-		under = held.Conn
+	defer sc.untrack(raw)
+	handoff, _ := raw.(*handoffConn)
+	underlying := raw
+	if handoff != nil {
+		underlying = handoff.Conn
 	}
-	conn, info, err := d.handshake(under)
+	conn, info, err := sc.handshake(underlying)
 	if err != nil {
-		d.conns.refused.WithLabelValues("handshake").Inc()
-		d.failed(raw.RemoteAddr(), err)
+		sc.conns.refused.WithLabelValues("handshake").Inc()
+		sc.onFailed(raw.RemoteAddr(), err)
 		return nil, nil, err
 	}
-	if c, ok := under.(*netlimit.Conn); ok {
-		err = d.conns.keep(c, info.identity)
+	if c, ok := underlying.(*netlimit.Conn); ok {
+		err = sc.conns.keep(c, info.identity)
 	}
 	if err != nil {
-		d.refused(raw.RemoteAddr(), err)
+		sc.onRefused(raw.RemoteAddr(), err)
 		return nil, nil, err
 	}
 	switch info.State.NegotiatedProtocol {
 	case tlsconf.ALPNgRPC:
 		if info.identity.Role == tlsconf.RoleClient {
-			return d.client(conn), info, nil
+			return sc.wrapClient(conn), info, nil
 		}
 		return conn, info, nil
 	case tlsconf.ALPNRaft:
 		if info.identity.Role != tlsconf.RoleStorage {
-			err := fmt.Errorf("%s of role %s may not speak %s", info.identity.Name, info.identity.Role, tlsconf.ALPNRaft)
-			d.refused(raw.RemoteAddr(), err)
+			err := fmt.Errorf("%s of role %s may not use protocol %s", info.identity.Name, info.identity.Role, tlsconf.ALPNRaft)
+			sc.onRefused(raw.RemoteAddr(), err)
 			return nil, nil, err
 		}
 		// After this returns, gRPC resets the deadline of the connection that it accepted. By then Raft
 		// owns the connection and its deadlines.
-		if held != nil {
-			held.released.Store(true)
+		if handoff != nil {
+			handoff.released.Store(true)
 		}
-		if err := under.SetDeadline(time.Time{}); err != nil {
+		if err := underlying.SetDeadline(time.Time{}); err != nil {
 			return nil, nil, err
 		}
-		d.raft(conn, info.identity.Name)
+		sc.raft(conn, info.identity.Name)
 		return nil, nil, credentials.ErrConnDispatched
 	}
-	err = fmt.Errorf("protocol %q is not spoken here", info.State.NegotiatedProtocol)
-	d.refused(raw.RemoteAddr(), err)
+	err = fmt.Errorf("protocol %q is not supported", info.State.NegotiatedProtocol)
+	sc.onRefused(raw.RemoteAddr(), err)
 	return nil, nil, err
 }
 
-func (d *door) handshake(raw net.Conn) (net.Conn, peerInfo, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), d.timeout)
+func (sc *serverCreds) handshake(raw net.Conn) (net.Conn, peerInfo, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), sc.timeout)
 	defer cancel()
-	turn := d.turns.Begin(raw)
+	turn := sc.turns.Begin(raw)
 	defer turn.End()
 	below, above := bulktls.Layers(turn)
-	conn := tls.Server(below, d.tls)
+	conn := tls.Server(below, sc.tls)
 	if err := conn.HandshakeContext(ctx); err != nil {
 		return nil, peerInfo{}, err
 	}
@@ -119,64 +119,64 @@ func (d *door) handshake(raw net.Conn) (net.Conn, peerInfo, error) {
 	return above(conn), info, nil
 }
 
-func (d *door) begin(c net.Conn) bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.closed {
+func (sc *serverCreds) track(c net.Conn) bool {
+	sc.mu.Lock()
+	defer sc.mu.Unlock()
+	if sc.closed {
 		return false
 	}
-	d.shaking[c] = struct{}{}
+	sc.handshaking[c] = struct{}{}
 	return true
 }
 
-func (d *door) end(c net.Conn) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	delete(d.shaking, c)
+func (sc *serverCreds) untrack(c net.Conn) {
+	sc.mu.Lock()
+	defer sc.mu.Unlock()
+	delete(sc.handshaking, c)
 }
 
-// shut refuses new handshakes and ends those in progress, because gRPC would wait for them.
-func (d *door) shut() {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.closed = true
-	for c := range d.shaking {
-		_ = c.Close() // the handshake reports it
+// close refuses new handshakes and ends those in progress, because gRPC would wait for them.
+func (sc *serverCreds) close() {
+	sc.mu.Lock()
+	defer sc.mu.Unlock()
+	sc.closed = true
+	for c := range sc.handshaking {
+		_ = c.Close() // the handshake then fails and reports the error
 	}
 }
 
-func (d *door) ClientHandshake(context.Context, string, net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	return nil, nil, errors.New("credentials of a server do not dial")
+func (sc *serverCreds) ClientHandshake(context.Context, string, net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	return nil, nil, errors.New("server credentials cannot be used to dial")
 }
 
-func (d *door) Info() credentials.ProtocolInfo {
+func (sc *serverCreds) Info() credentials.ProtocolInfo {
 	return credentials.ProtocolInfo{SecurityProtocol: "tls"}
 }
 
-func (d *door) Clone() credentials.TransportCredentials { return d }
+func (sc *serverCreds) Clone() credentials.TransportCredentials { return sc }
 
-func (d *door) OverrideServerName(string) error {
+func (sc *serverCreds) OverrideServerName(string) error {
 	return errors.New("credentials of a server have no server name")
 }
 
-// holdListener wraps each accepted connection in a heldConn.
-type holdListener struct{ net.Listener }
+// handoffListener wraps each accepted connection in a handoffConn.
+type handoffListener struct{ net.Listener }
 
-func (l holdListener) Accept() (net.Conn, error) {
+func (l handoffListener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
 	}
-	return &heldConn{Conn: c}, nil
+	return &handoffConn{Conn: c}, nil
 }
 
-// heldConn is the connection that gRPC holds during the handshake. Once released, it ignores SetDeadline.
-type heldConn struct {
+// handoffConn is the connection that gRPC holds during the handshake. Once released, it ignores SetDeadline.
+type handoffConn struct {
 	net.Conn
 	released atomic.Bool // set before the connection goes to Raft
 }
 
-func (c *heldConn) SetDeadline(t time.Time) error {
+func (c *handoffConn) SetDeadline(t time.Time) error {
 	if c.released.Load() {
 		return nil
 	}

@@ -50,13 +50,13 @@ func (s *Server) consumeCursor(ctx context.Context, req *logv1.TopicConsumeReque
 	})
 }
 
-// tokenRoom is the usual size of the fields around a record in a response, without the names in its token.
-const tokenRoom = 64
+// responseOverhead is the usual size of the fields around a record in a response, without the names in its token.
+const responseOverhead = 64
 
 // cursorResponse returns a ConsumeResponse with a record and its done token. The token's offset is one past the
 // record's.
 func cursorResponse(rec []byte, done *record.Mark, skipped uint64) []byte {
-	b := make([]byte, 0, len(rec)+len(done.Topic)+len(done.Name)+tokenRoom)
+	b := make([]byte, 0, len(rec)+len(done.Topic)+len(done.Name)+responseOverhead)
 	return record.AppendDone(record.AppendConsumeResponse(b, rec, done.Offset-1), done, skipped)
 }
 

@@ -29,11 +29,11 @@ func billing(done string) *logv1.TopicConsumeRequest {
 
 var billingMoved = apierr.CursorMoved{Topic: "orders", Cursor: "billing"}
 
-func (r *topicRig) commit(done string) got[*logv1.CommitResponse] {
+func (r *topicRig) commit(done string) callResult[*logv1.CommitResponse] {
 	return call(r.alice.Commit(r.ctx, &logv1.CommitRequest{Topic: "orders", Cursor: "billing", Done: done}))
 }
 
-func (r *topicRig) rewind(offset uint64) got[*logv1.Cursor] {
+func (r *topicRig) rewind(offset uint64) callResult[*logv1.Cursor] {
 	return call(r.alice.RewindCursor(r.ctx, &logv1.RewindCursorRequest{Topic: "orders", Cursor: "billing", Offset: offset}))
 }
 
@@ -48,7 +48,7 @@ func requireField(t *testing.T, field string, err error) {
 	require.Equal(t, field, invalid.Field)
 }
 
-func TestTheLifeOfACursor(t *testing.T) {
+func TestCursorLifecycle(t *testing.T) {
 	r := startTopics(t, onlyOrders)
 	require.IsType(t, apierr.TopicNotFound{}, call(r.alice.Consume(r.ctx, billing(""))).refusal(t))
 	r.fill("other", "x")
@@ -79,7 +79,7 @@ func TestTheLifeOfACursor(t *testing.T) {
 	require.NotEmpty(t, r.log.With("audit: allowed", "DeleteCursor"))
 }
 
-func TestFieldsThatDoNotGoWithACursor(t *testing.T) {
+func TestInvalidCursorFieldsAreRefused(t *testing.T) {
 	r := startTopics(t, aliceAndBob)
 	for req, field := range map[*logv1.TopicConsumeRequest]string{
 		{Cursor: "c", Offset: 1}: "offset", {Cursor: "c", TopicId: 1}: "topic_id", {Cursor: "c", Done: "x"}: "done",
@@ -134,7 +134,7 @@ func TestACursorReportsRecordsDeletedByRetention(t *testing.T) {
 	r.real.Retain(replica.Retain{Bytes: 1})
 	require.Eventually(t, func() bool {
 		return call(r.root.GetOffsets(r.ctx, &logv1.TopicOffsetsRequest{Topic: "orders"})).v.GetLowest() > 5
-	}, testBound, 10*time.Millisecond)
+	}, testTimeout, 10*time.Millisecond)
 	r.srv.SetRates(throttle.Rates{})
 	var skipped uint64
 	for next := uint64(1); next < records; {

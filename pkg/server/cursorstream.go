@@ -21,23 +21,23 @@ type holdRequest interface {
 	GetExclusive() bool
 }
 
-// withCursorHold takes hold of a cursor and runs the callback as a reading stream (see Server.tail). When the hold
-// ends, the callback's context is cancelled and the cursor is released at once, even if the callback is stuck in a
-// send.
+// withCursorHold takes hold of a cursor and runs the callback as a reading stream (see Server.serveReadStream). When
+// the hold ends, the callback's context is cancelled and the cursor is released at once, even if the callback is stuck
+// in a send.
 func (s *Server) withCursorHold(stream grpc.ServerStream, req holdRequest, work func(context.Context, *sender, *dispatch.Hold) error) error {
 	name := cursorOf(req)
 	by, err := s.permitCursorRead(stream.Context(), name, req.GetDone())
 	if err != nil {
 		return err
 	}
-	return s.tail(by.wrapStream(stream), func(ctx context.Context, snd *sender) error {
+	return s.serveReadStream(by.wrapStream(stream), func(ctx context.Context, snd *sender) error {
 		hold, err := s.replica.Consumers().Hold(ctx, by.dispatchCaller(name), name, req.GetDone(), req.GetExclusive())
 		if err != nil {
 			return err
 		}
 		held, cancel := context.WithCancelCause(ctx)
 		defer cancel(errEnded)
-		s.helpers.Go(func() {
+		s.goroutines.Go(func() {
 			defer hold.Release()
 			cancel(hold.Wait(held))
 		})
@@ -66,7 +66,7 @@ func (s *Server) holdCursor(stream grpc.ServerStream) error {
 // streamCursor answers a Topics.ConsumeStream with a cursor. If retention overtakes the stream, it goes on at
 // the lowest offset.
 func (s *Server) streamCursor(stream grpc.ServerStream, req *logv1.TopicConsumeRequest) error {
-	if err := cmp.Or(record.CheckCursorFields(req, true), unaryOnly(req.GetLinearizable())); err != nil {
+	if err := cmp.Or(record.CheckCursorFields(req, true), checkNotLinearizable(req.GetLinearizable())); err != nil {
 		return err
 	}
 	return s.withCursorHold(stream, req, func(ctx context.Context, snd *sender, h *dispatch.Hold) (err error) {
@@ -79,11 +79,11 @@ func (s *Server) streamCursor(stream grpc.ServerStream, req *logv1.TopicConsumeR
 			return record.AppendDone(record.AppendConsumeResponse(to, rec, offset), &done, skipped)
 		}}
 		for err == nil && ctx.Err() == nil {
-			err = s.sendSome(ctx, snd, &q, respond)
+			err = s.sendNextRecords(ctx, snd, &q, respond)
 			if e, ok := errors.AsType[*commitlog.OutOfRangeError](err); ok && uint64(q.offset) < e.Lowest {
 				q.offset, err = record.Offset(e.Lowest), nil
 			}
 		}
-		return q.explain(err)
+		return q.translateError(err)
 	})
 }

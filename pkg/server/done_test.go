@@ -13,14 +13,14 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 )
 
-func finishing(topic, value, done string) *logv1.TopicProduceRequest {
+func recordWithDone(topic, value, done string) *logv1.TopicProduceRequest {
 	req := recordTo(topic, value)
 	req.Done = done
 	return req
 }
 
-// groupFinishing returns two joined parts for the topic out.
-func groupFinishing(done string) []*nodev1.Part {
+// groupWithDone returns two joined parts for the topic out.
+func groupWithDone(done string) []*nodev1.Part {
 	first, second := partOf("out", "1"), partOf("out", "2")
 	first.Done, second.Joined = done, true
 	return []*nodev1.Part{first, second}
@@ -32,9 +32,9 @@ func TestAnInputHasOneOutput(t *testing.T) {
 	got := call(r.alice.Receive(r.ctx, mail(3, 0))).ok(t).Deliveries
 	already := apierr.AlreadyDone{Topic: "orders", Name: "mail"}
 
-	one := finishing("default", "A", got[0].Receipt)
+	one := recordWithDone("default", "A", got[0].Receipt)
 	for range 2 {
-		require.Zero(t, call(r.alice.Produce(asRequest(t, "1"), one)).ok(t).Offset)
+		require.Zero(t, call(r.alice.Produce(withRequestID(t, "1"), one)).ok(t).Offset)
 	}
 	require.Equal(t, already, call(r.alice.Produce(r.ctx, one)).refusal(t))
 
@@ -44,7 +44,7 @@ func TestAnInputHasOneOutput(t *testing.T) {
 	require.Equal(t, already, call(r.alice.ProduceBatch(r.ctx, many)).refusal(t))
 
 	stream := call(r.alice.ProduceStream(r.ctx)).ok(t)
-	for _, req := range []*logv1.TopicProduceRequest{finishing("default", "C", got[2].Receipt), one, recordTo("default", "behind")} {
+	for _, req := range []*logv1.TopicProduceRequest{recordWithDone("default", "C", got[2].Receipt), one, recordTo("default", "behind")} {
 		_ = stream.Send(req) // Recv has the error
 	}
 	call(stream.Recv()).ok(t)
@@ -54,14 +54,14 @@ func TestAnInputHasOneOutput(t *testing.T) {
 	require.Zero(t, r.queue().Lag)
 }
 
-func TestADoneFailsOnlyItsGroup(t *testing.T) {
+func TestARefusedDoneTokenFailsOnlyItsGroup(t *testing.T) {
 	r := startTopics(t, "p, alice, out, produce\np, alice, orders, consume.commit\n")
 	r.fill("orders", "a")
 	done := call(r.root.Consume(r.ctx, billing(""))).ok(t).Done
 	receipt := call(r.root.Receive(r.ctx, mail(1, 0))).ok(t).Deliveries[0].Receipt
 	var parts []*nodev1.Part
 	for _, token := range []string{"malformed", receipt, "orders~gone~1~1~c", done, done} {
-		parts = append(parts, groupFinishing(token)...)
+		parts = append(parts, groupWithDone(token)...)
 	}
 	stream := call(r.proxy().Append(r.ctx)).ok(t)
 	require.Equal(t, []any{
@@ -72,17 +72,18 @@ func TestADoneFailsOnlyItsGroup(t *testing.T) {
 	require.Equal(t, []uint64{0, 1}, []uint64{r.cursor().Lag, r.queue().Lag})
 }
 
-// I32 of replica: a refusal for a reused request id leaves the input open, so the advice to take a new id loses nothing.
+// I32 of replica: a refusal for a reused request id leaves the input open, so the advice to take a new id loses
+// nothing.
 func TestAReusedRequestIDFinishesNoInput(t *testing.T) {
 	r := startTopics(t, aliceAndBob)
 	r.fill("orders", "a", "b", "c")
 	got := call(r.alice.Receive(r.ctx, mail(3, 0))).ok(t).Deliveries
 	done := call(r.alice.Consume(r.ctx, billing(""))).ok(t).Done
-	used := asRequest(t, "used")
+	used := withRequestID(t, "used")
 	for _, topic := range []string{"out", "default"} {
 		call(r.alice.Produce(used, recordTo(topic, "A"))).ok(t)
 		for _, token := range []string{got[0].Receipt, done} {
-			require.Equal(t, apierr.RequestIDReused{}, call(r.alice.Produce(used, finishing(topic, "B", token))).refusal(t))
+			require.Equal(t, apierr.RequestIDReused{}, call(r.alice.Produce(used, recordWithDone(topic, "B", token))).refusal(t))
 		}
 	}
 	many := batchOf([]string{"out", "A"}, []string{"default", "B"})
@@ -90,8 +91,8 @@ func TestAReusedRequestIDFinishesNoInput(t *testing.T) {
 	require.Equal(t, apierr.RequestIDReused{}, call(r.alice.ProduceBatch(used, many)).refusal(t))
 	require.Equal(t, []uint64{3, 3}, []uint64{r.cursor().Lag, r.queue().Lag})
 
-	call(r.alice.Produce(asRequest(t, "new"), finishing("out", "B", got[0].Receipt))).ok(t)
-	require.Zero(t, call(r.alice.Produce(used, finishing("out", "A", got[1].Receipt))).ok(t).Offset, "the same output")
+	call(r.alice.Produce(withRequestID(t, "new"), recordWithDone("out", "B", got[0].Receipt))).ok(t)
+	require.Zero(t, call(r.alice.Produce(used, recordWithDone("out", "A", got[1].Receipt))).ok(t).Offset, "the same output")
 	require.Equal(t, []string{"A", "B"}, r.all("out"))
 	require.EqualValues(t, 1, r.queue().Lag)
 }
@@ -154,18 +155,18 @@ func TestAResentBatchSucceedsOnlyWithItsInputFinished(t *testing.T) {
 
 // I32 of replica: another record with the same request id is in flight, so the log does not show yet whether the id is
 // free.
-func TestARequestIDUnderWayFinishesNoInput(t *testing.T) {
+func TestARequestIDInFlightFinishesNoInput(t *testing.T) {
 	r := startTopics(t, aliceAndBob)
 	r.fill("orders", "a")
-	output := finishing("out", "B", call(r.alice.Receive(r.ctx, mail(1, 0))).ok(t).Deliveries[0].Receipt)
+	output := recordWithDone("out", "B", call(r.alice.Receive(r.ctx, mail(1, 0))).ok(t).Deliveries[0].Receipt)
 	r.hold()
 	ended := make(chan error, 1)
 	produce := func(req *logv1.TopicProduceRequest) *pending {
-		go func() { ended <- call(r.alice.Produce(asRequest(t, "1"), req)).err }()
+		go func() { ended <- call(r.alice.Produce(withRequestID(t, "1"), req)).err }()
 		return <-r.arrived
 	}
 	rival := produce(recordAt("out", "A", 7))
-	require.Equal(t, apierr.RequestIDReused{UnderWay: true}, call(r.alice.Produce(asRequest(t, "1"), output)).refusal(t))
+	require.Equal(t, apierr.RequestIDReused{UnderWay: true}, call(r.alice.Produce(withRequestID(t, "1"), output)).refusal(t))
 	r.settle(rival, nil)
 	require.IsType(t, apierr.Conflict{}, reasonOf(t, <-ended))
 
@@ -174,13 +175,13 @@ func TestARequestIDUnderWayFinishesNoInput(t *testing.T) {
 	require.Equal(t, []string{"B"}, r.all("out"))
 }
 
-func TestAConsumerEnablesTopicsAndADoneDoesNot(t *testing.T) {
+func TestAConsumerEnablesTopicsAndADoneTokenDoesNot(t *testing.T) {
 	const done = "orders~billing~1~1~c"
 	r := startTopics(t, aliceAndBob)
 	r.fill("default", "a")
-	require.Equal(t, billingMoved, call(r.alice.Produce(r.ctx, finishing("out", "v", done))).refusal(t))
+	require.Equal(t, billingMoved, call(r.alice.Produce(r.ctx, recordWithDone("out", "v", done))).refusal(t))
 	require.Equal(t, billingMoved, r.commit(done).refusal(t))
-	requireField(t, "parts", sendParts(t, call(r.proxy().Append(r.ctx)).ok(t), 0, groupFinishing(done)...).err)
+	requireField(t, "parts", sendParts(t, call(r.proxy().Append(r.ctx)).ok(t), 0, groupWithDone(done)...).err)
 	require.False(t, r.real.Topics().IsEnabled())
 
 	require.Len(t, call(r.alice.Receive(r.ctx, &logv1.ReceiveRequest{Topic: "default", Queue: "q"})).ok(t).Deliveries, 1)

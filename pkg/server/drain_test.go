@@ -50,7 +50,7 @@ func TestDrain(t *testing.T) {
 	v, err := watch.Recv()
 	require.NoError(t, err)
 	require.True(t, v.Draining)
-	r.alive()
+	r.requireServing()
 	_, err = tail.Recv()
 	require.NoError(t, err)
 
@@ -112,7 +112,7 @@ func TestDrainCutsOffOpenStreamsAtItsDeadline(t *testing.T) {
 func TestMetrics(t *testing.T) {
 	reg := prometheus.NewRegistry()
 	r := start(t, func(c *server.Config) { c.Registerer = reg })
-	r.alive()
+	r.requireServing()
 	require.Equal(t, 1.0, handled(t, reg, "Produce", "OK"))
 	require.Zero(t, handled(t, reg, "Produce", "Internal"))
 }

@@ -27,20 +27,20 @@ func (s *Server) EnableTopics(ctx context.Context, req *nodev1.EnableTopicsReque
 		}
 		parts[i].Topic = topic
 	}
-	return &nodev1.EnableTopicsResponse{}, s.enableFor(ctx, by, parts...)
+	return &nodev1.EnableTopicsResponse{}, s.enableTopicsFor(ctx, by, parts...)
 }
 
-// enableFor enables topics if the request has parts. The caller's rights on their topics are already checked. Enabling
-// cannot be undone, so enableFor first refuses a request that can never succeed. It does not check the expected
-// offsets of conditional writes.
-func (s *Server) enableFor(ctx context.Context, by caller, parts ...record.Part) error {
+// enableTopicsFor enables topics if the request has parts. The caller's rights on their topics are already checked.
+// Enabling cannot be undone, so enableTopicsFor first refuses a request that can never succeed. It does not check the
+// expected offsets of conditional writes.
+func (s *Server) enableTopicsFor(ctx context.Context, by caller, parts ...record.Part) error {
 	if len(parts) == 0 || s.topics.IsEnabled() {
 		return nil
 	}
-	if err := s.leads(ctx); err != nil || s.topics.IsEnabled() {
+	if err := s.confirmLeader(ctx); err != nil || s.topics.IsEnabled() {
 		return err
 	}
-	if err := s.mayEnable(by, parts); err != nil {
+	if err := s.checkCanEnable(by, parts); err != nil {
 		return err
 	}
 	if err := s.replica.EnableTopics(ctx); err != nil {
@@ -50,8 +50,8 @@ func (s *Server) enableFor(ctx context.Context, by caller, parts ...record.Part)
 	return nil
 }
 
-// mayEnable returns the refusal that the state machine would give for a group if topics were enabled now.
-func (s *Server) mayEnable(by caller, group []record.Part) error {
+// checkCanEnable returns the refusal that the state machine would give for a group if topics were enabled now.
+func (s *Server) checkCanEnable(by caller, group []record.Part) error {
 	if done := group[0].Done; done != nil { // a cluster without topics has issued no done tokens
 		return &dispatch.RefusedError{Consumer: done.Consumer, Verdict: machine.Moved}
 	}
@@ -63,9 +63,9 @@ func (s *Server) mayEnable(by caller, group []record.Part) error {
 	return nil
 }
 
-// leads returns nil once a majority has confirmed that this node leads. The catalog then reflects everything that the
-// cluster acknowledged before the call.
-func (s *Server) leads(ctx context.Context) error {
+// confirmLeader returns nil once a majority has confirmed that this node leads. The catalog then reflects everything
+// that the cluster acknowledged before the call.
+func (s *Server) confirmLeader(ctx context.Context) error {
 	_, err := s.progress.confirm(ctx)
 	if errors.As(err, new(apierr.Behind)) {
 		return apierr.NotLeader{Term: s.replica.View().Term}

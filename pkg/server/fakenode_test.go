@@ -33,29 +33,29 @@ type node struct {
 	server.Replica // nil: this node has no named topics
 	topics         *catalog.Catalog
 
-	mu        sync.Mutex
-	batches   []commitlog.RecordBatch
-	next      uint64
-	lowest    uint64
-	grew      chan struct{}
-	view      replica.View
-	changed   chan struct{}
-	held      bool
-	submitted []*pending
-	arrived   chan *pending // receives each held batch; large enough for every test
-	refuse    func(replica.Batch) error
-	fresh     []replica.Peer
-	keeps     error // the error that Transfer returns, set before any call; nil: it succeeds
-	added     []string
-	removed   []string
-	promises  [][]string
-	grant     error
-	extract   func(first, last uint64) (repair.Extract, error) // nil: no entries
-	ckpt      repair.Checkpoint
-	confirm   func(context.Context) (record.Position, error) // what ReadIndex does, if set
-	waits     atomic.Int64                                   // how many calls are blocked in Wait
-	keys      map[[16]byte]uint64                            // offsets by request key
-	elected   bool                                           // just elected: OffsetOf knows no keys
+	mu          sync.Mutex
+	batches     []commitlog.RecordBatch
+	next        uint64
+	lowest      uint64
+	grew        chan struct{}
+	view        replica.View
+	changed     chan struct{}
+	held        bool
+	submitted   []*pending
+	arrived     chan *pending // receives each held batch; large enough for every test
+	refuse      func(replica.Batch) error
+	extraPeers  []replica.Peer
+	transferErr error // the error that Transfer returns, set before any call; nil: it succeeds
+	added       []string
+	removed     []string
+	promises    [][]string
+	grantErr    error
+	extract     func(first, last uint64) (repair.Extract, error) // nil: no entries
+	ckpt        repair.Checkpoint
+	confirm     func(context.Context) (record.Position, error) // what ReadIndex does, if set
+	waits       atomic.Int64                                   // how many calls are blocked in Wait
+	keys        map[[16]byte]uint64                            // offsets by request key
+	justElected bool                                           // just elected: OffsetOf knows no keys
 }
 
 func newNode() *node {
@@ -112,7 +112,7 @@ func (n *node) OffsetOf(key [16]byte) (record.Offset, bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	off, ok := n.keys[key]
-	return record.Offset(off), ok && !n.elected
+	return record.Offset(off), ok && !n.justElected
 }
 
 // settle commits a held batch, or ends it with err.
@@ -146,7 +146,7 @@ func encoded(value string) []byte {
 	return protowire.AppendVarint(b, 1)
 }
 
-func (n *node) set(change func(*replica.View)) {
+func (n *node) updateView(change func(*replica.View)) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	v := n.view
@@ -156,8 +156,8 @@ func (n *node) set(change func(*replica.View)) {
 	n.changed = make(chan struct{})
 }
 
-func (n *node) follow() {
-	n.set(func(v *replica.View) { v.LeaderID, v.IsLeader, v.State = otherID, false, replica.StateFollower })
+func (n *node) becomeFollower() {
+	n.updateView(func(v *replica.View) { v.LeaderID, v.IsLeader, v.State = otherID, false, replica.StateFollower })
 }
 
 func (n *node) hold() {
@@ -218,14 +218,14 @@ func (n *node) Peers() []replica.Peer {
 	v := n.View()
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return append(v.Peers[:len(v.Peers):len(v.Peers)], n.fresh...)
+	return append(v.Peers[:len(v.Peers):len(v.Peers)], n.extraPeers...)
 }
 
 func (n *node) AddNonvoter(_ context.Context, id string) error {
 	n.mu.Lock()
 	n.added = append(n.added, id)
 	n.mu.Unlock()
-	n.set(func(v *replica.View) {
+	n.updateView(func(v *replica.View) {
 		v.Peers = append(v.Peers[:len(v.Peers):len(v.Peers)], replica.Peer{ID: id})
 	})
 	return nil
@@ -239,16 +239,16 @@ func (n *node) RemovePeerFrom(_ context.Context, id string, _ []replica.Peer) er
 }
 
 func (n *node) Transfer(_ context.Context, target string) error {
-	if n.keeps != nil {
-		return n.keeps
+	if n.transferErr != nil {
+		return n.transferErr
 	}
-	n.set(func(v *replica.View) { v.LeaderID, v.IsLeader = otherID, false })
+	n.updateView(func(v *replica.View) { v.LeaderID, v.IsLeader = otherID, false })
 	return nil
 }
 
 func (n *node) PassTransfer(_ context.Context, target string) (string, error) {
-	if n.keeps != nil {
-		return "", n.keeps
+	if n.transferErr != nil {
+		return "", n.transferErr
 	}
 	return target, nil
 }
@@ -276,7 +276,7 @@ func (n *node) Grant(_ context.Context, _, _ string, servers []string) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.promises = append(n.promises, servers)
-	return n.grant
+	return n.grantErr
 }
 
 // ReadIndex confirms the leadership of a node that leads, unless the test overrides it.

@@ -22,11 +22,11 @@ const (
 	minHeartbeat     = 10 * time.Millisecond
 )
 
-func fetchBytes(asked uint32) int {
-	if asked == 0 {
+func fetchBytes(requested uint32) int {
+	if requested == 0 {
 		return defaultFetchBytes
 	}
-	return int(min(asked, maxFetchBytes))
+	return int(min(requested, maxFetchBytes))
 }
 
 // fetchCall is the read of a FetchRequest.
@@ -44,11 +44,11 @@ func (s *Server) parseFetch(by caller, in []byte, named bool) (f *fetchCall, err
 		return nil, malformed("", err)
 	}
 	f.readCall, err = s.readForProxy(by, &f.req, named)
-	f.id, f.offset, f.linear = f.req.GetTopicId(), record.Offset(f.req.GetOffset()), f.req.GetLinearizable()
+	f.id, f.offset, f.linearizable = f.req.GetTopicId(), record.Offset(f.req.GetOffset()), f.req.GetLinearizable()
 	return f, err
 }
 
-// fetch returns the handler of Node.FetchTopic if the argument is true, and otherwise that of Node.Fetch.
+// fetch returns the handler of Node.FetchTopic if named is true, and otherwise that of Node.Fetch.
 func (s *Server) fetch(named bool) frameHandler {
 	return func(ctx context.Context, req *frame) (*frame, error) {
 		f, err := s.parseFetch(callerOf(ctx), req.in, named)
@@ -56,7 +56,7 @@ func (s *Server) fetch(named bool) frameHandler {
 			return nil, err
 		}
 		out, err := s.fetchOnce(ctx, f)
-		return out, f.explain(err)
+		return out, f.translateError(err)
 	}
 }
 
@@ -71,7 +71,7 @@ func (s *Server) fetchOnce(ctx context.Context, f *fetchCall) (*frame, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := f.find(ctx, left, !f.linear); err != nil {
+	if err := f.awaitRecord(ctx, left, !f.linearizable); err != nil {
 		return nil, err
 	}
 	if err := s.recheckGrant(f.by); err != nil {
@@ -83,21 +83,21 @@ func (s *Server) fetchOnce(ctx context.Context, f *fetchCall) (*frame, error) {
 // nextFetchResponse returns a response with the batches from f.offset on, and moves f.offset past them. The callback
 // counts their size against the caller's rate limit.
 func (s *Server) nextFetchResponse(f *fetchCall, count func(t *throttle.Throttle, principal string, n int)) (*frame, error) {
-	var r room
+	var r readBuffer
 	batches, err := s.read(f.topic, f.offset, fetchBytes(f.req.GetMaxBytes()), &r)
 	if err != nil {
 		r.free()
 		return nil, err
 	}
 	f.offset = batches[len(batches)-1].Next()
-	count(f.by.rates, f.by.principal, size(batches))
-	return &frame{out: f.response(batches), room: r.buf}, nil
+	count(f.by.rates, f.by.principal, recordBytes(batches))
+	return &frame{out: f.response(batches), outBuffer: r.buf}, nil
 }
 
 // response encodes a FetchResponse, with positions or offsets as the caller expects. Without batches it is a
 // heartbeat.
 func (f *fetchCall) response(batches []record.Batch) [][]byte {
-	next := record.Position(f.shown())
+	next := record.Position(f.wireProgress())
 	for i := range batches {
 		b := &batches[i]
 		if !f.positions {
@@ -112,7 +112,7 @@ func (f *fetchCall) response(batches []record.Batch) [][]byte {
 	return record.FetchResponse(batches, next, lowest, f.cluster)
 }
 
-// fetchStream returns the handler of Node.FetchTopicStream if the argument is true, and otherwise that of
+// fetchStream returns the handler of Node.FetchTopicStream if named is true, and otherwise that of
 // Node.FetchStream.
 func (s *Server) fetchStream(named bool) streamHandler {
 	return func(stream grpc.ServerStream) error {
@@ -126,7 +126,7 @@ func (s *Server) fetchStream(named bool) streamHandler {
 		}
 		if f.req.GetForBackup() {
 			if f.cluster = s.view().ClusterID; f.cluster == "" {
-				return apierr.Draining{} // it may be about to join one
+				return apierr.Draining{} // the node may be about to join a cluster
 			}
 			if err := s.refusePartialBackup(); err != nil && !named {
 				return err
@@ -137,7 +137,7 @@ func (s *Server) fetchStream(named bool) streamHandler {
 			heartbeat = min(max(time.Duration(ms)*time.Millisecond, minHeartbeat), maxWait)
 		}
 		waits := !named // for a named topic, send the first message at once, to report the topic's id
-		return s.follow(stream, &f.readCall, f.req.GetMinPosition(), waitOf(f.req.GetWaitMs()), func(ctx context.Context, snd *sender) error {
+		return s.followTopic(stream, &f.readCall, f.req.GetMinPosition(), waitOf(f.req.GetWaitMs()), func(ctx context.Context, snd *sender) error {
 			if waits {
 				if err := f.waitFor(ctx, f.offset, heartbeat); err != nil {
 					return err
@@ -152,13 +152,13 @@ func (s *Server) fetchStream(named bool) streamHandler {
 // sendFetched sends the next batches. It sends a heartbeat if there are none, or if the caller's rate allows
 // none within the heartbeat interval.
 func (s *Server) sendFetched(ctx context.Context, snd *sender, f *fetchCall, heartbeat time.Duration) (err error) {
-	may := f.offset < f.topic.Next
-	if may {
-		if may, err = f.by.rates.WaitRead(ctx, f.by.principal, heartbeat); err != nil {
+	canSend := f.offset < f.topic.Next
+	if canSend {
+		if canSend, err = f.by.rates.WaitRead(ctx, f.by.principal, heartbeat); err != nil {
 			return err
 		}
 	}
-	if !may {
+	if !canSend {
 		return snd.send(&frame{out: f.response(nil)})
 	}
 	out, err := s.nextFetchResponse(f, (*throttle.Throttle).HasStreamed)
@@ -168,41 +168,41 @@ func (s *Server) sendFetched(ctx context.Context, snd *sender, f *fetchCall, hea
 	return snd.send(out)
 }
 
-// follow runs a stream that reads a topic, for as long as the caller has the right on that topic. It opens q within
-// the given time limit, and then calls the step function repeatedly until it fails.
-func (s *Server) follow(stream grpc.ServerStream, q *readCall, seen uint64, bound time.Duration, step func(context.Context, *sender) error) error {
-	if err := unaryOnly(q.linear); err != nil {
+// followTopic runs a stream that reads a topic, for as long as the caller has the right on that topic. It opens q
+// within the given time limit, and then calls the step function repeatedly until it fails.
+func (s *Server) followTopic(stream grpc.ServerStream, q *readCall, seen uint64, timeout time.Duration, step func(context.Context, *sender) error) error {
+	if err := checkNotLinearizable(q.linearizable); err != nil {
 		return err
 	}
-	return s.tail(q.by.wrapStream(stream), func(ctx context.Context, snd *sender) error {
-		left, err := q.open(ctx, seen, bound)
+	return s.serveReadStream(q.by.wrapStream(stream), func(ctx context.Context, snd *sender) error {
+		left, err := q.open(ctx, seen, timeout)
 		if err == nil {
-			err = q.begin(ctx, q.offset, left)
+			err = q.awaitStart(ctx, q.offset, left)
 		}
 		for err == nil {
 			if err = step(ctx, snd); err == nil && ctx.Err() != nil {
 				err = context.Cause(ctx)
 			}
 		}
-		return q.explain(err)
+		return q.translateError(err)
 	})
 }
 
-// tail runs the callback to serve a stream that reads, and sends the stream's headers at once. It cancels the
-// callback's context with DRAINING when the server stops, and with PERMISSION_DENIED when the caller loses its right.
-// This takes effect after the message or burst under way.
-func (s *Server) tail(stream grpc.ServerStream, work func(context.Context, *sender) error) error {
+// serveReadStream runs the callback to serve a stream that reads, and sends the stream's headers at once. It cancels
+// the callback's context with DRAINING when the server stops, and with PERMISSION_DENIED when the caller loses its
+// right. This takes effect after the message or burst under way.
+func (s *Server) serveReadStream(stream grpc.ServerStream, work func(context.Context, *sender) error) error {
 	ctx, cancel := context.WithCancelCause(stream.Context())
 	defer cancel(errEnded)
 	if err := stream.SendHeader(nil); err != nil {
 		return err
 	}
 	snd := newSender(stream)
-	ending := func(why error) (cut bool) {
+	onEnd := func(why error) (cut bool) {
 		cancel(why)
 		return errors.As(why, new(apierr.PermissionDenied))
 	}
-	return s.supervise(snd, apierr.Overloaded{RetryAfter: time.Second}, ending, func() error {
+	return s.supervise(snd, apierr.Overloaded{RetryAfter: time.Second}, onEnd, func() error {
 		err := work(ctx, snd)
 		if errors.Is(err, context.Canceled) {
 			return context.Cause(ctx)

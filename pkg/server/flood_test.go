@@ -20,7 +20,7 @@ import (
 
 // A caller cannot create metric series: not by method names, by the principals that a proxy names, or by
 // request ids.
-func TestNoCallerMakesUpSeries(t *testing.T) {
+func TestCallersCannotCreateMetricSeries(t *testing.T) {
 	reg := prometheus.NewRegistry()
 	r := start(t, func(c *server.Config) { c.Registerer = reg })
 	r.put("one")

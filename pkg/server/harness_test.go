@@ -38,7 +38,7 @@ type rig struct {
 	srv  *server.Server
 	addr string
 	raft chan raftConn // connections passed to Raft; large enough for every test
-	end  func()        // closes the server; once is enough
+	stop func()        // closes the server; later calls do nothing
 }
 
 type raftConn struct {
@@ -66,11 +66,11 @@ func start(t *testing.T, tweak ...func(*server.Config)) *rig {
 	r.srv, r.addr = srv, lis.Addr().String()
 	served := make(chan error, 1)
 	go func() { served <- srv.Serve(lis) }()
-	r.end = sync.OnceFunc(func() {
+	r.stop = sync.OnceFunc(func() {
 		require.NoError(t, srv.Close())
 		require.NoError(t, <-served)
 	})
-	t.Cleanup(r.end)
+	t.Cleanup(r.stop)
 	return r
 }
 
@@ -106,12 +106,12 @@ func (r *rig) proxyFor(name, principal string) nodev1.NodeClient {
 		})))
 }
 
-// testBound is a timeout that only serves to detect a hang. A test with one context must finish all its steps in that
+// testTimeout is a timeout that only serves to detect a hang. A test with one context must finish all its steps in that
 // time.
-const testBound = 2 * time.Minute
+const testTimeout = 2 * time.Minute
 
 func ctxOf(t *testing.T) context.Context {
-	return testutil.Context(t, testBound)
+	return testutil.Context(t, testTimeout)
 }
 
 // drainConn reads a connection to its end.

@@ -28,7 +28,7 @@ func (r *rig) rawConn() *http2test.Conn {
 	conf := r.ca.Source(r.t, tlsconf.RoleClient, "app").Client(tlsconf.ALPNgRPC, tlsconf.RoleStorage, "n1")
 	conn, err := (&tls.Dialer{Config: conf}).DialContext(r.t.Context(), "tcp", r.addr)
 	require.NoError(r.t, err)
-	c := http2test.Over(r.t, conn, testBound)
+	c := http2test.Over(r.t, conn, testTimeout)
 	c.Hello()
 	return c
 }
@@ -46,14 +46,14 @@ func TestMessagesAreBounded(t *testing.T) {
 	_, err = logv1.NewLogClient(cc).Produce(ctx, &logv1.ProduceRequest{Record: &logv1.Record{Value: make([]byte, 5<<20)}})
 	require.Equal(t, codes.ResourceExhausted, status.Code(err), "%v", err)
 	require.Zero(t, r.node.count())
-	r.alive()
+	r.requireServing()
 }
 
 func TestHeadersAreBounded(t *testing.T) {
 	r := start(t)
 	big := strings.Repeat("x", 20<<10)
 	_, err := r.client().GetOffsets(metadata.AppendToOutgoingContext(ctxOf(t), "x-big", big), &logv1.GetOffsetsRequest{})
-	require.ErrorContains(t, err, "16384", "a library that asks is told the limit")
+	require.ErrorContains(t, err, "16384", "the gRPC client learns the limit from the server")
 
 	c := r.rawConn()
 	id := c.Call(logv1.Log_GetOffsets_FullMethodName, "x-a", big[:7<<10], "x-b", big[:7<<10], "x-c", big[:7<<10])
@@ -63,14 +63,14 @@ func TestHeadersAreBounded(t *testing.T) {
 	})
 	// The server closes a connection that sends an endless header block.
 	c.EndlessHeaders(id + 2)
-	r.alive()
+	r.requireServing()
 }
 
 func TestPingsAreBounded(t *testing.T) {
 	r := start(t)
 	c := r.rawConn()
 	c.PingsTooMuch()
-	r.alive()
+	r.requireServing()
 }
 
 // A client that respects the limit waits for its turn. Streams beyond the limit are refused.
@@ -82,9 +82,9 @@ func TestStreamsOfOneConnectionAreBounded(t *testing.T) {
 		require.NoError(t, c.WriteData(id, true, []byte{0, 0, 0, 0, 0})) // an empty request
 	}
 	c.Refused(5)
-	testutil.Eventually(t, testBound, func() error {
+	testutil.Eventually(t, testTimeout, func() error {
 		if n := r.node.waiting(); n != 5 {
-			return status.Errorf(codes.Unavailable, "%d tails wait", n)
+			return status.Errorf(codes.Unavailable, "%d streams are waiting", n)
 		}
 		return nil
 	})
@@ -105,7 +105,7 @@ func TestStreamsOfOneConnectionAreBounded(t *testing.T) {
 	}()
 	select {
 	case err := <-answered:
-		t.Fatalf("a sixth call got in: %v", err)
+		t.Fatalf("a sixth call was admitted: %v", err)
 	case <-time.After(50 * time.Millisecond): // no event signals that the call is waiting
 	}
 	cancel()

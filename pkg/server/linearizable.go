@@ -14,21 +14,21 @@ import (
 )
 
 const (
-	// linearWait limits a linearizable read, unless the caller's deadline is earlier. It covers the leader's
+	// linearizableTimeout limits a linearizable read, unless the caller's deadline is earlier. It covers the leader's
 	// answer and, on a follower, the wait to catch up with that answer.
-	linearWait = 5 * time.Second
-	// askTimeout limits one ReadIndex request to the leader, which all waiting reads share.
-	askTimeout = 2 * time.Second
+	linearizableTimeout = 5 * time.Second
+	// readIndexTimeout limits one ReadIndex request to the leader, which all waiting reads share.
+	readIndexTimeout = 2 * time.Second
 )
 
 // errUnconfirmed ends a linearizable read that no majority has confirmed in time. It never reaches
 // a caller.
 var errUnconfirmed = errors.New("no majority confirmed the leader in time")
 
-// linearTime returns a context that limits a linearizable read. It ends a little before the caller's
+// withLinearizableTimeout returns a context that limits a linearizable read. It ends a little before the caller's
 // deadline, so that the caller gets a reason instead of a plain timeout.
-func linearTime(ctx context.Context) (context.Context, context.CancelFunc) {
-	left := linearWait
+func withLinearizableTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+	left := linearizableTimeout
 	if d, ok := ctx.Deadline(); ok {
 		left = min(left, time.Until(d)*9/10)
 	}
@@ -43,29 +43,29 @@ type ReadPoint struct {
 
 // confirm has a majority confirm that this node leads, and then returns this node's ReadPoint.
 func (r *nodeProgress) confirm(ctx context.Context) (ReadPoint, error) {
-	ctx, cancel := linearTime(ctx)
+	ctx, cancel := withLinearizableTimeout(ctx)
 	defer cancel()
 	position, err := r.replica.ReadIndex(ctx)
 	if errors.Is(err, errUnconfirmed) || errors.Is(err, context.DeadlineExceeded) {
-		err = r.behind()
+		err = r.behindError()
 	}
 	return ReadPoint{position, r.topics.Changes()}, err
 }
 
 // catchUp waits until this node has applied everything that the cluster acknowledged before the call. The time limit
 // applies only to the wait after the leader has answered.
-func (r *nodeProgress) catchUp(ctx context.Context, bound time.Duration) error {
+func (r *nodeProgress) catchUp(ctx context.Context, timeout time.Duration) error {
 	point, err := r.linearize(ctx)
 	if err != nil {
 		return err
 	}
-	if bound, err = r.reach(ctx, point.Position, bound); err != nil || r.topics.Changes() >= point.TopicChanges {
+	if timeout, err = r.awaitPosition(ctx, point.Position, timeout); err != nil || r.topics.Changes() >= point.TopicChanges {
 		return err
 	}
-	bounded, cancel := context.WithTimeout(ctx, bound)
+	bounded, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if err = r.topics.WaitChanges(bounded, point.TopicChanges); err != nil && ctx.Err() == nil {
-		return r.behind()
+		return r.behindError()
 	}
 	return err
 }
@@ -76,16 +76,16 @@ func (r *nodeProgress) linearize(ctx context.Context) (point ReadPoint, err erro
 	if r.replica.View().LeaderID == r.self {
 		return r.confirm(ctx)
 	}
-	ctx, cancel := linearTime(ctx)
+	ctx, cancel := withLinearizableTimeout(ctx)
 	defer cancel()
-	point, err = r.asks.Do(ctx)
+	point, err = r.readIndexCalls.Do(ctx)
 	switch {
 	case err == nil:
 		return point, nil
 	case errors.Is(err, rounds.ErrClosed):
 		return point, apierr.Draining{}
 	case errors.Is(err, errUnconfirmed), errors.Is(err, context.DeadlineExceeded):
-		return point, r.behind()
+		return point, r.behindError()
 	}
 	return point, err
 }
@@ -97,9 +97,9 @@ func (r *nodeProgress) askLeader(ctx context.Context, _ int) (point ReadPoint, e
 	if v.LeaderID == "" || v.LeaderID == r.self || r.readIndex == nil {
 		return point, &replica.NotLeaderError{LeaderID: v.LeaderID, Term: v.Term}
 	}
-	asking, cancel := context.WithTimeout(ctx, askTimeout)
+	callCtx, cancel := context.WithTimeout(ctx, readIndexTimeout)
 	defer cancel()
-	point, err = r.readIndex(asking, v.LeaderID)
+	point, err = r.readIndex(callCtx, v.LeaderID)
 	switch {
 	case err == nil:
 		return point, nil
@@ -109,7 +109,7 @@ func (r *nodeProgress) askLeader(ctx context.Context, _ int) (point ReadPoint, e
 		return point, fmt.Errorf("ask %s: %w", v.LeaderID, err)
 	}
 	r.logger.Debug("the leader did not report the position for a linearizable read", "leader", v.LeaderID, "err", err)
-	return point, r.behind()
+	return point, r.behindError()
 }
 
 // ReadIndex runs on the leader. It returns the point that a follower must reach before it serves a linearizable read.
@@ -121,9 +121,9 @@ func (s *Server) ReadIndex(ctx context.Context, _ *nodev1.ReadIndexRequest) (*no
 	return &nodev1.ReadIndexResponse{Term: s.replica.View().Term, Position: uint64(point.Position), TopicChanges: point.TopicChanges}, nil
 }
 
-// unaryOnly refuses linearizable on a stream. A stream follows the log, so the guarantee could apply only to
+// checkNotLinearizable refuses linearizable on a stream. A stream follows the log, so the guarantee could apply only to
 // its first record.
-func unaryOnly(linearizable bool) error {
+func checkNotLinearizable(linearizable bool) error {
 	if linearizable {
 		return apierr.Invalid{Field: "linearizable", Why: "is for a single read, not for a stream"}
 	}

@@ -35,14 +35,14 @@ var linearReads = map[string]func(*rig, context.Context, uint64) error{
 	},
 }
 
-// leaderSays makes the given function answer the ReadIndex calls that this node sends to the leader.
-func leaderSays(say func(ctx context.Context, leader string) (record.Position, error)) func(*server.Config) {
+// withReadIndex makes the given function answer the ReadIndex calls that this node sends to the leader.
+func withReadIndex(readIndex func(ctx context.Context, leader string) (record.Position, error)) func(*server.Config) {
 	return func(c *server.Config) {
-		if say == nil {
+		if readIndex == nil {
 			return
 		}
 		c.ReadIndex = func(ctx context.Context, leader string) (server.ReadPoint, error) {
-			position, err := say(ctx, leader)
+			position, err := readIndex(ctx, leader)
 			return server.ReadPoint{Position: position}, err
 		}
 	}
@@ -66,12 +66,12 @@ func TestLinearizableReadOnTheLeader(t *testing.T) {
 				<-ctx.Done()
 				return 0, context.Cause(ctx)
 			})
-			testutil.Eventually(t, testBound, func() error { // retry, because a stalled machine may miss the deadline
+			testutil.Eventually(t, testTimeout, func() error { // retry, because a stalled machine may miss the deadline
 				err := read(r, testutil.Context(t, time.Second), 1)
 				if status.Code(err) == codes.DeadlineExceeded {
 					return err
 				}
-				require.Equal(t, apierr.Behind{Visible: 2}, reasonOf(t, err), "a reason before the deadline")
+				require.Equal(t, apierr.Behind{Visible: 2}, reasonOf(t, err), "the caller gets a reason before its deadline")
 				return nil
 			})
 		})
@@ -82,14 +82,14 @@ func TestLinearizableReadOnAFollower(t *testing.T) {
 	for name, read := range linearReads {
 		t.Run(name, func(t *testing.T) {
 			var asked atomic.Int32
-			r := start(t, leaderSays(func(_ context.Context, leader string) (record.Position, error) {
+			r := start(t, withReadIndex(func(_ context.Context, leader string) (record.Position, error) {
 				asked.Add(1)
 				if leader != otherID {
 					return 0, errors.New("asked " + leader)
 				}
 				return 3, nil
 			}))
-			r.follow()
+			r.becomeFollower()
 			r.put("0", "1")
 
 			// Without the flag, the follower answers from its own log, which may be stale.
@@ -122,44 +122,44 @@ func TestLinearizableReadOnAFollower(t *testing.T) {
 // The caller gets an error with a reason if the leader refuses or cannot be reached.
 func TestLinearizableReadRefused(t *testing.T) {
 	for name, tc := range map[string]struct {
-		say  func(context.Context, string) (record.Position, error)
-		view func(*replica.View)
-		want error
+		readIndex func(context.Context, string) (record.Position, error)
+		view      func(*replica.View)
+		want      error
 	}{
-		"the leader leads no more": {
-			say: func(context.Context, string) (record.Position, error) {
+		"the leader was deposed": {
+			readIndex: func(context.Context, string) (record.Position, error) {
 				return 0, apierr.NotLeader{Leader: selfID, Address: "one:1", Term: 6}
 			},
 			want: apierr.NotLeader{Leader: selfID, Address: "one:1", Term: 6},
 		},
 		"the leader cannot be reached": {
-			say:  func(context.Context, string) (record.Position, error) { return 0, errors.New("connection refused") },
-			want: apierr.Behind{Visible: 1},
+			readIndex: func(context.Context, string) (record.Position, error) { return 0, errors.New("connection refused") },
+			want:      apierr.Behind{Visible: 1},
 		},
 		"the leader drains": {
-			say:  func(context.Context, string) (record.Position, error) { return 0, apierr.Draining{} },
-			want: apierr.Behind{Visible: 1},
+			readIndex: func(context.Context, string) (record.Position, error) { return 0, apierr.Draining{} },
+			want:      apierr.Behind{Visible: 1},
 		},
 		"the leader hangs": {
-			say: func(ctx context.Context, _ string) (record.Position, error) {
+			readIndex: func(ctx context.Context, _ string) (record.Position, error) {
 				<-ctx.Done()
 				return 0, ctx.Err()
 			},
 			want: apierr.Behind{Visible: 1},
 		},
 		"no leader is known": {
-			say:  func(context.Context, string) (record.Position, error) { return 1, nil },
-			view: func(v *replica.View) { v.LeaderID = "" },
-			want: apierr.NotLeader{Term: 4},
+			readIndex: func(context.Context, string) (record.Position, error) { return 1, nil },
+			view:      func(v *replica.View) { v.LeaderID = "" },
+			want:      apierr.NotLeader{Term: 4},
 		},
 		"the leader cannot be asked": {want: apierr.NotLeader{Leader: otherID, Address: "two:2", Term: 4}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			r := start(t, leaderSays(tc.say))
-			r.follow()
+			r := start(t, withReadIndex(tc.readIndex))
+			r.becomeFollower()
 			if tc.view != nil {
-				r.set(tc.view)
+				r.updateView(tc.view)
 			}
 			r.put("0")
 			for kind, read := range linearReads {
@@ -171,11 +171,11 @@ func TestLinearizableReadRefused(t *testing.T) {
 
 // Reads that arrive during a ReadIndex call to the leader share the next call. They do not use the result of the call
 // in flight.
-func TestFollowersShareQuestions(t *testing.T) {
+func TestFollowerReadsShareReadIndexCalls(t *testing.T) {
 	asked := make(chan struct{}, 64)
 	answer := make(chan record.Position)
 	reg := prometheus.NewRegistry()
-	r := start(t, func(c *server.Config) { c.Registerer = reg }, leaderSays(func(ctx context.Context, _ string) (record.Position, error) {
+	r := start(t, func(c *server.Config) { c.Registerer = reg }, withReadIndex(func(ctx context.Context, _ string) (record.Position, error) {
 		asked <- struct{}{}
 		select {
 		case at := <-answer:
@@ -184,7 +184,7 @@ func TestFollowersShareQuestions(t *testing.T) {
 			return 0, ctx.Err()
 		}
 	}))
-	r.follow()
+	r.becomeFollower()
 	r.put("0")
 	c := r.client()
 	var wg sync.WaitGroup
@@ -217,27 +217,27 @@ func TestFollowersShareQuestions(t *testing.T) {
 	require.Eventually(t, func() bool { return started() == 21 }, 20*time.Second, time.Millisecond)
 	// All reads are in their handlers, or about to be, so they need only one more ReadIndex call, or a few.
 	answer <- 1
-	questions := 1
+	calls := 1
 	done := make(chan struct{})
 	go func() { wg.Wait(); close(done) }()
-	for over := false; !over; {
+	for finished := false; !finished; {
 		select {
 		case answer <- 1:
-			questions++
+			calls++
 		case <-done:
-			over = true
+			finished = true
 		}
 	}
-	require.LessOrEqual(t, questions, 8)
+	require.LessOrEqual(t, calls, 8)
 }
 
 // A drain ends the reads that wait for the leader.
-func TestDrainEndsQuestions(t *testing.T) {
-	r := start(t, leaderSays(func(ctx context.Context, _ string) (record.Position, error) {
+func TestDrainEndsReadsThatWaitForTheLeader(t *testing.T) {
+	r := start(t, withReadIndex(func(ctx context.Context, _ string) (record.Position, error) {
 		<-ctx.Done()
 		return 0, ctx.Err()
 	}))
-	r.follow()
+	r.becomeFollower()
 	c := r.client()
 	got := make(chan error, 1)
 	go func() {
@@ -272,21 +272,21 @@ func TestReadIndexIsForNodes(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, uint64(2), resp.GetPosition())
 	require.Equal(t, uint64(4), resp.GetTerm())
-	r.follow()
+	r.becomeFollower()
 	_, err = peer.ReadIndex(ctxOf(t), &nodev1.ReadIndexRequest{})
 	require.Equal(t, apierr.NotLeader{Leader: otherID, Address: "two:2", Term: 4}, reasonOf(t, err))
-	testutil.Eventually(t, testBound, func() error { // retry: a call delayed in transit has a later deadline on the node
+	testutil.Eventually(t, testTimeout, func() error { // retry: a call delayed in transit has a later deadline on the node
 		short := testutil.Context(t, time.Second)
-		callers, _ := short.Deadline()
+		callerDeadline, _ := short.Deadline()
 		var isEarlier atomic.Bool
 		r.confirmWith(func(ctx context.Context) (record.Position, error) {
-			own, ok := ctx.Deadline()
-			isEarlier.Store(ok && own.Before(callers))
+			nodeDeadline, ok := ctx.Deadline()
+			isEarlier.Store(ok && nodeDeadline.Before(callerDeadline))
 			return 0, context.DeadlineExceeded // without waiting for the deadline
 		})
 		_, err := peer.ReadIndex(short, &nodev1.ReadIndexRequest{})
 		if !isEarlier.Load() || status.Code(err) == codes.DeadlineExceeded {
-			return errors.New("the caller hears only that time is up")
+			return errors.New("the caller gets a timeout without a reason")
 		}
 		require.Equal(t, apierr.Behind{Visible: 2}, reasonOf(t, err))
 		return nil

@@ -16,8 +16,8 @@ import (
 // A wait ends early, so that its empty answer arrives in time. The margin is a tenth of the time that the
 // call has left, within these bounds.
 const (
-	minAnswerTime = 20 * time.Millisecond
-	maxAnswerTime = time.Second
+	minAnswerMargin = 20 * time.Millisecond
+	maxAnswerMargin = time.Second
 )
 
 // pollAnswer is the answer of a call that reads from a cursor or a queue.
@@ -38,7 +38,7 @@ func (s *Server) longPoll(ctx context.Context, by caller, waitMs uint32, read fu
 		wait = min(wait, s.longestWait(ctx, by))
 		watched, cancel := context.WithCancelCause(ctx)
 		defer cancel(errEnded)
-		s.helpers.Go(func() { cancel(s.interruption(watched, by)) })
+		s.goroutines.Go(func() { cancel(s.awaitInterruption(watched, by)) })
 		ctx = watched
 	}
 	p, err := read(ctx, wait)
@@ -55,8 +55,8 @@ func (s *Server) longPoll(ctx context.Context, by caller, waitMs uint32, read fu
 
 // setPositionTrailer sets the trailer from which a proxy advances its client's session.
 func (s *Server) setPositionTrailer(ctx context.Context, position record.Position) {
-	told := s.replica.View().ClusterID + ":" + strconv.FormatUint(uint64(position), 10)
-	_ = grpc.SetTrailer(ctx, metadata.MD{record.MetadataPosition: {told}}) // fails only if the caller has gone
+	value := s.replica.View().ClusterID + ":" + strconv.FormatUint(uint64(position), 10)
+	_ = grpc.SetTrailer(ctx, metadata.MD{record.MetadataPosition: {value}}) // fails only if the caller has gone
 }
 
 // longestWait returns how long a call can wait and still answer before its deadline, and before gRPC closes the
@@ -67,21 +67,21 @@ func (s *Server) longestWait(ctx context.Context, by caller) time.Duration {
 	if deadline, ok := ctx.Deadline(); ok {
 		left = min(left, time.Until(deadline))
 	}
-	return max(0, left-min(max(left/10, minAnswerTime), maxAnswerTime))
+	return max(0, left-min(max(left/10, minAnswerMargin), maxAnswerMargin))
 }
 
-// interruption blocks until the server stops or the caller loses its right, and returns the refusal. It returns
+// awaitInterruption blocks until the server stops or the caller loses its right, and returns the refusal. It returns
 // nil if ctx ends first.
-func (s *Server) interruption(ctx context.Context, by caller) error {
-	right := grantWatch{s, by}
+func (s *Server) awaitInterruption(ctx context.Context, by caller) error {
+	watch := grantWatch{s, by}
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-s.stopping:
 			return apierr.Draining{}
-		case <-right.changed():
-			if err := right.look(); err != nil {
+		case <-watch.changed():
+			if err := watch.renew(); err != nil {
 				return err
 			}
 		}

@@ -41,7 +41,7 @@ func (r *topicRig) awaitReceivers(n int) {
 func TestWaitingCallsAndHoldsEnd(t *testing.T) {
 	for want, end := range map[error]func(*topicRig){
 		apierr.Draining{}:         func(r *topicRig) { require.NoError(r.t, r.srv.Drain(r.ctx)) },
-		apierr.PermissionDenied{}: func(r *topicRig) { r.reload(staff + "p, alice, other, consume\np, alice, orders, consume.read") },
+		apierr.PermissionDenied{}: func(r *topicRig) { r.reload(basePolicy + "p, alice, other, consume\np, alice, orders, consume.read") },
 		apierr.TopicNotFound{}:    func(r *topicRig) { call(r.root.DeleteTopic(r.ctx, &logv1.DeleteTopicRequest{Topic: "orders"})).ok(r.t) },
 	} {
 		t.Run(fmt.Sprintf("%T", want), func(t *testing.T) {
@@ -52,7 +52,7 @@ func TestWaitingCallsAndHoldsEnd(t *testing.T) {
 			go func() { ended <- call(r.alice.Consume(ctx, next)).err }()
 			go func() { ended <- call(r.alice.Receive(ctx, mail(1, longestWaitMs))).err }()
 			r.awaitReceivers(1)
-			require.Eventually(t, func() bool { return len(r.real.Topics().Consumers()) == 2 }, testBound, time.Millisecond)
+			require.Eventually(t, func() bool { return len(r.real.Topics().Consumers()) == 2 }, testTimeout, time.Millisecond)
 			hold := call(r.proxy().HoldCursor(r.ctx, &nodev1.HoldCursorRequest{Topic: "orders", Cursor: "owned", Exclusive: true})).ok(t)
 			call(hold.Recv()).ok(t)
 			standby := call(r.alice.ConsumeStream(r.ctx, &logv1.TopicConsumeRequest{Topic: "orders", Cursor: "owned", Exclusive: true})).ok(t)
@@ -60,9 +60,9 @@ func TestWaitingCallsAndHoldsEnd(t *testing.T) {
 			tail := call(r.alice.ConsumeStream(r.ctx, billing(""))).ok(t)
 			call(tail.Header()).ok(t)
 
-			r.reload(staff + aliceAndBob) // this change ends nothing
+			r.reload(basePolicy + aliceAndBob) // this change ends nothing
 			end(r)
-			require.Eventually(t, func() bool { return len(ended) == 2 }, testBound, time.Millisecond)
+			require.Eventually(t, func() bool { return len(ended) == 2 }, testTimeout, time.Millisecond)
 			for i, err := range []error{<-ended, <-ended, call(hold.Recv()).err, call(standby.Recv()).err, call(tail.Recv()).err} {
 				require.Equal(t, []any{status.Code(want), apierr.ReasonOf(want)}, []any{status.Code(err), apierr.ReasonOf(err)}, "call %d: %v", i, err)
 			}
@@ -70,12 +70,12 @@ func TestWaitingCallsAndHoldsEnd(t *testing.T) {
 	}
 }
 
-func TestAWaitEndsEmptyBeforeTheDeadlineAndIsNoLatency(t *testing.T) {
+func TestALongPollEndsBeforeTheDeadlineAndIsNotCountedAsLatency(t *testing.T) {
 	r := startIdle(t)
 	next := billing(call(r.alice.Consume(r.ctx, billing(""))).ok(t).Done)
 	next.WaitMs = 1
 	require.Nil(t, call(r.alice.Consume(r.ctx, next)).ok(t).Record)
-	testutil.Eventually(t, testBound, func() error { // retry, because a stalled machine may miss the deadline
+	testutil.Eventually(t, testTimeout, func() error { // retry, because a stalled machine may miss the deadline
 		ctx, cancel := context.WithTimeout(r.ctx, 500*time.Millisecond)
 		defer cancel()
 		return call(r.alice.Receive(ctx, mail(1, longestWaitMs))).err
@@ -113,7 +113,7 @@ func TestManyReceiversOfOnePrincipalWait(t *testing.T) {
 	var calls sync.WaitGroup
 	defer calls.Wait()
 	defer cancel()
-	answers := make(chan got[*logv1.ReceiveResponse], receivers)
+	answers := make(chan callResult[*logv1.ReceiveResponse], receivers)
 	for waiting := perConnection; waiting <= receivers; waiting += perConnection {
 		proxy := logv1.NewTopicsClient(r.dial(tlsconf.RoleProxy, "p1"))
 		for range perConnection {

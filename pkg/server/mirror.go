@@ -70,7 +70,7 @@ func (m *mirrorServer) ChangeCopies(ctx context.Context, req *nodev1.MirrorChang
 	}
 	by := callerOf(ctx)
 	if len(c.Consumers) > 0 && !by.canAdminister("*") { // copied consumers have one version for the whole link
-		return nil, apierr.PermissionDenied{Why: "copying cursors and queues takes the right admin on *"}
+		return nil, apierr.PermissionDenied{Why: "copying cursors and queues requires the admin right on *"}
 	}
 	for i := range c.Consumers {
 		if _, err := m.s.permit(by, c.Consumers[i].Topic); err != nil {
@@ -106,9 +106,9 @@ func (m *mirrorServer) change(ctx context.Context, c *entry.MirrorChange) (*node
 }
 
 // checkCluster refuses a request that is meant for another cluster.
-func (m *mirrorServer) checkCluster(meant string) error {
-	if is := m.s.view().ClusterID; is != meant {
-		return apierr.Failed{Why: fmt.Sprintf("the node belongs to cluster %q, but the request is for %.40q", is, meant)}
+func (m *mirrorServer) checkCluster(wantID string) error {
+	if clusterID := m.s.view().ClusterID; clusterID != wantID {
+		return apierr.Failed{Why: fmt.Sprintf("the node belongs to cluster %q, but the request is for %.40q", clusterID, wantID)}
 	}
 	return nil
 }

@@ -17,7 +17,7 @@ func (m *mirrorServer) Describe(ctx context.Context, req *nodev1.DescribeRequest
 	if err := patterns.Check(); err != nil {
 		return nil, err
 	}
-	if err := s.leads(ctx); err != nil {
+	if err := s.confirmLeader(ctx); err != nil {
 		return nil, err
 	}
 	view := s.view()

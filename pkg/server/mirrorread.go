@@ -18,7 +18,7 @@ type mirrorStream struct {
 	*mirrorServer
 	by       caller
 	patterns entry.Patterns
-	at       record.Position
+	position record.Position
 	wanted   map[uint64]*wantedTopic // by id
 	nextID   uint64                  // the stream has selected or skipped every topic with a lower id
 }
@@ -34,18 +34,18 @@ type wantedTopic struct {
 func (m *mirrorServer) Read(req *nodev1.ReadRequest, stream nodev1.Mirror_ReadServer) error {
 	r := &mirrorStream{
 		mirrorServer: m, by: callerOf(stream.Context()), patterns: req.GetPatterns(),
-		at: record.Position(req.GetPosition()), wanted: map[uint64]*wantedTopic{}, nextID: req.GetNextTopicId(),
+		position: record.Position(req.GetPosition()), wanted: map[uint64]*wantedTopic{}, nextID: req.GetNextTopicId(),
 	}
 	if err := cmp.Or(r.patterns.Check(), m.checkCluster(req.GetClusterId())); err != nil {
 		return err
 	}
-	return m.s.tail(stream, func(ctx context.Context, snd *sender) error {
-		if err := m.s.leads(ctx); err != nil {
+	return m.s.serveReadStream(stream, func(ctx context.Context, snd *sender) error {
+		if err := m.s.confirmLeader(ctx); err != nil {
 			return err
 		}
 		err := r.open(req.GetOffsets())
 		for err == nil {
-			if err = cmp.Or(ctx.Err(), m.s.log.Wait(ctx, uint64(r.at))); err == nil {
+			if err = cmp.Or(ctx.Err(), m.s.log.Wait(ctx, uint64(r.position))); err == nil {
 				err = r.send(snd)
 			}
 		}
@@ -73,7 +73,7 @@ func (r *mirrorStream) open(offsets map[uint64]uint64) error {
 			if err != nil {
 				return err
 			}
-			r.at = min(r.at, position)
+			r.position = min(r.position, position)
 		}
 	}
 	return nil
@@ -102,10 +102,10 @@ func (r *mirrorStream) discover(id uint64) error {
 
 // send reads the next part of the log, and sends a message if that part has records of the selected topics.
 func (r *mirrorStream) send(snd *sender) error {
-	var memory room
-	defer memory.free() // sending encodes a copy
+	var buf readBuffer
+	defer buf.free() // sending encodes a copy
 	resp := new(nodev1.ReadResponse)
-	if err := r.fill(resp, &memory); err != nil || len(resp.Batches) == 0 {
+	if err := r.fill(resp, &buf); err != nil || len(resp.Batches) == 0 {
 		return err
 	}
 	return snd.send(resp)
@@ -113,21 +113,21 @@ func (r *mirrorStream) send(snd *sender) error {
 
 // fill adds batches to resp. It stops only at a position that does not split an atomic batch, such as the end of the
 // log.
-func (r *mirrorStream) fill(resp *nodev1.ReadResponse, memory *room) error {
+func (r *mirrorStream) fill(resp *nodev1.ReadResponse, buf *readBuffer) error {
 	var got []commitlog.RecordBatch
-	for size, end := 0, r.s.progress.nextPosition(); r.at < end; got = got[1:] {
+	for size, end := 0, r.s.progress.nextPosition(); r.position < end; got = got[1:] {
 		var err error
 		if size >= mirrorReadBytes || size > 0 && len(got) == 0 {
-			if ok, err := r.s.topics.CanCut(r.at); ok || err != nil {
+			if ok, err := r.s.topics.CanCut(r.position); ok || err != nil {
 				return err
 			}
 		}
 		if len(got) == 0 {
-			if got, err = r.s.log.ReadInto(uint64(r.at), mirrorReadBytes, memory.get); err != nil {
+			if got, err = r.s.log.ReadInto(uint64(r.position), mirrorReadBytes, buf.get); err != nil {
 				return err
 			}
 		}
-		if err := r.take(resp, &got[0]); err != nil {
+		if err := r.addBatch(resp, &got[0]); err != nil {
 			return err
 		}
 		size += entry.CopyOverhead + len(got[0].Records)
@@ -135,14 +135,14 @@ func (r *mirrorStream) fill(resp *nodev1.ReadResponse, memory *room) error {
 	return nil
 }
 
-// take moves past a batch, and adds its wanted records to resp.
-func (r *mirrorStream) take(resp *nodev1.ReadResponse, b *commitlog.RecordBatch) error {
+// addBatch moves past a batch, and adds its wanted records to resp.
+func (r *mirrorStream) addBatch(resp *nodev1.ReadResponse, b *commitlog.RecordBatch) error {
 	id, first, count := b.Topic, record.Offset(b.TopicOffset), uint64(b.Count)
 	if id == 0 { // from before topics were enabled
 		id, first = record.DefaultTopicID, record.Offset(b.FirstOffset)
 	}
 	next := first + record.Offset(count)
-	r.at = record.Position(b.FirstOffset + count)
+	r.position = record.Position(b.FirstOffset + count)
 	if id >= r.nextID {
 		if err := r.discover(id); err != nil {
 			return err

@@ -9,8 +9,8 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
-// electedWait limits how long a call waits for a new leader to apply its first entry.
-const electedWait = time.Second
+// newLeaderTimeout limits how long a call waits for a new leader to apply its first entry.
+const newLeaderTimeout = time.Second
 
 // GetOffsets returns where the topic "default" begins and ends on this node.
 func (s *Server) GetOffsets(ctx context.Context, req *logv1.GetOffsetsRequest) (*logv1.GetOffsetsResponse, error) {
@@ -50,7 +50,7 @@ func (s *Server) offsetsForProxy(ctx context.Context, req *nodev1.OffsetsRequest
 	if err != nil {
 		return nil, err
 	}
-	resp := &nodev1.OffsetsResponse{Lowest: o.Lowest, Visible: q.shown(), AtTime: o.AtTime}
+	resp := &nodev1.OffsetsResponse{Lowest: o.Lowest, Visible: q.wireProgress(), AtTime: o.AtTime}
 	if q.positions {
 		resp.Next, resp.TopicId = &o.Next, o.TopicId
 	}
@@ -64,7 +64,7 @@ func (s *Server) offsets(ctx context.Context, q *readCall, unixNano *int64) (*lo
 		return nil, err
 	}
 	if _, err := q.open(ctx, 0, defaultWait); err != nil {
-		return nil, q.explain(err)
+		return nil, q.translateError(err)
 	}
 	lowest, err := s.topics.Lowest(q.topic)
 	if err != nil {
@@ -85,20 +85,20 @@ func (s *Server) offsets(ctx context.Context, q *readCall, unixNano *int64) (*lo
 // then its log may end below the records that the previous leader acknowledged, and callers trust the end
 // that a leader reports.
 func (s *Server) awaitOwnTerm(ctx context.Context) error {
-	var bound <-chan time.Time
+	var timeout <-chan time.Time
 	for {
 		changed := s.replica.Changes()
 		if v := s.replica.View(); v.LeaderID != s.cfg.NodeID || v.IsLeader {
 			return nil
 		}
-		if bound == nil {
-			timer := time.NewTimer(electedWait)
+		if timeout == nil {
+			timer := time.NewTimer(newLeaderTimeout)
 			defer timer.Stop()
-			bound = timer.C
+			timeout = timer.C
 		}
 		select {
 		case <-changed:
-		case <-bound:
+		case <-timeout:
 			return apierr.Draining{}
 		case <-s.stopping:
 			return apierr.Draining{}

@@ -12,19 +12,19 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// judge checks each group of parts, and returns them as one write. It modifies the parts in place: it converts their
-// records to the stored form, or marks them as refused.
-func (s *Server) judge(by caller, parts []record.Part) write {
+// prepareParts checks each group of parts, and returns them as one write. It modifies the parts in place: it converts
+// their records to the stored form, or marks them as refused.
+func (s *Server) prepareParts(by caller, parts []record.Part) write {
 	w := write{batch: replica.Batch{Parts: parts, Timestamp: s.cfg.Clock().UnixNano()}}
-	room := entry.MaxBatchBytes
+	bytesLeft := entry.MaxBatchBytes
 	for at, group := range record.Groups(parts) {
-		if err := s.storeGroup(by, group, w.batch.Timestamp, room); err != nil {
+		if err := s.storeGroup(by, group, w.batch.Timestamp, bytesLeft); err != nil {
 			w.refuse(at, len(group), err)
 		}
 		for i := range group {
 			w.batch.Count += group[i].Count
 		}
-		room -= partBytes(group)
+		bytesLeft -= partBytes(group)
 	}
 	w.batch.Creator = by.creator(parts...)
 	return w
@@ -43,9 +43,9 @@ func (w *write) refuse(at, n int, err error) {
 	}
 }
 
-// storeGroup converts the records of a group to their stored form, or returns why the group is refused. The last
-// argument is how many bytes are left in the batch.
-func (s *Server) storeGroup(by caller, group []record.Part, now int64, room int) error {
+// storeGroup converts the records of a group to their stored form, or returns why the group is refused. bytesLeft
+// is the free space in the batch.
+func (s *Server) storeGroup(by caller, group []record.Part, now int64, bytesLeft int) error {
 	for i := range group {
 		p := &group[i]
 		if _, err := s.permit(by, p.Topic); err != nil {
@@ -57,8 +57,8 @@ func (s *Server) storeGroup(by caller, group []record.Part, now int64, room int)
 		}
 		p.Records = stored
 	}
-	if n := partBytes(group); n > room {
-		return apierr.Invalid{Field: "records", Why: fmt.Sprintf("%d bytes, but the batch has room for %d", n, room)}
+	if n := partBytes(group); n > bytesLeft {
+		return apierr.Invalid{Field: "records", Why: fmt.Sprintf("%d bytes, but the batch has room for %d", n, bytesLeft)}
 	}
 	return s.permitDone(by, group[0].Done)
 }

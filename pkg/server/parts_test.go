@@ -31,7 +31,7 @@ func TestProduceBatchAppendsAllOrNothing(t *testing.T) {
 func TestARequestIDCoversAllRecordsOfABatch(t *testing.T) {
 	r := startTopics(t, aliceAndBob)
 	r.fill("a", "0")
-	ctx, first := asRequest(t, "1"), []string{"a", "1"}
+	ctx, first := withRequestID(t, "1"), []string{"a", "1"}
 	req := batchOf(first, []string{"b", "2", "3"})
 	req.Parts[0].ExpectedOffset = proto.Uint64(1)
 	for range 2 {
@@ -48,7 +48,7 @@ func TestARequestIDCoversAllRecordsOfABatch(t *testing.T) {
 
 	call(r.root.DeleteTopic(r.ctx, &logv1.DeleteTopicRequest{Topic: "b"})).ok(t)
 	again := call(r.alice.ProduceBatch(ctx, req))
-	require.Equal(t, apierr.OutcomeUnknown{Topic: "a", Offset: 1}, again.refusal(t), "a batch that was appended is not called refused")
+	require.Equal(t, apierr.OutcomeUnknown{Topic: "a", Offset: 1}, again.refusal(t), "a batch that was appended is not reported as refused")
 	require.ErrorContains(t, again.err, `topic "a" at offset 1`)
 	require.Equal(t, []string{"0", "1"}, r.all("a"))
 }
@@ -70,18 +70,18 @@ func TestAResentBatchIsNotComparedWithANewTopic(t *testing.T) {
 func TestARequestIDForDefaultIsTheSameInBothServices(t *testing.T) {
 	r := startTopics(t, aliceAndBob)
 	r.fill("orders", "a", "b")
-	ctx, req := asRequest(t, "1"), recordAt("default", "v", 0)
+	ctx, req := withRequestID(t, "1"), recordAt("default", "v", 0)
 	require.Zero(t, call(r.alice.Produce(ctx, req)).ok(t).Offset)
 	require.Zero(t, call(r.as("alice").Produce(ctx, &logv1.ProduceRequest{Record: req.Record})).ok(t).Offset)
 	require.Equal(t, apierr.RequestIDReused{}, call(r.as("alice").Produce(ctx, &logv1.ProduceRequest{})).refusal(t))
 
-	ctx, req = asRequest(t, "2"), recordAt("default", "w", 2) // first without parts, then as a part
+	ctx, req = withRequestID(t, "2"), recordAt("default", "w", 2) // first without parts, then as a part
 	require.EqualValues(t, 1, call(r.as("alice").Produce(ctx, &logv1.ProduceRequest{Record: req.Record})).ok(t).Offset)
 	require.EqualValues(t, 1, call(r.alice.Produce(ctx, req)).ok(t).Offset)
 	require.Equal(t, []string{"v", "w"}, r.all("default"))
 }
 
-func TestProduceStreamAppendsNothingBehindARefusal(t *testing.T) {
+func TestProduceStreamAppendsNothingAfterARefusal(t *testing.T) {
 	for code, refused := range map[codes.Code]*logv1.TopicProduceRequest{
 		codes.FailedPrecondition: recordAt("orders", "x", 7),
 		codes.ResourceExhausted:  recordTo("orders2", "x"),
@@ -121,7 +121,7 @@ func TestATopicDeletedUnderAStreamLeavesLaterOutcomesUnknown(t *testing.T) {
 	require.ErrorContains(t, end.err, "orders")
 }
 
-func TestARefusedPartCostsNoOtherItsRecords(t *testing.T) {
+func TestARefusedPartDoesNotAffectOtherGroups(t *testing.T) {
 	r := startTopics(t, onlyOrders)
 	s := call(r.proxy().Append(r.ctx)).ok(t)
 	conflict, joined, broken, keyed, reused := partOf("orders", "x"), partOf("default", "x"), partOf("orders", "x"), partOf("orders", "b"), partOf("orders", "x")
@@ -151,9 +151,9 @@ func TestARepeatKeepsItsOutcomeWhenRightsChange(t *testing.T) {
 	order, audit := partOf("orders", "a"), partOf("audit", "b")
 	order.RequestKey = []byte("0123456789abcdef")
 	require.Equal(t, []any{0, codes.PermissionDenied}, outcomes(t, sendParts(t, s, 0, order, audit).ok(t)))
-	r.reload(staff + "p, alice, audit, produce\n")
+	r.reload(basePolicy + "p, alice, audit, produce\n")
 	require.Equal(t, []any{0, codes.Unavailable}, outcomes(t, sendParts(t, s, 0, order, audit).ok(t)))
 	require.Equal(t, []any{codes.PermissionDenied, 0}, outcomes(t, sendParts(t, s, 2, order, audit).ok(t)))
-	r.reload(staff)
+	r.reload(basePolicy)
 	requireDenied(t, call(s.Recv()).err)
 }

@@ -24,7 +24,7 @@ type submission struct {
 	seq     uint64 // the stream's sequence number for the batch
 	number  uint64 // among the batches of the stream, from 1
 	count   uint32
-	cost    int64 // bytes acquired from pipeline.room
+	cost    int64 // bytes acquired from pipeline.byteBudget
 	pending Pending
 	trace   *batchTrace
 	err     error
@@ -49,26 +49,26 @@ type pipeline struct {
 	pace func(ctx context.Context, n int) error
 	stages
 
-	// slots holds a token for every batch that is submitted and not acknowledged, and room counts their
+	// slots holds a token for every batch that is submitted and not acknowledged, and byteBudget counts their
 	// bytes. Together they limit what one stream has in flight. A client that sends more is not refused but
 	// waits.
-	slots chan struct{}
-	room  *semaphore.Weighted
-	bytes int64 // the capacity of room
+	slots      chan struct{}
+	byteBudget *semaphore.Weighted
+	maxBytes   int64 // the capacity of byteBudget
 
-	mu    sync.Mutex
-	ended bool          // guarded by mu; once true, nothing is submitted or queued
-	count uint64        // of the batches submitted; guarded by mu
-	queue []submission  // oldest first: a slot each, and one for the end; guarded by mu
-	news  chan struct{} // capacity 1: signals that something was queued
+	mu     sync.Mutex
+	ended  bool          // guarded by mu; once true, nothing is submitted or queued
+	count  uint64        // of the batches submitted; guarded by mu
+	queue  []submission  // oldest first; at most one per slot, plus the end marker; guarded by mu
+	queued chan struct{} // capacity 1: signals that something was queued
 }
 
-func newPipeline(window int, bytes int64, pace func(context.Context, int) error, st stages) *pipeline {
+func newPipeline(window int, maxBytes int64, pace func(context.Context, int) error, st stages) *pipeline {
 	return &pipeline{
 		pace: pace, stages: st,
-		slots: make(chan struct{}, window),
-		room:  semaphore.NewWeighted(bytes), bytes: bytes,
-		news: make(chan struct{}, 1),
+		slots:      make(chan struct{}, window),
+		byteBudget: semaphore.NewWeighted(maxBytes), maxBytes: maxBytes,
+		queued: make(chan struct{}, 1),
 	}
 }
 
@@ -81,15 +81,15 @@ func (p *pipeline) run(s *Server, stream grpc.ServerStream) error {
 	if err := stream.SendHeader(nil); err != nil {
 		return err
 	}
-	s.helpers.Go(func() { p.receive(ctx, stream) })
+	s.goroutines.Go(func() { p.receive(ctx, stream) })
 	snd := newSender(stream)
 	// Submitted batches are acknowledged before the stream ends, whatever ends it. If the client does not
 	// read the acknowledgements, their outcome is unknown to it.
-	ending := func(why error) (cut bool) {
+	onEnd := func(why error) (cut bool) {
 		p.end(why)
 		return false
 	}
-	return s.supervise(snd, apierr.OutcomeUnknown{}, ending,
+	return s.supervise(snd, apierr.OutcomeUnknown{}, onEnd,
 		func() error { return p.acknowledge(ctx, snd) })
 }
 
@@ -100,7 +100,7 @@ func (p *pipeline) receive(ctx context.Context, stream grpc.ServerStream) {
 		case <-ctx.Done():
 			return
 		}
-		in := &frame{borrows: true}
+		in := &frame{usePool: true}
 		if err := stream.RecvMsg(in); err != nil {
 			p.end(err)
 			return
@@ -119,19 +119,19 @@ func (p *pipeline) receive(ctx context.Context, stream grpc.ServerStream) {
 			p.end(err)
 			return
 		}
-		cost := min(int64(len(in.in)), p.bytes) // a larger message takes all the room
-		if w.alone {
-			cost = p.bytes
+		cost := min(int64(len(in.in)), p.maxBytes) // a larger message takes the whole budget
+		if w.exclusive {
+			cost = p.maxBytes
 		}
-		if p.room.Acquire(ctx, cost) != nil || !p.take(w, cost) {
+		if p.byteBudget.Acquire(ctx, cost) != nil || !p.trySubmit(w, cost) {
 			return
 		}
 	}
 }
 
-// take submits and queues under one lock, so that nothing is submitted after the end of the stream. It
+// trySubmit submits and queues under one lock, so that nothing is submitted after the end of the stream. It
 // reports whether the stream goes on.
-func (p *pipeline) take(w write, cost int64) bool {
+func (p *pipeline) trySubmit(w write, cost int64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.ended {
@@ -144,23 +144,23 @@ func (p *pipeline) take(w write, cost int64) bool {
 	}
 	p.count++
 	b.number, b.cost = p.count, cost
-	p.put(b)
+	p.enqueueLocked(b)
 	return true
 }
 
-// put queues b. mu is held.
-func (p *pipeline) put(b submission) {
+// enqueueLocked queues b. mu is held.
+func (p *pipeline) enqueueLocked(b submission) {
 	p.queue = append(p.queue, b)
-	wait.Wake(p.news)
+	wait.Wake(p.queued)
 }
 
 // takeQueued empties the queue and returns its batches. The argument is the result of the previous call, whose memory
 // the queue reuses. A stream thus allocates only for the batches that it has had in flight, not for its whole window.
-func (p *pipeline) takeQueued(before []submission) []submission {
+func (p *pipeline) takeQueued(previous []submission) []submission {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	all := p.queue
-	p.queue = before[:0]
+	p.queue = previous[:0]
 	return all
 }
 
@@ -175,22 +175,22 @@ func (p *pipeline) endLocked(err error) {
 		return
 	}
 	p.ended = true
-	p.put(submission{err: err})
+	p.enqueueLocked(submission{err: err})
 }
 
 // acknowledge sends the outcomes in order, until the stream ends.
 func (p *pipeline) acknowledge(ctx context.Context, snd *sender) error {
-	out := acks{p: p, snd: snd}
-	var some []submission
+	out := ackBuffer{p: p, snd: snd}
+	var batches []submission
 	for {
 		select {
-		case <-p.news:
+		case <-p.queued:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
-		some = p.takeQueued(some)
-		over, err := p.settleAll(ctx, &out, some)
-		if err = cmp.Or(out.flush(ctx), err); over || err != nil {
+		batches = p.takeQueued(batches)
+		ended, err := p.settleAll(ctx, &out, batches)
+		if err = cmp.Or(out.flush(ctx), err); ended || err != nil {
 			return err
 		}
 	}
@@ -198,9 +198,9 @@ func (p *pipeline) acknowledge(ctx context.Context, snd *sender) error {
 
 // settleAll settles the batches in order, and zeroes their elements of the slice. It returns true if the stream ends
 // at one of them, together with the error for the client.
-func (p *pipeline) settleAll(ctx context.Context, out *acks, some []submission) (over bool, err error) {
-	for i, b := range some {
-		some[i] = submission{}
+func (p *pipeline) settleAll(ctx context.Context, out *ackBuffer, batches []submission) (ended bool, err error) {
+	for i, b := range batches {
+		batches[i] = submission{}
 		if errors.Is(b.err, io.EOF) {
 			return true, nil
 		}
@@ -216,7 +216,7 @@ func (p *pipeline) settleAll(ctx context.Context, out *acks, some []submission) 
 
 // settle waits for the outcome of b, and gathers its acknowledgement. If it has to wait, it first sends the
 // acknowledgements gathered so far.
-func (p *pipeline) settle(ctx context.Context, out *acks, b submission) error {
+func (p *pipeline) settle(ctx context.Context, out *ackBuffer, b submission) error {
 	select {
 	case <-b.pending.Done():
 	default:
@@ -235,7 +235,7 @@ func (p *pipeline) settle(ctx context.Context, out *acks, b submission) error {
 		// Later batches are not acknowledged either. Their outcome is unknown to the client, which can learn it by
 		// retrying with the same sequence numbers.
 		p.end(err)
-		return settled(err)
+		return outcomeError(err)
 	}
 	ack, err := p.ack(b, r)
 	if err != nil {
@@ -244,9 +244,9 @@ func (p *pipeline) settle(ctx context.Context, out *acks, b submission) error {
 	return out.add(ctx, ack, b.cost)
 }
 
-// acks gathers the acknowledgements that are known at the same time. Their batches count as in flight until
+// ackBuffer gathers the acknowledgements that are known at the same time. Their batches count as in flight until
 // they are sent.
-type acks struct {
+type ackBuffer struct {
 	p        *pipeline
 	snd      *sender
 	gathered burst.Builder
@@ -254,7 +254,7 @@ type acks struct {
 }
 
 // add gathers the encoded acknowledgement of a batch.
-func (a *acks) add(ctx context.Context, ack []byte, cost int64) error {
+func (a *ackBuffer) add(ctx context.Context, ack []byte, cost int64) error {
 	if !a.gathered.Fits(len(ack)) {
 		if err := a.flush(ctx); err != nil {
 			return err
@@ -266,7 +266,7 @@ func (a *acks) add(ctx context.Context, ack []byte, cost int64) error {
 }
 
 // flush sends the gathered acknowledgements, and makes room for more batches.
-func (a *acks) flush(ctx context.Context) error {
+func (a *ackBuffer) flush(ctx context.Context) error {
 	count, cost := a.gathered.Count(), a.cost
 	if count == 0 {
 		return nil
@@ -275,7 +275,7 @@ func (a *acks) flush(ctx context.Context) error {
 	if err := a.gathered.Flush(ctx, a.snd.send); err != nil {
 		return err
 	}
-	a.p.room.Release(cost)
+	a.p.byteBudget.Release(cost)
 	for range count {
 		<-a.p.slots
 	}

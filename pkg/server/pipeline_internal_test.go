@@ -24,26 +24,26 @@ func (s ackStream) SendMsg(m any) error {
 	return nil
 }
 
-// scripted is a Pending whose outcome the test decides.
-type scripted struct {
+// fakePending is a Pending whose outcome the test decides.
+type fakePending struct {
 	done chan struct{}
 	err  error
 }
 
-func (p *scripted) Done() <-chan struct{}           { return p.done }
-func (p *scripted) Result() (replica.Result, error) { return replica.Result{}, p.err }
+func (p *fakePending) Done() <-chan struct{}           { return p.done }
+func (p *fakePending) Result() (replica.Result, error) { return replica.Result{}, p.err }
 
 func TestGatheredAcknowledgementsWaitForNoLaterBatch(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		p := newPipeline(5, 50, nil, stages{ack: func(b submission, _ replica.Result) ([]byte, error) { return []byte{byte(b.number)}, nil }})
-		var batches []*scripted
+		var batches []*fakePending
 		p.submit = func(write) (submission, error) {
-			batches = append(batches, &scripted{done: make(chan struct{})})
+			batches = append(batches, &fakePending{done: make(chan struct{})})
 			return submission{pending: batches[len(batches)-1]}, nil
 		}
 		for range 5 {
 			p.slots <- struct{}{}
-			require.True(t, p.room.TryAcquire(10) && p.take(write{}, 10))
+			require.True(t, p.byteBudget.TryAcquire(10) && p.trySubmit(write{}, 10))
 		}
 		stream, ended := ackStream{sent: make(chan byte, 5)}, make(chan error, 1)
 		sent := func() (numbers []byte) {
@@ -60,8 +60,8 @@ func TestGatheredAcknowledgementsWaitForNoLaterBatch(t *testing.T) {
 		go func() { ended <- p.acknowledge(t.Context(), newSender(stream)) }()
 		require.Equal(t, []byte{1, 2}, sent())
 		require.Len(t, p.slots, 3)
-		require.True(t, p.room.TryAcquire(20))
-		require.False(t, p.room.TryAcquire(1))
+		require.True(t, p.byteBudget.TryAcquire(20))
+		require.False(t, p.byteBudget.TryAcquire(1))
 
 		batches[4].err = io.EOF // as the outcome of a batch, EOF is not a clean end of the stream
 		close(batches[4].done)

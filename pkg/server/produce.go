@@ -27,17 +27,17 @@ type write struct {
 	batch replica.Batch
 	// refused says for each part why this node has refused it. It is nil if the node has refused none.
 	refused []error
-	// alone is true if the state machine may well refuse the batch. A ProduceStream then has nothing else in
+	// exclusive is true if the state machine may well refuse the batch. A ProduceStream then has nothing else in
 	// flight, so that it appends no record after a refusal.
-	alone       bool
+	exclusive   bool
 	traceparent []byte // of a batch from a proxy
 }
 
 // produceParser returns the write that a client's request asks for, if the client may do that.
 type produceParser func(by caller, in []byte) (write, error)
 
-// logRecord parses a ProduceRequest.
-func (s *Server) logRecord(_ caller, in []byte) (write, error) {
+// parseLogRecord parses a ProduceRequest.
+func (s *Server) parseLogRecord(_ caller, in []byte) (write, error) {
 	rec, err := produceRecord(in)
 	if err != nil {
 		return write{}, err
@@ -55,9 +55,9 @@ func (s *Server) singleRecordWrite(rec []byte) (write, error) {
 	return write{batch: replica.Batch{Count: 1, Records: stored, Timestamp: now}}, nil
 }
 
-// topicRecord parses a TopicProduceRequest. A record for the topic "default" that has neither a condition nor a done
-// token becomes a batch without parts.
-func (s *Server) topicRecord(by caller, in []byte) (write, error) {
+// parseTopicRecord parses a TopicProduceRequest. A record for the topic "default" that has neither a condition nor a
+// done token becomes a batch without parts.
+func (s *Server) parseTopicRecord(by caller, in []byte) (write, error) {
 	r, err := record.ParseTopicProduce(in, "")
 	if err != nil {
 		return write{}, invalid(err)
@@ -76,18 +76,18 @@ func (s *Server) topicRecord(by caller, in []byte) (write, error) {
 	b := &w.batch
 	b.Parts = []record.Part{{Topic: r.Topic, Count: 1, Records: b.Records, Expected: r.Expected, Conditional: r.Conditional, Done: r.Done}}
 	b.Records, b.Creator = nil, by.creator(b.Parts...)
-	_, missing := s.topics.Find(r.Topic)
-	w.alone = !plain || missing != nil
+	_, findErr := s.topics.Find(r.Topic)
+	w.exclusive = !plain || findErr != nil
 	return w, nil
 }
 
-// topicBatch parses a ProduceBatchRequest.
-func (s *Server) topicBatch(by caller, in []byte) (write, error) {
+// parseTopicBatch parses a ProduceBatchRequest.
+func (s *Server) parseTopicBatch(by caller, in []byte) (write, error) {
 	parts, err := record.ParseProduceBatch(in, s.cfg.MaxRecordBytes)
 	if err != nil {
 		return write{}, invalid(err)
 	}
-	w := s.judge(by, parts)
+	w := s.prepareParts(by, parts)
 	if w.refused != nil {
 		return write{}, w.refused[0]
 	}
@@ -113,7 +113,7 @@ func (s *Server) produce(parse produceParser) frameHandler {
 
 // produceBatch answers Topics.ProduceBatch.
 func (s *Server) produceBatch(ctx context.Context, req *frame) (*frame, error) {
-	r, err := s.commit(ctx, s.topicBatch, req.in)
+	r, err := s.commit(ctx, s.parseTopicBatch, req.in)
 	if err != nil {
 		return nil, err
 	}
@@ -141,7 +141,7 @@ func (s *Server) commit(ctx context.Context, parse produceParser, in []byte) (r 
 	if err := by.rates.Produce(by.principal, len(in)); err != nil {
 		return r, err
 	}
-	if err := s.enableFor(ctx, by, w.batch.Parts...); err != nil {
+	if err := s.enableTopicsFor(ctx, by, w.batch.Parts...); err != nil {
 		return r, err
 	}
 	t := s.traceCall(ctx)
@@ -157,10 +157,10 @@ func (s *Server) commit(ctx context.Context, parse produceParser, in []byte) (r 
 	r, err = p.Result()
 	t.settled(r, err)
 	if errors.As(err, new(apierr.RequestIDReused)) {
-		return r, err // it certainly was not appended
+		return r, err // the record certainly was not appended
 	}
 	if err != nil {
-		return r, settled(err)
+		return r, outcomeError(err)
 	}
 	return r, firstRefusal(r)
 }
@@ -203,7 +203,7 @@ func (s *Server) produceStream(parse produceParser) streamHandler {
 			prepare: func(ctx context.Context, in []byte) (write, error) {
 				w, err := parse(by, in)
 				if err == nil {
-					err = s.enableFor(ctx, by, w.batch.Parts...)
+					err = s.enableTopicsFor(ctx, by, w.batch.Parts...)
 				}
 				return w, err
 			},

@@ -29,7 +29,7 @@ func (s *Server) receive(ctx context.Context, in *frame) (*frame, error) {
 	if err := in.decode(&req); err != nil {
 		return nil, err
 	}
-	in.waits = req.GetWaitMs() > 0
+	in.longPoll = req.GetWaitMs() > 0
 	name := queueOf(&req)
 	by, err := s.permitConsumer(ctx, name)
 	if err != nil {
@@ -46,12 +46,12 @@ func (s *Server) receive(ctx context.Context, in *frame) (*frame, error) {
 
 // encodeDeliveries encodes each delivery with the given function. It also returns the total size of their records.
 func encodeDeliveries(got []dispatch.Delivery, add func(b, rec []byte, receipt *record.Mark, lease time.Duration) []byte) (b []byte, read int) {
-	around := 0
+	overhead := 0
 	for i := range got {
 		read += len(got[i].Record)
-		around += len(got[i].Receipt.Topic) + len(got[i].Receipt.Name) + tokenRoom
+		overhead += len(got[i].Receipt.Topic) + len(got[i].Receipt.Name) + responseOverhead
 	}
-	b = make([]byte, 0, read+around)
+	b = make([]byte, 0, read+overhead)
 	for i := range got {
 		b = add(b, got[i].Record, &got[i].Receipt, got[i].Lease)
 	}

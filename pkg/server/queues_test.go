@@ -20,11 +20,11 @@ func mail(records, waitMs uint32) *logv1.ReceiveRequest {
 	return &logv1.ReceiveRequest{Topic: "orders", Queue: "mail", MaxRecords: records, WaitMs: waitMs}
 }
 
-func (r *topicRig) setMail(s *logv1.QueueSettings) got[*logv1.Queue] {
+func (r *topicRig) setMail(s *logv1.QueueSettings) callResult[*logv1.Queue] {
 	return call(r.alice.SetQueue(r.ctx, &logv1.SetQueueRequest{Topic: "orders", Queue: "mail", Settings: s, Create: true}))
 }
 
-func (r *topicRig) ack(action logv1.AckAction, receipts ...string) got[*logv1.AckResponse] {
+func (r *topicRig) ack(action logv1.AckAction, receipts ...string) callResult[*logv1.AckResponse] {
 	return call(r.alice.Ack(r.ctx, &logv1.AckRequest{Topic: "orders", Queue: "mail", Action: action, Receipts: receipts}))
 }
 
@@ -32,7 +32,7 @@ func (r *topicRig) queue() *logv1.Queue {
 	return call(r.root.ListQueues(r.ctx, &logv1.ListConsumersRequest{Name: "mail"})).ok(r.t).Queues[0]
 }
 
-func TestTheLifeOfAQueue(t *testing.T) {
+func TestQueueLifecycle(t *testing.T) {
 	r := startTopics(t, onlyOrders)
 	values := []string{"a", "b", "c", "d"}
 	r.fill("orders", values...)
@@ -62,7 +62,7 @@ func TestTheLifeOfAQueue(t *testing.T) {
 	require.EqualValues(t, 3, call(r.alice.SetQueue(r.ctx, set)).ok(t).FirstOpen)
 }
 
-func TestSettingsAndNumbersOfAQueue(t *testing.T) {
+func TestQueueSettingsAndRequestsAreValidated(t *testing.T) {
 	r, n := startTopics(t, onlyOrders), proto.Uint32
 	r.fill("orders", "a")
 	want := &logv1.QueueSettings{LeaseMs: n(100), MaxAttempts: n(255), MaxInFlight: n(7), ByKey: new(true), Paused: new(true)}
@@ -92,7 +92,7 @@ func TestLimitsOfQueues(t *testing.T) {
 	var full apierr.Overloaded
 	require.ErrorAs(t, call(r.alice.Receive(r.ctx, mail(1, 0))).refusal(t), &full)
 	require.Contains(t, full.Why, "max_in_flight")
-	require.NotEmpty(t, full.Limit, "it is the caller's doing")
+	require.NotEmpty(t, full.Limit, "the error names a limit, because the caller caused the overload")
 
 	second := &logv1.SetQueueRequest{Topic: "orders", Queue: "q", Create: true, Settings: &logv1.QueueSettings{MaxInFlight: proto.Uint32(10_000)}}
 	r.setMail(second.Settings).ok(t)

@@ -25,8 +25,8 @@ const mib = 1 << 20
 // large is nearly a MiB, as much as a record may be.
 var large = string(make([]byte, mib-8<<10))
 
-// rated starts a server with the given rate limits for each principal.
-func rated(t *testing.T, rates throttle.Rates) (*rig, *prometheus.Registry) {
+// startWithRates starts a server with the given rate limits for each principal.
+func startWithRates(t *testing.T, rates throttle.Rates) (*rig, *prometheus.Registry) {
 	t.Helper()
 	reg := prometheus.NewRegistry()
 	return start(t, func(c *server.Config) { c.Rates, c.Registerer = rates, reg }), reg
@@ -38,31 +38,31 @@ func throttled(t *testing.T, reg *prometheus.Registry, limit, outcome string) fl
 }
 
 func TestRequestRate(t *testing.T) {
-	r, reg := rated(t, throttle.Rates{Requests: 20})
+	r, reg := startWithRates(t, throttle.Rates{Requests: 20})
 	app := r.client()
-	taken := 0
+	accepted := 0
 	var refusal error
 	for range 1000 {
 		if _, refusal = app.Produce(ctxOf(t), &logv1.ProduceRequest{Record: &logv1.Record{}}); refusal != nil {
 			break
 		}
-		taken++
+		accepted++
 	}
 	throttletest.RequireOverloaded(t, refusal)
 	require.ErrorContains(t, refusal, "request_rate")
-	require.GreaterOrEqual(t, taken, 20)
-	require.Equal(t, taken, r.count(), "what was refused has not been submitted")
+	require.GreaterOrEqual(t, accepted, 20)
+	require.Equal(t, accepted, r.count(), "the refused record is not submitted")
 	require.Positive(t, throttled(t, reg, "request_rate", "refused"))
 
 	// The rate does not apply to other clients, operators, or a proxy's own calls.
 	_, err := logv1.NewLogClient(r.dial(tlsconf.RoleClient, "other")).Produce(ctxOf(t), &logv1.ProduceRequest{Record: &logv1.Record{}})
 	require.NoError(t, err)
 	admin := nodev1.NewNodeClient(r.dial(tlsconf.RoleAdmin, "ops"))
-	own := nodev1.NewNodeClient(r.dial(tlsconf.RoleProxy, "p1"))
+	proxyItself := nodev1.NewNodeClient(r.dial(tlsconf.RoleProxy, "p1"))
 	for range 50 {
 		_, err = admin.Stats(ctxOf(t), &nodev1.StatsRequest{})
 		require.NoError(t, err)
-		_, err = own.Stats(ctxOf(t), &nodev1.StatsRequest{})
+		_, err = proxyItself.Stats(ctxOf(t), &nodev1.StatsRequest{})
 		require.NoError(t, err)
 	}
 	// It applies to the principal also through a proxy.
@@ -81,21 +81,21 @@ func TestRequestRate(t *testing.T) {
 // A call above the rate is refused before anything is submitted. It succeeds after the retry delay that it
 // was given.
 func TestProduceRateOfCalls(t *testing.T) {
-	r, _ := rated(t, throttle.Rates{Produce: 4 * mib})
+	r, _ := startWithRates(t, throttle.Rates{Produce: 4 * mib})
 	app := r.client()
-	taken := 0
+	accepted := 0
 	for {
 		_, err := app.Produce(ctxOf(t), &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte(large)}})
 		if err != nil {
 			require.ErrorContains(t, err, "produce_rate")
-			require.Equal(t, taken, r.count())
+			require.Equal(t, accepted, r.count())
 			timer := time.NewTimer(throttletest.RequireOverloaded(t, err))
 			<-timer.C
 			break
 		}
-		taken++
+		accepted++
 	}
-	require.GreaterOrEqual(t, taken, 4)
+	require.GreaterOrEqual(t, accepted, 4)
 	_, err := app.Produce(ctxOf(t), &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte(large)}})
 	require.NoError(t, err)
 }
@@ -104,7 +104,7 @@ func TestProduceRateOfCalls(t *testing.T) {
 // proxy's connection is not affected.
 func TestProduceRateOfStreams(t *testing.T) {
 	const batches = 6
-	r, reg := rated(t, throttle.Rates{Produce: mib}) // a rate that even the slowest machine exceeds
+	r, reg := startWithRates(t, throttle.Rates{Produce: mib}) // a rate that even the slowest machine exceeds
 	begun := time.Now()
 	stream := r.append()
 	sent := make(chan error, 1)
@@ -119,7 +119,7 @@ func TestProduceRateOfStreams(t *testing.T) {
 	}()
 	testutil.Eventually(t, 20*time.Second, func() error {
 		if throttled(t, reg, "produce_rate", "waited") == 0 {
-			return errors.New("it does not wait")
+			return errors.New("the stream is not throttled yet")
 		}
 		return nil
 	})
@@ -140,7 +140,7 @@ func TestProduceRateOfStreams(t *testing.T) {
 	_, err = stream.Recv()
 	require.ErrorIs(t, err, io.EOF)
 	require.NoError(t, <-sent)
-	require.GreaterOrEqual(t, time.Since(begun), time.Second, "4 of nearly 6 MiB in store, 1 a second")
+	require.GreaterOrEqual(t, time.Since(begun), time.Second, "the burst covers 4 of nearly 6 MiB, and the rest passes at 1 MiB/s")
 	require.Zero(t, throttled(t, reg, "produce_rate", "refused"))
 
 	direct, err := r.client().ProduceStream(ctxOf(t))
@@ -157,7 +157,7 @@ func TestProduceRateOfStreams(t *testing.T) {
 // A batch is refused if it would wait so long that a proxy takes its leader for dead. The batches after it
 // are refused too, so there is no gap, and the same sequence is accepted later.
 func TestProduceRateLeavesNoGap(t *testing.T) {
-	r, reg := rated(t, throttle.Rates{Produce: 1024})
+	r, reg := startWithRates(t, throttle.Rates{Produce: 1024})
 	stream := r.append()
 	require.NoError(t, stream.Send(batch(0, large, large, large)))
 	_, err := stream.Recv()
@@ -166,7 +166,7 @@ func TestProduceRateLeavesNoGap(t *testing.T) {
 	_ = stream.Send(batch(6, "small"))
 	_, err = stream.Recv()
 	throttletest.RequireOverloaded(t, err)
-	require.Equal(t, 1, r.count(), "nor is the small one behind it submitted")
+	require.Equal(t, 1, r.count(), "neither the refused batch nor the small batch after it is submitted")
 	require.EqualValues(t, 1, throttled(t, reg, "produce_rate", "refused"))
 	r.srv.SetRates(throttle.Rates{Produce: 2048}) // changing the rate grants a fresh burst
 	stream = r.append()
@@ -182,7 +182,7 @@ func TestProduceRateLeavesNoGap(t *testing.T) {
 // get a part of the rate, and other principals go on reading.
 func TestConsumeRate(t *testing.T) {
 	const records = 7
-	r, reg := rated(t, throttle.Rates{Consume: 1})
+	r, reg := startWithRates(t, throttle.Rates{Consume: 1})
 	for range records {
 		r.put(large)
 	}
@@ -212,7 +212,7 @@ func TestConsumeRate(t *testing.T) {
 			next += uint64(b.GetCount())
 		}
 	}
-	require.Greater(t, beats, 2, "it waits for a higher rate")
+	require.Greater(t, beats, 2, "the stream sends heartbeats until the rate is raised")
 	require.Positive(t, throttled(t, reg, "consume_rate", "waited"))
 
 	begun := time.Now()
@@ -227,8 +227,8 @@ func TestConsumeRate(t *testing.T) {
 }
 
 // A drain ends the calls that a rate limit is delaying.
-func TestDrainEndsWaits(t *testing.T) {
-	r, reg := rated(t, throttle.Rates{Produce: 1024, Consume: 1024})
+func TestDrainEndsThrottledCalls(t *testing.T) {
+	r, reg := startWithRates(t, throttle.Rates{Produce: 1024, Consume: 1024})
 	for range 6 {
 		r.put(large)
 	}
@@ -250,7 +250,7 @@ func TestDrainEndsWaits(t *testing.T) {
 	}
 	testutil.Eventually(t, 20*time.Second, func() error {
 		if throttled(t, reg, "produce_rate", "waited") == 0 || throttled(t, reg, "consume_rate", "waited") == 0 {
-			return errors.New("they do not wait")
+			return errors.New("the streams are not both throttled yet")
 		}
 		return nil
 	})

@@ -7,8 +7,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/catalog"
 )
 
-// size returns the bytes of the batches' records.
-func size(batches []record.Batch) (n int) {
+// recordBytes returns the bytes of the batches' records.
+func recordBytes(batches []record.Batch) (n int) {
 	for _, b := range batches {
 		n += len(b.Records)
 	}
@@ -17,7 +17,7 @@ func size(batches []record.Batch) (n int) {
 
 // read returns batches of t, starting exactly at the given offset. Their total size stays within the limit, unless the
 // first batch alone is larger. Their records may point into the memory of r.
-func (s *Server) read(t catalog.Topic, off record.Offset, limit int, r *room) ([]record.Batch, error) {
+func (s *Server) read(t catalog.Topic, off record.Offset, limit int, r *readBuffer) ([]record.Batch, error) {
 	got, err := s.topics.Read(t, off, limit, r.get)
 	if err != nil {
 		return nil, err

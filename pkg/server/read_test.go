@@ -62,7 +62,7 @@ func TestFetchIsSlicedToTheOffset(t *testing.T) {
 	}
 	require.Equal(t, []string{"1", "2", "3", "4", "5"}, got)
 
-	for name, max := range map[string]uint32{"one byte": 1, "as much as the first": uint32(2 * (len(encoded("1")) + 1))} {
+	for name, max := range map[string]uint32{"one byte": 1, "the size of the first batch": uint32(2 * (len(encoded("1")) + 1))} {
 		resp, err = p.Fetch(ctxOf(t), &nodev1.FetchRequest{Offset: 1, MaxBytes: max})
 		require.NoError(t, err)
 		require.Len(t, resp.Batches, 1, name)
@@ -97,7 +97,7 @@ func TestEndOfTheLog(t *testing.T) {
 	}
 	for method, do := range read {
 		for by, leads := range map[string]bool{"leader": true, "follower": false} {
-			for where, off := range map[string]uint64{"next": end, "beyond": end + 1, "the last number": math.MaxUint64} {
+			for where, off := range map[string]uint64{"next": end, "beyond": end + 1, "the maximum offset": math.MaxUint64} {
 				t.Run(method+"/"+by+"/"+where, func(t *testing.T) {
 					stream := method == "ConsumeStream" || method == "FetchStream"
 					if stream && off == end {
@@ -107,7 +107,7 @@ func TestEndOfTheLog(t *testing.T) {
 					r.put("0", "1")
 					var want error = apierr.OutOfRange{Offset: off, Next: end}
 					if !leads {
-						r.follow()
+						r.becomeFollower()
 						want = apierr.Behind{Visible: end}
 					}
 					require.Equal(t, want, reasonOf(t, do(r, off)))
@@ -120,7 +120,7 @@ func TestEndOfTheLog(t *testing.T) {
 			r.mu.Lock()
 			r.lowest = 1
 			r.mu.Unlock()
-			r.follow()
+			r.becomeFollower()
 			require.Equal(t, apierr.OutOfRange{Offset: 0, Lowest: 1, Next: end}, reasonOf(t, do(r, 0)))
 		})
 	}
@@ -128,7 +128,7 @@ func TestEndOfTheLog(t *testing.T) {
 
 // A leader that was deposed and does not know it yet never reports an offset as beyond the end of the log, because its
 // successor may have that record. Only a confirmed leader answers OUT_OF_RANGE.
-func TestADeposedLeaderDeniesNoOffset(t *testing.T) {
+func TestADeposedLeaderDoesNotReportOutOfRange(t *testing.T) {
 	for name, read := range map[string]func(*rig) error{
 		"Consume": func(r *rig) error {
 			_, err := r.client().Consume(ctxOf(r.t), &logv1.ConsumeRequest{Offset: 7})
@@ -162,15 +162,15 @@ func TestADeposedLeaderDeniesNoOffset(t *testing.T) {
 
 func TestElectedButNotReadyLeaderSaysBehind(t *testing.T) {
 	r := start(t)
-	r.set(func(v *replica.View) { v.IsLeader = false }) // still named as leader
+	r.updateView(func(v *replica.View) { v.IsLeader = false }) // still named as leader
 	_, err := r.proxy().Fetch(ctxOf(t), &nodev1.FetchRequest{Offset: 5, WaitMs: 10})
 	require.Equal(t, apierr.Behind{}, reasonOf(t, err))
 }
 
-func TestNewLeaderTellsOffsetsOnlyOnceItKnows(t *testing.T) {
+func TestANewLeaderReportsOffsetsOnlyAfterApplyingItsTerm(t *testing.T) {
 	r := start(t)
 	r.put("0")
-	r.set(func(v *replica.View) { v.IsLeader = false }) // elected, but not yet serving as leader
+	r.updateView(func(v *replica.View) { v.IsLeader = false }) // elected, but not yet serving as leader
 	got := make(chan uint64, 2)
 	ctx, p, c := ctxOf(t), r.proxy(), r.client()
 	go func() {
@@ -182,13 +182,13 @@ func TestNewLeaderTellsOffsetsOnlyOnceItKnows(t *testing.T) {
 		got <- resp.GetNext()
 	}()
 	r.put("1") // a record that the previous leader had acknowledged
-	r.set(func(v *replica.View) { v.IsLeader = true })
+	r.updateView(func(v *replica.View) { v.IsLeader = true })
 	require.Equal(t, uint64(2), <-got)
 	require.Equal(t, uint64(2), <-got)
 
-	r.set(func(v *replica.View) { v.IsLeader = false })
+	r.updateView(func(v *replica.View) { v.IsLeader = false })
 	_, err := p.Offsets(ctx, &nodev1.OffsetsRequest{})
-	require.Equal(t, apierr.Draining{}, reasonOf(t, err), "it never came to know")
+	require.Equal(t, apierr.Draining{}, reasonOf(t, err), "the new leader did not apply an entry of its term in time")
 }
 
 func TestMinimumPosition(t *testing.T) {
@@ -208,7 +208,7 @@ func TestMinimumPosition(t *testing.T) {
 	}
 	require.NoError(t, ask(2))
 	require.Equal(t, apierr.PositionUnknown{Visible: 2}, reasonOf(t, ask(3)))
-	r.follow()
+	r.becomeFollower()
 	require.Equal(t, apierr.Behind{Visible: 2}, reasonOf(t, ask(3)))
 	require.Equal(t, apierr.Behind{Visible: 2}, reasonOf(t, ask(math.MaxUint64)))
 
@@ -218,7 +218,7 @@ func TestMinimumPosition(t *testing.T) {
 		got <- err
 	}()
 	r.put("2")
-	require.NoError(t, <-got, "the position arrived while it waited")
+	require.NoError(t, <-got, "the node reached the position while the fetch waited")
 }
 
 func TestFetchWaitsForTheOffset(t *testing.T) {
@@ -226,7 +226,7 @@ func TestFetchWaitsForTheOffset(t *testing.T) {
 		t.Run(by, func(t *testing.T) {
 			r := start(t)
 			if !leads {
-				r.follow()
+				r.becomeFollower()
 			}
 			got := make(chan *nodev1.FetchResponse, 1)
 			p := r.proxy()
@@ -243,11 +243,11 @@ func TestFetchWaitsForTheOffset(t *testing.T) {
 func TestStreamsWaitAtTheEnd(t *testing.T) {
 	r := start(t)
 	r.put("0")
-	r.follow()
+	r.becomeFollower()
 	cs, err := r.client().ConsumeStream(ctxOf(t), &logv1.ConsumeRequest{Offset: 1})
 	require.NoError(t, err)
 	_, err = cs.Header()
-	require.NoError(t, err, "headers of an idle tail")
+	require.NoError(t, err, "an idle stream sends its headers")
 	fs, err := r.proxy().FetchStream(ctxOf(t), &nodev1.FetchRequest{Offset: 1, HeartbeatMs: 10})
 	require.NoError(t, err)
 	_, err = fs.Header()
@@ -310,7 +310,7 @@ func TestConsumerThatDoesNotReadIsCutOff(t *testing.T) {
 				err = stream.RecvMsg(resp)
 			}
 			require.Equal(t, apierr.ReasonOverloaded, apierr.ReasonOf(err), "%v", err)
-			r.alive()
+			r.requireServing()
 		})
 	}
 }
@@ -355,17 +355,17 @@ func TestFetchStreamForBackup(t *testing.T) {
 	require.Equal(t, cluster, resp.GetClusterId())
 	require.EqualValues(t, 77, resp.GetBatches()[0].GetTimestamp())
 	require.Equal(t, []string{"0"}, values(t, resp.GetBatches()[0]))
-	require.Equal(t, cluster, first(&nodev1.FetchRequest{Offset: 1, HeartbeatMs: 10, ForBackup: true}).GetClusterId(), "with nothing to send, too")
+	require.Equal(t, cluster, first(&nodev1.FetchRequest{Offset: 1, HeartbeatMs: 10, ForBackup: true}).GetClusterId(), "a heartbeat has the cluster id too")
 
 	resp = first(&nodev1.FetchRequest{})
 	require.Empty(t, resp.GetClusterId())
 	require.Zero(t, resp.GetBatches()[0].GetTimestamp())
 
-	r.set(func(v *replica.View) { v.ClusterID = "" })
+	r.updateView(func(v *replica.View) { v.ClusterID = "" })
 	s, err := admin.FetchStream(ctxOf(t), &nodev1.FetchRequest{ForBackup: true})
 	require.NoError(t, err)
 	_, err = s.Recv()
-	require.Equal(t, apierr.Draining{}, reasonOf(t, err), "it may be about to join one")
+	require.Equal(t, apierr.Draining{}, reasonOf(t, err), "a node without a cluster may be about to join one")
 
 	_, err = admin.Fetch(ctxOf(t), &nodev1.FetchRequest{ForBackup: true})
 	require.Equal(t, codes.InvalidArgument, status.Code(err), "%v", err)

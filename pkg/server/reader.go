@@ -14,9 +14,9 @@ import (
 
 const (
 	defaultWait = 50 * time.Millisecond
-	// confirmTime limits the check that this node still leads. The check takes a round of heartbeats, on a
+	// confirmTimeout limits the check that this node still leads. The check takes a round of heartbeats, on a
 	// path that is an error anyway.
-	confirmTime = 2 * time.Second
+	confirmTimeout = 2 * time.Second
 	// maxWait limits the wait that a request may ask for.
 	maxWait = 30 * time.Second
 )
@@ -30,32 +30,33 @@ type nodeProgress struct {
 	replica Replica
 	logger  hclog.Logger
 	// readIndex asks the node with that id for its ReadIndex. Nil: followers refuse linearizable reads.
-	readIndex func(ctx context.Context, leader string) (ReadPoint, error)
-	asks      *rounds.Group[ReadPoint] // ReadIndex requests to the leader, which concurrent reads share
+	readIndex      func(ctx context.Context, leader string) (ReadPoint, error)
+	readIndexCalls *rounds.Group[ReadPoint] // ReadIndex requests to the leader, which concurrent reads share
 }
 
 func newNodeProgress(cfg Config) *nodeProgress {
 	r := &nodeProgress{self: cfg.NodeID, log: cfg.Log, topics: cfg.Replica.Topics(), replica: cfg.Replica, logger: cfg.Logger, readIndex: cfg.ReadIndex}
-	r.asks = rounds.New(r.askLeader)
+	r.readIndexCalls = rounds.New(r.askLeader)
 	return r
 }
 
 // nextPosition returns the position that the next record gets on this node.
 func (r *nodeProgress) nextPosition() record.Position { return record.Position(r.log.Visible()) }
 
-// behind returns the BEHIND error, which says that this node has not applied enough of the log.
-func (r *nodeProgress) behind() error { return apierr.Behind{Visible: uint64(r.nextPosition())} }
+// behindError returns the BEHIND error, which says that this node has not applied enough of the log.
+func (r *nodeProgress) behindError() error { return apierr.Behind{Visible: uint64(r.nextPosition())} }
 
-// reach waits until all records below position are readable on this node. It returns what remains of the time limit.
-func (r *nodeProgress) reach(ctx context.Context, position record.Position, bound time.Duration) (time.Duration, error) {
+// awaitPosition waits until all records below position are readable on this node. It returns what remains of the time
+// limit.
+func (r *nodeProgress) awaitPosition(ctx context.Context, position record.Position, timeout time.Duration) (time.Duration, error) {
 	if position <= r.nextPosition() {
-		return bound, nil
+		return timeout, nil
 	}
 	began := time.Now()
-	if err := r.replica.WaitPosition(ctx, position, bound); err != nil {
+	if err := r.replica.WaitPosition(ctx, position, timeout); err != nil {
 		return 0, err
 	}
-	return max(0, bound-time.Since(began)), nil
+	return max(0, timeout-time.Since(began)), nil
 }
 
 // waitOf returns how long a request with that wait_ms may wait.

@@ -17,23 +17,23 @@ import (
 // readCall is one call that reads a topic. It is the only type that decides whether an offset may be read
 // now; nodeProgress only waits for positions. A call goes through these steps:
 //
-//	open     waits until this node has what the caller has seen (or, for a linearizable read, also what the
-//	         leader has), and looks up the topic
-//	find     waits until the record exists; a stream uses begin instead, which also accepts the next offset
-//	explain  converts an error of any step to positions or offsets, as the caller expects
+//	open            waits until this node has the records that the caller has seen (for a linearizable read,
+//	                also the leader's records), and looks up the topic
+//	awaitRecord     waits until the record exists; a stream uses awaitStart, which also accepts the next offset
+//	translateError  converts an error of any step to positions or offsets, as the caller expects
 type readCall struct {
 	*nodeProgress
-	by     caller // its grant is for this topic
-	name   string
-	id     uint64        // the id that the topic must have; 0: any, until the first lookup
-	offset record.Offset // to read next
-	linear bool          // linearizable: once opened, this node has caught up and may answer like the leader
+	by           caller // its grant is for this topic
+	name         string
+	id           uint64        // the id that the topic must have; 0: any, until the first lookup
+	offset       record.Offset // to read next
+	linearizable bool          // linearizable: once opened, this node has caught up and may answer like the leader
 	// positions is true if the caller counts in positions. Other callers see the topic as the whole log. So the
 	// progress that a caller sends or receives is a position or an offset, depending on the caller's version, and
 	// stays a plain uint64.
 	positions bool
-	// movesOn is true if the caller tries another node after BEHIND, as a proxy does.
-	movesOn bool
+	// failsOver is true if the caller tries another node after BEHIND, as a proxy does.
+	failsOver bool
 
 	topic catalog.Topic // as of the last lookup
 }
@@ -66,13 +66,13 @@ func (s *Server) readForProxy(by caller, req proxyRequest, namesTopic bool) (q r
 	default:
 		err = apierr.Invalid{Field: "topic", Why: `this method reads only "default"`}
 	}
-	q.positions, q.movesOn = namesTopic || req.GetPositions(), true
+	q.positions, q.failsOver = namesTopic || req.GetPositions(), true
 	return q, err
 }
 
-// shown returns this node's progress as of the last lookup of the topic: the next position if q.positions is set, and
-// otherwise the topic's next offset. It can be either, so it is a plain uint64.
-func (q *readCall) shown() uint64 {
+// wireProgress returns this node's progress as of the last lookup of the topic: the next position if q.positions is
+// set, and otherwise the topic's next offset. It can be either, so it is a plain uint64.
+func (q *readCall) wireProgress() uint64 {
 	if q.positions {
 		return uint64(q.topic.Position)
 	}
@@ -82,41 +82,41 @@ func (q *readCall) shown() uint64 {
 // open waits until this node has caught up with what the caller has already seen, and then looks the topic up. It
 // returns what remains of the time limit. The caller's progress is a position if q.positions is set, and otherwise an
 // offset.
-func (q *readCall) open(ctx context.Context, seen uint64, bound time.Duration) (left time.Duration, err error) {
-	if q.linear {
-		if err := q.catchUp(ctx, bound); err != nil {
+func (q *readCall) open(ctx context.Context, seen uint64, timeout time.Duration) (left time.Duration, err error) {
+	if q.linearizable {
+		if err := q.catchUp(ctx, timeout); err != nil {
 			return 0, err
 		}
 	}
 	if q.positions {
-		if bound, err = q.reach(ctx, record.Position(seen), bound); err != nil {
+		if timeout, err = q.awaitPosition(ctx, record.Position(seen), timeout); err != nil {
 			return 0, err
 		}
 	}
-	if q.peek() == nil && seen <= q.shown() {
-		return bound, nil
+	if q.lookupLocal() == nil && seen <= q.wireProgress() {
+		return timeout, nil
 	}
 	began := time.Now()
-	if q.movesOn && !q.linear && !q.replica.View().IsLeader {
-		q.awaitTopic(ctx, bound)
+	if q.failsOver && !q.linearizable && !q.replica.View().IsLeader {
+		q.awaitTopic(ctx, timeout)
 	}
-	if err = q.look(ctx); err == nil && !q.positions {
-		err = q.reachOffset(ctx, record.Offset(seen), bound-time.Since(began))
+	if err = q.lookup(ctx); err == nil && !q.positions {
+		err = q.awaitOffset(ctx, record.Offset(seen), timeout-time.Since(began))
 	}
-	return max(0, bound-time.Since(began)), err
+	return max(0, timeout-time.Since(began)), err
 }
 
-// reachOffset is nodeProgress.reach for a caller that has seen the topic up to an offset.
-func (q *readCall) reachOffset(ctx context.Context, seen record.Offset, bound time.Duration) error {
-	err := q.begin(ctx, seen, bound)
+// awaitOffset is nodeProgress.awaitPosition for a caller that has seen the topic up to an offset.
+func (q *readCall) awaitOffset(ctx context.Context, seen record.Offset, timeout time.Duration) error {
+	err := q.awaitStart(ctx, seen, timeout)
 	if errors.As(err, new(*commitlog.OutOfRangeError)) {
-		return apierr.PositionUnknown{Visible: q.shown()}
+		return apierr.PositionUnknown{Visible: q.wireProgress()}
 	}
 	return err
 }
 
-// peek updates q.topic from the catalog. It returns catalog.ErrNotFound also if the name has another id.
-func (q *readCall) peek() error {
+// lookupLocal updates q.topic from the catalog. It returns catalog.ErrNotFound also if the name has another id.
+func (q *readCall) lookupLocal() error {
 	t, err := q.topics.Find(q.name)
 	switch {
 	case err != nil:
@@ -129,10 +129,10 @@ func (q *readCall) peek() error {
 }
 
 // awaitTopic waits until this node has the topic, or until the time limit expires.
-func (q *readCall) awaitTopic(ctx context.Context, bound time.Duration) {
-	ctx, cancel := context.WithTimeout(ctx, bound)
+func (q *readCall) awaitTopic(ctx context.Context, timeout time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	for changed := q.topics.Changed(); q.peek() != nil; changed = q.topics.Changed() {
+	for changed := q.topics.Changed(); q.lookupLocal() != nil; changed = q.topics.Changed() {
 		select {
 		case <-changed:
 		case <-ctx.Done():
@@ -141,22 +141,22 @@ func (q *readCall) awaitTopic(ctx context.Context, bound time.Duration) {
 	}
 }
 
-// look updates q.topic. This node may lack a topic that the cluster has, so it returns TOPIC_NOT_FOUND only
-// after it has caught up with a confirmed leader. If q.movesOn, a follower returns BEHIND instead of catching
+// lookup updates q.topic. This node may lack a topic that the cluster has, so it returns TOPIC_NOT_FOUND only
+// after it has caught up with a confirmed leader. If q.failsOver, a follower returns BEHIND instead of catching
 // up.
-func (q *readCall) look(ctx context.Context) error {
-	err := q.peek()
-	if errors.Is(err, catalog.ErrNotFound) && !q.linear {
-		if q.movesOn && !q.replica.View().IsLeader || q.catchUp(ctx, linearWait) != nil {
-			return cmp.Or(context.Cause(ctx), q.behind())
+func (q *readCall) lookup(ctx context.Context) error {
+	err := q.lookupLocal()
+	if errors.Is(err, catalog.ErrNotFound) && !q.linearizable {
+		if q.failsOver && !q.replica.View().IsLeader || q.catchUp(ctx, linearizableTimeout) != nil {
+			return cmp.Or(context.Cause(ctx), q.behindError())
 		}
-		err = q.peek()
+		err = q.lookupLocal()
 	}
 	switch {
 	case !errors.Is(err, catalog.ErrNotFound):
 		return err
 	case q.id != 0:
-		return apierr.TopicNotFound{Topic: q.name, Why: fmt.Sprintf("the one with id %d was deleted, or never existed", q.id)}
+		return apierr.TopicNotFound{Topic: q.name, Why: fmt.Sprintf("the topic with id %d was deleted, or never existed", q.id)}
 	}
 	return apierr.TopicNotFound{Topic: q.name}
 }
@@ -169,7 +169,7 @@ func (q *readCall) wait(ctx context.Context, off record.Offset) error {
 			q.topic = t
 			return err
 		}
-		if err := q.look(ctx); err != nil {
+		if err := q.lookup(ctx); err != nil {
 			return err
 		}
 	}
@@ -177,91 +177,91 @@ func (q *readCall) wait(ctx context.Context, off record.Offset) error {
 
 // waitFor waits until the record at the given offset is readable, or until the time limit expires. A timeout is not an
 // error: the caller compares the offset with q.topic.Next.
-func (q *readCall) waitFor(ctx context.Context, off record.Offset, bound time.Duration) error {
-	if q.peek() == nil && off < q.topic.Next {
+func (q *readCall) waitFor(ctx context.Context, off record.Offset, timeout time.Duration) error {
+	if q.lookupLocal() == nil && off < q.topic.Next {
 		return nil
 	}
-	bounded, cancel := context.WithTimeout(ctx, bound)
+	bounded, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	err := q.wait(bounded, off)
 	if err != nil && bounded.Err() != nil && ctx.Err() == nil {
-		return q.look(ctx)
+		return q.lookup(ctx)
 	}
 	return err
 }
 
-// beyond returns the error for an offset that was past the topic's last record at the last lookup. It returns nil if
-// the offset can be read by now, or has become the topic's next offset.
+// checkPastEnd returns the error for an offset that was past the topic's last record at the last lookup. It returns nil
+// if the offset can be read by now, or has become the topic's next offset.
 //
 // Only some nodes know that a record does not exist: a leader that has applied an entry of its own term, and a node
 // that has caught up for a linearizable read. Any other node may just be behind. A deposed leader that does not know
 // of its successor would report an offset as out of range although the successor has it. So a leader reports that for
 // an offset above the next one only after a majority has confirmed that it leads. For the next offset itself it needs
 // no confirmation, because that answer was true a moment ago in any case.
-func (q *readCall) beyond(ctx context.Context, off record.Offset) error {
-	leads, far := q.linear || q.replica.View().IsLeader, off > q.topic.Next
-	if leads && far && !q.linear {
-		ctx, cancel := context.WithTimeout(ctx, confirmTime)
+func (q *readCall) checkPastEnd(ctx context.Context, off record.Offset) error {
+	authoritative, aboveNext := q.linearizable || q.replica.View().IsLeader, off > q.topic.Next
+	if authoritative && aboveNext && !q.linearizable {
+		ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
 		_, err := q.replica.ReadIndex(ctx)
 		cancel()
-		leads = err == nil
+		authoritative = err == nil
 	}
-	if err := q.look(ctx); err != nil || off < q.topic.Next || far && off == q.topic.Next {
+	if err := q.lookup(ctx); err != nil || off < q.topic.Next || aboveNext && off == q.topic.Next {
 		return err
 	}
-	if !leads {
-		return q.behind()
+	if !authoritative {
+		return q.behindError()
 	}
 	return q.topics.OutOfRange(q.topic, off)
 }
 
-// find waits, within the time limit, until a unary read can read q.offset. If leaderWaits is false, a leader does not
-// wait for the topic's next record, but answers at once that it does not exist yet.
-func (q *readCall) find(ctx context.Context, bound time.Duration, leaderWaits bool) error {
+// awaitRecord waits, within the time limit, until a unary read can read q.offset. If leaderWaits is false, a leader
+// does not wait for the topic's next record, but answers at once that it does not exist yet.
+func (q *readCall) awaitRecord(ctx context.Context, timeout time.Duration, leaderWaits bool) error {
 	off := q.offset
 	if off < q.topic.Next {
 		return nil
 	}
-	if (q.linear || q.replica.View().IsLeader) && (off > q.topic.Next || !leaderWaits) {
-		if err := q.beyond(ctx, off); err != nil {
+	if (q.linearizable || q.replica.View().IsLeader) && (off > q.topic.Next || !leaderWaits) {
+		if err := q.checkPastEnd(ctx, off); err != nil {
 			return err
 		}
 	}
-	if err := q.waitFor(ctx, off, bound); err != nil || off < q.topic.Next {
+	if err := q.waitFor(ctx, off, timeout); err != nil || off < q.topic.Next {
 		return err
 	}
-	if err := q.beyond(ctx, off); err != nil || off < q.topic.Next {
+	if err := q.checkPastEnd(ctx, off); err != nil || off < q.topic.Next {
 		return err
 	}
-	return q.behind() // the topic has grown up to this offset, but has no record there yet
+	return q.behindError() // the topic has grown up to this offset, but has no record there yet
 }
 
-// begin waits, within the time limit, until a stream may start at the given offset. That offset must not be above the
-// topic's next offset.
-func (q *readCall) begin(ctx context.Context, off record.Offset, bound time.Duration) error {
+// awaitStart waits, within the time limit, until a stream may start at the given offset. That offset must not be above
+// the topic's next offset.
+func (q *readCall) awaitStart(ctx context.Context, off record.Offset, timeout time.Duration) error {
 	if off <= q.topic.Next {
 		return nil
 	}
 	if !q.replica.View().IsLeader {
-		if err := q.waitFor(ctx, off-1, bound); err != nil || off <= q.topic.Next {
+		if err := q.waitFor(ctx, off-1, timeout); err != nil || off <= q.topic.Next {
 			return err
 		}
 	}
-	return q.beyond(ctx, off)
+	return q.checkPastEnd(ctx, off)
 }
 
-// explain converts err to the numbers that the caller understands. The error includes the position if the caller
+// translateError converts err to the numbers that the caller understands. The error includes the position if the caller
 // counts in positions, and otherwise has only offsets.
-func (q *readCall) explain(err error) error {
+func (q *readCall) translateError(err error) error {
 	switch {
 	case err == nil:
 	case q.positions:
 		if e := new(commitlog.OutOfRangeError); errors.As(err, &e) && q.topics.IsEnabled() {
-			return apierr.OutOfRange{Offset: e.Offset, Lowest: e.Lowest, Next: e.Next}.At(q.shown())
+			return apierr.OutOfRange{Offset: e.Offset, Lowest: e.Lowest, Next: e.Next}.At(q.wireProgress())
 		}
 	case errors.As(err, new(apierr.Behind)), errors.As(err, new(*replica.BehindError)):
-		_ = q.peek() // if it fails, the result of the last lookup is used
-		return apierr.Behind{Visible: q.shown()}
+		_ = q.lookupLocal() // if it fails, the result of the last lookup is used
+		return apierr.Behind{Visible: q.wireProgress()}
 	}
 	return err
 }

@@ -33,7 +33,7 @@ func TestAnOldProxyCountsInOffsetsOfDefault(t *testing.T) {
 	require.EqualValues(t, 2, resp.Visible)
 	require.Nil(t, resp.Batches[0].Position)
 	for positions, visible := range map[bool]uint64{false: 2, true: 5} {
-		fetch := func(offset, seen uint64) got[*nodev1.FetchResponse] {
+		fetch := func(offset, seen uint64) callResult[*nodev1.FetchResponse] {
 			return call(p.Fetch(r.ctx, &nodev1.FetchRequest{Offset: offset, MinPosition: seen, Positions: positions, WaitMs: 20_000}))
 		}
 		require.Equal(t, visible, fetch(1, visible).ok(t).Visible)
@@ -48,12 +48,12 @@ func TestAnOldProxyCountsInOffsetsOfDefault(t *testing.T) {
 	require.EqualValues(t, 2, call(p.Fetch(r.ctx, &nodev1.FetchRequest{Linearizable: true})).ok(t).Visible)
 	require.EqualValues(t, 2, call(r.as("alice").GetOffsets(r.ctx, &logv1.GetOffsetsRequest{})).ok(t).Next)
 	require.IsType(t, apierr.Invalid{}, call(p.Fetch(r.ctx, &nodev1.FetchRequest{Topic: "orders"})).refusal(t))
-	r.follow()
+	r.becomeFollower()
 	require.Equal(t, apierr.Behind{Visible: 2}, call(p.Fetch(r.ctx, &nodev1.FetchRequest{MinPosition: 3})).refusal(t))
 	require.Equal(t, apierr.Behind{Visible: 5}, call(p.Fetch(r.ctx, &nodev1.FetchRequest{Offset: 2, Positions: true})).refusal(t))
 }
 
-func TestFetchTopicBringsPositions(t *testing.T) {
+func TestFetchTopicReturnsPositions(t *testing.T) {
 	r := startTopics(t, onlyOrders)
 	p := r.proxy()
 	require.Equal(t, apierr.PositionUnknown{},
@@ -92,7 +92,7 @@ func TestOnlyAConfirmedLeaderTellsAProxyThatATopicIsMissing(t *testing.T) {
 	r.confirmWith(func(context.Context) (record.Position, error) { return 0, context.DeadlineExceeded })
 	answers(apierr.Behind{})
 	require.IsType(t, apierr.NotLeader{}, call(r.root.ListTopics(r.ctx, &logv1.ListTopicsRequest{})).refusal(t))
-	r.follow()
+	r.becomeFollower()
 	answers(apierr.Behind{})
 
 	s := call(p.FetchTopicStream(r.ctx, &nodev1.FetchRequest{Topic: "late", WaitMs: 30_000, HeartbeatMs: 30_000})).ok(t)
@@ -104,21 +104,21 @@ func TestOnlyAConfirmedLeaderTellsAProxyThatATopicIsMissing(t *testing.T) {
 }
 
 func TestAFollowerWaitsForTheLeadersChangesOfTopics(t *testing.T) {
-	says := make(chan server.ReadPoint)
+	leaderAnswers := make(chan server.ReadPoint)
 	r := startTopics(t, aliceAndBob, func(c *server.Config) {
-		c.ReadIndex = func(context.Context, string) (server.ReadPoint, error) { return <-says, nil }
+		c.ReadIndex = func(context.Context, string) (server.ReadPoint, error) { return <-leaderAnswers, nil }
 	})
 	r.fill("orders", "a")
-	told := call(nodev1.NewNodeClient(r.dial(tlsconf.RoleStorage, "n2")).ReadIndex(r.ctx, &nodev1.ReadIndexRequest{})).ok(t)
-	require.NotZero(t, told.TopicChanges)
-	require.Equal(t, r.real.Topics().Changes(), told.TopicChanges)
-	r.follow()
+	readIndex := call(nodev1.NewNodeClient(r.dial(tlsconf.RoleStorage, "n2")).ReadIndex(r.ctx, &nodev1.ReadIndexRequest{})).ok(t)
+	require.NotZero(t, readIndex.TopicChanges)
+	require.Equal(t, r.real.Topics().Changes(), readIndex.TopicChanges)
+	r.becomeFollower()
 	// ahead runs a read while the leader has one more change, which this node applies after the leader's answer.
 	ahead := func(apply, read func() error) error {
 		done := make(chan error, 1)
 		go func() { done <- read() }()
 		select {
-		case says <- server.ReadPoint{Position: 1, TopicChanges: r.real.Topics().Changes() + 1}:
+		case leaderAnswers <- server.ReadPoint{Position: 1, TopicChanges: r.real.Topics().Changes() + 1}:
 		case err := <-done:
 			t.Fatalf("the node did not ask the leader: %v", err)
 		}
@@ -154,7 +154,7 @@ func TestAStreamEndsWithItsTopicOrItsRight(t *testing.T) {
 			require.NoError(t, recv())
 		}
 	}
-	r.reload(staff + onlyOrders)
+	r.reload(basePolicy + onlyOrders)
 	call(r.root.DeleteTopic(r.ctx, &logv1.DeleteTopicRequest{Topic: "orders.gone"})).ok(t)
 	call(r.root.CreateTopic(r.ctx, &logv1.CreateTopicRequest{Topic: "orders.gone"})).ok(t)
 	r.fill("orders.gone", "of another", "topic")

@@ -16,13 +16,13 @@ import (
 // are any. So this file writes the frame between two of gRPC's own.
 
 const (
-	// movedAfter is how long another node must have led before this node sends GOAWAYs. If this node regains
+	// goAwayDelay is how long another node must have led before this node sends GOAWAYs. If this node regains
 	// leadership meanwhile, it sends none. After this time all followers know the leader, so a client may ask any
 	// node.
-	movedAfter = 250 * time.Millisecond
-	// movedPace is the pause between the GOAWAYs for two clients, since each client then makes handshakes with several
-	// nodes.
-	movedPace = 2 * time.Millisecond
+	goAwayDelay = 250 * time.Millisecond
+	// goAwayInterval is the pause between the GOAWAYs for two clients, since each client then makes handshakes with
+	// several nodes.
+	goAwayInterval = 2 * time.Millisecond
 )
 
 // clients holds the connections of clients, which must reconnect when another node leads.
@@ -31,10 +31,10 @@ type clients struct {
 	all map[*clientConn]bool // true if it was open while this node led or knew no leader; guarded by mu
 }
 
-// client registers a client's new connection, and wraps it for gRPC.
-func (s *Server) client(conn net.Conn) net.Conn {
+// trackClient registers a client's new connection, and wraps it for gRPC.
+func (s *Server) trackClient(conn net.Conn) net.Conn {
 	c := &s.clients
-	cc := &clientConn{Conn: conn, of: c}
+	cc := &clientConn{Conn: conn, registry: c}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.all == nil {
@@ -61,8 +61,8 @@ func (c *clients) markAll() {
 	}
 }
 
-// next removes and returns a connection whose client must reconnect, or nil if there is none.
-func (c *clients) next() *clientConn {
+// popMarked removes and returns a connection whose client must reconnect, or nil if there is none.
+func (c *clients) popMarked() *clientConn {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for cc, due := range c.all {
@@ -77,12 +77,12 @@ func (c *clients) next() *clientConn {
 // followLeader makes clients reconnect after another node has become leader, one at a time and in no
 // particular order. It runs until done is closed.
 func (s *Server) followLeader(done <-chan struct{}) {
-	var telling sync.WaitGroup // ends with the connections, which gRPC closes before done is closed
-	defer telling.Wait()
+	var senders sync.WaitGroup // ends with the connections, which gRPC closes before done is closed
+	defer senders.Wait()
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
-	moved := false // true while the timer runs to tell clients
-	told := 0
+	moved := false // true while the timer for the GOAWAYs runs
+	sent := 0
 	for {
 		changed := s.replica.Changes()
 		v := s.replica.View()
@@ -94,7 +94,7 @@ func (s *Server) followLeader(done <-chan struct{}) {
 			moved = false
 		case !moved:
 			moved = true
-			timer.Reset(movedAfter)
+			timer.Reset(goAwayDelay)
 		}
 		if !moved {
 			timer.Stop()
@@ -102,13 +102,13 @@ func (s *Server) followLeader(done <-chan struct{}) {
 		select {
 		case <-changed:
 		case <-timer.C:
-			if cc := s.clients.next(); cc != nil {
-				told++
-				telling.Go(cc.leave)
-				timer.Reset(movedPace)
-			} else if told > 0 {
-				s.logger.Info("this node makes its clients reconnect, because leadership has moved", "leader", v.LeaderID, "clients", told)
-				told = 0
+			if cc := s.clients.popMarked(); cc != nil {
+				sent++
+				senders.Go(cc.requestGoAway)
+				timer.Reset(goAwayInterval)
+			} else if sent > 0 {
+				s.logger.Info("this node makes its clients reconnect, because leadership has moved", "leader", v.LeaderID, "clients", sent)
+				sent = 0
 			}
 		case <-done:
 			return
@@ -119,15 +119,15 @@ func (s *Server) followLeader(done <-chan struct{}) {
 // clientConn is a client's connection as gRPC writes to it.
 type clientConn struct {
 	net.Conn
-	of     *clients
-	wanted atomic.Bool // a GOAWAY is waiting to be sent
+	registry      *clients
+	goAwayPending atomic.Bool // a GOAWAY is waiting to be sent
 
-	mu     sync.Mutex // held over a write
-	frames frames     // what was written; guarded by mu
+	mu     sync.Mutex   // held over a write
+	frames frameTracker // tracks the written frames; guarded by mu
 }
 
 func (c *clientConn) Close() error {
-	c.of.remove(c)
+	c.registry.remove(c)
 	return c.Conn.Close()
 }
 
@@ -136,17 +136,17 @@ func (c *clientConn) Write(b []byte) (int, error) {
 	n, err := c.write(b)
 	c.mu.Unlock()
 	if err == nil {
-		c.tell() // leave may have been called while mu was held
+		c.trySendGoAway() // requestGoAway may have been called while mu was held
 	}
 	return n, err
 }
 
 // write writes b. If a GOAWAY is wanted, it goes before the first frame that begins in b. mu is held.
 func (c *clientConn) write(b []byte) (n int, err error) {
-	if c.wanted.Load() {
-		if n = c.frames.rest(b); n < len(b) {
-			if n, err = c.pass(b[:n]); err == nil {
-				err = c.goAway()
+	if c.goAwayPending.Load() {
+		if n = c.frames.remainingInFrame(b); n < len(b) {
+			if n, err = c.writeThrough(b[:n]); err == nil {
+				err = c.writeGoAway()
 			}
 			if err != nil {
 				return n, err
@@ -155,32 +155,32 @@ func (c *clientConn) write(b []byte) (n int, err error) {
 			n = 0
 		}
 	}
-	more, err := c.pass(b[n:])
+	more, err := c.writeThrough(b[n:])
 	return n + more, err
 }
 
-func (c *clientConn) pass(b []byte) (int, error) {
+func (c *clientConn) writeThrough(b []byte) (int, error) {
 	if len(b) == 0 {
 		return 0, nil
 	}
 	n, err := c.Conn.Write(b)
-	c.frames.wrote(b[:n])
+	c.frames.advance(b[:n])
 	return n, err
 }
 
-// leave tells the client to reconnect. It may wait for the client to read.
-func (c *clientConn) leave() {
-	c.wanted.Store(true)
-	c.tell()
+// requestGoAway tells the client to reconnect. It may wait for the client to read.
+func (c *clientConn) requestGoAway() {
+	c.goAwayPending.Store(true)
+	c.trySendGoAway()
 }
 
-// tell sends the GOAWAY if one is wanted. If a write is under way or has ended within a frame, that write or
+// trySendGoAway sends the GOAWAY if one is wanted. If a write is under way or has ended within a frame, that write or
 // the next one sends it instead.
-func (c *clientConn) tell() {
-	for c.wanted.Load() && c.mu.TryLock() {
+func (c *clientConn) trySendGoAway() {
+	for c.goAwayPending.Load() && c.mu.TryLock() {
 		between := c.frames.isBetweenFrames()
 		if between {
-			_ = c.goAway() // gRPC meets the same error
+			_ = c.writeGoAway() // gRPC's next write gets the same error
 		}
 		c.mu.Unlock()
 		if !between {
@@ -189,9 +189,9 @@ func (c *clientConn) tell() {
 	}
 }
 
-// goAway writes the frame. mu is held, and no frame is under way.
-func (c *clientConn) goAway() error {
-	c.wanted.Store(false)
+// writeGoAway writes the frame. mu is held, and no frame is under way.
+func (c *clientConn) writeGoAway() error {
+	c.goAwayPending.Store(false)
 	const (
 		goAwayFrame = 7 // RFC 9113, 6.8
 		noError     = 0
@@ -205,27 +205,27 @@ func (c *clientConn) goAway() error {
 	return err
 }
 
-// frames tracks the boundaries of HTTP/2 frames in the written bytes.
-type frames struct {
-	begun bool    // at least part of the first frame, which must be gRPC's settings, was written
-	head  [9]byte // of the frame under way
-	have  int     // how much of head was written
-	body  int     // how much of the frame is still to come after head
+// frameTracker tracks the boundaries of HTTP/2 frames in the written bytes.
+type frameTracker struct {
+	begun     bool    // at least part of the first frame, which must be gRPC's settings, was written
+	header    [9]byte // of the frame under way
+	headerLen int     // how much of header was written
+	bodyLeft  int     // how much of the frame is still to come after header
 }
 
 // isBetweenFrames reports whether a frame has been written and the last one is complete.
-func (f *frames) isBetweenFrames() bool { return f.begun && f.have == 0 && f.body == 0 }
+func (f *frameTracker) isBetweenFrames() bool { return f.begun && f.headerLen == 0 && f.bodyLeft == 0 }
 
-// wrote advances f over the written bytes b.
-func (f *frames) wrote(b []byte) {
+// advance advances f over the written bytes b.
+func (f *frameTracker) advance(b []byte) {
 	for len(b) > 0 {
 		b = b[f.step(b):]
 	}
 }
 
-// rest returns how many bytes of b belong to the frame under way, which may be all. Before any write, the
+// remainingInFrame returns how many bytes of b belong to the frame under way, which may be all. Before any write, the
 // first frame counts as under way.
-func (f frames) rest(b []byte) (n int) {
+func (f frameTracker) remainingInFrame(b []byte) (n int) {
 	for n < len(b) && !f.isBetweenFrames() {
 		n += f.step(b[n:])
 	}
@@ -236,17 +236,17 @@ func (f frames) rest(b []byte) (n int) {
 }
 
 // step advances f over a prefix of b within one frame, and returns its length. b must not be empty.
-func (f *frames) step(b []byte) (n int) {
+func (f *frameTracker) step(b []byte) (n int) {
 	f.begun = true
-	if f.body > 0 {
-		n = min(f.body, len(b))
-		f.body -= n
+	if f.bodyLeft > 0 {
+		n = min(f.bodyLeft, len(b))
+		f.bodyLeft -= n
 		return n
 	}
-	n = copy(f.head[f.have:], b)
-	if f.have += n; f.have == len(f.head) {
-		f.have = 0
-		f.body = int(f.head[0])<<16 | int(f.head[1])<<8 | int(f.head[2])
+	n = copy(f.header[f.headerLen:], b)
+	if f.headerLen += n; f.headerLen == len(f.header) {
+		f.headerLen = 0
+		f.bodyLeft = int(f.header[0])<<16 | int(f.header[1])<<8 | int(f.header[2])
 	}
 	return n
 }

@@ -14,14 +14,14 @@ import (
 	"golang.org/x/net/http2"
 )
 
-// taken is a connection that keeps the bytes written to it.
-type taken struct {
+// bufferConn is a connection that keeps the bytes written to it.
+type bufferConn struct {
 	net.Conn
 	bytes.Buffer
 }
 
-func (c *taken) Write(b []byte) (int, error) { return c.Buffer.Write(b) }
-func (c *taken) Read(b []byte) (int, error)  { return c.Buffer.Read(b) }
+func (c *bufferConn) Write(b []byte) (int, error) { return c.Buffer.Write(b) }
+func (c *bufferConn) Read(b []byte) (int, error)  { return c.Buffer.Read(b) }
 
 // However gRPC's frames are split into writes, and whenever the GOAWAY is requested, the client reads the
 // same frames and one GOAWAY. The GOAWAY is never the first frame.
@@ -35,25 +35,25 @@ func TestAGoAwayComesBetweenFrames(t *testing.T) {
 		for i := range frames {
 			require.NoError(t, f.WriteData(uint32(2*i+1), false, make([]byte, rng.IntN(40))))
 		}
-		conn := new(taken)
-		c := &clientConn{Conn: conn, of: new(clients)}
-		told := false
-		maybe := func(of int) {
-			if !told && rng.IntN(of) == 0 {
-				told = true
-				c.leave()
+		conn := new(bufferConn)
+		c := &clientConn{Conn: conn, registry: new(clients)}
+		requested := false
+		maybeRequest := func(oneIn int) {
+			if !requested && rng.IntN(oneIn) == 0 {
+				requested = true
+				c.requestGoAway()
 			}
 		}
-		maybe(8)
+		maybeRequest(8)
 		for b := sent.Bytes(); len(b) > 0; {
 			n := 1 + rng.IntN(min(len(b), 1+rng.IntN(60)))
 			wrote, err := c.Write(b[:n])
 			require.NoError(t, err)
 			require.Equal(t, n, wrote)
 			b = b[n:]
-			maybe(4)
+			maybeRequest(4)
 		}
-		maybe(1)
+		maybeRequest(1)
 
 		r := http2.NewFramer(nil, conn)
 		var kinds []http2.FrameType
@@ -82,12 +82,12 @@ func TestAGoAwayComesBetweenFrames(t *testing.T) {
 }
 
 // A client gets its GOAWAY while gRPC writes without a pause, whichever begins first.
-func TestAGoAwayBesideWrites(t *testing.T) {
+func TestAGoAwayIsSentDuringConcurrentWrites(t *testing.T) {
 	var frame bytes.Buffer
 	require.NoError(t, http2.NewFramer(&frame, nil).WriteSettings())
 	for i := range 100 {
-		conn := new(taken)
-		c := &clientConn{Conn: conn, of: new(clients)}
+		conn := new(bufferConn)
+		c := &clientConn{Conn: conn, registry: new(clients)}
 		var writing sync.WaitGroup
 		writing.Go(func() {
 			for range 50 {
@@ -95,7 +95,7 @@ func TestAGoAwayBesideWrites(t *testing.T) {
 				require.NoError(t, err)
 			}
 		})
-		c.leave()
+		c.requestGoAway()
 		writing.Wait()
 		require.Contains(t, conn.String(), "leadership has moved", fmt.Sprint("round ", i))
 	}

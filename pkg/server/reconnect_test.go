@@ -17,12 +17,12 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
-func (n *node) leadAgain() {
-	n.set(func(v *replica.View) { v.LeaderID, v.IsLeader, v.State = selfID, true, replica.StateLeader })
+func (n *node) becomeLeader() {
+	n.updateView(func(v *replica.View) { v.LeaderID, v.IsLeader, v.State = selfID, true, replica.StateLeader })
 }
 
-// counted is a client that counts its connections.
-func (r *rig) counted(role tlsconf.Role, name string) (logv1.LogClient, *atomic.Int64) {
+// countingClient is a client that counts its connections.
+func (r *rig) countingClient(role tlsconf.Role, name string) (logv1.LogClient, *atomic.Int64) {
 	dials := new(atomic.Int64)
 	return logv1.NewLogClient(r.dial(role, name, grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
 		dials.Add(1)
@@ -32,7 +32,7 @@ func (r *rig) counted(role tlsconf.Role, name string) (logv1.LogClient, *atomic.
 
 // A node that has lost leadership makes each of its clients reconnect once. Their streams go on and no call
 // fails. Proxies know the leader, and stay connected.
-func TestClientsConnectAnewWhenLeadershipMoves(t *testing.T) {
+func TestClientsReconnectWhenLeadershipMoves(t *testing.T) {
 	r := start(t)
 	r.put("one")
 	ctx := ctxOf(t)
@@ -43,10 +43,10 @@ func TestClientsConnectAnewWhenLeadershipMoves(t *testing.T) {
 	}
 	clients, dials := make([]logv1.LogClient, 20), make([]*atomic.Int64, 20)
 	for i := range clients {
-		clients[i], dials[i] = r.counted(tlsconf.RoleClient, fmt.Sprint("app", i))
+		clients[i], dials[i] = r.countingClient(tlsconf.RoleClient, fmt.Sprint("app", i))
 		ask(clients[i])
 	}
-	proxy, proxyDials := r.counted(tlsconf.RoleProxy, "p1")
+	proxy, proxyDials := r.countingClient(tlsconf.RoleProxy, "p1")
 	ask(proxy)
 	stream, err := clients[0].ConsumeStream(ctx, &logv1.ConsumeRequest{})
 	require.NoError(t, err)
@@ -56,9 +56,9 @@ func TestClientsConnectAnewWhenLeadershipMoves(t *testing.T) {
 		require.NoError(t, err)
 	}
 	next()
-	all := func(want int64) {
+	awaitDials := func(want int64) {
 		t.Helper()
-		testutil.Eventually(t, testBound, func() error {
+		testutil.Eventually(t, testTimeout, func() error {
 			for i, c := range clients {
 				ask(c)
 				if n := dials[i].Load(); n != want {
@@ -71,46 +71,46 @@ func TestClientsConnectAnewWhenLeadershipMoves(t *testing.T) {
 
 	// Neither a short loss of leadership nor an unfinished election makes clients reconnect.
 	for range 10 {
-		r.follow()
-		r.leadAgain()
+		r.becomeFollower()
+		r.becomeLeader()
 	}
-	r.set(func(v *replica.View) { v.LeaderID, v.IsLeader, v.State = "", false, replica.StateCandidate })
-	r.follow()
-	all(2)
+	r.updateView(func(v *replica.View) { v.LeaderID, v.IsLeader, v.State = "", false, replica.StateCandidate })
+	r.becomeFollower()
+	awaitDials(2)
 	r.put("two")
 	next() // the stream continues on its original connection
 
 	// A change of leader between two other nodes does not disturb this node's clients.
-	require.Zero(t, r.srv.ToConnectAnew())
-	r.set(func(v *replica.View) { v.LeaderID = "n3.00000003" })
-	r.leadAgain()
-	testutil.Eventually(t, testBound, func() error {
-		if n := r.srv.ToConnectAnew(); n != len(clients) {
-			return fmt.Errorf("%d clients produce here", n)
+	require.Zero(t, r.srv.ClientsToReconnect())
+	r.updateView(func(v *replica.View) { v.LeaderID = "n3.00000003" })
+	r.becomeLeader()
+	testutil.Eventually(t, testTimeout, func() error {
+		if n := r.srv.ClientsToReconnect(); n != len(clients) {
+			return fmt.Errorf("%d clients are marked to reconnect", n)
 		}
 		return nil
 	})
-	r.follow()
-	all(3)
+	r.becomeFollower()
+	awaitDials(3)
 	r.put("three")
 	next()
 	require.EqualValues(t, 1, proxyDials.Load())
 }
 
 // A client that connected while no leader was known may not know one. It reconnects when there is a leader.
-func TestClientsOfALeaderlessNodeConnectAnew(t *testing.T) {
+func TestClientsOfALeaderlessNodeReconnect(t *testing.T) {
 	r := start(t)
-	r.set(func(v *replica.View) { v.LeaderID, v.IsLeader, v.State = "", false, replica.StateFollower })
-	client, dials := r.counted(tlsconf.RoleClient, "app")
+	r.updateView(func(v *replica.View) { v.LeaderID, v.IsLeader, v.State = "", false, replica.StateFollower })
+	client, dials := r.countingClient(tlsconf.RoleClient, "app")
 	ask := func() error {
 		_, err := client.GetServers(ctxOf(t), &logv1.GetServersRequest{})
 		return err
 	}
 	require.NoError(t, ask())
-	r.follow()
-	testutil.Eventually(t, testBound, func() error {
+	r.becomeFollower()
+	testutil.Eventually(t, testTimeout, func() error {
 		if err := ask(); err != nil || dials.Load() != 2 {
-			return fmt.Errorf("it has connected %d times: %w", dials.Load(), err)
+			return fmt.Errorf("the client has connected %d times: %w", dials.Load(), err)
 		}
 		return nil
 	})
@@ -121,9 +121,9 @@ func TestHealthOfTheLeader(t *testing.T) {
 	r := start(t)
 	until := watchHealth(t, healthv1.NewHealthClient(r.dial(tlsconf.RoleClient, "app")), "leader")
 	until(healthv1.HealthCheckResponse_SERVING)
-	r.follow()
+	r.becomeFollower()
 	until(healthv1.HealthCheckResponse_NOT_SERVING)
-	r.leadAgain()
+	r.becomeLeader()
 	until(healthv1.HealthCheckResponse_SERVING)
 	r.srv.SetDraining()
 	until(healthv1.HealthCheckResponse_NOT_SERVING)

@@ -46,7 +46,7 @@ func produceRaw(t *testing.T, cc *grpc.ClientConn, rec []byte) error {
 	return cc.Invoke(ctxOf(t), "/log.v1.Log/Produce", rawBytes(req), &resp, grpc.ForceCodec(rawCodec{}))
 }
 
-func TestRecordIsCheckedAtTheDoor(t *testing.T) {
+func TestARecordIsValidatedBeforeItIsSubmitted(t *testing.T) {
 	r := start(t)
 	cc := r.dial(tlsconf.RoleClient, "app")
 	tag := func(num protowire.Number, typ protowire.Type) []byte { return protowire.AppendTag(nil, num, typ) }
@@ -106,17 +106,17 @@ func TestStoredRecordKeepsBytesAndGetsTimestamp(t *testing.T) {
 	got := stored(nil)
 	require.GreaterOrEqual(t, got.Timestamp, before, "absent timestamp")
 
-	mine, err := proto.Marshal(&logv1.Record{Value: []byte("v"), Key: []byte("k"), Timestamp: 5, Headers: []*logv1.Header{{Key: "h", Value: []byte("x")}}})
+	intact, err := proto.Marshal(&logv1.Record{Value: []byte("v"), Key: []byte("k"), Timestamp: 5, Headers: []*logv1.Header{{Key: "h", Value: []byte("x")}}})
 	require.NoError(t, err)
-	require.NoError(t, produceRaw(t, cc, mine))
-	require.Equal(t, protowire.AppendBytes(nil, mine), r.last().Records, "an intact record is stored as it came")
+	require.NoError(t, produceRaw(t, cc, intact))
+	require.Equal(t, protowire.AppendBytes(nil, intact), r.last().Records, "an intact record is stored unchanged")
 
 	zero := protowire.AppendVarint(protowire.AppendTag(nil, 7, protowire.VarintType), 0)
-	require.GreaterOrEqual(t, stored(zero).Timestamp, before, "a timestamp of zero is none")
+	require.GreaterOrEqual(t, stored(zero).Timestamp, before, "a timestamp of zero counts as absent")
 
-	lies, err := proto.Marshal(&logv1.Record{Value: []byte("v"), Offset: 1 << 63, Term: 2, Type: 3, Timestamp: -4})
+	withReserved, err := proto.Marshal(&logv1.Record{Value: []byte("v"), Offset: 1 << 63, Term: 2, Type: 3, Timestamp: -4})
 	require.NoError(t, err)
-	got = stored(append(lies, 0x10, 7, 0x52, 1, 'u')) // offset twice, and an unknown field
+	got = stored(append(withReserved, 0x10, 7, 0x52, 1, 'u')) // offset twice, and an unknown field
 	require.Zero(t, got.Offset)
 	require.Zero(t, got.Term)
 	require.Zero(t, got.Type)
@@ -125,7 +125,7 @@ func TestStoredRecordKeepsBytesAndGetsTimestamp(t *testing.T) {
 	require.Equal(t, []byte{0x52, 1, 'u'}, []byte(got.ProtoReflect().GetUnknown()))
 }
 
-func TestRecordInPartsIsMerged(t *testing.T) {
+func TestARepeatedRecordFieldIsMerged(t *testing.T) {
 	r := start(t)
 	cc := r.dial(tlsconf.RoleClient, "app")
 	part := func(m proto.Message) []byte {
@@ -157,7 +157,7 @@ func TestRecordSizeLimit(t *testing.T) {
 		"one byte over":         {len(fits) + 1, codes.InvalidArgument},
 		"three times the limit": {3 << 20, codes.InvalidArgument},
 		// gRPC ends the call before it has read the message.
-		"beyond a message": {5 << 20, codes.ResourceExhausted},
+		"over the message limit": {5 << 20, codes.ResourceExhausted},
 	} {
 		t.Run(name, func(t *testing.T) {
 			before := r.count()

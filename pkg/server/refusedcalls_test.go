@@ -21,7 +21,7 @@ import (
 )
 
 // A refused call leaks no memory, however distant its deadline is.
-func TestRefusedCallsLeaveNothing(t *testing.T) {
+func TestRefusedCallsLeakNoMemory(t *testing.T) {
 	const calls = 500
 	produce := func(ctx context.Context, cc *grpc.ClientConn) error {
 		_, err := logv1.NewLogClient(cc).Produce(ctx, &logv1.ProduceRequest{})
@@ -33,8 +33,8 @@ func TestRefusedCallsLeaveNothing(t *testing.T) {
 		call func(context.Context, *grpc.ClientConn) error
 	}{
 		"not the leader": {codes.FailedPrecondition, 0, produce},
-		"past its rate":  {codes.ResourceExhausted, 1, produce},
-		"not its role": {codes.PermissionDenied, 0, func(ctx context.Context, cc *grpc.ClientConn) error {
+		"rate exceeded":  {codes.ResourceExhausted, 1, produce},
+		"wrong role": {codes.PermissionDenied, 0, func(ctx context.Context, cc *grpc.ClientConn) error {
 			_, err := nodev1.NewNodeClient(cc).Stats(ctx, &nodev1.StatsRequest{})
 			return err
 		}},
@@ -63,8 +63,8 @@ func TestRefusedCallsLeaveNothing(t *testing.T) {
 			refuse(calls / 10) // warm up, so that pools and maps grow before the count
 			before := testutil.Objects()
 			refuse(calls)
-			require.Greater(t, refused, calls, "a rate lets one through now and then")
-			testutil.Eventually(t, testBound, func() error {
+			require.Greater(t, refused, calls, "nearly all calls are refused; a rate limit admits a few")
+			testutil.Eventually(t, testTimeout, func() error {
 				if left := testutil.Objects() - before; left > calls/2 {
 					return fmt.Errorf("%d calls left %d objects", calls, left)
 				}

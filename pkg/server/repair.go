@@ -28,18 +28,18 @@ func (s *Server) FetchEntries(req *nodev1.FetchEntriesRequest, stream grpc.Serve
 	if req.GetFirst() == 0 || req.GetFirst() > req.GetLast() {
 		return apierr.Invalid{Field: "first", Why: "want 0 < first <= last"}
 	}
-	leave, err := s.acquireExtractSlot()
+	release, err := s.acquireExtractSlot()
 	if err != nil {
 		return err
 	}
-	defer leave()
-	return s.tail(stream, func(ctx context.Context, snd *sender) error {
-		for next, begin := req.GetFirst(), true; next <= req.GetLast() && next != 0; begin = false {
+	defer release()
+	return s.serveReadStream(stream, func(ctx context.Context, snd *sender) error {
+		for next, isFirst := req.GetFirst(), true; next <= req.GetLast() && next != 0; isFirst = false {
 			x, err := s.replica.Entries(next, req.GetLast(), extractBytes)
 			if err != nil {
 				return err
 			}
-			if len(x.Entries) == 0 && !begin {
+			if len(x.Entries) == 0 && !isFirst {
 				return nil
 			}
 			resp := &nodev1.FetchEntriesResponse{CommitIndex: x.Commit, FirstIndex: x.First, LastIndex: x.Last}
@@ -66,11 +66,11 @@ func (s *Server) FetchEntries(req *nodev1.FetchEntriesRequest, stream grpc.Serve
 
 // FetchCheckpoint returns the newest checkpoint at or below an entry. Its index is 0 if there is none.
 func (s *Server) FetchCheckpoint(_ context.Context, req *nodev1.FetchCheckpointRequest) (*nodev1.FetchCheckpointResponse, error) {
-	leave, err := s.acquireExtractSlot()
+	release, err := s.acquireExtractSlot()
 	if err != nil {
 		return nil, err
 	}
-	defer leave()
+	defer release()
 	c, err := s.replica.NewestCheckpoint(req.GetMaxIndex())
 	if err != nil {
 		return nil, err
@@ -82,10 +82,10 @@ func (s *Server) FetchCheckpoint(_ context.Context, req *nodev1.FetchCheckpointR
 }
 
 // acquireExtractSlot takes one of the maxExtracts slots for peers under repair. The returned function frees the slot.
-func (s *Server) acquireExtractSlot() (leave func(), err error) {
+func (s *Server) acquireExtractSlot() (release func(), err error) {
 	select {
-	case s.extracts <- struct{}{}:
-		return func() { <-s.extracts }, nil
+	case s.extractSlots <- struct{}{}:
+		return func() { <-s.extractSlots }, nil
 	default:
 		return nil, apierr.Overloaded{RetryAfter: 100 * time.Millisecond}
 	}

@@ -20,8 +20,9 @@ import (
 	"github.com/logd-io/logd/pkg/replica/repair"
 )
 
-// stored serves the entries [first, last] of a damaged log. The parameter bad is the index at which the damage begins.
-func stored(first, last, bad uint64) func(uint64, uint64) (repair.Extract, error) {
+// serveEntries serves the entries [first, last] of a damaged log. The parameter bad is the index at which the damage
+// begins.
+func serveEntries(first, last, bad uint64) func(uint64, uint64) (repair.Extract, error) {
 	return func(from, to uint64) (repair.Extract, error) {
 		x := repair.Extract{Commit: last - 1, First: first, Last: last}
 		for i := from; i <= min(to, last, bad-1) && i >= first && len(x.Entries) < 3; i++ {
@@ -39,17 +40,17 @@ func TestFetchEntries(t *testing.T) {
 	}{
 		"all of them":             {1, 10, 99, 1, math.MaxUint64, []uint64{1, 2, 3, 4, 5, 6, 7, 8, 9, 10}},
 		"a part":                  {1, 10, 99, 4, 9, []uint64{4, 5, 6, 7, 8, 9}},
-		"up to its own damage":    {1, 10, 6, 4, 9, []uint64{4, 5}},
-		"begins at its damage":    {1, 10, 6, 6, 9, nil},
+		"up to the damage":        {1, 10, 6, 4, 9, []uint64{4, 5}},
+		"begins at the damage":    {1, 10, 6, 6, 9, nil},
 		"below the start":         {5, 10, 99, 2, 9, nil},
 		"beyond the end":          {1, 10, 99, 11, 12, nil},
 		"the whole range of uint": {1, 10, 99, 1, math.MaxUint64, []uint64{1, 2, 3, 4, 5, 6, 7, 8, 9, 10}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := start(t)
-			r.node.extract = stored(tc.first, tc.last, tc.bad)
+			r.node.extract = serveEntries(tc.first, tc.last, tc.bad)
 			// Neither a leader nor Raft is needed.
-			r.set(func(v *replica.View) { *v = replica.View{ClusterID: cluster, State: replica.StateIdle} })
+			r.updateView(func(v *replica.View) { *v = replica.View{ClusterID: cluster, State: replica.StateIdle} })
 			s, err := r.peer("n2").FetchEntries(ctxOf(t), &nodev1.FetchEntriesRequest{First: tc.from, Last: tc.to})
 			require.NoError(t, err)
 			var got []uint64
@@ -69,7 +70,7 @@ func TestFetchEntries(t *testing.T) {
 				}
 			}
 			require.Equal(t, tc.want, got)
-			require.Positive(t, messages, "commit index and range are told in any case")
+			require.Positive(t, messages, "the commit index and the range are sent even without entries")
 		})
 	}
 }
@@ -94,10 +95,10 @@ func TestFetchEntriesRefused(t *testing.T) {
 // Peers that repair are served a few at a time, and the others are told to wait.
 func TestFetchEntriesIsBounded(t *testing.T) {
 	r := start(t)
-	inside, leave := make(chan struct{}), make(chan struct{})
+	entered, release := make(chan struct{}), make(chan struct{})
 	r.node.extract = func(first, _ uint64) (repair.Extract, error) {
-		inside <- struct{}{}
-		<-leave
+		entered <- struct{}{}
+		<-release
 		return repair.Extract{}, nil
 	}
 	peer := r.peer("n2")
@@ -106,7 +107,7 @@ func TestFetchEntriesIsBounded(t *testing.T) {
 		s, err := peer.FetchEntries(ctxOf(t), &nodev1.FetchEntriesRequest{First: 1, Last: 1})
 		require.NoError(t, err)
 		open = append(open, s)
-		<-inside
+		<-entered
 	}
 	s, err := peer.FetchEntries(ctxOf(t), &nodev1.FetchEntriesRequest{First: 1, Last: 1})
 	require.NoError(t, err)
@@ -114,7 +115,7 @@ func TestFetchEntriesIsBounded(t *testing.T) {
 	require.Equal(t, apierr.ReasonOverloaded, apierr.ReasonOf(err))
 	_, err = peer.FetchCheckpoint(ctxOf(t), &nodev1.FetchCheckpointRequest{MaxIndex: 9})
 	require.Equal(t, apierr.ReasonOverloaded, apierr.ReasonOf(err))
-	close(leave)
+	close(release)
 	for _, s := range open {
 		_, err := s.Recv()
 		require.NoError(t, err)

@@ -15,9 +15,9 @@ func produceRecord(req []byte) ([]byte, error) {
 	if err == nil { // return early, because the variable for errors.As below costs an allocation
 		return rec, nil
 	}
-	var wrong *record.StructureError
-	if errors.As(err, &wrong) && wrong.Err == nil {
-		return nil, apierr.Invalid{Field: "record", Why: fmt.Sprintf("wire type %d", wrong.Type)}
+	var structErr *record.StructureError
+	if errors.As(err, &structErr) && structErr.Err == nil {
+		return nil, apierr.Invalid{Field: "record", Why: fmt.Sprintf("wire type %d", structErr.Type)}
 	}
 	return nil, malformed("", err)
 }

@@ -23,15 +23,15 @@ import (
 func (s *Server) submitKeyed(b replica.Batch) (Pending, error) {
 	s.requests.mu.Lock()
 	defer s.requests.mu.Unlock()
-	underWay := s.requests.underWay(topicKey{b.Key, record.DefaultTopic})
+	inFlight := s.requests.inFlight(topicKey{b.Key, record.DefaultTopic})
 	offset, known := s.replica.OffsetOf(b.Key)
-	if underWay != nil || known {
-		s.requests.mu.Unlock() // others do not wait while the log is read
+	if inFlight != nil || known {
+		s.requests.mu.Unlock() // other calls must not wait while the log is read
 		var err error
 		switch {
 		case known:
-			err = s.checkReuse(record.DefaultTopic, offset, anywhere, b.Records)
-		case !hasSameRecords(underWay.parts[0], b.Records):
+			err = s.checkReuse(record.DefaultTopic, offset, maxPosition, b.Records)
+		case !hasSameRecords(inFlight.parts[0], b.Records):
 			err = apierr.RequestIDReused{UnderWay: true}
 		}
 		s.requests.mu.Lock()
@@ -39,12 +39,12 @@ func (s *Server) submitKeyed(b replica.Batch) (Pending, error) {
 			return nil, err
 		}
 	}
-	fresh := s.requests.add(nil, []record.Part{{Topic: record.DefaultTopic, Key: b.Key, Records: b.Records}})
+	added := s.requests.add(nil, []record.Part{{Topic: record.DefaultTopic, Key: b.Key, Records: b.Records}})
 	p, err := s.replica.Submit(b)
 	if err != nil {
 		return nil, err
 	}
-	s.remember(fresh, p)
+	s.remember(added, p)
 	return &keyedPending{p, s, b.Records}, nil
 }
 
@@ -58,16 +58,16 @@ func (s *Server) submitKeyedParts(w *write) (Pending, error) {
 	s.requests.mu.Lock()
 	defer s.requests.mu.Unlock()
 	w.batch.CheckedIn = s.replica.View().Term // first, since the checks may wait for the disk
-	var fresh []*request
+	var added []*request
 	for at, group := range record.Groups(w.batch.Parts) {
 		if group[0].Key == (record.Key{}) || group[0].Refused {
 			continue
 		}
-		more := s.requests.add(fresh, group)
-		err := s.checkFinishing(group, more[len(fresh):])
+		more := s.requests.add(added, group)
+		err := s.checkReuseWithDone(group, more[len(added):])
 		switch {
 		case err == nil:
-			fresh = more
+			added = more
 		case errors.As(err, new(apierr.RequestIDReused)) && w.batch.Producer != [16]byte{}:
 			w.refuse(at, len(group), err)
 		default:
@@ -76,15 +76,15 @@ func (s *Server) submitKeyedParts(w *write) (Pending, error) {
 	}
 	p, err := s.replica.Submit(w.batch)
 	if err == nil {
-		s.remember(fresh, p)
+		s.remember(added, p)
 	}
 	return p, err
 }
 
-// checkFinishing returns an error if a group has a done token, and its request id belongs to other records in the log
-// or in flight. The caller has already compared groupRequests with the requests in flight, and this function checks
+// checkReuseWithDone returns an error if a group has a done token, and its request id belongs to other records in the
+// log or in flight. The caller has already compared groupRequests with the requests in flight, and this function checks
 // the log. In that order, one of the two checks finds a conflicting request that is appended meanwhile.
-func (s *Server) checkFinishing(group []record.Part, groupRequests []*request) error {
+func (s *Server) checkReuseWithDone(group []record.Part, groupRequests []*request) error {
 	if group[0].Done == nil {
 		return nil
 	}
@@ -96,11 +96,11 @@ func (s *Server) checkFinishing(group []record.Part, groupRequests []*request) e
 		if o.Verdict != machine.Duplicate {
 			continue
 		}
-		if err := s.checkReuse(group[i].Topic, o.Offset, anywhere, group[i].Records); err != nil {
+		if err := s.checkReuse(group[i].Topic, o.Offset, maxPosition, group[i].Records); err != nil {
 			return err
 		}
 	}
-	if slices.ContainsFunc(groupRequests, func(q *request) bool { return q.contested }) {
+	if slices.ContainsFunc(groupRequests, func(q *request) bool { return q.conflicting }) {
 		return apierr.RequestIDReused{UnderWay: true}
 	}
 	return nil
@@ -117,19 +117,19 @@ type keyedPending struct {
 func (k *keyedPending) Result() (replica.Result, error) {
 	r, err := k.Pending.Result()
 	if err == nil && r.Duplicate {
-		err = k.s.checkReuse(record.DefaultTopic, r.FirstOffset, anywhere, k.records)
+		err = k.s.checkReuse(record.DefaultTopic, r.FirstOffset, maxPosition, k.records)
 	}
 	return r, err
 }
 
-// anywhere is a position after every record.
-const anywhere record.Position = math.MaxUint64
+// maxPosition is a position after every record.
+const maxPosition record.Position = math.MaxUint64
 
 // checkReuse compares records with those stored earlier under the same request id, at the given offset of a topic. It
 // returns a refusal if they differ. It ignores stored records at or above the end position, because those belong to a
 // new topic with the same name. Records that cannot be read, because they were removed or are damaged, count as equal.
 func (s *Server) checkReuse(topic string, offset record.Offset, end record.Position, records []byte) error {
-	var r room
+	var r readBuffer
 	defer r.free()
 	var batches []record.Batch
 	t, err := s.topics.Find(topic)
@@ -148,7 +148,7 @@ func hasSameRecords(a, b []byte) bool {
 		x, restA, errA := record.Cut(a)
 		y, restB, errB := record.Cut(b)
 		if errA != nil || errB != nil {
-			return true // there is no way to tell
+			return true // malformed records cannot be compared
 		}
 		if !isSameRecord(x, y) {
 			return false
@@ -165,7 +165,7 @@ func isSameRecord(a, b []byte) bool {
 	var records [2]logv1.Record
 	for i, rec := range [][]byte{a, b} {
 		if proto.Unmarshal(rec, &records[i]) != nil {
-			return true // there is no way to tell
+			return true // malformed records cannot be compared
 		}
 		slices.SortFunc(records[i].Headers, compareHeaders)
 	}

@@ -18,7 +18,7 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
-func asRequest(t *testing.T, id string) context.Context {
+func withRequestID(t *testing.T, id string) context.Context {
 	return metadata.AppendToOutgoingContext(ctxOf(t), "logd-request-id", id)
 }
 
@@ -31,51 +31,51 @@ func TestARequestIDIsForOneRecord(t *testing.T) {
 	c := r.client()
 	first := &logv1.Record{Value: []byte("v"), Key: []byte("k"), Headers: []*logv1.Header{header("a", "1"), header("b", "")}}
 	r.put("before")
-	resp, err := c.Produce(asRequest(t, "1"), &logv1.ProduceRequest{Record: first})
+	resp, err := c.Produce(withRequestID(t, "1"), &logv1.ProduceRequest{Record: first})
 	require.NoError(t, err)
 	require.EqualValues(t, 1, resp.GetOffset())
 
 	for name, same := range map[string]*logv1.Record{
-		"as it was":              first,
-		"a time of the client's": {Value: first.Value, Key: first.Key, Headers: first.Headers, Timestamp: 99},
-		"what is the log's":      {Value: first.Value, Key: first.Key, Headers: first.Headers, Offset: 7, Term: 8, Type: 9},
-		"headers in other order": {Value: first.Value, Key: first.Key, Headers: []*logv1.Header{header("b", ""), header("a", "1")}},
+		"identical":                  first,
+		"with a client timestamp":    {Value: first.Value, Key: first.Key, Headers: first.Headers, Timestamp: 99},
+		"with offset, term and type": {Value: first.Value, Key: first.Key, Headers: first.Headers, Offset: 7, Term: 8, Type: 9},
+		"headers in other order":     {Value: first.Value, Key: first.Key, Headers: []*logv1.Header{header("b", ""), header("a", "1")}},
 	} {
-		resp, err := c.Produce(asRequest(t, "1"), &logv1.ProduceRequest{Record: same})
+		resp, err := c.Produce(withRequestID(t, "1"), &logv1.ProduceRequest{Record: same})
 		require.NoError(t, err, name)
 		require.EqualValues(t, 1, resp.GetOffset(), name)
 	}
 	for name, other := range map[string]*logv1.Record{
-		"value":         {Value: []byte("w"), Key: first.Key, Headers: first.Headers},
-		"key":           {Value: first.Value, Headers: first.Headers},
-		"header":        {Value: first.Value, Key: first.Key, Headers: []*logv1.Header{header("a", "2"), header("b", "")}},
-		"no header":     {Value: first.Value, Key: first.Key},
-		"nothing":       nil,
-		"a header more": {Value: first.Value, Key: first.Key, Headers: append([]*logv1.Header{header("a", "1")}, first.Headers...)},
+		"value":           {Value: []byte("w"), Key: first.Key, Headers: first.Headers},
+		"key":             {Value: first.Value, Headers: first.Headers},
+		"header":          {Value: first.Value, Key: first.Key, Headers: []*logv1.Header{header("a", "2"), header("b", "")}},
+		"no header":       {Value: first.Value, Key: first.Key},
+		"nothing":         nil,
+		"an extra header": {Value: first.Value, Key: first.Key, Headers: append([]*logv1.Header{header("a", "1")}, first.Headers...)},
 	} {
-		_, err := c.Produce(asRequest(t, "1"), &logv1.ProduceRequest{Record: other})
+		_, err := c.Produce(withRequestID(t, "1"), &logv1.ProduceRequest{Record: other})
 		info, _ := apierr.From(err)
 		require.Equal(t, apierr.RequestIDReused{Offset: 1}, info.Err(), name)
 	}
 	require.EqualValues(t, 2, r.Visible())
 
 	// Another principal has ids of its own, and learns nothing of this one's.
-	resp, err = logv1.NewLogClient(r.dial(tlsconf.RoleClient, "other")).Produce(asRequest(t, "1"), &logv1.ProduceRequest{})
+	resp, err = logv1.NewLogClient(r.dial(tlsconf.RoleClient, "other")).Produce(withRequestID(t, "1"), &logv1.ProduceRequest{})
 	require.NoError(t, err)
 	require.EqualValues(t, 2, resp.GetOffset())
 }
 
 // When the server compares a repeat with the first record, an empty field equals an absent one.
-func TestAnEmptyRecordIsRepeated(t *testing.T) {
+func TestEmptyFieldsOfARepeatEqualAbsentOnes(t *testing.T) {
 	r := start(t)
 	s, err := r.proxy().Append(ctxOf(t))
 	require.NoError(t, err)
 	empty := protowire.AppendBytes(nil, nil)
-	var spelled []byte // a record with an explicitly empty value and key
+	var explicit []byte // a record with an explicitly empty value and key
 	for _, field := range []protowire.Number{1, 5} {
-		spelled = protowire.AppendBytes(protowire.AppendTag(spelled, field, protowire.BytesType), nil)
+		explicit = protowire.AppendBytes(protowire.AppendTag(explicit, field, protowire.BytesType), nil)
 	}
-	for i, records := range [][]byte{empty, protowire.AppendBytes(nil, spelled)} {
+	for i, records := range [][]byte{empty, protowire.AppendBytes(nil, explicit)} {
 		require.NoError(t, s.Send(&nodev1.AppendRequest{Count: 1, Records: records, RequestKey: bytes.Repeat([]byte{1}, 16)}))
 		ack, err := s.Recv()
 		require.NoError(t, err)
@@ -86,27 +86,27 @@ func TestAnEmptyRecordIsRepeated(t *testing.T) {
 // A repeat counts as the same record if the first one is gone.
 func TestARepeatOfADeletedRecordGetsItsOffset(t *testing.T) {
 	r := start(t)
-	_, err := r.client().Produce(asRequest(t, "1"), &logv1.ProduceRequest{})
+	_, err := r.client().Produce(withRequestID(t, "1"), &logv1.ProduceRequest{})
 	require.NoError(t, err)
 	r.put("later")
 	r.mu.Lock()
 	r.lowest = 1
 	r.mu.Unlock()
-	resp, err := r.client().Produce(asRequest(t, "1"), &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte("other")}})
+	resp, err := r.client().Produce(withRequestID(t, "1"), &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte("other")}})
 	require.NoError(t, err)
 	require.Zero(t, resp.GetOffset())
 }
 
 // While the first record with a request id is in flight, the server refuses a different record with that id, and
 // accepts a repeat of the same record.
-func TestARequestIDUnderWay(t *testing.T) {
+func TestARequestIDInFlightAcceptsOnlyTheSameRecord(t *testing.T) {
 	r := start(t)
 	r.hold()
 	c := r.client()
 	produce := func(value string) chan error {
-		done := make(chan error, 1) // room for the one result
+		done := make(chan error, 1) // buffered, so that the goroutine never blocks
 		go func() {
-			_, err := c.Produce(asRequest(t, "1"), &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte(value)}})
+			_, err := c.Produce(withRequestID(t, "1"), &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte(value)}})
 			done <- err
 		}()
 		return done
@@ -129,9 +129,9 @@ func TestARequestIDIsFreeAfterItsRecordWasRefused(t *testing.T) {
 	r.hold()
 	c := r.client()
 	for i, outcome := range []error{replica.ErrDraining, nil} {
-		done := make(chan error, 1) // room for the one result
+		done := make(chan error, 1) // buffered, so that the goroutine never blocks
 		go func() {
-			_, err := c.Produce(asRequest(t, "1"), &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte{byte(i)}}})
+			_, err := c.Produce(withRequestID(t, "1"), &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte{byte(i)}}})
 			done <- err
 		}()
 		select {
@@ -150,22 +150,22 @@ func TestRequestIDsOfClientsThatGaveUp(t *testing.T) {
 	r := start(t)
 	r.hold()
 	c := r.client()
-	var underWay []*pending
+	var inFlight []*pending
 	for i := range 3 {
-		ctx, giveUp := context.WithCancel(asRequest(t, fmt.Sprint(i%2))) // the third call repeats the first id
-		done := make(chan error, 1)                                      // room for the one result
+		ctx, cancel := context.WithCancel(withRequestID(t, fmt.Sprint(i%2))) // the third call repeats the first id
+		done := make(chan error, 1)                                          // buffered, so that the goroutine never blocks
 		go func() { _, err := c.Produce(ctx, &logv1.ProduceRequest{}); done <- err }()
-		underWay = append(underWay, <-r.arrived)
-		giveUp()
+		inFlight = append(inFlight, <-r.arrived)
+		cancel()
 		require.Error(t, <-done)
 		_, err := c.GetOffsets(ctxOf(t), &logv1.GetOffsetsRequest{}) // the node reads the cancellation before this call
 		require.NoError(t, err)
 	}
-	require.Equal(t, 3, r.srv.RequestsUnderWay())
-	for _, p := range underWay {
+	require.Equal(t, 3, r.srv.RequestsInFlight())
+	for _, p := range inFlight {
 		r.settle(p, nil)
 	}
-	require.Eventually(t, func() bool { return r.srv.RequestsUnderWay() == 0 }, testBound, time.Millisecond)
+	require.Eventually(t, func() bool { return r.srv.RequestsInFlight() == 0 }, testTimeout, time.Millisecond)
 }
 
 // A proxy assumes that the batches after a refused one are refused too, so none of them may reach the log.
@@ -201,13 +201,13 @@ func TestAReusedRequestIDOnAnAppendStream(t *testing.T) {
 // ask again.
 func TestAReusedRequestIDFoundLate(t *testing.T) {
 	r := start(t)
-	_, err := r.client().Produce(asRequest(t, "1"), &logv1.ProduceRequest{})
+	_, err := r.client().Produce(withRequestID(t, "1"), &logv1.ProduceRequest{})
 	require.NoError(t, err)
 	key := r.last().Key
 	r.mu.Lock()
-	r.elected = true
+	r.justElected = true
 	r.mu.Unlock()
-	_, err = r.client().Produce(asRequest(t, "1"), &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte("other")}})
+	_, err = r.client().Produce(withRequestID(t, "1"), &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte("other")}})
 	require.Equal(t, apierr.ReasonRequestIDReused, apierr.ReasonOf(err))
 	s, err := r.proxy().Append(ctxOf(t))
 	require.NoError(t, err)

@@ -11,10 +11,10 @@ import (
 // requests holds the records in flight that came with a request id. Their bytes are bounded, because the
 // replica returns OVERLOADED at its own limit.
 type requests struct {
-	mu      sync.Mutex
-	byKey   map[topicKey]*request // the last one of each key; guarded by mu
-	queue   []*request            // all, oldest first; guarded by mu
-	watched bool                  // forgetSettled runs; guarded by mu
+	mu             sync.Mutex
+	byKey          map[topicKey]*request // the newest request of each key; guarded by mu
+	queue          []*request            // all, oldest first; guarded by mu
+	cleanerRunning bool                  // forgetSettled runs; guarded by mu
 }
 
 // topicKey is a request key within one topic.
@@ -26,37 +26,37 @@ type topicKey struct {
 // request is what a call with a request id sends to one topic.
 type request struct {
 	topicKey
-	parts     [][]byte // the stored records of each part
-	contested bool     // other records with this key were in flight when it came
-	pending   Pending  // nil until it is submitted
+	parts       [][]byte // the stored records of each part
+	conflicting bool     // other records with this key were in flight when this request arrived
+	pending     Pending  // nil until it is submitted
 }
 
 // add takes the requests collected so far for a batch, and appends those of a group with a request key. It marks a new
-// request as contested if different records with its key are in flight. mu is held.
-func (r *requests) add(fresh []*request, group []record.Part) []*request {
-	from := len(fresh)
+// request as conflicting if different records with its key are in flight. mu is held.
+func (r *requests) add(added []*request, group []record.Part) []*request {
+	from := len(added)
 	for _, p := range group {
 		key := topicKey{group[0].Key, p.Topic}
-		q := lastWith(fresh[from:], key)
+		q := lastWith(added[from:], key)
 		if q == nil {
 			q = &request{topicKey: key}
-			fresh = append(fresh, q)
+			added = append(added, q)
 		}
 		q.parts = append(q.parts, p.Records)
 	}
-	for _, q := range fresh[from:] {
-		last := lastWith(fresh[:from], q.topicKey)
+	for _, q := range added[from:] {
+		last := lastWith(added[:from], q.topicKey)
 		if last == nil {
-			last = r.underWay(q.topicKey)
+			last = r.inFlight(q.topicKey)
 		}
-		q.contested = last != nil && (last.contested || !slices.EqualFunc(last.parts, q.parts, hasSameRecords))
+		q.conflicting = last != nil && (last.conflicting || !slices.EqualFunc(last.parts, q.parts, hasSameRecords))
 	}
-	return fresh
+	return added
 }
 
 // lastWith returns the last request in the slice that has the key, or nil.
-func lastWith(some []*request, key topicKey) *request {
-	for _, q := range slices.Backward(some) {
+func lastWith(list []*request, key topicKey) *request {
+	for _, q := range slices.Backward(list) {
 		if q.topicKey == key {
 			return q
 		}
@@ -64,8 +64,8 @@ func lastWith(some []*request, key topicKey) *request {
 	return nil
 }
 
-// underWay returns the last request with the key if it is still in flight, and otherwise nil. mu is held.
-func (r *requests) underWay(key topicKey) *request {
+// inFlight returns the last request with the key if it is still in flight, and otherwise nil. mu is held.
+func (r *requests) inFlight(key topicKey) *request {
 	if q := r.byKey[key]; q != nil && !q.isDecided() {
 		return q
 	}
@@ -73,18 +73,18 @@ func (r *requests) underWay(key topicKey) *request {
 }
 
 // remember keeps the requests of a submitted batch until p is done. requests.mu is held.
-func (s *Server) remember(fresh []*request, p Pending) {
+func (s *Server) remember(added []*request, p Pending) {
 	r := &s.requests
 	if r.byKey == nil {
 		r.byKey = make(map[topicKey]*request)
 	}
-	for _, q := range fresh {
+	for _, q := range added {
 		q.pending, r.byKey[q.topicKey] = p, q
 	}
-	r.queue = append(r.queue, fresh...)
-	if !r.watched {
-		r.watched = true
-		s.helpers.Go(s.forgetSettled)
+	r.queue = append(r.queue, added...)
+	if !r.cleanerRunning {
+		r.cleanerRunning = true
+		s.goroutines.Go(s.forgetSettled)
 	}
 }
 
@@ -104,7 +104,7 @@ func (s *Server) forgetSettled() {
 		}
 		r.mu.Lock()
 		if !oldest.isDecided() {
-			return // the server stops, and the requests go with it
+			return // the server is stopping, so the remaining requests need no cleanup
 		}
 		if r.byKey[oldest.topicKey] == oldest {
 			delete(r.byKey, oldest.topicKey)
@@ -112,7 +112,7 @@ func (s *Server) forgetSettled() {
 		r.queue[0] = nil
 		r.queue = r.queue[1:]
 	}
-	r.watched = false
+	r.cleanerRunning = false
 }
 
 // isDecided reports whether the outcome is known. By then the replica knows the key of an appended batch.

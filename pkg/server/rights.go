@@ -17,7 +17,7 @@ func (s *Server) permit(by caller, topic string, actions ...authz.Action) (calle
 	}
 	grant, err := s.authz.CheckTopic(by.grant, topic, actions...)
 	if err != nil {
-		return by, s.refused(by, by.grant.Method(), err)
+		return by, s.deny(by, by.grant.Method(), err)
 	}
 	by.grant = grant
 	return by, nil
@@ -46,7 +46,7 @@ func (c caller) canAdminister(topic string) bool { return c.grant.Can(topic, aut
 // principal. If the caller administers all those topics, it returns 0, to which no such limits apply.
 func (c caller) creator(parts ...record.Part) uint64 {
 	if slices.ContainsFunc(parts, func(p record.Part) bool { return !c.canAdminister(p.Topic) }) {
-		return max(hash(c.principal), 1)
+		return max(hashNames(c.principal), 1)
 	}
 	return 0
 }
@@ -57,7 +57,7 @@ func (c caller) redact(err error) error {
 	if !errors.As(err, &low) || low.Holder == "" || c.canSee(low.Holder) {
 		return err
 	}
-	nameless := *low
-	nameless.Holder = ""
-	return &nameless
+	redacted := *low
+	redacted.Holder = ""
+	return &redacted
 }

@@ -23,9 +23,9 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
-// mayCall lists every method of the services, and the roles that may call it. A new method fails this test
+// allowedRoles lists every method of the services, and the roles that may call it. A new method fails this test
 // until it is added here.
-var mayCall = map[string]string{
+var allowedRoles = map[string]string{
 	"/log.v1.Log/Produce": "client proxy admin", "/log.v1.Log/Consume": "client proxy admin",
 	"/log.v1.Log/ConsumeStream": "client proxy admin", "/log.v1.Log/ProduceStream": "client proxy admin",
 	"/log.v1.Log/GetServers": "client proxy admin", "/log.v1.Log/GetOffsets": "client proxy admin",
@@ -65,11 +65,11 @@ func TestRolesPerMethod(t *testing.T) {
 			all["/"+sd.ServiceName+"/"+m.StreamName] = true
 		}
 	}
-	require.Len(t, mayCall, len(all))
+	require.Len(t, allowedRoles, len(all))
 	for _, role := range []tlsconf.Role{tlsconf.RoleClient, tlsconf.RoleProxy, tlsconf.RoleStorage, tlsconf.RoleAdmin} {
 		cc := r.dial(role, "x")
 		for method, streams := range all {
-			allowed := strings.Contains(mayCall[method], string(role))
+			allowed := strings.Contains(allowedRoles[method], string(role))
 			ctx, cancel := context.WithCancel(ctxOf(t))
 			if role == tlsconf.RoleProxy {
 				ctx = metadata.AppendToOutgoingContext(ctx, "logd-original-principal", "alice")
@@ -80,7 +80,7 @@ func TestRolesPerMethod(t *testing.T) {
 				cs, err = cc.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, method)
 				require.NoError(t, err)
 				if err := cs.SendMsg(&nodev1.StatsRequest{}); err != nil {
-					require.ErrorIs(t, err, io.EOF, "refused before it was sent, or not at all")
+					require.ErrorIs(t, err, io.EOF, "a send fails only if the server has already refused the stream")
 				}
 				require.NoError(t, cs.CloseSend())
 				// An admitted caller gets the headers at once. An Append without a record is refused after them.
@@ -101,7 +101,7 @@ func TestRolesPerMethod(t *testing.T) {
 	}
 }
 
-func TestOnlyAProxySpeaksForOthers(t *testing.T) {
+func TestOnlyAProxyMayNameAPrincipal(t *testing.T) {
 	r := start(t)
 	as := metadata.AppendToOutgoingContext(ctxOf(t), "logd-original-principal", "alice")
 	for _, role := range []tlsconf.Role{tlsconf.RoleClient, tlsconf.RoleStorage, tlsconf.RoleAdmin} {
@@ -116,8 +116,8 @@ func TestOnlyAProxySpeaksForOthers(t *testing.T) {
 		require.Equal(t, codes.PermissionDenied, status.Code(err))
 	}
 	p := nodev1.NewNodeClient(r.dial(tlsconf.RoleProxy, "p1"))
-	odd := metadata.AppendToOutgoingContext(ctxOf(t), "logd-original-principal", "100%")
-	_, err := p.Stats(odd, &nodev1.StatsRequest{})
+	badEncoding := metadata.AppendToOutgoingContext(ctxOf(t), "logd-original-principal", "100%")
+	_, err := p.Stats(badEncoding, &nodev1.StatsRequest{})
 	require.Equal(t, codes.PermissionDenied, status.Code(err), "not percent-encoded")
 	two := metadata.AppendToOutgoingContext(as, "logd-original-principal", "bob")
 	_, err = p.Stats(two, &nodev1.StatsRequest{})
@@ -125,7 +125,7 @@ func TestOnlyAProxySpeaksForOthers(t *testing.T) {
 	_, err = p.Stats(as, &nodev1.StatsRequest{})
 	require.NoError(t, err)
 	_, err = p.Stats(ctxOf(t), &nodev1.StatsRequest{})
-	require.NoError(t, err, "what a proxy asks for itself")
+	require.NoError(t, err, "a proxy's own call needs no principal")
 	_, err = p.Fetch(ctxOf(t), &nodev1.FetchRequest{})
 	require.Equal(t, codes.PermissionDenied, status.Code(err), "a fetch without a principal")
 	stream, err := p.Append(ctxOf(t))
@@ -190,10 +190,10 @@ func TestHealthAndReflection(t *testing.T) {
 	cc := r.dial(tlsconf.RoleClient, "grpcurl")
 	until := watchHealth(t, healthv1.NewHealthClient(cc), "log.v1.Log")
 	until(healthv1.HealthCheckResponse_SERVING)
-	r.follow()
+	r.becomeFollower()
 	v := r.View()
 	v.Ready = false
-	r.set(func(to *replica.View) { *to = v })
+	r.updateView(func(to *replica.View) { *to = v })
 	until(healthv1.HealthCheckResponse_NOT_SERVING)
 
 	s1, err := reflectionv1.NewServerReflectionClient(cc).ServerReflectionInfo(ctxOf(t))
@@ -240,15 +240,15 @@ func TestACallMeantForAnotherClusterIsRefused(t *testing.T) {
 		},
 	}
 	for name, call := range calls {
-		meant := metadata.AppendToOutgoingContext(ctxOf(t), "logd-cluster", "00000000-3b7e-4d46-9f0c-2a4f5b1f7a10")
-		require.Equal(t, apierr.ReasonDraining, apierr.ReasonOf(call(meant)), name)
+		otherCluster := metadata.AppendToOutgoingContext(ctxOf(t), "logd-cluster", "00000000-3b7e-4d46-9f0c-2a4f5b1f7a10")
+		require.Equal(t, apierr.ReasonDraining, apierr.ReasonOf(call(otherCluster)), name)
 	}
 	for _, md := range [][]string{nil, {"logd-cluster", cluster}} {
 		_, err := p.Stats(metadata.AppendToOutgoingContext(ctxOf(t), md...), &nodev1.StatsRequest{})
 		require.NoError(t, err)
 	}
 	// A node that is about to join belongs to no cluster yet.
-	r.set(func(v *replica.View) { v.ClusterID = "" })
+	r.updateView(func(v *replica.View) { v.ClusterID = "" })
 	_, err := p.Stats(metadata.AppendToOutgoingContext(ctxOf(t), "logd-cluster", cluster), &nodev1.StatsRequest{})
 	require.NoError(t, err)
 }

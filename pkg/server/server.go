@@ -43,7 +43,7 @@ type Server struct {
 	replica Replica
 	log     Log
 	topics  *catalog.Catalog
-	door    *door
+	creds   *serverCreds
 	authz   *authz.Authorizer
 	audit   *audit
 	rates   *throttle.Throttle
@@ -57,26 +57,26 @@ type Server struct {
 
 	drainOnce, stopOnce sync.Once
 
-	// helpers counts goroutines of streams. They may outlive their handler briefly, until a blocked gRPC
+	// goroutines counts goroutines of streams. They may outlive their handler briefly, until a blocked gRPC
 	// call returns. Close waits for them.
-	helpers sync.WaitGroup
+	goroutines sync.WaitGroup
 
-	removals sync.Mutex // held while a RemovePeer checks the voters and then changes the configuration
-	joins    sync.Mutex // held while a Join reads and then changes the configuration
+	removeMu sync.Mutex // held while a RemovePeer checks the voters and then changes the configuration
+	joinMu   sync.Mutex // held while a Join reads and then changes the configuration
 
-	clients  clients  // the connections of clients
-	growth   growth   // signals the log's growth to callers of WatchCluster
-	requests requests // records in flight that came with a request id
+	clients  clients        // the connections of clients
+	growth   growthNotifier // signals the log's growth to callers of WatchCluster
+	requests requests       // records in flight that came with a request id
 
-	extracts chan struct{}     // capacity maxExtracts: a token for each peer being served entries
-	failures netlimit.Failures // logs failed handshakes
-	strayed  atomic.Int64      // when a call for another cluster was last logged, in ns; 0: never
-	progress *nodeProgress
+	extractSlots      chan struct{}     // capacity maxExtracts: a token for each peer being served entries
+	handshakeFailures netlimit.Failures // logs failed handshakes
+	wrongClusterLog   atomic.Int64      // when a call for another cluster was last logged, in ns; 0: never
+	progress          *nodeProgress
 }
 
 // New returns a server. It answers no calls until Serve.
 func New(cfg Config) (*Server, error) {
-	cfg.fill()
+	cfg.setDefaults()
 	switch {
 	case cfg.Replica == nil || cfg.Log == nil || cfg.Promises == nil || cfg.TLS == nil || cfg.RaftConn == nil:
 		return nil, errors.New("server: Replica, Log, Promises, TLS and RaftConn are needed")
@@ -90,7 +90,7 @@ func New(cfg Config) (*Server, error) {
 		tracer:   cfg.Tracing.Tracer(),
 		health:   health.NewServer(),
 		draining: make(chan struct{}), stopping: make(chan struct{}),
-		extracts: make(chan struct{}, maxExtracts),
+		extractSlots: make(chan struct{}, maxExtracts),
 	}
 	s.progress = newNodeProgress(cfg)
 	var err error
@@ -104,24 +104,24 @@ func New(cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.door = &door{
+	s.creds = &serverCreds{
 		tls: cfg.TLS.Server([]string{tlsconf.ALPNgRPC, tlsconf.ALPNRaft},
 			tlsconf.RoleStorage, tlsconf.RoleProxy, tlsconf.RoleClient, tlsconf.RoleAdmin),
-		timeout: cfg.HandshakeTimeout,
-		conns:   conns,
-		client:  s.client,
-		raft:    cfg.RaftConn,
-		shaking: make(map[net.Conn]struct{}),
-		turns:   netlimit.NewTurns(),
-		failed: func(remote net.Addr, err error) {
-			s.failures.Log(s.logger, remote, tlsconf.Explain(err))
+		timeout:     cfg.HandshakeTimeout,
+		conns:       conns,
+		wrapClient:  s.trackClient,
+		raft:        cfg.RaftConn,
+		handshaking: make(map[net.Conn]struct{}),
+		turns:       netlimit.NewTurns(),
+		onFailed: func(remote net.Addr, err error) {
+			s.handshakeFailures.Log(s.logger, remote, tlsconf.Explain(err))
 		},
-		refused: func(remote net.Addr, err error) {
+		onRefused: func(remote net.Addr, err error) {
 			s.logger.Debug("connection refused", "remote", remote, "err", err)
 		},
 	}
-	unary := []grpc.UnaryServerInterceptor{s.unary}
-	stream := []grpc.StreamServerInterceptor{s.stream}
+	unary := []grpc.UnaryServerInterceptor{s.interceptUnary}
+	stream := []grpc.StreamServerInterceptor{s.interceptStream}
 	if cfg.Registerer != nil {
 		calls, err := telemetry.ServerCalls(cfg.Registerer, logv1.Log_ServiceDesc, logv1.Topics_ServiceDesc, nodev1.Node_ServiceDesc, healthv1.Health_ServiceDesc,
 			nodev1.Mirror_ServiceDesc, reflectionv1.ServerReflection_ServiceDesc, reflectionv1alpha.ServerReflection_ServiceDesc)
@@ -132,7 +132,7 @@ func New(cfg Config) (*Server, error) {
 		stream = append([]grpc.StreamServerInterceptor{calls.StreamServer}, stream...)
 	}
 	s.grpc = grpc.NewServer(append(cfg.Tracing.ServerOptions(),
-		grpc.Creds(s.door),
+		grpc.Creds(s.creds),
 		grpc.ForceServerCodecV2(codec{}),
 		grpc.ConnectionTimeout(cfg.HandshakeTimeout),
 		grpc.MaxConcurrentStreams(cfg.MaxConcurrentStreams),
@@ -157,7 +157,7 @@ func New(cfg Config) (*Server, error) {
 	s.grpc.RegisterService(s.logService(), s)
 	s.grpc.RegisterService(s.topicsService(), &topicsServer{s: s})
 	s.grpc.RegisterService(s.nodeService(), s)
-	s.grpc.RegisterService(describe(nodev1.Mirror_ServiceDesc, nil, nil), &mirrorServer{s: s})
+	s.grpc.RegisterService(withFrameHandlers(nodev1.Mirror_ServiceDesc, nil, nil), &mirrorServer{s: s})
 	healthv1.RegisterHealthServer(s.grpc, s.health)
 	reflection.Register(s.grpc)
 	s.setHealth(healthv1.HealthCheckResponse_NOT_SERVING)
@@ -171,7 +171,7 @@ func (s *Server) Serve(lis net.Listener) error {
 	var watch sync.WaitGroup
 	watch.Go(func() { s.followReadiness(done) })
 	watch.Go(func() { s.followLeader(done) })
-	err := s.grpc.Serve(holdListener{netlimit.Listener{Listener: lis, Newest: s.door.conns.fresh, Turns: s.door.turns}})
+	err := s.grpc.Serve(handoffListener{netlimit.Listener{Listener: lis, Newest: s.creds.conns.unidentified, Turns: s.creds.turns}})
 	close(done)
 	watch.Wait()
 	if errors.Is(err, grpc.ErrServerStopped) {
@@ -188,15 +188,15 @@ const healthLeader = "leader"
 func (s *Server) followReadiness(done <-chan struct{}) {
 	for {
 		changed := s.replica.Changes()
-		state, leads := healthv1.HealthCheckResponse_NOT_SERVING, healthv1.HealthCheckResponse_NOT_SERVING
+		state, leaderState := healthv1.HealthCheckResponse_NOT_SERVING, healthv1.HealthCheckResponse_NOT_SERVING
 		if v := s.view(); v.Ready && !v.Draining {
 			state = healthv1.HealthCheckResponse_SERVING
 			if v.IsLeader {
-				leads = state
+				leaderState = state
 			}
 		}
 		s.setHealth(state)
-		s.health.SetServingStatus(healthLeader, leads)
+		s.health.SetServingStatus(healthLeader, leaderState)
 		select {
 		case <-changed:
 		case <-s.draining:
@@ -240,7 +240,7 @@ func (s *Server) SetDraining() {
 func (s *Server) Drain(ctx context.Context) error {
 	s.SetDraining()
 	s.stopOnce.Do(func() { close(s.stopping) })
-	s.door.shut()
+	s.creds.close()
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -254,8 +254,8 @@ func (s *Server) Drain(ctx context.Context) error {
 		s.grpc.Stop()
 		<-done
 	}
-	s.progress.asks.Close()
-	s.helpers.Wait()
+	s.progress.readIndexCalls.Close()
+	s.goroutines.Wait()
 	return err
 }
 
@@ -263,10 +263,10 @@ func (s *Server) Drain(ctx context.Context) error {
 func (s *Server) Close() error {
 	s.SetDraining()
 	s.stopOnce.Do(func() { close(s.stopping) })
-	s.door.shut()
+	s.creds.close()
 	s.grpc.Stop()
-	s.progress.asks.Close()
-	s.helpers.Wait()
+	s.progress.readIndexCalls.Close()
+	s.goroutines.Wait()
 	return nil
 }
 
@@ -281,8 +281,8 @@ func (s *Server) address(id string) string {
 	return s.cfg.Addresses(id)
 }
 
-// leaderOnly returns NotLeader unless this node leads and has applied an entry of its own term.
-func (s *Server) leaderOnly() error {
+// checkLeader returns NotLeader unless this node leads and has applied an entry of its own term.
+func (s *Server) checkLeader() error {
 	v := s.replica.View()
 	if v.IsLeader {
 		return nil

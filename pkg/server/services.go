@@ -15,19 +15,19 @@ import (
 // return frames.
 
 func (s *Server) logService() *grpc.ServiceDesc {
-	return describe(logv1.Log_ServiceDesc,
-		map[string]frameHandler{"Produce": s.produce(s.logRecord), "Consume": s.consumeLog},
-		map[string]streamHandler{"ProduceStream": s.produceStream(s.logRecord), "ConsumeStream": s.streamLog})
+	return withFrameHandlers(logv1.Log_ServiceDesc,
+		map[string]frameHandler{"Produce": s.produce(s.parseLogRecord), "Consume": s.consumeLog},
+		map[string]streamHandler{"ProduceStream": s.produceStream(s.parseLogRecord), "ConsumeStream": s.streamLog})
 }
 
 func (s *Server) topicsService() *grpc.ServiceDesc {
-	return describe(logv1.Topics_ServiceDesc,
-		map[string]frameHandler{"Produce": s.produce(s.topicRecord), "ProduceBatch": s.produceBatch, "Consume": s.consumeTopic, "Receive": s.receive, "Ack": s.ack},
-		map[string]streamHandler{"ProduceStream": s.produceStream(s.topicRecord), "ConsumeStream": s.streamTopic, "AckStream": s.ackStream})
+	return withFrameHandlers(logv1.Topics_ServiceDesc,
+		map[string]frameHandler{"Produce": s.produce(s.parseTopicRecord), "ProduceBatch": s.produceBatch, "Consume": s.consumeTopic, "Receive": s.receive, "Ack": s.ack},
+		map[string]streamHandler{"ProduceStream": s.produceStream(s.parseTopicRecord), "ConsumeStream": s.streamTopic, "AckStream": s.ackStream})
 }
 
 func (s *Server) nodeService() *grpc.ServiceDesc {
-	return describe(nodev1.Node_ServiceDesc,
+	return withFrameHandlers(nodev1.Node_ServiceDesc,
 		map[string]frameHandler{"Fetch": s.fetch(false), "FetchTopic": s.fetch(true)},
 		map[string]streamHandler{
 			"Append": s.appendStream, "HoldCursor": s.holdCursor, "FetchStream": s.fetchStream(false), "FetchTopicStream": s.fetchStream(true),
@@ -40,7 +40,8 @@ type frameHandler func(ctx context.Context, req *frame) (*frame, error)
 // streamHandler answers a stream in wire format.
 type streamHandler func(grpc.ServerStream) error
 
-func describe(sd grpc.ServiceDesc, unary map[string]frameHandler, streams map[string]streamHandler) *grpc.ServiceDesc {
+// withFrameHandlers returns a copy of sd in which the given handlers replace the generated ones.
+func withFrameHandlers(sd grpc.ServiceDesc, unary map[string]frameHandler, streams map[string]streamHandler) *grpc.ServiceDesc {
 	sd.HandlerType = (*any)(nil) // each handler knows its service
 	methods := make([]grpc.MethodDesc, len(sd.Methods))
 	for i, m := range sd.Methods {
@@ -86,7 +87,7 @@ func frameMethod(full string, h frameHandler) grpc.MethodHandler {
 func plainMethod(h grpc.MethodHandler) grpc.MethodHandler {
 	return func(srv any, ctx context.Context, dec func(any) error, chain grpc.UnaryServerInterceptor) (any, error) {
 		return h(srv, ctx, func(v any) error {
-			in := &frame{borrows: true}
+			in := &frame{usePool: true}
 			if err := dec(in); err != nil {
 				return err
 			}

@@ -21,18 +21,18 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// crowdedRetry is the retry delay for a caller that has met a limit of waiting calls or of records in flight.
-const crowdedRetry = 100 * time.Millisecond
+// consumerRetryAfter is the retry delay for a caller that has met a limit of waiting calls or of records in flight.
+const consumerRetryAfter = 100 * time.Millisecond
 
 // status converts err to the error that the caller sees. Errors that the caller cannot act on are logged
 // here, and nowhere else.
 func (s *Server) status(method string, err error) error {
-	if kind := s.kind(err); kind != nil {
+	if apiErr := s.toAPIError(err); apiErr != nil {
 		var damaged apierr.Corrupt
-		if errors.As(kind, &damaged) {
+		if errors.As(apiErr, &damaged) {
 			s.logger.Error("this node found damaged data while serving a call", "method", method, "err", err)
 		}
-		return kind
+		return apiErr
 	}
 	if st, ok := status.FromError(err); ok { // gRPC's own, and kinds of apierr
 		return st.Err()
@@ -47,31 +47,31 @@ func (s *Server) status(method string, err error) error {
 	return status.Error(codes.Internal, "internal error; the node's log has the details")
 }
 
-// kind translates a domain error. It returns nil for any other error.
-func (s *Server) kind(err error) error {
+// toAPIError translates a domain error. It returns nil for any other error.
+func (s *Server) toAPIError(err error) error {
 	var (
-		notLeader *replica.NotLeaderError
-		overload  *replica.OverloadedError
-		diskLow   *replica.DiskLowError
-		invalid   *record.InvalidError
-		gap       *replica.GapError
-		fenced    *replica.FencedError
-		unknown   *replica.UnknownProducerError
-		behind    *replica.BehindError
-		position  *replica.PositionUnknownError
-		mismatch  *identity.MismatchError
-		taken     *replica.NameTakenError
-		tooOld    *replica.TooOldError
-		transfer  *replica.TransferError
-		fatal     *replica.FatalError
-		outOf     *commitlog.OutOfRangeError
-		corrupt   *commitlog.CorruptError
-		logFatal  *commitlog.FatalError
-		topic     *replica.TopicError
-		format    *replica.FormatError
-		past      *throttle.Error
-		consumer  *dispatch.RefusedError
-		crowded   *dispatch.LimitError
+		notLeader  *replica.NotLeaderError
+		overload   *replica.OverloadedError
+		diskLow    *replica.DiskLowError
+		invalid    *record.InvalidError
+		gap        *replica.GapError
+		fenced     *replica.FencedError
+		unknown    *replica.UnknownProducerError
+		behind     *replica.BehindError
+		position   *replica.PositionUnknownError
+		mismatch   *identity.MismatchError
+		taken      *replica.NameTakenError
+		tooOld     *replica.TooOldError
+		transfer   *replica.TransferError
+		fatal      *replica.FatalError
+		outOfRange *commitlog.OutOfRangeError
+		corrupt    *commitlog.CorruptError
+		logFatal   *commitlog.FatalError
+		topic      *replica.TopicError
+		format     *replica.FormatError
+		throttled  *throttle.Error
+		consumer   *dispatch.RefusedError
+		limited    *dispatch.LimitError
 	)
 	switch {
 	case errors.As(err, &notLeader):
@@ -80,8 +80,8 @@ func (s *Server) kind(err error) error {
 		return apierr.OutcomeUnknown{}
 	case errors.As(err, &overload):
 		return apierr.Overloaded{RetryAfter: overload.RetryAfter}
-	case errors.As(err, &past):
-		return apierr.Overloaded{RetryAfter: past.After, Why: past.Error(), Limit: past.Limit}
+	case errors.As(err, &throttled):
+		return apierr.Overloaded{RetryAfter: throttled.After, Why: throttled.Error(), Limit: throttled.Limit}
 	case errors.As(err, &diskLow):
 		return apierr.Overloaded{RetryAfter: diskLow.RetryAfter, Why: diskLow.Error(), IsDiskLow: true}
 	case errors.As(err, &invalid):
@@ -90,8 +90,8 @@ func (s *Server) kind(err error) error {
 		return topicRefusal(topic)
 	case errors.As(err, &consumer):
 		return consumerRefusal(consumer)
-	case errors.As(err, &crowded):
-		return apierr.Overloaded{RetryAfter: crowdedRetry, Why: crowded.Why, Limit: "consumers"}
+	case errors.As(err, &limited):
+		return apierr.Overloaded{RetryAfter: consumerRetryAfter, Why: limited.Why, Limit: "consumers"}
 	case errors.As(err, &format):
 		return apierr.Failed{Why: format.Error()}
 	case errors.Is(err, replica.ErrTopicsDisabled):
@@ -118,8 +118,8 @@ func (s *Server) kind(err error) error {
 		return apierr.Precondition{Why: replica.ErrNoOtherVoter.Error()}
 	case errors.As(err, &transfer):
 		return apierr.Failed{Why: transfer.Error()}
-	case errors.As(err, &outOf):
-		return apierr.OutOfRange{Offset: outOf.Offset, Lowest: outOf.Lowest, Next: outOf.Next}
+	case errors.As(err, &outOfRange):
+		return apierr.OutOfRange{Offset: outOfRange.Offset, Lowest: outOfRange.Lowest, Next: outOfRange.Next}
 	case errors.As(err, &corrupt):
 		return apierr.Corrupt{}
 	case errors.Is(err, replica.ErrDraining), errors.Is(err, replica.ErrClosed), errors.Is(err, replica.ErrNotRunning),
@@ -196,10 +196,10 @@ func consumerLimit(e *dispatch.RefusedError) error {
 	return apierr.ConsumerLimit{Topic: e.Topic, Name: e.Name, Limit: limit.Limit, Why: why}
 }
 
-// settled returns the error to report for a submitted batch. The batch was proposed, so its outcome is unknown unless
-// err proves that it was not appended. This matters because a caller takes every error except an unknown outcome as
-// permission to send the batch again.
-func settled(err error) error {
+// outcomeError returns the error to report for a submitted batch. The batch was proposed, so its outcome is unknown
+// unless err proves that it was not appended. This matters because a caller takes every error except an unknown outcome
+// as permission to send the batch again.
+func outcomeError(err error) error {
 	var (
 		notLeader *replica.NotLeaderError
 		overload  *replica.OverloadedError

@@ -23,16 +23,16 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// directed is a real replica, the only voter of its cluster, whose apparent role the test controls through a fake node.
-// It can appear to be a follower, fail to confirm its leadership, or refuse batches.
-type directed struct {
+// controlledReplica is a real replica, the only voter of its cluster, whose apparent role the test controls through a
+// fake node. It can appear to be a follower, fail to confirm its leadership, or refuse batches.
+type controlledReplica struct {
 	*replica.Replica
 	role        *node
 	onConsumers *atomic.Pointer[func()]
 	onElection  *atomic.Pointer[func()]
 }
 
-func (d directed) View() replica.View {
+func (d controlledReplica) View() replica.View {
 	v := d.role.View()
 	if v.IsLeader {
 		v.Term = d.Replica.View().Term
@@ -43,9 +43,9 @@ func (d directed) View() replica.View {
 	return v
 }
 
-func (d directed) Changes() <-chan struct{} { return d.role.Changes() }
+func (d controlledReplica) Changes() <-chan struct{} { return d.role.Changes() }
 
-func (d directed) Submit(b replica.Batch) (server.Pending, error) {
+func (d controlledReplica) Submit(b replica.Batch) (server.Pending, error) {
 	if f := d.onElection.Swap(nil); f != nil {
 		(*f)()
 	}
@@ -54,27 +54,27 @@ func (d directed) Submit(b replica.Batch) (server.Pending, error) {
 		return nil, err
 	}
 	p, err := d.Replica.Submit(b)
-	return gated{gate, p}, err
+	return gatedPending{gate, p}, err
 }
 
-// gated is a real outcome that the test can hold back.
-type gated struct{ gate, real server.Pending }
+// gatedPending is a real outcome that the test can hold back.
+type gatedPending struct{ gate, real server.Pending }
 
-func (g gated) Done() <-chan struct{} { return g.gate.Done() }
+func (g gatedPending) Done() <-chan struct{} { return g.gate.Done() }
 
-func (g gated) Result() (replica.Result, error) {
+func (g gatedPending) Result() (replica.Result, error) {
 	<-g.real.Done()
 	return g.real.Result()
 }
 
-func (d directed) EnableTopics(ctx context.Context) error {
+func (d controlledReplica) EnableTopics(ctx context.Context) error {
 	if _, err := d.role.Submit(replica.Batch{}); err != nil {
 		return err
 	}
 	return d.Replica.EnableTopics(ctx)
 }
 
-func (d directed) ReadIndex(ctx context.Context) (record.Position, error) {
+func (d controlledReplica) ReadIndex(ctx context.Context) (record.Position, error) {
 	if _, err := d.role.ReadIndex(ctx); err != nil {
 		return 0, err
 	}
@@ -84,7 +84,7 @@ func (d directed) ReadIndex(ctx context.Context) (record.Position, error) {
 // topicRig is a server over a real replica. The client root may do everything, and the client alice may do what the
 // test's policy allows.
 type topicRig struct {
-	*policed
+	*policyRig
 	real        *replica.Replica
 	ctx         context.Context
 	root, alice logv1.TopicsClient
@@ -93,7 +93,7 @@ type topicRig struct {
 }
 
 const (
-	staff      = "p, root, *, admin\np, root, *, produce\np, root, *, consume\np, p1, *, impersonate\n"
+	basePolicy = "p, root, *, admin\np, root, *, produce\np, root, *, consume\np, p1, *, impersonate\n"
 	onlyOrders = "p, alice, orders*, produce\np, alice, orders*, consume\n"
 )
 
@@ -115,34 +115,34 @@ func startTopics(t *testing.T, policy string, tweak ...func(*server.Config)) *to
 		require.NoError(t, rep.Close())
 	})
 	require.NoError(t, rep.Bootstrap(t.Context(), cluster, []string{selfID}))
-	require.Eventually(t, func() bool { return rep.View().IsLeader }, testBound, time.Millisecond)
+	require.Eventually(t, func() bool { return rep.View().IsLeader }, testTimeout, time.Millisecond)
 	onConsumers, onElection := new(atomic.Pointer[func()]), new(atomic.Pointer[func()])
-	p := startPoliced(t, staff+policy, append(tweak, func(c *server.Config) {
-		c.Replica, c.Log = directed{rep, c.Replica.(*node), onConsumers, onElection}, rep.Log()
+	p := startWithPolicy(t, basePolicy+policy, append(tweak, func(c *server.Config) {
+		c.Replica, c.Log = controlledReplica{rep, c.Replica.(*node), onConsumers, onElection}, rep.Log()
 	})...)
 	return &topicRig{
-		policed: p, real: rep, ctx: ctxOf(t), onConsumers: onConsumers, onElection: onElection,
+		policyRig: p, real: rep, ctx: ctxOf(t), onConsumers: onConsumers, onElection: onElection,
 		root:  logv1.NewTopicsClient(p.dial(tlsconf.RoleAdmin, "root")),
 		alice: logv1.NewTopicsClient(p.dial(tlsconf.RoleClient, "alice")),
 	}
 }
 
-// got holds the two results of a call, so that a test can check it in one line.
-type got[T any] struct {
+// callResult holds the two results of a call, so that a test can check it in one line.
+type callResult[T any] struct {
 	v   T
 	err error
 }
 
-func call[T any](v T, err error) got[T] { return got[T]{v, err} }
+func call[T any](v T, err error) callResult[T] { return callResult[T]{v, err} }
 
-func (g got[T]) ok(t *testing.T) T {
+func (g callResult[T]) ok(t *testing.T) T {
 	t.Helper()
 	require.NoError(t, g.err)
 	return g.v
 }
 
 // refusal returns the error as a value of package apierr.
-func (g got[T]) refusal(t *testing.T) error {
+func (g callResult[T]) refusal(t *testing.T) error {
 	t.Helper()
 	return reasonOf(t, g.err)
 }
@@ -195,7 +195,7 @@ func partOf(topic string, values ...string) *nodev1.Part {
 
 type appendStream = grpc.BidiStreamingClient[nodev1.AppendRequest, nodev1.AppendResponse]
 
-func sendParts(t *testing.T, s appendStream, seq uint64, parts ...*nodev1.Part) got[*nodev1.AppendResponse] {
+func sendParts(t *testing.T, s appendStream, seq uint64, parts ...*nodev1.Part) callResult[*nodev1.AppendResponse] {
 	t.Helper()
 	req := &nodev1.AppendRequest{ProducerId: []byte("sixteen bytes id"), FirstSequence: seq, Parts: parts}
 	for _, p := range parts {

@@ -20,10 +20,10 @@ const (
 	maxListed = 1000
 	// maxRetainSeconds is a hundred years.
 	maxRetainSeconds = 100 * 365 * 24 * 60 * 60
-	// A call that meets a damaged index retries every repairPause, for up to repairPatience. The node repairs
+	// A call that meets a damaged index retries every repairPause, for up to repairTimeout. The node repairs
 	// a file of the index within seconds, and a proxy waits ten by default.
-	repairPause    = 100 * time.Millisecond
-	repairPatience = 8 * time.Second
+	repairPause   = 100 * time.Millisecond
+	repairTimeout = 8 * time.Second
 )
 
 // topicsServer answers the methods of log.v1.Topics that carry no records. It is a type of its own
@@ -36,7 +36,7 @@ type topicsServer struct {
 // ListTopics returns, on the leader, a page of the topics on which the caller has any right.
 func (t *topicsServer) ListTopics(ctx context.Context, req *logv1.ListTopicsRequest) (*logv1.ListTopicsResponse, error) {
 	s, by := t.s, callerOf(ctx)
-	if err := s.leads(ctx); err != nil {
+	if err := s.confirmLeader(ctx); err != nil {
 		return nil, err
 	}
 	all, err := s.topics.List()
@@ -76,7 +76,7 @@ func (t *topicsServer) CreateTopic(ctx context.Context, req *logv1.CreateTopicRe
 	case err != nil:
 		return nil, err
 	case age != 0 && !by.canAdminister(name):
-		return nil, s.refused(by, by.grant.Method(), fmt.Errorf("retain_seconds: only an administrator of topic %q may set it, on a node", name))
+		return nil, s.deny(by, by.grant.Method(), fmt.Errorf("retain_seconds: only an administrator of topic %q may set it, on a node", name))
 	}
 	if by.canAdminister(name) || !s.topics.IsEnabled() { // auditing every client would crowd out operators' lines
 		s.audit.allowed(by, by.grant.Method(), "topic", name, "retain_age", age)
@@ -98,9 +98,9 @@ func (t *topicsServer) SetTopic(ctx context.Context, req *logv1.SetTopicRequest)
 	switch declared, _ := s.cfg.Declared(name); {
 	case err != nil:
 	case req.RetainSeconds == nil:
-		err = s.leads(ctx)
+		err = s.confirmLeader(ctx)
 	case declared != 0 && declared != age:
-		err = declaredTopic(name, "change retain_age in it")
+		err = declaredTopicError(name, "change retain_age in it")
 	default:
 		s.audit.allowed(by, by.grant.Method(), "topic", name, "retain_age", age)
 		err = s.replica.SetTopicAge(ctx, name, age)
@@ -120,7 +120,7 @@ func (t *topicsServer) DeleteTopic(ctx context.Context, req *logv1.DeleteTopicRe
 		return nil, err
 	}
 	if _, ok := s.cfg.Declared(name); ok {
-		return nil, declaredTopic(name, "remove it")
+		return nil, declaredTopicError(name, "remove it")
 	}
 	s.audit.allowed(by, by.grant.Method(), "topic", name)
 	if err := s.replica.DeleteTopic(ctx, name, req.GetTopicId()); err != nil {
@@ -133,9 +133,9 @@ func (t *topicsServer) DeleteTopic(ctx context.Context, req *logv1.DeleteTopicRe
 	return resp, nil
 }
 
-// declaredTopic returns the refusal for a change to a topic that the configuration declares. The leader would undo
+// declaredTopicError returns the refusal for a change to a topic that the configuration declares. The leader would undo
 // such a change at once.
-func declaredTopic(name, advice string) error {
+func declaredTopicError(name, advice string) error {
 	return apierr.Precondition{Why: fmt.Sprintf("the configuration has a block topic %q, which would undo this: %s on every node, and reload", name, advice)}
 }
 
@@ -157,7 +157,7 @@ func (s *Server) describeChanged(ctx context.Context, name string) (described *l
 	case errors.Is(err, catalog.ErrNotFound):
 		return nil, apierr.TopicNotFound{Topic: name}
 	case err != nil:
-		return nil, settled(err)
+		return nil, outcomeError(err)
 	}
 	return described, nil
 }
@@ -165,9 +165,9 @@ func (s *Server) describeChanged(ctx context.Context, name string) (described *l
 // describeRepaired is describeTopic that waits for the repair of a damaged index. Only the leader
 // describes topics, so the caller cannot turn to another node, as a reader does.
 func (s *Server) describeRepaired(ctx context.Context, t catalog.Topic) (*logv1.Topic, error) {
-	for giveUp := time.Now().Add(repairPatience); ; {
+	for deadline := time.Now().Add(repairTimeout); ; {
 		described, err := s.describeTopic(t)
-		if !errors.As(err, new(*commitlog.CorruptError)) || time.Now().After(giveUp) {
+		if !errors.As(err, new(*commitlog.CorruptError)) || time.Now().After(deadline) {
 			return described, err
 		}
 		pause, cancel := context.WithTimeout(ctx, repairPause)

@@ -44,10 +44,10 @@ func TestADescriptionOfATopicWaitsForTheRepairOfTheIndex(t *testing.T) {
 		repair, deadline, takes time.Duration
 		want                    error
 	}{
-		"a sound index":      {0, time.Hour, 0, nil},
-		"a quick repair":     {3 * time.Second, time.Hour, 3 * time.Second, nil},
-		"a slow repair":      {time.Minute, time.Hour, repairPatience + repairPause, replica.ErrOutcomeUnknown},
-		"an early departure": {time.Minute, time.Second, time.Second, replica.ErrOutcomeUnknown},
+		"an intact index":   {0, time.Hour, 0, nil},
+		"a quick repair":    {3 * time.Second, time.Hour, 3 * time.Second, nil},
+		"a slow repair":     {time.Minute, time.Hour, repairTimeout + repairPause, replica.ErrOutcomeUnknown},
+		"an early deadline": {time.Minute, time.Second, time.Second, replica.ErrOutcomeUnknown},
 	} {
 		t.Run(name, func(t *testing.T) {
 			testutil.Bubble(t, func(t *testing.T) {

@@ -45,7 +45,7 @@ func TestTopicsAreCreatedSetListedAndDeleted(t *testing.T) {
 	r.fill("orders", "a")
 	r.fill("audit", "b")
 
-	set := func(seconds *uint64) got[*logv1.Topic] {
+	set := func(seconds *uint64) callResult[*logv1.Topic] {
 		return call(r.root.SetTopic(r.ctx, &logv1.SetTopicRequest{Topic: "orders", RetainSeconds: seconds}))
 	}
 	topic := set(nil).ok(t)
@@ -58,7 +58,7 @@ func TestTopicsAreCreatedSetListedAndDeleted(t *testing.T) {
 	require.Equal(t, []string{"orders", "orders.eu"}, r.listed(r.alice, &logv1.ListTopicsRequest{Limit: 2, After: "default"}))
 	require.Equal(t, []string{"audit"}, r.listed(r.alice, &logv1.ListTopicsRequest{Prefix: "a"}))
 
-	remove := func(name string, id uint64) got[*logv1.DeleteTopicResponse] {
+	remove := func(name string, id uint64) callResult[*logv1.DeleteTopicResponse] {
 		return call(r.root.DeleteTopic(r.ctx, &logv1.DeleteTopicRequest{Topic: name, TopicId: id}))
 	}
 	require.IsType(t, apierr.TopicNotFound{}, remove("orders", made.Id+1).refusal(t))
@@ -108,7 +108,7 @@ func TestOnlyAFirstUseEnablesTopics(t *testing.T) {
 	call(r.alice.Produce(r.ctx, recordTo("orders", "b"))).ok(t)
 }
 
-func TestALimitIsNamed(t *testing.T) {
+func TestATopicLimitErrorNamesTheLimit(t *testing.T) {
 	r := startTopics(t, aliceAndBob)
 	for verdict, limit := range map[machine.Verdict]string{
 		machine.TooMany: "max", machine.TooFast: "creations_per_minute", machine.StateFull: "state", machine.ShareFull: "share",
@@ -123,7 +123,7 @@ func TestALimitIsNamed(t *testing.T) {
 func TestAFollowerSendsAFirstUseToTheLeader(t *testing.T) {
 	r := startTopics(t, aliceAndBob)
 	r.real.SetTopicLimits(replica.TopicLimits{NoCreate: true}) // only the leader's setting counts
-	r.follow()
+	r.becomeFollower()
 	want := apierr.NotLeader{Leader: otherID, Address: "two:2", Term: 4}
 	require.Equal(t, want, call(r.alice.Produce(r.ctx, recordTo("orders", "x"))).refusal(t))
 	require.Equal(t, want, sendParts(t, call(r.proxy().Append(r.ctx)).ok(t), 0, partOf("orders", "x")).refusal(t))
@@ -156,10 +156,10 @@ func TestNoAnswerRevealsAForbiddenTopic(t *testing.T) {
 	require.Equal(t, []string{"orders"}, r.listed(r.alice, &logv1.ListTopicsRequest{Limit: 1}))
 	require.Nil(t, call(lee.DeleteTopic(r.ctx, &logv1.DeleteTopicRequest{Topic: "orders"})).ok(t).HoldsMost)
 
-	r.reload(staff + aliceAndBob)
+	r.reload(basePolicy + aliceAndBob)
 	early := call(p.Append(r.ctx)).ok(t) // it opens while alice may see the topic
 	call(early.Header()).ok(t)
-	r.reload(staff + onlyOrders)
+	r.reload(basePolicy + onlyOrders)
 	r.refuseWith(func(replica.Batch) error { return &replica.DiskLowError{Holder: "secret", RetryAfter: time.Second} })
 	require.ErrorContains(t, call(r.root.Produce(r.ctx, recordTo("orders", "x"))).err, "secret")
 	for _, err := range []error{

@@ -20,7 +20,7 @@ import (
 // by field and not taken from our .proto.
 type book struct{ file protoreflect.FileDescriptor }
 
-func theBook(t *testing.T) book {
+func newBook(t *testing.T) book {
 	type field struct {
 		name string
 		num  int32
@@ -116,7 +116,7 @@ func (b book) checkRecord(t *testing.T, resp *dynamicpb.Message, value string, o
 func TestBookClientRunsUnchanged(t *testing.T) {
 	r := start(t)
 	cc := r.dial(tlsconf.RoleClient, "book")
-	b := theBook(t)
+	b := newBook(t)
 	ctx := ctxOf(t)
 
 	// Unary. The second record lies about offset, term and type.

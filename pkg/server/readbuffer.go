@@ -6,16 +6,16 @@ import (
 	"github.com/logd-io/logd/pkg/internal/buffers"
 )
 
-// room is the pooled memory for the data that one read takes from the disk. New memory must be zeroed, mapped
+// readBuffer is the pooled memory for the data that one read takes from the disk. New memory must be zeroed, mapped
 // page by page and collected, which costs as much as reading into it. The zero value is ready.
-type room struct {
+type readBuffer struct {
 	// buf is empty, and only holds a reference to the memory. Freeing the last reference returns the memory
 	// to the pool. buf is nil if nothing came from the disk.
 	buf mem.Buffer
 }
 
 // get returns n bytes with arbitrary content.
-func (r *room) get(n int) []byte {
+func (r *readBuffer) get(n int) []byte {
 	if r.buf != nil {
 		return make([]byte, n) // a second allocation within one read, which is rare
 	}
@@ -27,7 +27,7 @@ func (r *room) get(n int) []byte {
 }
 
 // free returns the memory to the pool.
-func (r *room) free() {
+func (r *readBuffer) free() {
 	if r.buf != nil {
 		r.buf.Free()
 		r.buf = nil

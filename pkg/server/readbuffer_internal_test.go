@@ -7,22 +7,22 @@ import (
 )
 
 // The memory of a frame is reused only after gRPC has written it. The test reads the frame's pieces to their
-// end while another read asks for room.
-func TestRoomIsFreeWhenAllIsWritten(t *testing.T) {
-	var r room
+// end while another read asks for a buffer.
+func TestAReadBufferIsReusedOnlyAfterItIsWritten(t *testing.T) {
+	var r readBuffer
 	b := r.get(100_000)
 	require.Len(t, b, 100_000)
 	for i := range b {
 		b[i] = byte(i)
 	}
-	out, err := codec{}.Marshal(&frame{out: [][]byte{[]byte("head"), b[:60_000], b[60_000:], []byte("tail")}, room: r.buf})
+	out, err := codec{}.Marshal(&frame{out: [][]byte{[]byte("head"), b[:60_000], b[60_000:], []byte("tail")}, outBuffer: r.buf})
 	require.NoError(t, err)
 	reader := out.Reader() // takes its own references, as the transport does
 	out.Free()
 
-	var second room
+	var second readBuffer
 	other := second.get(100_000)
-	clear(other) // this would be the first room's memory if that had been freed
+	clear(other) // this would be the first buffer's memory if that had been freed
 	got := make([]byte, reader.Remaining())
 	n, err := reader.Read(got)
 	require.NoError(t, err)

@@ -23,22 +23,23 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
-// alive checks that the server still serves a well-behaved client. The first attempt must succeed, unless the caller
-// passes the option late().
-func (r *rig) alive(opts ...grpc.CallOption) {
+// requireServing checks that the server still serves a well-behaved client. The first attempt must succeed, unless the
+// caller passes the option waitForReady().
+func (r *rig) requireServing(opts ...grpc.CallOption) {
 	r.t.Helper()
 	_, err := r.client().Produce(ctxOf(r.t), &logv1.ProduceRequest{}, opts...)
 	require.NoError(r.t, err)
 }
 
-// late makes a call retry its connection. It is for tests that allow a handshake 200 ms, which a busy machine
+// waitForReady makes a call retry its connection. It is for tests that allow a handshake 200 ms, which a busy machine
 // may miss.
-func late() grpc.CallOption { return grpc.WaitForReady(true) }
+func waitForReady() grpc.CallOption { return grpc.WaitForReady(true) }
 
-// shaken returns a connection whose handshake finished in time. That may take a few attempts on a busy machine.
-func (r *rig) shaken(conf *tls.Config) (conn *tls.Conn) {
+// dialAndHandshake returns a connection whose handshake finished in time. That may take a few attempts on a busy
+// machine.
+func (r *rig) dialAndHandshake(conf *tls.Config) (conn *tls.Conn) {
 	r.t.Helper()
-	testutil.Eventually(r.t, testBound, func() (err error) {
+	testutil.Eventually(r.t, testTimeout, func() (err error) {
 		conn, err = tls.Dial("tcp", r.addr, conf)
 		return err
 	})
@@ -51,18 +52,18 @@ func TestDispatchByALPN(t *testing.T) {
 
 	var conn *tls.Conn
 	var got raftConn
-	heard := make(chan string, 1)
+	received := make(chan string, 1)
 	// A client's handshake ends first, so the server's may still run out of time.
-	testutil.Eventually(t, testBound, func() error {
-		conn = r.shaken(src.Client(tlsconf.ALPNRaft, tlsconf.RoleStorage, "n1"))
+	testutil.Eventually(t, testTimeout, func() error {
+		conn = r.dialAndHandshake(src.Client(tlsconf.ALPNRaft, tlsconf.RoleStorage, "n1"))
 		go func() {
 			text, _ := io.ReadAll(io.LimitReader(conn, 4))
-			heard <- string(text)
+			received <- string(text)
 		}()
 		select {
 		case got = <-r.raft:
 			return nil
-		case <-heard:
+		case <-received:
 			return errors.Join(errors.New("the server has closed the connection"), conn.Close())
 		}
 	})
@@ -76,11 +77,11 @@ func TestDispatchByALPN(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, "raft", string(buf))
 	// Closing the server does not affect it either, because the server has handed it over.
-	r.alive(late())
-	r.end()
+	r.requireServing(waitForReady())
+	r.stop()
 	_, err = got.Write([]byte("back"))
 	require.NoError(t, err)
-	require.Equal(t, "back", <-heard)
+	require.Equal(t, "back", <-received)
 }
 
 // After the handshake has returned, gRPC clears the deadline of the connection that it accepted. That must not undo a
@@ -110,9 +111,9 @@ func TestDispatchedConnectionKeepsItsDeadline(t *testing.T) {
 	}
 }
 
-func TestDoorRefuses(t *testing.T) {
+func TestBadHandshakesAreRefused(t *testing.T) {
 	r := start(t, func(c *server.Config) { c.HandshakeTimeout = 5 * time.Second })
-	stranger := tlstest.NewCA(t, "test")
+	otherCA := tlstest.NewCA(t, "test")
 	client := r.ca.Source(t, tlsconf.RoleClient, "app")
 	base := func(role tlsconf.Role, name, alpn string) *tls.Config {
 		return r.ca.Source(t, role, name).Client(alpn, tlsconf.RoleStorage, "n1")
@@ -122,7 +123,7 @@ func TestDoorRefuses(t *testing.T) {
 	})
 	for name, conf := range map[string]func() *tls.Config{
 		"no ALPN": func() *tls.Config { return base(tlsconf.RoleClient, "app", "") },
-		"a protocol we lack": func() *tls.Config {
+		"an unsupported protocol": func() *tls.Config {
 			c := base(tlsconf.RoleClient, "app", "")
 			c.NextProtos = []string{"http/1.1"}
 			return c
@@ -131,7 +132,7 @@ func TestDoorRefuses(t *testing.T) {
 		"raft as proxy":  func() *tls.Config { return base(tlsconf.RoleProxy, "p1", tlsconf.ALPNRaft) },
 		"raft as admin":  func() *tls.Config { return base(tlsconf.RoleAdmin, "root", tlsconf.ALPNRaft) },
 		"another CA": func() *tls.Config {
-			c := stranger.Source(t, tlsconf.RoleClient, "app").Client("h2", "", "")
+			c := otherCA.Source(t, tlsconf.RoleClient, "app").Client("h2", "", "")
 			c.VerifyConnection = nil
 			return c
 		},
@@ -166,7 +167,7 @@ func TestDoorRefuses(t *testing.T) {
 			require.Empty(t, r.raft)
 		})
 	}
-	r.alive()
+	r.requireServing()
 }
 
 func isTimeout(err error) bool {
@@ -191,10 +192,10 @@ func TestGarbageAndSilenceBeforeTheHandshake(t *testing.T) {
 			defer func() { require.NoError(t, conn.Close()) }()
 			_, _ = conn.Write(first) // the server may have closed it already
 			_, err = drainConn(conn) // until the server has closed it
-			require.False(t, isTimeout(err), "the server kept a connection that never shook hands")
+			require.False(t, isTimeout(err), "the server kept a connection without a handshake")
 		})
 	}
-	r.alive(late())
+	r.requireServing(waitForReady())
 }
 
 func TestGarbageAfterTheHandshake(t *testing.T) {
@@ -209,14 +210,14 @@ func TestGarbageAfterTheHandshake(t *testing.T) {
 		"preface, then silence":  []byte(http2.ClientPreface),
 	} {
 		t.Run(name, func(t *testing.T) {
-			conn := r.shaken(src.Client("h2", tlsconf.RoleStorage, "n1"))
+			conn := r.dialAndHandshake(src.Client("h2", tlsconf.RoleStorage, "n1"))
 			defer func() { _ = conn.Close() }()
 			_, _ = conn.Write(first) // the server may have closed it already
 			_, err := drainConn(conn)
 			require.False(t, isTimeout(err), "the server kept a connection that speaks no HTTP/2")
 		})
 	}
-	r.alive(late())
+	r.requireServing(waitForReady())
 }
 
 func TestCloseDoesNotWaitForSlowHandshakes(t *testing.T) {
@@ -226,8 +227,8 @@ func TestCloseDoesNotWaitForSlowHandshakes(t *testing.T) {
 	defer func() { _ = conn.Close() }()
 	_, err = conn.Write([]byte{0x16, 0x03})
 	require.NoError(t, err)
-	r.alive() // this client is accepted after conn, so conn is in its handshake or about to be
-	r.end()   // would hang for an hour if it waited for the handshake
+	r.requireServing() // this client is accepted after conn, so conn is in its handshake or about to be
+	r.stop()           // would hang for an hour if it waited for the handshake
 	_, _ = drainConn(conn)
 }
 
@@ -238,10 +239,10 @@ func TestUnknownMethod(t *testing.T) {
 		err := cc.Invoke(ctxOf(t), method, &logv1.ProduceRequest{}, &logv1.ProduceResponse{})
 		require.Equal(t, codes.Unimplemented, status.Code(err), "%s: %v", method, err)
 	}
-	r.alive()
+	r.requireServing()
 }
 
-func TestMessageThatIsNoProtobuf(t *testing.T) {
+func TestMalformedProtobufIsInvalid(t *testing.T) {
 	r := start(t)
 	cc := r.dial(tlsconf.RoleAdmin, "root")
 	for _, method := range []string{"/log.v1.Log/Produce", "/log.v1.Log/Consume", "/log.v1.Log/GetOffsets", "/node.v1.Node/Fetch", "/node.v1.Node/RemovePeer"} {
