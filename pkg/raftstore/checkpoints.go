@@ -27,7 +27,7 @@ const (
 	keepSteps = 32
 )
 
-// checkpoints is the set of checkpoint files. The change mutex is held while files are written or removed. mu guards
+// checkpoints is the set of checkpoint files. changeMu is held while files are written or removed. mu guards
 // the list and is never held during I/O.
 type checkpoints struct {
 	fs     vfs.FS
@@ -39,7 +39,7 @@ type checkpoints struct {
 	// store stays blocked meanwhile.
 	isReplacing atomic.Bool
 
-	change   sync.Mutex
+	changeMu sync.Mutex
 	mu       sync.Mutex
 	list     []*checkpoint // ascending by index
 	base     uint64        // index of the checkpoint at which the log starts; 0: none
@@ -51,7 +51,7 @@ type checkpoints struct {
 // damaged files where they are and does not use them.
 func openCheckpoints(fsys vfs.FS, dir string, logger hclog.Logger) (*checkpoints, error) {
 	c := &checkpoints{fs: fsys, dir: dir, logger: logger}
-	if err := c.rename(); err != nil {
+	if err := c.fixNames(); err != nil {
 		return nil, err
 	}
 	names, err := fsys.List(dir)
@@ -100,16 +100,16 @@ func (h *checkpoint) hasName(name string) bool {
 	return strings.TrimSuffix(name, copySuffix) == h.id()+checkpointSuffix
 }
 
-// rename corrects checkpoints with a wrong file name, for instance after two files were swapped. It skips a checkpoint
-// that also has a valid file under the correct name. It reads all misnamed files before it writes the first, since two
-// may have each other's name. A crash between two writes loses one checkpoint, but the one at the log's start has a
-// copy.
-func (c *checkpoints) rename() error {
+// fixNames corrects checkpoints with a wrong file name, for instance after two files were swapped. It skips a
+// checkpoint that also has a valid file under the correct name. It reads all misnamed files before it writes the first,
+// since two may have each other's name. A crash between two writes loses one checkpoint, but the one at the log's start
+// has a copy.
+func (c *checkpoints) fixNames() error {
 	names, err := c.fs.List(c.dir)
 	if err != nil {
 		return fmt.Errorf("list %s: %w", c.dir, err)
 	}
-	own, from := make(map[string][]byte), make(map[string]string) // by the right name
+	contents, oldNames := make(map[string][]byte), make(map[string]string) // by the right name
 	for _, n := range names {
 		if !isCheckpoint(n) {
 			continue
@@ -120,24 +120,24 @@ func (c *checkpoints) rename() error {
 		}
 		b, err := vfs.ReadFile(c.fs, path.Join(c.dir, n))
 		if err == nil {
-			err = h.same(b)
+			err = h.verifyFile(b)
 		}
 		if err == nil {
 			c.logger.Warn("checkpoint has a wrong name", "file", n, "is", h.id())
-			own[h.id()+checkpointSuffix], from[h.id()+checkpointSuffix] = b, n
+			contents[h.id()+checkpointSuffix], oldNames[h.id()+checkpointSuffix] = b, n
 		}
 	}
-	for n, b := range own {
+	for n, b := range contents {
 		h, err := decodeHeader(b)
 		if err != nil {
 			return err
 		}
-		if there, err := vfs.ReadFile(c.fs, path.Join(c.dir, n)); err == nil && h.same(there) == nil {
+		if existing, err := vfs.ReadFile(c.fs, path.Join(c.dir, n)); err == nil && h.verifyFile(existing) == nil {
 			continue
 		}
 		switch err := vfs.WriteFileAtomic(c.fs, path.Join(c.dir, n), b); {
 		case vfs.IsFull(err):
-			c.misnamed = append(c.misnamed, from[n])
+			c.misnamed = append(c.misnamed, oldNames[n])
 		case err != nil:
 			return fmt.Errorf("write checkpoint %s: %w", n, err)
 		}
@@ -192,15 +192,15 @@ func (c *checkpoints) read(h *checkpoint) (raft.Configuration, []byte, error) {
 	return raft.Configuration{}, nil, errors.Join(errs...)
 }
 
-// settle reconciles the set with the opened log, and removes the checkpoints below the log's start. It fails if the set
-// and the log contradict each other.
-func (c *checkpoints) settle(start commitlog.Start, last uint64, damage bool) error {
+// reconcile reconciles the set with the opened log, and removes the checkpoints below the log's start. It fails if the
+// set and the log contradict each other.
+func (c *checkpoints) reconcile(start commitlog.Start, last uint64, allowDamage bool) error {
 	newest := c.newest()
 	if newest != nil && newest.index > last {
 		return &CorruptError{Path: path.Join(c.dir, newest.name),
 			Reason: fmt.Sprintf("it is at entry %d, but the log ends at %d", newest.index, last)}
 	}
-	if start.Index > 0 && (newest == nil || newest.index < start.Index) && !damage {
+	if start.Index > 0 && (newest == nil || newest.index < start.Index) && !allowDamage {
 		return &CorruptError{Path: c.dir,
 			Reason: fmt.Sprintf("the log starts after entry %d, and no checkpoint from there on is readable", start.Index)}
 	}
@@ -240,9 +240,9 @@ func (c *checkpoints) newest() *checkpoint {
 	return nil
 }
 
-// covered returns the newest checkpoint whose records are all below the given position, which is the end of the offset
-// index. It returns nil if there is none.
-func (c *checkpoints) covered(next record.Position) *checkpoint {
+// newestCovered returns the newest checkpoint whose records are all below the given position, which is the end of the
+// offset index. It returns nil if there is none.
+func (c *checkpoints) newestCovered(next record.Position) *checkpoint {
 	list, _ := c.snapshot()
 	for i := len(list) - 1; i >= 0; i-- {
 		if list[i].next <= next {
@@ -262,7 +262,7 @@ func (c *checkpoints) find(id string) *checkpoint {
 	return nil
 }
 
-// put writes a checkpoint durably and adds it to the set. The caller holds c.change.
+// put writes a checkpoint durably and adds it to the set. The caller holds c.changeMu.
 func (c *checkpoints) put(h *checkpoint, config, state []byte) error {
 	h.name = h.id() + checkpointSuffix
 	if err := vfs.WriteFileAtomic(c.fs, path.Join(c.dir, h.name), h.encode(config, state)); err != nil {
@@ -283,9 +283,9 @@ func (c *checkpoints) put(h *checkpoint, config, state []byte) error {
 	return nil
 }
 
-// forget removes a checkpoint that was just written. The removal is durable: if a checkpoint that empties the log
-// reappeared after a crash, the records acknowledged in the meantime would be lost. The caller holds c.change.
-func (c *checkpoints) forget(h *checkpoint) error {
+// removeDurably removes a checkpoint that was just written. The removal is durable: if a checkpoint that empties the
+// log reappeared after a crash, the records acknowledged in the meantime would be lost. The caller holds c.changeMu.
+func (c *checkpoints) removeDurably(h *checkpoint) error {
 	c.mu.Lock()
 	var list []*checkpoint
 	for _, o := range c.list {
@@ -304,10 +304,10 @@ func (c *checkpoints) forget(h *checkpoint) error {
 	return nil
 }
 
-// writeCopy writes the second copy of a checkpoint. The caller holds c.change.
+// writeCopy writes the second copy of a checkpoint. The caller holds c.changeMu.
 func (c *checkpoints) writeCopy(h *checkpoint) error {
 	name := path.Join(c.dir, h.id()+checkpointSuffix+copySuffix)
-	if b, err := vfs.ReadFile(c.fs, name); err == nil && h.same(b) == nil {
+	if b, err := vfs.ReadFile(c.fs, name); err == nil && h.verifyFile(b) == nil {
 		return nil
 	}
 	b, err := vfs.ReadFile(c.fs, path.Join(c.dir, h.name))
@@ -383,19 +383,19 @@ func (c *checkpoints) thin() error {
 func (c *checkpoints) keep(base uint64, choose func([]*checkpoint) []*checkpoint) error {
 	c.mu.Lock()
 	c.list, c.base = choose(c.list), base
-	stay := make(map[string]bool, 2*len(c.list))
+	keepFiles := make(map[string]bool, 2*len(c.list))
 	for _, n := range c.misnamed {
-		stay[n] = true
+		keepFiles[n] = true
 	}
 	if len(c.list) == 0 && base > 0 {
 		for _, n := range c.bad {
-			stay[n], stay[n+copySuffix] = true, true
+			keepFiles[n], keepFiles[n+copySuffix] = true, true
 		}
 	}
 	for _, h := range c.list {
-		stay[h.name] = true
+		keepFiles[h.name] = true
 		if h.index == base {
-			stay[h.id()+checkpointSuffix], stay[h.id()+checkpointSuffix+copySuffix] = true, true
+			keepFiles[h.id()+checkpointSuffix], keepFiles[h.id()+checkpointSuffix+copySuffix] = true, true
 		}
 	}
 	c.mu.Unlock()
@@ -404,7 +404,7 @@ func (c *checkpoints) keep(base uint64, choose func([]*checkpoint) []*checkpoint
 		return fmt.Errorf("list %s: %w", c.dir, err)
 	}
 	for _, n := range names {
-		if isCheckpoint(n) && !stay[n] && !strings.HasSuffix(n, vfs.TempSuffix) {
+		if isCheckpoint(n) && !keepFiles[n] && !strings.HasSuffix(n, vfs.TempSuffix) {
 			if err := c.fs.Remove(path.Join(c.dir, n)); err != nil {
 				return fmt.Errorf("remove checkpoint %s: %w", n, err)
 			}

@@ -13,8 +13,8 @@ const (
 	// coldEntries is how many entries Raft reads for one AppendEntries: 64, and the one before them. Raft holds
 	// them during its call anyway, and a cache for fewer would drop each just before its next use.
 	coldEntries = 65
-	// coldLinger is how long after the last read from disk the cache is emptied.
-	coldLinger = 10 * time.Second
+	// coldIdleTimeout is how long after the last read from disk the cache is emptied.
+	coldIdleTimeout = 10 * time.Second
 	// coldOverhead is the memory that an entry takes besides its data.
 	coldOverhead = 96
 )
@@ -26,37 +26,37 @@ const (
 // The cache holds only applied entries. They never change, so that nothing has to be removed when
 // the log is cut or emptied.
 type coldCache struct {
-	mu    sync.Mutex
-	by    map[uint64]commitlog.Entry // by index; guarded by mu
-	order []uint64                   // indexes, the oldest first; guarded by mu
-	bytes int64                      // guarded by mu
-	idle  *time.Timer                // calls clear; nil while the cache is empty; guarded by mu
+	mu      sync.Mutex
+	byIndex map[uint64]commitlog.Entry // by index; guarded by mu
+	order   []uint64                   // indexes, the oldest first; guarded by mu
+	bytes   int64                      // guarded by mu
+	idle    *time.Timer                // calls clear; nil while the cache is empty; guarded by mu
 }
 
 func (c *coldCache) get(index uint64) (commitlog.Entry, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	e, ok := c.by[index]
+	e, ok := c.byIndex[index]
 	return e, ok
 }
 
 func (c *coldCache) put(e commitlog.Entry) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if _, ok := c.by[e.Index]; ok {
+	if _, ok := c.byIndex[e.Index]; ok {
 		return
 	}
-	if c.by == nil {
-		c.by = make(map[uint64]commitlog.Entry)
-		c.idle = time.AfterFunc(coldLinger, c.clear)
+	if c.byIndex == nil {
+		c.byIndex = make(map[uint64]commitlog.Entry)
+		c.idle = time.AfterFunc(coldIdleTimeout, c.clear)
 	}
-	c.idle.Reset(coldLinger)
-	c.by[e.Index] = e
+	c.idle.Reset(coldIdleTimeout)
+	c.byIndex[e.Index] = e
 	c.order = append(c.order, e.Index)
 	c.bytes += int64(len(e.Data)) + coldOverhead
 	for c.bytes > coldBytes && len(c.order) > coldEntries {
-		old := c.by[c.order[0]]
-		delete(c.by, old.Index)
+		old := c.byIndex[c.order[0]]
+		delete(c.byIndex, old.Index)
 		c.order = c.order[1:]
 		c.bytes -= int64(len(old.Data)) + coldOverhead
 	}
@@ -69,5 +69,5 @@ func (c *coldCache) clear() {
 	if c.idle != nil {
 		c.idle.Stop()
 	}
-	c.by, c.order, c.bytes, c.idle = nil, nil, 0, nil
+	c.byIndex, c.order, c.bytes, c.idle = nil, nil, 0, nil
 }

@@ -34,7 +34,7 @@ func TestColdEntriesAreReadOnceAndBounded(t *testing.T) {
 			}
 			require.Equal(t, last+1, reads)
 
-			time.Sleep(coldLinger + time.Second)
+			time.Sleep(coldIdleTimeout + time.Second)
 			_, ok := c.get(last)
 			require.False(t, ok, "an unused cache keeps no memory")
 		})
@@ -43,7 +43,7 @@ func TestColdEntriesAreReadOnceAndBounded(t *testing.T) {
 
 // A reader is paused after it has read an entry. Meanwhile the entry is cut, and another is stored in its
 // place and applied. The old entry must not be cached for the next reader.
-func TestAnEntryThatIsCutOnceItWasReadIsNotKept(t *testing.T) {
+func TestAnEntryTruncatedAfterItsReadIsNotCached(t *testing.T) {
 	s, err := Open(Options{FS: memfs.New(), Dir: "data", SegmentBytes: 4096, CacheBytes: 1})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, s.Close()) }()
@@ -61,7 +61,7 @@ func TestAnEntryThatIsCutOnceItWasReadIsNotKept(t *testing.T) {
 	}
 	var l raft.Log
 	require.NoError(t, s.GetLog(5, &l))
-	require.Equal(t, uint64(1), l.Term, "what it had read")
+	require.Equal(t, uint64(1), l.Term, "the paused reader returns the old entry")
 	require.NoError(t, s.GetLog(5, &l))
 	require.Equal(t, *entry(5, 2), l)
 }

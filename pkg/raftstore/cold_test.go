@@ -36,7 +36,7 @@ func TestEntriesAreNotReadFromDiskTwice(t *testing.T) {
 		return reads.Load() - before
 	}
 	get(3)
-	require.Positive(t, count(func() { get(3) }), "an entry that may still be cut is not kept")
+	require.Positive(t, count(func() { get(3) }), "an entry that may still be truncated is not cached")
 	for i := range es {
 		require.NoError(t, s.Log().Publish([]commitlog.Applied{{
 			FirstOffset: uint64(i), Count: 1, Index: es[i].Index, Len: uint32(len(es[i].Data)),
@@ -48,5 +48,5 @@ func TestEntriesAreNotReadFromDiskTwice(t *testing.T) {
 	_, err = s.Retain(5)
 	require.NoError(t, err)
 	var l raft.Log
-	require.Equal(t, raft.ErrLogNotFound, s.GetLog(3, &l), "what retention took is gone")
+	require.Equal(t, raft.ErrLogNotFound, s.GetLog(3, &l), "the cache does not serve an entry that retention has deleted")
 }

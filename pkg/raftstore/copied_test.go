@@ -20,9 +20,9 @@ import (
 // installedAndGrown returns a store with several segments after an installed checkpoint, its files before the
 // install, and the later entries.
 func installedAndGrown(t *testing.T) (fs, before *memfs.FS, later []*raft.Log) {
-	fs = whole(t)
+	fs = intactStore(t)
 	before = fs.Kill()
-	s, err := quarantine(fs)
+	s, err := openAllowingDamage(fs)
 	require.NoError(t, err)
 	in := installed()
 	in.Index, in.Next = 100, 100
@@ -37,8 +37,8 @@ func installedAndGrown(t *testing.T) (fs, before *memfs.FS, later []*raft.Log) {
 
 // An installed checkpoint with an older start record looks like an interrupted Install, which Open would finish by
 // removing all segments.
-func TestEntriesAfterAnInstallOutliveTheStartRecord(t *testing.T) {
-	for name, harm := range map[string]func(t *testing.T, fs, before *memfs.FS){
+func TestEntriesAfterAnInstallSurviveALostStartRecord(t *testing.T) {
+	for name, damage := range map[string]func(t *testing.T, fs, before *memfs.FS){
 		"the start record is removed": func(t *testing.T, fs, _ *memfs.FS) {
 			require.NoError(t, fs.Remove("data/log/start"))
 			require.NoError(t, fs.Remove("data/log/start.copy"))
@@ -55,9 +55,9 @@ func TestEntriesAfterAnInstallOutliveTheStartRecord(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			fs, before, later := installedAndGrown(t)
-			harm(t, fs, before)
+			damage(t, fs, before)
 			for range 2 {
-				s, err := quarantine(fs)
+				s, err := openAllowingDamage(fs)
 				require.NoError(t, err)
 				requireLog(t, s, later)
 				require.NoError(t, s.Close())
@@ -67,11 +67,11 @@ func TestEntriesAfterAnInstallOutliveTheStartRecord(t *testing.T) {
 }
 
 // A log whose start has moved is useless without a checkpoint.
-func TestCheckpointsOutliveAStartThatCannotReadThem(t *testing.T) {
+func TestOpenKeepsCheckpointsThatItCannotRead(t *testing.T) {
 	for _, cause := range []error{syscall.EACCES, syscall.EMFILE, syscall.EIO} {
-		fs := whole(t)
+		fs := intactStore(t)
 		want := checkpointFiles(t, fs)
-		s, err := quarantine(faultfs.Wrap(fs, faultfs.When(faultfs.All(faultfs.Is(faultfs.Open), faultfs.Name("*.ckp*")), faultfs.Fail(cause))))
+		s, err := openAllowingDamage(faultfs.Wrap(fs, faultfs.When(faultfs.All(faultfs.Is(faultfs.Open), faultfs.Name("*.ckp*")), faultfs.Fail(cause))))
 		if errors.Is(cause, syscall.EIO) { // it may be damage, which peers can repair
 			require.NoError(t, err)
 			require.NoError(t, s.Close())
@@ -82,7 +82,7 @@ func TestCheckpointsOutliveAStartThatCannotReadThem(t *testing.T) {
 	}
 }
 
-func TestLaterSegmentsOutliveTheStartRecordAndTheFirstSegment(t *testing.T) {
+func TestLaterSegmentsSurviveALostStartRecordAndFirstSegment(t *testing.T) {
 	for _, removed := range []bool{false, true} {
 		fs, _, _ := installedAndGrown(t)
 		require.NoError(t, errors.Join(fs.Remove("data/log/start"), fs.Remove("data/log/start.copy")))
@@ -94,7 +94,7 @@ func TestLaterSegmentsOutliveTheStartRecordAndTheFirstSegment(t *testing.T) {
 		} else {
 			require.NoError(t, fs.Corrupt(first, 20, 1))
 		}
-		s, err := quarantine(fs)
+		s, err := openAllowingDamage(fs)
 		require.NoError(t, err)
 		require.EqualValues(t, 260, s.Log().Last())
 		require.Equal(t, removed, s.Damage().Blocked)
@@ -106,7 +106,7 @@ func TestLaterSegmentsOutliveTheStartRecordAndTheFirstSegment(t *testing.T) {
 // the log at a later start.
 func TestAnUnreadableInstallDoesNotComeBack(t *testing.T) {
 	fs := memfs.New()
-	s, err := quarantine(fs)
+	s, err := openAllowingDamage(fs)
 	require.NoError(t, err)
 	require.NoError(t, s.StoreLogs(entries(1, 20, 2)))
 	fs.Record()
@@ -116,12 +116,12 @@ func TestAnUnreadableInstallDoesNotComeBack(t *testing.T) {
 	for n := 1; !slices.ContainsFunc(checkpointFiles(t, killed), func(n string) bool { return path.Ext(n) == ".ckp" }); n++ {
 		killed = fs.KillAt(n)
 	}
-	s, err = quarantine(faultfs.Wrap(killed, faultfs.When(faultfs.All(faultfs.Is(faultfs.Open), faultfs.Name("*.ckp")), faultfs.Fail(syscall.EIO))))
+	s, err = openAllowingDamage(faultfs.Wrap(killed, faultfs.When(faultfs.All(faultfs.Is(faultfs.Open), faultfs.Name("*.ckp")), faultfs.Fail(syscall.EIO))))
 	require.NoError(t, err)
 	require.NoError(t, s.StoreLogs(entries(21, installed().Index+1, 2)))
 	require.NoError(t, s.Close())
 	for seed := range uint64(20) {
-		s, err = quarantine(killed.Crash(seed))
+		s, err = openAllowingDamage(killed.Crash(seed))
 		require.NoError(t, err)
 		require.Equal(t, installed().Index+1, s.Log().Last(), "after a power loss with seed %d", seed)
 		require.NoError(t, s.Close())
@@ -130,9 +130,9 @@ func TestAnUnreadableInstallDoesNotComeBack(t *testing.T) {
 
 // If no checkpoint is readable, Open keeps all checkpoint files. The file of an interrupted Install must still be
 // removed before the store continues.
-func TestASparedInstallDoesNotComeBack(t *testing.T) {
-	fs := whole(t)
-	s, err := quarantine(fs)
+func TestPutCheckpointRemovesAnUnreadableInstall(t *testing.T) {
+	fs := intactStore(t)
+	s, err := openAllowingDamage(fs)
 	require.NoError(t, err)
 	in := installed()
 	in.Index, in.Next = damageLast+2, damageLast+2
@@ -145,9 +145,9 @@ func TestASparedInstallDoesNotComeBack(t *testing.T) {
 	}
 	unreadable := faultfs.When(faultfs.All(faultfs.Is(faultfs.Open), faultfs.Name("*.ckp*")), faultfs.Fail(syscall.EIO))
 
-	t.Run("it is removed", func(t *testing.T) {
+	t.Run("the checkpoint is removed", func(t *testing.T) {
 		fs := killed.Kill()
-		s, err := quarantine(faultfs.Wrap(fs, unreadable))
+		s, err := openAllowingDamage(faultfs.Wrap(fs, unreadable))
 		require.NoError(t, err)
 		require.True(t, s.Damage().Blocked)
 		require.NoError(t, s.PutCheckpoint(installed()))
@@ -155,7 +155,7 @@ func TestASparedInstallDoesNotComeBack(t *testing.T) {
 		require.NoError(t, s.StoreLogs(entries(damageLast+1, in.Index+1, 2)))
 		require.NoError(t, s.Close())
 		for seed := range uint64(20) {
-			s, err = quarantine(fs.Crash(seed))
+			s, err = openAllowingDamage(fs.Crash(seed))
 			require.NoError(t, err)
 			require.Equal(t, in.Index+1, s.Log().Last(), "after a power loss with seed %d", seed)
 			require.NoError(t, s.Close())
@@ -171,7 +171,7 @@ func TestASparedInstallDoesNotComeBack(t *testing.T) {
 			}
 			return -1, nil
 		})
-		s, err := quarantine(faultfs.Wrap(killed.Kill(), unreadable, watch))
+		s, err := openAllowingDamage(faultfs.Wrap(killed.Kill(), unreadable, watch))
 		require.NoError(t, err)
 		putting.Set(true)
 		require.NoError(t, s.PutCheckpoint(installed()))
@@ -182,21 +182,21 @@ func TestASparedInstallDoesNotComeBack(t *testing.T) {
 	})
 	t.Run("a failed removal is fatal", func(t *testing.T) {
 		full := faultfs.When(faultfs.All(faultfs.Is(faultfs.Remove), faultfs.Name("*.ckp")), faultfs.Fail(syscall.ENOSPC))
-		s, err := quarantine(faultfs.Wrap(killed.Kill(), unreadable, full))
+		s, err := openAllowingDamage(faultfs.Wrap(killed.Kill(), unreadable, full))
 		require.NoError(t, err)
-		require.False(t, stray(func() { _ = s.PutCheckpoint(installed()) }))
+		require.False(t, hasReturned(func() { _ = s.PutCheckpoint(installed()) }))
 		require.NoError(t, s.Close())
 	})
 }
 
-func TestTheCopyOfADamagedCheckpointOutlivesAFailedRead(t *testing.T) {
+func TestTheCopyOfADamagedCheckpointSurvivesAFailedRead(t *testing.T) {
 	fs, _, _ := installedAndGrown(t)
 	want := checkpointFiles(t, fs)
 	info, err := fs.Stat(want[0])
 	require.NoError(t, err)
 	require.NoError(t, fs.Corrupt(want[0], info.Size-2, 1))
 	body := faultfs.All(faultfs.Is(faultfs.Open), faultfs.Name("*.copy"), faultfs.Nth(3)) // the first two read the header
-	s, err := quarantine(faultfs.Wrap(fs, faultfs.When(body, faultfs.Fail(syscall.EIO))))
+	s, err := openAllowingDamage(faultfs.Wrap(fs, faultfs.When(body, faultfs.Fail(syscall.EIO))))
 	require.NoError(t, err)
 	require.True(t, s.Damage().Blocked)
 	require.NoError(t, s.Close())
@@ -204,15 +204,15 @@ func TestTheCopyOfADamagedCheckpointOutlivesAFailedRead(t *testing.T) {
 }
 
 func TestAScrubWithoutFileDescriptorsDiscardsNoCheckpoint(t *testing.T) {
-	fs := whole(t)
+	fs := intactStore(t)
 	files := checkpointFiles(t, fs) // the base and its copy come first
-	var short faultfs.Switch
-	s, err := quarantine(faultfs.Wrap(fs, faultfs.When(faultfs.All(short.On, faultfs.Is(faultfs.Open), faultfs.Name("*.ckp")), faultfs.Fail(syscall.EMFILE))))
+	var noDescriptors faultfs.Switch
+	s, err := openAllowingDamage(faultfs.Wrap(fs, faultfs.When(faultfs.All(noDescriptors.On, faultfs.Is(faultfs.Open), faultfs.Name("*.ckp")), faultfs.Fail(syscall.EMFILE))))
 	require.NoError(t, err)
 	require.NoError(t, fs.Remove(files[1]))
-	short.Set(true)
-	require.NoError(t, s.Scrub(t.Context(), 0, free))
-	short.Set(false)
+	noDescriptors.Set(true)
+	require.NoError(t, s.Scrub(t.Context(), 0, noPacing))
+	noDescriptors.Set(false)
 	checkpoint(t, s.Snapshots(), 61, 61)
 	require.Contains(t, checkpointFiles(t, fs), files[0])
 	require.NoError(t, s.Close())

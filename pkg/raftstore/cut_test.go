@@ -33,21 +33,21 @@ func TestConflictOnAFullDisk(t *testing.T) {
 	full.Set(false)
 	require.NoError(t, s.DeleteRange(4, 7))
 	full.Set(true)
-	require.NoError(t, s.StoreLogs(entries(4, 4, 3)), "its segment was preallocated before the cut")
+	require.NoError(t, s.StoreLogs(entries(4, 4, 3)), "the entry's segment was preallocated before the truncation")
 	require.Empty(t, faults)
 
 	full.Set(false)
 	require.NoError(t, s.DeleteRange(4, 4))
 	full.Set(true)
 	giant := &raft.Log{Index: 4, Term: 4, Data: make([]byte, 1<<17)} // larger than a segment
-	require.False(t, stray(func() { _ = s.StoreLog(giant) }), "Raft may not go on")
+	require.False(t, hasReturned(func() { _ = s.StoreLog(giant) }), "StoreLog must not return to Raft")
 	require.Len(t, faults, 1)
 	require.ErrorIs(t, faults[0], syscall.ENOSPC)
 }
 
 // A node that lost the file of its vote, or its whole log, does not start as if
 // it had never had one.
-func TestRefusesADirectoryThatLostAPart(t *testing.T) {
+func TestOpenRefusesADirectoryThatLostItsVoteOrLog(t *testing.T) {
 	for part, vote := range map[string]bool{"raft-state": false, "log": true} {
 		t.Run(part, func(t *testing.T) {
 			fs := memfs.New()

@@ -19,8 +19,8 @@ import (
 )
 
 var (
-	damageRounds = flag.Int("damage.rounds", 300, "damages that TestEveryKindOfDamage makes")
-	damageSeed   = flag.Uint64("damage.seed", 1, "its seed")
+	damageRounds = flag.Int("damage.rounds", 300, "how many rounds of damage TestEveryKindOfDamage runs")
+	damageSeed   = flag.Uint64("damage.seed", 1, "the random seed of TestEveryKindOfDamage")
 )
 
 const (
@@ -28,15 +28,15 @@ const (
 	damageTerm              = 9
 )
 
-// quarantine opens the store in fs, even if it is damaged.
-func quarantine(fs vfs.FS) (*raftstore.Store, error) {
+// openAllowingDamage opens the store in fs, even if it is damaged.
+func openAllowingDamage(fs vfs.FS) (*raftstore.Store, error) {
 	return raftstore.Open(raftstore.Options{FS: fs, Dir: "data", SegmentBytes: 2048, AllowDamage: true})
 }
 
-// whole returns the filesystem of an intact store that has checkpoints, a vote, and a log whose start has moved.
-func whole(t *testing.T) *memfs.FS {
+// intactStore returns the filesystem of an intact store that has checkpoints, a vote, and a log whose start has moved.
+func intactStore(t *testing.T) *memfs.FS {
 	fs := memfs.New()
-	s, err := quarantine(fs)
+	s, err := openAllowingDamage(fs)
 	require.NoError(t, err)
 	for i := uint64(1); i <= damageLast; i += 2 {
 		require.NoError(t, s.StoreLogs(entries(i, i+1, 2)))
@@ -52,7 +52,7 @@ func whole(t *testing.T) *memfs.FS {
 	require.NoError(t, s.SetUint64([]byte("LastVoteTerm"), damageTerm))
 	require.NoError(t, s.Set([]byte("LastVoteCand"), []byte("b.00000002")))
 	require.NoError(t, s.Close())
-	s, err = quarantine(fs) // removes the files below the start
+	s, err = openAllowingDamage(fs) // removes the files below the start
 	require.NoError(t, err)
 	d := s.Damage()
 	require.False(t, d.HasAny())
@@ -60,8 +60,8 @@ func whole(t *testing.T) *memfs.FS {
 	return fs
 }
 
-// stored returns entries as a peer would send them.
-func stored(from, to uint64) (out []commitlog.Entry) {
+// peerEntries returns entries as a peer would send them.
+func peerEntries(from, to uint64) (out []commitlog.Entry) {
 	for _, e := range entries(max(from, 1), min(to, damageLast), 2) {
 		out = append(out, commitlog.Entry{Index: e.Index, Term: e.Term, Type: uint8(e.Type), AppendedAt: e.AppendedAt.UnixNano(), Data: e.Data})
 	}
@@ -90,7 +90,7 @@ func repairStore(t *testing.T, s *raftstore.Store, what string) (stable, base bo
 			break
 		}
 		g := d.Log[0]
-		_, err := s.Repair(stored(g.First, g.Last+1), damageLast)
+		_, err := s.Repair(peerEntries(g.First, g.Last+1), damageLast)
 		require.NoError(t, err, what)
 	}
 	require.False(t, s.Damage().Blocked, what)
@@ -98,8 +98,8 @@ func repairStore(t *testing.T, s *raftstore.Store, what string) (stable, base bo
 	return stable, base
 }
 
-// starts uses a store as NewRaft and the state machine do at startup, and checks that no data is missing.
-func starts(t *testing.T, s *raftstore.Store, stable bool, what string) {
+// requireStarts uses a store as NewRaft and the state machine do at startup, and checks that no data is missing.
+func requireStarts(t *testing.T, s *raftstore.Store, stable bool, what string) {
 	t.Helper()
 	term, err := s.GetUint64([]byte("CurrentTerm"))
 	require.NoError(t, err, what)
@@ -129,15 +129,15 @@ func starts(t *testing.T, s *raftstore.Store, stable bool, what string) {
 	require.Equal(t, []uint64{damageFirst, damageLast}, []uint64{log.First(), log.Last()}, what)
 	for i := at + 1; i <= damageLast; i++ {
 		var l raft.Log
-		require.True(t, stray(func() { err = s.GetLog(i, &l) }), "%s: entry %d", what, i)
+		require.True(t, hasReturned(func() { err = s.GetLog(i, &l) }), "%s: entry %d", what, i)
 		require.NoError(t, err, what)
 		require.Equal(t, *entries(i, i, 2)[0], l, what)
 		publish(t, s, entries(i, i, 2))
 	}
 }
 
-// reads checks that no wrong entry is read, and returns how many reads are refused.
-func reads(t *testing.T, s *raftstore.Store, what string) (bad int) {
+// countFailedReads checks that no wrong entry is read, and returns how many reads are refused.
+func countFailedReads(t *testing.T, s *raftstore.Store, what string) (bad int) {
 	t.Helper()
 	for i := uint64(damageFirst); i <= damageLast; i++ {
 		want := entries(i, i, 2)[0]
@@ -167,7 +167,7 @@ func reads(t *testing.T, s *raftstore.Store, what string) (bad int) {
 // P6: any damage to one file of a store is harmless or is found. It is never served, and a repair from the
 // peers restores the store as it was.
 func TestEveryKindOfDamage(t *testing.T) {
-	mem := whole(t)
+	mem := intactStore(t)
 	var files []string
 	for _, dir := range []string{"data", "data/log", "data/checkpoints"} {
 		names, err := mem.List(dir)
@@ -186,42 +186,42 @@ func TestEveryKindOfDamage(t *testing.T) {
 		b, err := vfs.ReadFile(fs, name)
 		require.NoError(t, err)
 		used := len(strings.TrimRight(string(b), "\x00"))
-		place := rng.IntN(min(len(b), used+64))
+		at := rng.IntN(min(len(b), used+64))
 		if name == "data/raft-state" { // aim at the two slots, since the bytes between them are unused
-			place = 4096*rng.IntN(2) + rng.IntN(120)
+			at = 4096*rng.IntN(2) + rng.IntN(120)
 		}
 		kind := []string{"flip", "flip", "flip", "zeros", "cut", "noise", "gone"}[rng.IntN(7)]
-		end := min(len(b), place+1+rng.IntN(600))
+		end := min(len(b), at+1+rng.IntN(600))
 		switch kind {
 		case "flip":
-			require.NoError(t, fs.Corrupt(name, int64(place), 1<<rng.IntN(8)))
+			require.NoError(t, fs.Corrupt(name, int64(at), 1<<rng.IntN(8)))
 		case "zeros":
-			clear(b[place:end])
+			clear(b[at:end])
 		case "noise":
-			for i := place; i < end; i++ {
+			for i := at; i < end; i++ {
 				b[i] = byte(rng.Uint32())
 			}
 		case "cut":
-			b = b[:place]
+			b = b[:at]
 		case "gone":
 			require.NoError(t, fs.Remove(name))
 		}
 		if kind == "zeros" || kind == "noise" || kind == "cut" {
 			require.NoError(t, vfs.WriteFileAtomic(fs, name, b))
 		}
-		what := fmt.Sprintf("seed %d, round %d: %s at %d of %s", *damageSeed, round, kind, place, name)
+		what := fmt.Sprintf("seed %d, round %d: %s at %d of %s", *damageSeed, round, kind, at, name)
 
-		s, err := quarantine(fs)
+		s, err := openAllowingDamage(fs)
 		require.NoError(t, err, what)
-		bad := reads(t, s, what)
+		bad := countFailedReads(t, s, what)
 		d := s.Damage()
 		if d.HasAny() || bad > 0 {
 			require.NotEqual(t, "data/log/durable-end", name, what)
 			seen[kind+" "+path.Ext(strings.TrimSuffix(name, ".copy"))]++
 		}
 		stable, _ := repairStore(t, s, what)
-		starts(t, s, stable, what)
-		require.Zero(t, reads(t, s, what), what)
+		requireStarts(t, s, stable, what)
+		require.Zero(t, countFailedReads(t, s, what), what)
 		require.NoError(t, s.Scrub(t.Context(), 0, func(context.Context, int64) error { return nil }), what)
 		require.Empty(t, s.Damage().Log, what)
 		require.Empty(t, s.Damage().Offsets, what)
@@ -229,8 +229,8 @@ func TestEveryKindOfDamage(t *testing.T) {
 
 		s, err = raftstore.Open(raftstore.Options{FS: fs, Dir: "data", SegmentBytes: 2048})
 		require.NoError(t, err, what)
-		starts(t, s, stable, what)
-		require.Zero(t, reads(t, s, what), what)
+		requireStarts(t, s, stable, what)
+		require.Zero(t, countFailedReads(t, s, what), what)
 		require.NoError(t, s.Close(), what)
 	}
 	t.Log(seen)
@@ -271,6 +271,6 @@ func TestCheckpointsOlderThanTheLogAreDamage(t *testing.T) {
 
 	s, err = raftstore.Open(raftstore.Options{FS: fs, Dir: "data", AllowDamage: true})
 	require.NoError(t, err)
-	require.Error(t, s.Damage().Checkpoint, "a peer's has to come")
+	require.Error(t, s.Damage().Checkpoint, "the store needs a checkpoint from a peer")
 	require.NoError(t, s.Close())
 }

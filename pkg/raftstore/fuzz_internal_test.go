@@ -53,7 +53,7 @@ func FuzzStableSlot(f *testing.F) {
 			return
 		}
 		again := encodeSlot(seq, vals)
-		require.NotNil(t, again, "what one slot holds fits one slot")
+		require.NotNil(t, again, "decoded values fit into a slot again")
 		_, same, err := decodeSlot(again)
 		require.NoError(t, err)
 		require.Len(t, same, len(vals))

@@ -88,29 +88,29 @@ func (n *Inspection) Close() error { return n.Log.Close() }
 // readStable reads both slots and checks that the space around them is empty.
 func (n *Inspection) readStable(found func(commitlog.Finding)) error {
 	p := path.Join(n.dir, stableFile)
-	find := func(place int64, what string) {
+	report := func(place int64, what string) {
 		found(commitlog.Finding{Kind: FindStable, Path: p, Place: place, What: what})
 	}
 	b, err := vfs.ReadFile(n.fs, p)
 	if errors.Is(err, fs.ErrNotExist) {
 		if _, err := n.fs.Stat(path.Join(n.dir, logDir)); err == nil {
-			find(0, "missing, but there is a log")
+			report(0, "missing, but there is a log")
 		}
 		return nil
 	}
 	if err != nil {
 		return fmt.Errorf("read %s: %w", p, err)
 	}
-	if len(b) < slotPlace+slotBytes {
-		find(0, fmt.Sprintf("%d bytes", len(b)))
+	if len(b) < slotStride+slotBytes {
+		report(0, fmt.Sprintf("%d bytes", len(b)))
 		return nil
 	}
 	var newest uint64
 	for slot := range uint64(2) {
-		at := slot * slotPlace
+		at := slot * slotStride
 		seq, vals, err := decodeSlot(b[at : at+slotBytes])
 		if err != nil || seq%2 != slot {
-			find(int64(at), fmt.Sprintf("slot %d does not verify", slot))
+			report(int64(at), fmt.Sprintf("slot %d does not verify", slot))
 			continue
 		}
 		if seq < newest {
@@ -125,9 +125,9 @@ func (n *Inspection) readStable(found func(commitlog.Finding)) error {
 		}
 		n.Term, n.VoteTerm, n.Vote = u64(keyCurrentTerm), u64(keyLastVoteTerm), string(vals[keyLastVoteCand])
 	}
-	for _, gap := range [][2]int{{slotBytes, slotPlace}, {slotPlace + slotBytes, len(b)}} {
+	for _, gap := range [][2]int{{slotBytes, slotStride}, {slotStride + slotBytes, len(b)}} {
 		if i := slices.IndexFunc(b[gap[0]:gap[1]], func(c byte) bool { return c != 0 }); i >= 0 {
-			find(int64(gap[0]+i), "there is data where only zeros belong")
+			report(int64(gap[0]+i), "there is data where only zeros belong")
 		}
 	}
 	return nil
@@ -183,26 +183,26 @@ func (n *Inspection) checkStart(found func(commitlog.Finding)) {
 	if start.Index == 0 {
 		return
 	}
-	var there []CheckpointInfo
+	var atStart []CheckpointInfo
 	for _, c := range n.Checkpoints {
 		if c.Index == start.Index {
-			there = append(there, c)
+			atStart = append(atStart, c)
 		}
 	}
 	dir := path.Join(n.dir, checkpointDir)
-	find := func(what string) {
+	report := func(what string) {
 		found(commitlog.Finding{Kind: FindCheckpoint, Path: dir, Index: start.Index, What: what})
 	}
 	switch {
-	case len(there) == 0:
-		find(fmt.Sprintf("the log starts after entry %d, but that entry has no checkpoint: no other node can be brought up from this one", start.Index))
+	case len(atStart) == 0:
+		report(fmt.Sprintf("the log starts after entry %d, but that entry has no checkpoint: no other node can be brought up from this one", start.Index))
 		return
-	case len(there) == 1:
-		find(fmt.Sprintf("the log starts after entry %d, and the checkpoint of that entry has no second copy", start.Index))
+	case len(atStart) == 1:
+		report(fmt.Sprintf("the log starts after entry %d, and the checkpoint of that entry has no second copy", start.Index))
 	}
-	for _, c := range there {
+	for _, c := range atStart {
 		if c.Damage == "" && (c.Term != start.Term || c.Next != record.Position(start.Offset)) {
-			find(fmt.Sprintf("%s is of term %d and position %d, but the log starts after term %d at position %d", c.File, c.Term, c.Next, start.Term, start.Offset))
+			report(fmt.Sprintf("%s is of term %d and position %d, but the log starts after term %d at position %d", c.File, c.Term, c.Next, start.Term, start.Offset))
 		}
 	}
 }

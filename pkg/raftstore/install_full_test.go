@@ -57,7 +57,7 @@ func TestAnInstallThatIsHalfDoneIsFatal(t *testing.T) {
 	publish(t, s, entries(1, 20, 2))
 	checkpoint(t, s.Snapshots(), 5, 5)
 	full.Set(true)
-	require.False(t, stray(func() { _ = s.Install(installed()) }), "nothing may be acknowledged any more")
+	require.False(t, hasReturned(func() { _ = s.Install(installed()) }), "nothing may be acknowledged any more")
 	require.ErrorContains(t, fatal, syscall.ENOSPC.Error())
 	full.Set(false)
 	require.NoError(t, s.Close())
@@ -68,8 +68,8 @@ func TestAnInstallThatIsHalfDoneIsFatal(t *testing.T) {
 
 // A store opens on a full disk even if checkpoints have each other's names and the one at its start has no
 // copy. Intact files stay until there is room.
-func TestOpenOnAFullDiskKeepsWholeCheckpoints(t *testing.T) {
-	mem := whole(t)
+func TestOpenOnAFullDiskKeepsIntactCheckpoints(t *testing.T) {
+	mem := intactStore(t)
 	names := checkpointFiles(t, mem) // the checkpoint at index 10, its copy, and those at 20 to 60
 	require.NoError(t, mem.Remove(names[1]))
 	require.NoError(t, mem.Rename(names[3], "data/checkpoints/other"))
@@ -78,12 +78,12 @@ func TestOpenOnAFullDiskKeepsWholeCheckpoints(t *testing.T) {
 	var full faultfs.Switch
 	full.Set(true)
 	disk := faultfs.Wrap(mem, faultfs.When(faultfs.All(full.On, faultfs.Is(faultfs.Create), faultfs.Name("*.tmp")), faultfs.Fail(syscall.ENOSPC)))
-	s, err := quarantine(disk)
+	s, err := openAllowingDamage(disk)
 	require.NoError(t, err)
 	require.Equal(t, []uint64{60, 50, 20, 10}, indexes(t, s.Snapshots()))
 	require.NoError(t, s.Close())
 	full.Set(false)
-	s, err = quarantine(disk)
+	s, err = openAllowingDamage(disk)
 	require.NoError(t, err)
 	require.Equal(t, []uint64{60, 50, 40, 30, 20, 10}, indexes(t, s.Snapshots()))
 	require.Equal(t, names, checkpointFiles(t, mem))

@@ -43,14 +43,14 @@ func (s *Store) GetLog(index uint64, out *raft.Log) error {
 	if index == 0 {
 		return raft.ErrLogNotFound
 	}
-	if s.dummy(index, out) {
+	if s.fillStartEntry(index, out) {
 		return nil
 	}
 	e, err := s.entry(index)
 	switch {
 	case errors.Is(err, commitlog.ErrNotFound):
 		// The log's start may have moved to this index since the check above.
-		if s.dummy(index, out) {
+		if s.fillStartEntry(index, out) {
 			return nil
 		}
 		return raft.ErrLogNotFound
@@ -65,7 +65,7 @@ func (s *Store) GetLog(index uint64, out *raft.Log) error {
 			s.onDamage()
 			runtime.Goexit()
 		}
-		return err // a follower that needs it has to wait for the repair
+		return err // a follower that needs the entry has to wait for the repair
 	case err != nil:
 		s.Fail(fmt.Errorf("read entry %d: %w", index, err))
 	}
@@ -88,12 +88,12 @@ func (s *Store) entry(index uint64) (commitlog.Entry, error) {
 	}
 	// Check this before the read: an entry that is applied only later may have been replaced in
 	// between.
-	fixed := index <= s.log.Applied()
+	applied := index <= s.log.Applied()
 	e, err := s.log.Entry(index)
 	if s.switches.afterRead != nil {
 		s.switches.afterRead()
 	}
-	if err == nil && fixed {
+	if err == nil && applied {
 		s.cold.put(e)
 	}
 	return e, err
@@ -106,9 +106,9 @@ func isDamage(err error) bool {
 	return errors.As(err, &corrupt) || errors.As(err, &damaged)
 }
 
-// dummy returns whether index is the entry after which the log starts. If so, it stores a no-op with that entry's term
-// in *out.
-func (s *Store) dummy(index uint64, out *raft.Log) bool {
+// fillStartEntry returns whether index is the entry after which the log starts. If so, it stores a no-op with that
+// entry's term in *out.
+func (s *Store) fillStartEntry(index uint64, out *raft.Log) bool {
 	start := s.log.Start()
 	if index != start.Index {
 		return false
@@ -149,11 +149,11 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 	}
 	var full *commitlog.NoSpaceError
 	switch err := s.log.Append(entries); {
-	case errors.As(err, &full) && !s.cut:
+	case errors.As(err, &full) && !s.truncated:
 		// Nothing was written, so Raft may get the error: a leader steps down, and a follower
 		// replies that it does not have the entries.
-		s.full.Add(1)
-		s.fullAt.Store(s.log.Last() + 1)
+		s.fullCount.Add(1)
+		s.fullIndex.Store(s.log.Last() + 1)
 		if s.isLeader != nil && slices.ContainsFunc(logs, isConfiguration) && s.isLeader() {
 			s.onRefused()
 			runtime.Goexit()
@@ -166,7 +166,7 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 		// others replace them.
 		s.Fail(fmt.Errorf("store entries: %w", err))
 	}
-	s.cut = false
+	s.truncated = false
 	for _, l := range logs {
 		if l.Type == raft.LogNoop {
 			s.noop.Store(&EntryID{Index: l.Index, Term: l.Term})
@@ -192,7 +192,7 @@ func (s *Store) DeleteRange(first, last uint64) error {
 	var full *commitlog.NoSpaceError
 	switch err := s.log.TruncateSuffix(first); {
 	case errors.As(err, &full):
-		s.full.Add(1)
+		s.fullCount.Add(1)
 		return err
 	case isDamage(err):
 		s.Fail(&DamageError{Err: fmt.Errorf("truncate from entry %d: %w", first, err)})
@@ -202,6 +202,6 @@ func (s *Store) DeleteRange(first, last uint64) error {
 	if s.dead.Load() { // the truncation hung, and the node has failed meanwhile
 		runtime.Goexit()
 	}
-	s.cut = true
+	s.truncated = true
 	return nil
 }

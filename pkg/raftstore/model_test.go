@@ -15,24 +15,24 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// model is what a store has to hold.
+// model is the expected content of a store.
 type model struct {
 	start, startTerm uint64
 	last             uint64
 	entries          map[uint64]*raft.Log
-	checks           map[uint64]string // the state in each checkpoint, by index
+	checkpoints      map[uint64]string // the state in each checkpoint, by index
 	newest           uint64            // index of the newest checkpoint
 	commit           uint64
 	term             uint64 // of the next entry to be stored
-	current          uint64 // Raft's current term
+	currentTerm      uint64 // Raft's current term
 }
 
-// drive makes the calls that a script encodes on a store and on a map, and compares the two. It crashes the
+// runScript makes the calls that a script encodes on a store and on a map, and compares the two. It crashes the
 // store now and then.
-func drive(t *testing.T, script []byte) {
+func runScript(t *testing.T, script []byte) {
 	fs := memfs.New()
 	s := open(t, fs, nil)
-	m := &model{entries: map[uint64]*raft.Log{}, checks: map[uint64]string{}, term: 1}
+	m := &model{entries: map[uint64]*raft.Log{}, checkpoints: map[uint64]string{}, term: 1}
 	for i := 0; i+1 < len(script); i += 2 {
 		arg := uint64(script[i+1])
 		switch script[i] % 9 {
@@ -67,7 +67,7 @@ func drive(t *testing.T, script []byte) {
 				require.NoError(t, err)
 				require.NoError(t, s.Log().SyncOffsets())
 				require.NoError(t, sink.Close())
-				m.checks[m.commit], m.newest = state, m.commit
+				m.checkpoints[m.commit], m.newest = state, m.commit
 			}
 		case 5:
 			moved, err := s.Retain(record.Position(arg * 2))
@@ -76,7 +76,7 @@ func drive(t *testing.T, script []byte) {
 				at := s.Log().Start()
 				require.Equal(t, at.Index*2, at.Offset)
 				require.LessOrEqual(t, at.Offset, arg*2)
-				require.Contains(t, m.checks, at.Index)
+				require.Contains(t, m.checkpoints, at.Index)
 				m.start, m.startTerm = at.Index, m.termOf(at.Index)
 			}
 		case 6:
@@ -86,11 +86,11 @@ func drive(t *testing.T, script []byte) {
 				state := fmt.Sprintf("installed %d", i)
 				require.NoError(t, s.Install(raftstore.Installed{Index: at, Term: m.term, Next: record.Position(at * 2), Bytes: at * 100, Config: config("a"), ConfigIndex: 1, State: []byte(state)}))
 				m.start, m.startTerm, m.last, m.commit, m.newest = at, m.term, at, at, at
-				m.checks = map[uint64]string{at: state}
+				m.checkpoints = map[uint64]string{at: state}
 			}
 		case 7:
-			m.current += arg
-			require.NoError(t, s.SetUint64([]byte("CurrentTerm"), m.current))
+			m.currentTerm += arg
+			require.NoError(t, s.SetUint64([]byte("CurrentTerm"), m.currentTerm))
 		case 8:
 			// Everything was durable when its call returned.
 			if arg%2 == 0 {
@@ -152,9 +152,9 @@ func (m *model) check(t *testing.T, s *raftstore.Store) {
 		require.Equal(t, raft.ErrLogNotFound, s.GetLog(m.start-1, &l))
 	}
 	term, err := s.GetUint64([]byte("CurrentTerm"))
-	if m.current > 0 {
+	if m.currentTerm > 0 {
 		require.NoError(t, err)
-		require.Equal(t, m.current, term)
+		require.Equal(t, m.currentTerm, term)
 	}
 	metas, err := s.Snapshots().List()
 	require.NoError(t, err)
@@ -167,7 +167,7 @@ func (m *model) check(t *testing.T, s *raftstore.Store) {
 		require.NoError(t, err)
 		state, err := io.ReadAll(r)
 		require.NoError(t, err)
-		require.Equal(t, m.checks[meta.Index], string(state))
+		require.Equal(t, m.checkpoints[meta.Index], string(state))
 		require.GreaterOrEqual(t, meta.Index, m.start)
 	}
 }
@@ -179,11 +179,11 @@ func TestStoreAgainstAMap(t *testing.T) {
 		for i := range script {
 			script[i] = byte(rng.Uint32())
 		}
-		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) { drive(t, script) })
+		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) { runScript(t, script) })
 	}
 }
 
 func FuzzStoreAgainstAMap(f *testing.F) {
 	f.Add([]byte{0, 5, 3, 4, 4, 0, 5, 2, 8, 0, 2, 1, 0, 3, 6, 7, 8, 1})
-	f.Fuzz(func(t *testing.T, script []byte) { drive(t, script[:min(len(script), 120)]) })
+	f.Fuzz(func(t *testing.T, script []byte) { runScript(t, script[:min(len(script), 120)]) })
 }

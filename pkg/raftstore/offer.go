@@ -15,18 +15,18 @@ func (s *Store) Checkpoint(max uint64) (c Installed, ok bool, err error) {
 	if s.closed {
 		return c, false, commitlog.ErrClosed
 	}
-	list, _ := s.checks.snapshot()
+	list, _ := s.checkpoints.snapshot()
 	var errs []error
 	for i := len(list) - 1; i >= 0; i-- {
 		h := list[i]
 		if h.index > max {
 			continue
 		}
-		config, state, err := s.checks.read(h)
+		config, state, err := s.checkpoints.read(h)
 		if err != nil {
 			errs = append(errs, err) // damaged, or removed in between: use an older one
-			if s.checks.find(h.id()) != nil {
-				s.checks.discard(h, err)
+			if s.checkpoints.find(h.id()) != nil {
+				s.checkpoints.discard(h, err)
 			}
 			continue
 		}
@@ -39,16 +39,16 @@ func (s *Store) Checkpoint(max uint64) (c Installed, ok bool, err error) {
 // Term returns the term that Raft has stored. It returns 0 if there is none or if it cannot be
 // read: then only a lower bound is known.
 func (s *Store) Term() uint64 {
-	sh := s.stable.shown.Load()
-	if sh.bad != nil {
+	view := s.stable.view.Load()
+	if view.bad != nil {
 		return 0
 	}
-	return sh.term
+	return view.term
 }
 
 // Starting sets whether Raft is being started. During the start, an error because of damage would
 // make Raft panic, so the store ends Raft's goroutine instead.
-func (s *Store) Starting(yes bool) { s.starting.Store(yes) }
+func (s *Store) Starting(starting bool) { s.starting.Store(starting) }
 
 // HasFailed returns whether the store has had a fatal fault. If the store has ended a goroutine and HasFailed is false,
 // the cause was damage that can be repaired.

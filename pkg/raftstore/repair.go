@@ -55,22 +55,22 @@ func (e *DamageError) Unwrap() error { return e.Err }
 
 // Damage returns the damage that is known now.
 func (s *Store) Damage() Damage {
-	d := Damage{Log: s.log.Damage(), Offsets: s.log.DamagedOffsets(), Stable: s.stable.damage(), Checkpoints: s.checks.damaged()}
-	d.Checkpoint, d.Base = s.checks.missing(s.log.Start()), s.missingBase()
+	d := Damage{Log: s.log.Damage(), Offsets: s.log.DamagedOffsets(), Stable: s.stable.damage(), Checkpoints: s.checkpoints.damaged()}
+	d.Checkpoint, d.Base = s.checkpoints.checkRestorable(s.log.Start()), s.missingBase()
 	d.Blocked = d.Stable != nil || d.Checkpoint != nil || s.log.Quarantined() || d.Base != nil && !s.HasCheckpoint()
 	if d.Stable != nil {
-		d.TermAtLeast = max(s.stable.floor(), s.lastTerm())
+		d.TermAtLeast = max(s.stable.highestKnownTerm(), s.lastTerm())
 	}
 	return d
 }
 
 // missingBase returns the error for Damage.Base.
 func (s *Store) missingBase() error {
-	list, _ := s.checks.snapshot() // read before the log's start, which only rises
+	list, _ := s.checkpoints.snapshot() // read before the log's start, which only rises
 	if start := s.log.Start().Index; start == 0 || len(list) == 0 || list[0].index <= start || !s.coversRecords(list[0]) {
 		return nil
 	}
-	return &CorruptError{Path: s.checks.dir, Reason: "the checkpoint at the start of the log is lost"}
+	return &CorruptError{Path: s.checkpoints.dir, Reason: "the checkpoint at the start of the log is lost"}
 }
 
 // lastTerm returns the highest term in any entry or checkpoint.
@@ -82,7 +82,7 @@ func (s *Store) lastTerm() uint64 {
 	for _, d := range s.log.Damage() {
 		term = max(term, d.Term, d.Before.Term, d.After.Term)
 	}
-	if h := s.checks.newest(); h != nil {
+	if h := s.checkpoints.newest(); h != nil {
 		term = max(term, h.term)
 	}
 	return term
@@ -138,8 +138,8 @@ func (s *Store) RepairStable(term uint64) error {
 	if s.stable.damage() == nil {
 		return nil
 	}
-	if least := max(s.stable.floor(), s.lastTerm()); term <= least {
-		return fmt.Errorf("repair %s: term %d is not above term %d, which this node has seen", s.stable.path, term, least)
+	if seenTerm := max(s.stable.highestKnownTerm(), s.lastTerm()); term <= seenTerm {
+		return fmt.Errorf("repair %s: term %d is not above term %d, which this node has seen", s.stable.path, term, seenTerm)
 	}
 	if err := s.stable.replace(s.fs, term); err != nil {
 		return s.failUnlessFull(err)
@@ -154,9 +154,9 @@ func (s *Store) RepairStable(term uint64) error {
 func (s *Store) PutCheckpoint(in Installed) error {
 	s.enter()
 	defer s.leave()
-	c := s.checks
-	c.change.Lock()
-	defer c.change.Unlock()
+	c := s.checkpoints
+	c.changeMu.Lock()
+	defer c.changeMu.Unlock()
 	start := s.log.Start()
 	if in.Index < start.Index || in.Index > s.log.Last() || in.Next < record.Position(start.Offset) ||
 		in.Index == start.Index && (in.Term != start.Term || in.Next != record.Position(start.Offset)) {
@@ -199,9 +199,9 @@ func (s *Store) MoveStart(in Installed) error {
 	}
 	s.enter()
 	defer s.leave()
-	s.checks.change.Lock()
-	defer s.checks.change.Unlock()
-	to := s.checks.at(in.Index)
+	s.checkpoints.changeMu.Lock()
+	defer s.checkpoints.changeMu.Unlock()
+	to := s.checkpoints.at(in.Index)
 	if to == nil {
 		return fmt.Errorf("the checkpoint at entry %d is damaged already", in.Index)
 	}
@@ -214,5 +214,5 @@ func (s *Store) Scrub(ctx context.Context, from uint64, pace func(ctx context.Co
 	if err := s.log.Scrub(ctx, from, pace); err != nil {
 		return err
 	}
-	return s.scrubRest(ctx, pace)
+	return s.scrubMetadata(ctx, pace)
 }

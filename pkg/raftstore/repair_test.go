@@ -17,36 +17,36 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-func free(context.Context, int64) error { return nil }
+func noPacing(context.Context, int64) error { return nil }
 
 // Any flipped byte of the term and vote is found. Raft gets no answer from the rest of the file, and the new
 // term must be above every term that this node can know.
 func TestDamagedVote(t *testing.T) {
-	mem := whole(t)
+	mem := intactStore(t)
 	const name = "data/raft-state"
 	file, err := vfs.ReadFile(mem, name)
 	require.NoError(t, err)
-	for place := range file {
+	for at := range file {
 		fs := mem.Kill()
-		require.NoError(t, fs.Corrupt(name, int64(place), 1<<(place%8)))
-		what := fmt.Sprintf("byte %d", place)
-		if place%4096 >= 512 && place%64 > 0 {
+		require.NoError(t, fs.Corrupt(name, int64(at), 1<<(at%8)))
+		what := fmt.Sprintf("byte %d", at)
+		if at%4096 >= 512 && at%64 > 0 {
 			continue // test only every 64th of the unused bytes between the slots
 		}
 		strict, err := raftstore.Open(raftstore.Options{FS: fs, Dir: "data", SegmentBytes: 2048})
-		if place%4096 >= 512 {
+		if at%4096 >= 512 {
 			require.NoError(t, err, what)
 			require.NoError(t, strict.Close(), what)
 			continue
 		}
 		var corrupt *raftstore.CorruptError
 		require.ErrorAs(t, err, &corrupt, what)
-		s, err := quarantine(fs)
+		s, err := openAllowingDamage(fs)
 		require.NoError(t, err, what)
 		d := s.Damage()
 		require.ErrorAs(t, d.Stable, &corrupt, what)
 		require.True(t, d.Blocked, what)
-		require.GreaterOrEqual(t, d.TermAtLeast, uint64(2), "the log has entries of it")
+		require.GreaterOrEqual(t, d.TermAtLeast, uint64(2), "the log has entries of term 2")
 		require.True(t, s.HasState(), what)
 		require.Error(t, s.RepairStable(d.TermAtLeast), what)
 		require.NoError(t, s.RepairStable(40), what)
@@ -68,7 +68,7 @@ func TestDamagedVote(t *testing.T) {
 
 // If Raft is started by mistake, it gets no term from a damaged file.
 func TestDamagedVoteEndsRaft(t *testing.T) {
-	fs := whole(t)
+	fs := intactStore(t)
 	require.NoError(t, fs.Corrupt("data/raft-state", 20, 1))
 	for what, call := range map[string]func(s *raftstore.Store){
 		"GetUint64": func(s *raftstore.Store) { _, _ = s.GetUint64([]byte("CurrentTerm")) },
@@ -79,27 +79,27 @@ func TestDamagedVoteEndsRaft(t *testing.T) {
 		s, err := raftstore.Open(raftstore.Options{FS: fs.Kill(), Dir: "data", SegmentBytes: 2048, AllowDamage: true,
 			OnFatal: func(err error) { faults = append(faults, err) }})
 		require.NoError(t, err)
-		require.False(t, stray(func() { call(s) }), what)
+		require.False(t, hasReturned(func() { call(s) }), what)
 		require.Len(t, faults, 1)
 		var damage *raftstore.DamageError
 		require.ErrorAs(t, faults[0], &damage)
-		_ = s.Close() // what a failed log says on close does not matter here
+		_ = s.Close() // the log has failed, so its error on close does not matter
 	}
 }
 
 // A crash anywhere in the repair of the vote leaves damage or the new term.
 func TestRepairOfTheVoteSurvivesACrashAnywhere(t *testing.T) {
-	fs := whole(t)
+	fs := intactStore(t)
 	require.NoError(t, fs.Corrupt("data/raft-state", 20, 1))
 	fs.Record()
-	s, err := quarantine(fs)
+	s, err := openAllowingDamage(fs)
 	require.NoError(t, err)
 	require.NoError(t, s.RepairStable(40))
 	require.NoError(t, s.Close())
 	repaired := 0
 	for n := range fs.Ops() + 1 {
 		for seed := range uint64(4) {
-			s, err := quarantine(fs.CrashAt(n, seed))
+			s, err := openAllowingDamage(fs.CrashAt(n, seed))
 			require.NoError(t, err)
 			if s.Damage().Stable == nil {
 				repaired++
@@ -125,27 +125,27 @@ func checkpointFiles(t *testing.T, fs vfs.FS) (names []string) {
 // If any byte of a checkpoint is flipped, the store uses the next older one, or the copy if it is the base. A
 // damaged checkpoint is never restored.
 func TestDamagedCheckpoint(t *testing.T) {
-	mem := whole(t)
+	mem := intactStore(t)
 	names := checkpointFiles(t, mem)
 	require.Len(t, names, 7) // the checkpoints at 10 to 60, and a copy of the base
 	for _, name := range names {
 		b, err := vfs.ReadFile(mem, name)
 		require.NoError(t, err)
-		for place := range b {
-			what := fmt.Sprintf("%s at %d", name, place)
+		for at := range b {
+			what := fmt.Sprintf("%s at %d", name, at)
 			fs := mem.Kill()
-			require.NoError(t, fs.Corrupt(name, int64(place), 1<<(place%8)))
-			s, err := quarantine(fs)
+			require.NoError(t, fs.Corrupt(name, int64(at), 1<<(at%8)))
+			s, err := openAllowingDamage(fs)
 			require.NoError(t, err, what)
 			require.False(t, s.Damage().Blocked, what)
 			list := indexes(t, s.Snapshots()) // also checks that each checkpoint's state is unchanged
-			require.NoError(t, s.Scrub(t.Context(), 0, free), what)
+			require.NoError(t, s.Scrub(t.Context(), 0, noPacing), what)
 			switch index := path.Base(name)[18:20]; {
 			case index == "10": // the base, which has a copy
 				require.Equal(t, []uint64{60, 50, 40, 30, 20, 10}, list, what)
-				now, err := vfs.ReadFile(fs, name)
+				after, err := vfs.ReadFile(fs, name)
 				require.NoError(t, err, what)
-				require.Equal(t, string(b), string(now), what)
+				require.Equal(t, string(b), string(after), what)
 			default:
 				require.Len(t, list, 5, what)
 				require.NotContains(t, fmt.Sprint(list), index, what)
@@ -163,17 +163,17 @@ func TestDamagedCheckpoint(t *testing.T) {
 // A store whose checkpoints are all damaged accepts a peer's checkpoint only if that checkpoint lies within the store's
 // log.
 func TestNoCheckpointLeft(t *testing.T) {
-	fs := whole(t)
+	fs := intactStore(t)
 	for _, name := range checkpointFiles(t, fs) {
 		require.NoError(t, fs.Corrupt(name, 30, 1))
 	}
 	_, err := raftstore.Open(raftstore.Options{FS: fs, Dir: "data", SegmentBytes: 2048})
 	require.Error(t, err)
-	s, err := quarantine(fs)
+	s, err := openAllowingDamage(fs)
 	require.NoError(t, err)
 	require.Error(t, s.Damage().Checkpoint)
 	require.True(t, s.Damage().Blocked)
-	require.Zero(t, reads(t, s, "the log is whole"))
+	require.Zero(t, countFailedReads(t, s, "the log is intact"))
 	in := func(index, term uint64, next record.Position) raftstore.Installed {
 		return raftstore.Installed{Index: index, Term: term, Next: next, Config: config("a"), ConfigIndex: 1, State: fmt.Appendf(nil, "state at %d", index)}
 	}
@@ -184,7 +184,7 @@ func TestNoCheckpointLeft(t *testing.T) {
 	require.True(t, s.Damage().Blocked)
 	require.NoError(t, s.PutCheckpoint(in(25, 2, 25)))
 	require.False(t, s.Damage().Blocked)
-	starts(t, s, false, "with a peer's checkpoint")
+	requireStarts(t, s, false, "with a peer's checkpoint")
 	require.NoError(t, s.Close())
 	s, err = raftstore.Open(raftstore.Options{FS: fs, Dir: "data", SegmentBytes: 2048})
 	require.NoError(t, err)
@@ -196,7 +196,7 @@ func TestNoCheckpointLeft(t *testing.T) {
 // It verifies the entries that will be replayed.
 func TestLostOffsetIndex(t *testing.T) {
 	fs := memfs.New()
-	s, err := quarantine(fs)
+	s, err := openAllowingDamage(fs)
 	require.NoError(t, err)
 	for i := uint64(1); i <= 60; i += 2 {
 		require.NoError(t, s.StoreLogs(entries(i, i+1, 2)))
@@ -229,7 +229,7 @@ func TestLostOffsetIndex(t *testing.T) {
 					want = nil
 				}
 			}
-			s, err := quarantine(fs)
+			s, err := openAllowingDamage(fs)
 			require.NoError(t, err)
 			require.Equal(t, want, indexes(t, s.Snapshots()), "record %d", at)
 			require.Equal(t, want != nil, s.HasCheckpoint())
@@ -240,7 +240,7 @@ func TestLostOffsetIndex(t *testing.T) {
 				next = want[0]
 			}
 			for _, d := range s.Damage().Log {
-				_, err := s.Repair(stored(d.First, d.Last), 60)
+				_, err := s.Repair(peerEntries(d.First, d.Last), 60)
 				require.NoError(t, err)
 			}
 			require.NoError(t, s.Log().Rewind(next))
@@ -258,9 +258,9 @@ func TestLostOffsetIndex(t *testing.T) {
 // Raft may read an applied but damaged entry to send it to a follower. Raft gets an error and keeps running, and the
 // replica is told of the damage.
 func TestGetLogInsideDamage(t *testing.T) {
-	fs := whole(t)
-	told := 0
-	s, err := raftstore.Open(raftstore.Options{FS: fs, Dir: "data", SegmentBytes: 2048, CacheBytes: 1, AllowDamage: true, OnDamage: func() { told++ }})
+	fs := intactStore(t)
+	damageReports := 0
+	s, err := raftstore.Open(raftstore.Options{FS: fs, Dir: "data", SegmentBytes: 2048, CacheBytes: 1, AllowDamage: true, OnDamage: func() { damageReports++ }})
 	require.NoError(t, err)
 	require.NoError(t, s.Log().Rewind(60))
 	publish(t, s, entries(61, damageLast, 2))
@@ -279,7 +279,7 @@ func TestGetLogInsideDamage(t *testing.T) {
 		for i := uint64(damageFirst); i <= damageLast; i++ {
 			var l raft.Log
 			var err error
-			require.True(t, stray(func() { err = s.GetLog(i, &l) }), "it returns to Raft")
+			require.True(t, hasReturned(func() { err = s.GetLog(i, &l) }), "GetLog returns to Raft")
 			if err != nil {
 				var damage *raftstore.DamageError
 				require.ErrorAs(t, err, &damage)
@@ -288,12 +288,12 @@ func TestGetLogInsideDamage(t *testing.T) {
 		}
 	}
 	require.NotZero(t, failed)
-	require.Equal(t, 1, told, "once")
+	require.Equal(t, 1, damageReports, "the damage is reported once")
 	d := s.Damage().Log
 	require.Len(t, d, 1)
-	require.False(t, s.Damage().Blocked, "Raft runs on")
+	require.False(t, s.Damage().Blocked, "Raft keeps running")
 	require.NoError(t, s.StoreLogs(entries(damageLast+1, damageLast+1, 2)))
-	_, err = s.Repair(stored(d[0].First, d[0].Last+1), 0)
+	_, err = s.Repair(peerEntries(d[0].First, d[0].Last+1), 0)
 	require.NoError(t, err)
 	var l raft.Log
 	require.NoError(t, s.GetLog(failed, &l))
@@ -303,26 +303,26 @@ func TestGetLogInsideDamage(t *testing.T) {
 
 // Scrubbing an open store rewrites a damaged slot of the vote, and restores a damaged checkpoint from its copy.
 func TestScrubOfAStore(t *testing.T) {
-	fs := whole(t)
-	s, err := quarantine(fs)
+	fs := intactStore(t)
+	s, err := openAllowingDamage(fs)
 	require.NoError(t, err)
 	base := checkpointFiles(t, fs)[0]
 	for _, tc := range []struct {
-		name  string
-		place int64
+		name string
+		at   int64
 	}{{"data/raft-state", 3}, {"data/raft-state", 4096 + 30}, {base, 50}, {base + ".copy", 90}} {
-		was, err := vfs.ReadFile(fs, tc.name)
+		before, err := vfs.ReadFile(fs, tc.name)
 		require.NoError(t, err)
-		require.NoError(t, fs.Corrupt(tc.name, tc.place, 8))
-		require.NoError(t, s.Scrub(t.Context(), 0, free))
-		now, err := vfs.ReadFile(fs, tc.name)
+		require.NoError(t, fs.Corrupt(tc.name, tc.at, 8))
+		require.NoError(t, s.Scrub(t.Context(), 0, noPacing))
+		after, err := vfs.ReadFile(fs, tc.name)
 		require.NoError(t, err)
 		if tc.name != "data/raft-state" {
-			require.Equal(t, string(was), string(now), tc.name)
+			require.Equal(t, string(before), string(after), tc.name)
 		}
 		for seed := range uint64(2) {
 			c, err := raftstore.Open(raftstore.Options{FS: fs.Crash(seed), Dir: "data", SegmentBytes: 2048})
-			require.NoError(t, err, "%s at %d", tc.name, tc.place)
+			require.NoError(t, err, "%s at %d", tc.name, tc.at)
 			term, err := c.GetUint64([]byte("CurrentTerm"))
 			require.NoError(t, err)
 			require.Equal(t, uint64(damageTerm), term)
@@ -336,7 +336,7 @@ func TestScrubOfAStore(t *testing.T) {
 // Checkpoints with swapped names are found and renamed. A copy that does not verify does not count. A damaged
 // file is reported only as long as it exists.
 func TestMisnamedCheckpoints(t *testing.T) {
-	mem := whole(t)
+	mem := intactStore(t)
 	names := checkpointFiles(t, mem) // the checkpoint at index 10, its copy, and those at 20 to 60
 	read := func(fs vfs.FS, name string) string {
 		b, err := vfs.ReadFile(fs, name)
@@ -349,10 +349,10 @@ func TestMisnamedCheckpoints(t *testing.T) {
 		require.NoError(t, fs.Rename(a, "data/checkpoints/other"))
 		require.NoError(t, fs.Rename(b, a))
 		require.NoError(t, fs.Rename("data/checkpoints/other", b))
-		s, err := quarantine(fs)
+		s, err := openAllowingDamage(fs)
 		require.NoError(t, err)
 		require.Equal(t, []uint64{60, 50, 40, 30, 20, 10}, indexes(t, s.Snapshots()), pair)
-		require.NoError(t, s.Scrub(t.Context(), 0, free))
+		require.NoError(t, s.Scrub(t.Context(), 0, noPacing))
 		require.Equal(t, []uint64{60, 50, 40, 30, 20, 10}, indexes(t, s.Snapshots()), pair)
 		require.Empty(t, s.Damage().Checkpoints, pair)
 		for _, name := range names {
@@ -362,7 +362,7 @@ func TestMisnamedCheckpoints(t *testing.T) {
 	}
 
 	fs := mem.Kill()
-	s, err := quarantine(fs)
+	s, err := openAllowingDamage(fs)
 	require.NoError(t, err)
 	defer func() { require.NoError(t, s.Close()) }()
 	require.NoError(t, fs.Corrupt(names[1], 80, 1))
@@ -371,7 +371,7 @@ func TestMisnamedCheckpoints(t *testing.T) {
 	require.False(t, moved)
 	require.Equal(t, read(mem, names[1]), read(fs, names[1]))
 	require.NoError(t, fs.Corrupt(names[3], 80, 1))
-	require.NoError(t, s.Scrub(t.Context(), 0, free))
+	require.NoError(t, s.Scrub(t.Context(), 0, noPacing))
 	require.Equal(t, []string{path.Base(names[3])}, s.Damage().Checkpoints)
 	checkpoint(t, s.Snapshots(), 70, 70)
 	require.Empty(t, s.Damage().Checkpoints)
@@ -381,8 +381,8 @@ func TestMisnamedCheckpoints(t *testing.T) {
 
 // A log has lost its offset index and its last entries, some of which a checkpoint shows to be committed. The store
 // waits for a repair, as with any other damage.
-func TestALostEndBesideALostOffsetIndex(t *testing.T) {
-	fs := whole(t)
+func TestALostTailAndOffsetIndexBlockTheStore(t *testing.T) {
+	fs := intactStore(t)
 	require.NoError(t, fs.Remove("data/log/durable-end"))
 	all, err := fs.List("data/log")
 	require.NoError(t, err)
@@ -394,7 +394,7 @@ func TestALostEndBesideALostOffsetIndex(t *testing.T) {
 	}
 	_, err = raftstore.Open(raftstore.Options{FS: fs, Dir: "data", SegmentBytes: 2048})
 	require.Error(t, err)
-	s, err := quarantine(fs)
+	s, err := openAllowingDamage(fs)
 	require.NoError(t, err)
 	defer func() { require.NoError(t, s.Close()) }()
 	d := s.Damage()

@@ -13,7 +13,7 @@ import (
 
 // Retention meets a checkpoint that was damaged after it was written. The log begins at an older one instead,
 // and the node keeps running.
-func TestRetentionPassesOverADamagedCheckpoint(t *testing.T) {
+func TestRetentionSkipsADamagedCheckpoint(t *testing.T) {
 	fs := memfs.New()
 	var fatal error
 	s := open(t, fs, func(err error) { fatal = err })
@@ -24,7 +24,7 @@ func TestRetentionPassesOverADamagedCheckpoint(t *testing.T) {
 	require.NoError(t, fs.Corrupt(name, info.Size-1, 1))
 
 	var moved bool
-	require.True(t, stray(func() { moved, err = s.Retain(12) }), "it returns")
+	require.True(t, hasReturned(func() { moved, err = s.Retain(12) }), "Retain returns")
 	require.NoError(t, err)
 	require.True(t, moved)
 	require.NoError(t, fatal)
@@ -33,7 +33,7 @@ func TestRetentionPassesOverADamagedCheckpoint(t *testing.T) {
 
 	s = open(t, fs, nil)
 	require.Equal(t, uint64(6), s.Log().First())
-	require.True(t, stray(func() { moved, err = s.Retain(16) }))
+	require.True(t, hasReturned(func() { moved, err = s.Retain(16) }))
 	require.NoError(t, err)
 	require.Equal(t, uint64(16), s.Log().First())
 	require.NoError(t, s.Close())
@@ -45,8 +45,8 @@ func TestRetentionPassesOverADamagedCheckpoint(t *testing.T) {
 func TestRetentionRepairsTheCheckpointAtTheStart(t *testing.T) {
 	name := fmt.Sprintf("data/checkpoints/%020d-%d.ckp", 5, 2)
 	for _, reopened := range []bool{false, true} {
-		for _, rotten := range [][]string{{name}, {name + ".copy"}, {name, name + ".copy"}} {
-			what := fmt.Sprint(reopened, rotten)
+		for _, damaged := range [][]string{{name}, {name + ".copy"}, {name, name + ".copy"}} {
+			what := fmt.Sprint(reopened, damaged)
 			fs := memfs.New()
 			var fatal error
 			s := open(t, fs, func(err error) { fatal = err })
@@ -61,17 +61,17 @@ func TestRetentionRepairsTheCheckpointAtTheStart(t *testing.T) {
 				require.NoError(t, fs.Corrupt(name, 9, 1))
 				s = open(t, fs, func(err error) { fatal = err })
 			}
-			for _, n := range rotten {
+			for _, n := range damaged {
 				require.NoError(t, fs.Corrupt(n, int64(len(want)-1), 1))
 			}
-			if len(rotten) == 1 {
+			if len(damaged) == 1 {
 				require.Equal(t, []uint64{15, 10, 5}, indexes(t, s.Snapshots()), what)
 			}
-			require.True(t, stray(func() { moved, err = s.Retain(6) }), what)
+			require.True(t, hasReturned(func() { moved, err = s.Retain(6) }), what)
 			require.NoError(t, err, what)
 			require.False(t, moved, what)
 			require.NoError(t, fatal, what)
-			if len(rotten) == 1 {
+			if len(damaged) == 1 {
 				require.Equal(t, []uint64{15, 10, 5}, indexes(t, s.Snapshots()), what)
 				for _, n := range []string{name, name + ".copy"} {
 					got, err := vfs.ReadFile(fs, n)
@@ -82,7 +82,7 @@ func TestRetentionRepairsTheCheckpointAtTheStart(t *testing.T) {
 				require.Equal(t, []uint64{15, 10}, indexes(t, s.Snapshots()), what)
 				require.NotEmpty(t, s.Damage().Checkpoints, what)
 			}
-			require.True(t, stray(func() { moved, err = s.Retain(11) }), what)
+			require.True(t, hasReturned(func() { moved, err = s.Retain(11) }), what)
 			require.NoError(t, err, what)
 			require.Equal(t, uint64(11), s.Log().First(), what)
 			require.NoError(t, s.Close(), what)

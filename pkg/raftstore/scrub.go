@@ -12,9 +12,9 @@ import (
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
-// scrubRest verifies the checkpoints and the file with Raft's term and vote.
-func (s *Store) scrubRest(ctx context.Context, pace func(ctx context.Context, bytes int64) error) error {
-	list, _ := s.checks.snapshot()
+// scrubMetadata verifies the checkpoints and the file with Raft's term and vote.
+func (s *Store) scrubMetadata(ctx context.Context, pace func(ctx context.Context, bytes int64) error) error {
+	list, _ := s.checkpoints.snapshot()
 	for _, h := range list {
 		if err := pace(ctx, int64(checkpointHeader)+int64(h.configLen)+int64(h.stateLen)); err != nil {
 			return err
@@ -34,9 +34,9 @@ func (s *Store) scrubRest(ctx context.Context, pace func(ctx context.Context, by
 func (s *Store) scrubCheckpoint(h *checkpoint) error {
 	s.enter()
 	defer s.leave()
-	c := s.checks
-	c.change.Lock()
-	defer c.change.Unlock()
+	c := s.checkpoints
+	c.changeMu.Lock()
+	defer c.changeMu.Unlock()
 	list, base := c.snapshot()
 	if c.find(h.id()) == nil || len(list) == 0 {
 		return nil // removed in between
@@ -44,23 +44,23 @@ func (s *Store) scrubCheckpoint(h *checkpoint) error {
 	return s.failUnlessFull(c.repair(h, h.index == base))
 }
 
-// repair verifies the file of h and, if the flag is set, its copy. It restores a damaged file from the other one. If no
-// file is valid, it discards h. The caller holds c.change.
-func (c *checkpoints) repair(h *checkpoint, twice bool) error {
+// repair verifies the file of h and, if withCopy is set, its copy. It restores a damaged file from the other one. If no
+// file is valid, it discards h. The caller holds c.changeMu.
+func (c *checkpoints) repair(h *checkpoint, withCopy bool) error {
 	names := []string{h.id() + checkpointSuffix}
-	if twice {
+	if withCopy {
 		names = append(names, names[0]+copySuffix)
 	}
 	var valid []byte
 	var bad []string
-	var why error
+	var cause error
 	for _, n := range names {
 		b, err := vfs.ReadFile(c.fs, path.Join(c.dir, n))
 		if err == nil {
-			err = h.same(b)
+			err = h.verifyFile(b)
 		}
 		if err != nil {
-			bad, why = append(bad, n), errors.Join(why, err)
+			bad, cause = append(bad, n), errors.Join(cause, err)
 			if !errors.Is(err, fs.ErrNotExist) && !isInaccessible(err) {
 				c.logger.Warn("checkpoint is damaged", "file", n, "err", err)
 			}
@@ -72,7 +72,7 @@ func (c *checkpoints) repair(h *checkpoint, twice bool) error {
 	case len(bad) == 0:
 		return nil
 	case valid == nil:
-		c.discard(h, why)
+		c.discard(h, cause)
 		return nil
 	}
 	for _, n := range bad {
@@ -85,8 +85,8 @@ func (c *checkpoints) repair(h *checkpoint, twice bool) error {
 	return nil
 }
 
-// same returns an error unless file is a valid copy of the checkpoint h.
-func (h *checkpoint) same(file []byte) error {
+// verifyFile returns an error unless file is a valid copy of the checkpoint h.
+func (h *checkpoint) verifyFile(file []byte) error {
 	o, err := decodeHeader(file)
 	if err != nil {
 		return err
@@ -116,7 +116,8 @@ func (c *checkpoints) discard(h *checkpoint, err error) {
 	}
 }
 
-// isInaccessible reports whether err says nothing about a file's content: this process lacks a permission or a resource.
+// isInaccessible reports whether err says nothing about a file's content: this process lacks a permission or a
+// resource.
 func isInaccessible(err error) bool {
 	return errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) || errors.Is(err, syscall.ENOMEM)
 }
@@ -128,8 +129,8 @@ func (c *checkpoints) damaged() []string {
 	return append([]string(nil), c.bad...)
 }
 
-// missing returns an error if no checkpoint is left to restore the state machine from.
-func (c *checkpoints) missing(start commitlog.Start) error {
+// checkRestorable returns an error if no checkpoint is left to restore the state machine from.
+func (c *checkpoints) checkRestorable(start commitlog.Start) error {
 	if start.Index == 0 || c.newest() != nil && !c.isReplacing.Load() { // in this order: the flag is set before the put
 		return nil
 	}

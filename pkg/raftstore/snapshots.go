@@ -25,8 +25,8 @@ var _ raft.SnapshotStore = (*Snapshots)(nil)
 // Snapshots returns the raft.SnapshotStore for a new run of Raft.
 func (s *Store) Snapshots() *Snapshots { return &Snapshots{s: s} }
 
-// Flip marks the end of Raft's start. From then on, List returns the checkpoint for bringing
-// other nodes up: the one at which the log starts.
+// Flip marks the end of Raft's startup. From then on, List returns only the checkpoint at which the log starts,
+// which Raft sends to other nodes.
 func (v *Snapshots) Flip() { v.flipped.Store(true) }
 
 // List returns the checkpoints for Raft. Until Flip is called, Raft is restoring this node, so the newest comes first.
@@ -36,7 +36,7 @@ func (v *Snapshots) Flip() { v.flipped.Store(true) }
 func (v *Snapshots) List() ([]*raft.SnapshotMeta, error) {
 	v.s.enter()
 	defer v.s.leave()
-	list, base := v.s.checks.snapshot()
+	list, base := v.s.checkpoints.snapshot()
 	if v.flipped.Load() {
 		if len(list) == 0 || list[0].index < base || list[0].index > base && v.s.coversRecords(list[0]) {
 			return nil, nil
@@ -47,11 +47,11 @@ func (v *Snapshots) List() ([]*raft.SnapshotMeta, error) {
 	var damage error
 	for i := len(list) - 1; i >= 0; i-- {
 		if !v.flipped.Load() && list[i].next > record.Position(v.s.log.Visible()) {
-			continue // the offset index no longer reaches it
+			continue // the offset index no longer reaches this checkpoint
 		}
-		config, _, err := v.s.checks.read(list[i])
+		config, _, err := v.s.checkpoints.read(list[i])
 		if err != nil {
-			v.s.checks.discard(list[i], err)
+			v.s.checkpoints.discard(list[i], err)
 			damage = err
 			continue
 		}
@@ -71,11 +71,11 @@ func (s *Store) coversRecords(h *checkpoint) bool { return h.next > record.Posit
 func (v *Snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	v.s.enter()
 	defer v.s.leave()
-	h := v.s.checks.find(id)
+	h := v.s.checkpoints.find(id)
 	if h == nil {
 		return nil, nil, fmt.Errorf("checkpoint %s does not exist any more", id)
 	}
-	config, state, err := v.s.checks.read(h)
+	config, state, err := v.s.checkpoints.read(h)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -122,14 +122,14 @@ func (k *Sink) Close() error {
 	s := k.s
 	s.enter()
 	defer s.leave()
-	s.checks.change.Lock()
-	defer s.checks.change.Unlock()
-	if s.checks.find(k.h.id()) != nil {
+	s.checkpoints.changeMu.Lock()
+	defer s.checkpoints.changeMu.Unlock()
+	if s.checkpoints.find(k.h.id()) != nil {
 		return nil
 	}
-	err := s.checks.put(&k.h, raft.EncodeConfiguration(k.config), k.state.Bytes())
+	err := s.checkpoints.put(&k.h, raft.EncodeConfiguration(k.config), k.state.Bytes())
 	if err == nil {
-		err = s.checks.thin()
+		err = s.checkpoints.thin()
 	}
 	return s.failUnlessFull(err)
 }
@@ -140,9 +140,9 @@ func (k *Sink) Close() error {
 func (s *Store) Retain(lowest record.Position) (bool, error) {
 	s.enter()
 	defer s.leave()
-	c := s.checks
-	c.change.Lock()
-	defer c.change.Unlock()
+	c := s.checkpoints
+	c.changeMu.Lock()
+	defer c.changeMu.Unlock()
 	to := c.newestBelow(lowest, s.log.Start().Index)
 	if to == nil {
 		return false, s.copyBase()
@@ -152,9 +152,9 @@ func (s *Store) Retain(lowest record.Position) (bool, error) {
 }
 
 // startAt moves the start of the log to a checkpoint. A full disk is an error; any other failure is fatal. The
-// caller holds checks.change.
+// caller holds checkpoints.changeMu.
 func (s *Store) startAt(to *checkpoint) error {
-	c := s.checks
+	c := s.checkpoints
 	err := c.writeCopy(to)
 	copied := !vfs.IsFull(err)
 	if !copied {
@@ -188,13 +188,13 @@ func (s *Store) Sweep() (more bool) {
 }
 
 // copyBase restores the checkpoint at the log's start or its copy, if a full disk had no space
-// for the copy or one of them is damaged. The caller holds checks.change.
+// for the copy or one of them is damaged. The caller holds checkpoints.changeMu.
 func (s *Store) copyBase() error {
-	list, base := s.checks.snapshot()
+	list, base := s.checkpoints.snapshot()
 	if base == 0 || len(list) == 0 || list[0].index != base {
 		return nil
 	}
-	return s.failUnlessFull(s.checks.repair(list[0], true))
+	return s.failUnlessFull(s.checkpoints.repair(list[0], true))
 }
 
 // setStart moves the start of the log. If the disk is full, it removes the spare segment to make
@@ -227,9 +227,9 @@ type Installed struct {
 func (s *Store) Install(in Installed) error {
 	s.enter()
 	defer s.leave()
-	c := s.checks
-	c.change.Lock()
-	defer c.change.Unlock()
+	c := s.checkpoints
+	c.changeMu.Lock()
+	defer c.changeMu.Unlock()
 	h := &checkpoint{index: in.Index, term: in.Term, next: in.Next, bytes: in.Bytes,
 		configIndex: in.ConfigIndex, reset: true}
 	config := raft.EncodeConfiguration(in.Config)
@@ -245,7 +245,7 @@ func (s *Store) Install(in Installed) error {
 	}
 	if err == nil {
 		if err = s.log.Reset(*h.start()); vfs.IsFull(err) {
-			if rerr := c.forget(h); rerr != nil {
+			if rerr := c.removeDurably(h); rerr != nil {
 				s.Fail(fmt.Errorf("install checkpoint %d: %w", in.Index, rerr))
 			}
 			return err

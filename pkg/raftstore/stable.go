@@ -31,8 +31,8 @@ import (
 // forget a vote.
 const (
 	slotBytes  = 512
-	slotPlace  = 4096
-	stableSize = 2 * slotPlace
+	slotStride = 4096
+	stableSize = 2 * slotStride
 	slotMagic  = 0x31545352 // "RST1"
 )
 
@@ -57,7 +57,7 @@ type stable struct {
 	vals map[string][]byte // the values in the newest valid slot
 	bad  error             // set if the newest slot cannot be known
 
-	shown atomic.Pointer[stableView] // a copy for readers that must not wait for the disk
+	view atomic.Pointer[stableView] // a copy for readers that must not wait for the disk
 }
 
 // stableView is the part of stable that can be read without mu.
@@ -66,30 +66,29 @@ type stableView struct {
 	bad  error
 }
 
-// show updates s.shown after a change of s.vals or s.bad. The caller holds mu.
-func (s *stable) show() {
-	sh := &stableView{bad: s.bad}
+// publishView updates s.view after a change of s.vals or s.bad. The caller holds mu.
+func (s *stable) publishView() {
+	view := &stableView{bad: s.bad}
 	if v := s.vals[keyCurrentTerm]; len(v) == 8 {
-		sh.term = binary.BigEndian.Uint64(v)
+		view.term = binary.BigEndian.Uint64(v)
 	}
-	s.shown.Store(sh)
+	s.view.Store(view)
 }
 
-// openStable opens the file, or creates it if it does not exist. If the damage flag is set, it also opens a file with
-// an invalid slot, which stable.replace can repair. If the lost flag is set, the file is expected to exist, and a
-// missing one counts as damaged.
-func openStable(fsys vfs.FS, name string, damage, lost bool) (_ *stable, err error) {
+// openStable opens the file, or creates it if it does not exist. If allowDamage is set, it also opens a file with
+// an invalid slot, which stable.replace can repair. If mustExist is set, a missing file counts as damaged.
+func openStable(fsys vfs.FS, name string, allowDamage, mustExist bool) (_ *stable, err error) {
 	s := &stable{path: name, vals: make(map[string][]byte)}
 	_, err = fsys.Stat(name)
 	if errors.Is(err, fs.ErrNotExist) {
-		if lost {
+		if mustExist {
 			s.bad = &CorruptError{Path: name, Reason: "missing, but there is a log"}
-			s.show()
+			s.publishView()
 			return s, nil
 		}
 		b := make([]byte, stableSize)
 		copy(b, encodeSlot(0, nil))
-		copy(b[slotPlace:], encodeSlot(1, nil))
+		copy(b[slotStride:], encodeSlot(1, nil))
 		err = vfs.WriteFileAtomic(fsys, name, b)
 	}
 	if err != nil {
@@ -105,8 +104,8 @@ func openStable(fsys vfs.FS, name string, damage, lost bool) (_ *stable, err err
 	}()
 	for slot := range uint64(2) {
 		b := make([]byte, slotBytes)
-		if n, err := s.file.ReadAt(b, int64(slot)*slotPlace); n < len(b) {
-			if !damage {
+		if n, err := s.file.ReadAt(b, int64(slot)*slotStride); n < len(b) {
+			if !allowDamage {
 				return nil, &CorruptError{Path: name, Reason: fmt.Sprintf("slot %d: %v", slot, err)}
 			}
 			b = nil
@@ -114,7 +113,7 @@ func openStable(fsys vfs.FS, name string, damage, lost bool) (_ *stable, err err
 		seq, vals, err := decodeSlot(b)
 		if err != nil || seq%2 != slot {
 			s.bad = &CorruptError{Path: name, Reason: fmt.Sprintf("slot %d does not verify", slot)}
-			if !damage {
+			if !allowDamage {
 				return nil, s.bad
 			}
 			continue
@@ -123,7 +122,7 @@ func openStable(fsys vfs.FS, name string, damage, lost bool) (_ *stable, err err
 			s.seq, s.vals = seq, vals
 		}
 	}
-	s.show()
+	s.publishView()
 	if s.bad != nil {
 		return s, nil
 	}
@@ -134,7 +133,7 @@ func openStable(fsys vfs.FS, name string, damage, lost bool) (_ *stable, err err
 
 // write writes vals durably into the slot for seq.
 func (s *stable) write(seq uint64, vals map[string][]byte) error {
-	if _, err := s.file.WriteAt(encodeSlot(seq, vals), int64(seq%2)*slotPlace); err != nil {
+	if _, err := s.file.WriteAt(encodeSlot(seq, vals), int64(seq%2)*slotStride); err != nil {
 		return fmt.Errorf("write %s: %w", s.path, err)
 	}
 	if err := s.file.Sync(); err != nil {
@@ -215,7 +214,7 @@ func (s *stable) set(key string, val []byte) error {
 		return err
 	}
 	s.seq, s.vals = s.seq+1, vals
-	s.show()
+	s.publishView()
 	return nil
 }
 
@@ -256,7 +255,7 @@ func (s *stable) scrub(logger hclog.Logger) error {
 	}
 	for slot := range uint64(2) {
 		b := make([]byte, slotBytes)
-		n, err := s.file.ReadAt(b, int64(slot)*slotPlace)
+		n, err := s.file.ReadAt(b, int64(slot)*slotStride)
 		if n == len(b) {
 			seq, _, bad := decodeSlot(b)
 			if bad == nil && (seq == s.seq || seq+1 == s.seq) && seq%2 == slot {
@@ -278,10 +277,10 @@ func (s *stable) scrub(logger hclog.Logger) error {
 }
 
 // damage returns why Raft must not use the file, or nil.
-func (s *stable) damage() error { return s.shown.Load().bad }
+func (s *stable) damage() error { return s.view.Load().bad }
 
-// floor returns the highest term in the valid part of the file.
-func (s *stable) floor() uint64 { return max(s.term(), s.uint64(keyLastVoteTerm)) }
+// highestKnownTerm returns the highest term in the valid part of the file.
+func (s *stable) highestKnownTerm() uint64 { return max(s.term(), s.uint64(keyLastVoteTerm)) }
 
 // replace writes a new file with a term and no vote.
 func (s *stable) replace(fsys vfs.FS, term uint64) error {
@@ -290,7 +289,7 @@ func (s *stable) replace(fsys vfs.FS, term uint64) error {
 	vals := map[string][]byte{keyCurrentTerm: binary.BigEndian.AppendUint64(nil, term)}
 	b := make([]byte, stableSize)
 	copy(b, encodeSlot(2, vals))
-	copy(b[slotPlace:], encodeSlot(1, vals))
+	copy(b[slotStride:], encodeSlot(1, vals))
 	if err := vfs.WriteFileAtomic(fsys, s.path, b); err != nil {
 		return fmt.Errorf("replace %s: %w", s.path, err)
 	}
@@ -304,7 +303,7 @@ func (s *stable) replace(fsys vfs.FS, term uint64) error {
 		}
 	}
 	s.file, s.seq, s.vals, s.bad = f, 2, vals, nil
-	s.show()
+	s.publishView()
 	return nil
 }
 

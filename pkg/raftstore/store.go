@@ -80,11 +80,11 @@ var ErrPrefix = errors.New("raft may only truncate the end of the log")
 // Store implements raft.LogStore and raft.StableStore. Its Snapshots implement
 // raft.SnapshotStore.
 type Store struct {
-	fs     vfs.FS
-	log    *commitlog.Log
-	stable *stable
-	checks *checkpoints
-	logger hclog.Logger
+	fs          vfs.FS
+	log         *commitlog.Log
+	stable      *stable
+	checkpoints *checkpoints
+	logger      hclog.Logger
 
 	switches Switches
 
@@ -103,11 +103,11 @@ type Store struct {
 	gate   sync.RWMutex
 	closed bool
 
-	cold   coldCache               // entries read from disk last
-	noop   atomic.Pointer[EntryID] // the newest no-op that Raft has stored
-	full   atomic.Uint64           // calls of Raft that failed because of a full disk
-	fullAt atomic.Uint64           // the newest entry that a full disk has refused
-	cut    bool                    // the log was truncated and nothing was stored since; used only by Raft's main goroutine
+	cold      coldCache               // entries read from disk last
+	noop      atomic.Pointer[EntryID] // the newest no-op that Raft has stored
+	fullCount atomic.Uint64           // calls of Raft that failed because of a full disk
+	fullIndex atomic.Uint64           // the newest entry that a full disk has refused
+	truncated bool                    // the log was truncated and nothing was stored since; used only by Raft's main goroutine
 }
 
 // EntryID identifies an entry by its index and term.
@@ -160,20 +160,20 @@ func Open(o Options) (_ *Store, err error) {
 	if _, err := o.FS.Stat(path.Join(o.Dir, logDir)); errors.Is(err, fs.ErrNotExist) && s.stable.hasValues() {
 		return nil, &CorruptError{Path: path.Join(o.Dir, logDir), Reason: "missing, but this node has a term or a vote"}
 	}
-	if s.checks, err = openCheckpoints(o.FS, dir, s.logger); err != nil {
+	if s.checkpoints, err = openCheckpoints(o.FS, dir, s.logger); err != nil {
 		return nil, err
 	}
-	s.checks.onLoss = o.OnDamage
+	s.checkpoints.onLoss = o.OnDamage
 	lo := commitlog.Options{
 		FS: o.FS, Dir: path.Join(o.Dir, logDir),
 		SegmentBytes: o.SegmentBytes, CacheBytes: o.CacheBytes, ZeroAheadBytes: o.ZeroAheadBytes,
-		AllowDamage: o.AllowDamage, OnFatal: s.failed, Logger: s.logger.Named("log"), Registerer: o.Registerer, Planted: s.switches.Planted,
+		AllowDamage: o.AllowDamage, OnFatal: s.reportFatal, Logger: s.logger.Named("log"), Registerer: o.Registerer, Planted: s.switches.Planted,
 	}
 	if o.OnDamage != nil {
 		lo.OnDamage = func(commitlog.Damage) { o.OnDamage() }
 		lo.OnOffsetDamage = func(commitlog.OffsetDamage) { o.OnDamage() }
 	}
-	newest := s.checks.newest()
+	newest := s.checkpoints.newest()
 	if newest != nil {
 		lo.VerifiedTo, lo.KnownCommit = newest.index, newest.index
 		if newest.reset {
@@ -188,7 +188,7 @@ func Open(o Options) (_ *Store, err error) {
 			err = errors.Join(err, s.log.Close())
 		}
 	}()
-	if err := s.checks.settle(s.log.Start(), s.log.Last(), o.AllowDamage); err != nil {
+	if err := s.checkpoints.reconcile(s.log.Start(), s.log.Last(), o.AllowDamage); err != nil {
 		return nil, err
 	}
 	return s, nil
@@ -203,7 +203,7 @@ func (s *Store) openLog(o commitlog.Options) (*commitlog.Log, error) {
 		return log, err
 	}
 	restored := uint64(0)
-	if h := s.checks.covered(record.Position(log.Visible())); h != nil {
+	if h := s.checkpoints.newestCovered(record.Position(log.Visible())); h != nil {
 		restored = h.index
 	}
 	if restored == o.VerifiedTo {
@@ -271,21 +271,21 @@ func (s *Store) Noop() EntryID {
 }
 
 // Full returns how many calls failed because the disk was full.
-func (s *Store) Full() uint64 { return s.full.Load() }
+func (s *Store) Full() uint64 { return s.fullCount.Load() }
 
 // IsStuck reports whether a full disk has refused the entry that the log needs next.
-func (s *Store) IsStuck() bool { return s.fullAt.Load() == s.log.Last()+1 }
+func (s *Store) IsStuck() bool { return s.fullIndex.Load() == s.log.Last()+1 }
 
 // HasState returns whether this node was ever part of a cluster. A term of 1 without an entry or
 // vote does not count: only a crash within raft.BootstrapCluster leaves that, since the first
 // election has term 2.
 func (s *Store) HasState() bool {
-	return s.log.Last() > 0 || s.checks.newest() != nil || s.stable.term() > 1 || s.stable.hasVoted()
+	return s.log.Last() > 0 || s.checkpoints.newest() != nil || s.stable.term() > 1 || s.stable.hasVoted()
 }
 
 // HasCheckpoint returns whether there is a state to restore.
 func (s *Store) HasCheckpoint() bool {
-	return s.checks.covered(record.Position(s.log.Visible())) != nil
+	return s.checkpoints.newestCovered(record.Position(s.log.Visible())) != nil
 }
 
 // ForgetBootstrap removes the term that an interrupted bootstrap has left, so that the bootstrap
@@ -297,8 +297,8 @@ func (s *Store) ForgetBootstrap() error {
 	return s.stable.set(keyCurrentTerm, make([]byte, 8))
 }
 
-// failed reports the first fatal fault. It ignores all later ones.
-func (s *Store) failed(err error) {
+// reportFatal reports the first fatal fault. It ignores all later ones.
+func (s *Store) reportFatal(err error) {
 	if s.dead.CompareAndSwap(false, true) {
 		var committed *commitlog.CommittedError
 		if errors.As(err, &committed) {
@@ -313,14 +313,14 @@ func (s *Store) failed(err error) {
 // Condemn reports a fatal fault that was found outside the store, such as an operation that
 // hangs. It does not block. Calls in progress do not return to Raft.
 func (s *Store) Condemn(err error) {
-	s.failed(err)
+	s.reportFatal(err)
 	s.log.Fail(err)
 }
 
 // Fail reports a fatal fault and ends the calling goroutine, so it never returns. The caller must
 // be a goroutine of Raft, or one whose owner notices its end.
 func (s *Store) Fail(err error) {
-	s.failed(err)
+	s.reportFatal(err)
 	s.log.Fail(err)
 	runtime.Goexit()
 }

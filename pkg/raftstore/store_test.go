@@ -43,8 +43,8 @@ func publish(t testing.TB, s *raftstore.Store, es []*raft.Log) {
 	require.NoError(t, s.Log().SyncOffsets())
 }
 
-// stray runs f on its own goroutine and reports whether f returned.
-func stray(f func()) (returned bool) {
+// hasReturned runs f on its own goroutine and reports whether f returned.
+func hasReturned(f func()) (returned bool) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -55,7 +55,7 @@ func stray(f func()) (returned bool) {
 	return returned
 }
 
-func TestLogAnswersExactly(t *testing.T) {
+func TestLogStoreAppendsReadsAndTruncates(t *testing.T) {
 	s := open(t, memfs.New(), nil)
 	defer s.Close()
 	var l raft.Log
@@ -129,12 +129,12 @@ func TestStableStoreCrashesAnywhere(t *testing.T) {
 
 // A damaged vote is refused, never forgotten.
 func TestStableStoreRefusesDamage(t *testing.T) {
-	for _, place := range []int64{10, 4096 + 20} {
+	for _, at := range []int64{10, 4096 + 20} {
 		fs := memfs.New()
 		s := open(t, fs, nil)
 		require.NoError(t, s.SetUint64([]byte("CurrentTerm"), 7))
 		require.NoError(t, s.Close())
-		require.NoError(t, fs.Corrupt("data/raft-state", place, 1))
+		require.NoError(t, fs.Corrupt("data/raft-state", at, 1))
 		var corrupt *raftstore.CorruptError
 		_, err := raftstore.Open(raftstore.Options{FS: fs, Dir: "data"})
 		require.ErrorAs(t, err, &corrupt)
@@ -147,29 +147,29 @@ func TestNothingReturnsAfterAFatalFault(t *testing.T) {
 	for name, fault := range map[string]func(s *raftstore.Store){
 		"a gap":                    func(s *raftstore.Store) { _ = s.StoreLogs(entries(9, 9, 2)) },
 		"extensions":               func(s *raftstore.Store) { _ = s.StoreLog(&raft.Log{Index: 4, Term: 2, Extensions: []byte{1}}) },
-		"truncation of the commit": func(s *raftstore.Store) { s.Log().SetCommitted(3); _ = s.DeleteRange(3, 3) },
+		"a committed entry is cut": func(s *raftstore.Store) { s.Log().SetCommitted(3); _ = s.DeleteRange(3, 3) },
 		"divergence":               func(s *raftstore.Store) { s.Fail(fmt.Errorf("diverged")) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			var faults []error
 			s := open(t, memfs.New(), func(err error) { faults = append(faults, err) })
 			require.NoError(t, s.StoreLogs(entries(1, 3, 2)))
-			require.False(t, stray(func() { fault(s) }))
+			require.False(t, hasReturned(func() { fault(s) }))
 			require.Len(t, faults, 1)
 			var l raft.Log
 			for what, call := range map[string]func(){
-				"GetLog":     func() { _ = s.GetLog(1, &l) },
-				"StoreLogs":  func() { _ = s.StoreLogs(entries(4, 4, 2)) },
-				"LastIndex":  func() { _, _ = s.LastIndex() },
-				"Set":        func() { _ = s.Set([]byte("k"), nil) },
-				"GetUint64":  func() { _, _ = s.GetUint64([]byte("k")) },
-				"List":       func() { _, _ = s.Snapshots().List() },
-				"DeleteRang": func() { _ = s.DeleteRange(3, 3) },
+				"GetLog":      func() { _ = s.GetLog(1, &l) },
+				"StoreLogs":   func() { _ = s.StoreLogs(entries(4, 4, 2)) },
+				"LastIndex":   func() { _, _ = s.LastIndex() },
+				"Set":         func() { _ = s.Set([]byte("k"), nil) },
+				"GetUint64":   func() { _, _ = s.GetUint64([]byte("k")) },
+				"List":        func() { _, _ = s.Snapshots().List() },
+				"DeleteRange": func() { _ = s.DeleteRange(3, 3) },
 			} {
-				require.False(t, stray(call), what)
+				require.False(t, hasReturned(call), what)
 			}
 			require.Len(t, faults, 1)
-			_ = s.Close() // what a failed log says on close does not matter here
+			_ = s.Close() // the log has failed, so its error on close does not matter
 		})
 	}
 }
@@ -178,7 +178,7 @@ func TestCallsAfterCloseDoNotReturn(t *testing.T) {
 	s := open(t, memfs.New(), nil)
 	require.NoError(t, s.Close())
 	require.NoError(t, s.Close())
-	require.False(t, stray(func() { _, _ = s.LastIndex() }))
+	require.False(t, hasReturned(func() { _, _ = s.LastIndex() }))
 }
 
 func checkpoint(t testing.TB, v *raftstore.Snapshots, index, next uint64) {
@@ -188,7 +188,7 @@ func checkpoint(t testing.TB, v *raftstore.Snapshots, index, next uint64) {
 	_, err = fmt.Fprintf(sink, "state at %d", index)
 	require.NoError(t, err)
 	require.NoError(t, sink.Close())
-	require.NoError(t, sink.Close(), "Raft closes what its state machine may have closed")
+	require.NoError(t, sink.Close(), "both the state machine and Raft may close the sink")
 }
 
 func config(ids ...string) (c raft.Configuration) {
@@ -225,10 +225,10 @@ func TestCheckpointsListFlipAndRetain(t *testing.T) {
 	}
 	require.Equal(t, []uint64{50, 40, 30, 20, 10}, indexes(t, v), "newest first while Raft starts")
 	v.Flip()
-	require.Empty(t, indexes(t, v), "a node that installs one would lack records")
+	require.Empty(t, indexes(t, v), "a node that installs any of the checkpoints would lack records")
 	s.Log().SetLowest(25)
-	require.Equal(t, []uint64{10}, indexes(t, v), "the oldest once it runs")
-	require.Equal(t, []uint64{50, 40, 30, 20, 10}, indexes(t, s.Snapshots()), "another run begins unflipped")
+	require.Equal(t, []uint64{10}, indexes(t, v), "only the oldest once Raft runs")
+	require.Equal(t, []uint64{50, 40, 30, 20, 10}, indexes(t, s.Snapshots()), "a new run of Raft gets all checkpoints again")
 
 	moved, err := s.Retain(9)
 	require.NoError(t, err)
@@ -397,7 +397,7 @@ func FuzzDecodeConfiguration(f *testing.F) {
 	})
 }
 
-// A start without a readable checkpoint is fatal. Told that there is none, Raft would look for entry 1, and
+// A start without a readable checkpoint is fatal. If List returned none, Raft would look for entry 1, and
 // panic if the log starts later.
 func TestNoReadableCheckpointIsFatal(t *testing.T) {
 	fs := memfs.New()
@@ -407,11 +407,11 @@ func TestNoReadableCheckpointIsFatal(t *testing.T) {
 	require.NoError(t, s.Close())
 
 	var failing faultfs.Switch
-	sick := faultfs.Wrap(fs, faultfs.When(faultfs.All(failing.On, faultfs.Is(faultfs.Open, faultfs.Read)), faultfs.Fail(syscall.EIO)))
+	faulty := faultfs.Wrap(fs, faultfs.When(faultfs.All(failing.On, faultfs.Is(faultfs.Open, faultfs.Read)), faultfs.Fail(syscall.EIO)))
 	var fatal error
-	s = open(t, sick, func(err error) { fatal = err })
+	s = open(t, faulty, func(err error) { fatal = err })
 	failing.Set(true)
-	require.False(t, stray(func() { _, _ = s.Snapshots().List() }))
+	require.False(t, hasReturned(func() { _, _ = s.Snapshots().List() }))
 	require.ErrorIs(t, fatal, syscall.EIO)
 	_ = s.Close()
 }
@@ -429,11 +429,11 @@ func TestCommittedEntriesAreNotCut(t *testing.T) {
 			require.NoError(t, err)
 			require.NoError(t, s.StoreLogs(entries(1, 10, 1)))
 			s.Log().SetCommitted(8)
-			returned := stray(func() { _ = s.DeleteRange(5, 10) })
+			returned := hasReturned(func() { _ = s.DeleteRange(5, 10) })
 			if bug {
 				require.True(t, returned)
 				require.NoError(t, fatal)
-				require.Equal(t, uint64(4), s.Log().Last(), "this is what the guard prevents")
+				require.Equal(t, uint64(4), s.Log().Last(), "without the guard, committed entries are lost")
 			} else {
 				var committed *commitlog.CommittedError
 				require.False(t, returned)
