@@ -27,7 +27,7 @@ func Example() {
 	_, err = f.WriteAt([]byte("never synced"), 0)
 	fmt.Println(err)
 
-	const seed = 1 // what was not synced may be lost, or not
+	const seed = 1 // decides which unsynced data is lost
 	after := disk.Crash(seed)
 	settings, err := vfs.ReadFile(after, "data/settings")
 	fmt.Printf("%s%v\n", settings, err)

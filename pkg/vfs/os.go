@@ -172,14 +172,14 @@ func (f osFile) Size() (int64, error) {
 
 func (f osFile) ReadAt(b []byte, off int64) (int, error) { return blocking.ReadAt(f.File, b, off) }
 
-// writebackEvery is the size of the pieces in which a large write goes to the disk.
-const writebackEvery = 1 << 20
+// writebackBytes is the size of the pieces in which a large write goes to the disk.
+const writebackBytes = 1 << 20
 
 // WriteAt writes a large b in pieces and lets the disk begin with each piece at once. So copying
 // and writing to disk overlap, and the next Sync does not wait for one huge request.
 func (f osFile) WriteAt(b []byte, off int64) (n int, err error) {
-	for len(b)-n > writebackEvery {
-		w, err := f.File.WriteAt(b[n:n+writebackEvery], off+int64(n))
+	for len(b)-n > writebackBytes {
+		w, err := f.File.WriteAt(b[n:n+writebackBytes], off+int64(n))
 		n += w
 		if err != nil {
 			return n, err

@@ -71,7 +71,7 @@ func conform(t *testing.T, fsys vfs.FS, dir string) {
 	conformLargeWrite(t, fsys, dir+"/large")
 
 	require.NoError(t, f.Allocate(10_000))
-	require.NoError(t, f.Allocate(100), "never shortens")
+	require.NoError(t, f.Allocate(100), "Allocate never shortens a file")
 	size, err := f.Size()
 	require.NoError(t, err)
 	require.Equal(t, int64(10_000), size)

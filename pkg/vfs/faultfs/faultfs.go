@@ -59,32 +59,32 @@ func Wrap(fs vfs.FS, rules ...Rule) *FS { return &FS{fs: fs, rules: rules} }
 
 // check applies the rules to op. If n ≥ 0, a write stops after n bytes.
 func (f *FS) check(op Op) (n int, err error) {
-	var decided *Rule
+	var matched *Rule
 	for i := range f.rules {
-		if f.rules[i].when(op) && decided == nil {
-			decided = &f.rules[i]
+		if f.rules[i].when(op) && matched == nil {
+			matched = &f.rules[i]
 		}
 	}
-	if decided == nil {
+	if matched == nil {
 		return -1, nil
 	}
-	return decided.then(op)
+	return matched.then(op)
 }
 
-func (f *FS) fails(kind Kind, name string) error {
+func (f *FS) injectedError(kind Kind, name string) error {
 	_, err := f.check(Op{Kind: kind, Path: name})
 	return err
 }
 
 func (f *FS) open(kind Kind, name string, open func(string) (vfs.File, error)) (vfs.File, error) {
-	if err := f.fails(kind, name); err != nil {
+	if err := f.injectedError(kind, name); err != nil {
 		return nil, err
 	}
-	under, err := open(name)
+	underlying, err := open(name)
 	if err != nil {
 		return nil, err
 	}
-	return &file{File: under, fs: f, name: name}, nil
+	return &file{File: underlying, fs: f, name: name}, nil
 }
 
 // Create implements [vfs.FS].
@@ -100,7 +100,7 @@ func (f *FS) OpenReadWrite(name string) (vfs.File, error) {
 
 // Rename implements [vfs.FS].
 func (f *FS) Rename(oldname, newname string) error {
-	if err := f.fails(Rename, oldname); err != nil {
+	if err := f.injectedError(Rename, oldname); err != nil {
 		return err
 	}
 	return f.fs.Rename(oldname, newname)
@@ -108,7 +108,7 @@ func (f *FS) Rename(oldname, newname string) error {
 
 // Remove implements [vfs.FS].
 func (f *FS) Remove(name string) error {
-	if err := f.fails(Remove, name); err != nil {
+	if err := f.injectedError(Remove, name); err != nil {
 		return err
 	}
 	return f.fs.Remove(name)
@@ -116,7 +116,7 @@ func (f *FS) Remove(name string) error {
 
 // List implements [vfs.FS].
 func (f *FS) List(dir string) ([]string, error) {
-	if err := f.fails(List, dir); err != nil {
+	if err := f.injectedError(List, dir); err != nil {
 		return nil, err
 	}
 	return f.fs.List(dir)
@@ -124,7 +124,7 @@ func (f *FS) List(dir string) ([]string, error) {
 
 // MkdirAll implements [vfs.FS].
 func (f *FS) MkdirAll(dir string) error {
-	if err := f.fails(MkdirAll, dir); err != nil {
+	if err := f.injectedError(MkdirAll, dir); err != nil {
 		return err
 	}
 	return f.fs.MkdirAll(dir)
@@ -132,7 +132,7 @@ func (f *FS) MkdirAll(dir string) error {
 
 // Stat implements [vfs.FS].
 func (f *FS) Stat(name string) (vfs.Info, error) {
-	if err := f.fails(Stat, name); err != nil {
+	if err := f.injectedError(Stat, name); err != nil {
 		return vfs.Info{}, err
 	}
 	return f.fs.Stat(name)
@@ -140,7 +140,7 @@ func (f *FS) Stat(name string) (vfs.Info, error) {
 
 // SyncDir implements [vfs.FS].
 func (f *FS) SyncDir(dir string) error {
-	if err := f.fails(SyncDir, dir); err != nil {
+	if err := f.injectedError(SyncDir, dir); err != nil {
 		return err
 	}
 	return f.fs.SyncDir(dir)
@@ -148,7 +148,7 @@ func (f *FS) SyncDir(dir string) error {
 
 // Lock implements [vfs.FS].
 func (f *FS) Lock(name string) (io.Closer, error) {
-	if err := f.fails(Lock, name); err != nil {
+	if err := f.injectedError(Lock, name); err != nil {
 		return nil, err
 	}
 	return f.fs.Lock(name)
@@ -156,7 +156,7 @@ func (f *FS) Lock(name string) (io.Closer, error) {
 
 // Free implements [vfs.FS]. If a rule fails the call, it returns 0 and the rule's error.
 func (f *FS) Free(dir string) (uint64, error) {
-	if err := f.fails(Free, dir); err != nil {
+	if err := f.injectedError(Free, dir); err != nil {
 		return 0, err
 	}
 	return f.fs.Free(dir)
@@ -189,28 +189,28 @@ func (f *file) WriteAt(b []byte, off int64) (int, error) {
 }
 
 func (f *file) Size() (int64, error) {
-	if err := f.fs.fails(Size, f.name); err != nil {
+	if err := f.fs.injectedError(Size, f.name); err != nil {
 		return 0, err
 	}
 	return f.File.Size()
 }
 
 func (f *file) Truncate(size int64) error {
-	if err := f.fs.fails(Truncate, f.name); err != nil {
+	if err := f.fs.injectedError(Truncate, f.name); err != nil {
 		return err
 	}
 	return f.File.Truncate(size)
 }
 
 func (f *file) Allocate(size int64) error {
-	if err := f.fs.fails(Allocate, f.name); err != nil {
+	if err := f.fs.injectedError(Allocate, f.name); err != nil {
 		return err
 	}
 	return f.File.Allocate(size)
 }
 
 func (f *file) Sync() error {
-	if err := f.fs.fails(Sync, f.name); err != nil {
+	if err := f.fs.injectedError(Sync, f.name); err != nil {
 		return err
 	}
 	return f.File.Sync()
@@ -218,7 +218,7 @@ func (f *file) Sync() error {
 
 // Close always closes the file, even if a rule makes it fail.
 func (f *file) Close() error {
-	err := f.fs.fails(Close, f.name)
+	err := f.fs.injectedError(Close, f.name)
 	if cerr := f.File.Close(); err == nil {
 		err = cerr
 	}

@@ -58,7 +58,7 @@ func TestRules(t *testing.T) {
 }
 
 func TestHang(t *testing.T) {
-	for name, cause := range map[string]error{"goes on": nil, "fails": errors.New("gone")} {
+	for name, cause := range map[string]error{"continues": nil, "fails": errors.New("gone")} {
 		t.Run(name, func(t *testing.T) {
 			hang := faultfs.NewHang()
 			f := faultfs.Wrap(memfs.New(), faultfs.When(faultfs.Is(faultfs.Sync), hang.Act))

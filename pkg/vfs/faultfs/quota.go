@@ -24,8 +24,8 @@ type Quota struct {
 
 // node is a file, independent of its name.
 type node struct {
-	size int64 // guarded by Quota.mu
-	gone bool  // removed, or replaced; guarded by Quota.mu
+	size    int64 // guarded by Quota.mu
+	removed bool  // removed, or replaced; guarded by Quota.mu
 }
 
 var _ vfs.FS = (*Quota)(nil)
@@ -74,21 +74,21 @@ func (q *Quota) Used() int64 {
 	return q.used
 }
 
-// left returns how many bytes may still be written. The caller holds mu.
-func (q *Quota) left() int64 { return max(0, q.limit-q.outside-q.used) }
+// freeBytes returns how many bytes may still be written. The caller holds mu.
+func (q *Quota) freeBytes() int64 { return max(0, q.limit-q.outside-q.used) }
 
 // Free implements [vfs.FS].
 func (q *Quota) Free(string) (uint64, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return uint64(q.left()), nil
+	return uint64(q.freeBytes()), nil
 }
 
 // Create implements [vfs.FS]. On a full disk it fails, too.
 func (q *Quota) Create(name string) (vfs.File, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.left() == 0 {
+	if q.freeBytes() == 0 {
 		return nil, &fs.PathError{Op: "create", Path: name, Err: syscall.ENOSPC}
 	}
 	f, err := q.FS.Create(name)
@@ -152,7 +152,7 @@ func (q *Quota) Remove(name string) error {
 func (q *Quota) drop(name string) {
 	if n := q.nodes[name]; n != nil {
 		q.used -= n.size
-		n.gone = true
+		n.removed = true
 		delete(q.nodes, name)
 	}
 }
@@ -167,21 +167,21 @@ type quotaFile struct {
 
 // resize notes the new size of the file. The caller holds mu.
 func (f *quotaFile) resize(size int64) {
-	if !f.node.gone {
+	if !f.node.removed {
 		f.q.used += size - f.node.size
 	}
 	f.node.size = size
 }
 
-// fits returns how much of the wanted size the file may get. The caller holds mu.
-func (f *quotaFile) fits(size int64) int64 {
-	if size <= f.node.size || f.node.gone {
+// allowedSize returns how much of the wanted size the file may get. The caller holds mu.
+func (f *quotaFile) allowedSize(size int64) int64 {
+	if size <= f.node.size || f.node.removed {
 		return size
 	}
-	return min(size, f.node.size+f.q.left())
+	return min(size, f.node.size+f.q.freeBytes())
 }
 
-func (f *quotaFile) full(op string) error {
+func (f *quotaFile) noSpaceError(op string) error {
 	return &fs.PathError{Op: op, Path: f.name, Err: syscall.ENOSPC}
 }
 
@@ -189,8 +189,8 @@ func (f *quotaFile) WriteAt(b []byte, off int64) (int, error) {
 	f.q.mu.Lock()
 	defer f.q.mu.Unlock()
 	end := off + int64(len(b))
-	fits := f.fits(end)
-	n, err := f.File.WriteAt(b[:min(int64(len(b)), max(0, fits-off))], off)
+	allowedSize := f.allowedSize(end)
+	n, err := f.File.WriteAt(b[:min(int64(len(b)), max(0, allowedSize-off))], off)
 	if err != nil {
 		return n, err
 	}
@@ -198,7 +198,7 @@ func (f *quotaFile) WriteAt(b []byte, off int64) (int, error) {
 		f.resize(max(f.node.size, off+int64(n)))
 	}
 	if n < len(b) {
-		return n, f.full("write")
+		return n, f.noSpaceError("write")
 	}
 	return n, nil
 }
@@ -206,8 +206,8 @@ func (f *quotaFile) WriteAt(b []byte, off int64) (int, error) {
 func (f *quotaFile) Truncate(size int64) error {
 	f.q.mu.Lock()
 	defer f.q.mu.Unlock()
-	if f.fits(size) < size {
-		return f.full("truncate")
+	if f.allowedSize(size) < size {
+		return f.noSpaceError("truncate")
 	}
 	if err := f.File.Truncate(size); err != nil {
 		return err
@@ -219,8 +219,8 @@ func (f *quotaFile) Truncate(size int64) error {
 func (f *quotaFile) Allocate(size int64) error {
 	f.q.mu.Lock()
 	defer f.q.mu.Unlock()
-	if f.fits(size) < size {
-		return f.full("allocate")
+	if f.allowedSize(size) < size {
+		return f.noSpaceError("allocate")
 	}
 	if err := f.File.Allocate(size); err != nil {
 		return err

@@ -23,9 +23,9 @@ func (r *random) Choose(n int) int {
 // Every is a Chooser that enumerates all combinations of decisions. To cover every possible crash, call Next in a loop
 // and simulate one crash each time it returns true.
 type Every struct {
-	chosen, of []int // the decisions of this round, and the number of choices for each
-	at         int   // decisions made in this round
-	begun      bool
+	chosen, choices []int // the decisions of this round, and the number of choices for each
+	at              int   // decisions made in this round
+	begun           bool
 }
 
 // Next begins the next round. It returns false after the last one.
@@ -36,8 +36,8 @@ func (e *Every) Next() bool {
 		return true
 	}
 	for i := len(e.chosen) - 1; i >= 0; i-- {
-		if e.chosen[i]++; e.chosen[i] < e.of[i] {
-			e.chosen, e.of = e.chosen[:i+1], e.of[:i+1]
+		if e.chosen[i]++; e.chosen[i] < e.choices[i] {
+			e.chosen, e.choices = e.chosen[:i+1], e.choices[:i+1]
 			return true
 		}
 	}
@@ -50,7 +50,7 @@ func (e *Every) Choose(n int) int {
 		return 0
 	}
 	if e.at == len(e.chosen) {
-		e.chosen, e.of = append(e.chosen, 0), append(e.of, n)
+		e.chosen, e.choices = append(e.chosen, 0), append(e.choices, n)
 	}
 	e.at++
 	return e.chosen[e.at-1]

@@ -62,30 +62,30 @@ func (c *content) read(b []byte, off int64) int {
 func (c *content) pagesAfterWrite(b []byte, off int64) (first int, pages []*page) {
 	first = int(off / SectorBytes)
 	last := int((off + int64(len(b)) - 1) / SectorBytes)
-	room := make([]page, last-first+1)
-	pages = make([]*page, len(room))
-	for i := range room {
-		pages[i] = &room[i]
+	backing := make([]page, last-first+1)
+	pages = make([]*page, len(backing))
+	for i := range backing {
+		pages[i] = &backing[i]
 	}
 	for _, sector := range []int{first, last} {
 		if p := c.page(sector); p != nil {
-			room[sector-first] = *p
+			backing[sector-first] = *p
 		}
 	}
 	for at := int(off % SectorBytes); len(b) > 0; at = 0 {
-		n := copy(room[0][at:], b)
-		b, room = b[n:], room[1:]
+		n := copy(backing[0][at:], b)
+		b, backing = b[n:], backing[1:]
 	}
 	return first, pages
 }
 
 // cutPage returns p with its bytes zeroed from the given offset on, without changing p. It returns nil for nil.
-func cutPage(p *page, place int64) *page {
-	if p == nil || place >= SectorBytes {
+func cutPage(p *page, off int64) *page {
+	if p == nil || off >= SectorBytes {
 		return p
 	}
 	q := *p
-	clear(q[place:])
+	clear(q[off:])
 	return &q
 }
 

@@ -23,12 +23,12 @@ import (
 // crash returns one of the states that a power loss may leave.
 func (d *disk) crash(ch Chooser) *disk {
 	c := &disk{inodes: make(map[uint64]*inode, len(d.inodes)), dirs: make(map[string]*directory, len(d.dirs)), seq: d.seq, freed: slices.Clone(d.freed)}
-	m := d.fate(ch)
+	m := d.planCrash(ch)
 	for _, name := range sortedKeys(d.dirs) {
 		dir := d.dirs[name]
 		names := copyNames(dir.durable)
 		for i := range dir.pending {
-			if m.survives(dir.pending[i].seq) {
+			if m.chooseSurvival(dir.pending[i].seq) {
 				dir.pending[i].apply(names)
 			}
 		}
@@ -38,36 +38,36 @@ func (d *disk) crash(ch Chooser) *disk {
 			if c.inodes[id] != nil {
 				continue // two names, in the middle of a rename
 			}
-			left := d.inodes[id].crash(m, d.freed)
-			c.inodes[id] = &inode{live: left, durable: left.clone()}
+			result := d.inodes[id].crash(m, d.freed)
+			c.inodes[id] = &inode{live: result, durable: result.clone()}
 		}
 	}
 	for _, id := range sortedKeys(d.inodes) {
 		if c.inodes[id] == nil {
-			c.note(d.inodes[id].live.clone())
+			c.addFreed(d.inodes[id].live.clone())
 		}
 	}
 	return c
 }
 
-// fate holds the decisions of one crash that apply to all files.
-type fate struct {
+// crashPlan holds the decisions of one crash that apply to all files.
+type crashPlan struct {
 	Chooser
 	journal uint64 // changes of names and sizes up to this one survive; 0: any may survive
 	block   int    // how many sectors are written and allocated at once
-	data    dataFate
+	data    dataMode
 	until   uint64 // with inOrder, the seq of the last write that survives
 }
 
-type dataFate int
+type dataMode int
 
 const (
-	anyData dataFate = iota // each piece independently keeps any of its versions
+	anyData dataMode = iota // each piece independently keeps any of its versions
 	inOrder                 // all writes up to some moment survive
 )
 
-func (d *disk) fate(ch Chooser) *fate {
-	m := &fate{Chooser: ch, block: 1}
+func (d *disk) planCrash(ch Chooser) *crashPlan {
+	m := &crashPlan{Chooser: ch, block: 1}
 	var meta, data []uint64
 	for _, dir := range d.dirs {
 		for i := range dir.pending {
@@ -104,17 +104,17 @@ func (d *disk) fate(ch Chooser) *fate {
 	return m
 }
 
-// survives decides whether a change of a name survives.
-func (m *fate) survives(seq uint64) bool {
+// chooseSurvival decides whether a change of a name survives.
+func (m *crashPlan) chooseSurvival(seq uint64) bool {
 	if m.journal != 0 {
 		return seq <= m.journal
 	}
 	return m.Choose(2) == 1
 }
 
-// sizeOf decides how many of the size changes since the last sync survive. The last surviving one gives the size of
-// the file.
-func (m *fate) sizeOf(sizes []resize) int {
+// survivingResizes decides how many of the size changes since the last sync survive. The last surviving one gives the
+// size of the file.
+func (m *crashPlan) survivingResizes(sizes []resize) int {
 	if m.journal == 0 {
 		return m.Choose(len(sizes) + 1)
 	}
@@ -122,31 +122,31 @@ func (m *fate) sizeOf(sizes []resize) int {
 }
 
 // crash returns the bytes that are left of a file.
-func (n *inode) crash(m *fate, freed []content) content {
-	kept := m.sizeOf(n.sizes)
+func (n *inode) crash(m *crashPlan, freed []content) content {
+	kept := m.survivingResizes(n.sizes)
 	if len(n.dirty) == 0 && len(n.sizes) == 0 {
 		return n.durable.clone()
 	}
-	left := content{size: n.durable.size}
+	result := content{size: n.durable.size}
 	if kept > 0 {
-		left.size = n.sizes[kept-1].size
+		result.size = n.sizes[kept-1].size
 	}
 	stale := m.stale(freed)
-	sectors := int((left.size + SectorBytes - 1) / SectorBytes)
-	top := min(sectors, max(len(n.durable.pages), n.highest()+blockSectors))
+	sectors := int((result.size + SectorBytes - 1) / SectorBytes)
+	top := min(sectors, max(len(n.durable.pages), n.highestDirtySector()+blockSectors))
 	if stale != nil {
 		top = sectors // old data may also be where nothing was written
 	}
 	for first := 0; first < top; first += m.block {
-		n.crashPiece(m, &left, first, min(first+m.block, top), kept, stale)
+		n.crashPiece(m, &result, first, min(first+m.block, top), kept, stale)
 	}
-	if last := int(left.size / SectorBytes); last < len(left.pages) {
-		left.pages[last] = cutPage(left.pages[last], left.size%SectorBytes)
+	if last := int(result.size / SectorBytes); last < len(result.pages) {
+		result.pages[last] = cutPage(result.pages[last], result.size%SectorBytes)
 	}
-	return left
+	return result
 }
 
-func (n *inode) highest() int {
+func (n *inode) highestDirtySector() int {
 	top := 0
 	for _, v := range n.dirty {
 		top = max(top, v.sector)
@@ -155,7 +155,7 @@ func (n *inode) highest() int {
 }
 
 // crashPiece decides what a crash leaves in the sectors [first, last), which the disk writes at once.
-func (n *inode) crashPiece(m *fate, left *content, first, last, kept int, stale func(int) *page) {
+func (n *inode) crashPiece(m *crashPlan, result *content, first, last, kept int, stale func(int) *page) {
 	after, before, low := n.window(first, kept)
 	var seqs []uint64
 	for _, v := range n.dirty {
@@ -191,7 +191,7 @@ func (n *inode) crashPiece(m *fate, left *content, first, last, kept int, stale 
 		if empty && old {
 			p = stale(sector)
 		}
-		left.set(sector, p)
+		result.set(sector, p)
 	}
 }
 
@@ -240,7 +240,7 @@ func (n *inode) isFilling(first, last int, after, before uint64) bool {
 
 // stale chooses the old data that appears in space that a file has not filled. It returns nil if that space reads as
 // zeros.
-func (m *fate) stale(freed []content) func(sector int) *page {
+func (m *crashPlan) stale(freed []content) func(sector int) *page {
 	if len(freed) == 0 || m.Choose(2) == 0 {
 		return nil
 	}

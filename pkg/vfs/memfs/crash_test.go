@@ -11,20 +11,20 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// all returns every content that the named file can have if f crashes at this point. A missing file appears as
-// "absent".
-func all(t *testing.T, f *memfs.FS, name string) map[string]bool {
+// crashOutcomes returns every content that the named file can have if f crashes at this point. A missing file appears
+// as "absent".
+func crashOutcomes(t *testing.T, f *memfs.FS, name string) map[string]bool {
 	t.Helper()
-	left := map[string]bool{}
+	outcomes := map[string]bool{}
 	var every memfs.Every
 	for every.Next() {
 		b, err := vfs.ReadFile(f.CrashWith(f.Ops(), &every), name)
 		if err != nil {
 			b = []byte("absent")
 		}
-		left[string(b)] = true
+		outcomes[string(b)] = true
 	}
-	return left
+	return outcomes
 }
 
 // create makes a file whose content is durable, but whose name is not.
@@ -61,7 +61,7 @@ func TestCrashBetweenWrites(t *testing.T) {
 			want[string(append(sector(x), sector(y)...))] = true
 		}
 	}
-	require.Equal(t, want, all(t, f, "/d/f"))
+	require.Equal(t, want, crashOutcomes(t, f, "/d/f"))
 }
 
 // A crash loses or keeps a file's new size independently of the new bytes.
@@ -75,21 +75,21 @@ func TestCrashOfSize(t *testing.T) {
 		string(sector('a')):                               true,
 		string(append(sector('a'), sector('b')...)):       true,
 		string(append(sector('a'), make([]byte, 512)...)): true,
-	}, all(t, f, "/d/f"))
+	}, crashOutcomes(t, f, "/d/f"))
 }
 
 // A truncation zeroes the rest of the last block. Those zeros may survive a crash together with the old size.
-func TestCrashInsideACut(t *testing.T) {
+func TestCrashDuringATruncation(t *testing.T) {
 	f := recording(t)
 	file := create(t, f, "/d/f", bytes.Repeat([]byte{'a'}, 5000))
 	require.NoError(t, f.SyncDir("/d"))
 	require.NoError(t, file.Truncate(100))
-	left := all(t, f, "/d/f")
-	require.True(t, left[string(bytes.Repeat([]byte{'a'}, 5000))], "nothing of it")
-	require.True(t, left[string(bytes.Repeat([]byte{'a'}, 100))], "all of it")
+	outcomes := crashOutcomes(t, f, "/d/f")
+	require.True(t, outcomes[string(bytes.Repeat([]byte{'a'}, 5000))], "the truncation is lost")
+	require.True(t, outcomes[string(bytes.Repeat([]byte{'a'}, 100))], "the truncation survives")
 	half := append(bytes.Repeat([]byte{'a'}, 100), make([]byte, 3996)...)
-	require.True(t, left[string(append(half, bytes.Repeat([]byte{'a'}, 904)...))], "the zeros without the size")
-	for s := range left {
+	require.True(t, outcomes[string(append(half, bytes.Repeat([]byte{'a'}, 904)...))], "the zeros survive, but the new size is lost")
+	for s := range outcomes {
 		require.Equal(t, bytes.Repeat([]byte{'a'}, 100), []byte(s)[:100])
 		require.Contains(t, []int{100, 5000}, len(s))
 		if len(s) == 5000 {
@@ -116,7 +116,7 @@ func TestCrashShowsStaleSectors(t *testing.T) {
 		for seed := range uint64(200) {
 			b, err := vfs.ReadFile(f.Crash(seed), "/d/new")
 			require.NoError(t, err)
-			require.Equal(t, sector('n'), b[:memfs.SectorBytes], "what was synced is never stale")
+			require.Equal(t, sector('n'), b[:memfs.SectorBytes], "synced bytes are never stale")
 			seen = seen || bytes.Contains(b, sector('o'))
 		}
 		return seen
@@ -131,7 +131,7 @@ func TestCrashOfNamesInAnyOrder(t *testing.T) {
 	f := recording(t)
 	require.NoError(t, create(t, f, "/d/1", nil).Close())
 	require.NoError(t, create(t, f, "/d/2", nil).Close())
-	left := map[int]bool{}
+	outcomes := map[int]bool{}
 	var every memfs.Every
 	for every.Next() {
 		c, n := f.CrashWith(f.Ops(), &every), 0
@@ -140,13 +140,13 @@ func TestCrashOfNamesInAnyOrder(t *testing.T) {
 				n |= 1 << i
 			}
 		}
-		left[n] = true
+		outcomes[n] = true
 	}
-	require.Len(t, left, 4)
+	require.Len(t, outcomes, 4)
 }
 
 // Clones share their content, but not their later changes. Equal states have equal sums.
-func TestClonesAreApart(t *testing.T) {
+func TestClonesAreIndependent(t *testing.T) {
 	seed := maphash.MakeSeed()
 	f := recording(t)
 	file := create(t, f, "/d/f", sector('a'))

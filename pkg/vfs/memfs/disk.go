@@ -67,7 +67,7 @@ func (r *rebinding) apply(names map[string]uint64) {
 type op struct {
 	kind  opKind
 	path  string // directory, of rebind, mkdir and syncdir
-	inode uint64 // of all the others
+	inode uint64 // of all other kinds
 	off   int64  // of write
 	data  []byte // of write; of corrupt: the bits to flip
 	size  int64  // of resize
@@ -168,7 +168,7 @@ func (d *disk) change(n *inode, o op) {
 func (d *disk) resize(n *inode, size int64) {
 	if size < n.live.size {
 		if int64(len(n.live.pages))*SectorBytes >= size+SectorBytes {
-			d.note(n.live.clone())
+			d.addFreed(n.live.clone())
 		}
 		for sector := int(size / SectorBytes); sector < min(blockEnd(size), len(n.live.pages)); sector++ {
 			if p := n.live.page(sector); p != nil {
@@ -181,9 +181,9 @@ func (d *disk) resize(n *inode, size int64) {
 }
 
 // blockEnd rounds a byte offset up to a block boundary, and returns the number of the sector that starts there.
-func blockEnd(place int64) int {
+func blockEnd(off int64) int {
 	const blockBytes = blockSectors * SectorBytes
-	return int((place+blockBytes-1)/blockBytes) * blockSectors
+	return int((off+blockBytes-1)/blockBytes) * blockSectors
 }
 
 // sync makes n durable. It applies only the changes, since files may be large.
@@ -212,12 +212,12 @@ func (d *disk) free(names map[string]uint64, r *rebinding) {
 		id, replaced = names[r.unbind]
 	}
 	if n := d.inodes[id]; replaced && n != nil {
-		d.note(n.live.clone())
+		d.addFreed(n.live.clone())
 	}
 }
 
-// note adds c to the freed contents.
-func (d *disk) note(c content) {
+// addFreed adds c to the freed contents.
+func (d *disk) addFreed(c content) {
 	if len(c.pages) == 0 {
 		return
 	}

@@ -15,7 +15,7 @@ type file struct {
 	closed bool // guarded by fs.mu
 }
 
-func (f *file) enter(op string, write bool) error {
+func (f *file) checkAccess(op string, write bool) error {
 	switch {
 	case f.closed:
 		return pathError(op, f.name, fs.ErrClosed)
@@ -28,7 +28,7 @@ func (f *file) enter(op string, write bool) error {
 func (f *file) ReadAt(b []byte, off int64) (int, error) {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
-	if err := f.enter("read", false); err != nil {
+	if err := f.checkAccess("read", false); err != nil {
 		return 0, err
 	}
 	if n := f.node.live.read(b, off); n < len(b) {
@@ -40,7 +40,7 @@ func (f *file) ReadAt(b []byte, off int64) (int, error) {
 func (f *file) WriteAt(b []byte, off int64) (int, error) {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
-	if err := f.enter("write", true); err != nil {
+	if err := f.checkAccess("write", true); err != nil {
 		return 0, err
 	}
 	if len(b) == 0 {
@@ -53,13 +53,13 @@ func (f *file) WriteAt(b []byte, off int64) (int, error) {
 func (f *file) Size() (int64, error) {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
-	return f.node.live.size, f.enter("size", false)
+	return f.node.live.size, f.checkAccess("size", false)
 }
 
 func (f *file) Truncate(size int64) error {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
-	if err := f.enter("truncate", true); err != nil {
+	if err := f.checkAccess("truncate", true); err != nil {
 		return err
 	}
 	f.fs.do(op{kind: opResize, inode: f.inode, size: size})
@@ -69,7 +69,7 @@ func (f *file) Truncate(size int64) error {
 func (f *file) Allocate(size int64) error {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
-	if err := f.enter("allocate", true); err != nil {
+	if err := f.checkAccess("allocate", true); err != nil {
 		return err
 	}
 	if size > f.node.live.size {
@@ -81,7 +81,7 @@ func (f *file) Allocate(size int64) error {
 func (f *file) Sync() error {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
-	if err := f.enter("sync", false); err != nil {
+	if err := f.checkAccess("sync", false); err != nil {
 		return err
 	}
 	f.fs.syncs++
@@ -92,7 +92,7 @@ func (f *file) Sync() error {
 func (f *file) Close() error {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
-	if err := f.enter("close", false); err != nil {
+	if err := f.checkAccess("close", false); err != nil {
 		return err
 	}
 	f.closed = true

@@ -24,16 +24,16 @@ const SectorBytes = 512
 
 // FS is the filesystem. It is safe for concurrent use.
 type FS struct {
-	mu     sync.Mutex
-	disk   *disk           // guarded by mu
-	last   uint64          // newest inode number; guarded by mu
-	locked map[string]bool // guarded by mu; gone after a crash
-	base   *disk           // the disk before ops; nil when not recording
-	ops    []op            // guarded by mu; grows only when recording
-	past   *disk           // the disk after the first pastN of ops; guarded by mu
-	pastN  int
-	count  int // operations so far; guarded by mu
-	syncs  int // file syncs so far; guarded by mu
+	mu          sync.Mutex
+	disk        *disk           // guarded by mu
+	lastInode   uint64          // newest inode number; guarded by mu
+	locked      map[string]bool // guarded by mu; gone after a crash
+	base        *disk           // the disk before ops; nil when not recording
+	ops         []op            // guarded by mu; grows only when recording
+	replayed    *disk           // the disk after the first replayedOps of ops; guarded by mu
+	replayedOps int
+	count       int // operations so far; guarded by mu
+	syncs       int // file syncs so far; guarded by mu
 }
 
 var (
@@ -51,7 +51,7 @@ func NewRecording() *FS { return New().Record() }
 func (f *FS) Record() *FS {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.base, f.ops, f.count, f.past = f.disk.clone(), nil, 0, nil
+	f.base, f.ops, f.count, f.replayed = f.disk.clone(), nil, 0, nil
 	return f
 }
 
@@ -97,14 +97,14 @@ func (f *FS) CrashWith(n int, ch Chooser) *FS {
 func (f *FS) KillAt(n int) *FS {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return &FS{disk: f.replay(n).clone(), last: f.last, locked: map[string]bool{}}
+	return &FS{disk: f.replay(n).clone(), lastInode: f.lastInode, locked: map[string]bool{}}
 }
 
 // Kill returns the state after the process was killed now. It needs no recording.
 func (f *FS) Kill() *FS {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return &FS{disk: f.disk.clone(), last: f.last, locked: map[string]bool{}}
+	return &FS{disk: f.disk.clone(), lastInode: f.lastInode, locked: map[string]bool{}}
 }
 
 // replay returns the disk after n recorded operations. The caller must not change it. A caller
@@ -113,17 +113,17 @@ func (f *FS) replay(n int) *disk {
 	if f.base == nil || n > len(f.ops) {
 		panic(fmt.Sprintf("memfs: %d of %d operations were recorded", len(f.ops), n))
 	}
-	if f.past == nil || f.pastN > n {
-		f.past, f.pastN = f.base.clone(), 0
+	if f.replayed == nil || f.replayedOps > n {
+		f.replayed, f.replayedOps = f.base.clone(), 0
 	}
-	for ; f.pastN < n; f.pastN++ {
-		f.past.apply(f.ops[f.pastN])
+	for ; f.replayedOps < n; f.replayedOps++ {
+		f.replayed.apply(f.ops[f.replayedOps])
 	}
-	return f.past
+	return f.replayed
 }
 
 func (f *FS) crashed(d *disk, ch Chooser) *FS {
-	return &FS{disk: d.crash(ch), last: f.last, locked: map[string]bool{}}
+	return &FS{disk: d.crash(ch), lastInode: f.lastInode, locked: map[string]bool{}}
 }
 
 // Sum hashes all names and bytes, synced or not. Equal states have equal sums for the same seed.
@@ -153,10 +153,10 @@ func (f *FS) Create(name string) (vfs.File, error) {
 	if _, ok := f.disk.lookup(name); ok || f.disk.dirs[name] != nil {
 		return nil, pathError("create", name, fs.ErrExist)
 	}
-	f.last++
-	f.do(op{kind: opCreate, inode: f.last})
-	f.do(op{kind: opRebind, path: path.Dir(name), re: rebinding{bind: path.Base(name), inode: f.last}})
-	return f.handle(f.last, name, true), nil
+	f.lastInode++
+	f.do(op{kind: opCreate, inode: f.lastInode})
+	f.do(op{kind: opRebind, path: path.Dir(name), re: rebinding{bind: path.Base(name), inode: f.lastInode}})
+	return f.handle(f.lastInode, name, true), nil
 }
 
 // Open implements [vfs.FS].

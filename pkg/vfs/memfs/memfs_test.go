@@ -35,17 +35,17 @@ func TestCrashOfBytes(t *testing.T) {
 		require.Equal(t, old[:512], b[:512])
 		require.Equal(t, old[1536:], b[1536:])
 		for at := 512; at < 1536; at += 512 {
-			require.Equal(t, bytes.Repeat(b[at:at+1], 512), b[at:at+512], "sectors are whole")
+			require.Equal(t, bytes.Repeat(b[at:at+1], 512), b[at:at+512], "no sector is torn")
 		}
 		seen[string([]byte{b[512], b[1024]})] = true
 		again, err := vfs.ReadFile(f.Crash(seed), "/d/f")
 		require.NoError(t, err)
-		require.Equal(t, b, again, "a seed is a state")
+		require.Equal(t, b, again, "the same seed gives the same state")
 	}
 	require.Equal(t, map[string]bool{"\x01\x01": true, "\x01\x02": true, "\x02\x01": true, "\x02\x02": true}, seen)
 	live, err := vfs.ReadFile(f, "/d/f")
 	require.NoError(t, err)
-	require.Equal(t, fresh, live[512:1536], "the filesystem itself goes on")
+	require.Equal(t, fresh, live[512:1536], "Crash does not change the original filesystem")
 }
 
 func TestCrashOfNames(t *testing.T) {

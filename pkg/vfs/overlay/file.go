@@ -14,39 +14,39 @@ const pageBytes = 4096
 
 // node is a file of the overlay: the pages written in memory, on top of the content of the underlying file.
 type node struct {
-	below string // name of the underlying file; "" if the file was created in the overlay
-	whole int64  // size of the underlying file; -1 if this file was created or renamed in the overlay
+	below        string // name of the underlying file; "" if the file was created in the overlay
+	originalSize int64  // size of the underlying file; -1 if this file was created or renamed in the overlay
 
-	mu    sync.Mutex
-	shown int64 // how many bytes of the underlying file are still visible
-	size  int64
-	pages map[int64][]byte // by number, each of pageBytes
+	mu           sync.Mutex
+	visibleBytes int64 // how many bytes of the underlying file are still visible
+	size         int64
+	pages        map[int64][]byte // by number, each of pageBytes
 }
 
 func (n *node) isChanged() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.whole != n.size || n.shown != n.size || len(n.pages) > 0
+	return n.originalSize != n.size || n.visibleBytes != n.size || len(n.pages) > 0
 }
 
 // file is an open file.
 type file struct {
-	node  *node
-	name  string
-	below vfs.File // nil if the file was created in the overlay
-	write bool
-	shut  atomic.Bool
+	node   *node
+	name   string
+	below  vfs.File // nil if the file was created in the overlay
+	write  bool
+	closed atomic.Bool
 }
 
 // page reads page number p into b, which has pageBytes. The caller holds node.mu.
 func (f *file) page(p int64, b []byte) error {
 	n := f.node
-	if own, ok := n.pages[p]; ok {
-		copy(b, own)
+	if written, ok := n.pages[p]; ok {
+		copy(b, written)
 		return nil
 	}
 	clear(b)
-	if have := min(n.shown-p*pageBytes, pageBytes); have > 0 {
+	if have := min(n.visibleBytes-p*pageBytes, pageBytes); have > 0 {
 		if got, err := f.below.ReadAt(b[:have], p*pageBytes); int64(got) < have {
 			return fmt.Errorf("read %s below the overlay: %w", f.name, err)
 		}
@@ -63,7 +63,7 @@ func (f *file) ReadAt(b []byte, off int64) (int, error) {
 		return 0, io.EOF
 	}
 	want := min(int64(len(b)), n.size-off)
-	if len(n.pages) == 0 && off+want <= n.shown {
+	if len(n.pages) == 0 && off+want <= n.visibleBytes {
 		got, err := f.below.ReadAt(b[:want], off) // the common case, at full speed
 		if int64(got) < want {
 			return got, err
@@ -95,8 +95,8 @@ func (f *file) WriteAt(b []byte, off int64) (int, error) {
 	for done := 0; done < len(b); {
 		at := off + int64(done)
 		p := at / pageBytes
-		page, own := n.pages[p]
-		if !own {
+		page, written := n.pages[p]
+		if !written {
 			page = make([]byte, pageBytes)
 			if err := f.page(p, page); err != nil {
 				return done, err
@@ -124,7 +124,7 @@ func (f *file) Truncate(size int64) error {
 	n := f.node
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.shown = min(n.shown, size)
+	n.visibleBytes = min(n.visibleBytes, size)
 	for p, page := range n.pages {
 		switch begin := p * pageBytes; {
 		case begin >= size:
@@ -154,7 +154,7 @@ func (f *file) Sync() error { return nil }
 // Close implements [vfs.File].
 func (f *file) Close() error {
 	switch {
-	case f.shut.Swap(true):
+	case f.closed.Swap(true):
 		return pathError("close", f.name, fs.ErrClosed)
 	case f.below == nil:
 		return nil

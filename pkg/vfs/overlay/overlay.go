@@ -44,7 +44,7 @@ func (f *FS) Changed() []string {
 	for name, n := range f.files {
 		if n == nil {
 			if _, err := f.below.Stat(name); errors.Is(err, fs.ErrNotExist) {
-				continue // made and removed here
+				continue // created and removed in the overlay
 			}
 		} else if !n.isChanged() {
 			continue
@@ -70,7 +70,7 @@ func (f *FS) lookup(op, name string) (*node, error) {
 	case info.IsDir:
 		return nil, pathError(op, name, errors.New("is a directory"))
 	}
-	n := &node{below: name, whole: info.Size, shown: info.Size, size: info.Size, pages: map[int64][]byte{}}
+	n := &node{below: name, originalSize: info.Size, visibleBytes: info.Size, size: info.Size, pages: map[int64][]byte{}}
 	f.files[name] = n
 	return n, nil
 }
@@ -94,7 +94,7 @@ func (f *FS) Create(name string) (vfs.File, error) {
 	if _, err := f.lookup("create", name); !errors.Is(err, fs.ErrNotExist) {
 		return nil, errors.Join(pathError("create", name, fs.ErrExist), err)
 	}
-	n := &node{whole: -1, pages: map[int64][]byte{}}
+	n := &node{originalSize: -1, pages: map[int64][]byte{}}
 	f.files[name] = n
 	return &file{node: n, name: name, write: true}, nil
 }
@@ -131,7 +131,7 @@ func (f *FS) Rename(oldname, newname string) error {
 	if err != nil {
 		return err
 	}
-	n.whole = -1
+	n.originalSize = -1
 	f.files[oldname], f.files[newname] = nil, n
 	return nil
 }
@@ -161,16 +161,16 @@ func (f *FS) List(dir string) ([]string, error) {
 		if path.Dir(name) != dir {
 			continue
 		}
-		i, there := slices.BinarySearch(names, path.Base(name))
+		i, found := slices.BinarySearch(names, path.Base(name))
 		switch {
-		case n == nil && there:
+		case n == nil && found:
 			names = slices.Delete(names, i, i+1)
-		case n != nil && !there:
+		case n != nil && !found:
 			names = slices.Insert(names, i, path.Base(name))
 		}
 	}
 	for d := range f.dirs {
-		if i, there := slices.BinarySearch(names, path.Base(d)); path.Dir(d) == dir && d != dir && !there {
+		if i, found := slices.BinarySearch(names, path.Base(d)); path.Dir(d) == dir && d != dir && !found {
 			names = slices.Insert(names, i, path.Base(d))
 		}
 	}

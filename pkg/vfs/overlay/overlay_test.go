@@ -31,7 +31,7 @@ func read(t *testing.T, fsys vfs.FS, name string) string {
 }
 
 // Every kind of change shows through the overlay, and none below it.
-func TestNothingChangesBelow(t *testing.T) {
+func TestTheUnderlyingFilesystemIsUnchanged(t *testing.T) {
 	below := memfs.New()
 	require.NoError(t, below.MkdirAll("/d"))
 	long := make([]byte, 10_000)
@@ -80,7 +80,7 @@ func TestNothingChangesBelow(t *testing.T) {
 	require.Equal(t, "old", read(t, below, "/d/old"))
 }
 
-func TestReadOnlyFilesStaySo(t *testing.T) {
+func TestReadOnlyFilesRefuseWrites(t *testing.T) {
 	below := memfs.New()
 	write(t, below, "/f", "x")
 	f, err := overlay.New(below).Open("/f")
@@ -92,7 +92,7 @@ func TestReadOnlyFilesStaySo(t *testing.T) {
 	require.ErrorIs(t, f.Allocate(9), fs.ErrPermission)
 }
 
-func TestLocksAreTakenBelow(t *testing.T) {
+func TestLocksUseTheUnderlyingFilesystem(t *testing.T) {
 	below := vfs.OS{}
 	dir := t.TempDir()
 	o := overlay.New(below)
