@@ -74,9 +74,9 @@ func AppendToBatch(records, rec []byte) []byte { return protowire.AppendBytes(re
 // SizeInBatch returns how many bytes a record of size bytes takes in a batch.
 func SizeInBatch(size int) int { return protowire.SizeBytes(size) }
 
-// stampSize is the most by which a record grows when it is stored: the timestamp with its
+// maxStoreGrowth is the most by which a record grows when it is stored: the timestamp with its
 // tag, and a longer length in front.
-const stampSize = 1 + 10 + 1
+const maxStoreGrowth = 1 + 10 + 1
 
 // Store checks that a record is valid and within the size limit, and returns it as a batch of one. It copies the
 // record, because the length goes in front of it, and most records need a timestamp. A record without a timestamp gets
@@ -86,7 +86,7 @@ func Store(rec []byte, limit int, now int64) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	buf := make([]byte, 0, len(rec)+stampSize+protowire.SizeVarint(uint64(len(rec))))
+	buf := make([]byte, 0, len(rec)+maxStoreGrowth+protowire.SizeVarint(uint64(len(rec))))
 	return appendStored(buf, rec, f, now), nil
 }
 
@@ -107,7 +107,7 @@ func StoreBatch(records []byte, count uint32, limit int, now int64) ([]byte, err
 		if err != nil {
 			return nil, &InvalidError{fmt.Sprintf("records[%d]", i), err.Error()}
 		}
-		asIs := f.stamped && !f.reserved
+		asIs := f.hasTimestamp && !f.hasReserved
 		switch {
 		case asIs && out == nil:
 		case asIs:
@@ -115,14 +115,14 @@ func StoreBatch(records []byte, count uint32, limit int, now int64) ([]byte, err
 		default:
 			if out == nil {
 				// Bound the allocation by the size of the input, since the count may be wrong.
-				grow := min(int(count-i)*stampSize, len(records)-at+stampSize)
+				grow := min(int(count-i)*maxStoreGrowth, len(records)-at+maxStoreGrowth)
 				out = append(make([]byte, 0, len(records)+grow), records[:at]...)
 			}
 			out = appendStored(out, rec, f, now)
 		}
 	}
 	if len(rest) > 0 {
-		return nil, &InvalidError{"records", fmt.Sprintf("%d bytes after the %d records of count", len(rest), count)}
+		return nil, &InvalidError{"records", fmt.Sprintf("%d bytes after the last of %d records", len(rest), count)}
 	}
 	if out == nil {
 		return bytes.Clone(records), nil
@@ -130,36 +130,36 @@ func StoreBatch(records []byte, count uint32, limit int, now int64) ([]byte, err
 	return out, nil
 }
 
-// redriveRoom is the most by which a dead letter has grown when it is sent back to its topic: the timestamp that the
-// log gave it, and HeaderOnlyQueue with its three tags and lengths.
-const redriveRoom = stampSize + 3*3 + len(HeaderOnlyQueue) + 2*MaxTopicName + 1
+// redriveOverhead is the most by which a dead letter has grown when it is sent back to its topic: the timestamp that
+// the log gave it, and HeaderOnlyQueue with its three tags and lengths.
+const redriveOverhead = maxStoreGrowth + 3*3 + len(HeaderOnlyQueue) + 2*MaxTopicName + 1
 
 // checkSized checks the size of rec against the limit, and then calls inspect. A dead letter that is sent back to its
-// topic may exceed the limit by redriveRoom bytes.
-func checkSized(rec []byte, limit int) (facts, error) {
-	if over := len(rec) - limit; over > redriveRoom || over > 0 && Header(rec, HeaderOnlyQueue) == nil {
-		return facts{}, fmt.Errorf("record of %d bytes, at most %d", len(rec), limit)
+// topic may exceed the limit by redriveOverhead bytes.
+func checkSized(rec []byte, limit int) (recordInfo, error) {
+	if excess := len(rec) - limit; excess > redriveOverhead || excess > 0 && Header(rec, HeaderOnlyQueue) == nil {
+		return recordInfo{}, fmt.Errorf("record of %d bytes, at most %d", len(rec), limit)
 	}
 	return inspect(rec)
 }
 
 // appendStored appends {uvarint length, record} as the log stores it. f is what
 // inspect returned for rec.
-func appendStored(dst, rec []byte, f facts, now int64) []byte {
+func appendStored(dst, rec []byte, f recordInfo, now int64) []byte {
 	size := len(rec)
-	if f.reserved {
+	if f.hasReserved {
 		size = sizeWithoutReserved(rec)
 	}
-	if !f.stamped {
+	if !f.hasTimestamp {
 		size += protowire.SizeTag(fieldTimestamp) + protowire.SizeVarint(uint64(now))
 	}
 	dst = protowire.AppendVarint(dst, uint64(size))
-	if f.reserved {
+	if f.hasReserved {
 		dst = appendWithoutReserved(dst, rec)
 	} else {
 		dst = append(dst, rec...)
 	}
-	if !f.stamped {
+	if !f.hasTimestamp {
 		dst = protowire.AppendTag(dst, fieldTimestamp, protowire.VarintType)
 		dst = protowire.AppendVarint(dst, uint64(now))
 	}

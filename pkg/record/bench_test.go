@@ -12,7 +12,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// BenchmarkStoreBatch is what a node does with a proxy's batch of 100 records.
+// BenchmarkStoreBatch measures how a node stores a proxy's batch of 100 records.
 func BenchmarkStoreBatch(b *testing.B) {
 	for name, r := range map[string]*logv1.Record{
 		"as it came":  {Value: make([]byte, 100), Timestamp: 1},
@@ -32,7 +32,7 @@ func BenchmarkStoreBatch(b *testing.B) {
 	}
 }
 
-// BenchmarkStore is what a node does with a client's record.
+// BenchmarkStore measures how a node stores a client's record.
 func BenchmarkStore(b *testing.B) {
 	req, err := proto.Marshal(&logv1.ProduceRequest{Record: &logv1.Record{Value: make([]byte, 100), Headers: []*logv1.Header{{Key: "k"}}}})
 	require.NoError(b, err)

@@ -17,12 +17,12 @@ func TestDoneInRequests(t *testing.T) {
 	good := record.Mark{Consumer: record.Consumer{Topic: "in", Name: "q", Queue: true}, Epoch: 1, Offset: 2, Attempt: 3, Term: 4}
 	some := &logv1.TopicRecords{Topic: "t", Records: []*logv1.Record{{}}}
 	for token, want := range map[string]*record.Mark{"": nil, good.Token(): &good, "in~q": {}} {
-		batch, err := record.ParseAppend(wire(t, &nodev1.AppendRequest{Count: 1, Parts: []*nodev1.Part{{Topic: "t", Count: 1, Done: token}}}))
+		batch, err := record.ParseAppend(marshal(t, &nodev1.AppendRequest{Count: 1, Parts: []*nodev1.Part{{Topic: "t", Count: 1, Done: token}}}))
 		require.NoError(t, err)
 		require.Equal(t, want, batch.Parts[0].Done)
 
-		one, oneErr := record.ParseTopicProduce(wire(t, &logv1.TopicProduceRequest{Topic: "t", Record: &logv1.Record{}, Done: token}), "")
-		parts, err := record.ParseProduceBatch(wire(t, &logv1.ProduceBatchRequest{Parts: []*logv1.TopicRecords{some, some}, Done: token}), 100)
+		one, oneErr := record.ParseTopicProduce(marshal(t, &logv1.TopicProduceRequest{Topic: "t", Record: &logv1.Record{}, Done: token}), "")
+		parts, err := record.ParseProduceBatch(marshal(t, &logv1.ProduceBatchRequest{Parts: []*logv1.TopicRecords{some, some}, Done: token}), 100)
 		if token == "in~q" {
 			requireInvalid(t, "done", oneErr)
 			requireInvalid(t, "done", err)
@@ -32,13 +32,13 @@ func TestDoneInRequests(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, []*record.Mark{want, want, nil}, []*record.Mark{one.Done, parts[0].Done, parts[1].Done})
 	}
-	_, err := record.ParseAppend(wire(t, &nodev1.AppendRequest{Count: 2, Parts: []*nodev1.Part{
+	_, err := record.ParseAppend(marshal(t, &nodev1.AppendRequest{Count: 2, Parts: []*nodev1.Part{
 		{Topic: "t", Count: 1}, {Topic: "t", Count: 1, Joined: true, Done: good.Token()},
 	}}))
 	requireInvalid(t, "parts[1].done", err)
 }
 
-func TestTheLongestDoneInAResponse(t *testing.T) {
+func TestTheLongestDoneTokenFitsMaxDone(t *testing.T) {
 	name := strings.Repeat("n", record.MaxTopicName)
 	done := record.Mark{Consumer: record.Consumer{Topic: name, Name: name}, Epoch: math.MaxUint64, Offset: math.MaxUint64}
 	b := record.AppendDone(record.AppendConsumeResponse(nil, nil, 7), &done, math.MaxUint64)

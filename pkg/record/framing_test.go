@@ -39,8 +39,8 @@ func TestMalformedRecordsAreRefused(t *testing.T) {
 		field   string
 	}{
 		"none":             {nil, 0, "count"},
-		"fewer than said":  {records("a"), 2, "records"},
-		"more than said":   {records("a", "b"), 1, "records"},
+		"fewer than count": {records("a"), 2, "records"},
+		"more than count":  {records("a", "b"), 1, "records"},
 		"length too large": {[]byte{5, 'a'}, 1, "records"},
 		"length cut":       {[]byte{0x80}, 1, "records"},
 		"length overflows": {bytes.Repeat([]byte{0xff}, 11), 1, "records"},

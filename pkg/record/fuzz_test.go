@@ -34,7 +34,7 @@ func FuzzAppendRequest(f *testing.F) {
 			return
 		}
 		var m nodev1.AppendRequest
-		require.NoError(t, proto.Unmarshal(b, &m), "accepted, but it is no message")
+		require.NoError(t, proto.Unmarshal(b, &m), "ParseAppend accepted a message that protobuf refuses")
 		id := func(have [16]byte) []byte {
 			if have == [16]byte{} {
 				return nil

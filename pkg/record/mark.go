@@ -33,8 +33,8 @@ func (c Consumer) Compare(d Consumer) int {
 
 // Check returns an *InvalidError unless both names are valid.
 func (c Consumer) Check() error {
-	if most := MaxTopicName - len(DeadSuffix); c.Queue && len(c.Topic) > most {
-		return &InvalidError{"topic", fmt.Sprintf("the name of a topic with a queue has at most %d bytes, so that the suffix %q fits", most, DeadSuffix)}
+	if maxLen := MaxTopicName - len(DeadSuffix); c.Queue && len(c.Topic) > maxLen {
+		return &InvalidError{"topic", fmt.Sprintf("the name of a topic with a queue has at most %d bytes, so that the suffix %q fits", maxLen, DeadSuffix)}
 	}
 	return cmp.Or(CheckTopic(c.Topic), checkName(c.Kind(), c.Name))
 }
@@ -103,7 +103,7 @@ func ParseToken(field, token string) (Mark, error) {
 			return m, nil
 		}
 	}
-	return Mark{}, &InvalidError{field, "it is neither the done of a cursor nor the receipt of a queue; send it back unchanged"}
+	return Mark{}, &InvalidError{field, "it is neither the done token of a cursor nor the receipt of a queue; send it back unchanged"}
 }
 
 // ParseToken is like the package-level ParseToken, but also refuses a token that does not belong to c.

@@ -10,7 +10,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-func TestOnlyAWholeTokenCounts(t *testing.T) {
+func TestTruncatedAndMalformedTokensAreRefused(t *testing.T) {
 	longest := record.Consumer{Topic: strings.Repeat("t", 123), Name: strings.Repeat("n", 128), Queue: true}
 	for _, m := range []record.Mark{
 		{Consumer: record.Consumer{Topic: "orders", Name: "billing"}, Epoch: 99, Offset: 1000},

@@ -15,7 +15,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-func wire(t testing.TB, m proto.Message) []byte {
+func marshal(t testing.TB, m proto.Message) []byte {
 	b, err := proto.Marshal(m)
 	require.NoError(t, err)
 	return b
@@ -30,7 +30,7 @@ func requireInvalid(t *testing.T, field string, err error) {
 
 // Parts are decoded and encoded as protobuf does it.
 func FuzzParts(f *testing.F) {
-	seed := wire(f, &nodev1.AppendRequest{Count: 3, Parts: []*nodev1.Part{
+	seed := marshal(f, &nodev1.AppendRequest{Count: 3, Parts: []*nodev1.Part{
 		{Topic: "a", Count: 1, Records: []byte{0}, ExpectedOffset: proto.Uint64(0), RequestKey: []byte("0123456789abcdef"), Done: "in~c~1~2~c"},
 		{Topic: "b", Count: 2, Records: []byte{0, 0}, Joined: true},
 	}})
@@ -58,7 +58,7 @@ func FuzzParts(f *testing.F) {
 	})
 }
 
-func TestTheLongestHeadOfAPart(t *testing.T) {
+func TestTheLongestPartHeadFitsMaxPartHead(t *testing.T) {
 	p := record.Part{
 		Topic: strings.Repeat("t", record.MaxTopicName), Count: math.MaxUint32,
 		Key: record.Key{1}, Expected: math.MaxUint64, Conditional: true, Joined: true,
@@ -81,13 +81,13 @@ func TestInvalidParts(t *testing.T) {
 		{Count: 1, Parts: parts{{Topic: "t", Count: 1, RequestKey: key[1:]}}}:                 "parts[0].request_key",
 		{Count: 2, Parts: parts{good, {Topic: "t", Count: 1, Joined: true, RequestKey: key}}}: "parts[1].request_key",
 	} {
-		_, err := record.ParseAppend(wire(t, r))
+		_, err := record.ParseAppend(marshal(t, r))
 		requireInvalid(t, field, err)
 	}
 }
 
 func FuzzTopicProduceRequest(f *testing.F) {
-	seed := wire(f, &logv1.TopicProduceRequest{Topic: "t", Record: &logv1.Record{Value: []byte("v")}, ExpectedOffset: proto.Uint64(0)})
+	seed := marshal(f, &logv1.TopicProduceRequest{Topic: "t", Record: &logv1.Record{Value: []byte("v")}, ExpectedOffset: proto.Uint64(0)})
 	for _, b := range [][]byte{seed, nil, seed[:7], slices.Concat(seed, []byte{0x12, 0}), slices.Concat(seed, []byte{0x1a, 0})} {
 		f.Add(b)
 	}
@@ -104,7 +104,7 @@ func FuzzTopicProduceRequest(f *testing.F) {
 }
 
 func FuzzProduceBatchRequest(f *testing.F) {
-	seed := wire(f, &logv1.ProduceBatchRequest{Parts: []*logv1.TopicRecords{
+	seed := marshal(f, &logv1.ProduceBatchRequest{Parts: []*logv1.TopicRecords{
 		{Topic: "a", Records: []*logv1.Record{{Value: []byte("v")}, {}}},
 		{Topic: "b", Records: []*logv1.Record{{Key: []byte("k")}}, ExpectedOffset: proto.Uint64(7)},
 	}})
@@ -146,7 +146,7 @@ func TestLimitsOfAProduceBatch(t *testing.T) {
 	}
 	parse := func(last ...*logv1.TopicRecords) ([]record.Part, error) {
 		parts := append(slices.Repeat([]*logv1.TopicRecords{sized(share)}, record.MaxParts-1), last...)
-		return record.ParseProduceBatch(wire(t, &logv1.ProduceBatchRequest{Parts: parts}), 1<<20)
+		return record.ParseProduceBatch(marshal(t, &logv1.ProduceBatchRequest{Parts: parts}), 1<<20)
 	}
 	parts, err := parse(sized(share))
 	require.NoError(t, err)

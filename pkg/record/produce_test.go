@@ -16,5 +16,5 @@ func TestRecordInManyPieces(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, rec, 200_000)
 	require.Less(t, testing.AllocsPerRun(1, func() { _, _ = record.OfRequest(req) }), 100.0)
-	require.Equal(t, byte(1<<3|2), req[4], "the request is as it was")
+	require.Equal(t, byte(1<<3|2), req[4], "the request is unchanged")
 }

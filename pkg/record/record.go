@@ -35,15 +35,15 @@ func Check(rec []byte) error {
 	return err
 }
 
-// facts are what inspect learns about a record.
-type facts struct {
-	stamped  bool // it has a timestamp other than zero
-	reserved bool // it has an offset, a term or a type, which only the log may set
+// recordInfo describes which fields inspect has found in a record.
+type recordInfo struct {
+	hasTimestamp bool // it has a timestamp other than zero
+	hasReserved  bool // it has an offset, a term or a type, which only the log may set
 }
 
-// inspect checks rec as Check does, and also returns the facts about it.
-func inspect(rec []byte) (facts, error) {
-	var is facts
+// inspect checks rec as Check does, and also returns its recordInfo.
+func inspect(rec []byte) (recordInfo, error) {
+	var info recordInfo
 	for len(rec) > 0 {
 		f := firstField(rec)
 		want := f.typ
@@ -51,26 +51,26 @@ func inspect(rec []byte) (facts, error) {
 		case fieldValue, fieldKey, fieldHeaders:
 			want = protowire.BytesType
 		case fieldOffset, fieldTerm, fieldType:
-			want, is.reserved = protowire.VarintType, true
+			want, info.hasReserved = protowire.VarintType, true
 		case fieldTimestamp:
 			want = protowire.VarintType
 		}
 		if f.end < 0 || f.typ != want {
-			return is, f.refusal(InRecord, want)
+			return info, f.refusal(InRecord, want)
 		}
 		switch f.num {
 		case fieldHeaders:
 			header, _ := protowire.ConsumeBytes(rec[f.start:f.end])
 			if err := checkHeader(header); err != nil {
-				return is, err
+				return info, err
 			}
 		case fieldTimestamp:
 			timestamp, _ := protowire.ConsumeVarint(rec[f.start:f.end])
-			is.stamped = timestamp != 0 // if a field occurs twice, decoders take the last value
+			info.hasTimestamp = timestamp != 0 // if a field occurs twice, decoders take the last value
 		}
 		rec = rec[f.end:]
 	}
-	return is, nil
+	return info, nil
 }
 
 func checkHeader(header []byte) error {

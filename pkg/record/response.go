@@ -51,7 +51,7 @@ func AppendProduceBatchResponse(b []byte, offsets []Offset) []byte {
 // ConsumeResponseSize returns the size of a log.v1.ConsumeResponse with a record of size
 // bytes at offset.
 func ConsumeResponseSize(size int, offset Offset) int {
-	return protowire.SizeTag(consumeResponseRecord) + protowire.SizeBytes(sizeAt(size, offset))
+	return protowire.SizeTag(consumeResponseRecord) + protowire.SizeBytes(sizeWithOffset(size, offset))
 }
 
 // AppendConsumeResponse appends a log.v1.ConsumeResponse to b:
@@ -79,19 +79,19 @@ func appendDelivery(b []byte, num protowire.Number, rec []byte, receipt *Mark, l
 	rest := appendTokenField(make([]byte, 0, MaxDone), deliveryReceipt, receipt)
 	rest = protowire.AppendVarint(protowire.AppendTag(rest, deliveryAttempt, protowire.VarintType), uint64(receipt.Attempt))
 	rest = protowire.AppendVarint(protowire.AppendTag(rest, deliveryLease, protowire.VarintType), uint64(lease.Milliseconds()))
-	size := protowire.SizeTag(deliveryRecord) + protowire.SizeBytes(sizeAt(len(rec), receipt.Offset)) + len(rest)
+	size := protowire.SizeTag(deliveryRecord) + protowire.SizeBytes(sizeWithOffset(len(rec), receipt.Offset)) + len(rest)
 	b = protowire.AppendVarint(protowire.AppendTag(b, num, protowire.BytesType), uint64(size))
 	return append(appendRecordField(b, deliveryRecord, rec, receipt.Offset), rest...)
 }
 
 func appendRecordField(b []byte, num protowire.Number, rec []byte, offset Offset) []byte {
 	b = protowire.AppendTag(b, num, protowire.BytesType)
-	b = protowire.AppendVarint(b, uint64(sizeAt(len(rec), offset)))
+	b = protowire.AppendVarint(b, uint64(sizeWithOffset(len(rec), offset)))
 	b = append(b, rec...)
 	b = protowire.AppendTag(b, fieldOffset, protowire.VarintType)
 	return protowire.AppendVarint(b, uint64(offset))
 }
 
-func sizeAt(size int, offset Offset) int {
+func sizeWithOffset(size int, offset Offset) int {
 	return size + protowire.SizeTag(fieldOffset) + protowire.SizeVarint(uint64(offset))
 }
