@@ -27,8 +27,8 @@ const (
 // consumeParts are the actions that come with Consume.
 var consumeParts = []Action{Read, Commit, Receive, Ack, Manage}
 
-// whole returns Consume if the action is a part of Consume. It returns any other action unchanged.
-func (a Action) whole() Action {
+// parent returns Consume if the action is a part of Consume. It returns any other action unchanged.
+func (a Action) parent() Action {
 	if a >= Read {
 		return Consume
 	}

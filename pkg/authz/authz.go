@@ -31,12 +31,12 @@ type Authorizer struct {
 	logger  hclog.Logger
 	metrics *metrics
 
-	// inForce is the current version of the rules. Every call loads it once. It is immutable,
-	// except that its policy remembers decisions, so a reload is a single Swap.
-	inForce atomic.Pointer[version]
+	// current is the version of the rules that is in force. Every call loads it once. It is immutable,
+	// except that its policy caches decisions, so a reload is a single Swap.
+	current atomic.Pointer[version]
 
 	mu     sync.Mutex // held during a check of the files
-	loaded sources    // the files behind inForce; guarded by mu
+	loaded sources    // the files of the current version; guarded by mu
 	seen   sources    // the files at the last check; guarded by mu
 	failed *sources   // the files that did not load and were reported; guarded by mu, nil if there are none
 }
@@ -50,27 +50,27 @@ type version struct {
 // ByRole returns an Authorizer that decides only by the role in the certificate.
 func ByRole() *Authorizer {
 	a := &Authorizer{logger: hclog.NewNullLogger(), metrics: newMetrics(nil)}
-	a.inForce.Store(&version{superseded: make(chan struct{})})
+	a.current.Store(&version{superseded: make(chan struct{})})
 	return a
 }
 
 // Grant is the permission for a call. It is valid until the rules change.
 type Grant struct {
-	caller Caller
-	method string
-	topic  string    // set by CheckTopic
-	needs  actionSet // set by CheckTopic; empty: the method's rule names the actions
-	from   *Authorizer
-	by     *version
+	caller     Caller
+	method     string
+	topic      string    // set by CheckTopic
+	needs      actionSet // set by CheckTopic; empty: the method's rule names the actions
+	authorizer *Authorizer
+	version    *version
 }
 
 // Changed returns a channel that is closed once other rules are in force. A stream that is still
 // open then calls Renew.
 func (g Grant) Changed() <-chan struct{} {
-	if g.by == nil {
+	if g.version == nil {
 		return nil
 	}
-	return g.by.superseded
+	return g.version.superseded
 }
 
 // Method returns the full name of the method that the grant is for.
@@ -95,8 +95,8 @@ func (a *Authorizer) CheckTopic(g Grant, topic string, actions ...Action) (Grant
 
 // Renew decides again about a call in progress, by the rules that are in force now.
 func (a *Authorizer) Renew(g Grant) (Grant, error) {
-	g.from, g.by = a, a.inForce.Load()
-	if denied := g.by.check(g.caller, g.method, g.topic, g.needs); denied != nil {
+	g.authorizer, g.version = a, a.current.Load()
+	if denied := g.version.check(g.caller, g.method, g.topic, g.needs); denied != nil {
 		a.metrics.denied.WithLabelValues(denied.label()).Inc()
 		return Grant{}, denied
 	}
@@ -106,11 +106,11 @@ func (a *Authorizer) Renew(g Grant) (Grant, error) {
 // Can returns whether the principal of the call may do one of the actions on a topic, by the rules
 // that are in force now. A false result does not count as a denied call in the metrics.
 func (g Grant) Can(topic string, actions ...Action) bool {
-	return g.from != nil && g.from.inForce.Load().canAny(g.caller, topic, actions)
+	return g.authorizer != nil && g.authorizer.current.Load().canAny(g.caller, topic, actions)
 }
 
 // CanSee returns whether the principal of the call has any right on a topic, as Can does.
-func (g Grant) CanSee(topic string) bool { return g.Can(topic, either...) }
+func (g Grant) CanSee(topic string) bool { return g.Can(topic, anyAction...) }
 
 // check returns the refusal of a call, or nil. Without a topic, the method's rule names the object.
 func (v *version) check(c Caller, method, topic string, needs actionSet) *DeniedError {
@@ -138,7 +138,7 @@ func (v *version) check(c Caller, method, topic string, needs actionSet) *Denied
 	actions, object := r.actions, cmp.Or(topic, r.object)
 	switch {
 	case c.Proxied:
-	case c.Role == proxy && r.principal:
+	case c.Role == proxy && r.needsPrincipal:
 		return deny(noPrincipal, 0)
 	case c.Role == proxy && len(actions) > 0:
 		actions, object = impersonates, everything // a proxy makes its own calls only in order to serve others
@@ -158,21 +158,21 @@ func (v *version) check(c Caller, method, topic string, needs actionSet) *Denied
 
 // canAny returns whether the principal of a call is allowed one of the actions on the object.
 func (v *version) canAny(c Caller, object string, actions []Action) bool {
-	may, has := represented, represented
+	possibleSet, grantedSet := proxiedActions, proxiedActions
 	if !c.Proxied {
-		may, has = possible[c.Role], granted[c.Role]
+		possibleSet, grantedSet = possible[c.Role], granted[c.Role]
 	}
-	return slices.ContainsFunc(actions, func(a Action) bool { return v.can(c.principal(), object, may, has, a) })
+	return slices.ContainsFunc(actions, func(a Action) bool { return v.can(c.principal(), object, possibleSet, grantedSet, a) })
 }
 
 // can returns whether the principal is allowed an action. An action outside the set "possible" is always refused. The
 // policy decides about the other actions. Without a policy, only those in the set "granted" are allowed.
 func (v *version) can(principal, object string, possible, granted actionSet, a Action) bool {
 	switch {
-	case !possible.has(a.whole()):
+	case !possible.has(a.parent()):
 		return false
 	case v.policy == nil:
-		return granted.has(a.whole())
+		return granted.has(a.parent())
 	}
 	return v.policy.isAllowed(principal, object, a)
 }

@@ -91,7 +91,7 @@ func TestOnlyAProxyNamesAPrincipalAndItsDataCallsNeedOne(t *testing.T) {
 		for _, m := range []string{"/log.v1.Log/Produce", "/node.v1.Node/Stats", "/grpc.health.v1.Health/Check"} {
 			c := role(r)
 			c.Principal, c.Proxied = "x", true
-			require.False(t, canCall(a, c, m), "%s speaks for itself by another's means: %s", r, m)
+			require.False(t, canCall(a, c, m), "role %s may not name a principal, not even itself: %s", r, m)
 		}
 	}
 }

@@ -54,5 +54,5 @@ func (e *DeniedError) label() string {
 	case notAProxy, noPrincipal:
 		return Impersonate.String()
 	}
-	return e.Action.whole().String()
+	return e.Action.parent().String()
 }

@@ -7,8 +7,8 @@
 //   - A policy cannot grant an action that the role excludes.
 //   - One version of the policy makes a decision, never a mixture of two.
 //
-// The server asks once per call and per topic that it names, and again for each open stream after the policy has changed.
-// This package reads neither certificates nor requests, and writes no audit log.
+// The server asks once per call and per topic that it names, and again for each open stream after the policy has
+// changed. This package reads neither certificates nor requests, and writes no audit log.
 //
-// Importable, not promised.
+// Other modules can import it, but its API may change.
 package authz

@@ -28,11 +28,11 @@ func Doubts(f Files, node string) (doubts []string) {
 	if !p.isAllowed(node, everything, Join) {
 		doubts = append(doubts, fmt.Sprintf("%s: no rule lets this node, %s, join: the other nodes refuse it; add p, %s, *, join", f.Policy, node, node))
 	}
-	if pattern := idlePattern(p.enforcer.GetModel()); pattern != "" {
+	if pattern := ineffectivePattern(p.enforcer.GetModel()); pattern != "" {
 		doubts = append(doubts, fmt.Sprintf("%s: the rule for %q matches no topic: replace r.obj == p.obj with keyMatch(r.obj, p.obj) in %s",
 			f.Policy, pattern, f.Model))
 	}
-	if rule, why := idleRule(p.enforcer.GetModel()); rule != nil {
+	if rule, why := ineffectiveRule(p.enforcer.GetModel()); rule != nil {
 		doubts = append(doubts, fmt.Sprintf("%s: the rule %q has no effect: %s", f.Policy, "p, "+strings.Join(rule, ", "), why))
 	}
 	return doubts
@@ -41,8 +41,8 @@ func Doubts(f Files, node string) (doubts []string) {
 // sameAction matches the condition in a casbin matcher that the rule's action equals the request's action.
 var sameAction = regexp.MustCompile(`(^|&&)\s*(r_act\s*==\s*p_act|p_act\s*==\s*r_act)\s*($|&&)`)
 
-// idleRule returns the first rule that the model ignores because of its action or its effect, and the reason.
-func idleRule(m model.Model) (rule []string, why string) {
+// ineffectiveRule returns the first rule that the model ignores because of its action or its effect, and the reason.
+func ineffectiveRule(m model.Model) (rule []string, why string) {
 	matcher, columns := m["m"]["m"].Value, m["p"]["p"].Tokens
 	action, effect := slices.Index(columns, "p_act"), slices.Index(columns, "p_eft")
 	if strings.Count(matcher, "p_act") != 1 || !sameAction.MatchString(matcher) {

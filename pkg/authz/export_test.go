@@ -1,9 +1,9 @@
 package authz
 
-// Known returns how many decisions are remembered.
-func Known(a *Authorizer) int {
-	p := a.inForce.Load().policy
+// CachedDecisions returns how many decisions are cached.
+func CachedDecisions(a *Authorizer) int {
+	p := a.current.Load().policy
 	p.mu.RLock()
 	defer p.mu.RUnlock()
-	return len(p.known)
+	return len(p.cache)
 }

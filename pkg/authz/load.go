@@ -41,8 +41,8 @@ e = some(where (p.eft == allow))
 m = g(r.sub, p.sub) && keyMatch(r.obj, p.obj) && r.act == p.act
 `
 
-// maxFile is the largest file that is read, in bytes.
-const maxFile = 16 << 20
+// maxFileBytes is the largest file that is read, in bytes.
+const maxFileBytes = 16 << 20
 
 // FileError reports a file that cannot be used. Line is 0 if the error is about the whole file.
 type FileError struct {
@@ -92,12 +92,12 @@ func readFile(path string) (string, error) {
 		return "", &FileError{Path: path, Err: textfile.Cause(err)}
 	}
 	defer f.Close()
-	b, err := io.ReadAll(io.LimitReader(f, maxFile+1))
+	b, err := io.ReadAll(io.LimitReader(f, maxFileBytes+1))
 	switch {
 	case err != nil:
 		return "", &FileError{Path: path, Err: textfile.Cause(err)}
-	case len(b) > maxFile:
-		return "", &FileError{Path: path, Err: fmt.Errorf("larger than %d MiB", maxFile>>20)}
+	case len(b) > maxFileBytes:
+		return "", &FileError{Path: path, Err: fmt.Errorf("larger than %d MiB", maxFileBytes>>20)}
 	}
 	if b, err = textfile.UTF8(b); err != nil {
 		return "", &FileError{Path: path, Err: err}
@@ -107,26 +107,26 @@ func readFile(path string) (string, error) {
 
 // compile makes a policy from the content of the files.
 func (f Files) compile(src sources) (p *policy, err error) {
-	blamed := f.Policy
+	errPath := f.Policy
 	defer func() {
 		if r := recover(); r != nil { // casbin slices its input unchecked, so a malformed file can make it panic
-			p, err = nil, &FileError{Path: blamed, Err: fmt.Errorf("casbin cannot read it: %v", r)}
+			p, err = nil, &FileError{Path: errPath, Err: fmt.Errorf("casbin cannot read it: %v", r)}
 		}
 	}()
 	text := DefaultModel
 	if f.Model != "" {
-		text, blamed = src.model, f.Model
+		text, errPath = src.model, f.Model
 	}
 	m, err := model.NewModelFromString(text)
 	if err != nil {
-		return nil, &FileError{Path: blamed, Err: err}
+		return nil, &FileError{Path: errPath, Err: err}
 	}
-	blamed = f.Policy
-	if err := f.rules(m, src.policy); err != nil {
+	errPath = f.Policy
+	if err := f.loadRules(m, src.policy); err != nil {
 		return nil, err
 	}
 	if f.Model != "" {
-		blamed = f.Model
+		errPath = f.Model
 	}
 	e, err := casbin.NewEnforcer(m)
 	if err == nil {
@@ -138,9 +138,9 @@ func (f Files) compile(src sources) (p *policy, err error) {
 	}
 	if err != nil {
 		first, _, _ := strings.Cut(err.Error(), "\n") // after a panic in casbin, the other lines are a stack
-		return nil, &FileError{Path: blamed, Err: errors.New(first)}
+		return nil, &FileError{Path: errPath, Err: errors.New(first)}
 	}
-	p = &policy{enforcer: e, known: make(map[question]bool), failed: func(error) {}}
+	p = &policy{enforcer: e, cache: make(map[query]bool), onError: func(error) {}}
 	p.canDeny, p.anyMatcher, p.parts = canDeny(m), anyTopicMatcher(m), namedParts(m)
 	if f.Model == "" {
 		p.index = index(m)
@@ -151,22 +151,22 @@ func (f Files) compile(src sources) (p *policy, err error) {
 // index returns the rights that the rules of a policy under DefaultModel give to each principal
 // or group by name.
 func index(m model.Model) map[string][]right {
-	by := make(map[string][]right)
+	byPrincipal := make(map[string][]right)
 	for _, rule := range m["p"]["p"].Policy {
 		for a, name := range actionNames {
 			if rule[2] == name {
-				by[rule[0]] = append(by[rule[0]], right{rule[1], Action(a)})
+				byPrincipal[rule[0]] = append(byPrincipal[rule[0]], right{rule[1], Action(a)})
 			}
 		}
 	}
-	return by
+	return byPrincipal
 }
 
-// rules adds the lines of the policy to a model. It refuses a policy without rules: that would
+// loadRules adds the lines of the policy to a model. It refuses a policy without rules: that would
 // refuse everything, and is usually a file that is still being written.
-func (f Files) rules(m model.Model, text string) error {
+func (f Files) loadRules(m model.Model, text string) error {
 	lines := bufio.NewScanner(strings.NewReader(text))
-	lines.Buffer(nil, maxFile+1)
+	lines.Buffer(nil, maxFileBytes+1)
 	found := false
 	for n := 1; lines.Scan(); n++ {
 		line := strings.TrimSpace(lines.Text())
@@ -175,7 +175,7 @@ func (f Files) rules(m model.Model, text string) error {
 		}
 		fields, err := fieldsOf(line)
 		if err == nil && len(fields) > 0 {
-			fields, err = fitted(m, fields)
+			fields, err = trimPadding(m, fields)
 		}
 		if err == nil && len(fields) > 0 {
 			found = found || strings.HasPrefix(fields[0], "p")
@@ -196,9 +196,9 @@ func (f Files) rules(m model.Model, text string) error {
 	return nil
 }
 
-// fitted returns the fields of a rule without the empty ones at the end, which a spreadsheet adds
+// trimPadding returns the fields of a rule without the empty ones at the end, which a spreadsheet adds
 // to make all lines equally long.
-func fitted(m model.Model, fields []string) ([]string, error) {
+func trimPadding(m model.Model, fields []string) ([]string, error) {
 	kind := m[fields[0][:1]][fields[0]]
 	if kind == nil {
 		return nil, fmt.Errorf("%q: a line begins with p for a rule, or with g for a role", fields[0])

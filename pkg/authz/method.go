@@ -19,19 +19,19 @@ type rule struct {
 	// actions: the caller needs one of them. If there are none, the role alone decides, except
 	// that role admin always needs the action Admin.
 	actions []Action
-	// principal: a proxy that calls the method has to name the principal.
-	principal bool
+	// needsPrincipal: a proxy that calls the method has to name the principal.
+	needsPrincipal bool
 	// object is what the caller needs the action on. With anyTopic, the handler asks again for each
 	// topic that the request names.
 	object string
 }
 
 var (
-	users    = []string{client, proxy, admin}
-	insiders = []string{proxy, storage, admin}
-	keepers  = []string{storage, admin}
-	nodes    = []string{storage}
-	admins   = []string{admin}
+	userRoles     = []string{client, proxy, admin}
+	internalRoles = []string{proxy, storage, admin}
+	backupRoles   = []string{storage, admin}
+	nodeRoles     = []string{storage}
+	adminRoles    = []string{admin}
 
 	produces     = []Action{Produce}
 	reads        = []Action{Read}
@@ -39,7 +39,7 @@ var (
 	receives     = []Action{Receive}
 	acks         = []Action{Ack}
 	manages      = []Action{Manage}
-	either       = slices.Concat(consumeParts, []Action{Produce, Admin}) // a refusal names the first
+	anyAction    = slices.Concat(consumeParts, []Action{Produce, Admin}) // a refusal names the first
 	creates      = []Action{Produce, Admin}
 	joins        = []Action{Join}
 	operates     = []Action{Admin}
@@ -49,67 +49,67 @@ var (
 
 // rules maps full method names to their rules. It is never changed.
 var rules = map[string]rule{
-	"/log.v1.Log/Produce":       {users, produces, true, defaultTopic},
-	"/log.v1.Log/Consume":       {users, reads, true, defaultTopic},
-	"/log.v1.Log/ConsumeStream": {users, reads, true, defaultTopic},
-	"/log.v1.Log/ProduceStream": {users, produces, true, defaultTopic},
-	"/log.v1.Log/GetServers":    {users, either, false, anyTopic}, // a caller with any right at all needs to find the servers
-	"/log.v1.Log/GetOffsets":    {users, consumeParts, false, defaultTopic},
+	"/log.v1.Log/Produce":       {userRoles, produces, true, defaultTopic},
+	"/log.v1.Log/Consume":       {userRoles, reads, true, defaultTopic},
+	"/log.v1.Log/ConsumeStream": {userRoles, reads, true, defaultTopic},
+	"/log.v1.Log/ProduceStream": {userRoles, produces, true, defaultTopic},
+	"/log.v1.Log/GetServers":    {userRoles, anyAction, false, anyTopic}, // a caller with any right at all needs to find the servers
+	"/log.v1.Log/GetOffsets":    {userRoles, consumeParts, false, defaultTopic},
 
-	"/log.v1.Topics/Produce":       {users, produces, true, anyTopic},
-	"/log.v1.Topics/ProduceBatch":  {users, produces, true, anyTopic},
-	"/log.v1.Topics/ProduceStream": {users, produces, true, anyTopic},
-	"/log.v1.Topics/Consume":       {users, reads, true, anyTopic},
-	"/log.v1.Topics/ConsumeStream": {users, reads, true, anyTopic},
-	"/log.v1.Topics/GetOffsets":    {users, consumeParts, true, anyTopic},
-	"/log.v1.Topics/ListTopics":    {users, either, true, anyTopic},
-	"/log.v1.Topics/CreateTopic":   {users, creates, true, anyTopic},
-	"/log.v1.Topics/SetTopic":      {admins, operates, true, anyTopic},
-	"/log.v1.Topics/DeleteTopic":   {admins, operates, true, anyTopic},
-	"/log.v1.Topics/Commit":        {users, commits, true, anyTopic},
-	"/log.v1.Topics/RewindCursor":  {users, manages, true, anyTopic},
-	"/log.v1.Topics/ListCursors":   {users, either, true, anyTopic},
-	"/log.v1.Topics/DeleteCursor":  {users, manages, true, anyTopic},
-	"/log.v1.Topics/Receive":       {users, receives, true, anyTopic},
-	"/log.v1.Topics/Ack":           {users, acks, true, anyTopic},
-	"/log.v1.Topics/AckStream":     {users, acks, true, anyTopic},
-	"/log.v1.Topics/SetQueue":      {users, manages, true, anyTopic},
-	"/log.v1.Topics/ListQueues":    {users, either, true, anyTopic},
-	"/log.v1.Topics/DeleteQueue":   {users, manages, true, anyTopic},
+	"/log.v1.Topics/Produce":       {userRoles, produces, true, anyTopic},
+	"/log.v1.Topics/ProduceBatch":  {userRoles, produces, true, anyTopic},
+	"/log.v1.Topics/ProduceStream": {userRoles, produces, true, anyTopic},
+	"/log.v1.Topics/Consume":       {userRoles, reads, true, anyTopic},
+	"/log.v1.Topics/ConsumeStream": {userRoles, reads, true, anyTopic},
+	"/log.v1.Topics/GetOffsets":    {userRoles, consumeParts, true, anyTopic},
+	"/log.v1.Topics/ListTopics":    {userRoles, anyAction, true, anyTopic},
+	"/log.v1.Topics/CreateTopic":   {userRoles, creates, true, anyTopic},
+	"/log.v1.Topics/SetTopic":      {adminRoles, operates, true, anyTopic},
+	"/log.v1.Topics/DeleteTopic":   {adminRoles, operates, true, anyTopic},
+	"/log.v1.Topics/Commit":        {userRoles, commits, true, anyTopic},
+	"/log.v1.Topics/RewindCursor":  {userRoles, manages, true, anyTopic},
+	"/log.v1.Topics/ListCursors":   {userRoles, anyAction, true, anyTopic},
+	"/log.v1.Topics/DeleteCursor":  {userRoles, manages, true, anyTopic},
+	"/log.v1.Topics/Receive":       {userRoles, receives, true, anyTopic},
+	"/log.v1.Topics/Ack":           {userRoles, acks, true, anyTopic},
+	"/log.v1.Topics/AckStream":     {userRoles, acks, true, anyTopic},
+	"/log.v1.Topics/SetQueue":      {userRoles, manages, true, anyTopic},
+	"/log.v1.Topics/ListQueues":    {userRoles, anyAction, true, anyTopic},
+	"/log.v1.Topics/DeleteQueue":   {userRoles, manages, true, anyTopic},
 
-	"/node.v1.Node/Append":             {insiders, produces, true, anyTopic},
-	"/node.v1.Node/Fetch":              {insiders, reads, true, defaultTopic},
-	"/node.v1.Node/FetchStream":        {insiders, reads, true, defaultTopic},
-	"/node.v1.Node/FetchTopic":         {insiders, reads, true, anyTopic},
-	"/node.v1.Node/FetchTopicStream":   {insiders, reads, true, anyTopic},
-	"/node.v1.Node/TopicOffsets":       {insiders, consumeParts, true, anyTopic},
-	"/node.v1.Node/EnableTopics":       {insiders, produces, true, anyTopic},
-	"/node.v1.Node/HoldCursor":         {insiders, reads, true, anyTopic},
-	"/node.v1.Node/Finish":             {insiders, acks, true, anyTopic},
-	"/node.v1.Node/Offsets":            {insiders, consumeParts, false, defaultTopic},
-	"/node.v1.Node/PlanBackup":         {keepers, reads, false, anyTopic},
-	"/node.v1.Node/FetchBackup":        {keepers, reads, false, anyTopic},
-	"/node.v1.Node/WatchCluster":       {insiders, byRoleOnly, false, everything},
-	"/node.v1.Node/Stats":              {insiders, byRoleOnly, false, everything},
-	"/node.v1.Node/Join":               {nodes, joins, false, everything},
-	"/node.v1.Node/Promise":            {nodes, joins, false, everything},
-	"/node.v1.Node/FetchEntries":       {nodes, byRoleOnly, false, everything},
-	"/node.v1.Node/FetchCheckpoint":    {nodes, byRoleOnly, false, everything},
-	"/node.v1.Node/ReadIndex":          {nodes, byRoleOnly, false, everything},
-	"/node.v1.Node/CompareHash":        {nodes, byRoleOnly, false, everything},
-	"/node.v1.Node/TransferLeadership": {admins, operates, false, everything},
-	"/node.v1.Node/RemovePeer":         {admins, operates, false, everything},
-	"/node.v1.Node/ListKeys":           {admins, operates, false, everything},
-	"/node.v1.Node/InstallKey":         {admins, operates, false, everything},
-	"/node.v1.Node/UseKey":             {admins, operates, false, everything},
-	"/node.v1.Node/RemoveKey":          {admins, operates, false, everything},
+	"/node.v1.Node/Append":             {internalRoles, produces, true, anyTopic},
+	"/node.v1.Node/Fetch":              {internalRoles, reads, true, defaultTopic},
+	"/node.v1.Node/FetchStream":        {internalRoles, reads, true, defaultTopic},
+	"/node.v1.Node/FetchTopic":         {internalRoles, reads, true, anyTopic},
+	"/node.v1.Node/FetchTopicStream":   {internalRoles, reads, true, anyTopic},
+	"/node.v1.Node/TopicOffsets":       {internalRoles, consumeParts, true, anyTopic},
+	"/node.v1.Node/EnableTopics":       {internalRoles, produces, true, anyTopic},
+	"/node.v1.Node/HoldCursor":         {internalRoles, reads, true, anyTopic},
+	"/node.v1.Node/Finish":             {internalRoles, acks, true, anyTopic},
+	"/node.v1.Node/Offsets":            {internalRoles, consumeParts, false, defaultTopic},
+	"/node.v1.Node/PlanBackup":         {backupRoles, reads, false, anyTopic},
+	"/node.v1.Node/FetchBackup":        {backupRoles, reads, false, anyTopic},
+	"/node.v1.Node/WatchCluster":       {internalRoles, byRoleOnly, false, everything},
+	"/node.v1.Node/Stats":              {internalRoles, byRoleOnly, false, everything},
+	"/node.v1.Node/Join":               {nodeRoles, joins, false, everything},
+	"/node.v1.Node/Promise":            {nodeRoles, joins, false, everything},
+	"/node.v1.Node/FetchEntries":       {nodeRoles, byRoleOnly, false, everything},
+	"/node.v1.Node/FetchCheckpoint":    {nodeRoles, byRoleOnly, false, everything},
+	"/node.v1.Node/ReadIndex":          {nodeRoles, byRoleOnly, false, everything},
+	"/node.v1.Node/CompareHash":        {nodeRoles, byRoleOnly, false, everything},
+	"/node.v1.Node/TransferLeadership": {adminRoles, operates, false, everything},
+	"/node.v1.Node/RemovePeer":         {adminRoles, operates, false, everything},
+	"/node.v1.Node/ListKeys":           {adminRoles, operates, false, everything},
+	"/node.v1.Node/InstallKey":         {adminRoles, operates, false, everything},
+	"/node.v1.Node/UseKey":             {adminRoles, operates, false, everything},
+	"/node.v1.Node/RemoveKey":          {adminRoles, operates, false, everything},
 
-	"/node.v1.Mirror/Describe":     {admins, reads, false, anyTopic},
-	"/node.v1.Mirror/Read":         {admins, reads, false, anyTopic},
-	"/node.v1.Mirror/Copy":         {admins, produces, false, anyTopic},
-	"/node.v1.Mirror/ChangeLink":   {admins, operates, false, everything},
-	"/node.v1.Mirror/ChangeCopies": {admins, operates, false, anyTopic},
-	"/node.v1.Mirror/StartTopic":   {admins, operates, false, anyTopic},
+	"/node.v1.Mirror/Describe":     {adminRoles, reads, false, anyTopic},
+	"/node.v1.Mirror/Read":         {adminRoles, reads, false, anyTopic},
+	"/node.v1.Mirror/Copy":         {adminRoles, produces, false, anyTopic},
+	"/node.v1.Mirror/ChangeLink":   {adminRoles, operates, false, everything},
+	"/node.v1.Mirror/ChangeCopies": {adminRoles, operates, false, anyTopic},
+	"/node.v1.Mirror/StartTopic":   {adminRoles, operates, false, anyTopic},
 }
 
 // IsAudited returns whether every call of the method belongs in the audit log, even if it is
@@ -152,6 +152,6 @@ var granted = map[string]actionSet{
 	admin:   setOf(Produce, Consume, Admin),
 }
 
-// represented lists the actions that are possible in calls that a proxy makes for a principal,
+// proxiedActions lists the actions that are possible in calls that a proxy makes for a principal,
 // whatever that principal's own role is.
-var represented = setOf(Produce, Consume)
+var proxiedActions = setOf(Produce, Consume)

@@ -23,7 +23,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	}
 	m.denied.WithLabelValues("role")
 	for a := range actionNames {
-		m.denied.WithLabelValues(Action(a).whole().String())
+		m.denied.WithLabelValues(Action(a).parent().String())
 	}
 	for _, result := range []string{"ok", "failed"} {
 		m.reloads.WithLabelValues(result)

@@ -12,7 +12,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// The object of a question is the name of a topic, or one of these.
+// The object of a query is the name of a topic, or one of these.
 const (
 	everything   = "*" // the cluster with all its topics
 	anyTopic     = "?" // at least one topic, which need not exist
@@ -26,7 +26,7 @@ type right struct {
 }
 
 func (r right) isFor(object string, a Action) bool {
-	return (r.action == a || r.action == a.whole()) && (object == anyTopic || util.KeyMatch(object, r.pattern))
+	return (r.action == a || r.action == a.parent()) && (object == anyTopic || util.KeyMatch(object, r.pattern))
 }
 
 // canDeny returns whether the rules of a model have an effect column, so that a rule can say "deny".
@@ -41,16 +41,16 @@ func anyTopicMatcher(m model.Model) string {
 	const sum = operand + `(?:\s*\+\s*` + operand + `)*`
 	object := regexp.QuoteMeta(m["r"]["r"].Tokens[1])
 	tests := regexp.MustCompile(fmt.Sprintf(`\w+\(\s*%[1]s\s*,\s*%[2]s\s*\)|\b%[1]s\s*==\s*%[2]s|%[2]s\s*==\s*%[1]s\b`, object, sum))
-	passed := "true"
+	replacement := "true"
 	if canDeny(m) {
-		passed = `(p_eft != "deny")`
+		replacement = `(p_eft != "deny")`
 	}
-	return tests.ReplaceAllLiteralString(m["m"]["m"].Value, passed)
+	return tests.ReplaceAllLiteralString(m["m"]["m"].Value, replacement)
 }
 
-// idlePattern returns a pattern, such as orders.*, that a rule uses although the model compares objects only with ==.
-// Such a rule matches no topic. idlePattern returns "" if there is none.
-func idlePattern(m model.Model) string {
+// ineffectivePattern returns a pattern, such as orders.*, that a rule uses although the model compares objects only
+// with ==. Such a rule matches no topic. ineffectivePattern returns "" if there is none.
+func ineffectivePattern(m model.Model) string {
 	matcher, column := m["m"]["m"].Value, slices.Index(m["p"]["p"].Tokens, "p_obj")
 	if column < 0 || strings.Count(matcher, "r_obj") != 1 || !strings.Contains(matcher, "r_obj == p_obj") {
 		return ""

@@ -12,15 +12,15 @@ import (
 )
 
 // Open warns about files that others may write, because these files decide all rights.
-func TestFilesThatOthersMayWriteAreTold(t *testing.T) {
+func TestOpenWarnsAboutFilesThatOthersMayWrite(t *testing.T) {
 	f := write(t, "", "p, alice, *, produce\n")
-	for mode, told := range map[os.FileMode]bool{0o600: false, 0o644: false, 0o664: true, 0o646: true} {
+	for mode, wantWarning := range map[os.FileMode]bool{0o600: false, 0o644: false, 0o664: true, 0o646: true} {
 		require.NoError(t, os.Chmod(f.Policy, mode))
 		log := new(testutil.Log)
 		a, err := authz.Open(authz.Options{Files: f.Files, Logger: hclog.New(&hclog.LoggerOptions{Output: log})})
 		require.NoError(t, err)
 		const warning = "users other than its owner may write"
-		if told {
+		if wantWarning {
 			require.Contains(t, log.String(), warning, "%v", mode)
 		} else {
 			require.NotContains(t, log.String(), warning, "%v", mode)

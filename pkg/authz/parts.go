@@ -27,8 +27,8 @@ func namedParts(m model.Model) (named actionSet) {
 
 // enforcePart decides about a part of Consume by the operator's model. A right to the part or to Consume is
 // enough, unless a rule denies either.
-func (p *policy) enforcePart(q question) (allowed bool, _ error) {
-	for _, q := range []question{q, {q.principal, q.object, Consume}} {
+func (p *policy) enforcePart(q query) (allowed bool, _ error) {
+	for _, q := range []query{q, {q.principal, q.object, Consume}} {
 		ok, denied, err := p.enforce(q)
 		if err != nil || denied {
 			return false, err

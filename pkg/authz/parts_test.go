@@ -15,7 +15,7 @@ func TestThePartsOfConsume(t *testing.T) {
 		works   = "Consume Commit Receive Ack"
 		all     = works + " " + manages
 	)
-	both, unless := denying(bookModel, allowAndDeny), denying(bookModel, unlessDenied)
+	both, unless := withDenyRules(bookModel, allowAndDeny), withDenyRules(bookModel, unlessDenied)
 	acting := func(test string) string { return strings.Replace(bookModel, "r.act == p.act", test, 1) }
 	for name, tc := range map[string]struct{ model, policy, want string }{
 		"consume":                  {"", "p, alice, t, consume", all},
@@ -49,7 +49,7 @@ func TestThePartsOfConsume(t *testing.T) {
 	}
 }
 
-func TestNamedActionsTakeThePlaceOfTheMethods(t *testing.T) {
+func TestExplicitActionsOverrideTheActionOfTheMethod(t *testing.T) {
 	a := open(t, "", "p, alice, out, produce\np, alice, in, consume.ack\np, gateway, *, impersonate")
 	g, err := a.Check(through("gateway", "alice"), appends)
 	require.NoError(t, err)

@@ -14,7 +14,7 @@ import (
 func TestAPatternThatWouldGrantMoreThanItSaysIsRefused(t *testing.T) {
 	names := strings.Replace(authz.DefaultModel, "g(r.sub, p.sub)", "(g(r.sub, p.sub) || keyMatch(r.sub, p.sub))", 1)
 	globs := strings.ReplaceAll(names, "keyMatch", "globMatch")
-	for _, c := range []struct{ model, rule, says string }{
+	for _, c := range []struct{ model, rule, wantErr string }{
 		{names, "p, dlq, *.dead, consume", `"*.dead" would match as much as "*"`},
 		{names, "p, bob, orders.*.eu, consume", `as much as "orders.*"`},
 		{names, "p, *-reader, payroll, consume", `"*-reader" would match`},
@@ -27,10 +27,10 @@ func TestAPatternThatWouldGrantMoreThanItSaysIsRefused(t *testing.T) {
 		require.NoError(t, os.WriteFile(files.Model, []byte(c.model), 0o600))
 		require.NoError(t, os.WriteFile(files.Policy, []byte(c.rule), 0o600))
 		err := authz.Verify(files)
-		if c.says == "" {
+		if c.wantErr == "" {
 			require.NoError(t, err, c.rule)
 		} else {
-			require.ErrorContains(t, err, c.says)
+			require.ErrorContains(t, err, c.wantErr)
 		}
 	}
 }

@@ -8,66 +8,66 @@ import (
 	"github.com/casbin/casbin/v3"
 )
 
-// maxKnown limits the number of cached decisions. The cache needs a limit because its keys contain names, which any
+// maxCached limits the number of cached decisions. The cache needs a limit because its keys contain names, which any
 // caller with a certificate, including a proxy, can choose.
-const maxKnown = 4096
+const maxCached = 4096
 
-// question is what a policy decides about.
-type question struct {
+// query is the input of a policy decision, and its key in the cache.
+type query struct {
 	principal string
 	object    string
 	action    Action
 }
 
-// policy decides by one version of the files, and remembers its decisions.
+// policy decides by one version of the files, and caches its decisions.
 type policy struct {
-	failed     func(error) // called if casbin fails
+	onError    func(error) // called if casbin fails
 	canDeny    bool        // the model has rules that deny
 	anyMatcher string      // decides about anyTopic
 	parts      actionSet   // the parts of Consume that the files name; Consume decides about the others
 
 	mu    sync.RWMutex
-	known map[question]bool // guarded by mu; at most maxKnown
+	cache map[query]bool // guarded by mu; at most maxCached
 
-	// asking serializes calls to Casbin, so that many streams with the same question cause one call.
-	asking   sync.Mutex
-	enforcer *casbin.Enforcer   // guarded by asking
-	index    map[string][]right // under DefaultModel: the rights by principal; otherwise nil
+	// enforcerMu serializes calls to Casbin, so that many streams with the same query cause one call.
+	enforcerMu sync.Mutex
+	enforcer   *casbin.Enforcer   // guarded by enforcerMu
+	index      map[string][]right // under DefaultModel: the rights by principal; otherwise nil
 }
 
 // isAllowed returns whether the policy allows the principal the action on the object. It returns false if casbin fails.
 // Unless rules can deny, it asks about the object * first, so that one cached decision can cover all topics.
 func (p *policy) isAllowed(principal, object string, a Action) bool {
 	if !p.parts.has(a) {
-		a = a.whole()
+		a = a.parent()
 	}
-	return !p.canDeny && p.answer(question{principal, everything, a}) || p.answer(question{principal, object, a})
+	return !p.canDeny && p.decideCached(query{principal, everything, a}) || p.decideCached(query{principal, object, a})
 }
 
-// answer returns the decision about q, from memory if it is there.
-func (p *policy) answer(q question) bool {
-	if ok, known := p.recall(q); known {
+// decideCached returns the decision about q, from the cache if possible.
+func (p *policy) decideCached(q query) bool {
+	if ok, known := p.cacheGet(q); known {
 		return ok
 	}
-	p.asking.Lock()
-	defer p.asking.Unlock()
-	if ok, known := p.recall(q); known {
+	p.enforcerMu.Lock()
+	defer p.enforcerMu.Unlock()
+	if ok, known := p.cacheGet(q); known {
 		return ok // another goroutine has asked meanwhile
 	}
 	ok, err := p.decide(q)
 	if err != nil {
 		ok = false
-		p.failed(err)
+		p.onError(err)
 	}
 	q.principal, q.object = strings.Clone(q.principal), strings.Clone(q.object) // a string may be part of a larger one, which would stay in memory
-	p.remember(q, ok)
+	p.cachePut(q, ok)
 	return ok
 }
 
 // decide asks casbin. Under DefaultModel, it only asks for the principal's groups, and looks the
 // rules up itself. Casbin would run its matcher for every rule, which takes milliseconds for a
 // thousand rules.
-func (p *policy) decide(q question) (bool, error) {
+func (p *policy) decide(q query) (bool, error) {
 	switch {
 	case p.index == nil && p.parts.has(q.action):
 		return p.enforcePart(q)
@@ -88,7 +88,7 @@ func (p *policy) decide(q question) (bool, error) {
 // enforce decides by the operator's model. It asks about the object * as well as about the topic, so
 // that a rule for * covers every topic even if the matcher compares objects with ==. A rule that
 // denies either of them wins, and sets denied.
-func (p *policy) enforce(q question) (ok, denied bool, err error) {
+func (p *policy) enforce(q query) (ok, denied bool, err error) {
 	all, rule, err := p.enforcer.EnforceEx(q.principal, everything, q.action.String())
 	switch {
 	case err != nil, q.object == everything, !all && len(rule) > 0, all && q.object == anyTopic:
@@ -101,21 +101,21 @@ func (p *policy) enforce(q question) (ok, denied bool, err error) {
 	return one || all && len(rule) == 0, !one && len(rule) > 0, err
 }
 
-func (p *policy) recall(q question) (ok, known bool) {
+func (p *policy) cacheGet(q query) (ok, known bool) {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
-	ok, known = p.known[q]
+	ok, known = p.cache[q]
 	return ok, known
 }
 
-func (p *policy) remember(q question, ok bool) {
+func (p *policy) cachePut(q query, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(p.known) >= maxKnown {
-		for old := range p.known { // any one: it can be decided again
-			delete(p.known, old)
+	if len(p.cache) >= maxCached {
+		for old := range p.cache { // evict an arbitrary entry; the policy can decide it again
+			delete(p.cache, old)
 			break
 		}
 	}
-	p.known[q] = ok
+	p.cache[q] = ok
 }

@@ -73,7 +73,7 @@ func open(t *testing.T, model, policy string) *authz.Authorizer {
 func named(role, name string) authz.Caller { return authz.Caller{Role: role, Name: name} }
 
 func TestTheBooksFilesWorkUnchanged(t *testing.T) {
-	for name, model := range map[string]string{"with its model": bookModel, "with ours": ""} {
+	for name, model := range map[string]string{"with the book's model": bookModel, "with the default model": ""} {
 		t.Run(name, func(t *testing.T) {
 			a := open(t, model, bookPolicy)
 			for _, m := range []string{produce, consume, "/log.v1.Log/GetServers", "/log.v1.Log/GetOffsets"} {
@@ -110,14 +110,14 @@ p, gateway, *, join
 		method string
 		want   bool
 	}{
-		"what is allowed":                         {named("client", "alice"), produce, true},
-		"what is not":                             {named("client", "alice"), consume, false},
-		"the other way round":                     {named("client", "bob"), consume, true},
-		"and its other half":                      {named("client", "bob"), produce, false},
+		"a producer produces":                     {named("client", "alice"), produce, true},
+		"a producer consumes":                     {named("client", "alice"), consume, false},
+		"a consumer consumes":                     {named("client", "bob"), consume, true},
+		"a consumer produces":                     {named("client", "bob"), produce, false},
 		"a client without rules":                  {named("client", "carol"), produce, false},
 		"no name":                                 {named("client", ""), produce, false},
 		"a name with a comma":                     {named("client", "o'neil, pat"), consume, true},
-		"another case":                            {named("client", "Alice"), produce, false},
+		"a name in another letter case":           {named("client", "Alice"), produce, false},
 		"servers for a producer":                  {named("client", "alice"), "/log.v1.Log/GetServers", true},
 		"servers for a client without rules":      {named("client", "carol"), "/log.v1.Log/GetServers", false},
 		"offsets for a producer":                  {named("client", "alice"), "/log.v1.Log/GetOffsets", false},
@@ -128,28 +128,28 @@ p, gateway, *, join
 		"a principal that is an admin":            {through("gateway", "ops"), "/node.v1.Node/RemovePeer", false},
 		"a sidecar for itself":                    {through("sidecar", "sidecar"), "/node.v1.Node/Append", true},
 		"a gateway for itself":                    {through("gateway", "gateway"), "/node.v1.Node/Append", false},
-		"a proxy that may not speak for others":   {through("lost", "alice"), "/node.v1.Node/Append", false},
-		"nor ask how it stands for them":          {through("lost", "alice"), "/node.v1.Node/Stats", false},
-		"nor for health":                          {through("lost", "alice"), "/grpc.health.v1.Health/Check", false},
-		"an offset of its own":                    {named("proxy", "lost"), "/node.v1.Node/Offsets", false},
-		"but watches":                             {named("proxy", "lost"), "/node.v1.Node/WatchCluster", true},
+		"append without impersonate":              {through("lost", "alice"), "/node.v1.Node/Append", false},
+		"stats without impersonate":               {through("lost", "alice"), "/node.v1.Node/Stats", false},
+		"health without impersonate":              {through("lost", "alice"), "/grpc.health.v1.Health/Check", false},
+		"own offsets call without impersonate":    {named("proxy", "lost"), "/node.v1.Node/Offsets", false},
+		"own cluster watch without impersonate":   {named("proxy", "lost"), "/node.v1.Node/WatchCluster", true},
 		"a node joins by its group":               {named("storage", "node1"), "/node.v1.Node/Join", true},
 		"a node promises by its group":            {named("storage", "node2"), "/node.v1.Node/Promise", true},
 		"a node that is in no group":              {named("storage", "node3"), "/node.v1.Node/Join", false},
-		"it is repaired all the same":             {named("storage", "node3"), "/node.v1.Node/FetchEntries", true},
-		"an admin":                                {named("admin", "ops"), "/node.v1.Node/RemovePeer", true},
-		"looks":                                   {named("admin", "ops"), "/node.v1.Node/Stats", true},
-		"and does not produce":                    {named("admin", "ops"), produce, false},
-		"an admin by role alone":                  {named("admin", "alice"), "/node.v1.Node/RemovePeer", false},
-		"does not even look":                      {named("admin", "alice"), "/node.v1.Node/Stats", false},
-		"an admin's name on a client's":           {named("client", "ops"), "/node.v1.Node/RemovePeer", false},
+		"a node in no group fetches entries":      {named("storage", "node3"), "/node.v1.Node/FetchEntries", true},
+		"an admin removes a peer":                 {named("admin", "ops"), "/node.v1.Node/RemovePeer", true},
+		"an admin reads stats":                    {named("admin", "ops"), "/node.v1.Node/Stats", true},
+		"an admin produces":                       {named("admin", "ops"), produce, false},
+		"an admin by role alone removes a peer":   {named("admin", "alice"), "/node.v1.Node/RemovePeer", false},
+		"an admin by role alone reads stats":      {named("admin", "alice"), "/node.v1.Node/Stats", false},
+		"an admin's name with role client":        {named("client", "ops"), "/node.v1.Node/RemovePeer", false},
 		"a client with a policy for admin":        {named("client", "mallory"), "/node.v1.Node/RemovePeer", false},
 		"a client with a policy for join":         {named("client", "mallory"), "/node.v1.Node/Join", false},
 		"a client with a policy to impersonate":   {authz.Caller{Role: "client", Name: "mallory", Principal: "alice", Proxied: true}, produce, false},
 		"a proxy with a policy for admin":         {named("proxy", "gateway"), "/node.v1.Node/RemovePeer", false},
-		"a proxy with a policy for admin, for it": {through("gateway", "gateway"), "/node.v1.Node/TransferLeadership", false},
+		"a proxy with admin as its own principal": {through("gateway", "gateway"), "/node.v1.Node/TransferLeadership", false},
 		"a proxy with a policy for join":          {named("proxy", "gateway"), "/node.v1.Node/Join", false},
-		"a proxy with a policy for join, promise": {through("gateway", "node1"), "/node.v1.Node/Promise", false},
+		"a proxy with join promises for a node":   {through("gateway", "node1"), "/node.v1.Node/Promise", false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for range 2 { // the second decision comes from the cache
@@ -202,12 +202,12 @@ func TestTheIndexDecidesAsTheModel(t *testing.T) {
 		for range rnd.IntN(12) {
 			fmt.Fprintf(&text, "g, %s, %s\n", name(), name())
 		}
-		ours, theirs := open(t, "", text.String()), open(t, authz.DefaultModel, text.String())
+		indexed, viaCasbin := open(t, "", text.String()), open(t, authz.DefaultModel, text.String())
 		for c := 'a'; c < 'j'; c++ {
 			for _, m := range []string{produce, consume} {
 				caller := named("client", string(c))
-				want := canCall(theirs, caller, m)
-				require.Equal(t, want, canCall(ours, caller, m), "%s: %s by\n%s", m, caller.Name, text.String())
+				want := canCall(viaCasbin, caller, m)
+				require.Equal(t, want, canCall(indexed, caller, m), "%s: %s by\n%s", m, caller.Name, text.String())
 				if want {
 					allowed++
 				}
@@ -230,28 +230,28 @@ func TestTheIndexDecidesAsTheModel(t *testing.T) {
 // Faulty policies under the default model, and faulty models, do not load.
 func TestFilesThatDoNotLoad(t *testing.T) {
 	for name, tc := range map[string]struct{ model, policy, want string }{
-		"nothing":                         {"", "", "has no rule"},
-		"comments alone":                  {"", "# p, root, *, produce\n\n", "has no rule"},
-		"groups alone":                    {"", "g, alice, writers\n", "has no rule"},
-		"a field too few":                 {"", "p, root, *, produce\np, root, *\n", "policy.csv:2: invalid policy rule size"},
-		"a field too many":                {"", "p, root, *, produce, allow\n", "policy.csv:1: invalid policy rule size"},
-		"a line cut off":                  {"", "p, root, *, produce\np, root, *, cons", `policy.csv:2: action "cons": one of produce, consume, admin, join, impersonate`},
-		"an action in capitals":           {"", "p, root, *, Produce\n", `action "Produce"`},
-		"a star within a name":            {"", "p, root, a*b, produce\n", `object "a*b"`},
-		"no object":                       {"", "p, root, , produce\n", `object ""`},
-		"a topic to join":                 {"", "p, root, orders, join\n", `object "orders"`},
-		"no subject":                      {"", "p, , *, produce\n", "the rule names no principal"},
-		"another kind of line":            {"", "x, root, *, produce\n", "policy.csv:1"},
-		"a rule of another kind":          {"", "p2, root, *, produce\n", "policy.csv:1"},
-		"no kind":                         {"", ", root, *, produce\n", "must begin with p or g"},
-		"an open quote":                   {"", "p, \"root, *, produce\n", "policy.csv:1"},
-		"a group of one":                  {"", "p, root, *, produce\ng, alice\n", "policy.csv:2"},
-		"no model":                        {"nothing here\n", bookPolicy, "model.conf"},
-		"a model without matcher":         {strings.Split(bookModel, "# Matchers")[0], bookPolicy, "model.conf"},
-		"a matcher that is no expression": {strings.Replace(bookModel, "r.sub == p.sub", "r.sub == (", 1), bookPolicy, "model.conf"},
-		"a matcher of another request":    {strings.Replace(bookModel, "r = sub, obj, act", "r = sub, dom, obj, act", 1), bookPolicy, "model.conf"},
-		"a matcher that calls nothing":    {strings.Replace(bookModel, "r.sub == p.sub", "nosuch(r.sub)", 1), bookPolicy, "model.conf"},
-		"a groups' line without groups":   {bookModel, bookPolicy + "g, a, b\n", "policy.csv:3"},
+		"nothing":                           {"", "", "has no rule"},
+		"comments alone":                    {"", "# p, root, *, produce\n\n", "has no rule"},
+		"groups alone":                      {"", "g, alice, writers\n", "has no rule"},
+		"a field too few":                   {"", "p, root, *, produce\np, root, *\n", "policy.csv:2: invalid policy rule size"},
+		"a field too many":                  {"", "p, root, *, produce, allow\n", "policy.csv:1: invalid policy rule size"},
+		"a line cut off":                    {"", "p, root, *, produce\np, root, *, cons", `policy.csv:2: action "cons": one of produce, consume, admin, join, impersonate`},
+		"an action in capitals":             {"", "p, root, *, Produce\n", `action "Produce"`},
+		"a star within a name":              {"", "p, root, a*b, produce\n", `object "a*b"`},
+		"no object":                         {"", "p, root, , produce\n", `object ""`},
+		"a topic to join":                   {"", "p, root, orders, join\n", `object "orders"`},
+		"no subject":                        {"", "p, , *, produce\n", "the rule names no principal"},
+		"another kind of line":              {"", "x, root, *, produce\n", "policy.csv:1"},
+		"a rule of another kind":            {"", "p2, root, *, produce\n", "policy.csv:1"},
+		"no kind":                           {"", ", root, *, produce\n", "must begin with p or g"},
+		"an open quote":                     {"", "p, \"root, *, produce\n", "policy.csv:1"},
+		"a g line without a group":          {"", "p, root, *, produce\ng, alice\n", "policy.csv:2"},
+		"no model":                          {"nothing here\n", bookPolicy, "model.conf"},
+		"a model without matcher":           {strings.Split(bookModel, "# Matchers")[0], bookPolicy, "model.conf"},
+		"a matcher that is no expression":   {strings.Replace(bookModel, "r.sub == p.sub", "r.sub == (", 1), bookPolicy, "model.conf"},
+		"a matcher of another request":      {strings.Replace(bookModel, "r = sub, obj, act", "r = sub, dom, obj, act", 1), bookPolicy, "model.conf"},
+		"an unknown function in a matcher":  {strings.Replace(bookModel, "r.sub == p.sub", "nosuch(r.sub)", 1), bookPolicy, "model.conf"},
+		"a g line in a model without roles": {bookModel, bookPolicy + "g, a, b\n", "policy.csv:3"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := write(t, tc.model, tc.policy)
@@ -288,17 +288,17 @@ func FuzzFiles(f *testing.F) {
 }
 
 // The number of callers' names is unbounded, but the remembered decisions are bounded.
-func TestManyNames(t *testing.T) {
+func TestTheDecisionCacheIsBounded(t *testing.T) {
 	a := open(t, "", "p, gateway, *, impersonate\np, u7, *, produce\n")
 	for range 2 {
 		for i := range 10_000 {
 			require.Equal(t, i == 7, canCall(a, through("gateway", fmt.Sprintf("u%d", i)), "/node.v1.Node/Append"), i)
 		}
 	}
-	require.LessOrEqual(t, authz.Known(a), 4096)
+	require.LessOrEqual(t, authz.CachedDecisions(a), 4096)
 }
 
-func TestADecisionThatIsKnownCostsNoMemory(t *testing.T) {
+func TestACachedDecisionDoesNotAllocate(t *testing.T) {
 	for name, a := range map[string]*authz.Authorizer{"policy": open(t, "", bookPolicy+"p, gateway, *, impersonate\n"), "roles": authz.ByRole()} {
 		for _, call := range []struct {
 			caller authz.Caller

@@ -35,15 +35,15 @@ func Open(o Options) (*Authorizer, error) {
 			return nil, err
 		}
 		a.loaded, a.seen = src, src
-		a.warnOfWriters()
+		a.warnIfWritable()
 	}
-	a.inForce.Store(first)
+	a.current.Store(first)
 	return a, nil
 }
 
-// warnOfWriters warns about acl files that users other than the owner may write, since these files decide all
+// warnIfWritable warns about acl files that users other than the owner may write, since these files decide all
 // rights.
-func (a *Authorizer) warnOfWriters() {
+func (a *Authorizer) warnIfWritable() {
 	for _, path := range []string{a.files.Policy, a.files.Model} {
 		if info, err := os.Stat(path); path != "" && err == nil && info.Mode().Perm()&0o022 != 0 {
 			a.logger.Warn("users other than its owner may write an acl file; run chmod go-w on it", "file", path, "mode", info.Mode().Perm())
@@ -56,16 +56,16 @@ func (a *Authorizer) compile(src sources) (*policy, error) {
 	if err != nil {
 		return nil, err
 	}
-	p.failed = func(err error) {
+	p.onError = func(err error) {
 		a.metrics.errors.Inc()
 		a.logger.Error("the acl failed to decide about a call, so the call is refused", "err", err)
 	}
 	return p, nil
 }
 
-// checkEvery is the time between two checks of the files. Reading them costs almost nothing and works
+// pollInterval is the time between two checks of the files. Reading them costs almost nothing and works
 // everywhere, also with symlinks that are swapped, as Kubernetes mounts them.
-const checkEvery = time.Second
+const pollInterval = time.Second
 
 // Run puts changed files in force until ctx ends. It waits until two checks in a row find the same content, so that it
 // does not load a file that is still being written.
@@ -74,12 +74,12 @@ func (a *Authorizer) Run(ctx context.Context) error {
 		<-ctx.Done()
 		return nil
 	}
-	tick := time.NewTicker(checkEvery)
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for {
 		select {
 		case <-tick.C:
-			a.check()
+			a.poll()
 		case <-ctx.Done():
 			return nil
 		}
@@ -89,15 +89,15 @@ func (a *Authorizer) Run(ctx context.Context) error {
 // Reload puts the current files in force. If that fails, the old rules stay. Without files it
 // does nothing.
 func (a *Authorizer) Reload() error {
-	use, err := a.Prepare()
+	activate, err := a.Prepare()
 	if err == nil {
-		use()
+		activate()
 	}
 	return err
 }
 
 // Prepare is the part of Reload that can fail. It logs the failure. The returned function puts the files in force.
-func (a *Authorizer) Prepare() (use func(), err error) {
+func (a *Authorizer) Prepare() (activate func(), err error) {
 	if a.files.Policy == "" {
 		return func() {}, nil
 	}
@@ -106,29 +106,29 @@ func (a *Authorizer) Prepare() (use func(), err error) {
 	src, p, err := a.read()
 	a.seen = src
 	if err != nil {
-		return nil, a.refuse(src, err)
+		return nil, a.reportLoadFailure(src, err)
 	}
 	return func() {
 		a.mu.Lock()
 		defer a.mu.Unlock()
-		a.use(src, p)
+		a.activate(src, p)
 	}, nil
 }
 
-// check loads the files if they differ from those in force. If they have changed since the last check, it leaves them
+// poll loads the files if they differ from those in force. If they have changed since the last check, it leaves them
 // for the next one. Content that fails to load is tried and reported only once.
-func (a *Authorizer) check() {
+func (a *Authorizer) poll() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	src, err := a.files.read()
-	settled := src == a.seen
+	unchanged := src == a.seen
 	a.seen = src
 	switch {
 	case src == a.loaded:
 		a.failed = nil
 		a.metrics.failing.Set(0)
 		return
-	case !settled || a.failed != nil && src == *a.failed:
+	case !unchanged || a.failed != nil && src == *a.failed:
 		return
 	}
 	var p *policy
@@ -136,10 +136,10 @@ func (a *Authorizer) check() {
 		p, err = a.compile(src)
 	}
 	if err != nil {
-		_ = a.refuse(src, err) // refuse has logged it
+		_ = a.reportLoadFailure(src, err) // reportLoadFailure logs the error
 		return
 	}
-	a.use(src, p)
+	a.activate(src, p)
 }
 
 func (a *Authorizer) read() (sources, *policy, error) {
@@ -151,7 +151,7 @@ func (a *Authorizer) read() (sources, *policy, error) {
 	return src, p, err
 }
 
-func (a *Authorizer) refuse(src sources, err error) error {
+func (a *Authorizer) reportLoadFailure(src sources, err error) error {
 	a.failed = &src
 	a.metrics.failing.Set(1)
 	a.metrics.reloaded("failed")
@@ -163,14 +163,14 @@ func (a *Authorizer) refuse(src sources, err error) error {
 	return err
 }
 
-func (a *Authorizer) use(src sources, p *policy) {
+func (a *Authorizer) activate(src sources, p *policy) {
 	a.loaded, a.failed = src, nil
 	a.metrics.failing.Set(0)
 	a.metrics.reloaded("ok")
 	// Put the new rules in force first, and then close the channel. A stream that sees it closed
 	// will find the new rules.
-	old := a.inForce.Swap(&version{policy: p, superseded: make(chan struct{})})
+	old := a.current.Swap(&version{policy: p, superseded: make(chan struct{})})
 	close(old.superseded)
-	a.warnOfWriters()
+	a.warnIfWritable()
 	a.logger.Info("new acl files are in force", "policy", a.files.Policy, "model", a.files.Model)
 }

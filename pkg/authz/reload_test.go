@@ -21,8 +21,8 @@ import (
 	"github.com/logd-io/logd/pkg/authz"
 )
 
-// alone returns a policy that allows only the named principal to produce.
-func alone(name string) string { return "p, " + name + ", *, produce\n" }
+// onlyProducer returns a policy that allows only the named principal to produce.
+func onlyProducer(name string) string { return "p, " + name + ", *, produce\n" }
 
 // watchedAuthorizer is an Authorizer that runs in a bubble.
 type watchedAuthorizer struct {
@@ -50,8 +50,8 @@ func watch(t *testing.T, policy string, test func(t *testing.T, w *watchedAuthor
 	})
 }
 
-// later waits until the files have been checked n times.
-func (w *watchedAuthorizer) later(n int) {
+// awaitPolls waits until the files have been checked n times.
+func (w *watchedAuthorizer) awaitPolls(n int) {
 	time.Sleep(time.Duration(n) * time.Second)
 	synctest.Wait()
 }
@@ -67,18 +67,18 @@ func (w *watchedAuthorizer) metric(t *testing.T, name string) float64 {
 	return v
 }
 
-func TestNewFilesComeInForce(t *testing.T) {
-	watch(t, alone("alice"), func(t *testing.T, w *watchedAuthorizer) {
+func TestChangedFilesAreReloaded(t *testing.T) {
+	watch(t, onlyProducer("alice"), func(t *testing.T, w *watchedAuthorizer) {
 		grant, err := w.Check(named("client", "alice"), produce)
 		require.NoError(t, err)
 		require.False(t, w.canCall("bob"))
-		w.later(3)
+		w.awaitPolls(3)
 		require.False(t, wait.IsClosed(grant.Changed()), "nothing has changed")
 
-		w.policy(alone("bob"))
-		w.later(3)
-		require.True(t, w.canCall("bob"), "the old decision is remembered")
-		require.False(t, w.canCall("alice"), "the old decision is remembered")
+		w.policy(onlyProducer("bob"))
+		w.awaitPolls(3)
+		require.True(t, w.canCall("bob"), "a reload drops cached decisions")
+		require.False(t, w.canCall("alice"), "a reload drops cached decisions")
 		require.True(t, wait.IsClosed(grant.Changed()))
 		_, err = w.Renew(grant)
 		require.EqualError(t, err, "/log.v1.Log/Produce: alice may not produce")
@@ -89,58 +89,58 @@ func TestNewFilesComeInForce(t *testing.T) {
 }
 
 func TestABadFileKeepsTheOldRules(t *testing.T) {
-	watch(t, alone("alice"), func(t *testing.T, w *watchedAuthorizer) {
+	watch(t, onlyProducer("alice"), func(t *testing.T, w *watchedAuthorizer) {
 		grant, err := w.Check(named("client", "alice"), produce)
 		require.NoError(t, err)
-		for i, bad := range []string{"", alone("bob") + "p, carol, *, pro", "p, bob\n"} {
+		for i, bad := range []string{"", onlyProducer("bob") + "p, carol, *, pro", "p, bob\n"} {
 			w.policy(bad)
-			w.later(5)
+			w.awaitPolls(5)
 			require.True(t, w.canCall("alice"), "%q", bad)
 			require.False(t, w.canCall("bob"), "%q", bad)
 			require.InDelta(t, 1, w.metric(t, "logd_acl_reload_failing"), 0)
-			require.InDelta(t, i+1, w.metric(t, "logd_acl_reloads_total failed"), 0, "told once")
-			require.Equal(t, i+1, strings.Count(w.log.String(), "[ERROR]"), "told once")
+			require.InDelta(t, i+1, w.metric(t, "logd_acl_reloads_total failed"), 0, "each bad file is reported once")
+			require.Equal(t, i+1, strings.Count(w.log.String(), "[ERROR]"), "each bad file is reported once")
 		}
 		require.NoError(t, os.Remove(w.Policy))
-		w.later(5)
+		w.awaitPolls(5)
 		require.True(t, w.canCall("alice"))
 		require.InDelta(t, 4, w.metric(t, "logd_acl_reloads_total failed"), 0)
-		require.ErrorIs(t, w.Reload(), os.ErrNotExist, "an order is answered")
+		require.ErrorIs(t, w.Reload(), os.ErrNotExist, "an explicit reload returns the error again")
 		require.InDelta(t, 5, w.metric(t, "logd_acl_reloads_total failed"), 0)
 		require.False(t, wait.IsClosed(grant.Changed()))
 
-		w.policy(alone("alice"))
-		w.later(5)
-		require.InDelta(t, 0, w.metric(t, "logd_acl_reload_failing"), 0, "it is as it was")
+		w.policy(onlyProducer("alice"))
+		w.awaitPolls(5)
+		require.InDelta(t, 0, w.metric(t, "logd_acl_reload_failing"), 0, "restoring the loaded content clears the failure")
 		require.False(t, wait.IsClosed(grant.Changed()))
-		w.policy(alone("bob"))
-		w.later(5)
+		w.policy(onlyProducer("bob"))
+		w.awaitPolls(5)
 		require.True(t, w.canCall("bob"))
 	})
 }
 
 // A file that is being written in place is not used half-written. It would load, and shut out the principals in
 // the other half.
-func TestAFileIsLeftUntilItIsWritten(t *testing.T) {
-	watch(t, alone("alice"), func(t *testing.T, w *watchedAuthorizer) {
-		text := alone("bob")
+func TestAFileIsNotLoadedWhileItChanges(t *testing.T) {
+	watch(t, onlyProducer("alice"), func(t *testing.T, w *watchedAuthorizer) {
+		text := onlyProducer("bob")
 		for range 10 {
 			w.policy(text)
-			w.later(1)
-			require.False(t, w.canCall("bob"), "the file was not whole yet")
-			text += alone("carol")
+			w.awaitPolls(1)
+			require.False(t, w.canCall("bob"), "a file that still changes is not loaded")
+			text += onlyProducer("carol")
 		}
-		w.policy(text + alone("alice"))
-		w.later(3)
+		w.policy(text + onlyProducer("alice"))
+		w.awaitPolls(3)
 		require.True(t, w.canCall("bob"))
 		require.True(t, w.canCall("alice"))
 		require.InDelta(t, 1, w.metric(t, "logd_acl_reloads_total ok"), 0)
 	})
 }
 
-func TestAnOrderIsAtOnce(t *testing.T) {
-	watch(t, alone("alice"), func(t *testing.T, w *watchedAuthorizer) {
-		w.policy(alone("bob"))
+func TestReloadTakesEffectAtOnce(t *testing.T) {
+	watch(t, onlyProducer("alice"), func(t *testing.T, w *watchedAuthorizer) {
+		w.policy(onlyProducer("bob"))
 		require.NoError(t, w.Reload())
 		require.True(t, w.canCall("bob"))
 	})
@@ -148,12 +148,12 @@ func TestAnOrderIsAtOnce(t *testing.T) {
 }
 
 // Kubernetes mounts a ConfigMap as links to links, and swaps one of them.
-func TestLinksThatAreTurned(t *testing.T) {
+func TestASwappedSymlinkIsReloaded(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		dir := t.TempDir()
 		for name, principal := range map[string]string{"one": "alice", "two": "bob"} {
 			require.NoError(t, os.Mkdir(filepath.Join(dir, name), 0o700))
-			require.NoError(t, os.WriteFile(filepath.Join(dir, name, "policy.csv"), []byte(alone(principal)), 0o600))
+			require.NoError(t, os.WriteFile(filepath.Join(dir, name, "policy.csv"), []byte(onlyProducer(principal)), 0o600))
 		}
 		require.NoError(t, os.Symlink("one", filepath.Join(dir, "..data")))
 		file := filepath.Join(dir, "policy.csv")
@@ -175,7 +175,7 @@ func TestLinksThatAreTurned(t *testing.T) {
 // A caller that is notified of a reload, or is admitted during one, ends up with the new rules. When a reload replaces
 // the rules under which a Grant was given, the Grant's Changed channel always fires.
 func TestReloadsRaceCalls(t *testing.T) {
-	f := write(t, "", alone("alice"))
+	f := write(t, "", onlyProducer("alice"))
 	a, err := authz.Open(authz.Options{Files: f.Files})
 	require.NoError(t, err)
 	stop := make(chan struct{})
@@ -198,9 +198,9 @@ func TestReloadsRaceCalls(t *testing.T) {
 	}
 	for i := range 300 {
 		if i%2 == 0 {
-			f.policy(alone("bob"))
+			f.policy(onlyProducer("bob"))
 		} else {
-			f.policy(alone("alice"))
+			f.policy(onlyProducer("alice"))
 		}
 		require.NoError(t, a.Reload())
 		require.Equal(t, i%2 == 1, canCall(a, named("client", "alice"), produce), "the old rules were in force after Reload")
@@ -209,7 +209,7 @@ func TestReloadsRaceCalls(t *testing.T) {
 	wg.Wait()
 }
 
-func TestWithoutFilesItIsSaidOnce(t *testing.T) {
+func TestOpenWithoutFilesWarnsOnce(t *testing.T) {
 	var log bytes.Buffer
 	reg := prometheus.NewRegistry()
 	a, err := authz.Open(authz.Options{Registerer: reg, Logger: hclog.New(&hclog.LoggerOptions{Output: &log})})

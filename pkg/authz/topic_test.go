@@ -25,11 +25,12 @@ func canCallOn(a *authz.Authorizer, c authz.Caller, method, topic string) bool {
 	return err == nil
 }
 
-// matching returns bookModel with the given expression in place of its comparison of objects.
-func matching(test string) string { return strings.Replace(bookModel, "r.obj == p.obj", test, 1) }
+// modelMatching returns bookModel with the given expression in place of its comparison of objects.
+func modelMatching(test string) string { return strings.Replace(bookModel, "r.obj == p.obj", test, 1) }
 
-// denying changes a model so that each rule says allow or deny, and replaces its policy effect with the given one.
-func denying(model, effect string) string {
+// withDenyRules changes a model so that each rule says allow or deny, and replaces its policy effect with the given
+// one.
+func withDenyRules(model, effect string) string {
 	return strings.NewReplacer("p = sub, obj, act", "p = sub, obj, act, eft", "some(where (p.eft == allow))", effect).Replace(model)
 }
 
@@ -41,15 +42,15 @@ const (
 func TestFilesThatNameNoTopicAnswerAlikeForEveryTopic(t *testing.T) {
 	const both = "p, bob, *, produce, deny\np, bob, *, produce, allow\np, root, *, produce, allow\n"
 	for name, tc := range map[string]struct{ model, policy string }{
-		"built in":       {"", bookPolicy},
-		"the book":       {bookModel, bookPolicy},
-		"no object":      {matching("true"), "p, root, log, produce\n"},
-		"a literal":      {matching(`r.obj == "*"`), bookPolicy},
-		"an expression":  {matching("regexMatch(r.obj, p.obj)"), `p, root, ^\*$, produce`},
-		"other words":    {strings.ReplaceAll(bookModel, "obj", "thing"), bookPolicy},
-		"unless denied":  {denying(bookModel, unlessDenied), "p, bob, *, produce, deny\n"},
-		"allow and deny": {denying(bookModel, allowAndDeny), both},
-		"priority":       {denying(bookModel, "priority(p.eft) || deny"), both},
+		"built in":        {"", bookPolicy},
+		"the book":        {bookModel, bookPolicy},
+		"no object":       {modelMatching("true"), "p, root, log, produce\n"},
+		"a literal":       {modelMatching(`r.obj == "*"`), bookPolicy},
+		"an expression":   {modelMatching("regexMatch(r.obj, p.obj)"), `p, root, ^\*$, produce`},
+		"renamed columns": {strings.ReplaceAll(bookModel, "obj", "thing"), bookPolicy},
+		"unless denied":   {withDenyRules(bookModel, unlessDenied), "p, bob, *, produce, deny\n"},
+		"allow and deny":  {withDenyRules(bookModel, allowAndDeny), both},
+		"priority":        {withDenyRules(bookModel, "priority(p.eft) || deny"), both},
 	} {
 		t.Run(name, func(t *testing.T) {
 			a := open(t, tc.model, tc.policy)
@@ -99,11 +100,11 @@ p, gateway, *, impersonate
 
 func TestOtherModelsDecideAboutTopics(t *testing.T) {
 	for name, tc := range map[string]struct{ model, policy string }{
-		"the book":      {bookModel, "p, alice, alice.1, produce"},
-		"an expression": {matching("regexMatch(r.obj, p.obj)"), `p, alice, ^alice\.[0-9]$, produce`},
-		"her own names": {matching(`keyMatch(r.obj, r.sub + ".*")`), "p, alice, own, produce"},
-		"all but one":   {denying(bookModel, allowAndDeny), "p, alice, *, produce, allow\np, alice, audit, produce, deny"},
-		"some but one":  {denying(authz.DefaultModel, allowAndDeny), "p, alice, a*, produce, allow\np, alice, audit, produce, deny"},
+		"the book":       {bookModel, "p, alice, alice.1, produce"},
+		"an expression":  {modelMatching("regexMatch(r.obj, p.obj)"), `p, alice, ^alice\.[0-9]$, produce`},
+		"name as prefix": {modelMatching(`keyMatch(r.obj, r.sub + ".*")`), "p, alice, own, produce"},
+		"all but one":    {withDenyRules(bookModel, allowAndDeny), "p, alice, *, produce, allow\np, alice, audit, produce, deny"},
+		"some but one":   {withDenyRules(authz.DefaultModel, allowAndDeny), "p, alice, a*, produce, allow\np, alice, audit, produce, deny"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			a := open(t, tc.model, tc.policy)
@@ -119,34 +120,34 @@ func TestDecisionsAboutTopicsAreBounded(t *testing.T) {
 	for i := range 10_000 {
 		require.True(t, canCallOn(a, named("client", "root"), produceTo, fmt.Sprint("t", i)))
 	}
-	require.Equal(t, 1, authz.Known(a))
+	require.Equal(t, 1, authz.CachedDecisions(a))
 	for i := range 10_000 {
 		topic := fmt.Sprint("t", i)
 		require.Equal(t, topic[1] == '7', canCallOn(a, named("client", "alice"), produceTo, topic))
 	}
-	require.LessOrEqual(t, authz.Known(a), 4096)
+	require.LessOrEqual(t, authz.CachedDecisions(a), 4096)
 }
 
-func TestAPatternThatTheModelCannotMatchIsDoubted(t *testing.T) {
+func TestAPatternThatTheModelCannotMatchGetsAWarning(t *testing.T) {
 	const policy = "p, n1, *, join\np, alice, orders.*, produce\n"
 	require.Empty(t, authz.Doubts(write(t, authz.DefaultModel, policy).Files, "n1"))
 	require.Contains(t, fmt.Sprint(authz.Doubts(write(t, bookModel, policy).Files, "n1")), `"orders.*" matches no topic`)
 }
 
 // Casbin ignores these rules in silence, so a principal keeps a right that the operator has denied.
-func TestARuleWithoutEffectIsDoubted(t *testing.T) {
-	allowing := strings.Replace(authz.DefaultModel, "p = sub, obj, act", "p = sub, obj, act, eft", 1)
-	obeying := strings.Replace(allowing, "allow))", "allow)) && !some(where (p.eft == deny))", 1)
-	anyAction := strings.Replace(obeying, "r.act == p.act", `(r.act == p.act || p.act == "*")`, 1)
+func TestARuleWithoutEffectGetsAWarning(t *testing.T) {
+	ignoresDeny := strings.Replace(authz.DefaultModel, "p = sub, obj, act", "p = sub, obj, act, eft", 1)
+	honorsDeny := strings.Replace(ignoresDeny, "allow))", "allow)) && !some(where (p.eft == deny))", 1)
+	anyAction := strings.Replace(honorsDeny, "r.act == p.act", `(r.act == p.act || p.act == "*")`, 1)
 	for _, c := range []struct{ model, rule, doubt string }{
-		{obeying, "p, alice, secret, produce, deny", ""},
+		{honorsDeny, "p, alice, secret, produce, deny", ""},
 		{anyAction, "p, alice, secret, *, deny", ""},
-		{strings.Replace(obeying, "r.act == p.act", `(r.act == p.act || r.sub == "alice")`, 1), "p, alice, secret, *, deny", ""},
-		{strings.Replace(obeying, "r.act == p.act", "p.act==r.act", 1), "p, alice, secret, write, deny", "the actions are produce, "},
-		{obeying, "p, alice, secret, *, deny", "the actions are produce, "},
-		{obeying, "p, alice, secret, write, deny", "the actions are produce, "},
-		{obeying, "p, alice, secret, produce, Deny", "the effects are allow and deny"},
-		{allowing, "p, alice, secret, produce, deny", "add && !some(where (p.eft == deny))"},
+		{strings.Replace(honorsDeny, "r.act == p.act", `(r.act == p.act || r.sub == "alice")`, 1), "p, alice, secret, *, deny", ""},
+		{strings.Replace(honorsDeny, "r.act == p.act", "p.act==r.act", 1), "p, alice, secret, write, deny", "the actions are produce, "},
+		{honorsDeny, "p, alice, secret, *, deny", "the actions are produce, "},
+		{honorsDeny, "p, alice, secret, write, deny", "the actions are produce, "},
+		{honorsDeny, "p, alice, secret, produce, Deny", "the effects are allow and deny"},
+		{ignoresDeny, "p, alice, secret, produce, deny", "add && !some(where (p.eft == deny))"},
 	} {
 		policy := "p, n1, *, join, allow\np, alice, *, produce, allow\n" + c.rule + "\n"
 		doubts := authz.Doubts(write(t, c.model, policy).Files, "n1")
