@@ -22,7 +22,7 @@ import (
 func overWire(t *testing.T, err error) error {
 	t.Helper()
 	st, ok := status.FromError(err)
-	require.True(t, ok, "%T is no status", err)
+	require.True(t, ok, "%T is not a status", err)
 	raw, merr := proto.Marshal(st.Proto())
 	require.NoError(t, merr)
 	var back spb.Status
@@ -92,7 +92,7 @@ func TestEveryKindSurvivesTheWire(t *testing.T) {
 			apierr.PositionUnknown{Visible: 5}, codes.FailedPrecondition, "POSITION_UNKNOWN",
 			map[string]string{"visible": "5"}, apierr.RetryNever,
 		},
-		"position unknown, and seen": {
+		"position unknown, with Seen": {
 			apierr.PositionUnknown{Visible: 5, Seen: 9}, codes.FailedPrecondition, "POSITION_UNKNOWN",
 			map[string]string{"visible": "5", "seen": "9"}, apierr.RetryNever,
 		},
@@ -107,7 +107,7 @@ func TestEveryKindSurvivesTheWire(t *testing.T) {
 			apierr.Invalid{Field: "record.value", Why: "too large: yes"}, codes.InvalidArgument, "INVALID",
 			map[string]string{"field": "record.value"}, apierr.RetryNever,
 		},
-		"invalid as a whole": {
+		"invalid, without a field": {
 			apierr.Invalid{Why: "malformed"}, codes.InvalidArgument, "INVALID",
 			map[string]string{"field": ""}, apierr.RetryNever,
 		},
@@ -119,7 +119,7 @@ func TestEveryKindSurvivesTheWire(t *testing.T) {
 			apierr.RequestIDReused{UnderWay: true}, codes.InvalidArgument, "REQUEST_ID_REUSED",
 			map[string]string{"field": "logd-request-id"}, apierr.RetryNever,
 		},
-		"overloaded, and why": {
+		"overloaded, with a cause": {
 			apierr.Overloaded{RetryAfter: time.Second, Why: "the disk of n1 is full", IsDiskLow: true}, codes.ResourceExhausted, "OVERLOADED",
 			map[string]string{"retry_after_ms": "1000", "disk": "low"}, apierr.RetryLater,
 		},
@@ -211,7 +211,7 @@ func TestKindsWithoutReasonCarryNoDetails(t *testing.T) {
 	}
 }
 
-func TestOutOfRangeSaysTheBooksSentence(t *testing.T) {
+func TestOutOfRangeHasTheLocalizedMessageOfTheBook(t *testing.T) {
 	st, _ := status.FromError(overWire(t, apierr.OutOfRange{Offset: 42, Next: 7}))
 	var msg *errdetails.LocalizedMessage
 	for _, d := range st.Details() {
@@ -230,7 +230,7 @@ func TestOverloadedCarriesRetryInfo(t *testing.T) {
 	require.Equal(t, 1500*time.Millisecond, info.RetryAfter())
 }
 
-func TestStrangersErrors(t *testing.T) {
+func TestForeignAndUnknownErrors(t *testing.T) {
 	foreign, err := status.New(codes.Unavailable, "elsewhere").WithDetails(
 		&errdetails.ErrorInfo{Reason: "NOT_LEADER", Domain: "example.com"})
 	require.NoError(t, err)

@@ -16,7 +16,7 @@ func (e CursorMoved) Error() string {
 	return fmt.Sprintf("cursor %q of topic %q was rewound, deleted or taken over; go on with an empty done", e.Cursor, e.Topic)
 }
 
-// GRPCStatus is the value on the wire.
+// GRPCStatus returns e as a gRPC status.
 func (e CursorMoved) GRPCStatus() *status.Status {
 	return build(codes.FailedPrecondition, ReasonCursorMoved, e.Error(), map[string]string{KeyTopic: e.Topic, KeyName: e.Cursor})
 }
@@ -28,7 +28,7 @@ func (e CursorNotFound) Error() string {
 	return fmt.Sprintf("topic %q has no cursor %q", e.Topic, e.Cursor)
 }
 
-// GRPCStatus is the value on the wire.
+// GRPCStatus returns e as a gRPC status.
 func (e CursorNotFound) GRPCStatus() *status.Status {
 	return build(codes.NotFound, ReasonCursorNotFound, e.Error(), map[string]string{KeyTopic: e.Topic, KeyName: e.Cursor})
 }
@@ -40,7 +40,7 @@ func (e QueueNotFound) Error() string {
 	return fmt.Sprintf("queue %q of topic %q does not exist, or was deleted meanwhile", e.Queue, e.Topic)
 }
 
-// GRPCStatus is the value on the wire.
+// GRPCStatus returns e as a gRPC status.
 func (e QueueNotFound) GRPCStatus() *status.Status {
 	return build(codes.NotFound, ReasonQueueNotFound, e.Error(), map[string]string{KeyTopic: e.Topic, KeyName: e.Queue})
 }
@@ -53,7 +53,7 @@ func (e AlreadyDone) Error() string {
 	return fmt.Sprintf("%q has finished this record of topic %q already; nothing was appended", e.Name, e.Topic)
 }
 
-// GRPCStatus is the value on the wire.
+// GRPCStatus returns e as a gRPC status.
 func (e AlreadyDone) GRPCStatus() *status.Status {
 	return build(codes.AlreadyExists, ReasonAlreadyDone, e.Error(), map[string]string{KeyTopic: e.Topic, KeyName: e.Name})
 }
@@ -66,7 +66,7 @@ func (e ConsumerLimit) Error() string {
 	return fmt.Sprintf("no room for %q of topic %q: %s", e.Name, e.Topic, e.Why)
 }
 
-// GRPCStatus is the value on the wire.
+// GRPCStatus returns e as a gRPC status.
 func (e ConsumerLimit) GRPCStatus() *status.Status {
 	return build(codes.ResourceExhausted, ReasonConsumerLimit, e.Error(), map[string]string{KeyTopic: e.Topic, KeyName: e.Name, KeyLimit: e.Limit})
 }

@@ -13,7 +13,7 @@ import (
 // Info is the content of an error's status, as received.
 type Info struct {
 	Code     codes.Code
-	Reason   Reason // empty when the status has no ErrorInfo of ours
+	Reason   Reason // empty when the status has no ErrorInfo with logd's Domain
 	Message  string
 	Metadata map[string]string // not to be changed
 
@@ -32,7 +32,7 @@ func From(err error) (info Info, ok bool) {
 	for _, d := range st.Details() {
 		switch d := d.(type) {
 		case *errdetails.ErrorInfo:
-			// The first one counts: what a proxy adds later does not change the reason.
+			// Only the first ErrorInfo counts, so details that a proxy adds do not change the reason.
 			if d.GetDomain() == Domain && !ok {
 				info.Reason, info.Metadata, ok = Reason(d.GetReason()), d.GetMetadata(), true
 				if newer := Reason(info.Metadata[KeyReason]); newer == ReasonRequestIDReused {
@@ -63,9 +63,9 @@ func (i Info) RetryAfter() time.Duration {
 	if i.retryAfter > 0 {
 		return i.retryAfter
 	}
-	const most = uint64(24 * time.Hour / time.Millisecond)
+	const maxMillis = uint64(24 * time.Hour / time.Millisecond)
 	ms, _ := i.Uint(KeyRetryAfterMS)
-	return time.Duration(min(ms, most)) * time.Millisecond
+	return time.Duration(min(ms, maxMillis)) * time.Millisecond
 }
 
 // Err returns the typed value that was sent. Missing numbers are zero. A status without a logd reason, or
@@ -90,7 +90,7 @@ func (i Info) Err() error {
 	case ReasonFailed:
 		return Failed{Why: i.Message}
 	case ReasonNotRead:
-		return NotRead{Why: strings.TrimPrefix(i.Message, notRead)}
+		return NotRead{Why: strings.TrimPrefix(i.Message, notReadPrefix)}
 	case ReasonOtherCluster:
 		return OtherCluster{Served: i.Metadata[KeyServed], Found: i.Metadata[KeyFound]}
 	case ReasonInvalid:
@@ -105,7 +105,7 @@ func (i Info) Err() error {
 		return RequestIDReused{Offset: off, UnderWay: !known}
 	case ReasonOverloaded:
 		why, _, _ := strings.Cut(i.Message, "; retry after ")
-		if why == anyLimit {
+		if why == unnamedLimit {
 			why = ""
 		}
 		return Overloaded{RetryAfter: i.RetryAfter(), Why: why, Limit: i.Metadata[KeyLimit], IsDiskLow: i.Metadata[KeyDisk] != ""}
@@ -142,17 +142,17 @@ func (i Info) Err() error {
 
 // Unreached reports whether the connection to the server failed or ended: err is Unavailable and has no logd reason.
 func Unreached(err error) bool {
-	info, ours := From(err)
-	return !ours && info.Code == codes.Unavailable
+	info, hasReason := From(err)
+	return !hasReason && info.Code == codes.Unavailable
 }
 
 // Answered reports whether a server sent err, so the server was reachable and did not do what was asked. A
 // connection error or an expired deadline says nothing about the server.
 func Answered(err error) bool {
-	info, ours := From(err)
+	info, hasReason := From(err)
 	switch info.Code {
 	case codes.OK, codes.Unknown, codes.Unavailable, codes.DeadlineExceeded, codes.Canceled:
-		return ours
+		return hasReason
 	}
 	return true
 }

@@ -30,7 +30,7 @@ func (e NotLeader) Error() string {
 	return fmt.Sprintf("not the leader; %s (%s) leads term %d", e.Leader, e.Address, e.Term)
 }
 
-// GRPCStatus is the value on the wire.
+// GRPCStatus returns e as a gRPC status.
 func (e NotLeader) GRPCStatus() *status.Status {
 	return build(codes.FailedPrecondition, ReasonNotLeader, e.Error(), map[string]string{
 		KeyLeader: e.Leader, KeyAddress: e.Address, KeyTerm: num(e.Term),
@@ -42,7 +42,7 @@ type Draining struct{}
 
 func (Draining) Error() string { return "the node is shutting down or not ready" }
 
-// GRPCStatus is the value on the wire.
+// GRPCStatus returns e as a gRPC status.
 func (e Draining) GRPCStatus() *status.Status {
 	return build(codes.Unavailable, ReasonDraining, e.Error(), nil)
 }
@@ -54,7 +54,7 @@ func (e OutOfRange) Error() string {
 	return fmt.Sprintf("offset %d outside [%d, %d)", e.Offset, e.Lowest, e.Next)
 }
 
-// GRPCStatus is the value on the wire. It includes the localized message that clients from the book "Distributed
+// GRPCStatus returns e as a gRPC status. It includes the localized message that clients from the book "Distributed
 // Services with Go" show.
 func (e OutOfRange) GRPCStatus() *status.Status { return e.status(map[string]string{}) }
 
@@ -75,7 +75,7 @@ func (e Behind) Error() string {
 	return fmt.Sprintf("the node is behind the requested position; it can be read up to %d", e.Visible)
 }
 
-// GRPCStatus is the value on the wire.
+// GRPCStatus returns e as a gRPC status.
 func (e Behind) GRPCStatus() *status.Status {
 	return build(codes.Unavailable, ReasonBehind, e.Error(), map[string]string{KeyVisible: num(e.Visible)})
 }
@@ -95,7 +95,7 @@ func (e PositionUnknown) Error() string {
 	return fmt.Sprintf("the requested position does not exist; the log ends at %d", e.Visible)
 }
 
-// GRPCStatus is the value on the wire.
+// GRPCStatus returns e as a gRPC status.
 func (e PositionUnknown) GRPCStatus() *status.Status {
 	md := map[string]string{KeyVisible: num(e.Visible)}
 	if e.Seen > 0 {
@@ -125,13 +125,13 @@ func (e OutcomeUnknown) Error() string {
 // Is reports whether target is the zero OutcomeUnknown, which matches all others.
 func (OutcomeUnknown) Is(target error) bool { return target == OutcomeUnknown{} }
 
-// GRPCStatus is the value on the wire.
+// GRPCStatus returns e as a gRPC status.
 func (e OutcomeUnknown) GRPCStatus() *status.Status {
-	var known map[string]string
+	var md map[string]string
 	if e.Topic != "" {
-		known = map[string]string{KeyTopic: e.Topic, KeyOffset: strconv.FormatUint(e.Offset, 10)}
+		md = map[string]string{KeyTopic: e.Topic, KeyOffset: strconv.FormatUint(e.Offset, 10)}
 	}
-	return build(codes.Aborted, ReasonOutcomeUnknown, e.Error(), known)
+	return build(codes.Aborted, ReasonOutcomeUnknown, e.Error(), md)
 }
 
 // NotSent says that the request never reached a leader.
@@ -139,7 +139,7 @@ type NotSent struct{}
 
 func (NotSent) Error() string { return "not sent; no leader took the request" }
 
-// GRPCStatus is the value on the wire.
+// GRPCStatus returns e as a gRPC status.
 func (e NotSent) GRPCStatus() *status.Status {
 	return build(codes.Unavailable, ReasonNotSent, e.Error(), nil)
 }
@@ -147,11 +147,11 @@ func (e NotSent) GRPCStatus() *status.Status {
 // NotRead says that no node could answer a read in time. Why says what was missing.
 type NotRead struct{ Why string }
 
-const notRead = "not read; "
+const notReadPrefix = "not read; "
 
-func (e NotRead) Error() string { return notRead + e.Why }
+func (e NotRead) Error() string { return notReadPrefix + e.Why }
 
-// GRPCStatus is the value on the wire.
+// GRPCStatus returns e as a gRPC status.
 func (e NotRead) GRPCStatus() *status.Status {
 	return build(codes.Unavailable, ReasonNotRead, e.Error(), nil)
 }
@@ -164,7 +164,7 @@ func (e OtherCluster) Error() string {
 	return fmt.Sprintf("this proxy serves cluster %s, but the nodes it finds belong to cluster %s; restart the proxy to serve that cluster", e.Served, e.Found)
 }
 
-// GRPCStatus is the value on the wire.
+// GRPCStatus returns e as a gRPC status.
 func (e OtherCluster) GRPCStatus() *status.Status {
 	return build(codes.Unavailable, ReasonOtherCluster, e.Error(), map[string]string{KeyServed: e.Served, KeyFound: e.Found})
 }
@@ -180,7 +180,7 @@ func (e Invalid) Error() string {
 	return e.Field + ": " + e.Why
 }
 
-// GRPCStatus is the value on the wire.
+// GRPCStatus returns e as a gRPC status.
 func (e Invalid) GRPCStatus() *status.Status {
 	return build(codes.InvalidArgument, ReasonInvalid, e.Error(), map[string]string{KeyField: e.Field})
 }
@@ -198,7 +198,7 @@ func (e RequestIDReused) Error() string {
 	return fmt.Sprintf("%s: the record at offset %d has this id, with another value, key or headers; an id is for one record", record.MetadataRequestID, e.Offset)
 }
 
-// GRPCStatus is the value on the wire.
+// GRPCStatus returns e as a gRPC status.
 func (e RequestIDReused) GRPCStatus() *status.Status {
 	return build(codes.InvalidArgument, ReasonRequestIDReused, e.Error(), e.metadata())
 }
@@ -232,13 +232,13 @@ type Overloaded struct {
 }
 
 func (e Overloaded) Error() string {
-	return fmt.Sprintf("%s; retry after %s", cmp.Or(e.Why, anyLimit), e.RetryAfter)
+	return fmt.Sprintf("%s; retry after %s", cmp.Or(e.Why, unnamedLimit), e.RetryAfter)
 }
 
-// anyLimit is the message for an unnamed limit.
-const anyLimit = "a limit is reached"
+// unnamedLimit is the message for an unnamed limit.
+const unnamedLimit = "a limit is reached"
 
-// GRPCStatus is the value on the wire, with a RetryInfo.
+// GRPCStatus returns e as a gRPC status, with a RetryInfo.
 func (e Overloaded) GRPCStatus() *status.Status {
 	md := map[string]string{KeyRetryAfterMS: strconv.FormatInt(e.RetryAfter.Milliseconds(), 10)}
 	if e.Limit != "" {
@@ -258,7 +258,7 @@ func (e SequenceGap) Error() string {
 	return fmt.Sprintf("sequence gap: want %d, got %d", e.Want, e.Got)
 }
 
-// GRPCStatus is the value on the wire.
+// GRPCStatus returns e as a gRPC status.
 func (e SequenceGap) GRPCStatus() *status.Status {
 	return build(codes.FailedPrecondition, ReasonSequenceGap, e.Error(),
 		map[string]string{KeyWant: num(e.Want), KeyGot: num(e.Got)})
@@ -269,7 +269,7 @@ type Fenced struct{ Epoch uint32 }
 
 func (e Fenced) Error() string { return fmt.Sprintf("fenced: the producer's epoch is %d", e.Epoch) }
 
-// GRPCStatus is the value on the wire.
+// GRPCStatus returns e as a gRPC status.
 func (e Fenced) GRPCStatus() *status.Status {
 	return build(codes.FailedPrecondition, ReasonFenced, e.Error(), map[string]string{KeyEpoch: num(uint64(e.Epoch))})
 }
@@ -280,7 +280,7 @@ type UnknownProducer struct{}
 
 func (UnknownProducer) Error() string { return "unknown producer id" }
 
-// GRPCStatus is the value on the wire.
+// GRPCStatus returns e as a gRPC status.
 func (e UnknownProducer) GRPCStatus() *status.Status {
 	return build(codes.FailedPrecondition, ReasonUnknownProducer, e.Error(), nil)
 }
@@ -293,7 +293,7 @@ func (e ResumeFailed) Error() string {
 	return fmt.Sprintf("the stream could not be resumed at offset %d", e.Offset)
 }
 
-// GRPCStatus is the value on the wire.
+// GRPCStatus returns e as a gRPC status.
 func (e ResumeFailed) GRPCStatus() *status.Status {
 	return build(codes.DataLoss, ReasonResumeFailed, e.Error(), map[string]string{KeyOffset: num(e.Offset)})
 }
@@ -303,7 +303,7 @@ type Unauthenticated struct{ Why string }
 
 func (e Unauthenticated) Error() string { return e.Why }
 
-// GRPCStatus is the value on the wire.
+// GRPCStatus returns e as a gRPC status.
 func (e Unauthenticated) GRPCStatus() *status.Status { return status.New(codes.Unauthenticated, e.Why) }
 
 // PermissionDenied says that the caller may not do this. It carries no reason.
@@ -311,7 +311,7 @@ type PermissionDenied struct{ Why string }
 
 func (e PermissionDenied) Error() string { return e.Why }
 
-// GRPCStatus is the value on the wire.
+// GRPCStatus returns e as a gRPC status.
 func (e PermissionDenied) GRPCStatus() *status.Status {
 	return status.New(codes.PermissionDenied, e.Why)
 }
@@ -322,7 +322,7 @@ type Precondition struct{ Why string }
 
 func (e Precondition) Error() string { return e.Why }
 
-// GRPCStatus is the value on the wire.
+// GRPCStatus returns e as a gRPC status.
 func (e Precondition) GRPCStatus() *status.Status {
 	return status.New(codes.FailedPrecondition, e.Why)
 }
@@ -332,7 +332,7 @@ type Failed struct{ Why string }
 
 func (e Failed) Error() string { return e.Why }
 
-// GRPCStatus is the value on the wire.
+// GRPCStatus returns e as a gRPC status.
 func (e Failed) GRPCStatus() *status.Status {
 	return build(codes.Unavailable, ReasonFailed, e.Error(), nil)
 }
@@ -343,7 +343,7 @@ type Corrupt struct{}
 
 func (Corrupt) Error() string { return "data loss" }
 
-// GRPCStatus is the value on the wire.
+// GRPCStatus returns e as a gRPC status.
 func (e Corrupt) GRPCStatus() *status.Status { return status.New(codes.DataLoss, e.Error()) }
 
 func num(n uint64) string { return strconv.FormatUint(n, 10) }

@@ -17,7 +17,7 @@ func (e Conflict) Error() string {
 	return fmt.Sprintf("the next offset of topic %q is %d, not %d", e.Topic, e.Next, e.Expected)
 }
 
-// GRPCStatus is the value on the wire. The code is not Aborted, which says that an outcome is unknown.
+// GRPCStatus returns e as a gRPC status. The code is not Aborted, which says that an outcome is unknown.
 func (e Conflict) GRPCStatus() *status.Status {
 	return build(codes.FailedPrecondition, ReasonConflict, e.Error(),
 		map[string]string{KeyTopic: e.Topic, KeyExpected: num(e.Expected), KeyNext: num(e.Next)})
@@ -34,7 +34,7 @@ func (e TopicNotFound) Error() string {
 	return fmt.Sprintf("topic %q not found: %s", e.Topic, e.Why)
 }
 
-// GRPCStatus is the value on the wire.
+// GRPCStatus returns e as a gRPC status.
 func (e TopicNotFound) GRPCStatus() *status.Status {
 	return build(codes.NotFound, ReasonTopicNotFound, e.Error(), map[string]string{KeyTopic: e.Topic})
 }
@@ -44,7 +44,7 @@ type TopicExists struct{ Topic string }
 
 func (e TopicExists) Error() string { return fmt.Sprintf("topic %q exists already", e.Topic) }
 
-// GRPCStatus is the value on the wire.
+// GRPCStatus returns e as a gRPC status.
 func (e TopicExists) GRPCStatus() *status.Status {
 	return build(codes.AlreadyExists, ReasonTopicExists, e.Error(), map[string]string{KeyTopic: e.Topic})
 }
@@ -55,7 +55,7 @@ type TopicLimit struct{ Topic, Limit, Why string }
 
 func (e TopicLimit) Error() string { return fmt.Sprintf("topic %q not created: %s", e.Topic, e.Why) }
 
-// GRPCStatus is the value on the wire.
+// GRPCStatus returns e as a gRPC status.
 func (e TopicLimit) GRPCStatus() *status.Status {
 	return build(codes.ResourceExhausted, ReasonTopicLimit, e.Error(), map[string]string{KeyTopic: e.Topic, KeyLimit: e.Limit})
 }
