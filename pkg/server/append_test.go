@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io"
 	"math"
-	"runtime"
 	"strings"
 	"testing"
 
@@ -13,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -275,13 +275,12 @@ func TestAnIdleProduceStreamIsSmall(t *testing.T) {
 	const streams = 100
 	minBytes := uint64(math.MaxUint64) // the minimum of several tries, since other goroutines' allocations count too
 	for range 5 {
-		var before, after runtime.MemStats
-		runtime.ReadMemStats(&before)
-		for range streams {
-			_ = server.NewProduceStream()
-		}
-		runtime.ReadMemStats(&after)
-		minBytes = min(minBytes, (after.TotalAlloc-before.TotalAlloc)/streams)
+		allocated := testutil.Allocated(func() {
+			for range streams {
+				_ = server.NewProduceStream()
+			}
+		})
+		minBytes = min(minBytes, allocated/streams)
 	}
 	require.Less(t, minBytes, uint64(2<<10))
 }

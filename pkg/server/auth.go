@@ -13,6 +13,8 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 
+	"github.com/logd-io/logd/internal/loglimit"
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/authz"
 	"github.com/logd-io/logd/pkg/internal/throttle"
@@ -86,10 +88,8 @@ func (s *Server) admit(ctx context.Context, method string) (context.Context, err
 	if authz.IsPublic(method) {
 		return context.WithValue(ctx, callerKey{}, by), nil
 	}
-	select {
-	case <-s.stopping:
+	if wait.IsClosed(s.stopping) {
 		return nil, apierr.Draining{}
-	default:
 	}
 	if authzCaller.Proxied {
 		if err := s.checkProxyCluster(ctx, by, method); err != nil {
@@ -122,8 +122,7 @@ func (s *Server) checkProxyCluster(ctx context.Context, by caller, method string
 	if clusterID == "" || slices.Contains(wantIDs, clusterID) {
 		return nil
 	}
-	now := time.Now().UnixNano()
-	if last := s.wrongClusterLog.Load(); now-last >= int64(time.Minute) && s.wrongClusterLog.CompareAndSwap(last, now) {
+	if _, ok := s.wrongClusterLog.Allow(loglimit.Rule{Period: time.Minute, Burst: 1}, struct{}{}); ok {
 		s.logger.Warn("calls for another cluster are refused; restart the proxy if its clients should use this cluster",
 			"proxy", by.identity.Name, "method", method, "meant", wantIDs[0], "cluster", clusterID)
 	}
@@ -171,12 +170,10 @@ func (g *grantWatch) renew() error {
 // recheckGrant refuses a read whose caller has lost the right while the read waited.
 func (s *Server) recheckGrant(by caller) error {
 	watch := grantWatch{s, by}
-	select {
-	case <-watch.changed():
+	if wait.IsClosed(watch.changed()) {
 		return watch.renew()
-	default:
-		return nil
 	}
+	return nil
 }
 
 func (s *Server) interceptUnary(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (resp any, err error) {

@@ -90,10 +90,7 @@ func planConsumers(plan *nodev1.BackupPlan, onlyTopic string, consumers []*machi
 // access rules change after this check.
 func (s *Server) permitBackup(by caller, plan *nodev1.BackupPlan) (changed <-chan struct{}, _ error) {
 	for i, t := range plan.GetTopics() {
-		granted, err := s.permit(by, t.GetName())
-		if errors.As(err, new(apierr.PermissionDenied)) && !by.canSee(t.GetName()) {
-			err = apierr.PermissionDenied{Why: fmt.Sprintf("%q may not consume every topic of the backup; the node's log names one", by.principal)}
-		}
+		granted, err := s.permitSelected(by, t.GetName(), "backup")
 		if err != nil {
 			return nil, err
 		}

@@ -38,7 +38,7 @@ func (s *Server) GetServers(context.Context, *logv1.GetServersRequest) (*logv1.G
 // WatchCluster sends the view at once and whenever it changes. If only the offsets change, the request
 // decides how often it is sent. When the server stops, the stream ends after a view that reports this.
 func (s *Server) WatchCluster(req *nodev1.WatchClusterRequest, stream grpc.ServerStreamingServer[nodev1.ClusterView]) error {
-	heartbeat, step := time.Duration(req.GetHeartbeatMs())*time.Millisecond, req.GetOffsetsStep()
+	heartbeat, step := millis(req.GetHeartbeatMs()), req.GetOffsetsStep()
 	if heartbeat == 0 {
 		heartbeat = s.cfg.OffsetsInterval
 	}
@@ -117,18 +117,12 @@ func (g *growthNotifier) follow(s *Server, signalled uint64) {
 		case <-ctx.Done():
 		}
 	})
-	pause := time.NewTimer(s.cfg.OffsetsInterval)
-	defer pause.Stop()
 	for s.log.Wait(ctx, signalled) == nil {
 		signalled = s.log.Visible()
 		g.mu.Lock()
 		g.signal.Fire()
 		g.mu.Unlock()
-		pause.Reset(s.cfg.OffsetsInterval)
-		select {
-		case <-pause.C:
-		case <-ctx.Done():
-		}
+		wait.Until(s.cfg.OffsetsInterval, ctx.Done())
 	}
 }
 
@@ -181,8 +175,8 @@ func (s *Server) peers(v replica.View) []*nodev1.Peer {
 // role, and a removed node is refused.
 func (s *Server) Join(ctx context.Context, req *nodev1.JoinRequest) (*nodev1.JoinResponse, error) {
 	name := callerOf(ctx).identity.Name
-	if !isIDOf(req.GetId(), name) {
-		return nil, apierr.Invalid{Field: "id", Why: fmt.Sprintf("the id %q does not belong to %s, the name in the certificate", req.GetId(), name)}
+	if err := checkIDOf("id", req.GetId(), name); err != nil {
+		return nil, err
 	}
 	s.joinMu.Lock()
 	defer s.joinMu.Unlock()
@@ -225,6 +219,14 @@ func (s *Server) Join(ctx context.Context, req *nodev1.JoinRequest) (*nodev1.Joi
 	return &nodev1.JoinResponse{ClusterId: v.ClusterID}, nil
 }
 
+// checkIDOf refuses the node id in a request's field unless the id belongs to the name in the caller's certificate.
+func checkIDOf(field, id, name string) error {
+	if isIDOf(id, name) {
+		return nil
+	}
+	return apierr.Invalid{Field: field, Why: fmt.Sprintf("the id %q does not belong to %s, the name in the certificate", id, name)}
+}
+
 // isIDOf reports whether id is `<name>.<8 hex>`.
 func isIDOf(id, name string) bool {
 	hex, ok := strings.CutPrefix(id, name+".")
@@ -233,8 +235,8 @@ func isIDOf(id, name string) bool {
 
 // Promise binds this node to one cluster and first configuration.
 func (s *Server) Promise(ctx context.Context, req *nodev1.PromiseRequest) (*nodev1.PromiseResponse, error) {
-	if name := callerOf(ctx).identity.Name; !isIDOf(req.GetInitiator(), name) {
-		return nil, apierr.Invalid{Field: "initiator", Why: fmt.Sprintf("the id %q does not belong to %s, the name in the certificate", req.GetInitiator(), name)}
+	if err := checkIDOf("initiator", req.GetInitiator(), callerOf(ctx).identity.Name); err != nil {
+		return nil, err
 	}
 	if !slices.Contains(req.GetServers(), req.GetInitiator()) || !slices.Contains(req.GetServers(), s.cfg.NodeID) {
 		return nil, apierr.Invalid{Field: "servers", Why: "the list lacks the initiator or this node"}

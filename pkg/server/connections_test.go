@@ -1,7 +1,6 @@
 package server_test
 
 import (
-	"strings"
 	"testing"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -11,6 +10,7 @@ import (
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/status"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/internal/netlimit"
 	"github.com/logd-io/logd/pkg/server"
@@ -41,30 +41,17 @@ func TestConnectionsAreBounded(t *testing.T) {
 		require.NoError(t, ask(r.dial(tlsconf.RoleAdmin, "root")))
 		require.Equal(t, codes.PermissionDenied, status.Code(ask(r.dial(tlsconf.RoleStorage, "n2"))), "a node connects, but its role may not call this method")
 	}
-	metrics := map[string]float64{}
-	families, err := reg.Gather()
-	require.NoError(t, err)
-	for _, f := range families {
-		for _, m := range f.GetMetric() {
-			if strings.HasPrefix(f.GetName(), "logd_connections") {
-				name := strings.TrimPrefix(f.GetName(), "logd_")
-				for _, l := range m.GetLabel() {
-					name += " " + l.GetValue()
-				}
-				metrics[name] = m.GetGauge().GetValue() + m.GetCounter().GetValue()
-			}
-		}
-	}
+	metrics := testutil.Metrics(t, reg)
 	for name, n := range map[string]float64{
-		"connections client": 2, "connections proxy": 2, "connections admin": 3, "connections storage": 3,
-		"connections_limit client": 2, "connections_limit proxy": 2,
+		"logd_connections client": 2, "logd_connections proxy": 2, "logd_connections admin": 3, "logd_connections storage": 3,
+		"logd_connections_limit client": 2, "logd_connections_limit proxy": 2,
 	} {
 		require.Equal(t, n, metrics[name], "%s in %v", name, metrics)
 	}
-	require.Positive(t, metrics["connections_refused_total client"])
-	require.Positive(t, metrics["connections_refused_total proxy"])
+	require.Positive(t, metrics["logd_connections_refused_total client"])
+	require.Positive(t, metrics["logd_connections_refused_total proxy"])
 	require.NoError(t, first.Close())
 	require.Equal(t, connectivity.Shutdown, first.GetState())
-	_, err = logv1.NewLogClient(third).GetOffsets(ctxOf(t), &logv1.GetOffsetsRequest{}, grpc.WaitForReady(true))
+	_, err := logv1.NewLogClient(third).GetOffsets(ctxOf(t), &logv1.GetOffsetsRequest{}, grpc.WaitForReady(true))
 	require.NoError(t, err)
 }

@@ -129,10 +129,7 @@ func (n *node) settle(p *pending, err error) {
 
 // put appends records with those values, as one batch.
 func (n *node) put(values ...string) {
-	var recs []byte
-	for _, v := range values {
-		recs = protowire.AppendBytes(recs, encoded(v))
-	}
+	recs := batch(0, values...).Records
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.commitLocked(&pending{batch: replica.Batch{Count: uint32(len(values)), Records: recs}, done: make(chan struct{})})

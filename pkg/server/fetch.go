@@ -134,7 +134,7 @@ func (s *Server) fetchStream(named bool) streamHandler {
 		}
 		heartbeat := defaultHeartbeat
 		if ms := f.req.GetHeartbeatMs(); ms != 0 {
-			heartbeat = min(max(time.Duration(ms)*time.Millisecond, minHeartbeat), maxWait)
+			heartbeat = min(max(millis(ms), minHeartbeat), maxWait)
 		}
 		waits := !named // for a named topic, send the first message at once, to report the topic's id
 		return s.followTopic(stream, &f.readCall, f.req.GetMinPosition(), waitOf(f.req.GetWaitMs()), func(ctx context.Context, snd *sender) error {

@@ -200,20 +200,7 @@ func TestFollowerReadsShareReadIndexCalls(t *testing.T) {
 	for range 20 {
 		read()
 	}
-	started := func() float64 {
-		families, err := reg.Gather()
-		require.NoError(t, err)
-		for _, f := range families {
-			for _, m := range f.GetMetric() {
-				for _, l := range m.GetLabel() {
-					if f.GetName() == "grpc_server_started_total" && l.GetName() == "grpc_method" && l.GetValue() == "Consume" {
-						return m.GetCounter().GetValue()
-					}
-				}
-			}
-		}
-		return 0
-	}
+	started := func() float64 { return testutil.Sum(t, reg, "grpc_server_started_total", "grpc_method", "Consume") }
 	require.Eventually(t, func() bool { return started() == 21 }, 20*time.Second, time.Millisecond)
 	// All reads are in their handlers, or about to be, so they need only one more ReadIndex call, or a few.
 	answer <- 1

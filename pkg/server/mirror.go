@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
@@ -113,12 +112,8 @@ func (m *mirrorServer) checkCluster(wantID string) error {
 	return nil
 }
 
-// permitMatch checks the caller's right on a topic that it has selected by a pattern. The refusal omits the topic's
-// name if the caller may not see that topic.
+// permitMatch checks the caller's right on a topic that matches one of the caller's patterns.
 func (m *mirrorServer) permitMatch(by caller, topic string) error {
-	_, err := m.s.permit(by, topic)
-	if errors.As(err, new(apierr.PermissionDenied)) && !by.canSee(topic) {
-		return apierr.PermissionDenied{Why: fmt.Sprintf("%q may not consume every topic of the mirror; the node's log names one", by.principal)}
-	}
+	_, err := m.s.permitSelected(by, topic, "mirror")
 	return err
 }

@@ -64,5 +64,5 @@ func waitOf(ms uint32) time.Duration {
 	if ms == 0 {
 		return defaultWait
 	}
-	return min(time.Duration(ms)*time.Millisecond, maxWait)
+	return min(millis(ms), maxWait)
 }

@@ -43,7 +43,7 @@ func (rawCodec) Unmarshal(b []byte, v any) error {
 func produceRaw(t *testing.T, cc *grpc.ClientConn, rec []byte) error {
 	req := protowire.AppendBytes(protowire.AppendTag(nil, 1, protowire.BytesType), rec)
 	var resp rawBytes
-	return cc.Invoke(ctxOf(t), "/log.v1.Log/Produce", rawBytes(req), &resp, grpc.ForceCodec(rawCodec{}))
+	return cc.Invoke(ctxOf(t), "/log.v1.Log/Produce", rawBytes(req), &resp, forceRaw)
 }
 
 func TestARecordIsValidatedBeforeItIsSubmitted(t *testing.T) {
@@ -135,7 +135,7 @@ func TestARepeatedRecordFieldIsMerged(t *testing.T) {
 	}
 	req := append(part(&logv1.Record{Value: []byte("a")}), part(&logv1.Record{Key: []byte("b"), Timestamp: 3})...)
 	var resp rawBytes
-	require.NoError(t, cc.Invoke(ctxOf(t), "/log.v1.Log/Produce", rawBytes(req), &resp, grpc.ForceCodec(rawCodec{})))
+	require.NoError(t, cc.Invoke(ctxOf(t), "/log.v1.Log/Produce", rawBytes(req), &resp, forceRaw))
 	rec, _ := protowire.ConsumeBytes(r.last().Records)
 	var got logv1.Record
 	require.NoError(t, proto.Unmarshal(rec, &got))

@@ -2,8 +2,10 @@ package server
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 
+	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/authz"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
@@ -21,6 +23,16 @@ func (s *Server) permit(by caller, topic string, actions ...authz.Action) (calle
 	}
 	by.grant = grant
 	return by, nil
+}
+
+// permitSelected is like permit, for one of the topics that a job reads. job is "backup" or "mirror". The refusal omits
+// the topic's name if the caller may not see that topic.
+func (s *Server) permitSelected(by caller, topic, job string) (caller, error) {
+	granted, err := s.permit(by, topic)
+	if errors.As(err, new(apierr.PermissionDenied)) && !by.canSee(topic) {
+		err = apierr.PermissionDenied{Why: fmt.Sprintf("%q may not consume every topic of the %s; the node's log names one", by.principal, job)}
+	}
+	return granted, err
 }
 
 // permitDone checks that a produce call may finish the input record that its done token names. The token may be nil.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -19,6 +18,8 @@ import (
 	reflectionv1 "google.golang.org/grpc/reflection/grpc_reflection_v1"
 	reflectionv1alpha "google.golang.org/grpc/reflection/grpc_reflection_v1alpha"
 
+	"github.com/logd-io/logd/internal/loglimit"
+	"github.com/logd-io/logd/internal/wait"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -68,9 +69,9 @@ type Server struct {
 	growth   growthNotifier // signals the log's growth to callers of WatchCluster
 	requests requests       // records in flight that came with a request id
 
-	extractSlots      chan struct{}     // capacity maxExtracts: a token for each peer being served entries
-	handshakeFailures netlimit.Failures // logs failed handshakes
-	wrongClusterLog   atomic.Int64      // when a call for another cluster was last logged, in ns; 0: never
+	extractSlots      chan struct{}              // capacity maxExtracts: a token for each peer being served entries
+	handshakeFailures netlimit.Failures          // logs failed handshakes
+	wrongClusterLog   loglimit.Limiter[struct{}] // limits the warnings about calls for another cluster
 	progress          *nodeProgress
 }
 
@@ -217,11 +218,7 @@ func (s *Server) setHealth(state healthv1.HealthCheckResponse_ServingStatus) {
 // view returns the replica's view, with Draining set if this server is draining.
 func (s *Server) view() replica.View {
 	v := s.replica.View()
-	select {
-	case <-s.draining:
-		v.Draining = true
-	default:
-	}
+	v.Draining = v.Draining || wait.IsClosed(s.draining)
 	return v
 }
 
@@ -234,13 +231,18 @@ func (s *Server) SetDraining() {
 	})
 }
 
+// beginStop refuses new calls and handshakes, and tells the open streams to end.
+func (s *Server) beginStop() {
+	s.SetDraining()
+	s.stopOnce.Do(func() { close(s.stopping) })
+	s.creds.close()
+}
+
 // Drain stops the server gracefully. It refuses new connections, and answers new calls with DRAINING.
 // Running calls finish, and streams end after the work that they have begun. When ctx ends, Drain cuts off
 // the remaining calls.
 func (s *Server) Drain(ctx context.Context) error {
-	s.SetDraining()
-	s.stopOnce.Do(func() { close(s.stopping) })
-	s.creds.close()
+	s.beginStop()
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -261,9 +263,7 @@ func (s *Server) Drain(ctx context.Context) error {
 
 // Close cuts off all connections and calls. It waits until no handler runs.
 func (s *Server) Close() error {
-	s.SetDraining()
-	s.stopOnce.Do(func() { close(s.stopping) })
-	s.creds.close()
+	s.beginStop()
 	s.grpc.Stop()
 	s.progress.readIndexCalls.Close()
 	s.goroutines.Wait()

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -193,9 +192,7 @@ func partOf(topic string, values ...string) *nodev1.Part {
 	return &nodev1.Part{Topic: topic, Count: uint32(len(values)), Records: batch(0, values...).Records}
 }
 
-type appendStream = grpc.BidiStreamingClient[nodev1.AppendRequest, nodev1.AppendResponse]
-
-func sendParts(t *testing.T, s appendStream, seq uint64, parts ...*nodev1.Part) callResult[*nodev1.AppendResponse] {
+func sendParts(t *testing.T, s appendClient, seq uint64, parts ...*nodev1.Part) callResult[*nodev1.AppendResponse] {
 	t.Helper()
 	req := &nodev1.AppendRequest{ProducerId: []byte("sixteen bytes id"), FirstSequence: seq, Parts: parts}
 	for _, p := range parts {

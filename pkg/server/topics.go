@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/logd-io/logd/internal/wait"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/commitlog"
@@ -170,9 +171,7 @@ func (s *Server) describeRepaired(ctx context.Context, t catalog.Topic) (*logv1.
 		if !errors.As(err, new(*commitlog.CorruptError)) || time.Now().After(deadline) {
 			return described, err
 		}
-		pause, cancel := context.WithTimeout(ctx, repairPause)
-		<-pause.Done()
-		if cancel(); ctx.Err() != nil {
+		if wait.Sleep(ctx, repairPause) != nil {
 			return nil, err
 		}
 	}
