@@ -47,6 +47,12 @@ type checkpoint struct {
 
 func (c *checkpoint) id() string { return fmt.Sprintf("%020d-%d", c.index, c.term) }
 
+// fileName returns the correct name of the checkpoint's file.
+func (c *checkpoint) fileName() string { return c.id() + checkpointSuffix }
+
+// copyName returns the name of the checkpoint's second copy.
+func (c *checkpoint) copyName() string { return c.fileName() + copySuffix }
+
 func (c *checkpoint) start() *commitlog.Start {
 	return &commitlog.Start{Index: c.index, Term: c.term, Offset: uint64(c.next)}
 }

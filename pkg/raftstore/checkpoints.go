@@ -97,7 +97,7 @@ func openCheckpoints(fsys vfs.FS, dir string, logger hclog.Logger) (*checkpoints
 
 // hasName returns whether h, or its copy, belongs in a file with that name.
 func (h *checkpoint) hasName(name string) bool {
-	return strings.TrimSuffix(name, copySuffix) == h.id()+checkpointSuffix
+	return strings.TrimSuffix(name, copySuffix) == h.fileName()
 }
 
 // fixNames corrects checkpoints with a wrong file name, for instance after two files were swapped. It skips a
@@ -124,7 +124,7 @@ func (c *checkpoints) fixNames() error {
 		}
 		if err == nil {
 			c.logger.Warn("checkpoint has a wrong name", "file", n, "is", h.id())
-			contents[h.id()+checkpointSuffix], oldNames[h.id()+checkpointSuffix] = b, n
+			contents[h.fileName()], oldNames[h.fileName()] = b, n
 		}
 	}
 	for n, b := range contents {
@@ -175,7 +175,7 @@ func (c *checkpoints) readHeader(name string) (*checkpoint, error) {
 // read returns the configuration and the state of a checkpoint. If its file is damaged, read uses
 // the copy.
 func (c *checkpoints) read(h *checkpoint) (raft.Configuration, []byte, error) {
-	names := []string{h.id() + checkpointSuffix, h.id() + checkpointSuffix + copySuffix}
+	names := []string{h.fileName(), h.copyName()}
 	var errs []error
 	for _, n := range names {
 		b, err := vfs.ReadFile(c.fs, path.Join(c.dir, n))
@@ -264,19 +264,14 @@ func (c *checkpoints) find(id string) *checkpoint {
 
 // put writes a checkpoint durably and adds it to the set. The caller holds c.changeMu.
 func (c *checkpoints) put(h *checkpoint, config, state []byte) error {
-	h.name = h.id() + checkpointSuffix
+	h.name = h.fileName()
 	if err := vfs.WriteFileAtomic(c.fs, path.Join(c.dir, h.name), h.encode(config, state)); err != nil {
 		return fmt.Errorf("write checkpoint %s: %w", h.name, err)
 	}
 	c.forgetDamage(h.name)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	list := make([]*checkpoint, 0, len(c.list)+1)
-	for _, o := range c.list {
-		if o.index != h.index {
-			list = append(list, o)
-		}
-	}
+	list := slices.DeleteFunc(slices.Clone(c.list), func(o *checkpoint) bool { return o.index == h.index })
 	list = append(list, h)
 	sort.Slice(list, func(i, j int) bool { return list[i].index < list[j].index })
 	c.list = list
@@ -287,13 +282,7 @@ func (c *checkpoints) put(h *checkpoint, config, state []byte) error {
 // log reappeared after a crash, the records acknowledged in the meantime would be lost. The caller holds c.changeMu.
 func (c *checkpoints) removeDurably(h *checkpoint) error {
 	c.mu.Lock()
-	var list []*checkpoint
-	for _, o := range c.list {
-		if o != h {
-			list = append(list, o)
-		}
-	}
-	c.list = list
+	c.list = slices.DeleteFunc(slices.Clone(c.list), func(o *checkpoint) bool { return o == h })
 	c.mu.Unlock()
 	if err := c.fs.Remove(path.Join(c.dir, h.name)); err != nil {
 		return fmt.Errorf("remove checkpoint %s: %w", h.name, err)
@@ -306,7 +295,7 @@ func (c *checkpoints) removeDurably(h *checkpoint) error {
 
 // writeCopy writes the second copy of a checkpoint. The caller holds c.changeMu.
 func (c *checkpoints) writeCopy(h *checkpoint) error {
-	name := path.Join(c.dir, h.id()+checkpointSuffix+copySuffix)
+	name := path.Join(c.dir, h.copyName())
 	if b, err := vfs.ReadFile(c.fs, name); err == nil && h.verifyFile(b) == nil {
 		return nil
 	}
@@ -344,13 +333,7 @@ func (c *checkpoints) newestBelow(lowest record.Position, start uint64) *checkpo
 // dropBelow removes the checkpoints below index, the new start of the log.
 func (c *checkpoints) dropBelow(index uint64) error {
 	return c.keep(index, func(list []*checkpoint) []*checkpoint {
-		var kept []*checkpoint
-		for _, h := range list {
-			if h.index >= index {
-				kept = append(kept, h)
-			}
-		}
-		return kept
+		return slices.DeleteFunc(slices.Clone(list), func(h *checkpoint) bool { return h.index < index })
 	})
 }
 
@@ -395,7 +378,7 @@ func (c *checkpoints) keep(base uint64, choose func([]*checkpoint) []*checkpoint
 	for _, h := range c.list {
 		keepFiles[h.name] = true
 		if h.index == base {
-			keepFiles[h.id()+checkpointSuffix], keepFiles[h.id()+checkpointSuffix+copySuffix] = true, true
+			keepFiles[h.fileName()], keepFiles[h.copyName()] = true, true
 		}
 	}
 	c.mu.Unlock()

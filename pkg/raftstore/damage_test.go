@@ -1,7 +1,6 @@
 package raftstore_test
 
 import (
-	"context"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -222,7 +221,7 @@ func TestEveryKindOfDamage(t *testing.T) {
 		stable, _ := repairStore(t, s, what)
 		requireStarts(t, s, stable, what)
 		require.Zero(t, countFailedReads(t, s, what), what)
-		require.NoError(t, s.Scrub(t.Context(), 0, func(context.Context, int64) error { return nil }), what)
+		require.NoError(t, s.Scrub(t.Context(), 0, noPacing), what)
 		require.Empty(t, s.Damage().Log, what)
 		require.Empty(t, s.Damage().Offsets, what)
 		require.NoError(t, s.Close(), what)

@@ -2,7 +2,7 @@ package raftstore
 
 import (
 	"bytes"
-	"encoding/binary"
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -117,13 +117,7 @@ func (n *Inspection) readStable(found func(commitlog.Finding)) error {
 			continue
 		}
 		newest = seq
-		u64 := func(key string) uint64 {
-			if v := vals[key]; len(v) == 8 {
-				return binary.BigEndian.Uint64(v)
-			}
-			return 0
-		}
-		n.Term, n.VoteTerm, n.Vote = u64(keyCurrentTerm), u64(keyLastVoteTerm), string(vals[keyLastVoteCand])
+		n.Term, n.VoteTerm, n.Vote = decodeUint64(vals[keyCurrentTerm]), decodeUint64(vals[keyLastVoteTerm]), string(vals[keyLastVoteCand])
 	}
 	for _, gap := range [][2]int{{slotBytes, slotStride}, {slotStride + slotBytes, len(b)}} {
 		if i := slices.IndexFunc(b[gap[0]:gap[1]], func(c byte) bool { return c != 0 }); i >= 0 {
@@ -159,7 +153,7 @@ func (n *Inspection) readCheckpoints(found func(commitlog.Finding)) error {
 		if err == nil {
 			c.header = h
 			c.Index, c.Term, c.Next, c.LogBytes, c.ConfigIndex, c.Reset = h.index, h.term, h.next, h.bytes, h.configIndex, h.reset
-			if h.id()+checkpointSuffix != strings.TrimSuffix(name, copySuffix) {
+			if !h.hasName(name) {
 				err = fmt.Errorf("it is checkpoint %s", h.id())
 			} else {
 				c.Config, _, err = h.decodeBody(b)
@@ -173,7 +167,7 @@ func (n *Inspection) readCheckpoints(found func(commitlog.Finding)) error {
 		}
 		n.Checkpoints = append(n.Checkpoints, c)
 	}
-	slices.SortStableFunc(n.Checkpoints, func(a, b CheckpointInfo) int { return int(min(max(int64(a.Index)-int64(b.Index), -1), 1)) })
+	slices.SortStableFunc(n.Checkpoints, func(a, b CheckpointInfo) int { return cmp.Compare(a.Index, b.Index) })
 	return nil
 }
 

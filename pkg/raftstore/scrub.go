@@ -47,9 +47,9 @@ func (s *Store) scrubCheckpoint(h *checkpoint) error {
 // repair verifies the file of h and, if withCopy is set, its copy. It restores a damaged file from the other one. If no
 // file is valid, it discards h. The caller holds c.changeMu.
 func (c *checkpoints) repair(h *checkpoint, withCopy bool) error {
-	names := []string{h.id() + checkpointSuffix}
+	names := []string{h.fileName()}
 	if withCopy {
-		names = append(names, names[0]+copySuffix)
+		names = append(names, h.copyName())
 	}
 	var valid []byte
 	var bad []string

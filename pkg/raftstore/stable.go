@@ -8,8 +8,9 @@ import (
 	"hash/crc32"
 	"io"
 	"io/fs"
+	"maps"
 	"runtime"
-	"sort"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -68,11 +69,7 @@ type stableView struct {
 
 // publishView updates s.view after a change of s.vals or s.bad. The caller holds mu.
 func (s *stable) publishView() {
-	view := &stableView{bad: s.bad}
-	if v := s.vals[keyCurrentTerm]; len(v) == 8 {
-		view.term = binary.BigEndian.Uint64(v)
-	}
-	s.view.Store(view)
+	s.view.Store(&stableView{term: decodeUint64(s.vals[keyCurrentTerm]), bad: s.bad})
 }
 
 // openStable opens the file, or creates it if it does not exist. If allowDamage is set, it also opens a file with
@@ -147,12 +144,7 @@ func encodeSlot(seq uint64, vals map[string][]byte) []byte {
 	b = append(b, 0, 0, 0, 0)
 	b = binary.LittleEndian.AppendUint64(b, seq)
 	b = append(b, byte(len(vals)))
-	keys := make([]string, 0, len(vals))
-	for k := range vals {
-		keys = append(keys, k)
-	}
-	sort.Strings(keys)
-	for _, k := range keys {
+	for _, k := range slices.Sorted(maps.Keys(vals)) {
 		b = append(append(b, byte(len(k))), k...)
 		b = append(append(b, byte(len(vals[k]))), vals[k]...)
 	}
@@ -202,10 +194,7 @@ func (s *stable) set(key string, val []byte) error {
 	if len(key) > 255 || len(val) > 255 {
 		return fmt.Errorf("store %s: %d bytes is too long", key, len(val))
 	}
-	vals := make(map[string][]byte, len(s.vals)+1)
-	for k, v := range s.vals {
-		vals[k] = v
-	}
+	vals := maps.Clone(s.vals)
 	vals[key] = bytes.Clone(val)
 	if encodeSlot(s.seq+1, vals) == nil {
 		return fmt.Errorf("store %s: the values together are too long", key)
@@ -226,7 +215,13 @@ func (s *stable) get(key string) ([]byte, bool) {
 }
 
 func (s *stable) uint64(key string) uint64 {
-	if v, ok := s.get(key); ok && len(v) == 8 {
+	v, _ := s.get(key)
+	return decodeUint64(v)
+}
+
+// decodeUint64 returns the number in a stored value, or 0 unless the value has 8 bytes.
+func decodeUint64(v []byte) uint64 {
+	if len(v) == 8 {
 		return binary.BigEndian.Uint64(v)
 	}
 	return 0

@@ -320,8 +320,7 @@ func (s *Store) Condemn(err error) {
 // Fail reports a fatal fault and ends the calling goroutine, so it never returns. The caller must
 // be a goroutine of Raft, or one whose owner notices its end.
 func (s *Store) Fail(err error) {
-	s.reportFatal(err)
-	s.log.Fail(err)
+	s.Condemn(err)
 	runtime.Goexit()
 }
 
