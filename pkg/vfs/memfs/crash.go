@@ -1,7 +1,9 @@
 package memfs
 
 import (
+	"encoding/binary"
 	"hash/maphash"
+	"maps"
 	"slices"
 	"sort"
 )
@@ -26,13 +28,13 @@ func (d *disk) crash(ch Chooser) *disk {
 	m := d.planCrash(ch)
 	for _, name := range sortedKeys(d.dirs) {
 		dir := d.dirs[name]
-		names := copyNames(dir.durable)
+		names := maps.Clone(dir.durable)
 		for i := range dir.pending {
 			if m.chooseSurvival(dir.pending[i].seq) {
 				dir.pending[i].apply(names)
 			}
 		}
-		c.dirs[name] = &directory{live: names, durable: copyNames(names)}
+		c.dirs[name] = &directory{live: names, durable: maps.Clone(names)}
 		for _, base := range sortedKeys(names) {
 			id := names[base]
 			if c.inodes[id] != nil {
@@ -264,9 +266,7 @@ func (d *disk) sum(seed maphash.Seed) uint64 {
 	h.SetSeed(seed)
 	number := func(v uint64) {
 		var b [8]byte
-		for i := range b {
-			b[i] = byte(v >> (8 * i))
-		}
+		binary.LittleEndian.PutUint64(b[:], v)
 		h.Write(b[:])
 	}
 	bytes := func(c *content) {

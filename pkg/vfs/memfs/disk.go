@@ -260,7 +260,7 @@ func (d *disk) clone() *disk {
 		}
 	}
 	for name, dir := range d.dirs {
-		c.dirs[name] = &directory{live: copyNames(dir.live), durable: copyNames(dir.durable), pending: append([]rebinding(nil), dir.pending...)}
+		c.dirs[name] = &directory{live: maps.Clone(dir.live), durable: maps.Clone(dir.durable), pending: append([]rebinding(nil), dir.pending...)}
 	}
 	return c
 }
@@ -273,14 +273,6 @@ func (d *disk) lookup(name string) (uint64, bool) {
 	}
 	id, ok := dir.live[path.Base(name)]
 	return id, ok
-}
-
-func copyNames(m map[string]uint64) map[string]uint64 {
-	c := make(map[string]uint64, len(m))
-	for k, v := range m {
-		c[k] = v
-	}
-	return c
 }
 
 // sortedKeys returns the keys of m in order. The result is never nil.

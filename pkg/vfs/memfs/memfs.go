@@ -12,6 +12,7 @@ import (
 	"hash/maphash"
 	"io"
 	"io/fs"
+	"maps"
 	"path"
 	"sync"
 	"syscall"
@@ -219,7 +220,7 @@ func (f *FS) List(dir string) ([]string, error) {
 	if d == nil {
 		return nil, pathError("list", dir, fs.ErrNotExist)
 	}
-	names := copyNames(d.live)
+	names := maps.Clone(d.live)
 	for other := range f.disk.dirs {
 		if other != dir && path.Dir(other) == dir {
 			names[path.Base(other)] = 0
