@@ -1,8 +1,6 @@
 package authz_test
 
 import (
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -22,11 +20,7 @@ func TestAPatternThatWouldGrantMoreThanItSaysIsRefused(t *testing.T) {
 		{authz.DefaultModel, "p, *-reader, payroll, consume", ""},
 		{globs, "p, *-reader, *.dead, consume", ""},
 	} {
-		dir := t.TempDir()
-		files := authz.Files{Model: filepath.Join(dir, "model.conf"), Policy: filepath.Join(dir, "policy.csv")}
-		require.NoError(t, os.WriteFile(files.Model, []byte(c.model), 0o600))
-		require.NoError(t, os.WriteFile(files.Policy, []byte(c.rule), 0o600))
-		err := authz.Verify(files)
+		err := authz.Verify(write(t, c.model, c.rule).Files)
 		if c.wantErr == "" {
 			require.NoError(t, err, c.rule)
 		} else {
