@@ -96,8 +96,8 @@ func (i Info) Err() error {
 	case ReasonInvalid:
 		field := i.Metadata[KeyField]
 		why := i.Message
-		if prefix := field + ": "; field != "" && len(why) >= len(prefix) && why[:len(prefix)] == prefix {
-			why = why[len(prefix):]
+		if field != "" {
+			why = strings.TrimPrefix(why, field+": ")
 		}
 		return Invalid{Field: field, Why: why}
 	case ReasonRequestIDReused:

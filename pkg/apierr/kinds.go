@@ -129,7 +129,7 @@ func (OutcomeUnknown) Is(target error) bool { return target == OutcomeUnknown{} 
 func (e OutcomeUnknown) GRPCStatus() *status.Status {
 	var md map[string]string
 	if e.Topic != "" {
-		md = map[string]string{KeyTopic: e.Topic, KeyOffset: strconv.FormatUint(e.Offset, 10)}
+		md = map[string]string{KeyTopic: e.Topic, KeyOffset: num(e.Offset)}
 	}
 	return build(codes.Aborted, ReasonOutcomeUnknown, e.Error(), md)
 }
