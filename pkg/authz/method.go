@@ -53,7 +53,7 @@ var rules = map[string]rule{
 	"/log.v1.Log/Consume":       {userRoles, reads, true, defaultTopic},
 	"/log.v1.Log/ConsumeStream": {userRoles, reads, true, defaultTopic},
 	"/log.v1.Log/ProduceStream": {userRoles, produces, true, defaultTopic},
-	"/log.v1.Log/GetServers":    {userRoles, anyAction, false, anyTopic}, // a caller with any right at all needs to find the servers
+	"/log.v1.Log/GetServers":    {userRoles, anyAction, false, anyTopic}, // every client needs to find the servers
 	"/log.v1.Log/GetOffsets":    {userRoles, consumeParts, false, defaultTopic},
 
 	"/log.v1.Topics/Produce":       {userRoles, produces, true, anyTopic},

@@ -107,7 +107,7 @@ type Store struct {
 	noop      atomic.Pointer[EntryID] // the newest no-op that Raft has stored
 	fullCount atomic.Uint64           // calls of Raft that failed because of a full disk
 	fullIndex atomic.Uint64           // the newest entry that a full disk has refused
-	truncated bool                    // the log was truncated and nothing was stored since; used only by Raft's main goroutine
+	truncated bool                    // nothing was stored since a truncation; only for Raft's main goroutine
 }
 
 // EntryID identifies an entry by its index and term.

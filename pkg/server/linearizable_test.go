@@ -262,7 +262,7 @@ func TestReadIndexIsForNodes(t *testing.T) {
 	r.becomeFollower()
 	_, err = peer.ReadIndex(ctxOf(t), &nodev1.ReadIndexRequest{})
 	require.Equal(t, apierr.NotLeader{Leader: otherID, Address: "two:2", Term: 4}, reasonOf(t, err))
-	testutil.Eventually(t, testTimeout, func() error { // retry: a call delayed in transit has a later deadline on the node
+	testutil.Eventually(t, testTimeout, func() error { // retry: a delayed call has a later deadline on the node
 		short := testutil.Context(t, time.Second)
 		callerDeadline, _ := short.Deadline()
 		var isEarlier atomic.Bool

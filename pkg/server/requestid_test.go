@@ -153,7 +153,7 @@ func TestRequestIDsOfClientsThatGaveUp(t *testing.T) {
 	var inFlight []*pending
 	for i := range 3 {
 		ctx, cancel := context.WithCancel(withRequestID(t, fmt.Sprint(i%2))) // the third call repeats the first id
-		done := make(chan error, 1)                                          // buffered, so that the goroutine never blocks
+		done := make(chan error, 1)                                          // buffered, so the goroutine never blocks
 		go func() { _, err := c.Produce(ctx, &logv1.ProduceRequest{}); done <- err }()
 		inFlight = append(inFlight, <-r.arrived)
 		cancel()
