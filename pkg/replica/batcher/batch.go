@@ -60,7 +60,7 @@ type Commit struct {
 	Applied  time.Time // when the state machine had applied the entry, and readers saw it
 	Index    uint64    // of the entry; 0: it was not applied
 	Term     uint64
-	Batches  int // in the entry
+	Batches  int // the number of batches in the entry
 }
 
 // Result says where a batch is in the log. The offsets of a duplicate are those

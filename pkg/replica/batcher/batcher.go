@@ -54,32 +54,32 @@ type Applied struct {
 // is in flight therefore delays the first entry's answer by one disk sync. Only full entries justify that delay; up to
 // MaxEntriesInFlight of them are in flight. A smaller entry gathers batches until nothing is in flight, and then until
 // the producers that were just answered have had time to send again. Otherwise the producers would split into two
-// groups that wait for each other's commits (see landed).
+// groups that wait for each other's commits (see finishEntry).
 type Batcher struct {
 	cfg Config
 
-	mu     sync.Mutex
-	queue  []*Pending  // waiting, in Submit's order; guarded by mu
-	queued int64       // bytes of queue; guarded by mu
-	bytes  int64       // of batches waiting or in flight; guarded by mu
-	flying int         // entries in flight; guarded by mu
-	since  time.Time   // when the newest entry was proposed; guarded by mu
-	gather gathering   // guarded by mu
-	closed bool        // guarded by mu; once true nothing is queued
-	idle   wait.Signal // fired when bytes is 0; guarded by mu
+	mu              sync.Mutex
+	queue           []*Pending  // waiting, in Submit's order; guarded by mu
+	queued          int64       // bytes of queue; guarded by mu
+	bytes           int64       // of batches waiting or in flight; guarded by mu
+	entriesInFlight int         // entries in flight; guarded by mu
+	lastProposed    time.Time   // when the newest entry was proposed; guarded by mu
+	gather          gatherState // guarded by mu
+	closed          bool        // guarded by mu; once true nothing is queued
+	idle            wait.Signal // fired when bytes is 0; guarded by mu
 
 	ahead map[[16]byte]int // the number of batches waiting or in flight, by producer; guarded by mu
 
-	work   chan struct{}  // capacity 1: "an entry may be due"
-	slots  chan struct{}  // capacity: entries in flight
-	flight chan *proposal // capacity: entries in flight, so sending never blocks
+	work      chan struct{}  // capacity 1: "an entry may be due"
+	slots     chan struct{}  // capacity: entries in flight
+	proposals chan *proposal // capacity: entries in flight, so sending never blocks
 }
 
 // New returns a Batcher, which proposes nothing before Run.
 func New(cfg Config) *Batcher {
 	return &Batcher{
 		cfg: cfg, work: make(chan struct{}, 1), ahead: make(map[[16]byte]int),
-		slots: make(chan struct{}, MaxEntriesInFlight), flight: make(chan *proposal, MaxEntriesInFlight),
+		slots: make(chan struct{}, MaxEntriesInFlight), proposals: make(chan *proposal, MaxEntriesInFlight),
 	}
 }
 
@@ -101,10 +101,10 @@ func (b *Batcher) Submit(batch Batch) (*Pending, error) { return b.SubmitIf(batc
 // the log (I32).
 func (b *Batcher) SubmitIf(batch Batch, check func(ahead map[[16]byte]int) error) (*Pending, error) {
 	p := &Pending{
-		batch: batch,
-		born:  time.Now(),
-		size:  int64(len(batch.Records) + entry.HeaderSize(batch.Key != [16]byte{}) + entry.MarksSize(batch.Marks...)),
-		done:  make(chan struct{}),
+		batch:     batch,
+		submitted: time.Now(),
+		size:      int64(len(batch.Records) + entry.HeaderSize(batch.Key != [16]byte{}) + entry.MarksSize(batch.Marks...)),
+		done:      make(chan struct{}),
 	}
 	if batch.Parts != nil {
 		p.size += int64(entry.PartsSize(batch.Parts))
@@ -135,33 +135,33 @@ func (b *Batcher) SubmitIf(batch Batch, check func(ahead map[[16]byte]int) error
 	b.cfg.Metrics.inFlight.Set(float64(b.bytes))
 	b.queue = append(b.queue, p)
 	b.queued += p.size
-	if len(b.queue) == 1 || len(b.queue) == b.gather.full || b.queued >= entry.FullBytes {
+	if len(b.queue) == 1 || len(b.queue) == b.gather.targetBatches || b.queued >= entry.FullBytes {
 		b.wake()
 	}
 	return p, nil
 }
 
-// gathering is how long the next entry waits for more batches while nothing is in flight.
-type gathering struct {
-	until time.Time // the entry waits at most until then
-	full  int       // or until it has this many batches
-	back  int       // the wait was useful if the entry gets this many batches; 0: the entry does not wait
-	rest  int       // how many more entries skip the wait, because an earlier wait brought too few batches
+// gatherState says how long the next entry waits for more batches while nothing is in flight.
+type gatherState struct {
+	until         time.Time // the entry waits at most until then
+	targetBatches int       // or until it has this many batches
+	minBatches    int       // the wait was useful if the entry gets this many batches; 0: the entry does not wait
+	skipsLeft     int       // how many more entries skip the wait, because an earlier wait brought too few batches
 }
 
 const (
-	// longestGather bounds how long an entry waits.
-	longestGather = time.Millisecond
-	// gatherRest is how many entries skip the wait after a wait that brought too few batches.
-	gatherRest = 16
+	// maxGatherDelay bounds how long an entry waits.
+	maxGatherDelay = time.Millisecond
+	// gatherSkips is how many entries skip the wait after a wait that brought too few batches.
+	gatherSkips = 16
 )
 
 // wake makes propose check whether an entry is due.
 func (b *Batcher) wake() { wait.Wake(b.work) }
 
-// due reports whether the next entry should be proposed now. If the entry only waits for time to pass, the second
+// isDue reports whether the next entry should be proposed now. If the entry only waits for time to pass, the second
 // result is the remaining time.
-func (b *Batcher) due() (due bool, after time.Duration) {
+func (b *Batcher) isDue() (ok bool, after time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch {
@@ -169,34 +169,34 @@ func (b *Batcher) due() (due bool, after time.Duration) {
 		return false, 0
 	case b.queued >= entry.FullBytes:
 		return true, 0
-	case b.flying > 0:
+	case b.entriesInFlight > 0:
 		return false, 0
-	case len(b.queue) >= b.gather.full:
+	case len(b.queue) >= b.gather.targetBatches:
 		return true, 0
 	}
 	after = time.Until(b.gather.until)
 	return after <= 0, after
 }
 
-// landed counts an entry that is no longer in flight, and whose batches are about to be answered. The next
+// finishEntry counts an entry that is no longer in flight, and whose batches are about to be answered. The next
 // entry waits for the same number of new batches, for at most a quarter of the time that this entry took.
 // If fewer than half arrive, the following entries do not wait.
-func (b *Batcher) landed(batches int) {
+func (b *Batcher) finishEntry(batches int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.flying--
+	b.entriesInFlight--
 	switch g := &b.gather; {
-	case b.flying > 0:
-	case g.rest > 0:
-		*g = gathering{rest: g.rest - 1}
+	case b.entriesInFlight > 0:
+	case g.skipsLeft > 0:
+		*g = gatherState{skipsLeft: g.skipsLeft - 1}
 	case 4*batches < len(b.queue):
-		*g = gathering{} // too few producers were answered to justify delaying the queued batches
+		*g = gatherState{} // too few producers were answered to justify delaying the queued batches
 	default:
 		now := time.Now()
-		*g = gathering{
-			until: now.Add(min(now.Sub(b.since)/4, longestGather)),
-			full:  len(b.queue) + batches,
-			back:  len(b.queue) + (batches+1)/2,
+		*g = gatherState{
+			until:         now.Add(min(now.Sub(b.lastProposed)/4, maxGatherDelay)),
+			targetBatches: len(b.queue) + batches,
+			minBatches:    len(b.queue) + (batches+1)/2,
 		}
 	}
 	if len(b.queue) > 0 {
@@ -206,22 +206,22 @@ func (b *Batcher) landed(batches int) {
 
 // propose runs until Config.Stop is closed.
 func (b *Batcher) propose() {
-	defer close(b.flight)
-	gathered := time.NewTimer(longestGather)
-	defer gathered.Stop()
+	defer close(b.proposals)
+	gatherTimer := time.NewTimer(maxGatherDelay)
+	defer gatherTimer.Stop()
 	for {
 		select {
 		case <-b.work:
-		case <-gathered.C:
+		case <-gatherTimer.C:
 		case <-b.cfg.Stop:
 			b.close()
 			return
 		}
 		for {
-			due, after := b.due()
+			due, after := b.isDue()
 			if !due {
 				if after > 0 {
-					gathered.Reset(after)
+					gatherTimer.Reset(after)
 				}
 				break
 			}
@@ -239,27 +239,27 @@ func (b *Batcher) propose() {
 			payload := pr.encode()
 			b.cfg.Metrics.entryBytes.Observe(float64(len(payload)))
 			if b.cfg.Planted.Early || b.cfg.Planted.AckProposed {
-				pr.guess(record.Offset(b.cfg.Log.Visible()))
+				pr.guessOutcomes(record.Offset(b.cfg.Log.Visible()))
 			}
-			pr.proposing()
+			pr.traceProposal()
 			pr.future = b.cfg.Apply(payload)
 			pr.taken = future.EndWith(pr.future, b.cfg.Done)
 			if pr.acked = b.cfg.Planted.AckProposed && pr.taken; pr.acked {
 				pr.decide(pr.guessed, 0)
 			}
-			b.flight <- pr
+			b.proposals <- pr
 		}
 	}
 }
 
 // collect runs until propose has ended and every proposal is decided.
 func (b *Batcher) collect() {
-	for pr := range b.flight {
+	for pr := range b.proposals {
 		err := pr.future.Error()
 		<-b.slots
 		// Release the bytes before answering, so that the producers' next batches fit.
 		b.release(pr.waiting...)
-		b.landed(len(pr.waiting))
+		b.finishEntry(len(pr.waiting))
 		if pr.acked {
 			continue
 		}
@@ -268,7 +268,7 @@ func (b *Batcher) collect() {
 				if b.cfg.Planted.Early {
 					a.Outcomes = pr.guessed
 				}
-				pr.committed(pr.future.Index(), a.Term)
+				pr.traceCommit(pr.future.Index(), a.Term)
 				b.locate(a.Outcomes)
 				pr.decide(a.Outcomes, a.Next)
 				b.cfg.Metrics.count(pr)
@@ -397,10 +397,10 @@ func (b *Batcher) take() *proposal {
 	pr := &proposal{waiting: b.queue[:n:n]}
 	b.queue = b.queue[n:]
 	b.queued -= size
-	b.flying++
-	b.since = time.Now()
-	if b.gather.back > n {
-		b.gather = gathering{rest: gatherRest}
+	b.entriesInFlight++
+	b.lastProposed = time.Now()
+	if b.gather.minBatches > n {
+		b.gather = gatherState{skipsLeft: gatherSkips}
 	}
 	if len(b.queue) == 0 {
 		b.queue = nil // drop the reference to the array, which pr.waiting still uses

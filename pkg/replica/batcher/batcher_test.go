@@ -19,12 +19,12 @@ import (
 // slowCommit stands in for Raft: each entry is committed a fixed time after it was
 // proposed.
 type slowCommit struct {
-	takes time.Duration
+	latency time.Duration
 
-	mu      sync.Mutex
-	flying  int   // guarded by mu
-	most    int   // the most entries in flight at once so far; guarded by mu
-	entries []int // batches in each entry; guarded by mu
+	mu          sync.Mutex
+	inFlight    int   // guarded by mu
+	maxInFlight int   // the most entries in flight at once so far; guarded by mu
+	entries     []int // batches in each entry; guarded by mu
 }
 
 func (s *slowCommit) apply(payload []byte) raft.ApplyFuture {
@@ -32,10 +32,10 @@ func (s *slowCommit) apply(payload []byte) raft.ApplyFuture {
 	_ = entry.Batches(payload, func(h *entry.Batch) { batches += int(h.Count) })
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.flying++
-	s.most = max(s.most, s.flying)
+	s.inFlight++
+	s.maxInFlight = max(s.maxInFlight, s.inFlight)
 	s.entries = append(s.entries, batches)
-	return &slowFuture{commit: s, at: time.Now().Add(s.takes)}
+	return &slowFuture{commit: s, at: time.Now().Add(s.latency)}
 }
 
 type slowFuture struct {
@@ -47,7 +47,7 @@ func (f *slowFuture) Error() error {
 	time.Sleep(time.Until(f.at))
 	f.commit.mu.Lock()
 	defer f.commit.mu.Unlock()
-	f.commit.flying--
+	f.commit.inFlight--
 	return nil
 }
 
@@ -56,10 +56,10 @@ func (f *slowFuture) Response() any {
 }
 func (f *slowFuture) Index() uint64 { return 1 }
 
-// batching runs a test in virtual time, with a batcher whose entries each take the given time to commit.
-func batching(t *testing.T, takes time.Duration, test func(t *testing.T, b *Batcher, s *slowCommit)) {
+// withBatcher runs a test in virtual time, with a batcher whose entries each take the given time to commit.
+func withBatcher(t *testing.T, latency time.Duration, test func(t *testing.T, b *Batcher, s *slowCommit)) {
 	testutil.Bubble(t, func(t *testing.T) {
-		s := &slowCommit{takes: takes}
+		s := &slowCommit{latency: latency}
 		stop := make(chan struct{})
 		b := New(Config{Apply: s.apply, NotLeader: func() error { return raft.ErrNotLeader }, MaxBytes: 1 << 30, Stop: stop, Metrics: NewMetrics(nil)})
 		var running sync.WaitGroup
@@ -82,7 +82,7 @@ func produceOne(t *testing.T, b *Batcher, value string) time.Duration {
 // Producers that send again as soon as they are answered share each successive entry. No producer waits for
 // other producers' entries that follow its own.
 func TestSmallEntriesAreNotInFlightTogether(t *testing.T) {
-	batching(t, 4*time.Millisecond, func(t *testing.T, b *Batcher, s *slowCommit) {
+	withBatcher(t, 4*time.Millisecond, func(t *testing.T, b *Batcher, s *slowCommit) {
 		const producers, rounds = 64, 20
 		var all sync.WaitGroup
 		for i := range producers {
@@ -95,14 +95,14 @@ func TestSmallEntriesAreNotInFlightTogether(t *testing.T) {
 			})
 		}
 		all.Wait()
-		require.Equal(t, 1, s.most)
+		require.Equal(t, 1, s.maxInFlight)
 		require.Less(t, len(s.entries), 2*rounds, "%v", s.entries)
 	})
 }
 
 // A new term fails only the batches whose check ran in an earlier term, wherever they are in the queue.
 func TestACheckHoldsForOneTerm(t *testing.T) {
-	batching(t, time.Millisecond, func(t *testing.T, b *Batcher, s *slowCommit) {
+	withBatcher(t, time.Millisecond, func(t *testing.T, b *Batcher, s *slowCommit) {
 		var term atomic.Uint64
 		b.cfg.Term = term.Load
 		want := make(map[*Pending]error)
@@ -112,14 +112,14 @@ func TestACheckHoldsForOneTerm(t *testing.T) {
 			want[p] = outcome
 			synctest.Wait()
 		}
-		passes := func(map[[16]byte]int) error { return nil }
+		okCheck := func(map[[16]byte]int) error { return nil }
 		term.Store(1)
-		submit(passes, nil) // in flight; the others wait
+		submit(okCheck, nil) // in flight; the others wait
 		submit(nil, nil)
-		submit(passes, ErrOutcomeUnknown)
-		submit(passes, ErrOutcomeUnknown)
+		submit(okCheck, ErrOutcomeUnknown)
+		submit(okCheck, ErrOutcomeUnknown)
 		term.Store(3)
-		submit(passes, nil)
+		submit(okCheck, nil)
 		for p, outcome := range want {
 			_, err := p.Result()
 			require.Equal(t, outcome, err)
@@ -133,7 +133,7 @@ func TestACheckHoldsForOneTerm(t *testing.T) {
 // I32: a queued batch with a request id and a done mark fails if the term changes. Another leader may have used the
 // request id for other records. The machine would then mark the input as done without appending its output.
 func TestAKeyedDoneDoesNotOutliveItsTerm(t *testing.T) {
-	batching(t, time.Millisecond, func(t *testing.T, b *Batcher, s *slowCommit) {
+	withBatcher(t, time.Millisecond, func(t *testing.T, b *Batcher, s *slowCommit) {
 		var term atomic.Uint64
 		b.cfg.Term = term.Load
 		term.Store(1)
@@ -153,37 +153,37 @@ func TestAKeyedDoneDoesNotOutliveItsTerm(t *testing.T) {
 
 // An entry that is full gains nothing by waiting.
 func TestFullEntriesAreInFlightTogether(t *testing.T) {
-	batching(t, 4*time.Millisecond, func(t *testing.T, b *Batcher, s *slowCommit) {
+	withBatcher(t, 4*time.Millisecond, func(t *testing.T, b *Batcher, s *slowCommit) {
 		var all sync.WaitGroup
 		for range 3 * MaxEntriesInFlight {
 			all.Go(func() { produceOne(t, b, string(make([]byte, entry.FullBytes))) })
 		}
 		all.Wait()
-		require.Equal(t, MaxEntriesInFlight, s.most)
+		require.Equal(t, MaxEntriesInFlight, s.maxInFlight)
 	})
 }
 
 // A lone record waits for others for at most a quarter of a commit, and at most a millisecond, however many
 // batches were answered together before. The next record does not wait at all.
 func TestALoneRecordHardlyWaits(t *testing.T) {
-	for _, takes := range []time.Duration{800 * time.Microsecond, 4 * time.Millisecond, 100 * time.Millisecond} {
-		batching(t, takes, func(t *testing.T, b *Batcher, s *slowCommit) {
-			require.Equal(t, takes, produceOne(t, b, "first"), "nothing to wait for")
-			require.Equal(t, takes, produceOne(t, b, "second"), "every answered producer has sent again")
-			var crowd sync.WaitGroup
-			crowd.Go(func() { produceOne(t, b, "ahead") })
+	for _, latency := range []time.Duration{800 * time.Microsecond, 4 * time.Millisecond, 100 * time.Millisecond} {
+		withBatcher(t, latency, func(t *testing.T, b *Batcher, s *slowCommit) {
+			require.Equal(t, latency, produceOne(t, b, "first"), "nothing to wait for")
+			require.Equal(t, latency, produceOne(t, b, "second"), "no wait: every answered producer has sent again")
+			var producers sync.WaitGroup
+			producers.Go(func() { produceOne(t, b, "ahead") })
 			synctest.Wait() // it is in flight, so that the others share the next entry
 			for range 64 {
-				crowd.Go(func() { produceOne(t, b, "crowd") })
+				producers.Go(func() { produceOne(t, b, "crowd") })
 			}
-			crowd.Wait()
-			require.Equal(t, takes+min(takes/4, longestGather), produceOne(t, b, "alone"))
-			for range gatherRest {
-				require.Equal(t, takes, produceOne(t, b, "next"))
+			producers.Wait()
+			require.Equal(t, latency+min(latency/4, maxGatherDelay), produceOne(t, b, "alone"))
+			for range gatherSkips {
+				require.Equal(t, latency, produceOne(t, b, "next"))
 			}
 			time.Sleep(time.Second)
-			require.Equal(t, takes, produceOne(t, b, "later"))
-			require.Equal(t, 1, s.most)
+			require.Equal(t, latency, produceOne(t, b, "later"))
+			require.Equal(t, 1, s.maxInFlight)
 		})
 	}
 }

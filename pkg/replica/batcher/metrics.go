@@ -65,7 +65,7 @@ func (m *Metrics) count(pr *proposal) {
 			continue
 		}
 		m.batchSize.Observe(float64(p.batch.Count))
-		m.seconds.Observe(now.Sub(p.born).Seconds())
+		m.seconds.Observe(now.Sub(p.submitted).Seconds())
 		m.counterOf(p).Inc()
 	}
 }

@@ -11,13 +11,13 @@ import (
 
 // Pending is a submitted batch that awaits its outcome.
 type Pending struct {
-	batch Batch
-	born  time.Time     // when it was submitted
-	size  int64         // what it counts against the bytes in flight
-	term  uint64        // in which it was checked against the log; 0: it needs no check
-	done  chan struct{} // closed once res and err are final
-	res   Result
-	err   error
+	batch     Batch
+	submitted time.Time     // when it was submitted
+	size      int64         // the bytes that the batch counts against Config.MaxBytes
+	term      uint64        // the term in which the batch was checked against the log; 0: it needs no check
+	done      chan struct{} // closed once res and err are final
+	res       Result
+	err       error
 }
 
 // Done is closed when the batch is decided.

@@ -15,7 +15,7 @@ import (
 // next groups[1], and so on.
 type proposal struct {
 	future  raft.ApplyFuture
-	taken   bool // Raft took it, as far as can be known
+	taken   bool // Raft accepted the proposal, as far as the batcher can tell
 	waiting []*Pending
 	groups  []int
 	guessed []machine.Outcome // outcomes that a planted bug has made up (tests only)
@@ -91,8 +91,8 @@ func appendParts(out []byte, h *entry.Batch, group []*Pending) []byte {
 	return entry.AppendParts(out, h, pieces...)
 }
 
-// proposing notes the time for those batches that are traced.
-func (pr *proposal) proposing() {
+// traceProposal notes the time for those batches that are traced.
+func (pr *proposal) traceProposal() {
 	for _, p := range pr.waiting {
 		if p.batch.Commit != nil {
 			p.batch.Commit.Proposed = time.Now()
@@ -100,9 +100,9 @@ func (pr *proposal) proposing() {
 	}
 }
 
-// committed notes the commit for traces. It runs when the entry is applied, and before any producer
+// traceCommit notes the commit for traces. It runs when the entry is applied, and before any producer
 // hears of it.
-func (pr *proposal) committed(index, term uint64) {
+func (pr *proposal) traceCommit(index, term uint64) {
 	for _, p := range pr.waiting {
 		if c := p.batch.Commit; c != nil {
 			c.Applied, c.Index, c.Term, c.Batches = time.Now(), index, term, len(pr.waiting)
@@ -124,8 +124,8 @@ func (pr *proposal) decide(outcomes []machine.Outcome, next record.Position) {
 	}
 }
 
-// guess is a planted bug: it assigns offsets before the entry is applied.
-func (pr *proposal) guess(next record.Offset) {
+// guessOutcomes is a planted bug: it assigns offsets before the entry is applied.
+func (pr *proposal) guessOutcomes(next record.Offset) {
 	rest := pr.waiting
 	for _, n := range pr.groups {
 		o := machine.Outcome{Verdict: machine.Accepted, Offset: next, Marks: make([]machine.Verdict, len(rest[0].batch.Marks))}
