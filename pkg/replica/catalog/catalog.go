@@ -68,7 +68,7 @@ type Catalog struct {
 	mu           sync.RWMutex // guards all below; never held across a write to the disk
 	summary      machine.Summary
 	fullestShare float64
-	bytes        uint64 // of all entries applied
+	bytes        uint64 // total size of the applied entries
 	links        []machine.Link
 	nextID       uint64 // summary.NextID, as of the last Wake
 	slots        map[string]*slot
@@ -112,7 +112,7 @@ func (c *Catalog) find(name string) (Topic, error) {
 	if err != nil {
 		return Topic{}, err
 	}
-	return c.at(name, position)
+	return c.topicAt(name, position)
 }
 
 // nextPosition returns the position up to which the log is readable, or ErrRestoring if the slots do not describe the
@@ -131,8 +131,8 @@ func (c *Catalog) nextPosition() (record.Position, error) {
 	return 0, ErrRestoring
 }
 
-// at returns the named topic as it is when the log ends at the given position; mu is held.
-func (c *Catalog) at(name string, position record.Position) (Topic, error) {
+// topicAt returns the named topic as it is when the log ends at the given position; mu is held.
+func (c *Catalog) topicAt(name string, position record.Position) (Topic, error) {
 	t := Topic{Position: position}
 	if s := c.slots[name]; s != nil {
 		if t.Topic = s.staged; t.End > position {
@@ -159,27 +159,27 @@ func (c *Catalog) List() ([]Topic, error) {
 	c.mu.RLock()
 	list, err := c.list()
 	c.mu.RUnlock()
-	return c.complete(list), err
+	return c.finishList(list), err
 }
 
-// list returns all topics, unsorted but with the default topic first, as Catalog.complete expects; mu is held.
+// list returns all topics, unsorted but with the default topic first, as finishList expects; mu is held.
 func (c *Catalog) list() ([]Topic, error) {
 	position, err := c.nextPosition()
 	if err != nil {
 		return nil, err
 	}
 	list := make([]Topic, 1, len(c.slots)+1)
-	list[0], _ = c.at(record.DefaultTopic, position)
+	list[0], _ = c.topicAt(record.DefaultTopic, position)
 	for name := range c.slots {
-		if t, err := c.at(name, position); err == nil && name != record.DefaultTopic {
+		if t, err := c.topicAt(name, position); err == nil && name != record.DefaultTopic {
 			list = append(list, t)
 		}
 	}
 	return list, nil
 }
 
-// complete sorts a list, and fills in the default topic's LastWrite from the log if it is missing.
-func (c *Catalog) complete(list []Topic) []Topic {
+// finishList sorts a list, and fills in the default topic's LastWrite from the log if it is missing.
+func (c *Catalog) finishList(list []Topic) []Topic {
 	if list == nil {
 		return nil
 	}
@@ -196,13 +196,13 @@ func (c *Catalog) complete(list []Topic) []Topic {
 // ErrNotFound once t is deleted, and the cause of ctx when that ends.
 func (c *Catalog) Wait(ctx context.Context, t Topic, offset record.Offset) (Topic, error) {
 	for {
-		now, event, err := c.look(&t, offset)
+		current, event, err := c.poll(&t, offset)
 		switch {
 		case err != nil:
 		case event != nil:
 			err = await(ctx, event)
-		case offset < now.Next:
-			return now, nil
+		case offset < current.Next:
+			return current, nil
 		default:
 			err = c.log.Wait(ctx, uint64(offset))
 		}
@@ -212,24 +212,24 @@ func (c *Catalog) Wait(ctx context.Context, t Topic, offset record.Offset) (Topi
 	}
 }
 
-// look returns the current state of t and, if the record at offset is not readable yet, a channel to wait on. If
+// poll returns the current state of t and, if the record at offset is not readable yet, a channel to wait on. If
 // topics are not enabled, the channel is nil and the caller uses the log's own Wait.
-func (c *Catalog) look(t *Topic, offset record.Offset) (now Topic, event <-chan struct{}, err error) {
+func (c *Catalog) poll(t *Topic, offset record.Offset) (current Topic, event <-chan struct{}, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	now, err = c.find(t.Name)
+	current, err = c.find(t.Name)
 	s := c.slots[t.Name]
 	switch {
 	case c.closed:
-		return now, nil, commitlog.ErrClosed
-	case now.ID == t.ID && (offset < now.Next || s == nil):
-		return now, nil, nil
+		return current, nil, commitlog.ErrClosed
+	case current.ID == t.ID && (offset < current.Next || s == nil):
+		return current, nil, nil
 	case s != nil && s.staged.ID == t.ID:
-		return now, s.grew.Next(), nil
+		return current, s.grew.Next(), nil
 	case errors.Is(err, ErrRestoring), t.ID >= c.summary.NextID: // the node is replaying its log, which will create t again
-		return now, c.changed.Next(), nil
+		return current, c.changed.Next(), nil
 	}
-	return now, nil, ErrNotFound
+	return current, nil, ErrNotFound
 }
 
 func await(ctx context.Context, event <-chan struct{}) error {

@@ -32,22 +32,22 @@ func open(t *testing.T) *node {
 
 // stage applies entries together, and returns the function that publishes their records.
 func (n *node) stage(entries ...[]byte) (publish func()) {
-	var made machine.Result
+	var result machine.Result
 	var u catalog.Update
 	for _, data := range entries {
 		index := n.m.Applied + 1
 		if index > n.log.Last() {
 			require.NoError(n.t, n.log.Append([]commitlog.Entry{{Index: index, Term: 1, Data: data}}))
 		}
-		_, err := n.m.Apply(index, 1, false, data, &made)
+		_, err := n.m.Apply(index, 1, false, data, &result)
 		require.NoError(n.t, err)
 		if c, err := entry.DecodeControl(data); err == nil {
 			u.Add(c)
 		}
 	}
-	u.Accepted = made.Accepted
+	u.Accepted = result.Accepted
 	n.Stage(n.m, u)
-	return func() { require.NoError(n.t, n.log.Publish(made.Accepted)) }
+	return func() { require.NoError(n.t, n.log.Publish(result.Accepted)) }
 }
 
 func (n *node) apply(entries ...[]byte) {
@@ -93,7 +93,7 @@ func change(op entry.Op, name string) []byte {
 
 // Before a backup, a follower waits until its count of Changes has reached the leader's. So a rewind must count only
 // once it is visible, or the backup could miss it.
-func TestARewindCountsAsAChangeOnceItShows(t *testing.T) {
+func TestARewindCountsAsAChangeOnceItIsVisible(t *testing.T) {
 	n, name := open(t), record.Consumer{Topic: "a", Name: "c"}
 	n.apply(enable, write(1, "a"))
 	for _, next := range []record.Offset{1, 0} {
@@ -109,27 +109,27 @@ func TestARewindCountsAsAChangeOnceItShows(t *testing.T) {
 
 func TestRecordsOfAllTopicsAppearWhenTheLogPublishesThem(t *testing.T) {
 	n := open(t)
-	ends := func() map[string]record.Offset {
+	nextOffsets := func() map[string]record.Offset {
 		list, err := n.List()
 		require.NoError(t, err)
-		ends := map[string]record.Offset{}
+		nextOffsets := map[string]record.Offset{}
 		for _, t := range list {
-			ends[t.Name] = t.Next
+			nextOffsets[t.Name] = t.Next
 		}
-		return ends
+		return nextOffsets
 	}
 	n.apply(write(1))
 	for _, want := range []map[string]record.Offset{{"default": 3, "a": 2}, {"default": 5, "a": 4}} {
-		before := ends()
+		before := nextOffsets()
 		publish := n.stage(write(2), enable, write(3, "a", "default", "a"))
-		require.Equal(t, before, ends())
+		require.Equal(t, before, nextOffsets())
 		publish()
-		require.Equal(t, want, ends())
+		require.Equal(t, want, nextOffsets())
 		n.Wake()
 	}
 }
 
-func TestTheDefaultTopicGoesOnAcrossEnabling(t *testing.T) {
+func TestTheDefaultTopicKeepsItsOffsetsWhenTopicsAreEnabled(t *testing.T) {
 	n := open(t)
 	n.apply(write(10), write(20), enable, write(30, "a", "a"), write(40), write(50, "a", "default"), entry.SetLowest(1))
 	topic, room := n.find("default"), func(n int) []byte { return make([]byte, n) }
@@ -153,25 +153,25 @@ func TestTheDefaultTopicGoesOnAcrossEnabling(t *testing.T) {
 	}
 }
 
-func TestATailEndsOnlyWithItsOwnTopic(t *testing.T) {
+func TestWaitReturnsOnlyForItsOwnTopic(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		n := open(t)
-		unnamed := n.tail("default")
+		defaultTail := n.tail("default")
 		n.apply(enable, write(1, "a", "b", "c"))
 		a, b, c := n.tail("a"), n.tail("b"), n.tail("c")
 		n.apply(write(2, "a"), change(entry.Delete, "b"), change(entry.Create, "b"), write(3, "b", "b"))
 		require.NoError(t, <-a)
 		require.ErrorIs(t, <-b, catalog.ErrNotFound)
 		synctest.Wait()
-		require.Empty(t, unnamed)
+		require.Empty(t, defaultTail)
 		n.apply(write(4))
-		require.NoError(t, <-unnamed)
+		require.NoError(t, <-defaultTail)
 		n.Close()
 		require.ErrorIs(t, <-c, commitlog.ErrClosed)
 	})
 }
 
-func TestATailOutlivesAReplay(t *testing.T) {
+func TestWaitSurvivesAReplay(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		n := open(t)
 		n.apply(enable, write(1, "a"))

@@ -136,25 +136,25 @@ func (c *Catalog) Moment(ctx context.Context) ([]Topic, []*machine.Consumer, err
 	topics, err := c.list()
 	consumers := c.listConsumers()
 	c.mu.Unlock()
-	return c.complete(topics), sorted(consumers), err
+	return c.finishList(topics), sorted(consumers), err
 }
 
 // Lag is how far a consumer is behind its topic.
 type Lag struct {
-	Records uint64        // that are readable and unfinished
-	Age     time.Duration // since the oldest of them was appended
+	Records uint64        // how many readable records are unfinished
+	Age     time.Duration // time since the oldest such record was appended
 	Gone    uint64        // unfinished records that retention has deleted, and the consumer has not skipped yet
 }
 
 // Lag returns the lag of a consumer at the time now. It reads the index, but no records.
-func (c *Catalog) Lag(of *machine.Consumer, now time.Time) (Lag, error) {
-	t, err := c.Find(of.Topic)
-	if err != nil || of.FirstOpen() >= t.Next {
+func (c *Catalog) Lag(consumer *machine.Consumer, now time.Time) (Lag, error) {
+	t, err := c.Find(consumer.Topic)
+	if err != nil || consumer.FirstOpen() >= t.Next {
 		return Lag{}, err
 	}
 	lowest, err := c.Lowest(t)
-	first, count := of.Unfinished(lowest, t.Next)
-	_, all := of.Unfinished(0, t.Next)
+	first, count := consumer.Unfinished(lowest, t.Next)
+	_, all := consumer.Unfinished(0, t.Next)
 	if err != nil || count == 0 {
 		return Lag{Gone: all - count}, err
 	}

@@ -15,9 +15,9 @@ func TestAMomentWaitsForTheConsumersOfItsRecords(t *testing.T) {
 	n.apply(enable)
 	n.stage(write(1, "a"), entry.ChangeConsumer(entry.ConsumerChange{Op: entry.Rewind, Progress: entry.Progress{Consumer: name, Next: 1}}))()
 	n.Wake()
-	impatient, cancel := context.WithCancel(t.Context())
+	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
-	_, _, err := n.Moment(impatient)
+	_, _, err := n.Moment(canceled)
 	require.ErrorIs(t, err, context.Canceled)
 
 	go n.ShowConsumers(n.m, map[record.Consumer]struct{}{name: {}})

@@ -71,11 +71,11 @@ func (c *Catalog) stage(m *machine.Machine, u Update) {
 	if !m.HasTopics() {
 		return
 	}
-	search := u.Floors // whether c.holder has to be determined again
+	recomputeHolder := u.Floors // whether c.holder has to be determined again
 	for _, name := range u.Names {
 		t, exists := m.Topic(name)
 		if s := c.slots[name]; s != nil {
-			search = search || s.staged.HasRecords()
+			recomputeHolder = recomputeHolder || s.staged.HasRecords()
 			if s.staged.ID != t.ID {
 				delete(c.slots, name)
 				c.dropConsumers(name)
@@ -88,7 +88,7 @@ func (c *Catalog) stage(m *machine.Machine, u Update) {
 	}
 	for i := range u.Accepted {
 		if t, ok := m.TopicByID(u.Accepted[i].Link.Topic); ok {
-			c.consider(c.put(t))
+			c.updateHolder(c.put(t))
 		}
 	}
 	if u.Floors {
@@ -96,10 +96,10 @@ func (c *Catalog) stage(m *machine.Machine, u Update) {
 			c.put(t)
 		}
 	}
-	if search {
+	if recomputeHolder {
 		c.holder = nil
 		for _, s := range c.slots {
-			c.consider(s)
+			c.updateHolder(s)
 		}
 	}
 }
@@ -119,9 +119,9 @@ func (c *Catalog) put(t machine.Topic) *slot {
 	return s
 }
 
-// consider makes s the holder (see Holder) if its topic holds more disk space than the current holder's, or the same
-// space with a higher retention age; mu is held.
-func (c *Catalog) consider(s *slot) {
+// updateHolder makes s the holder (see Holder) if its topic holds more disk space than the current holder's, or the
+// same space with a higher retention age; mu is held.
+func (c *Catalog) updateHolder(s *slot) {
 	t := &s.staged
 	if !t.HasRecords() {
 		return

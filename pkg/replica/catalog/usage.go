@@ -41,12 +41,12 @@ type Extent struct {
 
 // Extent returns how much t keeps.
 func (c *Catalog) Extent(t Topic) (Extent, error) {
-	lowest, gone, err := c.seek(&t, 0)
+	lowest, deletedBytes, err := c.seek(&t, 0)
 	if err != nil || lowest == t.Next {
 		return Extent{Lowest: lowest}, err
 	}
 	held := c.log.BytesBelow(math.MaxUint64) - c.log.BytesBelow(max(uint64(t.Floor), c.log.Lowest()))
-	return Extent{Lowest: lowest, Bytes: t.Bytes - gone, Held: max(uint64(max(held, 0)), t.Bytes-gone)}, nil
+	return Extent{Lowest: lowest, Bytes: t.Bytes - deletedBytes, Held: max(uint64(max(held, 0)), t.Bytes-deletedBytes)}, nil
 }
 
 // Holder returns the topic that holds most disk space: the one with the lowest floor. There is none until
