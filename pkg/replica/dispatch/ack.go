@@ -39,15 +39,15 @@ const (
 	causeLease   = "lease-ended"
 )
 
-// maxReason is how many bytes of a reason a dead letter keeps. The largest record still fits in a batch when a reason
-// of this length is added.
-const maxReason = 1024
+// maxReasonBytes is how many bytes of a reason a dead letter keeps. The largest record still fits in a batch when a
+// reason of this length is added.
+const maxReasonBytes = 1024
 
 // Ack carries out a worker's answer, and returns machine.Accepted, AlreadyDone or Stale for each receipt. For Extend
 // it also returns the duration of the new lease; a record whose lease had more time left keeps that lease. After an
 // error the action may have taken effect for some receipts; repeating the call does no harm.
 func (d *Dispatcher) Ack(ctx context.Context, name record.Consumer, a Ack) (verdicts []machine.Verdict, lease time.Duration, err error) {
-	if err := checkTime("delay_ms", a.Delay, entry.MaxLease); err != nil {
+	if err := checkDuration("delay_ms", a.Delay, entry.MaxLease); err != nil {
 		return nil, 0, err
 	}
 	if a.Action == Done {
@@ -59,13 +59,13 @@ func (d *Dispatcher) Ack(ctx context.Context, name record.Consumer, a Ack) (verd
 	if err == nil {
 		verdicts, lease, err = d.ackAttempts(ctx, marks, &a)
 	}
-	verdicts, err = results(name, verdicts, err)
+	verdicts, err = checkVerdicts(name, verdicts, err)
 	return verdicts, lease, err
 }
 
-// results returns the verdicts if err is nil and each is Accepted, AlreadyDone or Stale. Otherwise it returns err, or
-// the first other verdict as an error.
-func results(name record.Consumer, verdicts []machine.Verdict, err error) ([]machine.Verdict, error) {
+// checkVerdicts returns the verdicts if err is nil and each is Accepted, AlreadyDone or Stale. Otherwise it returns
+// err, or the first other verdict as an error.
+func checkVerdicts(name record.Consumer, verdicts []machine.Verdict, err error) ([]machine.Verdict, error) {
 	if err != nil {
 		return nil, err
 	}
@@ -79,7 +79,7 @@ func results(name record.Consumer, verdicts []machine.Verdict, err error) ([]mac
 
 // ackAttempts carries out Retry, GiveUp and Extend, which are valid only for a record's current delivery attempt.
 func (d *Dispatcher) ackAttempts(ctx context.Context, marks []record.Mark, a *Ack) (_ []machine.Verdict, lease time.Duration, _ error) {
-	t, err := d.confirm(ctx, marks[0].Consumer)
+	t, err := d.confirmLeadership(ctx, marks[0].Consumer)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -100,7 +100,7 @@ func (d *Dispatcher) ackAttempts(ctx context.Context, marks []record.Mark, a *Ac
 	if a.Action == GiveUp {
 		cause = causeGivenUp
 	}
-	ended, err := t.end(ctx, &r, current, cause, a.Reason)
+	ended, err := t.endAttempts(ctx, &r, current, cause, a.Reason)
 	for i, v := range verdicts {
 		if err == nil && v == machine.Accepted {
 			verdicts[i], ended = ended[0], ended[1:]
@@ -138,17 +138,17 @@ func (t *term) claim(marks []record.Mark, a *Ack) (catalog.Reading, []machine.Ve
 			}
 			s.term, s.ending = m.Term, a.Action != Extend
 			if a.Action == Retry && a.Delay > 0 {
-				s.delayed = now.Add(a.Delay)
-				m.Due = dueOf(s.delayed)
+				s.pendingDue = now.Add(a.Delay)
+				m.Due = dueOf(s.pendingDue)
 			}
 		}
 	}
 	return r, verdicts, nil
 }
 
-// end commits marks that end attempts, and returns their verdicts. A record that is given up, or fails its last
+// endAttempts commits marks that end attempts, and returns their verdicts. A record that is given up, or fails its last
 // attempt, becomes a dead letter in the entry of its mark.
-func (t *term) end(ctx context.Context, r *catalog.Reading, marks []record.Mark, cause, reason string) ([]machine.Verdict, error) {
+func (t *term) endAttempts(ctx context.Context, r *catalog.Reading, marks []record.Mark, cause, reason string) ([]machine.Verdict, error) {
 	proposals := make([]Proposal, len(marks))
 	isDead := func(m *record.Mark) bool {
 		return m.Action == record.GiveUp || m.Action == record.Retry && m.Attempt >= r.Consumer.MaxAttempts
@@ -159,7 +159,7 @@ func (t *term) end(ctx context.Context, r *catalog.Reading, marks []record.Mark,
 			proposals[i], err = t.raft.Mark(marks[i])
 		}
 	}
-	var unread error // an unreadable record does not keep the other marks from being proposed
+	var readErr error // an unreadable record does not keep the other marks from being proposed
 	for i := 0; i < len(marks) && err == nil; i++ {
 		if !isDead(&marks[i]) {
 			continue
@@ -170,7 +170,7 @@ func (t *term) end(ctx context.Context, r *catalog.Reading, marks []record.Mark,
 			proposals[i], err = t.raft.Mark(skipTo(r, lowest))
 			proposals[i] = asAlreadyDone(proposals[i])
 		case failure != nil:
-			unread = failure
+			readErr = failure
 		default:
 			proposals[i], err = t.raft.Append(deadLetter(rec, marks[i], cause, reason))
 		}
@@ -185,7 +185,7 @@ func (t *term) end(ctx context.Context, r *catalog.Reading, marks []record.Mark,
 			verdicts = append(verdicts, v...)
 		}
 	}
-	return verdicts, cmp.Or(err, unread)
+	return verdicts, cmp.Or(err, readErr)
 }
 
 // asAlreadyDone returns a Proposal that reports AlreadyDone in place of Accepted. Otherwise a worker would believe
@@ -211,7 +211,7 @@ func deadLetter(rec []byte, m record.Mark, cause, reason string) record.Part {
 	rec = record.AppendHeader(rec, record.HeaderDeadAttempts, strconv.Itoa(int(m.Attempt)))
 	rec = record.AppendHeader(rec, record.HeaderDeadCause, cause)
 	if reason != "" {
-		rec = record.AppendHeader(rec, record.HeaderDeadReason, strings.ToValidUTF8(reason[:min(len(reason), maxReason)], ""))
+		rec = record.AppendHeader(rec, record.HeaderDeadReason, strings.ToValidUTF8(reason[:min(len(reason), maxReasonBytes)], ""))
 	}
 	m.Action, m.Due = record.GiveUp, 0
 	return record.Part{Topic: m.Topic + record.DeadSuffix, Count: 1, Records: record.AppendToBatch(nil, rec), Done: &m}

@@ -21,26 +21,26 @@ type Change struct {
 
 // Change commits c, and returns the consumer as it is afterwards; nil after entry.Remove. An offset outside the
 // topic gives a *commitlog.OutOfRangeError. The first consumer of a cluster enables topics.
-func (d *Dispatcher) Change(ctx context.Context, by Caller, name record.Consumer, c Change) (*machine.Consumer, error) {
-	t, err := d.confirm(ctx, name)
+func (d *Dispatcher) Change(ctx context.Context, caller Caller, name record.Consumer, c Change) (*machine.Consumer, error) {
+	t, err := d.confirmLeadership(ctx, name)
 	if err != nil {
 		return nil, err
 	}
-	r, err := t.change(ctx, by, name, c)
+	r, err := t.change(ctx, caller, name, c)
 	return r.Consumer, err
 }
 
 // ensure returns a consumer, and creates it if it does not exist. If several workers start together, one proposes the
 // entry that creates it, and the others wait.
-func (t *term) ensure(ctx context.Context, by Caller, name record.Consumer) (catalog.Reading, error) {
+func (t *term) ensure(ctx context.Context, caller Caller, name record.Consumer) (catalog.Reading, error) {
 	for {
-		if r, err := t.look(name); err != nil || r.Consumer != nil {
+		if r, err := t.lookup(name); err != nil || r.Consumer != nil {
 			return r, err
 		}
 		ended := make(chan struct{})
 		other, busy := t.creating.LoadOrStore(name, ended)
 		if !busy {
-			r, err := t.change(ctx, by, name, Change{Op: entry.Ensure})
+			r, err := t.change(ctx, caller, name, Change{Op: entry.Ensure})
 			t.creating.Delete(name)
 			close(ended)
 			return r, err
@@ -51,12 +51,12 @@ func (t *term) ensure(ctx context.Context, by Caller, name record.Consumer) (cat
 	}
 }
 
-func (t *term) change(ctx context.Context, by Caller, name record.Consumer, c Change) (catalog.Reading, error) {
-	r, err := t.look(name)
+func (t *term) change(ctx context.Context, caller Caller, name record.Consumer, c Change) (catalog.Reading, error) {
+	r, err := t.lookup(name)
 	if err != nil {
 		return r, err
 	}
-	change := entry.ConsumerChange{Op: c.Op, Progress: entry.Progress{Consumer: name}, TopicID: r.Topic.ID, Creator: by.Creator}
+	change := entry.ConsumerChange{Op: c.Op, Progress: entry.Progress{Consumer: name}, TopicID: r.Topic.ID, Creator: caller.Creator}
 	if name.Queue {
 		change.Settings, change.Sets = entry.DefaultSettings().With(c.Settings, c.Sets), c.Sets
 	}
@@ -64,7 +64,7 @@ func (t *term) change(ctx context.Context, by Caller, name record.Consumer, c Ch
 	case c.Op == entry.Ensure && r.Consumer != nil:
 		change.Op = entry.Configure
 	case c.Op == entry.Ensure || c.Op == entry.Rewind:
-		change.Next, err = t.start(r.Topic, c.Offset)
+		change.Next, err = t.startOffset(r.Topic, c.Offset)
 	case r.Consumer == nil:
 		err = refusal(name, machine.NoConsumer)
 	}
@@ -85,9 +85,9 @@ func (t *term) change(ctx context.Context, by Caller, name record.Consumer, c Ch
 	return r, nil
 }
 
-// start returns the offset at which a consumer of the topic begins: the given one, or the topic's lowest if it is nil.
-// An offset outside the topic is an error.
-func (t *term) start(topic catalog.Topic, offset *record.Offset) (record.Offset, error) {
+// startOffset returns the offset at which a consumer of the topic begins: the given one, or the topic's lowest if it is
+// nil. An offset outside the topic is an error.
+func (t *term) startOffset(topic catalog.Topic, offset *record.Offset) (record.Offset, error) {
 	lowest, err := t.topics.Lowest(topic)
 	switch {
 	case err != nil || offset == nil:

@@ -13,15 +13,15 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// gatherCommits is how long the leader gathers the commits that come with Next.
-const gatherCommits = 100 * time.Millisecond
+// commitDelay is how long the leader gathers the commits that come with Next.
+const commitDelay = 100 * time.Millisecond
 
 // cursor is the leader's in-memory state of a cursor.
 type cursor struct {
 	reader
-	owner *Hold     // the exclusive stream; nil: none
-	epoch uint64    // of the owner; 0 while it takes over
-	left  time.Time // when the last owner left
+	owner      *Hold     // the exclusive stream; nil: none
+	epoch      uint64    // of the owner; 0 while it takes over
+	releasedAt time.Time // when the last owner left
 }
 
 // Step is the answer of Next.
@@ -36,16 +36,16 @@ type Step struct {
 // Next returns the first record after both the done token and the cursor's own offset. If there is none yet, it waits
 // for at most the given duration. It commits the cursor up to the token in the background, within about 100 ms. If the
 // token is empty, it creates the cursor if need be.
-func (d *Dispatcher) Next(ctx context.Context, by Caller, name record.Consumer, done string, wait time.Duration) (Step, error) {
-	if err := checkTime("wait_ms", wait, MaxWait); err != nil {
+func (d *Dispatcher) Next(ctx context.Context, caller Caller, name record.Consumer, done string, wait time.Duration) (Step, error) {
+	if err := checkDuration("wait_ms", wait, MaxWait); err != nil {
 		return Step{}, err
 	}
-	until := time.Now().Add(wait)
-	t, err := d.confirm(ctx, name)
+	deadline := time.Now().Add(wait)
+	t, err := d.confirmLeadership(ctx, name)
 	if err != nil {
 		return Step{}, err
 	}
-	at, err := t.resume(ctx, by, name, done)
+	at, err := t.resume(ctx, caller, name, done)
 	if err != nil {
 		return Step{}, err
 	}
@@ -54,18 +54,18 @@ func (d *Dispatcher) Next(ctx context.Context, by Caller, name record.Consumer, 
 		t.commitSoon(at)
 	}
 	for {
-		r, err := t.lookAt(name, at.Epoch)
+		r, err := t.lookupInEpoch(name, at.Epoch)
 		if err == nil {
 			err = t.step(r, &s)
 		}
-		if err != nil || s.Found || !time.Now().Before(until) {
+		if err != nil || s.Found || !time.Now().Before(deadline) {
 			return s, err
 		}
-		leave, err := t.enter(by)
+		leave, err := t.addWaiter(caller)
 		if err != nil {
 			return s, err
 		}
-		err = t.await(ctx, until, r.Grew, r.Moved)
+		err = t.await(ctx, deadline, r.Grew, r.Moved)
 		if leave(); err != nil {
 			return s, err
 		}
@@ -74,9 +74,9 @@ func (d *Dispatcher) Next(ctx context.Context, by Caller, name record.Consumer, 
 
 // resume parses and validates the done token, and returns its mark. If the token is empty, it returns a mark at the
 // cursor's committed offset, and creates the cursor if need be.
-func (t *term) resume(ctx context.Context, by Caller, name record.Consumer, done string) (record.Mark, error) {
+func (t *term) resume(ctx context.Context, caller Caller, name record.Consumer, done string) (record.Mark, error) {
 	if done == "" {
-		r, err := t.ensure(ctx, by, name)
+		r, err := t.ensure(ctx, caller, name)
 		if err != nil {
 			return record.Mark{}, err
 		}
@@ -86,20 +86,20 @@ func (t *term) resume(ctx context.Context, by Caller, name record.Consumer, done
 	if err != nil {
 		return at, err
 	}
-	r, err := t.look(name)
+	r, err := t.lookup(name)
 	if v := r.Consumer.Judge(&at, r.Topic.Next); err == nil && v != machine.AlreadyDone {
 		err = refusal(name, v)
 	}
 	return at, err
 }
 
-// standing returns the leader's in-memory state of the cursor c, and the offset that c will have once the pending
+// cursorState returns the leader's in-memory state of the cursor c, and the offset that c will have once the pending
 // commits are applied.
-func (t *term) standing(c *machine.Consumer) (*cursor, record.Offset) {
+func (t *term) cursorState(c *machine.Consumer) (*cursor, record.Offset) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	next := c.Next
-	if m, ok := t.handled[c.Consumer]; ok && m.Epoch == c.Epoch {
+	if m, ok := t.pendingCommits[c.Consumer]; ok && m.Epoch == c.Epoch {
 		next = max(next, m.Offset)
 	}
 	return t.cursors.get(c.Consumer, t.topics), next
@@ -107,7 +107,7 @@ func (t *term) standing(c *machine.Consumer) (*cursor, record.Offset) {
 
 // step reads the next readable record into s, if there is one, and advances s.Done past it.
 func (t *term) step(r catalog.Reading, s *Step) error {
-	cur, next := t.standing(r.Consumer)
+	cur, next := t.cursorState(r.Consumer)
 	s.Done.Offset, s.Position = max(s.Done.Offset, next), r.Topic.Position
 	for s.Done.Offset < r.Topic.Next {
 		rec, err := cur.read(t.topics, r.Topic, s.Done.Offset)
@@ -139,18 +139,18 @@ func lostToRetention(err error) (lowest record.Offset, gone bool) {
 func (t *term) commitSoon(at record.Mark) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if m, ok := t.handled[at.Consumer]; ok && m.Epoch == at.Epoch && m.Offset >= at.Offset || !t.isAhead(at) {
+	if m, ok := t.pendingCommits[at.Consumer]; ok && m.Epoch == at.Epoch && m.Offset >= at.Offset || !t.isAhead(at) {
 		return
 	}
-	if len(t.handled) == 0 {
-		time.AfterFunc(gatherCommits, t.flush)
+	if len(t.pendingCommits) == 0 {
+		time.AfterFunc(commitDelay, t.flush)
 	}
-	t.handled[at.Consumer] = at
+	t.pendingCommits[at.Consumer] = at
 }
 
 // isAhead reports whether committing the mark would advance its cursor.
 func (t *term) isAhead(at record.Mark) bool {
-	r, err := t.lookAt(at.Consumer, at.Epoch)
+	r, err := t.lookupInEpoch(at.Consumer, at.Epoch)
 	return err == nil && at.Offset > r.Consumer.Next
 }
 
@@ -158,11 +158,11 @@ func (t *term) isAhead(at record.Mark) bool {
 func (t *term) flush() {
 	t.mu.Lock()
 	var marks []record.Mark
-	for name, at := range t.handled {
+	for name, at := range t.pendingCommits {
 		if t.isAhead(at) {
 			marks = append(marks, at)
 		} else {
-			delete(t.handled, name)
+			delete(t.pendingCommits, name)
 		}
 	}
 	t.mu.Unlock()
@@ -172,7 +172,7 @@ func (t *term) flush() {
 	for chunk := range slices.Chunk(marks, entry.MaxMarks) {
 		_, _ = t.raft.Mark(chunk...) // the next run sees whether it worked
 	}
-	time.AfterFunc(gatherCommits, t.flush)
+	time.AfterFunc(commitDelay, t.flush)
 }
 
 // Commit advances the cursor to the offset in the done token, and returns when that is durable.
@@ -203,7 +203,7 @@ func (d *Dispatcher) parse(ctx context.Context, name record.Consumer, field stri
 		return marks, err
 	}
 	// A cluster that has not enabled topics accepts no marks, and cannot have issued these tokens.
-	if _, err := d.confirm(ctx, name); err != nil || d.topics.IsEnabled() {
+	if _, err := d.confirmLeadership(ctx, name); err != nil || d.topics.IsEnabled() {
 		return marks, err
 	}
 	return nil, refusal(name, machine.Moved)

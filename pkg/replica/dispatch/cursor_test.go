@@ -30,14 +30,14 @@ func (l *leader) nextErr(done string) error {
 	return err
 }
 
-func (l *leader) own(done string) *dispatch.Hold {
+func (l *leader) holdExclusive(done string) *dispatch.Hold {
 	h, err := l.d.Hold(l.ctx, alice, billing, done, true)
 	require.NoError(l.t, err)
 	return h
 }
 
-func TestCommitsOnTheWayShareOneEntry(t *testing.T) {
-	lead(t, func(t *testing.T, l *leader) {
+func TestBackgroundCommitsShareOneEntry(t *testing.T) {
+	withLeader(t, func(t *testing.T, l *leader) {
 		l.fill(9)
 		first := l.next("", 0)
 		l.next("", 0)
@@ -45,17 +45,17 @@ func TestCommitsOnTheWayShareOneEntry(t *testing.T) {
 		done := l.next(l.next(l.next(first, 1), 2), 3)
 		l.next("", 3)
 		l.next(first, 3)
-		pass(time.Hour)
+		advance(time.Hour)
 		require.Equal(t, entries+1, l.log.Last())
 		l.elect()
 		l.next("", 3)
 
 		l.fail(errFull, nil)
 		done = l.next(done, 4)
-		pass(time.Second)
+		advance(time.Second)
 		require.ErrorIs(t, l.d.Commit(l.ctx, billing, done), errFull)
 		l.fail(nil, nil)
-		pass(time.Second)
+		advance(time.Second)
 		require.EqualValues(t, 4, l.state(billing).Next, "the flush is repeated")
 
 		require.NoError(t, l.d.Commit(l.ctx, billing, done))
@@ -67,7 +67,7 @@ func TestCommitsOnTheWayShareOneEntry(t *testing.T) {
 }
 
 func TestACursorWaitsForARecord(t *testing.T) {
-	lead(t, func(t *testing.T, l *leader) {
+	withLeader(t, func(t *testing.T, l *leader) {
 		began := time.Now()
 		s, err := l.d.Next(l.ctx, alice, billing, "", time.Minute)
 		require.NoError(t, err)
@@ -81,14 +81,14 @@ func TestACursorWaitsForARecord(t *testing.T) {
 	})
 }
 
-func TestAMoveVoidsTokensAndCommitsOnTheWay(t *testing.T) {
+func TestANewEpochInvalidatesTokensAndPendingCommits(t *testing.T) {
 	for name, move := range map[string]func(*leader){
 		"rewound":    func(l *leader) { require.NoError(l.t, l.change(billing, dispatch.Change{Op: entry.Rewind})) },
 		"deleted":    func(l *leader) { require.NoError(l.t, l.change(billing, dispatch.Change{Op: entry.Remove})) },
-		"taken over": func(l *leader) { l.own("").Release() },
+		"taken over": func(l *leader) { l.holdExclusive("").Release() },
 		"topic made again": func(l *leader) {
-			l.topic(entry.Delete, "orders")
-			l.topic(entry.Create, "orders")
+			l.changeTopic(entry.Delete, "orders")
+			l.changeTopic(entry.Create, "orders")
 			l.fill(2)
 		},
 		"cluster rebuilt": func(l *leader) {
@@ -96,16 +96,16 @@ func TestAMoveVoidsTokensAndCommitsOnTheWay(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			lead(t, func(t *testing.T, l *leader) {
+			withLeader(t, func(t *testing.T, l *leader) {
 				l.fill(1)
 				done := l.next("", 0)
 				waiting := start(func() error { return l.nextErr(done) })
 				move(l)
 				require.ErrorAs(t, <-waiting, new(*dispatch.RefusedError))
 				l.next("", 0)
-				l.refused(machine.Moved, l.nextErr(done))
-				l.refused(machine.Moved, l.d.Commit(l.ctx, billing, done))
-				pass(time.Second)
+				l.requireRefused(machine.Moved, l.nextErr(done))
+				l.requireRefused(machine.Moved, l.d.Commit(l.ctx, billing, done))
+				advance(time.Second)
 				l.next("", 0)
 			})
 		})
@@ -113,19 +113,19 @@ func TestAMoveVoidsTokensAndCommitsOnTheWay(t *testing.T) {
 }
 
 func TestACursorNeverPassesTheEndOfItsTopic(t *testing.T) {
-	lead(t, func(t *testing.T, l *leader) {
+	withLeader(t, func(t *testing.T, l *leader) {
 		l.fill(1)
 		forged, err := record.ParseToken("done", l.next("", 0))
 		require.NoError(t, err)
 		forged.Offset++
-		l.refused(machine.NotDelivered, l.nextErr(forged.Token()))
-		l.refused(machine.NotDelivered, l.d.Commit(l.ctx, billing, forged.Token()))
+		l.requireRefused(machine.NotDelivered, l.nextErr(forged.Token()))
+		l.requireRefused(machine.NotDelivered, l.d.Commit(l.ctx, billing, forged.Token()))
 		require.ErrorAs(t, l.change(billing, dispatch.Change{Op: entry.Rewind, Offset: &forged.Offset}), new(*commitlog.OutOfRangeError))
 	})
 }
 
 func TestRetentionOvertakesACursor(t *testing.T) {
-	lead(t, func(t *testing.T, l *leader) {
+	withLeader(t, func(t *testing.T, l *leader) {
 		l.fill(5)
 		l.fill(5)
 		done := l.next("", 0)
@@ -139,10 +139,10 @@ func TestRetentionOvertakesACursor(t *testing.T) {
 }
 
 func TestOneExclusiveStreamOwnsACursor(t *testing.T) {
-	lead(t, func(t *testing.T, l *leader) {
+	withLeader(t, func(t *testing.T, l *leader) {
 		l.fill(5)
-		standby := func() *dispatch.Hold { return l.own("") }
-		first := l.own("")
+		standby := func() *dispatch.Hold { return l.holdExclusive("") }
+		first := l.holdExclusive("")
 		at := first.At
 		at.Offset = 2
 		require.NoError(t, l.d.Commit(l.ctx, billing, at.Token()))
@@ -151,31 +151,31 @@ func TestOneExclusiveStreamOwnsACursor(t *testing.T) {
 		l.elect()
 		require.ErrorIs(t, first.Wait(l.ctx), errDeposed)
 		waiting := start(standby)
-		pass(time.Second)
-		back := l.own(at.Token())
-		require.Equal(t, at, back.At, "the owner comes back to a new leader")
-		again := l.own(at.Token())
-		l.refused(machine.Moved, back.Wait(l.ctx))
+		advance(time.Second)
+		back := l.holdExclusive(at.Token())
+		require.Equal(t, at, back.At, "the owner resumes under a new leader")
+		again := l.holdExclusive(at.Token())
+		l.requireRefused(machine.Moved, back.Wait(l.ctx))
 		back.Release()
-		pass(time.Hour)
+		advance(time.Hour)
 		require.Empty(t, waiting)
 		require.True(t, l.d.Activity(l.state(billing)).Owned)
 
 		again.Release()
 		require.EqualValues(t, 2, (<-waiting).At.Offset)
-		l.refused(machine.Moved, l.d.Commit(l.ctx, billing, at.Token()))
+		l.requireRefused(machine.Moved, l.d.Commit(l.ctx, billing, at.Token()))
 		_, err := l.d.Hold(l.ctx, alice, billing, at.Token(), true)
-		l.refused(machine.Moved, err)
+		l.requireRefused(machine.Moved, err)
 
 		l.elect()
 		began := time.Now()
 		standby()
-		require.Equal(t, 3*time.Second, time.Since(began), "the owner has gone with the leader")
+		require.Equal(t, 3*time.Second, time.Since(began), "a standby waits out the grace period for the previous term's owner")
 	})
 }
 
 func TestWaitingCallsAreBounded(t *testing.T) {
-	lead(t, func(t *testing.T, l *leader) {
+	withLeader(t, func(t *testing.T, l *leader) {
 		var last *dispatch.Hold
 		for _, c := range []struct {
 			principal string
@@ -200,14 +200,14 @@ func TestWaitingCallsAreBounded(t *testing.T) {
 }
 
 func TestAStandbyDoesNotCreateADeletedCursorAgain(t *testing.T) {
-	lead(t, func(t *testing.T, l *leader) {
-		l.own("")
+	withLeader(t, func(t *testing.T, l *leader) {
+		l.holdExclusive("")
 		standby := start(func() error {
 			_, err := l.d.Hold(l.ctx, alice, billing, "", true)
 			return err
 		})
 		require.NoError(t, l.change(billing, dispatch.Change{Op: entry.Remove}))
-		l.refused(machine.Moved, <-standby)
+		l.requireRefused(machine.Moved, <-standby)
 		require.Nil(t, l.state(billing))
 	})
 }

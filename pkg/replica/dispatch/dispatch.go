@@ -79,12 +79,12 @@ type term struct {
 
 	creating sync.Map // for each record.Consumer being created, a channel that is closed after the attempt
 
-	mu      sync.Mutex // guards all below, and the fields of cursors
-	cursors table[cursor]
-	queues  table[queue]
-	waiting int
-	shares  map[string]int                  // waiting, by principal
-	handled map[record.Consumer]record.Mark // pending commits; a flush is due while there are any
+	mu                 sync.Mutex // guards all below, and the fields of cursors
+	cursors            table[cursor]
+	queues             table[queue]
+	waiting            int
+	waitingByPrincipal map[string]int                  // waiting, by principal
+	pendingCommits     map[record.Consumer]record.Mark // pending commits; a flush is due while there are any
 }
 
 // Lead sets the term in which the node serves as leader, or 0 if it does not lead. A change ends all waiting
@@ -98,7 +98,7 @@ func (d *Dispatcher) Lead(number uint64) {
 	if number != 0 {
 		t = &term{
 			Dispatcher: d, number: number, began: time.Now(), first: d.topics.NextPosition(), ended: make(chan struct{}),
-			shares: make(map[string]int), handled: make(map[record.Consumer]record.Mark),
+			waitingByPrincipal: make(map[string]int), pendingCommits: make(map[record.Consumer]record.Mark),
 		}
 	}
 	if d.current.Store(t); old != nil {
@@ -106,8 +106,8 @@ func (d *Dispatcher) Lead(number uint64) {
 	}
 }
 
-// confirm returns the current term after a round of ReadIndex.
-func (d *Dispatcher) confirm(ctx context.Context, name record.Consumer) (*term, error) {
+// confirmLeadership returns the current term after a round of ReadIndex.
+func (d *Dispatcher) confirmLeadership(ctx context.Context, name record.Consumer) (*term, error) {
 	if err := name.Check(); err != nil {
 		return nil, err
 	}
@@ -122,8 +122,8 @@ func (d *Dispatcher) confirm(ctx context.Context, name record.Consumer) (*term, 
 	return nil, d.raft.Refusal()
 }
 
-// look returns a consumer, which need not exist, and its topic.
-func (t *term) look(name record.Consumer) (catalog.Reading, error) {
+// lookup returns a consumer, which need not exist, and its topic.
+func (t *term) lookup(name record.Consumer) (catalog.Reading, error) {
 	r, err := t.topics.Consumer(name)
 	switch {
 	case t.current.Load() != t: // the catalog may have gone back to a checkpoint since
@@ -134,30 +134,30 @@ func (t *term) look(name record.Consumer) (catalog.Reading, error) {
 	return r, err
 }
 
-// lookAt is like term.look, but refuses with machine.Moved unless the consumer exists and has the given epoch.
-func (t *term) lookAt(name record.Consumer, epoch uint64) (catalog.Reading, error) {
-	r, err := t.look(name)
+// lookupInEpoch is like term.lookup, but refuses with machine.Moved unless the consumer exists and has the given epoch.
+func (t *term) lookupInEpoch(name record.Consumer, epoch uint64) (catalog.Reading, error) {
+	r, err := t.lookup(name)
 	if err == nil && (r.Consumer == nil || r.Consumer.Epoch != epoch) {
 		err = refusal(name, machine.Moved)
 	}
 	return r, err
 }
 
-// enter counts a call as waiting until it calls leave.
-func (t *term) enter(by Caller) (leave func(), err error) {
+// addWaiter counts a call as waiting until it calls leave.
+func (t *term) addWaiter(caller Caller) (leave func(), err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.waiting >= MaxWaiting || t.shares[by.Principal] >= MaxWaiting/2 {
-		return nil, errWaiting
+	if t.waiting >= MaxWaiting || t.waitingByPrincipal[caller.Principal] >= MaxWaiting/2 {
+		return nil, errTooManyWaiting
 	}
 	t.waiting++
-	t.shares[by.Principal]++
+	t.waitingByPrincipal[caller.Principal]++
 	return func() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		t.waiting--
-		if t.shares[by.Principal]--; t.shares[by.Principal] == 0 {
-			delete(t.shares, by.Principal)
+		if t.waitingByPrincipal[caller.Principal]--; t.waitingByPrincipal[caller.Principal] == 0 {
+			delete(t.waitingByPrincipal, caller.Principal)
 		}
 	}, nil
 }

@@ -29,12 +29,12 @@ type LimitError struct{ Why string }
 
 func (e *LimitError) Error() string { return e.Why }
 
-var errWaiting = &LimitError{fmt.Sprintf("too many calls wait on cursors and queues: at most %d, and half of that for one principal", MaxWaiting)}
+var errTooManyWaiting = &LimitError{fmt.Sprintf("too many calls wait on cursors and queues: at most %d, and half of that for one principal", MaxWaiting)}
 
-// checkTime returns a *record.InvalidError for the named field if d is negative or exceeds the given maximum.
-func checkTime(field string, d, most time.Duration) error {
-	if d < 0 || d > most {
-		return &record.InvalidError{Field: field, Why: fmt.Sprintf("at most %s, not %s", most, d)}
+// checkDuration returns a *record.InvalidError for the named field if d is negative or exceeds the given maximum.
+func checkDuration(field string, d, limit time.Duration) error {
+	if d < 0 || d > limit {
+		return &record.InvalidError{Field: field, Why: fmt.Sprintf("at most %s, not %s", limit, d)}
 	}
 	return nil
 }

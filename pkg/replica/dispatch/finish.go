@@ -47,24 +47,24 @@ func (d *Dispatcher) Finish(ctx context.Context, principal string, all ...*Finis
 			f.Verdicts = make([]machine.Verdict, len(f.marks))
 		default:
 			verdicts, err := f.applied(ctx)
-			f.Verdicts, f.Err = results(f.Queue, verdicts, err)
+			f.Verdicts, f.Err = checkVerdicts(f.Queue, verdicts, err)
 		}
 	}
-	room := answerBytes
+	bytesLeft := maxAnswerBytes
 	for _, f := range all {
-		if f.Err == nil && f.Next > 0 && room > 0 && t != nil {
-			p := t.next(ctx, principal, f, room)
-			f.Got, room, position = p.got, room-p.bytes, max(position, p.Topic.Position)
+		if f.Err == nil && f.Next > 0 && bytesLeft > 0 && t != nil {
+			p := t.leaseNext(ctx, principal, f, bytesLeft)
+			f.Got, bytesLeft, position = p.deliveries, bytesLeft-p.bytes, max(position, p.Topic.Position)
 		}
 	}
 	return position
 }
 
-// next leases records for f, whose marks are applied. Their entry follows everything that was confirmed
+// leaseNext leases records for f, whose marks are applied. Their entry follows everything that was confirmed
 // before the call, so no ReadIndex is needed. After a failure the worker gets no record, and its Receive
 // reports why.
-func (t *term) next(ctx context.Context, principal string, f *Finish, room int) pick {
-	rc := &receiver{t: t, q: t.queue(f.Queue), name: f.Queue, epoch: f.marks[0].Epoch, max: f.Next, room: room}
+func (t *term) leaseNext(ctx context.Context, principal string, f *Finish, bytesLeft int) pick {
+	rc := &receiver{t: t, q: t.queue(f.Queue), name: f.Queue, epoch: f.marks[0].Epoch, max: f.Next, maxBytes: bytesLeft}
 	if f.Worker != "" {
 		rc.worker = worker{principal, f.Worker}
 		ctx, rc.stop = context.WithCancelCause(ctx)

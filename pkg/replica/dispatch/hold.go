@@ -25,8 +25,8 @@ type Hold struct {
 	Skipped uint64      // records before At that retention deleted before they were read
 
 	term   *term
-	cursor *cursor       // that it owns or owned; nil unless it is exclusive
-	lost   chan struct{} // closed when it ceases to own the cursor
+	cursor *cursor       // the cursor that the Hold owns or owned; nil unless the Hold is exclusive
+	lost   chan struct{} // closed when the Hold ceases to own the cursor
 	leave  func()
 }
 
@@ -35,20 +35,20 @@ type Hold struct {
 //
 // An exclusive stream waits until the cursor has no owner, and takes it over in a new epoch. A stream whose done token
 // has that epoch is the returning owner, and replaces its earlier Hold at once.
-func (d *Dispatcher) Hold(ctx context.Context, by Caller, name record.Consumer, done string, exclusive bool) (*Hold, error) {
-	t, err := d.confirm(ctx, name)
+func (d *Dispatcher) Hold(ctx context.Context, caller Caller, name record.Consumer, done string, exclusive bool) (*Hold, error) {
+	t, err := d.confirmLeadership(ctx, name)
 	if err != nil {
 		return nil, err
 	}
 	h := &Hold{term: t, lost: make(chan struct{})}
-	if h.leave, err = t.enter(by); err != nil {
+	if h.leave, err = t.addWaiter(caller); err != nil {
 		return nil, err
 	}
-	if h.At, err = t.resume(ctx, by, name, done); err == nil && exclusive {
-		err = h.own(ctx, by, done != "")
+	if h.At, err = t.resume(ctx, caller, name, done); err == nil && exclusive {
+		err = h.acquire(ctx, caller, done != "")
 	}
 	if err == nil {
-		err = h.begin()
+		err = h.seekStart()
 	}
 	if err != nil {
 		h.Release()
@@ -57,26 +57,26 @@ func (d *Dispatcher) Hold(ctx context.Context, by Caller, name record.Consumer, 
 	return h, nil
 }
 
-// own blocks until h owns its cursor. resumes is true if h.At comes from the caller.
-func (h *Hold) own(ctx context.Context, by Caller, resumes bool) error {
+// acquire blocks until h owns its cursor. isResuming is true if h.At comes from the caller.
+func (h *Hold) acquire(ctx context.Context, caller Caller, isResuming bool) error {
 	t, name := h.term, h.At.Consumer
 	for {
-		r, err := t.look(name)
+		r, err := t.lookup(name)
 		if err != nil {
 			return err
 		}
-		if r.Consumer == nil || resumes && r.Consumer.Epoch != h.At.Epoch {
+		if r.Consumer == nil || isResuming && r.Consumer.Epoch != h.At.Epoch {
 			return refusal(name, machine.Moved)
 		}
-		returns := resumes && r.Consumer.Term != 0
-		if free, at := h.claim(r.Consumer, returns); h.cursor == nil {
+		isReturningOwner := isResuming && r.Consumer.Term != 0
+		if free, at := h.claim(r.Consumer, isReturningOwner); h.cursor == nil {
 			if err := t.await(ctx, at, free, r.Moved); err != nil {
 				return err
 			}
 			continue
 		}
-		if !returns {
-			if r, err = t.change(ctx, by, name, Change{Op: entry.TakeOver}); err != nil {
+		if !isReturningOwner {
+			if r, err = t.change(ctx, caller, name, Change{Op: entry.TakeOver}); err != nil {
 				return err
 			}
 			h.At.Epoch, h.At.Offset = r.Consumer.Epoch, 0 // a rewind may have come just before
@@ -89,47 +89,47 @@ func (h *Hold) own(ctx context.Context, by Caller, resumes bool) error {
 }
 
 // claim makes h the owner of c, or returns the event or the time at which to try again.
-func (h *Hold) claim(c *machine.Consumer, returns bool) (free <-chan struct{}, at time.Time) {
+func (h *Hold) claim(c *machine.Consumer, isReturningOwner bool) (free <-chan struct{}, at time.Time) {
 	t := h.term
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	cur := t.cursors.get(c.Consumer, t.topics)
-	if at = cur.left.Add(ownerGrace); cur.left.IsZero() && c.Term < t.number {
+	if at = cur.releasedAt.Add(ownerGrace); cur.releasedAt.IsZero() && c.Term < t.number {
 		at = t.began.Add(termGrace)
 	}
 	switch {
-	case cur.owner != nil && returns && cur.epoch == c.Epoch:
+	case cur.owner != nil && isReturningOwner && cur.epoch == c.Epoch:
 		close(cur.owner.lost)
 	case cur.owner != nil:
 		return cur.owner.lost, time.Time{}
-	case !returns && c.Term != 0 && time.Now().Before(at):
+	case !isReturningOwner && c.Term != 0 && time.Now().Before(at):
 		return nil, at
 	}
 	cur.owner, cur.epoch, h.cursor = h, 0, cur
-	if returns {
+	if isReturningOwner {
 		cur.epoch = c.Epoch
 	}
 	return nil, time.Time{}
 }
 
-// begin moves h to the first record to deliver.
-func (h *Hold) begin() error {
-	r, err := h.term.lookAt(h.At.Consumer, h.At.Epoch)
+// seekStart moves h to the first record to deliver.
+func (h *Hold) seekStart() error {
+	r, err := h.term.lookupInEpoch(h.At.Consumer, h.At.Epoch)
 	if err != nil {
 		return err
 	}
 	lowest, err := h.term.topics.Lowest(r.Topic)
-	_, next := h.term.standing(r.Consumer)
+	_, next := h.term.cursorState(r.Consumer)
 	next = max(next, h.At.Offset)
 	h.Topic, h.At.Offset = r.Topic, max(next, lowest)
 	h.Skipped = uint64(h.At.Offset - next)
 	return err
 }
 
-// Wait blocks as long as the stream may go on, and returns why it may not.
+// Wait blocks until the stream must end, and returns the reason.
 func (h *Hold) Wait(ctx context.Context) error {
 	for {
-		r, err := h.term.lookAt(h.At.Consumer, h.At.Epoch)
+		r, err := h.term.lookupInEpoch(h.At.Consumer, h.At.Epoch)
 		if err == nil {
 			err = h.term.await(ctx, time.Time{}, r.Moved, h.lost)
 		}
@@ -150,7 +150,7 @@ func (h *Hold) Release() {
 	h.term.mu.Lock()
 	defer h.term.mu.Unlock()
 	if cur := h.cursor; cur != nil && cur.owner == h {
-		cur.owner, cur.left = nil, time.Now()
+		cur.owner, cur.releasedAt = nil, time.Now()
 		close(h.lost)
 	}
 }

@@ -45,8 +45,8 @@ type leader struct {
 	failMarks, failLetters error
 }
 
-// lead runs test in virtual time, with a leader that has the empty topic "orders".
-func lead(t *testing.T, test func(t *testing.T, l *leader)) {
+// withLeader runs test in virtual time, with a leader that has the empty topic "orders".
+func withLeader(t *testing.T, test func(t *testing.T, l *leader)) {
 	testutil.Bubble(t, func(t *testing.T) {
 		log, err := commitlog.Open(commitlog.Options{FS: memfs.New(), Dir: "log", SegmentBytes: 1 << 20})
 		require.NoError(t, err)
@@ -56,7 +56,7 @@ func lead(t *testing.T, test func(t *testing.T, l *leader)) {
 		defer l.d.Lead(0)
 		l.elect()
 		l.apply(entry.SetLimits(entry.Limits{Max: 9, PerMinute: 9}))
-		l.topic(entry.Create, "orders")
+		l.changeTopic(entry.Create, "orders")
 		test(t, l)
 	})
 }
@@ -78,19 +78,19 @@ func (l *leader) elect() {
 func (l *leader) apply(data []byte) machine.Result {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	made, index := machine.Result{Touched: map[record.Consumer]struct{}{}}, l.m.Applied+1
+	result, index := machine.Result{Touched: map[record.Consumer]struct{}{}}, l.m.Applied+1
 	require.NoError(l.t, l.log.Append([]commitlog.Entry{{Index: index, Term: l.term, Data: data}}))
-	_, err := l.m.Apply(index, l.term, false, data, &made)
+	_, err := l.m.Apply(index, l.term, false, data, &result)
 	require.NoError(l.t, err)
-	u := catalog.Update{Accepted: made.Accepted}
+	u := catalog.Update{Accepted: result.Accepted}
 	if c, err := entry.DecodeControl(data); err == nil {
 		u.Add(c)
 	}
 	l.topics.Stage(l.m, u)
-	require.NoError(l.t, l.log.Publish(made.Accepted))
+	require.NoError(l.t, l.log.Publish(result.Accepted))
 	l.topics.Wake()
-	l.topics.ShowConsumers(l.m, made.Touched)
-	return made
+	l.topics.ShowConsumers(l.m, result.Touched)
+	return result
 }
 
 // fail makes Raft refuse marks and dead letters with those errors.
@@ -130,15 +130,15 @@ func (l *leader) Mark(marks ...record.Mark) (dispatch.Proposal, error) {
 }
 
 func (l *leader) Append(p record.Part) (dispatch.Proposal, error) {
-	return l.propose(&l.failLetters, func() []machine.Verdict { return []machine.Verdict{l.part(p)} })
+	return l.propose(&l.failLetters, func() []machine.Verdict { return []machine.Verdict{l.appendPart(p)} })
 }
 
-func (l *leader) part(p record.Part) machine.Verdict {
+func (l *leader) appendPart(p record.Part) machine.Verdict {
 	b := entry.Batch{Count: p.Count, Parts: []record.Part{p}, Timestamp: time.Now().UnixNano()}
 	return l.apply(entry.AppendParts(entry.BeginData(nil, 1), &b)).Outcomes[0].Parts[0].Verdict
 }
 
-func (l *leader) topic(op entry.Op, name string) machine.Verdict {
+func (l *leader) changeTopic(op entry.Op, name string) machine.Verdict {
 	return l.apply(entry.ChangeTopic(entry.TopicChange{Op: op, Name: name})).Change
 }
 
@@ -153,7 +153,7 @@ func (l *leader) write(records ...[]byte) {
 	for _, rec := range records {
 		p.Records = record.AppendToBatch(p.Records, rec)
 	}
-	require.Equal(l.t, machine.Accepted, l.part(p))
+	require.Equal(l.t, machine.Accepted, l.appendPart(p))
 }
 
 // fill appends n records without a key.
@@ -170,8 +170,8 @@ func (l *leader) change(name record.Consumer, c dispatch.Change) error {
 	return err
 }
 
-// refused requires that err is a refusal with that verdict.
-func (l *leader) refused(want machine.Verdict, err error) {
+// requireRefused requires that err is a refusal with that verdict.
+func (l *leader) requireRefused(want machine.Verdict, err error) {
 	l.t.Helper()
 	var e *dispatch.RefusedError
 	require.ErrorAs(l.t, err, &e)
@@ -186,8 +186,8 @@ func start[T any](f func() T) <-chan T {
 	return c
 }
 
-// pass advances virtual time, and waits until everything that is due has happened.
-func pass(d time.Duration) {
+// advance advances virtual time, and waits until everything that is due has happened.
+func advance(d time.Duration) {
 	<-time.After(d)
 	synctest.Wait()
 }

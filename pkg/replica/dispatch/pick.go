@@ -11,10 +11,10 @@ import (
 )
 
 const (
-	// answerBytes is the size at which an answer takes no more records.
-	answerBytes = 1 << 20
-	// endAgain is the time after which the leader proposes the end of an attempt again.
-	endAgain = time.Second
+	// maxAnswerBytes is the size at which an answer takes no more records.
+	maxAnswerBytes = 1 << 20
+	// endRetryInterval is the time after which the leader proposes the end of an attempt again.
+	endRetryInterval = time.Second
 )
 
 var keySeed = maphash.MakeSeed()
@@ -25,12 +25,12 @@ type pick struct {
 	catalog.Reading
 	now time.Time
 
-	got      []Delivery
-	bytes    int
-	underWay int           // scanned slots that are leased, delayed, or wait for an earlier record with their key
-	ends     []record.Mark // marks for the attempts that the receiver has to end before the next scan
-	gone     record.Offset // the receiver has to skip the records below this offset before the next scan; 0: none
-	again    time.Time     // when another scan may find more even if nothing else changes; zero: never
+	deliveries []Delivery
+	bytes      int
+	inFlight   int           // scanned slots that are leased, delayed, or wait for an earlier record with their key
+	expired    []record.Mark // marks for the attempts that the receiver has to end before the next scan
+	skipBelow  record.Offset // the receiver has to skip the records below this offset before the next scan; 0: none
+	rescanAt   time.Time     // when another scan may find more even if nothing else changes; zero: never
 }
 
 // pick leases records to the receiver, or finds attempts to end, or finds what to wait for.
@@ -41,39 +41,39 @@ func (rc *receiver) pick() (p pick, err error) {
 	if p.Reading, err = rc.q.refresh(rc.t, rc.name, rc.epoch); err != nil || p.Consumer.Paused || rc.isReplaced() {
 		return p, err
 	}
-	if p.expire(); len(p.ends) == 0 {
-		if err = p.repeat(); err == nil && len(p.got) == 0 {
+	if p.expire(); len(p.expired) == 0 {
+		if err = p.redeliver(); err == nil && len(p.deliveries) == 0 {
 			err = p.lease()
 		}
 	}
-	if len(p.got) > 0 {
+	if len(p.deliveries) > 0 {
 		return p, nil // deliver these records; the next scan reports any error
 	}
 	if lowest, gone := lostToRetention(err); gone {
-		p.gone, err = lowest, nil
-	} else if err == nil && p.underWay > 0 {
-		p.findGone()
+		p.skipBelow, err = lowest, nil
+	} else if err == nil && p.inFlight > 0 {
+		p.findDeleted()
 	}
 	return p, err
 }
 
-// findGone sets p.gone past the leading slots whose records retention has deleted while they wait for a retry. Nothing
-// reads such a record before its retry is due, so until then it would block its key and take up room in the window.
-// findGone stops at the first slot that a worker holds.
-func (p *pick) findGone() {
+// findDeleted sets p.skipBelow past the leading slots whose records retention has deleted while they wait for a retry.
+// Nothing reads such a record before its retry is due, so until then it would block its key and take up room in the
+// window. findDeleted stops at the first slot that a worker holds.
+func (p *pick) findDeleted() {
 	if p.q.slots[0].term != 0 {
 		return
 	}
 	lowest, _ := p.t.topics.Lowest(p.Topic) // 0 after an error; the next scan tries again
 	for i := 0; i < len(p.q.slots) && p.q.slots[i].offset < lowest && p.q.slots[i].term == 0; i++ {
-		p.gone = p.q.slots[i].offset + 1
+		p.skipBelow = p.q.slots[i].offset + 1
 	}
 }
 
-// lookAgain requests another scan no later than the given time.
-func (p *pick) lookAgain(at time.Time) {
-	if p.again.IsZero() || at.Before(p.again) {
-		p.again = at
+// scheduleRescan requests another scan no later than the given time.
+func (p *pick) scheduleRescan(at time.Time) {
+	if p.rescanAt.IsZero() || at.Before(p.rescanAt) {
+		p.rescanAt = at
 	}
 }
 
@@ -81,22 +81,22 @@ func (p *pick) lookAgain(at time.Time) {
 func (p *pick) expire() {
 	for i := range p.q.slots {
 		s := &p.q.slots[i]
-		if s.term != 0 && !p.now.Before(s.until) && len(p.ends) < entry.MaxMarks {
+		if s.term != 0 && !p.now.Before(s.until) && len(p.expired) < entry.MaxMarks {
 			m := p.q.receipt(s)
 			if !s.foreign {
 				m.Action = record.Retry
 			}
-			s.ending, s.until = true, p.now.Add(endAgain)
-			p.ends = append(p.ends, m)
+			s.ending, s.until = true, p.now.Add(endRetryInterval)
+			p.expired = append(p.expired, m)
 		}
 	}
 }
 
-func (p *pick) hasRoom() bool { return len(p.got) < p.max && p.bytes < p.room }
+func (p *pick) hasRoom() bool { return len(p.deliveries) < p.max && p.bytes < p.maxBytes }
 
-// repeat delivers again the records that the named worker already holds. It does not renew their leases, so a record
+// redeliver delivers again the records that the named worker already holds. It does not renew their leases, so a record
 // that keeps crashing its worker still uses up its attempts.
-func (p *pick) repeat() error {
+func (p *pick) redeliver() error {
 	for i := 0; p.worker.name != "" && i < len(p.q.slots) && p.hasRoom(); i++ {
 		if s := &p.q.slots[i]; s.worker == p.worker && s.isHeld(p.now) {
 			rec, err := p.read(s)
@@ -112,28 +112,28 @@ func (p *pick) repeat() error {
 // lease delivers the first free records.
 func (p *pick) lease() (err error) {
 	q, c := p.q, p.Consumer
-	var earlier map[uint64]bool // the keys of the slots scanned so far
+	var seenKeys map[uint64]bool // the keys of the slots scanned so far
 	if c.ByKey {
-		earlier = make(map[uint64]bool)
+		seenKeys = make(map[uint64]bool)
 	}
 	for i := 0; p.hasRoom() && (i < len(q.slots) || q.grow(&p.Reading)); i++ {
 		s := &q.slots[i]
 		var rec []byte
-		if !s.seen {
+		if !s.isRead {
 			if rec, err = p.read(s); err != nil {
 				return err
 			}
 		}
-		blocked := earlier[s.key]
+		blocked := seenKeys[s.key]
 		if c.ByKey && s.key != 0 && !s.foreign {
-			earlier[s.key] = true
-			if at := p.formerLeasesEnd(); s.offset < q.former && p.now.Before(at) {
+			seenKeys[s.key] = true
+			if at := p.formerLeasesEnd(); s.offset < q.formerLeasesBelow && p.now.Before(at) {
 				blocked = true
-				p.lookAgain(at)
+				p.scheduleRescan(at)
 			}
 		}
-		if !p.consider(s) || blocked {
-			p.underWay++
+		if !p.checkFree(s) || blocked {
+			p.inFlight++
 			continue
 		}
 		if rec == nil {
@@ -155,14 +155,14 @@ func (p *pick) formerLeasesEnd() time.Time {
 	return p.t.began.Add(max(p.Consumer.Lease, time.Unix(0, p.Consumer.LeasedUntil).Sub(p.t.began)))
 }
 
-// consider reports whether s is free. For a leased or delayed slot it requests another scan at the end of the lease or
+// checkFree reports whether s is free. For a leased or delayed slot it requests another scan at the end of the lease or
 // delay.
-func (p *pick) consider(s *slot) bool {
+func (p *pick) checkFree(s *slot) bool {
 	switch {
 	case s.term != 0:
-		p.lookAgain(s.until)
+		p.scheduleRescan(s.until)
 	case p.now.Before(s.due):
-		p.lookAgain(s.due)
+		p.scheduleRescan(s.due)
 	default:
 		return true
 	}
@@ -173,10 +173,10 @@ func (p *pick) consider(s *slot) bool {
 // gets an expired lease, so that pick.expire finishes it.
 func (p *pick) read(s *slot) ([]byte, error) {
 	rec, err := p.q.read(p.t.topics, p.Topic, s.offset)
-	if err != nil || s.seen {
+	if err != nil || s.isRead {
 		return rec, err
 	}
-	s.seen = true
+	s.isRead = true
 	if key := record.KeyField(rec); len(key) > 0 {
 		s.key = maphash.Bytes(keySeed, key) | 1
 	}
@@ -190,6 +190,6 @@ func (p *pick) deliver(s *slot, rec []byte) {
 	if record.Header(rec, record.HeaderOnlyQueue) != nil { // a worker may copy its input's headers to its output
 		rec = record.WithoutHeaders(rec, record.HeaderOnlyQueue)
 	}
-	p.got = append(p.got, Delivery{Record: rec, Receipt: p.q.receipt(s), Lease: s.until.Sub(p.now)})
+	p.deliveries = append(p.deliveries, Delivery{Record: rec, Receipt: p.q.receipt(s), Lease: s.until.Sub(p.now)})
 	p.bytes += len(rec)
 }

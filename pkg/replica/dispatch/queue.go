@@ -16,14 +16,14 @@ import (
 type queue struct {
 	reader
 
-	mu      sync.Mutex        // guards all below; held while records are read, but never across a commit
-	state   *machine.Consumer // the replicated state that the slots were last updated to
-	slots   []slot            // the open (unfinished) records below q.end, sorted by offset
-	end     record.Offset
-	former  record.Offset // earlier leaders can have leased only the records below it
-	waiting int
-	turn    chan struct{}        // capacity 1; full while one waiting receiver watches the queue on behalf of all
-	named   map[worker]*receiver // the newest call of each worker
+	mu                sync.Mutex        // guards all below; held while records are read, but never across a commit
+	state             *machine.Consumer // the replicated state that the slots were last updated to
+	slots             []slot            // the open (unfinished) records below q.end, sorted by offset
+	end               record.Offset
+	formerLeasesBelow record.Offset // earlier leaders can have leased only the records below it
+	waiting           int
+	turn              chan struct{}        // capacity 1; full while one waiting receiver watches the queue on behalf of all
+	receivers         map[worker]*receiver // the newest call of each worker
 }
 
 // worker identifies a receiver that has a name. It is zero for an unnamed receiver.
@@ -31,12 +31,12 @@ type worker struct{ principal, name string }
 
 // slot is an open record that may be handed out.
 type slot struct {
-	offset  record.Offset
-	attempt uint8     // the current or the next one
-	due     time.Time // it is not handed out before then
-	delayed time.Time // the exact due time of a pending retry; entries have whole seconds
+	offset     record.Offset
+	attempt    uint8     // the number of the current or next delivery attempt
+	due        time.Time // the leader does not deliver the record before this time
+	pendingDue time.Time // the exact due time of a pending retry; entries have whole seconds
 
-	seen    bool   // the record was read, and the next two fields are set
+	isRead  bool   // the record was read, and the next two fields are set
 	key     uint64 // a hash of its key; 0: it has none
 	foreign bool   // it is for another queue only
 
@@ -45,7 +45,7 @@ type slot struct {
 
 // lease says which worker holds a record. It is zero if none does.
 type lease struct {
-	term   uint64 // in the receipt
+	term   uint64 // the term in the worker's receipt
 	worker worker
 	until  time.Time
 	// ending is true if an entry is about to end the attempt. The until field is then the time at which to propose
@@ -65,7 +65,7 @@ func (t *term) queue(name record.Consumer) *queue {
 // refresh updates the slots to the queue's newest replicated state, and returns that state. It fails if the queue does
 // not have the given epoch; mu is held.
 func (q *queue) refresh(t *term, name record.Consumer, epoch uint64) (catalog.Reading, error) {
-	r, err := t.lookAt(name, epoch)
+	r, err := t.lookupInEpoch(name, epoch)
 	if err != nil {
 		return r, err
 	}
@@ -75,14 +75,14 @@ func (q *queue) refresh(t *term, name record.Consumer, epoch uint64) (catalog.Re
 		if err != nil {
 			first = r.Topic.Next // safe fallback: more records than necessary wait for the leases of earlier leaders
 		}
-		q.slots, q.end, q.former = nil, 0, min(c.WindowEnd(), first)
+		q.slots, q.end, q.formerLeasesBelow = nil, 0, min(c.WindowEnd(), first)
 	}
 	if q.state != c {
 		q.state = c
 		kept := q.slots[:0]
 		for i := range q.slots {
 			if o, open := c.Find(q.slots[i].offset); open {
-				q.slots[i].follow(o)
+				q.slots[i].syncAttempt(o)
 				kept = append(kept, q.slots[i])
 			}
 		}
@@ -101,20 +101,20 @@ func (q *queue) grow(r *catalog.Reading) bool {
 	}
 	o, _ := q.state.Find(offset)
 	s := slot{offset: offset}
-	s.follow(o)
+	s.syncAttempt(o)
 	q.slots, q.end = append(q.slots, s), offset+1
 	return true
 }
 
-// follow frees the slot if the state machine has counted its attempt as failed.
-func (s *slot) follow(o entry.Open) {
+// syncAttempt frees the slot if the state machine has counted its attempt as failed.
+func (s *slot) syncAttempt(o entry.Open) {
 	if s.attempt == o.Failures+1 {
 		return
 	}
-	if s.due = time.Unix(int64(o.Due), 0); dueOf(s.delayed) == o.Due {
-		s.due = s.delayed
+	if s.due = time.Unix(int64(o.Due), 0); dueOf(s.pendingDue) == o.Due {
+		s.due = s.pendingDue
 	}
-	s.attempt, s.lease, s.delayed = o.Failures+1, lease{}, time.Time{}
+	s.attempt, s.lease, s.pendingDue = o.Failures+1, lease{}, time.Time{}
 }
 
 // dueOf returns the first whole Unix second after the given time, or 0 for the zero time.

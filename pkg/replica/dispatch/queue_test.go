@@ -18,8 +18,8 @@ import (
 const lease = 30 * time.Second
 
 var (
-	all     = dispatch.Ask{Max: 500}
-	patient = dispatch.Ask{Wait: dispatch.MaxWait}
+	all      = dispatch.Ask{Max: 500}
+	longWait = dispatch.Ask{Wait: dispatch.MaxWait}
 )
 
 // receive requires that the queue "mail" makes the wanted deliveries, written as "offset/attempt ...". It returns their
@@ -40,7 +40,7 @@ func (l *leader) receive(ask dispatch.Ask, want string) (receipts []string) {
 func (l *leader) receiveAfter(d time.Duration, want string) string {
 	l.t.Helper()
 	began := time.Now()
-	receipts := l.receive(patient, want)
+	receipts := l.receive(longWait, want)
 	require.Equal(l.t, d, time.Since(began))
 	return receipts[0]
 }
@@ -56,8 +56,8 @@ func (l *leader) set(sets entry.Sets, s entry.Settings) {
 	require.NoError(l.t, l.change(mail, dispatch.Change{Op: entry.Ensure, Settings: s, Sets: sets}))
 }
 
-// letters returns the key and the headers of each dead letter.
-func (l *leader) letters() (list []string) {
+// deadLetters returns the key and the headers of each dead letter.
+func (l *leader) deadLetters() (list []string) {
 	for done := ""; ; {
 		s, err := l.d.Next(l.ctx, alice, record.Consumer{Topic: "orders.dead", Name: "test"}, done, 0)
 		require.NoError(l.t, err)
@@ -74,7 +74,7 @@ func (l *leader) letters() (list []string) {
 }
 
 func TestDeliveringAndIdlingCostNoEntry(t *testing.T) {
-	lead(t, func(t *testing.T, l *leader) {
+	withLeader(t, func(t *testing.T, l *leader) {
 		l.receive(all, "")
 		l.fill(3)
 		entries := l.log.Last()
@@ -82,7 +82,7 @@ func TestDeliveringAndIdlingCostNoEntry(t *testing.T) {
 		l.receive(all, "2/1")
 		l.ack(dispatch.Extend, r[0], machine.Accepted)
 		require.Equal(t, dispatch.Activity{InFlight: 3}, l.d.Activity(l.state(mail)))
-		pass(time.Hour)
+		advance(time.Hour)
 		require.Equal(t, entries, l.log.Last())
 
 		l.ack(dispatch.Done, r[1], machine.Accepted)
@@ -94,10 +94,10 @@ func TestDeliveringAndIdlingCostNoEntry(t *testing.T) {
 }
 
 func TestOnlyDoneCountsWithAnOldReceipt(t *testing.T) {
-	lead(t, func(_ *testing.T, l *leader) {
+	withLeader(t, func(_ *testing.T, l *leader) {
 		l.fill(1)
 		first := l.receiveAfter(0, "0/1")
-		pass(lease - time.Second)
+		advance(lease - time.Second)
 		l.ack(dispatch.Extend, first, machine.Accepted)
 		second := l.receiveAfter(lease, "0/2")
 		l.elect()
@@ -111,12 +111,12 @@ func TestOnlyDoneCountsWithAnOldReceipt(t *testing.T) {
 		}
 		l.ack(dispatch.Done, first, machine.Accepted)
 		l.ack(dispatch.GiveUp, current, machine.AlreadyDone)
-		l.receive(patient, "")
+		l.receive(longWait, "")
 	})
 }
 
 func TestARetryCountsOnceAndKeepsItsDelay(t *testing.T) {
-	lead(t, func(t *testing.T, l *leader) {
+	withLeader(t, func(t *testing.T, l *leader) {
 		retry := func(receipt string) {
 			got, _, err := l.d.Ack(l.ctx, mail, dispatch.Ack{Action: dispatch.Retry, Receipts: []string{receipt, receipt}, Delay: 1200 * time.Millisecond})
 			require.NoError(t, err)
@@ -131,7 +131,7 @@ func TestARetryCountsOnceAndKeepsItsDelay(t *testing.T) {
 }
 
 func TestDeadLettersSayWhy(t *testing.T) {
-	lead(t, func(t *testing.T, l *leader) {
+	withLeader(t, func(t *testing.T, l *leader) {
 		l.set(entry.SetsMaxAttempts, entry.Settings{MaxAttempts: 2})
 		l.write(keyed("a"), keyed("b"), record.AppendHeader(keyed("c"), record.HeaderDeadReason, "of an earlier death"))
 		r := l.receive(all, "0/1 1/1 2/1")
@@ -140,60 +140,60 @@ func TestDeadLettersSayWhy(t *testing.T) {
 		l.ack(dispatch.Retry, r[1], machine.Accepted)
 		l.ack(dispatch.Retry, l.receiveAfter(0, "1/2"), machine.Accepted)
 		l.receiveAfter(lease, "2/2")
-		l.receive(patient, "")
-		require.Equal(t, []string{"a,mail,0,1,given-up,no stamp", "b,mail,1,2,failed,no stamp", "c,mail,2,2,lease-ended,"}, l.letters())
+		l.receive(longWait, "")
+		require.Equal(t, []string{"a,mail,0,1,given-up,no stamp", "b,mail,1,2,failed,no stamp", "c,mail,2,2,lease-ended,"}, l.deadLetters())
 		require.EqualValues(t, 3, l.state(mail).Dead)
 
-		require.Equal(t, machine.InUse, l.topic(entry.Delete, "orders.dead"))
+		require.Equal(t, machine.InUse, l.changeTopic(entry.Delete, "orders.dead"))
 		require.NoError(t, l.change(mail, dispatch.Change{Op: entry.Remove}))
-		require.Equal(t, machine.Accepted, l.topic(entry.Delete, "orders.dead"))
+		require.Equal(t, machine.Accepted, l.changeTopic(entry.Delete, "orders.dead"))
 		l.receive(all, "0/1 1/1 2/1")
 		_, _, err := l.d.Ack(l.ctx, mail, dispatch.Ack{Receipts: r})
-		l.refused(machine.Moved, err)
+		l.requireRefused(machine.Moved, err)
 	})
 }
 
 func TestADeadLetterWaitsForRoomAndStopsNoOtherRecord(t *testing.T) {
-	lead(t, func(t *testing.T, l *leader) {
+	withLeader(t, func(t *testing.T, l *leader) {
 		l.set(entry.SetsMaxAttempts, entry.Settings{MaxAttempts: 1})
 		l.fill(2)
 		l.fail(nil, errFull)
-		_, _, err := l.d.Ack(l.ctx, mail, dispatch.Ack{Action: dispatch.GiveUp, Receipts: l.receive(patient, "0/1")})
+		_, _, err := l.d.Ack(l.ctx, mail, dispatch.Ack{Action: dispatch.GiveUp, Receipts: l.receive(longWait, "0/1")})
 		require.ErrorIs(t, err, errFull)
-		pass(lease)
+		advance(lease)
 		l.ack(dispatch.Done, l.receive(all, "1/1")[0], machine.Accepted)
-		l.receive(patient, "")
+		l.receive(longWait, "")
 		l.fail(nil, nil)
-		l.receive(patient, "")
-		require.Len(t, l.letters(), 1)
+		l.receive(longWait, "")
+		require.Len(t, l.deadLetters(), 1)
 	})
 }
 
 func TestAWorkerGetsItsRecordsAgain(t *testing.T) {
-	lead(t, func(t *testing.T, l *leader) {
+	withLeader(t, func(t *testing.T, l *leader) {
 		w := dispatch.Ask{Worker: "w", Wait: time.Minute}
 		lost := start(func() []string { return l.receive(w, "") })
 		newer := start(func() []string { return l.receive(w, "0/1") })
 		require.Len(t, lost, 1)
 		l.fill(3)
-		pass(lease - time.Second)
+		advance(lease - time.Second)
 		require.Equal(t, <-newer, l.receive(w, "0/1"))
 		other, _, err := l.d.Receive(l.ctx, dispatch.Caller{Principal: "bob"}, mail, w)
 		require.NoError(t, err)
 		require.EqualValues(t, 1, other[0].Receipt.Offset)
-		pass(time.Second)
+		advance(time.Second)
 		l.ack(dispatch.Done, l.receive(w, "0/2")[0], machine.Accepted)
 		l.receive(w, "2/1")
 	})
 }
 
 func TestReceiversAreServedInTurn(t *testing.T) {
-	lead(t, func(t *testing.T, l *leader) {
+	withLeader(t, func(t *testing.T, l *leader) {
 		l.set(entry.SetsPaused, entry.Settings{Paused: true})
 		var calls []<-chan string
 		for range 5 {
 			calls = append(calls, start(func() string {
-				got, _, err := l.d.Receive(l.ctx, alice, mail, patient)
+				got, _, err := l.d.Receive(l.ctx, alice, mail, longWait)
 				if err != nil {
 					return err.Error()
 				}
@@ -214,8 +214,8 @@ func TestReceiversAreServedInTurn(t *testing.T) {
 	})
 }
 
-func TestASlowRecordTakesOnePlace(t *testing.T) {
-	lead(t, func(t *testing.T, l *leader) {
+func TestASlowRecordTakesOneSlotOfTheWindow(t *testing.T) {
+	withLeader(t, func(t *testing.T, l *leader) {
 		l.set(entry.SetsMaxOpen, entry.Settings{MaxOpen: 2})
 		l.fill(20)
 		receipt := l.receive(all, "0/1 1/1")[1]
@@ -229,9 +229,9 @@ func TestASlowRecordTakesOnePlace(t *testing.T) {
 		forged := record.Mark{Consumer: mail, Epoch: l.state(mail).Epoch, Offset: 10, Attempt: 1, Term: 1}
 		for action := range dispatch.Extend + 1 {
 			_, _, err = l.d.Ack(l.ctx, mail, dispatch.Ack{Action: action, Receipts: []string{forged.Token()}})
-			l.refused(machine.NotDelivered, err)
+			l.requireRefused(machine.NotDelivered, err)
 		}
-		l.refused(machine.Shrinks, l.change(mail, dispatch.Change{Op: entry.Configure, Sets: entry.SetsMaxOpen, Settings: entry.Settings{MaxOpen: 1}}))
+		l.requireRefused(machine.Shrinks, l.change(mail, dispatch.Change{Op: entry.Configure, Sets: entry.SetsMaxOpen, Settings: entry.Settings{MaxOpen: 1}}))
 		l.set(entry.SetsMaxOpen, entry.Settings{MaxOpen: 3})
 		l.elect()
 		l.receive(all, "0/1 9/1 10/1")
@@ -239,7 +239,7 @@ func TestASlowRecordTakesOnePlace(t *testing.T) {
 }
 
 func TestRecordsOfOneKeyGoInOrder(t *testing.T) {
-	lead(t, func(_ *testing.T, l *leader) {
+	withLeader(t, func(_ *testing.T, l *leader) {
 		l.set(entry.SetsByKey, entry.Settings{ByKey: true})
 		l.write(keyed("a"), keyed("a"), keyed("b"), keyed(""), keyed(""), keyed("a"))
 		r := l.receive(all, "0/1 2/1 3/1 4/1")
@@ -262,7 +262,7 @@ func TestRecordsOfOneKeyGoInOrder(t *testing.T) {
 // A record with a new key that the new leader appended does not wait for an earlier leader's leases, even if it was
 // appended before the first Receive of the term.
 func TestANewKeyDoesNotWaitForAnEarlierLeader(t *testing.T) {
-	lead(t, func(_ *testing.T, l *leader) {
+	withLeader(t, func(_ *testing.T, l *leader) {
 		l.set(entry.SetsByKey, entry.Settings{ByKey: true})
 		l.write(keyed("a"))
 		l.receive(all, "0/1")
@@ -274,7 +274,7 @@ func TestANewKeyDoesNotWaitForAnEarlierLeader(t *testing.T) {
 }
 
 func TestRetentionOvertakesAQueue(t *testing.T) {
-	lead(t, func(t *testing.T, l *leader) {
+	withLeader(t, func(t *testing.T, l *leader) {
 		l.fill(4)
 		l.fill(2)
 		l.fill(1)
@@ -292,9 +292,9 @@ func TestRetentionOvertakesAQueue(t *testing.T) {
 	})
 }
 
-func TestADelayedRecordThatRetentionTookHoldsUpNoOther(t *testing.T) {
+func TestADeletedDelayedRecordBlocksNoOtherRecord(t *testing.T) {
 	for sets, settings := range map[entry.Sets]entry.Settings{entry.SetsByKey: {ByKey: true}, entry.SetsMaxOpen: {MaxOpen: 1}} {
-		lead(t, func(t *testing.T, l *leader) {
+		withLeader(t, func(t *testing.T, l *leader) {
 			l.set(sets, settings)
 			l.write(keyed("k"))
 			l.write(keyed("k"))
@@ -307,8 +307,8 @@ func TestADelayedRecordThatRetentionTookHoldsUpNoOther(t *testing.T) {
 	}
 }
 
-func TestAWorkerMayFinishARecordThatRetentionTookBehindADelayedOne(t *testing.T) {
-	lead(t, func(t *testing.T, l *leader) {
+func TestAWorkerMayFinishADeletedRecordAfterADelayedOne(t *testing.T) {
+	withLeader(t, func(t *testing.T, l *leader) {
 		l.fill(2)
 		r := l.receive(all, "0/1 1/1")
 		_, _, err := l.d.Ack(l.ctx, mail, dispatch.Ack{Action: dispatch.Retry, Receipts: r[:1], Delay: time.Hour})
@@ -320,7 +320,7 @@ func TestAWorkerMayFinishARecordThatRetentionTookBehindADelayedOne(t *testing.T)
 }
 
 func TestAnExtensionDoesNotShortenALease(t *testing.T) {
-	lead(t, func(_ *testing.T, l *leader) {
+	withLeader(t, func(_ *testing.T, l *leader) {
 		l.fill(1)
 		receipt := l.receiveAfter(0, "0/1")
 		l.set(entry.SetsLease, entry.Settings{Lease: time.Second})
@@ -330,14 +330,14 @@ func TestAnExtensionDoesNotShortenALease(t *testing.T) {
 }
 
 func TestAHeaderThatNamesNoQueueHidesNoRecord(t *testing.T) {
-	lead(t, func(_ *testing.T, l *leader) {
+	withLeader(t, func(_ *testing.T, l *leader) {
 		l.write(record.AppendHeader(nil, record.HeaderOnlyQueue, "orders"), record.AppendHeader(nil, record.HeaderOnlyQueue, "orders/"))
 		l.receive(all, "0/1 1/1")
 	})
 }
 
 func TestARecordForAnotherQueueIsFinishedUndelivered(t *testing.T) {
-	lead(t, func(t *testing.T, l *leader) {
+	withLeader(t, func(t *testing.T, l *leader) {
 		l.set(entry.SetsMaxOpen, entry.Settings{MaxOpen: 1})
 		only := func(queue string) []byte { return record.AppendHeader(nil, record.HeaderOnlyQueue, queue) }
 		l.write(only("orders/sms"), only("orders/sms"), only("copied/sms"), only("orders/mail"))
@@ -350,7 +350,7 @@ func TestARecordForAnotherQueueIsFinishedUndelivered(t *testing.T) {
 }
 
 func TestAnAnswerIsBoundedInBytes(t *testing.T) {
-	lead(t, func(_ *testing.T, l *leader) {
+	withLeader(t, func(_ *testing.T, l *leader) {
 		for range 3 {
 			l.write(keyed(strings.Repeat("k", 600<<10)))
 		}
@@ -359,14 +359,14 @@ func TestAnAnswerIsBoundedInBytes(t *testing.T) {
 }
 
 func TestConsumersShareTheStateWithTopics(t *testing.T) {
-	lead(t, func(t *testing.T, l *leader) {
+	withLeader(t, func(t *testing.T, l *leader) {
 		l.fill(1)
 		l.receive(dispatch.Ask{Worker: "w"}, "0/1")
 		create := func(by dispatch.Caller, queue bool, want machine.Verdict) (n int) {
 			for ; ; n++ {
 				name := record.Consumer{Topic: "orders", Name: fmt.Sprint(by.Principal, n), Queue: queue}
 				if _, err := l.d.Change(l.ctx, by, name, dispatch.Change{Op: entry.Ensure}); err != nil {
-					l.refused(want, err)
+					l.requireRefused(want, err)
 					return n
 				}
 			}
@@ -374,18 +374,18 @@ func TestConsumersShareTheStateWithTopics(t *testing.T) {
 		require.Equal(t, 26, create(alice, true, machine.ShareFull))
 		create(alice, false, machine.ShareFull)
 		require.InDelta(t, 1, l.topics.Usage().FullestShare, 0.01)
-		l.refused(machine.ShareFull, l.change(mail, dispatch.Change{Op: entry.Configure, Sets: entry.SetsMaxOpen, Settings: entry.Settings{MaxOpen: 600}}))
+		l.requireRefused(machine.ShareFull, l.change(mail, dispatch.Change{Op: entry.Configure, Sets: entry.SetsMaxOpen, Settings: entry.Settings{MaxOpen: 600}}))
 		require.Equal(t, 245, create(dispatch.Caller{Principal: "admin"}, true, machine.StateFull))
 		l.elect()
 		l.ack(dispatch.Done, l.receive(all, "0/1")[0], machine.Accepted)
-		l.topic(entry.Delete, "orders")
+		l.changeTopic(entry.Delete, "orders")
 		require.Empty(t, l.topics.Consumers())
 		require.Less(t, l.topics.Usage().StateBytes, 200)
 	})
 }
 
 func TestAWindowFullOfOneKeyIsReported(t *testing.T) {
-	lead(t, func(t *testing.T, l *leader) {
+	withLeader(t, func(t *testing.T, l *leader) {
 		l.set(entry.SetsByKey|entry.SetsMaxOpen, entry.Settings{ByKey: true, MaxOpen: 2})
 		l.write(keyed("a"), keyed("a"), keyed("b"))
 		l.receive(all, "0/1")

@@ -29,52 +29,52 @@ type Delivery struct {
 
 // receiver is a call that asks for records.
 type receiver struct {
-	t      *term
-	q      *queue
-	name   record.Consumer
-	epoch  uint64
-	worker worker
-	max    int
-	room   int                     // the number of bytes at which it gets no more records
-	stop   context.CancelCauseFunc // ends its waiting
+	t        *term
+	q        *queue
+	name     record.Consumer
+	epoch    uint64
+	worker   worker
+	max      int
+	maxBytes int                     // the number of bytes at which the call gets no more records
+	stop     context.CancelCauseFunc // ends the call's wait
 }
 
-// errNothing ends the waiting of a receiver that gets an empty answer.
-var errNothing = errors.New("no record came")
+// errNoRecords ends the waiting of a receiver that gets an empty answer.
+var errNoRecords = errors.New("no record came")
 
 // Receive leases records to the caller, and creates the queue if need be. If no record becomes available in time, it
 // returns no records, with a *LimitError if max_in_flight is the reason. It also returns the position up to which the
 // leader's log is readable.
-func (d *Dispatcher) Receive(ctx context.Context, by Caller, name record.Consumer, ask Ask) (_ []Delivery, position record.Position, _ error) {
+func (d *Dispatcher) Receive(ctx context.Context, caller Caller, name record.Consumer, ask Ask) (_ []Delivery, position record.Position, _ error) {
 	if err := ask.check("max_records"); err != nil {
 		return nil, 0, err
 	}
-	until := time.Now().Add(ask.Wait)
-	t, err := d.confirm(ctx, name)
+	deadline := time.Now().Add(ask.Wait)
+	t, err := d.confirmLeadership(ctx, name)
 	if err != nil {
 		return nil, 0, err
 	}
-	r, err := t.ensure(ctx, by, name)
+	r, err := t.ensure(ctx, caller, name)
 	if err != nil {
 		return nil, 0, err
 	}
-	rc := &receiver{t: t, q: t.queue(name), name: name, epoch: r.Consumer.Epoch, max: max(ask.Max, 1), room: answerBytes}
+	rc := &receiver{t: t, q: t.queue(name), name: name, epoch: r.Consumer.Epoch, max: max(ask.Max, 1), maxBytes: maxAnswerBytes}
 	if ask.Worker != "" {
-		rc.worker = worker{by.Principal, ask.Worker}
+		rc.worker = worker{caller.Principal, ask.Worker}
 		ctx, rc.stop = context.WithCancelCause(ctx)
 		defer rc.register()()
 	}
 	p, err := rc.take(ctx)
-	if err == nil && len(p.got) == 0 && time.Now().Before(until) {
-		p, err = rc.wait(ctx, by, until)
+	if err == nil && len(p.deliveries) == 0 && time.Now().Before(deadline) {
+		p, err = rc.wait(ctx, caller, deadline)
 	}
 	switch {
-	case errors.Is(err, errNothing):
+	case errors.Is(err, errNoRecords):
 		return nil, r.Topic.Position, nil
-	case err == nil && len(p.got) == 0:
-		err = p.limit()
+	case err == nil && len(p.deliveries) == 0:
+		err = p.limitError()
 	}
-	return p.got, p.Topic.Position, err
+	return p.deliveries, p.Topic.Position, err
 }
 
 // check returns a *record.InvalidError if the request is invalid. maxField is the name of Max in the client's request.
@@ -85,7 +85,7 @@ func (a *Ask) check(maxField string) error {
 	case a.Max > entry.MaxMarks:
 		return &record.InvalidError{Field: maxField, Why: fmt.Sprintf("at most %d, not %d", entry.MaxMarks, a.Max)}
 	}
-	return checkTime("wait_ms", a.Wait, MaxWait)
+	return checkDuration("wait_ms", a.Wait, MaxWait)
 }
 
 // register makes rc its worker's current call, until the returned function is called. An older call of that worker
@@ -94,41 +94,41 @@ func (rc *receiver) register() func() {
 	q := rc.q
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if older := q.named[rc.worker]; older != nil {
-		older.stop(errNothing)
-	} else if q.named == nil {
-		q.named = make(map[worker]*receiver)
+	if older := q.receivers[rc.worker]; older != nil {
+		older.stop(errNoRecords)
+	} else if q.receivers == nil {
+		q.receivers = make(map[worker]*receiver)
 	}
-	q.named[rc.worker] = rc
+	q.receivers[rc.worker] = rc
 	return func() {
 		rc.stop(nil)
 		q.mu.Lock()
 		defer q.mu.Unlock()
 		if !rc.isReplaced() {
-			delete(q.named, rc.worker)
+			delete(q.receivers, rc.worker)
 		}
 	}
 }
 
 // isReplaced reports whether the worker has made a newer call; the queue's mu is held.
-func (rc *receiver) isReplaced() bool { return rc.stop != nil && rc.q.named[rc.worker] != rc }
+func (rc *receiver) isReplaced() bool { return rc.stop != nil && rc.q.receivers[rc.worker] != rc }
 
 // take scans the queue until it has records or has to wait. Between scans it ends the attempts whose lease has
 // expired, and skips the records that retention has deleted.
 func (rc *receiver) take(ctx context.Context) (pick, error) {
 	for ctx.Err() == nil {
 		p, err := rc.pick()
-		if err == nil && len(p.ends) > 0 {
+		if err == nil && len(p.expired) > 0 {
 			// After a failure the receiver can still get other records, and pick.expire finds these attempts again.
-			_, _ = rc.t.end(ctx, &p.Reading, p.ends, causeLease, "")
+			_, _ = rc.t.endAttempts(ctx, &p.Reading, p.expired, causeLease, "")
 			continue
 		}
-		if p.gone > 0 {
-			if _, err = rc.t.mark(ctx, skipTo(&p.Reading, p.gone)); err == nil {
+		if p.skipBelow > 0 {
+			if _, err = rc.t.mark(ctx, skipTo(&p.Reading, p.skipBelow)); err == nil {
 				continue
 			}
 		}
-		if err != nil || len(p.got) > 0 || p.again.IsZero() || p.again.After(p.now) {
+		if err != nil || len(p.deliveries) > 0 || p.rescanAt.IsZero() || p.rescanAt.After(p.now) {
 			return p, err
 		}
 	}
@@ -137,39 +137,39 @@ func (rc *receiver) take(ctx context.Context) (pick, error) {
 
 // wait repeats receiver.take until it gets records or the deadline passes. Waiting receivers take turns, and only the
 // first watches the queue, so that an event wakes only one of them.
-func (rc *receiver) wait(ctx context.Context, by Caller, until time.Time) (pick, error) {
-	leave, err := rc.t.enter(by)
+func (rc *receiver) wait(ctx context.Context, caller Caller, deadline time.Time) (pick, error) {
+	leave, err := rc.t.addWaiter(caller)
 	if err != nil {
 		return pick{}, err
 	}
 	defer leave()
-	turn := rc.q.count(+1)
-	defer rc.q.count(-1)
-	over := time.NewTimer(time.Until(until))
-	defer over.Stop()
+	turn := rc.q.addWaiting(+1)
+	defer rc.q.addWaiting(-1)
+	timer := time.NewTimer(time.Until(deadline))
+	defer timer.Stop()
 	select {
 	case turn <- struct{}{}: // also when the term ends, since all receivers ahead of it leave
 		defer func() { <-turn }()
-	case <-over.C:
+	case <-timer.C:
 	case <-ctx.Done():
 	}
 	for {
 		p, err := rc.take(ctx)
-		if err != nil || len(p.got) > 0 || !p.now.Before(until) {
+		if err != nil || len(p.deliveries) > 0 || !p.now.Before(deadline) {
 			return p, err
 		}
-		p.lookAgain(until)
+		p.scheduleRescan(deadline)
 		if p.Consumer.Paused || p.Topic.Next >= p.Consumer.WindowEnd() {
 			p.Grew = nil
 		}
-		if err := rc.t.await(ctx, p.again, p.Changed, p.Grew); err != nil {
+		if err := rc.t.await(ctx, p.rescanAt, p.Changed, p.Grew); err != nil {
 			return p, err
 		}
 	}
 }
 
-// count adds delta to the number of waiting receivers, and returns the channel on which they wait for their turn.
-func (q *queue) count(delta int) chan struct{} {
+// addWaiting adds delta to the number of waiting receivers, and returns the channel on which they wait for their turn.
+func (q *queue) addWaiting(delta int) chan struct{} {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.waiting += delta; q.turn == nil {
@@ -178,9 +178,9 @@ func (q *queue) count(delta int) chan struct{} {
 	return q.turn
 }
 
-// limit returns a *LimitError if all records of the window are under way, and more records wait beyond it.
-func (p *pick) limit() error {
-	if c := p.Consumer; p.underWay >= int(c.MaxOpen) && p.Topic.Next > c.WindowEnd() {
+// limitError returns a *LimitError if all records of the window are in flight, and more records wait beyond it.
+func (p *pick) limitError() error {
+	if c := p.Consumer; p.inFlight >= int(c.MaxOpen) && p.Topic.Next > c.WindowEnd() {
 		return &LimitError{fmt.Sprintf("%s has %d records in flight (with workers, or waiting for a retry or their key), as many as its max_in_flight allows", p.name, c.MaxOpen)}
 	}
 	return nil
