@@ -16,9 +16,9 @@ import (
 const (
 	// askTimeout bounds one question to a voter.
 	askTimeout = 2 * time.Second
-	// firstAsk and lastAsk bound the pause between two rounds of questions.
-	firstAsk = 100 * time.Millisecond
-	lastAsk  = 5 * time.Second
+	// minAskPause and maxAskPause bound the pause between two rounds of questions.
+	minAskPause = 100 * time.Millisecond
+	maxAskPause = 5 * time.Second
 )
 
 // Config connects a Detector with one run of Raft.
@@ -58,8 +58,8 @@ type Detector struct {
 type doubt struct {
 	index, own uint64
 	answers    map[string]answer // of the other nodes, by id
-	tried      bool              // a whole round of questions did not decide it
-	settled    bool              // no more can be learned at this entry
+	tried      bool              // a whole round of questions did not decide the doubt
+	exhausted  bool              // further questions about this entry cannot decide the doubt
 }
 
 // IsInDoubt reports whether this node may be the one that is wrong.
@@ -87,27 +87,27 @@ func (d *Detector) Differs(at Note, by string, digest uint64) {
 	}
 	if by != "" && d.doubt.index == at.Index {
 		d.doubt.answers[by] = answer{known: true, digest: digest}
-		d.doubt.settled = false
+		d.doubt.exhausted = false
 	}
 	wait.Wake(d.wake)
 	wait.Wake(d.cfg.Changed)
 }
 
-// agrees ends a doubt about an entry before index, because this node's state at index matches that of another
+// noteAgreement ends a doubt about an entry before index, because this node's state at index matches that of another
 // node that leads.
-func (d *Detector) agrees(index uint64) {
+func (d *Detector) noteAgreement(index uint64) {
 	d.cfg.Metrics.agreed.Set(float64(index))
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.doubt != nil && index > d.doubt.index {
-		d.end("a later announcement agrees")
+		d.endDoubt("a later announcement agrees")
 	}
 }
 
-// renew moves the doubt to a newer entry if the voters could not decide it at the old entry, because too few remember
-// their state there or a voter is unreachable. A leader needs this, since it sees only its own announcements:
+// renewDoubt moves the doubt to a newer entry if the voters could not decide it at the old entry, because too few
+// remember their state there or a voter is unreachable. A leader needs this, since it sees only its own announcements:
 // otherwise it would never end a doubt whose cause is gone, nor transfer leadership.
-func (d *Detector) renew(at Note) {
+func (d *Detector) renewDoubt(at Note) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.doubt == nil || !d.doubt.tried || at.Index <= d.doubt.index {
@@ -117,8 +117,8 @@ func (d *Detector) renew(at Note) {
 	wait.Wake(d.wake)
 }
 
-// end ends the doubt; mu is held.
-func (d *Detector) end(why string) {
+// endDoubt ends the doubt; mu is held.
+func (d *Detector) endDoubt(why string) {
 	d.cfg.Logger.Info("this node's state is no longer in doubt", "node", d.cfg.ID, "index", d.doubt.index, "why", why)
 	d.doubt = nil
 	d.cfg.Metrics.doubted.Set(0)
@@ -126,8 +126,8 @@ func (d *Detector) end(why string) {
 }
 
 // Compared handles the comparisons from one batch of entries. It must not block.
-func (d *Detector) Compared(seen []Comparison) {
-	for _, c := range seen {
+func (d *Detector) Compared(comparisons []Comparison) {
+	for _, c := range comparisons {
 		switch {
 		case !c.known:
 			d.cfg.Metrics.Unknown.Inc()
@@ -137,9 +137,9 @@ func (d *Detector) Compared(seen []Comparison) {
 		default:
 			d.cfg.Metrics.Agree.Inc()
 			if c.by != d.cfg.ID {
-				d.agrees(c.index)
+				d.noteAgreement(c.index)
 			} else { // a node always agrees with its own announcement
-				d.renew(Note{c.index, c.own})
+				d.renewDoubt(Note{c.index, c.own})
 			}
 		}
 	}
@@ -159,7 +159,7 @@ func (d *Detector) Run() {
 	var work sync.WaitGroup // the questions under way
 	defer work.Wait()
 	defer cancel()
-	retry := time.NewTimer(lastAsk)
+	retry := time.NewTimer(maxAskPause)
 	defer retry.Stop()
 	pause := time.Duration(0)
 	asked := make(chan uint64, 1) // capacity 1: receives the entry index when the current round of questions ends
@@ -177,7 +177,7 @@ func (d *Detector) Run() {
 			if d.judge(ctx, index) {
 				return
 			}
-			pause = min(max(2*pause, firstAsk), lastAsk)
+			pause = min(max(2*pause, minAskPause), maxAskPause)
 			retry.Reset(pause)
 			continue
 		case <-d.cfg.Stop:
@@ -216,7 +216,7 @@ func (d *Detector) question() (q question, ok bool) {
 		}
 	}
 	// Even with no voter left to ask, judge must run once.
-	return q, !d.doubt.settled || len(q.to) > 0
+	return q, !d.doubt.exhausted || len(q.to) > 0
 }
 
 // ask sends the question to all its recipients at once. They learn of the difference from it.
@@ -257,7 +257,7 @@ func (d *Detector) judge(ctx context.Context, index uint64) bool {
 	}
 	ruling, majority, votes := rule(d.cfg.ID, d.doubt.own, voters, d.doubt.answers)
 	err := &datadir.DivergenceError{Node: d.cfg.ID, Index: d.doubt.index, Own: d.doubt.own, Majority: majority, Votes: votes, Voters: len(voters)}
-	var successor string // a voter that is right
+	var successor string // a voter that has the majority's state
 	for _, id := range voters {
 		if a := d.doubt.answers[id]; a.known && a.digest == majority && votes > 0 {
 			successor = id
@@ -266,13 +266,13 @@ func (d *Detector) judge(ctx context.Context, index uint64) bool {
 	}
 	d.doubt.tried = d.doubt.tried || d.doubt.index == index
 	switch ruling {
-	case rulingInnocent:
-		d.end("a majority of voters agrees")
+	case rulingInMajority:
+		d.endDoubt("a majority of voters agrees")
 	case rulingUndecided:
-		d.doubt.settled = true // the next announcement decides it, or starts new questions
+		d.doubt.exhausted = true // the next announcement decides it, or starts new questions
 	}
 	d.mu.Unlock()
-	if ruling != rulingGuilty && ruling != rulingNoMajority {
+	if ruling != rulingDiverged && ruling != rulingNoMajority {
 		return false
 	}
 	d.cfg.Diverged(ctx, err, successor)

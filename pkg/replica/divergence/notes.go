@@ -14,10 +14,10 @@ type Note struct{ Index, Digest uint64 }
 // Notes is a ring of the newest notes. It also tracks whether an announcement is due. Notes are not part of
 // the machine: a node that starts or installs a checkpoint has no earlier notes.
 type Notes struct {
-	ring  [keptNotes]Note
-	n     uint64 // noted so far
-	fresh bool   // an entry was applied after the newest note
-	owed  bool   // an entry was applied before the newest note, whose digest is not announced yet
+	ring               [keptNotes]Note
+	n                  uint64 // how many notes were added so far
+	hasNewEntries      bool   // an entry was applied after the newest note
+	hasUnannouncedNote bool   // an entry was applied before the newest note, whose digest is not announced yet
 
 	wanted int // announcements that a node in doubt waits for
 }
@@ -44,17 +44,17 @@ func (s *Notes) Find(index uint64) (digest uint64, ok bool) {
 func (s *Notes) add(n Note) {
 	s.ring[s.n%keptNotes] = n
 	s.n++
-	s.owed, s.fresh = s.fresh, false
+	s.hasUnannouncedNote, s.hasNewEntries = s.hasNewEntries, false
 	s.wanted = max(s.wanted-1, 0)
 }
 
 // IsDue reports whether the leader should announce: entries were applied after the newest note, or the entries
 // before it have not been compared. On an idle log the leader announces twice and then stops, unless a node
 // is in doubt.
-func (s *Notes) IsDue() bool { return s.fresh || s.owed || s.wanted > 0 }
+func (s *Notes) IsDue() bool { return s.hasNewEntries || s.hasUnannouncedNote || s.wanted > 0 }
 
 // Applied notes that an entry other than an announcement was applied.
-func (s *Notes) Applied() { s.fresh = true }
+func (s *Notes) Applied() { s.hasNewEntries = true }
 
 // Want makes two announcements due: one that notes the state, and one that compares it.
 func (s *Notes) Want() { s.wanted = 2 }
@@ -70,12 +70,12 @@ type Comparison struct {
 // Heard handles an applied announcement, and stores the note of this node's state at its entry. If the announcement
 // carries the leader's digest at an earlier entry, Heard appends a Comparison for that entry to the slice. It returns
 // the slice.
-func (s *Notes) Heard(seen []Comparison, at Note, a *entry.Announcement) []Comparison {
+func (s *Notes) Heard(comparisons []Comparison, at Note, a *entry.Announcement) []Comparison {
 	if a.Index > 0 {
 		own, known := s.Find(a.Index)
 		known = known && machine.IsComparable(a.Digest)
-		seen = append(seen, Comparison{index: a.Index, announced: a.Digest, own: own, by: a.By, known: known})
+		comparisons = append(comparisons, Comparison{index: a.Index, announced: a.Digest, own: own, by: a.By, known: known})
 	}
 	s.add(at)
-	return seen
+	return comparisons
 }

@@ -9,13 +9,13 @@ type answer struct {
 	digest uint64
 }
 
-// ruling is what follows from the answers of the voters so far.
+// ruling is the conclusion from the voters' answers so far.
 type ruling int
 
 const (
 	rulingWait       ruling = iota // the missing answers may decide it
-	rulingInnocent                 // a majority of voters agrees with this node
-	rulingGuilty                   // a majority of voters agrees on a different state
+	rulingInMajority               // a majority of voters agrees with this node
+	rulingDiverged                 // a majority of voters agrees on a different state
 	rulingNoMajority               // no state can have a majority of voters
 	rulingUndecided                // all voters answered, but too few remember their state at the entry
 )
@@ -25,34 +25,34 @@ const (
 func rule(self string, own uint64, voters []string, answers map[string]answer) (r ruling, majority uint64, votes int) {
 	need := quorum.Of(len(voters))
 	counts := make(map[uint64]int)
-	open, vague := 0, 0 // voters that have not answered; voters that do not remember their state
+	unanswered, forgotten := 0, 0 // voters that have not answered; voters that do not remember their state
 	for _, id := range voters {
 		a, answered := answers[id]
 		switch {
 		case id == self:
 			counts[own]++
 		case !answered:
-			open++
+			unanswered++
 		case !a.known:
-			vague++
+			forgotten++
 		default:
 			counts[a.digest]++
 		}
 	}
-	most := 0
+	maxVotes := 0
 	for digest, n := range counts {
-		if n > most {
-			majority, most = digest, n
+		if n > maxVotes {
+			majority, maxVotes = digest, n
 		}
 	}
 	switch {
-	case most >= need && majority == own:
-		return rulingInnocent, majority, most
-	case most >= need:
-		return rulingGuilty, majority, most
-	case most+open+vague < need:
+	case maxVotes >= need && majority == own:
+		return rulingInMajority, majority, maxVotes
+	case maxVotes >= need:
+		return rulingDiverged, majority, maxVotes
+	case maxVotes+unanswered+forgotten < need:
 		return rulingNoMajority, 0, 0
-	case open > 0:
+	case unanswered > 0:
 		return rulingWait, 0, 0
 	}
 	return rulingUndecided, 0, 0
