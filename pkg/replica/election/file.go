@@ -23,10 +23,10 @@ import (
 // A slot that does not verify is skipped. The file is a safety net: a node without it learns the frontiers from
 // its peers.
 const (
-	fileName  = "acknowledged"
-	fileMagic = "LOGDACK1"
-	slotBytes = 16 << 10 // room for maxNodes ids of the greatest length
-	headBytes = 24
+	fileName    = "acknowledged"
+	fileMagic   = "LOGDACK1"
+	slotBytes   = 16 << 10 // room for maxNodes ids of the greatest length
+	headerBytes = 24
 
 	// writePause is the shortest time between two writes of the file, and syncPause between two syncs. A
 	// crash of the process loses no written frontier. A power loss loses those of the last second.
@@ -41,7 +41,7 @@ type file struct {
 	fs   vfs.FS
 	path string
 
-	turn  chan struct{} // capacity 1: a lock for the fields below
+	lock  chan struct{} // capacity 1: a lock for the fields below
 	file  vfs.File      // nil until the first write
 	seq   uint64        // of the newest synced slot; writes go to the other one
 	dirty bool          // written and not synced
@@ -49,7 +49,7 @@ type file struct {
 }
 
 func newFile(fsys vfs.FS, dir string, seq uint64) *file {
-	return &file{fs: fsys, path: path.Join(dir, fileName), seq: seq, turn: make(chan struct{}, 1)}
+	return &file{fs: fsys, path: path.Join(dir, fileName), seq: seq, lock: make(chan struct{}, 1)}
 }
 
 // readFile returns the frontiers in dir, none if there is no file, and the sequence of the
@@ -63,19 +63,19 @@ func readFile(fsys vfs.FS, dir string) (frontiers map[string]raftstore.EntryID, 
 		return nil, 0, fmt.Errorf("read %s: %w", fileName, err)
 	}
 	err = fmt.Errorf("%s: no slot verifies", fileName)
-	for at := 0; at < 2*slotBytes && at+headBytes <= len(b); at += slotBytes {
+	for at := 0; at < 2*slotBytes && at+headerBytes <= len(b); at += slotBytes {
 		slot := b[at:min(at+slotBytes, len(b))]
 		n := uint64(binary.LittleEndian.Uint32(slot[12:]))
-		if string(slot[:8]) != fileMagic || headBytes+n > uint64(len(slot)) ||
-			binary.LittleEndian.Uint32(slot[8:]) != crc32.Checksum(slot[12:headBytes+n], castagnoli) {
+		if string(slot[:8]) != fileMagic || headerBytes+n > uint64(len(slot)) ||
+			binary.LittleEndian.Uint32(slot[8:]) != crc32.Checksum(slot[12:headerBytes+n], castagnoli) {
 			continue
 		}
 		s := binary.LittleEndian.Uint64(slot[16:])
 		if s < seq {
 			continue
 		}
-		m, bad := Decode(slot[headBytes : headBytes+n])
-		if bad != nil {
+		m, decodeErr := Decode(slot[headerBytes : headerBytes+n])
+		if decodeErr != nil {
 			continue
 		}
 		frontiers, seq, err = m, s, nil
@@ -87,20 +87,20 @@ func readFile(fsys vfs.FS, dir string) (frontiers map[string]raftstore.EntryID, 
 // the function under the lock, so that the newest write has the newest frontiers. It returns true if this is the first
 // write since the last sync.
 func (w *file) write(frontiers func() []byte) (first bool, err error) {
-	w.turn <- struct{}{}
-	defer func() { <-w.turn }()
+	w.lock <- struct{}{}
+	defer func() { <-w.lock }()
 	first = !w.dirty
 	return first, w.put(frontiers())
 }
 
-// put writes one slot. The caller holds the lock w.turn.
+// put writes one slot. The caller holds w.lock.
 func (w *file) put(frontiers []byte) (err error) {
 	if w.file == nil {
 		if w.file, err = w.open(); err != nil {
 			return err
 		}
 	}
-	b := append(make([]byte, 0, headBytes+len(frontiers)), fileMagic...)
+	b := append(make([]byte, 0, headerBytes+len(frontiers)), fileMagic...)
 	b = append(b, 0, 0, 0, 0)
 	b = binary.LittleEndian.AppendUint32(b, uint32(len(frontiers)))
 	b = binary.LittleEndian.AppendUint64(b, w.seq+1)
@@ -142,8 +142,8 @@ func (w *file) open() (vfs.File, error) {
 
 // sync makes the written frontiers durable.
 func (w *file) sync() error {
-	w.turn <- struct{}{}
-	defer func() { <-w.turn }()
+	w.lock <- struct{}{}
+	defer func() { <-w.lock }()
 	if !w.dirty {
 		return nil
 	}
@@ -159,8 +159,8 @@ func (w *file) sync() error {
 
 // close closes the file. A write opens it again.
 func (w *file) close() error {
-	w.turn <- struct{}{}
-	defer func() { <-w.turn }()
+	w.lock <- struct{}{}
+	defer func() { <-w.lock }()
 	if w.file == nil {
 		return nil
 	}
@@ -177,7 +177,7 @@ func (a *Frontiers) Replaced(newest raftstore.EntryID, term uint64, lastKept raf
 		return // the frontier lies beyond this log, so its entry is not being replaced and still counts
 	}
 	a.replace(term, lastKept)
-	_, err := a.file.write(a.stored)
+	_, err := a.file.write(a.encodeForFile)
 	if err = errors.Join(err, a.file.sync()); err != nil {
 		a.logger.Warn("this node cannot store that a leader replaces entries", "after", lastKept.Index, "err", err)
 		wait.Wake(a.changed)
@@ -189,7 +189,7 @@ func (a *Frontiers) Replaced(newest raftstore.EntryID, term uint64, lastKept raf
 func (a *Frontiers) Keep(stop <-chan struct{}) {
 	w := a.file
 	failing := false // from a failure until a sync succeeds
-	try := func(err error) {
+	retryOnError := func(err error) {
 		if err == nil {
 			return
 		}
@@ -205,15 +205,15 @@ func (a *Frontiers) Keep(stop <-chan struct{}) {
 	for running := true; running; {
 		select {
 		case <-a.changed:
-			first, err := w.write(a.stored)
+			first, err := w.write(a.encodeForFile)
 			if first {
 				sync.Reset(syncPause)
 			}
-			try(err)
+			retryOnError(err)
 			running = wait.Until(writePause, stop)
 		case <-sync.C:
 			err := w.sync()
-			try(err)
+			retryOnError(err)
 			failing = err != nil
 		case <-stop:
 			running = false
@@ -221,9 +221,9 @@ func (a *Frontiers) Keep(stop <-chan struct{}) {
 	}
 	select {
 	case <-a.changed:
-		_, err := w.write(a.stored)
-		try(err)
+		_, err := w.write(a.encodeForFile)
+		retryOnError(err)
 	default:
 	}
-	try(errors.Join(w.sync(), w.close()))
+	retryOnError(errors.Join(w.sync(), w.close()))
 }

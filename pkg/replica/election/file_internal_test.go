@@ -23,7 +23,7 @@ func TestKeepSyncsTheFrontiersOfAKilledProcess(t *testing.T) {
 	require.NoError(t, fs.MkdirAll("data"))
 	a := open(fs)
 	a.Raise("a", want)
-	_, err := a.file.write(a.stored)
+	_, err := a.file.write(a.encodeForFile)
 	require.NoError(t, err)
 
 	fs = fs.Kill().Record()
@@ -87,7 +87,7 @@ func TestSyncedFrontiersOutliveLaterWrites(t *testing.T) {
 				for node := range 7 {
 					a.Raise(id(node), raftstore.EntryID{Term: 1, Index: index})
 				}
-				_, err := a.file.write(a.stored)
+				_, err := a.file.write(a.encodeForFile)
 				return err
 			}
 			requireAtLeast := func(fs *memfs.FS, index uint64) {

@@ -23,17 +23,17 @@ import (
 // entries the newer one has the higher term or, in the same term, the higher index, as in Raft's rule for
 // votes.
 type Frontiers struct {
-	self      string // this node
-	file      *file
-	logger    hclog.Logger
-	mu        sync.Mutex
-	frontiers map[string]raftstore.EntryID // by node id; guarded by mu
-	encoded   []byte                       // frontiers as heartbeats carry them, nil after a change; guarded by mu
-	merged    []byte                       // the last input of Merge; guarded by mu
-	end       raftstore.EntryID            // see lower; guarded by mu
-	lost      uint64                       // see lower; guarded by mu
-	renewed   uint64                       // see replace; guarded by mu
-	changed   chan struct{}                // capacity 1: a frontier has risen since the file was written
+	self            string // this node
+	file            *file
+	logger          hclog.Logger
+	mu              sync.Mutex
+	frontiers       map[string]raftstore.EntryID // by node id; guarded by mu
+	encoded         []byte                       // frontiers as heartbeats carry them, nil after a change; guarded by mu
+	lastMerged      []byte                       // the last input of Merge; guarded by mu
+	newestSurviving raftstore.EntryID            // see lower; guarded by mu
+	lostTerm        uint64                       // see lower; guarded by mu
+	replacedTerm    uint64                       // see replace; guarded by mu
+	changed         chan struct{}                // capacity 1: a frontier has risen since the file was written
 }
 
 // maxNodes bounds the number of frontiers, which include those of the cluster's former nodes.
@@ -55,7 +55,7 @@ func Open(fsys vfs.FS, dir, self string, logger hclog.Logger) *Frontiers {
 	for id, m := range frontiers {
 		a.Raise(id, m) // makes Keep write them again, since a killed process may not have synced them
 	}
-	a.renewed = frontiers[renewedKey].Term // set last, so that Raise accepts the file's frontiers
+	a.replacedTerm = frontiers[replacedTermKey].Term // set last, so that Raise accepts the file's frontiers
 	return a
 }
 
@@ -81,7 +81,7 @@ func (a *Frontiers) Raise(id string, m raftstore.EntryID) {
 
 func (a *Frontiers) raiseLocked(id string, m raftstore.EntryID) {
 	old, ok := a.frontiers[id]
-	if !IsOlder(old, m) || m.Term <= a.lost && IsOlder(a.end, m) || id == a.self && m.Term < a.renewed || id == renewedKey {
+	if !IsOlder(old, m) || m.Term <= a.lostTerm && IsOlder(a.newestSurviving, m) || id == a.self && m.Term < a.replacedTerm || id == replacedTermKey {
 		return
 	}
 	if !ok && len(a.frontiers) >= maxNodes {
@@ -105,52 +105,52 @@ func (a *Frontiers) All() map[string]raftstore.EntryID {
 func (a *Frontiers) replace(term uint64, lastKept raftstore.EntryID) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.renewed = max(a.renewed, term)
+	a.replacedTerm = max(a.replacedTerm, term)
 	if IsOlder(lastKept, a.frontiers[a.self]) {
 		a.frontiers[a.self] = lastKept
 		a.encoded = nil
 	}
 }
 
-// renewedIn returns the newest term that was passed to replace.
-func (a *Frontiers) renewedIn() uint64 {
+// lastReplacedTerm returns the newest term that was passed to replace.
+func (a *Frontiers) lastReplacedTerm() uint64 {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.renewed
+	return a.replacedTerm
 }
 
 // correct lowers another node's frontier to the last entry of that node's log, if a leader has replaced entries there
-// in a term later than the frontier's. The renewed argument is that leader's term.
-func (a *Frontiers) correct(id string, last raftstore.EntryID, renewed uint64) {
+// in a term later than the frontier's. The replacedTerm argument is that leader's term.
+func (a *Frontiers) correct(id string, last raftstore.EntryID, replacedTerm uint64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if m := a.frontiers[id]; m.Term < renewed && IsOlder(last, m) {
+	if m := a.frontiers[id]; m.Term < replacedTerm && IsOlder(last, m) {
 		a.frontiers[id] = last
 		a.encoded = nil
 		wait.Wake(a.changed)
 	}
 }
 
-// lower gives up lost entries. The frontiers argument is an earlier result of All, and end is the newest entry that
-// any voter has. Each frontier that is newer than that entry, and has not changed since the call of All, is set to
-// that entry. lower returns the newest of the frontiers that it replaced, or the zero EntryID.
+// lower gives up lost entries. The frontiers argument is an earlier result of All, and newestSurviving is the newest
+// entry that any voter has. Each frontier that is newer than that entry, and has not changed since the call of All, is
+// set to that entry. lower returns the newest of the frontiers that it replaced, or the zero EntryID.
 //
-// A peer may still report a lost entry. So from then on, Raise ignores entries that are newer than a.end, unless their
-// term is above a.lost, the highest term of a lost frontier.
-func (a *Frontiers) lower(frontiers map[string]raftstore.EntryID, end raftstore.EntryID) (newest raftstore.EntryID) {
+// A peer may still report a lost entry. So from then on, Raise ignores entries that are newer than a.newestSurviving,
+// unless their term is above a.lostTerm, the highest term of a lost frontier.
+func (a *Frontiers) lower(frontiers map[string]raftstore.EntryID, newestSurviving raftstore.EntryID) (newest raftstore.EntryID) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for id, m := range frontiers {
-		if !IsOlder(end, m) || a.frontiers[id] != m {
+		if !IsOlder(newestSurviving, m) || a.frontiers[id] != m {
 			continue
 		}
-		a.frontiers[id] = end
+		a.frontiers[id] = newestSurviving
 		if IsOlder(newest, m) {
 			newest = m
 		}
 	}
 	if newest.Term > 0 {
-		a.end, a.lost, a.encoded = end, max(a.lost, newest.Term), nil
+		a.newestSurviving, a.lostTerm, a.encoded = newestSurviving, max(a.lostTerm, newest.Term), nil
 		wait.Wake(a.changed)
 	}
 	return newest
@@ -187,16 +187,16 @@ func (a *Frontiers) Wire() []byte {
 	return a.encoded
 }
 
-// renewedKey is a pseudo id in a node's file and answers. Its frontier holds the term of the last leader that
+// replacedTermKey is a pseudo id in a node's file and answers. Its frontier holds the term of the last leader that
 // replaced entries in that node's log.
-const renewedKey = ""
+const replacedTermKey = ""
 
-// stored returns what the file of the frontiers holds.
-func (a *Frontiers) stored() []byte {
+// encodeForFile returns the frontiers and replacedTerm in wire form.
+func (a *Frontiers) encodeForFile() []byte {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	frontiers := maps.Clone(a.frontiers)
-	frontiers[renewedKey] = raftstore.EntryID{Term: a.renewed}
+	frontiers[replacedTermKey] = raftstore.EntryID{Term: a.replacedTerm}
 	return encode(frontiers)
 }
 
@@ -219,14 +219,14 @@ func encode(frontiers map[string]raftstore.EntryID) []byte {
 func (a *Frontiers) Merge(b []byte) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if string(a.merged) == string(b) {
+	if string(a.lastMerged) == string(b) {
 		return // most heartbeats bring nothing new
 	}
 	frontiers, err := Decode(b)
 	if err != nil {
 		return // a peer whose version has no frontiers sends its id in this field
 	}
-	a.merged = slices.Clone(b)
+	a.lastMerged = slices.Clone(b)
 	for id, m := range frontiers {
 		a.raiseLocked(id, m)
 	}

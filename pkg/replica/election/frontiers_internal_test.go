@@ -30,7 +30,7 @@ func TestFrontiersFromPeers(t *testing.T) {
 		a.Raise(fmt.Sprintf("n%03d", i), raftstore.EntryID{Term: 1, Index: uint64(i + 1)})
 	}
 	require.Len(t, a.frontiers, maxNodes)
-	require.Zero(t, a.Of("n000"), "the node that has been gone for longest")
+	require.Zero(t, a.Of("n000"), "the oldest frontier is evicted")
 	wire := a.Wire()
 	b.Merge(wire)
 	require.Equal(t, a.frontiers, b.frontiers)

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// witnessPatience is how long a starting node waits for witnesses. It is short, because they were just seen alive.
-	witnessPatience = time.Second
+	// witnessTimeout is how long a starting node waits for witnesses. It is short, because they were just seen alive.
+	witnessTimeout = time.Second
 	// askPause is the time between two rounds of questions.
 	askPause = 100 * time.Millisecond
 )
@@ -42,16 +42,16 @@ type inquiry struct {
 }
 
 // Run asks the other nodes how far this node had acknowledged, if voting is suspended, and resumes voting. Then it
-// watches for frontiers that no voter can reach, until ctx ends. If every machine of a cluster was restored, the entries
-// at some frontiers are on no disk, and no node would ever be elected.
+// watches for frontiers that no voter can reach, until ctx ends. If every machine of a cluster was restored, the
+// entries at some frontiers are on no disk, and no node would ever be elected.
 func (v *Votes) Run(ctx context.Context, c Cluster) {
 	q := &inquiry{v, c}
 	if v.isSuspended() {
-		said, repairing := q.askAtStart(ctx)
+		answers, repairing := q.askAtStart(ctx)
 		if ctx.Err() != nil {
 			return // the next Run asks again
 		}
-		v.resume(said, repairing.term, c.Heartbeat)
+		v.resume(answers, repairing.term, c.Heartbeat)
 	}
 	for {
 		select {
@@ -64,8 +64,8 @@ func (v *Votes) Run(ctx context.Context, c Cluster) {
 		}
 		if c.IsLeaderless() {
 			frontiers := v.Frontiers.All() // read before asking: a later answer then covers these frontiers, unless their entries are lost
-			if said, everyone := q.askMembers(ctx); everyone && c.IsLeaderless() {
-				v.giveUp(frontiers, said)
+			if answers, allAnswered := q.askMembers(ctx); allAnswered && c.IsLeaderless() {
+				v.dropLostFrontiers(frontiers, answers)
 			}
 		}
 	}
@@ -79,42 +79,42 @@ type progress struct {
 
 // askAtStart asks the other nodes after this node has started, and returns their answers. These may show that this
 // node's data is outdated, or that a voter under repair has the newest log. A voter that has not answered may then be
-// the only one with the newest records, so this node keeps asking until there is a leader or longPatience is over.
-func (q *inquiry) askAtStart(ctx context.Context) (said map[string]Answer, repairing progress) {
+// the only one with the newest records, so this node keeps asking until there is a leader or outdatedTimeout is over.
+func (q *inquiry) askAtStart(ctx context.Context) (answers map[string]Answer, repairing progress) {
 	began := time.Now()
-	said, _ = q.askMembers(ctx)
-	maps.Copy(said, q.askWitnesses(ctx, said))
-	repairing = q.askRepairing(ctx, said, repairing)
-	isOutdated := func() bool { return q.isBehindFrontier() || q.isBeyondAll(repairing.newest, said) }
-	for first := true; isOutdated() && q.IsLeaderless() && time.Since(began) < longPatience; first = false {
-		silent := q.unanswered(q.Voters(), said)
+	answers, _ = q.askMembers(ctx)
+	maps.Copy(answers, q.askWitnesses(ctx, answers))
+	repairing = q.askRepairing(ctx, answers, repairing)
+	isOutdated := func() bool { return q.isBehindFrontier() || q.isBeyondAll(repairing.newest, answers) }
+	for first := true; isOutdated() && q.IsLeaderless() && time.Since(began) < outdatedTimeout; first = false {
+		silent := q.unanswered(q.Voters(), answers)
 		if len(silent) == 0 || !wait.Until(askPause, ctx.Done()) {
 			break
 		}
 		if first && !q.isBehindFrontier() {
 			q.logger.Warn("a voter with a newer log is not running Raft, and this node waits for it before it votes",
-				"node", q.self, "silent", silent, "at_most", longPatience)
+				"node", q.self, "silent", silent, "at_most", outdatedTimeout)
 		} else if first {
 			q.logger.Warn("this node lacks entries that it had acknowledged, and waits for silent voters before it votes: start them",
-				"node", q.self, "silent", silent, "at_most", longPatience)
+				"node", q.self, "silent", silent, "at_most", outdatedTimeout)
 		}
 		more, _ := q.askMembers(ctx)
-		maps.Copy(said, more)
-		repairing = q.askRepairing(ctx, said, repairing)
+		maps.Copy(answers, more)
+		repairing = q.askRepairing(ctx, answers, repairing)
 	}
-	return said, repairing
+	return answers, repairing
 }
 
 // unanswered returns ids without this node and without the nodes that have answered.
-func (q *inquiry) unanswered(ids []string, said map[string]Answer) []string {
-	return slices.DeleteFunc(slices.Clone(ids), func(id string) bool { _, ok := said[id]; return ok || id == q.self })
+func (q *inquiry) unanswered(ids []string, answers map[string]Answer) []string {
+	return slices.DeleteFunc(slices.Clone(ids), func(id string) bool { _, ok := answers[id]; return ok || id == q.self })
 }
 
 // isBeyondAll reports whether the logs of this node and of all nodes that have answered end before the entry m. That
 // entry may be committed although no frontier shows it, because a leader's frontier spreads only with its next
 // heartbeat.
-func (q *inquiry) isBeyondAll(m raftstore.EntryID, said map[string]Answer) bool {
-	for id, a := range said {
+func (q *inquiry) isBeyondAll(m raftstore.EntryID, answers map[string]Answer) bool {
+	for id, a := range answers {
 		if a.Frontiers == nil || !IsOlder(a.Frontiers[id], m) { // an older version does not report the end of its log
 			return false
 		}
@@ -123,33 +123,33 @@ func (q *inquiry) isBeyondAll(m raftstore.EntryID, said map[string]Answer) bool 
 }
 
 // askMembers polls all members, since a non-voter may have become a voter after the end of this node's log.
-func (q *inquiry) askMembers(ctx context.Context) (said map[string]Answer, everyone bool) {
+func (q *inquiry) askMembers(ctx context.Context) (answers map[string]Answer, allAnswered bool) {
 	return q.poll(ctx, Patience, q.Voters(), q.Members())
 }
 
 // askWitnesses asks the witnesses that are not members and have not answered yet. If this node's data is from before a
 // voter was replaced, the new voter may be the only one that knows what this node had acknowledged.
-func (q *inquiry) askWitnesses(ctx context.Context, said map[string]Answer) map[string]Answer {
+func (q *inquiry) askWitnesses(ctx context.Context, answers map[string]Answer) map[string]Answer {
 	if q.Witnesses == nil {
 		return nil
 	}
 	members := q.Members()
-	strangers := slices.DeleteFunc(q.unanswered(q.Witnesses(), said), func(id string) bool { return slices.Contains(members, id) })
-	more, _ := q.poll(ctx, witnessPatience, nil, strangers)
+	nonMembers := slices.DeleteFunc(q.unanswered(q.Witnesses(), answers), func(id string) bool { return slices.Contains(members, id) })
+	more, _ := q.poll(ctx, witnessTimeout, nil, nonMembers)
 	return more
 }
 
 // askRepairing asks the nodes of Cluster.Known that have not answered yet. It raises this node's frontier to what they
 // report, and returns p, raised to their progress.
-func (q *inquiry) askRepairing(ctx context.Context, said map[string]Answer, p progress) progress {
+func (q *inquiry) askRepairing(ctx context.Context, answers map[string]Answer, p progress) progress {
 	if q.Known == nil {
 		return p
 	}
-	ctx, cancel := context.WithTimeout(ctx, witnessPatience)
+	ctx, cancel := context.WithTimeout(ctx, witnessTimeout)
 	defer cancel()
 	var mu sync.Mutex // guards p
 	var asking sync.WaitGroup
-	for _, id := range q.unanswered(q.Known(), said) { // any of them may have become a voter since
+	for _, id := range q.unanswered(q.Known(), answers) { // any of them may have become a voter since
 		asking.Go(func() {
 			a := q.AskRepairing(ctx, id)
 			q.Frontiers.Raise(q.self, a.Frontiers[q.self])
@@ -170,19 +170,19 @@ func (q *inquiry) askRepairing(ctx context.Context, said map[string]Answer, p pr
 // node's configuration may be old. It returns when all have answered or the time limit is over. It raises this node's
 // frontier to what they report. The second result is true if all voters in the newest log's configuration reported the
 // end of their own log.
-func (q *inquiry) poll(ctx context.Context, limit time.Duration, voters, others []string) (said map[string]Answer, everyone bool) {
+func (q *inquiry) poll(ctx context.Context, limit time.Duration, voters, others []string) (answers map[string]Answer, allAnswered bool) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	type reply struct {
 		id string
 		Answer
 	}
-	answers := make(chan *reply, maxNodes) // nil: a node that did not answer
+	replies := make(chan *reply, maxNodes) // nil: a node that did not answer
 	var asking sync.WaitGroup
 	defer asking.Wait()
 	asked := map[string]bool{q.self: true}
 	waiting := 0
-	begin := func(ids []string) {
+	askAll := func(ids []string) {
 		for _, id := range ids {
 			if asked[id] || len(asked) > maxNodes {
 				continue
@@ -192,39 +192,39 @@ func (q *inquiry) poll(ctx context.Context, limit time.Duration, voters, others 
 			asking.Go(func() {
 				a, ok := q.Ask(ctx, id)
 				if !ok {
-					answers <- nil
+					replies <- nil
 					return
 				}
-				answers <- &reply{id: id, Answer: a}
+				replies <- &reply{id: id, Answer: a}
 			})
 		}
 	}
 	newest := q.Newest()
-	begin(voters)
-	begin(others)
-	said = make(map[string]Answer)
+	askAll(voters)
+	askAll(others)
+	answers = make(map[string]Answer)
 	for ; waiting > 0; waiting-- {
 		select {
-		case a := <-answers:
+		case a := <-replies:
 			if a == nil {
 				continue
 			}
-			said[a.id] = a.Answer
+			answers[a.id] = a.Answer
 			last := a.Frontiers[a.id]
 			q.Frontiers.Raise(q.self, a.Frontiers[q.self])
-			q.Frontiers.correct(a.id, last, a.Frontiers[renewedKey].Term)
+			q.Frontiers.correct(a.id, last, a.Frontiers[replacedTermKey].Term)
 			if IsOlder(newest, last) {
 				newest, voters = last, a.voters()
-				begin(voters)
+				askAll(voters)
 			}
 		case <-ctx.Done(): // a dial may take longer
-			return said, false
+			return answers, false
 		}
 	}
 	for _, id := range voters {
-		if id != q.self && said[id].Frontiers[id] == (raftstore.EntryID{}) { // silent, of an older version, or damaged
-			return said, false
+		if id != q.self && answers[id].Frontiers[id] == (raftstore.EntryID{}) { // silent, of an older version, or damaged
+			return answers, false
 		}
 	}
-	return said, true
+	return answers, true
 }

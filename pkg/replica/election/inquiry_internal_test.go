@@ -14,7 +14,7 @@ import (
 
 // The restored node "a" may have elected node "b", which is repairing. A second vote in that term would give two
 // entries the same index and term.
-func TestTheTermOfARepairingNodeIsNotFree(t *testing.T) {
+func TestARestoredNodeDoesNotVoteInARepairingNodesTerm(t *testing.T) {
 	old := raftstore.EntryID{Index: 10, Term: 2}
 	for name, tc := range map[string]struct {
 		repairing Answer
@@ -27,7 +27,7 @@ func TestTheTermOfARepairingNodeIsNotFree(t *testing.T) {
 		testutil.Bubble(t, func(t *testing.T) {
 			v := New(newFrontiers("a"), func() raftstore.EntryID { return old }, hclog.NewNullLogger())
 			v.Suspend(old.Term)
-			ctx, cancel := context.WithTimeout(t.Context(), 2*longPatience)
+			ctx, cancel := context.WithTimeout(t.Context(), 2*outdatedTimeout)
 			defer cancel()
 			all := func() []string { return []string{"a", "b", "c"} }
 			v.Run(ctx, Cluster{

@@ -48,23 +48,23 @@ type Votes struct {
 
 	blocked chan struct{} // capacity 1: a frontier has blocked a candidate
 
-	mu     sync.Mutex
-	asking bool              // the other voters are being asked; guarded by mu
-	first  uint64            // the term that this node started with; guarded by mu
-	best   raftstore.EntryID // newest entry that a voter reported, or a candidate offered, while this node was asking; guarded by mu
-	ends   time.Time         // until then, candidates whose log ends before v.best are refused; guarded by mu
-	term   uint64            // the newest term in which this node may have cast a vote that it lost; guarded by mu
+	mu             sync.Mutex
+	suspended      bool              // the other voters are being asked; guarded by mu
+	startTerm      uint64            // the term that this node started with; guarded by mu
+	best           raftstore.EntryID // newest entry that a voter reported, or a candidate offered, while this node was asking; guarded by mu
+	bestUntil      time.Time         // until then, candidates whose log ends before v.best are refused; guarded by mu
+	maybeVotedTerm uint64            // the newest term in which this node may have cast a vote that it lost; guarded by mu
 }
 
 const (
 	// Patience bounds the time for which a node that starts waits for the
 	// answers of the other voters. It covers the start of a whole cluster at once.
 	Patience = 3 * time.Second
-	// longPatience replaces Patience once the node knows that its data is outdated.
-	longPatience = 30 * time.Second
-	// bestCounts is a number of heartbeat timeouts. For that long after it resumes voting, a node refuses candidates
-	// whose log ends before Votes.best.
-	bestCounts = 10
+	// outdatedTimeout replaces Patience once the node knows that its data is outdated.
+	outdatedTimeout = 30 * time.Second
+	// bestHeartbeats is a number of heartbeat timeouts. For that long after it resumes voting, a node refuses
+	// candidates whose log ends before Votes.best.
+	bestHeartbeats = 10
 )
 
 // JustStarted is the reason that a starting node gives for not voting. The candidate recognises this text.
@@ -90,19 +90,19 @@ func (v *Votes) Admits(candidate string, offer raftstore.EntryID) error {
 		return Refuse("%s has entries up to %d of term %d and had acknowledged %d of term %d: its data is from an earlier time",
 			candidate, offer.Index, offer.Term, m.Index, m.Term)
 	}
-	if m, behind := v.behind(); behind && IsOlder(offer, m) {
+	if m, behind := v.ownFrontier(); behind && IsOlder(offer, m) {
 		wait.Wake(v.blocked)
 		return Refuse("%s lacks entry %d of term %d, which %s had acknowledged", candidate, m.Index, m.Term, v.self)
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	switch {
-	case v.asking:
+	case v.suspended:
 		if IsOlder(v.best, offer) && candidate != v.self {
 			v.best = offer
 		}
 		return Refuse("%s "+JustStarted, v.self)
-	case IsOlder(offer, v.best) && time.Now().Before(v.ends):
+	case IsOlder(offer, v.best) && time.Now().Before(v.bestUntil):
 		return Refuse("%s lacks entry %d of term %d, which another voter has", candidate, v.best.Index, v.best.Term)
 	}
 	return nil
@@ -113,7 +113,7 @@ func (v *Votes) Stands() error {
 	if v == nil {
 		return nil
 	}
-	if m, behind := v.behind(); behind {
+	if m, behind := v.ownFrontier(); behind {
 		wait.Wake(v.blocked)
 		return Refuse("%s had acknowledged entry %d of term %d and does not have it", v.self, m.Index, m.Term)
 	}
@@ -127,17 +127,17 @@ func (v *Votes) IsFree(term uint64) bool { return v == nil || term >= v.FreeTerm
 func (v *Votes) FreeTerm() uint64 {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return v.term + 1
+	return v.maybeVotedTerm + 1
 }
 
 // isBehindFrontier reports whether this node's log ends before an entry that it is known to have acknowledged.
 func (v *Votes) isBehindFrontier() bool {
-	_, behind := v.behind()
+	_, behind := v.ownFrontier()
 	return behind
 }
 
-// behind returns this node's frontier, and whether its log ends before it.
-func (v *Votes) behind() (m raftstore.EntryID, behind bool) {
+// ownFrontier returns this node's frontier, and whether its log ends before it.
+func (v *Votes) ownFrontier() (m raftstore.EntryID, isBehind bool) {
 	m = v.Frontiers.Of(v.self) // before the log is read: both rise while Raft runs
 	return m, IsOlder(v.Newest(), m)
 }
@@ -151,7 +151,7 @@ func New(frontiers *Frontiers, last func() raftstore.EntryID, logger hclog.Logge
 // Answer returns the reply to asker in wire form: the frontiers of asker and of each voter, and the end of this
 // node's own log.
 func (v *Votes) Answer(asker string, voters []string) []byte {
-	frontiers := map[string]raftstore.EntryID{renewedKey: {Term: v.Frontiers.renewedIn()}, asker: v.Frontiers.Of(asker)}
+	frontiers := map[string]raftstore.EntryID{replacedTermKey: {Term: v.Frontiers.lastReplacedTerm()}, asker: v.Frontiers.Of(asker)}
 	for _, id := range voters {
 		frontiers[id] = v.Frontiers.Of(id)
 	}
@@ -163,28 +163,28 @@ func (v *Votes) Answer(asker string, voters []string) []byte {
 func (v *Votes) Suspend(term uint64) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.asking, v.first = true, term
+	v.suspended, v.startTerm = true, term
 }
 
 func (v *Votes) isSuspended() bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return v.asking
+	return v.suspended
 }
 
 // resume resumes voting. It takes the answers of the other nodes by id, and the highest term that the nodes under
 // repair have reported.
-func (v *Votes) resume(said map[string]Answer, term uint64, heartbeat time.Duration) {
+func (v *Votes) resume(answers map[string]Answer, term uint64, heartbeat time.Duration) {
 	var best raftstore.EntryID
 	newest := max(term, v.Newest().Term) // the file with the term may be older than the log
-	for id, a := range said {
+	for id, a := range answers {
 		m := a.Frontiers[id]
 		if IsOlder(best, m) {
 			best = m
 		}
 		newest = max(newest, a.Term, m.Term)
 	}
-	m, behind := v.behind()
+	m, behind := v.ownFrontier()
 	if behind {
 		v.logger.Warn("this node lacks entries that it had acknowledged: its data directory is older than its last run, "+
 			"for example because it was restored or copied; the node fetches the entries, and votes only for nodes that have them",
@@ -194,12 +194,12 @@ func (v *Votes) resume(said map[string]Answer, term uint64, heartbeat time.Durat
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.asking = false
-	if v.ends = time.Now().Add(bestCounts * heartbeat); IsOlder(v.best, best) {
+	v.suspended = false
+	if v.bestUntil = time.Now().Add(bestHeartbeats * heartbeat); IsOlder(v.best, best) {
 		v.best = best
 	}
-	if newest > v.first || behind { // restored data may lack a vote that this node cast later in the same term
-		v.term = max(newest, v.first)
+	if newest > v.startTerm || behind { // restored data may lack a vote that this node cast later in the same term
+		v.maybeVotedTerm = max(newest, v.startTerm)
 	}
 }
 
@@ -212,18 +212,18 @@ type Answer struct {
 // voters returns the ids that an answer names.
 func (a Answer) voters() (ids []string) {
 	for id := range a.Frontiers {
-		if id != renewedKey {
+		if id != replacedTermKey {
 			ids = append(ids, id)
 		}
 	}
 	return ids
 }
 
-// giveUp drops the frontiers that lie beyond the log of every voter. Their entries are lost, so waiting for them
-// is useless.
-func (v *Votes) giveUp(frontiers map[string]raftstore.EntryID, said map[string]Answer) {
+// dropLostFrontiers drops the frontiers that lie beyond the log of every voter. Their entries are lost, so waiting for
+// them is useless.
+func (v *Votes) dropLostFrontiers(frontiers map[string]raftstore.EntryID, answers map[string]Answer) {
 	best := v.Newest()
-	for id, a := range said {
+	for id, a := range answers {
 		if m := a.Frontiers[id]; IsOlder(best, m) {
 			best = m
 		}
@@ -236,7 +236,7 @@ func (v *Votes) giveUp(frontiers map[string]raftstore.EntryID, said map[string]A
 		"this can happen when every machine is restored from a backup", "node", v.self, "lost_up_to", lost.Index, "term", lost.Term, "goes_on_after", best.Index)
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.term = max(v.term, lost.Term) // a new entry must not get the term and index of a lost one
+	v.maybeVotedTerm = max(v.maybeVotedTerm, lost.Term) // a new entry must not get the term and index of a lost one
 }
 
 // IsJustStarted reports whether err is the answer of a peer that neither votes nor leads yet.
