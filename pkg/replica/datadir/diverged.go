@@ -49,7 +49,7 @@ func (e *DivergenceError) Error() string {
 	case e.Path == "":
 		return what
 	case e.Votes == 0:
-		return fmt.Sprintf("%s says: %s; compare the nodes (logd inspect), delete that file on those that are right, "+
+		return fmt.Sprintf("%s says: %s; compare the nodes (logd inspect), delete that file on the nodes whose state is correct, "+
 			"and let the others start with an empty data_dir as new nodes", e.Path, what)
 	}
 	return fmt.Sprintf("%s says: %s; this data is not used again: remove node %s from the cluster "+

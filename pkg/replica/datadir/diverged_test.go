@@ -21,7 +21,7 @@ func TestSaveDivergence(t *testing.T) {
 	require.Equal(t, e, found)
 	require.ErrorContains(t, found, "remove node n1.00000001")
 	require.NoError(t, (&DivergenceError{Node: "n1.00000001", Index: 9, Voters: 3}).Save(fs, "d"))
-	require.ErrorContains(t, CheckDiverged(fs, "d"), "delete that file on those that are right")
+	require.ErrorContains(t, CheckDiverged(fs, "d"), "delete that file on the nodes whose state is correct")
 	require.NoError(t, vfs.WriteFileAtomic(fs, "d/"+divergedFile, []byte("{")))
 	require.ErrorContains(t, CheckDiverged(fs, "d"), "is damaged itself")
 }
