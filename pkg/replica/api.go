@@ -56,7 +56,7 @@ type Config struct {
 	// ScrubRate is how many bytes a second are read to find damage. 0: none.
 	ScrubRate int64
 
-	// Retain has the retention limits that apply while this node leads. Give all nodes the same.
+	// Retain has the retention limits that apply while this node leads. Give all nodes the same limits.
 	Retain Retain
 	// AgreedRetain returns the retention limits that a majority of voters agrees to. If Retain sets any limit, the
 	// leader applies the agreed limits instead. AgreedRetain may be nil.
@@ -64,7 +64,7 @@ type Config struct {
 	// OutdatedAges returns the retention ages that the leader must not enforce for now, because a topic with such an
 	// age is about to get a longer one. The age 0 stands for the limits in Retain. OutdatedAges may be nil.
 	OutdatedAges func() []time.Duration
-	// TopicLimits apply while this node leads. Give all nodes the same.
+	// TopicLimits apply while this node leads. Give all nodes the same limits.
 	TopicLimits TopicLimits
 	// FormatOf asks the node with that id for its Format. Nil: all nodes have this version.
 	FormatOf func(ctx context.Context, id string) (uint32, error)

@@ -25,7 +25,7 @@ func BenchmarkSubmit(b *testing.B) {
 				go func() {
 					defer wg.Done()
 					for n := i; n < b.N; n += producers {
-						p, err := l.r.Submit(one("a record of a hundred bytes ........................................................................"))
+						p, err := l.r.Submit(batchOf("a record of a hundred bytes ........................................................................"))
 						if err == nil {
 							_, err = p.Result()
 						}
@@ -44,7 +44,7 @@ func BenchmarkSubmit(b *testing.B) {
 		b.ReportAllocs()
 		window := make([]*replica.Pending, 0, 4096)
 		for b.Loop() {
-			p, err := l.r.Submit(one("a record of a hundred bytes ........................................................................"))
+			p, err := l.r.Submit(batchOf("a record of a hundred bytes ........................................................................"))
 			require.NoError(b, err)
 			if window = append(window, p); len(window) == cap(window) {
 				for _, p := range window {

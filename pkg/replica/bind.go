@@ -15,14 +15,14 @@ import (
 // Bind makes this node a permanent member of the cluster with that uuid, durably, and starts Raft if Run is
 // running. Binding it to the same cluster again does nothing.
 func (r *Replica) Bind(uuid string) error {
-	r.life.Lock()
-	defer r.life.Unlock()
+	r.lifecycleMu.Lock()
+	defer r.lifecycleMu.Unlock()
 	if err := r.bind(uuid); err != nil {
 		return err
 	}
 	if r.running && r.engine.Load() == nil {
 		r.repair.Wake()
-		return r.begin()
+		return r.startUnlessDamaged()
 	}
 	return nil
 }
@@ -49,8 +49,8 @@ func (r *Replica) bind(uuid string) error {
 // Unbind removes the cluster binding of a node that is open but not running. It finishes an offline Unbind
 // that crashed after it removed the node's id. The error is ErrHasState if the node has Raft state.
 func (r *Replica) Unbind(cluster string) error {
-	r.life.Lock()
-	defer r.life.Unlock()
+	r.lifecycleMu.Lock()
+	defer r.lifecycleMu.Unlock()
 	switch {
 	case r.closed:
 		return ErrClosed
@@ -85,8 +85,8 @@ func (r *Replica) Bootstrap(_ context.Context, uuid string, servers []string) er
 	if !self {
 		return &record.InvalidError{Field: "servers", Why: "this node, " + r.cfg.ID + ", is not among them"}
 	}
-	r.life.Lock()
-	defer r.life.Unlock()
+	r.lifecycleMu.Lock()
+	defer r.lifecycleMu.Unlock()
 	if r.store.HasState() {
 		return ErrHasState
 	}

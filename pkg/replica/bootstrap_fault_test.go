@@ -20,32 +20,32 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// beginner is a node that begins a cluster of three. It runs package bootstrap over Raft's real store, on a
+// bootstrapNode is a node that begins a cluster of three. It runs package bootstrap over Raft's real store, on a
 // disk that may fail.
-type beginner struct {
+type bootstrapNode struct {
 	t  *testing.T
 	fs *memfs.FS
 }
 
-// company lists the peers that gossip knows.
-type company []string
+// staticPeers lists the peers that gossip knows.
+type staticPeers []string
 
-func (c company) Peers() (all []bootstrap.Peer) {
+func (c staticPeers) Peers() (all []bootstrap.Peer) {
 	for _, id := range c {
 		all = append(all, bootstrap.Peer{ID: id, Expect: 3, Alive: true})
 	}
 	return all
 }
-func (company) Changes() <-chan struct{} { return nil }
+func (staticPeers) Changes() <-chan struct{} { return nil }
 
-// willing is an Asker whose peers grant every request for a promise.
-type willing struct{}
+// grantingAsker is an Asker whose peers grant every request for a promise.
+type grantingAsker struct{}
 
-func (willing) Promise(context.Context, string, bootstrap.Promise) error { return nil }
+func (grantingAsker) Promise(context.Context, string, bootstrap.Promise) error { return nil }
 
-// begin runs the node's bootstrap on fsys with the given peers, until it ends or fails. It returns the node's promise
+// run executes the node's bootstrap on fsys with the given peers, until it ends or fails. It returns the node's promise
 // at that point.
-func (b *beginner) begin(fsys vfs.FS, others ...string) (p bootstrap.Promise, promised bool, err error) {
+func (b *bootstrapNode) run(fsys vfs.FS, others ...string) (p bootstrap.Promise, promised bool, err error) {
 	r, err := replica.Open(replica.Config{ID: nodeID(1), FS: fsys, Dir: "data", SegmentBytes: 1 << 20, Heartbeat: time.Second})
 	if err != nil {
 		return p, false, err
@@ -58,7 +58,7 @@ func (b *beginner) begin(fsys vfs.FS, others ...string) (p bootstrap.Promise, pr
 	ctx, cancel := context.WithTimeout(b.t.Context(), time.Minute)
 	defer cancel()
 	err = bootstrap.New(bootstrap.Config{
-		ID: nodeID(1), Expect: 3, Store: store, Replica: r, Peers: company(others), Asker: willing{},
+		ID: nodeID(1), Expect: 3, Store: store, Replica: r, Peers: staticPeers(others), Asker: grantingAsker{},
 		Bound:   func() string { return r.View().ClusterID },
 		NewUUID: uuid.NewString,
 		Retry:   time.Millisecond,
@@ -67,8 +67,8 @@ func (b *beginner) begin(fsys vfs.FS, others ...string) (p bootstrap.Promise, pr
 	return p, promised, err
 }
 
-// requireBegun checks the disk against the promise: the cluster id, and entry 1 with the list of servers.
-func (b *beginner) requireBegun(p bootstrap.Promise) {
+// requireBootstrapped checks the disk against the promise: the cluster id, and entry 1 with the list of servers.
+func (b *bootstrapNode) requireBootstrapped(p bootstrap.Promise) {
 	b.t.Helper()
 	r, err := replica.Open(replica.Config{ID: nodeID(1), FS: b.fs, Dir: "data", SegmentBytes: 1 << 20, Heartbeat: time.Second})
 	require.NoError(b.t, err)
@@ -96,7 +96,7 @@ func (b *beginner) requireBegun(p bootstrap.Promise) {
 // Each disk operation of a bootstrap, from the promise to entry 1, fails in turn or is the last before a power
 // loss. The node then restarts with other peers. If it had made a promise, it begins the promised cluster.
 // Otherwise it begins one with the new peers, once and completely.
-func TestTroubleWhileItBegins(t *testing.T) {
+func TestBootstrapSurvivesEveryDiskFault(t *testing.T) {
 	first, later := []string{nodeID(2), nodeID(3)}, []string{nodeID(4), nodeID(5)}
 	changes := []faultfs.Kind{faultfs.Create, faultfs.Write, faultfs.Truncate, faultfs.Allocate, faultfs.Sync, faultfs.SyncDir, faultfs.Rename, faultfs.Remove}
 	kept, interrupted := 0, 0
@@ -105,54 +105,54 @@ func TestTroubleWhileItBegins(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			for n := int64(1); ; n++ {
-				var met atomic.Bool
-				sick := func(fsys vfs.FS) vfs.FS {
+				var injected atomic.Bool
+				faulty := func(fsys vfs.FS) vfs.FS {
 					nth := faultfs.Nth(n)
 					return faultfs.Wrap(fsys, faultfs.When(faultfs.All(faultfs.Is(changes...), nth), func(op faultfs.Op) (int, error) {
-						met.Store(true)
+						injected.Store(true)
 						return then(op)
 					}))
 				}
-				b := &beginner{t, memfs.NewRecording()}
-				p, _, err := b.begin(sick(b.fs), first...)
-				if !met.Load() {
+				b := &bootstrapNode{t, memfs.NewRecording()}
+				p, _, err := b.run(faulty(b.fs), first...)
+				if !injected.Load() {
 					require.NoError(t, err)
-					b.requireBegun(p)
-					require.Greater(t, n, int64(10), "that many places to fail at")
+					b.requireBootstrapped(p)
+					require.Greater(t, n, int64(10), "a bootstrap has at least ten operations that can fail")
 					return
 				}
-				for _, power := range []bool{false, true} {
-					after := &beginner{t, b.fs.Kill()}
-					if power {
+				for _, powerLoss := range []bool{false, true} {
+					after := &bootstrapNode{t, b.fs.Kill()}
+					if powerLoss {
 						after.fs = b.fs.Crash(uint64(n))
 					}
 					before, err := bootstrap.Open(after.fs, "data")
-					require.NoError(t, err, "a promise is there or not")
+					require.NoError(t, err, "the promise is either complete or absent")
 					had, promised := before.Promised()
-					halfway(t, after.fs, &interrupted)
-					got, _, err := after.begin(after.fs, later...)
+					countInterrupted(t, after.fs, &interrupted)
+					got, _, err := after.run(after.fs, later...)
 					require.NoError(t, err, "operation %d", n)
 					if promised {
 						kept++
 						require.Equal(t, had, got, "operation %d", n)
 					} else {
-						got, promised, err = after.begin(after.fs, later...)
+						got, promised, err = after.run(after.fs, later...)
 						require.NoError(t, err)
 						require.True(t, promised)
 						require.Equal(t, append([]string{nodeID(1)}, later...), got.Servers)
 					}
-					after.requireBegun(got)
+					after.requireBootstrapped(got)
 				}
 			}
 		})
 	}
 	require.NotZero(t, kept)
-	require.NotZero(t, interrupted, "term 1 without entry 1 was met")
+	require.NotZero(t, interrupted, "some fault leaves term 1 without entry 1")
 }
 
-// halfway checks whether a failed BootstrapCluster has stored term 1 on fsys, but not entry 1. If so, it increments
-// *count and requires that the replica reports no state.
-func halfway(t *testing.T, fsys *memfs.FS, count *int) {
+// countInterrupted checks whether a failed BootstrapCluster has stored term 1 on fsys, but not entry 1. If so, it
+// increments *count and requires that the replica reports no state.
+func countInterrupted(t *testing.T, fsys *memfs.FS, count *int) {
 	t.Helper()
 	r, err := replica.Open(replica.Config{ID: nodeID(1), FS: fsys, Dir: "data", SegmentBytes: 1 << 20, Heartbeat: time.Second})
 	require.NoError(t, err)

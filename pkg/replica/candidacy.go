@@ -10,10 +10,10 @@ const (
 	// each of which Raft picks at random between one and two heartbeat timeouts. The other nodes need that long to
 	// elect a leader when they wait for each other's timers.
 	candidacyDelay = 4
-	// candidacyRest is the least time between the starts of two delays, in lengths of a delay. Damage that
+	// candidacyCooldown is the least time between the starts of two delays, in lengths of a delay. Damage that
 	// is found again and again must not keep a node, and with it perhaps the cluster, from electing a
 	// leader.
-	candidacyRest = 10
+	candidacyCooldown = 10
 )
 
 // candidacy delays this node's own candidacy. During a delay the transport requests no pre-votes, so Raft
@@ -28,7 +28,7 @@ type candidacy struct {
 func (c *candidacy) delay(now time.Time, d time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.since.IsZero() && now.Sub(c.since) < candidacyRest*d {
+	if !c.since.IsZero() && now.Sub(c.since) < candidacyCooldown*d {
 		return
 	}
 	c.since, c.until = now, now.Add(d)

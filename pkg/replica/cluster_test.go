@@ -84,7 +84,7 @@ func TestLeaderDiesMidProduce(t *testing.T) {
 		res := c.produce(p, uint64(1+i), fmt.Sprintf("record %d", 1+i))
 		require.EqualValues(t, uint64(1+i), res.FirstOffset)
 		if i < known {
-			require.True(t, res.Duplicate, "record %d was acknowledged, so it is there", 1+i)
+			require.True(t, res.Duplicate, "record %d was acknowledged, so its resend is a duplicate", 1+i)
 		}
 	}
 	old.start()
@@ -136,7 +136,7 @@ func TestPowerLossOfAll(t *testing.T) {
 			next++
 		}
 		for i, n := range c.up() {
-			n.lose(uint64(round*10 + i))
+			n.losePower(uint64(round*10 + i))
 		}
 		for i := range 3 {
 			c.node(nodeID(i + 1)).start()
@@ -204,5 +204,5 @@ func TestLaggingAndNewNodeCatchUpAfterRetention(t *testing.T) {
 		require.Equal(t, uint64(30), lowest)
 		require.Equal(t, numbered(30, next), msgs)
 	}
-	c.equal()
+	c.awaitEqual()
 }

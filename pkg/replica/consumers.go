@@ -29,7 +29,7 @@ func (r dispatchRaft) Change(ctx context.Context, c entry.ConsumerChange) (machi
 	if e == nil || e.detector.IsInDoubt() {
 		return 0, r.Refusal()
 	}
-	if err := e.roomForConsumers(); err != nil {
+	if err := e.checkSpaceForConsumers(); err != nil {
 		return 0, err
 	}
 	c.Time = r.cfg.Clock().UnixNano()

@@ -17,22 +17,22 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 )
 
-// puppet is a peer whose RPCs a test writes by hand, speaking the real wire
+// fakePeer is a peer whose RPCs a test writes by hand, speaking the real wire
 // protocol through the real preface.
-type puppet struct {
-	t      testing.TB
-	c      *cluster
-	id     string
-	net    *raft.NetworkTransport
-	closed chan struct{}
-	other  string // the cluster that it claims to belong to; "": the test's
+type fakePeer struct {
+	t         testing.TB
+	c         *cluster
+	id        string
+	net       *raft.NetworkTransport
+	closed    chan struct{}
+	clusterID string // the cluster that it claims to belong to; "": the test's
 
 	mu    sync.Mutex
 	conns []net.Conn // dialled; guarded by mu
 }
 
-func newPuppet(c *cluster, id string) *puppet {
-	p := &puppet{t: c.t, c: c, id: id, closed: make(chan struct{})}
+func newFakePeer(c *cluster, id string) *fakePeer {
+	p := &fakePeer{t: c.t, c: c, id: id, closed: make(chan struct{})}
 	p.net = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: p, MaxRPCsInFlight: 1, Timeout: 20 * time.Second, Logger: hclog.NewNullLogger(),
 	})
@@ -40,7 +40,7 @@ func newPuppet(c *cluster, id string) *puppet {
 	return p
 }
 
-func (p *puppet) stop() {
+func (p *fakePeer) stop() {
 	require.NoError(p.t, p.net.Close())
 	close(p.closed)
 	p.mu.Lock()
@@ -50,11 +50,11 @@ func (p *puppet) stop() {
 	}
 }
 
-func (p *puppet) Accept() (net.Conn, error) { <-p.closed; return nil, net.ErrClosed }
-func (p *puppet) Close() error              { return nil }
-func (p *puppet) Addr() net.Addr            { return &net.TCPAddr{} }
+func (p *fakePeer) Accept() (net.Conn, error) { <-p.closed; return nil, net.ErrClosed }
+func (p *fakePeer) Close() error              { return nil }
+func (p *fakePeer) Addr() net.Addr            { return &net.TCPAddr{} }
 
-func (p *puppet) Dial(to raft.ServerAddress, _ time.Duration) (net.Conn, error) {
+func (p *fakePeer) Dial(to raft.ServerAddress, _ time.Duration) (net.Conn, error) {
 	conn, err := p.c.dial(p.id, string(to))
 	if err != nil {
 		return nil, err
@@ -63,18 +63,18 @@ func (p *puppet) Dial(to raft.ServerAddress, _ time.Duration) (net.Conn, error) 
 	p.conns = append(p.conns, conn)
 	p.mu.Unlock()
 	uuid := testCluster
-	if p.other != "" {
-		uuid = p.other
+	if p.clusterID != "" {
+		uuid = p.clusterID
 	}
 	_, err = conn.Write(replica.Preface(uuid, p.id, string(to)))
 	return conn, err
 }
 
-func (p *puppet) header() raft.RPCHeader {
+func (p *fakePeer) header() raft.RPCHeader {
 	return raft.RPCHeader{ProtocolVersion: 3, ID: []byte(p.id), Addr: []byte(p.id)}
 }
 
-func (p *puppet) appendEntries(to string, term, prev, prevTerm, commit uint64, entries ...*raft.Log) (raft.AppendEntriesResponse, error) {
+func (p *fakePeer) appendEntries(to string, term, prev, prevTerm, commit uint64, entries ...*raft.Log) (raft.AppendEntriesResponse, error) {
 	req := &raft.AppendEntriesRequest{RPCHeader: p.header(), Term: term, PrevLogEntry: prev, PrevLogTerm: prevTerm,
 		LeaderCommitIndex: commit, Entries: entries}
 	var resp raft.AppendEntriesResponse
@@ -85,13 +85,13 @@ func (p *puppet) appendEntries(to string, term, prev, prevTerm, commit uint64, e
 // entries returns data entries of one record each.
 func entries(from, to, term uint64, msg string) (out []*raft.Log) {
 	for i := from; i <= to; i++ {
-		out = append(out, &raft.Log{Index: i, Term: term, Type: raft.LogCommand, Data: data(fmt.Sprintf("%s %d", msg, i))})
+		out = append(out, &raft.Log{Index: i, Term: term, Type: raft.LogCommand, Data: dataEntry(fmt.Sprintf("%s %d", msg, i))})
 	}
 	return out
 }
 
-// data is the payload of an entry with one anonymous record, built by hand.
-func data(msg string) []byte {
+// dataEntry is the payload of an entry with one anonymous record, built by hand.
+func dataEntry(msg string) []byte {
 	records := replica.Framed(msg)
 	b := append([]byte{1, 1}, make([]byte, 36)...)
 	b = append(b, 1, 0, 0, 0, 0)
@@ -100,15 +100,15 @@ func data(msg string) []byte {
 	return append(b, records...)
 }
 
-// follower returns one bootstrapped node, and a puppet for one of its two peers. The node never becomes leader,
+// bootFollower returns one bootstrapped node, and a puppet for one of its two peers. The node never becomes leader,
 // because its election timeout is longer than any test.
-func follower(t testing.TB, off ...replica.Switch) (*cluster, *node, *puppet) {
+func bootFollower(t testing.TB, off ...replica.Switch) (*cluster, *node, *fakePeer) {
 	c := newCluster(t, func(cfg *replica.Config) { cfg.Heartbeat = time.Hour }, off...)
 	n := c.add(nodeID(1))
 	n.start()
 	require.NoError(t, n.r.Bootstrap(context.Background(), testCluster, []string{nodeID(1), nodeID(2), nodeID(3)}))
 	n.await("raft runs", func(v replica.View) bool { return v.State == replica.StateFollower })
-	return c, n, newPuppet(c, nodeID(2))
+	return c, n, newFakePeer(c, nodeID(2))
 }
 
 // I6: a follower commits only what the leader's RPC verified. Without the clamp
@@ -117,7 +117,7 @@ func TestCommitIsClamped(t *testing.T) {
 	t.Parallel()
 	for _, off := range [][]replica.Switch{nil, {replica.NoClamp}} {
 		t.Run(fmt.Sprint("without ", off), func(t *testing.T) {
-			_, n, p := follower(t, off...)
+			_, n, p := bootFollower(t, off...)
 			resp, err := p.appendEntries(n.id, 2, 1, 1, 1, entries(2, 10, 2, "stale")...)
 			require.NoError(t, err)
 			require.True(t, resp.Success)
@@ -137,7 +137,7 @@ func TestCommitIsClamped(t *testing.T) {
 			}
 			n.awaitNext(9)
 			_, msgs := n.read()
-			require.Contains(t, msgs, "stale 10", "this is what the clamp prevents")
+			require.Contains(t, msgs, "stale 10", "without the clamp, the follower applies stale entries")
 		})
 	}
 }
@@ -160,7 +160,7 @@ func checkpointOf(t testing.TB, k int) (*raft.SnapshotMeta, []byte) {
 	return meta, state
 }
 
-func (p *puppet) install(to string, term uint64, meta *raft.SnapshotMeta, metaTerm uint64, state []byte) (raft.InstallSnapshotResponse, error) {
+func (p *fakePeer) install(to string, term uint64, meta *raft.SnapshotMeta, metaTerm uint64, state []byte) (raft.InstallSnapshotResponse, error) {
 	config := raft.Configuration{}
 	for i := range 3 {
 		config.Servers = append(config.Servers, raft.Server{ID: raft.ServerID(nodeID(i + 1)), Address: raft.ServerAddress(nodeID(i + 1))})
@@ -180,7 +180,7 @@ func TestInstallOverALongerDivergentLog(t *testing.T) {
 	meta, state := checkpointOf(t, 5)
 	for _, off := range [][]replica.Switch{nil, {replica.NoInstall}} {
 		t.Run(fmt.Sprint("without ", off), func(t *testing.T) {
-			c, n, p := follower(t, off...)
+			c, n, p := bootFollower(t, off...)
 			last := meta.Index + 10
 			resp, err := p.appendEntries(n.id, 3, 1, 1, 1, entries(2, last, 3, "stale")...)
 			require.NoError(t, err)
@@ -208,7 +208,7 @@ func TestInstallOverALongerDivergentLog(t *testing.T) {
 			}
 			resp, err = p.appendEntries(n.id, 4, meta.Index, 4, meta.Index+2, entries(meta.Index+1, meta.Index+2, 4, "new")...)
 			if off != nil {
-				require.False(t, err == nil && resp.Success, "this is what installing with Raft stopped prevents")
+				require.False(t, err == nil && resp.Success, "if Raft handles the install, the follower makes no progress")
 				return
 			}
 			require.NoError(t, err)
@@ -235,7 +235,7 @@ func TestInstallOverALongerDivergentLog(t *testing.T) {
 func TestInstallAgainstTheCommitIndexIsFatal(t *testing.T) {
 	t.Parallel()
 	meta, state := checkpointOf(t, 5)
-	_, n, p := follower(t)
+	_, n, p := bootFollower(t)
 	last := meta.Index + 5
 	_, err := p.appendEntries(n.id, 3, 1, 1, last, entries(2, last, 3, "committed")...)
 	require.NoError(t, err)
@@ -257,7 +257,7 @@ func TestAppendBelowTheStart(t *testing.T) {
 	meta, state := checkpointOf(t, 5)
 	for _, off := range [][]replica.Switch{nil, {replica.NoRaise}} {
 		t.Run(fmt.Sprint("without ", off), func(t *testing.T) {
-			c, n, p := follower(t, off...)
+			c, n, p := bootFollower(t, off...)
 			_, err := p.appendEntries(n.id, 4, 0, 0, 0)
 			require.NoError(t, err)
 			_, err = p.install(n.id, 4, meta, 4, state)
@@ -279,7 +279,7 @@ func TestAppendBelowTheStart(t *testing.T) {
 // I11: an RPC that does not come from the connection's node is refused.
 func TestHeadersMustNameThePeer(t *testing.T) {
 	t.Parallel()
-	_, n, p := follower(t)
+	_, n, p := bootFollower(t)
 	for name, hdr := range map[string]raft.RPCHeader{
 		"another id":      {ProtocolVersion: 3, ID: []byte(nodeID(3)), Addr: []byte(p.id)},
 		"another address": {ProtocolVersion: 3, ID: []byte(p.id), Addr: []byte(nodeID(3))},
@@ -300,7 +300,7 @@ func TestHeadersMustNameThePeer(t *testing.T) {
 // Entries never reach the store if they are out of sequence, or carry data that logd never writes.
 func TestMalformedAppendEntries(t *testing.T) {
 	t.Parallel()
-	_, n, p := follower(t)
+	_, n, p := bootFollower(t)
 	gap := append(entries(2, 2, 2, "a"), entries(4, 4, 2, "b")...)
 	_, err := p.appendEntries(n.id, 2, 1, 1, 4, gap...)
 	require.ErrorContains(t, err, "do not follow")
@@ -320,22 +320,22 @@ func TestMalformedAppendEntries(t *testing.T) {
 // I11: the preface's refusals.
 func TestPrefaceRefusals(t *testing.T) {
 	t.Parallel()
-	c, n, _ := follower(t)
-	other := "11111111-0000-4000-8000-000000000000"
+	c, n, _ := bootFollower(t)
+	clusterID := "11111111-0000-4000-8000-000000000000"
 	for name, tc := range map[string]struct {
 		pre  []byte
 		cert string
 	}{
-		"another cluster":           {replica.Preface(other, nodeID(2), n.id), "n2"},
-		"no cluster":                {replica.Preface("", nodeID(2), n.id), "n2"},
-		"for another node":          {replica.Preface(testCluster, nodeID(2), nodeID(3)), "n2"},
-		"for an older id of it":     {replica.Preface(testCluster, nodeID(2), "n1.ffffffff"), "n2"},
-		"another's certificate":     {replica.Preface(testCluster, nodeID(2), n.id), "n3"},
-		"a certificate's beginning": {replica.Preface(testCluster, "n2.x.00000002", n.id), "n2"},
-		"from itself":               {replica.Preface(testCluster, n.id, n.id), "n1"},
-		"no id":                     {replica.Preface(testCluster, "n2", n.id), "n2"},
-		"garbage":                   {bytes.Repeat([]byte{0xff}, 64), "n2"},
-		"cut short":                 {replica.Preface(testCluster, nodeID(2), n.id)[:20], "n2"},
+		"another cluster":              {replica.Preface(clusterID, nodeID(2), n.id), "n2"},
+		"no cluster":                   {replica.Preface("", nodeID(2), n.id), "n2"},
+		"for another node":             {replica.Preface(testCluster, nodeID(2), nodeID(3)), "n2"},
+		"for the node's former id":     {replica.Preface(testCluster, nodeID(2), "n1.ffffffff"), "n2"},
+		"another node's certificate":   {replica.Preface(testCluster, nodeID(2), n.id), "n3"},
+		"certificate name is a prefix": {replica.Preface(testCluster, "n2.x.00000002", n.id), "n2"},
+		"from itself":                  {replica.Preface(testCluster, n.id, n.id), "n1"},
+		"no id":                        {replica.Preface(testCluster, "n2", n.id), "n2"},
+		"garbage":                      {bytes.Repeat([]byte{0xff}, 64), "n2"},
+		"cut short":                    {replica.Preface(testCluster, nodeID(2), n.id)[:20], "n2"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			near, far := net.Pipe()
@@ -343,13 +343,13 @@ func TestPrefaceRefusals(t *testing.T) {
 			c.mu.Lock()
 			n.r.Accept(far, tc.cert)
 			c.mu.Unlock()
-			require.NoError(t, near.SetDeadline(time.Now().Add(testPatience)))
+			require.NoError(t, near.SetDeadline(time.Now().Add(testTimeout)))
 			_, _ = near.Write(tc.pre) // the node may refuse the preface before it has read all of it
 			_, err := near.Read(make([]byte, 1))
 			require.ErrorIs(t, err, io.EOF)
 		})
 	}
-	t.Run("a node in no cluster takes nothing", func(t *testing.T) {
+	t.Run("a node in no cluster refuses connections", func(t *testing.T) {
 		fresh := c.add(nodeID(4))
 		fresh.start()
 		near, far := net.Pipe()
@@ -361,10 +361,10 @@ func TestPrefaceRefusals(t *testing.T) {
 }
 
 // A node accepts calls from a leader that its configuration does not name.
-func TestStrangerMayLead(t *testing.T) {
+func TestALeaderOutsideTheConfigurationIsAccepted(t *testing.T) {
 	t.Parallel()
-	c, n, _ := follower(t)
-	p := newPuppet(c, "stranger.0000000a")
+	c, n, _ := bootFollower(t)
+	p := newFakePeer(c, "stranger.0000000a")
 	resp, err := p.appendEntries(n.id, 7, 1, 1, 2, entries(2, 2, 7, "a")...)
 	require.NoError(t, err)
 	require.True(t, resp.Success)

@@ -48,8 +48,8 @@ func (r *Replica) canStart() bool {
 	return true
 }
 
-// begin starts Raft, or leaves that to the repair. r.life must be held.
-func (r *Replica) begin() error {
+// startUnlessDamaged starts Raft, or leaves that to the repair. r.lifecycleMu must be held.
+func (r *Replica) startUnlessDamaged() error {
 	if r.cfg.Source == nil {
 		return r.startEngine() // Open has refused any damage
 	}
@@ -58,7 +58,7 @@ func (r *Replica) begin() error {
 		return nil
 	}
 	var damaged *commitlog.CorruptError
-	var full error // Raft may still start, from an older checkpoint
+	var diskFullErr error // Raft may still start, from an older checkpoint
 	switch err := r.guard(func() error {
 		if !ok {
 			return nil
@@ -68,12 +68,12 @@ func (r *Replica) begin() error {
 	case errors.As(err, &damaged):
 		return nil // the repair comes first
 	case vfs.IsFull(err):
-		full = fmt.Errorf("offset index: %w", err)
+		diskFullErr = fmt.Errorf("offset index: %w", err)
 	case err != nil:
 		return fmt.Errorf("offset index: %w", err)
 	}
 	if err := r.startEngine(); err != nil && !errors.Is(err, errInterrupted) {
-		return errors.Join(full, err)
+		return errors.Join(diskFullErr, err)
 	}
 	return nil // Raft runs, or met new damage: the repair comes first
 }
@@ -94,10 +94,10 @@ func (n *damagedNode) Guard(f func() error) error { return n.guard(f) }
 
 // WithoutRaft implements repair.Node.
 func (n *damagedNode) WithoutRaft(f func() error) error {
-	if !n.life.TryLock() {
+	if !n.lifecycleMu.TryLock() {
 		return errors.New("raft is being started or stopped")
 	}
-	defer n.life.Unlock()
+	defer n.lifecycleMu.Unlock()
 	if n.IsRaftRunning() {
 		return errors.New("raft has started")
 	}
@@ -115,14 +115,14 @@ func (n *damagedNode) Fail(err error) { n.fail(err) }
 
 // Resume implements repair.Node.
 func (n *damagedNode) Resume() (again bool) {
-	if !n.life.TryLock() {
+	if !n.lifecycleMu.TryLock() {
 		return true // another goroutine is starting or stopping Raft
 	}
-	defer n.life.Unlock()
+	defer n.lifecycleMu.Unlock()
 	if !n.running || n.closed || n.cluster == "" || n.engine.Load() != nil {
 		return false
 	}
-	if err := n.begin(); err != nil {
+	if err := n.startUnlessDamaged(); err != nil {
 		n.fail(err)
 	}
 	return false
@@ -151,10 +151,10 @@ func (n *damagedNode) StandBack(ctx context.Context, d raftstore.Damage, interru
 	if !isBlocked && !n.interrupted && !slices.ContainsFunc(d.Log, isUnread) {
 		return true
 	}
-	if !n.life.TryLock() {
+	if !n.lifecycleMu.TryLock() {
 		return false // the next round stops Raft
 	}
-	defer n.life.Unlock()
+	defer n.lifecycleMu.Unlock()
 	n.interrupted = false
 	if n.engine.Load() == e {
 		n.logger.Warn("raft is stopped until the log is repaired", "node", n.cfg.ID)

@@ -18,14 +18,14 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// peers is a repair.Source over a cluster in memory. Like dial, it fails if the link is cut or the peer is
+// peerSource is a repair.Source over a cluster in memory. Like dial, it fails if the link is cut or the peer is
 // down.
-type peers struct {
+type peerSource struct {
 	c  *cluster
 	id string
 }
 
-func (p peers) of(id string) (*replica.Replica, error) {
+func (p peerSource) replicaOf(id string) (*replica.Replica, error) {
 	p.c.mu.Lock()
 	defer p.c.mu.Unlock()
 	n := p.c.nodes[id]
@@ -35,14 +35,14 @@ func (p peers) of(id string) (*replica.Replica, error) {
 	return n.r, nil
 }
 
-func (p peers) Known() []string {
+func (p peerSource) Known() []string {
 	p.c.mu.Lock()
 	defer p.c.mu.Unlock()
 	return slices.Sorted(maps.Keys(p.c.nodes))
 }
 
-func (p peers) Standing(_ context.Context, id string) (s repair.Standing, err error) {
-	r, err := p.of(id)
+func (p peerSource) Standing(_ context.Context, id string) (s repair.Standing, err error) {
+	r, err := p.replicaOf(id)
 	if err != nil {
 		return s, err
 	}
@@ -58,14 +58,14 @@ func (p peers) Standing(_ context.Context, id string) (s repair.Standing, err er
 	return s, nil
 }
 
-func (p peers) Entries(ctx context.Context, id string, first, last uint64, take func(repair.Extract) error) error {
-	for begin := true; first <= last && first != 0; begin = false {
-		r, err := p.of(id)
+func (p peerSource) Entries(ctx context.Context, id string, first, last uint64, take func(repair.Extract) error) error {
+	for isFirst := true; first <= last && first != 0; isFirst = false {
+		r, err := p.replicaOf(id)
 		if err != nil {
 			return err
 		}
 		x, err := r.Entries(first, last, 1<<10)
-		if err != nil || len(x.Entries) == 0 && !begin {
+		if err != nil || len(x.Entries) == 0 && !isFirst {
 			return err
 		}
 		if err := take(x); err != nil || len(x.Entries) == 0 {
@@ -79,8 +79,8 @@ func (p peers) Entries(ctx context.Context, id string, first, last uint64, take 
 	return nil
 }
 
-func (p peers) Checkpoint(_ context.Context, id string, max uint64) (repair.Checkpoint, error) {
-	r, err := p.of(id)
+func (p peerSource) Checkpoint(_ context.Context, id string, max uint64) (repair.Checkpoint, error) {
+	r, err := p.replicaOf(id)
 	if err != nil {
 		return repair.Checkpoint{}, err
 	}
@@ -111,8 +111,8 @@ func files(t require.TestingT, fs *memfs.FS, kind string) (names []string) {
 	return names
 }
 
-// ruin damages a file durably, and returns a description. It returns "" if there was nothing to damage.
-func ruin(t require.TestingT, fs *memfs.FS, name, how string, rng *rand.Rand) string {
+// damageFile damages a file durably, and returns a description. It returns "" if there was nothing to damage.
+func damageFile(t require.TestingT, fs *memfs.FS, name, how string, rng *rand.Rand) string {
 	b, err := vfs.ReadFile(fs, name)
 	require.NoError(t, err)
 	end := len(b)
@@ -144,8 +144,8 @@ func ruin(t require.TestingT, fs *memfs.FS, name, how string, rng *rand.Rand) st
 	return fmt.Sprintf("%s %s at %d of %d", how, path.Base(name), at, end)
 }
 
-// exchange swaps the contents of two files.
-func exchange(t require.TestingT, fs *memfs.FS, a, b string) string {
+// swapFiles swaps the contents of two files.
+func swapFiles(t require.TestingT, fs *memfs.FS, a, b string) string {
 	var both [2][]byte
 	for i, n := range []string{a, b} {
 		var err error

@@ -14,8 +14,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/repair"
 )
 
-// shelf is a repair.Source of one node that has some entries and nothing else.
-type shelf struct {
+// fakeSource is a repair.Source of one node that has some entries and nothing else.
+type fakeSource struct {
 	id string
 
 	mu      sync.Mutex
@@ -23,23 +23,23 @@ type shelf struct {
 	entries []commitlog.Entry
 }
 
-func (s *shelf) open() {
+func (s *fakeSource) open() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.closed = false
 }
 
-func (s *shelf) Known() []string { return []string{s.id} }
+func (s *fakeSource) Known() []string { return []string{s.id} }
 
-func (s *shelf) Standing(context.Context, string) (repair.Standing, error) {
+func (s *fakeSource) Standing(context.Context, string) (repair.Standing, error) {
 	return repair.Standing{}, errors.New("connection refused")
 }
 
-func (s *shelf) Checkpoint(context.Context, string, uint64) (repair.Checkpoint, error) {
+func (s *fakeSource) Checkpoint(context.Context, string, uint64) (repair.Checkpoint, error) {
 	return repair.Checkpoint{}, errors.New("connection refused")
 }
 
-func (s *shelf) Entries(_ context.Context, id string, first, last uint64, take func(repair.Extract) error) error {
+func (s *fakeSource) Entries(_ context.Context, id string, first, last uint64, take func(repair.Extract) error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed || id != s.id {
@@ -61,11 +61,11 @@ func TestACheckpointAtADamagedEntry(t *testing.T) {
 	meta, state := checkpointOf(t, 5)
 	last := meta.Index + 10
 	stale := entries(2, last, 3, "stale")
-	source := &shelf{id: nodeID(3), closed: true}
+	source := &fakeSource{id: nodeID(3), closed: true}
 	for _, e := range stale {
 		source.entries = append(source.entries, commitlog.Entry{Index: e.Index, Term: e.Term, Type: uint8(e.Type), Data: e.Data})
 	}
-	c, n, p := follower(t)
+	c, n, p := bootFollower(t)
 	require.NoError(t, n.stop())
 	conf := c.conf
 	c.conf = func(cfg *replica.Config) {
@@ -83,8 +83,8 @@ func TestACheckpointAtADamagedEntry(t *testing.T) {
 
 	n.flipAt(stale[meta.Index-2].Data, true)
 	_, err = p.install(n.id, 4, meta, 4, state)
-	require.Error(t, err, "or the connection ends, with Raft")
-	c.eventually(func() bool { return n.r.WaitsFor() != "" && n.r.Raft() == nil }, "it waits for the repair")
+	require.Error(t, err, "the node returns an error, or closes the connection as Raft stops")
+	c.eventually(func() bool { return n.r.WaitsFor() != "" && n.r.Raft() == nil }, "the node stops Raft and waits for the repair")
 	source.open()
 	n.await("raft runs", func(v replica.View) bool { return v.State == replica.StateFollower })
 	require.Zero(t, n.r.Stats().Damaged)

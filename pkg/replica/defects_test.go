@@ -23,7 +23,7 @@ func TestDefect02RestartAppliesAgain(t *testing.T) {
 		}
 		require.NoError(t, n.stop())
 		n.start()
-		n.await("it leads again", func(v replica.View) bool { return v.IsLeader })
+		n.await("the node leads again", func(v replica.View) bool { return v.IsLeader })
 		_, msgs := n.read()
 		require.Equal(t, want, msgs)
 	}
@@ -33,7 +33,7 @@ func TestDefect02RestartAppliesAgain(t *testing.T) {
 // front of its log instead.
 func TestDefect03ConflictingTailIsKept(t *testing.T) {
 	t.Parallel()
-	_, n, p := follower(t)
+	_, n, p := bootFollower(t)
 	send := func(term, prev, prevTerm, commit uint64, entries ...*raft.Log) {
 		t.Helper()
 		resp, err := p.appendEntries(n.id, term, prev, prevTerm, commit, entries...)

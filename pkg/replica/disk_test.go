@@ -16,9 +16,9 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/faultfs"
 )
 
-// sick returns a cluster, its leader and a switch. While the switch is set, the leader's disk applies the given action
-// to every operation that matches the predicate.
-func sick(t *testing.T, when faultfs.Predicate, then faultfs.Action) (c *cluster, n *node, on *faultfs.Switch) {
+// bootWithFaultyLeader returns a cluster, its leader and a switch. While the switch is set, the leader's disk applies
+// the given action to every operation that matches the predicate.
+func bootWithFaultyLeader(t *testing.T, when faultfs.Predicate, then faultfs.Action) (c *cluster, n *node, on *faultfs.Switch) {
 	switches := map[string]*faultfs.Switch{}
 	for i := 1; i <= 3; i++ {
 		switches[nodeID(i)] = new(faultfs.Switch)
@@ -69,7 +69,7 @@ func TestALeadersDiskFails(t *testing.T) {
 	}) {
 		t.Run(name, func(t *testing.T) {
 			testutil.Bubble(t, func(t *testing.T) {
-				c, n, on := sick(t, tc.when, tc.then)
+				c, n, on := bootWithFaultyLeader(t, tc.when, tc.then)
 				on.Set(true)
 				for i := 20; i < 150; i++ {
 					c.produce([16]byte{1}, uint64(i), fmt.Sprintf("record %d", i))
@@ -91,13 +91,13 @@ func TestALeadersDiskFails(t *testing.T) {
 // A leader whose disk is full gives up leadership but keeps running. Once it has space again, it catches up.
 func TestALeadersDiskIsFull(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		c, n, on := sick(t, faultfs.Is(faultfs.Create, faultfs.Allocate), faultfs.Fail(syscall.ENOSPC))
+		c, n, on := bootWithFaultyLeader(t, faultfs.Is(faultfs.Create, faultfs.Allocate), faultfs.Fail(syscall.ENOSPC))
 		on.Set(true)
 		begin := time.Now()
 		for i := 20; i < 250; i++ {
 			c.produce([16]byte{1}, uint64(i), fmt.Sprintf("record %d", i))
 		}
-		c.eventually(func() bool { return n.r.Stats().RefusesRecords }, "it says that it falls behind")
+		c.eventually(func() bool { return n.r.Stats().RefusesRecords }, "the node reports that it refuses records")
 		t.Logf("230 records in %v", time.Since(begin))
 		require.Less(t, time.Since(begin), 30*time.Second)
 		select {

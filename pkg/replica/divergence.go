@@ -22,7 +22,7 @@ const announceTimeout = 10 * time.Second
 func (e *engine) newDetector() *divergence.Detector {
 	r := e.r
 	return divergence.New(divergence.Config{
-		ID: r.cfg.ID, Every: r.cfg.Announce, Announce: e.announceState, Compare: r.cfg.Compare, Diverged: r.diverged,
+		ID: r.cfg.ID, Every: r.cfg.Announce, Announce: e.announceState, Compare: r.cfg.Compare, Diverged: r.stopDiverged,
 		Voters:  func() []string { return votersOf(e.peers()) }, // also while Raft stops: without voters no state has a majority
 		Leader:  func() string { _, id := e.raft.LeaderWithID(); return string(id) },
 		Changed: e.changed, Stop: e.stop, Logger: r.logger, Metrics: r.metrics.compared,
@@ -43,13 +43,13 @@ func (e *engine) announceState(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, announceTimeout)
 	defer cancel()
 	f := e.raft.Apply(entry.Announce(entry.Announcement{Index: at.Index, Digest: at.Digest, By: e.r.cfg.ID}), 0)
-	if err := e.result(future.Await(ctx, f, e.done), "announce the state"); err != nil {
+	if err := e.translateError(future.Await(ctx, f, e.done), "announce the state"); err != nil {
 		e.r.logger.Debug("state not announced", "err", err)
 	}
 }
 
-// diverged stops this node permanently. If it leads, it first transfers leadership to successor, unless that is "".
-func (r *Replica) diverged(ctx context.Context, err *datadir.DivergenceError, successor string) {
+// stopDiverged stops this node permanently. If it leads, it first transfers leadership to successor, unless that is "".
+func (r *Replica) stopDiverged(ctx context.Context, err *datadir.DivergenceError, successor string) {
 	if err := err.Save(r.cfg.FS, r.cfg.Dir); err != nil {
 		r.logger.Error("this node has diverged and could not record that on disk: do not start it again with this data", "err", err)
 	}
@@ -84,7 +84,7 @@ func (r *Replica) CompareHash(name string, index, digest uint64) (known bool, ow
 	if e == nil {
 		return false, 0, ErrNotRunning
 	}
-	own, known, applied := e.fsm.noted(index)
+	own, known, applied := e.fsm.fingerprintAt(index)
 	if applied < index {
 		return false, 0, &BehindError{Next: r.nextPosition()}
 	}
@@ -92,13 +92,13 @@ func (r *Replica) CompareHash(name string, index, digest uint64) (known bool, ow
 		return false, own, nil // fingerprints of different versions cannot be compared
 	}
 	peers := e.peers()
-	by := slices.IndexFunc(peers, func(p Peer) bool { return identity.NameOf(p.ID) == name })
-	if by < 0 {
+	asker := slices.IndexFunc(peers, func(p Peer) bool { return identity.NameOf(p.ID) == name })
+	if asker < 0 {
 		return known, own, nil // the asking node is not in the configuration, so its fingerprint does not count
 	}
-	e.fsm.want()
+	e.fsm.requestAnnouncements()
 	if known && own != digest {
-		e.detector.Differs(divergence.Note{Index: index, Digest: own}, peers[by].ID, digest)
+		e.detector.Differs(divergence.Note{Index: index, Digest: own}, peers[asker].ID, digest)
 	}
 	return known, own, nil
 }

@@ -18,8 +18,8 @@ import (
 // unit is a fifth of the time between announcements. These tests announce more often than the default.
 const unit = 200 * time.Millisecond
 
-// diverging runs f over three nodes in virtual time, whose tables hold some producers and request keys.
-func diverging(t *testing.T, conf func(*replica.Config), f func(*sim)) {
+// withDivergenceCluster runs f over three nodes in virtual time, whose tables hold some producers and request keys.
+func withDivergenceCluster(t *testing.T, conf func(*replica.Config), f func(*sim)) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := boot(t, 3, func(cfg *replica.Config) {
 			cfg.Heartbeat, cfg.Announce = 300*time.Millisecond, 5*unit
@@ -33,23 +33,23 @@ func diverging(t *testing.T, conf func(*replica.Config), f func(*sim)) {
 			s.put([16]byte{1 + i%3})
 		}
 		for i := range byte(32) {
-			s.key(1 + i)
+			s.putKeyed(1 + i)
 		}
 		f(s)
 		c.close()
 	})
 }
 
-// key puts a record with a request key.
-func (s *sim) key(k byte) {
+// putKeyed puts a record with a request key.
+func (s *sim) putKeyed(k byte) {
 	x, err := s.leader().r.Submit(replica.Batch{Count: 1, Key: [16]byte{k}, Records: replica.Framed("keyed")})
 	require.NoError(s.t, err)
 	_, err = x.Result()
 	require.NoError(s.t, err)
 }
 
-// work keeps the cluster busy for a while.
-func (s *sim) work(d time.Duration) {
+// produceFor keeps the cluster busy for a while.
+func (s *sim) produceFor(d time.Duration) {
 	for until := time.Now().Add(d); time.Now().Before(until); time.Sleep(100 * time.Millisecond) {
 		s.put([16]byte{1})
 	}
@@ -66,8 +66,8 @@ func (s *sim) follower() *node {
 	return nil
 }
 
-// ended waits for a node's Run to return, stops the node, and returns Run's error. It returns nil on timeout.
-func (s *sim) ended(n *node, within time.Duration) error {
+// awaitEnd waits for a node's Run to return, stops the node, and returns Run's error. It returns nil on timeout.
+func (s *sim) awaitEnd(n *node, within time.Duration) error {
 	select {
 	case err := <-n.ended:
 		n.ended <- err // put it back, because n.stop reads it too
@@ -81,7 +81,7 @@ func (s *sim) ended(n *node, within time.Duration) error {
 // requireDiverged checks that a node stopped itself because it diverged, and that it cannot start again.
 func (s *sim) requireDiverged(n *node, votes int) {
 	s.t.Helper()
-	err := s.ended(n, 20*unit)
+	err := s.awaitEnd(n, 20*unit)
 	var fatal *replica.FatalError
 	require.ErrorAs(s.t, err, &fatal, n.id)
 	var diverged *datadir.DivergenceError
@@ -98,8 +98,8 @@ func (s *sim) requireDiverged(n *node, votes int) {
 }
 
 func TestEqualNodesAgree(t *testing.T) {
-	diverging(t, nil, func(s *sim) {
-		s.work(30 * unit)
+	withDivergenceCluster(t, nil, func(s *sim) {
+		s.produceFor(30 * unit)
 		for _, n := range s.ordered() {
 			agree, differ, unknown := n.r.Compared()
 			require.GreaterOrEqual(s.t, agree, 4, n.id)
@@ -124,13 +124,13 @@ func TestEqualNodesAgree(t *testing.T) {
 func TestADivergedFollowerStops(t *testing.T) {
 	for _, what := range []string{"hash", "sequence", "window", "owner", "bytes", "key"} {
 		t.Run(what, func(t *testing.T) {
-			diverging(t, nil, func(s *sim) {
-				s.work(6 * unit)
+			withDivergenceCluster(t, nil, func(s *sim) {
+				s.produceFor(6 * unit)
 				n := s.follower()
 				n.r.Flip(what)
-				s.work(11 * unit)
+				s.produceFor(11 * unit)
 				s.requireDiverged(n, 2)
-				s.work(5 * unit)
+				s.produceFor(5 * unit)
 				s.check()
 				require.Len(s.t, s.ordered(), 2)
 			})
@@ -140,8 +140,8 @@ func TestADivergedFollowerStops(t *testing.T) {
 
 // A leader that diverged hands over and stops.
 func TestADivergedLeaderStops(t *testing.T) {
-	diverging(t, nil, func(s *sim) {
-		s.work(6 * unit)
+	withDivergenceCluster(t, nil, func(s *sim) {
+		s.produceFor(6 * unit)
 		l := s.leader()
 		term := l.r.View().Term
 		l.r.Flip("hash")
@@ -154,46 +154,46 @@ func TestADivergedLeaderStops(t *testing.T) {
 		for _, n := range s.ordered() {
 			led = led || n != l && n.r.View().IsLeader
 		}
-		require.True(s.t, led, "it handed over before it ended")
+		require.True(s.t, led, "the leader transfers leadership before it stops")
 		s.requireDiverged(l, 2)
 		next := s.leader()
 		require.NotEqual(s.t, l, next)
-		require.Equal(s.t, term+1, next.r.View().Term, "it handed over, and there was no other election")
-		s.work(5 * unit)
+		require.Equal(s.t, term+1, next.r.View().Term, "the transfer causes the only election")
+		s.produceFor(5 * unit)
 		s.check()
 	})
 }
 
 // Without the detector a diverged node goes on for ever.
 func TestWithoutTheDetectorADivergedNodeGoesOn(t *testing.T) {
-	diverging(t, func(cfg *replica.Config) { cfg.Announce = -1 }, func(s *sim) {
-		s.work(6 * unit)
+	withDivergenceCluster(t, func(cfg *replica.Config) { cfg.Announce = -1 }, func(s *sim) {
+		s.produceFor(6 * unit)
 		n := s.follower()
 		n.r.Flip("hash")
-		s.work(20 * unit)
-		require.NoError(s.t, s.ended(n, 20*unit))
+		s.produceFor(20 * unit)
+		require.NoError(s.t, s.awaitEnd(n, 20*unit))
 		require.NotEqual(s.t, s.leader().r.Stats().Hash, n.r.Stats().Hash)
 	})
 }
 
 // If no two of three nodes agree, there is no majority, and all stop.
-func TestThreeThatDifferAllStop(t *testing.T) {
-	diverging(t, nil, func(s *sim) {
-		s.work(6 * unit)
+func TestAllNodesStopIfAllStatesDiffer(t *testing.T) {
+	withDivergenceCluster(t, nil, func(s *sim) {
+		s.produceFor(6 * unit)
 		all := s.ordered()
 		all[0].r.Flip("hash")
 		all[1].r.Flip("other hash")
 		time.Sleep(100 * time.Millisecond)
-		s.offer(20 * unit)
+		s.tryProduceFor(20 * unit)
 		for _, n := range all {
 			s.requireDiverged(n, 0)
 		}
 	})
 }
 
-// offer submits records to all nodes for a while, and tolerates errors. It notes acknowledged records in acked,
+// tryProduceFor submits records to all nodes for a while, and tolerates errors. It notes acknowledged records in acked,
 // and counts them and the refusals with ErrDraining.
-func (s *sim) offer(d time.Duration) (taken, refused int) {
+func (s *sim) tryProduceFor(d time.Duration) (accepted, refused int) {
 	for until := time.Now().Add(d); time.Now().Before(until); time.Sleep(100 * time.Millisecond) {
 		for _, n := range s.ordered() {
 			x, err := n.r.Submit(replica.Batch{Count: 1, Records: replica.Framed("offered")})
@@ -201,7 +201,7 @@ func (s *sim) offer(d time.Duration) (taken, refused int) {
 				var res replica.Result
 				if res, err = x.Wait(s.t.Context()); err == nil {
 					s.acked[uint64(res.FirstOffset)] = "offered"
-					taken++
+					accepted++
 				}
 			}
 			if errors.Is(err, replica.ErrDraining) {
@@ -209,40 +209,40 @@ func (s *sim) offer(d time.Duration) (taken, refused int) {
 			}
 		}
 	}
-	return taken, refused
+	return accepted, refused
 }
 
 // An unreachable voter delays the verdict. Until then the two nodes that differ take no batches and are not
 // ready.
 func TestAPartitionDelaysTheVerdict(t *testing.T) {
-	diverging(t, nil, func(s *sim) {
-		s.work(6 * unit)
-		l, wrong := s.leader(), s.follower()
-		var away *node
+	withDivergenceCluster(t, nil, func(s *sim) {
+		s.produceFor(6 * unit)
+		l, diverged := s.leader(), s.follower()
+		var isolated *node
 		for _, n := range s.ordered() {
-			if n != l && n != wrong {
-				away = n
+			if n != l && n != diverged {
+				isolated = n
 			}
 		}
-		s.partition(away)
-		s.work(5 * unit)
-		wrong.r.Flip("sequence")
-		s.offer(11 * unit)
+		s.partition(isolated)
+		s.produceFor(5 * unit)
+		diverged.r.Flip("sequence")
+		s.tryProduceFor(11 * unit)
 		require.Equal(s.t, l, s.leader())
 		require.True(s.t, l.r.IsInDoubt())
-		require.True(s.t, wrong.r.IsInDoubt())
-		taken, refused := s.offer(30 * unit)
-		require.Zero(s.t, taken)
+		require.True(s.t, diverged.r.IsInDoubt())
+		accepted, refused := s.tryProduceFor(30 * unit)
+		require.Zero(s.t, accepted)
 		require.Positive(s.t, refused)
-		for _, n := range []*node{l, wrong} {
+		for _, n := range []*node{l, diverged} {
 			require.False(s.t, n.r.View().Ready, n.id)
-			require.NoError(s.t, s.ended(n, 0))
+			require.NoError(s.t, s.awaitEnd(n, 0))
 		}
 		s.heal()
-		s.offer(10 * unit)
-		s.requireDiverged(wrong, 2)
+		s.tryProduceFor(10 * unit)
+		s.requireDiverged(diverged, 2)
 		require.False(s.t, s.leader().r.IsInDoubt())
-		s.work(5 * unit)
+		s.produceFor(5 * unit)
 		for _, n := range s.ordered() {
 			n.await("ready again", func(v replica.View) bool { return v.Ready })
 		}
@@ -258,25 +258,25 @@ func TestAPartitionDelaysTheVerdict(t *testing.T) {
 // A node may be restored past an announced entry, from its own checkpoint or another's. It skips the comparison
 // at that entry, and agrees from then on.
 func TestANodeRestoredPastAnAnnouncementSkipsIt(t *testing.T) {
-	diverging(t, func(cfg *replica.Config) { cfg.CheckpointEntries = 40 }, func(s *sim) {
-		s.work(6 * unit)
+	withDivergenceCluster(t, func(cfg *replica.Config) { cfg.CheckpointEntries = 40 }, func(s *sim) {
+		s.produceFor(6 * unit)
 		n := s.follower()
 		require.NoError(s.t, n.r.Checkpoint())
 		require.NoError(s.t, n.stop())
 		n.start()
-		s.work(12 * unit)
+		s.produceFor(12 * unit)
 		agree, differ, unknown := n.r.Compared()
 		require.Positive(s.t, agree)
 		require.Zero(s.t, differ)
 		require.Positive(s.t, unknown)
 
 		require.NoError(s.t, n.stop())
-		s.work(10 * unit)
+		s.produceFor(10 * unit)
 		require.NoError(s.t, s.leader().r.SetLowest(s.t.Context(), s.leader().r.Stats().Next))
-		s.work(5 * unit)
+		s.produceFor(5 * unit)
 		n.start()
-		s.work(11 * unit)
-		require.NotZero(s.t, n.r.Log().Start().Index, "it took over a checkpoint")
+		s.produceFor(11 * unit)
+		require.NotZero(s.t, n.r.Log().Start().Index, "the node installed a checkpoint")
 		agree, differ, _ = n.r.Compared()
 		require.Positive(s.t, agree)
 		require.Zero(s.t, differ)
@@ -288,14 +288,14 @@ func TestANodeRestoredPastAnAnnouncementSkipsIt(t *testing.T) {
 // Divergence in a checkpoint is found too, even if the node has just started from it and has no fingerprint to
 // compare yet.
 func TestADivergedCheckpointIsFound(t *testing.T) {
-	diverging(t, nil, func(s *sim) {
-		s.work(6 * unit)
+	withDivergenceCluster(t, nil, func(s *sim) {
+		s.produceFor(6 * unit)
 		n := s.follower()
 		n.r.Flip("sequence")
 		require.NoError(s.t, n.r.Checkpoint())
 		require.NoError(s.t, n.stop())
 		n.start()
-		s.work(12 * unit)
+		s.produceFor(12 * unit)
 		s.requireDiverged(n, 2)
 		s.check()
 	})
@@ -304,8 +304,8 @@ func TestADivergedCheckpointIsFound(t *testing.T) {
 // CompareHash ignores the fingerprint of a stranger, does not take one voter for a majority, and gives no
 // answer about a future entry.
 func TestCompareHash(t *testing.T) {
-	diverging(t, nil, func(s *sim) {
-		s.work(12 * unit)
+	withDivergenceCluster(t, nil, func(s *sim) {
+		s.produceFor(12 * unit)
 		l, other := s.leader(), s.follower()
 		last := l.r.Stats().LastIndex
 		var behind *replica.BehindError
@@ -322,7 +322,7 @@ func TestCompareHash(t *testing.T) {
 			}
 		}
 		require.NotZero(s.t, at)
-		require.False(s.t, l.r.IsInDoubt(), "a stranger to the configuration")
+		require.False(s.t, l.r.IsInDoubt(), "a non-member's fingerprint causes no doubt")
 		known, same, err := l.r.CompareHash(identity.NameOf(other.id), at, digest)
 		require.NoError(s.t, err)
 		require.True(s.t, known)
@@ -335,31 +335,31 @@ func TestCompareHash(t *testing.T) {
 		require.False(s.t, l.r.IsInDoubt())
 		_, _, err = l.r.CompareHash(identity.NameOf(other.id), at, digest+1<<20)
 		require.NoError(s.t, err)
-		s.work(5 * unit)
-		require.False(s.t, l.r.IsInDoubt(), "the third agrees")
+		s.produceFor(5 * unit)
+		require.False(s.t, l.r.IsInDoubt(), "the third voter agrees with the leader")
 		require.Len(s.t, s.ordered(), 3)
 	})
 }
 
-// noted returns the index of the newest entry for which the node remembers its fingerprint.
-func (n *node) noted() uint64 {
+// lastFingerprintIndex returns the index of the newest entry for which the node remembers its fingerprint.
+func (n *node) lastFingerprintIndex() uint64 {
 	n.c.t.Helper()
 	for i := n.r.Stats().AppliedIndex; i > 0; i-- {
 		if known, _, err := n.r.CompareHash("stranger", i, 1); err == nil && known {
 			return i
 		}
 	}
-	n.c.t.Fatalf("%s remembers nothing", n.id)
+	n.c.t.Fatalf("%s remembers no fingerprint", n.id)
 	return 0
 }
 
 // A leader that is in doubt about an entry which the voters have forgotten asks again at the next entry that it
 // announces. Nothing else would end its doubt.
 func TestADoubtAboutAForgottenEntryEnds(t *testing.T) {
-	diverging(t, nil, func(s *sim) {
-		s.work(12 * time.Second)
-		l, liar := s.leader(), s.follower()
-		index := l.noted()
+	withDivergenceCluster(t, nil, func(s *sim) {
+		s.produceFor(12 * time.Second)
+		l, reporter := s.leader(), s.follower()
+		index := l.lastFingerprintIndex()
 		for _, n := range s.ordered() {
 			if n == l {
 				continue
@@ -368,10 +368,10 @@ func TestADoubtAboutAForgottenEntryEnds(t *testing.T) {
 			require.NoError(t, n.r.Checkpoint()) // it restarts from here, without its earlier fingerprints
 			require.NoError(t, n.stop())
 			n.start()
-			s.work(3 * time.Second)
+			s.produceFor(3 * time.Second)
 		}
 		require.Equal(t, l, s.leader())
-		known, own, err := l.r.CompareHash(identity.NameOf(liar.id), index, 1<<20|1)
+		known, own, err := l.r.CompareHash(identity.NameOf(reporter.id), index, 1<<20|1)
 		require.NoError(t, err)
 		require.True(t, known)
 		require.NotEqual(t, uint64(1<<20|1), own)
@@ -379,34 +379,34 @@ func TestADoubtAboutAForgottenEntryEnds(t *testing.T) {
 		time.Sleep(2*defaults.AnnounceInterval + 5*time.Second)
 		require.False(t, l.r.IsInDoubt())
 		require.True(t, l.r.View().Ready)
-		s.work(time.Second)
+		s.produceFor(time.Second)
 	})
 }
 
 // A doubt ends when its cause is gone, even though the voter that would decide it is away, and a leader
 // receives no announcements but its own.
 func TestADoubtEndsWithItsCause(t *testing.T) {
-	diverging(t, nil, func(s *sim) {
-		s.work(6 * unit)
-		l, wrong := s.leader(), s.follower()
+	withDivergenceCluster(t, nil, func(s *sim) {
+		s.produceFor(6 * unit)
+		l, diverged := s.leader(), s.follower()
 		for _, n := range s.ordered() {
-			if n != l && n != wrong {
+			if n != l && n != diverged {
 				s.partition(n)
 			}
 		}
-		s.work(5 * unit)
-		wrong.r.Flip("owner")
-		s.offer(11 * unit)
+		s.produceFor(5 * unit)
+		diverged.r.Flip("owner")
+		s.tryProduceFor(11 * unit)
 		require.True(s.t, l.r.IsInDoubt())
-		require.True(s.t, wrong.r.IsInDoubt())
-		wrong.r.Flip("owner")
-		for _, n := range []*node{l, wrong} {
+		require.True(s.t, diverged.r.IsInDoubt())
+		diverged.r.Flip("owner")
+		for _, n := range []*node{l, diverged} {
 			n.await("ready again", func(v replica.View) bool { return v.Ready })
 			require.False(s.t, n.r.IsInDoubt(), n.id)
 		}
 		require.Equal(s.t, l, s.leader())
 		s.heal()
-		s.work(5 * unit)
+		s.produceFor(5 * unit)
 		require.Len(s.t, s.ordered(), 3)
 	})
 }
@@ -414,8 +414,8 @@ func TestADoubtEndsWithItsCause(t *testing.T) {
 // A follower whose doubt no voter can resolve becomes ready again, even on an idle log. Its request for a comparison
 // makes the leader announce its state.
 func TestADoubtEndsOnAnIdleLog(t *testing.T) {
-	diverging(t, nil, func(s *sim) {
-		s.work(6 * unit)
+	withDivergenceCluster(t, nil, func(s *sim) {
+		s.produceFor(6 * unit)
 		time.Sleep(40 * unit) // the announcements have ended
 		n := s.follower()
 		last := n.r.Log().Last()
@@ -424,6 +424,6 @@ func TestADoubtEndsOnAnIdleLog(t *testing.T) {
 		n.await("ready again", func(v replica.View) bool { return v.Ready })
 		require.False(s.t, n.r.IsInDoubt())
 		time.Sleep(40 * unit)
-		require.LessOrEqual(s.t, n.r.Log().Last(), last+4, "and then the log is idle again")
+		require.LessOrEqual(s.t, n.r.Log().Last(), last+4, "the announcements stop after the doubt ends")
 	})
 }

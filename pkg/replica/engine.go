@@ -37,9 +37,9 @@ type engine struct {
 	enabling *rounds.Group[struct{}] // attempts to enable topics
 
 	followers *followers.Table // the followers' answers to this node while it leads
-	reach     reach            // what this node tells its leader
+	outbox    remarksOutbox    // this node's remarks for its leader
 
-	complained string // the nodes that cannot connect to this one, as last logged; used only by handover
+	loggedUnreached string // the nodes that cannot connect to this one, as last logged; used only by handover
 
 	changed  chan struct{} // capacity 1: "something a View shows may have changed"
 	maintain chan struct{} // capacity 1: "a checkpoint or retention may be due"
@@ -49,11 +49,11 @@ type engine struct {
 
 	stopping atomic.Bool // stopEngine was called
 
-	lead  atomic.Uint64 // newest term in which this node led and applied an entry of its own
-	ready atomic.Bool   // once true, stays true
+	leaderTerm atomic.Uint64 // newest term in which this node led and applied an entry of its own
+	ready      atomic.Bool   // once true, stays true
 }
 
-// startEngine starts Raft over the replica's stores. r.life must be held.
+// startEngine starts Raft over the replica's stores. r.lifecycleMu must be held.
 func (r *Replica) startEngine() (err error) {
 	e := &engine{
 		r:        r,
@@ -70,14 +70,14 @@ func (r *Replica) startEngine() (err error) {
 	log := r.store.Log()
 	logger := raftlog.New(r.logger, e.stopping.Load)
 	e.fsm = &fsm{
-		log: log, topics: r.topics, cluster: r.cluster, fail: r.store.Fail, moved: e.moved, m: machine.New(),
+		log: log, topics: r.topics, cluster: r.cluster, fail: r.store.Fail, onApplied: e.onApplied, m: machine.New(),
 		checkpointEntries: r.cfg.CheckpointEntries, checkpointBytes: r.cfg.CheckpointBytes,
-		compared: e.detector.Compared, probe: r.probe, settled: e.ready.Load,
+		onCompared: e.detector.Compared, probe: r.probe, isCaughtUp: e.ready.Load,
 	}
-	e.fsm.made.Touched = make(map[record.Consumer]struct{})
+	e.fsm.result.Touched = make(map[record.Consumer]struct{})
 	e.fsm.m.Plant(r.probe.planted().machine)
-	if r.probe != nil && r.probe.made != nil {
-		r.probe.made(e.fsm.m, 0)
+	if r.probe != nil && r.probe.onMachine != nil {
+		r.probe.onMachine(e.fsm.m, 0)
 	}
 	e.trans = raftnet.New(r.netOptions(e, snaps, logger.Named("transport")))
 	conf := raftConfig(r.cfg.ID, r.cfg.Heartbeat, logger.Named("raft"))
@@ -113,8 +113,8 @@ func (r *Replica) startEngine() (err error) {
 		}
 		return false // send nothing: the woken goroutine reads Raft's state itself
 	}))
-	r.engine.Store(e) // before e.learn looks up the voters
-	for _, f := range []func(){e.batch.Run, e.watch, e.maintenance, e.retain, e.handover, e.detector.Run, e.follow, e.learn, e.tryLeader} {
+	r.engine.Store(e) // before e.runVotes looks up the voters
+	for _, f := range []func(){e.batch.Run, e.watch, e.maintenance, e.retain, e.handover, e.detector.Run, e.catchUp, e.runVotes, e.probeLeader} {
 		e.wg.Add(1)
 		go func() {
 			defer e.wg.Done()
@@ -131,7 +131,7 @@ func (r *Replica) netOptions(e *engine, snaps *raftstore.Snapshots, logger hclog
 	opt := raftnet.Options{
 		ID: r.cfg.ID, Cluster: r.cluster, Dial: r.cfg.Dial, Logger: logger, Planted: r.net,
 		Start:    func() (uint64, uint64) { s := log.Start(); return s.Index, s.Term },
-		Restored: snaps.Flip, Heard: e.heard, Replicates: e.isReplicatingTo, Install: e.install, Answers: e.reads.answers,
+		Restored: snaps.Flip, Heard: e.onLeaderCommit, Replicates: e.isReplicatingTo, Install: e.install, Answers: e.reads.answers,
 		Low: r.reserve.IsLow, Full: r.store.Full, Answered: e.followers.Record, Remarks: e.remarks,
 	}
 	if r.rules.reserve {
@@ -140,7 +140,7 @@ func (r *Replica) netOptions(e *engine, snaps *raftstore.Snapshots, logger hclog
 	if r.rules.candidacy {
 		opt.CandidacyDelayed = func() bool { return r.candidacy.isDelayed(time.Now()) }
 	}
-	if r.rules.recalls {
+	if r.rules.frontiers {
 		opt.Votes, opt.Term, opt.VoterIDs, opt.Leaderless = r.votes, r.store.Term, e.voterIDs, e.isLeaderless
 	}
 	if r.rules.push {
@@ -156,7 +156,7 @@ func (r *Replica) newRaft(conf *raft.Config, e *engine, snaps *raftstore.Snapsho
 	p := r.probe
 	var logs raft.LogStore = r.store
 	if p == nil {
-		return raft.NewRaft(conf, e.fsm, e.sending(logs), r.store, snaps, e.trans)
+		return raft.NewRaft(conf, e.fsm, e.withPush(logs), r.store, snaps, e.trans)
 	}
 	var stable raft.StableStore = r.store
 	var ss raft.SnapshotStore = snaps
@@ -169,15 +169,15 @@ func (r *Replica) newRaft(conf *raft.Config, e *engine, snaps *raftstore.Snapsho
 	if p.commitTimeout > 0 {
 		conf.CommitTimeout = p.commitTimeout
 	}
-	ra, err := raft.NewRaft(conf, e.fsm, e.sending(logs), stable, ss, e.trans)
+	ra, err := raft.NewRaft(conf, e.fsm, e.withPush(logs), stable, ss, e.trans)
 	if err == nil && p.started != nil {
 		p.started(ra)
 	}
 	return ra, err
 }
 
-// sending wraps logs so that a leader sends entries to its followers while it stores them.
-func (e *engine) sending(logs raft.LogStore) raft.LogStore {
+// withPush wraps logs so that a leader sends entries to its followers while it stores them.
+func (e *engine) withPush(logs raft.LogStore) raft.LogStore {
 	if !e.r.rules.push {
 		return logs
 	}
@@ -185,7 +185,7 @@ func (e *engine) sending(logs raft.LogStore) raft.LogStore {
 }
 
 // stopEngine ends Raft and everything that serves it, and waits for it, unless
-// a write hangs. Batches in flight end with an unknown outcome. r.life must be
+// a write hangs. Batches in flight end with an unknown outcome. r.lifecycleMu must be
 // held.
 func (r *Replica) stopEngine() {
 	e := r.engine.Swap(nil)
@@ -193,12 +193,12 @@ func (r *Replica) stopEngine() {
 		return
 	}
 	e.stopping.Store(true)
-	gone := e.raft.Shutdown()
-	_ = e.trans.Close()                       // first: RPCs under way would keep Raft waiting
-	r.unlessHung(func() { _ = gone.Error() }) // reports only the transport's Close
+	shutdown := e.raft.Shutdown()
+	_ = e.trans.Close()                               // first: RPCs under way would keep Raft waiting
+	r.waitUnlessHung(func() { _ = shutdown.Error() }) // reports only the transport's Close
 	close(e.done)
 	close(e.stop)
-	r.unlessHung(func() {
+	r.waitUnlessHung(func() {
 		e.reads.rounds.Close()
 		e.enabling.Close()
 		e.wg.Wait()
@@ -206,11 +206,11 @@ func (r *Replica) stopEngine() {
 	r.publish(r.idleView())
 }
 
-// moved runs on Raft's goroutine after every batch of applied entries.
-func (e *engine) moved(d dueWork) {
-	e.reads.advance()
+// onApplied runs on Raft's goroutine after every batch of applied entries.
+func (e *engine) onApplied(d dueWork) {
+	e.reads.wakeWaiters()
 	if e.r.engine.Load() == e && e.raft.State() == raft.Leader {
-		e.trans.Committed(d.news)
+		e.trans.Committed(d.visibleChanges)
 	}
 	if d.checkpoint || d.retain {
 		wait.Wake(e.maintain)

@@ -22,25 +22,25 @@ import (
 type Switch string
 
 const (
-	NoClamp      Switch = "commit clamp"
-	NoRaise      Switch = "append below the start"
-	NoShorten    Switch = "append by bytes"
-	NoInstall    Switch = "install with raft stopped"
-	NoRecall     Switch = "a node asks what it had acknowledged"
-	Replay       Switch = "applied guard"
-	NoPersist    Switch = "replication waits for a peer"
-	NoReserve    Switch = "reserve of disk space"
-	NoRefused    Switch = "peers without room get what comes before records"
-	NoLast       Switch = "the records in flight are taken without room"
-	OlderAnswers Switch = "reads count answers to what was sent after they began"
-	Trusting     Switch = "clocks are doubted"
-	NoProof      Switch = "entries are proved"
-	NoDelay      Switch = "a damaged node delays its candidacy"
-	NoForget     Switch = "a refused configuration is forgotten"
-	NoPreface    Switch = "a connection is for this node"
-	NoPush       Switch = "a leader sends entries while it stores them"
-	NoOffered    Switch = "a leader has what it is storing"
-	KeepTail     Switch = "a checkpoint that contradicts the log is not held"
+	NoClamp       Switch = "commit clamp"
+	NoRaise       Switch = "append below the start"
+	NoShorten     Switch = "append by bytes"
+	NoInstall     Switch = "install with raft stopped"
+	NoFrontiers   Switch = "a node asks what it had acknowledged"
+	Replay        Switch = "applied guard"
+	NoPersist     Switch = "replication waits for a peer"
+	NoReserve     Switch = "reserve of disk space"
+	NoRefused     Switch = "peers without disk space get the entries before the first record"
+	NoLastRecords Switch = "a low disk accepts the records in flight"
+	OlderAnswers  Switch = "a read counts only answers to later requests"
+	NoClockCheck  Switch = "clock check"
+	NoProof       Switch = "entries are proved"
+	NoDelay       Switch = "a damaged node delays its candidacy"
+	NoForget      Switch = "a refused configuration is forgotten"
+	NoPreface     Switch = "a connection is for this node"
+	NoPush        Switch = "a leader sends entries while it stores them"
+	NoOffered     Switch = "a leader reports the entries that it is storing"
+	KeepTail      Switch = "a checkpoint that contradicts the log is not held"
 )
 
 // Without turns rules off. It must come before Run.
@@ -60,9 +60,9 @@ func (r *Replica) Without(off ...Switch) {
 		case NoOffered:
 			r.rules.offered = false
 		case NoForget:
-			r.rules.forget = false
-		case NoRecall:
-			r.rules.recalls = false
+			r.rules.dropRefusedConfig = false
+		case NoFrontiers:
+			r.rules.frontiers = false
 		case NoProof:
 			r.repair.Planted.NoProof = true
 		case NoDelay:
@@ -73,11 +73,11 @@ func (r *Replica) Without(off ...Switch) {
 			r.rules.reserve = false
 		case NoRefused:
 			r.net.NoRefused = true
-		case NoLast:
+		case NoLastRecords:
 			r.reserve.Planted.NoLastRecords = true
 		case OlderAnswers:
 			r.net.OlderAnswers = true
-		case Trusting:
+		case NoClockCheck:
 			r.rules.clocks = false
 		case NoPreface:
 			r.net.NoPreface = true
@@ -132,7 +132,7 @@ func (r *Replica) Checkpoint() error {
 	if err := f.Error(); err != nil {
 		return err
 	}
-	e.fsm.checkpointed()
+	e.fsm.markCheckpointed()
 	return nil
 }
 
@@ -212,7 +212,7 @@ func (r *Replica) HoldApply() (release func()) {
 }
 
 // Restart starts Raft again within the process.
-func (r *Replica) Restart() { wait.Wake(r.again) }
+func (r *Replica) Restart() { wait.Wake(r.restarts) }
 
 // TakeOver reports whether r leads. If not, it asks the leader's Raft for a transfer that waits for no batch.
 func (r *Replica) TakeOver(leader *Replica) bool {

@@ -51,8 +51,8 @@ func (r *Replica) committed() uint64 {
 
 // NewestCheckpoint returns this node's newest checkpoint at or below the given entry index, for a peer that has none.
 // Index is 0 if there is no such checkpoint. It works without Raft.
-func (r *Replica) NewestCheckpoint(max uint64) (repair.Checkpoint, error) {
-	c, ok, err := r.store.Checkpoint(max)
+func (r *Replica) NewestCheckpoint(maxIndex uint64) (repair.Checkpoint, error) {
+	c, ok, err := r.store.Checkpoint(maxIndex)
 	if !ok {
 		return repair.Checkpoint{}, err
 	}

@@ -35,7 +35,7 @@ func TestEntriesForAPeer(t *testing.T) {
 	require.Equal(t, x.Commit, r.Stats().CommitIndex)
 	few, err := r.Entries(2, last, 1)
 	require.NoError(t, err)
-	require.Equal(t, x.Entries[1:2], few.Entries, "one entry at least")
+	require.Equal(t, x.Entries[1:2], few.Entries, "the byte limit allows at least one entry")
 	none, err := r.Entries(last+1, math.MaxUint64, 1)
 	require.NoError(t, err)
 	require.Empty(t, none.Entries)

@@ -21,25 +21,25 @@ import (
 
 // fsm connects the state machine to Raft and to the log's offset index. Raft calls it from one goroutine at a time.
 type fsm struct {
-	log     *commitlog.Log
-	topics  *catalog.Catalog
-	cluster string        // the uuid this node is bound to
-	settled func() bool   // reports whether the node has caught up, so that applied entries are its own cluster's; nil: never
-	fail    func(error)   // does not return
-	moved   func(dueWork) // called after every batch; must not block
+	log        *commitlog.Log
+	topics     *catalog.Catalog
+	cluster    string        // the uuid this node is bound to
+	isCaughtUp func() bool   // reports whether the node has caught up, so that applied entries are its own cluster's; nil: never
+	fail       func(error)   // does not return
+	onApplied  func(dueWork) // called after every batch; must not block
 
 	checkpointEntries, checkpointBytes uint64
 
-	mu       sync.Mutex
-	m        *machine.Machine // guarded by mu
-	made     machine.Result   // of one ApplyBatch, reused; guarded by mu
-	ckpt     progress         // at the newest checkpoint; guarded by mu
-	pending  progress         // at the checkpoint being taken; guarded by mu
-	applied  atomic.Uint64
-	notes    divergence.Notes              // guarded by mu
-	seen     []divergence.Comparison       // of one ApplyBatch, reused; guarded by mu
-	compared func([]divergence.Comparison) // called with f.seen unless that is empty; must not block
-	probe    *probe                        // set only by tests
+	mu          sync.Mutex
+	m           *machine.Machine // guarded by mu
+	result      machine.Result   // of one ApplyBatch, reused; guarded by mu
+	ckpt        progress         // at the newest checkpoint; guarded by mu
+	pending     progress         // at the checkpoint being taken; guarded by mu
+	applied     atomic.Uint64
+	notes       divergence.Notes              // guarded by mu
+	comparisons []divergence.Comparison       // of one ApplyBatch, reused; guarded by mu
+	onCompared  func([]divergence.Comparison) // called with f.comparisons unless that is empty; must not block
+	probe       *probe                        // set only by tests
 }
 
 type progress struct {
@@ -49,10 +49,10 @@ type progress struct {
 
 // dueWork lists the work that a batch of entries made necessary.
 type dueWork struct {
-	checkpoint bool
-	retain     bool
-	config     bool
-	news       int // records, control entries and configurations; marks and refused batches do not count
+	checkpoint     bool
+	retain         bool
+	config         bool
+	visibleChanges int // records, control entries and configurations; marks and refused batches do not count
 }
 
 // appliedControl is the response that Raft's ApplyFuture returns for a control entry.
@@ -72,71 +72,71 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	answers := make([]any, len(logs))
 	var d dueWork
 	var update catalog.Update
-	f.made.Accepted = f.made.Accepted[:0]
+	f.result.Accepted = f.result.Accepted[:0]
 	lowest := f.m.Lowest
 	for i, l := range logs {
-		f.made.Outcomes = nil // not reused: the answers refer to the previous slice
-		published := len(f.made.Accepted)
+		f.result.Outcomes = nil // not reused: the answers refer to the previous slice
+		published := len(f.result.Accepted)
 		config := l.Type == raft.LogConfiguration
-		fresh, err := f.m.Apply(l.Index, l.Term, config, l.Data, &f.made)
+		fresh, err := f.m.Apply(l.Index, l.Term, config, l.Data, &f.result)
 		if !fresh {
 			continue
 		}
 		if config || entry.IsControl(l.Data) {
-			d.news++
+			d.visibleChanges++
 		}
-		for _, a := range f.made.Accepted[published:] {
-			d.news += int(a.Count)
+		for _, a := range f.result.Accepted[published:] {
+			d.visibleChanges += int(a.Count)
 		}
-		var said *entry.Announcement
+		var announced *entry.Announcement
 		switch {
 		case config:
 			d.config = true
 		case entry.IsControl(l.Data):
 			c, _ := entry.DecodeControl(l.Data) // Machine.Apply has already reported a malformed entry
-			said = c.Announced
+			announced = c.Announced
 			update.Add(c)
-			if err == nil && f.settled != nil && f.settled() {
-				err = f.foreign()
+			if err == nil && f.isCaughtUp != nil && f.isCaughtUp() {
+				err = f.checkClusterID()
 			}
-			answers[i] = &appliedControl{term: l.Term, verdict: f.made.Change}
+			answers[i] = &appliedControl{term: l.Term, verdict: f.result.Change}
 		default:
-			answers[i] = &batcher.Applied{Term: l.Term, Outcomes: f.made.Outcomes, Next: f.m.Next}
+			answers[i] = &batcher.Applied{Term: l.Term, Outcomes: f.result.Outcomes, Next: f.m.Next}
 		}
 		if err != nil {
 			f.fail(err)
 		}
 		if f.probe != nil && f.probe.applied != nil {
-			f.probe.applied(l, f.m, f.made.Outcomes, f.made.Accepted[published:])
+			f.probe.applied(l, f.m, f.result.Outcomes, f.result.Accepted[published:])
 		}
-		if said != nil {
-			f.seen = f.notes.Heard(f.seen, divergence.Note{Index: l.Index, Digest: f.m.Fingerprint()}, said)
+		if announced != nil {
+			f.comparisons = f.notes.Heard(f.comparisons, divergence.Note{Index: l.Index, Digest: f.m.Fingerprint()}, announced)
 		} else {
 			f.notes.Applied()
 		}
 	}
 	f.log.SetCommitted(f.m.Applied)
-	update.Accepted = f.made.Accepted
+	update.Accepted = f.result.Accepted
 	f.topics.Stage(f.m, update)
-	if len(f.made.Accepted) > 0 {
-		if err := f.log.Publish(f.made.Accepted); err != nil {
+	if len(f.result.Accepted) > 0 {
+		if err := f.log.Publish(f.result.Accepted); err != nil {
 			f.fail(fmt.Errorf("publish offsets: %w", err))
 		}
 	}
 	f.topics.Wake()
-	f.topics.ShowConsumers(f.m, f.made.Touched)
-	clear(f.made.Touched)
+	f.topics.ShowConsumers(f.m, f.result.Touched)
+	clear(f.result.Touched)
 	if f.m.Lowest != lowest {
 		f.log.SetLowest(uint64(f.m.Lowest))
 		d.retain = true
 	}
 	f.applied.Store(f.m.Applied)
 	d.checkpoint = f.isCheckpointDueLocked()
-	f.moved(d)
-	if len(f.seen) > 0 && f.compared != nil {
-		f.compared(f.seen)
+	f.onApplied(d)
+	if len(f.comparisons) > 0 && f.onCompared != nil {
+		f.onCompared(f.comparisons)
 	}
-	f.seen = f.seen[:0]
+	f.comparisons = f.comparisons[:0]
 	return answers
 }
 
@@ -147,15 +147,16 @@ func (f *fsm) announcement() (newest divergence.Note, due bool) {
 	return f.notes.Newest(), f.notes.IsDue()
 }
 
-// want makes two announcements due. The nodes record their fingerprints at the first, and compare them at the second.
-func (f *fsm) want() {
+// requestAnnouncements makes two announcements due. The nodes record their fingerprints at the first, and compare them
+// at the second.
+func (f *fsm) requestAnnouncements() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.notes.Want()
 }
 
-// noted returns the fingerprint noted at index, and the applied index.
-func (f *fsm) noted(index uint64) (digest uint64, known bool, applied uint64) {
+// fingerprintAt returns the fingerprint noted at index, and the applied index.
+func (f *fsm) fingerprintAt(index uint64) (digest uint64, known bool, applied uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	digest, known = f.notes.Find(index)
@@ -177,8 +178,8 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	return s, nil
 }
 
-// checkpointed notes that the checkpoint begun last is durable.
-func (f *fsm) checkpointed() {
+// markCheckpointed notes that the checkpoint begun last is durable.
+func (f *fsm) markCheckpointed() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.ckpt = f.pending
@@ -210,23 +211,23 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	f.m, f.notes = m, divergence.Notes{}
 	f.applied.Store(m.Applied)
 	f.ckpt = progress{index: m.Applied, bytes: m.Bytes, next: m.Next}
-	if f.probe != nil && f.probe.made != nil {
-		f.probe.made(m, record.Position(f.log.Visible()))
+	if f.probe != nil && f.probe.onMachine != nil {
+		f.probe.onMachine(m, record.Position(f.log.Visible()))
 	}
 	return nil
 }
 
-// foreign returns an error if the applied entries belong to another cluster. That is legitimate only while
+// checkClusterID returns an error if the applied entries belong to another cluster. That is legitimate only while
 // a rebuilt cluster replays the entries of its predecessor. The caller holds mu.
-func (f *fsm) foreign() error {
+func (f *fsm) checkClusterID() error {
 	if f.m.Cluster == "" || f.m.Cluster == f.cluster {
 		return nil
 	}
 	return &identity.MismatchError{Bound: f.cluster, Got: f.m.Cluster}
 }
 
-// figures returns the machine's values for Stats.
-func (f *fsm) figures() (producers int, hash uint64) {
+// stats returns the machine's values for Stats.
+func (f *fsm) stats() (producers int, hash uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.m.Producers(), f.m.Hash
@@ -252,7 +253,7 @@ func (f *fsm) lowest() record.Position {
 	return f.m.Lowest
 }
 
-// fsmSnapshot is a state on its way into a checkpoint.
+// fsmSnapshot is an encoded state that Raft is about to write to a checkpoint.
 type fsmSnapshot struct {
 	log   *commitlog.Log
 	state []byte

@@ -20,45 +20,45 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/faultfs"
 )
 
-// grows matches the operations that a full disk refuses: new file names, and writes to space that is not
+// needsSpace matches the operations that a full disk refuses: new file names, and writes to space that is not
 // preallocated. The rest needs no space: segments are preallocated, the small files are written in place, and
 // renaming a segment frees its old name.
-var grows = faultfs.Any(
+var needsSpace = faultfs.Any(
 	faultfs.Is(faultfs.Create, faultfs.Allocate),
 	faultfs.All(faultfs.Is(faultfs.Write, faultfs.Rename), faultfs.Any(faultfs.Name("*.tmp"), faultfs.Name("*.off"))),
 )
 
-// fullFrom is a disk that is full from the nth growing operation on, until freed.
-type fullFrom struct {
-	n     int64
-	seen  atomic.Int64
-	full  atomic.Bool
-	freed atomic.Bool
-	when  chan struct{} // closed when it gets full
-	once  sync.Once
+// fillingDisk is a disk that is full from the nth growing operation on, until freed.
+type fillingDisk struct {
+	n          int64
+	seen       atomic.Int64
+	full       atomic.Bool
+	freed      atomic.Bool
+	becameFull chan struct{} // closed when it gets full
+	once       sync.Once
 }
 
-func (f *fullFrom) matches(op faultfs.Op) bool {
-	if f.freed.Load() || !grows(op) || f.seen.Add(1) < f.n {
+func (f *fillingDisk) matches(op faultfs.Op) bool {
+	if f.freed.Load() || !needsSpace(op) || f.seen.Add(1) < f.n {
 		return false
 	}
-	f.once.Do(func() { close(f.when) })
+	f.once.Do(func() { close(f.becameFull) })
 	f.full.Store(true)
 	return true
 }
 
-// fullAt runs produces, checkpoints and retention on a cluster. The disks of the given number of nodes are full
-// for some seconds, from their nth growing operation on. It returns the most growing operations that one of
+// runWithFullDisks runs produces, checkpoints and retention on a cluster. The disks of the given number of nodes are
+// full for some seconds, from their nth growing operation on. It returns the most growing operations that one of
 // these disks counted.
-func fullAt(t *testing.T, n int64, nodes int, leads bool) (ops int64) {
+func runWithFullDisks(t *testing.T, n int64, nodes int, leads bool) (ops int64) {
 	testutil.Bubble(t, func(t *testing.T) {
-		faults := map[string]*fullFrom{}
+		faults := map[string]*fillingDisk{}
 		var mu sync.Mutex
 		var armed atomic.Bool
 		c := boot(t, 3, func(cfg *replica.Config) {
 			cfg.Heartbeat = 300 * time.Millisecond
 			cfg.SegmentBytes, cfg.CacheBytes, cfg.CheckpointEntries = 4096, 2048, 16
-			f := &fullFrom{n: n, when: make(chan struct{})}
+			f := &fillingDisk{n: n, becameFull: make(chan struct{})}
 			mu.Lock()
 			faults[cfg.ID] = f
 			mu.Unlock()
@@ -79,15 +79,15 @@ func fullAt(t *testing.T, n int64, nodes int, leads bool) (ops int64) {
 		}
 		// Choose the nodes whose disks get full. The leader is among them if the test case asks for that.
 		l := c.leader()
-		sick := 0
+		chosen := 0
 		for _, x := range c.up() {
-			if (x == l) != leads && nodes < 3 || sick == nodes {
+			if (x == l) != leads && nodes < 3 || chosen == nodes {
 				mu.Lock()
 				faults[x.id] = nil
 				mu.Unlock()
 				continue
 			}
-			sick++
+			chosen++
 		}
 		armed.Store(true)
 		var freed sync.WaitGroup
@@ -97,7 +97,7 @@ func fullAt(t *testing.T, n int64, nodes int, leads bool) (ops int64) {
 			}
 			freed.Go(func() {
 				select {
-				case <-f.when:
+				case <-f.becameFull:
 				case <-t.Context().Done():
 					return
 				}
@@ -109,7 +109,7 @@ func fullAt(t *testing.T, n int64, nodes int, leads bool) (ops int64) {
 			c.produce(p, uint64(i), fmt.Sprintf("record %d", i))
 			if i%40 == 0 {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-				_ = c.leader().r.SetLowest(ctx, record.Position(i-30)) // it may meet a change of leader
+				_ = c.leader().r.SetLowest(ctx, record.Position(i-30)) // the call may fail during a change of leader
 				cancel()
 			}
 			time.Sleep(20 * time.Millisecond)
@@ -120,7 +120,7 @@ func fullAt(t *testing.T, n int64, nodes int, leads bool) (ops int64) {
 				continue
 			}
 			if !f.full.Load() { // the disk saw fewer than n operations
-				f.once.Do(func() { close(f.when) })
+				f.once.Do(func() { close(f.becameFull) })
 			}
 			ops = max(ops, f.seen.Load())
 		}
@@ -128,7 +128,7 @@ func fullAt(t *testing.T, n int64, nodes int, leads bool) (ops int64) {
 		for i := 150; i < 170; i++ {
 			c.produce(p, uint64(i), fmt.Sprintf("record %d", i))
 		}
-		c.equal() // first, since a node that installs a checkpoint briefly shows fewer records
+		c.awaitEqual() // first, since a node that installs a checkpoint briefly shows fewer records
 		for _, x := range c.up() {
 			x.awaitNext(170)
 			lowest, msgs := x.read()
@@ -145,7 +145,7 @@ func fullAt(t *testing.T, n int64, nodes int, leads bool) (ops int64) {
 			x.fs = x.fs.Crash(uint64(n))
 			x.start()
 		}
-		c.equal()
+		c.awaitEqual()
 		for _, x := range c.up() {
 			x.awaitNext(170)
 			lowest, msgs := x.read()
@@ -168,7 +168,7 @@ func TestAFullDiskAtEveryWrite(t *testing.T) {
 		"leader": {1, true}, "follower": {1, false}, "all": {3, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			last := fullAt(t, 1<<40, tc.nodes, tc.leads)
+			last := runWithFullDisks(t, 1<<40, tc.nodes, tc.leads)
 			require.Greater(t, last, int64(20))
 			step := last/10 + 1
 			if os.Getenv("LOGD_FULL") != "" {
@@ -176,7 +176,7 @@ func TestAFullDiskAtEveryWrite(t *testing.T) {
 			}
 			runs, n := 0, 1+int64(rng.IntN(int(step)))
 			for ; n <= last && !t.Failed(); n += step {
-				fullAt(t, n, tc.nodes, tc.leads)
+				runWithFullDisks(t, n, tc.nodes, tc.leads)
 				runs++
 			}
 			if t.Failed() {

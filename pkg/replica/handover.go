@@ -12,10 +12,10 @@ import (
 const (
 	// handoverPeriod is how often a leader checks whether another node should lead.
 	handoverPeriod = time.Second
-	// leavePause is the least time between two handovers that this node starts because others cannot connect to it.
-	// leaveRetry applies instead if no other node took over.
-	leavePause = time.Minute
-	leaveRetry = 5 * time.Second
+	// handoverCooldown is the least time between two handovers that this node starts because others cannot connect to
+	// it. handoverRetry applies instead if no other node took over.
+	handoverCooldown = time.Minute
+	handoverRetry    = 5 * time.Second
 )
 
 // handover transfers leadership in three cases: only this node's low disk keeps the cluster from accepting records (a
@@ -34,7 +34,7 @@ func (e *engine) handover() {
 				e.transferToFirst("this node leads, and its disk is below its reserve; it hands leadership over", successors)
 			}
 			hadSuccessors = len(successors) > 0
-			e.leaveUnreached()
+			e.transferIfUnreachable()
 		case req := <-e.followers.Transfers():
 			e.transferOnRequest(req)
 		case <-e.stop:
@@ -44,13 +44,13 @@ func (e *engine) handover() {
 }
 
 // transferToFirst transfers leadership to the first of the successors that accepts it, and reports whether one did.
-func (e *engine) transferToFirst(why string, successors []string) bool {
+func (e *engine) transferToFirst(message string, successors []string) bool {
 	for _, id := range successors {
 		// Wait at most as long as an election takes: a slower successor would be no better.
 		ctx, cancel := context.WithTimeout(context.Background(), max(5*e.r.cfg.Heartbeat, time.Second))
 		err := e.r.Transfer(ctx, id)
 		cancel()
-		e.r.logger.Info(why, "node", e.r.cfg.ID, "to", id, "err", err)
+		e.r.logger.Info(message, "node", e.r.cfg.ID, "to", id, "err", err)
 		if err == nil {
 			return true
 		}
@@ -74,11 +74,11 @@ func (e *engine) successors() []string {
 	return nil
 }
 
-// leaveUnreached starts a handover when a majority cannot connect to this node and another voter is better connected.
-// It starts none while this node repairs its log.
-func (e *engine) leaveUnreached() {
+// transferIfUnreachable starts a handover when a majority cannot connect to this node and another voter is better
+// connected. It starts none while this node repairs its log.
+func (e *engine) transferIfUnreachable() {
 	now := time.Now()
-	if now.UnixNano() < e.r.stays.Load() {
+	if now.UnixNano() < e.r.noHandoverUntil.Load() {
 		return
 	}
 	var successors, complaints []string
@@ -86,27 +86,27 @@ func (e *engine) leaveUnreached() {
 	if v := e.r.View(); v.IsLeader && !v.Draining && !isRepairing {
 		successors, complaints = e.followers.BetterConnected(votersOf(v.Peers))
 	}
-	if said := strings.Join(complaints, ", "); said != e.complained {
-		if e.complained = said; said != "" {
+	if names := strings.Join(complaints, ", "); names != e.loggedUnreached {
+		if e.loggedUnreached = names; names != "" {
 			e.r.logger.Warn("this node leads, and other nodes cannot connect to it; clients may not be able to either",
-				"node", e.r.cfg.ID, "others", said, "better", strings.Join(successors, ", "))
+				"node", e.r.cfg.ID, "others", names, "better", strings.Join(successors, ", "))
 		}
 	}
 	if len(successors) == 0 {
 		return
 	}
-	pause := leaveRetry
+	pause := handoverRetry
 	if e.transferToFirst("other nodes cannot connect to this leader; it hands leadership over", successors) {
-		pause = leavePause
+		pause = handoverCooldown
 	}
-	e.r.stays.Store(now.Add(pause).UnixNano())
+	e.r.noHandoverUntil.Store(now.Add(pause).UnixNano())
 }
 
 // transferOnRequest transfers leadership because a follower asks for it.
 func (e *engine) transferOnRequest(req followers.Transfer) {
 	v := e.r.View()
 	if !v.IsLeader || v.Term != req.Term || !slices.Contains(votersOf(v.Peers), req.By) {
-		return // it was for an earlier leader
+		return // the request was for an earlier leader
 	}
 	e.transferToFirst(req.By+" passes on a request to hand leadership over", []string{req.Target})
 }

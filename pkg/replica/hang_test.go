@@ -41,9 +41,9 @@ func TestAHungWriteEndsTheNode(t *testing.T) {
 			}
 		}
 		return n.r.View().IsLeader
-	}, "it leads")
+	}, "the node leads")
 	on.Set(true)
-	p, err := n.r.Submit(one("stuck"))
+	p, err := n.r.Submit(batchOf("stuck"))
 	require.NoError(t, err)
 	var fatal *replica.FatalError
 	require.ErrorAs(t, <-n.ended, &fatal)
@@ -51,7 +51,7 @@ func TestAHungWriteEndsTheNode(t *testing.T) {
 	_, err = p.Result()
 	require.ErrorIs(t, err, replica.ErrOutcomeUnknown)
 	r := n.detach()
-	require.ErrorAs(t, r.Close(), &fatal, "nothing can be released under the write")
+	require.ErrorAs(t, r.Close(), &fatal, "Close fails while a write hangs")
 	c.produce([16]byte{1}, 1, "after")
 	on.Set(false)
 	hang.Release(nil)

@@ -28,7 +28,7 @@ func TestNothingIsAppliedAgain(t *testing.T) {
 			require.NoError(t, err)
 			defer log.Close()
 			f := &fsm{
-				log: log, topics: catalog.New(log), m: machine.New(), moved: func(dueWork) {}, checkpointEntries: 1 << 30, checkpointBytes: 1 << 40,
+				log: log, topics: catalog.New(log), m: machine.New(), onApplied: func(dueWork) {}, checkpointEntries: 1 << 30, checkpointBytes: 1 << 40,
 				fail: func(err error) { t.Fatal(err) },
 			}
 			f.m.Plant(planted.Machine{ApplyAgain: off})
@@ -43,7 +43,7 @@ func TestNothingIsAppliedAgain(t *testing.T) {
 			require.Equal(t, []uint64{6, 6}, []uint64{uint64(f.m.Next), log.Visible()})
 			f.ApplyBatch(logs[2:])
 			if off {
-				require.Equal(t, uint64(10), log.Visible(), "this is what the guard prevents")
+				require.Equal(t, uint64(10), log.Visible(), "without the guard, records are appended twice")
 				return
 			}
 			require.Equal(t, []uint64{6, 6}, []uint64{uint64(f.m.Next), log.Visible()})
@@ -67,6 +67,6 @@ func TestUnansweredFutures(t *testing.T) {
 		future.EndWith(f, done)
 		require.ErrorIs(t, f.Error(), raft.ErrRaftShutdown)
 	}
-	require.False(t, future.EndWith(r.AddVoter("a", "a", 0, 0), done), "an answer already")
+	require.False(t, future.EndWith(r.AddVoter("a", "a", 0, 0), done), "the future already has its answer")
 	require.ErrorIs(t, future.Await(context.Background(), r.Apply(nil, 0), done), raft.ErrRaftShutdown)
 }

@@ -16,7 +16,7 @@ import (
 //	applied guard                    TestNothingIsAppliedAgain
 //	truncation guard                 raftstore: TestCommittedEntriesAreNotCut
 //	install rule                     TestInstallOverALongerDivergentLog
-//	what a held checkpoint is        TestACheckpointThatContradictsTheLogIsNotHeld
+//	check for a held checkpoint      TestACheckpointThatContradictsTheLogIsNotHeld
 //	commit clamp                     TestCommitIsClamped
 //	raise rule                       TestAppendBelowTheStart
 //	shorten                          TestAppendEntriesAreCutByBytes
@@ -33,8 +33,8 @@ func TestAVoteIsForTheNodeThatIsAsked(t *testing.T) {
 	for _, off := range [][]replica.Switch{nil, {replica.NoPreface}} {
 		for name, other := range map[string]string{"an older id": "", "another cluster": "11111111-0000-4000-8000-000000000000"} {
 			t.Run(fmt.Sprint(name, " without ", off), func(t *testing.T) {
-				c, n, p := follower(t, off...)
-				p.other = other
+				c, n, p := bootFollower(t, off...)
+				p.clusterID = other
 				asked := n.id
 				if other == "" {
 					asked = "n1.ffffffff"
@@ -51,7 +51,7 @@ func TestAVoteIsForTheNodeThatIsAsked(t *testing.T) {
 					return
 				}
 				require.NoError(t, err)
-				require.True(t, resp.Granted, "this is what the preface prevents")
+				require.True(t, resp.Granted, "without the preface check, the node grants the vote")
 			})
 		}
 	}
@@ -64,7 +64,7 @@ func TestACheckpointThatContradictsTheLogIsNotHeld(t *testing.T) {
 	meta, state := checkpointOf(t, 5)
 	for _, off := range [][]replica.Switch{nil, {replica.KeepTail}} {
 		t.Run(fmt.Sprint("planted ", off), func(t *testing.T) {
-			c, n, p := follower(t, off...)
+			c, n, p := bootFollower(t, off...)
 			resp, err := p.appendEntries(n.id, 3, 1, 1, 1, entries(2, meta.Index+10, 3, "stale")...)
 			require.NoError(t, err)
 			require.True(t, resp.Success)

@@ -23,23 +23,23 @@ import (
 
 const testCluster = "0f0e0d0c-0b0a-4908-8706-050403020100"
 
-// testPatience bounds a wait for something that has to happen; no test expects
+// testTimeout bounds a wait for something that has to happen; no test expects
 // it to run out.
-const testPatience = 60 * time.Second
+const testTimeout = 60 * time.Second
 
 // cluster is some replicas over in-memory connections and filesystems.
 type cluster struct {
-	t    testing.TB
-	conf func(*replica.Config)
-	off  []replica.Switch
-	wrap func(from, to string, conn net.Conn) net.Conn // if set, wraps each dialled connection
-	made func(id string, r *replica.Replica)           // if set, is called with each replica before it runs
+	t      testing.TB
+	conf   func(*replica.Config)
+	off    []replica.Switch
+	wrap   func(from, to string, conn net.Conn) net.Conn // if set, wraps each dialled connection
+	onOpen func(id string, r *replica.Replica)           // if set, is called with each replica before it runs
 
-	mu    sync.Mutex
-	nodes map[string]*node         // guarded by mu
-	cut   map[[2]string]bool       // pairs that cannot connect; guarded by mu
-	deaf  map[[2]string]bool       // {from, to} that cannot open new connections, but keep old ones; guarded by mu
-	live  map[[2]string][]net.Conn // by {from, to}; guarded by mu
+	mu     sync.Mutex
+	nodes  map[string]*node         // guarded by mu
+	cut    map[[2]string]bool       // pairs that cannot connect; guarded by mu
+	noDial map[[2]string]bool       // {from, to} that cannot open new connections, but keep old ones; guarded by mu
+	live   map[[2]string][]net.Conn // by {from, to}; guarded by mu
 }
 
 // node is a replica that can be killed and started again.
@@ -55,7 +55,7 @@ type node struct {
 func nodeID(i int) string { return fmt.Sprintf("n%d.%08x", i, i) }
 
 func newCluster(t testing.TB, conf func(*replica.Config), off ...replica.Switch) *cluster {
-	c := &cluster{t: t, conf: conf, off: off, nodes: map[string]*node{}, cut: map[[2]string]bool{}, deaf: map[[2]string]bool{}, live: map[[2]string][]net.Conn{}}
+	c := &cluster{t: t, conf: conf, off: off, nodes: map[string]*node{}, cut: map[[2]string]bool{}, noDial: map[[2]string]bool{}, live: map[[2]string][]net.Conn{}}
 	t.Cleanup(c.close)
 	return c
 }
@@ -115,7 +115,7 @@ func (c *cluster) node(id string) *node {
 func (c *cluster) dial(from, to string) (net.Conn, error) {
 	c.mu.Lock()
 	n := c.nodes[to]
-	cut := c.cut[[2]string{from, to}] || c.cut[[2]string{to, from}] || c.deaf[[2]string{from, to}]
+	cut := c.cut[[2]string{from, to}] || c.cut[[2]string{to, from}] || c.noDial[[2]string{from, to}]
 	var r *replica.Replica
 	if n != nil {
 		r = n.r
@@ -139,7 +139,7 @@ func (c *cluster) dial(from, to string) (net.Conn, error) {
 func (c *cluster) reach(from, to string) *replica.Replica {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if n := c.nodes[to]; n != nil && !c.cut[[2]string{from, to}] && !c.cut[[2]string{to, from}] && !c.deaf[[2]string{from, to}] {
+	if n := c.nodes[to]; n != nil && !c.cut[[2]string{from, to}] && !c.cut[[2]string{to, from}] && !c.noDial[[2]string{from, to}] {
 		return n.r
 	}
 	return nil
@@ -171,7 +171,7 @@ func (n *node) open() *replica.Replica {
 			return n.c.dial(n.id, id)
 		},
 		ReadIndex: func(ctx context.Context, id string) (record.Position, error) { return n.c.readIndex(ctx, n.id, id) },
-		Source:    peers{c: n.c, id: n.id},
+		Source:    peerSource{c: n.c, id: n.id},
 	}
 	cfg.Compare = func(_ context.Context, id string, index, digest uint64) (bool, uint64, error) {
 		return n.c.compare(n.id, id, index, digest)
@@ -185,8 +185,8 @@ func (n *node) open() *replica.Replica {
 	r, err := replica.Open(cfg)
 	require.NoError(n.c.t, err)
 	r.Without(n.c.off...)
-	if n.c.made != nil {
-		n.c.made(n.id, r)
+	if n.c.onOpen != nil {
+		n.c.onOpen(n.id, r)
 	}
 	return r
 }
@@ -213,8 +213,8 @@ func (n *node) stop() error {
 	return err
 }
 
-// lose stops the node as a power loss does: data that was not synced may be lost.
-func (n *node) lose(seed uint64) {
+// losePower stops the node as a power loss does: data that was not synced may be lost.
+func (n *node) losePower(seed uint64) {
 	crashed := n.fs.Crash(seed) // while it still runs
 	_ = n.stop()
 	n.fs = crashed
@@ -269,7 +269,7 @@ func without(nodes []*node, n *node) []*node {
 
 // leader waits until one of the running nodes leads.
 func (c *cluster) leader() *node {
-	ctx, cancel := context.WithTimeout(context.Background(), testPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	for {
 		var waits []<-chan struct{}
@@ -287,7 +287,7 @@ func (c *cluster) leader() *node {
 // waitAny waits until one of the channels is closed.
 func waitAny(ctx context.Context, chans []<-chan struct{}) error {
 	ctx, cancel := context.WithCancel(ctx)
-	any, found := context.WithCancel(ctx)
+	woken, found := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	for _, ch := range chans {
 		wg.Add(1)
@@ -296,11 +296,11 @@ func waitAny(ctx context.Context, chans []<-chan struct{}) error {
 			select {
 			case <-ch:
 				found()
-			case <-any.Done():
+			case <-woken.Done():
 			}
 		}()
 	}
-	<-any.Done()
+	<-woken.Done()
 	err := ctx.Err()
 	cancel()
 	found()
@@ -311,7 +311,7 @@ func waitAny(ctx context.Context, chans []<-chan struct{}) error {
 // await waits until a node's View satisfies ok.
 func (n *node) await(what string, ok func(replica.View) bool) {
 	n.c.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), testPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	for {
 		ch := n.r.Changes()
@@ -322,13 +322,13 @@ func (n *node) await(what string, ok func(replica.View) bool) {
 	}
 }
 
-// awaitNext waits until every record below the given offset is visible on n.
+// awaitNext waits until every record below the given position is visible on n.
 func (n *node) awaitNext(off uint64) {
 	n.c.t.Helper()
 	if off == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), testPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	require.NoError(n.c.t, n.r.Log().Wait(ctx, off-1), "%s shows %d of %d", n.id, n.r.Log().Visible(), off)
 }
@@ -338,7 +338,7 @@ func (n *node) awaitNext(off uint64) {
 func (c *cluster) produce(p [16]byte, seq uint64, msgs ...string) replica.Result {
 	c.t.Helper()
 	b := replica.Batch{Producer: p, Owner: 1, FirstSeq: seq, Count: uint32(len(msgs)), Records: replica.Framed(msgs...), Timestamp: 1}
-	ctx, cancel := context.WithTimeout(context.Background(), testPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	for {
 		l := c.leader()
@@ -364,7 +364,7 @@ func (n *node) read() (lowest uint64, msgs []string) {
 		batches, err := log.Read(off, 1<<20)
 		require.NoError(n.c.t, err)
 		for _, b := range batches {
-			got := split(n.c.t, b)
+			got := recordsOf(n.c.t, b)
 			if b.FirstOffset < off {
 				got = got[off-b.FirstOffset:]
 			}
@@ -375,7 +375,7 @@ func (n *node) read() (lowest uint64, msgs []string) {
 	return lowest, msgs
 }
 
-func split(t testing.TB, b commitlog.RecordBatch) []string {
+func recordsOf(t testing.TB, b commitlog.RecordBatch) []string {
 	msgs, ok := testutil.Records[string](b.Records)
 	require.True(t, ok)
 	require.Len(t, msgs, int(b.Count))
@@ -385,10 +385,10 @@ func split(t testing.TB, b commitlog.RecordBatch) []string {
 // eventually polls ok, for conditions that have no event to wait on.
 func (c *cluster) eventually(ok func() bool, msg string, args ...any) {
 	c.t.Helper()
-	require.Eventually(c.t, ok, testPatience, 2*time.Millisecond, append([]any{msg}, args...)...)
+	require.Eventually(c.t, ok, testTimeout, 2*time.Millisecond, append([]any{msg}, args...)...)
 }
 
-// awaitNext waits until every record below the given offset is visible on all running nodes.
+// awaitNext waits until every record below the given position is visible on all running nodes.
 func (c *cluster) awaitNext(off uint64) {
 	c.t.Helper()
 	for _, n := range c.up() {
@@ -396,7 +396,7 @@ func (c *cluster) awaitNext(off uint64) {
 	}
 }
 
-// checkpoint makes each running node write a checkpoint once every record below the given offset is visible on it.
+// checkpoint makes each running node write a checkpoint once every record below the given position is visible on it.
 func (c *cluster) checkpoint(off uint64) {
 	c.t.Helper()
 	for _, n := range c.up() {
@@ -419,12 +419,12 @@ func (c *cluster) requireNumbered(count int) {
 func (c *cluster) requireNoLeader() {
 	c.t.Helper()
 	for _, n := range c.up() {
-		require.False(c.t, n.r.View().IsLeader, "%s leads without what was acknowledged", n.id)
+		require.False(c.t, n.r.View().IsLeader, "%s leads without acknowledged records", n.id)
 	}
 }
 
-// equal waits until all running nodes have applied the same entries and have equal states.
-func (c *cluster) equal() {
+// awaitEqual waits until all running nodes have applied the same entries and have equal states.
+func (c *cluster) awaitEqual() {
 	c.t.Helper()
 	c.eventually(func() bool {
 		want := c.leader().r.Stats()
@@ -461,14 +461,14 @@ func (c *cluster) partition(n *node) {
 	}
 }
 
-// deafen refuses new connections from the given nodes to n, and breaks their open ones. Connections that n
+// blockDials refuses new connections from the given nodes to n, and breaks their open ones. Connections that n
 // opened stay.
-func (c *cluster) deafen(n *node, from ...*node) {
+func (c *cluster) blockDials(n *node, from ...*node) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, x := range from {
 		pair := [2]string{x.id, n.id}
-		c.deaf[pair] = true
+		c.noDial[pair] = true
 		for _, conn := range c.live[pair] {
 			_ = conn.Close()
 		}
@@ -480,5 +480,5 @@ func (c *cluster) heal() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	clear(c.cut)
-	clear(c.deaf)
+	clear(c.noDial)
 }

@@ -13,10 +13,10 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/faultfs"
 )
 
-// deposed waits until n no longer leads, or until its disk hangs because another node has already begun a term.
-func (n *node) deposed(hung <-chan struct{}) {
+// awaitDeposed waits until n no longer leads, or until its disk hangs because another node has already begun a term.
+func (n *node) awaitDeposed(hung <-chan struct{}) {
 	n.c.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), testPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	for {
 		changed := n.r.Changes()
@@ -54,7 +54,7 @@ func TestAnyHungOperationEndsTheNode(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			hang := faultfs.NewHang()
-			c, n, on := sick(t, when, hang.Act)
+			c, n, on := bootWithFaultyLeader(t, when, hang.Act)
 			t.Cleanup(func() { on.Set(false); hang.Release(nil) }) // before the cluster's cleanup
 			hung, ctx := make(chan struct{}), t.Context()
 			go func() {
@@ -65,11 +65,11 @@ func TestAnyHungOperationEndsTheNode(t *testing.T) {
 				}
 			}()
 			on.Set(true)
-			stuck, _ := n.r.Submit(one("stuck"))
+			stuck, _ := n.r.Submit(batchOf("stuck"))
 			if name == "votes" { // another term begins, and the node has to store it
 				s := &sim{cluster: c}
 				s.partition(n)
-				n.deposed(hung)
+				n.awaitDeposed(hung)
 				c.leader()
 				s.heal()
 			}
@@ -79,10 +79,10 @@ func TestAnyHungOperationEndsTheNode(t *testing.T) {
 					c.produce([16]byte{1}, uint64(i), fmt.Sprintf("record %d", i))
 				}
 			})
-			soon := time.After(testPatience)
+			timeout := time.After(testTimeout)
 			select {
 			case <-hung:
-			case <-soon:
+			case <-timeout:
 				require.Fail(t, "nothing hung")
 			}
 			var fatal *replica.FatalError
@@ -90,12 +90,12 @@ func TestAnyHungOperationEndsTheNode(t *testing.T) {
 			case err := <-n.ended:
 				require.ErrorAs(t, err, &fatal)
 				require.ErrorContains(t, fatal, "has not returned")
-			case <-soon:
+			case <-timeout:
 				require.Fail(t, "the node did not end")
 			}
 			load.Wait()
 			r := n.detach()
-			require.ErrorAs(t, r.Close(), &fatal, "nothing can be released under it")
+			require.ErrorAs(t, r.Close(), &fatal, "Close fails while an operation hangs")
 			if stuck != nil {
 				<-stuck.Done()
 			}
@@ -104,13 +104,13 @@ func TestAnyHungOperationEndsTheNode(t *testing.T) {
 			hang.Release(nil)
 			n.fs = crashed
 			n.start()
-			c.equal()
+			c.awaitEqual()
 			for _, x := range c.up() {
 				x.awaitNext(150)
 				_, msgs := x.read()
 				require.Subset(t, msgs, numbered(0, 150), x.id)
 			}
-			require.Equal(t, before, r.Log().Last(), "nothing comes of what hung")
+			require.Equal(t, before, r.Log().Last(), "the hung operation adds no entry")
 		})
 	}
 }

@@ -44,7 +44,7 @@ func (e *engine) install(rpc raft.RPC, req *raft.InstallSnapshotRequest, state [
 		rpc.Respond(resp, nil)
 		return
 	}
-	in, err := e.received(req, state)
+	in, err := e.decodeCheckpoint(req, state)
 	if err != nil {
 		rpc.Respond(nil, err)
 		return
@@ -55,8 +55,8 @@ func (e *engine) install(rpc raft.RPC, req *raft.InstallSnapshotRequest, state [
 	}
 }
 
-// received validates a checkpoint before the node discards any data for it.
-func (e *engine) received(req *raft.InstallSnapshotRequest, state []byte) (raftstore.Installed, error) {
+// decodeCheckpoint validates a checkpoint before the node discards any data for it.
+func (e *engine) decodeCheckpoint(req *raft.InstallSnapshotRequest, state []byte) (raftstore.Installed, error) {
 	m, err := machine.Decode(state)
 	if err != nil {
 		return raftstore.Installed{}, err
@@ -76,8 +76,8 @@ func (e *engine) received(req *raft.InstallSnapshotRequest, state []byte) (rafts
 
 // reinstall replaces all of this node's data with a received checkpoint, and starts Raft again.
 func (r *Replica) reinstall(in raftstore.Installed) error {
-	r.life.Lock()
-	defer r.life.Unlock()
+	r.lifecycleMu.Lock()
+	defer r.lifecycleMu.Unlock()
 	e := r.engine.Load()
 	if e == nil {
 		return nil
@@ -86,20 +86,20 @@ func (r *Replica) reinstall(in raftstore.Installed) error {
 	r.stopEngine()
 	holds, below, err := r.store.Holds(in.Index, in.Term)
 	switch {
-	case r.isRepairable(err): // the leader sends it again
+	case r.isRepairable(err): // the leader sends the checkpoint again
 	case err != nil:
 		return err
-	case holds || below: // it came by AppendEntries meanwhile
+	case holds || below: // AppendEntries has brought the checkpoint's entry meanwhile
 	case in.Index <= committed:
 		return fmt.Errorf("leader's checkpoint at entry %d, term %d: %w", in.Index, in.Term,
 			&commitlog.CommittedError{From: in.Index, Committed: committed})
 	default:
 		switch err := r.guard(func() error {
-			r.replaces(raftstore.EntryID{Index: in.Index, Term: in.Term})
+			r.beforeReplace(raftstore.EntryID{Index: in.Index, Term: in.Term})
 			return r.reserve.WithBallast(func() error { return r.store.Install(in) })
 		}); {
 		case vfs.IsFull(err):
-			// The leader sends it again, at Raft's pace.
+			// The leader sends the checkpoint again, at Raft's pace.
 			r.logger.Warn("checkpoint not installed: the disk is full", "index", in.Index, "err", err)
 		case err != nil:
 			return err
@@ -109,5 +109,5 @@ func (r *Replica) reinstall(in raftstore.Installed) error {
 		}
 	}
 	r.repair.Wake() // if Raft cannot be started, the repair has to know
-	return r.begin()
+	return r.startUnlessDamaged()
 }

@@ -7,11 +7,11 @@ import (
 	"github.com/logd-io/logd/pkg/replica/election"
 )
 
-// learn runs election.Votes for as long as Raft runs. Votes asks the other nodes what this node had acknowledged, to
+// runVotes runs election.Votes for as long as Raft runs. Votes asks the other nodes what this node had acknowledged, to
 // detect that it has started on older data (I27).
-func (e *engine) learn() {
+func (e *engine) runVotes() {
 	r := e.r
-	if !r.rules.recalls {
+	if !r.rules.frontiers {
 		return
 	}
 	c := election.Cluster{
@@ -62,9 +62,9 @@ func votersOf(peers []Peer) (ids []string) {
 	return ids
 }
 
-// newest returns the newest entry of this node's log, the zero EntryID if the log is
+// newestEntry returns the newest entry of this node's log, the zero EntryID if the log is
 // empty or that entry cannot be read.
-func (r *Replica) newest() raftstore.EntryID {
+func (r *Replica) newestEntry() raftstore.EntryID {
 	log := r.store.Log()
 	for {
 		last := log.Last()
@@ -87,7 +87,7 @@ func (r *Replica) hasForgotten(id string, first uint64, newest raftstore.EntryID
 	return m.Index >= first && election.IsOlder(newest, m)
 }
 
-// replaces records that a leader's entries are about to replace this node's entries after the given one.
-func (r *Replica) replaces(below raftstore.EntryID) {
-	r.votes.Frontiers.Replaced(r.newest(), r.store.Term(), below)
+// beforeReplace records that a leader's entries are about to replace this node's entries after the given one.
+func (r *Replica) beforeReplace(lastKept raftstore.EntryID) {
+	r.votes.Frontiers.Replaced(r.newestEntry(), r.store.Term(), lastKept)
 }

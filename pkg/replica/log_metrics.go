@@ -43,13 +43,13 @@ func newRetentionMetrics(reg prometheus.Registerer, r *Replica) *retentionMetric
 	gauge("visible_offset", "Position of the next record, counted over all topics; without named topics, its offset.", func() float64 { return float64(log.Visible()) })
 	gauge("retained_bytes", "Size of the log's segments on disk.", func() float64 { return float64(log.Stats().Bytes) })
 	gauge("removing_bytes", "Size of the segments that await deletion.", func() float64 { return float64(log.Stats().GoingBytes) })
-	gauge("oldest_record_age_seconds", "Time since the leader appended the oldest readable record, by this node's clock.", r.oldest)
+	gauge("oldest_record_age_seconds", "Time since the leader appended the oldest readable record, by this node's clock.", r.oldestRecordAge)
 	return m
 }
 
-// oldest returns the age of the oldest readable batch in seconds, by this node's clock, or 0 if there is
+// oldestRecordAge returns the age of the oldest readable batch in seconds, by this node's clock, or 0 if there is
 // none.
-func (r *Replica) oldest() float64 {
+func (r *Replica) oldestRecordAge() float64 {
 	log := r.store.Log()
 	stamp, ok := log.TimeAt(log.Lowest())
 	if !ok {

@@ -23,13 +23,13 @@ func (e *engine) maintenance() {
 	tick := time.NewTimer(retention.SweepPeriod)
 	defer tick.Stop()
 	var pace retention.Sweeping
-	var again time.Time // time of the next retry; zero: nothing failed
+	var retryAt time.Time // time of the next retry; zero: nothing failed
 	failures := 0
 	var late lateStart
 	for {
 		select {
 		case <-e.maintain:
-			if !again.IsZero() {
+			if !retryAt.IsZero() {
 				continue
 			}
 		case now := <-tick.C:
@@ -45,12 +45,12 @@ func (e *engine) maintenance() {
 			for range n {
 				e.r.store.Sweep()
 			}
-			if st.GoingBytes > 0 || !again.IsZero() {
+			if st.GoingBytes > 0 || !retryAt.IsZero() {
 				tick.Reset(retention.SweepPeriod)
 			} else {
 				tick.Reset(idlePeriod)
 			}
-			if again.IsZero() || now.Before(again) {
+			if retryAt.IsZero() || now.Before(retryAt) {
 				continue
 			}
 		case <-e.stop:
@@ -59,10 +59,10 @@ func (e *engine) maintenance() {
 		err := e.maintainOnce()
 		tick.Reset(retention.SweepPeriod) // there may be something to sweep
 		if err == nil || errors.Is(err, raft.ErrRaftShutdown) {
-			again, failures = time.Time{}, 0
+			retryAt, failures = time.Time{}, 0
 			continue
 		}
-		again = time.Now().Add(maintenanceRetry)
+		retryAt = time.Now().Add(maintenanceRetry)
 		// A single failure may only mean that a configuration is committed but not applied yet.
 		if failures++; failures == 2 {
 			e.r.logger.Warn("this node could not take a checkpoint or move the start of the log", "err", err)
@@ -80,7 +80,7 @@ type lateStart struct {
 // check logs an error once the log has started above the lowest retained position for a minute. A shorter time is
 // normal: a node that has just installed a checkpoint has yet to apply the entry that deleted the records below it.
 func (l *lateStart) check(e *engine, now time.Time) {
-	switch lacking := e.lacking(); {
+	switch lacking := e.missingRecords(); {
 	case lacking == 0:
 		*l = lateStart{}
 		e.r.metrics.lacking.Set(0)
@@ -95,9 +95,9 @@ func (l *lateStart) check(e *engine, now time.Time) {
 	}
 }
 
-// lacking returns how many positions lie between the lowest retained one and the start of the log. It returns 0 until
-// the node has caught up.
-func (e *engine) lacking() uint64 {
+// missingRecords returns how many positions lie between the lowest retained one and the start of the log. It returns 0
+// until the node has caught up.
+func (e *engine) missingRecords() uint64 {
 	if !e.ready.Load() {
 		return 0
 	}
@@ -105,8 +105,9 @@ func (e *engine) lacking() uint64 {
 	return start - min(start, uint64(e.fsm.lowest()))
 }
 
-// maintainOnce takes a checkpoint if one is due or all are lost, and moves the start of the log. On a full disk it takes
-// space from the ballast file, but only for writes that are needed before a restart or before segments can be deleted.
+// maintainOnce takes a checkpoint if one is due or all are lost, and moves the start of the log. On a full disk it
+// takes space from the ballast file, but only for writes that are needed before a restart or before segments can be
+// deleted.
 func (e *engine) maintainOnce() error {
 	run := func(isUrgent bool, write func() error) error {
 		if isUrgent && e.r.store.Log().BytesBelow(uint64(e.fsm.lowest())) > 0 {
@@ -136,7 +137,7 @@ func (e *engine) checkpoint() error {
 	future.EndWith(f, e.done)
 	err := f.Error()
 	if err == nil {
-		e.fsm.checkpointed()
+		e.fsm.markCheckpointed()
 		e.r.metrics.checkpoints.Inc()
 	}
 	return err

@@ -32,7 +32,7 @@ func (r *Replica) Peers() []Peer {
 // member keeps its role. A name that has another id in the configuration is refused with *NameTakenError,
 // and a node that could not read the cluster's topics with *TooOldError.
 func (r *Replica) AddNonvoter(ctx context.Context, id string) error {
-	return r.change(ctx, "add non-voter", id, func(e *engine) (raft.Future, error) {
+	return r.changeConfiguration(ctx, "add non-voter", id, func(e *engine) (raft.Future, error) {
 		peers := e.peers()
 		if slices.ContainsFunc(peers, func(p Peer) bool { return p.ID == id }) {
 			return nil, nil
@@ -50,7 +50,7 @@ func (r *Replica) AddNonvoter(ctx context.Context, id string) error {
 // AddVoter gives a node a vote. Call it only for nodes that have caught up, because the vote counts at
 // once.
 func (r *Replica) AddVoter(ctx context.Context, id string) error {
-	return r.change(ctx, "add voter", id, func(e *engine) (raft.Future, error) {
+	return r.changeConfiguration(ctx, "add voter", id, func(e *engine) (raft.Future, error) {
 		if err := checkNameIsFree(e.peers(), id); err != nil {
 			return nil, err
 		}
@@ -61,7 +61,7 @@ func (r *Replica) AddVoter(ctx context.Context, id string) error {
 // Promote is AddVoter for a non-voter. It does nothing for any other id, so it cannot undo a
 // removal that its caller has not seen yet.
 func (r *Replica) Promote(ctx context.Context, id string) error {
-	return r.change(ctx, "promote", id, func(e *engine) (raft.Future, error) {
+	return r.changeConfiguration(ctx, "promote", id, func(e *engine) (raft.Future, error) {
 		if !slices.Contains(e.peers(), Peer{ID: id}) {
 			return nil, nil
 		}
@@ -83,7 +83,7 @@ func checkNameIsFree(peers []Peer, id string) error {
 // of Peers. Otherwise the error is ErrPeersChanged. A leader that removes itself stops: its Run ends with
 // ErrRaftStopped.
 func (r *Replica) RemovePeerFrom(ctx context.Context, id string, peers []Peer) error {
-	return r.change(ctx, "remove peer", id, func(e *engine) (raft.Future, error) {
+	return r.changeConfiguration(ctx, "remove peer", id, func(e *engine) (raft.Future, error) {
 		if !slices.Equal(peers, e.peers()) {
 			return nil, ErrPeersChanged
 		}
@@ -91,9 +91,9 @@ func (r *Replica) RemovePeerFrom(ctx context.Context, id string, peers []Peer) e
 	})
 }
 
-// change makes one change of the configuration on the leader and waits until it is committed. The callback proposes the
-// change, or returns a nil future when there is nothing to do.
-func (r *Replica) change(ctx context.Context, op, id string, begin func(*engine) (raft.Future, error)) error {
+// changeConfiguration makes one change of the configuration on the leader and waits until it is committed. The callback
+// proposes the change, or returns a nil future when there is nothing to do.
+func (r *Replica) changeConfiguration(ctx context.Context, op, id string, propose func(*engine) (raft.Future, error)) error {
 	if err := identity.CheckNode(id); err != nil {
 		return err
 	}
@@ -105,11 +105,11 @@ func (r *Replica) change(ctx context.Context, op, id string, begin func(*engine)
 		return err
 	}
 	defer e.unlockConfiguration()
-	f, err := begin(e)
+	f, err := propose(e)
 	if err != nil || f == nil {
 		return err
 	}
-	return e.result(future.Await(ctx, f, e.done), op)
+	return e.translateError(future.Await(ctx, f, e.done), op)
 }
 
 // lockConfiguration keeps other callers from changing the configuration, and waits until e.peers reflects all earlier

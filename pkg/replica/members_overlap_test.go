@@ -16,20 +16,20 @@ import (
 // oldNode is the only node in this file's tests whose version does not support topics.
 const oldNode = "old.0000000a"
 
-// overlap is the leader of three voters. A test can make it wait while it stores entries.
-type overlap struct {
+// pausableLeader is the leader of three voters. A test can make it wait while it stores entries.
+type pausableLeader struct {
 	*replica.Replica
 	t      *testing.T
-	holds  atomic.Bool
+	paused atomic.Bool
 	resume func()
 }
 
-// overlapping runs test in virtual time.
-func overlapping(t *testing.T, test func(*testing.T, *overlap)) {
+// withPausableLeader runs test in virtual time.
+func withPausableLeader(t *testing.T, test func(*testing.T, *pausableLeader)) {
 	testutil.Bubble(t, func(t *testing.T) {
 		held, resume := context.WithCancel(t.Context())
 		defer resume()
-		o := &overlap{t: t, resume: resume}
+		o := &pausableLeader{t: t, resume: resume}
 		c := newCluster(t, func(cfg *replica.Config) {
 			cfg.FormatOf = func(_ context.Context, id string) (uint32, error) {
 				if id == oldNode {
@@ -38,9 +38,9 @@ func overlapping(t *testing.T, test func(*testing.T, *overlap)) {
 				return replica.Format, nil
 			}
 		})
-		c.made = func(_ string, r *replica.Replica) {
+		c.onOpen = func(_ string, r *replica.Replica) {
 			r.BeforeStoring(func() {
-				if o.holds.Load() {
+				if o.paused.Load() {
 					<-held.Done()
 				}
 			})
@@ -53,8 +53,8 @@ func overlapping(t *testing.T, test func(*testing.T, *overlap)) {
 
 // begin keeps the leader from storing entries until o.resume is called. It starts the given function in a goroutine,
 // and waits until that blocks.
-func (o *overlap) begin(call func() error) <-chan error {
-	o.holds.Store(true)
+func (o *pausableLeader) begin(call func() error) <-chan error {
+	o.paused.Store(true)
 	result := make(chan error, 1)
 	go func() { result <- call() }()
 	synctest.Wait()
@@ -62,7 +62,7 @@ func (o *overlap) begin(call func() error) <-chan error {
 }
 
 // abandon starts a membership change, and cancels its context once it blocks.
-func (o *overlap) abandon(change func(context.Context, string) error, id string) {
+func (o *pausableLeader) abandon(change func(context.Context, string) error, id string) {
 	ctx, cancel := context.WithCancel(o.t.Context())
 	result := o.begin(func() error { return change(ctx, id) })
 	cancel()
@@ -70,14 +70,14 @@ func (o *overlap) abandon(change func(context.Context, string) error, id string)
 }
 
 // finish starts the given function, lets the leader store entries again, and returns the function's result.
-func (o *overlap) finish(call func() error) error {
+func (o *pausableLeader) finish(call func() error) error {
 	result := o.begin(call)
 	o.resume()
 	return <-result
 }
 
 func TestAPromotionSeesAnAbandonedRemoval(t *testing.T) {
-	overlapping(t, func(t *testing.T, o *overlap) {
+	withPausableLeader(t, func(t *testing.T, o *pausableLeader) {
 		require.NoError(t, o.AddNonvoter(t.Context(), nodeID(4)))
 		o.abandon(o.RemovePeer, nodeID(4))
 		require.NoError(t, o.finish(func() error { return o.Promote(t.Context(), nodeID(4)) }))
@@ -86,7 +86,7 @@ func TestAPromotionSeesAnAbandonedRemoval(t *testing.T) {
 }
 
 func TestAJoinSeesTheNameOfAnAbandonedJoin(t *testing.T) {
-	overlapping(t, func(t *testing.T, o *overlap) {
+	withPausableLeader(t, func(t *testing.T, o *pausableLeader) {
 		require.NoError(t, o.EnableTopics(t.Context())) // so that a join stores only its configuration
 		o.abandon(o.AddNonvoter, nodeID(4))
 		err := o.finish(func() error { return o.AddNonvoter(t.Context(), "n4.ffffffff") })
@@ -95,7 +95,7 @@ func TestAJoinSeesTheNameOfAnAbandonedJoin(t *testing.T) {
 }
 
 func TestACallerCanGiveUpBehindAnotherChange(t *testing.T) {
-	overlapping(t, func(t *testing.T, o *overlap) {
+	withPausableLeader(t, func(t *testing.T, o *pausableLeader) {
 		first := o.begin(func() error { return o.AddNonvoter(t.Context(), nodeID(4)) })
 		o.abandon(o.AddNonvoter, nodeID(5))
 		o.resume()
@@ -106,7 +106,7 @@ func TestACallerCanGiveUpBehindAnotherChange(t *testing.T) {
 
 // I29.
 func TestAnOldNodeCannotJoinWhileTopicsAreBeingEnabled(t *testing.T) {
-	overlapping(t, func(t *testing.T, o *overlap) {
+	withPausableLeader(t, func(t *testing.T, o *pausableLeader) {
 		enabled := o.begin(func() error { return o.EnableTopics(t.Context()) })
 		err := o.finish(func() error { return o.AddNonvoter(t.Context(), oldNode) })
 		require.NoError(t, <-enabled)
@@ -116,7 +116,7 @@ func TestAnOldNodeCannotJoinWhileTopicsAreBeingEnabled(t *testing.T) {
 
 // I29.
 func TestTopicsStayOffWhileAnOldNodeIsJoining(t *testing.T) {
-	overlapping(t, func(t *testing.T, o *overlap) {
+	withPausableLeader(t, func(t *testing.T, o *pausableLeader) {
 		joined := o.begin(func() error { return o.AddNonvoter(t.Context(), oldNode) })
 		enabled := o.begin(func() error { return o.EnableTopics(t.Context()) })
 		time.Sleep(300 * time.Millisecond) // heartbeats confirm the leader, which then asks the members
@@ -127,7 +127,7 @@ func TestTopicsStayOffWhileAnOldNodeIsJoining(t *testing.T) {
 }
 
 func TestAJoinWithoutEffectWritesNoEntry(t *testing.T) {
-	overlapping(t, func(t *testing.T, o *overlap) {
+	withPausableLeader(t, func(t *testing.T, o *pausableLeader) {
 		last := o.Stats().LastIndex
 		require.NoError(t, o.AddNonvoter(t.Context(), nodeID(2)))
 		require.ErrorAs(t, o.AddNonvoter(t.Context(), "n2.ffffffff"), new(*replica.NameTakenError))
@@ -136,7 +136,7 @@ func TestAJoinWithoutEffectWritesNoEntry(t *testing.T) {
 }
 
 func TestARemovalNeedsTheConfigurationThatItsCallerSaw(t *testing.T) {
-	overlapping(t, func(t *testing.T, o *overlap) {
+	withPausableLeader(t, func(t *testing.T, o *pausableLeader) {
 		require.NoError(t, o.AddNonvoter(t.Context(), nodeID(4)))
 		require.NoError(t, o.AddNonvoter(t.Context(), nodeID(5)))
 		seen := o.Peers()

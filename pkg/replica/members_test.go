@@ -22,14 +22,14 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-func TestNames(t *testing.T) {
+func TestNodeIDsAreDurableAndWellFormed(t *testing.T) {
 	fs := memfs.New()
 	id, err := datadir.LoadNodeID(fs, "data", "storage-1")
 	require.NoError(t, err)
 	require.Equal(t, "storage-1", identity.NameOf(id))
-	again, err := datadir.LoadNodeID(fs.Crash(1), "data", "storage-1")
+	repeated, err := datadir.LoadNodeID(fs.Crash(1), "data", "storage-1")
 	require.NoError(t, err)
-	require.Equal(t, id, again, "made once, durably")
+	require.Equal(t, id, repeated, "the id survives a crash")
 	other, err := datadir.LoadNodeID(memfs.New(), "data", "storage-1")
 	require.NoError(t, err)
 	require.NotEqual(t, id, other, "a wiped directory is a new node")
@@ -39,13 +39,13 @@ func TestNames(t *testing.T) {
 	_, err = datadir.LoadNodeID(fs, "data", "")
 	require.Error(t, err)
 	for _, kind := range []faultfs.Kind{faultfs.List, faultfs.Open, faultfs.Read, faultfs.Size} {
-		sick := faultfs.Wrap(fs, faultfs.When(faultfs.Is(kind), faultfs.Fail(syscall.EIO)))
-		got, err := datadir.LoadNodeID(sick, "data", "storage-1")
+		faulty := faultfs.Wrap(fs, faultfs.When(faultfs.Is(kind), faultfs.Fail(syscall.EIO)))
+		got, err := datadir.LoadNodeID(faulty, "data", "storage-1")
 		require.True(t, err != nil || got == id, "%s fails: %s instead of %s", kind, got, id)
 	}
-	again, err = datadir.LoadNodeID(fs, "data", "storage-1")
+	repeated, err = datadir.LoadNodeID(fs, "data", "storage-1")
 	require.NoError(t, err)
-	require.Equal(t, id, again, "a read error does not change the node's id")
+	require.Equal(t, id, repeated, "a read error does not change the node's id")
 }
 
 func TestANameBelongsToOneID(t *testing.T) {
@@ -59,18 +59,18 @@ func TestANameBelongsToOneID(t *testing.T) {
 	require.ErrorAs(t, l.r.AddVoter(ctx, "n2.ffffffff"), &taken)
 	var invalid *record.InvalidError
 	require.ErrorAs(t, l.r.AddNonvoter(ctx, "n9"), &invalid)
-	require.NoError(t, l.r.AddNonvoter(ctx, nodeID(2)), "it is a voter already, and stays one")
+	require.NoError(t, l.r.AddNonvoter(ctx, nodeID(2)), "adding a voter as a non-voter does nothing")
 	require.Len(t, l.r.Peers(), 3)
 
-	gone := c.node(nodeID(2))
-	if gone == l {
-		gone = c.node(nodeID(3))
+	removed := c.node(nodeID(2))
+	if removed == l {
+		removed = c.node(nodeID(3))
 	}
-	require.NoError(t, gone.stop())
-	require.NoError(t, l.r.RemovePeer(ctx, gone.id))
-	require.NoError(t, l.r.Promote(ctx, gone.id))
-	require.Len(t, l.r.Peers(), 2, "a late promotion does not bring it back")
-	fresh := c.add(identity.NameOf(gone.id) + ".ffffffff")
+	require.NoError(t, removed.stop())
+	require.NoError(t, l.r.RemovePeer(ctx, removed.id))
+	require.NoError(t, l.r.Promote(ctx, removed.id))
+	require.Len(t, l.r.Peers(), 2, "a late promotion does not add a removed node")
+	fresh := c.add(identity.NameOf(removed.id) + ".ffffffff")
 	fresh.start()
 	require.NoError(t, fresh.r.Bind(testCluster))
 	require.NoError(t, l.r.AddNonvoter(ctx, fresh.id))
@@ -113,7 +113,7 @@ func TestBind(t *testing.T) {
 	require.NoError(t, n.r.Bind(testCluster))
 	require.ErrorAs(t, n.r.Bind("11111111-0000-4000-8000-000000000000"), &mismatch)
 	require.False(t, n.r.HasState())
-	n.lose(3)
+	n.losePower(3)
 	n.start()
 	require.Equal(t, testCluster, n.r.View().ClusterID)
 	require.ErrorAs(t, n.r.Bootstrap(context.Background(), "11111111-0000-4000-8000-000000000000", []string{n.id}), &mismatch)
@@ -133,13 +133,13 @@ func TestBootstrapCrashesAnywhere(t *testing.T) {
 	require.NoError(t, r.Bootstrap(context.Background(), testCluster, []string{n.id}))
 	require.NoError(t, r.Close())
 	whole := n.fs
-	again := 0
+	repeated := 0
 	for op := range whole.Ops() + 1 {
 		for seed := range uint64(3) {
 			n.fs = whole.CrashAt(op, seed)
 			r := n.open()
 			if !r.HasState() {
-				again++
+				repeated++
 				require.NoError(t, r.Bootstrap(context.Background(), testCluster, []string{n.id}))
 			}
 			require.True(t, r.HasState())
@@ -149,7 +149,7 @@ func TestBootstrapCrashesAnywhere(t *testing.T) {
 			require.NoError(t, r.Close())
 		}
 	}
-	require.NotZero(t, again)
+	require.NotZero(t, repeated)
 	n.fs = whole
 	n.start()
 	require.Equal(t, n.id, c.leader().id)
@@ -180,7 +180,7 @@ func TestAFailedSyncEndsTheNode(t *testing.T) {
 	require.ErrorAs(t, err, &fatal)
 	require.ErrorIs(t, err, broken)
 	r := n.detach()
-	_, err = r.Submit(one("x"))
+	_, err = r.Submit(batchOf("x"))
 	require.Error(t, err)
 	_ = r.Close() // a failed log may report the fault again
 	require.Equal(t, uint64(20), c.leader().r.Log().Visible())
@@ -198,14 +198,14 @@ func TestTheDirectoryIsLocked(t *testing.T) {
 	require.ErrorIs(t, r.Run(context.Background()), replica.ErrClosed)
 }
 
-// committing adds the methods that RestoreCommittedLogs needs to a log store.
-type committing struct {
+// commitTrackingStore adds the methods that RestoreCommittedLogs needs to a log store.
+type commitTrackingStore struct {
 	raft.LogStore
 	commit uint64
 }
 
-func (c *committing) StageCommitIndex(i uint64) error { return nil }
-func (c *committing) GetCommitIndex() (uint64, error) { return c.commit, nil }
+func (c *commitTrackingStore) StageCommitIndex(i uint64) error { return nil }
+func (c *commitTrackingStore) GetCommitIndex() (uint64, error) { return c.commit, nil }
 
 type nullFSM struct{}
 
@@ -229,7 +229,7 @@ func TestWhyRestoreCommittedLogsIsOff(t *testing.T) {
 		conf.LogOutput = io.Discard
 		conf.RestoreCommittedLogs = on
 		_, trans := raft.NewInmemTransport(raft.ServerAddress(n.id))
-		ra, err := raft.NewRaft(conf, nullFSM{}, &committing{store, 5}, store, store.Snapshots(), trans)
+		ra, err := raft.NewRaft(conf, nullFSM{}, &commitTrackingStore{store, 5}, store, store.Snapshots(), trans)
 		require.NoError(t, err)
 		f := ra.GetConfiguration()
 		require.NoError(t, f.Error())
@@ -265,7 +265,7 @@ func refusedConfiguration(t *testing.T, records int, off replica.Switch) bool {
 	full := &faultfs.Switch{}
 	c := newCluster(t, func(cfg *replica.Config) {
 		cfg.SegmentBytes = 4096
-		cfg.FS = faultfs.Wrap(cfg.FS, faultfs.When(faultfs.All(full.On, grows), faultfs.Fail(syscall.ENOSPC)))
+		cfg.FS = faultfs.Wrap(cfg.FS, faultfs.When(faultfs.All(full.On, needsSpace), faultfs.Fail(syscall.ENOSPC)))
 	}, off)
 	n := c.add(nodeID(1))
 	n.start()
@@ -284,7 +284,7 @@ func refusedConfiguration(t *testing.T, records int, off replica.Switch) bool {
 	c.leader()
 	c.produce([16]byte{1}, uint64(records), "after")
 	if off != "" {
-		require.Len(t, n.r.Peers(), 2, "this is what starting again prevents")
+		require.Len(t, n.r.Peers(), 2, "without the restart, Raft keeps the refused configuration")
 		return true
 	}
 	require.Len(t, n.r.Peers(), 1)

@@ -9,18 +9,18 @@ import (
 
 // metrics are the replica's handles. Every name begins with logd_replica_.
 type metrics struct {
-	batches     *batcher.Metrics
-	compared    *divergence.Metrics
-	leader      prometheus.Gauge
-	unreached   prometheus.Gauge
-	lacking     prometheus.Gauge
-	term        prometheus.Gauge
-	leaders     prometheus.Counter
-	checkpoints prometheus.Counter
-	installs    prometheus.Counter
-	diskRefused prometheus.Counter
-	reads       prometheus.Histogram
-	readSeconds prometheus.Histogram
+	batches       *batcher.Metrics
+	compared      *divergence.Metrics
+	leader        prometheus.Gauge
+	unreached     prometheus.Gauge
+	lacking       prometheus.Gauge
+	term          prometheus.Gauge
+	leaderChanges prometheus.Counter
+	checkpoints   prometheus.Counter
+	installs      prometheus.Counter
+	diskRefused   prometheus.Counter
+	reads         prometheus.Histogram
+	readSeconds   prometheus.Histogram
 }
 
 func newMetrics(reg prometheus.Registerer) *metrics {
@@ -34,16 +34,16 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		return prometheus.NewGauge(prometheus.GaugeOpts(opts(name, help)))
 	}
 	m := &metrics{
-		batches:     batcher.NewMetrics(reg),
-		compared:    divergence.NewMetrics(reg),
-		leader:      gauge("leader", "1 while this node leads and has applied an entry of its term."),
-		unreached:   gauge("leader_unreached", "1 while this node hears its leader but cannot connect to it."),
-		lacking:     gauge("lacking_records", "Retained records that lie below the start of this node's log."),
-		term:        gauge("term", "Raft's current term."),
-		leaders:     counter("leader_changes_total", "Leader changes that this node saw. The first leader after its start does not count."),
-		checkpoints: counter("checkpoints_total", "Checkpoints taken."),
-		installs:    counter("installs_total", "Checkpoints installed from a leader."),
-		diskRefused: counter("disk_refused_total", "Batches refused because the leader or too many voters were below their disk reserve."),
+		batches:       batcher.NewMetrics(reg),
+		compared:      divergence.NewMetrics(reg),
+		leader:        gauge("leader", "1 while this node leads and has applied an entry of its term."),
+		unreached:     gauge("leader_unreached", "1 while this node hears its leader but cannot connect to it."),
+		lacking:       gauge("lacking_records", "Retained records that lie below the start of this node's log."),
+		term:          gauge("term", "Raft's current term."),
+		leaderChanges: counter("leader_changes_total", "Leader changes that this node saw. The first leader after its start does not count."),
+		checkpoints:   counter("checkpoints_total", "Checkpoints taken."),
+		installs:      counter("installs_total", "Checkpoints installed from a leader."),
+		diskRefused:   counter("disk_refused_total", "Batches refused because the leader or too many voters were below their disk reserve."),
 		reads: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Namespace: "logd", Subsystem: "replica", Name: "read_index_calls",
 			Help:    "Linearizable reads that shared one leadership check.",
@@ -56,7 +56,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		}),
 	}
 	if reg != nil {
-		reg.MustRegister(m.leader, m.unreached, m.lacking, m.term, m.leaders, m.checkpoints, m.installs,
+		reg.MustRegister(m.leader, m.unreached, m.lacking, m.term, m.leaderChanges, m.checkpoints, m.installs,
 			m.diskRefused, m.reads, m.readSeconds)
 	}
 	return m

@@ -25,12 +25,12 @@ func (r *Replica) ChangeMirror(ctx context.Context, c entry.MirrorChange) (machi
 	if err := r.EnableTopics(ctx); err != nil {
 		return 0, err
 	}
-	e, err := r.writer()
+	e, err := r.writableEngine()
 	if err != nil {
 		return 0, err
 	}
 	if c.Op == entry.Bind {
-		if err := e.roomForConsumers(); err != nil {
+		if err := e.checkSpaceForConsumers(); err != nil {
 			return 0, err
 		}
 	}
@@ -47,19 +47,19 @@ func (r *Replica) Copy(ctx context.Context, source string, batches []entry.Copie
 	if err != nil {
 		return err
 	}
-	e, err := r.writer()
+	e, err := r.writableEngine()
 	if err != nil {
 		return err
 	}
 	if !r.topics.IsEnabled() {
 		return ErrTopicsDisabled
 	}
-	if err := e.room(); err != nil {
+	if err := e.checkSpace(); err != nil {
 		return err
 	}
 	r.reserve.Note(int64(len(data)))
 	f := e.raft.Apply(data, 0)
-	if err := e.result(future.Await(ctx, f, e.done), "copy"); err != nil {
+	if err := e.translateError(future.Await(ctx, f, e.done), "copy"); err != nil {
 		return err
 	}
 	a, ok := f.Response().(*batcher.Applied)
@@ -78,8 +78,8 @@ func (r *Replica) Copy(ctx context.Context, source string, batches []entry.Copie
 	return nil
 }
 
-// writer returns the engine if this node may propose entries.
-func (r *Replica) writer() (*engine, error) {
+// writableEngine returns the engine if this node may propose entries.
+func (r *Replica) writableEngine() (*engine, error) {
 	e := r.engine.Load()
 	if e == nil {
 		return nil, &NotLeaderError{}

@@ -44,8 +44,8 @@ func survivor(t testing.TB) (fs *memfs.FS, id string, want []string) {
 	return c.node(ids[2]).fs, ids[2], numbered(0, 120)
 }
 
-// alone starts one node over fs and waits until it leads.
-func alone(t testing.TB, fs *memfs.FS, id string) (*cluster, *node) {
+// startAlone starts one node over fs and waits until it leads.
+func startAlone(t testing.TB, fs *memfs.FS, id string) (*cluster, *node) {
 	c := newCluster(t, func(cfg *replica.Config) { cfg.Dir = "/data" })
 	n := c.add(id)
 	n.fs = fs
@@ -54,7 +54,7 @@ func alone(t testing.TB, fs *memfs.FS, id string) (*cluster, *node) {
 	return c, n
 }
 
-func recoverNode(t testing.TB, fs *memfs.FS) {
+func rebuildNode(t testing.TB, fs *memfs.FS) {
 	o := inspect(t, fs)
 	task, err := o.PlanRebuild(otherCluster)
 	require.NoError(t, err)
@@ -75,17 +75,17 @@ func TestRecoverMakesASurvivorAClusterOfItsOwn(t *testing.T) {
 	require.Equal(t, id, plan.NodeID)
 	require.Greater(t, plan.Term, o.Store.Term)
 	_, err = o.PlanRebuild(testCluster)
-	require.Error(t, err, "the old uuid again")
+	require.Error(t, err, "a rebuild refuses the old uuid")
 	require.NoError(t, o.Close())
 
-	recoverNode(t, fs)
-	c, n := alone(t, fs, id)
+	rebuildNode(t, fs)
+	c, n := startAlone(t, fs, id)
 	n.awaitNext(120)
 	_, got := n.read()
 	require.Equal(t, want, got)
 	require.Equal(t, otherCluster, n.r.View().ClusterID)
 	require.Equal(t, []replica.Peer{{ID: id, Voter: true}}, n.r.View().Peers)
-	require.True(t, c.produce([16]byte{1}, 117, numbered(117, 120)...).Duplicate, "what producers did is remembered")
+	require.True(t, c.produce([16]byte{1}, 117, numbered(117, 120)...).Duplicate, "the producer table survives the rebuild")
 	require.EqualValues(t, uint64(120), c.produce([16]byte{1}, 120, "after").FirstOffset)
 
 	// New nodes join it, and get the history of the former cluster too.
@@ -98,7 +98,7 @@ func TestRecoverMakesASurvivorAClusterOfItsOwn(t *testing.T) {
 		require.NoError(t, n.r.AddVoter(t.Context(), j.id))
 		j.await("ready", func(v replica.View) bool { return v.Ready })
 	}
-	c.equal()
+	c.awaitEqual()
 	require.NoError(t, n.stop())
 	c.produce([16]byte{1}, 121, "and on")
 
@@ -116,8 +116,8 @@ func TestRecoverSurvivesACrashAnywhere(t *testing.T) {
 	t.Parallel()
 	fs, id, want := survivor(t)
 	fs.Record()
-	recoverNode(t, fs)
-	old, half, through := 0, 0, 0
+	rebuildNode(t, fs)
+	untouched, interrupted, completed := 0, 0, 0
 	for n := range fs.Ops() + 1 {
 		for seed := range uint64(3) {
 			crashed := fs.CrashAt(n, seed)
@@ -128,14 +128,14 @@ func TestRecoverSurvivesACrashAnywhere(t *testing.T) {
 			var unfinished *datadir.UnfinishedError
 			switch {
 			case done:
-				through++
+				completed++
 			case task != nil:
-				half++
+				interrupted++
 				require.ErrorAs(t, err, &unfinished)
-				recoverNode(t, crashed)
+				rebuildNode(t, crashed)
 			default:
-				old++
-				recoverNode(t, crashed)
+				untouched++
+				rebuildNode(t, crashed)
 			}
 			o = inspect(t, crashed)
 			require.Nil(t, o.Task)
@@ -149,7 +149,7 @@ func TestRecoverSurvivesACrashAnywhere(t *testing.T) {
 			require.Equal(t, uint64(120), v.Records)
 			require.NoError(t, o.Close())
 			if n%8 == 0 && seed == 0 {
-				_, node := alone(t, crashed, id)
+				_, node := startAlone(t, crashed, id)
 				node.awaitNext(120)
 				_, got := node.read()
 				require.Equal(t, want, got)
@@ -157,9 +157,9 @@ func TestRecoverSurvivesACrashAnywhere(t *testing.T) {
 			}
 		}
 	}
-	require.NotZero(t, old)
-	require.NotZero(t, half)
-	require.NotZero(t, through)
+	require.NotZero(t, untouched)
+	require.NotZero(t, interrupted)
+	require.NotZero(t, completed)
 }
 
 // A rebuild needs undamaged data.
@@ -173,7 +173,7 @@ func TestRecoverRefusesADamagedLog(t *testing.T) {
 	require.NoError(t, o.Close())
 }
 
-func exported(t testing.TB, fs *memfs.FS, from, to uint64) ([]byte, offline.Exported) {
+func exportRange(t testing.TB, fs *memfs.FS, from, to uint64) ([]byte, offline.Exported) {
 	o := inspect(t, fs)
 	var b bytes.Buffer
 	x, err := o.Export(&b, offline.Selection{From: record.Offset(from), To: record.Offset(to)}, nil)
@@ -182,7 +182,7 @@ func exported(t testing.TB, fs *memfs.FS, from, to uint64) ([]byte, offline.Expo
 	return b.Bytes(), x
 }
 
-func imported(t testing.TB, export []byte) (*memfs.FS, offline.Imported) {
+func importFile(t testing.TB, export []byte) (*memfs.FS, offline.Imported) {
 	fs := memfs.New()
 	im, err := offline.Import{FS: fs, Home: "/", Dir: "data", Name: "m1", Cluster: otherCluster, Planted: planted.Import{SegmentBytes: 4096}}.Run(bytes.NewReader(export))
 	require.NoError(t, err)
@@ -196,21 +196,21 @@ func TestExportAndImportKeepEveryRecordAtItsOffset(t *testing.T) {
 		{0, math.MaxUint64, 0, 120}, {0, 40, 0, 40}, {50, 71, 50, 71}, {119, math.MaxUint64, 119, 120}, {120, math.MaxUint64, 120, 120},
 	} {
 		t.Run(fmt.Sprintf("%d to %d", tc.from, tc.to), func(t *testing.T) {
-			b, x := exported(t, fs, tc.from, tc.to)
+			b, x := exportRange(t, fs, tc.from, tc.to)
 			require.Equal(t, []uint64{tc.first, tc.next}, []uint64{uint64(x.Topics[0].First), uint64(x.Topics[0].Next)})
 			h, next, err := export.Check(bytes.NewReader(b))
 			require.NoError(t, err)
 			require.Equal(t, testCluster, h.Cluster)
 			require.Equal(t, tc.next, next)
 
-			made, im := imported(t, b)
+			target, im := importFile(t, b)
 			require.Equal(t, []uint64{tc.first, tc.next}, []uint64{uint64(im.Topics[0].First), uint64(im.Topics[0].Next)})
-			o := inspect(t, made)
+			o := inspect(t, target)
 			v, err := o.Verify(nil)
 			require.NoError(t, err)
 			require.Empty(t, v.Findings)
 			require.NoError(t, o.Close())
-			c, n := alone(t, made, im.NodeID)
+			c, n := startAlone(t, target, im.NodeID)
 			n.awaitNext(tc.next)
 			lowest, got := n.read()
 			require.Equal(t, tc.first, lowest)
@@ -241,12 +241,12 @@ func TestExportRefusesOffsetsOutsideTheLog(t *testing.T) {
 	require.ErrorContains(t, err, "the log has [0, 120)")
 	require.NoError(t, o.Close())
 
-	moved, _ := stopped(t)
+	moved, _ := stoppedNode(t)
 	o = inspect(t, moved)
 	_, below := o.Export(io.Discard, offline.Selection{From: 1, To: math.MaxUint64}, nil)
 	x, err := o.Export(io.Discard, offline.Selection{To: math.MaxUint64}, nil)
 	require.NoError(t, err)
-	require.ErrorContains(t, below, fmt.Sprintf("the log has [%d, 220)", x.Topics[0].First), "from where the log starts")
+	require.ErrorContains(t, below, fmt.Sprintf("the log has [%d, 220)", x.Topics[0].First), "the error names the log's first offset")
 	require.Equal(t, record.Offset(220), x.Topics[0].Next)
 	require.NoError(t, o.Close())
 }
@@ -255,34 +255,34 @@ func TestExportRefusesOffsetsOutsideTheLog(t *testing.T) {
 func TestImportRefusesADamagedExport(t *testing.T) {
 	t.Parallel()
 	fs, id, _ := survivor(t)
-	whole, _ := exported(t, fs, 30, 60)
-	refused := func(b []byte, what string, args ...any) {
+	whole, _ := exportRange(t, fs, 30, 60)
+	requireRefused := func(b []byte, what string, args ...any) {
 		t.Helper()
 		var bad *export.Error
 		_, _, err := export.Check(bytes.NewReader(b))
 		require.ErrorAs(t, err, &bad, what, args)
 	}
 	for n := range whole {
-		refused(whole[:n], "cut to %d bytes", n)
+		requireRefused(whole[:n], "cut to %d bytes", n)
 		for bit := range 8 {
 			whole[n] ^= 1 << bit
-			refused(whole, "bit %d of byte %d", bit, n)
+			requireRefused(whole, "bit %d of byte %d", bit, n)
 			whole[n] ^= 1 << bit
 		}
 	}
-	refused(append(bytes.Clone(whole), 0), "a byte behind the end")
+	requireRefused(append(bytes.Clone(whole), 0), "a trailing byte")
 
-	made := memfs.New()
-	im := offline.Import{FS: made, Home: "/", Dir: "data", Name: "m1", Cluster: otherCluster}
+	target := memfs.New()
+	im := offline.Import{FS: target, Home: "/", Dir: "data", Name: "m1", Cluster: otherCluster}
 	var bad *export.Error
 	_, err := im.Run(bytes.NewReader(whole[:len(whole)-9]))
 	require.ErrorAs(t, err, &bad)
 	var unfinished *datadir.UnfinishedError
-	_, err = replica.Open(replica.Config{ID: id, FS: made, Dir: "/data"})
+	_, err = replica.Open(replica.Config{ID: id, FS: target, Dir: "/data"})
 	require.ErrorAs(t, err, &unfinished)
 	_, err = im.Run(bytes.NewReader(whole))
 	require.ErrorContains(t, err, "not empty")
-	o := inspect(t, made)
+	o := inspect(t, target)
 	_, err = o.PlanRebuild(testCluster)
 	require.ErrorAs(t, err, &unfinished)
 	require.NoError(t, o.Close())
@@ -292,27 +292,27 @@ func TestImportRefusesADamagedExport(t *testing.T) {
 func TestImportSurvivesACrashAnywhere(t *testing.T) {
 	t.Parallel()
 	fs, _, _ := survivor(t)
-	whole, _ := exported(t, fs, 10, math.MaxUint64)
-	made := memfs.NewRecording()
-	im := offline.Import{FS: made, Home: "/home", Dir: "data", Name: "m1", Cluster: otherCluster, Planted: planted.Import{SegmentBytes: 4096}}
+	whole, _ := exportRange(t, fs, 10, math.MaxUint64)
+	target := memfs.NewRecording()
+	im := offline.Import{FS: target, Home: "/home", Dir: "data", Name: "m1", Cluster: otherCluster, Planted: planted.Import{SegmentBytes: 4096}}
 	_, err := im.Run(bytes.NewReader(whole))
 	require.NoError(t, err)
-	none, half, through := 0, 0, 0
-	for n := range made.Ops() + 1 {
+	none, interrupted, completed := 0, 0, 0
+	for n := range target.Ops() + 1 {
 		for seed := range uint64(2) {
-			crashed := made.CrashAt(n, seed)
+			crashed := target.CrashAt(n, seed)
 			var unfinished *datadir.UnfinishedError
 			r, err := replica.Open(replica.Config{ID: nodeID(1), FS: crashed.Kill(), Dir: "/home/data"})
 			switch {
 			case errors.As(err, &unfinished):
-				half++
+				interrupted++
 			case err == nil && !r.HasState() && r.View().ClusterID == "":
 				none++ // the directory is still empty
 				require.NoError(t, r.Close())
 			default:
 				require.NoError(t, err, "operation %d, seed %d", n, seed)
 				require.NoError(t, r.Close())
-				through++
+				completed++
 				o, err := offline.Open(crashed, "/home", "data")
 				require.NoError(t, err)
 				v, err := o.Verify(nil)
@@ -324,15 +324,15 @@ func TestImportSurvivesACrashAnywhere(t *testing.T) {
 		}
 	}
 	require.NotZero(t, none)
-	require.NotZero(t, half)
-	require.NotZero(t, through)
+	require.NotZero(t, interrupted)
+	require.NotZero(t, completed)
 }
 
 // I19: a node stops if its log belongs to another cluster than the one it is bound to. It stops once it has
 // caught up and would begin to serve. Only the entry that a rebuild writes lets one cluster succeed another.
 func TestALogOfAnotherClusterEndsTheNode(t *testing.T) {
 	t.Parallel()
-	fs, id := stopped(t)
+	fs, id := stoppedNode(t)
 	require.NoError(t, vfs.WriteFileAtomic(fs, "/data/cluster-id", []byte(otherCluster+"\n")))
 	c := newCluster(t, func(cfg *replica.Config) { cfg.Dir = "/data" })
 	n := c.add(id)

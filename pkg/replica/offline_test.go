@@ -29,9 +29,9 @@ func (c *cluster) startNamed(name string) *node {
 	return n
 }
 
-// stopped returns the filesystem and id of a stopped node with every kind of data: several segments and
+// stoppedNode returns the filesystem and id of a stopped node with every kind of data: several segments and
 // checkpoints, a start that has moved, producers and keys. Its directory is /data, and its home is /.
-func stopped(t testing.TB) (*memfs.FS, string) {
+func stoppedNode(t testing.TB) (*memfs.FS, string) {
 	c := newCluster(t, func(cfg *replica.Config) {
 		cfg.SegmentBytes, cfg.CheckpointEntries, cfg.Dir = 4096, 16, "/data"
 	})
@@ -39,20 +39,20 @@ func stopped(t testing.TB) (*memfs.FS, string) {
 	fs, id := n.fs, n.id
 	require.NoError(t, n.r.Bootstrap(t.Context(), testCluster, []string{id}))
 	seq := uint64(0)
-	more := func(count int) {
+	produce := func(count int) {
 		for range count {
 			c.produce([16]byte{7}, seq, fmt.Sprintf("record %d", seq), strings.Repeat("x", int(seq%100)))
 			seq += 2
 		}
 	}
-	more(15)
+	produce(15)
 	require.NoError(t, n.r.Checkpoint()) // a checkpoint below the lowest position set later; others are automatic
-	more(25)
+	produce(25)
 	require.NoError(t, n.r.Checkpoint())
-	more(40)
+	produce(40)
 	require.NoError(t, n.r.SetLowest(t.Context(), 70))
 	c.eventually(func() bool { return n.r.Stats().FirstIndex > 1 }, "the start moves")
-	more(30)
+	produce(30)
 	require.NoError(t, n.stop())
 	return fs, id
 }
@@ -66,7 +66,7 @@ func inspect(t testing.TB, fs vfs.FS) *offline.Node {
 // I21: inspecting a stopped node shows its data and changes none of it.
 func TestOfflineListsTheDataAndChangesNothing(t *testing.T) {
 	t.Parallel()
-	fs, id := stopped(t)
+	fs, id := stoppedNode(t)
 	ops := fs.Ops()
 	o := inspect(t, fs)
 	require.Equal(t, testCluster, o.Cluster)
@@ -79,18 +79,18 @@ func TestOfflineListsTheDataAndChangesNothing(t *testing.T) {
 	require.Equal(t, id, o.NodeID)
 	require.Equal(t, record.Position(220), v.Next.Next)
 	require.Positive(t, v.Next.Lowest)
-	require.Equal(t, v.Next.Last, v.Next.Commit, "all were acknowledged, and the index tells")
+	require.Equal(t, v.Next.Last, v.Next.Commit, "the offset index shows that all entries are committed")
 	require.Equal(t, v.Next.Last-v.Next.First+1, v.Entries)
 	require.GreaterOrEqual(t, len(o.Store.Checkpoints), 4)
 	require.Greater(t, len(o.Store.Log.Segments), 2)
 	require.NoError(t, o.Close())
-	require.Equal(t, ops, fs.Ops(), "looking changes nothing")
+	require.Equal(t, ops, fs.Ops(), "inspection writes nothing")
 }
 
 // Error messages tell operators to write the id files themselves.
 func TestEditedIDFilesServeNodesAndOfflineCommands(t *testing.T) {
 	t.Parallel()
-	fs, id := stopped(t)
+	fs, id := stoppedNode(t)
 	for name, save := range map[string]func(string) string{
 		"no line ending":  func(s string) string { return s },
 		"CRLF":            func(s string) string { return s + " \r\n" },
@@ -115,7 +115,7 @@ func TestEditedIDFilesServeNodesAndOfflineCommands(t *testing.T) {
 // Verify finds any flipped bit in a data directory.
 func TestVerifyFindsEveryFlippedBit(t *testing.T) {
 	t.Parallel()
-	fs, _ := stopped(t)
+	fs, _ := stoppedNode(t)
 	rng := rand.New(rand.NewPCG(1, 2))
 	gone := map[string]bool{} // the next start removes them
 	o := inspect(t, fs)
@@ -134,22 +134,22 @@ func TestVerifyFindsEveryFlippedBit(t *testing.T) {
 			if info.IsDir || gone[name] || strings.HasSuffix(name, ".free") || name == "ballast" {
 				continue
 			}
-			for place := range info.Size {
+			for at := range info.Size {
 				if info.Size > 200 && rng.Int64N(info.Size) > 200 {
 					continue
 				}
 				mask := byte(1) << rng.IntN(8)
-				require.NoError(t, fs.Corrupt(p, place, mask))
+				require.NoError(t, fs.Corrupt(p, at, mask))
 				o := inspect(t, fs)
 				v, err := o.Verify(nil)
 				require.NoError(t, err)
 				if len(v.Findings) == 0 {
 					missed++
 					require.Less(t, missed, 10)
-					t.Errorf("bit %#x of byte %d of %s was not found", mask, place, p)
+					t.Errorf("bit %#x of byte %d of %s was not found", mask, at, p)
 				}
 				require.NoError(t, o.Close())
-				require.NoError(t, fs.Corrupt(p, place, mask))
+				require.NoError(t, fs.Corrupt(p, at, mask))
 				flips++
 			}
 		}

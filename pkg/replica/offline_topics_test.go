@@ -31,13 +31,13 @@ type savedRecord struct {
 }
 
 func savedRecords(t testing.TB, b export.Batch) (all []savedRecord) {
-	for i, value := range split(t, commitlog.RecordBatch{Count: b.Count, Records: b.Records}) {
+	for i, value := range recordsOf(t, commitlog.RecordBatch{Count: b.Count, Records: b.Records}) {
 		all = append(all, savedRecord{b.Topic, b.FirstOffset + record.Offset(i), b.Timestamp, value})
 	}
 	return all
 }
 
-// stoppedTopics is a stopped node, and what it keeps.
+// stoppedTopics is a stopped node with its expected topics and records.
 type stoppedTopics struct {
 	fs      *memfs.FS
 	id      string
@@ -120,8 +120,8 @@ func stopWithTopics(t *testing.T, floor int) (s stoppedTopics) {
 	return s
 }
 
-// only filters the saved records: it returns those of one topic with offsets in [from, to).
-func (s stoppedTopics) only(topic string, from, to record.Offset) (all []savedRecord) {
+// recordsIn filters the saved records: it returns those of one topic with offsets in [from, to).
+func (s stoppedTopics) recordsIn(topic string, from, to record.Offset) (all []savedRecord) {
 	for _, r := range s.records {
 		if r.topic == topic && from <= r.offset && r.offset < to {
 			all = append(all, r)
@@ -140,7 +140,7 @@ func (s stoppedTopics) requireServed(t *testing.T, fs *memfs.FS, id string) {
 	require.NoError(t, err)
 	require.Len(t, listed, len(s.topics))
 	require.NoError(t, o.Close())
-	_, n := alone(t, fs, id)
+	_, n := startAlone(t, fs, id)
 	for i, want := range s.topics {
 		l := listed[i]
 		require.Equal(t, want, export.Topic{Name: l.Name, First: l.Lowest, Next: l.Next, Age: l.Age, ID: l.ID})
@@ -149,7 +149,7 @@ func (s stoppedTopics) requireServed(t *testing.T, fs *memfs.FS, id string) {
 		lowest, err := n.r.Topics().Lowest(topic)
 		require.NoError(t, err)
 		require.Equal(t, want, export.Topic{Name: topic.Name, First: lowest, Next: topic.Next, Age: topic.Age, ID: topic.ID})
-		for _, r := range s.only(want.Name, 0, want.Next) {
+		for _, r := range s.recordsIn(want.Name, 0, want.Next) {
 			got, err := n.r.Topics().Read(topic, r.offset, 1, func(n int) []byte { return make([]byte, n) })
 			require.NoError(t, err)
 			b := got[0]
@@ -173,14 +173,14 @@ func TestExportImportAndRecoverKeepTopics(t *testing.T) {
 		t.Run(fmt.Sprint("floor ", floor), func(t *testing.T) {
 			t.Parallel()
 			s := stopWithTopics(t, floor)
-			file, x := exported(t, s.fs, 0, math.MaxUint64)
+			file, x := exportRange(t, s.fs, 0, math.MaxUint64)
 			require.Equal(t, s.topics, x.Topics)
 			require.Equal(t, s.records, recordsOfExport(t, file))
-			made, im := imported(t, file)
-			again, _ := exported(t, made, 0, math.MaxUint64)
+			target, im := importFile(t, file)
+			again, _ := exportRange(t, target, 0, math.MaxUint64)
 			require.Equal(t, s.records, recordsOfExport(t, again), "the order over all topics is kept")
-			s.requireServed(t, made, im.NodeID)
-			recoverNode(t, s.fs)
+			s.requireServed(t, target, im.NodeID)
+			rebuildNode(t, s.fs)
 			s.requireServed(t, s.fs, s.id)
 		})
 	}
@@ -200,7 +200,7 @@ func TestExportOfOneTopicGoesAroundDamage(t *testing.T) {
 			return
 		}
 		require.NoError(t, err)
-		require.Equal(t, s.only(topic, from, to), recordsOfExport(t, b.Bytes()))
+		require.Equal(t, s.recordsIn(topic, from, to), recordsOfExport(t, b.Bytes()))
 	}
 	try("back", 0, math.MaxUint64, "")
 	try("back", 3, 7, "")
@@ -211,16 +211,16 @@ func TestExportOfOneTopicGoesAroundDamage(t *testing.T) {
 	try("", 1, 2, "name one with -topic")
 
 	o := inspect(t, s.fs)
-	var hit commitlog.Frame
+	var damaged commitlog.Frame
 	require.NoError(t, o.Entries(0, false, func(e *offline.Entry) error {
 		if slices.ContainsFunc(e.Batches, func(b offline.Batch) bool { return b.Topic == "orders" && b.FirstOffset == 16 }) {
-			hit = *e.Frame
+			damaged = *e.Frame
 		}
 		return nil
 	}))
 	require.NoError(t, o.Close())
-	require.NoError(t, s.fs.Corrupt(path.Join("/data/log", path.Base(hit.Segment)), hit.Place+100, 1))
-	try("", 0, math.MaxUint64, fmt.Sprintf("entry %d is damaged", hit.Index))
+	require.NoError(t, s.fs.Corrupt(path.Join("/data/log", path.Base(damaged.Segment)), damaged.Place+100, 1))
+	try("", 0, math.MaxUint64, fmt.Sprintf("entry %d is damaged", damaged.Index))
 	try("orders", 0, 17, "is damaged")
 	try("orders", 0, 16, "")
 	try("orders", 41, math.MaxUint64, "")
@@ -250,7 +250,7 @@ func TestTopicsAreListedWithoutTheIndex(t *testing.T) {
 			require.NoError(t, s.fs.Remove("/data/log/"+name))
 		}
 	}
-	_, x := exported(t, s.fs, 0, math.MaxUint64)
+	_, x := exportRange(t, s.fs, 0, math.MaxUint64)
 	o := inspect(t, s.fs)
 	listed, err := o.Topics(x.Commit)
 	require.NoError(t, err)

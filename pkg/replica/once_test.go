@@ -14,13 +14,13 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 )
 
-// decided submits a batch to a leader and returns the verdict.
-func (n *node) decided(b replica.Batch) (replica.Result, error) {
+// submitAndWait submits a batch to a leader and returns the verdict.
+func (n *node) submitAndWait(b replica.Batch) (replica.Result, error) {
 	p, err := n.r.Submit(b)
 	if err != nil {
 		return replica.Result{}, err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), testPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	return p.Wait(ctx)
 }
@@ -35,7 +35,7 @@ func TestRepeatedBatchesInFlightAreAppendedOnce(t *testing.T) {
 	t.Parallel()
 	c := boot(t, 3, nil)
 	l := c.leader()
-	keyed := one("keyed")
+	keyed := batchOf("keyed")
 	keyed.Key = [16]byte{7}
 	for round := range uint64(20) {
 		var window []replica.Batch
@@ -71,8 +71,8 @@ func TestRepeatedBatchesInFlightAreAppendedOnce(t *testing.T) {
 	}
 }
 
-// past holds batches that were appended once and are sent again, with the verdicts that they must get.
-type past struct {
+// history holds batches that were appended once and are sent again, with the verdicts that they must get.
+type history struct {
 	t       *testing.T
 	batches []replica.Batch  // one producer's batches, in sequence
 	results []replica.Result // their results when they were first appended
@@ -80,11 +80,11 @@ type past struct {
 	keyedAt uint64
 }
 
-func makePast(c *cluster) *past {
-	h := &past{t: c.t.(*testing.T), keyed: one("keyed")}
+func makeHistory(c *cluster) *history {
+	h := &history{t: c.t.(*testing.T), keyed: batchOf("keyed")}
 	h.keyed.Key = [16]byte{9}
 	first := func(b replica.Batch) replica.Result {
-		res, err := c.leader().decided(b)
+		res, err := c.leader().submitAndWait(b)
 		require.NoError(c.t, err)
 		require.False(c.t, res.Duplicate)
 		return res
@@ -100,14 +100,14 @@ func makePast(c *cluster) *past {
 }
 
 // repeat sends all batches again to the leader l, and checks the verdicts.
-func (h *past) repeat(l *node, when string) {
+func (h *history) repeat(l *node, when string) {
 	h.t.Helper()
 	end := l.r.Log().Visible()
 	var gap *replica.GapError
 	var fenced *replica.FencedError
 	var unknown *replica.UnknownProducerError
 	for i, b := range h.batches {
-		res, err := l.decided(b)
+		res, err := l.submitAndWait(b)
 		if i < len(h.batches)-5 {
 			require.ErrorAs(h.t, err, &gap, "%s: batch %d is outside the window", when, i)
 			require.Equal(h.t, uint64(14), gap.Want)
@@ -121,30 +121,30 @@ func (h *past) repeat(l *node, when string) {
 		require.Equal(h.t, want, res, "%s: batch %d", when, i)
 		// A batch with one record fewer or one more differs from the appended one, and is refused.
 		for _, msgs := range [][]string{{"x"}, {"x", "y", "z"}} {
-			_, err = l.decided(sequenced(1, 4, b.FirstSeq, msgs...))
+			_, err = l.submitAndWait(sequenced(1, 4, b.FirstSeq, msgs...))
 			require.ErrorAs(h.t, err, &gap, "%s: batch %d with other bounds", when, i)
 		}
 	}
-	res, err := l.decided(h.keyed)
+	res, err := l.submitAndWait(h.keyed)
 	require.NoError(h.t, err, when)
 	require.Equal(h.t, replica.Result{FirstOffset: record.Offset(h.keyedAt), Count: 1, Duplicate: true, Position: res.Position}, res, when)
 	elsewhere := h.keyed // the client's repeat, through another proxy's producer
 	elsewhere.Producer, elsewhere.Owner = [16]byte{2, byte(end), byte(len(when))}, 2
-	res, err = l.decided(elsewhere)
+	res, err = l.submitAndWait(elsewhere)
 	require.NoError(h.t, err, when)
 	require.Equal(h.t, replica.Result{FirstOffset: record.Offset(h.keyedAt), Count: 1, Duplicate: true, Position: res.Position}, res, when)
-	_, err = l.decided(sequenced(1, 4, 15, "gap"))
+	_, err = l.submitAndWait(sequenced(1, 4, 15, "gap"))
 	require.ErrorAs(h.t, err, &gap, when)
-	_, err = l.decided(sequenced(1, 3, 1, "older epoch"))
+	_, err = l.submitAndWait(sequenced(1, 3, 1, "older epoch"))
 	require.ErrorAs(h.t, err, &fenced, when)
 	require.Equal(h.t, uint32(4), fenced.Epoch)
 	foreign := sequenced(1, 5, 0, "another owner's")
 	foreign.Owner = 2
-	_, err = l.decided(foreign)
+	_, err = l.submitAndWait(foreign)
 	require.ErrorAs(h.t, err, &unknown, when)
-	_, err = l.decided(sequenced(99, 0, 4, "never heard of"))
+	_, err = l.submitAndWait(sequenced(99, 0, 4, "never heard of"))
 	require.ErrorAs(h.t, err, &unknown, when)
-	require.Equal(h.t, end, l.r.Log().Visible(), "%s: nothing of it was appended", when)
+	require.Equal(h.t, end, l.r.Log().Visible(), "%s: no repeated or refused batch was appended", when)
 }
 
 // I4: every leader recognises a repeat: after a failover, and after a restart from the log or from a
@@ -166,7 +166,7 @@ func TestRepeatsAreRecognisedForEver(t *testing.T) {
 	lagging := c.followers()[0]
 	require.NoError(t, lagging.stop())
 
-	h := makePast(c)
+	h := makeHistory(c)
 	h.repeat(c.leader(), "at once")
 
 	old := c.leader()
@@ -210,15 +210,15 @@ func TestRepeatsAreRecognisedForEver(t *testing.T) {
 
 	lagging.start()
 	lagging.awaitNext(c.leader().r.Log().Visible())
-	require.Greater(t, lagging.r.Log().Start().Offset, h.keyedAt, "it got a checkpoint")
+	require.Greater(t, lagging.r.Log().Start().Offset, h.keyedAt, "the node installed a checkpoint")
 	lagging.await("ready", func(v replica.View) bool { return v.Ready })
 	require.NoError(t, c.leader().r.Transfer(ctx, lagging.id))
 	lagging.await("leads", func(v replica.View) bool { return v.IsLeader })
 	h.repeat(lagging, "by a node that had it installed")
-	res, err := lagging.decided(sequenced(1, 4, 14, "goes on"))
+	res, err := lagging.submitAndWait(sequenced(1, 4, 14, "goes on"))
 	require.NoError(t, err)
 	require.False(t, res.Duplicate)
-	c.equal()
+	c.awaitEqual()
 }
 
 // The batches that make the machine forget the producer are still in flight when its first batch comes again.
@@ -227,7 +227,7 @@ func TestAResendCountsTheProducersAheadOfIt(t *testing.T) {
 	l := boot(t, 3, nil).leader()
 	for round, others := range []int{4095, 4096} {
 		first, before := sequenced(byte(1+round), 0, 0, "first"), record.Position(l.r.Log().Visible())
-		want, err := l.decided(first)
+		want, err := l.submitAndWait(first)
 		require.NoError(t, err)
 		for i := range others {
 			b := sequenced(0, 0, 0, "other")
@@ -236,7 +236,7 @@ func TestAResendCountsTheProducersAheadOfIt(t *testing.T) {
 			require.NoError(t, err)
 		}
 		first.SentAt = &before
-		got, err := l.decided(first)
+		got, err := l.submitAndWait(first)
 		if others == 4096 {
 			require.ErrorAs(t, err, new(*replica.UnknownProducerError))
 			continue
@@ -254,7 +254,7 @@ func TestOnlyALeaderThatAppliedItsTermTakesAResend(t *testing.T) {
 		var watching atomic.Bool
 		early := make(chan error, 1)
 		c := newCluster(t, nil)
-		c.made = func(_ string, r *replica.Replica) {
+		c.onOpen = func(_ string, r *replica.Replica) {
 			r.BeforeStoring(func() {
 				if !watching.Load() {
 					return
@@ -266,13 +266,13 @@ func TestOnlyALeaderThatAppliedItsTermTakesAResend(t *testing.T) {
 		}
 		c.boot(3)
 		old := c.leader()
-		_, err := old.decided(sequenced(1, 0, 0, "first"))
+		_, err := old.submitAndWait(sequenced(1, 0, 0, "first"))
 		require.NoError(t, err)
 		require.NoError(t, old.stop())
 		watching.Store(true)
 		require.ErrorIs(t, <-early, replica.ErrDraining)
 
-		got, err := c.leader().decided(resend)
+		got, err := c.leader().submitAndWait(resend)
 		require.NoError(t, err)
 		require.True(t, got.Duplicate)
 	})

@@ -11,9 +11,9 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 )
 
-// away keeps a follower down or cut off for the given time under a steady load. It returns how long the
+// catchUpTime keeps a follower down or cut off for the given time under a steady load. It returns how long the
 // follower took to catch up once it was back.
-func away(t *testing.T, down time.Duration, cut bool, off ...replica.Switch) (took time.Duration) {
+func catchUpTime(t *testing.T, down time.Duration, cut bool, off ...replica.Switch) (took time.Duration) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := boot(t, 3, func(cfg *replica.Config) { cfg.Heartbeat = 300 * time.Millisecond }, off...)
 		p := [16]byte{1}
@@ -60,7 +60,7 @@ func away(t *testing.T, down time.Duration, cut bool, off ...replica.Switch) (to
 func TestReplicationToANodeThatWasAway(t *testing.T) {
 	for name, cut := range map[string]bool{"down": false, "cut off": true} {
 		t.Run(name, func(t *testing.T) {
-			took := away(t, 60*time.Second, cut)
+			took := catchUpTime(t, 60*time.Second, cut)
 			t.Logf("caught up after %v", took)
 			require.Less(t, took, time.Second)
 		})
@@ -69,7 +69,7 @@ func TestReplicationToANodeThatWasAway(t *testing.T) {
 		// The node comes back at a random point of Raft's backoff, which lasts up to ten seconds.
 		var took time.Duration
 		for try := 0; try < 8 && took <= time.Second; try++ {
-			took = away(t, 60*time.Second, false, replica.NoPersist)
+			took = catchUpTime(t, 60*time.Second, false, replica.NoPersist)
 		}
 		t.Logf("caught up after %v", took)
 		require.Greater(t, took, time.Second)

@@ -24,8 +24,8 @@ type probe struct {
 	started func(*raft.Raft)
 	// state is called with each state that Raft enters, on Raft's main goroutine.
 	state func(*raft.Raft, raft.RaftState)
-	// made is called with each new or restored state machine, before it applies its first entry.
-	made func(m *machine.Machine, next record.Position)
+	// onMachine is called with each new or restored state machine, before it applies its first entry.
+	onMachine func(m *machine.Machine, next record.Position)
 	// applied is called after the state machine has applied an entry, before the entry's records can be read.
 	applied func(l *raft.Log, m *machine.Machine, outcomes []machine.Outcome, published []commitlog.Applied)
 
@@ -35,7 +35,7 @@ type probe struct {
 	commitTimeout time.Duration // Raft's; 0: as in production
 }
 
-// bugs are mistakes to plant.
+// bugs selects the bugs that a test plants.
 type bugs struct {
 	machine     planted.Machine
 	batcher     planted.Batcher

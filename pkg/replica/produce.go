@@ -16,8 +16,9 @@ import (
 )
 
 // Submit queues a batch and never waits. Batches of one caller are appended in the order of its calls.
-// After an error (*NotLeaderError, ErrDraining, ErrTopicsDisabled, *OverloadedError, *DiskLowError, *UnknownProducerError
-// or *record.InvalidError) the call has certainly appended nothing. The Pending reports every later outcome.
+// After an error (*NotLeaderError, ErrDraining, ErrTopicsDisabled, *OverloadedError, *DiskLowError,
+// *UnknownProducerError or *record.InvalidError) the call has certainly appended nothing. The Pending reports every
+// later outcome.
 func (r *Replica) Submit(b Batch) (*Pending, error) {
 	if err := b.Check(); err != nil {
 		return nil, err
@@ -32,11 +33,11 @@ func (r *Replica) Submit(b Batch) (*Pending, error) {
 	if e.raft.State() != raft.Leader {
 		return nil, e.notLeader()
 	}
-	room := e.room
+	checkSpace := e.checkSpace
 	if b.Marks != nil {
-		room = e.roomForConsumers
+		checkSpace = e.checkSpaceForConsumers
 	}
-	if err := room(); err != nil {
+	if err := checkSpace(); err != nil {
 		return nil, err
 	}
 	if e.detector.IsInDoubt() {
@@ -51,15 +52,15 @@ func (r *Replica) Submit(b Batch) (*Pending, error) {
 	b.Timestamp = r.stamps.Correct(b.Timestamp)
 	r.reserve.Note(int64(b.RecordBytes() + entry.MarksSize(b.Marks...)))
 	if b.SentAt != nil {
-		return e.submitAgain(b)
+		return e.submitResent(b)
 	}
 	return e.batch.Submit(b)
 }
 
-// submitAgain queues a resent batch, which has SentAt. It refuses the batch if the state machine may have forgotten an
+// submitResent queues a resent batch, which has SentAt. It refuses the batch if the state machine may have forgotten an
 // earlier attempt by the time it applies this one. The state machine cannot detect that itself: at sequence 0, a
 // forgotten producer looks new.
-func (e *engine) submitAgain(b Batch) (*Pending, error) {
+func (e *engine) submitResent(b Batch) (*Pending, error) {
 	e.fsm.mu.Lock() // so that each earlier batch of this term is either applied or counted in the ahead map
 	defer e.fsm.mu.Unlock()
 	return e.batch.SubmitIf(b, func(ahead map[[16]byte]int) error {
@@ -107,14 +108,14 @@ func (r *Replica) nextPosition() record.Position { return record.Position(r.stor
 // WaitPosition waits until every record below the position can be read on this node. The error is a *BehindError if
 // that takes longer than the given duration. It is a *PositionUnknownError if this node leads and no such record was
 // ever acknowledged.
-func (r *Replica) WaitPosition(ctx context.Context, position record.Position, bound time.Duration) error {
+func (r *Replica) WaitPosition(ctx context.Context, position record.Position, timeout time.Duration) error {
 	if position <= r.nextPosition() {
 		return nil
 	}
 	if r.View().IsLeader {
 		// A leader that was deposed without knowing it must not call the position unknown. The check costs
 		// a heartbeat, but only on a path that fails anyway.
-		ctx, cancel := context.WithTimeout(ctx, max(bound, r.cfg.Heartbeat))
+		ctx, cancel := context.WithTimeout(ctx, max(timeout, r.cfg.Heartbeat))
 		next, err := r.ReadIndex(ctx)
 		cancel()
 		switch {
@@ -124,7 +125,7 @@ func (r *Replica) WaitPosition(ctx context.Context, position record.Position, bo
 			return &PositionUnknownError{Next: next}
 		}
 	}
-	bounded, cancel := context.WithTimeout(ctx, bound)
+	bounded, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	err := r.store.Log().Wait(bounded, uint64(position-1))
 	switch {
@@ -159,11 +160,11 @@ func (r *Replica) SetLowest(ctx context.Context, position record.Position) error
 	if e == nil {
 		return ErrNotRunning
 	}
-	return e.result(future.Await(ctx, e.raft.Apply(entry.SetLowest(position), 0), e.done), "set lowest position")
+	return e.translateError(future.Await(ctx, e.raft.Apply(entry.SetLowest(position), 0), e.done), "set lowest position")
 }
 
-// result translates an error of Raft into one of this package.
-func (e *engine) result(err error, op string) error {
+// translateError translates an error of Raft into one of this package.
+func (e *engine) translateError(err error, op string) error {
 	switch {
 	case err == nil:
 		return nil

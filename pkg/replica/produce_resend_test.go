@@ -18,7 +18,7 @@ func TestAQueuedResendDoesNotOutliveItsTerm(t *testing.T) {
 	t.Parallel()
 	var storing sync.RWMutex
 	c := newCluster(t, nil)
-	c.made = func(_ string, r *replica.Replica) {
+	c.onOpen = func(_ string, r *replica.Replica) {
 		r.BeforeStoring(func() {
 			storing.RLock()
 			defer storing.RUnlock()
@@ -32,7 +32,7 @@ func TestAQueuedResendDoesNotOutliveItsTerm(t *testing.T) {
 		return p
 	}
 	first := sequenced(1, 0, 0, "first")
-	_, err := l.decided(first)
+	_, err := l.submitAndWait(first)
 	require.NoError(t, err)
 
 	first.SentAt = new(record.Position)
@@ -41,7 +41,7 @@ func TestAQueuedResendDoesNotOutliveItsTerm(t *testing.T) {
 	func() {
 		storing.Lock()
 		defer storing.Unlock()
-		submit(l, one(string(make([]byte, entry.FullBytes)))) // fills an entry, so the resend stays queued
+		submit(l, batchOf(string(make([]byte, entry.FullBytes)))) // fills an entry, so the resend stays queued
 		resend = submit(l, first)
 		release = sync.OnceFunc(l.r.HoldApply())
 	}()
@@ -67,7 +67,7 @@ func TestAQueuedResendDoesNotOutliveItsTerm(t *testing.T) {
 	got, err := resend.Result()
 	require.ErrorIs(t, err, replica.ErrOutcomeUnknown, "%+v", got)
 	require.EqualValues(t, end.Position, c.produce([16]byte{2}, 0, "next").FirstOffset)
-	_, err = c.leader().decided(first)
+	_, err = c.leader().submitAndWait(first)
 	require.ErrorAs(t, err, new(*replica.UnknownProducerError))
 	require.Zero(t, l.r.Stats().InFlight)
 }

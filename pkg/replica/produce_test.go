@@ -15,7 +15,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
-func one(msg string) replica.Batch {
+func batchOf(msg string) replica.Batch {
 	return replica.Batch{Count: 1, Records: replica.Framed(msg), Timestamp: 1}
 }
 
@@ -36,7 +36,7 @@ func TestSubmitRefusals(t *testing.T) {
 	}
 	for _, n := range c.others(l) {
 		n.await("knows the leader", func(v replica.View) bool { return v.LeaderID == l.id })
-		_, err := n.r.Submit(one("a"))
+		_, err := n.r.Submit(batchOf("a"))
 		var notLeader *replica.NotLeaderError
 		require.ErrorAs(t, err, &notLeader)
 		require.Equal(t, l.id, notLeader.LeaderID)
@@ -56,7 +56,7 @@ func TestVerdictsReachTheProducer(t *testing.T) {
 		return p.Wait(context.Background())
 	}
 	seq := func(epoch uint32, first uint64) replica.Batch {
-		b := one("x")
+		b := batchOf("x")
 		b.Producer, b.Owner, b.Epoch, b.FirstSeq = [16]byte{1}, 1, epoch, first
 		return b
 	}
@@ -76,7 +76,7 @@ func TestVerdictsReachTheProducer(t *testing.T) {
 	res, err := submit(seq(1, 0))
 	require.NoError(t, err)
 	require.Equal(t, replica.Result{FirstOffset: 0, Count: 1, Duplicate: true, Position: 1}, res)
-	keyed := one("k")
+	keyed := batchOf("k")
 	keyed.Key = [16]byte{7}
 	_, known := l.r.OffsetOf(keyed.Key)
 	require.False(t, known)
@@ -84,7 +84,7 @@ func TestVerdictsReachTheProducer(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, replica.Result{FirstOffset: 1, Count: 1, Position: 2}, res)
 	off, known := l.r.OffsetOf(keyed.Key)
-	require.True(t, known, "as soon as the result is there")
+	require.True(t, known, "the key is known as soon as the batch has its result")
 	require.EqualValues(t, 1, off)
 	res, err = submit(keyed)
 	require.NoError(t, err)
@@ -100,7 +100,7 @@ func TestConcurrentProducesShareEntries(t *testing.T) {
 	before := l.r.Stats().LastIndex
 	var pending []*replica.Pending
 	for i := range 2000 {
-		p, err := l.r.Submit(one(fmt.Sprintf("record %d", i)))
+		p, err := l.r.Submit(batchOf(fmt.Sprintf("record %d", i)))
 		require.NoError(t, err)
 		pending = append(pending, p)
 	}
@@ -128,7 +128,7 @@ func TestOverload(t *testing.T) {
 	var overloaded *replica.OverloadedError
 	var pending []*replica.Pending
 	for {
-		p, err := l.r.Submit(one(string(make([]byte, 8<<10))))
+		p, err := l.r.Submit(batchOf(string(make([]byte, 8<<10))))
 		if err != nil {
 			require.ErrorAs(t, err, &overloaded)
 			require.Positive(t, overloaded.RetryAfter)
@@ -163,7 +163,7 @@ func TestOutcomesWhenRaftStops(t *testing.T) {
 	before := l.r.Log().Last()
 	var pending []*replica.Pending
 	for i := range 100 {
-		p, err := l.r.Submit(one(fmt.Sprint(i)))
+		p, err := l.r.Submit(batchOf(fmt.Sprint(i)))
 		if err == nil {
 			pending = append(pending, p)
 		}
@@ -196,7 +196,7 @@ func TestTransferDrainsFirst(t *testing.T) {
 			target.await("ready", func(v replica.View) bool { return v.Ready })
 			var pending []*replica.Pending
 			for i := range 200 {
-				p, err := l.r.Submit(one(fmt.Sprintf("%d/%d", round, i)))
+				p, err := l.r.Submit(batchOf(fmt.Sprintf("%d/%d", round, i)))
 				require.NoError(t, err)
 				pending = append(pending, p)
 			}
@@ -209,7 +209,7 @@ func TestTransferDrainsFirst(t *testing.T) {
 			var notLeader *replica.NotLeaderError
 			require.ErrorAs(t, l.r.Transfer(context.Background(), ""), &notLeader)
 		}
-		c.equal()
+		c.awaitEqual()
 		c.close()
 	})
 }
@@ -246,7 +246,7 @@ func TestTransferToAnAbsentVoterLeavesTheLeaderWorking(t *testing.T) {
 		require.ErrorAs(t, l.r.Transfer(context.Background(), n.id), &failed)
 		require.ErrorContains(t, failed, n.id+" ")
 	}
-	p, err := l.r.Submit(one("after"))
+	p, err := l.r.Submit(batchOf("after"))
 	require.NoError(t, err)
 	_, err = p.Result()
 	require.NoError(t, err)
@@ -273,12 +273,12 @@ func TestDrain(t *testing.T) {
 	t.Parallel()
 	c := boot(t, 3, nil)
 	l := c.leader()
-	p, err := l.r.Submit(one("last"))
+	p, err := l.r.Submit(batchOf("last"))
 	require.NoError(t, err)
 	require.NoError(t, l.r.Drain(context.Background()))
 	_, err = p.Result()
 	require.NoError(t, err)
-	_, err = l.r.Submit(one("more"))
+	_, err = l.r.Submit(batchOf("more"))
 	require.ErrorIs(t, err, replica.ErrDraining)
 	l.await("draining", func(v replica.View) bool { return v.Draining })
 	require.NoError(t, l.r.Transfer(context.Background(), ""))
@@ -298,14 +298,14 @@ func TestWaitPosition(t *testing.T) {
 	require.EqualValues(t, 2, unknown.Next)
 	require.ErrorAs(t, l.r.WaitPosition(ctx, ^record.Position(0), time.Millisecond), &unknown)
 	n := c.others(l)[0]
-	require.NoError(t, n.r.WaitPosition(ctx, 2, testPatience))
+	require.NoError(t, n.r.WaitPosition(ctx, 2, testTimeout))
 	require.ErrorAs(t, n.r.WaitPosition(ctx, 3, time.Millisecond), &behind)
 	require.EqualValues(t, 2, behind.Next)
 	waiting := make(chan error, 1)
-	go func() { waiting <- n.r.WaitPosition(ctx, 3, testPatience) }()
-	gone, cancel := context.WithCancelCause(ctx)
+	go func() { waiting <- n.r.WaitPosition(ctx, 3, testTimeout) }()
+	canceled, cancel := context.WithCancelCause(ctx)
 	cancel(errors.New("client went away"))
-	require.EqualError(t, n.r.WaitPosition(gone, 9, testPatience), "client went away")
+	require.EqualError(t, n.r.WaitPosition(canceled, 9, testTimeout), "client went away")
 	c.produce([16]byte{1}, 2, "c")
 	require.NoError(t, <-waiting)
 }

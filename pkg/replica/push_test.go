@@ -17,23 +17,23 @@ import (
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
-// storing returns a cluster and its leader, for use in virtual time. The leader and the followers take the given times
-// to store entries.
-func storing(t *testing.T, leads, follows time.Duration, off ...replica.Switch) (s *sim, leader *node) {
+// bootWithSlowStores returns a cluster and its leader, for use in virtual time. The leader and the followers take the
+// given times to store entries.
+func bootWithSlowStores(t *testing.T, leaderDelay, followerDelay time.Duration, off ...replica.Switch) (s *sim, leader *node) {
 	var slow atomic.Value // the id of the leader; empty: everything is fast
 	slow.Store("")
 	c := newCluster(t, func(cfg *replica.Config) {
-		small(cfg)
+		smallConfig(cfg)
 		cfg.Heartbeat = 30 * time.Second // an answer is valid for a tenth of this
 	}, off...)
-	c.made = func(id string, r *replica.Replica) {
+	c.onOpen = func(id string, r *replica.Replica) {
 		r.BeforeStoring(func() {
 			switch slow.Load() {
 			case "":
 			case id:
-				time.Sleep(leads)
+				time.Sleep(leaderDelay)
 			default:
-				time.Sleep(follows)
+				time.Sleep(followerDelay)
 			}
 		})
 	}
@@ -49,17 +49,17 @@ func TestACommitTakesOneSync(t *testing.T) {
 	const sync = 100 * time.Millisecond
 	run := func(t *testing.T, off ...replica.Switch) (shortest time.Duration) {
 		testutil.Bubble(t, func(t *testing.T) {
-			s, l := storing(t, sync, sync, off...)
+			s, l := bootWithSlowStores(t, sync, sync, off...)
 			shortest = time.Hour
 			for i := range 10 { // several tries, because the cluster's own entries can delay a record
 				began := time.Now()
-				p, err := l.r.Submit(one(fmt.Sprint(i)))
+				p, err := l.r.Submit(batchOf(fmt.Sprint(i)))
 				require.NoError(t, err)
 				_, err = p.Result()
 				require.NoError(t, err)
 				shortest = min(shortest, time.Since(began))
 			}
-			s.equal()
+			s.awaitEqual()
 			s.close()
 		})
 		return shortest
@@ -73,13 +73,13 @@ func TestACommitIsAnnouncedOnce(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		var sent atomic.Int64
-		c.made = func(_ string, r *replica.Replica) { r.OnAppend(func() { sent.Add(1) }) }
+		c.onOpen = func(_ string, r *replica.Replica) { r.OnAppend(func() { sent.Add(1) }) }
 		c.boot(3)
 		s := fill(c, 20)
 		l := s.leader()
 		for i := range uint64(50) {
 			time.Sleep(time.Second)
-			p, err := l.r.Submit(one("a record"))
+			p, err := l.r.Submit(batchOf("a record"))
 			require.NoError(t, err)
 			_, err = p.Result()
 			require.NoError(t, err)
@@ -93,7 +93,7 @@ func TestACommitIsAnnouncedOnce(t *testing.T) {
 		before := sent.Load()
 		const quiet = 100 * defaults.HeartbeatTimeout
 		time.Sleep(quiet)
-		require.LessOrEqual(t, sent.Load()-before, int64(2*100), "each follower is asked once in that time, if it lacks something")
+		require.LessOrEqual(t, sent.Load()-before, int64(2*100), "an idle leader sends each follower at most one request per heartbeat timeout")
 		s.close()
 	})
 }
@@ -104,7 +104,7 @@ func TestACommitIsAnnouncedLateWithoutReaders(t *testing.T) {
 		var read atomic.Bool
 		c := newCluster(t, func(cfg *replica.Config) { cfg.HasReaders = read.Load })
 		var sent atomic.Int64
-		c.made = func(_ string, r *replica.Replica) { r.OnAppend(func() { sent.Add(1) }) }
+		c.onOpen = func(_ string, r *replica.Replica) { r.OnAppend(func() { sent.Add(1) }) }
 		c.boot(3)
 		s := fill(c, 20)
 		l := s.leader()
@@ -113,7 +113,7 @@ func TestACommitIsAnnouncedLateWithoutReaders(t *testing.T) {
 			before := sent.Load()
 			for range records {
 				time.Sleep(2 * time.Millisecond)
-				p, err := l.r.Submit(one("a record"))
+				p, err := l.r.Submit(batchOf("a record"))
 				require.NoError(t, err)
 				_, err = p.Result()
 				require.NoError(t, err)
@@ -127,7 +127,7 @@ func TestACommitIsAnnouncedLateWithoutReaders(t *testing.T) {
 		}
 		unread := requests(10 * time.Millisecond)
 		read.Store(true)
-		require.Greater(t, requests(time.Millisecond), unread+records*3/2, "one more for each record and follower")
+		require.Greater(t, requests(time.Millisecond), unread+records*3/2, "readers cost one more request per record and follower")
 		read.Store(false)
 		time.Sleep(10 * time.Second)
 		require.InDelta(t, unread, requests(10*time.Millisecond), records/4)
@@ -138,20 +138,20 @@ func TestACommitIsAnnouncedLateWithoutReaders(t *testing.T) {
 // slowConn delays each write.
 type slowConn struct {
 	net.Conn
-	takes time.Duration
+	delay time.Duration
 }
 
 func (c slowConn) Write(b []byte) (int, error) {
-	time.Sleep(c.takes)
+	time.Sleep(c.delay)
 	return c.Conn.Write(b)
 }
 
 // A record that follows a commit does not wait until the followers have heard of that commit.
 func TestEntriesDoNotWaitForAnnouncements(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		const way = 10 * time.Millisecond // a round trip
+		const roundTrip = 10 * time.Millisecond // a round trip
 		c := newCluster(t, nil)
-		c.wrap = func(_, _ string, conn net.Conn) net.Conn { return slowConn{conn, way / 2} }
+		c.wrap = func(_, _ string, conn net.Conn) net.Conn { return slowConn{conn, roundTrip / 2} }
 		c.boot(3)
 		s := fill(c, 20)
 		l := s.leader()
@@ -159,13 +159,13 @@ func TestEntriesDoNotWaitForAnnouncements(t *testing.T) {
 		for range 100 {
 			time.Sleep(time.Millisecond)
 			began := time.Now()
-			p, err := l.r.Submit(one("a record"))
+			p, err := l.r.Submit(batchOf("a record"))
 			require.NoError(t, err)
 			_, err = p.Result()
 			require.NoError(t, err)
 			sum += time.Since(began)
 		}
-		require.Less(t, sum/100, way*3/2)
+		require.Less(t, sum/100, roundTrip*3/2)
 		s.close()
 	})
 }
@@ -174,12 +174,12 @@ func TestEntriesDoNotWaitForAnnouncements(t *testing.T) {
 // disk, so no disk has the entry. These two of the three nodes still elect a leader.
 func TestAnEntryThatTheLeaderNeverStoredBlocksNoElection(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		s, l := storing(t, 2*time.Second, 0)
+		s, l := bootWithSlowStores(t, 2*time.Second, 0)
 		f, away := s.followers()[0], s.followers()[1]
 		time.Sleep(5 * time.Second)
 		before, last := f.fs.Kill(), l.r.Log().Last()
 		_ = away.stop()
-		_, err := l.r.Submit(one("not acknowledged"))
+		_, err := l.r.Submit(batchOf("not acknowledged"))
 		require.NoError(t, err)
 		time.Sleep(1500 * time.Millisecond)
 		require.Greater(t, f.r.Log().Last(), last)
@@ -199,7 +199,7 @@ func TestAnEntryThatTheLeaderNeverStoredBlocksNoElection(t *testing.T) {
 func TestAFollowerKeepsEntriesThatItsLeaderIsStoring(t *testing.T) {
 	run := func(t *testing.T, off ...replica.Switch) (cut bool) {
 		testutil.Bubble(t, func(t *testing.T) {
-			s, l := storing(t, 2*time.Second, 0, off...)
+			s, l := bootWithSlowStores(t, 2*time.Second, 0, off...)
 			f, away := s.followers()[0], s.followers()[1]
 			s.mu.Lock() // cut the third node off from the leader
 			pair := [2]string{l.id, away.id}
@@ -209,18 +209,18 @@ func TestAFollowerKeepsEntriesThatItsLeaderIsStoring(t *testing.T) {
 			}
 			s.mu.Unlock()
 
-			_, err := l.r.Submit(one("stored first"))
+			_, err := l.r.Submit(batchOf("stored first"))
 			require.NoError(t, err)
 			time.Sleep(time.Second)
 			var more []*replica.Pending
 			for i := range 3 { // stored together, after the first
-				p, err := l.r.Submit(one(strings.Repeat(fmt.Sprint(i), entry.FullBytes)))
+				p, err := l.r.Submit(batchOf(strings.Repeat(fmt.Sprint(i), entry.FullBytes)))
 				require.NoError(t, err)
 				more = append(more, p)
 			}
 			time.Sleep(time.Second + 100*time.Millisecond)
 			stored := l.r.Log().Last()
-			require.GreaterOrEqual(t, f.r.Log().Last(), stored+3, "the follower has what its leader is storing")
+			require.GreaterOrEqual(t, f.r.Log().Last(), stored+3, "the follower has the entries that its leader is storing")
 
 			e, err := f.r.Log().Entry(stored + 1)
 			require.NoError(t, err)
@@ -239,5 +239,5 @@ func TestAFollowerKeepsEntriesThatItsLeaderIsStoring(t *testing.T) {
 		return cut
 	}
 	require.False(t, run(t))
-	require.True(t, run(t, replica.NoOffered), "without the rule the test must see it")
+	require.True(t, run(t, replica.NoOffered), "the test detects the fault when the rule is off")
 }

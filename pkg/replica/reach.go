@@ -13,93 +13,93 @@ import (
 )
 
 const (
-	// tryPeriod is how often a follower tries to connect to its leader, and retryPeriod how often after a
+	// connectPeriod is how often a follower tries to connect to its leader, and reconnectPeriod how often after a
 	// failure. Each try costs a TLS handshake, which delays the records in flight.
-	tryPeriod   = 5 * time.Second
-	retryPeriod = time.Second
-	// tries is how many attempts in a row must fail before the follower tells the leader.
-	tries = 2
-	// passTimeout bounds a transfer that a follower asks its leader for.
-	passTimeout = 10 * time.Second
+	connectPeriod   = 5 * time.Second
+	reconnectPeriod = time.Second
+	// maxConnectFailures is how many attempts in a row must fail before the follower tells the leader.
+	maxConnectFailures = 2
+	// passTransferTimeout bounds a transfer that a follower asks its leader for.
+	passTransferTimeout = 10 * time.Second
 )
 
-// reach holds the remarks (status and requests) that a follower attaches to its AppendEntries responses.
-type reach struct {
+// remarksOutbox holds the remarks (status and requests) that a follower attaches to its AppendEntries responses.
+type remarksOutbox struct {
 	encoded    atomic.Pointer[[]byte]
 	hasReaders atomic.Bool // the result of Config.HasReaders at the last response
 	isSpent    atomic.Bool // the result of reserve.Disk.IsSpent at the last response
 
-	mu   sync.Mutex
-	said raftnet.Remarks // guarded by mu
+	mu      sync.Mutex
+	remarks raftnet.Remarks // guarded by mu
 }
 
 // remarks returns this node's remarks for its leader, encoded as the answers carry them.
 func (e *engine) remarks() []byte {
-	if has := e.r.cfg.HasReaders == nil || e.r.cfg.HasReaders(); has != e.reach.hasReaders.Swap(has) {
-		e.reach.tell(func(r *raftnet.Remarks) { r.HasReaders = e.reach.hasReaders.Load() })
+	if has := e.r.cfg.HasReaders == nil || e.r.cfg.HasReaders(); has != e.outbox.hasReaders.Swap(has) {
+		e.outbox.update(func(r *raftnet.Remarks) { r.HasReaders = e.outbox.hasReaders.Load() })
 	}
-	if is := e.r.reserve.IsSpent(); is != e.reach.isSpent.Swap(is) {
-		e.reach.tell(func(r *raftnet.Remarks) { r.IsSpent = e.reach.isSpent.Load() })
+	if is := e.r.reserve.IsSpent(); is != e.outbox.isSpent.Swap(is) {
+		e.outbox.update(func(r *raftnet.Remarks) { r.IsSpent = e.outbox.isSpent.Load() })
 	}
-	if b := e.reach.encoded.Load(); b != nil {
+	if b := e.outbox.encoded.Load(); b != nil {
 		return *b
 	}
 	return nil
 }
 
-// tell changes the remarks that later answers carry.
-func (s *reach) tell(change func(*raftnet.Remarks)) {
+// update changes the remarks that later answers carry.
+func (s *remarksOutbox) update(change func(*raftnet.Remarks)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	change(&s.said)
-	b := s.said.Encode()
+	change(&s.remarks)
+	b := s.remarks.Encode()
 	s.encoded.Store(&b)
 }
 
 // unreached returns the voters that this node cannot connect to, its leader among them.
-func (s *reach) unreached() []string {
+func (s *remarksOutbox) unreached() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.said.Unreached
+	return s.remarks.Unreached
 }
 
-// tryLeader periodically tries to connect to the leader. A leader that accepts no connections keeps leading
+// probeLeader periodically tries to connect to the leader. A leader that accepts no connections keeps leading
 // over the connections that it opened itself, so only its clients would notice.
-func (e *engine) tryLeader() {
+func (e *engine) probeLeader() {
 	if e.r.cfg.Dial == nil {
 		return
 	}
 	leader, failed := "", 0
-	for pause := retryPeriod; wait.Until(pause, e.trans.Context().Done()); {
-		if now := e.r.View().LeaderID; now != leader {
-			leader, failed = now, 0
+	for pause := reconnectPeriod; wait.Until(pause, e.trans.Context().Done()); {
+		if current := e.r.View().LeaderID; current != leader {
+			leader, failed = current, 0
 		}
 		var unreached []string
 		if leader != "" && leader != e.r.cfg.ID {
 			if err := e.trans.Try(leader); err == nil {
 				failed = 0
-			} else if failed++; failed >= tries {
-				unreached = append(e.tryOthers(leader), leader)
+			} else if failed++; failed >= maxConnectFailures {
+				unreached = append(e.unreachableVoters(leader), leader)
 				slices.Sort(unreached)
-				if failed == tries {
+				if failed == maxConnectFailures {
 					e.r.logger.Warn("this node hears its leader and cannot connect to it; clients may not be able to either",
 						"node", e.r.cfg.ID, "leader", leader, "err", err)
 				}
 			}
 		}
-		if pause = tryPeriod; failed > 0 {
-			pause = retryPeriod
+		if pause = connectPeriod; failed > 0 {
+			pause = reconnectPeriod
 		}
-		if !slices.Equal(unreached, e.reach.unreached()) {
-			e.reach.tell(func(r *raftnet.Remarks) { r.Unreached = unreached })
+		if !slices.Equal(unreached, e.outbox.unreached()) {
+			e.outbox.update(func(r *raftnet.Remarks) { r.Unreached = unreached })
 			e.r.metrics.unreached.Set(float64(min(len(unreached), 1)))
 			wait.Wake(e.changed)
 		}
 	}
 }
 
-// tryOthers returns the voters besides the leader that this node cannot connect to.
-func (e *engine) tryOthers(leader string) (unreached []string) {
+// unreachableVoters returns the voters besides the leader that this node cannot connect to.
+func (e *engine) unreachableVoters(leader string) (unreached []string) {
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for _, p := range e.peers() {
@@ -130,20 +130,20 @@ func (r *Replica) PassTransfer(ctx context.Context, target string) (leader strin
 		return "", &NotLeaderError{Term: v.Term}
 	}
 	request := &raftnet.TransferRequest{Term: v.Term, Number: uint64(time.Now().UnixNano()), Target: target}
-	e.reach.tell(func(s *raftnet.Remarks) { s.Transfer = request })
-	defer e.reach.tell(func(s *raftnet.Remarks) {
+	e.outbox.update(func(s *raftnet.Remarks) { s.Transfer = request })
+	defer e.outbox.update(func(s *raftnet.Remarks) {
 		if s.Transfer == request {
 			s.Transfer = nil
 		}
 	})
-	ctx, cancel := context.WithTimeoutCause(ctx, passTimeout, &TransferError{
+	ctx, cancel := context.WithTimeoutCause(ctx, passTransferTimeout, &TransferError{
 		Err: fmt.Errorf("%s got the request over a connection that it opened, but still leads; its log may say why", v.LeaderID),
 	})
 	defer cancel()
 	for {
 		changed := r.Changes()
-		if now := r.View(); now.LeaderID != "" && now.LeaderID != v.LeaderID {
-			return now.LeaderID, nil
+		if current := r.View(); current.LeaderID != "" && current.LeaderID != v.LeaderID {
+			return current.LeaderID, nil
 		}
 		select {
 		case <-changed:

@@ -56,7 +56,7 @@ func (r *Replica) ReadIndex(ctx context.Context) (position record.Position, err 
 // they must see.
 func (e *engine) readRound(ctx context.Context, calls int) (index uint64, err error) {
 	began := time.Now()
-	term, err := e.ledTerm(ctx)
+	term, err := e.awaitLeaderTerm(ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -91,16 +91,16 @@ func (e *engine) isLeaderIn(term uint64) bool {
 	return e.raft.CurrentTerm() == term && e.raft.State() == raft.Leader && e.raft.CurrentTerm() == term
 }
 
-// ledTerm returns the term in which this node leads. It waits until an entry of that term is applied. Until
+// awaitLeaderTerm returns the term in which this node leads. It waits until an entry of that term is applied. Until
 // then, the commit index may be below what earlier leaders acknowledged.
-func (e *engine) ledTerm(ctx context.Context) (uint64, error) {
+func (e *engine) awaitLeaderTerm(ctx context.Context) (uint64, error) {
 	for {
 		changed := e.r.Changes()
 		term := e.raft.CurrentTerm()
 		switch {
 		case !e.isLeaderIn(term) && term == e.raft.CurrentTerm():
 			return 0, e.notLeader()
-		case e.isLeaderIn(term) && e.lead.Load() == term:
+		case e.isLeaderIn(term) && e.leaderTerm.Load() == term:
 			return term, nil
 		}
 		select {
@@ -131,7 +131,7 @@ func (e *engine) hasMajority(answered map[string]bool) bool {
 // awaitApplied waits until the state machine has applied everything up to index.
 func (e *engine) awaitApplied(ctx context.Context, index uint64) error {
 	for !e.hasAppliedTo(index) {
-		moved := e.reads.moved()
+		moved := e.reads.nextApplied()
 		if e.hasAppliedTo(index) {
 			return nil
 		}
@@ -150,9 +150,9 @@ func (e *engine) awaitApplied(ctx context.Context, index uint64) error {
 // current round, and a signal for applied entries. Without reads, it costs one atomic load per batch of
 // applied entries.
 type reads struct {
-	rounds  *rounds.Group[uint64]
-	answers *raftnet.Answers
-	waits   atomic.Bool // a read waits for entries to be applied
+	rounds     *rounds.Group[uint64]
+	answers    *raftnet.Answers
+	hasWaiters atomic.Bool // a read waits for entries to be applied
 
 	mu      sync.Mutex
 	applied chan struct{} // closed by the next batch applied; nil while no read waits; guarded by mu
@@ -162,21 +162,21 @@ func newReads(run func(context.Context, int) (uint64, error)) *reads {
 	return &reads{rounds: rounds.New(run), answers: raftnet.NewAnswers()}
 }
 
-// moved returns a channel that is closed when more entries are applied. Take the channel before checking
+// nextApplied returns a channel that is closed when more entries are applied. Take the channel before checking
 // the applied index, so that no change is missed.
-func (s *reads) moved() <-chan struct{} {
+func (s *reads) nextApplied() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.applied == nil {
 		s.applied = make(chan struct{})
-		s.waits.Store(true)
+		s.hasWaiters.Store(true)
 	}
 	return s.applied
 }
 
-// advance wakes the waiting reads. It runs after every batch of applied entries.
-func (s *reads) advance() {
-	if !s.waits.Load() {
+// wakeWaiters wakes the waiting reads. It runs after every batch of applied entries.
+func (s *reads) wakeWaiters() {
+	if !s.hasWaiters.Load() {
 		return
 	}
 	s.mu.Lock()
@@ -184,6 +184,6 @@ func (s *reads) advance() {
 	if s.applied != nil {
 		close(s.applied)
 		s.applied = nil
-		s.waits.Store(false)
+		s.hasWaiters.Store(false)
 	}
 }

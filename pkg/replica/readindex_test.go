@@ -23,14 +23,14 @@ import (
 type gate struct {
 	mu      sync.Mutex
 	hold    func() bool    // reports whether to hold back a received answer; nil: never; guarded by mu
-	shut    bool           // all requests are blocked; guarded by mu
+	blocked bool           // all requests are blocked; guarded by mu
 	held    map[string]int // answers kept back, by peer; guarded by mu
-	free    map[string]int // how many more may pass, by peer; guarded by mu
-	changed chan struct{}  // closed and replaced, under mu, when any of it changes
+	permits map[string]int // how many more may pass, by peer; guarded by mu
+	changed chan struct{}  // closed and replaced, under mu, when any field above changes
 }
 
 func newGate() *gate {
-	return &gate{changed: make(chan struct{}), held: map[string]int{}, free: map[string]int{}}
+	return &gate{changed: make(chan struct{}), held: map[string]int{}, permits: map[string]int{}}
 }
 
 func (g *gate) set(change func()) {
@@ -44,10 +44,10 @@ func (g *gate) set(change func()) {
 func (g *gate) holdIf(f func() bool) { g.set(func() { g.hold = f }) }
 
 // open lets everything through.
-func (g *gate) open() { g.set(func() { g.hold, g.shut = nil, false }) }
+func (g *gate) open() { g.set(func() { g.hold, g.blocked = nil, false }) }
 
-// letOne lets one held answer of that peer through.
-func (g *gate) letOne(peer string) { g.set(func() { g.free[peer]++ }) }
+// releaseOne lets one held answer of that peer through.
+func (g *gate) releaseOne(peer string) { g.set(func() { g.permits[peer]++ }) }
 
 func (g *gate) heldOf(peer string) int {
 	g.mu.Lock()
@@ -55,8 +55,8 @@ func (g *gate) heldOf(peer string) int {
 	return g.held[peer]
 }
 
-// gated is a connection to peer through a gate.
-type gated struct {
+// gatedConn is a connection to peer through a gate.
+type gatedConn struct {
 	net.Conn
 	g      *gate
 	peer   string // "" if a peer dialled the node
@@ -65,16 +65,16 @@ type gated struct {
 }
 
 func (g *gate) conn(peer string, c net.Conn) net.Conn {
-	return &gated{Conn: c, g: g, peer: peer, closed: make(chan struct{})}
+	return &gatedConn{Conn: c, g: g, peer: peer, closed: make(chan struct{})}
 }
 
-func (c *gated) Close() error {
+func (c *gatedConn) Close() error {
 	c.once.Do(func() { close(c.closed) })
 	return c.Conn.Close()
 }
 
-// until waits as long as the given condition is true. It evaluates the condition under the gate's mu.
-func (c *gated) until(blocked func() bool) error {
+// waitWhile waits as long as the given condition is true. It evaluates the condition under the gate's mu.
+func (c *gatedConn) waitWhile(blocked func() bool) error {
 	for {
 		c.g.mu.Lock()
 		wait, changed := blocked(), c.g.changed
@@ -91,14 +91,14 @@ func (c *gated) until(blocked func() bool) error {
 }
 
 // Read holds back a received answer if the gate requires it. Each answer of a peer is one Read.
-func (c *gated) Read(b []byte) (int, error) {
+func (c *gatedConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	counted := false
-	gone := c.until(func() bool {
+	gone := c.waitWhile(func() bool {
 		g := c.g
 		hold := err == nil && c.peer != "" && g.hold != nil && g.hold()
-		if hold && g.free[c.peer] > 0 {
-			g.free[c.peer]--
+		if hold && g.permits[c.peer] > 0 {
+			g.permits[c.peer]--
 			hold = false
 		}
 		if hold != counted {
@@ -115,8 +115,8 @@ func (c *gated) Read(b []byte) (int, error) {
 	return n, err
 }
 
-func (c *gated) Write(b []byte) (int, error) {
-	if err := c.until(func() bool { return c.g.shut }); err != nil {
+func (c *gatedConn) Write(b []byte) (int, error) {
+	if err := c.waitWhile(func() bool { return c.g.blocked }); err != nil {
 		return 0, err
 	}
 	return c.Conn.Write(b)
@@ -159,8 +159,8 @@ func slowLeader(t *testing.T, off ...replica.Switch) (*cluster, *node, *gate) {
 	}
 }
 
-// leaderBut waits until a node other than the given one leads, and returns that leader.
-func (c *cluster) leaderBut(old *node) *node {
+// leaderOtherThan waits until a node other than the given one leads, and returns that leader.
+func (c *cluster) leaderOtherThan(old *node) *node {
 	for {
 		for _, n := range c.up() {
 			if n != old && n.r.View().IsLeader {
@@ -196,15 +196,15 @@ func TestADeposedLeaderAnswersNoLinearizableRead(t *testing.T) {
 				time.Sleep(100 * time.Millisecond) // an AppendEntries is sent to each peer every 10 ms
 				require.NotZero(t, g.heldOf(nodeID(2)))
 				require.NotZero(t, g.heldOf(nodeID(3)))
-				g.set(func() { g.shut = true })
+				g.set(func() { g.blocked = true })
 
-				l := c.leaderBut(old)
-				p, err := l.r.Submit(one("acknowledged"))
+				l := c.leaderOtherThan(old)
+				p, err := l.r.Submit(batchOf("acknowledged"))
 				require.NoError(t, err)
 				_, err = p.Wait(ctx)
 				require.NoError(t, err)
 				require.Equal(t, uint64(3), l.r.Log().Visible())
-				require.True(t, old.r.View().IsLeader, "it does not know")
+				require.True(t, old.r.View().IsLeader, "the deposed leader still believes that it leads")
 
 				type answer struct {
 					at  uint64
@@ -218,17 +218,17 @@ func TestADeposedLeaderAnswersNoLinearizableRead(t *testing.T) {
 				verified := make(chan error, 1)
 				go func() { verified <- old.r.Raft().VerifyLeader().Error() }()
 				synctest.Wait()
-				g.letOne(nodeID(2))
+				g.releaseOne(nodeID(2))
 				synctest.Wait()
-				require.NoError(t, <-verified, "so much for raft.VerifyLeader")
+				require.NoError(t, <-verified, "raft.VerifyLeader wrongly confirms the deposed leader")
 				if len(off) > 1 {
 					a := <-answers
 					require.NoError(t, a.err)
-					require.Equal(t, uint64(2), a.at, "this is what counting only newer answers prevents")
+					require.Equal(t, uint64(2), a.at, "if older answers count, the read is stale")
 					return
 				}
 				require.Empty(t, answers)
-				g.letOne(nodeID(3))
+				g.releaseOne(nodeID(3))
 				synctest.Wait()
 				require.Empty(t, answers)
 				bounded, cancel := context.WithTimeout(ctx, time.Second)
@@ -431,7 +431,7 @@ func TestAReadSeesARecordThatAFollowerHasShown(t *testing.T) {
 	l := c.leader()
 	release := sync.OnceFunc(l.r.HoldApply())
 	defer release()
-	p, err := l.r.Submit(one("second"))
+	p, err := l.r.Submit(batchOf("second"))
 	require.NoError(t, err)
 	for _, n := range c.others(l) {
 		n.awaitNext(2)

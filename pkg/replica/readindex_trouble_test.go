@@ -16,9 +16,9 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 )
 
-// lateNet is a network that can delay the answers to a node, and cut a node off. Writes that a cut blocked
+// delayNet is a network that can delay the answers to a node, and cut a node off. Writes that a cut blocked
 // arrive when it ends.
-type lateNet struct {
+type delayNet struct {
 	mu      sync.Mutex
 	rng     *rand.Rand               // guarded by mu
 	slow    map[string]time.Duration // the longest delay of answers, by node; guarded by mu
@@ -26,7 +26,7 @@ type lateNet struct {
 	changed chan struct{}            // closed and replaced, under mu, when cut changes
 }
 
-func (l *lateNet) isolate(id string) {
+func (l *delayNet) isolate(id string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.cut = id
@@ -34,42 +34,42 @@ func (l *lateNet) isolate(id string) {
 	l.changed = make(chan struct{})
 }
 
-func (l *lateNet) delay(id string, most time.Duration) {
+func (l *delayNet) delay(id string, maxDelay time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.slow[id] = most
+	l.slow[id] = maxDelay
 }
 
-type lateConn struct {
+type delayConn struct {
 	net.Conn
-	l        *lateNet
+	l        *delayNet
 	from, to string
 	once     sync.Once
 	closed   chan struct{}
 }
 
-func (c *lateConn) Close() error {
+func (c *delayConn) Close() error {
 	c.once.Do(func() { close(c.closed) })
 	return c.Conn.Close()
 }
 
 // Read returns received data, after a random delay if the node is slow. A cut does not hold back data that was
 // sent before it.
-func (c *lateConn) Read(b []byte) (int, error) {
+func (c *delayConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	c.l.mu.Lock()
-	var late time.Duration
-	if most := c.l.slow[c.from]; most > 0 {
-		late = time.Duration(c.l.rng.Int64N(int64(most)))
+	var delay time.Duration
+	if maxDelay := c.l.slow[c.from]; maxDelay > 0 {
+		delay = time.Duration(c.l.rng.Int64N(int64(maxDelay)))
 	}
 	c.l.mu.Unlock()
-	if late > 0 {
-		wait.Until(late, c.closed)
+	if delay > 0 {
+		wait.Until(delay, c.closed)
 	}
 	return n, err
 }
 
-func (c *lateConn) Write(b []byte) (int, error) {
+func (c *delayConn) Write(b []byte) (int, error) {
 	for {
 		c.l.mu.Lock()
 		wait, changed := c.l.cut == c.from || c.l.cut == c.to, c.l.changed
@@ -85,12 +85,12 @@ func (c *lateConn) Write(b []byte) (int, error) {
 	}
 }
 
-// troubledReads cuts leaders off repeatedly while old answers to them are still on their way. It counts the
+// countStaleReads cuts leaders off repeatedly while old answers to them are still on their way. It counts the
 // linearizable reads, and the stale ones, which missed a record acknowledged before they began.
-func troubledReads(t *testing.T, seed uint64, rounds int, off ...replica.Switch) (reads, stale int) {
+func countStaleReads(t *testing.T, seed uint64, rounds int, off ...replica.Switch) (reads, stale int) {
 	testutil.Bubble(t, func(t *testing.T) {
 		ctx := context.Background()
-		l := &lateNet{rng: rand.New(rand.NewPCG(seed, 0)), slow: map[string]time.Duration{}, changed: make(chan struct{})}
+		l := &delayNet{rng: rand.New(rand.NewPCG(seed, 0)), slow: map[string]time.Duration{}, changed: make(chan struct{})}
 		c := newCluster(t, func(cfg *replica.Config) {
 			cfg.Heartbeat = 300 * time.Millisecond
 			if cfg.ID == nodeID(1) {
@@ -99,7 +99,7 @@ func troubledReads(t *testing.T, seed uint64, rounds int, off ...replica.Switch)
 		}, off...)
 		defer c.close()
 		c.wrap = func(from, to string, conn net.Conn) net.Conn {
-			return &lateConn{Conn: conn, l: l, from: from, to: to, closed: make(chan struct{})}
+			return &delayConn{Conn: conn, l: l, from: from, to: to, closed: make(chan struct{})}
 		}
 		ids := c.boot(3)
 		c.produce([16]byte{1}, 0, "first")
@@ -182,13 +182,13 @@ func troubledReads(t *testing.T, seed uint64, rounds int, off ...replica.Switch)
 
 // Whatever happens to leaders, no linearizable read misses a record that was acknowledged before it began. Some
 // reads do if answers to older requests count.
-func TestNoStaleReadsInTrouble(t *testing.T) {
+func TestNoStaleReadsDuringPartitions(t *testing.T) {
 	seed := uint64(simSeed(t))
-	reads, stale := troubledReads(t, seed, 20)
+	reads, stale := countStaleReads(t, seed, 20)
 	t.Logf("%d reads", reads)
 	require.Greater(t, reads, 1000)
 	require.Zero(t, stale)
-	reads, stale = troubledReads(t, seed, 20, replica.OlderAnswers)
+	reads, stale = countStaleReads(t, seed, 20, replica.OlderAnswers)
 	t.Logf("counting older answers: %d of %d reads are stale", stale, reads)
-	require.Positive(t, stale, "this is what the rule is for")
+	require.Positive(t, stale, "if older answers count, some reads are stale")
 }

@@ -12,13 +12,13 @@ import (
 )
 
 const (
-	// nearEnough is the longest that a ready follower may need to catch up. Commits would wait that long
+	// maxReadyLag is the longest that a ready follower may need to catch up. Commits would wait that long
 	// for it if another node stopped.
-	nearEnough = time.Second
-	// chaseFor limits how long a follower tries to get within nearEnough of the leader, counted from when it has
+	maxReadyLag = time.Second
+	// catchUpTimeout limits how long a follower tries to get within maxReadyLag of the leader, counted from when it has
 	// everything that was committed at its start. After that it is ready anyway, since under full load it may never get
 	// that close.
-	chaseFor = 30 * time.Second
+	catchUpTimeout = 30 * time.Second
 )
 
 // goal is what a follower must have applied to be ready. It is set once per process, and also holds after a
@@ -28,25 +28,25 @@ type goal struct {
 	// started, because a leader repeats requests that an absent node has not answered.
 	committed atomic.Uint64
 	// position is the result of the last ReadIndex call that this node has made to a leader since it started. It is nil
-	// while the node is still catching up (see follow).
+	// while the node is still catching up (see catchUp).
 	position atomic.Pointer[record.Position]
 }
 
-// follow sets this node's goal. It asks the leader for its committed position and catches up with that,
-// until one such round takes no longer than nearEnough.
-func (e *engine) follow() {
+// catchUp sets this node's goal. It asks the leader for its committed position and catches up with that,
+// until one such round takes no longer than maxReadyLag.
+func (e *engine) catchUp() {
 	if e.r.cfg.ReadIndex == nil || e.r.goal.position.Load() != nil {
 		return
 	}
-	position, near, err := e.reachEnd(e.trans.Context())
+	position, near, err := e.catchUpOnce(e.trans.Context())
 	if err != nil {
 		return // this run of Raft is over
 	}
-	ctx, cancel := context.WithTimeout(e.trans.Context(), chaseFor)
+	ctx, cancel := context.WithTimeout(e.trans.Context(), catchUpTimeout)
 	defer cancel()
 	for !near && err == nil {
 		var next record.Position
-		if next, near, err = e.reachEnd(ctx); err == nil {
+		if next, near, err = e.catchUpOnce(ctx); err == nil {
 			position = next
 		}
 	}
@@ -56,31 +56,31 @@ func (e *engine) follow() {
 	}
 }
 
-// reachEnd asks the leader for its committed position and waits until that is readable here. near reports
-// whether it took no longer than nearEnough.
-func (e *engine) reachEnd(ctx context.Context) (position record.Position, near bool, err error) {
+// catchUpOnce asks the leader for its committed position and waits until that is readable here. near reports
+// whether it took no longer than maxReadyLag.
+func (e *engine) catchUpOnce(ctx context.Context) (position record.Position, near bool, err error) {
 	asked := time.Now()
-	position, err = e.askEnd(ctx)
+	position, err = e.fetchReadIndex(ctx)
 	if err == nil && position > 0 {
 		err = e.r.store.Log().Wait(ctx, uint64(position-1))
 	}
-	return position, time.Since(asked) <= nearEnough, err
+	return position, time.Since(asked) <= maxReadyLag, err
 }
 
 const (
-	// askTimeout bounds one ReadIndex call of a starting node.
-	askTimeout = 2 * time.Second
-	// firstAsk and lastAsk are the shortest and the longest pause before the node repeats that call.
-	firstAsk = 100 * time.Millisecond
-	lastAsk  = 5 * time.Second
+	// readIndexTimeout bounds one ReadIndex call of a starting node.
+	readIndexTimeout = 2 * time.Second
+	// minReadIndexPause and maxReadIndexPause are the shortest and the longest pause before the node repeats that call.
+	minReadIndexPause = 100 * time.Millisecond
+	maxReadIndexPause = 5 * time.Second
 )
 
-// askEnd asks the current leader for its ReadIndex until a leader answers or ctx ends. It returns 0 if this
+// fetchReadIndex asks the current leader for its ReadIndex until a leader answers or ctx ends. It returns 0 if this
 // node becomes ready by leading.
-func (e *engine) askEnd(ctx context.Context) (position record.Position, err error) {
-	again := time.NewTimer(0)
-	defer again.Stop()
-	backoff, asked := wait.Backoff{Min: firstAsk, Max: lastAsk}, ""
+func (e *engine) fetchReadIndex(ctx context.Context) (position record.Position, err error) {
+	retry := time.NewTimer(0)
+	defer retry.Stop()
+	backoff, asked := wait.Backoff{Min: minReadIndexPause, Max: maxReadIndexPause}, ""
 	for !e.ready.Load() {
 		changed := e.r.Changes()
 		leader := e.r.View().LeaderID
@@ -89,18 +89,18 @@ func (e *engine) askEnd(ctx context.Context) (position record.Position, err erro
 			asked = leader
 		}
 		if leader != "" && leader != e.r.cfg.ID {
-			bounded, cancel := context.WithTimeout(ctx, askTimeout)
+			bounded, cancel := context.WithTimeout(ctx, readIndexTimeout)
 			position, err := e.r.cfg.ReadIndex(bounded, leader)
 			cancel()
 			if err == nil {
 				return position, nil
 			}
 			e.r.logger.Debug("the leader did not report its committed position", "node", e.r.cfg.ID, "leader", leader, "err", err)
-			again.Reset(backoff.Next())
+			retry.Reset(backoff.Next())
 		}
 		select {
 		case <-changed:
-		case <-again.C:
+		case <-retry.C:
 		case <-ctx.Done():
 			return 0, context.Cause(ctx)
 		}
@@ -108,9 +108,9 @@ func (e *engine) askEnd(ctx context.Context) (position record.Position, err erro
 	return 0, nil
 }
 
-// heard records the commit index of an AppendEntries. A leader that has just started knows of no commit,
+// onLeaderCommit records the commit index of an AppendEntries. A leader that has just started knows of no commit,
 // and sends 0.
-func (e *engine) heard(term, commit uint64) func() {
+func (e *engine) onLeaderCommit(term, commit uint64) func() {
 	if e.ready.Load() || term < e.raft.CurrentTerm() {
 		return nil
 	}
@@ -131,7 +131,7 @@ func (e *engine) isReady(leads bool) bool {
 	}
 	e.fsm.mu.Lock() // ApplyBatch does this check for later entries
 	defer e.fsm.mu.Unlock()
-	if err := e.fsm.foreign(); err != nil {
+	if err := e.fsm.checkClusterID(); err != nil {
 		e.r.fail(err)
 		return false
 	}

@@ -16,30 +16,30 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 )
 
-// questions records the ReadIndex calls that nodes make to their leaders before they are ready.
-type questions struct {
-	mu    sync.Mutex
-	asked []string // "<from> asks <to>"; guarded by mu
-	lost  string   // a leader that no question reaches; guarded by mu
+// readIndexCalls records the ReadIndex calls that nodes make to their leaders before they are ready.
+type readIndexCalls struct {
+	mu          sync.Mutex
+	asked       []string // "<from> asks <to>"; guarded by mu
+	unreachable string   // a leader that no question reaches; guarded by mu
 }
 
-func (q *questions) ask(from, to string) error {
+func (q *readIndexCalls) ask(from, to string) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.asked = append(q.asked, from+" asks "+to)
-	if q.lost == to {
+	if q.unreachable == to {
 		return errors.New("lost")
 	}
 	return nil
 }
 
-func (q *questions) lose(leader string) {
+func (q *readIndexCalls) dropCallsTo(leader string) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.lost = leader
+	q.unreachable = leader
 }
 
-func (q *questions) count(from, to string) (n int) {
+func (q *readIndexCalls) count(from, to string) (n int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, a := range q.asked {
@@ -50,7 +50,7 @@ func (q *questions) count(from, to string) (n int) {
 	return n
 }
 
-func (q *questions) conf(cfg *replica.Config) {
+func (q *readIndexCalls) conf(cfg *replica.Config) {
 	ask, from := cfg.ReadIndex, cfg.ID
 	cfg.Heartbeat = 300 * time.Millisecond
 	cfg.ReadIndex = func(ctx context.Context, to string) (record.Position, error) {
@@ -61,13 +61,13 @@ func (q *questions) conf(cfg *replica.Config) {
 	}
 }
 
-// lag boots three nodes and keeps a follower down while it writes records. It returns that follower, the
-// leader, the third node, and the number of records.
-func lag(t *testing.T, q *questions) (c *cluster, behind, lead, third *node, records uint64) {
+// bootWithLaggingFollower boots three nodes and keeps a follower down while it writes records. It returns that
+// follower, the leader, the third node, and the number of records.
+func bootWithLaggingFollower(t *testing.T, q *readIndexCalls) (c *cluster, behind, lead, third *node, records uint64) {
 	c = boot(t, 3, q.conf)
 	p := [16]byte{1}
 	c.produce(p, 0, "record 0")
-	c.equal()
+	c.awaitEqual()
 	lead = c.leader()
 	others := c.others(lead)
 	behind, third = others[0], others[1]
@@ -84,7 +84,7 @@ func isReady(v replica.View) bool { return v.Ready }
 // does not make the node ready.
 func TestAReadyFollowerHasAllRecordsCommittedBeforeItsStart(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		_, n, _, _, records := lag(t, &questions{})
+		_, n, _, _, records := bootWithLaggingFollower(t, &readIndexCalls{})
 		n.start()
 		n.await("ready", isReady)
 		require.GreaterOrEqual(t, n.r.Log().Visible(), records)
@@ -94,14 +94,14 @@ func TestAReadyFollowerHasAllRecordsCommittedBeforeItsStart(t *testing.T) {
 // If the leader stops before it has answered, the follower asks the next one.
 func TestAFollowerAsksTheNextLeaderWhetherItIsReady(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		q := &questions{}
-		_, n, lead, third, records := lag(t, q)
-		q.lose(lead.id)
+		q := &readIndexCalls{}
+		_, n, lead, third, records := bootWithLaggingFollower(t, q)
+		q.dropCallsTo(lead.id)
 		n.start()
 		n.awaitNext(records)
 		time.Sleep(time.Minute)
 		require.False(t, n.r.View().Ready, "no peer has answered the node")
-		require.Less(t, q.count(n.id, lead.id), 40, "it asks at a pace")
+		require.Less(t, q.count(n.id, lead.id), 40, "the follower backs off between calls")
 		_ = lead.stop()
 		n.await("ready", isReady)
 		if v := n.r.View(); !v.IsLeader {
@@ -112,13 +112,13 @@ func TestAFollowerAsksTheNextLeaderWhetherItIsReady(t *testing.T) {
 }
 
 // If Raft restarts in a process that was ready, the node does not ask its leader again.
-func TestARestartOfRaftAsksNothingAnew(t *testing.T) {
+func TestARestartOfRaftNeedsNoNewReadIndex(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		q := &questions{}
-		_, n, lead, _, records := lag(t, q)
+		q := &readIndexCalls{}
+		_, n, lead, _, records := bootWithLaggingFollower(t, q)
 		n.start()
 		n.await("ready", isReady)
-		q.lose(lead.id)
+		q.dropCallsTo(lead.id)
 		asked := q.count(n.id, lead.id)
 		n.r.Restart()
 		n.await("raft stopped", func(v replica.View) bool { return v.State == replica.StateIdle || !v.Ready })
@@ -149,7 +149,7 @@ func TestAFollowerThatCannotKeepUpIsReadyInTheEnd(t *testing.T) {
 			}
 		})
 		c.produce([16]byte{1}, 0, "a record")
-		c.equal()
+		c.awaitEqual()
 		lead := c.leader()
 		n := c.others(lead)[0]
 		_ = n.stop()
@@ -164,11 +164,11 @@ func TestAFollowerThatCannotKeepUpIsReadyInTheEnd(t *testing.T) {
 // A follower that cannot connect to its leader is not ready, and lists the leader as unreached.
 func TestAFollowerThatCannotAskIsNotReady(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		c, n, lead, _, records := lag(t, &questions{})
-		c.deafen(lead, n)
+		c, n, lead, _, records := bootWithLaggingFollower(t, &readIndexCalls{})
+		c.blockDials(lead, n)
 		n.start()
 		n.awaitNext(records)
-		n.await("it says so", func(v replica.View) bool { return slices.Contains(v.Unreached, lead.id) })
+		n.await("the follower lists the leader as unreached", func(v replica.View) bool { return slices.Contains(v.Unreached, lead.id) })
 		require.False(t, n.r.View().Ready)
 		c.heal()
 		n.await("ready", isReady)

@@ -17,56 +17,56 @@ import (
 // The tests of this file combine damage with another fault.
 
 // I27: the only node with all records is repairing its vote, and pauses between its attempts, when the others start.
-func TestANodeFromThePastWaitsForARepairingVoter(t *testing.T) {
+func TestARestoredNodeWaitsForARepairingVoter(t *testing.T) {
 	for delay := 11 * time.Second; delay < 17*time.Second; delay += time.Second {
 		testutil.Bubble(t, func(t *testing.T) {
-			c, whole, old, late := lostMemory(t)
+			c, complete, restored, lagging := clusterWithRollback(t)
 			defer c.close()
-			damage(t, whole, "stable", "remove", rand.New(rand.NewPCG(1, 1)))
-			whole.start()
+			damage(t, complete, "stable", "remove", rand.New(rand.NewPCG(1, 1)))
+			complete.start()
 			time.Sleep(delay)
-			old.start()
-			late.start()
-			require.Equal(t, whole, c.leader(), delay)
-			old.awaitNext(40)
+			restored.start()
+			lagging.start()
+			require.Equal(t, complete, c.leader(), delay)
+			restored.awaitNext(40)
 		})
 	}
 }
 
 // I27: the only copy of 30 records has one damaged record. No node may lead, because the other 29 are intact and an
 // operator can save them.
-func TestANodeFromThePastElectsNoLeaderWhileTheOnlyCopyIsDamaged(t *testing.T) {
+func TestARestoredNodeElectsNoLeaderWhileTheOnlyCopyIsDamaged(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		c, whole, old, late := lostMemory(t)
+		c, complete, restored, lagging := clusterWithRollback(t)
 		defer c.close()
-		whole.flipAt(replica.Framed(numbered(10, 20)...), false)
-		for _, n := range []*node{whole, old, late} {
+		complete.flipAt(replica.Framed(numbered(10, 20)...), false)
+		for _, n := range []*node{complete, restored, lagging} {
 			n.start()
 		}
 		time.Sleep(10 * time.Minute)
-		require.Empty(t, old.r.View().LeaderID)
+		require.Empty(t, restored.r.View().LeaderID)
 	})
 }
 
 func TestADamagedNodeReportsRecordsThatTheClusterHasLost(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		c, whole, old, late := lostMemory(t)
+		c, complete, restored, lagging := clusterWithRollback(t)
 		defer c.close()
-		whole.flipAt(replica.Framed(numbered(10, 20)...), false)
-		old.start()
-		late.start()
+		complete.flipAt(replica.Framed(numbered(10, 20)...), false)
+		restored.start()
+		lagging.start()
 		for i := range uint64(10) {
 			c.produce([16]byte{2}, i, "another record")
 		}
-		whole.start()
+		complete.start()
 		time.Sleep(time.Minute)
-		require.ErrorContains(t, whole.stop(), "the cluster has lost records")
+		require.ErrorContains(t, complete.stop(), "the cluster has lost records")
 	})
 }
 
 func TestALostVoteIsRepairedInAClusterThatHasGrown(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		s := filled(t, 10, nil)
+		s := bootFilled(t, 10, nil)
 		defer s.close()
 		n, leader := s.followers()[0], s.leader()
 		require.NoError(t, n.stop())
@@ -82,11 +82,11 @@ func TestALostVoteIsRepairedInAClusterThatHasGrown(t *testing.T) {
 	})
 }
 
-func TestAFullDiskThatKeepsALostIndexFromBeingWrittenIsNamed(t *testing.T) {
+func TestRecreatingALostIndexReportsAFullDisk(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		var isFull atomic.Bool
-		s := filled(t, 100, func(cfg *replica.Config) {
-			small(cfg)
+		s := bootFilled(t, 100, func(cfg *replica.Config) {
+			smallConfig(cfg)
 			ofIndex := faultfs.All(faultfs.Is(faultfs.Create), faultfs.Name("*.off"))
 			cfg.FS = faultfs.Wrap(cfg.FS, faultfs.When(func(op faultfs.Op) bool { return isFull.Load() && ofIndex(op) }, faultfs.Fail(syscall.ENOSPC)))
 		})
@@ -112,8 +112,8 @@ func TestANodeEndsIfItCannotReplaceItsLostCheckpoints(t *testing.T) {
 		},
 			faultfs.Fail(syscall.EIO)))
 	}
-	retention(t, 1, replica.Retain{}, failing, nil, func(s *retaining) {
-		s.overtake(200)
+	withRetention(t, 1, replica.Retain{}, failing, nil, func(s *retentionSim) {
+		s.writeWithRetention(200)
 		n := s.followers()[0]
 		fails.Store(true)
 		s.loseCheckpoints(n)
@@ -123,28 +123,28 @@ func TestANodeEndsIfItCannotReplaceItsLostCheckpoints(t *testing.T) {
 }
 
 // I27: the restored node knows that it is outdated, and the damaged voter starts while the node waits for it.
-func TestANodeFromThePastAsksARepairingVoterThatStartsLater(t *testing.T) {
+func TestARestoredNodeAsksARepairingVoterThatStartsLater(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := boot(t, 3, nil)
 		defer c.close()
 		c.produce([16]byte{1}, 0, numbered(0, 5)...)
-		c.equal()
-		whole, rest := c.leader(), c.followers()
-		old, late := rest[0], rest[1]
-		before := old.fs.Kill()
+		c.awaitEqual()
+		complete, rest := c.leader(), c.followers()
+		restored, lagging := rest[0], rest[1]
+		before := restored.fs.Kill()
 		c.produce([16]byte{1}, 5, numbered(5, 10)...)
-		time.Sleep(2 * time.Second) // node "late" learns the frontier of node "old"
-		_ = late.stop()
+		time.Sleep(2 * time.Second) // node "lagging" learns the frontier of node "restored"
+		_ = lagging.stop()
 		c.produce([16]byte{1}, 10, numbered(10, 20)...)
 		c.produce([16]byte{1}, 20, numbered(20, 40)...)
-		_ = old.stop()
-		_ = whole.stop()
-		old.fs = before
-		whole.flipAt(replica.Framed(numbered(10, 20)...), false)
-		old.start()
-		late.start()
+		_ = restored.stop()
+		_ = complete.stop()
+		restored.fs = before
+		complete.flipAt(replica.Framed(numbered(10, 20)...), false)
+		restored.start()
+		lagging.start()
 		time.Sleep(10 * time.Second)
-		whole.start()
+		complete.start()
 		require.False(t, c.hasLeaderWithin(2*time.Minute), "a node leads without acknowledged records")
 	})
 }
@@ -153,16 +153,16 @@ func TestANodeFromThePastAsksARepairingVoterThatStartsLater(t *testing.T) {
 func TestANodeFromBeforeAPromotionAsksARepairingVoter(t *testing.T) {
 	for delay := 11 * time.Second; delay < 17*time.Second; delay += time.Second {
 		testutil.Bubble(t, func(t *testing.T) {
-			c, old, late, young, before := promoted(t)
+			c, restored, lagging, newVoter, restoreDisk := bootWithPromotion(t)
 			defer c.close()
-			_ = old.stop()
-			_ = young.stop()
-			before()
-			damage(t, young, "stable", "remove", rand.New(rand.NewPCG(1, 1)))
-			young.start()
+			_ = restored.stop()
+			_ = newVoter.stop()
+			restoreDisk()
+			damage(t, newVoter, "stable", "remove", rand.New(rand.NewPCG(1, 1)))
+			newVoter.start()
 			time.Sleep(delay)
-			old.start()
-			late.start()
+			restored.start()
+			lagging.start()
 			c.leader().awaitNext(40)
 		})
 	}
@@ -173,37 +173,37 @@ func TestANodeFromBeforeAReplacementAsksARepairingWitness(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := newCluster(t, func(cfg *replica.Config) { cfg.Witnesses = func() []string { return []string{nodeID(4)} } })
 		defer c.close()
-		old, young := replacedAndRestored(t, c)
-		_ = young.stop()
-		damage(t, young, "stable", "remove", rand.New(rand.NewPCG(1, 1)))
-		young.start()
-		old.start()
+		restored, newVoter := replacedAndRestored(t, c)
+		_ = newVoter.stop()
+		damage(t, newVoter, "stable", "remove", rand.New(rand.NewPCG(1, 1)))
+		newVoter.start()
+		restored.start()
 		require.False(t, c.hasLeaderWithin(2*time.Minute), "a node leads without acknowledged records")
 	})
 }
 
 // I27: the restored node led, and stopped before a heartbeat had spread its frontier.
-func TestALeaderFromThePastWaitsForARepairingVoter(t *testing.T) {
+func TestARestoredLeaderWaitsForARepairingVoter(t *testing.T) {
 	for delay := 11 * time.Second; delay < 17*time.Second; delay += time.Second {
 		testutil.Bubble(t, func(t *testing.T) {
 			c := boot(t, 3, nil)
 			defer c.close()
 			c.produce([16]byte{1}, 0, numbered(0, 10)...)
-			c.equal()
-			old, rest := c.leader(), c.followers()
-			whole, late := rest[0], rest[1]
-			_ = late.stop()
-			before := old.fs.Kill()
+			c.awaitEqual()
+			restored, rest := c.leader(), c.followers()
+			complete, lagging := rest[0], rest[1]
+			_ = lagging.stop()
+			before := restored.fs.Kill()
 			c.produce([16]byte{1}, 10, numbered(10, 40)...)
-			whole.awaitNext(40)
-			_ = old.stop()
-			_ = whole.stop()
-			old.fs = before
-			damage(t, whole, "stable", "remove", rand.New(rand.NewPCG(1, 1)))
-			whole.start()
+			complete.awaitNext(40)
+			_ = restored.stop()
+			_ = complete.stop()
+			restored.fs = before
+			damage(t, complete, "stable", "remove", rand.New(rand.NewPCG(1, 1)))
+			complete.start()
 			time.Sleep(delay)
-			old.start()
-			late.start()
+			restored.start()
+			lagging.start()
 			c.leader().awaitNext(40)
 		})
 	}
@@ -212,10 +212,10 @@ func TestALeaderFromThePastWaitsForARepairingVoter(t *testing.T) {
 // I27: the damaged node stopped before it had stored that the entry is committed, and both other voters lack the entry.
 func TestARepairCutsNoEntryThatARestoredVoterHadAcknowledged(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		c, whole, old, late := lostMemory(t)
+		c, complete, restored, lagging := clusterWithRollback(t)
 		defer c.close()
-		whole.flipAt(replica.Framed(numbered(30, 40)...), false)
-		for _, n := range []*node{whole, old, late} {
+		complete.flipAt(replica.Framed(numbered(30, 40)...), false)
+		for _, n := range []*node{complete, restored, lagging} {
 			n.start()
 		}
 		require.False(t, c.hasLeaderWithin(2*time.Minute), "a node leads without acknowledged records")

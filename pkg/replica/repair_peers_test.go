@@ -38,8 +38,8 @@ func (n *node) flipAt(data []byte, header bool) {
 	require.Fail(n.c.t, "no such entry")
 }
 
-// filled returns a cluster of three in which every node has the given number of records.
-func filled(t *testing.T, records int, conf func(*replica.Config), off ...replica.Switch) *sim {
+// bootFilled returns a cluster of three in which every node has the given number of records.
+func bootFilled(t *testing.T, records int, conf func(*replica.Config), off ...replica.Switch) *sim {
 	return fill(boot(t, 3, conf, off...), records)
 }
 
@@ -49,7 +49,7 @@ func fill(c *cluster, records int) *sim {
 	for range records {
 		s.put([16]byte{1})
 	}
-	s.equal()
+	s.awaitEqual()
 	return s
 }
 
@@ -65,28 +65,28 @@ func TestADamagedLeaderStepsDownAndRepairs(t *testing.T) {
 	for _, header := range []bool{false, true} {
 		t.Run(fmt.Sprintf("header %t", header), func(t *testing.T) {
 			testutil.Bubble(t, func(t *testing.T) {
-				s := filled(t, 150, small)
+				s := bootFilled(t, 150, smallConfig)
 				l := s.leader()
 				e, err := l.r.Log().Entry(20)
 				require.NoError(t, err)
 				l.flipAt(e.Data, header)
 				_, err = l.r.Log().Entry(20)
 				var corrupt *commitlog.CorruptError
-				require.ErrorAs(t, err, &corrupt, "what is damaged is not served")
+				require.ErrorAs(t, err, &corrupt, "a damaged entry is not served")
 				lowest, visible := l.r.Log().Lowest(), l.r.Log().Visible()
 				served := 0
 				for off := lowest; off < visible; off++ {
 					if b, err := l.r.Log().Read(off, 1); err == nil {
-						require.Equal(t, s.acked[off], split(t, b[0])[off-b[0].FirstOffset])
+						require.Equal(t, s.acked[off], recordsOf(t, b[0])[off-b[0].FirstOffset])
 						served++
 					}
 				}
 				require.Greater(t, served, int(visible-lowest)-20, "the rest is served")
-				l.await("another leads", func(v replica.View) bool { return v.LeaderID != "" && v.LeaderID != l.id })
+				l.await("another node leads", func(v replica.View) bool { return v.LeaderID != "" && v.LeaderID != l.id })
 				l.awaitRepair()
 				s.put([16]byte{2})
 				s.check()
-				require.Equal(t, s.leader().raw(), l.raw())
+				require.Equal(t, s.leader().allEntries(), l.allEntries())
 				s.close()
 			})
 		})
@@ -97,7 +97,7 @@ func TestADamagedLeaderStepsDownAndRepairs(t *testing.T) {
 // up.
 func TestAFollowerCatchesUpDespiteDamageOnTheLeader(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		s := filled(t, 20, small)
+		s := bootFilled(t, 20, smallConfig)
 		behind := s.followers()[0]
 		_ = behind.stop()
 		for range 150 {
@@ -109,7 +109,7 @@ func TestAFollowerCatchesUpDespiteDamageOnTheLeader(t *testing.T) {
 		l.flipAt(e.Data, false)
 		behind.start()
 		behind.awaitNext(l.r.Log().Visible())
-		l.provoke()
+		l.scanForDamage()
 		l.awaitRepair()
 		s.check()
 		s.close()
@@ -119,8 +119,8 @@ func TestAFollowerCatchesUpDespiteDamageOnTheLeader(t *testing.T) {
 // Two nodes with damage in different places repair each other, with the third away.
 func TestDamagedNodesRepairEachOther(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		s := filled(t, 150, func(cfg *replica.Config) {
-			small(cfg)
+		s := bootFilled(t, 150, func(cfg *replica.Config) {
+			smallConfig(cfg)
 			cfg.CheckpointEntries = 1 << 20 // so that no checkpoint covers any entry
 		})
 		first, second := s.followers()[0], s.followers()[1]
@@ -130,14 +130,14 @@ func TestDamagedNodesRepairEachOther(t *testing.T) {
 		}
 		rng := rand.New(rand.NewPCG(7, 7))
 		segs := files(t, first.fs, ".seg")
-		ruin(t, first.fs, segs[0], "truncate", rng)
+		damageFile(t, first.fs, segs[0], "truncate", rng)
 		segs = files(t, second.fs, ".seg")
-		ruin(t, second.fs, segs[len(segs)-1], "zero", rng)
+		damageFile(t, second.fs, segs[len(segs)-1], "zero", rng)
 		require.NoError(t, second.fs.Remove(segs[len(segs)-2]))
 		require.NoError(t, second.fs.SyncDir("data/log"))
 		first.start()
 		time.Sleep(5 * time.Second)
-		require.Equal(t, replica.StateIdle, first.r.View().State, "alone it takes no part")
+		require.Equal(t, replica.StateIdle, first.r.View().State, "without a peer, the damaged node does not run Raft")
 		require.NotEmpty(t, first.r.WaitsFor())
 		second.start()
 		first.awaitRepair()
@@ -149,11 +149,11 @@ func TestDamagedNodesRepairEachOther(t *testing.T) {
 	})
 }
 
-// stale is a peer that answers every request with altered entries, and reports none of them as committed.
-type stale struct{ peers }
+// staleSource is a peer that answers every request with altered entries, and reports none of them as committed.
+type staleSource struct{ peerSource }
 
-func (p stale) Entries(ctx context.Context, id string, first, last uint64, take func(repair.Extract) error) error {
-	return p.peers.Entries(ctx, id, first, last, func(x repair.Extract) error {
+func (p staleSource) Entries(ctx context.Context, id string, first, last uint64, take func(repair.Extract) error) error {
+	return p.peerSource.Entries(ctx, id, first, last, func(x repair.Extract) error {
 		x.Commit = 0
 		for i := range x.Entries {
 			d := bytes.Clone(x.Entries[i].Data)
@@ -177,21 +177,21 @@ func (p stale) Entries(ctx context.Context, id string, first, last uint64, take 
 func TestEntriesAreTakenOnlyWithProof(t *testing.T) {
 	run := func(t *testing.T, off ...replica.Switch) (equal bool) {
 		testutil.Bubble(t, func(t *testing.T) {
-			s := filled(t, 150, small, off...)
-			n, liar := s.followers()[0], s.followers()[1]
-			want := s.leader().raw()
+			s := bootFilled(t, 150, smallConfig, off...)
+			n, stalePeer := s.followers()[0], s.followers()[1]
+			want := s.leader().allEntries()
 			_ = n.stop()
-			e, err := liar.r.Log().Entry(20)
+			e, err := stalePeer.r.Log().Entry(20)
 			require.NoError(t, err)
 			n.flipAt(e.Data, true) // in the header, so that no local data identifies the entry
 			s.conf = func(cfg *replica.Config) {
-				small(cfg)
-				cfg.Source = firstStale{peers: peers{c: s.cluster, id: n.id}, stale: liar.id}
+				smallConfig(cfg)
+				cfg.Source = staleFirstSource{peerSource: peerSource{c: s.cluster, id: n.id}, stale: stalePeer.id}
 			}
 			n.start()
-			n.provoke()
+			n.scanForDamage()
 			n.awaitRepair()
-			got := n.raw()
+			got := n.allEntries()
 			equal = true
 			for i := range want {
 				equal = equal && bytes.Equal(want[i].Data, got[i].Data)
@@ -201,30 +201,30 @@ func TestEntriesAreTakenOnlyWithProof(t *testing.T) {
 		return equal
 	}
 	require.True(t, run(t))
-	require.False(t, run(t, replica.NoProof), "without the rule the test must see it")
+	require.False(t, run(t, replica.NoProof), "the test detects the fault when the rule is off")
 }
 
-// firstStale is a repair.Source that offers altered entries (see the type stale) before each honest peer's entries.
-type firstStale struct {
-	peers
+// staleFirstSource is a repair.Source that offers altered entries (see staleSource) before each honest peer's entries.
+type staleFirstSource struct {
+	peerSource
 	stale string
 }
 
-func (p firstStale) Entries(ctx context.Context, id string, first, last uint64, take func(repair.Extract) error) error {
+func (p staleFirstSource) Entries(ctx context.Context, id string, first, last uint64, take func(repair.Extract) error) error {
 	if id != p.stale {
 		// The honest peers are asked after the stale one.
-		if err := (stale{p.peers}).Entries(ctx, p.stale, first, last, take); err != nil && ctx.Err() != nil {
+		if err := (staleSource{p.peerSource}).Entries(ctx, p.stale, first, last, take); err != nil && ctx.Err() != nil {
 			return err
 		}
 	}
-	return p.peers.Entries(ctx, id, first, last, take)
+	return p.peerSource.Entries(ctx, id, first, last, take)
 }
 
 // An old leader has damage in a tail that no other node got. It cuts the tail off only after the others have
 // shown that they do not have it.
 func TestADamagedUncommittedTailIsCutOff(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		s := filled(t, 50, small)
+		s := bootFilled(t, 50, smallConfig)
 		old := s.leader()
 		s.partition(old)
 		// Only full entries are proposed while another one is in flight.
@@ -263,17 +263,17 @@ func TestADamagedUncommittedTailIsCutOff(t *testing.T) {
 // in a term above them all.
 func TestAForgottenVote(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		s := filled(t, 50, small)
+		s := bootFilled(t, 50, smallConfig)
 		n := s.followers()[0]
 		_ = n.stop()
-		ruin(t, n.fs, "data/raft-state", "truncate", rand.New(rand.NewPCG(1, 1)))
+		damageFile(t, n.fs, "data/raft-state", "truncate", rand.New(rand.NewPCG(1, 1)))
 		away := s.followers()[0]
 		s.mu.Lock()
 		s.cut[[2]string{n.id, away.id}] = true
 		s.mu.Unlock()
 		n.start()
 		time.Sleep(30 * time.Second)
-		require.Equal(t, replica.StateIdle, n.r.View().State, "one of two others is too few")
+		require.Equal(t, replica.StateIdle, n.r.View().State, "the term of only one of two peers is not enough")
 		require.Contains(t, n.r.WaitsFor(), "too few")
 		term := s.leader().r.Stats().Term
 		s.heal()
@@ -287,13 +287,13 @@ func TestAForgottenVote(t *testing.T) {
 
 // A single node has no peer to repair from, so it reports the damage and stops.
 func TestDamageOfASingleNode(t *testing.T) {
-	c := boot(t, 1, small)
+	c := boot(t, 1, smallConfig)
 	n := c.node(nodeID(1))
 	for i := range 30 {
 		c.produce([16]byte{1}, uint64(i), fmt.Sprint(i))
 	}
 	require.NoError(t, n.stop())
-	ruin(t, n.fs, "data/raft-state", "zero", rand.New(rand.NewPCG(1, 1)))
+	damageFile(t, n.fs, "data/raft-state", "zero", rand.New(rand.NewPCG(1, 1)))
 	r := n.open()
 	err := r.Run(t.Context())
 	require.ErrorContains(t, err, "backup")
@@ -304,11 +304,11 @@ func TestDamageOfASingleNode(t *testing.T) {
 // A node that found damage delays its candidacy for two election timeouts, and no longer. Once in several hundred runs
 // the others need more time because their vote is split, so the test tolerates one win of the damaged node.
 func TestADamagedNodeDelaysItsCandidacy(t *testing.T) {
-	twice := func(t *testing.T, times int, off ...replica.Switch) bool {
+	winsTwice := func(t *testing.T, times int, off ...replica.Switch) bool {
 		damaged := 0
 		for seed := 0; seed < times && damaged < 2; seed++ {
 			testutil.Bubble(t, func(t *testing.T) {
-				s := filled(t, 100+seed, small, off...)
+				s := bootFilled(t, 100+seed, smallConfig, off...)
 				n, l := s.followers()[0], s.leader()
 				e, err := n.r.Log().Entry(20)
 				require.NoError(t, err)
@@ -325,14 +325,14 @@ func TestADamagedNodeDelaysItsCandidacy(t *testing.T) {
 		}
 		return damaged == 2
 	}
-	require.False(t, twice(t, 6))
-	require.True(t, twice(t, 40, replica.NoDelay), "without the rule it leads some of the times")
+	require.False(t, winsTwice(t, 6))
+	require.True(t, winsTwice(t, 40, replica.NoDelay), "without the delay, the damaged node wins some elections")
 }
 
 // The delay ends when no other node can lead.
-func TestACandidacyIsDelayedOnlySoLong(t *testing.T) {
+func TestACandidacyDelayIsBounded(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		s := filled(t, 100, small)
+		s := bootFilled(t, 100, smallConfig)
 		n, other, l := s.followers()[0], s.followers()[1], s.leader()
 		for range 3 { // the node finds damage repeatedly
 			e, err := n.r.Log().Entry(20)

@@ -23,23 +23,23 @@ import (
 )
 
 // baseDamage lists the ways in which TestARepairDropsNoRetainedRecord damages a stopped node.
-var baseDamage = map[string]func(*retaining, *node){
-	"tail":            func(s *retaining, n *node) { s.damage(n, "tail") },
-	"segment":         func(s *retaining, n *node) { s.damage(n, "sealed") },
-	"base":            func(s *retaining, n *node) { s.removeBase(n) },
-	"base and index":  func(s *retaining, n *node) { s.removeBase(n); s.damage(n, "offsets") },
-	"base and tail":   func(s *retaining, n *node) { s.removeBase(n); s.damage(n, "tail") },
-	"all checkpoints": func(s *retaining, n *node) { s.remove(n, "data/checkpoints", "") },
-	"start records":   func(s *retaining, n *node) { s.remove(n, "data/log", "start") },
+var baseDamage = map[string]func(*retentionSim, *node){
+	"tail":            func(s *retentionSim, n *node) { s.damage(n, "tail") },
+	"segment":         func(s *retentionSim, n *node) { s.damage(n, "sealed") },
+	"base":            func(s *retentionSim, n *node) { s.removeBase(n) },
+	"base and index":  func(s *retentionSim, n *node) { s.removeBase(n); s.damage(n, "offsets") },
+	"base and tail":   func(s *retentionSim, n *node) { s.removeBase(n); s.damage(n, "tail") },
+	"all checkpoints": func(s *retentionSim, n *node) { s.remove(n, "data/checkpoints", "") },
+	"start records":   func(s *retentionSim, n *node) { s.remove(n, "data/log", "start") },
 }
 
-func (s *retaining) damage(n *node, kind string) {
+func (s *retentionSim) damage(n *node, kind string) {
 	t := s.t.(*testing.T)
 	t.Log(damage(t, n, kind, []string{"flip", "flip", "zero", "remove"}[s.rng.IntN(4)], s.rng))
 }
 
 // remove removes a node's files in dir whose names have that prefix.
-func (s *retaining) remove(n *node, dir, prefix string) {
+func (s *retentionSim) remove(n *node, dir, prefix string) {
 	names, err := n.fs.List(dir)
 	require.NoError(s.t, err)
 	for _, name := range names {
@@ -50,12 +50,12 @@ func (s *retaining) remove(n *node, dir, prefix string) {
 	require.NoError(s.t, n.fs.SyncDir(dir))
 }
 
-func (s *retaining) removeBase(n *node) {
+func (s *retentionSim) removeBase(n *node) {
 	s.remove(n, "data/checkpoints", path.Base(files(s.t, n.fs, "checkpoint")[0]))
 }
 
 // write appends records, and waits for retention to catch up.
-func (s *retaining) write(records int) {
+func (s *retentionSim) write(records int) {
 	for range records {
 		s.put([16]byte{1})
 		synctest.Wait() // the nodes take each checkpoint that is due: a log can start only at one
@@ -63,8 +63,8 @@ func (s *retaining) write(records int) {
 	time.Sleep(3 * time.Second)
 }
 
-// hasAll checks that n has every acknowledged record at or above the given position.
-func (s *retaining) hasAll(n *node, lowest uint64) {
+// requireRecordsFrom checks that n has every acknowledged record at or above the given position.
+func (s *retentionSim) requireRecordsFrom(n *node, lowest uint64) {
 	s.eventually(func() bool { return n.r.Stats().AppliedIndex == s.leader().r.Stats().AppliedIndex }, "%s catches up", n.id)
 	first, msgs := n.read()
 	require.Len(s.t, msgs, len(s.acked)-int(first))
@@ -79,28 +79,28 @@ func (s *retaining) hasAll(n *node, lowest uint64) {
 // them on to a new node.
 func TestARepairDropsNoRetainedRecord(t *testing.T) {
 	first := simSeed(t)
-	for kind, ruin := range baseDamage {
+	for kind, applyDamage := range baseDamage {
 		for seed := first; seed < first+5; seed++ {
 			t.Run(fmt.Sprint(kind, "/", seed), func(t *testing.T) {
-				retention(t, seed, replica.Retain{}, nil, nil, func(s *retaining) {
+				withRetention(t, seed, replica.Retain{}, nil, nil, func(s *retentionSim) {
 					s.rng = rand.New(rand.NewPCG(uint64(seed), uint64(len(kind))))
-					s.overtake(200 + s.rng.IntN(40))
+					s.writeWithRetention(200 + s.rng.IntN(40))
 					n := s.node(nodeID(1 + s.rng.IntN(3)))
 					require.NoError(s.t, n.stop())
-					ruin(s, n)
-					lowest := s.overtake(s.rng.IntN(3) * s.rng.IntN(80))
+					applyDamage(s, n)
+					lowest := s.writeWithRetention(s.rng.IntN(3) * s.rng.IntN(80))
 					s.write(80)
-					lowest = s.repairs(n, lowest)
-					s.hasAll(n, lowest)
-					s.hasAll(s.joinUnder(n), lowest)
+					lowest = s.repairWithCrash(n, lowest)
+					s.requireRecordsFrom(n, lowest)
+					s.requireRecordsFrom(s.joinUnder(n), lowest)
 				})
 			})
 		}
 	}
 }
 
-// overtake appends records while retention runs, and returns the lowest position after it has stopped.
-func (s *retaining) overtake(records int) uint64 {
+// writeWithRetention appends records while retention runs, and returns the lowest position after it has stopped.
+func (s *retentionSim) writeWithRetention(records int) uint64 {
 	for _, keep := range []replica.Retain{{Bytes: 12 << 10}, {}} {
 		for _, n := range s.up() {
 			n.r.Retain(keep)
@@ -113,9 +113,9 @@ func (s *retaining) overtake(records int) uint64 {
 	return lowest
 }
 
-// repairs starts a damaged node, cuts its power at some moment, and waits for its repair. It returns the lowest
+// repairWithCrash starts a damaged node, cuts its power at some moment, and waits for its repair. It returns the lowest
 // position, which rises if the repair needs retention to go on.
-func (s *retaining) repairs(n *node, lowest uint64) uint64 {
+func (s *retentionSim) repairWithCrash(n *node, lowest uint64) uint64 {
 	var syncs atomic.Int32
 	var crashed atomic.Pointer[memfs.FS]
 	at, disk := int32(s.rng.IntN(30)), n.fs
@@ -138,7 +138,7 @@ func (s *retaining) repairs(n *node, lowest uint64) uint64 {
 		n.start()
 	}
 	for range 2 { // the node finds some damage only after it has caught up
-		n.provoke()
+		n.scanForDamage()
 		time.Sleep(10 * time.Second)
 	}
 	if strings.Count(n.r.WaitsFor(), "replace this node") >= 2 { // a base in a later term, or above the damage, helps too
@@ -146,14 +146,14 @@ func (s *retaining) repairs(n *node, lowest uint64) uint64 {
 		for old := s.leader(); s.leader() == old; time.Sleep(time.Second) {
 			_ = old.r.Transfer(s.t.Context(), "") // the loop tries again
 		}
-		lowest = s.overtake(200)
+		lowest = s.writeWithRetention(200)
 	}
 	n.awaitRepair()
-	s.equal()
+	s.awaitEqual()
 	return lowest
 }
 
-func (s *retaining) makeLeader(n *node) {
+func (s *retentionSim) makeLeader(n *node) {
 	for s.leader() != n {
 		_ = s.leader().r.Transfer(s.t.Context(), n.id) // the loop tries again
 		time.Sleep(time.Second)
@@ -161,7 +161,7 @@ func (s *retaining) makeLeader(n *node) {
 }
 
 // joinUnder makes n the leader, and returns a new node that n has added.
-func (s *retaining) joinUnder(n *node) *node {
+func (s *retentionSim) joinUnder(n *node) *node {
 	s.makeLeader(n)
 	fresh := s.add(nodeID(4))
 	fresh.start()
@@ -177,9 +177,9 @@ func TestALostBaseIsComputedFromThePeersEntries(t *testing.T) {
 			cfg.CheckpointEntries = 1000
 		}
 	}
-	retention(t, 1, replica.Retain{}, rare, nil, func(s *retaining) {
+	withRetention(t, 1, replica.Retain{}, rare, nil, func(s *retentionSim) {
 		s.write(200)
-		s.overtake(0)
+		s.writeWithRetention(0)
 		s.write(20)
 		n := s.node(nodeID(2))
 		start := n.r.Log().Start().Index
@@ -200,10 +200,10 @@ func TestALostBaseIsComputedFromThePeersEntries(t *testing.T) {
 func TestANodeReportsALogThatStartsTooLate(t *testing.T) {
 	var log testutil.Log
 	logged := func(cfg *replica.Config) { cfg.Logger = hclog.New(&hclog.LoggerOptions{Output: &log}) }
-	retention(t, 1, replica.Retain{}, logged, nil, func(s *retaining) {
+	withRetention(t, 1, replica.Retain{}, logged, nil, func(s *retentionSim) {
 		const line = "lacks records that the cluster retains"
-		lowest := s.overtake(200)
-		s.hasAll(s.joinUnder(s.leader()), lowest)
+		lowest := s.writeWithRetention(200)
+		s.requireRecordsFrom(s.joinUnder(s.leader()), lowest)
 		time.Sleep(5 * time.Minute)
 		require.Empty(s.t, log.With(line))
 		_, err := s.followers()[0].r.Store().Retain(math.MaxUint64)
@@ -215,24 +215,24 @@ func TestANodeReportsALogThatStartsTooLate(t *testing.T) {
 
 // The state in memory is the last copy, so the nodes keep running and write new checkpoints from it.
 func TestRunningNodesThatLoseAllCheckpointsTakeNewOnes(t *testing.T) {
-	retention(t, 1, replica.Retain{}, nil, nil, func(s *retaining) {
-		lowest := s.overtake(200)
+	withRetention(t, 1, replica.Retain{}, nil, nil, func(s *retentionSim) {
+		lowest := s.writeWithRetention(200)
 		s.loseCheckpoints(s.up()...)
 		s.write(0)
 		for _, n := range s.up() {
 			require.NoError(s.t, n.stop())
-			require.Contains(s.t, n.doubt(), "no node could join")
+			require.Contains(s.t, n.offlineDoubt(), "no node could join")
 			n.start()
 		}
 		s.write(1)
 		for _, n := range s.up() {
-			s.hasAll(n, lowest)
+			s.requireRecordsFrom(n, lowest)
 		}
 	})
 }
 
 // loseCheckpoints removes all checkpoints of running nodes, and has the nodes notice that.
-func (s *retaining) loseCheckpoints(nodes ...*node) {
+func (s *retentionSim) loseCheckpoints(nodes ...*node) {
 	for _, n := range nodes {
 		s.remove(n, "data/checkpoints", "")
 	}
@@ -241,8 +241,8 @@ func (s *retaining) loseCheckpoints(nodes ...*node) {
 	}
 }
 
-// doubt verifies a stopped node offline, and returns the Doubt field of the result.
-func (n *node) doubt() string {
+// offlineDoubt verifies a stopped node offline, and returns the Doubt field of the result.
+func (n *node) offlineDoubt() string {
 	o, err := offline.Open(n.fs, ".", "data")
 	require.NoError(n.c.t, err)
 	defer o.Close()
@@ -251,30 +251,30 @@ func (n *node) doubt() string {
 	return v.Doubt
 }
 
-func TestARepairPrefersAWholePeerToOneThatStartsTooLate(t *testing.T) {
-	retention(t, 1, replica.Retain{}, nil, nil, func(s *retaining) {
-		lowest := s.overtake(200)
+func TestARepairPrefersAPeerWithAllRetainedRecords(t *testing.T) {
+	withRetention(t, 1, replica.Retain{}, nil, nil, func(s *retentionSim) {
+		lowest := s.writeWithRetention(200)
 		late, damaged := s.node(nodeID(1)), s.node(nodeID(3))
 		s.makeLeader(s.node(nodeID(2)))
 		s.write(40)
 		require.NoError(s.t, damaged.stop())
-		require.Empty(s.t, damaged.doubt())
+		require.Empty(s.t, damaged.offlineDoubt())
 		s.remove(damaged, "data/log", path.Base(files(s.t, damaged.fs, ".seg")[len(files(s.t, damaged.fs, ".seg"))-1]))
 		s.write(80)
 		_, err := late.r.Store().Retain(math.MaxUint64)
 		require.NoError(s.t, err)
 		damaged.start()
 		damaged.awaitRepair()
-		s.hasAll(damaged, lowest)
+		s.requireRecordsFrom(damaged, lowest)
 		require.NoError(s.t, late.stop())
-		require.Contains(s.t, late.doubt(), "lacks the positions")
+		require.Contains(s.t, late.offlineDoubt(), "lacks the positions")
 	})
 }
 
 // I34: the node has the last copy of some records, and needs no base to start Raft.
 func TestALostBaseCostsNoRecordWhileOtherDamageStopsRaft(t *testing.T) {
-	retention(t, 1, replica.Retain{}, nil, nil, func(s *retaining) {
-		lowest := s.overtake(200)
+	withRetention(t, 1, replica.Retain{}, nil, nil, func(s *retentionSim) {
+		lowest := s.writeWithRetention(200)
 		late, gone, n := s.node(nodeID(1)), s.node(nodeID(2)), s.node(nodeID(3))
 		s.write(40)
 		_, err := late.r.Store().Retain(math.MaxUint64)
@@ -288,6 +288,6 @@ func TestALostBaseCostsNoRecordWhileOtherDamageStopsRaft(t *testing.T) {
 		n.flipAt(last.Data, false)
 		n.start()
 		s.write(1)
-		s.hasAll(n, lowest)
+		s.requireRecordsFrom(n, lowest)
 	})
 }

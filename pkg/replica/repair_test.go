@@ -14,15 +14,15 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 )
 
-// small configures a node so that few records make many segments and checkpoints.
-func small(cfg *replica.Config) {
+// smallConfig configures a node so that few records make many segments and checkpoints.
+func smallConfig(cfg *replica.Config) {
 	cfg.Heartbeat = 300 * time.Millisecond
 	cfg.CheckpointEntries = 24
 	cfg.SegmentBytes, cfg.CacheBytes = 4096, 2048
 }
 
-// raw returns the entries of a node, each of which must be readable.
-func (n *node) raw() (all []commitlog.Entry) {
+// allEntries returns the entries of a node, each of which must be readable.
+func (n *node) allEntries() (all []commitlog.Entry) {
 	n.c.t.Helper()
 	log := n.r.Log()
 	for i := log.First(); i <= log.Last(); i++ {
@@ -41,7 +41,7 @@ func (n *node) raw() (all []commitlog.Entry) {
 func (n *node) awaitRepair() {
 	n.c.t.Helper()
 	var s replica.Stats
-	for end := time.Now().Add(2 * testPatience); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
+	for end := time.Now().Add(2 * testTimeout); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
 		if s = n.r.Stats(); s.State != replica.StateIdle && s.Damaged == 0 && n.r.WaitsFor() == "" && !n.r.Store().Damage().Blocked {
 			return
 		}
@@ -64,33 +64,33 @@ func TestADamagedNodeIsRepairedFromPeers(t *testing.T) {
 			t.Run(kind+"/"+how, func(t *testing.T) {
 				testutil.Bubble(t, func(t *testing.T) {
 					rng := rand.New(rand.NewPCG(seed, uint64(len(kind)*100+len(how))))
-					c := boot(t, 3, small)
+					c := boot(t, 3, smallConfig)
 					s := &sim{cluster: c, rng: rng, acked: map[uint64]string{}, seq: map[[16]byte]uint64{}, sent: map[string]int{}}
 					for range 150 {
 						s.put([16]byte{1})
 					}
-					s.equal()
+					s.awaitEqual()
 					n := s.node(nodeID(1 + rng.IntN(3)))
 					_ = n.stop()
-					done := damage(t, n, kind, how, rng)
-					if done == "" {
+					description := damage(t, n, kind, how, rng)
+					if description == "" {
 						t.Skip("no such file")
 					}
-					t.Logf("%s: %s", n.id, done)
+					t.Logf("%s: %s", n.id, description)
 					for range 20 {
 						s.put([16]byte{2})
 					}
 					n.start()
-					n.provoke()
+					n.scanForDamage()
 					n.awaitRepair()
 					for range 20 {
 						s.put([16]byte{1})
 					}
 					s.check()
-					want := s.leader().raw()
+					want := s.leader().allEntries()
 					for _, x := range s.ordered() {
 						x.awaitRepair()
-						require.Equal(t, want, x.raw(), x.id)
+						require.Equal(t, want, x.allEntries(), x.id)
 					}
 					c.close()
 				})
@@ -99,8 +99,8 @@ func TestADamagedNodeIsRepairedFromPeers(t *testing.T) {
 	}
 }
 
-// damage ruins a file of one kind on a node, and returns a description.
-func damage(t *testing.T, n *node, kind, how string, rng *rand.Rand) (done string) {
+// damage damages a file of one kind on a node, and returns a description.
+func damage(t *testing.T, n *node, kind, how string, rng *rand.Rand) (description string) {
 	var names []string
 	switch kind {
 	case "sealed":
@@ -117,7 +117,7 @@ func damage(t *testing.T, n *node, kind, how string, rng *rand.Rand) (done strin
 	case "all checkpoints":
 		names = files(t, n.fs, "checkpoint")
 		for len(names) > 1 {
-			ruin(t, n.fs, names[0], "truncate", rng)
+			damageFile(t, n.fs, names[0], "truncate", rng)
 			names = names[1:]
 		}
 	case "stable":
@@ -138,7 +138,7 @@ func damage(t *testing.T, n *node, kind, how string, rng *rand.Rand) (done strin
 			return ""
 		}
 		j := (i + 1) % len(names)
-		return exchange(t, n.fs, names[i], names[j])
+		return swapFiles(t, n.fs, names[i], names[j])
 	case "remove":
 		require.NoError(t, n.fs.Remove(names[i]))
 		dir := "data/log"
@@ -150,11 +150,11 @@ func damage(t *testing.T, n *node, kind, how string, rng *rand.Rand) (done strin
 		require.NoError(t, n.fs.SyncDir(dir))
 		return fmt.Sprintf("removed %s", names[i])
 	}
-	return ruin(t, n.fs, names[i], how, rng)
+	return damageFile(t, n.fs, names[i], how, rng)
 }
 
-// provoke reads all of a node's entries, as a scrub would, so that the node finds and reports any damage.
-func (n *node) provoke() {
+// scanForDamage reads all of a node's entries, as a scrub would, so that the node finds and reports any damage.
+func (n *node) scanForDamage() {
 	log := n.r.Log()
 	for i := log.First(); i <= log.Last(); i++ {
 		_, err := log.Entry(i)
@@ -164,7 +164,7 @@ func (n *node) provoke() {
 	for off := log.Lowest(); off < log.Visible(); off++ {
 		_, err := log.Read(off, 1)
 		var corrupt *commitlog.CorruptError
-		var outOf *commitlog.OutOfRangeError // the offset index is being recreated
-		require.True(n.c.t, err == nil || errors.As(err, &corrupt) || errors.As(err, &outOf), "%s: offset %d: %v", n.id, off, err)
+		var outOfRange *commitlog.OutOfRangeError // the offset index is being recreated
+		require.True(n.c.t, err == nil || errors.As(err, &corrupt) || errors.As(err, &outOfRange), "%s: offset %d: %v", n.id, off, err)
 	}
 }

@@ -15,18 +15,18 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 )
 
-// ruiner damages one node at a time, running or not, and causes other faults meanwhile.
-type ruiner struct {
+// damageSim damages one node at a time, running or not, and causes other faults meanwhile.
+type damageSim struct {
 	*sim
-	rng  *rand.Rand
-	done map[string]int // counts by kind of file and damage
+	rng          *rand.Rand
+	damageCounts map[string]int // counts by kind of file and damage
 
 	ackMu sync.Mutex
 	got   map[uint64]string // offset → record, of everything acknowledged; guarded by ackMu
 }
 
-// leading returns a replica that believes it leads, or nil if none does.
-func (s *ruiner) leading() *replica.Replica {
+// anyLeader returns a replica that believes it leads, or nil if none does.
+func (s *damageSim) anyLeader() *replica.Replica {
 	for _, n := range s.up() {
 		s.mu.Lock()
 		r := n.r
@@ -38,9 +38,9 @@ func (s *ruiner) leading() *replica.Replica {
 	return nil
 }
 
-// windowed produces one producer's batches, with up to five in flight. After any failure it resends all
+// produceWindowed produces one producer's batches, with up to five in flight. After any failure it resends all
 // unacknowledged batches, oldest first.
-func (s *ruiner) windowed(id byte, batches int, rng *rand.Rand) {
+func (s *damageSim) produceWindowed(id byte, batches int, rng *rand.Rand) {
 	p := [16]byte{id}
 	var open []replica.Batch
 	name := func(seq uint64) string { return fmt.Sprintf("%d/%d", id, seq) }
@@ -49,7 +49,7 @@ func (s *ruiner) windowed(id byte, batches int, rng *rand.Rand) {
 	var pending []*replica.Pending
 	for made := 0; made < batches || len(open) > 0; {
 		time.Sleep(time.Duration(rng.IntN(30)) * time.Millisecond)
-		r := s.leading()
+		r := s.anyLeader()
 		if r == nil {
 			continue
 		}
@@ -100,7 +100,7 @@ func (s *ruiner) windowed(id byte, batches int, rng *rand.Rand) {
 	}
 }
 
-func (s *ruiner) ack(res replica.Result, seq uint64, name func(uint64) string) {
+func (s *damageSim) ack(res replica.Result, seq uint64, name func(uint64) string) {
 	s.ackMu.Lock()
 	defer s.ackMu.Unlock()
 	for i := range uint64(res.Count) {
@@ -113,7 +113,7 @@ func (s *ruiner) ack(res replica.Result, seq uint64, name func(uint64) string) {
 }
 
 // round damages one node, running or stopped, and waits until it is repaired.
-func (s *ruiner) round(t *testing.T) {
+func (s *damageSim) round(t *testing.T) {
 	up := s.ordered()
 	n := up[s.rng.IntN(len(up))]
 	kinds := []string{"sealed", "sealed", "tail", "offsets", "checkpoint", "all checkpoints", "stable"}
@@ -124,13 +124,13 @@ func (s *ruiner) round(t *testing.T) {
 		_ = n.stop()
 		time.Sleep(time.Duration(s.rng.IntN(2000)) * time.Millisecond)
 	}
-	did := damage(t, n, kind, how, s.rng)
-	if did != "" {
-		s.done[kind+" "+how]++
+	description := damage(t, n, kind, how, s.rng)
+	if description != "" {
+		s.damageCounts[kind+" "+how]++
 	}
 	switch s.rng.IntN(4) {
 	case 0: // the leader, damaged or not, transfers leadership
-		if r := s.leading(); r != nil {
+		if r := s.anyLeader(); r != nil {
 			_ = r.Transfer(t.Context(), "")
 		}
 	case 1: // another node is killed, and comes back
@@ -150,13 +150,13 @@ func (s *ruiner) round(t *testing.T) {
 	if n.r == nil {
 		n.start()
 	}
-	n.provoke()
+	n.scanForDamage()
 	n.awaitRepair()
 }
 
 // reader reads random records and compares them with the acknowledged ones. A node may refuse or be away, but
 // must never return another record.
-func (s *ruiner) reader(stop chan struct{}, rng *rand.Rand) (read, refused int) {
+func (s *damageSim) reader(stop chan struct{}, rng *rand.Rand) (read, refused int) {
 	for {
 		select {
 		case <-stop:
@@ -179,7 +179,7 @@ func (s *ruiner) reader(stop chan struct{}, rng *rand.Rand) (read, refused int) 
 			continue
 		}
 		read++
-		msg := split(s.t, got[0])[off-got[0].FirstOffset]
+		msg := recordsOf(s.t, got[0])[off-got[0].FirstOffset]
 		s.ackMu.Lock()
 		want, ok := s.got[off]
 		s.ackMu.Unlock()
@@ -196,22 +196,22 @@ func (s *ruiner) reader(stop chan struct{}, rng *rand.Rand) (read, refused int) 
 func runRepairs(t *testing.T, seed uint64, rounds int) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := newCluster(t, func(cfg *replica.Config) {
-			small(cfg)
+			smallConfig(cfg)
 			cfg.ScrubRate = 1 << 20
 		})
 		if seed%2 == 0 { // slow disks, so that a leader's log often ends before its followers'
-			c.made = func(id string, r *replica.Replica) {
+			c.onOpen = func(id string, r *replica.Replica) {
 				disk := rand.New(rand.NewPCG(seed, uint64(id[1])))
 				r.BeforeStoring(func() { time.Sleep(time.Duration(disk.ExpFloat64() * float64(5*time.Millisecond))) })
 			}
 		}
 		c.boot(3)
-		s := &ruiner{sim: &sim{cluster: c}, rng: rand.New(rand.NewPCG(seed, 1)), done: map[string]int{}, got: map[uint64]string{}}
+		s := &damageSim{sim: &sim{cluster: c}, rng: rand.New(rand.NewPCG(seed, 1)), damageCounts: map[string]int{}, got: map[uint64]string{}}
 		c.leader()
 		stop := make(chan struct{})
 		var load, readers sync.WaitGroup
 		for i := range byte(3) {
-			load.Go(func() { s.windowed(1+i, 40*rounds, rand.New(rand.NewPCG(seed, uint64(10+i)))) })
+			load.Go(func() { s.produceWindowed(1+i, 40*rounds, rand.New(rand.NewPCG(seed, uint64(10+i)))) })
 		}
 		var read, refused int
 		readers.Go(func() { read, refused = s.reader(stop, rand.New(rand.NewPCG(seed, 30))) })
@@ -226,10 +226,10 @@ func runRepairs(t *testing.T, seed uint64, rounds int) {
 		readers.Wait()
 		c.produce([16]byte{42}, 0, "the end")
 		for _, n := range c.up() {
-			n.provoke() // entries that were last read from memory may be damaged on disk
+			n.scanForDamage() // entries that were last read from memory may be damaged on disk
 			n.awaitRepair()
 		}
-		want := c.leader().raw()
+		want := c.leader().allEntries()
 		for _, n := range c.up() {
 			n.awaitNext(c.leader().r.Log().Visible())
 			_, msgs := n.read()
@@ -242,10 +242,10 @@ func runRepairs(t *testing.T, seed uint64, rounds int) {
 				require.Less(t, off, uint64(len(msgs)), "%s lost %q", n.id, m)
 				require.Equal(t, m, msgs[off], "%s at %d", n.id, off)
 			}
-			got := n.raw()
+			got := n.allEntries()
 			require.Equal(t, want[:min(len(want), len(got))], got[:min(len(want), len(got))], n.id)
 		}
-		t.Logf("%d acknowledged; %d reads, %d of them refused; %v in %v", len(s.got), read, refused, s.done, took.Round(time.Second))
+		t.Logf("%d acknowledged; %d reads, %d of them refused; %v in %v", len(s.got), read, refused, s.damageCounts, took.Round(time.Second))
 		c.close()
 	})
 }

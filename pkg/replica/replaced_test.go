@@ -29,36 +29,36 @@ func (c *cluster) hasLeaderWithin(d time.Duration) bool {
 func TestAnOldTailIsReplaced(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := newCluster(t, nil)
-		net := pathsOf(c)
+		net := newLossyNet(c)
 		c.bootSettled(3)
-		old := c.leader()
-		rest := c.others(old)
-		c.partition(old)
-		common := old.r.Log().Last()
-		_, err := old.r.Submit(replica.Batch{Producer: [16]byte{9}, Owner: 1, Count: 1, Records: replica.Framed("never committed"), Timestamp: 1})
+		restored := c.leader()
+		rest := c.others(restored)
+		c.partition(restored)
+		common := restored.r.Log().Last()
+		_, err := restored.r.Submit(replica.Batch{Producer: [16]byte{9}, Owner: 1, Count: 1, Records: replica.Framed("never committed"), Timestamp: 1})
 		require.NoError(t, err)
-		c.eventually(func() bool { return old.r.Log().Last() > common }, "it is stored")
-		before := old.fs.Kill()
-		tail, err := old.r.Log().Entry(common + 1)
+		c.eventually(func() bool { return restored.r.Log().Last() > common }, "the old leader stores the entry")
+		before := restored.fs.Kill()
+		tail, err := restored.r.Log().Entry(common + 1)
 		require.NoError(t, err)
 		c.eventually(func() bool { return rest[0].r.View().IsLeader || rest[1].r.View().IsLeader }, "the others elect a leader")
 		c.heal()
 		time.Sleep(5 * time.Second)
-		whole, late := rest[0], rest[1]
-		if !whole.r.View().IsLeader {
-			whole, late = late, whole
+		complete, lagging := rest[0], rest[1]
+		if !complete.r.View().IsLeader {
+			complete, lagging = lagging, complete
 		}
-		_ = late.stop()
+		_ = lagging.stop()
 		for i := range byte(16) { // too much for one RPC
 			c.produce([16]byte{20 + i}, 0, string(make([]byte, 1<<20-100)))
 		}
-		old.awaitNext(26)
+		restored.awaitNext(26)
 		time.Sleep(5 * time.Second)
 		replaced := func() bool {
-			e, err := old.r.Log().Entry(common + 1)
+			e, err := restored.r.Log().Entry(common + 1)
 			return err == nil && e.Term != tail.Term
 		}
-		c.goesBackAndGetsSome(net, old, before, whole, late, replaced)
+		c.restoreAndCatchUpPartly(net, restored, before, complete, lagging, replaced)
 	})
 }
 
@@ -66,47 +66,47 @@ func TestAnOldTailIsReplaced(t *testing.T) {
 func TestAnOldLogIsReplacedByACheckpoint(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := newCluster(t, func(cfg *replica.Config) { cfg.CheckpointEntries, cfg.SegmentBytes = 8, 4096 })
-		net := pathsOf(c)
+		net := newLossyNet(c)
 		c.boot(3)
 		c.produce([16]byte{1}, 0, numbered(0, 10)...)
-		whole := c.leader()
+		complete := c.leader()
 		c.awaitNext(10)
-		rest := c.others(whole)
-		old, late := rest[0], rest[1]
+		rest := c.others(complete)
+		restored, lagging := rest[0], rest[1]
 		time.Sleep(5 * time.Second)
-		before, last := old.fs.Kill(), old.r.Log().Last()
+		before, last := restored.fs.Kill(), restored.r.Log().Last()
 		for i := 10; i < 60; i++ {
 			c.produce([16]byte{1}, uint64(i), numbered(i, i+1)...)
 			synctest.Wait() // a checkpoint is taken before the next record, if one is due
 		}
-		late.awaitNext(60)
-		require.NoError(t, whole.r.SetLowest(t.Context(), 50))
-		c.eventually(func() bool { return whole.r.Log().Start().Index > last }, "the leader's log begins later")
-		_ = late.stop()
+		lagging.awaitNext(60)
+		require.NoError(t, complete.r.SetLowest(t.Context(), 50))
+		c.eventually(func() bool { return complete.r.Log().Start().Index > last }, "the leader's log begins later")
+		_ = lagging.stop()
 		for i := 60; i < 90; i++ {
 			c.produce([16]byte{1}, uint64(i), numbered(i, i+1)...)
 		}
-		old.awaitNext(90)
+		restored.awaitNext(90)
 		time.Sleep(5 * time.Second)
-		c.goesBackAndGetsSome(net, old, before, whole, late, func() bool { return old.r.Log().Start().Index > last })
+		c.restoreAndCatchUpPartly(net, restored, before, complete, lagging, func() bool { return restored.r.Log().Start().Index > last })
 	})
 }
 
-// goesBackAndGetsSome starts the node "old" on an earlier disk, and lets it catch up from the node "whole" until
-// enough() returns true. Then "whole" stops again, and no node may lead until it is back.
-func (c *cluster) goesBackAndGetsSome(net *paths, old *node, before *memfs.FS, whole, late *node, enough func() bool) {
-	_ = old.stop()
-	_ = whole.stop()
-	old.fs = before
-	old.start()
-	net.lose(whole, old, func([]byte) bool { return enough() })
-	whole.start()
-	c.eventually(enough, "the leader's entries take the place of old ones")
-	_ = whole.stop()
-	late.start()
+// restoreAndCatchUpPartly starts the node "restored" on an earlier disk, and lets it catch up from the node "complete"
+// until enough() returns true. Then "complete" stops again, and no node may lead until it is back.
+func (c *cluster) restoreAndCatchUpPartly(net *lossyNet, restored *node, before *memfs.FS, complete, lagging *node, enough func() bool) {
+	_ = restored.stop()
+	_ = complete.stop()
+	restored.fs = before
+	restored.start()
+	net.drop(complete, restored, func([]byte) bool { return enough() })
+	complete.start()
+	c.eventually(enough, "the leader's entries replace the old ones")
+	_ = complete.stop()
+	lagging.start()
 	require.False(c.t, c.hasLeaderWithin(time.Minute), "a node leads without acknowledged records")
-	net.lose(whole, old, nil)
-	whole.start()
-	require.True(c.t, c.hasLeaderWithin(time.Minute), "with the whole one there is a leader")
+	net.drop(complete, restored, nil)
+	complete.start()
+	require.True(c.t, c.hasLeaderWithin(time.Minute), "a node leads once the node with all records is back")
 	c.close()
 }

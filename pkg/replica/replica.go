@@ -42,29 +42,29 @@ type Replica struct {
 	reserve   *reserve.Disk // of disk space
 	switches                // tests change them; production has all rules and no probe
 
-	// life serialises starting and stopping Raft. It guards the fields after it.
-	life    sync.Mutex
-	cluster string // uuid, "" until bound; then it never changes
-	running bool   // Run is running
-	closed  bool
+	// lifecycleMu serialises starting and stopping Raft. It guards the fields after it.
+	lifecycleMu sync.Mutex
+	cluster     string // uuid, "" until bound; then it never changes
+	running     bool   // Run is running
+	closed      bool
 
 	engine  atomic.Pointer[engine] // nil while Raft does not run
-	uuid    atomic.Pointer[string] // a copy of r.cluster, for callers that must not wait for r.life
+	uuid    atomic.Pointer[string] // a copy of r.cluster, for callers that must not wait for r.lifecycleMu
 	confMu  chan struct{}          // capacity 1: holds a token while locked; see lockConfiguration
 	closing chan struct{}          // closed by Close
-	ended   chan struct{}          // closed when Run has returned; guarded by r.life until then
+	ended   chan struct{}          // closed when Run has returned; guarded by r.lifecycleMu until then
 
-	goal      goal         // what a follower needs to be ready
-	stays     atomic.Int64 // until when, in unix ns, this node keeps leading though others cannot connect to it
-	draining  atomic.Bool  // Drain was called
-	transfers atomic.Int32 // Transfers under way
+	goal            goal         // what a follower needs to be ready
+	noHandoverUntil atomic.Int64 // until when, in unix ns, this node keeps leading though others cannot connect to it
+	draining        atomic.Bool  // Drain was called
+	transfers       atomic.Int32 // Transfers under way
 
-	clocks         retention.Clocks // of the other nodes
-	stamps         retention.Stamper
-	correctsStamps atomic.Bool   // at the last reading, the other clocks were ahead
-	keep           retainSetting // the current retention limits
-	limits         atomic.Pointer[TopicLimits]
-	retained       *retentionMetrics
+	clocks           retention.Clocks // of the other nodes
+	stamps           retention.Stamper
+	correctsStamps   atomic.Bool   // at the last reading, the other clocks were ahead
+	retention        retainSetting // the current retention limits
+	limits           atomic.Pointer[TopicLimits]
+	retentionMetrics *retentionMetrics
 
 	fatal     chan struct{} // closed by the first fatal fault
 	fatalErr  error         // written before fatal is closed
@@ -78,13 +78,13 @@ type Replica struct {
 	votes *election.Votes
 
 	installs chan raftstore.Installed // unbuffered: to Run
-	again    chan struct{}            // capacity 1: "start Raft again"; to Run
+	restarts chan struct{}            // capacity 1: "start Raft again"; to Run
 	stopped  chan struct{}            // capacity 1: Raft stopped by itself
 
-	viewMu sync.Mutex
-	led    string               // the leader known last; guarded by viewMu
-	view   atomic.Pointer[View] // written under viewMu
-	viewed chan struct{}        // closed and replaced, under viewMu, when view changes
+	viewMu      sync.Mutex
+	lastLeader  string               // the id of the last known leader; guarded by viewMu
+	view        atomic.Pointer[View] // written under viewMu
+	viewChanged chan struct{}        // closed and replaced, under viewMu, when view changes
 }
 
 // Open opens the stores in cfg.Dir, or makes them. It starts nothing; Run does.
@@ -96,7 +96,7 @@ func Open(cfg Config) (_ *Replica, err error) {
 	r := &Replica{
 		cfg: cfg, logger: cfg.Logger, metrics: newMetrics(cfg.Registerer), switches: switches{rules: allRules},
 		closing: make(chan struct{}), ended: make(chan struct{}), fatal: make(chan struct{}), hung: make(chan struct{}),
-		installs: make(chan raftstore.Installed), again: make(chan struct{}, 1), stopped: make(chan struct{}, 1), viewed: make(chan struct{}),
+		installs: make(chan raftstore.Installed), restarts: make(chan struct{}, 1), stopped: make(chan struct{}, 1), viewChanged: make(chan struct{}),
 		confMu: make(chan struct{}, 1),
 	}
 	cfg.FS, r.ops = vfs.Watch(cfg.FS)
@@ -130,7 +130,7 @@ func Open(cfg Config) (_ *Replica, err error) {
 		r.store, err = raftstore.Open(raftstore.Options{
 			FS: cfg.FS, Dir: cfg.Dir, SegmentBytes: cfg.SegmentBytes, CacheBytes: cfg.CacheBytes, ZeroAheadBytes: cfg.ZeroAheadBytes,
 			AllowDamage: cfg.Source != nil, OnDamage: r.damageFound,
-			IsLeader: r.isRaftLeader, OnRefused: func() { wait.Wake(r.again) }, OnCut: r.replaces,
+			IsLeader: r.isRaftLeader, OnRefused: func() { wait.Wake(r.restarts) }, OnCut: r.beforeReplace,
 			OnFatal: r.fail, Logger: r.logger.Named("store"), Registerer: cfg.Registerer,
 		})
 		return err
@@ -146,7 +146,7 @@ func Open(cfg Config) (_ *Replica, err error) {
 	r.topics = catalog.New(r.store.Log())
 	r.consumers = dispatch.New(dispatchRaft{r}, r.topics)
 	r.SetTopicLimits(cfg.TopicLimits)
-	r.votes = election.New(election.Open(cfg.FS, cfg.Dir, cfg.ID, r.logger), r.newest, r.logger)
+	r.votes = election.New(election.Open(cfg.FS, cfg.Dir, cfg.ID, r.logger), r.newestEntry, r.logger)
 	if r.store.HasState() { // a node without state has nothing to forget
 		r.votes.Suspend(r.store.Term())
 	}
@@ -154,8 +154,8 @@ func Open(cfg Config) (_ *Replica, err error) {
 		FS: cfg.FS, Dir: cfg.Dir, Fixed: uint64(cfg.Reserve), Segment: uint64(cfg.SegmentBytes),
 		Log: r.store.Log(), Logger: r.logger, Registerer: cfg.Registerer,
 	})
-	r.keep.set(cfg.Retain)
-	r.retained = newRetentionMetrics(cfg.Registerer, r)
+	r.retention.set(cfg.Retain)
+	r.retentionMetrics = newRetentionMetrics(cfg.Registerer, r)
 	r.publish(r.idleView())
 	return r, nil
 }
@@ -180,7 +180,7 @@ func (r *Replica) setCluster(uuid string) {
 	r.uuid.Store(&uuid)
 }
 
-func (r *Replica) bound() string {
+func (r *Replica) clusterID() string {
 	if u := r.uuid.Load(); u != nil {
 		return *u
 	}
@@ -201,16 +201,16 @@ func (r *Replica) fail(err error) {
 	}
 }
 
-// hang is like r.fail, for a filesystem operation that hangs. The store ignores whatever that operation still does.
-func (r *Replica) hang(err error) {
+// failHung is like r.fail, for a filesystem operation that hangs. The store ignores whatever that operation still does.
+func (r *Replica) failHung(err error) {
 	close(r.hung) // first, so that Run does not wait for the operation when it stops Raft
 	r.fail(err)
 	r.store.Condemn(err)
 }
 
-// unlessHung runs f and waits for it. It stops waiting when an operation hangs, because f may depend on
+// waitUnlessHung runs f and waits for it. It stops waiting when an operation hangs, because f may depend on
 // that operation.
-func (r *Replica) unlessHung(f func()) {
+func (r *Replica) waitUnlessHung(f func()) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -252,9 +252,9 @@ var errInterrupted = errors.New("the log is damaged")
 // ctx ends, Close is called, Raft stops by itself (ErrRaftStopped) or a fault
 // makes that impossible (*FatalError). It may be called once.
 func (r *Replica) Run(ctx context.Context) error {
-	r.life.Lock()
+	r.lifecycleMu.Lock()
 	if r.running || r.closed {
-		r.life.Unlock()
+		r.lifecycleMu.Unlock()
 		return ErrClosed
 	}
 	r.running = true
@@ -265,29 +265,29 @@ func (r *Replica) Run(ctx context.Context) error {
 	watches.Go(func() { r.votes.Frontiers.Keep(stop) })
 	var err error
 	if r.cluster != "" {
-		err = r.begin()
+		err = r.startUnlessDamaged()
 	}
-	r.life.Unlock()
+	r.lifecycleMu.Unlock()
 	if err == nil {
-		repairing, end := context.WithCancel(ctx)
+		repairCtx, stopRepairs := context.WithCancel(ctx)
 		var repairs sync.WaitGroup
 		if r.cfg.Source != nil {
-			repairs.Go(func() { r.repair.Run(repairing) })
+			repairs.Go(func() { r.repair.Run(repairCtx) })
 		}
 		if r.cfg.ScrubRate > 0 {
 			s := repair.Scrubber{ID: r.cfg.ID, Store: r.store, FS: r.cfg.FS, Dir: r.cfg.Dir, Rate: r.cfg.ScrubRate, Guard: r.guard, Logger: r.logger}
-			repairs.Go(func() { s.Run(repairing) })
+			repairs.Go(func() { s.Run(repairCtx) })
 		}
 		err = r.serve(ctx)
-		end()
-		r.unlessHung(repairs.Wait)
+		stopRepairs()
+		r.waitUnlessHung(repairs.Wait)
 	}
-	r.life.Lock()
-	defer r.life.Unlock()
+	r.lifecycleMu.Lock()
+	defer r.lifecycleMu.Unlock()
 	r.running, r.closed = false, true
 	r.stopEngine()
 	close(stop)
-	r.unlessHung(watches.Wait)
+	r.waitUnlessHung(watches.Wait)
 	close(r.ended)
 	return err
 }
@@ -307,7 +307,7 @@ func (r *Replica) serve(ctx context.Context) error {
 			if err := r.reinstall(in); err != nil {
 				r.fail(err)
 			}
-		case <-r.again:
+		case <-r.restarts:
 			if err := r.restart(); err != nil {
 				r.fail(err)
 			}
@@ -318,31 +318,31 @@ func (r *Replica) serve(ctx context.Context) error {
 // isRaftLeader reports whether this node's Raft leads. On Raft's main goroutine, the answer cannot go stale.
 func (r *Replica) isRaftLeader() bool {
 	e := r.engine.Load()
-	return e != nil && e.raft.State() == raft.Leader && r.rules.forget
+	return e != nil && e.raft.State() == raft.Leader && r.rules.dropRefusedConfig
 }
 
 // restart starts Raft again from the stored state. Raft has adopted a configuration that the full disk
 // refused, and would otherwise use it to count votes, commit and take checkpoints.
 func (r *Replica) restart() error {
-	r.life.Lock()
-	defer r.life.Unlock()
+	r.lifecycleMu.Lock()
+	defer r.lifecycleMu.Unlock()
 	if r.engine.Load() == nil {
 		return nil
 	}
 	r.logger.Warn("a change of the configuration was refused: the disk is full; this node restarts raft", "node", r.cfg.ID)
 	r.stopEngine()
 	r.repair.Wake() // if Raft cannot be started, the repair has to know
-	return r.begin()
+	return r.startUnlessDamaged()
 }
 
 // Close ends Run, waits for it and for everything it started, and releases the
 // data directory. Calling it again is harmless. While a write hangs nothing can
 // be released; only the end of the process does that.
 func (r *Replica) Close() error {
-	r.life.Lock()
+	r.lifecycleMu.Lock()
 	select {
 	case <-r.closing:
-		r.life.Unlock()
+		r.lifecycleMu.Unlock()
 		return nil
 	default:
 		close(r.closing)
@@ -350,7 +350,7 @@ func (r *Replica) Close() error {
 	defer r.topics.Close()
 	running := r.running
 	r.closed = true
-	r.life.Unlock()
+	r.lifecycleMu.Unlock()
 	if running {
 		<-r.ended
 	}

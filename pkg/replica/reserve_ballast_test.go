@@ -13,9 +13,9 @@ import (
 
 // writeSegments writes records until the log has ten segments and no node has preallocated the next one. It returns
 // the next sequence.
-func (d *disks) writeSegments(seq uint64) uint64 {
+func (d *diskCluster) writeSegments(seq uint64) uint64 {
 	for isDone := false; !isDone; seq++ {
-		d.produce([16]byte{1}, seq, sized(int(seq), 3<<10))
+		d.produce([16]byte{1}, seq, paddedRecord(int(seq), 3<<10))
 		d.settle()
 		isDone = true
 		for _, n := range d.up() {
@@ -27,12 +27,12 @@ func (d *disks) writeSegments(seq uint64) uint64 {
 }
 
 // deleteBelow deletes the records below a position, and checks that the nodes' logs shrink.
-func (d *disks) deleteBelow(position uint64) {
+func (d *diskCluster) deleteBelow(position uint64) {
 	require.NoError(d.t, d.leader().r.SetLowest(d.t.Context(), record.Position(position)))
 	d.requireShortLogs()
 }
 
-func (d *disks) requireShortLogs() {
+func (d *diskCluster) requireShortLogs() {
 	for _, n := range d.up() {
 		d.eventually(func() bool { return n.r.Log().Stats().Bytes < 3*diskSegment }, "%s has a short log", n.id)
 	}
@@ -70,11 +70,11 @@ func TestRetentionFreesACompletelyFullDisk(t *testing.T) {
 		for range 2 {
 			next = d.writeSegments(next)
 			for _, n := range d.up() {
-				d.leave(n, 0)
+				d.setFree(n, 0)
 			}
 			d.deleteBelow(next)
 			for _, n := range d.up() {
-				d.leave(n, diskBytes/2)
+				d.setFree(n, diskBytes/2)
 			}
 			time.Sleep(time.Minute) // the ballast stays small for that long
 		}

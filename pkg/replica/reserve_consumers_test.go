@@ -20,19 +20,19 @@ import (
 // Consumers keep finishing records while all disks are below their reserve. Only a dead letter has to wait.
 func TestConsumersGoOnWhileDisksAreLow(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		d := bootDisks(t, replica.NoLast)
+		d := bootDisks(t, replica.NoLastRecords)
 		defer d.close()
 		for i, text := range numbered(0, 3) {
 			d.produce([16]byte{1}, uint64(i), text)
 		}
-		leave := func(bytes int64) {
+		setFree := func(bytes int64) {
 			for _, n := range d.up() {
-				d.leave(n, bytes)
+				d.setFree(n, bytes)
 			}
 			time.Sleep(5 * time.Second) // a leader may hand over before it knows that all disks are low
 		}
-		leave(diskReserve / 3) // with the open segment, less than half of the reserve
-		d.refused(d.up()...)
+		setFree(diskReserve / 3) // with the open segment, less than half of the reserve
+		d.requireRefused(d.up()...)
 		ctx, consumers := t.Context(), d.leader().r.Consumers()
 
 		cursor := record.Consumer{Topic: record.DefaultTopic, Name: "billing"}
@@ -67,10 +67,10 @@ func TestConsumersGoOnWhileDisksAreLow(t *testing.T) {
 		}
 
 		// A consumer that repeats a call for ever still leaves a segment and an eighth of the reserve free.
-		same := slices.Repeat([]string{(&record.Mark{Consumer: queue}).Token()}, 500)
+		receipts := slices.Repeat([]string{(&record.Mark{Consumer: queue}).Token()}, 500)
 		for {
 			synctest.Wait() // let the node check its disk: this small reserve lasts only a few calls
-			_, _, err := consumers.Ack(ctx, queue, dispatch.Ack{Receipts: same})
+			_, _, err := consumers.Ack(ctx, queue, dispatch.Ack{Receipts: receipts})
 			if !errors.As(err, new(*dispatch.RefusedError)) {
 				require.ErrorAs(t, err, new(*replica.DiskLowError))
 				break
@@ -78,9 +78,9 @@ func TestConsumersGoOnWhileDisksAreLow(t *testing.T) {
 		}
 		require.Greater(t, d.leader().r.Stats().DiskFree, uint64(diskReserve/32))
 		_, err := d.leader().r.ChangeMirror(ctx, entry.MirrorChange{Op: entry.Bind, Peer: otherCluster})
-		require.ErrorAs(t, err, new(*replica.DiskLowError), "nor does a mirror take the rest")
+		require.ErrorAs(t, err, new(*replica.DiskLowError), "a mirror cannot use up the reserve either")
 
-		leave(diskBytes / 2)
+		setFree(diskBytes / 2)
 		consumers = d.leader().r.Consumers()
 		require.NoError(t, ack(dispatch.GiveUp))
 	})
@@ -99,15 +99,15 @@ func TestConsumersLeaveTheFollowersRoomForADeletion(t *testing.T) {
 		require.NoError(t, err)
 		for _, n := range d.up() {
 			if n != l {
-				d.leave(n, diskReserve/3)
+				d.setFree(n, diskReserve/3)
 			}
 		}
 		d.settle()
 
-		same := slices.Repeat([]string{(&record.Mark{Consumer: queue}).Token()}, 100)
+		receipts := slices.Repeat([]string{(&record.Mark{Consumer: queue}).Token()}, 100)
 		for {
 			d.settle()
-			_, _, err := l.r.Consumers().Ack(ctx, queue, dispatch.Ack{Receipts: same})
+			_, _, err := l.r.Consumers().Ack(ctx, queue, dispatch.Ack{Receipts: receipts})
 			if !errors.As(err, new(*dispatch.RefusedError)) {
 				require.ErrorAs(t, err, new(*replica.DiskLowError))
 				break

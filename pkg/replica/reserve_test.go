@@ -24,14 +24,14 @@ const (
 	diskBytes   = 4 << 20
 )
 
-// disks is a cluster of nodes with a disk of a limited size each, in virtual time.
-type disks struct {
+// diskCluster is a cluster of nodes with a disk of a limited size each, in virtual time.
+type diskCluster struct {
 	*cluster
 	quota map[string]*faultfs.Quota
 }
 
-func bootDisks(t *testing.T, off ...replica.Switch) *disks {
-	d := &disks{quota: map[string]*faultfs.Quota{}}
+func bootDisks(t *testing.T, off ...replica.Switch) *diskCluster {
+	d := &diskCluster{quota: map[string]*faultfs.Quota{}}
 	c := newCluster(t, nil, off...)
 	c.conf = func(cfg *replica.Config) {
 		q, err := faultfs.NewQuota(cfg.FS, cfg.Dir, diskBytes)
@@ -49,24 +49,24 @@ func bootDisks(t *testing.T, off ...replica.Switch) *disks {
 	return d
 }
 
-// leave sets the free bytes of a node's disk, as if other programs used the rest.
-func (d *disks) leave(n *node, bytes int64) {
+// setFree sets the free bytes of a node's disk, as if other programs used the rest.
+func (d *diskCluster) setFree(n *node, bytes int64) {
 	q := d.quota[n.id]
 	q.Outside(diskBytes - q.Used() - bytes)
 }
 
 // settle waits until the nodes have looked at their disks and told their leader.
-func (d *disks) settle() { time.Sleep(time.Second) }
+func (d *diskCluster) settle() { time.Sleep(time.Second) }
 
-func sized(i, size int) string {
+func paddedRecord(i, size int) string {
 	return fmt.Sprintf("record %d ", i) + string(bytes.Repeat([]byte{'x'}, size))
 }
 
-// refused checks that the leader refuses a record, and names the given nodes as low.
-func (d *disks) refused(low ...*node) {
+// requireRefused checks that the leader refuses a record, and names the given nodes as low.
+func (d *diskCluster) requireRefused(low ...*node) {
 	d.t.Helper()
 	var e *replica.DiskLowError
-	_, err := d.leader().r.Submit(one("not now"))
+	_, err := d.leader().r.Submit(batchOf("not now"))
 	require.ErrorAs(d.t, err, &e)
 	var ids []string
 	for _, n := range low {
@@ -95,15 +95,15 @@ func TestAMajorityOfDisksIsLow(t *testing.T) {
 		l, f := d.leader(), d.followers()
 		term := l.r.View().Term
 
-		d.leave(f[0], diskReserve/2)
+		d.setFree(f[0], diskReserve/2)
 		d.settle()
 		require.True(t, f[0].r.Stats().DiskLow)
 		require.Less(t, f[0].r.Stats().DiskFree, uint64(diskReserve))
 		put()
 
-		d.leave(f[1], diskReserve/2)
+		d.setFree(f[1], diskReserve/2)
 		d.settle()
-		d.refused(f...)
+		d.requireRefused(f...)
 		require.NoError(t, l.r.SetLowest(t.Context(), 5), "retention goes on")
 		for _, n := range d.up() {
 			d.eventually(func() bool { return n.r.Log().Lowest() == 5 }, "%s follows", n.id)
@@ -111,35 +111,35 @@ func TestAMajorityOfDisksIsLow(t *testing.T) {
 			require.Equal(t, numbered(5, next), msgs, "reads go on")
 		}
 
-		d.leave(f[1], diskBytes/2)
+		d.setFree(f[1], diskBytes/2)
 		d.settle()
 		put()
 
 		// A node that is down does not count as above the reserve.
 		require.NoError(t, f[1].stop())
 		time.Sleep(5 * time.Second)
-		_, err := l.r.Submit(one("x"))
+		_, err := l.r.Submit(batchOf("x"))
 		var e *replica.DiskLowError
 		require.ErrorAs(t, err, &e)
 		require.Equal(t, []string{f[1].id}, e.Silent)
-		d.leave(f[0], diskBytes/2)
+		d.setFree(f[0], diskBytes/2)
 		d.settle()
 		put()
 		f[1].start()
 		f[1].awaitNext(uint64(next))
 
-		require.Equal(t, term, l.r.View().Term, "Raft did not suffer")
+		require.Equal(t, term, l.r.View().Term, "low disks cause no election")
 
 		// No other node could lead and take records.
-		d.leave(f[0], diskReserve/2)
+		d.setFree(f[0], diskReserve/2)
 		d.settle() // the leader learns this before it looks for a successor
-		d.leave(l, diskReserve/2)
+		d.setFree(l, diskReserve/2)
 		d.settle()
 		time.Sleep(5 * time.Second)
 		require.Equal(t, l.id, d.leader().id)
-		d.refused(l, f[0])
-		d.leave(f[0], diskBytes/2)
-		d.leave(l, diskBytes/2)
+		d.requireRefused(l, f[0])
+		d.setFree(f[0], diskBytes/2)
+		d.setFree(l, diskBytes/2)
 		d.settle()
 		put()
 		require.Equal(t, term, l.r.View().Term)
@@ -156,7 +156,7 @@ func TestFastProducesLeaveTheReserve(t *testing.T) {
 		begun := time.Now()
 		var low *replica.DiskLowError
 		for i := 0; ; i++ {
-			p, err := l.r.Submit(one(sized(i, 8<<10)))
+			p, err := l.r.Submit(batchOf(paddedRecord(i, 8<<10)))
 			if errors.As(err, &low) {
 				break
 			}
@@ -176,19 +176,19 @@ func TestFastProducesLeaveTheReserve(t *testing.T) {
 
 // If only the leader is below its reserve, it transfers leadership so that the others can take records. It
 // leads again only when it has to.
-func TestALowLeaderHandsOver(t *testing.T) {
+func TestALeaderWithALowDiskHandsOver(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		d := bootDisks(t)
 		p := [16]byte{1}
 		d.produce(p, 0, "record 0")
 		l := d.leader()
 		term := l.r.View().Term
-		d.leave(l, diskReserve/2)
+		d.setFree(l, diskReserve/2)
 		d.settle()
 		time.Sleep(2 * time.Second)
 		next := d.leader()
 		require.NotEqual(t, l, next)
-		require.Equal(t, term+1, next.r.View().Term, "no election but that")
+		require.Equal(t, term+1, next.r.View().Term, "the transfer causes the only election")
 		for i := range 10 {
 			d.produce(p, uint64(1+i), fmt.Sprintf("record %d", 1+i))
 		}
@@ -209,17 +209,17 @@ func TestALeaderThatIsLowFirstGoesOnLeading(t *testing.T) {
 		l := d.leader()
 		term := l.r.View().Term
 		for range 10 {
-			d.leave(l, diskReserve/2)
+			d.setFree(l, diskReserve/2)
 			time.Sleep(300 * time.Millisecond)
 			for _, n := range d.followers() {
-				d.leave(n, diskReserve/2)
+				d.setFree(n, diskReserve/2)
 			}
 			time.Sleep(2800 * time.Millisecond) // each round meets the leader's check at another moment
 			require.Equal(t, term, d.leader().r.View().Term)
-			d.leave(l, diskBytes/2)
+			d.setFree(l, diskBytes/2)
 			d.settle()
 			for _, n := range d.followers() {
-				d.leave(n, diskBytes/2)
+				d.setFree(n, diskBytes/2)
 			}
 			d.settle()
 		}
@@ -227,25 +227,25 @@ func TestALeaderThatIsLowFirstGoesOnLeading(t *testing.T) {
 }
 
 // A new leader learns at once whether its voters' disks are low, and takes records until it knows.
-func TestANewLeaderKnowsTheDisks(t *testing.T) {
+func TestANewLeaderLearnsWhichDisksAreLow(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		d := bootDisks(t)
 		d.produce([16]byte{1}, 0, "record 0")
 		f := d.followers()
 		for _, n := range f {
-			d.leave(n, diskReserve/2)
+			d.setFree(n, diskReserve/2)
 		}
 		d.settle()
-		d.refused(f...)
+		d.requireRefused(f...)
 		require.NoError(t, d.leader().stop())
 		l := d.leader()
 		time.Sleep(300 * time.Millisecond)
-		_, err := l.r.Submit(one("x"))
+		_, err := l.r.Submit(batchOf("x"))
 		var e *replica.DiskLowError
 		require.ErrorAs(t, err, &e)
 		require.Contains(t, e.Low, l.id)
 		for _, n := range f {
-			d.leave(n, diskBytes/2)
+			d.setFree(n, diskBytes/2)
 		}
 		d.settle()
 		d.produce([16]byte{1}, 1, "record 1")
@@ -270,7 +270,7 @@ func TestProducesNeverFillADisk(t *testing.T) {
 			for next*20_000 < 2*diskBytes && full() == 0 {
 				l := d.leader()
 				x, err := l.r.Submit(replica.Batch{Producer: [16]byte{1}, Owner: 1, FirstSeq: uint64(next), Count: 1,
-					Records: replica.Framed(sized(next, 20_000)), Timestamp: 1})
+					Records: replica.Framed(paddedRecord(next, 20_000)), Timestamp: 1})
 				var low *replica.DiskLowError
 				if errors.As(err, &low) {
 					refusals++
@@ -300,7 +300,7 @@ func TestProducesNeverFillADisk(t *testing.T) {
 				n.awaitNext(uint64(next))
 				require.LessOrEqual(t, d.quota[n.id].Used(), int64(diskBytes-diskReserve/2), n.id)
 			}
-			d.equal()
+			d.awaitEqual()
 			d.close()
 		})
 	}
@@ -309,11 +309,11 @@ func TestProducesNeverFillADisk(t *testing.T) {
 // Followers still take the records that were in flight when the disks of a majority filled up. Otherwise the
 // retention entry behind those records could never commit.
 func TestRetentionGetsPastTheRecordsInFlight(t *testing.T) {
-	for _, off := range [][]replica.Switch{nil, {replica.NoLast}} {
+	for _, off := range [][]replica.Switch{nil, {replica.NoLastRecords}} {
 		testutil.Bubble(t, func(t *testing.T) {
 			d := bootDisks(t, off...)
 			for i := range 40 {
-				d.produce([16]byte{1}, uint64(i), sized(i, 10_000))
+				d.produce([16]byte{1}, uint64(i), paddedRecord(i, 10_000))
 				synctest.Wait() // a checkpoint is taken before the next record, if one is due
 			}
 			l, f := d.leader(), d.followers()
@@ -323,12 +323,12 @@ func TestRetentionGetsPastTheRecordsInFlight(t *testing.T) {
 			}
 			var pending []*replica.Pending
 			for i := range 4 {
-				x, err := l.r.Submit(one(sized(100+i, 10_000)))
+				x, err := l.r.Submit(batchOf(paddedRecord(100+i, 10_000)))
 				require.NoError(t, err)
 				pending = append(pending, x)
 			}
 			for _, n := range f {
-				d.leave(n, 0)
+				d.setFree(n, 0)
 			}
 			time.Sleep(400 * time.Millisecond)
 			d.heal()
@@ -357,33 +357,33 @@ func TestRetentionGetsPastTheRecordsInFlight(t *testing.T) {
 
 // A node whose disk is almost full falls behind, and the others continue without it. It resumes within moments
 // of having space, and needs nothing else for that. The term never changes.
-func TestABareNodeFallsBehindAndCatchesUp(t *testing.T) {
+func TestAnAlmostFullNodeFallsBehindAndCatchesUp(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		d := bootDisks(t, replica.NoLast)
+		d := bootDisks(t, replica.NoLastRecords)
 		p := [16]byte{1}
 		d.produce(p, 0, "record 0")
 		l, f := d.leader(), d.followers()
 		n, term := f[0], l.r.View().Term
 		n.awaitNext(1)
-		d.leave(n, diskReserve/4)
+		d.setFree(n, diskReserve/4)
 		d.settle()
 		next := 1
 		for begin := time.Now(); time.Since(begin) < time.Minute; next++ {
 			d.produce(p, uint64(next), fmt.Sprintf("record %d", next))
 			time.Sleep(500 * time.Millisecond)
 		}
-		require.Equal(t, uint64(1), n.r.Log().Visible(), "it takes no records")
+		require.Equal(t, uint64(1), n.r.Log().Visible(), "the almost full node accepts no records")
 		require.True(t, n.r.Stats().RefusesRecords)
 		require.NoError(t, l.r.SetLowest(t.Context(), 1))
 
-		d.leave(n, diskBytes/2)
+		d.setFree(n, diskBytes/2)
 		begin := time.Now()
 		n.awaitNext(uint64(next))
 		require.False(t, n.r.Stats().RefusesRecords)
 		took := time.Since(begin)
 		t.Logf("caught up after %v", took)
 		require.Less(t, took, 2*time.Second)
-		d.eventually(func() bool { return n.r.Log().Lowest() == 1 }, "it applies the retention")
+		d.eventually(func() bool { return n.r.Log().Lowest() == 1 }, "the node applies the retention entry")
 		_, msgs := n.read()
 		require.Equal(t, numbered(1, next), msgs)
 		require.Equal(t, term, l.r.View().Term)
@@ -393,21 +393,21 @@ func TestABareNodeFallsBehindAndCatchesUp(t *testing.T) {
 
 // A node whose disk is low but not almost full keeps up. Each segment of records is followed by a retention
 // entry that frees a segment.
-func TestALowNodeLivesOnRetention(t *testing.T) {
+func TestRetentionLetsANodeWithALowDiskKeepUp(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		d := bootDisks(t)
 		p := [16]byte{1}
 		next := 0
 		put := func(n int) {
 			for range n {
-				d.produce(p, uint64(next), sized(next, 10_000))
+				d.produce(p, uint64(next), paddedRecord(next, 10_000))
 				next++
 			}
 		}
 		put(60)
 		n := d.followers()[0]
 		n.awaitNext(uint64(next))
-		d.leave(n, diskReserve*7/8)
+		d.setFree(n, diskReserve*7/8)
 		d.settle()
 		// Between two segments the node may briefly lack space. It continues with the next ones.
 		low := 0
@@ -415,13 +415,13 @@ func TestALowNodeLivesOnRetention(t *testing.T) {
 			if n.r.Stats().DiskLow {
 				low++
 			}
-			require.Less(t, i, 80, "it takes no records though retention makes room")
+			require.Less(t, i, 80, "the node accepts no records although retention frees space")
 			put(7) // a segment
 			require.NoError(t, d.leader().r.SetLowest(t.Context(), record.Position(next-60)))
 			d.settle()
 		}
-		require.Greater(t, low, 20, "its disk is low most of the time")
-		d.equal()
+		require.Greater(t, low, 20, "the node's disk is low most of the time")
+		d.awaitEqual()
 		d.close()
 	})
 }

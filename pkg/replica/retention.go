@@ -31,9 +31,9 @@ const (
 	maxAgeChanges = 128
 )
 
-// Retain replaces Config.Retain, which applies while this node leads. Give every node the same. It does not
+// Retain replaces Config.Retain, which applies while this node leads. Give every node the same limits. It does not
 // block, and does not bring deleted records back.
-func (r *Replica) Retain(keep Retain) { r.keep.set(keep) }
+func (r *Replica) Retain(limits Retain) { r.retention.set(limits) }
 
 // NoteClock takes a reading of another node's clock, as retention.Clocks.Note does.
 func (r *Replica) NoteClock(id string, clock, sent, received time.Time) {
@@ -63,11 +63,11 @@ func (l Loss) Records() uint64 { return uint64(l.To - l.From) }
 // low. The figures are those of the whole log: they include deleted topics, and topics with an age of their own.
 func (r *Replica) Loss(to Retain) (Loss, error) {
 	log, now := flooredLog{r.store.Log(), r.topics.Floors()[0]}, r.cfg.Clock()
-	is, _ := r.keep.get()
-	if to.Age == is.Age {
+	current, _ := r.retention.get()
+	if to.Age == current.Age {
 		to.Age = 0
 	}
-	if to.Bytes == is.Bytes {
+	if to.Bytes == current.Bytes {
 		to.Bytes = 0
 	}
 	from := record.Position(log.Lowest()) // a follower's current limits may never have been in force
@@ -85,24 +85,25 @@ func (r *Replica) Loss(to Retain) (Loss, error) {
 // retainSetting holds a Retain and signals its changes.
 type retainSetting struct {
 	mu      sync.Mutex
-	is      Retain        // guarded by mu
+	current Retain        // guarded by mu
 	changed chan struct{} // closed and replaced, under mu, whenever the limits change
 
-	// turns is a FIFO semaphore with maxAgeChanges tokens. A change of a retention age takes one token, and
+	// ageChanges is a FIFO semaphore with maxAgeChanges tokens. A change of a retention age takes one token, and
 	// withSettledAges takes all. The first call of retainSetting.set creates it.
-	turns *semaphore.Weighted
-	// isUnsettled is true if a change that has returned its token may still be in flight. Only a holder of tokens writes it.
+	ageChanges *semaphore.Weighted
+	// isUnsettled is true if a change that has returned its token may still be in flight. Only a holder of tokens
+	// writes it.
 	isUnsettled atomic.Bool
 }
 
 func (k *retainSetting) set(to Retain) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.is = to
+	k.current = to
 	if k.changed != nil {
 		close(k.changed)
 	} else {
-		k.turns = semaphore.NewWeighted(maxAgeChanges)
+		k.ageChanges = semaphore.NewWeighted(maxAgeChanges)
 	}
 	k.changed = make(chan struct{})
 }
@@ -110,7 +111,7 @@ func (k *retainSetting) set(to Retain) {
 func (k *retainSetting) get() (Retain, <-chan struct{}) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.is, k.changed
+	return k.current, k.changed
 }
 
 // flooredLog is the log as seen by the topics that share one retention age. Their floor is the position below which
@@ -138,12 +139,12 @@ func (e *engine) retain() {
 		paused bool
 	)
 	for {
-		keep, changed := r.keep.get()
+		limits, changed := r.retention.get()
 		due := tick.C
 		var enabled <-chan struct{}
-		if next := r.topics.Changed(); keep == (Retain{}) && !r.topics.IsEnabled() {
+		if next := r.topics.Changed(); limits == (Retain{}) && !r.topics.IsEnabled() {
 			due, p, enabled = nil, nil, next
-			r.retained.paused.Set(0)
+			r.retentionMetrics.paused.Set(0)
 		}
 		select {
 		case <-due:
@@ -157,39 +158,39 @@ func (e *engine) retain() {
 		v := r.View()
 		if !v.IsLeader || v.Draining {
 			p, paused = nil, false
-			r.retained.paused.Set(0)
+			r.retentionMetrics.paused.Set(0)
 			continue
 		}
-		if keep != (Retain{}) && r.cfg.AgreedRetain != nil {
-			keep = r.cfg.AgreedRetain()
+		if limits != (Retain{}) && r.cfg.AgreedRetain != nil {
+			limits = r.cfg.AgreedRetain()
 		}
-		if p == nil || term != v.Term || p.Limits != keep {
-			p, term, since, paused = &retention.Policy{Limits: keep}, v.Term, time.Now(), false
+		if p == nil || term != v.Term || p.Limits != limits {
+			p, term, since, paused = &retention.Policy{Limits: limits}, v.Term, time.Now(), false
 			clear(byAge)
 		}
 		now := r.cfg.Clock()
 		floors := r.topics.Floors()
-		clock := p.Age <= 0 && len(floors) == 1 || !r.rules.clocks || r.clocks.IsInAgreement(r.cfg.ID, votersOf(v.Peers), now)
+		clocksAgree := p.Age <= 0 && len(floors) == 1 || !r.rules.clocks || r.clocks.IsInAgreement(r.cfg.ID, votersOf(v.Peers), now)
 		switch {
-		case clock:
+		case clocksAgree:
 			if paused {
-				r.logger.Info("retention by age goes on: the clocks agree again", "node", r.cfg.ID)
+				r.logger.Info("retention by age resumes: the clocks agree again", "node", r.cfg.ID)
 			}
 			since, paused = time.Now(), false
-			r.retained.paused.Set(0)
+			r.retentionMetrics.paused.Set(0)
 		case !paused && time.Since(since) >= clockGrace:
 			paused = true
-			r.retained.paused.Set(1)
+			r.retentionMetrics.paused.Set(1)
 			r.logger.Warn("retention by age is paused: no majority of voters has a clock within a minute of this leader's; check time synchronisation",
 				"node", r.cfg.ID, "clock", now.UTC(), "differences", r.clocks.Differences(r.cfg.ID, votersOf(v.Peers), now))
 		}
 		bounded, cancel := context.WithTimeout(ctx, retainTimeout)
 		e.enforceLimits(bounded)
-		if lowest, ok := r.nextFloor(p, floors[0], now, clock); ok && !slices.Contains(r.outdatedAges(), 0) {
-			e.raise(bounded, term, []entry.Floor{{Position: lowest}}, "lowest", lowest, "was", floors[0])
+		if lowest, ok := r.nextFloor(p, floors[0], now, clocksAgree); ok && !slices.Contains(r.outdatedAges(), 0) {
+			e.raiseFloors(bounded, term, []entry.Floor{{Position: lowest}}, "lowest", lowest, "was", floors[0])
 		}
-		if raised := r.agedFloors(byAge, floors, now, clock); raised != nil {
-			e.raise(bounded, term, raised, "age", raised[0].Age, "position", raised[0].Position, "ages", len(raised))
+		if raised := r.agedFloors(byAge, floors, now, clocksAgree); raised != nil {
+			e.raiseFloors(bounded, term, raised, "age", raised[0].Age, "position", raised[0].Position, "ages", len(raised))
 		}
 		cancel()
 	}
@@ -204,9 +205,9 @@ func (r *Replica) outdatedAges() []time.Duration {
 }
 
 // nextFloor returns the floor that the policy p asks for, and whether that is above the current floor.
-func (r *Replica) nextFloor(p *retention.Policy, floor record.Position, now time.Time, clock bool) (record.Position, bool) {
+func (r *Replica) nextFloor(p *retention.Policy, floor record.Position, now time.Time, clocksAgree bool) (record.Position, bool) {
 	log := flooredLog{r.store.Log(), floor}
-	lowest, err := p.Decide(log, now, clock)
+	lowest, err := p.Decide(log, now, clocksAgree)
 	if err != nil {
 		r.logger.Warn("retention cannot determine the age of records", "node", r.cfg.ID, "err", err)
 	}
@@ -215,7 +216,7 @@ func (r *Replica) nextFloor(p *retention.Policy, floor record.Position, now time
 
 // agedFloors returns the floors that must rise for topics with a retention age of their own. It keeps a policy for each
 // such age in byAge.
-func (r *Replica) agedFloors(byAge map[time.Duration]*retention.Policy, floors map[time.Duration]record.Position, now time.Time, clock bool) (raised []entry.Floor) {
+func (r *Replica) agedFloors(byAge map[time.Duration]*retention.Policy, floors map[time.Duration]record.Position, now time.Time, clocksAgree bool) (raised []entry.Floor) {
 	maps.DeleteFunc(byAge, func(age time.Duration, _ *retention.Policy) bool { _, used := floors[age]; return !used })
 	outdated := r.outdatedAges()
 	for age, floor := range floors {
@@ -225,22 +226,22 @@ func (r *Replica) agedFloors(byAge map[time.Duration]*retention.Policy, floors m
 		if byAge[age] == nil {
 			byAge[age] = &retention.Policy{Limits: Retain{Age: age}}
 		}
-		if to, ok := r.nextFloor(byAge[age], floor, now, clock); ok {
+		if to, ok := r.nextFloor(byAge[age], floor, now, clocksAgree); ok {
 			raised = append(raised, entry.Floor{Age: age, Position: to})
 		}
 	}
 	return raised
 }
 
-// raise commits an entry that raises floors, and logs it with those fields. After a failure the next round,
+// raiseFloors commits an entry that raises floors, and logs it with those fields. After a failure the next round,
 // or the next leader, decides anew.
-func (e *engine) raise(ctx context.Context, term uint64, floors []entry.Floor, fields ...any) {
+func (e *engine) raiseFloors(ctx context.Context, term uint64, floors []entry.Floor, fields ...any) {
 	logger := e.r.logger.With("node", e.r.cfg.ID)
 	if err := e.commitFloors(ctx, term, floors); err != nil {
 		logger.Debug("the leader could not move the lowest position", "err", err)
 		return
 	}
-	e.r.retained.moves.Inc()
+	e.r.retentionMetrics.moves.Inc()
 	logger.Info("lowest offset moved", fields...)
 }
 
@@ -284,7 +285,7 @@ func (r *Replica) RaiseTopicAge(ctx context.Context, name string, age time.Durat
 			return err
 		}
 		c.ID = t.ID // a caller may delete the topic meanwhile, and create it with a longer age
-		v, err := e.controlAgesInTurn(ctx, entry.ChangeTopic(c), c.String())
+		v, err := e.controlAgesWithToken(ctx, entry.ChangeTopic(c), c.String())
 		isRaised = err == nil && v == machine.Accepted
 		return err
 	})
@@ -293,11 +294,11 @@ func (r *Replica) RaiseTopicAge(ctx context.Context, name string, age time.Durat
 
 // withSettledAges calls f while this node has no change of an age in flight. Later changes wait for f.
 func (e *engine) withSettledAges(ctx context.Context, f func() error) error {
-	k := &e.r.keep
-	if k.turns.Acquire(ctx, maxAgeChanges) != nil {
+	k := &e.r.retention
+	if k.ageChanges.Acquire(ctx, maxAgeChanges) != nil {
 		return context.Cause(ctx)
 	}
-	defer k.turns.Release(maxAgeChanges)
+	defer k.ageChanges.Release(maxAgeChanges)
 	if k.isUnsettled.Load() { // commit a barrier: this entry raises no floor, and is applied after the pending change
 		if _, err := e.control(ctx, entry.SetLowest(0), "await changes of ages"); err != nil {
 			return err
@@ -310,18 +311,18 @@ func (e *engine) withSettledAges(ctx context.Context, f func() error) error {
 // controlAges is like e.control, for an entry that may change the retention age of a topic. It never runs at the same
 // time as withSettledAges.
 func (e *engine) controlAges(ctx context.Context, data []byte, op string) (machine.Verdict, error) {
-	if e.r.keep.turns.Acquire(ctx, 1) != nil {
+	if e.r.retention.ageChanges.Acquire(ctx, 1) != nil {
 		return 0, context.Cause(ctx)
 	}
-	defer e.r.keep.turns.Release(1)
-	return e.controlAgesInTurn(ctx, data, op)
+	defer e.r.retention.ageChanges.Release(1)
+	return e.controlAgesWithToken(ctx, data, op)
 }
 
-// controlAgesInTurn is controlAges for a caller that holds a token.
-func (e *engine) controlAgesInTurn(ctx context.Context, data []byte, op string) (machine.Verdict, error) {
+// controlAgesWithToken is controlAges for a caller that holds a token.
+func (e *engine) controlAgesWithToken(ctx context.Context, data []byte, op string) (machine.Verdict, error) {
 	v, err := e.control(ctx, data, op)
 	if err != nil {
-		e.r.keep.isUnsettled.Store(true)
+		e.r.retention.isUnsettled.Store(true)
 	}
 	return v, err
 }

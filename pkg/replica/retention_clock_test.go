@@ -13,12 +13,12 @@ import (
 // A leader whose clock is wrong expires no records. With the check off it expires all of them.
 func testSkewedLeader(t *testing.T, off ...replica.Switch) (lowest uint64) {
 	retain := replica.Retain{Age: 90 * time.Second}
-	retention(t, 1, retain, nil, off, func(s *retaining) {
+	withRetention(t, 1, retain, nil, off, func(s *retentionSim) {
 		for range 100 {
 			s.put([16]byte{1})
 		}
 		l := s.leader()
-		s.skewed(l.id, 48*time.Hour)
+		s.setSkew(l.id, 48*time.Hour)
 		time.Sleep(40 * time.Second)
 		require.Equal(s.t, l, s.leader())
 		lowest = l.r.Log().Lowest()
@@ -27,19 +27,19 @@ func testSkewedLeader(t *testing.T, off ...replica.Switch) (lowest uint64) {
 		}
 		// A record stamped by the wrong clock is kept as long as its neighbours, and then expires.
 		s.putAs(l, [16]byte{2})
-		s.skewed(l.id, 0)
+		s.setSkew(l.id, 0)
 		for range 10 {
 			s.put([16]byte{1})
 		}
 		time.Sleep(30 * time.Second)
 		require.Zero(s.t, s.leader().r.Log().Lowest())
 		time.Sleep(65 * time.Second)
-		s.equal()
-		require.Equal(s.t, s.leader().r.Log().Visible(), s.leader().r.Log().Lowest(), "nothing is pinned")
+		s.awaitEqual()
+		require.Equal(s.t, s.leader().r.Log().Visible(), s.leader().r.Log().Lowest(), "the wrong timestamp does not block retention")
 		// A follower whose clock is wrong changes nothing.
 		for _, n := range s.ordered() {
 			if n != s.leader() {
-				s.skewed(n.id, -72*time.Hour)
+				s.setSkew(n.id, -72*time.Hour)
 				break
 			}
 		}
@@ -54,19 +54,19 @@ func TestRetentionPausesWhenTheClockIsWrong(t *testing.T) {
 	require.Zero(t, testSkewedLeader(t))
 }
 
-func TestWithoutTheClockCheckEverythingGoes(t *testing.T) {
-	require.Equal(t, uint64(101), testSkewedLeader(t, replica.Trusting))
+func TestWithoutTheClockCheckAllRecordsExpire(t *testing.T) {
+	require.Equal(t, uint64(101), testSkewedLeader(t, replica.NoClockCheck))
 }
 
 // I18: the stamps of a leader whose clock is behind would look old once the clock is right.
 func TestAClockThatIsBehindShortensNoRetention(t *testing.T) {
-	retention(t, 1, replica.Retain{Age: 10 * time.Minute}, nil, nil, func(s *retaining) {
+	withRetention(t, 1, replica.Retain{Age: 10 * time.Minute}, nil, nil, func(s *retentionSim) {
 		time.Sleep(11 * time.Minute)
 		l := s.leader()
 		require.EqualValues(s.t, 1, l.r.Log().Lowest())
-		s.skewed(l.id, -48*time.Hour)
+		s.setSkew(l.id, -48*time.Hour)
 		s.putAs(l, [16]byte{2})
-		s.skewed(l.id, 0)
+		s.setSkew(l.id, 0)
 		time.Sleep(9 * time.Minute)
 		require.EqualValues(s.t, 1, l.r.Log().Lowest())
 		time.Sleep(2 * time.Minute)
@@ -75,25 +75,25 @@ func TestAClockThatIsBehindShortensNoRetention(t *testing.T) {
 }
 
 func TestAClockThatIsBehindShortensNoRetentionWhileAFollowerIsDown(t *testing.T) {
-	retention(t, 1, replica.Retain{Age: 10 * time.Minute}, nil, nil, func(s *retaining) {
+	withRetention(t, 1, replica.Retain{Age: 10 * time.Minute}, nil, nil, func(s *retentionSim) {
 		time.Sleep(11 * time.Minute)
 		l := s.leader()
 		up := s.up()
-		up[(slices.Index(up, l)+1)%len(up)].lose(1)
+		up[(slices.Index(up, l)+1)%len(up)].losePower(1)
 		time.Sleep(15 * time.Second)
-		s.skewed(l.id, -48*time.Hour)
+		s.setSkew(l.id, -48*time.Hour)
 		s.putAs(l, [16]byte{2})
-		s.skewed(l.id, 0)
+		s.setSkew(l.id, 0)
 		time.Sleep(9 * time.Minute)
 		require.EqualValues(s.t, 1, l.r.Log().Lowest())
 	})
 }
 
 func TestOneFollowerThatIsAheadChangesNoStamp(t *testing.T) {
-	retention(t, 1, replica.Retain{Age: 10 * time.Minute}, nil, nil, func(s *retaining) {
+	withRetention(t, 1, replica.Retain{Age: 10 * time.Minute}, nil, nil, func(s *retentionSim) {
 		l := s.leader()
 		up := s.up()
-		s.skewed(up[(slices.Index(up, l)+1)%len(up)].id, 48*time.Hour)
+		s.setSkew(up[(slices.Index(up, l)+1)%len(up)].id, 48*time.Hour)
 		time.Sleep(time.Minute)
 		s.putAs(l, [16]byte{2})
 		time.Sleep(11 * time.Minute)
@@ -102,14 +102,14 @@ func TestOneFollowerThatIsAheadChangesNoStamp(t *testing.T) {
 }
 
 func TestAClockThatIsBehindRevivesNoDeletedTopic(t *testing.T) {
-	retention(t, 1, replica.Retain{}, nil, nil, func(s *retaining) {
+	withRetention(t, 1, replica.Retain{}, nil, nil, func(s *retentionSim) {
 		l := s.leader()
 		require.NoError(s.t, l.r.CreateTopic(s.t.Context(), "a", 0, 0))
-		s.skewed(l.id, -2*time.Hour)
+		s.setSkew(l.id, -2*time.Hour)
 		time.Sleep(5 * time.Second)
 		require.NoError(s.t, l.r.DeleteTopic(s.t.Context(), "a", 0))
 		b := forTopic("a", "x")
 		b.Timestamp = s.clock(l.id).UnixNano()
-		require.ErrorContains(s.t, s.part(b).Err, "deleted")
+		require.ErrorContains(s.t, s.submitPart(b).Err, "deleted")
 	})
 }

@@ -32,7 +32,7 @@ func TestAFloorSparesADeclaredTopicWhoseLowerAgeIsInFlight(t *testing.T) {
 		"administrator": func(ctx context.Context, r *replica.Replica, age time.Duration) error {
 			return r.SetTopicAge(ctx, "kept", age)
 		},
-		"impatient administrator": func(ctx context.Context, r *replica.Replica, age time.Duration) error {
+		"administrator times out": func(ctx context.Context, r *replica.Replica, age time.Duration) error {
 			ctx, cancel := context.WithTimeout(ctx, time.Millisecond)
 			defer cancel()
 			_ = r.SetTopicAge(ctx, "kept", age)
@@ -53,7 +53,7 @@ func TestAFloorSparesADeclaredTopicWhoseLowerAgeIsInFlight(t *testing.T) {
 							return nil
 						}
 					})
-					c.made = func(_ string, made *replica.Replica) {
+					c.onOpen = func(_ string, made *replica.Replica) {
 						r = made
 						r.BeforeStoring(func() { time.Sleep(time.Duration(delay.Swap(0))) })
 					}
@@ -67,7 +67,7 @@ func TestAFloorSparesADeclaredTopicWhoseLowerAgeIsInFlight(t *testing.T) {
 					require.NoError(t, r.CreateTopic(ctx, "kept", time.Hour, 0))
 					require.NoError(t, r.CreateTopic(ctx, "other", age, 0))
 					for _, name := range []string{"kept", "other"} {
-						_, err := l.decided(forTopic(name, "x"))
+						_, err := l.submitAndWait(forTopic(name, "x"))
 						require.NoError(t, err)
 					}
 					_, err := r.ChangeMirror(ctx, entry.MirrorChange{Op: entry.Follow, Peer: source, Patterns: []string{"kept"}})
@@ -93,7 +93,7 @@ func TestAFloorSparesADeclaredTopicWhoseLowerAgeIsInFlight(t *testing.T) {
 func slowWriter(t *testing.T, write time.Duration) (c *cluster, r *replica.Replica) {
 	t.Helper()
 	c = newCluster(t, func(*replica.Config) {})
-	c.made = func(_ string, made *replica.Replica) {
+	c.onOpen = func(_ string, made *replica.Replica) {
 		r = made
 		r.BeforeStoring(func() { time.Sleep(write) })
 	}
@@ -107,7 +107,7 @@ func TestRetentionGoesOnWhileManyCallersChangeAges(t *testing.T) {
 		c, r := slowWriter(t, 50*time.Millisecond)
 		require.NoError(t, r.CreateTopic(t.Context(), "busy", time.Hour, 0))
 		require.NoError(t, r.CreateTopic(t.Context(), "brief", time.Second, 0))
-		_, err := c.leader().decided(forTopic("brief", "x"))
+		_, err := c.leader().submitAndWait(forTopic("brief", "x"))
 		require.NoError(t, err)
 
 		ctx := testutil.Context(t, 5*time.Second)
@@ -139,20 +139,20 @@ func TestRaisingAnAgeHeedsTheChangesInFlight(t *testing.T) {
 		changes []change
 		want    time.Duration
 	}{
-		"shorter":             {[]change{set(2 * time.Hour)}, raised},
-		"longer":              {[]change{set(9 * time.Hour)}, 9 * time.Hour},
-		"as the cluster does": {[]change{set(0)}, 0},
-		"created again":       {[]change{remove, create}, 9 * time.Hour},
+		"shorter":                 {[]change{set(2 * time.Hour)}, raised},
+		"longer":                  {[]change{set(9 * time.Hour)}, 9 * time.Hour},
+		"the cluster's retention": {[]change{set(0)}, 0},
+		"created again":           {[]change{remove, create}, 9 * time.Hour},
 	} {
-		for _, patience := range []time.Duration{time.Millisecond, time.Minute} {
-			t.Run(fmt.Sprint(name, "/", patience), func(t *testing.T) {
+		for _, timeout := range []time.Duration{time.Millisecond, time.Minute} {
+			t.Run(fmt.Sprint(name, "/", timeout), func(t *testing.T) {
 				testutil.Bubble(t, func(t *testing.T) {
 					_, r := slowWriter(t, 50*time.Millisecond)
 					require.NoError(t, r.CreateTopic(t.Context(), "kept", time.Hour, 0))
 					var callers sync.WaitGroup
 					defer callers.Wait()
 					for _, change := range tc.changes {
-						callers.Go(func() { _ = change(testutil.Context(t, patience), r) })
+						callers.Go(func() { _ = change(testutil.Context(t, timeout), r) })
 						synctest.Wait()
 					}
 					isRaised, err := r.RaiseTopicAge(t.Context(), "kept", raised)

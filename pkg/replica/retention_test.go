@@ -19,9 +19,9 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/faultfs"
 )
 
-// retaining is a simulated cluster whose nodes keep a bounded log, in segments
+// retentionSim is a simulated cluster whose nodes keep a bounded log, in segments
 // of different sizes and with checkpoints at different places.
-type retaining struct {
+type retentionSim struct {
 	*sim
 	stop chan struct{}
 	wg   sync.WaitGroup
@@ -38,10 +38,10 @@ var sizes = map[string]struct {
 	nodeID(1): {2048, 16}, nodeID(2): {4096, 5}, nodeID(3): {3000, 33}, nodeID(4): {5000, 21},
 }
 
-// retention runs f over a cluster with the retention settings in retain.
-func retention(t *testing.T, seed int64, retain replica.Retain, conf func(*replica.Config), off []replica.Switch, f func(*retaining)) {
+// withRetention runs f over a cluster with the retention settings in retain.
+func withRetention(t *testing.T, seed int64, retain replica.Retain, conf func(*replica.Config), off []replica.Switch, f func(*retentionSim)) {
 	testutil.Bubble(t, func(t *testing.T) {
-		s := &retaining{stop: make(chan struct{}), skew: map[string]time.Duration{}}
+		s := &retentionSim{stop: make(chan struct{}), skew: map[string]time.Duration{}}
 		c := boot(t, 3, func(cfg *replica.Config) {
 			cfg.Heartbeat = 300 * time.Millisecond
 			cfg.SegmentBytes, cfg.CheckpointEntries = sizes[cfg.ID].segment, sizes[cfg.ID].entries
@@ -66,20 +66,20 @@ func retention(t *testing.T, seed int64, retain replica.Retain, conf func(*repli
 	})
 }
 
-func (s *retaining) clock(id string) time.Time {
+func (s *retentionSim) clock(id string) time.Time {
 	s.skewMu.Lock()
 	defer s.skewMu.Unlock()
 	return time.Now().Add(s.skew[id])
 }
 
-func (s *retaining) skewed(id string, by time.Duration) {
+func (s *retentionSim) setSkew(id string, by time.Duration) {
 	s.skewMu.Lock()
 	defer s.skewMu.Unlock()
 	s.skew[id] = by
 }
 
 // watchClocks asks the nodes for their clocks, as autopilot does.
-func (s *retaining) watchClocks() {
+func (s *retentionSim) watchClocks() {
 	for {
 		select {
 		case <-s.stop:
@@ -107,23 +107,23 @@ type reader struct {
 	at      uint64
 }
 
-func (s *retaining) read(r *reader, n *node, limit int) {
+func (s *retentionSim) read(r *reader, n *node, limit int) {
 	for range limit {
 		log := n.r.Log()
 		if r.at >= log.Visible() {
 			return // a session never goes back
 		}
 		batches, err := log.Read(r.at, 200)
-		var outOf *commitlog.OutOfRangeError
-		if errors.As(err, &outOf) {
-			require.Less(s.t, r.at, outOf.Lowest, "offset %d is readable", r.at)
+		var outOfRange *commitlog.OutOfRangeError
+		if errors.As(err, &outOfRange) {
+			require.Less(s.t, r.at, outOfRange.Lowest, "offset %d is readable", r.at)
 			r.skipped++
-			r.at = outOf.Lowest
+			r.at = outOfRange.Lowest
 			continue
 		}
 		require.NoError(s.t, err)
 		for _, b := range batches {
-			for i, m := range split(s.t, b) {
+			for i, m := range recordsOf(s.t, b) {
 				if off := b.FirstOffset + uint64(i); off >= r.at {
 					r.seen[off] = m
 					r.at = off + 1
@@ -133,8 +133,8 @@ func (s *retaining) read(r *reader, n *node, limit int) {
 	}
 }
 
-// agrees compares the records that a reader saw with the acknowledged ones.
-func (s *retaining) agrees(r *reader) {
+// requireMatchesAcked compares the records that a reader saw with the acknowledged ones.
+func (s *retentionSim) requireMatchesAcked(r *reader) {
 	for off, m := range r.seen {
 		if want, ok := s.acked[off]; ok {
 			require.Equal(s.t, want, m, "read at %d", off)
@@ -142,19 +142,19 @@ func (s *retaining) agrees(r *reader) {
 	}
 }
 
-// bound returns the limit of DESIGN.md on a log's size: the retained bytes, the segment that lies across the
+// maxLogBytes returns the limit of DESIGN.md on a log's size: the retained bytes, the segment that lies across the
 // start, the newest segment, and two intervals between kept checkpoints.
-func bound(id string, retain replica.Retain) int64 {
+func maxLogBytes(id string, retain replica.Retain) int64 {
 	const entry = 200 // bytes of a frame here, at most
 	steps := max(2*retain.Bytes/32, 0) + 2*int64(sizes[id].entries+64)*entry
 	return retain.Bytes + 3*sizes[id].segment + steps
 }
 
 // I18: retention by size, with followers that are slow or cut off, and leaders that die.
-func TestRetentionUnderTrouble(t *testing.T) {
+func TestRetentionUnderFaults(t *testing.T) {
 	seed := simSeed(t)
 	retain := replica.Retain{Bytes: 24 << 10}
-	retention(t, seed, retain, nil, nil, func(s *retaining) {
+	withRetention(t, seed, retain, nil, nil, func(s *retentionSim) {
 		producers := [][16]byte{{1}, {2}, {3}}
 		tailing, slow := &reader{seen: map[uint64]string{}}, &reader{seen: map[uint64]string{}}
 		var lowest uint64
@@ -170,10 +170,10 @@ func TestRetentionUnderTrouble(t *testing.T) {
 			case 0:
 				_ = n.stop()
 			case 1:
-				n.lose(uint64(s.rng.Int64()))
+				n.losePower(uint64(s.rng.Int64()))
 			case 2:
 				for _, x := range s.ordered() {
-					x.lose(uint64(s.rng.Int64()))
+					x.losePower(uint64(s.rng.Int64()))
 				}
 				for i := 1; i <= 3; i++ {
 					if x := s.node(nodeID(i)); x.r == nil {
@@ -232,7 +232,7 @@ func TestRetentionUnderTrouble(t *testing.T) {
 			require.Equal(s.t, s.leader().r.Log().Lowest(), log.Lowest(), n.id)
 			require.LessOrEqual(s.t, log.Start().Offset, log.Lowest(), n.id)
 			require.NotZero(s.t, log.Start().Index, n.id)
-			require.LessOrEqual(s.t, st.LogBytes, bound(n.id, retain), n.id)
+			require.LessOrEqual(s.t, st.LogBytes, maxLogBytes(n.id, retain), n.id)
 			require.Zero(s.t, log.Stats().GoingBytes, n.id)
 			s.t.Logf("%s: [%d, %d) in %d bytes, %d segments, start %+v", n.id, log.Lowest(), log.Visible(), st.LogBytes, st.Segments, log.Start())
 		}
@@ -240,10 +240,10 @@ func TestRetentionUnderTrouble(t *testing.T) {
 		fresh := s.node(nodeID(4))
 		_, got := fresh.read()
 		_, want := s.leader().read()
-		require.Equal(s.t, want, got, "the node that joined later")
+		require.Equal(s.t, want, got, "the node that joined later has the leader's records")
 		s.read(slow, fresh, 1000)
-		s.agrees(tailing)
-		s.agrees(slow)
+		s.requireMatchesAcked(tailing)
+		s.requireMatchesAcked(slow)
 		require.NotZero(s.t, slow.skipped, "the slow reader was overtaken")
 		s.t.Logf("%d acknowledged; the tailing reader saw %d, the slow one %d and was overtaken %d times",
 			len(s.acked), len(tailing.seen), len(slow.seen), slow.skipped)
@@ -252,7 +252,7 @@ func TestRetentionUnderTrouble(t *testing.T) {
 
 // The retention settings can be changed, and changed back, while the log is in use.
 func TestRetentionCanChangeWhileTheLogIsInUse(t *testing.T) {
-	retention(t, 1, replica.Retain{}, nil, nil, func(s *retaining) {
+	withRetention(t, 1, replica.Retain{}, nil, nil, func(s *retentionSim) {
 		fill := func() {
 			for range 150 {
 				s.put([16]byte{1})
@@ -266,7 +266,7 @@ func TestRetentionCanChangeWhileTheLogIsInUse(t *testing.T) {
 		}
 		lowest := func() uint64 { return s.leader().r.Log().Lowest() }
 		fill()
-		require.Zero(s.t, lowest(), "all of it")
+		require.Zero(s.t, lowest(), "without limits, the log keeps all records")
 
 		// Loss predicts how much a setting would remove.
 		loss := func(to replica.Retain) replica.Loss {
@@ -275,30 +275,30 @@ func TestRetentionCanChangeWhileTheLogIsInUse(t *testing.T) {
 			return l
 		}
 		require.Zero(s.t, loss(replica.Retain{Age: time.Hour, Bytes: 1 << 30}).Records())
-		told := loss(replica.Retain{Bytes: 8 << 10})
+		predicted := loss(replica.Retain{Bytes: 8 << 10})
 		before := s.leader().r.Log().Stats().Bytes
 		all := loss(replica.Retain{Age: time.Second})
 		require.Equal(s.t, replica.Loss{To: record.Position(s.leader().r.Log().Visible()), Bytes: all.Bytes}, all)
-		require.Greater(s.t, all.Bytes, told.Bytes)
+		require.Greater(s.t, all.Bytes, predicted.Bytes)
 
 		keep(replica.Retain{Bytes: 8 << 10})
 		time.Sleep(10 * time.Second)
-		less := lowest()
-		require.NotZero(s.t, less, "with no record and no election in between")
-		require.Equal(s.t, record.Position(less), told.To)
-		require.Zero(s.t, told.From)
-		require.Equal(s.t, s.leader().r.Log().Visible()-less, told.Left)
-		require.Positive(s.t, told.Bytes)
-		require.LessOrEqual(s.t, told.Bytes, before)
-		require.Zero(s.t, loss(replica.Retain{Bytes: 8 << 10}).Records(), "it has gone")
+		raised := lowest()
+		require.NotZero(s.t, raised, "a new limit applies without a new record or an election")
+		require.Equal(s.t, record.Position(raised), predicted.To)
+		require.Zero(s.t, predicted.From)
+		require.Equal(s.t, s.leader().r.Log().Visible()-raised, predicted.Left)
+		require.Positive(s.t, predicted.Bytes)
+		require.LessOrEqual(s.t, predicted.Bytes, before)
+		require.Zero(s.t, loss(replica.Retain{Bytes: 8 << 10}).Records(), "the current limit deletes no more records")
 
 		keep(replica.Retain{})
 		fill()
-		require.Equal(s.t, less, lowest(), "nothing more goes")
+		require.Equal(s.t, raised, lowest(), "without limits, retention deletes no more records")
 
 		keep(replica.Retain{Age: 20 * time.Second})
 		time.Sleep(time.Minute)
-		require.Greater(s.t, lowest(), less)
+		require.Greater(s.t, lowest(), raised)
 		s.check()
 	})
 }
@@ -308,9 +308,9 @@ func TestRetentionCanChangeWhileTheLogIsInUse(t *testing.T) {
 func TestRetentionOvertakesASlowFollower(t *testing.T) {
 	var mu sync.Mutex
 	pause := time.Duration(0)
-	installs := func(n *node) uint64 { return n.r.Log().Start().Index }
+	startIndex := func(n *node) uint64 { return n.r.Log().Start().Index }
 	retain := replica.Retain{Bytes: 16 << 10}
-	retention(t, 1, retain, func(cfg *replica.Config) {
+	withRetention(t, 1, retain, func(cfg *replica.Config) {
 		if cfg.ID == nodeID(3) {
 			cfg.FS = faultfs.Wrap(cfg.FS, faultfs.When(faultfs.Is(faultfs.Sync), func(faultfs.Op) (int, error) {
 				mu.Lock()
@@ -320,7 +320,7 @@ func TestRetentionOvertakesASlowFollower(t *testing.T) {
 				return -1, nil
 			}))
 		}
-	}, nil, func(s *retaining) {
+	}, nil, func(s *retentionSim) {
 		slow := s.node(nodeID(3))
 		for s.leader() == slow {
 			_ = slow.r.Transfer(s.t.Context(), "")
@@ -335,12 +335,12 @@ func TestRetentionOvertakesASlowFollower(t *testing.T) {
 				time.Sleep(time.Millisecond)
 			}
 			time.Sleep(2 * time.Second)
-			if at := installs(slow); len(starts) == 0 || starts[len(starts)-1] != at {
+			if at := startIndex(slow); len(starts) == 0 || starts[len(starts)-1] != at {
 				starts = append(starts, at)
 			}
 		}
 		s.t.Logf("the slow follower began at entries %v, leader's log begins at %d", starts, s.leader().r.Log().Start().Index)
-		require.Greater(s.t, len(starts), 2, "it was overtaken more than once")
+		require.Greater(s.t, len(starts), 2, "retention overtook the follower more than once")
 		mu.Lock()
 		pause = 0
 		mu.Unlock()
@@ -356,7 +356,7 @@ func TestRetentionOvertakesASlowFollower(t *testing.T) {
 func TestRetentionByAge(t *testing.T) {
 	retain := replica.Retain{Age: 90 * time.Second}
 	quiet := func(cfg *replica.Config) { cfg.Announce = -1 }
-	retention(t, 1, retain, quiet, nil, func(s *retaining) {
+	withRetention(t, 1, retain, quiet, nil, func(s *retentionSim) {
 		for range 200 {
 			s.put([16]byte{1})
 		}
@@ -364,11 +364,11 @@ func TestRetentionByAge(t *testing.T) {
 		s.put([16]byte{2})
 		require.Zero(s.t, s.leader().r.Log().Lowest())
 		time.Sleep(40 * time.Second)
-		s.equal()
+		s.awaitEqual()
 		require.Equal(s.t, uint64(201), s.leader().r.Log().Lowest())
 		require.NoError(s.t, s.leader().r.Transfer(s.t.Context(), ""))
 		time.Sleep(90 * time.Second)
-		s.equal()
+		s.awaitEqual()
 		for _, n := range s.up() {
 			log := n.r.Log()
 			require.Equal(s.t, []uint64{202, 202}, []uint64{log.Lowest(), log.Visible()}, n.id)
@@ -378,7 +378,7 @@ func TestRetentionByAge(t *testing.T) {
 		s.put([16]byte{2})
 		require.Contains(s.t, s.acked, uint64(202))
 		for _, n := range s.up() {
-			s.lose1(n)
+			s.crashAndRestart(n)
 		}
 		s.put([16]byte{2})
 		s.check()
@@ -389,13 +389,13 @@ func TestRetentionByAge(t *testing.T) {
 	})
 }
 
-func (s *retaining) lose1(n *node) {
-	n.lose(uint64(s.rng.Int64()))
+func (s *retentionSim) crashAndRestart(n *node) {
+	n.losePower(uint64(s.rng.Int64()))
 	n.start()
 }
 
 // putAs is like put, but takes the timestamp from n's clock.
-func (s *retaining) putAs(n *node, p [16]byte) {
+func (s *retentionSim) putAs(n *node, p [16]byte) {
 	pending, err := n.r.Submit(replica.Batch{Producer: p, Owner: 1, FirstSeq: s.seq[p], Count: 1,
 		Records: replica.Framed("stamped"), Timestamp: s.clock(n.id).UnixNano()})
 	require.NoError(s.t, err)
@@ -414,13 +414,13 @@ func TestLowestIsNeverBeyondTheEnd(t *testing.T) {
 		c.produce([16]byte{1}, uint64(i), fmt.Sprintf("record %d", i))
 	}
 	require.NoError(t, c.leader().r.SetLowest(context.Background(), 1<<40))
-	c.equal()
+	c.awaitEqual()
 	for _, n := range c.up() {
 		require.Equal(t, uint64(5), n.r.Log().Lowest())
 	}
 	require.EqualValues(t, uint64(5), c.produce([16]byte{1}, 5, "record 5").FirstOffset)
 	require.NoError(t, c.leader().r.SetLowest(context.Background(), 2))
-	c.equal()
+	c.awaitEqual()
 	for _, n := range c.up() {
 		lowest, msgs := n.read()
 		require.Equal(t, uint64(5), lowest)
@@ -430,7 +430,7 @@ func TestLowestIsNeverBeyondTheEnd(t *testing.T) {
 
 // An operator tries one limit on a follower, and then corrects it to a milder one.
 func TestLossCountsFromTheClustersRetention(t *testing.T) {
-	retention(t, 1, replica.Retain{}, nil, nil, func(s *retaining) {
+	withRetention(t, 1, replica.Retain{}, nil, nil, func(s *retentionSim) {
 		time.Sleep(time.Hour)
 		up := s.up()
 		follower := up[(slices.Index(up, s.leader())+1)%len(up)].r

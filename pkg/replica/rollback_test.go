@@ -16,74 +16,74 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// lostMemory returns a stopped cluster of three. The node "whole" has all records. The node "old" had them, but went
-// back to an earlier disk. The node "late" was down while the last records were written.
-func lostMemory(t *testing.T, off ...replica.Switch) (c *cluster, whole, old, late *node) {
+// clusterWithRollback returns a stopped cluster of three. The node "complete" has all records. The node "restored" had
+// them, but went back to an earlier disk. The node "lagging" was down while the last records were written.
+func clusterWithRollback(t *testing.T, off ...replica.Switch) (c *cluster, complete, restored, lagging *node) {
 	c = boot(t, 3, nil, off...)
 	p := [16]byte{1}
 	c.produce(p, 0, numbered(0, 10)...)
-	whole = c.leader()
+	complete = c.leader()
 	for _, n := range c.up() {
 		n.awaitNext(10)
-		if n != whole && late == nil {
-			late = n
-		} else if n != whole {
-			old = n
+		if n != complete && lagging == nil {
+			lagging = n
+		} else if n != complete {
+			restored = n
 		}
 	}
-	_ = late.stop()
-	before := old.fs.Kill()
+	_ = lagging.stop()
+	before := restored.fs.Kill()
 	time.Sleep(time.Second)
 	for i := range 3 {
 		c.produce(p, uint64(10+i*10), numbered(10+i*10, 20+i*10)...)
 	}
-	old.awaitNext(40)
-	_ = old.stop()
-	_ = whole.stop()
-	old.fs = before
-	return c, whole, old, late
+	restored.awaitNext(40)
+	_ = restored.stop()
+	_ = complete.stop()
+	restored.fs = before
+	return c, complete, restored, lagging
 }
 
 // A node that comes back on an older disk elects no leader that lacks entries which the node had acknowledged.
 // If all nodes start together and none leads yet, it waits for the one that has everything.
 func TestARolledBackNodeElectsNoLeaderThatLacksItsEntries(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		c, whole, old, late := lostMemory(t)
-		old.start()
-		late.start()
+		c, complete, restored, lagging := clusterWithRollback(t)
+		restored.start()
+		lagging.start()
 		time.Sleep(2 * time.Second) // the node with all records takes longer to start
-		whole.start()
-		require.Equal(t, whole, c.leader())
+		complete.start()
+		require.Equal(t, complete, c.leader())
 		c.requireNumbered(40)
 		c.close()
 	})
 }
 
 // A node that learns that its data is old waits longer for the voter that may have more, but not for ever.
-func TestANodeThatKnowsOfItsPastWaitsForASilentVoter(t *testing.T) {
+func TestANodeThatDetectsItsRollbackWaitsForASilentVoter(t *testing.T) {
 	for _, returns := range []bool{true, false} {
 		testutil.Bubble(t, func(t *testing.T) {
-			c, whole, old, late := lostMemory(t)
-			before := old.fs.Kill()
-			old.fs = before.Kill()
-			for _, n := range []*node{whole, old, late} {
+			c, complete, restored, lagging := clusterWithRollback(t)
+			before := restored.fs.Kill()
+			restored.fs = before.Kill()
+			for _, n := range []*node{complete, restored, lagging} {
 				n.start()
 			}
-			old.awaitNext(40)
-			late.awaitNext(40)
-			time.Sleep(5 * time.Second) // node "late" learns how far the log of node "old" reaches
-			_ = late.stop()
+			restored.awaitNext(40)
+			lagging.awaitNext(40)
+			time.Sleep(5 * time.Second) // node "lagging" learns how far the log of node "restored" reaches
+			_ = lagging.stop()
 			c.produce([16]byte{1}, 40, numbered(40, 50)...)
 			c.close()
 
-			old.fs = before
-			old.start()
-			late.start()
+			restored.fs = before
+			restored.start()
+			lagging.start()
 			time.Sleep(20 * time.Second)
-			want := late
+			want := lagging
 			if returns {
-				whole.start()
-				want = whole
+				complete.start()
+				want = complete
 			}
 			require.Equal(t, want.id, c.leader().id)
 			c.close()
@@ -95,26 +95,26 @@ func TestANodeThatKnowsOfItsPastWaitsForASilentVoter(t *testing.T) {
 // the rolled-back node has fetched any, and no node leads until it is back.
 func TestARolledBackNodeRemembersItsLossAcrossARestart(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		c, whole, old, late := lostMemory(t)
-		old.start()
-		whole.start()
+		c, complete, restored, lagging := clusterWithRollback(t)
+		restored.start()
+		complete.start()
 		time.Sleep(500 * time.Millisecond) // an election takes a second at least
-		_ = whole.stop()
+		_ = complete.stop()
 		time.Sleep(5 * time.Second)
-		_ = old.stop()
-		old.start()
-		late.start()
+		_ = restored.stop()
+		restored.start()
+		lagging.start()
 		time.Sleep(time.Minute)
 		c.requireNoLeader()
-		whole.start()
-		require.Equal(t, whole, c.leader())
+		complete.start()
+		require.Equal(t, complete, c.leader())
 		c.close()
 	})
 }
 
 // Every machine is restored, each from another moment. Records that no disk has are lost, and the cluster
 // continues with the rest.
-func TestAWholeClusterFromThePast(t *testing.T) {
+func TestAClusterContinuesAfterEveryNodeIsRestored(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := boot(t, 3, nil)
 		p := [16]byte{1}
@@ -157,26 +157,26 @@ func TestAWholeClusterFromThePast(t *testing.T) {
 // keeps the records, and does not start on its data again.
 func TestANodeKeepsRecordsThatTheClusterLost(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		c, whole, old, late := lostMemory(t)
-		old.start()
-		late.start()
+		c, complete, restored, lagging := clusterWithRollback(t)
+		restored.start()
+		lagging.start()
 		c.leader()
 		c.produce([16]byte{2}, 0, "another")
-		whole.start()
-		err := <-whole.ended
+		complete.start()
+		err := <-complete.ended
 		var lost *datadir.DivergenceError
 		require.ErrorAs(t, err, &lost)
 		require.NotZero(t, lost.Lost)
 		require.ErrorContains(t, err, "the cluster has lost records")
-		whole.ended <- err
-		_ = whole.stop()
+		complete.ended <- err
+		_ = complete.stop()
 
-		_, err = replica.Open(replica.Config{ID: whole.id, FS: whole.fs, Dir: "data"})
+		_, err = replica.Open(replica.Config{ID: complete.id, FS: complete.fs, Dir: "data"})
 		require.ErrorAs(t, err, &lost)
 		require.ErrorContains(t, err, fmt.Sprintf("-entries %d-%d", lost.Lost, lost.Index))
 
 		kept := 0
-		o, err := offline.Open(whole.fs, ".", "data")
+		o, err := offline.Open(complete.fs, ".", "data")
 		require.NoError(t, err)
 		require.NoError(t, o.Entries(lost.Lost, false, func(e *offline.Entry) error {
 			for _, b := range e.Batches {
@@ -185,7 +185,7 @@ func TestANodeKeepsRecordsThatTheClusterLost(t *testing.T) {
 			return nil
 		}))
 		require.NoError(t, o.Close())
-		require.GreaterOrEqual(t, kept, 30, "the records that the cluster lost")
+		require.GreaterOrEqual(t, kept, 30, "the node keeps the records that the cluster lost")
 		c.close()
 	})
 }
@@ -199,7 +199,7 @@ func TestFrontiersBesideAnOlderVersion(t *testing.T) {
 			c.produce(p, uint64(i), fmt.Sprintf("record %d", i))
 			n := c.leader()
 			if i%2 == 0 {
-				c.off = []replica.Switch{replica.NoRecall}
+				c.off = []replica.Switch{replica.NoFrontiers}
 			}
 			_ = n.stop()
 			c.leader()

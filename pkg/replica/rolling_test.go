@@ -18,23 +18,23 @@ const (
 	rollingWriters = 4
 	// rollingDeadline is how long a writer waits for an outcome.
 	rollingDeadline = 5 * time.Second
-	// rollingAway is how long each node is down.
-	rollingAway = 16 * time.Second
+	// rollingDowntime is how long each node is down.
+	rollingDowntime = 16 * time.Second
 )
 
 // rollingRestart restarts the nodes as an operator does, each as soon as the previous one is ready again. It
 // returns the number of records written, and of outcomes that the writers did not learn in time. One node has a
 // slow disk, and so takes seconds to catch up.
 func rollingRestart(t *testing.T, bugs bugs) (written, unknown int64) {
-	run(t, func() {
-		w := newWorld(simOptions{seed: 1, log: hclog.NewNullLogger(), bugs: bugs, apart: func(h *simHost) {
-			h.segment, h.cache, h.checkpoint, h.slow = 1<<20, 1<<20, 4096, 50*time.Microsecond
+	inBubble(t, func() {
+		w := newWorld(simOptions{seed: 1, log: hclog.NewNullLogger(), bugs: bugs, configureHost: func(h *simHost) {
+			h.segment, h.cache, h.checkpoint, h.syncTime = 1<<20, 1<<20, 4096, 50*time.Microsecond
 			if h.id == simID(2, 1) {
-				h.slow = 100 * time.Millisecond
+				h.syncTime = 100 * time.Millisecond
 			}
 		}})
 		w.heartbeat, w.net.delay = 5*time.Second, 2*time.Millisecond
-		w.o.anyReady = bugs.readyEarly
+		w.o.allowEarlyReady = bugs.readyEarly
 		w.boot(3)
 		for w.leader() == nil && w.pause(50*time.Millisecond) {
 		}
@@ -78,7 +78,7 @@ func (w *world) write(msg string) error {
 	if err != nil {
 		return err
 	}
-	_, err = within(x, rollingDeadline)
+	_, err = waitFor(x, rollingDeadline)
 	return err
 }
 
@@ -91,7 +91,7 @@ func (w *world) restart(h *simHost) {
 		_ = n.r.Transfer(ctx, "") // an election follows if it fails
 	}
 	h.kill()
-	w.pause(rollingAway)
+	w.pause(rollingDowntime)
 	h.start()
 	for n = w.running(h); ; {
 		changed := n.r.Changes()

@@ -5,32 +5,32 @@ import "time"
 // diskRetryAfter is the retry hint for a producer that is refused for low disk space.
 const diskRetryAfter = time.Second
 
-// room returns a *DiskLowError unless this node and a majority of voters are above their reserve. While no
-// voter is known to be low, room refuses nothing, and leaves nodes that are down to Raft. Once one is low,
+// checkSpace returns a *DiskLowError unless this node and a majority of voters are above their reserve. While no
+// voter is known to be low, checkSpace refuses nothing, and leaves nodes that are down to Raft. Once one is low,
 // a silent voter does not count towards the majority.
-func (e *engine) room() error { return e.counted(e.lackOfRoom()) }
+func (e *engine) checkSpace() error { return e.countRefusal(e.diskLowError()) }
 
-// roomForConsumers is like e.room, for the small entries of cursors and queues. It accepts them even below the reserve,
-// as long as this node and a majority of voters would still have room for an entry that frees space.
-func (e *engine) roomForConsumers() error {
-	err := e.lackOfRoom()
+// checkSpaceForConsumers is like e.checkSpace, for the small entries of cursors and queues. It accepts them even below
+// the reserve, as long as this node and a majority of voters would still have room for an entry that frees space.
+func (e *engine) checkSpaceForConsumers() error {
+	err := e.diskLowError()
 	if err != nil && !e.r.reserve.IsSpent() && e.followers.CanMajorityFreeSpace(votersOf(e.peers())) {
 		return nil
 	}
-	return e.counted(err)
+	return e.countRefusal(err)
 }
 
-// counted returns its argument, a refusal for lack of disk space. It counts the refusal in the metrics unless it is
-// nil.
-func (e *engine) counted(refusal error) error {
+// countRefusal returns its argument, a refusal for lack of disk space. It counts the refusal in the metrics unless it
+// is nil.
+func (e *engine) countRefusal(refusal error) error {
 	if refusal != nil {
 		e.r.metrics.diskRefused.Inc()
 	}
 	return refusal
 }
 
-// lackOfRoom returns the same error as e.room, but does not count it in the metrics.
-func (e *engine) lackOfRoom() error {
+// diskLowError returns the same error as e.checkSpace, but does not count it in the metrics.
+func (e *engine) diskLowError() error {
 	isLow := e.r.reserve.IsLow()
 	if !e.r.rules.reserve || !isLow && !e.followers.IsAnyLow() {
 		return nil

@@ -21,8 +21,8 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// scrubbed runs a single node that has about 120 KiB to scrub, at 1 KiB a second.
-func scrubbed(t *testing.T, use func(n *node, refuseNotes *faultfs.Switch), more ...faultfs.Rule) {
+// withScrubbingNode runs a single node that has about 120 KiB to scrub, at 1 KiB a second.
+func withScrubbingNode(t *testing.T, use func(n *node, refuseNotes *faultfs.Switch), more ...faultfs.Rule) {
 	testutil.Bubble(t, func(t *testing.T) {
 		refuse := &faultfs.Switch{}
 		c := newCluster(t, func(cfg *replica.Config) {
@@ -47,8 +47,8 @@ func scrubbed(t *testing.T, use func(n *node, refuseNotes *faultfs.Switch), more
 	})
 }
 
-// looked returns the scrub note that a stopped node left.
-func looked(t *testing.T, fs vfs.FS) (*datadir.ScrubNote, *offline.Node) {
+// readScrubNote returns the scrub note that a stopped node left.
+func readScrubNote(t *testing.T, fs vfs.FS) (*datadir.ScrubNote, *offline.Node) {
 	o := inspect(t, fs)
 	require.NoError(t, o.Close())
 	return o.Scrub, o
@@ -57,25 +57,25 @@ func looked(t *testing.T, fs vfs.FS) (*datadir.ScrubNote, *offline.Node) {
 // A node that is stopped during a pass resumes it, so even a node that restarts often eventually reads all of a
 // long log.
 func TestAScrubGoesOnAfterARestart(t *testing.T) {
-	scrubbed(t, func(n *node, _ *faultfs.Switch) {
+	withScrubbingNode(t, func(n *node, _ *faultfs.Switch) {
 		first := time.Now()
 		time.Sleep(70 * time.Second)
 		require.NoError(t, n.stop())
-		note, _ := looked(t, n.fs)
+		note, _ := readScrubNote(t, n.fs)
 		require.Equal(t, uint64(1), note.Passes)
 		require.WithinRange(t, note.Began, first.Add(-time.Second), first.Add(time.Second))
 		require.Greater(t, note.Position, uint64(30))
 		require.InDelta(t, 70<<10, note.Bytes, 20<<10)
-		was := *note
+		earlier := *note
 
 		n.start()
 		require.Eventually(t, func() bool { return n.r.Stats().Scrub.Passes == 1 }, 2*time.Minute, time.Second)
-		require.InDelta(t, 50<<10, n.r.Stats().Scrub.Bytes, 25<<10, "not all of it")
+		require.InDelta(t, 50<<10, n.r.Stats().Scrub.Bytes, 25<<10, "the resumed pass reads only the rest of the log")
 		time.Sleep(time.Second)
 		require.NoError(t, n.stop())
-		note, _ = looked(t, n.fs)
+		note, _ = readScrubNote(t, n.fs)
 		require.Equal(t, uint64(2), note.Passes)
-		require.True(t, note.Finished.After(was.Began))
+		require.True(t, note.Finished.After(earlier.Began))
 		require.Zero(t, note.Began)
 
 		// The next pass begins at the start of the log.
@@ -83,17 +83,17 @@ func TestAScrubGoesOnAfterARestart(t *testing.T) {
 		require.Eventually(t, func() bool { return n.r.Stats().Scrub.Passes == 1 }, 4*time.Minute, time.Second)
 		require.InDelta(t, 120<<10, n.r.Stats().Scrub.Bytes, 25<<10)
 		require.NoError(t, n.stop())
-		note, _ = looked(t, n.fs)
+		note, _ = readScrubNote(t, n.fs)
 		require.Equal(t, uint64(3), note.Passes)
 	})
 }
 
 // A crash loses a minute of a pass at most.
 func TestAScrubGoesOnAfterACrash(t *testing.T) {
-	scrubbed(t, func(n *node, _ *faultfs.Switch) {
+	withScrubbingNode(t, func(n *node, _ *faultfs.Switch) {
 		time.Sleep(63 * time.Second)
-		n.lose(1)
-		note, _ := looked(t, n.fs)
+		n.losePower(1)
+		note, _ := readScrubNote(t, n.fs)
 		require.NotNil(t, note)
 		require.Greater(t, note.Position, uint64(30))
 		n.start()
@@ -104,11 +104,11 @@ func TestAScrubGoesOnAfterACrash(t *testing.T) {
 // The note only saves time. A damaged note is detected, and the pass begins again. A failure to write the note
 // does no harm.
 func TestAScrubWithoutItsNote(t *testing.T) {
-	scrubbed(t, func(n *node, refuseNotes *faultfs.Switch) {
+	withScrubbingNode(t, func(n *node, refuseNotes *faultfs.Switch) {
 		time.Sleep(70 * time.Second)
 		require.NoError(t, n.stop())
 		require.NoError(t, n.fs.Corrupt("/data/scrubbed", 12, 4))
-		note, o := looked(t, n.fs)
+		note, o := readScrubNote(t, n.fs)
 		require.Nil(t, note)
 		require.Equal(t, offline.FindScrub, o.Findings()[0].Kind)
 
@@ -121,10 +121,10 @@ func TestAScrubWithoutItsNote(t *testing.T) {
 }
 
 // An unreadable segment ends each pass, but each pass still reads the data before it.
-func TestAScrubThatCannotReadOnBeginsAnew(t *testing.T) {
-	var sick faultfs.Switch
+func TestAScrubRestartsAfterAReadError(t *testing.T) {
+	var failReads faultfs.Switch
 	var bad atomic.Pointer[string]
-	scrubbed(t, func(n *node, _ *faultfs.Switch) {
+	withScrubbingNode(t, func(n *node, _ *faultfs.Switch) {
 		require.NoError(t, n.stop()) // so that segments are opened under their final names
 		n.start()
 		n.await("to lead", func(v replica.View) bool { return v.IsLeader })
@@ -133,14 +133,14 @@ func TestAScrubThatCannotReadOnBeginsAnew(t *testing.T) {
 		names = slices.DeleteFunc(names, func(s string) bool { return path.Ext(s) != ".seg" })
 		slices.Sort(names)
 		bad.Store(&names[len(names)/2])
-		sick.Set(true)
+		failReads.Set(true)
 		time.Sleep(3 * time.Minute)
-		require.Zero(t, n.r.Stats().Scrub.Passes, "none gets through")
+		require.Zero(t, n.r.Stats().Scrub.Passes, "no pass finishes")
 		require.NoError(t, n.fs.Corrupt("/data/log/"+names[1], 200, 1))
 		require.Eventually(t, func() bool { return n.r.Stats().Damaged > 0 }, 5*time.Minute, time.Second)
-		sick.Set(false)
+		failReads.Set(false)
 		require.NoError(t, n.stop())
-	}, faultfs.When(faultfs.All(sick.On, faultfs.Is(faultfs.Read), func(op faultfs.Op) bool {
+	}, faultfs.When(faultfs.All(failReads.On, faultfs.Is(faultfs.Read), func(op faultfs.Op) bool {
 		return path.Base(op.Path) == *bad.Load() && op.Place > 0
 	}), faultfs.Fail(errors.New("it does not read"))))
 }

@@ -17,17 +17,17 @@ var plantedBugs = []struct {
 }{
 	{"ack on propose", "a batch is acknowledged when Raft has taken it, not when it is committed",
 		[]string{"acknowledged"}, func(o *simOptions) { o.bugs.batcher.AckProposed = true }},
-	{"ack before the follower's sync", "one node answers for entries that its disk has not got",
+	{"ack before the follower's sync", "one node acknowledges entries that it has not synced",
 		[]string{"durable", "opens"}, func(o *simOptions) {
-			o.apart = func(h *simHost) { h.lies = h.id == simID(2, 1) }
+			o.configureHost = func(h *simHost) { h.skipsSync = h.id == simID(2, 1) }
 		}},
 	{"offsets when proposed", "a batch gets the offsets that the log seemed to end at when it was proposed",
 		[]string{"acknowledged", "real time"}, func(o *simOptions) { o.bugs.batcher.Early = true }},
 	{"new offsets for a duplicate", "a repeat is answered with the offsets it would get now",
 		[]string{"once"}, func(o *simOptions) { o.bugs.machine.NewOffsets = true }},
-	{"no sequence check", "whatever sequence comes is appended",
+	{"no sequence check", "a batch is appended regardless of its sequence",
 		[]string{"once"}, func(o *simOptions) { o.bugs.machine.NoSequence = true }},
-	{"expiry by clock", "each node forgets producers when its clock says so",
+	{"expiry by clock", "each node expires producers by its own clock",
 		[]string{"once", "state machine safety"}, func(o *simOptions) { o.bugs.machine.ExpireByClock = true }},
 	{"no producers in a checkpoint", "a checkpoint lacks the producer table",
 		[]string{"state machine safety"}, func(o *simOptions) { o.bugs.noProducers = true }},
@@ -35,46 +35,46 @@ var plantedBugs = []struct {
 		[]string{"state machine safety"}, func(o *simOptions) { o.bugs.machine.LoseKeys = true }},
 	{"visible too high", "the offset index is left as it is when an earlier checkpoint is restored",
 		[]string{"visible"}, func(o *simOptions) { o.bugs.noRewind = true }},
-	{"shown when stored", "one node shows records that it has stored, not only those that are committed",
+	{"shown when stored", "one node serves stored records before they are committed",
 		[]string{"committed only", "stops", "visible"}, func(o *simOptions) {
-			o.apart = func(h *simHost) { h.shows = h.id == simID(2, 1) }
+			o.configureHost = func(h *simHost) { h.showsUncommitted = h.id == simID(2, 1) }
 		}},
 	{"vote not persisted", "one node forgets its vote when it restarts",
 		[]string{"vote and term stay", "one vote a term"}, func(o *simOptions) {
-			o.apart = func(h *simHost) { h.forgetVote = h.id == simID(3, 1) }
+			o.configureHost = func(h *simHost) { h.forgetVote = h.id == simID(3, 1) }
 		}},
 	{"term not persisted", "one node forgets its term when it restarts",
 		[]string{"vote and term stay"}, func(o *simOptions) {
-			o.apart = func(h *simHost) { h.oldTerm = h.id == simID(3, 1) }
+			o.configureHost = func(h *simHost) { h.forgetTerm = h.id == simID(3, 1) }
 		}},
-	{"ready too early", "a follower believes a commit index that its leader said before it started",
-		[]string{"ready has everything"}, func(o *simOptions) { o.bugs.readyEarly = true }},
-	{"followers counted that did not answer", "a leader counts a follower for entries it sent while it stored them, and were not accepted",
+	{"ready too early", "a follower trusts a commit index from before its own start",
+		[]string{"ready means caught up"}, func(o *simOptions) { o.bugs.readyEarly = true }},
+	{"followers counted that did not answer", "a leader counts a follower that refused the pushed entries",
 		[]string{"leader completeness", "committed entries stay", "state machine safety", "acknowledged"}, func(o *simOptions) {
 			o.net.CountRefusals, o.length = true, 6*time.Minute
-			o.rules = func(r *rules) { r.recalls = false } // the frontiers alone would keep such a follower from leading
+			o.rules = func(r *rules) { r.frontiers = false } // the frontiers alone would keep such a follower from leading
 		}},
 	{"position for offset", "a part is acknowledged with its position",
 		[]string{"once"}, func(o *simOptions) { o.bugs.machine.OffsetIsPosition = true }},
-	{"a refusal stops the sequence", "the batches behind one with a refused part are a gap",
+	{"a refusal stops the sequence", "after a refused part, the producer's later batches count as a gap",
 		[]string{"once"}, func(o *simOptions) { o.bugs.machine.RefusalEndsBatch = true }},
 	{"limit from the configuration", "each node limits topics by its own setting",
-		[]string{"once", "state machine safety"}, func(o *simOptions) { o.apart = func(h *simHost) { h.ownLimit = true } }},
+		[]string{"once", "state machine safety"}, func(o *simOptions) { o.configureHost = func(h *simHost) { h.ownLimit = true } }},
 	{"a rewind keeps the epoch", "a commit from before a rewind undoes it",
-		[]string{ruleSkipped}, func(o *simOptions) { o.consumers, o.bugs.machine.RewindKeepsEpoch = true, true }},
+		[]string{ruleNoSkips}, func(o *simOptions) { o.consumers, o.bugs.machine.RewindKeepsEpoch = true, true }},
 	{"done finishes earlier records", "a queue forgets the open records before a finished one",
-		[]string{ruleSkipped, "once"}, func(o *simOptions) { o.consumers, o.bugs.machine.DoneFinishesEarlier = true, true }},
+		[]string{ruleNoSkips, "once"}, func(o *simOptions) { o.consumers, o.bugs.machine.DoneFinishesEarlier = true, true }},
 	{"output again", "an output is appended although its input is finished",
 		[]string{"once"}, func(o *simOptions) { o.consumers, o.bugs.machine.OutputAgain = true, true }},
-	{"delivery without a read index", "a deposed leader delivers what its successor has finished",
-		[]string{ruleAgain}, func(o *simOptions) { o.consumers, o.stalls, o.dispatch.NoReadIndex = true, true, true }},
+	{"delivery without a read index", "a deposed leader delivers records that its successor has finished",
+		[]string{ruleStaysDone}, func(o *simOptions) { o.consumers, o.stalls, o.dispatch.NoReadIndex = true, true, true }},
 	{"done confirmed early", "an acknowledgement is confirmed before it is committed",
-		[]string{ruleAgain}, func(o *simOptions) { o.consumers, o.dispatch.ConfirmEarly = true, true }},
+		[]string{ruleStaysDone}, func(o *simOptions) { o.consumers, o.dispatch.ConfirmEarly = true, true }},
 	{"commit on delivery", "a cursor commits a record that its consumer has yet to handle",
-		[]string{ruleSkipped}, func(o *simOptions) { o.consumers, o.dispatch.CommitOnDelivery = true, true }},
+		[]string{ruleNoSkips}, func(o *simOptions) { o.consumers, o.dispatch.CommitOnDelivery = true, true }},
 	{"configuration lost", "a checkpoint is restored without the newest member",
 		[]string{"configuration"}, func(o *simOptions) {
-			o.apart = func(h *simHost) { h.oldConfig = true }
+			o.configureHost = func(h *simHost) { h.oldConfig = true }
 		}},
 }
 

@@ -9,12 +9,12 @@ import (
 // The rules for cursors and queues. A third rule says that each input has one output. The check "once", which detects
 // duplicate records, covers that rule, because the text of an output names its input.
 const (
-	ruleAgain   = "done stays done"    // a call gets no record that was confirmed as done before the call began
-	ruleSkipped = "nothing is skipped" // only a client, a dead letter or retention finishes a record
+	ruleStaysDone = "done stays done"    // a call gets no record that was confirmed as done before the call began
+	ruleNoSkips   = "nothing is skipped" // only a client, a dead letter or retention finishes a record
 )
 
-// consumed records what the clients of cursors and queues have reported and been told.
-type consumed struct {
+// consumerHistory records what the clients of cursors and queues have reported and been told.
+type consumerHistory struct {
 	handled   map[simInput]bool      // a client has begun to report it as done
 	givenUp   map[simInput]bool      // a client has begun to give it up
 	confirmed map[simInput]int       // the value of counts.Confirmed before a client first heard that it is done
@@ -22,8 +22,8 @@ type consumed struct {
 	start     record.Position        // the highest position at which any node's log has begun
 }
 
-func newConsumed() consumed {
-	return consumed{handled: map[simInput]bool{}, givenUp: map[simInput]bool{}, confirmed: map[simInput]int{}, holders: map[record.Mark]string{}}
+func newConsumerHistory() consumerHistory {
+	return consumerHistory{handled: map[simInput]bool{}, givenUp: map[simInput]bool{}, confirmed: map[simInput]int{}, holders: map[record.Mark]string{}}
 }
 
 // inputOf returns the record that came with a token; mu is held.
@@ -40,30 +40,30 @@ func (o *oracle) isGone(in simInput) bool {
 	return int(in.offset) < in.topic.lowest || in.topic.deleted != nil || in.topic.records[in.offset].position < o.consumed.start
 }
 
-// finishes checks that an entry has a reason to finish a record; mu is held.
-func (o *oracle) finishes(in simInput, mark *record.Mark, output *record.Part) {
+// checkFinish checks that an entry has a reason to finish a record; mu is held.
+func (o *oracle) checkFinish(in simInput, mark *record.Mark, output *record.Part) {
 	switch {
 	case mark.Action == record.GiveUp:
 		o.counts.DeadLetters++
-		if !in.isBuriedBy(output) || !o.consumed.givenUp[in] && mark.Attempt < in.settings.MaxAttempts {
-			o.violated(ruleSkipped, "%s is given up in attempt %d, with the dead letter %+v", in, mark.Attempt, output)
+		if !in.hasDeadLetter(output) || !o.consumed.givenUp[in] && mark.Attempt < in.settings.MaxAttempts {
+			o.violateLocked(ruleNoSkips, "%s is given up in attempt %d, with the dead letter %+v", in, mark.Attempt, output)
 		}
 	case o.consumed.handled[in]:
 	case o.isGone(in):
 		o.counts.Overtaken++
 	default:
-		o.violated(ruleSkipped, "%s is finished, and no client has handled it", in)
+		o.violateLocked(ruleNoSkips, "%s is finished, and no client has handled it", in)
 	}
 }
 
-// tells adds the record of a token to one of the sets of o.consumed.
-func (o *oracle) tells(set map[simInput]bool, token record.Mark) {
+// noteReported adds the record of a token to one of the sets of o.consumed.
+func (o *oracle) noteReported(set map[simInput]bool, token record.Mark) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	set[o.inputOf(token)] = true
 }
 
-// confirmations returns the number of confirmations so far. It is the logical clock by which oracle.delivers knows when
+// confirmations returns the number of confirmations so far. It is the logical clock by which checkDelivery knows when
 // a call began.
 func (o *oracle) confirmations() int {
 	o.mu.Lock()
@@ -71,8 +71,8 @@ func (o *oracle) confirmations() int {
 	return o.counts.Confirmed
 }
 
-// confirms checks and notes that n has told a client that the record of a token is finished.
-func (o *oracle) confirms(n *simNode, token record.Mark) {
+// checkConfirmation checks and notes that n has told a client that the record of a token is finished.
+func (o *oracle) checkConfirmation(n *simNode, token record.Mark) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if !n.alive.Load() || o.found != nil {
@@ -80,7 +80,7 @@ func (o *oracle) confirms(n *simNode, token record.Mark) {
 	}
 	in := o.inputOf(token)
 	if !in.isFinished(in.offset) {
-		o.violated(ruleAgain, "%s confirms %s, and no node has finished it", n.id, in)
+		o.violateLocked(ruleStaysDone, "%s confirms %s, and no node has finished it", n.id, in)
 	}
 	for more := true; more; in.offset-- { // a cursor confirms the earlier records too
 		if _, known := o.consumed.confirmed[in]; known {
@@ -92,9 +92,9 @@ func (o *oracle) confirms(n *simNode, token record.Mark) {
 	o.counts.Confirmed++
 }
 
-// delivers checks a record that a client got from n, and reports whether the client may use it. The parameter since is
-// what o.confirmations() returned when the client's call began.
-func (o *oracle) delivers(n *simNode, client string, token record.Mark, rec []byte, since int) bool {
+// checkDelivery checks a record that a client got from n, and reports whether the client may use it. The parameter
+// since is what o.confirmations() returned when the client's call began.
+func (o *oracle) checkDelivery(n *simNode, client string, token record.Mark, rec []byte, since int) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if !n.alive.Load() || o.found != nil {
@@ -104,31 +104,31 @@ func (o *oracle) delivers(n *simNode, client string, token record.Mark, rec []by
 	in := o.inputOf(token)
 	switch at, confirmed := o.consumed.confirmed[in]; {
 	case in.simConsumer == nil || int(in.offset) >= len(in.topic.records) || in.text() != string(rec):
-		o.violated("committed only", "%s delivers %q with %s", n.id, rec, token.Token())
+		o.violateLocked("committed only", "%s delivers %q with %s", n.id, rec, token.Token())
 	case confirmed && at < since:
-		o.violated(ruleAgain, "%s delivers %s to a call that began after its confirmation", n.id, in)
+		o.violateLocked(ruleStaysDone, "%s delivers %s to a call that began after its confirmation", n.id, in)
 	case token.Queue:
-		o.leases(n, client, token)
+		o.checkLease(n, client, token)
 	}
 	return o.found == nil
 }
 
-// leases checks what a queue promises about a delivery; mu is held. The model may be ahead of n, which only
+// checkLease checks what a queue promises about a delivery; mu is held. The model may be ahead of n, which only
 // makes fewer records open.
-func (o *oracle) leases(n *simNode, worker string, receipt record.Mark) {
+func (o *oracle) checkLease(n *simNode, worker string, receipt record.Mark) {
 	in := o.inputOf(receipt)
 	if holder, held := o.consumed.holders[receipt]; held && holder != worker {
-		o.violated("one holder", "%s gives attempt %d of %s to %s and to %s", n.id, receipt.Attempt, in, holder, worker)
+		o.violateLocked("one holder", "%s gives attempt %d of %s to %s and to %s", n.id, receipt.Attempt, in, holder, worker)
 	}
 	o.consumed.holders[receipt] = worker
 	earlier := in.openBelow(in.offset)
 	if len(earlier) >= int(in.settings.MaxOpen) || receipt.Attempt > in.settings.MaxAttempts {
-		o.violated("consumers", "%s delivers attempt %d of %s behind %d open records, with %+v", n.id, receipt.Attempt, in, len(earlier), in.settings)
+		o.violateLocked("consumers", "%s delivers attempt %d of %s behind %d open records, with %+v", n.id, receipt.Attempt, in, len(earlier), in.settings)
 	}
 	key := record.KeyField([]byte(in.text()))
 	for _, offset := range earlier {
 		if in.settings.ByKey && len(key) > 0 && bytes.Equal(key, record.KeyField([]byte(in.topic.records[offset].text))) {
-			o.violated("order by key", "%s delivers %s while record %d with its key is open", n.id, in, offset)
+			o.violateLocked("order by key", "%s delivers %s while record %d with its key is open", n.id, in, offset)
 		}
 	}
 }

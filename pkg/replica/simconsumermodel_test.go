@@ -153,7 +153,7 @@ func (m *simModel) compareConsumers(actual *machine.Machine) (rule string, _ err
 		}
 		if c.epoch == 0 {
 			if m.epochs[got.Epoch] != nil {
-				return ruleSkipped, fmt.Errorf("older tokens can move %s", c.name)
+				return ruleNoSkips, fmt.Errorf("older tokens can move %s", c.name)
 			}
 			c.epoch, m.epochs[got.Epoch] = got.Epoch, c
 		}
@@ -173,21 +173,21 @@ func (c *simConsumer) compare(got *machine.Consumer) (rule string, _ error) {
 		in, last := simInput{c, offset}, c.retried[offset]
 		switch o, open := got.Find(offset); {
 		case open && c.isFinished(offset):
-			return ruleAgain, fmt.Errorf("%s is open", in)
+			return ruleStaysDone, fmt.Errorf("%s is open", in)
 		case !open && !c.isFinished(offset):
-			return ruleSkipped, fmt.Errorf("%s is finished", in)
+			return ruleNoSkips, fmt.Errorf("%s is finished", in)
 		case open && (o.Failures != last.Attempt || o.Due != last.Due):
 			return "consumers", fmt.Errorf("%s is %+v after attempt %d", in, o, last.Attempt)
 		}
 	}
 	if got.Epoch != c.epoch || got.Settings != c.settings || got.Dead != c.dead || got.Skipped != c.skipped {
-		return "consumers", fmt.Errorf("%s is %#v; right is epoch %#x, %+v, %d dead, %d skipped", c.name, got, c.epoch, c.settings, c.dead, c.skipped)
+		return "consumers", fmt.Errorf("%s is %#v; want epoch %#x, %+v, %d dead, %d skipped", c.name, got, c.epoch, c.settings, c.dead, c.skipped)
 	}
 	return "", nil
 }
 
-// isBuriedBy reports whether output is the dead letter of the record.
-func (in simInput) isBuriedBy(output *record.Part) bool {
+// hasDeadLetter reports whether output is the dead letter of the record.
+func (in simInput) hasDeadLetter(output *record.Part) bool {
 	return output != nil && output.Topic == in.topic.name+record.DeadSuffix && strings.HasPrefix(texts(output.Records)[0], in.text())
 }
 

@@ -31,20 +31,20 @@ var (
 // simClient uses one cursor or queue.
 type simClient struct {
 	*world
-	rng      *rand.Rand
-	id       string
-	consumer record.Consumer
-	done     string // for a cursor: the token of the record that the client handled last
-	isCalm   bool   // the client finishes each record at once
+	rng        *rand.Rand
+	id         string
+	consumer   record.Consumer
+	done       string // for a cursor: the token of the record that the client handled last
+	isReliable bool   // the client finishes each record at once
 }
 
-// consumers starts the clients of cursors and queues. The first of them may enable topics.
-func (w *world) consumers() {
+// startConsumers starts the clients of cursors and queues. The first of them may enable topics.
+func (w *world) startConsumers() {
 	start := func(name record.Consumer, pace time.Duration, step func(*simClient, context.Context, *simNode)) {
 		id := fmt.Sprint("client ", w.streams)
-		w.begin(func(rng *rand.Rand) {
+		w.spawn(func(rng *rand.Rand) {
 			c := &simClient{world: w, rng: rng, id: id, consumer: name}
-			for ok := w.pause(3 * time.Second); ok && c.dawdle(pace); {
+			for ok := w.pause(3 * time.Second); ok && c.pauseRandomly(pace); {
 				c.atLeader(step)
 			}
 		})
@@ -60,13 +60,13 @@ func (w *world) consumers() {
 	}
 }
 
-// dawdle pauses for a random time up to the given limit, and reports whether the client should continue.
-func (c *simClient) dawdle(most time.Duration) bool {
-	return c.isCalm || c.pause(time.Duration(1+c.rng.Int64N(int64(most))))
+// pauseRandomly pauses for a random time up to the given limit, and reports whether the client should continue.
+func (c *simClient) pauseRandomly(limit time.Duration) bool {
+	return c.isReliable || c.pause(time.Duration(1+c.rng.Int64N(int64(limit))))
 }
 
 // oneIn reports true once in n calls, and never for a calm client.
-func (c *simClient) oneIn(n int) bool { return !c.isCalm && c.rng.IntN(n) == 0 }
+func (c *simClient) oneIn(n int) bool { return !c.isReliable && c.rng.IntN(n) == 0 }
 
 // atLeader runs step at one of the nodes that believe they lead, if there is any.
 func (c *simClient) atLeader(step func(*simClient, context.Context, *simNode)) {
@@ -124,7 +124,7 @@ func verdictOf(err error) (_ machine.Verdict, known bool) {
 
 // succeeded reports whether err is nil. After a refusal the client forgets its token, c.done.
 func (c *simClient) succeeded(n *simNode, err error) bool {
-	// The planted bug NoReadIndex would fail this check too. Skip it then, because ruleAgain has to catch that bug.
+	// The planted bug NoReadIndex would fail this check too. Skip it then, because ruleStaysDone has to catch that bug.
 	if v, _ := verdictOf(err); v == machine.NotDelivered && n.alive.Load() && !c.opt.dispatch.NoReadIndex {
 		c.o.violate("consumers", "%s refuses a token that a leader gave: %v", n.id, err)
 	} else if v != machine.Accepted {
@@ -137,7 +137,7 @@ func (c *simClient) succeeded(n *simNode, err error) bool {
 func (c *simClient) next(ctx context.Context, n *simNode) {
 	since := c.o.confirmations()
 	s, err := n.r.Consumers().Next(ctx, dispatch.Caller{}, c.consumer, c.done, time.Duration(c.rng.IntN(2))*time.Second)
-	if c.succeeded(n, err) && s.Found && c.o.delivers(n, c.id, s.Done, s.Record, since) {
+	if c.succeeded(n, err) && s.Found && c.o.checkDelivery(n, c.id, s.Done, s.Record, since) {
 		c.handle(s.Done)
 	}
 }
@@ -156,7 +156,7 @@ func (c *simClient) stream(ctx context.Context, n *simNode) {
 			return
 		}
 		text := texts(batches[0].Records)[at.Offset-batches[0].First]
-		if at.Offset++; !c.o.delivers(n, c.id, at, []byte(text), since) || !c.handle(at) {
+		if at.Offset++; !c.o.checkDelivery(n, c.id, at, []byte(text), since) || !c.handle(at) {
 			return
 		}
 	}
@@ -165,10 +165,10 @@ func (c *simClient) stream(ctx context.Context, n *simNode) {
 // handle spends some time on a record of a cursor, and may commit it. It reports false if the client dies
 // first.
 func (c *simClient) handle(done record.Mark) bool {
-	if c.done = ""; !c.dawdle(200*time.Millisecond) || c.oneIn(10) {
+	if c.done = ""; !c.pauseRandomly(200*time.Millisecond) || c.oneIn(10) {
 		return false
 	}
-	c.o.tells(c.o.consumed.handled, done)
+	c.o.noteReported(c.o.consumed.handled, done)
 	c.done = done.Token()
 	c.atLeader(func(c *simClient, ctx context.Context, n *simNode) {
 		switch {
@@ -176,7 +176,7 @@ func (c *simClient) handle(done record.Mark) bool {
 		case c.oneIn(2):
 			c.output(ctx, n, done)
 		case c.succeeded(n, n.r.Consumers().Commit(ctx, c.consumer, c.done)):
-			c.o.confirms(n, done)
+			c.o.checkConfirmation(n, done)
 		}
 	})
 	return true
@@ -198,11 +198,11 @@ func (c *simClient) output(ctx context.Context, n *simNode, done record.Mark) {
 		return
 	}
 	if res.Parts[0].Err == nil {
-		c.o.acksParts(n, &b, res)
+		c.o.checkPartAcks(n, &b, res)
 		c.o.count(func(c *counts) { c.Outputs++ })
 	}
 	if v, known := verdictOf(res.Parts[0].Err); known && (v == machine.Accepted || v == machine.AlreadyDone) {
-		c.o.confirms(n, done)
+		c.o.checkConfirmation(n, done)
 	}
 }
 
@@ -221,12 +221,12 @@ func (c *simClient) work(ctx context.Context, n *simNode) {
 // call began.
 func (c *simClient) settle(n *simNode, got []dispatch.Delivery, since int) {
 	for _, d := range got {
-		if !c.o.delivers(n, c.id, d.Receipt, d.Record, since) {
+		if !c.o.checkDelivery(n, c.id, d.Receipt, d.Record, since) {
 			return
 		}
 	}
 	for _, i := range c.rng.Perm(len(got)) {
-		if c.oneIn(10) && !c.dawdle(2*time.Second) {
+		if c.oneIn(10) && !c.pauseRandomly(2*time.Second) {
 			return
 		}
 		for again := !c.oneIn(10); again; again = c.oneIn(6) {
@@ -258,9 +258,9 @@ func (c *simClient) ack(ctx context.Context, n *simNode, receipt record.Mark) {
 		a.Action = dispatch.Extend
 	case c.oneIn(20):
 		a.Action = dispatch.GiveUp
-		c.o.tells(c.o.consumed.givenUp, receipt)
+		c.o.noteReported(c.o.consumed.givenUp, receipt)
 	default:
-		if c.o.tells(c.o.consumed.handled, receipt); c.oneIn(2) {
+		if c.o.noteReported(c.o.consumed.handled, receipt); c.oneIn(2) {
 			c.output(ctx, n, receipt)
 			return
 		}
@@ -272,7 +272,7 @@ func (c *simClient) ack(ctx context.Context, n *simNode, receipt record.Mark) {
 	verdicts, _, err := n.r.Consumers().Ack(ctx, c.consumer, a)
 	finishes := a.Action == dispatch.Done || a.Action == dispatch.GiveUp
 	if c.succeeded(n, err) && (verdicts[0] == machine.AlreadyDone || verdicts[0] == machine.Accepted && finishes) {
-		c.o.confirms(n, receipt)
+		c.o.checkConfirmation(n, receipt)
 	}
 }
 
@@ -281,20 +281,20 @@ func (c *simClient) finish(ctx context.Context, n *simNode, receipt record.Mark)
 	f := dispatch.Finish{Queue: c.consumer, Receipts: []string{receipt.Token()}, Next: 1, Worker: []string{"", c.id}[c.rng.IntN(2)]}
 	since := c.o.confirmations()
 	if n.r.Consumers().Finish(ctx, "", &f); c.succeeded(n, f.Err) {
-		c.o.confirms(n, receipt)
+		c.o.checkConfirmation(n, receipt)
 		c.settle(n, f.Got, since)
 	}
 }
 
-// drain checks that a cluster without trouble delivers every record of simJobs that is still unfinished.
+// drain checks that a cluster without faults delivers every record of simJobs that is still unfinished.
 func (w *world) drain() {
-	for late := time.Now().Add(2 * time.Minute); !w.o.hasFailed(); time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(2 * time.Minute); !w.o.hasFailed(); time.Sleep(10 * time.Millisecond) {
 		in, found := w.o.unfinished()
-		switch c := (&simClient{world: w, rng: w.rng, id: "the last client", isCalm: true}); {
+		switch c := (&simClient{world: w, rng: w.rng, id: "the last client", isReliable: true}); {
 		case !found:
 			return
-		case time.Now().After(late):
-			w.o.violate(ruleSkipped, "%s is not delivered in two minutes without trouble", in)
+		case time.Now().After(deadline):
+			w.o.violate(ruleNoSkips, "%s is not delivered in two minutes without faults", in)
 		case in.name.Queue:
 			c.consumer = in.name
 			c.atLeader((*simClient).work)

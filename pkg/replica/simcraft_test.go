@@ -13,9 +13,9 @@ import (
 	"github.com/logd-io/logd/pkg/replica/identity"
 )
 
-// crafts sends nodes checkpoints that the leader might have sent. Each comes from any node, and may lie before,
-// inside or beyond the receiver's log.
-func (w *world) crafts(rng *rand.Rand) {
+// sendCraftedCheckpoints sends nodes checkpoints that the leader might have sent. Each comes from any node, and may lie
+// before, inside or beyond the receiver's log.
+func (w *world) sendCraftedCheckpoints(rng *rand.Rand) {
 	for w.pause(time.Duration(2000+rng.IntN(20000)) * time.Millisecond) {
 		l, up := w.leader(), w.up()
 		if l == nil || !l.r.View().IsLeader || len(up) < 2 {
@@ -30,9 +30,9 @@ func (w *world) crafts(rng *rand.Rand) {
 		if err != nil || meta == nil || l.r.Log().Last() < meta.Index {
 			continue
 		}
-		w.o.say(to.id, "is sent a crafted checkpoint at .., of term ..", meta.Index, meta.Term)
+		w.o.logEvent(to.id, "is sent a crafted checkpoint at .., of term ..", meta.Index, meta.Term)
 		w.o.count(func(c *counts) { c.Crafted++ })
-		c := &crafter{w: w, from: l, to: to}
+		c := &craftedStream{w: w, from: l, to: to}
 		c.net = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 			Stream: c, MaxRPCsInFlight: 1, Timeout: 5 * time.Second, Logger: hclog.NewNullLogger(),
 		})
@@ -70,19 +70,19 @@ func (n *simNode) checkpoint(rng *rand.Rand) (meta *raft.SnapshotMeta, state []b
 	return meta, state, err
 }
 
-// crafter is the raft.StreamLayer through which the test sends an RPC that it has built itself.
-type crafter struct {
+// craftedStream is the raft.StreamLayer through which the test sends an RPC that it has built itself.
+type craftedStream struct {
 	w        *world
 	from, to *simNode
 	net      *raft.NetworkTransport
 	conns    []*simConn
 }
 
-func (c *crafter) Accept() (net.Conn, error) { return nil, net.ErrClosed }
-func (c *crafter) Close() error              { return nil }
-func (c *crafter) Addr() net.Addr            { return &net.UnixAddr{Name: c.from.id} }
+func (c *craftedStream) Accept() (net.Conn, error) { return nil, net.ErrClosed }
+func (c *craftedStream) Close() error              { return nil }
+func (c *craftedStream) Addr() net.Addr            { return &net.UnixAddr{Name: c.from.id} }
 
-func (c *crafter) Dial(raft.ServerAddress, time.Duration) (net.Conn, error) {
+func (c *craftedStream) Dial(raft.ServerAddress, time.Duration) (net.Conn, error) {
 	if !c.to.alive.Load() {
 		return nil, errSimRefused
 	}
@@ -93,7 +93,7 @@ func (c *crafter) Dial(raft.ServerAddress, time.Duration) (net.Conn, error) {
 	return conn, err
 }
 
-func (c *crafter) end() {
+func (c *craftedStream) end() {
 	for _, conn := range c.conns {
 		conn.reset()
 	}

@@ -24,33 +24,33 @@ type simDisk struct {
 	mem *memfs.FS
 	fs  vfs.FS
 
-	dead   atomic.Bool  // every operation fails
-	full   atomic.Bool  // nothing new fits
-	broken atomic.Bool  // the next write or sync fails
-	fuse   atomic.Int64 // operations until burn is called; 0: not armed
+	dead      atomic.Bool  // every operation fails
+	full      atomic.Bool  // nothing new fits
+	broken    atomic.Bool  // the next write or sync fails
+	countdown atomic.Int64 // operations until trigger is called; 0: not armed
 
-	mu     sync.Mutex
-	rng    *rand.Rand    // guarded by mu
-	slow   time.Duration // mean duration of a sync; guarded by mu
-	frozen chan struct{} // closed by thaw; nil: it is not frozen; guarded by mu
-	burn   func()        // guarded by mu
+	mu       sync.Mutex
+	rng      *rand.Rand    // guarded by mu
+	syncTime time.Duration // mean duration of a sync; guarded by mu
+	frozen   chan struct{} // closed by thaw; nil: it is not frozen; guarded by mu
+	trigger  func()        // guarded by mu
 }
 
-func newSimDisk(mem *memfs.FS, rng *rand.Rand, slow time.Duration, lies bool) *simDisk {
-	d := &simDisk{mem: mem, rng: rng, slow: slow}
+func newSimDisk(mem *memfs.FS, rng *rand.Rand, syncTime time.Duration, skipsSync bool) *simDisk {
+	d := &simDisk{mem: mem, rng: rng, syncTime: syncTime}
 	d.fs = faultfs.Wrap(mem, faultfs.When(func(faultfs.Op) bool { return true }, d.act))
-	if lies {
-		d.fs = lyingFS{d.fs}
+	if skipsSync {
+		d.fs = noSyncFS{d.fs}
 	}
 	return d
 }
 
 // arm makes the disk run the callback in the middle of the nth operation from now on that modifies the disk.
-func (d *simDisk) arm(n int, burn func()) {
+func (d *simDisk) arm(n int, trigger func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.burn = burn
-	d.fuse.Store(int64(n))
+	d.trigger = trigger
+	d.countdown.Store(int64(n))
 }
 
 // act decides whether an operation fails.
@@ -63,11 +63,11 @@ func (d *simDisk) act(op faultfs.Op) (int, error) {
 	default:
 		return -1, nil
 	}
-	if d.fuse.Load() > 0 && d.fuse.Add(-1) == 0 {
+	if d.countdown.Load() > 0 && d.countdown.Add(-1) == 0 {
 		d.mu.Lock()
-		burn := d.burn
+		trigger := d.trigger
 		d.mu.Unlock()
-		burn()
+		trigger()
 		return 0, syscall.EIO
 	}
 	switch {
@@ -87,7 +87,7 @@ func (d *simDisk) act(op faultfs.Op) (int, error) {
 func (d *simDisk) wait() {
 	d.mu.Lock()
 	frozen := d.frozen
-	took := time.Duration(d.rng.Int64N(int64(2*d.slow) + 1))
+	took := time.Duration(d.rng.Int64N(int64(2*d.syncTime) + 1))
 	if d.rng.IntN(100) == 0 {
 		took *= 10
 	}
@@ -124,26 +124,26 @@ func (d *simDisk) die() {
 	d.thaw()
 }
 
-// lyingFS is a planted bug: syncs of segments do nothing.
-type lyingFS struct{ vfs.FS }
+// noSyncFS is a planted bug: syncs of segments do nothing.
+type noSyncFS struct{ vfs.FS }
 
-func (l lyingFS) wrap(f vfs.File, name string, err error) (vfs.File, error) {
+func (l noSyncFS) wrap(f vfs.File, name string, err error) (vfs.File, error) {
 	if b := path.Base(name); err == nil && (strings.HasSuffix(b, ".seg") || strings.HasSuffix(b, ".free")) {
-		return lyingFile{f}, nil
+		return noSyncFile{f}, nil
 	}
 	return f, err
 }
 
-func (l lyingFS) Create(name string) (vfs.File, error) {
+func (l noSyncFS) Create(name string) (vfs.File, error) {
 	f, err := l.FS.Create(name)
 	return l.wrap(f, name, err)
 }
 
-func (l lyingFS) OpenReadWrite(name string) (vfs.File, error) {
+func (l noSyncFS) OpenReadWrite(name string) (vfs.File, error) {
 	f, err := l.FS.OpenReadWrite(name)
 	return l.wrap(f, name, err)
 }
 
-type lyingFile struct{ vfs.File }
+type noSyncFile struct{ vfs.File }
 
-func (lyingFile) Sync() error { return nil }
+func (noSyncFile) Sync() error { return nil }

@@ -20,7 +20,7 @@ var Framed = testutil.Batch[string]
 type openBatch struct {
 	batch Batch
 	msgs  []string
-	since uint64 // see oracle.sent
+	since uint64 // see oracle.nextAcked
 }
 
 // simProxy produces as a proxy does. It keeps a window of batches in flight, and resends each with the same
@@ -34,8 +34,8 @@ type simProxy struct {
 	seq        uint64
 	made       int
 	open       []openBatch
-	flight     []*Pending
-	on         *simNode // the node to which p.flight was submitted, in the order of p.open
+	inFlight   []*Pending
+	target     *simNode // the node to which p.inFlight was submitted, in the order of p.open
 	keyed      *simKeys
 	keyedGroup []record.Part // the newest group with a request key
 	next       func() uint64 // numbers for producer ids
@@ -65,17 +65,17 @@ func (k *simKeys) pick(rng *rand.Rand) (b openBatch, ok bool) {
 	return k.recent[rng.IntN(len(k.recent))], true
 }
 
-func (p *simProxy) fresh() {
+func (p *simProxy) resetProducer() {
 	p.number = p.next()
 	p.id = [16]byte{1}
 	binary.BigEndian.PutUint64(p.id[8:], p.number)
-	p.epoch, p.seq, p.open, p.flight = 0, 0, nil, nil
+	p.epoch, p.seq, p.open, p.inFlight = 0, 0, nil, nil
 }
 
-// make adds a batch to the window.
-func (p *simProxy) make(n *simNode) {
+// addBatch adds a batch to the window.
+func (p *simProxy) addBatch(n *simNode) {
 	count := uint64(1 + p.rng.IntN(3))
-	b := openBatch{since: p.w.o.sent()}
+	b := openBatch{since: p.w.o.nextAcked()}
 	b.batch = Batch{Producer: p.id, Owner: 7, Epoch: p.epoch, FirstSeq: p.seq, Timestamp: time.Now().Add(n.host.skew).UnixNano()}
 	again, known := p.keyed.pick(p.rng)
 	switch k := p.rng.IntN(12); {
@@ -112,21 +112,21 @@ func (p *simProxy) submit(n *simNode, b *openBatch) (*Pending, error) {
 
 // send submits the open batches that are not in flight. It reports false when the node takes no more.
 func (p *simProxy) send(n *simNode) bool {
-	for i := len(p.flight); i < len(p.open); i++ {
+	for i := len(p.inFlight); i < len(p.open); i++ {
 		x, err := p.submit(n, &p.open[i])
 		if err != nil {
 			return false
 		}
 		if p.rng.IntN(32) == 0 { // repeat the batch while it is in flight
-			p.twice(n, &p.open[i])
+			p.submitDuplicate(n, &p.open[i])
 		}
-		p.flight = append(p.flight, x)
+		p.inFlight = append(p.inFlight, x)
 	}
 	return true
 }
 
-// twice submits a batch that is already in flight. Both copies must get the same answer.
-func (p *simProxy) twice(n *simNode, b *openBatch) {
+// submitDuplicate submits a batch that is already in flight. Both copies must get the same answer.
+func (p *simProxy) submitDuplicate(n *simNode, b *openBatch) {
 	x, err := p.submit(n, b)
 	if err != nil {
 		return
@@ -136,31 +136,31 @@ func (p *simProxy) twice(n *simNode, b *openBatch) {
 	p.w.wg.Add(1)
 	go func() {
 		defer p.w.wg.Done()
-		if res, err := within(x, 5*time.Second); err == nil && n.alive.Load() {
-			p.acked(n, &again, res)
+		if res, err := waitFor(x, 5*time.Second); err == nil && n.alive.Load() {
+			p.checkResult(n, &again, res)
 		}
 	}()
 }
 
-// acked has the oracle check the result of a batch.
-func (p *simProxy) acked(n *simNode, b *openBatch, res Result) {
+// checkResult has the oracle check the result of a batch.
+func (p *simProxy) checkResult(n *simNode, b *openBatch, res Result) {
 	if b.batch.Parts != nil {
-		p.w.o.acksParts(n, &b.batch, res)
+		p.w.o.checkPartAcks(n, &b.batch, res)
 	} else {
-		p.w.o.acks(n, res, b.msgs, b.since)
+		p.w.o.checkAck(n, res, b.msgs, b.since)
 	}
 }
 
-func within(x *Pending, d time.Duration) (Result, error) {
+func waitFor(x *Pending, d time.Duration) (Result, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), d)
 	defer cancel()
 	return x.Wait(ctx)
 }
 
-// hear waits for the outcome of the oldest batch. It reports false when all open batches have to be sent again.
-func (p *simProxy) hear() bool {
-	res, err := within(p.flight[0], 2*time.Second)
-	if !p.on.alive.Load() {
+// awaitOldest waits for the outcome of the oldest batch. It reports false when all open batches have to be sent again.
+func (p *simProxy) awaitOldest() bool {
+	res, err := waitFor(p.inFlight[0], 2*time.Second)
+	if !p.target.alive.Load() {
 		return false
 	}
 	var unknown *UnknownProducerError
@@ -169,25 +169,25 @@ func (p *simProxy) hear() bool {
 	first := &p.open[0]
 	switch {
 	case err == nil:
-		p.acked(p.on, first, res)
+		p.checkResult(p.target, first, res)
 		if first.batch.Key != [16]byte{} {
 			p.keyed.add(*first)
 		}
-		p.open, p.flight = p.open[1:], p.flight[1:]
+		p.open, p.inFlight = p.open[1:], p.inFlight[1:]
 		return true
 	case errors.As(err, &unknown):
 		if !p.w.o.hasEvicted(p.id) {
 			p.w.o.violate("once", "producer %x, sequence %d: %v", p.id[8:], first.batch.FirstSeq, err)
 		}
-		p.fresh() // this producer never learns the outcome of its open batches
+		p.resetProducer() // this producer never learns the outcome of its open batches
 		return false
 	case errors.As(err, &fence):
 		p.w.o.violate("once", "producer %x in epoch %d: %v", p.id[8:], p.epoch, err)
 	case errors.As(err, &gap) && gap.Want > first.batch.FirstSeq:
 		if !p.w.o.hasEvicted(p.id) {
-			p.w.o.violate("once", "producer %x, sequence %d, the oldest it has not heard of: %v", p.id[8:], first.batch.FirstSeq, err)
+			p.w.o.violate("once", "producer %x, sequence %d, its oldest unanswered batch: %v", p.id[8:], first.batch.FirstSeq, err)
 		}
-		p.fresh()
+		p.resetProducer()
 		return false
 	}
 	return false
@@ -196,7 +196,7 @@ func (p *simProxy) hear() bool {
 // run produces until the simulation stops.
 func (p *simProxy) run() {
 	w := p.w
-	p.fresh()
+	p.resetProducer()
 	for {
 		pace := time.Duration(1+p.rng.IntN(120)) * time.Millisecond
 		if p.rng.IntN(40) == 0 {
@@ -205,33 +205,33 @@ func (p *simProxy) run() {
 		if !w.pause(pace) {
 			return
 		}
-		n := p.on
+		n := p.target
 		if n == nil || !n.alive.Load() || n.r.View().State != StateLeader {
 			if n = w.leader(); n == nil {
 				continue
 			}
 		}
-		if n != p.on {
-			p.on, p.flight = n, nil
+		if n != p.target {
+			p.target, p.inFlight = n, nil
 		}
 		for len(p.open) < record.Window && p.rng.IntN(4) > 0 {
-			p.make(n)
+			p.addBatch(n)
 		}
 		if p.rng.IntN(200) == 0 {
-			p.mischief(n)
+			p.sendInvalid(n)
 		}
 		ok := p.send(n)
-		for k := 1 + p.rng.IntN(record.Window); ok && k > 0 && len(p.flight) > 0; k-- {
-			ok = p.hear()
+		for k := 1 + p.rng.IntN(record.Window); ok && k > 0 && len(p.inFlight) > 0; k-- {
+			ok = p.awaitOldest()
 		}
 		if !ok {
-			p.on, p.flight = nil, nil
+			p.target, p.inFlight = nil, nil
 		}
 	}
 }
 
-// mischief sends a batch that a producer must not send, and expects a refusal.
-func (p *simProxy) mischief(n *simNode) {
+// sendInvalid sends a batch that a producer must not send, and expects a refusal.
+func (p *simProxy) sendInvalid(n *simNode) {
 	b := openBatch{batch: Batch{Producer: p.id, Owner: 7, Epoch: p.epoch, FirstSeq: p.seq + 100, Count: 1}, msgs: []string{fmt.Sprintf("mischief %d", p.rng.Uint64())}}
 	kind := p.rng.IntN(5)
 	switch kind {
@@ -250,25 +250,25 @@ func (p *simProxy) mischief(n *simNode) {
 		b.batch.Epoch, b.batch.FirstSeq = p.epoch-1, 0
 	case 4: // begin a new epoch, and give up the open batches
 		p.epoch++
-		p.seq, p.open, p.flight = 0, nil, nil
+		p.seq, p.open, p.inFlight = 0, nil, nil
 		return
 	}
-	heard := p.seq > 0 && len(p.open) == 0 // the cluster's producer table knows this epoch
+	isEpochKnown := p.seq > 0 && len(p.open) == 0 // the cluster's producer table knows this epoch
 	x, err := p.submit(n, &b)
 	if err != nil {
 		return
 	}
-	if res, err := within(x, 2*time.Second); err == nil && n.alive.Load() && (heard || kind == 1) && !p.w.o.hasEvicted(p.id) {
-		p.w.o.violate("once", "%s takes mischief of kind %d by producer %x at offset %d", n.id, kind, p.id[8:], res.FirstOffset)
+	if res, err := waitFor(x, 2*time.Second); err == nil && n.alive.Load() && (isEpochKnown || kind == 1) && !p.w.o.hasEvicted(p.id) {
+		p.w.o.violate("once", "%s accepts an invalid batch of kind %d from producer %x at offset %d", n.id, kind, p.id[8:], res.FirstOffset)
 	}
 }
 
-// anonymous produces without sequences. It resends a record whose outcome it did not learn, so the record may
+// produceAnonymously produces without sequences. It resends a record whose outcome it did not learn, so the record may
 // appear twice.
-func (w *world) anonymous(rng *rand.Rand) {
+func (w *world) produceAnonymously(rng *rand.Rand) {
 	for i := 0; ; i++ {
 		msg := fmt.Sprintf("anonymous/%d", i)
-		since := w.o.sent()
+		since := w.o.nextAcked()
 		for decided := false; !decided; {
 			if !w.pause(time.Duration(50+rng.IntN(1000)) * time.Millisecond) {
 				return
@@ -281,15 +281,15 @@ func (w *world) anonymous(rng *rand.Rand) {
 			if err != nil {
 				continue
 			}
-			res, err := within(x, 2*time.Second)
-			var not *NotLeaderError
+			res, err := waitFor(x, 2*time.Second)
+			var notLeader *NotLeaderError
 			switch {
 			case err == nil && n.alive.Load():
-				w.o.acks(n, res, []string{msg}, since)
+				w.o.checkAck(n, res, []string{msg}, since)
 				decided = true
-			case err != nil && n.alive.Load() && (errors.As(err, &not) || errors.Is(err, ErrDraining)):
+			case err != nil && n.alive.Load() && (errors.As(err, &notLeader) || errors.Is(err, ErrDraining)):
 			default:
-				w.o.unsure(msg)
+				w.o.noteUnknownOutcome(msg)
 			}
 		}
 	}
@@ -298,11 +298,11 @@ func (w *world) anonymous(rng *rand.Rand) {
 // reader follows the log, and continues each time on a random node.
 func (w *world) reader(rng *rand.Rand) {
 	var next uint64
-	type life struct { // identifies one instance of a node's state machine
+	type incarnation struct { // identifies one instance of a node's state machine
 		n *simNode
 		e *engine
 	}
-	seen := map[life]uint64{}
+	seen := map[incarnation]uint64{}
 	for w.pause(time.Duration(20+rng.IntN(400)) * time.Millisecond) {
 		up := w.up()
 		if len(up) == 0 {
@@ -319,9 +319,9 @@ func (w *world) reader(rng *rand.Rand) {
 		}
 		e := n.r.engine.Load()
 		visible := log.Visible()
-		if now := (life{n, e}); e != nil && e == n.r.engine.Load() {
+		if now := (incarnation{n, e}); e != nil && e == n.r.engine.Load() {
 			if visible < seen[now] {
-				w.o.violate("visible", "%s showed offsets up to %d, now %d", n.id, seen[now], visible)
+				w.o.violate("visible", "%s showed positions up to %d, now %d", n.id, seen[now], visible)
 			}
 			seen[now] = visible
 		}
@@ -337,9 +337,9 @@ func (w *world) reader(rng *rand.Rand) {
 		}
 		batches, err := log.Read(from, 1<<(8+rng.IntN(8)))
 		if err != nil || len(batches) == 0 {
-			continue // it fell out of the log meanwhile, or the node died
+			continue // retention deleted the record meanwhile, or the node died
 		}
-		w.o.reads(n, batches, visible)
+		w.o.checkRead(n, batches, visible)
 		last := batches[len(batches)-1]
 		next = last.FirstOffset + uint64(last.Count)
 	}

@@ -13,9 +13,9 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-type place struct{ index, term uint64 }
+type entryID struct{ index, term uint64 }
 
-type fact struct {
+type entryInfo struct {
 	typ      raft.LogType
 	crc      uint32
 	prevTerm uint64
@@ -24,10 +24,10 @@ type fact struct {
 // shadow is the oracle's record of what a node's disk must hold.
 type shadow struct {
 	known    bool
-	start    place
-	log      []place // the entries after s.start, without a gap; each has its index for convenience
-	inflight []place // the entries of a StoreLogs that has not returned
-	cutting  uint64  // the first index of a DeleteRange that has not returned; 0: none
+	start    entryID
+	log      []entryID // the entries after s.start, without a gap; each has its index for convenience
+	inflight []entryID // the entries of a StoreLogs that has not returned
+	cutting  uint64    // the first index of a DeleteRange that has not returned; 0: none
 	state    raft.RaftState
 	applied  uint64 // since Raft started
 	stable   map[string]string
@@ -53,7 +53,7 @@ func (s *shadow) term() uint64 {
 	return binary.BigEndian.Uint64(term)
 }
 
-func (s *shadow) last() place {
+func (s *shadow) last() entryID {
 	if len(s.log) > 0 {
 		return s.log[len(s.log)-1]
 	}
@@ -61,21 +61,21 @@ func (s *shadow) last() place {
 }
 
 // at returns the index and term of the entry at an index, which may be that of s.start.
-func (s *shadow) at(index uint64) (place, bool) {
+func (s *shadow) at(index uint64) (entryID, bool) {
 	switch {
 	case index == s.start.index:
 		return s.start, true
 	case index < s.start.index || index > s.last().index:
-		return place{}, false
+		return entryID{}, false
 	}
 	return s.log[index-s.start.index-1], true
 }
 
-// stored checks that all nodes' entries with this index and term have the same content, and follow an entry of the same
-// term. By induction, that proves Raft's Log Matching property.
-func (o *oracle) stored(id string, l *raft.Log, prevTerm uint64) {
-	f := fact{typ: l.Type, crc: crc32.Checksum(l.Data, castagnoli), prevTerm: prevTerm}
-	k := place{l.Index, l.Term}
+// checkLogMatching checks that all nodes' entries with this index and term have the same content, and follow an entry
+// of the same term. By induction, that proves Raft's Log Matching property.
+func (o *oracle) checkLogMatching(id string, l *raft.Log, prevTerm uint64) {
+	f := entryInfo{typ: l.Type, crc: crc32.Checksum(l.Data, castagnoli), prevTerm: prevTerm}
+	k := entryID{l.Index, l.Term}
 	if old, ok := o.entries[k]; !ok {
 		o.entries[k] = f
 		if l.Type == raft.LogConfiguration {
@@ -83,12 +83,12 @@ func (o *oracle) stored(id string, l *raft.Log, prevTerm uint64) {
 		}
 		o.counts.Entries++
 	} else if old != f {
-		o.violated("log matching", "%s stored entry %d of term %d as %+v, elsewhere it is %+v", id, l.Index, l.Term, f, old)
+		o.violateLocked("log matching", "%s stored entry %d of term %d as %+v, elsewhere it is %+v", id, l.Index, l.Term, f, old)
 	}
 }
 
-// storing checks and notes the entries before a call of StoreLogs. Its counterpart after the call is storedAll.
-func (o *oracle) storing(n *simNode, logs []*raft.Log) {
+// beforeStore checks and notes the entries before a call of StoreLogs. Its counterpart after the call is afterStore.
+func (o *oracle) beforeStore(n *simNode, logs []*raft.Log) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	id := n.id
@@ -100,21 +100,21 @@ func (o *oracle) storing(n *simNode, logs []*raft.Log) {
 	s.inflight = s.inflight[:0]
 	for _, l := range logs {
 		if l.Index != prev.index+1 {
-			o.violated("append only", "%s stores entry %d behind %d", id, l.Index, prev.index)
+			o.violateLocked("append only", "%s stores entry %d after %d", id, l.Index, prev.index)
 			return
 		}
 		if s.state == raft.Leader {
 			if leader, ok := o.leaders[l.Term]; ok && leader != id {
-				o.violated("election safety", "%s appends in term %d, which %s leads", id, l.Term, leader)
+				o.violateLocked("election safety", "%s appends in term %d, which %s leads", id, l.Term, leader)
 			}
 		}
-		o.stored(id, l, prev.term)
-		prev = place{l.Index, l.Term}
+		o.checkLogMatching(id, l, prev.term)
+		prev = entryID{l.Index, l.Term}
 		s.inflight = append(s.inflight, prev)
 	}
 }
 
-func (o *oracle) storedAll(n *simNode) {
+func (o *oracle) afterStore(n *simNode) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	id := n.id
@@ -126,8 +126,9 @@ func (o *oracle) storedAll(n *simNode) {
 	s.inflight = s.inflight[:0]
 }
 
-// cutting checks and notes a deletion before a call of DeleteRange. Its counterpart after the call is oracle.cut.
-func (o *oracle) cutting(n *simNode, first uint64) {
+// beforeTruncate checks and notes a deletion before a call of DeleteRange. Its counterpart after the call is
+// afterTruncate.
+func (o *oracle) beforeTruncate(n *simNode, first uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	id := n.id
@@ -136,19 +137,19 @@ func (o *oracle) cutting(n *simNode, first uint64) {
 	}
 	s := o.shadow(id)
 	if s.state == raft.Leader {
-		o.violated("leader append only", "%s deletes its entries from %d on and leads", id, first)
+		o.violateLocked("leader append only", "%s deletes its entries from %d on and leads", id, first)
 	}
-	for i := first; i <= s.last().index && i < uint64(len(o.chosen)); i++ {
-		if p, ok := s.at(i); ok && o.chosen[i] == p.term {
-			o.violated("committed entries stay", "%s deletes entry %d of term %d, which is committed", id, i, p.term)
+	for i := first; i <= s.last().index && i < uint64(len(o.committedTerms)); i++ {
+		if p, ok := s.at(i); ok && o.committedTerms[i] == p.term {
+			o.violateLocked("committed entries stay", "%s deletes entry %d of term %d, which is committed", id, i, p.term)
 		}
 	}
 	s.cutting = first
 	o.counts.Cuts++
-	o.note(id, "cuts its log from .. of ..", first, s.last().index)
+	o.logEventLocked(id, "cuts its log from .. of ..", first, s.last().index)
 }
 
-func (o *oracle) cut(n *simNode, first uint64) {
+func (o *oracle) afterTruncate(n *simNode, first uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	id := n.id
@@ -162,10 +163,10 @@ func (o *oracle) cut(n *simNode, first uint64) {
 	}
 }
 
-// opened compares the data that a node finds on its disk with its shadow.
-func (o *oracle) opened(id string, log *commitlog.Log, get func(string) string) {
+// checkOpened compares the data that a node finds on its disk with its shadow.
+func (o *oracle) checkOpened(id string, log *commitlog.Log, get func(string) string) {
 	start, last := log.Start(), log.Last()
-	now := []place{{start.Index, start.Term}}
+	found := []entryID{{start.Index, start.Term}}
 	var logs []*raft.Log
 	for i := start.Index + 1; i <= last; i++ {
 		e, err := log.Entry(i)
@@ -174,80 +175,80 @@ func (o *oracle) opened(id string, log *commitlog.Log, get func(string) string) 
 			return
 		}
 		logs = append(logs, &raft.Log{Index: i, Term: e.Term, Type: raft.LogType(e.Type), Data: e.Data})
-		now = append(now, place{i, e.Term})
+		found = append(found, entryID{i, e.Term})
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for i, l := range logs {
-		o.stored(id, l, now[i].term)
+		o.checkLogMatching(id, l, found[i].term)
 	}
 	s := o.shadow(id)
-	o.compare(id, s, now)
-	s.known, s.start, s.log = true, now[0], append([]place(nil), now[1:]...)
+	o.checkRecoveredLog(id, s, found)
+	s.known, s.start, s.log = true, found[0], append([]entryID(nil), found[1:]...)
 	s.inflight, s.cutting, s.applied = nil, 0, 0
 	s.state = raft.Follower
-	o.recalled(id, s, get)
+	o.checkTermAndVote(id, s, get)
 	o.consumed.start = max(o.consumed.start, record.Position(start.Offset))
 	o.counts.Restores++
-	o.note(id, "starts over entries .. to .., term ..", start.Index, last, now[len(now)-1].term)
+	o.logEventLocked(id, "starts over entries .. to .., term ..", start.Index, last, found[len(found)-1].term)
 }
 
-// recalled checks the term and the vote found after a start of Raft; mu is held.
-func (o *oracle) recalled(id string, s *shadow, get func(string) string) {
+// checkTermAndVote checks the term and the vote found after a start of Raft; mu is held.
+func (o *oracle) checkTermAndVote(id string, s *shadow, get func(string) string) {
 	for _, key := range []string{"CurrentTerm", "LastVoteTerm", "LastVoteCand"} {
 		v := get(key)
 		want, ok := s.stable[key]
-		if next, under := s.setting[key]; ok && v != want && (!under || v != next) {
-			o.violated("vote and term stay", "%s opens with %s %x, but had stored %x", id, key, v, want)
+		if next, isPending := s.setting[key]; ok && v != want && (!isPending || v != next) {
+			o.violateLocked("vote and term stay", "%s opens with %s %x, but had stored %x", id, key, v, want)
 		}
 		s.stable[key] = v
 	}
 	// A vote that was being stored when the node died counts if it is on the disk now. Otherwise no other node
 	// has heard of it.
-	if vote, under := s.setting["LastVoteCand"]; under && s.stable["LastVoteCand"] == vote {
+	if vote, isPending := s.setting["LastVoteCand"]; isPending && s.stable["LastVoteCand"] == vote {
 		s.votes[s.stable["LastVoteTerm"]] = vote
 	}
 	clear(s.setting)
 }
 
-// compare checks the entries found after a start of Raft; mu is held.
-func (o *oracle) compare(id string, s *shadow, now []place) {
-	start, last := now[0], now[len(now)-1]
-	if start.index > 0 && start.index < uint64(len(o.chosen)) && o.chosen[start.index] != 0 && o.chosen[start.index] != start.term {
-		o.violated("log matching", "%s starts behind entry %d of term %d, but that of term %d is committed", id, start.index, start.term, o.chosen[start.index])
+// checkRecoveredLog checks the entries found after a start of Raft; mu is held.
+func (o *oracle) checkRecoveredLog(id string, s *shadow, found []entryID) {
+	start, last := found[0], found[len(found)-1]
+	if start.index > 0 && start.index < uint64(len(o.committedTerms)) && o.committedTerms[start.index] != 0 && o.committedTerms[start.index] != start.term {
+		o.violateLocked("log matching", "%s starts after entry %d of term %d, but that of term %d is committed", id, start.index, start.term, o.committedTerms[start.index])
 	}
 	if !s.known {
 		return
 	}
 	if start.index < s.start.index {
-		o.violated("durable", "%s starts at entry %d, before it was %d", id, start.index, s.start.index)
+		o.violateLocked("durable", "%s starts at entry %d, before it was %d", id, start.index, s.start.index)
 		return
 	}
 	if p, ok := s.at(start.index); !ok || p.term != start.term {
 		// The node did not hold this entry, so a checkpoint has replaced its whole log.
 		o.counts.Installs++
-		o.note(id, "was given a checkpoint at .., of term .., over ..", start.index, start.term, s.last().index)
+		o.logEventLocked(id, "was given a checkpoint at .., of term .., over ..", start.index, start.term, s.last().index)
 		if last != start {
-			o.violated("installed alone", "%s holds entries up to %d behind a checkpoint at %d that contradicts its log", id, last.index, start.index)
+			o.violateLocked("install empties the log", "%s holds entries up to %d after a checkpoint at %d that contradicts its log", id, last.index, start.index)
 		}
 		return
 	}
-	for _, p := range now[1:] {
+	for _, p := range found[1:] {
 		if was, ok := s.at(p.index); ok && was != p {
-			o.violated("durable", "%s opens with entry %d of term %d, it had stored term %d", id, p.index, p.term, was.term)
+			o.violateLocked("durable", "%s opens with entry %d of term %d, it had stored term %d", id, p.index, p.term, was.term)
 			return
 		} else if !ok && !slices.Contains(s.inflight, p) {
-			o.violated("durable", "%s opens with entry %d of term %d, which it never stored", id, p.index, p.term)
+			o.violateLocked("durable", "%s opens with entry %d of term %d, which it never stored", id, p.index, p.term)
 			return
 		}
 	}
 	if end := s.last().index; last.index < end && (s.cutting == 0 || last.index < s.cutting-1) {
-		o.violated("durable", "%s opens with entries up to %d, it had stored %d durably", id, last.index, end)
+		o.violateLocked("durable", "%s opens with entries up to %d, it had stored %d durably", id, last.index, end)
 	}
 }
 
-// setting checks and notes a value before a Set of the stable store. Its counterpart after the call is oracle.set.
-func (o *oracle) setting(n *simNode, key, val string) {
+// beforeSet checks and notes a value before a Set of the stable store. Its counterpart after the call is afterSet.
+func (o *oracle) beforeSet(n *simNode, key, val string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	id := n.id
@@ -258,16 +259,16 @@ func (o *oracle) setting(n *simNode, key, val string) {
 	s.setting[key] = val
 	switch old := s.stable[key]; {
 	case key != "LastVoteCand" && val < old:
-		o.violated("vote and term stay", "%s: %s goes from %x back to %x", id, key, old, val)
+		o.violateLocked("vote and term stay", "%s: %s goes from %x back to %x", id, key, old, val)
 	case key == "LastVoteCand":
 		term := s.stable["LastVoteTerm"]
 		if was, ok := s.votes[term]; ok && was != val {
-			o.violated("one vote a term", "%s votes for %s and %s in term %x", id, was, val, term)
+			o.violateLocked("one vote a term", "%s votes for %s and %s in term %x", id, was, val, term)
 		}
 	}
 }
 
-func (o *oracle) set(n *simNode, key, val string) {
+func (o *oracle) afterSet(n *simNode, key, val string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	id := n.id
@@ -282,8 +283,8 @@ func (o *oracle) set(n *simNode, key, val string) {
 	}
 }
 
-// became records and checks each change of Raft's state on a node.
-func (o *oracle) became(n *simNode, state raft.RaftState, term uint64) {
+// checkStateChange records and checks each change of Raft's state on a node.
+func (o *oracle) checkStateChange(n *simNode, state raft.RaftState, term uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	id := n.id
@@ -292,38 +293,38 @@ func (o *oracle) became(n *simNode, state raft.RaftState, term uint64) {
 	}
 	s := o.shadow(id)
 	s.state = state
-	o.note(id, strings.ToLower(state.String())+" in term", term)
+	o.logEventLocked(id, strings.ToLower(state.String())+" in term", term)
 	if state != raft.Leader {
 		return
 	}
 	o.counts.Elections++
-	o.leads(id, term)
+	o.checkSoleLeader(id, term)
 	// A leader need not have entries that a later term committed. Delayed votes can elect it long after its
 	// successor.
-	for i := s.start.index + 1; i < uint64(len(o.chosen)); i++ {
+	for i := s.start.index + 1; i < uint64(len(o.committedTerms)); i++ {
 		p, ok := s.at(i)
-		if c := o.chosen[i]; c != 0 && o.by[i] < term && (!ok || p.term != c) {
-			o.violated("leader completeness", "%s leads in term %d without entry %d of term %d, which was committed by term %d", id, term, i, c, o.by[i])
+		if c := o.committedTerms[i]; c != 0 && o.committedIn[i] < term && (!ok || p.term != c) {
+			o.violateLocked("leader completeness", "%s leads in term %d without entry %d of term %d, which was committed by term %d", id, term, i, c, o.committedIn[i])
 			return
 		}
 	}
 }
 
-// leads notes a claim to lead; mu is held.
-func (o *oracle) leads(id string, term uint64) {
+// checkSoleLeader notes a claim to lead; mu is held.
+func (o *oracle) checkSoleLeader(id string, term uint64) {
 	if was, ok := o.leaders[term]; ok && was != id {
-		o.violated("election safety", "%s and %s lead in term %d", was, id, term)
+		o.violateLocked("election safety", "%s and %s lead in term %d", was, id, term)
 	}
 	o.leaders[term] = id
 }
 
-// sends checks that only the leader of a term sends an AppendEntries of that term.
-func (o *oracle) sends(n *simNode, req *raft.AppendEntriesRequest) {
+// checkSender checks that only the leader of a term sends an AppendEntries of that term.
+func (o *oracle) checkSender(n *simNode, req *raft.AppendEntriesRequest) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	id := n.id
 	if !n.alive.Load() {
 		return
 	}
-	o.leads(id, req.Term)
+	o.checkSoleLeader(id, req.Term)
 }

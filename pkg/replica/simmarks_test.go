@@ -22,7 +22,7 @@ func TestConsumersAgainstTheModel(t *testing.T) {
 		require.NoError(t, playMarks(t, seed, planted.Machine{}, seen), "seed %d", seed)
 	}
 	for _, v := range []machine.Verdict{machine.Accepted, machine.Moved, machine.NotDelivered, machine.AlreadyDone, machine.Stale} {
-		require.Greater(t, seen[v], 100, "the verdict %q hardly came up", v)
+		require.Greater(t, seen[v], 100, "the verdict %q occurred too rarely", v)
 	}
 	for _, bug := range []planted.Machine{{RewindKeepsEpoch: true}, {DoneFinishesEarlier: true}, {OutputAgain: true}} {
 		require.Error(t, playMarks(t, 0, bug, seen), "%+v", bug)

@@ -16,10 +16,10 @@ func (w *world) isMember(id string) bool {
 	return slices.Contains(voters, id) || slices.Contains(others, id)
 }
 
-// membership grows the cluster from three to five voters and back, replaces
+// changeMembers grows the cluster from three to five voters and back, replaces
 // wiped nodes, and removes leaders.
-func (w *world) membership(rng *rand.Rand) {
-	names, life := 3, uint64(1)
+func (w *world) changeMembers(rng *rand.Rand) {
+	names, incarnation := 3, uint64(1)
 	for w.pause(time.Duration(3000+rng.IntN(25000)) * time.Millisecond) {
 		w.retire()
 		voters, others := w.members()
@@ -43,8 +43,8 @@ func (w *world) membership(rng *rand.Rand) {
 				names++
 				name = 6 + names
 			}
-			life++
-			h := w.add(simID(name, life))
+			incarnation++
+			h := w.add(simID(name, incarnation))
 			h.start()
 			n := w.running(h)
 			if n == nil || n.r.Bind(simCluster) != nil {
@@ -53,7 +53,7 @@ func (w *world) membership(rng *rand.Rand) {
 			ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 			err := l.r.AddNonvoter(ctx, h.id)
 			cancel()
-			w.o.say(h.id, fmt.Sprintf("joins: %v", err))
+			w.o.logEvent(h.id, fmt.Sprintf("joins: %v", err))
 			if err == nil && rng.IntN(4) > 0 {
 				w.pause(time.Duration(rng.IntN(3000)) * time.Millisecond)
 				w.promote(h.id)
@@ -79,7 +79,7 @@ func (w *world) promote(id string) {
 			ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 			err := l.r.AddVoter(ctx, id)
 			cancel()
-			w.o.say(id, fmt.Sprintf("gets a vote: %v", err))
+			w.o.logEvent(id, fmt.Sprintf("gets a vote: %v", err))
 			return
 		}
 		if !w.pause(200 * time.Millisecond) {
@@ -105,7 +105,7 @@ func (w *world) remove(id string) {
 	err := l.r.RemovePeer(ctx, id)
 	cancel()
 	w.o.count(func(c *counts) { c.Members++ })
-	w.o.say(id, fmt.Sprintf("is removed by %s: %v", l.id, err))
+	w.o.logEvent(id, fmt.Sprintf("is removed by %s: %v", l.id, err))
 }
 
 // retire stops nodes that were created over a minute ago and are not members. It keeps their disks, in case they turn
@@ -115,7 +115,7 @@ func (w *world) retire() {
 		return
 	}
 	for _, h := range w.all() {
-		if time.Since(h.born) > time.Minute && !w.isMember(h.id) {
+		if time.Since(h.created) > time.Minute && !w.isMember(h.id) {
 			h.kill()
 		}
 	}

@@ -10,15 +10,15 @@ import (
 // simModel predicts the state machine's decisions. It is a second implementation, as simple as possible, with
 // lists and linear searches.
 type simModel struct {
-	next      record.Position
-	topics    []*simTopic // all that ever existed, by id
-	limits    entry.Limits
-	producers []*simProducer // least recently appended first
-	keys      []simKey       // oldest first
-	gone      map[[16]byte]uint64
-	lost      map[[16]byte]uint64 // request key → entry at which it was forgotten
-	maxProd   int
-	maxKeys   int
+	next             record.Position
+	topics           []*simTopic // all that ever existed, by id
+	limits           entry.Limits
+	producers        []*simProducer // least recently appended first
+	keys             []simKey       // oldest first
+	evictedProducers map[[16]byte]uint64
+	evictedKeys      map[[16]byte]uint64 // request key → entry at which it was forgotten
+	maxProducers     int
+	maxKeys          int
 
 	consumers map[record.Consumer]*simConsumer
 	epochs    map[uint64]*simConsumer                                 // all that ever existed
@@ -33,10 +33,10 @@ type simProducer struct {
 }
 
 type simBatch struct {
-	firstSeq uint64
-	offset   record.Offset
-	count    uint32
-	placed   map[int]record.Position // the position of each accepted part, by its index in the batch
+	firstSeq  uint64
+	offset    record.Offset
+	count     uint32
+	positions map[int]record.Position // the position of each accepted part, by its index in the batch
 }
 
 type simKey struct {
@@ -46,8 +46,8 @@ type simKey struct {
 	offset record.Offset
 }
 
-func newSimModel(maxProd, maxKeys int) *simModel {
-	m := &simModel{maxProd: maxProd, maxKeys: maxKeys, gone: map[[16]byte]uint64{}, lost: map[[16]byte]uint64{}}
+func newSimModel(maxProducers, maxKeys int) *simModel {
+	m := &simModel{maxProducers: maxProducers, maxKeys: maxKeys, evictedProducers: map[[16]byte]uint64{}, evictedKeys: map[[16]byte]uint64{}}
 	m.consumers, m.epochs = map[record.Consumer]*simConsumer{}, map[uint64]*simConsumer{}
 	m.create(record.DefaultTopic, 0)
 	return m
@@ -69,7 +69,7 @@ func (m *simModel) remember(index uint64, key record.Key, t *simTopic, part int)
 		return
 	}
 	if m.keys = append(m.keys, simKey{key, t, part, record.Offset(len(t.records))}); len(m.keys) > m.maxKeys {
-		m.lost[m.keys[0].key] = index
+		m.evictedKeys[m.keys[0].key] = index
 		m.keys = m.keys[1:]
 	}
 }
@@ -89,14 +89,14 @@ func (m *simModel) decide(index uint64, h *entry.Batch, records []byte) machine.
 		}
 	}
 	o := machine.Outcome{Verdict: machine.Accepted, Count: h.Count}
-	var placed map[int]record.Position
+	var positions map[int]record.Position
 	switch offset, known := m.recall(h.Key, m.topics[0], 0); {
 	case h.Marks != nil:
 		for i := range h.Marks {
 			o.Marks = append(o.Marks, m.mark(&h.Marks[i], nil))
 		}
 	case h.Parts != nil:
-		o.Parts, placed = m.decideParts(index, h)
+		o.Parts, positions = m.decideParts(index, h)
 	case known:
 		o.Verdict, o.Offset = machine.Duplicate, offset
 	default:
@@ -113,10 +113,10 @@ func (m *simModel) decide(index uint64, h *entry.Batch, records []byte) machine.
 		if h.Epoch > p.epoch {
 			p.epoch, p.batches = h.Epoch, nil
 		}
-		p.batches = append(p.batches, simBatch{h.FirstSeq, o.Offset, h.Count, placed})
+		p.batches = append(p.batches, simBatch{h.FirstSeq, o.Offset, h.Count, positions})
 		m.producers = append(m.producers, p)
-		if len(m.producers) > m.maxProd {
-			m.gone[m.producers[0].id] = index
+		if len(m.producers) > m.maxProducers {
+			m.evictedProducers[m.producers[0].id] = index
 			m.producers = m.producers[1:]
 		}
 	}
@@ -139,7 +139,7 @@ func (m *simModel) refuse(p *simProducer, h *entry.Batch) (machine.Outcome, bool
 	for i, b := range p.batches {
 		want = b.firstSeq + uint64(b.count)
 		if i >= len(p.batches)-record.Window && b.firstSeq == h.FirstSeq && b.count == h.Count {
-			return machine.Outcome{Verdict: machine.Duplicate, Offset: b.offset, Count: b.count, Parts: m.repeatParts(h, b.placed)}, true
+			return machine.Outcome{Verdict: machine.Duplicate, Offset: b.offset, Count: b.count, Parts: m.repeatParts(h, b.positions)}, true
 		}
 	}
 	return machine.Outcome{Verdict: machine.Gap, Want: want}, h.FirstSeq != want

@@ -21,26 +21,26 @@ import (
 // replays old RPCs on new connections. TCP repeats and reorders nothing within a connection, so this is the
 // only way for an RPC to arrive twice, late or out of order.
 type simNet struct {
-	mu     sync.Mutex
-	rng    *rand.Rand          // guarded by mu
-	delay  time.Duration       // mean delay of a piece; guarded by mu
-	breaks int                 // connections broken per 10,000 pieces; guarded by mu
-	held   map[[2]string]bool  // directions that pass nothing; guarded by mu
-	closed map[[2]string]bool  // {from, to} pairs that cannot open new connections; guarded by mu
-	live   map[*simConn]bool   // ends of open connections; guarded by mu
-	said   []saying            // a ring of old RPCs; guarded by mu
-	place  int                 // the slot of that ring to overwrite next
-	accept map[string]*simNode // the listening node, by id; guarded by mu
-	counts struct{ dials, ghosts, broken int }
+	mu       sync.Mutex
+	rng      *rand.Rand          // guarded by mu
+	delay    time.Duration       // mean delay of a piece; guarded by mu
+	breaks   int                 // connections broken per 10,000 pieces; guarded by mu
+	held     map[[2]string]bool  // directions that pass nothing; guarded by mu
+	closed   map[[2]string]bool  // {from, to} pairs that cannot open new connections; guarded by mu
+	live     map[*simConn]bool   // ends of open connections; guarded by mu
+	sent     []sentRPC           // a ring of old RPCs; guarded by mu
+	nextSlot int                 // the slot of that ring to overwrite next
+	accept   map[string]*simNode // the listening node, by id; guarded by mu
+	counts   struct{ dials, replays, broken int }
 }
 
-// saying is an RPC as it was sent.
-type saying struct {
+// sentRPC is an RPC as it was sent.
+type sentRPC struct {
 	from, to string
 	bytes    []byte
 }
 
-const rememberedSayings = 512
+const maxSentRPCs = 512
 
 func newSimNet(rng *rand.Rand) *simNet {
 	return &simNet{rng: rng, delay: time.Millisecond, held: map[[2]string]bool{}, closed: map[[2]string]bool{}, live: map[*simConn]bool{}, accept: map[string]*simNode{}}
@@ -109,8 +109,8 @@ func (n *simNet) isBlocked(from, to string) bool {
 	return n.held[[2]string{from, to}] || n.held[[2]string{to, from}] || n.closed[[2]string{from, to}]
 }
 
-// shut refuses new connections until release. Open connections keep working.
-func (n *simNet) shut(links ...[2]string) {
+// blockDials refuses new connections until release. Open connections keep working.
+func (n *simNet) blockDials(links ...[2]string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, l := range links {
@@ -174,25 +174,25 @@ func (n *simNet) drop(node *simNode) {
 }
 
 // remember keeps an RPC, and drops the oldest if the ring is full; mu is held.
-func (n *simNet) remember(s saying) {
-	if len(n.said) < rememberedSayings {
-		n.said = append(n.said, s)
+func (n *simNet) remember(s sentRPC) {
+	if len(n.sent) < maxSentRPCs {
+		n.sent = append(n.sent, s)
 		return
 	}
-	n.said[n.place] = s
-	n.place = (n.place + 1) % len(n.said)
+	n.sent[n.nextSlot] = s
+	n.nextSlot = (n.nextSlot + 1) % len(n.sent)
 }
 
-// ghost replays an old RPC to its original receiver, if that node still listens. It discards the answer.
-func (n *simNet) ghost(cluster string) bool {
+// replayRPC replays an old RPC to its original receiver, if that node still listens. It discards the answer.
+func (n *simNet) replayRPC(cluster string) bool {
 	n.mu.Lock()
-	if len(n.said) == 0 {
+	if len(n.sent) == 0 {
 		n.mu.Unlock()
 		return false
 	}
-	s := n.said[n.rng.IntN(len(n.said))]
+	s := n.sent[n.rng.IntN(len(n.sent))]
 	peer := n.accept[s.to]
-	n.counts.ghosts++
+	n.counts.replays++
 	n.mu.Unlock()
 	if peer == nil || !peer.alive.Load() {
 		return false
@@ -312,14 +312,14 @@ func (p *simPipe) arrived(b []byte) (n int, next time.Time, err error) {
 
 // simConn is one end of a connection.
 type simConn struct {
-	net      *simNet
-	node     *simNode // the owner of this end, or nil
-	from, to string
-	client   bool
-	in, out  *simPipe
-	peer     *simConn
-	begun    bool   // the preface is written
-	snapshot []byte // an InstallSnapshot whose body comes next
+	net         *simNet
+	node        *simNode // the owner of this end, or nil
+	from, to    string
+	client      bool
+	in, out     *simPipe
+	peer        *simConn
+	sentPreface bool   // the preface is written
+	snapshot    []byte // an InstallSnapshot whose body comes next
 }
 
 var _ net.Conn = (*simConn)(nil)
@@ -350,10 +350,10 @@ func (c *simConn) Write(b []byte) (int, error) {
 		at = time.Time{}
 	}
 	broken := n.breaks > 0 && n.rng.IntN(10000) < n.breaks
-	if c.client && c.begun {
+	if c.client && c.sentPreface {
 		c.note(data)
 	}
-	c.begun = true
+	c.sentPreface = true
 	if broken {
 		n.counts.broken++
 	}
@@ -379,7 +379,7 @@ func (c *simConn) note(data []byte) {
 		return
 	}
 	if c.node != nil && c.net.rng.IntN(8) == 0 {
-		c.net.remember(saying{c.from, c.to, data})
+		c.net.remember(sentRPC{c.from, c.to, data})
 	}
 }
 

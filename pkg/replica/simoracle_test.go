@@ -9,13 +9,13 @@ import (
 
 // Votes of term 23 may arrive after term 24 has committed an entry of term 22. The leader that they elect lacks that
 // entry, which is not a violation.
-func TestLeaderCompletenessIsOfTheCommittingTerm(t *testing.T) {
+func TestLeaderCompletenessUsesTheTermOfTheCommit(t *testing.T) {
 	for by, want := range map[uint64]bool{22: false, 23: true, 24: true} {
 		o := newOracle(newSimModel(1, 1))
 		n := &simNode{id: "n2.00000001"}
 		n.alive.Store(true)
-		o.chosen, o.by = []uint64{0, 22}, []uint64{0, by}
-		o.became(n, raft.Leader, 23)
+		o.committedTerms, o.committedIn = []uint64{0, 22}, []uint64{0, by}
+		o.checkStateChange(n, raft.Leader, 23)
 		require.Equal(t, want, o.found == nil, "committed by term %d: %v", by, o.found)
 	}
 }
@@ -27,9 +27,9 @@ func TestAVoteCountsOnceItIsStored(t *testing.T) {
 		stored string // what the disk holds after the crash during its vote for itself
 		want   string // the violated check
 	}{
-		"it was lost":             {"", ""},
-		"it was there after all":  {id, "one vote a term"},
-		"something else is there": {"n2.00000001", "vote and term stay"},
+		"the vote was lost":       {"", ""},
+		"the vote was stored":     {id, "one vote a term"},
+		"another vote is on disk": {"n2.00000001", "vote and term stay"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			o := newOracle(newSimModel(1, 1))
@@ -37,14 +37,14 @@ func TestAVoteCountsOnceItIsStored(t *testing.T) {
 			n.alive.Store(true)
 			stable := map[string]string{"CurrentTerm": term, "LastVoteTerm": term}
 			open := func() {
-				o.recalled(id, o.shadow(id), func(key string) string { return stable[key] })
+				o.checkTermAndVote(id, o.shadow(id), func(key string) string { return stable[key] })
 			}
 			open()
-			o.setting(n, "LastVoteCand", id) // the node dies before this Set returns
+			o.beforeSet(n, "LastVoteCand", id) // the node dies before this Set returns
 			stable["LastVoteCand"] = tc.stored
 			open()
 			if o.found == nil {
-				o.setting(n, "LastVoteCand", "n10.00000002")
+				o.beforeSet(n, "LastVoteCand", "n10.00000002")
 			}
 			if tc.want == "" {
 				require.Nil(t, o.found)

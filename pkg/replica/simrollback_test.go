@@ -23,11 +23,11 @@ import (
 // whole disks or single files. One node always keeps all committed entries, and is never away for longer than a
 // process takes to start. So nothing may be lost, and the cluster must recover after each rollback.
 func (w *world) playRollbacks() {
-	w.clients()
-	w.begin(w.rollbacks)
-	w.begin(w.ghosts)
-	w.begin(w.retention)
-	w.topics()
+	w.startClients()
+	w.spawn(w.injectRollbacks)
+	w.spawn(w.replayRPCs)
+	w.spawn(w.advanceRetention)
+	w.startTopicClients()
 	w.pause(w.opt.length)
 }
 
@@ -35,9 +35,9 @@ func (w *world) playRollbacks() {
 // and stands for the restore of a machine.
 var rollbackParts = []string{"data/", "data/", "data/", "data/log/", "data/raft-state", "data/acknowledged", "data/checkpoints/"}
 
-func (w *world) rollbacks(rng *rand.Rand) {
-	ms := func(least, most int) time.Duration {
-		return time.Duration(least+rng.IntN(most-least)) * time.Millisecond
+func (w *world) injectRollbacks(rng *rand.Rand) {
+	ms := func(minMillis, maxMillis int) time.Duration {
+		return time.Duration(minMillis+rng.IntN(maxMillis-minMillis)) * time.Millisecond
 	}
 	for w.pause(ms(500, 5000)) {
 		hosts := w.all()
@@ -51,44 +51,44 @@ func (w *world) rollbacks(rng *rand.Rand) {
 			return
 		}
 		if rng.IntN(2) == 0 { // one node misses what the others commit
-			late := hosts[rng.IntN(len(hosts))].id
+			lagging := hosts[rng.IntN(len(hosts))].id
 			var links [][2]string
 			for _, h := range hosts {
-				links = append(links, [2]string{late, h.id}, [2]string{h.id, late})
+				links = append(links, [2]string{lagging, h.id}, [2]string{h.id, lagging})
 			}
 			w.net.hold(links...)
 			if !w.pause(ms(100, 3000)) {
 				return
 			}
 		}
-		keeps := w.complete()
-		if keeps == nil {
+		intact := w.mostCompleteHost()
+		if intact == nil {
 			w.net.release()
 			continue
 		}
-		all := rng.IntN(2) == 0   // every process ends, even on nodes without a rollback
-		power := rng.IntN(3) == 0 // by a loss of power
-		most := 1 + rng.IntN(2)*len(hosts)
+		stopsAll := rng.IntN(2) == 0  // every process ends, even on nodes without a rollback
+		powerLoss := rng.IntN(3) == 0 // by a loss of power
+		maxRollbacks := 1 + rng.IntN(2)*len(hosts)
 		part := rollbackParts[rng.IntN(len(rollbackParts))]
 		down := func(h *simHost) {
-			if power {
-				h.lose(rng.Uint64())
+			if powerLoss {
+				h.losePower(rng.Uint64())
 			} else {
 				h.kill()
 			}
 		}
 		var ended []*simHost
-		back := 0
+		rolledBack := 0
 		for _, i := range rng.Perm(len(hosts)) {
 			h := hosts[i]
-			goes := h != keeps && back < most && past[i] != nil
-			if !goes && !all {
+			rollsBack := h != intact && rolledBack < maxRollbacks && past[i] != nil
+			if !rollsBack && !stopsAll {
 				continue
 			}
 			down(h)
 			ended = append(ended, h)
-			if goes && w.rollBack(h, past[i], part) {
-				back++
+			if rollsBack && w.rollBack(h, past[i], part) {
+				rolledBack++
 			}
 		}
 		w.net.release()
@@ -98,27 +98,27 @@ func (w *world) rollbacks(rng *rand.Rand) {
 			}
 			h.start()
 		}
-		if !all && rng.IntN(2) == 0 { // the complete node ends too, a moment later
+		if !stopsAll && rng.IntN(2) == 0 { // the complete node ends too, a moment later
 			if !w.pause(ms(0, 500)) {
 				return
 			}
-			down(keeps)
+			down(intact)
 			if !w.pause(ms(0, 500)) {
 				return
 			}
-			keeps.start()
+			intact.start()
 		}
-		if !w.caughtUp() {
+		if !w.awaitCaughtUp() {
 			return
 		}
 	}
 }
 
-// complete returns the host of the running node with the most complete log. It has
+// mostCompleteHost returns the host of the running node with the most complete log. It has
 // every committed entry.
-func (w *world) complete() (best *simHost) {
+func (w *world) mostCompleteHost() (best *simHost) {
 	for _, n := range w.up() {
-		if best == nil || election.IsOlder(w.running(best).r.newest(), n.r.newest()) {
+		if best == nil || election.IsOlder(w.running(best).r.newestEntry(), n.r.newestEntry()) {
 			best = n.host
 		}
 	}
@@ -140,14 +140,14 @@ func (w *world) rollBack(h *simHost, past *memfs.FS, part string) bool {
 	r, err := Open(Config{ID: h.id, FS: mem.Kill(), Dir: "data", SegmentBytes: h.segment, CacheBytes: h.cache,
 		Dial: func(context.Context, string) (net.Conn, error) { return nil, net.ErrClosed }})
 	if err != nil {
-		w.o.say(h.id, "would not start on an older "+part)
+		w.o.logEvent(h.id, "would not start on an older "+part)
 		return false
 	}
 	_ = r.Close()
 	w.mu.Lock()
 	h.mem = mem
 	w.mu.Unlock()
-	w.o.forgets(h.id, part)
+	w.o.noteRollback(h.id, part)
 	return true
 }
 
@@ -184,9 +184,9 @@ func replaceFiles(dst, src *memfs.FS, prefix string) error {
 	return nil
 }
 
-// forgets notes that a dead node's disk no longer holds what the node stored. The oracle still counts the node's votes
-// for other nodes. It drops the node's votes for itself, because those candidacies ended with the process.
-func (o *oracle) forgets(id, part string) {
+// noteRollback notes that a dead node's disk no longer holds what the node stored. The oracle still counts the node's
+// votes for other nodes. It drops the node's votes for itself, because those candidacies ended with the process.
+func (o *oracle) noteRollback(id, part string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	s := o.shadow(id)
@@ -195,19 +195,19 @@ func (o *oracle) forgets(id, part string) {
 	clear(s.setting)
 	maps.DeleteFunc(s.votes, func(_, candidate string) bool { return candidate == id })
 	o.counts.Rollbacks++
-	o.note(id, "goes back to an older "+part)
+	o.logEventLocked(id, "goes back to an older "+part)
 }
 
-// caughtUp waits until there is a leader, and every node is ready and within 100 entries of it.
-func (w *world) caughtUp() bool {
-	what := ""
-	for late := time.Now().Add(time.Minute); time.Now().Before(late); {
+// awaitCaughtUp waits until there is a leader, and every node is ready and within 100 entries of it.
+func (w *world) awaitCaughtUp() bool {
+	problem := ""
+	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); {
 		if !w.pause(100 * time.Millisecond) {
 			return false
 		}
 		l := w.leader()
 		if l == nil || !l.r.View().IsLeader {
-			what = "no node leads"
+			problem = "no node leads"
 			continue
 		}
 		want := l.r.Stats().AppliedIndex
@@ -218,9 +218,9 @@ func (w *world) caughtUp() bool {
 		if behind < 0 {
 			return true
 		}
-		what = fmt.Sprintf("%s is not ready", w.all()[behind].id)
+		problem = fmt.Sprintf("%s is not ready", w.all()[behind].id)
 	}
-	w.o.violate("comes together", "a minute after a rollback: %s", what)
+	w.o.violate("cluster recovers", "a minute after a rollback: %s", problem)
 	return false
 }
 
@@ -241,11 +241,11 @@ func TestRollbacks(t *testing.T) {
 func TestRollbacksNeedTheRuleAboutVotes(t *testing.T) {
 	skipWithRace(t)
 	for seed := uint64(0); seed < 40; seed++ {
-		opt := simOptions{seed: seed, length: time.Minute, rollbacks: true, rules: func(r *rules) { r.recalls = false }}
+		opt := simOptions{seed: seed, length: time.Minute, rollbacks: true, rules: func(r *rules) { r.frontiers = false }}
 		if res := simulate(t, opt); res.found != nil {
 			t.Logf("seed %d, %v into it: %s: %s", seed, res.found.at, res.found.check, res.found.text)
 			return
 		}
 	}
-	t.Fatal("nothing was lost")
+	t.Fatal("no seed lost a record without the rule")
 }

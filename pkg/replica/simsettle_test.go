@@ -5,16 +5,16 @@ import (
 	"time"
 )
 
-// settle ends all trouble and checks that the cluster recovers: it has a leader and takes produces, and every
+// settle ends all faults and checks that the cluster recovers: it has a leader and takes produces, and every
 // member has all records.
 func (w *world) settle() {
 	w.net.release()
 	w.net.mu.Lock()
 	w.net.breaks, w.net.delay = 0, time.Millisecond
 	w.net.mu.Unlock()
-	w.o.say("", "trouble ends")
-	late := time.Now().Add(2 * time.Minute)
-	var what string
+	w.o.logEvent("", "faults end")
+	deadline := time.Now().Add(2 * time.Minute)
+	var problem string
 	for ; ; time.Sleep(250 * time.Millisecond) {
 		if w.o.hasFailed() {
 			return
@@ -26,36 +26,36 @@ func (w *world) settle() {
 				n.disk.broken.Store(false)
 				n.disk.thaw()
 				n.disk.mu.Lock()
-				n.disk.slow = h.slow
+				n.disk.syncTime = h.syncTime
 				n.disk.mu.Unlock()
 			}
 			if n == nil && w.isMember(h.id) {
 				h.start()
 			}
 		}
-		if what = w.together(); what == "" {
+		if problem = w.recoveryProblem(); problem == "" {
 			break
 		}
-		if time.Now().After(late) {
-			w.o.violate("comes together", "two minutes after the end of all trouble: %s", what)
+		if time.Now().After(deadline) {
+			w.o.violate("cluster recovers", "two minutes after the last fault: %s", problem)
 			return
 		}
 	}
-	w.final()
+	w.checkAllRecords()
 	w.drain()
 }
 
-// together returns "" if the cluster has recovered, and otherwise describes the problem.
-func (w *world) together() string {
+// recoveryProblem returns "" if the cluster has recovered, and otherwise describes the problem.
+func (w *world) recoveryProblem() string {
 	l := w.leader()
 	if l == nil || !l.r.View().IsLeader {
 		return "no leader"
 	}
 	x, err := l.r.Submit(Batch{Count: 1, Records: Framed(fmt.Sprintf("end/%d", time.Now().UnixNano()))})
 	if err != nil {
-		return fmt.Sprintf("the leader %s takes nothing: %v", l.id, err)
+		return fmt.Sprintf("the leader %s refuses a batch: %v", l.id, err)
 	}
-	if _, err := within(x, 5*time.Second); err != nil {
+	if _, err := waitFor(x, 5*time.Second); err != nil {
 		return fmt.Sprintf("the leader %s commits nothing: %v", l.id, err)
 	}
 	time.Sleep(500 * time.Millisecond)
@@ -86,20 +86,20 @@ func (w *world) together() string {
 	return ""
 }
 
-// final reads all records of every member.
-func (w *world) final() {
+// checkAllRecords reads all records of every member.
+func (w *world) checkAllRecords() {
 	voters, others := w.members()
 	for _, id := range append(voters, others...) {
 		w.mu.Lock()
 		n := w.hosts[id].node
 		w.mu.Unlock()
-		w.finalTopics(n)
+		w.checkAllTopics(n)
 		log := n.r.Log()
 		w.o.mu.Lock()
 		all := uint64(len(w.o.content))
 		w.o.mu.Unlock()
 		if v := log.Visible(); v != all {
-			w.o.violate("comes together", "%s shows %d records of %d", id, v, all)
+			w.o.violate("cluster recovers", "%s shows %d records of %d", id, v, all)
 		}
 		for off := log.Lowest(); off < log.Visible(); {
 			batches, err := log.Read(off, 1<<16)
@@ -108,10 +108,10 @@ func (w *world) final() {
 				continue
 			}
 			if err != nil || len(batches) == 0 {
-				w.o.violate("committed stays readable", "%s at offset %d of [%d, %d): %v", id, off, log.Lowest(), log.Visible(), err)
+				w.o.violate("committed stays readable", "%s at position %d of [%d, %d): %v", id, off, log.Lowest(), log.Visible(), err)
 				return
 			}
-			w.o.reads(n, batches, log.Visible())
+			w.o.checkRead(n, batches, log.Visible())
 			last := batches[len(batches)-1]
 			off = last.FirstOffset + uint64(last.Count)
 		}

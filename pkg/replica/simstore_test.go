@@ -17,17 +17,17 @@ import (
 func (h *simHost) probe(n *simNode) *probe {
 	o := h.w.o
 	bugs := h.w.opt.bugs
-	bugs.machine.MaxProducers, bugs.machine.MaxKeys = o.model.maxProd, o.model.maxKeys
+	bugs.machine.MaxProducers, bugs.machine.MaxKeys = o.model.maxProducers, o.model.maxKeys
 	if h.ownLimit {
 		bugs.machine.MaxTopics = h.maxTopics
 	}
 	return &probe{
 		bugs:          bugs,
-		commitTimeout: h.w.commit,
+		commitTimeout: h.w.commitTimeout,
 		stores: func(s *raftstore.Store) (raft.LogStore, raft.StableStore) {
 			p := &simStore{Store: s, n: n, o: o}
 			if n.alive.Load() {
-				o.opened(n.id, s.Log(), p.get)
+				o.checkOpened(n.id, s.Log(), p.get)
 			}
 			return p, p
 		},
@@ -37,21 +37,21 @@ func (h *simHost) probe(n *simNode) *probe {
 			}
 			return s
 		},
-		started: func(r *raft.Raft) { o.configured(n, r) },
-		state:   func(r *raft.Raft, s raft.RaftState) { o.became(n, s, r.CurrentTerm()) },
-		ready:   func(next record.Position) { o.ready(n, uint64(next)) },
-		made: func(m *machine.Machine, next record.Position) {
-			o.made(n, m, uint64(next))
+		started: func(r *raft.Raft) { o.checkConfiguration(n, r) },
+		state:   func(r *raft.Raft, s raft.RaftState) { o.checkStateChange(n, s, r.CurrentTerm()) },
+		ready:   func(next record.Position) { o.checkReady(n, uint64(next)) },
+		onMachine: func(m *machine.Machine, next record.Position) {
+			o.checkRestored(n, m, uint64(next))
 		},
 		applied: func(l *raft.Log, m *machine.Machine, outcomes []machine.Outcome, pub []commitlog.Applied) {
-			o.applies(n, l, m, outcomes, pub)
+			o.checkApplied(n, l, m, outcomes, pub)
 		},
 	}
 }
 
-// configured compares Raft's starting configuration with the newest one in the log. If the log has none, it
+// checkConfiguration compares Raft's starting configuration with the newest one in the log. If the log has none, it
 // uses the newest committed one below the log's start.
-func (o *oracle) configured(n *simNode, r *raft.Raft) {
+func (o *oracle) checkConfiguration(n *simNode, r *raft.Raft) {
 	f := r.GetConfiguration()
 	if f.Error() != nil {
 		return
@@ -63,18 +63,18 @@ func (o *oracle) configured(n *simNode, r *raft.Raft) {
 		return
 	}
 	s := o.shadow(n.id)
-	var at place
+	var at entryID
 	want, ok := "", false
 	for i := s.last().index; i > s.start.index && !ok; i-- {
 		at, _ = s.at(i)
 		want, ok = o.configs[at]
 	}
-	for i := min(s.start.index, uint64(len(o.chosen)-1)); i > 0 && !ok; i-- {
-		at = place{i, o.chosen[i]}
+	for i := min(s.start.index, uint64(len(o.committedTerms)-1)); i > 0 && !ok; i-- {
+		at = entryID{i, o.committedTerms[i]}
 		want, ok = o.configs[at]
 	}
 	if servers := fmt.Sprint(got.Servers); ok && servers != want {
-		o.violated("configuration", "%s starts with %s, but entry %d, the newest it has, says %s", n.id, servers, at.index, want)
+		o.violateLocked("configuration", "%s starts with %s, but entry %d, the newest it has, says %s", n.id, servers, at.index, want)
 	}
 }
 
@@ -89,11 +89,11 @@ func (s *simStore) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{
 
 func (s *simStore) StoreLogs(logs []*raft.Log) error {
 	s.n.disk.wait()
-	s.o.storing(s.n, logs)
+	s.o.beforeStore(s.n, logs)
 	err := s.Store.StoreLogs(logs)
 	if err == nil {
-		s.o.storedAll(s.n)
-		if s.n.host.shows {
+		s.o.afterStore(s.n)
+		if s.n.host.showsUncommitted {
 			s.show(logs)
 		}
 		s.n.disk.wait()
@@ -117,10 +117,10 @@ func (s *simStore) show(logs []*raft.Log) {
 
 func (s *simStore) DeleteRange(first, last uint64) error {
 	s.n.disk.wait()
-	s.o.cutting(s.n, first)
+	s.o.beforeTruncate(s.n, first)
 	err := s.Store.DeleteRange(first, last)
 	if err == nil {
-		s.o.cut(s.n, first)
+		s.o.afterTruncate(s.n, first)
 	}
 	return err
 }
@@ -138,14 +138,14 @@ func (s *simStore) get(key string) string {
 
 func (s *simStore) Set(key, val []byte) error {
 	s.n.disk.wait()
-	s.o.setting(s.n, string(key), string(val))
+	s.o.beforeSet(s.n, string(key), string(val))
 	vote := string(key) != "CurrentTerm"
-	if h := s.n.host; !(h.forgetVote && vote || h.oldTerm && !vote) {
+	if h := s.n.host; !(h.forgetVote && vote || h.forgetTerm && !vote) {
 		if err := s.Store.Set(key, val); err != nil {
 			return err
 		}
 	}
-	s.o.set(s.n, string(key), string(val))
+	s.o.afterSet(s.n, string(key), string(val))
 	return nil
 }
 

@@ -20,13 +20,13 @@ var simNames = []string{record.DefaultTopic, "a", "b", "c", "d"}
 
 func simName(rng *rand.Rand) string { return simNames[rng.IntN(len(simNames))] }
 
-// topics starts the clients of topics. With every fourth seed, the cluster never enables topics.
-func (w *world) topics() {
-	w.begin(w.topicReader)
+// startTopicClients starts the clients of topics. With every fourth seed, the cluster never enables topics.
+func (w *world) startTopicClients() {
+	w.spawn(w.topicReader)
 	if w.opt.seed%4 != 0 {
-		w.begin(w.administer)
+		w.spawn(w.administer)
 		if w.opt.consumers {
-			w.consumers()
+			w.startConsumers()
 		}
 	}
 }
@@ -92,9 +92,9 @@ func (p *simProxy) makeGroup(n *simNode, seq uint64) []record.Part {
 	return group
 }
 
-// acksParts checks the result that a producer got for a batch with parts. An acknowledged part must be at its
+// checkPartAcks checks the result that a producer got for a batch with parts. An acknowledged part must be at its
 // offset, and a refused one must not be in the log.
-func (o *oracle) acksParts(n *simNode, b *Batch, res Result) {
+func (o *oracle) checkPartAcks(n *simNode, b *Batch, res Result) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if !n.alive.Load() {
@@ -108,17 +108,17 @@ func (o *oracle) acksParts(n *simNode, b *Batch, res Result) {
 		case r.Err == nil:
 			o.counts.Parts++
 			if !slices.ContainsFunc(o.model.topics, func(t *simTopic) bool { return t.name == p.Topic && t.has(r.Offset, want, res.Position) }) {
-				o.violated("acknowledged", "%s acknowledges %q at offset %d of %s, below position %d", n.id, want, r.Offset, p.Topic, res.Position)
+				o.violateLocked("acknowledged", "%s acknowledges %q at offset %d of %s, below position %d", n.id, want, r.Offset, p.Topic, res.Position)
 			}
 		case errors.Is(r.Err, ErrOutcomeUnknown):
 			o.counts.PartsUnknown++
 			if !res.Duplicate {
-				o.violated("acknowledged", "%s does not know the outcome of the new part %q", n.id, want)
+				o.violateLocked("acknowledged", "%s does not know the outcome of the new part %q", n.id, want)
 			}
 		default:
 			o.counts.PartsRefused++
-			if _, there := o.first[want[0]]; there && !keyed && o.model.gone[b.Producer] == 0 {
-				o.violated("acknowledged", "%s refuses %q, which is in the log: %v", n.id, want, r.Err)
+			if _, there := o.positions[want[0]]; there && !keyed && o.model.evictedProducers[b.Producer] == 0 {
+				o.violateLocked("acknowledged", "%s refuses %q, which is in the log: %v", n.id, want, r.Err)
 			}
 		}
 	}
@@ -156,7 +156,7 @@ func (w *world) readTopic(n *simNode, t catalog.Topic, offset record.Offset, max
 	}
 	model := o.model.topics[t.ID-1]
 	if below := sort.Search(len(model.records), func(i int) bool { return model.records[i].position >= t.Position }); below != int(t.Next) {
-		o.violated("visible", "%s shows %d records of %s at position %d, and there are %d", n.id, t.Next, t.Name, t.Position, below)
+		o.violateLocked("visible", "%s shows %d records of %s at position %d, and there are %d", n.id, t.Next, t.Name, t.Position, below)
 		return t.Next
 	}
 	var outside *commitlog.OutOfRangeError
@@ -167,14 +167,14 @@ func (w *world) readTopic(n *simNode, t catalog.Topic, offset record.Offset, max
 	}
 	if err != nil {
 		if e != nil && e == n.r.engine.Load() && !n.faulty.Load() {
-			o.violated("committed stays readable", "%s at offset %d of %s, which keeps all from %d on: %v", n.id, offset, t.Name, model.lowest, err)
+			o.violateLocked("committed stays readable", "%s at offset %d of %s, which keeps all from %d on: %v", n.id, offset, t.Name, model.lowest, err)
 		}
 		return t.Next
 	}
 	o.counts.TopicReads++
 	for _, b := range batches {
 		if !b.Has(offset) || !model.has(b.First, texts(b.Records), b.End()) || model.records[b.First].position != b.Position {
-			o.violated("committed only", "%s reads %q at %d, position %d, for offset %d of %s", n.id, texts(b.Records), b.First, b.Position, offset, t.Name)
+			o.violateLocked("committed only", "%s reads %q at %d, position %d, for offset %d of %s", n.id, texts(b.Records), b.First, b.Position, offset, t.Name)
 			return t.Next
 		}
 		offset = b.Next()
@@ -182,13 +182,13 @@ func (w *world) readTopic(n *simNode, t catalog.Topic, offset record.Offset, max
 	return offset
 }
 
-// finalTopics checks that a node has exactly the topics of the model, and reads all their records.
-func (w *world) finalTopics(n *simNode) {
+// checkAllTopics checks that a node has exactly the topics of the model, and reads all their records.
+func (w *world) checkAllTopics(n *simNode) {
 	for _, name := range append([]string{simJobs, simJobs + record.DeadSuffix}, simNames...) {
 		t, err := n.r.Topics().Find(name)
 		w.o.mu.Lock()
 		if want := w.o.model.topic(name); (want == nil) != (err != nil) || want != nil && want.id != t.ID {
-			w.o.violated("comes together", "%s has topic %s with id %d: %v", n.id, name, t.ID, err)
+			w.o.violateLocked("cluster recovers", "%s has topic %s with id %d: %v", n.id, name, t.ID, err)
 		}
 		w.o.mu.Unlock()
 		for offset := record.Offset(0); offset < t.Next; {

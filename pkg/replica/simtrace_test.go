@@ -27,34 +27,34 @@ type violation struct {
 	at          time.Duration
 }
 
-// note adds an event to the trace; mu is held.
-func (o *oracle) note(node, what string, args ...uint64) {
+// logEventLocked adds an event to the trace; mu is held.
+func (o *oracle) logEventLocked(node, what string, args ...uint64) {
 	e := event{at: time.Since(o.begin), node: node, what: what}
 	copy(e.args[:], args)
-	o.trace[o.seen%len(o.trace)] = e
-	o.seen++
+	o.trace[o.eventCount%len(o.trace)] = e
+	o.eventCount++
 }
 
-func (o *oracle) say(node, what string, args ...uint64) {
+func (o *oracle) logEvent(node, what string, args ...uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.note(node, what, args...)
+	o.logEventLocked(node, what, args...)
 }
 
-// violated notes the first violation; mu is held.
-func (o *oracle) violated(check, format string, args ...any) {
+// violateLocked notes the first violation; mu is held.
+func (o *oracle) violateLocked(check, format string, args ...any) {
 	if o.found != nil {
 		return
 	}
 	o.found = &violation{check: check, text: fmt.Sprintf(format, args...), at: time.Since(o.begin)}
-	o.note("", "VIOLATION "+check)
+	o.logEventLocked("", "VIOLATION "+check)
 	close(o.stop)
 }
 
 func (o *oracle) violate(check, format string, args ...any) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.violated(check, format, args...)
+	o.violateLocked(check, format, args...)
 }
 
 func (o *oracle) hasFailed() bool {
@@ -68,7 +68,7 @@ func (o *oracle) tail(n int) string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	var b strings.Builder
-	for i := max(0, o.seen-min(n, len(o.trace))); i < o.seen; i++ {
+	for i := max(0, o.eventCount-min(n, len(o.trace))); i < o.eventCount; i++ {
 		e := o.trace[i%len(o.trace)]
 		fmt.Fprintf(&b, "%12.6fs %-14s %s", e.at.Seconds(), e.node, e.what)
 		for k := len(e.args); k > 0; k-- {

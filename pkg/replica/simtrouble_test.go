@@ -12,26 +12,26 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// run runs f in a bubble.
-func run(t *testing.T, f func()) { testutil.Bubble(t, func(*testing.T) { f() }) }
+// inBubble runs f in a bubble.
+func inBubble(t *testing.T, f func()) { testutil.Bubble(t, func(*testing.T) { f() }) }
 
 // play runs clients and faults until the time is over or the oracle finds a violation.
 func (w *world) play() {
-	w.clients()
-	w.begin(w.weather)
-	w.begin(w.crashes)
-	w.begin(w.disks)
-	w.begin(w.ghosts)
-	w.begin(w.crafts)
-	w.begin(w.leaders)
-	w.begin(w.retention)
-	w.begin(w.membership)
-	w.topics()
+	w.startClients()
+	w.spawn(w.injectNetworkFaults)
+	w.spawn(w.injectCrashes)
+	w.spawn(w.injectDiskFaults)
+	w.spawn(w.replayRPCs)
+	w.spawn(w.sendCraftedCheckpoints)
+	w.spawn(w.transferLeadership)
+	w.spawn(w.advanceRetention)
+	w.spawn(w.changeMembers)
+	w.startTopicClients()
 	w.pause(w.opt.length)
 }
 
-// begin runs f in a goroutine with its own random source.
-func (w *world) begin(f func(*rand.Rand)) {
+// spawn runs f in a goroutine with its own random source.
+func (w *world) spawn(f func(*rand.Rand)) {
 	w.streams++
 	rng := rand.New(rand.NewPCG(w.opt.seed, 1000+w.streams))
 	w.wg.Add(1)
@@ -41,8 +41,8 @@ func (w *world) begin(f func(*rand.Rand)) {
 	}()
 }
 
-// clients starts the producers and readers.
-func (w *world) clients() {
+// startClients starts the producers and readers.
+func (w *world) startClients() {
 	producers := uint64(0)
 	next := func() uint64 { // the producers share one bubble, but run on several goroutines
 		w.mu.Lock()
@@ -53,17 +53,17 @@ func (w *world) clients() {
 	keyed := make([]*simKeys, 4)
 	for i := range keyed {
 		keyed[i] = &simKeys{}
-		w.begin(func(rng *rand.Rand) {
+		w.spawn(func(rng *rand.Rand) {
 			(&simProxy{w: w, rng: rng, keyed: keyed[i/2*2], next: next}).run()
 		})
 	}
-	w.begin(w.anonymous)
-	w.begin(w.reader)
-	w.begin(w.reader)
+	w.spawn(w.produceAnonymously)
+	w.spawn(w.reader)
+	w.spawn(w.reader)
 }
 
-// weather causes random network faults.
-func (w *world) weather(rng *rand.Rand) {
+// injectNetworkFaults causes random network faults.
+func (w *world) injectNetworkFaults(rng *rand.Rand) {
 	for w.pause(time.Duration(1+rng.IntN(8000)) * time.Millisecond) {
 		ids := w.listeners()
 		if len(ids) < 2 {
@@ -105,10 +105,10 @@ func (w *world) weather(rng *rand.Rand) {
 			for _, x := range ids {
 				links = append(links, [2]string{x, n})
 			}
-			w.o.say(n, "cannot be connected to")
-			w.net.shut(links...)
+			w.o.logEvent(n, "cannot be connected to")
+			w.net.blockDials(links...)
 		case len(links) > 0:
-			w.o.say(n, fmt.Sprintf("loses %d links", len(links)))
+			w.o.logEvent(n, fmt.Sprintf("loses %d links", len(links)))
 			w.net.hold(links...)
 		}
 		length := time.Duration(100+rng.IntN(2500)) * time.Millisecond
@@ -119,7 +119,7 @@ func (w *world) weather(rng *rand.Rand) {
 			return
 		}
 		w.net.release()
-		w.o.say("", "links are whole")
+		w.o.logEvent("", "links are restored")
 	}
 }
 
@@ -130,9 +130,9 @@ func (w *world) listeners() (ids []string) {
 	return ids
 }
 
-// crashes takes nodes down, one or all, between operations of a disk or in the
+// injectCrashes takes nodes down, one or all, between operations of a disk or in the
 // middle of one, and lets them come back.
-func (w *world) crashes(rng *rand.Rand) {
+func (w *world) injectCrashes(rng *rand.Rand) {
 	for w.pause(time.Duration(50+rng.IntN(7000)) * time.Millisecond) {
 		up := w.up()
 		if len(up) == 0 {
@@ -148,7 +148,7 @@ func (w *world) crashes(rng *rand.Rand) {
 				if seed%3 == 0 {
 					h.kill()
 				} else {
-					h.lose(seed + uint64(i))
+					h.losePower(seed + uint64(i))
 				}
 			}
 		}
@@ -168,7 +168,7 @@ func (w *world) crashes(rng *rand.Rand) {
 		}
 		down(hit...)
 		if rng.IntN(6) == 0 { // a longer outage, perhaps until no log has the entries that the node lacks
-			w.revive(n.host, time.Duration(2+rng.IntN(40))*time.Second)
+			w.restartAfter(n.host, time.Duration(2+rng.IntN(40))*time.Second)
 			hit = slices.DeleteFunc(hit, func(h *simHost) bool { return h == n.host })
 		}
 		if !w.pause(time.Duration(rng.IntN(400)) * time.Millisecond) {
@@ -178,14 +178,14 @@ func (w *world) crashes(rng *rand.Rand) {
 			if rng.IntN(4) > 0 {
 				h.start()
 			} else {
-				w.revive(h, time.Duration(rng.IntN(4000))*time.Millisecond)
+				w.restartAfter(h, time.Duration(rng.IntN(4000))*time.Millisecond)
 			}
 		}
 	}
 }
 
-// revive starts a machine after a while.
-func (w *world) revive(h *simHost, after time.Duration) {
+// restartAfter starts a machine after a while.
+func (w *world) restartAfter(h *simHost, after time.Duration) {
 	w.wg.Add(1)
 	go func() {
 		defer w.wg.Done()
@@ -195,13 +195,13 @@ func (w *world) revive(h *simHost, after time.Duration) {
 	}()
 }
 
-// disks makes disks slow, full, broken or stuck. It also suspends whole nodes, by halting their network and
+// injectDiskFaults makes disks slow, full, broken or stuck. It also suspends whole nodes, by halting their network and
 // disk together. It restarts nodes that stop because of these faults.
-func (w *world) disks(rng *rand.Rand) {
+func (w *world) injectDiskFaults(rng *rand.Rand) {
 	for w.pause(time.Duration(500+rng.IntN(15000)) * time.Millisecond) {
 		for _, h := range w.all() {
 			w.mu.Lock()
-			long := h.node == nil && time.Since(h.away) > time.Minute
+			long := h.node == nil && time.Since(h.downSince) > time.Minute
 			w.mu.Unlock()
 			if long && w.isMember(h.id) {
 				h.start()
@@ -214,7 +214,7 @@ func (w *world) disks(rng *rand.Rand) {
 		n := up[rng.IntN(len(up))]
 		w.o.count(func(c *counts) { c.Faults++ })
 		kind := rng.IntN(5)
-		w.o.say(n.id, []string{"has a full disk", "has a broken disk", "has a stuck disk", "is stopped", "has a slow disk"}[kind])
+		w.o.logEvent(n.id, []string{"has a full disk", "has a broken disk", "has a stuck disk", "is stopped", "has a slow disk"}[kind])
 		n.faulty.Store(true)
 		switch kind {
 		case 0:
@@ -241,11 +241,11 @@ func (w *world) disks(rng *rand.Rand) {
 			w.net.release()
 		case 4:
 			n.disk.mu.Lock()
-			n.disk.slow *= 20
+			n.disk.syncTime *= 20
 			n.disk.mu.Unlock()
 		}
 		if rng.IntN(2) == 0 {
-			w.revive(n.host, time.Duration(rng.IntN(5000))*time.Millisecond) // in case it stops, or has stopped
+			w.restartAfter(n.host, time.Duration(rng.IntN(5000))*time.Millisecond) // in case it stops, or has stopped
 		}
 	}
 }
@@ -262,12 +262,12 @@ func (w *world) isolate(n *simNode) {
 // playStalls is like world.play, but causes only one kind of fault: a leader hangs in a write and is cut off, so it
 // believes that it leads while another leader serves.
 func (w *world) playStalls() {
-	w.begin(w.anonymous)
-	w.begin(w.retention)
-	w.topics()
+	w.spawn(w.produceAnonymously)
+	w.spawn(w.advanceRetention)
+	w.startTopicClients()
 	for end := time.Now().Add(w.opt.length); time.Now().Before(end) && w.pause(5*time.Second); {
 		if n := w.leader(); n != nil {
-			w.o.say(n.id, "stalls")
+			w.o.logEvent(n.id, "stalls")
 			w.o.count(func(c *counts) { c.Faults++ })
 			n.disk.freeze()
 			w.pause(300 * time.Millisecond)
@@ -279,15 +279,15 @@ func (w *world) playStalls() {
 	}
 }
 
-// ghosts replays old RPCs.
-func (w *world) ghosts(rng *rand.Rand) {
+// replayRPCs replays old RPCs.
+func (w *world) replayRPCs(rng *rand.Rand) {
 	for w.pause(time.Duration(rng.IntN(600)) * time.Millisecond) {
-		w.net.ghost(simCluster)
+		w.net.replayRPC(simCluster)
 	}
 }
 
-// leaders transfers leadership at random times.
-func (w *world) leaders(rng *rand.Rand) {
+// transferLeadership transfers leadership at random times.
+func (w *world) transferLeadership(rng *rand.Rand) {
 	for w.pause(time.Duration(1000+rng.IntN(30000)) * time.Millisecond) {
 		l := w.leader()
 		if l == nil {
@@ -298,12 +298,12 @@ func (w *world) leaders(rng *rand.Rand) {
 			target = voters[rng.IntN(len(voters))]
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
-		w.o.say(l.id, "hands leadership to "+target)
+		w.o.logEvent(l.id, "hands leadership to "+target)
 		if rng.IntN(8) == 0 { // a stop as an operator does it
 			_ = l.r.Drain(ctx)
 			_ = l.r.Transfer(ctx, "")
 			l.host.kill()
-			w.revive(l.host, time.Duration(rng.IntN(3000))*time.Millisecond)
+			w.restartAfter(l.host, time.Duration(rng.IntN(3000))*time.Millisecond)
 		} else {
 			_ = l.r.Transfer(ctx, target)
 		}
@@ -311,8 +311,8 @@ func (w *world) leaders(rng *rand.Rand) {
 	}
 }
 
-// retention moves the start of the log.
-func (w *world) retention(rng *rand.Rand) {
+// advanceRetention moves the start of the log.
+func (w *world) advanceRetention(rng *rand.Rand) {
 	for w.pause(time.Duration(500+rng.IntN(6000)) * time.Millisecond) {
 		l := w.leader()
 		if l == nil {

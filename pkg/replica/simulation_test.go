@@ -80,10 +80,10 @@ type simLine struct {
 
 const simPrefix = "simulated "
 
-func env(t *testing.T, name string, otherwise float64) float64 {
+func env(t *testing.T, name string, fallback float64) float64 {
 	s := os.Getenv(name)
 	if s == "" {
-		return otherwise
+		return fallback
 	}
 	v, err := strconv.ParseFloat(s, 64)
 	require.NoError(t, err, name)
@@ -95,14 +95,14 @@ func env(t *testing.T, name string, otherwise float64) float64 {
 // because a seed repeats the faults but not the scheduling of goroutines.
 func TestSim(t *testing.T) {
 	hours, seconds := env(t, "SIM_HOURS", 0), env(t, "SIM_FOR", 0)
-	one := os.Getenv("SIM_SEED")
-	isOne := one != ""
-	if hours == 0 && seconds == 0 && !isOne {
-		t.Skip("SIM_HOURS, SIM_FOR or SIM_SEED says how much; see make sim")
+	seedText := os.Getenv("SIM_SEED")
+	isSingleSeed := seedText != ""
+	if hours == 0 && seconds == 0 && !isSingleSeed {
+		t.Skip("set SIM_HOURS, SIM_FOR or SIM_SEED; see make sim")
 	}
 	from, step, tries := uint64(env(t, "SIM_FROM", 1)), uint64(1), -1
-	if isOne {
-		seed, err := strconv.ParseUint(one, 10, 64)
+	if isSingleSeed {
+		seed, err := strconv.ParseUint(seedText, 10, 64)
 		require.NoError(t, err)
 		from, step, tries = seed, 0, int(env(t, "SIM_TRIES", 10))
 	}
@@ -119,7 +119,7 @@ func TestSim(t *testing.T) {
 
 // simulateMany runs seed after seed in a child process of "make sim", until its parent ends it.
 func simulateMany(t *testing.T, seed, step uint64, tries int) {
-	out := json.NewEncoder(prefixed{os.Stdout})
+	out := json.NewEncoder(prefixWriter{os.Stdout})
 	for ; tries != 0; seed, tries = seed+step, tries-1 {
 		require.NoError(t, out.Encode(simLine{Seed: seed}))
 		// Every third seed is about nodes that come back on older disks, every twelfth about stalled leaders.
@@ -134,9 +134,9 @@ func simulateMany(t *testing.T, seed, step uint64, tries int) {
 	}
 }
 
-type prefixed struct{ f *os.File }
+type prefixWriter struct{ f *os.File }
 
-func (p prefixed) Write(b []byte) (int, error) {
+func (p prefixWriter) Write(b []byte) (int, error) {
 	if _, err := p.f.Write(append([]byte(simPrefix), b...)); err != nil {
 		return 0, err
 	}
@@ -150,13 +150,13 @@ type simRun struct {
 	hours float64
 	until time.Duration
 
-	mu      sync.Mutex
-	virtual time.Duration
-	seeds   int
-	counts  counts
-	bad     string // the first violation, or a process that broke down
-	kids    []*exec.Cmd
-	over    bool
+	mu       sync.Mutex
+	virtual  time.Duration
+	seeds    int
+	counts   counts
+	failure  string // the first violation, or a process that broke down
+	children []*exec.Cmd
+	stopped  bool
 }
 
 func (s *simRun) run(procs int) {
@@ -170,7 +170,7 @@ func (s *simRun) run(procs int) {
 		require.NoError(s.t, err)
 		require.NoError(s.t, cmd.Start())
 		s.mu.Lock()
-		s.kids = append(s.kids, cmd)
+		s.children = append(s.children, cmd)
 		s.mu.Unlock()
 		wg.Go(func() {
 			last, rest := s.follow(bufio.NewReaderSize(stdout, 1<<20))
@@ -198,16 +198,16 @@ func (s *simRun) run(procs int) {
 		}
 	}
 	s.mu.Lock()
-	bad, violations := s.bad, 0
+	failure, violations := s.failure, 0
 	s.mu.Unlock()
-	if bad != "" {
+	if failure != "" {
 		violations = 1
-		fmt.Fprintln(os.Stderr, bad)
+		fmt.Fprintln(os.Stderr, failure)
 	}
 	p := s.progress()
 	fmt.Fprintf(os.Stderr, "%s\nsim: %.1f virtual hours, %d seeds, %d violations (%.1f virtual hours/minute)\n",
 		p, s.virtual.Hours(), s.seeds, violations, s.virtual.Hours()/time.Since(s.begin).Minutes())
-	if bad != "" {
+	if failure != "" {
 		s.t.Fail()
 	}
 }
@@ -240,14 +240,14 @@ func (s *simRun) follow(r *bufio.Reader) (last uint64, rest string) {
 }
 
 // end stops every process. It takes a description of the failure, or "" if the run is complete.
-func (s *simRun) end(bad string) {
+func (s *simRun) end(failure string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.over {
+	if s.stopped {
 		return
 	}
-	s.over, s.bad = true, bad
-	for _, k := range s.kids {
+	s.stopped, s.failure = true, failure
+	for _, k := range s.children {
 		_ = k.Process.Kill()
 	}
 }

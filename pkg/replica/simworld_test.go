@@ -22,12 +22,12 @@ const simCluster = "5f0e0d0c-0b0a-4908-8706-050403020100"
 
 // simOptions configure a simulation.
 type simOptions struct {
-	seed   uint64
-	length time.Duration // how long faults are injected, in virtual time
-	bugs   bugs
-	rules  func(*rules)
-	apart  func(*simHost) // called for each host, to plant bugs that lie outside the replica
-	log    hclog.Logger
+	seed          uint64
+	length        time.Duration // how long faults are injected, in virtual time
+	bugs          bugs
+	rules         func(*rules)
+	configureHost func(*simHost) // called for each host, to plant bugs that lie outside the replica
+	log           hclog.Logger
 
 	rollbacks bool // nodes come back on older disks, and nothing else goes wrong
 	stalls    bool // leaders stall, and nothing else goes wrong
@@ -47,10 +47,10 @@ type world struct {
 	wg     sync.WaitGroup // clients, fault injectors, administrators
 	reaped sync.WaitGroup // incarnations that died
 
-	streams uint64 // how many random sources world.begin has created
+	streams uint64 // how many random sources world.spawn has created
 
-	heartbeat time.Duration
-	commit    time.Duration
+	heartbeat     time.Duration
+	commitTimeout time.Duration
 
 	mu    sync.Mutex
 	hosts map[string]*simHost // by id; includes hosts that are away; guarded by mu
@@ -59,43 +59,43 @@ type world struct {
 
 // simHost is a node's machine. It holds the state that survives the node's death.
 type simHost struct {
-	w    *world
-	id   string
-	born time.Time
-	rng  *rand.Rand
-	skew time.Duration // of its clock
+	w       *world
+	id      string
+	created time.Time
+	rng     *rand.Rand
+	skew    time.Duration // of its clock
 
-	segment, cache      int64
-	checkpoint          uint64
-	slow                time.Duration
-	lies                bool // planted: syncs of segments do nothing
-	forgetVote, oldTerm bool // planted: the vote or the term is not persisted
-	shows               bool // planted: records are readable as soon as they are stored
-	oldConfig           bool // planted: restores without the newest member
+	segment, cache         int64
+	checkpoint             uint64
+	syncTime               time.Duration
+	skipsSync              bool // planted: syncs of segments do nothing
+	forgetVote, forgetTerm bool // planted: the vote or the term is not persisted
+	showsUncommitted       bool // planted: records are readable as soon as they are stored
+	oldConfig              bool // planted: restores without the newest member
 
 	maxTopics uint32 // in its configuration
 	ownLimit  bool   // planted: it applies its own maxTopics as a follower too
 
-	leaving atomic.Bool // it may find itself removed, in this life or a later one
+	leaving atomic.Bool // the node may find itself removed, in this incarnation or a later one
 
 	// Guarded by world.mu.
-	mem      *memfs.FS // its disk, while it is down
-	node     *simNode  // nil while it is down
-	away     time.Time // when it went down
-	starting bool
+	mem       *memfs.FS // its disk, while it is down
+	node      *simNode  // nil while it is down
+	downSince time.Time // when it went down
+	starting  bool
 }
 
-// simNode is one life (incarnation) of a node: its process from a start until it dies.
+// simNode is one incarnation of a node: its process from a start until it dies.
 type simNode struct {
-	id     string
-	host   *simHost
-	r      *Replica
-	behind uint64 // how many records were committed when it started
-	disk   *simDisk
-	alive  atomic.Bool // cleared, under the oracle's lock, when it dies
-	faulty atomic.Bool // its disk was made to fail: it may stop
-	cancel context.CancelFunc
-	ended  chan struct{}
+	id               string
+	host             *simHost
+	r                *Replica
+	committedAtStart uint64 // how many records were committed when it started
+	disk             *simDisk
+	alive            atomic.Bool // cleared, under the oracle's lock, when it dies
+	faulty           atomic.Bool // its disk was made to fail: it may stop
+	cancel           context.CancelFunc
+	ended            chan struct{}
 }
 
 func newWorld(opt simOptions) *world {
@@ -104,11 +104,11 @@ func newWorld(opt simOptions) *world {
 	w.o = newOracle(newSimModel(5+rng.IntN(8), 16+rng.IntN(64)))
 	w.net = newSimNet(rand.New(rand.NewPCG(opt.seed, 1)))
 	w.heartbeat = []time.Duration{300, 300, 500, 1000}[rng.IntN(4)] * time.Millisecond
-	w.commit = []time.Duration{0, 0, 5, 50}[rng.IntN(4)] * time.Millisecond // 0: as in production
+	w.commitTimeout = []time.Duration{0, 0, 5, 50}[rng.IntN(4)] * time.Millisecond // 0: as in production
 	return w
 }
 
-func simID(name int, life uint64) string { return fmt.Sprintf("n%d.%08x", name, life) }
+func simID(name int, incarnation uint64) string { return fmt.Sprintf("n%d.%08x", name, incarnation) }
 
 // add makes a machine with an empty disk.
 func (w *world) add(id string) *simHost {
@@ -116,17 +116,17 @@ func (w *world) add(id string) *simHost {
 	defer w.mu.Unlock()
 	rng := rand.New(rand.NewPCG(w.opt.seed, uint64(100+len(w.ids))))
 	h := &simHost{
-		w: w, id: id, born: time.Now(), rng: rng, mem: memfs.New(),
+		w: w, id: id, created: time.Now(), rng: rng, mem: memfs.New(),
 		segment: 1024 << rng.IntN(4), cache: 512 << rng.IntN(6), checkpoint: 6 << rng.IntN(5),
-		slow:      time.Duration(100+rng.IntN(2000)) * time.Microsecond,
+		syncTime:  time.Duration(100+rng.IntN(2000)) * time.Microsecond,
 		skew:      time.Duration(rng.IntN(7200)-3600) * time.Second,
 		maxTopics: uint32(3 + len(w.ids)%2),
 	}
 	if w.opt.consumers {
 		h.maxTopics += 2 // simJobs and its dead letters
 	}
-	if w.opt.apart != nil {
-		w.opt.apart(h)
+	if w.opt.configureHost != nil {
+		w.opt.configureHost(h)
 	}
 	w.hosts[id] = h
 	w.ids = append(w.ids, id)
@@ -161,7 +161,7 @@ func (w *world) running(h *simHost) *simNode {
 	return h.node
 }
 
-// start begins a new life of a node, from the data on its disk.
+// start begins a new incarnation of a node, from the data on its disk.
 func (h *simHost) start() {
 	w := h.w
 	if w.running(h) != nil || w.o.hasFailed() {
@@ -171,7 +171,7 @@ func (h *simHost) start() {
 	w.mu.Lock()
 	mem, busy := h.mem, h.starting || h.node != nil
 	h.starting = h.starting || !busy
-	n.disk = newSimDisk(mem, rand.New(rand.NewPCG(h.rng.Uint64(), 3)), h.slow, h.lies)
+	n.disk = newSimDisk(mem, rand.New(rand.NewPCG(h.rng.Uint64(), 3)), h.syncTime, h.skipsSync)
 	w.mu.Unlock()
 	if busy { // another goroutine is starting it, or has done so
 		return
@@ -198,9 +198,9 @@ func (h *simHost) start() {
 	r.consumers.Plant(w.opt.dispatch)
 	r.rules.clocks = false // no node reports its clock here
 	r.net = w.opt.net
-	r.net.Sends = func(req any) { w.o.sends(n, req.(*raft.AppendEntriesRequest)) }
+	r.net.Sends = func(req any) { w.o.checkSender(n, req.(*raft.AppendEntriesRequest)) }
 	n.r, r.probe = r, h.probe(n)
-	n.behind = w.o.committed()
+	n.committedAtStart = w.o.committed()
 	n.alive.Store(true)
 	ctx, cancel := context.WithCancel(context.Background())
 	n.cancel = cancel
@@ -214,15 +214,15 @@ func (h *simHost) start() {
 	go func() {
 		defer w.reaped.Done()
 		err := r.Run(ctx)
-		w.o.ended(n, err)
+		w.o.checkStopped(n, err)
 		close(n.ended)
 		h.die(n, n.disk.mem.Kill) // unless it was killed, the process has exited
 		_ = r.Close()             // on a disk that is gone
 	}()
 }
 
-// die ends a life of a node, unless it has already ended. The callback returns the disk contents that survive.
-func (h *simHost) die(n *simNode, left func() *memfs.FS) bool {
+// die ends an incarnation of a node, unless it has already ended. The callback returns the disk contents that survive.
+func (h *simHost) die(n *simNode, survivingDisk func() *memfs.FS) bool {
 	w := h.w
 	w.o.mu.Lock()
 	first := n.alive.CompareAndSwap(true, false)
@@ -230,12 +230,12 @@ func (h *simHost) die(n *simNode, left func() *memfs.FS) bool {
 	if !first {
 		return false
 	}
-	mem := left()
+	mem := survivingDisk()
 	n.disk.die()
 	w.net.drop(n)
 	n.cancel()
 	w.mu.Lock()
-	h.mem, h.node, h.away = mem, nil, time.Now()
+	h.mem, h.node, h.downSince = mem, nil, time.Now()
 	w.mu.Unlock()
 	return true
 }
@@ -243,15 +243,15 @@ func (h *simHost) die(n *simNode, left func() *memfs.FS) bool {
 // kill is kill -9: the page cache stays.
 func (h *simHost) kill() {
 	if n := h.w.running(h); n != nil && h.die(n, n.disk.mem.Kill) {
-		h.w.o.say(h.id, "is killed")
+		h.w.o.logEvent(h.id, "is killed")
 		h.w.o.count(func(c *counts) { c.Kills++ })
 	}
 }
 
-// lose simulates a power loss.
-func (h *simHost) lose(seed uint64) {
+// losePower simulates a power loss.
+func (h *simHost) losePower(seed uint64) {
 	if n := h.w.running(h); n != nil && h.die(n, func() *memfs.FS { return n.disk.mem.Crash(seed) }) {
-		h.w.o.say(h.id, "loses power")
+		h.w.o.logEvent(h.id, "loses power")
 		h.w.o.count(func(c *counts) { c.Crashes++ })
 	}
 }
@@ -340,7 +340,7 @@ type simResult struct {
 
 // simulate runs one seed. It causes faults for a while, and then checks that the cluster recovers.
 func simulate(t *testing.T, opt simOptions) (res simResult) {
-	run(t, func() {
+	inBubble(t, func() {
 		if opt.log == nil {
 			opt.log = hclog.NewNullLogger()
 		}
@@ -371,7 +371,7 @@ func simulate(t *testing.T, opt simOptions) (res simResult) {
 		time.Sleep(30 * time.Second) // wait for the goroutines of a Raft that stopped by itself
 		res.virtual = time.Since(begin)
 		res.counts, res.found = w.o.counts, w.o.found
-		res.counts.Ghosts = w.net.counts.ghosts
+		res.counts.Ghosts = w.net.counts.replays
 		if res.found != nil {
 			res.tail = w.o.tail(400)
 		}

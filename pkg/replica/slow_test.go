@@ -13,9 +13,9 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/faultfs"
 )
 
-// slowly produces for a minute on a cluster in which some disks take the given time to sync. It returns the
-// number of records and of new terms, and the longest produce.
-func slowly(t *testing.T, heartbeat, sync time.Duration, leader bool, followers int) (records int, terms uint64, longest time.Duration) {
+// produceWithSlowSyncs produces for a minute on a cluster in which some disks take the given time to sync. It returns
+// the number of records and of new terms, and the longest produce.
+func produceWithSlowSyncs(t *testing.T, heartbeat, sync time.Duration, leader bool, followers int) (records int, terms uint64, longest time.Duration) {
 	testutil.Bubble(t, func(t *testing.T) {
 		switches := map[string]*faultfs.Switch{}
 		for i := range 3 {
@@ -60,7 +60,7 @@ func TestSlowSyncs(t *testing.T) {
 		heartbeat, sync time.Duration
 		leader          bool
 		followers       int
-		quiet           bool // no election
+		noElection      bool // no election
 	}{
 		"one follower, 200 ms":            {300 * time.Millisecond, 200 * time.Millisecond, false, 1, true},
 		"one follower, 500 ms":            {300 * time.Millisecond, 500 * time.Millisecond, false, 1, true},
@@ -72,10 +72,10 @@ func TestSlowSyncs(t *testing.T) {
 		"all, 500 ms, a heartbeat of 2 s": {2 * time.Second, 500 * time.Millisecond, true, 2, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			records, terms, longest := slowly(t, tc.heartbeat, tc.sync, tc.leader, tc.followers)
+			records, terms, longest := produceWithSlowSyncs(t, tc.heartbeat, tc.sync, tc.leader, tc.followers)
 			t.Logf("%d records in a minute, the slowest in %v, %d new terms", records, longest, terms)
 			require.Positive(t, records)
-			if tc.quiet {
+			if tc.noElection {
 				require.Zero(t, terms)
 			}
 		})
@@ -117,7 +117,7 @@ func TestAFollowersDiskFails(t *testing.T) {
 				switches[n.id].Set(false)
 				n.fs = n.fs.Crash(7)
 				n.start()
-				c.equal()
+				c.awaitEqual()
 				c.requireNumbered(150)
 				c.close()
 			})

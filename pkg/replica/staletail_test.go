@@ -20,7 +20,7 @@ import (
 func interruptedInstall(t *testing.T, split, lastOf3 uint64) (*cluster, []*node) {
 	heartbeat := time.Hour
 	c := newCluster(t, func(cfg *replica.Config) { cfg.Heartbeat = heartbeat })
-	ids, p := []string{nodeID(1), nodeID(2), nodeID(3)}, newPuppet(c, nodeID(2))
+	ids, p := []string{nodeID(1), nodeID(2), nodeID(3)}, newFakePeer(c, nodeID(2))
 	var nodes []*node
 	var in raftstore.Installed
 	for i, id := range ids {
@@ -66,7 +66,7 @@ func interruptedInstall(t *testing.T, split, lastOf3 uint64) (*cluster, []*node)
 // A node that lacks the segments up to its checkpoint mistakes a deposed leader's entries for entries that it received
 // after it installed the checkpoint. Those stale entries must never be committed.
 func TestAStaleTailThatOutlivesAnInstallIsNeverCommitted(t *testing.T) {
-	for name, harm := range map[string]func(*memfs.FS, string) error{
+	for name, applyDamage := range map[string]func(*memfs.FS, string) error{
 		"intact":   func(*memfs.FS, string) error { return nil },
 		"headless": func(fs *memfs.FS, p string) error { return fs.Corrupt(p, 20, 1) },
 		"removed":  (*memfs.FS).Remove,
@@ -81,7 +81,7 @@ func TestAStaleTailThatOutlivesAnInstallIsNeverCommitted(t *testing.T) {
 						segments := files(t, n.fs, ".seg")
 						require.Len(t, segments, 2)
 						require.NoError(t, n.fs.Remove(segments[0]))
-						require.NoError(t, harm(n.fs, segments[1]))
+						require.NoError(t, applyDamage(n.fs, segments[1]))
 						n.start()
 						if name != "intact" || split != 21 { // an intact segment header at entry 21 contradicts the checkpoint
 							require.EqualValues(t, 80, n.r.Log().Last())

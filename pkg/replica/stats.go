@@ -27,7 +27,7 @@ func (r *Replica) Stats() Stats {
 	}
 	e := r.engine.Load()
 	if e == nil {
-		// A peer that repairs asks for both, whether Raft runs here or not.
+		// A peer under repair needs the term and the commit index, whether Raft runs here or not.
 		s.Term, s.CommitIndex = r.store.Term(), r.committed()
 		return s
 	}
@@ -42,7 +42,7 @@ func (r *Replica) Stats() Stats {
 	} else if last := e.raft.LastContact(); !last.IsZero() {
 		s.LastContact = time.Since(last)
 	}
-	s.Producers, s.Hash = e.fsm.figures()
+	s.Producers, s.Hash = e.fsm.stats()
 	s.InFlight = e.batch.Load()
 	return s
 }

@@ -17,7 +17,7 @@ import (
 func simSeed(t *testing.T) int64 { return int64(testutil.Seed(t, "LOGD_SIM_SEED", 1)) }
 
 // sim is a cluster in virtual time with producers that never give up, for tests
-// of one kind of trouble. All kinds together are in simulation_test.go.
+// of one kind of fault. All kinds together are in simulation_test.go.
 type sim struct {
 	*cluster
 	rng   *rand.Rand
@@ -70,7 +70,7 @@ func (s *sim) ordered() (up []*node) {
 
 // check compares the records of every running node with the acknowledged ones.
 func (s *sim) check() {
-	s.equal()
+	s.awaitEqual()
 	for _, n := range s.ordered() {
 		lowest, msgs := n.read()
 		times := map[string]int{}

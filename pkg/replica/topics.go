@@ -122,7 +122,8 @@ func (r *Replica) checkFormats(ctx context.Context, peers []Peer) error {
 }
 
 // checkReadsTopics returns a *TooOldError if topics are enabled and the node says that it cannot read them. A node
-// that does not answer passes, since gossip may not have brought its address yet. The caller has locked the configuration.
+// that does not answer passes, since gossip may not have brought its address yet. The caller has locked the
+// configuration.
 func (e *engine) checkReadsTopics(ctx context.Context, id string) error {
 	r := e.r
 	if !r.topics.IsEnabled() {
@@ -171,7 +172,7 @@ func (r *Replica) changeTopic(ctx context.Context, c entry.TopicChange) error {
 	}
 	if !r.topics.IsEnabled() {
 		// Enabling topics cannot be undone, so do not enable them for a change that has no effect.
-		if v, void := voidWithoutTopics(&c, r.TopicLimits(), uint64(r.nextPosition()) > r.store.Log().Lowest()); void {
+		if v, isNoOp := verdictWithoutTopics(&c, r.TopicLimits(), uint64(r.nextPosition()) > r.store.Log().Lowest()); isNoOp {
 			return batcher.Refusal(c.Name, v)
 		}
 		if err := r.EnableTopics(ctx); err != nil {
@@ -182,7 +183,7 @@ func (r *Replica) changeTopic(ctx context.Context, c entry.TopicChange) error {
 		return ErrDraining
 	}
 	if c.Op == entry.Create { // the other changes free disk space
-		if err := e.room(); err != nil {
+		if err := e.checkSpace(); err != nil {
 			return err
 		}
 	}
@@ -198,9 +199,9 @@ func (r *Replica) changeTopic(ctx context.Context, c entry.TopicChange) error {
 	return batcher.Refusal(c.Name, v)
 }
 
-// voidWithoutTopics returns whether c would change nothing in a cluster without topics and, if so, the verdict on c.
+// verdictWithoutTopics returns whether c would change nothing in a cluster without topics and, if so, the verdict on c.
 // hasRecords says whether the default topic has records.
-func voidWithoutTopics(c *entry.TopicChange, limits TopicLimits, hasRecords bool) (v machine.Verdict, void bool) {
+func verdictWithoutTopics(c *entry.TopicChange, limits TopicLimits, hasRecords bool) (v machine.Verdict, isNoOp bool) {
 	switch named := c.Name != record.DefaultTopic; {
 	case c.Op == entry.Start:
 		return machine.NotEmpty, !named && hasRecords
@@ -220,7 +221,7 @@ func (e *engine) control(ctx context.Context, data []byte, op string) (machine.V
 }
 
 func (e *engine) awaitVerdict(ctx context.Context, f raft.ApplyFuture, op string) (machine.Verdict, error) {
-	if err := e.result(future.Await(ctx, f, e.done), op); err != nil {
+	if err := e.translateError(future.Await(ctx, f, e.done), op); err != nil {
 		return 0, err
 	}
 	a, ok := f.Response().(*appliedControl)
@@ -233,8 +234,8 @@ func (e *engine) awaitVerdict(ctx context.Context, f raft.ApplyFuture, op string
 // enforceLimits replicates this leader's limits, if different ones are in force (I30).
 func (e *engine) enforceLimits(ctx context.Context) {
 	r := e.r
-	if own := r.TopicLimits(); r.topics.IsEnabled() && r.topics.Limits() != own {
-		if _, err := e.control(ctx, entry.SetLimits(own), "set limits"); err != nil {
+	if limits := r.TopicLimits(); r.topics.IsEnabled() && r.topics.Limits() != limits {
+		if _, err := e.control(ctx, entry.SetLimits(limits), "set limits"); err != nil {
 			r.logger.Debug("the leader could not set the limits of topics", "err", err) // the next round tries again
 		}
 	}

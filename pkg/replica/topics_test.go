@@ -22,8 +22,8 @@ func forTopic(name, text string) replica.Batch {
 	return replica.Batch{Count: 1, Timestamp: time.Now().UnixNano(), Parts: []record.Part{{Topic: name, Count: 1, Records: replica.Framed(text)}}}
 }
 
-// part submits a batch of one part to the leader, and returns the part's result.
-func (s *retaining) part(b replica.Batch) replica.PartResult {
+// submitPart submits a batch of one part to the leader, and returns the part's result.
+func (s *retentionSim) submitPart(b replica.Batch) replica.PartResult {
 	p, err := s.leader().r.Submit(b)
 	require.NoError(s.t, err)
 	res, err := p.Result()
@@ -31,10 +31,10 @@ func (s *retaining) part(b replica.Batch) replica.PartResult {
 	return res.Parts[0]
 }
 
-// keeps checks the range of a topic on every node.
-func (s *retaining) keeps(name string, lowest, next record.Offset) {
+// requireRange checks the range of a topic on every node.
+func (s *retentionSim) requireRange(name string, lowest, next record.Offset) {
 	s.t.Helper()
-	s.equal()
+	s.awaitEqual()
 	for _, n := range s.up() {
 		topic, err := n.r.Topics().Find(name)
 		require.NoError(s.t, err)
@@ -55,7 +55,7 @@ func TestTopicsAreEnabledOnlyWhenEveryMemberReadsThem(t *testing.T) {
 			return format.Load(), nil
 		}
 	}
-	retention(t, 1, replica.Retain{}, conf, nil, func(s *retaining) {
+	withRetention(t, 1, replica.Retain{}, conf, nil, func(s *retentionSim) {
 		r, ctx := s.leader().r, s.t.Context()
 		var refusal *replica.FormatError
 		require.ErrorAs(s.t, r.EnableTopics(ctx), &refusal)
@@ -88,7 +88,7 @@ func TestOnlyALeaderThatAppliedItsTermRecallsKeys(t *testing.T) {
 		var watching atomic.Bool
 		early := make(chan error, 100)
 		c := newCluster(t, nil)
-		c.made = func(_ string, r *replica.Replica) {
+		c.onOpen = func(_ string, r *replica.Replica) {
 			r.BeforeStoring(func() {
 				if watching.Load() {
 					_, err := r.Recall(b.Parts)
@@ -102,7 +102,7 @@ func TestOnlyALeaderThatAppliedItsTermRecallsKeys(t *testing.T) {
 		p, err := first.r.Submit(b)
 		require.NoError(t, err)
 		<-p.Done()
-		c.equal()
+		c.awaitEqual()
 		require.NoError(t, first.stop())
 		watching.Store(true)
 		next := c.leader()
@@ -123,36 +123,36 @@ func TestOnlyALeaderThatAppliedItsTermRecallsKeys(t *testing.T) {
 
 // I30.
 func TestTheLeadersLimitsAreInForce(t *testing.T) {
-	retention(t, 1, replica.Retain{}, nil, nil, func(s *retaining) {
+	withRetention(t, 1, replica.Retain{}, nil, nil, func(s *retentionSim) {
 		r := s.leader().r
 		r.SetTopicLimits(replica.TopicLimits{Max: 1})
 		require.NoError(s.t, r.CreateTopic(s.t.Context(), "a", 0, 0))
-		require.ErrorContains(s.t, s.part(forTopic("b", "x")).Err, "topics.max")
+		require.ErrorContains(s.t, s.submitPart(forTopic("b", "x")).Err, "topics.max")
 		r.SetTopicLimits(replica.TopicLimits{Max: 2})
-		s.eventually(func() bool { return s.part(forTopic("b", "x")).Err == nil }, "the new limit counts")
-		s.keeps("b", 0, 1)
+		s.eventually(func() bool { return s.submitPart(forTopic("b", "x")).Err == nil }, "the new limit applies")
+		s.requireRange("b", 0, 1)
 		require.NoError(s.t, r.Transfer(s.t.Context(), ""))
-		require.NoError(s.t, s.part(forTopic("c", "x")).Err, "a new leader's limits count at once")
+		require.NoError(s.t, s.submitPart(forTopic("c", "x")).Err, "a new leader's limits apply at once")
 	})
 }
 
 func TestEachTopicKeepsRecordsForItsAge(t *testing.T) {
-	retention(t, 1, replica.Retain{Age: time.Minute}, nil, nil, func(s *retaining) {
+	withRetention(t, 1, replica.Retain{Age: time.Minute}, nil, nil, func(s *retentionSim) {
 		r, ctx := s.leader().r, s.t.Context()
 		require.NoError(s.t, r.CreateTopic(ctx, "short", 20*time.Second, 0))
 		require.NoError(s.t, r.CreateTopic(ctx, "long", 100*time.Second, 0))
 		for _, name := range []string{"short", "long", "plain"} {
-			require.NoError(s.t, s.part(forTopic(name, "x")).Err)
+			require.NoError(s.t, s.submitPart(forTopic(name, "x")).Err)
 		}
 		time.Sleep(30 * time.Second)
 		require.NoError(s.t, r.SetTopicAge(ctx, "short", time.Hour))
-		s.keeps("short", 1, 1)
-		s.keeps("plain", 0, 1)
+		s.requireRange("short", 1, 1)
+		s.requireRange("plain", 0, 1)
 		time.Sleep(40 * time.Second)
-		s.keeps("plain", 1, 1)
-		s.keeps("long", 0, 1)
+		s.requireRange("plain", 1, 1)
+		s.requireRange("long", 0, 1)
 		time.Sleep(40 * time.Second)
-		s.keeps("long", 1, 1)
+		s.requireRange("long", 1, 1)
 		require.Equal(s.t, r.Log().Visible(), r.Log().Start().Offset, "a topic without records holds no disk space")
 	})
 }
@@ -167,37 +167,37 @@ func TestAnOutdatedAgeDeletesNothing(t *testing.T) {
 			return []time.Duration{0, 20 * time.Second}
 		}
 	}
-	retention(t, 1, replica.Retain{Age: 10 * time.Second}, outdated, nil, func(s *retaining) {
+	withRetention(t, 1, replica.Retain{Age: 10 * time.Second}, outdated, nil, func(s *retentionSim) {
 		r, ctx := s.leader().r, s.t.Context()
 		for name, age := range map[string]time.Duration{"raised": 20 * time.Second, "other": 30 * time.Second, "plain": 0} {
 			require.NoError(s.t, r.CreateTopic(ctx, name, age, 0))
-			require.NoError(s.t, s.part(forTopic(name, "x")).Err)
+			require.NoError(s.t, s.submitPart(forTopic(name, "x")).Err)
 		}
 		time.Sleep(time.Minute)
-		s.keeps("other", 1, 1)
-		s.keeps("plain", 0, 1)
+		s.requireRange("other", 1, 1)
+		s.requireRange("plain", 0, 1)
 		require.NoError(s.t, r.SetTopicAge(ctx, "raised", time.Hour))
 		isOver.Store(true)
 		time.Sleep(time.Minute)
-		s.keeps("plain", 1, 1)
-		s.keeps("raised", 0, 1)
+		s.requireRange("plain", 1, 1)
+		s.requireRange("raised", 0, 1)
 	})
 }
 
 func TestATopicWithAnAgeHoldsTheDiskUntilItIsDeleted(t *testing.T) {
-	retention(t, 1, replica.Retain{Bytes: 1}, nil, nil, func(s *retaining) {
+	withRetention(t, 1, replica.Retain{Bytes: 1}, nil, nil, func(s *retentionSim) {
 		r, ctx := s.leader().r, s.t.Context()
 		require.NoError(s.t, r.CreateTopic(ctx, "audit", time.Hour, 0))
 		first := forTopic("audit", "x")
 		first.Producer = [16]byte{77}
-		require.NoError(s.t, s.part(first).Err)
+		require.NoError(s.t, s.submitPart(first).Err)
 		for r.Log().Stats().Segments < 12 {
-			require.NoError(s.t, s.part(forTopic("bulk", strings.Repeat("x", 500))).Err)
+			require.NoError(s.t, s.submitPart(forTopic("bulk", strings.Repeat("x", 500))).Err)
 			synctest.Wait() // the log can start only at a checkpoint, so each must be taken when it is due
 		}
 		time.Sleep(30 * time.Second)
-		s.keeps("audit", 0, 1)
-		require.Equal(s.t, replica.PartResult{Duplicate: true, Resent: true}, s.part(first))
+		s.requireRange("audit", 0, 1)
+		require.Equal(s.t, replica.PartResult{Duplicate: true, Resent: true}, s.submitPart(first))
 		holder, _ := r.Topics().Holder()
 		require.Equal(s.t, "audit", holder.Name)
 		extent, err := r.Topics().Extent(holder)
@@ -206,15 +206,15 @@ func TestATopicWithAnAgeHoldsTheDiskUntilItIsDeleted(t *testing.T) {
 		require.Greater(s.t, int64(extent.Held), r.Log().Stats().Bytes/2)
 
 		require.NoError(s.t, r.DeleteTopic(ctx, "audit", holder.ID))
-		s.eventually(func() bool { return r.Log().Stats().Segments < 8 }, "its segments go")
-		if again := s.part(first); !again.Duplicate {
-			require.ErrorIs(s.t, again.Err, replica.ErrOutcomeUnknown, "a part that was appended is never called refused")
+		s.eventually(func() bool { return r.Log().Stats().Segments < 8 }, "the deleted topic's segments are removed")
+		if again := s.submitPart(first); !again.Duplicate {
+			require.ErrorIs(s.t, again.Err, replica.ErrOutcomeUnknown, "an appended part is never reported as refused")
 		}
 	})
 }
 
 func TestMergedBatchesKeepTheirTopicsAndOffsets(t *testing.T) {
-	retention(t, 1, replica.Retain{}, nil, nil, func(s *retaining) {
+	withRetention(t, 1, replica.Retain{}, nil, nil, func(s *retentionSim) {
 		r := s.leader().r
 		require.NoError(s.t, r.EnableTopics(s.t.Context()))
 		names := strings.Split(strings.Repeat("aaabb", 40), "")
@@ -239,7 +239,7 @@ func TestMergedBatchesKeepTheirTopicsAndOffsets(t *testing.T) {
 }
 
 // I29.
-func TestANodeThatJoinsWhileTheMembersSayTheirFormatsIsAskedToo(t *testing.T) {
+func TestANodeThatJoinsDuringTheFormatCheckIsCheckedToo(t *testing.T) {
 	const old = "old.0000000a"
 	conf := func(cfg *replica.Config) {
 		cfg.FormatOf = func(_ context.Context, id string) (uint32, error) {
@@ -250,7 +250,7 @@ func TestANodeThatJoinsWhileTheMembersSayTheirFormatsIsAskedToo(t *testing.T) {
 			return replica.Format, nil
 		}
 	}
-	retention(t, 1, replica.Retain{}, conf, nil, func(s *retaining) {
+	withRetention(t, 1, replica.Retain{}, conf, nil, func(s *retentionSim) {
 		r, ctx := s.leader().r, s.t.Context()
 		enabled := make(chan error, 1)
 		go func() { enabled <- r.EnableTopics(ctx) }()

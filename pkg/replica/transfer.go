@@ -22,10 +22,10 @@ import (
 // A voter that has just started refuses to lead for a moment, and the chosen one may die after its answer.
 // Transfer then tries again, and accepts batches between the attempts.
 func (r *Replica) Transfer(ctx context.Context, target string) error {
-	for giveUp := time.Now().Add(election.Patience); ; {
+	for deadline := time.Now().Add(election.Patience); ; {
 		err := r.transfer(ctx, target)
-		again := election.IsJustStarted(err) || target == "" && isSuccessorGone(err)
-		if !again || time.Now().After(giveUp) || wait.Sleep(ctx, r.cfg.Heartbeat/4) != nil {
+		isRetryable := election.IsJustStarted(err) || target == "" && isSuccessorGone(err)
+		if !isRetryable || time.Now().After(deadline) || wait.Sleep(ctx, r.cfg.Heartbeat/4) != nil {
 			return err
 		}
 	}
@@ -61,7 +61,7 @@ func (r *Replica) transfer(ctx context.Context, target string) error {
 	if since.Before(asked) {
 		since = asked
 	}
-	successor, err := e.successor(ctx, target, since)
+	successor, err := e.awaitSuccessor(ctx, target, since)
 	if err != nil {
 		return err
 	}
@@ -72,7 +72,7 @@ func (r *Replica) transfer(ctx context.Context, target string) error {
 	switch {
 	case err == nil, ctx.Err() != nil, errors.Is(err, raft.ErrNotLeader),
 		errors.Is(err, raft.ErrLeadershipLost), errors.Is(err, raft.ErrRaftShutdown):
-		return e.result(err, "transfer leadership")
+		return e.translateError(err, "transfer leadership")
 	}
 	return &TransferError{Err: err}
 }
@@ -95,31 +95,31 @@ func (e *engine) awaitDeposed(ctx context.Context, term uint64) {
 	}
 }
 
-// successor waits, for at most a heartbeat timeout, until target has the whole log and has answered after the given
-// time. It returns that node's id. If target is "", any voter will do. The error is a *NotLeaderError if this node has
-// stopped leading, which the caller's View may not have shown yet.
+// awaitSuccessor waits, for at most a heartbeat timeout, until target has the whole log and has answered after the
+// given time. It returns that node's id. If target is "", any voter will do. The error is a *NotLeaderError if this
+// node has stopped leading, which the caller's View may not have shown yet.
 //
 // Raft's own wait has a bug in v1.8.0. If the target is behind and accepts nothing, the second attempt
 // hangs, and Raft refuses every record until the target is back. Also, when Raft chooses the target, it
 // does not check which voters are alive.
-func (e *engine) successor(ctx context.Context, target string, since time.Time) (string, error) {
+func (e *engine) awaitSuccessor(ctx context.Context, target string, since time.Time) (string, error) {
 	timer := time.NewTimer(e.r.cfg.Heartbeat)
 	defer timer.Stop()
 	e.raft.VerifyLeader() // makes every follower answer at once
 	for {
-		news, changed := e.followers.NextAnswer(), e.r.Changes()
+		answered, changed := e.followers.NextAnswer(), e.r.Changes()
 		if e.raft.State() != raft.Leader {
 			return "", e.notLeader()
 		}
-		successor, why := e.followers.Successor(votersOf(e.peers()), target, e.raft.LastIndex(), since)
-		if why == nil {
+		successor, reason := e.followers.Successor(votersOf(e.peers()), target, e.raft.LastIndex(), since)
+		if reason == nil {
 			return successor, nil
 		}
 		select {
-		case <-news:
+		case <-answered:
 		case <-changed:
 		case <-timer.C:
-			return "", &TransferError{Err: why}
+			return "", &TransferError{Err: reason}
 		case <-e.done:
 			return "", e.notLeader()
 		case <-ctx.Done():

@@ -17,13 +17,13 @@ func TestAnEntryOfANewerVersionStopsTheNode(t *testing.T) {
 	newer := map[string][]byte{
 		"control entry of type 200": {2, 200, 1, 2, 3},
 		"payload of kind 3":         {3, 1, 2, 3},
-		"batch with flags 0x80":     data("x"),
+		"batch with flags 0x80":     dataEntry("x"),
 	}
 	newer["batch with flags 0x80"][2+40] = 0x80
 	for what, payload := range newer {
 		t.Run(what, func(t *testing.T) {
 			t.Parallel()
-			c, n, p := follower(t)
+			c, n, p := bootFollower(t)
 			known := entries(2, 4, 2, "known")
 			_, err := p.appendEntries(n.id, 2, 1, 1, 4, known...)
 			require.NoError(t, err)
@@ -36,7 +36,7 @@ func TestAnEntryOfANewerVersionStopsTheNode(t *testing.T) {
 					// run.
 					_, _ = p.appendEntries(n.id, 2, 4, 2, 7, append([]*raft.Log{unknown}, later...)...)
 					return len(n.ended) > 0
-				}, "it ends")
+				}, "the node stops")
 				err = <-n.ended
 				n.ended <- err // put it back for n.stop
 				var fatal *replica.FatalError
@@ -48,11 +48,11 @@ func TestAnEntryOfANewerVersionStopsTheNode(t *testing.T) {
 				require.ErrorContains(t, err, "leader of term 2")
 				_ = n.stop()
 				n.start()
-				require.Equal(t, uint64(7), n.r.Log().Last(), "what it acknowledged is there")
+				require.Equal(t, uint64(7), n.r.Log().Last(), "the node keeps the entries that it acknowledged")
 				e, err := n.r.Log().Entry(5)
 				require.NoError(t, err)
 				require.Equal(t, payload, e.Data)
-				require.LessOrEqual(t, n.r.Log().Visible(), uint64(3), "nothing behind it is applied")
+				require.LessOrEqual(t, n.r.Log().Visible(), uint64(3), "the node applies nothing after the unknown entry")
 			}
 		})
 	}

@@ -18,7 +18,7 @@ func (r *Replica) View() View { return *r.view.Load() }
 func (r *Replica) Changes() <-chan struct{} {
 	r.viewMu.Lock()
 	defer r.viewMu.Unlock()
-	return r.viewed
+	return r.viewChanged
 }
 
 // publish makes v the View, if it differs.
@@ -35,18 +35,18 @@ func (r *Replica) publish(v View) {
 		r.consumers.Lead(0)
 	}
 	r.view.Store(&v)
-	close(r.viewed)
-	r.viewed = make(chan struct{})
+	close(r.viewChanged)
+	r.viewChanged = make(chan struct{})
 	r.metrics.term.Set(float64(v.Term))
 	r.metrics.leader.Set(0)
 	if v.IsLeader {
 		r.metrics.leader.Set(1)
 	}
-	if v.LeaderID != "" && v.LeaderID != r.led {
-		if r.led != "" { // the first leader after the start does not count as a change
-			r.metrics.leaders.Inc()
+	if v.LeaderID != "" && v.LeaderID != r.lastLeader {
+		if r.lastLeader != "" { // the first leader after the start does not count as a change
+			r.metrics.leaderChanges.Inc()
 		}
-		r.led = v.LeaderID
+		r.lastLeader = v.LeaderID
 	}
 	if old != nil && (old.LeaderID != v.LeaderID || old.State != v.State) {
 		r.logger.Info("raft state", "node", r.cfg.ID, "state", v.State, "term", v.Term, "leader", v.LeaderID)
@@ -61,22 +61,22 @@ func (v *View) equal(o *View) bool {
 
 // idleView is the View while Raft does not run.
 func (r *Replica) idleView() View {
-	return View{ClusterID: r.bound(), State: StateIdle, Draining: r.draining.Load()}
+	return View{ClusterID: r.clusterID(), State: StateIdle, Draining: r.draining.Load()}
 }
 
-// watch keeps the View current, and calls announce when this node becomes leader.
+// watch keeps the View current, and calls proposeClusterID when this node becomes leader.
 func (e *engine) watch() {
-	var announced uint64 // term in which announce was called last
+	var proposedTerm uint64 // term in which proposeClusterID was called last
 	for {
 		select {
 		case <-e.changed:
 		case <-e.stop:
 			return
 		}
-		v := e.sample()
-		if v.State == StateLeader && v.Term > announced {
-			announced = v.Term
-			e.announce()
+		v := e.currentView()
+		if v.State == StateLeader && v.Term > proposedTerm {
+			proposedTerm = v.Term
+			e.proposeClusterID()
 		}
 		e.r.publish(v)
 		if v.State == StateShutdown && !e.stopping.Load() {
@@ -85,10 +85,10 @@ func (e *engine) watch() {
 	}
 }
 
-// sample builds a View from Raft's state. It cannot read the term and the leader in one step, so it reads the
+// currentView builds a View from Raft's state. It cannot read the term and the leader in one step, so it reads the
 // term before and after.
-func (e *engine) sample() View {
-	v := View{ClusterID: e.r.bound(), Draining: e.r.draining.Load()}
+func (e *engine) currentView() View {
+	v := View{ClusterID: e.r.clusterID(), Draining: e.r.draining.Load()}
 	for {
 		v.Term = e.raft.CurrentTerm()
 		_, id := e.raft.LeaderWithID()
@@ -99,9 +99,9 @@ func (e *engine) sample() View {
 		v.State = State(strings.ToLower(state.String()))
 		break
 	}
-	v.IsLeader = v.State == StateLeader && v.LeaderID == e.r.cfg.ID && e.lead.Load() == v.Term
+	v.IsLeader = v.State == StateLeader && v.LeaderID == e.r.cfg.ID && e.leaderTerm.Load() == v.Term
 	v.Ready = e.isReady(v.IsLeader) && !e.detector.IsInDoubt()
-	v.Peers, v.Unreached = e.peers(), e.reach.unreached()
+	v.Peers, v.Unreached = e.peers(), e.outbox.unreached()
 	return v
 }
 
@@ -117,22 +117,22 @@ func (e *engine) peers() []Peer {
 	return peers
 }
 
-// announce proposes the cluster's uuid as this leader's first entry in a new term. Once that entry is applied here, so
-// is everything that earlier leaders committed. Raft's no-op, which comes just before it, cannot serve that purpose
-// because it never reaches the state machine. The very first of these entries gives the cluster its uuid, and later
-// ones must agree.
-func (e *engine) announce() {
+// proposeClusterID proposes the cluster's uuid as this leader's first entry in a new term. Once that entry is applied
+// here, so is everything that earlier leaders committed. Raft's no-op, which comes just before it, cannot serve that
+// purpose because it never reaches the state machine. The very first of these entries gives the cluster its uuid, and
+// later ones must agree.
+func (e *engine) proposeClusterID() {
 	f := e.raft.Apply(entry.GiveTo(e.r.cluster), 0)
 	future.EndWith(f, e.done)
 	e.wg.Add(1) // safe: the calling goroutine is in the group, so the count is not zero
 	go func() {
 		defer e.wg.Done()
 		if f.Error() != nil {
-			return // not the leader any more; the next term announces again
+			return // not the leader any more; the next leader proposes the uuid again
 		}
 		if a, ok := f.Response().(*appliedControl); ok {
 			e.enforceLimits(e.trans.Context()) // before clients hear of this leader
-			e.lead.Store(max(e.lead.Load(), a.term))
+			e.leaderTerm.Store(max(e.leaderTerm.Load(), a.term))
 			wait.Wake(e.changed)
 		}
 	}()

@@ -14,7 +14,7 @@ import (
 // change. Otherwise a rolling restart would look like a cluster that cannot keep a leader.
 func TestAStartIsNoChangeOfLeader(t *testing.T) {
 	reg := prometheus.NewRegistry()
-	r := &Replica{metrics: newMetrics(reg), logger: hclog.NewNullLogger(), viewed: make(chan struct{}), consumers: dispatch.New(nil, nil)}
+	r := &Replica{metrics: newMetrics(reg), logger: hclog.NewNullLogger(), viewChanged: make(chan struct{}), consumers: dispatch.New(nil, nil)}
 	changes := func() float64 {
 		all, err := reg.Gather()
 		require.NoError(t, err)

@@ -16,46 +16,46 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 )
 
-// paths drops selected AppendEntries RPCs between nodes, as a lossy network does.
-type paths struct {
-	mu     sync.Mutex
-	closed map[[2]string]func(rpc []byte) bool // by {sender, receiver}: which AppendEntries are lost; guarded by mu
+// lossyNet drops selected AppendEntries RPCs between nodes, as a lossy network does.
+type lossyNet struct {
+	mu      sync.Mutex
+	filters map[[2]string]func(rpc []byte) bool // by {sender, receiver}: which AppendEntries are lost; guarded by mu
 }
 
-func pathsOf(c *cluster) *paths {
-	p := &paths{closed: map[[2]string]func([]byte) bool{}}
+func newLossyNet(c *cluster) *lossyNet {
+	p := &lossyNet{filters: map[[2]string]func([]byte) bool{}}
 	c.wrap = func(from, to string, conn net.Conn) net.Conn {
-		return &onPath{Conn: conn, paths: p, path: [2]string{from, to}}
+		return &lossyConn{Conn: conn, lossyNet: p, path: [2]string{from, to}}
 	}
 	return p
 }
 
-// lose sets which AppendEntries are lost from one node to another; nil: none.
-func (p *paths) lose(from, to *node, which func(rpc []byte) bool) {
+// drop sets which AppendEntries are lost from one node to another; nil: none.
+func (p *lossyNet) drop(from, to *node, which func(rpc []byte) bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.closed[[2]string{from.id, to.id}] = which
+	p.filters[[2]string{from.id, to.id}] = which
 }
 
-func every([]byte) bool { return true }
+func everyRPC([]byte) bool { return true }
 
-// onPath is a Raft connection. One goroutine at a time writes an RPC, and then reads the answer.
-type onPath struct {
+// lossyConn is a Raft connection. One goroutine at a time writes an RPC, and then reads the answer.
+type lossyConn struct {
 	net.Conn
-	paths   *paths
-	path    [2]string
-	greeted bool // the preface was sent
-	within  bool // an RPC is being written
+	lossyNet    *lossyNet
+	path        [2]string
+	sentPreface bool // the preface was sent
+	inRPC       bool // an RPC is being written
 }
 
-func (c *onPath) Write(b []byte) (int, error) {
+func (c *lossyConn) Write(b []byte) (int, error) {
 	const appendEntries = 0 // the first byte of the RPC
-	begins := c.greeted && !c.within
-	c.within, c.greeted = c.greeted, true
+	begins := c.sentPreface && !c.inRPC
+	c.inRPC, c.sentPreface = c.sentPreface, true
 	if begins && b[0] == appendEntries {
-		c.paths.mu.Lock()
-		lost := c.paths.closed[c.path]
-		c.paths.mu.Unlock()
+		c.lossyNet.mu.Lock()
+		lost := c.lossyNet.filters[c.path]
+		c.lossyNet.mu.Unlock()
 		if lost != nil && lost(b) {
 			return 0, errors.Join(errors.New("lost"), c.Conn.Close())
 		}
@@ -63,9 +63,9 @@ func (c *onPath) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-func (c *onPath) Read(b []byte) (int, error) {
+func (c *lossyConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	c.within = false
+	c.inRPC = false
 	return n, err
 }
 
@@ -74,7 +74,7 @@ func (c *onPath) Read(b []byte) (int, error) {
 func TestANodeWhoseEntriesWereReplacedElects(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := newCluster(t, nil)
-		net := pathsOf(c)
+		net := newLossyNet(c)
 		c.bootSettled(3)
 		first := c.leader()
 		rest := c.others(first)
@@ -87,8 +87,8 @@ func TestANodeWhoseEntriesWereReplacedElects(t *testing.T) {
 		}
 
 		// The next leader is cut off too, with one entry of a newer term.
-		net.lose(rest[0], rest[1], every)
-		net.lose(rest[1], rest[0], every)
+		net.drop(rest[0], rest[1], everyRPC)
+		net.drop(rest[1], rest[0], everyRPC)
 		common := rest[0].r.Log().Last()
 		c.eventually(func() bool { return rest[0].r.Log().Last()+rest[1].r.Log().Last() > 2*common }, "a second leader")
 		second, third := rest[0], rest[1]
@@ -98,12 +98,12 @@ func TestANodeWhoseEntriesWereReplacedElects(t *testing.T) {
 		time.Sleep(time.Second) // the second leader writes its own frontier to disk; see election.Frontiers
 		own := second.r.Log().Last()
 		_ = second.stop()
-		net.lose(second, third, nil)
-		net.lose(third, second, nil)
+		net.drop(second, third, nil)
+		net.drop(third, second, nil)
 
 		// The first leader is elected again, and replicates only some of its entries to the second.
-		net.lose(first, third, every)
-		net.lose(first, second, func([]byte) bool { return second.r.Log().Last() > own })
+		net.drop(first, third, everyRPC)
+		net.drop(first, second, func([]byte) bool { return second.r.Log().Last() > own })
 		c.heal()
 		c.eventually(func() bool { return first.r.View().State == "leader" }, "the first leads again")
 		second.start()
@@ -120,43 +120,43 @@ func TestANodeWhoseEntriesWereReplacedElects(t *testing.T) {
 func TestANodeFromBeforeAVoterJoined(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := newCluster(t, nil)
-		net := pathsOf(c)
+		net := newLossyNet(c)
 		c.boot(2)
-		old, late := c.node(nodeID(1)), c.node(nodeID(2))
+		restored, lagging := c.node(nodeID(1)), c.node(nodeID(2))
 		c.produce([16]byte{1}, 0, numbered(0, 10)...)
-		old.awaitNext(10)
-		late.awaitNext(10)
+		restored.awaitNext(10)
+		lagging.awaitNext(10)
 		time.Sleep(2 * time.Second)
-		before := old.fs.Kill()
+		before := restored.fs.Kill()
 
-		whole := c.add(nodeID(3))
-		whole.start()
-		require.NoError(t, whole.r.Bind(testCluster))
-		require.NoError(t, c.leader().r.AddVoter(t.Context(), whole.id))
-		whole.awaitNext(10)
-		for _, n := range []*node{old, whole} { // drop the records, but let heartbeats through
-			net.lose(n, late, func(rpc []byte) bool { return bytes.Contains(rpc, []byte("record ")) })
+		complete := c.add(nodeID(3))
+		complete.start()
+		require.NoError(t, complete.r.Bind(testCluster))
+		require.NoError(t, c.leader().r.AddVoter(t.Context(), complete.id))
+		complete.awaitNext(10)
+		for _, n := range []*node{restored, complete} { // drop the records, but let heartbeats through
+			net.drop(n, lagging, func(rpc []byte) bool { return bytes.Contains(rpc, []byte("record ")) })
 		}
-		if c.leader() == late {
-			require.NoError(t, late.r.Transfer(t.Context(), whole.id))
-			whole.await("leads", func(v replica.View) bool { return v.IsLeader })
+		if c.leader() == lagging {
+			require.NoError(t, lagging.r.Transfer(t.Context(), complete.id))
+			complete.await("leads", func(v replica.View) bool { return v.IsLeader })
 		}
 		c.produce([16]byte{1}, 10, numbered(10, 40)...)
-		old.awaitNext(40)
-		whole.awaitNext(40)
+		restored.awaitNext(40)
+		complete.awaitNext(40)
 		time.Sleep(2 * time.Second)
-		_ = late.stop()
-		_ = old.stop()
-		_ = whole.stop()
-		net.lose(old, late, nil)
-		net.lose(whole, late, nil)
+		_ = lagging.stop()
+		_ = restored.stop()
+		_ = complete.stop()
+		net.drop(restored, lagging, nil)
+		net.drop(complete, lagging, nil)
 
-		old.fs = before
-		old.start()
-		late.start()
+		restored.fs = before
+		restored.start()
+		lagging.start()
 		time.Sleep(time.Minute)
 		c.requireNoLeader()
-		whole.start()
+		complete.start()
 		c.awaitNext(40)
 		c.close()
 	})
@@ -172,11 +172,11 @@ func TestTermsThatAreFarAhead(t *testing.T) {
 			c.awaitNext(10)
 			far := c.leader()
 			rest := c.others(far)
-			late, whole := rest[0], rest[1]
-			_ = late.stop()
+			lagging, complete := rest[0], rest[1]
+			_ = lagging.stop()
 			c.produce([16]byte{1}, 10, numbered(10, 20)...)
-			whole.awaitNext(20)
-			_ = whole.stop()
+			complete.awaitNext(20)
+			_ = complete.stop()
 			_ = far.stop()
 			s, err := raftstore.Open(raftstore.Options{FS: far.fs, Dir: "data", SegmentBytes: 1 << 20, Logger: hclog.NewNullLogger()})
 			require.NoError(t, err)
@@ -184,11 +184,11 @@ func TestTermsThatAreFarAhead(t *testing.T) {
 			require.NoError(t, s.Close())
 
 			far.start()
-			late.start()
+			lagging.start()
 			time.Sleep(500 * time.Millisecond) // the lagging node learns of the high term
 			_ = far.stop()
-			whole.start()
-			c.eventually(func() bool { return whole.r.View().IsLeader }, "the two others elect a leader")
+			complete.start()
+			c.eventually(func() bool { return complete.r.View().IsLeader }, "the two others elect a leader")
 			c.close()
 		})
 	}

@@ -20,8 +20,8 @@ func (r *Replica) watchDisk(stop <-chan struct{}) {
 	for {
 		select {
 		case <-ticks.C:
-			if err := w.look(r.ops.Oldest()); err != nil {
-				r.hang(err)
+			if err := w.check(r.ops.Oldest()); err != nil {
+				r.failHung(err)
 				return
 			}
 		case <-stop:
@@ -41,8 +41,8 @@ type watchdog struct {
 	seen  time.Duration // how long consecutive checks have seen it
 }
 
-// look records the oldest operation in progress, and returns an error if it hangs.
-func (w *watchdog) look(op vfs.Op) error {
+// check records the oldest operation in progress, and returns an error if it hangs.
+func (w *watchdog) check(op vfs.Op) error {
 	if op.ID == 0 || op.ID != w.op {
 		w.op, w.seen = op.ID, 0
 		return nil
