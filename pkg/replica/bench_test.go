@@ -21,9 +21,7 @@ func BenchmarkSubmit(b *testing.B) {
 			var wg sync.WaitGroup
 			b.ResetTimer()
 			for i := range producers {
-				wg.Add(1)
-				go func() {
-					defer wg.Done()
+				wg.Go(func() {
 					for n := i; n < b.N; n += producers {
 						p, err := l.r.Submit(batchOf("a record of a hundred bytes ........................................................................"))
 						if err == nil {
@@ -34,7 +32,7 @@ func BenchmarkSubmit(b *testing.B) {
 							return
 						}
 					}
-				}()
+				})
 			}
 			wg.Wait()
 		})

@@ -32,7 +32,7 @@ func TestReplicates(t *testing.T) {
 		lowest, msgs := n.read()
 		require.Zero(t, lowest)
 		require.Equal(t, numbered(0, 60), msgs)
-		n.await("ready", func(v replica.View) bool { return v.Ready })
+		n.await("ready", isReady)
 		v := n.r.View()
 		require.Len(t, v.Peers, 3)
 		require.Equal(t, c.leader().id, v.LeaderID)
@@ -182,16 +182,14 @@ func TestLaggingAndNewNodeCatchUpAfterRetention(t *testing.T) {
 	require.Equal(t, numbered(30, next), msgs)
 	require.NotZero(t, lagging.r.Log().Start().Index)
 
-	fresh := c.add(nodeID(4))
-	fresh.start()
-	require.NoError(t, fresh.r.Bind(testCluster))
+	fresh := c.startBound(nodeID(4), testCluster)
 	require.NoError(t, c.leader().r.AddNonvoter(context.Background(), fresh.id))
 	put(3)
 	fresh.awaitNext(uint64(next))
 	lowest, msgs = fresh.read()
 	require.Equal(t, uint64(30), lowest)
 	require.Equal(t, numbered(30, next), msgs)
-	fresh.await("ready", func(v replica.View) bool { return v.Ready })
+	fresh.await("ready", isReady)
 	require.NoError(t, c.leader().r.AddVoter(context.Background(), fresh.id))
 
 	// Both restart from the checkpoint that they installed.

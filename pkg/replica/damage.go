@@ -136,7 +136,7 @@ func (n *damagedNode) StandBack(ctx context.Context, d raftstore.Damage, interru
 		return true
 	}
 	if len(d.Log) > 0 && n.View().State == StateLeader {
-		ctx, cancel := context.WithTimeout(ctx, max(5*n.cfg.Heartbeat, time.Second))
+		ctx, cancel := context.WithTimeout(ctx, n.transferTimeout())
 		err := n.Transfer(ctx, "")
 		cancel()
 		n.logger.Info("this node found damage while it leads; it transfers leadership first", "node", n.cfg.ID, "err", err)

@@ -55,7 +55,7 @@ func (r *Replica) stopDiverged(ctx context.Context, err *datadir.DivergenceError
 	}
 	if successor != "" && r.View().IsLeader {
 		// Wait at most as long as an election takes: by then the others elect a leader themselves.
-		ctx, cancel := context.WithTimeout(ctx, max(5*r.cfg.Heartbeat, time.Second))
+		ctx, cancel := context.WithTimeout(ctx, r.transferTimeout())
 		if err := r.Transfer(ctx, successor); err != nil {
 			r.logger.Warn("leadership was not handed over; an election will follow", "node", r.cfg.ID, "err", err)
 		}

@@ -27,8 +27,7 @@ func withDivergenceCluster(t *testing.T, conf func(*replica.Config), f func(*sim
 				conf(cfg)
 			}
 		})
-		s := &sim{cluster: c, rng: rand.New(rand.NewPCG(1, 0)), acked: map[uint64]string{},
-			seq: map[[16]byte]uint64{}, sent: map[string]int{}}
+		s := newSim(c, rand.New(rand.NewPCG(1, 0)))
 		for i := range byte(20) {
 			s.put([16]byte{1 + i%3})
 		}
@@ -244,7 +243,7 @@ func TestAPartitionDelaysTheVerdict(t *testing.T) {
 		require.False(s.t, s.leader().r.IsInDoubt())
 		s.produceFor(5 * unit)
 		for _, n := range s.ordered() {
-			n.await("ready again", func(v replica.View) bool { return v.Ready })
+			n.await("ready again", isReady)
 		}
 		for off, m := range s.acked {
 			if m == "offered" {
@@ -401,7 +400,7 @@ func TestADoubtEndsWithItsCause(t *testing.T) {
 		require.True(s.t, diverged.r.IsInDoubt())
 		diverged.r.Flip("owner")
 		for _, n := range []*node{l, diverged} {
-			n.await("ready again", func(v replica.View) bool { return v.Ready })
+			n.await("ready again", isReady)
 			require.False(s.t, n.r.IsInDoubt(), n.id)
 		}
 		require.Equal(s.t, l, s.leader())
@@ -421,7 +420,7 @@ func TestADoubtEndsOnAnIdleLog(t *testing.T) {
 		last := n.r.Log().Last()
 		n.r.Doubt()
 		n.await("in doubt", func(v replica.View) bool { return !v.Ready })
-		n.await("ready again", func(v replica.View) bool { return v.Ready })
+		n.await("ready again", isReady)
 		require.False(s.t, n.r.IsInDoubt())
 		time.Sleep(40 * unit)
 		require.LessOrEqual(s.t, n.r.Log().Last(), last+4, "the announcements stop after the doubt ends")

@@ -115,11 +115,7 @@ func (r *Replica) startEngine() (err error) {
 	}))
 	r.engine.Store(e) // before e.runVotes looks up the voters
 	for _, f := range []func(){e.batch.Run, e.watch, e.maintenance, e.retain, e.handover, e.detector.Run, e.catchUp, e.runVotes, e.probeLeader} {
-		e.wg.Add(1)
-		go func() {
-			defer e.wg.Done()
-			f()
-		}()
+		e.wg.Go(f)
 	}
 	wait.Wake(e.changed)
 	return nil

@@ -47,7 +47,7 @@ func (e *engine) handover() {
 func (e *engine) transferToFirst(message string, successors []string) bool {
 	for _, id := range successors {
 		// Wait at most as long as an election takes: a slower successor would be no better.
-		ctx, cancel := context.WithTimeout(context.Background(), max(5*e.r.cfg.Heartbeat, time.Second))
+		ctx, cancel := context.WithTimeout(context.Background(), e.r.transferTimeout())
 		err := e.r.Transfer(ctx, id)
 		cancel()
 		e.r.logger.Info(message, "node", e.r.cfg.ID, "to", id, "err", err)

@@ -33,7 +33,7 @@ func TestAHungWriteEndsTheNode(t *testing.T) {
 	n.start()
 	c.produce([16]byte{1}, 0, "before")
 	n.awaitNext(1)
-	n.await("ready", func(v replica.View) bool { return v.Ready })
+	n.await("ready", isReady)
 	c.eventually(func() bool { // a node that has just started delays its candidacy
 		for _, x := range c.up() {
 			if x != n && x.r.View().IsLeader {

@@ -105,6 +105,15 @@ func (c *cluster) add(id string) *node {
 	return n
 }
 
+// startBound starts a new node and binds it to a cluster. The caller adds the node to the configuration.
+func (c *cluster) startBound(id, clusterID string) *node {
+	c.t.Helper()
+	n := c.add(id)
+	n.start()
+	require.NoError(c.t, n.r.Bind(clusterID))
+	return n
+}
+
 func (c *cluster) node(id string) *node {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -113,15 +122,8 @@ func (c *cluster) node(id string) *node {
 
 // dial connects from one node to another, as TLS would.
 func (c *cluster) dial(from, to string) (net.Conn, error) {
-	c.mu.Lock()
-	n := c.nodes[to]
-	cut := c.cut[[2]string{from, to}] || c.cut[[2]string{to, from}] || c.noDial[[2]string{from, to}]
-	var r *replica.Replica
-	if n != nil {
-		r = n.r
-	}
-	c.mu.Unlock()
-	if r == nil || cut {
+	r := c.reach(from, to)
+	if r == nil {
 		return nil, errors.New("connection refused")
 	}
 	near, far := net.Pipe()
@@ -290,15 +292,13 @@ func waitAny(ctx context.Context, chans []<-chan struct{}) error {
 	woken, found := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	for _, ch := range chans {
-		wg.Add(1)
-		go func() {
-			defer wg.Done()
+		wg.Go(func() {
 			select {
 			case <-ch:
 				found()
 			case <-woken.Done():
 			}
-		}()
+		})
 	}
 	<-woken.Done()
 	err := ctx.Err()

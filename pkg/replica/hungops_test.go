@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/vfs/faultfs"
 )
@@ -20,10 +21,8 @@ func (n *node) awaitDeposed(hung <-chan struct{}) {
 	defer cancel()
 	for {
 		changed := n.r.Changes()
-		select {
-		case <-hung:
+		if wait.IsClosed(hung) {
 			return
-		default:
 		}
 		if n.r.View().State != replica.StateLeader {
 			return

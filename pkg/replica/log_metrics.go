@@ -13,19 +13,16 @@ type retentionMetrics struct {
 }
 
 func newRetentionMetrics(reg prometheus.Registerer, r *Replica) *retentionMetrics {
-	opts := func(name, help string) prometheus.Opts {
-		return prometheus.Opts{Namespace: "logd", Subsystem: "replica", Name: name, Help: help}
-	}
 	m := &retentionMetrics{
-		paused: prometheus.NewGauge(prometheus.GaugeOpts(opts("retention_paused", "1 while this leader pauses retention by age because clocks disagree."))),
-		moves:  prometheus.NewCounter(prometheus.CounterOpts(opts("retentions_total", "Times this node, as leader, moved the lowest offset."))),
+		paused: prometheus.NewGauge(prometheus.GaugeOpts(metricOpts("retention_paused", "1 while this leader pauses retention by age because clocks disagree."))),
+		moves:  prometheus.NewCounter(prometheus.CounterOpts(metricOpts("retentions_total", "Times this node, as leader, moved the lowest offset."))),
 	}
 	if reg == nil {
 		return m
 	}
 	reg.MustRegister(m.paused, m.moves)
 	gauge := func(name, help string, f func() float64) {
-		reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts(opts(name, help)), f))
+		reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts(metricOpts(name, help)), f))
 	}
 	log := r.store.Log()
 	gauge("commit_index", "Highest Raft index known to be committed.", func() float64 { return float64(r.committed()) })

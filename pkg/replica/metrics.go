@@ -24,14 +24,11 @@ type metrics struct {
 }
 
 func newMetrics(reg prometheus.Registerer) *metrics {
-	opts := func(name, help string) prometheus.Opts {
-		return prometheus.Opts{Namespace: "logd", Subsystem: "replica", Name: name, Help: help}
-	}
 	counter := func(name, help string) prometheus.Counter {
-		return prometheus.NewCounter(prometheus.CounterOpts(opts(name, help)))
+		return prometheus.NewCounter(prometheus.CounterOpts(metricOpts(name, help)))
 	}
 	gauge := func(name, help string) prometheus.Gauge {
-		return prometheus.NewGauge(prometheus.GaugeOpts(opts(name, help)))
+		return prometheus.NewGauge(prometheus.GaugeOpts(metricOpts(name, help)))
 	}
 	m := &metrics{
 		batches:       batcher.NewMetrics(reg),
@@ -60,4 +57,8 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 			m.diskRefused, m.reads, m.readSeconds)
 	}
 	return m
+}
+
+func metricOpts(name, help string) prometheus.Opts {
+	return prometheus.Opts{Namespace: "logd", Subsystem: "replica", Name: name, Help: help}
 }

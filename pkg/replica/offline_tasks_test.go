@@ -90,13 +90,11 @@ func TestRecoverMakesASurvivorAClusterOfItsOwn(t *testing.T) {
 
 	// New nodes join it, and get the history of the former cluster too.
 	for i := range 2 {
-		j := c.add(nodeID(10 + i))
-		j.start()
-		require.NoError(t, j.r.Bind(otherCluster))
+		j := c.startBound(nodeID(10+i), otherCluster)
 		require.NoError(t, n.r.AddNonvoter(t.Context(), j.id))
 		j.awaitNext(121)
 		require.NoError(t, n.r.AddVoter(t.Context(), j.id))
-		j.await("ready", func(v replica.View) bool { return v.Ready })
+		j.await("ready", isReady)
 	}
 	c.awaitEqual()
 	require.NoError(t, n.stop())
@@ -221,9 +219,7 @@ func TestExportAndImportKeepEveryRecordAtItsOffset(t *testing.T) {
 			require.Equal(t, tc.first, n.r.Log().OffsetAt(1), "times are kept")
 			require.EqualValues(t, tc.next, c.produce([16]byte{9}, 0, "next").FirstOffset)
 			// Other nodes can join the imported node.
-			j := c.add(nodeID(20))
-			j.start()
-			require.NoError(t, j.r.Bind(otherCluster))
+			j := c.startBound(nodeID(20), otherCluster)
 			require.NoError(t, n.r.AddNonvoter(t.Context(), j.id))
 			j.awaitNext(tc.next + 1)
 			jl, jgot := j.read()

@@ -171,7 +171,7 @@ func TestRepeatsAreRecognisedForEver(t *testing.T) {
 
 	old := c.leader()
 	for _, n := range c.others(old) {
-		n.await("ready", func(v replica.View) bool { return v.Ready })
+		n.await("ready", isReady)
 	}
 	require.NoError(t, old.r.Transfer(ctx, ""))
 	for c.leader() == old { // until the old leader has noticed that it no longer leads
@@ -211,7 +211,7 @@ func TestRepeatsAreRecognisedForEver(t *testing.T) {
 	lagging.start()
 	lagging.awaitNext(c.leader().r.Log().Visible())
 	require.Greater(t, lagging.r.Log().Start().Offset, h.keyedAt, "the node installed a checkpoint")
-	lagging.await("ready", func(v replica.View) bool { return v.Ready })
+	lagging.await("ready", isReady)
 	require.NoError(t, c.leader().r.Transfer(ctx, lagging.id))
 	lagging.await("leads", func(v replica.View) bool { return v.IsLeader })
 	h.repeat(lagging, "by a node that had it installed")

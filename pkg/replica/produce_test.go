@@ -193,7 +193,7 @@ func TestTransferDrainsFirst(t *testing.T) {
 		for round := range 3 {
 			l := c.leader()
 			target := c.others(l)[0]
-			target.await("ready", func(v replica.View) bool { return v.Ready })
+			target.await("ready", isReady)
 			var pending []*replica.Pending
 			for i := range 200 {
 				p, err := l.r.Submit(batchOf(fmt.Sprintf("%d/%d", round, i)))

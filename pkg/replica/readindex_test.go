@@ -186,7 +186,7 @@ func TestADeposedLeaderAnswersNoLinearizableRead(t *testing.T) {
 				// A follower that is not ready calls ReadIndex on the leader too, and that call's round would consume
 				// the held answer.
 				for _, n := range c.up() {
-					n.await("is ready", func(v replica.View) bool { return v.Ready })
+					n.await("is ready", isReady)
 				}
 				at, err := old.r.ReadIndex(ctx)
 				require.NoError(t, err)
@@ -268,7 +268,7 @@ func TestAReadWaitsForTheLeadersFirstEntry(t *testing.T) {
 		c.boot(3)
 		c.produce([16]byte{1}, 0, "first")
 		next := c.node(nodeID(2))
-		next.await("ready", func(v replica.View) bool { return v.Ready })
+		next.await("ready", isReady)
 		elected := func() bool {
 			r := next.r.Raft()
 			return r != nil && r.State() == raft.Leader
@@ -306,9 +306,7 @@ func TestNonVotersConfirmNoRead(t *testing.T) {
 		l := c.leader()
 		voters := c.up()
 		for _, id := range []string{nodeID(4), nodeID(5)} {
-			n := c.add(id)
-			n.start()
-			require.NoError(t, n.r.Bind(testCluster))
+			n := c.startBound(id, testCluster)
 			require.NoError(t, l.r.AddNonvoter(context.Background(), id))
 			n.awaitNext(1)
 		}

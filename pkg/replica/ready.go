@@ -136,7 +136,7 @@ func (e *engine) isReady(leads bool) bool {
 		return false
 	}
 	if p := e.r.probe; p != nil && p.ready != nil {
-		p.ready(record.Position(e.r.store.Log().Visible()))
+		p.ready(e.r.nextPosition())
 	}
 	e.ready.Store(true)
 	return true

@@ -72,9 +72,7 @@ func TestALostVoteIsRepairedInAClusterThatHasGrown(t *testing.T) {
 		require.NoError(t, n.stop())
 		damage(t, n, "stable", "remove", s.rng)
 		for _, id := range []string{nodeID(4), nodeID(5)} {
-			fresh := s.add(id)
-			fresh.start()
-			require.NoError(t, fresh.r.Bind(testCluster))
+			s.startBound(id, testCluster)
 			require.NoError(t, leader.r.AddVoter(t.Context(), id))
 		}
 		n.start()

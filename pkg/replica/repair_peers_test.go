@@ -45,7 +45,7 @@ func bootFilled(t *testing.T, records int, conf func(*replica.Config), off ...re
 
 // fill appends records to a cluster, and waits until every node has them.
 func fill(c *cluster, records int) *sim {
-	s := &sim{cluster: c, rng: rand.New(rand.NewPCG(1, 0)), acked: map[uint64]string{}, seq: map[[16]byte]uint64{}, sent: map[string]int{}}
+	s := newSim(c, rand.New(rand.NewPCG(1, 0)))
 	for range records {
 		s.put([16]byte{1})
 	}

@@ -163,9 +163,7 @@ func (s *retentionSim) makeLeader(n *node) {
 // joinUnder makes n the leader, and returns a new node that n has added.
 func (s *retentionSim) joinUnder(n *node) *node {
 	s.makeLeader(n)
-	fresh := s.add(nodeID(4))
-	fresh.start()
-	require.NoError(s.t, fresh.r.Bind(n.r.View().ClusterID))
+	fresh := s.startBound(nodeID(4), n.r.View().ClusterID)
 	require.NoError(s.t, n.r.AddNonvoter(s.t.Context(), fresh.id))
 	return fresh
 }

@@ -65,7 +65,7 @@ func TestADamagedNodeIsRepairedFromPeers(t *testing.T) {
 				testutil.Bubble(t, func(t *testing.T) {
 					rng := rand.New(rand.NewPCG(seed, uint64(len(kind)*100+len(how))))
 					c := boot(t, 3, smallConfig)
-					s := &sim{cluster: c, rng: rng, acked: map[uint64]string{}, seq: map[[16]byte]uint64{}, sent: map[string]int{}}
+					s := newSim(c, rng)
 					for range 150 {
 						s.put([16]byte{1})
 					}

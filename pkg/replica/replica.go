@@ -354,11 +354,9 @@ func (r *Replica) Close() error {
 	if running {
 		<-r.ended
 	}
-	select {
-	case <-r.hung:
+	if wait.IsClosed(r.hung) {
 		<-r.fatal
 		return &FatalError{Err: r.fatalErr}
-	default:
 	}
 	return errors.Join(r.store.Close(), r.lock.Close())
 }

@@ -53,8 +53,7 @@ func withRetention(t *testing.T, seed int64, retain replica.Retain, conf func(*r
 				conf(cfg)
 			}
 		}, off...)
-		s.sim = &sim{cluster: c, rng: rand.New(rand.NewPCG(uint64(seed), 0)), acked: map[uint64]string{},
-			seq: map[[16]byte]uint64{}, sent: map[string]int{}}
+		s.sim = newSim(c, rand.New(rand.NewPCG(uint64(seed), 0)))
 		s.wg.Go(s.watchClocks)
 		defer func() {
 			close(s.stop)
@@ -199,9 +198,7 @@ func TestRetentionUnderFaults(t *testing.T) {
 			}
 			s.heal()
 			if round == 13 {
-				fresh := s.add(nodeID(4))
-				fresh.start()
-				require.NoError(s.t, fresh.r.Bind(testCluster))
+				fresh := s.startBound(nodeID(4), testCluster)
 				for s.leader().r.AddNonvoter(s.t.Context(), fresh.id) != nil {
 					time.Sleep(100 * time.Millisecond)
 				}

@@ -18,7 +18,6 @@ import (
 	"github.com/logd-io/logd/pkg/replica/offline"
 	"github.com/logd-io/logd/pkg/vfs"
 	"github.com/logd-io/logd/pkg/vfs/faultfs"
-	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
 // withScrubbingNode runs a single node that has about 120 KiB to scrub, at 1 KiB a second.
@@ -30,14 +29,9 @@ func withScrubbingNode(t *testing.T, use func(n *node, refuseNotes *faultfs.Swit
 			cfg.FS = faultfs.Wrap(faultfs.Wrap(cfg.FS, more...), faultfs.When(
 				faultfs.All(refuse.On, faultfs.Is(faultfs.Write), faultfs.Name("*scrubbed*")), faultfs.Fail(errors.New("it does not write"))))
 		})
-		mem := memfs.New()
-		id, err := datadir.LoadNodeID(mem, "/", "n1")
-		require.NoError(t, err)
-		n := c.add(id)
-		n.fs = mem
 		began := time.Now()
-		n.start()
-		require.NoError(t, n.r.Bootstrap(t.Context(), testCluster, []string{id}))
+		n := c.startNamed("n1")
+		require.NoError(t, n.r.Bootstrap(t.Context(), testCluster, []string{n.id}))
 		for seq := range uint64(100) {
 			c.produce([16]byte{7}, 2*seq, fmt.Sprint("record ", seq), strings.Repeat("x", 1000))
 		}

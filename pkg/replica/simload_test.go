@@ -133,13 +133,11 @@ func (p *simProxy) submitDuplicate(n *simNode, b *openBatch) {
 	}
 	again := *b
 	again.since = 0
-	p.w.wg.Add(1)
-	go func() {
-		defer p.w.wg.Done()
+	p.w.wg.Go(func() {
 		if res, err := waitFor(x, 5*time.Second); err == nil && n.alive.Load() {
 			p.checkResult(n, &again, res)
 		}
-	}()
+	})
 }
 
 // checkResult has the oracle check the result of a batch.

@@ -34,11 +34,9 @@ func (w *world) play() {
 func (w *world) spawn(f func(*rand.Rand)) {
 	w.streams++
 	rng := rand.New(rand.NewPCG(w.opt.seed, 1000+w.streams))
-	w.wg.Add(1)
-	go func() {
-		defer w.wg.Done()
+	w.wg.Go(func() {
 		f(rng)
-	}()
+	})
 }
 
 // startClients starts the producers and readers.
@@ -186,13 +184,11 @@ func (w *world) injectCrashes(rng *rand.Rand) {
 
 // restartAfter starts a machine after a while.
 func (w *world) restartAfter(h *simHost, after time.Duration) {
-	w.wg.Add(1)
-	go func() {
-		defer w.wg.Done()
+	w.wg.Go(func() {
 		if w.pause(after) {
 			h.start()
 		}
-	}()
+	})
 }
 
 // injectDiskFaults makes disks slow, full, broken or stuck. It also suspends whole nodes, by halting their network and

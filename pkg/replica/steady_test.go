@@ -26,6 +26,10 @@ type sim struct {
 	sent  map[string]int // how often each record was sent
 }
 
+func newSim(c *cluster, rng *rand.Rand) *sim {
+	return &sim{cluster: c, rng: rng, acked: map[uint64]string{}, seq: map[[16]byte]uint64{}, sent: map[string]int{}}
+}
+
 // put sends the producer's next record until its outcome is known. It fails the test if the virtual deadline
 // passes, because some node must lead again by then.
 func (s *sim) put(p [16]byte) {

@@ -127,3 +127,6 @@ func (e *engine) awaitSuccessor(ctx context.Context, target string, since time.T
 		}
 	}
 }
+
+// transferTimeout bounds a transfer that this node starts by itself. It is about as long as an election takes.
+func (r *Replica) transferTimeout() time.Duration { return max(5*r.cfg.Heartbeat, time.Second) }

@@ -124,9 +124,7 @@ func (e *engine) peers() []Peer {
 func (e *engine) proposeClusterID() {
 	f := e.raft.Apply(entry.GiveTo(e.r.cluster), 0)
 	future.EndWith(f, e.done)
-	e.wg.Add(1) // safe: the calling goroutine is in the group, so the count is not zero
-	go func() {
-		defer e.wg.Done()
+	e.wg.Go(func() { // safe: the calling goroutine is in the group, so the count is not zero
 		if f.Error() != nil {
 			return // not the leader any more; the next leader proposes the uuid again
 		}
@@ -135,5 +133,5 @@ func (e *engine) proposeClusterID() {
 			e.leaderTerm.Store(max(e.leaderTerm.Load(), a.term))
 			wait.Wake(e.changed)
 		}
-	}()
+	})
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/replica/dispatch"
 )
 
@@ -15,17 +16,6 @@ import (
 func TestAStartIsNoChangeOfLeader(t *testing.T) {
 	reg := prometheus.NewRegistry()
 	r := &Replica{metrics: newMetrics(reg), logger: hclog.NewNullLogger(), viewChanged: make(chan struct{}), consumers: dispatch.New(nil, nil)}
-	changes := func() float64 {
-		all, err := reg.Gather()
-		require.NoError(t, err)
-		for _, f := range all {
-			if f.GetName() == "logd_replica_leader_changes_total" {
-				return f.GetMetric()[0].GetCounter().GetValue()
-			}
-		}
-		t.Fatal("there is no such metric")
-		return 0
-	}
 	for i, step := range []struct {
 		leader string
 		want   float64
@@ -39,6 +29,6 @@ func TestAStartIsNoChangeOfLeader(t *testing.T) {
 		{"a", 2},
 	} {
 		r.publish(View{LeaderID: step.leader, Term: uint64(i)})
-		require.InDelta(t, step.want, changes(), 0, "step %d", i)
+		require.InDelta(t, step.want, testutil.Metric(t, reg, "logd_replica_leader_changes_total"), 0, "step %d", i)
 	}
 }

@@ -129,9 +129,7 @@ func TestANodeFromBeforeAVoterJoined(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		before := restored.fs.Kill()
 
-		complete := c.add(nodeID(3))
-		complete.start()
-		require.NoError(t, complete.r.Bind(testCluster))
+		complete := c.startBound(nodeID(3), testCluster)
 		require.NoError(t, c.leader().r.AddVoter(t.Context(), complete.id))
 		complete.awaitNext(10)
 		for _, n := range []*node{restored, complete} { // drop the records, but let heartbeats through

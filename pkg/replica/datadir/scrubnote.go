@@ -1,7 +1,6 @@
 package datadir
 
 import (
-	"path"
 	"time"
 
 	"github.com/logd-io/logd/pkg/vfs"
@@ -27,9 +26,5 @@ func ReadScrubNote(fsys vfs.FS, dir string) (*ScrubNote, error) {
 }
 
 func (n *ScrubNote) Write(fsys vfs.FS, dir string) error {
-	b, err := seal(n)
-	if err != nil {
-		return err
-	}
-	return vfs.WriteFileAtomic(fsys, path.Join(dir, ScrubFile), b)
+	return writeSealed(fsys, dir, ScrubFile, n)
 }

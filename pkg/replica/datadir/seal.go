@@ -27,6 +27,15 @@ func readSealed[T any](fsys vfs.FS, dir, file string) (*T, error) {
 	return v, nil
 }
 
+// writeSealed atomically replaces a file of dir with a sealed file that holds v.
+func writeSealed(fsys vfs.FS, dir, file string, v any) error {
+	b, err := seal(v)
+	if err != nil {
+		return err
+	}
+	return vfs.WriteFileAtomic(fsys, path.Join(dir, file), b)
+}
+
 // seal returns the contents of a sealed file with v as JSON.
 func seal(v any) ([]byte, error) {
 	line, err := json.Marshal(v)

@@ -2,7 +2,6 @@ package datadir
 
 import (
 	"fmt"
-	"path"
 
 	"github.com/logd-io/logd/pkg/vfs"
 )
@@ -47,11 +46,7 @@ func ReadTask(fsys vfs.FS, dir string) (*Task, error) {
 
 // Begin makes a task durable.
 func (t *Task) Begin(fsys vfs.FS, dir string) error {
-	b, err := seal(t)
-	if err == nil {
-		err = vfs.WriteFileAtomic(fsys, path.Join(dir, TaskFile), b)
-	}
-	if err != nil {
+	if err := writeSealed(fsys, dir, TaskFile, t); err != nil {
 		return fmt.Errorf("record the start of the task: %w", err)
 	}
 	return nil

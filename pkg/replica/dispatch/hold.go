@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/entry"
@@ -136,10 +137,8 @@ func (h *Hold) Wait(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		select {
-		case <-h.lost:
+		if wait.IsClosed(h.lost) {
 			return refusal(h.At.Consumer, machine.Moved)
-		default:
 		}
 	}
 }

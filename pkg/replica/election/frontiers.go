@@ -201,13 +201,8 @@ func (a *Frontiers) encodeForFile() []byte {
 }
 
 func encode(frontiers map[string]raftstore.EntryID) []byte {
-	ids := make([]string, 0, len(frontiers))
-	for id := range frontiers {
-		ids = append(ids, id)
-	}
-	slices.Sort(ids)
 	b := []byte(magic)
-	for _, id := range ids {
+	for _, id := range slices.Sorted(maps.Keys(frontiers)) {
 		b = append(append(b, byte(len(id))), id...)
 		b = binary.LittleEndian.AppendUint64(b, frontiers[id].Term)
 		b = binary.LittleEndian.AppendUint64(b, frontiers[id].Index)

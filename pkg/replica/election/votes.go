@@ -175,14 +175,10 @@ func (v *Votes) isSuspended() bool {
 // resume resumes voting. It takes the answers of the other nodes by id, and the highest term that the nodes under
 // repair have reported.
 func (v *Votes) resume(answers map[string]Answer, term uint64, heartbeat time.Duration) {
-	var best raftstore.EntryID
+	best := newestLogEnd(raftstore.EntryID{}, answers)
 	newest := max(term, v.Newest().Term) // the file with the term may be older than the log
 	for id, a := range answers {
-		m := a.Frontiers[id]
-		if IsOlder(best, m) {
-			best = m
-		}
-		newest = max(newest, a.Term, m.Term)
+		newest = max(newest, a.Term, a.Frontiers[id].Term)
 	}
 	m, behind := v.ownFrontier()
 	if behind {
@@ -219,15 +215,20 @@ func (a Answer) voters() (ids []string) {
 	return ids
 }
 
+// newestLogEnd returns the newest entry at which an answering node's log ends, or the given entry if that is newer.
+func newestLogEnd(newest raftstore.EntryID, answers map[string]Answer) raftstore.EntryID {
+	for id, a := range answers {
+		if m := a.Frontiers[id]; IsOlder(newest, m) {
+			newest = m
+		}
+	}
+	return newest
+}
+
 // dropLostFrontiers drops the frontiers that lie beyond the log of every voter. Their entries are lost, so waiting for
 // them is useless.
 func (v *Votes) dropLostFrontiers(frontiers map[string]raftstore.EntryID, answers map[string]Answer) {
-	best := v.Newest()
-	for id, a := range answers {
-		if m := a.Frontiers[id]; IsOlder(best, m) {
-			best = m
-		}
-	}
+	best := newestLogEnd(v.Newest(), answers)
 	lost := v.Frontiers.lower(frontiers, best)
 	if lost == (raftstore.EntryID{}) {
 		return
