@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	quietFor   = 10 * time.Second // how long idle processes are measured
-	settlesFor = 5 * time.Second  // the wait after starting one or many processes
+	idleWindow = 10 * time.Second // how long idle processes are measured
+	settleTime = 5 * time.Second  // the wait after starting one or many processes
 
 	nodeIdleTarget    = 1.0 // % of a CPU
 	proxyIdleTarget   = 0.3
@@ -25,8 +25,8 @@ type usage struct {
 	memory float64 // MiB, without the program file
 }
 
-// use returns the usage of each idle process over the time d.
-func use(ctx context.Context, processes []*harness.Process, d time.Duration) ([]usage, error) {
+// measureUsage returns the usage of each idle process over the time d.
+func measureUsage(ctx context.Context, processes []*harness.Process, d time.Duration) ([]usage, error) {
 	before := make([]time.Duration, len(processes))
 	for i, p := range processes {
 		var err error
@@ -62,10 +62,10 @@ func (w *world) nodes() (all []*harness.Process) {
 
 // idle measures what nodes and a proxy use without any calls.
 func (b *bench) idle(ctx context.Context, w *world) error {
-	if err := wait.Sleep(ctx, settlesFor); err != nil {
+	if err := wait.Sleep(ctx, settleTime); err != nil {
 		return err
 	}
-	all, err := use(ctx, append(w.nodes(), w.proxy.Process), quietFor)
+	all, err := measureUsage(ctx, append(w.nodes(), w.proxy.Process), idleWindow)
 	if err != nil {
 		return err
 	}

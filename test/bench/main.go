@@ -28,15 +28,15 @@ func main() {
 		About:    "Measures three durable nodes and a proxy, all on this machine.",
 		Settings: &b.Settings,
 		Figures: []benchkit.Figure{
-			{Name: "failover", Run: b.with(b.failover)},
-			{Name: "rolling-restart", Run: b.moves("rolling-restart", rolling)},
-			{Name: "replaced", Run: b.moves("replaced", replaced)},
-			{Name: "three-five-three", Run: b.moves("three-five-three", grown)},
-			{Name: "tail", Run: b.with(b.tail)},
-			{Name: "idle", Run: b.with(b.idle)},
-			{Name: "sidecars", Extra: true, Run: b.with(b.sidecars)},
-			{Name: "catchup", Extra: true, Run: b.with(b.catchup)},
-			{Name: "memory", Extra: true, Run: b.with(b.memory)},
+			{Name: "failover", Run: b.withCluster(b.failover)},
+			{Name: "rolling-restart", Run: b.measureSteps("rolling-restart", rollingRestartSteps)},
+			{Name: "replaced", Run: b.measureSteps("replaced", replaceAllSteps)},
+			{Name: "three-five-three", Run: b.measureSteps("three-five-three", growAndShrinkSteps)},
+			{Name: "tail", Run: b.withCluster(b.tail)},
+			{Name: "idle", Run: b.withCluster(b.idle)},
+			{Name: "sidecars", Extra: true, Run: b.withCluster(b.sidecars)},
+			{Name: "catchup", Extra: true, Run: b.withCluster(b.catchup)},
+			{Name: "memory", Extra: true, Run: b.withCluster(b.memory)},
 		},
 	}
 	os.Exit(c.Main())
@@ -58,8 +58,8 @@ type world struct {
 	leader *harness.Node
 }
 
-// with returns a function that runs f against a fresh cluster.
-func (b *bench) with(f func(context.Context, *world) error) func(context.Context) error {
+// withCluster returns a function that runs f against a fresh cluster.
+func (b *bench) withCluster(f func(context.Context, *world) error) func(context.Context) error {
 	return func(ctx context.Context) (err error) {
 		c, proxy, leader, err := harness.Up(ctx, harness.Options{Bin: b.bin})
 		if err != nil {

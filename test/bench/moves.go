@@ -18,11 +18,11 @@ import (
 const (
 	moveProducers = 16
 	moveTarget    = 5 // the longest allowed time without an acknowledgement, in heartbeat timeouts
-	settled       = 200
+	settleAcks    = 200
 )
 
-// acks notes when records are acknowledged.
-type acks struct {
+// ackTracker notes when records are acknowledged.
+type ackTracker struct {
 	mu      sync.Mutex
 	n       int           // guarded by mu
 	last    time.Time     // the time of the newest acknowledgement; guarded by mu
@@ -30,7 +30,7 @@ type acks struct {
 	err     error         // the first error of each producer, joined; guarded by mu
 }
 
-func (a *acks) note(err error) {
+func (a *ackTracker) record(err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if err != nil {
@@ -44,14 +44,14 @@ func (a *acks) note(err error) {
 }
 
 // produce runs producers until ctx ends. Each writes one record at a time.
-func (a *acks) produce(ctx context.Context, conn grpc.ClientConnInterface) {
+func (a *ackTracker) produce(ctx context.Context, conn grpc.ClientConnInterface) {
 	var wg sync.WaitGroup
 	for range moveProducers {
 		wg.Go(func() {
 			client := logv1.NewLogClient(conn)
 			for ctx.Err() == nil {
 				_, err := client.Produce(context.WithoutCancel(ctx), &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte("probe")}})
-				a.note(err)
+				a.record(err)
 				if err != nil {
 					return
 				}
@@ -62,7 +62,7 @@ func (a *acks) produce(ctx context.Context, conn grpc.ClientConnInterface) {
 }
 
 // more waits for n acknowledgements.
-func (a *acks) more(ctx context.Context, n int) error {
+func (a *ackTracker) more(ctx context.Context, n int) error {
 	a.mu.Lock()
 	want := a.n + n
 	a.mu.Unlock()
@@ -85,19 +85,19 @@ type step struct {
 	do   func(context.Context) error
 }
 
-// moves returns a figure that measures the longest time without an acknowledgement in each step of plan.
+// measureSteps returns a figure that measures the longest time without an acknowledgement in each step of plan.
 // Each round uses a new cluster.
-func (b *bench) moves(name string, plan func(*world) []step) func(context.Context) error {
+func (b *bench) measureSteps(name string, plan func(*world) []step) func(context.Context) error {
 	return func(ctx context.Context) error {
 		worst := 0.0
 		for range b.Rounds {
-			err := b.with(func(ctx context.Context, w *world) (err error) {
+			err := b.withCluster(func(ctx context.Context, w *world) (err error) {
 				conn, err := harness.Naive(w.proxy.Addr)
 				if err != nil {
 					return err
 				}
 				defer func() { err = errors.Join(err, conn.Close()) }()
-				a := &acks{last: time.Now()}
+				a := &ackTracker{last: time.Now()}
 				load, stop := context.WithCancel(ctx)
 				ended := make(chan struct{})
 				go func() { // joined below
@@ -105,7 +105,7 @@ func (b *bench) moves(name string, plan func(*world) []step) func(context.Contex
 					a.produce(load, conn)
 				}()
 				defer func() { stop(); <-ended }()
-				if err := a.more(ctx, settled); err != nil {
+				if err := a.more(ctx, settleAcks); err != nil {
 					return err
 				}
 				for _, s := range plan(w) {
@@ -115,7 +115,7 @@ func (b *bench) moves(name string, plan func(*world) []step) func(context.Contex
 					if err := s.do(ctx); err != nil {
 						return fmt.Errorf("%s: %w", s.name, err)
 					}
-					if err := a.more(ctx, settled); err != nil {
+					if err := a.more(ctx, settleAcks); err != nil {
 						return fmt.Errorf("%s: %w", s.name, err)
 					}
 					a.mu.Lock()
@@ -147,24 +147,25 @@ func (w *world) restart(n *harness.Node) step {
 	}}
 }
 
-// rolling returns steps that restart every node.
-func rolling(w *world) (steps []step) {
+// rollingRestartSteps returns steps that restart every node.
+func rollingRestartSteps(w *world) (steps []step) {
 	for _, n := range w.Nodes {
 		steps = append(steps, w.restart(n))
 	}
 	return steps
 }
 
-// replaced returns steps that replace every node by a new one.
-func replaced(w *world) (steps []step) {
+// replaceAllSteps returns steps that replace every node by a new one.
+func replaceAllSteps(w *world) (steps []step) {
 	for _, n := range w.Nodes {
-		steps = append(steps, step{"a node joins", w.join}, step{"retreat of " + n.Name, func(ctx context.Context) error { return w.retire(ctx, n) }})
+		steps = append(steps, step{"a node joins", w.join}, step{"removal of " + n.Name, func(ctx context.Context) error { return w.retire(ctx, n) }})
 	}
 	return steps
 }
 
-// grown returns steps that grow the cluster from three nodes to five, then remove the leader and a follower.
-func grown(w *world) []step {
+// growAndShrinkSteps returns steps that grow the cluster from three nodes to five, then remove the leader and a
+// follower.
+func growAndShrinkSteps(w *world) []step {
 	leader := func(ctx context.Context) error {
 		n, err := w.Leader(ctx)
 		if err != nil {
@@ -172,7 +173,7 @@ func grown(w *world) []step {
 		}
 		return w.retire(ctx, n)
 	}
-	other := func(ctx context.Context) error {
+	retireFollower := func(ctx context.Context) error {
 		l, err := w.Leader(ctx)
 		if err != nil {
 			return err
@@ -184,7 +185,7 @@ func grown(w *world) []step {
 		}
 		return errors.New("no follower runs")
 	}
-	return []step{{"a fourth joins", w.join}, {"a fifth joins", w.join}, {"retreat of the leader", leader}, {"retreat of another", other}}
+	return []step{{"a fourth node joins", w.join}, {"a fifth node joins", w.join}, {"removal of the leader", leader}, {"removal of a follower", retireFollower}}
 }
 
 // join starts a new node and waits until it votes.
@@ -199,7 +200,7 @@ func (w *world) join(ctx context.Context) error {
 	if err := w.NodeReady(ctx, n); err != nil {
 		return err
 	}
-	own, err := w.Stats(ctx, n)
+	nodeStats, err := w.Stats(ctx, n)
 	if err != nil {
 		return err
 	}
@@ -213,7 +214,7 @@ func (w *world) join(ctx context.Context) error {
 			return err
 		}
 		for _, p := range st.GetPeers() {
-			if p.GetId() == own.GetNodeId() && p.GetVoter() {
+			if p.GetId() == nodeStats.GetNodeId() && p.GetVoter() {
 				return nil
 			}
 		}
@@ -224,7 +225,7 @@ func (w *world) join(ctx context.Context) error {
 // retire removes a node as an operator does. It transfers leadership if the node leads, removes the node's id
 // from the configuration, and stops the node.
 func (w *world) retire(ctx context.Context, n *harness.Node) error {
-	own, err := w.Stats(ctx, n)
+	nodeStats, err := w.Stats(ctx, n)
 	if err != nil {
 		return err
 	}
@@ -245,7 +246,7 @@ func (w *world) retire(ctx context.Context, n *harness.Node) error {
 			}
 			return errors.New("leadership was just handed over")
 		}
-		_, err = admin.RemovePeer(ctx, &nodev1.RemovePeerRequest{Id: own.GetNodeId()})
+		_, err = admin.RemovePeer(ctx, &nodev1.RemovePeerRequest{Id: nodeStats.GetNodeId()})
 		return err
 	})
 	if err != nil {

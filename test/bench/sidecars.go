@@ -21,23 +21,23 @@ const (
 	watchMemoryTarget = 40 // MiB
 )
 
-// crowd simulates idle proxies. It holds their TLS connections and gossip members.
-type crowd struct {
+// idleProxies simulates idle proxies. It holds their TLS connections and gossip members.
+type idleProxies struct {
 	watching *errgroup.Group
 	members  []*membershiptest.Sidecar
 }
 
 // sidecars measures what a node spends on proxies that only watch it and take part in gossip.
 func (b *bench) sidecars(ctx context.Context, w *world) (err error) {
-	if err := wait.Sleep(ctx, settlesFor); err != nil {
+	if err := wait.Sleep(ctx, settleTime); err != nil {
 		return err
 	}
-	before, err := use(ctx, w.nodes(), quietFor)
+	before, err := measureUsage(ctx, w.nodes(), idleWindow)
 	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	var c crowd
+	var c idleProxies
 	c.watching, ctx = errgroup.WithContext(ctx)
 	defer func() {
 		cancel()
@@ -50,26 +50,26 @@ func (b *bench) sidecars(ctx context.Context, w *world) (err error) {
 		}
 	}
 	// During the handshakes, members would answer probes so late that the nodes take them for failed.
-	if err := wait.Sleep(ctx, 2*settlesFor); err != nil {
+	if err := wait.Sleep(ctx, 2*settleTime); err != nil {
 		return err
 	}
-	span, members := quietFor, min(b.members, b.proxies)
+	span, members := idleWindow, min(b.members, b.proxies)
 	if members > 0 {
 		for range members {
 			if err := errors.Join(c.join(w, members), context.Cause(ctx)); err != nil {
 				return err
 			}
 		}
-		if err := wait.Sleep(ctx, 2*settlesFor); err != nil {
+		if err := wait.Sleep(ctx, 2*settleTime); err != nil {
 			return err
 		}
 		span = membershiptest.ExchangeEvery(members) // the longest cycle of gossip
 	}
-	after, err := use(ctx, w.nodes(), span)
+	after, err := measureUsage(ctx, w.nodes(), span)
 	if err != nil {
 		return err
 	}
-	var most usage
+	var worst usage
 	for i, n := range w.Nodes {
 		values, err := harness.Metrics(ctx, n.Admin)
 		if err != nil {
@@ -81,15 +81,15 @@ func (b *bench) sidecars(ctx context.Context, w *world) (err error) {
 		if alive < members*99/100 {
 			return fmt.Errorf("%s has lost members: this machine is too slow for %d", n.Name, members)
 		}
-		most = usage{max(most.cpu, cost.cpu), max(most.memory, cost.memory)}
+		worst = usage{max(worst.cpu, cost.cpu), max(worst.memory, cost.memory)}
 	}
-	benchkit.Goal.AtMost("watching-proxies-cpu", most.cpu, watchCPUTarget, "%")
-	benchkit.Goal.AtMost("watching-proxies-memory", most.memory, watchMemoryTarget, "MiB")
+	benchkit.Goal.AtMost("watching-proxies-cpu", worst.cpu, watchCPUTarget, "%")
+	benchkit.Goal.AtMost("watching-proxies-memory", worst.memory, watchMemoryTarget, "MiB")
 	return nil
 }
 
-// join adds a gossip member, which contacts every node as a proxy does. It takes the crowd's final number of members.
-func (c *crowd) join(w *world, of int) error {
+// join adds a gossip member, which contacts every node as a proxy does. total is the final number of members.
+func (c *idleProxies) join(w *world, total int) error {
 	label, text, nodes := w.Gossip()
 	key, err := membership.ParseKey(text)
 	if err != nil {
@@ -97,7 +97,7 @@ func (c *crowd) join(w *world, of int) error {
 	}
 	i := len(c.members)
 	m, err := membershiptest.Join(membershiptest.Config{
-		ID: fmt.Sprintf("sidecar%d.%08x", i, i), Host: w.Host(201 + i%50), Label: label, Key: key, Nodes: nodes, Crowd: of,
+		ID: fmt.Sprintf("sidecar%d.%08x", i, i), Host: w.Host(201 + i%50), Label: label, Key: key, Nodes: nodes, Crowd: total,
 	})
 	if err != nil {
 		return err
@@ -107,7 +107,7 @@ func (c *crowd) join(w *world, of int) error {
 }
 
 // watch adds a connection to every node, and reads views on it until ctx ends.
-func (c *crowd) watch(ctx context.Context, w *world) error {
+func (c *idleProxies) watch(ctx context.Context, w *world) error {
 	for _, n := range w.Nodes {
 		conn, err := w.Dial(w.proxy.Name, n)
 		if err != nil {
@@ -119,7 +119,7 @@ func (c *crowd) watch(ctx context.Context, w *world) error {
 }
 
 // close waits for the watchers, whose context has ended, and closes the members.
-func (c *crowd) close() error {
+func (c *idleProxies) close() error {
 	_ = c.watching.Wait() // its first error is already reported through context.Cause
 	var closing errgroup.Group
 	for _, m := range c.members {

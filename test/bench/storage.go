@@ -19,10 +19,10 @@ import (
 )
 
 const (
-	behindBytes   = 1 << 30
-	behindRecord  = 4 << 10
-	catchupTarget = 0.6 // of the disk's sequential write speed
-	memoryTarget  = 300 // MiB
+	lagBytes       = 1 << 30
+	lagRecordBytes = 4 << 10
+	catchupTarget  = 0.6 // of the disk's sequential write speed
+	memoryTarget   = 300 // MiB
 )
 
 // catchup stops a follower, writes 1 GiB, and measures how fast the follower gets
@@ -44,7 +44,7 @@ func (b *bench) catchup(ctx context.Context, w *world) error {
 		if err := follower.Kill(); err != nil {
 			return err
 		}
-		if err := fill(ctx, conn, behindBytes/behindRecord, behindRecord); err != nil {
+		if err := fill(ctx, conn, lagBytes/lagRecordBytes, lagRecordBytes); err != nil {
 			return err
 		}
 		leader, err := w.Stats(ctx, w.leader)
@@ -62,10 +62,10 @@ func (b *bench) catchup(ctx context.Context, w *world) error {
 		if err != nil {
 			return err
 		}
-		speed := behindBytes / took.Seconds()
+		speed := lagBytes / took.Seconds()
 		ratios = append(ratios, speed/disk)
 		fmt.Printf("  a follower %d MiB behind catches up at %.0f MB/s; the disk writes %.0f MB/s\n",
-			behindBytes>>20, speed/1e6, disk/1e6)
+			lagBytes>>20, speed/1e6, disk/1e6)
 	}
 	benchkit.Goal.AtLeast("catchup/disk", benchkit.MedianValue(ratios), catchupTarget, "")
 	return nil
@@ -89,7 +89,7 @@ func (w *world) timeToReach(ctx context.Context, n *harness.Node, position uint6
 	err = harness.Until(ctx, func() error {
 		s, err := nodev1.NewNodeClient(conn).Stats(ctx, &nodev1.StatsRequest{})
 		if err == nil && s.GetVisible() < position {
-			return errors.New("is behind")
+			return errors.New("the node is behind")
 		}
 		return err
 	})
