@@ -47,9 +47,9 @@ func (c *contender) cpu() ([]time.Duration, error) {
 	return used, err
 }
 
-// counted runs f, which returns how many records were acknowledged. It returns an error unless exactly
+// checkWritten runs f, which returns how many records were acknowledged. It returns an error unless exactly
 // that many were written.
-func (c *contender) counted(ctx context.Context, f func() (benchkit.Load, error)) (benchkit.Load, error) {
+func (c *contender) checkWritten(ctx context.Context, f func() (benchkit.Load, error)) (benchkit.Load, error) {
 	before, err := c.written(ctx)
 	if err != nil {
 		return benchkit.Load{}, err
@@ -66,10 +66,10 @@ func (c *contender) counted(ctx context.Context, f func() (benchkit.Load, error)
 }
 
 // compare measures the contenders that satisfy the predicate, and skips the others.
-func (b *bench) compare(ctx context.Context, title string, can func(*contender) bool, measure func(context.Context, *contender, time.Duration) (benchkit.Load, error)) (benchkit.Results, error) {
+func (b *bench) compare(ctx context.Context, title string, supports func(*contender) bool, measure func(context.Context, *contender, time.Duration) (benchkit.Load, error)) (benchkit.Results, error) {
 	var cs []benchkit.Contender
 	for _, c := range b.contenders {
-		if !can(c) {
+		if !supports(c) {
 			continue
 		}
 		cs = append(cs, benchkit.Contender{

@@ -24,15 +24,15 @@ func (b *bench) unary(ctx context.Context) error {
 			title := fmt.Sprintf("%s, %d at once", benchkit.SizeName(size), n)
 			all := func(*contender) bool { return true }
 			results, err := b.compare(ctx, title, all, func(ctx context.Context, c *contender, d time.Duration) (benchkit.Load, error) {
-				return c.counted(ctx, func() (benchkit.Load, error) { return c.calls(ctx, n, size, d) })
+				return c.checkWritten(ctx, func() (benchkit.Load, error) { return c.calls(ctx, n, size, d) })
 			})
 			if err != nil {
 				return err
 			}
-			bound := func(what string, of func(benchkit.Result) float64, us, them string, least, most float64) {
+			bound := func(what string, of func(benchkit.Result) float64, us, them string, minRatio, maxRatio float64) {
 				results.Hold(benchkit.Bound{
 					Kind: benchkit.Goal, Name: fmt.Sprintf("unary-%s-%d-%s", benchkit.SizeName(size), n, what),
-					Of: of, Us: us, Them: them, AtLeast: least, AtMost: most,
+					Of: of, Us: us, Them: them, AtLeast: minRatio, AtMost: maxRatio,
 				})
 			}
 			if n == 1 {
@@ -64,7 +64,7 @@ func (b *bench) produceStream(ctx context.Context) error {
 	for _, size := range benchkit.Sizes {
 		streams := func(c *contender) bool { return c.stream != nil }
 		results, err := b.compare(ctx, benchkit.SizeName(size), streams, func(ctx context.Context, c *contender, d time.Duration) (benchkit.Load, error) {
-			return c.counted(ctx, func() (benchkit.Load, error) {
+			return c.checkWritten(ctx, func() (benchkit.Load, error) {
 				begun := time.Now()
 				acked, err := c.stream(ctx, size, func(int) bool { return time.Since(begun) < d })
 				return benchkit.Done(acked, begun), err

@@ -81,7 +81,7 @@ cluster {
 		for i, p := range servers {
 			if p.Name == info.Cluster.Leader {
 				leader = urls[i]
-				return syncsAlways(ctx, host(i))
+				return checkSyncAlways(ctx, host(i))
 			}
 		}
 		return fmt.Errorf("an unknown server %s leads", info.Cluster.Leader)
@@ -122,8 +122,8 @@ func (s *setup) createStream(ctx context.Context, urls []string) (jetstream.Stre
 	return stream, err
 }
 
-// syncsAlways returns an error unless the server reports that it syncs every write.
-func syncsAlways(ctx context.Context, host string) error {
+// checkSyncAlways returns an error unless the server reports that it syncs every write.
+func checkSyncAlways(ctx context.Context, host string) error {
 	text, err := harness.Get(ctx, "http://"+net.JoinHostPort(host, "8222")+"/varz")
 	if err != nil {
 		return err
@@ -139,7 +139,7 @@ func syncsAlways(ctx context.Context, host string) error {
 		return err
 	}
 	if !varz.JetStream.Config.SyncAlways {
-		return harness.Ended(errors.New("the server does not sync always"))
+		return harness.Ended(errors.New("the server does not sync every write"))
 	}
 	return nil
 }
@@ -231,7 +231,7 @@ func consumeOrdered(ctx context.Context, js jetstream.JetStream, from uint64, ha
 	if err != nil {
 		return err
 	}
-	reading, err := consumer.Consume(handle, jetstream.PullMaxMessages(pulled))
+	reading, err := consumer.Consume(handle, jetstream.PullMaxMessages(pullBatch))
 	if err != nil {
 		return err
 	}
@@ -244,5 +244,5 @@ func consumeOrdered(ctx context.Context, js jetstream.JetStream, from uint64, ha
 	}
 }
 
-// pulled is how many messages the consumer asks for at a time.
-const pulled = 5000
+// pullBatch is how many messages the consumer asks for at a time.
+const pullBatch = 5000

@@ -20,15 +20,15 @@ func (s *setup) logd(proxy *harness.Proxy, leader *harness.Node) ([]*contender, 
 			follower = n
 		}
 	}
-	straight := func(n *harness.Node) func() (*grpc.ClientConn, error) {
+	dialNode := func(n *harness.Node) func() (*grpc.ClientConn, error) {
 		return func() (*grpc.ClientConn, error) { return s.cluster.Dial("client", n) }
 	}
 	naive := func() (*grpc.ClientConn, error) { return harness.Naive(proxy.Addr) }
-	d, err := s.logdBy(direct, servers, s.conns, straight(leader), straight(follower))
+	d, err := s.logdContender(direct, servers, s.conns, dialNode(leader), dialNode(follower))
 	if err != nil {
 		return nil, err
 	}
-	p, err := s.logdBy(proxied, append(servers[:len(servers):len(servers)], proxy.Process), s.conns, naive, naive)
+	p, err := s.logdContender(proxied, append(servers[:len(servers):len(servers)], proxy.Process), s.conns, naive, naive)
 	if err != nil {
 		return nil, err
 	}
@@ -37,7 +37,7 @@ func (s *setup) logd(proxy *harness.Proxy, leader *harness.Node) ([]*contender, 
 	return []*contender{p, d}, nil
 }
 
-func (s *setup) logdBy(name string, servers []*harness.Process, conns int, dialWriter, dialReader func() (*grpc.ClientConn, error)) (*contender, error) {
+func (s *setup) logdContender(name string, servers []*harness.Process, conns int, dialWriter, dialReader func() (*grpc.ClientConn, error)) (*contender, error) {
 	dial := func(dial func() (*grpc.ClientConn, error)) (*grpc.ClientConn, error) {
 		conn, err := dial()
 		if err == nil {

@@ -52,7 +52,7 @@ func (q logdQueue) work(ctx context.Context, worker, batch int, got func([]byte)
 }
 
 // unaryAcks keeps workers from using AckStream.
-var unaryAcks = flag.Bool("unary-acks", false, "workers call Ack, also where they have a backlog")
+var unaryAcks = flag.Bool("unary-acks", false, "workers call Ack instead of AckStream, even with a backlog")
 
 // acker sends the acknowledgements of one worker. It switches to a stream at the first acknowledgement that
 // asks for further records.

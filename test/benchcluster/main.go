@@ -42,12 +42,12 @@ func main() {
 		Settings: &b.Settings,
 		Around:   s.around,
 		Figures: []benchkit.Figure{
-			{Name: "unary", Run: s.beside(b.unary, jetStream, etcd)},
-			{Name: "produce-stream", Run: s.beside(b.produceStream, jetStream)},
-			{Name: "consume-stream", Run: s.beside(b.consumeStream, jetStream)},
-			{Name: "tail", Run: s.beside(b.tail, jetStream)},
-			{Name: "queue-rate", Run: s.beside(b.queueRate, jetStream)},
-			{Name: "queue-delay", Run: s.beside(b.queueDelay, jetStream)},
+			{Name: "unary", Run: s.withPeers(b.unary, jetStream, etcd)},
+			{Name: "produce-stream", Run: s.withPeers(b.produceStream, jetStream)},
+			{Name: "consume-stream", Run: s.withPeers(b.consumeStream, jetStream)},
+			{Name: "tail", Run: s.withPeers(b.tail, jetStream)},
+			{Name: "queue-rate", Run: s.withPeers(b.queueRate, jetStream)},
+			{Name: "queue-delay", Run: s.withPeers(b.queueDelay, jetStream)},
 			{Name: "waiting", Run: s.waiting, Extra: true},
 		},
 	}
@@ -77,8 +77,8 @@ func (s *setup) around(ctx context.Context, figures func(context.Context) error)
 	return figures(ctx)
 }
 
-// beside returns a figure that first starts the named peers, unless they are running already.
-func (s *setup) beside(figure func(context.Context) error, peers ...string) func(context.Context) error {
+// withPeers returns a figure that first starts the named peers, unless they are running already.
+func (s *setup) withPeers(figure func(context.Context) error, peers ...string) func(context.Context) error {
 	start := map[string]func(context.Context) (*contender, error){jetStream: s.jetStream, etcd: s.etcd}
 	return func(ctx context.Context) error {
 		for _, name := range peers {

@@ -43,24 +43,24 @@ func newPullQueue(ctx context.Context, clients []jetstream.JetStream, from uint6
 		}
 		q.inboxes = append(q.inboxes, inbox)
 	}
-	return q, harness.Until(ctx, func() error { return q.leadHere(ctx) })
+	return q, harness.Until(ctx, func() error { return q.ensureLocalLeader(ctx) })
 }
 
 func (q *pullQueue) conn(worker int) *nats.Conn { return q.clients[worker%len(q.clients)].Conn() }
 
-// leadHere returns nil if the clients' server leads the consumer. Otherwise it requests a transfer to
+// ensureLocalLeader returns nil if the clients' server leads the consumer. Otherwise it requests a transfer to
 // that server and returns an error.
-func (q *pullQueue) leadHere(ctx context.Context) error {
+func (q *pullQueue) ensureLocalLeader(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	here := q.conn(0).ConnectedServerName()
+	localServer := q.conn(0).ConnectedServerName()
 	info, err := q.consumer.Info(ctx)
-	if err != nil || info.Cluster != nil && info.Cluster.Leader == here {
+	if err != nil || info.Cluster != nil && info.Cluster.Leader == localServer {
 		return err
 	}
 	_, err = q.conn(0).RequestWithContext(ctx, "$JS.API.CONSUMER.LEADER.STEPDOWN."+subject+"."+q.name,
-		fmt.Appendf(nil, `{"placement":{"preferred":%q}}`, here))
-	return errors.Join(fmt.Errorf("%s does not lead the consumer", here), err)
+		fmt.Appendf(nil, `{"placement":{"preferred":%q}}`, localServer))
+	return errors.Join(fmt.Errorf("%s does not lead the consumer", localServer), err)
 }
 
 func (q *pullQueue) work(ctx context.Context, worker, batch int, got func([]byte), more func() bool) (finished int, _ error) {

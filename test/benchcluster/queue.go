@@ -72,7 +72,7 @@ func (b *bench) queueRate(ctx context.Context) error {
 			title := fmt.Sprintf("batches of %d, %d at once", batch, workers)
 			results, err := b.compare(ctx, title, hasQueues, func(ctx context.Context, c *contender, d time.Duration) (benchkit.Load, error) {
 				return c.withQueue(ctx, backlog, workers, func(q queue) (benchkit.Load, error) {
-					return workOff(ctx, q, backlog, workers, batch, d)
+					return drainBacklog(ctx, q, backlog, workers, batch, d)
 				})
 			})
 			if err != nil {
@@ -87,8 +87,8 @@ func (b *bench) queueRate(ctx context.Context) error {
 	return nil
 }
 
-// workOff lets workers work for d, or until the backlog has no whole batch left.
-func workOff(ctx context.Context, q queue, backlog, workers, batch int, d time.Duration) (benchkit.Load, error) {
+// drainBacklog lets workers work for d, or until the backlog has no whole batch left.
+func drainBacklog(ctx context.Context, q queue, backlog, workers, batch int, d time.Duration) (benchkit.Load, error) {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	var asked, finished atomic.Int64
@@ -116,7 +116,7 @@ func (b *bench) queueDelay(ctx context.Context) error {
 	fmt.Printf("\nfrom the start of a produce until a waiting worker has the record, with pauses of %s; CPU in µs a record\n", jobPause)
 	for _, workers := range workerCounts {
 		results, err := b.compare(ctx, fmt.Sprintf("%d waiting", workers), hasQueues, func(ctx context.Context, c *contender, d time.Duration) (benchkit.Load, error) {
-			return c.withCrew(ctx, workers, func(ctx context.Context, w *crew) (benchkit.Load, error) { return w.delays(ctx, c, d) })
+			return c.withWorkerPool(ctx, workers, func(ctx context.Context, w *workerPool) (benchkit.Load, error) { return w.delays(ctx, c, d) })
 		})
 		if err != nil {
 			return err
@@ -129,36 +129,36 @@ func (b *bench) queueDelay(ctx context.Context) error {
 	return nil
 }
 
-// crew is a group of workers that wait for single records. They report a record's delay once its acknowledgement is
-// confirmed.
-type crew struct {
+// workerPool is a group of workers that wait for single records. They report a record's delay once its acknowledgement
+// is confirmed.
+type workerPool struct {
 	stopwatch
 	queue   queue
 	workers int
 }
 
-// withCrew runs a measurement once all workers wait on an empty queue. A worker's error cancels the measurement's
+// withWorkerPool runs a measurement once all workers wait on an empty queue. A worker's error cancels the measurement's
 // context.
-func (c *contender) withCrew(ctx context.Context, workers int, measure func(context.Context, *crew) (benchkit.Load, error)) (benchkit.Load, error) {
+func (c *contender) withWorkerPool(ctx context.Context, workers int, measure func(context.Context, *workerPool) (benchkit.Load, error)) (benchkit.Load, error) {
 	return c.withQueue(ctx, 0, workers, func(q queue) (benchkit.Load, error) {
 		var wg sync.WaitGroup
 		defer wg.Wait()
 		ctx, end := context.WithCancelCause(ctx)
 		defer end(nil)
-		w := &crew{stopwatch: newStopwatch(), queue: q, workers: workers}
+		w := &workerPool{stopwatch: newStopwatch(), queue: q, workers: workers}
 		for i := range workers {
 			wg.Go(func() { end(w.work(ctx, i)) })
 			time.Sleep(time.Until(w.begun.Add(time.Duration(i) * receiveWait / receivers))) // staggers the workers' timeouts
 		}
-		if err := w.gather(ctx); err != nil {
+		if err := w.awaitWaiting(ctx); err != nil {
 			return benchkit.Load{}, err
 		}
 		return measure(ctx, w)
 	})
 }
 
-// gather blocks until the cluster says that the workers wait. One in a hundred may be between two calls.
-func (w *crew) gather(ctx context.Context) error {
+// awaitWaiting blocks until the cluster says that the workers wait. One in a hundred may be between two calls.
+func (w *workerPool) awaitWaiting(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	return harness.Until(ctx, func() error {
@@ -171,7 +171,7 @@ func (w *crew) gather(ctx context.Context) error {
 }
 
 // work is one worker. It returns its first error.
-func (w *crew) work(ctx context.Context, worker int) error {
+func (w *workerPool) work(ctx context.Context, worker int) error {
 	var delay time.Duration
 	got := func(value []byte) { delay = w.delayOf(value) }
 	for {

@@ -14,25 +14,25 @@ import (
 )
 
 const (
-	receivers      = 10_000
-	receiversAConn = 500
+	receivers        = 10_000
+	receiversPerConn = 500
 )
 
 // waiting measures the cost of receivers that wait through one proxy with default limits. Run it alone: other
 // figures leave memory behind, and this one kills the leader.
 func (s *setup) waiting(ctx context.Context) error {
 	naive := func() (*grpc.ClientConn, error) { return harness.Naive(s.proxy.Addr) }
-	c, err := s.logdBy(proxied, nil, receivers/receiversAConn, naive, naive)
+	c, err := s.logdContender(proxied, nil, receivers/receiversPerConn, naive, naive)
 	if err != nil {
 		return err
 	}
 	servers := []*harness.Process{s.leader.Process, s.proxy.Process}
-	idle, err := watch(ctx, servers, s.Time)
+	idle, err := measureUsage(ctx, servers, s.Time)
 	if err != nil {
 		return err
 	}
-	_, err = c.withCrew(ctx, receivers, func(ctx context.Context, w *crew) (load benchkit.Load, _ error) {
-		busy, err := watch(ctx, servers, time.Duration(s.Rounds)*receiveWait)
+	_, err = c.withWorkerPool(ctx, receivers, func(ctx context.Context, w *workerPool) (load benchkit.Load, _ error) {
+		busy, err := measureUsage(ctx, servers, time.Duration(s.Rounds)*receiveWait)
 		if err != nil {
 			return load, err
 		}
@@ -41,10 +41,10 @@ func (s *setup) waiting(ctx context.Context) error {
 		}
 		printWaiting(idle, busy, load)
 		killed := time.Now()
-		if err := errors.Join(s.leader.Kill(), w.gather(ctx)); err != nil {
+		if err := errors.Join(s.leader.Kill(), w.awaitWaiting(ctx)); err != nil {
 			return load, fmt.Errorf("after the leader's death: %w", err)
 		}
-		fmt.Printf("  from the leader's death until they wait at the next: %s (heartbeat timeout %s)\n", time.Since(killed).Round(10*time.Millisecond), heartbeat)
+		fmt.Printf("  from the leader's death until the receivers wait at the new leader: %s (heartbeat timeout %s)\n", time.Since(killed).Round(10*time.Millisecond), heartbeat)
 		return load, nil
 	})
 	return err
@@ -65,8 +65,8 @@ type usage struct {
 	memory  int64
 }
 
-// watch returns what each of the servers uses in the next d.
-func watch(ctx context.Context, servers []*harness.Process, d time.Duration) (used []usage, err error) {
+// measureUsage returns what each of the servers uses in the next d.
+func measureUsage(ctx context.Context, servers []*harness.Process, d time.Duration) (used []usage, err error) {
 	before := make([]time.Duration, len(servers))
 	for i, p := range servers {
 		if before[i], err = p.CPU(); err != nil {
