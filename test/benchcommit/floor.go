@@ -26,7 +26,7 @@ const (
 func floorParts(c *cluster, dir string, d disk) []benchkit.Contender {
 	return []benchkit.Contender{
 		{Name: oneSync, CPU: c.cpu, Measure: func(ctx context.Context, span time.Duration) (benchkit.Load, error) {
-			return d.syncs(ctx, dir, span)
+			return d.measureSyncs(ctx, dir, span)
 		}},
 		{Name: emptyCall, CPU: c.cpu, Measure: func(ctx context.Context, span time.Duration) (benchkit.Load, error) {
 			return benchkit.Run(ctx, 1, span, func(ctx context.Context, _ int) error {
@@ -37,8 +37,8 @@ func floorParts(c *cluster, dir string, d disk) []benchkit.Contender {
 	}
 }
 
-// inFloors returns the median, over the rounds, of the time of a produce divided by that round's floor.
-func inFloors(results benchkit.Results) float64 {
+// ratioToFloor returns the median, over the rounds, of the time of a produce divided by that round's floor.
+func ratioToFloor(results benchkit.Results) float64 {
 	var ratios []float64
 	for round, produce := range results[current] {
 		floor := benchkit.P50(results[oneSync][round]) + 2*benchkit.P50(results[emptyCall][round])
@@ -47,9 +47,9 @@ func inFloors(results benchkit.Results) float64 {
 	return benchkit.MedianValue(ratios)
 }
 
-// syncs measures small writes and their syncs in a preallocated file. After each sync it blocks its thread for
-// d.slower, as the programs from build.sh do. So the time includes the kernel's delay in waking that thread.
-func (d disk) syncs(ctx context.Context, dir string, span time.Duration) (_ benchkit.Load, err error) {
+// measureSyncs measures small writes and their syncs in a preallocated file. After each sync it blocks its thread for
+// d.syncDelay, as the programs from build.sh do. So the time includes the kernel's delay in waking that thread.
+func (d disk) measureSyncs(ctx context.Context, dir string, span time.Duration) (_ benchkit.Load, err error) {
 	name := filepath.Join(dir, "sync")
 	f, err := vfs.OS{}.Create(name)
 	if err != nil {
@@ -64,7 +64,7 @@ func (d disk) syncs(ctx context.Context, dir string, span time.Duration) (_ benc
 		_, err := f.WriteAt(block, at)
 		at += int64(len(block))
 		err = errors.Join(err, f.Sync())
-		pause := unix.NsecToTimeval(int64(d.slower))
+		pause := unix.NsecToTimeval(int64(d.syncDelay))
 		_, _ = unix.Select(0, nil, nil, nil, &pause) // a signal would shorten only one pause of many
 		return err
 	})

@@ -28,29 +28,29 @@ const (
 
 // disk is a disk speed and the goals at that speed.
 type disk struct {
-	slower time.Duration // how much longer each sync takes than on this machine's disk
-	alone  float64       // goal for one call at a time, as a multiple of the floor; 0: none
-	many   float64       // goal for p50 with 64 calls in flight, relative to the old version
+	syncDelay        time.Duration // how much longer each sync takes than on this machine's disk
+	serialTarget     float64       // goal for one call at a time, as a multiple of the floor; 0: none
+	concurrentTarget float64       // goal for p50 with 64 calls in flight, relative to the old version
 }
 
 var disks = []disk{
-	{slower: 0, many: 1},
-	{slower: time.Millisecond, alone: 1.25, many: 0.7},
-	{slower: 4 * time.Millisecond, alone: 1.25, many: 0.55},
+	{syncDelay: 0, concurrentTarget: 1},
+	{syncDelay: time.Millisecond, serialTarget: 1.25, concurrentTarget: 0.7},
+	{syncDelay: 4 * time.Millisecond, serialTarget: 1.25, concurrentTarget: 0.55},
 }
 
 type bench struct {
 	benchkit.Settings
-	bin, old string
-	memory   string
-	size     int
+	bin, old  string
+	memoryDir string
+	size      int
 }
 
 func main() {
 	b := bench{Settings: benchkit.Settings{Rounds: 5, Time: 500 * time.Millisecond}}
 	flag.StringVar(&b.bin, "bin", "bin/slow", "folder with programs that build.sh made")
-	flag.StringVar(&b.old, "old", "bin/slow-old", "folder with those of the version to compare with")
-	flag.StringVar(&b.memory, "memory", "/dev/shm", "where the data is when syncs are slowed down: nodes that share a disk would wait for each other as well")
+	flag.StringVar(&b.old, "old", "bin/slow-old", "folder with the programs of the version to compare with")
+	flag.StringVar(&b.memoryDir, "memory", "/dev/shm", "in-memory folder for the data when syncs are slowed down, so that nodes do not also wait for a shared disk")
 	flag.IntVar(&b.size, "size", 100, "bytes of a record")
 	c := benchkit.Command{
 		Name:     "benchcommit",
@@ -63,7 +63,7 @@ func main() {
 	os.Exit(c.Main())
 }
 
-func (d disk) name() string { return "sync+" + d.slower.String() }
+func (d disk) name() string { return "sync+" + d.syncDelay.String() }
 
 // The routes by which a client reaches a cluster.
 const (
@@ -111,16 +111,16 @@ func (c *cluster) cpu() (total []time.Duration, err error) {
 
 // measure runs both versions on disks of one speed.
 func (b *bench) measure(ctx context.Context, d disk) (err error) {
-	where := ""
-	if d.slower > 0 {
-		where = b.memory
+	parentDir := ""
+	if d.syncDelay > 0 {
+		parentDir = b.memoryDir
 	}
-	dir, err := os.MkdirTemp(where, "logd-bench-")
+	dir, err := os.MkdirTemp(parentDir, "logd-bench-")
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	if err := os.Setenv("SLOW_SYNC", d.slower.String()); err != nil {
+	if err := os.Setenv("SLOW_SYNC", d.syncDelay.String()); err != nil {
 		return err
 	}
 	clusters := map[string]*cluster{}
@@ -134,7 +134,7 @@ func (b *bench) measure(ctx context.Context, d disk) (err error) {
 	}
 	for _, calls := range []int{1, 8, 64} {
 		contenders := b.contenders(clusters, toLeader, closedLoop(calls))
-		hasFloor := calls == 1 && d.alone > 0
+		hasFloor := calls == 1 && d.serialTarget > 0
 		if hasFloor {
 			contenders = append(contenders, floorParts(clusters[current], dir, d)...)
 		}
@@ -145,9 +145,9 @@ func (b *bench) measure(ctx context.Context, d disk) (err error) {
 		name := fmt.Sprintf("%s-p50-%d", d.name(), calls)
 		switch {
 		case hasFloor:
-			benchkit.Goal.AtMost(name+"/floor", inFloors(results), d.alone, "")
+			benchkit.Goal.AtMost(name+"/floor", ratioToFloor(results), d.serialTarget, "")
 		case calls == 64:
-			results.Hold(benchkit.Bound{Kind: benchkit.Goal, Name: name, Of: benchkit.P50, Us: current, Them: old, AtMost: d.many})
+			results.Hold(benchkit.Bound{Kind: benchkit.Goal, Name: name, Of: benchkit.P50, Us: current, Them: old, AtMost: d.concurrentTarget})
 		}
 	}
 	return b.throughProxy(ctx, d, clusters)
@@ -168,9 +168,9 @@ func closedLoop(callers int) loop {
 
 // contenders returns a contender for each version. Each produces in the given loop, over the given route (toLeader or
 // viaProxy).
-func (b *bench) contenders(clusters map[string]*cluster, way int, run loop) (both []benchkit.Contender) {
+func (b *bench) contenders(clusters map[string]*cluster, route int, run loop) (both []benchkit.Contender) {
 	for _, name := range []string{current, old} {
-		clients := clusters[name].clients[way]
+		clients := clusters[name].clients[route]
 		produce := func(ctx context.Context, caller int) error {
 			req := &logv1.ProduceRequest{Record: &logv1.Record{Value: benchkit.NewRecord(caller, b.size)}}
 			_, err := clients[caller%len(clients)].Produce(ctx, req, grpc.WaitForReady(true))
