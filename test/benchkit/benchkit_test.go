@@ -27,7 +27,7 @@ func TestVerdicts(t *testing.T) {
 	}
 }
 
-func TestEveryContenderHasItsTurnFirst(t *testing.T) {
+func TestInterleaveRotatesTheFirstContender(t *testing.T) {
 	var order []int
 	var took []time.Duration
 	s := Settings{Rounds: 3, Time: 4 * time.Second}
@@ -93,7 +93,7 @@ func TestRunFailsWithTheFirstError(t *testing.T) {
 			return ctx.Err()
 		})
 		require.ErrorIs(t, err, broken)
-		require.Equal(t, time.Second, time.Since(begun), "the other worker is told to end")
+		require.Equal(t, time.Second, time.Since(begun), "the error cancels the other worker")
 	})
 }
 

@@ -43,8 +43,8 @@ type Results map[string][]Result
 // Compare measures the contenders in turn and prints the medians in a table. columns names the table's columns
 // of CPU time.
 func (s Settings) Compare(ctx context.Context, title string, columns []string, contenders []Contender) (Results, error) {
-	about := time.Duration(len(contenders)) * (min(s.Time, warmUp) + time.Duration(s.Rounds)*s.Time)
-	fmt.Fprintf(os.Stderr, "... %s: %d rounds of %d, about %s\n", title, s.Rounds, len(contenders), about.Round(time.Second))
+	estimate := time.Duration(len(contenders)) * (min(s.Time, warmUp) + time.Duration(s.Rounds)*s.Time)
+	fmt.Fprintf(os.Stderr, "... %s: %d rounds of %d, about %s\n", title, s.Rounds, len(contenders), estimate.Round(time.Second))
 	all, err := Interleave(ctx, s, len(contenders), func(ctx context.Context, i int, d time.Duration) (Result, error) {
 		r, err := contenders[i].measure(ctx, d)
 		if err != nil {

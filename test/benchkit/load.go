@@ -47,7 +47,7 @@ func Run(ctx context.Context, workers int, d time.Duration, call func(ctx contex
 // Timed returns the load of calls with these durations. It sorts the slice in place.
 func Timed(all []time.Duration, elapsed time.Duration) (Load, error) {
 	if len(all) == 0 {
-		return Load{}, errors.New("nothing was done in the time")
+		return Load{}, errors.New("no call completed during the measurement")
 	}
 	slices.Sort(all)
 	return Load{

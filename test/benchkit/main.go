@@ -60,7 +60,7 @@ func (c *Command) Main() (code int) {
 	flag.Parse()
 	figures, err := c.pick(strings.Split(*only, ","))
 	if err == nil && (c.Rounds < 1 || timed && c.Time <= 0 || flag.NArg() > 0) {
-		err = errors.New("-rounds and -time have to be above zero, and nothing follows the flags")
+		err = errors.New("-rounds and -time must be positive, and no arguments may follow the flags")
 	}
 	if err != nil {
 		fmt.Fprintf(os.Stderr, "%s: %v\n", c.Name, err)
