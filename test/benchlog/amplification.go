@@ -51,7 +51,7 @@ func (f countFile) WriteAt(b []byte, off int64) (int, error) {
 func (b *bench) amplification(ctx context.Context) error {
 	fmt.Printf("\nbytes written to the data directory ÷ bytes of records\n")
 	for _, c := range []struct{ n, size int }{{1, 1024}, {16, 1024}, {64, 1024}, {64, 100}} {
-		ratio, err := b.amplify(ctx, c.n, c.size)
+		ratio, err := b.measureAmplification(ctx, c.n, c.size)
 		if err != nil {
 			return err
 		}
@@ -63,14 +63,14 @@ func (b *bench) amplification(ctx context.Context) error {
 	return nil
 }
 
-func (b *bench) amplify(ctx context.Context, n, size int) (ratio float64, err error) {
+func (b *bench) measureAmplification(ctx context.Context, n, size int) (ratio float64, err error) {
 	dir, remove, err := b.temp()
 	if err != nil {
 		return 0, err
 	}
 	defer remove()
 	fsys := &countFS{}
-	s, err := openSolo(fsys, dir)
+	s, err := openSingleNode(fsys, dir)
 	if err != nil {
 		return 0, err
 	}
@@ -103,7 +103,7 @@ func (b *bench) allocations(ctx context.Context) error {
 		return err
 	}
 	defer remove()
-	s, err := openSolo(vfs.OS{}, dir)
+	s, err := openSingleNode(vfs.OS{}, dir)
 	if err != nil {
 		return err
 	}
@@ -114,10 +114,10 @@ func (b *bench) allocations(ctx context.Context) error {
 	const size = 100
 	perBatch := func(n int) (float64, error) {
 		in := batch(n, size)
-		var failed error
+		var produceErr error
 		// One at a time, so that each batch is an entry.
-		mallocs := counted(func() { failed = s.produce(ctx, in, 1, allocationBatches*int64(len(in.Records))) })
-		return float64(mallocs) / allocationBatches, failed
+		mallocs := countAllocs(func() { produceErr = s.produce(ctx, in, 1, allocationBatches*int64(len(in.Records))) })
+		return float64(mallocs) / allocationBatches, produceErr
 	}
 	few, err := perBatch(fewRecords)
 	if err != nil {
@@ -131,7 +131,7 @@ func (b *bench) allocations(ctx context.Context) error {
 	benchkit.Goal.AtMost("append-allocations/record", (many-few)/(manyRecords-fewRecords), allocationTarget, "")
 
 	var n int
-	mallocs := counted(func() { n, err = fetchAll(s.Log()) })
+	mallocs := countAllocs(func() { n, err = fetchAll(s.Log()) })
 	if err != nil {
 		return err
 	}
@@ -139,8 +139,8 @@ func (b *bench) allocations(ctx context.Context) error {
 	return nil
 }
 
-// counted returns how many allocations the process made while f ran.
-func counted(f func()) uint64 {
+// countAllocs returns how many allocations the process made while f ran.
+func countAllocs(f func()) uint64 {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	f()

@@ -10,8 +10,8 @@ import (
 	"github.com/logd-io/logd/test/benchkit"
 )
 
-// slice is how long a store appends before it is the next one's turn.
-const slice = 100 * time.Millisecond
+// timeSlice is how long a store appends before it is the next one's turn.
+const timeSlice = 100 * time.Millisecond
 
 // records makes n different records, which no disk compresses.
 func records(n, size int) [][]byte {
@@ -41,13 +41,13 @@ func (b *bench) append(ctx context.Context) error {
 			}
 			for i, r := range round {
 				rates[i] = append(rates[i], r)
-				ratios[i] = append(ratios[i], r/round[theRaw])
+				ratios[i] = append(ratios[i], r/round[rawIndex])
 			}
 		}
 		for i := range contenders {
 			fmt.Printf("  %-42s %11.0f %8.2f\n", contenders[i].name, benchkit.MedianValue(rates[i]), benchkit.MedianValue(ratios[i]))
 		}
-		benchkit.Goal.AtLeast(fmt.Sprintf("append-%dBx%d/raw", c.size, c.batch), benchkit.MedianValue(ratios[theOurs]), c.target, "")
+		benchkit.Goal.AtLeast(fmt.Sprintf("append-%dBx%d/raw", c.size, c.batch), benchkit.MedianValue(ratios[commitlogIndex]), c.target, "")
 	}
 	return nil
 }
@@ -61,7 +61,7 @@ func (b *bench) appendRound(ctx context.Context, size, batch int) (rates []float
 	defer remove()
 	stores := make([]store, len(contenders))
 	for i := range stores {
-		if stores[i], err = fresh(dir, i); err != nil {
+		if stores[i], err = openContender(dir, i); err != nil {
 			return nil, err
 		}
 		defer func() { err = errors.Join(err, stores[i].Close()) }()
@@ -71,7 +71,7 @@ func (b *bench) appendRound(ctx context.Context, size, batch int) (rates []float
 	calls := make([]int, len(stores))
 	for began := time.Now(); time.Since(began) < b.Time && ctx.Err() == nil; {
 		for i, s := range stores {
-			for turn := time.Now(); time.Since(turn) < slice; {
+			for turn := time.Now(); time.Since(turn) < timeSlice; {
 				call := time.Now()
 				if err := s.append(in); err != nil {
 					return nil, fmt.Errorf("%s: %w", contenders[i].name, err)

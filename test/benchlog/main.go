@@ -18,11 +18,11 @@ import (
 
 func main() {
 	b := bench{Settings: benchkit.Settings{Rounds: 5, Time: 3 * time.Second}}
-	flag.StringVar(&b.dir, "dir", "", "folder on the disk to measure; empty: the system's for temporary files")
+	flag.StringVar(&b.dir, "dir", "", "folder on the disk to measure; empty: the system's temporary folder")
 	flag.Int64Var(&b.big, "big", 10<<30, "bytes of the large log of the open figure; less when the disk has no room for it")
 	c := benchkit.Command{
 		Name:     "benchlog",
-		About:    "Measures the local log beside its peers, on one disk, in turns. -time is what\nall stores of one append figure have together in a round.",
+		About:    "Measures the local log beside its peers, on one disk, in turns. -time is the length\nof one round of an append figure, which all stores share.",
 		Settings: &b.Settings,
 		Around:   b.around,
 		Figures: []benchkit.Figure{

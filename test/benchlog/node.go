@@ -13,37 +13,37 @@ import (
 )
 
 const (
-	soloID   = "bench.00000001"
-	soloUUID = "00000000-0000-4000-8000-000000000001"
+	nodeID    = "bench.00000001"
+	clusterID = "00000000-0000-4000-8000-000000000001"
 )
 
-// solo is a cluster of one node. It stores everything that a real node does, including checkpoints, votes and the
+// singleNode is a cluster of one node. It stores everything that a real node does, including checkpoints, votes and the
 // offset index.
-type solo struct {
+type singleNode struct {
 	*replica.Replica
 	cancel context.CancelFunc
 	ended  chan error // capacity 1: what Run returned
 }
 
-// openSolo opens the node in dir, which may be new or exist already.
-func openSolo(fsys vfs.FS, dir string) (*solo, error) {
+// openSingleNode opens the node in dir, which may be new or exist already.
+func openSingleNode(fsys vfs.FS, dir string) (*singleNode, error) {
 	r, err := replica.Open(replica.Config{
-		ID: soloID, FS: fsys, Dir: dir, ZeroAheadBytes: vfs.ZeroAheadBytes(dir),
+		ID: nodeID, FS: fsys, Dir: dir, ZeroAheadBytes: vfs.ZeroAheadBytes(dir),
 		Dial: func(context.Context, string) (net.Conn, error) { return nil, errors.New("there is no other node") },
 	})
 	if err != nil {
 		return nil, err
 	}
-	return &solo{Replica: r}, nil
+	return &singleNode{Replica: r}, nil
 }
 
 // lead runs the node until it leads.
-func (s *solo) lead(ctx context.Context) error {
+func (s *singleNode) lead(ctx context.Context) error {
 	run, cancel := context.WithCancel(context.Background())
 	s.cancel, s.ended = cancel, make(chan error, 1)
 	go func() { s.ended <- s.Run(run) }()
 	if !s.HasState() {
-		if err := s.Bootstrap(ctx, soloUUID, []string{soloID}); err != nil {
+		if err := s.Bootstrap(ctx, clusterID, []string{nodeID}); err != nil {
 			return err
 		}
 	}
@@ -64,7 +64,7 @@ func (s *solo) lead(ctx context.Context) error {
 }
 
 // Close stops the node.
-func (s *solo) Close() error {
+func (s *singleNode) Close() error {
 	var err error
 	if s.cancel != nil {
 		s.cancel()
@@ -85,7 +85,7 @@ func batch(n, size int) replica.Batch {
 
 // produce appends batches until their records add up to the given number of bytes. inFlight is how many batches are
 // submitted and not yet decided. Batches that wait share an entry.
-func (s *solo) produce(ctx context.Context, b replica.Batch, inFlight int, total int64) error {
+func (s *singleNode) produce(ctx context.Context, b replica.Batch, inFlight int, total int64) error {
 	bytes := int64(len(b.Records))
 	var waiting []*replica.Pending
 	for done := int64(0); done < total || len(waiting) > 0; {

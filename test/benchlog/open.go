@@ -16,11 +16,11 @@ import (
 const (
 	// smallLog ends as far after its last checkpoint (one every 64 MiB) as any large log measured here. Opening
 	// reads that part, whatever the size of the log.
-	smallLog        = checkpointEvery + beyond
-	checkpointEvery = replica.CheckpointBytes
-	beyond          = 36 << 20
-	openTarget      = 2.0 // × the time of the small log
-	openSeconds     = 1.0
+	smallLog             = checkpointBytes + bytesAfterCheckpoint
+	checkpointBytes      = replica.CheckpointBytes
+	bytesAfterCheckpoint = 36 << 20
+	openTarget           = 2.0 // × the time of the small log
+	openSeconds          = 1.0
 )
 
 // open measures how long a node takes to open its data directory, from a cold
@@ -30,7 +30,7 @@ func (b *bench) open(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	big := min(b.big, int64(free)/2)/checkpointEvery*checkpointEvery + beyond
+	big := min(b.big, int64(free)/2)/checkpointBytes*checkpointBytes + bytesAfterCheckpoint
 	var small, large []float64
 	for size, took := range map[int64]*[]float64{smallLog: &small, big: &large} {
 		if *took, err = b.openTimes(ctx, size); err != nil {
@@ -51,7 +51,7 @@ func (b *bench) openTimes(ctx context.Context, size int64) ([]float64, error) {
 	}
 	defer remove()
 	fill := func() (err error) {
-		s, err := openSolo(vfs.OS{}, dir)
+		s, err := openSingleNode(vfs.OS{}, dir)
 		if err != nil {
 			return err
 		}
@@ -74,7 +74,7 @@ func (b *bench) openTimes(ctx context.Context, size int64) ([]float64, error) {
 			return nil, err
 		}
 		began := time.Now()
-		s, err := openSolo(vfs.OS{}, dir)
+		s, err := openSingleNode(vfs.OS{}, dir)
 		if err != nil {
 			return nil, err
 		}

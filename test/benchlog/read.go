@@ -33,7 +33,7 @@ func (b *bench) read(ctx context.Context) error {
 	defer remove()
 	fmt.Printf("\nsequential read, 1 KiB, from the page cache      records/s\n")
 	for i := range contenders {
-		if i == theRaw {
+		if i == rawIndex {
 			continue
 		}
 		rate, err := b.scanRate(ctx, dir, i)
@@ -42,7 +42,7 @@ func (b *bench) read(ctx context.Context) error {
 		}
 		fmt.Printf("  %-42s %11.0f\n", contenders[i].name+", by entry", rate)
 	}
-	log, err := filled(filepath.Join(dir, "offsets"), readBytes)
+	log, err := newFilledLog(filepath.Join(dir, "offsets"), readBytes)
 	if err != nil {
 		return err
 	}
@@ -61,7 +61,7 @@ func (b *bench) read(ctx context.Context) error {
 }
 
 func (b *bench) scanRate(ctx context.Context, dir string, i int) (rate float64, err error) {
-	s, err := fresh(dir, i)
+	s, err := openContender(dir, i)
 	if err != nil {
 		return 0, err
 	}
@@ -84,8 +84,9 @@ func (b *bench) scanRate(ctx context.Context, dir string, i int) (rate float64, 
 	return benchkit.MedianValue(rates), context.Cause(ctx)
 }
 
-// filled makes a log of published entries with perEntry records of 1 KiB. Its tail cache holds almost none of them.
-func filled(dir string, size int64) (*commitlog.Log, error) {
+// newFilledLog makes a log of published entries with perEntry records of 1 KiB. Its tail cache holds almost none of
+// them.
+func newFilledLog(dir string, size int64) (*commitlog.Log, error) {
 	log, err := commitlog.Open(commitlog.Options{FS: vfs.OS{}, Dir: dir, CacheBytes: 1 << 20})
 	if err != nil {
 		return nil, err
@@ -110,9 +111,9 @@ func filled(dir string, size int64) (*commitlog.Log, error) {
 // fetchAll reads a whole log by offset. It reuses one buffer, as a node does when it sends records.
 func fetchAll(log *commitlog.Log) (n int, err error) {
 	buf := make([]byte, 2*fetchBytes)
-	room := func(n int) []byte { return buf[:n] }
+	alloc := func(n int) []byte { return buf[:n] }
 	for off := log.Lowest(); off < log.Visible(); {
-		got, err := log.ReadInto(off, fetchBytes, room)
+		got, err := log.ReadInto(off, fetchBytes, alloc)
 		if err != nil {
 			return 0, err
 		}
@@ -131,7 +132,7 @@ func (b *bench) cold(ctx context.Context) error {
 		return err
 	}
 	defer remove()
-	log, err := filled(dir, coldLogBytes)
+	log, err := newFilledLog(dir, coldLogBytes)
 	if err != nil {
 		return err
 	}

@@ -33,36 +33,36 @@ var contenders = []struct {
 	open func(dir string) (store, error)
 }{
 	{"raw file, preallocated", openRaw},
-	{"commitlog", openOurs},
+	{"commitlog", openCommitlog},
 	{"hashicorp/raft-wal", openRaftWAL},
 	{"tidwall/wal", openTidwall},
 	{"raft-boltdb", openBolt},
 }
 
 const (
-	theRaw  = 0
-	theOurs = 1
+	rawIndex       = 0
+	commitlogIndex = 1
 )
 
 // rawFile is the best case for a log: one write and one fdatasync per batch into a preallocated file.
 type rawFile struct {
-	dir   string
-	n     int
-	f     vfs.File
-	place int64
-	buf   []byte
+	dir    string
+	n      int
+	f      vfs.File
+	offset int64
+	buf    []byte
 }
 
 const rawBytes = commitlog.DefaultSegmentBytes
 
-func openRaw(dir string) (store, error) { return &rawFile{dir: dir, place: rawBytes}, nil }
+func openRaw(dir string) (store, error) { return &rawFile{dir: dir, offset: rawBytes}, nil }
 
 func (r *rawFile) append(records [][]byte) error {
 	r.buf = r.buf[:0]
 	for _, rec := range records {
 		r.buf = append(r.buf, rec...)
 	}
-	if r.place+int64(len(r.buf)) > rawBytes {
+	if r.offset+int64(len(r.buf)) > rawBytes {
 		if err := r.Close(); err != nil {
 			return err
 		}
@@ -74,12 +74,12 @@ func (r *rawFile) append(records [][]byte) error {
 		if err := errors.Join(f.Allocate(rawBytes), f.Sync()); err != nil {
 			return err
 		}
-		r.f, r.place = f, 0
+		r.f, r.offset = f, 0
 	}
-	if _, err := r.f.WriteAt(r.buf, r.place); err != nil {
+	if _, err := r.f.WriteAt(r.buf, r.offset); err != nil {
 		return err
 	}
-	r.place += int64(len(r.buf))
+	r.offset += int64(len(r.buf))
 	return r.f.Sync()
 }
 
@@ -92,19 +92,19 @@ func (r *rawFile) Close() error {
 	return r.f.Close()
 }
 
-// ours is the commit log.
-type ours struct {
+// commitlogStore is the commit log.
+type commitlogStore struct {
 	log     *commitlog.Log
 	entries []commitlog.Entry
 	next    uint64
 }
 
-func openOurs(dir string) (store, error) {
+func openCommitlog(dir string) (store, error) {
 	l, err := commitlog.Open(commitlog.Options{FS: vfs.OS{}, Dir: dir, ZeroAheadBytes: vfs.ZeroAheadBytes(dir)})
-	return &ours{log: l, next: 1}, err
+	return &commitlogStore{log: l, next: 1}, err
 }
 
-func (o *ours) append(records [][]byte) error {
+func (o *commitlogStore) append(records [][]byte) error {
 	o.entries = o.entries[:0]
 	for _, rec := range records {
 		o.entries = append(o.entries, commitlog.Entry{Index: o.next, Term: 1, Data: rec})
@@ -113,7 +113,7 @@ func (o *ours) append(records [][]byte) error {
 	return o.log.Append(o.entries)
 }
 
-func (o *ours) scan() (int, error) {
+func (o *commitlogStore) scan() (int, error) {
 	first, last := o.log.First(), o.log.Last()
 	for i := first; i <= last; i++ {
 		if _, err := o.log.Entry(i); err != nil {
@@ -123,7 +123,7 @@ func (o *ours) scan() (int, error) {
 	return int(last - first + 1), nil
 }
 
-func (o *ours) Close() error { return o.log.Close() }
+func (o *commitlogStore) Close() error { return o.log.Close() }
 
 // raftLog is a raft.LogStore.
 type raftLog struct {
@@ -200,8 +200,8 @@ func (t *tidwallLog) scan() (int, error) {
 
 func (t *tidwallLog) Close() error { return t.log.Close() }
 
-// fresh opens contender i in a folder of its own below dir.
-func fresh(dir string, i int) (store, error) {
+// openContender opens contender i in a folder of its own below dir.
+func openContender(dir string, i int) (store, error) {
 	dir = filepath.Join(dir, fmt.Sprint(i))
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err

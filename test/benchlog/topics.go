@@ -73,9 +73,9 @@ func (t *topicLog) measure(rounds int) error {
 		{"%10.1f", t.close, t.heap},
 		{"%9.1f", warm, timed(20_000, time.Microsecond, t.tail)},
 		{"%11.1f", warm, timed(20_000, time.Microsecond, t.lookup)},
-		{"%9.1f", t.chill, timed(1, time.Millisecond, t.lookup)},
+		{"%9.1f", t.reopenCold, timed(1, time.Millisecond, t.lookup)},
 		{"%11.0f", func() error { _, err := t.readTopic(); return err }, t.readTopic},
-		{"%11.1f", t.chill, t.readTopic},
+		{"%11.1f", t.reopenCold, t.readTopic},
 	} {
 		var values []float64
 		for range rounds {
@@ -154,8 +154,8 @@ func (t *topicLog) close() (err error) {
 	return err
 }
 
-// chill reopens the log with none of its files in the page cache.
-func (t *topicLog) chill() error {
+// reopenCold reopens the log with none of its files in the page cache.
+func (t *topicLog) reopenCold() error {
 	names, err := filepath.Glob(filepath.Join(t.dir, "0*.[so]??")) // segments and offset files
 	return errors.Join(err, t.close(), forget(names), t.open(), forget(names))
 }
@@ -179,12 +179,12 @@ func (t *topicLog) heap() (float64, error) {
 
 // read makes one read at offset, and returns the number of batches that it got.
 func (t *topicLog) read(c commitlog.Chain, offset uint64, maxBytes int) (int, error) {
-	room := func(n int) []byte { return t.buf[:n] }
+	alloc := func(n int) []byte { return t.buf[:n] }
 	if c.Topic == 0 {
-		got, err := t.log.ReadInto(offset, maxBytes, room)
+		got, err := t.log.ReadInto(offset, maxBytes, alloc)
 		return len(got), err
 	}
-	got, err := t.log.ReadChain(c, offset, maxBytes, room)
+	got, err := t.log.ReadChain(c, offset, maxBytes, alloc)
 	return len(got), err
 }
 
