@@ -42,16 +42,18 @@ func main() {
 	c := benchkit.Command{
 		Name: "benchmirror", About: "Measures a mirror between two clusters of three nodes, all on this machine.", Settings: &b.Settings,
 		Figures: []benchkit.Figure{
-			{Name: "small", Run: func(ctx context.Context) error { return b.between(ctx, speed{b.Rounds, 100, 200_000}.measure) }},
-			{Name: "large", Run: func(ctx context.Context) error { return b.between(ctx, speed{b.Rounds, 16 << 10, 12_000}.measure) }},
-			{Name: "topics", Extra: true, Run: func(ctx context.Context) error { return b.between(ctx, manyTopics) }},
+			{Name: "small", Run: func(ctx context.Context) error { return b.withClusters(ctx, speedTest{b.Rounds, 100, 200_000}.measure) }},
+			{Name: "large", Run: func(ctx context.Context) error {
+				return b.withClusters(ctx, speedTest{b.Rounds, 16 << 10, 12_000}.measure)
+			}},
+			{Name: "topics", Extra: true, Run: func(ctx context.Context) error { return b.withClusters(ctx, manyTopics) }},
 		},
 	}
 	os.Exit(c.Main())
 }
 
-// between starts a source and a target cluster, passes them to the measure function, and then stops them.
-func (b *bench) between(ctx context.Context, measure func(ctx context.Context, from, to *site) error) (err error) {
+// withClusters starts a source and a target cluster, passes them to the measure function, and then stops them.
+func (b *bench) withClusters(ctx context.Context, measure func(ctx context.Context, from, to *site) error) (err error) {
 	var from, to site
 	for _, s := range []*site{&from, &to} {
 		defer func() { err = errors.Join(err, s.close()) }()
@@ -62,16 +64,16 @@ func (b *bench) between(ctx context.Context, measure func(ctx context.Context, f
 	return measure(ctx, &from, &to)
 }
 
-// speed compares the mirror with the plain copy. In each round, both copy the same number of records of one size.
-type speed struct {
+// speedTest compares the mirror with the plain copy. In each round, both copy the same number of records of one size.
+type speedTest struct {
 	rounds, size int
 	count        uint64
 }
 
-func (s speed) measure(ctx context.Context, from, to *site) (err error) {
+func (s speedTest) measure(ctx context.Context, from, to *site) (err error) {
 	rounds := make([]round, s.rounds)
 	for i := range rounds {
-		if rounds[i], err = play(ctx, from, to, fmt.Sprint("round", i), s.size, s.count); err != nil {
+		if rounds[i], err = runRound(ctx, from, to, fmt.Sprint("round", i), s.size, s.count); err != nil {
 			return err
 		}
 	}
@@ -82,8 +84,8 @@ func (s speed) measure(ctx context.Context, from, to *site) (err error) {
 	return nil
 }
 
-// play fills a topic in the source, and has each contender copy it. The mirror's time includes its start.
-func play(ctx context.Context, from, to *site, topic string, size int, count uint64) (r round, err error) {
+// runRound fills a topic in the source, and has each contender copy it. The mirror's time includes its start.
+func runRound(ctx context.Context, from, to *site, topic string, size int, count uint64) (r round, err error) {
 	err = from.stream(ctx, topic, func(send func(*logv1.Record) error) (err error) {
 		for i := uint64(0); i < count && err == nil; i++ {
 			err = send(&logv1.Record{Value: make([]byte, size)})
@@ -107,9 +109,9 @@ func play(ctx context.Context, from, to *site, topic string, size int, count uin
 	}
 	err = to.await(ctx, topic, count-1)
 	r.mirror = float64(count) / time.Since(began).Seconds()
-	peak, unknown := mirror.PeakMemory()
+	peak, memErr := mirror.PeakMemory()
 	r.memory = float64(peak) / (1 << 20)
-	return r, errors.Join(err, unknown, mirror.Kill())
+	return r, errors.Join(err, memErr, mirror.Kill())
 }
 
 // await waits until a record is readable.
