@@ -21,15 +21,15 @@ const (
 
 // httpCalls measures what a produce costs logproxy over gRPC and over three HTTP routes: raw, base64 and Connect.
 func (b *bench) httpCalls(ctx context.Context, w *world) error {
-	shared, err := w.through(ctx, "grpc", w.proxy, b.conns)
+	shared, err := w.proxyTarget(ctx, "grpc", w.proxy, b.conns)
 	if err != nil {
 		return err
 	}
-	apart, err := w.through(ctx, "grpc-64", w.proxy, manyClients)
+	separate, err := w.proxyTarget(ctx, "grpc-64", w.proxy, manyClients)
 	if err != nil {
 		return err
 	}
-	contenders := w.contenders([]*target{shared, apart}, func(ctx context.Context, t *target, d time.Duration) (benchkit.Load, error) {
+	contenders := w.contenders([]*target{shared, separate}, func(ctx context.Context, t *target, d time.Duration) (benchkit.Load, error) {
 		return w.produceUnary(ctx, shared, t, manyClients, httpRecord, d)
 	})
 	client := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: manyClients}}
@@ -48,7 +48,7 @@ func (b *bench) httpCalls(ctx context.Context, w *world) error {
 			if err != nil {
 				return load, err
 			}
-			return load, w.counted(ctx, shared, from, load.Count)
+			return load, w.checkGrowth(ctx, shared, from, load.Count)
 		})...)
 	}
 	fmt.Printf("\nproduces through logproxy; grpc has %d connections, the others one a client; CPU in µs a record\n", b.conns)

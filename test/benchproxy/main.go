@@ -47,13 +47,13 @@ func main() {
 			return figures(ctx)
 		},
 		Figures: []benchkit.Figure{
-			{Name: "unary", Run: b.with(b.unary)},
-			{Name: "produce-stream", Run: b.with(b.produceStream)},
-			{Name: "consume-stream", Run: b.with(b.consumeStream)},
-			{Name: "memory", Run: b.with(b.memory)},
-			{Name: "http", Run: b.with(b.httpCalls)},
-			{Name: "http-tails", Run: b.with(b.httpTails)},
-			{Name: "old", Extra: true, Run: b.with(b.besideOld)},
+			{Name: "unary", Run: b.withCluster(b.unary)},
+			{Name: "produce-stream", Run: b.withCluster(b.produceStream)},
+			{Name: "consume-stream", Run: b.withCluster(b.consumeStream)},
+			{Name: "memory", Run: b.withCluster(b.memory)},
+			{Name: "http", Run: b.withCluster(b.httpCalls)},
+			{Name: "http-tails", Run: b.withCluster(b.httpTails)},
+			{Name: "old", Extra: true, Run: b.withCluster(b.compareWithOld)},
 		},
 	}
 	os.Exit(c.Main())
@@ -66,8 +66,8 @@ type bench struct {
 	targets         []string
 }
 
-// with returns a function that starts a fresh cluster and runs f against it.
-func (b *bench) with(f func(context.Context, *world) error) func(context.Context) error {
+// withCluster returns a function that starts a fresh cluster and runs f against it.
+func (b *bench) withCluster(f func(context.Context, *world) error) func(context.Context) error {
 	return func(ctx context.Context) (err error) {
 		c, proxy, leader, err := harness.Up(ctx, harness.Options{Bin: b.bin, Heartbeat: heartbeat})
 		if err != nil {
@@ -81,7 +81,7 @@ func (b *bench) with(f func(context.Context, *world) error) func(context.Context
 			}
 		}
 		defer func() { err = errors.Join(err, w.closers.Close()) }()
-		if err := w.onlyMutualTLS(ctx); err != nil {
+		if err := w.checkMutualTLS(ctx); err != nil {
 			return err
 		}
 		return f(ctx, w)

@@ -15,8 +15,8 @@ import (
 // noise is the fraction by which the measurements of two equally fast builds may differ.
 const noise = 0.1
 
-// besideOld measures gRPC through this logproxy and through an older one, in front of the same nodes.
-func (b *bench) besideOld(ctx context.Context, w *world) error {
+// compareWithOld measures gRPC through this logproxy and through an older one, in front of the same nodes.
+func (b *bench) compareWithOld(ctx context.Context, w *world) error {
 	old, err := w.AddProxy("")
 	if err != nil {
 		return err
@@ -36,7 +36,7 @@ func (b *bench) besideOld(ctx context.Context, w *world) error {
 		if err := showIdle(name, p); err != nil {
 			return err
 		}
-		t, err := w.through(ctx, name, p, b.conns)
+		t, err := w.proxyTarget(ctx, name, p, b.conns)
 		if err != nil {
 			return err
 		}

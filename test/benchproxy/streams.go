@@ -29,12 +29,12 @@ func (b *bench) produceStream(ctx context.Context, w *world) error {
 			if err != nil {
 				return benchkit.Load{}, err
 			}
-			return benchkit.Done(acked, begun), w.counted(ctx, targets[0], from, acked)
+			return benchkit.Done(acked, begun), w.checkGrowth(ctx, targets[0], from, acked)
 		}))
 		if err != nil {
 			return err
 		}
-		holdStream(results, "produce-stream-"+benchkit.SizeName(size), 0.9)
+		reportStreamGoals(results, "produce-stream-"+benchkit.SizeName(size), 0.9)
 	}
 	return nil
 }
@@ -56,14 +56,14 @@ func (b *bench) consumeStream(ctx context.Context, w *world) error {
 		return err
 	}
 	defer leader.Close()
-	parts := make(map[int]part)
+	parts := make(map[int]offsetRange)
 	next := uint64(0)
 	for _, size := range benchkit.Sizes {
 		n := int(float64(readRate[size]) * b.Time.Seconds())
 		if _, err := harness.Produce(ctx, leader, size, func(sent int) bool { return sent < n }); err != nil {
 			return fmt.Errorf("fill the log: %w", err)
 		}
-		parts[size] = part{next, next + uint64(n)}
+		parts[size] = offsetRange{next, next + uint64(n)}
 		next += uint64(n)
 	}
 	err = harness.Until(ctx, func() error {
@@ -79,7 +79,7 @@ func (b *bench) consumeStream(ctx context.Context, w *world) error {
 	if err := other.Kill(); err != nil {
 		return err
 	}
-	before, err := w.readers(ctx, w.leader)
+	before, err := w.readCalls(ctx, w.leader)
 	if err != nil {
 		return err
 	}
@@ -91,27 +91,27 @@ func (b *bench) consumeStream(ctx context.Context, w *world) error {
 		if err != nil {
 			return err
 		}
-		holdStream(results, "consume-stream-"+benchkit.SizeName(size), 0.95)
+		reportStreamGoals(results, "consume-stream-"+benchkit.SizeName(size), 0.95)
 	}
-	after, err := w.readers(ctx, w.leader)
+	after, err := w.readCalls(ctx, w.leader)
 	if err == nil && after != before {
-		err = errors.New("some of that was read from the leader, so it compares nothing")
+		err = errors.New("some reads went to the leader, so the comparison is invalid")
 	}
 	return err
 }
 
-// part is a part of the log: [from, next).
-type part struct{ from, next uint64 }
+// offsetRange is a part of the log: [from, next).
+type offsetRange struct{ from, next uint64 }
 
-func (p part) read(ctx context.Context, t *target) (benchkit.Load, error) {
+func (p offsetRange) read(ctx context.Context, t *target) (benchkit.Load, error) {
 	begun := time.Now()
 	err := harness.Tail(ctx, t.conns[0], p.from, func(rec *logv1.Record) bool { return rec.GetOffset()+1 < p.next })
 	return benchkit.Done(int(p.next-p.from), begun), err
 }
 
-// holdStream checks and prints the goals of a stream. Through logproxy, the stream should reach the given fraction of
-// its rate over a direct connection.
-func holdStream(results benchkit.Results, name string, share float64) {
+// reportStreamGoals checks and prints the goals of a stream. Through logproxy, the stream should reach the given
+// fraction of its rate over a direct connection.
+func reportStreamGoals(results benchkit.Results, name string, share float64) {
 	results.Hold(
 		benchkit.Bound{Kind: benchkit.Goal, Name: name, Of: benchkit.PerSecond, Us: logproxy, Them: direct, AtLeast: share},
 		benchkit.Bound{Kind: benchkit.Next, Name: name, Of: benchkit.PerSecond, Us: logproxy, Them: haproxy, AtLeast: 1},

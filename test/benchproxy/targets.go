@@ -59,8 +59,8 @@ func (b *bench) open(ctx context.Context, w *world, node *harness.Node, conns in
 	return targets, nil
 }
 
-// through returns a target that leads through the logproxy p.
-func (w *world) through(ctx context.Context, name string, p *harness.Proxy, conns int) (*target, error) {
+// proxyTarget returns a target that leads through the logproxy p.
+func (w *world) proxyTarget(ctx context.Context, name string, p *harness.Proxy, conns int) (*target, error) {
 	t := &target{name: name, proxy: p.Process}
 	return t, w.connect(ctx, t, conns, func() (*grpc.ClientConn, error) { return harness.Naive(p.Addr) })
 }
@@ -75,17 +75,17 @@ func (w *world) connect(ctx context.Context, t *target, conns int, dial func() (
 		w.closers = append(w.closers, conn.Close)
 		t.conns = append(t.conns, conn)
 	}
-	return t.ready(ctx)
+	return t.awaitReady(ctx)
 }
 
-// ready waits until every connection gets answers.
-func (t *target) ready(ctx context.Context) error {
+// awaitReady waits until every connection gets answers.
+func (t *target) awaitReady(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	for _, conn := range t.conns {
 		err := harness.Until(ctx, func() error {
 			if t.proxy != nil && !t.proxy.Running() {
-				return harness.Ended(fmt.Errorf("it has ended; the end of its log:\n%s", t.proxy.Tail(20)))
+				return harness.Ended(fmt.Errorf("the proxy has exited; the end of its log:\n%s", t.proxy.Tail(20)))
 			}
 			_, err := logv1.NewLogClient(conn).GetOffsets(ctx, &logv1.GetOffsetsRequest{})
 			return err

@@ -28,10 +28,10 @@ func (b *bench) unary(ctx context.Context, w *world) error {
 			if err != nil {
 				return err
 			}
-			bound := func(kind benchkit.Kind, what string, of func(benchkit.Result) float64, beside string, least, most float64) {
+			bound := func(kind benchkit.Kind, what string, of func(benchkit.Result) float64, baseline string, minRatio, maxRatio float64) {
 				results.Hold(benchkit.Bound{
 					Kind: kind, Name: fmt.Sprintf("unary-%s-%d-%s", benchkit.SizeName(size), n, what),
-					Of: of, Us: logproxy, Them: beside, AtLeast: least, AtMost: most,
+					Of: of, Us: logproxy, Them: baseline, AtLeast: minRatio, AtMost: maxRatio,
 				})
 			}
 			switch n {
@@ -87,10 +87,10 @@ func (c *client) produce(ctx context.Context) error {
 	return nil
 }
 
-// produceUnary lets n clients of t produce for the duration d. It checks the log through the other target, which must
+// produceUnary lets n clients of t produce for the duration d. It checks the log through verifier, which must
 // reach the leader.
-func (w *world) produceUnary(ctx context.Context, way, t *target, n, size int, d time.Duration) (benchkit.Load, error) {
-	from, err := w.next(ctx, way)
+func (w *world) produceUnary(ctx context.Context, verifier, t *target, n, size int, d time.Duration) (benchkit.Load, error) {
+	from, err := w.next(ctx, verifier)
 	if err != nil {
 		return benchkit.Load{}, err
 	}
@@ -99,27 +99,27 @@ func (w *world) produceUnary(ctx context.Context, way, t *target, n, size int, d
 	if err != nil {
 		return load, err
 	}
-	if err := w.counted(ctx, way, from, load.Count); err != nil {
+	if err := w.checkGrowth(ctx, verifier, from, load.Count); err != nil {
 		return load, err
 	}
 	for _, c := range clients {
 		if c.acked == 0 {
 			continue
 		}
-		resp, err := logv1.NewLogClient(way.conns[0]).Consume(ctx, &logv1.ConsumeRequest{Offset: c.offset})
+		resp, err := logv1.NewLogClient(verifier.conns[0]).Consume(ctx, &logv1.ConsumeRequest{Offset: c.offset})
 		if err != nil {
-			return load, fmt.Errorf("read what was acknowledged: %w", err)
+			return load, fmt.Errorf("read an acknowledged record: %w", err)
 		}
 		if !bytes.Equal(resp.GetRecord().GetValue(), c.record) {
-			return load, fmt.Errorf("at offset %d is not what was acknowledged there", c.offset)
+			return load, fmt.Errorf("the record at offset %d differs from the acknowledged record", c.offset)
 		}
 	}
 	return load, nil
 }
 
-// counted checks that the log has grown, since the given offset, by exactly the number of acknowledged records.
-func (w *world) counted(ctx context.Context, way *target, from uint64, acked int) error {
-	next, err := w.next(ctx, way)
+// checkGrowth checks that the log has grown, since the given offset, by exactly the number of acknowledged records.
+func (w *world) checkGrowth(ctx context.Context, verifier *target, from uint64, acked int) error {
+	next, err := w.next(ctx, verifier)
 	if err != nil {
 		return err
 	}

@@ -23,9 +23,9 @@ type world struct {
 	closers   benchkit.Closers
 }
 
-// onlyMutualTLS checks that the leader refuses clients without a certificate. An answer through a proxy then
+// checkMutualTLS checks that the leader refuses clients without a certificate. An answer through a proxy then
 // proves that the proxy uses mutual TLS.
-func (w *world) onlyMutualTLS(ctx context.Context) error {
+func (w *world) checkMutualTLS(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	plain, err := harness.Naive(w.leader.RPC)
@@ -34,7 +34,7 @@ func (w *world) onlyMutualTLS(ctx context.Context) error {
 	}
 	defer plain.Close()
 	if _, err := logv1.NewLogClient(plain).GetOffsets(ctx, &logv1.GetOffsetsRequest{}); err == nil {
-		return errors.New("the leader answers without TLS, so nothing would be measured as it runs in earnest")
+		return errors.New("the leader answers without TLS, so the measurement would not match production")
 	}
 	d := tls.Dialer{Config: &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"h2"}, MinVersion: tls.VersionTLS13}}
 	conn, err := d.DialContext(ctx, "tcp", w.leader.RPC)
@@ -54,13 +54,13 @@ func (w *world) onlyMutualTLS(ctx context.Context) error {
 }
 
 // next returns the leader's next offset. The given target must reach the leader.
-func (w *world) next(ctx context.Context, way *target) (uint64, error) {
-	resp, err := logv1.NewLogClient(way.conns[0]).GetOffsets(ctx, &logv1.GetOffsetsRequest{})
+func (w *world) next(ctx context.Context, t *target) (uint64, error) {
+	resp, err := logv1.NewLogClient(t.conns[0]).GetOffsets(ctx, &logv1.GetOffsetsRequest{})
 	return resp.GetNext(), err
 }
 
-// readers returns how many ConsumeStream, Fetch and FetchStream calls node n has received.
-func (w *world) readers(ctx context.Context, n *harness.Node) (float64, error) {
+// readCalls returns how many ConsumeStream, Fetch and FetchStream calls node n has received.
+func (w *world) readCalls(ctx context.Context, n *harness.Node) (float64, error) {
 	values, err := harness.Metrics(ctx, n.Admin)
 	if err != nil {
 		return 0, err
