@@ -48,7 +48,7 @@ type cluster struct {
 func main() {
 	b := bench{Settings: benchkit.Settings{Rounds: 9, Time: time.Second}, clusters: map[string]*cluster{}}
 	flag.StringVar(&b.bin, "bin", "bin", "folder with logd and logproxy")
-	flag.StringVar(&b.old, "old", "bin/old", "folder with those of the version to compare with")
+	flag.StringVar(&b.old, "old", "bin/old", "folder with the programs of the version to compare with")
 	c := benchkit.Command{
 		Name: "benchtopics", About: "Measures the unnamed log, one topic and many, all on this machine.",
 		Settings: &b.Settings, Around: b.around,
@@ -60,9 +60,9 @@ func main() {
 // around starts the clusters, calls the function that takes the measurements, and then stops the clusters.
 func (b *bench) around(ctx context.Context, figures func(context.Context) error) (err error) {
 	for name, bin := range map[string]string{old: b.old, unnamed: b.bin, named: b.bin} {
-		up, proxy, _, failed := harness.Up(ctx, harness.Options{Bin: bin, Heartbeat: time.Second})
-		if failed != nil {
-			return failed
+		up, proxy, _, upErr := harness.Up(ctx, harness.Options{Bin: bin, Heartbeat: time.Second})
+		if upErr != nil {
+			return upErr
 		}
 		defer func() { err = errors.Join(err, up.Close()) }()
 		c := &cluster{Cluster: up, proxy: proxy}
@@ -98,8 +98,8 @@ func (c *cluster) cpu() ([]time.Duration, error) {
 	proxy, err := c.proxy.CPU()
 	all := proxy
 	for _, n := range c.Nodes {
-		used, failed := n.CPU()
-		all, err = all+used, errors.Join(err, failed)
+		used, cpuErr := n.CPU()
+		all, err = all+used, errors.Join(err, cpuErr)
 	}
 	return []time.Duration{all, proxy}, err
 }
