@@ -16,49 +16,49 @@ const (
 
 // bug is a planted bug, and which checks must catch it.
 type bug struct {
-	name, what string
-	checks     string // at least one of these checks must catch the bug
-	plant      func(*config)
+	name, description string
+	checks            string // at least one of these checks must catch the bug
+	plant             func(*config)
 }
 
-// lying plants a bug through a filesystem that skips or alters operations and still reports success. Each time the log
-// is opened, f makes a new lie, so that no state survives a simulated restart.
-func lying(f func() lie) func(*config) { return func(c *config) { c.lie = f } }
+// withFault plants a bug through a filesystem that skips or alters operations and still reports success. Each time the
+// log is opened, f makes a new hook, so that no state survives a simulated restart.
+func withFault(f func() faultHook) func(*config) { return func(c *config) { c.newHook = f } }
 
-// skips plants a lie that skips one kind of operation on files with the suffix.
-func skips(kind, suffix string) func(*config) {
-	return lying(func() lie {
+// skipOp plants a hook that skips one kind of operation on files with the suffix.
+func skipOp(kind, suffix string) func(*config) {
+	return withFault(func() faultHook {
 		return func(_ *disk, e *event) bool { return e.kind == kind && is(e.name, suffix) }
 	})
 }
 
 func bugs() []bug {
 	return []bug{
-		{"ack before fsync", "entries are acknowledged when they are written", byCrash, skips("sync", ".seg")},
-		{"sealed without fsync", "the segment that a roll ends is not synced", byCrash, lying(sealUnsynced)},
-		{"header without fsync", "a new segment gets its name before its header is synced", byCrash, skips("sync", ".free")},
-		{"name without fsync", "the directory is not synced when a segment gets its name", byCrash, lying(nameUnsynced)},
-		{"removal without fsync", "the directory is not synced between the removals of a truncation", byCrash, lying(removalUnsynced)},
-		{"tail not rewritten", "what recovery finds in the page cache is not written again", byCrash, lying(rewriteSkipped)},
-		{"durable end not lowered", "a truncation does not lower the durable end first", byCrash, skips("sync", "durable-end")},
-		{"start last", "the start record is written when the segments below it are gone", byCrash, lying(startLast)},
-		{"nothing outlawed", "a reset does not invalidate the files of the emptied log", byCrash, lying(floorless)},
-		{"checkpoint without fsync", "a checkpoint gets its name before it is synced", byCrash, skips("sync", ".ckp.tmp")},
-		{"vote without fsync", "a vote is given before it is synced", byCrash, skips("sync", "raft-state")},
-		{"offsets without fsync", "a checkpoint does not sync the offset index", byCrash, skips("sync", ".off")},
-		{"cut on any damage", "recovery takes any damage at the end for a torn tail", byDamage + byCrash, func(c *config) { c.bugs.CutAnyDamage = true }},
-		{"torn write with a hole", "recovery takes whole frames behind one that is torn", byCrash, func(c *config) { c.bugs.SkipDamage = true }},
-		{"append after a cut", "a truncation goes on in the file it cut, over the bytes it leaves", byCrash + byCalls, func(c *config) { c.bugs.AppendAfterCut = true }},
-		{"headers not seeded", "a frame's header verifies in any segment at its place", byCrash, func(c *config) { c.bugs.UnseededHeaders = true }},
+		{"ack before fsync", "entries are acknowledged when they are written", byCrash, skipOp("sync", ".seg")},
+		{"sealed without fsync", "the segment that a roll ends is not synced", byCrash, withFault(sealUnsynced)},
+		{"header without fsync", "a new segment gets its name before its header is synced", byCrash, skipOp("sync", ".free")},
+		{"name without fsync", "the directory is not synced when a segment gets its name", byCrash, withFault(nameUnsynced)},
+		{"removal without fsync", "the directory is not synced between the removals of a truncation", byCrash, withFault(removalUnsynced)},
+		{"tail not rewritten", "recovery does not rewrite the data that it finds in the page cache", byCrash, withFault(rewriteSkipped)},
+		{"durable end not lowered", "a truncation does not lower the durable end first", byCrash, skipOp("sync", "durable-end")},
+		{"start last", "the start record is written when the segments below it are gone", byCrash, withFault(startLast)},
+		{"nothing outlawed", "a reset does not invalidate the files of the emptied log", byCrash, withFault(omitFloor)},
+		{"checkpoint without fsync", "a checkpoint gets its name before it is synced", byCrash, skipOp("sync", ".ckp.tmp")},
+		{"vote without fsync", "a vote is given before it is synced", byCrash, skipOp("sync", "raft-state")},
+		{"offsets without fsync", "a checkpoint does not sync the offset index", byCrash, skipOp("sync", ".off")},
+		{"cut on any damage", "recovery treats any damage at the end as a torn tail", byDamage + byCrash, func(c *config) { c.bugs.CutAnyDamage = true }},
+		{"torn write with a hole", "recovery accepts intact frames after a torn frame", byCrash, func(c *config) { c.bugs.SkipDamage = true }},
+		{"append after a cut", "after a truncation, appends overwrite the stale bytes in the same file", byCrash + byCalls, func(c *config) { c.bugs.AppendAfterCut = true }},
+		{"headers not seeded", "a frame's header verifies at the same file offset in any segment", byCrash, func(c *config) { c.bugs.UnseededHeaders = true }},
 		{"committed entries cut", "a truncation reaches entries that are committed", byCalls + byCrash, func(c *config) { c.bugs.CutCommitted = true }},
-		{"payloads trusted", "the checksum of a payload is not looked at", byCrash + byCalls, func(c *config) { c.bugs.TrustPayloads = true }},
-		{"offsets trusted", "the checksum of the offset index is not looked at", byDamage + byCrash, func(c *config) { c.bugs.TrustOffsets = true }},
+		{"payloads trusted", "the checksum of a payload is not verified", byCrash + byCalls, func(c *config) { c.bugs.TrustPayloads = true }},
+		{"offsets trusted", "the checksum of the offset index is not verified", byDamage + byCrash, func(c *config) { c.bugs.TrustOffsets = true }},
 		{"wrong skip pointer", "a skip pointer leads to a batch of any topic", byCrash + byCalls, func(c *config) { c.bugs.WrongSkip = true }},
-		{"wrong skip pointer trusted", "a reader follows such a pointer", byCrash + byCalls, func(c *config) { c.bugs.WrongSkip, c.bugs.TrustLinks = true, true }},
+		{"wrong skip pointer trusted", "a reader follows a wrong skip pointer", byCrash + byCalls, func(c *config) { c.bugs.WrongSkip, c.bugs.TrustLinks = true, true }},
 	}
 }
 
-func find(name string) (bug, bool) {
+func findBug(name string) (bug, bool) {
 	for _, b := range bugs() {
 		if b.name == name {
 			return b, true
@@ -68,7 +68,7 @@ func find(name string) (bug, bool) {
 }
 
 // sealUnsynced skips the sync after the truncation of a segment that was just written to.
-func sealUnsynced() lie {
+func sealUnsynced() faultHook {
 	const written, sealed = 1, 2
 	return func(_ *disk, e *event) bool {
 		if !is(e.name, ".seg") || e.file == nil {
@@ -76,30 +76,30 @@ func sealUnsynced() lie {
 		}
 		switch e.kind {
 		case "write":
-			e.file.note = written
+			e.file.hookState = written
 		case "truncate":
-			if e.file.note == written {
-				e.file.note = sealed
+			if e.file.hookState == written {
+				e.file.hookState = sealed
 			}
 		case "sync":
-			skip := e.file.note == sealed
-			e.file.note = 0
+			skip := e.file.hookState == sealed
+			e.file.hookState = 0
 			return skip
 		}
 		return false
 	}
 }
 
-func nameUnsynced() lie {
+func nameUnsynced() faultHook {
 	return dirUnsynced(func(e *event) bool { return e.kind == "rename" && is(e.to, ".seg") })
 }
 
-func removalUnsynced() lie {
+func removalUnsynced() faultHook {
 	return dirUnsynced(func(e *event) bool { return e.kind == "remove" && is(e.name, ".seg") })
 }
 
 // dirUnsynced skips the first directory sync that follows each event for which the given function returns true.
-func dirUnsynced(after func(*event) bool) lie {
+func dirUnsynced(after func(*event) bool) faultHook {
 	skip := false
 	return func(_ *disk, e *event) bool {
 		if e.kind == "syncdir" && skip {
@@ -112,7 +112,7 @@ func dirUnsynced(after func(*event) bool) lie {
 }
 
 // rewriteSkipped skips writes of bytes that the segment already has.
-func rewriteSkipped() lie {
+func rewriteSkipped() faultHook {
 	return func(_ *disk, e *event) bool {
 		if e.kind != "write" || !is(e.name, ".seg") {
 			return false
@@ -124,7 +124,7 @@ func rewriteSkipped() lie {
 }
 
 // startLast delays the renames of the start record and its copy until the directory sync that follows a removal.
-func startLast() lie {
+func startLast() faultHook {
 	var held []event
 	removed := false
 	return func(d *disk, e *event) bool {
@@ -149,9 +149,9 @@ func startLast() lie {
 	}
 }
 
-// floorless writes start records, and headers of the offset index, as if no
+// omitFloor writes start records, and headers of the offset index, as if no
 // log had ever been emptied.
-func floorless() lie {
+func omitFloor() faultHook {
 	patch := func(data []byte, floor, end int) []byte {
 		b := bytes.Clone(data)
 		clear(b[floor : floor+8])

@@ -13,21 +13,21 @@ import (
 
 // call runs f, which makes one call to the log. The given model is the expected state once the call has returned.
 func (s *session) call(what string, after *model, f func() error) error {
-	return s.callAs(expect{what: what, before: s.now, after: after}, f)
+	return s.callAs(expectation{what: what, before: s.current, after: after}, f)
 }
 
-func (s *session) callAs(e expect, f func() error) error {
+func (s *session) callAs(e expectation, f func() error) error {
 	s.expect(e)
 	if err := f(); err != nil {
 		return fmt.Errorf("%s: %w", e.what, err)
 	}
-	s.now = e.after
-	s.expect(exactly(e.what+", done", s.now))
+	s.current = e.after
+	s.expect(exactly(e.what+", done", s.current))
 	return nil
 }
 
-// some makes one randomly chosen call to the log or the store.
-func (s *session) some() error {
+// randomCall makes one randomly chosen call to the log or the store.
+func (s *session) randomCall() error {
 	type choice struct {
 		weight int
 		call   func() error
@@ -40,7 +40,7 @@ func (s *session) some() error {
 	} else {
 		choices = append(choices, choice{3, s.syncOffsets}, choice{3, s.setStart}, choice{1, s.reset}, choice{4, s.cutCommitted})
 	}
-	choices[s.cfg.favour%len(choices)].weight += 20
+	choices[s.cfg.favouredCall%len(choices)].weight += 20
 	total := 0
 	for _, c := range choices {
 		total += c.weight
@@ -54,9 +54,9 @@ func (s *session) some() error {
 	return nil
 }
 
-// fresh makes the next n entries.
-func (s *session) fresh(n int) (es []commitlog.Entry) {
-	s.term = max(s.term, s.now.term(s.now.last()), 1)
+// newEntries makes the next n entries.
+func (s *session) newEntries(n int) (es []commitlog.Entry) {
+	s.term = max(s.term, s.current.term(s.current.last()), 1)
 	for i := range uint64(n) {
 		s.variant++
 		size := s.rng.IntN(260)
@@ -70,7 +70,7 @@ func (s *session) fresh(n int) (es []commitlog.Entry) {
 		for k := range data {
 			data[k] = byte(s.rng.Uint32())
 		}
-		index := s.now.last() + 1 + i
+		index := s.current.last() + 1 + i
 		binary.LittleEndian.PutUint64(data, index)
 		data[8] = s.variant
 		es = append(es, commitlog.Entry{Index: index, Term: s.term, Type: uint8(raft.LogCommand), AppendedAt: int64(1000 + index), Data: data})
@@ -79,24 +79,24 @@ func (s *session) fresh(n int) (es []commitlog.Entry) {
 }
 
 func (s *session) append() error {
-	es := s.fresh(1 + s.rng.IntN(5))
-	return s.call(fmt.Sprintf("append entries %d to %d", es[0].Index, es[len(es)-1].Index), s.now.with(es), func() error { return s.store1(es) })
+	es := s.newEntries(1 + s.rng.IntN(5))
+	return s.call(fmt.Sprintf("append entries %d to %d", es[0].Index, es[len(es)-1].Index), s.current.withEntries(es), func() error { return s.storeEntries(es) })
 }
 
 // appendTwice appends two entries, each with its own write. Recovery never mistakes damage for a torn tail if a later
 // write follows the damage, even if a power loss has removed the record of the log's durable end.
 func (s *session) appendTwice() error {
 	for range 2 {
-		es := s.fresh(1)
-		if err := s.call("append", s.now.with(es), func() error { return s.store1(es) }); err != nil {
+		es := s.newEntries(1)
+		if err := s.call("append", s.current.withEntries(es), func() error { return s.storeEntries(es) }); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// store1 stores entries in one call.
-func (s *session) store1(es []commitlog.Entry) error {
+// storeEntries stores entries in one call.
+func (s *session) storeEntries(es []commitlog.Entry) error {
 	if s.store == nil {
 		return s.log.Append(es)
 	}
@@ -107,72 +107,72 @@ func (s *session) store1(es []commitlog.Entry) error {
 	return s.store.StoreLogs(logs)
 }
 
-// cuttable returns the index of the first entry that may be cut.
-func (s *session) cuttable() uint64 { return max(s.now.commit, s.now.start.Index) + 1 }
+// firstCuttable returns the index of the first entry that may be cut.
+func (s *session) firstCuttable() uint64 { return max(s.current.commit, s.current.start.Index) + 1 }
 
 func (s *session) truncate() error {
-	low := s.cuttable()
-	if s.now.last() < low {
+	low := s.firstCuttable()
+	if s.current.last() < low {
 		return s.append()
 	}
-	from := low + s.rng.Uint64N(s.now.last()-low+1)
+	from := low + s.rng.Uint64N(s.current.last()-low+1)
 	s.term++
-	return s.call(fmt.Sprintf("truncate from entry %d of %d", from, s.now.last()), s.now.cut(from), func() error { return s.cut(from) })
+	return s.call(fmt.Sprintf("truncate from entry %d of %d", from, s.current.last()), s.current.cut(from), func() error { return s.cut(from) })
 }
 
 func (s *session) cut(from uint64) error {
 	if s.store != nil {
-		return s.store.DeleteRange(from, s.now.last())
+		return s.store.DeleteRange(from, s.current.last())
 	}
 	return s.log.TruncateSuffix(from)
 }
 
 // cutCommitted tries to cut committed entries, which the log must refuse.
 func (s *session) cutCommitted() error {
-	if s.known <= s.now.start.Index {
+	if s.knownCommit <= s.current.start.Index {
 		return s.append()
 	}
-	from := s.now.start.Index + 1 + s.rng.Uint64N(s.known-s.now.start.Index)
-	s.expect(exactly("truncate committed entries", s.now))
+	from := s.current.start.Index + 1 + s.rng.Uint64N(s.knownCommit-s.current.start.Index)
+	s.expect(exactly("truncate committed entries", s.current))
 	var refused *commitlog.CommittedError
 	if err := s.log.TruncateSuffix(from); !errors.As(err, &refused) {
-		return fmt.Errorf("truncate from entry %d, committed up to %d: %s", from, s.known, fmt.Sprint(err))
+		return fmt.Errorf("truncate from entry %d, committed up to %d: %s", from, s.knownCommit, fmt.Sprint(err))
 	}
 	return nil
 }
 
 // publish commits some entries and publishes their batches.
 func (s *session) publish() error {
-	from := s.now.commit + 1
-	if n := len(s.now.batches); n > 0 {
-		from = s.now.batches[n-1].Index + 1 // republish the batches that a rewind dropped
+	from := s.current.commit + 1
+	if n := len(s.current.batches); n > 0 {
+		from = s.current.batches[n-1].Index + 1 // republish the batches that a rewind dropped
 	}
-	from = max(from, s.now.start.Index+1)
-	if s.now.visible == s.now.start.Offset {
-		from = s.now.start.Index + 1
+	from = max(from, s.current.start.Index+1)
+	if s.current.visible == s.current.start.Offset {
+		from = s.current.start.Index + 1
 	}
-	if s.now.last() < from {
+	if s.current.last() < from {
 		return s.append()
 	}
-	to := from + s.rng.Uint64N(s.now.last()-from+1)
-	after := s.now.clone()
+	to := from + s.rng.Uint64N(s.current.last()-from+1)
+	after := s.current.clone()
 	for i := from; i <= to; i++ {
-		e, _ := s.now.entry(i)
+		e, _ := s.current.entry(i)
 		after.apply(e, s.cfg.topicsFrom > 0 && i >= s.cfg.topicsFrom)
 	}
-	fresh := after.batches[len(s.now.batches):]
-	after.high = max(after.high, after.visible)
+	fresh := after.batches[len(s.current.batches):]
+	after.maxVisible = max(after.maxVisible, after.visible)
 	after.commit = max(after.commit, to)
 	err := s.call(fmt.Sprintf("publish entries %d to %d", from, to), after, func() error {
 		s.log.SetCommitted(to)
 		return s.log.Publish(fresh)
 	})
-	s.known = max(s.known, to)
+	s.knownCommit = max(s.knownCommit, to)
 	return err
 }
 
 func (s *session) syncOffsets() error {
-	after := s.now.clone()
+	after := s.current.clone()
 	after.synced = after.visible
 	return s.call("sync the offset index", after, s.log.SyncOffsets)
 }
@@ -183,22 +183,22 @@ func startAt(m *model, b commitlog.Applied) commitlog.Start {
 }
 
 func (s *session) setStart() error {
-	if s.now.synced != s.now.visible {
+	if s.current.synced != s.current.visible {
 		if err := s.syncOffsets(); err != nil {
 			return err
 		}
 	}
 	var above []commitlog.Applied
-	for i, b := range s.now.batches {
-		if b.Index > s.now.start.Index && (i+1 == len(s.now.batches) || s.now.batches[i+1].Index != b.Index) {
+	for i, b := range s.current.batches {
+		if b.Index > s.current.start.Index && (i+1 == len(s.current.batches) || s.current.batches[i+1].Index != b.Index) {
 			above = append(above, b)
 		}
 	}
 	if len(above) == 0 {
 		return s.publish()
 	}
-	start := startAt(s.now, above[s.rng.IntN(len(above))])
-	err := s.call(fmt.Sprintf("move the start to entry %d", start.Index), s.now.from(start), func() error { return s.log.SetStart(start) })
+	start := startAt(s.current, above[s.rng.IntN(len(above))])
+	err := s.call(fmt.Sprintf("move the start to entry %d", start.Index), s.current.withStart(start), func() error { return s.log.SetStart(start) })
 	if err != nil || start.Index%2 == 0 {
 		return err
 	}
@@ -208,7 +208,7 @@ func (s *session) setStart() error {
 // sweep removes the files that retention left behind.
 func (s *session) sweep() error {
 	for more := true; more; {
-		err := s.call("sweep", s.now, func() (err error) {
+		err := s.call("sweep", s.current, func() (err error) {
 			if s.store != nil {
 				more = s.store.Sweep()
 				return nil
@@ -223,19 +223,19 @@ func (s *session) sweep() error {
 	return nil
 }
 
-// elsewhere returns a log start as another node's checkpoint would set it. The local log either has another term at
+// foreignStart returns a log start as another node's checkpoint would set it. The local log either has another term at
 // that index or ends before it.
-func (s *session) elsewhere() commitlog.Start {
-	s.term = max(s.term, s.now.term(s.now.last())) + 1
-	low := s.cuttable()
-	return commitlog.Start{Index: low + s.rng.Uint64N(s.now.last()-low+1+10), Term: s.term, Offset: s.now.high + 5}
+func (s *session) foreignStart() commitlog.Start {
+	s.term = max(s.term, s.current.term(s.current.last())) + 1
+	low := s.firstCuttable()
+	return commitlog.Start{Index: low + s.rng.Uint64N(s.current.last()-low+1+10), Term: s.term, Offset: s.current.maxVisible + 5}
 }
 
 func (s *session) reset() error {
-	at := s.elsewhere()
-	e := expect{what: fmt.Sprintf("reset to entry %d", at.Index), before: s.now, after: emptied(s.now, at), emptied: true}
+	at := s.foreignStart()
+	e := expectation{what: fmt.Sprintf("reset to entry %d", at.Index), before: s.current, after: emptied(s.current, at), emptied: true}
 	err := s.callAs(e, func() error { return s.log.Reset(at) })
-	s.known = max(s.known, at.Index)
+	s.knownCommit = max(s.knownCommit, at.Index)
 	return err
 }
 
@@ -243,18 +243,18 @@ func (s *session) reopen() error {
 	if err := s.close(); err != nil {
 		return fmt.Errorf("close: %w", err)
 	}
-	return s.open(exactly("reopen", s.now))
+	return s.open(exactly("reopen", s.current))
 }
 
-// use checks that a recovered log is usable. It appends entries, cuts the last one, appends others, and checks
+// checkUsable checks that a recovered log is usable. It appends entries, cuts the last one, appends others, and checks
 // that the log is the same after reopening.
-func (s *session) use() error {
+func (s *session) checkUsable() error {
 	if err := s.append(); err != nil {
 		return err
 	}
-	from := s.now.last()
+	from := s.current.last()
 	s.term++
-	if err := s.call("truncate the last entry", s.now.cut(from), func() error { return s.cut(from) }); err != nil {
+	if err := s.call("truncate the last entry", s.current.cut(from), func() error { return s.cut(from) }); err != nil {
 		return err
 	}
 	if err := s.append(); err != nil {

@@ -46,9 +46,9 @@ func TestCrashStates(t *testing.T) {
 	}
 	stdout, stderr, clean := crash(t, build(t), "-seed", "1", "-states", strconv.Itoa(states))
 	require.True(t, clean, stderr)
-	said := regexp.MustCompile(`(?m)^(\d+) crash states checked, 0 violations\n\z`).FindStringSubmatch(stdout)
-	require.NotNil(t, said, stdout)
-	n, err := strconv.Atoi(said[1])
+	summary := regexp.MustCompile(`(?m)^(\d+) crash states checked, 0 violations\n\z`).FindStringSubmatch(stdout)
+	require.NotNil(t, summary, stdout)
+	n, err := strconv.Atoi(summary[1])
 	require.NoError(t, err)
 	require.GreaterOrEqual(t, n, states)
 	t.Log(stderr + stdout)
@@ -65,7 +65,7 @@ func TestPlantedBugs(t *testing.T) {
 	for _, b := range bugs() {
 		t.Run(b.name, func(t *testing.T) {
 			stdout, stderr, clean := crash(t, bin, "-procs", "1", "-brief", "-seed", seed, "-workloads", workloads, "-plant", b.name)
-			require.False(t, clean, "%s, and nothing noticed: %s", b.what, stdout)
+			require.False(t, clean, "no check detected the planted bug (%s): %s", b.description, stdout)
 			found := regexp.MustCompile(`VIOLATION \((\w+)\)`).FindStringSubmatch(stderr)
 			require.NotNil(t, found, stderr)
 			require.Contains(t, b.checks, found[1], stderr)

@@ -15,7 +15,7 @@ import (
 func (e *enumeration) damage(s *session) *violation {
 	w := newSession(e.cfg, s.mem.Kill(), e.rng)
 	err := w.protect(func() error {
-		if err := w.open(exactly("damage", s.now)); err != nil {
+		if err := w.open(exactly("damage", s.current)); err != nil {
 			return err
 		}
 		if err := w.appendTwice(); err != nil {
@@ -23,7 +23,7 @@ func (e *enumeration) damage(s *session) *violation {
 		}
 		return w.close()
 	})
-	for i := 0; i < 120 && err == nil && !e.done(); i++ {
+	for i := 0; i < 120 && err == nil && !e.isDone(); i++ {
 		fs := w.mem.Kill()
 		d := newSession(e.cfg, fs, e.rng)
 		var what string
@@ -38,7 +38,7 @@ func (e *enumeration) damage(s *session) *violation {
 			mayLose, what = 1, what+", and the durable end lost"
 		}
 		e.damaged.Add(1)
-		if err := d.protect(func() error { return d.damaged(w.now, mayLose) }); err != nil {
+		if err := d.protect(func() error { return d.checkDamaged(w.current, mayLose) }); err != nil {
 			return e.violation(byDamage, s.history, what, err)
 		}
 	}
@@ -68,15 +68,15 @@ func (s *session) flip() (what string, err error) {
 	if err != nil {
 		return "", err
 	}
-	place := s.rng.Int64N(info.Size)
-	return fmt.Sprintf("a bit flipped in %s at %d", name, place), s.mem.Corrupt(name, place, 1<<s.rng.IntN(8))
+	offset := s.rng.Int64N(info.Size)
+	return fmt.Sprintf("a bit flipped in %s at %d", name, offset), s.mem.Corrupt(name, offset, 1<<s.rng.IntN(8))
 }
 
-// damaged opens a damaged disk and reads all of it. mayLose is how many entries
+// checkDamaged opens a damaged disk and reads all of it. mayLose is how many entries
 // may be missing at the end.
-func (s *session) damaged(m *model, mayLose uint64) error {
+func (s *session) checkDamaged(m *model, mayLose uint64) error {
 	err := s.start(false)
-	if reported(err) {
+	if isCorruptError(err) {
 		return nil
 	}
 	if err != nil {
@@ -91,14 +91,14 @@ func (s *session) readDamaged(m *model, mayLose uint64) error {
 		m = m.cut(s.log.Last() + 1)
 	}
 	if s.log.Start() != m.start || s.log.Last() != m.last() {
-		return fmt.Errorf("it is (%+v, %d], not (%+v, %d]", s.log.Start(), s.log.Last(), m.start, m.last())
+		return fmt.Errorf("the log is (%+v, %d], not (%+v, %d]", s.log.Start(), s.log.Last(), m.start, m.last())
 	}
 	for _, want := range m.entries {
 		got, err := s.log.Entry(want.Index)
-		if reported(err) {
+		if isCorruptError(err) {
 			continue
 		}
-		if err != nil || !same(&got, &want) {
+		if err != nil || !isSameEntry(&got, &want) {
 			return fmt.Errorf("entry %d is served damaged (%s)", want.Index, fmt.Sprint(err))
 		}
 	}
@@ -107,7 +107,7 @@ func (s *session) readDamaged(m *model, mayLose uint64) error {
 		if _, err := s.verifyVotes(exactly("damage", m), m); err != nil {
 			return err // a damaged checkpoint does not excuse a wrong vote
 		}
-		if _, err := s.verifyStore(exactly("damage", m), m); err != nil && s.damagedCheckpoint(m) {
+		if _, err := s.verifyStore(exactly("damage", m), m); err != nil && s.hasOnlyValidCheckpoints(m) {
 			return nil
 		} else if err != nil {
 			return err
@@ -121,32 +121,33 @@ func (s *session) readDamaged(m *model, mayLose uint64) error {
 		return fmt.Errorf("rewind: %w", err)
 	}
 	m = m.rewound(next)
-	if err := s.verifyOffsets(m); err != nil && !reported(err) {
+	if err := s.verifyOffsets(m); err != nil && !isCorruptError(err) {
 		return err
 	}
 	for _, topic := range m.ids() {
-		if err := s.verifyTopic(m, topic); err != nil && !reported(err) {
+		if err := s.verifyTopic(m, topic); err != nil && !isCorruptError(err) {
 			return err
 		}
 	}
 	return nil
 }
 
-// damagedCheckpoint is called when the store differs from m. It reports whether every checkpoint that the store still
-// lists is correct. In that case a missing or unreadable checkpoint explains the difference, and an older one is used.
-func (s *session) damagedCheckpoint(m *model) bool {
+// hasOnlyValidCheckpoints is called when the store differs from m. It reports whether every checkpoint that the store
+// still lists is correct. In that case a missing or unreadable checkpoint explains the difference, and an older one is
+// used.
+func (s *session) hasOnlyValidCheckpoints(m *model) bool {
 	metas, err := s.store.Snapshots().List()
 	if err != nil {
 		return false
 	}
 	for _, meta := range metas {
-		if c, ok := known(meta, m); !ok || readCheckpoint(s.store.Snapshots(), meta, c) != nil {
+		if c, ok := findCheckpoint(meta, m); !ok || readCheckpoint(s.store.Snapshots(), meta, c) != nil {
 			return false // the store lists a wrong checkpoint
 		}
 	}
 	return true
 }
 
-func reported(err error) bool {
+func isCorruptError(err error) bool {
 	return errors.As(err, new(*commitlog.CorruptError)) || errors.As(err, new(*raftstore.CorruptError))
 }

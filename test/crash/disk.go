@@ -14,7 +14,7 @@ import (
 // files by their current names, whereas faultfs tracks them by the names they were opened with.
 type disk struct {
 	*memfs.FS
-	lie       lie // nil: the disk performs every operation as asked
+	hook      faultHook // nil: the disk performs every operation as asked
 	full      bool
 	failSync  int        // the nth sync from now on fails; 0: none
 	failWrite int        // the nth write from now on fails halfway; 0: none
@@ -30,26 +30,26 @@ type event struct {
 	dir  string
 	file *file
 	off  int64
-	data []byte // of a write; a lie may replace it
+	data []byte // of a write; a hook may replace it
 	size int64
 }
 
-// lie is a hook that the disk calls before an operation. If it returns true, the disk skips the operation and reports
-// success.
-type lie func(d *disk, e *event) bool
+// faultHook is a function that the disk calls before an operation. If it returns true, the disk skips the operation and
+// reports success.
+type faultHook func(d *disk, e *event) bool
 
 func newDisk(mem *memfs.FS) *disk { return &disk{FS: mem, open: map[string][]*file{}} }
 
-func (d *disk) lies(e *event) bool { return d.lie != nil && d.lie(d, e) }
+func (d *disk) isSkipped(e *event) bool { return d.hook != nil && d.hook(d, e) }
 
 type file struct {
 	vfs.File
-	d    *disk
-	name string
-	note int // state that a lie function may keep for this file
+	d         *disk
+	name      string
+	hookState int // state that a faultHook may keep for this file
 }
 
-func (d *disk) opened(f vfs.File, err error, name string) (vfs.File, error) {
+func (d *disk) track(f vfs.File, err error, name string) (vfs.File, error) {
 	if err != nil {
 		return nil, err
 	}
@@ -65,22 +65,22 @@ func (d *disk) Create(name string) (vfs.File, error) {
 		return nil, syscall.ENOSPC
 	}
 	f, err := d.FS.Create(name)
-	return d.opened(f, err, name)
+	return d.track(f, err, name)
 }
 
 func (d *disk) Open(name string) (vfs.File, error) {
 	f, err := d.FS.Open(name)
-	return d.opened(f, err, name)
+	return d.track(f, err, name)
 }
 
 func (d *disk) OpenReadWrite(name string) (vfs.File, error) {
 	f, err := d.FS.OpenReadWrite(name)
-	return d.opened(f, err, name)
+	return d.track(f, err, name)
 }
 
 func (d *disk) Rename(from, to string) error {
 	from, to = path.Clean(from), path.Clean(to)
-	if d.lies(&event{kind: "rename", name: path.Base(from), to: path.Base(to), dir: path.Dir(from)}) {
+	if d.isSkipped(&event{kind: "rename", name: path.Base(from), to: path.Base(to), dir: path.Dir(from)}) {
 		return nil
 	}
 	return d.rename(from, to)
@@ -100,14 +100,14 @@ func (d *disk) rename(from, to string) error {
 }
 
 func (d *disk) Remove(name string) error {
-	if d.lies(&event{kind: "remove", name: path.Base(name), dir: path.Dir(name)}) {
+	if d.isSkipped(&event{kind: "remove", name: path.Base(name), dir: path.Dir(name)}) {
 		return nil
 	}
 	return d.FS.Remove(name)
 }
 
 func (d *disk) SyncDir(dir string) error {
-	if d.lies(&event{kind: "syncdir", dir: path.Clean(dir)}) {
+	if d.isSkipped(&event{kind: "syncdir", dir: path.Clean(dir)}) {
 		return nil
 	}
 	return d.FS.SyncDir(dir)
@@ -120,9 +120,9 @@ func (f *file) WriteAt(b []byte, off int64) (int, error) {
 			return n, syscall.EIO
 		}
 	}
-	if f.d.lie != nil {
+	if f.d.hook != nil {
 		e := event{kind: "write", name: path.Base(f.name), file: f, off: off, data: b}
-		if f.d.lie(f.d, &e) {
+		if f.d.hook(f.d, &e) {
 			return len(b), nil
 		}
 		_, err := f.File.WriteAt(e.data, e.off)
@@ -132,7 +132,7 @@ func (f *file) WriteAt(b []byte, off int64) (int, error) {
 }
 
 func (f *file) Truncate(size int64) error {
-	if f.d.lies(&event{kind: "truncate", name: path.Base(f.name), file: f, size: size}) {
+	if f.d.isSkipped(&event{kind: "truncate", name: path.Base(f.name), file: f, size: size}) {
 		return nil
 	}
 	return f.File.Truncate(size)
@@ -154,7 +154,7 @@ func (f *file) Sync() error {
 			return syscall.EIO
 		}
 	}
-	if f.d.lies(&event{kind: "sync", name: path.Base(f.name), file: f}) {
+	if f.d.isSkipped(&event{kind: "sync", name: path.Base(f.name), file: f}) {
 		return nil
 	}
 	return f.File.Sync()

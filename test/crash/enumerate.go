@@ -13,31 +13,31 @@ import (
 
 // limits say how much of a workload is enumerated.
 type limits struct {
-	calls int // calls per workload
-	every int // states per operation that are enumerated in order
-	some  int // further states per operation that are drawn at random
-	deep  int // one in this many states has its recovery recorded and crashed after each operation
-	again int // states per operation of such a recovery
+	calls         int // calls per workload
+	ordered       int // states per operation that are enumerated in order
+	random        int // further states per operation that are drawn at random
+	recrashOneIn  int // one in this many states has its recovery recorded and crashed after each operation
+	recrashStates int // states per operation of such a recovery
 }
 
 // run is one run of the program.
 type run struct {
 	limits
-	seed    uint64
-	want    int64 // the number of states to check
-	only    int   // the operation to crash at; -1: each
-	cfg     func(*config)
-	hash    maphash.Seed
-	states  atomic.Int64
-	checked atomic.Int64 // states that were opened, including repeats at another call
-	damaged atomic.Int64 // damaged disks
-	works   atomic.Int64
-	seen    seen
-	stopped atomic.Bool
+	seed      uint64
+	want      int64 // the number of states to check
+	onlyOp    int   // the operation to crash at; -1: each
+	cfg       func(*config)
+	hash      maphash.Seed
+	states    atomic.Int64
+	checked   atomic.Int64 // states that were opened, including repeats at another call
+	damaged   atomic.Int64 // damaged disks
+	workloads atomic.Int64
+	seen      stateSet
+	stopped   atomic.Bool
 }
 
-// seen is the set of states that were counted: hashes of all names and bytes.
-type seen struct {
+// stateSet is the set of states that were counted: hashes of all names and bytes.
+type stateSet struct {
 	parts [64]struct {
 		sync.Mutex
 		sums map[uint64]struct{}
@@ -45,7 +45,7 @@ type seen struct {
 }
 
 // add adds sum and reports whether it is new.
-func (s *seen) add(sum uint64) bool {
+func (s *stateSet) add(sum uint64) bool {
 	p := &s.parts[sum%uint64(len(s.parts))]
 	p.Lock()
 	defer p.Unlock()
@@ -57,7 +57,7 @@ func (s *seen) add(sum uint64) bool {
 	return !had
 }
 
-func (r *run) done() bool { return r.stopped.Load() || r.states.Load() >= r.want }
+func (r *run) isDone() bool { return r.stopped.Load() || r.states.Load() >= r.want }
 
 // violation describes a guarantee that the log or the store broke.
 type violation struct {
@@ -75,7 +75,7 @@ func (v *violation) Error() string {
 // workload runs workload number w and crashes it after each operation.
 func (r *run) workload(w uint64) *violation {
 	rng := rand.New(rand.NewPCG(r.seed, w))
-	cfg := &config{store: w%2 == 1, segmentBytes: []int64{512, 1024, 1024, 2048, 6144}[rng.IntN(5)], favour: rng.IntN(60)}
+	cfg := &config{store: w%2 == 1, segmentBytes: []int64{512, 1024, 1024, 2048, 6144}[rng.IntN(5)], favouredCall: rng.IntN(60)}
 	cfg.topicsFrom = []uint64{2, 4, 0, 1, 3, 7, 5}[w%7]
 	cfg.zeroBytes = []int64{0, 1024, 4096}[w%3]
 	if r.cfg != nil {
@@ -88,14 +88,14 @@ func (r *run) workload(w uint64) *violation {
 			return err
 		}
 		for range r.calls {
-			if err := s.some(); err != nil {
+			if err := s.randomCall(); err != nil {
 				return err
 			}
 		}
 		return s.close()
 	})
 	if err != nil {
-		return e.violation(byCalls, s.history, "while it was made", err)
+		return e.violation(byCalls, s.history, "while the workload ran", err)
 	}
 	if v := e.crash(s, "", false); v != nil {
 		return v
@@ -103,7 +103,7 @@ func (r *run) workload(w uint64) *violation {
 	if v := e.damage(s); v != nil {
 		return v
 	}
-	r.works.Add(1)
+	r.workloads.Add(1)
 	return nil
 }
 
@@ -123,16 +123,16 @@ func (e *enumeration) violation(check string, h history, where string, err error
 	return v
 }
 
-// crash checks the states that a crash after each filesystem operation of s can leave. The flag is true if s itself
+// crash checks the states that a crash after each filesystem operation of s can leave. isRecrash is true if s itself
 // began from a crash state.
-func (e *enumeration) crash(s *session, where string, again bool) *violation {
+func (e *enumeration) crash(s *session, where string, isRecrash bool) *violation {
 	checked := map[[2]uint64]bool{} // keyed by the state's hash and the step of the history
 	for op := range s.mem.Ops() + 1 {
-		if e.only >= 0 && !again && op != e.only {
+		if e.onlyOp >= 0 && !isRecrash && op != e.onlyOp {
 			continue
 		}
 		n := s.history.at(op)
-		one := func(fs *memfs.FS, how string) *violation {
+		checkState := func(fs *memfs.FS, how string) *violation {
 			sum := fs.Sum(e.hash)
 			if checked[[2]uint64{sum, uint64(n)}] {
 				return nil
@@ -143,30 +143,30 @@ func (e *enumeration) crash(s *session, where string, again bool) *violation {
 			}
 			e.checked.Add(1)
 			at := fmt.Sprintf("%s%s after operation %d (%s)", where, how, op, s.history[n].what)
-			return e.check(fs, s.history[n].expect, s.history, at, again)
+			return e.check(fs, s.history[n].expectation, s.history, at, isRecrash)
 		}
-		if v := one(s.mem.KillAt(op), "kill"); v != nil {
+		if v := checkState(s.mem.KillAt(op), "kill"); v != nil {
 			return v
 		}
-		all, some := e.every, e.some
-		if again {
-			all, some = 0, e.again
+		ordered, random := e.ordered, e.random
+		if isRecrash {
+			ordered, random = 0, e.recrashStates
 		}
 		var every memfs.Every
 		more := true
-		for i := 0; i < all && more; i++ {
+		for i := 0; i < ordered && more; i++ {
 			if more = every.Next(); more {
-				if v := one(s.mem.CrashWith(op, &every), fmt.Sprintf("power loss %d", i)); v != nil {
+				if v := checkState(s.mem.CrashWith(op, &every), fmt.Sprintf("power loss %d", i)); v != nil {
 					return v
 				}
 			}
 		}
-		for i := 0; i < some && more; i++ {
-			if v := one(s.mem.CrashWith(op, memfs.Random(e.rng.Uint64())), fmt.Sprintf("power loss at random, %d,", i)); v != nil {
+		for i := 0; i < random && more; i++ {
+			if v := checkState(s.mem.CrashWith(op, memfs.Random(e.rng.Uint64())), fmt.Sprintf("power loss at random, %d,", i)); v != nil {
 				return v
 			}
 		}
-		if e.done() {
+		if e.isDone() {
 			return nil
 		}
 	}
@@ -174,25 +174,25 @@ func (e *enumeration) crash(s *session, where string, again bool) *violation {
 }
 
 // check recovers the log from a crash state and checks that it is usable. Sometimes it crashes that recovery as well.
-func (e *enumeration) check(fs *memfs.FS, want expect, h history, where string, again bool) *violation {
-	deep := !again && e.rng.IntN(e.deep) == 0
-	if deep {
+func (e *enumeration) check(fs *memfs.FS, want expectation, h history, where string, isRecrash bool) *violation {
+	recrash := !isRecrash && e.rng.IntN(e.recrashOneIn) == 0
+	if recrash {
 		fs.Record()
 	}
 	s := newSession(e.cfg, fs, rand.New(rand.NewPCG(e.rng.Uint64(), 0)))
-	s.sick = want.damaged
+	s.crashedInRepair = want.damaged
 	err := s.protect(func() error {
 		if err := s.open(want); err != nil {
 			return err
 		}
-		if !deep {
-			if err := s.use(); err != nil {
+		if !recrash {
+			if err := s.checkUsable(); err != nil {
 				return err
 			}
 			return s.close()
 		}
 		for range 1 + e.rng.IntN(3) {
-			if err := s.some(); err != nil {
+			if err := s.randomCall(); err != nil {
 				return err
 			}
 		}
@@ -201,7 +201,7 @@ func (e *enumeration) check(fs *memfs.FS, want expect, h history, where string, 
 	if err != nil {
 		return e.violation(byCrash, h, where, err)
 	}
-	if !deep {
+	if !recrash {
 		return nil
 	}
 	return e.crash(s, where+"; then ", true)

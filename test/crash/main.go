@@ -46,10 +46,10 @@ func program(args []string, stdout, stderr io.Writer) int {
 	flags.SetOutput(stderr)
 	flags.Uint64Var(&o.seed, "seed", uint64(time.Now().UnixNano())%1e6, "seed of all workloads")
 	flags.Uint64Var(&o.first, "first", 0, "number of the first workload")
-	flags.Int64Var(&o.workloads, "workloads", 0, "stop after so many workloads (0: no limit)")
-	flags.Int64Var(&o.states, "states", 2_000_000, "stop after so many states")
-	flags.DurationVar(&o.limit, "for", 0, "stop after so long (0: no limit)")
-	flags.IntVar(&o.procs, "procs", runtime.NumCPU(), "workloads at once")
+	flags.Int64Var(&o.workloads, "workloads", 0, "stop after this many workloads (0: no limit)")
+	flags.Int64Var(&o.states, "states", 2_000_000, "stop after this many states")
+	flags.DurationVar(&o.limit, "for", 0, "stop after this duration (0: no limit)")
+	flags.IntVar(&o.procs, "procs", runtime.NumCPU(), "number of concurrent workloads")
 	flags.IntVar(&o.op, "op", -1, "crash after this operation only")
 	flags.StringVar(&o.plant, "plant", "", "plant a bug, by name; \"list\" lists them")
 	flags.BoolVar(&o.brief, "brief", false, "crash each workload in fewer ways")
@@ -58,17 +58,17 @@ func program(args []string, stdout, stderr io.Writer) int {
 	}
 	if o.plant == "list" {
 		for _, b := range bugs() {
-			fmt.Fprintf(stdout, "%-28s %s\n", b.name, b.what)
+			fmt.Fprintf(stdout, "%-28s %s\n", b.name, b.description)
 		}
 		return 0
 	}
-	how := usual
+	depth := defaultLimits
 	if o.brief {
-		how = brief
+		depth = briefLimits
 	}
-	r := &run{limits: how, seed: o.seed, want: o.states, only: o.op, hash: maphash.MakeSeed()}
+	r := &run{limits: depth, seed: o.seed, want: o.states, onlyOp: o.op, hash: maphash.MakeSeed()}
 	if o.plant != "" {
-		b, ok := find(o.plant)
+		b, ok := findBug(o.plant)
 		if !ok {
 			fmt.Fprintf(stderr, "no bug is called %q\n", o.plant)
 			return 2
@@ -83,17 +83,17 @@ func program(args []string, stdout, stderr io.Writer) int {
 	}
 	debug.SetGCPercent(400) // a state is garbage as soon as it was checked
 	fmt.Fprintf(stderr, "seed %d, %d at once\n", o.seed, o.procs)
-	v := r.all(ctx, o, stderr)
+	v := r.runWorkloads(ctx, o, stderr)
 	if v != nil {
 		fmt.Fprint(stderr, v.report())
-		more := ""
+		extraFlags := ""
 		if o.brief {
-			more += " -brief"
+			extraFlags += " -brief"
 		}
 		if o.plant != "" {
-			more += " -plant '" + o.plant + "'"
+			extraFlags += " -plant '" + o.plant + "'"
 		}
-		fmt.Fprintf(stderr, "again: go run ./test/crash -seed %d -first %d -workloads 1%s\n", v.seed, v.workload, more)
+		fmt.Fprintf(stderr, "again: go run ./test/crash -seed %d -first %d -workloads 1%s\n", v.seed, v.workload, extraFlags)
 		fmt.Fprintf(stdout, "%d crash states checked, 1 violation\n", r.states.Load())
 		return 1
 	}
@@ -103,12 +103,12 @@ func program(args []string, stdout, stderr io.Writer) int {
 
 // How much of each workload is enumerated.
 var (
-	usual = limits{calls: 24, every: 24, some: 10, deep: 40, again: 2}
-	brief = limits{calls: 24, every: 4, some: 4, deep: 40, again: 1}
+	defaultLimits = limits{calls: 24, ordered: 24, random: 10, recrashOneIn: 40, recrashStates: 2}
+	briefLimits   = limits{calls: 24, ordered: 4, random: 4, recrashOneIn: 40, recrashStates: 1}
 )
 
-// all runs workloads until it has done enough or finds a violation.
-func (r *run) all(ctx context.Context, o options, progress io.Writer) *violation {
+// runWorkloads runs workloads until it has done enough or finds a violation.
+func (r *run) runWorkloads(ctx context.Context, o options, progress io.Writer) *violation {
 	var (
 		next  atomic.Uint64
 		found atomic.Pointer[violation]
@@ -117,7 +117,7 @@ func (r *run) all(ctx context.Context, o options, progress io.Writer) *violation
 	finished := make(chan struct{}) // closed when all workers are done
 	for range o.procs {
 		wg.Go(func() {
-			for !r.done() && ctx.Err() == nil {
+			for !r.isDone() && ctx.Err() == nil {
 				n := next.Add(1) - 1
 				if o.workloads > 0 && n >= uint64(o.workloads) {
 					return
@@ -155,5 +155,5 @@ func (r *run) all(ctx context.Context, o options, progress io.Writer) *violation
 func (r *run) progress(w io.Writer, began time.Time) {
 	took := time.Since(began).Seconds()
 	fmt.Fprintf(w, "%6.0f s: %d states (%.0f/s), opened %d, %d workloads, %d damaged disks\n",
-		took, r.states.Load(), float64(r.states.Load())/took, r.checked.Load(), r.works.Load(), r.damaged.Load())
+		took, r.states.Load(), float64(r.states.Load())/took, r.checked.Load(), r.workloads.Load(), r.damaged.Load())
 }

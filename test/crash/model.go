@@ -10,21 +10,21 @@ import (
 // model is the expected state of a log or a store. It is immutable: each call of a workload derives a new model
 // from the previous one.
 type model struct {
-	start   commitlog.Start
-	entries []commitlog.Entry   // from start.Index+1 on
-	batches []commitlog.Applied // published, in offset order; the first may lie below the start
-	visible uint64
-	synced  uint64 // the offset index is durable up to here
-	high    uint64 // the highest value that the field visible has had; a rewind does not lower it
-	commit  uint64
-	origin  uint64 // the offset at which the log was emptied; the topics' earlier batches are not in this log
+	start      commitlog.Start
+	entries    []commitlog.Entry   // from start.Index+1 on
+	batches    []commitlog.Applied // published, in offset order; the first may lie below the start
+	visible    uint64
+	synced     uint64 // the offset index is durable up to here
+	maxVisible uint64 // the highest value that the field visible has had; a rewind does not lower it
+	commit     uint64
+	origin     uint64 // the offset at which the log was emptied; the topics' earlier batches are not in this log
 
 	// Only for a store.
-	keys   map[string]string
-	checks []check // every checkpoint made in this log, oldest first; a store may have dropped some
+	keys        map[string]string
+	checkpoints []checkpoint // every checkpoint made in this log, oldest first; a store may have dropped some
 }
 
-type check struct {
+type checkpoint struct {
 	index, term, next uint64
 	state             string
 }
@@ -46,20 +46,20 @@ func (m *model) term(i uint64) uint64 {
 	return e.Term
 }
 
-func (m *model) newest() (c check) {
-	if n := len(m.checks); n > 0 {
-		c = m.checks[n-1]
+func (m *model) newest() (c checkpoint) {
+	if n := len(m.checkpoints); n > 0 {
+		c = m.checkpoints[n-1]
 	}
 	return c
 }
 
 func (m *model) clone() *model {
 	c := *m
-	c.entries, c.batches, c.checks = slices.Clip(m.entries), slices.Clip(m.batches), slices.Clip(m.checks)
+	c.entries, c.batches, c.checkpoints = slices.Clip(m.entries), slices.Clip(m.batches), slices.Clip(m.checkpoints)
 	return &c
 }
 
-func (m *model) with(es []commitlog.Entry) *model {
+func (m *model) withEntries(es []commitlog.Entry) *model {
 	c := m.clone()
 	c.entries = append(c.entries, es...)
 	return c
@@ -72,8 +72,8 @@ func (m *model) cut(from uint64) *model {
 	return c
 }
 
-// from returns a copy of m whose log start has advanced to s.
-func (m *model) from(s commitlog.Start) *model {
+// withStart returns a copy of m whose log start has advanced to s.
+func (m *model) withStart(s commitlog.Start) *model {
 	c := m.clone()
 	c.entries = c.entries[s.Index-m.start.Index:]
 	c.start = s
@@ -92,24 +92,24 @@ func (m *model) rewound(next uint64) *model {
 }
 
 func emptied(m *model, s commitlog.Start) *model {
-	return &model{start: s, visible: s.Offset, synced: s.Offset, high: s.Offset, origin: s.Offset, commit: s.Index, keys: m.keys}
+	return &model{start: s, visible: s.Offset, synced: s.Offset, maxVisible: s.Offset, origin: s.Offset, commit: s.Index, keys: m.keys}
 }
 
-// expect describes the states that a crash during a call may leave: the log before the call, the log after it,
+// expectation describes the states that a crash during a call may leave: the log before the call, the log after it,
 // or any prefix between the two. A prefix is allowed only if the call does not empty the log.
-type expect struct {
+type expectation struct {
 	what          string
 	before, after *model
 	emptied       bool
 	damaged       bool // the disk is damaged too: missing entries are repaired from the model
 }
 
-func exactly(what string, m *model) expect { return expect{what: what, before: m, after: m} }
+func exactly(what string, m *model) expectation { return expectation{what: what, before: m, after: m} }
 
 // step is an expectation and the filesystem operation from which it applies.
 type step struct {
 	op int
-	expect
+	expectation
 }
 
 // history is a list of steps in the order of their operations.
@@ -123,7 +123,7 @@ func (h history) at(op int) (n int) {
 }
 
 // longer returns whichever of e.before and e.after has the higher last index. It has all entries that may exist.
-func (e *expect) longer() *model {
+func (e *expectation) longer() *model {
 	if e.after.last() > e.before.last() {
 		return e.after
 	}
@@ -132,7 +132,7 @@ func (e *expect) longer() *model {
 
 // match returns the expected model for a recovered log with the given start and last index. The model holds only the
 // entries in that range.
-func (e *expect) match(start commitlog.Start, last uint64) (*model, error) {
+func (e *expectation) match(start commitlog.Start, last uint64) (*model, error) {
 	var side *model
 	switch start {
 	case e.after.start:
@@ -140,25 +140,25 @@ func (e *expect) match(start commitlog.Start, last uint64) (*model, error) {
 	case e.before.start:
 		side = e.before
 	default:
-		return nil, fmt.Errorf("it starts at %+v, which no operation set", start)
+		return nil, fmt.Errorf("the log starts at %+v, which no operation set", start)
 	}
 	if e.emptied && e.before.start != e.after.start {
 		if last != side.last() {
-			return nil, fmt.Errorf("it ends at entry %d, not %d", last, side.last())
+			return nil, fmt.Errorf("the log ends at entry %d, not %d", last, side.last())
 		}
 		return side, nil
 	}
-	low, high := min(e.before.last(), e.after.last()), max(e.before.last(), e.after.last())
+	low, maxVisible := min(e.before.last(), e.after.last()), max(e.before.last(), e.after.last())
 	if last < low {
-		return nil, fmt.Errorf("it ends at entry %d: acknowledged ones up to %d are lost", last, low)
+		return nil, fmt.Errorf("the log ends at entry %d: acknowledged entries up to %d are lost", last, low)
 	}
-	if last > high {
-		return nil, fmt.Errorf("it ends at entry %d: those behind %d are invented", last, high)
+	if last > maxVisible {
+		return nil, fmt.Errorf("the log ends at entry %d: entries after %d were never appended", last, maxVisible)
 	}
 	m := e.longer()
 	if start != m.start {
 		if start.Index > m.start.Index {
-			m = m.from(start)
+			m = m.withStart(start)
 		} else {
 			m = e.before // SetStart changes nothing else
 		}
@@ -169,7 +169,7 @@ func (e *expect) match(start commitlog.Start, last uint64) (*model, error) {
 	m = m.clone()
 	m.commit = max(e.before.commit, e.after.commit)
 	m.synced = max(min(e.before.synced, e.after.synced), start.Offset)
-	m.high = max(e.before.high, e.after.high)
+	m.maxVisible = max(e.before.maxVisible, e.after.maxVisible)
 	if len(e.after.batches) > 0 && e.after.visible >= e.before.visible {
 		m.batches = e.after.batches
 	} else {

@@ -17,9 +17,9 @@ func (s *session) repair() error {
 	if err := s.close(); err != nil {
 		return fmt.Errorf("close: %w", err)
 	}
-	all := s.now.clone()
+	all := s.current.clone()
 	all.commit = all.last()
-	e := expect{what: "repair", before: all, after: all, damaged: true}
+	e := expectation{what: "repair", before: all, after: all, damaged: true}
 	s.expect(e)
 	for range 1 + s.rng.IntN(3) {
 		if err := s.flipSegment(); err != nil {
@@ -48,7 +48,7 @@ func (s *session) flipSegment() error {
 	}
 	end := len(bytes.TrimRight(b, "\x00"))
 	if at == len(names)-1 {
-		last, _ := s.now.entry(s.now.last())
+		last, _ := s.current.entry(s.current.last())
 		end -= 48 + len(last.Data) + 8
 	}
 	if end <= 0 {
@@ -66,7 +66,7 @@ func (s *session) repairEntries(m *model) error {
 	for range 2*len(m.entries) + 2 {
 		// Damage below the newest checkpoint shows when it is read.
 		for i := s.log.Start().Index + 1; i <= s.log.Last(); i++ {
-			if _, err := s.log.Entry(i); err != nil && !reported(err) {
+			if _, err := s.log.Entry(i); err != nil && !isCorruptError(err) {
 				return err
 			}
 		}

@@ -21,10 +21,10 @@ type config struct {
 	store        bool   // use a raftstore, not only a log
 	segmentBytes int64  // small, so that few entries cross segments
 	zeroBytes    int64  // the limit on the zeros that are written ahead of the log's end
-	favour       int    // selects the kind of call that is made more often than the others
+	favouredCall int    // selects the kind of call that is made more often than the others
 	topicsFrom   uint64 // the first entry whose batches have topics; 0: none
 	bugs         planted.Storage
-	lie          func() lie // nil: the disk performs every operation as asked
+	newHook      func() faultHook // nil: the disk performs every operation as asked
 }
 
 // session is a log or a store on one filesystem, open or not, and its expected state.
@@ -36,15 +36,15 @@ type session struct {
 	log   *commitlog.Log
 	store *raftstore.Store // nil for a log alone
 	fatal error            // the fatal error that the store reported
-	// sick means that the crash came during a repair. A kill leaves the repaired data only in the page cache. A
-	// power loss then brings the damage back, and Open finds it again.
-	sick bool
+	// crashedInRepair means that the crash came during a repair. A kill leaves the repaired data only in the page
+	// cache. A power loss then brings the damage back, and Open finds it again.
+	crashedInRepair bool
 
-	now     *model
-	known   uint64 // commit index that the open log was given
-	term    uint64
-	variant byte
-	history history
+	current     *model
+	knownCommit uint64 // commit index that the open log was given
+	term        uint64
+	variant     byte
+	history     history
 }
 
 func newSession(cfg *config, mem *memfs.FS, rng *rand.Rand) *session {
@@ -52,14 +52,14 @@ func newSession(cfg *config, mem *memfs.FS, rng *rand.Rand) *session {
 }
 
 // expect records which states a crash may leave from now on.
-func (s *session) expect(e expect) {
-	e.damaged = e.damaged || s.sick
+func (s *session) expect(e expectation) {
+	e.damaged = e.damaged || s.crashedInRepair
 	s.history = append(s.history, step{s.mem.Ops(), e})
 }
 
 // open opens the log, checks it against e, and continues from the state that it found.
-func (s *session) open(e expect) (err error) {
-	e.damaged = e.damaged || s.sick
+func (s *session) open(e expectation) (err error) {
+	e.damaged = e.damaged || s.crashedInRepair
 	s.expect(e)
 	if err := s.start(e.damaged); err != nil {
 		return fmt.Errorf("open: %w", err)
@@ -77,16 +77,16 @@ func (s *session) open(e expect) (err error) {
 	if err != nil {
 		return fmt.Errorf("opened: %w", err)
 	}
-	s.now, s.known = m, 0
+	s.current, s.knownCommit = m, 0
 	s.term = max(s.term, m.term(m.last()))
 	s.expect(exactly(e.what+", opened", m))
 	return nil
 }
 
-// start opens the log. The flag says whether a damaged log is accepted.
+// start opens the log. It accepts a damaged log only if damaged is true.
 func (s *session) start(damaged bool) (err error) {
-	if s.cfg.lie != nil {
-		s.disk.lie = s.cfg.lie() // the hook's state does not survive a simulated restart
+	if s.cfg.newHook != nil {
+		s.disk.hook = s.cfg.newHook() // the hook's state does not survive a simulated restart
 	}
 	fsys := s.disk
 	if s.cfg.store {
@@ -117,7 +117,7 @@ func (s *session) close() error {
 
 // verify checks the open log against e, and rewinds the offset index as a starting node would. It returns the log's
 // model.
-func (s *session) verify(e expect) (*model, error) {
+func (s *session) verify(e expectation) (*model, error) {
 	m, err := e.match(s.log.Start(), s.log.Last())
 	if err != nil {
 		return nil, err
@@ -127,12 +127,12 @@ func (s *session) verify(e expect) (*model, error) {
 		if err != nil {
 			return nil, fmt.Errorf("entry %d: %w", i, err)
 		}
-		if want, _ := m.entry(i); !same(&want, &got) {
+		if want, _ := m.entry(i); !isSameEntry(&want, &got) {
 			return nil, fmt.Errorf("entry %d is %s, not %s", i, describe(&got), describe(&want))
 		}
 	}
 	for _, i := range []uint64{m.start.Index, m.last() + 1} {
-		if _, err := s.log.Entry(i); err != commitlog.ErrNotFound { //nolint:errorlint // it is promised to be bare
+		if _, err := s.log.Entry(i); err != commitlog.ErrNotFound { //nolint:errorlint // Entry promises to return this error unwrapped
 			return nil, fmt.Errorf("entry %d outside the log: %s", i, fmt.Sprint(err))
 		}
 	}
@@ -143,8 +143,8 @@ func (s *session) verify(e expect) (*model, error) {
 		}
 		next = max(m.newest().next, m.start.Offset)
 	}
-	if v := s.log.Visible(); v < next || v > m.high {
-		return nil, fmt.Errorf("visible is %d: %d was durable and %d ever published", v, next, m.high)
+	if v := s.log.Visible(); v < next || v > m.maxVisible {
+		return nil, fmt.Errorf("visible is %d: %d was durable and %d ever published", v, next, m.maxVisible)
 	}
 	if err := s.log.Rewind(next); err != nil {
 		return nil, fmt.Errorf("rewind to offset %d: %w", next, err)
@@ -169,7 +169,7 @@ func (s *session) verifyOffsets(m *model) error {
 		}
 		for _, g := range got {
 			if i == len(m.batches) {
-				return fmt.Errorf("offset %d is read, and was not published", g.FirstOffset)
+				return fmt.Errorf("offset %d is readable but was never published", g.FirstOffset)
 			}
 			b := m.batches[i]
 			if !m.isBatch(g, b) {
@@ -182,7 +182,7 @@ func (s *session) verifyOffsets(m *model) error {
 }
 
 // verifyVotes checks the term and the vote against e, and returns a copy of m with the stored values.
-func (s *session) verifyVotes(e expect, m *model) (*model, error) {
+func (s *session) verifyVotes(e expectation, m *model) (*model, error) {
 	m = m.clone()
 	m.keys = map[string]string{}
 	for k := range e.after.keys {
@@ -202,7 +202,7 @@ func (s *session) verifyVotes(e expect, m *model) (*model, error) {
 }
 
 // verifyStore checks votes and checkpoints against e.
-func (s *session) verifyStore(e expect, m *model) (*model, error) {
+func (s *session) verifyStore(e expectation, m *model) (*model, error) {
 	m, err := s.verifyVotes(e, m)
 	if err != nil {
 		return nil, err
@@ -212,9 +212,9 @@ func (s *session) verifyStore(e expect, m *model) (*model, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list checkpoints: %w", err)
 	}
-	newest := check{}
+	newest := checkpoint{}
 	for i, meta := range metas {
-		c, ok := known(meta, e.after, e.before)
+		c, ok := findCheckpoint(meta, e.after, e.before)
 		if !ok {
 			return nil, fmt.Errorf("checkpoint %s was never made", meta.ID)
 		}
@@ -232,9 +232,9 @@ func (s *session) verifyStore(e expect, m *model) (*model, error) {
 	case e.emptied && newest != m.newest():
 		return nil, fmt.Errorf("the newest checkpoint is at entry %d, but the log starts at %d", newest.index, m.start.Index)
 	case newest == e.after.newest():
-		m.checks = e.after.checks
+		m.checkpoints = e.after.checkpoints
 	default:
-		m.checks = e.before.checks
+		m.checkpoints = e.before.checkpoints
 	}
 	view.Flip()
 	if metas, err = view.List(); err != nil {
@@ -246,18 +246,18 @@ func (s *session) verifyStore(e expect, m *model) (*model, error) {
 	return m, nil
 }
 
-func known(meta *raft.SnapshotMeta, ms ...*model) (check, bool) {
+func findCheckpoint(meta *raft.SnapshotMeta, ms ...*model) (checkpoint, bool) {
 	for _, m := range ms {
-		for _, c := range m.checks {
+		for _, c := range m.checkpoints {
 			if c.index == meta.Index && c.term == meta.Term {
 				return c, true
 			}
 		}
 	}
-	return check{}, false
+	return checkpoint{}, false
 }
 
-func readCheckpoint(view *raftstore.Snapshots, meta *raft.SnapshotMeta, c check) error {
+func readCheckpoint(view *raftstore.Snapshots, meta *raft.SnapshotMeta, c checkpoint) error {
 	_, r, err := view.Open(meta.ID)
 	if err != nil {
 		return fmt.Errorf("open checkpoint %s: %w", meta.ID, err)
@@ -272,7 +272,7 @@ func readCheckpoint(view *raftstore.Snapshots, meta *raft.SnapshotMeta, c check)
 	return nil
 }
 
-func same(a, b *commitlog.Entry) bool {
+func isSameEntry(a, b *commitlog.Entry) bool {
 	return a.Index == b.Index && a.Term == b.Term && a.Type == b.Type && a.AppendedAt == b.AppendedAt && bytes.Equal(a.Data, b.Data)
 }
 
@@ -280,22 +280,25 @@ func describe(e *commitlog.Entry) string {
 	return fmt.Sprintf("{index %d, term %d, type %d, %d bytes, variant %d}", e.Index, e.Term, e.Type, len(e.Data), e.Data[8])
 }
 
-// ended is the error for a call that did not return, because the store met a fatal fault and ended the goroutine.
-type ended struct{ cause error }
+// fatalExitError is the error for a call that did not return, because the store met a fatal fault and ended the
+// goroutine.
+type fatalExitError struct{ cause error }
 
-func (e *ended) Error() string { return fmt.Sprintf("the store ended the goroutine: %v", e.cause) }
-func (e *ended) Unwrap() error { return e.cause }
+func (e *fatalExitError) Error() string {
+	return fmt.Sprintf("the store ended the goroutine: %v", e.cause)
+}
+func (e *fatalExitError) Unwrap() error { return e.cause }
 
 // protect runs f on its own goroutine, because a store ends a goroutine that meets a fatal fault.
 func (s *session) protect(f func() error) error {
 	result := make(chan error, 1) // sent to once
 	go func() {
-		var err error = &ended{}
+		var err error = &fatalExitError{}
 		defer func() {
 			if r := recover(); r != nil {
 				err = fmt.Errorf("panic: %v\n%s", r, debug.Stack())
 			}
-			var e *ended
+			var e *fatalExitError
 			if errors.As(err, &e) {
 				e.cause = s.fatal
 			}

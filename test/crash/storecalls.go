@@ -12,9 +12,9 @@ import (
 )
 
 func (s *session) vote() error {
-	after := s.now.clone()
+	after := s.current.clone()
 	after.keys = map[string]string{}
-	for k, v := range s.now.keys {
+	for k, v := range s.current.keys {
 		after.keys[k] = v
 	}
 	key := []string{"CurrentTerm", "LastVoteTerm", "LastVoteCand"}[s.rng.IntN(3)]
@@ -28,17 +28,17 @@ var configuration = raft.Configuration{Servers: []raft.Server{{Suffrage: raft.Vo
 
 // checkpoint makes a checkpoint of the published entries, as the state machine does.
 func (s *session) checkpoint() error {
-	n := len(s.now.batches)
-	if n == 0 || s.now.batches[n-1].Index <= max(s.now.start.Index, s.now.newest().index) {
+	n := len(s.current.batches)
+	if n == 0 || s.current.batches[n-1].Index <= max(s.current.start.Index, s.current.newest().index) {
 		return s.publish()
 	}
 	if err := s.syncOffsets(); err != nil {
 		return err
 	}
-	at := startAt(s.now, s.now.batches[n-1])
-	c := check{index: at.Index, term: at.Term, next: at.Offset, state: fmt.Sprintf("state at %d: %0*d", at.Index, s.rng.IntN(600), 0)}
-	after := s.now.clone()
-	after.checks = append(after.checks, c)
+	at := startAt(s.current, s.current.batches[n-1])
+	c := checkpoint{index: at.Index, term: at.Term, next: at.Offset, state: fmt.Sprintf("state at %d: %0*d", at.Index, s.rng.IntN(600), 0)}
+	after := s.current.clone()
+	after.checkpoints = append(after.checkpoints, c)
 	return s.call(fmt.Sprintf("checkpoint at entry %d", c.index), after, func() error {
 		sink, err := s.store.Snapshots().Create(raft.SnapshotVersionMax, c.index, c.term, configuration, 1, nil)
 		if err != nil {
@@ -58,9 +58,9 @@ func (s *session) retain() error {
 	if err != nil {
 		return err
 	}
-	var above []check
+	var above []checkpoint
 	for _, meta := range metas {
-		if c, ok := known(meta, s.now); ok && c.index > s.now.start.Index {
+		if c, ok := findCheckpoint(meta, s.current); ok && c.index > s.current.start.Index {
 			above = append(above, c)
 		}
 	}
@@ -69,21 +69,21 @@ func (s *session) retain() error {
 	}
 	c := above[s.rng.IntN(len(above))]
 	start := commitlog.Start{Index: c.index, Term: c.term, Offset: c.next}
-	return s.call(fmt.Sprintf("retain from entry %d on", c.index), s.now.from(start), func() error {
+	return s.call(fmt.Sprintf("retain from entry %d on", c.index), s.current.withStart(start), func() error {
 		_, err := s.store.Retain(record.Position(c.next))
 		return err
 	})
 }
 
 func (s *session) install() error {
-	at := s.elsewhere()
-	after := emptied(s.now, at)
-	after.checks = []check{{index: at.Index, term: at.Term, next: at.Offset, state: fmt.Sprintf("installed at %d", at.Index)}}
-	e := expect{what: fmt.Sprintf("install a checkpoint at entry %d", at.Index), before: s.now, after: after, emptied: true}
+	at := s.foreignStart()
+	after := emptied(s.current, at)
+	after.checkpoints = []checkpoint{{index: at.Index, term: at.Term, next: at.Offset, state: fmt.Sprintf("installed at %d", at.Index)}}
+	e := expectation{what: fmt.Sprintf("install a checkpoint at entry %d", at.Index), before: s.current, after: after, emptied: true}
 	return s.callAs(e, func() error {
 		return s.store.Install(raftstore.Installed{
 			Index: at.Index, Term: at.Term, Next: record.Position(at.Offset), Bytes: at.Offset * 100,
-			Config: configuration, ConfigIndex: 1, State: []byte(after.checks[0].state),
+			Config: configuration, ConfigIndex: 1, State: []byte(after.checkpoints[0].state),
 		})
 	})
 }

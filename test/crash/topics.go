@@ -14,13 +14,13 @@ import (
 )
 
 const (
-	topics = 5
-	life   = 5 // a topic with an even number is deleted after this many entries
+	topics        = 5
+	topicLifetime = 5 // a topic with an even number is deleted after this many entries
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-func end(b commitlog.Applied) uint64 { return b.FirstOffset + uint64(b.Count) }
+func batchEnd(b commitlog.Applied) uint64 { return b.FirstOffset + uint64(b.Count) }
 
 // idOf returns the id that the topic with the given number has at an entry index. A topic that is deleted and created
 // again gets a new id, and the batches with the old id stay in the log.
@@ -28,7 +28,7 @@ func idOf(number, index uint64) uint64 {
 	if number%2 == 1 {
 		return number
 	}
-	return number + (index+number)/life*topics
+	return number + (index+number)/topicLifetime*topics
 }
 
 // ids returns the topics that a reader may ask for, the deleted ones too.
@@ -48,7 +48,7 @@ func (m *model) ids() (ids []uint64) {
 func (m *model) chain(topic uint64) commitlog.Chain {
 	for _, b := range slices.Backward(m.batches) {
 		if b.Link.Topic == topic {
-			return commitlog.Chain{Topic: topic, End: end(b), Next: b.Link.Offset + uint64(b.Count), Bytes: b.Link.Bytes + uint64(b.Len)}
+			return commitlog.Chain{Topic: topic, End: batchEnd(b), Next: b.Link.Offset + uint64(b.Count), Bytes: b.Link.Bytes + uint64(b.Len)}
 		}
 	}
 	if topic > topics {
@@ -72,7 +72,7 @@ func (m *model) apply(e commitlog.Entry, linked bool) {
 			c := m.chain(idOf(1+uint64(min(sum%topics, sum>>16%topics)), e.Index)) // topic 1 is busy, topic 5 rare
 			b.Link = commitlog.Link{Topic: c.Topic, Offset: c.Next, Previous: c.End, Bytes: c.Bytes, CRC: sum}
 		}
-		m.batches, m.visible = append(m.batches, b), end(b)
+		m.batches, m.visible = append(m.batches, b), batchEnd(b)
 	}
 }
 
@@ -127,13 +127,13 @@ func (s *session) repairOffsets() error {
 	if err != nil {
 		return err
 	}
-	first := s.now.start.Offset
+	first := s.current.start.Offset
 	for _, name := range names {
 		if next, err := strconv.ParseUint(strings.TrimSuffix(name, ".off"), 10, 64); err == nil && next > first {
-			batches := slices.DeleteFunc(slices.Clone(s.now.batches), func(b commitlog.Applied) bool {
+			batches := slices.DeleteFunc(slices.Clone(s.current.batches), func(b commitlog.Applied) bool {
 				return b.FirstOffset < first || b.FirstOffset >= next
 			})
-			return s.call("repair the offset index", s.now, func() error { return s.log.RepairOffsets(first, batches) })
+			return s.call("repair the offset index", s.current, func() error { return s.log.RepairOffsets(first, batches) })
 		}
 	}
 	return nil

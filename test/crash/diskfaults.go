@@ -22,7 +22,7 @@ func (s *session) fullDisk() error {
 	}
 	for range 4 {
 		err := s.protect(call)
-		var end *ended
+		var end *fatalExitError
 		switch {
 		case err == nil:
 		case !errors.Is(err, syscall.ENOSPC):
@@ -31,7 +31,7 @@ func (s *session) fullDisk() error {
 			s.disk.full = false
 			return s.restart()
 		default:
-			s.expect(exactly("refused by a full disk", s.now))
+			s.expect(exactly("refused by a full disk", s.current))
 		}
 	}
 	return nil
@@ -68,7 +68,7 @@ func (s *session) badDisk() error {
 
 // restart opens the log again after a call that a fault ended.
 func (s *session) restart() error {
-	e := s.history[len(s.history)-1].expect
+	e := s.history[len(s.history)-1].expectation
 	if err := s.close(); err != nil {
 		return fmt.Errorf("close after a failure: %w", err)
 	}
