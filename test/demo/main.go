@@ -38,7 +38,7 @@ func main() {
 	flag.Uint64Var(&d.records, "records", 100_000, "how many records to write")
 	flag.IntVar(&d.producers, "producers", 64, "how many naive producers")
 	flag.Usage = func() {
-		fmt.Fprint(flag.CommandLine.Output(), "Usage: demo [flags]\n\nKills the leader of a real cluster twice under load and counts what that lost.\n\n")
+		fmt.Fprint(flag.CommandLine.Output(), "Usage: demo [flags]\n\nKills the leader of a real cluster twice under load and counts lost and duplicated records.\n\n")
 		flag.PrintDefaults()
 	}
 	flag.Parse()
@@ -59,26 +59,26 @@ type demo struct {
 	records   uint64
 	producers int
 
-	start time.Time
-	tty   bool      // stdout is a terminal, so the progress line is rewritten in place
-	shown time.Time // when progress was last shown
+	start        time.Time
+	tty          bool      // stdout is a terminal, so the progress line is rewritten in place
+	lastProgress time.Time // when progress was last shown
 }
 
 func (d *demo) run(ctx context.Context) error {
 	d.start = time.Now()
 	d.tty = term.IsTerminal(int(os.Stdout.Fd()))
-	return harness.InDir(d.dir, "logd-demo-", d.say, func(dir string) error { return d.runIn(ctx, dir) })
+	return harness.InDir(d.dir, "logd-demo-", d.logf, func(dir string) error { return d.runIn(ctx, dir) })
 }
 
 // runIn runs the demo with its data and logs in dir.
 func (d *demo) runIn(ctx context.Context, dir string) (err error) {
-	d.say("starting three nodes and a proxy")
+	d.logf("starting three nodes and a proxy")
 	c, proxy, leader, err := harness.Up(ctx, harness.Options{Bin: d.bin, Dir: dir})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
-	d.say("%s leads; %d naive producers and three tails use default, orders and audit at the proxy %s", leader.Name, d.producers, proxy.Addr)
+	d.logf("%s leads; %d naive producers and three tails use default, orders and audit at the proxy %s", leader.Name, d.producers, proxy.Addr)
 
 	conns := make([]grpc.ClientConnInterface, d.producers)
 	for i := range conns {
@@ -119,10 +119,10 @@ func (d *demo) runIn(ctx context.Context, dir string) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := d.succeeded(ctx, c, first); err != nil {
+	if err := d.awaitNewLeader(ctx, c, first); err != nil {
 		return err
 	}
-	if err := d.revive(ctx, c, first, load, tail); err != nil {
+	if err := d.restart(ctx, c, first, load, tail); err != nil {
 		return err
 	}
 	if err := d.until(ctx, load, tail, 2*d.records/3); err != nil {
@@ -136,7 +136,7 @@ func (d *demo) runIn(ctx context.Context, dir string) (err error) {
 		return err
 	}
 	<-produced
-	if err := d.revive(ctx, c, second, load, tail); err != nil {
+	if err := d.restart(ctx, c, second, load, tail); err != nil {
 		return err
 	}
 	return d.verdict(ctx, c, tailConn, load, tail)
@@ -151,22 +151,22 @@ func (d *demo) kill(ctx context.Context, c *harness.Cluster) (*harness.Node, err
 	if err := leader.Kill(); err != nil {
 		return nil, err
 	}
-	d.say("killed the leader, %s, with SIGKILL", leader.Name)
+	d.logf("killed the leader, %s, with SIGKILL", leader.Name)
 	return leader, nil
 }
 
-// succeeded waits until another node has replaced the dead one as leader.
-func (d *demo) succeeded(ctx context.Context, c *harness.Cluster, dead *harness.Node) error {
+// awaitNewLeader waits until another node has replaced the dead one as leader.
+func (d *demo) awaitNewLeader(ctx context.Context, c *harness.Cluster, dead *harness.Node) error {
 	leader, err := c.Leader(ctx)
 	if err != nil {
 		return fmt.Errorf("after %s died: %w", dead.Name, err)
 	}
-	d.say("%s leads", leader.Name)
+	d.logf("%s leads", leader.Name)
 	return nil
 }
 
-// revive starts a killed node and waits until it has caught up.
-func (d *demo) revive(ctx context.Context, c *harness.Cluster, n *harness.Node, load *harness.Load, tail *tail) error {
+// restart starts a killed node and waits until it has caught up.
+func (d *demo) restart(ctx context.Context, c *harness.Cluster, n *harness.Node, load *harness.Load, tail *tail) error {
 	at := load.Acked()
 	if err := n.Start(); err != nil {
 		return err
@@ -186,7 +186,7 @@ func (d *demo) revive(ctx context.Context, c *harness.Cluster, n *harness.Node, 
 	if err != nil {
 		return fmt.Errorf("%s did not catch up: %w; the end of its log:\n%s", n.Name, err, n.Tail(30))
 	}
-	d.say("%s is back and has caught up, in %s", n.Name, time.Since(begun).Round(time.Millisecond))
+	d.logf("%s is back and has caught up, in %s", n.Name, time.Since(begun).Round(time.Millisecond))
 	return nil
 }
 
@@ -204,27 +204,27 @@ func (d *demo) until(ctx context.Context, load *harness.Load, tail *tail, n uint
 
 // verdict reads every node's whole log and compares it with the acknowledgements.
 func (d *demo) verdict(ctx context.Context, c *harness.Cluster, conn grpc.ClientConnInterface, load *harness.Load, tail *tail) error {
-	d.say("reading every topic from each node")
-	var bad []error
+	d.logf("reading every topic from each node")
+	var errs []error
 	var sum harness.Verdict
 	for _, topic := range topics {
 		v, err := d.compare(ctx, c, conn, topic, load.OffsetsIn(topic))
 		if err != nil {
-			bad = append(bad, fmt.Errorf("topic %s: %w", cmp.Or(topic, "default"), err))
+			errs = append(errs, fmt.Errorf("topic %s: %w", cmp.Or(topic, "default"), err))
 		}
 		sum = harness.Verdict{InLog: sum.InLog + v.InLog, Lost: sum.Lost + v.Lost, Duplicates: sum.Duplicates + v.Duplicates}
 	}
 	if err := tail.wait(ctx, sum.InLog); err != nil {
-		bad = append(bad, fmt.Errorf("the naive tails: %w", err))
+		errs = append(errs, fmt.Errorf("the naive tails: %w", err))
 	}
 	if err := load.Err(); err != nil {
-		bad = append(bad, fmt.Errorf("%d naive producers saw an error; the first: %w", load.Failed(), err))
+		errs = append(errs, fmt.Errorf("%d naive producers saw an error; the first: %w", load.Failed(), err))
 	}
 	if sum.Lost+sum.Duplicates+tail.gaps.Load() > 0 || load.Acked() != load.Produced() || sum.InLog != load.Produced() {
-		bad = append(bad, errors.New("the figures below are not what they must be"))
+		errs = append(errs, errors.New("the record counts are wrong"))
 	}
-	d.say("done")
-	err := errors.Join(bad...)
+	d.logf("done")
+	err := errors.Join(errs...)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "demo:", err)
 		err = errors.New("failed")
@@ -235,7 +235,7 @@ func (d *demo) verdict(ctx context.Context, c *harness.Cluster, conn grpc.Client
 }
 
 // compare reads a topic from every node and returns the worst figures. It fails if nodes differ.
-func (d *demo) compare(ctx context.Context, c *harness.Cluster, proxy grpc.ClientConnInterface, topic string, acked map[uint64]uint64) (worst harness.Verdict, differ error) {
+func (d *demo) compare(ctx context.Context, c *harness.Cluster, proxy grpc.ClientConnInterface, topic string, acked map[uint64]uint64) (worst harness.Verdict, diffErr error) {
 	next, err := harness.End(ctx, harness.InTopic(proxy, topic))
 	if err != nil {
 		return worst, err
@@ -254,14 +254,14 @@ func (d *demo) compare(ctx context.Context, c *harness.Cluster, proxy grpc.Clien
 		if i == 0 {
 			first = recs
 		} else if err := harness.Same(first, recs); err != nil {
-			differ = fmt.Errorf("%s and %s differ: %w", c.Nodes[0].Name, n.Name, err)
+			diffErr = fmt.Errorf("%s and %s differ: %w", c.Nodes[0].Name, n.Name, err)
 		}
 	}
-	d.say("topic %s has %d records", cmp.Or(topic, "default"), worst.InLog)
-	return worst, differ
+	d.logf("topic %s has %d records", cmp.Or(topic, "default"), worst.InLog)
+	return worst, diffErr
 }
 
-func (d *demo) say(format string, args ...any) {
+func (d *demo) logf(format string, args ...any) {
 	if d.tty {
 		fmt.Print("\r\033[K")
 	}
@@ -270,14 +270,14 @@ func (d *demo) say(format string, args ...any) {
 
 // progress rewrites one line on a terminal. Elsewhere it prints a line now and then.
 func (d *demo) progress(load *harness.Load, tail *tail) {
-	every, end := 100*time.Millisecond, ""
+	interval, end := 100*time.Millisecond, ""
 	if !d.tty {
-		every, end = 2*time.Second, "\n"
+		interval, end = 2*time.Second, "\n"
 	}
-	if time.Since(d.shown) < every {
+	if time.Since(d.lastProgress) < interval {
 		return
 	}
-	d.shown = time.Now()
+	d.lastProgress = time.Now()
 	if d.tty {
 		fmt.Print("\r\033[K")
 	}

@@ -50,7 +50,7 @@ func (t *tail) wait(ctx context.Context, n uint64) error {
 		default:
 		}
 		if read := t.read.Load(); read != n {
-			return fmt.Errorf("they have read %d of %d records", read, n)
+			return fmt.Errorf("read %d of %d records", read, n)
 		}
 		return nil
 	})
