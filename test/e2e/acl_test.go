@@ -27,8 +27,8 @@ import (
 )
 
 const (
-	// groundRules are the rules that the nodes, the administrator and the proxies need, whatever the clients may do.
-	groundRules = `p, nodes, *, join
+	// basePolicy has the rules that the nodes, the administrator and the proxies need, whatever the clients may do.
+	basePolicy = `p, nodes, *, join
 g, node1, nodes
 g, node2, nodes
 g, node3, nodes
@@ -39,8 +39,8 @@ g, proxy2, speakers
 g, proxy3, speakers
 g, proxy4, speakers
 `
-	// aliceAndBob lets alice produce. Bob and the anonymous clients of proxy1 may only consume.
-	aliceAndBob = groundRules + "p, alice, *, produce\np, bob, *, consume\np, proxy1, *, consume\n"
+	// aliceAndBobPolicy lets alice produce. Bob and the anonymous clients of proxy1 may only consume.
+	aliceAndBobPolicy = basePolicy + "p, alice, *, produce\np, bob, *, consume\np, proxy1, *, consume\n"
 )
 
 // aclCluster is a cluster with a policy, which all nodes read from one file.
@@ -50,23 +50,23 @@ type aclCluster struct {
 	gateway *harness.Proxy // listens with TLS, and its clients present certificates
 }
 
-// preparePoliced prepares three nodes and a sidecar that is its own principal. It starts nothing.
-func preparePoliced(t *testing.T, policy string) *aclCluster {
+// prepareACLCluster prepares three nodes and a sidecar that is its own principal. It starts nothing.
+func prepareACLCluster(t *testing.T, policy string) *aclCluster {
 	t.Helper()
 	p := &aclCluster{}
-	p.world = prepare(t, nil, patient, func(o *harness.Options) {
+	p.world = prepare(t, nil, withLongHeartbeat, func(o *harness.Options) {
 		p.file = filepath.Join(o.Dir, "policy.csv")
 		o.NodeConfig = fmt.Sprintf("acl {\n  policy = %q\n}\n", p.file)
 	})
-	p.write(policy)
+	p.writePolicy(policy)
 	return p
 }
 
-// startPoliced starts three nodes and four proxies: a sidecar that is its own principal, sidecars for alice and
+// startACLCluster starts three nodes and four proxies: a sidecar that is its own principal, sidecars for alice and
 // bob, and a gateway.
-func startPoliced(t *testing.T) *aclCluster {
+func startACLCluster(t *testing.T) *aclCluster {
 	t.Helper()
-	p := preparePoliced(t, aliceAndBob)
+	p := prepareACLCluster(t, aliceAndBobPolicy)
 	for _, name := range []string{"alice", "bob", "carol"} {
 		require.NoError(t, p.AddCert(tlsconf.RoleClient, name))
 	}
@@ -86,8 +86,8 @@ func startPoliced(t *testing.T) *aclCluster {
 	return p
 }
 
-// write replaces the policy file atomically.
-func (p *aclCluster) write(text string) {
+// writePolicy replaces the policy file atomically.
+func (p *aclCluster) writePolicy(text string) {
 	p.t.Helper()
 	replaceFile(p.t, p.file, text)
 }
@@ -104,8 +104,8 @@ func (p *aclCluster) conns(name string, sidecar int) map[string]*grpc.ClientConn
 	}
 }
 
-// produceOne and consumeOne use streams. produceUnary and consumeUnary make unary calls.
-func produceOne(ctx context.Context, conn grpc.ClientConnInterface) error {
+// produceStreamed and consumeStreamed use streams. produceUnary and consumeUnary make unary calls.
+func produceStreamed(ctx context.Context, conn grpc.ClientConnInterface) error {
 	s, err := logv1.NewLogClient(conn).ProduceStream(ctx)
 	if err != nil {
 		return err
@@ -118,7 +118,7 @@ func produceOne(ctx context.Context, conn grpc.ClientConnInterface) error {
 	return err
 }
 
-func consumeOne(ctx context.Context, conn grpc.ClientConnInterface) error {
+func consumeStreamed(ctx context.Context, conn grpc.ClientConnInterface) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	s, err := logv1.NewLogClient(conn).ConsumeStream(ctx, &logv1.ConsumeRequest{})
@@ -140,12 +140,12 @@ func produceUnary(ctx context.Context, conn grpc.ClientConnInterface) error {
 }
 
 var (
-	producing = map[string]func(context.Context, grpc.ClientConnInterface) error{"Produce": produceUnary, "ProduceStream": produceOne}
-	consuming = map[string]func(context.Context, grpc.ClientConnInterface) error{"Consume": consumeUnary, "ConsumeStream": consumeOne}
+	produceCalls = map[string]func(context.Context, grpc.ClientConnInterface) error{"Produce": produceUnary, "ProduceStream": produceStreamed}
+	consumeCalls = map[string]func(context.Context, grpc.ClientConnInterface) error{"Consume": consumeUnary, "ConsumeStream": consumeStreamed}
 )
 
-// audited waits until some node's log has a line that contains all the given strings.
-func (p *aclCluster) audited(parts ...string) {
+// awaitAuditLine waits until some node's log has a line that contains all the given strings.
+func (p *aclCluster) awaitAuditLine(parts ...string) {
 	p.t.Helper()
 	p.until("an audit line with "+strings.Join(parts, " "), func() error {
 		for _, n := range p.Nodes {
@@ -164,7 +164,7 @@ func (p *aclCluster) audited(parts ...string) {
 				return nil
 			}
 		}
-		return errors.New("there is none")
+		return errors.New("no such line")
 	})
 }
 
@@ -172,26 +172,26 @@ func (p *aclCluster) audited(parts ...string) {
 // the client's certificate, and a sidecar takes it from its own configuration.
 func TestAliceProducesAndBobConsumes(t *testing.T) {
 	t.Parallel()
-	p := startPoliced(t)
+	p := startACLCluster(t)
 	alice, bob := p.conns("alice", 2), p.conns("bob", 3)
-	for way, conn := range alice {
-		for method, do := range producing {
-			require.NoError(t, do(p.ctx, conn), "alice: %s by %s", method, way)
+	for route, conn := range alice {
+		for method, do := range produceCalls {
+			require.NoError(t, do(p.ctx, conn), "alice: %s by %s", method, route)
 		}
-		for method, do := range consuming {
+		for method, do := range consumeCalls {
 			err := do(p.ctx, conn)
-			require.Equal(t, codes.PermissionDenied, status.Code(err), "alice: %s by %s: %v", method, way, err)
+			require.Equal(t, codes.PermissionDenied, status.Code(err), "alice: %s by %s: %v", method, route, err)
 			require.ErrorContains(t, err, "alice")
 			require.ErrorContains(t, err, "may not consume")
 		}
 	}
-	for way, conn := range bob {
-		for method, do := range consuming {
-			require.NoError(t, do(p.ctx, conn), "bob: %s by %s", method, way)
+	for route, conn := range bob {
+		for method, do := range consumeCalls {
+			require.NoError(t, do(p.ctx, conn), "bob: %s by %s", method, route)
 		}
-		for method, do := range producing {
+		for method, do := range produceCalls {
 			err := do(p.ctx, conn)
-			require.Equal(t, codes.PermissionDenied, status.Code(err), "bob: %s by %s: %v", method, way, err)
+			require.Equal(t, codes.PermissionDenied, status.Code(err), "bob: %s by %s: %v", method, route, err)
 			require.ErrorContains(t, err, "bob")
 			require.ErrorContains(t, err, "may not produce")
 		}
@@ -202,19 +202,19 @@ func TestAliceProducesAndBobConsumes(t *testing.T) {
 	require.Equal(t, codes.PermissionDenied, status.Code(err), "%v", err)
 	require.ErrorContains(t, err, "proxy1, calling through proxy1, may not produce")
 	// Carol has no permissions.
-	for way, conn := range p.conns("carol", 0) {
-		if way == "sidecar" {
+	for route, conn := range p.conns("carol", 0) {
+		if route == "sidecar" {
 			continue
 		}
-		require.Equal(t, codes.PermissionDenied, status.Code(produceUnary(p.ctx, conn)), way)
-		require.Equal(t, codes.PermissionDenied, status.Code(consumeUnary(p.ctx, conn)), way)
+		require.Equal(t, codes.PermissionDenied, status.Code(produceUnary(p.ctx, conn)), route)
+		require.Equal(t, codes.PermissionDenied, status.Code(consumeUnary(p.ctx, conn)), route)
 	}
 	// She cannot claim another principal: a node refuses the claim, and a proxy does not pass it on.
-	as := metadata.AppendToOutgoingContext(p.ctx, "logd-original-principal", "alice")
+	asAlice := metadata.AppendToOutgoingContext(p.ctx, "logd-original-principal", "alice")
 	carol := p.conns("carol", 0)
-	for way, want := range map[string]string{"gateway": "carol, calling through", "leader": "only a proxy speaks for others"} {
-		err := produceUnary(as, carol[way])
-		require.Equal(t, codes.PermissionDenied, status.Code(err), "%s: %v", way, err)
+	for route, want := range map[string]string{"gateway": "carol, calling through", "leader": "only a proxy speaks for others"} {
+		err := produceUnary(asAlice, carol[route])
+		require.Equal(t, codes.PermissionDenied, status.Code(err), "%s: %v", route, err)
 		require.ErrorContains(t, err, want)
 	}
 	// A proxy that names no principal is refused, whatever the policy lets it do.
@@ -222,28 +222,28 @@ func TestAliceProducesAndBobConsumes(t *testing.T) {
 	require.Equal(t, codes.PermissionDenied, status.Code(err), "%v", err)
 	require.ErrorContains(t, err, "must name the principal of the call")
 
-	p.audited("audit: denied", "method=/log.v1.Log/Produce ", "/client/bob", "principal=bob")
-	p.audited("audit: denied", "method=/node.v1.Node/Append", "/proxy/"+p.gateway.Name, "principal=bob", "may not produce")
-	p.audited("audit: denied", "method=/node.v1.Node/Append", "/proxy/proxy4", "principal=bob")
-	p.audited("audit: allowed", "method=/node.v1.Node/Promise", "/storage/")
+	p.awaitAuditLine("audit: denied", "method=/log.v1.Log/Produce ", "/client/bob", "principal=bob")
+	p.awaitAuditLine("audit: denied", "method=/node.v1.Node/Append", "/proxy/"+p.gateway.Name, "principal=bob", "may not produce")
+	p.awaitAuditLine("audit: denied", "method=/node.v1.Node/Append", "/proxy/proxy4", "principal=bob")
+	p.awaitAuditLine("audit: allowed", "method=/node.v1.Node/Promise", "/storage/")
 }
 
 // While one principal of a gateway is refused over and over, another produces undisturbed.
 func TestARefusedPrincipalDisturbsNoOtherPrincipal(t *testing.T) {
-	p := startPoliced(t)
+	p := startACLCluster(t)
 	alice, bob := p.conns("alice", 2)["gateway"], p.conns("bob", 3)["gateway"]
 	var refused, appended atomic.Int64
 	p.underOneLeader(func(*harness.Node) error { // a change of leader causes retries
 		ctx, stop := context.WithCancel(p.ctx)
 		defer stop()
 		retried := p.gauge(p.gateway.Admin, "logproxy_forward_append_retries_total")
-		enough := [2]int64{refused.Load() + 300, appended.Load() + 300}
+		targets := [2]int64{refused.Load() + 300, appended.Load() + 300}
 		var wg sync.WaitGroup
 		for range 8 {
 			wg.Go(func() {
 				for ctx.Err() == nil {
 					if err := produceUnary(p.ctx, bob); status.Code(err) != codes.PermissionDenied {
-						t.Errorf("bob is answered %v", err)
+						t.Errorf("bob: got %v, want PermissionDenied", err)
 						return
 					}
 					refused.Add(1)
@@ -252,15 +252,15 @@ func TestARefusedPrincipalDisturbsNoOtherPrincipal(t *testing.T) {
 			wg.Go(func() {
 				for ctx.Err() == nil {
 					if err := produceUnary(p.ctx, alice); err != nil {
-						t.Errorf("alice is answered %v", err)
+						t.Errorf("alice: unexpected error: %v", err)
 						return
 					}
 					appended.Add(1)
 				}
 			})
 		}
-		p.until("both have been answered often", func() error {
-			if refused.Load() < enough[0] || appended.Load() < enough[1] {
+		p.until("alice and bob each get 300 answers", func() error {
+			if refused.Load() < targets[0] || appended.Load() < targets[1] {
 				return fmt.Errorf("%d refused, %d appended", refused.Load(), appended.Load())
 			}
 			return nil
@@ -268,7 +268,7 @@ func TestARefusedPrincipalDisturbsNoOtherPrincipal(t *testing.T) {
 		stop()
 		wg.Wait()
 		if n := p.gauge(p.gateway.Admin, "logproxy_forward_append_retries_total") - retried; n > 0 {
-			return fmt.Errorf("%v batches of alice's were sent again", n)
+			return fmt.Errorf("the proxy resent %v of alice's batches", n)
 		}
 		return nil
 	})
@@ -280,10 +280,10 @@ func TestARefusedPrincipalDisturbsNoOtherPrincipal(t *testing.T) {
 // notice. A file that does not load changes nothing.
 func TestThePolicyChangesWhileStreamsAreOpen(t *testing.T) {
 	t.Parallel()
-	p := startPoliced(t)
+	p := startACLCluster(t)
 	alice, bob := p.conns("alice", 2), p.conns("bob", 3)
 	require.NoError(t, produceUnary(p.ctx, alice["leader"]))
-	ends := make(chan error, len(bob)) // room for one error per stream
+	streamErrs := make(chan error, len(bob)) // room for one error per stream
 	for _, conn := range bob {
 		s, err := logv1.NewLogClient(conn).ConsumeStream(p.ctx, &logv1.ConsumeRequest{})
 		require.NoError(t, err)
@@ -293,80 +293,80 @@ func TestThePolicyChangesWhileStreamsAreOpen(t *testing.T) {
 			for err == nil {
 				_, err = s.Recv()
 			}
-			ends <- err
+			streamErrs <- err
 		}()
 	}
 	streams := map[string]logv1.Log_ProduceStreamClient{}
-	for way, conn := range alice {
+	for route, conn := range alice {
 		s, err := logv1.NewLogClient(conn).ProduceStream(p.ctx)
 		require.NoError(t, err)
-		streams[way] = s
+		streams[route] = s
 	}
-	goesOn := func() {
+	requireStreamsWork := func() {
 		t.Helper()
-		for way, s := range streams {
-			require.NoError(t, s.Send(&logv1.ProduceRequest{Record: &logv1.Record{Value: []byte("x")}}), way)
+		for route, s := range streams {
+			require.NoError(t, s.Send(&logv1.ProduceRequest{Record: &logv1.Record{Value: []byte("x")}}), route)
 			_, err := s.Recv()
-			require.NoError(t, err, way)
+			require.NoError(t, err, route)
 		}
 	}
-	goesOn()
+	requireStreamsWork()
 
 	// A truncated policy file shows in the metrics, and does not affect clients.
-	p.write(groundRules + "p, bob, *, consu")
-	everywhere := func(what string, failing float64) {
+	p.writePolicy(basePolicy + "p, bob, *, consu")
+	awaitReloadState := func(what string, failing float64) {
 		t.Helper()
 		p.until("every node "+what, func() error {
 			for _, n := range p.Nodes {
 				if p.metric(n, "logd_acl_reload_failing") != failing {
-					return errors.New(n.Name + " does not")
+					return errors.New(n.Name + " has a different reload state")
 				}
 			}
 			return nil
 		})
 	}
-	everywhere("refuses the file", 1)
-	goesOn()
+	awaitReloadState("refuses the file", 1)
+	requireStreamsWork()
 	require.NoError(t, consumeUnary(p.ctx, bob["gateway"]))
 
 	// Bob loses all permissions.
-	p.write(groundRules + "p, alice, *, produce\n")
+	p.writePolicy(basePolicy + "p, alice, *, produce\n")
 	for range bob {
 		select {
-		case err := <-ends:
+		case err := <-streamErrs:
 			require.Equal(t, codes.PermissionDenied, status.Code(err), "%v", err)
 			require.ErrorContains(t, err, "bob")
 		case <-p.ctx.Done():
-			t.Fatal("a stream of bob's goes on")
+			t.Fatal("one of bob's streams is still open")
 		}
 	}
-	everywhere("takes the file", 0)
-	goesOn()
+	awaitReloadState("accepts the file", 0)
+	requireStreamsWork()
 
 	// After a SIGHUP Bob may even produce. Alice may not, and her streams fail.
-	p.write(groundRules + "p, bob, *, produce\np, bob, *, consume\n")
+	p.writePolicy(basePolicy + "p, bob, *, produce\np, bob, *, consume\n")
 	for _, n := range p.Nodes {
 		require.NoError(t, n.Signal(syscall.SIGHUP))
 	}
-	for way, s := range streams {
+	for route, s := range streams {
 		for {
 			_ = s.Send(&logv1.ProduceRequest{Record: &logv1.Record{Value: []byte("x")}}) // Recv has the reason
 			if _, err := s.Recv(); err != nil {
-				require.Equal(t, codes.PermissionDenied, status.Code(err), "%s: %v", way, err)
+				require.Equal(t, codes.PermissionDenied, status.Code(err), "%s: %v", route, err)
 				break
 			}
 		}
 	}
-	for way, conn := range bob {
-		p.until("bob produces by "+way, func() error { return produceUnary(p.ctx, conn) })
+	for route, conn := range bob {
+		p.until("bob produces by "+route, func() error { return produceUnary(p.ctx, conn) })
 	}
 }
 
 // If the policy does not let the nodes join, they cannot form a cluster. They report that, and form one once the policy
 // is fixed.
-func TestAPolicyThatForgetsTheNodes(t *testing.T) {
+func TestPolicyWithoutJoinRuleBlocksBootstrap(t *testing.T) {
 	t.Parallel()
-	p := preparePoliced(t, "p, alice, *, produce\n")
+	p := prepareACLCluster(t, "p, alice, *, produce\n")
 	require.NoError(t, p.Start())
 	p.until("a node says that it may not join", func() error {
 		var all []string
@@ -378,7 +378,7 @@ func TestAPolicyThatForgetsTheNodes(t *testing.T) {
 		}
 		return nil
 	})
-	p.write(aliceAndBob)
+	p.writePolicy(aliceAndBobPolicy)
 	require.NoError(t, p.Ready(p.ctx))
 }
 

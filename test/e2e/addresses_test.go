@@ -13,8 +13,8 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// move gives a stopped node another address. It does not update any retry_join.
-func (w *world) move(n *harness.Node, host string) {
+// changeAddress gives a stopped node another address. It does not update any retry_join.
+func (w *world) changeAddress(n *harness.Node, host string) {
 	w.t.Helper()
 	text, err := os.ReadFile(n.Config)
 	require.NoError(w.t, err)
@@ -32,23 +32,23 @@ func (w *world) move(n *harness.Node, host string) {
 	}
 }
 
-// known waits until every node reports the current addresses of all nodes.
-func (w *world) known() {
+// awaitCurrentAddresses waits until every node reports the current addresses of all nodes.
+func (w *world) awaitCurrentAddresses() {
 	w.t.Helper()
 	for _, n := range w.Nodes {
-		w.until(n.Name+" knows where all are", func() error {
+		w.until(n.Name+" knows the addresses of all nodes", func() error {
 			resp, err := logv1.NewLogClient(w.dial("client", n)).GetServers(w.ctx, &logv1.GetServersRequest{})
 			if err != nil {
 				return err
 			}
-			at := map[string]string{}
+			addrByName := map[string]string{}
 			for _, s := range resp.GetServers() {
 				name, _, _ := strings.Cut(s.GetId(), ".")
-				at[name] = s.GetRpcAddr()
+				addrByName[name] = s.GetRpcAddr()
 			}
 			for _, other := range w.Nodes {
-				if at[other.Name] != other.RPC {
-					return fmt.Errorf("%s is at %s, and not %q", other.Name, other.RPC, at[other.Name])
+				if addrByName[other.Name] != other.RPC {
+					return fmt.Errorf("%s is at %s, but is reported at %q", other.Name, other.RPC, addrByName[other.Name])
 				}
 			}
 			return nil
@@ -61,25 +61,25 @@ func TestLongANodeMoves(t *testing.T) {
 	t.Parallel()
 	long(t)
 	w := start(t)
-	uuid := w.formed(w.Nodes...)
+	uuid := w.awaitCluster(w.Nodes...)
 	tr := w.load()
 	tr.more(100)
 	for i, n := range []*harness.Node{w.follower(), w.leader()} {
 		id := w.stats(n).GetNodeId()
 		w.kill(n)
-		w.move(n, w.Host(51+i))
+		w.changeAddress(n, w.Host(51+i))
 		w.boot(n)
-		require.Equal(t, uuid, w.formed(w.Nodes...))
+		require.Equal(t, uuid, w.awaitCluster(w.Nodes...))
 		require.Equal(t, id, w.stats(n).GetNodeId())
-		w.known()
+		w.awaitCurrentAddresses()
 		tr.more(100)
 	}
 	tr.finish()
-	w.servesAlone()
+	w.requireToleratesAnyNodeDown()
 }
 
-// servesAlone takes each node down in turn, and requires that the proxy serves with the others.
-func (w *world) servesAlone() {
+// requireToleratesAnyNodeDown takes each node down in turn, and requires that the proxy serves with the others.
+func (w *world) requireToleratesAnyNodeDown() {
 	w.t.Helper()
 	for _, n := range w.Nodes {
 		w.kill(n)
@@ -96,7 +96,7 @@ func TestLongAllNodesMove(t *testing.T) {
 	t.Parallel()
 	long(t)
 	w := start(t)
-	uuid := w.formed(w.Nodes...)
+	uuid := w.awaitCluster(w.Nodes...)
 	_, err := produce(w.ctx, w.naive(), "before")
 	require.NoError(t, err)
 	for _, n := range w.Nodes {
@@ -104,15 +104,15 @@ func TestLongAllNodesMove(t *testing.T) {
 	}
 	for i, n := range w.Nodes {
 		old := n.Gossip
-		w.move(n, w.Host(51+i))
+		w.changeAddress(n, w.Host(51+i))
 		for _, other := range w.Nodes {
-			rewrite(t, other.Config, fmt.Sprintf("%q", old), fmt.Sprintf("%q", n.Gossip))
+			replaceInFile(t, other.Config, fmt.Sprintf("%q", old), fmt.Sprintf("%q", n.Gossip))
 		}
-		rewrite(t, w.proxy.Config, fmt.Sprintf("%q", old), fmt.Sprintf("%q", n.Gossip))
+		replaceInFile(t, w.proxy.Config, fmt.Sprintf("%q", old), fmt.Sprintf("%q", n.Gossip))
 	}
 	w.boot(w.Nodes...)
-	require.Equal(t, uuid, w.formed(w.Nodes...))
-	w.known()
+	require.Equal(t, uuid, w.awaitCluster(w.Nodes...))
+	w.awaitCurrentAddresses()
 	// The proxy still has the old addresses. A node finds it through what gossip remembers.
 	require.NoError(t, w.ProxyReady(w.ctx, w.proxy))
 	off, err := produce(w.ctx, w.naive(), "after")
@@ -121,7 +121,7 @@ func TestLongAllNodesMove(t *testing.T) {
 	require.NoError(t, w.proxy.Kill())
 	require.NoError(t, w.proxy.Start())
 	require.NoError(t, w.ProxyReady(w.ctx, w.proxy))
-	w.servesAlone()
+	w.requireToleratesAnyNodeDown()
 }
 
 // Two nodes return, each at the other's old address. Their certificates identify them, so they are not confused.
@@ -129,7 +129,7 @@ func TestLongTwoNodesSwapAddresses(t *testing.T) {
 	t.Parallel()
 	long(t)
 	w := start(t)
-	uuid := w.formed(w.Nodes...)
+	uuid := w.awaitCluster(w.Nodes...)
 	a, b := w.leader(), w.follower()
 	ids := []string{w.stats(a).GetNodeId(), w.stats(b).GetNodeId()}
 	tr := w.load()
@@ -137,13 +137,13 @@ func TestLongTwoNodesSwapAddresses(t *testing.T) {
 	hostA, _, _ := net.SplitHostPort(a.RPC)
 	hostB, _, _ := net.SplitHostPort(b.RPC)
 	w.kill(a, b)
-	w.move(a, hostB)
-	w.move(b, hostA)
+	w.changeAddress(a, hostB)
+	w.changeAddress(b, hostA)
 	w.boot(a, b)
-	require.Equal(t, uuid, w.formed(w.Nodes...))
+	require.Equal(t, uuid, w.awaitCluster(w.Nodes...))
 	require.Equal(t, ids, []string{w.stats(a).GetNodeId(), w.stats(b).GetNodeId()})
-	w.known()
+	w.awaitCurrentAddresses()
 	tr.more(100)
 	tr.finish()
-	w.servesAlone()
+	w.requireToleratesAnyNodeDown()
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// setting appends text to a node's configuration file. Call it before the node starts.
-func setting(t *testing.T, n *harness.Node, text string) {
+// appendConfig appends text to a node's configuration file. Call it before the node starts.
+func appendConfig(t *testing.T, n *harness.Node, text string) {
 	t.Helper()
 	f, err := os.OpenFile(n.Config, os.O_APPEND|os.O_WRONLY, 0)
 	require.NoError(t, err)
@@ -24,8 +24,8 @@ func setting(t *testing.T, n *harness.Node, text string) {
 	require.NoError(t, f.Close())
 }
 
-// files returns how many file descriptors a process has open.
-func files(p *harness.Process) int {
+// openFiles returns how many file descriptors a process has open.
+func openFiles(p *harness.Process) int {
 	open, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", p.PID()))
 	if err != nil {
 		return 0
@@ -60,10 +60,10 @@ func flood(ctx context.Context, n int, addresses ...string) (stop func()) {
 
 // An attacker who reaches the ports without a certificate can keep others out for a while, but takes no file
 // descriptors from the log. The node can still open segments.
-func TestFloodTakesNothingFromTheLog(t *testing.T) {
+func TestFloodLeavesFileDescriptorsForTheLog(t *testing.T) {
 	w := prepare(t, nil)
 	for _, n := range w.Nodes {
-		setting(t, n, "log { segment_size = \"64KiB\" }\n")
+		appendConfig(t, n, "log { segment_size = \"64KiB\" }\n")
 	}
 	const limit = 200
 	for _, n := range w.Nodes {
@@ -75,11 +75,11 @@ func TestFloodTakesNothingFromTheLog(t *testing.T) {
 	tr.more(1000)
 	leader := w.leader()
 	before := w.stats(leader).GetSegments()
-	quiet := files(leader.Process)
+	filesBefore := openFiles(leader.Process)
 	stop := flood(w.ctx, limit/2, leader.RPC, leader.Gossip, leader.Admin)
-	w.until("the flood", func() error {
-		if n := files(leader.Process); n < quiet+limit/8 {
-			return fmt.Errorf("%d files open, %d without a flood", n, quiet)
+	w.until("the flood's connections are open", func() error {
+		if n := openFiles(leader.Process); n < filesBefore+limit/8 {
+			return fmt.Errorf("%d files open, %d without a flood", n, filesBefore)
 		}
 		return nil
 	})

@@ -27,7 +27,7 @@ import (
 
 // Each bad request gets a clear status, through the proxy and straight at the leader, and does not affect the log.
 func TestBadRequests(t *testing.T) {
-	w := calm(t)
+	w := startStable(t)
 	for name, conn := range map[string]*grpc.ClientConn{
 		"through the proxy":      w.naive(),
 		"straight to the leader": w.dial("client", w.leader()),
@@ -39,7 +39,7 @@ func TestBadRequests(t *testing.T) {
 
 			_, err = client.Produce(w.ctx, &logv1.ProduceRequest{Record: &logv1.Record{Value: make([]byte, 1<<20)}})
 			require.Equal(t, codes.InvalidArgument, status.Code(err), "%v", err)
-			require.Contains(t, err.Error(), "1044480", "the limit is named")
+			require.Contains(t, err.Error(), "1044480", "the error names the limit")
 
 			err = conn.Invoke(w.ctx, "/log.v1.Log/Compact", &emptypb.Empty{}, &emptypb.Empty{})
 			require.Equal(t, codes.Unimplemented, status.Code(err), "%v", err)
@@ -54,8 +54,8 @@ func TestBadRequests(t *testing.T) {
 			}
 
 			resp, err := client.Produce(w.ctx, &logv1.ProduceRequest{Record: &logv1.Record{}})
-			require.NoError(t, err, "an empty record is a record")
-			require.Equal(t, before+1, resp.GetOffset(), "nothing of the above is in the log")
+			require.NoError(t, err, "an empty record is valid")
+			require.Equal(t, before+1, resp.GetOffset(), "the refused requests appended nothing")
 			resp, err = client.Produce(w.ctx, &logv1.ProduceRequest{})
 			if err == nil { // an absent record may count as empty; it takes only one offset
 				require.Equal(t, before+2, resp.GetOffset())
@@ -114,7 +114,7 @@ func TestGarbageOnTheRPCPort(t *testing.T) {
 		}
 		tr.more(100)
 		if now := w.leader(); now != leader {
-			return fmt.Errorf("%s leads, and not %s any more", now.Name, leader.Name)
+			return fmt.Errorf("the leader is %s, want %s", now.Name, leader.Name)
 		}
 		return nil
 	})
@@ -124,7 +124,7 @@ func TestGarbageOnTheRPCPort(t *testing.T) {
 func sendUntilClosed(t *testing.T, conn net.Conn, b []byte) {
 	t.Helper()
 	defer conn.Close()
-	require.NoError(t, conn.SetDeadline(time.Now().Add(patience)))
+	require.NoError(t, conn.SetDeadline(time.Now().Add(waitTimeout)))
 	_, _ = conn.Write(b) // may fail: the node need not read it all
 	buf := make([]byte, 4096)
 	for {
@@ -135,12 +135,12 @@ func sendUntilClosed(t *testing.T, conn net.Conn, b []byte) {
 	}
 }
 
-// command runs a program to its end.
-func command(t *testing.T, name string, args ...string) (code int, output string) {
+// runProgram runs a program to its end.
+func runProgram(t *testing.T, name string, args ...string) (code int, output string) {
 	t.Helper()
 	p := &harness.Process{Name: name, Path: filepath.Join(bin, name), Args: args, Log: filepath.Join(t.TempDir(), name+".log")}
 	require.NoError(t, p.Start())
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	code, err := p.Wait(ctx)
 	if err != nil {
@@ -168,13 +168,13 @@ func TestRefusesToStart(t *testing.T) {
 
 	t.Run("data directory of another process", func(t *testing.T) {
 		other := strings.ReplaceAll(string(text), `"`+host+`"`, `"127.0.0.1"`) + "\nports {\n rpc = 0\n gossip = 0\n admin = 0\n}\n"
-		code, out := command(t, "logd", "agent", "-config", write(t, other))
+		code, out := runProgram(t, "logd", "agent", "-config", write(t, other))
 		require.Equal(t, 1, code, out)
 		require.Contains(t, out, n.DataDir)
 	})
 	t.Run("port in use", func(t *testing.T) {
 		other := strings.ReplaceAll(string(text), n.DataDir, t.TempDir())
-		code, out := command(t, "logd", "agent", "-config", write(t, other))
+		code, out := runProgram(t, "logd", "agent", "-config", write(t, other))
 		require.Equal(t, 1, code, out)
 		require.Contains(t, out, n.RPC)
 		require.Contains(t, out, "in use")
@@ -184,7 +184,7 @@ func TestRefusesToStart(t *testing.T) {
 		other = strings.ReplaceAll(other, n.Name+".pem", "client.pem")
 		other = strings.ReplaceAll(other, n.Name+"-key.pem", "client-key.pem")
 		other = strings.ReplaceAll(other, `"`+n.Name+`"`, `"client"`)
-		code, out := command(t, "logd", "agent", "-config", write(t, other))
+		code, out := runProgram(t, "logd", "agent", "-config", write(t, other))
 		require.Equal(t, 1, code, out)
 		require.Contains(t, out, "storage")
 		require.Contains(t, out, "client.pem")
@@ -192,7 +192,7 @@ func TestRefusesToStart(t *testing.T) {
 	t.Run("configuration with three mistakes", func(t *testing.T) {
 		path := write(t, string(text)+"\ncolour = \"blue\"\ndrain_timeout = \"soon\"\nports {\n rpc = 70000\n}\n")
 		for _, args := range [][]string{{"validate", path}, {"agent", "-config", path}} {
-			code, out := command(t, "logd", args...)
+			code, out := runProgram(t, "logd", args...)
 			require.Equal(t, 1, code, out)
 			require.Contains(t, out, "colour")
 			require.Contains(t, out, "soon")
@@ -204,7 +204,7 @@ func TestRefusesToStart(t *testing.T) {
 		conf, err := os.ReadFile(w.proxy.Config)
 		require.NoError(t, err)
 		path := write(t, strings.Replace(string(conf), `"`+w.proxy.Addr+`"`, `"0.0.0.0:8410"`, 1))
-		code, out := command(t, "logproxy", "agent", "-config", path)
+		code, out := runProgram(t, "logproxy", "agent", "-config", path)
 		require.Equal(t, 1, code, out)
 		require.Contains(t, out, "listener")
 		require.Contains(t, out, "0.0.0.0:8410")
@@ -213,7 +213,7 @@ func TestRefusesToStart(t *testing.T) {
 }
 
 // A certificate with the wrong role is also refused on a connection.
-func TestRolesOnTheWire(t *testing.T) {
+func TestWrongRoleIsRefusedOnAConnection(t *testing.T) {
 	w := start(t)
 	leader := w.leader()
 	client := w.dial("client", leader)

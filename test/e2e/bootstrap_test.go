@@ -51,12 +51,12 @@ func (w *world) rejoinEmpty(n *harness.Node) {
 	old := w.stats(n).GetNodeId()
 	require.NoError(w.t, n.Kill())
 	w.wipe(n)
-	w.remove(old)
+	w.removePeer(old)
 	require.NoError(w.t, n.Process.Start())
 	require.NoError(w.t, w.NodeReady(w.ctx, n))
 	id := w.stats(n).GetNodeId()
 	require.NotEqual(w.t, old, id)
-	w.voter(id)
+	w.awaitVoter(id)
 }
 
 // readiness returns a running node's reason for not being ready, or "" if it is ready.
@@ -73,8 +73,8 @@ func (w *world) readiness(n *harness.Node) (string, error) {
 	return err.Error(), nil
 }
 
-// says waits until a node's reason for not being ready contains all the given strings.
-func (w *world) says(n *harness.Node, parts ...string) {
+// awaitNotReadyReason waits until a node's reason for not being ready contains all the given strings.
+func (w *world) awaitNotReadyReason(n *harness.Node, parts ...string) {
 	w.t.Helper()
 	w.until(fmt.Sprintf("%s says %q", n.Name, parts), func() error {
 		got, err := w.readiness(n)
@@ -83,21 +83,21 @@ func (w *world) says(n *harness.Node, parts ...string) {
 		}
 		for _, part := range parts {
 			if !strings.Contains(got, part) {
-				return fmt.Errorf("it says %q", got)
+				return fmt.Errorf("the node reports %q", got)
 			}
 		}
 		return nil
 	})
 }
 
-// tells waits until all the given strings appear wherever an operator may look: in the node's reason for not being
-// ready, in its log, and in a command's output.
-func (w *world) tells(n *harness.Node, parts ...string) {
+// awaitReasonEverywhere waits until all the given strings appear wherever an operator may look: in the node's reason
+// for not being ready, in its log, and in a command's output.
+func (w *world) awaitReasonEverywhere(n *harness.Node, parts ...string) {
 	w.t.Helper()
-	w.says(n, parts...)
-	all := func(where string, look func() string) { // each source may show the text at a different time
+	w.awaitNotReadyReason(n, parts...)
+	awaitIn := func(where string, read func() string) { // each source may show the text at a different time
 		w.until(fmt.Sprintf("%s of %s says %q", where, n.Name, parts), func() error {
-			text := look()
+			text := read()
 			for _, part := range parts {
 				if !strings.Contains(text, part) {
 					return fmt.Errorf("%q is not in\n%s", part, text)
@@ -106,12 +106,12 @@ func (w *world) tells(n *harness.Node, parts ...string) {
 			return nil
 		})
 	}
-	all("the log", func() string { return testutil.ReadFile(w.t, n.Log) })
-	all("logd members -admin", func() string { return w.logd("members", "-admin", n.Admin) })
+	awaitIn("the log", func() string { return testutil.ReadFile(w.t, n.Log) })
+	awaitIn("logd members -admin", func() string { return w.logd("members", "-admin", n.Admin) })
 }
 
-// formed waits until exactly these nodes are one cluster in which all of them vote, and returns its uuid.
-func (w *world) formed(nodes ...*harness.Node) string {
+// awaitCluster waits until exactly these nodes are one cluster in which all of them vote, and returns its uuid.
+func (w *world) awaitCluster(nodes ...*harness.Node) string {
 	w.t.Helper()
 	for _, n := range nodes {
 		require.NoError(w.t, w.NodeReady(w.ctx, n))
@@ -130,7 +130,7 @@ func (w *world) formed(nodes ...*harness.Node) string {
 				}
 			}
 			if voters != len(nodes) || len(st.GetPeers()) != len(nodes) {
-				return fmt.Errorf("it has %v", st.GetPeers())
+				return fmt.Errorf("the node's peers are %v", st.GetPeers())
 			}
 			return nil
 		})
@@ -140,14 +140,14 @@ func (w *world) formed(nodes ...*harness.Node) string {
 			require.True(w.t, slices.ContainsFunc(nodes, func(n *harness.Node) bool { return strings.HasPrefix(p.GetId(), n.Name+".") }), "%s", p.GetId())
 		}
 	}
-	require.Len(w.t, slices.Compact(uuids), 1, "one cluster")
+	require.Len(w.t, slices.Compact(uuids), 1, "all nodes are in the same cluster")
 	slices.Sort(ids)
 	require.Len(w.t, slices.Compact(ids), len(nodes))
 	return uuids[0]
 }
 
-// without prepares a cluster with the given number of nodes, for a test that does not use the proxy.
-func without(t *testing.T, nodes int) *world {
+// prepareNodes prepares a cluster with the given number of nodes, for a test that does not use the proxy.
+func prepareNodes(t *testing.T, nodes int) *world {
 	t.Helper()
 	return prepare(t, nil, func(o *harness.Options) { o.Nodes = nodes })
 }
@@ -156,9 +156,9 @@ func TestNodesStartAtOnce(t *testing.T) {
 	t.Parallel()
 	uuids := map[string]bool{}
 	for _, n := range []int{1, 3, 3, 3, 3, 5} {
-		w := without(t, n)
+		w := prepareNodes(t, n)
 		w.boot(w.Nodes...)
-		uuids[w.formed(w.Nodes...)] = true
+		uuids[w.awaitCluster(w.Nodes...)] = true
 		w.kill(w.Nodes...)
 	}
 	require.Len(t, uuids, 6)
@@ -168,16 +168,16 @@ func TestNodesStartAtOnce(t *testing.T) {
 func TestNodesStartInAnyOrder(t *testing.T) {
 	t.Parallel()
 	for _, order := range [][]int{{0, 1, 2}, {0, 2, 1}, {1, 0, 2}, {1, 2, 0}, {2, 0, 1}, {2, 1, 0}} {
-		w := without(t, 3)
+		w := prepareNodes(t, 3)
 		for i, at := range order {
 			w.boot(w.Nodes[at])
 			for _, n := range order[:i+1] {
 				if i < 2 {
-					w.tells(w.Nodes[n], "bootstrap_expect is 3", fmt.Sprintf("%d without state are here", i+1))
+					w.awaitReasonEverywhere(w.Nodes[n], "bootstrap_expect is 3", fmt.Sprintf("%d without state are here", i+1))
 				}
 			}
 		}
-		w.formed(w.Nodes...)
+		w.awaitCluster(w.Nodes...)
 		w.kill(w.Nodes...)
 	}
 }
@@ -185,23 +185,23 @@ func TestNodesStartInAnyOrder(t *testing.T) {
 // Without the third node no cluster forms, however often the others start.
 func TestOneNodeIsMissing(t *testing.T) {
 	t.Parallel()
-	w := without(t, 3)
+	w := prepareNodes(t, 3)
 	two := w.Nodes[:2]
 	for range 3 {
 		w.boot(two...)
 		for _, n := range two {
-			w.tells(n, "bootstrap_expect is 3", "2 without state are here")
+			w.awaitReasonEverywhere(n, "bootstrap_expect is 3", "2 without state are here")
 		}
 		w.kill(two...)
 	}
 	w.boot(two...)
 	for _, n := range two {
-		w.tells(n, "2 without state are here")
+		w.awaitReasonEverywhere(n, "2 without state are here")
 		require.Empty(t, w.stats(n).GetClusterId())
 		require.NoFileExists(t, filepath.Join(n.DataDir, "promise"))
 	}
 	w.boot(w.Nodes[2])
-	w.formed(w.Nodes...)
+	w.awaitCluster(w.Nodes...)
 }
 
 // Four nodes start where three are expected. Either all four report that they are waiting until one leaves, or three
@@ -212,11 +212,11 @@ func TestOneNodeTooMany(t *testing.T) {
 	t.Parallel()
 	waited := 0
 	for range 3 {
-		w := without(t, 3)
+		w := prepareNodes(t, 3)
 		extra, err := w.AddNode(3)
 		require.NoError(t, err)
 		w.boot(w.Nodes...)
-		many := func() error {
+		checkAllWait := func() error {
 			for _, n := range w.Nodes {
 				if got, err := w.readiness(n); err != nil || !strings.Contains(got, "4 nodes without state are here") {
 					return errors.Join(fmt.Errorf("%s says %q", n.Name, got), err)
@@ -225,9 +225,9 @@ func TestOneNodeTooMany(t *testing.T) {
 			return nil
 		}
 		hasRivals := false
-		w.until("they wait, or go on", func() error {
-			err := many()
-			hasRivals = slices.ContainsFunc(w.Nodes, w.hasLostItsBid)
+		w.until("the nodes wait, form a cluster, or compete to form one", func() error {
+			err := checkAllWait()
+			hasRivals = slices.ContainsFunc(w.Nodes, w.hasRefusedPromise)
 			if err != nil && (hasRivals || !slices.ContainsFunc(w.Nodes, func(n *harness.Node) bool { return w.stats(n).GetClusterId() == "" })) {
 				return nil
 			}
@@ -242,77 +242,77 @@ func TestOneNodeTooMany(t *testing.T) {
 			w.kill(w.Nodes...)
 			continue
 		}
-		if many() == nil {
+		if checkAllWait() == nil {
 			waited++
 			w.kill(extra)
-			w.formed(w.Nodes[:3]...)
+			w.awaitCluster(w.Nodes[:3]...)
 			w.boot(extra)
 		}
-		w.formed(w.Nodes...)
+		w.awaitCluster(w.Nodes...)
 		w.kill(w.Nodes...)
 	}
-	t.Logf("they waited %d times of 3", waited)
+	t.Logf("the nodes waited in %d of 3 rounds", waited)
 }
 
-// hasLostItsBid reports whether n has tried to bootstrap a cluster, and another node has refused its promise because
-// that node is promised to, or a member of, a different cluster.
-func (w *world) hasLostItsBid(n *harness.Node) bool {
+// hasRefusedPromise reports whether n has tried to bootstrap a cluster, and another node has refused its promise
+// because that node is promised to, or a member of, a different cluster.
+func (w *world) hasRefusedPromise(n *harness.Node) bool {
 	got, _ := w.readiness(n) // if the node does not answer, the result is false
 	return strings.Contains(got, "refused the promise") && (strings.Contains(got, "already promised to") || strings.Contains(got, "is in a cluster already"))
 }
 
-// rewrite changes a node's configuration.
-func rewrite(t *testing.T, file string, oldnew ...string) {
+// replaceInFile replaces each old string in a file with the new string after it. The file must change.
+func replaceInFile(t *testing.T, file string, oldnew ...string) {
 	t.Helper()
-	edit(t, file, func(text string) string {
+	editFile(t, file, func(text string) string {
 		changed := strings.NewReplacer(oldnew...).Replace(text)
-		require.NotEqual(t, text, changed, "nothing of %q is there", oldnew)
+		require.NotEqual(t, text, changed, "the file contains none of %q", oldnew)
 		return changed
 	})
 }
 
-const expect = "bootstrap_expect = "
+const expectSetting = "bootstrap_expect = "
 
 // Nodes with a different bootstrap_expect keep all nodes from forming a cluster. No node exits, and they form
 // one once the number is fixed.
-func TestNodesToldDifferentNumbers(t *testing.T) {
+func TestMismatchedBootstrapExpect(t *testing.T) {
 	t.Parallel()
-	w := without(t, 4)
+	w := prepareNodes(t, 4)
 	groups := [][]*harness.Node{w.Nodes[:2], w.Nodes[2:]}
 	for _, n := range groups[0] {
-		rewrite(t, n.Config, expect+"4", expect+"2")
+		replaceInFile(t, n.Config, expectSetting+"4", expectSetting+"2")
 	}
 	// Start the two nodes that expect 2 separately. Together they could rightly form a cluster before they meet the
 	// others.
 	w.boot(w.Nodes[0], w.Nodes[2], w.Nodes[3])
-	w.tells(w.Nodes[0], "bootstrap_expect is 4 on node", "but 2 here")
+	w.awaitReasonEverywhere(w.Nodes[0], "bootstrap_expect is 4 on node", "but 2 here")
 	for _, n := range groups[1] {
-		w.tells(n, "bootstrap_expect is 2 on node1", "but 4 here")
+		w.awaitReasonEverywhere(n, "bootstrap_expect is 2 on node1", "but 4 here")
 	}
 	w.boot(w.Nodes[1])
 	for _, n := range w.Nodes {
-		w.tells(n, "set the same number on all")
+		w.awaitReasonEverywhere(n, "set the same number on all")
 		require.Empty(t, w.stats(n).GetClusterId())
 	}
 	for _, n := range groups[0] {
 		w.kill(n)
-		rewrite(t, n.Config, expect+"2", expect+"4")
+		replaceInFile(t, n.Config, expectSetting+"2", expectSetting+"4")
 		w.boot(n)
 	}
-	uuid := w.formed(w.Nodes...)
+	uuid := w.awaitCluster(w.Nodes...)
 
 	// bootstrap_expect has no effect on a node with state.
 	n := w.Nodes[1]
 	w.kill(n)
-	rewrite(t, n.Config, expect+"4", expect+"2")
+	replaceInFile(t, n.Config, expectSetting+"4", expectSetting+"2")
 	w.boot(n)
-	require.Equal(t, uuid, w.formed(w.Nodes...))
+	require.Equal(t, uuid, w.awaitCluster(w.Nodes...))
 	w.logs(n.Process, "bootstrap_expect has no effect")
 }
 
-// prime writes a node id for each node; all must be stopped. For the given nodes it also writes a bootstrap promise to
-// one cluster of all nodes, as a crash during the bootstrap may leave it. It returns that cluster's uuid.
-func (w *world) prime(promised ...*harness.Node) (uuid string) {
+// writePromises writes a node id for each node; all must be stopped. For the given nodes it also writes a bootstrap
+// promise to one cluster of all nodes, as a crash during the bootstrap may leave it. It returns that cluster's uuid.
+func (w *world) writePromises(promised ...*harness.Node) (uuid string) {
 	w.t.Helper()
 	uuid = fmt.Sprintf("%08x-1111-4111-8111-111111111111", rand.Uint32())
 	var ids []string
@@ -334,27 +334,27 @@ func (w *world) prime(promised ...*harness.Node) (uuid string) {
 // However many nodes had promised when all were killed, they form the promised cluster.
 func TestKilledAfterPromises(t *testing.T) {
 	for n := 1; n <= 3; n++ {
-		w := without(t, 3)
-		uuid := w.prime(w.Nodes[:n]...)
+		w := prepareNodes(t, 3)
+		uuid := w.writePromises(w.Nodes[:n]...)
 		w.boot(w.Nodes...)
-		require.Equal(t, uuid, w.formed(w.Nodes...))
+		require.Equal(t, uuid, w.awaitCluster(w.Nodes...))
 		w.kill(w.Nodes...)
 	}
 }
 
 // All or some nodes are killed repeatedly at random moments of the bootstrap. A promise never disappears or
 // changes, and the nodes finally form the promised cluster.
-func TestLongKilledWhileTheyBegin(t *testing.T) {
+func TestLongKilledDuringBootstrap(t *testing.T) {
 	t.Parallel()
 	long(t)
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 1))
-	began := 0
+	promisesAtKills := 0
 	for range 5 {
-		w := without(t, 3)
+		w := prepareNodes(t, 3)
 		seen := map[string]string{} // promises by node
-		look := func() {
+		checkPromises := func() {
 			for _, n := range w.Nodes {
 				text, err := os.ReadFile(filepath.Join(n.DataDir, "promise"))
 				if errors.Is(err, os.ErrNotExist) {
@@ -380,17 +380,17 @@ func TestLongKilledWhileTheyBegin(t *testing.T) {
 					w.kill(n)
 				}
 			}
-			look()
-			began += len(seen)
+			checkPromises()
+			promisesAtKills += len(seen)
 		}
 		w.kill(w.Nodes...)
-		look()
+		checkPromises()
 		w.boot(w.Nodes...)
-		uuid := w.formed(w.Nodes...)
+		uuid := w.awaitCluster(w.Nodes...)
 		for name, text := range seen {
 			require.Contains(t, text, uuid, name)
 		}
 		w.kill(w.Nodes...)
 	}
-	t.Logf("%d promises were there at a kill", began)
+	t.Logf("%d promises were on disk at the kills", promisesAtKills)
 }

@@ -35,10 +35,10 @@ func TestCertificatesRotateUnderLoad(t *testing.T) {
 	gateway := w.addGateway("")
 	w.up()
 	tr := w.load()
-	visitors := w.visit(gateway)
+	probe := w.startGatewayProbe(gateway)
 	tr.more(500)
 
-	old := w.copyOf("admin")
+	old := w.copyCert("admin")
 	ca := tlsconf.CAParams{Cluster: "harness", CertFile: filepath.Join(t.TempDir(), "ca.pem"), KeyFile: filepath.Join(t.TempDir(), "ca-key.pem")}
 	require.NoError(t, tlsconf.CreateCA(ca))
 	files := w.Cert("admin")
@@ -64,24 +64,24 @@ func TestCertificatesRotateUnderLoad(t *testing.T) {
 			}
 			return nil
 		})
-		visitors.more(20)
+		probe.more(20)
 		t.Logf("%s: %d records so far", what, tr.Acked())
 		tr.more(500)
 	}
-	renew := func(by tlsconf.CAParams) {
+	renew := func(issuer tlsconf.CAParams) {
 		for i, n := range w.Nodes {
-			w.issue(by, tlsconf.RoleStorage, n.Name, w.Host(i+1))
+			w.reissueCert(issuer, tlsconf.RoleStorage, n.Name, w.Host(i+1))
 		}
 		for i, p := range w.Proxy {
-			w.issue(by, tlsconf.RoleProxy, p.Name, w.Host(101+i))
+			w.reissueCert(issuer, tlsconf.RoleProxy, p.Name, w.Host(101+i))
 		}
 	}
 	step("new certificates", false, func() { renew(oldCA) })
 	step("both CAs", true, func() { replaceFile(t, files.CA, oldPEM+newPEM) })
 	step("certificates of the new CA", false, func() { renew(ca) })
-	w.issue(ca, tlsconf.RoleAdmin, "admin", "127.0.0.1")
-	w.issue(ca, tlsconf.RoleClient, "client", "127.0.0.1")
-	visitors.more(20) // with the client's new certificate
+	w.reissueCert(ca, tlsconf.RoleAdmin, "admin", "127.0.0.1")
+	w.reissueCert(ca, tlsconf.RoleClient, "client", "127.0.0.1")
+	probe.more(20) // with the client's new certificate
 	step("the new CA alone", true, func() { replaceFile(t, files.CA, newPEM) })
 
 	// Make the nodes reconnect to each other too.
@@ -91,30 +91,30 @@ func TestCertificatesRotateUnderLoad(t *testing.T) {
 	require.NoError(t, w.Ready(w.ctx))
 	tr.more(500)
 	for _, n := range w.Nodes {
-		require.ErrorContains(t, w.refusal(n.RPC, old), "unknown certificate authority", n.Name)
+		require.ErrorContains(t, w.handshakeError(n.RPC, old), "unknown certificate authority", n.Name)
 	}
-	require.ErrorContains(t, w.refusal(gateway.Addr, old), "unknown certificate authority")
-	visitors.more(20)
-	visitors.finish()
+	require.ErrorContains(t, w.handshakeError(gateway.Addr, old), "unknown certificate authority")
+	probe.more(20)
+	probe.finish()
 	tr.finish()
 	t.Logf("%d records, none failed, the slowest took %s", tr.Acked(), tr.LongestWait())
 }
 
-// copyOf copies the current files of a certificate.
-func (w *world) copyOf(name string) tlsconf.Files {
+// copyCert copies the current files of a certificate.
+func (w *world) copyCert(name string) tlsconf.Files {
 	w.t.Helper()
 	dir, f := w.t.TempDir(), w.Cert(name)
-	kept := tlsconf.Files{CA: filepath.Join(dir, "ca.pem"), Cert: filepath.Join(dir, "cert.pem"), Key: filepath.Join(dir, "key.pem")}
-	for to, from := range map[string]string{kept.CA: f.CA, kept.Cert: f.Cert, kept.Key: f.Key} {
+	copied := tlsconf.Files{CA: filepath.Join(dir, "ca.pem"), Cert: filepath.Join(dir, "cert.pem"), Key: filepath.Join(dir, "key.pem")}
+	for to, from := range map[string]string{copied.CA: f.CA, copied.Cert: f.Cert, copied.Key: f.Key} {
 		replaceFile(w.t, to, testutil.ReadFile(w.t, from))
 	}
-	return kept
+	return copied
 }
 
-// issue replaces the certificate of a process.
-func (w *world) issue(by tlsconf.CAParams, role tlsconf.Role, name, host string) {
+// reissueCert replaces the certificate of a process.
+func (w *world) reissueCert(issuer tlsconf.CAParams, role tlsconf.Role, name, host string) {
 	w.t.Helper()
-	_, err := w.Issue(by, role, name, host)
+	_, err := w.Issue(issuer, role, name, host)
 	require.NoError(w.t, err)
 }
 
@@ -131,19 +131,19 @@ func (w *world) tlsSettings(gateway *harness.Proxy) (all []tlsSetting) {
 	return append(all, tlsSetting{gateway.Admin, "listener.tls"})
 }
 
-// visitors call a gateway one after the other, each with its own connection and the client's current certificate.
-type visitors struct {
-	w      *world
-	served atomic.Int64
-	wrong  chan error // the first error; capacity 1, since it may never be read
-	stop   context.CancelFunc
-	done   chan struct{}
+// gatewayProbe calls a gateway in a loop. Each call uses a new connection and the client's current certificate.
+type gatewayProbe struct {
+	w        *world
+	served   atomic.Int64
+	firstErr chan error // the first error; capacity 1, since it may never be read
+	stop     context.CancelFunc
+	done     chan struct{}
 }
 
-func (w *world) visit(gateway *harness.Proxy) *visitors {
+func (w *world) startGatewayProbe(gateway *harness.Proxy) *gatewayProbe {
 	ctx, stop := context.WithCancel(w.ctx)
-	v := &visitors{w: w, wrong: make(chan error, 1), stop: stop, done: make(chan struct{})}
-	visit := func() error {
+	v := &gatewayProbe{w: w, firstErr: make(chan error, 1), stop: stop, done: make(chan struct{})}
+	callOnce := func() error {
 		src, err := tlsconf.Load(w.Cert("client"))
 		if err != nil {
 			return err
@@ -161,11 +161,11 @@ func (w *world) visit(gateway *harness.Proxy) *visitors {
 		defer close(v.done)
 		for ctx.Err() == nil {
 			// The client's files are replaced one by one, so the loaded files may not match.
-			var torn *tlsconf.FileError
-			if err := visit(); errors.As(err, &torn) {
+			var fileErr *tlsconf.FileError
+			if err := callOnce(); errors.As(err, &fileErr) {
 				continue
 			} else if err != nil {
-				v.wrong <- err
+				v.firstErr <- err
 				return
 			}
 			v.served.Add(1)
@@ -175,20 +175,20 @@ func (w *world) visit(gateway *harness.Proxy) *visitors {
 	return v
 }
 
-func (v *visitors) more(n int64) {
+func (v *gatewayProbe) more(n int64) {
 	v.w.t.Helper()
-	reaches(v.w, "the visitors", v.served.Load, v.served.Load()+n, v.wrong)
+	awaitCount(v.w, "the gateway probe", v.served.Load, v.served.Load()+n, v.firstErr)
 }
 
-func (v *visitors) finish() {
+func (v *gatewayProbe) finish() {
 	v.w.t.Helper()
 	v.stop()
 	<-v.done
-	require.Empty(v.w.t, v.wrong)
+	require.Empty(v.w.t, v.firstErr)
 }
 
-// refusal returns the error for a client that connects with that certificate and trusts any server.
-func (w *world) refusal(addr string, f tlsconf.Files) error {
+// handshakeError returns the error for a client that connects with that certificate and trusts any server.
+func (w *world) handshakeError(addr string, f tlsconf.Files) error {
 	w.t.Helper()
 	pair, err := tls.LoadX509KeyPair(f.Cert, f.Key)
 	require.NoError(w.t, err)
@@ -201,7 +201,7 @@ func (w *world) refusal(addr string, f tlsconf.Files) error {
 		return err
 	}
 	defer conn.Close()
-	require.NoError(w.t, conn.SetDeadline(time.Now().Add(patience)))
+	require.NoError(w.t, conn.SetDeadline(time.Now().Add(waitTimeout)))
 	_, err = conn.Read(make([]byte, 1)) // in TLS 1.3 a client learns of the refusal here
 	return err
 }

@@ -14,50 +14,50 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// jobsTopic is the topic that the cursors and queues of a crowd read.
+// jobsTopic is the topic that the cursors and queues of a workload read.
 const jobsTopic = "jobs"
 
-// copying is the name of one cursor and one queue. Their clients mark each record as done in the same batch that
-// produces its output records.
-const copying = "copying"
+// copyingConsumer is the name of one cursor and one queue. Their clients mark each record as done in the same batch
+// that produces its output records.
+const copyingConsumer = "copying"
 
-// clerk is a naive client of a cursor or a queue. At times it drops a record, as if it had died.
-type clerk struct {
+// chaosConsumer is a naive client of a cursor or a queue. At times it drops a record, as if it had died.
+type chaosConsumer struct {
 	logv1.TopicsClient
-	c             *crowd
+	c             *workload
 	name, done    string
-	number, count int // the clerk's number, and how many outputs it has sent
+	number, count int // the client's number, and how many outputs it has sent
 }
 
-// startConsumers starts a producer of jobsTopic, and two clerks each for three cursors and two queues. The returned
+// startConsumers starts a producer of jobsTopic, and two clients each for three cursors and two queues. The returned
 // function stops the producer, and waits until all records are finished.
-func (c *crowd) startConsumers() (drain func()) {
-	o := office{c.w, logv1.NewTopicsClient(c.w.naive())}
-	topics := append(outputsOf(jobsTopic), jobsTopic)
-	c.quiet = append(c.quiet, topics...)
-	o.create(topics...)
+func (c *workload) startConsumers() (drain func()) {
+	o := consumerWorld{c.w, logv1.NewTopicsClient(c.w.naive())}
+	topics := append(outputTopics(jobsTopic), jobsTopic)
+	c.extraTopics = append(c.extraTopics, topics...)
+	o.createTopics(topics...)
 	o.createQueue(jobsTopic, "plain", false)
-	o.createQueue(jobsTopic, copying, false)
+	o.createQueue(jobsTopic, copyingConsumer, false)
 	kinds := []struct {
 		name string
-		step func(*clerk) error
-	}{{"plain", (*clerk).next}, {copying, (*clerk).next}, {"streaming", (*clerk).stream}, {"plain", (*clerk).receive}, {copying, (*clerk).receive}}
+		step func(*chaosConsumer) error
+	}{{"plain", (*chaosConsumer).next}, {copyingConsumer, (*chaosConsumer).next}, {"streaming", (*chaosConsumer).stream}, {"plain", (*chaosConsumer).receive}, {copyingConsumer, (*chaosConsumer).receive}}
 	for i := range 2 * len(kinds) {
-		k := &clerk{TopicsClient: logv1.NewTopicsClient(o.recorded(c.record, fmt.Sprint("clerk ", i), o.proxy, app)), c: c, name: kinds[i/2].name, number: 501 + i}
+		k := &chaosConsumer{TopicsClient: logv1.NewTopicsClient(o.recordedConn(c.recorder, fmt.Sprint("consumer ", i), o.proxy, appPrincipal)), c: c, name: kinds[i/2].name, number: 501 + i}
 		c.wg.Go(func() {
-			for !c.stopped() {
-				if err := kinds[i/2].step(k); err != nil && !c.stopped() {
-					c.fail(fmt.Errorf("clerk %d: %w", i, err))
+			for !c.isStopped() {
+				if err := kinds[i/2].step(k); err != nil && !c.isStopped() {
+					c.fail(fmt.Errorf("consumer %d: %w", i, err))
 				}
 			}
 		})
 	}
 	var isDraining atomic.Bool
 	produced := make(chan struct{})
-	producer := logv1.NewLogClient(harness.InTopic(o.recorded(c.record, jobsTopic, o.proxy, app), jobsTopic))
+	producer := logv1.NewLogClient(harness.InTopic(o.recordedConn(c.recorder, jobsTopic, o.proxy, appPrincipal), jobsTopic))
 	c.wg.Go(func() {
 		defer close(produced)
-		for i := 0; !isDraining.Load() && !c.stopped(); i++ {
+		for i := 0; !isDraining.Load() && !c.isStopped(); i++ {
 			c.produce(500, i, producer)
 			harness.Sleep(c.ctx, rand.N(150*time.Millisecond))
 		}
@@ -66,21 +66,21 @@ func (c *crowd) startConsumers() (drain func()) {
 		isDraining.Store(true)
 		<-produced
 		o.until("the consumers have finished", func() error {
-			if c.stopped() {
+			if c.isStopped() {
 				return nil
 			}
-			return o.lag(jobsTopic, len(kinds))
+			return o.checkNoLag(jobsTopic, len(kinds))
 		})
 	}
 }
 
-func (k *clerk) next() error {
-	resp, err := k.Consume(k.c.ending, &logv1.TopicConsumeRequest{Topic: jobsTopic, Cursor: k.name, Done: k.done, WaitMs: 1000})
+func (k *chaosConsumer) next() error {
+	resp, err := k.Consume(k.c.stopCtx, &logv1.TopicConsumeRequest{Topic: jobsTopic, Cursor: k.name, Done: k.done, WaitMs: 1000})
 	switch k.done = resp.GetDone(); {
 	case resp.GetRecord() == nil:
 	case rand.IntN(5) == 0:
 		k.done = ""
-	case k.name == copying:
+	case k.name == copyingConsumer:
 		return k.output(k.done)
 	case rand.IntN(3) == 0:
 		_, err = k.Commit(k.c.ctx, &logv1.CommitRequest{Topic: jobsTopic, Cursor: k.name, Done: k.done})
@@ -88,10 +88,10 @@ func (k *clerk) next() error {
 	return err
 }
 
-// stream consumes and commits a random number of records as the exclusive owner of the cursor. The clerk may lose the
+// stream consumes and commits a random number of records as the exclusive owner of the cursor. The client may lose the
 // cursor while the proxy is paused, which is not an error.
-func (k *clerk) stream() error {
-	ctx, cancel := context.WithCancel(k.c.ending)
+func (k *chaosConsumer) stream() error {
+	ctx, cancel := context.WithCancel(k.c.stopCtx)
 	defer cancel()
 	s, err := k.ConsumeStream(ctx, &logv1.TopicConsumeRequest{Topic: jobsTopic, Cursor: k.name, Exclusive: true})
 	for err == nil && rand.IntN(40) > 0 {
@@ -100,12 +100,12 @@ func (k *clerk) stream() error {
 			_, err = k.Commit(ctx, &logv1.CommitRequest{Topic: jobsTopic, Cursor: k.name, Done: resp.GetDone()})
 		}
 	}
-	return unless(apierr.ReasonCursorMoved, err)
+	return ignoreReason(apierr.ReasonCursorMoved, err)
 }
 
-func (k *clerk) receive() error {
+func (k *chaosConsumer) receive() error {
 	worker := []string{"", fmt.Sprint(k.number)}[k.number%2]
-	resp, err := k.Receive(k.c.ending, &logv1.ReceiveRequest{Topic: jobsTopic, Queue: k.name, Worker: worker, MaxRecords: 3, WaitMs: 1000})
+	resp, err := k.Receive(k.c.stopCtx, &logv1.ReceiveRequest{Topic: jobsTopic, Queue: k.name, Worker: worker, MaxRecords: 3, WaitMs: 1000})
 	for held := resp.GetDeliveries(); len(held) > 0; held = held[1:] {
 		d := held[0]
 		if rand.IntN(20) == 0 {
@@ -117,7 +117,7 @@ func (k *clerk) receive() error {
 		case rand.IntN(10) == 0:
 			ack.Action = logv1.AckAction_ACK_ACTION_RETRY
 			_, err = k.Ack(k.c.ctx, ack)
-		case k.name == copying:
+		case k.name == copyingConsumer:
 			err = k.output(d.GetReceipt())
 		default:
 			if len(held) == 1 {
@@ -132,13 +132,13 @@ func (k *clerk) receive() error {
 }
 
 // output marks an input record as done and, in the same batch, appends a record to each of two topics. It appends
-// nothing if the other clerk has finished that input first.
-func (k *clerk) output(done string) error {
+// nothing if the other client has finished that input first.
+func (k *chaosConsumer) output(done string) error {
 	k.count++
 	ctx := metadata.AppendToOutgoingContext(k.c.ctx, "logd-request-id", fmt.Sprint("output ", k.number, k.count))
-	_, err := k.ProduceBatch(ctx, outputRequest(jobsTopic, numbered(k.number, k.count).Record.Value, done))
+	_, err := k.ProduceBatch(ctx, outputRequest(jobsTopic, numberedRequest(k.number, k.count).Record.Value, done))
 	if err == nil {
 		k.c.appended.Add(2)
 	}
-	return unless(apierr.ReasonAlreadyDone, err)
+	return ignoreReason(apierr.ReasonAlreadyDone, err)
 }

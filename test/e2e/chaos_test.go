@@ -23,18 +23,18 @@ import (
 //
 // LOGD_CHAOS=5m sets the duration. LOGD_CHAOS_SEED repeats a run's order of events.
 func TestChaos(t *testing.T) {
-	w, storm := prepareChaos(t)
-	c := newCrowd(w)
+	w, injectFaults := prepareChaos(t)
+	c := newWorkload(w)
 	c.start()
-	storm(c)
+	injectFaults(c)
 	clean := c.finish()
 	for _, p := range plant.All {
 		require.NoError(t, p.Check(clean))
 	}
 }
 
-// prepareChaos starts a cluster with two proxies, and returns a function that injects the faults; see storm.
-func prepareChaos(t *testing.T) (*world, func(*crowd)) {
+// prepareChaos starts a cluster with two proxies, and returns a function that calls injectFaults.
+func prepareChaos(t *testing.T) (*world, func(*workload)) {
 	slow(t)
 	length := 15 * time.Second
 	if v := os.Getenv("LOGD_CHAOS"); v != "" {
@@ -44,16 +44,16 @@ func prepareChaos(t *testing.T) (*world, func(*crowd)) {
 	}
 	seed := testutil.Seed(t, "LOGD_CHAOS_SEED", uint64(time.Now().UnixNano()))
 
-	w := prepareFor(t, nil, length+4*time.Minute, ofApp)
+	w := prepareFor(t, nil, length+4*time.Minute, withAppPrincipal)
 	_, err := w.AddProxy("")
 	require.NoError(t, err)
 	w.up()
-	return w, func(c *crowd) { w.storm(rand.New(rand.NewPCG(seed, 1)), length, c.failed) }
+	return w, func(c *workload) { w.injectFaults(rand.New(rand.NewPCG(seed, 1)), length, c.failed) }
 }
 
-// storm causes one fault after another, and waits after each until all nodes are healthy. The guarantees cover
+// injectFaults causes one fault after another, and waits after each until all nodes are healthy. The guarantees cover
 // the loss of one node, and the loss of a majority for less time than the proxy holds produces.
-func (w *world) storm(rng *rand.Rand, length time.Duration, failed <-chan struct{}) {
+func (w *world) injectFaults(rng *rand.Rand, length time.Duration, failed <-chan struct{}) {
 	t := w.t
 	names := []string{
 		"kill", "kill and start at once", "stop", "term", "transfer", "kill two", "stop two", "stop the proxy",
@@ -71,49 +71,49 @@ func (w *world) storm(rng *rand.Rand, length time.Duration, failed <-chan struct
 			n, role = w.Nodes[rng.IntN(len(w.Nodes))], "node"
 		}
 		other := w.Nodes[rng.IntN(len(w.Nodes))]
-		down := time.Duration(rng.IntN(2500)) * time.Millisecond
-		what := rng.IntN(len(names))
-		t.Logf("%s: %s %s, %s", names[what], role, n.Name, down)
-		switch what {
+		downtime := time.Duration(rng.IntN(2500)) * time.Millisecond
+		fault := rng.IntN(len(names))
+		t.Logf("%s: %s %s, %s", names[fault], role, n.Name, downtime)
+		switch fault {
 		case 0:
 			require.NoError(t, n.Kill())
-			w.pause(down)
+			w.pause(downtime)
 			require.NoError(t, n.Process.Start())
 		case 1:
 			require.NoError(t, n.Kill())
 			require.NoError(t, n.Process.Start())
 		case 2:
-			w.stopped(down, n.Process)
+			w.suspend(downtime, n.Process)
 		case 3:
-			ctx, cancel := context.WithTimeout(w.ctx, patience)
+			ctx, cancel := context.WithTimeout(w.ctx, waitTimeout)
 			require.NoError(t, n.Stop(ctx))
 			cancel()
 			require.NoError(t, n.Process.Start())
 		case 4:
-			w.depose(rng)
+			w.transferToRandomNode(rng)
 		case 5:
 			require.NoError(t, n.Kill())
 			if other != n {
 				require.NoError(t, other.Kill())
 			}
-			w.pause(down / 2)
+			w.pause(downtime / 2)
 			require.NoError(t, w.Start())
 		case 6:
-			w.stopped(down, n.Process, other.Process)
+			w.suspend(downtime, n.Process, other.Process)
 		case 7:
-			w.stopped(down, w.proxy.Process)
+			w.suspend(downtime, w.proxy.Process)
 		case 8:
 			require.NoError(t, second.Kill())
-			w.pause(down / 4)
+			w.pause(downtime / 4)
 			require.NoError(t, second.Start())
-			ctx, cancel := context.WithTimeout(w.ctx, patience)
+			ctx, cancel := context.WithTimeout(w.ctx, waitTimeout)
 			require.NoError(t, w.ProxyReady(ctx, second))
 			cancel()
 		case 9:
-			w.stopped(down, second.Process)
+			w.suspend(downtime, second.Process)
 		}
 		for _, n := range w.Nodes {
-			ctx, cancel := context.WithTimeout(w.ctx, patience)
+			ctx, cancel := context.WithTimeout(w.ctx, waitTimeout)
 			require.NoError(t, w.NodeReady(ctx, n))
 			cancel()
 		}
@@ -121,8 +121,8 @@ func (w *world) storm(rng *rand.Rand, length time.Duration, failed <-chan struct
 	}
 }
 
-// stopped pauses processes for d.
-func (w *world) stopped(d time.Duration, ps ...*harness.Process) {
+// suspend pauses processes for d.
+func (w *world) suspend(d time.Duration, ps ...*harness.Process) {
 	w.t.Helper()
 	for _, p := range ps {
 		require.NoError(w.t, p.Signal(syscall.SIGSTOP))
@@ -133,9 +133,9 @@ func (w *world) stopped(d time.Duration, ps ...*harness.Process) {
 	}
 }
 
-// depose asks the leader to transfer leadership to a random node. The transfer may fail, since the leader may have lost
-// leadership meanwhile.
-func (w *world) depose(rng *rand.Rand) {
+// transferToRandomNode asks the leader to transfer leadership to a random node. The transfer may fail, since the leader
+// may have lost leadership meanwhile.
+func (w *world) transferToRandomNode(rng *rand.Rand) {
 	st := w.stats(w.leader())
 	target := st.GetPeers()[rng.IntN(len(st.GetPeers()))].GetId()
 	conn, err := w.Dial("admin", w.leader())

@@ -17,7 +17,7 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-func (w *world) within(d time.Duration) (context.Context, context.CancelFunc) {
+func (w *world) withTimeout(d time.Duration) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(w.ctx, d)
 }
 
@@ -28,18 +28,18 @@ func hostOf(t *testing.T, addr string) string {
 	return host
 }
 
-// fiveWith starts five nodes with these autopilot settings.
-func fiveWith(t *testing.T, autopilot string) *world {
+// startFiveNodes starts five nodes with these autopilot settings.
+func startFiveNodes(t *testing.T, autopilot string) *world {
 	t.Helper()
-	return calm(t, func(opt *harness.Options) {
+	return startStable(t, func(opt *harness.Options) {
 		opt.Nodes = 5
 		opt.NodeConfig = "autopilot { " + autopilot + " }\n"
 	})
 }
 
-// health waits until the leader's autopilot report on the node id satisfies the given condition, and returns the
+// awaitHealth waits until the leader's autopilot report on the node id satisfies the given condition, and returns the
 // report.
-func (w *world) health(what, id string, ok func(*nodev1.ServerHealth) bool) (found *nodev1.ServerHealth) {
+func (w *world) awaitHealth(what, id string, ok func(*nodev1.ServerHealth) bool) (found *nodev1.ServerHealth) {
 	w.t.Helper()
 	w.until(id+": "+what, func() error {
 		st := w.stats(w.leader()).GetAutopilot()
@@ -54,8 +54,8 @@ func (w *world) health(what, id string, ok func(*nodev1.ServerHealth) bool) (fou
 	return found
 }
 
-// operator runs a command of logd that asks the leader.
-func (w *world) operator(args ...string) string {
+// runAtLeader runs a command of logd that asks the leader.
+func (w *world) runAtLeader(args ...string) string {
 	w.t.Helper()
 	f := w.Cert("admin")
 	return w.logd(append(args, "-address", w.leader().RPC, "-ca-cert", f.CA, "-cert", f.Cert, "-key", f.Key)...)
@@ -76,8 +76,8 @@ func (w *world) killFollowers(n int) (ids []string) {
 	return ids
 }
 
-// gone waits until the Raft configuration has exactly the servers that are listed in want but not in ids.
-func (w *world) gone(want []string, ids ...string) {
+// awaitRemoved waits until the Raft configuration has exactly the servers that are listed in want but not in ids.
+func (w *world) awaitRemoved(want []string, ids ...string) {
 	w.t.Helper()
 	want = slices.DeleteFunc(slices.Clone(want), func(id string) bool { return slices.Contains(ids, id) })
 	w.until(fmt.Sprintf("%v are removed", ids), func() error {
@@ -88,11 +88,11 @@ func (w *world) gone(want []string, ids ...string) {
 	})
 }
 
-// longDead waits until each of ids has been dead for three times the grace period.
-func (w *world) longDead(grace time.Duration, ids ...string) {
+// awaitLongDead waits until each of ids has been dead for three times the grace period.
+func (w *world) awaitLongDead(grace time.Duration, ids ...string) {
 	w.t.Helper()
 	for _, id := range ids {
-		w.health("is dead for long", id, func(s *nodev1.ServerHealth) bool { return s.GetDeadMs() > 3*grace.Milliseconds() })
+		w.awaitHealth("has been dead for three grace periods", id, func(s *nodev1.ServerHealth) bool { return s.GetDeadMs() > 3*grace.Milliseconds() })
 	}
 }
 
@@ -102,18 +102,18 @@ func TestLongDeadServersAreReplaced(t *testing.T) {
 	t.Parallel()
 	long(t)
 	const grace = time.Second
-	w := fiveWith(t, `dead_server_grace = "1s"`)
+	w := startFiveNodes(t, `dead_server_grace = "1s"`)
 	tr := w.load()
 	tr.more(200)
 	before := w.peers()
 	require.Len(t, before, 5)
 
 	// One of five dies, without a replacement.
-	w.allHealthy(before) // so that the leader's gossip knows the node and reports its failure
-	one := w.killFollowers(1)[0]
-	w.longDead(grace, one)
+	w.awaitAllHealthy(before) // so that the leader's gossip knows the node and reports its failure
+	firstDead := w.killFollowers(1)[0]
+	w.awaitLongDead(grace, firstDead)
 	require.Equal(t, before, w.peers())
-	require.Contains(t, w.operator("operator", "autopilot", "state"), one)
+	require.Contains(t, w.runAtLeader("operator", "autopilot", "state"), firstDead)
 	require.Contains(t, w.logd("members", "-admin", w.leader().Admin), "failed")
 	tr.more(50)
 
@@ -122,55 +122,55 @@ func TestLongDeadServersAreReplaced(t *testing.T) {
 	old := w.leader()
 	_, err := nodev1.NewNodeClient(w.dial("admin", old)).TransferLeadership(w.ctx, &nodev1.TransferLeadershipRequest{})
 	require.NoError(t, err)
-	w.until("another leads", func() error {
+	w.until("another node leads", func() error {
 		if w.leader() == old {
-			return fmt.Errorf("%s still does", old.Name)
+			return fmt.Errorf("%s still leads", old.Name)
 		}
 		return nil
 	})
-	w.longDead(grace, one)
+	w.awaitLongDead(grace, firstDead)
 	require.Equal(t, before, w.peers())
 
 	w.join()
-	before = withAll(before, w.peers())
-	w.gone(before, one)
-	w.until("autopilot has looked again", func() error {
-		if state := w.operator("operator", "autopilot", "state"); strings.Contains(state, one) {
+	before = union(before, w.peers())
+	w.awaitRemoved(before, firstDead)
+	w.until("autopilot no longer lists the dead node", func() error {
+		if state := w.runAtLeader("operator", "autopilot", "state"); strings.Contains(state, firstDead) {
 			return errors.New(state)
 		}
 		return nil
 	})
-	require.NotContains(t, w.operator("operator", "raft", "list-peers"), one)
+	require.NotContains(t, w.runAtLeader("operator", "raft", "list-peers"), firstDead)
 	tr.more(50)
 
 	// Two of five die at once. One replacement is not enough, but two are.
 	before = w.peers()
-	w.allHealthy(before)
-	two := w.killFollowers(2)
-	w.longDead(grace, two...)
+	w.awaitAllHealthy(before)
+	laterDead := w.killFollowers(2)
+	w.awaitLongDead(grace, laterDead...)
 	w.join()
-	w.longDead(grace, two...)
-	w.voters5(before, two)
+	w.awaitLongDead(grace, laterDead...)
+	w.requireStillPeers(before, laterDead)
 	w.join()
-	before = withAll(before, w.peers())
-	w.gone(before, two...)
+	before = union(before, w.peers())
+	w.awaitRemoved(before, laterDead...)
 	require.Len(t, w.peers(), 5)
 
-	var said string
-	w.until("the logs tell of all three", func() error {
-		said = ""
+	var logText string
+	w.until("all three removals are logged", func() error {
+		logText = ""
 		for _, n := range w.Nodes {
-			said += testutil.ReadFile(t, n.Log)
+			logText += testutil.ReadFile(t, n.Log)
 		}
-		if n := countLines(said, "a dead server leaves the configuration"); n < 3 {
-			return fmt.Errorf("of %d", n)
+		if n := countLines(logText, "a dead server leaves the configuration"); n < 3 {
+			return fmt.Errorf("%d removals are logged", n)
 		}
 		return nil
 	})
-	for _, id := range append(two, one) {
-		require.Equal(t, 1, countLines(said, "a dead server leaves the configuration", "node="+id, "dead_for=", "healthy_voters="), id)
+	for _, id := range append(laterDead, firstDead) {
+		require.Equal(t, 1, countLines(logText, "a dead server leaves the configuration", "node="+id, "dead_for=", "healthy_voters="), id)
 	}
-	require.Equal(t, 3, countLines(said, "a dead server leaves the configuration"), "no other server was removed")
+	require.Equal(t, 3, countLines(logText, "a dead server leaves the configuration"), "no other server was removed")
 	tr.finish()
 }
 
@@ -180,7 +180,7 @@ func TestLongADeadServerThatGossipDoesNotKnowIsReplaced(t *testing.T) {
 	t.Parallel()
 	long(t)
 	const grace = time.Second
-	w := calm(t, func(opt *harness.Options) { opt.NodeConfig = "autopilot { dead_server_grace = \"1s\" }\n" })
+	w := startStable(t, func(opt *harness.Options) { opt.NodeConfig = "autopilot { dead_server_grace = \"1s\" }\n" })
 	before := w.peers()
 	f := w.follower()
 	dead := w.stats(f).GetNodeId()
@@ -191,33 +191,33 @@ func TestLongADeadServerThatGossipDoesNotKnowIsReplaced(t *testing.T) {
 		if n == f {
 			continue
 		}
-		ctx, cancel := w.within(patience)
+		ctx, cancel := w.withTimeout(waitTimeout)
 		require.NoError(t, n.Stop(ctx))
 		cancel()
 		require.NoError(t, n.Process.Start())
 		require.NoError(t, w.NodeReady(w.ctx, n))
 	}
-	unknown := w.health("is dead for long, and gossip does not know it", dead, func(s *nodev1.ServerHealth) bool {
+	unknown := w.awaitHealth("has been dead for three grace periods and is unknown to gossip", dead, func(s *nodev1.ServerHealth) bool {
 		return s.GetGossip() == "unknown" && s.GetDeadMs() > 3*grace.Milliseconds()
 	})
 	require.True(t, unknown.GetVoter())
 	require.Equal(t, before, w.peers(), "no voter replaces the dead one yet")
 
 	w.join()
-	w.gone(withAll(before, w.peers()), dead)
+	w.awaitRemoved(union(before, w.peers()), dead)
 	require.Len(t, w.peers(), 3)
 }
 
-// allHealthy waits until the leader reports all the given nodes as healthy.
-func (w *world) allHealthy(ids []string) {
+// awaitAllHealthy waits until the leader reports all the given nodes as healthy.
+func (w *world) awaitAllHealthy(ids []string) {
 	w.t.Helper()
 	for _, id := range ids {
-		w.health("is healthy", id, (*nodev1.ServerHealth).GetHealthy)
+		w.awaitHealth("is healthy", id, (*nodev1.ServerHealth).GetHealthy)
 	}
 }
 
-// voters5 requires that the ids in both lists are still in the Raft configuration.
-func (w *world) voters5(before, dead []string) {
+// requireStillPeers requires that the ids in both lists are still in the Raft configuration.
+func (w *world) requireStillPeers(before, dead []string) {
 	w.t.Helper()
 	now := w.peers()
 	for _, id := range append(slices.Clone(before), dead...) {
@@ -225,7 +225,7 @@ func (w *world) voters5(before, dead []string) {
 	}
 }
 
-func withAll(a, b []string) []string {
+func union(a, b []string) []string {
 	all := append(slices.Clone(a), b...)
 	slices.Sort(all)
 	return slices.Compact(all)
@@ -241,19 +241,19 @@ func TestLongADeadServerComesBackInTime(t *testing.T) {
 	t.Parallel()
 	long(t)
 	const grace = 40 * time.Second
-	w := fiveWith(t, `dead_server_grace = "40s"`)
+	w := startFiveNodes(t, `dead_server_grace = "40s"`)
 	tr := w.load()
 	tr.more(100)
 	before := w.peers()
-	w.allHealthy(before)
+	w.awaitAllHealthy(before)
 	id := w.killFollowers(1)[0]
 	killed := time.Now()
-	w.health("is dead", id, func(s *nodev1.ServerHealth) bool { return s.GetDeadMs() > 0 })
+	w.awaitHealth("is dead", id, func(s *nodev1.ServerHealth) bool { return s.GetDeadMs() > 0 })
 	w.join()
 	now := w.peers()
 	require.Len(t, now, 6)
-	if s := w.health("is dead", id, func(s *nodev1.ServerHealth) bool { return s.GetDeadMs() > 0 }); s.GetDeadMs() > (grace / 2).Milliseconds() {
-		t.Skip("this machine is too slow to come back in time")
+	if s := w.awaitHealth("is dead", id, func(s *nodev1.ServerHealth) bool { return s.GetDeadMs() > 0 }); s.GetDeadMs() > (grace / 2).Milliseconds() {
+		t.Skip("this machine is too slow to restart the node within the grace period")
 	}
 	for _, n := range w.Nodes {
 		if !n.Running() {
@@ -261,8 +261,8 @@ func TestLongADeadServerComesBackInTime(t *testing.T) {
 			require.NoError(t, w.NodeReady(w.ctx, n))
 		}
 	}
-	w.health("is well", id, func(s *nodev1.ServerHealth) bool { return s.GetHealthy() && s.GetDeadMs() == 0 })
-	w.until("what would have been its grace is over", func() error {
+	w.awaitHealth("is healthy", id, func(s *nodev1.ServerHealth) bool { return s.GetHealthy() && s.GetDeadMs() == 0 })
+	w.until("the original grace period has ended", func() error {
 		if left := grace + grace/4 - time.Since(killed); left > 0 {
 			return fmt.Errorf("%s are left", left)
 		}

@@ -32,8 +32,8 @@ import (
 // These tests run common third-party clients against a proxy in front of three nodes. They then read the
 // written records with a grpc-go stub.
 
-// tool runs a program to its end, and returns its output.
-func (w *world) tool(name string, args ...string) (stdout, stderr string, err error) {
+// runTool runs a program to its end, and returns its output.
+func (w *world) runTool(name string, args ...string) (stdout, stderr string, err error) {
 	var out, errs bytes.Buffer
 	cmd := exec.CommandContext(w.ctx, name, args...)
 	cmd.Stdout, cmd.Stderr = &out, &errs
@@ -41,7 +41,7 @@ func (w *world) tool(name string, args ...string) (stdout, stderr string, err er
 	return out.String(), errs.String(), err
 }
 
-func (w *world) values() map[uint64]string {
+func (w *world) valuesByOffset() map[uint64]string {
 	recs, err := harness.ReadAll(w.ctx, w.naive())
 	require.NoError(w.t, err)
 	all := make(map[uint64]string, len(recs))
@@ -82,13 +82,13 @@ func TestSystemPythonClient(t *testing.T) {
 	require.NoError(t, err)
 	set := filepath.Join(t.TempDir(), "descriptors.pb")
 	require.NoError(t, os.WriteFile(set, b, 0o600))
-	out, errs, err := w.tool(python, filepath.Join("testdata", "client.py"), w.proxy.Addr, set)
+	out, errs, err := w.runTool(python, filepath.Join("testdata", "client.py"), w.proxy.Addr, set)
 	require.NoError(t, err, "%s\n%s", out, errs)
 	var wrote map[string]string
 	require.NoError(t, json.Unmarshal([]byte(out), &wrote), out)
 	require.Len(t, wrote, 2*302)
-	all := w.values()
-	require.Len(t, all, len(wrote), "nothing twice, and nothing else")
+	all := w.valuesByOffset()
+	require.Len(t, all, len(wrote), "the log has exactly the written records")
 	for at, value := range wrote {
 		offset, err := strconv.ParseUint(at, 10, 64)
 		require.NoError(t, err)
@@ -106,34 +106,34 @@ func TestSystemPythonHello(t *testing.T) {
 	}
 	w := start(t)
 	dir := t.TempDir()
-	out, errs, err := w.tool("protoc", "-I", "../../pkg/api", "--python_out="+dir, "--grpc_python_out="+dir,
+	out, errs, err := w.runTool("protoc", "-I", "../../pkg/api", "--python_out="+dir, "--grpc_python_out="+dir,
 		"--plugin=protoc-gen-grpc_python="+plugin, "log/v1/log.proto")
 	require.NoError(t, err, "%s%s", out, errs)
 	program, err := os.ReadFile("../../examples/hello/hello.py")
 	require.NoError(t, err)
-	here := bytes.Replace(program, []byte("localhost:8410"), []byte(w.proxy.Addr), 1)
-	require.NotEqual(t, program, here)
+	localProgram := bytes.Replace(program, []byte("localhost:8410"), []byte(w.proxy.Addr), 1)
+	require.NotEqual(t, program, localProgram)
 	file := filepath.Join(dir, "hello.py")
-	require.NoError(t, os.WriteFile(file, here, 0o600))
+	require.NoError(t, os.WriteFile(file, localProgram, 0o600))
 	ctx, cancel := context.WithCancel(w.ctx)
 	defer cancel()
 	hello := exec.CommandContext(ctx, python, file)
-	var said bytes.Buffer
-	hello.Stderr = &said
+	var stderr bytes.Buffer
+	hello.Stderr = &stderr
 	stdout, err := hello.StdoutPipe()
 	require.NoError(t, err)
 	require.NoError(t, hello.Start())
 	line, err := bufio.NewReader(stdout).ReadString('\n')
 	require.Equal(t, "0 b'hello'\n", line, "%v", err)
 	cancel()
-	require.Error(t, hello.Wait(), said.String())
+	require.Error(t, hello.Wait(), stderr.String())
 }
 
 func TestSystemGrpcurl(t *testing.T) {
 	grpcurl := clientTool(t, "grpcurl")
 	w := start(t)
 	ask := func(args ...string) (string, string, error) {
-		return w.tool(grpcurl, append([]string{"-plaintext", "-max-time", "60"}, args...)...)
+		return w.runTool(grpcurl, append([]string{"-plaintext", "-max-time", "60"}, args...)...)
 	}
 	must := func(args ...string) string {
 		t.Helper()
@@ -161,7 +161,7 @@ func TestSystemGrpcurl(t *testing.T) {
 	require.Contains(t, out, "logd-position: ")
 
 	// A tail reads all records and then ends at its deadline.
-	out, errs, err := w.tool(grpcurl, "-plaintext", "-max-time", "2", "-d", `{"offset":"1"}`, w.proxy.Addr, "log.v1.Log/ConsumeStream")
+	out, errs, err := w.runTool(grpcurl, "-plaintext", "-max-time", "2", "-d", `{"offset":"1"}`, w.proxy.Addr, "log.v1.Log/ConsumeStream")
 	require.Error(t, err)
 	require.Contains(t, errs, "DeadlineExceeded")
 	require.Equal(t, 20, strings.Count(out, `"record"`))
@@ -170,7 +170,7 @@ func TestSystemGrpcurl(t *testing.T) {
 	require.Error(t, err)
 	require.Contains(t, errs, "OFFSET_OUT_OF_RANGE")
 	require.Contains(t, errs, `"next": "21"`)
-	require.Len(t, w.values(), 21)
+	require.Len(t, w.valuesByOffset(), 21)
 }
 
 // A load generator's calls must all succeed and be in the log once each, even when the leader is killed during
@@ -185,7 +185,7 @@ func TestSystemGhz(t *testing.T) {
 	}
 	load := func(method, data string, calls int, more ...string) (r report) {
 		t.Helper()
-		out, errs, err := w.tool(ghz, append(append([]string{
+		out, errs, err := w.runTool(ghz, append(append([]string{
 			"--insecure", "--call", "log.v1.Log." + method, "-d", data, "-n", fmt.Sprint(calls),
 			"-c", "20", "--connections", "4", "--timeout", "60s", "-O", "json",
 		}, more...), w.proxy.Addr)...)
@@ -197,10 +197,10 @@ func TestSystemGhz(t *testing.T) {
 	}
 	const one = `{"record":{"value":"aGVsbG8="}}`
 	load("Produce", one, 1000)
-	require.Len(t, w.values(), 1000)
+	require.Len(t, w.valuesByOffset(), 1000)
 	load("Consume", `{"offset":"{{randomInt 0 1000}}"}`, 1000)
 	load("ProduceStream", "["+strings.Repeat(one+",", 9)+one+"]", 100)
-	require.Len(t, w.values(), 2000)
+	require.Len(t, w.valuesByOffset(), 2000)
 
 	killed := make(chan error, 1)
 	leader, before := w.leader(), w.stats(w.leader()).GetVisible()
@@ -219,5 +219,5 @@ func TestSystemGhz(t *testing.T) {
 	load("Produce", one, 5000)
 	require.NoError(t, <-killed)
 	require.False(t, leader.Running())
-	require.Len(t, w.values(), 7000)
+	require.Len(t, w.valuesByOffset(), 7000)
 }

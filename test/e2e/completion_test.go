@@ -17,7 +17,7 @@ func TestShellCompletion(t *testing.T) {
 	if err != nil {
 		t.Skip("no bash")
 	}
-	const press = `set -eu
+	const pressTab = `set -eu
 source <("$0" completion bash)
 name=${0##*/}
 asked=$(complete -p "$name")      # complete -o default -C <command> <name>
@@ -38,7 +38,7 @@ eval "eval $asked"`
 	} {
 		t.Run(line, func(t *testing.T) {
 			program := filepath.Join(bin, strings.Fields(line)[0])
-			out, err := exec.CommandContext(t.Context(), bash, "-c", press, program, line).CombinedOutput()
+			out, err := exec.CommandContext(t.Context(), bash, "-c", pressTab, program, line).CombinedOutput()
 			require.NoError(t, err, "%s", out)
 			require.Subset(t, strings.Fields(string(out)), want, "%s", out)
 			last := line[strings.LastIndex(line, " ")+1:]

@@ -41,17 +41,17 @@ import (
 // it counts each record.
 func TestSystemCompose(t *testing.T) {
 	c := newCompose(t)
-	c.document("docker")
-	c.image()
-	c.confinement()
-	c.healthy()
-	c.moves(300)
+	c.runDocBlocks("docker")
+	c.checkImage()
+	c.checkConfinement()
+	c.awaitHealthy()
+	c.awaitRecords(300)
 
 	// The published port shows only the gateway's health and metrics, as docs/ops/docker.md says.
-	c.answers("/readyz", http.StatusOK)
-	c.answers("/metrics", http.StatusOK)
-	c.answers("/", http.StatusForbidden)
-	c.answers("/api/status", http.StatusForbidden)
+	c.requireStatus("/readyz", http.StatusOK)
+	c.requireStatus("/metrics", http.StatusOK)
+	c.requireStatus("/", http.StatusForbidden)
+	c.requireStatus("/api/status", http.StatusForbidden)
 
 	// The gateway also serves other clients that have a certificate.
 	_, err := logv1.NewLogClient(c.gateway()).GetOffsets(c.ctx, &logv1.GetOffsetsRequest{})
@@ -59,22 +59,22 @@ func TestSystemCompose(t *testing.T) {
 
 	leader := c.leader()
 	c.docker("network", "disconnect", c.project+"_cluster", c.container(leader))
-	c.moves(300)
-	c.leads(leader, false)
+	c.awaitRecords(300)
+	c.awaitLeader(leader, false)
 	c.docker("network", "connect", "--alias", leader, c.project+"_cluster", c.container(leader))
-	c.healthy()
+	c.awaitHealthy()
 
 	leader = c.leader()
 	c.docker("kill", "--signal", "KILL", c.container(leader))
-	c.moves(300)
-	c.leads(leader, false)
+	c.awaitRecords(300)
+	c.awaitLeader(leader, false)
 	c.docker("start", c.container(leader))
-	c.healthy()
+	c.awaitHealthy()
 
 	// The client notices this kill, and has to repeat its calls in progress.
 	c.docker("kill", "--signal", "KILL", c.container("gateway"))
 	c.docker("start", c.container("gateway"))
-	c.moves(300)
+	c.awaitRecords(300)
 
 	all := []string{"kill", "--signal", "KILL"}
 	for _, node := range composeNodes {
@@ -82,22 +82,22 @@ func TestSystemCompose(t *testing.T) {
 	}
 	c.docker(all...)
 	c.docker(append([]string{"start"}, all[3:]...)...)
-	c.moves(300)
-	c.document("docker trouble")
-	c.moves(300)
+	c.awaitRecords(300)
+	c.runDocBlocks("docker trouble")
+	c.awaitRecords(300)
 	c.docker(append([]string{"restart", "--time", "45", c.container("gateway")}, all[3:]...)...)
-	c.healthy()
-	c.moves(300)
+	c.awaitHealthy()
+	c.awaitRecords(300)
 
 	// The client prints its counts, and fails if they do not match what it wrote.
 	c.docker("stop", "--time", "45", c.container("demo"))
-	require.Equal(t, "exited 0", c.docker("inspect", "--format", "{{.State.Status}} {{.State.ExitCode}}", c.container("demo")), c.demo())
-	last := regexp.MustCompile(`^acked (\d+)  read (\d+)  .*  lost 0  twice 0  out of turn 0$`).FindStringSubmatch(c.demo())
-	require.NotNil(t, last, c.demo())
+	require.Equal(t, "exited 0", c.docker("inspect", "--format", "{{.State.Status}} {{.State.ExitCode}}", c.container("demo")), c.lastDemoCount())
+	last := regexp.MustCompile(`^acked (\d+)  read (\d+)  .*  lost 0  twice 0  out of turn 0$`).FindStringSubmatch(c.lastDemoCount())
+	require.NotNil(t, last, c.lastDemoCount())
 	acked, err := strconv.Atoi(last[1])
 	require.NoError(t, err)
 	require.Equal(t, last[1], last[2])
-	t.Log(c.demo())
+	t.Log(c.lastDemoCount())
 
 	// The test counts too, on every node.
 	var want string
@@ -107,7 +107,7 @@ func TestSystemCompose(t *testing.T) {
 			want = got
 			require.Equal(t, acked, countDemo(t, got))
 		}
-		require.True(t, got == want, "%s has another log than %s", node, composeNodes[0])
+		require.True(t, got == want, "the logs of %s and %s differ", node, composeNodes[0])
 	}
 
 	c.docker(append([]string{"stop", "--time", "45", c.container("gateway")}, all[3:]...)...)
@@ -140,8 +140,8 @@ func countDemo(t *testing.T, lines string) (n int) {
 
 var composeNodes = []string{"node1", "node2", "node3"}
 
-// image checks that the image contains our programs and nothing else.
-func (c *compose) image() {
+// checkImage checks that the image contains our programs and nothing else.
+func (c *compose) checkImage() {
 	c.t.Helper()
 	var config struct {
 		User   string
@@ -200,8 +200,8 @@ func (c *compose) untar(argv []string, f func(h *tar.Header, content []byte)) {
 	}
 }
 
-// confinement checks the containers' privileges, as the kernel reports them where possible, and their settings.
-func (c *compose) confinement() {
+// checkConfinement checks the containers' privileges, as the kernel reports them where possible, and their settings.
+func (c *compose) checkConfinement() {
 	c.t.Helper()
 	secrets := map[string][]string{
 		"node1": {"ca.pem", "gossip.key", "node-key.pem", "node.pem"}, "gateway": {"ca.pem", "gateway-key.pem", "gateway.pem", "gossip.key"},
@@ -209,7 +209,7 @@ func (c *compose) confinement() {
 	}
 	networks := map[string][]string{"gateway": {"clients", "cluster"}, "demo": {"clients"}}
 	for _, service := range append([]string{"gateway", "demo"}, composeNodes...) {
-		var box struct {
+		var inspected struct {
 			State      struct{ Pid int }
 			Config     struct{ Env []string }
 			HostConfig struct {
@@ -218,43 +218,43 @@ func (c *compose) confinement() {
 			}
 			NetworkSettings struct{ Networks map[string]any }
 		}
-		require.NoError(c.t, json.Unmarshal([]byte(c.docker("inspect", "--format", "{{json .}}", c.container(service))), &box))
-		require.True(c.t, box.HostConfig.ReadonlyRootfs, service)
-		require.Equal(c.t, []string{"ALL"}, box.HostConfig.CapDrop, service)
-		require.Contains(c.t, box.HostConfig.SecurityOpt, "no-new-privileges:true", service)
-		for _, env := range box.Config.Env {
+		require.NoError(c.t, json.Unmarshal([]byte(c.docker("inspect", "--format", "{{json .}}", c.container(service))), &inspected))
+		require.True(c.t, inspected.HostConfig.ReadonlyRootfs, service)
+		require.Equal(c.t, []string{"ALL"}, inspected.HostConfig.CapDrop, service)
+		require.Contains(c.t, inspected.HostConfig.SecurityOpt, "no-new-privileges:true", service)
+		for _, env := range inspected.Config.Env {
 			require.NotContains(c.t, env, "GOSSIP_KEY=", service)
 		}
-		var in []string
-		for name := range box.NetworkSettings.Networks {
-			in = append(in, strings.TrimPrefix(name, c.project+"_"))
+		var gotNetworks []string
+		for name := range inspected.NetworkSettings.Networks {
+			gotNetworks = append(gotNetworks, strings.TrimPrefix(name, c.project+"_"))
 		}
-		slices.Sort(in)
+		slices.Sort(gotNetworks)
 		if want := networks[service]; want != nil {
-			require.Equal(c.t, want, in, service)
+			require.Equal(c.t, want, gotNetworks, service)
 		} else {
-			require.Equal(c.t, []string{"cluster"}, in, service)
+			require.Equal(c.t, []string{"cluster"}, gotNetworks, service)
 		}
-		if status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", box.State.Pid)); err == nil && os.Getenv("DOCKER_HOST") == "" {
+		if status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", inspected.State.Pid)); err == nil && os.Getenv("DOCKER_HOST") == "" {
 			require.Regexp(c.t, `(?s)\nUid:\s65532\s65532\s65532\s65532\n.*\nCapPrm:\s0+\nCapEff:\s0+\nCapBnd:\s0+\n.*\nNoNewPrivs:\s1\n`, string(status), service)
 		}
 		if want := secrets[service]; want != nil {
-			var has []string
+			var gotSecrets []string
 			c.untar([]string{"docker", "cp", c.container(service) + ":/etc/logd/tls/.", "-"}, func(h *tar.Header, _ []byte) {
 				if name := filepath.Base(h.Name); h.Typeflag == tar.TypeReg && name != "README" {
 					require.Equal(c.t, 65532, h.Uid, name)
-					has = append(has, name)
+					gotSecrets = append(gotSecrets, name)
 				}
 			})
-			slices.Sort(has)
-			require.Equal(c.t, want, has, service)
+			slices.Sort(gotSecrets)
+			require.Equal(c.t, want, gotSecrets, service)
 		}
 	}
 	require.Equal(c.t, "true", c.docker("network", "inspect", "--format", "{{.Internal}}", c.project+"_cluster"))
 }
 
-// demo returns the last count that the demo's client wrote, or "" before the first.
-func (c *compose) demo() (count string) {
+// lastDemoCount returns the last count that the demo's client wrote, or "" before the first.
+func (c *compose) lastDemoCount() (count string) {
 	c.t.Helper()
 	for line := range strings.SplitSeq(c.docker("logs", "--tail", "50", c.container("demo")), "\n") {
 		if strings.HasPrefix(line, "acked ") {
@@ -264,12 +264,12 @@ func (c *compose) demo() (count string) {
 	return count
 }
 
-// moves waits until n more records are acknowledged, and read.
-func (c *compose) moves(n int) {
+// awaitRecords waits until n more records are acknowledged, and read.
+func (c *compose) awaitRecords(n int) {
 	c.t.Helper()
 	count := regexp.MustCompile(`(?m)^acked (\d+)  read (\d+)  `)
 	read := func() int {
-		m := count.FindStringSubmatch(c.demo())
+		m := count.FindStringSubmatch(c.lastDemoCount())
 		if m == nil {
 			return 0
 		}
@@ -278,46 +278,46 @@ func (c *compose) moves(n int) {
 		return min(acked, read)
 	}
 	want := read() + n
-	c.until(fmt.Sprintf("the client to be at %d", want), func() error {
+	c.until(fmt.Sprintf("the client reaches %d records", want), func() error {
 		if at := read(); at < want {
-			return fmt.Errorf("it is at %d", at)
+			return fmt.Errorf("the client has %d records", at)
 		}
 		return nil
 	})
 }
 
-// healthy waits until docker reports the gateway and all nodes as healthy.
-func (c *compose) healthy() {
+// awaitHealthy waits until docker reports the gateway and all nodes as healthy.
+func (c *compose) awaitHealthy() {
 	c.t.Helper()
 	for _, service := range append([]string{"gateway"}, composeNodes...) {
 		c.until(service+" to be healthy", func() error {
-			if is := c.docker("inspect", "--format", "{{.State.Health.Status}}", c.container(service)); is != "healthy" {
-				return fmt.Errorf("%s is %s", service, is)
+			if state := c.docker("inspect", "--format", "{{.State.Health.Status}}", c.container(service)); state != "healthy" {
+				return fmt.Errorf("%s is %s", service, state)
 			}
 			return nil
 		})
 	}
 }
 
-// leads waits until there is a leader. The flag says whether that leader must be the given node or another one.
-func (c *compose) leads(node string, is bool) {
+// awaitLeader waits until there is a leader. wantNode says whether it must be the given node or another one.
+func (c *compose) awaitLeader(node string, wantNode bool) {
 	c.t.Helper()
 	c.until("another leader", func() error {
-		if leader := c.leader(); (leader == node) != is || leader == "" {
+		if leader := c.leader(); (leader == node) != wantNode || leader == "" {
 			return fmt.Errorf("%q leads", leader)
 		}
 		return nil
 	})
 }
 
-// document runs the blocks of docs/ops/docker.md that are marked `sh <place>`. It substitutes this project's network
-// name and the Compose command that is installed.
-func (c *compose) document(place string) {
+// runDocBlocks runs the blocks of docs/ops/docker.md that are marked `sh <place>`. It substitutes this project's
+// network name and the Compose command that is installed.
+func (c *compose) runDocBlocks(marker string) {
 	c.t.Helper()
 	text, err := os.ReadFile(filepath.Join(repo, "docs", "ops", "docker.md"))
 	require.NoError(c.t, err)
-	blocks := regexp.MustCompile("(?ms)^```sh "+place+"$\n(.*?)^```$").FindAllSubmatch(text, -1)
-	require.NotEmpty(c.t, blocks, place)
+	blocks := regexp.MustCompile("(?ms)^```sh "+marker+"$\n(.*?)^```$").FindAllSubmatch(text, -1)
+	require.NotEmpty(c.t, blocks, marker)
 	for _, block := range blocks {
 		script := strings.ReplaceAll(string(block[1]), "logd_cluster", c.project+"_cluster")
 		if c.command[0] != "docker-compose" {
@@ -342,7 +342,7 @@ type compose struct {
 func newCompose(t *testing.T) *compose {
 	t.Helper()
 	if _, err := exec.LookPath("docker"); err != nil {
-		t.Skip("there is no docker here")
+		t.Skip("docker is not installed")
 	}
 	ctx, cancel := context.WithTimeoutCause(t.Context(), 8*time.Minute, errors.New("the test took too long"))
 	t.Cleanup(cancel)
@@ -455,8 +455,8 @@ func (c *compose) gateway() *grpc.ClientConn {
 	return testutil.Dial(c.t, c.docker("port", c.container("gateway"), "8410/tcp"), credentials.NewTLS(conf))
 }
 
-// answers requests path from the gateway's published admin port, and requires the given HTTP status.
-func (c *compose) answers(path string, want int) {
+// requireStatus requests path from the gateway's published admin port, and requires the given HTTP status.
+func (c *compose) requireStatus(path string, want int) {
 	c.t.Helper()
 	page := testutil.Get(c.ctx, c.t, "http://"+c.docker("port", c.container("gateway"), "8412/tcp")+path)
 	require.Equal(c.t, want, page.Code, path)
@@ -475,5 +475,5 @@ func (c *compose) leader() string {
 
 func (c *compose) until(what string, ok func() error) {
 	c.t.Helper()
-	require.NoError(c.t, harness.Within(c.ctx, patience, what, ok))
+	require.NoError(c.t, harness.Within(c.ctx, waitTimeout, what, ok))
 }

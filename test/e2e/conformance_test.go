@@ -40,22 +40,22 @@ func (s *observations) end(err error) {
 	}
 }
 
-// nonsense is a codec that writes invalid protobuf.
-type nonsense struct{}
+// invalidCodec is a codec that writes invalid protobuf.
+type invalidCodec struct{}
 
-func (nonsense) Name() string { return "proto" }
-func (nonsense) Marshal(any) (mem.BufferSlice, error) {
+func (invalidCodec) Name() string { return "proto" }
+func (invalidCodec) Marshal(any) (mem.BufferSlice, error) {
 	return mem.BufferSlice{mem.SliceBuffer{0xff, 0xff}}, nil
 }
-func (nonsense) Unmarshal(b mem.BufferSlice, v any) error {
+func (invalidCodec) Unmarshal(b mem.BufferSlice, v any) error {
 	return encoding.GetCodecV2("proto").Unmarshal(b, v)
 }
 
 // A call that the proxy serves itself gives a client the same result as a call to the leader. The test runs each case
 // directly against the leader and through the proxy.
-func TestServedIsAsDirect(t *testing.T) {
+func TestProxyAnswersLikeTheLeader(t *testing.T) {
 	w := start(t)
-	ways := []struct {
+	routes := []struct {
 		name string
 		conn *grpc.ClientConn
 	}{
@@ -71,7 +71,7 @@ func TestServedIsAsDirect(t *testing.T) {
 		do   func(context.Context, logv1.LogClient, *grpc.ClientConn, *observations)
 	}{
 		{
-			name: "a record with everything", want: observations{"it came back", "again"},
+			name: "a record with all fields", want: observations{"it came back", "again"},
 			do: func(ctx context.Context, c logv1.LogClient, _ *grpc.ClientConn, s *observations) {
 				in := &logv1.Record{Value: []byte("v\x00\xff"), Key: []byte("k"), Timestamp: 17,
 					Headers: []*logv1.Header{{Key: "h", Value: []byte{0}}, {Key: "h"}}}
@@ -180,9 +180,9 @@ func TestServedIsAsDirect(t *testing.T) {
 			},
 		},
 		{
-			name: "a message that is none", want: observations{"refused"},
+			name: "a malformed message", want: observations{"refused"},
 			do: func(ctx context.Context, c logv1.LogClient, _ *grpc.ClientConn, s *observations) {
-				_, err := c.Produce(ctx, record(""), grpc.ForceCodecV2(nonsense{}))
+				_, err := c.Produce(ctx, record(""), grpc.ForceCodecV2(invalidCodec{}))
 				if code := status.Code(err); code == codes.InvalidArgument || code == codes.Internal { // depends on which program parses it
 					s.add("refused")
 				}
@@ -203,10 +203,10 @@ func TestServedIsAsDirect(t *testing.T) {
 			},
 		},
 	} {
-		for _, way := range ways {
-			t.Run(s.name+", "+way.name, func(t *testing.T) {
+		for _, route := range routes {
+			t.Run(s.name+", "+route.name, func(t *testing.T) {
 				var got observations
-				s.do(w.ctx, logv1.NewLogClient(way.conn), way.conn, &got)
+				s.do(w.ctx, logv1.NewLogClient(route.conn), route.conn, &got)
 				require.Equal(t, s.want, got)
 			})
 		}

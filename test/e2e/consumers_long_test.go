@@ -24,9 +24,9 @@ import (
 func TestLongEachInputHasOneOutput(t *testing.T) {
 	long(t)
 	t.Parallel()
-	o := startOffice(t)
+	o := startConsumerWorld(t)
 	roles := []string{"queue", "cursor"} // each role reads the topic with the same name
-	o.create(slices.Concat(roles, outputsOf("queue"), outputsOf("cursor"))...)
+	o.createTopics(slices.Concat(roles, outputTopics("queue"), outputTopics("cursor"))...)
 	o.createQueue("queue", consumerName, false)
 	ctx, stop := context.WithCancel(o.ctx)
 	var killers errgroup.Group
@@ -46,7 +46,7 @@ func TestLongEachInputHasOneOutput(t *testing.T) {
 			kills[i]++
 			err = errors.Join(workers[i].Kill(), workers[i].Start(), harness.Until(o.ctx, func() error {
 				if text, err := os.ReadFile(workers[i].Log); strings.Count(string(text), "started") <= kills[i] {
-					return errors.Join(err, errors.New("the worker has yet to start"))
+					return errors.Join(err, errors.New("the worker has not started yet"))
 				}
 				return nil
 			}))
@@ -62,7 +62,7 @@ func TestLongEachInputHasOneOutput(t *testing.T) {
 		}
 		for topic, n := range perRound {
 			// The leader dies in the middle of the work.
-			_, err := harness.ReadTo(o.ctx, harness.InTopic(o.naive(), outputsOf(topic)[0]), 0, uint64(round*n+n/10))
+			_, err := harness.ReadTo(o.ctx, harness.InTopic(o.naive(), outputTopics(topic)[0]), 0, uint64(round*n+n/10))
 			require.NoError(t, err)
 		}
 		o.failOver()
@@ -71,16 +71,16 @@ func TestLongEachInputHasOneOutput(t *testing.T) {
 	require.NoError(t, killers.Wait())
 
 	for i, topic := range roles {
-		o.until(topic+" is worked off", func() error { return o.lag(topic, 1) })
-		left := o.values(outputsOf(topic)[0])
-		require.Equal(t, left, o.values(outputsOf(topic)[1]))
+		o.until(topic+" has no lag", func() error { return o.checkNoLag(topic, 1) })
+		left := o.values(outputTopics(topic)[0])
+		require.Equal(t, left, o.values(outputTopics(topic)[1]))
 		if topic == "queue" {
 			slices.Sort(left)
 		}
 		require.Equal(t, o.values(topic), left, topic)
 		var text string
 		for _, p := range workers[8*i:][:8] {
-			text += o.printed(p)
+			text += o.outputOf(p)
 		}
 		late := strings.Count(text, "late\n")
 		t.Logf("%s: %d inputs, %d second outputs refused, %d errors, kills %v", topic, len(left), late, strings.Count(text, "error:"), kills[8*i:][:8])
@@ -94,37 +94,37 @@ func TestLongKilledConsumerMissesNothing(t *testing.T) {
 	long(t)
 	t.Parallel()
 	const topic, kills = "orders", 1000
-	o := startOffice(t)
+	o := startConsumerWorld(t)
 	programs := []*harness.Process{o.consumerProcess("print", o.Proxy[0], topic, ""), o.consumerProcess("print", o.Proxy[1], topic, "")}
 	var filled, handled, committed, repeats int // the next offset to produce, to handle and to commit; a count of repeats
-	var lives []func() []string                 // the next few processes start while one consumes
-	for life := range kills {
-		for len(lives) < min(life+8, kills) {
-			lives = append(lives, o.prepareLife(programs[len(lives)%2]))
+	var runs []func() []string                  // the next few processes start while one consumes
+	for attempt := range kills {
+		for len(runs) < min(attempt+8, kills) {
+			runs = append(runs, o.prepareRun(programs[len(runs)%2]))
 		}
 		if filled < handled+100 {
 			o.fill(topic, filled, filled+500)
 			filled += 500
 		}
-		if life == kills/2 {
+		if attempt == kills/2 {
 			o.failOver()
 		}
-		lines := lives[life]()
-		require.NotEmpty(t, lines, "life %d: %v", life, context.Cause(o.ctx))
+		lines := runs[attempt]()
+		require.NotEmpty(t, lines, "run %d: %v", attempt, context.Cause(o.ctx))
 		for _, line := range lines {
 			var what string
 			var offset int
 			switch _, err := fmt.Sscan(line, &what, &offset); {
 			case err != nil:
-				t.Logf("life %d: %s", life, line)
+				t.Logf("run %d: %s", attempt, line)
 			case what == "committed":
 				committed = offset + 1
 			case offset == handled:
 				handled++
 			default:
 				repeats++
-				require.Less(t, offset, handled, "life %d has skipped a record", life)
-				require.GreaterOrEqual(t, offset, committed, "life %d got a committed record", life)
+				require.Less(t, offset, handled, "run %d has skipped a record", attempt)
+				require.GreaterOrEqual(t, offset, committed, "run %d got a committed record", attempt)
 			}
 		}
 	}
@@ -133,9 +133,9 @@ func TestLongKilledConsumerMissesNothing(t *testing.T) {
 	require.Positive(t, committed)
 }
 
-// prepareLife starts the program of p. The returned function lets the program consume, kills it at a random moment
+// prepareRun starts the program of p. The returned function lets the program consume, kills it at a random moment
 // after its first line of output, and returns all its lines.
-func (o office) prepareLife(p *harness.Process) (live func() []string) {
+func (o consumerWorld) prepareRun(p *harness.Process) (run func() []string) {
 	cmd := exec.CommandContext(o.ctx, p.Path, p.Args...)
 	in, err := cmd.StdinPipe()
 	require.NoError(o.t, err)
@@ -143,7 +143,7 @@ func (o office) prepareLife(p *harness.Process) (live func() []string) {
 	require.NoError(o.t, err)
 	require.NoError(o.t, cmd.Start())
 	return func() (lines []string) {
-		kill := time.AfterFunc(patience, func() { _ = cmd.Process.Kill() })
+		kill := time.AfterFunc(waitTimeout, func() { _ = cmd.Process.Kill() })
 		require.NoError(o.t, in.Close())
 		for s := bufio.NewScanner(out); s.Scan(); {
 			if lines = append(lines, s.Text()); len(lines) == 1 {

@@ -28,44 +28,44 @@ const (
 	jobKeys      = 4 // the number of keys that fill uses in turn
 )
 
-// office is a cluster with two proxies, and a client of the first proxy. No test kills that proxy.
-type office struct {
+// consumerWorld is a cluster with two proxies, and a client of the first proxy. No test kills that proxy.
+type consumerWorld struct {
 	*world
 	topics logv1.TopicsClient
 }
 
-func startOffice(t *testing.T) office {
-	w := prepareFor(t, nil, 8*time.Minute, ofApp)
+func startConsumerWorld(t *testing.T) consumerWorld {
+	w := prepareFor(t, nil, 8*time.Minute, withAppPrincipal)
 	_, err := w.AddProxy("")
 	require.NoError(t, err)
 	w.up()
-	return office{w, logv1.NewTopicsClient(w.naive())}
+	return consumerWorld{w, logv1.NewTopicsClient(w.naive())}
 }
 
 // run runs a subtest with all processes up.
-func (o office) run(name string, test func(office)) {
+func (o consumerWorld) run(name string, test func(consumerWorld)) {
 	o.t.Run(name, func(t *testing.T) {
 		w := *o.world
 		w.t = t
 		w.up()
-		test(office{&w, o.topics})
+		test(consumerWorld{&w, o.topics})
 	})
 }
 
 // fill appends the records [from, next) to a topic. The value of each is its offset.
-func (o office) fill(topic string, from, next int) {
+func (o consumerWorld) fill(topic string, from, next int) {
 	part := &logv1.TopicRecords{Topic: topic, ExpectedOffset: new(uint64(from))}
 	for i := from; i < next; i++ {
 		part.Records = append(part.Records, &logv1.Record{Key: []byte{byte(i % jobKeys)}, Value: []byte(strconv.Itoa(i))})
 	}
 	o.until("records for "+topic, func() error {
 		_, err := o.topics.ProduceBatch(o.ctx, &logv1.ProduceBatchRequest{Parts: []*logv1.TopicRecords{part}})
-		return unless(apierr.ReasonConflict, err) // an earlier try has worked
+		return ignoreReason(apierr.ReasonConflict, err) // an earlier try has worked
 	})
 }
 
 // values returns the values of a topic's records, parsed as integers.
-func (o office) values(topic string) (values []int) {
+func (o consumerWorld) values(topic string) (values []int) {
 	records, err := o.ReadTopic(o.ctx, o.leader(), topic, o.topicEnd("client", topic))
 	require.NoError(o.t, err)
 	for _, rec := range records {
@@ -77,15 +77,16 @@ func (o office) values(topic string) (values []int) {
 }
 
 // createQueue creates a queue with a short lease and so many attempts that it has no dead letters.
-func (o office) createQueue(topic, name string, byKey bool) {
+func (o consumerWorld) createQueue(topic, name string, byKey bool) {
 	_, err := o.topics.SetQueue(o.ctx, &logv1.SetQueueRequest{Topic: topic, Queue: name, Create: true, Settings: &logv1.QueueSettings{
 		LeaseMs: new(uint32(shortLease.Milliseconds())), MaxAttempts: new(uint32(255)), ByKey: &byKey,
 	}})
 	require.NoError(o.t, err)
 }
 
-// lag returns an error unless the topic has the given number of consumers, and they have finished all its records.
-func (o office) lag(topic string, consumers int) error {
+// checkNoLag returns an error unless the topic has the given number of consumers, and they have finished all its
+// records.
+func (o consumerWorld) checkNoLag(topic string, consumers int) error {
 	cursors, err := o.topics.ListCursors(o.ctx, &logv1.ListConsumersRequest{Topic: topic})
 	queues, err2 := o.topics.ListQueues(o.ctx, &logv1.ListConsumersRequest{Topic: topic})
 	var lag uint64
@@ -101,13 +102,13 @@ func (o office) lag(topic string, consumers int) error {
 	return nil
 }
 
-func (o office) commit(topic, done string) error {
+func (o consumerWorld) commit(topic, done string) error {
 	_, err := o.topics.Commit(o.ctx, &logv1.CommitRequest{Topic: topic, Cursor: consumerName, Done: done})
 	return err
 }
 
 // failOver kills the leader, and starts it again once another node leads.
-func (o office) failOver() {
+func (o consumerWorld) failOver() {
 	leader := o.leader()
 	require.NoError(o.t, leader.Kill())
 	o.leader()
@@ -115,14 +116,14 @@ func (o office) failOver() {
 	require.NoError(o.t, o.NodeReady(o.ctx, leader))
 }
 
-// outputsOf returns the two topics to which the consumers of the given topic write their results.
-func outputsOf(topic string) []string { return []string{topic + ".left", topic + ".right"} }
+// outputTopics returns the two topics to which the consumers of the given topic write their results.
+func outputTopics(topic string) []string { return []string{topic + ".left", topic + ".right"} }
 
 // outputRequest returns a batch that appends value to both output topics and, with the done token, marks an input
 // record as finished.
 func outputRequest(topic string, value []byte, done string) *logv1.ProduceBatchRequest {
 	req := &logv1.ProduceBatchRequest{Done: done}
-	for _, out := range outputsOf(topic) {
+	for _, out := range outputTopics(topic) {
 		req.Parts = append(req.Parts, &logv1.TopicRecords{Topic: out, Records: []*logv1.Record{{Value: value}}})
 	}
 	return req
@@ -130,7 +131,7 @@ func outputRequest(topic string, value []byte, done string) *logv1.ProduceBatchR
 
 // consumerProcess returns a process for testdata/consumer, without starting it. The test's cleanup kills it.
 func (w *world) consumerProcess(role string, proxy *harness.Proxy, topic, worker string) *harness.Process {
-	args := append([]string{role, proxy.Addr, topic, consumerName, worker}, outputsOf(topic)...)
+	args := append([]string{role, proxy.Addr, topic, consumerName, worker}, outputTopics(topic)...)
 	p := &harness.Process{Name: role, Path: filepath.Join(bin, "consumer"), Args: args, Log: filepath.Join(w.t.TempDir(), "out")}
 	w.t.Cleanup(func() {
 		_ = p.Kill() // it may have ended
@@ -141,33 +142,34 @@ func (w *world) consumerProcess(role string, proxy *harness.Proxy, topic, worker
 	return p
 }
 
-// printed returns the output of p.
-func (o office) printed(p *harness.Process) string {
+// outputOf returns the output of p.
+func (o consumerWorld) outputOf(p *harness.Process) string {
 	return testutil.ReadFile(o.t, p.Log)
 }
 
-// doneOf waits until the exclusive stream of p has received the record at offset, and returns that record's done token.
-func (o office) doneOf(p *harness.Process, offset int) string {
+// awaitDoneToken waits until the exclusive stream of p has received the record at offset, and returns that record's
+// done token.
+func (o consumerWorld) awaitDoneToken(p *harness.Process, offset int) string {
 	pattern := fmt.Sprintf(`got %d (\S+)\n`, offset)
 	o.logs(p, pattern)
-	return regexp.MustCompile(pattern).FindStringSubmatch(o.printed(p))[1]
+	return regexp.MustCompile(pattern).FindStringSubmatch(o.outputOf(p))[1]
 }
 
 func TestConsumersOutliveProcesses(t *testing.T) {
 	t.Parallel()
-	o := startOffice(t)
-	o.run("another proxy goes on", office.anotherProxyGoesOn)
-	o.run("the owner is killed", func(o office) {
+	o := startConsumerWorld(t)
+	o.run("consumers continue through another proxy", consumerWorld.anotherProxyContinues)
+	o.run("the owner is killed", func(o consumerWorld) {
 		o.takeOver("owner", func(owner *harness.Process) error { return owner.Kill() })
 	})
-	o.run("the owner's proxy is killed", func(o office) {
+	o.run("the owner's proxy is killed", func(o consumerWorld) {
 		o.takeOver("proxy", func(*harness.Process) error { return o.Proxy[1].Kill() })
 	})
-	o.run("the owner outlives the leader", office.ownerOutlivesLeader)
-	o.run("keys keep their order", office.keysKeepTheirOrder)
+	o.run("the owner outlives the leader", consumerWorld.ownerOutlivesLeader)
+	o.run("keys keep their order", consumerWorld.keysKeepTheirOrder)
 }
 
-func (o office) anotherProxyGoesOn() {
+func (o consumerWorld) anotherProxyContinues() {
 	const topic = "moving"
 	t, topics := o.t, logv1.NewTopicsClient(o.naiveTo(o.Proxy[1]))
 	o.fill(topic, 0, 5)
@@ -199,51 +201,51 @@ func (o office) anotherProxyGoesOn() {
 	receive(1)
 }
 
-// startRivals starts two exclusive streams on a new topic. On return the owner, which uses the second proxy, has
-// received three records, and the first of them is committed. The returned string is the done token of the third.
-func (o office) startRivals(topic string) (owner, standby *harness.Process, done string) {
+// startOwnerAndStandby starts two exclusive streams on a new topic. On return the owner, which uses the second proxy,
+// has received three records, and the first of them is committed. The returned string is the done token of the third.
+func (o consumerWorld) startOwnerAndStandby(topic string) (owner, standby *harness.Process, done string) {
 	o.fill(topic, 0, 3)
 	owner, standby = o.consumerProcess("own", o.Proxy[1], topic, ""), o.consumerProcess("own", o.proxy, topic, "")
 	require.NoError(o.t, owner.Start())
-	done = o.doneOf(owner, 2)
-	require.NoError(o.t, o.commit(topic, o.doneOf(owner, 0)))
+	done = o.awaitDoneToken(owner, 2)
+	require.NoError(o.t, o.commit(topic, o.awaitDoneToken(owner, 0)))
 	require.NoError(o.t, standby.Start())
 	o.logs(standby, "started")
 	return owner, standby, done
 }
 
-func (o office) takeOver(topic string, kill func(owner *harness.Process) error) {
-	owner, standby, done := o.startRivals(topic)
+func (o consumerWorld) takeOver(topic string, kill func(owner *harness.Process) error) {
+	owner, standby, done := o.startOwnerAndStandby(topic)
 	require.NoError(o.t, kill(owner))
-	o.doneOf(standby, 1)
-	require.NotContains(o.t, o.printed(standby), "got 0")
-	require.Equal(o.t, apierr.ReasonCursorMoved, apierr.ReasonOf(o.commit(topic, done)), "the former owner")
-	require.NoError(o.t, o.commit(topic, o.doneOf(standby, 2)))
+	o.awaitDoneToken(standby, 1)
+	require.NotContains(o.t, o.outputOf(standby), "got 0")
+	require.Equal(o.t, apierr.ReasonCursorMoved, apierr.ReasonOf(o.commit(topic, done)), "the former owner cannot commit")
+	require.NoError(o.t, o.commit(topic, o.awaitDoneToken(standby, 2)))
 }
 
 // The owner of a cursor keeps it through a failover, because a new leader waits three seconds for the owner. The test
 // tries a second time, in case the machine stalls that long.
-func (o office) ownerOutlivesLeader() {
+func (o consumerWorld) ownerOutlivesLeader() {
 	slow(o.t)
 	for _, topic := range []string{"first-try", "second-try"} {
-		owner, standby, done := o.startRivals(topic)
+		owner, standby, done := o.startOwnerAndStandby(topic)
 		o.failOver()
 		o.pause(4 * time.Second)
 		if err := o.commit(topic, done); err != nil {
-			o.t.Logf("%s: %v\n%s", topic, err, o.printed(owner))
+			o.t.Logf("%s: %v\n%s", topic, err, o.outputOf(owner))
 			continue
 		}
 		o.fill(topic, 3, 4)
-		o.doneOf(owner, 3)
-		require.Equal(o.t, 4, strings.Count(o.printed(owner), "got "), "the owner has each record once")
-		require.NotContains(o.t, o.printed(standby), "got ")
+		o.awaitDoneToken(owner, 3)
+		require.Equal(o.t, 4, strings.Count(o.outputOf(owner), "got "), "the owner has each record once")
+		require.NotContains(o.t, o.outputOf(standby), "got ")
 		return
 	}
-	o.t.Fatal("the owner lost its cursor with the leader")
+	o.t.Fatal("the owner lost its cursor in the failover")
 }
 
 // Eight workers fail some records and drop others, and the leader dies while each key has records left.
-func (o office) keysKeepTheirOrder() {
+func (o consumerWorld) keysKeepTheirOrder() {
 	slow(o.t)
 	const topic, records = "keyed", 120
 	o.fill(topic, 0, records)
@@ -264,7 +266,7 @@ func (o office) keysKeepTheirOrder() {
 			handled[at].Store(true)
 			_, err = o.topics.ProduceBatch(ctx, outputRequest(topic, d.GetRecord().GetValue(), d.GetReceipt()))
 		}
-		return unless(apierr.ReasonAlreadyDone, err)
+		return ignoreReason(apierr.ReasonAlreadyDone, err)
 	}
 	ctx, cancel := context.WithCancel(o.ctx)
 	workers, ctx := errgroup.WithContext(ctx)
@@ -281,15 +283,15 @@ func (o office) keysKeepTheirOrder() {
 			return err
 		})
 	}
-	o.until("the queue is worked off", func() error {
+	o.until("the queue has no lag", func() error {
 		require.NoError(o.t, context.Cause(ctx))
 		if isHalfway.Load() && !hasFailedOver.Load() {
 			o.failOver()
 			hasFailedOver.Store(true)
 		}
-		return o.lag(topic, 1)
+		return o.checkNoLag(topic, 1)
 	})
-	values := o.values(outputsOf(topic)[0])
+	values := o.values(outputTopics(topic)[0])
 	require.Len(o.t, values, records)
 	var seen [jobKeys]int
 	for _, v := range values {

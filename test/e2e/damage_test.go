@@ -18,8 +18,8 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// startSmall starts a cluster whose nodes have small segments and a small cache.
-func startSmall(t *testing.T) *world {
+// startWithSmallSegments starts a cluster whose nodes have small segments and a small cache.
+func startWithSmallSegments(t *testing.T) *world {
 	t.Helper()
 	w := prepare(t, nil, func(o *harness.Options) {
 		o.NodeConfig = "log {\n  segment_size = \"64KiB\"\n  cache_size = \"1MiB\"\n}\n"
@@ -28,8 +28,8 @@ func startSmall(t *testing.T) *world {
 	return w
 }
 
-// repaired waits until n has made at least one repair and has no damaged entries left.
-func (w *world) repaired(n *harness.Node) {
+// awaitRepaired waits until n has made at least one repair and has no damaged entries left.
+func (w *world) awaitRepaired(n *harness.Node) {
 	w.t.Helper()
 	w.until(n.Name+" is repaired", func() error {
 		if w.metric(n, "logd_replica_repairs_total") < 1 {
@@ -43,32 +43,32 @@ func (w *world) repaired(n *harness.Node) {
 	require.NoError(w.t, w.NodeReady(w.ctx, n))
 }
 
-func segmentsOf(t *testing.T, n *harness.Node) []string {
-	names := segments(t, n)
-	require.Greater(t, len(names), 3, "there are a few segments")
+func requireSegments(t *testing.T, n *harness.Node) []string {
+	names := segmentFiles(t, n)
+	require.Greater(t, len(names), 3, "the node needs more than three segments")
 	return names
 }
 
-// fewSegments waits until every node's log has a few segments. How many records that
+// awaitSegments waits until every node's log has a few segments. How many records that
 // takes depends on how they are batched.
-func (tr *traffic) fewSegments() {
+func (tr *traffic) awaitSegments() {
 	tr.w.t.Helper()
 	for _, n := range tr.w.Nodes {
-		for len(segments(tr.w.t, n)) <= 3 {
+		for len(segmentFiles(tr.w.t, n)) <= 3 {
 			tr.more(1000)
 		}
 	}
 }
 
-func segments(t *testing.T, n *harness.Node) []string {
+func segmentFiles(t *testing.T, n *harness.Node) []string {
 	names, err := filepath.Glob(filepath.Join(n.DataDir, "raft", "log", "*.seg"))
 	require.NoError(t, err)
 	slices.Sort(names)
 	return names
 }
 
-// write overwrites part of a file with b, starting at the given byte offset.
-func write(t *testing.T, name string, at int64, b []byte) {
+// overwriteAt overwrites part of a file with b, starting at the given byte offset.
+func overwriteAt(t *testing.T, name string, at int64, b []byte) {
 	f, err := os.OpenFile(name, os.O_RDWR, 0)
 	require.NoError(t, err)
 	_, err = f.WriteAt(b, at)
@@ -80,13 +80,13 @@ func write(t *testing.T, name string, at int64, b []byte) {
 // Producers and consumers do not notice. (P6)
 func TestADamagedFollowerIsRepaired(t *testing.T) {
 	t.Parallel()
-	damageFollowers(startSmall(t).load())
+	damageFollowers(startWithSmallSegments(t).load())
 }
 
 func TestADamagedFollowerWithTopicsIsRepaired(t *testing.T) {
 	slow(t)
 	t.Parallel()
-	w := startSmall(t)
+	w := startWithSmallSegments(t)
 	unnamed := w.load() // its first records are written before any named topic exists
 	unnamed.more(200)
 	named := w.loadOf(w.proxy, "orders", "audit", "payments", "clicks")
@@ -95,12 +95,12 @@ func TestADamagedFollowerWithTopicsIsRepaired(t *testing.T) {
 
 	// A node that starts from a checkpoint finds the records before it only through its index.
 	n := w.follower()
-	w.checkpoint(n, w.proxy)
+	w.forceCheckpoint(n, w.proxy)
 	require.NoError(t, n.Kill())
 	index, err := filepath.Glob(filepath.Join(n.DataDir, "raft", "log", "*.off"))
 	require.NoError(t, err)
-	require.Greater(t, len(index), 1, "files from before topics, and with them")
-	write(t, index[1], 1024, bytes.Repeat([]byte{0xa5}, 1024))
+	require.Greater(t, len(index), 1, "index files exist from before and after topics were enabled")
+	overwriteAt(t, index[1], 1024, bytes.Repeat([]byte{0xa5}, 1024))
 	require.NoError(t, n.Start())
 	require.NoError(t, w.NodeReady(w.ctx, n))
 	w.logs(n.Process, "the offset index ends too early and is extended")
@@ -108,8 +108,8 @@ func TestADamagedFollowerWithTopicsIsRepaired(t *testing.T) {
 	unnamed.finish()
 }
 
-// checkpoint writes large records to a topic of their own through p, until n takes a checkpoint.
-func (w *world) checkpoint(n *harness.Node, p *harness.Proxy) {
+// forceCheckpoint writes large records to a topic of their own through p, until n takes a checkpoint.
+func (w *world) forceCheckpoint(n *harness.Node, p *harness.Proxy) {
 	w.t.Helper()
 	const taken = "logd_replica_checkpoints_total"
 	conn := harness.InTopic(w.naiveTo(p), "bulk")
@@ -122,31 +122,31 @@ func (w *world) checkpoint(n *harness.Node, p *harness.Proxy) {
 // damageFollowers damages a follower in one way after another, and finishes tr.
 func damageFollowers(tr *traffic) {
 	t, w := tr.w.t, tr.w
-	tr.fewSegments()
+	tr.awaitSegments()
 	for _, damage := range []struct {
 		name string
 		do   func(n *harness.Node)
 	}{
 		{"a bit in a sealed segment", func(n *harness.Node) {
-			name := segmentsOf(t, n)[0]
+			name := requireSegments(t, n)[0]
 			b, err := os.ReadFile(name)
 			require.NoError(t, err)
-			write(t, name, 1000, []byte{b[1000] ^ 16})
+			overwriteAt(t, name, 1000, []byte{b[1000] ^ 16})
 		}},
-		{"zeroed pages", func(n *harness.Node) { write(t, segmentsOf(t, n)[1], 8192, make([]byte, 8192)) }},
-		{"a truncated segment", func(n *harness.Node) { require.NoError(t, os.Truncate(segmentsOf(t, n)[1], 12345)) }},
+		{"zeroed pages", func(n *harness.Node) { overwriteAt(t, requireSegments(t, n)[1], 8192, make([]byte, 8192)) }},
+		{"a truncated segment", func(n *harness.Node) { require.NoError(t, os.Truncate(requireSegments(t, n)[1], 12345)) }},
 		{"two swapped segments", func(n *harness.Node) {
-			names := segmentsOf(t, n)
+			names := requireSegments(t, n)
 			require.NoError(t, os.Rename(names[0], names[0]+"x"))
 			require.NoError(t, os.Rename(names[2], names[0]))
 			require.NoError(t, os.Rename(names[0]+"x", names[2]))
 		}},
 		{"a truncated tail", func(n *harness.Node) {
-			names := segmentsOf(t, n)
+			names := requireSegments(t, n)
 			require.NoError(t, os.Truncate(names[len(names)-1], 100))
 		}},
 		{"the term and vote", func(n *harness.Node) {
-			write(t, filepath.Join(n.DataDir, "raft", "raft-state"), 0, make([]byte, 8192))
+			overwriteAt(t, filepath.Join(n.DataDir, "raft", "raft-state"), 0, make([]byte, 8192))
 		}},
 	} {
 		n := w.follower()
@@ -159,7 +159,7 @@ func damageFollowers(tr *traffic) {
 			// Each segment identifies itself, so the files get their names back without a peer.
 			require.NoError(t, w.NodeReady(w.ctx, n))
 		} else {
-			w.repaired(n)
+			w.awaitRepaired(n)
 		}
 		tr.more(100)
 	}
@@ -168,7 +168,7 @@ func damageFollowers(tr *traffic) {
 
 // A leader whose disk corrupts a byte hands over leadership and repairs the damage. It never serves wrong data.
 func TestADamagedLeaderHandsOverAndIsRepaired(t *testing.T) {
-	w := startSmall(t)
+	w := startWithSmallSegments(t)
 	const marker = "a record that must never change"
 	off, err := produce(w.ctx, w.naive(), marker)
 	require.NoError(t, err)
@@ -186,7 +186,7 @@ func TestADamagedLeaderHandsOverAndIsRepaired(t *testing.T) {
 		b, err := os.ReadFile(name)
 		require.NoError(t, err)
 		if at := bytes.Index(b, []byte(marker)); at >= 0 {
-			write(t, name, int64(at), []byte{b[at] ^ 1})
+			overwriteAt(t, name, int64(at), []byte{b[at] ^ 1})
 			flipped = true
 		}
 	}
@@ -194,7 +194,7 @@ func TestADamagedLeaderHandsOverAndIsRepaired(t *testing.T) {
 	naive := logv1.NewLogClient(w.naive())
 	direct := logv1.NewLogClient(w.dial("client", l))
 	refused := false
-	w.until("the leader finds it", func() error {
+	w.until("the leader detects the damage", func() error {
 		resp, err := direct.Consume(w.ctx, &logv1.ConsumeRequest{Offset: off})
 		if err == nil {
 			require.Equal(t, marker, string(resp.GetRecord().GetValue()))
@@ -210,14 +210,14 @@ func TestADamagedLeaderHandsOverAndIsRepaired(t *testing.T) {
 		}
 		return nil
 	})
-	require.True(t, refused, "what is damaged is not served")
+	require.True(t, refused, "the leader refuses to serve the damaged record")
 	w.until("another node leads", func() error {
 		if w.leader() == l {
 			return errors.New("not yet")
 		}
 		return nil
 	})
-	w.repaired(l)
+	w.awaitRepaired(l)
 	resp, err := direct.Consume(w.ctx, &logv1.ConsumeRequest{Offset: off})
 	require.NoError(t, err)
 	require.Equal(t, marker, string(resp.GetRecord().GetValue()))

@@ -174,8 +174,8 @@ func TestDefect06FailedMemberIsRemoved(t *testing.T) {
 	require.Equal(t, before, w.peers())
 }
 
-// gossip returns the members' states by id, as a node's admin server reports them.
-func (w *world) gossip(n *harness.Node) (map[string]string, error) {
+// gossipStates returns the members' states by id, as a node's admin server reports them.
+func (w *world) gossipStates(n *harness.Node) (map[string]string, error) {
 	req, err := http.NewRequestWithContext(w.ctx, http.MethodGet, "http://"+n.Admin+"/api/status", nil)
 	if err != nil {
 		return nil, err
@@ -206,7 +206,7 @@ func TestDefect08ReadAfterWriteNeedsSleep(t *testing.T) {
 		off, err := produce(w.ctx, writer, value)
 		require.NoError(t, err)
 		resp, err := reader.Consume(w.ctx, &logv1.ConsumeRequest{Offset: off})
-		require.NoError(t, err, "read %d of what was just written", off)
+		require.NoError(t, err, "read of offset %d right after its write", off)
 		require.Equal(t, value, string(resp.GetRecord().GetValue()))
 	}
 }
@@ -217,7 +217,7 @@ func TestDefect09SilentConnectionIsHeldForEver(t *testing.T) {
 	w := start(t)
 	n := w.leader()
 	conns := map[string]net.Conn{}
-	for name, first := range map[string]string{"says nothing": "", "half a handshake": "\x16\x03\x01\x02\x00\x01"} {
+	for name, first := range map[string]string{"a silent client": "", "half a handshake": "\x16\x03\x01\x02\x00\x01"} {
 		conn, err := new(net.Dialer).DialContext(w.ctx, "tcp", n.RPC)
 		require.NoError(t, err)
 		t.Cleanup(func() { _ = conn.Close() })
@@ -226,7 +226,7 @@ func TestDefect09SilentConnectionIsHeldForEver(t *testing.T) {
 		conns[name] = conn
 	}
 	for name, conn := range conns {
-		require.NoError(t, conn.SetReadDeadline(time.Now().Add(patience)))
+		require.NoError(t, conn.SetReadDeadline(time.Now().Add(waitTimeout)))
 		_, err := conn.Read(make([]byte, 1))
 		require.Error(t, err, name)
 		require.NotErrorIs(t, err, os.ErrDeadlineExceeded, "%s: the node never closed the connection", name)
@@ -248,7 +248,7 @@ func TestDefect09FlippedBitIsServed(t *testing.T) {
 		require.NoError(t, err)
 	}
 	f := w.follower()
-	w.until("the follower has it", func() error {
+	w.until("the follower has the record", func() error {
 		st, err := w.Stats(w.ctx, f)
 		if err != nil {
 			return err
@@ -270,7 +270,7 @@ func TestDefect09FlippedBitIsServed(t *testing.T) {
 			require.Equal(t, marker, string(resp.GetRecord().GetValue()))
 		}
 		got, err := logv1.NewLogClient(conn).Consume(w.ctx, &logv1.ConsumeRequest{Offset: off})
-		require.NoError(t, err, "the others still serve it")
+		require.NoError(t, err, "the other nodes still serve the record")
 		require.Equal(t, marker, string(got.GetRecord().GetValue()))
 	}
 }
@@ -357,17 +357,17 @@ func TestDefect10NotLeaderIsUntyped(t *testing.T) {
 	w := start(t)
 	w.underOneLeader(func(leader *harness.Node) error {
 		_, err := produce(w.ctx, w.dial("client", w.follower()), "to the wrong node")
-		return w.namesTheLeader(err, leader)
+		return w.checkNotLeaderError(err, leader)
 	})
 }
 
-// namesTheLeader returns an error unless err is NOT_LEADER with the leader's id and address.
-func (w *world) namesTheLeader(err error, leader *harness.Node) error {
+// checkNotLeaderError returns an error unless err is NOT_LEADER with the leader's id and address.
+func (w *world) checkNotLeaderError(err error, leader *harness.Node) error {
 	info, _ := apierr.From(err)
-	said := []string{string(info.Reason), info.Code.String(), info.Metadata["address"], info.Metadata["leader"]}
+	got := []string{string(info.Reason), info.Code.String(), info.Metadata["address"], info.Metadata["leader"]}
 	want := []string{string(apierr.ReasonNotLeader), codes.FailedPrecondition.String(), leader.RPC, w.stats(leader).GetNodeId()}
-	if !slices.Equal(said, want) {
-		return fmt.Errorf("%q and not %q: %w", said, want, cmp.Or(err, errors.New("there is no error")))
+	if !slices.Equal(got, want) {
+		return fmt.Errorf("got %q, want %q: %w", got, want, cmp.Or(err, errors.New("there is no error")))
 	}
 	return nil
 }

@@ -45,7 +45,7 @@ func TestNodesAreFoundByName(t *testing.T) {
 	conn, err := grpc.NewClient(p.Addr(), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	require.NoError(t, err)
 	defer conn.Close()
-	serves := func(what string) {
+	awaitServing := func(what string) {
 		t.Helper()
 		w.until("the proxy serves "+what, func() error {
 			_, err := produce(w.ctx, conn, what)
@@ -53,18 +53,18 @@ func TestNodesAreFoundByName(t *testing.T) {
 		})
 	}
 
-	w.until("the name is asked for", func() error {
+	w.until("the proxy looks up the name", func() error {
 		if server.Asked() == 0 {
 			return errors.New("the nameserver has received no query")
 		}
 		return nil
 	})
 	server.Set(name, hostOf(t, w.Nodes[2].RPC))
-	serves("by one address")
+	awaitServing("by one address")
 	server.Set(name)
 	w.kill(w.leader())
 	_, err = produce(w.ctx, conn, "without a name and a leader")
-	require.NoError(t, err, "a leader that dies is waited for, and no client is told")
+	require.NoError(t, err, "the proxy hides the failover from the client")
 	for _, n := range w.Nodes {
 		if n.Running() {
 			require.NoError(t, n.Stop(w.ctx))
@@ -72,15 +72,15 @@ func TestNodesAreFoundByName(t *testing.T) {
 	}
 	var addrs []string
 	for i, n := range w.Nodes {
-		was := n.Gossip
-		w.move(n, w.Host(51+i))
+		oldAddr := n.Gossip
+		w.changeAddress(n, w.Host(51+i))
 		addrs = append(addrs, w.Host(51+i))
 		for _, other := range w.Nodes {
-			rewrite(t, other.Config, fmt.Sprintf("%q", was), fmt.Sprintf("%q", n.Gossip))
+			replaceInFile(t, other.Config, fmt.Sprintf("%q", oldAddr), fmt.Sprintf("%q", n.Gossip))
 		}
 	}
 	w.boot(w.Nodes...)
-	w.formed(w.Nodes...)
+	w.awaitCluster(w.Nodes...)
 	server.Set(name, addrs...)
-	serves("elsewhere")
+	awaitServing("elsewhere")
 }

@@ -20,7 +20,7 @@ const repo = "../.."
 // of the documentation says `sh not run: <reason>`.
 var docRuns = map[string]struct {
 	folder, test string
-	places       []string // the markers after "sh" of the blocks that it runs; nil: the test checks them itself
+	markers      []string // the markers after "sh" of the blocks that it runs; nil: the test checks them itself
 }{
 	"README.md":              {"test/e2e", "TestSystemReadmeCluster", nil}, // and TestSystemReadmeIsRun
 	"docs/clients.md":        {"test/e2e", "TestSystemHTTP", []string{"dev", "program"}},
@@ -33,8 +33,8 @@ var docRuns = map[string]struct {
 	"docs/ops/nomad.md":      {"test/deploy/nomad", "TestThePagesCommands", nil},
 }
 
-// typed matches the beginning of a shell command.
-var typed = regexp.MustCompile(`^(\$ )?((make|logd|logproxy|grpcurl|curl|echo|cat|docker|go|for|export|sudo|scp|ssh|systemctl|journalctl|kubectl|nomad) |bin/|\./)`)
+// commandStart matches the beginning of a shell command.
+var commandStart = regexp.MustCompile(`^(\$ )?((make|logd|logproxy|grpcurl|curl|echo|cat|docker|go|for|export|sudo|scp|ssh|systemctl|journalctl|kubectl|nomad) |bin/|\./)`)
 
 // docBlock is a fenced block, or a comment for the test: <!-- test: words -->.
 type docBlock struct {
@@ -45,7 +45,7 @@ type docBlock struct {
 }
 
 // shell returns where and how a shell block is run. ok is false for other blocks.
-func (b docBlock) shell() (place string, ok bool) {
+func (b docBlock) shell() (marker string, ok bool) {
 	lang, rest, _ := strings.Cut(b.info, " ")
 	switch lang {
 	case "sh", "shell", "bash", "console", "shell-session", "zsh":
@@ -59,7 +59,7 @@ func (b docBlock) commands() []string {
 	return strings.Split(strings.ReplaceAll(strings.Join(b.body, "\n"), "\\\n", ""), "\n")
 }
 
-var forTest = regexp.MustCompile(`^<!-- test: (.+) -->$`)
+var testDirective = regexp.MustCompile(`^<!-- test: (.+) -->$`)
 
 // docBlocks returns the blocks of a document, in order.
 func docBlocks(t *testing.T, doc string) (all []docBlock) {
@@ -69,25 +69,25 @@ func docBlocks(t *testing.T, doc string) (all []docBlock) {
 	var open *docBlock
 	fence, chapter := "", ""
 	for i, line := range strings.Split(string(text), "\n") {
-		bare := strings.TrimLeft(line, " >")
+		trimmed := strings.TrimLeft(line, " >")
 		switch {
-		case open != nil && strings.TrimSpace(bare) == fence:
+		case open != nil && strings.TrimSpace(trimmed) == fence:
 			all = append(all, *open)
 			open = nil
 		case open != nil:
 			open.body = append(open.body, line)
-		case strings.HasPrefix(bare, "```"), strings.HasPrefix(bare, "~~~"):
-			fence = bare[:len(bare)-len(strings.TrimLeft(bare, bare[:1]))]
-			open = &docBlock{chapter: chapter, line: i + 1, info: strings.TrimSpace(bare[len(fence):])}
+		case strings.HasPrefix(trimmed, "```"), strings.HasPrefix(trimmed, "~~~"):
+			fence = trimmed[:len(trimmed)-len(strings.TrimLeft(trimmed, trimmed[:1]))]
+			open = &docBlock{chapter: chapter, line: i + 1, info: strings.TrimSpace(trimmed[len(fence):])}
 		case strings.HasPrefix(line, "## "):
 			chapter = line[len("## "):]
 		default:
-			if m := forTest.FindStringSubmatch(line); m != nil {
+			if m := testDirective.FindStringSubmatch(line); m != nil {
 				all = append(all, docBlock{chapter: chapter, line: i + 1, info: "test", body: []string{m[1]}})
 			}
 		}
 	}
-	require.Nil(t, open, "%s: a fence is open", doc)
+	require.Nil(t, open, "%s: a code fence is not closed", doc)
 	return all
 }
 
@@ -115,26 +115,26 @@ func TestDocumentedCommandsAreRun(t *testing.T) {
 		doc, err := filepath.Rel(repo, path)
 		require.NoError(t, err)
 		for _, b := range docBlocks(t, filepath.ToSlash(doc)) {
-			place, isShell := b.shell()
+			marker, isShell := b.shell()
 			if !isShell {
 				if b.info == "python" { // its loops begin like a shell's
 					continue
 				}
 				for _, line := range b.body {
-					require.NotRegexp(t, typed, line, "%s:%d: a command in a block that no test runs", doc, b.line)
+					require.NotRegexp(t, commandStart, line, "%s:%d: a command in a block that no test runs", doc, b.line)
 				}
 				continue
 			}
 			checked++
-			if why, not := strings.CutPrefix(place, "not run: "); not {
+			if why, isSkipped := strings.CutPrefix(marker, "not run: "); isSkipped {
 				require.NotEmpty(t, why, "%s:%d: the reason is missing", doc, b.line)
 				continue
 			}
 			run, known := docRuns[filepath.ToSlash(doc)]
 			require.True(t, known, "%s:%d: no test runs this document's commands; say `sh not run: <reason>`, or add it to docRuns", doc, b.line)
-			require.NotEmpty(t, place, "%s:%d: where is this run?", doc, b.line)
-			if run.places != nil {
-				require.Contains(t, run.places, place, "%s:%d: %s does not run this", doc, b.line, run.test)
+			require.NotEmpty(t, marker, "%s:%d: the block has no marker that says where it runs", doc, b.line)
+			if run.markers != nil {
+				require.Contains(t, run.markers, marker, "%s:%d: %s does not run this", doc, b.line, run.test)
 			}
 		}
 		return nil
@@ -164,7 +164,7 @@ func TestExplainedMessagesExist(t *testing.T) {
 	require.Greater(t, len(rows), 20)
 	for _, row := range rows {
 		for _, message := range regexp.MustCompile("`([^`]+)`").FindAllStringSubmatch(row[1], -1) {
-			require.True(t, strings.Contains(sources, message[1]), "no program says %q", message[1]) // require.Contains would print all sources
+			require.True(t, strings.Contains(sources, message[1]), "no source file contains the message %q", message[1]) // require.Contains would print all sources
 		}
 	}
 }
@@ -172,12 +172,12 @@ func TestExplainedMessagesExist(t *testing.T) {
 // Links inside a runbook lead somewhere.
 func TestRunbookLinks(t *testing.T) {
 	text := testutil.ReadFile(t, filepath.Join(repo, "docs/ops/cluster.md"))
-	heads := map[string]bool{}
+	anchors := map[string]bool{}
 	for _, m := range regexp.MustCompile(`(?m)^#+ (.+)$`).FindAllStringSubmatch(text, -1) {
 		slug := regexp.MustCompile(`[^a-z0-9 -]`).ReplaceAllString(strings.ToLower(m[1]), "")
-		heads[strings.ReplaceAll(slug, " ", "-")] = true
+		anchors[strings.ReplaceAll(slug, " ", "-")] = true
 	}
 	for _, m := range regexp.MustCompile(`\]\(#([^)]+)\)`).FindAllStringSubmatch(text, -1) {
-		require.True(t, heads[m[1]], "#%s leads nowhere", m[1])
+		require.True(t, anchors[m[1]], "no heading matches the link #%s", m[1])
 	}
 }

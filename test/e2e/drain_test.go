@@ -29,19 +29,19 @@ func TestProxyDrains(t *testing.T) {
 	require.NoError(t, p.Process.Start())
 	require.NoError(t, w.ProxyReady(w.ctx, p))
 
-	r, l := history.NewRecorder(), newLedger()
+	r, l := history.NewRecorder(), newOutcomeCounts()
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	ctx, cancel := context.WithCancel(w.ctx)
 	defer cancel()
-	dial := func(name string) logv1.LogClient { return logv1.NewLogClient(w.recorded(r, name, p, app)) }
+	dial := func(name string) logv1.LogClient { return logv1.NewLogClient(w.recordedConn(r, name, p, appPrincipal)) }
 	for i := range 16 {
 		client := dial(fmt.Sprint("unary ", i))
 		wg.Go(func() {
 			for n := uint64(i) << 32; ctx.Err() == nil; n++ {
 				_, err := client.Produce(w.ctx, &logv1.ProduceRequest{Record: &logv1.Record{Value: harness.Value(n, nil)}})
 				if status.Code(err) != codes.Unavailable {
-					l.note(err)
+					l.add(err)
 				}
 				if err != nil {
 					return
@@ -67,7 +67,7 @@ func TestProxyDrains(t *testing.T) {
 				produceEnded <- err
 				return
 			}
-			l.note(nil)
+			l.add(nil)
 		}
 	})
 	wg.Go(func() {
@@ -94,11 +94,11 @@ func TestProxyDrains(t *testing.T) {
 	t.Logf("drained in %s", time.Since(begun).Round(time.Millisecond))
 	cancel()
 	wg.Wait()
-	require.Empty(t, l.wrong)
+	require.Empty(t, l.unexpected)
 
 	next := w.logEnd("client")
-	_, report := w.verify(r, 0, next)
-	require.Equal(t, report.Acked, report.Records, "every record in the log was acknowledged before the proxy went")
+	_, report := w.verifyHistory(r, 0, next)
+	require.Equal(t, report.Acked, report.Records, "every record in the log was acknowledged before the proxy exited")
 }
 
 // TestProxyDrainsWithoutALeader: a proxy holds records that no node takes, and a command asks it to drain. It
@@ -125,13 +125,13 @@ func TestProxyDrainsWithoutALeader(t *testing.T) {
 			ended <- err
 		}()
 	}
-	w.until("records held", func() error {
+	w.until("the proxy holds all records", func() error {
 		if n := w.gauge(p.Admin, "logproxy_forward_produce_records_held"); n < float64(cap(ended)) {
 			return fmt.Errorf("%.0f held", n)
 		}
 		return nil
 	})
-	status, out := command(t, "logproxy", "drain", "-timeout", "10s", "-admin", p.Admin)
+	status, out := runProgram(t, "logproxy", "drain", "-timeout", "10s", "-admin", p.Admin)
 	require.Zero(t, status, out)
 	require.Contains(t, out, "The proxy has stopped.")
 	code, err := p.Wait(w.ctx)

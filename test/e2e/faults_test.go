@@ -48,7 +48,7 @@ func TestProxyKilled(t *testing.T) {
 	require.NoError(t, w.ProxyReady(w.ctx, w.proxy))
 	tr.more(300)
 	tr.halt()
-	require.Error(t, <-tr.tailed, "a stream cannot outlive its proxy")
+	require.Error(t, <-tr.tailErr, "a stream cannot outlive its proxy")
 	v := tr.check()
 	require.LessOrEqual(t, v.InLog, tr.Produced())
 	require.GreaterOrEqual(t, v.InLog, tr.Acked())
@@ -73,7 +73,7 @@ func TestLeaderPaused(t *testing.T) {
 			return err
 		}
 		if st.GetState() != "follower" || !st.GetReady() {
-			return fmt.Errorf("it is %s, ready %t", st.GetState(), st.GetReady())
+			return fmt.Errorf("the node is %s, ready %t", st.GetState(), st.GetReady())
 		}
 		return nil
 	})
@@ -99,7 +99,7 @@ func TestAllNodesKilledAtOnce(t *testing.T) {
 	// an error is allowed here. Loss, duplicates and gaps are not.
 	tr.halt()
 	v := tr.check()
-	tr.tailReads(v.InLog)
+	tr.awaitTail(v.InLog)
 }
 
 // A naive client does not notice a rolling restart with SIGTERM.
@@ -109,7 +109,7 @@ func TestRollingRestart(t *testing.T) {
 	tr := w.load()
 	tr.more(200)
 	for _, n := range w.Nodes {
-		ctx, cancel := context.WithTimeout(w.ctx, patience)
+		ctx, cancel := context.WithTimeout(w.ctx, waitTimeout)
 		require.NoError(t, n.Stop(ctx))
 		cancel()
 		tr.more(100)
@@ -130,13 +130,13 @@ func TestNodeJoinsRunningCluster(t *testing.T) {
 	require.NoError(t, n.Process.Start())
 	require.NoError(t, w.NodeReady(w.ctx, n))
 	id := w.stats(n).GetNodeId()
-	w.voter(id)
+	w.awaitVoter(id)
 	tr.more(100)
 	tr.finish()
 }
 
-// voter waits until the leader's configuration has id as a voter.
-func (w *world) voter(id string) {
+// awaitVoter waits until the leader's configuration has id as a voter.
+func (w *world) awaitVoter(id string) {
 	w.t.Helper()
 	w.until(id+" is a voter", func() error {
 		for _, p := range w.stats(w.leader()).GetPeers() {
@@ -144,7 +144,7 @@ func (w *world) voter(id string) {
 				return nil
 			}
 		}
-		return fmt.Errorf("%s is no voter yet", id)
+		return fmt.Errorf("%s is not a voter yet", id)
 	})
 }
 

@@ -42,7 +42,7 @@ func TestSystemACommitIsOneFlush(t *testing.T) {
 		require.NoError(t, err)
 	}
 	perCommit := float64(flushes()-before) / commits
-	t.Logf("%.2f flushes for a commit", perCommit)
+	t.Logf("%.2f flushes per commit", perCommit)
 	require.GreaterOrEqual(t, perCommit, 1.0)
 	require.Less(t, perCommit, 1.3)
 }

@@ -27,19 +27,19 @@ import (
 // diskMiB is the size of each node's disk, and the reserve is a quarter of it.
 const diskMiB = 96
 
-// disks are nodes with a small filesystem each.
-type disks struct {
+// smallDiskWorld is a cluster whose nodes each have a small filesystem.
+type smallDiskWorld struct {
 	*world
 	acked map[uint64][]byte // offset → value
 	sent  int
 }
 
 // fill grows an unrelated file on a node's disk until only the given number of bytes is free.
-func (d *disks) fill(n *harness.Node, leave int64) {
+func (d *smallDiskWorld) fill(n *harness.Node, leave int64) {
 	d.t.Helper()
 	var st syscall.Statfs_t
 	require.NoError(d.t, syscall.Statfs(n.DataDir, &st))
-	f, err := os.OpenFile(d.other(n), os.O_CREATE|os.O_RDWR, 0o600)
+	f, err := os.OpenFile(d.fillerPath(n), os.O_CREATE|os.O_RDWR, 0o600)
 	require.NoError(d.t, err)
 	info, err := f.Stat()
 	require.NoError(d.t, err)
@@ -48,12 +48,14 @@ func (d *disks) fill(n *harness.Node, leave int64) {
 	require.NoError(d.t, f.Close())
 }
 
-func (d *disks) other(n *harness.Node) string { return filepath.Join(n.DataDir, "unrelated-file") }
+func (d *smallDiskWorld) fillerPath(n *harness.Node) string {
+	return filepath.Join(n.DataDir, "unrelated-file")
+}
 
-func (d *disks) free(n *harness.Node) { require.NoError(d.t, os.Remove(d.other(n))) }
+func (d *smallDiskWorld) free(n *harness.Node) { require.NoError(d.t, os.Remove(d.fillerPath(n))) }
 
-// low waits until a node's disk_low equals want.
-func (d *disks) low(n *harness.Node, want bool) {
+// awaitDiskLow waits until a node's disk_low equals want.
+func (d *smallDiskWorld) awaitDiskLow(n *harness.Node, want bool) {
 	d.t.Helper()
 	d.until(fmt.Sprintf("%s says disk_low is %v", n.Name, want), func() error {
 		st, err := d.Stats(d.ctx, n)
@@ -65,7 +67,7 @@ func (d *disks) low(n *harness.Node, want bool) {
 }
 
 // produce sends one record, and notes what was acknowledged.
-func (d *disks) produce(conn grpc.ClientConnInterface, size int, opts ...grpc.CallOption) error {
+func (d *smallDiskWorld) produce(conn grpc.ClientConnInterface, size int, opts ...grpc.CallOption) error {
 	ctx, cancel := context.WithTimeout(d.ctx, 20*time.Second)
 	defer cancel()
 	value := fmt.Appendf(nil, "record %d ", d.sent)
@@ -78,17 +80,17 @@ func (d *disks) produce(conn grpc.ClientConnInterface, size int, opts ...grpc.Ca
 	return err
 }
 
-// goes waits until produces through conn succeed.
-func (d *disks) goes(conn grpc.ClientConnInterface) {
+// awaitProduces waits until produces through conn succeed.
+func (d *smallDiskWorld) awaitProduces(conn grpc.ClientConnInterface) {
 	d.t.Helper()
-	d.until("produces go", func() error { return d.produce(conn, 100) })
+	d.until("a produce succeeds", func() error { return d.produce(conn, 100) })
 	for range 20 {
 		require.NoError(d.t, d.produce(conn, 100))
 	}
 }
 
-// refused requires that err is the refusal that clients get while disks are low.
-func (d *disks) refused(err error, low ...*harness.Node) {
+// requireRefused requires that err is the refusal that clients get while disks are low.
+func (d *smallDiskWorld) requireRefused(err error, low ...*harness.Node) {
 	d.t.Helper()
 	require.Equal(d.t, codes.ResourceExhausted, status.Code(err), "%v", err)
 	info, _ := apierr.From(err)
@@ -100,7 +102,7 @@ func (d *disks) refused(err error, low ...*harness.Node) {
 }
 
 // check reads every node's log. It requires each acknowledged record at its offset, and all logs equal.
-func (d *disks) check() {
+func (d *smallDiskWorld) check() {
 	d.t.Helper()
 	next := d.stats(d.leader()).GetVisible()
 	var first []*logv1.Record
@@ -139,7 +141,7 @@ func TestSystemFullDisk(t *testing.T) {
 	require.NoError(t, err)
 	proxy, err := c.AddProxy("")
 	require.NoError(t, err)
-	d := &disks{world: &world{Cluster: c, t: t, ctx: ctx, proxy: proxy}, acked: map[uint64][]byte{}}
+	d := &smallDiskWorld{world: &world{Cluster: c, t: t, ctx: ctx, proxy: proxy}, acked: map[uint64][]byte{}}
 	for _, n := range c.Nodes {
 		require.NoError(t, os.MkdirAll(n.DataDir, 0o700))
 		require.NoError(t, syscall.Mount("tmpfs", n.DataDir, "tmpfs", 0, fmt.Sprintf("size=%dm,mode=0700", diskMiB)))
@@ -157,7 +159,7 @@ func TestSystemFullDisk(t *testing.T) {
 	require.NoError(t, c.Start())
 	require.NoError(t, c.Ready(ctx))
 	naive := d.naive()
-	d.goes(naive)
+	d.awaitProduces(naive)
 	term := d.stats(d.leader()).GetTerm()
 	leader := d.leader()
 	var followers []*harness.Node
@@ -168,60 +170,60 @@ func TestSystemFullDisk(t *testing.T) {
 	}
 	direct := d.dial("client", leader)
 
-	t.Log("one follower is full")
+	t.Log("one follower's disk is full")
 	d.fill(followers[0], 0)
-	d.low(followers[0], true)
-	d.goes(naive)
+	d.awaitDiskLow(followers[0], true)
+	d.awaitProduces(naive)
 
-	t.Log("two of three are")
+	t.Log("two of three disks are low on space")
 	d.fill(followers[1], 1<<20)
-	d.low(followers[1], true)
+	d.awaitDiskLow(followers[1], true)
 	d.until("the leader refuses", func() error {
 		if err := d.produce(direct, 100); err == nil {
-			return errors.New("it took a record")
+			return errors.New("the leader accepted a record")
 		}
 		return nil
 	})
-	d.refused(d.produce(direct, 100), followers...)
+	d.requireRefused(d.produce(direct, 100), followers...)
 	var trailer metadata.MD
 	begin := time.Now()
 	err = d.produce(naive, 100, grpc.Trailer(&trailer))
-	d.refused(err, followers...)
+	d.requireRefused(err, followers...)
 	require.Equal(t, []string{"250"}, trailer["grpc-retry-pushback-ms"])
 	t.Logf("the proxy gave up after %v", time.Since(begin))
 	_, err = d.ReadNode(ctx, followers[0], 20)
-	require.NoError(t, err, "reads go on")
+	require.NoError(t, err, "reads still work")
 
-	t.Log("one has room again")
+	t.Log("one follower has free space again")
 	d.free(followers[1])
-	d.goes(naive)
+	d.awaitProduces(naive)
 	d.free(followers[0])
-	d.low(followers[0], false)
-	d.goes(naive)
+	d.awaitDiskLow(followers[0], false)
+	d.awaitProduces(naive)
 
-	require.Equal(t, term, d.stats(d.leader()).GetTerm(), "Raft did not suffer")
+	require.Equal(t, term, d.stats(d.leader()).GetTerm(), "there was no election")
 
-	t.Log("the leader alone is low, and hands on")
+	t.Log("only the leader is low on space, and it transfers leadership")
 	d.fill(leader, 8<<20)
-	d.until("another one leads", func() error {
+	d.until("another node leads", func() error {
 		if d.leader() == leader {
-			return errors.New("it still leads")
+			return errors.New("the node still leads")
 		}
 		return nil
 	})
-	d.goes(naive)
+	d.awaitProduces(naive)
 	d.free(leader)
-	d.low(leader, false)
-	d.goes(naive)
+	d.awaitDiskLow(leader, false)
+	d.awaitProduces(naive)
 	term = d.stats(d.leader()).GetTerm()
 
-	t.Log("produces fill all of them")
+	t.Log("produces fill all disks")
 	full := 0
 	for full < 3 {
 		switch err := d.produce(naive, 500_000); {
 		case err == nil:
 		default:
-			d.refused(err)
+			d.requireRefused(err)
 			full++
 		}
 		require.Less(t, d.sent, 2000)
@@ -234,7 +236,7 @@ func TestSystemFullDisk(t *testing.T) {
 	}
 	d.check()
 
-	t.Log("not a byte is left anywhere, and all are killed")
+	t.Log("all disks are completely full, and all nodes are killed")
 	for _, n := range c.Nodes {
 		d.fill(n, 0)
 		require.NoError(t, n.Kill())
@@ -246,17 +248,17 @@ func TestSystemFullDisk(t *testing.T) {
 	for _, n := range c.Nodes {
 		require.NoError(t, c.NodeReady(ctx, n))
 	}
-	d.refused(d.produce(naive, 100))
+	d.requireRefused(d.produce(naive, 100))
 	d.check()
 
-	t.Log("all have room again")
+	t.Log("all disks have free space again")
 	for _, n := range c.Nodes {
 		d.free(n)
 		require.NoError(t, syscall.Mount("tmpfs", n.DataDir, "tmpfs", syscall.MS_REMOUNT, fmt.Sprintf("size=%dm", 2*diskMiB)))
 	}
-	d.goes(naive)
+	d.awaitProduces(naive)
 	for _, n := range c.Nodes {
-		d.low(n, false)
+		d.awaitDiskLow(n, false)
 		require.True(t, n.Running())
 	}
 	d.check()

@@ -43,11 +43,11 @@ func (h *hosts) drop(i int, matches ...string) {
 
 func (h *hosts) undrop(i int) { h.nft(i, "delete table inet lost") }
 
-// failures waits until every running node except n reports the given number of failed storage nodes in gossip. It uses
-// the count because a node shows the members' identities only to requests from loopback.
-func (w *world) failures(n *harness.Node, want int) {
+// awaitFailedMembers waits until every running node except n reports the given number of failed storage nodes in
+// gossip. It uses the count because a node shows the members' identities only to requests from loopback.
+func (w *world) awaitFailedMembers(n *harness.Node, want int) {
 	w.t.Helper()
-	w.until(fmt.Sprintf("gossip says that %d have failed", want), func() error {
+	w.until(fmt.Sprintf("gossip reports %d failed nodes", want), func() error {
 		for _, other := range w.Nodes {
 			if other == n || !other.Running() {
 				continue
@@ -79,15 +79,15 @@ func TestSystemGossipBlocked(t *testing.T) {
 	f := w.follower()
 	id := w.stats(f).GetNodeId()
 	block := func() {
-		h.drop(w.number(f), "tcp dport { 8401, 8411 }", "udp dport { 8401, 8411 }", "tcp sport { 8401, 8411 }", "udp sport { 8401, 8411 }")
-		w.failures(f, 1)
+		h.drop(w.hostNumber(f), "tcp dport { 8401, 8411 }", "udp dport { 8401, 8411 }", "tcp sport { 8401, 8411 }", "udp sport { 8401, 8411 }")
+		w.awaitFailedMembers(f, 1)
 	}
-	w.steady(func() {
+	w.requireRaftUnchanged(func() {
 		for range 3 {
 			block()
 			tr.more(100)
-			h.undrop(w.number(f))
-			w.failures(f, 0)
+			h.undrop(w.hostNumber(f))
+			w.awaitFailedMembers(f, 0)
 			tr.more(50)
 		}
 		block()
@@ -102,40 +102,40 @@ func TestSystemGossipBlocked(t *testing.T) {
 	_, err := nodev1.NewNodeClient(w.dial("admin", old)).TransferLeadership(w.ctx, &nodev1.TransferLeadershipRequest{TargetId: target})
 	require.NoError(t, err)
 	w.leaderOtherThan(old)
-	w.steady(func() {
-		s := w.health("has failed in gossip for long", id, func(s *nodev1.ServerHealth) bool {
+	w.requireRaftUnchanged(func() {
+		s := w.awaitHealth("is failed in gossip and stable for 5 s", id, func(s *nodev1.ServerHealth) bool {
 			return s.GetGossip() == "failed" && s.GetStableMs() > (5*time.Second).Milliseconds()
 		})
-		require.Zero(t, s.GetDeadMs(), "it answers")
+		require.Zero(t, s.GetDeadMs(), "a node that answers RPCs does not count as dead")
 		tr.more(100)
 	})
 	// A leader that restarted meanwhile does not know the blocked node in gossip at all, and contacts that node at its
 	// last known address.
-	ctx, cancel := w.within(patience)
+	ctx, cancel := w.withTimeout(waitTimeout)
 	defer cancel()
 	require.NoError(t, old.Stop(ctx))
 	require.NoError(t, old.Process.Start())
 	require.NoError(t, w.NodeReady(w.ctx, old))
-	again := w.stats(old).GetNodeId()
+	oldID := w.stats(old).GetNodeId()
 	w.until(old.Name+" leads", func() error {
 		leader := w.leader()
 		if leader == old {
 			return nil
 		}
-		_, err := nodev1.NewNodeClient(w.dial("admin", leader)).TransferLeadership(w.ctx, &nodev1.TransferLeadershipRequest{TargetId: again})
+		_, err := nodev1.NewNodeClient(w.dial("admin", leader)).TransferLeadership(w.ctx, &nodev1.TransferLeadershipRequest{TargetId: oldID})
 		return errors.Join(fmt.Errorf("%s does", leader.Name), err)
 	})
-	w.steady(func() {
-		s := w.health("is unknown in gossip for long", id, func(s *nodev1.ServerHealth) bool {
+	w.requireRaftUnchanged(func() {
+		s := w.awaitHealth("is unknown in gossip and stable for 5 s", id, func(s *nodev1.ServerHealth) bool {
 			return s.GetGossip() == "unknown" && s.GetStableMs() > (5*time.Second).Milliseconds()
 		})
-		require.Zero(t, s.GetDeadMs(), "it answers")
+		require.Zero(t, s.GetDeadMs(), "a node that answers RPCs does not count as dead")
 		tr.more(100)
 	})
 	require.Equal(t, before, w.peers())
-	h.undrop(w.number(f))
-	w.failures(f, 0)
-	w.allHealthy(before)
+	h.undrop(w.hostNumber(f))
+	w.awaitFailedMembers(f, 0)
+	w.awaitAllHealthy(before)
 	require.NoError(t, w.NodeReady(w.ctx, f))
 	tr.finish()
 }
@@ -155,16 +155,16 @@ func TestSystemUDPBlocked(t *testing.T) {
 		admins[n.Admin] = n.Process
 	}
 	for admin, p := range admins {
-		w.until(p.Name+" says so", func() error { return w.hasMetric(admin, "logd_gossip_udp_silent", 1) })
+		w.until(p.Name+" reports that it receives no UDP", func() error { return w.hasMetric(admin, "logd_gossip_udp_silent", 1) })
 		w.logs(p, "none of their gossip comes over UDP")
 	}
 	f := w.follower()
 	require.NoError(t, f.Kill())
-	w.failures(f, 1)
+	w.awaitFailedMembers(f, 1)
 	tr.more(100)
 	require.NoError(t, f.Process.Start())
 	require.NoError(t, w.NodeReady(w.ctx, f))
-	w.failures(f, 0)
+	w.awaitFailedMembers(f, 0)
 	leader := w.leader()
 	require.NoError(t, leader.Kill())
 	tr.more(100)
@@ -174,7 +174,7 @@ func TestSystemUDPBlocked(t *testing.T) {
 		h.undrop(i)
 	}
 	for _, n := range w.Nodes {
-		w.until(n.Name+" hears packets", func() error {
+		w.until(n.Name+" receives UDP again", func() error {
 			if got := w.metric(n, "logd_gossip_udp_silent"); got != 0 {
 				return fmt.Errorf("%v", got)
 			}

@@ -17,14 +17,14 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// patient lengthens the heartbeat timeout, so that a busy machine does not cause elections. It is for tests that need a
-// stable leader. Each election takes longer, including the first.
-func patient(opt *harness.Options) { opt.Heartbeat = 3 * time.Second }
+// withLongHeartbeat lengthens the heartbeat timeout, so that a busy machine does not cause elections. It is for tests
+// that need a stable leader. Each election takes longer, including the first.
+func withLongHeartbeat(opt *harness.Options) { opt.Heartbeat = 3 * time.Second }
 
-// calm starts three nodes whose leader does not change when the machine is busy.
-func calm(t *testing.T, tweaks ...func(*harness.Options)) *world {
+// startStable starts three nodes whose leader does not change when the machine is busy.
+func startStable(t *testing.T, tweaks ...func(*harness.Options)) *world {
 	t.Helper()
-	tweaks = append(tweaks, patient)
+	tweaks = append(tweaks, withLongHeartbeat)
 	w := prepare(t, nil, tweaks...)
 	w.up()
 	return w
@@ -39,7 +39,7 @@ func (w *world) awaitGossip(n *harness.Node, id, state string) {
 			if other == n || !other.Running() {
 				continue
 			}
-			got, err := w.gossip(other)
+			got, err := w.gossipStates(other)
 			if err != nil {
 				return err
 			}
@@ -51,8 +51,8 @@ func (w *world) awaitGossip(n *harness.Node, id, state string) {
 	})
 }
 
-// steady requires that f changes nothing in Raft: not the leader, the term or the configuration.
-func (w *world) steady(f func()) {
+// requireRaftUnchanged requires that f changes nothing in Raft: not the leader, the term or the configuration.
+func (w *world) requireRaftUnchanged(f func()) {
 	w.t.Helper()
 	w.underOneLeader(func(leader *harness.Node) error {
 		before, peers := w.stats(leader), w.peers()
@@ -70,13 +70,13 @@ func (w *world) steady(f func()) {
 // no election, and clients notice nothing.
 func TestGossipFlaps(t *testing.T) {
 	slow(t)
-	w := calm(t)
+	w := startStable(t)
 	tr := w.load()
 	tr.more(200)
 	f := w.follower()
 	id := w.stats(f).GetNodeId()
 	w.awaitGossip(f, id, "alive")
-	w.steady(func() {
+	w.requireRaftUnchanged(func() {
 		for range 4 {
 			require.NoError(t, f.Signal(syscall.SIGSTOP))
 			w.awaitGossip(f, id, "failed")
@@ -97,26 +97,26 @@ func TestRejoinFromTheSnapshot(t *testing.T) {
 	t.Parallel()
 	w := prepare(t, nil)
 	proxyDir := filepath.Join(t.TempDir(), "proxy")
-	edit(t, w.proxy.Config, func(text string) string { return fmt.Sprintf("data_dir = %q\n", proxyDir) + text })
+	editFile(t, w.proxy.Config, func(text string) string { return fmt.Sprintf("data_dir = %q\n", proxyDir) + text })
 	w.up()
 	f := w.follower()
 	id := w.stats(f).GetNodeId()
 	w.awaitGossip(f, id, "alive")
-	nowhere := func(text string) string {
+	breakRetryJoin := func(text string) string {
 		for i := 1; i <= 3; i++ {
 			text = strings.ReplaceAll(text, fmt.Sprintf("%q", w.Host(i)+":8401"), fmt.Sprintf("%q", w.Host(200+i)+":8401"))
 		}
 		require.Contains(t, text, w.Host(201))
 		return text
 	}
-	edit(t, f.Config, nowhere)
-	edit(t, w.proxy.Config, nowhere)
-	produces := func(value string) {
+	editFile(t, f.Config, breakRetryJoin)
+	editFile(t, w.proxy.Config, breakRetryJoin)
+	mustProduce := func(value string) {
 		t.Helper()
 		_, err := produce(w.ctx, w.naive(), value)
 		require.NoError(t, err)
 	}
-	again := func(p *harness.Process, n *harness.Node, snapshot string) {
+	awaitRejoined := func(p *harness.Process, n *harness.Node, snapshot string) {
 		t.Helper()
 		if n == nil {
 			require.NoError(t, w.ProxyReady(w.ctx, w.proxy))
@@ -124,7 +124,7 @@ func TestRejoinFromTheSnapshot(t *testing.T) {
 			require.NoError(t, w.NodeReady(w.ctx, n))
 			w.awaitGossip(n, id, "alive")
 			w.until(n.Name+" sees the others", func() error {
-				states, err := w.gossip(n)
+				states, err := w.gossipStates(n)
 				if err != nil {
 					return err
 				}
@@ -146,7 +146,7 @@ func TestRejoinFromTheSnapshot(t *testing.T) {
 				return err
 			}
 			if strings.Count(string(b), "alive: node") < 2 {
-				return errors.New("they are not")
+				return errors.New("the snapshot lists fewer than two live nodes")
 			}
 			return nil
 		})
@@ -159,26 +159,26 @@ func TestRejoinFromTheSnapshot(t *testing.T) {
 		{f.Process, f, filepath.Join(f.DataDir, "gossip.snapshot")},
 		{w.proxy.Process, nil, filepath.Join(proxyDir, "gossip.snapshot")},
 	} {
-		again(x.p, x.n, x.snapshot)
+		awaitRejoined(x.p, x.n, x.snapshot)
 		require.NoError(t, x.p.Kill())
 		if x.n != nil {
 			w.awaitGossip(x.n, id, "failed")
 		}
 		require.NoError(t, x.p.Start())
-		again(x.p, x.n, x.snapshot)
-		produces("after " + x.p.Name + " is back")
+		awaitRejoined(x.p, x.n, x.snapshot)
+		mustProduce("after " + x.p.Name + " is back")
 
 		require.NoError(t, x.p.Kill())
 		if x.n != nil {
 			w.awaitGossip(x.n, id, "failed")
 		}
-		edit(t, x.snapshot, func(text string) string {
+		editFile(t, x.snapshot, func(text string) string {
 			return "\x00\x00garbage\nclock: 99999999999999999999\n" + text + "not-ali"
 		})
 		require.NoError(t, x.p.Start())
-		again(x.p, x.n, x.snapshot)
+		awaitRejoined(x.p, x.n, x.snapshot)
 		w.logs(x.p, "gossip snapshot was damaged or cut short")
-		produces("after " + x.p.Name + " is back with a damaged snapshot")
+		mustProduce("after " + x.p.Name + " is back with a damaged snapshot")
 	}
 }
 
@@ -186,8 +186,8 @@ func TestRejoinFromTheSnapshot(t *testing.T) {
 func TestLongHostsAreRefused(t *testing.T) {
 	w := prepare(t, nil)
 	long := strings.Repeat("a.", 127)
-	setting(t, w.Nodes[0], fmt.Sprintf("\nadvertise_addr = %q\n", long))
-	edit(t, w.proxy.Config, func(text string) string {
+	appendConfig(t, w.Nodes[0], fmt.Sprintf("\nadvertise_addr = %q\n", long))
+	editFile(t, w.proxy.Config, func(text string) string {
 		return strings.Replace(text, "gossip {", fmt.Sprintf("gossip {\n  advertise_address = %q", long), 1)
 	})
 	for _, argv := range [][]string{
@@ -207,7 +207,7 @@ func TestLongHostsAreRefused(t *testing.T) {
 	}
 }
 
-func edit(t *testing.T, name string, change func(string) string) {
+func editFile(t *testing.T, name string, change func(string) string) {
 	t.Helper()
 	require.NoError(t, os.WriteFile(name, []byte(change(testutil.ReadFile(t, name))), 0o600))
 }

@@ -20,27 +20,27 @@ import (
 	"github.com/logd-io/logd/test/history/linear"
 )
 
-// app is the principal of proxies that must recognise each other's request ids.
-const app = "app"
+// appPrincipal is the principal of proxies that must recognise each other's request ids.
+const appPrincipal = "app"
 
-// ofApp makes app the principal of every proxy.
-func ofApp(o *harness.Options) { o.ProxyConfig += "principal = \"" + app + "\"\n" }
+// withAppPrincipal makes app the principal of every proxy.
+func withAppPrincipal(o *harness.Options) { o.ProxyConfig += "principal = \"" + appPrincipal + "\"\n" }
 
-// recorded returns a recorded connection to p without its own session. All such clients of a plaintext proxy
+// recordedConn returns a recorded connection to p without its own session. All such clients of a plaintext proxy
 // share one session.
-func (w *world) recorded(r *history.Recorder, name string, p *harness.Proxy, principal string) *history.Conn {
+func (w *world) recordedConn(r *history.Recorder, name string, p *harness.Proxy, principal string) *history.Conn {
 	return r.Conn(w.naiveTo(p), history.Caller{Name: name, Session: p.Name, Principal: principal})
 }
 
 // naiveTo returns a connection that knows only the address of p.
 func (w *world) naiveTo(p *harness.Proxy, opts ...grpc.DialOption) *grpc.ClientConn {
-	return w.own(harness.Naive(p.Addr, opts...))
+	return w.closeOnCleanup(harness.Naive(p.Addr, opts...))
 }
 
-// verify reads [from, next) of every node's log. It requires that r's history agrees with the logs and with itself, and
-// that Porcupine accepts it too. It saves a failing history to a file. If LOGD_HISTORY names a folder, it saves a
-// passing history too.
-func (w *world) verify(r *history.Recorder, from, next uint64) (*history.History, *history.Report) {
+// verifyHistory reads [from, next) of every node's log. It requires that r's history agrees with the logs and with
+// itself, and that Porcupine accepts it too. It saves a failing history to a file. If LOGD_HISTORY names a folder, it
+// saves a passing history too.
+func (w *world) verifyHistory(r *history.Recorder, from, next uint64) (*history.History, *history.Report) {
 	w.t.Helper()
 	w.addLogs(r, "", from, next)
 	h := r.History()
@@ -48,10 +48,10 @@ func (w *world) verify(r *history.Recorder, from, next uint64) (*history.History
 	w.t.Log(report)
 	seed := rand.Uint64()
 	samples, err := linear.Sample(h, rand.New(rand.NewPCG(seed, 0)), 20, 40, time.Second)
-	w.t.Logf("Porcupine: %d samples, %d operations, %d given up for time", samples.Windows, samples.Ops, samples.Unknown)
+	w.t.Logf("Porcupine: %d samples, %d operations, %d timed out", samples.Windows, samples.Ops, samples.Unknown)
 	err = errors.Join(report.Err(), err)
 	if err != nil || os.Getenv("LOGD_HISTORY") != "" {
-		w.t.Logf("kept: %s", w.keep(h, historyFolder()))
+		w.t.Logf("history saved in %s", w.saveHistory(h, historyFolder()))
 	}
 	require.NoError(w.t, err, "seed of the samples %d", seed)
 	return h, report
@@ -78,11 +78,11 @@ func addLog(ctx context.Context, r *history.Recorder, conn grpc.ClientConnInterf
 	return err
 }
 
-// historyFolder is where histories are kept.
+// historyFolder returns the folder for saved histories.
 func historyFolder() string { return cmp.Or(os.Getenv("LOGD_HISTORY"), os.TempDir()) }
 
-// keep writes h to a file for checkhistory.
-func (w *world) keep(h *history.History, folder string) string {
+// saveHistory writes h to a file for checkhistory.
+func (w *world) saveHistory(h *history.History, folder string) string {
 	w.t.Helper()
 	name := strings.ReplaceAll(w.t.Name(), "/", "-") + time.Now().Format("-20060102-150405") + ".jsonl.gz"
 	f, err := os.Create(filepath.Join(folder, name))

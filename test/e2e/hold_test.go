@@ -22,19 +22,19 @@ import (
 	"github.com/logd-io/logd/test/history"
 )
 
-// ledger counts the answers that clients got, and keeps the errors that no client should get.
-type ledger struct {
-	mu      sync.Mutex
-	reasons map[apierr.Reason]int
-	wrong   []error
+// outcomeCounts counts the answers that clients got, and keeps the errors that no client should get.
+type outcomeCounts struct {
+	mu         sync.Mutex
+	reasons    map[apierr.Reason]int
+	unexpected []error
 }
 
-func newLedger() *ledger { return &ledger{reasons: map[apierr.Reason]int{}} }
+func newOutcomeCounts() *outcomeCounts { return &outcomeCounts{reasons: map[apierr.Reason]int{}} }
 
-// acknowledged is the key under which a ledger counts successful answers.
+// acknowledged is the key under which outcomeCounts counts successful answers.
 const acknowledged apierr.Reason = "acknowledged"
 
-func (l *ledger) note(err error) {
+func (l *outcomeCounts) add(err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	reason := apierr.ReasonOf(err)
@@ -45,22 +45,22 @@ func (l *ledger) note(err error) {
 	case reason == "" && (status.Code(err) == codes.DeadlineExceeded || status.Code(err) == codes.Canceled):
 		reason = apierr.Reason(status.Code(err).String())
 	default:
-		l.wrong = append(l.wrong, err)
+		l.unexpected = append(l.unexpected, err)
 	}
 	l.reasons[reason]++
 }
 
-func (l *ledger) count(reason apierr.Reason) int {
+func (l *outcomeCounts) count(reason apierr.Reason) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.reasons[reason]
 }
 
-// TestHeldTooLong repeatedly takes the majority away for longer than proxies hold produces. Clients then get
-// errors, and each error must be true. A NOT_SENT record is never in the log, an acknowledged one is there
-// once, and any other at most once. A record that is repeated with its request id, through any proxy, is there
+// TestErrorsAfterHoldTimeoutAreAccurate repeatedly takes the majority away for longer than proxies hold produces.
+// Clients then get errors, and each error must be true. A NOT_SENT record is never in the log, an acknowledged one is
+// there once, and any other at most once. A record that is repeated with its request id, through any proxy, is there
 // once.
-func TestHeldTooLong(t *testing.T) {
+func TestErrorsAfterHoldTimeoutAreAccurate(t *testing.T) {
 	slow(t)
 	t.Parallel()
 	w := prepare(t, nil)
@@ -75,19 +75,19 @@ func TestHeldTooLong(t *testing.T) {
 	r := history.NewRecorder()
 	var clients []logv1.LogClient
 	for i := range 8 {
-		clients = append(clients, logv1.NewLogClient(w.recorded(r, fmt.Sprint("client ", i), proxies[i%2], app)))
+		clients = append(clients, logv1.NewLogClient(w.recordedConn(r, fmt.Sprint("client ", i), proxies[i%2], appPrincipal)))
 	}
 
-	l := newLedger()
+	l := newOutcomeCounts()
 	ctx, stop := context.WithCancel(w.ctx)
 	defer stop()
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer stop()
-	begin := func(p int, one func(n uint64)) {
+	startProducer := func(p int, produceOne func(n uint64)) {
 		wg.Go(func() {
 			for i := uint64(0); ctx.Err() == nil; i++ {
-				one(uint64(p)<<32 | i)
+				produceOne(uint64(p)<<32 | i)
 				harness.Sleep(ctx, rand.N(10*time.Millisecond))
 			}
 		})
@@ -96,7 +96,7 @@ func TestHeldTooLong(t *testing.T) {
 		return &logv1.ProduceRequest{Record: &logv1.Record{Value: harness.Value(n, nil)}}
 	}
 	for p := range 24 {
-		begin(p, func(n uint64) { // some calls have a deadline, and some are cancelled midway
+		startProducer(p, func(n uint64) { // some calls have a deadline, and some are cancelled midway
 			call, cancel := w.ctx, context.CancelFunc(func() {})
 			switch p % 3 {
 			case 1:
@@ -108,22 +108,22 @@ func TestHeldTooLong(t *testing.T) {
 			}
 			defer cancel()
 			_, err := clients[p%len(clients)].Produce(call, record(n))
-			l.note(err)
+			l.add(err)
 		})
 	}
 	for p := 100; p < 108; p++ {
-		begin(p, func(n uint64) { // retry through any proxy until it is appended
+		startProducer(p, func(n uint64) { // retry through any proxy until it is appended
 			for try := 0; w.ctx.Err() == nil; try++ {
 				call, cancel := context.WithTimeout(w.ctx, 20*time.Millisecond+rand.N(900*time.Millisecond))
 				call = metadata.AppendToOutgoingContext(call, "logd-request-id", fmt.Sprint(n))
 				_, err := clients[(p+try)%len(clients)].Produce(call, record(n))
 				cancel()
 				if err == nil {
-					l.note(nil)
+					l.add(nil)
 					if try%2 == 0 { // and once more, as if the answer had been lost
 						_, err = clients[(p+try+1)%len(clients)].Produce(metadata.AppendToOutgoingContext(w.ctx, "logd-request-id", fmt.Sprint(n)), record(n))
 						if err == nil {
-							l.note(nil)
+							l.add(nil)
 						}
 					}
 					return
@@ -161,33 +161,33 @@ func TestHeldTooLong(t *testing.T) {
 	w.pause(time.Second)
 	stop()
 	wg.Wait()
-	require.NoError(t, errors.Join(l.wrong...))
+	require.NoError(t, errors.Join(l.unexpected...))
 	t.Log(l.reasons)
 	require.NotZero(t, l.reasons[acknowledged])
-	require.NotZero(t, l.reasons[apierr.ReasonNotSent], "nothing was held for too long")
+	require.NotZero(t, l.reasons[apierr.ReasonNotSent], "no produce reached the hold timeout")
 
 	// Batches that are frozen in a proxy may still be on their way. Compare the logs at a position after all
 	// records of these clients.
 	var next uint64
 	for i := range proxies {
 		n := uint64(1<<60) + uint64(i)
-		w.until("a record comes after everything", func() error { // this produce may exceed the hold timeout too
+		w.until("a final record is appended", func() error { // this produce may exceed the hold timeout too
 			resp, err := clients[i].Produce(w.ctx, record(n))
-			l.note(err)
+			l.add(err)
 			next = max(next, resp.GetOffset()+1)
 			n += uint64(len(proxies)) // use another record, since the outcome of this one may be unknown
 			return err
 		})
 	}
-	require.NoError(t, errors.Join(l.wrong...))
-	_, report := w.verify(r, 0, next)
+	require.NoError(t, errors.Join(l.unexpected...))
+	_, report := w.verifyHistory(r, 0, next)
 	require.NotZero(t, report.Refused)
 	require.NotZero(t, report.Unknown)
 }
 
-// produceStream sends records until the stream fails or the context named soon ends. Records after the one that failed
+// produceStream sends records until the stream fails or sendCtx ends. Records after the one that failed
 // must not be in the log either, which the checker verifies.
-func produceStream(ctx, soon context.Context, client logv1.LogClient, l *ledger, first uint64) {
+func produceStream(ctx, sendCtx context.Context, client logv1.LogClient, l *outcomeCounts, first uint64) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	s, err := client.ProduceStream(ctx)
@@ -197,11 +197,11 @@ func produceStream(ctx, soon context.Context, client logv1.LogClient, l *ledger,
 	var sending sync.WaitGroup
 	defer sending.Wait()
 	sending.Go(func() {
-		for n := first; soon.Err() == nil; n++ {
+		for n := first; sendCtx.Err() == nil; n++ {
 			if s.Send(&logv1.ProduceRequest{Record: &logv1.Record{Value: harness.Value(n, nil)}}) != nil {
 				return
 			}
-			harness.Sleep(soon, rand.N(2*time.Millisecond))
+			harness.Sleep(sendCtx, rand.N(2*time.Millisecond))
 		}
 		_ = s.CloseSend()
 	})
@@ -210,7 +210,7 @@ func produceStream(ctx, soon context.Context, client logv1.LogClient, l *ledger,
 		if errors.Is(err, io.EOF) {
 			return
 		}
-		l.note(err)
+		l.add(err)
 		if err != nil {
 			return
 		}

@@ -25,8 +25,8 @@ type httpUser struct {
 	dir string
 }
 
-// needs skips the test unless the command succeeds.
-func (u httpUser) needs(argv ...string) {
+// skipUnless skips the test unless the command succeeds.
+func (u httpUser) skipUnless(argv ...string) {
 	if err := exec.Command(argv[0], argv[1:]...).Run(); err != nil {
 		u.Skipf("SKIPPED: %q: %v", argv, err)
 	}
@@ -44,15 +44,15 @@ func (u httpUser) run(argv ...string) string {
 	return strings.TrimSpace(testutil.Output(u, u.command(argv...)))
 }
 
-// here replaces the default proxy address in a text from the docs with the address of the test's proxy.
-func (u httpUser) here(text string) string {
+// localize replaces the default proxy address in a text from the docs with the address of the test's proxy.
+func (u httpUser) localize(text string) string {
 	return strings.ReplaceAll(text, "localhost:8410", u.w.proxy.Addr)
 }
 
 func TestSystemHTTP(t *testing.T) {
 	const python = "/usr/bin/python3" // Debian's Python, which finds the python3-grpcio package
-	w := prepare(t, nil, patient)
-	user := func(name, testdata string, test func(httpUser)) {
+	w := prepare(t, nil, withLongHeartbeat)
+	runAsUser := func(name, testdata string, test func(httpUser)) {
 		t.Run(name, func(t *testing.T) {
 			u := httpUser{t, w, t.TempDir()}
 			require.NoError(t, os.CopyFS(u.dir, os.DirFS(filepath.Join("testdata", testdata))))
@@ -60,7 +60,7 @@ func TestSystemHTTP(t *testing.T) {
 		})
 	}
 	operator := httpUser{t, w, t.TempDir()}
-	operator.needs("curl", "--version")
+	operator.skipUnless("curl", "--version")
 	var token string
 	for _, b := range docBlocks(t, "docs/ops/security.md") {
 		if b.info == "sh token" {
@@ -69,21 +69,21 @@ func TestSystemHTTP(t *testing.T) {
 	}
 	gateway, err := w.AddProxy("")
 	require.NoError(t, err)
-	own, client, conf := w.Cert(gateway.Name), w.Cert("client"), filepath.Join(operator.dir, "tls.hcl")
+	gatewayCert, client, conf := w.Cert(gateway.Name), w.Cert("client"), filepath.Join(operator.dir, "tls.hcl")
 	require.NoError(t, os.WriteFile(conf, fmt.Appendf(nil, "listener {\n token_file = %q\n tls {\n ca_file = %q\n cert_file = %q\n key_file = %q\n }\n}\n",
-		filepath.Join(operator.dir, "tokens"), own.CA, own.Cert, own.Key), 0o600))
+		filepath.Join(operator.dir, "tokens"), gatewayCert.CA, gatewayCert.Cert, gatewayCert.Key), 0o600))
 	gateway.Args = append(gateway.Args, "-config", conf)
 	w.up()
-	home := "http://" + w.proxy.Addr
+	baseURL := "http://" + w.proxy.Addr
 
-	user("the commands of the docs", "http", func(u httpUser) {
+	runAsUser("the commands of the docs", "http", func(u httpUser) {
 		for _, b := range append(docBlocks(u.T, "docs/clients.md"), docBlocks(u.T, "docs/http.md")...) {
 			if b.info == "sh dev" {
-				u.run("sh", "-exc", `curl() { command curl -sS --fail-with-body "$@"; }`+"\n"+u.here(strings.Join(b.body, "\n")))
+				u.run("sh", "-exc", `curl() { command curl -sS --fail-with-body "$@"; }`+"\n"+u.localize(strings.Join(b.body, "\n")))
 			}
 		}
 	})
-	user("curl reads its writes over TLS", "http", func(u httpUser) {
+	runAsUser("curl reads its writes over TLS", "http", func(u httpUser) {
 		url := "https://" + gateway.Addr + "/v1/topics/curl/records"
 		for i := range 6 {
 			curl := func(args ...string) string {
@@ -94,25 +94,25 @@ func TestSystemHTTP(t *testing.T) {
 			require.Equal(u, fmt.Sprint("v", i), curl(fmt.Sprint(url, "/", i)))
 		}
 		require.Contains(u, u.run("curl", "-sS", "--cacert", client.CA, url), "UNAUTHENTICATED")
-		require.Contains(u, u.run("curl", "-sS", "--http2", home+"/v1/topics"), `"curl"`)
+		require.Contains(u, u.run("curl", "-sS", "--http2", baseURL+"/v1/topics"), `"curl"`)
 	})
 	for file, program := range map[string]string{"plain.py": python, "plain.mjs": "node", "Plain.java": "java"} {
-		user(file, "http", func(u httpUser) {
-			u.needs(program, "--version")
-			require.Equal(u, "413 INVALID", u.run(program, file, home+"/v1/topics/"+file+"/records"))
+		runAsUser(file, "http", func(u httpUser) {
+			u.skipUnless(program, "--version")
+			require.Equal(u, "413 INVALID", u.run(program, file, baseURL+"/v1/topics/"+file+"/records"))
 		})
 	}
-	user("gRPC over TLS", "http", func(u httpUser) {
-		u.needs(python, "-c", "import grpc")
+	runAsUser("gRPC over TLS", "http", func(u httpUser) {
+		u.skipUnless(python, "-c", "import grpc")
 		require.Equal(u, "2", u.run(python, "grpc_tls.py", gateway.Addr, client.CA, client.Key, client.Cert))
-		u.needs("node", "--version")
+		u.skipUnless("node", "--version")
 		require.Equal(u, "0", u.run("node", "grpc_tls.mjs", gateway.Addr, client.CA, client.Key, client.Cert))
 	})
-	user("the programs of the docs", "http", httpUser.runPrograms)
-	user("a generated client", "openapi", func(u httpUser) {
-		u.run("curl", "-sSfO", home+"/openapi.json")
+	runAsUser("the programs of the docs", "http", httpUser.runPrograms)
+	runAsUser("a generated client", "openapi", func(u httpUser) {
+		u.run("curl", "-sSfO", baseURL+"/openapi.json")
 		u.run("go", "tool", "oapi-codegen", "-generate", "types,client", "-package", "main", "-o", "client.go", "openapi.json")
-		u.run("go", "run", "-buildvcs=false", ".", home)
+		u.run("go", "run", "-buildvcs=false", ".", baseURL)
 	})
 }
 
@@ -126,7 +126,7 @@ func (u httpUser) runPrograms() {
 			continue
 		}
 		file := filepath.Join(u.dir, "Orders."+language)
-		require.NoError(u, os.WriteFile(file, []byte(strings.ReplaceAll(u.here(strings.Join(b.body, "\n")), "orders", "in_"+language)), 0o600))
+		require.NoError(u, os.WriteFile(file, []byte(strings.ReplaceAll(u.localize(strings.Join(b.body, "\n")), "orders", "in_"+language)), 0o600))
 		argv := []string{language, file}
 		switch language {
 		case "python":

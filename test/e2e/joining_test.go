@@ -16,7 +16,7 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-func (w *world) remove(id string) {
+func (w *world) removePeer(id string) {
 	w.t.Helper()
 	w.until(id+" is removed", func() error {
 		_, err := nodev1.NewNodeClient(w.dial("admin", w.leader())).RemovePeer(w.ctx, &nodev1.RemovePeerRequest{Id: id})
@@ -30,7 +30,7 @@ func (w *world) remove(id string) {
 // A node with the data of another cluster is kept out, and says which cluster the data belongs to.
 func TestDataOfAnotherCluster(t *testing.T) {
 	w := start(t)
-	first := w.formed(w.Nodes...)
+	first := w.awaitCluster(w.Nodes...)
 	w.kill(w.Nodes...)
 	require.NoError(t, w.proxy.Kill())
 	stray := w.Nodes[2]
@@ -38,7 +38,7 @@ func TestDataOfAnotherCluster(t *testing.T) {
 	require.NoError(t, os.Rename(stray.DataDir, kept))
 	w.wipe(w.Nodes...)
 	w.boot(w.Nodes...)
-	second := w.formed(w.Nodes...)
+	second := w.awaitCluster(w.Nodes...)
 	require.NotEqual(t, first, second)
 	require.NoError(t, w.proxy.Start())
 
@@ -46,8 +46,8 @@ func TestDataOfAnotherCluster(t *testing.T) {
 	w.wipe(stray)
 	require.NoError(t, os.Rename(kept, stray.DataDir))
 	w.boot(stray)
-	w.says(stray, "not caught up", "no other node is alive in gossip")
-	w.until("the others, or it, say why", func() error {
+	w.awaitNotReadyReason(stray, "not caught up", "no other node is alive in gossip")
+	w.until("a node logs the cluster mismatch", func() error {
 		for _, n := range w.Nodes {
 			out, err := os.ReadFile(n.Log)
 			if err != nil {
@@ -57,7 +57,7 @@ func TestDataOfAnotherCluster(t *testing.T) {
 				return nil
 			}
 		}
-		return errors.New("no word of it")
+		return errors.New("no log mentions the first cluster")
 	})
 	require.Equal(t, first, w.stats(stray).GetClusterId())
 	for _, n := range w.Nodes[:2] {
@@ -70,12 +70,12 @@ func TestDataOfAnotherCluster(t *testing.T) {
 
 // Names in retry_join that do not resolve delay nothing.
 func TestNamesThatDoNotResolve(t *testing.T) {
-	w := without(t, 3)
+	w := prepareNodes(t, 3)
 	for _, n := range w.Nodes {
-		rewrite(t, n.Config, "retry_join       = [", `retry_join       = ["nobody.invalid:8401", `)
+		replaceInFile(t, n.Config, "retry_join       = [", `retry_join       = ["nobody.invalid:8401", `)
 	}
 	w.boot(w.Nodes...)
-	w.formed(w.Nodes...)
+	w.awaitCluster(w.Nodes...)
 }
 
 // An id that an operator removed cannot rejoin, whether its node was down or running during the removal. In both cases
@@ -84,13 +84,13 @@ func TestLongARemovedIDStaysOut(t *testing.T) {
 	t.Parallel()
 	long(t)
 	w := start(t)
-	uuid := w.formed(w.Nodes...)
+	uuid := w.awaitCluster(w.Nodes...)
 	n := w.follower()
 	old := w.stats(n).GetNodeId()
 	w.kill(n)
-	w.remove(old)
+	w.removePeer(old)
 	w.boot(n)
-	w.tells(n, "not part of the cluster any more", old+" was removed from the cluster", "remove its data_dir")
+	w.awaitReasonEverywhere(n, "not part of the cluster any more", old+" was removed from the cluster", "remove its data_dir")
 	require.Len(t, w.stats(w.leader()).GetPeers(), 2)
 	// The join is also refused when sent by hand to any node.
 	for _, through := range w.Nodes {
@@ -104,13 +104,13 @@ func TestLongARemovedIDStaysOut(t *testing.T) {
 	w.kill(n)
 	w.wipe(n)
 	w.boot(n)
-	require.Equal(t, uuid, w.formed(w.Nodes...))
+	require.Equal(t, uuid, w.awaitCluster(w.Nodes...))
 
 	// This node sees its removal. It exits, and still knows after a restart.
 	n = w.follower()
 	old = w.stats(n).GetNodeId()
-	w.remove(old)
-	w.until("it notices", func() error {
+	w.removePeer(old)
+	w.until("the node notices its removal", func() error {
 		if !n.Running() {
 			return nil
 		}
@@ -122,11 +122,11 @@ func TestLongARemovedIDStaysOut(t *testing.T) {
 	})
 	w.kill(n)
 	w.boot(n)
-	w.tells(n, "not part of the cluster any more", old)
+	w.awaitReasonEverywhere(n, "not part of the cluster any more", old)
 	w.kill(n)
 	w.wipe(n)
 	w.boot(n)
-	require.Equal(t, uuid, w.formed(w.Nodes...))
+	require.Equal(t, uuid, w.awaitCluster(w.Nodes...))
 }
 
 // A follower that is asked to admit a node names the leader, and changes nothing. The node finds the leader
@@ -135,7 +135,7 @@ func TestJoinThroughFollowers(t *testing.T) {
 	slow(t)
 	t.Parallel()
 	w := start(t)
-	uuid := w.formed(w.Nodes...)
+	uuid := w.awaitCluster(w.Nodes...)
 	fresh, err := w.AddNode(0)
 	require.NoError(t, err)
 	require.NoError(t, vfs.OS{}.MkdirAll(fresh.DataDir))
@@ -151,9 +151,9 @@ func TestJoinThroughFollowers(t *testing.T) {
 			}
 			_, err := nodev1.NewNodeClient(w.dial(fresh.Name, n)).Join(w.ctx, req)
 			if err == nil { // it has just been elected
-				w.remove(id)
+				w.removePeer(id)
 			}
-			if err := w.namesTheLeader(err, leader); err != nil {
+			if err := w.checkNotLeaderError(err, leader); err != nil {
 				return err
 			}
 		}
@@ -169,11 +169,11 @@ func TestJoinThroughFollowers(t *testing.T) {
 			moved++
 		}
 		require.NoError(t, w.NodeReady(w.ctx, fresh))
-		require.Equal(t, uuid, w.formed(w.Nodes...))
+		require.Equal(t, uuid, w.awaitCluster(w.Nodes...))
 		require.Equal(t, id, w.stats(fresh).GetNodeId())
 		w.kill(fresh)
 		w.wipe(fresh)
-		w.remove(id)
+		w.removePeer(id)
 		require.NoError(t, vfs.OS{}.MkdirAll(fresh.DataDir))
 		id, err = datadir.LoadNodeID(vfs.OS{}, fresh.DataDir, fresh.Name)
 		require.NoError(t, err)

@@ -31,7 +31,7 @@ type ringKey struct {
 func TestGossipKeyRotatesUnderLoad(t *testing.T) {
 	slow(t)
 	t.Parallel()
-	w := calm(t)
+	w := startStable(t)
 	// The load does not go through the proxy that is restarted.
 	second, err := w.AddProxy("")
 	require.NoError(t, err)
@@ -51,11 +51,11 @@ func TestGossipKeyRotatesUnderLoad(t *testing.T) {
 
 	tr := w.load()
 	tr.more(500)
-	awaitKeyring := func(has, speaks map[string]int, members int) {
+	awaitKeyring := func(has, encrypting map[string]int, members int) {
 		t.Helper()
-		w.until("the keyring", func() error {
+		w.until("the keyring has the expected keys", func() error {
 			for _, k := range w.keyring("list") {
-				if k.Members != members || k.Has != has[k.ID] || k.Speaks != speaks[k.ID] {
+				if k.Members != members || k.Has != has[k.ID] || k.Speaks != encrypting[k.ID] {
 					return fmt.Errorf("%+v", k)
 				}
 			}
@@ -72,7 +72,7 @@ func TestGossipKeyRotatesUnderLoad(t *testing.T) {
 	}
 
 	require.Contains(t, w.keyringRefused("use", newID), "no member has a key")
-	w.undisturbed(func() { w.keyring("install", newFile) })
+	w.requireNoGossipFailures(func() { w.keyring("install", newFile) })
 	require.Contains(t, w.keyringRefused("remove", oldID), "5 of 5 members encrypt with key "+oldID)
 
 	// The proxy restarts with only the old key, so a switch to the new key would cut it off.
@@ -85,7 +85,7 @@ func TestGossipKeyRotatesUnderLoad(t *testing.T) {
 	restart(w.follower().Process) // a node keeps its keyring across a restart
 	awaitKeyring(map[string]int{oldID: 5, newID: 5}, map[string]int{oldID: 5}, 5)
 
-	w.undisturbed(func() {
+	w.requireNoGossipFailures(func() {
 		w.keyring("use", newID)
 		tr.more(500)
 		awaitKeyring(map[string]int{oldID: 5, newID: 5}, map[string]int{newID: 5}, 5)
@@ -95,7 +95,7 @@ func TestGossipKeyRotatesUnderLoad(t *testing.T) {
 	awaitKeyring(map[string]int{oldID: 5, newID: 5}, map[string]int{oldID: 1, newID: 4}, 5)
 	require.Contains(t, w.keyringRefused("remove", oldID), "1 of 5 members encrypt with key "+oldID)
 	replaceFile(t, keyFile, newText)
-	w.undisturbed(func() {
+	w.requireNoGossipFailures(func() {
 		w.keyring("use", newID)
 		w.keyring("remove", oldFile)
 		tr.more(500)
@@ -107,7 +107,7 @@ func TestGossipKeyRotatesUnderLoad(t *testing.T) {
 	tr.more(500)
 	tr.finish()
 	for _, p := range w.Processes() {
-		require.NotContains(t, testutil.ReadFile(t, p.Log), strings.TrimSpace(newText), "a key in the log")
+		require.NotContains(t, testutil.ReadFile(t, p.Log), strings.TrimSpace(newText), "the log must not contain the key")
 	}
 	t.Logf("%d records, none failed, the slowest took %s", tr.Acked(), tr.LongestWait())
 }
@@ -163,8 +163,8 @@ func (w *world) keyringRefused(args ...string) string {
 	return errs.String()
 }
 
-// undisturbed requires that no member considers another failed while f runs.
-func (w *world) undisturbed(f func()) {
+// requireNoGossipFailures requires that no member considers another failed while f runs.
+func (w *world) requireNoGossipFailures(f func()) {
 	w.t.Helper()
 	failures := func() (n int) {
 		for _, p := range w.Processes() {

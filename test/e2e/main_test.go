@@ -75,9 +75,9 @@ func slow(t *testing.T) {
 	}
 }
 
-// patience is how long anything may take before a test gives up. No test asserts a time, so this only ends a
+// waitTimeout is how long anything may take before a test gives up. No test asserts a time, so this only ends a
 // wait that hangs.
-const patience = 90 * time.Second
+const waitTimeout = 90 * time.Second
 
 // world is a running cluster with one proxy.
 type world struct {
@@ -169,11 +169,11 @@ func (w *world) naive() *grpc.ClientConn {
 
 // dial returns a direct connection to a node.
 func (w *world) dial(cert string, n *harness.Node) *grpc.ClientConn {
-	return w.own(w.Dial(cert, n))
+	return w.closeOnCleanup(w.Dial(cert, n))
 }
 
-// own returns conn and closes it at the end of the test. It ends the test if err is not nil.
-func (w *world) own(conn *grpc.ClientConn, err error) *grpc.ClientConn {
+// closeOnCleanup returns conn and closes it at the end of the test. It ends the test if err is not nil.
+func (w *world) closeOnCleanup(conn *grpc.ClientConn, err error) *grpc.ClientConn {
 	w.t.Helper()
 	require.NoError(w.t, err)
 	w.t.Cleanup(func() { _ = conn.Close() })
@@ -182,7 +182,7 @@ func (w *world) own(conn *grpc.ClientConn, err error) *grpc.ClientConn {
 
 func (w *world) leader() *harness.Node {
 	w.t.Helper()
-	ctx, cancel := context.WithTimeoutCause(w.ctx, patience, errors.New("no leader for too long"))
+	ctx, cancel := context.WithTimeoutCause(w.ctx, waitTimeout, errors.New("no leader for too long"))
 	defer cancel()
 	n, err := w.Leader(ctx)
 	require.NoError(w.t, err)
@@ -203,7 +203,7 @@ func (w *world) underOneLeader(f func(leader *harness.Node) error) {
 	if w.stats(next).GetTerm() == term {
 		require.NoError(w.t, err)
 	}
-	w.t.Logf("once more, since there was an election: %v", err)
+	w.t.Logf("retrying after an election: %v", err)
 	require.NoError(w.t, f(next), "after an election")
 }
 
@@ -221,7 +221,7 @@ func (w *world) follower() *harness.Node {
 
 func (w *world) until(what string, ok func() error) {
 	w.t.Helper()
-	require.NoError(w.t, harness.Within(w.ctx, patience, what, ok))
+	require.NoError(w.t, harness.Within(w.ctx, waitTimeout, what, ok))
 }
 
 // logs waits until p's log has a line that matches pattern. A process's actions may be visible before it logs them.
@@ -243,8 +243,8 @@ func (w *world) load() *traffic { return w.loadOf(w.proxy, "") }
 // loadOf starts naive producers of those topics, and a naive tail of the first, on p. It creates the
 // named topics.
 func (w *world) loadOf(p *harness.Proxy, topics ...string) *traffic {
-	w.create(topics...)
-	tr := &traffic{w: w, Load: &harness.Load{Producers: 16, Topics: topics}, ended: make(chan struct{}), tailed: make(chan error, 1)}
+	w.createTopics(topics...)
+	tr := &traffic{w: w, Load: &harness.Load{Producers: 16, Topics: topics}, ended: make(chan struct{}), tailErr: make(chan error, 1)}
 	if testing.Short() || testutil.Race {
 		tr.Pace = tr.pace
 	}
@@ -258,8 +258,8 @@ func (w *world) loadOf(p *harness.Proxy, topics ...string) *traffic {
 	tailDone := make(chan struct{})
 	go func() { // joined by the cleanup
 		defer close(tailDone)
-		tr.tailed <- harness.Tail(ctx, tailConn, 0, func(rec *logv1.Record) bool {
-			tr.seen.Store(rec.GetOffset() + 1)
+		tr.tailErr <- harness.Tail(ctx, tailConn, 0, func(rec *logv1.Record) bool {
+			tr.tailNext.Store(rec.GetOffset() + 1)
 			return true
 		})
 	}()
@@ -287,11 +287,11 @@ func (w *world) topicEnd(cert, topic string) (next uint64) {
 
 // askAny calls the running nodes in turn until a call succeeds. Any goroutine may use it.
 func (w *world) askAny(ctx context.Context, cert string, call func(context.Context, grpc.ClientConnInterface) error) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 	ask := func(n *harness.Node) error {
 		if !n.Running() {
-			return errors.New("it does not run")
+			return errors.New("the node is not running")
 		}
 		conn, err := w.Dial(cert, n)
 		if err != nil {

@@ -25,8 +25,9 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// twoClusters starts a source and a target, each with its own certificate authority. It also returns a client of the source.
-func twoClusters(t *testing.T, nodes int, limit time.Duration) (a, b *world, source *client.Client) {
+// startTwoClusters starts a source and a target, each with its own certificate authority. It also returns a client of
+// the source.
+func startTwoClusters(t *testing.T, nodes int, limit time.Duration) (a, b *world, source *client.Client) {
 	t.Helper()
 	tweak := func(o *harness.Options) { o.Nodes, o.Heartbeat = nodes, time.Duration(nodes)*100*time.Millisecond }
 	a, b = prepareFor(t, nil, limit, tweak), prepareFor(t, nil, limit, tweak)
@@ -42,8 +43,8 @@ func twoClusters(t *testing.T, nodes int, limit time.Duration) (a, b *world, sou
 func TestSystemMirrorSurvivesKills(t *testing.T) {
 	kills, err := strconv.Atoi(cmp.Or(os.Getenv("LOGD_TEST_MIRROR_KILLS"), "36"))
 	require.NoError(t, err)
-	a, b, source := twoClusters(t, 3, 4*time.Minute+time.Duration(kills)*2*time.Second)
-	a.create("first")
+	a, b, source := startTwoClusters(t, 3, 4*time.Minute+time.Duration(kills)*2*time.Second)
+	a.createTopics("first")
 	ctx, cancel := context.WithCancel(a.ctx)
 	var producers errgroup.Group
 	t.Cleanup(func() { cancel(); _ = producers.Wait() })
@@ -72,7 +73,7 @@ func TestSystemMirrorSurvivesKills(t *testing.T) {
 			if b.logEnd("admin") > end {
 				return nil
 			}
-			return fmt.Errorf("its log ends with\n%s", mirror.Tail(5))
+			return fmt.Errorf("the mirror's log ends with\n%s", mirror.Tail(5))
 		})
 	}
 	period := max(18, kills/20) // a leader is killed once per this many kills of the mirror
@@ -91,7 +92,7 @@ func TestSystemMirrorSurvivesKills(t *testing.T) {
 		require.NoError(t, mirror.Kill())
 	}
 	require.NoError(t, mirror.Start())
-	promote := append([]string{"mirror", "promote", "-timeout", patience.String()}, harness.MirrorFlags(a.Cluster, b.Cluster)...)
+	promote := append([]string{"mirror", "promote", "-timeout", waitTimeout.String()}, harness.MirrorFlags(a.Cluster, b.Cluster)...)
 	out, err := exec.CommandContext(ctx, mirror.Path, promote...).CombinedOutput()
 	require.NoError(t, err, string(out))
 	require.ErrorContains(t, producers.Wait(), "is sealed")
@@ -140,8 +141,8 @@ func requireCopy(t *testing.T, a, b *world, topic *logv1.Topic) []*logv1.Record 
 	return want
 }
 
-// mirrorDesk runs the commands of docs/ops/mirror.md against a source cluster (a) and a target cluster (b).
-type mirrorDesk struct {
+// mirrorRunbook runs the commands of docs/ops/mirror.md against a source cluster (a) and a target cluster (b).
+type mirrorRunbook struct {
 	t      *testing.T
 	a, b   *world
 	source *client.Client
@@ -150,27 +151,27 @@ type mirrorDesk struct {
 }
 
 func TestSystemMirrorRunbook(t *testing.T) {
-	d := &mirrorDesk{t: t, dir: t.TempDir()}
-	d.a, d.b, d.source = twoClusters(t, 1, 4*time.Minute)
+	d := &mirrorRunbook{t: t, dir: t.TempDir()}
+	d.a, d.b, d.source = startTwoClusters(t, 1, 4*time.Minute)
 	d.produce("orders.eu")
 	d.produce("orders.old")
-	blocks, shown := docBlocks(t, "docs/ops/mirror.md"), ""
+	blocks, output := docBlocks(t, "docs/ops/mirror.md"), ""
 	for i, block := range blocks {
 		switch block.info {
 		case "hcl":
 			d.configure(strings.Join(block.body, "\n") + "\n")
 		case "test":
-			d.happen(block.body[0])
+			d.applyDirective(block.body[0])
 		case "text":
-			require.NoError(t, shows(block.body, shown), "line %d", block.line)
+			require.NoError(t, matchOutput(block.body, output), "line %d", block.line)
 		case "sh mirror until":
 			d.b.until(block.body[0], func() error {
-				shown = d.run(d.b, block.body[0])
-				return shows(blocks[i+1].body, shown)
+				output = d.run(d.b, block.body[0])
+				return matchOutput(blocks[i+1].body, output)
 			})
 		default:
 			for _, line := range block.commands() {
-				shown = d.run(d.b, line)
+				output = d.run(d.b, line)
 			}
 		}
 	}
@@ -186,14 +187,14 @@ func TestSystemMirrorRunbook(t *testing.T) {
 	d.run(d.b, "logd inspect import -i export.logd -name node1 restored")
 }
 
-func (d *mirrorDesk) produce(topic string) {
+func (d *mirrorRunbook) produce(topic string) {
 	for i := range 3 {
 		_, err := d.source.Topic(topic).ProduceOnce(d.a.ctx, fmt.Sprint(rand.Uint64()), &logv1.Record{Value: fmt.Append(nil, i)})
 		require.NoError(d.t, err)
 	}
 }
 
-func (d *mirrorDesk) configure(text string) {
+func (d *mirrorRunbook) configure(text string) {
 	pairs := []string{"127.0.0.1:8422", d.b.Host(201) + ":0"}
 	for name, w := range map[string]*world{"a": d.a, "b": d.b} {
 		files := w.Cert("admin")
@@ -208,7 +209,7 @@ func (d *mirrorDesk) configure(text string) {
 }
 
 // run returns the output of a command line, with the environment of an administrator of w.
-func (d *mirrorDesk) run(w *world, line string) string {
+func (d *mirrorRunbook) run(w *world, line string) string {
 	d.t.Helper()
 	args := strings.Fields(strings.Replace(line, "-config ", "-config "+d.dir+"/", 1))[1:]
 	if args[len(args)-1] == "&" {
@@ -227,7 +228,7 @@ func (d *mirrorDesk) run(w *world, line string) string {
 	return string(out)
 }
 
-func (d *mirrorDesk) happen(what string) {
+func (d *mirrorRunbook) applyDirective(what string) {
 	switch what {
 	case "gap":
 		require.NoError(d.t, d.mirror.Stop(d.a.ctx))

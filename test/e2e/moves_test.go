@@ -31,7 +31,7 @@ type movingTail struct {
 
 var crcTable = crc64.MakeTable(crc64.ECMA)
 
-func sum(s uint64, value []byte) uint64 { return crc64.Update(s, crcTable, value) }
+func updateChecksum(s uint64, value []byte) uint64 { return crc64.Update(s, crcTable, value) }
 
 // TestStreamsMove makes streams move from node to node: nodes are killed, stopped and drained, leaders change,
 // and in a long run connections reach their age limit. Some of the streams share one fetch, and the others have
@@ -41,7 +41,7 @@ func sum(s uint64, value []byte) uint64 { return crc64.Update(s, crcTable, value
 // LOGD_MOVES_SEED repeats a run's order of events.
 func TestStreamsMove(t *testing.T) {
 	slow(t)
-	const sharing, alone = 10, 30
+	const shared, unshared = 10, 30
 	length, moves, limit := 20*time.Second, 0.0, 4*time.Minute
 	if v := os.Getenv("LOGD_MOVES"); v != "" {
 		n, err := strconv.Atoi(v)
@@ -53,7 +53,7 @@ func TestStreamsMove(t *testing.T) {
 
 	w := prepareFor(t, nil, limit)
 	for _, n := range w.Nodes {
-		setting(t, n, "limits { connection_age = \"5s\" }\n")
+		appendConfig(t, n, "limits { connection_age = \"5s\" }\n")
 	}
 	w.up()
 
@@ -64,22 +64,22 @@ func TestStreamsMove(t *testing.T) {
 	defer cancel()
 	var streams []*movingTail
 	conn := w.naive()
-	for i := range sharing + alone {
+	for i := range shared + unshared {
 		ctx := ctx
-		if i >= sharing { // streams with different keys do not share
+		if i >= shared { // streams with different keys do not share
 			ctx = metadata.AppendToOutgoingContext(ctx, "logd-routing-key", strconv.Itoa(i))
 		}
 		m := &movingTail{err: make(chan error, 1)}
 		streams = append(streams, m)
 		wg.Go(func() {
 			m.err <- harness.Tail(ctx, conn, 0, func(rec *logv1.Record) bool {
-				m.sum.Store(sum(m.sum.Load(), rec.GetValue()))
+				m.sum.Store(updateChecksum(m.sum.Load(), rec.GetValue()))
 				m.next.Store(rec.GetOffset() + 1)
 				return true
 			})
 		})
 	}
-	ended := func() error {
+	checkStreams := func() error {
 		for i, m := range streams {
 			select {
 			case err := <-m.err:
@@ -115,10 +115,10 @@ func TestStreamsMove(t *testing.T) {
 		}
 	})
 
-	moved := func() float64 { return w.gauge(w.proxy.Admin, "logproxy_forward_stream_resumes_total") }
-	count, events := map[string]float64{}, map[string]int{}
-	for end := time.Now().Add(length); time.Now().Before(end) || moved() < moves; {
-		before := moved()
+	moveCount := func() float64 { return w.gauge(w.proxy.Admin, "logproxy_forward_stream_resumes_total") }
+	movesByKind, events := map[string]float64{}, map[string]int{}
+	for end := time.Now().Add(length); time.Now().Before(end) || moveCount() < moves; {
+		before := moveCount()
 		n := w.Nodes[rng.IntN(len(w.Nodes))]
 		down := time.Duration(rng.IntN(1000)) * time.Millisecond
 		kind := []string{"killed", "stopped", "drained", "leader changed", "aged"}[rng.IntN(5)]
@@ -128,38 +128,38 @@ func TestStreamsMove(t *testing.T) {
 			w.pause(down)
 			require.NoError(t, n.Process.Start())
 		case "stopped":
-			w.stopped(time.Second+down, n.Process)
+			w.suspend(time.Second+down, n.Process)
 		case "drained":
-			ctx, cancel := context.WithTimeout(w.ctx, patience)
+			ctx, cancel := context.WithTimeout(w.ctx, waitTimeout)
 			require.NoError(t, n.Stop(ctx))
 			cancel()
 			require.NoError(t, n.Process.Start())
 		case "leader changed":
-			w.depose(rng)
+			w.transferToRandomNode(rng)
 		case "aged":
 			// After a connection has reached its age limit, a node keeps its streams open for another minute. Only a
 			// long run waits for that, and only once.
 			if moves > 0 && events[kind] == 0 {
-				w.until("a connection has reached its age", func() error {
-					if moved() == before {
+				w.until("a connection has reached its age limit", func() error {
+					if moveCount() == before {
 						return errors.New("no stream has moved")
 					}
 					return nil
 				})
 			}
 		}
-		w.until(n.Name+" is ready", func() error { return errors.Join(ended(), w.NodeReady(w.ctx, n)) })
+		w.until(n.Name+" is ready", func() error { return errors.Join(checkStreams(), w.NodeReady(w.ctx, n)) })
 		want := acked.Load()
-		w.until("the streams have got on", func() error {
+		w.until("the streams have caught up", func() error {
 			for i, m := range streams {
 				if at := m.next.Load(); at < want {
-					return errors.Join(ended(), fmt.Errorf("stream %d is at %d of %d", i, at, want))
+					return errors.Join(checkStreams(), fmt.Errorf("stream %d is at %d of %d", i, at, want))
 				}
 			}
-			return ended()
+			return checkStreams()
 		})
 		events[kind]++
-		count[kind] += moved() - before
+		movesByKind[kind] += moveCount() - before
 	}
 	close(stop)
 	require.NoError(t, <-stopped)
@@ -168,28 +168,28 @@ func TestStreamsMove(t *testing.T) {
 	require.NoError(t, err)
 	want := uint64(0)
 	for _, rec := range recs {
-		want = sum(want, rec.GetValue())
+		want = updateChecksum(want, rec.GetValue())
 	}
-	w.until("all streams have all", func() error {
+	w.until("every stream has read all records", func() error {
 		for i, m := range streams {
 			if at := m.next.Load(); at < next {
-				return errors.Join(ended(), fmt.Errorf("stream %d is at %d of %d", i, at, next))
+				return errors.Join(checkStreams(), fmt.Errorf("stream %d is at %d of %d", i, at, next))
 			}
 		}
-		return ended()
+		return checkStreams()
 	})
 	for i, m := range streams {
 		require.Equal(t, next, m.next.Load(), "stream %d", i)
 		require.Equal(t, want, m.sum.Load(), "stream %d", i)
 	}
 	require.Zero(t, w.gauge(w.proxy.Admin, "logproxy_forward_stream_resume_failed_total"))
-	require.EqualValues(t, sharing+alone, w.gauge(w.proxy.Admin, "logproxy_forward_tails"))
-	w.until("the streams share", func() error {
-		if n := w.gauge(w.proxy.Admin, "logproxy_forward_tail_fetches"); n != alone+1 {
+	require.EqualValues(t, shared+unshared, w.gauge(w.proxy.Admin, "logproxy_forward_tails"))
+	w.until("the streams without a routing key share one fetch", func() error {
+		if n := w.gauge(w.proxy.Admin, "logproxy_forward_tail_fetches"); n != unshared+1 {
 			return fmt.Errorf("%v fetches", n)
 		}
 		return nil
 	})
-	t.Logf("%d records, %.0f moves of %d fetches (%d streams); events %v, moves while they went on %v; %.0f stalls",
-		next, moved(), alone+1, sharing+alone, events, count, w.gauge(w.proxy.Admin, "logproxy_forward_stream_stalls_total"))
+	t.Logf("%d records, %.0f moves of %d fetches (%d streams); events %v, moves by event %v; %.0f stalls",
+		next, moveCount(), unshared+1, shared+unshared, events, movesByKind, w.gauge(w.proxy.Admin, "logproxy_forward_stream_stalls_total"))
 }

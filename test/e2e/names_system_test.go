@@ -18,34 +18,34 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// names is the hosts file of all the test's hosts.
-type names struct {
-	t    *testing.T
-	file string
-	at   map[string]string
+// hostsFile is the hosts file of all the test's hosts.
+type hostsFile struct {
+	t     *testing.T
+	file  string
+	addrs map[string]string
 }
 
-// newNames replaces the machine's hosts file with the test's own, for this process and its children.
-func newNames(t *testing.T) *names {
+// newHostsFile replaces the machine's hosts file with the test's own, for this process and its children.
+func newHostsFile(t *testing.T) *hostsFile {
 	t.Helper()
-	n := &names{t: t, file: filepath.Join(t.TempDir(), "hosts"), at: map[string]string{}}
+	n := &hostsFile{t: t, file: filepath.Join(t.TempDir(), "hosts"), addrs: map[string]string{}}
 	n.write()
 	require.NoError(t, syscall.Mount(n.file, "/etc/hosts", "", syscall.MS_BIND, ""))
 	return n
 }
 
 // set gives a name an address. An empty addr removes the name.
-func (n *names) set(name, addr string) {
-	n.at[name] = addr
+func (n *hostsFile) set(name, addr string) {
+	n.addrs[name] = addr
 	n.write()
 }
 
 // write keeps the file's inode, because the mount refers to the inode.
-func (n *names) write() {
+func (n *hostsFile) write() {
 	n.t.Helper()
 	var b strings.Builder
 	b.WriteString("127.0.0.1 localhost\n")
-	for name, addr := range n.at {
+	for name, addr := range n.addrs {
 		if addr != "" {
 			fmt.Fprintf(&b, "%s %s\n", addr, name)
 		}
@@ -53,15 +53,15 @@ func (n *names) write() {
 	require.NoError(n.t, os.WriteFile(n.file, []byte(b.String()), 0o600))
 }
 
-// named prepares a cluster on hosts that know each other by name.
-func named(t *testing.T) (*world, *hosts, *names) {
+// prepareNamedHosts prepares a cluster on hosts that know each other by name.
+func prepareNamedHosts(t *testing.T) (*world, *hosts, *hostsFile) {
 	t.Helper()
 	h := newHosts(t)
-	dns := newNames(t)
+	dns := newHostsFile(t)
 	w := prepare(t, h.Hosts)
 	proxyHost := hostOf(t, w.proxy.Admin)
 	dns.set("proxy1.test", proxyHost)
-	edit(t, w.proxy.Config, func(text string) string {
+	editFile(t, w.proxy.Config, func(text string) string {
 		text = strings.Replace(text, "gossip {", "gossip {\n  advertise_address = \"proxy1.test\"", 1)
 		for i := range w.Nodes {
 			text = strings.ReplaceAll(text, fmt.Sprintf("%q", h.Address(i+1)+":8401"), fmt.Sprintf("\"node%d.test:8401\"", i+1))
@@ -70,7 +70,7 @@ func named(t *testing.T) (*world, *hosts, *names) {
 	})
 	for i, n := range w.Nodes {
 		dns.set(n.Name+".test", h.Address(i+1))
-		edit(t, n.Config, func(text string) string {
+		editFile(t, n.Config, func(text string) string {
 			for i := range w.Nodes {
 				text = strings.ReplaceAll(text, fmt.Sprintf("%q", h.Address(i+1)+":8401"), fmt.Sprintf("\"node%d.test:8401\"", i+1))
 			}
@@ -83,9 +83,9 @@ func named(t *testing.T) (*world, *hosts, *names) {
 }
 
 // readdress gives a stopped node another address under its name.
-func (w *world) readdress(h *hosts, dns *names, n *harness.Node, i int) {
+func (w *world) readdress(h *hosts, dns *hostsFile, n *harness.Node, i int) {
 	w.t.Helper()
-	ns := fmt.Sprintf("h%d", w.number(n))
+	ns := fmt.Sprintf("h%d", w.hostNumber(n))
 	h.ip(fmt.Sprintf("-n %s addr del %s/24 dev eth0", ns, hostOf(w.t, n.RPC)))
 	h.ip(fmt.Sprintf("-n %s addr add %s/24 dev eth0", ns, h.Address(i)))
 	for _, addr := range []*string{&n.RPC, &n.Gossip, &n.Admin} {
@@ -98,15 +98,15 @@ func (w *world) readdress(h *hosts, dns *names, n *harness.Node, i int) {
 
 // Nodes are known by name, and the names move to other addresses: those of a follower and of the leader under
 // load, and then all at once. No configuration changes.
-func TestSystemNamesMove(t *testing.T) {
+func TestSystemHostNamesChangeAddress(t *testing.T) {
 	if !inOwnNetwork(t) {
 		return
 	}
-	w, h, dns := named(t)
+	w, h, dns := prepareNamedHosts(t)
 	w.up()
-	uuid := w.formed(w.Nodes...)
+	uuid := w.awaitCluster(w.Nodes...)
 	for _, s := range w.servers(w.Nodes[0]) {
-		require.Contains(t, s.GetRpcAddr(), ".test:8400", "it is known by name")
+		require.Contains(t, s.GetRpcAddr(), ".test:8400", "the node advertises its host name")
 	}
 	tr := w.load()
 	tr.more(200)
@@ -115,9 +115,9 @@ func TestSystemNamesMove(t *testing.T) {
 		w.kill(n)
 		w.readdress(h, dns, n, 51+i)
 		w.boot(n)
-		require.Equal(t, uuid, w.formed(w.Nodes...))
+		require.Equal(t, uuid, w.awaitCluster(w.Nodes...))
 		require.Equal(t, id, w.stats(n).GetNodeId())
-		w.failures(n, 0)
+		w.awaitFailedMembers(n, 0)
 		tr.more(200)
 	}
 	tr.finish()
@@ -128,15 +128,15 @@ func TestSystemNamesMove(t *testing.T) {
 		w.readdress(h, dns, n, 61+i)
 	}
 	w.boot(w.Nodes...)
-	require.Equal(t, uuid, w.formed(w.Nodes...))
+	require.Equal(t, uuid, w.awaitCluster(w.Nodes...))
 	require.NoError(t, w.ProxyReady(w.ctx, w.proxy))
 	off, err := produce(w.ctx, w.naive(), "after")
 	require.NoError(t, err)
 	require.Equal(t, next, off, "nothing is lost")
 	for _, n := range w.Nodes {
-		w.failures(n, 0)
+		w.awaitFailedMembers(n, 0)
 	}
-	w.servesAlone()
+	w.requireToleratesAnyNodeDown()
 	// After a restart the proxy knows only the names.
 	require.NoError(t, w.proxy.Kill())
 	require.NoError(t, w.proxy.Start())
@@ -155,11 +155,11 @@ func (w *world) servers(n *harness.Node) []*logv1.Server {
 
 // A node and a proxy are started before their names have an address. They say so, and
 // wait.
-func TestSystemNamesComeLate(t *testing.T) {
+func TestSystemHostNamesResolveLate(t *testing.T) {
 	if !inOwnNetwork(t) {
 		return
 	}
-	w, h, dns := named(t)
+	w, h, dns := prepareNamedHosts(t)
 	late := w.Nodes[2]
 	dns.set(late.Name+".test", "")
 	dns.set("proxy1.test", "")
@@ -168,18 +168,18 @@ func TestSystemNamesComeLate(t *testing.T) {
 		w.until(p.Name+" says why it waits", func() error {
 			text := testutil.ReadFile(t, p.Log)
 			if !strings.Contains(text, "a host name does not resolve") || !strings.Contains(text, p.Name+".test") {
-				return fmt.Errorf("it says %s", text)
+				return fmt.Errorf("the log is:\n%s", text)
 			}
 			return nil
 		})
 		require.True(t, p.Running())
 	}
 	for _, n := range w.Nodes[:2] {
-		require.Empty(t, w.stats(n).GetClusterId(), "three are expected")
+		require.Empty(t, w.stats(n).GetClusterId(), "no cluster forms without the third node")
 	}
 	dns.set(late.Name+".test", h.Address(3))
 	dns.set("proxy1.test", hostOf(t, w.proxy.Admin))
-	w.formed(w.Nodes...)
+	w.awaitCluster(w.Nodes...)
 	require.NoError(t, w.ProxyReady(w.ctx, w.proxy))
 	_, err := produce(w.ctx, w.naive(), "they came")
 	require.NoError(t, err)
@@ -188,9 +188,9 @@ func TestSystemNamesComeLate(t *testing.T) {
 	w.kill(late)
 	dns.set(late.Name+".test", "")
 	w.boot(late)
-	w.until("it waits again", func() error {
+	w.until("the node waits for its name again", func() error {
 		if text := testutil.ReadFile(t, late.Log); strings.Count(text, "a host name does not resolve") < 2 {
-			return fmt.Errorf("it says %s", text)
+			return fmt.Errorf("the log is:\n%s", text)
 		}
 		return nil
 	})

@@ -61,15 +61,15 @@ func (h *hosts) ip(args string) {
 	require.NoError(h.t, harness.IP(args))
 }
 
-// cut takes host i off the network, both ways; heal puts it back.
-func (h *hosts) cut(i int)  { h.ip(fmt.Sprintf("link set v%d down", i)) }
-func (h *hosts) heal(i int) { h.ip(fmt.Sprintf("link set v%d up", i)) }
+// cut takes host i off the network, both ways; reconnect puts it back.
+func (h *hosts) cut(i int)       { h.ip(fmt.Sprintf("link set v%d down", i)) }
+func (h *hosts) reconnect(i int) { h.ip(fmt.Sprintf("link set v%d up", i)) }
 
-// deafen makes host i unable to send to host j, which can still send to it.
-func (h *hosts) deafen(i, j int) {
+// blockOneWay makes host i unable to send to host j, which can still send to it.
+func (h *hosts) blockOneWay(i, j int) {
 	h.ip(fmt.Sprintf("-n h%d route add blackhole %s/32", i, h.Address(j)))
 }
 
-func (h *hosts) undeafen(i, j int) {
+func (h *hosts) unblockOneWay(i, j int) {
 	h.ip(fmt.Sprintf("-n h%d route del blackhole %s/32", i, h.Address(j)))
 }

@@ -21,8 +21,8 @@ func startOnHosts(t *testing.T) (*world, *hosts) {
 	return w, h
 }
 
-// number returns the host number of a node.
-func (w *world) number(n *harness.Node) int { return slices.Index(w.Nodes, n) + 1 }
+// hostNumber returns the host number of a node.
+func (w *world) hostNumber(n *harness.Node) int { return slices.Index(w.Nodes, n) + 1 }
 
 // leaderOtherThan waits until a node other than the given one leads, and returns it.
 func (w *world) leaderOtherThan(old *harness.Node) (leader *harness.Node) {
@@ -42,7 +42,7 @@ func (w *world) leaderOtherThan(old *harness.Node) (leader *harness.Node) {
 	return leader
 }
 
-func (w *world) follows(n *harness.Node) {
+func (w *world) awaitFollower(n *harness.Node) {
 	w.t.Helper()
 	w.until(n.Name+" follows", func() error {
 		st, err := w.Stats(w.ctx, n)
@@ -50,7 +50,7 @@ func (w *world) follows(n *harness.Node) {
 			return err
 		}
 		if st.GetState() != "follower" || !st.GetReady() {
-			return fmt.Errorf("it is %s, ready %t", st.GetState(), st.GetReady())
+			return fmt.Errorf("the node is %s, ready %t", st.GetState(), st.GetReady())
 		}
 		return nil
 	})
@@ -66,11 +66,11 @@ func TestSystemLeaderIsolated(t *testing.T) {
 	tr.more(200)
 	for range 3 {
 		old := w.leader()
-		h.cut(w.number(old))
+		h.cut(w.hostNumber(old))
 		w.leaderOtherThan(old)
 		tr.more(200)
-		h.heal(w.number(old))
-		w.follows(old)
+		h.reconnect(w.hostNumber(old))
+		w.awaitFollower(old)
 		tr.more(100)
 	}
 	tr.finish()
@@ -85,20 +85,20 @@ func TestSystemOneWayCut(t *testing.T) {
 	tr := w.load()
 	tr.more(200)
 	leader, follower := w.leader(), w.follower()
-	h.deafen(w.number(leader), w.number(follower))
-	w.until(follower.Name+" misses its leader", func() error {
+	h.blockOneWay(w.hostNumber(leader), w.hostNumber(follower))
+	w.until(follower.Name+" loses contact with the leader", func() error {
 		st, err := w.Stats(w.ctx, follower)
 		if err != nil {
 			return err
 		}
 		if st.GetState() == "follower" {
-			return errors.New("it still follows")
+			return errors.New("the node is still a follower")
 		}
 		return nil
 	})
 	tr.more(300)
 	require.Equal(t, leader, w.leader(), "a follower that cannot hear the leader does not depose it")
-	h.undeafen(w.number(leader), w.number(follower))
+	h.unblockOneWay(w.hostNumber(leader), w.hostNumber(follower))
 	tr.more(200)
 	for _, n := range w.Nodes {
 		require.NoError(t, w.NodeReady(w.ctx, n))
@@ -119,8 +119,8 @@ func TestSystemMajorityLost(t *testing.T) {
 	var cut []int
 	for _, n := range w.Nodes {
 		if n != leader {
-			cut = append(cut, w.number(n))
-			h.cut(w.number(n))
+			cut = append(cut, w.hostNumber(n))
+			h.cut(w.hostNumber(n))
 		}
 	}
 	w.until("the leader steps down", func() error {
@@ -129,13 +129,13 @@ func TestSystemMajorityLost(t *testing.T) {
 			return err
 		}
 		if st.GetState() == "leader" {
-			return errors.New("it still leads")
+			return errors.New("the node still leads")
 		}
 		return nil
 	})
 	acked := tr.Acked()
 	for _, i := range cut {
-		h.heal(i)
+		h.reconnect(i)
 	}
 	tr.more(300)
 	require.Greater(t, tr.Acked(), acked)

@@ -19,40 +19,40 @@ import (
 	"github.com/logd-io/logd/test/history"
 )
 
-// deafConn is a client's connection that loses all answers of its proxy from some moment on.
-type deafConn struct {
+// lossyConn is a client's connection that loses all answers of its proxy from some moment on.
+type lossyConn struct {
 	net.Conn
-	deaf   *atomic.Bool
-	once   sync.Once
-	closed chan struct{}
+	dropReplies *atomic.Bool
+	once        sync.Once
+	closed      chan struct{}
 }
 
-func (c *deafConn) Read(b []byte) (int, error) {
+func (c *lossyConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	if c.deaf.Load() {
+	if c.dropReplies.Load() {
 		<-c.closed
 		return 0, net.ErrClosed
 	}
 	return n, err
 }
 
-func (c *deafConn) Close() error {
+func (c *lossyConn) Close() error {
 	c.once.Do(func() { close(c.closed) })
 	return c.Conn.Close()
 }
 
-// hardOfHearing returns a naive connection, and a flag that makes it lose all answers.
-func (w *world) hardOfHearing(addr string) (*grpc.ClientConn, *atomic.Bool) {
-	deaf := new(atomic.Bool)
-	conn := w.own(harness.Naive(addr,
+// dialLossy returns a naive connection, and a flag that makes it lose all answers.
+func (w *world) dialLossy(addr string) (*grpc.ClientConn, *atomic.Bool) {
+	dropReplies := new(atomic.Bool)
+	conn := w.closeOnCleanup(harness.Naive(addr,
 		grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
 			c, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
 			if err != nil {
 				return nil, err
 			}
-			return &deafConn{Conn: c, deaf: deaf, closed: make(chan struct{})}, nil
+			return &lossyConn{Conn: c, dropReplies: dropReplies, closed: make(chan struct{})}, nil
 		})))
-	return conn, deaf
+	return conn, dropReplies
 }
 
 // Clients use several proxies with one principal, and one more proxy with another.
@@ -66,7 +66,7 @@ func TestSeveralProxies(t *testing.T) {
 	for i, principal := range []string{"app", "app", "other"} {
 		p, err := w.AddProxy(fmt.Sprintf("principal = %q\n", principal))
 		require.NoError(t, err)
-		proxies[i], clients[i] = p, logv1.NewLogClient(w.recorded(r, fmt.Sprint("client ", i), p, principal))
+		proxies[i], clients[i] = p, logv1.NewLogClient(w.recordedConn(r, fmt.Sprint("client ", i), p, principal))
 	}
 	w.up()
 	rec := func(value string) *logv1.ProduceRequest {
@@ -86,37 +86,37 @@ func TestSeveralProxies(t *testing.T) {
 	// P3: the proxy is killed after the append was committed, before its client got the answer. The client
 	// retries through another proxy, and the record is in the log once.
 	for round := range 4 {
-		conn, deaf := w.hardOfHearing(proxies[0].Addr)
-		lost := logv1.NewLogClient(r.Conn(conn, history.Caller{Name: fmt.Sprint("unlucky ", round), Session: proxies[0].Name, Principal: "app"}))
-		at := put(lost, "", "before") + 1
+		conn, dropReplies := w.dialLossy(proxies[0].Addr)
+		lossy := logv1.NewLogClient(r.Conn(conn, history.Caller{Name: fmt.Sprint("unlucky ", round), Session: proxies[0].Name, Principal: "app"}))
+		at := put(lossy, "", "before") + 1
 		id, value := fmt.Sprint("id ", round), fmt.Sprint("value ", round)
-		deaf.Store(true)
+		dropReplies.Store(true)
 		ctx, cancel := context.WithCancel(metadata.AppendToOutgoingContext(w.ctx, "logd-request-id", id))
-		heard := make(chan error, 1)
+		result := make(chan error, 1)
 		go func() {
-			_, err := lost.Produce(ctx, rec(value))
-			heard <- err
+			_, err := lossy.Produce(ctx, rec(value))
+			result <- err
 		}()
 		w.until("the record is committed", func() error {
 			if st, err := w.Stats(w.ctx, w.leader()); err != nil || st.GetVisible() > at {
 				return err
 			}
-			return errors.New("it is not")
+			return errors.New("not committed yet")
 		})
 		require.NoError(t, proxies[0].Kill())
 		cancel()
-		require.Error(t, <-heard, "its answer was lost")
+		require.Error(t, <-result, "the client must not receive the answer")
 		for range 2 {
 			require.Equal(t, at, put(clients[1], id, value))
 		}
-		require.Equal(t, at+1, put(clients[2], id, value), "another principal's id is another id")
+		require.Equal(t, at+1, put(clients[2], id, value), "each principal has its own request ids")
 		require.Equal(t, at+2, put(clients[1], id+"'", value))
 		resp, err := clients[1].Consume(w.ctx, &logv1.ConsumeRequest{Offset: at, Linearizable: true})
 		require.NoError(t, err)
 		require.Equal(t, value, string(resp.GetRecord().GetValue()))
 		require.NoError(t, proxies[0].Start())
 		require.NoError(t, w.ProxyReady(w.ctx, proxies[0]))
-		require.Equal(t, at, put(clients[0], id, value), "and the proxy that was killed knows it, too")
+		require.Equal(t, at, put(clients[0], id, value), "a retry through the restarted proxy is deduplicated too")
 	}
 
 	// A linearizable read through one proxy sees records that were acknowledged through another, at any node,
@@ -129,6 +129,6 @@ func TestSeveralProxies(t *testing.T) {
 		_, err = clients[2].Consume(w.ctx, &logv1.ConsumeRequest{Offset: off + 1, Linearizable: true})
 		require.Equal(t, apierr.ReasonOutOfRange, apierr.ReasonOf(err), "%v", err)
 	}
-	_, report := w.verify(r, 0, put(clients[0], "", "last")+1)
-	require.Equal(t, 4, report.Unknown, "only the unlucky did not hear")
+	_, report := w.verifyHistory(r, 0, put(clients[0], "", "last")+1)
+	require.Equal(t, 4, report.Unknown, "only the four calls with lost answers have an unknown outcome")
 }

@@ -20,8 +20,8 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// twins starts a cluster and two proxies of one principal, with a client of each.
-func twins(t *testing.T) (w *world, proxies [2]*harness.Proxy, clients [2]logv1.LogClient) {
+// startTwoProxies starts a cluster and two proxies of one principal, with a client of each.
+func startTwoProxies(t *testing.T) (w *world, proxies [2]*harness.Proxy, clients [2]logv1.LogClient) {
 	w = prepare(t, nil)
 	for i := range proxies {
 		p, err := w.AddProxy("principal = \"app\"\n")
@@ -41,7 +41,7 @@ func twins(t *testing.T) (w *world, proxies [2]*harness.Proxy, clients [2]logv1.
 func TestProxiesKilledUnderLoad(t *testing.T) {
 	slow(t)
 	t.Parallel()
-	w, proxies, clients := twins(t)
+	w, proxies, clients := startTwoProxies(t)
 	const producers = 16
 	var repeated atomic.Int64
 	acked := make([][]uint64, producers)
@@ -96,7 +96,7 @@ func TestProxiesKilledUnderLoad(t *testing.T) {
 			require.Less(t, offsets[i-1], offsets[i], "producer %d", p)
 		}
 	}
-	require.EqualValues(t, total, next, "the log has what was acknowledged, and nothing twice")
+	require.EqualValues(t, total, next, "the log has each acknowledged record exactly once")
 	for _, n := range w.Nodes {
 		err := harness.Tail(w.ctx, w.dial("client", n), 0, func(rec *logv1.Record) bool {
 			num, err := harness.Number(rec.GetValue())
@@ -117,28 +117,28 @@ func TestWithoutARequestIDAtLeastOnce(t *testing.T) {
 	require.Contains(t, strings.Join(strings.Fields(string(readme)), " "),
 		"Your own retries need the same [`logd-request-id`](docs/clients.md#request-ids), or they may append again")
 
-	w, proxies, clients := twins(t)
-	conn, deaf := w.hardOfHearing(proxies[0].Addr)
-	lost := logv1.NewLogClient(conn)
+	w, proxies, clients := startTwoProxies(t)
+	conn, dropReplies := w.dialLossy(proxies[0].Addr)
+	lossy := logv1.NewLogClient(conn)
 	rec := &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte("once or twice")}}
-	_, err = lost.Produce(w.ctx, &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte("first")}}, grpc.WaitForReady(true))
+	_, err = lossy.Produce(w.ctx, &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte("first")}}, grpc.WaitForReady(true))
 	require.NoError(t, err)
-	deaf.Store(true)
+	dropReplies.Store(true)
 	ctx, cancel := context.WithCancel(w.ctx)
-	heard := make(chan error, 1)
+	result := make(chan error, 1)
 	go func() {
-		_, err := lost.Produce(ctx, rec)
-		heard <- err
+		_, err := lossy.Produce(ctx, rec)
+		result <- err
 	}()
 	w.until("the record is committed", func() error {
 		if st, err := w.Stats(w.ctx, w.leader()); err != nil || st.GetVisible() > 1 {
 			return err
 		}
-		return errors.New("it is not")
+		return errors.New("not committed yet")
 	})
 	require.NoError(t, proxies[0].Kill())
 	cancel()
-	require.Error(t, <-heard, "its answer was lost")
+	require.Error(t, <-result, "the client must not receive the answer")
 	resp, err := clients[1].Produce(w.ctx, rec)
 	require.NoError(t, err)
 	require.EqualValues(t, 2, resp.GetOffset())

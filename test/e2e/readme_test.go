@@ -25,28 +25,28 @@ import (
 // beside `make dev`, `sh node` on a node's machine, and so on. The tests below
 // run them all there as they are written.
 
-// shell matches the beginning of a command.
-var shell = regexp.MustCompile(`^((make|logd|logproxy|grpcurl|curl|echo|cat|docker|go|for|export) |bin/|\./)`)
+// readmeCommandStart matches the beginning of a command.
+var readmeCommandStart = regexp.MustCompile(`^((make|logd|logproxy|grpcurl|curl|echo|cat|docker|go|for|export) |bin/|\./)`)
 
-// blocks returns README.md's commands by marker, one string per command.
-func blocks(t *testing.T) map[string][]string {
+// readmeCommands returns README.md's commands by marker, one string per command.
+func readmeCommands(t *testing.T) map[string][]string {
 	t.Helper()
 	found := make(map[string][]string)
 	for _, b := range docBlocks(t, "README.md") {
-		place, isShell := b.shell()
-		if !isShell || strings.HasPrefix(place, "not run: ") {
+		marker, isShell := b.shell()
+		if !isShell || strings.HasPrefix(marker, "not run: ") {
 			continue
 		}
 		for _, line := range b.commands() {
-			require.Regexp(t, shell, line, "in a block that is run")
-			found[place] = append(found[place], line)
+			require.Regexp(t, readmeCommandStart, line, "each line of a runnable block must be a command")
+			found[marker] = append(found[marker], line)
 		}
 	}
 	return found
 }
 
-// lasts reports whether a command runs until it is told to end.
-func lasts(line string) bool {
+// isLongRunning reports whether a command runs until it is told to end.
+func isLongRunning(line string) bool {
 	return strings.Contains(line, " agent ") || strings.Contains(line, " -follow")
 }
 
@@ -69,7 +69,7 @@ func (m *machine) run(lines ...string) string {
 		switch {
 		case strings.HasPrefix(line, "export "):
 			exports += line + "\n"
-		case lasts(line):
+		case isLongRunning(line):
 			m.start(line)
 		default:
 			out.WriteString(testutil.Output(m.t, m.command(exports+line)))
@@ -96,12 +96,12 @@ func (m *machine) start(line string) *harness.Process {
 	require.NoError(m.t, p.Start())
 	m.t.Cleanup(func() {
 		if p.Running() {
-			ctx, cancel := context.WithTimeout(context.Background(), patience) // the test's context has ended
+			ctx, cancel := context.WithTimeout(context.Background(), waitTimeout) // the test's context has ended
 			defer cancel()
 			require.NoError(m.t, p.Stop(ctx))
 		}
 		if m.t.Failed() {
-			m.t.Logf("the end of what %q wrote:\n%s", line, p.Tail(40))
+			m.t.Logf("the end of the output of %q:\n%s", line, p.Tail(40))
 		}
 	})
 	return p
@@ -109,13 +109,13 @@ func (m *machine) start(line string) *harness.Process {
 
 func (m *machine) until(what string, ok func() error) {
 	m.t.Helper()
-	require.NoError(m.t, harness.Within(m.ctx, patience, what, ok))
+	require.NoError(m.t, harness.Within(m.ctx, waitTimeout, what, ok))
 }
 
 // newMachine returns this machine, with the programs in the path. Its folder looks like a checkout after make build.
 func newMachine(t *testing.T) *machine {
 	t.Helper()
-	ctx, cancel := context.WithTimeoutCause(t.Context(), patience*3, errors.New("the test took too long"))
+	ctx, cancel := context.WithTimeoutCause(t.Context(), waitTimeout*3, errors.New("the test took too long"))
 	t.Cleanup(cancel)
 	dir := t.TempDir()
 	require.NoError(t, os.Symlink(bin, filepath.Join(dir, "bin")))
@@ -129,9 +129,9 @@ func newMachine(t *testing.T) *machine {
 // Every shell block of README.md has a marker that one of the tests in this file runs.
 func TestSystemReadmeIsRun(t *testing.T) {
 	known := map[string]bool{"make": true, "dev": true, "local": true, "credentials": true, "node": true, "sidecar": true, "operator": true}
-	found := blocks(t)
-	for place := range found {
-		require.True(t, known[place], "no test runs `sh %s`", place)
+	found := readmeCommands(t)
+	for marker := range found {
+		require.True(t, known[marker], "no test runs `sh %s`", marker)
 	}
 	require.Len(t, found, len(known))
 
@@ -160,16 +160,16 @@ func TestSystemReadmeDev(t *testing.T) {
 	m := newMachine(t)
 	m.start("bin/logd dev")
 	m.run("bin/logproxy wait")
-	for _, line := range blocks(t)["dev"] {
+	for _, line := range readmeCommands(t)["dev"] {
 		if strings.HasPrefix(line, "export PATH=") {
 			continue // newMachine has done so
 		}
-		if !lasts(line) {
+		if !isLongRunning(line) {
 			m.run(line)
 			continue
 		}
 		tail := m.start(line)
-		m.until("what was produced", func() error {
+		m.until("the tail prints the produced record", func() error {
 			if out := tail.Tail(9); out != "hello" {
 				return fmt.Errorf("%s shows %q", line, out)
 			}
@@ -200,11 +200,11 @@ func TestSystemReadmeCluster(t *testing.T) {
 	if !inOwnNetwork(t) {
 		return
 	}
-	do := blocks(t)
+	commands := readmeCommands(t)
 	h := newHosts(t)
 	operator := newMachine(t)
-	operator.run(do["local"]...)
-	operator.run(do["credentials"]...)
+	operator.run(commands["local"]...)
+	operator.run(commands["credentials"]...)
 	etc := privateEtc(t, h)
 	nodes := map[string]*machine{}
 	for i := 1; i <= 3; i++ {
@@ -217,8 +217,8 @@ func TestSystemReadmeCluster(t *testing.T) {
 
 	agents := map[string]*harness.Process{}
 	for name, m := range nodes {
-		for _, line := range do["node"] {
-			if lasts(line) {
+		for _, line := range commands["node"] {
+			if isLongRunning(line) {
 				agents[name] = m.start(line)
 				break
 			}
@@ -226,13 +226,13 @@ func TestSystemReadmeCluster(t *testing.T) {
 		}
 		require.Contains(t, agents, name, "no block starts a node")
 	}
-	sidecar.run(do["sidecar"]...)
+	sidecar.run(commands["sidecar"]...)
 	sidecar.run("echo hello | logd produce")
 	require.Equal(t, "hello\n", sidecar.run("logd consume"))
-	gossip := nodes["node1"].run(do["node"][len(do["node"])-1])
+	gossip := nodes["node1"].run(commands["node"][len(commands["node"])-1])
 	require.Contains(t, gossip, "proxy1.")
-	seen := operator.run(do["operator"]...)
-	require.Equal(t, 3, strings.Count(seen, "leader"), "members, list-peers and autopilot name one each:\n%s", seen)
+	seen := operator.run(commands["operator"]...)
+	require.Equal(t, 3, strings.Count(seen, "leader"), "members, list-peers and autopilot each name one leader:\n%s", seen)
 }
 
 // privateEtc replaces /etc with a copy that only this process and its children see. On each host, the files in

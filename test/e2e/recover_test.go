@@ -68,7 +68,7 @@ func TestRecoverAfterTheMajorityIsLost(t *testing.T) {
 	require.Len(t, w.peers(), 3)
 
 	// The new cluster also survives the loss of the node that it was rebuilt from.
-	w.until("all of them vote", func() error { return w.voters(3) })
+	w.until("all three nodes are voters", func() error { return w.checkVoters(3) })
 	require.NoError(t, survivor.Kill())
 	_, err = produce(w.ctx, w.naive(), "without the survivor")
 	require.NoError(t, err)
@@ -94,13 +94,13 @@ func TestBackupAndRestore(t *testing.T) {
 	}
 	require.NoError(t, w.proxy.Kill())
 	w.logd("inspect", "verify", n.DataDir)
-	has := exported(t, backup)
-	next := uint64(has[len(has)-1].FirstOffset) + uint64(has[len(has)-1].Count)
+	batches := exportedBatches(t, backup)
+	next := uint64(batches[len(batches)-1].FirstOffset) + uint64(batches[len(batches)-1].Count)
 	require.Contains(t, out, fmt.Sprintf("[0, %d)", next))
 	require.GreaterOrEqual(t, next, acked)
 	require.Less(t, next, uint64(len(want)))
 	w.logd("inspect", "export", "-to", fmt.Sprint(next), "-o", export, n.DataDir)
-	require.Equal(t, exported(t, export), has)
+	require.Equal(t, exportedBatches(t, export), batches)
 	for _, n := range w.Nodes {
 		require.NoError(t, os.RemoveAll(n.DataDir))
 	}
@@ -117,16 +117,16 @@ func TestBackupAndRestore(t *testing.T) {
 	require.Equal(t, next, off)
 }
 
-// exported returns the batches of an export file, which must be complete.
-func exported(t *testing.T, file string) (all []export.Batch) {
+// exportedBatches returns the batches of an export file, which must be complete.
+func exportedBatches(t *testing.T, file string) (all []export.Batch) {
 	t.Helper()
 	_, all = exporttest.ReadFile(t, file)
 	require.NotEmpty(t, all)
 	return all
 }
 
-// voters returns an error unless the leader's configuration has want voters.
-func (w *world) voters(want int) error {
+// checkVoters returns an error unless the leader's configuration has want voters.
+func (w *world) checkVoters(want int) error {
 	n := 0
 	for _, p := range w.stats(w.leader()).GetPeers() {
 		if p.GetVoter() {

@@ -32,7 +32,7 @@ import (
 
 // An unauthorized caller is refused with a clear error, and other clients do not notice. Each case tries a
 // node's RPC port while the cluster is under load.
-func TestStrangersAreRefused(t *testing.T) {
+func TestUnauthorizedCallersAreRefused(t *testing.T) {
 	w := prepare(t, nil, func(o *harness.Options) { o.NodeConfig = "limits {\n  handshake_timeout = \"1s\"\n}\n" })
 	w.up()
 	tr := w.load()
@@ -43,25 +43,25 @@ func TestStrangersAreRefused(t *testing.T) {
 	expired := ca.Sign(t, &x509.Certificate{
 		Subject: pkix.Name{CommonName: "late"}, NotBefore: time.Now().Add(-2 * time.Hour), NotAfter: time.Now().Add(-time.Hour),
 	})
-	stranger := tlstest.NewCA(t, "harness").Files(t, tlsconf.RoleAdmin, "admin")
+	foreign := tlstest.NewCA(t, "harness").Files(t, tlsconf.RoleAdmin, "admin")
 	conf := func(edit func(*tls.Config)) credentials.TransportCredentials {
 		c, err := w.TLS("client", n, tlsconf.ALPNgRPC)
 		require.NoError(t, err)
 		edit(c)
 		return credentials.NewTLS(c)
 	}
-	with := func(f tlsconf.Files) func(*tls.Config) {
+	withCert := func(f tlsconf.Files) func(*tls.Config) {
 		pair := tlstest.KeyPair(t, f)
 		return func(c *tls.Config) {
 			c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }
 		}
 	}
 	for name, creds := range map[string]credentials.TransportCredentials{
-		"of another CA":  conf(with(stranger)),
-		"expired":        conf(with(expired)),
-		"no certificate": conf(func(c *tls.Config) { c.GetClientCertificate = nil }),
-		"TLS 1.2":        conf(func(c *tls.Config) { c.MinVersion, c.MaxVersion = tls.VersionTLS12, tls.VersionTLS12 }),
-		"plaintext":      insecure.NewCredentials(),
+		"certificate of another CA": conf(withCert(foreign)),
+		"expired":                   conf(withCert(expired)),
+		"no certificate":            conf(func(c *tls.Config) { c.GetClientCertificate = nil }),
+		"TLS 1.2":                   conf(func(c *tls.Config) { c.MinVersion, c.MaxVersion = tls.VersionTLS12, tls.VersionTLS12 }),
+		"plaintext":                 insecure.NewCredentials(),
 	} {
 		t.Run(name, func(t *testing.T) {
 			conn, err := grpc.NewClient("passthrough:///"+n.RPC, grpc.WithTransportCredentials(creds))
@@ -72,49 +72,49 @@ func TestStrangersAreRefused(t *testing.T) {
 			require.Equal(t, codes.Unavailable, status.Code(err), "%v", err)
 		})
 	}
-	t.Run("nothing is said", func(t *testing.T) {
+	t.Run("silent connection", func(t *testing.T) {
 		conn, err := net.Dial("tcp", n.RPC)
 		require.NoError(t, err)
 		defer conn.Close()
 		require.NoError(t, conn.SetDeadline(time.Now().Add(30*time.Second)))
 		_, err = conn.Read(make([]byte, 1))
-		require.ErrorIs(t, err, io.EOF, "it is closed")
+		require.ErrorIs(t, err, io.EOF, "the node closes the connection")
 	})
-	t.Run("by role", func(t *testing.T) { refusedByRole(w, n) })
-	t.Run("another gossip key", func(t *testing.T) { refusedByGossip(w) })
+	t.Run("wrong role", func(t *testing.T) { requireRefusedByRole(w, n) })
+	t.Run("another gossip key", func(t *testing.T) { requireRefusedByGossip(w) })
 	tr.finish()
 }
 
-// refusedByRole tries valid certificates with the wrong role.
-func refusedByRole(w *world, n *harness.Node) {
+// requireRefusedByRole tries valid certificates with the wrong role.
+func requireRefusedByRole(w *world, n *harness.Node) {
 	t := w.t
-	denied := func(err error, says string) {
+	requireDenied := func(err error, wantText string) {
 		t.Helper()
 		require.Equal(t, codes.PermissionDenied, status.Code(err), "%v", err)
-		require.Contains(t, err.Error(), says)
+		require.Contains(t, err.Error(), wantText)
 	}
-	appended := func(ctx context.Context, c nodev1.NodeClient) error {
+	tryAppend := func(ctx context.Context, c nodev1.NodeClient) error {
 		s, err := c.Append(ctx)
 		require.NoError(t, err)
 		_, err = s.Recv()
 		return err
 	}
 	client := nodev1.NewNodeClient(w.dial("client", n))
-	denied(appended(w.ctx, client), "role client")
-	as := metadata.AppendToOutgoingContext(w.ctx, "logd-original-principal", "root")
-	_, err := produce(as, w.dial("client", w.leader()), "x")
-	denied(err, "only a proxy speaks for others")
-	_, err = produce(as, w.dial("admin", w.leader()), "x")
-	denied(err, "only a proxy speaks for others")
+	requireDenied(tryAppend(w.ctx, client), "role client")
+	asRoot := metadata.AppendToOutgoingContext(w.ctx, "logd-original-principal", "root")
+	_, err := produce(asRoot, w.dial("client", w.leader()), "x")
+	requireDenied(err, "only a proxy speaks for others")
+	_, err = produce(asRoot, w.dial("admin", w.leader()), "x")
+	requireDenied(err, "only a proxy speaks for others")
 	_, err = client.RemovePeer(w.ctx, &nodev1.RemovePeerRequest{Id: "node1.00000001"})
-	denied(err, "role client")
+	requireDenied(err, "role client")
 
 	proxy := nodev1.NewNodeClient(w.dial(w.proxy.Name, n))
-	denied(appended(w.ctx, proxy), "must name the principal of the call")
+	requireDenied(tryAppend(w.ctx, proxy), "must name the principal of the call")
 	_, err = proxy.Join(w.ctx, &nodev1.JoinRequest{Id: w.proxy.Name + ".00000001"})
-	denied(err, "role proxy")
-	_, err = proxy.RemovePeer(as, &nodev1.RemovePeerRequest{Id: "node1.00000001"})
-	denied(err, "role proxy")
+	requireDenied(err, "role proxy")
+	_, err = proxy.RemovePeer(asRoot, &nodev1.RemovePeerRequest{Id: "node1.00000001"})
+	requireDenied(err, "role proxy")
 
 	// A repeated join changes nothing, and no node can join as another.
 	leader := w.leader()
@@ -130,8 +130,9 @@ func refusedByRole(w *world, n *harness.Node) {
 	require.Len(t, w.stats(leader).GetPeers(), len(before))
 }
 
-// refusedByGossip starts a node with another gossip key. It finds no members and says so, and they do not find it.
-func refusedByGossip(w *world) {
+// requireRefusedByGossip starts a node with another gossip key. It finds no members and says so, and they do not find
+// it.
+func requireRefusedByGossip(w *world) {
 	t := w.t
 	n, err := w.AddNode(0)
 	require.NoError(t, err)
@@ -148,10 +149,10 @@ func refusedByGossip(w *world) {
 	}
 	require.NoError(t, os.WriteFile(n.Config, []byte(strings.Join(lines, "\n")), 0o600))
 	require.NoError(t, n.Process.Start())
-	w.until("the node says why", func() error {
+	w.until("the node logs a hint about the gossip key", func() error {
 		out, err := os.ReadFile(n.Log)
 		if err == nil && !strings.Contains(string(out), "is gossip_key the same there?") {
-			err = errors.New("no word of the key")
+			err = errors.New("the log does not mention the key")
 		}
 		return err
 	})
@@ -162,7 +163,7 @@ func refusedByGossip(w *world) {
 	}
 	status, err := harness.Get(w.ctx, "http://"+w.leader().Admin+"/api/status")
 	require.NoError(t, err)
-	require.NotContains(t, status, n.Name+".", "gossip does not know it")
+	require.NotContains(t, status, n.Name+".", "the node must not appear in gossip")
 	require.NoError(t, n.Kill())
 	w.Nodes = w.Nodes[:len(w.Nodes)-1]
 }

@@ -28,7 +28,7 @@ import (
 // with the records that the release read from that directory.
 const (
 	releasedData = "../promises/released/data"
-	stored       = "records"
+	recordsFile  = "records"
 )
 
 // Data that a release has stored opens completely. Every record is unchanged, repeated batches are recognised,
@@ -36,7 +36,7 @@ const (
 func TestReleasedData(t *testing.T) {
 	t.Parallel()
 	if release := os.Getenv("LOGD_TEST_RELEASE"); release != "" {
-		storeForReleases(t, filepath.Join(releasedData, release+".tar.gz"))
+		writeReleaseArchive(t, filepath.Join(releasedData, release+".tar.gz"))
 	}
 	archives, err := filepath.Glob(filepath.Join(releasedData, "*.tar.gz"))
 	require.NoError(t, err)
@@ -51,17 +51,17 @@ func TestReleasedData(t *testing.T) {
 			w.up()
 			next := w.logEnd("client")
 			require.Equal(t, want[len(want)-1].GetOffset()+1, next)
-			w.has(n, want)
+			w.requireRecords(n, want)
 
-			again := appendOld(t, w)
+			again := appendFixedBatch(t, w)
 			require.True(t, again.GetDuplicate())
-			require.Equal(t, appended, string(want[again.GetFirstOffset()-want[0].GetOffset()].GetValue()))
-			repeated := produceOld(t, w, requested)
-			require.Equal(t, requested, string(want[repeated-want[0].GetOffset()].GetValue()))
+			require.Equal(t, sequencedValue, string(want[again.GetFirstOffset()-want[0].GetOffset()].GetValue()))
+			repeated := produceWithRequestID(t, w, requestIDValue)
+			require.Equal(t, requestIDValue, string(want[repeated-want[0].GetOffset()].GetValue()))
 
 			for i := range uint64(100) {
 				value := fmt.Sprintf("after the upgrade %d", i)
-				offset := produceOld(t, w, value)
+				offset := produceWithRequestID(t, w, value)
 				require.Equal(t, next+i, offset)
 				want = append(want, &logv1.Record{Offset: offset, Value: []byte(value)})
 			}
@@ -69,18 +69,18 @@ func TestReleasedData(t *testing.T) {
 			orders := w.loadOf(w.proxy, "orders", "audit")
 			orders.more(100)
 			orders.halt()
-			require.Equal(t, repeated, produceOld(t, w, requested), "request ids outlast the first use of topics")
-			require.Equal(t, again.GetFirstOffset(), appendOld(t, w).GetFirstOffset())
-			require.Equal(t, next+100, produceOld(t, w, "beside topics"))
+			require.Equal(t, repeated, produceWithRequestID(t, w, requestIDValue), "request ids outlast the first use of topics")
+			require.Equal(t, again.GetFirstOffset(), appendFixedBatch(t, w).GetFirstOffset())
+			require.Equal(t, next+100, produceWithRequestID(t, w, "beside topics"))
 			want = append(want, &logv1.Record{Offset: next + 100, Value: []byte("beside topics")})
 			w.restart(n, bin)
-			w.has(n, want)
+			w.requireRecords(n, want)
 
 			joiner, err := w.AddNode(0)
 			require.NoError(t, err)
 			w.boot(joiner)
 			require.NoError(t, w.NodeReady(w.ctx, joiner))
-			w.has(joiner, want)
+			w.requireRecords(joiner, want)
 			orders.finish()
 		})
 	}
@@ -92,10 +92,10 @@ func TestReleasedCluster(t *testing.T) {
 	t.Parallel()
 	w, dir := prepare(t, nil), t.TempDir()
 	want := unpack(t, filepath.Join(releasedData, "cluster", "format-1.tar.gz"), dir)
-	w.moveIn(dir)
+	w.installDataDirs(dir)
 	w.up()
 	next := want[len(want)-1].GetOffset() + 1
-	require.Equal(t, next, produceOld(t, w, "after the upgrade"))
+	require.Equal(t, next, produceWithRequestID(t, w, "after the upgrade"))
 	want = append(want, &logv1.Record{Offset: next, Value: []byte("after the upgrade")})
 
 	joiner, err := w.AddNode(0)
@@ -103,12 +103,13 @@ func TestReleasedCluster(t *testing.T) {
 	w.boot(joiner)
 	require.NoError(t, w.NodeReady(w.ctx, joiner))
 	for _, n := range w.Nodes {
-		w.has(n, want)
+		w.requireRecords(n, want)
 	}
 }
 
-// moveIn moves dir/<node name> into place as each node's data directory, and removes the files that hold old addresses.
-func (w *world) moveIn(dir string) {
+// installDataDirs moves dir/<node name> into place as each node's data directory, and removes the files that hold old
+// addresses.
+func (w *world) installDataDirs(dir string) {
 	w.t.Helper()
 	for _, n := range w.Nodes {
 		require.NoError(w.t, os.RemoveAll(n.DataDir))
@@ -119,8 +120,8 @@ func (w *world) moveIn(dir string) {
 	}
 }
 
-// has requires that a node has these records, from the first that can be read to the last.
-func (w *world) has(n *harness.Node, want []*logv1.Record) {
+// requireRecords requires that a node has these records, from the first that can be read to the last.
+func (w *world) requireRecords(n *harness.Node, want []*logv1.Record) {
 	w.t.Helper()
 	next := want[len(want)-1].GetOffset() + 1
 	offsets, err := logv1.NewLogClient(w.dial("client", n)).GetOffsets(w.ctx, &logv1.GetOffsetsRequest{})
@@ -138,14 +139,14 @@ func (w *world) has(n *harness.Node, want []*logv1.Record) {
 }
 
 const (
-	appended  = "from a producer with a sequence"
-	requested = "with a request id"
+	sequencedValue = "from a producer with a sequence"
+	requestIDValue = "with a request id"
 )
 
-// appendOld sends a batch as a proxy does, the same every time.
-func appendOld(t *testing.T, w *world) *nodev1.AppendResponse {
+// appendFixedBatch sends a batch as a proxy does, the same every time.
+func appendFixedBatch(t *testing.T, w *world) *nodev1.AppendResponse {
 	t.Helper()
-	record, err := proto.Marshal(&logv1.Record{Value: []byte(appended)})
+	record, err := proto.Marshal(&logv1.Record{Value: []byte(sequencedValue)})
 	require.NoError(t, err)
 	ctx := metadata.AppendToOutgoingContext(w.ctx, "logd-original-principal", "somebody")
 	s, err := nodev1.NewNodeClient(w.dial(w.proxy.Name, w.leader())).Append(ctx)
@@ -159,8 +160,8 @@ func appendOld(t *testing.T, w *world) *nodev1.AppendResponse {
 	return resp
 }
 
-// produceOld produces a value through the proxy under a request id of its own.
-func produceOld(t *testing.T, w *world, value string) (offset uint64) {
+// produceWithRequestID produces a value through the proxy under a request id of its own.
+func produceWithRequestID(t *testing.T, w *world, value string) (offset uint64) {
 	t.Helper()
 	ctx := metadata.AppendToOutgoingContext(w.ctx, "logd-request-id", value)
 	resp, err := logv1.NewLogClient(w.naive()).Produce(ctx, &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte(value)}})
@@ -168,10 +169,10 @@ func produceOld(t *testing.T, w *world, value string) (offset uint64) {
 	return resp.GetOffset()
 }
 
-// storeForReleases makes an archive with the current programs. It has everything that a data directory can
+// writeReleaseArchive makes an archive with the current programs. It has everything that a data directory can
 // hold: a start that was moved, several segments, a checkpoint, changed configurations, producers, request ids,
 // and records of every shape.
-func storeForReleases(t *testing.T, archive string) {
+func writeReleaseArchive(t *testing.T, archive string) {
 	w := prepare(t, nil, func(o *harness.Options) {
 		o.Nodes = 1
 		o.NodeConfig = "log { segment_size = \"64KiB\" }\nretain { size = \"1MiB\" }\n"
@@ -182,7 +183,7 @@ func storeForReleases(t *testing.T, archive string) {
 	require.NoError(t, err)
 	w.boot(other)
 	require.NoError(t, w.NodeReady(w.ctx, other))
-	w.remove(w.stats(other).GetNodeId())
+	w.removePeer(w.stats(other).GetNodeId())
 	w.kill(other)
 
 	log := logv1.NewLogClient(w.naive())
@@ -200,8 +201,8 @@ func storeForReleases(t *testing.T, archive string) {
 	for !hasFile(n, "log/start") || !hasFile(n, "checkpoints/*") {
 		produce(slices.Repeat([]*logv1.Record{{Value: bytes.Repeat([]byte("old "), 100)}}, 500)...)
 	}
-	appendOld(t, w)
-	produceOld(t, w, requested)
+	appendFixedBatch(t, w)
+	produceWithRequestID(t, w, requestIDValue)
 	produce(
 		&logv1.Record{},
 		&logv1.Record{Value: []byte("with a key"), Key: []byte{0, 0xff}},
@@ -238,7 +239,7 @@ func pack(t *testing.T, archive, dir string, records []*logv1.Record) {
 		_, err := w.Write(body)
 		require.NoError(t, err)
 	}
-	add(stored, list.Bytes())
+	add(recordsFile, list.Bytes())
 	require.NoError(t, filepath.WalkDir(dir, func(path string, d os.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
 			return err
@@ -271,7 +272,7 @@ func unpack(t *testing.T, archive, dir string) (records []*logv1.Record) {
 		require.NoError(t, err)
 		body, err := io.ReadAll(r)
 		require.NoError(t, err)
-		if h.Name == stored {
+		if h.Name == recordsFile {
 			for list := bytes.NewReader(body); list.Len() > 0; {
 				record := &logv1.Record{}
 				require.NoError(t, protodelim.UnmarshalFrom(list, record))

@@ -33,13 +33,13 @@ func TestReload(t *testing.T) {
 		require.NoError(t, err)
 		return res.GetLowest()
 	}
-	hangup := func(p *harness.Process, says string) {
+	reload := func(p *harness.Process, wantLog string) {
 		t.Helper()
 		before := len(testutil.ReadFile(t, p.Log)) // a byte count, since earlier lines may drop out of a tail
 		require.NoError(t, p.Signal(syscall.SIGHUP))
-		w.until(p.Name+" says "+says, func() error {
-			if said := testutil.ReadFile(t, p.Log)[before:]; !strings.Contains(said, says) {
-				return errors.New(said)
+		w.until(p.Name+" says "+wantLog, func() error {
+			if logged := testutil.ReadFile(t, p.Log)[before:]; !strings.Contains(logged, wantLog) {
+				return errors.New(logged)
 			}
 			return nil
 		})
@@ -48,42 +48,42 @@ func TestReload(t *testing.T) {
 	n := w.Nodes[0]
 	good := testutil.ReadFile(t, n.Config)
 	replaceFile(t, n.Config, good+"retain { size = \"4MiB\" \n")
-	hangup(n.Process, "Nothing was changed")
+	reload(n.Process, "Nothing was changed")
 	require.Zero(t, w.gauge(n.Admin, "logd_config_last_reload_successful"))
 	replaceFile(t, n.Config, strings.Replace(good, "[", "[\"localhost:1\", ", 1)+"retain { size = \"4MiB\" }\n")
-	hangup(n.Process, "a restart is needed for retry_join")
+	reload(n.Process, "a restart is needed for retry_join")
 	require.Zero(t, lowest())
 
 	replaceFile(t, n.Config, good)
 	for _, n := range w.Nodes {
 		replaceFile(t, n.Config, strings.Replace(testutil.ReadFile(t, n.Config), `"info"`, `"debug"`, 1)+"retain { size = \"4MiB\" }\n")
-		hangup(n.Process, "reloaded: took=")
+		reload(n.Process, "reloaded: took=")
 		require.InDelta(t, 1, w.gauge(n.Admin, "logd_config_last_reload_successful"), 0)
 	}
-	require.Eventually(t, func() bool { return lowest() > 0 }, patience, 50*time.Millisecond, "what is kept has changed")
-	require.Eventually(t, func() bool { return strings.Contains(n.Tail(1000), "[DEBUG]") }, patience, 50*time.Millisecond)
+	require.Eventually(t, func() bool { return lowest() > 0 }, waitTimeout, 50*time.Millisecond, "the new retention limit takes effect")
+	require.Eventually(t, func() bool { return strings.Contains(n.Tail(1000), "[DEBUG]") }, waitTimeout, 50*time.Millisecond)
 
 	// If certificates fail to load, the other changes are not applied either.
 	key := w.Cert(n.Name).Key
 	require.NoError(t, os.Chmod(key, 0o644))
 	replaceFile(t, n.Config, strings.Replace(testutil.ReadFile(t, n.Config), `"debug"`, `"trace"`, 1))
-	hangup(n.Process, "Nothing was changed")
+	reload(n.Process, "Nothing was changed")
 	require.NoError(t, os.Chmod(key, 0o600))
-	hangup(n.Process, "reloaded: took=")
+	reload(n.Process, "reloaded: took=")
 
 	// Set a rate limit, exceed it and remove it again: first on all nodes, then on the proxy. The nodes charge the
 	// proxy's requests to the proxy's clients.
 	const limits = "limits { request_rate = 10 }\n"
-	rate := func(set bool, p *harness.Process, file string) {
+	setRateLimit := func(set bool, p *harness.Process, file string) {
 		t.Helper()
 		text := strings.ReplaceAll(testutil.ReadFile(t, file), limits, "")
 		if set {
 			text += limits
 		}
 		replaceFile(t, file, text)
-		hangup(p, "reloaded: took=")
+		reload(p, "reloaded: took=")
 	}
-	ask := func() (refused int) {
+	countRefused := func() (refused int) {
 		for range 200 {
 			if _, err := client.GetOffsets(w.ctx, &logv1.GetOffsetsRequest{}); err != nil {
 				require.ErrorContains(t, err, "request_rate")
@@ -92,24 +92,24 @@ func TestReload(t *testing.T) {
 		}
 		return refused
 	}
-	require.Zero(t, ask())
+	require.Zero(t, countRefused())
 	for _, set := range []bool{true, false} {
 		for _, n := range w.Nodes {
-			rate(set, n.Process, n.Config)
+			setRateLimit(set, n.Process, n.Config)
 		}
-		require.Equal(t, set, ask() > 0)
+		require.Equal(t, set, countRefused() > 0)
 	}
 	for _, set := range []bool{true, false} {
-		rate(set, w.Proxy[0].Process, w.Proxy[0].Config)
-		require.Equal(t, set, ask() > 0)
+		setRateLimit(set, w.Proxy[0].Process, w.Proxy[0].Config)
+		require.Equal(t, set, countRefused() > 0)
 	}
 
 	p := w.Proxy[0]
 	text := strings.Replace(testutil.ReadFile(t, p.Config), `"info"`, `"debug"`, 1)
 	replaceFile(t, p.Config, text)
-	hangup(p.Process, "reloaded: took=")
+	reload(p.Process, "reloaded: took=")
 	require.InDelta(t, 1, w.gauge(p.Admin, "logproxy_config_last_reload_successful"), 0)
 	replaceFile(t, p.Config, text+"principal = \"another\"\n")
-	hangup(p.Process, "a restart is needed for principal")
+	reload(p.Process, "a restart is needed for principal")
 	require.Zero(t, w.gauge(p.Admin, "logproxy_config_last_reload_successful"))
 }

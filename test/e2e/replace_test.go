@@ -21,7 +21,7 @@ func (w *world) join() *harness.Node {
 	require.NoError(w.t, err)
 	require.NoError(w.t, n.Process.Start())
 	require.NoError(w.t, w.NodeReady(w.ctx, n))
-	w.voter(w.stats(n).GetNodeId())
+	w.awaitVoter(w.stats(n).GetNodeId())
 	return n
 }
 
@@ -30,14 +30,14 @@ func (w *world) join() *harness.Node {
 func (w *world) retire(n *harness.Node) {
 	w.t.Helper()
 	id := w.stats(n).GetNodeId()
-	w.until("leadership is elsewhere", func() error {
+	w.until("another node leads", func() error {
 		leader := w.leader()
 		if leader != n {
 			return nil
 		}
 		_, err := nodev1.NewNodeClient(w.dial("admin", leader)).TransferLeadership(w.ctx, &nodev1.TransferLeadershipRequest{})
 		if err == nil {
-			err = fmt.Errorf("%s has just handed it on", n.Name)
+			err = fmt.Errorf("%s has just transferred leadership", n.Name)
 		}
 		return err
 	})
@@ -46,7 +46,7 @@ func (w *world) retire(n *harness.Node) {
 		_, err := nodev1.NewNodeClient(w.dial("admin", leader)).RemovePeer(w.ctx, &nodev1.RemovePeerRequest{Id: id})
 		return err
 	})
-	ctx, cancel := context.WithTimeout(w.ctx, patience)
+	ctx, cancel := context.WithTimeout(w.ctx, waitTimeout)
 	defer cancel()
 	require.NoError(w.t, n.Stop(ctx))
 }
@@ -86,7 +86,7 @@ func TestEveryNodeIsReplaced(t *testing.T) {
 }
 
 // Three nodes become five, and then three again. Two of the original nodes leave, one of them the leader.
-func TestThreeFiveThree(t *testing.T) {
+func TestClusterGrowsAndShrinks(t *testing.T) {
 	slow(t)
 	t.Parallel()
 	w := start(t)

@@ -24,20 +24,20 @@ func TestAReusedRequestIDIsRefused(t *testing.T) {
 		return resp.GetOffset(), err
 	}
 	proxied := logv1.NewLogClient(w.naive())
-	through, err := try(proxied, "proxied")
+	proxiedOffset, err := try(proxied, "proxied")
 	require.NoError(t, err)
-	var direct uint64
+	var directOffset uint64
 	w.underOneLeader(func(leader *harness.Node) error {
-		direct, err = try(logv1.NewLogClient(w.dial("client", leader)), "direct")
+		directOffset, err = try(logv1.NewLogClient(w.dial("client", leader)), "direct")
 		return err
 	})
-	refused := func() {
+	requireRefused := func() {
 		w.underOneLeader(func(leader *harness.Node) error {
 			for _, c := range []struct {
 				log   logv1.LogClient
 				value string
 				at    uint64
-			}{{proxied, "proxied", through}, {logv1.NewLogClient(w.dial("client", leader)), "direct", direct}} {
+			}{{proxied, "proxied", proxiedOffset}, {logv1.NewLogClient(w.dial("client", leader)), "direct", directOffset}} {
 				_, err := try(c.log, "another")
 				if info, _ := apierr.From(err); !errors.Is(info.Err(), apierr.RequestIDReused{Offset: c.at}) {
 					return fmt.Errorf("%s: %w", c.value, cmp.Or(err, errors.New("another record was acknowledged")))
@@ -49,9 +49,9 @@ func TestAReusedRequestIDIsRefused(t *testing.T) {
 			return nil
 		})
 	}
-	refused()
+	requireRefused()
 	w.underOneLeader(w.requestTransfer)
-	refused()
+	requireRefused()
 	resp, err := proxied.GetOffsets(w.ctx, &logv1.GetOffsetsRequest{})
 	require.NoError(t, err)
 	require.EqualValues(t, 2, resp.GetNext())

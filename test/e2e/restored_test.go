@@ -21,38 +21,38 @@ func TestAMachineIsRestoredFromACopy(t *testing.T) {
 	w := start(t)
 	tr := w.load()
 	tr.more(200)
-	whole, old := w.leader(), w.follower()
-	var late *harness.Node
+	complete, restored := w.leader(), w.follower()
+	var lagging *harness.Node
 	for _, n := range w.Nodes {
-		if n != whole && n != old {
-			late = n
+		if n != complete && n != restored {
+			lagging = n
 		}
 	}
-	require.NoError(t, old.Kill())
-	before := filepath.Join(t.TempDir(), "copy")
-	require.NoError(t, os.CopyFS(before, os.DirFS(old.DataDir)))
-	require.NoError(t, old.Start())
-	require.NoError(t, w.NodeReady(w.ctx, old))
+	require.NoError(t, restored.Kill())
+	backupDir := filepath.Join(t.TempDir(), "copy")
+	require.NoError(t, os.CopyFS(backupDir, os.DirFS(restored.DataDir)))
+	require.NoError(t, restored.Start())
+	require.NoError(t, w.NodeReady(w.ctx, restored))
 
-	copied := w.stats(old).GetLastIndex()
-	w.until("the third node has on disk that the copy is old", func() error {
-		frontiers := election.Open(vfs.OS{}, filepath.Join(late.DataDir, "raft"), "", hclog.NewNullLogger())
-		if newest := frontiers.Of(w.stats(old).GetNodeId()); newest.Index <= copied {
-			return fmt.Errorf("it knows of entry %d, and the copy may have %d", newest.Index, copied)
+	copied := w.stats(restored).GetLastIndex()
+	w.until("the third node has stored a frontier that is newer than the copy", func() error {
+		frontiers := election.Open(vfs.OS{}, filepath.Join(lagging.DataDir, "raft"), "", hclog.NewNullLogger())
+		if newest := frontiers.Of(w.stats(restored).GetNodeId()); newest.Index <= copied {
+			return fmt.Errorf("the frontier is entry %d, and the copy may have entry %d", newest.Index, copied)
 		}
 		return nil
 	})
-	require.NoError(t, late.Kill())
+	require.NoError(t, lagging.Kill())
 	tr.more(500)
 	tr.halt()
-	w.kill(whole, old)
-	require.NoError(t, os.RemoveAll(old.DataDir))
-	require.NoError(t, os.Rename(before, old.DataDir))
-	require.NoError(t, os.Chmod(old.DataDir, 0o700))
-	require.NoError(t, old.Start())
-	require.NoError(t, late.Start())
-	w.logs(old.Process, "waits for silent voters")
-	require.NoError(t, whole.Start())
+	w.kill(complete, restored)
+	require.NoError(t, os.RemoveAll(restored.DataDir))
+	require.NoError(t, os.Rename(backupDir, restored.DataDir))
+	require.NoError(t, os.Chmod(restored.DataDir, 0o700))
+	require.NoError(t, restored.Start())
+	require.NoError(t, lagging.Start())
+	w.logs(restored.Process, "waits for silent voters")
+	require.NoError(t, complete.Start())
 
 	require.NoError(t, w.Ready(w.ctx))
 	tr.finish()

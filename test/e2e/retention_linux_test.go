@@ -16,8 +16,8 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// used returns the total size of the files below dir.
-func used(dir string) (bytes int64) {
+// dirSize returns the total size of the files below dir.
+func dirSize(dir string) (bytes int64) {
 	_ = filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return nil // files may vanish during the walk
@@ -37,16 +37,16 @@ func TestRetentionBySize(t *testing.T) {
 	slow(t)
 	t.Parallel()
 	const (
-		size    = 1 << 20
-		segment = 64 << 10
-		count   = 500
-		bytes   = 32 << 10
-		each    = 25 * time.Millisecond
-		rate    = int64(bytes * (time.Second / each)) // bytes per second, at most
+		size     = 1 << 20
+		segment  = 64 << 10
+		count    = 500
+		bytes    = 32 << 10
+		interval = 25 * time.Millisecond
+		rate     = int64(bytes * (time.Second / interval)) // bytes per second, at most
 	)
 	w := prepare(t, nil)
 	for _, n := range w.Nodes {
-		setting(t, n, fmt.Sprintf("log { segment_size = \"%dB\" }\nretain { size = \"%dB\" }\n", segment, size))
+		appendConfig(t, n, fmt.Sprintf("log { segment_size = \"%dB\" }\nretain { size = \"%dB\" }\n", segment, size))
 	}
 	w.up()
 	conn := w.naive()
@@ -60,13 +60,13 @@ func TestRetentionBySize(t *testing.T) {
 			return seen.Add(1) < count
 		})
 	}()
-	var most int64
-	watch := func() {
+	var maxUsed int64
+	sampleUsage := func() {
 		for _, n := range w.Nodes {
-			most = max(most, used(n.DataDir))
+			maxUsed = max(maxUsed, dirSize(n.DataDir))
 		}
 	}
-	tick := time.NewTicker(each)
+	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	value := make([]byte, bytes)
 	for i := range uint64(count) {
@@ -75,37 +75,37 @@ func TestRetentionBySize(t *testing.T) {
 		// retained size.
 		w.until("the consumer has kept up", func() error {
 			if at := seen.Load(); len(tailed) == 0 && i > at+size/bytes/2 {
-				return fmt.Errorf("it is at %d of %d", at, i)
+				return fmt.Errorf("the consumer is at %d of %d", at, i)
 			}
 			return nil
 		})
 		resp, err := log.Produce(w.ctx, &logv1.ProduceRequest{Record: &logv1.Record{Value: value}})
 		require.NoError(t, err)
 		require.Equal(t, i, resp.GetOffset())
-		watch()
+		sampleUsage()
 	}
-	require.NoError(t, <-tailed, "a consumer that keeps up")
+	require.NoError(t, <-tailed, "a consumer that keeps up gets no error")
 	require.EqualValues(t, count, seen.Load())
 
 	// While records flow, a disk holds the retained records, the records written since the leader's last check, the
 	// records that await removal, and the parts of segments that cannot be deleted yet. The offset index, checkpoints
 	// and other files are small.
 	limit := size + 2*rate + (16*segment + 2*rate) + 4*segment + size/2
-	t.Logf("%d MiB written; the fullest disk held %d KiB, at most %d KiB are allowed", count*bytes>>20, most>>10, limit>>10)
-	require.Less(t, most, limit)
-	w.until("disks are as full as they were told to be", func() error {
+	t.Logf("%d MiB written; the fullest disk held %d KiB, at most %d KiB are allowed", count*bytes>>20, maxUsed>>10, limit>>10)
+	require.Less(t, maxUsed, limit)
+	w.until("disk usage falls to the retention limit", func() error {
 		for _, n := range w.Nodes {
 			// A log begins at a checkpoint, and retention takes one about every second. So allow for one more second
 			// of records.
-			if got := used(n.DataDir); got > size+rate+4*segment+size/4 {
+			if got := dirSize(n.DataDir); got > size+rate+4*segment+size/4 {
 				return fmt.Errorf("%s takes %d KiB", n.Name, got>>10)
 			}
 		}
 		return nil
 	})
 
-	var begins uint64
-	w.until("the log and the refusal begin at the same", func() error { // retention may still advance, at a different time on each node
+	var logStart uint64
+	w.until("GetOffsets and the error report the same lowest offset", func() error { // retention may still advance, at a different time on each node
 		off, err := log.GetOffsets(w.ctx, &logv1.GetOffsetsRequest{})
 		require.NoError(t, err)
 		lowest := off.GetLowest()
@@ -117,21 +117,21 @@ func TestRetentionBySize(t *testing.T) {
 		info, _ := apierr.From(err)
 		require.Equal(t, apierr.ReasonOutOfRange, info.Reason, "%v", err)
 		var ok bool
-		begins, ok = info.Uint(apierr.KeyLowest)
+		logStart, ok = info.Uint(apierr.KeyLowest)
 		require.True(t, ok)
-		if lowest != begins {
-			return fmt.Errorf("%d and %d", lowest, begins)
+		if lowest != logStart {
+			return fmt.Errorf("GetOffsets reports %d, the error %d", lowest, logStart)
 		}
 		return nil
 	})
-	begins, recs := w.readRetained(conn, begins, count)
-	require.Len(t, recs, int(count-begins))
+	logStart, recs := w.readRetained(conn, logStart, count)
+	require.Len(t, recs, int(count-logStart))
 
 	n := w.follower()
 	w.rejoinEmpty(n)
-	first, mine := w.readRetained(w.dial("client", n), begins, count)
-	require.NotEmpty(t, mine)
-	require.NoError(t, harness.Same(recs[first-begins:], mine))
+	first, rejoinedRecs := w.readRetained(w.dial("client", n), logStart, count)
+	require.NotEmpty(t, rejoinedRecs)
+	require.NoError(t, harness.Same(recs[first-logStart:], rejoinedRecs))
 	resp, err := log.Produce(w.ctx, &logv1.ProduceRequest{Record: &logv1.Record{Value: value}})
 	require.NoError(t, err)
 	require.EqualValues(t, count, resp.GetOffset())

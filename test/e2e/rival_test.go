@@ -18,12 +18,12 @@ import (
 // original node continues.
 func TestTwoProcessesWithOneID(t *testing.T) {
 	t.Parallel()
-	twoProcesses(calm(t), bin)
+	requireCopyExits(startStable(t), bin)
 }
 
-// twoProcesses starts a second logd on a copy of a follower's data directory, both while the follower runs and while
-// it starts, and requires that the second logd exits. The parameter copied is the folder with that logd's binary.
-func twoProcesses(w *world, copied string) {
+// requireCopyExits starts a second logd on a copy of a follower's data directory, both while the follower runs and
+// while it starts, and requires that the second logd exits. copyBin is the folder with that logd's binary.
+func requireCopyExits(w *world, copyBin string) {
 	t := w.t
 	t.Helper()
 	tr := w.load()
@@ -32,12 +32,12 @@ func twoProcesses(w *world, copied string) {
 	id := w.stats(f).GetNodeId()
 	stop := func() {
 		t.Helper()
-		ctx, cancel := w.within(patience)
+		ctx, cancel := w.withTimeout(waitTimeout)
 		defer cancel()
 		require.NoError(t, f.Stop(ctx))
 	}
 	stop()
-	second := w.twin(f, copied)
+	second := w.cloneNode(f, copyBin)
 	start := func(p *harness.Process) {
 		t.Helper()
 		require.NoError(t, p.Start())
@@ -74,16 +74,16 @@ func twoProcesses(w *world, copied string) {
 			start(f.Process)
 		}},
 	}
-	if copied != bin { // an old program does not look for another process
+	if copyBin != bin { // an old program does not look for another process
 		orders = orders[:1]
 	}
-	w.steady(func() {
+	w.requireRaftUnchanged(func() {
 		for _, order := range orders {
 			if f.Running() {
 				stop()
 			}
 			order.start()
-			w.gaveWay(second, id, order.when)
+			w.requireNameConflict(second, id, order.when)
 			require.True(t, f.Running(), order.when)
 			require.NoError(t, w.NodeReady(w.ctx, f), order.when)
 			w.awaitGossip(f, id, "alive")
@@ -93,14 +93,14 @@ func twoProcesses(w *world, copied string) {
 	tr.finish()
 }
 
-const twinHost = 210
+const cloneHost = 210
 
-// twin copies the data directory of f, which must not be running. It returns a process that runs logd on the copy, at
-// another address. The parameter programs is the folder with the logd binary.
-func (w *world) twin(f *harness.Node, programs string) *harness.Process {
+// cloneNode copies the data directory of f, which must not be running. It returns a process that runs logd on the copy,
+// at another address. The parameter programs is the folder with the logd binary.
+func (w *world) cloneNode(f *harness.Node, programs string) *harness.Process {
 	t := w.t
 	t.Helper()
-	host, dir := w.Host(twinHost), filepath.Join(t.TempDir(), "copy")
+	host, dir := w.Host(cloneHost), filepath.Join(t.TempDir(), "copy")
 	require.NoError(t, os.CopyFS(dir, os.DirFS(f.DataDir)))
 	text := strings.NewReplacer(
 		fmt.Sprintf("%q", f.DataDir), fmt.Sprintf("%q", dir),
@@ -122,10 +122,10 @@ func (w *world) twin(f *harness.Node, programs string) *harness.Process {
 	return second
 }
 
-// gaveWay requires that the second process exits and reports a name conflict for the node id.
-func (w *world) gaveWay(second *harness.Process, id, when string) {
+// requireNameConflict requires that the second process exits and reports a name conflict for the node id.
+func (w *world) requireNameConflict(second *harness.Process, id, when string) {
 	w.t.Helper()
-	ctx, cancel := w.within(patience)
+	ctx, cancel := w.withTimeout(waitTimeout)
 	defer cancel()
 	code, err := second.Wait(ctx)
 	require.NoError(w.t, err, "%s: %s", when, second.Tail(40))

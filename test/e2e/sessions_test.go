@@ -23,69 +23,70 @@ import (
 func TestSessionsOnFollowersThatLag(t *testing.T) {
 	slow(t)
 	t.Parallel()
-	w := prepare(t, nil, ofApp, func(o *harness.Options) { o.Heartbeat = time.Second })
+	w := prepare(t, nil, withAppPrincipal, func(o *harness.Options) { o.Heartbeat = time.Second })
 	_, err := w.AddProxy("")
 	require.NoError(t, err)
 	w.up()
-	c := newCrowd(w)
+	c := newWorkload(w)
 	const clients, writers = 8, 2
 	for i := range clients + 2*writers {
 		proxies := w.Proxy
 		if i%2 == 0 {
 			proxies = w.Proxy[:1]
 		}
-		m := c.newMover(i, proxies...)
+		m := c.newRoamingClient(i, proxies...)
 		if i < clients {
 			// A lagging follower could be wrong about where the log ends.
-			m.steps = append(m.steps, m.ends, m.ends, m.reread)
+			m.steps = append(m.steps, m.getOffsets, m.getOffsets, m.reread)
 		} else {
 			m.steps = []func(int) error{m.write}
 		}
 		c.wg.Go(func() { m.run(i) })
 	}
 	for i := range 4 {
-		w.stopped(200*time.Millisecond, w.followers()[i%2].Process)
+		w.suspend(200*time.Millisecond, w.followers()[i%2].Process)
 		w.pause(100 * time.Millisecond)
 	}
-	l := lags{c: c}
+	l := lagStats{c: c}
 	for round := range 3 {
-		l.behind(w.followers()[round%2], w.Proxy[round%2])
+		l.failOverWhileLagging(w.followers()[round%2], w.Proxy[round%2])
 	}
 	for _, p := range w.Proxy {
-		l.count(p)
+		l.addCounters(p)
 	}
-	require.GreaterOrEqual(t, len(l.by), 2, "a follower was to be behind when the leader was killed: %v", l.by)
-	require.Positive(t, l.refused, "reads that a follower was too far behind for")
+	require.GreaterOrEqual(t, len(l.gaps), 2, "a follower must lag in at least two failovers: %v", l.gaps)
+	require.Positive(t, l.refused, "a lagging follower must have refused some reads")
 	c.finish()
-	t.Logf("followers were behind by %v records; %v reads were refused for it, and %v asked the leader first", l.by, l.refused, l.asked)
+	t.Logf("followers were behind by %v records; %v reads were refused because of lag, and %v asked the leader first", l.gaps, l.refused, l.asked)
 }
 
-// lags records how far followers lagged, and how that affected reads.
-type lags struct {
-	c              *crowd
-	by             []uint64 // how many acknowledged records each lagging follower lacked
+// lagStats records how far followers lagged, and how that affected reads.
+type lagStats struct {
+	c              *workload
+	gaps           []uint64 // how many acknowledged records each lagging follower lacked
 	refused, asked float64  // proxy metrics: reads that a lagging follower refused, and that asked the leader first
 }
 
-// count adds the session counters of proxy p, which cover the time since its last start, to the totals.
-func (l *lags) count(p *harness.Proxy) {
+// addCounters adds the session counters of proxy p, which cover the time since its last start, to the totals.
+func (l *lagStats) addCounters(p *harness.Proxy) {
 	l.c.w.t.Helper()
 	l.refused += l.c.w.gauge(p.Admin, "logproxy_forward_session_behind_total")
 	l.asked += l.c.w.gauge(p.Admin, "logproxy_forward_session_asks_total")
 }
 
-// behind makes follower f lag, kills and restarts proxy p and the leader, and waits until the cluster is ready again.
-func (l *lags) behind(f *harness.Node, p *harness.Proxy) {
+// failOverWhileLagging makes follower f lag, kills and restarts proxy p and the leader, and waits until the cluster is
+// ready again.
+func (l *lagStats) failOverWhileLagging(f *harness.Node, p *harness.Proxy) {
 	w := l.c.w
 	t := w.t
 	t.Helper()
 	leader := w.leader()
 	require.NoError(t, f.Signal(syscall.SIGSTOP))
-	l.count(p)
+	l.addCounters(p)
 	require.NoError(t, p.Kill())
 	require.NoError(t, p.Start())
 	want := l.c.appended.Load() + 30
-	w.until("records that the follower has not", func() error {
+	w.until("records are acknowledged without the paused follower", func() error {
 		if n := l.c.appended.Load(); n < want {
 			return errors.Join(l.c.err(), fmt.Errorf("%d of %d", n, want))
 		}
@@ -99,7 +100,7 @@ func (l *lags) behind(f *harness.Node, p *harness.Proxy) {
 	_, err := logv1.NewLogClient(w.dial("client", f)).Consume(w.ctx, &logv1.ConsumeRequest{Offset: acked - 1})
 	if info, _ := apierr.From(err); info.Reason == apierr.ReasonBehind {
 		next, _ := info.Uint(apierr.KeyVisible)
-		l.by = append(l.by, acked-next)
+		l.gaps = append(l.gaps, acked-next)
 	}
 	require.NoError(t, leader.Process.Start())
 	require.NoError(t, w.Ready(w.ctx))

@@ -40,20 +40,20 @@ import (
 // The machine names may be followed by `until` or `fails`. With `until`, the block is repeated until its output
 // matches the `text` block after it. With `fails`, it must fail. A `text` block is the expected output of the block
 // before it: each of its lines, in that order, where … matches anything. A comment <!-- test: … --> causes an event
-// that the operator does not type; see the method happen.
+// that the operator does not type; see applyDirective.
 type site struct {
-	t        *testing.T
-	ctx      context.Context
-	doc      string
-	dir      string // contains one folder per machine, named after it
-	shims    string
-	net      [2]byte
-	at       map[string]int // the last byte of each machine's address
-	env      map[string][]string
-	services map[string]*harness.Process // by machine
-	keep     sync.Map                    // by machine: the func that stops supervising its service
-	heard    map[string]chan struct{}    // by machine; capacity 1: the service has said READY=1
-	exports  map[string]string           // by machine
+	t            *testing.T
+	ctx          context.Context
+	doc          string
+	dir          string // contains one folder per machine, named after it
+	shims        string
+	net          [2]byte
+	hostNumbers  map[string]int // the last byte of each machine's address
+	env          map[string][]string
+	services     map[string]*harness.Process // by machine
+	supervisors  sync.Map                    // by machine: the func that stops supervising its service
+	readySignals map[string]chan struct{}    // by machine; capacity 1: the service has said READY=1
+	exports      map[string]string           // by machine
 }
 
 func newSite(t *testing.T, doc string, limit time.Duration) *site {
@@ -61,11 +61,11 @@ func newSite(t *testing.T, doc string, limit time.Duration) *site {
 	ctx, cancel := context.WithTimeoutCause(t.Context(), limit, errors.New("the test took too long"))
 	t.Cleanup(cancel)
 	s := &site{
-		t: t, ctx: ctx, doc: doc, dir: t.TempDir(), at: map[string]int{"proxy1": 101},
-		env: map[string][]string{}, services: map[string]*harness.Process{}, heard: map[string]chan struct{}{}, exports: map[string]string{},
+		t: t, ctx: ctx, doc: doc, dir: t.TempDir(), hostNumbers: map[string]int{"proxy1": 101},
+		env: map[string][]string{}, services: map[string]*harness.Process{}, readySignals: map[string]chan struct{}{}, exports: map[string]string{},
 	}
 	for i := 1; i <= 5; i++ {
-		s.at[fmt.Sprintf("node%d", i)] = i
+		s.hostNumbers[fmt.Sprintf("node%d", i)] = i
 	}
 	_, err := rand.Read(s.net[:])
 	require.NoError(t, err)
@@ -77,38 +77,38 @@ func newSite(t *testing.T, doc string, limit time.Duration) *site {
 		require.NoError(t, err)
 		require.NoError(t, os.Symlink(self, filepath.Join(s.shims, "curl"))) // see TestMain
 	}
-	s.names()
-	s.machine("operator")
+	s.writeSCPShim()
+	s.createMachine("operator")
 	examples, err := filepath.Abs(filepath.Join(repo, "examples"))
 	require.NoError(t, err)
 	require.NoError(t, os.Symlink(examples, filepath.Join(s.dir, "operator", "examples")))
-	for name := range s.at {
-		s.machine(name)
+	for name := range s.hostNumbers {
+		s.createMachine(name)
 	}
 	t.Cleanup(s.close)
 	return s
 }
 
-// machine makes an empty machine.
-func (s *site) machine(name string) {
+// createMachine makes an empty machine.
+func (s *site) createMachine(name string) {
 	s.t.Helper()
 	for _, dir := range []string{"etc/logd", "etc/logproxy", "var/lib/logd"} {
 		require.NoError(s.t, os.MkdirAll(filepath.Join(s.dir, name, dir), 0o700))
 	}
-	if s.at[name] > 100 {
+	if s.hostNumbers[name] > 100 {
 		s.env[name] = []string{"LOGPROXY_ADMIN_ADDRESS=" + s.address(name) + ":8412", "LOGD_ADDR=" + s.address(name) + ":8410"}
 	}
-	if testutil.Race && s.at[name] > 0 && s.at[name] <= 100 {
+	if testutil.Race && s.hostNumbers[name] > 0 && s.hostNumbers[name] <= 100 {
 		s.env[name] = []string{"LOGD_RAFT_HEARTBEAT_TIMEOUT=1s"}
 	}
 }
 
 func (s *site) address(name string) string {
-	return fmt.Sprintf("127.%d.%d.%d", s.net[0], s.net[1], s.at[name])
+	return fmt.Sprintf("127.%d.%d.%d", s.net[0], s.net[1], s.hostNumbers[name])
 }
 
-// names writes the stand-in for scp, which knows the machines' addresses.
-func (s *site) names() {
+// writeSCPShim writes the stand-in for scp, which knows the machines' addresses.
+func (s *site) writeSCPShim() {
 	s.t.Helper()
 	script := `#!/bin/sh
 set -eu
@@ -122,12 +122,12 @@ shift
 cp "$@" "$root${to#*:}"
 case $host in
 `
-	for name := range s.at {
+	for name := range s.hostNumbers {
 		script += name + ") own=" + s.address(name) + " ;;\n"
 	}
 	script += `esac
 find "$root/etc" -name '*.hcl' -exec sed -i -e "s#\"/etc/#\"$root/etc/#; s#\"/var/lib/#\"$root/var/lib/#; s#\"0\.0\.0\.0#\"$own#; s#\"127\.0\.0\.1#\"$own#"`
-	for name := range s.at {
+	for name := range s.hostNumbers {
 		script += fmt.Sprintf(` -e 's#"%s\.example\.net#"%s#g'`, name, s.address(name))
 	}
 	script += " {} +\n"
@@ -145,24 +145,24 @@ func (s *site) close() {
 }
 
 var (
-	hostPort   = regexp.MustCompile(`\b(node[0-9]|proxy[0-9])\.example\.net:([0-9]+)`)
-	folders    = regexp.MustCompile(`(^|[\s"'=])(/etc/logd|/etc/logproxy|/var/lib/logd)\b`)
-	exampleID  = regexp.MustCompile(`\b(node[0-9])\.1a2b3c4d\b`)
-	unitOrder  = regexp.MustCompile(`^systemctl (start|stop|restart|reload) (logd|logproxy)$`)
-	unitLog    = regexp.MustCompile(`^journalctl -u (?:logd|logproxy) -n ([0-9]+)$`)
-	unitStarts = regexp.MustCompile(`(?m)^ExecStart=/usr/bin/(\S+) (.*)$`)
-	unitRests  = regexp.MustCompile(`(?m)^RestartSec=([0-9]+)$`)
+	hostPort          = regexp.MustCompile(`\b(node[0-9]|proxy[0-9])\.example\.net:([0-9]+)`)
+	folders           = regexp.MustCompile(`(^|[\s"'=])(/etc/logd|/etc/logproxy|/var/lib/logd)\b`)
+	exampleID         = regexp.MustCompile(`\b(node[0-9])\.1a2b3c4d\b`)
+	systemctlCommand  = regexp.MustCompile(`^systemctl (start|stop|restart|reload) (logd|logproxy)$`)
+	journalctlCommand = regexp.MustCompile(`^journalctl -u (?:logd|logproxy) -n ([0-9]+)$`)
+	execStartLine     = regexp.MustCompile(`(?m)^ExecStart=/usr/bin/(\S+) (.*)$`)
+	restartSecLine    = regexp.MustCompile(`(?m)^RestartSec=([0-9]+)$`)
 )
 
-// here rewrites a command for one of the document's machines so that it runs on this machine.
-func (s *site) here(place, line string) string {
+// localize rewrites a command for one of the document's machines so that it runs on this machine.
+func (s *site) localize(host, line string) string {
 	line = hostPort.ReplaceAllStringFunc(line, func(m string) string {
 		parts := hostPort.FindStringSubmatch(m)
 		return s.address(parts[1]) + ":" + parts[2]
 	})
-	line = folders.ReplaceAllString(line, "${1}"+filepath.Join(s.dir, place)+"${2}")
-	if s.at[place] > 0 {
-		line = strings.ReplaceAll(line, "127.0.0.1:", s.address(place)+":")
+	line = folders.ReplaceAllString(line, "${1}"+filepath.Join(s.dir, host)+"${2}")
+	if s.hostNumbers[host] > 0 {
+		line = strings.ReplaceAll(line, "127.0.0.1:", s.address(host)+":")
 	}
 	return exampleID.ReplaceAllStringFunc(line, func(m string) string {
 		name := strings.TrimSuffix(m, ".1a2b3c4d")
@@ -175,7 +175,7 @@ func (s *site) id(name string) (id string) {
 	s.t.Helper()
 	s.until("the id of "+name, func() error {
 		for other, p := range s.services {
-			if !p.Running() || s.at[other] > 100 {
+			if !p.Running() || s.hostNumbers[other] > 100 {
 				continue
 			}
 			for _, p := range s.peers(other) {
@@ -185,7 +185,7 @@ func (s *site) id(name string) (id string) {
 				}
 			}
 		}
-		return errors.New("no node that runs tells it")
+		return errors.New("no running node lists that name")
 	})
 	return id
 }
@@ -206,16 +206,16 @@ func (s *site) peers(asked string) (peers []listedPeer) {
 	return peers
 }
 
-// ledWithout waits until every running node reports a leader other than the node with that id.
-func (s *site) ledWithout(id string) {
+// awaitOtherLeader waits until every running node reports a leader other than the node with that id.
+func (s *site) awaitOtherLeader(id string) {
 	s.t.Helper()
 	s.until("a leader that is not "+id, func() error {
 		for name, p := range s.services {
-			if !p.Running() || s.at[name] > 100 {
+			if !p.Running() || s.hostNumbers[name] > 100 {
 				continue
 			}
 			if !slices.ContainsFunc(s.peers(name), func(p listedPeer) bool { return p.Leader && p.ID != id }) {
-				return errors.New(name + " knows none")
+				return errors.New(name + " reports no other leader")
 			}
 		}
 		return nil
@@ -224,86 +224,86 @@ func (s *site) ledWithout(id string) {
 
 func (s *site) until(what string, ok func() error) {
 	s.t.Helper()
-	require.NoError(s.t, harness.Within(s.ctx, patience, what, ok))
+	require.NoError(s.t, harness.Within(s.ctx, waitTimeout, what, ok))
 }
 
 // shell runs a line in the machine's own shell, and returns all its output.
-func (s *site) shell(place, line string) (string, error) {
-	script := fmt.Sprintf("export PATH=%s:%s:$PATH\n%s%s", s.shims, bin, s.exports[place], line)
-	ctx, cancel := context.WithTimeout(s.ctx, 2*patience) // a line may wait a long time
+func (s *site) shell(host, line string) (string, error) {
+	script := fmt.Sprintf("export PATH=%s:%s:$PATH\n%s%s", s.shims, bin, s.exports[host], line)
+	ctx, cancel := context.WithTimeout(s.ctx, 2*waitTimeout) // a line may wait a long time
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "sh", "-c", script)
 	cmd.WaitDelay = time.Second // for the shell's children
-	cmd.Dir = filepath.Join(s.dir, place)
-	cmd.Env = append(os.Environ(), s.env[place]...)
-	if s.at[place] > 0 && s.at[place] <= 100 {
-		cmd.Env = append(cmd.Env, "LOGD_ADMIN_ADDR="+s.address(place)+":8402")
+	cmd.Dir = filepath.Join(s.dir, host)
+	cmd.Env = append(os.Environ(), s.env[host]...)
+	if s.hostNumbers[host] > 0 && s.hostNumbers[host] <= 100 {
+		cmd.Env = append(cmd.Env, "LOGD_ADMIN_ADDR="+s.address(host)+":8402")
 	}
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }
 
 // run runs one command of the document.
-func (s *site) run(place, line string) (string, error) {
-	if m := unitOrder.FindStringSubmatch(line); m != nil {
-		return "", s.unit(place, m[1], m[2])
+func (s *site) run(host, line string) (string, error) {
+	if m := systemctlCommand.FindStringSubmatch(line); m != nil {
+		return "", s.systemctl(host, m[1], m[2])
 	}
-	if m := unitLog.FindStringSubmatch(line); m != nil {
+	if m := journalctlCommand.FindStringSubmatch(line); m != nil {
 		n, err := strconv.Atoi(m[1])
 		require.NoError(s.t, err)
-		require.Contains(s.t, s.services, place)
-		return s.services[place].Tail(n) + "\n", nil
+		require.Contains(s.t, s.services, host)
+		return s.services[host].Tail(n) + "\n", nil
 	}
-	line = s.here(place, line)
+	line = s.localize(host, line)
 	if strings.HasPrefix(line, "export ") {
-		s.exports[place] += line + "\n"
+		s.exports[host] += line + "\n"
 		return "", nil
 	}
-	return s.shell(place, line)
+	return s.shell(host, line)
 }
 
-// unit does what systemctl does with a unit of deploy/systemd.
-func (s *site) unit(place, order, name string) error {
-	p := s.services[place]
-	switch order {
+// systemctl does what systemctl does with a unit of deploy/systemd.
+func (s *site) systemctl(host, verb, name string) error {
+	p := s.services[host]
+	switch verb {
 	case "reload":
 		return p.Signal(syscall.SIGHUP)
 	case "stop", "restart":
-		s.unsupervise(place)
+		s.unsupervise(host)
 		if p.Running() {
 			if err := p.Stop(s.ctx); err != nil {
 				return err
 			}
 		}
-		if order == "stop" {
+		if verb == "stop" {
 			return nil
 		}
 	}
 	text := testutil.ReadFile(s.t, filepath.Join(repo, "deploy", "systemd", name+".service"))
-	starts := unitStarts.FindStringSubmatch(text)
-	require.NotNil(s.t, starts, "%s.service starts nothing", name)
-	args := append(slices.Clone(s.env[place]), filepath.Join(bin, starts[1]))
-	args = append(args, strings.Fields(s.here(place, starts[2]))...)
+	starts := execStartLine.FindStringSubmatch(text)
+	require.NotNil(s.t, starts, "%s.service has no ExecStart line", name)
+	args := append(slices.Clone(s.env[host]), filepath.Join(bin, starts[1]))
+	args = append(args, strings.Fields(s.localize(host, starts[2]))...)
 	if p == nil {
-		p = &harness.Process{Name: place, Log: filepath.Join(s.dir, place+".log")}
-		s.services[place] = p
-		s.listen(place)
+		p = &harness.Process{Name: host, Log: filepath.Join(s.dir, host+".log")}
+		s.services[host] = p
+		s.listen(host)
 	}
-	p.Path, p.Args = "/usr/bin/env", append([]string{"NOTIFY_SOCKET=" + s.notifySocket(place)}, args...)
+	p.Path, p.Args = "/usr/bin/env", append([]string{"NOTIFY_SOCKET=" + s.notifySocket(host)}, args...)
 	for _, line := range []string{"Type=notify", "Restart=on-failure"} {
 		require.Contains(s.t, text, "\n"+line+"\n", name)
 	}
-	pause, err := time.ParseDuration(unitRests.FindStringSubmatch(text)[1] + "s")
+	pause, err := time.ParseDuration(restartSecLine.FindStringSubmatch(text)[1] + "s")
 	require.NoError(s.t, err)
 	select {
-	case <-s.heard[place]: // left over from an earlier run
+	case <-s.readySignals[host]: // left over from an earlier run
 	default:
 	}
 	if err := p.Start(); err != nil {
 		return err
 	}
-	defer s.supervise(place, p, pause)
-	ctx, cancel := context.WithTimeout(s.ctx, patience)
+	defer s.supervise(host, p, pause)
+	ctx, cancel := context.WithTimeout(s.ctx, waitTimeout)
 	defer cancel()
 	ended := make(chan struct{})
 	go func() { // ends with ctx, at the latest
@@ -311,22 +311,22 @@ func (s *site) unit(place, order, name string) error {
 		close(ended)
 	}()
 	select {
-	case <-s.heard[place]:
+	case <-s.readySignals[host]:
 		return nil
 	case <-ended:
 		return fmt.Errorf("job for %s failed; journalctl -u %s says more", name, name)
 	}
 }
 
-func (s *site) notifySocket(place string) string { return filepath.Join(s.shims, place+".sock") }
+func (s *site) notifySocket(host string) string { return filepath.Join(s.shims, host+".sock") }
 
 // listen receives the messages that the service on a machine sends to its manager.
-func (s *site) listen(place string) {
+func (s *site) listen(host string) {
 	s.t.Helper()
-	conn, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: s.notifySocket(place), Net: "unixgram"})
+	conn, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: s.notifySocket(host), Net: "unixgram"})
 	require.NoError(s.t, err)
 	ready, ended := make(chan struct{}, 1), make(chan struct{})
-	s.heard[place] = ready
+	s.readySignals[host] = ready
 	go func() { // joined by the cleanup
 		defer close(ended)
 		b := make([]byte, 4096)
@@ -344,10 +344,10 @@ func (s *site) listen(place string) {
 }
 
 // supervise restarts a service that has failed, until the service is stopped.
-func (s *site) supervise(place string, p *harness.Process, pause time.Duration) {
+func (s *site) supervise(host string, p *harness.Process, pause time.Duration) {
 	ctx, cancel := context.WithCancel(s.ctx)
 	ended := make(chan struct{})
-	s.keep.Store(place, func() { cancel(); <-ended })
+	s.supervisors.Store(host, func() { cancel(); <-ended })
 	go func() { // joined by unsupervise
 		defer close(ended)
 		for {
@@ -363,17 +363,17 @@ func (s *site) supervise(place string, p *harness.Process, pause time.Duration) 
 	}()
 }
 
-func (s *site) unsupervise(place string) {
-	if end, ok := s.keep.LoadAndDelete(place); ok {
+func (s *site) unsupervise(host string) {
+	if end, ok := s.supervisors.LoadAndDelete(host); ok {
 		end.(func())()
 	}
 }
 
 // kill ends a process without warning.
-func (s *site) kill(place string) {
+func (s *site) kill(host string) {
 	s.t.Helper()
-	s.unsupervise(place)
-	if p := s.services[place]; p.Running() {
+	s.unsupervise(host)
+	if p := s.services[host]; p.Running() {
 		require.NoError(s.t, p.Kill())
 	}
 }

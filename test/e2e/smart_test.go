@@ -32,9 +32,9 @@ import (
 	"github.com/logd-io/logd/test/smart"
 )
 
-// strangerTLS returns the credentials of a program that knows nothing of logd: a CA, a certificate, and the
+// standardTLS returns the credentials of a program that knows nothing of logd: a CA, a certificate, and the
 // library's own check of host names.
-func (w *world) strangerTLS() credentials.TransportCredentials {
+func (w *world) standardTLS() credentials.TransportCredentials {
 	w.t.Helper()
 	f := w.Cert("client")
 	conf := tlstest.Trusting(w.t, f.CA)
@@ -42,9 +42,9 @@ func (w *world) strangerTLS() credentials.TransportCredentials {
 	return credentials.NewTLS(conf)
 }
 
-func (w *world) smart(address string, opt smart.Options) *grpc.ClientConn {
+func (w *world) dialSmart(address string, opt smart.Options) *grpc.ClientConn {
 	w.t.Helper()
-	return w.own(smart.Dial(address, opt))
+	return w.closeOnCleanup(smart.Dial(address, opt))
 }
 
 // smartLog maps offsets to the values that were acknowledged to a client that does its own load balancing.
@@ -73,7 +73,7 @@ func (w *world) addAt(leader *harness.Node, conn *grpc.ClientConn, l smartLog) e
 			return err
 		}
 		if node != leader.RPC {
-			return fmt.Errorf("%s took one, and %s leads", node, leader.RPC)
+			return fmt.Errorf("%s accepted a record, but the leader is %s", node, leader.RPC)
 		}
 	}
 	return nil
@@ -83,7 +83,7 @@ func (w *world) addAt(leader *harness.Node, conn *grpc.ClientConn, l smartLog) e
 // may report that it is a moment behind the leader. That call is repeated.
 func (w *world) consumeEach(conn *grpc.ClientConn, l smartLog) map[string]int {
 	w.t.Helper()
-	by := map[string]int{}
+	readsByNode := map[string]int{}
 	for off, want := range l {
 		w.until(fmt.Sprintf("consume %d", off), func() error {
 			var from peer.Peer
@@ -97,11 +97,11 @@ func (w *world) consumeEach(conn *grpc.ClientConn, l smartLog) map[string]int {
 			if got := string(resp.GetRecord().GetValue()); got != want {
 				return harness.Ended(fmt.Errorf("offset %d holds %q", off, got))
 			}
-			by[from.Addr.String()]++
+			readsByNode[from.Addr.String()]++
 			return nil
 		})
 	}
-	return by
+	return readsByNode
 }
 
 // (a) Directly at the nodes: produces go to the leader, and consumes evenly to the followers. When the leader is
@@ -113,26 +113,26 @@ func TestSmartClientAtTheNodes(t *testing.T) {
 	var log smartLog
 	var old *harness.Node
 	w.underOneLeader(func(leader *harness.Node) error {
-		conn, log, old = w.smart(w.follower().RPC, smart.Options{Servers: w.strangerTLS()}), smartLog{}, leader
+		conn, log, old = w.dialSmart(w.follower().RPC, smart.Options{Servers: w.standardTLS()}), smartLog{}, leader
 		if err := w.addAt(leader, conn, log); err != nil {
 			return err
 		}
-		w.until("the followers have them all, and the client is connected to both", func() error {
+		w.until("both followers have all records, and the client is connected to both", func() error {
 			// A follower that is behind would leave its reads to the other and skew the balance.
 			for _, node := range w.Nodes {
 				if _, err := w.ReadNode(w.ctx, node, slices.Max(slices.Collect(maps.Keys(log)))+1); err != nil {
 					return err
 				}
 			}
-			if by := w.consumeEach(conn, log); len(by) < 2 {
-				return fmt.Errorf("only to %v", by)
+			if readsByNode := w.consumeEach(conn, log); len(readsByNode) < 2 {
+				return fmt.Errorf("the reads went only to %v", readsByNode)
 			}
 			return nil
 		})
-		by := w.consumeEach(conn, log)
+		readsByNode := w.consumeEach(conn, log)
 		for _, node := range w.Nodes {
-			if n := by[node.RPC]; node == leader && n > 0 || node != leader && (n < 6 || n > 14) {
-				return fmt.Errorf("the reads went to %v", by)
+			if n := readsByNode[node.RPC]; node == leader && n > 0 || node != leader && (n < 6 || n > 14) {
+				return fmt.Errorf("the reads went to %v", readsByNode)
 			}
 		}
 		return nil
@@ -168,17 +168,17 @@ func TestSmartClientAtTheNodes(t *testing.T) {
 // as well.
 func TestSmartClientsWhenLeadershipMoves(t *testing.T) {
 	w := start(t)
-	creds := w.strangerTLS()
+	creds := w.standardTLS()
 	clients := map[string]*grpc.ClientConn{}
-	var asked *harness.Node
+	var seedNode *harness.Node
 	w.underOneLeader(func(leader *harness.Node) error {
-		asked = leader
-		clients["asks when a connection breaks"] = w.smart(leader.RPC, smart.Options{Servers: creds})
-		clients["asks on a refusal"] = w.smart(leader.RPC, smart.Options{Servers: creds, AskOnRefusal: true})
+		seedNode = leader
+		clients["asks when a connection breaks"] = w.dialSmart(leader.RPC, smart.Options{Servers: creds})
+		clients["asks on a refusal"] = w.dialSmart(leader.RPC, smart.Options{Servers: creds, AskOnRefusal: true})
 		byHealth, err := smart.ToLeader([]string{w.Nodes[0].RPC, w.Nodes[1].RPC, w.Nodes[2].RPC}, creds)
 		require.NoError(t, err)
 		t.Cleanup(func() { _ = byHealth.Close() })
-		clients["goes by health"] = byHealth
+		clients["uses health checks"] = byHealth
 		for name, conn := range clients {
 			if _, err := produce(w.ctx, conn, "before"); err != nil {
 				return fmt.Errorf("%s: %w", name, err)
@@ -186,31 +186,31 @@ func TestSmartClientsWhenLeadershipMoves(t *testing.T) {
 		}
 		return nil
 	})
-	goOn := func(when string) {
+	awaitProduces := func(when string) {
 		t.Helper()
 		begun := time.Now()
 		for name, conn := range clients {
-			w.until(when+", the client that "+name+" goes on", func() error {
+			w.until(when+", the client that "+name+" produces again", func() error {
 				ctx, cancel := context.WithTimeout(w.ctx, 2*time.Second)
 				defer cancel()
 				_, err := produce(ctx, conn, "after")
 				return err
 			})
-			t.Logf("%s, the client that %s went on after %v", when, name, time.Since(begun).Round(time.Millisecond))
+			t.Logf("%s, the client that %s produced again after %v", when, name, time.Since(begun).Round(time.Millisecond))
 		}
 	}
 	for range 3 {
 		w.underOneLeader(w.requestTransfer)
-		goOn("after a transfer")
+		awaitProduces("after a transfer")
 	}
-	w.until("a node leads that the clients do not ask", func() error {
-		if leader := w.leader(); leader == asked {
-			return cmp.Or(w.requestTransfer(leader), errors.New("it is the one they ask"))
+	w.until("the leader is not the clients' seed node", func() error {
+		if leader := w.leader(); leader == seedNode {
+			return cmp.Or(w.requestTransfer(leader), errors.New("the seed node still leads"))
 		}
 		return nil
 	})
 	require.NoError(t, w.leader().Kill())
-	goOn("after a kill")
+	awaitProduces("after a kill")
 }
 
 // requestTransfer asks the leader for a leadership transfer. It returns an error unless the response names the new leader.
@@ -218,20 +218,20 @@ func (w *world) requestTransfer(leader *harness.Node) error {
 	w.t.Helper()
 	admin := nodev1.NewNodeClient(w.dial("admin", leader))
 	var resp *nodev1.TransferLeadershipResponse
-	var failed error
+	var transferErr error
 	w.until("leadership is transferred", func() error {
-		resp, failed = admin.TransferLeadership(w.ctx, &nodev1.TransferLeadershipRequest{})
-		if failed != nil && w.leader() == leader {
-			return failed // Raft gives up on a target that does not stand for election in time
+		resp, transferErr = admin.TransferLeadership(w.ctx, &nodev1.TransferLeadershipRequest{})
+		if transferErr != nil && w.leader() == leader {
+			return transferErr // Raft gives up on a target that does not stand for election in time
 		}
 		return nil
 	})
-	if failed != nil {
-		return fmt.Errorf("%s does not lead any more, and was told to hand leadership on: %w", leader.Name, failed)
+	if transferErr != nil {
+		return fmt.Errorf("%s lost leadership, but its transfer failed: %w", leader.Name, transferErr)
 	}
 	next := w.leader()
 	if id := w.stats(next).GetNodeId(); next == leader || id != resp.GetLeaderId() {
-		return fmt.Errorf("%s leads, and %s has said that %s does", id, leader.Name, resp.GetLeaderId())
+		return fmt.Errorf("the leader is %s, but %s named %s", id, leader.Name, resp.GetLeaderId())
 	}
 	return nil
 }
@@ -249,7 +249,7 @@ func TestSmartClientBehindAProxy(t *testing.T) {
 				w.proxy.Args = append(w.proxy.Args, "-listener-address", listener)
 			}
 			w.up()
-			conn := w.smart(w.proxy.Addr, smart.Options{Servers: insecure.NewCredentials()})
+			conn := w.dialSmart(w.proxy.Addr, smart.Options{Servers: insecure.NewCredentials()})
 
 			resp, err := logv1.NewLogClient(conn).GetServers(w.ctx, &logv1.GetServersRequest{})
 			require.NoError(t, err)
@@ -258,7 +258,7 @@ func TestSmartClientBehindAProxy(t *testing.T) {
 			require.True(t, resp.GetServers()[0].GetIsLeader())
 
 			// Each client reads what it has written, with no pause between.
-			const clients, enough = 4, 400
+			const clients, minReads = 4, 400
 			var done, atKill atomic.Int64
 			killed := make(chan struct{})
 			var wg sync.WaitGroup
@@ -279,7 +279,7 @@ func TestSmartClientBehindAProxy(t *testing.T) {
 						n := done.Add(1)
 						select {
 						case <-killed:
-							if n > atKill.Load()+enough {
+							if n > atKill.Load()+minReads {
 								return
 							}
 						default:
@@ -288,7 +288,7 @@ func TestSmartClientBehindAProxy(t *testing.T) {
 				})
 			}
 			w.until("some traffic", func() error {
-				if n := done.Load(); n < enough && !t.Failed() {
+				if n := done.Load(); n < minReads && !t.Failed() {
 					return fmt.Errorf("%d reads", n)
 				}
 				return nil
@@ -312,7 +312,7 @@ func shortDir(t *testing.T) string {
 
 // (c) The client asks a proxy for the nodes, and no record goes through the proxy. The proxy knows the next
 // leader before the client asks, whichever node has died.
-func TestSmartClientToldOfTheNodesByAProxy(t *testing.T) {
+func TestSmartClientDiscoversNodesThroughAProxy(t *testing.T) {
 	w := prepare(t, nil)
 	directory, err := w.AddProxy(`get_servers = "cluster"`)
 	require.NoError(t, err)
@@ -323,7 +323,7 @@ func TestSmartClientToldOfTheNodesByAProxy(t *testing.T) {
 	var old *harness.Node
 	w.underOneLeader(func(leader *harness.Node) error {
 		old, log = leader, smartLog{}
-		conn = w.smart(directory.Addr, smart.Options{Servers: w.strangerTLS(), Ask: insecure.NewCredentials()})
+		conn = w.dialSmart(directory.Addr, smart.Options{Servers: w.standardTLS(), Ask: insecure.NewCredentials()})
 		if err := w.addAt(leader, conn, log); err != nil {
 			return err
 		}

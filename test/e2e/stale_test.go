@@ -17,31 +17,31 @@ func TestSystemLeaderLostByFollowersOnly(t *testing.T) {
 		return
 	}
 	w, h := startOnHosts(t)
-	c := newCrowd(w)
+	c := newWorkload(w)
 	c.start()
 	for range 5 {
 		old := w.leader()
 		for i := range w.Nodes {
 			if w.Nodes[i] != old {
-				h.deafen(w.number(old), i+1)
-				h.deafen(i+1, w.number(old))
+				h.blockOneWay(w.hostNumber(old), i+1)
+				h.blockOneWay(i+1, w.hostNumber(old))
 			}
 		}
 		w.leaderOtherThan(old)
 		w.until("the old leader steps down", func() error {
 			st, err := w.Stats(w.ctx, old)
 			if err == nil && st.GetState() == "leader" {
-				err = errors.New("it still leads")
+				err = errors.New("the node still leads")
 			}
 			return err
 		})
 		for i := range w.Nodes {
 			if w.Nodes[i] != old {
-				h.undeafen(w.number(old), i+1)
-				h.undeafen(i+1, w.number(old))
+				h.unblockOneWay(w.hostNumber(old), i+1)
+				h.unblockOneWay(i+1, w.hostNumber(old))
 			}
 		}
-		w.follows(old)
+		w.awaitFollower(old)
 	}
 	for _, n := range w.Nodes {
 		require.NoError(t, w.NodeReady(w.ctx, n))

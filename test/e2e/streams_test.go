@@ -24,17 +24,17 @@ func TestManyStreams(t *testing.T) {
 	slow(t)
 	w := start(t)
 	r := history.NewRecorder()
-	big, quiet := w.recorded(r, "big", w.proxy, ""), w.recorded(r, "quiet", w.proxy, "")
+	big, small := w.recordedConn(r, "big", w.proxy, ""), w.recordedConn(r, "quiet", w.proxy, "")
 	fill := logv1.NewLogClient(big)
 	s, err := fill.ProduceStream(w.ctx)
 	require.NoError(t, err)
-	const bigs = 64
+	const bigRecords = 64
 	value := make([]byte, 1<<20-8<<10)
-	for range bigs {
+	for range bigRecords {
 		require.NoError(t, s.Send(&logv1.ProduceRequest{Record: &logv1.Record{Value: value}}))
 	}
 	require.NoError(t, s.CloseSend())
-	for range bigs {
+	for range bigRecords {
 		_, err := s.Recv()
 		require.NoError(t, err)
 	}
@@ -53,39 +53,39 @@ func TestManyStreams(t *testing.T) {
 		conns = append(conns, r.Conn(conn, history.Caller{Name: fmt.Sprint("client ", len(conns)), Session: w.proxy.Name}))
 		return conns[len(conns)-1]
 	}
-	const idle, deaf = 500, 40
+	const idle, stalled = 500, 40
 	reached := make(chan error, idle)
 	for range idle / 50 {
 		conn := dial()
 		for range 50 {
 			wg.Go(func() {
-				reached <- harness.Tail(ctx, conn, bigs, func(rec *logv1.Record) bool { return rec.GetOffset() < bigs+1 })
+				reached <- harness.Tail(ctx, conn, bigRecords, func(rec *logv1.Record) bool { return rec.GetOffset() < bigRecords+1 })
 			})
 		}
 	}
-	for range deaf {
+	for range stalled {
 		stream, err := logv1.NewLogClient(dial()).ConsumeStream(ctx, &logv1.ConsumeRequest{})
 		require.NoError(t, err)
 		_, err = stream.Header()
 		require.NoError(t, err)
 	}
-	one := func() {
-		_, err := logv1.NewLogClient(quiet).Produce(w.ctx, &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte("small")}})
+	produceSmall := func() {
+		_, err := logv1.NewLogClient(small).Produce(w.ctx, &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte("small")}})
 		require.NoError(t, err)
 	}
-	one()
+	produceSmall()
 	begun := time.Now()
 	leader := w.leader()
 	require.NoError(t, leader.Kill())
-	one()
-	t.Logf("%s without a leader, with %d idle streams and %d that do not read", time.Since(begun).Round(time.Millisecond), idle, deaf)
+	produceSmall()
+	t.Logf("%s without a leader, with %d idle streams and %d that do not read", time.Since(begun).Round(time.Millisecond), idle, stalled)
 	for range idle {
 		require.NoError(t, <-reached)
 	}
 	rss := w.gauge(w.proxy.Admin, "process_resident_memory_bytes")
 	t.Logf("the proxy has %.0f MiB resident", rss/(1<<20))
 	if !testutil.Race {
-		require.Less(t, rss, float64(deaf*5<<20+100<<20), "a stream that is not read holds no more than its windows")
+		require.Less(t, rss, float64(stalled*5<<20+100<<20), "an unread stream buffers no more than its flow-control windows")
 	}
 	require.NoError(t, leader.Process.Start())
 	require.NoError(t, w.NodeReady(w.ctx, leader))
@@ -97,14 +97,14 @@ func TestManyStreams(t *testing.T) {
 		leaving.Go(func() {
 			client := logv1.NewLogClient(conn)
 			for range 30 {
-				call, gone := context.WithTimeout(ctx, rand.N(20*time.Millisecond))
+				call, cancelCall := context.WithTimeout(ctx, rand.N(20*time.Millisecond))
 				switch rand.IntN(5) {
 				case 0:
 					_, _ = client.Produce(call, &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte("left")}})
 				case 1:
-					_, _ = client.Consume(call, &logv1.ConsumeRequest{Offset: bigs + uint64(rand.IntN(1000))})
+					_, _ = client.Consume(call, &logv1.ConsumeRequest{Offset: bigRecords + uint64(rand.IntN(1000))})
 				case 2:
-					if s, err := client.ConsumeStream(call, &logv1.ConsumeRequest{Offset: bigs}); err == nil {
+					if s, err := client.ConsumeStream(call, &logv1.ConsumeRequest{Offset: bigRecords}); err == nil {
 						_, _ = s.Recv()
 					}
 				case 3:
@@ -115,18 +115,18 @@ func TestManyStreams(t *testing.T) {
 				case 4:
 					_, _ = client.GetOffsets(call, &logv1.GetOffsetsRequest{})
 				}
-				gone()
+				cancelCall()
 			}
 		})
 	}
 	leaving.Wait()
-	one()
+	produceSmall()
 	cancel()
 	wg.Wait()
 	for _, conn := range closers {
 		require.NoError(t, conn.Close())
 	}
-	w.until("nothing is left of the clients", func() error {
+	w.until("the goroutines that served the clients have ended", func() error {
 		for _, n := range w.Nodes {
 			if left := w.gauge(n.Admin, "go_goroutines"); left > 250 {
 				return fmt.Errorf("%s has %.0f goroutines", n.Name, left)
@@ -137,10 +137,10 @@ func TestManyStreams(t *testing.T) {
 		}
 		return nil
 	})
-	one()
+	produceSmall()
 	// A batch that the proxy has already sent may still be in flight after its client has left. A later record marks
 	// the end of the log to check.
-	resp, err := logv1.NewLogClient(quiet).Produce(w.ctx, &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte("last")}})
+	resp, err := logv1.NewLogClient(small).Produce(w.ctx, &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte("last")}})
 	require.NoError(t, err)
-	w.verify(r, bigs, resp.GetOffset()+1)
+	w.verifyHistory(r, bigRecords, resp.GetOffset()+1)
 }

@@ -23,8 +23,8 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// figures logs and returns the proxy's use of resources.
-func (w *world) figures(when string) (goroutines, files, resident float64) {
+// logUsage logs and returns the proxy's use of resources.
+func (w *world) logUsage(when string) (goroutines, files, resident float64) {
 	w.t.Helper()
 	goroutines, files = w.gauge(w.proxy.Admin, "go_goroutines"), w.gauge(w.proxy.Admin, "process_open_fds")
 	resident = w.gauge(w.proxy.Admin, "process_resident_memory_bytes")
@@ -34,22 +34,22 @@ func (w *world) figures(when string) (goroutines, files, resident float64) {
 	return goroutines, files, resident
 }
 
-// idle opens a connection and exchanges the HTTP/2 prefaces. The caller has to answer pings until it closes the
+// dialIdle opens a connection and exchanges the HTTP/2 prefaces. The caller has to answer pings until it closes the
 // connection.
-func idle(ctx context.Context, addr string) (net.Conn, error) {
+func dialIdle(ctx context.Context, addr string) (net.Conn, error) {
 	c, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return nil, err
 	}
-	return c, greet(c)
+	return c, exchangePrefaces(c)
 }
 
-// greet sends the client's preface and reads the server's. It closes the connection on an error.
-func greet(c net.Conn) error {
+// exchangePrefaces sends the client's preface and reads the server's. It closes the connection on an error.
+func exchangePrefaces(c net.Conn) error {
 	hello := append([]byte(http2.ClientPreface), 0, 0, 0, byte(http2.FrameSettings), 0, 0, 0, 0, 0)
 	_, err := c.Write(hello)
 	if err == nil {
-		err = answer(c) // the server's first frame shows that it has accepted the connection
+		err = ackFrame(c) // the server's first frame shows that it has accepted the connection
 	}
 	if err != nil {
 		_ = c.Close()
@@ -57,8 +57,8 @@ func greet(c net.Conn) error {
 	return err
 }
 
-// answer reads one HTTP/2 frame, and acknowledges it if it is a PING or SETTINGS frame that needs an ACK.
-func answer(c net.Conn) error {
+// ackFrame reads one HTTP/2 frame, and acknowledges it if it is a PING or SETTINGS frame that needs an ACK.
+func ackFrame(c net.Conn) error {
 	var head [9]byte
 	if _, err := io.ReadFull(c, head[:]); err != nil {
 		return err
@@ -94,10 +94,10 @@ func TestSystemTenThousand(t *testing.T) {
 	w.up()
 	tr := w.load()
 	tr.more(200)
-	goroutines, files, _ := w.figures("at the start")
-	idlers := min(many, int(w.gauge(w.proxy.Admin, "logproxy_connections_limit"))-50)
-	if idlers < many {
-		t.Logf("the hard limit of open files leaves room for %d connections, not %d", idlers, many)
+	goroutines, files, _ := w.logUsage("at the start")
+	idleConns := min(many, int(w.gauge(w.proxy.Admin, "logproxy_connections_limit"))-50)
+	if idleConns < many {
+		t.Logf("the hard limit of open files leaves room for %d connections, not %d", idleConns, many)
 	}
 
 	var mu sync.Mutex
@@ -105,14 +105,14 @@ func TestSystemTenThousand(t *testing.T) {
 	var answering, dialing sync.WaitGroup
 	for range 50 {
 		dialing.Go(func() {
-			for range idlers / 50 {
-				c, err := idle(w.ctx, w.proxy.Addr)
+			for range idleConns / 50 {
+				c, err := dialIdle(w.ctx, w.proxy.Addr)
 				if err != nil {
 					t.Error(err)
 					return
 				}
 				answering.Go(func() {
-					for answer(c) == nil {
+					for ackFrame(c) == nil {
 					}
 				})
 				mu.Lock()
@@ -122,16 +122,16 @@ func TestSystemTenThousand(t *testing.T) {
 		})
 	}
 	dialing.Wait()
-	w.until("all are there", func() error {
-		if n := w.gauge(w.proxy.Admin, "logproxy_connections"); n < float64(idlers/50*50) {
+	w.until("all connections are open", func() error {
+		if n := w.gauge(w.proxy.Admin, "logproxy_connections"); n < float64(idleConns/50*50) {
 			return fmt.Errorf("%.0f connections", n)
 		}
 		return nil
 	})
-	_, open, resident := w.figures(fmt.Sprintf("with %d idle connections", idlers))
-	require.Less(t, open, float64(idlers+200))
+	_, open, resident := w.logUsage(fmt.Sprintf("with %d idle connections", idleConns))
+	require.Less(t, open, float64(idleConns+200))
 	if !testutil.Race {
-		require.Less(t, resident, float64(idlers*64<<10+200<<20), "64 KiB a connection")
+		require.Less(t, resident, float64(idleConns*64<<10+200<<20), "64 KiB per connection")
 	}
 	tr.more(500)
 
@@ -142,7 +142,7 @@ func TestSystemTenThousand(t *testing.T) {
 		silent = append(silent, c)
 	}
 	require.LessOrEqual(t, w.gauge(w.proxy.Admin, "logproxy_connections_unknown"), 1024.0)
-	w.figures("with 2,000 silent ones more")
+	w.logUsage("with 2,000 additional silent connections")
 	tr.more(500)
 	for _, c := range append(silent, held...) {
 		_ = c.Close()
@@ -165,31 +165,31 @@ func TestSystemTenThousand(t *testing.T) {
 			}()
 		}
 	}
-	w.until("all streams are there", func() error {
+	w.until("all streams are open", func() error {
 		if n := w.gauge(w.proxy.Admin, "logproxy_calls"); n < many {
 			return fmt.Errorf("%.0f calls", n)
 		}
 		return nil
 	})
-	w.figures("with 10,000 tails")
+	w.logUsage("with 10,000 tails")
 	// One client tries to open another ten thousand tails on a single connection.
 	greedy := w.naive()
-	var wants sync.WaitGroup
-	wanting, enough := context.WithCancel(ctx)
+	var greedyTails sync.WaitGroup
+	greedyCtx, stopGreedy := context.WithCancel(ctx)
 	for range many {
-		wants.Go(func() { _ = harness.Tail(wanting, greedy, next+1000, func(*logv1.Record) bool { return true }) })
+		greedyTails.Go(func() { _ = harness.Tail(greedyCtx, greedy, next+1000, func(*logv1.Record) bool { return true }) })
 	}
-	w.until("it gets what one connection may have, and the proxy may spare", func() error {
+	w.until("the greedy client has opened nearly as many streams as the limits allow", func() error {
 		if n := w.gauge(w.proxy.Admin, "logproxy_calls"); n < many+900 {
 			return fmt.Errorf("%.0f calls", n)
 		}
 		return nil
 	})
 	require.LessOrEqual(t, w.gauge(w.proxy.Admin, "logproxy_calls"), 11_000.0)
-	w.figures("and a client that wants 10,000 on one connection")
-	enough()
-	wants.Wait()
-	w.until("the proxy has seen them go", func() error {
+	w.logUsage("with a client that requests 10,000 more tails on one connection")
+	stopGreedy()
+	greedyTails.Wait()
+	w.until("the greedy client's calls have ended", func() error {
 		if n := w.gauge(w.proxy.Admin, "logproxy_calls"); n > many+100 {
 			return fmt.Errorf("%.0f calls", n)
 		}
@@ -205,21 +205,21 @@ func TestSystemTenThousand(t *testing.T) {
 	for range many {
 		require.NoError(t, <-reached)
 	}
-	t.Logf("%s until all of them had it", time.Since(begun).Round(time.Millisecond))
+	t.Logf("%s until all tails had the record", time.Since(begun).Round(time.Millisecond))
 	for _, conn := range conns {
 		require.NoError(t, conn.Close())
 	}
 	require.NoError(t, greedy.Close())
 	require.NoError(t, leader.Process.Start())
 	require.NoError(t, w.NodeReady(w.ctx, leader))
-	w.until("nothing is left of them", func() error {
+	w.until("the clients' resources are released", func() error {
 		g, f := w.gauge(w.proxy.Admin, "go_goroutines"), w.gauge(w.proxy.Admin, "process_open_fds")
 		if g > goroutines+50 || f > files+10 {
 			return fmt.Errorf("%.0f goroutines and %.0f files, %.0f and %.0f before", g, f, goroutines, files)
 		}
 		return nil
 	})
-	w.figures("when they have gone")
+	w.logUsage("after the clients have left")
 	require.NoError(t, tr.Err())
 	require.Zero(t, tr.Failed())
 }
@@ -235,13 +235,13 @@ func TestSystemTenThousandAtANode(t *testing.T) {
 	n := w.leader()
 	term := w.stats(n).GetTerm()
 	gauge := func(name string) float64 { return w.gauge(n.Admin, name) }
-	figures := func(when string) (files, resident float64) {
+	logUsage := func(when string) (files, resident float64) {
 		files, resident = gauge("process_open_fds"), gauge("process_resident_memory_bytes")
 		t.Logf("%s: %.0f connections of clients, %.0f unknown, %.0f goroutines, %.0f files, %.0f MiB resident", when,
 			gauge(`logd_connections{role="client"}`), gauge("logd_connections_unknown"), gauge("go_goroutines"), files, resident/(1<<20))
 		return files, resident
 	}
-	before, _ := figures("at the start")
+	before, _ := logUsage("at the start")
 
 	require.NoError(t, w.AddCert(tlsconf.RoleClient, "other"))
 	var confs []*tls.Config // two clients, since each may use only half of the connection limit
@@ -250,7 +250,7 @@ func TestSystemTenThousandAtANode(t *testing.T) {
 		require.NoError(t, err)
 		confs = append(confs, conf)
 	}
-	room := int(gauge(`logd_connections_limit{role="client"}`))
+	connLimit := int(gauge(`logd_connections_limit{role="client"}`))
 	var mu sync.Mutex
 	var held []net.Conn
 	refused := 0
@@ -265,14 +265,14 @@ func TestSystemTenThousandAtANode(t *testing.T) {
 					return
 				}
 				c := tls.Client(plain, conf)
-				if greet(c) != nil {
+				if exchangePrefaces(c) != nil {
 					mu.Lock()
 					refused++ // the node refuses at once instead of letting the client wait
 					mu.Unlock()
 					continue
 				}
 				answering.Go(func() {
-					for answer(c) == nil {
+					for ackFrame(c) == nil {
 					}
 				})
 				mu.Lock()
@@ -282,19 +282,19 @@ func TestSystemTenThousandAtANode(t *testing.T) {
 		})
 	}
 	dialing.Wait()
-	_, resident := figures(fmt.Sprintf("with %d that asked to stay, room for %d, refused %d", many, room, refused))
-	require.LessOrEqual(t, gauge(`logd_connections{role="client"}`), float64(room))
+	_, resident := logUsage(fmt.Sprintf("after %d connection attempts, limit %d, refused %d", many, connLimit, refused))
+	require.LessOrEqual(t, gauge(`logd_connections{role="client"}`), float64(connLimit))
 	require.Equal(t, many, len(held)+refused)
-	require.GreaterOrEqual(t, len(held), min(many, room)-100)
+	require.GreaterOrEqual(t, len(held), min(many, connLimit)-100)
 	if !testutil.Race {
-		require.Less(t, resident, float64(len(held)*96<<10+300<<20), "96 KiB a connection")
+		require.Less(t, resident, float64(len(held)*96<<10+300<<20), "96 KiB per connection")
 	}
 	tr.more(500)
 	// Operators and proxies have reserved connections.
 	require.Equal(t, term, w.stats(n).GetTerm())
 
-	for what, say := range map[string][]byte{
-		"say nothing":       nil,
+	for what, payload := range map[string][]byte{
+		"send nothing":      nil,
 		"begin a handshake": {22, 3, 1, 1, 0}, // the header of a TLS record whose 256 bytes never arrive
 	} {
 		var silent []net.Conn
@@ -303,10 +303,10 @@ func TestSystemTenThousandAtANode(t *testing.T) {
 			if err != nil {
 				break // the node's accept queue is full, which counts as a refusal
 			}
-			_, _ = c.Write(say) // it may be closed already
+			_, _ = c.Write(payload) // it may be closed already
 			silent = append(silent, c)
 		}
-		files, _ := figures(fmt.Sprintf("with %d more that %s", len(silent), what))
+		files, _ := logUsage(fmt.Sprintf("with %d more connections that %s", len(silent), what))
 		require.LessOrEqual(t, gauge("logd_connections_unknown"), 1024.0)
 		require.Less(t, files, before+float64(len(held))+1300)
 		tr.more(500)
@@ -319,13 +319,13 @@ func TestSystemTenThousandAtANode(t *testing.T) {
 		_ = c.Close()
 	}
 	answering.Wait()
-	w.until("nothing is left of them", func() error {
+	w.until("the clients' resources are released", func() error {
 		if f := gauge("process_open_fds"); f > before+20 {
 			return fmt.Errorf("%.0f files, %.0f before", f, before)
 		}
 		return nil
 	})
-	figures("when they have gone")
+	logUsage("after the clients have left")
 	tr.halt()
 	require.NoError(t, tr.Err())
 	require.Zero(t, tr.Failed())

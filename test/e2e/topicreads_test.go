@@ -36,14 +36,14 @@ func (w *world) tailOfTopic(c logv1.TopicsClient, topic string) topicTail {
 	return topicTail{w.t, s}
 }
 
-func (s topicTail) gets(value string) {
+func (s topicTail) requireNext(value string) {
 	s.t.Helper()
 	resp, err := s.Recv()
 	require.NoError(s.t, err)
 	require.Equal(s.t, value, string(resp.GetRecord().GetValue()))
 }
 
-func (s topicTail) endsWith(code codes.Code) {
+func (s topicTail) requireEnd(code codes.Code) {
 	s.t.Helper()
 	_, err := s.Recv()
 	require.Equal(s.t, code, status.Code(err), "%v", err)
@@ -68,14 +68,14 @@ func batchToEach(value string, topics []string) *logv1.ProduceBatchRequest {
 // directs calls of the service Log to the topic "orders".
 func TestProxyReadsTopics(t *testing.T) {
 	t.Parallel()
-	rights := func(topics ...string) string {
-		policy := groundRules
+	policyFor := func(topics ...string) string {
+		policy := basePolicy
 		for _, topic := range topics {
 			policy += fmt.Sprintf("p, proxy1, %[1]s, produce\np, proxy1, %[1]s, consume\n", topic)
 		}
 		return policy
 	}
-	w := preparePoliced(t, rights("orders", "audit", "drafts", "late"))
+	w := prepareACLCluster(t, policyFor("orders", "audit", "drafts", "late"))
 	listener := filepath.Join(t.TempDir(), "listener.hcl")
 	require.NoError(t, os.WriteFile(listener, []byte(`listener { topic = "orders" }`), 0o600))
 	w.proxy.Args = append(w.proxy.Args, "-config", listener)
@@ -93,7 +93,7 @@ func TestProxyReadsTopics(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, "first", string(got.GetRecord().GetValue()))
 	for _, s := range []topicTail{orders, audit, drafts, staying} {
-		s.gets("first")
+		s.requireNext("first")
 	}
 
 	_, err = topics.DeleteTopic(w.ctx, &logv1.DeleteTopicRequest{Topic: "drafts"})
@@ -105,9 +105,9 @@ func TestProxyReadsTopics(t *testing.T) {
 		}
 		return err
 	})
-	drafts.endsWith(codes.NotFound)
-	w.write(rights("orders", "late"))
-	audit.endsWith(codes.PermissionDenied)
+	drafts.requireEnd(codes.NotFound)
+	w.writePolicy(policyFor("orders", "late"))
+	audit.requireEnd(codes.PermissionDenied)
 
 	require.NoError(t, w.leader().Kill())
 	_, err = topics.CreateTopic(w.ctx, &logv1.CreateTopicRequest{Topic: "late"})
@@ -115,8 +115,8 @@ func TestProxyReadsTopics(t *testing.T) {
 	put, err := log.Produce(w.ctx, &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte("second")}})
 	require.NoError(t, err)
 	require.EqualValues(t, 1, put.GetOffset())
-	orders.gets("second")
-	staying.gets("second")
+	orders.requireNext("second")
+	staying.requireNext("second")
 
 	for path, want := range map[string]string{
 		"/api/status": `"position":4,"next_offset":null`,
@@ -126,22 +126,22 @@ func TestProxyReadsTopics(t *testing.T) {
 		w.until(path+" has "+want, func() error {
 			body, err := harness.Get(w.ctx, "http://"+w.proxy.Admin+path)
 			if err == nil && !strings.Contains(strings.Join(strings.Fields(body), ""), want) {
-				return fmt.Errorf("it is %.3000s", body)
+				return fmt.Errorf("the body is %.3000s", body)
 			}
 			return err
 		})
 	}
-	w.pageTails("second", func() { w.writeToEach(topics, "third", "orders") }, "third")
-	staying.gets("third")
+	w.requirePageTail("second", func() { w.writeToEach(topics, "third", "orders") }, "third")
+	staying.requireNext("third")
 
 	require.NoError(t, w.proxy.Stop(w.ctx))
 	_, err = staying.Recv()
 	require.Equal(t, apierr.ReasonDraining, apierr.ReasonOf(err), "%v", err)
 }
 
-// pageTails follows the newest records on the proxy's admin page. It waits for a record with the value `before`,
+// requirePageTail follows the newest records on the proxy's admin page. It waits for a record with the value `before`,
 // calls write, and waits for a record with the value `after`.
-func (w *world) pageTails(before string, write func(), after string) {
+func (w *world) requirePageTail(before string, write func(), after string) {
 	w.t.Helper()
 	resp, err := testutil.Open(w.ctx, http.DefaultClient, "http://"+w.proxy.Admin+"/api/tail")
 	require.NoError(w.t, err)
@@ -164,18 +164,18 @@ func TestUpgradedProxyReadsFromOldNodes(t *testing.T) {
 	topics := logv1.NewTopicsClient(w.naive())
 	_, err := logv1.NewLogClient(w.naive()).Produce(w.ctx, &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte("v")}})
 	require.NoError(t, err)
-	w.tailOfTopic(topics, "default").gets("v")
+	w.tailOfTopic(topics, "default").requireNext("v")
 	got, err := topics.GetOffsets(w.ctx, &logv1.TopicOffsetsRequest{Topic: "default"})
 	require.NoError(t, err)
 	require.Equal(t, []uint64{1, 1}, []uint64{got.GetNext(), got.GetTopicId()})
 
-	_, listed := topics.ListTopics(w.ctx, &logv1.ListTopicsRequest{})
-	if listed == nil {
+	_, listErr := topics.ListTopics(w.ctx, &logv1.ListTopicsRequest{})
+	if listErr == nil {
 		return // the old programs have topics
 	}
-	_, read := topics.Consume(w.ctx, &logv1.TopicConsumeRequest{Topic: "orders"})
-	_, tailed := w.tailOfTopic(topics, "orders").Recv()
-	for _, err := range []error{listed, read, tailed} {
+	_, readErr := topics.Consume(w.ctx, &logv1.TopicConsumeRequest{Topic: "orders"})
+	_, tailErr := w.tailOfTopic(topics, "orders").Recv()
+	for _, err := range []error{listErr, readErr, tailErr} {
 		require.ErrorContains(t, err, "runs a version of logd without topics")
 	}
 }
@@ -183,35 +183,35 @@ func TestUpgradedProxyReadsFromOldNodes(t *testing.T) {
 // TestLongIdleTailsOfManyTopics logs the resources that idle tails of 10,000 topics use.
 func TestLongIdleTailsOfManyTopics(t *testing.T) {
 	long(t)
-	const count, aBatch, idle = 10_000, 50, 30 * time.Second
-	w := prepare(t, nil, patient, func(o *harness.Options) {
+	const count, batchSize, idle = 10_000, 50, 30 * time.Second
+	w := prepare(t, nil, withLongHeartbeat, func(o *harness.Options) {
 		o.NodeConfig, o.ProxyConfig = "topics { max = 11000 }", "limits { max_calls = 11000 }"
 	})
 	w.up()
 	admin := logv1.NewTopicsClient(w.dial("admin", w.leader()))
 	var names []string
 	var tails []topicTail
-	var through logv1.TopicsClient
+	var proxied logv1.TopicsClient
 	for i := range count {
 		names = append(names, fmt.Sprint("t", i))
 	}
 	value := strings.Repeat("v", 4096)
-	for some := range slices.Chunk(names, aBatch) {
+	for chunk := range slices.Chunk(names, batchSize) {
 		if len(tails)%500 == 0 {
-			through = logv1.NewTopicsClient(w.naive())
+			proxied = logv1.NewTopicsClient(w.naive())
 		}
 		w.until("the topics are created", func() error { // as an administrator, whose share of topics is not limited
-			_, err := admin.ProduceBatch(metadata.AppendToOutgoingContext(w.ctx, "logd-request-id", some[0]), batchToEach(value, some))
+			_, err := admin.ProduceBatch(metadata.AppendToOutgoingContext(w.ctx, "logd-request-id", chunk[0]), batchToEach(value, chunk))
 			if err != nil {
 				admin = logv1.NewTopicsClient(w.dial("admin", w.leader()))
 			}
 			return err
 		})
-		for _, name := range some {
-			tails = append(tails, w.tailOfTopic(through, name))
+		for _, name := range chunk {
+			tails = append(tails, w.tailOfTopic(proxied, name))
 		}
-		for _, s := range tails[len(tails)-aBatch:] {
-			s.gets(value)
+		for _, s := range tails[len(tails)-batchSize:] {
+			s.requireNext(value)
 		}
 	}
 	before, err := w.proxy.CPU()
@@ -225,10 +225,10 @@ func TestLongIdleTailsOfManyTopics(t *testing.T) {
 	require.Zero(t, w.gauge(w.proxy.Admin, "logproxy_forward_tail_ring_bytes"))
 
 	require.NoError(t, w.follower().Kill())
-	for some := range slices.Chunk(names, aBatch) {
-		w.writeToEach(through, "again", some...)
+	for chunk := range slices.Chunk(names, batchSize) {
+		w.writeToEach(proxied, "again", chunk...)
 	}
 	for _, s := range tails {
-		s.gets("again")
+		s.requireNext("again")
 	}
 }

@@ -21,7 +21,7 @@ func TestWriteOrdersThenReadAudit(t *testing.T) {
 	slow(t)
 	t.Parallel()
 	w := start(t)
-	w.create("other") // enabling topics needs all nodes
+	w.createTopics("other") // enabling topics needs all nodes
 	conn := w.naive()
 	orders, audit := harness.InTopic(conn, "orders"), harness.InTopic(conn, "audit")
 	auditor := metadata.AppendToOutgoingContext(w.ctx, "logd-session", "auditor")
@@ -49,8 +49,8 @@ func TestWriteOrdersThenReadAudit(t *testing.T) {
 	require.Zero(t, w.logEnd("client"), "records in the unnamed log")
 }
 
-// create creates the topics, and skips the empty name.
-func (w *world) create(topics ...string) {
+// createTopics creates the topics, and skips the empty name.
+func (w *world) createTopics(topics ...string) {
 	w.t.Helper()
 	for _, topic := range topics {
 		if topic != "" {
@@ -62,12 +62,12 @@ func (w *world) create(topics ...string) {
 func (w *world) createTopic(ctx context.Context, topic string) error {
 	return w.askAny(ctx, "admin", func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		_, err := logv1.NewTopicsClient(conn).CreateTopic(ctx, &logv1.CreateTopicRequest{Topic: topic})
-		return unless(apierr.ReasonTopicExists, err)
+		return ignoreReason(apierr.ReasonTopicExists, err)
 	})
 }
 
-// unless returns err, or nil if it has that reason.
-func unless(reason apierr.Reason, err error) error {
+// ignoreReason returns err, or nil if it has that reason.
+func ignoreReason(reason apierr.Reason, err error) error {
 	if apierr.ReasonOf(err) == reason {
 		return nil
 	}

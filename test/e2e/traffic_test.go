@@ -14,11 +14,11 @@ import (
 // traffic is a set of naive producers and a naive tail that run while a test breaks things.
 type traffic struct {
 	*harness.Load
-	awaited atomic.Uint64 // the number of acknowledgements that more() last waited for
-	w       *world
-	ended   chan struct{} // closed when the producers have stopped
-	tailed  chan error    // one value: why the tail ended
-	seen    atomic.Uint64 // the offset after the last one the tail has read
+	awaited  atomic.Uint64 // the number of acknowledgements that more() last waited for
+	w        *world
+	ended    chan struct{} // closed when the producers have stopped
+	tailErr  chan error    // one value: why the tail ended
+	tailNext atomic.Uint64 // the offset after the last one the tail has read
 }
 
 // more waits until n more records have been acknowledged.
@@ -38,8 +38,8 @@ func (tr *traffic) more(n uint64) {
 // full speed for a while after a call of more(), since a fault usually follows.
 func (tr *traffic) pace() {
 	if tr.Acked() > tr.awaited.Load()+500 {
-		const beat = 50 * time.Millisecond
-		time.Sleep(time.Until(time.Now().Truncate(beat).Add(beat)))
+		const interval = 50 * time.Millisecond
+		time.Sleep(time.Until(time.Now().Truncate(interval).Add(interval)))
 	}
 }
 
@@ -54,7 +54,7 @@ func (tr *traffic) finish() {
 		v := tr.checkTopic(topic)
 		require.EqualValues(tr.w.t, len(tr.OffsetsIn(topic)), v.InLog, "records in topic %q", topic)
 		if i == 0 {
-			tr.tailReads(v.InLog)
+			tr.awaitTail(v.InLog)
 		}
 	}
 }
@@ -97,15 +97,15 @@ func (tr *traffic) checkTopic(topic string) harness.Verdict {
 	return verdict
 }
 
-// tailReads waits until the tail has read the offsets [0, next) on its original stream.
-func (tr *traffic) tailReads(next uint64) {
+// awaitTail waits until the tail has read the offsets [0, next) on its original stream.
+func (tr *traffic) awaitTail(next uint64) {
 	tr.w.t.Helper()
-	reaches(tr.w, "the tail", tr.seen.Load, next, tr.tailed)
+	awaitCount(tr.w, "the tail", tr.tailNext.Load, next, tr.tailErr)
 }
 
-// reaches waits until count() >= want. It fails the test if the channel yields an error first. The name appears in
+// awaitCount waits until count() >= want. It fails the test if the channel yields an error first. The name appears in
 // failure messages.
-func reaches[N int64 | uint64](w *world, name string, count func() N, want N, failed <-chan error) {
+func awaitCount[N int64 | uint64](w *world, name string, count func() N, want N, failed <-chan error) {
 	w.t.Helper()
 	w.until(name, func() error {
 		select {

@@ -14,7 +14,7 @@ import (
 
 // No program reads the output of the nodes and the proxy. The cluster still forms and accepts records, also
 // after its leader is gone.
-func TestUnreadLogsHoldNothingUp(t *testing.T) {
+func TestUnreadLogOutputDoesNotBlock(t *testing.T) {
 	t.Parallel()
 	w := prepare(t, nil)
 	all := []*harness.Process{w.proxy.Process}
@@ -38,7 +38,7 @@ func TestUnreadLogsHoldNothingUp(t *testing.T) {
 	require.NoError(t, err)
 	for _, p := range all {
 		if p.Running() {
-			require.NoError(t, p.Stop(w.ctx), "its end does not wait either")
+			require.NoError(t, p.Stop(w.ctx), "shutdown does not block on log output either")
 		}
 	}
 }

@@ -16,7 +16,7 @@ import (
 // same records. The test also downgrades, since an upgrade may have to be undone.
 func TestUpgrade(t *testing.T) {
 	old := oldPrograms(t)
-	for name, proxies := range map[string]string{"through a proxy of before": old, "through a proxy of now": bin} {
+	for name, proxies := range map[string]string{"through an old proxy": old, "through a current proxy": bin} {
 		t.Run(name, func(t *testing.T) {
 			w := prepare(t, nil, func(o *harness.Options) { o.Bin = old })
 			w.proxy.Path = filepath.Join(proxies, "logproxy")
@@ -45,7 +45,7 @@ func TestUpgradeCatchingUp(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			const records, size = 200, 300 << 10
-			w := calm(t, func(o *harness.Options) { o.Bin = c.leader })
+			w := startStable(t, func(o *harness.Options) { o.Bin = c.leader })
 			n := w.follower()
 			w.kill(n)
 			_, err := harness.Produce(w.ctx, w.naive(), size, func(sent int) bool { return sent < records })
@@ -56,7 +56,7 @@ func TestUpgradeCatchingUp(t *testing.T) {
 			want, err := harness.ReadTo(w.ctx, w.dial("client", w.leader()), 0, records)
 			require.NoError(t, err)
 			require.Len(t, want, records)
-			w.has(n, want)
+			w.requireRecords(n, want)
 		})
 	}
 }
@@ -64,15 +64,15 @@ func TestUpgradeCatchingUp(t *testing.T) {
 // The process on a copied data directory also exits when it or the cluster runs the old programs.
 func TestUpgradeTwoProcessesWithOneID(t *testing.T) {
 	old := oldPrograms(t)
-	t.Run("the copy is of before", func(t *testing.T) { twoProcesses(calm(t), old) })
-	t.Run("the cluster is of before", func(t *testing.T) {
-		twoProcesses(calm(t, func(o *harness.Options) { o.Bin = old }), bin)
+	t.Run("the copy runs the old version", func(t *testing.T) { requireCopyExits(startStable(t), old) })
+	t.Run("the cluster runs the old version", func(t *testing.T) {
+		requireCopyExits(startStable(t, func(o *harness.Options) { o.Bin = old }), bin)
 	})
-	t.Run("one of the others is of before", func(t *testing.T) {
-		w := prepare(t, nil, patient)
+	t.Run("another node runs the old version", func(t *testing.T) {
+		w := prepare(t, nil, withLongHeartbeat)
 		w.Nodes[2].Path = filepath.Join(old, "logd") // the last node, since the test copies the first follower
 		w.up()
-		twoProcesses(w, bin)
+		requireCopyExits(w, bin)
 	})
 }
 
@@ -81,7 +81,7 @@ func oldPrograms(t *testing.T) string {
 	t.Helper()
 	old := os.Getenv("LOGD_OLD_BIN")
 	if old == "" {
-		t.Skip("LOGD_OLD_BIN names no programs of before: make upgrade does")
+		t.Skip("LOGD_OLD_BIN is not set; make upgrade sets it")
 	}
 	return old
 }
@@ -89,7 +89,7 @@ func oldPrograms(t *testing.T) string {
 // restart stops a node, starts it with the program in that folder, and waits until it is ready.
 func (w *world) restart(n *harness.Node, programs string) {
 	w.t.Helper()
-	ctx, cancel := context.WithTimeout(w.ctx, patience)
+	ctx, cancel := context.WithTimeout(w.ctx, waitTimeout)
 	defer cancel()
 	require.NoError(w.t, n.Stop(ctx))
 	n.Path = filepath.Join(programs, "logd")

@@ -23,7 +23,7 @@ import (
 // proxies of this version. The one named bound has listener { topic = "orders" }.
 func startBeforeTopics(t *testing.T) (w *world, current, bound *harness.Proxy) {
 	old := oldPrograms(t)
-	w = prepare(t, nil, ofApp, func(o *harness.Options) { o.Bin = old })
+	w = prepare(t, nil, withAppPrincipal, func(o *harness.Options) { o.Bin = old })
 	for range 2 {
 		p, err := w.AddProxy("")
 		require.NoError(t, err)
@@ -46,13 +46,13 @@ func TestUpgradeRefusesTopicsWhileANodeIsOld(t *testing.T) {
 	w, current, bound := startBeforeTopics(t)
 	tr := w.loadOf(current, "")
 	old := w.Nodes[2]
-	refuses := func(leader *harness.Node) {
+	requireRefusals := func(leader *harness.Node) {
 		w.until("clear refusals under "+leader.Name, func() error {
 			w.elect(leader)
 			answers := map[string]error{}
-			for way, conn := range map[string]grpc.ClientConnInterface{"old proxy": w.naive(), "new proxy": w.naiveTo(current), "leader": w.dial("client", leader)} {
+			for route, conn := range map[string]grpc.ClientConnInterface{"old proxy": w.naive(), "new proxy": w.naiveTo(current), "leader": w.dial("client", leader)} {
 				for use, err := range useTopics(w.ctx, conn) {
-					answers[use+", "+way] = err
+					answers[use+", "+route] = err
 				}
 			}
 			_, answers["listener, new proxy"] = produce(w.ctx, w.naiveTo(bound), "stray")
@@ -70,11 +70,11 @@ func TestUpgradeRefusesTopicsWhileANodeIsOld(t *testing.T) {
 		})
 		tr.more(100)
 	}
-	refuses(old)
+	requireRefusals(old)
 	w.restart(w.Nodes[0], bin)
 	w.restart(w.Nodes[1], bin)
-	refuses(old)
-	refuses(w.Nodes[0])
+	requireRefusals(old)
+	requireRefusals(w.Nodes[0])
 
 	w.restart(old, bin)
 	topics := logv1.NewTopicsClient(w.naiveTo(current))
@@ -82,7 +82,7 @@ func TestUpgradeRefusesTopicsWhileANodeIsOld(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, list.GetTopics(), 1)
 	_, err = topics.Consume(w.ctx, &logv1.TopicConsumeRequest{Topic: "orders"})
-	require.NoError(t, notFound("a read", err))
+	require.NoError(t, checkTopicNotFound("a read", err))
 	for _, n := range w.Nodes {
 		w.restart(n, oldPrograms(t))
 		tr.more(100)
@@ -127,14 +127,14 @@ func (w *world) elect(n *harness.Node) {
 // An old proxy keeps every guarantee for the unnamed log while the cluster begins to use topics, positions run ahead
 // of offsets, and the leader dies. An old node cannot start on data with topics, and does not damage that data. An
 // added node joins only once it is upgraded.
-func TestUpgradeLeavesAnOldProxyBesideTopics(t *testing.T) {
+func TestUpgradeOldProxyWorksAfterTopicsAreEnabled(t *testing.T) {
 	w, current, bound := startBeforeTopics(t)
-	c := newCrowd(w)
+	c := newWorkload(w)
 	c.startNaive()
 	more := func() {
 		want := c.appended.Load() + 500
 		w.until("the old proxy's clients write", func() error {
-			if !c.stopped() && c.appended.Load() < want {
+			if !c.isStopped() && c.appended.Load() < want {
 				return errors.New("not yet")
 			}
 			return nil
@@ -164,12 +164,12 @@ func TestUpgradeLeavesAnOldProxyBesideTopics(t *testing.T) {
 	more()
 
 	leader := w.leader()
-	w.checkpoint(leader, current)
+	w.forceCheckpoint(leader, current)
 	require.NoError(t, leader.Kill())
 	more()
 	leader.Path = filepath.Join(oldPrograms(t), "logd")
 	require.NoError(t, leader.Start())
-	ctx, cancel := w.within(patience)
+	ctx, cancel := w.withTimeout(waitTimeout)
 	defer cancel()
 	code, err := leader.Wait(ctx)
 	require.NoError(t, err)
@@ -186,6 +186,6 @@ func TestUpgradeLeavesAnOldProxyBesideTopics(t *testing.T) {
 	require.NoError(t, err)
 	late.Path = filepath.Join(oldPrograms(t), "logd")
 	w.boot(late)
-	w.says(late, "upgrade that node")
+	w.awaitNotReadyReason(late, "upgrade that node")
 	w.restart(late, bin)
 }

@@ -20,27 +20,27 @@ import (
 
 // A node of the planned cluster loses all its data, including its bootstrap promise, before the cluster has formed.
 // The cluster therefore never forms. The other nodes report this and explain how to proceed.
-func TestWipedBeforeTheyBegan(t *testing.T) {
-	w := without(t, 3)
-	uuid := w.prime(w.Nodes[:2]...)
+func TestNodeWipedBeforeBootstrap(t *testing.T) {
+	w := prepareNodes(t, 3)
+	uuid := w.writePromises(w.Nodes[:2]...)
 	w.wipe(w.Nodes[2])
 	w.boot(w.Nodes...)
-	w.tells(w.Nodes[0], uuid, "waiting for the promise of node3.", "logd bootstrap forget")
-	w.tells(w.Nodes[1], uuid, "waiting for it to begin", "logd bootstrap forget")
-	w.says(w.Nodes[2], "waiting for node1.")
+	w.awaitReasonEverywhere(w.Nodes[0], uuid, "waiting for the promise of node3.", "logd bootstrap forget")
+	w.awaitReasonEverywhere(w.Nodes[1], uuid, "waiting for it to begin", "logd bootstrap forget")
+	w.awaitNotReadyReason(w.Nodes[2], "waiting for node1.")
 	w.kill(w.Nodes...)
 	for _, n := range w.Nodes[:2] {
 		require.Contains(t, w.logd("bootstrap", "forget", "-yes", n.DataDir), "Forgot cluster "+uuid)
 	}
 	w.boot(w.Nodes...)
-	require.NotEqual(t, uuid, w.formed(w.Nodes...))
+	require.NotEqual(t, uuid, w.awaitCluster(w.Nodes...))
 }
 
 // A node that lost all its data is a new node under its old name. It can join once an operator has removed the
 // old id, and says so until then.
-func TestWipedAfterTheyBegan(t *testing.T) {
+func TestNodeWipedAfterBootstrap(t *testing.T) {
 	w := start(t)
-	uuid := w.formed(w.Nodes...)
+	uuid := w.awaitCluster(w.Nodes...)
 	_, err := produce(w.ctx, w.naive(), "before")
 	require.NoError(t, err)
 	n := w.follower()
@@ -48,15 +48,15 @@ func TestWipedAfterTheyBegan(t *testing.T) {
 	w.kill(n)
 	w.wipe(n)
 	w.boot(n)
-	w.says(n, "in no cluster yet", n.Name+" is in the configuration as "+old, "logd operator raft remove-peer "+old)
-	w.until("members says so too", func() error { // the node keeps asking the other nodes
-		if said := w.logd("members", "-admin", n.Admin); !strings.Contains(said, "remove-peer "+old) {
-			return errors.New(said)
+	w.awaitNotReadyReason(n, "in no cluster yet", n.Name+" is in the configuration as "+old, "logd operator raft remove-peer "+old)
+	w.until("logd members shows the same hint", func() error { // the node keeps asking the other nodes
+		if out := w.logd("members", "-admin", n.Admin); !strings.Contains(out, "remove-peer "+old) {
+			return errors.New(out)
 		}
 		return nil
 	})
-	w.remove(old)
-	require.Equal(t, uuid, w.formed(w.Nodes...))
+	w.removePeer(old)
+	require.Equal(t, uuid, w.awaitCluster(w.Nodes...))
 	require.NotEqual(t, old, w.stats(n).GetNodeId())
 	got, err := w.ReadNode(w.ctx, n, 1)
 	require.NoError(t, err)
@@ -68,7 +68,7 @@ func TestTheMajorityIsWiped(t *testing.T) {
 	slow(t)
 	t.Parallel()
 	w := start(t)
-	uuid := w.formed(w.Nodes...)
+	uuid := w.awaitCluster(w.Nodes...)
 	survivor := w.follower()
 	var lost []*harness.Node
 	w.kill(w.Nodes...)
@@ -80,12 +80,12 @@ func TestTheMajorityIsWiped(t *testing.T) {
 	w.wipe(lost...)
 	w.boot(lost...)
 	for _, n := range lost {
-		w.says(n, "in no cluster yet")
+		w.awaitNotReadyReason(n, "in no cluster yet")
 		require.Empty(t, w.stats(n).GetClusterId())
 	}
 	w.boot(survivor)
 	for _, n := range lost {
-		w.says(n, "in no cluster yet", "join through "+survivor.Name)
+		w.awaitNotReadyReason(n, "in no cluster yet", "join through "+survivor.Name)
 		require.Empty(t, w.stats(n).GetClusterId())
 		require.NoFileExists(t, filepath.Join(n.DataDir, "promise"))
 	}
@@ -98,18 +98,18 @@ func TestTheMajorityIsWiped(t *testing.T) {
 	w.logd("recover", "-yes", survivor.DataDir)
 	require.NoError(t, w.proxy.Kill())
 	w.boot(w.Nodes...)
-	require.NotEqual(t, uuid, w.formed(w.Nodes...))
+	require.NotEqual(t, uuid, w.awaitCluster(w.Nodes...))
 }
 
 // A node that formed a cluster alone, which has since grown to three, loses its disk. Restarted with its
 // original bootstrap_expect, it forms no second cluster, whether the others are down or up.
-func TestTheFirstOneIsWiped(t *testing.T) {
+func TestWipedFirstNodeFormsNoSecondCluster(t *testing.T) {
 	slow(t)
 	t.Parallel()
 	w := prepare(t, nil, func(o *harness.Options) { o.Nodes = 1 })
 	first := w.Nodes[0]
 	w.boot(first)
-	uuid := w.formed(first)
+	uuid := w.awaitCluster(first)
 	var others []*harness.Node
 	for range 2 {
 		n, err := w.AddNode(0)
@@ -117,7 +117,7 @@ func TestTheFirstOneIsWiped(t *testing.T) {
 		w.boot(n)
 		others = append(others, n)
 	}
-	require.Equal(t, uuid, w.formed(w.Nodes...))
+	require.Equal(t, uuid, w.awaitCluster(w.Nodes...))
 	list := fmt.Sprintf("[%q", first.Gossip)
 	replaceFile(t, first.Config, strings.Replace(testutil.ReadFile(t, first.Config), list,
 		fmt.Sprintf("%s, %q, %q", list, others[0].Gossip, others[1].Gossip), 1))
@@ -126,24 +126,24 @@ func TestTheFirstOneIsWiped(t *testing.T) {
 	w.kill(w.Nodes...)
 	w.wipe(first)
 	w.boot(first)
-	w.says(first, "in no cluster yet", "bootstrap_expect is 1", others[0].Gossip)
+	w.awaitNotReadyReason(first, "in no cluster yet", "bootstrap_expect is 1", others[0].Gossip)
 	require.Empty(t, w.stats(first).GetClusterId())
 	w.boot(others...)
-	w.says(first, "in no cluster yet", "is in the configuration as "+old)
-	w.remove(old)
-	require.Equal(t, uuid, w.formed(w.Nodes...))
+	w.awaitNotReadyReason(first, "in no cluster yet", "is in the configuration as "+old)
+	w.removePeer(old)
+	require.Equal(t, uuid, w.awaitCluster(w.Nodes...))
 }
 
 // Every node loses all its data, and they form a new cluster while a proxy remembers the old one. The proxy
 // neither sends its clients' records to the new cluster, nor serves that cluster's records as the old log.
 // Clients are told to wait, and operators are told why. After a restart the proxy serves the new cluster, and
 // reports that too.
-func TestAllAreWipedAndAProxyRemembers(t *testing.T) {
-	w := without(t, 3)
-	w.proxy = w.remembering()
+func TestProxyRefusesAReplacedCluster(t *testing.T) {
+	w := prepareNodes(t, 3)
+	w.proxy = w.addProxyWithDataDir()
 	require.NoError(t, w.proxy.Start())
 	w.boot(w.Nodes...)
-	first := w.formed(w.Nodes...)
+	first := w.awaitCluster(w.Nodes...)
 	require.NoError(t, w.ProxyReady(w.ctx, w.proxy))
 	for i := range 3 {
 		_, err := produce(w.ctx, w.naive(), fmt.Sprint("before ", i))
@@ -156,39 +156,39 @@ func TestAllAreWipedAndAProxyRemembers(t *testing.T) {
 	w.kill(w.Nodes...)
 	w.wipe(w.Nodes...)
 	w.boot(w.Nodes...)
-	second := w.formed(w.Nodes...)
+	second := w.awaitCluster(w.Nodes...)
 	require.NotEqual(t, first, second)
 	leader := w.leader()
 	direct := w.dial("client", leader)
 	_, err := produce(w.ctx, direct, "of the second")
 	require.NoError(t, err)
 	conn := w.naive()
-	type sentRecord struct {
+	type callResult struct {
 		what string
 		err  error
 	}
-	answers := make(chan sentRecord, 2) // one per goroutine below
+	answers := make(chan callResult, 2) // one per goroutine below
 	go func() {
 		ctx, cancel := context.WithTimeout(w.ctx, 5*time.Second)
 		defer cancel()
 		_, err := produce(ctx, conn, "for the first")
-		answers <- sentRecord{"produce", err}
+		answers <- callResult{"produce", err}
 	}()
 	go func() {
 		ctx, cancel := context.WithTimeout(w.ctx, 5*time.Second)
 		defer cancel()
 		_, err := logv1.NewLogClient(conn).Consume(ctx, &logv1.ConsumeRequest{Offset: 0})
-		answers <- sentRecord{"consume", err}
+		answers <- callResult{"consume", err}
 	}()
 	require.NoError(t, w.proxy.Signal(syscall.SIGCONT))
 	for range 2 {
 		a := <-answers
 		require.Error(t, a.err, a.what)
 	}
-	w.until("the proxy says why", func() error {
+	w.until("the proxy reports the cluster mismatch", func() error {
 		_, err := harness.Get(w.ctx, "http://"+w.proxy.Admin+"/readyz")
 		if err == nil {
-			return errors.New("it is ready")
+			return errors.New("the proxy is still ready")
 		}
 		if !strings.Contains(err.Error(), "are of cluster "+second) || !strings.Contains(err.Error(), "serves "+first) {
 			return err
@@ -213,8 +213,8 @@ func TestAllAreWipedAndAProxyRemembers(t *testing.T) {
 	require.Equal(t, "of the second", string(resp.GetRecord().GetValue()))
 }
 
-// remembering adds a proxy that has a data_dir.
-func (w *world) remembering() *harness.Proxy {
+// addProxyWithDataDir adds a proxy that has a data_dir.
+func (w *world) addProxyWithDataDir() *harness.Proxy {
 	w.t.Helper()
 	p, err := w.AddProxy(fmt.Sprintf("data_dir = %q\n", filepath.Join(w.t.TempDir(), "proxy")))
 	require.NoError(w.t, err)

@@ -23,24 +23,25 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-const zooPath = "/discovery/test/logd"
+const zkPath = "/discovery/test/logd"
 
-// zoo is a cluster that registers in a real ZooKeeper, and a proxy that discovers the nodes only through ZooKeeper.
-type zoo struct {
+// zkWorld is a cluster that registers in a real ZooKeeper, and a proxy that discovers the nodes only through ZooKeeper.
+type zkWorld struct {
 	*world
 	server *harness.ZooKeeper
-	place  zk.Config // the servers, path and credentials with which the nodes register
+	config zk.Config // the servers, path and credentials with which the nodes register
 }
 
-// prepareZoo configures a zoo without starting it. If tls is true, the nodes and the proxy use ZooKeeper's TLS port.
-func prepareZoo(t *testing.T, tls bool) *zoo {
+// prepareZKWorld configures a zkWorld without starting it. If tls is true, the nodes and the proxy use ZooKeeper's TLS
+// port.
+func prepareZKWorld(t *testing.T, tls bool) *zkWorld {
 	t.Helper()
-	z := &zoo{place: zk.Config{Path: zooPath, User: "logd", Password: "secret"}}
+	z := &zkWorld{config: zk.Config{Path: zkPath, User: "logd", Password: "secret"}}
 	w := prepare(t, nil)
 	z.world = w
 	opt := harness.ZooKeeperOptions{Dir: filepath.Dir(w.Nodes[0].DataDir), Host: w.Host(210)}
 	if tls {
-		w.issue(w.CA(), tlsconf.RoleStorage, "zookeeper", opt.Host)
+		w.reissueCert(w.CA(), tlsconf.RoleStorage, "zookeeper", opt.Host)
 		f := w.Cert("zookeeper")
 		opt.PEM, opt.CA = filepath.Join(opt.Dir, "zookeeper.pem"), f.CA
 		key, err := os.ReadFile(f.Key)
@@ -63,10 +64,10 @@ func prepareZoo(t *testing.T, tls bool) *zoo {
 			t.Logf("the end of ZooKeeper's log:\n%s", server.Tail(20))
 		}
 	})
-	z.place.Servers = []string{server.Addr}
+	z.config.Servers = []string{server.Addr}
 	settings := func(name string) string {
 		f := w.Cert(name)
-		text := fmt.Sprintf("servers = [%q]\n  path = %q\n  session_timeout = \"2s\"\n", server.Addr, zooPath)
+		text := fmt.Sprintf("servers = [%q]\n  path = %q\n  session_timeout = \"2s\"\n", server.Addr, zkPath)
 		if tls {
 			text = strings.Replace(text, server.Addr, server.TLS, 1)
 			text += fmt.Sprintf("  tls {\n    ca_file = %q\n    cert_file = %q\n    key_file = %q\n  }\n", f.CA, f.Cert, f.Key)
@@ -74,18 +75,18 @@ func prepareZoo(t *testing.T, tls bool) *zoo {
 		return text
 	}
 	for _, n := range w.Nodes {
-		edit(t, n.Config, func(text string) string {
+		editFile(t, n.Config, func(text string) string {
 			return text + "\nregister \"zookeeper\" {\n  " + settings(n.Name) + "  user = \"logd\"\n  password = \"secret\"\n}\n"
 		})
 	}
-	edit(t, w.proxy.Config, func(text string) string {
+	editFile(t, w.proxy.Config, func(text string) string {
 		return text + "\ndiscovery \"zookeeper\" {\n  " + settings(w.proxy.Name) + "}\n"
 	})
 	return z
 }
 
 // session opens the test's own connection to ZooKeeper.
-func (z *zoo) session(cfg zk.Config) *zk.Conn {
+func (z *zkWorld) session(cfg zk.Config) *zk.Conn {
 	z.t.Helper()
 	var c *zk.Conn
 	z.until("ZooKeeper answers", func() (err error) {
@@ -98,22 +99,22 @@ func (z *zoo) session(cfg zk.Config) *zk.Conn {
 var memberName = regexp.MustCompile(`^member_\d{10}$`)
 
 // members returns the registered addresses, by name of the znode.
-func (z *zoo) members() (map[string]string, error) {
-	c, err := zk.Dial(z.ctx, z.place)
+func (z *zkWorld) members() (map[string]string, error) {
+	c, err := zk.Dial(z.ctx, z.config)
 	if err != nil {
 		return nil, err
 	}
 	defer c.Close()
 	var names []string
-	if _, err := c.Children(z.ctx, z.place.Path, func(name string) { names = append(names, name) }); err != nil {
+	if _, err := c.Children(z.ctx, z.config.Path, func(name string) { names = append(names, name) }); err != nil {
 		return nil, err
 	}
 	found := map[string]string{}
 	for _, name := range names {
 		if !memberName.MatchString(name) {
-			return nil, fmt.Errorf("%q is no member's name", name)
+			return nil, fmt.Errorf("%q is not a valid member name", name)
 		}
-		data, err := c.Get(z.ctx, z.place.Path+"/"+name)
+		data, err := c.Get(z.ctx, z.config.Path+"/"+name)
 		if errors.Is(err, zk.ErrNoNode) {
 			continue
 		}
@@ -131,31 +132,31 @@ func (z *zoo) members() (map[string]string, error) {
 	return found, nil
 }
 
-// registered waits until exactly these nodes are registered, each once.
-func (z *zoo) registered(nodes ...*harness.Node) {
+// awaitRegistered waits until exactly these nodes are registered, each once.
+func (z *zkWorld) awaitRegistered(nodes ...*harness.Node) {
 	z.t.Helper()
 	z.until(fmt.Sprintf("%d nodes are registered", len(nodes)), func() error {
 		found, err := z.members()
 		if err != nil {
 			return err
 		}
-		at := map[string]int{}
+		countByAddr := map[string]int{}
 		for _, addr := range found {
-			at[addr]++
+			countByAddr[addr]++
 		}
 		for _, n := range nodes {
-			if at[n.RPC] != 1 || len(found) != len(nodes) {
-				return fmt.Errorf("registered are %v", found)
+			if countByAddr[n.RPC] != 1 || len(found) != len(nodes) {
+				return fmt.Errorf("the registered members are %v", found)
 			}
 		}
 		if len(found) != len(nodes) {
-			return fmt.Errorf("registered are %v", found)
+			return fmt.Errorf("the registered members are %v", found)
 		}
 		return nil
 	})
 }
 
-func (z *zoo) serves(what string) {
+func (z *zkWorld) requireServes(what string) {
 	z.t.Helper()
 	_, err := produce(z.ctx, z.naive(), what)
 	require.NoError(z.t, err, what)
@@ -164,76 +165,76 @@ func (z *zoo) serves(what string) {
 // The registrations in ZooKeeper follow the nodes as they are killed, stopped, or paused until their session expires.
 // The cluster and the proxy keep serving, no matter what happens to ZooKeeper.
 func TestSystemZooKeeper(t *testing.T) {
-	z := prepareZoo(t, false)
+	z := prepareZKWorld(t, false)
 	require.NoError(t, z.Start()) // the nodes and the proxy start before ZooKeeper
 	for _, n := range z.Nodes {
 		require.NoError(t, z.NodeReady(z.ctx, n), "a node does not need ZooKeeper")
 	}
 	require.NoError(t, z.server.Start())
-	z.registered(z.Nodes...)
+	z.awaitRegistered(z.Nodes...)
 	require.NoError(t, z.ProxyReady(z.ctx, z.proxy))
-	z.serves("in the beginning")
+	z.requireServes("in the beginning")
 	for _, n := range z.Nodes {
 		status, err := harness.Get(z.ctx, "http://"+n.Admin+"/api/status")
 		require.NoError(t, err)
-		require.Regexp(t, `"member": ?"`+zooPath+`/member_`, status)
+		require.Regexp(t, `"member": ?"`+zkPath+`/member_`, status)
 		require.Equal(t, 1.0, z.metric(n, "logd_registered"))
 	}
 
 	// A client without the nodes' credentials can read, but cannot remove anything.
-	stranger := z.session(zk.Config{Servers: z.place.Servers, Path: zooPath})
+	anonymous := z.session(zk.Config{Servers: z.config.Servers, Path: zkPath})
 	found, err := z.members()
 	require.NoError(t, err)
 	for name := range found {
-		require.ErrorContains(t, stranger.Remove(z.ctx, zooPath+"/"+name), "NoAuth")
+		require.ErrorContains(t, anonymous.Remove(z.ctx, zkPath+"/"+name), "NoAuth")
 	}
-	require.NoError(t, stranger.Close())
+	require.NoError(t, anonymous.Close())
 
 	victim := z.follower()
 	z.kill(victim)
-	z.registered(z.others(victim)...)
+	z.awaitRegistered(z.others(victim)...)
 	z.boot(victim)
-	z.registered(z.Nodes...)
+	z.awaitRegistered(z.Nodes...)
 
 	victim = z.leader()
 	require.NoError(t, victim.Stop(z.ctx))
 	found, err = z.members() // no wait: the node has deregistered itself
 	require.NoError(t, err)
 	require.NotContains(t, values(found), victim.RPC)
-	z.serves("with one stopped")
+	z.requireServes("with one stopped")
 	z.boot(victim)
-	z.registered(z.Nodes...)
+	z.awaitRegistered(z.Nodes...)
 
 	victim = z.follower()
 	require.NoError(t, victim.Signal(syscall.SIGSTOP))
-	z.registered(z.others(victim)...)
+	z.awaitRegistered(z.others(victim)...)
 	require.NoError(t, victim.Signal(syscall.SIGCONT))
-	z.registered(z.Nodes...)
+	z.awaitRegistered(z.Nodes...)
 
 	// An operator removes the znodes of running nodes, which then register again.
-	mine := z.session(z.place)
+	authorized := z.session(z.config)
 	for name := range found {
-		require.NoError(t, mine.Remove(z.ctx, zooPath+"/"+name))
+		require.NoError(t, authorized.Remove(z.ctx, zkPath+"/"+name))
 	}
-	require.NoError(t, mine.Close())
-	z.registered(z.Nodes...)
+	require.NoError(t, authorized.Close())
+	z.awaitRegistered(z.Nodes...)
 
 	// ZooKeeper is killed, and comes back with the data on its disk.
 	for range 2 {
 		require.NoError(t, z.server.Kill())
-		z.serves("without a ZooKeeper")
+		z.requireServes("without a ZooKeeper")
 		victim = z.leader()
 		z.kill(victim)
-		z.serves("without a ZooKeeper and a leader")
+		z.requireServes("without a ZooKeeper and a leader")
 		z.boot(victim)
 		require.NoError(t, z.server.Start())
-		z.registered(z.Nodes...)
-		z.serves("with ZooKeeper again")
+		z.awaitRegistered(z.Nodes...)
+		z.requireServes("with ZooKeeper again")
 	}
 	require.NoError(t, z.proxy.Kill())
 	require.NoError(t, z.proxy.Start())
 	require.NoError(t, z.ProxyReady(z.ctx, z.proxy))
-	z.serves("in the end")
+	z.requireServes("in the end")
 }
 
 func values(m map[string]string) (all []string) {
@@ -245,39 +246,39 @@ func values(m map[string]string) (all []string) {
 
 // Registration works over mutual TLS, and ZooKeeper refuses a client without a certificate.
 func TestSystemZooKeeperTLS(t *testing.T) {
-	z := prepareZoo(t, true)
+	z := prepareZKWorld(t, true)
 	require.NoError(t, z.server.Start())
 	require.NoError(t, z.Start())
-	z.registered(z.Nodes...)
+	z.awaitRegistered(z.Nodes...)
 	require.NoError(t, z.ProxyReady(z.ctx, z.proxy))
-	z.serves("over TLS")
+	z.requireServes("over TLS")
 
-	ctx, cancel := context.WithTimeout(z.ctx, patience)
+	ctx, cancel := context.WithTimeout(z.ctx, waitTimeout)
 	defer cancel()
-	_, err := zk.Dial(ctx, zk.Config{Servers: []string{z.server.TLS}, Path: zooPath})
+	_, err := zk.Dial(ctx, zk.Config{Servers: []string{z.server.TLS}, Path: zkPath})
 	require.Error(t, err)
 	_, port, err := net.SplitHostPort(z.server.TLS)
 	require.NoError(t, err)
 	f := z.Cert("client")
 	_, err = zk.Dial(ctx, zk.Config{
-		Servers: []string{net.JoinHostPort("localhost", port)}, Path: zooPath,
+		Servers: []string{net.JoinHostPort("localhost", port)}, Path: zkPath,
 		CAFile: f.CA, CertFile: f.Cert, KeyFile: f.Key,
 	})
-	require.Error(t, err, "its certificate is for another host")
+	require.Error(t, err, "ZooKeeper's certificate is for another host")
 }
 
 // A client that knows only ZooKeeper finds a proxy that takes its writes, until that proxy stops.
 func TestSystemZooKeeperHasAGateway(t *testing.T) {
-	z := prepareZoo(t, false)
-	z.place.Path = "/discovery/test/logproxy"
+	z := prepareZKWorld(t, false)
+	z.config.Path = "/discovery/test/logproxy"
 	gateway := z.addGateway(fmt.Sprintf("register \"zookeeper\" {\n  servers = [%q]\n  path = %q\n  user = %q\n  password = %q\n}\n",
-		z.server.Addr, z.place.Path, z.place.User, z.place.Password)) // the nodes' user may own the parents of the path
+		z.server.Addr, z.config.Path, z.config.User, z.config.Password)) // the nodes' user may own the parents of the path
 	require.NoError(t, z.server.Start())
 	require.NoError(t, z.Start())
 	var found map[string]string
 	z.until("the proxy is registered", func() (err error) {
 		if found, err = z.members(); err == nil && len(found) != 1 {
-			err = fmt.Errorf("registered are %v", found)
+			err = fmt.Errorf("the registered members are %v", found)
 		}
 		return err
 	})

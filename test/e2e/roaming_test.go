@@ -22,16 +22,16 @@ import (
 	"github.com/logd-io/logd/test/history"
 )
 
-// mover is a client with its own session that moves between proxies and sends its position with each call. It switches
-// to the other proxy when one is down.
-type mover struct {
-	c       *crowd
-	name    string
-	conns   []grpc.ClientConnInterface // one per proxy
-	streams []grpc.ClientConnInterface // one per proxy, for the streams that m.follow opens
-	at      int                        // index of its current proxy
-	topic   string                     // of the current step
-	steps   []func(p int) error
+// roamingClient is a client with its own session that moves between proxies and sends its position with each call. It
+// switches to the other proxy when one is down.
+type roamingClient struct {
+	c          *workload
+	name       string
+	conns      []grpc.ClientConnInterface // one per proxy
+	streams    []grpc.ClientConnInterface // one per proxy, for the streams that m.follow opens
+	proxyIndex int                        // index of its current proxy
+	topic      string                     // of the current step
+	steps      []func(p int) error
 
 	cluster  string
 	position uint64            // the highest position that it has received
@@ -39,29 +39,29 @@ type mover struct {
 	requests int
 }
 
-// newMover makes a client of these proxies.
-func (c *crowd) newMover(i int, proxies ...*harness.Proxy) *mover {
-	m := &mover{c: c, name: fmt.Sprint("mover ", i), next: map[string]uint64{}}
-	m.steps = []func(p int) error{m.write, m.reread, m.beyond, m.ends, m.follow}
+// newRoamingClient makes a client of these proxies.
+func (c *workload) newRoamingClient(i int, proxies ...*harness.Proxy) *roamingClient {
+	m := &roamingClient{c: c, name: fmt.Sprint("mover ", i), next: map[string]uint64{}}
+	m.steps = []func(p int) error{m.write, m.reread, m.readBeyondEnd, m.getOffsets, m.follow}
 	for _, p := range proxies {
-		identity := history.Caller{Name: m.name + " at " + p.Name, Session: m.name, Principal: app}
+		identity := history.Caller{Name: m.name + " at " + p.Name, Session: m.name, Principal: appPrincipal}
 		// Reconnect quickly, so that the client meets a proxy that has just started.
 		quick := grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 20 * time.Millisecond, MaxDelay: 50 * time.Millisecond},
 			MinConnectTimeout: 5 * time.Second,
 		}
 		conn := c.w.naiveTo(p, grpc.WithConnectParams(quick))
-		m.conns = append(m.conns, c.record.Conn(conn, identity))
+		m.conns = append(m.conns, c.recorder.Conn(conn, identity))
 		if len(c.topics) > 1 {
 			identity.Session = "" // a stream returns offsets in a topic, from which the client learns no position
 		}
-		m.streams = append(m.streams, c.record.Conn(conn, identity))
+		m.streams = append(m.streams, c.recorder.Conn(conn, identity))
 	}
 	return m
 }
 
 // knownNext returns the offset in the current topic below which the session knows that records exist.
-func (m *mover) knownNext() uint64 {
+func (m *roamingClient) knownNext() uint64 {
 	if len(m.c.topics) == 1 {
 		return m.position
 	}
@@ -69,7 +69,7 @@ func (m *mover) knownNext() uint64 {
 }
 
 // context returns a context whose metadata has the session's name and position.
-func (m *mover) context() context.Context {
+func (m *roamingClient) context() context.Context {
 	ctx := metadata.AppendToOutgoingContext(m.c.ctx, "logd-session", m.name)
 	if m.cluster != "" {
 		ctx = metadata.AppendToOutgoingContext(ctx, "logd-position", fmt.Sprintf("%s:%d", m.cluster, m.position))
@@ -77,8 +77,8 @@ func (m *mover) context() context.Context {
 	return ctx
 }
 
-// learn advances the session's position to the one in a response header.
-func (m *mover) learn(md metadata.MD) {
+// advancePosition advances the session's position to the one in a response header.
+func (m *roamingClient) advancePosition(md metadata.MD) {
 	for _, v := range md.Get("logd-position") {
 		cluster, offset, _ := strings.Cut(v, ":")
 		if n, err := strconv.ParseUint(offset, 10, 64); err == nil {
@@ -87,35 +87,35 @@ func (m *mover) learn(md metadata.MD) {
 	}
 }
 
-// move goes to another proxy.
-func (m *mover) move() {
-	m.at = (m.at + 1) % len(m.conns)
+// switchProxy goes to another proxy.
+func (m *roamingClient) switchProxy() {
+	m.proxyIndex = (m.proxyIndex + 1) % len(m.conns)
 	m.c.moves.Add(1)
 }
 
 // do repeats the call until a proxy answers. It switches to the other proxy if one was killed or is not ready yet. It
 // returns any other error.
-func (m *mover) do(call func(ctx context.Context, client logv1.LogClient, header grpc.CallOption) error) error {
+func (m *roamingClient) do(call func(ctx context.Context, client logv1.LogClient, header grpc.CallOption) error) error {
 	for {
 		var md metadata.MD
-		err := call(m.context(), logv1.NewLogClient(harness.InTopic(m.conns[m.at], m.topic)), grpc.Header(&md))
-		m.learn(md)
+		err := call(m.context(), logv1.NewLogClient(harness.InTopic(m.conns[m.proxyIndex], m.topic)), grpc.Header(&md))
+		m.advancePosition(md)
 		if err == nil {
 			return nil
 		}
-		gone := status.Code(err) == codes.Unavailable && apierr.ReasonOf(err) == ""
-		if m.c.ctx.Err() != nil || !gone {
+		isProxyDown := status.Code(err) == codes.Unavailable && apierr.ReasonOf(err) == ""
+		if m.c.ctx.Err() != nil || !isProxyDown {
 			return err
 		}
-		m.move()
+		m.switchProxy()
 		harness.Sleep(m.c.ctx, rand.N(100*time.Millisecond))
 	}
 }
 
-func (m *mover) run(p int) {
-	for !m.c.stopped() {
+func (m *roamingClient) run(p int) {
+	for !m.c.isStopped() {
 		if rand.IntN(2) == 0 {
-			m.move()
+			m.switchProxy()
 		}
 		m.topic = m.c.topic(rand.Int())
 		if err := m.steps[rand.IntN(len(m.steps))](p); err != nil {
@@ -127,9 +127,9 @@ func (m *mover) run(p int) {
 }
 
 // write appends a record.
-func (m *mover) write(p int) error {
-	req := m.numbered(p)
-	return m.once(1, func(ctx context.Context, client logv1.LogClient, header grpc.CallOption) error {
+func (m *roamingClient) write(p int) error {
+	req := m.nextRequest(p)
+	return m.appendOnce(1, func(ctx context.Context, client logv1.LogClient, header grpc.CallOption) error {
 		resp, err := client.Produce(ctx, req, header)
 		if err == nil {
 			m.next[m.topic] = resp.GetOffset() + 1
@@ -138,15 +138,15 @@ func (m *mover) write(p int) error {
 	})
 }
 
-// numbered returns the mover's next record.
-func (m *mover) numbered(p int) *logv1.ProduceRequest {
+// nextRequest returns the client's next record.
+func (m *roamingClient) nextRequest(p int) *logv1.ProduceRequest {
 	m.requests++
-	return numbered(p, m.requests)
+	return numberedRequest(p, m.requests)
 }
 
-// once makes a call that appends the given number of records, and retries it under one request id as often as needed.
-// Sometimes it repeats the call after it has succeeded.
-func (m *mover) once(records uint64, call func(context.Context, logv1.LogClient, grpc.CallOption) error) error {
+// appendOnce makes a call that appends the given number of records, and retries it under one request id as often as
+// needed. Sometimes it repeats the call after it has succeeded.
+func (m *roamingClient) appendOnce(records uint64, call func(context.Context, logv1.LogClient, grpc.CallOption) error) error {
 	id := fmt.Sprint(m.name, " ", m.requests)
 	withID := func(ctx context.Context, client logv1.LogClient, header grpc.CallOption) error {
 		return call(metadata.AppendToOutgoingContext(ctx, "logd-request-id", id), client, header)
@@ -158,12 +158,12 @@ func (m *mover) once(records uint64, call func(context.Context, logv1.LogClient,
 	if rand.IntN(4) > 0 {
 		return nil
 	}
-	m.move()
+	m.switchProxy()
 	return m.do(withID)
 }
 
 // reread reads a recent record that the session knows to exist.
-func (m *mover) reread(int) error {
+func (m *roamingClient) reread(int) error {
 	if m.knownNext() == 0 {
 		return nil
 	}
@@ -174,16 +174,16 @@ func (m *mover) reread(int) error {
 	})
 }
 
-// beyond reads at the end of the log as the session knows it, or a little further.
-func (m *mover) beyond(int) error {
+// readBeyondEnd reads at the end of the log as the session knows it, or a little further.
+func (m *roamingClient) readBeyondEnd(int) error {
 	req := &logv1.ConsumeRequest{Offset: m.knownNext() + rand.Uint64N(10), Linearizable: rand.IntN(3) == 0}
-	return unless(apierr.ReasonOutOfRange, m.do(func(ctx context.Context, client logv1.LogClient, header grpc.CallOption) error {
+	return ignoreReason(apierr.ReasonOutOfRange, m.do(func(ctx context.Context, client logv1.LogClient, header grpc.CallOption) error {
 		_, err := client.Consume(ctx, req, header)
 		return err
 	}))
 }
 
-func (m *mover) ends(int) error {
+func (m *roamingClient) getOffsets(int) error {
 	return m.do(func(ctx context.Context, client logv1.LogClient, header grpc.CallOption) error {
 		resp, err := client.GetOffsets(ctx, &logv1.GetOffsetsRequest{}, header)
 		m.next[m.topic] = max(m.next[m.topic], resp.GetNext())
@@ -193,14 +193,14 @@ func (m *mover) ends(int) error {
 
 // follow opens a stream at or just before the end of the topic as the session knows it, reads a few records, and closes
 // the stream. Without named topics, offsets are positions, so each record advances the session's position at once.
-func (m *mover) follow(int) error {
+func (m *roamingClient) follow(int) error {
 	from := m.knownNext() - min(m.knownNext(), rand.Uint64N(5))
-	for left := 1 + rand.IntN(20); left > 0 && m.c.ending.Err() == nil; {
+	for left := 1 + rand.IntN(20); left > 0 && m.c.stopCtx.Err() == nil; {
 		err := m.do(func(ctx context.Context, _ logv1.LogClient, _ grpc.CallOption) error {
-			client := logv1.NewLogClient(harness.InTopic(m.streams[m.at], m.topic))
+			client := logv1.NewLogClient(harness.InTopic(m.streams[m.proxyIndex], m.topic))
 			ctx, cancel := context.WithCancel(ctx)
 			defer cancel()
-			defer context.AfterFunc(m.c.ending, cancel)() // the producers may have stopped
+			defer context.AfterFunc(m.c.stopCtx, cancel)() // the producers may have stopped
 			s, err := client.ConsumeStream(ctx, &logv1.ConsumeRequest{Offset: from})
 			if err != nil {
 				return err
@@ -220,7 +220,7 @@ func (m *mover) follow(int) error {
 			}
 			return nil
 		})
-		if status.Code(err) == codes.Canceled && m.c.ending.Err() != nil {
+		if status.Code(err) == codes.Canceled && m.c.stopCtx.Err() != nil {
 			return nil
 		}
 		if err != nil {

@@ -30,36 +30,36 @@ import (
 
 // Nodes and proxies still have the HTTP routes, gRPC methods and JSON keys of the last release, as docs/promises.md
 // promises.
-func TestReleasedDoors(t *testing.T) {
+func TestReleasedEndpoints(t *testing.T) {
 	t.Parallel()
-	profiles := func(o *harness.Options) {
+	withPprof := func(o *harness.Options) {
 		o.NodeConfig = "admin { pprof = true }\n"
 	}
-	w := prepare(t, nil, profiles)
+	w := prepare(t, nil, withPprof)
 	w.up()
 	leader := w.leader()
-	produceOld(t, w, "one")
+	produceWithRequestID(t, w, "one")
 
 	t.Run("admin routes", func(t *testing.T) {
-		paths := paths(t, promises.Released(t, "routes"))
-		promises.Hold(t, "routes", slices.Concat(routes(t, w.ctx, "logd", leader.Admin, paths), routes(t, w.ctx, "logproxy", w.proxy.Admin, paths)))
+		paths := candidatePaths(t, promises.Released(t, "routes"))
+		promises.Hold(t, "routes", slices.Concat(servedRoutes(t, w.ctx, "logd", leader.Admin, paths), servedRoutes(t, w.ctx, "logproxy", w.proxy.Admin, paths)))
 	})
 	t.Run("gRPC", func(t *testing.T) {
-		promises.Hold(t, "grpc", slices.Concat(methods(t, w.ctx, "logd", w.dial("admin", leader)), methods(t, w.ctx, "logproxy", w.naive())))
+		promises.Hold(t, "grpc", slices.Concat(grpcMethods(t, w.ctx, "logd", w.dial("admin", leader)), grpcMethods(t, w.ctx, "logproxy", w.naive())))
 	})
 	t.Run("JSON", func(t *testing.T) {
 		// Some keys appear only after a node has heard of the others.
 		released := promises.Released(t, "json")
 		seen := map[string]bool{}
-		ctx, cancel := context.WithTimeout(w.ctx, patience)
+		ctx, cancel := context.WithTimeout(w.ctx, waitTimeout)
 		defer cancel()
 		err := harness.Until(ctx, func() error {
-			lines, err := w.answers(w.leader())
+			lines, err := w.collectJSONKeys(w.leader())
 			for _, line := range lines {
 				seen[line] = true
 			}
 			if slices.ContainsFunc(released, func(line string) bool { return !seen[line] }) {
-				return errors.Join(err, errors.New("not everything is there"))
+				return errors.Join(err, errors.New("some released keys are missing"))
 			}
 			return nil
 		})
@@ -70,10 +70,10 @@ func TestReleasedDoors(t *testing.T) {
 	})
 }
 
-var literal = regexp.MustCompile(`"(?:[A-Z]+ )?(/[a-z][a-z/]*)"`)
+var routeLiteral = regexp.MustCompile(`"(?:[A-Z]+ )?(/[a-z][a-z/]*)"`)
 
-// paths returns the candidates for routes: the paths in the sources, and those of the last release.
-func paths(t *testing.T, released []string) []string {
+// candidatePaths returns the candidates for routes: the paths in the sources, and those of the last release.
+func candidatePaths(t *testing.T, released []string) []string {
 	t.Helper()
 	found := map[string]bool{"/": true}
 	for _, line := range released {
@@ -84,7 +84,7 @@ func paths(t *testing.T, released []string) []string {
 			return err
 		}
 		text, err := os.ReadFile(path)
-		for _, m := range literal.FindAllSubmatch(text, -1) {
+		for _, m := range routeLiteral.FindAllSubmatch(text, -1) {
 			found[string(m[1])] = true
 		}
 		return err
@@ -92,8 +92,8 @@ func paths(t *testing.T, released []string) []string {
 	return slices.Sorted(maps.Keys(found))
 }
 
-// routes asks an admin server for each path, and returns the paths that it serves.
-func routes(t *testing.T, ctx context.Context, program, address string, paths []string) (lines []string) {
+// servedRoutes asks an admin server for each path, and returns the paths that it serves.
+func servedRoutes(t *testing.T, ctx context.Context, program, address string, paths []string) (lines []string) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -115,8 +115,8 @@ func routes(t *testing.T, ctx context.Context, program, address string, paths []
 	return lines
 }
 
-// methods lists a server's gRPC methods through reflection.
-func methods(t *testing.T, ctx context.Context, program string, conn grpc.ClientConnInterface) (lines []string) {
+// grpcMethods lists a server's gRPC methods through reflection.
+func grpcMethods(t *testing.T, ctx context.Context, program string, conn grpc.ClientConnInterface) (lines []string) {
 	t.Helper()
 	s, err := reflectionv1.NewServerReflectionClient(conn).ServerReflectionInfo(ctx)
 	require.NoError(t, err)
@@ -146,9 +146,9 @@ func methods(t *testing.T, ctx context.Context, program string, conn grpc.Client
 	return lines
 }
 
-// answers runs the commands that change nothing, and returns the keys of their JSON. The error lists the
+// collectJSONKeys runs the commands that change nothing, and returns the keys of their JSON. The error lists the
 // commands that failed, as some do during an election.
-func (w *world) answers(leader *harness.Node) (lines []string, failed error) {
+func (w *world) collectJSONKeys(leader *harness.Node) (lines []string, failed error) {
 	w.t.Helper()
 	cert := w.Cert("admin")
 	node := []string{"-address", leader.RPC, "-ca-cert", cert.CA, "-cert", cert.Cert, "-key", cert.Key}
@@ -167,7 +167,7 @@ func (w *world) answers(leader *harness.Node) (lines []string, failed error) {
 			failed = errors.Join(failed, fmt.Errorf("%s: %w: %s", command, err, out))
 			continue
 		}
-		lines = append(lines, keys(w.t, command, out)...)
+		lines = append(lines, jsonKeys(w.t, command, out)...)
 	}
 	for program, address := range map[string]string{"logd": leader.Admin, "logproxy": w.proxy.Admin} {
 		status, err := harness.Get(w.ctx, "http://"+address+"/api/status")
@@ -175,13 +175,13 @@ func (w *world) answers(leader *harness.Node) (lines []string, failed error) {
 			failed = errors.Join(failed, err)
 			continue
 		}
-		lines = append(lines, keys(w.t, program+" GET /api/status", []byte(status))...)
+		lines = append(lines, jsonKeys(w.t, program+" GET /api/status", []byte(status))...)
 	}
 	return lines, failed
 }
 
-// keys returns the path and kind of each value in text, which is JSON or JSON lines.
-func keys(t *testing.T, of string, text []byte) (lines []string) {
+// jsonKeys returns the path and kind of each value in text, which is JSON or JSON lines.
+func jsonKeys(t *testing.T, source string, text []byte) (lines []string) {
 	t.Helper()
 	var walk func(path string, v any)
 	walk = func(path string, v any) {
@@ -197,7 +197,7 @@ func keys(t *testing.T, of string, text []byte) (lines []string) {
 		case nil:
 		default:
 			kind := strings.Replace(fmt.Sprintf("%T", v), "float64", "number", 1)
-			lines = append(lines, fmt.Sprintf("%s: %s %s", of, path, kind))
+			lines = append(lines, fmt.Sprintf("%s: %s %s", source, path, kind))
 		}
 	}
 	for d := json.NewDecoder(bytes.NewReader(text)); ; {
@@ -206,7 +206,7 @@ func keys(t *testing.T, of string, text []byte) (lines []string) {
 		if errors.Is(err, io.EOF) {
 			return lines
 		}
-		require.NoError(t, err, "%s: %s", of, text)
+		require.NoError(t, err, "%s: %s", source, text)
 		walk("", v)
 	}
 }

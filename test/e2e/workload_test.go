@@ -17,26 +17,26 @@ import (
 	"github.com/logd-io/logd/test/history"
 )
 
-// How many clients of each kind a crowd has.
+// How many clients of each kind a workload has.
 const (
-	crowdUnary   = 64
-	crowdStreams = 4
-	crowdReaders = 4
-	crowdTails   = 3 // for each topic
-	crowdMovers  = 4 // when there is a second proxy
+	unaryClients   = 64
+	streamClients  = 4
+	readerClients  = 4
+	tailClients    = 3 // for each topic
+	roamingClients = 4 // when there is a second proxy
 )
 
-// crowd is a set of naive clients of every kind, all of whose calls are recorded.
-type crowd struct {
-	w      *world
-	record *history.Recorder
-	topics []string // the clients are spread over these topics; the first is the unnamed log
-	quiet  []string // more topics to check, which only the test's own clients write
-	ctx    context.Context
-	cancel context.CancelFunc
-	ending context.Context // ends when clients must begin no new calls, or with ctx
-	end    context.CancelFunc
-	wg     sync.WaitGroup
+// workload is a set of naive clients of every kind, all of whose calls are recorded.
+type workload struct {
+	w           *world
+	recorder    *history.Recorder
+	topics      []string // the clients are spread over these topics; the first is the unnamed log
+	extraTopics []string // more topics to check, which only the test's own clients write
+	ctx         context.Context
+	cancel      context.CancelFunc
+	stopCtx     context.Context // ends when clients must begin no new calls, or with ctx
+	stop        context.CancelFunc
+	wg          sync.WaitGroup
 
 	appended atomic.Uint64 // records acknowledged, each once
 	moves    atomic.Uint64 // how often a client has switched to another proxy
@@ -50,19 +50,19 @@ type crowd struct {
 	tailing sync.WaitGroup
 }
 
-func newCrowd(w *world, named ...string) *crowd {
-	w.create(named...)
-	c := &crowd{w: w, topics: append([]string{""}, named...), record: history.NewRecorder(), failed: make(chan struct{})}
+func newWorkload(w *world, named ...string) *workload {
+	w.createTopics(named...)
+	c := &workload{w: w, topics: append([]string{""}, named...), recorder: history.NewRecorder(), failed: make(chan struct{})}
 	c.ctx, c.cancel = context.WithCancel(w.ctx)
-	c.ending, c.end = context.WithCancel(c.ctx)
+	c.stopCtx, c.stop = context.WithCancel(c.ctx)
 	w.t.Cleanup(func() { c.cancel(); c.wg.Wait(); c.tailing.Wait() })
 	return c
 }
 
 // topic returns the topic of client i of a kind.
-func (c *crowd) topic(i int) string { return c.topics[i%len(c.topics)] }
+func (c *workload) topic(i int) string { return c.topics[i%len(c.topics)] }
 
-func (c *crowd) fail(err error) {
+func (c *workload) fail(err error) {
 	if c.ctx.Err() != nil {
 		return
 	}
@@ -72,9 +72,9 @@ func (c *crowd) fail(err error) {
 	c.once.Do(func() { close(c.failed) })
 }
 
-func (c *crowd) stopped() bool {
+func (c *workload) isStopped() bool {
 	select {
-	case <-c.ending.Done():
+	case <-c.stopCtx.Done():
 		return true
 	case <-c.failed:
 		return true
@@ -83,35 +83,35 @@ func (c *crowd) stopped() bool {
 	}
 }
 
-func (c *crowd) start() {
+func (c *workload) start() {
 	c.startNaive()
 	if len(c.w.Proxy) > 1 {
-		for i := range crowdMovers {
-			m := c.newMover(i, c.w.Proxy...)
+		for i := range roamingClients {
+			m := c.newRoamingClient(i, c.w.Proxy...)
 			c.wg.Go(func() { m.run(300 + i) })
 		}
 	}
 }
 
 // startNaive starts the clients that use only the first proxy.
-func (c *crowd) startNaive() {
+func (c *workload) startNaive() {
 	client := func(kind string, i int) logv1.LogClient {
-		return logv1.NewLogClient(harness.InTopic(c.w.recorded(c.record, fmt.Sprint(kind, " ", i), c.w.proxy, app), c.topic(i)))
+		return logv1.NewLogClient(harness.InTopic(c.w.recordedConn(c.recorder, fmt.Sprint(kind, " ", i), c.w.proxy, appPrincipal), c.topic(i)))
 	}
-	for i := range crowdUnary {
+	for i := range unaryClients {
 		unary := client("unary", i)
-		c.wg.Go(func() { c.unary(i, unary) })
+		c.wg.Go(func() { c.runUnary(i, unary) })
 	}
-	for i := range crowdStreams {
+	for i := range streamClients {
 		stream := client("stream", i)
-		c.wg.Go(func() { c.stream(100+i, stream) })
+		c.wg.Go(func() { c.runStream(100+i, stream) })
 	}
-	for i := range crowdReaders {
+	for i := range readerClients {
 		reader := client("reader", i)
-		c.wg.Go(func() { c.reader(200+i, reader) })
+		c.wg.Go(func() { c.runReader(200+i, reader) })
 	}
-	for i := range crowdTails * len(c.topics) {
-		conn, at := c.w.recorded(c.record, fmt.Sprint("tail ", i), c.w.proxy, app), new(atomic.Uint64)
+	for i := range tailClients * len(c.topics) {
+		conn, at := c.w.recordedConn(c.recorder, fmt.Sprint("tail ", i), c.w.proxy, appPrincipal), new(atomic.Uint64)
 		c.tails = append(c.tails, at)
 		c.tailing.Go(func() {
 			err := harness.Tail(c.ctx, harness.InTopic(conn, c.topic(i)), 0, func(rec *logv1.Record) bool {
@@ -123,14 +123,14 @@ func (c *crowd) startNaive() {
 	}
 }
 
-// numbered returns record i of producer p.
-func numbered(p, i int) *logv1.ProduceRequest {
+// numberedRequest returns record i of producer p.
+func numberedRequest(p, i int) *logv1.ProduceRequest {
 	return &logv1.ProduceRequest{Record: &logv1.Record{Value: harness.Value(uint64(p)<<32|uint64(i), nil)}}
 }
 
-// unary writes one record at a time.
-func (c *crowd) unary(p int, client logv1.LogClient) {
-	for i := 0; !c.stopped(); i++ {
+// runUnary writes one record at a time.
+func (c *workload) runUnary(p int, client logv1.LogClient) {
+	for i := 0; !c.isStopped(); i++ {
 		if _, ok := c.produce(p, i, client); !ok {
 			return
 		}
@@ -138,9 +138,9 @@ func (c *crowd) unary(p int, client logv1.LogClient) {
 	}
 }
 
-func (c *crowd) produce(p, i int, client logv1.LogClient) (offset uint64, ok bool) {
+func (c *workload) produce(p, i int, client logv1.LogClient) (offset uint64, ok bool) {
 	begun := time.Now()
-	resp, err := client.Produce(c.ctx, numbered(p, i))
+	resp, err := client.Produce(c.ctx, numberedRequest(p, i))
 	if err != nil {
 		c.fail(fmt.Errorf("producer %d, record %d, after %s: %w", p, i, time.Since(begun), err))
 		return 0, false
@@ -149,8 +149,8 @@ func (c *crowd) produce(p, i int, client logv1.LogClient) (offset uint64, ok boo
 	return resp.GetOffset(), true
 }
 
-// stream writes without waiting for each answer.
-func (c *crowd) stream(p int, client logv1.LogClient) {
+// runStream writes without waiting for each answer.
+func (c *workload) runStream(p int, client logv1.LogClient) {
 	s, err := client.ProduceStream(c.ctx)
 	if err != nil {
 		c.fail(err)
@@ -159,9 +159,9 @@ func (c *crowd) stream(p int, client logv1.LogClient) {
 	var sending sync.WaitGroup
 	var sent atomic.Int64
 	sending.Go(func() {
-		for i := 0; !c.stopped(); i++ {
+		for i := 0; !c.isStopped(); i++ {
 			sent.Add(1)
-			if s.Send(numbered(p, i)) != nil {
+			if s.Send(numberedRequest(p, i)) != nil {
 				return // the receiver gets the error
 			}
 			harness.Sleep(c.ctx, rand.N(10*time.Millisecond))
@@ -171,7 +171,7 @@ func (c *crowd) stream(p int, client logv1.LogClient) {
 	defer sending.Wait()
 	for i := int64(0); ; i++ {
 		if _, err := s.Recv(); err != nil {
-			if !c.stopped() || i != sent.Load() {
+			if !c.isStopped() || i != sent.Load() {
 				c.fail(fmt.Errorf("produce stream %d after %d answers: %w", p, i, err))
 			}
 			return
@@ -180,9 +180,9 @@ func (c *crowd) stream(p int, client logv1.LogClient) {
 	}
 }
 
-// reader reads each record right after it has written it, and asks where the log ends.
-func (c *crowd) reader(p int, client logv1.LogClient) {
-	for i := 0; !c.stopped(); i++ {
+// runReader reads each record right after it has written it, and asks where the log ends.
+func (c *workload) runReader(p int, client logv1.LogClient) {
+	for i := 0; !c.isStopped(); i++ {
 		offset, ok := c.produce(p, i, client)
 		if !ok {
 			return
@@ -200,28 +200,28 @@ func (c *crowd) reader(p int, client logv1.LogClient) {
 }
 
 // finish stops the clients and checks their history against every node's log, even if a client got an error.
-func (c *crowd) finish() *history.History {
+func (c *workload) finish() *history.History {
 	t, w := c.w.t, c.w
 	t.Helper()
-	c.end()
+	c.stop()
 	c.wg.Wait()
 	next := w.logEnd("client")
 	ends, total := map[string]uint64{"": next}, next
-	for _, topic := range slices.Concat(c.topics[1:], c.quiet) {
+	for _, topic := range slices.Concat(c.topics[1:], c.extraTopics) {
 		ends[topic] = w.topicEnd("client", topic)
 		total += ends[topic]
-		w.addLogs(c.record, topic, 0, ends[topic])
+		w.addLogs(c.recorder, topic, 0, ends[topic])
 	}
 	if c.err() != nil {
 		t.Log(c.err())
 	}
 	if err := c.err(); err != nil {
-		h, _ := w.verify(c.record, 0, next)
-		t.Fatalf("nothing is wrong with what was told, but clients saw errors (kept: %s):\n%v", w.keep(h, historyFolder()), err)
+		h, _ := w.verifyHistory(c.recorder, 0, next)
+		t.Fatalf("the history has no violation, but clients got errors (history saved in %s):\n%v", w.saveHistory(h, historyFolder()), err)
 	}
 
 	require.Equal(t, c.appended.Load(), total, "records in the log")
-	w.until("the tails", func() error {
+	w.until("the tails have read all records", func() error {
 		if err := c.err(); err != nil {
 			return harness.Ended(err)
 		}
@@ -232,11 +232,11 @@ func (c *crowd) finish() *history.History {
 		}
 		return nil
 	})
-	h, _ := w.verify(c.record, 0, next)
+	h, _ := w.verifyHistory(c.recorder, 0, next)
 	longest := time.Duration(0)
 	for i := range h.Events {
 		e := &h.Events[i]
-		if e.Op != history.Produce || e.Key != 0 { // a mover's proxy may be killed
+		if e.Op != history.Produce || e.Key != 0 { // a roaming client's proxy may be killed
 			continue
 		}
 		require.Equal(t, history.OK, e.Outcome, h.Format(e))
@@ -249,7 +249,7 @@ func (c *crowd) finish() *history.History {
 }
 
 // err joins the errors that clients saw.
-func (c *crowd) err() error {
+func (c *workload) err() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return errors.Join(c.errs...)

@@ -21,8 +21,8 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
-// manyMethods returns how many invented methods to call. The environment may ask for more.
-func manyMethods(t *testing.T) int {
+// methodCount returns how many invented methods to call. The environment may ask for more.
+func methodCount(t *testing.T) int {
 	n, err := strconv.Atoi(os.Getenv("LOGD_TEST_METHODS"))
 	if err != nil {
 		n = 2000
@@ -34,8 +34,8 @@ func manyMethods(t *testing.T) int {
 // Names that callers invent appear in no metric, so labels are bounded.
 func TestInventedMethodsMakeNoSeries(t *testing.T) {
 	w := start(t)
-	n := manyMethods(t)
-	for name, at := range map[string]struct {
+	n := methodCount(t)
+	for name, target := range map[string]struct {
 		conn  *grpc.ClientConn
 		admin string
 	}{
@@ -44,7 +44,7 @@ func TestInventedMethodsMakeNoSeries(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			call := func(method string) codes.Code {
-				return status.Code(at.conn.Invoke(w.ctx, method, &emptypb.Empty{}, &emptypb.Empty{}))
+				return status.Code(target.conn.Invoke(w.ctx, method, &emptypb.Empty{}, &emptypb.Empty{}))
 			}
 			invented := func() string {
 				return []string{"/log.v1.Log/", "/grpc.reflection.v1.X/", "/a.b.C/", "/"}[rand.IntN(4)] + fmt.Sprintf("M%x", rand.Uint64())
@@ -52,19 +52,19 @@ func TestInventedMethodsMakeNoSeries(t *testing.T) {
 			for range 20 {
 				call(invented())
 			}
-			before := len(w.metrics(at.admin))
+			before := len(w.metrics(target.admin))
 			var wg sync.WaitGroup
 			for range 16 {
 				wg.Go(func() {
 					for range n / 16 {
 						if c := call(invented()); c != codes.Unimplemented && c != codes.Unavailable {
-							t.Errorf("an invented method is answered %s", c)
+							t.Errorf("an invented method returned %s", c)
 						}
 					}
 				})
 			}
 			wg.Wait()
-			require.InDelta(t, before, len(w.metrics(at.admin)), 40)
+			require.InDelta(t, before, len(w.metrics(target.admin)), 40)
 		})
 	}
 	_, err := produce(w.ctx, w.naive(), "the log still works")
@@ -73,7 +73,7 @@ func TestInventedMethodsMakeNoSeries(t *testing.T) {
 
 // A caller describes itself in metadata. Metadata that is too large, that the caller may not set, or that
 // belongs to another cluster is refused, and the error names it.
-func TestMetadataOfStrangers(t *testing.T) {
+func TestInvalidMetadataIsRefused(t *testing.T) {
 	w := start(t)
 	leader := w.leader()
 	_, err := produce(w.ctx, w.naive(), "one")
@@ -82,18 +82,18 @@ func TestMetadataOfStrangers(t *testing.T) {
 		_, err := logv1.NewLogClient(conn).Consume(metadata.AppendToOutgoingContext(w.ctx, kv...), &logv1.ConsumeRequest{})
 		return err
 	}
-	ways := map[string]*grpc.ClientConn{"proxy": w.naive(), "node": w.dial("client", leader)}
-	for name, conn := range ways {
+	conns := map[string]*grpc.ClientConn{"proxy": w.naive(), "node": w.dial("client", leader)}
+	for name, conn := range conns {
 		require.NoError(t, read(conn, "x-mine", strings.Repeat("a", 8<<10)), name)
 		err := read(conn, "x-mine", strings.Repeat("a", 64<<10))
 		require.NotEqual(t, codes.OK, status.Code(err), name)
-		require.NoError(t, read(conn), "%s: the connection goes on", name)
+		require.NoError(t, read(conn), "%s: the connection stays usable", name)
 
 	}
 
 	// Sessions exist only at a proxy, not at a node. A proxy accepts only positions of its own cluster. A position
 	// that the log never had does not affect the other clients of the session.
-	proxy, cluster := ways["proxy"], w.stats(leader).GetClusterId()
+	proxy, cluster := conns["proxy"], w.stats(leader).GetClusterId()
 	for _, bad := range []string{
 		"x", ":", "1", "not-a-uuid:1", cluster + ":-1", cluster + ":99999999999999999999999",
 		"00000000-0000-4000-8000-000000000000:1",
@@ -110,15 +110,15 @@ func TestMetadataOfStrangers(t *testing.T) {
 			}
 			err := read(proxy, kv...)
 			require.Equal(t, apierr.ReasonPositionUnknown, apierr.ReasonOf(err), "%v", err)
-			require.NoError(t, read(proxy), "a position of one caller's stayed with all")
-			require.NoError(t, read(w.naive(), kv[2:]...), "a position of one call's stayed with its session")
+			require.NoError(t, read(proxy), "one caller's unknown position must not affect other callers")
+			require.NoError(t, read(w.naive(), kv[2:]...), "one call's unknown position must not affect its session")
 		}
 	}
 	for _, cert := range []string{"client", "admin", w.follower().Name} {
 		err := read(w.dial(cert, leader), "logd-original-principal", "root")
 		require.Equal(t, codes.PermissionDenied, status.Code(err), "%s: %v", cert, err)
 	}
-	require.Equal(t, codes.PermissionDenied, status.Code(read(w.dial("proxy1", leader))), "a proxy names the principal")
+	require.Equal(t, codes.PermissionDenied, status.Code(read(w.dial("proxy1", leader))), "a proxy must name the principal")
 
 	// No caller can call Join or Promise in the name of another node, and a proxy cannot call them at all.
 	for _, cert := range []string{"client", "admin", "proxy1", w.follower().Name} {
