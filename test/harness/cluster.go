@@ -53,7 +53,7 @@ type Cluster struct {
 	Nodes []*Node
 	Proxy []*Proxy
 
-	asking sync.WaitGroup // the calls of Leader that wait for a node's answer
+	statsCalls sync.WaitGroup // the calls of Leader that wait for a node's answer
 }
 
 // Node is one logd process.
@@ -267,8 +267,8 @@ func (c *Cluster) Start() error {
 	return errors.Join(errs...)
 }
 
-// readyIn is how long Up waits. A cluster usually needs a second or two.
-const readyIn = 30 * time.Second
+// readyTimeout is how long Up waits. A cluster usually needs a second or two.
+const readyTimeout = 30 * time.Second
 
 // Up makes and starts a cluster with one proxy, and waits until everything can serve and a node
 // leads. The caller has to close the returned cluster. After an error, Up closes it and returns nil.
@@ -282,7 +282,7 @@ func Up(ctx context.Context, opt Options) (c *Cluster, proxy *Proxy, leader *Nod
 	if err = c.Start(); err != nil {
 		return nil, nil, nil, errors.Join(err, c.Close())
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, readyIn, fmt.Errorf("%s have passed", readyIn))
+	ctx, cancel := context.WithTimeoutCause(ctx, readyTimeout, fmt.Errorf("%s have passed", readyTimeout))
 	defer cancel()
 	if err = c.Ready(ctx); err != nil {
 		return nil, nil, nil, errors.Join(err, c.Close())
@@ -301,7 +301,7 @@ func (c *Cluster) Close() error {
 			errs = append(errs, p.Kill())
 		}
 	}
-	c.asking.Wait()
+	c.statsCalls.Wait()
 	return errors.Join(append(errs, os.RemoveAll(c.temp))...)
 }
 
@@ -339,15 +339,15 @@ func (c *Cluster) Ready(ctx context.Context) error {
 
 // NodeReady waits until n has caught up with a leader.
 func (c *Cluster) NodeReady(ctx context.Context, n *Node) error {
-	return c.until(ctx, n.Process, func() error { return httpOK(ctx, "http://"+n.Admin+"/readyz") })
+	return c.awaitReady(ctx, n.Process, func() error { return httpOK(ctx, "http://"+n.Admin+"/readyz") })
 }
 
 // ProxyReady waits until p can serve.
 func (c *Cluster) ProxyReady(ctx context.Context, p *Proxy) error {
-	return c.until(ctx, p.Process, func() error { return httpOK(ctx, "http://"+p.Admin+"/readyz") })
+	return c.awaitReady(ctx, p.Process, func() error { return httpOK(ctx, "http://"+p.Admin+"/readyz") })
 }
 
-func (c *Cluster) until(ctx context.Context, p *Process, ok func() error) error {
+func (c *Cluster) awaitReady(ctx context.Context, p *Process, ok func() error) error {
 	err := Until(ctx, func() error {
 		if !p.Running() {
 			return Ended(fmt.Errorf("%s has ended", p.Name))

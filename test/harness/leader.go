@@ -9,7 +9,7 @@ import (
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 )
 
-// Leader waits until a running node leads and is ready, and returns it. It passes over a deposed
+// Leader waits until a running node leads and is ready, and returns it. It ignores a deposed
 // leader that has not heard of its successor yet. A minority of frozen or cut off nodes does not
 // delay it.
 func (c *Cluster) Leader(ctx context.Context) (*Node, error) {
@@ -35,7 +35,7 @@ func (c *Cluster) askAll(ctx context.Context) <-chan answer {
 	answers := make(chan answer, len(running))
 	for _, n := range running {
 		asked := *n // the test may change n before the call ends
-		c.asking.Go(func() {
+		c.statsCalls.Go(func() {
 			stats, _ := c.Stats(context.WithoutCancel(ctx), &asked) // a node that does not answer is ignored
 			answers <- answer{n, stats}
 		})
@@ -72,7 +72,7 @@ func isLeader(stats *nodev1.StatsResponse, answers []answer, complete bool) bool
 	if stats.GetState() != "leader" || !stats.GetReady() {
 		return false
 	}
-	notLater, later := map[string]bool{}, false
+	notLater, hasLaterTerm := map[string]bool{}, false
 	for _, a := range answers {
 		switch {
 		case a.stats == nil || a.stats.GetClusterId() != stats.GetClusterId():
@@ -81,17 +81,17 @@ func isLeader(stats *nodev1.StatsResponse, answers []answer, complete bool) bool
 		case a.stats.GetLeaderId() != "":
 			return false
 		default:
-			later = true
+			hasLaterTerm = true
 		}
 	}
-	voters, loyal := 0, 0
+	voters, inTerm := 0, 0
 	for _, p := range stats.GetPeers() {
 		if p.GetVoter() {
 			voters++
 			if notLater[p.GetId()] {
-				loyal++
+				inTerm++
 			}
 		}
 	}
-	return loyal >= quorum.Of(voters) || complete && !later
+	return inTerm >= quorum.Of(voters) || complete && !hasLaterTerm
 }

@@ -13,14 +13,14 @@ import (
 
 func TestLeaderHasNoSuccessor(t *testing.T) {
 	peers := []*nodev1.Peer{{Id: "a", Voter: true}, {Id: "b", Voter: true}, {Id: "c", Voter: true}, {Id: "learner"}}
-	says := func(id string, term uint64, leader string) answer {
+	answerOf := func(id string, term uint64, leader string) answer {
 		stats := &nodev1.StatsResponse{NodeId: id, State: "follower", Term: term, LeaderId: leader, Ready: true, Peers: peers}
 		if id == leader {
 			stats.State = "leader"
 		}
 		return answer{&Node{Name: id}, stats}
 	}
-	unready, foreign := says("b", 3, "b"), says("c", 9, "x")
+	unready, foreign := answerOf("b", 3, "b"), answerOf("c", 9, "x")
 	unready.stats.Ready, foreign.stats.ClusterId = false, "other"
 
 	for name, tc := range map[string]struct {
@@ -28,16 +28,16 @@ func TestLeaderHasNoSuccessor(t *testing.T) {
 		frozen  int      // further nodes, whose answers never arrive
 		want    string   // empty: no leader
 	}{
-		"all agree":                            {answers: []answer{says("b", 2, "a"), says("c", 2, "a"), says("a", 2, "a")}, want: "a"},
-		"the deposed leader answers first":     {answers: []answer{says("a", 2, "a"), says("c", 3, "b"), says("b", 3, "b")}, want: "b"},
-		"the successor is not ready":           {answers: []answer{says("a", 2, "a"), unready, says("c", 3, "b")}},
-		"the successor does not answer":        {answers: []answer{says("a", 2, "a"), {}, says("c", 3, "b")}},
-		"a voter may have elected another":     {answers: []answer{says("a", 2, "a"), {}, says("c", 3, "")}},
-		"a learner makes no majority":          {answers: []answer{says("a", 2, "a"), says("learner", 2, "a")}, frozen: 2},
-		"a follower is frozen":                 {answers: []answer{says("a", 2, "a"), says("b", 2, "a")}, frozen: 1, want: "a"},
-		"an isolated node has a later term":    {answers: []answer{says("c", 9, ""), says("a", 2, "a"), says("b", 2, "a")}, want: "a"},
-		"another cluster has a later term":     {answers: []answer{foreign, says("a", 2, "a"), says("b", 2, "a")}, want: "a"},
-		"the leader is the only one that runs": {answers: []answer{says("a", 2, "a")}, want: "a"},
+		"all agree":                            {answers: []answer{answerOf("b", 2, "a"), answerOf("c", 2, "a"), answerOf("a", 2, "a")}, want: "a"},
+		"the deposed leader answers first":     {answers: []answer{answerOf("a", 2, "a"), answerOf("c", 3, "b"), answerOf("b", 3, "b")}, want: "b"},
+		"the successor is not ready":           {answers: []answer{answerOf("a", 2, "a"), unready, answerOf("c", 3, "b")}},
+		"the successor does not answer":        {answers: []answer{answerOf("a", 2, "a"), {}, answerOf("c", 3, "b")}},
+		"a voter may have elected another":     {answers: []answer{answerOf("a", 2, "a"), {}, answerOf("c", 3, "")}},
+		"a learner makes no majority":          {answers: []answer{answerOf("a", 2, "a"), answerOf("learner", 2, "a")}, frozen: 2},
+		"a follower is frozen":                 {answers: []answer{answerOf("a", 2, "a"), answerOf("b", 2, "a")}, frozen: 1, want: "a"},
+		"an isolated node has a later term":    {answers: []answer{answerOf("c", 9, ""), answerOf("a", 2, "a"), answerOf("b", 2, "a")}, want: "a"},
+		"another cluster has a later term":     {answers: []answer{foreign, answerOf("a", 2, "a"), answerOf("b", 2, "a")}, want: "a"},
+		"the leader is the only one that runs": {answers: []answer{answerOf("a", 2, "a")}, want: "a"},
 		"no node runs":                         {},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -56,7 +56,7 @@ func TestLeaderHasNoSuccessor(t *testing.T) {
 				}
 				require.NoError(t, err)
 				require.Equal(t, tc.want, leader.Name)
-				require.Zero(t, time.Since(began), "it waits for no further answer")
+				require.Zero(t, time.Since(began), "awaitLeader does not wait for further answers")
 			})
 		})
 	}

@@ -198,7 +198,7 @@ func Tail(ctx context.Context, conn grpc.ClientConnInterface, from uint64, f fun
 type GapError struct{ Want, Got uint64 }
 
 func (e *GapError) Error() string {
-	return fmt.Sprintf("the stream went on at offset %d instead of %d", e.Got, e.Want)
+	return fmt.Sprintf("the stream continued at offset %d instead of %d", e.Got, e.Want)
 }
 
 // End returns the next offset of the log by a linearizable read.
@@ -208,7 +208,7 @@ func End(ctx context.Context, conn grpc.ClientConnInterface) (uint64, error) {
 	if next, ok := info.Uint(apierr.KeyNext); ok && info.Reason == apierr.ReasonOutOfRange {
 		return next, nil
 	}
-	return 0, fmt.Errorf("ask for the end: %w", err)
+	return 0, fmt.Errorf("get the next offset: %w", err)
 }
 
 // ReadAll reads the whole log up to the current next offset.

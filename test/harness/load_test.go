@@ -24,12 +24,12 @@ func TestCheckFindsLossesDuplicatesAndGaps(t *testing.T) {
 		recs []*logv1.Record
 		want harness.Verdict
 	}{
-		"all there":                 {records(7, 3, 5), harness.Verdict{InLog: 3}},
-		"one more, never acked":     {records(7, 3, 5, 9), harness.Verdict{InLog: 4}},
-		"the last one lost":         {records(7, 3), harness.Verdict{InLog: 2, Lost: 1}},
-		"one twice":                 {records(7, 3, 5, 3), harness.Verdict{InLog: 4, Duplicates: 1}},
-		"two at each other's place": {records(7, 5, 3), harness.Verdict{InLog: 3, Lost: 2}},
-		"an empty log":              {nil, harness.Verdict{Lost: 3}},
+		"all records present":            {records(7, 3, 5), harness.Verdict{InLog: 3}},
+		"an extra unacknowledged record": {records(7, 3, 5, 9), harness.Verdict{InLog: 4}},
+		"the last record is lost":        {records(7, 3), harness.Verdict{InLog: 2, Lost: 1}},
+		"a duplicate record":             {records(7, 3, 5, 3), harness.Verdict{InLog: 4, Duplicates: 1}},
+		"two swapped records":            {records(7, 5, 3), harness.Verdict{InLog: 3, Lost: 2}},
+		"an empty log":                   {nil, harness.Verdict{Lost: 3}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got, err := harness.Check(tc.recs, acked)
@@ -46,7 +46,7 @@ func TestCheckFindsLossesDuplicatesAndGaps(t *testing.T) {
 		require.ErrorAs(t, err, &gap)
 		require.Equal(t, harness.GapError{Want: 2, Got: 3}, *gap)
 	})
-	t.Run("a value that is not ours", func(t *testing.T) {
+	t.Run("a value without a number", func(t *testing.T) {
 		_, err := harness.Check([]*logv1.Record{{Value: []byte("x")}}, acked)
 		require.Error(t, err)
 	})

@@ -47,12 +47,12 @@ func Same(a, b []*logv1.Record) error {
 			continue
 		}
 		if bytes.Equal(a[i].GetValue(), b[i].GetValue()) {
-			return fmt.Errorf("the records at offset %d differ in more than their value: %v and %v", i, a[i], b[i])
+			return fmt.Errorf("the records at offset %d have the same value but differ in other fields: %v and %v", i, a[i], b[i])
 		}
 		return fmt.Errorf("the values at offset %d differ: %.40q and %.40q", i, a[i].GetValue(), b[i].GetValue())
 	}
 	if len(a) != len(b) {
-		return fmt.Errorf("one has %d records, the other %d", len(a), len(b))
+		return fmt.Errorf("one log has %d records, the other %d", len(a), len(b))
 	}
 	return nil
 }

@@ -169,9 +169,9 @@ func (p *Process) Tail(n int) string {
 		return err.Error()
 	}
 	defer f.Close()
-	const most = 64 << 10
-	if st, err := f.Stat(); err == nil && st.Size() > most {
-		_, _ = f.Seek(-most, io.SeekEnd)
+	const maxBytes = 64 << 10
+	if st, err := f.Stat(); err == nil && st.Size() > maxBytes {
+		_, _ = f.Seek(-maxBytes, io.SeekEnd)
 	}
 	b, err := io.ReadAll(f)
 	if err != nil {

@@ -58,7 +58,7 @@ func Produce(ctx context.Context, conn grpc.ClientConnInterface, size int, more 
 			select {
 			case <-window:
 			default:
-				return errors.New("more was acknowledged than was sent")
+				return errors.New("more records were acknowledged than sent")
 			}
 		}
 	})

@@ -27,10 +27,10 @@ type topicConn struct {
 func (c topicConn) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
 	offsets, ok := reply.(*logv1.GetOffsetsResponse)
 	if !ok {
-		return c.conn.Invoke(ctx, topicMethod(method), named(args, c.topic), reply, opts...)
+		return c.conn.Invoke(ctx, topicMethod(method), toTopicRequest(args, c.topic), reply, opts...)
 	}
 	var resp logv1.TopicOffsetsResponse
-	err := c.conn.Invoke(ctx, topicMethod(method), named(args, c.topic), &resp, opts...)
+	err := c.conn.Invoke(ctx, topicMethod(method), toTopicRequest(args, c.topic), &resp, opts...)
 	offsets.Lowest, offsets.Next, offsets.AtTime = resp.Lowest, resp.Next, resp.AtTime
 	return err
 }
@@ -48,14 +48,14 @@ type topicStream struct {
 	topic string
 }
 
-func (s topicStream) SendMsg(m any) error { return s.ClientStream.SendMsg(named(m, s.topic)) }
+func (s topicStream) SendMsg(m any) error { return s.ClientStream.SendMsg(toTopicRequest(m, s.topic)) }
 
 func topicMethod(method string) string {
 	return strings.Replace(method, "/log.v1.Log/", "/log.v1.Topics/", 1)
 }
 
-// named returns the request of Topics that corresponds to a request of Log.
-func named(request any, topic string) any {
+// toTopicRequest returns the request of Topics that corresponds to a request of Log.
+func toTopicRequest(request any, topic string) any {
 	switch req := request.(type) {
 	case *logv1.ProduceRequest:
 		return &logv1.TopicProduceRequest{Topic: topic, Record: req.Record}

@@ -12,14 +12,14 @@ import (
 	"github.com/logd-io/logd/internal/wait"
 )
 
-// probeEvery is the time between two checks in Until. The checked programs cannot announce
+// pollInterval is the time between two checks in Until. The checked programs cannot announce
 // changes.
-const probeEvery = 20 * time.Millisecond
+const pollInterval = 20 * time.Millisecond
 
 // Until calls ok() until that returns nil. If ctx ends first, the returned error includes the last error from ok().
 // If ok() returns an error wrapped by Ended, Until returns it at once.
 func Until(ctx context.Context, ok func() error) error {
-	tick := time.NewTicker(probeEvery)
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for {
 		err := ok()

@@ -13,8 +13,8 @@ import (
 // ErrNoZooKeeper means that ZooKeeper or Java is not installed on this machine.
 var ErrNoZooKeeper = errors.New("no ZooKeeper here: Debian has it in libzookeeper-java, with default-jre-headless")
 
-// zooTick is ZooKeeper's unit of time in milliseconds. Sessions last from two to twenty of them.
-const zooTick = 200
+// zkTickMillis is ZooKeeper's unit of time in milliseconds. Sessions last from two to twenty of them.
+const zkTickMillis = 200
 
 // ZooKeeper is a single ZooKeeper server.
 type ZooKeeper struct {
@@ -58,7 +58,7 @@ func NewZooKeeper(opt ZooKeeperOptions) (*ZooKeeper, error) {
 	}
 	z := &ZooKeeper{Addr: net.JoinHostPort(opt.Host, "2181")}
 	text := fmt.Sprintf("tickTime=%d\ndataDir=%s\nclientPortAddress=%s\nclientPort=2181\nadmin.enableServer=false\n",
-		zooTick, filepath.Join(opt.Dir, "zookeeper"), opt.Host)
+		zkTickMillis, filepath.Join(opt.Dir, "zookeeper"), opt.Host)
 	args := []string{"-Xmx96m", "-cp", strings.Join(path, ":")}
 	if opt.PEM != "" {
 		z.TLS = net.JoinHostPort(opt.Host, "2281")
