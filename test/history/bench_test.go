@@ -12,9 +12,9 @@ import (
 	"github.com/logd-io/logd/test/history"
 )
 
-// large returns a clean history of n events: 64 concurrent writers, two tails, a reader, and a client that asks
+// largeHistory returns a clean history of n events: 64 concurrent writers, two tails, a reader, and a client that asks
 // where the log ends.
-func large(n int) *history.History {
+func largeHistory(n int) *history.History {
 	const writers = 64
 	h := &history.History{}
 	for i := range writers + 4 {
@@ -55,7 +55,7 @@ func large(n int) *history.History {
 
 func BenchmarkCheck(b *testing.B) {
 	for _, n := range []int{10_000, 100_000, 1_000_000} {
-		h := large(n)
+		h := largeHistory(n)
 		b.Run(fmt.Sprint("events=", n), func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
@@ -66,10 +66,10 @@ func BenchmarkCheck(b *testing.B) {
 	}
 }
 
-// instant is a connection whose unary calls succeed at once.
-type instant struct{ grpc.ClientConnInterface }
+// noopConn is a connection whose unary calls succeed at once.
+type noopConn struct{ grpc.ClientConnInterface }
 
-func (instant) Invoke(context.Context, string, any, any, ...grpc.CallOption) error { return nil }
+func (noopConn) Invoke(context.Context, string, any, any, ...grpc.CallOption) error { return nil }
 
 // BenchmarkRecord measures the cost that recording adds to a call.
 func BenchmarkRecord(b *testing.B) {
@@ -77,7 +77,7 @@ func BenchmarkRecord(b *testing.B) {
 	req := &logv1.ProduceRequest{Record: &logv1.Record{Value: make([]byte, 64)}}
 	b.ReportAllocs()
 	b.RunParallel(func(pb *testing.PB) {
-		c := r.Conn(instant{}, history.Caller{Name: "client"})
+		c := r.Conn(noopConn{}, history.Caller{Name: "client"})
 		resp := &logv1.ProduceResponse{}
 		for pb.Next() {
 			if err := c.Invoke(b.Context(), logv1.Log_Produce_FullMethodName, req, resp); err != nil {

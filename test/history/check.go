@@ -70,12 +70,12 @@ type Report struct {
 	Outputs    int // outputs appended by a call that also marks an input as done
 }
 
-// mostShown is how many violations of one rule a report keeps. One fault often causes many.
-const mostShown = 5
+// maxViolationsPerRule is how many violations of one rule a report keeps. One fault often causes many.
+const maxViolationsPerRule = 5
 
-func (r *Report) broken(rule Rule, events []int, format string, args ...any) {
+func (r *Report) addViolation(rule Rule, events []int, format string, args ...any) {
 	r.Count[rule]++
-	if r.Count[rule] <= mostShown {
+	if r.Count[rule] <= maxViolationsPerRule {
 		why := fmt.Sprintf(format, args...)
 		if r.topic != "" {
 			why = "in " + r.topic + ": " + why
@@ -118,7 +118,7 @@ func (r *Report) print(b *strings.Builder) {
 		}
 	}
 	for rule, n := range r.Count {
-		if n > mostShown {
+		if n > maxViolationsPerRule {
 			fmt.Fprintf(b, "%s: %d in all\n", rule, n)
 		}
 	}
@@ -133,8 +133,8 @@ func (r *Report) String() string {
 		r.Records, r.Acked, r.Unknown, r.Refused, r.Reads, r.Delivered, r.Streams, r.EndAnswers, r.Linear, r.Sessions, r.Topics, r.Batches, r.Conditions, r.Conflicts, r.Taken, r.Outputs, n)
 }
 
-// check is one run over a history.
-type check struct {
+// checker holds the state for checking the history of one topic.
+type checker struct {
 	*Report
 	h    *History
 	log  *Log
@@ -142,10 +142,10 @@ type check struct {
 
 	owner []int32 // by index in log.Records: the produce that sent the record, or noEvent
 	sent  []int64 // by index in log.Records: when the record was first sent
-	// stands maps the event index of an unacknowledged produce to the offset of its record, which is identified by
-	// its content. It is not used for a produce with the same content as another.
-	stands map[int32]uint64
-	shared map[int32]bool // unacknowledged produces with the same content as another
+	// matchedOffsets maps the event index of an unacknowledged produce to the offset of its record, which is identified
+	// by its content. It is not used for a produce with the same content as another.
+	matchedOffsets map[int32]uint64
+	ambiguous      map[int32]bool // unacknowledged produces with the same content as another
 }
 
 // noEvent is the event index that means "no event".
@@ -156,7 +156,7 @@ const noEvent = -1
 func Check(h *History) *Report {
 	topics := h.Topics()
 	r := &Report{h: h, Count: map[Rule]int{}, Topics: len(topics)}
-	a := &across{Report: r, topics: map[string]*check{}, siblings: map[spot][]spot{}}
+	a := &crossTopicChecker{Report: r, topics: map[string]*checker{}, siblings: map[location][]location{}}
 	for _, topic := range topics {
 		part := h
 		if len(topics) > 1 {
@@ -166,35 +166,35 @@ func Check(h *History) *Report {
 		a.topics[topic] = r.check(part)
 	}
 	r.topic, r.index = "", nil
-	a.batches()
-	a.consumers()
+	a.checkBatches()
+	a.checkConsumers()
 	if len(topics) > 1 || r.Batches > 0 {
-		a.sessions()
+		a.checkSessions()
 	}
 	return r
 }
 
 // check checks the history of one topic and adds the findings to r.
-func (r *Report) check(h *History) *check {
-	c := &check{Report: r, h: h, log: &Log{}, stands: map[int32]uint64{}, shared: map[int32]bool{}}
+func (r *Report) check(h *History) *checker {
+	c := &checker{Report: r, h: h, log: &Log{}, matchedOffsets: map[int32]uint64{}, ambiguous: map[int32]bool{}}
 	if len(h.Logs) > 0 {
 		c.log = &h.Logs[0]
 	}
 	c.next, r.Records = c.log.Next(), r.Records+len(c.log.Records)
 	c.count()
-	c.nodes()
-	c.claim()
-	c.ranges()
-	c.contents()
-	c.order()
-	c.streams()
-	c.producers()
-	c.sessions()
-	c.conditions()
+	c.checkNodes()
+	c.matchRecords()
+	c.checkRanges()
+	c.checkContents()
+	c.checkOrder()
+	c.checkStreams()
+	c.checkProducers()
+	c.checkSessions()
+	c.checkConditions()
 	return c
 }
 
-func (c *check) count() {
+func (c *checker) count() {
 	for i := range c.h.Events {
 		e := &c.h.Events[i]
 		switch {
@@ -211,72 +211,72 @@ func (c *check) count() {
 		case e.Op == Consume && e.Outcome == OK:
 			c.Reads++
 		}
-		if e.answersEnd() {
+		if e.isEndAnswer() {
 			c.EndAnswers++
 		}
-		if e.Linear && (e.Outcome == OK || e.answersEnd()) {
+		if e.Linear && (e.Outcome == OK || e.isEndAnswer()) {
 			c.Linear++
 		}
 	}
 }
 
-// nodes compares every node's log with the first.
-func (c *check) nodes() {
+// checkNodes compares every node's log with the first.
+func (c *checker) checkNodes() {
 	if len(c.h.Logs) == 0 {
 		return
 	}
 	for _, l := range c.h.Logs[1:] {
 		if l.Next() != c.next {
-			c.broken(Nodes, nil, "%s ends at %d and %s at %d", c.log.Node, c.next, l.Node, l.Next())
+			c.addViolation(Nodes, nil, "%s ends at %d and %s at %d", c.log.Node, c.next, l.Node, l.Next())
 		}
 		for at := max(l.Base, c.log.Base); at < min(l.Next(), c.next); at++ {
 			if a, b := c.log.Records[at-c.log.Base], l.Records[at-l.Base]; a != b {
-				c.broken(Nodes, nil, "at %d %s has %016x of time %d and %s %016x of time %d", at, c.log.Node, a.Sum, a.Time, l.Node, b.Sum, b.Time)
+				c.addViolation(Nodes, nil, "at %d %s has %016x of time %d and %s %016x of time %d", at, c.log.Node, a.Sum, a.Time, l.Node, b.Sum, b.Time)
 			}
 		}
 	}
 }
 
-// at returns the record at the given offset and its place, which is its index in c.log.Records. ok is false if the
+// recordAt returns the record at the given offset and its index in c.log.Records. ok is false if the
 // log lacks the record.
-func (c *check) at(off uint64) (r Record, place int, ok bool) {
+func (c *checker) recordAt(off uint64) (r Record, idx int, ok bool) {
 	if off < c.log.Base || off >= c.next {
 		return Record{}, 0, false
 	}
-	place = int(off - c.log.Base)
-	return c.log.Records[place], place, true
+	idx = int(off - c.log.Base)
+	return c.log.Records[idx], idx, true
 }
 
 // level returns the bucket for a log length. Lengths up to log.Base share bucket 0, and lengths beyond the end of the
 // log share the last bucket.
-func (c *check) level(length uint64) int {
+func (c *checker) level(length uint64) int {
 	if length < c.log.Base {
 		return 0
 	}
 	return int(min(length-c.log.Base, uint64(len(c.log.Records))+1))
 }
 
-// ranges checks each answer by itself, and the range of offsets that it reports.
-func (c *check) ranges() {
+// checkRanges checks each answer by itself, and the range of offsets that it reports.
+func (c *checker) checkRanges() {
 	for i := range c.h.Events {
 		e := &c.h.Events[i]
-		if k := e.knows(); k > c.next && e.Op != Produce {
-			c.broken(Unseen, []int{i}, "the log was said to go to %d, and ends at %d", k, c.next)
+		if k := e.provenLength(); k > c.next && e.Op != Produce {
+			c.addViolation(Unseen, []int{i}, "an answer implies that the log reaches %d, but it ends at %d", k, c.next)
 		}
 		switch {
 		case e.Op == Consume && e.Outcome == OK && e.Offset != e.Asked:
-			c.broken(Range, []int{i}, "the record at %d for the one at %d", e.Offset, e.Asked)
+			c.addViolation(Range, []int{i}, "got the record at %d, requested %d", e.Offset, e.Asked)
 		case e.Outcome == OutOfRange && e.Asked >= e.Lowest && (e.Asked < e.Next || e.Op == Open && e.Asked == e.Next):
-			c.broken(Range, []int{i}, "%d was refused and is there, or next", e.Asked)
-		case e.answersEnd() && e.Outcome != PositionUnknown && (e.Lowest > e.Next || e.Lowest > c.log.Base && len(c.h.Logs) > 0):
-			c.broken(Range, []int{i}, "the log was said to begin at %d, and begins at %d", e.Lowest, c.log.Base)
+			c.addViolation(Range, []int{i}, "offset %d was refused, but is valid for the reported range", e.Asked)
+		case e.isEndAnswer() && e.Outcome != PositionUnknown && (e.Lowest > e.Next || e.Lowest > c.log.Base && len(c.h.Logs) > 0):
+			c.addViolation(Range, []int{i}, "an answer says that the log begins at %d, but it begins at %d", e.Lowest, c.log.Base)
 		}
 	}
 }
 
-// contents compares every record that a client read with the record in the log. If the log lacks that offset, it
+// checkContents compares every record that a client read with the record in the log. If the log lacks that offset, it
 // compares the record with the one that the first reader got.
-func (c *check) contents() {
+func (c *checker) checkContents() {
 	beyond := map[uint64]int{} // offset → first reader
 	first := make([]int32, len(c.log.Records))
 	for i := range c.h.Events {
@@ -284,29 +284,29 @@ func (c *check) contents() {
 		if e.Op != Consume && e.Op != Deliver && e.Op != Take || e.Outcome != OK {
 			continue
 		}
-		rec, place, ok := c.at(e.Offset)
+		rec, idx, ok := c.recordAt(e.Offset)
 		if !ok {
 			switch j, seen := beyond[e.Offset]; {
 			case !seen:
 				beyond[e.Offset] = i
 			case c.h.Events[j].Sum != e.Sum || c.h.Events[j].Time != e.Time:
-				c.broken(Content, []int{j, i}, "two readers saw two records at %d", e.Offset)
+				c.addViolation(Content, []int{j, i}, "two readers saw different records at %d", e.Offset)
 			}
 			continue
 		}
 		if rec.Sum == e.Sum && rec.Time == e.Time {
-			if first[place] == 0 {
-				first[place] = int32(i) + 1
+			if first[idx] == 0 {
+				first[idx] = int32(i) + 1
 			}
 			continue
 		}
 		events := []int{i}
-		if j := first[place]; j != 0 {
+		if j := first[idx]; j != 0 {
 			events = append(events, int(j)-1)
 		}
-		if j := c.owner[place]; j != noEvent {
+		if j := c.owner[idx]; j != noEvent {
 			events = append(events, int(j))
 		}
-		c.broken(Content, events, "at %d the log has %016x of time %d, and %016x of time %d was read", e.Offset, rec.Sum, rec.Time, e.Sum, e.Time)
+		c.addViolation(Content, events, "at %d the log has %016x of time %d, and %016x of time %d was read", e.Offset, rec.Sum, rec.Time, e.Sum, e.Time)
 	}
 }

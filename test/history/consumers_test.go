@@ -24,72 +24,72 @@ func job(queue bool, offset int) (*logv1.Record, string) {
 	return rec, m.Token()
 }
 
-func (p *play) next(done string, offset int) string {
+func (p *script) next(done string, offset int) string {
 	rec, token := job(false, offset)
 	_, _ = p.client("x", &logv1.ConsumeResponse{Record: rec, Done: token}).Consume(p.ctx, &logv1.TopicConsumeRequest{Topic: "jobs", Cursor: "c", Done: done})
 	return token
 }
 
-func (p *play) commit(done string) {
+func (p *script) commit(done string) {
 	_, _ = p.client("x", &logv1.CommitResponse{}).Commit(p.ctx, &logv1.CommitRequest{Done: done})
 }
 
-func (p *play) receive(offset int) string {
+func (p *script) receive(offset int) string {
 	rec, token := job(true, offset)
 	_, _ = p.client("x", &logv1.ReceiveResponse{Deliveries: []*logv1.Delivery{{Record: rec, Receipt: token}}}).Receive(p.ctx, &logv1.ReceiveRequest{})
 	return token
 }
 
-func (p *play) ack(answer any, receipts ...string) {
+func (p *script) ack(answer any, receipts ...string) {
 	_, _ = p.client("x", answer).Ack(p.ctx, &logv1.AckRequest{Receipts: receipts})
 }
 
-func (p *play) output(done, letter string, answer any) {
+func (p *script) output(done, letter string, answer any) {
 	_, _ = p.client("x", answer).Produce(p.ctx, &logv1.TopicProduceRequest{Topic: "out", Record: letters(letter)[0], Done: done})
 }
 
-func TestLiesAboutConsumersAreFound(t *testing.T) {
+func TestConsumerViolationsAreFound(t *testing.T) {
 	lost, ok := context.DeadlineExceeded, &logv1.AckResponse{}
-	for name, c := range map[string]lying{
-		"an acknowledged record returns": {history.Redelivered, func(p *play, lie int) {
-			p.ack([]any{lost, ok}[lie], p.receive(0))
+	for name, c := range map[string]faultCase{
+		"an acknowledged record is redelivered": {history.Redelivered, func(p *script, fault int) {
+			p.ack([]any{lost, ok}[fault], p.receive(0))
 			p.ack(ok, p.receive(1), p.receive(0))
 		}},
-		"a cursor falls behind a commit": {history.Redelivered, func(p *play, lie int) {
+		"a cursor falls behind a commit": {history.Redelivered, func(p *script, fault int) {
 			done := p.next(p.next("", 0), 1)
-			p.commit([]string{"", done}[lie])
+			p.commit([]string{"", done}[fault])
 			p.next("", 0)
 			p.commit(done)
 		}},
-		"a queue leaves a record out": {history.Skipped, func(p *play, lie int) {
-			p.ack(ok, p.receive(1), p.receive(lie))
+		"a queue leaves a record out": {history.Skipped, func(p *script, fault int) {
+			p.ack(ok, p.receive(1), p.receive(fault))
 		}},
-		"the record of a dead worker stays away": {history.Skipped, func(p *play, lie int) {
+		"a dead worker's record is not redelivered": {history.Skipped, func(p *script, fault int) {
 			p.receive(0)
-			p.ack(ok, p.receive(1), p.receive(lie))
+			p.ack(ok, p.receive(1), p.receive(fault))
 		}},
-		"a cursor commits on delivery": {history.Skipped, func(p *play, lie int) {
-			p.commit(p.next([]string{p.next("", 0), ""}[lie], 1))
+		"a cursor commits on delivery": {history.Skipped, func(p *script, fault int) {
+			p.commit(p.next([]string{p.next("", 0), ""}[fault], 1))
 		}},
-		"a second output": {history.ExactlyOnce, func(p *play, lie int) {
+		"a second output": {history.ExactlyOnce, func(p *script, fault int) {
 			p.output(p.receive(0), "x", lost)
-			p.output(p.receive(0), "y", &logv1.ProduceResponse{Offset: uint64(lie)})
+			p.output(p.receive(0), "y", &logv1.ProduceResponse{Offset: uint64(fault)})
 			p.ack(ok, p.receive(1))
-			p.holds("out", "xy"[1-lie:])
+			p.setLog("out", "xy"[1-fault:])
 		}},
-		"done without an output": {history.ExactlyOnce, func(p *play, lie int) {
+		"done without an output": {history.ExactlyOnce, func(p *script, fault int) {
 			done := p.next("", 0)
 			p.output(done, "x", lost)
 			p.output(done, "y", apierr.AlreadyDone{})
 			p.commit(p.next(done, 1))
-			p.holds("out", "x"[lie:])
+			p.setLog("out", "x"[fault:])
 		}},
 	} {
-		lying{c.rule, func(p *play, lie int) {
+		faultCase{c.rule, func(p *script, fault int) {
 			p.write("x", "jobs", jobs[:1], nil, 0)
 			p.write("x", "jobs", jobs[1:], nil, 1)
-			p.holds("jobs", jobs)
-			c.run(p, lie)
+			p.setLog("jobs", jobs)
+			c.run(p, fault)
 		}}.check(t, name)
 	}
 }

@@ -13,23 +13,23 @@ import (
 	"github.com/logd-io/logd/test/history/linear"
 )
 
-// ofLinear are the rules about appends and reads of one log, which Porcupine can also check.
-var ofLinear = []history.Rule{
+// linearRules are the rules about appends and reads of one log, which Porcupine can also check.
+var linearRules = []history.Rule{
 	history.Acknowledged, history.Once, history.SameOffset, history.NotSent, history.Stranger,
 	history.RealTime, history.Linearizable, history.Content, history.Unseen,
 }
 
-func linearizable(r *history.Report) bool {
+func isLinearizable(r *history.Report) bool {
 	for rule := range r.Count {
-		if slices.Contains(ofLinear, rule) {
+		if slices.Contains(linearRules, rule) {
 			return false
 		}
 	}
 	return true
 }
 
-// disturb changes one thing in h.
-func disturb(rng *rand.Rand, h *history.History) {
+// mutate changes one thing in h.
+func mutate(rng *rand.Rand, h *history.History) {
 	log := &h.Logs[0]
 	e := &h.Events[rng.IntN(len(h.Events))]
 	other := &h.Events[rng.IntN(len(h.Events))]
@@ -100,7 +100,7 @@ func TestAgreesWithPorcupine(t *testing.T) {
 		h := simulate(rng, 2+rng.IntN(4), 3+rng.IntN(14))
 		changes := rng.IntN(4)
 		for range changes {
-			disturb(rng, h)
+			mutate(rng, h)
 		}
 		if rng.IntN(2) == 0 { // there are no streams, so the order means nothing
 			rng.Shuffle(len(h.Events), func(i, j int) { h.Events[i], h.Events[j] = h.Events[j], h.Events[i] })
@@ -116,14 +116,14 @@ func TestAgreesWithPorcupine(t *testing.T) {
 			require.NoError(t, r.Err(), "seed %d case %d: a clean history\n%s", seed, n, show())
 		}
 		got, _ := linear.Check(h, 0, h.Logs[0].Next(), 0)
-		if (got == porcupine.Ok) != linearizable(r) {
+		if (got == porcupine.Ok) != isLinearizable(r) {
 			t.Fatalf("seed %d case %d: Porcupine says %s\n%s", seed, n, got, show())
 		}
 		if got == porcupine.Illegal {
 			illegal++
 		}
-		if sessions := sessionsOK(h); sessions != (r.Count[history.ReadYourWrites]+r.Count[history.MonotonicReads] == 0) {
-			t.Fatalf("seed %d case %d: compared with all others, sessions are well: %t\n%s", seed, n, sessions, show())
+		if sessions := hasConsistentSessions(h); sessions != (r.Count[history.ReadYourWrites]+r.Count[history.MonotonicReads] == 0) {
+			t.Fatalf("seed %d case %d: the pairwise session check disagrees, and returns %t\n%s", seed, n, sessions, show())
 		} else if !sessions {
 			stale++
 		}
@@ -134,8 +134,8 @@ func TestAgreesWithPorcupine(t *testing.T) {
 	require.NotZero(t, stale)
 }
 
-// sessionsOK compares every answer about the end with all earlier answers in its session.
-func sessionsOK(h *history.History) bool {
+// hasConsistentSessions compares every answer about the end with all earlier answers in its session.
+func hasConsistentSessions(h *history.History) bool {
 	length := func(e *history.Event) uint64 {
 		switch {
 		case e.Outcome == history.OutOfRange, e.Op == history.Ends && e.Outcome == history.OK:

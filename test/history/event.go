@@ -66,8 +66,8 @@ type Event struct {
 	Queue    bool
 }
 
-// knows returns the length that the log must have reached when e ended, or 0 if e proves nothing about it.
-func (e *Event) knows() uint64 {
+// provenLength returns the length that the log must have reached when e ended, or 0 if e proves nothing about it.
+func (e *Event) provenLength() uint64 {
 	switch {
 	case e.Outcome == OutOfRange || e.Outcome == PositionUnknown || e.Outcome == OK && e.Op == Ends:
 		return e.Next
@@ -77,8 +77,8 @@ func (e *Event) knows() uint64 {
 	return 0
 }
 
-// answersEnd reports whether e told its client that the log ends at Next.
-func (e *Event) answersEnd() bool {
+// isEndAnswer reports whether e told its client that the log ends at Next.
+func (e *Event) isEndAnswer() bool {
 	return e.Op == Ends && e.Outcome == OK || e.Outcome == OutOfRange || e.Outcome == PositionUnknown
 }
 
@@ -196,7 +196,7 @@ func (h *History) Format(e *Event) string {
 		s += fmt.Sprintf(" of %d → %s", e.Offset, e.Outcome)
 	case e.Outcome != OK && e.Op == Produce:
 		s += fmt.Sprintf(" of %016x → %s", e.Sum, e.Outcome)
-	case e.answersEnd():
+	case e.isEndAnswer():
 		s += fmt.Sprintf(" → %s [%d, %d)", e.Outcome, e.Lowest, e.Next)
 	case e.Outcome == OK && e.Op != Open:
 		s += fmt.Sprintf(" → %016x at %d", e.Sum, e.Offset)

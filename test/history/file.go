@@ -101,17 +101,17 @@ func (h *History) add(l line) error {
 		h.Logs = append(h.Logs, Log{Node: *l.Log, Topic: l.Topic, Base: l.Offset})
 	case l.Rec:
 		if len(h.Logs) == 0 {
-			return errors.New("a record of no log")
+			return errors.New("a record before any log header")
 		}
 		log := &h.Logs[len(h.Logs)-1]
 		log.Records = append(log.Records, Record{Sum: l.Sum, Time: l.Time})
 	default:
 		op, outcome := slices.Index(opNames[:], l.Op), slices.Index(outcomeNames[:], l.Outcome)
 		if op <= 0 || outcome < 0 {
-			return fmt.Errorf("op %q that is %q", l.Op, l.Outcome)
+			return fmt.Errorf("unknown op %q or outcome %q", l.Op, l.Outcome)
 		}
 		if l.By < 0 || int(l.By) >= len(h.Conns) || l.Stream < 0 {
-			return fmt.Errorf("connection %d, stream %d", l.By, l.Stream)
+			return fmt.Errorf("invalid connection %d or stream %d", l.By, l.Stream)
 		}
 		if l.End == 0 {
 			l.End = Forever

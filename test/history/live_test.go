@@ -19,12 +19,13 @@ import (
 	"github.com/logd-io/logd/test/history/plant"
 )
 
-// live runs clients of every kind through real connections to a log that tells a lie, and returns their history.
-func live(t *testing.T, what lie) *history.History {
+// recordLive runs clients of every kind through real connections to a log with the given fault, and returns their
+// history.
+func recordLive(t *testing.T, injected fault) *history.History {
 	t.Helper()
-	log := &liarLog{keys: map[string]uint64{}, grew: make(chan struct{})}
-	first := serve(t, &liar{lie: what, liarLog: log})
-	second := serve(t, &liar{lie: what, liarLog: log, second: true})
+	log := &sharedLog{keys: map[string]uint64{}, grew: make(chan struct{})}
+	first := serve(t, &faultyServer{fault: injected, sharedLog: log})
+	second := serve(t, &faultyServer{fault: injected, sharedLog: log, second: true})
 	r := history.NewRecorder()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -40,7 +41,7 @@ func live(t *testing.T, what lie) *history.History {
 		a, b := logv1.NewLogClient(r.Conn(first, w)), logv1.NewLogClient(r.Conn(second, other))
 		wg.Go(func() { do(caller, a, b) })
 	}
-	for i := range 4 { // writers, which ignore errors from liars
+	for i := range 4 { // writers, which ignore the errors of a faulty server
 		client(fmt.Sprint("writer ", i), "first proxy", func(caller string, a, _ logv1.LogClient) {
 			for i := range each {
 				_, _ = a.Produce(ctx, record(caller, i))
@@ -76,11 +77,11 @@ func live(t *testing.T, what lie) *history.History {
 	tailing, stop := context.WithCancel(ctx)
 	defer stop()
 	var tails sync.WaitGroup
-	reach := make(chan uint64) // closed without a value when the tails may end
+	stopTails := make(chan uint64) // closed without a value when the tails may end
 	for i := range 2 {
 		caller := fmt.Sprint("tail ", i)
 		conn := r.Conn(first, history.Caller{Name: caller, Session: "first proxy"})
-		tails.Go(func() { tail(tailing, conn, reach) })
+		tails.Go(func() { tail(tailing, conn, stopTails) })
 	}
 	wg.Wait()
 	log.mu.Lock()
@@ -89,7 +90,7 @@ func live(t *testing.T, what lie) *history.History {
 		require.NoError(t, l.Add(rec))
 	}
 	log.mu.Unlock()
-	close(reach)
+	close(stopTails)
 	tails.Wait()
 	r.AddLog(l)
 	copied := l
@@ -106,15 +107,15 @@ func tail(ctx context.Context, conn grpc.ClientConnInterface, stop <-chan uint64
 	if err != nil {
 		return
 	}
-	var ends sync.WaitGroup
-	defer ends.Wait()
-	over := make(chan struct{})
-	defer close(over)
-	ends.Go(func() {
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	done := make(chan struct{})
+	defer close(done)
+	watcher.Go(func() {
 		select {
 		case <-stop:
 			cancel()
-		case <-over:
+		case <-done:
 		}
 	})
 	for {
@@ -150,30 +151,30 @@ func produceAll(ctx context.Context, client logv1.LogClient, n int, caller strin
 	}
 }
 
-// TestLiarsAreCaught runs real clients against a server that tells one lie. The rule that each lie breaks must
+// TestServerFaultsAreDetected runs real clients against a server with one fault. The rule that each fault breaks must
 // catch it.
-func TestLiarsAreCaught(t *testing.T) {
-	for what, rule := range map[lie]history.Rule{
+func TestServerFaultsAreDetected(t *testing.T) {
+	for injected, rule := range map[fault]history.Rule{
 		losesAcked: history.SameOffset, appendsTwice: history.Once, repeatsOffset: history.SameOffset,
-		changesContent: history.Acknowledged, turnsStream: history.Producer, dropsFromStream: history.Producer,
-		turnsTime: history.RealTime, skips: history.Stream, repeats: history.Stream,
-		forgetsWrites: history.ReadYourWrites, goesBack: history.MonotonicReads, appendsNotSent: history.NotSent,
-		showsDifferent: history.Content, staleLinears: history.Linearizable, deniesWrite: history.ReadYourWrites,
-		forgetsRequest: history.Once, showsVanishing: history.Unseen, refusesExisting: history.Range,
+		changesContent: history.Acknowledged, reordersStream: history.Producer, dropsFromStream: history.Producer,
+		breaksRealTime: history.RealTime, skips: history.Stream, repeats: history.Stream,
+		forgetsWrites: history.ReadYourWrites, lagsOnSecondProxy: history.MonotonicReads, appendsNotSent: history.NotSent,
+		showsDifferent: history.Content, servesStaleReads: history.Linearizable, deniesWrite: history.ReadYourWrites,
+		forgetsRequest: history.Once, deliversUncommitted: history.Unseen, refusesExisting: history.Range,
 	} {
-		t.Run(string(what), func(t *testing.T) {
-			report := history.Check(live(t, what))
+		t.Run(string(injected), func(t *testing.T) {
+			report := history.Check(recordLive(t, injected))
 			require.NotZero(t, report.Count[rule], "%s\n%v", report, report.Err())
 			t.Log(report.Count)
 		})
 	}
 }
 
-// TestHonestLogIsClean: a correct log has no violations, its history survives a round trip through a file, and
+// TestCorrectLogIsClean: a correct log has no violations, its history survives a round trip through a file, and
 // Porcupine finds nothing either.
-func TestHonestLogIsClean(t *testing.T) {
+func TestCorrectLogIsClean(t *testing.T) {
 	for range 5 {
-		h := live(t, honest)
+		h := recordLive(t, noFault)
 		report := history.Check(h)
 		require.NoError(t, report.Err())
 		t.Log(report)
@@ -184,20 +185,20 @@ func TestHonestLogIsClean(t *testing.T) {
 		require.Equal(t, h, back)
 		s, err := linear.Sample(h, rand.New(rand.NewPCG(1, 2)), 20, 40, 5*time.Second)
 		require.NoError(t, err)
-		require.LessOrEqual(t, s.Unknown, 5, "a busy machine may not decide all samples in the time")
+		require.LessOrEqual(t, s.Unknown, 5, "only a few samples may time out, even on a busy machine")
 		t.Logf("Porcupine: %+v", s)
 	}
 }
 
-// TestPlantsAreFound puts every kind of violation into a clean history of real clients. The rule that each one
-// breaks must catch it.
-func TestPlantsAreFound(t *testing.T) {
-	clean := live(t, honest)
+// TestPlantedViolationsAreFound puts every kind of violation into a clean history of real clients. The rule that each
+// one breaks must catch it.
+func TestPlantedViolationsAreFound(t *testing.T) {
+	clean := recordLive(t, noFault)
 	require.NoError(t, history.Check(clean).Err())
 	for _, p := range plant.All {
 		for range 5 {
 			require.NoError(t, p.Check(clean))
 		}
-		require.NoError(t, history.Check(clean).Err(), "a plant got into the clean history: %s", p.Name)
+		require.NoError(t, history.Check(clean).Err(), "planting a violation changed the original history: %s", p.Name)
 	}
 }

@@ -10,18 +10,18 @@ import (
 
 // A record that was read before it was sent counts as a violation of the rule RealTime. That holds even if, after the
 // send, a client was also told that the log ends before the record.
-func TestASendAccusesFirst(t *testing.T) {
-	h := large(2000)
-	var sent, told int64
+func TestReadBeforeSendViolatesRealTime(t *testing.T) {
+	h := largeHistory(2000)
+	var sent, answered int64
 	const at = 100
 	for i := range h.Events {
 		if e := &h.Events[i]; e.Op == history.Produce && e.Offset == at {
-			sent, told = e.Start, e.End-1
+			sent, answered = e.Start, e.End-1
 		}
 	}
-	require.Less(t, sent, told)
+	require.Less(t, sent, answered)
 	h.Events = append(h.Events, history.Event{
-		Op: history.Consume, Outcome: history.OutOfRange, Linear: true, Conn: 64 + 2, Start: told, End: told, Asked: at, Next: at,
+		Op: history.Consume, Outcome: history.OutOfRange, Linear: true, Conn: 64 + 2, Start: answered, End: answered, Asked: at, Next: at,
 	})
 	require.NoError(t, history.Check(h).Err())
 
@@ -37,7 +37,7 @@ func TestASendAccusesFirst(t *testing.T) {
 	// The record is read after it was sent, but before a client was told that it is not there.
 	for i := range early.Events {
 		if e := &early.Events[i]; e.Op == history.Deliver && e.Stream == 1 && e.Offset == at {
-			e.Start, e.End = told-1, told-1
+			e.Start, e.End = answered-1, answered-1
 		}
 	}
 	report = history.Check(early)

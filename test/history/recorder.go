@@ -94,23 +94,23 @@ func (c *Conn) begin(e Event) int {
 }
 
 // end sets the end time of event i, and calls the given function to fill in the answer.
-func (c *Conn) end(i int, at int64, what func(*Event)) {
+func (c *Conn) end(i int, at int64, fill func(*Event)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	e := &c.events[i]
 	e.End = at
-	what(e)
+	fill(e)
 }
 
 // Invoke makes and records one unary call.
 func (c *Conn) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
 	call := func() error { return c.cc.Invoke(ctx, method, args, reply, opts...) }
 	if req, ok := args.(*logv1.ProduceBatchRequest); ok {
-		return c.batch(ctx, req, reply.(*logv1.ProduceBatchResponse), call)
+		return c.invokeBatch(ctx, req, reply.(*logv1.ProduceBatchResponse), call)
 	}
-	e, ok := c.r.asked(args)
+	e, ok := c.r.requestEvent(args)
 	if !ok {
-		return c.consumer(args, reply, call)
+		return c.invokeConsumer(args, reply, call)
 	}
 	if e.Op == Produce {
 		e.Key = c.key(ctx)
@@ -118,7 +118,7 @@ func (c *Conn) Invoke(ctx context.Context, method string, args, reply any, opts 
 	ended := func(error) {}
 	if req, ok := args.(*logv1.TopicProduceRequest); ok && req.GetDone() != "" {
 		e.Batch = c.r.batches.Add(1)
-		ended = c.finishing(e.Batch, req.GetDone())
+		ended = c.beginFinish(e.Batch, req.GetDone())
 	}
 	i := c.begin(e)
 	err := call()
@@ -132,7 +132,7 @@ func (c *Conn) Invoke(ctx context.Context, method string, args, reply any, opts 
 		case *logv1.ProduceResponse:
 			e.Offset = resp.GetOffset()
 		case *logv1.ConsumeResponse:
-			e.read(resp.GetRecord())
+			e.setRecord(resp.GetRecord())
 		case *logv1.GetOffsetsResponse:
 			e.Lowest, e.Next = resp.GetLowest(), resp.GetNext()
 		case *logv1.TopicOffsetsResponse:
@@ -150,15 +150,15 @@ func (c *Conn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method stri
 	}
 	switch method {
 	case logv1.Log_ConsumeStream_FullMethodName, logv1.Topics_ConsumeStream_FullMethodName:
-		return &consuming{ClientStream: s, began: c.r.now(), open: noEvent, c: c, stream: c.r.streams.Add(1)}, nil
+		return &consumeStream{ClientStream: s, began: c.r.now(), open: noEvent, c: c, stream: c.r.streams.Add(1)}, nil
 	case logv1.Log_ProduceStream_FullMethodName, logv1.Topics_ProduceStream_FullMethodName:
-		return &producing{ClientStream: s, c: c, stream: c.r.streams.Add(1)}, nil
+		return &produceStream{ClientStream: s, c: c, stream: c.r.streams.Add(1)}, nil
 	}
 	return s, nil
 }
 
-// consuming records a ConsumeStream. The client sends on it once, before it receives anything.
-type consuming struct {
+// consumeStream records a ConsumeStream. The client sends on it once, before it receives anything.
+type consumeStream struct {
 	grpc.ClientStream
 	c      *Conn
 	stream int32
@@ -167,30 +167,30 @@ type consuming struct {
 	topic  string
 }
 
-func (s *consuming) SendMsg(m any) error {
-	if e, ok := s.c.r.asked(m); ok {
+func (s *consumeStream) SendMsg(m any) error {
+	if e, ok := s.c.r.requestEvent(m); ok {
 		s.topic = e.Topic
 		s.open = s.c.begin(Event{Op: Open, Stream: s.stream, Asked: e.Asked, Topic: e.Topic})
 	}
 	return s.ClientStream.SendMsg(m)
 }
 
-func (s *consuming) RecvMsg(m any) error {
+func (s *consumeStream) RecvMsg(m any) error {
 	err := s.ClientStream.RecvMsg(m)
 	at := s.c.r.now()
 	if s.open == noEvent {
 		if resp, ok := m.(*logv1.ConsumeResponse); ok && err == nil {
-			s.c.took(s.began, s.stream, resp.GetDone(), resp.GetRecord())
+			s.c.recordTake(s.began, s.stream, resp.GetDone(), resp.GetRecord())
 		}
 		return err
 	}
 	if err != nil {
-		s.c.end(s.open, at, func(e *Event) { e.failed(err) })
+		s.c.end(s.open, at, func(e *Event) { e.setError(err) })
 		return err
 	}
 	if resp, ok := m.(*logv1.ConsumeResponse); ok {
 		e := Event{Op: Deliver, Outcome: OK, Conn: s.c.index, Stream: s.stream, Start: at, End: at, Topic: s.topic}
-		e.read(resp.GetRecord())
+		e.setRecord(resp.GetRecord())
 		s.c.mu.Lock()
 		s.c.events = append(s.c.events, e)
 		s.c.mu.Unlock()
@@ -198,8 +198,8 @@ func (s *consuming) RecvMsg(m any) error {
 	return nil
 }
 
-// producing records a ProduceStream. One goroutine sends on it while another receives.
-type producing struct {
+// produceStream records a ProduceStream. One goroutine sends on it while another receives.
+type produceStream struct {
 	grpc.ClientStream
 	c      *Conn
 	stream int32
@@ -208,8 +208,8 @@ type producing struct {
 	pending []int // indexes of the events that have no answer yet, oldest first; guarded by mu
 }
 
-func (s *producing) SendMsg(m any) error {
-	if e, ok := s.c.r.asked(m); ok {
+func (s *produceStream) SendMsg(m any) error {
+	if e, ok := s.c.r.requestEvent(m); ok {
 		e.Stream = s.stream
 		s.mu.Lock()
 		s.pending = append(s.pending, s.c.begin(e))
@@ -220,7 +220,7 @@ func (s *producing) SendMsg(m any) error {
 
 // RecvMsg matches answers to the sent records, in order. An error applies to the first record without an
 // answer. The outcome of later records stays unknown.
-func (s *producing) RecvMsg(m any) error {
+func (s *produceStream) RecvMsg(m any) error {
 	err := s.ClientStream.RecvMsg(m)
 	at := s.c.r.now()
 	s.mu.Lock()
@@ -239,17 +239,17 @@ func (s *producing) RecvMsg(m any) error {
 	return err
 }
 
-func produced(rec *logv1.Record) Event {
+func produceEvent(rec *logv1.Record) Event {
 	return Event{Op: Produce, Sum: Sum(rec), Time: rec.GetTimestamp()}
 }
 
-func (e *Event) read(rec *logv1.Record) {
+func (e *Event) setRecord(rec *logv1.Record) {
 	e.Offset, e.Sum, e.Time = rec.GetOffset(), Sum(rec), rec.GetTimestamp()
 }
 
-// failed sets the outcome of e from err. A produce with an unknown outcome has no end, because it may be
+// setError sets the outcome of e from err. A produce with an unknown outcome has no end, because it may be
 // appended at any later time.
-func (e *Event) failed(err error) {
+func (e *Event) setError(err error) {
 	info, _ := apierr.From(err)
 	u := func(key string) uint64 { n, _ := info.Uint(key); return n }
 	retry := apierr.RetryOf(info.Reason)

@@ -20,10 +20,10 @@ func (r *Recorder) tokenEvent(op Op, token string) (_ Event, ok bool) {
 	return Event{Op: op, Topic: r.topic(m.Topic), Consumer: m.Name, Queue: m.Queue, Offset: uint64(m.Offset)}, true
 }
 
-// finishing begins a Finish event for each token. batch is the batch number of the output that goes with the tokens,
+// beginFinish begins a Finish event for each token. batch is the batch number of the output that goes with the tokens,
 // or 0. The returned function takes the error of the call, and ends the events as OK if the call has confirmed them.
 // Otherwise their outcome stays unknown.
-func (c *Conn) finishing(batch int32, tokens ...string) func(error) {
+func (c *Conn) beginFinish(batch int32, tokens ...string) func(error) {
 	var events []int
 	for _, token := range tokens {
 		if e, ok := c.r.tokenEvent(Finish, token); ok {
@@ -40,28 +40,28 @@ func (c *Conn) finishing(batch int32, tokens ...string) func(error) {
 	}
 }
 
-// took records that a call or a stream, which began at start, has delivered rec with that token.
-func (c *Conn) took(start int64, stream int32, token string, rec *logv1.Record) {
+// recordTake records that a call or a stream, which began at start, has delivered rec with that token.
+func (c *Conn) recordTake(start int64, stream int32, token string, rec *logv1.Record) {
 	if e, ok := c.r.tokenEvent(Take, token); ok && rec != nil {
 		e.Outcome, e.Conn, e.Stream, e.Start, e.End, e.Asked = OK, c.index, stream, start, c.r.now(), e.Offset
-		e.read(rec)
+		e.setRecord(rec)
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.events = append(c.events, e)
 	}
 }
 
-// consumer makes a unary call, and records it if it is about a cursor or a queue.
-func (c *Conn) consumer(args, reply any, call func() error) error {
+// invokeConsumer makes a unary call, and records it if it is about a cursor or a queue.
+func (c *Conn) invokeConsumer(args, reply any, call func() error) error {
 	start, ended := c.r.now(), func(error) {}
 	switch req := args.(type) {
 	case *logv1.TopicConsumeRequest:
-		c.finishing(0, req.GetDone()) // the answer does not confirm that the record is done
+		c.beginFinish(0, req.GetDone()) // the answer does not confirm that the record is done
 	case *logv1.CommitRequest:
-		ended = c.finishing(0, req.GetDone())
+		ended = c.beginFinish(0, req.GetDone())
 	case *logv1.AckRequest:
 		if slices.Contains([]logv1.AckAction{logv1.AckAction_ACK_ACTION_UNSPECIFIED, logv1.AckAction_ACK_ACTION_DONE}, req.GetAction()) {
-			ended = c.finishing(0, req.GetReceipts()...)
+			ended = c.beginFinish(0, req.GetReceipts()...)
 		}
 	}
 	err := call()
@@ -70,10 +70,10 @@ func (c *Conn) consumer(args, reply any, call func() error) error {
 	}
 	switch resp := reply.(type) {
 	case *logv1.ConsumeResponse:
-		c.took(start, 0, resp.GetDone(), resp.GetRecord())
+		c.recordTake(start, 0, resp.GetDone(), resp.GetRecord())
 	case interface{ GetDeliveries() []*logv1.Delivery }:
 		for _, d := range resp.GetDeliveries() {
-			c.took(start, 0, d.GetReceipt(), d.GetRecord())
+			c.recordTake(start, 0, d.GetReceipt(), d.GetRecord())
 		}
 	}
 	return nil

@@ -18,15 +18,17 @@ import (
 	"github.com/logd-io/logd/test/history"
 )
 
-// failing answers everything with err.
-type failing struct {
+// failingConn answers everything with err.
+type failingConn struct {
 	grpc.ClientConnInterface
 	err error
 }
 
-func (f failing) Invoke(context.Context, string, any, any, ...grpc.CallOption) error { return f.err }
+func (f failingConn) Invoke(context.Context, string, any, any, ...grpc.CallOption) error {
+	return f.err
+}
 
-func (f failing) NewStream(context.Context, *grpc.StreamDesc, string, ...grpc.CallOption) (grpc.ClientStream, error) {
+func (f failingConn) NewStream(context.Context, *grpc.StreamDesc, string, ...grpc.CallOption) (grpc.ClientStream, error) {
 	return failingStream{err: f.err}, nil
 }
 
@@ -56,12 +58,12 @@ func TestTheRecorderDerivesOutcomesFromErrors(t *testing.T) {
 		"outcome unknown":     {apierr.OutcomeUnknown{}, history.Unknown},
 		"deadline":            {status.Error(codes.DeadlineExceeded, "late"), history.Unknown},
 		"a broken connection": {status.Error(codes.Unavailable, "gone"), history.Unknown},
-		"anything":            {errors.New("boom"), history.Unknown},
+		"any other error":     {errors.New("boom"), history.Unknown},
 		"the end of a stream": {io.EOF, history.Unknown},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := history.NewRecorder()
-			client := logv1.NewLogClient(r.Conn(failing{err: tc.err}, history.Caller{Name: "client"}))
+			client := logv1.NewLogClient(r.Conn(failingConn{err: tc.err}, history.Caller{Name: "client"}))
 			_, err := client.Produce(t.Context(), &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte("x")}})
 			require.ErrorIs(t, err, tc.err)
 			s, err := client.ProduceStream(t.Context())
@@ -89,7 +91,7 @@ func TestTheRecorderDerivesOutcomesFromErrors(t *testing.T) {
 	} {
 		t.Run("a read "+name, func(t *testing.T) {
 			r := history.NewRecorder()
-			client := logv1.NewLogClient(r.Conn(failing{err: tc.err}, history.Caller{Name: "client"}))
+			client := logv1.NewLogClient(r.Conn(failingConn{err: tc.err}, history.Caller{Name: "client"}))
 			_, err := client.Consume(t.Context(), &logv1.ConsumeRequest{Offset: 9, Linearizable: true})
 			require.ErrorIs(t, err, tc.err)
 			s, err := client.ConsumeStream(t.Context(), &logv1.ConsumeRequest{Offset: 9})
@@ -114,7 +116,7 @@ func TestRequestIDs(t *testing.T) {
 		for _, id := range ids {
 			ctx = metadata.AppendToOutgoingContext(ctx, "logd-request-id", id)
 		}
-		client := logv1.NewLogClient(r.Conn(instant{}, history.Caller{Name: "client", Principal: principal}))
+		client := logv1.NewLogClient(r.Conn(noopConn{}, history.Caller{Name: "client", Principal: principal}))
 		_, err := client.Produce(ctx, &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte("x")}})
 		require.NoError(t, err)
 	}
@@ -140,20 +142,20 @@ func TestSum(t *testing.T) {
 		{Headers: []*logv1.Header{{Key: "a"}, {Key: "b"}}}, {Headers: []*logv1.Header{{Key: "b"}, {Key: "a"}}}, {},
 	} {
 		was, ok := seen[history.Sum(rec)]
-		require.False(t, ok, "%d and %d", was, i)
+		require.False(t, ok, "records %d and %d have the same sum", was, i)
 		seen[history.Sum(rec)] = i
 	}
 	require.Equal(t, history.Sum(&logv1.Record{Value: []byte("a")}), history.Sum(&logv1.Record{Value: []byte("a"), Offset: 7, Timestamp: 8}))
 }
 
-func TestFilesThatAreNone(t *testing.T) {
+func TestReadRejectsMalformedFiles(t *testing.T) {
 	for name, text := range map[string]string{
-		"no JSON":             "{",
-		"no such operation":   `{"conn":{"name":"a"}}` + "\n" + `{"op":"delete","is":"ok"}`,
-		"no such outcome":     `{"conn":{"name":"a"}}` + "\n" + `{"op":"produce","is":"well"}`,
-		"no connection":       `{"op":"produce","is":"ok"}`,
-		"a record of no log":  `{"rec":true,"sum":1}`,
-		"a stream below zero": `{"conn":{"name":"a"}}` + "\n" + `{"op":"open","is":"ok","stream":-1}`,
+		"invalid JSON":                   "{",
+		"no such operation":              `{"conn":{"name":"a"}}` + "\n" + `{"op":"delete","is":"ok"}`,
+		"no such outcome":                `{"conn":{"name":"a"}}` + "\n" + `{"op":"produce","is":"well"}`,
+		"no connection":                  `{"op":"produce","is":"ok"}`,
+		"a record before any log header": `{"rec":true,"sum":1}`,
+		"a negative stream number":       `{"conn":{"name":"a"}}` + "\n" + `{"op":"open","is":"ok","stream":-1}`,
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, err := history.Read(strings.NewReader(text))

@@ -30,14 +30,14 @@ func (r *Recorder) topic(name string) string {
 	return name
 }
 
-// asked returns the event that a request of Log or Topics begins. ok is false for other messages,
+// requestEvent returns the event that a request of Log or Topics begins. ok is false for other messages,
 // and for a request with a cursor.
-func (r *Recorder) asked(request any) (e Event, ok bool) {
+func (r *Recorder) requestEvent(request any) (e Event, ok bool) {
 	switch req := request.(type) {
 	case *logv1.ProduceRequest:
-		e = produced(req.GetRecord())
+		e = produceEvent(req.GetRecord())
 	case *logv1.TopicProduceRequest:
-		e = produced(req.GetRecord())
+		e = produceEvent(req.GetRecord())
 		e.Conditional, e.Asked = req.ExpectedOffset != nil, req.GetExpectedOffset()
 	case *logv1.ConsumeRequest:
 		e = Event{Op: Consume, Asked: req.GetOffset(), Linear: req.GetLinearizable()}
@@ -57,19 +57,19 @@ func (r *Recorder) asked(request any) (e Event, ok bool) {
 	return e, true
 }
 
-// batch runs call(), which makes a ProduceBatch call, and records one Produce event for each record.
-func (c *Conn) batch(ctx context.Context, req *logv1.ProduceBatchRequest, resp *logv1.ProduceBatchResponse, call func() error) error {
+// invokeBatch runs call(), which makes a ProduceBatch call, and records one Produce event for each record.
+func (c *Conn) invokeBatch(ctx context.Context, req *logv1.ProduceBatchRequest, resp *logv1.ProduceBatchResponse, call func() error) error {
 	number := c.r.batches.Add(1)
 	parts := make([][]int, len(req.GetParts()))
 	for p, part := range req.GetParts() {
 		for n, rec := range part.GetRecords() {
-			e := produced(rec)
+			e := produceEvent(rec)
 			e.Topic, e.Batch, e.Key = c.r.topic(part.GetTopic()), number, c.key(ctx)
 			e.Conditional, e.Asked = n == 0 && part.ExpectedOffset != nil, part.GetExpectedOffset()
 			parts[p] = append(parts[p], c.begin(e))
 		}
 	}
-	ended := c.finishing(number, req.GetDone())
+	ended := c.beginFinish(number, req.GetDone())
 	err := call()
 	ended(err)
 	at := c.r.now()
@@ -94,7 +94,7 @@ func (c *Conn) fail(i int, at int64, err error) {
 	info, _ := apierr.From(err)
 	topic := c.r.topic(info.Metadata[apierr.KeyTopic])
 	c.end(i, at, func(e *Event) {
-		e.failed(err)
+		e.setError(err)
 		if info.Reason == apierr.ReasonConflict && e.Conditional && e.Topic == topic {
 			next, _ := info.Uint(apierr.KeyNext)
 			c.events = append(c.events, Event{

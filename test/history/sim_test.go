@@ -7,18 +7,18 @@ import (
 	"github.com/logd-io/logd/test/history"
 )
 
-// simulated is the history of a few clients of a correct log in one process. Every operation takes effect at
+// simulation generates the history of a few clients of a correct log in one process. Every operation takes effect at
 // some moment between its start and its end. Time advances only now and then, so that events coincide. Some
 // produces get no answer or are refused, some records are sent twice, and some requests are repeated. Reads
 // that are not linearizable see a log that lags as far as their session allows.
-type simulated struct {
-	rng   *rand.Rand
-	h     *history.History
-	now   int64
-	log   []uint64
-	keys  map[uint64]uint64 // request → offset
-	sums  uint64
-	floor []uint64 // by client: the log length that its session has seen
+type simulation struct {
+	rng        *rand.Rand
+	h          *history.History
+	now        int64
+	log        []uint64
+	keys       map[uint64]uint64 // request → offset
+	sums       uint64
+	seenLength []uint64 // by client: the log length that its session has seen
 }
 
 // pendingOp is a client's current operation.
@@ -30,7 +30,7 @@ type pendingOp struct {
 }
 
 func simulate(rng *rand.Rand, clients, ops int) *history.History {
-	s := &simulated{rng: rng, h: &history.History{}, keys: map[uint64]uint64{}, floor: make([]uint64, clients)}
+	s := &simulation{rng: rng, h: &history.History{}, keys: map[uint64]uint64{}, seenLength: make([]uint64, clients)}
 	for i := range clients {
 		name := fmt.Sprint("client ", i)
 		s.h.Conns = append(s.h.Conns, history.Caller{Name: name, Session: name})
@@ -57,7 +57,7 @@ func simulate(rng *rand.Rand, clients, ops int) *history.History {
 				return s.h
 			}
 		case !op.done:
-			s.effect(c, op)
+			s.apply(c, op)
 		default:
 			s.end(c, op)
 			busy[c] = nil
@@ -65,7 +65,7 @@ func simulate(rng *rand.Rand, clients, ops int) *history.History {
 	}
 }
 
-func (s *simulated) begin(c int) *pendingOp {
+func (s *simulation) begin(c int) *pendingOp {
 	e := history.Event{Conn: int32(c), Start: s.now, End: history.Forever}
 	switch s.rng.IntN(6) {
 	case 0, 1, 2:
@@ -88,13 +88,13 @@ func (s *simulated) begin(c int) *pendingOp {
 	return &pendingOp{event: len(s.h.Events) - 1}
 }
 
-func (s *simulated) effect(c int, op *pendingOp) {
+func (s *simulation) apply(c int, op *pendingOp) {
 	e := &s.h.Events[op.event]
 	op.done = true
 	if e.Op != history.Produce {
 		op.length = uint64(len(s.log))
 		if !e.Linear {
-			op.length = s.floor[c] + s.rng.Uint64N(op.length-s.floor[c]+1)
+			op.length = s.seenLength[c] + s.rng.Uint64N(op.length-s.seenLength[c]+1)
 		}
 		return
 	}
@@ -117,7 +117,7 @@ func (s *simulated) effect(c int, op *pendingOp) {
 	}
 }
 
-func (s *simulated) end(c int, op *pendingOp) {
+func (s *simulation) end(c int, op *pendingOp) {
 	e := &s.h.Events[op.event]
 	switch {
 	case e.Op == history.Produce && e.Outcome == history.Unknown:
@@ -125,17 +125,17 @@ func (s *simulated) end(c int, op *pendingOp) {
 	case e.Op == history.Produce:
 		if e.Outcome == history.OK {
 			e.Offset = op.offset
-			s.floor[c] = max(s.floor[c], op.offset+1)
+			s.seenLength[c] = max(s.seenLength[c], op.offset+1)
 		}
 	case e.Op == history.Ends:
 		e.Outcome, e.Next = history.OK, op.length
-		s.floor[c] = max(s.floor[c], op.length)
+		s.seenLength[c] = max(s.seenLength[c], op.length)
 	case e.Asked < op.length:
 		e.Outcome, e.Offset, e.Sum = history.OK, e.Asked, s.log[e.Asked]
-		s.floor[c] = max(s.floor[c], e.Asked+1)
+		s.seenLength[c] = max(s.seenLength[c], e.Asked+1)
 	default:
 		e.Outcome, e.Next = history.OutOfRange, op.length
-		s.floor[c] = max(s.floor[c], op.length)
+		s.seenLength[c] = max(s.seenLength[c], op.length)
 	}
 	e.End = s.now
 }

@@ -1,11 +1,11 @@
 package history
 
-// streams checks that every ConsumeStream delivered consecutive offsets, starting at the requested one.
-func (c *check) streams() {
+// checkStreams checks that every ConsumeStream delivered consecutive offsets, starting at the requested one.
+func (c *checker) checkStreams() {
 	type state struct {
-		open int32
-		due  uint64
-		set  bool
+		open     int32
+		expected uint64
+		opened   bool
 	}
 	var all []state // by stream
 	for i := range c.h.Events {
@@ -18,32 +18,32 @@ func (c *check) streams() {
 		}
 		s := &all[e.Stream]
 		if e.Op == Open {
-			*s = state{open: int32(i), due: e.Asked, set: true}
+			*s = state{open: int32(i), expected: e.Asked, opened: true}
 			continue
 		}
-		if !s.set {
-			c.broken(Stream, []int{i}, "it delivered before it was opened")
-			*s = state{open: int32(i), due: e.Offset, set: true}
+		if !s.opened {
+			c.addViolation(Stream, []int{i}, "the stream delivered a record before it was opened")
+			*s = state{open: int32(i), expected: e.Offset, opened: true}
 		}
-		if e.Offset != s.due {
-			what := "left out"
-			if e.Offset < s.due {
+		if e.Offset != s.expected {
+			what := "skipped records"
+			if e.Offset < s.expected {
 				what = "went back"
 			}
-			c.broken(Stream, []int{int(s.open), i}, "it %s: %d was due", what, s.due)
+			c.addViolation(Stream, []int{int(s.open), i}, "the stream %s: expected offset %d", what, s.expected)
 		}
-		s.due = e.Offset + 1
+		s.expected = e.Offset + 1
 	}
 }
 
-// producers checks that the log has a prefix of each ProduceStream's records, in the stream's order.
-func (c *check) producers() {
+// checkProducers checks that the log has a prefix of each ProduceStream's records, in the stream's order.
+func (c *checker) checkProducers() {
 	type state struct {
-		last   int32 // event index of the stream's latest record that is in the log
-		at     uint64
-		any    bool
-		absent int32 // 1 + the event index of the stream's first record that is not in the log; 0: none
-		blind  bool  // content is shared with other sends, so unacknowledged records are not checked
+		last      int32 // event index of the stream's latest record that is in the log
+		at        uint64
+		hasLast   bool
+		absent    int32 // 1 + the event index of the stream's first record that is not in the log; 0: none
+		ambiguous bool  // content is shared with other sends, so unacknowledged records are not checked
 	}
 	var all []state // by stream
 	for i := range c.h.Events {
@@ -55,27 +55,27 @@ func (c *check) producers() {
 			all = append(all, state{})
 		}
 		s := &all[e.Stream]
-		at, there := e.Offset, e.Outcome == OK
-		if !there {
-			if c.shared[int32(i)] {
-				s.blind = true
+		at, inLog := e.Offset, e.Outcome == OK
+		if !inLog {
+			if c.ambiguous[int32(i)] {
+				s.ambiguous = true
 				continue
 			}
-			at, there = c.stands[int32(i)]
+			at, inLog = c.matchedOffsets[int32(i)]
 		}
-		if !there {
+		if !inLog {
 			if s.absent == 0 {
 				s.absent = int32(i) + 1
 			}
 			continue
 		}
-		if s.absent != 0 && !s.blind {
-			c.broken(Producer, []int{int(s.absent) - 1, i}, "of one stream the first is not in the log, and the later one is at %d", at)
+		if s.absent != 0 && !s.ambiguous {
+			c.addViolation(Producer, []int{int(s.absent) - 1, i}, "a record of a stream is missing from the log, but a later record is at %d", at)
 			s.absent = 0
 		}
-		if s.any && at <= s.at {
-			c.broken(Producer, []int{int(s.last), i}, "of one stream the later one is at %d, and the one before it at %d", at, s.at)
+		if s.hasLast && at <= s.at {
+			c.addViolation(Producer, []int{int(s.last), i}, "a record of a stream is at %d, but its predecessor is at %d", at, s.at)
 		}
-		s.last, s.at, s.any = int32(i), at, true
+		s.last, s.at, s.hasLast = int32(i), at, true
 	}
 }

@@ -36,8 +36,8 @@ func (h *History) Of(topic string) (part *History, index []int) {
 	return part, index
 }
 
-// conditions checks that conditional records have their expected offsets, and that conflicts were real.
-func (c *check) conditions() {
+// checkConditions checks that conditional records have their expected offsets, and that conflicts were real.
+func (c *checker) checkConditions() {
 	for i := range c.h.Events {
 		e := &c.h.Events[i]
 		if !e.Conditional {
@@ -46,42 +46,42 @@ func (c *check) conditions() {
 		if e.Op == Ends {
 			c.Conflicts++
 			if e.Next == e.Asked {
-				c.broken(Condition, []int{i}, "the condition held, and the answer was a conflict")
+				c.addViolation(Condition, []int{i}, "the condition held, and the answer was a conflict")
 			}
-			if _, place, ok := c.at(e.Asked); ok && e.Key != 0 && e.Asked < e.Next {
-				if own := c.owner[place]; own != noEvent && c.h.Events[own].Key == e.Key {
-					c.broken(Condition, []int{int(own), i}, "a repeated request conflicted with its own record")
+			if _, idx, ok := c.recordAt(e.Asked); ok && e.Key != 0 && e.Asked < e.Next {
+				if owner := c.owner[idx]; owner != noEvent && c.h.Events[owner].Key == e.Key {
+					c.addViolation(Condition, []int{int(owner), i}, "a repeated request conflicted with its own record")
 				}
 			}
 			continue
 		}
 		c.Conditions++
-		at, there := e.Offset, e.Outcome == OK
-		if !there && !c.shared[int32(i)] {
-			at, there = c.stands[int32(i)]
+		at, inLog := e.Offset, e.Outcome == OK
+		if !inLog && !c.ambiguous[int32(i)] {
+			at, inLog = c.matchedOffsets[int32(i)]
 		}
-		if there && at != e.Asked {
-			c.broken(Condition, []int{i}, "the record had to get offset %d, and is at %d", e.Asked, at)
+		if inLog && at != e.Asked {
+			c.addViolation(Condition, []int{i}, "the record had to get offset %d, and is at %d", e.Asked, at)
 		}
 	}
 }
 
-// spot is where a record is.
-type spot struct {
+// location identifies a record by its topic and offset.
+type location struct {
 	topic  string
 	offset uint64
 }
 
-// across checks the rules between topics, after each topic has been checked by itself.
-type across struct {
+// crossTopicChecker checks the rules between topics, after each topic has been checked by itself.
+type crossTopicChecker struct {
 	*Report
-	topics   map[string]*check
-	siblings map[spot][]spot // for a record of a batch, all records of the batch
+	topics   map[string]*checker
+	siblings map[location][]location // for a record of a batch, all records of the batch
 }
 
-// batches checks that the logs have all records of a ProduceBatch or none. The content of these
+// checkBatches checks that the logs have all records of a ProduceBatch or none. The content of these
 // records must be unique, and retention must have removed none.
-func (a *across) batches() {
+func (a *crossTopicChecker) checkBatches() {
 	calls := map[int32][]int{}
 	for i := range a.h.Events {
 		if n := a.h.Events[i].Batch; n != 0 && a.h.Events[i].Op == Produce {
@@ -94,12 +94,12 @@ func (a *across) batches() {
 	offsets := map[string]map[uint64]uint64{} // by topic and sum
 	for topic, c := range a.topics {
 		offsets[topic] = make(map[uint64]uint64, len(c.log.Records))
-		for place, rec := range c.log.Records {
-			offsets[topic][rec.Sum] = c.log.Base + uint64(place)
+		for idx, rec := range c.log.Records {
+			offsets[topic][rec.Sum] = c.log.Base + uint64(idx)
 		}
 	}
 	for _, events := range calls {
-		var found []spot
+		var found []location
 		next := map[string]uint64{}
 		for _, i := range events {
 			e := &a.h.Events[i]
@@ -107,13 +107,13 @@ func (a *across) batches() {
 			if !ok {
 				continue
 			}
-			if due, ok := next[e.Topic]; ok && at != due {
-				a.broken(Atomic, events, "a record of the batch is at %d instead of %d", at, due)
+			if expected, ok := next[e.Topic]; ok && at != expected {
+				a.addViolation(Atomic, events, "a record of the batch is at %d instead of %d", at, expected)
 			}
-			found, next[e.Topic] = append(found, spot{e.Topic, at}), at+1
+			found, next[e.Topic] = append(found, location{e.Topic, at}), at+1
 		}
 		if len(found) != 0 && len(found) != len(events) {
-			a.broken(Atomic, events, "the logs have %d of the batch's %d records", len(found), len(events))
+			a.addViolation(Atomic, events, "the logs have %d of the batch's %d records", len(found), len(events))
 		}
 		for _, s := range found {
 			a.siblings[s] = found
@@ -127,66 +127,66 @@ type witness struct {
 	by int
 }
 
-// sight is what a session has seen.
-type sight struct {
+// sessionView is what a session has seen.
+type sessionView struct {
 	lengths map[string]witness // by topic: the greatest log length that the session has seen
 	sent    witness            // the latest time at which a record that the session has seen was sent
 }
 
-// sessions checks that a session which has seen a record also sees, in every topic, the rest of the
+// checkSessions checks that a session which has seen a record also sees, in every topic, the rest of the
 // record's batch and all records that were known before that record was sent.
-func (a *across) sessions() {
+func (a *crossTopicChecker) checkSessions() {
 	events := a.h.Events
 	var proofs, answers []int
 	for i := range events {
-		if events[i].knows() > 0 {
+		if events[i].provenLength() > 0 {
 			proofs = append(proofs, i)
 		}
-		if events[i].answersEnd() {
+		if events[i].isEndAnswer() {
 			answers = append(answers, i)
 		}
 	}
 	slices.SortFunc(proofs, func(i, j int) int { return cmp.Compare(events[i].End, events[j].End) })
 	slices.SortFunc(answers, func(i, j int) int { return cmp.Compare(events[i].Start, events[j].Start) })
-	sights := map[string]*sight{}
+	views := map[string]*sessionView{}
 	for _, caller := range a.h.Conns {
-		sights[caller.Session] = &sight{lengths: map[string]witness{}}
+		views[caller.Session] = &sessionView{lengths: map[string]witness{}}
 	}
-	first := map[string][]int{} // by topic and place: the first event that proved the record to exist
+	first := map[string][]int{} // by topic and index in the log: the first event that proved the record to exist
 	for _, i := range answers {
 		for ; len(proofs) > 0 && events[proofs[0]].End < events[i].Start; proofs = proofs[1:] {
 			e := &events[proofs[0]]
-			c, s := a.topics[e.Topic], sights[a.h.Conns[e.Conn].Session]
-			_, place, ok := c.at(e.knows() - 1)
+			c, s := a.topics[e.Topic], views[a.h.Conns[e.Conn].Session]
+			_, idx, ok := c.recordAt(e.provenLength() - 1)
 			if !ok {
 				continue
 			}
-			for len(first[e.Topic]) <= place {
+			for len(first[e.Topic]) <= idx {
 				first[e.Topic] = append(first[e.Topic], proofs[0])
 			}
-			if n := int64(e.knows()); n > s.lengths[e.Topic].n {
+			if n := int64(e.provenLength()); n > s.lengths[e.Topic].n {
 				s.lengths[e.Topic] = witness{n, proofs[0]}
 			}
-			if c.sent[place] > s.sent.n {
-				s.sent = witness{c.sent[place], proofs[0]}
+			if c.sent[idx] > s.sent.n {
+				s.sent = witness{c.sent[idx], proofs[0]}
 			}
 		}
 		if session := a.h.Conns[events[i].Conn].Session; session != "" {
-			a.missed(i, sights[session], first[events[i].Topic])
+			a.checkMissed(i, views[session], first[events[i].Topic])
 		}
 	}
 }
 
-// missed checks event i, an answer that a topic ends at Next. It reports a violation if the session must already see
-// the record at that offset.
-func (a *across) missed(i int, s *sight, first []int) {
+// checkMissed checks event i, an answer that a topic ends at Next. It reports a violation if the session must already
+// see the record at that offset.
+func (a *crossTopicChecker) checkMissed(i int, s *sessionView, first []int) {
 	e := &a.h.Events[i]
-	if _, place, ok := a.topics[e.Topic].at(e.Next); ok && place < len(first) && a.h.Events[first[place]].End < s.sent.n {
-		a.broken(Causal, []int{first[place], s.sent.by, i}, "the session missed offset %d, and had seen a record that was sent after it was known", e.Next)
+	if _, idx, ok := a.topics[e.Topic].recordAt(e.Next); ok && idx < len(first) && a.h.Events[first[idx]].End < s.sent.n {
+		a.addViolation(Causal, []int{first[idx], s.sent.by, i}, "the session missed offset %d, and had seen a record that was sent after it was known", e.Next)
 	}
-	for _, sibling := range a.siblings[spot{e.Topic, e.Next}] {
+	for _, sibling := range a.siblings[location{e.Topic, e.Next}] {
 		if seen := s.lengths[sibling.topic]; uint64(seen.n) > sibling.offset || sibling.topic == e.Topic && sibling.offset < e.Next {
-			a.broken(Atomic, []int{i}, "the session missed offset %d, and saw offset %d of topic %q from the same batch", e.Next, sibling.offset, sibling.topic)
+			a.addViolation(Atomic, []int{i}, "the session missed offset %d, and saw offset %d of topic %q from the same batch", e.Next, sibling.offset, sibling.topic)
 			return
 		}
 	}

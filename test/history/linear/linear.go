@@ -23,11 +23,11 @@ import (
 type kind uint8
 
 const (
-	appends kind = iota // appends a record; the client learned its offset
-	unsure              // appends a record; no client learned its offset
-	reads               // reads the record at an offset
-	ends                // asks where the log ends
-	never               // impossible for any log: one request at two offsets
+	opAppend        kind = iota // appends a record; the client learned its offset
+	opUnackedAppend             // appends a record; no client learned its offset
+	opRead                      // reads the record at an offset
+	opEnd                       // asks where the log ends
+	opImpossible                // impossible for any log: one request at two offsets
 )
 
 type input struct {
@@ -47,16 +47,16 @@ func model(base uint64, final []history.Record) porcupine.Model {
 			log, op := state.([]uint64), in.(input)
 			next := base + uint64(len(log))
 			switch op.kind {
-			case appends:
+			case opAppend:
 				return op.offset == next, append(slices.Clip(log), op.sum)
-			case unsure:
+			case opUnackedAppend:
 				if next == end {
 					return true, log // the append took effect beyond the window, or never
 				}
 				return next < end && final[next-base].Sum == op.sum, append(slices.Clip(log), op.sum)
-			case reads:
+			case opRead:
 				return op.offset >= base && op.offset < next && log[op.offset-base] == op.sum, log
-			case ends:
+			case opEnd:
 				return op.offset == next, log
 			}
 			return false, log
@@ -86,9 +86,9 @@ const forever = int64(history.Forever)
 
 func operations(h *history.History, from, to uint64) []porcupine.Operation {
 	log := &h.Logs[0]
-	within := map[uint64]int{} // number of records with each sum
+	countBySum := map[uint64]int{} // number of records with each sum
 	for off := from; off < to; off++ {
-		within[log.Records[off-log.Base].Sum]++
+		countBySum[log.Records[off-log.Base].Sum]++
 	}
 	var ops []porcupine.Operation
 	add := func(in input, call, ret int64) {
@@ -103,26 +103,26 @@ func operations(h *history.History, from, to uint64) []porcupine.Operation {
 		if e.End != forever {
 			last = max(last, e.End)
 		}
-		past := int64(-1) // before everything
+		readStart := int64(-1) // before everything
 		if e.Linear {
-			past = e.Start
+			readStart = e.Start
 		}
 		switch {
 		case e.Op == history.Produce && e.Outcome != history.Refused:
-			in, ret := input{kind: unsure, sum: e.Sum}, forever
+			in, ret := input{kind: opUnackedAppend, sum: e.Sum}, forever
 			if e.Outcome == history.OK {
-				in, ret = input{kind: appends, sum: e.Sum, offset: e.Offset}, e.End
+				in, ret = input{kind: opAppend, sum: e.Sum, offset: e.Offset}, e.End
 				if e.Offset < from || e.Offset >= to && to < log.Next() {
 					continue
 				}
-			} else if within[e.Sum] == 0 {
+			} else if countBySum[e.Sum] == 0 {
 				continue
 			}
 			if e.Key != 0 {
 				k := request{e.Key, e.Sum}
 				if at, ok := byKey[k]; ok {
-					if was := ops[at].Input.(input); was.kind == appends && in.kind == appends && was.offset != in.offset {
-						in.kind = never
+					if previous := ops[at].Input.(input); previous.kind == opAppend && in.kind == opAppend && previous.offset != in.offset {
+						in.kind = opImpossible
 						add(in, e.Start, ret)
 						continue
 					}
@@ -134,41 +134,41 @@ func operations(h *history.History, from, to uint64) []porcupine.Operation {
 			add(in, e.Start, ret)
 		case (e.Op == history.Consume || e.Op == history.Deliver) && e.Outcome == history.OK:
 			if e.Offset >= from && (e.Offset < to || to == log.Next()) {
-				add(input{kind: reads, offset: e.Offset, sum: e.Sum}, past, e.End)
+				add(input{kind: opRead, offset: e.Offset, sum: e.Sum}, readStart, e.End)
 			}
 		case e.Outcome == history.OutOfRange || e.Outcome == history.PositionUnknown || e.Op == history.Ends && e.Outcome == history.OK:
 			if e.Next >= from && (e.Next <= to || to == log.Next()) {
-				add(input{kind: ends, offset: e.Next}, past, e.End)
+				add(input{kind: opEnd, offset: e.Next}, readStart, e.End)
 			}
 		}
 	}
-	ops = possible(ops, within)
+	ops = dropUnmatched(ops, countBySum)
 	// Read the final content after every answered operation has returned.
 	for off := from; off < to; off++ {
-		add(input{kind: reads, offset: off, sum: log.Records[off-log.Base].Sum}, last+1, last+1)
+		add(input{kind: opRead, offset: off, sum: log.Records[off-log.Base].Sum}, last+1, last+1)
 	}
-	add(input{kind: ends, offset: to}, last+1, last+1)
+	add(input{kind: opEnd, offset: to}, last+1, last+1)
 	return ops
 }
 
-// possible drops the unsure appends for which there is no record. Among appends with the same content, the
+// dropUnmatched drops the unacknowledged appends for which there is no record. Among appends with the same content, the
 // first one sent can stand for any of the others.
-func possible(ops []porcupine.Operation, within map[uint64]int) []porcupine.Operation {
+func dropUnmatched(ops []porcupine.Operation, countBySum map[uint64]int) []porcupine.Operation {
 	slices.SortStableFunc(ops, func(a, b porcupine.Operation) int { return cmp.Compare(a.Call, b.Call) })
 	return slices.DeleteFunc(ops, func(op porcupine.Operation) bool {
 		in := op.Input.(input)
-		if in.kind != unsure {
+		if in.kind != opUnackedAppend {
 			return false
 		}
-		within[in.sum]--
-		return within[in.sum] < 0
+		countBySum[in.sum]--
+		return countBySum[in.sum] < 0
 	})
 }
 
 // merge combines two tries of one request into one operation.
 func merge(op porcupine.Operation, in input, call, ret int64) porcupine.Operation {
 	op.Call, op.Return = min(op.Call, call), min(op.Return, ret)
-	if in.kind == appends {
+	if in.kind == opAppend {
 		op.Input = in
 	}
 	return op
@@ -204,7 +204,7 @@ func Sample(h *history.History, rng *rand.Rand, windows int, width uint64, limit
 		case porcupine.Unknown:
 			s.Unknown++
 		case porcupine.Illegal:
-			return s, fmt.Errorf("what is known of the offsets [%d, %d) of topic %q has no order", from, from+width, cmp.Or(log.Topic, "default"))
+			return s, fmt.Errorf("the history of the offsets [%d, %d) of topic %q has no order", from, from+width, cmp.Or(log.Topic, "default"))
 		}
 	}
 	return s, nil

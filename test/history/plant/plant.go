@@ -24,7 +24,7 @@ type Plant struct {
 func (p Plant) Check(clean *history.History) error {
 	h, seed := clean.Clone(), rand.Uint64()
 	if !p.Into(h, rand.New(rand.NewPCG(seed, 0))) {
-		return fmt.Errorf("seed %d: no place for: %s", seed, p.Name)
+		return fmt.Errorf("seed %d: the history has no suitable events for: %s", seed, p.Name)
 	}
 	if report := history.Check(h); report.Count[p.Rule] == 0 {
 		return errors.Join(fmt.Errorf("seed %d: the checker missed: %s", seed, p.Name), report.Err())
@@ -35,56 +35,56 @@ func (p Plant) Check(clean *history.History) error {
 // All lists every kind of violation.
 var All = []Plant{
 	{"an acknowledged record is lost", history.Acknowledged, lost},
-	{"an acknowledged record is another one", history.Acknowledged, wrongContent},
+	{"an acknowledged record has different content", history.Acknowledged, wrongContent},
 	{"a record is in the log twice", history.Once, twice},
 	{"a request id is acknowledged at two offsets", history.Once, twoOffsets},
-	{"an offset is acknowledged to two", history.SameOffset, sameOffset},
+	{"an offset is acknowledged to two sends", history.SameOffset, sameOffset},
 	{"two sends of one content are acknowledged at one offset", history.SameOffset, sameOffsetAndContent},
-	{"what was not sent is in the log", history.NotSent, notSent},
-	{"a record that no client sent", history.Stranger, stranger},
-	{"acknowledged before the other was sent, and after it in the log", history.RealTime, inversion},
-	{"read before it was sent", history.RealTime, prophecy},
-	{"a linearizable read misses what was acknowledged", history.Linearizable, staleLinear},
+	{"a refused record is in the log", history.NotSent, notSent},
+	{"a record that no client sent", history.Stranger, unsentRecord},
+	{"two records are in the log against their real-time order", history.RealTime, inversion},
+	{"a record is read before it was sent", history.RealTime, readBeforeSend},
+	{"a linearizable read misses an acknowledged record", history.Linearizable, staleLinear},
 	{"a produce stream out of order", history.Producer, reordered},
 	{"a produce stream with a hole", history.Producer, hole},
 	{"a gap in a stream", history.Stream, gap},
 	{"a repetition in a stream", history.Stream, repetition},
-	{"two readers see two records", history.Content, changedValue},
+	{"two readers see different records at one offset", history.Content, changedValue},
 	{"a record's timestamp changes", history.Content, changedTime},
-	{"what was read is gone", history.Unseen, unseen},
-	{"the log ends before its own write", history.ReadYourWrites, endBeforeWrite},
-	{"its own write is out of range", history.ReadYourWrites, writeOutOfRange},
+	{"an answer reports a record that the log lacks", history.Unseen, unseen},
+	{"a session sees the log end before its own write", history.ReadYourWrites, endBeforeWrite},
+	{"a session's own write is out of range", history.ReadYourWrites, writeOutOfRange},
 	{"a session goes back between proxies", history.MonotonicReads, backBetweenProxies},
-	{"refused, though it is there", history.Range, contradiction},
+	{"a read of an existing offset is refused", history.Range, contradiction},
 	{"a node's log differs", history.Nodes, nodeDiffers},
 	{"a node's log is shorter", history.Nodes, nodeShorter},
 }
 
 // pick returns the index of a random event that satisfies the predicate, or false if there is none.
-func pick(h *history.History, rng *rand.Rand, fits func(e *history.Event) bool) (int, bool) {
+func pick(h *history.History, rng *rand.Rand, match func(e *history.Event) bool) (int, bool) {
 	if len(h.Events) == 0 {
 		return 0, false
 	}
 	from := rng.IntN(len(h.Events))
 	for n := range h.Events {
-		if i := (from + n) % len(h.Events); fits(&h.Events[i]) {
+		if i := (from + n) % len(h.Events); match(&h.Events[i]) {
 			return i, true
 		}
 	}
 	return 0, false
 }
 
-func acked(e *history.Event) bool { return e.Op == history.Produce && e.Outcome == history.OK }
+func isAcked(e *history.Event) bool { return e.Op == history.Produce && e.Outcome == history.OK }
 
-func plain(e *history.Event) bool { return acked(e) && e.Key == 0 && e.Stream == 0 }
+func isPlainAck(e *history.Event) bool { return isAcked(e) && e.Key == 0 && e.Stream == 0 }
 
-func read(e *history.Event) bool {
+func isRead(e *history.Event) bool {
 	return (e.Op == history.Consume || e.Op == history.Deliver) && e.Outcome == history.OK
 }
 
 func next(h *history.History) uint64 { return h.Logs[0].Next() }
 
-func each(h *history.History, do func(*history.Log)) bool {
+func eachLog(h *history.History, do func(*history.Log)) bool {
 	for i := range h.Logs {
 		do(&h.Logs[i])
 	}
@@ -93,9 +93,9 @@ func each(h *history.History, do func(*history.Log)) bool {
 
 // rewrite replaces the record at the given offset with rec, in every log and for every reader.
 func rewrite(h *history.History, off uint64, rec history.Record) {
-	each(h, func(l *history.Log) { l.Records[off-l.Base] = rec })
+	eachLog(h, func(l *history.Log) { l.Records[off-l.Base] = rec })
 	for i := range h.Events {
-		if e := &h.Events[i]; read(e) && e.Offset == off {
+		if e := &h.Events[i]; isRead(e) && e.Offset == off {
 			e.Sum, e.Time = rec.Sum, rec.Time
 		}
 	}
@@ -111,11 +111,11 @@ func swap(h *history.History, a, b *history.Event) {
 }
 
 func lost(h *history.History, _ *rand.Rand) bool {
-	return each(h, func(l *history.Log) { l.Records = l.Records[:len(l.Records)-1] })
+	return eachLog(h, func(l *history.Log) { l.Records = l.Records[:len(l.Records)-1] })
 }
 
 func wrongContent(h *history.History, rng *rand.Rand) bool {
-	i, ok := pick(h, rng, acked)
+	i, ok := pick(h, rng, isAcked)
 	if ok {
 		e := &h.Events[i]
 		rewrite(h, e.Offset, history.Record{Sum: e.Sum ^ 1, Time: h.Logs[0].Records[e.Offset-h.Logs[0].Base].Time})
@@ -124,14 +124,14 @@ func wrongContent(h *history.History, rng *rand.Rand) bool {
 }
 
 func twice(h *history.History, rng *rand.Rand) bool {
-	i, ok := pick(h, rng, acked)
-	return ok && each(h, func(l *history.Log) {
+	i, ok := pick(h, rng, isAcked)
+	return ok && eachLog(h, func(l *history.Log) {
 		l.Records = append(l.Records, l.Records[h.Events[i].Offset-l.Base])
 	})
 }
 
 func twoOffsets(h *history.History, rng *rand.Rand) bool {
-	i, ok := pick(h, rng, func(e *history.Event) bool { return acked(e) && e.Key != 0 && e.Offset > 0 })
+	i, ok := pick(h, rng, func(e *history.Event) bool { return isAcked(e) && e.Key != 0 && e.Offset > 0 })
 	if ok {
 		again := h.Events[i]
 		again.Offset--
@@ -141,11 +141,11 @@ func twoOffsets(h *history.History, rng *rand.Rand) bool {
 }
 
 func sameOffset(h *history.History, rng *rand.Rand) bool {
-	i, ok := pick(h, rng, plain)
+	i, ok := pick(h, rng, isPlainAck)
 	if !ok {
 		return false
 	}
-	j, ok := pick(h, rng, func(e *history.Event) bool { return acked(e) && e.Key == 0 && e != &h.Events[i] })
+	j, ok := pick(h, rng, func(e *history.Event) bool { return isAcked(e) && e.Key == 0 && e != &h.Events[i] })
 	if ok {
 		h.Events[i].Offset = h.Events[j].Offset
 	}
@@ -153,7 +153,7 @@ func sameOffset(h *history.History, rng *rand.Rand) bool {
 }
 
 func sameOffsetAndContent(h *history.History, rng *rand.Rand) bool {
-	i, ok := pick(h, rng, plain)
+	i, ok := pick(h, rng, isPlainAck)
 	if ok {
 		h.Events = append(h.Events, h.Events[i])
 	}
@@ -161,39 +161,39 @@ func sameOffsetAndContent(h *history.History, rng *rand.Rand) bool {
 }
 
 func notSent(h *history.History, rng *rand.Rand) bool {
-	i, ok := pick(h, rng, plain)
+	i, ok := pick(h, rng, isPlainAck)
 	if ok {
 		h.Events[i].Outcome = history.Refused
 	}
 	return ok
 }
 
-func stranger(h *history.History, rng *rand.Rand) bool {
+func unsentRecord(h *history.History, rng *rand.Rand) bool {
 	rec := history.Record{Sum: rng.Uint64(), Time: 1}
-	return each(h, func(l *history.Log) { l.Records = append(l.Records, rec) })
+	return eachLog(h, func(l *history.Log) { l.Records = append(l.Records, rec) })
 }
 
 func inversion(h *history.History, rng *rand.Rand) bool {
-	i, ok := pick(h, rng, plain)
+	i, ok := pick(h, rng, isPlainAck)
 	if !ok {
 		return false
 	}
 	a := &h.Events[i]
-	j, ok := pick(h, rng, func(b *history.Event) bool { return plain(b) && (b.Start > a.End || b.End < a.Start) })
+	j, ok := pick(h, rng, func(b *history.Event) bool { return isPlainAck(b) && (b.Start > a.End || b.End < a.Start) })
 	if ok {
 		swap(h, a, &h.Events[j])
 	}
 	return ok
 }
 
-func prophecy(h *history.History, rng *rand.Rand) bool {
+func readBeforeSend(h *history.History, rng *rand.Rand) bool {
 	sent := map[uint64]int64{}
 	for i := range h.Events {
-		if e := &h.Events[i]; plain(e) {
+		if e := &h.Events[i]; isPlainAck(e) {
 			sent[e.Offset] = e.Start
 		}
 	}
-	i, ok := pick(h, rng, func(e *history.Event) bool { return read(e) && !e.Linear && sent[e.Offset] > 0 })
+	i, ok := pick(h, rng, func(e *history.Event) bool { return isRead(e) && !e.Linear && sent[e.Offset] > 0 })
 	if ok {
 		e := &h.Events[i]
 		e.End = sent[e.Offset] - 1
@@ -203,15 +203,15 @@ func prophecy(h *history.History, rng *rand.Rand) bool {
 }
 
 func staleLinear(h *history.History, rng *rand.Rand) bool {
-	told := map[uint64]int64{}
+	ackedAt := map[uint64]int64{}
 	for i := range h.Events {
-		if e := &h.Events[i]; plain(e) {
-			told[e.Offset] = e.End
+		if e := &h.Events[i]; isPlainAck(e) {
+			ackedAt[e.Offset] = e.End
 		}
 	}
 	i, ok := pick(h, rng, func(e *history.Event) bool {
-		at, known := told[e.Offset]
-		return e.Linear && read(e) && known && at < e.Start
+		at, known := ackedAt[e.Offset]
+		return e.Linear && isRead(e) && known && at < e.Start
 	})
 	if ok {
 		outOfRange(&h.Events[i])
@@ -224,16 +224,16 @@ func outOfRange(e *history.Event) {
 	e.Outcome, e.Lowest, e.Next, e.Offset, e.Sum, e.Time = history.OutOfRange, 0, e.Offset, 0, 0, 0
 }
 
-// behind returns two acknowledged records of one produce stream, the earlier one first.
-func behind(h *history.History, rng *rand.Rand) (a, b int, ok bool) {
+// pickStreamPair returns two acknowledged records of one produce stream, the earlier one first.
+func pickStreamPair(h *history.History, rng *rand.Rand) (a, b int, ok bool) {
 	b, ok = pick(h, rng, func(e *history.Event) bool {
-		if !acked(e) || e.Stream == 0 {
+		if !isAcked(e) || e.Stream == 0 {
 			return false
 		}
 		for a = range h.Events {
-			if was := &h.Events[a]; was == e {
+			if earlier := &h.Events[a]; earlier == e {
 				return false
-			} else if acked(was) && was.Stream == e.Stream {
+			} else if isAcked(earlier) && earlier.Stream == e.Stream {
 				return true
 			}
 		}
@@ -243,7 +243,7 @@ func behind(h *history.History, rng *rand.Rand) (a, b int, ok bool) {
 }
 
 func reordered(h *history.History, rng *rand.Rand) bool {
-	a, b, ok := behind(h, rng)
+	a, b, ok := pickStreamPair(h, rng)
 	if ok {
 		swap(h, &h.Events[a], &h.Events[b])
 	}
@@ -251,7 +251,7 @@ func reordered(h *history.History, rng *rand.Rand) bool {
 }
 
 func hole(h *history.History, rng *rand.Rand) bool {
-	a, _, ok := behind(h, rng)
+	a, _, ok := pickStreamPair(h, rng)
 	if !ok {
 		return false
 	}
@@ -264,8 +264,8 @@ func hole(h *history.History, rng *rand.Rand) bool {
 	return true
 }
 
-// inside returns a delivery that is neither the first nor the last of its stream.
-func inside(h *history.History, rng *rand.Rand) (int, bool) {
+// pickInnerDelivery returns a delivery that is neither the first nor the last of its stream.
+func pickInnerDelivery(h *history.History, rng *rand.Rand) (int, bool) {
 	return pick(h, rng, func(e *history.Event) bool {
 		before, after := false, false
 		if e.Op != history.Deliver {
@@ -282,7 +282,7 @@ func inside(h *history.History, rng *rand.Rand) (int, bool) {
 }
 
 func gap(h *history.History, rng *rand.Rand) bool {
-	i, ok := inside(h, rng)
+	i, ok := pickInnerDelivery(h, rng)
 	if ok {
 		h.Events = append(h.Events[:i], h.Events[i+1:]...)
 	}
@@ -298,7 +298,7 @@ func repetition(h *history.History, rng *rand.Rand) bool {
 }
 
 func changedValue(h *history.History, rng *rand.Rand) bool {
-	i, ok := pick(h, rng, read)
+	i, ok := pick(h, rng, isRead)
 	if ok {
 		h.Events[i].Sum ^= 1
 	}
@@ -306,7 +306,7 @@ func changedValue(h *history.History, rng *rand.Rand) bool {
 }
 
 func changedTime(h *history.History, rng *rand.Rand) bool {
-	i, ok := pick(h, rng, read)
+	i, ok := pick(h, rng, isRead)
 	if ok {
 		h.Events[i].Time++
 	}
@@ -321,9 +321,9 @@ func unseen(h *history.History, rng *rand.Rand) bool {
 	return ok
 }
 
-// answer returns the indexes of two events of one session that satisfy the predicate: an earlier event, and an answer
-// about the end of the log.
-func answer(h *history.History, rng *rand.Rand, fits func(before, e *history.Event) bool) (before, i int, ok bool) {
+// pickEndAnswer returns the indexes of two events of one session that satisfy the predicate: an earlier event, and an
+// answer about the end of the log.
+func pickEndAnswer(h *history.History, rng *rand.Rand, match func(before, e *history.Event) bool) (before, i int, ok bool) {
 	i, ok = pick(h, rng, func(e *history.Event) bool {
 		session := h.Conns[e.Conn].Session
 		if session == "" || e.Op != history.Ends || e.Outcome != history.OK {
@@ -331,7 +331,7 @@ func answer(h *history.History, rng *rand.Rand, fits func(before, e *history.Eve
 		}
 		for before = range h.Events {
 			b := &h.Events[before]
-			if b.End < e.Start && h.Conns[b.Conn].Session == session && fits(b, e) {
+			if b.End < e.Start && h.Conns[b.Conn].Session == session && match(b, e) {
 				return true
 			}
 		}
@@ -341,7 +341,7 @@ func answer(h *history.History, rng *rand.Rand, fits func(before, e *history.Eve
 }
 
 func endBeforeWrite(h *history.History, rng *rand.Rand) bool {
-	b, i, ok := answer(h, rng, func(b, _ *history.Event) bool { return acked(b) })
+	b, i, ok := pickEndAnswer(h, rng, func(b, _ *history.Event) bool { return isAcked(b) })
 	if ok {
 		h.Events[i].Next = h.Events[b].Offset
 	}
@@ -349,7 +349,7 @@ func endBeforeWrite(h *history.History, rng *rand.Rand) bool {
 }
 
 func backBetweenProxies(h *history.History, rng *rand.Rand) bool {
-	b, i, ok := answer(h, rng, func(b, e *history.Event) bool { return read(b) && b.Conn != e.Conn })
+	b, i, ok := pickEndAnswer(h, rng, func(b, e *history.Event) bool { return isRead(b) && b.Conn != e.Conn })
 	if ok {
 		h.Events[i].Next = h.Events[b].Offset
 	}
@@ -357,20 +357,20 @@ func backBetweenProxies(h *history.History, rng *rand.Rand) bool {
 }
 
 func writeOutOfRange(h *history.History, rng *rand.Rand) bool {
-	type place struct {
+	type sessionOffset struct {
 		session string
 		offset  uint64
 	}
-	wrote := map[place]int64{}
+	wrote := map[sessionOffset]int64{}
 	for i := range h.Events {
-		if e := &h.Events[i]; plain(e) {
-			wrote[place{h.Conns[e.Conn].Session, e.Offset}] = e.End
+		if e := &h.Events[i]; isPlainAck(e) {
+			wrote[sessionOffset{h.Conns[e.Conn].Session, e.Offset}] = e.End
 		}
 	}
 	i, ok := pick(h, rng, func(e *history.Event) bool {
 		session := h.Conns[e.Conn].Session
-		at, its := wrote[place{session, e.Offset}]
-		return e.Op == history.Consume && read(e) && !e.Linear && session != "" && its && at < e.Start
+		at, isOwn := wrote[sessionOffset{session, e.Offset}]
+		return e.Op == history.Consume && isRead(e) && !e.Linear && session != "" && isOwn && at < e.Start
 	})
 	if ok {
 		outOfRange(&h.Events[i])
@@ -379,7 +379,7 @@ func writeOutOfRange(h *history.History, rng *rand.Rand) bool {
 }
 
 func contradiction(h *history.History, rng *rand.Rand) bool {
-	i, ok := pick(h, rng, func(e *history.Event) bool { return e.Op == history.Consume && read(e) })
+	i, ok := pick(h, rng, func(e *history.Event) bool { return e.Op == history.Consume && isRead(e) })
 	if ok {
 		e := &h.Events[i]
 		outOfRange(e)

@@ -19,9 +19,9 @@ import (
 )
 
 func main() {
-	windows := flag.Int("windows", 100, "how many samples Porcupine looks at; 0: none")
-	width := flag.Uint64("width", 60, "of how many offsets each is")
-	seed := flag.Uint64("seed", 1, "of the samples' places")
+	windows := flag.Int("windows", 100, "number of samples that Porcupine checks; 0: none")
+	width := flag.Uint64("width", 60, "number of offsets in each sample")
+	seed := flag.Uint64("seed", 1, "seed for choosing the samples")
 	flag.Parse()
 	code := 0
 	for _, name := range flag.Args() {
@@ -67,6 +67,6 @@ func check(w io.Writer, name string, windows int, width, seed uint64) (ok bool, 
 		return ok, nil
 	}
 	s, err := linear.Sample(h, rand.New(rand.NewPCG(seed, 0)), windows, width, 10*time.Second)
-	fmt.Fprintf(w, "Porcupine: %d samples, %d operations, %d given up for time\n", s.Windows, s.Ops, s.Unknown)
+	fmt.Fprintf(w, "Porcupine: %d samples, %d operations, %d timed out\n", s.Windows, s.Ops, s.Unknown)
 	return ok, err
 }

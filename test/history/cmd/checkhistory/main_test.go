@@ -13,8 +13,8 @@ import (
 	"github.com/logd-io/logd/test/history"
 )
 
-// small returns a history of three records that are written in sequence and read by a stream.
-func small() *history.History {
+// smallHistory returns a history of three records that are written in sequence and read by a stream.
+func smallHistory() *history.History {
 	h := &history.History{Conns: []history.Caller{{Name: "writer", Session: "s"}, {Name: "tail"}}}
 	l := history.Log{Node: "a"}
 	h.Events = append(h.Events, history.Event{Op: history.Open, Conn: 1, Stream: 1, End: history.Forever})
@@ -30,7 +30,7 @@ func small() *history.History {
 }
 
 // A history that was saved to a file is checked like the original, and violations are shown with the events involved.
-func TestKeptFiles(t *testing.T) {
+func TestSavedHistoryIsChecked(t *testing.T) {
 	file := func(h *history.History) string {
 		name := filepath.Join(t.TempDir(), "kept.jsonl.gz")
 		f, err := os.Create(name)
@@ -40,12 +40,12 @@ func TestKeptFiles(t *testing.T) {
 		return name
 	}
 	var out bytes.Buffer
-	ok, err := check(&out, file(small()), 5, 2, 1)
+	ok, err := check(&out, file(smallHistory()), 5, 2, 1)
 	require.NoError(t, err)
 	require.True(t, ok, out.String())
 	require.Contains(t, out.String(), "3 records in the log (3 acknowledged, 0 unknown, 0 refused), 0 read singly and 3 by 1 streams")
 
-	bad := small()
+	bad := smallHistory()
 	bad.Events[4].Sum = 7
 	out.Reset()
 	ok, err = check(&out, file(bad), 0, 0, 0)

@@ -16,41 +16,41 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
-// lie is a fault that a liar shows now and then.
-type lie string
+// fault is a kind of wrong behaviour that a faultyServer shows now and then.
+type fault string
 
 const (
-	honest          lie = "nothing"
-	losesAcked      lie = "acknowledges what it does not append"
-	appendsTwice    lie = "appends twice"
-	repeatsOffset   lie = "acknowledges two at one offset"
-	changesContent  lie = "appends something else"
-	turnsStream     lie = "appends a produce stream out of order"
-	dropsFromStream lie = "leaves a record of a produce stream out"
-	turnsTime       lie = "appends what comes later before it"
-	skips           lie = "leaves a record out of a stream"
-	repeats         lie = "delivers a record twice"
-	forgetsWrites   lie = "does not know what its client has written"
-	goesBack        lie = "knows less through the other proxy"
-	appendsNotSent  lie = "says NOT_SENT of what it appends"
-	showsDifferent  lie = "shows a reader another value"
-	staleLinears    lie = "answers a linearizable read from the past"
-	deniesWrite     lie = "says that its client's write is out of range"
-	forgetsRequest  lie = "does not know a request id again"
-	showsVanishing  lie = "delivers what is not committed"
-	refusesExisting lie = "refuses an offset inside the range that it names"
+	noFault             fault = "nothing"
+	losesAcked          fault = "acknowledges a record without appending it"
+	appendsTwice        fault = "appends twice"
+	repeatsOffset       fault = "acknowledges two records at one offset"
+	changesContent      fault = "appends a different value"
+	reordersStream      fault = "appends a produce stream out of order"
+	dropsFromStream     fault = "leaves a record of a produce stream out"
+	breaksRealTime      fault = "puts a later record before an acknowledged record"
+	skips               fault = "leaves a record out of a stream"
+	repeats             fault = "delivers a record twice"
+	forgetsWrites       fault = "reports a next offset below its client's writes"
+	lagsOnSecondProxy   fault = "reports a shorter log through the second proxy"
+	appendsNotSent      fault = "returns NOT_SENT for an appended record"
+	showsDifferent      fault = "shows a reader another value"
+	servesStaleReads    fault = "answers a linearizable read with stale data"
+	deniesWrite         fault = "says that its client's write is out of range"
+	forgetsRequest      fault = "forgets a request id"
+	deliversUncommitted fault = "delivers an uncommitted record"
+	refusesExisting     fault = "refuses an offset inside the range that it names"
 )
 
-// liar is a gRPC server that acts as one of two proxies in front of a shared in-memory log. It has one configurable
-// fault, its lie, which it shows at every seventh opportunity.
-type liar struct {
+// faultyServer is a gRPC server that acts as one of two proxies in front of a shared in-memory log. It has one
+// configurable fault, which it shows at every seventh opportunity.
+type faultyServer struct {
 	logv1.UnimplementedLogServer
-	lie    lie
+	fault  fault
 	second bool // it is the second of the two proxies
-	*liarLog
+	*sharedLog
 }
 
-type liarLog struct {
+type sharedLog struct {
 	mu      sync.Mutex
 	records []*logv1.Record
 	keys    map[string]uint64
@@ -59,9 +59,9 @@ type liarLog struct {
 	hole    int // 1 + the offset of a placeholder that a later record overwrites; 0: none
 }
 
-// lies reports whether l takes this chance to lie. mu is held.
-func (l *liar) lies(what lie) bool {
-	if l.lie != what {
+// isFaultDue reports whether l shows the fault f at this opportunity. mu is held.
+func (l *faultyServer) isFaultDue(f fault) bool {
+	if l.fault != f {
 		return false
 	}
 	l.chances++
@@ -69,7 +69,7 @@ func (l *liar) lies(what lie) bool {
 }
 
 // put appends rec and returns its offset. mu is held.
-func (l *liar) put(rec *logv1.Record) uint64 {
+func (l *faultyServer) put(rec *logv1.Record) uint64 {
 	rec = proto.CloneOf(rec)
 	rec.Offset, rec.Timestamp = uint64(len(l.records)), 1+int64(len(l.records))
 	l.records = append(l.records, rec)
@@ -78,37 +78,37 @@ func (l *liar) put(rec *logv1.Record) uint64 {
 	return rec.Offset
 }
 
-func (l *liar) append(rec *logv1.Record) (uint64, error) {
+func (l *faultyServer) append(rec *logv1.Record) (uint64, error) {
 	switch {
-	case l.lies(losesAcked):
+	case l.isFaultDue(losesAcked):
 		return uint64(len(l.records)), nil
-	case l.lies(appendsTwice):
+	case l.isFaultDue(appendsTwice):
 		defer l.put(rec)
-	case l.lies(repeatsOffset):
+	case l.isFaultDue(repeatsOffset):
 		return l.put(rec) - 1, nil
-	case l.lies(changesContent):
+	case l.isFaultDue(changesContent):
 		return l.put(&logv1.Record{Value: append([]byte("not "), rec.GetValue()...)}), nil
-	case l.lies(appendsNotSent):
+	case l.isFaultDue(appendsNotSent):
 		l.put(rec)
 		return 0, apierr.NotSent{}
-	case l.lie == turnsTime && l.hole > 0:
+	case l.fault == breaksRealTime && l.hole > 0:
 		at := l.hole - 1
 		l.records[at] = proto.CloneOf(rec)
 		l.records[at].Offset, l.records[at].Timestamp, l.hole = uint64(at), 1, 0
 		return uint64(at), nil
-	case l.lies(turnsTime):
+	case l.isFaultDue(breaksRealTime):
 		l.hole = int(l.put(&logv1.Record{})) + 1
 	}
 	return l.put(rec), nil
 }
 
-func (l *liar) Produce(ctx context.Context, req *logv1.ProduceRequest) (*logv1.ProduceResponse, error) {
+func (l *faultyServer) Produce(ctx context.Context, req *logv1.ProduceRequest) (*logv1.ProduceResponse, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	md, _ := metadata.FromIncomingContext(ctx)
 	id := md.Get("logd-request-id")
 	if len(id) > 0 {
-		if off, ok := l.keys[id[0]]; ok && !l.lies(forgetsRequest) {
+		if off, ok := l.keys[id[0]]; ok && !l.isFaultDue(forgetsRequest) {
 			return &logv1.ProduceResponse{Offset: off}, nil
 		}
 	}
@@ -119,7 +119,7 @@ func (l *liar) Produce(ctx context.Context, req *logv1.ProduceRequest) (*logv1.P
 	return &logv1.ProduceResponse{Offset: off}, err
 }
 
-func (l *liar) ProduceStream(s grpc.BidiStreamingServer[logv1.ProduceRequest, logv1.ProduceResponse]) error {
+func (l *faultyServer) ProduceStream(s grpc.BidiStreamingServer[logv1.ProduceRequest, logv1.ProduceResponse]) error {
 	for {
 		req, err := s.Recv()
 		if errors.Is(err, io.EOF) {
@@ -129,7 +129,7 @@ func (l *liar) ProduceStream(s grpc.BidiStreamingServer[logv1.ProduceRequest, lo
 		}
 		recs := []*logv1.Record{req.GetRecord()}
 		l.mu.Lock()
-		if l.lies(turnsStream) { // append this record after the next one
+		if l.isFaultDue(reordersStream) { // append this record after the next one
 			l.mu.Unlock()
 			if req, err = s.Recv(); err == nil {
 				recs = append(recs, req.GetRecord())
@@ -147,7 +147,7 @@ func (l *liar) ProduceStream(s grpc.BidiStreamingServer[logv1.ProduceRequest, lo
 			}
 			continue
 		}
-		if l.lies(dropsFromStream) {
+		if l.isFaultDue(dropsFromStream) {
 			// The next record is appended, and the stream breaks before any answer.
 			l.mu.Unlock()
 			if req, err = s.Recv(); err != nil {
@@ -169,47 +169,47 @@ func (l *liar) ProduceStream(s grpc.BidiStreamingServer[logv1.ProduceRequest, lo
 	}
 }
 
-func (l *liar) Consume(_ context.Context, req *logv1.ConsumeRequest) (*logv1.ConsumeResponse, error) {
+func (l *faultyServer) Consume(_ context.Context, req *logv1.ConsumeRequest) (*logv1.ConsumeResponse, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	off, next := req.GetOffset(), uint64(len(l.records))
 	switch {
 	case off >= next:
-	case req.GetLinearizable() && l.lies(staleLinears), !req.GetLinearizable() && l.lies(deniesWrite):
+	case req.GetLinearizable() && l.isFaultDue(servesStaleReads), !req.GetLinearizable() && l.isFaultDue(deniesWrite):
 		next = off
-	case l.lies(refusesExisting):
+	case l.isFaultDue(refusesExisting):
 		return nil, apierr.OutOfRange{Offset: off, Next: next}
 	}
 	if off >= next {
 		return nil, apierr.OutOfRange{Offset: off, Next: next}
 	}
-	return &logv1.ConsumeResponse{Record: l.shown(off)}, nil
+	return &logv1.ConsumeResponse{Record: l.recordForReader(off)}, nil
 }
 
-// shown returns the record that a reader gets for the offset, which a lie may alter. mu is held.
-func (l *liar) shown(off uint64) *logv1.Record {
+// recordForReader returns the record that a reader gets for the offset, which a fault may alter. mu is held.
+func (l *faultyServer) recordForReader(off uint64) *logv1.Record {
 	rec := l.records[off]
-	if l.lies(showsDifferent) {
+	if l.isFaultDue(showsDifferent) {
 		rec = proto.CloneOf(rec)
 		rec.Value = append(rec.Value, '!')
 	}
 	return rec
 }
 
-func (l *liar) GetOffsets(context.Context, *logv1.GetOffsetsRequest) (*logv1.GetOffsetsResponse, error) {
+func (l *faultyServer) GetOffsets(context.Context, *logv1.GetOffsetsRequest) (*logv1.GetOffsetsResponse, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	next := uint64(len(l.records))
-	if next > 0 && l.lies(forgetsWrites) {
+	if next > 0 && l.isFaultDue(forgetsWrites) {
 		next /= 2
 	}
-	if l.second && next > 0 && l.lie == goesBack {
+	if l.second && next > 0 && l.fault == lagsOnSecondProxy {
 		next /= 2
 	}
 	return &logv1.GetOffsetsResponse{Next: next}, nil
 }
 
-func (l *liar) ConsumeStream(req *logv1.ConsumeRequest, s grpc.ServerStreamingServer[logv1.ConsumeResponse]) error {
+func (l *faultyServer) ConsumeStream(req *logv1.ConsumeRequest, s grpc.ServerStreamingServer[logv1.ConsumeResponse]) error {
 	for at := req.GetOffset(); ; at++ {
 		l.mu.Lock()
 		for at >= uint64(len(l.records)) || l.hole > 0 {
@@ -222,14 +222,14 @@ func (l *liar) ConsumeStream(req *logv1.ConsumeRequest, s grpc.ServerStreamingSe
 			}
 			l.mu.Lock()
 		}
-		send := []*logv1.Record{l.shown(at)}
-		if l.lies(skips) {
+		send := []*logv1.Record{l.recordForReader(at)}
+		if l.isFaultDue(skips) {
 			send = nil
 		}
-		if l.lies(repeats) {
+		if l.isFaultDue(repeats) {
 			send = append(send, send[0])
 		}
-		if l.lies(showsVanishing) && at == uint64(len(l.records))-1 {
+		if l.isFaultDue(deliversUncommitted) && at == uint64(len(l.records))-1 {
 			lost := proto.CloneOf(send[0])
 			lost.Offset, lost.Value = at+1<<20, []byte("vanishes")
 			send = append(send, lost)
@@ -244,7 +244,7 @@ func (l *liar) ConsumeStream(req *logv1.ConsumeRequest, s grpc.ServerStreamingSe
 }
 
 // serve serves l and returns a connection to it.
-func serve(t *testing.T, l *liar) *grpc.ClientConn {
+func serve(t *testing.T, l *faultyServer) *grpc.ClientConn {
 	t.Helper()
 	srv := grpc.NewServer()
 	logv1.RegisterLogServer(srv, l)
