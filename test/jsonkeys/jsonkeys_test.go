@@ -16,15 +16,15 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// written lists the folders whose types are encoded as JSON for users and other programs.
-var written = []string{
+// checkedDirs lists the folders whose types are encoded as JSON for users and other programs.
+var checkedDirs = []string{
 	"cmd/logd", "cmd/logproxy", "internal/cli", "internal/cli/validate",
 	"pkg/agent", "pkg/proxy", "pkg/telemetry", "pkg/internal/events", "pkg/internal/adminpage",
 }
 
 func TestKeys(t *testing.T) {
 	seen := 0
-	for _, dir := range written {
+	for _, dir := range checkedDirs {
 		files, err := filepath.Glob(filepath.Join("..", "..", dir, "*.go"))
 		require.NoError(t, err)
 		for _, file := range files {
@@ -35,8 +35,8 @@ func TestKeys(t *testing.T) {
 			require.NoError(t, err)
 			ast.Inspect(f, func(n ast.Node) bool {
 				if s, ok := n.(*ast.StructType); ok {
-					for _, wrong := range problems(s) {
-						t.Errorf("%s: %s", file, wrong)
+					for _, found := range problems(s) {
+						t.Errorf("%s: %s", file, found)
 					}
 					seen++
 				}
@@ -44,13 +44,13 @@ func TestKeys(t *testing.T) {
 			})
 		}
 	}
-	require.Greater(t, seen, 100, "the sources are elsewhere now")
+	require.Greater(t, seen, 100, "too few structs found; checkedDirs may be out of date")
 }
 
 var snake = regexp.MustCompile(`^[a-z][a-z0-9]*(_[a-z0-9]+)*$`)
 
-// instead maps words that no key may contain to their replacements.
-var instead = map[string]string{
+// replacements maps words that no key may contain to their replacements.
+var replacements = map[string]string{
 	"addr": "address", "addrs": "addresses", "visible": "next_offset",
 	"ms": "seconds", "millis": "seconds", "us": "seconds", "micros": "seconds", "ns": "seconds", "nanos": "seconds",
 	"sec": "seconds", "secs": "seconds", "duration": "seconds", "minutes": "seconds",
@@ -65,8 +65,8 @@ var units = map[string][]string{
 }
 
 // problems returns the defects in the keys of a struct. A struct without keys has no problems.
-func problems(s *ast.StructType) (wrong []string) {
-	var keys, bare []string
+func problems(s *ast.StructType) (found []string) {
+	var keys, untagged []string
 	for _, f := range s.Fields.List {
 		tag := ""
 		if f.Tag != nil {
@@ -75,37 +75,37 @@ func problems(s *ast.StructType) (wrong []string) {
 		key, _, _ := strings.Cut(tag, ",")
 		if key != "" && key != "-" {
 			keys = append(keys, key)
-			wrong = append(wrong, wrongs(key, types.ExprString(f.Type))...)
+			found = append(found, keyProblems(key, types.ExprString(f.Type))...)
 			continue
 		}
 		for _, name := range f.Names {
 			if name.IsExported() && key != "-" {
-				bare = append(bare, name.Name)
+				untagged = append(untagged, name.Name)
 			}
 		}
 	}
-	if len(keys) > 0 && len(bare) > 0 {
-		wrong = append(wrong, fmt.Sprintf("the struct of %s: %s has no key", keys[0], strings.Join(bare, ", ")))
+	if len(keys) > 0 && len(untagged) > 0 {
+		found = append(found, fmt.Sprintf("the struct of %s: %s has no key", keys[0], strings.Join(untagged, ", ")))
 	}
-	return wrong
+	return found
 }
 
-func wrongs(key, typ string) (wrong []string) {
-	add := func(format string, args ...any) { wrong = append(wrong, key+": "+fmt.Sprintf(format, args...)) }
+func keyProblems(key, typ string) (found []string) {
+	add := func(format string, args ...any) { found = append(found, key+": "+fmt.Sprintf(format, args...)) }
 	if !snake.MatchString(key) {
 		add("keys are in snake case")
 	}
 	words := strings.Split(key, "_")
 	last := words[len(words)-1]
-	for word, say := range instead {
+	for word, replacement := range replacements {
 		if key == word || slices.Contains(words, word) {
-			add("%s is said as %s", word, say)
+			add("%s must be written as %s", word, replacement)
 		}
 	}
 	integer := slices.Contains([]string{"int", "int64", "uint32", "uint64", "*uint64"}, typ)
 	for word, ends := range units {
 		if integer && slices.Contains(words, word) && !slices.ContainsFunc(ends, func(end string) bool { return slices.Contains(words[slices.Index(words, word):], end) }) {
-			add("of what is it a number? It ends in one of %s", strings.Join(ends, ", "))
+			add("the unit is missing: the key must end in one of %s", strings.Join(ends, ", "))
 		}
 	}
 	seconds := last == "seconds"
@@ -117,26 +117,26 @@ func wrongs(key, typ string) (wrong []string) {
 	case fraction && !seconds && !rate:
 		add("a fraction is of seconds (_seconds) or a rate (_per_second)")
 	case (seconds || rate) && !fraction:
-		add("seconds and rates are float64, as half a second is one too")
+		add("seconds and rates are float64, because they can be fractional")
 	case last == "bytes" && !integer:
 		add("bytes are a number")
 	case (key == "node" || key == "leader") && typ == "string":
 		add("an id's key ends in _id")
 	}
-	return wrong
+	return found
 }
 
 func TestTheRuleFindsBadKeysAndTypes(t *testing.T) {
 	for field, want := range map[string]string{
-		"A int64 `json:\"stable_ms\"`":              "ms is said as seconds",
+		"A int64 `json:\"stable_ms\"`":              "ms must be written as seconds",
 		"A time.Duration `json:\"wait_seconds\"`":   "a duration is",
 		"A int64 `json:\"held_for_seconds\"`":       "are float64",
 		"A float64 `json:\"held_for\"`":             "a fraction is",
-		"A uint64 `json:\"next\"`":                  "of what is it a number",
-		"A uint64 `json:\"disk_free\"`":             "of what is it a number",
-		"A uint64 `json:\"commit_known\"`":          "of what is it a number",
+		"A uint64 `json:\"next\"`":                  "the unit is missing",
+		"A uint64 `json:\"disk_free\"`":             "the unit is missing",
+		"A uint64 `json:\"commit_known\"`":          "the unit is missing",
 		"A string `json:\"rpcAddr\"`":               "snake case",
-		"A string `json:\"rpc_addr\"`":              "addr is said as address",
+		"A string `json:\"rpc_addr\"`":              "addr must be written as address",
 		"A string `json:\"node\"`":                  "ends in _id",
 		"A string `json:\"ok\"`; B string":          "B has no key",
 		"A []byte `json:\"value_bytes,omitempty\"`": "bytes are a number",
