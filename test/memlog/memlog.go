@@ -27,13 +27,13 @@ type Log struct {
 	Silent  bool // a produce stream hangs, as if it waited for a leader
 	Swallow bool // a produce stream appends, and acknowledges nothing
 
-	mu      sync.Mutex
-	records []*logv1.Record // guarded by mu
-	grew    wait.Signal     // guarded by mu; fired by each append
-	breaks  uint64          // the offset at which the next consume stream breaks; guarded by mu; 0: none
-	broken  error           // the error that breaks the stream; guarded by mu; nil: Unavailable
-	cluster string          // the cluster that a position must name, as at a proxy; guarded by mu; empty: act as a node
-	next    string          // the cluster after a break; guarded by mu; empty: the same
+	mu          sync.Mutex
+	records     []*logv1.Record // guarded by mu
+	grew        wait.Signal     // guarded by mu; fired by each append
+	breakOffset uint64          // the offset at which the next consume stream breaks; guarded by mu; 0: none
+	breakErr    error           // the error that breaks the stream; guarded by mu; nil: Unavailable
+	cluster     string          // the cluster that a position must name, as at a proxy; guarded by mu; empty: act as a node
+	nextCluster string          // the cluster after a break; guarded by mu; empty: the same
 }
 
 // Of returns a log with records of these values.
@@ -92,14 +92,14 @@ func (s *Log) Clear() {
 func (s *Log) BreakAt(offset uint64, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.breaks, s.broken = offset, err
+	s.breakOffset, s.breakErr = offset, err
 }
 
 // WillBreak reports whether the failure that BreakAt has scheduled is still pending.
 func (s *Log) WillBreak() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.breaks > 0
+	return s.breakOffset > 0
 }
 
 // ActAsProxy makes consume streams report a cluster id and check the client's position against it, as a proxy does.
@@ -107,7 +107,7 @@ func (s *Log) WillBreak() bool {
 func (s *Log) ActAsProxy(now, next string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.cluster, s.next = now, next
+	s.cluster, s.nextCluster = now, next
 }
 
 // Consume implements logv1.LogServer.
@@ -155,24 +155,24 @@ func (s *Log) ProduceStream(stream logv1.Log_ProduceStreamServer) error {
 // ConsumeStream implements logv1.LogServer.
 func (s *Log) ConsumeStream(req *logv1.ConsumeRequest, stream logv1.Log_ConsumeStreamServer) error {
 	s.mu.Lock()
-	serves := s.cluster
+	cluster := s.cluster
 	s.mu.Unlock()
 	for _, at := range metadata.ValueFromIncomingContext(stream.Context(), "logd-position") {
-		if of, _, _ := strings.Cut(at, ":"); of != serves {
-			return apierr.Invalid{Field: "logd-position", Why: "it is a position in cluster " + of + ", and this proxy serves cluster " + serves}
+		if posCluster, _, _ := strings.Cut(at, ":"); posCluster != cluster {
+			return apierr.Invalid{Field: "logd-position", Why: "it is a position in cluster " + posCluster + ", and this proxy serves cluster " + cluster}
 		}
 	}
-	if serves != "" {
-		if err := stream.SendHeader(metadata.Pairs("logd-position", serves+":0")); err != nil {
+	if cluster != "" {
+		if err := stream.SendHeader(metadata.Pairs("logd-position", cluster+":0")); err != nil {
 			return err
 		}
 	}
 	for off := req.GetOffset(); ; {
 		s.mu.Lock()
 		records, grew := s.records, s.grew.Next()
-		broken, err := s.breaks > 0 && off == s.breaks, s.broken
+		broken, err := s.breakOffset > 0 && off == s.breakOffset, s.breakErr
 		if broken {
-			s.breaks, s.cluster = 0, cmp.Or(s.next, s.cluster)
+			s.breakOffset, s.cluster = 0, cmp.Or(s.nextCluster, s.cluster)
 		}
 		s.mu.Unlock()
 		if broken && err != nil {
