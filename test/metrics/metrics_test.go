@@ -33,20 +33,20 @@ import (
 	"github.com/logd-io/logd/test/promises"
 )
 
-var update = flag.Bool("update", false, "write what docs/ops/metrics.md lists; when to worry is for you to say")
+var update = flag.Bool("update", false, "rewrite the list in docs/ops/metrics.md; the advice on when to worry is written by hand")
 
 const (
-	page  = "../../" + monitoring.MetricsPage
-	bound = 2 * time.Minute // only catches a hang; not a claim about speed
+	page    = "../../" + monitoring.MetricsPage
+	timeout = 2 * time.Minute // only catches a hang; not a claim about speed
 )
 
 func TestMain(m *testing.M) { testutil.VerifyClusterMain(m) }
 
 // family is one metric as docs/ops/metrics.md lists it.
 type family struct {
-	in            map[string]bool // the programs that export it
-	kind, meaning string
-	labels        []string
+	programs   map[string]bool // the programs that export it
+	kind, help string
+	labels     []string
 }
 
 // gather runs a cluster with some traffic, and returns the metrics of its leader and its proxy, both by name
@@ -78,7 +78,7 @@ func gather(t *testing.T) (map[string]*family, map[string][]*dto.MetricFamily) {
 	})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
-	ctx, done := context.WithTimeout(t.Context(), bound)
+	ctx, done := context.WithTimeout(t.Context(), timeout)
 	defer done()
 	conn, err := grpc.NewClient(c.Proxy(), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	require.NoError(t, err)
@@ -106,9 +106,9 @@ func gather(t *testing.T) (map[string]*family, map[string][]*dto.MetricFamily) {
 		leader = l.Name
 		families, err := registries[leader].Gather()
 		return err == nil && slices.ContainsFunc(families, func(f *dto.MetricFamily) bool { return f.GetName() == "logd_peer_lag_entries" })
-	}, bound, 50*time.Millisecond, "autopilot has looked at the others")
+	}, timeout, 50*time.Millisecond, "the leader exports the lag of its peers")
 
-	registries["mirror"] = ofMirror(t, c)
+	registries["mirror"] = mirrorRegistry(t, c)
 	all := map[string]*family{}
 	scraped := map[string][]*dto.MetricFamily{}
 	for name, reg := range registries {
@@ -128,22 +128,22 @@ func gather(t *testing.T) (map[string]*family, map[string][]*dto.MetricFamily) {
 			}
 			f := all[d.name]
 			if f == nil {
-				f = &family{in: map[string]bool{}, meaning: d.help, labels: d.labels}
+				f = &family{programs: map[string]bool{}, help: d.help, labels: d.labels}
 				all[d.name] = f
 			}
-			f.in[program(name)] = true
+			f.programs[program(name)] = true
 			if k := kinds[d.name]; k != "" {
 				f.kind = k
 			} else if f.kind == "" {
-				f.kind = guess(d.name)
+				f.kind = guessKind(d.name)
 			}
 		}
 	}
 	return all, scraped
 }
 
-// ofMirror returns the metrics of a mirror that does not run.
-func ofMirror(t *testing.T, c *devcluster.Cluster) *prometheus.Registry {
+// mirrorRegistry returns the metrics of a mirror that does not run.
+func mirrorRegistry(t *testing.T, c *devcluster.Cluster) *prometheus.Registry {
 	t.Helper()
 	conf, files, reg := config.DefaultMirror(), c.Files("admin"), telemetry.NewRegistry("logd_mirror", telemetry.ReadBuild("v0"))
 	end := config.MirrorCluster{Addresses: []string{c.Nodes()[0].Addr()}, TLS: config.TLS{CAFile: files.CA, CertFile: files.Cert, KeyFile: files.Key}}
@@ -156,8 +156,8 @@ func ofMirror(t *testing.T, c *devcluster.Cluster) *prometheus.Registry {
 	return reg
 }
 
-// guess returns the kind of a metric that has no value yet.
-func guess(name string) string {
+// guessKind returns the kind of a metric that has no value yet.
+func guessKind(name string) string {
 	switch {
 	case strings.HasSuffix(name, "_total"):
 		return "counter"
@@ -206,7 +206,7 @@ func TestThePageListsEveryMetric(t *testing.T) {
 	all := map[string]monitoring.Metric{}
 	for name, f := range families {
 		all[name] = monitoring.Metric{
-			Programs: slices.Sorted(maps.Keys(f.in)), Kind: f.kind, Labels: f.labels, Help: f.meaning, Worry: listed[name].Worry,
+			Programs: slices.Sorted(maps.Keys(f.programs)), Kind: f.kind, Labels: f.labels, Help: f.help, Worry: listed[name].Worry,
 		}
 	}
 	want := head + monitoring.WriteMetrics(all)
@@ -214,7 +214,7 @@ func TestThePageListsEveryMetric(t *testing.T) {
 		require.NoError(t, os.WriteFile(page, []byte(want), 0o644))
 		text, _, listed = readPage(t)
 	}
-	require.Equal(t, want, text, "go test ./test/metrics -update writes it")
+	require.Equal(t, want, text, "the page is stale; run go test ./test/metrics -update")
 	require.Equal(t, all, listed, "other tests take the metrics from the page")
 }
 
@@ -228,8 +228,9 @@ func readPage(t *testing.T) (text, head string, listed map[string]monitoring.Met
 	return string(data), head, listed
 }
 
-// labels lists the allowed labels, and what bounds their values. Before adding one, ask how many values it can have.
-var labels = map[string]string{
+// allowedLabels lists the allowed labels, and what bounds their values. Before adding one, ask how many values it can
+// have.
+var allowedLabels = map[string]string{
 	"action": "of authz", "certificate": "leaf and ca", "code": "of gRPC", "grpc_code": "of gRPC", "grpc_method": "of our services, or other",
 	"grpc_service": "ours, or other", "grpc_type": "four, or other", "goversion": "one", "limit": "four", "source": "four", "why": "four", "method": "of our services, or other",
 	"outcome": "of throttle", "peer": "nodes of the Raft configuration", "reason": "of control", "result": "two or three", "revision": "one", "role": "two", "setting": "tls, upstream.tls, listener.tls",
@@ -256,23 +257,23 @@ func TestNamesFollowTheRules(t *testing.T) {
 	prefix := regexp.MustCompile(`^(logd|logproxy|grpc_server|grpc_client)_[a-z0-9_]+$`)
 	for name, f := range all {
 		if !prefix.MatchString(name) {
-			t.Errorf("%s: a prefix that is not ours", name)
+			t.Errorf("%s: unknown prefix", name)
 		}
 		if (f.kind == "counter") != strings.HasSuffix(name, "_total") {
-			t.Errorf("%s is a %s: counters, and only they, end in _total", name, f.kind)
+			t.Errorf("%s is a %s: a name must end in _total if and only if it is a counter", name, f.kind)
 		}
 		if regexp.MustCompile(`_(ms|millis|milliseconds|micros|ns|mb|kb|kib|mib|percent|ratio_percent)(_|$)`).MatchString(name) {
 			t.Errorf("%s: not a base unit", name)
 		}
-		if !strings.HasSuffix(f.meaning, ".") {
-			t.Errorf("%s: the help is a sentence: %q", name, f.meaning)
+		if !strings.HasSuffix(f.help, ".") {
+			t.Errorf("%s: the help must end with a period: %q", name, f.help)
 		}
-		if strings.HasPrefix(name, "logproxy_") && f.in["logd"] {
-			t.Errorf("%s: of a proxy's name, and on a node", name)
+		if strings.HasPrefix(name, "logproxy_") && f.programs["logd"] {
+			t.Errorf("%s: a node exports a metric with the proxy's prefix", name)
 		}
 		for _, l := range f.labels {
-			if labels[l] == "" {
-				t.Errorf("%s: label %s is not among those whose values are known to be bounded", name, l)
+			if allowedLabels[l] == "" {
+				t.Errorf("%s: label %s is not in allowedLabels, so its values may be unbounded", name, l)
 			}
 		}
 	}
