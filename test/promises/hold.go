@@ -14,23 +14,23 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// released is the folder with the lists of the last release, relative to a folder two levels below the
+// releasedDir is the folder with the lists of the last release, relative to a folder two levels below the
 // repository's root.
-const released = "../../test/promises/released"
+const releasedDir = "../../test/promises/released"
 
-// Hold compares the current lines, in the parameter today, with the named list of the last release. It fails t for
+// Hold compares the current lines with the named list of the last release. It fails t for
 // each released line that is missing. If LOGD_TEST_RELEASE is set, Hold saves the current lines as the new list.
-func Hold(t *testing.T, list string, today []string) {
+func Hold(t *testing.T, list string, current []string) {
 	t.Helper()
-	require.NotEmpty(t, today, "%s: found nothing", list)
-	file := filepath.Join(released, list+".txt")
-	today = slices.Compact(slices.Sorted(slices.Values(today)))
+	require.NotEmpty(t, current, "%s: found nothing", list)
+	file := filepath.Join(releasedDir, list+".txt")
+	current = slices.Compact(slices.Sorted(slices.Values(current)))
 	if os.Getenv("LOGD_TEST_RELEASE") != "" {
-		require.NoError(t, os.WriteFile(file, []byte(strings.Join(today, "\n")+"\n"), 0o644))
+		require.NoError(t, os.WriteFile(file, []byte(strings.Join(current, "\n")+"\n"), 0o644))
 		return
 	}
-	for _, gone := range missing(Released(t, list), today) {
-		t.Errorf("%s: the last release has %q, and it is gone or another: docs/promises.md says what to do", list, gone)
+	for _, gone := range missing(Released(t, list), current) {
+		t.Errorf("%s: the last release has %q, which is missing or has changed: docs/promises.md says what to do", list, gone)
 	}
 }
 
@@ -38,7 +38,7 @@ func Hold(t *testing.T, list string, today []string) {
 // not exist yet.
 func Released(t *testing.T, list string) []string {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(released, list+".txt"))
+	text, err := os.ReadFile(filepath.Join(releasedDir, list+".txt"))
 	if os.Getenv("LOGD_TEST_RELEASE") != "" && errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -47,9 +47,9 @@ func Released(t *testing.T, list string) []string {
 }
 
 // missing returns the lines of a released list that are not among the current lines.
-func missing(list, today []string) (gone []string) {
+func missing(list, current []string) (gone []string) {
 	for _, line := range list {
-		if !slices.Contains(today, line) {
+		if !slices.Contains(current, line) {
 			gone = append(gone, line)
 		}
 	}
