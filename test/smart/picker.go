@@ -19,17 +19,17 @@ const policy = "smart_log"
 var _ = register()
 
 func register() bool {
-	balancer.Register(base.NewBalancerBuilder(policy, pickers{}, base.Config{}))
+	balancer.Register(base.NewBalancerBuilder(policy, pickerBuilder{}, base.Config{}))
 	return true
 }
 
-type pickers struct{}
+type pickerBuilder struct{}
 
-func (pickers) Build(info base.PickerBuildInfo) balancer.Picker {
+func (pickerBuilder) Build(info base.PickerBuildInfo) balancer.Picker {
 	p := &picker{}
-	for sc, of := range info.ReadySCs {
-		a, _ := of.Address.Attributes.Value(aboutKey{}).(about)
-		p.asker = a.refuse
+	for sc, scInfo := range info.ReadySCs {
+		a, _ := scInfo.Address.Attributes.Value(addressInfoKey{}).(addressInfo)
+		p.resolver = a.onRefusal
 		if a.leader {
 			p.leader = sc
 		} else {
@@ -44,7 +44,7 @@ type picker struct {
 	leader    balancer.SubConn // nil: none, or not connected
 	followers []balancer.SubConn
 	turn      atomic.Uint64
-	asker     *asker // nil: refusals are ignored
+	resolver  *serverResolver // nil: refusals are ignored
 }
 
 func (p *picker) Pick(info balancer.PickInfo) (balancer.PickResult, error) {
@@ -58,10 +58,10 @@ func (p *picker) Pick(info balancer.PickInfo) (balancer.PickResult, error) {
 		return balancer.PickResult{}, balancer.ErrNoSubConnAvailable // the call waits for the next picker
 	}
 	r := balancer.PickResult{SubConn: sc}
-	if p.asker != nil {
+	if p.resolver != nil {
 		r.Done = func(d balancer.DoneInfo) {
 			if status.Code(d.Err) == codes.FailedPrecondition {
-				p.asker.ResolveNow(resolver.ResolveNowOptions{})
+				p.resolver.ResolveNow(resolver.ResolveNowOptions{})
 			}
 		}
 	}

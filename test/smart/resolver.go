@@ -19,8 +19,8 @@ const scheme = "smart"
 // The timeout of a request for the servers, and the pause before a failed one is retried. gRPC itself asks
 // again only when a connection breaks, and there may be no connection.
 const (
-	askFor   = 2 * time.Second
-	askAfter = 200 * time.Millisecond
+	resolveTimeout = 2 * time.Second
+	retryDelay     = 200 * time.Millisecond
 )
 
 // builder makes one resolver per connection.
@@ -34,7 +34,7 @@ func (b builder) Build(target resolver.Target, cc resolver.ClientConn, _ resolve
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	r := &asker{cc: cc, conn: conn, wanted: make(chan struct{}, 1), cancel: cancel}
+	r := &serverResolver{cc: cc, conn: conn, wake: make(chan struct{}, 1), cancel: cancel}
 	if b.opt.AskOnRefusal {
 		r.onRefusal = r
 	}
@@ -43,41 +43,41 @@ func (b builder) Build(target resolver.Target, cc resolver.ClientConn, _ resolve
 	return r, nil
 }
 
-// asker is a resolver that asks one server for the list of servers.
-type asker struct {
+// serverResolver is a resolver that asks one server for the list of servers.
+type serverResolver struct {
 	cc        resolver.ClientConn
 	conn      *grpc.ClientConn // to that server
-	onRefusal *asker           // this asker if Options.AskOnRefusal is set, otherwise nil
-	wanted    chan struct{}    // capacity 1: a call of GetServers is due
+	onRefusal *serverResolver  // this resolver if Options.AskOnRefusal is set, otherwise nil
+	wake      chan struct{}    // capacity 1: a call of GetServers is due
 	cancel    context.CancelFunc
 	running   sync.WaitGroup // the goroutine that executes run()
 }
 
 // ResolveNow implements resolver.Resolver; it does not wait for the answer.
-func (r *asker) ResolveNow(resolver.ResolveNowOptions) {
+func (r *serverResolver) ResolveNow(resolver.ResolveNowOptions) {
 	select {
-	case r.wanted <- struct{}{}:
+	case r.wake <- struct{}{}:
 	default:
 	}
 }
 
 // Close implements resolver.Resolver.
-func (r *asker) Close() {
+func (r *serverResolver) Close() {
 	r.cancel()
 	r.running.Wait()
 	_ = r.conn.Close()
 }
 
-func (r *asker) run(ctx context.Context) {
+func (r *serverResolver) run(ctx context.Context) {
 	for {
 		select {
-		case <-r.wanted:
+		case <-r.wake:
 		case <-ctx.Done():
 			return
 		}
-		if err := r.ask(ctx); err != nil && ctx.Err() == nil {
+		if err := r.resolve(ctx); err != nil && ctx.Err() == nil {
 			r.cc.ReportError(err)
-			timer := time.NewTimer(askAfter)
+			timer := time.NewTimer(retryDelay)
 			select {
 			case <-timer.C:
 				r.ResolveNow(resolver.ResolveNowOptions{})
@@ -88,16 +88,16 @@ func (r *asker) run(ctx context.Context) {
 	}
 }
 
-// about holds the attributes of an address that the resolver passes to the picker.
-type about struct {
-	leader bool
-	refuse *asker // to be asked after a refusal; may be nil
+// addressInfo holds the attributes of an address that the resolver passes to the picker.
+type addressInfo struct {
+	leader    bool
+	onRefusal *serverResolver // to be asked after a refusal; may be nil
 }
 
-type aboutKey struct{}
+type addressInfoKey struct{}
 
-func (r *asker) ask(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, askFor)
+func (r *serverResolver) resolve(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
 	resp, err := logv1.NewLogClient(r.conn).GetServers(ctx, &logv1.GetServersRequest{})
 	if err != nil {
@@ -107,7 +107,7 @@ func (r *asker) ask(ctx context.Context) error {
 	for _, s := range resp.GetServers() {
 		a := resolver.Address{
 			Addr:       s.GetRpcAddr(),
-			Attributes: attributes.New(aboutKey{}, about{s.GetIsLeader(), r.onRefusal}),
+			Attributes: attributes.New(addressInfoKey{}, addressInfo{s.GetIsLeader(), r.onRefusal}),
 		}
 		if !strings.HasPrefix(a.Addr, "unix:") {
 			if host, _, err := net.SplitHostPort(a.Addr); err == nil {
