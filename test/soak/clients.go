@@ -21,13 +21,13 @@ import (
 
 // How many there are of each kind of client.
 const (
-	producers = 16 // unary, each with a connection
-	streamers = 4  // each one ProduceStream at a time
-	tails     = 3  // ConsumeStreams that last as long as the load
-	slow      = 4  // ConsumeStreams read a record at a time
-	deaf      = 10 // ConsumeStreams that are never read
-	churners  = 2  // a new connection for every two calls
-	leavers   = 4  // calls abandoned at a random moment
+	producers      = 16 // unary, each with a connection
+	streamers      = 4  // each one ProduceStream at a time
+	tails          = 3  // ConsumeStreams that last as long as the load
+	slowReaders    = 4  // ConsumeStreams read a record at a time
+	stalledReaders = 10 // ConsumeStreams that are never read
+	churners       = 2  // a new connection for every two calls
+	abandoners     = 4  // calls abandoned at a random moment
 )
 
 // ledger tracks the produced records. Each number is produced once.
@@ -57,21 +57,21 @@ func (l *ledger) end() uint64 {
 
 // counts are for the progress line.
 type counts struct {
-	unary, streamed, read, churned, left, hostile, troubles atomic.Uint64
-	longest                                                 atomic.Int64 // of one unary produce, in ns
+	unary, streamed, read, churned, abandoned, hostile, restarts atomic.Uint64
+	longest                                                      atomic.Int64 // of one unary produce, in ns
 }
 
 func (c *counts) String() string {
-	return fmt.Sprintf("produced %d + %d in streams, read %d, %d connections, %d calls left, %d attacks, %d nodes taken away",
-		c.unary.Load(), c.streamed.Load(), c.read.Load(), c.churned.Load(), c.left.Load(), c.hostile.Load(), c.troubles.Load())
+	return fmt.Sprintf("produced %d + %d in streams, read %d, %d connections, %d calls abandoned, %d attacks, %d nodes restarted",
+		c.unary.Load(), c.streamed.Load(), c.read.Load(), c.churned.Load(), c.abandoned.Load(), c.hostile.Load(), c.restarts.Load())
 }
 
 type client func(ctx, load context.Context) error
 
-// clients starts the well-behaved clients.
-func (s *soak) clients(do func(string, func(ctx, load context.Context) error)) {
+// startClients starts the well-behaved clients.
+func (s *soak) startClients(spawn func(string, func(ctx, load context.Context) error)) {
 	var producing sync.WaitGroup
-	quiet := make(chan struct{}) // closed when nothing is produced any more
+	producersDone := make(chan struct{}) // closed when nothing is produced any more
 	counted := func(run client) client {
 		producing.Add(1)
 		return func(ctx, load context.Context) error {
@@ -80,37 +80,37 @@ func (s *soak) clients(do func(string, func(ctx, load context.Context) error)) {
 		}
 	}
 	for range producers {
-		do("unary producer", counted(s.produce))
+		spawn("unary producer", counted(s.produce))
 	}
 	for range streamers {
-		do("producer of a stream", counted(s.produceStream))
+		spawn("producer of a stream", counted(s.produceStream))
 	}
 	for range churners {
-		do("client with a connection for two calls", counted(s.churn))
+		spawn("reconnecting client", counted(s.churn))
 	}
-	do("end of producing", func(context.Context, context.Context) error {
+	spawn("end of producing", func(context.Context, context.Context) error {
 		producing.Wait()
-		close(quiet)
+		close(producersDone)
 		return nil
 	})
 	for range tails {
-		do("tail", func(ctx, _ context.Context) error { return s.tail(ctx, quiet) })
+		spawn("tail", func(ctx, _ context.Context) error { return s.tail(ctx, producersDone) })
 	}
-	for range slow {
-		do("slow reader", s.slow)
+	for range slowReaders {
+		spawn("slow reader", s.readSlowly)
 	}
-	for range deaf {
-		do("reader that does not read", s.deaf)
+	for range stalledReaders {
+		spawn("reader that does not read", s.neverRead)
 	}
-	for range leavers {
-		do("client that leaves", s.leave)
+	for range abandoners {
+		spawn("client that abandons calls", s.abandonCalls)
 	}
 }
 
-// paced calls f at regular intervals until the load context ends. The parameter each is the number of records per
-// call. The interval is chosen so that all workers of one kind together reach half of s.rate.
-func (s *soak) paced(load context.Context, workers, each int, f func() error) error {
-	return repeat(load, time.Second*time.Duration(workers*each)/time.Duration(max(s.rate/2, 1)), f)
+// paced calls f at regular intervals until the load context ends. The interval is chosen so that all workers of one
+// kind together reach half of s.rate.
+func (s *soak) paced(load context.Context, workers, recordsPerCall int, f func() error) error {
+	return repeat(load, time.Second*time.Duration(workers*recordsPerCall)/time.Duration(max(s.rate/2, 1)), f)
 }
 
 // repeat calls f at intervals of d until the load context ends.
@@ -134,7 +134,7 @@ func (s *soak) record() (number uint64, req *logv1.ProduceRequest) {
 	return number, &logv1.ProduceRequest{Record: &logv1.Record{Value: harness.Value(number, nil)}}
 }
 
-func (s *soak) one(ctx context.Context, client logv1.LogClient) (offset uint64, err error) {
+func (s *soak) produceOne(ctx context.Context, client logv1.LogClient) (offset uint64, err error) {
 	n, req := s.record()
 	begun := time.Now()
 	resp, err := client.Produce(ctx, req)
@@ -161,14 +161,14 @@ func (s *soak) produce(ctx, load context.Context) error {
 	defer conn.Close()
 	client := logv1.NewLogClient(conn)
 	return s.paced(load, producers, 1, func() error {
-		_, err := s.one(ctx, client)
+		_, err := s.produceOne(ctx, client)
 		return err
 	})
 }
 
 // produceStream opens one stream after another, and sends a few hundred records on each, a few at a time.
 func (s *soak) produceStream(ctx, load context.Context) error {
-	const ahead, life = 8, 50
+	const inFlight, roundsPerStream = 8, 50
 	conn, err := harness.Naive(s.proxy.Addr)
 	if err != nil {
 		return err
@@ -176,13 +176,13 @@ func (s *soak) produceStream(ctx, load context.Context) error {
 	defer conn.Close()
 	var stream grpc.BidiStreamingClient[logv1.ProduceRequest, logv1.ProduceResponse]
 	used := 0 // rounds of sends on the current stream
-	return s.paced(load, streamers, ahead, func() (err error) {
+	return s.paced(load, streamers, inFlight, func() (err error) {
 		if stream == nil {
 			if stream, err = logv1.NewLogClient(conn).ProduceStream(ctx); err != nil {
 				return err
 			}
 		}
-		var numbers [ahead]uint64
+		var numbers [inFlight]uint64
 		for i := range numbers {
 			n, req := s.record()
 			numbers[i] = n
@@ -199,13 +199,13 @@ func (s *soak) produceStream(ctx, load context.Context) error {
 			s.ack(n, resp.GetOffset())
 			s.counts.streamed.Add(1)
 		}
-		if used++; used == life {
+		if used++; used == roundsPerStream {
 			used = 0
 			if err := stream.CloseSend(); err != nil {
 				return err
 			}
 			if _, err := stream.Recv(); !errors.Is(err, io.EOF) {
-				return fmt.Errorf("a stream that was closed: %w", err)
+				return fmt.Errorf("expected EOF after closing the stream: %w", err)
 			}
 			stream = nil
 		}
@@ -222,13 +222,13 @@ func (s *soak) churn(ctx, load context.Context) error {
 		}
 		defer conn.Close()
 		client := logv1.NewLogClient(conn)
-		off, err := s.one(ctx, client)
+		off, err := s.produceOne(ctx, client)
 		if err != nil {
 			return err
 		}
 		resp, err := client.Consume(ctx, &logv1.ConsumeRequest{Offset: off})
 		if err != nil {
-			return fmt.Errorf("reading what was just written, at %d: %w", off, err)
+			return fmt.Errorf("read the record just written at %d: %w", off, err)
 		}
 		if got := resp.GetRecord().GetOffset(); got != off {
 			return fmt.Errorf("asked for offset %d, got %d", off, got)
@@ -239,7 +239,7 @@ func (s *soak) churn(ctx, load context.Context) error {
 }
 
 // tail reads everything from the first record on, in order, on one stream.
-func (s *soak) tail(ctx context.Context, quiet <-chan struct{}) error {
+func (s *soak) tail(ctx context.Context, producersDone <-chan struct{}) error {
 	conn, err := harness.Naive(s.proxy.Addr)
 	if err != nil {
 		return err
@@ -256,19 +256,19 @@ func (s *soak) tail(ctx context.Context, quiet <-chan struct{}) error {
 			return true
 		})
 	}()
-	err = every(ctx, 100*time.Millisecond, func() (bool, error) {
+	err = poll(ctx, 100*time.Millisecond, func() (bool, error) {
 		select {
 		case err := <-ended:
 			ended <- err
 			return true, fmt.Errorf("ended at %d: %w", next.Load(), err)
-		case <-quiet:
+		case <-producersDone:
 			return next.Load() >= s.end(), nil
 		default:
 			return false, nil
 		}
 	})
 	stop()
-	<-ended //nolint:errcheck // it was told already, or is of our stopping it
+	<-ended //nolint:errcheck // the error is already in err, or stop caused it
 	return err
 }
 
@@ -288,9 +288,9 @@ func (s *soak) stream(ctx, load context.Context, f func(context.Context, uint64,
 			if err != nil {
 				return err
 			}
-			while, done := context.WithTimeout(load, time.Duration(10+rand.IntN(20))*time.Second)
+			readCtx, done := context.WithTimeout(load, time.Duration(10+rand.IntN(20))*time.Second)
 			defer done()
-			return f(while, from, stream)
+			return f(readCtx, from, stream)
 		}()
 		if err != nil {
 			return err
@@ -299,9 +299,9 @@ func (s *soak) stream(ctx, load context.Context, f func(context.Context, uint64,
 	return nil
 }
 
-func (s *soak) slow(ctx, load context.Context) error {
-	return s.stream(ctx, load, func(while context.Context, next uint64, stream grpc.ServerStreamingClient[logv1.ConsumeResponse]) error {
-		for while.Err() == nil {
+func (s *soak) readSlowly(ctx, load context.Context) error {
+	return s.stream(ctx, load, func(readCtx context.Context, next uint64, stream grpc.ServerStreamingClient[logv1.ConsumeResponse]) error {
+		for readCtx.Err() == nil {
 			resp, err := stream.Recv()
 			if err != nil {
 				return fmt.Errorf("at %d: %w", next, err)
@@ -311,21 +311,21 @@ func (s *soak) slow(ctx, load context.Context) error {
 			}
 			next++
 			s.counts.read.Add(1)
-			harness.Sleep(while, 20*time.Millisecond)
+			harness.Sleep(readCtx, 20*time.Millisecond)
 		}
 		return nil
 	})
 }
 
-func (s *soak) deaf(ctx, load context.Context) error {
-	return s.stream(ctx, load, func(while context.Context, _ uint64, _ grpc.ServerStreamingClient[logv1.ConsumeResponse]) error {
-		<-while.Done()
+func (s *soak) neverRead(ctx, load context.Context) error {
+	return s.stream(ctx, load, func(readCtx context.Context, _ uint64, _ grpc.ServerStreamingClient[logv1.ConsumeResponse]) error {
+		<-readCtx.Done()
 		return nil
 	})
 }
 
-// leave makes calls and abandons them at a random moment.
-func (s *soak) leave(ctx, load context.Context) error {
+// abandonCalls makes calls and abandons them at a random moment.
+func (s *soak) abandonCalls(ctx, load context.Context) error {
 	conn, err := harness.Naive(s.proxy.Addr)
 	if err != nil {
 		return err
@@ -333,7 +333,7 @@ func (s *soak) leave(ctx, load context.Context) error {
 	defer conn.Close()
 	client := logv1.NewLogClient(conn)
 	for load.Err() == nil {
-		call, gone := context.WithTimeout(ctx, rand.N(30*time.Millisecond))
+		call, cancel := context.WithTimeout(ctx, rand.N(30*time.Millisecond))
 		var err error
 		switch rand.IntN(3) {
 		case 0:
@@ -348,7 +348,7 @@ func (s *soak) leave(ctx, load context.Context) error {
 		case 2:
 			_, err = client.GetOffsets(call, &logv1.GetOffsetsRequest{})
 		}
-		gone()
+		cancel()
 		switch status.Code(err) {
 		case codes.OK, codes.Canceled, codes.DeadlineExceeded, codes.OutOfRange:
 		default:
@@ -359,7 +359,7 @@ func (s *soak) leave(ctx, load context.Context) error {
 				return fmt.Errorf("unexpected error of an abandoned call: %w", err)
 			}
 		}
-		s.counts.left.Add(1)
+		s.counts.abandoned.Add(1)
 		harness.Sleep(load, 50*time.Millisecond)
 	}
 	return nil

@@ -16,9 +16,9 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// hostiles starts a hostile client. The answers that it gets are ignored.
-func (s *soak) hostiles(do func(string, func(ctx, load context.Context) error)) {
-	do("hostile client", func(_, load context.Context) error {
+// startHostile starts a hostile client. The answers that it gets are ignored.
+func (s *soak) startHostile(spawn func(string, func(ctx, load context.Context) error)) {
+	spawn("hostile client", func(_, load context.Context) error {
 		for load.Err() == nil {
 			attack := attacks[rand.IntN(len(attacks))]
 			attack(load, s.proxy.Addr)
@@ -42,35 +42,35 @@ var attacks = []func(ctx context.Context, addr string){
 	},
 	// Nonsense, before the preface and after it.
 	func(ctx context.Context, addr string) {
-		for _, say := range []string{"", http2.ClientPreface} {
+		for _, prefix := range []string{"", http2.ClientPreface} {
 			if c := connect(ctx, addr); c != nil {
-				_, _ = c.Write([]byte(say + strings.Repeat("\x00\xffGET / HTTP/1.1\r\n", 4096)))
+				_, _ = c.Write([]byte(prefix + strings.Repeat("\x00\xffGET / HTTP/1.1\r\n", 4096)))
 				_, _ = io.Copy(io.Discard, c)
 				_ = c.Close()
 			}
 		}
 	},
 	// Calls that are reset at once.
-	speak(func(ctx context.Context, f *http2.Framer, c net.Conn) {
+	afterPreface(func(ctx context.Context, f *http2.Framer, c net.Conn) {
 		for i := range uint32(2000) {
-			if call(f, 2*i+1, 0) != nil || f.WriteRSTStream(2*i+1, http2.ErrCodeCancel) != nil {
+			if sendRequest(f, 2*i+1, 0) != nil || f.WriteRSTStream(2*i+1, http2.ErrCodeCancel) != nil {
 				return
 			}
 		}
 	}),
 	// More streams than the limit allows, none of which is read.
-	speak(func(ctx context.Context, f *http2.Framer, c net.Conn) {
+	afterPreface(func(ctx context.Context, f *http2.Framer, c net.Conn) {
 		for i := range uint32(1500) {
-			if call(f, 2*i+1, 0) != nil {
+			if sendRequest(f, 2*i+1, 0) != nil {
 				return
 			}
 		}
 		harness.Sleep(ctx, 3*time.Second)
 	}),
 	// Headers beyond the limit, and a flood of pings.
-	speak(func(ctx context.Context, f *http2.Framer, c net.Conn) {
+	afterPreface(func(ctx context.Context, f *http2.Framer, c net.Conn) {
 		for i := range uint32(20) {
-			if call(f, 2*i+1, 60<<10) != nil {
+			if sendRequest(f, 2*i+1, 60<<10) != nil {
 				return
 			}
 		}
@@ -78,8 +78,8 @@ var attacks = []func(ctx context.Context, addr string){
 		}
 	}),
 	// A message that never ends.
-	speak(func(ctx context.Context, f *http2.Framer, c net.Conn) {
-		if open(f, 1, 0) == nil {
+	afterPreface(func(ctx context.Context, f *http2.Framer, c net.Conn) {
+		if sendHeaders(f, 1, 0) == nil {
 			_ = f.WriteData(1, false, []byte{0, 0, 15, 0, 0, 'x'})
 			harness.Sleep(ctx, 2*time.Second)
 		}
@@ -95,8 +95,8 @@ func connect(ctx context.Context, addr string) net.Conn {
 	return c
 }
 
-// speak returns an attack that begins after the HTTP/2 preface. It reads and discards all answers.
-func speak(attack func(context.Context, *http2.Framer, net.Conn)) func(context.Context, string) {
+// afterPreface returns an attack that begins after the HTTP/2 preface. It reads and discards all answers.
+func afterPreface(attack func(context.Context, *http2.Framer, net.Conn)) func(context.Context, string) {
 	return func(ctx context.Context, addr string) {
 		c := connect(ctx, addr)
 		if c == nil {
@@ -115,8 +115,8 @@ func speak(attack func(context.Context, *http2.Framer, net.Conn)) func(context.C
 	}
 }
 
-// open sends the headers of a ConsumeStream, padded with the given number of extra bytes.
-func open(f *http2.Framer, id uint32, extra int) error {
+// sendHeaders sends the headers of a ConsumeStream, padded with the given number of extra bytes.
+func sendHeaders(f *http2.Framer, id uint32, extra int) error {
 	var b bytes.Buffer
 	enc := hpack.NewEncoder(&b)
 	for _, h := range []hpack.HeaderField{
@@ -139,9 +139,9 @@ func open(f *http2.Framer, id uint32, extra int) error {
 	return err
 }
 
-// call sends a complete request for a ConsumeStream from offset 0.
-func call(f *http2.Framer, id uint32, extra int) error {
-	if err := open(f, id, extra); err != nil {
+// sendRequest sends a complete request for a ConsumeStream from offset 0.
+func sendRequest(f *http2.Framer, id uint32, extra int) error {
+	if err := sendHeaders(f, id, extra); err != nil {
 		return err
 	}
 	return f.WriteData(id, true, make([]byte, 5))

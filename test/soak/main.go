@@ -16,22 +16,22 @@ import (
 )
 
 func main() {
-	s := soak{out: os.Stdout, kept: memoryKept}
+	s := soak{out: os.Stdout, memorySlack: defaultMemorySlack}
 	flag.StringVar(&s.bin, "bin", "bin", "folder with logd and logproxy")
 	flag.StringVar(&s.dir, "dir", "", "where to keep data and logs (default: a temporary folder, removed at the end)")
-	flag.DurationVar(&s.lasts, "for", 10*time.Minute, "how long the load lasts")
+	flag.DurationVar(&s.duration, "for", 10*time.Minute, "how long the load lasts")
 	flag.DurationVar(&s.heartbeat, "heartbeat", 0, "Raft's heartbeat timeout (default: the program's)")
 	flag.DurationVar(&s.hold, "hold", 10*time.Second, "the proxy's hold_timeout: how long it may be without a leader")
 	flag.IntVar(&s.rate, "rate", 600, "approximate number of records to produce per second")
 	flag.Uint64Var(&s.seed, "seed", uint64(time.Now().UnixNano()), "seed for the random choices")
 	flag.Usage = func() {
-		fmt.Fprint(flag.CommandLine.Output(), "Usage: soak [flags]\n\nRuns a cluster under mixed load, hostile clients, kills and drains, and counts what that did.\n\n")
+		fmt.Fprint(flag.CommandLine.Output(), "Usage: soak [flags]\n\nRuns a cluster under mixed load, hostile clients, kills and drains, and checks for errors, lost records and leaks.\n\n")
 		flag.PrintDefaults()
 	}
 	flag.Parse()
 
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	limit := s.lasts + 6*time.Minute // extra time to start, to shut down and to read all logs
+	limit := s.duration + 6*time.Minute // extra time to start, to shut down and to read all logs
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("the soak took more than %s", limit))
 	err := s.run(ctx)
 	cancel()

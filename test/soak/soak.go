@@ -12,32 +12,32 @@ import (
 )
 
 // After all clients have left, the proxy may keep this many more goroutines and files than it had at the start. It
-// must get there within goneWithin.
+// must get there within releaseTimeout.
 const (
-	goroutinesKept = 30
-	filesKept      = 10
-	goneWithin     = 3 * time.Minute
+	goroutineSlack = 30
+	fileSlack      = 10
+	releaseTimeout = 3 * time.Minute
 )
 
-// memoryKept is how much of the memory that the load took may remain with the proxy. The runtime returns memory
+// defaultMemorySlack is how much of the memory that the load took may remain with the proxy. The runtime returns memory
 // to the system slowly.
-const memoryKept = 96 << 20
+const defaultMemorySlack = 96 << 20
 
-// progressEvery is how often a line is written.
-const progressEvery = 10 * time.Second
+// progressInterval is how often a line is written.
+const progressInterval = 10 * time.Second
 
 // errVerdict means that the cluster failed the soak.
 var errVerdict = errors.New("failed")
 
 type soak struct {
-	bin, dir  string
-	lasts     time.Duration
-	heartbeat time.Duration
-	hold      time.Duration
-	kept      float64 // memoryKept, or more for a run too short for the runtime to return memory
-	rate      int
-	seed      uint64
-	out       io.Writer
+	bin, dir    string
+	duration    time.Duration
+	heartbeat   time.Duration
+	hold        time.Duration
+	memorySlack float64 // defaultMemorySlack, or more for a run too short for the runtime to return memory
+	rate        int
+	seed        uint64
+	out         io.Writer
 
 	began time.Time
 	c     *harness.Cluster
@@ -47,13 +47,13 @@ type soak struct {
 	counts counts
 }
 
-func (s *soak) say(format string, args ...any) {
+func (s *soak) logf(format string, args ...any) {
 	fmt.Fprintf(s.out, "%6.1fs  %s\n", time.Since(s.began).Seconds(), fmt.Sprintf(format, args...))
 }
 
 func (s *soak) run(ctx context.Context) error {
 	s.began = time.Now()
-	return harness.InDir(s.dir, "logd-soak-", s.say, func(dir string) error { return s.runIn(ctx, dir) })
+	return harness.InDir(s.dir, "logd-soak-", s.logf, func(dir string) error { return s.runIn(ctx, dir) })
 }
 
 // runIn runs the soak with its data and logs in dir.
@@ -67,34 +67,34 @@ func (s *soak) runIn(ctx context.Context, dir string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, s.c.Close()) }()
-	s.say("three nodes and a proxy, %s leads; seed %d", leader.Name, s.seed)
+	s.logf("three nodes and a proxy, %s leads; seed %d", leader.Name, s.seed)
 
 	// Warm up, so that things that are created once and stay, such as connections and pools, do not count.
 	if err := s.phase(ctx, 2*time.Second, false); err != nil {
 		return err
 	}
-	start, err := s.settled(ctx)
+	start, err := s.awaitStableUsage(ctx)
 	if err != nil {
 		return err
 	}
-	s.say("at the start the proxy has %s", start)
+	s.logf("at the start the proxy has %s", start)
 
-	if err := s.phase(ctx, s.lasts, true); err != nil {
+	if err := s.phase(ctx, s.duration, true); err != nil {
 		return err
 	}
-	s.say("the load has ended; %s", s.counts.String())
+	s.logf("the load has ended; %s", s.counts.String())
 	return s.verdict(ctx, start)
 }
 
-// phase runs all clients for the duration d, and waits for each of them. If trouble is true, it also runs a hostile
+// phase runs all clients for the duration d, and waits for each of them. If withFaults is true, it also runs a hostile
 // client and restarts nodes.
-func (s *soak) phase(ctx context.Context, d time.Duration, trouble bool) error {
+func (s *soak) phase(ctx context.Context, d time.Duration, withFaults bool) error {
 	// Clients stop when load ends. Their calls use ctx, so the last ones finish.
 	load, stop := context.WithTimeout(ctx, d)
 	defer stop()
 	var wg sync.WaitGroup
 	failed := make(chan error, 1) // the first error; senders never block
-	do := func(what string, run func(ctx, load context.Context) error) {
+	spawn := func(what string, run func(ctx, load context.Context) error) {
 		wg.Go(func() {
 			if err := run(ctx, load); err != nil {
 				select {
@@ -105,12 +105,12 @@ func (s *soak) phase(ctx context.Context, d time.Duration, trouble bool) error {
 			}
 		})
 	}
-	s.clients(do)
-	if trouble {
-		s.hostiles(do)
-		do("trouble", s.trouble)
+	s.startClients(spawn)
+	if withFaults {
+		s.startHostile(spawn)
+		spawn("node restarts", s.restartNodes)
 	}
-	do("progress", s.progress)
+	spawn("progress", s.progress)
 	wg.Wait()
 	select {
 	case err := <-failed:
@@ -121,36 +121,36 @@ func (s *soak) phase(ctx context.Context, d time.Duration, trouble bool) error {
 }
 
 func (s *soak) progress(ctx, load context.Context) error {
-	return repeat(load, progressEvery, func() error {
-		v, err := s.vitals(ctx)
+	return repeat(load, progressInterval, func() error {
+		v, err := s.proxyUsage(ctx)
 		if err == nil {
-			s.say("%s; the proxy has %s", s.counts.String(), v)
+			s.logf("%s; the proxy has %s", s.counts.String(), v)
 		}
 		return err
 	})
 }
 
-// settled waits until the proxy's figures stop changing.
-func (s *soak) settled(ctx context.Context) (v vitals, err error) {
-	still := 0
-	err = every(ctx, time.Second, func() (bool, error) {
-		now, err := s.vitals(ctx)
+// awaitStableUsage waits until the proxy's figures stop changing.
+func (s *soak) awaitStableUsage(ctx context.Context) (v usage, err error) {
+	unchanged := 0
+	err = poll(ctx, time.Second, func() (bool, error) {
+		now, err := s.proxyUsage(ctx)
 		if err != nil {
 			return false, err
 		}
 		if now.goroutines == v.goroutines && now.files == v.files {
-			still++
+			unchanged++
 		} else {
-			still = 0
+			unchanged = 0
 		}
 		v = now
-		return still >= 3, nil
+		return unchanged >= 3, nil
 	})
 	return v, err
 }
 
-// every calls f at once and then every d, until f reports that it is done.
-func every(ctx context.Context, d time.Duration, f func() (done bool, err error)) error {
+// poll calls f at once and then every d, until f reports that it is done.
+func poll(ctx context.Context, d time.Duration, f func() (done bool, err error)) error {
 	tick := time.NewTicker(d)
 	defer tick.Stop()
 	for {

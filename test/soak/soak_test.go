@@ -22,10 +22,10 @@ func TestSoakSample(t *testing.T) {
 	defer cancel()
 	// A machine that runs other tests meanwhile is slow to elect a leader.
 	s := soak{
-		bin: bin, dir: t.TempDir(), lasts: 20 * time.Second, heartbeat: time.Second, hold: time.Minute,
-		kept: 256 << 20, rate: 300, seed: 1, out: t.Output(),
+		bin: bin, dir: t.TempDir(), duration: 20 * time.Second, heartbeat: time.Second, hold: time.Minute,
+		memorySlack: 256 << 20, rate: 300, seed: 1, out: t.Output(),
 	}
 	require.NoError(t, s.run(ctx))
-	require.Positive(t, s.counts.troubles.Load())
+	require.Positive(t, s.counts.restarts.Load())
 	require.Positive(t, s.counts.hostile.Load())
 }

@@ -10,17 +10,17 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// vitals are the resources that the proxy's process uses.
-type vitals struct {
+// usage holds the resources that the proxy's process uses.
+type usage struct {
 	goroutines, files, memory, connections, calls float64
 }
 
-func (v vitals) String() string {
+func (v usage) String() string {
 	return fmt.Sprintf("%.0f goroutines, %.0f files, %.0f MiB, %.0f connections, %.0f calls",
 		v.goroutines, v.files, v.memory/(1<<20), v.connections, v.calls)
 }
 
-func (s *soak) vitals(ctx context.Context) (v vitals, err error) {
+func (s *soak) proxyUsage(ctx context.Context) (v usage, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	values, err := harness.Metrics(ctx, s.proxy.Admin)
@@ -39,25 +39,25 @@ func (s *soak) vitals(ctx context.Context) (v vitals, err error) {
 	return v, nil
 }
 
-// verdict compares the logs with the acknowledgements, and the proxy's vitals with those at the start.
-func (s *soak) verdict(ctx context.Context, start vitals) error {
-	var bad []error
-	s.say("waiting until the proxy has let go of everything")
-	var v vitals
-	until, cancel := context.WithTimeout(ctx, goneWithin)
-	err := every(until, time.Second, func() (bool, error) {
+// verdict compares the logs with the acknowledgements, and the proxy's current usage with its usage at the start.
+func (s *soak) verdict(ctx context.Context, start usage) error {
+	var errs []error
+	s.logf("waiting until the proxy has released its resources")
+	var v usage
+	waitCtx, cancel := context.WithTimeout(ctx, releaseTimeout)
+	err := poll(waitCtx, time.Second, func() (bool, error) {
 		var err error
-		v, err = s.vitals(ctx)
-		return v.goroutines <= start.goroutines+goroutinesKept && v.files <= start.files+filesKept &&
-			v.memory <= start.memory+s.kept && v.calls == 0, err
+		v, err = s.proxyUsage(ctx)
+		return v.goroutines <= start.goroutines+goroutineSlack && v.files <= start.files+fileSlack &&
+			v.memory <= start.memory+s.memorySlack && v.calls == 0, err
 	})
 	cancel()
 	if err != nil {
-		bad = append(bad, fmt.Errorf("the proxy was at %s and is at %s: %w", start, v, err))
+		errs = append(errs, fmt.Errorf("the proxy had %s at the start and still has %s: %w", start, v, err))
 	}
-	s.say("at the end the proxy has %s", v)
+	s.logf("at the end the proxy has %s", v)
 
-	s.say("reading the whole log from each node")
+	s.logf("reading the whole log from each node")
 	if err := s.c.Ready(ctx); err != nil {
 		return err
 	}
@@ -84,16 +84,16 @@ func (s *soak) verdict(ctx context.Context, start vitals) error {
 		if first == nil {
 			first = recs
 		} else if err := harness.Same(first, recs); err != nil {
-			bad = append(bad, fmt.Errorf("%s differs from %s: %w", n.Name, s.c.Nodes[0].Name, err))
+			errs = append(errs, fmt.Errorf("%s differs from %s: %w", n.Name, s.c.Nodes[0].Name, err))
 		}
 	}
 	if worst.Lost+worst.Duplicates > 0 || worst.InLog != uint64(len(s.acked)) {
-		bad = append(bad, errors.New("the figures below are not what they must be"))
+		errs = append(errs, errors.New("the record counts are wrong"))
 	}
-	s.say("done: acked %d  in log %d  lost %d  duplicates %d  client errors 0  longest wait %s",
+	s.logf("done: acked %d  in log %d  lost %d  duplicates %d  client errors 0  longest wait %s",
 		len(s.acked), worst.InLog, worst.Lost, worst.Duplicates, time.Duration(s.counts.longest.Load()).Round(time.Millisecond))
-	if len(bad) > 0 {
-		return errors.Join(append(bad, errVerdict)...)
+	if len(errs) > 0 {
+		return errors.Join(append(errs, errVerdict)...)
 	}
 	return nil
 }

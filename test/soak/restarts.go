@@ -10,9 +10,9 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// trouble stops and restarts one node at a time, each only when all nodes are healthy. It alternates between
+// restartNodes stops and restarts one node at a time, each only when all nodes are healthy. It alternates between
 // leader and follower, and between kill and drain.
-func (s *soak) trouble(ctx, load context.Context) error {
+func (s *soak) restartNodes(ctx, load context.Context) error {
 	rng := rand.New(rand.NewPCG(s.seed, 1))
 	for round := 0; ; round++ {
 		if !wait.Until(time.Duration(3+rng.IntN(8))*time.Second, load.Done()) {
@@ -41,22 +41,22 @@ func (s *soak) trouble(ctx, load context.Context) error {
 		if err != nil {
 			return fmt.Errorf("%s %s: %w", what, victim.Name, err)
 		}
-		s.say("%s, %s", what, victim.Name)
-		s.counts.troubles.Add(1)
+		s.logf("%s, %s", what, victim.Name)
+		s.counts.restarts.Add(1)
 		if _, err := s.c.Leader(ctx); err != nil {
 			return err
 		}
-		if err := s.back(ctx, victim); err != nil {
+		if err := s.restart(ctx, victim); err != nil {
 			return err
 		}
 	}
 }
 
-func (s *soak) back(ctx context.Context, n *harness.Node) error {
+func (s *soak) restart(ctx context.Context, n *harness.Node) error {
 	if err := n.Start(); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, time.Minute, fmt.Errorf("%s was away for a minute", n.Name))
+	ctx, cancel := context.WithTimeoutCause(ctx, time.Minute, fmt.Errorf("%s was not ready after a minute", n.Name))
 	defer cancel()
 	return s.c.NodeReady(ctx, n)
 }
