@@ -20,14 +20,14 @@ import (
 	"github.com/logd-io/logd/pkg/telemetry"
 )
 
-const bound = 2 * time.Minute // only catches a hang; not a claim about speed
+const timeout = 2 * time.Minute // only catches a hang; not a claim about speed
 
 func TestMain(m *testing.M) { testutil.VerifyClusterMain(m) }
 
 // span is a span and the program that it came from.
 type span struct {
 	*otlp.Span
-	of string
+	program string
 }
 
 // receiver is an OTLP collector that keeps what it gets.
@@ -39,7 +39,7 @@ type receiver struct {
 	spans []span
 }
 
-func receive(t *testing.T) *receiver {
+func startReceiver(t *testing.T) *receiver {
 	t.Helper()
 	lis := testutil.Listen(t)
 	r := &receiver{url: "http://" + lis.Addr().String()}
@@ -53,15 +53,15 @@ func (r *receiver) Export(_ context.Context, req *collector.ExportTraceServiceRe
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, rs := range req.ResourceSpans {
-		of := ""
+		program := ""
 		for _, a := range rs.Resource.Attributes {
 			if a.Key == "service.name" {
-				of = a.Value.GetStringValue()
+				program = a.Value.GetStringValue()
 			}
 		}
 		for _, ss := range rs.ScopeSpans {
 			for _, s := range ss.Spans {
-				r.spans = append(r.spans, span{s, of})
+				r.spans = append(r.spans, span{s, program})
 			}
 		}
 	}
@@ -69,25 +69,25 @@ func (r *receiver) Export(_ context.Context, req *collector.ExportTraceServiceRe
 }
 
 // find returns the spans that satisfy the predicate.
-func (r *receiver) find(fits func(span) bool) (found []span) {
+func (r *receiver) find(match func(span) bool) (found []span) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, s := range r.spans {
-		if fits(s) {
+		if match(s) {
 			found = append(found, s)
 		}
 	}
 	return found
 }
 
-// below returns the children of parent with that program and name.
-func (r *receiver) below(parent span, of, name string) []span {
+// children returns the children of parent with that program and name.
+func (r *receiver) children(parent span, program, name string) []span {
 	return r.find(func(s span) bool {
-		return s.of == of && s.Name == name && string(s.ParentSpanId) == string(parent.SpanId) && string(s.TraceId) == string(parent.TraceId)
+		return s.program == program && s.Name == name && string(s.ParentSpanId) == string(parent.SpanId) && string(s.TraceId) == string(parent.TraceId)
 	})
 }
 
-func number(s span, key string) int64 {
+func intAttr(s span, key string) int64 {
 	for _, a := range s.Attributes {
 		if a.Key == key {
 			return a.Value.GetIntValue()
@@ -96,7 +96,7 @@ func number(s span, key string) int64 {
 	return -1
 }
 
-func words(s span, key string) string {
+func stringAttr(s span, key string) string {
 	for _, a := range s.Attributes {
 		if a.Key == key {
 			return a.Value.GetStringValue()
@@ -105,7 +105,7 @@ func words(s span, key string) string {
 	return ""
 }
 
-func traced(t *testing.T, program, url string, ratio float64) *telemetry.Tracing {
+func openTracing(t *testing.T, program, url string, ratio float64) *telemetry.Tracing {
 	t.Helper()
 	tracing, err := telemetry.OpenTracing(telemetry.TraceOptions{Program: program, Collector: telemetry.Collector{URL: url}, SampleRatio: ratio, Registerer: prometheus.NewRegistry()})
 	require.NoError(t, err)
@@ -118,9 +118,9 @@ func start(t *testing.T, url string, nodes int) *devcluster.Cluster {
 		AnyPort: true, Nodes: nodes, Heartbeat: time.Second,
 		Tracing: func(name string) *telemetry.Tracing {
 			if name == "proxy1" {
-				return traced(t, "logproxy", url, 0) // ratio 0: record only the traces that clients start
+				return openTracing(t, "logproxy", url, 0) // ratio 0: record only the traces that clients start
 			}
-			return traced(t, "logd", url, 0)
+			return openTracing(t, "logd", url, 0)
 		},
 	})
 	require.NoError(t, err)
@@ -133,12 +133,12 @@ func dial(t *testing.T, c *devcluster.Cluster, opts ...grpc.DialOption) logv1.Lo
 	return logv1.NewLogClient(testutil.Dial(t, c.Proxy(), nil, opts...))
 }
 
-func TestACallIsFollowedToItsCommit(t *testing.T) {
-	r := receive(t)
+func TestProduceIsTracedToItsCommit(t *testing.T) {
+	r := startReceiver(t)
 	c := start(t, r.url, 3)
-	client := traced(t, "client", r.url, 1)
+	client := openTracing(t, "client", r.url, 1)
 	log := dial(t, c, client.DialOptions()...)
-	ctx, cancel := context.WithTimeout(t.Context(), bound)
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
 	_, err := log.Produce(ctx, &logv1.ProduceRequest{Record: &logv1.Record{}}, grpc.WaitForReady(true))
 	require.NoError(t, err)
@@ -164,31 +164,33 @@ func TestACallIsFollowedToItsCommit(t *testing.T) {
 	require.NoError(t, client.Close())
 
 	served := r.find(func(s span) bool {
-		return s.of == "logproxy" && s.Name == "log.v1.Log/Produce" && s.Kind == otlp.Span_SPAN_KIND_SERVER
+		return s.program == "logproxy" && s.Name == "log.v1.Log/Produce" && s.Kind == otlp.Span_SPAN_KIND_SERVER
 	})
 	require.Len(t, served, 65)
 	linked, batched := map[string]bool{}, 0
-	for _, b := range r.find(func(s span) bool { return s.of == "logproxy" && s.Name == "append batch" }) {
+	for _, b := range r.find(func(s span) bool { return s.program == "logproxy" && s.Name == "append batch" }) {
 		first := slices.IndexFunc(served, func(s span) bool { return string(s.SpanId) == string(b.ParentSpanId) })
-		require.GreaterOrEqual(t, first, 0, "a batch is below one of its calls")
+		require.GreaterOrEqual(t, first, 0, "a batch's span is a child of one of its calls")
 		require.Equal(t, served[first].TraceId, b.TraceId)
-		root := r.find(func(s span) bool { return s.of == "client" && string(s.SpanId) == string(served[first].ParentSpanId) })
-		require.Len(t, root, 1, "and that below the client's own")
-		require.Len(t, b.Links, int(number(b, "logd.records")), "a link to each call")
+		root := r.find(func(s span) bool {
+			return s.program == "client" && string(s.SpanId) == string(served[first].ParentSpanId)
+		})
+		require.Len(t, root, 1, "that call's span is a child of the client's span")
+		require.Len(t, b.Links, int(intAttr(b, "logd.records")), "the batch links to each of its calls")
 		for _, l := range b.Links {
 			linked[string(l.SpanId)] = true
 		}
 		batched += len(b.Links)
-		require.NotEmpty(t, words(b, "logd.upstream"))
+		require.NotEmpty(t, stringAttr(b, "logd.upstream"))
 
-		on := r.below(b, "logd", "append")
-		require.Len(t, on, 1, "the node's part")
-		commits := r.below(on[0], "logd", "commit")
+		appends := r.children(b, "logd", "append")
+		require.Len(t, appends, 1, "the batch has one append span on the node")
+		commits := r.children(appends[0], "logd", "commit")
 		require.Len(t, commits, 1)
-		require.Equal(t, number(b, "logd.offset"), number(commits[0], "logd.offset"))
-		require.Positive(t, number(commits[0], "raft.term"))
-		require.Positive(t, number(commits[0], "raft.index"))
-		require.LessOrEqual(t, on[0].StartTimeUnixNano, commits[0].StartTimeUnixNano)
+		require.Equal(t, intAttr(b, "logd.offset"), intAttr(commits[0], "logd.offset"))
+		require.Positive(t, intAttr(commits[0], "raft.term"))
+		require.Positive(t, intAttr(commits[0], "raft.index"))
+		require.LessOrEqual(t, appends[0].StartTimeUnixNano, commits[0].StartTimeUnixNano)
 		require.Less(t, commits[0].StartTimeUnixNano, commits[0].EndTimeUnixNano)
 	}
 	require.Equal(t, 65, batched)
@@ -196,27 +198,27 @@ func TestACallIsFollowedToItsCommit(t *testing.T) {
 		require.True(t, linked[string(s.SpanId)], "every call is in a batch's links")
 	}
 
-	streams := r.find(func(s span) bool { return s.of == "logproxy" && s.Name == "log.v1.Log/ConsumeStream" })
+	streams := r.find(func(s span) bool { return s.program == "logproxy" && s.Name == "log.v1.Log/ConsumeStream" })
 	require.Len(t, streams, 1)
-	segments := r.below(streams[0], "logproxy", "stream segment")
+	segments := r.children(streams[0], "logproxy", "stream segment")
 	require.NotEmpty(t, segments) // more than one if a node was slow and the stream moved on
-	end65, onNode := false, 0
+	reachedEnd, onNode := false, 0
 	for _, seg := range segments {
-		fetches := r.below(seg, "logproxy", "node.v1.Node/FetchStream")
+		fetches := r.children(seg, "logproxy", "node.v1.Node/FetchStream")
 		require.Len(t, fetches, 1)
-		onNode += len(r.below(fetches[0], "logd", "node.v1.Node/FetchStream"))
-		end65 = end65 || number(seg, "logd.next_offset") == 65
+		onNode += len(r.children(fetches[0], "logd", "node.v1.Node/FetchStream"))
+		reachedEnd = reachedEnd || intAttr(seg, "logd.next_offset") == 65
 	}
-	require.True(t, end65, "a segment goes to where the stream came")
-	require.Positive(t, onNode, "on the node, too")
-	require.Empty(t, r.find(func(s span) bool { return s.Name == "node.v1.Node/Append" || s.Name == "node.v1.Node/WatchCluster" }), "what never ends has no span")
+	require.True(t, reachedEnd, "a segment ends at the stream's last offset")
+	require.Positive(t, onNode, "the node also records a span for the fetch")
+	require.Empty(t, r.find(func(s span) bool { return s.Name == "node.v1.Node/Append" || s.Name == "node.v1.Node/WatchCluster" }), "long-lived internal streams have no span")
 }
 
 // If the client does not ask for a trace and the servers start none themselves, nothing is recorded.
 func TestNoSpanIsRecordedUnlessATraceIsRequested(t *testing.T) {
-	r := receive(t)
+	r := startReceiver(t)
 	c := start(t, r.url, 1)
-	ctx, cancel := context.WithTimeout(t.Context(), bound)
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
 	_, err := dial(t, c).Produce(ctx, &logv1.ProduceRequest{Record: &logv1.Record{}}, grpc.WaitForReady(true))
 	require.NoError(t, err)
@@ -225,16 +227,16 @@ func TestNoSpanIsRecordedUnlessATraceIsRequested(t *testing.T) {
 }
 
 // If the collector is unreachable, spans are lost but calls are not affected.
-func TestACollectorThatIsNotThereHarmsNothing(t *testing.T) {
+func TestUnreachableCollectorDoesNotAffectCalls(t *testing.T) {
 	silent := testutil.Listen(t) // takes connections and says nothing
 	defer silent.Close()
 	gone := testutil.UnusedAddr(t)
 	for name, url := range map[string]string{"refuses": "http://" + gone, "silent": "http://" + silent.Addr().String()} {
 		t.Run(name, func(t *testing.T) {
 			c := start(t, url, 1)
-			client := traced(t, "client", url, 1)
+			client := openTracing(t, "client", url, 1)
 			log := dial(t, c, client.DialOptions()...)
-			ctx, cancel := context.WithTimeout(t.Context(), bound)
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			defer cancel()
 			for range 500 {
 				_, err := log.Produce(ctx, &logv1.ProduceRequest{Record: &logv1.Record{}}, grpc.WaitForReady(true))
@@ -243,7 +245,7 @@ func TestACollectorThatIsNotThereHarmsNothing(t *testing.T) {
 			begin := time.Now()
 			require.NoError(t, c.Close())
 			require.NoError(t, client.Close())
-			require.Less(t, time.Since(begin), bound/2, "the end does not wait for it")
+			require.Less(t, time.Since(begin), timeout/2, "Close does not wait for the collector")
 		})
 	}
 }
