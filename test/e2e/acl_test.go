@@ -1,7 +1,6 @@
 package e2e_test
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -70,14 +69,7 @@ func startACLCluster(t *testing.T) *aclCluster {
 	for _, name := range []string{"alice", "bob", "carol"} {
 		require.NoError(t, p.AddCert(tlsconf.RoleClient, name))
 	}
-	var err error
-	p.gateway, err = p.AddProxy("")
-	require.NoError(t, err)
-	tls := filepath.Join(filepath.Dir(p.file), "gateway.hcl")
-	cert := p.Cert(p.gateway.Name)
-	require.NoError(t, os.WriteFile(tls, fmt.Appendf(nil, "listener {\n  tls {\n    ca_file = %q\n    cert_file = %q\n    key_file = %q\n  }\n}\n",
-		cert.CA, cert.Cert, cert.Key), 0o600))
-	p.gateway.Args = append(p.gateway.Args, "-config", tls)
+	p.gateway = p.addGateway("")
 	for _, principal := range []string{"alice", "bob"} {
 		_, err := p.AddProxy(fmt.Sprintf("principal = %q\n", principal))
 		require.NoError(t, err)
@@ -95,9 +87,7 @@ func (p *aclCluster) writePolicy(text string) {
 // conns returns a client's connections through the gateway, through a sidecar, and straight to the leader.
 func (p *aclCluster) conns(name string, sidecar int) map[string]*grpc.ClientConn {
 	p.t.Helper()
-	gateway, err := p.DialProxy(name, p.gateway)
-	require.NoError(p.t, err)
-	p.t.Cleanup(func() { _ = gateway.Close() })
+	gateway := p.closeOnCleanup(p.DialProxy(name, p.gateway))
 	return map[string]*grpc.ClientConn{
 		"gateway": gateway, "sidecar": p.naiveTo(p.Proxy[sidecar]),
 		"leader": p.dial(name, p.leader()),
@@ -149,18 +139,11 @@ func (p *aclCluster) awaitAuditLine(parts ...string) {
 	p.t.Helper()
 	p.until("an audit line with "+strings.Join(parts, " "), func() error {
 		for _, n := range p.Nodes {
-			f, err := os.Open(n.Log)
+			text, err := os.ReadFile(n.Log)
 			if err != nil {
 				return err
 			}
-			defer f.Close()
-		lines:
-			for lines := bufio.NewScanner(f); lines.Scan(); {
-				for _, part := range parts {
-					if !strings.Contains(lines.Text(), part) {
-						continue lines
-					}
-				}
+			if countLines(string(text), parts...) > 0 {
 				return nil
 			}
 		}

@@ -25,6 +25,12 @@ func (w *world) changeAddress(n *harness.Node, host string) {
 		}
 	}
 	require.NoError(w.t, os.WriteFile(n.Config, []byte(strings.Join(lines, "\n")), 0o600))
+	w.setHost(n, host)
+}
+
+// setHost changes the host in the addresses at which the test reaches n.
+func (w *world) setHost(n *harness.Node, host string) {
+	w.t.Helper()
 	for _, addr := range []*string{&n.RPC, &n.Gossip, &n.Admin} {
 		_, port, err := net.SplitHostPort(*addr)
 		require.NoError(w.t, err)

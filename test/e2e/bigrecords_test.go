@@ -9,7 +9,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/test/harness"
 )
 
 // A leader that has one follower left stays leader while 64 clients produce records near the size limit.
@@ -23,9 +22,7 @@ func TestLongBigRecordsWithANodeDown(t *testing.T) {
 	var produced atomic.Int64
 	end := time.Now().Add(10 * time.Second)
 	for range 64 {
-		conn, err := harness.Naive(w.proxy.Addr)
-		require.NoError(t, err)
-		t.Cleanup(func() { _ = conn.Close() })
+		conn := w.naiveTo(w.proxy)
 		all.Go(func() {
 			big := &logv1.ProduceRequest{Record: &logv1.Record{Value: make([]byte, 1<<20-8<<10)}}
 			for time.Now().Before(end) {

@@ -28,6 +28,14 @@ func (w *world) boot(nodes ...*harness.Node) {
 	}
 }
 
+// stop sends SIGTERM to n, and requires that n exits with code 0 within waitTimeout.
+func (w *world) stop(n *harness.Node) {
+	w.t.Helper()
+	ctx, cancel := w.withTimeout(waitTimeout)
+	defer cancel()
+	require.NoError(w.t, n.Stop(ctx))
+}
+
 // kill sends SIGKILL to each of the nodes that is running.
 func (w *world) kill(nodes ...*harness.Node) {
 	w.t.Helper()

@@ -85,9 +85,7 @@ func (w *world) injectFaults(rng *rand.Rand, length time.Duration, failed <-chan
 		case 2:
 			w.suspend(downtime, n.Process)
 		case 3:
-			ctx, cancel := context.WithTimeout(w.ctx, waitTimeout)
-			require.NoError(t, n.Stop(ctx))
-			cancel()
+			w.stop(n)
 			require.NoError(t, n.Process.Start())
 		case 4:
 			w.transferToRandomNode(rng)
@@ -106,14 +104,14 @@ func (w *world) injectFaults(rng *rand.Rand, length time.Duration, failed <-chan
 			require.NoError(t, second.Kill())
 			w.pause(downtime / 4)
 			require.NoError(t, second.Start())
-			ctx, cancel := context.WithTimeout(w.ctx, waitTimeout)
+			ctx, cancel := w.withTimeout(waitTimeout)
 			require.NoError(t, w.ProxyReady(ctx, second))
 			cancel()
 		case 9:
 			w.suspend(downtime, second.Process)
 		}
 		for _, n := range w.Nodes {
-			ctx, cancel := context.WithTimeout(w.ctx, waitTimeout)
+			ctx, cancel := w.withTimeout(waitTimeout)
 			require.NoError(t, w.NodeReady(ctx, n))
 			cancel()
 		}

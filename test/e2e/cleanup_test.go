@@ -122,12 +122,7 @@ func TestLongDeadServersAreReplaced(t *testing.T) {
 	old := w.leader()
 	_, err := nodev1.NewNodeClient(w.dial("admin", old)).TransferLeadership(w.ctx, &nodev1.TransferLeadershipRequest{})
 	require.NoError(t, err)
-	w.until("another node leads", func() error {
-		if w.leader() == old {
-			return fmt.Errorf("%s still leads", old.Name)
-		}
-		return nil
-	})
+	w.awaitLeaderChange(old)
 	w.awaitLongDead(grace, firstDead)
 	require.Equal(t, before, w.peers())
 
@@ -191,9 +186,7 @@ func TestLongADeadServerThatGossipDoesNotKnowIsReplaced(t *testing.T) {
 		if n == f {
 			continue
 		}
-		ctx, cancel := w.withTimeout(waitTimeout)
-		require.NoError(t, n.Stop(ctx))
-		cancel()
+		w.stop(n)
 		require.NoError(t, n.Process.Start())
 		require.NoError(t, w.NodeReady(w.ctx, n))
 	}

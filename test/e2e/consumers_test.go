@@ -122,10 +122,8 @@ func outputTopics(topic string) []string { return []string{topic + ".left", topi
 // outputRequest returns a batch that appends value to both output topics and, with the done token, marks an input
 // record as finished.
 func outputRequest(topic string, value []byte, done string) *logv1.ProduceBatchRequest {
-	req := &logv1.ProduceBatchRequest{Done: done}
-	for _, out := range outputTopics(topic) {
-		req.Parts = append(req.Parts, &logv1.TopicRecords{Topic: out, Records: []*logv1.Record{{Value: value}}})
-	}
+	req := batchToEach(string(value), outputTopics(topic))
+	req.Done = done
 	return req
 }
 

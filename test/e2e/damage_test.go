@@ -179,10 +179,8 @@ func TestADamagedLeaderHandsOverAndIsRepaired(t *testing.T) {
 	}
 	l := w.leader()
 	require.Zero(t, w.metric(l, "logd_replica_damages_total"))
-	names, err := filepath.Glob(filepath.Join(l.DataDir, "raft", "log", "*.seg"))
-	require.NoError(t, err)
 	flipped := false
-	for _, name := range names {
+	for _, name := range segmentFiles(t, l) {
 		b, err := os.ReadFile(name)
 		require.NoError(t, err)
 		if at := bytes.Index(b, []byte(marker)); at >= 0 {
@@ -211,12 +209,7 @@ func TestADamagedLeaderHandsOverAndIsRepaired(t *testing.T) {
 		return nil
 	})
 	require.True(t, refused, "the leader refuses to serve the damaged record")
-	w.until("another node leads", func() error {
-		if w.leader() == l {
-			return errors.New("not yet")
-		}
-		return nil
-	})
+	w.awaitLeaderChange(l)
 	w.awaitRepaired(l)
 	resp, err := direct.Consume(w.ctx, &logv1.ConsumeRequest{Offset: off})
 	require.NoError(t, err)

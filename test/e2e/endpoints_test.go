@@ -51,7 +51,7 @@ func TestReleasedEndpoints(t *testing.T) {
 		// Some keys appear only after a node has heard of the others.
 		released := promises.Released(t, "json")
 		seen := map[string]bool{}
-		ctx, cancel := context.WithTimeout(w.ctx, waitTimeout)
+		ctx, cancel := w.withTimeout(waitTimeout)
 		defer cancel()
 		err := harness.Until(ctx, func() error {
 			lines, err := w.collectJSONKeys(w.leader())

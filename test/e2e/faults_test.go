@@ -1,13 +1,14 @@
 package e2e_test
 
 import (
-	"context"
 	"fmt"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/test/harness"
 )
 
 func TestLeaderKilled(t *testing.T) {
@@ -67,16 +68,7 @@ func TestLeaderPaused(t *testing.T) {
 	tr.more(300)
 	<-paused.C
 	require.NoError(t, leader.Signal(syscall.SIGCONT))
-	w.until("the paused node follows", func() error {
-		st, err := w.Stats(w.ctx, leader)
-		if err != nil {
-			return err
-		}
-		if st.GetState() != "follower" || !st.GetReady() {
-			return fmt.Errorf("the node is %s, ready %t", st.GetState(), st.GetReady())
-		}
-		return nil
-	})
+	w.awaitFollower(leader)
 	tr.more(200)
 	tr.finish()
 }
@@ -109,9 +101,7 @@ func TestRollingRestart(t *testing.T) {
 	tr := w.load()
 	tr.more(200)
 	for _, n := range w.Nodes {
-		ctx, cancel := context.WithTimeout(w.ctx, waitTimeout)
-		require.NoError(t, n.Stop(ctx))
-		cancel()
+		w.stop(n)
 		tr.more(100)
 		require.NoError(t, n.Process.Start())
 		require.NoError(t, w.NodeReady(w.ctx, n))
@@ -125,12 +115,7 @@ func TestNodeJoinsRunningCluster(t *testing.T) {
 	w := start(t)
 	tr := w.load()
 	tr.more(300)
-	n, err := w.AddNode(0)
-	require.NoError(t, err)
-	require.NoError(t, n.Process.Start())
-	require.NoError(t, w.NodeReady(w.ctx, n))
-	id := w.stats(n).GetNodeId()
-	w.awaitVoter(id)
+	w.join()
 	tr.more(100)
 	tr.finish()
 }
@@ -158,4 +143,30 @@ func TestWipedNodeRejoins(t *testing.T) {
 	w.rejoinEmpty(w.follower())
 	tr.more(100)
 	tr.finish()
+}
+
+// awaitFollower waits until n is a follower and is ready.
+func (w *world) awaitFollower(n *harness.Node) {
+	w.t.Helper()
+	w.until(n.Name+" follows", func() error {
+		st, err := w.Stats(w.ctx, n)
+		if err != nil {
+			return err
+		}
+		if st.GetState() != "follower" || !st.GetReady() {
+			return fmt.Errorf("the node is %s, ready %t", st.GetState(), st.GetReady())
+		}
+		return nil
+	})
+}
+
+// awaitLeaderChange waits until w.leader returns a node other than old.
+func (w *world) awaitLeaderChange(old *harness.Node) {
+	w.t.Helper()
+	w.until("another node leads", func() error {
+		if w.leader() == old {
+			return fmt.Errorf("%s still leads", old.Name)
+		}
+		return nil
+	})
 }

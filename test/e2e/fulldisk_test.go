@@ -162,12 +162,7 @@ func TestSystemFullDisk(t *testing.T) {
 	d.awaitProduces(naive)
 	term := d.stats(d.leader()).GetTerm()
 	leader := d.leader()
-	var followers []*harness.Node
-	for _, n := range c.Nodes {
-		if n != leader {
-			followers = append(followers, n)
-		}
-	}
+	followers := d.others(leader)
 	direct := d.dial("client", leader)
 
 	t.Log("one follower's disk is full")
@@ -205,12 +200,7 @@ func TestSystemFullDisk(t *testing.T) {
 
 	t.Log("only the leader is low on space, and it transfers leadership")
 	d.fill(leader, 8<<20)
-	d.until("another node leads", func() error {
-		if d.leader() == leader {
-			return errors.New("the node still leads")
-		}
-		return nil
-	})
+	d.awaitLeaderChange(leader)
 	d.awaitProduces(naive)
 	d.free(leader)
 	d.awaitDiskLow(leader, false)

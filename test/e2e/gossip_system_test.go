@@ -3,7 +3,6 @@
 package e2e_test
 
 import (
-	"errors"
 	"fmt"
 	"os/exec"
 	"testing"
@@ -111,20 +110,10 @@ func TestSystemGossipBlocked(t *testing.T) {
 	})
 	// A leader that restarted meanwhile does not know the blocked node in gossip at all, and contacts that node at its
 	// last known address.
-	ctx, cancel := w.withTimeout(waitTimeout)
-	defer cancel()
-	require.NoError(t, old.Stop(ctx))
+	w.stop(old)
 	require.NoError(t, old.Process.Start())
 	require.NoError(t, w.NodeReady(w.ctx, old))
-	oldID := w.stats(old).GetNodeId()
-	w.until(old.Name+" leads", func() error {
-		leader := w.leader()
-		if leader == old {
-			return nil
-		}
-		_, err := nodev1.NewNodeClient(w.dial("admin", leader)).TransferLeadership(w.ctx, &nodev1.TransferLeadershipRequest{TargetId: oldID})
-		return errors.Join(fmt.Errorf("%s does", leader.Name), err)
-	})
+	w.elect(old)
 	w.requireRaftUnchanged(func() {
 		s := w.awaitHealth("is unknown in gossip and stable for 5 s", id, func(s *nodev1.ServerHealth) bool {
 			return s.GetGossip() == "unknown" && s.GetStableMs() > (5*time.Second).Milliseconds()

@@ -142,11 +142,8 @@ func (w *world) keyringCommand(args []string) *exec.Cmd {
 // keyring runs logd keyring, which must succeed.
 func (w *world) keyring(args ...string) (keys []ringKey) {
 	w.t.Helper()
-	var out, errs bytes.Buffer
-	cmd := w.keyringCommand(args)
-	cmd.Stdout, cmd.Stderr = &out, &errs
-	require.NoError(w.t, cmd.Run(), "%v: %s", args, errs.String())
-	require.NoError(w.t, json.Unmarshal(out.Bytes(), &keys))
+	out := testutil.Output(w.t, w.keyringCommand(args))
+	require.NoError(w.t, json.Unmarshal([]byte(out), &keys))
 	return keys
 }
 

@@ -1,7 +1,6 @@
 package e2e_test
 
 import (
-	"context"
 	"fmt"
 
 	"github.com/stretchr/testify/require"
@@ -27,7 +26,7 @@ func (w *world) gauge(admin, series string) float64 {
 
 // metric returns a series of a node. It returns 0 if the node lacks the series or does not answer.
 func (w *world) metric(n *harness.Node, series string) float64 {
-	ctx, cancel := context.WithTimeout(w.ctx, waitTimeout)
+	ctx, cancel := w.withTimeout(waitTimeout)
 	defer cancel()
 	values, _ := harness.Metrics(ctx, n.Admin) // the node may not be up yet
 	return values[series]
@@ -35,7 +34,7 @@ func (w *world) metric(n *harness.Node, series string) float64 {
 
 // hasMetric returns nil if the process with that admin address has the series with that value.
 func (w *world) hasMetric(admin, series string, want float64) error {
-	ctx, cancel := context.WithTimeout(w.ctx, waitTimeout)
+	ctx, cancel := w.withTimeout(waitTimeout)
 	defer cancel()
 	values, err := harness.Metrics(ctx, admin)
 	if err != nil {

@@ -90,7 +90,19 @@ func TestStreamsMove(t *testing.T) {
 		return nil
 	}
 
-	// A record every few milliseconds.
+	awaitStreams := func(next uint64) {
+		t.Helper()
+		w.until("the streams have caught up", func() error {
+			for i, m := range streams {
+				if at := m.next.Load(); at < next {
+					return errors.Join(checkStreams(), fmt.Errorf("stream %d is at %d of %d", i, at, next))
+				}
+			}
+			return checkStreams()
+		})
+	}
+
+	// Produce a record every few milliseconds.
 	var acked atomic.Uint64
 	stop, stopped := make(chan struct{}), make(chan error, 1)
 	wg.Go(func() {
@@ -130,9 +142,7 @@ func TestStreamsMove(t *testing.T) {
 		case "stopped":
 			w.suspend(time.Second+down, n.Process)
 		case "drained":
-			ctx, cancel := context.WithTimeout(w.ctx, waitTimeout)
-			require.NoError(t, n.Stop(ctx))
-			cancel()
+			w.stop(n)
 			require.NoError(t, n.Process.Start())
 		case "leader changed":
 			w.transferToRandomNode(rng)
@@ -149,15 +159,7 @@ func TestStreamsMove(t *testing.T) {
 			}
 		}
 		w.until(n.Name+" is ready", func() error { return errors.Join(checkStreams(), w.NodeReady(w.ctx, n)) })
-		want := acked.Load()
-		w.until("the streams have caught up", func() error {
-			for i, m := range streams {
-				if at := m.next.Load(); at < want {
-					return errors.Join(checkStreams(), fmt.Errorf("stream %d is at %d of %d", i, at, want))
-				}
-			}
-			return checkStreams()
-		})
+		awaitStreams(acked.Load())
 		events[kind]++
 		movesByKind[kind] += moveCount() - before
 	}
@@ -170,14 +172,7 @@ func TestStreamsMove(t *testing.T) {
 	for _, rec := range recs {
 		want = updateChecksum(want, rec.GetValue())
 	}
-	w.until("every stream has read all records", func() error {
-		for i, m := range streams {
-			if at := m.next.Load(); at < next {
-				return errors.Join(checkStreams(), fmt.Errorf("stream %d is at %d of %d", i, at, next))
-			}
-		}
-		return checkStreams()
-	})
+	awaitStreams(next)
 	for i, m := range streams {
 		require.Equal(t, next, m.next.Load(), "stream %d", i)
 		require.Equal(t, want, m.sum.Load(), "stream %d", i)

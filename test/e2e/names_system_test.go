@@ -4,7 +4,6 @@ package e2e_test
 
 import (
 	"fmt"
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -88,11 +87,7 @@ func (w *world) readdress(h *hosts, dns *hostsFile, n *harness.Node, i int) {
 	ns := fmt.Sprintf("h%d", w.hostNumber(n))
 	h.ip(fmt.Sprintf("-n %s addr del %s/24 dev eth0", ns, hostOf(w.t, n.RPC)))
 	h.ip(fmt.Sprintf("-n %s addr add %s/24 dev eth0", ns, h.Address(i)))
-	for _, addr := range []*string{&n.RPC, &n.Gossip, &n.Admin} {
-		_, port, err := net.SplitHostPort(*addr)
-		require.NoError(w.t, err)
-		*addr = net.JoinHostPort(h.Address(i), port)
-	}
+	w.setHost(n, h.Address(i))
 	dns.set(n.Name+".test", h.Address(i))
 }
 

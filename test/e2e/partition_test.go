@@ -4,7 +4,6 @@ package e2e_test
 
 import (
 	"errors"
-	"fmt"
 	"slices"
 	"testing"
 
@@ -42,17 +41,15 @@ func (w *world) leaderOtherThan(old *harness.Node) (leader *harness.Node) {
 	return leader
 }
 
-func (w *world) awaitFollower(n *harness.Node) {
+// awaitStepDown waits until n no longer considers itself the leader.
+func (w *world) awaitStepDown(n *harness.Node) {
 	w.t.Helper()
-	w.until(n.Name+" follows", func() error {
+	w.until(n.Name+" steps down", func() error {
 		st, err := w.Stats(w.ctx, n)
-		if err != nil {
-			return err
+		if err == nil && st.GetState() == "leader" {
+			err = errors.New("the node still leads")
 		}
-		if st.GetState() != "follower" || !st.GetReady() {
-			return fmt.Errorf("the node is %s, ready %t", st.GetState(), st.GetReady())
-		}
-		return nil
+		return err
 	})
 }
 
@@ -123,16 +120,7 @@ func TestSystemMajorityLost(t *testing.T) {
 			h.cut(w.hostNumber(n))
 		}
 	}
-	w.until("the leader steps down", func() error {
-		st, err := w.Stats(w.ctx, leader)
-		if err != nil {
-			return err
-		}
-		if st.GetState() == "leader" {
-			return errors.New("the node still leads")
-		}
-		return nil
-	})
+	w.awaitStepDown(leader)
 	acked := tr.Acked()
 	for _, i := range cut {
 		h.reconnect(i)

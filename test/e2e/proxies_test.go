@@ -97,12 +97,7 @@ func TestSeveralProxies(t *testing.T) {
 			_, err := lossy.Produce(ctx, rec(value))
 			result <- err
 		}()
-		w.until("the record is committed", func() error {
-			if st, err := w.Stats(w.ctx, w.leader()); err != nil || st.GetVisible() > at {
-				return err
-			}
-			return errors.New("not committed yet")
-		})
+		w.awaitCommitted(at)
 		require.NoError(t, proxies[0].Kill())
 		cancel()
 		require.Error(t, <-result, "the client must not receive the answer")
@@ -131,4 +126,15 @@ func TestSeveralProxies(t *testing.T) {
 	}
 	_, report := w.verifyHistory(r, 0, put(clients[0], "", "last")+1)
 	require.Equal(t, 4, report.Unknown, "only the four calls with lost answers have an unknown outcome")
+}
+
+// awaitCommitted waits until the record at the given position is visible at the leader.
+func (w *world) awaitCommitted(position uint64) {
+	w.t.Helper()
+	w.until("the record is committed", func() error {
+		if st, err := w.Stats(w.ctx, w.leader()); err != nil || st.GetVisible() > position {
+			return err
+		}
+		return errors.New("not committed yet")
+	})
 }

@@ -2,7 +2,6 @@ package e2e_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -26,9 +25,7 @@ func startTwoProxies(t *testing.T) (w *world, proxies [2]*harness.Proxy, clients
 	for i := range proxies {
 		p, err := w.AddProxy("principal = \"app\"\n")
 		require.NoError(t, err)
-		conn, err := harness.Naive(p.Addr)
-		require.NoError(t, err)
-		t.Cleanup(func() { _ = conn.Close() })
+		conn := w.naiveTo(p)
 		proxies[i], clients[i] = p, logv1.NewLogClient(conn)
 	}
 	w.up()
@@ -130,12 +127,7 @@ func TestWithoutARequestIDAtLeastOnce(t *testing.T) {
 		_, err := lossy.Produce(ctx, rec)
 		result <- err
 	}()
-	w.until("the record is committed", func() error {
-		if st, err := w.Stats(w.ctx, w.leader()); err != nil || st.GetVisible() > 1 {
-			return err
-		}
-		return errors.New("not committed yet")
-	})
+	w.awaitCommitted(1)
 	require.NoError(t, proxies[0].Kill())
 	cancel()
 	require.Error(t, <-result, "the client must not receive the answer")

@@ -164,9 +164,9 @@ func appendFixedBatch(t *testing.T, w *world) *nodev1.AppendResponse {
 func produceWithRequestID(t *testing.T, w *world, value string) (offset uint64) {
 	t.Helper()
 	ctx := metadata.AppendToOutgoingContext(w.ctx, "logd-request-id", value)
-	resp, err := logv1.NewLogClient(w.naive()).Produce(ctx, &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte(value)}})
+	offset, err := produce(ctx, w.naive(), value)
 	require.NoError(t, err)
-	return resp.GetOffset()
+	return offset
 }
 
 // writeReleaseArchive makes an archive with the current programs. It has everything that a data directory can

@@ -1,7 +1,6 @@
 package e2e_test
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"strings"
@@ -46,9 +45,7 @@ func (w *world) retire(n *harness.Node) {
 		_, err := nodev1.NewNodeClient(w.dial("admin", leader)).RemovePeer(w.ctx, &nodev1.RemovePeerRequest{Id: id})
 		return err
 	})
-	ctx, cancel := context.WithTimeout(w.ctx, waitTimeout)
-	defer cancel()
-	require.NoError(w.t, n.Stop(ctx))
+	w.stop(n)
 }
 
 // Every node is replaced in turn, including the nodes in the proxy's configuration. Naive clients notice

@@ -30,13 +30,7 @@ func requireCopyExits(w *world, copyBin string) {
 	tr.more(200)
 	f := w.follower()
 	id := w.stats(f).GetNodeId()
-	stop := func() {
-		t.Helper()
-		ctx, cancel := w.withTimeout(waitTimeout)
-		defer cancel()
-		require.NoError(t, f.Stop(ctx))
-	}
-	stop()
+	w.stop(f)
 	second := w.cloneNode(f, copyBin)
 	start := func(p *harness.Process) {
 		t.Helper()
@@ -80,7 +74,7 @@ func requireCopyExits(w *world, copyBin string) {
 	w.requireRaftUnchanged(func() {
 		for _, order := range orders {
 			if f.Running() {
-				stop()
+				w.stop(f)
 			}
 			order.start()
 			w.requireNameConflict(second, id, order.when)

@@ -3,7 +3,6 @@
 package e2e_test
 
 import (
-	"errors"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -28,13 +27,7 @@ func TestSystemLeaderLostByFollowersOnly(t *testing.T) {
 			}
 		}
 		w.leaderOtherThan(old)
-		w.until("the old leader steps down", func() error {
-			st, err := w.Stats(w.ctx, old)
-			if err == nil && st.GetState() == "leader" {
-				err = errors.New("the node still leads")
-			}
-			return err
-		})
+		w.awaitStepDown(old)
 		for i := range w.Nodes {
 			if w.Nodes[i] != old {
 				h.unblockOneWay(w.hostNumber(old), i+1)

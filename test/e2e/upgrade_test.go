@@ -1,7 +1,6 @@
 package e2e_test
 
 import (
-	"context"
 	"os"
 	"path/filepath"
 	"testing"
@@ -89,9 +88,7 @@ func oldPrograms(t *testing.T) string {
 // restart stops a node, starts it with the program in that folder, and waits until it is ready.
 func (w *world) restart(n *harness.Node, programs string) {
 	w.t.Helper()
-	ctx, cancel := context.WithTimeout(w.ctx, waitTimeout)
-	defer cancel()
-	require.NoError(w.t, n.Stop(ctx))
+	w.stop(n)
 	n.Path = filepath.Join(programs, "logd")
 	require.NoError(w.t, n.Start())
 	require.NoError(w.t, w.NodeReady(w.ctx, n))

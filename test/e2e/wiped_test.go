@@ -70,13 +70,8 @@ func TestTheMajorityIsWiped(t *testing.T) {
 	w := start(t)
 	uuid := w.awaitCluster(w.Nodes...)
 	survivor := w.follower()
-	var lost []*harness.Node
+	lost := w.others(survivor)
 	w.kill(w.Nodes...)
-	for _, n := range w.Nodes {
-		if n != survivor {
-			lost = append(lost, n)
-		}
-	}
 	w.wipe(lost...)
 	w.boot(lost...)
 	for _, n := range lost {

@@ -6,10 +6,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -200,7 +202,7 @@ func TestSystemZooKeeper(t *testing.T) {
 	require.NoError(t, victim.Stop(z.ctx))
 	found, err = z.members() // no wait: the node has deregistered itself
 	require.NoError(t, err)
-	require.NotContains(t, values(found), victim.RPC)
+	require.NotContains(t, slices.Collect(maps.Values(found)), victim.RPC)
 	z.requireServes("with one stopped")
 	z.boot(victim)
 	z.awaitRegistered(z.Nodes...)
@@ -235,13 +237,6 @@ func TestSystemZooKeeper(t *testing.T) {
 	require.NoError(t, z.proxy.Start())
 	require.NoError(t, z.ProxyReady(z.ctx, z.proxy))
 	z.requireServes("in the end")
-}
-
-func values(m map[string]string) (all []string) {
-	for _, v := range m {
-		all = append(all, v)
-	}
-	return all
 }
 
 // Registration works over mutual TLS, and ZooKeeper refuses a client without a certificate.
@@ -284,7 +279,7 @@ func TestSystemZooKeeperHasAGateway(t *testing.T) {
 	})
 	source, err := tlsconf.Load(z.Cert("client"))
 	require.NoError(t, err)
-	c, err := client.Dial(values(found)[0], source.Client(tlsconf.ALPNgRPC, tlsconf.RoleProxy, gateway.Name))
+	c, err := client.Dial(slices.Collect(maps.Values(found))[0], source.Client(tlsconf.ALPNgRPC, tlsconf.RoleProxy, gateway.Name))
 	require.NoError(t, err)
 	defer c.Close()
 	_, err = c.Produce(z.ctx, &logv1.Record{Value: []byte("found")})
