@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"hash/crc32"
 	"path"
+	"strings"
 )
 
 // The checks that catch bugs.
@@ -28,7 +29,7 @@ func withFault(f func() faultHook) func(*config) { return func(c *config) { c.ne
 // skipOp plants a hook that skips one kind of operation on files with the suffix.
 func skipOp(kind, suffix string) func(*config) {
 	return withFault(func() faultHook {
-		return func(_ *disk, e *event) bool { return e.kind == kind && is(e.name, suffix) }
+		return func(_ *disk, e *event) bool { return e.kind == kind && strings.HasSuffix(e.name, suffix) }
 	})
 }
 
@@ -71,7 +72,7 @@ func findBug(name string) (bug, bool) {
 func sealUnsynced() faultHook {
 	const written, sealed = 1, 2
 	return func(_ *disk, e *event) bool {
-		if !is(e.name, ".seg") || e.file == nil {
+		if !strings.HasSuffix(e.name, ".seg") || e.file == nil {
 			return false
 		}
 		switch e.kind {
@@ -91,11 +92,11 @@ func sealUnsynced() faultHook {
 }
 
 func nameUnsynced() faultHook {
-	return dirUnsynced(func(e *event) bool { return e.kind == "rename" && is(e.to, ".seg") })
+	return dirUnsynced(func(e *event) bool { return e.kind == "rename" && strings.HasSuffix(e.to, ".seg") })
 }
 
 func removalUnsynced() faultHook {
-	return dirUnsynced(func(e *event) bool { return e.kind == "remove" && is(e.name, ".seg") })
+	return dirUnsynced(func(e *event) bool { return e.kind == "remove" && strings.HasSuffix(e.name, ".seg") })
 }
 
 // dirUnsynced skips the first directory sync that follows each event for which the given function returns true.
@@ -114,7 +115,7 @@ func dirUnsynced(after func(*event) bool) faultHook {
 // rewriteSkipped skips writes of bytes that the segment already has.
 func rewriteSkipped() faultHook {
 	return func(_ *disk, e *event) bool {
-		if e.kind != "write" || !is(e.name, ".seg") {
+		if e.kind != "write" || !strings.HasSuffix(e.name, ".seg") {
 			return false
 		}
 		b := make([]byte, len(e.data))
@@ -132,7 +133,7 @@ func startLast() faultHook {
 		case e.kind == "rename" && (e.to == "start" || e.to == "start.copy" && len(held) > 0):
 			held = append(held, *e)
 			return true
-		case e.kind == "remove" && is(e.name, ".seg"):
+		case e.kind == "remove" && strings.HasSuffix(e.name, ".seg"):
 			removed = true
 			return false
 		case len(held) == 0 || e.kind != "syncdir":
@@ -155,7 +156,7 @@ func omitFloor() faultHook {
 	patch := func(data []byte, floor, end int) []byte {
 		b := bytes.Clone(data)
 		clear(b[floor : floor+8])
-		binary.LittleEndian.PutUint32(b[end:], crc32.Checksum(b[:end], crc32.MakeTable(crc32.Castagnoli)))
+		binary.LittleEndian.PutUint32(b[end:], crc32.Checksum(b[:end], castagnoli))
 		return b
 	}
 	return func(_ *disk, e *event) bool {

@@ -179,7 +179,7 @@ func (s *session) syncOffsets() error {
 
 // startAt returns a log start that lies just after the published batch b.
 func startAt(m *model, b commitlog.Applied) commitlog.Start {
-	return commitlog.Start{Index: b.Index, Term: m.term(b.Index), Offset: b.FirstOffset + uint64(b.Count)}
+	return commitlog.Start{Index: b.Index, Term: m.term(b.Index), Offset: batchEnd(b)}
 }
 
 func (s *session) setStart() error {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"strings"
 
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/raftstore"
@@ -58,7 +59,7 @@ func (s *session) flip() (what string, err error) {
 		}
 		for _, n := range names {
 			name := path.Join(dir, n)
-			if info, err := s.mem.Stat(name); err == nil && info.Size > 0 && !is(n, ".free") {
+			if info, err := s.mem.Stat(name); err == nil && info.Size > 0 && !strings.HasSuffix(n, ".free") {
 				files = append(files, name)
 			}
 		}

@@ -61,7 +61,7 @@ func (d *disk) track(f vfs.File, err error, name string) (vfs.File, error) {
 }
 
 func (d *disk) Create(name string) (vfs.File, error) {
-	if d.full && !is(name, ".off") { // publishing cannot wait for space
+	if d.full && !strings.HasSuffix(name, ".off") { // publishing cannot wait for space
 		return nil, syscall.ENOSPC
 	}
 	f, err := d.FS.Create(name)
@@ -172,5 +172,3 @@ func (f *file) Close() error {
 	}
 	return f.File.Close()
 }
-
-func is(name, suffix string) bool { return strings.HasSuffix(name, suffix) }

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"fmt"
+	"strings"
 
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/vfs"
@@ -37,7 +38,7 @@ func (s *session) flipSegment() error {
 		return err
 	}
 	for _, n := range all {
-		if is(n, ".seg") {
+		if strings.HasSuffix(n, ".seg") {
 			names = append(names, "/data/log/"+n)
 		}
 	}

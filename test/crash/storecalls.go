@@ -3,6 +3,7 @@ package main
 import (
 	"encoding/binary"
 	"fmt"
+	"maps"
 
 	"github.com/hashicorp/raft"
 
@@ -14,9 +15,7 @@ import (
 func (s *session) vote() error {
 	after := s.current.clone()
 	after.keys = map[string]string{}
-	for k, v := range s.current.keys {
-		after.keys[k] = v
-	}
+	maps.Copy(after.keys, s.current.keys)
 	key := []string{"CurrentTerm", "LastVoteTerm", "LastVoteCand"}[s.rng.IntN(3)]
 	s.term++
 	val := binary.BigEndian.AppendUint64(nil, s.term)
