@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"hash/fnv"
 	"math"
+	"slices"
 	"time"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -129,11 +130,11 @@ type History struct {
 // Clone returns a copy that shares nothing with h.
 func (h *History) Clone() *History {
 	c := &History{
-		Conns:  append([]Caller(nil), h.Conns...),
-		Events: append([]Event(nil), h.Events...),
+		Conns:  slices.Clone(h.Conns),
+		Events: slices.Clone(h.Events),
 	}
 	for _, l := range h.Logs {
-		l.Records = append([]Record(nil), l.Records...)
+		l.Records = slices.Clone(l.Records)
 		c.Logs = append(c.Logs, l)
 	}
 	return c

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -94,7 +95,7 @@ func recordLive(t *testing.T, injected fault) *history.History {
 	tails.Wait()
 	r.AddLog(l)
 	copied := l
-	copied.Node, copied.Records = "copy", append([]history.Record(nil), l.Records...)
+	copied.Node, copied.Records = "copy", slices.Clone(l.Records)
 	r.AddLog(copied)
 	return r.History()
 }

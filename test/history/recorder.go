@@ -3,6 +3,7 @@ package history
 import (
 	"context"
 	"hash/fnv"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -64,7 +65,7 @@ func (r *Recorder) AddLog(l Log) {
 func (r *Recorder) History() *History {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	h := &History{Logs: append([]Log(nil), r.logs...)}
+	h := &History{Logs: slices.Clone(r.logs)}
 	n := 0
 	for _, c := range r.conns {
 		c.mu.Lock()

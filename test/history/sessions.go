@@ -98,7 +98,7 @@ func (c *checker) byLevel(want func(*Event) bool) (order []int32, begin []int) {
 		begin[l] += begin[l-1]
 	}
 	order = make([]int32, begin[len(begin)-1])
-	at := append([]int(nil), begin...)
+	at := slices.Clone(begin)
 	for i := range c.h.Events {
 		if e := &c.h.Events[i]; want(e) {
 			l := c.level(e.provenLength())

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 
 	"github.com/logd-io/logd/test/history"
 )
@@ -284,7 +285,7 @@ func pickInnerDelivery(h *history.History, rng *rand.Rand) (int, bool) {
 func gap(h *history.History, rng *rand.Rand) bool {
 	i, ok := pickInnerDelivery(h, rng)
 	if ok {
-		h.Events = append(h.Events[:i], h.Events[i+1:]...)
+		h.Events = slices.Delete(h.Events, i, i+1)
 	}
 	return ok
 }
@@ -292,7 +293,7 @@ func gap(h *history.History, rng *rand.Rand) bool {
 func repetition(h *history.History, rng *rand.Rand) bool {
 	i, ok := pick(h, rng, func(e *history.Event) bool { return e.Op == history.Deliver })
 	if ok {
-		h.Events = append(h.Events[:i+1], append([]history.Event{h.Events[i]}, h.Events[i+1:]...)...)
+		h.Events = slices.Insert(h.Events, i+1, h.Events[i])
 	}
 	return ok
 }
