@@ -138,8 +138,7 @@ func TestProduceIsTracedToItsCommit(t *testing.T) {
 	c := start(t, r.url, 3)
 	client := openTracing(t, "client", r.url, 1)
 	log := dial(t, c, client.DialOptions()...)
-	ctx, cancel := context.WithTimeout(t.Context(), timeout)
-	defer cancel()
+	ctx := testutil.Context(t, timeout)
 	_, err := log.Produce(ctx, &logv1.ProduceRequest{Record: &logv1.Record{}}, grpc.WaitForReady(true))
 	require.NoError(t, err)
 	var calls sync.WaitGroup
@@ -218,8 +217,7 @@ func TestProduceIsTracedToItsCommit(t *testing.T) {
 func TestNoSpanIsRecordedUnlessATraceIsRequested(t *testing.T) {
 	r := startReceiver(t)
 	c := start(t, r.url, 1)
-	ctx, cancel := context.WithTimeout(t.Context(), timeout)
-	defer cancel()
+	ctx := testutil.Context(t, timeout)
 	_, err := dial(t, c).Produce(ctx, &logv1.ProduceRequest{Record: &logv1.Record{}}, grpc.WaitForReady(true))
 	require.NoError(t, err)
 	require.NoError(t, c.Close())
@@ -236,8 +234,7 @@ func TestUnreachableCollectorDoesNotAffectCalls(t *testing.T) {
 			c := start(t, url, 1)
 			client := openTracing(t, "client", url, 1)
 			log := dial(t, c, client.DialOptions()...)
-			ctx, cancel := context.WithTimeout(t.Context(), timeout)
-			defer cancel()
+			ctx := testutil.Context(t, timeout)
 			for range 500 {
 				_, err := log.Produce(ctx, &logv1.ProduceRequest{Record: &logv1.Record{}}, grpc.WaitForReady(true))
 				require.NoError(t, err)
