@@ -12,7 +12,7 @@ import (
 )
 
 // Every policy rule that the page on security shows is in the example.
-func TestTheShownRulesAreTheExamples(t *testing.T) {
+func TestTheDocumentedRulesAreInTheExamplePolicy(t *testing.T) {
 	readme, err := os.ReadFile("../docs/ops/security.md")
 	require.NoError(t, err)
 	policy, err := os.ReadFile("acl/policy.csv")
@@ -48,7 +48,8 @@ func TestTheACLExampleGrantsTheDocumentedRights(t *testing.T) {
 		_, err := a.Check(authz.Caller{Role: "proxy", Name: proxy, Principal: "alice", Proxied: true}, "/node.v1.Node/Append")
 		require.NoError(t, err)
 	}
-	// The model from "Distributed Services with Go" has no groups, so this policy, which uses them, does not load with it.
+	// The model from "Distributed Services with Go" has no groups, so this policy, which uses them, does not load with
+	// it.
 	files.Model = "acl/model.conf"
 	require.ErrorContains(t, authz.Verify(files), "acl/policy.csv")
 }

@@ -27,16 +27,16 @@ var designs = []struct {
 }
 
 var (
-	invariant  = regexp.MustCompile(`(?m)^- \*\*([FIRX][0-9]{1,2})\b`)
-	citation   = regexp.MustCompile(`\b[FIRX][0-9]{1,2}\b`)
-	testName   = regexp.MustCompile(`\b(?:Test|Fuzz)[A-Z][A-Za-z0-9_]*`)
-	commentary = regexp.MustCompile(`//.*`)
+	invariant   = regexp.MustCompile(`(?m)^- \*\*([FIRX][0-9]{1,2})\b`)
+	citation    = regexp.MustCompile(`\b[FIRX][0-9]{1,2}\b`)
+	testName    = regexp.MustCompile(`\b(?:Test|Fuzz)[A-Z][A-Za-z0-9_]*`)
+	lineComment = regexp.MustCompile(`//.*`)
 )
 
-// TestDesignPagesHold compares the design pages with the code, as is done with
+// TestDesignPagesMatchTheCode compares the design pages with the code, as is done with
 // the page of defects: tests that a page names exist, invariants that code cites
 // are on the page, and each invariant of a strict page is cited by a test.
-func TestDesignPagesHold(t *testing.T) {
+func TestDesignPagesMatchTheCode(t *testing.T) {
 	tests := map[string]bool{}
 	for name := range testFunctions(t) {
 		_, name, _ = strings.Cut(name, " ")
@@ -46,16 +46,16 @@ func TestDesignPagesHold(t *testing.T) {
 		t.Run(d.page, func(t *testing.T) {
 			text, err := os.ReadFile(filepath.Join("..", d.page))
 			require.NoError(t, err)
-			has := map[string]bool{}
+			defined := map[string]bool{}
 			for _, m := range invariant.FindAllStringSubmatch(string(text), -1) {
-				require.False(t, has[m[1]], "%s is there twice", m[1])
-				has[m[1]] = true
+				require.False(t, defined[m[1]], "the page defines %s twice", m[1])
+				defined[m[1]] = true
 			}
 			if d.strict {
-				require.NotEmpty(t, has)
+				require.NotEmpty(t, defined)
 			}
 			for _, name := range testName.FindAllString(string(text), -1) {
-				require.True(t, tests[name], "it names %s, which does not exist", name)
+				require.True(t, tests[name], "the page names %s, which does not exist", name)
 			}
 			cited := map[string]bool{} // by a test
 			for _, pkg := range d.packages {
@@ -65,15 +65,15 @@ func TestDesignPagesHold(t *testing.T) {
 				for _, file := range files {
 					source, err := os.ReadFile(file)
 					require.NoError(t, err)
-					for _, comment := range commentary.FindAllString(string(source), -1) {
+					for _, comment := range lineComment.FindAllString(string(source), -1) {
 						for _, i := range citation.FindAllString(comment, -1) {
-							require.True(t, has[i], "%s cites %s, which is not on the page", file, i)
+							require.True(t, defined[i], "%s cites %s, which is not on the page", file, i)
 							cited[i] = cited[i] || strings.HasSuffix(file, "_test.go")
 						}
 					}
 				}
 			}
-			for _, i := range slices.Sorted(maps.Keys(has)) {
+			for _, i := range slices.Sorted(maps.Keys(defined)) {
 				require.True(t, cited[i] || !d.strict, "no test cites %s", i)
 			}
 		})

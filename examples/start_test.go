@@ -54,7 +54,7 @@ func TestEveryExampleStarts(t *testing.T) {
 			if file == "hcl/node.hcl" {
 				want = "/readyz" // it is a cluster of its own
 			}
-			require.Eventually(t, func() bool { return answers(t, p.AdminAddr(), want) }, time.Minute, 20*time.Millisecond)
+			require.Eventually(t, func() bool { return isServing(t, p.AdminAddr(), want) }, time.Minute, 20*time.Millisecond)
 			cancel()
 			require.NoError(t, <-ended)
 			require.NoError(t, p.Close())
@@ -62,7 +62,7 @@ func TestEveryExampleStarts(t *testing.T) {
 	}
 }
 
-func answers(t *testing.T, addr, path string) bool {
+func isServing(t *testing.T, addr, path string) bool {
 	page, err := testutil.Fetch(t.Context(), testutil.OneShot(), "http://"+addr+path)
 	return err == nil && page.Code == http.StatusOK
 }
@@ -79,10 +79,10 @@ func certificate(t *testing.T, role tlsconf.Role, name string, prefixes ...strin
 
 func startNode(t *testing.T, file, dir, keyFile string) process {
 	t.Helper()
-	plain, err := config.LoadNode(config.From{Paths: []string{file}})
+	shipped, err := config.LoadNode(config.From{Paths: []string{file}})
 	require.NoError(t, err)
 	conf, err := config.LoadNode(config.From{Paths: []string{file}, Environ: append(
-		certificate(t, tlsconf.RoleStorage, plain.Name, "LOGD_TLS_"),
+		certificate(t, tlsconf.RoleStorage, shipped.Name, "LOGD_TLS_"),
 		"LOGD_DATA_DIR="+filepath.Join(dir, "data"), "LOGD_GOSSIP_KEY_FILE="+keyFile,
 		"LOGD_BIND_ADDR=127.0.0.1", "LOGD_ADVERTISE_ADDR=127.0.0.1",
 		"LOGD_PORTS_RPC=0", "LOGD_PORTS_GOSSIP=0", "LOGD_PORTS_ADMIN=0")})
@@ -94,19 +94,19 @@ func startNode(t *testing.T, file, dir, keyFile string) process {
 
 func startProxy(t *testing.T, file, dir, keyFile string) process {
 	t.Helper()
-	plain, err := config.LoadProxy(config.From{Paths: []string{file}})
+	shipped, err := config.LoadProxy(config.From{Paths: []string{file}})
 	require.NoError(t, err)
 	tls := []string{"LOGPROXY_UPSTREAM_TLS_"}
-	if !plain.Listener.TLS.IsZero() {
+	if !shipped.Listener.TLS.IsZero() {
 		tls = append(tls, "LOGPROXY_LISTENER_TLS_")
 	}
-	environ := append(certificate(t, tlsconf.RoleProxy, plain.Name, tls...), "LOGPROXY_ADMIN_ADDRESS=127.0.0.1:0")
+	environ := append(certificate(t, tlsconf.RoleProxy, shipped.Name, tls...), "LOGPROXY_ADMIN_ADDRESS=127.0.0.1:0")
 	listener := "127.0.0.1:0"
-	if network, _ := plain.Listener.Network(); network == "unix" {
+	if network, _ := shipped.Listener.Network(); network == "unix" {
 		listener = "unix://" + filepath.Join(dir, "proxy.sock")
 	}
 	environ = append(environ, "LOGPROXY_LISTENER_ADDRESS="+listener)
-	if plain.HasGossip() {
+	if shipped.HasGossip() {
 		environ = append(environ, "LOGPROXY_GOSSIP_ADDRESS=127.0.0.1:0", "LOGPROXY_GOSSIP_KEY_FILE="+keyFile)
 	}
 	conf, err := config.LoadProxy(config.From{Paths: []string{file}, Environ: environ})
