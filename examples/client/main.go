@@ -84,17 +84,17 @@ func transport() (credentials.TransportCredentials, error) {
 
 // loader produces records, reads them back and counts them.
 type loader struct {
-	log logv1.LogClient
-	run string // distinguishes its records from those of other clients and earlier runs
+	log   logv1.LogClient
+	runID string // distinguishes its records from those of other clients and earlier runs
 
-	acked, repeated atomic.Uint64
-	longest         atomic.Int64 // nanoseconds from a record's first attempt to its outcome
+	acked, retries atomic.Uint64
+	longestWait    atomic.Int64 // nanoseconds from a record's first attempt to its outcome
 
-	read, twice, late atomic.Uint64 // records read, read twice, and read after a gap
+	read, duplicates, outOfOrder atomic.Uint64 // records read, read twice, and read after a gap
 }
 
-// finish is how long calls in progress may take at the end.
-const finish = 30 * time.Second
+// shutdownTimeout is how long calls in progress may take at the end.
+const shutdownTimeout = 30 * time.Second
 
 func load(ctx context.Context, address string, producers, rate int) error {
 	creds, err := transport()
@@ -102,33 +102,33 @@ func load(ctx context.Context, address string, producers, rate int) error {
 		return err
 	}
 	// A proxy that is down usually restarts quickly. By default, gRPC backs off to one attempt every two minutes.
-	soon := backoff.DefaultConfig
-	soon.MaxDelay = time.Second
+	reconnect := backoff.DefaultConfig
+	reconnect.MaxDelay = time.Second
 	conn, err := grpc.NewClient(address, grpc.WithTransportCredentials(creds),
-		grpc.WithConnectParams(grpc.ConnectParams{Backoff: soon, MinConnectTimeout: 5 * time.Second}))
+		grpc.WithConnectParams(grpc.ConnectParams{Backoff: reconnect, MinConnectTimeout: 5 * time.Second}))
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
 	var id [4]byte
 	_, _ = rand.Read(id[:]) // never fails
-	l := &loader{log: logv1.NewLogClient(conn), run: hex.EncodeToString(id[:])}
+	l := &loader{log: logv1.NewLogClient(conn), runID: hex.EncodeToString(id[:])}
 
 	// Cancelling ctx only asks the client to stop. Calls use a context that outlives it, so that they can finish.
-	life, end := context.WithCancel(context.WithoutCancel(ctx))
-	defer end()
-	from, err := l.beginning(ctx)
+	callCtx, cancelCalls := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancelCalls()
+	from, err := l.nextOffset(ctx)
 	if err != nil {
 		return err
 	}
-	tailed := make(chan struct{})
+	tailDone := make(chan struct{})
 	go func() { // runs until its context is cancelled, and is waited for below
-		defer close(tailed)
-		l.tail(life, from, producers)
+		defer close(tailDone)
+		l.tail(callCtx, from, producers)
 	}()
 	var producing sync.WaitGroup
 	for p := range producers {
-		producing.Go(func() { l.produce(ctx, life, p, time.Duration(producers)*time.Second/time.Duration(rate)) })
+		producing.Go(func() { l.produce(ctx, callCtx, p, time.Duration(producers)*time.Second/time.Duration(rate)) })
 	}
 
 	progress := time.NewTicker(time.Second)
@@ -140,33 +140,33 @@ func load(ctx context.Context, address string, producers, rate int) error {
 		case <-ctx.Done():
 		}
 	}
-	time.AfterFunc(finish, end)
+	time.AfterFunc(shutdownTimeout, cancelCalls)
 	producing.Wait()
-	for life.Err() == nil && l.read.Load() < l.acked.Load() {
+	for callCtx.Err() == nil && l.read.Load() < l.acked.Load() {
 		select {
 		case <-progress.C:
-		case <-life.Done():
+		case <-callCtx.Done():
 		}
 	}
-	end()
-	<-tailed
+	cancelCalls()
+	<-tailDone
 	missing := l.acked.Load() - min(l.read.Load(), l.acked.Load())
-	fmt.Printf("%v  lost %d  twice %d  out of turn %d\n", l, missing, l.twice.Load(), l.late.Load())
-	if missing > 0 || l.twice.Load() > 0 || l.late.Load() > 0 {
-		return fmt.Errorf("the log of run %s differs from the acknowledged records", l.run)
+	fmt.Printf("%v  lost %d  twice %d  out of turn %d\n", l, missing, l.duplicates.Load(), l.outOfOrder.Load())
+	if missing > 0 || l.duplicates.Load() > 0 || l.outOfOrder.Load() > 0 {
+		return fmt.Errorf("the log of run %s differs from the acknowledged records", l.runID)
 	}
 	return nil
 }
 
 func (l *loader) String() string {
 	return fmt.Sprintf("acked %d  read %d  repeated %d  longest wait %v",
-		l.acked.Load(), l.read.Load(), l.repeated.Load(), time.Duration(l.longest.Load()).Round(time.Millisecond))
+		l.acked.Load(), l.read.Load(), l.retries.Load(), time.Duration(l.longestWait.Load()).Round(time.Millisecond))
 }
 
-// again is the pause before a retry.
-const again = 200 * time.Millisecond
+// retryDelay is the pause before a retry.
+const retryDelay = 200 * time.Millisecond
 
-func pause(ctx context.Context, d time.Duration) bool {
+func sleep(ctx context.Context, d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
@@ -177,17 +177,17 @@ func pause(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// beginning returns the log's current next offset, where reading begins.
-func (l *loader) beginning(ctx context.Context) (uint64, error) {
-	for said := false; ; said = true {
+// nextOffset returns the log's current next offset, where reading begins.
+func (l *loader) nextOffset(ctx context.Context) (uint64, error) {
+	for logged := false; ; logged = true {
 		res, err := l.log.GetOffsets(ctx, &logv1.GetOffsetsRequest{})
 		if err == nil {
 			return res.GetNext(), nil
 		}
-		if !said {
+		if !logged {
 			fmt.Fprintln(os.Stderr, "client: waiting for the log:", err)
 		}
-		if !pause(ctx, again) {
+		if !sleep(ctx, retryDelay) {
 			return 0, err
 		}
 	}
@@ -196,16 +196,16 @@ func (l *loader) beginning(ctx context.Context) (uint64, error) {
 // produce appends one record after the other until ctx ends. The proxy hides failures in the cluster, but the
 // proxy itself may stop. A call that fails is repeated with the same request id, so its record is still in the
 // log only once.
-func (l *loader) produce(ctx, life context.Context, p int, every time.Duration) {
-	tick := time.NewTicker(every)
+func (l *loader) produce(ctx, callCtx context.Context, p int, interval time.Duration) {
+	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	for i := 0; ctx.Err() == nil; i++ {
-		value := fmt.Sprintf("%s %d %d", l.run, p, i)
-		call := metadata.AppendToOutgoingContext(life, "logd-request-id", strings.ReplaceAll(value, " ", "-"))
-		for began := time.Now(); ; l.repeated.Add(1) {
+		value := fmt.Sprintf("%s %d %d", l.runID, p, i)
+		call := metadata.AppendToOutgoingContext(callCtx, "logd-request-id", strings.ReplaceAll(value, " ", "-"))
+		for began := time.Now(); ; l.retries.Add(1) {
 			_, err := l.log.Produce(call, &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte(value)}})
 			for waited := int64(time.Since(began)); ; {
-				if most := l.longest.Load(); waited <= most || l.longest.CompareAndSwap(most, waited) {
+				if current := l.longestWait.Load(); waited <= current || l.longestWait.CompareAndSwap(current, waited) {
 					break
 				}
 			}
@@ -213,7 +213,7 @@ func (l *loader) produce(ctx, life context.Context, p int, every time.Duration) 
 				l.acked.Add(1)
 				break
 			}
-			if !pause(life, again) {
+			if !sleep(callCtx, retryDelay) {
 				fmt.Fprintf(os.Stderr, "client: the outcome of %s is unknown: %v\n", value, err)
 				return
 			}
@@ -237,19 +237,19 @@ func (l *loader) tail(ctx context.Context, from uint64, producers int) {
 			}
 			if got := res.GetRecord().GetOffset(); got != from {
 				fmt.Fprintf(os.Stderr, "client: got offset %d, expected %d\n", got, from)
-				l.late.Add(1)
+				l.outOfOrder.Add(1)
 			}
 			from = res.GetRecord().GetOffset() + 1
 			var run string
 			var p, i int
-			if _, err := fmt.Sscanf(string(res.GetRecord().GetValue()), "%s %d %d", &run, &p, &i); err != nil || run != l.run || p >= producers {
+			if _, err := fmt.Sscanf(string(res.GetRecord().GetValue()), "%s %d %d", &run, &p, &i); err != nil || run != l.runID || p >= producers {
 				continue // another client's record
 			}
 			switch {
 			case i < next[p]:
-				l.twice.Add(1)
+				l.duplicates.Add(1)
 			case i > next[p]:
-				l.late.Add(1)
+				l.outOfOrder.Add(1)
 				next[p] = i + 1
 				l.read.Add(1)
 			default:
@@ -257,6 +257,6 @@ func (l *loader) tail(ctx context.Context, from uint64, producers int) {
 				l.read.Add(1)
 			}
 		}
-		pause(ctx, again)
+		sleep(ctx, retryDelay)
 	}
 }
