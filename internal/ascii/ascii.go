@@ -1,4 +1,4 @@
-// Package ascii says whether a text can stand as one word in a line, a path or a header.
+// Package ascii checks whether a text is usable as a single word in a line, a path or a header.
 package ascii
 
 import "strings"
