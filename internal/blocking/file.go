@@ -37,8 +37,8 @@ func ReadAt(f *os.File, b []byte, off int64) (n int, err error) {
 	if !isNeeded() {
 		return f.ReadAt(b, off)
 	}
-	raw, invalid := f.SyscallConn()
-	if invalid != nil || off < 0 || raw.Control(func(fd uintptr) { n, err = readFull(fd, b, off) }) != nil {
+	raw, connErr := f.SyscallConn()
+	if connErr != nil || off < 0 || raw.Control(func(fd uintptr) { n, err = readFull(fd, b, off) }) != nil {
 		return f.ReadAt(b, off) // for the usual error of a negative offset or a closed file
 	}
 	if err != nil && !errors.Is(err, io.EOF) {

@@ -71,7 +71,7 @@ func TestReadAtWithAllSomeAndNoBytesInThePageCache(t *testing.T) {
 	}
 }
 
-func TestReadAtOnAFilesystemThatCannotTellWhetherItWouldWait(t *testing.T) {
+func TestReadAtWithoutSupportForNonBlockingReads(t *testing.T) {
 	require.NoError(t, compare(t, open(t, "/proc/self/cmdline", os.O_RDONLY), 4, 1))
 }
 
@@ -118,9 +118,9 @@ func growStack(depth int) byte {
 	return frame[depth/2]
 }
 
-// A disk that hangs must not stop the process, since its watchdog has to run. A garbage collection stops all goroutines,
-// so it must not wait for the blocked call.
-func TestCollectionsGoOnDuringACall(t *testing.T) {
+// A disk that hangs must not stop the process, since its watchdog has to run. A garbage collection stops all
+// goroutines, so it must not wait for the blocked call.
+func TestGarbageCollectionRunsDuringACall(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	var pipe [2]int
 	require.NoError(t, unix.Pipe(pipe[:]))
