@@ -16,7 +16,7 @@ import (
 type TB struct {
 	testing.TB // nil: a method that TB does not define panics
 
-	ctx      context.Context //nolint:containedctx // testing.TB hands it out
+	ctx      context.Context //nolint:containedctx // testing.TB.Context returns it
 	cancel   context.CancelFunc
 	cleanups []func()
 }
