@@ -10,8 +10,8 @@ import (
 // The bounds of the pause between two lines with the same text. The pause doubles with each repetition: a node may
 // wait for days, and the end of its log should still show why.
 const (
-	quietMin = time.Minute
-	quietMax = 15 * time.Minute
+	minPause = time.Minute
+	maxPause = 15 * time.Minute
 	maxTexts = 16 // how many texts are remembered
 )
 
@@ -23,8 +23,8 @@ type Repeats struct {
 }
 
 type logPause struct {
-	since time.Time     // when the text was last logged
-	pause time.Duration // how long it is not logged again
+	lastLogged time.Time     // when the text was last logged
+	pause      time.Duration // how long it is not logged again
 }
 
 // Allow reports whether text should be logged now. If so, it counts as logged.
@@ -45,17 +45,17 @@ func (r *Repeats) Allow(text string) bool {
 		if len(r.texts) == maxTexts {
 			oldest := ""
 			for k, q := range r.texts {
-				if oldest == "" || q.since.Before(r.texts[oldest].since) {
+				if oldest == "" || q.lastLogged.Before(r.texts[oldest].lastLogged) {
 					oldest = k
 				}
 			}
 			delete(r.texts, oldest)
 		}
-		r.texts[kind] = &logPause{now, quietMin}
+		r.texts[kind] = &logPause{now, minPause}
 		return true
-	case now.Sub(q.since) < q.pause:
+	case now.Sub(q.lastLogged) < q.pause:
 		return false
 	}
-	q.since, q.pause = now, wait.Doubled(q.pause, 1, quietMax)
+	q.lastLogged, q.pause = now, wait.Doubled(q.pause, 1, maxPause)
 	return true
 }

@@ -14,25 +14,25 @@ import (
 // A text that repeats for a day is logged often enough to be found, and no more. A different port does not
 // make a new text. Two alternating texts are each logged as often as they would be alone.
 func TestRepeats(t *testing.T) {
-	for name, what := range map[string]func(second int) string{
-		"the same": func(int) string { return "join through n1: it does not answer" },
-		"a port":   func(s int) string { return fmt.Sprintf("read 127.0.0.1:%d: connection reset", 30000+s) },
-		"in turns": func(s int) string { return "join through " + []string{"a", "b"}[s%2] },
+	for name, text := range map[string]func(second int) string{
+		"the same text":         func(int) string { return "join through n1: it does not answer" },
+		"a changing port":       func(s int) string { return fmt.Sprintf("read 127.0.0.1:%d: connection reset", 30000+s) },
+		"two alternating texts": func(s int) string { return "join through " + []string{"a", "b"}[s%2] },
 	} {
 		t.Run(name, func(t *testing.T) {
 			testutil.Bubble(t, func(t *testing.T) {
 				var repeats loglimit.Repeats
-				said, last := 0, 0
+				logged, last := 0, 0
 				for second := range 24 * 60 * 60 {
-					if repeats.Allow(what(second)) {
-						said++
+					if repeats.Allow(text(second)) {
+						logged++
 						require.LessOrEqual(t, second-last, 16*60)
 						last = second
 					}
 					time.Sleep(time.Second)
 				}
-				require.Greater(t, said, 24*4)
-				require.Less(t, said, 2*(24*4+10))
+				require.Greater(t, logged, 24*4)
+				require.Less(t, logged, 2*(24*4+10))
 			})
 		})
 	}
@@ -46,7 +46,7 @@ func TestRepeatsForgets(t *testing.T) {
 			time.Sleep(time.Millisecond)
 			require.True(t, repeats.Allow(fmt.Sprintf("%c%c", 'a'+i%26, 'a'+i/26)))
 		}
-		require.False(t, repeats.Allow(fmt.Sprintf("%c%c", 'a'+999%26, 'a'+999/26)), "the newest are known")
+		require.False(t, repeats.Allow(fmt.Sprintf("%c%c", 'a'+999%26, 'a'+999/26)), "the newest texts are remembered")
 		require.True(t, repeats.Allow("aa"))
 	})
 }
