@@ -14,8 +14,8 @@ import (
 // fails because none has answered in time, since some nameservers are slow for names that they do not
 // know yet.
 const (
-	patienceMin = 500 * time.Millisecond
-	patienceMax = 8 * time.Second // more than the five seconds of resolv.conf, which then apply
+	minTimeout = 500 * time.Millisecond
+	maxTimeout = 8 * time.Second // more than the five seconds of resolv.conf, which then apply
 )
 
 // Resolver is the standard library's resolver with a shorter timeout for each nameserver. The zero value
@@ -24,13 +24,13 @@ type Resolver struct {
 	// Nameserver connects to a nameserver; nil: the operating system does.
 	Nameserver func(ctx context.Context, network, address string) (net.Conn, error)
 
-	patience time.Duration // the first timeout; 0: patienceMin. For tests
+	timeout time.Duration // the first timeout; 0: minTimeout. For tests
 }
 
 // LookupNetIP is like [net.Resolver.LookupNetIP].
 func (r *Resolver) LookupNetIP(ctx context.Context, network, host string) (addrs []netip.Addr, err error) {
-	err = r.ask(ctx, func(with *net.Resolver) (err error) {
-		addrs, err = with.LookupNetIP(ctx, network, host)
+	err = r.retry(ctx, func(resolver *net.Resolver) (err error) {
+		addrs, err = resolver.LookupNetIP(ctx, network, host)
 		return err
 	})
 	return addrs, err
@@ -38,8 +38,8 @@ func (r *Resolver) LookupNetIP(ctx context.Context, network, host string) (addrs
 
 // LookupHost is like [net.Resolver.LookupHost].
 func (r *Resolver) LookupHost(ctx context.Context, host string) (addrs []string, err error) {
-	err = r.ask(ctx, func(with *net.Resolver) (err error) {
-		addrs, err = with.LookupHost(ctx, host)
+	err = r.retry(ctx, func(resolver *net.Resolver) (err error) {
+		addrs, err = resolver.LookupHost(ctx, host)
 		return err
 	})
 	return addrs, err
@@ -47,55 +47,55 @@ func (r *Resolver) LookupHost(ctx context.Context, host string) (addrs []string,
 
 // LookupSRV is like [net.Resolver.LookupSRV].
 func (r *Resolver) LookupSRV(ctx context.Context, service, proto, name string) (cname string, records []*net.SRV, err error) {
-	err = r.ask(ctx, func(with *net.Resolver) (err error) {
-		cname, records, err = with.LookupSRV(ctx, service, proto, name)
+	err = r.retry(ctx, func(resolver *net.Resolver) (err error) {
+		cname, records, err = resolver.LookupSRV(ctx, service, proto, name)
 		return err
 	})
 	return cname, records, err
 }
 
-// ask repeats lookup with a longer timeout as long as nameservers are late. Without StrictErrors, "not
-// found" may result from an unanswered query, such as the one in the right search domain. So ask
+// retry repeats lookup with a longer timeout as long as nameservers are late. Without StrictErrors, "not
+// found" may result from an unanswered query, such as the one in the right search domain. So retry
 // confirms it with StrictErrors. A successful lookup needs no confirmation.
-func (r *Resolver) ask(ctx context.Context, lookup func(*net.Resolver) error) error {
-	patience, strict := cmp.Or(r.patience, patienceMin), false
+func (r *Resolver) retry(ctx context.Context, lookup func(*net.Resolver) error) error {
+	timeout, strict := cmp.Or(r.timeout, minTimeout), false
 	for {
-		var late atomic.Bool
-		err := lookup(&net.Resolver{PreferGo: r.Nameserver != nil, StrictErrors: strict, Dial: r.dial(patience, &late)})
+		var timedOut atomic.Bool
+		err := lookup(&net.Resolver{PreferGo: r.Nameserver != nil, StrictErrors: strict, Dial: r.dial(timeout, &timedOut)})
 		var dns *net.DNSError
-		missing := errors.As(err, &dns) && dns.IsNotFound
+		notFound := errors.As(err, &dns) && dns.IsNotFound
 		switch {
-		case err == nil, !late.Load(), ctx.Err() != nil:
+		case err == nil, !timedOut.Load(), ctx.Err() != nil:
 			return err
-		case missing && !strict:
+		case notFound && !strict:
 			strict = true
-		case missing, patience >= patienceMax:
+		case notFound, timeout >= maxTimeout:
 			return err
 		default:
-			patience, strict = 2*patience, false
+			timeout, strict = 2*timeout, false
 		}
 	}
 }
 
-// dial returns a function that connects to a nameserver. The parameter patience is the connection's timeout. If the
-// timeout expires, the flag late is set.
-func (r *Resolver) dial(patience time.Duration, late *atomic.Bool) func(ctx context.Context, network, address string) (net.Conn, error) {
+// dial returns a function that connects to a nameserver. If the exchange takes longer than timeout, the connection
+// fails and timedOut is set.
+func (r *Resolver) dial(timeout time.Duration, timedOut *atomic.Bool) func(ctx context.Context, network, address string) (net.Conn, error) {
 	connect := r.Nameserver
 	if connect == nil {
 		connect = new(net.Dialer).DialContext
 	}
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
-		ctx, cancel := context.WithTimeout(ctx, patience) // ctx ends with the exchange
+		ctx, cancel := context.WithTimeout(ctx, timeout) // ctx ends with the exchange
 		conn, err := connect(ctx, network, address)
 		if err != nil {
-			late.CompareAndSwap(false, errors.Is(ctx.Err(), context.DeadlineExceeded))
+			timedOut.CompareAndSwap(false, errors.Is(ctx.Err(), context.DeadlineExceeded))
 			cancel()
 			return nil, err
 		}
 		context.AfterFunc(ctx, func() {
 			defer cancel()
 			if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-				late.Store(true)
+				timedOut.Store(true)
 				_ = conn.SetDeadline(time.Unix(1, 0)) // fails if the exchange has just ended
 				return
 			}

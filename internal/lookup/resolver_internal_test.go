@@ -21,7 +21,7 @@ func TestASilentNameserverIsNotWaitedFor(t *testing.T) {
 	s.Set("node1.test.", "10.0.0.1")
 	s.SetSRV("_rpc._tcp.test.", dnstest.SRV{Host: "node1.test.", Port: 8400})
 	s.Lose(true)
-	r := &Resolver{Nameserver: s.Dial, patience: 20 * time.Millisecond}
+	r := &Resolver{Nameserver: s.Dial, timeout: 20 * time.Millisecond}
 	began := time.Now()
 	addrs, err := r.LookupNetIP(t.Context(), "ip", "node1.test.")
 	require.NoError(t, err)
@@ -39,9 +39,9 @@ func TestASlowNameserverIsGivenMoreTime(t *testing.T) {
 	s := dnstest.New(t)
 	s.Set("node1.test.", "10.0.0.1")
 	s.Mute(true)
-	speak := time.AfterFunc(200*time.Millisecond, func() { s.Mute(false) }) // several rounds later
-	defer speak.Stop()
-	r := &Resolver{Nameserver: s.Dial, patience: time.Millisecond}
+	unmute := time.AfterFunc(200*time.Millisecond, func() { s.Mute(false) }) // several rounds later
+	defer unmute.Stop()
+	r := &Resolver{Nameserver: s.Dial, timeout: time.Millisecond}
 	addrs, err := r.LookupNetIP(t.Context(), "ip", "node1.test.")
 	require.NoError(t, err)
 	require.Len(t, addrs, 1)
@@ -58,7 +58,7 @@ func TestALookupEndsWithItsContext(t *testing.T) {
 	require.Less(t, time.Since(began), 5*time.Second) // TestMain also checks that no goroutine is left
 }
 
-func TestANameThatIsNotThereIsSaidAtOnce(t *testing.T) {
+func TestAnUnknownNameIsReportedAtOnce(t *testing.T) {
 	s := dnstest.New(t)
 	_, err := new(Resolver{Nameserver: s.Dial}).LookupNetIP(t.Context(), "ip", "node1.test.")
 	var dns *net.DNSError
@@ -68,7 +68,7 @@ func TestANameThatIsNotThereIsSaidAtOnce(t *testing.T) {
 
 	s.Lose(true)
 	began := time.Now()
-	_, err = new(Resolver{Nameserver: s.Dial, patience: 20 * time.Millisecond}).LookupNetIP(t.Context(), "ip", "node1.test.")
+	_, err = new(Resolver{Nameserver: s.Dial, timeout: 20 * time.Millisecond}).LookupNetIP(t.Context(), "ip", "node1.test.")
 	require.ErrorAs(t, err, &dns)
 	require.True(t, dns.IsNotFound)
 	require.Less(t, time.Since(began), 5*time.Second)
