@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// usualSlack is the default of Linux.
-	usualSlack = 50 * time.Microsecond
+	// defaultSlack is the default of Linux.
+	defaultSlack = 50 * time.Microsecond
 	// monitorSlack adds to each sleep of the monitor, which lasts up to 10 ms by itself. The monitor needs two rounds
 	// to notice a blocked goroutine.
 	monitorSlack = 4 * time.Millisecond
@@ -28,7 +28,7 @@ var isSlowed atomic.Bool
 // Slow stops the process until every thread has answered, so call it before any thread may wait for a disk.
 // From then on, call [RestoreThread] periodically.
 func Slow() {
-	if isSlowed.Load() || threadSlack() != usualSlack {
+	if isSlowed.Load() || threadSlack() != defaultSlack {
 		return
 	}
 	// Without privileges a thread can change only its own slack, and the monitor runs no goroutines. So all
@@ -48,7 +48,7 @@ func IsSlowed() bool { return isSlowed.Load() }
 // chance, but a busy thread is likely to be reached soon.
 func RestoreThread() {
 	if isSlowed.Load() {
-		setThreadSlack(usualSlack)
+		setThreadSlack(defaultSlack)
 	}
 }
 

@@ -64,7 +64,7 @@ func slowedThreads(t *testing.T) (n int, ok bool) {
 }
 
 func TestSlowSparesTheThreadsThatRunGoroutines(t *testing.T) {
-	inChild(t, usualSlack, func() {
+	inChild(t, defaultSlack, func() {
 		runtime.GOMAXPROCS(2)
 		var mu sync.Mutex
 		var idle []int // guarded by mu
@@ -79,11 +79,11 @@ func TestSlowSparesTheThreadsThatRunGoroutines(t *testing.T) {
 		require.Equal(t, !hasCgo(), IsSlowed())
 		var late atomic.Int32
 		onIdleThreads(func() {
-			if slices.Contains(idle, syscall.Gettid()) && threadSlack() != usualSlack {
+			if slices.Contains(idle, syscall.Gettid()) && threadSlack() != defaultSlack {
 				late.Add(1)
 			}
 		})
-		require.LessOrEqual(t, int(late.Load()), 1+runtime.GOMAXPROCS(0), "only threads that polled or looked for work")
+		require.LessOrEqual(t, int(late.Load()), 1+runtime.GOMAXPROCS(0), "only threads that were polling or looking for work keep the monitor's slack")
 	})
 }
 
@@ -91,7 +91,7 @@ func TestSlowReachesAThreadThatRunsNoGoroutines(t *testing.T) {
 	if _, ok := slowedThreads(t); !ok || hasCgo() {
 		t.Skip("needs CAP_SYS_NICE to see the slack of other threads, and a build without cgo")
 	}
-	inChild(t, usualSlack, func() {
+	inChild(t, defaultSlack, func() {
 		Slow()
 		n, _ := slowedThreads(t)
 		require.Positive(t, n)
@@ -99,13 +99,13 @@ func TestSlowReachesAThreadThatRunsNoGoroutines(t *testing.T) {
 }
 
 func TestRestoreThreadUndoesAnInheritedSlack(t *testing.T) {
-	inChild(t, usualSlack, func() {
+	inChild(t, defaultSlack, func() {
 		isSlowed.Store(true)
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
 		setThreadSlack(monitorSlack)
 		RestoreThread()
-		require.Equal(t, usualSlack, threadSlack())
+		require.Equal(t, defaultSlack, threadSlack())
 	})
 }
 
