@@ -17,7 +17,7 @@ func Bubble(t *testing.T, test func(*testing.T)) {
 	if Race {
 		defer oneCPU.hold()()
 	}
-	synctest.Test(t, test) //nolint:forbidigo // the one call
+	synctest.Test(t, test) //nolint:forbidigo // this is the only permitted call of synctest.Test
 }
 
 var oneCPU cpuLimit

@@ -14,16 +14,16 @@ import (
 // VerifyMain runs the tests of a package and fails if a goroutine outlives them.
 //
 //	func TestMain(m *testing.M) { testutil.VerifyMain(m) }
-func VerifyMain(m *testing.M) { goleak.VerifyTestMain(m, lingering()...) }
+func VerifyMain(m *testing.M) { goleak.VerifyTestMain(m, ignoredGoroutines()...) }
 
 // VerifyClusterMain is VerifyMain for tests whose gossip may still suspect a member at their end.
 // Memberlist does not wait for the timer of a suspicion, which ends by itself.
 func VerifyClusterMain(m *testing.M) {
-	goleak.VerifyTestMain(m, append(lingering(), goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.newSuspicion.func1"))...)
+	goleak.VerifyTestMain(m, append(ignoredGoroutines(), goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.newSuspicion.func1"))...)
 }
 
-// lingering returns the goroutines that may outlive any test.
-func lingering() []goleak.Option {
+// ignoredGoroutines returns the goroutines that may outlive any test.
+func ignoredGoroutines() []goleak.Option {
 	return []goleak.Option{
 		// The signal package keeps these goroutines until the process ends.
 		goleak.IgnoreTopFunction("os/signal.signal_recv"),
@@ -34,32 +34,32 @@ func lingering() []goleak.Option {
 	}
 }
 
-// pace is the time between two checks of a condition without an event to wait for.
-const pace = 5 * time.Millisecond
+// pollInterval is the time between two checks of a condition without an event to wait for.
+const pollInterval = 5 * time.Millisecond
 
 // Eventually calls check on the caller's goroutine until it returns nil. If that takes longer
-// than bound, it fails the test with the last error. The bound is for a machine that hangs, not a
+// than timeout, it fails the test with the last error. The timeout is for a machine that hangs, not a
 // claim about speed, so make it generous.
-func Eventually(t testing.TB, bound time.Duration, check func() error) {
+func Eventually(t testing.TB, timeout time.Duration, check func() error) {
 	t.Helper()
-	EventuallyOn(t, bound, nil, check)
+	EventuallyOn(t, timeout, nil, check)
 }
 
 // EventuallyOn is like Eventually, for state that announces its changes. Before each check it gets a channel from
 // changes(), and it checks again when that channel is closed.
-func EventuallyOn(t testing.TB, bound time.Duration, changes func() <-chan struct{}, check func() error) {
+func EventuallyOn(t testing.TB, timeout time.Duration, changes func() <-chan struct{}, check func() error) {
 	t.Helper()
-	if err := wait(t.Context(), bound, changes, check); err != nil {
-		t.Fatalf("not within %v: %v", bound, err)
+	if err := wait(t.Context(), timeout, changes, check); err != nil {
+		t.Fatalf("not within %v: %v", timeout, err)
 	}
 }
 
-func wait(ctx context.Context, bound time.Duration, changes func() <-chan struct{}, check func() error) error {
-	deadline := time.NewTimer(bound)
+func wait(ctx context.Context, timeout time.Duration, changes func() <-chan struct{}, check func() error) error {
+	deadline := time.NewTimer(timeout)
 	defer deadline.Stop()
 	var tick <-chan time.Time
 	if changes == nil {
-		ticker := time.NewTicker(pace)
+		ticker := time.NewTicker(pollInterval)
 		defer ticker.Stop()
 		tick = ticker.C
 	}
@@ -85,23 +85,23 @@ func wait(ctx context.Context, bound time.Duration, changes func() <-chan struct
 
 // Receive returns the next value of ch. If none arrives within the time limit, it fails the test with a message that
 // includes the given description of the value.
-func Receive[T any](t testing.TB, bound time.Duration, ch <-chan T, what string) (v T) {
+func Receive[T any](t testing.TB, timeout time.Duration, ch <-chan T, what string) (v T) {
 	t.Helper()
-	deadline := time.NewTimer(bound)
+	deadline := time.NewTimer(timeout)
 	defer deadline.Stop()
 	select {
 	case v = <-ch:
 	case <-deadline.C:
-		t.Fatalf("not within %v: %s", bound, what)
+		t.Fatalf("not within %v: %s", timeout, what)
 	}
 	return v
 }
 
 // Context returns the context of the test with a time limit, for calls that could block forever
 // in a broken test.
-func Context(t testing.TB, bound time.Duration) context.Context {
+func Context(t testing.TB, timeout time.Duration) context.Context {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), bound)
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	t.Cleanup(cancel)
 	return ctx
 }

@@ -13,18 +13,18 @@ import (
 
 func TestMain(m *testing.M) { testutil.VerifyMain(m) }
 
-func TestEventuallyLooksUntilItIsTrue(t *testing.T) {
-	looks := 0
+func TestEventuallyRetriesUntilTheCheckPasses(t *testing.T) {
+	checks := 0
 	testutil.Eventually(t, time.Minute, func() error {
-		if looks++; looks < 3 {
+		if checks++; checks < 3 {
 			return errors.New("not yet")
 		}
 		return nil
 	})
-	require.Equal(t, 3, looks)
+	require.Equal(t, 3, checks)
 }
 
-func TestEventuallyOnLooksAtEachChange(t *testing.T) {
+func TestEventuallyOnChecksAtEachChange(t *testing.T) {
 	var mu sync.Mutex
 	value, changed := 0, make(chan struct{})
 	done := make(chan struct{})
@@ -51,7 +51,7 @@ func TestEventuallyOnLooksAtEachChange(t *testing.T) {
 	<-done
 }
 
-// fatalRecorder records a Fatalf and ends the goroutine, as testing.T does.
+// fatalRecorder records a call of Fatalf instead of failing the test.
 type fatalRecorder struct {
 	testing.TB
 	message string
@@ -63,7 +63,7 @@ func (f *fatalRecorder) Fatalf(format string, args ...any) {
 	_ = args
 }
 
-func TestEventuallyFailsAtItsBound(t *testing.T) {
+func TestEventuallyFailsAtItsTimeout(t *testing.T) {
 	f := &fatalRecorder{TB: t}
 	testutil.Eventually(f, 20*time.Millisecond, func() error { return errors.New("never") })
 	require.NotEmpty(t, f.message)
