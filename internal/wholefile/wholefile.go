@@ -25,7 +25,7 @@ func Create(file string, mode fs.FileMode, write func(io.Writer) error) error {
 	if err := checkFree(file); err != nil {
 		return err
 	}
-	if err := place(file, mode, write, renameNew); err != nil {
+	if err := writeViaTemp(file, mode, write, renameNew); err != nil {
 		return err
 	}
 	if err := syncName(file); err != nil {
@@ -37,14 +37,14 @@ func Create(file string, mode fs.FileMode, write func(io.Writer) error) error {
 // Replace is like Create, but replaces a file of that name. It replaces a symlink, not its target.
 // After an error, the name has the complete old or the complete new content.
 func Replace(file string, mode fs.FileMode, write func(io.Writer) error) error {
-	if err := place(file, mode, write, os.Rename); err != nil {
+	if err := writeViaTemp(file, mode, write, os.Rename); err != nil {
 		return err
 	}
 	return syncName(file)
 }
 
-// private is the mode of a file until it is complete.
-const private = 0o600
+// privateMode is the mode of a file until it is complete.
+const privateMode = 0o600
 
 // Tests replace these calls to make them fail.
 var (
@@ -52,15 +52,15 @@ var (
 	link     = os.Link
 )
 
-// place writes and syncs a temporary file, and calls rename to give it its name.
-func place(file string, mode fs.FileMode, write func(io.Writer) error, rename func(from, to string) error) error {
+// writeViaTemp writes and syncs a temporary file, and calls rename to give it its name.
+func writeViaTemp(file string, mode fs.FileMode, write func(io.Writer) error, rename func(from, to string) error) error {
 	folder, name := filepath.Split(file) // not cleaned: ".." may follow a link
 	f, err := os.CreateTemp(cmp.Or(folder, "."), strings.ToValidUTF8(name[:min(len(name), 200)], "")+".*.partial")
 	if err != nil {
 		return &fs.PathError{Op: "open", Path: file, Err: textfile.Cause(err)}
 	}
 	owner.Inherit(f)
-	if err = write(f); err == nil && mode != private {
+	if err = write(f); err == nil && mode != privateMode {
 		err = f.Chmod(mode)
 	}
 	if err = errors.Join(err, syncFile(f), f.Close()); err == nil {
@@ -72,7 +72,7 @@ func place(file string, mode fs.FileMode, write func(io.Writer) error, rename fu
 	return nil
 }
 
-// checkFree fails if no new file can have that name: with fs.ErrExist if the name is taken.
+// checkFree returns an error if a new file cannot have that name. The error is fs.ErrExist if the name is taken.
 func checkFree(file string) error {
 	_, err := os.Lstat(file)
 	switch {
