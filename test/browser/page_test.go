@@ -37,12 +37,12 @@ import (
 
 var update = flag.Bool("update", false, "write the pictures of docs/images")
 
-const bound = 2 * time.Minute // only catches a hang; not a claim about speed
+const testTimeout = 2 * time.Minute // only catches a hang; not a claim about speed
 
-// pictureMost is the size limit of a picture for the documentation.
-const pictureMost = 150 << 10
+// maxScreenshotBytes is the size limit of a picture for the documentation.
+const maxScreenshotBytes = 150 << 10
 
-// step is something done in a tab.
+// step is an action in a tab.
 type step = chromedp.Action[chromedp.Void]
 
 // command wraps a command of the browser's protocol as a step.
@@ -59,14 +59,14 @@ func size(width, height int64, mobile bool) step {
 	})
 }
 
-// tab is a browser's tab, and what went wrong in it.
+// tab is a browser tab. It collects the problems that occur in it.
 type tab struct {
-	context.Context //nolint:containedctx // chromedp's actions go by it
+	context.Context //nolint:containedctx // chromedp identifies a tab by its context
 	t               *testing.T
 
 	mu       sync.Mutex
 	problems []string // console messages and requests to another origin; guarded by mu
-	asked    int      // requests; guarded by mu
+	requests int      // requests; guarded by mu
 }
 
 // browser starts a headless Chromium. It skips the test if there is none.
@@ -83,13 +83,13 @@ func browser(t *testing.T) context.Context {
 		t.Skip("there is no chromium: apt-get install chromium")
 	}
 	opts := append(chromedp.DefaultExecAllocatorOptions[:],
-		chromedp.ExecPath(path), chromedp.UserDataDir(t.TempDir()), chromedp.WSURLReadTimeout(bound),
+		chromedp.ExecPath(path), chromedp.UserDataDir(t.TempDir()), chromedp.WSURLReadTimeout(testTimeout),
 		chromedp.Flag("force-color-profile", "srgb"), chromedp.Flag("disable-component-update", true),
 	)
 	if os.Geteuid() == 0 {
 		opts = append(opts, chromedp.NoSandbox)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 2*bound)
+	ctx, cancel := context.WithTimeout(context.Background(), 2*testTimeout)
 	t.Cleanup(cancel)
 	ctx, cancel = chromedp.NewExecAllocator(ctx, opts...)
 	t.Cleanup(cancel)
@@ -110,17 +110,17 @@ func open(t *testing.T, b context.Context, url string, do ...step) *tab {
 		switch ev := ev.(type) {
 		case *network.EventRequestWillBeSent:
 			tb.mu.Lock()
-			tb.asked++
+			tb.requests++
 			tb.mu.Unlock()
 			if !strings.HasPrefix(ev.Request.URL, url) {
-				tb.problem("a request to " + ev.Request.URL)
+				tb.addProblem("a request to " + ev.Request.URL)
 			}
 		case *runtime.EventExceptionThrown:
-			tb.problem(fmt.Sprintf("exception: %+v", ev.ExceptionDetails))
+			tb.addProblem(fmt.Sprintf("exception: %+v", ev.ExceptionDetails))
 		case *runtime.EventConsoleAPICalled:
-			tb.problem(fmt.Sprintf("console.%s: %v", ev.Type, ev.Args))
+			tb.addProblem(fmt.Sprintf("console.%s: %v", ev.Type, ev.Args))
 		case *cdplog.EventEntryAdded:
-			tb.problem(fmt.Sprintf("%s: %s %s", ev.Entry.Level, ev.Entry.Text, ev.Entry.URL))
+			tb.addProblem(fmt.Sprintf("%s: %s %s", ev.Entry.Level, ev.Entry.Text, ev.Entry.URL))
 		}
 	}))
 	tb.run(append(append([]step{
@@ -129,24 +129,24 @@ func open(t *testing.T, b context.Context, url string, do ...step) *tab {
 	return tb
 }
 
-func (tb *tab) problem(what string) {
+func (tb *tab) addProblem(what string) {
 	tb.mu.Lock()
 	defer tb.mu.Unlock()
 	tb.problems = append(tb.problems, what)
 }
 
-// clean requires that nothing has gone wrong so far.
-func (tb *tab) clean() {
+// requireNoProblems requires that nothing has gone wrong so far.
+func (tb *tab) requireNoProblems() {
 	tb.t.Helper()
 	tb.mu.Lock()
 	defer tb.mu.Unlock()
 	require.Empty(tb.t, tb.problems)
-	require.NotZero(tb.t, tb.asked)
+	require.NotZero(tb.t, tb.requests)
 }
 
 func (tb *tab) run(steps ...step) {
 	tb.t.Helper()
-	ctx, cancel := context.WithTimeout(tb, bound)
+	ctx, cancel := context.WithTimeout(tb, testTimeout)
 	defer cancel()
 	require.NoError(tb.t, chromedp.Do(ctx, steps...))
 }
@@ -154,7 +154,7 @@ func (tb *tab) run(steps ...step) {
 // eval returns the value of a JavaScript expression.
 func eval[T any](tb *tab, js string) T {
 	tb.t.Helper()
-	ctx, cancel := context.WithTimeout(tb, bound)
+	ctx, cancel := context.WithTimeout(tb, testTimeout)
 	defer cancel()
 	v, err := chromedp.Run(ctx, chromedp.Evaluate[T](js))
 	require.NoError(tb.t, err)
@@ -164,9 +164,9 @@ func eval[T any](tb *tab, js string) T {
 // until waits for a JavaScript condition.
 func (tb *tab) until(what, js string) {
 	tb.t.Helper()
-	ctx, cancel := context.WithTimeout(tb, bound)
+	ctx, cancel := context.WithTimeout(tb, testTimeout)
 	defer cancel()
-	_, err := chromedp.Run(ctx, chromedp.Poll[bool](js, chromedp.WithPollingInterval(50*time.Millisecond), chromedp.WithPollingTimeout(bound)))
+	_, err := chromedp.Run(ctx, chromedp.Poll[bool](js, chromedp.WithPollingInterval(50*time.Millisecond), chromedp.WithPollingTimeout(testTimeout)))
 	if err != nil {
 		require.NoError(tb.t, err, "%s: %s", what, eval[string](tb, `document.body.innerText`))
 	}
@@ -191,16 +191,16 @@ func start(t *testing.T) (*devcluster.Cluster, logv1.LogClient) {
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	cc := testutil.Dial(t, c.Proxy(), nil)
-	ctx, cancel := context.WithTimeout(t.Context(), bound)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	client := logv1.NewLogClient(cc)
 	_, err = client.Produce(ctx, &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte("the first")}}, grpc.WaitForReady(true))
-	require.NoError(t, err, "there is a leader")
+	require.NoError(t, err, "the cluster has elected a leader")
 	return c, client
 }
 
-// traffic produces and consumes until the test ends.
-func traffic(t *testing.T, client logv1.LogClient) {
+// startTraffic produces and consumes until the test ends.
+func startTraffic(t *testing.T, client logv1.LogClient) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
@@ -217,7 +217,7 @@ func traffic(t *testing.T, client logv1.LogClient) {
 					_, err = client.Consume(ctx, &logv1.ConsumeRequest{Offset: res.GetOffset()})
 				}
 				if err != nil && ctx.Err() == nil {
-					t.Errorf("a client met an error: %v", err)
+					t.Errorf("a client call failed: %v", err)
 					return
 				}
 				select {
@@ -238,19 +238,19 @@ func TestSystemPageShowsALeaderDie(t *testing.T) {
 
 	tb.until("live", `document.getElementById('link').textContent.startsWith('Live')`)
 	var leader *devcluster.Node
-	require.Eventually(t, func() bool { leader = c.Leader(); return leader != nil }, bound, 10*time.Millisecond)
+	require.Eventually(t, func() bool { leader = c.Leader(); return leader != nil }, testTimeout, 10*time.Millisecond)
 	tb.until("the leader", fmt.Sprintf(`%s('Leader') === %q`, answer, leader.Name))
 	tb.until("writes", answer+`('You can write') === 'Yes' && `+answer+`('You can read') === 'Yes'`)
 
 	// A record that contains markup appears in the tail as text.
-	const nasty = `<img src=x onerror="document.title='owned'"><script>document.title='owned'</script>`
-	_, err := client.Produce(t.Context(), &logv1.ProduceRequest{Record: &logv1.Record{Key: []byte(nasty), Value: []byte(nasty)}})
+	const markup = `<img src=x onerror="document.title='owned'"><script>document.title='owned'</script>`
+	_, err := client.Produce(t.Context(), &logv1.ProduceRequest{Record: &logv1.Record{Key: []byte(markup), Value: []byte(markup)}})
 	require.NoError(t, err)
-	tb.until("the record", fmt.Sprintf(`[...document.querySelectorAll('#tail .value')].some((v) => v.textContent === %q)`, nasty+": "+nasty))
+	tb.until("the record", fmt.Sprintf(`[...document.querySelectorAll('#tail .value')].some((v) => v.textContent === %q)`, markup+": "+markup))
 	require.Zero(t, eval[int](tb, `document.querySelectorAll('#tail img, #tail script').length`))
 	require.NotEqual(t, "owned", eval[string](tb, `document.title`))
 
-	traffic(t, client)
+	startTraffic(t, client)
 	tb.until("a rate of the log", load+`('Records appended') !== '0'`)
 	tb.until("rates and durations of the leader", fmt.Sprintf(`Number(%[1]s(%[2]q, 'Calls/s')) > 0 && / m?s$/.test(%[1]s(%[2]q, 'p50')) && / m?s$/.test(%[1]s(%[2]q, 'p99'))`, cell, leader.Name))
 	tb.until("more of the tail", `document.querySelectorAll('#tail .offset').length > 10`)
@@ -258,26 +258,26 @@ func TestSystemPageShowsALeaderDie(t *testing.T) {
 
 	// The page shows the lag of a slow follower. The threshold is above the number of records that arrive between two
 	// reports of the nodes' positions.
-	var late *devcluster.Node
+	var follower *devcluster.Node
 	for _, n := range c.Nodes() {
 		if n != leader {
-			late = n
+			follower = n
 		}
 	}
-	late.Lag(700 * time.Millisecond)
-	tb.until("a lag", fmt.Sprintf(`Number(%s(%q, 'Lag')) > 40`, cell, late.Name))
-	late.Lag(0)
-	tb.until("no lag", fmt.Sprintf(`Number(%s(%q, 'Lag')) <= 40`, cell, late.Name))
+	follower.Lag(700 * time.Millisecond)
+	tb.until("a lag", fmt.Sprintf(`Number(%s(%q, 'Lag')) > 40`, cell, follower.Name))
+	follower.Lag(0)
+	tb.until("no lag", fmt.Sprintf(`Number(%s(%q, 'Lag')) <= 40`, cell, follower.Name))
 
 	require.NoError(t, leader.Kill())
 	tb.until("another leader", fmt.Sprintf(`%s('Leader') !== %q && %s('You can write') === 'Yes'`, answer, leader.Name, answer))
 	next := eval[string](tb, answer+`('Leader')`)
-	tb.until("the hold", `[...document.querySelectorAll('#events .what')].some((e) => /^held \d+ produces? for /.test(e.textContent))`)
+	tb.until("the event about held produces", `[...document.querySelectorAll('#events .what')].some((e) => /^held \d+ produces? for /.test(e.textContent))`)
 	tb.until("the new leader among the events", fmt.Sprintf(`[...document.querySelectorAll('#events .what')].some((e) => new RegExp('^%s\\..* leads \\(term ').test(e.textContent))`, next))
-	tb.until("that the old one is gone", fmt.Sprintf(`%s(%q, 'State') === 'does not answer'`, cell, leader.Name))
+	tb.until("the old leader shown as down", fmt.Sprintf(`%s(%q, 'State') === 'does not answer'`, cell, leader.Name))
 	require.NoError(t, leader.Revive())
-	tb.until("that it is back", fmt.Sprintf(`%s(%q, 'State') === 'ok'`, cell, leader.Name))
-	tb.clean()
+	tb.until("the old leader shown as ok", fmt.Sprintf(`%s(%q, 'State') === 'ok'`, cell, leader.Name))
+	tb.requireNoProblems()
 
 	// The page stands still while paused, and continues when resumed.
 	tb.run(chromedp.Click(chromedp.CSS("#pause")))
@@ -288,19 +288,19 @@ func TestSystemPageShowsALeaderDie(t *testing.T) {
 	seen := eval[[]string](tb, `[...document.querySelectorAll('#events li')].map((l) => l.dataset.key)`)
 	unique := map[string]bool{}
 	for _, id := range seen {
-		require.False(t, unique[id], "event %s is there twice", id)
+		require.False(t, unique[id], "event %s appears twice", id)
 		unique[id] = true
 	}
-	tb.clean()
+	tb.requireNoProblems()
 
 	if *update {
-		picture(t, open(t, b, url), "light", "admin-page-light.png")
-		picture(t, open(t, b, url), "dark", "admin-page-dark.png")
+		saveScreenshot(t, open(t, b, url), "light", "admin-page-light.png")
+		saveScreenshot(t, open(t, b, url), "dark", "admin-page-dark.png")
 	}
 }
 
-// picture takes a screenshot of the whole page under traffic.
-func picture(t *testing.T, tb *tab, scheme, name string) {
+// saveScreenshot takes a screenshot of the whole page under traffic.
+func saveScreenshot(t *testing.T, tb *tab, scheme, name string) {
 	t.Helper()
 	tb.run(
 		command(emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{
@@ -310,21 +310,21 @@ func picture(t *testing.T, tb *tab, scheme, name string) {
 	)
 	tb.until("a leader, rates and a full tail", fmt.Sprintf(`%[1]s('You can write') === 'Yes' && document.querySelectorAll('#tail .offset').length > 20 &&
 		Number(%[2]s(%[1]s('Leader'), 'Calls/s')) > 0 && / m?s$/.test(%[2]s(%[1]s('Leader'), 'p99'))`, answer, cell))
-	ctx, cancel := context.WithTimeout(tb, bound)
+	ctx, cancel := context.WithTimeout(tb, testTimeout)
 	defer cancel()
 	shot, err := chromedp.Run(ctx, chromedp.CaptureScreenshot())
 	require.NoError(t, err)
-	shot, err = squeeze(shot)
+	shot, err = shrinkPNG(shot)
 	require.NoError(t, err)
 	dir := filepath.Join("..", "..", "docs", "images")
 	require.NoError(t, os.MkdirAll(dir, 0o755))
 	require.NoError(t, os.WriteFile(filepath.Join(dir, name), shot, 0o644))
-	require.Less(t, len(shot), pictureMost)
+	require.Less(t, len(shot), maxScreenshotBytes)
 }
 
-// squeeze shrinks a PNG file by reducing it to its 64 most frequent colours. That is enough, because the page has few
+// shrinkPNG shrinks a PNG file by reducing it to its 64 most frequent colours. That is enough, because the page has few
 // colours and no gradients.
-func squeeze(shot []byte) ([]byte, error) {
+func shrinkPNG(shot []byte) ([]byte, error) {
 	img, err := png.Decode(bytes.NewReader(shot))
 	if err != nil {
 		return nil, err
@@ -337,10 +337,10 @@ func squeeze(shot []byte) ([]byte, error) {
 		}
 	}
 	palette := slices.SortedFunc(maps.Keys(seen), func(c, d color.Color) int { return seen[d] - seen[c] })
-	few := image.NewPaletted(b, palette[:min(64, len(palette))])
-	draw.Draw(few, b, img, b.Min, draw.Src)
+	paletted := image.NewPaletted(b, palette[:min(64, len(palette))])
+	draw.Draw(paletted, b, img, b.Min, draw.Src)
 	var out bytes.Buffer
-	err = (&png.Encoder{CompressionLevel: png.BestCompression}).Encode(&out, few)
+	err = (&png.Encoder{CompressionLevel: png.BestCompression}).Encode(&out, paletted)
 	return out.Bytes(), err
 }
 
@@ -352,7 +352,7 @@ func TestSystemPageIsAccessible(t *testing.T) {
 		tb := open(t, b, url)
 		tb.until("live", `document.getElementById('link').textContent.startsWith('Live')`)
 
-		ctx, cancel := context.WithTimeout(tb, bound)
+		ctx, cancel := context.WithTimeout(tb, testTimeout)
 		tree, err := chromedp.Call(ctx, accessibility.GetFullAXTree, accessibility.GetFullAXTreeParams{})
 		cancel()
 		require.NoError(t, err)
@@ -375,8 +375,8 @@ func TestSystemPageIsAccessible(t *testing.T) {
 		require.GreaterOrEqual(t, roles["rowheader"], 1)
 		require.Equal(t, "en", eval[string](tb, `document.documentElement.lang`))
 		require.Equal(t, []string{"H1"}, eval[[]string](tb, `[...document.querySelectorAll('h1')].map((h) => h.tagName)`))
-		require.Empty(t, eval[[]string](tb, `[...document.querySelectorAll('[id]')].map((e) => e.id).filter((id, i, all) => all.indexOf(id) !== i)`), "ids twice")
-		require.Empty(t, eval[[]string](tb, `[...document.querySelectorAll('[tabindex]')].filter((e) => e.tabIndex > 0).map((e) => e.id)`), "no order of its own")
+		require.Empty(t, eval[[]string](tb, `[...document.querySelectorAll('[id]')].map((e) => e.id).filter((id, i, all) => all.indexOf(id) !== i)`), "duplicate ids")
+		require.Empty(t, eval[[]string](tb, `[...document.querySelectorAll('[tabindex]')].filter((e) => e.tabIndex > 0).map((e) => e.id)`), "no element overrides the tab order")
 
 		// The keyboard reaches the skip link first, then the rest in the order of the page. The focus is visible.
 		var order []string
@@ -404,7 +404,7 @@ func TestSystemPageIsAccessible(t *testing.T) {
 		// On a phone only tables need horizontal scrolling (WCAG 2.2, 1.4.10).
 		tb.run(size(320, 640, true))
 		require.LessOrEqual(t, eval[int](tb, `document.documentElement.scrollWidth`), 320, url)
-		tb.clean()
+		tb.requireNoProblems()
 	}
 }
 
@@ -414,7 +414,7 @@ func TestSystemPageWithoutJavaScript(t *testing.T) {
 	c, _ := start(t)
 	tb := open(t, b, "http://"+c.ProxyAdmin()+"/",
 		command(emulation.SetScriptExecutionDisabled, emulation.SetScriptExecutionDisabledParams{Value: true}))
-	ctx, cancel := context.WithTimeout(tb, bound)
+	ctx, cancel := context.WithTimeout(tb, testTimeout)
 	defer cancel()
 	body, err := chromedp.Run(ctx, chromedp.Text(chromedp.CSS("body")))
 	require.NoError(t, err)
@@ -423,18 +423,18 @@ func TestSystemPageWithoutJavaScript(t *testing.T) {
 	require.Contains(t, body, "Load it again")
 	require.Contains(t, body, "leads (term")
 	require.NotContains(t, body, "Pause")
-	tb.clean()
+	tb.requireNoProblems()
 }
 
 // When the process that served the page stops, the page shows that.
-func TestSystemPageSaysWhenTheProcessHasGone(t *testing.T) {
+func TestSystemPageShowsThatTheProcessHasStopped(t *testing.T) {
 	b := browser(t)
 	c, _ := start(t)
 	tb := open(t, b, "http://"+c.ProxyAdmin()+"/")
 	tb.until("live", `document.getElementById('link').textContent.startsWith('Live')`)
-	tb.clean()
+	tb.requireNoProblems()
 	require.NoError(t, c.Close())
-	tb.until("that it is not connected", `document.getElementById('link').textContent.startsWith('Not connected')`)
+	tb.until("the page shown as disconnected", `document.getElementById('link').textContent.startsWith('Not connected')`)
 }
 
 func text(v *accessibility.Value) string {
