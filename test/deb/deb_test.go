@@ -23,19 +23,19 @@ import (
 
 const repo = "../.."
 
-// patience is how long a test waits before it gives up.
-const patience = 90 * time.Second
+// testTimeout is how long a test waits before it gives up.
+const testTimeout = 90 * time.Second
 
 var programs = []string{"logd", "logproxy"}
 
-func needs(t *testing.T, tools ...string) {
+func skipUnlessRootWith(t *testing.T, tools ...string) {
 	t.Helper()
 	if os.Geteuid() != 0 {
-		t.Skip("it takes root to be in a root of its own")
+		t.Skip("the test needs root for its chroot")
 	}
 	for _, tool := range tools {
 		if _, err := exec.LookPath(tool); err != nil {
-			t.Skipf("there is no %s here", tool)
+			t.Skipf("%s is not installed", tool)
 		}
 	}
 }
@@ -54,8 +54,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// packages builds both packages with the version, and returns their contents by name.
-func packages(t *testing.T, version string) map[string][]byte {
+// buildPackages builds both packages with the version, and returns their contents by name.
+func buildPackages(t *testing.T, version string) map[string][]byte {
 	t.Helper()
 	output(t, "make", "-s", "-C", repo, "-o", "build", "deb", "DEB_VERSION="+version)
 	made := make(map[string][]byte)
@@ -71,18 +71,18 @@ func packages(t *testing.T, version string) map[string][]byte {
 
 // The packages have the expected files, and their builds are reproducible.
 func TestSystemDebContents(t *testing.T) {
-	needs(t, "dpkg-deb")
-	first := packages(t, "1.2.3")
-	for name, content := range packages(t, "1.2.3") {
-		require.Equal(t, sha256.Sum256(first[name]), sha256.Sum256(content), "%s is another one", name)
+	skipUnlessRootWith(t, "dpkg-deb")
+	first := buildPackages(t, "1.2.3")
+	for name, content := range buildPackages(t, "1.2.3") {
+		require.Equal(t, sha256.Sum256(first[name]), sha256.Sum256(content), "two builds of %s differ", name)
 		file := filepath.Join(t.TempDir(), "it.deb")
 		require.NoError(t, os.WriteFile(file, content, 0o600))
 
-		var has []string
+		var files []string
 		for _, line := range strings.Split(strings.TrimSpace(output(t, "dpkg-deb", "--contents", file)), "\n") {
 			f := strings.Fields(line)
 			if path := strings.TrimPrefix(f[5], "."); f[0][0] != 'd' || f[0] != "drwxr-xr-x" {
-				has = append(has, f[0]+" "+f[1]+" "+path)
+				files = append(files, f[0]+" "+f[1]+" "+path)
 			}
 		}
 		require.Equal(t, strings.Split(strings.NewReplacer("NAME", name).Replace(
@@ -96,7 +96,7 @@ drwxr-x--- root/root /etc/NAME/tls/
 -rw-r--r-- root/root /usr/share/doc/NAME/changelog.gz
 -rw-r--r-- root/root /usr/share/doc/NAME/copyright
 -rw-r--r-- root/root /usr/share/doc/NAME/dependencies.md
--rw-r--r-- root/root /usr/share/man/man8/NAME.8.gz`), "\n"), has)
+-rw-r--r-- root/root /usr/share/man/man8/NAME.8.gz`), "\n"), files)
 
 		for field, want := range map[string]string{"Package": name, "Version": "1.2.3", "Depends": "adduser"} {
 			require.Equal(t, want+"\n", output(t, "dpkg-deb", "--field", file, field))
@@ -112,24 +112,24 @@ drwxr-x--- root/root /etc/NAME/tls/
 // The packages are installed, configured as README.Debian says, run as their user, upgraded with local changes
 // kept, removed and purged.
 func TestSystemDebLifecycle(t *testing.T) {
-	needs(t, "dpkg", "adduser", "systemd-analyze", "unshare", "nsenter")
+	skipUnlessRootWith(t, "dpkg", "adduser", "systemd-analyze", "unshare", "nsenter")
 	r := newRoot(t)
 	for _, version := range []string{"1.2.3", "1.2.4"} {
-		for name, content := range packages(t, version) {
+		for name, content := range buildPackages(t, version) {
 			r.write("/tmp/"+name+"_"+version+".deb", "0644", bytes.NewReader(content))
 		}
 	}
 	// A fake service manager that records its commands.
 	r.sh("mkdir -p /run/systemd/system && rm -f /usr/bin/systemctl /bin/systemctl")
 	r.write("/usr/bin/systemctl", "0755", strings.NewReader("#!/bin/sh\necho \"$*\" >>/tmp/told\n"))
-	told := func() string {
+	systemctlCalls := func() string {
 		defer r.sh(">/tmp/told")
 		return r.sh("cat /tmp/told")
 	}
 
 	out := r.run("dpkg", "--install", "logd_1.2.3.deb", "logproxy_1.2.3.deb")
 	require.Contains(t, out, "logd: the service is not started, because it needs certificates first")
-	require.Equal(t, strings.Repeat("--system daemon-reload\n", 2), told(), "nothing is enabled, and nothing started")
+	require.Equal(t, strings.Repeat("--system daemon-reload\n", 2), systemctlCalls(), "nothing is enabled, and nothing started")
 	require.Equal(t, `700 logd:logd /var/lib/logd
 700 logproxy:logproxy /var/lib/logproxy
 750 root:logd /etc/logd/tls
@@ -150,27 +150,27 @@ func TestSystemDebLifecycle(t *testing.T) {
 	}
 
 	// The commands of README.Debian, in order.
-	r.readme("logd")
-	r.readme("logproxy")
-	require.Equal(t, "--quiet enable --now logd\n--quiet enable --now logproxy\n", strings.ReplaceAll(told(), "enable", "--quiet enable"))
+	r.runReadme("logd")
+	r.runReadme("logproxy")
+	require.Equal(t, "--quiet enable --now logd\n--quiet enable --now logproxy\n", strings.ReplaceAll(systemctlCalls(), "enable", "--quiet enable"))
 	require.Equal(t, "640 root:logd /etc/logd/tls/node1-key.pem\n640 root:logproxy /etc/logproxy/gossip.key\n",
 		r.stat("/etc/logd/tls/node1-key.pem", "/etc/logproxy/gossip.key"))
-	r.agent()
+	r.runAgent()
 
 	r.sh("echo 'log_level = \"warn\"' >>/etc/logd/logd.hcl")
 	edited := r.sh("cat /etc/logd/logd.hcl")
 	out = r.run("dpkg", "--install", "logd_1.2.4.deb", "logproxy_1.2.4.deb")
 	require.Contains(t, out, "logd: version 1.2.3 is still running")
 	for _, verb := range []string{"stop", "restart", "disable"} {
-		require.NotContains(t, told(), verb, "an upgrade leaves the node running")
+		require.NotContains(t, systemctlCalls(), verb, "an upgrade leaves the node running")
 	}
 	require.Equal(t, edited, r.sh("cat /etc/logd/logd.hcl"))
 	require.Equal(t, "1.2.4", r.run("dpkg-query", "--show", "--showformat", "${Version}", "logd"))
 
 	r.run("dpkg", "--remove", "logd", "logproxy")
-	require.Contains(t, told(), "--quiet disable --now logd.service\n")
+	require.Contains(t, systemctlCalls(), "--quiet disable --now logd.service\n")
 	r.fails("test", "-e", "/usr/bin/logd")
-	require.Equal(t, edited, r.sh("cat /etc/logd/logd.hcl"), "removing is not purging")
+	require.Equal(t, edited, r.sh("cat /etc/logd/logd.hcl"), "a removal keeps the configuration")
 
 	// A purge removes what the package installed. It leaves records and keys.
 	r.sh("touch /var/lib/logproxy/cluster")
@@ -190,8 +190,8 @@ func TestSystemDebLifecycle(t *testing.T) {
 	}
 }
 
-// readme runs the commands that a package's README.Debian shows, except logd wait. Waiting is up to the caller.
-func (r *root) readme(name string) {
+// runReadme runs the commands that a package's README.Debian shows, except logd wait. Waiting is up to the caller.
+func (r *root) runReadme(name string) {
 	r.t.Helper()
 	text := r.run("cat", "/usr/share/doc/"+name+"/README.Debian")
 	shown, _, ok := strings.Cut(text, "\nAn upgrade ")
@@ -201,8 +201,8 @@ func (r *root) readme(name string) {
 	r.sh(strings.Replace(commands, "\n    logd wait", "", 1))
 }
 
-// agent runs the configured node as its user until it can serve. The node runs alone, since there are no others.
-func (r *root) agent() {
+// runAgent runs the configured node as its user until it can serve. The node runs alone, since there are no others.
+func (r *root) runAgent() {
 	r.t.Helper()
 	argv := r.command("setpriv", "--reuid=logd", "--regid=logd", "--clear-groups", "env",
 		"LOGD_BOOTSTRAP_EXPECT=1", "LOGD_RETRY_JOIN=127.84.1.1:8401", "LOGD_BIND_ADDR=127.84.1.1", "LOGD_ADVERTISE_ADDR=127.84.1.1", "LOGD_PORTS_RPC=0", "LOGD_PORTS_ADMIN=0", "LOGD_DATA_DIR=/var/lib/logd/data",
@@ -211,7 +211,7 @@ func (r *root) agent() {
 	require.NoError(r.t, err)
 	p := &harness.Process{Name: "logd", Path: path, Args: argv[1:], Log: filepath.Join(r.t.TempDir(), "out")}
 	require.NoError(r.t, p.Start())
-	ctx, cancel := context.WithTimeout(r.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(r.t.Context(), testTimeout)
 	defer cancel()
 	err = harness.Until(ctx, func() error {
 		m := regexp.MustCompile(`Admin: (\S+)`).FindStringSubmatch(p.Tail(200))
