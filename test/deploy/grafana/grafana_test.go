@@ -18,9 +18,9 @@ import (
 
 const folder = "../../../deploy/grafana"
 
-// strictly returns an error if a dashboard has an unknown field or lacks one. The decoded value is useless,
+// decodeStrict returns an error if a dashboard has an unknown field or lacks one. The decoded value is useless,
 // because the decoder treats its own empty error lists as errors.
-func strictly(text []byte) error {
+func decodeStrict(text []byte) error {
 	var d dashboard.Dashboard
 	err := d.UnmarshalJSONStrict(text)
 	var all cog.BuildErrors
@@ -30,7 +30,7 @@ func strictly(text []byte) error {
 	return err
 }
 
-func TestDashboardsAreOfGrafanasModel(t *testing.T) {
+func TestDashboardsMatchGrafanasModel(t *testing.T) {
 	plugins.RegisterDefaultPlugins()
 	paths, err := filepath.Glob(filepath.Join(folder, "*.json"))
 	require.NoError(t, err)
@@ -38,7 +38,7 @@ func TestDashboardsAreOfGrafanasModel(t *testing.T) {
 	for _, path := range paths {
 		text, err := os.ReadFile(path)
 		require.NoError(t, err)
-		require.NoError(t, strictly(text), path)
+		require.NoError(t, decodeStrict(text), path)
 		var d dashboard.Dashboard
 		require.NoError(t, json.Unmarshal(text, &d))
 		queries := 0
@@ -56,7 +56,7 @@ func TestDashboardsAreOfGrafanasModel(t *testing.T) {
 
 		// A field that the model lacks is refused, also inside an option.
 		for _, known := range []string{`"schemaVersion"`, `"justifyMode"`, `"legendFormat"`} {
-			require.ErrorContains(t, strictly(bytes.Replace(text, []byte(known), []byte(`"acme"`), 1)), "acme", path)
+			require.ErrorContains(t, decodeStrict(bytes.Replace(text, []byte(known), []byte(`"acme"`), 1)), "acme", path)
 		}
 	}
 }
