@@ -27,9 +27,9 @@ func fileText(t *testing.T, path string) string {
 // TestThePagesCommands runs all commands of docs/ops/kubernetes.md in order, as an operator would. The logd commands
 // run unchanged. kubectl and helm are stand-ins that read the same files as the real tools.
 func TestThePagesCommands(t *testing.T) {
-	o := operator(t)
+	o := newOperatorShell(t)
 	n := 0
-	for _, line := range commands(t) {
+	for _, line := range pageCommands(t) {
 		n++
 		// Commands that need a running cluster are only checked here. TestThePodsRun has a cluster.
 		if strings.Contains(line, " -address 127.0.0.1:8400 ") {
@@ -46,9 +46,9 @@ func TestThePagesCommands(t *testing.T) {
 }
 
 // The stand-ins refuse wrong commands.
-func TestTheStandInsRefuse(t *testing.T) {
-	o := operator(t)
-	for _, line := range commands(t) { // set up the objects that the commands below refer to
+func TestTheStandInsRefuseWrongCommands(t *testing.T) {
+	o := newOperatorShell(t)
+	for _, line := range pageCommands(t) { // set up the objects that the commands below refer to
 		if strings.HasPrefix(line, "kubectl apply -k deploy/k8s/overlays/") {
 			o.run(t, line)
 			break
@@ -73,32 +73,32 @@ func TestTheStandInsRefuse(t *testing.T) {
 	}
 }
 
-// commands returns the page's commands, one per line.
-func commands(t *testing.T) (lines []string) {
+// pageCommands returns the page's commands, one per line.
+func pageCommands(t *testing.T) (lines []string) {
 	t.Helper()
 	parts := strings.Split("\n"+page(t), "\n```")
-	require.Equal(t, 1, len(parts)%2, "a fence is open")
+	require.Equal(t, 1, len(parts)%2, "a code fence is not closed")
 	for i := 1; i < len(parts); i += 2 {
 		info, body, _ := strings.Cut(parts[i], "\n")
 		if info == "yaml kubernetes" { // TestThePagesPolicyLetsTracesOut checks this block
 			continue
 		}
-		require.Equal(t, "sh kubernetes", info, "a block that no test runs")
+		require.Equal(t, "sh kubernetes", info, "the page has a code block that no test runs")
 		lines = append(lines, strings.Split(body, "\n")...)
 	}
 	return lines
 }
 
-// A desk is the shell environment for an operator's commands: a working folder that contains deploy/, and a PATH with
-// the programs and the stand-ins.
-type desk struct{ dir, cluster, path, root string }
+// An operatorShell is the shell environment for an operator's commands: a working folder that contains deploy/, and a
+// PATH with the programs and the stand-ins.
+type operatorShell struct{ dir, cluster, path, root string }
 
-func operator(t *testing.T) *desk {
+func newOperatorShell(t *testing.T) *operatorShell {
 	t.Helper()
 	root, err := filepath.Abs(repo)
 	require.NoError(t, err)
 	dir := t.TempDir()
-	o := &desk{dir: filepath.Join(dir, "desk"), cluster: filepath.Join(dir, "cluster"), root: root}
+	o := &operatorShell{dir: filepath.Join(dir, "desk"), cluster: filepath.Join(dir, "cluster"), root: root}
 	tools := filepath.Join(dir, "tools")
 	for _, d := range []string{o.dir, tools, filepath.Join(o.cluster, "default")} {
 		require.NoError(t, os.MkdirAll(d, 0o700))
@@ -113,21 +113,21 @@ func operator(t *testing.T) *desk {
 	return o
 }
 
-func (o *desk) command(line string) *exec.Cmd {
+func (o *operatorShell) command(line string) *exec.Cmd {
 	cmd := exec.Command("/bin/sh", "-ec", line)
 	cmd.Dir = o.dir
 	cmd.Env = []string{"PATH=" + o.path, "CLUSTER=" + o.cluster, "PROGRAMS=" + programs.Dir(), "REPO=" + o.root, "HOME=" + o.dir}
 	return cmd
 }
 
-func (o *desk) run(t *testing.T, line string) {
+func (o *operatorShell) run(t *testing.T, line string) {
 	t.Helper()
 	out, err := o.command(line).CombinedOutput()
 	require.NoError(t, err, "%s\n%s", line, out)
 }
 
 // secrets returns the Secrets that the page's commands made in a namespace.
-func (o *desk) secrets(t *testing.T, namespace string) secrets {
+func (o *operatorShell) secrets(t *testing.T, namespace string) secrets {
 	t.Helper()
 	all := secrets{}
 	names, err := os.ReadDir(filepath.Join(o.cluster, namespace))

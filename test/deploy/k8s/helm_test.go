@@ -25,7 +25,7 @@ func TestTheChartIsLinted(t *testing.T) {
 }
 
 func TestWrongValuesAreRefused(t *testing.T) {
-	for wrong, says := range map[string]string{
+	for invalid, wantErr := range map[string]string{
 		"nodes: {replicas: 2}":                            "replicas",
 		"nodes: {replicas: \"3\"}":                        "replicas",
 		"nodes: {replicas: null}":                         "replicas",
@@ -64,14 +64,14 @@ func TestWrongValuesAreRefused(t *testing.T) {
 		"monitoring: {interval: 15}":                      "interval",
 		"replicas: 3":                                     "replicas",
 	} {
-		_, err := helm(t, wrong, "")
-		require.ErrorContains(t, err, says, wrong)
-		require.ErrorContains(t, err, "values don't meet the specifications of the schema", wrong)
+		_, err := helm(t, invalid, "")
+		require.ErrorContains(t, err, wantErr, invalid)
+		require.ErrorContains(t, err, "values don't meet the specifications of the schema", invalid)
 	}
 }
 
 // CPU counts may be written with or without quotes, as in Kubernetes.
-func TestProcessorsAsANumber(t *testing.T) {
+func TestCPUMayBeANumberOrAString(t *testing.T) {
 	for _, cpu := range []string{"2", "0.5", "\"2\"", "1500m"} {
 		out, err := helm(t, "nodes: {cpu: "+cpu+"}\ngateway: {enabled: true, cpu: "+cpu+"}", "")
 		require.NoError(t, err)
@@ -80,11 +80,11 @@ func TestProcessorsAsANumber(t *testing.T) {
 }
 
 // Every value of the schema is in values.yaml, where a reader learns its purpose.
-func TestTheSchemaAndTheValuesNameTheSame(t *testing.T) {
+func TestEverySchemaPropertyIsInTheDefaultValues(t *testing.T) {
 	var schema map[string]any
-	read(t, filepath.Join(chartDir, "values.schema.json"), &schema)
+	readYAML(t, filepath.Join(chartDir, "values.schema.json"), &schema)
 	var defaults map[string]any
-	read(t, filepath.Join(chartDir, "values.yaml"), &defaults)
+	readYAML(t, filepath.Join(chartDir, "values.yaml"), &defaults)
 	var compare func(path string, schema, value map[string]any)
 	compare = func(path string, schema, value map[string]any) {
 		require.Equal(t, false, schema["additionalProperties"], path)
@@ -101,7 +101,7 @@ func TestTheSchemaAndTheValuesNameTheSame(t *testing.T) {
 	compare("", schema, defaults)
 }
 
-func read(t *testing.T, path string, into any) {
+func readYAML(t *testing.T, path string, into any) {
 	t.Helper()
 	require.NoError(t, sigsyaml.Unmarshal([]byte(fileText(t, path)), into))
 }
@@ -117,7 +117,7 @@ func TestTheChartsNotesRenderWithAllValues(t *testing.T) {
 
 // The PrometheusRule objects of the Kustomize component and of the chart must equal the rules in deploy/prometheus. The
 // flag -update copies the rules from there.
-func TestPrometheusRulesAreThoseOfPrometheus(t *testing.T) {
+func TestPrometheusRuleObjectsMatchTheRuleFiles(t *testing.T) {
 	paths, err := filepath.Glob(filepath.Join(repo, "deploy/prometheus/*rules*.y*ml"))
 	require.NoError(t, err)
 	more, err := filepath.Glob(filepath.Join(repo, "deploy/prometheus/rules/*.y*ml"))
@@ -146,9 +146,9 @@ func TestPrometheusRulesAreThoseOfPrometheus(t *testing.T) {
 		body := "  " + strings.ReplaceAll(strings.TrimSuffix(string(spec), "\n"), "\n", "\n  ")
 		require.NoError(t, os.WriteFile(component, []byte(head+"\nspec:\n"+body+"\n"), 0o644))
 	}
-	rule := named[*monv1.PrometheusRule](t, rendered(t, "overlays/monitoring"), "logd")
+	rule := objectNamed[*monv1.PrometheusRule](t, rendered(t, "overlays/monitoring"), "logd")
 	require.Equal(t, want.Groups, rule.Spec.Groups, "run: go test ./k8s -run PrometheusRule -update")
-	rule = named[*monv1.PrometheusRule](t, rendered(t, "helm, cert-manager"), "logd")
+	rule = objectNamed[*monv1.PrometheusRule](t, rendered(t, "helm, cert-manager"), "logd")
 	require.Equal(t, want.Groups, rule.Spec.Groups, "run: go test ./k8s -run PrometheusRule -update")
 }
 

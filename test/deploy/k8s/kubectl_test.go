@@ -28,8 +28,8 @@ func kubectl(args []string) error {
 	if len(args) > 1 && args[0] == "-n" {
 		namespace, args = args[1], args[2:]
 	}
-	home := filepath.Join(cluster, namespace)
-	if _, err := os.Stat(home); err != nil {
+	namespaceDir := filepath.Join(cluster, namespace)
+	if _, err := os.Stat(namespaceDir); err != nil {
 		return fmt.Errorf("namespace %s: %w", namespace, err)
 	}
 	is := func(words ...string) bool { return len(args) >= len(words) && slices.Equal(args[:len(words)], words) }
@@ -37,7 +37,7 @@ func kubectl(args []string) error {
 	case is("create", "namespace") && len(args) == 3:
 		return os.Mkdir(filepath.Join(cluster, args[2]), 0o700)
 	case is("create", "secret", "generic") && len(args) > 4:
-		return createSecret(filepath.Join(home, args[3]), args[4:])
+		return createSecret(filepath.Join(namespaceDir, args[3]), args[4:])
 	case is("apply", "-f") && len(args) == 3:
 		text, err := os.ReadFile(args[2])
 		if err != nil {
@@ -56,28 +56,28 @@ func kubectl(args []string) error {
 		if err != nil {
 			return err
 		}
-		return applied(cluster, namespace, text)
+		return apply(cluster, namespace, text)
 	case is("rollout", "status") && len(args) == 3, is("rollout", "restart") && len(args) == 3:
-		return exists(home, args[2])
+		return checkApplied(namespaceDir, args[2])
 	case is("scale") && len(args) == 3 && strings.HasPrefix(args[2], "--replicas="):
-		return exists(home, args[1])
+		return checkApplied(namespaceDir, args[1])
 	case is("wait", "--for=condition=complete") && len(args) == 3, is("logs") && len(args) == 2:
-		return exists(home, args[len(args)-1])
+		return checkApplied(namespaceDir, args[len(args)-1])
 	case is("delete", "pvc") && len(args) == 3:
 		claim, ok := strings.CutPrefix(args[2], "data-")
 		if !ok {
-			return fmt.Errorf("%s is no claim of a node", args[2])
+			return fmt.Errorf("%s is not a node's volume claim", args[2])
 		}
-		return exists(home, "statefulset/"+claim[:strings.LastIndex(claim, "-")])
+		return checkApplied(namespaceDir, "statefulset/"+claim[:strings.LastIndex(claim, "-")])
 	case is("exec") && len(args) > 3 && args[2] == "--":
-		if err := exists(home, setOf(args[1])); err != nil {
+		if err := checkApplied(namespaceDir, statefulSetOf(args[1])); err != nil {
 			return err
 		}
 		_, _, err := program.In(os.Getenv("PROGRAMS")).Check(args[3:])
 		return err
 	case is("port-forward") && len(args) == 3:
 		_, port, _ := strings.Cut(args[2], ":")
-		text, err := os.ReadFile(filepath.Join(home, ".applied", setOf(args[1])))
+		text, err := os.ReadFile(filepath.Join(namespaceDir, ".applied", statefulSetOf(args[1])))
 		if err != nil {
 			return err
 		}
@@ -86,11 +86,11 @@ func kubectl(args []string) error {
 		}
 		return nil
 	}
-	return fmt.Errorf("%q is not a form that is known here", args)
+	return fmt.Errorf("the stand-in does not support %q", args)
 }
 
-// setOf returns the StatefulSet of a pod named pod/x-0 or x-0. It returns the names of other kinds unchanged.
-func setOf(pod string) string {
+// statefulSetOf returns the StatefulSet of a pod named pod/x-0 or x-0. It returns the names of other kinds unchanged.
+func statefulSetOf(pod string) string {
 	name, is := strings.CutPrefix(pod, "pod/")
 	if !is && strings.Contains(pod, "/") {
 		return pod
@@ -130,9 +130,9 @@ func createSecret(dir string, flags []string) error {
 	return nil
 }
 
-// applied records the objects of a manifest by namespace, kind and name. Every Secret that a pod mounts must exist
+// apply records the objects of a manifest by namespace, kind and name. Every Secret that a pod mounts must exist
 // already, unless a Certificate creates it.
-func applied(cluster, namespace string, text []byte) error {
+func apply(cluster, namespace string, text []byte) error {
 	var needed, made []string
 	for doc := range bytes.SplitSeq(text, []byte("\n---\n")) {
 		var o struct {
@@ -152,21 +152,21 @@ func applied(cluster, namespace string, text []byte) error {
 		if o.Metadata.Namespace == "" {
 			o.Metadata.Namespace = namespace
 		}
-		home := filepath.Join(cluster, o.Metadata.Namespace)
+		namespaceDir := filepath.Join(cluster, o.Metadata.Namespace)
 		if o.Kind == "Certificate" {
-			made = append(made, filepath.Join(home, o.Spec.SecretName))
+			made = append(made, filepath.Join(namespaceDir, o.Spec.SecretName))
 		}
 		for _, v := range o.Spec.Template.Spec.Volumes {
 			if v.Secret != nil {
-				needed = append(needed, filepath.Join(home, v.Secret.SecretName))
+				needed = append(needed, filepath.Join(namespaceDir, v.Secret.SecretName))
 			}
 			if v.Projected != nil {
 				for _, s := range v.Projected.Sources {
-					needed = append(needed, filepath.Join(home, s.Secret.Name))
+					needed = append(needed, filepath.Join(namespaceDir, s.Secret.Name))
 				}
 			}
 		}
-		at := filepath.Join(home, ".applied", strings.ToLower(o.Kind))
+		at := filepath.Join(namespaceDir, ".applied", strings.ToLower(o.Kind))
 		if err := os.MkdirAll(at, 0o700); err != nil {
 			return err
 		}
@@ -176,15 +176,15 @@ func applied(cluster, namespace string, text []byte) error {
 	}
 	for _, secret := range needed {
 		if _, err := os.Stat(secret); err != nil && !slices.Contains(made, secret) {
-			return fmt.Errorf("a pod would wait: %w", err)
+			return fmt.Errorf("a pod mounts a missing Secret: %w", err)
 		}
 	}
 	return nil
 }
 
-// exists returns an error unless kind/name was applied.
-func exists(home, kindAndName string) error {
-	_, err := os.Stat(filepath.Join(home, ".applied", kindAndName))
+// checkApplied returns an error unless kind/name was applied.
+func checkApplied(namespaceDir, kindAndName string) error {
+	_, err := os.Stat(filepath.Join(namespaceDir, ".applied", kindAndName))
 	return err
 }
 
@@ -192,7 +192,7 @@ func exists(home, kindAndName string) error {
 // with optional --set and -f flags.
 func helmCommand(args []string) error {
 	if len(args) < 4 || args[0] != "upgrade" || args[1] != "--install" {
-		return fmt.Errorf("%q is not a form that is known here", args)
+		return fmt.Errorf("the stand-in does not support %q", args)
 	}
 	release, chart, namespace := args[2], args[3], "default"
 	real, err := filepath.EvalSymlinks(chart)
@@ -223,12 +223,12 @@ func helmCommand(args []string) error {
 			values = chartutil.CoalesceTables(values, more)
 			args = args[1:]
 		default:
-			return fmt.Errorf("helm: %s is not known here", args[0])
+			return fmt.Errorf("helm: the stand-in does not support %s", args[0])
 		}
 	}
-	home := filepath.Join(os.Getenv("CLUSTER"), namespace)
+	namespaceDir := filepath.Join(os.Getenv("CLUSTER"), namespace)
 	if create {
-		if err := os.MkdirAll(home, 0o700); err != nil {
+		if err := os.MkdirAll(namespaceDir, 0o700); err != nil {
 			return err
 		}
 	}
@@ -242,5 +242,5 @@ func helmCommand(args []string) error {
 			all.WriteString(text + "\n---\n")
 		}
 	}
-	return errors.Join(applied(os.Getenv("CLUSTER"), namespace, all.Bytes()))
+	return errors.Join(apply(os.Getenv("CLUSTER"), namespace, all.Bytes()))
 }

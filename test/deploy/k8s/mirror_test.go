@@ -21,7 +21,7 @@ func TestTheMirrorsPodHasTheConfiguredFilesAndPort(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, c.Mirror.AdminAddress, fmt.Sprint("0.0.0.0:", portOf(t, container, container.ReadinessProbe)))
 	for path, want := range map[string]string{flags["config"][0]: "config", c.Mirror.From.TLS.KeyFile: "tls", c.Mirror.To.TLS.KeyFile: "tls"} {
-		volume, _ := mounted(container, path)
+		volume, _ := volumeOf(container, path)
 		require.Equal(t, want, volume, path)
 	}
 }

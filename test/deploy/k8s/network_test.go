@@ -51,7 +51,7 @@ func (p pod) port(name string) (port corev1.ContainerPort, ok bool) {
 
 func TestServicesReachTheirPods(t *testing.T) {
 	for _, r := range renderings(t) {
-		for _, s := range of[*corev1.Service](r) {
+		for _, s := range objectsOf[*corev1.Service](r) {
 			t.Run(r.name+"/"+s.Name, func(t *testing.T) {
 				reached := 0
 				for _, p := range pods(r) {
@@ -78,29 +78,29 @@ func TestServicesReachTheirPods(t *testing.T) {
 
 // names returns the DNS names of a StatefulSet's pods, within their namespace and from other namespaces. Each
 // name maps to its pod.
-func names(t *testing.T, r rendering) (inside, everywhere map[string]string) {
+func podDNSNames(t *testing.T, r rendering) (shortNames, fullNames map[string]string) {
 	t.Helper()
-	inside, everywhere = map[string]string{}, map[string]string{}
+	shortNames, fullNames = map[string]string{}, map[string]string{}
 	for _, p := range pods(r) {
 		if p.set == nil {
 			continue
 		}
-		s := named[*corev1.Service](t, r, p.set.Spec.ServiceName)
+		s := objectNamed[*corev1.Service](t, r, p.set.Spec.ServiceName)
 		require.Equal(t, corev1.ClusterIPNone, s.Spec.ClusterIP, "only a headless Service names pods")
 		require.True(t, s.Spec.PublishNotReadyAddresses, "nodes must find each other to become ready")
 		require.True(t, labels.SelectorFromSet(s.Spec.Selector).Matches(labels.Set(p.meta.Labels)))
-		inside[p.name+"."+s.Name] = p.name
-		everywhere[p.name+"."+s.Name+"."+p.namespace+".svc"] = p.name
+		shortNames[p.name+"."+s.Name] = p.name
+		fullNames[p.name+"."+s.Name+"."+p.namespace+".svc"] = p.name
 	}
-	return inside, everywhere
+	return shortNames, fullNames
 }
 
 // A node's name, the name it advertises and the names that others join by come from its pod. They stay the same
 // when the pod is recreated.
-func TestNodesGoByTheNamesOfTheirPods(t *testing.T) {
+func TestNodesAreNamedAfterTheirPods(t *testing.T) {
 	n := 0
 	for _, r := range renderings(t) {
-		_, everywhere := names(t, r)
+		_, fullNames := podDNSNames(t, r)
 		for _, p := range pods(r) {
 			if p.set == nil {
 				continue
@@ -108,33 +108,33 @@ func TestNodesGoByTheNamesOfTheirPods(t *testing.T) {
 			n++
 			node := p.load(t, p.agent(t)).node
 			require.Equal(t, p.name, node.Name)
-			require.Equal(t, p.name, everywhere[node.AdvertiseAddr], "%s: %s", r.name, node.AdvertiseAddr)
+			require.Equal(t, p.name, fullNames[node.AdvertiseAddr], "%s: %s", r.name, node.AdvertiseAddr)
 		}
 	}
 	require.Greater(t, n, 10)
 }
 
 func TestEveryJoinAddressExists(t *testing.T) {
-	_, cluster := names(t, rendered(t, "overlays/production")) // the node names that the sidecars use
+	_, cluster := podDNSNames(t, rendered(t, "overlays/production")) // the node names that the sidecars use
 	for _, r := range renderings(t) {
-		inside, everywhere := names(t, r)
-		if len(inside) == 0 {
-			everywhere = cluster
+		shortNames, fullNames := podDNSNames(t, r)
+		if len(shortNames) == 0 {
+			fullNames = cluster
 		}
 		for _, p := range pods(r) {
 			gossip, rpc := p.load(t, p.agent(t)).joins()
 			require.NotEmpty(t, slices.Concat(gossip, rpc))
-			for addr, port := range both(gossip, rpc) {
+			for addr, port := range wantedPorts(gossip, rpc) {
 				host, got, err := net.SplitHostPort(addr)
 				require.NoError(t, err)
-				require.True(t, inside[host] != "" || everywhere[host] != "", "%s: %s joins %s", r.name, p.name, host)
+				require.True(t, shortNames[host] != "" || fullNames[host] != "", "%s: %s joins %s", r.name, p.name, host)
 				require.Equal(t, port, got, addr)
 			}
 		}
 	}
 }
 
-func both(gossip, rpc []string) map[string]string {
+func wantedPorts(gossip, rpc []string) map[string]string {
 	all := map[string]string{}
 	for _, a := range gossip {
 		all[a] = "8401"
@@ -147,20 +147,20 @@ func both(gossip, rpc []string) map[string]string {
 
 func TestDisruptionTakesOneNodeAtATime(t *testing.T) {
 	for _, r := range renderings(t) {
-		budgets := of[*policyv1.PodDisruptionBudget](r)
+		budgets := objectsOf[*policyv1.PodDisruptionBudget](r)
 		for _, p := range pods(r) {
 			if len(p.spec.InitContainers) > 0 {
 				continue // the budget of a pod with a sidecar is up to the application
 			}
-			over := 0
+			matching := 0
 			for _, b := range budgets {
 				if namespaceOf(r, b) == p.namespace && selects(t, b.Spec.Selector, p.meta.Labels) {
-					over++
+					matching++
 					require.Equal(t, 1, b.Spec.MaxUnavailable.IntValue())
 					require.Nil(t, b.Spec.MinAvailable)
 				}
 			}
-			require.Equal(t, 1, over, "%s: %s", r.name, p.name) // a pod with two budgets cannot be evicted
+			require.Equal(t, 1, matching, "%s: %s", r.name, p.name) // a pod with two budgets cannot be evicted
 		}
 	}
 }
@@ -173,9 +173,9 @@ type side struct {
 
 func (p pod) side() side { return side{p.namespace, p.meta.Labels} }
 
-// allowed reports whether the policies of a rendering let one pod reach a port of another. It checks each side
+// isAllowed reports whether the policies of a rendering let one pod reach a port of another. It checks each side
 // that has a policy for that direction.
-func allowed(t *testing.T, r rendering, from, to side, port int, protocol corev1.Protocol) bool {
+func isAllowed(t *testing.T, r rendering, from, to side, port int, protocol corev1.Protocol) bool {
 	t.Helper()
 	match := func(home string, peers []networkingv1.NetworkPolicyPeer, endpoint side) bool {
 		return len(peers) == 0 || slices.ContainsFunc(peers, func(p networkingv1.NetworkPolicyPeer) bool {
@@ -190,7 +190,7 @@ func allowed(t *testing.T, r rendering, from, to side, port int, protocol corev1
 			return p.PodSelector == nil || selects(t, p.PodSelector, endpoint.labels)
 		})
 	}
-	through := func(ports []networkingv1.NetworkPolicyPort) bool {
+	hasPort := func(ports []networkingv1.NetworkPolicyPort) bool {
 		return len(ports) == 0 || slices.ContainsFunc(ports, func(p networkingv1.NetworkPolicyPort) bool {
 			has := corev1.ProtocolTCP
 			if p.Protocol != nil {
@@ -199,22 +199,22 @@ func allowed(t *testing.T, r rendering, from, to side, port int, protocol corev1
 			return has == protocol && p.Port.IntValue() == port
 		})
 	}
-	governed := func(endpoint side, direction networkingv1.PolicyType, ok func(networkingv1.NetworkPolicy) bool) bool {
-		any, passes := false, false
-		for _, p := range of[*networkingv1.NetworkPolicy](r) {
+	isAllowedBy := func(endpoint side, direction networkingv1.PolicyType, ok func(networkingv1.NetworkPolicy) bool) bool {
+		hasPolicy, passes := false, false
+		for _, p := range objectsOf[*networkingv1.NetworkPolicy](r) {
 			if namespaceOf(r, p) == endpoint.namespace && slices.Contains(p.Spec.PolicyTypes, direction) && selects(t, &p.Spec.PodSelector, endpoint.labels) {
-				any, passes = true, passes || ok(*p)
+				hasPolicy, passes = true, passes || ok(*p)
 			}
 		}
-		return !any || passes
+		return !hasPolicy || passes
 	}
-	return governed(to, networkingv1.PolicyTypeIngress, func(p networkingv1.NetworkPolicy) bool {
+	return isAllowedBy(to, networkingv1.PolicyTypeIngress, func(p networkingv1.NetworkPolicy) bool {
 		return slices.ContainsFunc(p.Spec.Ingress, func(rule networkingv1.NetworkPolicyIngressRule) bool {
-			return through(rule.Ports) && match(to.namespace, rule.From, from)
+			return hasPort(rule.Ports) && match(to.namespace, rule.From, from)
 		})
-	}) && governed(from, networkingv1.PolicyTypeEgress, func(p networkingv1.NetworkPolicy) bool {
+	}) && isAllowedBy(from, networkingv1.PolicyTypeEgress, func(p networkingv1.NetworkPolicy) bool {
 		return slices.ContainsFunc(p.Spec.Egress, func(rule networkingv1.NetworkPolicyEgressRule) bool {
-			return through(rule.Ports) && match(from.namespace, rule.To, to)
+			return hasPort(rule.Ports) && match(from.namespace, rule.To, to)
 		})
 	})
 }
@@ -226,7 +226,7 @@ func TestNetworkPolicies(t *testing.T) {
 	job := pods(rendered(t, "job"))[0].side()
 	n := 0
 	for _, r := range renderings(t) {
-		if len(of[*networkingv1.NetworkPolicy](r)) == 0 {
+		if len(objectsOf[*networkingv1.NetworkPolicy](r)) == 0 {
 			continue
 		}
 		n++
@@ -242,37 +242,37 @@ func TestNetworkPolicies(t *testing.T) {
 					proxies["gateway"] = p.side()
 				}
 			}
-			can := func(want bool, from, to side, port int, protocol corev1.Protocol, what string) {
-				require.Equal(t, want, allowed(t, r, from, to, port, protocol), "%s %d/%s", what, port, protocol)
+			check := func(want bool, from, to side, port int, protocol corev1.Protocol, what string) {
+				require.Equal(t, want, isAllowed(t, r, from, to, port, protocol), "%s %d/%s", what, port, protocol)
 			}
-			can(true, node, node, 8400, tcp, "node to node")
-			can(true, node, node, 8401, tcp, "node to node")
-			can(true, node, node, 8401, udp, "node to node")
-			can(true, node, dns, 53, udp, "node to DNS")
-			can(false, node, stranger, 443, tcp, "node to anything else")
+			check(true, node, node, 8400, tcp, "node to node")
+			check(true, node, node, 8401, tcp, "node to node")
+			check(true, node, node, 8401, udp, "node to node")
+			check(true, node, dns, 53, udp, "node to DNS")
+			check(false, node, stranger, 443, tcp, "node to anything else")
 			for _, name := range slices.Sorted(maps.Keys(proxies)) {
 				proxy := proxies[name]
-				can(true, proxy, node, 8400, tcp, name+" to node")
-				can(true, proxy, node, 8401, tcp, name+" to node")
-				can(true, proxy, node, 8401, udp, name+" to node")
-				can(false, proxy, node, 8402, tcp, name+" to node")
-				can(true, node, proxy, 8411, tcp, "node to "+name)
-				can(true, node, proxy, 8411, udp, "node to "+name)
+				check(true, proxy, node, 8400, tcp, name+" to node")
+				check(true, proxy, node, 8401, tcp, name+" to node")
+				check(true, proxy, node, 8401, udp, name+" to node")
+				check(false, proxy, node, 8402, tcp, name+" to node")
+				check(true, node, proxy, 8411, tcp, "node to "+name)
+				check(true, node, proxy, 8411, udp, "node to "+name)
 			}
-			can(true, prometheus, node, 8402, tcp, "Prometheus to node")
-			can(false, prometheus, node, 8400, tcp, "Prometheus to node")
+			check(true, prometheus, node, 8402, tcp, "Prometheus to node")
+			check(false, prometheus, node, 8400, tcp, "Prometheus to node")
 			for name, endpoint := range map[string]side{"a stranger": stranger, "a neighbour": neighbour} {
 				for _, port := range []int{8400, 8401, 8402} {
-					can(false, endpoint, node, port, tcp, name+" to node")
+					check(false, endpoint, node, port, tcp, name+" to node")
 				}
 			}
 			if gateway, ok := proxies["gateway"]; ok {
-				can(true, stranger, gateway, 8410, tcp, "client to gateway")
-				can(false, stranger, gateway, 8411, tcp, "client to gateway")
-				can(false, stranger, gateway, 8412, tcp, "client to gateway")
-				can(true, prometheus, gateway, 8412, tcp, "Prometheus to gateway")
-				can(true, sidecar, gateway, 8411, udp, "proxies to each other")
-				can(true, gateway, gateway, 8411, udp, "proxies to each other")
+				check(true, stranger, gateway, 8410, tcp, "client to gateway")
+				check(false, stranger, gateway, 8411, tcp, "client to gateway")
+				check(false, stranger, gateway, 8412, tcp, "client to gateway")
+				check(true, prometheus, gateway, 8412, tcp, "Prometheus to gateway")
+				check(true, sidecar, gateway, 8411, udp, "proxies to each other")
+				check(true, gateway, gateway, 8411, udp, "proxies to each other")
 			}
 		})
 	}
@@ -290,11 +290,11 @@ func TestThePagesPolicyLetsTracesOut(t *testing.T) {
 		r := rendered(t, name)
 		node, collector := pods(r)[0].side(), side{"observability", map[string]string{"app": "collector"}}
 		policy.Namespace = node.namespace
-		require.False(t, allowed(t, r, node, collector, 4317, corev1.ProtocolTCP), name)
+		require.False(t, isAllowed(t, r, node, collector, 4317, corev1.ProtocolTCP), name)
 		opened := rendering{r.name, r.namespace, append(slices.Clone(r.objects), &policy)}
-		require.True(t, allowed(t, opened, node, collector, 4317, corev1.ProtocolTCP), name)
-		require.False(t, allowed(t, opened, node, collector, 443, corev1.ProtocolTCP), name)
-		require.True(t, allowed(t, opened, node, node, 8400, corev1.ProtocolTCP), name)
+		require.True(t, isAllowed(t, opened, node, collector, 4317, corev1.ProtocolTCP), name)
+		require.False(t, isAllowed(t, opened, node, collector, 443, corev1.ProtocolTCP), name)
+		require.True(t, isAllowed(t, opened, node, node, 8400, corev1.ProtocolTCP), name)
 	}
 }
 
@@ -313,7 +313,7 @@ func relabels(configs []monv1.RelabelConfig) map[string]string {
 func TestMonitorsFindEveryAgent(t *testing.T) {
 	n := 0
 	for _, r := range renderings(t) {
-		services, podMonitors := of[*monv1.ServiceMonitor](r), of[*monv1.PodMonitor](r)
+		services, podMonitors := objectsOf[*monv1.ServiceMonitor](r), objectsOf[*monv1.PodMonitor](r)
 		if len(services) == 0 {
 			require.Empty(t, podMonitors)
 			continue
@@ -324,7 +324,7 @@ func TestMonitorsFindEveryAgent(t *testing.T) {
 			for _, m := range services {
 				require.Len(t, m.Spec.Endpoints, 1)
 				require.Equal(t, "/metrics", m.Spec.Endpoints[0].Path)
-				for _, s := range of[*corev1.Service](r) {
+				for _, s := range objectsOf[*corev1.Service](r) {
 					if selects(t, &m.Spec.Selector, s.Labels) && p.namespace == namespaceOf(r, s) && labels.SelectorFromSet(s.Spec.Selector).Matches(labels.Set(p.meta.Labels)) {
 						require.True(t, slices.ContainsFunc(s.Spec.Ports, func(port corev1.ServicePort) bool { return port.Name == m.Spec.Endpoints[0].Port }))
 						found++
@@ -365,13 +365,13 @@ func TestClustersShareAKubernetes(t *testing.T) {
 		require.GreaterOrEqual(t, i, 0)
 		proxies[name] = pods(r)[i]
 	}
-	for mine, r := range clusters {
-		for whose, p := range proxies {
-			monitors := of[*monv1.PodMonitor](r)
+	for cluster, r := range clusters {
+		for proxyCluster, p := range proxies {
+			monitors := objectsOf[*monv1.PodMonitor](r)
 			require.Len(t, monitors, 1)
-			require.Equal(t, mine == whose, selects(t, &monitors[0].Spec.Selector, p.meta.Labels), "%s scrapes proxies of %s", mine, whose)
-			require.Equal(t, mine == whose, allowed(t, r, p.side(), pods(r)[0].side(), 8400, corev1.ProtocolTCP), "%s lets in proxies of %s", mine, whose)
-			require.Equal(t, mine == whose, allowed(t, r, p.side(), proxies[mine].side(), 8411, corev1.ProtocolTCP), "proxies of %s gossip with %s", mine, whose)
+			require.Equal(t, cluster == proxyCluster, selects(t, &monitors[0].Spec.Selector, p.meta.Labels), "%s scrapes proxies of %s", cluster, proxyCluster)
+			require.Equal(t, cluster == proxyCluster, isAllowed(t, r, p.side(), pods(r)[0].side(), 8400, corev1.ProtocolTCP), "%s lets in proxies of %s", cluster, proxyCluster)
+			require.Equal(t, cluster == proxyCluster, isAllowed(t, r, p.side(), proxies[cluster].side(), 8411, corev1.ProtocolTCP), "proxies of %s gossip with %s", cluster, proxyCluster)
 		}
 	}
 	for _, r := range renderings(t) {
@@ -380,15 +380,15 @@ func TestClustersShareAKubernetes(t *testing.T) {
 				continue
 			}
 			require.Equal(t, p.load(t, p.agent(t)).cluster(), p.meta.Labels[label], "%s: %s", r.name, p.name)
-			theirs := maps.Clone(p.meta.Labels)
-			theirs[label] = "another"
-			for _, m := range of[*monv1.PodMonitor](r) {
-				require.False(t, selects(t, &m.Spec.Selector, theirs), "%s scrapes proxies of another cluster", r.name)
+			foreignLabels := maps.Clone(p.meta.Labels)
+			foreignLabels[label] = "another"
+			for _, m := range objectsOf[*monv1.PodMonitor](r) {
+				require.False(t, selects(t, &m.Spec.Selector, foreignLabels), "%s scrapes proxies of another cluster", r.name)
 			}
-			if len(of[*networkingv1.NetworkPolicy](r)) > 0 {
+			if len(objectsOf[*networkingv1.NetworkPolicy](r)) > 0 {
 				node := pods(r)[0].side()
-				require.False(t, allowed(t, r, side{"elsewhere", theirs}, node, 8400, corev1.ProtocolTCP), "%s lets in proxies of another cluster", r.name)
-				require.False(t, allowed(t, r, node, side{"elsewhere", theirs}, 8411, corev1.ProtocolTCP), "%s gossips with proxies of another cluster", r.name)
+				require.False(t, isAllowed(t, r, side{"elsewhere", foreignLabels}, node, 8400, corev1.ProtocolTCP), "%s lets in proxies of another cluster", r.name)
+				require.False(t, isAllowed(t, r, node, side{"elsewhere", foreignLabels}, 8411, corev1.ProtocolTCP), "%s gossips with proxies of another cluster", r.name)
 			}
 		}
 	}

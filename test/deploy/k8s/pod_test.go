@@ -40,15 +40,15 @@ func pods(r rendering) []pod {
 		}
 		all = append(all, pod{r, name, namespace, template.ObjectMeta, *template.Spec.DeepCopy(), set})
 	}
-	for _, s := range of[*appsv1.StatefulSet](r) {
+	for _, s := range objectsOf[*appsv1.StatefulSet](r) {
 		for i := range *s.Spec.Replicas {
 			add(s, fmt.Sprintf("%s-%d", s.Name, i), s.Spec.Template, s)
 		}
 	}
-	for _, d := range of[*appsv1.Deployment](r) {
+	for _, d := range objectsOf[*appsv1.Deployment](r) {
 		add(d, d.Name+"-5d4f8c7b9-x2x4z", d.Spec.Template, nil)
 	}
-	for _, j := range of[*batchv1.Job](r) {
+	for _, j := range objectsOf[*batchv1.Job](r) {
 		add(j, j.Name+"-k7x5p", j.Spec.Template, nil)
 	}
 	return all
@@ -102,7 +102,7 @@ func (p pod) environ(t *testing.T, c corev1.Container, ip string) map[string]str
 	return env
 }
 
-func flat(env map[string]string) (list []string) {
+func environList(env map[string]string) (list []string) {
 	for _, name := range slices.Sorted(maps.Keys(env)) {
 		list = append(list, name+"="+env[name])
 	}
@@ -121,7 +121,7 @@ func (p pod) files(t *testing.T, c corev1.Container, secrets map[string]map[stri
 	t.Helper()
 	found := map[string]file{}
 	for _, mount := range c.VolumeMounts {
-		require.Empty(t, mount.SubPath+mount.SubPathExpr, "what is mounted so never changes")
+		require.Empty(t, mount.SubPath+mount.SubPathExpr, "Kubernetes never updates a subPath mount")
 		i := slices.IndexFunc(p.spec.Volumes, func(v corev1.Volume) bool { return v.Name == mount.Name })
 		if i < 0 {
 			require.NotNil(t, p.set, "%s: no volume %s", p.name, mount.Name)
@@ -155,7 +155,7 @@ func (p pod) files(t *testing.T, c corev1.Container, secrets map[string]map[stri
 		}
 		configMap := func(name string, items []corev1.KeyToPath, mode *int32) {
 			data := map[string][]byte{}
-			for key, text := range named[*corev1.ConfigMap](t, p.in, name).Data {
+			for key, text := range objectNamed[*corev1.ConfigMap](t, p.in, name).Data {
 				data[key] = []byte(text)
 			}
 			put(data, items, mode)
@@ -171,19 +171,19 @@ func (p pod) files(t *testing.T, c corev1.Container, secrets map[string]map[stri
 				secret(s.Secret.Name, s.Secret.Items, v.Projected.DefaultMode)
 			}
 		default:
-			require.Fail(t, "a volume of a kind that is not expected", "%s of %s", mount.Name, p.name)
+			require.Fail(t, "unexpected kind of volume", "%s of %s", mount.Name, p.name)
 		}
 	}
 	return found
 }
 
-// A setup is an agent's configuration as the agent itself would load it.
-type setup struct {
+// An agentConfig is an agent's configuration as the agent itself would load it.
+type agentConfig struct {
 	node  *config.Node  // of logd
 	proxy *config.Proxy // of logproxy
 }
 
-func (s setup) drain() (d float64) {
+func (s agentConfig) drainSeconds() (d float64) {
 	if s.node != nil {
 		return s.node.DrainTimeout.Seconds()
 	}
@@ -191,7 +191,7 @@ func (s setup) drain() (d float64) {
 }
 
 // admin is the address of the admin server.
-func (s setup) admin() string {
+func (s agentConfig) admin() string {
 	if s.node != nil {
 		return s.node.AdminAddr()
 	}
@@ -199,7 +199,7 @@ func (s setup) admin() string {
 }
 
 // cluster returns the configured cluster name, which is part of the agent's identity.
-func (s setup) cluster() string {
+func (s agentConfig) cluster() string {
 	if s.node != nil {
 		return s.node.Cluster
 	}
@@ -207,7 +207,7 @@ func (s setup) cluster() string {
 }
 
 // joins returns the configured gossip addresses and the static RPC addresses.
-func (s setup) joins() (gossip, rpc []string) {
+func (s agentConfig) joins() (gossip, rpc []string) {
 	if s.node != nil {
 		return s.node.RetryJoin, nil
 	}
@@ -221,7 +221,7 @@ func (s setup) joins() (gossip, rpc []string) {
 }
 
 // paths returns the files that the configuration names.
-func (s setup) paths() []string {
+func (s agentConfig) paths() []string {
 	var all []string
 	add := func(path ...string) {
 		for _, p := range path {
@@ -242,7 +242,7 @@ func (s setup) paths() []string {
 }
 
 // ports returns the ports that other machines can reach, as "number/protocol".
-func (s setup) ports(t *testing.T) []string {
+func (s agentConfig) ports(t *testing.T) []string {
 	t.Helper()
 	var all []string
 	add := func(addr string, protocols ...corev1.Protocol) {
@@ -271,14 +271,14 @@ func (s setup) ports(t *testing.T) []string {
 
 // load loads an agent's configuration with the real package config, as its container would: from the mounted
 // files that its flags name, and from its environment.
-func (p pod) load(t *testing.T, c corev1.Container) setup {
+func (p pod) load(t *testing.T, c corev1.Container) agentConfig {
 	t.Helper()
 	flags, rest, err := programs.Check(slices.Concat(c.Command, c.Args))
 	require.NoError(t, err)
 	require.Empty(t, rest)
 	root := t.TempDir()
-	write(t, root, p.files(t, c, nil), func(b []byte) []byte { return b })
-	from := config.From{Environ: flat(p.environ(t, c, "10.0.0.7"))}
+	writeFiles(t, root, p.files(t, c, nil), func(b []byte) []byte { return b })
+	from := config.From{Environ: environList(p.environ(t, c, "10.0.0.7"))}
 	for _, path := range flags["config"] {
 		from.Paths = append(from.Paths, filepath.Join(root, path))
 	}
@@ -287,16 +287,16 @@ func (p pod) load(t *testing.T, c corev1.Container) setup {
 	case "logd":
 		n, err := config.LoadNode(from)
 		require.NoError(t, err, p.name)
-		return setup{node: &n}
+		return agentConfig{node: &n}
 	default:
 		x, err := config.LoadProxy(from)
 		require.NoError(t, err, p.name)
-		return setup{proxy: &x}
+		return agentConfig{proxy: &x}
 	}
 }
 
-// write writes the files below root, after applying the given function to the content of each.
-func write(t *testing.T, root string, files map[string]file, change func([]byte) []byte) {
+// writeFiles writes the files below root, after applying the given function to the content of each.
+func writeFiles(t *testing.T, root string, files map[string]file, change func([]byte) []byte) {
 	t.Helper()
 	for path, f := range files {
 		at := filepath.Join(root, path)
@@ -306,8 +306,8 @@ func write(t *testing.T, root string, files map[string]file, change func([]byte)
 	}
 }
 
-// mounted reports whether path is below a mount of the container, and returns its volume.
-func mounted(c corev1.Container, path string) (volume string, ok bool) {
+// volumeOf returns the volume that the container mounts at or above path. ok is false if there is none.
+func volumeOf(c corev1.Container, path string) (volume string, ok bool) {
 	for _, m := range c.VolumeMounts {
 		if rel, err := filepath.Rel(m.MountPath, path); err == nil && !strings.HasPrefix(rel, "..") {
 			return m.Name, true

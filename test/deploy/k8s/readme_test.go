@@ -34,6 +34,6 @@ func TestTheReadmesSidecar(t *testing.T) {
 	}
 	proxy, err := config.LoadProxy(config.From{Paths: []string{filepath.Join(repo, "examples/hcl/proxy.hcl")}, Environ: environ})
 	require.NoError(t, err)
-	require.Equal(t, "0.0.0.0:8412", proxy.Admin.Address, "a kubelet asks from outside")
+	require.Equal(t, "0.0.0.0:8412", proxy.Admin.Address, "the kubelet probes from outside the pod")
 	require.Equal(t, 8412, c.StartupProbe.HTTPGet.Port.IntValue())
 }

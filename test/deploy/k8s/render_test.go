@@ -58,7 +58,7 @@ tls: {certManager: {enabled: true}}
 gateway: {enabled: true, replicas: 3, memoryMiB: 160}
 monitoring: {enabled: true, labels: {release: prometheus}}
 `,
-	"another's issuer": `
+	"external issuer": `
 clusterName: eu-1
 nodes:
   replicas: 1
@@ -226,14 +226,14 @@ func decode(t *testing.T, text []byte) []metav1.Object {
 			require.Empty(t, validation.IsValidLabelValue(value), value)
 		}
 		id := kind + " " + object.GetNamespace() + "/" + object.GetName()
-		require.False(t, seen[id], "%s is there twice", id)
+		require.False(t, seen[id], "%s appears twice", id)
 		seen[id] = true
 		objects = append(objects, object)
 	}
 }
 
-// of returns the objects of one type.
-func of[T metav1.Object](r rendering) []T {
+// objectsOf returns the objects of one type.
+func objectsOf[T metav1.Object](r rendering) []T {
 	var all []T
 	for _, o := range r.objects {
 		if typed, ok := o.(T); ok {
@@ -243,14 +243,14 @@ func of[T metav1.Object](r rendering) []T {
 	return all
 }
 
-// named returns the object of one type with that name.
-func named[T metav1.Object](t *testing.T, r rendering, name string) T {
+// objectNamed returns the object of one type with that name.
+func objectNamed[T metav1.Object](t *testing.T, r rendering, name string) T {
 	t.Helper()
-	for _, o := range of[T](r) {
+	for _, o := range objectsOf[T](r) {
 		if o.GetName() == name {
 			return o
 		}
 	}
-	require.Fail(t, "there is none", "%T %q in %s", *new(T), name, r.name)
+	require.Fail(t, "object not found", "%T %q in %s", *new(T), name, r.name)
 	panic("not reached")
 }

@@ -20,8 +20,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// patience is how long anything may take before a test gives up.
-const patience = 2 * time.Minute
+// testTimeout is how long anything may take before a test gives up.
+const testTimeout = 2 * time.Minute
 
 // A kubelet runs the containers of pods as processes of this machine, with the files of their volumes, their
 // environment and their command line. Each pod has its own loopback address, so the ports are those in the
@@ -29,11 +29,11 @@ const patience = 2 * time.Minute
 // root, and pod names become addresses. "All addresses" and the loopback that a pod's containers share become
 // the pod's address.
 type kubelet struct {
-	t        *testing.T
-	net      [2]byte
-	ips      map[string]string // by pod
-	secrets  func(namespace string) secrets
-	replaces []string // pairs of old and new text for strings.NewReplacer
+	t            *testing.T
+	net          [2]byte
+	ips          map[string]string // by pod
+	secrets      func(namespace string) secrets
+	replacements []string // pairs of old and new text for strings.NewReplacer
 }
 
 func newKubelet(t *testing.T, secrets func(string) secrets) *kubelet {
@@ -44,17 +44,17 @@ func newKubelet(t *testing.T, secrets func(string) secrets) *kubelet {
 	return k
 }
 
-// place gives pods their addresses. Containers started later can use the names of a StatefulSet's pods.
-func (k *kubelet) place(r rendering) []pod {
+// assignAddresses gives pods their addresses. Containers started later can use the names of a StatefulSet's pods.
+func (k *kubelet) assignAddresses(r rendering) []pod {
 	all := pods(r)
-	inside, everywhere := names(k.t, r)
+	shortNames, fullNames := podDNSNames(k.t, r)
 	for _, p := range all {
 		k.ips[p.name] = net.IPv4(127, k.net[0], k.net[1], byte(len(k.ips)+1)).String()
 	}
-	for _, known := range []map[string]string{everywhere, inside} { // replace the longer names first
+	for _, known := range []map[string]string{fullNames, shortNames} { // replace the longer names first
 		for name, pod := range known {
 			for _, port := range []string{":8400", ":8401"} {
-				k.replaces = append(k.replaces, `"`+name+port, `"`+k.ips[pod]+port)
+				k.replacements = append(k.replacements, `"`+name+port, `"`+k.ips[pod]+port)
 			}
 		}
 	}
@@ -77,22 +77,22 @@ func (k *kubelet) start(p pod, c corev1.Container) *process {
 	t.Helper()
 	root := filepath.Join(t.TempDir(), p.name, c.Name)
 	require.NoError(t, os.MkdirAll(root, 0o755))
-	pairs := slices.Clone(k.replaces)
+	pairs := slices.Clone(k.replacements)
 	pairs = append(pairs, `"0.0.0.0:`, `"`+ip+`:`, `"127.0.0.1:`, `"`+ip+`:`)
 	for _, m := range c.VolumeMounts {
 		pairs = append(pairs, m.MountPath, root+m.MountPath)
 		require.NoError(t, os.MkdirAll(root+m.MountPath, 0o755))
 	}
 	change := strings.NewReplacer(pairs...)
-	write(t, root, p.files(t, c, k.secrets(p.namespace)), func(b []byte) []byte { return []byte(change.Replace(string(b))) })
+	writeFiles(t, root, p.files(t, c, k.secrets(p.namespace)), func(b []byte) []byte { return []byte(change.Replace(string(b))) })
 	env := p.environ(t, c, ip)
 	argv := slices.Concat(c.Command, c.Args)
 	for i := range argv {
 		argv[i] = change.Replace(argv[i])
 	}
-	_, everywhere := names(t, p.in)
+	_, fullNames := podDNSNames(t, p.in)
 	for name, value := range env {
-		if pod, ok := everywhere[value]; ok { // resolve the DNS name
+		if pod, ok := fullNames[value]; ok { // resolve the DNS name
 			value = k.ips[pod]
 		}
 		env[name] = change.Replace(value)
@@ -110,7 +110,7 @@ func (k *kubelet) start(p pod, c corev1.Container) *process {
 	require.NoError(t, err)
 	defer out.Close()
 	r.cmd = exec.Command(programs.Path(argv[0]), argv[1:]...)
-	r.cmd.Env, r.cmd.Stdout, r.cmd.Stderr = flat(env), out, out
+	r.cmd.Env, r.cmd.Stdout, r.cmd.Stderr = environList(env), out, out
 	r.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	require.NoError(t, r.cmd.Start())
 	go func() { // ends when the process exits; the cleanup waits for that
@@ -121,19 +121,19 @@ func (k *kubelet) start(p pod, c corev1.Container) *process {
 		_ = r.cmd.Process.Kill() // it has ended already when all went well
 		<-r.done
 		if t.Failed() {
-			t.Logf("%s of %s wrote:\n%s", c.Name, p.name, r.wrote(t))
+			t.Logf("%s of %s wrote:\n%s", c.Name, p.name, r.output(t))
 		}
 	})
 	return r
 }
 
-func (r *process) wrote(t *testing.T) string {
+func (r *process) output(t *testing.T) string {
 	t.Helper()
 	return fileText(t, r.log)
 }
 
 // probe runs a probe as the kubelet does, and reports whether it succeeds.
-func (k *kubelet) probe(r *process, probe *corev1.Probe) (ok bool, says string) {
+func (k *kubelet) probe(r *process, probe *corev1.Probe) (ok bool, response string) {
 	url := fmt.Sprintf("http://%s:%d%s", k.ips[r.p.name], portOf(k.t, r.c, probe), probe.HTTPGet.Path)
 	client := http.Client{Timeout: time.Second * time.Duration(max(1, probe.TimeoutSeconds)), Transport: &http.Transport{DisableKeepAlives: true}}
 	resp, err := client.Get(url)
@@ -146,14 +146,14 @@ func (k *kubelet) probe(r *process, probe *corev1.Probe) (ok bool, says string) 
 	return resp.StatusCode >= 200 && resp.StatusCode < 400, string(body)
 }
 
-// until waits for a probe to succeed.
-func (k *kubelet) until(r *process, probe *corev1.Probe) {
+// waitProbe waits for a probe to succeed.
+func (k *kubelet) waitProbe(r *process, probe *corev1.Probe) {
 	k.t.Helper()
 	require.NotNil(k.t, probe)
 	eventually(k.t, func() bool {
 		select {
 		case <-r.done:
-			require.Fail(k.t, "it ended", r.wrote(k.t))
+			require.Fail(k.t, "the container has exited", r.output(k.t))
 		default:
 		}
 		ok, _ := k.probe(r, probe)
@@ -164,7 +164,7 @@ func (k *kubelet) until(r *process, probe *corev1.Probe) {
 // eventually waits until ok returns true. ok runs in the test's goroutine, so it may fail the test.
 func eventually(t *testing.T, ok func() bool, what string, args ...any) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	tick := time.NewTicker(50 * time.Millisecond)
 	defer tick.Stop()
@@ -172,7 +172,7 @@ func eventually(t *testing.T, ok func() bool, what string, args ...any) {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			require.Fail(t, "it has not come to be", slices.Concat([]any{what}, args)...)
+			require.Fail(t, "timed out waiting for a condition", slices.Concat([]any{what}, args)...)
 		}
 	}
 }
@@ -185,20 +185,20 @@ func (r *process) stop(t *testing.T) {
 	defer cancel()
 	select {
 	case <-r.done:
-		require.NoError(t, r.status, r.wrote(t))
+		require.NoError(t, r.status, r.output(t))
 	case <-ctx.Done():
-		require.Fail(t, "it has not ended within its grace period", r.p.name)
+		require.Fail(t, "the container has not exited within its grace period", r.p.name)
 	}
 }
 
-// ends waits for a container that exits by itself.
-func (r *process) ends(t *testing.T) {
+// waitExit waits for a container that exits by itself.
+func (r *process) waitExit(t *testing.T) {
 	t.Helper()
 	select {
 	case <-r.done:
-		require.NoError(t, r.status, r.wrote(t))
-	case <-time.After(patience):
-		require.Fail(t, "it does not end", r.wrote(t))
+		require.NoError(t, r.status, r.output(t))
+	case <-time.After(testTimeout):
+		require.Fail(t, "the container did not exit", r.output(t))
 	}
 }
 
@@ -206,8 +206,8 @@ func (r *process) ends(t *testing.T) {
 // with the page's commands, and runs production's pods and gateway, a pod with a sidecar, and a Job. It checks
 // the probes throughout.
 func TestThePodsRun(t *testing.T) {
-	o := operator(t)
-	for _, line := range commands(t) {
+	o := newOperatorShell(t)
+	for _, line := range pageCommands(t) {
 		if strings.HasPrefix(line, "logd tls") || strings.HasPrefix(line, "mkdir ") || strings.HasPrefix(line, "logd init") ||
 			strings.HasPrefix(line, "kubectl apply -f") || strings.Contains(line, "create secret") && !strings.Contains(line, "-n storage") {
 			o.run(t, line)
@@ -217,16 +217,16 @@ func TestThePodsRun(t *testing.T) {
 
 	var nodes []*process
 	var gateway *process
-	all := k.place(rendered(t, "overlays/production"))
+	all := k.assignAddresses(rendered(t, "overlays/production"))
 	first := all[0]
 	require.NotNil(t, first.set)
 	// One node alone has no quorum: it is alive, and not ready.
 	nodes = append(nodes, k.start(first, first.agent(t)))
-	k.until(nodes[0], nodes[0].c.StartupProbe)
-	k.until(nodes[0], nodes[0].c.LivenessProbe)
-	ok, says := k.probe(nodes[0], nodes[0].c.ReadinessProbe)
-	require.False(t, ok, says)
-	require.Contains(t, says, "cluster", "its reason, and not that it does not answer")
+	k.waitProbe(nodes[0], nodes[0].c.StartupProbe)
+	k.waitProbe(nodes[0], nodes[0].c.LivenessProbe)
+	ok, response := k.probe(nodes[0], nodes[0].c.ReadinessProbe)
+	require.False(t, ok, response)
+	require.Contains(t, response, "cluster", "the probe gets the node's reason, not a connection error")
 	for _, p := range all[1:] {
 		if p.set != nil {
 			nodes = append(nodes, k.start(p, p.agent(t)))
@@ -234,14 +234,14 @@ func TestThePodsRun(t *testing.T) {
 	}
 	require.Len(t, nodes, 3)
 	for _, n := range nodes {
-		k.until(n, n.c.StartupProbe)
-		k.until(n, n.c.ReadinessProbe)
+		k.waitProbe(n, n.c.StartupProbe)
+		k.waitProbe(n, n.c.ReadinessProbe)
 	}
 	for _, p := range all {
 		if p.set == nil {
 			gateway = k.start(p, p.agent(t))
-			k.until(gateway, gateway.c.StartupProbe)
-			k.until(gateway, gateway.c.ReadinessProbe)
+			k.waitProbe(gateway, gateway.c.StartupProbe)
+			k.waitProbe(gateway, gateway.c.ReadinessProbe)
 		}
 	}
 
@@ -256,27 +256,27 @@ func TestThePodsRun(t *testing.T) {
 	produce("one\ntwo\n")
 
 	// The sidecar starts first. The application's container starts when the sidecar's startup probe succeeds.
-	tail := k.place(rendered(t, "sidecar"))[0]
+	tail := k.assignAddresses(rendered(t, "sidecar"))[0]
 	sidecar := k.start(tail, tail.agent(t))
-	k.until(sidecar, sidecar.c.StartupProbe)
-	k.until(sidecar, sidecar.c.LivenessProbe)
+	k.waitProbe(sidecar, sidecar.c.StartupProbe)
+	k.waitProbe(sidecar, sidecar.c.LivenessProbe)
 	program := k.start(tail, tail.spec.Containers[0])
 	n := 0
 	eventually(t, func() bool { // the application sees only records that are produced after it has connected
 		produce(fmt.Sprintf("more %d\n", n))
 		n++
-		return strings.Contains(program.wrote(t), "more ")
-	}, "the program has what is produced")
+		return strings.Contains(program.output(t), "more ")
+	}, "the application prints a produced record")
 	program.stop(t)
 	sidecar.stop(t)
 
-	job := k.place(rendered(t, "job"))[0]
+	job := k.assignAddresses(rendered(t, "job"))[0]
 	sidecar = k.start(job, job.agent(t))
-	k.until(sidecar, sidecar.c.StartupProbe)
+	k.waitProbe(sidecar, sidecar.c.StartupProbe)
 	program = k.start(job, job.spec.Containers[0])
-	program.ends(t)
-	lines := strings.Split(strings.TrimSpace(program.wrote(t)), "\n")
-	require.Len(t, lines, 2+n, "all of the log as it stood")
+	program.waitExit(t)
+	lines := strings.Split(strings.TrimSpace(program.output(t)), "\n")
+	require.Len(t, lines, 2+n, "the job prints the whole log")
 	require.Contains(t, lines[1], `"offset":1`)
 	sidecar.stop(t)
 
@@ -285,9 +285,9 @@ func TestThePodsRun(t *testing.T) {
 	nodes[2].stop(t)
 	nodes[1].stop(t)
 	eventually(t, func() bool {
-		alive, says := k.probe(nodes[0], nodes[0].c.LivenessProbe)
-		require.True(t, alive, says)
-		return strings.Contains(nodes[0].wrote(t), "pre-vote campaign failed") // it has noticed that it is alone
-	}, "the node that is left looks for a quorum")
+		alive, response := k.probe(nodes[0], nodes[0].c.LivenessProbe)
+		require.True(t, alive, response)
+		return strings.Contains(nodes[0].output(t), "pre-vote campaign failed") // it has noticed that it is alone
+	}, "the remaining node tries to start an election")
 	nodes[0].stop(t)
 }

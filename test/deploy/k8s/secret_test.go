@@ -85,9 +85,9 @@ func issue(t *testing.T, c *certv1.Certificate, ca *x509.Certificate, caKey *ecd
 func issuedSecrets(t *testing.T, r rendering) secrets {
 	t.Helper()
 	all := secrets{}
-	certs := of[*certv1.Certificate](r)
+	certs := objectsOf[*certv1.Certificate](r)
 	issuers := map[string]*certv1.Issuer{}
-	for _, i := range of[*certv1.Issuer](r) {
+	for _, i := range objectsOf[*certv1.Issuer](r) {
 		issuers[i.Name] = i
 	}
 	var ca *x509.Certificate
@@ -117,8 +117,8 @@ func issuedSecrets(t *testing.T, r rendering) secrets {
 	return all
 }
 
-// madeSecrets returns the Secrets that an operator makes with our own commands, as the comments in the files ask.
-func madeSecrets(t *testing.T, r rendering) secrets {
+// manualSecrets returns the Secrets that an operator makes with our own commands, as the comments in the files ask.
+func manualSecrets(t *testing.T, r rendering) secrets {
 	t.Helper()
 	dir := t.TempDir()
 	at := func(name string) string { return filepath.Join(dir, name) }
@@ -135,18 +135,18 @@ func madeSecrets(t *testing.T, r rendering) secrets {
 		}))
 	}
 	nodes := map[string][]byte{"ca.pem": read("ca.pem")}
-	for _, s := range of[*appsv1.StatefulSet](r) {
+	for _, s := range objectsOf[*appsv1.StatefulSet](r) {
 		for i := range *s.Spec.Replicas {
 			name := fmt.Sprintf("%s-%d", s.Name, i)
 			cert(tlsconf.RoleStorage, name, name+"."+s.Spec.ServiceName+"."+namespaceOf(r, s)+".svc")
 			nodes[name+".pem"], nodes[name+"-key.pem"] = read(name+".pem"), read(name+"-key.pem")
 		}
 	}
-	home := r.namespace
-	if sets := of[*appsv1.StatefulSet](r); len(sets) > 0 {
-		home = namespaceOf(r, sets[0])
+	namespace := r.namespace
+	if sets := objectsOf[*appsv1.StatefulSet](r); len(sets) > 0 {
+		namespace = namespaceOf(r, sets[0])
 	}
-	cert(tlsconf.RoleProxy, "gateway", "logd-gateway."+home+".svc")
+	cert(tlsconf.RoleProxy, "gateway", "logd-gateway."+namespace+".svc")
 	return secrets{
 		"logd-tls":         nodes,
 		"logd-gateway-tls": {"ca.crt": read("ca.pem"), "tls.crt": read("gateway.pem"), "tls.key": read("gateway-key.pem")},
@@ -156,13 +156,13 @@ func madeSecrets(t *testing.T, r rendering) secrets {
 
 // The programs accept the mounted certificates and keys, with their modes. A node's certificate has the name
 // from its configuration and the name that it advertises.
-func TestCertificatesAreThoseThatTheProgramsTake(t *testing.T) {
+func TestTheProgramsAcceptTheMountedCertificates(t *testing.T) {
 	// A certificate must be usable for both ends of a connection, and for nothing else.
-	serves := []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
+	wantUsages := []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
 	issued := 0
 	for _, r := range renderings(t) {
-		all := madeSecrets(t, r)
-		if len(of[*certv1.Certificate](r)) > 0 {
+		all := manualSecrets(t, r)
+		if len(objectsOf[*certv1.Certificate](r)) > 0 {
 			issued++
 			all = issuedSecrets(t, r)
 		}
@@ -175,7 +175,7 @@ func TestCertificatesAreThoseThatTheProgramsTake(t *testing.T) {
 				for path, f := range files {
 					require.Zero(t, f.mode&0o002, path)
 				}
-				write(t, root, files, bytes.Clone)
+				writeFiles(t, root, files, bytes.Clone)
 				at := func(tls config.TLS) tlsconf.Files {
 					return tlsconf.Files{CA: root + tls.CAFile, Cert: root + tls.CertFile, Key: root + tls.KeyFile}
 				}
@@ -185,7 +185,7 @@ func TestCertificatesAreThoseThatTheProgramsTake(t *testing.T) {
 					require.NoError(t, err)
 					require.Equal(t, tlsconf.Identity{Cluster: n.Cluster, Role: tlsconf.RoleStorage, Name: p.name}, source.Identity())
 					leaf, _ := source.Certificates()
-					require.ElementsMatch(t, serves, leaf.ExtKeyUsage)
+					require.ElementsMatch(t, wantUsages, leaf.ExtKeyUsage)
 					require.NoError(t, leaf.VerifyHostname(n.AdvertiseAddr))
 					n.GossipKeyFile = root + n.GossipKeyFile
 					_, err = n.GossipKeys()
@@ -197,7 +197,7 @@ func TestCertificatesAreThoseThatTheProgramsTake(t *testing.T) {
 				require.Equal(t, tlsconf.RoleProxy, source.Identity().Role)
 				require.Equal(t, s.proxy.Cluster, source.Identity().Cluster)
 				leaf, _ := source.Certificates()
-				require.ElementsMatch(t, serves, leaf.ExtKeyUsage)
+				require.ElementsMatch(t, wantUsages, leaf.ExtKeyUsage)
 				if s.proxy.HasGossip() {
 					s.proxy.Gossip.KeyFile = root + s.proxy.Gossip.KeyFile
 					_, err = s.proxy.GossipKeys()
@@ -224,7 +224,7 @@ func TestCertificatesAreThoseThatTheProgramsTake(t *testing.T) {
 func TestTheCAKeepsItsKey(t *testing.T) {
 	found := 0
 	for _, r := range renderings(t) {
-		for _, c := range of[*certv1.Certificate](r) {
+		for _, c := range objectsOf[*certv1.Certificate](r) {
 			want := certv1.RotationPolicyAlways
 			if c.Spec.IsCA {
 				want = certv1.RotationPolicyNever

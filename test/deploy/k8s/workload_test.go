@@ -47,20 +47,20 @@ func TestPodsAreWithinTheRestrictedStandard(t *testing.T) {
 			require.True(t, *c.SecurityContext.ReadOnlyRootFilesystem, c.Name)
 		}
 		require.False(t, *p.spec.AutomountServiceAccountToken)
-		require.False(t, *p.spec.EnableServiceLinks, "LOGD_PORT and its like would be taken for settings")
+		require.False(t, *p.spec.EnableServiceLinks, "service links such as LOGD_PORT would be mistaken for settings")
 
 		// The evaluator refuses a pod that breaks the standard.
 		p.spec.Containers[0].SecurityContext.Capabilities = nil
 		require.False(t, allowed(p).Allowed)
 	})
 	for _, r := range renderings(t) {
-		for _, n := range of[*corev1.Namespace](r) {
+		for _, n := range objectsOf[*corev1.Namespace](r) {
 			require.Equal(t, "restricted", n.Labels[psa.EnforceLevelLabel], n.Name)
 		}
 	}
 }
 
-func TestCommandsAndFlagsAreThePrograms(t *testing.T) {
+func TestTheProgramsAcceptTheCommandLines(t *testing.T) {
 	eachPod(t, func(t *testing.T, p pod) {
 		for _, c := range p.containers() {
 			_, rest, err := programs.Check(slices.Concat(c.Command, c.Args))
@@ -70,7 +70,7 @@ func TestCommandsAndFlagsAreThePrograms(t *testing.T) {
 	})
 }
 
-func TestPortsAreThoseOfTheConfiguration(t *testing.T) {
+func TestPortsMatchTheConfiguration(t *testing.T) {
 	eachPod(t, func(t *testing.T, p pod) {
 		c := p.agent(t)
 		var declared []string
@@ -114,7 +114,7 @@ func TestProbesAskTheAdminServer(t *testing.T) {
 		c := p.agent(t)
 		host, port, err := net.SplitHostPort(p.load(t, c).admin())
 		require.NoError(t, err)
-		require.False(t, net.ParseIP(host).IsLoopback(), "the kubelet comes from outside")
+		require.False(t, net.ParseIP(host).IsLoopback(), "the kubelet probes from outside the pod")
 		require.Contains(t, probes(c), "startup")
 		require.Contains(t, probes(c), "liveness")
 		for name, probe := range probes(c) {
@@ -137,9 +137,9 @@ func TestProbesAskTheAdminServer(t *testing.T) {
 	})
 }
 
-func TestPodsGetTheTimeThatADrainTakes(t *testing.T) {
+func TestTheGracePeriodCoversTheDrain(t *testing.T) {
 	eachPod(t, func(t *testing.T, p pod) {
-		drain := p.load(t, p.agent(t)).drain()
+		drain := p.load(t, p.agent(t)).drainSeconds()
 		grace := float64(*p.spec.TerminationGracePeriodSeconds)
 		require.GreaterOrEqual(t, grace, drain+10)
 		if p.meta.Labels["app.kubernetes.io/component"] == "gateway" {
@@ -167,11 +167,11 @@ func TestMemoryLimitsAreInOrder(t *testing.T) {
 		text := strings.Replace(p.environ(t, c, "10.0.0.7")["GOMEMLIMIT"], "iB", "i", 1)
 		soft, err := resource.ParseQuantity(text)
 		require.NoError(t, err, text)
-		require.Less(t, soft.Value(), limit, "Go begins to save before the kernel ends it")
+		require.Less(t, soft.Value(), limit, "GOMEMLIMIT is below the container's memory limit")
 		require.Greater(t, soft.Value(), limit*8/10)
 		s := p.load(t, c)
 		if s.proxy != nil {
-			require.Less(t, int64(s.proxy.Limits.Memory), soft.Value(), "calls are refused before that")
+			require.Less(t, int64(s.proxy.Limits.Memory), soft.Value(), "the proxy refuses calls before it reaches GOMEMLIMIT")
 			require.Less(t, int64(s.proxy.Produce.MaxHeldBytes), int64(s.proxy.Limits.Memory))
 			return
 		}
@@ -186,14 +186,14 @@ func TestFilesAreMounted(t *testing.T) {
 		s := p.load(t, c)
 		require.NotEmpty(t, s.paths())
 		for _, path := range s.paths() {
-			_, ok := mounted(c, path)
+			_, ok := volumeOf(c, path)
 			require.True(t, ok, path)
 		}
 		if s.node == nil {
-			require.Empty(t, s.proxy.DataDir, "a proxy keeps nothing")
+			require.Empty(t, s.proxy.DataDir, "a proxy has no data directory")
 			return
 		}
-		volume, ok := mounted(c, s.node.DataDir)
+		volume, ok := volumeOf(c, s.node.DataDir)
 		require.True(t, ok, s.node.DataDir)
 		require.Len(t, p.set.Spec.VolumeClaimTemplates, 1)
 		require.Equal(t, p.set.Spec.VolumeClaimTemplates[0].Name, volume)
@@ -207,7 +207,7 @@ func TestRetentionFitsTheVolume(t *testing.T) {
 		}
 		size := p.load(t, p.agent(t)).node.Retain.Size
 		volume := p.set.Spec.VolumeClaimTemplates[0].Spec.Resources.Requests.Storage().Value()
-		require.Less(t, int64(size), volume*8/10, "segments and checkpoints that cannot go yet come on top")
+		require.Less(t, int64(size), volume*8/10, "the volume needs room for segments and checkpoints that cannot be deleted yet")
 	})
 }
 
@@ -230,17 +230,17 @@ func TestSidecarsStartBeforeAndStopAfterThePrograms(t *testing.T) {
 			require.NoError(t, err)
 			require.NotContains(t, flags, "address")
 			require.Empty(t, app.Env)
-			require.Empty(t, app.VolumeMounts, "it needs no certificate")
+			require.Empty(t, app.VolumeMounts, "the application needs no certificate")
 		}
 	})
 	require.Equal(t, 2, n)
 }
 
 // Nodes are updated one at a time, each ready before the next. At first they all start at once.
-func TestHowNodesAreRolled(t *testing.T) {
+func TestNodesAreUpdatedOneAtATime(t *testing.T) {
 	n := 0
 	for _, r := range renderings(t) {
-		for _, s := range of[*appsv1.StatefulSet](r) {
+		for _, s := range objectsOf[*appsv1.StatefulSet](r) {
 			n++
 			require.Equal(t, appsv1.ParallelPodManagement, s.Spec.PodManagementPolicy, r.name)
 			require.Equal(t, appsv1.RollingUpdateStatefulSetStrategyType, s.Spec.UpdateStrategy.Type, r.name)
@@ -251,7 +251,7 @@ func TestHowNodesAreRolled(t *testing.T) {
 			expect := pods(r)[0].load(t, pods(r)[0].agent(t)).node.BootstrapExpect
 			require.EqualValues(t, expect, *s.Spec.Replicas, r.name)
 		}
-		for _, d := range of[*appsv1.Deployment](r) {
+		for _, d := range objectsOf[*appsv1.Deployment](r) {
 			if update := d.Spec.Strategy.RollingUpdate; update != nil {
 				require.Zero(t, update.MaxUnavailable.IntValue(), r.name)
 			}
