@@ -26,7 +26,7 @@ func TestTheClusterIsRolledOneByOne(t *testing.T) {
 	require.Equal(t, []*api.Constraint{{Operand: "distinct_hosts", RTarget: "true"}}, g.Constraints)
 	require.False(t, *g.Disconnect.Replace)
 
-	node, _ := place{"logd", "logd", g, g.Tasks[0]}.load(t)
+	node, _ := jobTask{"logd", "logd", g, g.Tasks[0]}.load(t)
 	mount := g.Tasks[0].VolumeMounts[0]
 	require.True(t, strings.HasPrefix(node.DataDir, *mount.Destination+"/"))
 	require.False(t, *mount.ReadOnly)

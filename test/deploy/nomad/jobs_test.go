@@ -59,16 +59,16 @@ func group(t *testing.T, j *api.Job) *api.TaskGroup {
 	return j.TaskGroups[0]
 }
 
-// A place is one task of a job.
-type place struct {
+// A jobTask is one task of a job.
+type jobTask struct {
 	job   string // the first part of the name of the job's file
 	id    string // the job's id
 	group *api.TaskGroup
 	*api.Task
 }
 
-// argv is what a task runs.
-func (p place) argv(t *testing.T) []string {
+// argv returns the task's command line.
+func (p jobTask) argv(t *testing.T) []string {
 	t.Helper()
 	argv := []string{p.Config["command"].(string)}
 	for _, a := range p.Config["args"].([]any) {
@@ -77,15 +77,15 @@ func (p place) argv(t *testing.T) []string {
 	return argv
 }
 
-// ours returns the tasks that run one of our programs.
-func ours(t *testing.T) (all []place) {
+// programTasks returns the tasks that run one of our programs.
+func programTasks(t *testing.T) (all []jobTask) {
 	t.Helper()
 	jobs := jobs(t)
 	for _, name := range slices.Sorted(maps.Keys(jobs)) {
 		g := group(t, jobs[name])
 		for _, task := range g.Tasks {
 			if task.Config["command"] != nil {
-				all = append(all, place{name, *jobs[name].ID, g, task})
+				all = append(all, jobTask{name, *jobs[name].ID, g, task})
 			}
 		}
 	}
@@ -94,9 +94,9 @@ func ours(t *testing.T) (all []place) {
 }
 
 // agents returns our tasks that run an agent.
-func agents(t *testing.T) (all []place) {
+func agents(t *testing.T) (all []jobTask) {
 	t.Helper()
-	for _, p := range ours(t) {
+	for _, p := range programTasks(t) {
 		if p.argv(t)[1] == "agent" {
 			all = append(all, p)
 		}

@@ -12,7 +12,7 @@ func TestTheMirrorsJobHasTheConfiguredFilesAndPort(t *testing.T) {
 	job, err := parse(folder+"/../mirror/mirror.nomad.hcl", "image=logd:dev")
 	require.NoError(t, err)
 	g := group(t, job)
-	flags, _, err := programs.Check(place{Task: g.Tasks[0]}.argv(t))
+	flags, _, err := programs.Check(jobTask{Task: g.Tasks[0]}.argv(t))
 	require.NoError(t, err)
 	c, err := config.LoadMirror(config.From{Paths: []string{folder + "/../mirror/mirror.hcl"}}, config.TLS{})
 	require.NoError(t, err)

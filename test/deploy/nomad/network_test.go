@@ -33,7 +33,7 @@ func portOf(t *testing.T, addr string) int {
 	return n
 }
 
-func TestPortsAreThoseOfTheConfiguration(t *testing.T) {
+func TestPortsMatchTheConfiguration(t *testing.T) {
 	for _, p := range agents(t) {
 		node, proxy := p.load(t)
 		want := map[string]int{}
@@ -58,23 +58,23 @@ func TestChecksAskTheAdminServer(t *testing.T) {
 			require.Empty(t, p.group.Services)
 			continue
 		}
-		asked := map[string]api.ServiceCheck{}
+		checks := map[string]api.ServiceCheck{}
 		for _, s := range p.group.Services {
 			require.Equal(t, "nomad", s.Provider)
-			require.Contains(t, services, s.Name, "what templates look for")
+			require.Contains(t, services, s.Name, "the service has a name that the templates use")
 			require.Contains(t, ports(t, p.group), s.PortLabel)
 			for _, c := range s.Checks {
 				require.Equal(t, "admin", s.PortLabel)
 				require.Equal(t, "http", c.Type)
-				asked[c.Path] = c
+				checks[c.Path] = c
 			}
 		}
 		ready := "/readyz"
 		if p.group.Volumes["data"] != nil {
 			ready += "?voter"
 		}
-		require.ElementsMatch(t, []string{ready, "/healthz"}, slices.Collect(maps.Keys(asked)), "as TestThePodsRun asks for them")
-		require.Nil(t, asked[ready].CheckRestart, "one that waits for others is not restarted")
-		require.Positive(t, asked["/healthz"].CheckRestart.Limit)
+		require.ElementsMatch(t, []string{ready, "/healthz"}, slices.Collect(maps.Keys(checks)), "the checks use the paths that TestThePodsRun probes")
+		require.Nil(t, checks[ready].CheckRestart, "an agent that waits for others is not restarted")
+		require.Positive(t, checks["/healthz"].CheckRestart.Limit)
 	}
 }

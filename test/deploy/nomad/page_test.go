@@ -59,13 +59,13 @@ func TestThePage(t *testing.T) {
 func TestThePagesCommands(t *testing.T) {
 	text, err := os.ReadFile(repo + "/docs/ops/nomad.md")
 	require.NoError(t, err)
-	desk := t.TempDir()
+	workDir := t.TempDir()
 	n := 0
 	parts := strings.Split("\n"+string(text), "\n```")
-	require.Equal(t, 1, len(parts)%2, "a fence is open")
+	require.Equal(t, 1, len(parts)%2, "a code fence is not closed")
 	for i := 1; i < len(parts); i += 2 {
 		info, body, _ := strings.Cut(parts[i], "\n")
-		require.Equal(t, "sh nomad", info, "a block that no test runs")
+		require.Equal(t, "sh nomad", info, "the page has a code block that no test runs")
 		for line := range strings.SplitSeq(body, "\n") {
 			n++
 			words := strings.Fields(line)
@@ -74,7 +74,7 @@ func TestThePagesCommands(t *testing.T) {
 				for _, item := range words[4:] {
 					_, file, ok := strings.Cut(item, "=@")
 					require.True(t, ok, item)
-					require.FileExists(t, filepath.Join(desk, file))
+					require.FileExists(t, filepath.Join(workDir, file))
 				}
 			case strings.HasPrefix(line, "nomad job run "):
 				var vars []string
@@ -94,7 +94,7 @@ func TestThePagesCommands(t *testing.T) {
 				require.NoError(t, err)
 			default:
 				cmd := exec.Command("/bin/sh", "-ec", line)
-				cmd.Dir, cmd.Env = desk, []string{"PATH=" + programs.Dir()}
+				cmd.Dir, cmd.Env = workDir, []string{"PATH=" + programs.Dir()}
 				out, err := cmd.CombinedOutput()
 				require.NoError(t, err, "%s\n%s", line, out)
 			}

@@ -12,15 +12,15 @@ import (
 	"github.com/logd-io/logd/config"
 )
 
-func drain(n *config.Node, p *config.Proxy) time.Duration {
+func drainTime(n *config.Node, p *config.Proxy) time.Duration {
 	if n != nil {
 		return n.DrainTimeout
 	}
 	return p.DrainDelay + p.DrainTimeout
 }
 
-func TestCommandsAndFlagsAreThePrograms(t *testing.T) {
-	for _, p := range ours(t) {
+func TestTheProgramsAcceptTheCommandLines(t *testing.T) {
+	for _, p := range programTasks(t) {
 		_, rest, err := programs.Check(p.argv(t))
 		require.NoError(t, err, "%s/%s", p.job, p.Name)
 		require.Empty(t, rest)
@@ -32,17 +32,17 @@ func TestCommandsAndFlagsAreThePrograms(t *testing.T) {
 	}
 }
 
-func TestStopsGiveTheTimeThatADrainTakes(t *testing.T) {
-	most := clientConfig(t).maxKill
-	for _, p := range ours(t) {
+func TestTheKillTimeoutCoversTheDrain(t *testing.T) {
+	maxKill := clientConfig(t).maxKill
+	for _, p := range programTasks(t) {
 		if p.Lifecycle != nil && !p.Lifecycle.Sidecar {
 			continue // it ends by itself
 		}
 		require.Equal(t, "SIGTERM", p.KillSignal, p.Name)
-		require.LessOrEqual(t, *p.KillTimeout, most, "a client cuts it short")
+		require.LessOrEqual(t, *p.KillTimeout, maxKill, "the Nomad client caps kill_timeout at max_kill_timeout")
 	}
 	for _, p := range agents(t) {
-		require.Greater(t, *p.KillTimeout, drain(p.load(t)), p.job)
+		require.Greater(t, *p.KillTimeout, drainTime(p.load(t)), p.job)
 	}
 }
 
@@ -59,10 +59,10 @@ func TestSidecarsOutliveThePrograms(t *testing.T) {
 		require.True(t, program.Leader)
 		require.Equal(t, "bridge", g.Networks[0].Mode, "tasks share a loopback")
 
-		_, proxy := place{name, *jobs(t)[name].ID, g, sidecar}.load(t)
-		require.Equal(t, config.DefaultProxy().Listener, proxy.Listener, "where a program looks by default")
-		require.Equal(t, []string{"logproxy", "wait", "-timeout", "5m"}, place{Task: wait}.argv(t))
-		require.Equal(t, portOf(t, config.DefaultProxy().Admin.Address), portOf(t, proxy.Admin.Address), "where wait looks by default")
+		_, proxy := jobTask{name, *jobs(t)[name].ID, g, sidecar}.load(t)
+		require.Equal(t, config.DefaultProxy().Listener, proxy.Listener, "the proxy listens at the clients' default address")
+		require.Equal(t, []string{"logproxy", "wait", "-timeout", "5m"}, jobTask{Task: wait}.argv(t))
+		require.Equal(t, portOf(t, config.DefaultProxy().Admin.Address), portOf(t, proxy.Admin.Address), "the admin server has the default port of logproxy wait")
 		require.Empty(t, program.Env)
 		require.Empty(t, program.Templates)
 	}

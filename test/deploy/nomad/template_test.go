@@ -56,26 +56,26 @@ func render(t *testing.T, text string, vars map[string]map[string]string) string
 	return out.String()
 }
 
-// stored returns the Nomad variables that the commands in docs/ops/nomad.md store for a job.
-func stored(id string) map[string]map[string]string {
+// storedVariables returns the Nomad variables that the commands in docs/ops/nomad.md store for a job.
+func storedVariables(id string) map[string]map[string]string {
 	items := map[string]string{"ca": "CA\n", "gossip": "GOSSIP\n", "cert": "CERT\n", "key": "KEY\n", "host": "CERT\n", "host-key": "KEY\n"}
 	return map[string]map[string]string{"nomad/jobs/" + id: items}
 }
 
 // files returns the files that a task's templates make, by their path in the task, and the task's environment
 // with the templates' additions.
-func (p place) files(t *testing.T) (files map[string]string, environ []string) {
+func (p jobTask) files(t *testing.T) (files map[string]string, environ []string) {
 	t.Helper()
 	files = map[string]string{}
-	late := strings.NewReplacer(
+	runtimeVars := strings.NewReplacer(
 		"${node.unique.name}", "host", "${attr.unique.network.ip-address}", "10.0.0.9", "${NOMAD_ADDR_gossip}", "10.0.0.9:23411")
 	for name, value := range p.Env {
-		value = late.Replace(value)
+		value = runtimeVars.Replace(value)
 		require.NotContains(t, value, "${")
 		environ = append(environ, name+"="+value)
 	}
 	for _, tmpl := range p.Templates {
-		text := render(t, *tmpl.EmbeddedTmpl, stored(p.id))
+		text := render(t, *tmpl.EmbeddedTmpl, storedVariables(p.id))
 		files["/"+*tmpl.DestPath] = text
 		if *tmpl.Envvars {
 			for line := range strings.Lines(text) {
@@ -87,7 +87,7 @@ func (p place) files(t *testing.T) (files map[string]string, environ []string) {
 }
 
 // load loads the agent's configuration with the real package config.
-func (p place) load(t *testing.T) (node *config.Node, proxy *config.Proxy) {
+func (p jobTask) load(t *testing.T) (node *config.Node, proxy *config.Proxy) {
 	t.Helper()
 	flags, rest, err := programs.Check(p.argv(t))
 	require.NoError(t, err)
