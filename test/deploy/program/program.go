@@ -62,18 +62,18 @@ func (p *Programs) Check(argv []string) (flags map[string][]string, rest []strin
 	if usage == "" {
 		return nil, nil, fmt.Errorf("%q: there is no such command: %w", argv, err)
 	}
-	takes := map[string]bool{} // a flag of the command, and whether it has a value
+	takesValue := map[string]bool{} // a flag of the command, and whether it has a value
 	for _, m := range option.FindAllStringSubmatch(usage, -1) {
-		takes[m[1]] = m[2] != ""
+		takesValue[m[1]] = m[2] != ""
 	}
 	flags = map[string][]string{}
 	for rest = argv[words:]; len(rest) > 0 && strings.HasPrefix(rest[0], "-"); rest = rest[1:] {
 		name, value, given := strings.Cut(strings.TrimLeft(rest[0], "-"), "=")
-		valued, known := takes[name]
+		needsValue, known := takesValue[name]
 		switch {
 		case !known:
 			return nil, nil, fmt.Errorf("%q: %s has no flag -%s", argv, strings.Join(argv[:words], " "), name)
-		case valued && !given:
+		case needsValue && !given:
 			if len(rest) == 1 {
 				return nil, nil, fmt.Errorf("%q: -%s takes a value", argv, name)
 			}
