@@ -10,14 +10,14 @@ import (
 )
 
 // compare returns the differences between the released and the current packages that break importers.
-func compare(before, today map[string]*types.Package) (broken []string) {
-	for _, path := range slices.Sorted(maps.Keys(before)) {
-		if today[path] == nil {
+func compare(released, current map[string]*types.Package) (broken []string) {
+	for _, path := range slices.Sorted(maps.Keys(released)) {
+		if current[path] == nil {
 			broken = append(broken, path+": the package is gone")
 			continue
 		}
-		for _, c := range apidiff.Changes(before[path], today[path]).Changes {
-			if !c.Compatible && !grown(before[path], c.Message) {
+		for _, c := range apidiff.Changes(released[path], current[path]).Changes {
+			if !c.Compatible && !isNewRPCMethod(released[path], c.Message) {
 				broken = append(broken, path+": "+c.Message)
 			}
 		}
@@ -25,9 +25,9 @@ func compare(before, today map[string]*types.Package) (broken []string) {
 	return broken
 }
 
-// grown reports whether message is about a method added to an interface of generated gRPC code. Each new RPC
+// isNewRPCMethod reports whether message is about a method added to an interface of generated gRPC code. Each new RPC
 // of a service adds such a method. Only generated code implements those interfaces.
-func grown(p *types.Package, message string) bool {
+func isNewRPCMethod(p *types.Package, message string) bool {
 	object, ok := strings.CutSuffix(message, ": added")
 	name, _, method := strings.Cut(object, ".")
 	if !ok || !method || !strings.Contains(p.Path(), "/pkg/api/") {

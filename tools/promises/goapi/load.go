@@ -43,17 +43,17 @@ func write(file string, patterns []string) error {
 		return err
 	}
 	// A package that is not loaded by name contains only the declarations that other packages refer to.
-	out := handedOut(module, slices.Collect(maps.Values(promised)))
-	whole, _, err := load(paths(out))
+	exposed := exposedNames(module, slices.Collect(maps.Values(promised)))
+	complete, _, err := load(paths(exposed))
 	if err != nil {
 		return err
 	}
-	maps.DeleteFunc(whole, func(path string, _ *types.Package) bool { return promised[path] == nil })
-	out = handedOut(module, slices.Collect(maps.Values(whole)))
+	maps.DeleteFunc(complete, func(path string, _ *types.Package) bool { return promised[path] == nil })
+	exposed = exposedNames(module, slices.Collect(maps.Values(complete)))
 	archive := &txtar.Archive{Comment: []byte("What importers of the promised packages see of the last release. make release-baseline writes it.\n\n")}
-	all := slices.SortedFunc(maps.Keys(out), func(a, b *types.Package) int { return strings.Compare(a.Path(), b.Path()) })
+	all := slices.SortedFunc(maps.Keys(exposed), func(a, b *types.Package) int { return strings.Compare(a.Path(), b.Path()) })
 	for _, p := range all {
-		text, err := stubOf(p, out[p])
+		text, err := stubOf(p, exposed[p])
 		if err != nil {
 			return fmt.Errorf("%s: %w", p.Path(), err)
 		}
@@ -72,10 +72,10 @@ func paths[V any](packages map[*types.Package]V) (all []string) {
 // baseline type-checks the stubs of a release. Their imports from other modules resolve to the
 // current versions.
 type baseline struct {
-	fset   *token.FileSet
-	files  map[string]*ast.File
-	done   map[string]*types.Package
-	others map[string]*types.Package
+	fset    *token.FileSet
+	files   map[string]*ast.File
+	checked map[string]*types.Package
+	others  map[string]*types.Package
 }
 
 func read(file string) (map[string]*types.Package, error) {
@@ -83,16 +83,16 @@ func read(file string) (map[string]*types.Package, error) {
 	if err != nil {
 		return nil, err
 	}
-	packages, err := declared(archive)
+	packages, err := typeCheck(archive)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", file, err)
 	}
 	return packages, nil
 }
 
-// declared type-checks the stubs in archive and returns their packages.
-func declared(archive *txtar.Archive) (map[string]*types.Package, error) {
-	b := &baseline{fset: token.NewFileSet(), files: map[string]*ast.File{}, done: map[string]*types.Package{}}
+// typeCheck type-checks the stubs in archive and returns their packages.
+func typeCheck(archive *txtar.Archive) (map[string]*types.Package, error) {
+	b := &baseline{fset: token.NewFileSet(), files: map[string]*ast.File{}, checked: map[string]*types.Package{}}
 	imported := map[string]bool{}
 	for _, f := range archive.Files {
 		parsed, err := parser.ParseFile(b.fset, f.Name, f.Data, parser.SkipObjectResolution)
@@ -108,7 +108,7 @@ func declared(archive *txtar.Archive) (map[string]*types.Package, error) {
 	if len(imported) > 0 {
 		var err error
 		if b.others, _, err = load(slices.Sorted(maps.Keys(imported))); err != nil {
-			return nil, fmt.Errorf("what the packages import: %w", err)
+			return nil, fmt.Errorf("load the baseline's imports: %w", err)
 		}
 	}
 	for path := range b.files {
@@ -116,12 +116,12 @@ func declared(archive *txtar.Archive) (map[string]*types.Package, error) {
 			return nil, err
 		}
 	}
-	return b.done, nil
+	return b.checked, nil
 }
 
 // Import implements [types.Importer].
 func (b *baseline) Import(path string) (*types.Package, error) {
-	if p := b.done[path]; p != nil {
+	if p := b.checked[path]; p != nil {
 		return p, nil
 	}
 	f := b.files[path]
@@ -129,9 +129,9 @@ func (b *baseline) Import(path string) (*types.Package, error) {
 		if p := b.others[path]; p != nil {
 			return p, nil
 		}
-		return nil, fmt.Errorf("%s is not there", path)
+		return nil, fmt.Errorf("package %s not found", path)
 	}
 	p, err := (&types.Config{Importer: b, IgnoreFuncBodies: true}).Check(path, b.fset, []*ast.File{f}, nil)
-	b.done[path] = p
+	b.checked[path] = p
 	return p, err
 }

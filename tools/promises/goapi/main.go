@@ -36,22 +36,22 @@ func main() {
 	}
 }
 
-// check compares today's packages with those of the baseline, and writes the breaking changes to out.
+// check compares the current packages with those of the baseline, and writes the breaking changes to out.
 func check(out io.Writer, file string) error {
-	before, err := read(file)
+	released, err := read(file)
 	if err != nil {
 		return err
 	}
-	today, _, err := load(slices.Sorted(maps.Keys(before)))
+	current, _, err := load(slices.Sorted(maps.Keys(released)))
 	if err != nil {
 		return err
 	}
-	broken := compare(before, today)
+	broken := compare(released, current)
 	for _, b := range broken {
 		fmt.Fprintln(out, b)
 	}
 	if len(broken) > 0 {
-		return errors.New("programs that import these packages break")
+		return errors.New("the changes break programs that import these packages")
 	}
 	return nil
 }

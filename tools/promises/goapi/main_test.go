@@ -31,7 +31,7 @@ const Most = 5
 
 func declare(t *testing.T, text string) map[string]*types.Package {
 	t.Helper()
-	packages, err := declared(txtar.Parse([]byte(text)))
+	packages, err := typeCheck(txtar.Parse([]byte(text)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -99,7 +99,7 @@ type Handed2 interface { M() }
 type Kept struct{}
 `
 	packages := declare(t, text)
-	out := handedOut("m", []*types.Package{packages["m/pkg/a"]})
+	out := exposedNames("m", []*types.Package{packages["m/pkg/a"]})
 	archive := &txtar.Archive{}
 	for p, names := range out {
 		stub, err := stubOf(p, names)

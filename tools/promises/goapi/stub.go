@@ -124,7 +124,7 @@ func visible(t types.Type) types.Type {
 	var fields []*types.Var
 	hidden, comparable := false, true
 	for f := range st.Fields() {
-		if shown(f) {
+		if isVisibleField(f) {
 			fields = append(fields, f)
 			continue
 		}

@@ -5,18 +5,18 @@ import (
 	"strings"
 )
 
-// handed collects the types that an importer of the promised packages can reach, by package and name.
-type handed struct {
+// exposure collects the types that an importer of the promised packages can reach, by package and name.
+type exposure struct {
 	module string
 	types  map[*types.Package]map[string]bool
 	seen   map[types.Type]bool
 }
 
-// handedOut returns the names in module that importers can reach from packages. The result has all exported
+// exposedNames returns the names in module that importers can reach from packages. The result has all exported
 // names of the promised packages. From other packages, it has the types that a promised package names in a
 // signature, a field, a variable or a constant, and the types that are reachable from those.
-func handedOut(module string, packages []*types.Package) map[*types.Package]map[string]bool {
-	h := &handed{module: module, types: map[*types.Package]map[string]bool{}, seen: map[types.Type]bool{}}
+func exposedNames(module string, packages []*types.Package) map[*types.Package]map[string]bool {
+	h := &exposure{module: module, types: map[*types.Package]map[string]bool{}, seen: map[types.Type]bool{}}
 	for _, p := range packages {
 		for _, name := range p.Scope().Names() {
 			if o := p.Scope().Lookup(name); o.Exported() {
@@ -28,19 +28,19 @@ func handedOut(module string, packages []*types.Package) map[*types.Package]map[
 	return h.types
 }
 
-func (h *handed) add(o types.Object) {
+func (h *exposure) add(o types.Object) {
 	if h.types[o.Pkg()] == nil {
 		h.types[o.Pkg()] = map[string]bool{}
 	}
 	h.types[o.Pkg()][o.Name()] = true
 }
 
-func (h *handed) ours(o types.Object) bool {
+func (h *exposure) isInModule(o types.Object) bool {
 	return o.Pkg() != nil && strings.HasPrefix(o.Pkg().Path()+"/", h.module+"/")
 }
 
-// constants adds the exported constants of type t.
-func (h *handed) constants(t *types.Named) {
+// addConstants adds the exported constants of type t.
+func (h *exposure) addConstants(t *types.Named) {
 	scope := t.Obj().Pkg().Scope()
 	for _, name := range scope.Names() {
 		if c, ok := scope.Lookup(name).(*types.Const); ok && c.Exported() && types.Identical(c.Type(), t) {
@@ -49,9 +49,9 @@ func (h *handed) constants(t *types.Named) {
 	}
 }
 
-// shown reports whether importers can use a field. They cannot name the types of packages in "internal"
+// isVisibleField reports whether importers can use a field. They cannot name the types of packages in "internal"
 // folders.
-func shown(f *types.Var) bool {
+func isVisibleField(f *types.Var) bool {
 	if f.Embedded() {
 		return true
 	}
@@ -59,14 +59,14 @@ func shown(f *types.Var) bool {
 	return f.Exported() && !(ok && named.Obj().Pkg() != nil && strings.Contains("/"+named.Obj().Pkg().Path()+"/", "/internal/"))
 }
 
-func (h *handed) walk(t types.Type) {
+func (h *exposure) walk(t types.Type) {
 	if t == nil || h.seen[t] {
 		return
 	}
 	h.seen[t] = true
 	switch t := t.(type) {
 	case *types.Alias:
-		if h.ours(t.Obj()) {
+		if h.isInModule(t.Obj()) {
 			h.add(t.Obj())
 		}
 		h.walk(t.Rhs())
@@ -74,7 +74,7 @@ func (h *handed) walk(t types.Type) {
 		for a := range t.TypeArgs().Types() {
 			h.walk(a)
 		}
-		if !h.ours(t.Obj()) {
+		if !h.isInModule(t.Obj()) {
 			return
 		}
 		h.add(t.Obj())
@@ -83,11 +83,11 @@ func (h *handed) walk(t types.Type) {
 				h.walk(m.Type())
 			}
 		}
-		h.constants(t)
+		h.addConstants(t)
 		h.walk(t.Underlying())
 	case *types.Struct:
 		for f := range t.Fields() {
-			if shown(f) {
+			if isVisibleField(f) {
 				h.walk(f.Type())
 			}
 		}
