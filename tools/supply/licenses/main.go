@@ -24,8 +24,8 @@ import (
 // source of the licensed files is available, and that source is already public.
 var allowed = []string{"Apache-2.0", "BSD-2-Clause", "BSD-3-Clause", "ISC", "MIT", "MPL-2.0", "Unicode-DFS-2016"}
 
-// enough is the percentage of a file that must match known licences.
-const enough = 75
+// minMatchPercent is the percentage of a file that must match known licences.
+const minMatchPercent = 75
 
 func main() {
 	if len(os.Args) < 3 {
@@ -44,7 +44,7 @@ func run(out io.Writer, dir string, packages []string) error {
 		return err
 	}
 	var errs []error
-	under := map[string][]string{} // modules by their licences
+	byLicence := map[string][]string{} // modules by their licences
 	for _, path := range slices.Sorted(maps.Keys(mods)) {
 		ids, err := licenses(mods[path])
 		if err != nil {
@@ -52,11 +52,11 @@ func run(out io.Writer, dir string, packages []string) error {
 			continue
 		}
 		all := strings.Join(ids, ", ")
-		under[all] = append(under[all], path)
+		byLicence[all] = append(byLicence[all], path)
 	}
 	fmt.Fprint(out, "| modules | licence |\n|---|---|\n")
-	for _, ids := range slices.Sorted(maps.Keys(under)) {
-		fmt.Fprintf(out, "| %s | %s |\n", strings.Join(under[ids], ", "), ids)
+	for _, ids := range slices.Sorted(maps.Keys(byLicence)) {
+		fmt.Fprintf(out, "| %s | %s |\n", strings.Join(byLicence[ids], ", "), ids)
 	}
 	return errors.Join(errs...)
 }
@@ -106,8 +106,8 @@ func licenses(dir string) ([]string, error) {
 			return nil, err
 		}
 		found := licensecheck.Scan(text)
-		if found.Percent < enough {
-			return nil, fmt.Errorf("%s: %.0f %% of it is a known licence", e.Name(), found.Percent)
+		if found.Percent < minMatchPercent {
+			return nil, fmt.Errorf("%s: only %.0f %% of the file matches a known licence", e.Name(), found.Percent)
 		}
 		for _, m := range found.Match {
 			if !slices.Contains(ids, m.ID) {
@@ -120,7 +120,7 @@ func licenses(dir string) ([]string, error) {
 	}
 	for _, id := range ids {
 		if !slices.Contains(allowed, id) {
-			return nil, fmt.Errorf("%s is not among those we ship: %s", id, strings.Join(allowed, ", "))
+			return nil, fmt.Errorf("%s is not an allowed licence: %s", id, strings.Join(allowed, ", "))
 		}
 	}
 	slices.Sort(ids)
