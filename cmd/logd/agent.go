@@ -33,9 +33,9 @@ func agentSettings() map[string]string {
 
 func agentCommand(build telemetry.Build) cli.Command {
 	return cli.Command{
-		Name:     "agent",
-		Stays:    true,
-		Synopsis: "Run a storage node",
+		Name:        "agent",
+		LongRunning: true,
+		Synopsis:    "Run a storage node",
 		Long: `Runs until the first SIGTERM or SIGINT, and then hands leadership over and drains; a second
 one ends it at once.
 
@@ -53,7 +53,7 @@ agent -config /etc/logd -log-level debug`,
 			return func(ctx context.Context, _ []string) error {
 				conf, err := config.LoadNode(from)
 				if err != nil {
-					return nodes().Refuse(env, from, err)
+					return nodeConfigKind().Refuse(env, from, err)
 				}
 				if err := checkDataDir(conf); err != nil {
 					return err
@@ -82,7 +82,7 @@ func agentService(ctx context.Context, from config.From, conf config.Node, build
 		return cli.Service{}, err
 	}
 	return cli.Service{
-		Title: "logd agent running!", Facts: facts(conf, build, a), Process: a, DrainTimeout: conf.DrainTimeout,
+		Title: "logd agent running!", Facts: agentFacts(conf, build, a), Process: a, DrainTimeout: conf.DrainTimeout,
 		Reload: func() error {
 			_, err := a.Reload(load)
 			return err
@@ -108,11 +108,11 @@ func openAgent(ctx context.Context, conf config.Node, load func() (config.Node, 
 	if err != nil {
 		return nil, err
 	}
-	defer cli.Opening(env, "reading the log in "+conf.DataDir)()
+	defer cli.ExtendStartTimeout(env, "reading the log in "+conf.DataDir)()
 	return agent.Open(conf, agent.Deps{Logger: tel.Logger, Registry: tel.Registry, Tracing: tracing, Version: build.Version, Load: load})
 }
 
-func facts(conf config.Node, build telemetry.Build, a *agent.Agent) []cli.Fact {
+func agentFacts(conf config.Node, build telemetry.Build, a *agent.Agent) []cli.Fact {
 	bootstrap := "joins only"
 	if conf.BootstrapExpect > 0 {
 		bootstrap = "expects " + strconv.Itoa(conf.BootstrapExpect)

@@ -24,13 +24,13 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
-// patience is the timeout that ends a test if the machine hangs. No step here takes nearly as long.
-const patience = 2 * time.Minute
+// testTimeout is the timeout that ends a test if the machine hangs. No step here takes nearly as long.
+const testTimeout = 2 * time.Minute
 
 var gossipKey = base64.StdEncoding.EncodeToString(bytes.Repeat([]byte{7}, 32))
 
-// node writes the configuration of a node that is a cluster of its own.
-func node(t *testing.T, role tlsconf.Role) (file, dir string) {
+// writeNodeConfig writes the configuration of a node that is a cluster of its own.
+func writeNodeConfig(t *testing.T, role tlsconf.Role) (file, dir string) {
 	t.Helper()
 	cert := tlstest.NewCA(t, "test").Files(t, role, "n1")
 	dir = t.TempDir()
@@ -54,7 +54,7 @@ tls {
 }
 
 func TestAgent(t *testing.T) {
-	file, dir := node(t, tlsconf.RoleStorage)
+	file, dir := writeNodeConfig(t, tlsconf.RoleStorage)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	var out, errs testutil.Log
@@ -68,13 +68,13 @@ func TestAgent(t *testing.T) {
 		value, _, _ := strings.Cut(after, "\n")
 		return value
 	}
-	require.Eventually(t, func() bool { return fact("Log level") != "" || len(done) > 0 }, patience, 10*time.Millisecond)
+	require.Eventually(t, func() bool { return fact("Log level") != "" || len(done) > 0 }, testTimeout, 10*time.Millisecond)
 	require.True(t, strings.HasPrefix(out.String(), "==> logd agent running!\n"), errs.String())
 	require.True(t, strings.HasPrefix(fact("Node ID"), "n1."))
 
 	a, err := cli.NewAdmin(fact("Admin"))
 	require.NoError(t, err)
-	require.Eventually(t, func() bool { return a.Ready(ctx) == nil }, patience, 10*time.Millisecond)
+	require.Eventually(t, func() bool { return a.Ready(ctx) == nil }, testTimeout, 10*time.Millisecond)
 	require.Equal(t, result{}, logdIn(t, []string{"LOGD_ADMIN_ADDR=" + fact("Admin")}, "", "wait", "-timeout", "0"))
 	got := logdIn(t, []string{"LOGD_ADMIN_ADDR=" + fact("Admin")}, "", "members")
 	require.Contains(t, got.stdout, fact("Node ID"), got.stderr)
@@ -82,9 +82,9 @@ func TestAgent(t *testing.T) {
 	require.Equal(t, 0, got.code, got.stderr)
 	require.Contains(t, got.stdout, fact("Node ID"))
 
-	mixedUp, err := (&cli.AdminConnect{Address: fact("Admin"), Program: "logproxy", Command: "status"}).Open()
+	wrongProgram, err := (&cli.AdminConnect{Address: fact("Admin"), Program: "logproxy", Command: "status"}).Open()
 	require.NoError(t, err)
-	require.EqualError(t, mixedUp.Ready(ctx), "this is a logd node: use logd status -admin "+fact("Admin"))
+	require.EqualError(t, wrongProgram.Ready(ctx), "this is a logd node: use logd status -admin "+fact("Admin"))
 
 	got = logd(t, "", "status", "-admin", fact("Admin"))
 	require.Regexp(t, `(?s)^ID +`+fact("Node ID")+`\n.*\nReady +yes\nState +leader\n.*\nn1\.\S+ +storage +alive +127.0.0.1:\d+ +true +1.2.3\n$`, got.stdout, got.stderr)
@@ -106,12 +106,12 @@ func TestAgent(t *testing.T) {
 		require.Contains(t, got.stdout, "missing: "+name+": it is not served without admin { pprof = true }")
 	}
 	require.Equal(t, 3, strings.Count(got.stdout, "missing: "), got.stdout)
-	said := clitest.Archive(t, archive)
-	require.Equal(t, "ready\n", said["readyz.txt"])
-	require.Contains(t, said["events.jsonl"], `"kind":"status","data":{"id":"`+fact("Node ID"))
-	require.Contains(t, said["metrics-0s.prom"], "logd_build_info")
-	require.Contains(t, said, "log.txt")
-	for name, text := range said {
+	files := clitest.Archive(t, archive)
+	require.Equal(t, "ready\n", files["readyz.txt"])
+	require.Contains(t, files["events.jsonl"], `"kind":"status","data":{"id":"`+fact("Node ID"))
+	require.Contains(t, files["metrics-0s.prom"], "logd_build_info")
+	require.Contains(t, files, "log.txt")
+	for name, text := range files {
 		require.NotContains(t, text, gossipKey, name)
 		require.NotContains(t, text, "PRIVATE KEY", name)
 	}
@@ -121,11 +121,11 @@ func TestAgent(t *testing.T) {
 	require.Contains(t, got.stderr, dir)
 
 	// Watch the node's log until the end of a drain, at a level that its own output does not show.
-	var seen testutil.Log
-	watched := make(chan int, 1) // 1: the exit code
+	var monitorOut testutil.Log
+	monitorDone := make(chan int, 1) // 1: the exit code
 	go func() {
-		watched <- cli.Main(t.Context(), "logd", "1.2.3", commands(telemetry.ReadBuild("1.2.3")),
-			cli.Env{Stdout: &seen, Stderr: &errs}, []string{"monitor", "-admin", fact("Admin"), "-log-level", "debug", "-log-format", "text"})
+		monitorDone <- cli.Main(t.Context(), "logd", "1.2.3", commands(telemetry.ReadBuild("1.2.3")),
+			cli.Env{Stdout: &monitorOut, Stderr: &errs}, []string{"monitor", "-admin", fact("Admin"), "-log-level", "debug", "-log-format", "text"})
 	}()
 	rpc, _, _ := strings.Cut(fact("RPC"), " ")
 	require.Eventually(t, func() bool {
@@ -134,33 +134,33 @@ func TestAgent(t *testing.T) {
 			_, err = conn.Write([]byte("GET / HTTP/1.0\r\n\r\n"))
 			err = errors.Join(err, conn.Close())
 		}
-		return strings.Contains(seen.String(), "[DEBUG] logd.server: connection refused") || len(watched) > 0 || err != nil
-	}, patience, 10*time.Millisecond)
+		return strings.Contains(monitorOut.String(), "[DEBUG] logd.server: connection refused") || len(monitorDone) > 0 || err != nil
+	}, testTimeout, 10*time.Millisecond)
 	require.NotContains(t, errs.String(), `"@level":"debug"`)
 	cancel()
 	require.Equal(t, 0, <-done, errs.String())
-	require.Equal(t, 0, <-watched, errs.String())
-	require.Contains(t, seen.String(), "draining: node="+fact("Node ID"))
-	require.NotContains(t, seen.String(), "\n\n")
+	require.Equal(t, 0, <-monitorDone, errs.String())
+	require.Contains(t, monitorOut.String(), "draining: node="+fact("Node ID"))
+	require.NotContains(t, monitorOut.String(), "\n\n")
 	got = logd(t, "", "monitor", "-admin", fact("Admin"))
 	require.Equal(t, 1, got.code, "the node has stopped")
 }
 
-func TestAgentRefuses(t *testing.T) {
+func TestAgentRefusesABadConfiguration(t *testing.T) {
 	got := logd(t, "", "agent", "-ports-rpc", "70000", "-bootstrap-expect", "x")
 	require.Equal(t, 1, got.code)
 	for _, want := range []string{"ports.rpc", "bootstrap_expect", "data_dir", "tls.ca_file"} {
 		require.Contains(t, got.stderr, want)
 	}
 	require.True(t, strings.HasPrefix(logd(t, "", "agent").stderr, "There is no -config"))
-	file, _ := node(t, tlsconf.RoleClient)
+	file, _ := writeNodeConfig(t, tlsconf.RoleClient)
 	got = logd(t, "", "agent", "-config", file)
 	require.Equal(t, 1, got.code)
 	require.Contains(t, got.stderr, "role client")
 	require.NotContains(t, got.stderr, "-config")
 }
 
-func TestFatalFaultsAreTold(t *testing.T) {
+func TestAsFatalMarksOnlyFatalErrors(t *testing.T) {
 	fault := &replica.FatalError{Err: errors.New("fsync failed")}
 	var fatal *cli.FatalError
 	require.ErrorAs(t, asFatal(fmt.Errorf("replica: %w", fault)), &fatal)
@@ -170,8 +170,8 @@ func TestFatalFaultsAreTold(t *testing.T) {
 
 // An older version kept the quotes around an environment variable's value, and so created the node's log in a directory
 // with quotes in its name. The node must not create a second log.
-func TestDataUnderAVariablesQuotes(t *testing.T) {
-	file, _ := node(t, tlsconf.RoleStorage)
+func TestAgentRefusesDataUnderAQuotedDirectoryName(t *testing.T) {
+	file, _ := writeNodeConfig(t, tlsconf.RoleStorage)
 	t.Chdir(t.TempDir())
 	quoted := `"data"`
 	environ := []string{"LOGD_DATA_DIR=" + quoted}

@@ -63,7 +63,7 @@ func showAutopilot(ctx context.Context, env cli.Env, connect *cli.Connect, forma
 		if resp.GetAutopilot() == nil { // the node is no longer the leader, or has not checked the servers yet
 			return fmt.Errorf("the leader has not checked the servers yet: %w", apierr.NotLeader{Term: view.GetTerm()})
 		}
-		st := stateOf(resp.GetAutopilot())
+		st := newAutopilotState(resp.GetAutopilot())
 		if format == cli.JSON {
 			return cli.WriteJSON(env.Stdout, st)
 		}
@@ -72,7 +72,7 @@ func showAutopilot(ctx context.Context, env cli.Env, connect *cli.Connect, forma
 	})
 }
 
-func stateOf(a *nodev1.Autopilot) autopilotState {
+func newAutopilotState(a *nodev1.Autopilot) autopilotState {
 	st := autopilotState{Healthy: a.GetHealthy(), FailureTolerance: a.GetFailureTolerance(), Servers: []serverHealth{}}
 	for _, s := range a.GetServers() {
 		h := serverHealth{
@@ -91,7 +91,7 @@ func stateOf(a *nodev1.Autopilot) autopilotState {
 func millis(n int64) time.Duration { return time.Duration(n) * time.Millisecond }
 
 func (st autopilotState) rows() *cli.Rows {
-	took := func(seconds float64) string {
+	formatSeconds := func(seconds float64) string {
 		return time.Duration(seconds * float64(time.Second)).Round(time.Millisecond).String()
 	}
 	rows := cli.NewRows("ID", "STATUS", "GOSSIP", "HEALTHY", "SINCE", "LAST CONTACT", "LAST INDEX", "DEAD FOR")
@@ -104,15 +104,15 @@ func (st autopilotState) rows() *cli.Rows {
 			status = "voter"
 		}
 		if s.LastContact != nil {
-			contact = took(*s.LastContact)
+			contact = formatSeconds(*s.LastContact)
 		}
 		if s.LastIndex > 0 { // a server in the configuration has at least one entry
 			index = s.LastIndex
 		}
 		if s.Dead > 0 {
-			dead = took(s.Dead)
+			dead = formatSeconds(s.Dead)
 		}
-		rows.Add(s.ID, status, s.Gossip, s.Healthy, took(s.Stable), contact, index, dead)
+		rows.Add(s.ID, status, s.Gossip, s.Healthy, formatSeconds(s.Stable), contact, index, dead)
 	}
 	return rows
 }

@@ -10,7 +10,7 @@ import (
 )
 
 func TestAutopilotStateIsInSeconds(t *testing.T) {
-	b, err := json.Marshal(stateOf(&nodev1.Autopilot{Healthy: true, FailureTolerance: 1, Servers: []*nodev1.ServerHealth{
+	b, err := json.Marshal(newAutopilotState(&nodev1.Autopilot{Healthy: true, FailureTolerance: 1, Servers: []*nodev1.ServerHealth{
 		{Id: "n1.00000001", Voter: true, Leader: true, Gossip: "alive", Healthy: true, StableMs: 61500, LastContactMs: 20, LastIndex: 7, LastTerm: 2},
 		{Id: "n2.00000002", Gossip: "failed", LastContactMs: -1, DeadMs: 1500},
 	}}))

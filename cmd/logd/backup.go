@@ -50,7 +50,7 @@ backup -topic orders -from 1000 -to 2000 | zstd >part.zst`,
 				// The node waits less than the command does, so that it can explain why there is no answer.
 				node := topicSource{nodev1.NewNodeClient(c.Conn()), uint32((connect.Timeout / 4 * 3).Milliseconds())}
 				b := &backup{
-					node: node, topic: string(*topic), connect: c.Conn().ResetConnectBackoff, patience: connect.Timeout,
+					node: node, topic: string(*topic), reconnect: c.Conn().ResetConnectBackoff, timeout: connect.Timeout,
 					from: record.Offset(*from), to: record.Offset(*to),
 				}
 				return b.run(ctx, env, *file)
@@ -61,21 +61,21 @@ backup -topic orders -from 1000 -to 2000 | zstd >part.zst`,
 
 // backup is one run of the command.
 type backup struct {
-	node     topicSource
-	topic    string        // "": all
-	connect  func()        // reconnects at once after a failure
-	patience time.Duration // how long to wait for the next record
-	from, to record.Offset // the range from the command line
+	node      topicSource
+	topic     string        // "": all
+	reconnect func()        // reconnects at once after a failure
+	timeout   time.Duration // how long to wait for the next record
+	from, to  record.Offset // the range from the command line
 
-	source  backupSource
-	plan    *nodev1.BackupPlan
-	topics  []export.Topic // the topics and offset ranges of the finished file
-	header  export.Header
-	records uint64          // the number of records in those ranges
-	out     *export.Writer  // nil before the first answer of a stream
-	written atomic.Uint64   // records
-	passed  record.Position // the position up to which the node has sent the records
-	has     uint64          // the highest position that the node has reported while it was behind
+	source       backupSource
+	plan         *nodev1.BackupPlan
+	topics       []export.Topic // the topics and offset ranges of the finished file
+	header       export.Header
+	records      uint64          // the number of records in those ranges
+	out          *export.Writer  // nil before the first answer of a stream
+	written      atomic.Uint64   // records
+	sentPosition record.Position // the position up to which the node has sent the records
+	nodePosition uint64          // the highest position that the node has reported while it was behind
 }
 
 func (b *backup) run(ctx context.Context, env cli.Env, file string) error {
@@ -95,26 +95,26 @@ func (b *backup) run(ctx context.Context, env cli.Env, file string) error {
 	return err
 }
 
-// backupPace is the shortest time between two attempts.
-const backupPace = 250 * time.Millisecond
+// backupRetryInterval is the shortest time between two attempts.
+const backupRetryInterval = 250 * time.Millisecond
 
 // copy writes the records. After a transient error it tries again, until there has been no
-// progress for b.patience.
+// progress for b.timeout.
 func (b *backup) copy(ctx context.Context, w io.Writer) error {
-	tick := time.NewTicker(backupPace)
+	tick := time.NewTicker(backupRetryInterval)
 	defer tick.Stop()
-	for heard := time.Now(); ; {
+	for lastProgress := time.Now(); ; {
 		before := b.progress()
 		transient, err := b.try(ctx, w)
 		if b.progress() > before {
-			heard = time.Now()
+			lastProgress = time.Now()
 		}
-		if err == nil || !transient || time.Since(heard) > b.patience {
+		if err == nil || !transient || time.Since(lastProgress) > b.timeout {
 			return err
 		}
 		select {
 		case <-tick.C:
-			b.connect()
+			b.reconnect()
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
@@ -122,17 +122,17 @@ func (b *backup) copy(ctx context.Context, w io.Writer) error {
 }
 
 // progress returns a number that grows while the backup, or its node, advances.
-func (b *backup) progress() uint64 { return b.written.Load() + uint64(b.passed) + b.has }
+func (b *backup) progress() uint64 { return b.written.Load() + uint64(b.sentPosition) + b.nodePosition }
 
 // isTransient returns whether err may go away on retry, as it does after a restart, an election, or a slow read of the
 // command's output. A certificate error is not transient. If the node is behind, isTransient also stores the node's
-// position in b.has.
+// position in b.nodePosition.
 func (b *backup) isTransient(err error) bool {
 	info, _ := apierr.From(err)
 	switch info.Reason {
 	case apierr.ReasonBehind:
 		if at, ok := info.Uint(apierr.KeyVisible); ok {
-			b.has = max(b.has, at)
+			b.nodePosition = max(b.nodePosition, at)
 		}
 		return true
 	case apierr.ReasonNotLeader, apierr.ReasonPositionUnknown, apierr.ReasonDraining, apierr.ReasonOverloaded:
@@ -154,7 +154,7 @@ func (b *backup) try(ctx context.Context, w io.Writer) (transient bool, err erro
 
 // makePlan asks the node which topics, offsets, cursors and queues the backup will contain.
 func (b *backup) makePlan(ctx context.Context) (transient bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, b.patience)
+	ctx, cancel := context.WithTimeout(ctx, b.timeout)
 	defer cancel()
 	for _, b.source = range []backupSource{b.node, logSource(b.node)} {
 		if b.plan, err = b.source.plan(ctx, b.topic); cli.Code(err) != "Unimplemented" {
@@ -200,7 +200,7 @@ func backupHeader(plan *nodev1.BackupPlan, topics []export.Topic) (_ export.Head
 
 // remaining cuts the plan down to the records that the file lacks, and returns it.
 func (b *backup) remaining() *nodev1.BackupPlan {
-	b.plan.Begin = max(b.plan.GetBegin(), uint64(b.passed))
+	b.plan.Begin = max(b.plan.GetBegin(), uint64(b.sentPosition))
 	for i, t := range b.plan.GetTopics() {
 		t.First, t.Next = uint64(b.topics[i].First), uint64(b.topics[i].Next)
 		if b.out != nil {
@@ -218,10 +218,10 @@ func (b *backup) stream(ctx context.Context, w io.Writer) (transient bool, err e
 	if err != nil {
 		return b.isTransient(err), err
 	}
-	for heard := time.Now(); b.out == nil || b.written.Load() < b.records; {
-		silence := time.AfterFunc(b.patience, func() { cancel(fmt.Errorf("the node has sent nothing for %v", b.patience)) })
+	for lastProgress := time.Now(); b.out == nil || b.written.Load() < b.records; {
+		idleTimer := time.AfterFunc(b.timeout, func() { cancel(fmt.Errorf("the node has sent nothing for %v", b.timeout)) })
 		resp, err := s.Recv()
-		silence.Stop() // the time spent writing to w does not count towards the timeout
+		idleTimer.Stop() // the time spent writing to w does not count towards the timeout
 		switch {
 		case ctx.Err() != nil:
 			return false, context.Cause(ctx)
@@ -233,15 +233,15 @@ func (b *backup) stream(ctx context.Context, w io.Writer) (transient bool, err e
 		case err != nil:
 			return b.isTransient(err), err
 		}
-		moved := len(resp.GetBatches()) > 0 || record.Position(resp.GetPosition()) > b.passed
-		if !moved && time.Since(heard) > b.patience {
-			return false, fmt.Errorf("the node has only the records up to %d, and has received no more for %v", resp.GetPosition(), b.patience)
+		progressed := len(resp.GetBatches()) > 0 || record.Position(resp.GetPosition()) > b.sentPosition
+		if !progressed && time.Since(lastProgress) > b.timeout {
+			return false, fmt.Errorf("the node has only the records up to %d, and has received no more for %v", resp.GetPosition(), b.timeout)
 		}
-		if err := b.take(resp, w); err != nil {
+		if err := b.writeResponse(resp, w); err != nil {
 			return false, err
 		}
-		if moved {
-			heard = time.Now()
+		if progressed {
+			lastProgress = time.Now()
 		}
 	}
 	return false, nil
@@ -253,7 +253,7 @@ func isDeleted(err error) bool {
 	return reason == apierr.ReasonOutOfRange || reason == apierr.ReasonTopicNotFound
 }
 
-func (b *backup) take(resp *nodev1.FetchBackupResponse, w io.Writer) (err error) {
+func (b *backup) writeResponse(resp *nodev1.FetchBackupResponse, w io.Writer) (err error) {
 	if b.out == nil {
 		b.header.Cluster = b.plan.GetClusterId() // a logSource learns it only from its stream
 		if b.out, err = export.NewWriter(w, b.header); err != nil {
@@ -269,6 +269,6 @@ func (b *backup) take(resp *nodev1.FetchBackupResponse, w io.Writer) (err error)
 		}
 		b.written.Add(uint64(e.Count))
 	}
-	b.passed = max(b.passed, record.Position(resp.GetPosition()))
+	b.sentPosition = max(b.sentPosition, record.Position(resp.GetPosition()))
 	return nil
 }

@@ -26,37 +26,37 @@ import (
 	"github.com/logd-io/logd/test/exporttest"
 )
 
-// archivist is a fake node for backups. The test supplies its answers.
-type archivist struct {
+// fakeBackupNode is a fake node for backups. The test supplies its answers.
+type fakeBackupNode struct {
 	nodev1.UnimplementedNodeServer
-	ends   func() error                                                    // returns the error for a read beyond the end
-	stream func(*nodev1.FetchRequest, nodev1.Node_FetchStreamServer) error // serves the streams, one after the other
-	asked  []uint64                                                        // the offset that each stream asked for
+	fetchErr         func() error                                                    // returns the error for a read beyond the end
+	stream           func(*nodev1.FetchRequest, nodev1.Node_FetchStreamServer) error // serves the streams, one after the other
+	requestedOffsets []uint64                                                        // the offset that each stream asked for
 }
 
-func (a *archivist) Fetch(_ context.Context, req *nodev1.FetchRequest) (*nodev1.FetchResponse, error) {
+func (a *fakeBackupNode) Fetch(_ context.Context, req *nodev1.FetchRequest) (*nodev1.FetchResponse, error) {
 	if req.GetOffset() != math.MaxUint64 || !req.GetLinearizable() {
-		return nil, apierr.Invalid{Field: "offset", Why: "the end as of now was to be asked for"}
+		return nil, apierr.Invalid{Field: "offset", Why: "want a linearizable read beyond the end of the log"}
 	}
-	return nil, a.ends()
+	return nil, a.fetchErr()
 }
 
-func (a *archivist) FetchStream(req *nodev1.FetchRequest, s nodev1.Node_FetchStreamServer) error {
+func (a *fakeBackupNode) FetchStream(req *nodev1.FetchRequest, s nodev1.Node_FetchStreamServer) error {
 	if !req.GetForBackup() {
-		return apierr.Invalid{Field: "for_backup", Why: "it is one"}
+		return apierr.Invalid{Field: "for_backup", Why: "a backup must set it"}
 	}
-	a.asked = append(a.asked, req.GetOffset())
+	a.requestedOffsets = append(a.requestedOffsets, req.GetOffset())
 	return a.stream(req, s)
 }
 
-// end returns the error that reports the log's range as [2, 12).
-func end() error { return apierr.OutOfRange{Offset: math.MaxUint64, Lowest: 2, Next: 12} }
+// logRangeError returns the error that reports the log's range as [2, 12).
+func logRangeError() error { return apierr.OutOfRange{Offset: math.MaxUint64, Lowest: 2, Next: 12} }
 
-const archived = "3a3a1e60-8b5e-4a3e-9f1c-1f3a7d1f0c55"
+const backupClusterID = "3a3a1e60-8b5e-4a3e-9f1c-1f3a7d1f0c55"
 
-// some returns a response from the given cluster with count batches of two records each. The first batch starts at the
-// given offset.
-func some(cluster string, from uint64, count int) *nodev1.FetchResponse {
+// fetchResponse returns a response from the given cluster with count batches of two records each. The first batch
+// starts at the given offset.
+func fetchResponse(cluster string, from uint64, count int) *nodev1.FetchResponse {
 	r := &nodev1.FetchResponse{ClusterId: cluster, Lowest: 2, Visible: 12}
 	for i := range count {
 		r.Batches = append(r.Batches, &nodev1.Batch{
@@ -67,20 +67,20 @@ func some(cluster string, from uint64, count int) *nodev1.FetchResponse {
 }
 
 // backUp runs logd backup against the fake node, and returns the backup's path and the command's result.
-func backUp(t *testing.T, a *archivist, args ...string) (file string, got result) {
+func backUp(t *testing.T, a *fakeBackupNode, args ...string) (file string, got result) {
 	t.Helper()
-	if a.ends == nil {
-		a.ends = end
+	if a.fetchErr == nil {
+		a.fetchErr = logRangeError
 	}
 	addr := serve(t, func(srv *grpc.Server) { nodev1.RegisterNodeServer(srv, a) })
 	file = filepath.Join(t.TempDir(), "b.logd")
 	return file, logd(t, "", append([]string{"backup", "-address", addr, "-o", file}, args...)...)
 }
 
-// A backup can be checked where it is, without a node.
+// inspect verify checks a backup file without a node.
 func TestVerifyABackup(t *testing.T) {
-	file, got := backUp(t, &archivist{stream: func(_ *nodev1.FetchRequest, s nodev1.Node_FetchStreamServer) error {
-		return s.Send(some(archived, 2, 5))
+	file, got := backUp(t, &fakeBackupNode{stream: func(_ *nodev1.FetchRequest, s nodev1.Node_FetchStreamServer) error {
+		return s.Send(fetchResponse(backupClusterID, 2, 5))
 	}})
 	require.Equal(t, 0, got.code, got.stderr)
 	got = logd(t, "", "inspect", "verify", file)
@@ -96,28 +96,28 @@ func TestVerifyABackup(t *testing.T) {
 
 // The command asks again if the node does not know its position yet, waits for a node that goes away,
 // and resumes where it stopped.
-func TestBackupGoesOn(t *testing.T) {
-	a := &archivist{}
-	a.ends = func() error {
-		a.ends = end
+func TestBackupResumesAfterTransientErrors(t *testing.T) {
+	a := &fakeBackupNode{}
+	a.fetchErr = func() error {
+		a.fetchErr = logRangeError
 		return apierr.PositionUnknown{}
 	}
 	a.stream = func(req *nodev1.FetchRequest, s nodev1.Node_FetchStreamServer) error {
-		switch len(a.asked) {
+		switch len(a.requestedOffsets) {
 		case 1:
 			return apierr.Behind{Visible: 1}
 		case 2:
-			if err := s.Send(some(archived, 2, 1)); err != nil {
+			if err := s.Send(fetchResponse(backupClusterID, 2, 1)); err != nil {
 				return err
 			}
 			return apierr.Draining{}
 		case 3:
-			if err := s.Send(some(archived, 4, 1)); err != nil {
+			if err := s.Send(fetchResponse(backupClusterID, 4, 1)); err != nil {
 				return err
 			}
 			return apierr.Overloaded{RetryAfter: time.Second} // the client was slow
 		}
-		for _, r := range []*nodev1.FetchResponse{some(archived, 6, 0), some(archived, 6, 4)} {
+		for _, r := range []*nodev1.FetchResponse{fetchResponse(backupClusterID, 6, 0), fetchResponse(backupClusterID, 6, 4)} {
 			if err := s.Send(r); err != nil {
 				return err
 			}
@@ -127,20 +127,20 @@ func TestBackupGoesOn(t *testing.T) {
 	}
 	file, got := backUp(t, a, "-to", "11")
 	require.Equal(t, 0, got.code, got.stderr)
-	require.Equal(t, []uint64{2, 2, 4, 6}, a.asked)
-	require.Contains(t, got.stderr, "[2, 11) of cluster "+archived)
+	require.Equal(t, []uint64{2, 2, 4, 6}, a.requestedOffsets)
+	require.Contains(t, got.stderr, "[2, 11) of cluster "+backupClusterID)
 	h, all := exporttest.ReadFile(t, file)
-	require.Equal(t, archived, h.Cluster)
+	require.Equal(t, backupClusterID, h.Cluster)
 	require.EqualValues(t, 2, h.First)
 	require.Len(t, all, 5)
 	require.Equal(t, export.Batch{FirstOffset: 2, Count: 2, Timestamp: 1000, Records: []byte{1, 'a', 2, 'b', 'c'}}, all[0])
-	require.Equal(t, export.Batch{FirstOffset: 10, Count: 1, Timestamp: 1002, Records: []byte{1, 'a'}}, all[4], "cut at the end")
+	require.Equal(t, export.Batch{FirstOffset: 10, Count: 1, Timestamp: 1002, Records: []byte{1, 'a'}}, all[4], "the last batch is cut at -to")
 }
 
 // The node may be restarting when the backup begins.
 func TestBackupWaitsForItsNode(t *testing.T) {
 	addr, file := testutil.UnusedAddr(t), filepath.Join(t.TempDir(), "b.logd")
-	inTime(t, func(timeout time.Duration) bool {
+	withGrowingTimeout(t, func(timeout time.Duration) bool {
 		return failsWith(t, logd(t, "", "backup", "-address", addr, "-o", file, "-timeout", timeout.String()), "is it running")
 	})
 	require.NoFileExists(t, file)
@@ -148,13 +148,13 @@ func TestBackupWaitsForItsNode(t *testing.T) {
 	lis, err := net.Listen("tcp", addr)
 	require.NoError(t, err)
 	done := make(chan result, 1)
-	go func() { done <- logd(t, "", "backup", "-address", addr, "-o", file, "-timeout", patience.String()) }()
+	go func() { done <- logd(t, "", "backup", "-address", addr, "-o", file, "-timeout", testTimeout.String()) }()
 	first, err := lis.Accept()
 	require.NoError(t, err)
 	require.NoError(t, first.Close()) // fails the first attempt
 	srv := grpc.NewServer()
-	nodev1.RegisterNodeServer(srv, &archivist{ends: end, stream: func(_ *nodev1.FetchRequest, s nodev1.Node_FetchStreamServer) error {
-		return s.Send(some(archived, 2, 5))
+	nodev1.RegisterNodeServer(srv, &fakeBackupNode{fetchErr: logRangeError, stream: func(_ *nodev1.FetchRequest, s nodev1.Node_FetchStreamServer) error {
+		return s.Send(fetchResponse(backupClusterID, 2, 5))
 	}})
 	served := make(chan error, 1)
 	go func() { served <- srv.Serve(lis) }()
@@ -167,23 +167,23 @@ func TestBackupWaitsForItsNode(t *testing.T) {
 }
 
 // A rejected certificate stays rejected, so the command does not retry.
-func TestBackupDoesNotWaitForACertificate(t *testing.T) {
+func TestBackupDoesNotRetryARejectedCertificate(t *testing.T) {
 	node := tlstest.NewCA(t, "test").Source(t, tlsconf.RoleStorage, "n1")
-	addr := serve(t, func(srv *grpc.Server) { nodev1.RegisterNodeServer(srv, &archivist{ends: end}) },
+	addr := serve(t, func(srv *grpc.Server) { nodev1.RegisterNodeServer(srv, &fakeBackupNode{fetchErr: logRangeError}) },
 		grpc.Creds(credentials.NewTLS(node.Server([]string{tlsconf.ALPNgRPC}, tlsconf.RoleAdmin))))
-	own := tlstest.NewCA(t, "test").Files(t, tlsconf.RoleAdmin, "you")
+	admin := tlstest.NewCA(t, "test").Files(t, tlsconf.RoleAdmin, "you")
 	began := time.Now()
-	got := logd(t, "", "backup", "-address", addr, "-ca-cert", own.CA, "-cert", own.Cert, "-key", own.Key, "-timeout", "1h")
+	got := logd(t, "", "backup", "-address", addr, "-ca-cert", admin.CA, "-cert", admin.Cert, "-key", admin.Key, "-timeout", "1h")
 	require.Equal(t, 1, got.code)
 	require.Contains(t, got.stderr, "certificate")
-	require.Less(t, time.Since(began), patience)
+	require.Less(t, time.Since(began), testTimeout)
 }
 
 // An empty log has a backup, too.
-func TestBackupOfNothing(t *testing.T) {
-	a := &archivist{ends: func() error { return apierr.OutOfRange{Offset: math.MaxUint64, Lowest: 7, Next: 7} }}
+func TestBackupOfAnEmptyLog(t *testing.T) {
+	a := &fakeBackupNode{fetchErr: func() error { return apierr.OutOfRange{Offset: math.MaxUint64, Lowest: 7, Next: 7} }}
 	a.stream = func(_ *nodev1.FetchRequest, s nodev1.Node_FetchStreamServer) error {
-		return s.Send(some(archived, 7, 0))
+		return s.Send(fetchResponse(backupClusterID, 7, 0))
 	}
 	file, got := backUp(t, a)
 	require.Equal(t, 0, got.code, got.stderr)
@@ -193,7 +193,7 @@ func TestBackupOfNothing(t *testing.T) {
 }
 
 // An incomplete backup leaves no file.
-func TestBackupRefuses(t *testing.T) {
+func TestAFailedBackupLeavesNoFile(t *testing.T) {
 	sends := func(rs ...*nodev1.FetchResponse) func(*nodev1.FetchRequest, nodev1.Node_FetchStreamServer) error {
 		return func(_ *nodev1.FetchRequest, s nodev1.Node_FetchStreamServer) error {
 			for _, r := range rs {
@@ -204,26 +204,26 @@ func TestBackupRefuses(t *testing.T) {
 			return apierr.OutOfRange{Offset: 4, Lowest: 6, Next: 12} // retention has deleted the next records
 		}
 	}
-	short := some(archived, 2, 1)
+	short := fetchResponse(backupClusterID, 2, 1)
 	short.Batches[0].Records = short.Batches[0].Records[:2]
 	for name, tc := range map[string]struct {
-		args   []string
-		stream func(*nodev1.FetchRequest, nodev1.Node_FetchStreamServer) error
-		says   string
+		args    []string
+		stream  func(*nodev1.FetchRequest, nodev1.Node_FetchStreamServer) error
+		wantErr string
 	}{
-		"an old node":          {nil, sends(some("", 2, 5)), "does not support backups"},
-		"another cluster":      {nil, sends(some(archived, 2, 1), some("d1b2a060-8b5e-4a3e-9f1c-1f3a7d1f0c55", 4, 1)), "belongs to cluster d1b2a060"},
-		"a gap":                {nil, sends(some(archived, 2, 1), some(archived, 6, 1)), "offset 6 where 4 must come next"},
-		"records that are not": {nil, sends(short), "is cut short"},
-		"deleted meanwhile":    {nil, sends(some(archived, 2, 1)), "offset 4 outside [6, 12)"},
-		"below the log":        {[]string{"-from", "1"}, nil, "all from 1 on was asked for, but the log has [2, 12)"},
-		"beyond the log":       {[]string{"-to", "13"}, nil, "[0, 13) was asked for, but the log has [2, 12)"},
-		"backwards":            {[]string{"-from", "5", "-to", "4"}, nil, "[5, 4) was asked for, but the log has [2, 12)"},
+		"an old node":       {nil, sends(fetchResponse("", 2, 5)), "does not support backups"},
+		"another cluster":   {nil, sends(fetchResponse(backupClusterID, 2, 1), fetchResponse("d1b2a060-8b5e-4a3e-9f1c-1f3a7d1f0c55", 4, 1)), "belongs to cluster d1b2a060"},
+		"a gap":             {nil, sends(fetchResponse(backupClusterID, 2, 1), fetchResponse(backupClusterID, 6, 1)), "offset 6 where 4 must come next"},
+		"a truncated batch": {nil, sends(short), "is cut short"},
+		"deleted meanwhile": {nil, sends(fetchResponse(backupClusterID, 2, 1)), "offset 4 outside [6, 12)"},
+		"below the log":     {[]string{"-from", "1"}, nil, "all from 1 on was asked for, but the log has [2, 12)"},
+		"beyond the log":    {[]string{"-to", "13"}, nil, "[0, 13) was asked for, but the log has [2, 12)"},
+		"-from above -to":   {[]string{"-from", "5", "-to", "4"}, nil, "[5, 4) was asked for, but the log has [2, 12)"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			file, got := backUp(t, &archivist{stream: tc.stream}, tc.args...)
+			file, got := backUp(t, &fakeBackupNode{stream: tc.stream}, tc.args...)
 			require.Equal(t, 1, got.code, got.stderr)
-			require.Contains(t, got.stderr, tc.says)
+			require.Contains(t, got.stderr, tc.wantErr)
 			require.NoFileExists(t, file)
 		})
 	}
@@ -232,14 +232,14 @@ func TestBackupRefuses(t *testing.T) {
 // The command gives up on a node that falls silent.
 func TestBackupOfASilentNode(t *testing.T) {
 	stream := func(_ *nodev1.FetchRequest, s nodev1.Node_FetchStreamServer) error {
-		if err := s.Send(some(archived, 2, 1)); err != nil {
+		if err := s.Send(fetchResponse(backupClusterID, 2, 1)); err != nil {
 			return err
 		}
 		<-s.Context().Done()
 		return nil
 	}
-	inTime(t, func(timeout time.Duration) bool {
-		file, got := backUp(t, &archivist{stream: stream}, "-timeout", timeout.String())
+	withGrowingTimeout(t, func(timeout time.Duration) bool {
+		file, got := backUp(t, &fakeBackupNode{stream: stream}, "-timeout", timeout.String())
 		require.NoFileExists(t, file)
 		return failsWith(t, got, "has sent nothing for "+timeout.String())
 	})
@@ -250,13 +250,13 @@ func TestBackupOfASilentNode(t *testing.T) {
 func TestBackupRestartsAtTheNewLowestOffset(t *testing.T) {
 	for name, from := range map[string]string{"the lowest": "0", "an offset": "2"} {
 		t.Run(name, func(t *testing.T) {
-			a := &archivist{}
+			a := &fakeBackupNode{}
 			a.stream = func(req *nodev1.FetchRequest, s nodev1.Node_FetchStreamServer) error {
 				if req.GetOffset() == 2 {
-					a.ends = func() error { return apierr.OutOfRange{Offset: math.MaxUint64, Lowest: 6, Next: 12} }
+					a.fetchErr = func() error { return apierr.OutOfRange{Offset: math.MaxUint64, Lowest: 6, Next: 12} }
 					return apierr.OutOfRange{Offset: 2, Lowest: 6, Next: 12}
 				}
-				return s.Send(some(archived, 6, 3))
+				return s.Send(fetchResponse(backupClusterID, 6, 3))
 			}
 			file, got := backUp(t, a, "-from", from)
 			if from != "0" {
@@ -273,10 +273,10 @@ func TestBackupRestartsAtTheNewLowestOffset(t *testing.T) {
 }
 
 // The command also gives up on a node that answers but sends no more records.
-func TestBackupOfANodeThatStays(t *testing.T) {
+func TestBackupOfANodeThatMakesNoProgress(t *testing.T) {
 	stream := func(_ *nodev1.FetchRequest, s nodev1.Node_FetchStreamServer) error {
 		for {
-			if err := s.Send(some(archived, 2, 0)); err != nil {
+			if err := s.Send(fetchResponse(backupClusterID, 2, 0)); err != nil {
 				return err
 			}
 			select {
@@ -286,8 +286,8 @@ func TestBackupOfANodeThatStays(t *testing.T) {
 			}
 		}
 	}
-	inTime(t, func(timeout time.Duration) bool {
-		file, got := backUp(t, &archivist{stream: stream}, "-timeout", timeout.String())
+	withGrowingTimeout(t, func(timeout time.Duration) bool {
+		file, got := backUp(t, &fakeBackupNode{stream: stream}, "-timeout", timeout.String())
 		require.NoFileExists(t, file)
 		return failsWith(t, got, "the node has only the records up to 12")
 	})
@@ -296,12 +296,12 @@ func TestBackupOfANodeThatStays(t *testing.T) {
 // slowWriter is a writer that accepts data only after a delay.
 type slowWriter struct {
 	bytes.Buffer
-	once sync.Once
-	d    time.Duration
+	once  sync.Once
+	delay time.Duration
 }
 
 func (s *slowWriter) Write(b []byte) (int, error) {
-	s.once.Do(func() { time.Sleep(s.d) })
+	s.once.Do(func() { time.Sleep(s.delay) })
 	return s.Buffer.Write(b)
 }
 
@@ -309,9 +309,9 @@ func (s *slowWriter) Write(b []byte) (int, error) {
 func TestBackupForASlowReader(t *testing.T) {
 	const size = 300 << 10 // more than the command buffers
 	record := testutil.Batch(make([]byte, size))
-	a := &archivist{stream: func(_ *nodev1.FetchRequest, s nodev1.Node_FetchStreamServer) error {
+	a := &fakeBackupNode{stream: func(_ *nodev1.FetchRequest, s nodev1.Node_FetchStreamServer) error {
 		for off := range uint64(10) {
-			r := &nodev1.FetchResponse{ClusterId: archived, Batches: []*nodev1.Batch{{FirstOffset: 2 + off, Count: 1, Timestamp: 1, Records: record}}}
+			r := &nodev1.FetchResponse{ClusterId: backupClusterID, Batches: []*nodev1.Batch{{FirstOffset: 2 + off, Count: 1, Timestamp: 1, Records: record}}}
 			if err := s.Send(r); err != nil {
 				return err
 			}
@@ -319,11 +319,11 @@ func TestBackupForASlowReader(t *testing.T) {
 		<-s.Context().Done()
 		return nil
 	}}
-	a.ends = end
+	a.fetchErr = logRangeError
 	addr := serve(t, func(srv *grpc.Server) { nodev1.RegisterNodeServer(srv, a) })
 	var out *slowWriter
-	inTime(t, func(timeout time.Duration) bool {
-		out = &slowWriter{d: 2 * timeout}
+	withGrowingTimeout(t, func(timeout time.Duration) bool {
+		out = &slowWriter{delay: 2 * timeout}
 		return cli.Main(t.Context(), "logd", "1.2.3", commands(telemetry.ReadBuild("1.2.3")), cli.Env{Stdout: out, Stderr: t.Output()},
 			[]string{"backup", "-address", addr, "-timeout", timeout.String()}) == 0
 	})

@@ -72,11 +72,11 @@ func TestRestoredAndRebuiltClustersKeepConsumersAndRefuseOldTokens(t *testing.T)
 	user.ok("produce -topic orders a b c d e")
 	user.ok("produce -topic large", strings.Repeat("x", 300<<10)) // so that the backup is resumed
 	ok(topics.SetQueue(ctx, &logv1.SetQueueRequest{Topic: "orders", Queue: "mail", Create: true, Settings: &logv1.QueueSettings{LeaseMs: new(uint32(3600_000))}}))
-	held := receive()
-	require.Len(t, held, 5)
-	ok(ack(held[0], logv1.AckAction_ACK_ACTION_GIVE_UP))
-	ok(ack(held[1], logv1.AckAction_ACK_ACTION_RETRY))
-	ok(ack(held[3], logv1.AckAction_ACK_ACTION_DONE))
+	deliveries := receive()
+	require.Len(t, deliveries, 5)
+	ok(ack(deliveries[0], logv1.AckAction_ACK_ACTION_GIVE_UP))
+	ok(ack(deliveries[1], logv1.AckAction_ACK_ACTION_RETRY))
+	ok(ack(deliveries[3], logv1.AckAction_ACK_ACTION_DONE))
 	ok(topics.RewindCursor(ctx, &logv1.RewindCursorRequest{Topic: "orders", Cursor: "billing", Offset: 2}))
 	finish := func() (any, error) {
 		return topics.Produce(ctx, &logv1.TopicProduceRequest{Topic: "bills", Record: &logv1.Record{}, Done: next().GetDone()})
@@ -84,12 +84,12 @@ func TestRestoredAndRebuiltClustersKeepConsumersAndRefuseOldTokens(t *testing.T)
 	ok(finish())
 	admin.ok("backup -topic orders -to 2 -o", file("part"))
 	// During the backup, one call advances the cursor and appends a record to "bills". The backup lacks that record.
-	via := &interrupter{node: nodev1.NewNodeClient(conn), between: sync.OnceFunc(func() {
+	via := &backupInterrupter{node: nodev1.NewNodeClient(conn), afterMessage: sync.OnceFunc(func() {
 		_, err := finish()
 		assert.NoError(t, err)
 	})}
 	addr := serve(t, func(srv *grpc.Server) { nodev1.RegisterNodeServer(srv, via) })
-	require.Contains(t, user.ends(0, "backup -timeout 2m -o", file("all"), "-address", addr).stderr, "queues in the file: 3")
+	require.Contains(t, user.exitsWith(0, "backup -timeout 2m -o", file("all"), "-address", addr).stderr, "queues in the file: 3")
 	require.Regexp(t, `(?s)bills +0 +1 .*billing +cursor +3 +0\norders +mail +queue +1 +1\n`, user.ok("inspect verify", file("all")))
 	done := next().GetDone()
 
@@ -126,13 +126,13 @@ func TestRestoredAndRebuiltClustersKeepConsumersAndRefuseOldTokens(t *testing.T)
 		}
 		_, err := topics.Commit(ctx, &logv1.CommitRequest{Topic: "orders", Cursor: "billing", Done: done})
 		require.Equal(t, apierr.ReasonCursorMoved, apierr.ReasonOf(err), "%v: %v", step, err)
-		_, err = ack(held[1], logv1.AckAction_ACK_ACTION_DONE)
+		_, err = ack(deliveries[1], logv1.AckAction_ACK_ACTION_DONE)
 		require.Equal(t, apierr.ReasonQueueNotFound, apierr.ReasonOf(err), "%v: %v", step, err)
 
 		require.Equal(t, step.cursor, next().GetRecord().GetOffset(), step)
-		done, held = next().GetDone(), receive()
+		done, deliveries = next().GetDone(), receive()
 		var got []string
-		for _, d := range held {
+		for _, d := range deliveries {
 			got = append(got, fmt.Sprintf("%d/%d", d.GetRecord().GetOffset(), d.GetAttempt()))
 		}
 		require.Equal(t, step.queue, strings.Join(got, " "), step)
@@ -151,20 +151,20 @@ func TestBackupOfALateFollowerHasTheLastRewind(t *testing.T) {
 	log := clustertest.Dial(t, c)
 	_, err := log.Produce(t.Context(), &logv1.Record{})
 	require.NoError(t, err)
-	late := c.Nodes()[0]
-	if late == c.Leader() {
-		late = c.Nodes()[1]
+	follower := c.Nodes()[0]
+	if follower == c.Leader() {
+		follower = c.Nodes()[1]
 	}
 	for _, offset := range []uint64{1, 0} {
-		testutil.Eventually(t, patience, func() error {
+		testutil.Eventually(t, testTimeout, func() error {
 			_, err := logv1.NewTopicsClient(log.Conn()).RewindCursor(t.Context(), &logv1.RewindCursorRequest{Topic: "default", Cursor: "c", Offset: offset})
 			return err
 		})
 		file := filepath.Join(t.TempDir(), "backup")
-		adminShell(t, c, late).ok("backup -timeout 2m -o", file)
+		adminShell(t, c, follower).ok("backup -timeout 2m -o", file)
 		h, _ := exporttest.ReadFile(t, file)
 		require.Len(t, h.Consumers, 1)
 		require.EqualValues(t, offset, h.Consumers[0].Next)
-		late.Lag(time.Duration(offset) * 200 * time.Millisecond)
+		follower.Lag(time.Duration(offset) * 200 * time.Millisecond)
 	}
 }

@@ -13,16 +13,16 @@ import (
 	"github.com/logd-io/logd/pkg/client"
 )
 
-// extent limits a benchmark by records or time.
-type extent struct {
-	records uint64 // 0: no limit
-	time    time.Duration
+// benchLimit limits a benchmark by records or time.
+type benchLimit struct {
+	records  uint64 // 0: no limit
+	duration time.Duration
 }
 
-func extentFlags(fs *flag.FlagSet) *extent {
-	e := &extent{}
+func benchLimitFlags(fs *flag.FlagSet) *benchLimit {
+	e := &benchLimit{}
 	fs.Uint64Var(&e.records, "n", 0, "`number` of records after which to end. Default: no limit")
-	fs.DurationVar(&e.time, "for", 0, "`duration` after which to end. Default: 10s, or no limit with -n")
+	fs.DurationVar(&e.duration, "for", 0, "`duration` after which to end. Default: 10s, or no limit with -n")
 	return e
 }
 
@@ -37,7 +37,7 @@ const maxBenchTopics = 100_000
 
 func benchTopicFlags(fs *flag.FlagSet) *benchTopics {
 	b := &benchTopics{}
-	fs.Func("topic", "`topic`, or several with commas between them"+unnamedUsage, func(list string) error {
+	fs.Func("topic", "`topic`, or several with commas between them"+defaultTopicUsage, func(list string) error {
 		for text := range strings.SplitSeq(list, ",") {
 			var name topicName
 			if err := name.Set(text); err != nil {
@@ -89,9 +89,9 @@ bench produce -stream -in-flight 1024`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			connect := cli.ConnectFlags(fs, env, cli.Sidecar)
 			format := cli.FormatFlag(fs)
-			much := extentFlags(fs)
+			limit := benchLimitFlags(fs)
 			topics := benchTopicFlags(fs)
-			load := load{connections: 1, size: 100, inFlight: 64}
+			load := benchLoad{connections: 1, size: 100, inFlight: 64}
 			fs.Func("size", "`bytes` of a record's value, like 100 or 1KiB. Default: 100", func(text string) (err error) {
 				load.size, err = config.ParseSize(text)
 				return err
@@ -104,7 +104,7 @@ bench produce -stream -in-flight 1024`,
 				if load.topics, err = topics.list(); err != nil {
 					return err
 				}
-				load.extent, load.timeout = *much, connect.Timeout
+				load.benchLimit, load.timeout = *limit, connect.Timeout
 				if err := load.validate(); err != nil {
 					return err
 				}
@@ -117,15 +117,15 @@ bench produce -stream -in-flight 1024`,
 // runBench runs a benchmark on new connections, shows its progress, and prints the result. latencyLabel describes what
 // the latencies measure.
 func runBench(ctx context.Context, env cli.Env, connect *cli.Connect, connections int, format cli.Format, latencyLabel string,
-	work func(context.Context, []*client.Client, *measure),
+	work func(context.Context, []*client.Client, *benchStats),
 ) error {
 	conns, err := dialAll(ctx, connect, connections)
 	defer closeAll(conns)
 	if err != nil {
 		return err
 	}
-	m := newMeasure()
-	progress := cli.ShowProgress(env, m.line)
+	m := newBenchStats()
+	progress := cli.ShowProgress(env, m.progressLine)
 	work(ctx, conns, m)
 	progress.Stop()
 	return m.report(env, format, latencyLabel)
@@ -146,7 +146,7 @@ bench consume -follow -for 1m`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			connect := cli.ConnectFlags(fs, env, cli.Sidecar)
 			format := cli.FormatFlag(fs)
-			much := extentFlags(fs)
+			limit := benchLimitFlags(fs)
 			topics := benchTopicFlags(fs)
 			follow := fs.Bool("follow", false, "wait for new records at the end of the log, and measure how long they take to arrive")
 			from := fs.String("from", "", "`earliest|latest|offset|time`; a time is RFC 3339 or how long ago, like 10m.\nDefault: earliest, with -follow latest")
@@ -156,7 +156,7 @@ bench consume -follow -for 1m`,
 				if err != nil {
 					return err
 				}
-				if *readers < 1 || much.time < 0 {
+				if *readers < 1 || limit.duration < 0 {
 					return cli.Usagef("-readers must be at least 1, and -for must not be negative")
 				}
 				names, err := topics.list()
@@ -167,7 +167,7 @@ bench consume -follow -for 1m`,
 				if *follow {
 					latencyLabel = "a record since the leader took it"
 				}
-				read := benchRead{extent: *much, topics: names, from: at, follow: *follow, timeout: connect.Timeout}
+				read := benchRead{benchLimit: *limit, topics: names, from: at, follow: *follow, timeout: connect.Timeout}
 				return runBench(ctx, env, connect, *readers, *format, latencyLabel, read.consume)
 			}
 		},
@@ -197,25 +197,25 @@ func closeAll(conns []*client.Client) {
 	}
 }
 
-// limited returns ctx with the time limit of the extent.
-func (e extent) limited(ctx context.Context) (context.Context, context.CancelFunc) {
+// withTimeLimit returns ctx with the benchmark's time limit.
+func (e benchLimit) withTimeLimit(ctx context.Context) (context.Context, context.CancelFunc) {
 	switch {
-	case e.time > 0:
-		return context.WithTimeout(ctx, e.time)
+	case e.duration > 0:
+		return context.WithTimeout(ctx, e.duration)
 	case e.records > 0:
 		return context.WithCancel(ctx)
 	}
 	return context.WithTimeout(ctx, 10*time.Second)
 }
 
-// spreadStreams runs the callback concurrently, once per stream, and waits for all calls. It uses just enough streams
+// runStreams runs the callback concurrently, once per stream, and waits for all calls. It uses just enough streams
 // for every connection and every topic to have at least one.
-func spreadStreams(conns []*client.Client, topics []topicName, do func(*client.Topic)) {
-	spread(max(len(conns), len(topics)), func(i int) { do(topics[i%len(topics)].on(conns[i%len(conns)])) })
+func runStreams(conns []*client.Client, topics []topicName, do func(*client.Topic)) {
+	runConcurrently(max(len(conns), len(topics)), func(i int) { do(topics[i%len(topics)].on(conns[i%len(conns)])) })
 }
 
-// spread runs do(0) to do(n-1) concurrently, and waits for all of them.
-func spread(n int, do func(i int)) {
+// runConcurrently runs do(0) to do(n-1) concurrently, and waits for all of them.
+func runConcurrently(n int, do func(i int)) {
 	var all sync.WaitGroup
 	for i := range n {
 		all.Go(func() { do(i) })

@@ -10,8 +10,8 @@ import (
 	"github.com/logd-io/logd/internal/testutil"
 )
 
-// measured runs a benchmark and returns its JSON summary.
-func measured(t *testing.T, args ...string) summary {
+// benchSummary runs a benchmark and returns its JSON summary.
+func benchSummary(t *testing.T, args ...string) summary {
 	t.Helper()
 	got := logd(t, "", append([]string{"bench"}, append(args, "-format", "json")...)...)
 	var s summary
@@ -30,9 +30,9 @@ func TestBench(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			log.Clear()
-			s := measured(t, append(args, "-address", addr)...)
+			s := benchSummary(t, append(args, "-address", addr)...)
 			require.EqualValues(t, 500, s.Records)
-			require.Len(t, log.Records(), 500, "as many as it says")
+			require.Len(t, log.Records(), 500, "the log has as many records as the summary reports")
 			require.Len(t, log.Records()[0].GetValue(), 1024)
 			require.InEpsilon(t, s.PerSecond*1024, s.BytesPerSecond, 0.001)
 			require.LessOrEqual(t, s.Latency["p50"], s.Latency["max"])
@@ -45,20 +45,20 @@ func TestBench(t *testing.T) {
 		})
 	}
 	for name, args := range map[string][]string{
-		"to the end": {"consume", "-readers", "2"},
-		"so many":    {"consume", "-readers", "3", "-n", "1000"},
-		"following":  {"consume", "-readers", "2", "-follow", "-from", "earliest", "-n", "1000"},
+		"to the end":           {"consume", "-readers", "2"},
+		"up to a record count": {"consume", "-readers", "3", "-n", "1000"},
+		"following":            {"consume", "-readers", "2", "-follow", "-from", "earliest", "-n", "1000"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := measured(t, append(args, "-address", addr)...)
+			s := benchSummary(t, append(args, "-address", addr)...)
 			require.EqualValues(t, 1000, s.Records)
 			require.InEpsilon(t, s.PerSecond*1024, s.BytesPerSecond, 0.001)
 		})
 	}
-	t.Run("for so long", func(t *testing.T) {
+	t.Run("for a duration", func(t *testing.T) {
 		var s summary
-		inTime(t, func(length time.Duration) bool {
-			s = measured(t, "consume", "-readers", "2", "-follow", "-from", "earliest", "-for", length.String(), "-address", addr)
+		withGrowingTimeout(t, func(length time.Duration) bool {
+			s = benchSummary(t, "consume", "-readers", "2", "-follow", "-from", "earliest", "-for", length.String(), "-address", addr)
 			return s.Records == 1000
 		})
 		require.InEpsilon(t, s.PerSecond*1024, s.BytesPerSecond, 0.001)
@@ -79,7 +79,7 @@ func TestBenchReportsFailures(t *testing.T) {
 	require.Contains(t, got.stderr, "a limit is reached")
 
 	got = logd(t, "", "bench", "produce", "-address", addr, "-for", "1h", "-in-flight", "1")
-	require.Contains(t, got.stderr, "100 failed", "nothing ever succeeded: it does not go on for an hour")
+	require.Contains(t, got.stderr, "100 failed", "the benchmark gives up early if no call has succeeded")
 
 	got = logd(t, "", "bench", "produce", "-address", testutil.UnusedAddr(t))
 	require.Equal(t, 1, got.code)
@@ -94,19 +94,19 @@ func TestBenchReportsFailures(t *testing.T) {
 // A record's duration counts from when it was due, not from when a sender was free.
 func TestASlowAnswerDoesNotMoveARecordsDueTime(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		turn := &turns{load: &load{extent: extent{records: 3}, rate: 10}, start: time.Now()}
+		schedule := &sendSchedule{load: &benchLoad{benchLimit: benchLimit{records: 3}, rate: 10}, start: time.Now()}
 		began := time.Now()
 		for i := range 2 {
-			due, ok := turn.next(t.Context())
+			due, ok := schedule.next(t.Context())
 			require.True(t, ok)
 			require.Equal(t, time.Duration(i)*100*time.Millisecond, due.Sub(began))
-			require.Equal(t, due, time.Now(), "it is waited for")
+			require.Equal(t, due, time.Now(), "next blocks until the record is due")
 		}
 		time.Sleep(time.Second) // a slow answer
-		due, ok := turn.next(t.Context())
+		due, ok := schedule.next(t.Context())
 		require.True(t, ok)
-		require.Equal(t, 200*time.Millisecond, due.Sub(began), "900 ms ago")
-		_, ok = turn.next(t.Context())
-		require.False(t, ok, "three were asked for")
+		require.Equal(t, 200*time.Millisecond, due.Sub(began), "the record was due 900 ms ago")
+		_, ok = schedule.next(t.Context())
+		require.False(t, ok, "the limit is three records")
 	})
 }

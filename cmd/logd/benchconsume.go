@@ -13,7 +13,7 @@ import (
 
 // benchRead describes what bench consume reads.
 type benchRead struct {
-	extent
+	benchLimit
 	topics  []topicName
 	from    start
 	follow  bool
@@ -24,33 +24,33 @@ type benchRead struct {
 var errAllRead = errors.New("enough")
 
 // consume reads on all connections at the same time, and counts each record in m.
-func (r benchRead) consume(ctx context.Context, conns []*client.Client, m *measure) {
-	ctx, cancel := r.limited(ctx)
+func (r benchRead) consume(ctx context.Context, conns []*client.Client, m *benchStats) {
+	ctx, cancel := r.withTimeLimit(ctx)
 	defer cancel()
-	most := r.records
-	if most == 0 {
-		most = math.MaxUint64
+	maxRecords := r.records
+	if maxRecords == 0 {
+		maxRecords = math.MaxUint64
 	}
 	var count atomic.Uint64
-	spreadStreams(conns, r.topics, func(topic *client.Topic) {
+	runStreams(conns, r.topics, func(topic *client.Topic) {
 		err := consume(ctx, topic, r.timeout, r.from, r.follow, 0, func(record *logv1.Record) error {
-			if n := count.Add(1); n > most {
+			if n := count.Add(1); n > maxRecords {
 				return errAllRead
 			}
 			if r.follow {
-				m.done(time.Unix(0, record.GetTimestamp()), len(record.GetValue()), nil)
+				m.observe(time.Unix(0, record.GetTimestamp()), len(record.GetValue()), nil)
 			} else {
 				m.count(len(record.GetValue()))
 			}
-			if count.Load() >= most {
+			if count.Load() >= maxRecords {
 				return errAllRead
 			}
 			return nil
 		})
 		if err != nil && !errors.Is(err, errAllRead) && ctx.Err() == nil {
-			m.done(time.Now(), 0, err)
+			m.observe(time.Now(), 0, err)
 		}
-		if count.Load() >= most {
+		if count.Load() >= maxRecords {
 			cancel() // the others may be waiting at the end of the log
 		}
 	})

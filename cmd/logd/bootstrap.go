@@ -18,7 +18,7 @@ import (
 func bootstrapForgetCommand() cli.Command {
 	return cli.Command{
 		Name:     "bootstrap forget",
-		Synopsis: "Give up a cluster that never began",
+		Synopsis: "Abandon a bootstrap that never finished",
 		Args:     "<data dir>",
 		Long: `Nodes that begin a cluster make a promise to it, once. If one of them is lost before the
 cluster begins, the others wait forever; 'logd members -admin' shows that. Then stop all of

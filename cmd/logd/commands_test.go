@@ -14,12 +14,12 @@ import (
 
 func TestCommands(t *testing.T) {
 	clitest.Commands(t, commands(telemetry.ReadBuild("1.2.3")), map[string]string{
-		"agent":          "runs; log_format is how its log is written",
-		"mirror":         "runs; log_format is how its log is written",
-		"dev":            "runs, for a person",
+		"agent":          "runs until stopped; log_format sets the format of its log",
+		"mirror":         "runs until stopped; log_format sets the format of its log",
+		"dev":            "runs until stopped; its output is for people",
 		"work":           "its output is that of the command that it runs",
 		"wait":           "answers with its exit code",
-		"monitor":        "shows a log; -log-format is how it is written",
+		"monitor":        "shows a log; -log-format sets the format",
 		"inspect export": "its output is the export",
 		"backup":         "its output is the backup",
 		"keygen":         "its output is the key, and goes into a file",

@@ -32,7 +32,7 @@ With -follow, the command waits for new records until you interrupt it. It conti
 restart of the server, but not in the log of another cluster. With -linearizable, it prints
 only the record at the offset -from, and finds every record that was acknowledged before.
 
-With -cursor, it begins where that cursor stands, and commits the records that it has written,
+With -cursor, it begins at that cursor's offset, and commits the records that it has written,
 so the next run continues after them. A record in a pipe counts as written even if the reader
 ends before it: use -n, not head. After a crash, the last records come again.`,
 		Examples: `consume
@@ -45,7 +45,7 @@ consume -linearizable -from 4711`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			connect := cli.ConnectFlags(fs, env, cli.Sidecar)
 			format := cli.FormatFlag(fs)
-			topic := topicFlag(fs, "`topic` to read"+unnamedUsage)
+			topic := topicFlag(fs, "`topic` to read"+defaultTopicUsage)
 			follow := fs.Bool("follow", false, "wait for new records at the end of the log")
 			fs.BoolVar(follow, "f", false, "the same as -follow")
 			from := fs.String("from", "", startUsage+". Default: earliest, with -follow latest")
@@ -82,7 +82,7 @@ consume -linearizable -from 4711`,
 				if *follow && env.Interactive {
 					fmt.Fprintln(env.Stderr, "Waiting for new records at the end of the log. Press Ctrl-C to end.")
 				}
-				show := func(r *logv1.Record) error { return out.record(r, style) }
+				show := func(r *logv1.Record) error { return out.writeRecord(r, style) }
 				if *linearizable {
 					err = readOne(ctx, topic.on(c), connect.Timeout, start.Offset, show)
 				} else {
@@ -113,17 +113,17 @@ func readOne(ctx context.Context, topic *client.Topic, timeout time.Duration, of
 }
 
 func consume(ctx context.Context, topic *client.Topic, timeout time.Duration, at start, follow bool, limit uint64, show func(*logv1.Record) error) error {
-	asking, cancel := context.WithTimeout(ctx, timeout)
+	lookupCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	topic, err := topic.Pin(asking) // so that the offsets below are never used on a recreated topic of the same name
+	topic, err := topic.Pin(lookupCtx) // so that the offsets below are never used on a recreated topic of the same name
 	if err != nil {
 		return err
 	}
-	log, err := topic.Offsets(asking)
+	log, err := topic.Offsets(lookupCtx)
 	if err != nil {
 		return err
 	}
-	from, err := at.in(asking, topic, log)
+	from, err := at.resolve(lookupCtx, topic, log)
 	if err != nil {
 		return err
 	}
@@ -177,10 +177,10 @@ func (e *rangeError) Error() string {
 		strconv.FormatUint(e.log.Lowest, 10) + ", " + strconv.FormatUint(e.log.Next, 10) + ")"
 }
 
-// flushPace is how long a line may wait to be written together with others.
-const flushPace = 50 * time.Millisecond
+// flushInterval is how long a line may wait to be written together with others.
+const flushInterval = 50 * time.Millisecond
 
-// lineWriter collects lines and writes many of them at once, but at least every flushPace.
+// lineWriter collects lines and writes many of them at once, but at least every flushInterval.
 type lineWriter struct {
 	stop chan struct{} // closed by Close
 	done chan struct{} // closed when the flusher has ended
@@ -191,13 +191,13 @@ type lineWriter struct {
 
 func newLineWriter(w io.Writer) *lineWriter {
 	l := &lineWriter{stop: make(chan struct{}), done: make(chan struct{}), buf: bufio.NewWriterSize(w, 64<<10)}
-	go l.flush() // Close waits for it
+	go l.flushLoop() // Close waits for it
 	return l
 }
 
-func (l *lineWriter) flush() {
+func (l *lineWriter) flushLoop() {
 	defer close(l.done)
-	tick := time.NewTicker(flushPace)
+	tick := time.NewTicker(flushInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -211,7 +211,7 @@ func (l *lineWriter) flush() {
 	}
 }
 
-func (l *lineWriter) record(r *logv1.Record, style lineStyle) error {
+func (l *lineWriter) writeRecord(r *logv1.Record, style lineStyle) error {
 	line, err := style.line(r)
 	if err != nil {
 		return err
@@ -232,23 +232,23 @@ type lineStyle struct {
 // line returns the line for r, with its line break.
 func (s lineStyle) line(r *logv1.Record) (line []byte, err error) {
 	if s.format == cli.JSON {
-		line, err = json.Marshal(shown(r))
+		line, err = json.Marshal(newRecordJSON(r))
 		return append(line, '\n'), err
 	}
 	if s.offsets {
 		line = append(strconv.AppendUint(line, r.GetOffset(), 10), '\t')
 	}
 	if s.terminal {
-		line = appendVisible(line, r.GetValue())
+		line = appendEscaped(line, r.GetValue())
 	} else {
 		line = append(line, r.GetValue()...)
 	}
 	return append(line, '\n'), nil
 }
 
-// appendVisible appends a value for a terminal. It writes control characters, and bytes that are
+// appendEscaped appends a value for a terminal. It writes control characters, and bytes that are
 // not text, as in a Go string.
-func appendVisible(line, value []byte) []byte {
+func appendEscaped(line, value []byte) []byte {
 	for len(value) > 0 {
 		r, size := utf8.DecodeRune(value)
 		if unicode.IsControl(r) && r != '\t' || r == utf8.RuneError && size == 1 {
@@ -271,42 +271,42 @@ func (l *lineWriter) Close() error {
 	return l.buf.Flush()
 }
 
-// shownBytes contains bytes as text or, if they are not text, in base64.
-type shownBytes struct {
+// bytesJSON contains bytes as text or, if they are not text, in base64.
+type bytesJSON struct {
 	Text   string `json:"text,omitempty"`
 	Base64 []byte `json:"base64,omitempty"`
 }
 
-func show(b []byte) *shownBytes {
+func newBytesJSON(b []byte) *bytesJSON {
 	switch {
 	case len(b) == 0:
 		return nil
 	case utf8.Valid(b):
-		return &shownBytes{Text: string(b)}
+		return &bytesJSON{Text: string(b)}
 	}
-	return &shownBytes{Base64: b}
+	return &bytesJSON{Base64: b}
 }
 
-type shownHeader struct {
-	Key   string      `json:"key"`
-	Value *shownBytes `json:"value,omitempty"`
+type headerJSON struct {
+	Key   string     `json:"key"`
+	Value *bytesJSON `json:"value,omitempty"`
 }
 
-type shownRecord struct {
-	Offset  uint64        `json:"offset"`
-	Time    string        `json:"time,omitempty"`
-	Key     *shownBytes   `json:"key,omitempty"`
-	Headers []shownHeader `json:"headers,omitempty"`
-	Value   *shownBytes   `json:"value"` // null: empty
+type recordJSON struct {
+	Offset  uint64       `json:"offset"`
+	Time    string       `json:"time,omitempty"`
+	Key     *bytesJSON   `json:"key,omitempty"`
+	Headers []headerJSON `json:"headers,omitempty"`
+	Value   *bytesJSON   `json:"value"` // null: empty
 }
 
-func shown(r *logv1.Record) shownRecord {
-	out := shownRecord{Offset: r.GetOffset(), Key: show(r.GetKey()), Value: show(r.GetValue())}
+func newRecordJSON(r *logv1.Record) recordJSON {
+	out := recordJSON{Offset: r.GetOffset(), Key: newBytesJSON(r.GetKey()), Value: newBytesJSON(r.GetValue())}
 	if r.GetTimestamp() != 0 {
 		out.Time = time.Unix(0, r.GetTimestamp()).UTC().Format(time.RFC3339Nano)
 	}
 	for _, h := range r.GetHeaders() {
-		out.Headers = append(out.Headers, shownHeader{h.GetKey(), show(h.GetValue())})
+		out.Headers = append(out.Headers, headerJSON{h.GetKey(), newBytesJSON(h.GetValue())})
 	}
 	return out
 }

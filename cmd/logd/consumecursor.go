@@ -20,8 +20,8 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// commitPace is the time between two commits of consume -cursor.
-const commitPace = 200 * time.Millisecond
+// commitInterval is the time between two commits of consume -cursor.
+const commitInterval = 200 * time.Millisecond
 
 // cursorPrinter implements consume -cursor. One goroutine writes each record of a stream to stdout without buffering.
 // Another goroutine periodically commits the cursor up to the last written record.
@@ -39,7 +39,7 @@ type cursorPrinter struct {
 	committed *string                // the value of p.written at the last commit
 	syncErr   error
 
-	writing sync.Mutex
+	writeMu sync.Mutex
 	printed uint64 // guarded by writing
 }
 
@@ -83,22 +83,22 @@ func (p *cursorPrinter) findEnd(ctx context.Context) (hasWork bool, err error) {
 func (p *cursorPrinter) stream(ctx context.Context) error {
 	var reader sync.WaitGroup
 	defer reader.Wait()
-	open, release := context.WithCancel(context.WithoutCancel(ctx))
+	streamCtx, release := context.WithCancel(context.WithoutCancel(ctx))
 	defer release()
-	printing, stop := context.WithCancelCause(ctx)
+	printCtx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	reader.Go(func() {
-		stop(p.cursor.Follow(open, client.FollowOptions{Exclusive: p.exclusive}, func(res *logv1.ConsumeResponse) error {
-			if err := p.print(printing, res); err != nil {
+		stop(p.cursor.Follow(streamCtx, client.FollowOptions{Exclusive: p.exclusive}, func(res *logv1.ConsumeResponse) error {
+			if err := p.print(printCtx, res); err != nil {
 				stop(err)
-				<-open.Done()
+				<-streamCtx.Done()
 			}
 			return nil
 		}))
 	})
-	stop(p.keepCommitting(printing))
-	err := p.commitLast(open)
-	if cause := context.Cause(printing); ctx.Err() == nil && !errors.Is(cause, errEnd) && !errors.Is(cause, syscall.EPIPE) {
+	stop(p.commitLoop(printCtx))
+	err := p.commitLast(streamCtx)
+	if cause := context.Cause(printCtx); ctx.Err() == nil && !errors.Is(cause, errEnd) && !errors.Is(cause, syscall.EPIPE) {
 		return cmp.Or(err, cause)
 	}
 	return err
@@ -106,8 +106,8 @@ func (p *cursorPrinter) stream(ctx context.Context) error {
 
 // print writes a record unless ctx has ended. It returns errEnd if no record is to follow.
 func (p *cursorPrinter) print(ctx context.Context, res *logv1.ConsumeResponse) error {
-	p.writing.Lock()
-	defer p.writing.Unlock()
+	p.writeMu.Lock()
+	defer p.writeMu.Unlock()
 	offset := res.GetRecord().GetOffset()
 	if ctx.Err() != nil || offset >= p.end {
 		return errEnd
@@ -139,14 +139,14 @@ func removePartialLine(w io.Writer, n int) {
 		return
 	}
 	end, err := f.Seek(0, io.SeekCurrent)
-	if info, failed := f.Stat(); err == nil && failed == nil && info.Size() == end && f.Truncate(end-int64(n)) == nil {
+	if info, statErr := f.Stat(); err == nil && statErr == nil && info.Size() == end && f.Truncate(end-int64(n)) == nil {
 		_, _ = f.Seek(-int64(n), io.SeekCurrent) // the shell may pass the same open file to its next command
 	}
 }
 
-// keepCommitting commits at commitPace, and returns why the command ends.
-func (p *cursorPrinter) keepCommitting(ctx context.Context) (err error) {
-	tick := time.NewTicker(commitPace)
+// commitLoop commits at commitInterval, and returns why the command ends.
+func (p *cursorPrinter) commitLoop(ctx context.Context) (err error) {
+	tick := time.NewTicker(commitInterval)
 	defer tick.Stop()
 	for err == nil {
 		select {
@@ -158,7 +158,7 @@ func (p *cursorPrinter) keepCommitting(ctx context.Context) (err error) {
 		case p.follow:
 			err = p.commit(ctx) // waits for the server as long as the stream does
 		case p.written.Load() != p.committed:
-			err = p.commitInTime(ctx)
+			err = p.commitWithTimeout(ctx)
 		default:
 			err = p.checkEnd(ctx)
 		}
@@ -168,7 +168,7 @@ func (p *cursorPrinter) keepCommitting(ctx context.Context) (err error) {
 
 // checkEnd returns errEnd if another consumer or a rewind has left nothing to print.
 func (p *cursorPrinter) checkEnd(ctx context.Context) error {
-	return p.connect.UntilLed(ctx, func(ctx context.Context) error {
+	return p.connect.RetryWhileNotLeader(ctx, func(ctx context.Context) error {
 		c, err := p.cursor.Describe(ctx)
 		if err == nil && (c.GetLag() == 0 || c.GetNext() >= p.end) {
 			return errEnd
@@ -180,15 +180,15 @@ func (p *cursorPrinter) checkEnd(ctx context.Context) error {
 // commitLast commits twice: first the lines that are already written, and then, once its write has finished, the line
 // in progress. The first commit is needed because a full pipe may block that write until the user kills the process.
 func (p *cursorPrinter) commitLast(ctx context.Context) error {
-	if err := p.commitInTime(ctx); err != nil {
+	if err := p.commitWithTimeout(ctx); err != nil {
 		return err
 	}
-	p.writing.Lock()
-	defer p.writing.Unlock()
-	return p.commitInTime(ctx)
+	p.writeMu.Lock()
+	defer p.writeMu.Unlock()
+	return p.commitWithTimeout(ctx)
 }
 
-func (p *cursorPrinter) commitInTime(ctx context.Context) error {
+func (p *cursorPrinter) commitWithTimeout(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, p.connect.Timeout)
 	defer cancel()
 	return p.commit(ctx)

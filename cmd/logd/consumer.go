@@ -34,8 +34,8 @@ type consumerCall struct {
 
 // The kinds of consumers.
 var (
-	aCursor = record.Consumer{}
-	aQueue  = record.Consumer{Queue: true}
+	cursorKind = record.Consumer{}
+	queueKind  = record.Consumer{Queue: true}
 )
 
 // consumerAction adds the flags of a consumerCall. The returned action checks the names of the topic and the consumer,
@@ -58,7 +58,7 @@ func consumerAction(fs *flag.FlagSet, env cli.Env, kind record.Consumer, do func
 // title returns the consumer's name for the first line of an answer.
 func (c *consumerCall) title() string { return c.Name + " of topic " + c.Topic }
 
-// atLeader runs the callback with a client for the consumer's topic, connected to a proxy or the leader.
+// resolveAtLeader runs the callback with a client for the consumer's topic, connected to a proxy or the leader.
 func (c *consumerCall) atLeader(ctx context.Context, do func(context.Context, *client.Topic) error) error {
 	return c.connect.ToLeader(ctx, func(ctx context.Context, leader *client.Client) error { return do(ctx, leader.Topic(c.Topic)) })
 }
@@ -86,7 +86,7 @@ func (c *consumerCall) delete(ctx context.Context, ask bool) error {
 	if err != nil {
 		return err
 	}
-	return c.format.Answer(c.env.Stdout, shownConsumer{c.Topic, c.Name}, fmt.Sprintf("==> Deleted %s %s\n", c.Kind(), c.title()))
+	return c.format.Answer(c.env.Stdout, consumerJSON{c.Topic, c.Name}, fmt.Sprintf("==> Deleted %s %s\n", c.Kind(), c.title()))
 }
 
 func (c *consumerCall) confirmDelete(ctx context.Context) error {
@@ -106,22 +106,22 @@ func (c *consumerCall) confirmDelete(ctx context.Context) error {
 	return confirm(c.env, c.Name)
 }
 
-// shownConsumer is the JSON that names a cursor or a queue.
-type shownConsumer struct {
+// consumerJSON is the JSON that names a cursor or a queue.
+type consumerJSON struct {
 	Topic string `json:"topic"`
 	Name  string `json:"name"`
 }
 
-// lagFigures is the JSON for the unfinished records of a cursor or a queue.
-type lagFigures struct {
+// lagJSON is the JSON for the unfinished records of a cursor or a queue.
+type lagJSON struct {
 	Lag     uint64  `json:"lag_records"`
 	Seconds float64 `json:"lag_seconds"` // the age of the oldest unfinished record
 }
 
-func shownLag(records, ms uint64) lagFigures { return lagFigures{records, float64(ms) / 1000} }
+func newLagJSON(records, ms uint64) lagJSON { return lagJSON{records, float64(ms) / 1000} }
 
 // oldest returns the age of the oldest record in whole seconds.
-func (l lagFigures) oldest() string {
+func (l lagJSON) oldest() string {
 	if l.Lag == 0 {
 		return "-"
 	}

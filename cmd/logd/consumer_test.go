@@ -21,8 +21,8 @@ import (
 	"github.com/logd-io/logd/pkg/telemetry"
 )
 
-// asProgram is the variable that makes the test binary run as logd.
-const asProgram = "TEST_AS_LOGD"
+// runAsProgramEnv is the variable that makes the test binary run as logd.
+const runAsProgramEnv = "TEST_AS_LOGD"
 
 // process is logd with real signals and pipes.
 type process struct {
@@ -36,7 +36,7 @@ func (s shell) prepare(line string, more ...string) *process {
 	self, err := os.Executable()
 	require.NoError(s.t, err)
 	p := &process{t: s.t, Cmd: exec.CommandContext(testutil.Context(s.t, 3*time.Minute), self, append(strings.Fields(line), more...)...)}
-	p.Env = append([]string{asProgram + "=1", "PATH=" + os.Getenv("PATH"), "GORACE=atexit_sleep_ms=0"}, s.environ...)
+	p.Env = append([]string{runAsProgramEnv + "=1", "PATH=" + os.Getenv("PATH"), "GORACE=atexit_sleep_ms=0"}, s.environ...)
 	p.Dir, p.Stdout, p.Stderr, p.SysProcAttr = s.t.TempDir(), &p.stdout, &p.stderr, &syscall.SysProcAttr{Setpgid: true}
 	return p
 }
@@ -53,25 +53,25 @@ func (p *process) interrupt() *process {
 	return p
 }
 
-func (p *process) ends(code int) string {
+func (p *process) waitExit(code int) string {
 	p.t.Helper()
 	_ = p.Wait()
 	require.Equal(p.t, code, p.ProcessState.ExitCode(), p.stderr.String())
 	return p.stdout.String()
 }
 
-func (p *process) says(pattern string) *process {
+func (p *process) waitOutput(pattern string) *process {
 	p.t.Helper()
-	untilMatches(p.t, pattern, func() string { return p.stdout.String() + p.stderr.String() })
+	waitMatch(p.t, pattern, func() string { return p.stdout.String() + p.stderr.String() })
 	return p
 }
 
-func (s shell) shows(line, pattern string) {
+func (s shell) waitOutput(line, pattern string) {
 	s.t.Helper()
-	untilMatches(s.t, pattern, func() string { return logdIn(s.t, s.environ, "", strings.Fields(line)...).stdout })
+	waitMatch(s.t, pattern, func() string { return logdIn(s.t, s.environ, "", strings.Fields(line)...).stdout })
 }
 
-func untilMatches(t *testing.T, pattern string, text func() string) {
+func waitMatch(t *testing.T, pattern string, text func() string) {
 	t.Helper()
 	testutil.Eventually(t, time.Minute, func() error {
 		if got := text(); !regexp.MustCompile(pattern).MatchString(got) {
@@ -81,8 +81,8 @@ func untilMatches(t *testing.T, pattern string, text func() string) {
 	})
 }
 
-// typed runs a command on a terminal with that input, and returns its output.
-func (s shell) typed(code int, line, input string) string {
+// runOnTerminal runs a command on a terminal with that input, and returns its output.
+func (s shell) runOnTerminal(code int, line, input string) string {
 	s.t.Helper()
 	var out testutil.Log
 	env := cli.Env{Stdin: strings.NewReader(input), Stdout: &out, Stderr: &out, Environ: s.environ, Interactive: true}
@@ -94,10 +94,10 @@ func (s shell) run(name string, test func(*testing.T, shell)) {
 	s.t.Run(name, func(t *testing.T) { test(t, shell{t, s.environ}) })
 }
 
-// hookedOutput is a writer that passes each line to the function.
-type hookedOutput func(line string) error
+// writerFunc is a writer that passes each line to the function.
+type writerFunc func(line string) error
 
-func (h hookedOutput) Write(b []byte) (int, error) { return len(b), h(string(b)) }
+func (h writerFunc) Write(b []byte) (int, error) { return len(b), h(string(b)) }
 
 func closedPipe(t *testing.T) *os.File {
 	r, w, err := os.Pipe()
@@ -110,7 +110,7 @@ func closedPipe(t *testing.T) *os.File {
 func TestCursorAndQueueCommands(t *testing.T) {
 	_, user, admin := oneNode(t)
 	user.ok("produce -topic t a b c d")
-	user.run("consume resumes, and rewind moves it", func(t *testing.T, s shell) {
+	user.run("consume resumes at the cursor, and rewind moves the cursor", func(t *testing.T, s shell) {
 		require.Equal(t, "a\n", s.ok("consume -topic t -cursor c -n 1"))
 		require.Regexp(t, `\nt +c +1 +3 +\w+ +false\n`, s.ok("cursor list"))
 		require.Equal(t, "1\tb\n", s.ok("consume -topic t -cursor c -f -n 1 -offsets"))
@@ -120,17 +120,17 @@ func TestCursorAndQueueCommands(t *testing.T) {
 			require.Contains(t, s.ok("cursor rewind -topic t c -to", to), "from offset 4 to")
 			require.Equal(t, want, s.ok("consume -topic t -cursor c"), to)
 		}
-		s.ends(1, "cursor rewind -topic t c -to 5")
+		s.exitsWith(1, "cursor rewind -topic t c -to 5")
 		require.JSONEq(t, `{"topic":"t","name":"new","next_offset":4,"former_offset":null,"lag_records":0,"lag_seconds":0,"owned":false}`,
 			s.ok("cursor rewind -topic t new -to latest -format json"))
-		require.Contains(t, s.typed(1, "cursor delete -topic t new", "no\n"), "Type new to continue")
-		s.typed(0, "cursor delete -topic t new", "new\n")
-		require.Contains(t, s.ends(1, "cursor delete -topic t new").stderr, "has no cursor")
+		require.Contains(t, s.runOnTerminal(1, "cursor delete -topic t new", "no\n"), "Type new to continue")
+		s.runOnTerminal(0, "cursor delete -topic t new", "new\n")
+		require.Contains(t, s.exitsWith(1, "cursor delete -topic t new").stderr, "has no cursor")
 	})
 	user.run("consume commits exactly the written lines", func(t *testing.T, s shell) {
 		ctx, interrupt := context.WithCancel(t.Context())
 		defer interrupt()
-		consume := func(out hookedOutput) int {
+		consume := func(out writerFunc) int {
 			env := cli.Env{Stdout: out, Stderr: t.Output(), Environ: s.environ}
 			return cli.Main(ctx, "logd", "1", commands(telemetry.Build{}), env, strings.Fields("consume -topic t -cursor w -f"))
 		}
@@ -138,7 +138,7 @@ func TestCursorAndQueueCommands(t *testing.T) {
 		require.Equal(t, 0, consume(func(string) error { interrupt(); return nil }))
 		p := s.prepare("consume -topic t -cursor w -f")
 		p.Stdout = closedPipe(t)
-		p.start().ends(0)
+		p.start().waitExit(0)
 		require.Equal(t, "c\nd\n", s.ok("consume -topic t -cursor w"))
 	})
 	user.run("consume leaves no part of a line in a full file", func(t *testing.T, s shell) {
@@ -146,10 +146,10 @@ func TestCursorAndQueueCommands(t *testing.T) {
 		s.ok("produce -topic long", line, line, line, line)
 		p := s.prepare("consume -topic long -cursor c")
 		p.Path, p.Args = "/bin/sh", append([]string{"sh", "-c", `(ulimit -f 1; "$@" && exit) >>out; "$@" >>out; cat out`, "sh"}, p.Args...)
-		require.Equal(t, strings.Repeat(line+"\n", 4), p.start().ends(0))
+		require.Equal(t, strings.Repeat(line+"\n", 4), p.start().waitExit(0))
 		require.Contains(t, p.stderr.String(), "file too large")
 	})
-	user.run("consume ends when a rewind leaves nothing", func(t *testing.T, s shell) {
+	user.run("consume ends when a rewind leaves nothing to print", func(t *testing.T, s shell) {
 		s.ok("cursor rewind -topic t -to latest c")
 		p := cursorPrinter{connect: &cli.Connect{Address: cli.Env{Environ: s.environ}.Getenv("LOGD_ADDR"), Timeout: time.Minute}, end: 4}
 		c, err := p.connect.Dial()
@@ -161,24 +161,24 @@ func TestCursorAndQueueCommands(t *testing.T) {
 	user.run("an exclusive consumer takes over", func(t *testing.T, s shell) {
 		const consume = "consume -topic x -cursor c -exclusive -f"
 		s.ok("produce -topic x one")
-		first := s.prepare(consume).start().says("one")
-		s.shows("cursor list -topic x", ` 1 +0 +- +true`)
+		first := s.prepare(consume).start().waitOutput("one")
+		s.waitOutput("cursor list -topic x", ` 1 +0 +- +true`)
 		second := s.prepare(consume).start()
 		s.ok("produce -topic x two")
-		require.Equal(t, "one\ntwo\n", first.says("two").interrupt().ends(0))
+		require.Equal(t, "one\ntwo\n", first.waitOutput("two").interrupt().waitExit(0))
 		s.ok("produce -topic x three")
-		second.says("^three\n")
+		second.waitOutput("^three\n")
 		s.ok("cursor rewind -topic x -to 1 c")
-		second.says("^three\ntwo\nthree\n")
+		second.waitOutput("^three\ntwo\nthree\n")
 		s.ok("cursor delete -topic x c")
-		second.says("has no cursor").ends(1)
+		second.waitOutput("has no cursor").waitExit(1)
 	})
 	user.run("queues are administered", func(t *testing.T, s shell) {
-		require.Contains(t, s.ends(1, "queue pause -topic t q").stderr, "does not exist")
+		require.Contains(t, s.exitsWith(1, "queue pause -topic t q").stderr, "does not exist")
 		require.Contains(t, s.ok("queue create -topic t -from -1 -by-key -lease 90s q"), "Lag: 1, from offset 3 on")
-		require.Contains(t, s.ends(1, "queue create -topic t q").stderr, "exists already")
+		require.Contains(t, s.exitsWith(1, "queue create -topic t q").stderr, "exists already")
 		for _, wrong := range []string{"-max-attempts=4294967297", "-max-attempts=0", "-lease=1ms", "-max-in-flight=1"} {
-			s.ends(1, "queue set -topic t q", wrong)
+			s.exitsWith(1, "queue set -topic t q", wrong)
 		}
 		s.ok("queue set -topic t -max-attempts 2 q")
 		s.ok("queue pause -topic t q")
@@ -186,20 +186,20 @@ func TestCursorAndQueueCommands(t *testing.T) {
 		require.Contains(t, s.ok("queue resume -topic t q -format json"), `"paused": false`)
 		require.Regexp(t, `\nt +q +1 +\w+ +0 +0 +0 +false\n`, s.ok("queue list"))
 		require.Equal(t, "[]\n", s.ok("queue list -topic default -format json"))
-		require.Contains(t, s.typed(1, "queue delete -topic t q", ""), "with a lag of 1")
+		require.Contains(t, s.runOnTerminal(1, "queue delete -topic t q", ""), "with a lag of 1")
 	})
-	require.Regexp(t, `Cursors .*: c, w\n.*Queues .*: q .*\nType t to`, admin.typed(1, "topic delete t", ""))
+	require.Regexp(t, `Cursors .*: c, w\n.*Queues .*: q .*\nType t to`, admin.runOnTerminal(1, "topic delete t", ""))
 	require.Regexp(t, `"queues": \[\s+"q"`, admin.ok("topic delete t -format json"))
 }
 
-func TestConsumerMistakes(t *testing.T) {
+func TestConsumerUsageErrors(t *testing.T) {
 	s := shell{t, []string{"LOGD_ADDR=" + serveLister(t)}}
 	for _, line := range []string{
 		"consume -cursor c", "consume -topic t -cursor=", "consume -topic t -cursor c -from 1", "consume -exclusive",
 		"cursor rewind -topic t c", "cursor delete t c", "queue describe q", "queue set -topic t q", "queue create -topic t a/b",
 		"work -topic t true", "work -queue q true", "work -topic t -queue q", "work -topic t -queue q -j 0 true",
 	} {
-		s.ends(2, line)
+		s.exitsWith(2, line)
 	}
 }
 
@@ -221,11 +221,11 @@ func TestConsumersAtAFollowerOutliveTheLeader(t *testing.T) {
 	}
 	produce("before")
 	worker := s.prepare("work -topic t -queue q cat").start()
-	reader := s.prepare("consume -topic t -cursor c -exclusive -f -timeout 1m").start().says("before")
-	worker.says("before")
+	reader := s.prepare("consume -topic t -cursor c -exclusive -f -timeout 1m").start().waitOutput("before")
+	worker.waitOutput("before")
 	require.NoError(t, leader.Kill())
 	produce("after")
-	require.Equal(t, "before\nafter\n", reader.says("after").interrupt().ends(0))
-	s.shows("queue describe -topic t q", "Lag: 0, from offset 2")
-	worker.interrupt().ends(0)
+	require.Equal(t, "before\nafter\n", reader.waitOutput("after").interrupt().waitExit(0))
+	s.waitOutput("queue describe -topic t q", "Lag: 0, from offset 2")
+	worker.interrupt().waitExit(0)
 }

@@ -49,7 +49,7 @@ cursor rewind -topic orders -to 2h billing
 cursor rewind -topic orders -to 4711 billing`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			to := fs.String("to", "", startUsage)
-			return consumerAction(fs, env, aCursor, func(ctx context.Context, c *consumerCall) error {
+			return consumerAction(fs, env, cursorKind, func(ctx context.Context, c *consumerCall) error {
 				at, err := parseStart("-to", *to)
 				if err != nil {
 					return err
@@ -67,7 +67,7 @@ func (c *consumerCall) rewind(ctx context.Context, at start) error {
 		if before, err = cursor.Describe(ctx); err != nil && apierr.ReasonOf(err) != apierr.ReasonCursorNotFound {
 			return err
 		}
-		offset, err := at.atLeader(ctx, t)
+		offset, err := at.resolveAtLeader(ctx, t)
 		if err == nil {
 			after, err = cursor.Rewind(ctx, offset)
 		}
@@ -76,7 +76,7 @@ func (c *consumerCall) rewind(ctx context.Context, at start) error {
 	if err != nil {
 		return err
 	}
-	out, text := rewoundShown{cursorShown: shownCursor(after)}, "Created cursor "+c.title()+" at offset"
+	out, text := rewindResult{cursorJSON: newCursorJSON(after)}, "Created cursor "+c.title()+" at offset"
 	if before != nil {
 		out.Former, text = &before.Next, fmt.Sprintf("Moved cursor %s from offset %d to", c.title(), before.GetNext())
 	}
@@ -91,31 +91,31 @@ func cursorDeleteCommand() cli.Command {
 		Long: `Deletes a cursor; the records stay. On a terminal, the command asks first. Stop its consumers
 first: the next read creates it again at the lowest offset. -address is a proxy or any node.`,
 		Examples: `cursor delete -topic orders billing`,
-		Setup:    deleteConsumer(aCursor),
+		Setup:    deleteConsumer(cursorKind),
 	}
 }
 
 // The types for -format json.
 type (
-	cursorShown struct {
-		shownConsumer
+	cursorJSON struct {
+		consumerJSON
 		Next uint64 `json:"next_offset"`
-		lagFigures
+		lagJSON
 		Owned bool `json:"owned"`
 	}
-	rewoundShown struct {
-		cursorShown
+	rewindResult struct {
+		cursorJSON
 		Former *uint64 `json:"former_offset"` // null: the cursor is new
 	}
 )
 
-func shownCursor(c *logv1.Cursor) cursorShown {
-	return cursorShown{shownConsumer{c.GetTopic(), c.GetName()}, c.GetNext(), shownLag(c.GetLag(), c.GetLagMs()), c.GetOwned()}
+func newCursorJSON(c *logv1.Cursor) cursorJSON {
+	return cursorJSON{consumerJSON{c.GetTopic(), c.GetName()}, c.GetNext(), newLagJSON(c.GetLag(), c.GetLagMs()), c.GetOwned()}
 }
 
 func writeCursors(w io.Writer, format cli.Format, cursors []*logv1.Cursor) error {
 	header := []string{"TOPIC", "CURSOR", "NEXT", "LAG", "OLDEST", "OWNED"}
-	return cli.WriteList(w, format, cursors, shownCursor, header, func(s cursorShown) []any {
+	return cli.WriteList(w, format, cursors, newCursorJSON, header, func(s cursorJSON) []any {
 		return []any{s.Topic, s.Name, s.Next, s.Lag, s.oldest(), s.Owned}
 	})
 }

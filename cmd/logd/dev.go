@@ -25,9 +25,9 @@ import (
 
 func devCommand(build telemetry.Build) cli.Command {
 	return cli.Command{
-		Name:     "dev",
-		Stays:    true,
-		Synopsis: "Run a cluster and a proxy in one process",
+		Name:        "dev",
+		LongRunning: true,
+		Synopsis:    "Run a cluster and a proxy in one process",
 		Long: `Runs three nodes and a proxy, with new certificates and a new policy (policy.csv in
 -data-dir). On a terminal, you can press keys to kill the leader and to revive it.
 Otherwise the command runs until SIGTERM.
@@ -65,15 +65,15 @@ dev -nodes 5 -data-dir ./dev`,
 	}
 }
 
-// devReady is how long a cluster on one machine may take to elect a leader.
-const devReady = time.Minute
+// devReadyTimeout is how long a cluster on one machine may take to elect a leader.
+const devReadyTimeout = time.Minute
 
 func dev(ctx context.Context, env cli.Env, opt devcluster.Options) (err error) {
 	if opt.Dir != "" { // users run the commands below in other terminals, from any directory
 		if opt.Dir, err = filepath.Abs(opt.Dir); err != nil {
 			return err
 		}
-		if n := nodesIn(opt.Dir); n > opt.Nodes {
+		if n := countNodeDirs(opt.Dir); n > opt.Nodes {
 			fmt.Fprintf(env.Stderr, "Warning: %s has the data of %d nodes, and a leader needs a majority of them: use -nodes %[2]d\n", opt.Dir, n)
 		}
 	}
@@ -86,7 +86,7 @@ func dev(ctx context.Context, env cli.Env, opt devcluster.Options) (err error) {
 		return err
 	}
 	defer func() {
-		cli.Unguard() // a key press or a closed terminal may have caused the stop, and not SIGINT or SIGTERM
+		cli.ResetSignals() // a key press or a closed terminal may have caused the stop, and not SIGINT or SIGTERM
 		fmt.Fprintln(env.Stdout, "==> Stopping; another signal ends it at once")
 		err = errors.Join(err, c.Close())
 	}()
@@ -94,7 +94,7 @@ func dev(ctx context.Context, env cli.Env, opt devcluster.Options) (err error) {
 	if err != nil {
 		return err
 	}
-	ready, cancel := context.WithTimeout(ctx, devReady)
+	ready, cancel := context.WithTimeout(ctx, devReadyTimeout)
 	err = proxy.WaitReady(ready)
 	cancel()
 	switch {
@@ -103,10 +103,10 @@ func dev(ctx context.Context, env cli.Env, opt devcluster.Options) (err error) {
 	case err != nil:
 		return err
 	}
-	if err := describe(env.Stdout, c, opt.Dir); err != nil {
+	if err := writeDevIntro(env.Stdout, c, opt.Dir); err != nil {
 		return err
 	}
-	keys, restore, err := keyboard(env)
+	keys, restore, err := openKeyboard(env)
 	if err != nil {
 		return err
 	}
@@ -115,8 +115,8 @@ func dev(ctx context.Context, env cli.Env, opt devcluster.Options) (err error) {
 	return d.run(ctx, keys)
 }
 
-// nodesIn returns how many nodes have data in dir.
-func nodesIn(dir string) (n int) {
+// countNodeDirs returns how many nodes have data in dir.
+func countNodeDirs(dir string) (n int) {
 	for {
 		if _, err := os.Stat(filepath.Join(dir, fmt.Sprintf("node%d", n+1))); err != nil {
 			return n
@@ -125,8 +125,8 @@ func nodesIn(dir string) (n int) {
 	}
 }
 
-// describe prints what runs and how to use it.
-func describe(w io.Writer, c *devcluster.Cluster, dir string) error {
+// writeDevIntro prints the cluster's addresses and example commands.
+func writeDevIntro(w io.Writer, c *devcluster.Cluster, dir string) error {
 	facts := []cli.Fact{
 		{Name: "Proxy", Value: c.Proxy() + " (plaintext, for clients)"},
 		{Name: "Proxy admin", Value: "http://" + c.ProxyAdmin()},
@@ -144,9 +144,9 @@ func describe(w io.Writer, c *devcluster.Cluster, dir string) error {
 	if c.Proxy() != cli.Sidecar {
 		address = " -address " + c.Proxy()
 	}
-	ask := ""
-	if at := c.Nodes()[0].Agent().AdminAddr(); at != nodeAdmin {
-		ask = " -admin " + at
+	adminFlag := ""
+	if at := c.Nodes()[0].Agent().AdminAddr(); at != defaultAdminAddr {
+		adminFlag = " -admin " + at
 	}
 	admin := c.Files(tlsconf.RoleAdmin)
 	_, err := fmt.Fprintf(w, `
@@ -159,12 +159,12 @@ func describe(w io.Writer, c *devcluster.Cluster, dir string) error {
   logd members%[8]s
   logd operator raft list-peers -address %[4]s -ca-cert %[5]s -cert %[6]s -key %[7]s
 
-`, address, c.Proxy(), c.ProxyAdmin(), c.Nodes()[0].Addr(), shellWord(admin.CA), shellWord(admin.Cert), shellWord(admin.Key), ask)
+`, address, c.Proxy(), c.ProxyAdmin(), c.Nodes()[0].Addr(), shellQuote(admin.CA), shellQuote(admin.Cert), shellQuote(admin.Key), adminFlag)
 	return err
 }
 
-// keyboard returns the keys that are pressed on a terminal. Without a terminal, keys is nil.
-func keyboard(env cli.Env) (keys <-chan byte, restore func(), err error) {
+// openKeyboard returns the keys that are pressed on a terminal. Without a terminal, keys is nil.
+func openKeyboard(env cli.Env) (keys <-chan byte, restore func(), err error) {
 	stdin, ok := env.Stdin.(*os.File)
 	if !env.Interactive || !ok {
 		return nil, func() {}, nil
@@ -262,7 +262,7 @@ func (d *console) kill() {
 		fmt.Fprintf(d.out, "==> Killing %s: %v\n", leader.Name, err)
 		return
 	}
-	fmt.Fprintf(d.out, "==> Killed %s, which led; %s\n", leader.Name, d.standing())
+	fmt.Fprintf(d.out, "==> Killed %s, which led; %s\n", leader.Name, d.quorumStatus())
 }
 
 func (d *console) partition() {
@@ -272,7 +272,7 @@ func (d *console) partition() {
 		return
 	}
 	leader.Partition()
-	fmt.Fprintf(d.out, "==> Cut %s, which led, off from the others; %s\n", leader.Name, d.standing())
+	fmt.Fprintf(d.out, "==> Cut %s, which led, off from the others; %s\n", leader.Name, d.quorumStatus())
 }
 
 func (d *console) revive() {
@@ -290,11 +290,11 @@ func (d *console) revive() {
 		}
 		fmt.Fprintf(d.out, "==> Revived %s\n", n.Name)
 	}
-	fmt.Fprintf(d.out, "==> %s\n", d.standing())
+	fmt.Fprintf(d.out, "==> %s\n", d.quorumStatus())
 }
 
-// standing returns a text that says how many nodes are running and connected, and whether they are a majority.
-func (d *console) standing() string {
+// quorumStatus returns a text that says how many nodes are running and connected, and whether they are a majority.
+func (d *console) quorumStatus() string {
 	var up []string
 	for _, n := range d.cluster.Nodes() {
 		if n.Running() && !n.Partitioned() {

@@ -23,10 +23,10 @@ func devOptions(t *testing.T) devcluster.Options {
 	return devcluster.Options{Dir: t.TempDir(), Nodes: 3, AnyPort: true, Heartbeat: time.Second, Version: "1.2.3", Configure: ownLoopback}
 }
 
-// whole waits until every node has caught up with a leader, and the proxy serves.
-func whole(t *testing.T, c *devcluster.Cluster) {
+// waitClusterReady waits until every node has caught up with a leader, and the proxy serves.
+func waitClusterReady(t *testing.T, c *devcluster.Cluster) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	addresses := []string{c.ProxyAdmin()}
 	for _, n := range c.Nodes() {
@@ -44,14 +44,14 @@ func TestDevConsole(t *testing.T) {
 	c, err := devcluster.Start(devOptions(t))
 	require.NoError(t, err)
 	defer func() { require.NoError(t, c.Close()) }()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
-	whole(t, c)
+	waitClusterReady(t, c)
 	until := func(ok func() bool) {
 		t.Helper()
-		require.Eventually(t, ok, patience, 10*time.Millisecond)
+		require.Eventually(t, ok, testTimeout, 10*time.Millisecond)
 	}
-	leads := func() (n *devcluster.Node) {
+	waitLeader := func() (n *devcluster.Node) {
 		t.Helper()
 		until(func() bool { n = c.Leader(); return n != nil })
 		return n
@@ -62,8 +62,8 @@ func TestDevConsole(t *testing.T) {
 	got = logd(t, "", "consume", "-address", c.Proxy())
 	require.Equal(t, result{0, "one\ntwo\nthree\n", ""}, got)
 	require.Contains(t, logd(t, "", "servers", "-address", c.Proxy()).stdout, c.Proxy())
-	for command, fits := range map[string]string{"status": "status", "members": "status", "wait": "wait"} {
-		require.Equal(t, result{1, "", "logd: this is a logproxy: use logproxy " + fits + " -admin " + c.ProxyAdmin() + "\n"},
+	for command, suggested := range map[string]string{"status": "status", "members": "status", "wait": "wait"} {
+		require.Equal(t, result{1, "", "logd: this is a logproxy: use logproxy " + suggested + " -admin " + c.ProxyAdmin() + "\n"},
 			logd(t, "", command, "-admin", c.ProxyAdmin()))
 	}
 
@@ -83,12 +83,12 @@ func TestDevConsole(t *testing.T) {
 	require.Contains(t, got.stdout, "TRAILS LEADER BY")
 	got = logd(t, "", append([]string{"operator", "raft", "remove-peer", "node9.00000009"}, node...)...)
 	require.Equal(t, 1, got.code, got.stdout)
-	require.Contains(t, got.stderr, c.Nodes()[0].Agent().ID(), "the ids there are")
+	require.Contains(t, got.stderr, c.Nodes()[0].Agent().ID(), "the error lists the existing ids")
 	require.Equal(t, 2, logd(t, "", append([]string{"operator", "raft", "remove-peer"}, node...)...).code)
 	require.Eventually(t, func() bool {
 		got = logd(t, "", append([]string{"operator", "autopilot", "state"}, node...)...)
 		return strings.HasPrefix(got.stdout, "Healthy: true\nFailure tolerance: 1\n")
-	}, patience, 10*time.Millisecond)
+	}, testTimeout, 10*time.Millisecond)
 	require.Equal(t, 1, strings.Count(got.stdout, "leader"), got.stdout)
 	require.Equal(t, 2, strings.Count(got.stdout, "voter"), got.stdout)
 	var state struct{ Servers []struct{ Gossip string } }
@@ -99,11 +99,11 @@ func TestDevConsole(t *testing.T) {
 	transfer := append([]string{"operator", "raft", "transfer-leader"}, node...)
 	got = logd(t, "", append(transfer, "-id", "node9.00000009")...)
 	require.Equal(t, 1, got.code, got.stdout)
-	require.Contains(t, got.stderr, c.Nodes()[0].Agent().ID(), "the ids there are")
+	require.Contains(t, got.stderr, c.Nodes()[0].Agent().ID(), "the error lists the existing ids")
 	// Raft gives up on a node that does not stand for election in time, and the test then asks again.
 	// The node may still be elected right after the failure, but only once. If that repeats, the command
 	// reports failures for transfers that succeeded.
-	late := 0
+	lateElections := 0
 	requestTransfer := func(done func(leader *devcluster.Node) bool, flags ...string) (got result) {
 		t.Helper()
 		for {
@@ -112,9 +112,9 @@ func TestDevConsole(t *testing.T) {
 				return got
 			}
 			require.NoError(t, ctx.Err(), got.stderr)
-			if done(leads()) {
-				late++
-				require.Equal(t, 1, late, "leadership has moved, and the command says %q", got.stderr)
+			if done(waitLeader()) {
+				lateElections++
+				require.Equal(t, 1, lateElections, "leadership has moved, and the command says %q", got.stderr)
 			}
 		}
 	}
@@ -124,11 +124,11 @@ func TestDevConsole(t *testing.T) {
 	}
 	third := c.Nodes()[2]
 	got = requestTransfer(func(leader *devcluster.Node) bool { return leader == third }, "-id", third.Agent().ID(), "-format", "json")
-	require.JSONEq(t, `{"leader_id": "`+third.Agent().ID()+`"}`, got.stdout, "it leads already")
-	old := leads()
+	require.JSONEq(t, `{"leader_id": "`+third.Agent().ID()+`"}`, got.stdout, "a transfer to the current leader succeeds")
+	old := waitLeader()
 	got = requestTransfer(func(leader *devcluster.Node) bool { return leader != old })
-	require.NotContains(t, got.stdout, old.Agent().ID(), "another one leads")
-	whole(t, c)
+	require.NotContains(t, got.stdout, old.Agent().ID(), "another node has become the leader")
+	waitClusterReady(t, c)
 	got = logd(t, "", "members", "-admin", c.Nodes()[0].Agent().AdminAddr())
 	require.Equal(t, 0, got.code, got.stderr)
 	require.Equal(t, 3, strings.Count(got.stdout, "storage"), got.stdout)
@@ -140,46 +140,46 @@ func TestDevConsole(t *testing.T) {
 	go func() { done <- (&console{out: &out, cluster: c}).run(ctx, keys) }()
 	press := func(key byte, want string) {
 		keys <- key
-		require.Eventually(t, func() bool { return strings.Contains(out.String(), want) }, patience, 10*time.Millisecond, "%s", want)
+		require.Eventually(t, func() bool { return strings.Contains(out.String(), want) }, testTimeout, 10*time.Millisecond, "%s", want)
 	}
 	press('?', "q quit")
-	first := leads()
+	first := waitLeader()
 	press('k', "Killed "+first.Name)
 	require.False(t, first.Running())
-	second := leads()
+	second := waitLeader()
 	press('p', "Cut "+second.Name)
 	require.Contains(t, out.String(), "1 of 3 nodes are up, which is not a majority")
 	press('p', "There is no leader to cut off")
 	press('r', "3 of 3 nodes are up")
 	require.Contains(t, out.String(), "Reconnected "+second.Name)
 	require.Contains(t, out.String(), "Revived "+first.Name)
-	whole(t, c)
+	waitClusterReady(t, c)
 	require.Equal(t, 0, logd(t, "four\n", "produce", "-address", c.Proxy()).code)
 	require.Equal(t, "one\ntwo\nthree\nfour\n", logd(t, "", "consume", "-address", c.Proxy()).stdout)
 
-	var gone *devcluster.Node
+	var removed *devcluster.Node
 	for _, n := range c.Nodes()[1:] {
 		if n != c.Leader() {
-			gone = n
+			removed = n
 		}
 	}
-	id := gone.Agent().ID()
-	require.NoError(t, gone.Kill())
+	id := removed.Agent().ID()
+	require.NoError(t, removed.Kill())
 	got = logd(t, "", append([]string{"operator", "raft", "remove-peer", id}, node...)...)
 	require.Equal(t, result{0, "==> Removed " + id + "\n", ""}, got)
 	require.Eventually(t, func() bool { // a follower learns of the removal a moment later
 		return !strings.Contains(logd(t, "", append([]string{"members"}, node...)...).stdout, id)
-	}, patience, 10*time.Millisecond)
+	}, testTimeout, 10*time.Millisecond)
 
 	// Two nodes remain. The leader leaves, and then the last node cannot.
-	leader := leads()
+	leader := waitLeader()
 	from := []string{"-address", leader.Addr(), "-ca-cert", admin.CA, "-cert", admin.Cert, "-key", admin.Key}
 	id = leader.Agent().ID()
 	got = logd(t, "", append([]string{"leave", "-format", "json"}, from...)...)
 	require.Equal(t, 0, got.code, got.stderr)
 	require.JSONEq(t, `{"removed_id": "`+id+`"}`, got.stdout)
 	until(func() bool { n := c.Leader(); return n != nil && n != leader })
-	last := []string{"-address", leads().Addr(), "-ca-cert", admin.CA, "-cert", admin.Cert, "-key", admin.Key}
+	last := []string{"-address", waitLeader().Addr(), "-ca-cert", admin.CA, "-cert", admin.Cert, "-key", admin.Key}
 	got = logd(t, "", append([]string{"leave"}, last...)...)
 	require.Equal(t, 1, got.code, got.stdout)
 	require.Contains(t, got.stderr, "is the only voter")
@@ -198,20 +198,20 @@ func TestDevWithoutATerminal(t *testing.T) {
 	}()
 	require.Eventually(t, func() bool {
 		return strings.Contains(out.String(), "grpcurl") || len(done) > 0
-	}, patience, 10*time.Millisecond)
+	}, testTimeout, 10*time.Millisecond)
 	require.Contains(t, out.String(), "==> logd dev running!")
 	_, after, _ := strings.Cut(out.String(), "consume -address ")
 	address, _, _ := strings.Cut(after, " ")
-	require.Equal(t, 0, logd(t, "x\n", "produce", "-address", address).code, "the lines shown can be pasted")
+	require.Equal(t, 0, logd(t, "x\n", "produce", "-address", address).code, "the printed address works")
 	cancel()
 	require.NoError(t, <-done)
 	require.True(t, strings.HasSuffix(out.String(), "==> Stopping; another signal ends it at once\n"))
 }
 
 // The commands that dev prints are for another terminal, which may be in another directory.
-func TestDevShowsWholePaths(t *testing.T) {
+func TestDevPrintsAbsolutePaths(t *testing.T) {
 	t.Chdir(t.TempDir())
-	here, err := os.Getwd()
+	cwd, err := os.Getwd()
 	require.NoError(t, err)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -222,9 +222,9 @@ func TestDevShowsWholePaths(t *testing.T) {
 	require.NoError(t, os.Mkdir("kept/node2", 0o700))
 	done := make(chan error, 1) // 1: dev's result
 	go func() { done <- dev(ctx, cli.Env{Stdin: strings.NewReader(""), Stdout: &out, Stderr: &errs}, opt) }()
-	require.Eventually(t, func() bool { return strings.Contains(out.String(), "list-peers") || len(done) > 0 }, patience, 10*time.Millisecond)
-	require.Contains(t, out.String(), " -ca-cert "+here+"/kept/tls/ca.pem")
-	require.Equal(t, "Warning: "+here+"/kept has the data of 2 nodes, and a leader needs a majority of them: use -nodes 2\n", errs.String())
+	require.Eventually(t, func() bool { return strings.Contains(out.String(), "list-peers") || len(done) > 0 }, testTimeout, 10*time.Millisecond)
+	require.Contains(t, out.String(), " -ca-cert "+cwd+"/kept/tls/ca.pem")
+	require.Equal(t, "Warning: "+cwd+"/kept has the data of 2 nodes, and a leader needs a majority of them: use -nodes 2\n", errs.String())
 	cancel()
 	require.NoError(t, <-done)
 }
@@ -237,7 +237,7 @@ func TestDevRefusesInvalidFlags(t *testing.T) {
 	require.Equal(t, 2, logd(t, "", "dev", "-log-level", "loud").code)
 }
 
-func TestDevBesideAnother(t *testing.T) {
+func TestDevExplainsAPortInUse(t *testing.T) {
 	taken := testutil.Listen(t)
 	defer taken.Close()
 	port := taken.Addr().(*net.TCPAddr).Port

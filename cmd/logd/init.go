@@ -84,7 +84,7 @@ func initialize(o initOptions) (*initResult, error) {
 	if exists {
 		err = o.checkPlan(p)
 	} else {
-		p, err = o.begin(dir)
+		p, err = o.newPlan(dir)
 	}
 	if err != nil {
 		return nil, err
@@ -101,7 +101,7 @@ func initialize(o initOptions) (*initResult, error) {
 			return nil, cli.Usagef("%s: %v", list.flag, err)
 		}
 	}
-	asked, err := p.add(dir, nodes, proxies)
+	requested, err := p.add(dir, nodes, proxies)
 	if err != nil {
 		return nil, err
 	}
@@ -111,25 +111,25 @@ func initialize(o initOptions) (*initResult, error) {
 		if err := files.check(); err != nil {
 			return nil, err
 		}
-		folder, err := p.lock(dir)
+		dirLock, err := p.lock(dir)
 		if err != nil {
 			return nil, err
 		}
-		if err := errors.Join(files.makeAll(), folder.Close()); err != nil {
+		if err := errors.Join(files.makeAll(), dirLock.Close()); err != nil {
 			return nil, err
 		}
 	}
-	return files.report(o.dir, asked, made), nil
+	return files.report(o.dir, requested, made), nil
 }
 
-// begin returns the plan for a new cluster without machines.
-func (o initOptions) begin(dir string) (plan, error) {
-	for _, path := range common {
+// newPlan returns the plan for a new cluster without machines.
+func (o initOptions) newPlan(dir string) (plan, error) {
+	for _, path := range sharedFiles {
 		if _, err := os.Lstat(filepath.Join(dir, path)); err == nil {
 			return plan{}, fmt.Errorf("%s exists, and there is no %s beside it: choose another directory with -out", filepath.Join(dir, path), planFile)
 		}
 	}
-	p := plan{Cluster: cmp.Or(o.cluster, "logd"), DNSName: strings.TrimSuffix(o.dnsName, "."), InPlace: o.inPlace, Unmade: slices.Clone(common)}
+	p := plan{Cluster: cmp.Or(o.cluster, "logd"), DNSName: strings.TrimSuffix(o.dnsName, "."), InPlace: o.inPlace, Unmade: slices.Clone(sharedFiles)}
 	if err := (tlsconf.Identity{Cluster: p.Cluster, Role: tlsconf.RoleAdmin, Name: adminName}).Validate(); err != nil {
 		return plan{}, &cli.UsageError{Err: err}
 	}
@@ -143,9 +143,9 @@ func (o initOptions) begin(dir string) (plan, error) {
 
 // checkPlan refuses flags that contradict the existing plan.
 func (o initOptions) checkPlan(p plan) error {
-	for _, said := range []struct{ flag, value, has string }{{"-cluster", o.cluster, p.Cluster}, {"-dns", strings.TrimSuffix(o.dnsName, "."), p.DNSName}} {
-		if said.value != "" && said.value != said.has {
-			return cli.Usagef("%s %s: the cluster in %s has %s, which cannot change", said.flag, said.value, o.dir, said.has)
+	for _, setting := range []struct{ flag, value, current string }{{"-cluster", o.cluster, p.Cluster}, {"-dns", strings.TrimSuffix(o.dnsName, "."), p.DNSName}} {
+		if setting.value != "" && setting.value != setting.current {
+			return cli.Usagef("%s %s: the cluster in %s has %s, which cannot change", setting.flag, setting.value, o.dir, setting.current)
 		}
 	}
 	if o.inPlace && !p.InPlace {
@@ -170,12 +170,12 @@ func (c *clusterFiles) check() error {
 	if slices.Contains(c.Unmade, caDir) {
 		return nil
 	}
-	_, err := tls.LoadX509KeyPair(c.ca(), c.caKey)
+	_, err := tls.LoadX509KeyPair(c.caFile(), c.caKey)
 	if errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("nothing was changed: new machines and certificates need the CA's key: copy it to %s, or give its path with -ca-key", c.caKey)
 	}
 	if err != nil {
-		return fmt.Errorf("nothing was changed: %s is not the key of %s: %w", c.caKey, c.ca(), err)
+		return fmt.Errorf("nothing was changed: %s is not the key of %s: %w", c.caKey, c.caFile(), err)
 	}
 	return nil
 }
@@ -236,7 +236,7 @@ func (i *initResult) text() string {
 
 // report returns the files that were made and the user's next steps. The printed paths begin with dir. With -in-place
 // they are absolute, because users start the programs in other terminals.
-func (c *clusterFiles) report(dir string, asked, made []string) *initResult {
+func (c *clusterFiles) report(dir string, requested, made []string) *initResult {
 	i := &initResult{Cluster: c.Cluster, Dir: dir, DNSName: c.DNSName, Machines: []initMachine{}, Made: made, Warnings: []string{}}
 	if i.Made == nil {
 		i.Made = []string{}
@@ -249,33 +249,33 @@ func (c *clusterFiles) report(dir string, asked, made []string) *initResult {
 		start.What = "Start them in any order, each in its own terminal:"
 	}
 	for _, m := range c.Machines {
-		if len(asked) > 0 && !slices.Contains(asked, m.Name) {
+		if len(requested) > 0 && !slices.Contains(requested, m.Name) {
 			continue
 		}
 		i.Machines = append(i.Machines, initMachine{m.Name, m.address(0), m.Node, m.Proxy})
 		for _, files := range m.programs() {
-			start.Commands = append(start.Commands, c.starts(filepath.Join(dir, files), m)...)
+			start.Commands = append(start.Commands, c.startCommands(filepath.Join(dir, files), m)...)
 		}
 	}
 	i.Steps = append(i.Steps, start)
-	first, grown := c.alone()
-	if grown && (slices.Contains(made, joining(first)) || len(asked) == 0 || slices.Contains(asked, first.Name)) {
-		file := shellWord(filepath.Join(dir, joining(first)))
-		copies := "scp " + file + " root@" + first.forSCP() + ":/etc/logd/logd.hcl"
+	first, grown := c.soleBootstrapNode()
+	if grown && (slices.Contains(made, joinConfigPath(first)) || len(requested) == 0 || slices.Contains(requested, first.Name)) {
+		file := shellQuote(filepath.Join(dir, joinConfigPath(first)))
+		copyCommand := "scp " + file + " root@" + first.scpHost() + ":/etc/logd/logd.hcl"
 		if c.InPlace {
-			copies = "cp " + file + " " + shellWord(filepath.Join(dir, first.Name, "logd", "logd.hcl"))
+			copyCommand = "cp " + file + " " + shellQuote(filepath.Join(dir, first.Name, "logd", "logd.hcl"))
 		}
 		i.Steps = append(i.Steps, initStep{
 			first.Name + " began alone and keeps running. Once the others are ready, give it a configuration that joins them,\nso that it can rejoin if it ever loses its data. It needs no restart:",
-			[]string{copies},
+			[]string{copyCommand},
 		})
 	}
 	nodes := c.nodes()
-	admin := shellWord(filepath.Join(dir, adminName))
+	admin := shellQuote(filepath.Join(dir, adminName))
 	i.Steps = append(i.Steps, initStep{"Check that every node is ready:", []string{
 		fmt.Sprintf("logd members -address %s -ca-cert %s/ca.pem -cert %[2]s/admin.pem -key %[2]s/admin-key.pem", nodes[0].address(0), admin),
 	}})
-	if to, ok := c.nearProxy(asked); ok {
+	if to, ok := c.proxyAddressFlag(requested); ok {
 		i.Steps = append(i.Steps, initStep{"Programs connect to the proxy on their machine. On such a machine, write a record and read it:", []string{
 			"echo hello | logd produce" + to, "logd consume" + to,
 		}})
@@ -290,11 +290,11 @@ func (c *clusterFiles) report(dir string, asked, made []string) *initResult {
 	return i
 }
 
-// nearProxy returns the -address option that reaches the first proxy on the named machines, or on any machine if none
-// is named. The option is empty if the proxy has the default address. ok is false if there is no proxy.
-func (c *clusterFiles) nearProxy(asked []string) (option string, ok bool) {
+// proxyAddressFlag returns the -address option that reaches the first proxy on the named machines, or on any machine if
+// none is named. The option is empty if the proxy has the default address. ok is false if there is no proxy.
+func (c *clusterFiles) proxyAddressFlag(requested []string) (option string, ok bool) {
 	for _, m := range c.Machines {
-		if !m.Proxy || len(asked) > 0 && !slices.Contains(asked, m.Name) {
+		if !m.Proxy || len(requested) > 0 && !slices.Contains(requested, m.Name) {
 			continue
 		}
 		host := "127.0.0.1"
@@ -309,31 +309,31 @@ func (c *clusterFiles) nearProxy(asked []string) (option string, ok bool) {
 	return "", false
 }
 
-// starts returns the commands that copy the files of a program to its machine and start it.
-func (c *clusterFiles) starts(files string, m machine) []string {
+// startCommands returns the commands that copy the files of a program to its machine and start it.
+func (c *clusterFiles) startCommands(files string, m machine) []string {
 	program := filepath.Base(files)
 	if c.InPlace {
-		return []string{program + " agent -config " + shellWord(filepath.Join(files, program+".hcl"))}
+		return []string{program + " agent -config " + shellQuote(filepath.Join(files, program+".hcl"))}
 	}
 	return []string{
-		"scp -r " + shellWord(files) + " root@" + m.forSCP() + ":/etc/",
+		"scp -r " + shellQuote(files) + " root@" + m.scpHost() + ":/etc/",
 		fmt.Sprintf("ssh root@%s 'chown -R root:%[2]s /etc/%[2]s && chmod -R g=rX /etc/%[2]s && systemctl enable --now %[2]s'", m.Host, program),
 	}
 }
 
-// forSCP returns the host as scp needs it before a path.
-func (m machine) forSCP() string {
+// scpHost returns the host as scp needs it before a path.
+func (m machine) scpHost() string {
 	if strings.Contains(m.Host, ":") {
 		return "[" + m.Host + "]"
 	}
 	return m.Host
 }
 
-var plainWord = regexp.MustCompile(`^[A-Za-z0-9_./@:+-]+$`)
+var shellSafeWord = regexp.MustCompile(`^[A-Za-z0-9_./@:+-]+$`)
 
-// shellWord returns path as a single word for a shell.
-func shellWord(path string) string {
-	if plainWord.MatchString(path) {
+// shellQuote returns path as a single word for a shell.
+func shellQuote(path string) string {
+	if shellSafeWord.MatchString(path) {
 		return path
 	}
 	return "'" + strings.ReplaceAll(path, "'", `'\''`) + "'"

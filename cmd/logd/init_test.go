@@ -32,9 +32,9 @@ func initIn(t *testing.T, dir string, args ...string) (made initResult) {
 	return made
 }
 
-// tree returns the content and mode of each file below a folder, by path. It leaves out the plan, which
+// readTree returns the content and mode of each file below a folder, by path. It leaves out the plan, which
 // each run writes.
-func tree(t *testing.T, dir string) map[string]string {
+func readTree(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	files := map[string]string{}
 	require.NoError(t, filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
@@ -91,18 +91,18 @@ func (r processStops) start(t *testing.T, command string) (admin string) {
 	return p.AdminAddr()
 }
 
-// ready waits until a process can serve.
-func ready(t *testing.T, admin string) {
+// waitReady waits until a process can serve.
+func waitReady(t *testing.T, admin string) {
 	t.Helper()
 	a, err := cli.NewAdmin(admin)
 	require.NoError(t, err)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	require.NoError(t, a.WaitReady(ctx))
 }
 
-// shows waits until the check command that init has printed shows the given number of ready nodes.
-func shows(t *testing.T, made initResult, nodes int) (args []string) {
+// waitReadyNodes waits until the check command that init has printed shows the given number of ready nodes.
+func waitReadyNodes(t *testing.T, made initResult, nodes int) (args []string) {
 	t.Helper()
 	for _, step := range made.Steps {
 		if strings.HasPrefix(step.What, "Check that") {
@@ -114,71 +114,71 @@ func shows(t *testing.T, made initResult, nodes int) (args []string) {
 	require.Eventually(t, func() bool {
 		got = logd(t, "", append(args, "-format", "json")...)
 		return strings.Count(got.stdout, `"ready": true`) == nodes
-	}, patience, 50*time.Millisecond, "%v", &got)
+	}, testTimeout, 50*time.Millisecond, "%v", &got)
 	return args
 }
 
-// lonely returns a random loopback address, which is probably unused.
-func lonely() string { return fmt.Sprintf("127.%d.%d.1", 1+rand.IntN(254), rand.IntN(255)) }
+// randomLoopback returns a random loopback address, which is probably unused.
+func randomLoopback() string { return fmt.Sprintf("127.%d.%d.1", 1+rand.IntN(254), rand.IntN(255)) }
 
 // Each process has its own terminal, which need not be in the directory where init ran.
-func TestInitInPlaceNamesWholePaths(t *testing.T) {
+func TestInitInPlacePrintsAbsolutePaths(t *testing.T) {
 	t.Chdir(t.TempDir())
-	here, err := os.Getwd()
+	cwd, err := os.Getwd()
 	require.NoError(t, err)
 	made := initIn(t, "local", "-in-place", "-nodes", "127.0.0.1:7000", "-proxies", "127.0.0.1:7020")
 	require.Equal(t, []string{
-		"logd agent -config " + here + "/local/node1/logd/logd.hcl", "logproxy agent -config " + here + "/local/proxy1/logproxy/logproxy.hcl",
+		"logd agent -config " + cwd + "/local/node1/logd/logd.hcl", "logproxy agent -config " + cwd + "/local/proxy1/logproxy/logproxy.hcl",
 	}, made.Steps[0].Commands)
-	require.Contains(t, made.Steps[1].Commands[0], " -cert "+here+"/local/admin/admin.pem")
-	require.Contains(t, initIn(t, "others", "-nodes", "a.example.net").Steps[0].Commands[0], "scp -r others/", "these are typed where init was")
+	require.Contains(t, made.Steps[1].Commands[0], " -cert "+cwd+"/local/admin/admin.pem")
+	require.Contains(t, initIn(t, "others", "-nodes", "a.example.net").Steps[0].Commands[0], "scp -r others/", "without -in-place, the paths are relative to the directory where init ran")
 }
 
 func TestInitMakesAClusterThatRunsAndGrows(t *testing.T) {
-	dir, host, r := filepath.Join(t.TempDir(), "cluster"), lonely(), processStops{}
+	dir, host, r := filepath.Join(t.TempDir(), "cluster"), randomLoopback(), processStops{}
 	made := initIn(t, dir, "-in-place", "-nodes", fmt.Sprintf("%[1]s:7000,%[1]s:7020,%[1]s:7040", host), "-proxies", host+":7060")
 	require.Empty(t, made.Warnings)
 	require.Len(t, made.Steps[0].Commands, 4)
 	for _, command := range made.Steps[0].Commands {
 		r.start(t, command)
 	}
-	shows(t, made, 3)
+	waitReadyNodes(t, made, 3)
 	sidecar := host + ":7070"
-	require.Eventually(t, func() bool { return logd(t, "hello\n", "produce", "-address", sidecar).code == 0 }, patience, 50*time.Millisecond)
+	require.Eventually(t, func() bool { return logd(t, "hello\n", "produce", "-address", sidecar).code == 0 }, testTimeout, 50*time.Millisecond)
 	require.Equal(t, result{0, "hello\n", ""}, logd(t, "", "consume", "-address", sidecar, "-n", "1"))
 
-	before := tree(t, dir)
+	before := readTree(t, dir)
 	made = initIn(t, dir, "-nodes", host+":7080")
 	require.Equal(t, []string{"node4/logd"}, made.Made)
 	require.Equal(t, []string{"4 nodes are no safer than 3: take an odd number"}, made.Warnings)
-	after := tree(t, dir)
+	after := readTree(t, dir)
 	for path, text := range before {
 		require.Equal(t, text, after[path], path)
 	}
 	require.Len(t, made.Steps[0].Commands, 1)
-	ready(t, r.start(t, made.Steps[0].Commands[0]))
-	shows(t, made, 4)
+	waitReady(t, r.start(t, made.Steps[0].Commands[0]))
+	waitReadyNodes(t, made, 4)
 }
 
 func TestInitOneMachineGrows(t *testing.T) {
-	dir, host, r := filepath.Join(t.TempDir(), "cluster"), lonely(), processStops{}
+	dir, host, r := filepath.Join(t.TempDir(), "cluster"), randomLoopback(), processStops{}
 	made := initIn(t, dir, "-in-place", "-nodes", host+":7000")
-	alone := made.Steps[0].Commands[0]
-	r.start(t, alone)
-	args := shows(t, made, 1)
+	startFirstNode := made.Steps[0].Commands[0]
+	r.start(t, startFirstNode)
+	args := waitReadyNodes(t, made, 1)
 	got := logd(t, "hello\n", append([]string{"produce"}, args[1:]...)...)
 	require.Equal(t, 0, got.code, got.stderr)
 
 	made = initIn(t, dir, "-nodes", fmt.Sprintf("%[1]s:7020,%[1]s:7040", host))
 	require.Equal(t, []string{"node2/logd", "node3/logd", "node1/logd.hcl.new"}, made.Made)
 	for _, command := range made.Steps[0].Commands {
-		ready(t, r.start(t, command))
+		waitReady(t, r.start(t, command))
 	}
-	args = shows(t, made, 3)
+	args = waitReadyNodes(t, made, 3)
 	require.Eventually(t, func() bool {
 		got = logd(t, "", append([]string{"operator", "autopilot", "state"}, args[1:]...)...)
 		return strings.Contains(got.stdout, "Failure tolerance: 1\n")
-	}, patience, 50*time.Millisecond)
+	}, testTimeout, 50*time.Millisecond)
 
 	// The first node loses its disk. With its new configuration, it joins the others.
 	copied := strings.Fields(made.Steps[1].Commands[0])
@@ -199,47 +199,47 @@ func TestInitOneMachineGrows(t *testing.T) {
 		if strings.HasPrefix(p.ID, "node1.") {
 			require.Eventually(t, func() bool {
 				return logd(t, "", append([]string{"operator", "raft", "remove-peer", p.ID}, args[1:]...)...).code == 0
-			}, patience, 50*time.Millisecond)
+			}, testTimeout, 50*time.Millisecond)
 		}
 	}
-	ready(t, r.start(t, alone))
+	waitReady(t, r.start(t, startFirstNode))
 	args[2] = host + ":7000"
 	require.Equal(t, result{0, "hello\n", ""}, logd(t, "", append([]string{"consume", "-n", "1"}, args[1:]...)...))
 }
 
 // Wherever a run is interrupted, the next run completes its work.
-func TestInitGoesOnAfterACrash(t *testing.T) {
+func TestInitResumesAfterACrash(t *testing.T) {
 	nodes, err := parseMachines("a.example.net,b.example.net,c.example.net", false)
 	require.NoError(t, err)
-	whole := initIn(t, filepath.Join(t.TempDir(), "whole"), "-nodes", "a.example.net,b.example.net,c.example.net").Made
-	for n := range whole {
+	allPaths := initIn(t, filepath.Join(t.TempDir(), "whole"), "-nodes", "a.example.net,b.example.net,c.example.net").Made
+	for n := range allPaths {
 		dir := t.TempDir()
-		p, err := initOptions{}.begin(dir)
+		p, err := initOptions{}.newPlan(dir)
 		require.NoError(t, err)
 		_, err = p.add(dir, nodes, nil)
 		require.NoError(t, err)
 		c := clusterFiles{plan: &p, dir: dir, caKey: filepath.Join(dir, "ca/ca-key.pem")}
 		require.NoError(t, p.write(dir))
-		for _, path := range whole[:n] {
+		for _, path := range allPaths[:n] {
 			require.NoError(t, c.make(path))
 		}
-		before := tree(t, dir)
-		half := filepath.Join(dir, whole[n]+".tmp")
-		if filepath.Ext(whole[n]) == "" { // a folder
-			half = filepath.Join(half, "half")
+		before := readTree(t, dir)
+		partial := filepath.Join(dir, allPaths[n]+".tmp")
+		if filepath.Ext(allPaths[n]) == "" { // a folder
+			partial = filepath.Join(partial, "half")
 		}
-		require.NoError(t, os.MkdirAll(filepath.Dir(half), 0o700))
-		require.NoError(t, os.WriteFile(half, []byte("half"), 0o600))
+		require.NoError(t, os.MkdirAll(filepath.Dir(partial), 0o700))
+		require.NoError(t, os.WriteFile(partial, []byte("half"), 0o600))
 		args := []string{"-nodes", "d.example.net"}
 		if n%2 == 0 {
 			args = nil
 		}
 		initIn(t, dir, args...)
-		after := tree(t, dir)
+		after := readTree(t, dir)
 		for path, text := range before {
 			require.Equal(t, text, after[path], path)
 		}
-		for _, path := range whole {
+		for _, path := range allPaths {
 			require.NoDirExists(t, filepath.Join(dir, path+".tmp"))
 			_, err := os.Stat(filepath.Join(dir, path))
 			require.NoError(t, err)
@@ -251,10 +251,10 @@ func TestInitGoesOnAfterACrash(t *testing.T) {
 }
 
 // A proxy finds the node on its own machine, which may be the only one.
-func TestInitOneMachineHasBoth(t *testing.T) {
+func TestInitPutsANodeAndAProxyOnOneMachine(t *testing.T) {
 	dir := t.TempDir()
 	made := initIn(t, dir, "-nodes", "a.example.net", "-proxies", "a.example.net")
-	files := tree(t, dir)
+	files := readTree(t, dir)
 	require.Contains(t, files["a/logproxy/logproxy.hcl"], `retry_join = ["a.example.net:8401"]`)
 	require.NotContains(t, files["a/logd/logd.hcl"], "retry_join")
 	var commands []string
@@ -267,7 +267,7 @@ func TestInitOneMachineHasBoth(t *testing.T) {
 }
 
 // When several runs of init share a folder, each either completes or reports that it changed nothing.
-func TestInitsAtOnce(t *testing.T) {
+func TestConcurrentInits(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "cluster")
 	const runs = 8
 	results := make(chan error, runs)
@@ -277,30 +277,30 @@ func TestInitsAtOnce(t *testing.T) {
 			results <- err
 		}()
 	}
-	worked := 0
+	succeeded := 0
 	for range runs {
 		if err := <-results; err == nil {
-			worked++
+			succeeded++
 		} else {
 			require.ErrorContains(t, err, "nothing was changed: another logd init is running in "+dir)
 		}
 	}
-	require.Positive(t, worked)
+	require.Positive(t, succeeded)
 	p, ok, err := readPlan(dir)
 	require.NoError(t, err)
 	require.True(t, ok)
-	require.Len(t, p.Machines, worked)
+	require.Len(t, p.Machines, succeeded)
 	require.Empty(t, p.Unmade)
 }
 
 // init makes new admin certificates if the old ones were removed.
-func TestInitMakesAnotherAdmin(t *testing.T) {
+func TestInitRecreatesTheAdminCertificate(t *testing.T) {
 	dir := t.TempDir()
 	initIn(t, dir, "-nodes", "a.example.net")
-	before := tree(t, dir)
+	before := readTree(t, dir)
 	require.NoError(t, os.RemoveAll(filepath.Join(dir, "admin")))
 	require.Equal(t, []string{"admin"}, initIn(t, dir).Made)
-	after := tree(t, dir)
+	after := readTree(t, dir)
 	require.NotEqual(t, before["admin/admin.pem"], after["admin/admin.pem"])
 	require.Equal(t, before["admin/ca.pem"], after["admin/ca.pem"])
 }
@@ -310,18 +310,18 @@ func TestInitNeedsTheCAsKeyToAddMachines(t *testing.T) {
 	initIn(t, dir, "-nodes", "a.example.net")
 	key, elsewhere := filepath.Join(dir, "ca/ca-key.pem"), filepath.Join(t.TempDir(), "key.pem")
 	require.NoError(t, os.Rename(key, elsewhere))
-	before := tree(t, dir)
+	before := readTree(t, dir)
 	plan, err := os.ReadFile(filepath.Join(dir, planFile))
 	require.NoError(t, err)
-	for said, args := range map[string][]string{
+	for wantErr, args := range map[string][]string{
 		"need the CA's key: copy it to " + key: nil,
 		"is not the key of":                    {"-ca-key", filepath.Join(dir, "admin/admin-key.pem")},
 	} {
 		got := logd(t, "", append([]string{"init", "-out", dir, "-nodes", "b.example.net"}, args...)...)
 		require.Equal(t, 1, got.code)
 		require.Contains(t, got.stderr, "nothing was changed: ")
-		require.Contains(t, got.stderr, said)
-		require.Equal(t, before, tree(t, dir))
+		require.Contains(t, got.stderr, wantErr)
+		require.Equal(t, before, readTree(t, dir))
 		now, err := os.ReadFile(filepath.Join(dir, planFile))
 		require.NoError(t, err)
 		require.Equal(t, string(plan), string(now))
@@ -330,10 +330,10 @@ func TestInitNeedsTheCAsKeyToAddMachines(t *testing.T) {
 	require.Contains(t, initIn(t, dir, "-nodes", "b.example.net", "-ca-key", elsewhere).Made, "b/logd")
 
 	// The user asks for new certificates by removing the old ones.
-	before = tree(t, dir)
+	before = readTree(t, dir)
 	require.NoError(t, os.RemoveAll(filepath.Join(dir, "a/logd/tls")))
 	require.Equal(t, []string{"a/logd/tls"}, initIn(t, dir, "-nodes", "a.example.net", "-ca-key", elsewhere).Made)
-	after := tree(t, dir)
+	after := readTree(t, dir)
 	require.Len(t, after, len(before))
 	for path, text := range before {
 		require.Equal(t, filepath.Base(path) == "a.pem" || filepath.Base(path) == "a-key.pem", text != after[path], path)
@@ -348,7 +348,7 @@ func TestInitNamesMachines(t *testing.T) {
 		names = append(names, m.Name)
 	}
 	require.Equal(t, []string{"n", "n-us", "admin-example", "proxy1"}, names)
-	require.Equal(t, "logd", made.DNSName, "their domains differ")
+	require.Equal(t, "logd", made.DNSName, "the nodes share no domain")
 	require.Equal(t, []string{
 		"scp -r " + dir + "/n/logd root@n.eu.example.net:/etc/",
 		"ssh root@n.eu.example.net 'chown -R root:logd /etc/logd && chmod -R g=rX /etc/logd && systemctl enable --now logd'",
@@ -361,7 +361,7 @@ func TestInitNamesMachines(t *testing.T) {
 	id, err := tlsconf.IdentityOf(pair.Leaf)
 	require.NoError(t, err)
 	require.Equal(t, tlsconf.Identity{Cluster: "example", Role: tlsconf.RoleStorage, Name: "n-us"}, id)
-	for path, text := range tree(t, dir) {
+	for path, text := range readTree(t, dir) {
 		if strings.HasSuffix(path, ".key") || strings.HasSuffix(path, "-key.pem") {
 			require.True(t, strings.HasPrefix(text, "-rw------- "), path)
 		}
@@ -373,8 +373,8 @@ func TestInitNamesMachines(t *testing.T) {
 	}
 }
 
-func TestInitRefuses(t *testing.T) {
-	for _, tc := range []struct{ nodes, said string }{
+func TestInitRefusesInvalidFlags(t *testing.T) {
+	for _, tc := range []struct{ nodes, wantErr string }{
 		{"", "-nodes is required"},
 		{"a b", `"a b" is not a DNS name`},
 		{"https://a.example.net", `"https://a.example.net": write a name or an IP address, without a scheme`},
@@ -389,7 +389,7 @@ func TestInitRefuses(t *testing.T) {
 		dir := filepath.Join(t.TempDir(), "cluster")
 		got := logd(t, "", "init", "-out", dir, "-nodes", tc.nodes)
 		require.Equal(t, 2, got.code, tc.nodes)
-		require.Contains(t, got.stderr, tc.said)
+		require.Contains(t, got.stderr, tc.wantErr)
 		require.NoDirExists(t, dir)
 	}
 	for _, args := range [][]string{

@@ -23,7 +23,7 @@ import (
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
-// What a cluster's directory contains besides the machines.
+// The names of the files and directories in a cluster's directory, other than the machines' own.
 const (
 	caDir      = "ca"
 	adminName  = "admin" // name of the admin's certificate and its directory
@@ -33,12 +33,12 @@ const (
 	tlsDir     = "tls" // in the directory of each program
 )
 
-// common lists the files that are made once, in this order.
-var common = []string{gossipFile, modelFile, rulesFile, caDir, adminName}
+// sharedFiles lists the files that are made once, in this order.
+var sharedFiles = []string{gossipFile, modelFile, rulesFile, caDir, adminName}
 
-// joining returns the path of the replacement configuration that the node of a single-node cluster needs once more
-// nodes are added. See makeJoining.
-func joining(m machine) string { return filepath.Join(m.Name, "logd.hcl.new") }
+// joinConfigPath returns the path of the replacement configuration that the node of a single-node cluster needs once
+// more nodes are added. See makeJoinConfig.
+func joinConfigPath(m machine) string { return filepath.Join(m.Name, "logd.hcl.new") }
 
 // clusterModel is authz.DefaultModel, extended by names that end in *.
 var clusterModel = "# The casbin model of policy.csv: a rule is for a name, for a group, or for all names that begin\n" +
@@ -69,7 +69,7 @@ p, admin, *, consume
 # p, bob, orders.*, consume
 `
 
-var nodeFile = hclTemplate(`# A node of logd. Every other setting has a default: logd validate -show <this file>
+var nodeTemplate = hclTemplate(`# A node of logd. Every other setting has a default: logd validate -show <this file>
 
 name = {{q .Name}}
 cluster = {{q .Cluster}}
@@ -108,7 +108,7 @@ acl {
 }
 `)
 
-var proxyFile = hclTemplate(`# A proxy of logd. Every other setting has a default: logproxy validate -show <this file>
+var proxyTemplate = hclTemplate(`# A proxy of logd. Every other setting has a default: logproxy validate -show <this file>
 
 name = {{q .Name}}
 cluster = {{q .Cluster}}
@@ -179,24 +179,24 @@ func (c *clusterFiles) make(path string) error {
 		return vfs.WriteFileAtomic(fsys, target, []byte(clusterRules))
 	}
 	for _, m := range c.Machines {
-		if path == joining(m) {
-			return c.makeJoining(m, target)
+		if path == joinConfigPath(m) {
+			return c.makeJoinConfig(m, target)
 		}
 	}
-	unfinished := target + vfs.TempSuffix
-	if err := os.RemoveAll(unfinished); err != nil {
+	tempDir := target + vfs.TempSuffix
+	if err := os.RemoveAll(tempDir); err != nil {
 		return err
 	}
-	if err := fsys.MkdirAll(unfinished); err != nil {
+	if err := fsys.MkdirAll(tempDir); err != nil {
 		return err
 	}
-	if err := c.fill(path, unfinished); err != nil {
-		return errors.Join(err, os.RemoveAll(unfinished))
+	if err := c.fill(path, tempDir); err != nil {
+		return errors.Join(err, os.RemoveAll(tempDir))
 	}
-	if err := fsys.SyncDir(unfinished); err != nil {
+	if err := fsys.SyncDir(tempDir); err != nil {
 		return err
 	}
-	if err := fsys.Rename(unfinished, target); err != nil {
+	if err := fsys.Rename(tempDir, target); err != nil {
 		return err
 	}
 	return fsys.SyncDir(filepath.Dir(target))
@@ -210,7 +210,7 @@ func (c *clusterFiles) fill(path, dir string) error {
 			Cluster: c.Cluster, CertFile: filepath.Join(dir, "ca.pem"), KeyFile: filepath.Join(dir, "ca-key.pem"),
 		})
 	case adminName:
-		return c.certificate(dir, tlsconf.RoleAdmin, adminName, nil, nil)
+		return c.writeCertificate(dir, tlsconf.RoleAdmin, adminName, nil, nil)
 	}
 	for _, m := range c.Machines {
 		switch path {
@@ -219,29 +219,29 @@ func (c *clusterFiles) fill(path, dir string) error {
 		case filepath.Join(m.Name, "logproxy"):
 			return c.fillProxy(m, dir)
 		case filepath.Join(m.Name, "logd", tlsDir):
-			return c.nodeCertificate(m, dir)
+			return c.writeNodeCertificate(m, dir)
 		case filepath.Join(m.Name, "logproxy", tlsDir):
-			return c.proxyCertificate(m, dir)
+			return c.writeProxyCertificate(m, dir)
 		}
 	}
-	return fmt.Errorf("%s: %s belongs to no machine in it", planFile, path)
+	return fmt.Errorf("%s: %s belongs to no machine of the plan", planFile, path)
 }
 
-// certificate writes a certificate, its key and the CA's certificate into dir.
-func (c *clusterFiles) certificate(dir string, role tlsconf.Role, name string, dns []string, ips []net.IP) error {
+// writeCertificate writes a certificate, its key and the CA's certificate into dir.
+func (c *clusterFiles) writeCertificate(dir string, role tlsconf.Role, name string, dns []string, ips []net.IP) error {
 	if err := (vfs.OS{}).MkdirAll(dir); err != nil {
 		return err
 	}
-	if err := copyFile(c.ca(), filepath.Join(dir, "ca.pem")); err != nil {
+	if err := copyFile(c.caFile(), filepath.Join(dir, "ca.pem")); err != nil {
 		return err
 	}
 	return tlsconf.CreateCert(tlsconf.CertParams{
-		CAFile: c.ca(), CAKeyFile: c.caKey, Identity: tlsconf.Identity{Role: role, Name: name}, DNS: dns, IPs: ips,
+		CAFile: c.caFile(), CAKeyFile: c.caKey, Identity: tlsconf.Identity{Role: role, Name: name}, DNS: dns, IPs: ips,
 		CertFile: filepath.Join(dir, name+".pem"), KeyFile: filepath.Join(dir, name+"-key.pem"),
 	})
 }
 
-func (c *clusterFiles) ca() string { return filepath.Join(c.dir, caDir, "ca.pem") }
+func (c *clusterFiles) caFile() string { return filepath.Join(c.dir, caDir, "ca.pem") }
 
 func copyFile(from, to string) error {
 	text, err := os.ReadFile(from)
@@ -264,14 +264,14 @@ func (m machine) names(more ...string) (dns []string, ips []net.IP) {
 	return append([]string{m.Host}, dns...), nil
 }
 
-func (c *clusterFiles) nodeCertificate(m machine, dir string) error {
+func (c *clusterFiles) writeNodeCertificate(m machine, dir string) error {
 	dns, ips := m.names(c.DNSName)
-	return c.certificate(dir, tlsconf.RoleStorage, m.Name, dns, ips)
+	return c.writeCertificate(dir, tlsconf.RoleStorage, m.Name, dns, ips)
 }
 
-func (c *clusterFiles) proxyCertificate(m machine, dir string) error {
+func (c *clusterFiles) writeProxyCertificate(m machine, dir string) error {
 	dns, ips := m.names()
-	return c.certificate(dir, tlsconf.RoleProxy, m.Name, dns, ips)
+	return c.writeCertificate(dir, tlsconf.RoleProxy, m.Name, dns, ips)
 }
 
 // settings holds the values for both templates.
@@ -295,7 +295,7 @@ func (c *clusterFiles) settings(m machine, program string) settings {
 		data = "/var/lib/logd/data"
 	}
 	s := settings{
-		Name: m.Name, Cluster: c.Cluster, Data: data, Host: m.Host, GossipKey: filepath.Join(etc, gossipFile), Join: c.join(m, program),
+		Name: m.Name, Cluster: c.Cluster, Data: data, Host: m.Host, GossipKey: filepath.Join(etc, gossipFile), Join: c.retryJoin(m, program),
 		CA: filepath.Join(etc, tlsDir+"/ca.pem"), Cert: filepath.Join(etc, tlsDir, m.Name+".pem"), Key: filepath.Join(etc, tlsDir, m.Name+"-key.pem"),
 		Model: filepath.Join(etc, modelFile), Rules: filepath.Join(etc, rulesFile), Bind: "0.0.0.0",
 	}
@@ -307,9 +307,9 @@ func (c *clusterFiles) settings(m machine, program string) settings {
 	return s
 }
 
-// join returns the value of retry_join for a program on machine m. A proxy gets all nodes, and a node gets all nodes
-// except itself.
-func (c *clusterFiles) join(m machine, program string) string {
+// retryJoin returns the value of retry_join for a program on machine m. A proxy gets all nodes, and a node gets all
+// nodes except itself.
+func (c *clusterFiles) retryJoin(m machine, program string) string {
 	var addrs []string
 	for _, n := range c.nodes() {
 		if n.Name != m.Name || program == "logproxy" {
@@ -321,7 +321,7 @@ func (c *clusterFiles) join(m machine, program string) string {
 
 func (c *clusterFiles) nodeSettings(m machine) settings {
 	s := c.settings(m, "logd")
-	if s.Expect = c.expect(m); s.Expect == 1 {
+	if s.Expect = c.bootstrapExpect(m); s.Expect == 1 {
 		s.Join = "" // otherwise it would wait for itself
 	}
 	if m.Port != firstPort {
@@ -331,7 +331,7 @@ func (c *clusterFiles) nodeSettings(m machine) settings {
 }
 
 func (c *clusterFiles) fillNode(m machine, dir string) error {
-	if err := c.nodeCertificate(m, filepath.Join(dir, tlsDir)); err != nil {
+	if err := c.writeNodeCertificate(m, filepath.Join(dir, tlsDir)); err != nil {
 		return err
 	}
 	for _, name := range []string{gossipFile, modelFile, rulesFile} {
@@ -340,7 +340,7 @@ func (c *clusterFiles) fillNode(m machine, dir string) error {
 		}
 	}
 	file := filepath.Join(dir, "logd.hcl")
-	if err := writeTemplate(nodeFile, file, c.nodeSettings(m)); err != nil {
+	if err := writeTemplate(nodeTemplate, file, c.nodeSettings(m)); err != nil {
 		return err
 	}
 	conf, err := config.LoadNode(config.From{Paths: []string{file}, Flags: map[string]string{
@@ -355,7 +355,7 @@ func (c *clusterFiles) fillNode(m machine, dir string) error {
 }
 
 func (c *clusterFiles) fillProxy(m machine, dir string) error {
-	if err := c.proxyCertificate(m, filepath.Join(dir, tlsDir)); err != nil {
+	if err := c.writeProxyCertificate(m, filepath.Join(dir, tlsDir)); err != nil {
 		return err
 	}
 	if err := copyFile(filepath.Join(c.dir, gossipFile), filepath.Join(dir, gossipFile)); err != nil {
@@ -366,14 +366,14 @@ func (c *clusterFiles) fillProxy(m machine, dir string) error {
 	if net.ParseIP(m.Host) != nil {
 		s.Advertise = m.Host
 	}
-	here := "127.0.0.1"
+	localHost := "127.0.0.1"
 	if net.ParseIP(m.Host).IsLoopback() {
-		here = m.Host
+		localHost = m.Host
 	}
 	port := func(host string, i int) string { return net.JoinHostPort(host, strconv.Itoa(m.Port+proxyPort+i)) }
-	s.Listener, s.Gossip, s.Admin = port(here, 0), port(s.Bind, 1), port(here, 2)
+	s.Listener, s.Gossip, s.Admin = port(localHost, 0), port(s.Bind, 1), port(localHost, 2)
 	file := filepath.Join(dir, "logproxy.hcl")
-	if err := writeTemplate(proxyFile, file, s); err != nil {
+	if err := writeTemplate(proxyTemplate, file, s); err != nil {
 		return err
 	}
 	conf, err := config.LoadProxy(config.From{Paths: []string{file}, Flags: map[string]string{
@@ -386,22 +386,22 @@ func (c *clusterFiles) fillProxy(m machine, dir string) error {
 	return proxy.Check(conf)
 }
 
-// expects matches bootstrap_expect, with its comment, in the configuration of a node that began
+// bootstrapExpectOne matches bootstrap_expect, with its comment, in the configuration of a node that began
 // alone.
-var expects = regexp.MustCompile(`(?m)^([ \t]*#.*\n)?bootstrap_expect *= *1\b.*$`)
+var bootstrapExpectOne = regexp.MustCompile(`(?m)^([ \t]*#.*\n)?bootstrap_expect *= *1\b.*$`)
 
-// makeJoining writes a new configuration for a node that bootstrapped the cluster alone. It replaces bootstrap_expect
-// with a retry_join of the other nodes, and keeps all other settings. With the old configuration, the node would
-// bootstrap a second cluster if it lost its data.
-func (c *clusterFiles) makeJoining(m machine, target string) error {
+// makeJoinConfig writes a new configuration for a node that bootstrapped the cluster alone. It replaces
+// bootstrap_expect with a retry_join of the other nodes, and keeps all other settings. With the old configuration, the
+// node would bootstrap a second cluster if it lost its data.
+func (c *clusterFiles) makeJoinConfig(m machine, target string) error {
 	text, err := os.ReadFile(filepath.Join(c.dir, m.Name, "logd", "logd.hcl"))
 	if errors.Is(err, fs.ErrNotExist) {
-		return writeTemplate(nodeFile, target, c.nodeSettings(m))
+		return writeTemplate(nodeTemplate, target, c.nodeSettings(m))
 	}
 	if err != nil {
 		return err
 	}
-	text = expects.ReplaceAllLiteral(text, []byte("retry_join = "+c.join(m, "logd")))
+	text = bootstrapExpectOne.ReplaceAllLiteral(text, []byte("retry_join = "+c.retryJoin(m, "logd")))
 	return vfs.WriteFileAtomic(vfs.OS{}, target, text)
 }
 

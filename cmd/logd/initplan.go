@@ -40,7 +40,7 @@ type plan struct {
 	Machines []machine `json:"machines"`
 	Unmade   []string  `json:"unmade"` // missing files and directories, in the order in which to make them
 
-	read []byte // the content of the plan file when it was read; nil: there was none
+	original []byte // the content of the plan file when it was read; nil: there was none
 }
 
 // machine runs a node, a proxy, or both.
@@ -79,7 +79,7 @@ func readPlan(dir string) (p plan, ok bool, err error) {
 	if err != nil {
 		return plan{}, false, fmt.Errorf("%s: %w", filepath.Join(dir, planFile), err)
 	}
-	p.read = text
+	p.original = text
 	return p, true, nil
 }
 
@@ -89,17 +89,17 @@ func (p *plan) lock(dir string) (*os.File, error) {
 	if err := (vfs.OS{}).MkdirAll(dir); err != nil {
 		return nil, err
 	}
-	folder, err := os.Open(dir)
+	dirLock, err := os.Open(dir)
 	if err != nil {
 		return nil, err
 	}
-	err = syscall.Flock(int(folder.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
+	err = syscall.Flock(int(dirLock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 	if err == nil {
 		var current []byte
 		if current, err = os.ReadFile(filepath.Join(dir, planFile)); errors.Is(err, fs.ErrNotExist) {
 			err = nil
 		}
-		if err == nil && !bytes.Equal(current, p.read) {
+		if err == nil && !bytes.Equal(current, p.original) {
 			err = syscall.EWOULDBLOCK
 		}
 	}
@@ -107,9 +107,9 @@ func (p *plan) lock(dir string) (*os.File, error) {
 		err = fmt.Errorf("nothing was changed: another logd init is running in %s; run this one again after it", dir)
 	}
 	if err != nil {
-		return nil, errors.Join(err, folder.Close())
+		return nil, errors.Join(err, dirLock.Close())
 	}
-	return folder, nil
+	return dirLock, nil
 }
 
 func (p *plan) write(dir string) error {
@@ -130,9 +130,9 @@ func (p *plan) nodes() (nodes []machine) {
 	return nodes
 }
 
-// alone returns the node that began the cluster by itself, if one did and others have
+// soleBootstrapNode returns the node that began the cluster by itself, if one did and others have
 // joined since.
-func (p *plan) alone() (machine, bool) {
+func (p *plan) soleBootstrapNode() (machine, bool) {
 	nodes := p.nodes()
 	first := slices.DeleteFunc(slices.Clone(nodes), func(m machine) bool { return !m.First })
 	if len(first) != 1 || len(nodes) == 1 {
@@ -141,9 +141,9 @@ func (p *plan) alone() (machine, bool) {
 	return first[0], true
 }
 
-// expect returns the bootstrap_expect of a node; 0: it only joins.
-func (p *plan) expect(m machine) (n int) {
-	if alone, grown := p.alone(); !m.First || grown && m == alone {
+// bootstrapExpect returns the bootstrap_expect of a node; 0: it only joins.
+func (p *plan) bootstrapExpect(m machine) (n int) {
+	if first, grown := p.soleBootstrapNode(); !m.First || grown && m == first {
 		return 0
 	}
 	for _, other := range p.Machines {
@@ -154,9 +154,9 @@ func (p *plan) expect(m machine) (n int) {
 	return n
 }
 
-// place returns the plan's machine that has the same host and port as the given one. If there is none, it names the
-// given machine and adds it to the plan.
-func (p *plan) place(a machine, kind string) (*machine, error) {
+// findOrAddMachine returns the plan's machine that has the same host and port as the given one. If there is none, it
+// names the given machine and adds it to the plan.
+func (p *plan) findOrAddMachine(a machine, kind string) (*machine, error) {
 	for i := range p.Machines {
 		m := &p.Machines[i]
 		if m.Host != a.Host {
@@ -169,7 +169,7 @@ func (p *plan) place(a machine, kind string) (*machine, error) {
 			return nil, cli.Usagef("%s has ports from %d and from %d: a machine has only one directory in /etc for each program; with -in-place, each gets its own", a.Host, m.Port, a.Port)
 		}
 	}
-	a.Name = p.name(a.Host, kind)
+	a.Name = p.unusedName(a.Host, kind)
 	if err := (tlsconf.Identity{Cluster: "any", Role: tlsconf.RoleStorage, Name: a.Name}).Validate(); err != nil {
 		return nil, &cli.UsageError{Err: err}
 	}
@@ -177,9 +177,9 @@ func (p *plan) place(a machine, kind string) (*machine, error) {
 	return &p.Machines[len(p.Machines)-1], nil
 }
 
-// name returns an unused name for a machine: the first label of the host, and more labels if that
+// unusedName returns an unused name for a machine: the first label of the host, and more labels if that
 // is taken. For an IP address it returns kind and a number.
-func (p *plan) name(host, kind string) string {
+func (p *plan) unusedName(host, kind string) string {
 	taken := func(name string) bool {
 		return name == caDir || name == adminName || slices.ContainsFunc(p.Machines, func(m machine) bool { return m.Name == name })
 	}
@@ -203,11 +203,11 @@ func (p *plan) name(host, kind string) string {
 func sharedName(nodes []machine) string {
 	domain := ""
 	for i, m := range nodes {
-		_, own, ok := strings.Cut(m.Host, ".")
-		if !ok || net.ParseIP(m.Host) != nil || i > 0 && own != domain {
+		_, hostDomain, ok := strings.Cut(m.Host, ".")
+		if !ok || net.ParseIP(m.Host) != nil || i > 0 && hostDomain != domain {
 			return "logd"
 		}
-		domain = own
+		domain = hostDomain
 	}
 	return "logd." + domain
 }
@@ -227,8 +227,8 @@ func parseMachines(list string, inPlace bool) (all []machine, err error) {
 	return all, nil
 }
 
-// number matches a host that was probably meant to be an IP address.
-var number = regexp.MustCompile(`(^|\.)[0-9]+$`)
+// numericLastLabel matches a host that was probably meant to be an IP address.
+var numericLastLabel = regexp.MustCompile(`(^|\.)[0-9]+$`)
 
 func parseMachine(word string, inPlace bool) (machine, error) {
 	if strings.Contains(word, "/") {
@@ -236,9 +236,9 @@ func parseMachine(word string, inPlace bool) (machine, error) {
 	}
 	m := machine{Host: strings.Trim(word, "[]"), Port: firstPort}
 	if host, port, err := net.SplitHostPort(word); err == nil {
-		const most = 65535 - proxyPort - 2
-		if m.Port, err = strconv.Atoi(port); err != nil || m.Port < 1 || m.Port > most {
-			return m, fmt.Errorf("%q: the first port of a machine must be from 1 to %d", word, most)
+		const maxPort = 65535 - proxyPort - 2
+		if m.Port, err = strconv.Atoi(port); err != nil || m.Port < 1 || m.Port > maxPort {
+			return m, fmt.Errorf("%q: the first port of a machine must be from 1 to %d", word, maxPort)
 		}
 		m.Host = host
 	}
@@ -248,7 +248,7 @@ func parseMachine(word string, inPlace bool) (machine, error) {
 		if err := checkDNSName(m.Host); err != nil {
 			return m, err
 		}
-		if strings.HasPrefix(m.Host, "*") || number.MatchString(m.Host) {
+		if strings.HasPrefix(m.Host, "*") || numericLastLabel.MatchString(m.Host) {
 			return m, fmt.Errorf("%q is neither the name of a machine nor an IP address", word)
 		}
 	} else {
@@ -266,24 +266,24 @@ func parseMachine(word string, inPlace bool) (machine, error) {
 }
 
 // add adds machines to the plan and returns their names. It adds their missing files to Unmade.
-func (p *plan) add(dir string, nodes, proxies []machine) (asked []string, err error) {
-	begins := len(p.nodes()) == 0
+func (p *plan) add(dir string, nodes, proxies []machine) (requested []string, err error) {
+	isNewCluster := len(p.nodes()) == 0
 	for _, a := range nodes {
-		m, err := p.place(a, "node")
+		m, err := p.findOrAddMachine(a, "node")
 		if err != nil {
 			return nil, err
 		}
-		m.First = m.First || begins && !m.Node
+		m.First = m.First || isNewCluster && !m.Node
 		m.Node = true
-		asked = append(asked, m.Name)
+		requested = append(requested, m.Name)
 	}
 	for _, a := range proxies {
-		m, err := p.place(a, "proxy")
+		m, err := p.findOrAddMachine(a, "proxy")
 		if err != nil {
 			return nil, err
 		}
 		m.Proxy = true
-		asked = append(asked, m.Name)
+		requested = append(requested, m.Name)
 	}
 	if len(p.nodes()) == 0 {
 		return nil, cli.Usagef("-nodes is required: a new cluster needs at least one node")
@@ -294,16 +294,16 @@ func (p *plan) add(dir string, nodes, proxies []machine) (asked []string, err er
 	p.DNSName = cmp.Or(p.DNSName, sharedName(p.nodes()))
 	for _, m := range p.Machines {
 		for _, program := range m.programs() {
-			if slices.Contains(asked, m.Name) && !p.lacks(dir, program) {
-				p.lacks(dir, filepath.Join(program, tlsDir))
+			if slices.Contains(requested, m.Name) && !p.addIfMissing(dir, program) {
+				p.addIfMissing(dir, filepath.Join(program, tlsDir))
 			}
 		}
 	}
-	if first, ok := p.alone(); ok {
-		p.lacks(dir, joining(first))
+	if first, ok := p.soleBootstrapNode(); ok {
+		p.addIfMissing(dir, joinConfigPath(first))
 	}
-	p.lacks(dir, adminName)
-	return asked, nil
+	p.addIfMissing(dir, adminName)
+	return requested, nil
 }
 
 // checkPorts refuses programs that would listen on the same port of a host.
@@ -338,8 +338,8 @@ func (m machine) firstPorts() (ports []int) {
 	return ports
 }
 
-// lacks returns whether a path does not exist. If so, it adds the path to Unmade.
-func (p *plan) lacks(dir, path string) bool {
+// addIfMissing adds a path to Unmade if the path does not exist. It returns whether the path is missing.
+func (p *plan) addIfMissing(dir, path string) bool {
 	if _, err := os.Lstat(filepath.Join(dir, path)); err == nil {
 		return false
 	}

@@ -27,18 +27,18 @@ func openOffline(args []string) (*offline.Node, error) {
 	}
 	o, err := offline.Open(vfs.OS{}, args[0], raftDir)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, notData(args[0])
+		return nil, notDataDirError(args[0])
 	}
 	return o, err
 }
 
-// notData returns an error saying that dir is not a data directory. If dir/data or the parent of dir is one, the error
-// suggests it.
-func notData(dir string) error {
+// notDataDirError returns an error saying that dir is not a data directory. If dir/data or the parent of dir is one,
+// the error suggests it.
+func notDataDirError(dir string) error {
 	err := fmt.Errorf("%s is not the data directory of a node: it contains no %s", dir, raftDir)
-	for _, near := range []string{filepath.Join(dir, "data"), filepath.Dir(filepath.Clean(dir))} {
-		if _, missing := os.Stat(filepath.Join(near, raftDir)); missing == nil {
-			return fmt.Errorf("%w. Did you mean %s?", err, near)
+	for _, candidate := range []string{filepath.Join(dir, "data"), filepath.Dir(filepath.Clean(dir))} {
+		if _, statErr := os.Stat(filepath.Join(candidate, raftDir)); statErr == nil {
+			return fmt.Errorf("%w. Did you mean %s?", err, candidate)
 		}
 	}
 	return err
@@ -47,22 +47,22 @@ func notData(dir string) error {
 // The types for -format json.
 type (
 	inspection struct {
-		DataDir     string             `json:"data_dir"`
-		NodeID      string             `json:"node_id"`
-		Cluster     string             `json:"cluster_id"`
-		Unfinished  string             `json:"unfinished,omitempty"`
-		Diverged    string             `json:"diverged,omitempty"`
-		Term        uint64             `json:"term"`
-		VotedFor    string             `json:"voted_for,omitempty"`
-		VotedIn     uint64             `json:"voted_term,omitempty"`
-		Start       inspectedStart     `json:"start"`
-		DurableEnd  *inspectedEnd      `json:"durable_end"` // null: absent or unreadable
-		Scrub       *inspectedScrub    `json:"scrub"`       // null: nothing is known
-		NextStart   inspectedNext      `json:"next_start"`
-		Segments    []inspectedSegment `json:"segments"`
-		Offsets     []inspectedOffsets `json:"offset_files"`
-		Checkpoints []inspectedCkpt    `json:"checkpoints"`
-		Damage      []inspectedDamage  `json:"damage"`
+		DataDir     string                `json:"data_dir"`
+		NodeID      string                `json:"node_id"`
+		Cluster     string                `json:"cluster_id"`
+		Unfinished  string                `json:"unfinished,omitempty"`
+		Diverged    string                `json:"diverged,omitempty"`
+		Term        uint64                `json:"term"`
+		VotedFor    string                `json:"voted_for,omitempty"`
+		VotedIn     uint64                `json:"voted_term,omitempty"`
+		Start       inspectedStart        `json:"start"`
+		DurableEnd  *inspectedEnd         `json:"durable_end"` // null: absent or unreadable
+		Scrub       *inspectedScrub       `json:"scrub"`       // null: nothing is known
+		NextStart   inspectedNext         `json:"next_start"`
+		Segments    []inspectedSegment    `json:"segments"`
+		Offsets     []inspectedOffsets    `json:"offset_files"`
+		Checkpoints []inspectedCheckpoint `json:"checkpoints"`
+		Damage      []inspectedDamage     `json:"damage"`
 		// Topics is absent until the cluster enables topics. From then on, the record numbers in Start, Offsets and
 		// Checkpoints are positions in the whole log, although their JSON keys say "offset".
 		Topics      []inspectedTopic `json:"topics,omitempty"`
@@ -119,7 +119,7 @@ type (
 		First uint64 `json:"first_offset"`
 		Bytes int64  `json:"bytes"`
 	}
-	inspectedCkpt struct {
+	inspectedCheckpoint struct {
 		File     string   `json:"file"`
 		Index    uint64   `json:"index"`
 		Term     uint64   `json:"term"`
@@ -138,8 +138,8 @@ type (
 	}
 )
 
-// listing returns everything that inspect list shows.
-func listing(dir string, o *offline.Node, next offline.NextStart) inspection {
+// newInspection returns everything that inspect list shows.
+func newInspection(dir string, o *offline.Node, next offline.NextStart) inspection {
 	log := o.Store.Log
 	d := inspection{
 		DataDir: dir, NodeID: o.NodeID, Cluster: o.Cluster,
@@ -150,7 +150,7 @@ func listing(dir string, o *offline.Node, next offline.NextStart) inspection {
 			Lowest: uint64(next.Lowest), Next: uint64(next.Next),
 			LowestPosition: next.Lowest, NextPosition: next.Next,
 		},
-		Segments: []inspectedSegment{}, Offsets: []inspectedOffsets{}, Checkpoints: []inspectedCkpt{}, Damage: []inspectedDamage{},
+		Segments: []inspectedSegment{}, Offsets: []inspectedOffsets{}, Checkpoints: []inspectedCheckpoint{}, Damage: []inspectedDamage{},
 	}
 	if n := o.Scrub; n != nil {
 		d.Scrub = &inspectedScrub{n.Passes, n.Finished, n.Began, n.Position, n.Bytes, n.Damaged}
@@ -179,7 +179,7 @@ func listing(dir string, o *offline.Node, next offline.NextStart) inspection {
 	}
 	for i := range o.Store.Checkpoints {
 		c := &o.Store.Checkpoints[i]
-		d.Checkpoints = append(d.Checkpoints, inspectedCkpt{c.File, c.Index, c.Term, uint64(c.Next), servers(c), c.Bytes, c.Damage == ""})
+		d.Checkpoints = append(d.Checkpoints, inspectedCheckpoint{c.File, c.Index, c.Term, uint64(c.Next), checkpointServers(c), c.Bytes, c.Damage == ""})
 	}
 	topics, err := o.Topics(next.Commit)
 	for _, t := range topics {
@@ -207,7 +207,9 @@ func positionWord(hasTopics bool) string {
 // nextColumn returns the heading of the table column that shows the next position of the whole log.
 func nextColumn(hasTopics bool) string { return "NEXT " + strings.ToUpper(positionWord(hasTopics)) }
 
-func servers(c *raftstore.CheckpointInfo) []string { return peerNames(raftstore.PeersOf(c.Config)) }
+func checkpointServers(c *raftstore.CheckpointInfo) []string {
+	return peerNames(raftstore.PeersOf(c.Config))
+}
 
 func peerNames(peers []raftstore.Peer) []string {
 	names := []string{}
@@ -222,8 +224,8 @@ func peerNames(peers []raftstore.Peer) []string {
 
 func segmentID(id uint64) string { return fmt.Sprintf("%016x", id) }
 
-// damages converts the findings of v to their output form.
-func damages(v *offline.Verdict) []inspectedDamage {
+// listDamage converts the findings of v to their output form.
+func listDamage(v *offline.Verdict) []inspectedDamage {
 	out := []inspectedDamage{}
 	for _, f := range v.Findings {
 		out = append(out, inspectedDamage{string(f.Kind), f.Path, f.Place, f.Index, f.What, v.Consequence(f)})
@@ -242,7 +244,7 @@ func writeDamages(env cli.Env, list []inspectedDamage) {
 	}
 }
 
-func timeOf(ns int64) string {
+func formatUnixNano(ns int64) string {
 	if ns == 0 {
 		return ""
 	}

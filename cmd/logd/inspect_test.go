@@ -26,14 +26,14 @@ import (
 
 const inspectedCluster = "0f0e0d0c-0b0a-4908-8706-050403020100"
 
-// runNode runs a single node on a data directory until the callback returns. If voters is not nil, the node bootstraps a
-// cluster with them.
-func runNode(t *testing.T, home string, cluster string, voters []string, use func(r *replica.Replica)) string {
+// runNode runs a single node on a data directory until the callback returns. If voters is not nil, the node bootstraps
+// a cluster with them.
+func runNode(t *testing.T, dataDir string, cluster string, voters []string, use func(r *replica.Replica)) string {
 	t.Helper()
-	id, err := datadir.LoadNodeID(vfs.OS{}, home, "n1")
+	id, err := datadir.LoadNodeID(vfs.OS{}, dataDir, "n1")
 	require.NoError(t, err)
 	r, err := replica.Open(replica.Config{
-		ID: id, FS: vfs.OS{}, Dir: filepath.Join(home, raftDir), SegmentBytes: 1 << 20, CheckpointBytes: 4 << 20, Heartbeat: time.Second, ScrubRate: 1 << 20,
+		ID: id, FS: vfs.OS{}, Dir: filepath.Join(dataDir, raftDir), SegmentBytes: 1 << 20, CheckpointBytes: 4 << 20, Heartbeat: time.Second, ScrubRate: 1 << 20,
 		Dial: func(context.Context, string) (net.Conn, error) { return nil, errors.New("alone") },
 	})
 	require.NoError(t, err)
@@ -44,7 +44,7 @@ func runNode(t *testing.T, home string, cluster string, voters []string, use fun
 		require.NoError(t, r.Bootstrap(ctx, cluster, append([]string{id}, voters...)))
 	}
 	if len(voters) == 0 {
-		require.Eventually(t, func() bool { return r.View().IsLeader }, patience, time.Millisecond)
+		require.Eventually(t, func() bool { return r.View().IsLeader }, testTimeout, time.Millisecond)
 	}
 	if use != nil {
 		use(r)
@@ -70,10 +70,10 @@ func produceTo(t *testing.T, r *replica.Replica, records ...*logv1.Record) {
 }
 
 // stoppedNode returns a data directory with 30 records in it.
-func stoppedNode(t *testing.T) (home, id string) {
+func stoppedNode(t *testing.T) (dataDir, id string) {
 	t.Helper()
-	home = filepath.Join(t.TempDir(), "n1")
-	id = runNode(t, home, inspectedCluster, []string{}, func(r *replica.Replica) {
+	dataDir = filepath.Join(t.TempDir(), "n1")
+	id = runNode(t, dataDir, inspectedCluster, []string{}, func(r *replica.Replica) {
 		for i := range int64(10) {
 			produceTo(t, r,
 				&logv1.Record{Value: fmt.Appendf(nil, "value %d", 3*i), Key: []byte("k"), Timestamp: i + 1},
@@ -82,11 +82,11 @@ func stoppedNode(t *testing.T) (home, id string) {
 		}
 		require.Eventually(t, func() bool { return r.Stats().Scrub.Passes > 0 }, time.Minute, time.Millisecond)
 	})
-	return home, id
+	return dataDir, id
 }
 
-// contents returns all files below dir.
-func contents(t *testing.T, dir string) map[string]string {
+// readFiles returns all files below dir.
+func readFiles(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	all := map[string]string{}
 	require.NoError(t, filepath.WalkDir(dir, func(path string, d os.DirEntry, err error) error {
@@ -100,12 +100,12 @@ func contents(t *testing.T, dir string) map[string]string {
 	return all
 }
 
-func TestInspectLooksAndChangesNothing(t *testing.T) {
-	home, id := stoppedNode(t)
-	before := contents(t, home)
+func TestInspectIsReadOnly(t *testing.T) {
+	dataDir, id := stoppedNode(t)
+	before := readFiles(t, dataDir)
 
 	var d inspection
-	got := logd(t, "", "inspect", "list", "-format", "json", home)
+	got := logd(t, "", "inspect", "list", "-format", "json", dataDir)
 	require.Equal(t, 0, got.code, got.stderr)
 	require.NoError(t, json.Unmarshal([]byte(got.stdout), &d))
 	require.Equal(t, []string{id, inspectedCluster}, []string{d.NodeID, d.Cluster})
@@ -115,18 +115,18 @@ func TestInspectLooksAndChangesNothing(t *testing.T) {
 	require.Equal(t, d.NextStart.Last, d.Segments[0].Last)
 	require.Empty(t, d.Damage)
 	require.Equal(t, uint64(1), d.Scrub.Passes)
-	got = logd(t, "", "inspect", "list", home)
+	got = logd(t, "", "inspect", "list", dataDir)
 	require.Equal(t, 0, got.code, got.stderr)
 	require.Regexp(t, `Scrubs: 1, the newest finished 20`, got.stdout)
 	require.Contains(t, got.stdout, id)
 	require.Contains(t, got.stdout, "[0, 30)")
 
-	got = logd(t, "", "inspect", "verify", home)
+	got = logd(t, "", "inspect", "verify", dataDir)
 	require.Equal(t, 0, got.code, got.stdout)
 	require.Contains(t, got.stdout, "30 records")
 	require.Contains(t, got.stdout, "0 damaged places")
 
-	got = logd(t, "", "inspect", "dump", "-offsets", "4-4", "-records", "-format", "json", home)
+	got = logd(t, "", "inspect", "dump", "-offsets", "4-4", "-records", "-format", "json", dataDir)
 	require.Equal(t, 0, got.code, got.stderr)
 	var e dumpedEntry
 	require.NoError(t, json.Unmarshal([]byte(got.stdout), &e), got.stdout)
@@ -141,20 +141,20 @@ func TestInspectLooksAndChangesNothing(t *testing.T) {
 	require.Equal(t, []byte{0xff}, records[1].Value.Base64)
 	require.Equal(t, "h", records[1].Headers[0].Key)
 	require.Equal(t, uint64(5), records[2].Offset)
-	got = logd(t, "", "inspect", "dump", "-records", home)
+	got = logd(t, "", "inspect", "dump", "-records", dataDir)
 	require.Equal(t, 0, got.code, got.stderr)
 	require.Equal(t, 30, strings.Count(got.stdout, `"offset":`))
 	require.Contains(t, got.stdout, "configuration")
 	require.Contains(t, got.stdout, "cluster "+inspectedCluster)
-	got = logd(t, "", "inspect", "dump", "-entries", "3-5", "-format", "json", home)
+	got = logd(t, "", "inspect", "dump", "-entries", "3-5", "-format", "json", dataDir)
 	require.Equal(t, 3, strings.Count(got.stdout, "\n"))
 
-	require.Equal(t, before, contents(t, home))
+	require.Equal(t, before, readFiles(t, dataDir))
 }
 
-func TestInspectTellsOfDamage(t *testing.T) {
-	home, _ := stoppedNode(t)
-	names, err := filepath.Glob(filepath.Join(home, raftDir, "log", "*.seg"))
+func TestInspectReportsDamage(t *testing.T) {
+	dataDir, _ := stoppedNode(t)
+	names, err := filepath.Glob(filepath.Join(dataDir, raftDir, "log", "*.seg"))
 	require.NoError(t, err)
 	require.Len(t, names, 1)
 	f, err := os.OpenFile(names[0], os.O_RDWR, 0)
@@ -162,31 +162,31 @@ func TestInspectTellsOfDamage(t *testing.T) {
 	_, err = f.WriteAt([]byte("damage"), 700)
 	require.NoError(t, err)
 	require.NoError(t, f.Close())
-	before := contents(t, home)
-	for _, args := range [][]string{{"verify", home}, {"verify", "-format", "json", home}} {
+	before := readFiles(t, dataDir)
+	for _, args := range [][]string{{"verify", dataDir}, {"verify", "-format", "json", dataDir}} {
 		got := logd(t, "", append([]string{"inspect"}, args...)...)
 		require.Equal(t, 1, got.code)
 		require.Contains(t, got.stdout, names[0])
 		require.Contains(t, got.stdout, "before peers have repaired it")
 	}
-	got := logd(t, "", "inspect", "dump", home)
+	got := logd(t, "", "inspect", "dump", dataDir)
 	require.Equal(t, 1, got.code)
 	require.Contains(t, got.stderr, "inspect verify")
-	got = logd(t, "", "inspect", "export", "-o", filepath.Join(t.TempDir(), "x"), home)
+	got = logd(t, "", "inspect", "export", "-o", filepath.Join(t.TempDir(), "x"), dataDir)
 	require.Equal(t, 1, got.code)
-	got = logd(t, "", "recover", "-yes", home)
+	got = logd(t, "", "recover", "-yes", dataDir)
 	require.Equal(t, 1, got.code)
 	require.Contains(t, got.stderr, "would not start")
-	require.Equal(t, before, contents(t, home))
+	require.Equal(t, before, readFiles(t, dataDir))
 }
 
 func TestInspectRequiresTheDirectoryOfAStoppedNode(t *testing.T) {
-	home := filepath.Join(t.TempDir(), "n1")
-	runNode(t, home, inspectedCluster, []string{}, func(*replica.Replica) {
+	dataDir := filepath.Join(t.TempDir(), "n1")
+	runNode(t, dataDir, inspectedCluster, []string{}, func(*replica.Replica) {
 		for _, args := range [][]string{
 			{"inspect", "list"}, {"inspect", "dump"}, {"inspect", "verify"}, {"inspect", "export"}, {"recover", "-yes"},
 		} {
-			got := logd(t, "", append(args, home)...)
+			got := logd(t, "", append(args, dataDir)...)
 			require.Equal(t, 1, got.code, args)
 			require.Contains(t, got.stderr, "in use by a running node")
 			got = logd(t, "", append(args, t.TempDir())...)
@@ -199,7 +199,7 @@ func TestInspectRequiresTheDirectoryOfAStoppedNode(t *testing.T) {
 }
 
 // Users easily confuse the data directory with the service's folder above it, or with raft inside it.
-func TestInspectNamesTheDirectoryThatIsMeant(t *testing.T) {
+func TestInspectSuggestsTheDataDirectory(t *testing.T) {
 	service := t.TempDir()
 	data := filepath.Join(service, "data")
 	require.NoError(t, os.MkdirAll(filepath.Join(data, "raft"), 0o700))
@@ -211,36 +211,36 @@ func TestInspectNamesTheDirectoryThatIsMeant(t *testing.T) {
 }
 
 func TestExportAndImportThroughFiles(t *testing.T) {
-	home, _ := stoppedNode(t)
+	dataDir, _ := stoppedNode(t)
 	file := filepath.Join(t.TempDir(), "backup.logd")
-	got := logd(t, "", "inspect", "export", "-o", file, "-from", "2", home)
+	got := logd(t, "", "inspect", "export", "-o", file, "-from", "2", dataDir)
 	require.Equal(t, 0, got.code, got.stderr)
 	require.Contains(t, got.stderr, "[2, 30)")
-	require.Equal(t, 1, logd(t, "", "inspect", "export", "-o", file, home).code, "the file is there")
-	require.Equal(t, 2, logd(t, "", "inspect", "import", "-i", file, t.TempDir()).code, "no name")
-	require.Equal(t, 1, logd(t, "", "inspect", "import", "-i", file, "-name", "n1", home).code, "not empty")
+	require.Equal(t, 1, logd(t, "", "inspect", "export", "-o", file, dataDir).code, "the output file exists already")
+	require.Equal(t, 2, logd(t, "", "inspect", "import", "-i", file, t.TempDir()).code, "-name is missing")
+	require.Equal(t, 1, logd(t, "", "inspect", "import", "-i", file, "-name", "n1", dataDir).code, "the data directory is not empty")
 
-	whole, err := os.ReadFile(file)
+	backup, err := os.ReadFile(file)
 	require.NoError(t, err)
 	made := filepath.Join(t.TempDir(), "bad")
-	require.NoError(t, os.WriteFile(file+".cut", whole[:len(whole)-1], 0o600))
+	require.NoError(t, os.WriteFile(file+".cut", backup[:len(backup)-1], 0o600))
 	got = logd(t, "", "inspect", "import", "-i", file+".cut", "-name", "n1", made)
 	require.Equal(t, 1, got.code)
 	require.Contains(t, got.stderr, "not a whole export")
-	require.NoDirExists(t, made, "a file is checked before anything is made")
+	require.NoDirExists(t, made, "import verifies a file before it creates the directory")
 
-	require.Equal(t, 1, logd(t, string(whole[:len(whole)-1]), "inspect", "import", "-name", "n1", made).code)
+	require.Equal(t, 1, logd(t, string(backup[:len(backup)-1]), "inspect", "import", "-name", "n1", made).code)
 	require.Contains(t, logd(t, "", "inspect", "export", "-o", file+".half", made).stderr, "import")
 	require.NoFileExists(t, file+".half")
 
 	made = filepath.Join(t.TempDir(), "m1")
-	got = logd(t, string(whole), "inspect", "import", "-name", "n1", "-format", "json", made)
+	got = logd(t, string(backup), "inspect", "import", "-name", "n1", "-format", "json", made)
 	require.Equal(t, 0, got.code, got.stderr)
 	var s importResult
 	require.NoError(t, json.Unmarshal([]byte(got.stdout), &s))
 	require.Equal(t, []record.Offset{2, 30}, []record.Offset{s.First, s.Next})
 	require.NotEqual(t, inspectedCluster, s.Cluster)
-	want := logd(t, "", "inspect", "dump", "-records", home)
+	want := logd(t, "", "inspect", "dump", "-records", dataDir)
 	have := logd(t, "", "inspect", "dump", "-records", made)
 	require.Equal(t, recordLines(want.stdout)[2:], recordLines(have.stdout))
 	runNode(t, made, "", nil, func(r *replica.Replica) {
@@ -262,27 +262,27 @@ func recordLines(dump string) (lines []string) {
 
 // logd recover prefers a survivor without damage in old segments. A node does not read those segments when it starts,
 // and the rebuilt cluster would have no other copy of them.
-func TestRecoverPrefersAWholeSurvivor(t *testing.T) {
-	whole := filepath.Join(t.TempDir(), "n1")
-	runNode(t, whole, inspectedCluster, []string{}, func(r *replica.Replica) {
+func TestRecoverPrefersAnIntactSurvivor(t *testing.T) {
+	intact := filepath.Join(t.TempDir(), "n1")
+	runNode(t, intact, inspectedCluster, []string{}, func(r *replica.Replica) {
 		produceTo(t, r, &logv1.Record{Value: []byte("to be damaged")})
 		for range 6 {
 			produceTo(t, r, &logv1.Record{Value: make([]byte, 900<<10)})
 		}
 		require.Eventually(t, func() bool {
-			found, _ := filepath.Glob(filepath.Join(whole, raftDir, "checkpoints", "*.ckp"))
+			found, _ := filepath.Glob(filepath.Join(intact, raftDir, "checkpoints", "*.ckp"))
 			return found != nil
-		}, patience, time.Millisecond)
+		}, testTimeout, time.Millisecond)
 	})
 	damaged := filepath.Join(t.TempDir(), "n1")
-	require.NoError(t, os.CopyFS(damaged, os.DirFS(whole)))
+	require.NoError(t, os.CopyFS(damaged, os.DirFS(intact)))
 	segments, err := filepath.Glob(filepath.Join(damaged, raftDir, "log", "*.seg"))
 	require.NoError(t, err)
 	first, err := os.ReadFile(segments[0])
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(segments[0], bytes.Replace(first, []byte("to be damaged"), []byte("to be DAMAGED"), 1), 0o600))
 
-	got := logd(t, "", "recover", "-dry-run", "-compare", whole, damaged)
+	got := logd(t, "", "recover", "-dry-run", "-compare", intact, damaged)
 	require.Regexp(t, `(?s)\(this one\).* damaged: entry \d+ cannot be read.*has the most`, got.stdout, got.stderr)
 	got = logd(t, "", "recover", "-yes", damaged)
 	require.Equal(t, 1, got.code)
@@ -291,69 +291,69 @@ func TestRecoverPrefersAWholeSurvivor(t *testing.T) {
 }
 
 func TestOfflineCommandsNameADivergedNode(t *testing.T) {
-	sound, _ := stoppedNode(t)
+	healthy, _ := stoppedNode(t)
 	diverged := filepath.Join(t.TempDir(), "n1")
-	require.NoError(t, os.CopyFS(diverged, os.DirFS(sound)))
+	require.NoError(t, os.CopyFS(diverged, os.DirFS(healthy)))
 	runNode(t, diverged, inspectedCluster, nil, func(r *replica.Replica) { produceTo(t, r, &logv1.Record{Value: []byte("more")}) })
 	require.NoError(t, (&datadir.DivergenceError{Node: "n1", Votes: 2, Voters: 3}).Save(vfs.OS{}, filepath.Join(diverged, raftDir)))
 
 	require.Regexp(t, `Diverged: .*differs from that of 2 of 3 voters`, logd(t, "", "inspect", "list", diverged).stdout)
 	require.Contains(t, logd(t, "", "inspect", "export", diverged).stderr, "has diverged")
-	require.NotContains(t, logd(t, "", "inspect", "export", sound).stderr, "diverged")
-	got := logd(t, "", "recover", "-dry-run", "-compare", diverged, sound)
+	require.NotContains(t, logd(t, "", "inspect", "export", healthy).stderr, "diverged")
+	got := logd(t, "", "recover", "-dry-run", "-compare", diverged, healthy)
 	require.Regexp(t, `\(this one\).*has the most\n.* diverged\n`, got.stdout, got.stderr)
 }
 
 func TestAnInterruptedRecoverIsRepeated(t *testing.T) {
-	home, _ := stoppedNode(t)
-	o, err := openOffline([]string{home})
+	dataDir, _ := stoppedNode(t)
+	o, err := openOffline([]string{dataDir})
 	require.NoError(t, err)
 	plan, err := o.PlanRebuild("22222222-0000-4000-8000-000000000002")
 	require.NoError(t, err)
 	require.NoError(t, o.Close())
-	require.NoError(t, plan.Begin(vfs.OS{}, filepath.Join(home, raftDir)))
+	require.NoError(t, plan.Begin(vfs.OS{}, filepath.Join(dataDir, raftDir)))
 
-	got := logd(t, "", "recover", "-yes", home)
+	got := logd(t, "", "recover", "-yes", dataDir)
 	require.Equal(t, 0, got.code, got.stderr)
 	require.Contains(t, got.stdout, "is cluster "+plan.Cluster)
 }
 
 // The operator trusts the label "has the most". If a survivor with a shorter log gets that label, logd recover loses
 // records without a warning.
-func TestAWholeSurvivorHasTheMostOnlyIfItIsAsLong(t *testing.T) {
+func TestAnIntactSurvivorIsBestOnlyIfItsLogIsAsLong(t *testing.T) {
 	self := inspection{DataDir: "a", Cluster: inspectedCluster, NextStart: inspectedNext{Last: 10, Refused: "a bit"}}
-	for last, says := range map[uint64]string{9: "", 10: "has the most", 11: "has the most"} {
-		whole := inspection{DataDir: "b", Cluster: inspectedCluster, NextStart: inspectedNext{Last: last}}
-		found, _ := compareSurvivors(&datadir.Task{Former: inspectedCluster}, self, []inspection{whole})
-		require.Equal(t, says, found[1].Says, last)
+	for last, wantLabel := range map[uint64]string{9: "", 10: "has the most", 11: "has the most"} {
+		intact := inspection{DataDir: "b", Cluster: inspectedCluster, NextStart: inspectedNext{Last: last}}
+		found, _ := compareSurvivors(&datadir.Task{Former: inspectedCluster}, self, []inspection{intact})
+		require.Equal(t, wantLabel, found[1].Says, last)
 	}
 }
 
 func TestRecoverWarnsOfADamagedSurvivorThatMayBeLonger(t *testing.T) {
 	self := inspection{DataDir: "a", Cluster: inspectedCluster, NextStart: inspectedNext{Last: 10}}
-	for last, says := range map[uint64]string{0: "", 9: "has the most", 10: "has the most", 11: ""} {
+	for last, wantLabel := range map[uint64]string{0: "", 9: "has the most", 10: "has the most", 11: ""} {
 		damaged := inspection{DataDir: "b", Cluster: inspectedCluster, NextStart: inspectedNext{Last: last, Refused: "a bit"}}
 		found, behind := compareSurvivors(&datadir.Task{Former: inspectedCluster}, self, []inspection{damaged})
-		require.Equal(t, says, found[0].Says, last)
-		require.Equal(t, says == "", behind, last)
+		require.Equal(t, wantLabel, found[0].Says, last)
+		require.Equal(t, wantLabel == "", behind, last)
 	}
 }
 
-func TestRecoverAsksAndThenGoesOn(t *testing.T) {
-	home, id := stoppedNode(t)
+func TestRecoverRebuildsOnlyAfterConfirmation(t *testing.T) {
+	dataDir, id := stoppedNode(t)
 	// The listing of another survivor, which has more entries.
 	other := filepath.Join(t.TempDir(), "other.json")
 	d := inspection{DataDir: "/elsewhere", NodeID: "n2.00000002", Cluster: inspectedCluster, NextStart: inspectedNext{Last: 1000, LastTerm: 99}}
 	b, err := json.Marshal(d)
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(other, b, 0o600))
-	before := contents(t, home)
-	got := logd(t, "", "recover", "-dry-run", "-compare", other, home)
+	before := readFiles(t, dataDir)
+	got := logd(t, "", "recover", "-dry-run", "-compare", other, dataDir)
 	require.Equal(t, 0, got.code, got.stderr)
 	require.Regexp(t, `n2.00000002 .*has the most`, got.stdout)
-	got = logd(t, "", "recover", "-dry-run", "-format", "json", "-compare", other, home)
+	got = logd(t, "", "recover", "-dry-run", "-format", "json", "-compare", other, dataDir)
 	require.Equal(t, 0, got.code, got.stderr)
-	var plan rebuildShown
+	var plan rebuildResult
 	require.NoError(t, json.Unmarshal([]byte(got.stdout), &plan))
 	require.Equal(t, []string{"", "has the most"}, []string{plan.Survivors[0].Says, plan.Survivors[1].Says})
 	require.Equal(t, id, plan.NodeID)
@@ -361,20 +361,20 @@ func TestRecoverAsksAndThenGoesOn(t *testing.T) {
 	require.False(t, plan.Recovered)
 	notAListing := filepath.Join(t.TempDir(), "plan.json")
 	require.NoError(t, os.WriteFile(notAListing, []byte(got.stdout), 0o600))
-	require.Contains(t, logd(t, "", "recover", "-dry-run", "-compare", notAListing, home).stderr, "is not the output of")
-	require.Equal(t, 2, logd(t, id+"\n", "recover", "-format", "json", home).code, "-format json cannot ask for confirmation")
-	got = logd(t, "no\n", "recover", "-compare", other, home)
+	require.Contains(t, logd(t, "", "recover", "-dry-run", "-compare", notAListing, dataDir).stderr, "is not the output of")
+	require.Equal(t, 2, logd(t, id+"\n", "recover", "-format", "json", dataDir).code, "-format json cannot ask for confirmation")
+	got = logd(t, "no\n", "recover", "-compare", other, dataDir)
 	require.Equal(t, 1, got.code)
 	require.Contains(t, got.stdout, "Another survivor has more")
 	require.Contains(t, got.stderr, "nothing was changed")
-	require.Equal(t, before, contents(t, home))
+	require.Equal(t, before, readFiles(t, dataDir))
 
-	got = logd(t, id+"\n", "recover", home)
+	got = logd(t, id+"\n", "recover", dataDir)
 	require.Equal(t, 0, got.code, got.stderr)
 	require.Contains(t, got.stdout, "has the most")
 	require.Contains(t, got.stdout, "==> Recovered")
-	require.Equal(t, 0, logd(t, "", "inspect", "verify", home).code)
-	runNode(t, home, "", nil, func(r *replica.Replica) {
+	require.Equal(t, 0, logd(t, "", "inspect", "verify", dataDir).code)
+	runNode(t, dataDir, "", nil, func(r *replica.Replica) {
 		require.NotEqual(t, inspectedCluster, r.View().ClusterID)
 		require.Equal(t, uint64(30), r.Log().Visible())
 	})

@@ -94,8 +94,8 @@ func verifyBackup(env cli.Env, file string, format cli.Format) error {
 		return fmt.Errorf("%s: %w", file, err)
 	}
 	topics := h.Contents(next)
-	unnamed := export.Default(topics)
-	out := verifiedBackup{h.Cluster, unnamed.First, unnamed.Next, time.Unix(0, h.MadeAt).UTC(), savedTopics(topics), savedConsumers(h.Consumers)}
+	defaultTopic := export.Default(topics)
+	out := verifiedBackup{h.Cluster, defaultTopic.First, defaultTopic.Next, time.Unix(0, h.MadeAt).UTC(), savedTopics(topics), savedConsumers(h.Consumers)}
 	err = format.Answer(env.Stdout, out, fmt.Sprintf("==> The backup of %s is complete: %s of cluster %s\n",
 		out.MadeAt.Format(time.RFC3339), contentsText(topics), out.Cluster))
 	if err != nil || format == cli.JSON || h.Topics == nil {

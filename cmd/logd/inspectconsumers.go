@@ -61,7 +61,7 @@ type dumpedMark struct {
 var markActions = [...]string{record.Done: "finish", record.Retry: "retry", record.GiveUp: "give up", record.Skip: "skip below"}
 
 func dumpMark(m *record.Mark, verdict string) dumpedMark {
-	d := dumpedMark{verdict, markActions[m.Action], m.Topic, m.Name, m.Kind(), m.Offset, m.Attempt, timeOf(int64(m.Due) * int64(time.Second))}
+	d := dumpedMark{verdict, markActions[m.Action], m.Topic, m.Name, m.Kind(), m.Offset, m.Attempt, formatUnixNano(int64(m.Due) * int64(time.Second))}
 	if !m.Queue {
 		d.Action = "commit below"
 	}

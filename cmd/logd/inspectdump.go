@@ -130,11 +130,11 @@ type (
 		Key      string           `json:"request_key,omitempty"`
 		Time     string           `json:"time,omitempty"`
 		Bytes    int              `json:"bytes"`
-		Records  []shownRecord    `json:"records,omitempty"`
+		Records  []recordJSON     `json:"records,omitempty"`
 	}
 )
 
-var errEnough = errors.New("enough")
+var errRangeEnd = errors.New("enough")
 
 func (d *dump) run(ctx context.Context, o *offline.Node) error {
 	if d.format == cli.Table {
@@ -143,11 +143,11 @@ func (d *dump) run(ctx context.Context, o *offline.Node) error {
 	before := len(o.Findings())
 	from := d.from
 	if d.byOffset {
-		near, err := o.PositionBefore(d.topic, record.Offset(d.from))
+		position, err := o.PositionBefore(d.topic, record.Offset(d.from))
 		if err != nil {
 			return err
 		}
-		from = uint64(near)
+		from = uint64(position)
 	}
 	err := o.Entries(from, d.byOffset, func(e *offline.Entry) error {
 		if ctx.Err() != nil {
@@ -157,18 +157,18 @@ func (d *dump) run(ctx context.Context, o *offline.Node) error {
 			return nil
 		}
 		if !d.byOffset && e.Index > d.to {
-			return errEnough
+			return errRangeEnd
 		}
-		shown, past := d.shape(e)
+		shown, past := d.convertEntry(e)
 		if past && d.topic == record.DefaultTopic { // any other topic may be recreated later, and start at offset 0 again
-			return errEnough
+			return errRangeEnd
 		}
 		if d.topic != "" && len(shown.Batches)+len(shown.Marks) == 0 {
 			return nil
 		}
 		return d.write(shown)
 	})
-	if errors.Is(err, errEnough) {
+	if errors.Is(err, errRangeEnd) {
 		err = nil
 	}
 	if err != nil {
@@ -180,11 +180,11 @@ func (d *dump) run(ctx context.Context, o *offline.Node) error {
 	return nil
 }
 
-// shape converts an entry for the output. past is true if the entry is beyond the requested
+// convertEntry converts an entry for the output. past is true if the entry is beyond the requested
 // offsets.
-func (d *dump) shape(e *offline.Entry) (_ *dumpedEntry, past bool) {
+func (d *dump) convertEntry(e *offline.Entry) (_ *dumpedEntry, past bool) {
 	s := &dumpedEntry{
-		Index: e.Index, Term: e.Term, Type: e.What, Time: timeOf(e.AppendedAt), Commit: e.Commit,
+		Index: e.Index, Term: e.Term, Type: e.What, Time: formatUnixNano(e.AppendedAt), Commit: e.Commit,
 		Segment: base(e.Segment), Place: e.Place, Bytes: len(e.Data), CRC: fmt.Sprintf("%08x", e.PayloadCRC),
 		Says: e.Control, Servers: peerNames(e.Servers),
 	}
@@ -196,12 +196,12 @@ func (d *dump) shape(e *offline.Entry) (_ *dumpedEntry, past bool) {
 		if d.topic != "" && b.Topic != d.topic {
 			continue
 		}
-		has := b.Verdict == offline.VerdictAccepted
-		if d.byOffset && (!has || b.FirstOffset+record.Offset(b.Count) <= record.Offset(d.from) || b.FirstOffset > record.Offset(d.to)) {
-			past = past || has && b.FirstOffset > record.Offset(d.to)
+		accepted := b.Verdict == offline.VerdictAccepted
+		if d.byOffset && (!accepted || b.FirstOffset+record.Offset(b.Count) <= record.Offset(d.from) || b.FirstOffset > record.Offset(d.to)) {
+			past = past || accepted && b.FirstOffset > record.Offset(d.to)
 			continue
 		}
-		s.Batches = append(s.Batches, d.batch(b))
+		s.Batches = append(s.Batches, d.convertBatch(b))
 	}
 	for _, m := range e.Marks {
 		if !d.byOffset && (d.topic == "" || m.Topic == d.topic) {
@@ -211,9 +211,9 @@ func (d *dump) shape(e *offline.Entry) (_ *dumpedEntry, past bool) {
 	return s, past && len(s.Batches) == 0
 }
 
-func (d *dump) batch(b *offline.Batch) dumpedBatch {
+func (d *dump) convertBatch(b *offline.Batch) dumpedBatch {
 	s := dumpedBatch{
-		Verdict: b.Verdict, Topic: b.Topic, Count: b.Count, Epoch: b.Epoch, Sequence: b.FirstSeq, Time: timeOf(b.Timestamp), Bytes: len(b.Records),
+		Verdict: b.Verdict, Topic: b.Topic, Count: b.Count, Epoch: b.Epoch, Sequence: b.FirstSeq, Time: formatUnixNano(b.Timestamp), Bytes: len(b.Records),
 	}
 	if b.Producer != [16]byte{} {
 		s.Producer = hex.EncodeToString(b.Producer[:])
@@ -246,7 +246,7 @@ func (d *dump) batch(b *offline.Batch) dumpedBatch {
 			r.Value = rec
 		}
 		r.Offset = uint64(b.FirstOffset) + i
-		s.Records = append(s.Records, shown(&r))
+		s.Records = append(s.Records, newRecordJSON(&r))
 		rest = after
 	}
 	return s
@@ -261,10 +261,10 @@ func (d *dump) write(e *dumpedEntry) error {
 		_, err = d.out.Write(append(line, '\n'))
 		return err
 	}
-	says := strings.TrimSpace(strings.Join([]string{e.Says, strings.Join(e.Servers, ", "), e.Error}, " "))
+	detail := strings.TrimSpace(strings.Join([]string{e.Says, strings.Join(e.Servers, ", "), e.Error}, " "))
 	fmt.Fprintf(d.out, "%-10d %-6d %-14s %-30s %-10d %-9d %-8s %s@%d\n", e.Index, e.Term, e.Type, e.Time, e.Commit, e.Bytes, e.CRC, e.Segment, e.Place)
-	if says != "" {
-		fmt.Fprintf(d.out, "    %s\n", says)
+	if detail != "" {
+		fmt.Fprintf(d.out, "    %s\n", detail)
 	}
 	for i := range e.Batches {
 		b := &e.Batches[i]

@@ -49,10 +49,10 @@ inspect export -topic orders -from 1000 -to 2000 /var/lib/logd/data | zstd >part
 func inspectExport(ctx context.Context, env cli.Env, o *offline.Node, file string, s offline.Selection) error {
 	var x offline.Exported
 	err := cli.MakeFile(env, file, func(w io.Writer) (err error) {
-		meter := showEntries(env, "exporting")
+		meter := showEntryProgress(env, "exporting")
 		defer meter.Stop()
 		x, err = o.Export(w, s, func(index, last uint64) error {
-			meter.at(index, last)
+			meter.set(index, last)
 			return context.Cause(ctx)
 		})
 		return err

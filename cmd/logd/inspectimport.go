@@ -82,22 +82,22 @@ func inspectImport(ctx context.Context, env cli.Env, file string, im offline.Imp
 			return err
 		}
 	}
-	var at atomic.Uint64
-	progress := cli.ShowProgress(env, func() string { return fmt.Sprintf("importing: %d records", at.Load()) })
+	var imported atomic.Uint64
+	progress := cli.ShowProgress(env, func() string { return fmt.Sprintf("importing: %d records", imported.Load()) })
 	im.Progress = func(records uint64) error {
-		at.Store(records)
+		imported.Store(records)
 		return context.Cause(ctx)
 	}
-	made, err := im.Run(in)
+	result, err := im.Run(in)
 	progress.Stop()
 	if err != nil {
 		return err
 	}
-	warnOfExpired(env.Stderr, made.Expired)
-	unnamed := export.Default(made.Topics)
+	warnOfExpired(env.Stderr, result.Expired)
+	defaultTopic := export.Default(result.Topics)
 	s := importResult{
-		DataDir: im.Home, NodeID: made.NodeID, Cluster: im.Cluster, First: unnamed.First, Next: unnamed.Next,
-		Topics: savedTopics(made.Topics), Consumers: savedConsumers(made.Consumers),
+		DataDir: im.Home, NodeID: result.NodeID, Cluster: im.Cluster, First: defaultTopic.First, Next: defaultTopic.Next,
+		Topics: savedTopics(result.Topics), Consumers: savedConsumers(result.Consumers),
 	}
 	if format == cli.JSON {
 		return cli.WriteJSON(env.Stdout, s)
@@ -106,7 +106,7 @@ func inspectImport(ctx context.Context, env cli.Env, file string, im offline.Imp
 		{Name: "Data Dir", Value: s.DataDir},
 		{Name: "Node", Value: s.NodeID},
 		{Name: "Cluster", Value: s.Cluster + " (new)"},
-		{Name: "Records", Value: strings.TrimPrefix(contentsText(made.Topics), "the records ")},
+		{Name: "Records", Value: strings.TrimPrefix(contentsText(result.Topics), "the records ")},
 	}
 	if n := len(s.Consumers); n > 0 {
 		facts = append(facts, cli.Fact{Name: "Cursors and Queues", Value: fmt.Sprint(n)})

@@ -43,8 +43,8 @@ func inspectList(env cli.Env, o *offline.Node, dir string, format cli.Format) er
 	if err != nil {
 		return err
 	}
-	d := listing(dir, o, next)
-	d.Damage = damages(&offline.Verdict{Findings: o.Findings(), Next: next})
+	d := newInspection(dir, o, next)
+	d.Damage = listDamage(&offline.Verdict{Findings: o.Findings(), Next: next})
 	if format == cli.JSON {
 		err = cli.WriteJSON(env.Stdout, d)
 	} else {

@@ -56,10 +56,10 @@ type verifyResult struct {
 
 // verify runs o.Verify, and shows its progress.
 func verify(ctx context.Context, env cli.Env, o *offline.Node) (*offline.Verdict, error) {
-	meter := showEntries(env, "verifying")
+	meter := showEntryProgress(env, "verifying")
 	defer meter.Stop()
 	return o.Verify(func(index, last uint64) error {
-		meter.at(index, last)
+		meter.set(index, last)
 		return context.Cause(ctx)
 	})
 }
@@ -69,7 +69,7 @@ func inspectVerify(ctx context.Context, env cli.Env, o *offline.Node, format cli
 	if err != nil {
 		return err
 	}
-	out := verifyResult{Entries: v.Entries, Records: v.Records, Bytes: v.Bytes, Warning: v.Doubt, Damage: damages(v)}
+	out := verifyResult{Entries: v.Entries, Records: v.Records, Bytes: v.Bytes, Warning: v.Doubt, Damage: listDamage(v)}
 	if v.Next.Refused != nil {
 		out.Refused = v.Next.Refused.Error()
 	}
@@ -97,15 +97,15 @@ type entryMeter struct {
 	index, last atomic.Uint64
 }
 
-func showEntries(env cli.Env, doing string) *entryMeter {
+func showEntryProgress(env cli.Env, label string) *entryMeter {
 	m := &entryMeter{}
 	m.Progress = cli.ShowProgress(env, func() string {
-		return fmt.Sprintf("%s: entry %d of %d", doing, m.index.Load(), m.last.Load())
+		return fmt.Sprintf("%s: entry %d of %d", label, m.index.Load(), m.last.Load())
 	})
 	return m
 }
 
-func (m *entryMeter) at(index, last uint64) {
+func (m *entryMeter) set(index, last uint64) {
 	m.index.Store(index)
 	m.last.Store(last)
 }

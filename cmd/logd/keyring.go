@@ -14,16 +14,16 @@ import (
 	"github.com/logd-io/logd/pkg/membership"
 )
 
-// needs is the last paragraph in the help of every keyring command.
-const needs = `It asks a node, which asks all members of gossip. Use any node, but make only one change at a
+// keyringHelpFooter is the last paragraph in the help of every keyring command.
+const keyringHelpFooter = `It asks a node, which asks all members of gossip. Use any node, but make only one change at a
 time. The command needs a certificate of role admin.`
 
-// keyring returns the action of a command that makes one call and then shows the keys.
-func keyring(fs *flag.FlagSet, env cli.Env, args int, call func(context.Context, nodev1.NodeClient, []string) (*nodev1.Keyring, error)) cli.Action {
+// keyringAction returns the action of a command that makes one call and then shows the keys.
+func keyringAction(fs *flag.FlagSet, env cli.Env, argCount int, call func(context.Context, nodev1.NodeClient, []string) (*nodev1.Keyring, error)) cli.Action {
 	connect := cli.ConnectFlags(fs, env, cli.Node)
 	format := cli.FormatFlag(fs)
 	return func(ctx context.Context, given []string) error {
-		if len(given) != args {
+		if len(given) != argCount {
 			return cli.Usagef("give exactly one argument")
 		}
 		ctx, cancel := context.WithTimeout(ctx, connect.Timeout)
@@ -41,8 +41,8 @@ func keyring(fs *flag.FlagSet, env cli.Env, args int, call func(context.Context,
 	}
 }
 
-// shownKey is a gossip key as -format json writes it.
-type shownKey struct {
+// keyJSON is a gossip key as -format json writes it.
+type keyJSON struct {
 	ID      string `json:"id"`
 	Has     uint32 `json:"members_with_key"`   // members that accept it
 	Speaks  uint32 `json:"members_encrypting"` // members that encrypt with it
@@ -50,16 +50,16 @@ type shownKey struct {
 }
 
 func showKeyring(w io.Writer, ring *nodev1.Keyring, format cli.Format) error {
-	shown := make([]shownKey, 0, len(ring.GetKeys()))
+	shown := make([]keyJSON, 0, len(ring.GetKeys()))
 	for _, k := range ring.GetKeys() {
-		shown = append(shown, shownKey{ID: k.GetId(), Has: k.GetHas(), Speaks: k.GetSpeaks(), Members: ring.GetMembers()})
+		shown = append(shown, keyJSON{ID: k.GetId(), Has: k.GetHas(), Speaks: k.GetSpeaks(), Members: ring.GetMembers()})
 	}
 	if format == cli.JSON {
 		return cli.WriteJSON(w, shown)
 	}
 	rows := cli.NewRows("KEY", "MEMBERS WITH IT", "MEMBERS ENCRYPTING WITH IT")
 	for _, k := range shown {
-		rows.Add(k.ID, of(k.Has, k.Members), of(k.Speaks, k.Members))
+		rows.Add(k.ID, formatFraction(k.Has, k.Members), formatFraction(k.Speaks, k.Members))
 	}
 	if err := rows.Write(w); err != nil {
 		return err
@@ -77,7 +77,7 @@ func showKeyring(w io.Writer, ring *nodev1.Keyring, format cli.Format) error {
 	return nil
 }
 
-func of(n, all uint32) string { return fmt.Sprintf("%d of %d", n, all) }
+func formatFraction(n, all uint32) string { return fmt.Sprintf("%d of %d", n, all) }
 
 func keyringListCommand() cli.Command {
 	return cli.Command{
@@ -85,10 +85,10 @@ func keyringListCommand() cli.Command {
 		Synopsis: "List the gossip keys that the members have",
 		Long: `Shows the id of each gossip key, how many members have the key and how many encrypt with it.
 The id is the beginning of the key's SHA-256; the command never shows the key itself.
-` + needs,
+` + keyringHelpFooter,
 		Examples: "keyring list -address node1:8400",
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
-			return keyring(fs, env, 0, func(ctx context.Context, c nodev1.NodeClient, _ []string) (*nodev1.Keyring, error) {
+			return keyringAction(fs, env, 0, func(ctx context.Context, c nodev1.NodeClient, _ []string) (*nodev1.Keyring, error) {
 				return c.ListKeys(ctx, &nodev1.ListKeysRequest{})
 			})
 		},
@@ -106,10 +106,10 @@ get the key, run the command again.
 
 Nodes save the key in their data directory. A proxy saves nothing: add the new key to its
 key_file before you restart it.
-` + needs,
+` + keyringHelpFooter,
 		Examples: "keyring install -address node1:8400 new.key",
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
-			return keyring(fs, env, 1, func(ctx context.Context, c nodev1.NodeClient, args []string) (*nodev1.Keyring, error) {
+			return keyringAction(fs, env, 1, func(ctx context.Context, c nodev1.NodeClient, args []string) (*nodev1.Keyring, error) {
 				key, err := readGossipKey(env, args[0])
 				if err != nil {
 					return nil, err
@@ -130,8 +130,8 @@ func readGossipKey(env cli.Env, file string) ([]byte, error) {
 		defer f.Close()
 		in = f
 	}
-	const most = 4 << 10 // far more than a key
-	text, err := io.ReadAll(io.LimitReader(in, most))
+	const maxBytes = 4 << 10 // far more than a key
+	text, err := io.ReadAll(io.LimitReader(in, maxBytes))
 	if err != nil {
 		return nil, err
 	}
@@ -160,10 +160,10 @@ func gossipKeyID(env cli.Env, arg string) (string, error) {
 
 const forceUsage = "continue although storage nodes are down; before you start those, put the keys into their configuration and remove gossip.keyring"
 
-// changeKey adds -force, and returns the action of a command whose argument is a key's file or id.
-func changeKey(fs *flag.FlagSet, env cli.Env, call func(_ context.Context, _ nodev1.NodeClient, id string, force bool) (*nodev1.Keyring, error)) cli.Action {
+// changeKeyAction adds -force, and returns the action of a command whose argument is a key's file or id.
+func changeKeyAction(fs *flag.FlagSet, env cli.Env, call func(_ context.Context, _ nodev1.NodeClient, id string, force bool) (*nodev1.Keyring, error)) cli.Action {
 	force := fs.Bool("force", false, forceUsage)
-	return keyring(fs, env, 1, func(ctx context.Context, c nodev1.NodeClient, args []string) (*nodev1.Keyring, error) {
+	return keyringAction(fs, env, 1, func(ctx context.Context, c nodev1.NodeClient, args []string) (*nodev1.Keyring, error) {
 		id, err := gossipKeyID(env, args[0])
 		if err != nil {
 			return nil, err
@@ -180,10 +180,10 @@ func keyringUseCommand() cli.Command {
 		Long: `Makes all members encrypt with a key, which you give as a file or as the id that 'logd keyring
 list' shows. The command fails if a live member, which may be a proxy, does not have the key,
 or if a node is down.
-` + needs,
+` + keyringHelpFooter,
 		Examples: "keyring use -address node1:8400 new.key",
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
-			return changeKey(fs, env, func(ctx context.Context, c nodev1.NodeClient, id string, force bool) (*nodev1.Keyring, error) {
+			return changeKeyAction(fs, env, func(ctx context.Context, c nodev1.NodeClient, id string, force bool) (*nodev1.Keyring, error) {
 				return c.UseKey(ctx, &nodev1.UseKeyRequest{Id: id, Force: force})
 			})
 		},
@@ -198,10 +198,10 @@ func keyringRemoveCommand() cli.Command {
 		Long: `Removes a key on all members. Give it as a file or as the id that 'logd keyring list' shows.
 The command fails if a member still encrypts with the key, or if a node is down. A process
 that has no other key loses its connection to gossip.
-` + needs,
+` + keyringHelpFooter,
 		Examples: "keyring remove -address node1:8400 old.key",
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
-			return changeKey(fs, env, func(ctx context.Context, c nodev1.NodeClient, id string, force bool) (*nodev1.Keyring, error) {
+			return changeKeyAction(fs, env, func(ctx context.Context, c nodev1.NodeClient, id string, force bool) (*nodev1.Keyring, error) {
 				return c.RemoveKey(ctx, &nodev1.RemoveKeyRequest{Id: id, Force: force})
 			})
 		},

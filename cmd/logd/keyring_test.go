@@ -20,21 +20,21 @@ func TestKeyringIsShown(t *testing.T) {
 		require.NoError(t, showKeyring(&out, r, cli.Table))
 		return out.String()
 	}
-	whole := &nodev1.Keyring{Members: 4, Answered: 4, Keys: []*nodev1.GossipKey{{Id: "0123456789ab", Has: 4, Speaks: 4}}}
-	require.Regexp(t, `^KEY .*\n0123456789ab +4 of 4 +4 of 4\n$`, show(whole))
+	settled := &nodev1.Keyring{Members: 4, Answered: 4, Keys: []*nodev1.GossipKey{{Id: "0123456789ab", Has: 4, Speaks: 4}}}
+	require.Regexp(t, `^KEY .*\n0123456789ab +4 of 4 +4 of 4\n$`, show(settled))
 	var out bytes.Buffer
-	require.NoError(t, showKeyring(&out, whole, cli.JSON))
+	require.NoError(t, showKeyring(&out, settled, cli.JSON))
 	require.JSONEq(t, `[{"id": "0123456789ab", "members_with_key": 4, "members_encrypting": 4, "members": 4}]`, out.String())
-	amid := &nodev1.Keyring{
+	rotating := &nodev1.Keyring{
 		Members: 4, Answered: 3, Down: []string{"node3.1a2b3c4d"},
 		Keys: []*nodev1.GossipKey{{Id: "0123456789ab", Has: 3, Speaks: 3}, {Id: "ba9876543210", Has: 2}},
 	}
 	for _, part := range []string{"1 of 4 members have not answered", "These nodes are down and keep their old keys: node3.1a2b3c4d", "a proxy starts with those of its"} {
-		require.Contains(t, show(amid), part)
+		require.Contains(t, show(rotating), part)
 	}
 }
 
-func TestGossipKeysAreNamed(t *testing.T) {
+func TestGossipKeyIDAcceptsAnIDAFileOrStdin(t *testing.T) {
 	text := membership.GenerateKey()
 	key, err := membership.ParseKey(text)
 	require.NoError(t, err)

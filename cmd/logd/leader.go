@@ -15,7 +15,7 @@ import (
 // client for the leader. If there is no leader, or the leader has changed meanwhile, it tries again until
 // connect.Timeout has passed.
 func onLeader(ctx context.Context, connect *cli.Connect, do func(context.Context, *nodev1.ClusterView, nodev1.NodeClient) error) error {
-	return connect.UntilLed(ctx, func(ctx context.Context) error {
+	return connect.RetryWhileNotLeader(ctx, func(ctx context.Context) error {
 		view, err := clusterView(ctx, connect)
 		if err != nil {
 			return err

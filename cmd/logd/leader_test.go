@@ -15,13 +15,13 @@ import (
 // leaderlessNode is a node of a cluster without a leader, which answers once and then no more.
 type leaderlessNode struct {
 	nodev1.UnimplementedNodeServer
-	asked atomic.Bool
-	early bool // the node notices the deadline before the client does
+	asked        atomic.Bool
+	expiresFirst bool // the node notices the deadline before the client does
 }
 
 func (l *leaderlessNode) WatchCluster(_ *nodev1.WatchClusterRequest, stream nodev1.Node_WatchClusterServer) error {
 	if l.asked.Swap(true) {
-		if l.early {
+		if l.expiresFirst {
 			return status.FromContextError(context.DeadlineExceeded).Err()
 		}
 		<-stream.Context().Done()
@@ -32,9 +32,9 @@ func (l *leaderlessNode) WatchCluster(_ *nodev1.WatchClusterRequest, stream node
 
 // A command that needs the leader reports that there is none, even if its timeout passes during a call.
 func TestACommandWithoutALeader(t *testing.T) {
-	for _, early := range []bool{false, true} {
-		inTime(t, func(timeout time.Duration) bool {
-			addr := serve(t, func(s *grpc.Server) { nodev1.RegisterNodeServer(s, &leaderlessNode{early: early}) })
+	for _, expiresFirst := range []bool{false, true} {
+		withGrowingTimeout(t, func(timeout time.Duration) bool {
+			addr := serve(t, func(s *grpc.Server) { nodev1.RegisterNodeServer(s, &leaderlessNode{expiresFirst: expiresFirst}) })
 			got := logd(t, "", "operator", "raft", "remove-peer", "-address", addr, "-timeout", timeout.String(), "n2.00000002")
 			return failsWith(t, got, "n1.00000001 knows no leader; a majority of the nodes must be up")
 		})

@@ -30,9 +30,9 @@ On a terminal, it names the node and waits 5 seconds, unless you set -address or
 			format := cli.FormatFlag(fs)
 			yes := fs.Bool("yes", false, "skip the pause in which you can cancel")
 			return func(ctx context.Context, _ []string) error {
-				meant := *yes || !env.Interactive
-				fs.Visit(func(f *flag.Flag) { meant = meant || f.Name == "address" })
-				if !meant {
+				confirmed := *yes || !env.Interactive
+				fs.Visit(func(f *flag.Flag) { confirmed = confirmed || f.Name == "address" })
+				if !confirmed {
 					if err := announceLeave(ctx, env, connect); err != nil {
 						return err
 					}
@@ -53,9 +53,9 @@ const leaveDelay = 5 * time.Second
 // announceLeave names the node at the default address and gives the user time to interrupt. It
 // does not ask a question, since a script on a terminal would wait forever.
 func announceLeave(ctx context.Context, env cli.Env, connect *cli.Connect) error {
-	asking, cancel := context.WithTimeout(ctx, connect.Timeout)
+	callCtx, cancel := context.WithTimeout(ctx, connect.Timeout)
 	defer cancel()
-	view, err := clusterView(asking, connect)
+	view, err := clusterView(callCtx, connect)
 	if err != nil {
 		return err
 	}
@@ -72,14 +72,14 @@ func leave(ctx context.Context, env cli.Env, connect *cli.Connect, format cli.Fo
 		if err := checkInConfiguration(view, id); err != nil {
 			return err
 		}
-		voters, votes := 0, false
+		voters, isVoter := 0, false
 		for _, p := range view.GetPeers() {
 			if p.GetVoter() {
 				voters++
-				votes = votes || p.GetId() == id
+				isVoter = isVoter || p.GetId() == id
 			}
 		}
-		if votes && voters == 1 {
+		if isVoter && voters == 1 {
 			return fmt.Errorf("%s is the only voter: without it there is no cluster", id)
 		}
 		if view.GetLeaderId() == id {

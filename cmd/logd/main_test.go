@@ -25,7 +25,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	if os.Getenv(asProgram) != "" {
+	if os.Getenv(runAsProgramEnv) != "" {
 		main()
 	}
 	// A probe of memberlist outlives Shutdown while it waits for an answer.
@@ -49,9 +49,9 @@ func logdIn(t *testing.T, environ []string, stdin string, args ...string) result
 	return result{code, stdout, stderr}
 }
 
-// inTime calls the function with a timeout that doubles each time, until the function returns true. On a busy machine, a
-// short timeout may expire at an earlier step than the one under test.
-func inTime(t *testing.T, try func(timeout time.Duration) bool) {
+// withGrowingTimeout calls the function with a timeout that doubles each time, until the function returns true. On a
+// busy machine, a short timeout may expire at an earlier step than the one under test.
+func withGrowingTimeout(t *testing.T, try func(timeout time.Duration) bool) {
 	t.Helper()
 	for timeout := 300 * time.Millisecond; !try(timeout); timeout *= 2 {
 		require.Less(t, timeout, 5*time.Second, "no attempt has succeeded")
@@ -183,8 +183,8 @@ tls {
 // validate reports every problem that would end a node at its start, all at once and with their locations.
 func TestValidateOpensTheConfiguredFiles(t *testing.T) {
 	ca := tlstest.NewCA(t, "prod")
-	own, client, others := ca.Files(t, tlsconf.RoleStorage, "n1"), ca.Files(t, tlsconf.RoleClient, "alice"), tlstest.NewCA(t, "prod").Files(t, tlsconf.RoleStorage, "n1")
-	old := ca.Sign(t, &x509.Certificate{
+	nodeCert, client, foreignCert := ca.Files(t, tlsconf.RoleStorage, "n1"), ca.Files(t, tlsconf.RoleClient, "alice"), tlstest.NewCA(t, "prod").Files(t, tlsconf.RoleStorage, "n1")
+	expiredCert := ca.Sign(t, &x509.Certificate{
 		URIs:      []*url.URL{{Scheme: "spiffe", Host: "prod", Path: "/storage/n1"}},
 		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(-time.Minute),
 	})
@@ -212,40 +212,40 @@ acl {
 `, gossip, files.CA, files.Cert, files.Key, policy)+more, 0o600)
 	}
 	valid := result{0, "Configuration is valid!\n", ""}
-	require.Equal(t, valid, logd(t, "", "validate", config(own, "")))
-	for what, c := range map[string]struct {
+	require.Equal(t, valid, logd(t, "", "validate", config(nodeCert, "")))
+	for name, c := range map[string]struct {
 		files tlsconf.Files
 		more  string
 		want  []string
 	}{
-		"no such files": {tlsconf.Files{CA: own.CA, Cert: dir + "/none.pem", Key: dir + "/none-key.pem"}, "", []string{
+		"no such files": {tlsconf.Files{CA: nodeCert.CA, Cert: dir + "/none.pem", Key: dir + "/none-key.pem"}, "", []string{
 			"Invalid tls.cert_file", "n.hcl line 6", dir + "/none.pem: read certificate file: no such file or directory; put it there, or change the setting",
 			"Invalid tls.key_file", "n.hcl line 7", dir + "/none-key.pem: read key file: no such file or directory",
 		}},
-		"another's key":      {tlsconf.Files{CA: own.CA, Cert: own.Cert, Key: client.Key}, "", []string{"Invalid tls.cert_file", "with key file " + client.Key + ": tls: private key does not match public key"}},
-		"no certificate":     {tlsconf.Files{CA: policy, Cert: own.Cert, Key: own.Key}, "", []string{"Invalid tls.ca_file", "n.hcl line 5", policy + ": holds no CA certificate"}},
-		"another CA":         {tlsconf.Files{CA: own.CA, Cert: others.Cert, Key: others.Key}, "", []string{"Invalid tls.cert_file", "against CA file " + own.CA, "signed by unknown authority"}},
-		"another role":       {client, "", []string{"Invalid tls.cert_file", "is the certificate of alice, with role client; role storage is needed here (logd tls cert create -role storage)"}},
-		"expired":            {old, "", []string{"Invalid tls.cert_file", "has expired", "make another (logd tls cert create)"}},
-		"names it has not":   {own, "name = \"n2\"\ncluster = \"test\"", []string{"Invalid name", "n.hcl line 12", `is the certificate of "n1"`, "Invalid cluster", "n.hcl line 13", `of cluster "prod"`}},
-		"an acl with typos":  {own, "", []string{"Invalid acl.policy", "n.hcl line 10", policy + `:2: action "comsume": one of produce, consume, admin, join, impersonate`}},
-		"an open gossip key": {own, "", []string{"Invalid gossip_key_file", "n.hcl line 3", gossip + " has mode -rw-rw-rw-"}},
+		"the key of another certificate": {tlsconf.Files{CA: nodeCert.CA, Cert: nodeCert.Cert, Key: client.Key}, "", []string{"Invalid tls.cert_file", "with key file " + client.Key + ": tls: private key does not match public key"}},
+		"no certificate":                 {tlsconf.Files{CA: policy, Cert: nodeCert.Cert, Key: nodeCert.Key}, "", []string{"Invalid tls.ca_file", "n.hcl line 5", policy + ": holds no CA certificate"}},
+		"another CA":                     {tlsconf.Files{CA: nodeCert.CA, Cert: foreignCert.Cert, Key: foreignCert.Key}, "", []string{"Invalid tls.cert_file", "against CA file " + nodeCert.CA, "signed by unknown authority"}},
+		"another role":                   {client, "", []string{"Invalid tls.cert_file", "is the certificate of alice, with role client; role storage is needed here (logd tls cert create -role storage)"}},
+		"expired":                        {expiredCert, "", []string{"Invalid tls.cert_file", "has expired", "make another (logd tls cert create)"}},
+		"a wrong name and cluster":       {nodeCert, "name = \"n2\"\ncluster = \"test\"", []string{"Invalid name", "n.hcl line 12", `is the certificate of "n1"`, "Invalid cluster", "n.hcl line 13", `of cluster "prod"`}},
+		"an acl with typos":              {nodeCert, "", []string{"Invalid acl.policy", "n.hcl line 10", policy + `:2: action "comsume": one of produce, consume, admin, join, impersonate`}},
+		"a world-writable gossip key":    {nodeCert, "", []string{"Invalid gossip_key_file", "n.hcl line 3", gossip + " has mode -rw-rw-rw-"}},
 	} {
-		t.Run(what, func(t *testing.T) {
-			switch what {
+		t.Run(name, func(t *testing.T) {
+			switch name {
 			case "an acl with typos":
 				write("policy.csv", "p, root, *, produce\np, root, *, comsume\n", 0o600)
 				defer write("policy.csv", "p, n1, *, join\n", 0o600)
-			case "an open gossip key":
+			case "a world-writable gossip key":
 				require.NoError(t, os.Chmod(gossip, 0o666))
 				defer func() { require.NoError(t, os.Chmod(gossip, 0o600)) }()
 			}
 			file := config(c.files, c.more)
 			got := logd(t, "", "validate", file)
 			require.Equal(t, 1, got.code)
-			said := strings.Join(strings.Fields(got.stderr), " ") // the output is wrapped
+			stderr := strings.Join(strings.Fields(got.stderr), " ") // the output is wrapped
 			for _, want := range c.want {
-				require.Contains(t, said, want)
+				require.Contains(t, stderr, want)
 			}
 			require.Equal(t, valid, logd(t, "", "validate", "-no-files", file))
 		})
@@ -254,7 +254,7 @@ acl {
 	// All problems are reported at once, also in the output for programs.
 	require.NoError(t, os.Remove(policy))
 	require.NoError(t, os.Remove(gossip))
-	file := config(tlsconf.Files{CA: dir + "/ca.pem", Cert: own.Cert, Key: client.Key}, "")
+	file := config(tlsconf.Files{CA: dir + "/ca.pem", Cert: nodeCert.Cert, Key: client.Key}, "")
 	got := logd(t, "", "validate", "-format", "json", file)
 	require.Equal(t, 1, got.code)
 	var verdict struct {
@@ -275,7 +275,7 @@ acl {
 func TestValidateReadsTheEnvironment(t *testing.T) {
 	shipped := filepath.Join("..", "..", "deploy", "k8s", "base", "logd.hcl")
 	environ := []string{"LOGD_TLS_CERT_FILE=/tls/n.pem", "LOGD_TLS_KEY_FILE=/tls/n-key.pem"}
-	require.Equal(t, 1, logd(t, "", "validate", "-no-files", shipped).code, "it leaves the certificate to the environment")
+	require.Equal(t, 1, logd(t, "", "validate", "-no-files", shipped).code, "the file relies on the environment for the certificate")
 	require.Equal(t, result{0, "Configuration is valid!\n", ""}, logdIn(t, environ, "", "validate", "-no-files", shipped))
 	got := logdIn(t, append(environ, "LOGD_DRAIN_TIMEOUT=soon"), "", "validate", shipped)
 	require.Equal(t, 1, got.code)
@@ -312,7 +312,7 @@ func TestVersion(t *testing.T) {
 	require.Contains(t, logd(t, "", "version", "-format", "json").stdout, `"version": "1.2.3"`)
 }
 
-// Every command explains itself.
+// Every command has a help text.
 func TestHelp(t *testing.T) {
 	for _, c := range commands(telemetry.Build{}) {
 		for _, flag := range []string{"-h", "--help"} {

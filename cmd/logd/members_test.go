@@ -28,14 +28,14 @@ func TestServers(t *testing.T) {
 		logd(t, "", "servers", "-address", addr, "-format", "json").stdout)
 }
 
-// member is a fake node that serves a fixed cluster view and fixed statistics.
-type member struct {
+// fakeNode is a fake node that serves a fixed cluster view and fixed statistics.
+type fakeNode struct {
 	nodev1.UnimplementedNodeServer
 	view  *nodev1.ClusterView
 	stats *nodev1.StatsResponse
 }
 
-func (m *member) WatchCluster(_ *nodev1.WatchClusterRequest, stream nodev1.Node_WatchClusterServer) error {
+func (m *fakeNode) WatchCluster(_ *nodev1.WatchClusterRequest, stream nodev1.Node_WatchClusterServer) error {
 	if err := stream.Send(m.view); err != nil {
 		return err
 	}
@@ -43,7 +43,7 @@ func (m *member) WatchCluster(_ *nodev1.WatchClusterRequest, stream nodev1.Node_
 	return nil
 }
 
-func (m *member) Stats(context.Context, *nodev1.StatsRequest) (*nodev1.StatsResponse, error) {
+func (m *fakeNode) Stats(context.Context, *nodev1.StatsRequest) (*nodev1.StatsResponse, error) {
 	return m.stats, nil
 }
 
@@ -52,18 +52,18 @@ func TestMembersAndPeers(t *testing.T) {
 	view := &nodev1.ClusterView{LeaderId: "n1.00000001"}
 	start := func(name, id, state string, commit uint64) string {
 		conf := ca.Source(t, tlsconf.RoleStorage, name).Server([]string{tlsconf.ALPNgRPC}, tlsconf.RoleAdmin)
-		m := &member{view: view, stats: &nodev1.StatsResponse{
+		m := &fakeNode{view: view, stats: &nodev1.StatsResponse{
 			NodeId: id, State: state, CommitIndex: commit, Visible: commit * 10, Ready: true, Version: "1.2.3",
 		}}
 		return serve(t, func(srv *grpc.Server) { nodev1.RegisterNodeServer(srv, m) }, grpc.Creds(credentials.NewTLS(conf)))
 	}
 	first := start("n1", "n1.00000001", "leader", 100)
 	second := start("n2", "n2.00000002", "follower", 99)
-	gone := testutil.UnusedAddr(t)
+	deadAddr := testutil.UnusedAddr(t)
 	view.Peers = []*nodev1.Peer{
 		{Id: "n1.00000001", RpcAddr: first, Voter: true},
 		{Id: "n2.00000002", RpcAddr: second, Voter: true},
-		{Id: "n3.00000003", RpcAddr: gone},
+		{Id: "n3.00000003", RpcAddr: deadAddr},
 		{Id: "n4.00000004"},
 		{Id: "n5.00000005", RpcAddr: second},
 	}
@@ -83,14 +83,14 @@ func TestMembersAndPeers(t *testing.T) {
 		{"ID", "ADDRESS", "STATE", "VOTER", "READY", "NEXT", "OFFSET", "VERSION"},
 		{"n1.00000001", first, "leader", "true", "true", "1000", "1.2.3"},
 		{"n2.00000002", second, "follower", "true", "true", "990", "1.2.3"},
-		{"n3.00000003", gone, "unreachable", "false", "-", "-", "-"},
+		{"n3.00000003", deadAddr, "unreachable", "false", "-", "-", "-"},
 		{"n4.00000004", "-", "unreachable", "false", "-", "-", "-"},
 		{"n5.00000005", second, "unreachable", "false", "-", "-", "-"},
 	}, rows("members"))
 	require.Equal(t, [][]string{
 		{"n1.00000001", first, "leader", "true", "100", "-"},
 		{"n2.00000002", second, "follower", "true", "99", "1", "commit"},
-		{"n3.00000003", gone, "unreachable", "false", "-", "-"},
+		{"n3.00000003", deadAddr, "unreachable", "false", "-", "-"},
 	}, rows("operator", "raft", "list-peers")[1:4])
 
 	got := logd(t, "", append([]string{"members", "-format=json"}, flags...)...)
@@ -112,68 +112,68 @@ func TestMembersAndPeers(t *testing.T) {
 // A node that lost its data has another id, and the cluster waits for the old one. Every command that
 // shows nodes reports this, with the command to type.
 func TestANodeThatIsBackWithoutItsData(t *testing.T) {
-	const was, is, todo = "n2.00000002", "n2.aaaaaaaa", "logd operator raft remove-peer n2.00000002 -address "
+	const oldID, newID, advice = "n2.00000002", "n2.aaaaaaaa", "logd operator raft remove-peer n2.00000002 -address "
 	ca := tlstest.NewCA(t, "test")
 	view := &nodev1.ClusterView{LeaderId: "n1.00000001"}
 	conf := ca.Source(t, tlsconf.RoleStorage, "n2").Server([]string{tlsconf.ALPNgRPC}, tlsconf.RoleAdmin)
 	addr := serve(t, func(srv *grpc.Server) {
-		nodev1.RegisterNodeServer(srv, &member{view: view, stats: &nodev1.StatsResponse{NodeId: is, State: "idle"}})
+		nodev1.RegisterNodeServer(srv, &fakeNode{view: view, stats: &nodev1.StatsResponse{NodeId: newID, State: "idle"}})
 	}, grpc.Creds(credentials.NewTLS(conf)))
-	view.Peers = []*nodev1.Peer{{Id: was, RpcAddr: addr, Voter: true}}
+	view.Peers = []*nodev1.Peer{{Id: oldID, RpcAddr: addr, Voter: true}}
 	admin := ca.Files(t, tlsconf.RoleAdmin, "ops")
 	flags := []string{"-address", addr, "-ca-cert", admin.CA, "-cert", admin.Cert, "-key", admin.Key}
 	for _, command := range [][]string{{"members"}, {"operator", "raft", "list-peers"}} {
 		got := logd(t, "", append(command, flags...)...)
 		require.Equal(t, 0, got.code, got.stderr)
-		require.Contains(t, got.stdout, is)
-		require.Contains(t, got.stdout, todo+addr+"\n")
+		require.Contains(t, got.stdout, newID)
+		require.Contains(t, got.stdout, advice+addr+"\n")
 	}
-	require.Contains(t, logd(t, "", append([]string{"members", "-format", "json"}, flags...)...).stdout, `"new_id": "`+is+`"`)
+	require.Contains(t, logd(t, "", append([]string{"members", "-format", "json"}, flags...)...).stdout, `"new_id": "`+newID+`"`)
 
 	st := agent.Status{ID: "n1.00000001", Addrs: agent.Addrs{RPC: "0.0.0.0:8400"}, Members: []agent.Member{
-		{ID: "n1.00000001", Address: "node1:8400"}, {ID: is, OldID: was},
+		{ID: "n1.00000001", Address: "node1:8400"}, {ID: newID, OldID: oldID},
 	}}
 	var out bytes.Buffer
 	require.NoError(t, writeStatus(cli.Env{Stdout: &out}, st))
-	require.Contains(t, out.String(), todo+"node1:8400\n")
+	require.Contains(t, out.String(), advice+"node1:8400\n")
 }
 
 // A user who runs the command only to see what it does loses no node.
-func TestLeaveSaysWhichNodeGoes(t *testing.T) {
+func TestLeaveAnnouncesTheNodeBeforeRemovingIt(t *testing.T) {
 	t.Parallel()
 	const id = "n1.00000001"
 	ca := tlstest.NewCA(t, "test")
 	conf := ca.Source(t, tlsconf.RoleStorage, "n1").Server([]string{tlsconf.ALPNgRPC}, tlsconf.RoleAdmin)
 	view := &nodev1.ClusterView{NodeId: id, LeaderId: id, Peers: []*nodev1.Peer{{Id: id, Voter: true}}}
-	addr := serve(t, func(srv *grpc.Server) { nodev1.RegisterNodeServer(srv, &member{view: view}) }, grpc.Creds(credentials.NewTLS(conf)))
+	addr := serve(t, func(srv *grpc.Server) { nodev1.RegisterNodeServer(srv, &fakeNode{view: view}) }, grpc.Creds(credentials.NewTLS(conf)))
 	view.Peers[0].RpcAddr = addr
 	admin := ca.Files(t, tlsconf.RoleAdmin, "ops")
 	interrupted, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
-	leave := func(ctx context.Context, terminal bool, args ...string) (said string) {
-		out := hookedOutput(func(text string) error { said += text; interrupt(); return nil })
+	leave := func(ctx context.Context, terminal bool, args ...string) (output string) {
+		out := writerFunc(func(text string) error { output += text; interrupt(); return nil })
 		env := cli.Env{Stdin: strings.NewReader(""), Stdout: out, Stderr: out, Interactive: terminal, Environ: []string{
 			"LOGD_ADDR=" + addr, "LOGD_CACERT=" + admin.CA, "LOGD_CERT=" + admin.Cert, "LOGD_KEY=" + admin.Key,
 		}}
 		code := cli.Main(ctx, "logd", "1", commands(telemetry.Build{}), env, append([]string{"leave"}, args...))
 		require.Equal(t, 1, code, "there is no other node")
-		return said
+		return output
 	}
-	const goes, warns = "is the only voter", id + ", at "
-	said := leave(interrupted, true) // interrupted at its first line
-	require.Contains(t, said, warns)
-	require.Contains(t, said, "nothing was changed")
-	require.NotContains(t, said, goes)
-	said = leave(t.Context(), true)
-	require.Contains(t, said, warns)
-	require.Contains(t, said, goes, "it goes without an answer")
-	for _, said := range []string{leave(t.Context(), true, "-yes"), leave(t.Context(), true, "-address", addr), leave(t.Context(), false)} {
-		require.Contains(t, said, goes)
-		require.NotContains(t, said, warns)
+	const leaveAttempted, warning = "is the only voter", id + ", at "
+	output := leave(interrupted, true) // interrupted at its first line
+	require.Contains(t, output, warning)
+	require.Contains(t, output, "nothing was changed")
+	require.NotContains(t, output, leaveAttempted)
+	output = leave(t.Context(), true)
+	require.Contains(t, output, warning)
+	require.Contains(t, output, leaveAttempted, "the command continues without a confirmation")
+	for _, output := range []string{leave(t.Context(), true, "-yes"), leave(t.Context(), true, "-address", addr), leave(t.Context(), false)} {
+		require.Contains(t, output, leaveAttempted)
+		require.NotContains(t, output, warning)
 	}
 }
 
-func TestMembersOfASidecarSaysWhy(t *testing.T) {
+func TestMembersExplainsThatItNeedsANode(t *testing.T) {
 	_, addr := startLog(t)
 	got := logd(t, "", "members", "-address", addr)
 	require.Equal(t, 1, got.code)

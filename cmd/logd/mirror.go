@@ -17,9 +17,9 @@ import (
 
 func mirrorCommand(build telemetry.Build) cli.Command {
 	return cli.Command{
-		Name:     "mirror",
-		Stays:    true,
-		Synopsis: "Copy topics to a second cluster that can take over",
+		Name:        "mirror",
+		LongRunning: true,
+		Synopsis:    "Copy topics to a second cluster that can take over",
 		Long: `Copies topics with their offsets, keys, headers, times, cursors and queues, until SIGTERM or
 SIGINT. The target refuses other writers to these topics until 'logd mirror promote'; the
 mirror then exits with 1. It keeps no state, so you may kill it, or run two.
@@ -111,8 +111,8 @@ func loadMirror(from config.From) (config.MirrorFile, error) {
 	return config.LoadMirror(from, config.TLS{CAFile: env.Getenv("LOGD_CACERT"), CertFile: env.Getenv("LOGD_CERT"), KeyFile: env.Getenv("LOGD_KEY")})
 }
 
-// mirrors returns the checks that the validate command uses for a mirror's configuration.
-func mirrors() validate.Kind {
+// mirrorConfigKind returns the checks that the validate command uses for a mirror's configuration.
+func mirrorConfigKind() validate.Kind {
 	return validate.Kind{
 		Is:    config.IsMirror,
 		Typos: config.MirrorTypos,
@@ -131,7 +131,7 @@ func mirrors() validate.Kind {
 }
 
 func (f *mirrorFlags) load(n mirrorNeeds) (config.MirrorFile, error) {
-	mirrors().WarnOfTypos(f.env)
+	mirrorConfigKind().WarnOfTypos(f.env)
 	conf, err := loadMirror(f.from)
 	switch {
 	case err != nil:

@@ -56,7 +56,7 @@ mirror promote -to b1:8400 -force`,
 			return bindMirror(fs, env, nil).action(needsTarget, func(ctx context.Context, m *mirror.Mirror, _ []string) error {
 				s, err := m.Promote(ctx, *peer, *force)
 				if errors.Is(err, mirror.ErrIncomplete) {
-					err = fmt.Errorf("%w\nWith -force, the target takes over with what it has", err)
+					err = fmt.Errorf("%w\nWith -force, the target takes over with the records that it has", err)
 				} else if err != nil {
 					return err
 				}
@@ -90,7 +90,7 @@ func mirrorUnsealCommand() cli.Command {
 	return cli.Command{
 		Name:     "mirror unseal",
 		Synopsis: "Make a sealed source accept producers again",
-		Long: `Calls off a promotion that has failed halfway. It needs only the source. If the target is
+		Long: `Cancels a promotion that has failed halfway. It needs only the source. If the target is
 promoted, both clusters take records afterwards, and their topics differ for good.`,
 		Examples: `mirror unseal -from a1:8400`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
@@ -109,7 +109,7 @@ promoted, both clusters take records afterwards, and their topics differ for goo
 func mirrorSkipCommand() cli.Command {
 	return cli.Command{
 		Name:     "mirror skip",
-		Synopsis: "Go on without records that the source dropped",
+		Synopsis: "Skip records that the source dropped",
 		Args:     "<pattern>...",
 		Long: `A copy stops if the source has dropped records that the target lacks. The command resumes such
 copies at the source's lowest offset, and copies until the target has caught up. Offsets have no

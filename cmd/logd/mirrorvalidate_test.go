@@ -38,8 +38,8 @@ func TestValidateChecksAMirror(t *testing.T) {
 		require.Equal(t, code, got.code, got.stderr)
 		return got.stdout + got.stderr
 	}
-	for _, as := range saved {
-		require.Contains(t, validate(0, as(t, text)), "Did you mean LOGD_MIRROR_RATE?")
+	for _, encode := range editorEncodings {
+		require.Contains(t, validate(0, encode(t, text)), "Did you mean LOGD_MIRROR_RATE?")
 	}
 	require.Regexp(t, `mirror.topics +\["orders.\*"\] +\S+:11`, validate(0, text, "-show"))
 
@@ -49,7 +49,7 @@ func TestValidateChecksAMirror(t *testing.T) {
 	require.Contains(t, validate(1, strings.Replace(text, "orders.*", "orders?", 1), "-no-files"), "mirror.topics")
 	require.Contains(t, validate(1, strings.Replace(text, `"b1:8400"`, "", 1), "-no-files"), "mirror.to.addresses")
 
-	nodeFile, _ := node(t, tlsconf.RoleStorage)
-	require.Contains(t, validate(1, text, nodeFile), "This is a configuration of a mirror", "it has strayed among a node's files")
+	nodeFile, _ := writeNodeConfig(t, tlsconf.RoleStorage)
+	require.Contains(t, validate(1, text, nodeFile), "This is a configuration of a mirror", "validate refuses a mirror's file among a node's files")
 	require.Contains(t, logd(t, "", "mirror", "status", "-config", nodeFile).stderr, "It is for logd validate and logd agent")
 }

@@ -45,8 +45,8 @@ type selfReport struct {
 
 const unreachable = "unreachable"
 
-// peers asks one node for the cluster, and then each peer for its state.
-func peers(ctx context.Context, connect *cli.Connect) ([]peer, error) {
+// fetchPeers asks one node for the cluster, and then each peer for its state.
+func fetchPeers(ctx context.Context, connect *cli.Connect) ([]peer, error) {
 	ctx, cancel := context.WithTimeout(ctx, connect.Timeout)
 	defer cancel()
 	view, err := clusterView(ctx, connect)
@@ -57,7 +57,7 @@ func peers(ctx context.Context, connect *cli.Connect) ([]peer, error) {
 	var wg sync.WaitGroup
 	for i, p := range view.GetPeers() {
 		out[i] = peer{ID: p.GetId(), Address: p.GetRpcAddr(), Voter: p.GetVoter(), Leader: p.GetId() == view.GetLeaderId(), hasTopics: view.GetTopics()}
-		wg.Go(func() { out[i].ask(ctx, connect) })
+		wg.Go(func() { out[i].fetchState(ctx, connect) })
 	}
 	wg.Wait()
 	return out, nil
@@ -102,12 +102,12 @@ func addTLSAdvice(connect *cli.Connect, err error) error {
 	return fmt.Errorf("%w; %s", err, cli.NeedsTLS)
 }
 
-// askTimeout is how long one peer may take to answer, so that a dead one does not delay the
+// peerTimeout is how long one peer may take to answer, so that a dead one does not delay the
 // result for long.
-const askTimeout = 3 * time.Second
+const peerTimeout = 3 * time.Second
 
-func (p *peer) ask(ctx context.Context, connect *cli.Connect) {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+func (p *peer) fetchState(ctx context.Context, connect *cli.Connect) {
+	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
 	stats, err := p.stats(ctx, connect)
 	if err != nil {
@@ -123,9 +123,9 @@ func (p *peer) ask(ctx context.Context, connect *cli.Connect) {
 	}
 	lowest, next := stats.GetLowest(), stats.GetVisible()
 	if p.hasTopics { // then Stats reports positions; the offsets of "default" are in the peer's cluster view
-		own := *connect
-		own.Address = p.Address
-		view, err := firstView(ctx, &own)
+		peerConnect := *connect
+		peerConnect.Address = p.Address
+		view, err := firstView(ctx, &peerConnect)
 		if err != nil {
 			p.State, p.Error = unreachable, cli.Explain(err).Error()
 			return
@@ -157,7 +157,7 @@ func (p *peer) stats(ctx context.Context, connect *cli.Connect) (*nodev1.StatsRe
 func listPeers(ctx context.Context, env cli.Env, connect *cli.Connect, format cli.Format,
 	columns func(all []peer) []string, cells func(all []peer, p peer) []any,
 ) error {
-	found, err := peers(ctx, connect)
+	found, err := fetchPeers(ctx, connect)
 	if err != nil {
 		return err
 	}
@@ -176,16 +176,16 @@ func listPeers(ctx context.Context, env cli.Env, connect *cli.Connect, format cl
 		return err
 	}
 	for _, p := range found {
-		if err := writeReturned(env, p.ID, p.NewID, connect.Address); err != nil {
+		if err := writeNewIDAdvice(env, p.ID, p.NewID, connect.Address); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// writeReturned prints what to do about a node that has come back with a new id. address is a
+// writeNewIDAdvice prints what to do about a node that has come back with a new id. address is a
 // node that knows the cluster. If an id is empty, it prints nothing.
-func writeReturned(env cli.Env, oldID, newID, address string) error {
+func writeNewIDAdvice(env cli.Env, oldID, newID, address string) error {
 	if oldID == "" || newID == "" {
 		return nil
 	}
@@ -216,7 +216,7 @@ members -admin 127.0.0.1:8402`,
 			admin := fs.String("admin", "", "`host:port` of a node's admin server, like 127.0.0.1:8402: on this machine or, with TLS and role admin, on any.\nYou can also set LOGD_ADMIN_ADDR. Default: 127.0.0.1:8402 if there is neither a certificate nor an -address")
 			return func(ctx context.Context, _ []string) error {
 				if *admin == "" && connect.Certs == (cli.Certs{}) && connect.Address == cli.Node {
-					*admin = cmp.Or(env.Getenv("LOGD_ADMIN_ADDR"), nodeAdmin)
+					*admin = cmp.Or(env.Getenv("LOGD_ADMIN_ADDR"), defaultAdminAddr)
 				}
 				if *admin != "" {
 					return gossipMembers(ctx, env, cli.AdminConnect{Certs: connect.Certs, Address: *admin, Program: "logd", Command: "members"}, *format)
@@ -263,7 +263,7 @@ func writeMembers(env cli.Env, rows *cli.Rows, st agent.Status) error {
 		}
 	}
 	for _, m := range st.Members {
-		if err := writeReturned(env, m.OldID, m.ID, address); err != nil {
+		if err := writeNewIDAdvice(env, m.OldID, m.ID, address); err != nil {
 			return err
 		}
 	}
@@ -283,14 +283,14 @@ far it is behind the leader. This needs a certificate of role admin and the addr
 			return func(ctx context.Context, _ []string) error {
 				return listPeers(ctx, env, connect, *format,
 					func([]peer) []string { return []string{"COMMIT INDEX", "TRAILS LEADER BY"} },
-					func(all []peer, p peer) []any { return []any{p.CommitIndex, trails(all, p)} })
+					func(all []peer, p peer) []any { return []any{p.CommitIndex, commitLag(all, p)} })
 			}
 		},
 	}
 }
 
-// trails returns how many entries p is behind the leader, if both have answered.
-func trails(all []peer, p peer) string {
+// commitLag returns how many entries p is behind the leader, if both have answered.
+func commitLag(all []peer, p peer) string {
 	for _, l := range all {
 		if !l.Leader || l.State == unreachable {
 			continue

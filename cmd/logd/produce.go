@@ -37,7 +37,7 @@ produce -record-key user-7 -address unix:///run/logproxy.sock <records.txt`,
 			format := cli.FormatFlag(fs)
 			window := fs.Int("window", client.DefaultWindow, fmt.Sprintf("largest `number` of records in flight. Default: %d", client.DefaultWindow))
 			key := fs.String("record-key", "", "`key` of every record")
-			topic := topicFlag(fs, "`topic` to append to"+unnamedUsage)
+			topic := topicFlag(fs, "`topic` to append to"+defaultTopicUsage)
 			expected := fs.Uint64("expected-offset", 0, "append only if the first record gets this `offset`; needs -topic. Default: any")
 			return func(ctx context.Context, values []string) error {
 				if *window < 1 {
@@ -63,14 +63,14 @@ produce -record-key user-7 -address unix:///run/logproxy.sock <records.txt`,
 				}
 				if conditional {
 					at, err := produceAt(ctx, c, topic.on(c).PartAt(*expected), read, []byte(*key), connect.Timeout)
-					return errors.Join(writeCount(env.Stdout, *format, at), err)
+					return errors.Join(writeProduceResult(env.Stdout, *format, at), err)
 				}
 				p, err := topic.on(c).Producer(context.WithoutCancel(ctx), *window) // Close ends it after the last acknowledgement
 				if err != nil {
 					return err
 				}
 				err = produce(ctx, env, p, read, []byte(*key), connect.Timeout)
-				return errors.Join(writeCount(env.Stdout, *format, p.Progress()), err)
+				return errors.Join(writeProduceResult(env.Stdout, *format, p.Progress()), err)
 			}
 		},
 	}
@@ -84,7 +84,7 @@ func isSet(fs *flag.FlagSet, name string) (found bool) {
 
 // produce sends each line of the input as a record, until the input ends, a record fails or ctx ends. Then it waits
 // for the records in flight.
-func produce(ctx context.Context, env cli.Env, p *client.Producer, read reader, key []byte, grace time.Duration) error {
+func produce(ctx context.Context, env cli.Env, p *client.Producer, read lineReader, key []byte, grace time.Duration) error {
 	start := time.Now()
 	progress := cli.ShowProgress(env, func() string {
 		at := p.Progress()
@@ -93,16 +93,16 @@ func produce(ctx context.Context, env cli.Env, p *client.Producer, read reader, 
 	defer progress.Stop()
 
 	err := sendLines(ctx, read, key, p.Send)
-	closing, cancel := ctx, context.CancelFunc(func() {})
+	closeCtx, cancel := ctx, context.CancelFunc(func() {})
 	if ctx.Err() != nil {
 		// After an interrupt, wait for the records that were sent, but not forever.
 		err = errors.New("interrupted")
-		closing, cancel = context.WithTimeout(context.WithoutCancel(ctx), grace)
+		closeCtx, cancel = context.WithTimeout(context.WithoutCancel(ctx), grace)
 	}
 	defer cancel()
-	closed := p.Close(closing)
+	closeErr := p.Close(closeCtx)
 	if err == nil {
-		return closed
+		return closeErr
 	}
 	return err // an error from Close is the same error, or a result of it
 }
@@ -113,10 +113,10 @@ type line struct {
 	err  error
 }
 
-// reader sends lines until there are no more or ctx ends.
-type reader func(ctx context.Context, lines chan<- line)
+// lineReader sends lines until there are no more or ctx ends.
+type lineReader func(ctx context.Context, lines chan<- line)
 
-func sendLines(ctx context.Context, read reader, key []byte, send func(context.Context, *logv1.Record) error) error {
+func sendLines(ctx context.Context, read lineReader, key []byte, send func(context.Context, *logv1.Record) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	lines := make(chan line) // unbuffered: the window limits how far ahead to read
@@ -206,7 +206,7 @@ type produceResult struct {
 	Last     *uint64 `json:"last_offset,omitempty"`
 }
 
-func writeCount(w io.Writer, format cli.Format, at client.Acked) error {
+func writeProduceResult(w io.Writer, format cli.Format, at client.Acked) error {
 	if format == cli.JSON {
 		out := produceResult{Produced: at.Sent, Acked: at.Acked}
 		if at.Acked > 0 {

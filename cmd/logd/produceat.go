@@ -15,7 +15,7 @@ import (
 
 // produceAt adds all lines of the input to part.Records, and appends them as one batch. The caller has set the part's
 // expected offset.
-func produceAt(ctx context.Context, c *client.Client, part *logv1.TopicRecords, read reader, key []byte, timeout time.Duration) (client.Acked, error) {
+func produceAt(ctx context.Context, c *client.Client, part *logv1.TopicRecords, read lineReader, key []byte, timeout time.Duration) (client.Acked, error) {
 	size := 0
 	err := sendLines(ctx, read, key, func(_ context.Context, r *logv1.Record) error {
 		if size += proto.Size(r) + record.Overhead; size > record.MaxProduceBatch {

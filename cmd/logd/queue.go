@@ -48,7 +48,7 @@ func queueDescribeCommand() cli.Command {
 		Long:     `Shows a queue's settings, and the figures of 'logd queue list'. -address is a proxy or any node.`,
 		Examples: `queue describe -topic orders mail`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
-			return consumerAction(fs, env, aQueue, func(ctx context.Context, c *consumerCall) error {
+			return consumerAction(fs, env, queueKind, func(ctx context.Context, c *consumerCall) error {
 				return c.showQueue(ctx, "Queue", func(ctx context.Context, t *client.Topic) (*logv1.Queue, error) {
 					return t.Queue(c.Name).Describe(ctx)
 				})
@@ -69,7 +69,7 @@ queue create -topic orders -by-key -max-attempts 10 ledger`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			settings := settingsFlags(fs)
 			from := fs.String("from", "earliest", startUsage+". Default: earliest")
-			return consumerAction(fs, env, aQueue, func(ctx context.Context, c *consumerCall) error {
+			return consumerAction(fs, env, queueKind, func(ctx context.Context, c *consumerCall) error {
 				at, err := parseStart("-from", *from)
 				if err != nil {
 					return err
@@ -88,7 +88,7 @@ func (c *consumerCall) createQueue(ctx context.Context, at start, s *logv1.Queue
 		} else if apierr.ReasonOf(err) != apierr.ReasonQueueNotFound {
 			return nil, err
 		}
-		offset, err := at.atLeader(ctx, t)
+		offset, err := at.resolveAtLeader(ctx, t)
 		if err != nil {
 			return nil, err
 		}
@@ -106,7 +106,7 @@ func queueSetCommand() cli.Command {
 queue set -topic orders -by-key=false mail`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			settings := settingsFlags(fs)
-			return consumerAction(fs, env, aQueue, func(ctx context.Context, c *consumerCall) error {
+			return consumerAction(fs, env, queueKind, func(ctx context.Context, c *consumerCall) error {
 				s := settings()
 				if proto.Size(s) == 0 {
 					return cli.Usagef("give a setting to change: -lease, -max-attempts, -max-in-flight or -by-key")
@@ -168,7 +168,7 @@ func queueResumeCommand() cli.Command {
 
 func setPaused(title string, paused bool) func(*flag.FlagSet, cli.Env) cli.Action {
 	return func(fs *flag.FlagSet, env cli.Env) cli.Action {
-		return consumerAction(fs, env, aQueue, func(ctx context.Context, c *consumerCall) error {
+		return consumerAction(fs, env, queueKind, func(ctx context.Context, c *consumerCall) error {
 			return c.setQueue(ctx, title, &logv1.QueueSettings{Paused: &paused})
 		})
 	}
@@ -198,7 +198,7 @@ func queueDeleteCommand() cli.Command {
 Stop its workers first: the next one creates it again at the lowest offset. -address is a proxy
 or any node.`,
 		Examples: `queue delete -topic orders mail`,
-		Setup:    deleteConsumer(aQueue),
+		Setup:    deleteConsumer(queueKind),
 	}
 }
 
@@ -217,7 +217,7 @@ any node.`,
 queue redrive -topic orders -n 1 mail`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			limit := fs.Uint64("n", 0, "`number` of dead letters after which to end. Default: no limit")
-			return consumerAction(fs, env, aQueue, func(ctx context.Context, c *consumerCall) error { return c.redrive(ctx, *limit) })
+			return consumerAction(fs, env, queueKind, func(ctx context.Context, c *consumerCall) error { return c.redrive(ctx, *limit) })
 		},
 	}
 }
@@ -239,5 +239,5 @@ func (c *consumerCall) redrive(ctx context.Context, limit uint64) error {
 		fmt.Fprintf(c.env.Stderr, "Retention has deleted the first %d records of %s, whether they were sent back or not. To keep dead letters longer: logd topic set -retain-age\n",
 			dead.GetLowest(), dead.GetName())
 	}
-	return c.format.Answer(c.env.Stdout, redrivenShown{shownConsumer{c.Topic, c.Name}, sent}, fmt.Sprintf("==> Dead letters sent back to queue %s: %d\n", c.title(), sent))
+	return c.format.Answer(c.env.Stdout, redriveResult{consumerJSON{c.Topic, c.Name}, sent}, fmt.Sprintf("==> Dead letters sent back to queue %s: %d\n", c.title(), sent))
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-func TestTheLargestRecordComesBackFromTheDeadLettersAgainAndAgain(t *testing.T) {
+func TestTheLargestRecordCanBeRedrivenRepeatedly(t *testing.T) {
 	ctx, c := t.Context(), clustertest.Dial(t, clustertest.Start(t, func(o *devcluster.Options) { o.Nodes = 1 }))
 	topic := c.Topic(strings.Repeat("t", record.MaxTopicName-len(record.DeadSuffix)))
 	queue := topic.Queue(strings.Repeat("q", record.MaxTopicName))

@@ -11,10 +11,10 @@ import (
 
 // The types for -format json.
 type (
-	queueShown struct {
-		shownConsumer
+	queueJSON struct {
+		consumerJSON
 		FirstOpen uint64 `json:"first_open_offset"`
-		lagFigures
+		lagJSON
 		InFlight    uint32  `json:"in_flight"`
 		Waiting     uint32  `json:"waiting"`
 		Dead        uint64  `json:"dead"`
@@ -25,16 +25,16 @@ type (
 		ByKey       bool    `json:"by_key"`
 		Paused      bool    `json:"paused"`
 	}
-	redrivenShown struct {
-		shownConsumer
+	redriveResult struct {
+		consumerJSON
 		Sent uint64 `json:"sent"`
 	}
 )
 
-func shownQueue(q *logv1.Queue) queueShown {
+func newQueueJSON(q *logv1.Queue) queueJSON {
 	s := q.GetSettings()
-	return queueShown{
-		shownConsumer: shownConsumer{q.GetTopic(), q.GetName()}, FirstOpen: q.GetFirstOpen(), lagFigures: shownLag(q.GetLag(), q.GetLagMs()),
+	return queueJSON{
+		consumerJSON: consumerJSON{q.GetTopic(), q.GetName()}, FirstOpen: q.GetFirstOpen(), lagJSON: newLagJSON(q.GetLag(), q.GetLagMs()),
 		InFlight: q.GetInFlight(), Waiting: q.GetWaiting(), Dead: q.GetDead(), Skipped: q.GetSkipped(),
 		Lease: float64(s.GetLeaseMs()) / 1000, MaxAttempts: s.GetMaxAttempts(), MaxInFlight: s.GetMaxInFlight(), ByKey: s.GetByKey(), Paused: s.GetPaused(),
 	}
@@ -42,13 +42,13 @@ func shownQueue(q *logv1.Queue) queueShown {
 
 func writeQueues(w io.Writer, format cli.Format, queues []*logv1.Queue) error {
 	header := []string{"TOPIC", "QUEUE", "LAG", "OLDEST", "IN FLIGHT", "WAITING", "DEAD", "PAUSED"}
-	return cli.WriteList(w, format, queues, shownQueue, header, func(s queueShown) []any {
+	return cli.WriteList(w, format, queues, newQueueJSON, header, func(s queueJSON) []any {
 		return []any{s.Topic, s.Name, s.Lag, s.oldest(), s.InFlight, s.Waiting, s.Dead, s.Paused}
 	})
 }
 
 func writeQueue(w io.Writer, format cli.Format, title string, q *logv1.Queue) error {
-	s := shownQueue(q)
+	s := newQueueJSON(q)
 	if format == cli.JSON {
 		return cli.WriteJSON(w, s)
 	}

@@ -68,7 +68,7 @@ func TestProduceThenConsume(t *testing.T) {
 
 	got = logd(t, "", "consume", "-address", addr)
 	require.Equal(t, 0, got.code)
-	require.Equal(t, input.String()+"\n", got.stdout, "byte for byte what went in")
+	require.Equal(t, input.String()+"\n", got.stdout, "the output equals the input")
 }
 
 // Each argument becomes a record, and standard input is not read.
@@ -89,7 +89,7 @@ func TestConsumeOnATerminal(t *testing.T) {
 }
 
 // -key names a file for mutual TLS, and is often taken for the record's key.
-func TestProduceWithAKeyThatIsNoFile(t *testing.T) {
+func TestProduceSuggestsRecordKeyInsteadOfKey(t *testing.T) {
 	_, addr := startLog(t)
 	const hint = "; to set the key of records, use -record-key\n"
 	got := logd(t, "", "produce", "-address", addr, "-key", "k1", "hello")
@@ -118,7 +118,7 @@ func TestProduceEndsWithItsTimeout(t *testing.T) {
 	s, addr := startLog(t)
 	s.Silent = true
 	for _, args := range [][]string{{"produce", "x"}, {"bench", "produce", "-stream", "-n", "1"}} {
-		inTime(t, func(timeout time.Duration) bool {
+		withGrowingTimeout(t, func(timeout time.Duration) bool {
 			got := logd(t, "", append(args, "-address", addr, "-timeout", timeout.String())...)
 			return failsWith(t, got, fmt.Sprintf("nothing was acknowledged for %v (-timeout)", timeout))
 		})
@@ -138,20 +138,20 @@ func TestProduceNamesTheLineThatIsTooLong(t *testing.T) {
 func TestProduceInterrupted(t *testing.T) {
 	s, addr := startLog(t)
 	ctx, cancel := context.WithCancel(t.Context())
-	stdin, typing := io.Pipe()
+	stdin, stdinWriter := io.Pipe()
 	var out, errs testutil.Log
 	done := make(chan int, 1) // 1: the exit code
 	go func() {
 		done <- cli.Main(ctx, "logd", "", commands(telemetry.Build{}), cli.Env{Stdin: stdin, Stdout: &out, Stderr: &errs}, []string{"produce", "-address", addr})
 	}()
-	_, err := io.WriteString(typing, "one\ntwo\n")
+	_, err := io.WriteString(stdinWriter, "one\ntwo\n")
 	require.NoError(t, err)
 	s.Await(2)
 	cancel()
 	require.Equal(t, 1, <-done)
 	require.Contains(t, out.String(), "produced 2  acked 2")
 	require.Contains(t, errs.String(), "interrupted")
-	require.NoError(t, typing.Close())
+	require.NoError(t, stdinWriter.Close())
 }
 
 func TestConsume(t *testing.T) {
@@ -160,22 +160,22 @@ func TestConsume(t *testing.T) {
 		args string
 		want string
 	}{
-		"all":              {"", "a\nb\nc\nd\n"},
-		"from earliest":    {"-from earliest", "a\nb\nc\nd\n"},
-		"from latest":      {"-from latest", ""},
-		"from an offset":   {"-from 2", "c\nd\n"},
-		"from the end":     {"-from 4", ""},
-		"from a time":      {"-from 1970-01-01T01:30:00Z", "c\nd\n"},
-		"from long ago":    {"-from 900000h", "a\nb\nc\nd\n"},
-		"from a day":       {"-from 1970-01-03", ""},
-		"the last three":   {"-from -3", "b\nc\nd\n"},
-		"more than all":    {"-from -9", "a\nb\nc\nd\n"},
-		"follow, the last": {"-f -from -2 -n 2", "c\nd\n"},
-		"at most two":      {"-n 2 -from 1", "b\nc\n"},
-		"with offsets":     {"-offsets -from 3", "3\td\n"},
-		"follow, limited":  {"-follow -from 1 -n 2", "b\nc\n"},
-		"one, as of now":   {"-linearizable -from 2", "c\n"},
-		"as JSON":          {"-format json -from 3", `{"offset":3,"time":"1970-01-01T03:00:00Z","value":{"text":"d"}}` + "\n"},
+		"all":                 {"", "a\nb\nc\nd\n"},
+		"from earliest":       {"-from earliest", "a\nb\nc\nd\n"},
+		"from latest":         {"-from latest", ""},
+		"from an offset":      {"-from 2", "c\nd\n"},
+		"from the end":        {"-from 4", ""},
+		"from a time":         {"-from 1970-01-01T01:30:00Z", "c\nd\n"},
+		"from long ago":       {"-from 900000h", "a\nb\nc\nd\n"},
+		"from a day":          {"-from 1970-01-03", ""},
+		"the last three":      {"-from -3", "b\nc\nd\n"},
+		"last n above count":  {"-from -9", "a\nb\nc\nd\n"},
+		"follow the last two": {"-f -from -2 -n 2", "c\nd\n"},
+		"at most two":         {"-n 2 -from 1", "b\nc\n"},
+		"with offsets":        {"-offsets -from 3", "3\td\n"},
+		"follow, limited":     {"-follow -from 1 -n 2", "b\nc\n"},
+		"linearizable":        {"-linearizable -from 2", "c\n"},
+		"as JSON":             {"-format json -from 3", `{"offset":3,"time":"1970-01-01T03:00:00Z","value":{"text":"d"}}` + "\n"},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
@@ -198,7 +198,7 @@ func TestConsume(t *testing.T) {
 	}
 }
 
-func TestConsumeShowsBytesThatAreNoText(t *testing.T) {
+func TestConsumeShowsBinaryValuesInBase64(t *testing.T) {
 	s, addr := startLog(t)
 	_, err := s.Append(&logv1.Record{Value: []byte{0xff}, Key: []byte("k"), Headers: []*logv1.Header{{Key: "h", Value: []byte("v")}}})
 	require.NoError(t, err)
@@ -207,19 +207,19 @@ func TestConsumeShowsBytesThatAreNoText(t *testing.T) {
 }
 
 // A restart of the server neither ends a tail nor leaves a gap in it.
-func TestConsumeGoesOnAfterARestart(t *testing.T) {
+func TestConsumeResumesAfterARestart(t *testing.T) {
 	s, addr := startLog(t, "a", "b", "c", "d")
 	s.BreakAt(2, nil)
 	require.Equal(t, result{0, "a\nb\nc\nd\n", ""}, logd(t, "", "consume", "-address", addr, "-f", "-from", "0", "-n", "4"))
 	s.BreakAt(2, nil)
 	got := logd(t, "", "consume", "-address", addr)
-	require.Equal(t, 1, got.code, "what is read to an end is read whole or fails")
+	require.Equal(t, 1, got.code, "without -follow, a broken stream fails the command")
 	require.Equal(t, "a\nb\n", got.stdout)
 }
 
 // If another cluster has replaced the one being read, the tail reports that and ends. Otherwise it would
 // continue in the middle of another log.
-func TestConsumeEndsWithItsCluster(t *testing.T) {
+func TestConsumeEndsWhenTheClusterIsReplaced(t *testing.T) {
 	s, addr := startLog(t, "a", "b", "of another log")
 	s.BreakAt(2, apierr.OtherCluster{Served: "c1", Found: "c2"})
 	got := logd(t, "", "consume", "-address", addr, "-f", "-from", "0", "-n", "3")
@@ -243,15 +243,15 @@ func TestConsumeEndsWhereTheProxyServesAnotherCluster(t *testing.T) {
 	}
 }
 
-// However long a server is away, a tail goes on soon after it is back.
-func TestATailGoesOnSoonAfterARestart(t *testing.T) {
+// A tail resumes soon after its server is back, however long the server was down.
+func TestATailResumesSoonAfterARestart(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		lis := bufconn.Listen(1 << 20)
 		srv := grpc.NewServer(grpc.WaitForHandlers(true))
 		logv1.RegisterLogServer(srv, memlog.Of(""))
-		back := time.Now().Add(10*time.Minute + 2*time.Second)
+		restartAt := time.Now().Add(10*time.Minute + 2*time.Second)
 		c, err := client.Dial("127.0.0.1:1", nil, grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
-			if time.Now().Before(back) {
+			if time.Now().Before(restartAt) {
 				return nil, errors.New("connection refused")
 			}
 			return lis.DialContext(ctx)
@@ -260,7 +260,7 @@ func TestATailGoesOnSoonAfterARestart(t *testing.T) {
 		served := make(chan error, 1) // 1: Serve's result
 		go func() { served <- srv.Serve(lis) }()
 		require.NoError(t, tail(t.Context(), c.Log(), 0, 1, func(*logv1.Record) error { return nil }))
-		require.Less(t, time.Since(back), 2500*time.Millisecond)
+		require.Less(t, time.Since(restartAt), 2500*time.Millisecond)
 		require.NoError(t, c.Close())
 		srv.Stop()
 		require.NoError(t, <-served)
@@ -281,11 +281,11 @@ func TestConsumeFollowsUntilInterrupted(t *testing.T) {
 	}
 	require.Eventually(t, func() bool { return out.String() == "before\n0\n1\n2\n" }, time.Minute, 10*time.Millisecond)
 	cancel()
-	require.Zero(t, <-done, "ending a tail is no failure")
+	require.Zero(t, <-done, "an interrupt ends -follow with exit code 0")
 	require.Empty(t, errs.String())
 }
 
-func TestALineThatAFailedReadCutsIsNoRecord(t *testing.T) {
+func TestReadLinesDropsAPartialLineAfterAReadError(t *testing.T) {
 	for end, want := range map[error][]string{io.EOF: {"whole", "amount=25"}, syscall.ECONNRESET: {"whole"}} {
 		lines := make(chan line, 3)
 		readLines(t.Context(), io.MultiReader(strings.NewReader("whole\namount=25"), iotest.ErrReader(end)), lines)
@@ -300,11 +300,11 @@ func TestALineThatAFailedReadCutsIsNoRecord(t *testing.T) {
 // succeeds, since an interrupt is the normal way to end it.
 func TestAnInterruptedConsumeFailsUnlessItFollows(t *testing.T) {
 	_, user, _ := oneNode(t)
-	user.typed(0, "produce -topic t", strings.Repeat(strings.Repeat("x", 1000)+"\n", 20_000))
+	user.runOnTerminal(0, "produce -topic t", strings.Repeat(strings.Repeat("x", 1000)+"\n", 20_000))
 	for line, code := range map[string]int{"consume -topic t": 1, "consume -topic t -from 0 -follow": 0} {
 		ctx, interrupt := context.WithCancel(t.Context())
 		var errs bytes.Buffer
-		env := cli.Env{Stdout: hookedOutput(func(string) error { interrupt(); return nil }), Stderr: &errs, Environ: user.environ}
+		env := cli.Env{Stdout: writerFunc(func(string) error { interrupt(); return nil }), Stderr: &errs, Environ: user.environ}
 		require.Equal(t, code, cli.Main(ctx, "logd", "1", commands(telemetry.Build{}), env, strings.Fields(line)), errs.String())
 		interrupt()
 	}

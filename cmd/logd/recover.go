@@ -43,8 +43,8 @@ back, and you have to restart the proxies. But the old nodes could then continue
 cluster, and clients that reach them would not notice. Make sure that the old nodes stay down,
 or wipe them.
 
-Cursors and queues go on where this node has them. The new cluster refuses each done and receipt
-of the old one, so consumers get their unfinished records again.
+Cursors and queues resume from this node's state. The new cluster refuses the old cluster's
+tokens (done and receipt), so consumers get their unfinished records again.
 
 If the command is interrupted, run it again. Until it has finished, the node cannot start.`,
 		Examples: `recover -dry-run /var/lib/logd/data
@@ -53,20 +53,20 @@ recover -compare n2.json /var/lib/logd/data
 recover -yes /var/lib/logd/data`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			yes := fs.Bool("yes", false, "do not ask for confirmation")
-			dry := fs.Bool("dry-run", false, "show what the command would do, but change nothing")
-			damaged := fs.Bool("accept-damage", false, "go on although data is damaged or missing: its records are lost, and new nodes cannot catch up past it")
+			dryRun := fs.Bool("dry-run", false, "show what the command would do, but change nothing")
+			damaged := fs.Bool("accept-damage", false, "continue although data is damaged or missing: its records are lost, and new nodes cannot catch up past it")
 			format := cli.FormatFlag(fs)
 			var others listFlag
 			fs.Var(&others, "compare", "`file|dir`: another survivor, as its data directory or what 'logd inspect list -format json' wrote.\nMay be repeated")
 			return func(ctx context.Context, args []string) error {
-				if *format == cli.JSON && !*yes && !*dry {
+				if *format == cli.JSON && !*yes && !*dryRun {
 					return cli.Usagef("-format json cannot ask for confirmation: add -dry-run or -yes")
 				}
 				o, err := openOffline(args)
 				if err != nil {
 					return err
 				}
-				r := rebuild{env: env, dir: args[0], o: o, yes: *yes, dry: *dry, acceptsDamage: *damaged, format: *format}
+				r := rebuild{env: env, dir: args[0], o: o, yes: *yes, dryRun: *dryRun, acceptsDamage: *damaged, format: *format}
 				return errors.Join(r.run(ctx, others), o.Close())
 			}
 		},
@@ -80,25 +80,25 @@ func (l *listFlag) String() string     { return strings.Join(*l, ", ") }
 func (l *listFlag) Set(s string) error { *l = append(*l, s); return nil }
 
 type rebuild struct {
-	env      cli.Env
-	dir      string
-	o        *offline.Node
-	yes, dry bool
-	format   cli.Format
+	env         cli.Env
+	dir         string
+	o           *offline.Node
+	yes, dryRun bool
+	format      cli.Format
 
 	acceptsDamage bool
 }
 
 // The types for -format json.
 type (
-	rebuildShown struct {
-		Survivors []survivorShown `json:"survivors"` // this node first
-		NodeID    string          `json:"node_id"`
-		ClusterID string          `json:"cluster_id"` // new
-		FormerID  string          `json:"former_cluster_id"`
-		Recovered bool            `json:"recovered"` // false: with -dry-run
+	rebuildResult struct {
+		Survivors []survivorJSON `json:"survivors"` // this node first
+		NodeID    string         `json:"node_id"`
+		ClusterID string         `json:"cluster_id"` // new
+		FormerID  string         `json:"former_cluster_id"`
+		Recovered bool           `json:"recovered"` // false: with -dry-run
 	}
-	survivorShown struct {
+	survivorJSON struct {
 		NodeID      string `json:"node_id"`
 		DataDir     string `json:"data_dir"`
 		ClusterID   string `json:"cluster_id"`
@@ -112,7 +112,7 @@ type (
 )
 
 func (r *rebuild) run(ctx context.Context, compare []string) error {
-	others, err := survivors(ctx, r.env, compare)
+	others, err := readSurvivors(ctx, r.env, compare)
 	if err != nil {
 		return err
 	}
@@ -124,13 +124,13 @@ func (r *rebuild) run(ctx context.Context, compare []string) error {
 	if err != nil {
 		return err
 	}
-	if damage := self.NextStart.Refused; damage != "" && !r.dry && !r.acceptsDamage {
+	if damage := self.NextStart.Refused; damage != "" && !r.dryRun && !r.acceptsDamage {
 		return fmt.Errorf("nothing was changed: %s. The new cluster would have no other copy, so compare the other survivors with -dry-run -compare, or see -accept-damage", damage)
 	}
 	found, behind := compareSurvivors(plan, self, others)
-	shown := rebuildShown{found, plan.NodeID, plan.Cluster, plan.Former, !r.dry}
+	shown := rebuildResult{found, plan.NodeID, plan.Cluster, plan.Former, !r.dryRun}
 	if r.format == cli.JSON {
-		if !r.dry {
+		if !r.dryRun {
 			if err := r.o.Rebuild(plan); err != nil {
 				return err
 			}
@@ -141,7 +141,7 @@ func (r *rebuild) run(ctx context.Context, compare []string) error {
 		return err
 	}
 	switch {
-	case r.dry:
+	case r.dryRun:
 		return nil
 	case r.yes:
 	case behind:
@@ -165,8 +165,8 @@ func (r *rebuild) run(ctx context.Context, compare []string) error {
 // find each other first, and bootstrap a second cluster.
 const joinAdvice = "    Remove bootstrap_expect from the other nodes, or they may begin a second cluster. Start them empty: they join this one.\n"
 
-// survivors reads the descriptions of the other survivors.
-func survivors(ctx context.Context, env cli.Env, compare []string) (others []inspection, err error) {
+// readSurvivors reads the descriptions of the other survivors.
+func readSurvivors(ctx context.Context, env cli.Env, compare []string) (others []inspection, err error) {
 	for _, path := range compare {
 		info, err := os.Stat(path)
 		if err != nil {
@@ -174,7 +174,7 @@ func survivors(ctx context.Context, env cli.Env, compare []string) (others []ins
 		}
 		var d inspection
 		if info.IsDir() {
-			d, err = survivor(ctx, env, path)
+			d, err = readSurvivor(ctx, env, path)
 		} else {
 			var b []byte
 			if b, err = os.ReadFile(path); err == nil {
@@ -195,7 +195,7 @@ func survivors(ctx context.Context, env cli.Env, compare []string) (others []ins
 	return others, nil
 }
 
-func survivor(ctx context.Context, env cli.Env, dir string) (inspection, error) {
+func readSurvivor(ctx context.Context, env cli.Env, dir string) (inspection, error) {
 	o, err := openOffline([]string{dir})
 	if err != nil {
 		return inspection{}, err
@@ -211,7 +211,7 @@ func examine(ctx context.Context, env cli.Env, dir string, o *offline.Node) (ins
 	if err != nil {
 		return inspection{}, err
 	}
-	d := listing(dir, o, v.Next)
+	d := newInspection(dir, o, v.Next)
 	if f, ok := o.DamagedEntry(v); ok && d.NextStart.Refused == "" {
 		d.NextStart.Refused = fmt.Sprintf("entry %d cannot be read (%s: %s)", f.Index, f.Path, f.What)
 	}
@@ -222,40 +222,40 @@ func examine(ctx context.Context, env cli.Env, dir string, o *offline.Node) (ins
 // compareSurvivors describes the data of each survivor, beginning with this node. The bool is true if another survivor
 // may have more data, or is intact and has as much data while this node is damaged. An intact survivor is labelled
 // "has the most" only if no damaged survivor may have a longer log.
-func compareSurvivors(plan *datadir.Task, self inspection, others []inspection) (found []survivorShown, behind bool) {
+func compareSurvivors(plan *datadir.Task, self inspection, others []inspection) (found []survivorJSON, behind bool) {
 	best, hasUnknown := self, false
 	for _, d := range others {
 		if d.Diverged != "" || d.Cluster != plan.Former {
 			continue
 		}
-		isWhole := d.NextStart.Refused == ""
-		hasUnknown = hasUnknown || !isWhole && d.NextStart.Last == 0 // its log does not open
-		if isMoreComplete(&d, &best) || isWhole && best.NextStart.Refused != "" && !isMoreComplete(&best, &d) {
+		isIntact := d.NextStart.Refused == ""
+		hasUnknown = hasUnknown || !isIntact && d.NextStart.Last == 0 // its log does not open
+		if isMoreComplete(&d, &best) || isIntact && best.NextStart.Refused != "" && !isMoreComplete(&best, &d) {
 			best, behind = d, true
 		}
 	}
 	for i, d := range append([]inspection{self}, others...) {
-		says := ""
+		label := ""
 		switch {
 		case d.NextStart.Refused != "":
-			says = "damaged: " + d.NextStart.Refused
+			label = "damaged: " + d.NextStart.Refused
 		case d.Diverged != "":
-			says = "diverged"
+			label = "diverged"
 		case d.Cluster != plan.Former && i > 0:
-			says = "of another cluster"
+			label = "of another cluster"
 		case d.DataDir == best.DataDir && d.NodeID == best.NodeID && !hasUnknown:
-			says = "has the most"
+			label = "has the most"
 		}
 		n := d.NextStart
 		position := max(uint64(n.NextPosition), n.Next) // the listing of a version without topics has only the offset
-		found = append(found, survivorShown{d.NodeID, d.DataDir, d.Cluster, n.LastTerm, n.Last, n.CommitKnown, n.Next, position, says})
+		found = append(found, survivorJSON{d.NodeID, d.DataDir, d.Cluster, n.LastTerm, n.Last, n.CommitKnown, n.Next, position, label})
 	}
 	return found, behind || hasUnknown
 }
 
 // show prints the survivors and what the command would do.
-func (r *rebuild) show(plan *datadir.Task, found []survivorShown) error {
-	hasTopics := slices.ContainsFunc(found, func(s survivorShown) bool { return s.Position != s.NextOffset })
+func (r *rebuild) show(plan *datadir.Task, found []survivorJSON) error {
+	hasTopics := slices.ContainsFunc(found, func(s survivorJSON) bool { return s.Position != s.NextOffset })
 	rows := cli.NewRows("SURVIVOR", "CLUSTER", "LAST TERM", "LAST INDEX", "COMMIT KNOWN", nextColumn(hasTopics), "")
 	for i, s := range found {
 		name := s.NodeID

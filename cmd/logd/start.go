@@ -31,19 +31,19 @@ func parseStart(flag, text string) (start, error) {
 	return start{at}, nil
 }
 
-// in resolves s to an offset in the topic. The parameter log is the topic's range of readable offsets.
-func (s start) in(ctx context.Context, topic *client.Topic, log client.Offsets) (uint64, error) {
+// resolve resolves s to an offset in the topic. The parameter log is the topic's range of readable offsets.
+func (s start) resolve(ctx context.Context, topic *client.Topic, log client.Offsets) (uint64, error) {
 	if ns := s.UnixNano(); ns != nil {
 		return topic.OffsetAt(ctx, time.Unix(0, *ns))
 	}
 	return s.In(log.Lowest, log.Next, 0), nil
 }
 
-// atLeader calls s.in with the leader's offsets, so that "latest" comes after every acknowledged record.
-func (s start) atLeader(ctx context.Context, topic *client.Topic) (uint64, error) {
+// resolveAtLeader calls s.resolve with the leader's offsets, so that "latest" comes after every acknowledged record.
+func (s start) resolveAtLeader(ctx context.Context, topic *client.Topic) (uint64, error) {
 	t, err := topic.Describe(ctx)
 	if err != nil {
 		return 0, err
 	}
-	return s.in(ctx, topic, client.Offsets{Lowest: t.GetLowest(), Next: t.GetNext()})
+	return s.resolve(ctx, topic, client.Offsets{Lowest: t.GetLowest(), Next: t.GetNext()})
 }

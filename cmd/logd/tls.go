@@ -53,7 +53,7 @@ type writtenFiles struct {
 	Key  string `json:"key_file"`
 }
 
-func (o *outFlags) wrote(env cli.Env, what, cert, key string) error {
+func (o *outFlags) printResult(env cli.Env, what, cert, key string) error {
 	return o.format.Answer(env.Stdout, writtenFiles{cert, key},
 		fmt.Sprintf("==> Wrote %s\n    Certificate: %s\n            Key: %s\n", what, cert, key))
 }
@@ -83,7 +83,7 @@ certificates. Keep that key in a safe place.`,
 				if err != nil {
 					return err
 				}
-				return out.wrote(env, "the CA of cluster "+*cluster, cert, key)
+				return out.printResult(env, "the CA of cluster "+*cluster, cert, key)
 			}
 		},
 	}
@@ -149,7 +149,7 @@ tls cert create -role client -name alice`,
 				if err != nil {
 					return err
 				}
-				return out.wrote(env, fmt.Sprintf("a certificate of role %s for %s", r, *name), cert, key)
+				return out.printResult(env, fmt.Sprintf("a certificate of role %s for %s", r, *name), cert, key)
 			}
 		},
 	}

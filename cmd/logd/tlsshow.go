@@ -12,8 +12,8 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
-// shownCert is a certificate in the output of tls show -format json.
-type shownCert struct {
+// certJSON is a certificate in the output of tls show -format json.
+type certJSON struct {
 	Kind         string    `json:"kind"` // certificate, CA
 	Subject      string    `json:"subject"`
 	Issuer       string    `json:"issuer"`
@@ -59,11 +59,11 @@ func tlsShow(w io.Writer, file, ca string, format cli.Format) error {
 	if err != nil {
 		return err
 	}
-	shown := make([]shownCert, len(reports))
-	wrong := false
+	shown := make([]certJSON, len(reports))
+	hasProblems := false
 	for i, r := range reports {
-		shown[i] = showCert(r, now)
-		wrong = wrong || len(r.Problems) > 0
+		shown[i] = newCertJSON(r, now)
+		hasProblems = hasProblems || len(r.Problems) > 0
 	}
 	if format == cli.JSON {
 		err = cli.WriteJSON(w, shown)
@@ -74,15 +74,15 @@ func tlsShow(w io.Writer, file, ca string, format cli.Format) error {
 			}
 		}
 	}
-	if err == nil && wrong {
+	if err == nil && hasProblems {
 		err = cli.ErrReported
 	}
 	return err
 }
 
-func showCert(r tlsconf.Report, now time.Time) shownCert {
+func newCertJSON(r tlsconf.Report, now time.Time) certJSON {
 	c := r.Cert
-	s := shownCert{
+	s := certJSON{
 		Kind: "certificate", Subject: c.Subject.String(), Issuer: c.Issuer.String(), Serial: c.SerialNumber.Text(16),
 		Cluster: r.Identity.Cluster, Role: string(r.Identity.Role), Name: r.Identity.Name, DNS: c.DNSNames,
 		NotBefore: c.NotBefore.UTC(), NotAfter: c.NotAfter.UTC(), IsEndingSoon: tlsconf.IsEndingSoon(c, now),
@@ -101,7 +101,7 @@ func showCert(r tlsconf.Report, now time.Time) shownCert {
 }
 
 // write prints the certificate for people.
-func (s shownCert) write(w io.Writer, checked bool, now time.Time) error {
+func (s certJSON) write(w io.Writer, checked bool, now time.Time) error {
 	var b strings.Builder
 	line := func(name, value string) {
 		if value != "" {

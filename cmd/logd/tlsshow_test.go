@@ -24,51 +24,51 @@ func TestTLSShow(t *testing.T) {
 		return []*url.URL{u}
 	}
 	for name, tc := range map[string]struct {
-		file, ca string
-		says     []string
-		wrong    bool
+		file, ca    string
+		want        []string
+		wantProblem bool
 	}{
-		"a node's": {file: node.Cert, ca: ca.CertFile, says: []string{
+		"a node's certificate": {file: node.Cert, ca: ca.CertFile, want: []string{
 			"Role: storage\n", "Name: n1\n", "Cluster: prod\n", "(364 days left)", "speak Raft", "Peers: take it\n",
 		}},
-		"without a CA to hold it against": {file: node.Cert, says: []string{"Peers: accept it if they have its CA"}},
-		"a client's":                      {file: ca.Files(t, tlsconf.RoleClient, "web").Cert, ca: ca.CertFile, says: []string{"Role: client\n", "a proxy's listener with TLS"}},
-		"a CA":                            {file: ca.CertFile, ca: ca.CertFile, says: []string{"==> CA ", "Cluster: prod\n", "sign certificates"}},
-		"of another CA":                   {file: node.Cert, ca: other.CertFile, wrong: true, says: []string{"REFUSED: it cannot be verified with the given CAs", "unknown authority"}},
-		"expired": {wrong: true, says: []string{"REFUSED: it expired at"}, ca: ca.CertFile, file: ca.Sign(t, &x509.Certificate{
+		"without -ca":            {file: node.Cert, want: []string{"Peers: accept it if they have its CA"}},
+		"a client's certificate": {file: ca.Files(t, tlsconf.RoleClient, "web").Cert, ca: ca.CertFile, want: []string{"Role: client\n", "a proxy's listener with TLS"}},
+		"a CA":                   {file: ca.CertFile, ca: ca.CertFile, want: []string{"==> CA ", "Cluster: prod\n", "sign certificates"}},
+		"signed by another CA":   {file: node.Cert, ca: other.CertFile, wantProblem: true, want: []string{"REFUSED: it cannot be verified with the given CAs", "unknown authority"}},
+		"expired": {wantProblem: true, want: []string{"REFUSED: it expired at"}, ca: ca.CertFile, file: ca.Sign(t, &x509.Certificate{
 			URIs: uri("spiffe://prod/client/c"), NotBefore: time.Now().Add(-2 * time.Hour), NotAfter: time.Now().Add(-time.Hour),
 		}).Cert},
-		"not yet": {wrong: true, says: []string{"REFUSED: it is not valid before"}, file: ca.Sign(t, &x509.Certificate{
+		"not valid yet": {wantProblem: true, want: []string{"REFUSED: it is not valid before"}, file: ca.Sign(t, &x509.Certificate{
 			URIs: uri("spiffe://prod/client/c"), NotBefore: time.Now().Add(time.Hour), NotAfter: time.Now().Add(2 * time.Hour),
 		}).Cert},
-		"no identity": {wrong: true, says: []string{"neither a role URI nor a CN"}, file: ca.Sign(t, &x509.Certificate{}).Cert},
-		"a node's for clients only": {wrong: true, says: []string{"not for servers"}, file: ca.Sign(t, &x509.Certificate{
+		"no identity": {wantProblem: true, want: []string{"neither a role URI nor a CN"}, file: ca.Sign(t, &x509.Certificate{}).Cert},
+		"a node's certificate without server usage": {wantProblem: true, want: []string{"not for servers"}, file: ca.Sign(t, &x509.Certificate{
 			URIs: uri("spiffe://prod/storage/n"), ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 		}).Cert},
-		"a proxy's for servers only": {wrong: true, says: []string{"not for clients"}, file: ca.Sign(t, &x509.Certificate{
+		"a proxy's certificate without client usage": {wantProblem: true, want: []string{"not for clients"}, file: ca.Sign(t, &x509.Certificate{
 			URIs: uri("spiffe://prod/proxy/p"), ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 		}).Cert},
-		"another cluster than its CA": {wrong: true, ca: ca.CertFile, says: []string{`belongs to cluster "test", but its CA belongs to cluster "prod"`},
+		"another cluster than its CA": {wantProblem: true, ca: ca.CertFile, want: []string{`belongs to cluster "test", but its CA belongs to cluster "prod"`},
 			file: ca.Sign(t, &x509.Certificate{URIs: uri("spiffe://test/proxy/p")}).Cert},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var out bytes.Buffer
 			err := tlsShow(&out, tc.file, tc.ca, cli.Table)
-			if tc.wrong {
+			if tc.wantProblem {
 				require.ErrorIs(t, err, cli.ErrReported)
 			} else {
 				require.NoError(t, err)
 				require.NotContains(t, out.String(), "REFUSED")
 			}
-			for _, part := range tc.says {
+			for _, part := range tc.want {
 				require.Contains(t, out.String(), part)
 			}
 			out.Reset()
-			require.Equal(t, tc.wrong, tlsShow(&out, tc.file, tc.ca, cli.JSON) != nil)
-			var shown []shownCert
+			require.Equal(t, tc.wantProblem, tlsShow(&out, tc.file, tc.ca, cli.JSON) != nil)
+			var shown []certJSON
 			require.NoError(t, json.Unmarshal(out.Bytes(), &shown))
 			require.Len(t, shown, 1)
-			require.Equal(t, tc.wrong, len(shown[0].Problems) > 0)
+			require.Equal(t, tc.wantProblem, len(shown[0].Problems) > 0)
 		})
 	}
 	require.ErrorContains(t, tlsShow(new(bytes.Buffer), node.Key, "", cli.Table), "no certificate")

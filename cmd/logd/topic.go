@@ -181,9 +181,9 @@ func (c topicCall) delete(ctx context.Context, args []string, ask bool) error {
 	if err != nil {
 		return err
 	}
-	out, text := deletedShown{Name: t.GetName(), ID: t.GetId(), consumerNames: consumers}, fmt.Sprintf("==> Deleted topic %s%s\n", t.GetName(), consumers.text())
+	out, text := deleteTopicResult{Name: t.GetName(), ID: t.GetId(), consumerNames: consumers}, fmt.Sprintf("==> Deleted topic %s%s\n", t.GetName(), consumers.text())
 	if holder != nil {
-		out.HoldsMost = shownTopic(holder)
+		out.HoldsMost = newTopicJSON(holder)
 		text += fmt.Sprintf("    Topic %s holds the most disk space: %s\n", holder.GetName(), bytesize.Word(holder.GetHeldBytes()))
 	}
 	return c.format.Answer(c.env.Stdout, out, text)
@@ -199,8 +199,8 @@ func topicFlag(fs *flag.FlagSet, usage string) *topicName {
 	return name
 }
 
-// unnamedUsage ends the usage of -topic for commands that talk to a proxy.
-const unnamedUsage = `. Default: "default", or the topic of the proxy's listener`
+// defaultTopicUsage ends the usage of -topic for commands that talk to a proxy.
+const defaultTopicUsage = `. Default: "default", or the topic of the proxy's listener`
 
 func (n *topicName) String() string { return string(*n) }
 

@@ -35,7 +35,7 @@ type shell struct {
 	environ []string
 }
 
-func (s shell) ends(code int, line string, more ...string) result {
+func (s shell) exitsWith(code int, line string, more ...string) result {
 	s.t.Helper()
 	got := logdIn(s.t, s.environ, "", append(strings.Fields(line), more...)...)
 	require.Equal(s.t, code, got.code, "%s\n%s%s", line, got.stdout, got.stderr)
@@ -44,7 +44,7 @@ func (s shell) ends(code int, line string, more ...string) result {
 
 func (s shell) ok(line string, more ...string) string {
 	s.t.Helper()
-	return s.ends(0, line, more...).stdout
+	return s.exitsWith(0, line, more...).stdout
 }
 
 // oneNode starts a cluster of one node, which no election disturbs. It also returns two shells: one connects to the
@@ -68,29 +68,29 @@ func TestTopicCommands(t *testing.T) {
 	user.ok("produce -topic orders placed")
 	user.ok("produce plain")
 	require.Contains(t, user.ok("produce -topic orders -expected-offset 1 paid sent"), "first offset 1  last offset 2")
-	require.Contains(t, user.ends(1, "produce -topic orders -expected-offset 0 late").stderr, "is 3, not 0")
+	require.Contains(t, user.exitsWith(1, "produce -topic orders -expected-offset 0 late").stderr, "is 3, not 0")
 	big := strings.Repeat("x", 600<<10)
-	require.Contains(t, user.ends(1, "produce -topic orders -expected-offset 3", big, big).stderr, "record 2 does not fit")
+	require.Contains(t, user.exitsWith(1, "produce -topic orders -expected-offset 3", big, big).stderr, "record 2 does not fit")
 	require.Equal(t, "placed\npaid\nsent\n", user.ok("consume -topic orders -from 1h"))
 	require.Equal(t, "sent\n", user.ok("consume -topic orders -f -from -1 -n 1"))
 	require.Equal(t, "paid\n", user.ok("consume -topic orders -linearizable -from 1"))
 	require.Equal(t, "plain\n", user.ok("consume"))
-	require.Contains(t, user.ends(1, "consume -topic order").stderr, "not found")
+	require.Contains(t, user.exitsWith(1, "consume -topic order").stderr, "not found")
 	require.Regexp(t, `NEXT POSITION.*\n.* true +4 `, admin.ok("members"))
 	require.Regexp(t, `"next_offset": 1,\s+"position": 4`, admin.ok("members -format json"))
 
 	require.Contains(t, user.ok("topic create audit"), "Created topic audit")
-	require.Contains(t, user.ends(1, "topic create audit").stderr, "exists already")
-	user.ends(1, "topic delete audit")
+	require.Contains(t, user.exitsWith(1, "topic create audit").stderr, "exists already")
+	user.exitsWith(1, "topic delete audit")
 	admin.ok("topic set audit -retain-age 90m")
 	require.Contains(t, user.ok("topic describe audit"), "Retain: 1h30m\n")
 	require.Regexp(t, `\naudit +0 +0 +0B +0B +1h30m +-\ndefault +0 +1 .*\norders +0 +3 `, user.ok("topic list"))
-	require.Contains(t, admin.typed(1, "topic delete audit", "no\n"), "Type audit to continue")
+	require.Contains(t, admin.runOnTerminal(1, "topic delete audit", "no\n"), "Type audit to continue")
 	require.Contains(t, admin.ok("topic delete audit"), "Topic orders holds the most")
 
 	user.ok("bench produce -topic b -topics 3 -n 30")
 	user.ok("bench produce -topic s1,s2 -stream -n 10")
-	var listed []topicShown
+	var listed []topicJSON
 	require.NoError(t, json.Unmarshal([]byte(user.ok("topic list -prefix b- -format json")), &listed))
 	require.Len(t, listed, 3)
 	for _, topic := range listed {
@@ -110,43 +110,43 @@ func TestTopicCommands(t *testing.T) {
 	require.Contains(t, user.ok("inspect dump -records -offsets 0", dir), "plain")
 }
 
-func TestTopicMistakes(t *testing.T) {
-	old := shell{t, []string{"LOGD_ADDR=" + serve(t, func(srv *grpc.Server) { nodev1.RegisterNodeServer(srv, &archivist{ends: end}) })}}
+func TestTopicUsageAndVersionErrors(t *testing.T) {
+	old := shell{t, []string{"LOGD_ADDR=" + serve(t, func(srv *grpc.Server) { nodev1.RegisterNodeServer(srv, &fakeBackupNode{fetchErr: logRangeError}) })}}
 	for _, line := range []string{
 		"produce -topic= x", "produce -expected-offset 0 x", "consume -topic a/b", "topic create", "topic delete a b",
 		"topic describe .a", "topic set a", "bench produce -topics 2", "bench consume -topic a,",
 	} {
-		old.ends(2, line)
+		old.exitsWith(2, line)
 	}
 	for _, line := range []string{"produce -topic a x", "topic list", "backup -topic a"} {
-		require.Contains(t, old.ends(1, line).stderr, "has no topics")
+		require.Contains(t, old.exitsWith(1, line).stderr, "has no topics")
 	}
 }
 
-// lister answers ListTopics with its errors in turn, and then with a topic and an invalid name.
-type lister struct {
+// fakeLister answers ListTopics with its errors in turn, and then with a topic and an invalid name.
+type fakeLister struct {
 	logv1.UnimplementedTopicsServer
 	errs  []error
 	calls atomic.Int32
 }
 
-func (l *lister) ListTopics(context.Context, *logv1.ListTopicsRequest) (*logv1.ListTopicsResponse, error) {
+func (l *fakeLister) ListTopics(context.Context, *logv1.ListTopicsRequest) (*logv1.ListTopicsResponse, error) {
 	if i := int(l.calls.Add(1)) - 1; i < len(l.errs) {
 		return nil, l.errs[i]
 	}
 	return &logv1.ListTopicsResponse{Topics: []*logv1.Topic{{Name: "orders"}, {Name: "or;else"}}}, nil
 }
 
-func (*lister) ListCursors(_ context.Context, req *logv1.ListConsumersRequest) (*logv1.ListCursorsResponse, error) {
+func (*fakeLister) ListCursors(_ context.Context, req *logv1.ListConsumersRequest) (*logv1.ListCursorsResponse, error) {
 	return &logv1.ListCursorsResponse{Cursors: []*logv1.Cursor{{Name: "cursor-of-" + req.GetTopic()}}}, nil
 }
 
-func (*lister) ListQueues(_ context.Context, req *logv1.ListConsumersRequest) (*logv1.ListQueuesResponse, error) {
+func (*fakeLister) ListQueues(_ context.Context, req *logv1.ListConsumersRequest) (*logv1.ListQueuesResponse, error) {
 	return &logv1.ListQueuesResponse{Queues: []*logv1.Queue{{Name: "queue-of-" + req.GetTopic()}}}, nil
 }
 
 func serveLister(t *testing.T, errs ...error) string {
-	return serve(t, func(srv *grpc.Server) { logv1.RegisterTopicsServer(srv, &lister{errs: errs}) })
+	return serve(t, func(srv *grpc.Server) { logv1.RegisterTopicsServer(srv, &fakeLister{errs: errs}) })
 }
 
 func TestTopicCommandsFindTheLeader(t *testing.T) {
@@ -157,8 +157,8 @@ func TestTopicCommandsFindTheLeader(t *testing.T) {
 
 func TestTopicNamesAreCompleted(t *testing.T) {
 	address := serveLister(t)
-	defer func(was *os.File) { os.Stdout = was }(os.Stdout) // the library writes there
-	offered := func(line string, environ ...string) string {
+	defer func(original *os.File) { os.Stdout = original }(os.Stdout) // the completion library writes to os.Stdout
+	completions := func(line string, environ ...string) string {
 		var err error
 		os.Stdout, err = os.Create(filepath.Join(t.TempDir(), "out"))
 		require.NoError(t, err)
@@ -167,27 +167,27 @@ func TestTopicNamesAreCompleted(t *testing.T) {
 		require.NoError(t, os.Stdout.Close())
 		return testutil.ReadFile(t, os.Stdout.Name())
 	}
-	require.Equal(t, "orders\n", offered("logd consume -address "+address+" -topic o", "LOGD_ADDR="+testutil.UnusedAddr(t)))
-	require.Equal(t, "orders\n", offered("logd topic delete o", "LOGD_ADDR="+address))
-	require.Equal(t, "cursor-of-t\n", offered("logd consume -topic t -cursor c", "LOGD_ADDR="+address))
-	require.Equal(t, "cursor-of-t\n", offered("logd cursor rewind -topic t c", "LOGD_ADDR="+address))
-	require.Equal(t, "queue-of-t\n", offered("logd work -topic t -queue q", "LOGD_ADDR="+address))
-	require.Equal(t, "queue-of-t\n", offered("logd queue pause -topic t q", "LOGD_ADDR="+address))
-	require.Empty(t, offered("logd topic delete o", "LOGD_ADDR="+testutil.UnusedAddr(t)))
+	require.Equal(t, "orders\n", completions("logd consume -address "+address+" -topic o", "LOGD_ADDR="+testutil.UnusedAddr(t)))
+	require.Equal(t, "orders\n", completions("logd topic delete o", "LOGD_ADDR="+address))
+	require.Equal(t, "cursor-of-t\n", completions("logd consume -topic t -cursor c", "LOGD_ADDR="+address))
+	require.Equal(t, "cursor-of-t\n", completions("logd cursor rewind -topic t c", "LOGD_ADDR="+address))
+	require.Equal(t, "queue-of-t\n", completions("logd work -topic t -queue q", "LOGD_ADDR="+address))
+	require.Equal(t, "queue-of-t\n", completions("logd queue pause -topic t q", "LOGD_ADDR="+address))
+	require.Empty(t, completions("logd topic delete o", "LOGD_ADDR="+testutil.UnusedAddr(t)))
 }
 
-// interrupter forwards the calls of a backup to a node, and ends each stream after one message.
-type interrupter struct {
+// backupInterrupter forwards the calls of a backup to a node, and ends each stream after one message.
+type backupInterrupter struct {
 	nodev1.UnimplementedNodeServer
-	node    nodev1.NodeClient
-	between func()
+	node         nodev1.NodeClient
+	afterMessage func()
 }
 
-func (r *interrupter) PlanBackup(ctx context.Context, req *nodev1.PlanBackupRequest) (*nodev1.BackupPlan, error) {
+func (r *backupInterrupter) PlanBackup(ctx context.Context, req *nodev1.PlanBackupRequest) (*nodev1.BackupPlan, error) {
 	return r.node.PlanBackup(ctx, req)
 }
 
-func (r *interrupter) FetchBackup(req *nodev1.FetchBackupRequest, out nodev1.Node_FetchBackupServer) error {
+func (r *backupInterrupter) FetchBackup(req *nodev1.FetchBackupRequest, out nodev1.Node_FetchBackupServer) error {
 	in, err := r.node.FetchBackup(out.Context(), req)
 	if err != nil {
 		return err
@@ -196,7 +196,7 @@ func (r *interrupter) FetchBackup(req *nodev1.FetchBackupRequest, out nodev1.Nod
 	if err != nil {
 		return err
 	}
-	r.between()
+	r.afterMessage()
 	return cmp.Or[error](out.Send(resp), apierr.Draining{})
 }
 
@@ -210,15 +210,15 @@ func TestBackupOfTopicsSurvivesARestartAndIsRestored(t *testing.T) {
 		user.ok("produce -topic", topic, strings.Repeat("x", 150<<10))
 	}
 	admin.ok("topic delete gone")
-	require.Contains(t, admin.ends(1, "backup -from 1").stderr, "name one with -topic")
-	require.Contains(t, admin.ends(0, "backup -topic a -from 1").stderr, "the records [1, 2) in topic a")
+	require.Contains(t, admin.exitsWith(1, "backup -from 1").stderr, "name one with -topic")
+	require.Contains(t, admin.exitsWith(0, "backup -topic a -from 1").stderr, "the records [1, 2) in topic a")
 
 	node, f := c.Nodes()[0], c.Files(tlsconf.RoleAdmin)
 	conn, err := (&cli.Connect{Certs: cli.Certs{CACert: f.CA, Cert: f.Cert, Key: f.Key}, Address: node.Addr()}).Dial()
 	require.NoError(t, err)
 	defer conn.Close()
 	var messages atomic.Int32
-	via := &interrupter{node: nodev1.NewNodeClient(conn.Conn()), between: func() {
+	via := &backupInterrupter{node: nodev1.NewNodeClient(conn.Conn()), afterMessage: func() {
 		if messages.Add(1) == 1 {
 			_, err := conn.Topic("a").Produce(t.Context(), &logv1.Record{Value: []byte("too late")})
 			assert.NoError(t, errors.Join(err, node.Kill(), node.Revive()))
@@ -245,7 +245,7 @@ func TestBackupOfTopicsSurvivesARestartAndIsRestored(t *testing.T) {
 	require.NoError(t, node.Revive())
 	_, err = c.WaitLeader(t.Context())
 	require.NoError(t, err)
-	admin = adminShell(t, c, node) // it has another port
+	admin = adminShell(t, c, node) // the revived node has another port
 	require.Contains(t, admin.ok("topic describe empty"), "Retain: 1h\n")
 	require.Equal(t, want, admin.ok("consume -format json")+admin.ok("consume -format json -topic a"))
 	admin.ok("produce -topic a -expected-offset 2 next")

@@ -14,7 +14,7 @@ import (
 
 // The types for -format json.
 type (
-	topicShown struct {
+	topicJSON struct {
 		Name      string    `json:"name"`
 		ID        uint64    `json:"id"`
 		Lowest    uint64    `json:"lowest_offset"`
@@ -24,16 +24,16 @@ type (
 		LastWrite time.Time `json:"last_write,omitzero"`
 		Retain    float64   `json:"retain_seconds"` // 0: the cluster's retention applies
 	}
-	deletedShown struct {
-		Name      string      `json:"name"`
-		ID        uint64      `json:"id"`
-		HoldsMost *topicShown `json:"holds_most"` // null: no topic holds any space
+	deleteTopicResult struct {
+		Name      string     `json:"name"`
+		ID        uint64     `json:"id"`
+		HoldsMost *topicJSON `json:"holds_most"` // null: no topic holds any space
 		consumerNames
 	}
 )
 
-func shownTopic(t *logv1.Topic) *topicShown {
-	s := &topicShown{
+func newTopicJSON(t *logv1.Topic) *topicJSON {
+	s := &topicJSON{
 		Name: t.GetName(), ID: t.GetId(), Lowest: t.GetLowest(), Next: t.GetNext(),
 		Bytes: t.GetBytes(), Held: t.GetHeldBytes(), Retain: float64(t.GetRetainSeconds()),
 	}
@@ -43,7 +43,7 @@ func shownTopic(t *logv1.Topic) *topicShown {
 	return s
 }
 
-func (s *topicShown) lastWrite() string {
+func (s *topicJSON) lastWrite() string {
 	if s.LastWrite.IsZero() {
 		return ""
 	}
@@ -52,13 +52,13 @@ func (s *topicShown) lastWrite() string {
 
 func writeTopics(w io.Writer, format cli.Format, topics []*logv1.Topic) error {
 	header := []string{"TOPIC", "LOWEST", "NEXT", "SIZE", "HOLDS", "RETAIN", "LAST WRITE"}
-	return cli.WriteList(w, format, topics, shownTopic, header, func(s *topicShown) []any {
+	return cli.WriteList(w, format, topics, newTopicJSON, header, func(s *topicJSON) []any {
 		return []any{s.Name, s.Lowest, s.Next, bytesize.Word(s.Bytes), bytesize.Word(s.Held), ageText(s.Retain), s.lastWrite()}
 	})
 }
 
 func writeTopic(w io.Writer, format cli.Format, title string, t *logv1.Topic) error {
-	s := shownTopic(t)
+	s := newTopicJSON(t)
 	if format == cli.JSON {
 		return cli.WriteJSON(w, s)
 	}

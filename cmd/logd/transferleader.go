@@ -48,15 +48,15 @@ func transferLeader(ctx context.Context, env cli.Env, connect *cli.Connect, id s
 			}
 		}
 		if err := checkReachable(ctx, connect, leader); err != nil {
-			return &unreachedError{leader: view.GetLeaderId(), err: err}
+			return &leaderUnreachableError{leader: view.GetLeaderId(), err: err}
 		}
 		resp, err := leader.TransferLeadership(ctx, &nodev1.TransferLeadershipRequest{TargetId: id})
 		next = resp.GetLeaderId()
 		return err
 	})
-	if unreached := (*unreachedError)(nil); errors.As(err, &unreached) {
+	if unreached := (*leaderUnreachableError)(nil); errors.As(err, &unreached) {
 		fmt.Fprintf(env.Stderr, "%v\n==> the node at %s passes the request on\n", cli.Explain(unreached), connect.Address)
-		next, err = passTransfer(ctx, connect, id)
+		next, err = forwardTransfer(ctx, connect, id)
 	}
 	if err != nil {
 		return err
@@ -64,20 +64,20 @@ func transferLeader(ctx context.Context, env cli.Env, connect *cli.Connect, id s
 	return format.Answer(env.Stdout, transferResult{next}, fmt.Sprintf("==> %s leads\n", next))
 }
 
-// unreachedError reports that this machine cannot connect to the leader.
-type unreachedError struct {
+// leaderUnreachableError reports that this machine cannot connect to the leader.
+type leaderUnreachableError struct {
 	leader string
 	err    error
 }
 
-func (e *unreachedError) Error() string {
+func (e *leaderUnreachableError) Error() string {
 	return fmt.Sprintf("this machine cannot connect to the leader %s: %v", e.leader, e.err)
 }
 
-func (e *unreachedError) Unwrap() error { return e.err }
+func (e *leaderUnreachableError) Unwrap() error { return e.err }
 
 // checkReachable returns an error if the node does not answer within a third of the timeout. The short limit leaves
-// time for the fallback, passTransfer.
+// time for the fallback, forwardTransfer.
 func checkReachable(ctx context.Context, connect *cli.Connect, node nodev1.NodeClient) error {
 	ctx, cancel := context.WithTimeout(ctx, connect.Timeout/3)
 	defer cancel()
@@ -88,8 +88,8 @@ func checkReachable(ctx context.Context, connect *cli.Connect, node nodev1.NodeC
 	return nil // it has answered, even if with an error
 }
 
-// passTransfer asks the node at the command's address to pass the request on to the leader.
-func passTransfer(ctx context.Context, connect *cli.Connect, id string) (leader string, err error) {
+// forwardTransfer asks the node at the command's address to pass the request on to the leader.
+func forwardTransfer(ctx context.Context, connect *cli.Connect, id string) (leader string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, connect.Timeout)
 	defer cancel()
 	c, err := connect.Dial()

@@ -19,11 +19,11 @@ func TestTransferFromALeaderThatCannotBeReached(t *testing.T) {
 	c, err := devcluster.Start(opt)
 	require.NoError(t, err)
 	defer func() { require.NoError(t, c.Close()) }()
-	whole(t, c)
+	waitClusterReady(t, c)
 	admin := c.Files(tlsconf.RoleAdmin)
 	// On a busy machine an election can happen at any time, so each attempt looks up the current leader.
-	testutil.Eventually(t, patience, func() error {
-		old, err := c.WaitLeader(testutil.Context(t, patience))
+	testutil.Eventually(t, testTimeout, func() error {
+		old, err := c.WaitLeader(testutil.Context(t, testTimeout))
 		require.NoError(t, err)
 		follower := c.Nodes()[0]
 		if follower == old {

@@ -11,10 +11,10 @@ import (
 	"github.com/logd-io/logd/pkg/replica/datadir"
 )
 
-// nodes returns the help text and the checks that the validate command uses for a node's configuration.
-func nodes() validate.Kind {
+// nodeConfigKind returns the help text and the checks that the validate command uses for a node's configuration.
+func nodeConfigKind() validate.Kind {
 	return validate.Kind{
-		What: "node",
+		Name: "node",
 		Long: `Checks files and directories as 'logd agent -config' would read them together, and reports
 all problems at once. Variables in the environment take precedence over the files (LOGD_ and
 a setting's path in capitals, like LOGD_PORTS_RPC).
@@ -26,14 +26,14 @@ which must be able to read them. It binds no port and does not touch data_dir.
 
 Files with a mirror block are checked as 'logd mirror -config' would read them.`,
 		Examples: "validate /etc/logd\nvalidate -show /etc/logd\nvalidate -no-files -format json node1.hcl",
-		Check:    check,
+		Check:    checkNodeConfig,
 		Typos:    config.NodeTypos,
-		Others:   []validate.Kind{mirrors()},
+		Others:   []validate.Kind{mirrorConfigKind()},
 		Settings: func(from config.From) ([]config.Setting, error) {
 			conf, err := config.LoadNode(from)
 			return conf.Settings(), err
 		},
-		Doubts: func(from config.From) []string {
+		Warnings: func(from config.From) []string {
 			conf, err := config.LoadNode(from)
 			if err != nil {
 				return nil
@@ -43,7 +43,7 @@ Files with a mirror block are checked as 'logd mirror -config' would read them.`
 	}
 }
 
-func check(from config.From, files bool) error {
+func checkNodeConfig(from config.From, files bool) error {
 	conf, err := config.LoadNode(from)
 	if err != nil || !files {
 		return err

@@ -17,10 +17,11 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
-// saved holds functions that give a text the encoding and line endings with which an editor or PowerShell saves it.
-var saved = map[string]func(t *testing.T, text string) string{
-	"as it is":          func(_ *testing.T, text string) string { return text },
-	"with a mark":       func(_ *testing.T, text string) string { return "\ufeff" + text },
+// editorEncodings holds functions that give a text the encoding and line endings with which an editor or PowerShell
+// saves it.
+var editorEncodings = map[string]func(t *testing.T, text string) string{
+	"unchanged":         func(_ *testing.T, text string) string { return text },
+	"with a BOM":        func(_ *testing.T, text string) string { return "\ufeff" + text },
 	"Windows' Notepad":  func(_ *testing.T, text string) string { return "\ufeff" + strings.ReplaceAll(text, "\n", "\r\n") },
 	"without a last LF": func(_ *testing.T, text string) string { return strings.TrimSuffix(text, "\n") },
 	"CR alone":          func(_ *testing.T, text string) string { return strings.ReplaceAll(text, "\n", "\r") },
@@ -54,12 +55,12 @@ tls {
 `,
 		"acl.json": `{ "acl": { "model": "model.conf", "policy": "policy.csv" } }` + "\n",
 	}
-	for name, as := range saved {
+	for name, encode := range editorEncodings {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
 			t.Chdir(dir)
 			for file, text := range files {
-				require.NoError(t, os.WriteFile(filepath.Join(dir, file), []byte(as(t, text)), 0o600))
+				require.NoError(t, os.WriteFile(filepath.Join(dir, file), []byte(encode(t, text)), 0o600))
 			}
 			got := logd(t, "", "validate", dir)
 			require.Zero(t, got.code, got.stderr)
@@ -70,7 +71,7 @@ tls {
 // A policy with aligned columns works. A policy that allows less than it seems to is valid, and validate
 // warns of that.
 func TestValidateWarnsOfAPolicyThatAllowsTooLittle(t *testing.T) {
-	file, _ := node(t, tlsconf.RoleStorage)
+	file, _ := writeNodeConfig(t, tlsconf.RoleStorage)
 	policy := filepath.Join(t.TempDir(), "policy.csv")
 	f, err := os.OpenFile(file, os.O_APPEND|os.O_WRONLY, 0)
 	require.NoError(t, err)

@@ -8,11 +8,11 @@ import (
 
 // adminFlags adds -admin and the flags for TLS. The default of -admin is LOGD_ADMIN_ADDR.
 func adminFlags(fs *flag.FlagSet, env cli.Env) *cli.AdminConnect {
-	return cli.AdminFlags(fs, env, "logd", "node", "LOGD_ADMIN_ADDR", nodeAdmin)
+	return cli.AdminFlags(fs, env, "logd", "node", "LOGD_ADMIN_ADDR", defaultAdminAddr)
 }
 
-// nodeAdmin is the default address of a node's admin server.
-const nodeAdmin = "127.0.0.1:8402"
+// defaultAdminAddr is the default address of a node's admin server.
+const defaultAdminAddr = "127.0.0.1:8402"
 
 func waitCommand() cli.Command {
 	return cli.Command{

@@ -9,10 +9,10 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestWaitForAVote(t *testing.T) {
-	var asked atomic.Int64
+func TestWaitUntilTheNodeIsAVoter(t *testing.T) {
+	var requests atomic.Int64
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.RequestURI() == "/readyz?voter" && asked.Add(1) <= 3 {
+		if r.URL.RequestURI() == "/readyz?voter" && requests.Add(1) <= 3 {
 			http.Error(w, "does not vote yet", http.StatusServiceUnavailable)
 		}
 	}))
@@ -24,5 +24,5 @@ func TestWaitForAVote(t *testing.T) {
 	require.Equal(t, 1, got.code)
 	require.Contains(t, got.stderr, "does not vote yet")
 	require.Equal(t, result{}, logd(t, "", "wait", "-admin", admin, "-voter"))
-	require.EqualValues(t, 4, asked.Load())
+	require.EqualValues(t, 4, requests.Load())
 }

@@ -45,7 +45,7 @@ SIGINT or SIGTERM it lets the running commands finish; a second one kills them.`
 		Examples: `work -topic orders -queue mail -j 4 -- ./send.sh
 work -topic orders -queue thumbnails -max-time 5m -- python3 resize.py`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
-			w := &worker{connect: cli.ConnectFlags(fs, env, cli.Sidecar), name: aQueue}
+			w := &worker{connect: cli.ConnectFlags(fs, env, cli.Sidecar), name: queueKind}
 			topic := topicFlag(fs, "`topic` of the queue")
 			fs.StringVar(&w.name.Name, "queue", "", "`name` of the queue. A new one begins at the topic's lowest offset")
 			fs.IntVar(&w.options.Workers, "j", 1, "`number` of commands that run at a time. Default: 1")
@@ -66,10 +66,10 @@ work -topic orders -queue thumbnails -max-time 5m -- python3 resize.py`,
 const (
 	// maxJobs is the most records that a queue can have in flight.
 	maxJobs = 10000
-	// sayAgain is the time after which a lasting problem is reported again.
-	sayAgain = time.Minute
-	// killedTime is how long the failures of killed commands may take to reach the leader.
-	killedTime = 2 * time.Second
+	// reportInterval is the time after which a lasting problem is reported again.
+	reportInterval = time.Minute
+	// killGracePeriod is how long the failures of killed commands may take to reach the leader.
+	killGracePeriod = 2 * time.Second
 )
 
 var (
@@ -85,9 +85,9 @@ type worker struct {
 	environ []string
 	program program
 
-	mu        sync.Mutex
-	problem   string    // the last one reported; guarded by mu
-	problemAt time.Time // guarded by mu
+	mu            sync.Mutex
+	lastProblem   string    // the last problem reported; guarded by mu
+	lastProblemAt time.Time // guarded by mu
 }
 
 func (w *worker) check() error {
@@ -112,33 +112,33 @@ func (w *worker) run(ctx context.Context) error {
 	}
 	defer leader.Close()
 	cli.SurviveClosedPipes()
-	receiving, stop := context.WithCancelCause(ctx)
+	receiveCtx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	running, release := w.untilSecondSignal(leader)
+	runCtx, release := w.untilSecondSignal(leader)
 	defer release()
 
 	w.options.Backoff, w.options.OnError = max(w.options.Backoff, 1), w.report // 0 would mean the default
 	// A command goes on when its lease is lost: it may be half done, and its success still counts.
-	err = leader.Topic(w.name.Topic).Queue(w.name.Name).Work(receiving, w.options, func(_ context.Context, d *logv1.Delivery) error {
-		err := w.handle(running, receiving.Done(), d)
+	err = leader.Topic(w.name.Topic).Queue(w.name.Name).Work(receiveCtx, w.options, func(_ context.Context, d *logv1.Delivery) error {
+		err := w.handle(runCtx, receiveCtx.Done(), d)
 		if err != nil && isClosedPipe(w.program.stdout) {
 			stop(errOutputClosed) // all further records would fail too
 		}
 		return err
 	})
 	switch {
-	case running.Err() != nil:
+	case runCtx.Err() != nil:
 		return errors.New("the running commands were killed; their attempts count as failed")
 	case !errors.Is(err, context.Canceled):
 		return err
 	case ctx.Err() == nil:
-		return context.Cause(receiving)
+		return context.Cause(receiveCtx)
 	}
 	return nil
 }
 
-// untilSecondSignal returns a context that ends at the second SIGINT or SIGTERM. It closes conn when killedTime has
-// passed since that signal.
+// untilSecondSignal returns a context that ends at the second SIGINT or SIGTERM. It closes conn when killGracePeriod
+// has passed since that signal.
 func (w *worker) untilSecondSignal(conn io.Closer) (_ context.Context, release func()) {
 	ctx, kill := context.WithCancelCause(context.Background())
 	signals := make(chan os.Signal, 2) // room for the first and the second signal
@@ -146,12 +146,12 @@ func (w *worker) untilSecondSignal(conn io.Closer) (_ context.Context, release f
 	var watcher sync.WaitGroup
 	watcher.Go(func() {
 		if awaitFirstSignal(signals) {
-			w.say("finishing the running commands; a second signal kills them")
+			w.logf("finishing the running commands; a second signal kills them")
 		}
 		if _, ok := <-signals; ok {
 			kill(errKilled)
-			cli.Unguard()
-			defer time.AfterFunc(killedTime, func() { _ = conn.Close() }).Stop()
+			cli.ResetSignals()
+			defer time.AfterFunc(killGracePeriod, func() { _ = conn.Close() }).Stop()
 			<-signals
 		}
 	})
@@ -163,16 +163,16 @@ func (w *worker) untilSecondSignal(conn io.Closer) (_ context.Context, release f
 	}
 }
 
-// awaitFirstSignal waits for a signal, and then discards further signals for cli.EchoTime. It returns false if the
-// channel is closed before that time is over.
+// awaitFirstSignal waits for a signal, and then discards further signals for cli.DuplicateSignalWindow. It returns
+// false if the channel is closed before that time is over.
 func awaitFirstSignal(signals <-chan os.Signal) bool {
 	_, ok := <-signals
-	over := time.NewTimer(cli.EchoTime)
-	defer over.Stop()
+	timer := time.NewTimer(cli.DuplicateSignalWindow)
+	defer timer.Stop()
 	for ok {
 		select {
 		case _, ok = <-signals:
-		case <-over.C:
+		case <-timer.C:
 			return true
 		}
 	}
@@ -188,7 +188,7 @@ func (w *worker) handle(ctx context.Context, stopping <-chan struct{}, d *logv1.
 	for {
 		err := w.program.run(ctx, environ, d.GetRecord().GetValue())
 		if failed, ok := errors.AsType[*runError](err); ok {
-			w.say("offset %d, attempt %d: %v", d.GetRecord().GetOffset(), d.GetAttempt(), failed.cause)
+			w.logf("offset %d, attempt %d: %v", d.GetRecord().GetOffset(), d.GetAttempt(), failed.cause)
 			return err
 		} else if err == nil {
 			return nil
@@ -202,8 +202,8 @@ func (w *worker) handle(ctx context.Context, stopping <-chan struct{}, d *logv1.
 	}
 }
 
-// report prints an error that does not stop the worker. It prints the same error twice in a row only after sayAgain
-// has passed.
+// report prints an error that does not stop the worker. It prints the same error twice in a row only after
+// reportInterval has passed.
 func (w *worker) report(err error) {
 	if info, _ := apierr.From(err); info.Reason == apierr.ReasonNotLeader && info.Metadata[apierr.KeyAddress] != "" {
 		return // the next call goes to the leader
@@ -214,12 +214,12 @@ func (w *worker) report(err error) {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if problem != w.problem || time.Since(w.problemAt) >= sayAgain {
-		w.problem, w.problemAt = problem, time.Now()
-		w.say("%s", problem)
+	if problem != w.lastProblem || time.Since(w.lastProblemAt) >= reportInterval {
+		w.lastProblem, w.lastProblemAt = problem, time.Now()
+		w.logf("%s", problem)
 	}
 }
 
-func (w *worker) say(format string, args ...any) {
+func (w *worker) logf(format string, args ...any) {
 	fmt.Fprintf(w.program.stderr, "logd: "+format+"\n", args...)
 }

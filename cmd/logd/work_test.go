@@ -14,10 +14,10 @@ import (
 
 func TestWork(t *testing.T) {
 	c, user, admin := oneNode(t)
-	user.run("it waits for its topic, and passes any bytes", func(t *testing.T, s shell) {
+	user.run("the worker waits for its topic, and passes any bytes", func(t *testing.T, s shell) {
 		p := s.prepare("work -topic bytes -queue q -- sh -c", `cat; echo "|$LOGD_RECORD_OFFSET|${LOGD_RECORD_KEY-unset}|$LOGD_RECORD_KEY_BASE64|$LOGD_RECORD_HEADERS|$LOGD_RECORD_OMITTED"`)
 		p.Env = append(p.Env, "LOGD_RECORD_KEY=inherited")
-		p.start().says("waiting: .*not found")
+		p.start().waitOutput("waiting: .*not found")
 		log, big := clustertest.Dial(t, c), []byte(strings.Repeat("k", 200<<10))
 		_, err := log.ProduceBatch(t.Context(), "", log.Topic("bytes").Part(
 			&logv1.Record{Value: []byte("\x00\xff\n"), Key: []byte("$x"), Headers: []*logv1.Header{{Key: "a=b", Value: []byte{255}}}},
@@ -26,16 +26,16 @@ func TestWork(t *testing.T) {
 		))
 		require.NoError(t, err)
 		require.Equal(t, "\x00\xff\n"+`|0|$x|JHg=|[{"key":"a=b","value":{"base64":"/w=="}}]|`+"\n|1|unset|AA==|[]|KEY\n|2|unset|||KEY KEY_BASE64 HEADERS\n",
-			p.says(`\|2\|`).interrupt().ends(0))
+			p.waitOutput(`\|2\|`).interrupt().waitExit(0))
 	})
-	user.run("failures become dead letters, which go back once", func(t *testing.T, s shell) {
+	user.run("failures become dead letters, which redrive sends back once", func(t *testing.T, s shell) {
 		s.ok("produce -topic f a b")
 		s.ok("queue create -topic f -max-attempts 1 slow")
 		s.ok("queue create -topic f -max-attempts 2 q")
 		slow := s.prepare("work -topic f -queue slow -max-time 50ms sleep 600").start()
 		p := s.prepare("work -topic f -queue q -backoff 0 -- sh -c", `seq 2000 >&2; printf '\377 attempt %s\n' $LOGD_RECORD_ATTEMPT >&2; exit 7`).start()
-		s.shows("topic describe f.dead", `\[0, 4\)`)
-		p.interrupt().ends(0)
+		s.waitOutput("topic describe f.dead", `\[0, 4\)`)
+		p.interrupt().waitExit(0)
 		letters := s.ok("consume -topic f.dead -format json")
 		require.Regexp(t, `"exit status 7: [^"]*2000\\n\? attempt 2"`, letters)
 		require.Contains(t, letters, "killed after 50ms")
@@ -43,62 +43,62 @@ func TestWork(t *testing.T) {
 			require.Contains(t, s.ok("queue redrive -topic f q -n", step[0]), step[1])
 		}
 		require.NotContains(t, s.ok("consume -topic f -format json"), "logd-dead")
-		require.Equal(t, "ab", s.prepare("work -topic f -queue q cat").start().says("ab").interrupt().ends(0))
-		s.shows("queue describe -topic f slow", `(?s)Lag: 0, from offset 4.*Waiting Workers: 1.*Dead Letters: 2 `)
-		slow.interrupt().ends(0)
-		require.NotContains(t, s.typed(0, "queue redrive -topic f q", ""), "Retention")
+		require.Equal(t, "ab", s.prepare("work -topic f -queue q cat").start().waitOutput("ab").interrupt().waitExit(0))
+		s.waitOutput("queue describe -topic f slow", `(?s)Lag: 0, from offset 4.*Waiting Workers: 1.*Dead Letters: 2 `)
+		slow.interrupt().waitExit(0)
+		require.NotContains(t, s.runOnTerminal(0, "queue redrive -topic f q", ""), "Retention")
 		admin.ok("topic set -retain-age 1s f.dead")
-		untilMatches(t, "Retention has deleted the first 4 records of f.dead", func() string { return s.typed(0, "queue redrive -topic f q", "") })
+		waitMatch(t, "Retention has deleted the first 4 records of f.dead", func() string { return s.runOnTerminal(0, "queue redrive -topic f q", "") })
 		s.ok("queue delete -topic f q")
-		s.ends(1, "queue redrive -topic f q")
+		s.exitsWith(1, "queue redrive -topic f q")
 	})
 	user.ok("produce -topic t a b c")
 	user.run("the first signal finishes the running commands", func(t *testing.T, s shell) {
 		p := s.prepare("work -topic t -queue first -j 2 -- sh -c", `cat; until [ -e go ]; do sleep 0.05; done`).start()
-		p.says("ab|ba").interrupt().says("finishing")
+		p.waitOutput("ab|ba").interrupt().waitOutput("finishing")
 		require.NoError(t, os.WriteFile(filepath.Join(p.Dir, "go"), nil, 0o600))
-		require.Len(t, p.ends(0), 2)
-		s.shows("queue describe -topic t first", "Lag: 1, from offset 2")
+		require.Len(t, p.waitExit(0), 2)
+		s.waitOutput("queue describe -topic t first", "Lag: 1, from offset 2")
 	})
-	user.run("the second signal kills them with their children", func(_ *testing.T, s shell) {
+	user.run("the second signal kills the commands and their children", func(_ *testing.T, s shell) {
 		p := s.prepare("work -topic t -queue second -- sh -c", `sleep 600 & echo runs; wait`).start()
-		p.says("runs").interrupt().says("finishing").interrupt().ends(1) // waits until sleep has closed the output
-		s.shows("queue describe -topic t second", `(?s)Lag: 3,.*In Flight: 0`)
+		p.waitOutput("runs").interrupt().waitOutput("finishing").interrupt().waitExit(1) // waits until sleep has closed the output
+		s.waitOutput("queue describe -topic t second", `(?s)Lag: 3,.*In Flight: 0`)
 	})
 	user.run("a child that outlives logd work has the whole value", func(t *testing.T, s shell) {
 		_, err := clustertest.Dial(t, c).Topic("large").Produce(t.Context(), &logv1.Record{Value: make([]byte, 300_000)})
 		require.NoError(t, err)
 		p := s.prepare("work -topic large -queue q -- sh -c", `{ echo runs; while kill -0 $PPID 2>/dev/null; do sleep 0.05; done; wc -c; } | cat`)
-		p.start().says("runs")
+		p.start().waitOutput("runs")
 		require.NoError(t, p.Process.Kill())
-		require.Regexp(t, `^runs\s+300000\n$`, p.ends(-1))
+		require.Regexp(t, `^runs\s+300000\n$`, p.waitExit(-1))
 	})
 	user.run("a command that cannot start costs no attempt", func(t *testing.T, s shell) {
 		s.ok("queue create -topic t -max-attempts 1 broken")
 		p := s.prepare("work -topic t -queue broken ./job")
 		job := filepath.Join(p.Dir, "job")
 		require.NoError(t, os.WriteFile(job, []byte("\x7fELF\x00"), 0o700))
-		p.start().says("waiting: cannot start")
+		p.start().waitOutput("waiting: cannot start")
 		require.NoError(t, os.WriteFile(job+".new", []byte("#!/bin/sh\ncat\n"), 0o700))
 		require.NoError(t, os.Rename(job+".new", job)) // a file cannot be written in place while it is being executed
-		p.says("^abc").interrupt().ends(0)
+		p.waitOutput("^abc").interrupt().waitExit(0)
 	})
 	user.run("a closed output ends the work", func(t *testing.T, s shell) {
 		p := s.prepare("work -topic t -queue closed cat")
 		p.Stdout = closedPipe(t)
-		p.start().says("output is closed").ends(1)
+		p.start().waitOutput("output is closed").waitExit(1)
 		require.Equal(t, 1, strings.Count(p.stderr.String(), "attempt"))
 	})
 }
 
 func TestWorkChecksItsCommandBeforeItReceives(t *testing.T) {
 	s, job := shell{t, []string{"LOGD_ADDR=" + serveLister(t)}}, filepath.Join(t.TempDir(), "job")
-	require.Contains(t, s.ends(1, "work -topic t -queue q", job).stderr, "no such file")
+	require.Contains(t, s.exitsWith(1, "work -topic t -queue q", job).stderr, "no such file")
 	for script, want := range map[string]string{
 		"": "first line", "cat\n": "first line", "#!/bin/sh\r\ncat\r\n": "CRLF", "\uFEFF#!/bin/sh\n": "BOM", "\xff\xfe#\x00!\x00": "BOM",
 		"#!/no/such\n": "interpreter", "#!/usr/bin/env no-such\n": "interpreter",
 	} {
 		require.NoError(t, os.WriteFile(job, []byte(script), 0o700))
-		require.Contains(t, s.ends(1, "work -topic t -queue q", job).stderr, want)
+		require.Contains(t, s.exitsWith(1, "work -topic t -queue q", job).stderr, want)
 	}
 }

@@ -13,9 +13,9 @@ import (
 
 const (
 	recordPrefix = "LOGD_RECORD_"
-	// maxVariable is the largest value of a variable, in bytes. It keeps the environment within the kernel's limits,
-	// so that a large record cannot prevent the command from starting.
-	maxVariable = 32 << 10
+	// maxVariableBytes is the largest value of a variable, in bytes. It keeps the environment within the kernel's
+	// limits, so that a large record cannot prevent the command from starting.
+	maxVariableBytes = 32 << 10
 )
 
 // recordEnviron returns a copy of the inherited environment, plus the variables that describe a delivery. The record's
@@ -24,14 +24,14 @@ func recordEnviron(inherited []string, queue record.Consumer, d *logv1.Delivery)
 	environ := slices.DeleteFunc(slices.Clone(inherited), func(v string) bool { return strings.HasPrefix(v, recordPrefix) })
 	var omitted []string
 	set := func(name, value string) {
-		if len(value) > maxVariable || strings.ContainsRune(value, 0) {
+		if len(value) > maxVariableBytes || strings.ContainsRune(value, 0) {
 			omitted = append(omitted, name)
 		} else {
 			environ = append(environ, recordPrefix+name+"="+value)
 		}
 	}
-	r, key := shown(d.GetRecord()), d.GetRecord().GetKey()
-	headers, _ := json.Marshal(append([]shownHeader{}, r.Headers...)) // strings and bytes always encode
+	r, key := newRecordJSON(d.GetRecord()), d.GetRecord().GetKey()
+	headers, _ := json.Marshal(append([]headerJSON{}, r.Headers...)) // strings and bytes always encode
 	set("TOPIC", queue.Topic)
 	set("QUEUE", queue.Name)
 	set("OFFSET", fmt.Sprint(r.Offset))

@@ -7,18 +7,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// wholeInput returns a standard input that holds the record's complete value before the command starts. This matters
-// because the command's children can outlive logd work. If logd work died while it was filling a pipe, they would
-// mistake the truncated value for the complete one, and could use the receipt to mark the record as done.
+// prefilledStdin returns a standard input that holds the record's complete value before the command starts. This
+// matters because the command's children can outlive logd work. If logd work died while it was filling a pipe, they
+// would mistake the truncated value for the complete one, and could use the receipt to mark the record as done.
 //
 // The input is a pipe if the value fits into one, and a file otherwise.
-func wholeInput(value []byte) (*os.File, error) {
+func prefilledStdin(value []byte) (*os.File, error) {
 	r, w, err := os.Pipe()
 	if err != nil {
 		return nil, err
 	}
 	defer w.Close()
-	if fill(int(w.Fd()), value) {
+	if fillPipe(int(w.Fd()), value) {
 		return r, nil
 	}
 	_ = r.Close()
@@ -32,8 +32,8 @@ func wholeInput(value []byte) (*os.File, error) {
 	return f, nil
 }
 
-// fill writes value to an empty pipe without blocking, and returns whether all of it has fitted.
-func fill(pipe int, value []byte) bool {
+// fillPipe writes value to an empty pipe without blocking, and returns whether all of it has fitted.
+func fillPipe(pipe int, value []byte) bool {
 	growPipe(pipe, len(value))
 	if unix.SetNonblock(pipe, true) != nil {
 		return false

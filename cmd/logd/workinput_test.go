@@ -12,7 +12,7 @@ import (
 func TestTheInputHoldsAValueOfAnySize(t *testing.T) {
 	for _, size := range []int{0, 1, 70_000, 32 << 20} { // 32 MiB does not fit in a pipe's buffer
 		value := bytes.Repeat([]byte{'x'}, size)
-		in, err := wholeInput(value)
+		in, err := prefilledStdin(value)
 		require.NoError(t, err)
 		info, err := in.Stat()
 		require.NoError(t, err)

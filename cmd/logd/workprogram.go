@@ -31,16 +31,16 @@ func (p *program) check() error {
 	if err == nil {
 		err = checkScript(firstBytes(path))
 	}
-	if lookup, ok := err.(*exec.Error); ok { //nolint:errorlint // only the outermost repeats the name
+	if lookup, ok := err.(*exec.Error); ok { //nolint:errorlint // only the outermost error repeats the program's name
 		err = lookup.Err
 	}
 	if err != nil {
-		return p.cannotStart(err)
+		return p.startError(err)
 	}
 	return nil
 }
 
-func (p *program) cannotStart(err error) error {
+func (p *program) startError(err error) error {
 	return fmt.Errorf("cannot start %q: %w", p.args[0], err)
 }
 
@@ -93,9 +93,9 @@ func (e *runError) Error() string {
 // run runs the program once, and kills it with its children when ctx ends. Any error other than a
 // *runError means that it has not started.
 func (p *program) run(ctx context.Context, environ []string, value []byte) error {
-	stdin, err := wholeInput(value)
+	stdin, err := prefilledStdin(value)
 	if err != nil {
-		return p.cannotStart(err)
+		return p.startError(err)
 	}
 	defer stdin.Close()
 	if p.maxTime > 0 {
@@ -113,7 +113,7 @@ func (p *program) run(ctx context.Context, environ []string, value []byte) error
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	if err := cmd.Start(); err != nil {
-		return p.cannotStart(err)
+		return p.startError(err)
 	}
 	if err := cmd.Wait(); cmd.ProcessState == nil || !cmd.ProcessState.Success() {
 		return &runError{cmp.Or(context.Cause(ctx), err), stderr.tail}

@@ -11,7 +11,7 @@ import (
 	"github.com/logd-io/logd/internal/testutil"
 )
 
-func TestWorkTakesTheTwoSignalsOfTimeoutAsOne(t *testing.T) {
+func TestWorkIgnoresADuplicateOfTheFirstSignal(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		signals := make(chan os.Signal, 2) // 2: the capacity that logd work uses
 		for _, at := range []time.Duration{time.Hour, time.Hour + time.Millisecond} {

@@ -29,9 +29,9 @@ func agentSettings() map[string]string {
 
 func agentCommand(build telemetry.Build) cli.Command {
 	return cli.Command{
-		Name:     "agent",
-		Stays:    true,
-		Synopsis: "Run the proxy",
+		Name:        "agent",
+		LongRunning: true,
+		Synopsis:    "Run the proxy",
 		Long: `Runs until the first SIGTERM or SIGINT, and then drains; a second one ends it at once.
 
 Flags take precedence over the environment (LOGPROXY_ and a setting's path in capitals,
@@ -47,7 +47,7 @@ agent -listener-address unix:///run/logproxy.sock -gossip-retry-join node1:8401`
 			return func(ctx context.Context, _ []string) error {
 				conf, err := config.LoadProxy(from)
 				if err != nil {
-					return proxies().Refuse(env, from, err)
+					return proxyConfigKind().Refuse(env, from, err)
 				}
 				return cli.RunAgent(ctx, env, func() (cli.Service, error) { return agentService(ctx, from, conf, build, env) })
 			}
@@ -64,12 +64,12 @@ func agentService(ctx context.Context, from config.From, conf config.Proxy, buil
 		return cli.Service{}, err
 	}
 	return cli.Service{
-		Title: "logproxy agent running!", Facts: facts(conf, build, p), Process: p, DrainTimeout: conf.DrainDelay + conf.DrainTimeout,
+		Title: "logproxy agent running!", Facts: agentFacts(conf, build, p), Process: p, DrainTimeout: conf.DrainDelay + conf.DrainTimeout,
 		Reload: func() error {
 			_, err := p.Reload(load)
 			return err
 		},
-		Useful: true, // programs that start after it can use the log at once
+		StartedWhenReady: true, // programs that start after it can use the log at once
 	}, nil
 }
 
@@ -97,7 +97,7 @@ func openProxy(ctx context.Context, conf config.Proxy, load func() (config.Proxy
 	return proxy.Open(conf, proxy.Deps{Logger: tel.Logger, Registry: tel.Registry, Tracing: tracing, Version: build.Version, Load: load})
 }
 
-func facts(conf config.Proxy, build telemetry.Build, p *proxy.Proxy) []cli.Fact {
+func agentFacts(conf config.Proxy, build telemetry.Build, p *proxy.Proxy) []cli.Fact {
 	security := "plaintext, this machine only"
 	if !conf.Listener.TLS.IsZero() {
 		security = "mTLS"

@@ -10,9 +10,9 @@ import (
 
 func TestCommands(t *testing.T) {
 	clitest.Commands(t, commands(telemetry.ReadBuild("1.2.3")), map[string]string{
-		"agent":      "runs; log_format is how its log is written",
+		"agent":      "runs until stopped; log_format sets the format of its log",
 		"wait":       "answers with its exit code",
-		"monitor":    "shows a log; -log-format is how it is written",
+		"monitor":    "shows a log; -log-format sets the format",
 		"completion": "its output is for a shell",
 	})
 }

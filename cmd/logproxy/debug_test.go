@@ -32,14 +32,14 @@ func TestDebug(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "d.tar.gz")
 	got := logproxy(t, "debug", "-admin", addr, "-for", "1100ms", "-every", "1s", "-o", file, "-format", "json")
 	require.Equal(t, 0, got.code, got.stderr)
-	var told struct {
+	var summary struct {
 		File    string
 		Missing []struct{ File, Why string }
 	}
-	require.NoError(t, json.Unmarshal([]byte(got.stdout), &told))
-	require.Equal(t, file, told.File)
-	require.Len(t, told.Missing, 1, "there are no events here")
-	require.Equal(t, "events.jsonl", told.Missing[0].File)
+	require.NoError(t, json.Unmarshal([]byte(got.stdout), &summary))
+	require.Equal(t, file, summary.File)
+	require.Len(t, summary.Missing, 1, "this admin server serves no events")
+	require.Equal(t, "events.jsonl", summary.Missing[0].File)
 
 	files := clitest.Archive(t, file)
 	require.ElementsMatch(t, []string{
@@ -52,14 +52,14 @@ func TestDebug(t *testing.T) {
 	info, err := os.Stat(file)
 	require.NoError(t, err)
 	require.EqualValues(t, 0o600, info.Mode())
-	beside, err := os.ReadDir(filepath.Dir(file))
+	entries, err := os.ReadDir(filepath.Dir(file))
 	require.NoError(t, err)
-	require.Len(t, beside, 1, "what it was gathered in is gone")
+	require.Len(t, entries, 1, "no temporary file remains")
 
 	got = logproxy(t, "debug", "-admin", addr, "-for", "1s", "-o", file)
 	require.Equal(t, 1, got.code)
 	require.Contains(t, got.stderr, "exists")
-	require.Equal(t, files, clitest.Archive(t, file), "it is left alone")
+	require.Equal(t, files, clitest.Archive(t, file), "the existing archive is unchanged")
 }
 
 func TestDebugWritesNoFileIfTheProxyIsUnreachable(t *testing.T) {
@@ -74,7 +74,7 @@ func TestDebugWritesNoFileIfTheProxyIsUnreachable(t *testing.T) {
 // The command writes an archive that lists the missing files, even if the process sends too little,
 // the process goes away, or the user does not wait.
 func TestDebugOfAProcessInTrouble(t *testing.T) {
-	asked := make(chan struct{}, 2) // 2: one request for the log and one for the events
+	requests := make(chan struct{}, 2) // 2: one request for the log and one for the events
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case "/api/status":
@@ -84,7 +84,7 @@ func TestDebugOfAProcessInTrouble(t *testing.T) {
 			_, _ = io.WriteString(w, "up 1\n")
 		case "/api/monitor", "/api/events":
 			w.(http.Flusher).Flush()
-			asked <- struct{}{}
+			requests <- struct{}{}
 			<-r.Context().Done()
 		default:
 			panic(http.ErrAbortHandler)
@@ -94,8 +94,8 @@ func TestDebugOfAProcessInTrouble(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	go func() { // ends once both requests have arrived
-		<-asked
-		<-asked
+		<-requests
+		<-requests
 		cancel()
 	}()
 	var out, errs bytes.Buffer

@@ -10,8 +10,8 @@ import (
 )
 
 func TestDrain(t *testing.T) {
-	asked := make(chan struct{}, 1) // 1: the handler does not block
-	a, err := telemetry.OpenAdmin(telemetry.AdminOptions{Address: "127.0.0.1:0", Drain: func() { asked <- struct{}{} }})
+	drainCalls := make(chan struct{}, 1) // 1: the handler does not block
+	a, err := telemetry.OpenAdmin(telemetry.AdminOptions{Address: "127.0.0.1:0", Drain: func() { drainCalls <- struct{}{} }})
 	require.NoError(t, err)
 	done := make(chan error, 1) // 1: Run's result
 	ctx, stop := context.WithCancel(t.Context())
@@ -19,15 +19,15 @@ func TestDrain(t *testing.T) {
 	addr := a.Addr().String()
 
 	require.Equal(t, result{0, "The proxy drains.\n", ""}, logproxy(t, "drain", "-timeout", "0", "-admin", addr))
-	<-asked
+	<-drainCalls
 	require.JSONEq(t, `{"state": "draining"}`, logproxy(t, "drain", "-timeout", "0", "-format", "json", "-admin", addr).stdout)
-	<-asked
+	<-drainCalls
 	got := logproxy(t, "drain", "-timeout", "200ms", "-admin", addr)
 	require.Equal(t, 1, got.code)
 	require.Contains(t, got.stderr, "the proxy still drains after 200ms")
-	<-asked
+	<-drainCalls
 
-	go func() { <-asked; stop() }() // the command waits for the process to end
+	go func() { <-drainCalls; stop() }() // the command waits for the process to end
 	require.Equal(t, result{0, "The proxy has stopped.\n", ""}, logproxy(t, "drain", "-admin", addr))
 	require.NoError(t, <-done)
 

@@ -31,7 +31,7 @@ func commands(build telemetry.Build) []cli.Command {
 		cli.ReloadCommand("proxy", "log_level, the rates of limits and the certificates", adminFlags),
 		cli.DebugCommand("logproxy", build.Version, "proxy", adminFlags),
 		drainCommand(),
-		validate.Command(proxies()),
+		validate.Command(proxyConfigKind()),
 		cli.CompletionCommand("logproxy"),
 		versionCommand(build),
 	}

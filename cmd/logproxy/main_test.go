@@ -58,18 +58,18 @@ func startAdmin(t *testing.T, o telemetry.AdminOptions) string {
 }
 
 func TestWait(t *testing.T) {
-	var asked atomic.Int32
+	var requests atomic.Int32
 	addr := startAdmin(t, telemetry.AdminOptions{Ready: func() []string {
-		if asked.Add(1) < 4 {
+		if requests.Add(1) < 4 {
 			return []string{"no leader known"}
 		}
 		return nil
 	}})
 	require.Equal(t, result{0, "", ""}, logproxy(t, "wait", "-admin", addr))
-	require.EqualValues(t, 4, asked.Load())
+	require.EqualValues(t, 4, requests.Load())
 }
 
-func TestWaitSaysWhyNot(t *testing.T) {
+func TestWaitReportsWhyTheProxyIsNotReady(t *testing.T) {
 	addr := startAdmin(t, telemetry.AdminOptions{Ready: func() []string { return []string{"no leader known", "no upstream"} }})
 	got := logproxy(t, "wait", "-admin", addr, "-timeout", "0")
 	require.Equal(t, 1, got.code)
@@ -84,16 +84,19 @@ func TestWaitSaysWhyNot(t *testing.T) {
 }
 
 // The ports of the two admin servers are easily mixed up.
-func TestTheAdminServerOfANode(t *testing.T) {
+func TestCommandsRefuseTheAdminServerOfANode(t *testing.T) {
 	addr := startAdmin(t, telemetry.AdminOptions{
 		Program: "logd", Status: func() any { return proxy.Status{} },
-		Drain:  func() { t.Error("it was told to drain") },
-		Reload: func() (none telemetry.Reloaded, _ error) { t.Error("it was told to reload"); return none, nil },
+		Drain: func() { t.Error("logproxy asked a node to drain") },
+		Reload: func() (none telemetry.Reloaded, _ error) {
+			t.Error("logproxy asked a node to reload")
+			return none, nil
+		},
 	})
-	for command, fits := range map[string]string{
+	for command, suggested := range map[string]string{
 		"status": "status", "status -watch": "status", "wait": "wait", "monitor": "monitor", "debug": "debug", "reload": "reload", "drain": "status",
 	} {
-		require.Equal(t, result{1, "", "logproxy: this is a logd node: use logd " + fits + " -admin " + addr + "\n"},
+		require.Equal(t, result{1, "", "logproxy: this is a logd node: use logd " + suggested + " -admin " + addr + "\n"},
 			logproxy(t, append(strings.Fields(command), "-admin", addr)...))
 	}
 }
@@ -131,7 +134,7 @@ produce {
 
 func TestValidateOpensTheConfiguredFiles(t *testing.T) {
 	ca := tlstest.NewCA(t, "prod")
-	own, node := ca.Files(t, tlsconf.RoleProxy, "p1"), ca.Files(t, tlsconf.RoleStorage, "n1")
+	proxyCert, node := ca.Files(t, tlsconf.RoleProxy, "p1"), ca.Files(t, tlsconf.RoleStorage, "n1")
 	dir := t.TempDir()
 	gossip, file := filepath.Join(dir, "gossip.key"), filepath.Join(dir, "p.hcl")
 	require.NoError(t, os.WriteFile(gossip, []byte("NDQ0NDQ0NDQ0NDQ0NDQ0NDQ0NDQ0NDQ0NDQ0NDQ0NDQ=\n"), 0o600))
@@ -148,26 +151,26 @@ gossip {
   retry_join = ["n1:8401"]
 }`, up.CA, up.Cert, up.Key, down.CA, down.Cert, down.Key, gossip), 0o600))
 	}
-	config(own, own)
+	config(proxyCert, proxyCert)
 	require.Equal(t, result{0, "Configuration is valid!\n", ""}, logproxy(t, "validate", file))
 
-	config(node, tlsconf.Files{CA: own.CA, Cert: own.Cert, Key: dir + "/none-key.pem"})
+	config(node, tlsconf.Files{CA: proxyCert.CA, Cert: proxyCert.Cert, Key: dir + "/none-key.pem"})
 	require.NoError(t, os.WriteFile(gossip, []byte("NDQ0\n"), 0o600))
 	require.Equal(t, result{0, "Configuration is valid!\n", ""}, logproxy(t, "validate", "-no-files", file))
 	got := logproxy(t, "validate", file)
 	require.Equal(t, 1, got.code)
-	said := strings.Join(strings.Fields(got.stderr), " ") // the output is wrapped
+	text := strings.Join(strings.Fields(got.stderr), " ") // the output is wrapped
 	for _, want := range []string{
 		"Invalid upstream.tls.cert_file", "p.hcl line 4", "with role storage; role proxy is needed here",
 		"Invalid listener.tls.key_file", "p.hcl line 12", dir + "/none-key.pem: read key file: no such file or directory",
 		"Invalid gossip.key_file", "p.hcl line 16", gossip + ":",
 	} {
-		require.Contains(t, said, want)
+		require.Contains(t, text, want)
 	}
 }
 
 // The packaged proxy may write to its data directory.
-func TestThePackageHasAPlaceToRemember(t *testing.T) {
+func TestThePackagedProxyHasAWritableDataDirectory(t *testing.T) {
 	deploy := filepath.Join("..", "..", "deploy")
 	conf, err := config.LoadProxy(config.From{Paths: []string{filepath.Join(deploy, "deb", "logproxy.hcl")}})
 	require.NoError(t, err)
@@ -212,7 +215,7 @@ func TestVersion(t *testing.T) {
 	require.True(t, strings.HasPrefix(logproxy(t, "version").stdout, "logproxy 1.2.3"))
 }
 
-// Every command explains itself.
+// Every command has a help text.
 func TestHelp(t *testing.T) {
 	for _, c := range commands(telemetry.Build{}) {
 		got := logproxy(t, append(strings.Fields(c.Name), "-h")...)
@@ -246,9 +249,9 @@ func TestStatus(t *testing.T) {
 	require.Contains(t, rows, []string{"n4.00000004", "10.0.0.4:8400", "unused", "TRANSIENT_FAILURE", "-", "-", "0", "does", "not", "answer"})
 
 	got = logproxy(t, "status", "-admin", addr, "-format", "json")
-	var again proxy.Status
-	require.NoError(t, json.Unmarshal([]byte(got.stdout), &again))
-	require.Equal(t, st, again)
+	var decoded proxy.Status
+	require.NoError(t, json.Unmarshal([]byte(got.stdout), &decoded))
+	require.Equal(t, st, decoded)
 
 	plain := startAdmin(t, telemetry.AdminOptions{})
 	got = logproxy(t, "status", "-admin", plain)
@@ -333,13 +336,13 @@ upstream {
 	require.True(t, strings.HasPrefix(out.String(), "==> logproxy agent running!\n"))
 
 	require.NoError(t, manager.SetReadDeadline(time.Now().Add(time.Minute)))
-	var said string
-	for buf := make([]byte, 4096); !strings.Contains(said, "STOPPING=1"); {
+	var message string
+	for buf := make([]byte, 4096); !strings.Contains(message, "STOPPING=1"); {
 		n, err := manager.Read(buf)
 		require.NoError(t, err)
-		said = string(buf[:n])
+		message = string(buf[:n])
 	}
-	require.Contains(t, said, "EXTEND_TIMEOUT_USEC=45020000", "drain_delay, drain_timeout and 15 s")
+	require.Contains(t, message, "EXTEND_TIMEOUT_USEC=45020000", "the timeout is the sum of drain_delay, drain_timeout and 15 s")
 }
 
 func TestAgentRefusesABadConfiguration(t *testing.T) {

@@ -11,9 +11,9 @@ import (
 
 func TestReload(t *testing.T) {
 	var changed, warnings []string
-	var wrong error
+	var reloadErr error
 	addr := startAdmin(t, telemetry.AdminOptions{Reload: func() (telemetry.Reloaded, error) {
-		return telemetry.Reloaded{Changed: changed, Warnings: warnings}, wrong
+		return telemetry.Reloaded{Changed: changed, Warnings: warnings}, reloadErr
 	}})
 	require.Equal(t, result{0, "Reloaded; no setting has changed.\n", ""}, logproxy(t, "reload", "-admin", addr))
 	require.JSONEq(t, `{"reloaded": true, "changed": []}`, logproxy(t, "reload", "-format", "json", "-admin", addr).stdout)
@@ -26,7 +26,7 @@ func TestReload(t *testing.T) {
 	require.Equal(t, result{0, "Reloaded; no setting has changed.\nWarning: look out\n", ""}, logproxy(t, "reload", "-admin", addr))
 	require.JSONEq(t, `{"reloaded": true, "changed": [], "warnings": ["look out"]}`, logproxy(t, "reload", "-format", "json", "-admin", addr).stdout)
 
-	changed, wrong = nil, errors.New("a restart is needed for name: undo the change, or restart")
+	changed, reloadErr = nil, errors.New("a restart is needed for name: undo the change, or restart")
 	got := logproxy(t, "reload", "-admin", addr)
 	require.Equal(t, 1, got.code)
 	require.Empty(t, got.stdout)
@@ -38,5 +38,5 @@ func TestReload(t *testing.T) {
 	got = logproxy(t, "reload", "-admin", startAdmin(t, telemetry.AdminOptions{}))
 	require.Equal(t, 1, got.code)
 	require.Contains(t, got.stderr, "404")
-	require.Contains(t, got.stderr, "logd dev", "whose parts have no configuration")
+	require.Contains(t, got.stderr, "logd dev", "the error explains that logd dev has no configuration to reload")
 }

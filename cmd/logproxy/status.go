@@ -35,7 +35,7 @@ status -format json`,
 				if *follow {
 					return watch(ctx, env, admin, *format == cli.JSON)
 				}
-				return cli.ShowStatus(ctx, env, admin, *format, show)
+				return cli.ShowStatus(ctx, env, admin, *format, writeStatus)
 			}
 		},
 	}
@@ -47,7 +47,7 @@ func watch(ctx context.Context, env cli.Env, admin *cli.AdminConnect, asJSON boo
 	if err != nil {
 		return err
 	}
-	shown := false
+	statusShown := false
 	lines := json.NewEncoder(env.Stdout)
 	err = a.Events(ctx, func(kind string, data []byte) error {
 		if asJSON {
@@ -55,15 +55,15 @@ func watch(ctx context.Context, env cli.Env, admin *cli.AdminConnect, asJSON boo
 		}
 		switch kind {
 		case "status":
-			if shown {
+			if statusShown {
 				return nil
 			}
-			shown = true
+			statusShown = true
 			var st proxy.Status
 			if err := json.Unmarshal(data, &st); err != nil {
 				return fmt.Errorf("decode the proxy's status: %w", err)
 			}
-			if err := show(env, st); err != nil {
+			if err := writeStatus(env, st); err != nil {
 				return err
 			}
 			_, err := fmt.Fprintln(env.Stdout)
@@ -73,7 +73,7 @@ func watch(ctx context.Context, env cli.Env, admin *cli.AdminConnect, asJSON boo
 			if err := json.Unmarshal(data, &e); err != nil {
 				return fmt.Errorf("decode an event of the proxy: %w", err)
 			}
-			_, err := fmt.Fprintln(env.Stdout, line(e))
+			_, err := fmt.Fprintln(env.Stdout, formatEvent(e))
 			return err
 		case "gone":
 			_, err := fmt.Fprintln(env.Stdout, "(some events are missing: they came faster than they were read)")
@@ -87,8 +87,8 @@ func watch(ctx context.Context, env cli.Env, admin *cli.AdminConnect, asJSON boo
 	return err
 }
 
-// line formats an event for people.
-func line(e proxy.Event) string {
+// formatEvent formats an event for people.
+func formatEvent(e proxy.Event) string {
 	text := e.Text
 	if e.Node != "" {
 		text = e.Node + " " + text
@@ -99,17 +99,17 @@ func line(e proxy.Event) string {
 	return fmt.Sprintf("%s  %-7s  %s", e.Time.Local().Format(time.TimeOnly), e.Severity, text)
 }
 
-func can(c proxy.Can) string {
+func formatCapability(c proxy.Can) string {
 	if c.OK {
 		return "yes: " + c.Why
 	}
 	return "no: " + c.Why
 }
 
-func show(env cli.Env, st proxy.Status) error {
+func writeStatus(env cli.Env, st proxy.Status) error {
 	facts := cli.StatusFacts(st.ID, st.Version, st.Ready, st.Reasons)
-	facts.Add("Can write", can(st.Write))
-	facts.Add("Can read", can(st.Read))
+	facts.Add("Can write", formatCapability(st.Write))
+	facts.Add("Can read", formatCapability(st.Read))
 	facts.Add("Listener", st.Addrs.Listener)
 	facts.Add("Gossip", st.Addrs.Gossip)
 	facts.Add("Cluster", st.ClusterID)
@@ -125,19 +125,19 @@ func show(env cli.Env, st proxy.Status) error {
 		return err
 	}
 	fmt.Fprintln(env.Stdout)
-	end := "NEXT OFFSET"
+	nextColumn := "NEXT OFFSET"
 	if slices.ContainsFunc(st.Nodes, func(n proxy.NodeStatus) bool { return n.Next == nil && n.Position != nil }) {
-		end = "POSITION" // the cluster has topics
+		nextColumn = "POSITION" // the cluster has topics
 	}
-	rows := cli.NewRows("NODE", "ADDRESS", "ROLE", "CONNECTION", end, "LAG", "IN FLIGHT", "STATE")
+	rows := cli.NewRows("NODE", "ADDRESS", "ROLE", "CONNECTION", nextColumn, "LAG", "IN FLIGHT", "STATE")
 	for _, n := range st.Nodes {
-		rows.Add(n.ID, n.Address, n.Role(), n.Connection, cmp.Or(known(n.Next), known(n.Position)), known(n.Lag), n.InFlight, n.State())
+		rows.Add(n.ID, n.Address, n.Role(), n.Connection, cmp.Or(optionalCell(n.Next), optionalCell(n.Position)), optionalCell(n.Lag), n.InFlight, n.State())
 	}
 	return rows.Write(env.Stdout)
 }
 
-// known returns the cell for a number that may be unknown.
-func known[T ~uint64](n *T) any {
+// optionalCell returns the cell for a number that may be unknown.
+func optionalCell[T ~uint64](n *T) any {
 	if n == nil {
 		return nil
 	}

@@ -6,20 +6,20 @@ import (
 	"github.com/logd-io/logd/pkg/proxy"
 )
 
-// proxies returns the help text and the checks that the validate command uses for a proxy's configuration.
-func proxies() validate.Kind {
+// proxyConfigKind returns the help text and the checks that the validate command uses for a proxy's configuration.
+func proxyConfigKind() validate.Kind {
 	return validate.Kind{
-		What: "proxy",
+		Name: "proxy",
 		Long: `Checks files and directories as 'logproxy agent -config' would read them together, and
 reports all problems at once. Variables in the environment take precedence over the files
 (LOGPROXY_ and a setting's path in capitals, like LOGPROXY_LISTENER_ADDRESS).
 
 If the settings are valid, the command also reads the files that they name, unless you set
--no-files: the certificates, which have to be valid and signed by the CA, and for nodes of
-role proxy; their keys; and the gossip key. Run it as the proxy's user, who must be able to
-read them. It binds no port and does not touch data_dir.`,
+-no-files: the certificates, which have to be valid and signed by the CA; their keys; and the
+gossip key. The upstream certificate needs role proxy. Run the command as the proxy's user, who
+must be able to read the files. It binds no port and does not touch data_dir.`,
 		Examples: "validate /etc/logproxy\nvalidate -show /etc/logproxy\nvalidate -no-files -format json proxy.hcl",
-		Check:    check,
+		Check:    checkProxyConfig,
 		Typos:    config.ProxyTypos,
 		Settings: func(from config.From) ([]config.Setting, error) {
 			conf, err := config.LoadProxy(from)
@@ -28,7 +28,7 @@ read them. It binds no port and does not touch data_dir.`,
 	}
 }
 
-func check(from config.From, files bool) error {
+func checkProxyConfig(from config.From, files bool) error {
 	conf, err := config.LoadProxy(from)
 	if err != nil || !files {
 		return err

@@ -6,13 +6,13 @@ import (
 	"github.com/logd-io/logd/internal/cli"
 )
 
-// defaultAdmin is the default of admin.address.
-const defaultAdmin = "127.0.0.1:8412"
+// defaultAdminAddr is the default of admin.address.
+const defaultAdminAddr = "127.0.0.1:8412"
 
 // adminFlags adds -admin and the flags for TLS. The default of -admin is LOGPROXY_ADMIN_ADDRESS,
 // which also sets the agent's own address.
 func adminFlags(fs *flag.FlagSet, env cli.Env) *cli.AdminConnect {
-	return cli.AdminFlags(fs, env, "logproxy", "proxy", "LOGPROXY_ADMIN_ADDRESS", defaultAdmin)
+	return cli.AdminFlags(fs, env, "logproxy", "proxy", "LOGPROXY_ADMIN_ADDRESS", defaultAdminAddr)
 }
 
 func waitCommand() cli.Command {

@@ -106,7 +106,7 @@ func (a *Admin) exchange(ctx context.Context, method, path string) (int, []byte,
 			return 0, nil, err
 		}
 	}
-	res, err := a.ask(ctx, &a.client, method, path)
+	res, err := a.send(ctx, &a.client, method, path)
 	if err != nil {
 		return 0, nil, err
 	}
@@ -115,7 +115,7 @@ func (a *Admin) exchange(ctx context.Context, method, path string) (int, []byte,
 	return res.StatusCode, body, err
 }
 
-func (a *Admin) ask(ctx context.Context, client *http.Client, method, path string) (*http.Response, error) {
+func (a *Admin) send(ctx context.Context, client *http.Client, method, path string) (*http.Response, error) {
 	req, err := http.NewRequestWithContext(ctx, method, a.scheme+"://"+a.address+path, nil)
 	if err != nil {
 		return nil, err
@@ -123,7 +123,7 @@ func (a *Admin) ask(ctx context.Context, client *http.Client, method, path strin
 	res, err := client.Do(req)
 	if errors.Is(err, http.ErrSchemeMismatch) && a.isLocal() {
 		a.scheme = "http"
-		return a.ask(ctx, client, method, path)
+		return a.send(ctx, client, method, path)
 	}
 	if errors.Is(err, syscall.ECONNREFUSED) {
 		return nil, fmt.Errorf("%w (is it running, and is this its -admin address?)", err)
@@ -131,33 +131,33 @@ func (a *Admin) ask(ctx context.Context, client *http.Client, method, path strin
 	if err != nil {
 		return nil, err
 	}
-	if other := a.other(res.Header.Get("Server")); other != nil {
+	if err := a.checkProgram(res.Header.Get("Server")); err != nil {
 		res.Body.Close()
-		return nil, other
+		return nil, err
 	}
 	return res, nil
 }
 
-// otherError reports that a logd command has reached the admin server of a logproxy, or the reverse.
-type otherError struct{ what, program, command, address string }
+// wrongProgramError reports that a logd command has reached the admin server of a logproxy, or the reverse.
+type wrongProgramError struct{ kind, program, command, address string }
 
-func (e *otherError) Error() string {
-	return fmt.Sprintf("this is a %s: use %s %s -admin %s", e.what, e.program, e.command, e.address)
+func (e *wrongProgramError) Error() string {
+	return fmt.Sprintf("this is a %s: use %s %s -admin %s", e.kind, e.program, e.command, e.address)
 }
 
-// other takes the name of the program that has answered. It returns an error if that is logproxy and a.program is
-// logd, or the reverse. The error suggests the same command of the answering program, or status if that program lacks
-// the command.
-func (a *Admin) other(program string) error {
-	what := map[string]string{"logd": "logd node", "logproxy": "logproxy"}[program]
-	if a.program == "" || program == a.program || what == "" {
+// checkProgram takes the name of the program that has answered. It returns an error if that is logproxy and a.program
+// is logd, or the reverse. The error suggests the same command of the answering program, or status if that program
+// lacks the command.
+func (a *Admin) checkProgram(program string) error {
+	kind := map[string]string{"logd": "logd node", "logproxy": "logproxy"}[program]
+	if a.program == "" || program == a.program || kind == "" {
 		return nil
 	}
 	command := a.command
 	if command == "members" || command == "drain" {
 		command = "status"
 	}
-	return &otherError{what, program, command, a.address}
+	return &wrongProgramError{kind, program, command, a.address}
 }
 
 // isLocal returns whether the server is certainly on this machine.
@@ -181,23 +181,23 @@ func (a *Admin) Ready(ctx context.Context) error {
 	case code == http.StatusServiceUnavailable:
 		return errors.New(strings.ReplaceAll(strings.TrimSpace(string(body)), "\n", "; "))
 	}
-	return a.unexpected(code)
+	return a.unexpectedStatus(code)
 }
 
-// askPace is the interval for polling the admin server, which does not announce changes of readiness.
-const askPace = 100 * time.Millisecond
+// pollInterval is the interval for polling the admin server, which does not announce changes of readiness.
+const pollInterval = 100 * time.Millisecond
 
 // WaitReady blocks until the process can serve or ctx ends. In the latter case, the error says
 // why the process cannot serve. It always asks at least once.
 func (a *Admin) WaitReady(ctx context.Context) error {
-	tick := time.NewTicker(askPace)
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for {
 		// ctx does not cancel the request, because the response has the reason to report. The request may therefore
 		// outlive ctx by up to the HTTP client's timeout.
 		err := a.Ready(context.WithoutCancel(ctx))
-		var other *otherError
-		if err == nil || errors.As(err, &other) {
+		var wrongProgram *wrongProgramError
+		if err == nil || errors.As(err, &wrongProgram) {
 			return err
 		}
 		select {
@@ -211,9 +211,9 @@ func (a *Admin) WaitReady(ctx context.Context) error {
 // stream sends a GET request without a time limit, and returns the response body, which the caller closes. A response
 // whose status is in codesWithText becomes an error with the server's text.
 func (a *Admin) stream(ctx context.Context, path string, codesWithText ...int) (io.ReadCloser, error) {
-	endless := a.client
-	endless.Timeout = 0
-	res, err := a.ask(ctx, &endless, http.MethodGet, path)
+	noTimeout := a.client
+	noTimeout.Timeout = 0
+	res, err := a.send(ctx, &noTimeout, http.MethodGet, path)
 	if err != nil {
 		return nil, err
 	}
@@ -222,7 +222,7 @@ func (a *Admin) stream(ctx context.Context, path string, codesWithText ...int) (
 	}
 	defer res.Body.Close()
 	if !slices.Contains(codesWithText, res.StatusCode) {
-		return nil, a.unexpected(res.StatusCode)
+		return nil, a.unexpectedStatus(res.StatusCode)
 	}
 	body, _ := io.ReadAll(io.LimitReader(res.Body, maxAdminBody)) // even a part of the text helps
 	return nil, errors.New(strings.TrimSpace(string(body)))
@@ -235,7 +235,7 @@ func (a *Admin) Status(ctx context.Context, into any) error {
 	case err != nil:
 		return err
 	case code != http.StatusOK:
-		return a.unexpected(code)
+		return a.unexpectedStatus(code)
 	}
 	if err := json.Unmarshal(body, into); err != nil {
 		return fmt.Errorf("status of %s: %w", a.address, err)
@@ -247,7 +247,7 @@ func (a *Admin) Status(ctx context.Context, into any) error {
 func (a *Admin) Drain(ctx context.Context) error {
 	code, _, err := a.exchange(ctx, http.MethodPost, "/api/drain")
 	if err == nil && code != http.StatusAccepted {
-		err = a.unexpected(code)
+		err = a.unexpectedStatus(code)
 	}
 	return err
 }
@@ -265,7 +265,7 @@ func (a *Admin) Reload(ctx context.Context) (answer telemetry.Reloaded, err erro
 		return answer, fmt.Errorf("%s answers %d %s: the processes in logd dev have no configuration to read again. If this is not logd dev, check that -admin names this program's admin server",
 			a.address, code, http.StatusText(code))
 	case code != http.StatusOK:
-		return answer, a.unexpected(code)
+		return answer, a.unexpectedStatus(code)
 	}
 	if err := json.Unmarshal(body, &answer); err != nil {
 		return answer, fmt.Errorf("answer of %s: %w", a.address, err)
@@ -280,7 +280,7 @@ func (e *UnchangedError) Error() string { return "nothing was changed: " + e.Why
 
 // WaitEnded blocks until no process answers any more. If ctx ends first, it returns the cause.
 func (a *Admin) WaitEnded(ctx context.Context) error {
-	tick := time.NewTicker(askPace)
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for {
 		_, _, err := a.get(ctx, "/healthz")
@@ -298,7 +298,7 @@ func (a *Admin) WaitEnded(ctx context.Context) error {
 	}
 }
 
-func (a *Admin) unexpected(code int) error {
+func (a *Admin) unexpectedStatus(code int) error {
 	switch {
 	case code == http.StatusBadRequest && a.scheme == "http":
 		return fmt.Errorf("%s answers %d %s: does it speak TLS? Then -ca-cert, -cert and -key are needed", a.address, code, http.StatusText(code))

@@ -30,12 +30,12 @@ func AwaitHost(ctx context.Context, env Env, resolver Resolver, setting, host st
 	if host == "" || net.ParseIP(host) != nil {
 		return nil
 	}
-	var opened func()
+	var stopExtending func()
 	backoff := wait.Backoff{Min: minLookupPause, Max: maxLookupPause}
 	var repeats loglimit.Repeats
 	for {
-		looking, cancel := context.WithTimeout(ctx, lookupTimeout)
-		_, err := resolver.LookupHost(looking, host)
+		lookupCtx, cancel := context.WithTimeout(ctx, lookupTimeout)
+		_, err := resolver.LookupHost(lookupCtx, host)
 		cancel()
 		if err == nil {
 			return nil
@@ -43,9 +43,9 @@ func AwaitHost(ctx context.Context, env Env, resolver Resolver, setting, host st
 		if ctx.Err() != nil {
 			return fmt.Errorf("%s %q: %w", setting, host, context.Cause(ctx))
 		}
-		if opened == nil {
-			opened = Opening(env, "waiting for an address of "+host)
-			defer opened()
+		if stopExtending == nil {
+			stopExtending = ExtendStartTimeout(env, "waiting for an address of "+host)
+			defer stopExtending()
 		}
 		if repeats.Allow(err.Error()) {
 			logWarning("not started yet: a host name does not resolve; trying again", "setting", setting, "name", host, "err", err)

@@ -14,18 +14,18 @@ import (
 	"github.com/logd-io/logd/internal/testutil"
 )
 
-// names is a resolver that knows a host only after a while.
-type names struct {
-	from time.Time
-	why  func() error
+// delayedResolver is a resolver that knows a host only after a while.
+type delayedResolver struct {
+	resolvesAt time.Time
+	lookupErr  func() error
 }
 
-func (n names) LookupHost(ctx context.Context, _ string) ([]string, error) {
+func (n delayedResolver) LookupHost(ctx context.Context, _ string) ([]string, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	if time.Now().Before(n.from) {
-		return nil, n.why()
+	if time.Now().Before(n.resolvesAt) {
+		return nil, n.lookupErr()
 	}
 	return []string{"127.0.0.1"}, nil
 }
@@ -34,21 +34,21 @@ func (n names) LookupHost(ctx context.Context, _ string) ([]string, error) {
 func TestAwaitHost(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		port := 30000
-		why := func() error { // each lookup has its own source port
+		lookupErr := func() error { // each lookup has its own source port
 			port++
 			return fmt.Errorf("read udp 127.0.0.1:%d: connection refused", port)
 		}
-		var said []time.Duration
+		var loggedAt []time.Duration
 		start := time.Now()
-		say := func(_ string, args ...any) {
+		logWarning := func(_ string, args ...any) {
 			require.Contains(t, args, "node1.example")
-			said = append(said, time.Since(start))
+			loggedAt = append(loggedAt, time.Since(start))
 		}
-		require.NoError(t, cli.AwaitHost(t.Context(), cli.Env{}, names{start.Add(4 * time.Hour), why}, "advertise_addr", "node1.example", say))
+		require.NoError(t, cli.AwaitHost(t.Context(), cli.Env{}, delayedResolver{start.Add(4 * time.Hour), lookupErr}, "advertise_addr", "node1.example", logWarning))
 		require.Less(t, time.Since(start), 4*time.Hour+time.Minute)
-		require.Zero(t, said[0])
-		require.Greater(t, len(said), 4*4)
-		require.Less(t, len(said), 4*4+10)
+		require.Zero(t, loggedAt[0])
+		require.Greater(t, len(loggedAt), 4*4)
+		require.Less(t, len(loggedAt), 4*4+10)
 	})
 }
 
@@ -60,27 +60,27 @@ func (silentResolver) LookupHost(ctx context.Context, _ string) ([]string, error
 	return nil, context.Cause(ctx)
 }
 
-func TestAwaitHostTellsOfSilentNameservers(t *testing.T) {
+func TestAwaitHostReportsSilentNameservers(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		start := time.Now()
-		var said time.Duration
+		var firstLoggedAt time.Duration
 		err := cli.AwaitHost(ctx, cli.Env{}, silentResolver{}, "advertise_addr", "node1.example", func(string, ...any) {
-			if said == 0 {
-				said = time.Since(start)
+			if firstLoggedAt == 0 {
+				firstLoggedAt = time.Since(start)
 			}
 		})
 		require.Error(t, err)
-		require.Equal(t, 10*time.Second, said)
+		require.Equal(t, 10*time.Second, firstLoggedAt)
 	})
 }
 
-func TestAwaitHostEnds(t *testing.T) {
+func TestAwaitHostEndsWithItsContext(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeoutCause(t.Context(), time.Minute, errors.New("told to stop"))
 		defer cancel()
-		never := names{time.Now().Add(time.Hour), func() error { return errors.New("no such host") }}
+		never := delayedResolver{time.Now().Add(time.Hour), func() error { return errors.New("no such host") }}
 		err := cli.AwaitHost(ctx, cli.Env{}, never, "advertise_addr", "node1.example", func(string, ...any) {})
 		require.ErrorContains(t, err, `advertise_addr "node1.example": told to stop`)
 		for _, host := range []string{"", "10.0.0.1", "::1"} {
@@ -94,13 +94,13 @@ func TestAwaitHostEnds(t *testing.T) {
 func TestAwaitHostTellsTheServiceManager(t *testing.T) {
 	m := newManager(t, filepath.Join(t.TempDir(), "notify"))
 	quiet := func(string, ...any) {}
-	why := func() error { return errors.New("no such host") }
+	lookupErr := func() error { return errors.New("no such host") }
 	for _, host := range []string{"", "10.0.0.1", "node0.example"} {
-		require.NoError(t, cli.AwaitHost(t.Context(), m.env(), names{why: why}, "advertise_addr", host, quiet))
+		require.NoError(t, cli.AwaitHost(t.Context(), m.env(), delayedResolver{lookupErr: lookupErr}, "advertise_addr", host, quiet))
 	}
-	late := names{time.Now().Add(time.Second), why}
+	late := delayedResolver{time.Now().Add(time.Second), lookupErr}
 	require.NoError(t, cli.AwaitHost(t.Context(), m.env(), late, "advertise_addr", "node1.example", quiet))
-	said := m.next()
-	require.Equal(t, "waiting for an address of node1.example", said["STATUS"])
-	require.NotEmpty(t, said["EXTEND_TIMEOUT_USEC"])
+	message := m.next()
+	require.Equal(t, "waiting for an address of node1.example", message["STATUS"])
+	require.NotEmpty(t, message["EXTEND_TIMEOUT_USEC"])
 }

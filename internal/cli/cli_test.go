@@ -31,7 +31,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	if os.Getenv(asProgram) != "" {
+	if os.Getenv(runAsProgramEnv) != "" {
 		os.Exit(program()) //nolint:forbidigo // it is the program's main
 	}
 	goleak.VerifyTestMain(m)
@@ -88,19 +88,19 @@ func TestCommandLine(t *testing.T) {
 		"after a bare double dash":   {"echo a -- -upper", 0, "table:a -upper\n", ""},
 		"unknown option":             {"echo -bogus", 2, "", "flag provided but not defined: -bogus"},
 		"bad value":                  {"echo -format=xml", 2, "", "table or json"},
-		"argument where none goes":   {"quiet x", 2, "", `unexpected argument "x"`},
+		"unexpected argument":        {"quiet x", 2, "", `unexpected argument "x"`},
 		"unknown command":            {"ecko a", 2, "", `unknown command "ecko". Did you mean "echo"? prog -h lists them`},
 		"unknown command of a group": {"operator raft flail x", 2, "", `unknown command "operator raft flail". Did you mean "operator raft fail"?`},
-		"where a group's are listed": {"operator raft flail x", 2, "", "prog operator raft -h lists them"},
+		"hint at the group's help":   {"operator raft flail x", 2, "", "prog operator raft -h lists them"},
 		"a mistyped option":          {"echo -uper a", 2, "", "flag provided but not defined: -uper. Did you mean -upper?"},
-		"unlike any command":         {"bogus a", 2, "", "unknown command \"bogus\". prog -h lists them"},
+		"no similar command":         {"bogus a", 2, "", "unknown command \"bogus\". prog -h lists them"},
 		"an unknown group":           {"operater raft fail", 2, "", `unknown command "operater". Did you mean "operator"?`},
 		"a group alone":              {"operator raft", 2, "", "fail"},
-		"nothing":                    {"", 2, "", "echo"},
+		"no arguments":               {"", 2, "", "echo"},
 		"option before the command":  {"-upper echo", 2, "", "-upper comes before"},
 		"failure":                    {"operator raft fail", 1, "", "prog: it broke\n"},
 		"fatal fault":                {"operator raft die", 3, "", "prog: fatal: fsync failed\n"},
-		"failure already told":       {"quiet", 1, "", "three problems\n"},
+		"failure already reported":   {"quiet", 1, "", "three problems\n"},
 		"help":                       {"-h", 0, "Say it again", ""},
 		"help of a command":          {"echo -h", 0, "Usage: prog echo [options] <word>...", ""},
 		"help of a nested command":   {"operator raft fail --help", 0, "Usage: prog operator raft fail", ""},
@@ -117,13 +117,13 @@ func TestCommandLine(t *testing.T) {
 				require.Empty(t, stderr)
 			}
 			if tt.code != 0 {
-				require.Empty(t, stdout, "what is no result is on standard error")
+				require.Empty(t, stdout, "a failed command writes only to standard error")
 			}
 		})
 	}
 }
 
-func TestTableCannotBeForged(t *testing.T) {
+func TestTableReplacesControlCharacters(t *testing.T) {
 	rows := cli.NewRows("ID", "ADDRESS", "LEADER")
 	rows.Add("n1", "", true)
 	rows.Add("n2\nn3\tx", "a:1")
@@ -178,8 +178,8 @@ func TestAdminFlagsTakeAVariableInQuotes(t *testing.T) {
 }
 
 // The error for an invalid value explains its format. Paths are taken literally, since only a shell expands ~.
-func TestMistakesInValues(t *testing.T) {
-	run := func(args ...string) (code int, said string) {
+func TestInvalidFlagValuesAreExplained(t *testing.T) {
+	run := func(args ...string) (code int, stderr string) {
 		var out, errs bytes.Buffer
 		cmds := []cli.Command{{Name: "measure", Synopsis: "Measure", Setup: func(fs *flag.FlagSet, _ cli.Env) cli.Action {
 			fs.Duration("time-out", time.Second, "`duration`")
@@ -195,7 +195,7 @@ func TestMistakesInValues(t *testing.T) {
 		code = cli.Main(t.Context(), "logd", "1", cmds, cli.Env{Stdout: &out, Stderr: &errs}, append([]string{"measure"}, args...))
 		return code, errs.String()
 	}
-	for wrong, want := range map[string]string{
+	for badFlag, want := range map[string]string{
 		"-time-out=5": `for flag -time-out: write a number and a unit, like "300ms"`,
 		"-rate=x":     "for flag -rate: write a number\n",
 		"-n=-1":       "for flag -n: write a whole number, 0 or more",
@@ -204,16 +204,16 @@ func TestMistakesInValues(t *testing.T) {
 		"-out=~/x":    `-out "~/x": only a shell expands ~`,
 		"-key=~":      `-key "~": only a shell expands ~`,
 	} {
-		code, said := run(wrong)
-		require.Equal(t, cli.ExitUsage, code, wrong)
-		require.Contains(t, said, want)
+		code, stderr := run(badFlag)
+		require.Equal(t, cli.ExitUsage, code, badFlag)
+		require.Contains(t, stderr, want)
 	}
-	code, said := run("-out=./~/x", "-name=~")
-	require.Equal(t, cli.ExitOK, code, said)
+	code, stderr := run("-out=./~/x", "-name=~")
+	require.Equal(t, cli.ExitOK, code, stderr)
 }
 
-func TestNegativeFlagsAreMistakes(t *testing.T) {
-	run := func(args ...string) (code int, said string) {
+func TestNegativeFlagsAreUsageErrors(t *testing.T) {
+	run := func(args ...string) (code int, stderr string) {
 		var out, errs bytes.Buffer
 		cmds := []cli.Command{{Name: "measure", Synopsis: "Measure", Setup: func(fs *flag.FlagSet, _ cli.Env) cli.Action {
 			fs.Duration("for", time.Second, "`duration`")
@@ -224,14 +224,14 @@ func TestNegativeFlagsAreMistakes(t *testing.T) {
 		code = cli.Main(t.Context(), "logd", "1", cmds, cli.Env{Stdout: &out, Stderr: &errs}, append([]string{"measure"}, args...))
 		return code, errs.String()
 	}
-	for _, wrong := range [][]string{{"-for", "-1s"}, {"-rate", "-0.5"}, {"-rate", "NaN"}, {"-rate", "Inf"}, {"-window", "-3"}} {
-		code, said := run(wrong...)
-		require.Equal(t, cli.ExitUsage, code, wrong)
-		require.Contains(t, said, "logd: "+wrong[0]+" ")
-		require.Contains(t, said, "measure -h shows")
+	for _, badFlag := range [][]string{{"-for", "-1s"}, {"-rate", "-0.5"}, {"-rate", "NaN"}, {"-rate", "Inf"}, {"-window", "-3"}} {
+		code, stderr := run(badFlag...)
+		require.Equal(t, cli.ExitUsage, code, badFlag)
+		require.Contains(t, stderr, "logd: "+badFlag[0]+" ")
+		require.Contains(t, stderr, "measure -h shows")
 	}
-	code, said := run("-for", "0", "-rate", "0", "-window", "0")
-	require.Equal(t, cli.ExitOK, code, said)
+	code, stderr := run("-for", "0", "-rate", "0", "-window", "0")
+	require.Equal(t, cli.ExitOK, code, stderr)
 }
 
 func TestExplainNamesTheAddress(t *testing.T) {
@@ -248,9 +248,9 @@ func TestExplainNamesTheAddress(t *testing.T) {
 	require.NotContains(t, cli.Explain(errors.Join(nil, fmt.Errorf("asking: %w", err))).Error(), "rpc error")
 
 	// An error from the server itself needs no hint that the server may be down.
-	said, err := status.New(14, "no leader took it").WithDetails(&errdetails.ErrorInfo{Reason: "NOT_SENT"})
+	st, err := status.New(14, "no leader took it").WithDetails(&errdetails.ErrorInfo{Reason: "NOT_SENT"})
 	require.NoError(t, err)
-	require.EqualError(t, cli.Explain(fmt.Errorf("asking: %w", said.Err())), "asking: no leader took it")
+	require.EqualError(t, cli.Explain(fmt.Errorf("asking: %w", st.Err())), "asking: no leader took it")
 	plain := errors.New("plain")
 	require.Equal(t, plain, cli.Explain(plain))
 }
@@ -295,7 +295,7 @@ func TestExplainSuggestsPlaintextIfTheServerHangsUpOnTLS(t *testing.T) {
 	require.ErrorContains(t, cli.Explain(err), "a sidecar may speak plaintext, without certificates: then `unset LOGD_CACERT LOGD_CERT LOGD_KEY`")
 }
 
-func TestAnAdminServerThatIsNotThere(t *testing.T) {
+func TestAnUnreachableAdminServer(t *testing.T) {
 	a, err := cli.NewAdmin(testutil.UnusedAddr(t))
 	require.NoError(t, err)
 	require.ErrorContains(t, a.Ready(t.Context()), "is it running, and is this its -admin address?")
@@ -307,7 +307,7 @@ func TestProgressOnlyOnATerminal(t *testing.T) {
 	p := cli.ShowProgress(cli.Env{Stderr: &out, Terminal: true}, func() string { return "at 7" })
 	require.Eventually(t, func() bool { return strings.Contains(out.String(), "at 7") }, time.Minute, 10*time.Millisecond)
 	p.Stop()
-	require.True(t, strings.HasSuffix(out.String(), "\r\x1b[K"), "the line is taken away")
+	require.True(t, strings.HasSuffix(out.String(), "\r\x1b[K"), "Stop erases the line")
 
 	var none testutil.Log
 	p = cli.ShowProgress(cli.Env{Stderr: &none}, func() string { return "at 7" })
@@ -378,8 +378,8 @@ func TestFirstSignalEndsTheContext(t *testing.T) {
 }
 
 // timeout(1) sends its signal twice. The command drains, and a later signal ends it.
-func TestAnEchoOfTheFirstSignalEndsNothing(t *testing.T) {
-	if os.Getenv(stopping) != "" {
+func TestADuplicateOfTheFirstSignalIsIgnored(t *testing.T) {
+	if os.Getenv(stoppingChildEnv) != "" {
 		ctx, stop := cli.Signals(t.Context())
 		defer stop()
 		fmt.Println("running")
@@ -387,7 +387,7 @@ func TestAnEchoOfTheFirstSignalEndsNothing(t *testing.T) {
 		select {} // in a drain that hangs
 	}
 	c := exec.Command(os.Args[0], "-test.run", "^"+t.Name()+"$")
-	c.Env = append(os.Environ(), stopping+"=1")
+	c.Env = append(os.Environ(), stoppingChildEnv+"=1")
 	out, err := c.StdoutPipe()
 	require.NoError(t, err)
 	require.NoError(t, c.Start())
@@ -400,28 +400,28 @@ func TestAnEchoOfTheFirstSignalEndsNothing(t *testing.T) {
 	require.NoError(t, c.Process.Signal(syscall.SIGTERM))
 	require.Eventually(t, func() bool { return c.Process.Signal(syscall.SIGTERM) != nil }, time.Minute, time.Millisecond)
 	require.ErrorContains(t, <-ended, "terminated")
-	require.GreaterOrEqual(t, time.Since(began), cli.EchoTime)
+	require.GreaterOrEqual(t, time.Since(began), cli.DuplicateSignalWindow)
 }
 
-// stopping is the environment variable that marks the child process which a test ends with a signal.
-const stopping = "LOGD_TEST_STOPPING"
+// stoppingChildEnv is the environment variable that marks the child process which a test ends with a signal.
+const stoppingChildEnv = "LOGD_TEST_STOPPING"
 
 // Once a command is stopping, for whatever reason, the next signal ends it.
 func TestASignalEndsAStoppingCommand(t *testing.T) {
-	if number, err := strconv.Atoi(os.Getenv(stopping)); err == nil {
+	if number, err := strconv.Atoi(os.Getenv(stoppingChildEnv)); err == nil {
 		if signal.Ignored(syscall.Signal(number)) {
 			fmt.Println("ignored") // it was inherited, as under nohup or in the background of a script
 			return
 		}
 		_, stop := cli.Signals(t.Context())
 		defer stop()
-		cli.Unguard()
+		cli.ResetSignals()
 		fmt.Println("stopping")
 		select {} // in a Close that hangs
 	}
 	for _, sig := range []syscall.Signal{syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP} {
 		c := exec.Command(os.Args[0], "-test.run", "^"+t.Name()+"$")
-		c.Env = append(os.Environ(), fmt.Sprintf("%s=%d", stopping, sig))
+		c.Env = append(os.Environ(), fmt.Sprintf("%s=%d", stoppingChildEnv, sig))
 		out, err := c.StdoutPipe()
 		require.NoError(t, err)
 		require.NoError(t, c.Start())

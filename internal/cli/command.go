@@ -60,14 +60,14 @@ type Env struct {
 
 // OSEnv returns the environment of this process.
 func OSEnv() Env {
-	is := func(f *os.File) bool { return term.IsTerminal(int(f.Fd())) }
+	isTerminal := func(f *os.File) bool { return term.IsTerminal(int(f.Fd())) }
 	return Env{
 		Stdin:       os.Stdin,
 		Stdout:      os.Stdout,
 		Stderr:      os.Stderr,
 		Environ:     os.Environ(),
-		Terminal:    is(os.Stderr),
-		Interactive: is(os.Stdin) && is(os.Stdout),
+		Terminal:    isTerminal(os.Stderr),
+		Interactive: isTerminal(os.Stdin) && isTerminal(os.Stdout),
 	}
 }
 
@@ -86,13 +86,13 @@ func (e Env) Getenv(name string) string {
 // registers the flags and returns the action. A Command without Setup is a group, which describes
 // the commands below its name.
 type Command struct {
-	Name     string // including its parents: "operator raft list-peers"
-	Synopsis string // one line
-	Args     string // arguments in the usage line, such as "<path>..."; empty: the command takes none
-	Long     string // the text after the usage line
-	Examples string // command lines without the program's name, one per line, such as "produce <records.txt"
-	Stays    bool   // the command runs until it is told to end, even if its output is not read
-	Setup    func(fs *flag.FlagSet, env Env) Action
+	Name        string // including its parents: "operator raft list-peers"
+	Synopsis    string // one line
+	Args        string // arguments in the usage line, such as "<path>..."; empty: the command takes none
+	Long        string // the text after the usage line
+	Examples    string // command lines without the program's name, one per line, such as "produce <records.txt"
+	LongRunning bool   // the command runs until it is told to end, even if its output is not read
+	Setup       func(fs *flag.FlagSet, env Env) Action
 }
 
 // Action does the work of a command. If ctx ends, it stops in an orderly way.
@@ -113,9 +113,9 @@ func Main(ctx context.Context, program, version string, commands []Command, env 
 			return &adapter{ctx, program, cmd, env}, nil
 		}
 	}
-	asked := c.IsHelp() || c.IsVersion()
-	switch named := words(args); {
-	case asked, isCompleting():
+	wantsInfo := c.IsHelp() || c.IsVersion()
+	switch named := commandWords(args); {
+	case wantsInfo, isCompleting():
 	case len(args) > 0 && len(named) == 0:
 		report(env, program, fmt.Errorf("%s comes before the command; options go after it", args[0]))
 		return ExitUsage
@@ -128,7 +128,7 @@ func Main(ctx context.Context, program, version string, commands []Command, env 
 		_, _ = help.Run() // only the exit code counts
 		return ExitUsage
 	default:
-		report(env, program, unknown(program, commands, named))
+		report(env, program, unknownCommandError(program, commands, named))
 		return ExitUsage
 	}
 	code, err := c.Run()
@@ -136,14 +136,14 @@ func Main(ctx context.Context, program, version string, commands []Command, env 
 		report(env, program, err)
 		return ExitFailure
 	}
-	if code == notFound {
+	if code == exitNotFound {
 		return ExitUsage
 	}
 	return code
 }
 
-// notFound is the exit code of hashicorp/cli if no command matches.
-const notFound = 127
+// exitNotFound is the exit code of hashicorp/cli if no command matches.
+const exitNotFound = 127
 
 func isCommand(commands []Command, name string) bool {
 	return slices.ContainsFunc(commands, func(c Command) bool { return c.Name == name && c.Setup != nil })
@@ -155,13 +155,14 @@ func isGroup(commands []Command, name string) bool {
 	return name == "" || slices.ContainsFunc(commands, func(c Command) bool { return strings.HasPrefix(c.Name, name+" ") })
 }
 
-// unknown returns the error for a command line that names an unknown command. It suggests a similar command.
-func unknown(program string, commands []Command, words []string) error {
+// unknownCommandError returns the error for a command line that names an unknown command. It suggests a similar
+// command.
+func unknownCommandError(program string, commands []Command, words []string) error {
 	group := ""
 	for isGroup(commands, group+words[0]) {
 		group, words = group+words[0]+" ", words[1:]
 	}
-	best, meant := tooFar, ""
+	best, meant := suggestDistanceLimit, ""
 	for _, c := range commands {
 		if rest, ok := strings.CutPrefix(c.Name, group); ok {
 			word, _, _ := strings.Cut(rest, " ")
@@ -173,12 +174,12 @@ func unknown(program string, commands []Command, words []string) error {
 	return fmt.Errorf("unknown command %q.%s %s -h lists them", group+words[0], meant, strings.TrimSpace(program+" "+group))
 }
 
-// tooFar is the smallest edit distance at which a command or flag is not suggested. The config package has the same
-// limit for settings.
-const tooFar = 3
+// suggestDistanceLimit is the smallest edit distance at which a command or flag is not suggested. The config package
+// has the same limit for settings.
+const suggestDistanceLimit = 3
 
-// words returns the arguments before the first flag.
-func words(args []string) []string {
+// commandWords returns the arguments before the first flag.
+func commandWords(args []string) []string {
 	if i := slices.IndexFunc(args, func(a string) bool { return strings.HasPrefix(a, "-") }); i >= 0 {
 		return args[:i]
 	}
@@ -187,7 +188,7 @@ func words(args []string) []string {
 
 // adapter adapts a Command to hashicorp/cli.
 type adapter struct {
-	ctx     context.Context //nolint:containedctx // hashicorp/cli's Run takes none
+	ctx     context.Context //nolint:containedctx // hashicorp/cli's Run takes no context
 	program string
 	cmd     Command
 	env     Env
@@ -244,7 +245,7 @@ func (a *adapter) Help() string {
 }
 
 func (a *adapter) Run(args []string) int {
-	if a.cmd.Stays {
+	if a.cmd.LongRunning {
 		var end func()
 		a.env, end = detach(a.env)
 		defer end()
@@ -274,16 +275,16 @@ func checkNumbers(fs *flag.FlagSet) (err error) {
 		if !ok {
 			return
 		}
-		sound := true
+		valid := true
 		switch v := g.Get().(type) {
 		case time.Duration:
-			sound = v >= 0
+			valid = v >= 0
 		case int:
-			sound = v >= 0
+			valid = v >= 0
 		case float64:
-			sound = v >= 0 && !math.IsInf(v, 0) // this also excludes NaN
+			valid = v >= 0 && !math.IsInf(v, 0) // this also excludes NaN
 		}
-		if !sound && err == nil {
+		if !valid && err == nil {
 			err = fmt.Errorf("-%s %s: it must be at least 0", f.Name, f.Value)
 		}
 	})

@@ -45,8 +45,8 @@ func (a *adapter) AutocompleteArgs() complete.Predictor {
 // namedKinds are the flags and arguments whose values a server lists.
 var namedKinds = []string{"topic", "cursor", "queue"}
 
-// completionTime is how long a shell may wait for those names.
-const completionTime = 2 * time.Second
+// completionTimeout is how long a shell may wait for those names.
+const completionTimeout = 2 * time.Second
 
 // predictNames completes the names of topics, cursors or queues, depending on kind. It asks the server given by the
 // flags typed so far, or by the environment. After an error it offers no names, since a shell cannot show a message
@@ -59,7 +59,7 @@ func (a *adapter) predictNames(kind string) complete.PredictFunc {
 		}
 		_, _ = Parse(fs, line.Completed) // the last flag may lack its value
 		value := func(name string) string { return fs.Lookup(name).Value.String() }
-		c := Connect{Certs{value("ca-cert"), value("cert"), value("key")}, value("address"), completionTime}
+		c := Connect{Certs{value("ca-cert"), value("cert"), value("key")}, value("address"), completionTimeout}
 		switch kind {
 		case "topic":
 			topics, _ := c.Topics(a.ctx, line.Last)
@@ -93,9 +93,9 @@ func predict(f *flag.Flag) complete.Predictor {
 	return complete.PredictAnything
 }
 
-// scripts make a shell ask the program for completions. %[1]s is the quoted path of the program, and
+// completionScripts make a shell ask the program for completions. %[1]s is the quoted path of the program, and
 // %[2]s its name. %[3]s is the path quoted twice, since the shell parses it again as a command.
-var scripts = map[string]string{
+var completionScripts = map[string]string{
 	"bash": "complete -o default -C %[3]s %[2]s\n",
 	"zsh":  "autoload -U +X bashcompinit && bashcompinit\ncomplete -o nospace -C %[3]s %[2]s\n",
 	"fish": `function __complete_%[2]s
@@ -121,14 +121,14 @@ source <(` + program + ` completion bash). For all sessions, write them to the f
 		Examples: "completion bash",
 		Setup: func(_ *flag.FlagSet, env Env) Action {
 			return func(_ context.Context, args []string) error {
-				if len(args) != 1 || scripts[args[0]] == "" {
+				if len(args) != 1 || completionScripts[args[0]] == "" {
 					return Usagef("name one shell: bash, zsh or fish")
 				}
 				self, err := os.Executable()
 				if err != nil {
 					return err
 				}
-				_, err = fmt.Fprintf(env.Stdout, scripts[args[0]], quote(self), program, quote(quote(self)))
+				_, err = fmt.Fprintf(env.Stdout, completionScripts[args[0]], quote(self), program, quote(quote(self)))
 				return err
 			}
 		},
@@ -137,11 +137,11 @@ source <(` + program + ` completion bash). For all sessions, write them to the f
 
 // quote returns s as a single word for all three shells.
 func quote(s string) string {
-	if !strings.ContainsFunc(s, func(r rune) bool { return !strings.ContainsRune(plain, r) }) {
+	if !strings.ContainsFunc(s, func(r rune) bool { return !strings.ContainsRune(shellSafeChars, r) }) {
 		return s
 	}
 	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }
 
-// plain lists the characters without a special meaning in any shell.
-const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789/._-"
+// shellSafeChars lists the characters without a special meaning in any shell.
+const shellSafeChars = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789/._-"

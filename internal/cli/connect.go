@@ -82,7 +82,7 @@ func (c *Connect) dial(address string, opts ...grpc.DialOption) (*client.Client,
 	if err != nil {
 		return nil, err
 	}
-	return client.Dial(address, conf, append(opts, grpc.WithStreamInterceptor(answeredIn(c.Timeout)))...)
+	return client.Dial(address, conf, append(opts, grpc.WithStreamInterceptor(responseTimeoutInterceptor(c.Timeout)))...)
 }
 
 // Explain returns err in words that help the user to act, if it is the error of a call.
@@ -95,32 +95,32 @@ func Explain(err error) error {
 		return err
 	}
 	st := call.GRPCStatus()
-	said := st.Code().String() + ": " + st.Message()
+	text := st.Code().String() + ": " + st.Message()
 	switch {
 	case len(st.Details()) > 0 || st.Code().String() == "Unknown":
-		said = st.Message() // the server has explained it
+		text = st.Message() // the server has explained it
 	case st.Code().String() == "Unimplemented" && strings.Contains(st.Message(), "log.v1.Topics"):
-		said = "the server's version has no topics: upgrade the nodes, then the proxies (" + st.Message() + ")"
+		text = "the server's version has no topics: upgrade the nodes, then the proxies (" + st.Message() + ")"
 	case st.Code().String() == "DeadlineExceeded":
-		said = "no answer in time: " + st.Message()
+		text = "no answer in time: " + st.Message()
 	case st.Code().String() == "Unavailable":
-		said = st.Message() + " (is it running, and is this the right -address and certificate?)"
-		if isCutOff(st.Message()) {
-			said += "; a sidecar may speak plaintext, without certificates: then `unset LOGD_CACERT LOGD_CERT LOGD_KEY`, or leave out -ca-cert, -cert and -key"
+		text = st.Message() + " (is it running, and is this the right -address and certificate?)"
+		if isHandshakeUnanswered(st.Message()) {
+			text += "; a sidecar may speak plaintext, without certificates: then `unset LOGD_CACERT LOGD_CERT LOGD_KEY`, or leave out -ca-cert, -cert and -key"
 		}
-		if hint := notPlaintext(st.Message()); hint != "" && !strings.Contains(err.Error(), hint) {
-			said += "; " + hint
+		if hint := wrongServerHint(st.Message()); hint != "" && !strings.Contains(err.Error(), hint) {
+			text += "; " + hint
 		}
 	}
-	return errors.New(strings.Replace(err.Error(), call.Error(), said, 1))
+	return errors.New(strings.Replace(err.Error(), call.Error(), text, 1))
 }
 
 // NeedsTLS is the advice if a node refuses a connection without certificates.
 const NeedsTLS = "a node speaks mutual TLS only: -ca-cert, -cert and -key (LOGD_CACERT, LOGD_CERT, LOGD_KEY)"
 
-// notPlaintext returns a hint about the server that answered in place of a plaintext sidecar. It returns
+// wrongServerHint returns a hint about the server that answered in place of a plaintext sidecar. It returns
 // "" if the server may be such a sidecar.
-func notPlaintext(message string) string {
+func wrongServerHint(message string) string {
 	switch {
 	case !strings.Contains(message, "error reading server preface"):
 		return ""
@@ -130,9 +130,9 @@ func notPlaintext(message string) string {
 	return NeedsTLS
 }
 
-// isCutOff returns whether an error message says that the TLS handshake got no TLS response, as happens with a
-// plaintext server.
-func isCutOff(message string) bool {
+// isHandshakeUnanswered returns whether an error message says that the TLS handshake got no TLS response, as happens
+// with a plaintext server.
+func isHandshakeUnanswered(message string) bool {
 	if !strings.Contains(message, "authentication handshake failed") {
 		return false
 	}

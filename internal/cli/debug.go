@@ -34,9 +34,9 @@ archive, to find out what is wrong with it:
   metrics-0s.prom    its metrics, at the beginning and at intervals
   events.jsonl       its recent events, then new ones, and its status once a second
   log.txt            its log during that time, at level debug
-  goroutines.txt     what it does at the end
-  heap.pprof         where its memory is
-  cpu.pprof          where its time goes; these three need admin { pprof = true }
+  goroutines.txt     the stacks of its goroutines at the end
+  heap.pprof         a heap profile
+  cpu.pprof          a CPU profile; these three need admin { pprof = true }
 
 It contains no key, certificate or record, but names of nodes, addresses, principals
 and files. Only you may read the archive. If you interrupt the command, the archive has
@@ -45,16 +45,16 @@ everything up to then. The command lists missing parts, and fails only if it get
 		Setup: func(fs *flag.FlagSet, env Env) Action {
 			admin := adminFlags(fs, env)
 			format := FormatFlag(fs)
-			d := &debugRun{env: env, about: debugSummary{Program: program, Version: version}}
-			fs.DurationVar(&d.length, "for", 30*time.Second, "`duration` of the observation. Default: 30s")
-			fs.DurationVar(&d.every, "every", 5*time.Second, "`duration` between two copies of the metrics. Default: 5s")
+			d := &debugRun{env: env, summary: debugSummary{Program: program, Version: version}}
+			fs.DurationVar(&d.duration, "for", 30*time.Second, "`duration` of the observation. Default: 30s")
+			fs.DurationVar(&d.interval, "every", 5*time.Second, "`duration` between two copies of the metrics. Default: 5s")
 			fs.StringVar(&d.file, "o", "", "new `file` for the archive; - is stdout. Default: "+program+"-debug-<time>.tar.gz")
 			return func(ctx context.Context, _ []string) error {
-				if d.length <= 0 || d.every <= 0 {
+				if d.duration <= 0 || d.interval <= 0 {
 					return Usagef("-for and -every must be above 0")
 				}
 				var err error
-				if d.a, err = admin.Open(); err != nil {
+				if d.admin, err = admin.Open(); err != nil {
 					return err
 				}
 				return d.run(ctx, *format)
@@ -65,17 +65,17 @@ everything up to then. The command lists missing parts, and fails only if it get
 
 // debugRun is one run of the command.
 type debugRun struct {
-	env           Env
-	a             *Admin
-	length, every time.Duration
-	file          string // the archive
-	name          string // name of the directory in it
+	env                Env
+	admin              *Admin
+	duration, interval time.Duration
+	file               string // the archive
+	name               string // the name of the directory in the archive
 
-	mu    sync.Mutex
-	stop  func()       // ends the collection early
-	tar   *tar.Writer  // guarded by mu
-	err   error        // why tar is broken; guarded by mu
-	about debugSummary // Missing is guarded by mu
+	mu      sync.Mutex
+	stop    func()       // ends the collection early
+	tar     *tar.Writer  // guarded by mu
+	err     error        // why tar is broken; guarded by mu
+	summary debugSummary // Missing is guarded by mu
 }
 
 // debugSummary is the content of about.json. With File set, it is also the answer of the command.
@@ -97,22 +97,22 @@ type missingFile struct {
 
 func (d *debugRun) run(ctx context.Context, format Format) error {
 	// If the process does not answer, or refuses to, there is no archive.
-	if err := d.a.Status(ctx, new(json.RawMessage)); err != nil {
+	if err := d.admin.Status(ctx, new(json.RawMessage)); err != nil {
 		return err
 	}
-	d.about.Began, d.about.Address, d.about.Missing = time.Now().UTC(), d.a.address, []missingFile{}
-	d.name = d.about.Program + "-debug-" + d.about.Began.Format("20060102T150405Z")
+	d.summary.Began, d.summary.Address, d.summary.Missing = time.Now().UTC(), d.admin.address, []missingFile{}
+	d.name = d.summary.Program + "-debug-" + d.summary.Began.Format("20060102T150405Z")
 	d.file = cmp.Or(d.file, d.name+".tar.gz")
 	if err := MakeFile(d.env, d.file, func(w io.Writer) error { return d.pack(ctx, w) }); err != nil {
 		return err
 	}
-	d.about.File = d.file
+	d.summary.File = d.file
 	if d.file == "-" {
-		d.about.File = "stdout"
-		_, err := io.WriteString(d.env.Stderr, d.about.text())
+		d.summary.File = "stdout"
+		_, err := io.WriteString(d.env.Stderr, d.summary.text())
 		return err
 	}
-	return format.Answer(d.env.Stdout, d.about, d.about.text())
+	return format.Answer(d.env.Stdout, d.summary, d.summary.text())
 }
 
 func (d *debugRun) pack(ctx context.Context, w io.Writer) error {
@@ -124,12 +124,12 @@ func (d *debugRun) pack(ctx context.Context, w io.Writer) error {
 	defer stop()
 	d.tar, d.stop = tar.NewWriter(z), stop
 	p := ShowProgress(d.env, func() string {
-		return fmt.Sprintf("Watching %s for %v of %v. Ctrl-C ends it early.", d.a.address, time.Since(d.about.Began).Round(time.Second), d.length)
+		return fmt.Sprintf("Watching %s for %v of %v. Ctrl-C ends it early.", d.admin.address, time.Since(d.summary.Began).Round(time.Second), d.duration)
 	})
 	d.gather(ctx)
 	p.Stop()
-	d.about.Ended = time.Now().UTC()
-	d.save("about.json", func(w io.Writer) error { return WriteJSON(w, d.about) })
+	d.summary.Ended = time.Now().UTC()
+	d.save("about.json", func(w io.Writer) error { return WriteJSON(w, d.summary) })
 	if d.err != nil {
 		return d.err
 	}
@@ -145,36 +145,36 @@ func (g debugSummary) text() string {
 	return b.String()
 }
 
-// gather collects diagnostics until d.length has passed or ctx ends. In both cases it then saves the goroutine dump
+// gather collects diagnostics until d.duration has passed or ctx ends. In both cases it then saves the goroutine dump
 // and the heap profile.
 func (d *debugRun) gather(ctx context.Context) {
-	whole := context.WithoutCancel(ctx) // for short requests, which an interrupt does not cancel
-	ask := func(file, urlPath string) {
-		d.save(file, func(w io.Writer) error { return d.a.copy(whole, w, urlPath, d.a.client.Timeout) })
+	uncancellable := context.WithoutCancel(ctx) // for short requests, which an interrupt does not cancel
+	fetch := func(file, urlPath string) {
+		d.save(file, func(w io.Writer) error { return d.admin.copy(uncancellable, w, urlPath, d.admin.client.Timeout) })
 	}
-	ask("readyz.txt", "/readyz")
-	watch, cancel := context.WithTimeout(ctx, d.length)
+	fetch("readyz.txt", "/readyz")
+	watch, cancel := context.WithTimeout(ctx, d.duration)
 	defer cancel()
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		d.save("log.txt", func(w io.Writer) error { return d.a.Monitor(watch, url.Values{"log_level": {"debug"}}, w) })
+		d.save("log.txt", func(w io.Writer) error { return d.admin.Monitor(watch, url.Values{"log_level": {"debug"}}, w) })
 	})
 	wg.Go(func() { d.save("events.jsonl", func(w io.Writer) error { return d.events(watch, w) }) })
 	wg.Go(func() {
-		profile := fmt.Sprint("/debug/pprof/profile?seconds=", max(1, int(d.length/time.Second)))
-		d.save("cpu.pprof", func(w io.Writer) error { return d.a.copy(ctx, w, profile, d.length+d.a.client.Timeout) })
+		profile := fmt.Sprint("/debug/pprof/profile?seconds=", max(1, int(d.duration/time.Second)))
+		d.save("cpu.pprof", func(w io.Writer) error { return d.admin.copy(ctx, w, profile, d.duration+d.admin.client.Timeout) })
 	})
-	sample(ctx, d.length, d.every, func(at time.Duration) { ask(fmt.Sprintf("metrics-%v.prom", at), "/metrics") })
+	sample(ctx, d.duration, d.interval, func(at time.Duration) { fetch(fmt.Sprintf("metrics-%v.prom", at), "/metrics") })
 	<-watch.Done()
 	wg.Wait()
-	ask("goroutines.txt", "/debug/pprof/goroutine?debug=2")
-	ask("heap.pprof", "/debug/pprof/heap")
+	fetch("goroutines.txt", "/debug/pprof/goroutine?debug=2")
+	fetch("heap.pprof", "/debug/pprof/heap")
 }
 
 // sample runs the callback at each multiple of interval that is less than length, until ctx ends. If it falls behind,
 // it skips to the newest multiple that is due. It never skips the first or the last multiple.
-func sample(ctx context.Context, length, interval time.Duration, take func(at time.Duration)) {
-	began, last := time.Now(), (length - 1).Truncate(interval)
+func sample(ctx context.Context, duration, interval time.Duration, take func(at time.Duration)) {
+	began, last := time.Now(), (duration - 1).Truncate(interval)
 	timer := time.NewTimer(interval)
 	defer timer.Stop()
 	for at := time.Duration(0); ; at = min(time.Since(began).Truncate(interval), last) {
@@ -192,8 +192,8 @@ func sample(ctx context.Context, length, interval time.Duration, take func(at ti
 	}
 }
 
-// maxDebugFile is the largest size of a file in the archive.
-const maxDebugFile = 16 << 20
+// maxDebugFileBytes is the largest size of a file in the archive.
+const maxDebugFileBytes = 16 << 20
 
 // save adds the output of write to the archive as a file. If write fails without any output,
 // there is only an entry in the list of missing files.
@@ -204,7 +204,7 @@ func (d *debugRun) save(name string, write func(io.Writer) error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if err != nil {
-		d.about.Missing = append(d.about.Missing, missingFile{name, err.Error()})
+		d.summary.Missing = append(d.summary.Missing, missingFile{name, err.Error()})
 		if len(b) == 0 {
 			return
 		}
@@ -220,16 +220,16 @@ func (d *debugRun) save(name string, write func(io.Writer) error) {
 	}
 }
 
-// boundedBuffer is a buffer that takes up to maxDebugFile bytes. It does not embed its buffer, whose
+// boundedBuffer is a buffer that takes up to maxDebugFileBytes bytes. It does not embed its buffer, whose
 // ReadFrom has no limit.
 type boundedBuffer struct{ b bytes.Buffer }
 
-var errBounded = fmt.Errorf("cut after %d MiB", maxDebugFile>>20)
+var errTruncated = fmt.Errorf("cut after %d MiB", maxDebugFileBytes>>20)
 
-// Write appends p. At the limit it returns errBounded, and the buffer ends with the last whole line
+// Write appends p. At the limit it returns errTruncated, and the buffer ends with the last whole line
 // that fits, however the caller divided its writes. A buffer without a line end stays full.
 func (b *boundedBuffer) Write(p []byte) (int, error) {
-	room := maxDebugFile - b.b.Len()
+	room := maxDebugFileBytes - b.b.Len()
 	if len(p) <= room {
 		return b.b.Write(p)
 	}
@@ -237,7 +237,7 @@ func (b *boundedBuffer) Write(p []byte) (int, error) {
 	if end := bytes.LastIndexByte(b.b.Bytes(), '\n'); end >= 0 {
 		b.b.Truncate(end + 1)
 	}
-	return 0, errBounded
+	return 0, errTruncated
 }
 
 // event is one line of events.jsonl.
@@ -249,7 +249,7 @@ type event struct {
 
 func (d *debugRun) events(ctx context.Context, w io.Writer) error {
 	lines := json.NewEncoder(w)
-	return d.a.events(ctx, "?after=0", func(kind string, data []byte) error {
+	return d.admin.events(ctx, "?after=0", func(kind string, data []byte) error {
 		return lines.Encode(event{time.Now().UTC(), kind, data})
 	})
 }
@@ -258,7 +258,7 @@ func (d *debugRun) events(ctx context.Context, w io.Writer) error {
 func (a *Admin) copy(ctx context.Context, w io.Writer, urlPath string, timeout time.Duration) error {
 	client := a.client
 	client.Timeout = timeout
-	res, err := a.ask(ctx, &client, http.MethodGet, urlPath)
+	res, err := a.send(ctx, &client, http.MethodGet, urlPath)
 	if err != nil {
 		return err
 	}
@@ -270,5 +270,5 @@ func (a *Admin) copy(ctx context.Context, w io.Writer, urlPath string, timeout t
 	case res.StatusCode == http.StatusNotFound && strings.HasPrefix(urlPath, "/debug/pprof/"):
 		return errors.New("it is not served without admin { pprof = true }")
 	}
-	return a.unexpected(res.StatusCode)
+	return a.unexpectedStatus(res.StatusCode)
 }

@@ -17,24 +17,24 @@ import (
 func TestSamplesOfMetrics(t *testing.T) {
 	const s = time.Second
 	for name, tc := range map[string]struct {
-		length, takes, interrupted time.Duration
-		want                       []time.Duration
+		duration, latency, interruptAfter time.Duration
+		want                              []time.Duration
 	}{
-		"the end is no sample":      {3 * s, 0, time.Hour, []time.Duration{0, s, 2 * s}},
-		"shorter than the interval": {s / 2, 0, time.Hour, []time.Duration{0}},
-		"slow answers skip some":    {6 * s, 5 * s / 2, time.Hour, []time.Duration{0, 2 * s, 5 * s}},
-		"the last is never skipped": {11 * s / 10, time.Minute, time.Hour, []time.Duration{0, s}},
-		"the user ends it":          {time.Hour, 0, 3 * s / 2, []time.Duration{0, s}},
-		"it ends during an answer":  {time.Hour, time.Minute, s, []time.Duration{0}},
+		"no sample at the end":             {3 * s, 0, time.Hour, []time.Duration{0, s, 2 * s}},
+		"shorter than the interval":        {s / 2, 0, time.Hour, []time.Duration{0}},
+		"slow answers skip samples":        {6 * s, 5 * s / 2, time.Hour, []time.Duration{0, 2 * s, 5 * s}},
+		"the last sample is never skipped": {11 * s / 10, time.Minute, time.Hour, []time.Duration{0, s}},
+		"interrupted between samples":      {time.Hour, 0, 3 * s / 2, []time.Duration{0, s}},
+		"interrupted during a sample":      {time.Hour, time.Minute, s, []time.Duration{0}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			testutil.Bubble(t, func(t *testing.T) {
-				ctx, cancel := context.WithTimeout(t.Context(), tc.interrupted)
+				ctx, cancel := context.WithTimeout(t.Context(), tc.interruptAfter)
 				defer cancel()
 				var got []time.Duration
-				sample(ctx, tc.length, s, func(at time.Duration) {
+				sample(ctx, tc.duration, s, func(at time.Duration) {
 					got = append(got, at)
-					time.Sleep(tc.takes)
+					time.Sleep(tc.latency)
 				})
 				require.Equal(t, tc.want, got)
 			})
@@ -63,7 +63,7 @@ func TestDebugFileIsCutAtItsLimit(t *testing.T) {
 				}
 				return nil
 			})
-			require.Equal(t, []missingFile{{"large", "cut after 16 MiB"}}, d.about.Missing)
+			require.Equal(t, []missingFile{{"large", "cut after 16 MiB"}}, d.summary.Missing)
 			header, err := tar.NewReader(&archive).Next()
 			require.NoError(t, err)
 			require.EqualValues(t, tc.want, header.Size, "%s in pieces of %d", name, piece)

@@ -17,7 +17,7 @@ const flushTimeout = 2 * time.Second
 func detach(env Env) (Env, func()) {
 	SurviveClosedPipes()
 	same := isSameFile(env.Stdout, env.Stderr)
-	if file := freeStderr(env); file != nil {
+	if file := unblockStderr(env); file != nil {
 		env.Stderr = file
 	}
 	stderr := telemetry.NewOutput(env.Stderr)

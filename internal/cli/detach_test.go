@@ -18,47 +18,47 @@ import (
 	"github.com/logd-io/logd/internal/cli"
 )
 
-// asProgram makes the test binary a program with the commands below, in a process of its own.
-const asProgram = "CLI_TEST_PROGRAM"
+// runAsProgramEnv makes the test binary a program with the commands below, in a process of its own.
+const runAsProgramEnv = "CLI_TEST_PROGRAM"
 
 func program() int {
-	say := func(env cli.Env) {
+	writeLines := func(env cli.Env) {
 		for i := range 400 { // no more than an Output holds
 			fmt.Fprintf(env.Stdout, "%d %s\n", i, strings.Repeat("o", 1<<10))
 			fmt.Fprintf(env.Stderr, "%d %s\n", i, strings.Repeat("e", 1<<10))
 		}
 	}
-	command := func(name string, stays bool, end func() error) cli.Command {
-		return cli.Command{Name: name, Stays: stays, Setup: func(_ *flag.FlagSet, env cli.Env) cli.Action {
+	command := func(name string, longRunning bool, end func() error) cli.Command {
+		return cli.Command{Name: name, LongRunning: longRunning, Setup: func(_ *flag.FlagSet, env cli.Env) cli.Action {
 			return func(context.Context, []string) error {
 				if name != "crash" { // a crash's output needs a reader that keeps up
-					say(env)
+					writeLines(env)
 				}
 				return end()
 			}
 		}}
 	}
-	broke := func() error { return errors.New("it broke") }
+	fail := func() error { return errors.New("it broke") }
 	return cli.Main(context.Background(), "prog", "1", []cli.Command{
-		command("serve", true, broke),
+		command("serve", true, fail),
 		command("crash", true, func() error {
 			go func() { panic("last words") }()
 			select {}
 		}),
-		command("print", false, broke),
+		command("print", false, fail),
 	}, cli.OSEnv(), os.Args[1:])
 }
 
-// ends returns how the program's command ended. It fails t if that takes too long.
-func ends(t *testing.T, command string, stdout, stderr *os.File, environ ...string) *os.ProcessState {
+// runToExit runs a command of the program and returns its exit state. It fails t if the command hangs.
+func runToExit(t *testing.T, command string, stdout, stderr *os.File, environ ...string) *os.ProcessState {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	c := exec.CommandContext(ctx, os.Args[0], command)
-	c.Env = append(append(os.Environ(), asProgram+"=1"), environ...)
+	c.Env = append(append(os.Environ(), runAsProgramEnv+"=1"), environ...)
 	c.Stdout, c.Stderr = stdout, stderr
 	err := c.Run()
-	require.NoError(t, ctx.Err(), "it hangs")
+	require.NoError(t, ctx.Err(), "the command did not exit")
 	var exit *exec.ExitError
 	require.ErrorAs(t, err, &exit)
 	return c.ProcessState
@@ -72,8 +72,8 @@ func pipe(t *testing.T) (r, w *os.File) {
 	return r, w
 }
 
-// unread returns a full pipe.
-func unread(t *testing.T) *os.File {
+// fullPipe returns a full pipe.
+func fullPipe(t *testing.T) *os.File {
 	t.Helper()
 	_, w := pipe(t)
 	fill(t, w)
@@ -104,18 +104,18 @@ func journal(t *testing.T) (r, w *os.File, environ string) {
 	return r, w, fmt.Sprintf("JOURNAL_STREAM=%d:%d", stat.Dev, stat.Ino)
 }
 
-func TestAServiceNeedsNoReaders(t *testing.T) {
-	left, gone := pipe(t)
-	require.NoError(t, left.Close())
+func TestAServiceDoesNotBlockOnItsOutput(t *testing.T) {
+	reader, brokenPipe := pipe(t)
+	require.NoError(t, reader.Close())
 	full, err := os.OpenFile("/dev/full", os.O_WRONLY, 0)
 	require.NoError(t, err)
 	defer full.Close()
-	for what, out := range map[string]*os.File{"they hang": unread(t), "they have ended": gone, "the disk is full": full} {
-		require.Equal(t, cli.ExitFailure, ends(t, "serve", out, out).ExitCode(), what)
+	for name, out := range map[string]*os.File{"the reader hangs": fullPipe(t), "the reader has exited": brokenPipe, "the disk is full": full} {
+		require.Equal(t, cli.ExitFailure, runToExit(t, "serve", out, out).ExitCode(), name)
 	}
 	// Neither descriptor is open.
 	c := exec.CommandContext(t.Context(), "sh", "-c", `exec "$0" serve >&- 2>&-`, os.Args[0])
-	c.Env = append(os.Environ(), asProgram+"=1")
+	c.Env = append(os.Environ(), runAsProgramEnv+"=1")
 	var exit *exec.ExitError
 	require.ErrorAs(t, c.Run(), &exit)
 	require.Equal(t, cli.ExitFailure, exit.ExitCode())
@@ -123,16 +123,16 @@ func TestAServiceNeedsNoReaders(t *testing.T) {
 
 // The reader of a command's output may stop early, as head does.
 func TestOtherCommandsEndWithTheirReader(t *testing.T) {
-	left, gone := pipe(t)
-	require.NoError(t, left.Close())
-	status, ok := ends(t, "print", gone, nil).Sys().(syscall.WaitStatus)
+	reader, brokenPipe := pipe(t)
+	require.NoError(t, reader.Close())
+	status, ok := runToExit(t, "print", brokenPipe, nil).Sys().(syscall.WaitStatus)
 	require.True(t, ok)
 	require.True(t, status.Signaled())
 	require.Equal(t, syscall.SIGPIPE, status.Signal())
 }
 
-// written runs a command with w as its standard error, and returns all that arrives at the other end, r.
-func written(t *testing.T, command string, r, w *os.File, environ ...string) string {
+// captureStderr runs a command with w as its standard error, and returns all that arrives at the other end, r.
+func captureStderr(t *testing.T, command string, r, w *os.File, environ ...string) string {
 	t.Helper()
 	all := make(chan string, 1) // 1: what was read
 	go func() {
@@ -140,25 +140,25 @@ func written(t *testing.T, command string, r, w *os.File, environ ...string) str
 		all <- string(text)
 	}()
 	require.NoError(t, syscall.SetNonblock(int(w.Fd()), false)) // a program normally inherits a blocking descriptor
-	ends(t, command, nil, w, environ...)
+	runToExit(t, command, nil, w, environ...)
 	require.NoError(t, w.Close())
 	return <-all
 }
 
-func TestLastWordsAreWritten(t *testing.T) {
+func TestFinalOutputIsWrittenBeforeExit(t *testing.T) {
 	for command, last := range map[string]string{"serve": "e\nprog: it broke\n", "crash": "panic: last words"} {
 		r, w := pipe(t)
-		require.True(t, strings.Contains(written(t, command, r, w), last), "%s to a pipe", command)
+		require.True(t, strings.Contains(captureStderr(t, command, r, w), last), "%s to a pipe", command)
 		r, w, environ := journal(t)
-		require.True(t, strings.Contains(written(t, command, r, w, environ), last), "%s to the journal", command)
+		require.True(t, strings.Contains(captureStderr(t, command, r, w, environ), last), "%s to the journal", command)
 	}
 }
 
 // A process that crashes must exit, whether or not its last output is read.
-func TestACrashNeedsNoReader(t *testing.T) {
-	require.Equal(t, 2, ends(t, "crash", nil, unread(t)).ExitCode())
+func TestACrashDoesNotBlockOnItsOutput(t *testing.T) {
+	require.Equal(t, 2, runToExit(t, "crash", nil, fullPipe(t)).ExitCode())
 	_, w, environ := journal(t)
 	fill(t, w)
 	require.NoError(t, syscall.SetNonblock(int(w.Fd()), false)) // a program normally inherits a blocking descriptor
-	require.Equal(t, 2, ends(t, "crash", nil, w, environ).ExitCode())
+	require.Equal(t, 2, runToExit(t, "crash", nil, w, environ).ExitCode())
 }

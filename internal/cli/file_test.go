@@ -38,9 +38,9 @@ func TestMakeFile(t *testing.T) {
 	require.NoError(t, err)
 	require.EqualValues(t, 0o600, info.Mode())
 
-	bad := func(io.Writer) error { t.Error("it was written"); return nil }
+	bad := func(io.Writer) error { t.Error("MakeFile called write although it cannot create the file"); return nil }
 	require.ErrorIs(t, cli.MakeFile(env, file, bad), fs.ErrExist)
-	require.FileExists(t, file, "it is another's")
+	require.FileExists(t, file, "the existing file is kept")
 	require.ErrorIs(t, cli.MakeFile(env, filepath.Join(dir, "none", "made"), bad), fs.ErrNotExist)
 	require.ErrorIs(t, cli.MakeFile(env, filepath.Join(dir, strings.Repeat("x", 300)), bad), syscall.ENAMETOOLONG)
 	require.NoError(t, cli.MakeFile(env, filepath.Join(t.TempDir(), "a"+strings.Repeat("é", 125)), hello))

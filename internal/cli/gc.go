@@ -12,47 +12,47 @@ const (
 	gcSlack = 16 << 20
 
 	// Values of GOGC.
-	gcLeast   = 25
-	gcDefault = 100
-	gcMost    = 400
+	gcMinPercent     = 25
+	gcDefaultPercent = 100
+	gcMaxPercent     = 400
 
-	gcEvery  = time.Second
-	gcBusy   = 1 << 20 // a server that allocates this many bytes in gcEvery may go above gcDefault
-	gcHeavy  = 8 << 20 // a server that allocates this many bytes in gcEvery does not go below gcDefault
-	gcLinger = 10      // a server counts as busy or heavy for this many periods, to bridge pauses between bursts
+	gcInterval      = time.Second
+	gcBusyBytes     = 1 << 20 // a server that allocates this many bytes in gcInterval may go above gcDefaultPercent
+	gcHeavyBytes    = 8 << 20 // a server that allocates this many bytes in gcInterval does not go below gcDefaultPercent
+	gcLingerPeriods = 10      // a server counts as busy or heavy for this many periods, to bridge pauses between bursts
 )
 
-// heap returns how many bytes were ever allocated, and how many were live at the last collection. Stacks count as
+// heapStats returns how many bytes were ever allocated, and how many were live at the last collection. Stacks count as
 // live, as they do for GOGC.
-func heap() (allocated, live uint64) {
+func heapStats() (allocated, live uint64) {
 	sample := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/stack:bytes"}}
 	metrics.Read(sample)
 	return sample[0].Value.Uint64(), sample[1].Value.Uint64() + sample[2].Value.Uint64()
 }
 
-// gcPace is the state that TuneRuntime keeps between two samples of the heap.
-type gcPace struct {
+// gcPacer is the state that TuneRuntime keeps between two samples of the heap.
+type gcPacer struct {
 	allocated   uint64 // at the last sample; 0: none yet, so the first period does not count as load
-	busy, heavy int    // for how many more samples the server counts as busy (gcBusy) or heavy (gcHeavy)
+	busy, heavy int    // for how many more samples the server counts as busy (gcBusyBytes) or heavy (gcHeavyBytes)
 }
 
-// percent returns the value for GOGC, given the results of heap. It is rounded, since each change
+// percent returns the value for GOGC, given the results of heapStats. It is rounded, since each change
 // stops the world.
-func (p *gcPace) percent(allocated, live uint64) int {
-	if p.allocated > 0 && allocated-p.allocated >= gcBusy {
-		p.busy = gcLinger
+func (p *gcPacer) percent(allocated, live uint64) int {
+	if p.allocated > 0 && allocated-p.allocated >= gcBusyBytes {
+		p.busy = gcLingerPeriods
 	}
-	if p.allocated > 0 && allocated-p.allocated >= gcHeavy {
-		p.heavy = gcLinger
+	if p.allocated > 0 && allocated-p.allocated >= gcHeavyBytes {
+		p.heavy = gcLingerPeriods
 	}
 	p.allocated = allocated
-	least, most := gcLeast, gcDefault
+	lower, upper := gcMinPercent, gcDefaultPercent
 	if p.busy > 0 {
-		p.busy, most = p.busy-1, gcMost
+		p.busy, upper = p.busy-1, gcMaxPercent
 	}
 	if p.heavy > 0 {
-		p.heavy, least = p.heavy-1, gcDefault
+		p.heavy, lower = p.heavy-1, gcDefaultPercent
 	}
 	percent := int(gcSlack*100/max(live, 1)) / 50 * 50
-	return min(max(percent, least), most)
+	return min(max(percent, lower), upper)
 }

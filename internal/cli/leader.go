@@ -14,24 +14,24 @@ import (
 // leaderPause is the time between two attempts to find the leader.
 const leaderPause = 100 * time.Millisecond
 
-// UntilLed repeats the callback while it fails with NOT_LEADER, for at most c.Timeout.
-func (c *Connect) UntilLed(ctx context.Context, try func(context.Context) error) error {
+// RetryWhileNotLeader repeats the callback while it fails with NOT_LEADER, for at most c.Timeout.
+func (c *Connect) RetryWhileNotLeader(ctx context.Context, try func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
 	tick := time.NewTicker(leaderPause)
 	defer tick.Stop()
-	var why error // why the last attempt found no leader
+	var lastNotLeader error // why the last attempt found no leader
 	for {
 		err := try(ctx)
 		if apierr.ReasonOf(err) != apierr.ReasonNotLeader {
 			// After a timeout, return the last NOT_LEADER error, which explains more. The timeout usually expires
 			// during a call, and the node may report DeadlineExceeded before ctx ends here.
-			if err != nil && why != nil && (ctx.Err() != nil || Code(err) == "DeadlineExceeded") {
-				return why
+			if err != nil && lastNotLeader != nil && (ctx.Err() != nil || Code(err) == "DeadlineExceeded") {
+				return lastNotLeader
 			}
 			return err
 		}
-		why = err
+		lastNotLeader = err
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -41,20 +41,20 @@ func (c *Connect) UntilLed(ctx context.Context, try func(context.Context) error)
 }
 
 // ToLeader runs the callback with a client for the server at c.Address. If that server is a follower, ToLeader runs
-// the callback again with the leader that the follower names. It waits for an election as UntilLed does.
+// the callback again with the leader that the follower names. It waits for an election as RetryWhileNotLeader does.
 func (c *Connect) ToLeader(ctx context.Context, do func(context.Context, *client.Client) error) error {
 	server, err := c.Dial()
 	if err != nil {
 		return err
 	}
 	defer server.Close()
-	return c.UntilLed(ctx, func(ctx context.Context) error {
+	return c.RetryWhileNotLeader(ctx, func(ctx context.Context) error {
 		refusal := do(ctx, server)
-		var other apierr.NotLeader
-		if info, _ := apierr.From(refusal); !errors.As(info.Err(), &other) || other.Address == "" {
+		var notLeader apierr.NotLeader
+		if info, _ := apierr.From(refusal); !errors.As(info.Err(), &notLeader) || notLeader.Address == "" {
 			return refusal
 		}
-		leader, err := c.DialTo(other.Address)
+		leader, err := c.DialTo(notLeader.Address)
 		if err != nil {
 			return err
 		}

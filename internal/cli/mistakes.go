@@ -15,7 +15,7 @@ import (
 // to write its value.
 func explainFlag(fs *flag.FlagSet, err error) error {
 	if name, ok := strings.CutPrefix(err.Error(), "flag provided but not defined: -"); ok {
-		best, meant := tooFar, ""
+		best, meant := suggestDistanceLimit, ""
 		fs.VisitAll(func(f *flag.Flag) {
 			if d := levenshtein.Distance(name, f.Name, nil); d < best && d <= len(f.Name)/3 {
 				best, meant = d, ". Did you mean -"+f.Name+"?"
@@ -23,32 +23,32 @@ func explainFlag(fs *flag.FlagSet, err error) error {
 		})
 		return errors.New(err.Error() + meant)
 	}
-	const of = " for flag -"
-	said, ok := strings.CutSuffix(err.Error(), ": parse error")
-	i := strings.LastIndex(said, of)
+	const marker = " for flag -"
+	message, ok := strings.CutSuffix(err.Error(), ": parse error")
+	i := strings.LastIndex(message, marker)
 	if !ok || i < 0 {
 		return err
 	}
 	var value any
-	if f := fs.Lookup(said[i+len(of):]); f != nil {
+	if f := fs.Lookup(message[i+len(marker):]); f != nil {
 		if g, ok := f.Value.(flag.Getter); ok {
 			value = g.Get()
 		}
 	}
-	how := ""
+	advice := ""
 	switch value.(type) {
 	case time.Duration:
-		how = `write a number and a unit, like "300ms", "10s" or "1h"`
+		advice = `write a number and a unit, like "300ms", "10s" or "1h"`
 	case uint, uint64:
-		how = "write a whole number, 0 or more"
+		advice = "write a whole number, 0 or more"
 	case int, int64:
-		how = "write a whole number"
+		advice = "write a whole number"
 	case float64:
-		how = "write a number"
+		advice = "write a number"
 	default:
 		return err
 	}
-	return errors.New(said + ": " + how)
+	return errors.New(message + ": " + advice)
 }
 
 // checkPaths refuses a flag whose path begins with ~, as the config package does for settings. A shell expands ~ only

@@ -55,18 +55,18 @@ func (a *Admin) Monitor(ctx context.Context, query url.Values, w io.Writer) erro
 
 // emptyLineFilter drops empty lines, which only show that the connection is alive.
 type emptyLineFilter struct {
-	r    io.Reader
-	open bool // within a line
+	r      io.Reader
+	inLine bool // within a line
 }
 
 func (s *emptyLineFilter) Read(p []byte) (int, error) {
 	n, err := s.r.Read(p)
 	kept := p[:0]
 	for _, c := range p[:n] {
-		if c != '\n' || s.open {
+		if c != '\n' || s.inLine {
 			kept = append(kept, c)
 		}
-		s.open = c != '\n'
+		s.inLine = c != '\n'
 	}
 	return len(kept), err
 }

@@ -31,7 +31,7 @@ func newNotifier(env Env) *notifier {
 	// "@" stands for an abstract socket, as in package net. Other kinds of address (vsock) are ignored: they are meant
 	// for a virtual machine as a whole, not for the processes in it.
 	if socket := env.Getenv("NOTIFY_SOCKET"); strings.HasPrefix(socket, "/") || strings.HasPrefix(socket, "@") {
-		n.write = func(message string) error { return datagram(socket, message) }
+		n.write = func(message string) error { return sendDatagram(socket, message) }
 	}
 	return n
 }
@@ -39,7 +39,7 @@ func newNotifier(env Env) *notifier {
 // datagramTimeout is how long a service manager that does not read may delay this process.
 const datagramTimeout = time.Second
 
-func datagram(socket, message string) error {
+func sendDatagram(socket, message string) error {
 	conn, err := net.Dial("unixgram", socket)
 	if err != nil {
 		return err
@@ -74,34 +74,36 @@ func statusLine(text string) string {
 }
 
 const (
-	extendEvery = 10 * time.Second
-	extendBy    = 30 * time.Second
+	extendInterval = 10 * time.Second
+	extendBy       = 30 * time.Second
 )
 
-func extend(by time.Duration) string {
+func extendLine(by time.Duration) string {
 	return "EXTEND_TIMEOUT_USEC=" + strconv.FormatInt(by.Microseconds(), 10)
 }
 
-// Opening keeps extending the service manager's start timeout, until the caller calls the returned function. Otherwise
-// reading a large log could exceed that timeout. A process that hangs sends no extensions, so the timeout still
-// applies to it.
-func Opening(env Env, what string) (opened func()) { return newNotifier(env).opening(what) }
+// ExtendStartTimeout keeps extending the service manager's start timeout, until the caller calls the returned function.
+// Otherwise reading a large log could exceed that timeout. A process that hangs sends no extensions, so the timeout
+// still applies to it.
+func ExtendStartTimeout(env Env, status string) (stop func()) {
+	return newNotifier(env).extendStartTimeout(status)
+}
 
-func (n *notifier) opening(what string) (opened func()) {
+func (n *notifier) extendStartTimeout(status string) (stop func()) {
 	if n.write == nil {
 		return func() {}
 	}
-	say := func() {
+	sendExtension := func() {
 		n.mu.Lock()
 		defer n.mu.Unlock()
-		n.send(statusLine(what), extend(extendBy))
+		n.send(statusLine(status), extendLine(extendBy))
 	}
-	say()
-	return every(extendEvery, say)
+	sendExtension()
+	return runEvery(extendInterval, sendExtension)
 }
 
-// every calls f at intervals until the caller calls the returned function.
-func every(d time.Duration, f func()) (stop func()) {
+// runEvery calls f at intervals until the caller calls the returned function.
+func runEvery(d time.Duration, f func()) (stop func()) {
 	quit, done := make(chan struct{}), make(chan struct{})
 	go func() { // stop ends it and waits for it
 		defer close(done)
@@ -162,8 +164,8 @@ func (n *notifier) reload(f func()) {
 	}
 }
 
-// afterDrain is how long the process may take to exit after the drain.
-const afterDrain = 15 * time.Second
+// exitTimeout is how long the process may take to exit after the drain.
+const exitTimeout = 15 * time.Second
 
 // sendStopping reports that the process is stopping, and how long that may take. err is the failure that stops it, or
 // nil if the process was told to stop.
@@ -174,13 +176,13 @@ func (n *notifier) sendStopping(drain time.Duration, err error) {
 	if err != nil {
 		status = err.Error()
 	}
-	n.send("STOPPING=1", statusLine(status), extend(drain+afterDrain))
+	n.send("STOPPING=1", statusLine(status), extendLine(drain+exitTimeout))
 	n.stopping = true
 }
 
-// watchdogEvery returns how often the service manager expects a sign of life, or 0 if it expects
+// watchdogInterval returns how often the service manager expects a sign of life, or 0 if it expects
 // none.
-func watchdogEvery(env Env) time.Duration {
+func watchdogInterval(env Env) time.Duration {
 	usec, err := strconv.ParseInt(env.Getenv("WATCHDOG_USEC"), 10, 64)
 	if err != nil || usec <= 0 {
 		return 0
@@ -197,7 +199,7 @@ func (n *notifier) watchdog(period time.Duration, checkAlive func()) (stop func(
 	if n.write == nil || period == 0 {
 		return func() {}
 	}
-	return every(period, func() {
+	return runEvery(period, func() {
 		checkAlive()
 		n.mu.Lock()
 		defer n.mu.Unlock()

@@ -40,14 +40,14 @@ func (m *manager) env(more ...string) cli.Env {
 func (m *manager) next() map[string]string {
 	m.t.Helper()
 	lines := m.Next(time.Minute)
-	said := make(map[string]string)
+	message := make(map[string]string)
 	for _, line := range lines {
 		name, value, ok := strings.Cut(line, "=")
 		require.True(m.t, ok, "%q", lines)
-		require.NotContains(m.t, said, name)
-		said[name] = value
+		require.NotContains(m.t, message, name)
+		message[name] = value
 	}
-	return said
+	return message
 }
 
 // fakeProcess is a process whose readiness the test sets.
@@ -60,7 +60,7 @@ type fakeProcess struct {
 	reasons []string
 }
 
-func newReadinessReporter(reasons ...string) *fakeProcess {
+func newFakeProcess(reasons ...string) *fakeProcess {
 	return &fakeProcess{changed: make(chan struct{}), stop: make(chan struct{}), reasons: reasons}
 }
 
@@ -90,16 +90,16 @@ func (p *fakeProcess) Run(ctx context.Context) error {
 	return p.err
 }
 
-func (p *fakeProcess) stands(reasons ...string) {
+func (p *fakeProcess) setReasons(reasons ...string) {
 	p.mu.Lock()
 	p.reasons = reasons
 	p.mu.Unlock()
 	p.changed <- struct{}{}
 }
 
-// served runs a service. It returns a function that cancels the service's context, and a channel that receives the
-// result of Serve.
-func served(t *testing.T, env cli.Env, s cli.Service) (end func(), ended <-chan error) {
+// startService runs a service. It returns a function that cancels the service's context, and a channel that receives
+// the result of Serve.
+func startService(t *testing.T, env cli.Env, s cli.Service) (end func(), ended <-chan error) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1) // 1: Serve's result
 	go func() { done <- cli.Serve(ctx, env, s) }()
@@ -108,31 +108,31 @@ func served(t *testing.T, env cli.Env, s cli.Service) (end func(), ended <-chan 
 
 func TestNotifyTheServiceManager(t *testing.T) {
 	m := newManager(t, filepath.Join(t.TempDir(), "notify"))
-	p := newReadinessReporter("in no cluster yet: waiting for 3 nodes")
-	end, ended := served(t, m.env(), cli.Service{Process: p, Reload: p.reload, DrainTimeout: 30 * time.Second})
+	p := newFakeProcess("in no cluster yet: waiting for 3 nodes")
+	end, ended := startService(t, m.env(), cli.Service{Process: p, Reload: p.reload, DrainTimeout: 30 * time.Second})
 
 	// The process counts as started once it listens, since the cluster may take long to form.
 	require.Equal(t, map[string]string{"READY": "1", "STATUS": "in no cluster yet: waiting for 3 nodes"}, m.next())
 	// A status can contain text from other processes, which must not become a message of its own.
-	p.stands("refused:\nMAINPID=1", "and more")
+	p.setReasons("refused:\nMAINPID=1", "and more")
 	require.Equal(t, map[string]string{"STATUS": "refused: MAINPID=1; and more"}, m.next())
-	p.stands("refused:\nMAINPID=1", "and more") // an unchanged status is not sent again
-	p.stands()
+	p.setReasons("refused:\nMAINPID=1", "and more") // an unchanged status is not sent again
+	p.setReasons()
 	require.Equal(t, map[string]string{"STATUS": "ready"}, m.next())
 
 	require.NoError(t, syscall.Kill(os.Getpid(), syscall.SIGHUP))
-	said := m.next()
-	require.Equal(t, "1", said["RELOADING"])
-	usec, err := strconv.ParseInt(said["MONOTONIC_USEC"], 10, 64)
+	message := m.next()
+	require.Equal(t, "1", message["RELOADING"])
+	usec, err := strconv.ParseInt(message["MONOTONIC_USEC"], 10, 64)
 	require.NoError(t, err)
 	require.Positive(t, usec)
-	require.Len(t, said, 2)
+	require.Len(t, message, 2)
 	require.Equal(t, map[string]string{"READY": "1", "STATUS": "ready"}, m.next())
-	require.EqualValues(t, 1, p.reloaded.Load(), "READY is said after the reload, not before")
+	require.EqualValues(t, 1, p.reloaded.Load(), "READY is sent after the reload, not before")
 
 	end()
 	require.Equal(t, map[string]string{"STOPPING": "1", "STATUS": "draining", "EXTEND_TIMEOUT_USEC": "45000000"}, m.next())
-	p.stands("draining") // no status is sent after STOPPING
+	p.setReasons("draining") // no status is sent after STOPPING
 	close(p.stop)
 	require.NoError(t, <-ended)
 	conn, err := net.Dial("unixgram", m.Path)
@@ -140,22 +140,22 @@ func TestNotifyTheServiceManager(t *testing.T) {
 	defer conn.Close()
 	_, err = conn.Write([]byte("LAST=1"))
 	require.NoError(t, err)
-	require.Equal(t, map[string]string{"LAST": "1"}, m.next(), "nothing is said after STOPPING")
+	require.Equal(t, map[string]string{"LAST": "1"}, m.next(), "nothing is sent after STOPPING")
 }
 
-func TestNotifyOfAProcessThatOthersWaitFor(t *testing.T) {
+func TestNotifyDelaysReadyUntilTheProcessCanServe(t *testing.T) {
 	m := newManager(t, "@logd-test-"+strconv.Itoa(os.Getpid())) // an abstract socket
-	p := newReadinessReporter("no node has been found")
-	_, ended := served(t, m.env(), cli.Service{Process: p, Reload: p.reload, Useful: true})
+	p := newFakeProcess("no node has been found")
+	_, ended := startService(t, m.env(), cli.Service{Process: p, Reload: p.reload, StartedWhenReady: true})
 	require.Equal(t, map[string]string{"STATUS": "no node has been found"}, m.next())
 
 	// A reload before READY is not reported.
 	require.NoError(t, syscall.Kill(os.Getpid(), syscall.SIGHUP))
 	require.Eventually(t, func() bool { return p.reloaded.Load() == 1 }, time.Minute, 10*time.Millisecond)
-	p.stands()
+	p.setReasons()
 	require.Equal(t, map[string]string{"READY": "1", "STATUS": "ready"}, m.next())
-	p.stands("no node can be written to or read from")
-	require.Equal(t, map[string]string{"STATUS": "no node can be written to or read from"}, m.next(), "once started, always started")
+	p.setReasons("no node can be written to or read from")
+	require.Equal(t, map[string]string{"STATUS": "no node can be written to or read from"}, m.next(), "READY is sent only once")
 
 	p.err = errors.New("listener: it broke\nREADY=1")
 	close(p.stop)
@@ -165,27 +165,27 @@ func TestNotifyOfAProcessThatOthersWaitFor(t *testing.T) {
 
 func TestNotifyWhileOpening(t *testing.T) {
 	m := newManager(t, filepath.Join(t.TempDir(), "notify"))
-	opened := cli.Opening(m.env(), "reading the log")
+	stop := cli.ExtendStartTimeout(m.env(), "reading the log")
 	require.Equal(t, map[string]string{"STATUS": "reading the log", "EXTEND_TIMEOUT_USEC": "30000000"}, m.next())
-	opened()
+	stop()
 }
 
 func TestNotifyTheWatchdog(t *testing.T) {
 	m := newManager(t, filepath.Join(t.TempDir(), "notify"))
 	for _, pid := range []int{os.Getpid(), os.Getpid() + 1} {
-		p := newReadinessReporter()
-		end, ended := served(t, m.env("WATCHDOG_USEC=2000", "WATCHDOG_PID="+strconv.Itoa(pid)), cli.Service{Process: p})
+		p := newFakeProcess()
+		end, ended := startService(t, m.env("WATCHDOG_USEC=2000", "WATCHDOG_PID="+strconv.Itoa(pid)), cli.Service{Process: p})
 		require.Equal(t, "1", m.next()["READY"])
 		if pid == os.Getpid() {
 			require.Equal(t, map[string]string{"WATCHDOG": "1"}, m.next())
 		}
 		end()
-		said := m.next()
-		for said["WATCHDOG"] != "" {
-			require.Equal(t, os.Getpid(), pid, "another process was meant")
-			said = m.next()
+		message := m.next()
+		for message["WATCHDOG"] != "" {
+			require.Equal(t, os.Getpid(), pid, "the process sent WATCHDOG although WATCHDOG_PID names another process")
+			message = m.next()
 		}
-		require.Equal(t, "1", said["STOPPING"])
+		require.Equal(t, "1", message["STOPPING"])
 		close(p.stop)
 		require.NoError(t, <-ended)
 	}
@@ -193,17 +193,17 @@ func TestNotifyTheWatchdog(t *testing.T) {
 
 // The process runs even if the service manager is gone or of an unknown kind.
 func TestNotifyToleratesAMissingManager(t *testing.T) {
-	for socket, complaints := range map[string]int{filepath.Join(t.TempDir(), "gone"): 1, "vsock:2:1": 0, "": 0} {
+	for socket, wantWarnings := range map[string]int{filepath.Join(t.TempDir(), "gone"): 1, "vsock:2:1": 0, "": 0} {
 		var errs testutil.Log
 		env := cli.Env{Stdout: io.Discard, Stderr: &errs, Environ: []string{"NOTIFY_SOCKET=" + socket}}
-		cli.Opening(env, "reading the log")()
-		complained := strings.Count(errs.String(), "Cannot notify the service manager")
-		require.Equal(t, complaints, complained, socket)
-		p := newReadinessReporter()
-		end, ended := served(t, env, cli.Service{Process: p})
+		cli.ExtendStartTimeout(env, "reading the log")()
+		warnings := strings.Count(errs.String(), "Cannot notify the service manager")
+		require.Equal(t, wantWarnings, warnings, socket)
+		p := newFakeProcess()
+		end, ended := startService(t, env, cli.Service{Process: p})
 		end()
 		close(p.stop)
 		require.NoError(t, <-ended)
-		require.Equal(t, 2*complaints, strings.Count(errs.String(), "Cannot notify the service manager"), "once a notifier")
+		require.Equal(t, 2*wantWarnings, strings.Count(errs.String(), "Cannot notify the service manager"), "each notifier warns once")
 	}
 }

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// progressPace is the time between two updates of the line.
-const progressPace = 200 * time.Millisecond
+// progressInterval is the time between two updates of the line.
+const progressInterval = 200 * time.Millisecond
 
 // Progress shows a line on a terminal that is updated during long work. Without a terminal, it
 // writes nothing.
@@ -30,7 +30,7 @@ func ShowProgress(env Env, line func() string) *Progress {
 
 func (p *Progress) run(line func() string) {
 	defer close(p.done)
-	tick := time.NewTicker(progressPace)
+	tick := time.NewTicker(progressInterval)
 	defer tick.Stop()
 	for {
 		select {

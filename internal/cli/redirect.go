@@ -18,14 +18,14 @@ type LeaderClient struct {
 	*client.Client
 	connect *Connect
 
-	mu     sync.Mutex
-	leader *client.Client            // nil: none is known; guarded by mu
-	named  map[string]*client.Client // all leaders so far, by address; nil after Close; guarded by mu
+	mu      sync.Mutex
+	leader  *client.Client            // nil: none is known; guarded by mu
+	leaders map[string]*client.Client // all leaders so far, by address; nil after Close; guarded by mu
 }
 
 // DialLeader is Dial for a LeaderClient.
 func (c *Connect) DialLeader() (_ *LeaderClient, err error) {
-	l := &LeaderClient{connect: c, named: map[string]*client.Client{}}
+	l := &LeaderClient{connect: c, leaders: map[string]*client.Client{}}
 	if l.Client, err = c.dial(c.Address, grpc.WithChainUnaryInterceptor(l.call), grpc.WithChainStreamInterceptor(l.open)); err != nil {
 		return nil, err
 	}
@@ -37,10 +37,10 @@ func (l *LeaderClient) Close() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	err := l.Client.Close()
-	for _, c := range l.named {
+	for _, c := range l.leaders {
 		err = errors.Join(err, c.Close())
 	}
-	l.named = nil
+	l.leaders = nil
 	return err
 }
 
@@ -54,41 +54,41 @@ func (l *LeaderClient) target() *grpc.ClientConn {
 	return l.Conn()
 }
 
-// learn chooses the target of later calls from the error of a call, and returns err unchanged. If the server did not
-// answer or says to retry elsewhere, the target becomes the leader that err names, or else the original server.
-func (l *LeaderClient) learn(err error) error {
+// updateTarget chooses the target of later calls from the error of a call, and returns err unchanged. If the server did
+// not answer or says to retry elsewhere, the target becomes the leader that err names, or else the original server.
+func (l *LeaderClient) updateTarget(err error) error {
 	info, _ := apierr.From(err)
 	if err == nil || apierr.Answered(err) && apierr.RetryOf(info.Reason) != apierr.RetryElsewhere || Code(err) == "Canceled" {
 		return err
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	other, _ := errors.AsType[apierr.NotLeader](info.Err())
-	if l.leader = l.named[other.Address]; l.leader == nil && other.Address != "" && l.named != nil {
-		if c, err := l.connect.DialTo(other.Address); err == nil { // otherwise the caller goes on hearing NOT_LEADER
-			l.leader, l.named[other.Address] = c, c
+	notLeader, _ := errors.AsType[apierr.NotLeader](info.Err())
+	if l.leader = l.leaders[notLeader.Address]; l.leader == nil && notLeader.Address != "" && l.leaders != nil {
+		if c, err := l.connect.DialTo(notLeader.Address); err == nil { // otherwise the caller keeps getting NOT_LEADER
+			l.leader, l.leaders[notLeader.Address] = c, c
 		}
 	}
 	return err
 }
 
 func (l *LeaderClient) call(ctx context.Context, method string, req, reply any, _ *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-	return l.learn(invoke(ctx, method, req, reply, l.target(), opts...))
+	return l.updateTarget(invoke(ctx, method, req, reply, l.target(), opts...))
 }
 
 func (l *LeaderClient) open(ctx context.Context, desc *grpc.StreamDesc, _ *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	stream, err := open(ctx, desc, l.target(), method, opts...)
 	if err != nil {
-		return nil, l.learn(err)
+		return nil, l.updateTarget(err)
 	}
 	return leaderStream{stream, l}, nil
 }
 
-// leaderStream passes the error that ends a stream to LeaderClient.learn.
+// leaderStream passes the error that ends a stream to LeaderClient.updateTarget.
 type leaderStream struct {
 	grpc.ClientStream
 	client *LeaderClient
 }
 
 // RecvMsg implements grpc.ClientStream.
-func (s leaderStream) RecvMsg(m any) error { return s.client.learn(s.ClientStream.RecvMsg(m)) }
+func (s leaderStream) RecvMsg(m any) error { return s.client.updateTarget(s.ClientStream.RecvMsg(m)) }

@@ -5,28 +5,29 @@ import "time"
 // Go keeps room for garbage even if a server makes almost none, and takes minutes to give back the memory of a
 // past load. So a quiet server collects by itself, and releases all free memory to the system.
 const (
-	releaseEvery = 10 * time.Second // the shortest time between two releases
-	releaseQuiet = 4 << 20          // a server is quiet if it allocates fewer bytes in that time
+	releaseInterval   = 10 * time.Second // the shortest time between two releases
+	releaseQuietBytes = 4 << 20          // a server is quiet if it allocates fewer bytes in that time
 
-	// A release needs at least releaseBytes of garbage. The garbage must also be at least 1/releasePart of the live
+	// A release needs at least releaseBytes of garbage. The garbage must also be at least 1/releaseDivisor of the live
 	// memory, since a collection scans all live memory.
-	releaseBytes = 256 << 10
-	releasePart  = 16
+	releaseBytes   = 256 << 10
+	releaseDivisor = 16
 
 	// releaseRepeats is how many releases follow a busy period, however little garbage there is. Pools and stacks need
 	// several collections to shrink.
 	releaseRepeats = 3
 )
 
-// releasePace is the state that TuneRuntime keeps between two releases.
-type releasePace struct {
+// releasePacer is the state that TuneRuntime keeps between two releases.
+type releasePacer struct {
 	sampled, released uint64 // the allocated bytes at the last sample, and at the last release
 	repeats           int    // releases left since the last load
 }
 
-// isDue returns whether the server should release memory. Call it once per releaseEvery, with the results of heap().
-func (p *releasePace) isDue(allocated, live uint64) bool {
-	isQuiet := p.sampled == 0 || allocated-p.sampled < releaseQuiet // allocations at startup do not count as load
+// isDue returns whether the server should release memory. Call it once per releaseInterval, with the results of
+// heapStats.
+func (p *releasePacer) isDue(allocated, live uint64) bool {
+	isQuiet := p.sampled == 0 || allocated-p.sampled < releaseQuietBytes // allocations at startup do not count as load
 	p.sampled = allocated
 	switch {
 	case !isQuiet:
@@ -34,7 +35,7 @@ func (p *releasePace) isDue(allocated, live uint64) bool {
 		return false
 	case p.repeats > 0:
 		p.repeats--
-	case allocated-p.released < max(releaseBytes, live/releasePart):
+	case allocated-p.released < max(releaseBytes, live/releaseDivisor):
 		return false
 	}
 	p.released = allocated

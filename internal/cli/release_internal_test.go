@@ -8,7 +8,7 @@ import (
 
 func TestOnlyAQuietServerReleasesMemory(t *testing.T) {
 	const mib = 1 << 20
-	var pace releasePace
+	var pace releasePacer
 	var total uint64
 	after := func(allocated, live uint64) bool {
 		total += allocated
@@ -17,9 +17,9 @@ func TestOnlyAQuietServerReleasesMemory(t *testing.T) {
 	require.True(t, after(8*mib, 3*mib), "the garbage of the program's start")
 	require.False(t, after(releaseBytes/2, 3*mib))
 	require.True(t, after(releaseBytes/2, 3*mib), "garbage adds up")
-	require.False(t, after(mib, 100*mib), "a large heap is dear to collect")
+	require.False(t, after(mib, 100*mib), "a large heap is expensive to collect")
 	for range 10 {
-		require.False(t, after(releaseQuiet, 3*mib), "under load")
+		require.False(t, after(releaseQuietBytes, 3*mib), "under load")
 	}
 	for range releaseRepeats {
 		require.True(t, after(0, 1000*mib), "after the load")

@@ -35,9 +35,9 @@ type Service struct {
 	// SIGHUP. Nil: nothing may change.
 	Reload       func() error
 	DrainTimeout time.Duration // the configured time limit of a drain
-	// If Useful is set, the service counts as started only when it can serve, and the service manager delays dependent
-	// services until then. Otherwise the service counts as started when it listens.
-	Useful bool
+	// If StartedWhenReady is set, the service counts as started only when it can serve, and the service manager delays
+	// dependent services until then. Otherwise the service counts as started when it listens.
+	StartedWhenReady bool
 }
 
 // RunAgent opens a service and serves it, with the runtime tuned for a server. If opening fails and ctx has ended,
@@ -70,9 +70,9 @@ func serve(ctx context.Context, env Env, s Service, hangups chan os.Signal) erro
 	if err := WriteFacts(env.Stdout, s.Title, s.Facts); err != nil {
 		return errors.Join(err, s.Close())
 	}
-	unfollow := follow(n, s)
-	defer unfollow()
-	defer n.watchdog(watchdogEvery(env), func() {
+	stopReporting := reportReadiness(n, s)
+	defer stopReporting()
+	defer n.watchdog(watchdogInterval(env), func() {
 		if p, ok := s.Process.(ReadinessReporter); ok {
 			p.NotReady()
 		}
@@ -93,9 +93,9 @@ func serve(ctx context.Context, env Env, s Service, hangups chan os.Signal) erro
 	return errors.Join(err, s.Close())
 }
 
-// follow tells the service manager about the state of the process until the caller calls the
+// reportReadiness tells the service manager about the state of the process until the caller calls the
 // returned function.
-func follow(n *notifier, s Service) (stop func()) {
+func reportReadiness(n *notifier, s Service) (stop func()) {
 	p, ok := s.Process.(ReadinessReporter)
 	if !ok {
 		n.setState(true, nil)
@@ -107,7 +107,7 @@ func follow(n *notifier, s Service) (stop func()) {
 		defer close(done)
 		p.Follow(ctx, func() {
 			reasons := p.NotReady()
-			n.setState(!s.Useful || len(reasons) == 0, reasons)
+			n.setState(!s.StartedWhenReady || len(reasons) == 0, reasons)
 		})
 	}()
 	return func() {

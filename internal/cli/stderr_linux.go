@@ -8,15 +8,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// crashRoom is the pipe size to request for standard error, so that the Go runtime's crash report fits until it is
+// crashPipeBytes is the pipe size to request for standard error, so that the Go runtime's crash report fits until it is
 // read. A megabyte is the default limit for a user without privileges.
-const crashRoom = 1 << 20
+const crashPipeBytes = 1 << 20
 
-// freeStderr makes descriptor 2 non-blocking, and returns a duplicate of the original for the log. The Go runtime
+// unblockStderr makes descriptor 2 non-blocking, and returns a duplicate of the original for the log. The Go runtime
 // writes its crash report to descriptor 2. If that write blocked on a full pipe, a crashed process would hang with its
-// ports open; instead, the report is lost. If descriptor 2 cannot block, or cannot be changed, freeStderr changes
+// ports open; instead, the report is lost. If descriptor 2 cannot block, or cannot be changed, unblockStderr changes
 // nothing.
-func freeStderr(env Env) *os.File {
+func unblockStderr(env Env) *os.File {
 	stderr, _ := env.Stderr.(*os.File)
 	if stderr == nil || stderr.Fd() != 2 {
 		return stderr
@@ -25,14 +25,14 @@ func freeStderr(env Env) *os.File {
 	if unix.Fstat(2, &stat) != nil {
 		return stderr
 	}
-	free := func() error { return reopen(2) }
+	setNonblocking := func() error { return reopen(2) }
 	switch stat.Mode & unix.S_IFMT {
 	case unix.S_IFIFO, unix.S_IFCHR:
 	case unix.S_IFSOCK:
 		if env.Getenv("JOURNAL_STREAM") != fmt.Sprintf("%d:%d", stat.Dev, stat.Ino) {
 			return stderr // other processes may share it and expect writes to block
 		}
-		free = func() error { return unix.SetNonblock(2, true) }
+		setNonblocking = func() error { return unix.SetNonblock(2, true) }
 	default:
 		return stderr
 	}
@@ -40,7 +40,7 @@ func freeStderr(env Env) *os.File {
 	if err != nil {
 		return stderr
 	}
-	if free() != nil {
+	if setNonblocking() != nil {
 		_ = unix.Close(log) // the log stays on descriptor 2
 		return stderr
 	}
@@ -50,10 +50,10 @@ func freeStderr(env Env) *os.File {
 // reopen makes writes to the pipe or terminal at fd fail if it is full. It does not affect other
 // processes that have it open, such as a shell on its terminal.
 func reopen(fd int) error {
-	own, err := unix.Open(fmt.Sprintf("/proc/self/fd/%d", fd), unix.O_WRONLY|unix.O_NONBLOCK|unix.O_NOCTTY|unix.O_CLOEXEC, 0)
+	reopened, err := unix.Open(fmt.Sprintf("/proc/self/fd/%d", fd), unix.O_WRONLY|unix.O_NONBLOCK|unix.O_NOCTTY|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return err
 	}
-	_, _ = unix.FcntlInt(uintptr(own), unix.F_SETPIPE_SZ, crashRoom) // a smaller pipe also works
-	return errors.Join(unix.Dup3(own, fd, 0), unix.Close(own))
+	_, _ = unix.FcntlInt(uintptr(reopened), unix.F_SETPIPE_SZ, crashPipeBytes) // a smaller pipe also works
+	return errors.Join(unix.Dup3(reopened, fd, 0), unix.Close(reopened))
 }

@@ -19,19 +19,19 @@ func TuneRuntime() (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var tuning sync.WaitGroup
 	tuning.Go(func() {
-		var pace gcPace
-		var release releasePace
-		for set, age := gcDefault, gcEvery; wait.Sleep(ctx, gcEvery) == nil; age += gcEvery {
+		var pacer gcPacer
+		var release releasePacer
+		for current, age := gcDefaultPercent, gcInterval; wait.Sleep(ctx, gcInterval) == nil; age += gcInterval {
 			sysmon.RestoreThread()
 			if !isPaced {
 				continue
 			}
-			allocated, live := heap()
-			if percent := pace.percent(allocated, live); percent != set {
-				set = percent
+			allocated, live := heapStats()
+			if percent := pacer.percent(allocated, live); percent != current {
+				current = percent
 				debug.SetGCPercent(percent)
 			}
-			if age%releaseEvery == 0 && release.isDue(allocated, live) {
+			if age%releaseInterval == 0 && release.isDue(allocated, live) {
 				debug.FreeOSMemory()
 			}
 		}

@@ -17,8 +17,8 @@ func WaitAction(fs *flag.FlagSet, admin *AdminConnect, voter *bool) Action {
 			return err
 		}
 		a.needsVoter = voter != nil && *voter
-		bound, cancel := context.WithTimeout(ctx, *timeout)
+		waitCtx, cancel := context.WithTimeout(ctx, *timeout)
 		defer cancel()
-		return a.WaitReady(bound)
+		return a.WaitReady(waitCtx)
 	}
 }

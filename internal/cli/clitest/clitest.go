@@ -17,21 +17,21 @@ import (
 // reads its result.
 func Commands(t *testing.T, commands []cli.Command, formatless map[string]string) {
 	t.Helper()
-	format(t, commands, formatless)
-	named := map[string]cli.Command{}
+	checkFlags(t, commands, formatless)
+	byName := map[string]cli.Command{}
 	for _, c := range commands {
-		named[c.Name] = c
+		byName[c.Name] = c
 	}
 	for _, c := range commands {
 		require.NotEmpty(t, c.Synopsis, c.Name)
 		require.LessOrEqual(t, len(c.Synopsis), 50, c.Name)
-		require.NotContains(t, c.Long, "Examples:", "%s: they have a place of their own", c.Name)
+		require.NotContains(t, c.Long, "Examples:", "%s: put examples in the field Examples", c.Name)
 		for line := range strings.Lines(c.Long) {
-			require.LessOrEqual(t, len(line), 100, "%s: a terminal breaks this line: %s", c.Name, line)
+			require.LessOrEqual(t, len(line), 100, "%s: this line is too long for a terminal: %s", c.Name, line)
 		}
 		if i := strings.LastIndex(c.Name, " "); i >= 0 {
-			group, ok := named[c.Name[:i]]
-			require.True(t, ok, "%s: the group says nothing", c.Name)
+			group, ok := byName[c.Name[:i]]
+			require.True(t, ok, "%s: the command's group has no description", c.Name)
 			require.Empty(t, group.Args, "%s: an argument of its parent could have this name", c.Name)
 		}
 		if c.Setup == nil {
@@ -39,14 +39,14 @@ func Commands(t *testing.T, commands []cli.Command, formatless map[string]string
 		}
 		require.NotEmpty(t, c.Examples, "%s: no example", c.Name)
 		for line := range strings.Lines(c.Examples) {
-			example(t, c, strings.TrimSpace(line))
+			checkExample(t, c, strings.TrimSpace(line))
 		}
 	}
 }
 
-// format checks that every command with a result has -format, and that the help of every -admin flag names its
+// checkFlags checks that every command with a result has -format, and that the help of every -admin flag names its
 // environment variable.
-func format(t *testing.T, commands []cli.Command, formatless map[string]string) {
+func checkFlags(t *testing.T, commands []cli.Command, formatless map[string]string) {
 	t.Helper()
 	without := map[string]bool{}
 	for _, c := range commands {
@@ -56,7 +56,7 @@ func format(t *testing.T, commands []cli.Command, formatless map[string]string) 
 		fs := flag.NewFlagSet(c.Name, flag.ContinueOnError)
 		c.Setup(fs, cli.Env{})
 		if f := fs.Lookup("admin"); f != nil {
-			require.Regexp(t, "LOG(D|PROXY)_ADMIN_ADDR", f.Usage, "%s: -admin has a variable (cli.AdminFlags)", c.Name)
+			require.Regexp(t, "LOG(D|PROXY)_ADMIN_ADDR", f.Usage, "%s: the help of -admin must name its environment variable (cli.AdminFlags)", c.Name)
 		}
 		if fs.Lookup("format") == nil {
 			without[c.Name] = true
@@ -68,7 +68,7 @@ func format(t *testing.T, commands []cli.Command, formatless map[string]string) 
 	}
 }
 
-func example(t *testing.T, c cli.Command, line string) {
+func checkExample(t *testing.T, c cli.Command, line string) {
 	t.Helper()
 	line, _, _ = strings.Cut(line, " | ") // the rest of a pipeline belongs to another program
 	rest, ok := strings.CutPrefix(line, c.Name)
@@ -85,6 +85,6 @@ func example(t *testing.T, c cli.Command, line string) {
 	args, err := cli.Parse(fs, words)
 	require.NoError(t, err, line)
 	if !strings.HasPrefix(c.Args, "[") { // brackets mean that the arguments are optional
-		require.Equal(t, c.Args != "", len(args) > 0, "%q: arguments", line)
+		require.Equal(t, c.Args != "", len(args) > 0, "%q: the arguments do not match the command's Args", line)
 	}
 }

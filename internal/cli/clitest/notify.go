@@ -25,10 +25,10 @@ func ListenNotify(t testing.TB, path string) *NotifySocket {
 	return &NotifySocket{Path: path, t: t, conn: conn}
 }
 
-// Next returns the lines of the next message. It fails the test if none arrives within bound.
-func (s *NotifySocket) Next(bound time.Duration) []string {
+// Next returns the lines of the next message. It fails the test if none arrives within timeout.
+func (s *NotifySocket) Next(timeout time.Duration) []string {
 	s.t.Helper()
-	require.NoError(s.t, s.conn.SetReadDeadline(time.Now().Add(bound)))
+	require.NoError(s.t, s.conn.SetReadDeadline(time.Now().Add(timeout)))
 	buf := make([]byte, 64<<10)
 	n, err := s.conn.Read(buf)
 	require.NoError(s.t, err)

@@ -16,7 +16,7 @@ import (
 
 // Kind describes a program whose configuration can be checked.
 type Kind struct {
-	What     string // "node"
+	Name     string // "node"
 	Long     string
 	Examples string
 	// Check returns everything that is wrong with the configuration and, if files is set, with
@@ -26,18 +26,18 @@ type Kind struct {
 	Typos func(environ []string) []config.Typo
 	// Settings returns all settings with their values.
 	Settings func(from config.From) ([]config.Setting, error)
-	// Doubts returns warnings about probable mistakes in the files that a valid configuration names. It may be nil.
-	Doubts func(from config.From) []string
+	// Warnings returns warnings about probable mistakes in the files that a valid configuration names. It may be nil.
+	Warnings func(from config.From) []string
 
-	// Others are further kinds that the same command checks. Each must set the field Is, and may leave What, Long and
+	// Others are further kinds that the same command checks. Each must set the field Is, and may leave Name, Long and
 	// Examples empty.
 	Others []Kind
 	// Is returns whether the files are of this kind.
 	Is func(from config.From) bool
 }
 
-// of returns the kind of a configuration: the first of k.Others whose function Is returns true, or else k.
-func (k Kind) of(from config.From) Kind {
+// detect returns the kind of a configuration: the first of k.Others whose function Is returns true, or else k.
+func (k Kind) detect(from config.From) Kind {
 	for _, other := range k.Others {
 		if other.Is(from) {
 			return other
@@ -50,7 +50,7 @@ func (k Kind) of(from config.From) Kind {
 func Command(k Kind) cli.Command {
 	return cli.Command{
 		Name:     "validate",
-		Synopsis: "Check a " + k.What + "'s configuration",
+		Synopsis: "Check a " + k.Name + "'s configuration",
 		Args:     "<path>...",
 		Long:     k.Long,
 		Examples: k.Examples,
@@ -63,7 +63,7 @@ func Command(k Kind) cli.Command {
 					return cli.Usagef("at least one path is needed")
 				}
 				from := config.From{Paths: args, Environ: env.Environ}
-				k := k.of(from)
+				k := k.detect(from)
 				if *show {
 					settings, err := k.Settings(from)
 					if err != nil {
@@ -72,16 +72,16 @@ func Command(k Kind) cli.Command {
 					return writeSettings(env, *format, settings)
 				}
 				err := k.Check(from, !*noFiles)
-				var doubts []string
-				if err == nil && !*noFiles && k.Doubts != nil {
-					doubts = k.Doubts(from)
+				var warnings []string
+				if err == nil && !*noFiles && k.Warnings != nil {
+					warnings = k.Warnings(from)
 				}
 				if *format == cli.JSON {
-					return writeVerdict(env, k.Typos(env.Environ), doubts, err)
+					return writeVerdict(env, k.Typos(env.Environ), warnings, err)
 				}
 				k.WarnOfTypos(env)
-				for _, doubt := range doubts {
-					fmt.Fprintf(env.Stderr, "Warning: %s\n", doubt)
+				for _, warning := range warnings {
+					fmt.Fprintf(env.Stderr, "Warning: %s\n", warning)
 				}
 				if err != nil {
 					return Show(env, err)
@@ -119,16 +119,16 @@ type (
 	}
 )
 
-func writeVerdict(env cli.Env, typos []config.Typo, doubts []string, err error) error {
+func writeVerdict(env cli.Env, typos []config.Typo, warnings []string, err error) error {
 	v := verdict{Valid: err == nil, Problems: []problem{}, Warnings: []string{}}
 	for _, typo := range typos {
 		v.Warnings = append(v.Warnings, typo.String())
 	}
-	v.Warnings = append(v.Warnings, doubts...)
-	var wrong *config.Error
+	v.Warnings = append(v.Warnings, warnings...)
+	var configErr *config.Error
 	switch {
-	case errors.As(err, &wrong):
-		for _, p := range wrong.Problems {
+	case errors.As(err, &configErr):
+		for _, p := range configErr.Problems {
 			file, line := p.Position()
 			message := p.Message
 			if file == "" && p.Where != "" {

@@ -1,0 +1,84 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/status"
+)
+
+// responseTimeoutInterceptor returns an interceptor that fails a stream of requests if a request is outstanding and no
+// response arrives within the timeout. A deadline cannot do that, since it would also end a healthy stream.
+func responseTimeoutInterceptor(timeout time.Duration) grpc.StreamClientInterceptor {
+	return func(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+		if !desc.ClientStreams || timeout == 0 {
+			return open(ctx, desc, conn, method, opts...)
+		}
+		errTimeout := status.Errorf(status.FromContextError(context.DeadlineExceeded).Code(), "nothing was acknowledged for %v (-timeout); there may be no leader", timeout)
+		ctx, cancel := context.WithCancelCause(ctx)
+		s := &responseTimeoutStream{timeout: timeout, timer: time.AfterFunc(timeout, func() { cancel(errTimeout) })}
+		s.end = func(err error) error {
+			s.timer.Stop()
+			if errors.Is(context.Cause(ctx), errTimeout) {
+				err = errTimeout
+			}
+			cancel(nil)
+			return err
+		}
+		var err error
+		if s.ClientStream, err = open(ctx, desc, conn, method, opts...); err != nil {
+			return nil, s.end(err)
+		}
+		s.timer.Stop()
+		return s, nil
+	}
+}
+
+// responseTimeoutStream is a stream with exactly one answer to each request.
+type responseTimeoutStream struct {
+	grpc.ClientStream
+	timeout time.Duration
+	timer   *time.Timer           // fires after timeout; runs while there are requests without an answer
+	end     func(err error) error // releases the stream and returns why it ended
+
+	mu      sync.Mutex
+	pending int // requests without an answer; guarded by mu
+}
+
+// SendMsg implements grpc.ClientStream.
+func (s *responseTimeoutStream) SendMsg(m any) error {
+	s.addPending()
+	return s.ClientStream.SendMsg(m)
+}
+
+// CloseSend implements grpc.ClientStream. It counts as a request, which the server answers by ending the stream.
+func (s *responseTimeoutStream) CloseSend() error {
+	s.addPending()
+	return s.ClientStream.CloseSend()
+}
+
+func (s *responseTimeoutStream) addPending() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.pending++; s.pending == 1 {
+		s.timer.Reset(s.timeout)
+	}
+}
+
+// RecvMsg implements grpc.ClientStream.
+func (s *responseTimeoutStream) RecvMsg(m any) error {
+	if err := s.ClientStream.RecvMsg(m); err != nil {
+		return s.end(err)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.pending--; s.pending > 0 {
+		s.timer.Reset(s.timeout)
+	} else {
+		s.timer.Stop()
+	}
+	return nil
+}
