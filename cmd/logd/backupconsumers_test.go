@@ -151,10 +151,7 @@ func TestBackupOfALateFollowerHasTheLastRewind(t *testing.T) {
 	log := clustertest.Dial(t, c)
 	_, err := log.Produce(t.Context(), &logv1.Record{})
 	require.NoError(t, err)
-	follower := c.Nodes()[0]
-	if follower == c.Leader() {
-		follower = c.Nodes()[1]
-	}
+	follower := otherNode(c, c.Leader())
 	for _, offset := range []uint64{1, 0} {
 		testutil.Eventually(t, testTimeout, func() error {
 			_, err := logv1.NewTopicsClient(log.Conn()).RewindCursor(t.Context(), &logv1.RewindCursorRequest{Topic: "default", Cursor: "c", Offset: offset})

@@ -208,10 +208,7 @@ func TestConsumersAtAFollowerOutliveTheLeader(t *testing.T) {
 	c := clustertest.Start(t, func(o *devcluster.Options) { o.Configure = ownLoopback })
 	leader, err := c.WaitLeader(t.Context())
 	require.NoError(t, err)
-	follower := c.Nodes()[0]
-	if follower == leader {
-		follower = c.Nodes()[1]
-	}
+	follower := otherNode(c, leader)
 	s, log := adminShell(t, c, follower), clustertest.Dial(t, c)
 	produce := func(value string) {
 		testutil.Eventually(t, time.Minute, func() error { // the first topic needs an answer from every node

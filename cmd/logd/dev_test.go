@@ -26,16 +26,9 @@ func devOptions(t *testing.T) devcluster.Options {
 // waitClusterReady waits until every node has caught up with a leader, and the proxy serves.
 func waitClusterReady(t *testing.T, c *devcluster.Cluster) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
-	defer cancel()
-	addresses := []string{c.ProxyAdmin()}
+	waitReady(t, c.ProxyAdmin())
 	for _, n := range c.Nodes() {
-		addresses = append(addresses, n.Agent().AdminAddr())
-	}
-	for _, address := range addresses {
-		a, err := cli.NewAdmin(address)
-		require.NoError(t, err)
-		require.NoError(t, a.WaitReady(ctx))
+		waitReady(t, n.Agent().AdminAddr())
 	}
 }
 

@@ -297,11 +297,7 @@ func (c *clusterFiles) proxyAddressFlag(requested []string) (option string, ok b
 		if !m.Proxy || len(requested) > 0 && !slices.Contains(requested, m.Name) {
 			continue
 		}
-		host := "127.0.0.1"
-		if net.ParseIP(m.Host).IsLoopback() {
-			host = m.Host
-		}
-		if address := net.JoinHostPort(host, strconv.Itoa(m.Port+proxyPort)); address != client.DefaultAddress {
+		if address := net.JoinHostPort(m.loopbackHost(), strconv.Itoa(m.Port+proxyPort)); address != client.DefaultAddress {
 			return " -address " + address, true
 		}
 		return "", true

@@ -2,8 +2,6 @@ package main
 
 import (
 	"bytes"
-	"crypto/rand"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -18,6 +16,7 @@ import (
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/pkg/agent"
 	"github.com/logd-io/logd/pkg/authz"
+	"github.com/logd-io/logd/pkg/membership"
 	"github.com/logd-io/logd/pkg/proxy"
 	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/pkg/vfs"
@@ -170,9 +169,7 @@ func (c *clusterFiles) make(path string) error {
 	}
 	switch path {
 	case gossipFile:
-		key := make([]byte, config.GossipKeyLen)
-		_, _ = rand.Read(key) // never fails
-		return vfs.WriteFileAtomic(fsys, target, []byte(base64.StdEncoding.EncodeToString(key)+"\n"))
+		return vfs.WriteFileAtomic(fsys, target, []byte(membership.GenerateKey()+"\n"))
 	case modelFile:
 		return vfs.WriteFileAtomic(fsys, target, []byte(clusterModel))
 	case rulesFile:
@@ -366,12 +363,8 @@ func (c *clusterFiles) fillProxy(m machine, dir string) error {
 	if net.ParseIP(m.Host) != nil {
 		s.Advertise = m.Host
 	}
-	localHost := "127.0.0.1"
-	if net.ParseIP(m.Host).IsLoopback() {
-		localHost = m.Host
-	}
 	port := func(host string, i int) string { return net.JoinHostPort(host, strconv.Itoa(m.Port+proxyPort+i)) }
-	s.Listener, s.Gossip, s.Admin = port(localHost, 0), port(s.Bind, 1), port(localHost, 2)
+	s.Listener, s.Gossip, s.Admin = port(m.loopbackHost(), 0), port(s.Bind, 1), port(m.loopbackHost(), 2)
 	file := filepath.Join(dir, "logproxy.hcl")
 	if err := writeTemplate(proxyTemplate, file, s); err != nil {
 		return err

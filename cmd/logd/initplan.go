@@ -67,6 +67,14 @@ func (m machine) programs() (dirs []string) {
 // address returns the machine's host:port. The argument is relative to the machine's first port.
 func (m machine) address(port int) string { return net.JoinHostPort(m.Host, strconv.Itoa(m.Port+port)) }
 
+// loopbackHost returns the address at which programs on the machine reach its proxy.
+func (m machine) loopbackHost() string {
+	if net.ParseIP(m.Host).IsLoopback() {
+		return m.Host
+	}
+	return "127.0.0.1"
+}
+
 // readPlan returns the plan in a directory. ok is false if there is none.
 func readPlan(dir string) (p plan, ok bool, err error) {
 	text, err := os.ReadFile(filepath.Join(dir, planFile))

@@ -250,5 +250,3 @@ func formatUnixNano(ns int64) string {
 	}
 	return time.Unix(0, ns).UTC().Format(time.RFC3339Nano)
 }
-
-func base(file string) string { return filepath.Base(file) }

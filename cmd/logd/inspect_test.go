@@ -154,10 +154,8 @@ func TestInspectIsReadOnly(t *testing.T) {
 
 func TestInspectReportsDamage(t *testing.T) {
 	dataDir, _ := stoppedNode(t)
-	names, err := filepath.Glob(filepath.Join(dataDir, raftDir, "log", "*.seg"))
-	require.NoError(t, err)
-	require.Len(t, names, 1)
-	f, err := os.OpenFile(names[0], os.O_RDWR, 0)
+	segment := logFile(t, dataDir, "*.seg")
+	f, err := os.OpenFile(segment, os.O_RDWR, 0)
 	require.NoError(t, err)
 	_, err = f.WriteAt([]byte("damage"), 700)
 	require.NoError(t, err)
@@ -166,7 +164,7 @@ func TestInspectReportsDamage(t *testing.T) {
 	for _, args := range [][]string{{"verify", dataDir}, {"verify", "-format", "json", dataDir}} {
 		got := logd(t, "", append([]string{"inspect"}, args...)...)
 		require.Equal(t, 1, got.code)
-		require.Contains(t, got.stdout, names[0])
+		require.Contains(t, got.stdout, segment)
 		require.Contains(t, got.stdout, "before peers have repaired it")
 	}
 	got := logd(t, "", "inspect", "dump", dataDir)

@@ -25,8 +25,8 @@ func isBackup(path string) bool {
 	return path == "-" || err == nil && !info.IsDir()
 }
 
-// openBackup opens a file, or stdin if its name is "-".
-func openBackup(env cli.Env, file string) (io.ReadCloser, error) {
+// openInput opens a file, or stdin if its name is "-".
+func openInput(env cli.Env, file string) (io.ReadCloser, error) {
 	if file == "-" {
 		return io.NopCloser(env.Stdin), nil
 	}
@@ -81,7 +81,7 @@ func (c *byteCounter) Write(b []byte) (int, error) {
 // verifyBackup reads a file of logd backup or logd inspect export to its end. It fails if the
 // file is incomplete or damaged.
 func verifyBackup(env cli.Env, file string, format cli.Format) error {
-	in, err := openBackup(env, file)
+	in, err := openInput(env, file)
 	if err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 	"flag"
 	"fmt"
 	"math"
+	"path/filepath"
 	"strconv"
 	"strings"
 
@@ -185,7 +186,7 @@ func (d *dump) run(ctx context.Context, o *offline.Node) error {
 func (d *dump) convertEntry(e *offline.Entry) (_ *dumpedEntry, past bool) {
 	s := &dumpedEntry{
 		Index: e.Index, Term: e.Term, Type: e.What, Time: formatUnixNano(e.AppendedAt), Commit: e.Commit,
-		Segment: base(e.Segment), Place: e.Place, Bytes: len(e.Data), CRC: fmt.Sprintf("%08x", e.PayloadCRC),
+		Segment: filepath.Base(e.Segment), Place: e.Place, Bytes: len(e.Data), CRC: fmt.Sprintf("%08x", e.PayloadCRC),
 		Says: e.Control, Servers: peerNames(e.Servers),
 	}
 	if e.Err != nil {

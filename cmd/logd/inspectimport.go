@@ -69,7 +69,7 @@ type importResult struct {
 }
 
 func inspectImport(ctx context.Context, env cli.Env, file string, im offline.Import, format cli.Format) error {
-	in, err := openBackup(env, file)
+	in, err := openInput(env, file)
 	if err != nil {
 		return err
 	}

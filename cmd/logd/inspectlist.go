@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -76,12 +77,6 @@ func scrubFacts(n *inspectedScrub) []cli.Fact {
 }
 
 func writeListing(env cli.Env, d *inspection) error {
-	dash := func(s string) string {
-		if s == "" {
-			return "-"
-		}
-		return s
-	}
 	vote := "-"
 	if d.VotedFor != "" {
 		vote = fmt.Sprintf("%s in term %d", d.VotedFor, d.VotedIn)
@@ -92,8 +87,8 @@ func writeListing(env cli.Env, d *inspection) error {
 	}
 	word := positionWord(d.Topics != nil)
 	facts := []cli.Fact{
-		{Name: "Node", Value: dash(d.NodeID)},
-		{Name: "Cluster", Value: dash(d.Cluster)},
+		{Name: "Node", Value: cmp.Or(d.NodeID, "-")},
+		{Name: "Cluster", Value: cmp.Or(d.Cluster, "-")},
 		{Name: "Term", Value: fmt.Sprint(d.Term)},
 		{Name: "Vote", Value: vote},
 		{Name: "Starts After", Value: fmt.Sprintf("entry %d of term %d, at %s %d", d.Start.Index, d.Start.Term, strings.ToLower(word), d.Start.Offset)},

@@ -6,7 +6,6 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 
 	"github.com/logd-io/logd/internal/cli"
@@ -121,15 +120,11 @@ key_file before you restart it.
 }
 
 func readGossipKey(env cli.Env, file string) ([]byte, error) {
-	in := env.Stdin
-	if file != "-" {
-		f, err := os.Open(file)
-		if err != nil {
-			return nil, err
-		}
-		defer f.Close()
-		in = f
+	in, err := openInput(env, file)
+	if err != nil {
+		return nil, err
 	}
+	defer in.Close()
 	const maxBytes = 4 << 10 // far more than a key
 	text, err := io.ReadAll(io.LimitReader(in, maxBytes))
 	if err != nil {

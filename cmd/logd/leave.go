@@ -30,9 +30,7 @@ On a terminal, it names the node and waits 5 seconds, unless you set -address or
 			format := cli.FormatFlag(fs)
 			yes := fs.Bool("yes", false, "skip the pause in which you can cancel")
 			return func(ctx context.Context, _ []string) error {
-				confirmed := *yes || !env.Interactive
-				fs.Visit(func(f *flag.Flag) { confirmed = confirmed || f.Name == "address" })
-				if !confirmed {
+				if env.Interactive && !*yes && !isSet(fs, "address") {
 					if err := announceLeave(ctx, env, connect); err != nil {
 						return err
 					}

@@ -5,7 +5,19 @@ import (
 	"flag"
 
 	"github.com/logd-io/logd/internal/cli"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
+
+// serverJSON is a server as -format json writes it.
+type serverJSON struct {
+	ID      string `json:"id"`
+	Address string `json:"address"`
+	Leader  bool   `json:"leader"`
+}
+
+func newServerJSON(s *logv1.Server) serverJSON {
+	return serverJSON{s.GetId(), s.GetRpcAddr(), s.GetIsLeader()}
+}
 
 func serversCommand() cli.Command {
 	return cli.Command{
@@ -29,23 +41,8 @@ returns itself, unless its configuration has get_servers = "cluster".`,
 				if err != nil {
 					return err
 				}
-				if *format == cli.JSON {
-					type server struct {
-						ID      string `json:"id"`
-						Address string `json:"address"`
-						Leader  bool   `json:"leader"`
-					}
-					out := make([]server, len(servers))
-					for i, s := range servers {
-						out[i] = server{s.GetId(), s.GetRpcAddr(), s.GetIsLeader()}
-					}
-					return cli.WriteJSON(env.Stdout, out)
-				}
-				rows := cli.NewRows("ID", "ADDRESS", "LEADER")
-				for _, s := range servers {
-					rows.Add(s.GetId(), s.GetRpcAddr(), s.GetIsLeader())
-				}
-				return rows.Write(env.Stdout)
+				return cli.WriteList(env.Stdout, *format, servers, newServerJSON, []string{"ID", "ADDRESS", "LEADER"},
+					func(s serverJSON) []any { return []any{s.ID, s.Address, s.Leader} })
 			}
 		},
 	}

@@ -2,8 +2,6 @@ package main
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/base64"
 	"flag"
 	"fmt"
 	"net"
@@ -12,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/pkg/membership"
 	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/pkg/vfs"
 )
@@ -187,11 +185,7 @@ func keygenCommand() cli.Command {
 		Examples: "keygen >gossip.key",
 		Setup: func(_ *flag.FlagSet, env cli.Env) cli.Action {
 			return func(context.Context, []string) error {
-				key := make([]byte, config.GossipKeyLen)
-				if _, err := rand.Read(key); err != nil {
-					return err
-				}
-				_, err := fmt.Fprintln(env.Stdout, base64.StdEncoding.EncodeToString(key))
+				_, err := fmt.Fprintln(env.Stdout, membership.GenerateKey())
 				return err
 			}
 		},

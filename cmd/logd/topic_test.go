@@ -55,6 +55,14 @@ func oneNode(t *testing.T) (c *devcluster.Cluster, user, admin shell) {
 	return c, shell{t, []string{"LOGD_ADDR=" + c.Proxy()}}, adminShell(t, c, c.Nodes()[0])
 }
 
+// otherNode returns a node of the cluster other than n.
+func otherNode(c *devcluster.Cluster, n *devcluster.Node) *devcluster.Node {
+	if first := c.Nodes()[0]; first != n {
+		return first
+	}
+	return c.Nodes()[1]
+}
+
 // ownLoopback gives a node an address on which no other test takes its ports while it is down.
 func ownLoopback(n *config.Node) { n.BindAddr = testutil.Loopback(n.DataDir) }
 

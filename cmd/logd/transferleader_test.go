@@ -25,10 +25,7 @@ func TestTransferFromALeaderThatCannotBeReached(t *testing.T) {
 	testutil.Eventually(t, testTimeout, func() error {
 		old, err := c.WaitLeader(testutil.Context(t, testTimeout))
 		require.NoError(t, err)
-		follower := c.Nodes()[0]
-		if follower == old {
-			follower = c.Nodes()[1]
-		}
+		follower := otherNode(c, old)
 		old.Block()
 		defer old.Heal()
 		got := logd(t, "", "operator", "raft", "transfer-leader", "-address", follower.Addr(),
