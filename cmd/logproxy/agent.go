@@ -4,6 +4,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"strings"
 
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/cli"
@@ -102,18 +103,15 @@ func agentFacts(conf config.Proxy, build telemetry.Build, p *proxy.Proxy) []cli.
 	if !conf.Listener.TLS.IsZero() {
 		security = "mTLS"
 	}
-	var sources string
-	for i, d := range conf.Sources() {
-		if i > 0 {
-			sources += ", "
-		}
-		sources += d.Kind
+	var sources []string
+	for _, d := range conf.Sources() {
+		sources = append(sources, d.Kind)
 	}
 	facts := []cli.Fact{
 		{Name: "Version", Value: build.String()},
 		{Name: "Listener", Value: fmt.Sprintf("%s (%s)", p.Addr(), security)},
 		{Name: "Admin", Value: p.AdminAddr()},
-		{Name: "Discovery", Value: sources},
+		{Name: "Discovery", Value: strings.Join(sources, ", ")},
 	}
 	if conf.HasGossip() {
 		facts = append(facts, cli.Fact{Name: "Gossip", Value: p.GossipAddr()})

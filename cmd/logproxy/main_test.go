@@ -5,10 +5,10 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -284,9 +284,7 @@ upstream {
 }`, testutil.UnusedAddr(t), cert.CA, cert.Cert, cert.Key), 0o600))
 
 	socket := filepath.Join(dir, "notify")
-	manager, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: socket, Net: "unixgram"})
-	require.NoError(t, err)
-	defer manager.Close()
+	manager := clitest.ListenNotify(t, socket)
 
 	ctx, cancel := context.WithCancel(t.Context())
 	var out, errs testutil.Log
@@ -335,12 +333,9 @@ upstream {
 	require.Equal(t, 0, <-done, errs.String())
 	require.True(t, strings.HasPrefix(out.String(), "==> logproxy agent running!\n"))
 
-	require.NoError(t, manager.SetReadDeadline(time.Now().Add(time.Minute)))
-	var message string
-	for buf := make([]byte, 4096); !strings.Contains(message, "STOPPING=1"); {
-		n, err := manager.Read(buf)
-		require.NoError(t, err)
-		message = string(buf[:n])
+	var message []string
+	for !slices.Contains(message, "STOPPING=1") {
+		message = manager.Next(time.Minute)
 	}
 	require.Contains(t, message, "EXTEND_TIMEOUT_USEC=45020000", "the timeout is the sum of drain_delay, drain_timeout and 15 s")
 }
