@@ -2,8 +2,6 @@ package examples_test
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/base64"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -16,6 +14,7 @@ import (
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/agent"
+	"github.com/logd-io/logd/pkg/membership"
 	"github.com/logd-io/logd/pkg/proxy"
 	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
@@ -37,10 +36,8 @@ func TestEveryExampleStarts(t *testing.T) {
 		}
 		t.Run(file, func(t *testing.T) {
 			dir := t.TempDir()
-			key := make([]byte, 32)
-			_, _ = rand.Read(key) // never fails
 			keyFile := filepath.Join(dir, "gossip.key")
-			require.NoError(t, os.WriteFile(keyFile, []byte(base64.StdEncoding.EncodeToString(key)+"\n"), 0o600))
+			require.NoError(t, os.WriteFile(keyFile, []byte(membership.GenerateKey()+"\n"), 0o600))
 			start := startNode
 			if strings.Contains(file, "proxy") {
 				start = startProxy

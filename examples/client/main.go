@@ -9,6 +9,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/tls"
@@ -36,7 +37,7 @@ import (
 func main() { os.Exit(run()) }
 
 func run() int {
-	address := flag.String("address", or(os.Getenv("LOGD_ADDR"), "127.0.0.1:8410"), "the address of a proxy; LOGD_ADDR sets the default")
+	address := flag.String("address", cmp.Or(os.Getenv("LOGD_ADDR"), "127.0.0.1:8410"), "the address of a proxy; LOGD_ADDR sets the default")
 	producers := flag.Int("producers", 8, "the number of concurrent producers")
 	rate := flag.Int("rate", 200, "records per second")
 	flag.Parse()
@@ -51,13 +52,6 @@ func run() int {
 		return 1
 	}
 	return 0
-}
-
-func or(s, otherwise string) string {
-	if s != "" {
-		return s
-	}
-	return otherwise
 }
 
 // transport returns mutual TLS if LOGD_CACERT, LOGD_CERT and LOGD_KEY name the files for it. Otherwise it
