@@ -180,7 +180,6 @@ func TestAdminFlagsTakeAVariableInQuotes(t *testing.T) {
 // The error for an invalid value explains its format. Paths are taken literally, since only a shell expands ~.
 func TestInvalidFlagValuesAreExplained(t *testing.T) {
 	run := func(args ...string) (code int, stderr string) {
-		var out, errs bytes.Buffer
 		cmds := []cli.Command{{Name: "measure", Synopsis: "Measure", Setup: func(fs *flag.FlagSet, _ cli.Env) cli.Action {
 			fs.Duration("time-out", time.Second, "`duration`")
 			fs.Float64("rate", 0, "`number`")
@@ -192,8 +191,8 @@ func TestInvalidFlagValuesAreExplained(t *testing.T) {
 			fs.String("name", "", "`name`")
 			return func(context.Context, []string) error { return nil }
 		}}}
-		code = cli.Main(t.Context(), "logd", "1", cmds, cli.Env{Stdout: &out, Stderr: &errs}, append([]string{"measure"}, args...))
-		return code, errs.String()
+		code, _, stderr = clitest.Run(t, "logd", cmds, nil, "", append([]string{"measure"}, args...)...)
+		return code, stderr
 	}
 	for badFlag, want := range map[string]string{
 		"-time-out=5": `for flag -time-out: write a number and a unit, like "300ms"`,
@@ -214,15 +213,14 @@ func TestInvalidFlagValuesAreExplained(t *testing.T) {
 
 func TestNegativeFlagsAreUsageErrors(t *testing.T) {
 	run := func(args ...string) (code int, stderr string) {
-		var out, errs bytes.Buffer
 		cmds := []cli.Command{{Name: "measure", Synopsis: "Measure", Setup: func(fs *flag.FlagSet, _ cli.Env) cli.Action {
 			fs.Duration("for", time.Second, "`duration`")
 			fs.Float64("rate", 0, "`number`")
 			fs.Int("window", 1, "`number`")
 			return func(context.Context, []string) error { return nil }
 		}}}
-		code = cli.Main(t.Context(), "logd", "1", cmds, cli.Env{Stdout: &out, Stderr: &errs}, append([]string{"measure"}, args...))
-		return code, errs.String()
+		code, _, stderr = clitest.Run(t, "logd", cmds, nil, "", append([]string{"measure"}, args...)...)
+		return code, stderr
 	}
 	for _, badFlag := range [][]string{{"-for", "-1s"}, {"-rate", "-0.5"}, {"-rate", "NaN"}, {"-rate", "Inf"}, {"-window", "-3"}} {
 		code, stderr := run(badFlag...)

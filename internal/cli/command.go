@@ -162,16 +162,29 @@ func unknownCommandError(program string, commands []Command, words []string) err
 	for isGroup(commands, group+words[0]) {
 		group, words = group+words[0]+" ", words[1:]
 	}
-	best, meant := suggestDistanceLimit, ""
+	var names []string
 	for _, c := range commands {
 		if rest, ok := strings.CutPrefix(c.Name, group); ok {
-			word, _, _ := strings.Cut(rest, " ")
-			if d := levenshtein.Distance(words[0], word, nil); d < best && d <= len(word)/3 {
-				best, meant = d, fmt.Sprintf(" Did you mean %q?", group+word)
-			}
+			name, _, _ := strings.Cut(rest, " ")
+			names = append(names, name)
 		}
 	}
-	return fmt.Errorf("unknown command %q.%s %s -h lists them", group+words[0], meant, strings.TrimSpace(program+" "+group))
+	hint := ""
+	if name := closestName(words[0], names); name != "" {
+		hint = fmt.Sprintf(" Did you mean %q?", group+name)
+	}
+	return fmt.Errorf("unknown command %q.%s %s -h lists them", group+words[0], hint, strings.TrimSpace(program+" "+group))
+}
+
+// closestName returns the name that is most similar to the typed word, or "" if no name is similar enough.
+func closestName(typed string, names []string) (closest string) {
+	best := suggestDistanceLimit
+	for _, name := range names {
+		if d := levenshtein.Distance(typed, name, nil); d < best && d <= len(name)/3 {
+			best, closest = d, name
+		}
+	}
+	return closest
 }
 
 // suggestDistanceLimit is the smallest edit distance at which a command or flag is not suggested. The config package

@@ -7,21 +7,18 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/agext/levenshtein"
 )
 
 // explainFlag returns an error of fs.Parse with advice: which option was probably meant, or how
 // to write its value.
 func explainFlag(fs *flag.FlagSet, err error) error {
 	if name, ok := strings.CutPrefix(err.Error(), "flag provided but not defined: -"); ok {
-		best, meant := suggestDistanceLimit, ""
-		fs.VisitAll(func(f *flag.Flag) {
-			if d := levenshtein.Distance(name, f.Name, nil); d < best && d <= len(f.Name)/3 {
-				best, meant = d, ". Did you mean -"+f.Name+"?"
-			}
-		})
-		return errors.New(err.Error() + meant)
+		var names []string
+		fs.VisitAll(func(f *flag.Flag) { names = append(names, f.Name) })
+		if closest := closestName(name, names); closest != "" {
+			return errors.New(err.Error() + ". Did you mean -" + closest + "?")
+		}
+		return err
 	}
 	const marker = " for flag -"
 	message, ok := strings.CutSuffix(err.Error(), ": parse error")
