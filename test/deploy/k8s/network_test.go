@@ -1,6 +1,7 @@
 package k8s_test
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"net"
@@ -39,9 +40,7 @@ func (p pod) port(name string) (port corev1.ContainerPort, ok bool) {
 	for _, c := range p.containers() {
 		for _, port := range c.Ports {
 			if port.Name == name {
-				if port.Protocol == "" {
-					port.Protocol = corev1.ProtocolTCP
-				}
+				port.Protocol = cmp.Or(port.Protocol, corev1.ProtocolTCP)
 				return port, true
 			}
 		}
@@ -63,10 +62,7 @@ func TestServicesReachTheirPods(t *testing.T) {
 						target, ok := p.port(port.TargetPort.StrVal)
 						require.True(t, ok, "%s has no port %s", p.name, port.TargetPort.StrVal)
 						require.Equal(t, port.Port, target.ContainerPort, "the service and the container use the same port")
-						protocol := port.Protocol
-						if protocol == "" {
-							protocol = corev1.ProtocolTCP
-						}
+						protocol := cmp.Or(port.Protocol, corev1.ProtocolTCP)
 						require.Equal(t, target.Protocol, protocol)
 					}
 				}

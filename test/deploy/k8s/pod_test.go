@@ -34,11 +34,7 @@ type pod struct {
 func pods(r rendering) []pod {
 	var all []pod
 	add := func(o metav1.Object, name string, template corev1.PodTemplateSpec, set *appsv1.StatefulSet) {
-		namespace := o.GetNamespace()
-		if namespace == "" {
-			namespace = r.namespace
-		}
-		all = append(all, pod{r, name, namespace, template.ObjectMeta, *template.Spec.DeepCopy(), set})
+		all = append(all, pod{r, name, namespaceOf(r, o), template.ObjectMeta, *template.Spec.DeepCopy(), set})
 	}
 	for _, s := range objectsOf[*appsv1.StatefulSet](r) {
 		for i := range *s.Spec.Replicas {

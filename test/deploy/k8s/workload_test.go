@@ -1,6 +1,7 @@
 package k8s_test
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"slices"
@@ -75,10 +76,7 @@ func TestPortsMatchTheConfiguration(t *testing.T) {
 		c := p.agent(t)
 		var declared []string
 		for _, port := range c.Ports {
-			protocol := port.Protocol
-			if protocol == "" {
-				protocol = corev1.ProtocolTCP
-			}
+			protocol := cmp.Or(port.Protocol, corev1.ProtocolTCP)
 			declared = append(declared, fmt.Sprintf("%d/%s", port.ContainerPort, protocol))
 			require.LessOrEqual(t, len(port.Name), 15, port.Name)
 		}

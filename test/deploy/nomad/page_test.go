@@ -127,10 +127,6 @@ func TestTheReadmesTask(t *testing.T) {
 	task := group(t, job).Tasks[0]
 	require.True(t, task.Lifecycle.Sidecar)
 	require.Equal(t, "prestart", task.Lifecycle.Hook)
-	argv := []string{task.Config["command"].(string)}
-	for _, a := range task.Config["args"].([]any) {
-		argv = append(argv, a.(string))
-	}
-	_, _, err = programs.Check(argv)
+	_, _, err = programs.Check(jobTask{Task: task}.argv(t))
 	require.NoError(t, err)
 }
