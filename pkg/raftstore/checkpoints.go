@@ -172,24 +172,32 @@ func (c *checkpoints) readHeader(name string) (*checkpoint, error) {
 	return h, err
 }
 
-// read returns the configuration and the state of a checkpoint. If its file is damaged, read uses
-// the copy.
-func (c *checkpoints) read(h *checkpoint) (raft.Configuration, []byte, error) {
-	names := []string{h.fileName(), h.copyName()}
+// read returns the configuration and the state of a checkpoint. It ignores damage to the header on disk, since h holds
+// the header. A caller that relies on the file after a restart must check it with verifyFile.
+func (c *checkpoints) read(h *checkpoint) (config raft.Configuration, state []byte, err error) {
+	_, err = c.readFile(h, func(file []byte) (err error) {
+		config, state, err = h.decodeBody(file)
+		return err
+	})
+	return config, state, err
+}
+
+// readFile returns the content of a checkpoint's file. If that file is unreadable or fails check, it tries the copy.
+func (c *checkpoints) readFile(h *checkpoint, check func(file []byte) error) ([]byte, error) {
 	var errs []error
-	for _, n := range names {
+	for _, n := range []string{h.fileName(), h.copyName()} {
 		b, err := vfs.ReadFile(c.fs, path.Join(c.dir, n))
 		if err == nil {
-			var config raft.Configuration
-			if config, b, err = h.decodeBody(b); err == nil {
-				return config, b, nil
-			}
+			err = check(b)
+		}
+		if err == nil {
+			return b, nil
 		}
 		if !errors.Is(err, fs.ErrNotExist) || n == h.name {
 			errs = append(errs, fmt.Errorf("read checkpoint %s: %w", n, err))
 		}
 	}
-	return raft.Configuration{}, nil, errors.Join(errs...)
+	return nil, errors.Join(errs...)
 }
 
 // reconcile reconciles the set with the opened log, and removes the checkpoints below the log's start. It fails if the
@@ -299,12 +307,9 @@ func (c *checkpoints) writeCopy(h *checkpoint) error {
 	if b, err := vfs.ReadFile(c.fs, name); err == nil && h.verifyFile(b) == nil {
 		return nil
 	}
-	b, err := vfs.ReadFile(c.fs, path.Join(c.dir, h.name))
-	if err == nil {
-		_, _, err = h.decodeBody(b)
-	}
+	b, err := c.readFile(h, h.verifyFile)
 	if err != nil {
-		return fmt.Errorf("read checkpoint %s: %w", h.name, err)
+		return err
 	}
 	if err := vfs.WriteFileAtomic(c.fs, name, b); err != nil {
 		return fmt.Errorf("write copy of checkpoint %s: %w", h.name, err)
@@ -321,7 +326,7 @@ func (c *checkpoints) newestBelow(lowest record.Position, start uint64) *checkpo
 		if h.next > lowest || h.index <= start {
 			continue
 		}
-		_, _, err := c.read(h)
+		_, err := c.readFile(h, h.verifyFile)
 		if err == nil {
 			return h
 		}

@@ -14,6 +14,15 @@ import (
 // Retention meets a checkpoint that was damaged after it was written. The log begins at an older one instead,
 // and the node keeps running.
 func TestRetentionSkipsADamagedCheckpoint(t *testing.T) {
+	for at, size := int64(0), int64(1); at < size; at++ {
+		t.Run(fmt.Sprint("byte ", at), func(t *testing.T) { size = retainPastDamage(t, at) })
+	}
+}
+
+// retainPastDamage flips a bit in one byte of a checkpoint, and checks that retention does not start the log there.
+// It returns the size of the checkpoint.
+func retainPastDamage(t *testing.T, at int64) int64 {
+	t.Helper()
 	fs := memfs.New()
 	var fatal error
 	s := open(t, fs, func(err error) { fatal = err })
@@ -21,7 +30,7 @@ func TestRetentionSkipsADamagedCheckpoint(t *testing.T) {
 	name := fmt.Sprintf("data/checkpoints/%020d-%d.ckp", 10, 2)
 	info, err := fs.Stat(name)
 	require.NoError(t, err)
-	require.NoError(t, fs.Corrupt(name, info.Size-1, 1))
+	require.NoError(t, fs.Corrupt(name, at, 1))
 
 	var moved bool
 	require.True(t, hasReturned(func() { moved, err = s.Retain(12) }), "Retain returns")
@@ -37,6 +46,7 @@ func TestRetentionSkipsADamagedCheckpoint(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, uint64(16), s.Log().First())
 	require.NoError(t, s.Close())
+	return info.Size
 }
 
 // One or both copies of the checkpoint at the log's start are damaged, whichever of them Open has read. One
