@@ -20,41 +20,41 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/forward/forwardtest"
 )
 
-// endless is a forwardtest.Endless that also serves clients directly, with a response that is encoded beforehand.
-type endless struct {
+// endlessServer is a forwardtest.Endless that also serves clients directly, with a response that is encoded beforehand.
+type endlessServer struct {
 	*forwardtest.Endless
 	record mem.BufferSlice // one ConsumeResponse
 }
 
-func newEndless(size, batchBytes int) *endless {
+func newEndlessServer(size, batchBytes int) *endlessServer {
 	rec := protowire.AppendBytes([]byte{0x0a}, make([]byte, size))
 	count := (batchBytes-1)/protowire.SizeBytes(len(rec)) + 1
 	one := protowire.AppendBytes([]byte{0x12}, append(rec, 0x10, 1))
-	return &endless{&forwardtest.Endless{Size: size, Count: count}, mem.BufferSlice{mem.SliceBuffer(one)}}
+	return &endlessServer{&forwardtest.Endless{Size: size, Count: count}, mem.BufferSlice{mem.SliceBuffer(one)}}
 }
 
-func (l *endless) ConsumeStream(_ *logv1.ConsumeRequest, s grpc.ServerStreamingServer[logv1.ConsumeResponse]) error {
+func (l *endlessServer) ConsumeStream(_ *logv1.ConsumeRequest, s grpc.ServerStreamingServer[logv1.ConsumeResponse]) error {
 	for {
-		if err := s.SendMsg(ready(l.record)); err != nil {
+		if err := s.SendMsg(preEncoded(l.record)); err != nil {
 			return err
 		}
 	}
 }
 
-// ready is a message that is encoded already. readyCodec sends it.
-type ready mem.BufferSlice
+// preEncoded is a message that is encoded already. preEncodedCodec sends it.
+type preEncoded mem.BufferSlice
 
-type readyCodec struct{ encoding.CodecV2 }
+type preEncodedCodec struct{ encoding.CodecV2 }
 
-func (c readyCodec) Marshal(v any) (mem.BufferSlice, error) {
-	if r, ok := v.(ready); ok {
+func (c preEncodedCodec) Marshal(v any) (mem.BufferSlice, error) {
+	if r, ok := v.(preEncoded); ok {
 		return mem.BufferSlice(r), nil
 	}
 	return c.CodecV2.Marshal(v)
 }
 
-func benchConsume(b *testing.B, l *endless) (direct, through *grpc.ClientConn) {
-	up := grpc.NewServer(grpc.ForceServerCodecV2(readyCodec{encoding.GetCodecV2(proto.Name)}))
+func benchConsume(b *testing.B, l *endlessServer) (direct, through *grpc.ClientConn) {
+	up := grpc.NewServer(grpc.ForceServerCodecV2(preEncodedCodec{encoding.GetCodecV2(proto.Name)}))
 	nodev1.RegisterNodeServer(up, l)
 	logv1.RegisterLogServer(up, l)
 	return forwardtest.ServeThrough(b, up)
@@ -65,7 +65,7 @@ func BenchmarkTail(b *testing.B) {
 	for _, size := range []int{100, 1024, 16 << 10} {
 		for _, way := range []string{"direct", "proxy"} {
 			b.Run(fmt.Sprintf("bytes=%d/%s", size, way), func(b *testing.B) {
-				conn, through := benchConsume(b, newEndless(size, 200<<10))
+				conn, through := benchConsume(b, newEndlessServer(size, 200<<10))
 				if way == "proxy" {
 					conn = through
 				}
@@ -91,7 +91,7 @@ func BenchmarkTail(b *testing.B) {
 func BenchmarkFanOut(b *testing.B) {
 	for _, tails := range []int{1, 50, 500} {
 		b.Run(fmt.Sprintf("tails=%d", tails), func(b *testing.B) {
-			l := newEndless(100, 1)
+			l := newEndlessServer(100, 1)
 			turn := make(chan struct{}, 1)
 			var mu sync.Mutex
 			var fetches int

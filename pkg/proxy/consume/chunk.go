@@ -14,15 +14,15 @@ const chunkOverhead = 264
 // chunk has consecutive records, each encoded as the ConsumeResponse that every client gets.
 // It never changes, so any number of streams can send its messages at the same time.
 type chunk struct {
-	first record.Offset   // of the first record
-	shown record.Position // the position after the last record
-	msgs  burst.Messages
-	by    string // the node that the records came from
-	size  int64  // in bytes, with the overhead
+	first       record.Offset   // of the first record
+	endPosition record.Position // the position after the last record
+	msgs        burst.Messages
+	servedBy    string // the node that the records came from
+	size        int64  // in bytes, with the overhead
 
-	// holders is the reference count: one for the ring, and one for each tail that is sending the chunk. After the last
+	// refs is the reference count: one for the ring, and one for each tail that is sending the chunk. After the last
 	// release, the memory is reused as soon as the transports have written it.
-	holders atomic.Int32
+	refs atomic.Int32
 }
 
 func (c *chunk) end() record.Offset { return c.first + record.Offset(c.msgs.Count()) }
@@ -30,10 +30,10 @@ func (c *chunk) end() record.Offset { return c.first + record.Offset(c.msgs.Coun
 // from returns the messages that start at the given offset. The caller frees them.
 func (c *chunk) from(cursor record.Offset) burst.Messages { return c.msgs.From(int(cursor - c.first)) }
 
-func (c *chunk) hold() { c.holders.Add(1) }
+func (c *chunk) hold() { c.refs.Add(1) }
 
 func (c *chunk) release() {
-	if c.holders.Add(-1) == 0 {
+	if c.refs.Add(-1) == 0 {
 		c.msgs.Free()
 	}
 }

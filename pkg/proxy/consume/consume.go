@@ -23,53 +23,53 @@ const (
 	waitAtNext      = 5 * time.Millisecond
 )
 
-// Consume answers Log.Consume. It sets *by to the id of the node that was asked last.
-func (svc *Service) Consume(ctx context.Context, req *logv1.ConsumeRequest, by *string) (any, error) {
-	return svc.consume(ctx, svc.listenerTopic(), record.Offset(req.GetOffset()), req.GetLinearizable(), by)
+// Consume answers Log.Consume. It sets *servedBy to the id of the node that was asked last.
+func (svc *Service) Consume(ctx context.Context, req *logv1.ConsumeRequest, servedBy *string) (any, error) {
+	return svc.consume(ctx, svc.listenerTopic(), record.Offset(req.GetOffset()), req.GetLinearizable(), servedBy)
 }
 
-// TopicConsume answers Topics.Consume, and sets *by as Consume does.
-func (svc *Service) TopicConsume(ctx context.Context, req *logv1.TopicConsumeRequest, by *string) (any, error) {
+// TopicConsume answers Topics.Consume, and sets *servedBy as Consume does.
+func (svc *Service) TopicConsume(ctx context.Context, req *logv1.TopicConsumeRequest, servedBy *string) (any, error) {
 	t, err := topicOfRead(req, false)
 	if err != nil {
 		return nil, err
 	}
-	return svc.consume(ctx, t, record.Offset(req.GetOffset()), req.GetLinearizable(), by)
+	return svc.consume(ctx, t, record.Offset(req.GetOffset()), req.GetLinearizable(), servedBy)
 }
 
 // consume returns the answer to a client's read of one record.
-func (svc *Service) consume(ctx context.Context, t topic, offset record.Offset, linear bool, by *string) (any, error) {
+func (svc *Service) consume(ctx context.Context, t topic, offset record.Offset, linearizable bool, servedBy *string) (any, error) {
 	ctx, cancel := svc.relay.Bounded(ctx)
 	defer cancel()
 	principal, err := svc.relay.AdmitRead(ctx)
 	if err != nil {
 		return nil, err
 	}
-	s, position, named, err := svc.readPosition(ctx, t, principal, linear)
+	s, position, named, err := svc.readPosition(ctx, t, principal, linearizable)
 	if err != nil {
 		return nil, err
 	}
-	if linear {
+	if linearizable {
 		svc.metrics.linearReads.Inc()
 	}
 	r := svc.reader(t, routingKey(ctx))
-	r.linear, r.by = linear, by
-	got, err := r.one(relay.ForPrincipal(ctx, principal), offset, position)
+	r.linearizable, r.servedBy = linearizable, servedBy
+	got, err := r.readOne(relay.ForPrincipal(ctx, principal), offset, position)
 	switch {
 	case err == nil:
 		svc.relay.Rates.HasRead(principal, len(got.reply))
 	case apierr.ReasonOf(err) == apierr.ReasonOutOfRange:
-		position = min(position, got.next)
+		position = min(position, got.nodePosition)
 	case t.isEmptyLog(err):
 		svc.sessions.SetHeader(ctx, s, position)
 		return nil, apierr.OutOfRange{Offset: uint64(offset)}
 	default:
 		return nil, s.Explain(err)
 	}
-	if linear {
-		s.Learn(got.next)
+	if linearizable {
+		s.Learn(got.nodePosition)
 	}
-	s.Confirm(got.shown, named, position)
+	s.Confirm(got.seenPosition, named, position)
 	svc.sessions.SetHeader(ctx, s, position)
 	if err != nil {
 		return nil, err
@@ -83,7 +83,7 @@ func (svc *Service) consume(ctx context.Context, t topic, offset record.Offset, 
 func (svc *Service) Read(ctx context.Context, principal string, offset record.Offset) (*logv1.Record, error) {
 	ctx, cancel := svc.relay.Bounded(ctx)
 	defer cancel()
-	got, err := svc.reader(svc.listenerTopic(), "").one(relay.ForPrincipal(ctx, principal), offset, 0)
+	got, err := svc.reader(svc.listenerTopic(), "").readOne(relay.ForPrincipal(ctx, principal), offset, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -96,38 +96,38 @@ func (svc *Service) Read(ctx context.Context, principal string, offset record.Of
 
 // answer is a node's answer to the read of one record.
 type answer struct {
-	reply []byte          // an encoded ConsumeResponse
-	shown record.Position // the position up to which the client has seen the log after this answer
-	next  record.Position // the node's position
+	reply        []byte          // an encoded ConsumeResponse
+	seenPosition record.Position // the position up to which the client has seen the log after this answer
+	nodePosition record.Position // the node's position
 }
 
-// one reads the single record at offset from a node that has reached position. If the error is OUT_OF_RANGE, the
+// readOne reads the single record at offset from a node that has reached position. If the error is OUT_OF_RANGE, the
 // positions in the answer are still set.
-func (r *reader) one(ctx context.Context, offset record.Offset, position record.Position) (got answer, err error) {
+func (r *reader) readOne(ctx context.Context, offset record.Offset, position record.Position) (got answer, err error) {
 	// Without topics, every offset below the position exists. With them, the position says nothing
 	// about an offset, and a node gets the longer wait only after it has said that it lags.
 	hasTopics := r.topic.isNamed() || r.table.Topics
 	wait := waitAtNext
-	if r.linear || !hasTopics && uint64(offset) < uint64(position) {
+	if r.linearizable || !hasTopics && uint64(offset) < uint64(position) {
 		wait = waitForPosition
 	}
-	err = r.each(ctx, func(ctx context.Context, up route.Upstream, _ bool) (err error) {
-		got, err = r.oneFrom(ctx, up, r.topic.request(offset, position, wait))
-		if hasTopics && !r.linear && apierr.ReasonOf(err) == apierr.ReasonBehind && got.next < position {
-			got, err = r.oneFrom(ctx, up, r.topic.request(offset, position, waitForPosition))
+	err = r.tryNodes(ctx, func(ctx context.Context, up route.Upstream, _ bool) (err error) {
+		got, err = r.readOneFrom(ctx, up, r.topic.request(offset, position, wait))
+		if hasTopics && !r.linearizable && apierr.ReasonOf(err) == apierr.ReasonBehind && got.nodePosition < position {
+			got, err = r.readOneFrom(ctx, up, r.topic.request(offset, position, waitForPosition))
 		}
 		return err
 	})
 	return got, err
 }
 
-// oneFrom sends the request for a single record to the given node, and returns its answer.
-func (r *reader) oneFrom(ctx context.Context, up route.Upstream, req *nodev1.FetchRequest) (answer, error) {
-	req.Linearizable = r.linear
+// readOneFrom sends the request for a single record to the given node, and returns its answer.
+func (r *reader) readOneFrom(ctx context.Context, up route.Upstream, req *nodev1.FetchRequest) (answer, error) {
+	req.Linearizable = r.linearizable
 	var m relay.Received
 	if err := up.Conn().Invoke(ctx, r.topic.methods().fetch, req, &m, relay.NodeCodec()); err != nil {
-		next := visibleIn(err)
-		return answer{shown: next, next: next}, err
+		next := nodePositionOf(err)
+		return answer{seenPosition: next, nodePosition: next}, err
 	}
 	defer m.Free()
 	offset := record.Offset(req.GetOffset())
@@ -137,5 +137,5 @@ func (r *reader) oneFrom(ctx context.Context, up route.Upstream, req *nodev1.Fet
 		return answer{}, err
 	}
 	reply := record.AppendConsumeResponse(make([]byte, 0, record.ConsumeResponseSize(len(rec), offset)), rec, offset)
-	return answer{reply: reply, shown: end, next: record.NextPosition(m.Bytes())}, nil
+	return answer{reply: reply, seenPosition: end, nodePosition: record.NextPosition(m.Bytes())}, nil
 }

@@ -36,7 +36,7 @@ func TestConsume(t *testing.T) {
 			require.True(t, proto.Equal(want, resp), "%v", resp)
 			require.Equal(t, []string{forwardtest.ClusterID + ":10"}, hdr["logd-position"]) // the first read asked the leader
 		}
-		require.Len(t, c.Nodes["a"].Fetches, 1, "the question where the log ends")
+		require.Len(t, c.Nodes["a"].Fetches, 1, "the leader is asked only for its position")
 		require.EqualValues(t, uint64(math.MaxUint64), c.Nodes["a"].Fetches[0].MinPosition)
 		require.Len(t, c.Nodes["b"].Fetches, 5)
 		require.Len(t, c.Nodes["c"].Fetches, 5)
@@ -79,7 +79,7 @@ func TestConsumeOutsideTheLog(t *testing.T) {
 	forwardtest.RequireReason(t, apierr.ReasonOutOfRange, err)
 }
 
-func TestConsumeElsewhere(t *testing.T) {
+func TestConsumeRetriesOnAnotherNode(t *testing.T) {
 	for name, broken := range map[string]func(n *forwardtest.Node){
 		"dead":   func(n *forwardtest.Node) { n.Kill() },
 		"frozen": func(n *forwardtest.Node) { n.Freeze() },
@@ -174,7 +174,7 @@ func TestGetOffsets(t *testing.T) {
 
 // The proxy's own reads take the same path as a client's Consume. They belong to no session, so the positions that they
 // see do not make clients wait.
-func TestTheProxysOwnReads(t *testing.T) {
+func TestInternalReadsBelongToNoSession(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a", "b")
 	c.Lead("a")
 	p := forwardtest.NewProxy(t, c, nil)

@@ -13,38 +13,38 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// askedHold returns the hold that the stream of req needs, or nil if req names no cursor.
-func (svc *Service) askedHold(req *logv1.TopicConsumeRequest) *hold {
+// holdFor returns the hold that the stream of req needs, or nil if req names no cursor.
+func (svc *Service) holdFor(req *logv1.TopicConsumeRequest) *hold {
 	if req.GetCursor() == "" {
 		return nil
 	}
 	return &hold{
 		relay: svc.relay, name: record.Consumer{Topic: req.GetTopic(), Name: req.GetCursor()},
-		done: req.GetDone(), exclusive: req.GetExclusive(), news: make(chan struct{}, 1),
+		doneToken: req.GetDone(), exclusive: req.GetExclusive(), grantChanged: make(chan struct{}, 1),
 	}
 }
 
 // beginAtHold waits until the leader grants t's hold, and moves t to the start offset in the leader's answer. It sets
 // the topic's id in key. When the hold ends, it calls the given cancel function with the reason.
-func (t *tail) beginAtHold(ctx context.Context, end context.CancelCauseFunc, key *hubKey) error {
+func (t *tail) beginAtHold(ctx context.Context, cancel context.CancelCauseFunc, key *hubKey) error {
 	h, principal := t.hold, key.principal
-	if !h.relay.Go(func() { end(h.keep(ctx, principal)) }) {
+	if !h.relay.Go(func() { cancel(h.keep(ctx, principal)) }) {
 		return apierr.Draining{}
 	}
 	if err := h.await(ctx); err != nil {
 		return err
 	}
 	t.cursor, t.skipped = record.Offset(h.start.GetOffset()), h.start.GetSkipped()
-	t.asked = max(t.asked, record.Position(h.start.GetPosition()))
+	t.startPosition = max(t.startPosition, record.Position(h.start.GetPosition()))
 	if key.topic.isNamed() {
 		key.topic.id = h.start.GetTopicId()
 	}
 	return nil
 }
 
-// skip moves a tail with a hold to the topic's lowest offset, if err says that retention has overtaken
+// skipToLowest moves a tail with a hold to the topic's lowest offset, if err says that retention has overtaken
 // it. It returns whether it did.
-func (t *tail) skip(err error) bool {
+func (t *tail) skipToLowest(err error) bool {
 	outside, ok := errors.AsType[apierr.OutOfRange](err)
 	if t.hold == nil || !ok || outside.Lowest <= uint64(t.cursor) {
 		return false
@@ -61,7 +61,7 @@ func (t *tail) deliverWithDone(ctx context.Context, msgs burst.Messages) error {
 	for response := range msgs.All() {
 		if err := t.hold.await(ctx); err != nil {
 			response.Free()
-			return t.endOf(ctx, err)
+			return t.clientError(ctx, err)
 		}
 		m.Data = mem.BufferSlice{response, t.takeDone()}
 		if err := t.send(&m); err != nil {

@@ -21,17 +21,17 @@ import (
 
 // cursorStream is a client's stream of the cursor "c", whose epoch is 7.
 type cursorStream struct {
-	*topicWorld
-	topic string
-	asked nodev1.HoldCursorRequest // the most recent request
-	got   chan *logv1.ConsumeResponse
-	end   chan error
-	leave context.CancelFunc
+	*topicFixture
+	topic       string
+	lastRequest nodev1.HoldCursorRequest // the most recent request
+	responses   chan *logv1.ConsumeResponse
+	end         chan error
+	leave       context.CancelFunc
 }
 
-func (w *topicWorld) follow(topic string, exclusive bool) *cursorStream {
+func (w *topicFixture) follow(topic string, exclusive bool) *cursorStream {
 	ctx, cancel := context.WithCancel(w.ctx)
-	s := &cursorStream{topicWorld: w, topic: topic, got: make(chan *logv1.ConsumeResponse, 100), end: make(chan error, 1), leave: cancel}
+	s := &cursorStream{topicFixture: w, topic: topic, responses: make(chan *logv1.ConsumeResponse, 100), end: make(chan error, 1), leave: cancel}
 	stream, err := w.p.Topics.ConsumeStream(ctx, &logv1.TopicConsumeRequest{Topic: topic, Cursor: "c", Done: "sent", Exclusive: exclusive})
 	require.NoError(w.t, err)
 	go func() {
@@ -41,14 +41,14 @@ func (w *topicWorld) follow(topic string, exclusive bool) *cursorStream {
 				s.end <- err
 				return
 			}
-			s.got <- resp
+			s.responses <- resp
 		}
 	}()
 	return s
 }
 
 func (s *cursorStream) grant(n *forwardtest.Node, offset, skipped uint64) *forwardtest.Call {
-	call := n.Next(&s.asked)
+	call := n.Next(&s.lastRequest)
 	require.NoError(s.t, call.SendMsg(&nodev1.HoldCursorResponse{TopicId: s.TopicID(s.topic), Epoch: 7, Offset: offset, Skipped: skipped}))
 	synctest.Wait()
 	return call
@@ -65,9 +65,9 @@ func (s *cursorStream) expect(skipped uint64, offsets ...int) {
 	s.t.Helper()
 	time.Sleep(15 * time.Second)
 	require.Empty(s.t, s.end)
-	require.Len(s.t, s.got, len(offsets))
+	require.Len(s.t, s.responses, len(offsets))
 	for _, offset := range offsets {
-		resp := <-s.got
+		resp := <-s.responses
 		require.Equal(s.t, fmt.Sprint("v", offset), string(resp.Record.Value))
 		require.Equal(s.t, s.token(offset+1), resp.Done)
 		require.Equal(s.t, skipped, resp.Skipped)
@@ -75,17 +75,17 @@ func (s *cursorStream) expect(skipped uint64, offsets ...int) {
 	}
 }
 
-func TestCursorStreamGoesOnWithoutALeader(t *testing.T) {
+func TestCursorStreamContinuesWithoutALeader(t *testing.T) {
 	for _, topic := range []string{"t", "default"} {
-		withTopics(t, nil, func(t *testing.T, w *topicWorld) {
+		withTopics(t, nil, func(t *testing.T, w *topicFixture) {
 			w.FillTopic(topic, 5)
 			plain, s := w.tail(topic, 5), w.follow(topic, false)
 			s.expect(0)
 			hold := s.grant(w.a, 3, 2)
-			require.Equal(t, "sent", s.asked.Done)
+			require.Equal(t, "sent", s.lastRequest.Done)
 			s.expect(2, 3, 4)
 			require.Equal(t, 105, w.position())
-			require.EqualValues(t, 1, w.a.InFlight(), "the leader has only the hold")
+			require.EqualValues(t, 1, w.a.InFlight(), "the only open call to the leader is the hold")
 
 			w.Lead("")
 			hold.End(forwardtest.ErrCut)
@@ -97,7 +97,7 @@ func TestCursorStreamGoesOnWithoutALeader(t *testing.T) {
 
 			w.Lead("b")
 			s.grant(w.b, 3, 2)
-			require.Equal(t, s.token(3), s.asked.Done)
+			require.Equal(t, s.token(3), s.lastRequest.Done)
 			w.FillTopic(topic, 1)
 			s.expect(0, 6)
 		})
@@ -105,7 +105,7 @@ func TestCursorStreamGoesOnWithoutALeader(t *testing.T) {
 }
 
 func TestExclusiveStreamDeliversOnlyWithItsHold(t *testing.T) {
-	withTopics(t, nil, func(t *testing.T, w *topicWorld) {
+	withTopics(t, nil, func(t *testing.T, w *topicFixture) {
 		w.CreateTopic("t")
 		s := w.follow("t", true)
 		hold := s.grant(w.a, 0, 0)
@@ -118,7 +118,7 @@ func TestExclusiveStreamDeliversOnlyWithItsHold(t *testing.T) {
 			hold.End(err)
 			pauses()
 			hold = s.grant(w.a, 0, 0)
-			require.True(t, s.asked.Exclusive)
+			require.True(t, s.lastRequest.Exclusive)
 			s.expect(0, i)
 		}
 		w.Lead("") // the HoldCursor call looks open, but the proxy may be cut off from the leader
@@ -128,14 +128,14 @@ func TestExclusiveStreamDeliversOnlyWithItsHold(t *testing.T) {
 
 		w.Lead("b") // node a hangs
 		pauses()
-		w.b.Next(&s.asked).End(apierr.CursorMoved{Topic: "t", Cursor: "c"})
+		w.b.Next(&s.lastRequest).End(apierr.CursorMoved{Topic: "t", Cursor: "c"})
 		forwardtest.RequireReason(t, apierr.ReasonCursorMoved, <-s.end)
-		require.Empty(t, s.got)
+		require.Empty(t, s.responses)
 	})
 }
 
 func TestRetentionOvertakesACursorStream(t *testing.T) {
-	withTopics(t, nil, func(t *testing.T, w *topicWorld) {
+	withTopics(t, nil, func(t *testing.T, w *topicFixture) {
 		w.FillTopic("t", 6)
 		w.SetTopicLowest("t", 4)
 		s := w.follow("t", false)
@@ -155,30 +155,30 @@ func TestRetentionOvertakesACursorStream(t *testing.T) {
 	})
 }
 
-func TestEndsOfACursorStream(t *testing.T) {
+func TestCursorStreamEndsWithTheRightError(t *testing.T) {
 	moved, denied, busy := apierr.CursorMoved{Topic: "t", Cursor: "c"}, apierr.PermissionDenied{Why: "no"}, apierr.Overloaded{Why: "full"}
 	for name, tc := range map[string]struct {
 		cause func(*cursorStream)
 		want  error
 	}{
-		"a rewind":          {func(s *cursorStream) { s.grant(s.a, 0, 0).End(moved) }, moved},
-		"a lost right":      {func(s *cursorStream) { s.grant(s.a, 0, 0).End(denied) }, denied},
-		"a deleted topic":   {func(s *cursorStream) { s.grant(s.a, 0, 0); s.DeleteTopic("t"); s.FillTopic("t", 1) }, apierr.TopicNotFound{}},
-		"a limit":           {func(s *cursorStream) { s.a.Next(&s.asked).End(busy) }, busy},
-		"an old leader":     {func(s *cursorStream) { s.a.Next(&s.asked).End(status.Error(codes.Unimplemented, "")) }, relay.NoTopics("a")},
-		"a drain":           {func(s *cursorStream) { s.grant(s.a, 0, 0); s.p.Forwarder.Drain() }, apierr.Draining{}},
-		"a standby's drain": {func(s *cursorStream) { s.a.Next(&s.asked); s.p.Forwarder.Drain() }, apierr.Draining{}},
-		"the client leaves": {func(s *cursorStream) { s.grant(s.a, 0, 0); s.leave() }, status.Error(codes.Canceled, "")},
+		"a rewind":                 {func(s *cursorStream) { s.grant(s.a, 0, 0).End(moved) }, moved},
+		"a revoked permission":     {func(s *cursorStream) { s.grant(s.a, 0, 0).End(denied) }, denied},
+		"a deleted topic":          {func(s *cursorStream) { s.grant(s.a, 0, 0); s.DeleteTopic("t"); s.FillTopic("t", 1) }, apierr.TopicNotFound{}},
+		"an overloaded leader":     {func(s *cursorStream) { s.a.Next(&s.lastRequest).End(busy) }, busy},
+		"a leader without topics":  {func(s *cursorStream) { s.a.Next(&s.lastRequest).End(status.Error(codes.Unimplemented, "")) }, relay.NoTopics("a")},
+		"a drain":                  {func(s *cursorStream) { s.grant(s.a, 0, 0); s.p.Forwarder.Drain() }, apierr.Draining{}},
+		"a drain before the grant": {func(s *cursorStream) { s.a.Next(&s.lastRequest); s.p.Forwarder.Drain() }, apierr.Draining{}},
+		"the client leaves":        {func(s *cursorStream) { s.grant(s.a, 0, 0); s.leave() }, status.Error(codes.Canceled, "")},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withTopics(t, nil, func(t *testing.T, w *topicWorld) {
+			withTopics(t, nil, func(t *testing.T, w *topicFixture) {
 				w.CreateTopic("t")
 				s := w.follow("t", true)
 				tc.cause(s)
 				err := <-s.end
 				require.Equal(t, status.Code(tc.want), status.Code(err), err)
 				require.Equal(t, apierr.ReasonOf(tc.want), apierr.ReasonOf(err))
-				require.Empty(t, s.got)
+				require.Empty(t, s.responses)
 				synctest.Wait()
 				require.Zero(t, w.a.InFlight(), "the hold is released")
 			})
@@ -187,7 +187,7 @@ func TestEndsOfACursorStream(t *testing.T) {
 }
 
 func TestMisplacedCursorFieldsAreRefused(t *testing.T) {
-	withTopics(t, nil, func(t *testing.T, w *topicWorld) {
+	withTopics(t, nil, func(t *testing.T, w *topicFixture) {
 		_, err := w.p.Topics.Consume(w.ctx, &logv1.TopicConsumeRequest{Topic: "other", WaitMs: 1})
 		forwardtest.RequireReason(t, apierr.ReasonInvalid, err)
 		for _, req := range []*logv1.TopicConsumeRequest{

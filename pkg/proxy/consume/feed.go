@@ -33,31 +33,31 @@ const staleAfter = time.Second
 //
 // Its goroutine, feed.run, ends when the last reader leaves or when fetching ends. relay.Relay's Close waits for it.
 type feed struct {
-	hub    *hub
-	asked  record.Position    // the minimum position in its requests until a record has arrived
-	cancel context.CancelFunc // ends run
-	wake   chan struct{}      // capacity 1: signals that the field wanted has become true
+	hub         *hub
+	minPosition record.Position    // the minimum position in its requests until a record has arrived
+	cancel      context.CancelFunc // ends run
+	wake        chan struct{}      // capacity 1: signals that the field wanted has become true
 
 	// The rest is guarded by hub.mu.
 
-	ring    []*chunk                // consecutive, up to next
-	next    record.Offset           // the offset that comes next
-	bytes   int64                   // of ring
-	readers int                     // the number of tails that read this feed
-	spans   map[trace.Span]struct{} // of the readers that have one
-	wanted  bool                    // a reader has the last chunk, or waits for another
-	parked  time.Time               // when the fetch began to wait for a reader to want more; zero: not waiting
-	changed wait.Signal             // fired when the readers that have caught up should check again
-	err     error                   // why fetching ended; readers get it once they have caught up
-	carried record.Position         // the minimum position in the request that ended with err
+	ring            []*chunk                // consecutive, up to next
+	next            record.Offset           // the offset that comes next
+	bytes           int64                   // of ring
+	readers         int                     // the number of tails that read this feed
+	spans           map[trace.Span]struct{} // of the readers that have one
+	wanted          bool                    // a reader has the last chunk, or waits for another
+	waitingSince    time.Time               // when the fetch began to wait for a reader to want more; zero: not waiting
+	changed         wait.Signal             // fired when the readers that have caught up should check again
+	err             error                   // why fetching ended; readers get it once they have caught up
+	lastMinPosition record.Position         // the minimum position in the request that ended with err
 }
 
-// start returns a new feed that begins at t's cursor. mu is held.
-func (h *hub) start(t *tail) (*feed, error) {
+// startFeed returns a new feed that begins at t's cursor. mu is held.
+func (h *hub) startFeed(t *tail) (*feed, error) {
 	ctx, cancel := context.WithCancel(relay.ForPrincipal(context.Background(), h.key.principal))
-	g := &feed{hub: h, asked: t.need(), cancel: cancel, wake: make(chan struct{}, 1), next: t.cursor}
-	at := t.cursor
-	if !h.fan.svc.relay.Go(func() { g.run(ctx, at) }) {
+	g := &feed{hub: h, minPosition: t.minPosition(), cancel: cancel, wake: make(chan struct{}, 1), next: t.cursor}
+	offset := t.cursor
+	if !h.fan.svc.relay.Go(func() { g.run(ctx, offset) }) {
 		cancel()
 		return nil, apierr.Draining{}
 	}
@@ -66,15 +66,15 @@ func (h *hub) start(t *tail) (*feed, error) {
 }
 
 // run fetches records, starting at the given offset, and ends the feed when fetching ends.
-func (g *feed) run(ctx context.Context, at record.Offset) {
+func (g *feed) run(ctx context.Context, offset record.Offset) {
 	defer g.cancel()
-	p := &fetch{feed: g, at: at, carried: g.asked}
+	p := &fetch{feed: g, nextOffset: offset, lastMinPosition: g.minPosition}
 	err := p.run(ctx)
-	g.end(err, p.carried)
+	g.end(err, p.lastMinPosition)
 }
 
-// low returns the oldest offset in the ring.
-func (g *feed) low() record.Offset {
+// lowest returns the oldest offset in the ring.
+func (g *feed) lowest() record.Offset {
 	if len(g.ring) == 0 {
 		return g.next
 	}
@@ -85,7 +85,7 @@ func (g *feed) low() record.Offset {
 // learn that the topic was deleted or the permission withdrawn. So once it has waited for staleAfter, a new tail must
 // get its first record from another feed.
 func (g *feed) canServe(t *tail) bool {
-	return g.low() <= t.cursor && t.cursor <= g.next && (t.started || g.parked.IsZero() || time.Since(g.parked) < staleAfter)
+	return g.lowest() <= t.cursor && t.cursor <= g.next && (t.started || g.waitingSince.IsZero() || time.Since(g.waitingSince) < staleAfter)
 }
 
 // isAheadOf returns whether a tail that can read both feeds should read g rather than o.
@@ -99,13 +99,13 @@ func (g *feed) chunkAt(cursor record.Offset) *chunk {
 	if g.ring[i].first > cursor {
 		i = sort.Search(i, func(i int) bool { return g.ring[i].end() > cursor })
 	} else {
-		g.want()
+		g.requestMore()
 	}
 	return g.ring[i]
 }
 
-// want asks the fetch for one more chunk.
-func (g *feed) want() {
+// requestMore asks the fetch for one more chunk.
+func (g *feed) requestMore() {
 	if g.wanted {
 		return
 	}
@@ -113,8 +113,8 @@ func (g *feed) want() {
 	wait.Wake(g.wake)
 }
 
-// drop empties the ring. Readers that have not caught up must then move to another feed.
-func (g *feed) drop() {
+// clearRing empties the ring. Readers that have not caught up must then move to another feed.
+func (g *feed) clearRing() {
 	g.hub.fan.bytes.Add(-g.bytes)
 	for _, c := range g.ring {
 		c.release()
@@ -122,12 +122,12 @@ func (g *feed) drop() {
 	g.ring, g.bytes = nil, 0
 }
 
-// shed empties the ring of an idle feed if all rings together are above their bound.
-func (g *feed) shed() {
+// clearIfOverLimit empties the ring of an idle feed if all rings together are above their bound.
+func (g *feed) clearIfOverLimit() {
 	if fan := g.hub.fan; fan.bytes.Load() > fan.svc.cfg.ShareBytes {
 		g.hub.mu.Lock()
 		defer g.hub.mu.Unlock()
-		g.drop()
+		g.clearRing()
 	}
 }
 
@@ -142,28 +142,28 @@ func (g *feed) publish(c *chunk) {
 	g.ring = append(g.ring, c)
 	g.next, g.wanted = c.end(), false
 	g.bytes += c.size
-	all := g.hub.fan.bytes.Add(c.size)
-	most := g.hub.fan.svc.cfg.ShareBytes
-	for len(g.ring) > 2 && g.bytes-g.ring[0].size >= minFeedBytes && (g.bytes > feedBytes || all > most) {
+	total := g.hub.fan.bytes.Add(c.size)
+	limit := g.hub.fan.svc.cfg.ShareBytes
+	for len(g.ring) > 2 && g.bytes-g.ring[0].size >= minFeedBytes && (g.bytes > feedBytes || total > limit) {
 		old := g.ring[0]
 		g.ring[0] = nil
 		g.ring = g.ring[1:]
 		g.bytes -= old.size
-		all = g.hub.fan.bytes.Add(-old.size)
+		total = g.hub.fan.bytes.Add(-old.size)
 		old.release()
 	}
 	g.changed.Fire()
 }
 
-// demand waits until a reader wants another chunk.
-func (g *feed) demand(ctx context.Context) error {
+// awaitDemand waits until a reader wants another chunk.
+func (g *feed) awaitDemand(ctx context.Context) error {
 	for {
 		g.hub.mu.Lock()
 		wanted := g.wanted
 		if wanted {
-			g.parked = time.Time{}
-		} else if g.parked.IsZero() {
-			g.parked = time.Now()
+			g.waitingSince = time.Time{}
+		} else if g.waitingSince.IsZero() {
+			g.waitingSince = time.Now()
 		}
 		g.hub.mu.Unlock()
 		if wanted {
@@ -178,16 +178,16 @@ func (g *feed) demand(ctx context.Context) error {
 }
 
 // end stops the feed. Readers that have caught up receive err.
-func (g *feed) end(err error, carried record.Position) {
+func (g *feed) end(err error, lastMinPosition record.Position) {
 	g.hub.mu.Lock()
 	defer g.hub.mu.Unlock()
-	g.err, g.carried = err, carried
+	g.err, g.lastMinPosition = err, lastMinPosition
 	g.hub.remove(g)
 	switch status.Code(err) {
 	case codes.PermissionDenied, codes.Unauthenticated, codes.NotFound:
 		// The principal may no longer see what has been fetched, or the topic is deleted.
 		// Readers that are behind start their own fetch, which the node refuses.
-		g.drop()
+		g.clearRing()
 	}
 	g.changed.Fire()
 }

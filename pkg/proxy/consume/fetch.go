@@ -26,10 +26,10 @@ var (
 // error it resumes at that offset on another node. Only the feed's goroutine uses it.
 type fetch struct {
 	*feed
-	at      record.Offset   // the offset that comes next
-	carried record.Position // the minimum position in the latest request
-	by      string          // the node that is fetched from
-	home    home
+	nextOffset      record.Offset   // the offset that comes next
+	lastMinPosition record.Position // the minimum position in the latest request
+	servedBy        string          // the node that is fetched from
+	home            homeNode
 }
 
 // run fetches until ctx ends or an error is final, and returns the error for the clients.
@@ -41,7 +41,7 @@ func (p *fetch) run(ctx context.Context) error {
 		up, isLeader, err := r.next()
 		if err != nil {
 			if err := r.backOff(ctx); err != nil {
-				return endOf(ctx, err)
+				return clientError(ctx, err)
 			}
 			continue
 		}
@@ -49,50 +49,50 @@ func (p *fetch) run(ctx context.Context) error {
 			svc.metrics.resumes.Inc()
 		}
 		opened = true
-		before := p.at
-		err = p.follow(ctx, r, up)
-		if p.at != before {
-			r.skip, r.leaderOnly, r.rounds = r.skip[:0], false, 0
+		before := p.nextOffset
+		err = p.fetchFrom(ctx, r, up)
+		if p.nextOffset != before {
+			r.tried, r.leaderOnly, r.rounds = r.tried[:0], false, 0
 		}
-		var failed apierr.ResumeFailed
+		var resumeErr apierr.ResumeFailed
 		switch {
 		case ctx.Err() != nil:
-			return endOf(ctx, context.Cause(ctx))
-		case errors.As(err, &failed):
+			return clientError(ctx, context.Cause(ctx))
+		case errors.As(err, &resumeErr):
 			svc.metrics.badResumes.Inc()
-			log.Error("consume streams end: the node did not continue at the cursor", "topic", name, "node", up.ID(), "offset", p.at, "err", err)
-			return failed
+			log.Error("consume streams end: the node did not continue at the cursor", "topic", name, "node", up.ID(), "offset", p.nextOffset, "err", err)
+			return resumeErr
 		case errors.Is(err, errStalled):
 			svc.metrics.stalls.Inc()
-		case errors.Is(err, errResettle):
-			log.Debug("the proxy spreads consume streams over the followers again", "from", up.ID(), "to", r.chosen.ID(), "offset", p.at)
+		case errors.Is(err, errRebalance):
+			log.Debug("the proxy spreads consume streams over the followers again", "from", up.ID(), "to", r.chosen.ID(), "offset", p.nextOffset)
 			continue
 		}
-		log.Debug("the proxy moves consume streams to another node", "topic", name, "node", up.ID(), "offset", p.at, "err", err)
-		if refusal := r.moveOn(up, isLeader, err); refusal != nil {
+		log.Debug("the proxy moves consume streams to another node", "topic", name, "node", up.ID(), "offset", p.nextOffset, "err", err)
+		if refusal := r.prepareRetry(up, isLeader, err); refusal != nil {
 			return refusal
 		}
 		r.reload()
 	}
 }
 
-// follow fetches from one node until the stream fails or should move to another node, and returns the reason.
-func (p *fetch) follow(ctx context.Context, r *reader, up route.Upstream) (err error) {
+// fetchFrom fetches from one node until the stream fails or should move to another node, and returns the reason.
+func (p *fetch) fetchFrom(ctx context.Context, r *reader, up route.Upstream) (err error) {
 	svc := p.hub.fan.svc
-	ctx, end := p.segment(ctx, up.ID())
+	ctx, end := p.startSpan(ctx, up.ID())
 	defer func() { end(err) }()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	release := up.Acquire()
 	defer release()
-	p.by = up.ID()
-	every, done := svc.pacer.begin(r, up, func() { cancel(errClosed) })
+	p.servedBy = up.ID()
+	interval, done := svc.pacer.begin(r, up, func() { cancel(errClosed) })
 	defer done()
-	patience := svc.cfg.StallTimeout + 2*(every-heartbeat)
-	stall := startSilenceTimer(up, patience, longestTransfer, func() { cancel(errStalled) })
+	stallTimeout := svc.cfg.StallTimeout + 2*(interval-heartbeat)
+	stall := startSilenceTimer(up, stallTimeout, maxTransferTime, func() { cancel(errStalled) })
 	defer stall.stop()
 
-	failed := func(err error) error {
+	causeOf := func(err error) error {
 		if cause := context.Cause(ctx); errors.Is(cause, errStalled) || errors.Is(cause, errClosed) {
 			return cause
 		}
@@ -103,10 +103,10 @@ func (p *fetch) follow(ctx context.Context, r *reader, up route.Upstream) (err e
 	}
 	cs, err := up.Conn().NewStream(svc.relay.ForCluster(ctx), &fetchDesc, r.topic.methods().stream, relay.NodeCodec())
 	if err != nil {
-		return failed(err)
+		return causeOf(err)
 	}
-	req := r.topic.request(p.at, p.carried, waitForPosition)
-	req.MaxBytes, req.HeartbeatMs = uint32(svc.cfg.FetchBytes), uint32(every.Milliseconds())
+	req := r.topic.request(p.nextOffset, p.lastMinPosition, waitForPosition)
+	req.MaxBytes, req.HeartbeatMs = uint32(svc.cfg.FetchBytes), uint32(interval.Milliseconds())
 	// The first receive returns the reason of a failed send.
 	if err := cs.SendMsg(req); err == nil {
 		_ = cs.CloseSend()
@@ -115,25 +115,26 @@ func (p *fetch) follow(ctx context.Context, r *reader, up route.Upstream) (err e
 	defer func() { m.Free() }()
 	for first := true; ; {
 		if stall.restart(); context.Cause(ctx) != nil {
-			return failed(context.Cause(ctx))
+			return causeOf(context.Cause(ctx))
 		}
 		if err := cs.RecvMsg(&m); err != nil {
-			return failed(err)
+			return causeOf(err)
 		}
 		if r.shouldLeave(up) { // whether the node sent records or a heartbeat
 			return errClosed
 		}
-		if r.chosen = p.home.elsewhere(r, up); r.chosen != nil {
-			return errResettle
+		if r.chosen = p.home.moveTarget(r, up); r.chosen != nil {
+			return errRebalance
 		}
-		// The fetch does not receive while it waits for slow readers, so that time must not count as a stall of the node.
+		// The fetch does not receive while it waits for slow readers, so that time must not count as a stall of the
+		// node.
 		stall.stop()
-		before := p.at
+		before := p.nextOffset
 		err := record.EachBatch(m.Bytes(), func(b record.Batch) error {
 			if first {
 				up.Answered() // heartbeats alone do not count as an answer
 			}
-			err := p.take(ctx, b, first)
+			err := p.publishBatch(ctx, b, first)
 			first = false
 			return err
 		})
@@ -141,46 +142,46 @@ func (p *fetch) follow(ctx context.Context, r *reader, up route.Upstream) (err e
 			return err
 		}
 		m.Free()
-		if p.at == before {
-			p.shed()
+		if p.nextOffset == before {
+			p.clearIfOverLimit()
 		}
-		if err := p.demand(ctx); err != nil {
+		if err := p.awaitDemand(ctx); err != nil {
 			return err
 		}
 	}
 }
 
-// take publishes the records of b, which must continue at the cursor. The first batch of a
+// publishBatch publishes the records of b, which must continue at the cursor. The first batch of a
 // stream may begin before the cursor, since nodes send whole batches. Every other batch begins
 // exactly there.
-func (p *fetch) take(ctx context.Context, b record.Batch, first bool) error {
-	if !b.Has(p.at) || !first && b.First != p.at {
-		return fmt.Errorf("%w: got a batch [%d, %d)", apierr.ResumeFailed{Offset: uint64(p.at)}, b.First, b.Next())
+func (p *fetch) publishBatch(ctx context.Context, b record.Batch, first bool) error {
+	if !b.Has(p.nextOffset) || !first && b.First != p.nextOffset {
+		return fmt.Errorf("%w: got a batch [%d, %d)", apierr.ResumeFailed{Offset: uint64(p.nextOffset)}, b.First, b.Next())
 	}
 	end := b.Next()
 	rest := b.Records
-	for at := b.First; at < p.at; at++ {
+	for at := b.First; at < p.nextOffset; at++ {
 		var err error
 		if _, rest, err = record.Cut(rest); err != nil {
-			return fmt.Errorf("%w: %w", apierr.ResumeFailed{Offset: uint64(p.at)}, record.ErrFetched)
+			return fmt.Errorf("%w: %w", apierr.ResumeFailed{Offset: uint64(p.nextOffset)}, record.ErrFetched)
 		}
 	}
-	for p.at < end {
-		if err := p.demand(ctx); err != nil {
+	for p.nextOffset < end {
+		if err := p.awaitDemand(ctx); err != nil {
 			return err
 		}
-		c, after, err := nextChunk(rest, p.at, end)
+		c, after, err := nextChunk(rest, p.nextOffset, end)
 		if err != nil {
-			return fmt.Errorf("%w: %w", apierr.ResumeFailed{Offset: uint64(p.at)}, err)
+			return fmt.Errorf("%w: %w", apierr.ResumeFailed{Offset: uint64(p.nextOffset)}, err)
 		}
 		rest = after
-		c.by, c.shown = p.by, b.PositionOf(c.end())
+		c.servedBy, c.endPosition = p.servedBy, b.PositionOf(c.end())
 		p.publish(c)
-		p.at = c.end()
-		p.carried = c.shown // a node has delivered these records, so the position exists
+		p.nextOffset = c.end()
+		p.lastMinPosition = c.endPosition // a node has delivered these records, so the position exists
 	}
 	if len(rest) != 0 {
-		return fmt.Errorf("%w: %d bytes follow the last record", apierr.ResumeFailed{Offset: uint64(p.at)}, len(rest))
+		return fmt.Errorf("%w: %d bytes follow the last record", apierr.ResumeFailed{Offset: uint64(p.nextOffset)}, len(rest))
 	}
 	return nil
 }

@@ -21,25 +21,25 @@ import (
 type hold struct {
 	relay     *relay.Relay
 	name      record.Consumer
-	done      string // the done token, as the client sent it
+	doneToken string // the done token, as the client sent it
 	exclusive bool
 
-	start   *nodev1.HoldCursorResponse // the first answer; set before the first grant
-	granted atomic.Pointer[grant]      // the newest
-	news    chan struct{}              // capacity 1: granted has changed
+	start        *nodev1.HoldCursorResponse // the first answer; set before the first grant
+	granted      atomic.Pointer[grant]      // the newest
+	grantChanged chan struct{}              // capacity 1: granted has changed
 }
 
 // grant is an open HoldCursor stream that a leader has answered.
 type grant struct {
-	node string
-	open context.Context //nolint:containedctx // ends with the call
+	node    string
+	callCtx context.Context //nolint:containedctx // ends with the call
 }
 
 // keep blocks until ctx ends or a leader refuses the hold, and returns the error for the client.
 func (h *hold) keep(ctx context.Context, principal string) error {
-	call := leader.Call{Relay: h.relay, By: new(string), Patient: true}
+	call := leader.Call{Relay: h.relay, ServedBy: new(string), NoHoldTimeout: true}
 	return call.Repeat(ctx, principal, func(ctx context.Context, conn grpc.ClientConnInterface) error {
-		err := h.keepAt(ctx, *call.By, conn)
+		err := h.keepAt(ctx, *call.ServedBy, conn)
 		busy := h.start != nil && apierr.ReasonOf(err) == apierr.ReasonOverloaded
 		if busy || !isAnswer(err) && status.Code(err) != codes.Unavailable { // a node may close its streams at will
 			return leader.ErrAgain
@@ -50,7 +50,7 @@ func (h *hold) keep(ctx context.Context, principal string) error {
 
 // keepAt asks one leader for the hold, blocks while that leader's stream is open, and returns the error that ends it.
 func (h *hold) keepAt(ctx context.Context, node string, conn grpc.ClientConnInterface) error {
-	req := &nodev1.HoldCursorRequest{Topic: h.name.Topic, Cursor: h.name.Name, Done: h.done, Exclusive: h.exclusive}
+	req := &nodev1.HoldCursorRequest{Topic: h.name.Topic, Cursor: h.name.Name, Done: h.doneToken, Exclusive: h.exclusive}
 	if h.start != nil {
 		at := h.mark(record.Offset(h.start.GetOffset())) // only the mark's epoch matters: the tail tracks its own offset
 		req.Done = at.Token()
@@ -68,7 +68,7 @@ func (h *hold) keepAt(ctx context.Context, node string, conn grpc.ClientConnInte
 			h.start = resp
 		}
 		h.granted.Store(&grant{node, ctx})
-		wait.Wake(h.news)
+		wait.Wake(h.grantChanged)
 	}
 }
 
@@ -82,11 +82,11 @@ func (h *hold) mark(next record.Offset) record.Mark {
 func (h *hold) await(ctx context.Context) error {
 	for ctx.Err() == nil {
 		g, table := h.granted.Load(), h.relay.Tables.Load()
-		if g != nil && (!h.exclusive || g.open.Err() == nil && table.Leader != nil && table.Leader.ID() == g.node) {
+		if g != nil && (!h.exclusive || g.callCtx.Err() == nil && table.Leader != nil && table.Leader.ID() == g.node) {
 			return nil
 		}
 		select {
-		case <-h.news:
+		case <-h.grantChanged:
 		case <-table.Superseded():
 		case <-ctx.Done():
 		}

@@ -21,7 +21,7 @@ type fanout struct {
 	bytes atomic.Int64 // of the chunks in all rings
 
 	mu   sync.Mutex
-	hubs map[hubKey]*hub // guarded by mu; those with tails
+	hubs map[hubKey]*hub // guarded by mu; only hubs that have tails
 }
 
 func newFanout(svc *Service) *fanout { return &fanout{svc: svc, hubs: make(map[hubKey]*hub)} }
@@ -32,7 +32,7 @@ func (o *fanout) enter(key hubKey) *hub {
 	defer o.mu.Unlock()
 	h := o.hubs[key]
 	if h == nil {
-		h = &hub{fan: o, key: key, turn: make(chan struct{}, 1)}
+		h = &hub{fan: o, key: key, lookupLock: make(chan struct{}, 1)}
 		o.hubs[key] = h
 	}
 	h.tails++
@@ -74,10 +74,10 @@ func (o *fanout) stats() (s fanoutStats) {
 // and has at least as many readers. So tails at the same offset end up on one feed, and no tail waits for a
 // slower one.
 type hub struct {
-	fan   *fanout
-	key   hubKey
-	tails int           // guarded by fan.mu
-	turn  chan struct{} // full while a tail asks for the id of the topic
+	fan        *fanout
+	key        hubKey
+	tails      int           // guarded by fan.mu
+	lookupLock chan struct{} // full while a tail asks for the id of the topic
 
 	mu    sync.Mutex
 	feeds []*feed // the feeds that have readers and have not ended; guarded by mu
@@ -86,21 +86,21 @@ type hub struct {
 // next waits for the chunk at t's cursor. The caller releases it.
 func (h *hub) next(ctx context.Context, t *tail) (*chunk, error) {
 	for {
-		c, news, err := h.look(t)
+		c, changed, err := h.tryNext(t)
 		if c != nil || err != nil {
 			return c, err
 		}
 		select {
-		case <-news:
+		case <-changed:
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
 		}
 	}
 }
 
-// look returns the chunk at t's cursor. If there is none yet, it returns a channel that is
+// tryNext returns the chunk at t's cursor. If there is none yet, it returns a channel that is
 // closed when there may be one.
-func (h *hub) look(t *tail) (c *chunk, news <-chan struct{}, err error) {
+func (h *hub) tryNext(t *tail) (c *chunk, changed <-chan struct{}, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for {
@@ -112,33 +112,33 @@ func (h *hub) look(t *tail) (c *chunk, news <-chan struct{}, err error) {
 			continue
 		}
 		switch {
-		case t.cursor < g.low():
+		case t.cursor < g.lowest():
 			h.leave(t)
 			h.fan.svc.metrics.fallsBehind.Inc()
 		case t.cursor < g.next:
 			c := g.chunkAt(t.cursor)
 			c.hold()
 			if h.key.topic.isNamed() && g.readers == 1 && len(h.feeds) == 1 && c.end() == g.next {
-				g.drop() // no other tail could read the ring, and there may be thousands of topics
+				g.clearRing() // no other tail could read the ring, and there may be thousands of topics
 			}
 			return c, nil, nil
 		case g.err != nil:
-			err, carried := g.err, g.carried
+			err, minPosition := g.err, g.lastMinPosition
 			h.leave(t)
 			// A node's error about offsets is valid only for the minimum position in the request. It may be out of date
 			// for a tail that joined later.
-			t.doubts = t.doubts || isBeyondEnd(err)
-			if carried == t.need() && (t.started || t.own) || !isAboutOffsets(err) {
+			t.sawBeyondEnd = t.sawBeyondEnd || isBeyondEnd(err)
+			if minPosition == t.minPosition() && (t.started || t.ownsFeed) || !isAboutOffsets(err) {
 				return nil, nil, err
 			}
-			t.alone = true
+			t.needsOwnFeed = true
 		default:
-			if o := h.better(g, t); o != nil {
+			if o := h.betterFeed(g, t); o != nil {
 				h.leave(t)
 				h.join(t, o)
 				continue
 			}
-			g.want()
+			g.requestMore()
 			return nil, g.changed.Next(), nil
 		}
 	}
@@ -147,7 +147,7 @@ func (h *hub) look(t *tail) (c *chunk, news <-chan struct{}, err error) {
 // attach makes t a reader of the most advanced feed that covers its offset, or of a new one. mu is held.
 func (h *hub) attach(t *tail) error {
 	var best *feed
-	if !t.alone {
+	if !t.needsOwnFeed {
 		for _, g := range h.feeds {
 			if g.canServe(t) && (best == nil || g.isAheadOf(best)) {
 				best = g
@@ -155,22 +155,22 @@ func (h *hub) attach(t *tail) error {
 		}
 	}
 	if best == nil {
-		g, err := h.start(t)
+		g, err := h.startFeed(t)
 		if err != nil {
 			return err
 		}
 		h.join(t, g)
-		t.own = true
+		t.ownsFeed = true
 		return nil
 	}
 	h.join(t, best)
 	return nil
 }
 
-// better returns a feed that t, which has read all of g, should move to, or nil. If two feeds are at the same
+// betterFeed returns a feed that t, which has read all of g, should move to, or nil. If two feeds are at the same
 // offset, readers move to the one with more readers. mu is held.
-func (h *hub) better(g *feed, t *tail) (best *feed) {
-	if t.alone {
+func (h *hub) betterFeed(g *feed, t *tail) (best *feed) {
+	if t.needsOwnFeed {
 		return nil
 	}
 	for _, o := range h.feeds {
@@ -187,7 +187,7 @@ func (h *hub) better(g *feed, t *tail) (best *feed) {
 
 // join makes t a reader of g. mu is held.
 func (h *hub) join(t *tail, g *feed) {
-	t.feed, t.own = g, false
+	t.feed, t.ownsFeed = g, false
 	g.readers++
 	if t.span != nil {
 		if g.spans == nil {
@@ -204,7 +204,7 @@ func (h *hub) leave(t *tail) {
 	delete(g.spans, t.span)
 	if g.readers--; g.readers == 0 {
 		h.remove(g)
-		g.drop()
+		g.clearRing()
 		g.cancel()
 	}
 }

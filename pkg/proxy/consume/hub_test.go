@@ -29,7 +29,7 @@ func TestTailsShareOneFetch(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a", "b", "c")
 	c.Lead("a")
 	c.Fill(20)
-	p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Consume.StallTimeout = unhurried })
+	p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Consume.StallTimeout = longStallTimeout })
 	ctx, cancel := context.WithCancel(forwardtest.Context(t, 60*time.Second))
 	defer cancel()
 	const tails = 500
@@ -42,8 +42,8 @@ func TestTailsShareOneFetch(t *testing.T) {
 	for _, s := range streams {
 		forwardtest.Expect(t, s, 20, 50)
 	}
-	asked, now := fetched(c)
-	require.Equal(t, []int{1, 1}, []int{asked, now})
+	started, open := countFetches(c)
+	require.Equal(t, []int{1, 1}, []int{started, open})
 	require.EqualValues(t, tails, p.Metric("tails"))
 	require.EqualValues(t, 1, p.Metric("tail_fetches"))
 	require.Zero(t, p.Metric("tail_falls_behind_total"))
@@ -51,27 +51,27 @@ func TestTailsShareOneFetch(t *testing.T) {
 
 	// A tail that comes later, a little behind, reads the records that the ring still has.
 	forwardtest.Expect(t, tailFrom(t, p, ctx, 30), 30, 40)
-	asked, _ = fetched(c)
-	require.Equal(t, 1, asked)
+	started, _ = countFetches(c)
+	require.Equal(t, 1, started)
 
 	cancel()
 	for _, s := range streams {
 		_, err := s.Recv()
 		require.Equal(t, codes.Canceled, status.Code(err))
 	}
-	untilOpen(t, c, 0)
+	awaitOpenFetches(t, c, 0)
 	for _, metric := range []string{"tails", "tails_sharing", "tail_fetches", "tail_ring_bytes"} {
 		p.AwaitMetric(t, metric, 0)
 	}
 }
 
 // A fetch belongs to one principal and one routing key.
-func TestTailsOfOthersAreApart(t *testing.T) {
+func TestFetchesAreSeparatePerPrincipalAndRoutingKey(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a", "b")
 	c.Lead("a")
 	c.Fill(5)
 	p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) {
-		cfg.Consume.StallTimeout = unhurried
+		cfg.Consume.StallTimeout = longStallTimeout
 		cfg.Relay.Principal = func(ctx context.Context) (string, error) {
 			return metadata.ValueFromIncomingContext(ctx, "test-principal")[0], nil
 		}
@@ -81,8 +81,8 @@ func TestTailsOfOthersAreApart(t *testing.T) {
 			forwardtest.Expect(t, tailFrom(t, p, forwardtest.Context(t, 20*time.Second, md...), 0), 0, 5)
 		}
 	}
-	asked, now := fetched(c)
-	require.Equal(t, []int{3, 3}, []int{asked, now})
+	started, open := countFetches(c)
+	require.Equal(t, []int{3, 3}, []int{started, open})
 	var principals []string
 	for _, n := range c.Nodes {
 		for _, md := range n.Metadata {
@@ -93,29 +93,29 @@ func TestTailsOfOthersAreApart(t *testing.T) {
 }
 
 // Tails at different offsets have different fetches. They share one as soon as they reach the same offset.
-func TestTailsMeet(t *testing.T) {
+func TestTailsMergeAtTheSameOffset(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a", "b")
 	c.Lead("a")
 	c.Fill(20)
-	p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Consume.StallTimeout = unhurried })
+	p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Consume.StallTimeout = longStallTimeout })
 	ctx := forwardtest.Context(t, 60*time.Second)
 	// One tail is at the end. Another starts at the beginning, and joins its fetch.
 	x := tailFrom(t, p, ctx, 20)
-	require.Eventually(t, func() bool { asked, _ := fetched(c); return asked == 1 }, 20*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { started, _ := countFetches(c); return started == 1 }, 20*time.Second, time.Millisecond)
 	y := tailFrom(t, p, ctx, 0)
 	forwardtest.Expect(t, y, 0, 20)
 	p.AwaitMetric(t, "tails_sharing", 2)
 	p.AwaitMetric(t, "tail_fetches", 1)
-	asked, _ := fetched(c)
-	require.Equal(t, 2, asked)
+	started, _ := countFetches(c)
+	require.Equal(t, 2, started)
 	c.Fill(10)
 	forwardtest.Expect(t, x, 20, 10)
 	forwardtest.Expect(t, y, 20, 10)
-	asked, _ = fetched(c)
-	require.Equal(t, 2, asked, "neither asked again")
+	started, _ = countFetches(c)
+	require.Equal(t, 2, started, "neither tail started another fetch")
 
 	// Of two groups at the same offset, the smaller one, which is waiting, joins the larger.
-	q := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Consume.StallTimeout = unhurried })
+	q := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Consume.StallTimeout = longStallTimeout })
 	b := c.Nodes["b"]
 	x = tailFrom(t, q, ctx, 30)
 	q.AwaitMetric(t, "tail_fetches", 1)
@@ -136,39 +136,39 @@ func TestTailsMeet(t *testing.T) {
 // A tail that does not read falls behind, delays no other tail and holds little memory. When it
 // reads again it gets every record, by a fetch of its own, and shares one again at the end.
 // (../DESIGN.md X30, X32)
-func TestSlowTailGoesOnAlone(t *testing.T) {
+func TestSlowTailGetsItsOwnFetch(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")
 		c.Lead("a")
 		const size, share = 20 << 10, 400 << 10
 		p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Consume.ShareBytes = share })
 		ctx := forwardtest.Context(t, 60*time.Second)
-		deaf := tailFrom(t, narrow(p), ctx, 0)
-		var quick []stream
+		stalled := tailFrom(t, withSmallWindow(p), ctx, 0)
+		var fast []stream
 		for range 5 {
-			quick = append(quick, tailFrom(t, p, ctx, 0))
+			fast = append(fast, tailFrom(t, p, ctx, 0))
 		}
 		p.AwaitMetric(t, "tails_sharing", 6)
 		const rounds, n = 50, 5 // a round fits into the ring
 		for round := range rounds {
 			c.FillBig(n, size)
-			for _, s := range quick {
+			for _, s := range fast {
 				expectBig(t, s, round*n, n, size)
 			}
 			synctest.Wait() // the proxy has sent all that it can to the tail that does not read
 			require.LessOrEqual(t, p.Metric("tail_ring_bytes"), float64(share+64<<10+2*size))
 		}
 		require.Greater(t, rounds*n*size, 10*share)
-		_, now := fetched(c)
-		require.Equal(t, 1, now)
-		expectBig(t, deaf, 0, rounds*n, size)
+		_, open := countFetches(c)
+		require.Equal(t, 1, open)
+		expectBig(t, stalled, 0, rounds*n, size)
 		require.EqualValues(t, 1, p.Metric("tail_falls_behind_total"))
 		p.AwaitMetric(t, "tails_sharing", 6)
-		untilOpen(t, c, 1)
-		asked, _ := fetched(c)
-		require.Equal(t, 2, asked, "it fetched for itself once, and shares again")
+		awaitOpenFetches(t, c, 1)
+		started, _ := countFetches(c)
+		require.Equal(t, 2, started, "the slow tail started exactly one fetch of its own")
 		c.FillBig(1, size)
-		for _, s := range append(quick, deaf) {
+		for _, s := range append(fast, stalled) {
 			expectBig(t, s, rounds*n, 1, size)
 		}
 	})
@@ -176,7 +176,7 @@ func TestSlowTailGoesOnAlone(t *testing.T) {
 
 // Each tail that does not read holds a bounded number of bytes, since no fetch runs ahead of
 // its readers.
-func TestDeafTailsAskForNothing(t *testing.T) {
+func TestStalledTailsPauseTheirFetch(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")
 		c.Lead("a")
@@ -186,9 +186,9 @@ func TestDeafTailsAskForNothing(t *testing.T) {
 		sent := make(chan struct{}, 1000) // room for every batch there is
 		a := c.Nodes["a"]
 		a.Set(func() { a.OnBatch = func(b *nodev1.Batch) *nodev1.Batch { sent <- struct{}{}; return b } })
-		var deaf []stream
+		var stalled []stream
 		for range 5 {
-			deaf = append(deaf, tailFrom(t, narrow(p), forwardtest.Context(t, 60*time.Second), 0))
+			stalled = append(stalled, tailFrom(t, withSmallWindow(p), forwardtest.Context(t, 60*time.Second), 0))
 		}
 		p.AwaitMetric(t, "tails_sharing", 5)
 		time.Sleep(5 * time.Second) // long enough to notice a fetch that runs ahead of its readers
@@ -196,7 +196,7 @@ func TestDeafTailsAskForNothing(t *testing.T) {
 		// fit into the flow-control windows.
 		require.Less(t, len(sent), 20)
 		require.Less(t, p.Metric("tail_ring_bytes"), float64(5<<20))
-		for _, s := range deaf {
+		for _, s := range stalled {
 			expectBig(t, s, 0, 20, size)
 		}
 	})
@@ -204,14 +204,14 @@ func TestDeafTailsAskForNothing(t *testing.T) {
 
 // A fetch that waits for its readers does not notice that the right to read was revoked. So a new tail does not join
 // it, but asks a node.
-func TestANewTailAvoidsAParkedFeed(t *testing.T) {
+func TestANewTailAvoidsAStaleFeed(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")
 		c.Lead("a")
 		const size = 100 << 10
 		c.FillBig(210, size)
 		p := forwardtest.NewProxy(t, c, nil)
-		tailFrom(t, narrow(p), forwardtest.Context(t, time.Minute), 0)
+		tailFrom(t, withSmallWindow(p), forwardtest.Context(t, time.Minute), 0)
 		time.Sleep(2 * time.Second)
 		var fetchedAgain atomic.Bool
 		a := c.Nodes["a"]
@@ -232,7 +232,7 @@ func TestSharedFetchResumes(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a", "b", "c")
 	c.Lead("a")
 	c.Fill(10)
-	p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Consume.StallTimeout = unhurried })
+	p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Consume.StallTimeout = longStallTimeout })
 	var streams []stream
 	for range 20 {
 		s := tailFrom(t, p, forwardtest.Context(t, 60*time.Second), 0)
@@ -242,8 +242,8 @@ func TestSharedFetchResumes(t *testing.T) {
 	p.AwaitMetric(t, "tails_sharing", 20)
 	at := 10
 	for round := range 4 {
-		asked, _ := fetched(c)
-		n := reading(c)
+		started, _ := countFetches(c)
+		n := servingNode(c)
 		n.Kill()
 		c.Fill(9)
 		for _, s := range streams {
@@ -251,8 +251,8 @@ func TestSharedFetchResumes(t *testing.T) {
 		}
 		at += 9
 		n.Revive()
-		again, _ := fetched(c)
-		require.Equal(t, asked+1, again)
+		again, _ := countFetches(c)
+		require.Equal(t, started+1, again)
 		require.EqualValues(t, round+1, p.Metric("stream_resumes_total"))
 	}
 	for _, n := range c.Nodes {
@@ -267,8 +267,8 @@ func TestSharedFetchResumes(t *testing.T) {
 }
 
 // If the leader has fewer records than were delivered, the stream ends with an error.
-func TestDeliveredRecordsAreGone(t *testing.T) {
-	for name, says := range map[string]func(*nodev1.FetchRequest) error{
+func TestStreamFailsIfTheLogLosesDeliveredRecords(t *testing.T) {
+	for name, onFetch := range map[string]func(*nodev1.FetchRequest) error{
 		"out of range":     func(r *nodev1.FetchRequest) error { return apierr.OutOfRange{Offset: r.Offset, Next: 7} },
 		"position unknown": func(*nodev1.FetchRequest) error { return apierr.PositionUnknown{Visible: 7} },
 	} {
@@ -276,12 +276,12 @@ func TestDeliveredRecordsAreGone(t *testing.T) {
 			c := forwardtest.NewCluster(t, "a")
 			c.Lead("a")
 			c.Fill(10)
-			p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Consume.StallTimeout = unhurried })
+			p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Consume.StallTimeout = longStallTimeout })
 			s := tailFrom(t, p, forwardtest.Context(t, 20*time.Second), 0)
 			forwardtest.Expect(t, s, 0, 10)
 			a := c.Nodes["a"]
-			a.Set(func() { a.OnFetch = says })
-			cut(t, p, a)
+			a.Set(func() { a.OnFetch = onFetch })
+			breakStreams(t, p, a)
 			_, err := s.Recv()
 			forwardtest.RequireReason(t, apierr.ReasonResumeFailed, err)
 		})
@@ -348,6 +348,6 @@ func TestTailsComeAndGo(t *testing.T) {
 	for _, metric := range []string{"tails", "tail_fetches", "tail_ring_bytes"} {
 		p.AwaitMetric(t, metric, 0)
 	}
-	asked, _ := fetched(c)
-	t.Logf("%d fetches, %v falls behind, %v resumes", asked, p.Metric("tail_falls_behind_total"), p.Metric("stream_resumes_total"))
+	started, _ := countFetches(c)
+	t.Logf("%d fetches, %v falls behind, %v resumes", started, p.Metric("tail_falls_behind_total"), p.Metric("stream_resumes_total"))
 }

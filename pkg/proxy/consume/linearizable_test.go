@@ -15,7 +15,7 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/forward/forwardtest"
 )
 
-func linear(offset uint64) *logv1.ConsumeRequest {
+func linearizableRequest(offset uint64) *logv1.ConsumeRequest {
 	return &logv1.ConsumeRequest{Offset: offset, Linearizable: true}
 }
 
@@ -28,13 +28,13 @@ func TestLinearizableConsume(t *testing.T) {
 		c.Fill(10)
 		p := forwardtest.NewProxy(t, c, nil)
 		for i := range uint64(10) {
-			resp, err := p.Consume(forwardtest.Context(t, 5*time.Second), linear(i))
+			resp, err := p.Consume(forwardtest.Context(t, 5*time.Second), linearizableRequest(i))
 			require.NoError(t, err)
 			require.Equal(t, i, resp.Record.Offset)
 		}
-		_, err := p.Consume(forwardtest.Context(t, 5*time.Second), linear(10))
+		_, err := p.Consume(forwardtest.Context(t, 5*time.Second), linearizableRequest(10))
 		forwardtest.RequireReason(t, apierr.ReasonOutOfRange, err)
-		require.Empty(t, c.Nodes["a"].Fetches, "a follower that asked the leader may say where the log ends")
+		require.Empty(t, c.Nodes["a"].Fetches, "the proxy accepts a follower's OUT_OF_RANGE for a linearizable read")
 		for _, id := range []string{"b", "c"} {
 			for _, f := range c.Nodes[id].Fetches {
 				require.True(t, f.Linearizable)
@@ -72,7 +72,7 @@ func TestLinearizableConsumeIsRetriedByReason(t *testing.T) {
 		}
 	})
 	for i := range uint64(10) {
-		resp, err := p.Consume(forwardtest.Context(t, 5*time.Second), linear(i))
+		resp, err := p.Consume(forwardtest.Context(t, 5*time.Second), linearizableRequest(i))
 		require.NoError(t, err)
 		require.Equal(t, i, resp.Record.Offset)
 	}
@@ -81,11 +81,11 @@ func TestLinearizableConsumeIsRetriedByReason(t *testing.T) {
 	// Without a leader the read waits, and fails only when the hold timeout has passed.
 	c.Lead("")
 	q := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Relay.HoldTimeout = 100 * time.Millisecond })
-	_, err := q.Consume(forwardtest.Context(t, 20*time.Second), linear(0))
+	_, err := q.Consume(forwardtest.Context(t, 20*time.Second), linearizableRequest(0))
 	forwardtest.RequireReason(t, apierr.ReasonNotRead, err)
 	done := make(chan error, 1)
 	go func() {
-		_, err := p.Consume(forwardtest.Context(t, 20*time.Second), linear(9))
+		_, err := p.Consume(forwardtest.Context(t, 20*time.Second), linearizableRequest(9))
 		done <- err
 	}()
 	require.Eventually(t, func() bool { return p.Metric("linearizable_reads_total") == 11 }, 20*time.Second, time.Millisecond)
@@ -98,7 +98,7 @@ func TestLinearizableIsNotForStreams(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a")
 	c.Lead("a")
 	p := forwardtest.NewProxy(t, c, nil)
-	s, err := p.ConsumeStream(forwardtest.Context(t, 5*time.Second), linear(math.MaxUint64))
+	s, err := p.ConsumeStream(forwardtest.Context(t, 5*time.Second), linearizableRequest(math.MaxUint64))
 	require.NoError(t, err)
 	_, err = s.Recv()
 	forwardtest.RequireReason(t, apierr.ReasonInvalid, err)

@@ -68,7 +68,7 @@ func TestThousandMoves(t *testing.T) {
 			moves := map[string]func(){
 				"killed":     n.Kill,
 				"stopped":    n.Freeze,
-				"silent":     func() { n.Set(func() { n.NoHeartbeat = true }); time.Sleep(forwardStall + time.Second) },
+				"silent":     func() { n.Set(func() { n.NoHeartbeat = true }); time.Sleep(defaultStallTimeout + time.Second) },
 				"closed":     func() { n.EndTails(nil) },
 				"draining":   func() { n.EndTails(apierr.Draining{}) },
 				"overloaded": func() { n.EndTails(apierr.Overloaded{}) },
@@ -91,7 +91,7 @@ func TestThousandMoves(t *testing.T) {
 			moves[name]()
 			grow(1 + rng.IntN(9))
 			if name != "silent" {
-				require.LessOrEqual(t, time.Since(began), forwardStall+50*time.Millisecond, name)
+				require.LessOrEqual(t, time.Since(began), defaultStallTimeout+50*time.Millisecond, name)
 			}
 			kinds[name] += int(p.Metric("stream_resumes_total") - before)
 			n.Thaw()
@@ -106,12 +106,12 @@ func TestThousandMoves(t *testing.T) {
 	})
 }
 
-// forwardStall is the default of Config.StallTimeout.
-const forwardStall = time.Second
+// defaultStallTimeout is the default of Config.StallTimeout.
+const defaultStallTimeout = time.Second
 
 // A fetch leaves a silent node a second after the node's last message. It stays with a node that only sends heartbeats.
 // The test runs in virtual time, so the times are exact.
-func TestSilentNodeIsLeftInASecond(t *testing.T) {
+func TestFetchLeavesASilentNodeWithinASecond(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a", "b", "c")
 		c.Lead("a")
@@ -122,9 +122,9 @@ func TestSilentNodeIsLeftInASecond(t *testing.T) {
 		forwardtest.Expect(t, s, 0, 5)
 		time.Sleep(10 * time.Minute) // no records arrive, but the node is alive
 		require.Zero(t, p.Metric("stream_stalls_total"))
-		asked, _ := fetched(c)
+		asked, _ := countFetches(c)
 		require.Equal(t, 1, asked)
-		require.EqualValues(t, 1, reading(c).Answers.Load(), "the records, and no heartbeat")
+		require.EqualValues(t, 1, servingNode(c).Answers.Load(), "records count as an answer, heartbeats do not")
 		for _, n := range c.Nodes {
 			if n.InFlight() > 0 {
 				n.Freeze()
@@ -144,7 +144,7 @@ func TestSilentNodeIsLeftInASecond(t *testing.T) {
 // A node that is cut off from the cluster, but not from the proxy, goes on sending heartbeats. Once it is out of the
 // routing table, its streams move to another node at the next heartbeat. If there is no other node, they stay. The test
 // runs in virtual time, so the times are exact.
-func TestNodeOutOfTheTableIsLeft(t *testing.T) {
+func TestFetchLeavesANodeThatIsOutOfTheTable(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a", "b", "c")
 		c.Lead("a")
@@ -153,31 +153,31 @@ func TestNodeOutOfTheTableIsLeft(t *testing.T) {
 		defer p.Stop()
 		s := tailFrom(t, p, forwardtest.Context(t, time.Hour), 0)
 		forwardtest.Expect(t, s, 0, 5)
-		on := reading(c)
-		without := func(ids ...string) {
+		source := servingNode(c)
+		publishWithout := func(ids ...string) {
 			order := c.Order
 			c.Order = slices.DeleteFunc(slices.Clone(order), func(id string) bool { return slices.Contains(ids, id) })
 			c.Publish()
 			c.Order = order
 		}
 		// Its streams stay as long as no other node is in the table.
-		without("a", "b", "c")
+		publishWithout("a", "b", "c")
 		c.Fill(5)
 		forwardtest.Expect(t, s, 5, 5)
-		require.Same(t, on, reading(c))
+		require.Same(t, source, servingNode(c))
 		require.Zero(t, p.Metric("stream_resumes_total"))
 		c.Publish()
 
-		on.Set(func() { on.Lag = 1000 })
+		source.Set(func() { source.Lag = 1000 })
 		c.Fill(1000)
-		without(on.ID())
+		publishWithout(source.ID())
 		began := time.Now()
 		forwardtest.Expect(t, s, 10, 1000)
 		require.LessOrEqual(t, time.Since(began), 250*time.Millisecond)
-		require.NotSame(t, on, reading(c))
+		require.NotSame(t, source, servingNode(c))
 		require.EqualValues(t, 1, p.Metric("stream_resumes_total"))
 		_, failed := p.Hints.All()
-		require.Empty(t, failed, "it has done nothing wrong")
+		require.Empty(t, failed, "the node is not reported as failed")
 	})
 }
 

@@ -13,26 +13,26 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// GetOffsets answers Log.GetOffsets. It sets *by to the id of the node that was asked last.
-func (svc *Service) GetOffsets(ctx context.Context, req *logv1.GetOffsetsRequest, by *string) (any, error) {
-	got, err := svc.getOffsets(ctx, svc.listenerTopic(), req.Time, by)
+// GetOffsets answers Log.GetOffsets. It sets *servedBy to the id of the node that was asked last.
+func (svc *Service) GetOffsets(ctx context.Context, req *logv1.GetOffsetsRequest, servedBy *string) (any, error) {
+	got, err := svc.getOffsets(ctx, svc.listenerTopic(), req.Time, servedBy)
 	if err != nil {
 		return nil, err
 	}
 	return &logv1.GetOffsetsResponse{Lowest: got.GetLowest(), Next: got.GetNext(), AtTime: got.AtTime}, nil
 }
 
-// TopicOffsets answers Topics.GetOffsets, and sets *by as GetOffsets does.
-func (svc *Service) TopicOffsets(ctx context.Context, req *logv1.TopicOffsetsRequest, by *string) (any, error) {
-	t, err := askedTopic(req.GetTopic(), 0)
+// TopicOffsets answers Topics.GetOffsets, and sets *servedBy as GetOffsets does.
+func (svc *Service) TopicOffsets(ctx context.Context, req *logv1.TopicOffsetsRequest, servedBy *string) (any, error) {
+	t, err := requestedTopic(req.GetTopic(), 0)
 	if err != nil {
 		return nil, err
 	}
-	return svc.getOffsets(ctx, t, req.Time, by)
+	return svc.getOffsets(ctx, t, req.Time, servedBy)
 }
 
 // getOffsets returns the offsets of t for a client. If a time is given, the answer includes the offset at that time.
-func (svc *Service) getOffsets(ctx context.Context, t topic, at *int64, by *string) (*logv1.TopicOffsetsResponse, error) {
+func (svc *Service) getOffsets(ctx context.Context, t topic, unixNano *int64, servedBy *string) (*logv1.TopicOffsetsResponse, error) {
 	ctx, cancel := svc.relay.Bounded(ctx)
 	defer cancel()
 	principal, err := svc.relay.Principal(ctx)
@@ -44,13 +44,13 @@ func (svc *Service) getOffsets(ctx context.Context, t topic, at *int64, by *stri
 		return nil, err
 	}
 	r := svc.reader(t, routingKey(ctx))
-	r.by = by
-	got, next, err := r.offsets(relay.ForPrincipal(ctx, principal), position, at)
+	r.servedBy = servedBy
+	got, next, err := r.offsets(relay.ForPrincipal(ctx, principal), position, unixNano)
 	switch {
 	case err == nil:
 		s.Confirm(next, named, position)
 	case t.isEmptyLog(err):
-		if got = new(logv1.TopicOffsetsResponse); at != nil {
+		if got = new(logv1.TopicOffsetsResponse); unixNano != nil {
 			got.AtTime = new(uint64)
 		}
 	default:
@@ -75,11 +75,11 @@ func (svc *Service) Extent(ctx context.Context, principal string, position recor
 
 // offsets returns the offsets of r's topic, and the position of the node that reported them. It asks the leader. While
 // there is none, it asks a follower that has reached position.
-func (r *reader) offsets(ctx context.Context, position record.Position, at *int64) (*logv1.TopicOffsetsResponse, record.Position, error) {
+func (r *reader) offsets(ctx context.Context, position record.Position, unixNano *int64) (*logv1.TopicOffsetsResponse, record.Position, error) {
 	r.leaderOnly = r.table.Leader != nil
-	req := &nodev1.OffsetsRequest{Topic: r.topic.name, Time: at, Positions: true}
+	req := &nodev1.OffsetsRequest{Topic: r.topic.name, Time: unixNano, Positions: true}
 	var got nodev1.OffsetsResponse
-	err := r.each(ctx, func(ctx context.Context, up route.Upstream, isLeader bool) error {
+	err := r.tryNodes(ctx, func(ctx context.Context, up route.Upstream, isLeader bool) error {
 		r.leaderOnly = false // if this node fails, a follower may know enough
 		if err := up.Conn().Invoke(ctx, r.topic.methods().offsets, req, &got, grpc.StaticMethod()); err != nil {
 			return err

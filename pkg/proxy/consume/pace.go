@@ -28,27 +28,27 @@ type pacer struct {
 
 // watch follows the routing table until the fetches from one node should leave it, or the last of them has ended.
 type watch struct {
-	over    context.Context //nolint:containedctx // ends when they should, or when the last has left
-	end     context.CancelFunc
+	ctx     context.Context //nolint:containedctx // ends when the fetches should move, or the last has ended
+	cancel  context.CancelFunc
 	fetches int // guarded by the pacer's mu
 }
 
 // begin returns the heartbeat interval for r's fetch from the given node. Until the returned function is called, the
 // pacer may call the leave callback to report that the routing table no longer lists the node.
-func (p *pacer) begin(r *reader, up route.Upstream, leave func()) (every time.Duration, done func()) {
+func (p *pacer) begin(r *reader, up route.Upstream, leave func()) (interval time.Duration, done func()) {
 	if !r.topic.isNamed() {
 		return heartbeat, func() {}
 	}
-	every = min(max(heartbeat, time.Duration(p.open.Add(1))*heartbeatStep), maxHeartbeat)
+	interval = min(max(heartbeat, time.Duration(p.open.Add(1))*heartbeatStep), maxHeartbeat)
 	w := p.join(r, up)
-	stop := context.AfterFunc(w.over, leave)
-	return every, func() {
+	stop := context.AfterFunc(w.ctx, leave)
+	return interval, func() {
 		stop()
 		p.open.Add(-1)
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		if w.fetches--; w.fetches == 0 {
-			w.end()
+			w.cancel()
 			if p.watches[up.ID()] == w {
 				delete(p.watches, up.ID())
 			}
@@ -61,23 +61,23 @@ func (p *pacer) join(r *reader, up route.Upstream) *watch {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	w := p.watches[up.ID()]
-	if w == nil || w.over.Err() != nil {
+	if w == nil || w.ctx.Err() != nil {
 		w = new(watch)
-		w.over, w.end = context.WithCancel(context.Background())
+		w.ctx, w.cancel = context.WithCancel(context.Background())
 		p.watches[up.ID()] = w
-		own := &reader{svc: r.svc, table: r.table}
-		r.svc.relay.Go(func() { w.run(own, up) }) // after Close, the fetch ends anyway
+		watcher := &reader{svc: r.svc, table: r.table}
+		r.svc.relay.Go(func() { w.run(watcher, up) }) // after Close, the fetch ends anyway
 	}
 	w.fetches++
 	return w
 }
 
 func (w *watch) run(r *reader, up route.Upstream) {
-	defer w.end()
+	defer w.cancel()
 	for !r.shouldLeave(up) {
 		select {
 		case <-r.table.Superseded():
-		case <-w.over.Done():
+		case <-w.ctx.Done():
 			return
 		}
 	}

@@ -18,7 +18,7 @@ import (
 // readPosition returns the session of a read, the position that a node must have reached to answer it, and whether the
 // client named the session. If the session may have seen more before this proxy started, readPosition first asks the
 // leader for its position. A linearizable read skips that step, since the read itself consults the leader.
-func (svc *Service) readPosition(ctx context.Context, t topic, principal string, linear bool) (s *session.Session, position record.Position, named bool, err error) {
+func (svc *Service) readPosition(ctx context.Context, t topic, principal string, linearizable bool) (s *session.Session, position record.Position, named bool, err error) {
 	s, named, err = svc.sessions.Of(ctx, principal)
 	if err != nil {
 		return nil, 0, false, err
@@ -27,7 +27,7 @@ func (svc *Service) readPosition(ctx context.Context, t topic, principal string,
 	if err != nil {
 		return nil, 0, false, err
 	}
-	if !s.IsKnown() && !(ok && named) && !linear {
+	if !s.IsKnown() && !(ok && named) && !linearizable {
 		svc.metrics.sessionAsks.Inc()
 		next, err := svc.askPosition(relay.ForPrincipal(ctx, principal), t)
 		if err != nil {
@@ -44,7 +44,7 @@ func (svc *Service) learnShared(t topic, principal string) {
 	if !svc.learning.CompareAndSwap(false, true) {
 		return
 	}
-	began := svc.relay.Go(func() {
+	started := svc.relay.Go(func() {
 		defer svc.learning.Store(false)
 		ctx, cancel := context.WithTimeout(svc.relay.Ending(), svc.relay.HoldTimeout)
 		defer cancel()
@@ -53,13 +53,13 @@ func (svc *Service) learnShared(t topic, principal string) {
 			svc.sessions.Shared().Learn(next)
 		}
 	})
-	if !began {
+	if !started {
 		svc.learning.Store(false)
 	}
 }
 
-// unreachable is a position beyond every record there can be.
-const unreachable = record.Position(math.MaxUint64)
+// unreachablePosition is a position beyond every record there can be.
+const unreachablePosition = record.Position(math.MaxUint64)
 
 // askPosition asks the leader for its position. It cannot use the Offsets call, which a deposed leader answers too, as
 // does a node that has just started and not caught up. Instead it requests an unreachable position: a node refuses that
@@ -68,8 +68,8 @@ const unreachable = record.Position(math.MaxUint64)
 func (svc *Service) askPosition(ctx context.Context, t topic) (next record.Position, err error) {
 	r := svc.reader(t, routingKey(ctx))
 	r.leaderOnly = true
-	err = r.each(ctx, func(ctx context.Context, up route.Upstream, _ bool) (err error) {
-		next, err = r.leaderPosition(ctx, up, unreachable)
+	err = r.tryNodes(ctx, func(ctx context.Context, up route.Upstream, _ bool) (err error) {
+		next, err = r.leaderPosition(ctx, up, unreachablePosition)
 		return err
 	})
 	return next, err
@@ -85,12 +85,12 @@ func (r *reader) leaderPosition(ctx context.Context, up route.Upstream, position
 	case apierr.ReasonOf(err) != apierr.ReasonPositionUnknown:
 		return 0, err
 	}
-	return visibleIn(err), nil
+	return nodePositionOf(err), nil
 }
 
-// visibleIn returns the position of the node that answered err, or 0 if err does not say. In a
+// nodePositionOf returns the position of the node that answered err, or 0 if err does not say. In a
 // cluster without topics, OUT_OF_RANGE has only the next offset, which is the same number.
-func visibleIn(err error) record.Position {
+func nodePositionOf(err error) record.Position {
 	info, _ := apierr.From(err)
 	for _, key := range []string{apierr.KeyVisible, apierr.KeyPosition, apierr.KeyNext} {
 		if n, ok := info.Uint(key); ok {

@@ -16,9 +16,9 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// minPatience is the least time that a node must have had to answer before an expired client deadline counts as a
+// minAnswerTime is the least time that a node must have had to answer before an expired client deadline counts as a
 // failure of that node.
-const minPatience = 250 * time.Millisecond
+const minAnswerTime = 250 * time.Millisecond
 
 // deadlineSkew is how much earlier than the proxy a node may see a deadline expire. The node receives a rounded
 // deadline, and has its own clock.
@@ -33,16 +33,16 @@ type reader struct {
 	svc   *Service
 	topic topic
 	key   string
-	skip  []string // ids of nodes not to be tried again with table
+	tried []string // ids of nodes not to be tried again with table
 	table *route.Table
 	// leaderOnly is set when a follower gave an answer that a client may get only from the leader.
 	leaderOnly bool
-	// linear is set for a linearizable read. A node that answers it has reached the position that the leader
+	// linearizable is set for a linearizable read. A node that answers it has reached the position that the leader
 	// had, so it may give answers that otherwise only the leader may give.
-	linear bool
-	rounds int
-	chosen route.Upstream // the node for the next attempt only; nil: any
-	by     *string        // gets the id of the node that was asked last; may be nil
+	linearizable bool
+	rounds       int
+	chosen       route.Upstream // the node for the next attempt only; nil: any
+	servedBy     *string        // gets the id of the node that was asked last; may be nil
 }
 
 func (svc *Service) reader(t topic, key string) *reader {
@@ -58,7 +58,7 @@ func routingKey(ctx context.Context) string {
 	return ""
 }
 
-func (r *reader) hasTried(id string) bool { return slices.Contains(r.skip, id) }
+func (r *reader) hasTried(id string) bool { return slices.Contains(r.tried, id) }
 
 // next picks a node, or returns errNoNode if all have been tried.
 func (r *reader) next() (up route.Upstream, isLeader bool, err error) {
@@ -103,7 +103,7 @@ func (r *reader) backOff(ctx context.Context) error {
 		return context.Cause(ctx)
 	}
 	r.table = r.svc.relay.Tables.Load()
-	r.skip = r.skip[:0]
+	r.tried = r.tried[:0]
 	return nil
 }
 
@@ -122,31 +122,31 @@ func (r *reader) shouldLeave(up route.Upstream) bool {
 	if t.OtherID != "" {
 		return true
 	}
-	is := func(id string) bool { return id == up.ID() }
-	if t.Leader != nil && is(t.Leader.ID()) {
+	isCurrent := func(id string) bool { return id == up.ID() }
+	if t.Leader != nil && isCurrent(t.Leader.ID()) {
 		return false
 	}
 	for _, f := range t.Followers {
-		if is(f.ID()) {
+		if isCurrent(f.ID()) {
 			return false
 		}
 	}
 	if r.leaderOnly {
 		return t.Leader != nil
 	}
-	_, another := t.PickReader(r.key, is)
+	_, another := t.PickReader(r.key, isCurrent)
 	return another
 }
 
-// each runs the given function against one node after another. It stops when an attempt succeeds, when an error must go
-// to the client, or when ctx ends.
-func (r *reader) each(ctx context.Context, call func(ctx context.Context, up route.Upstream, isLeader bool) error) error {
-	var last error
+// tryNodes runs the given function against one node after another. It stops when an attempt succeeds, when an error
+// must go to the client, or when ctx ends.
+func (r *reader) tryNodes(ctx context.Context, call func(ctx context.Context, up route.Upstream, isLeader bool) error) error {
+	var lastErr error
 	for tries := 0; ; {
 		up, isLeader, err := r.next()
 		if err != nil {
 			if err := r.backOff(ctx); err != nil {
-				return r.failed(err, last)
+				return r.finalError(err, lastErr)
 			}
 			continue
 		}
@@ -154,9 +154,9 @@ func (r *reader) each(ctx context.Context, call func(ctx context.Context, up rou
 			r.svc.metrics.readRetries.Inc()
 		}
 		deadline, _ := ctx.Deadline() // there is one: ctx is bounded
-		patient := time.Until(deadline) >= minPatience
-		if r.by != nil {
-			*r.by = up.ID()
+		hadEnoughTime := time.Until(deadline) >= minAnswerTime
+		if r.servedBy != nil {
+			*r.servedBy = up.ID()
 		}
 		err = r.attempt(ctx, up, func(ctx context.Context) error { return call(ctx, up, isLeader) })
 		if status.Code(err) == codes.DeadlineExceeded && time.Until(deadline) <= deadlineSkew {
@@ -168,13 +168,13 @@ func (r *reader) each(ctx context.Context, call func(ctx context.Context, up rou
 			return nil
 		}
 		if ctx.Err() != nil {
-			if patient && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+			if hadEnoughTime && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 				r.svc.relay.Hints.Failed(up.ID(), err)
 			}
-			return r.failed(context.Cause(ctx), last)
+			return r.finalError(context.Cause(ctx), lastErr)
 		}
-		if _, ours := apierr.From(err); ours || last == nil {
-			last = err
+		if _, isAPIError := apierr.From(err); isAPIError || lastErr == nil {
+			lastErr = err
 		}
 		if info, _ := apierr.From(err); info.Metadata[apierr.KeyLimit] != "" {
 			// The principal has exceeded a rate limit. The other nodes would soon refuse it too, and retries use a
@@ -182,14 +182,14 @@ func (r *reader) each(ctx context.Context, call func(ctx context.Context, up rou
 			up.Answered()
 			return relay.Refusal(err)
 		}
-		if refusal := r.moveOn(up, isLeader, err); refusal != nil {
+		if refusal := r.prepareRetry(up, isLeader, err); refusal != nil {
 			return refusal
 		}
 	}
 }
 
-// errLate ends an attempt whose node is silent.
-var errLate = status.Error(codes.DeadlineExceeded, "the node has not answered in time")
+// errAttemptTimeout ends an attempt whose node is silent.
+var errAttemptTimeout = status.Error(codes.DeadlineExceeded, "the node has not answered in time")
 
 // attempt runs the given call against one node, and cancels it when the node is silent for AttemptTimeout. On a busy
 // link the call gets half of the remaining time, so that another node can still answer if the call is stuck.
@@ -197,19 +197,19 @@ func (r *reader) attempt(ctx context.Context, up route.Upstream, call func(conte
 	ctx, cancel := context.WithCancelCause(r.svc.relay.ForCluster(ctx))
 	defer cancel(nil)
 	deadline, _ := ctx.Deadline()
-	defer startSilenceTimer(up, r.svc.cfg.AttemptTimeout, time.Until(deadline)/2, func() { cancel(errLate) }).stop()
+	defer startSilenceTimer(up, r.svc.cfg.AttemptTimeout, time.Until(deadline)/2, func() { cancel(errAttemptTimeout) }).stop()
 	defer up.Acquire()()
 	err := call(ctx)
-	if status.Code(err) == codes.Canceled && errors.Is(context.Cause(ctx), errLate) {
-		return errLate
+	if status.Code(err) == codes.Canceled && errors.Is(context.Cause(ctx), errAttemptTimeout) {
+		return errAttemptTimeout
 	}
 	return err
 }
 
-// failed returns the error of a read that no node has answered in time. It prefers the error that the nodes
+// finalError returns the error of a read that no node has answered in time. It prefers the error that the nodes
 // belong to another cluster, then a node's last error if that is from apierr. Otherwise the error says what was
 // missing.
-func (r *reader) failed(err, last error) error {
+func (r *reader) finalError(err, lastErr error) error {
 	if errors.Is(err, context.Canceled) {
 		return status.FromContextError(err).Err()
 	}
@@ -218,7 +218,7 @@ func (r *reader) failed(err, last error) error {
 	}
 	// A proxy's client has no use for the leader's name, and DRAINING would tell it that the
 	// proxy stops.
-	if info, ok := apierr.From(last); ok && info.Reason != apierr.ReasonNotLeader && info.Reason != apierr.ReasonDraining {
+	if info, ok := apierr.From(lastErr); ok && info.Reason != apierr.ReasonNotLeader && info.Reason != apierr.ReasonDraining {
 		return info.Err()
 	}
 	if _, ok := apierr.From(err); ok {
@@ -227,7 +227,7 @@ func (r *reader) failed(err, last error) error {
 	switch t := r.table; {
 	case t.Leader == nil && len(t.Followers) == 0:
 		return apierr.NotRead{Why: "no node can be reached"}
-	case t.Leader == nil && r.linear:
+	case t.Leader == nil && r.linearizable:
 		return apierr.NotRead{Why: "no leader can be reached, and a linearizable read needs one"}
 	case t.Leader == nil && r.leaderOnly:
 		return apierr.NotRead{Why: "no leader can be reached, and only a leader knows whether other nodes have every record that this client has seen"}

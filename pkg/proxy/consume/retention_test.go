@@ -63,7 +63,7 @@ func TestStreamThatRetentionOvertook(t *testing.T) {
 }
 
 // A follower that has removed more than the leader does not end a stream: only the leader does.
-func TestFollowerThatGaveUpMoreThanTheLeader(t *testing.T) {
+func TestFollowerWithAHigherLowestOffsetIsSkipped(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a", "b")
 	c.Lead("a")
 	c.Fill(20)

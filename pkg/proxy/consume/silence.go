@@ -10,8 +10,8 @@ import (
 const (
 	// busyBytes is how much a node has to send within one timeout for its link to count as busy.
 	busyBytes = 16 << 10
-	// longestTransfer is how long a stream's message may take on a busy link. After that the stream counts as stuck.
-	longestTransfer = time.Minute
+	// maxTransferTime is how long a stream's message may take on a busy link. After that the stream counts as stuck.
+	maxTransferTime = time.Minute
 )
 
 // silenceTimer is a timeout for one message from a node. It is extended while the node's link is busy: on a slow or
@@ -19,7 +19,7 @@ const (
 type silenceTimer struct {
 	up      route.Upstream
 	timeout time.Duration
-	longest time.Duration // the limit of the wait on a busy link
+	maxWait time.Duration // the limit of the wait on a busy link
 	expire  func()
 
 	mu       sync.Mutex
@@ -29,8 +29,8 @@ type silenceTimer struct {
 }
 
 // startSilenceTimer returns a running timer, which calls expire at most once for each start.
-func startSilenceTimer(up route.Upstream, timeout, longest time.Duration, expire func()) *silenceTimer {
-	s := &silenceTimer{up: up, timeout: timeout, longest: longest, expire: expire}
+func startSilenceTimer(up route.Upstream, timeout, maxWait time.Duration, expire func()) *silenceTimer {
+	s := &silenceTimer{up: up, timeout: timeout, maxWait: maxWait, expire: expire}
 	s.restart()
 	return s
 }
@@ -61,7 +61,7 @@ func (s *silenceTimer) check() {
 	defer s.mu.Unlock()
 	switch received, waited := s.up.Received(), time.Since(s.began); {
 	case s.began.IsZero() || waited < s.timeout: // the timer was stopped or restarted after it fired
-	case received-s.received >= busyBytes && waited < s.longest:
+	case received-s.received >= busyBytes && waited < s.maxWait:
 		s.received = received
 		s.timer.Reset(s.timeout)
 	default:

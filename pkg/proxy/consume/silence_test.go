@@ -26,7 +26,7 @@ func TestAReadWaitsOnABusyLink(t *testing.T) {
 		"a stream that is stuck":    {64 << 10, time.Hour, time.Minute, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withTopics(t, nil, func(t *testing.T, w *topicWorld) {
+			withTopics(t, nil, func(t *testing.T, w *topicFixture) {
 				w.FillTopic("t", 1)
 				req := &logv1.TopicConsumeRequest{Topic: "t", TopicId: w.TopicID("t")}
 				_, err := w.p.Topics.Consume(w.ctx, req) // the proxy learns the session's position

@@ -27,9 +27,9 @@ import (
 // These tests check how each policy spreads reads over the nodes, as a client sees it. The streams have
 // different principals, so that none is shared.
 
-// spreading returns a cluster with leader a and n records, and a proxy that reads by the named
+// newPolicyCluster returns a cluster with leader a and n records, and a proxy that reads by the named
 // policy. It has made the first read, which asks the leader for its position.
-func spreading(t *testing.T, n int, policy string, followers ...string) (c *forwardtest.Cluster, p *forwardtest.Proxy, publish func(followers ...string)) {
+func newPolicyCluster(t *testing.T, n int, policy string, followers ...string) (c *forwardtest.Cluster, p *forwardtest.Proxy, publish func(followers ...string)) {
 	t.Helper()
 	c = forwardtest.NewCluster(t, append([]string{"a"}, followers...)...)
 	c.Elect("a")
@@ -65,8 +65,8 @@ func spreading(t *testing.T, n int, policy string, followers ...string) (c *forw
 	return c, p, publish
 }
 
-// reads returns the offsets that unary calls and streams asked the node for.
-func reads(n *forwardtest.Node) (unary, streams []uint64) {
+// requestedOffsets returns the offsets that unary calls and streams asked the node for.
+func requestedOffsets(n *forwardtest.Node) (unary, streams []uint64) {
 	n.Mu.Lock()
 	defer n.Mu.Unlock()
 	for _, f := range n.Fetches {
@@ -79,11 +79,11 @@ func reads(n *forwardtest.Node) (unary, streams []uint64) {
 	return unary, streams
 }
 
-// counted returns how many reads each node got.
-func counted(c *forwardtest.Cluster) (unary, streams map[string]int) {
+// countReads returns how many reads each node got.
+func countReads(c *forwardtest.Cluster) (unary, streams map[string]int) {
 	unary, streams = map[string]int{}, map[string]int{}
 	for id, n := range c.Nodes {
-		u, s := reads(n)
+		u, s := requestedOffsets(n)
 		if len(u) > 0 {
 			unary[id] = len(u)
 		}
@@ -115,9 +115,9 @@ func consume(t *testing.T, p *forwardtest.Proxy, n int, md func(i int) []string)
 	wg.Wait()
 }
 
-// tails opens n streams that stay open, and waits until each has delivered. Stream i has a
+// openTails opens n streams that stay open, and waits until each has delivered. Stream i has a
 // principal of its own and begins at offset i.
-func tails(t *testing.T, p *forwardtest.Proxy, n int, md func(i int) []string) {
+func openTails(t *testing.T, p *forwardtest.Proxy, n int, md func(i int) []string) {
 	t.Helper()
 	for i := range n {
 		kv := []string{"test-principal", "tail-" + strconv.Itoa(i)}
@@ -131,8 +131,8 @@ func tails(t *testing.T, p *forwardtest.Proxy, n int, md func(i int) []string) {
 	}
 }
 
-// even checks that each of the nodes has its share, within a hundredth.
-func even(t *testing.T, got map[string]int, nodes ...string) {
+// requireEven checks that each of the nodes has its share, within a hundredth.
+func requireEven(t *testing.T, got map[string]int, nodes ...string) {
 	t.Helper()
 	sum := 0
 	for _, n := range got {
@@ -145,21 +145,21 @@ func even(t *testing.T, got map[string]int, nodes ...string) {
 	require.Len(t, got, len(nodes), "%v", got)
 }
 
-func TestRoundRobinSpreadsWithinAHundredth(t *testing.T) {
+func TestRoundRobinIsEvenWithinOnePercent(t *testing.T) {
 	for _, followers := range [][]string{{"b", "c"}, {"b", "c", "d"}} {
 		t.Run(fmt.Sprint(len(followers)), func(t *testing.T) {
 			t.Run("unary", func(t *testing.T) {
-				c, p, _ := spreading(t, 1200, balance.NameRoundRobin, followers...)
+				c, p, _ := newPolicyCluster(t, 1200, balance.NameRoundRobin, followers...)
 				consume(t, p, 1200, nil)
-				unary, streams := counted(c)
-				even(t, unary, followers...)
+				unary, streams := countReads(c)
+				requireEven(t, unary, followers...)
 				require.Empty(t, streams)
 			})
 			t.Run("streams", func(t *testing.T) {
-				c, p, _ := spreading(t, 300, balance.NameRoundRobin, followers...)
-				tails(t, p, 300, nil)
-				unary, streams := counted(c)
-				even(t, streams, followers...)
+				c, p, _ := newPolicyCluster(t, 300, balance.NameRoundRobin, followers...)
+				openTails(t, p, 300, nil)
+				unary, streams := countReads(c)
+				requireEven(t, streams, followers...)
 				require.Empty(t, unary)
 			})
 		})
@@ -168,23 +168,23 @@ func TestRoundRobinSpreadsWithinAHundredth(t *testing.T) {
 
 // A new routing table does not restart the round robin. A busy cluster has several new tables a second.
 func TestRoundRobinSpreadsOverNewTables(t *testing.T) {
-	c, p, publish := spreading(t, 300, balance.NameRoundRobin, "b", "c", "d")
+	c, p, publish := newPolicyCluster(t, 300, balance.NameRoundRobin, "b", "c", "d")
 	for i := range 300 {
 		publish("b", "c", "d")
 		_, err := p.Consume(forwardtest.Context(t, time.Minute), &logv1.ConsumeRequest{Offset: uint64(i)})
 		require.NoError(t, err)
 	}
-	unary, _ := counted(c)
-	even(t, unary, "b", "c", "d")
+	unary, _ := countReads(c)
+	requireEven(t, unary, "b", "c", "d")
 }
 
-// placed returns for each offset the node that was asked for it. It checks that each was asked
+// nodesByOffset returns for each offset the node that was asked for it. It checks that each was asked
 // for once.
-func placed(t *testing.T, c *forwardtest.Cluster, streams bool) map[uint64]string {
+func nodesByOffset(t *testing.T, c *forwardtest.Cluster, streams bool) map[uint64]string {
 	t.Helper()
 	at := map[uint64]string{}
 	for id, n := range c.Nodes {
-		offsets, s := reads(n)
+		offsets, s := requestedOffsets(n)
 		if streams {
 			offsets = s
 		}
@@ -201,23 +201,23 @@ func placed(t *testing.T, c *forwardtest.Cluster, streams bool) map[uint64]strin
 // same key go to the same node.
 func TestConsistentHashKeepsAKeyAtItsNode(t *testing.T) {
 	const n = 900
-	c, p, publish := spreading(t, n, balance.NameConsistentHash, "b", "c", "d")
+	c, p, publish := newPolicyCluster(t, n, balance.NameConsistentHash, "b", "c", "d")
 	key := func(i int) []string { return []string{"logd-routing-key", "customer " + strconv.Itoa(i)} }
 	consume(t, p, n, key)
-	before := placed(t, c, false)
+	before := nodesByOffset(t, c, false)
 	require.Len(t, before, n)
 	consume(t, p, n, key)
-	require.Equal(t, before, placed(t, c, false))
+	require.Equal(t, before, nodesByOffset(t, c, false))
 
 	const few = 60 // streams, which stay open
-	tails(t, p, few, key)
-	for off, id := range placed(t, c, true) {
+	openTails(t, p, few, key)
+	for off, id := range nodesByOffset(t, c, true) {
 		require.Equal(t, before[off], id, "the stream with key %d", off)
 	}
 
 	publish("b", "c")
 	consume(t, p, n, key)
-	after := placed(t, c, false)
+	after := nodesByOffset(t, c, false)
 	moved := 0
 	for off, id := range before {
 		if id == "d" {
@@ -230,33 +230,33 @@ func TestConsistentHashKeepsAKeyAtItsNode(t *testing.T) {
 	require.InDelta(t, 1./3, float64(moved)/n, 0.05)
 	publish("b", "c", "d")
 	consume(t, p, n, key)
-	require.Equal(t, before, placed(t, c, false), "it is back")
+	require.Equal(t, before, nodesByOffset(t, c, false), "the keys return to node d")
 }
 
-func TestConsistentHashTakesTurnsWithoutAKey(t *testing.T) {
-	c, p, _ := spreading(t, 600, balance.NameConsistentHash, "b", "c", "d")
+func TestConsistentHashUsesRoundRobinWithoutAKey(t *testing.T) {
+	c, p, _ := newPolicyCluster(t, 600, balance.NameConsistentHash, "b", "c", "d")
 	consume(t, p, 600, func(i int) []string { // an empty key counts as no key
 		if i%2 == 0 {
 			return nil
 		}
 		return []string{"logd-routing-key", ""}
 	})
-	unary, _ := counted(c)
-	even(t, unary, "b", "c", "d")
+	unary, _ := countReads(c)
+	requireEven(t, unary, "b", "c", "d")
 }
 
 func TestLeaderPolicyReadsFromTheLeader(t *testing.T) {
-	c, p, _ := spreading(t, 30, balance.NameLeader, "b", "c")
+	c, p, _ := newPolicyCluster(t, 30, balance.NameLeader, "b", "c")
 	consume(t, p, 30, nil)
-	tails(t, p, 30, nil)
-	unary, streams := counted(c)
+	openTails(t, p, 30, nil)
+	unary, streams := countReads(c)
 	require.Equal(t, map[string]int{"a": 30}, unary)
 	require.Equal(t, map[string]int{"a": 30}, streams)
 }
 
 // A follower that does not answer its calls gets no more of them.
 func TestLeastRequestAvoidsAFollowerThatHangs(t *testing.T) {
-	c, p, _ := spreading(t, 100, balance.NameLeastRequest, "b", "c")
+	c, p, _ := newPolicyCluster(t, 100, balance.NameLeastRequest, "b", "c")
 	c.Nodes["b"].Freeze()
 	c.Nodes["c"].Freeze()
 	var wg sync.WaitGroup
@@ -281,7 +281,7 @@ func TestLeastRequestAvoidsAFollowerThatHangs(t *testing.T) {
 	require.EqualValues(t, 3, c.Nodes["b"].InFlight())
 	c.Nodes["b"].Thaw()
 	wg.Wait()
-	unary, _ := counted(c)
+	unary, _ := countReads(c)
 	require.Equal(t, map[string]int{"b": 3, "c": 3 + 2 + 50}, unary)
 }
 
@@ -291,10 +291,10 @@ func TestLeastRequestAvoidsAFollowerThatHangs(t *testing.T) {
 func TestLeastRequestCountsStreamsAsOpenCalls(t *testing.T) {
 	// In virtual time no message arrives while node c is out of the routing table, so its streams do not move.
 	testutil.Bubble(t, func(t *testing.T) {
-		c, p, publish := spreading(t, 100, balance.NameLeastRequest, "b", "c")
-		tails(t, p, 40, nil)
-		_, streams := counted(c)
-		require.Equal(t, map[string]int{"b": 20, "c": 20}, streams, "of two, the one with fewer is next")
+		c, p, publish := newPolicyCluster(t, 100, balance.NameLeastRequest, "b", "c")
+		openTails(t, p, 40, nil)
+		_, streams := countReads(c)
+		require.Equal(t, map[string]int{"b": 20, "c": 20}, streams, "each stream goes to the follower with fewer streams")
 
 		synctest.Wait() // every stream has read all records
 		publish("b")
@@ -309,8 +309,8 @@ func TestLeastRequestCountsStreamsAsOpenCalls(t *testing.T) {
 		}
 		publish("b", "c")
 		consume(t, p, 40, nil) // at most eight at a time
-		unary, _ := counted(c)
-		require.Equal(t, map[string]int{"c": 40}, unary, "b has ten streams more")
+		unary, _ := countReads(c)
+		require.Equal(t, map[string]int{"c": 40}, unary, "node b has ten more streams, so it gets no unary read")
 
 		for _, end := range open {
 			end()
@@ -322,7 +322,7 @@ func TestLeastRequestCountsStreamsAsOpenCalls(t *testing.T) {
 			_, err := p.Consume(forwardtest.Context(t, time.Minute), &logv1.ConsumeRequest{Offset: uint64(i % 100)})
 			require.NoError(t, err)
 		}
-		unary, _ = counted(c)
+		unary, _ = countReads(c)
 		require.InDelta(t, 100, unary["b"], 50, "%v", unary) // seven standard deviations of a fair coin
 	})
 }
@@ -335,13 +335,13 @@ func waitUntil(t *testing.T, ok func() bool) {
 
 // The data path reports a hanging node to package control, even if the clients' deadlines are shorter than the proxy's
 // own timeout. It does not report a node if the deadlines gave the node no time to answer.
-func TestANodeThatLetsDeadlinesPassIsToldOf(t *testing.T) {
+func TestANodeThatMissesDeadlinesIsReported(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		c, p, _ := spreading(t, 10, balance.NameRoundRobin, "b")
+		c, p, _ := newPolicyCluster(t, 10, balance.NameRoundRobin, "b")
 		c.Nodes["b"].Freeze()
 		defer c.Nodes["b"].Thaw()
-		for _, patience := range []time.Duration{time.Millisecond, 20 * time.Millisecond} {
-			_, err := p.Consume(forwardtest.Context(t, patience), &logv1.ConsumeRequest{})
+		for _, timeout := range []time.Duration{time.Millisecond, 20 * time.Millisecond} {
+			_, err := p.Consume(forwardtest.Context(t, timeout), &logv1.ConsumeRequest{})
 			require.Error(t, err)
 		}
 		ctx, cancel := context.WithCancel(forwardtest.Context(t, time.Minute))
@@ -350,7 +350,7 @@ func TestANodeThatLetsDeadlinesPassIsToldOf(t *testing.T) {
 		require.Error(t, err)
 		waitUntil(t, func() bool { return c.Nodes["b"].InFlight() == 0 })
 		_, failed := p.Hints.All()
-		require.Empty(t, failed, "impatience, and a client that went away")
+		require.Empty(t, failed, "short deadlines and a cancellation do not count as node failures")
 
 		_, err = p.Consume(forwardtest.Context(t, time.Second), &logv1.ConsumeRequest{})
 		require.Error(t, err)
@@ -366,16 +366,16 @@ func TestOnlyAnAnswerCountsInFavourOfANode(t *testing.T) {
 		onFetch         func(*nodev1.FetchRequest) error
 		frozen          bool
 		offset          uint64
-		patience        time.Duration
+		timeout         time.Duration
 		answers, failed int // the number of failures is a minimum
 	}{
-		"a record":                      {patience: time.Minute, answers: 1},
-		"the end of the log":            {offset: 5, patience: time.Minute, answers: 1},
-		"a refusal":                     {onFetch: func(*nodev1.FetchRequest) error { return status.Error(codes.PermissionDenied, "no") }, patience: time.Minute, answers: 1},
-		"a broken connection":           {onFetch: cut, patience: 100 * time.Millisecond, failed: 1},
-		"silence":                       {frozen: true, patience: 900 * time.Millisecond, failed: 1},
-		"silence to the impatient":      {frozen: true, patience: 200 * time.Millisecond},
-		"silence, and a change of mind": {frozen: true, patience: -1},
+		"a record":                      {timeout: time.Minute, answers: 1},
+		"the end of the log":            {offset: 5, timeout: time.Minute, answers: 1},
+		"a refusal":                     {onFetch: func(*nodev1.FetchRequest) error { return status.Error(codes.PermissionDenied, "no") }, timeout: time.Minute, answers: 1},
+		"a broken connection":           {onFetch: cut, timeout: 100 * time.Millisecond, failed: 1},
+		"no answer":                     {frozen: true, timeout: 900 * time.Millisecond, failed: 1},
+		"no answer, short deadline":     {frozen: true, timeout: 200 * time.Millisecond},
+		"no answer, the client cancels": {frozen: true, timeout: -1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			testutil.Bubble(t, func(t *testing.T) {
@@ -384,7 +384,7 @@ func TestOnlyAnAnswerCountsInFavourOfANode(t *testing.T) {
 				c.Fill(5)
 				p := forwardtest.NewProxy(t, c, nil)
 				defer p.Stop()
-				ctx, cancel := context.WithTimeout(context.Background(), max(tc.patience, 0)+time.Hour)
+				ctx, cancel := context.WithTimeout(context.Background(), max(tc.timeout, 0)+time.Hour)
 				defer cancel()
 				// The session of the proxy learns where the log ends.
 				_, err := p.Consume(ctx, &logv1.ConsumeRequest{Offset: 0})
@@ -395,8 +395,8 @@ func TestOnlyAnAnswerCountsInFavourOfANode(t *testing.T) {
 				if tc.frozen {
 					a.Freeze()
 				}
-				if tc.patience > 0 {
-					ctx, cancel = context.WithTimeout(context.Background(), tc.patience)
+				if tc.timeout > 0 {
+					ctx, cancel = context.WithTimeout(context.Background(), tc.timeout)
 					defer cancel()
 				} else {
 					time.AfterFunc(500*time.Millisecond, cancel)

@@ -18,47 +18,47 @@ import (
 
 // tail is the ConsumeStream of one client. Only its handler's goroutine uses it.
 type tail struct {
-	hub     *hub
-	feed    *feed // the feed that it reads; nil: none now; guarded by hub.mu
-	own     bool  // the feed was started for this tail; guarded by hub.mu
-	down    grpc.ServerStream
-	session *session.Session
-	cursor  record.Offset   // the offset that the client gets next
-	started bool            // a record has been delivered
-	by      string          // the node that the latest record came from
-	span    trace.Span      // of the stream; nil: none is recorded
-	asked   record.Position // the session's position at the start
-	doubts  bool            // a node reported the cursor as beyond the topic's end; see tail.need
-	shown   record.Position // the position after the last record that was delivered
-	alone   bool            // the tail must not join an existing feed; cleared when a record is delivered
+	hub           *hub
+	feed          *feed // the feed that it reads; nil: none now; guarded by hub.mu
+	ownsFeed      bool  // the feed was started for this tail; guarded by hub.mu
+	downstream    grpc.ServerStream
+	session       *session.Session
+	cursor        record.Offset   // the offset that the client gets next
+	started       bool            // a record has been delivered
+	servedBy      string          // the node that the latest record came from
+	span          trace.Span      // of the stream; nil: none is recorded
+	startPosition record.Position // the session's position at the start
+	sawBeyondEnd  bool            // a node reported the cursor as beyond the topic's end; see tail.minPosition
+	seenPosition  record.Position // the position after the last record that was delivered
+	needsOwnFeed  bool            // the tail must not join an existing feed; cleared when a record is delivered
 
 	hold    *hold  // nil unless the client names a cursor
 	skipped uint64 // with a hold: the unread records that retention dropped just before the next record
 }
 
 // ConsumeStream answers Log.ConsumeStream.
-func (svc *Service) ConsumeStream(req *logv1.ConsumeRequest, down grpc.ServerStream) error {
-	return svc.stream(svc.listenerTopic(), record.Offset(req.GetOffset()), nil, req.GetLinearizable(), down)
+func (svc *Service) ConsumeStream(req *logv1.ConsumeRequest, downstream grpc.ServerStream) error {
+	return svc.stream(svc.listenerTopic(), record.Offset(req.GetOffset()), nil, req.GetLinearizable(), downstream)
 }
 
 // TopicConsumeStream answers Topics.ConsumeStream.
-func (svc *Service) TopicConsumeStream(req *logv1.TopicConsumeRequest, down grpc.ServerStream) error {
-	of, err := topicOfRead(req, true)
+func (svc *Service) TopicConsumeStream(req *logv1.TopicConsumeRequest, downstream grpc.ServerStream) error {
+	source, err := topicOfRead(req, true)
 	if err != nil {
 		return err
 	}
-	return svc.stream(of, record.Offset(req.GetOffset()), svc.askedHold(req), req.GetLinearizable(), down)
+	return svc.stream(source, record.Offset(req.GetOffset()), svc.holdFor(req), req.GetLinearizable(), downstream)
 }
 
 // stream delivers records from the asked offset on for as long as the client listens,
 // whichever nodes they come from. If h is not nil, it says where the stream begins.
-func (svc *Service) stream(of topic, offset record.Offset, h *hold, linear bool, down grpc.ServerStream) error {
-	ctx := down.Context()
+func (svc *Service) stream(source topic, offset record.Offset, h *hold, linearizable bool, downstream grpc.ServerStream) error {
+	ctx := downstream.Context()
 	principal, err := svc.relay.Principal(ctx)
 	if err != nil {
 		return err
 	}
-	if linear {
+	if linearizable {
 		return apierr.Invalid{Field: "linearizable", Why: "is for a single read, not for a stream"}
 	}
 	s, named, err := svc.sessions.Of(ctx, principal)
@@ -72,19 +72,19 @@ func (svc *Service) stream(of topic, offset record.Offset, h *hold, linear bool,
 	// A stream waits for each offset to exist, so it cannot show an older log. Only unary reads need the leader's
 	// position for an unknown session. AskAhead fetches that position for them in advance.
 	if svc.cfg.AskAhead && s == svc.sessions.Shared() && !s.IsKnown() {
-		svc.learnShared(of, principal)
+		svc.learnShared(source, principal)
 	}
-	asked := max(s.Position(), sent)
-	if err := down.SendHeader(svc.sessions.Metadata(asked)); err != nil {
+	startPosition := max(s.Position(), sent)
+	if err := downstream.SendHeader(svc.sessions.Metadata(startPosition)); err != nil {
 		return err
 	}
-	t := &tail{down: down, session: s, cursor: offset, asked: asked, hold: h, span: svc.relay.Span(ctx)}
-	err = t.run(ctx, svc, hubKey{principal, routingKey(ctx), of})
-	if named && ok && t.started && t.shown >= sent {
+	t := &tail{downstream: downstream, session: s, cursor: offset, startPosition: startPosition, hold: h, span: svc.relay.Span(ctx)}
+	err = t.run(ctx, svc, hubKey{principal, routingKey(ctx), source})
+	if named && ok && t.started && t.seenPosition >= sent {
 		s.Learn(sent) // a delivered record proves that the position exists
 	}
-	if md := svc.sessions.Metadata(max(s.Position(), asked)); md != nil {
-		down.SetTrailer(md)
+	if md := svc.sessions.Metadata(max(s.Position(), startPosition)); md != nil {
+		downstream.SetTrailer(md)
 	}
 	return err
 }
@@ -96,11 +96,11 @@ func (t *tail) run(ctx context.Context, svc *Service, key hubKey) error {
 	defer stop()
 	if t.hold != nil {
 		if err := t.beginAtHold(ctx, cancel, &key); err != nil {
-			return t.endOf(ctx, err)
+			return t.clientError(ctx, err)
 		}
 	} else if key.topic.isNamed() && key.topic.id == 0 {
-		if err := svc.identify(ctx, t, &key); err != nil {
-			return t.endOf(ctx, err)
+		if err := svc.resolveTopicID(ctx, t, &key); err != nil {
+			return t.clientError(ctx, err)
 		}
 	}
 	t.hub = svc.fanout.enter(key)
@@ -109,14 +109,14 @@ func (t *tail) run(ctx context.Context, svc *Service, key hubKey) error {
 	rates, principal := svc.relay.Rates, key.principal
 	for {
 		if _, err := rates.WaitRead(ctx, principal, 0); err != nil {
-			return t.endOf(ctx, err)
+			return t.clientError(ctx, err)
 		}
 		c, err := t.hub.next(ctx, t)
 		if err != nil {
-			if t.skip(err) {
+			if t.skipToLowest(err) {
 				continue
 			}
-			return t.endOf(ctx, err)
+			return t.clientError(ctx, err)
 		}
 		msgs := c.from(t.cursor)
 		rates.HasStreamed(principal, msgs.Bytes())
@@ -130,14 +130,14 @@ func (t *tail) run(ctx context.Context, svc *Service, key hubKey) error {
 
 // noteSource notes the node and the position of c, whose records the client gets next.
 func (t *tail) noteSource(c *chunk) {
-	if c.by != t.by {
-		t.by = c.by
-		relay.NoteServed(t.down.Context(), c.by)
+	if c.servedBy != t.servedBy {
+		t.servedBy = c.servedBy
+		relay.NoteServed(t.downstream.Context(), c.servedBy)
 	}
 	// The session advances before the records are sent: as soon as the client has one, it may
 	// read through any connection.
-	t.session.Advance(c.shown)
-	t.shown = c.shown
+	t.session.Advance(c.endPosition)
+	t.seenPosition = c.endPosition
 }
 
 // deliver sends msgs, which begin at the cursor, and frees them.
@@ -151,28 +151,28 @@ func (t *tail) deliver(ctx context.Context, msgs burst.Messages) error {
 
 // send sends the next record, or a burst of them.
 func (t *tail) send(m any) error {
-	if err := t.down.SendMsg(m); err != nil {
+	if err := t.downstream.SendMsg(m); err != nil {
 		return err
 	}
 	t.cursor += record.Offset(burst.CountOf(m))
-	t.started, t.alone = true, false
+	t.started, t.needsOwnFeed = true, false
 	return nil
 }
 
-// need returns the position that a node must have reached to serve a fetch for t. Requiring the session's position
-// would delay records that a slow follower already has. So it is required only after a node has reported that the
-// records do not exist, and only until the first record is delivered.
-func (t *tail) need() record.Position {
-	if t.doubts && !t.started {
-		return t.asked
+// minPosition returns the position that a node must have reached to serve a fetch for t. Requiring the session's
+// position would delay records that a slow follower already has. So it is required only after a node has reported that
+// the records do not exist, and only until the first record is delivered.
+func (t *tail) minPosition() record.Position {
+	if t.sawBeyondEnd && !t.started {
+		return t.startPosition
 	}
-	return t.shown
+	return t.seenPosition
 }
 
-// endOf returns the error that the client gets when its stream ends with err.
-func (t *tail) endOf(ctx context.Context, err error) error {
+// clientError returns the error that the client gets when its stream ends with err.
+func (t *tail) clientError(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
-		return endOf(ctx, context.Cause(ctx))
+		return clientError(ctx, context.Cause(ctx))
 	}
 	var end apierr.OutOfRange
 	var unknown apierr.PositionUnknown
@@ -182,8 +182,8 @@ func (t *tail) endOf(ctx context.Context, err error) error {
 	return err
 }
 
-// endOf returns the error that a client gets when cause has ended its stream.
-func endOf(ctx context.Context, cause error) error {
+// clientError returns the error that a client gets when cause has ended its stream.
+func clientError(ctx context.Context, cause error) error {
 	if _, ok := status.FromError(cause); ok && cause != nil {
 		return cause
 	}

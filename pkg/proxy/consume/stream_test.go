@@ -43,7 +43,7 @@ func TestConsumeStream(t *testing.T) {
 
 // A stream survives the failure of its node, at any point within a batch. (../DESIGN.md X27; P8)
 func TestConsumeStreamResumes(t *testing.T) {
-	for name, hurt := range map[string]func(n *forwardtest.Node){
+	for name, disrupt := range map[string]func(n *forwardtest.Node){
 		"the node dies":         func(n *forwardtest.Node) { n.Kill() },
 		"the node falls silent": func(n *forwardtest.Node) { n.Freeze() },
 		"the node sends no heartbeat": func(n *forwardtest.Node) {
@@ -64,17 +64,17 @@ func TestConsumeStreamResumes(t *testing.T) {
 			at := 20
 			for range 6 {
 				synctest.Wait()
-				on := reading(c)
-				hurt(on)
+				source := servingNode(c)
+				disrupt(source)
 				if name == "the node sends no heartbeat" {
-					require.Eventually(t, func() bool { return on.InFlight() == 0 }, 10*time.Second, time.Millisecond)
+					require.Eventually(t, func() bool { return source.InFlight() == 0 }, 10*time.Second, time.Millisecond)
 				}
 				c.Fill(13)
 				forwardtest.Expect(t, s, at, 13)
 				at += 13
-				on.Thaw()
-				on.Revive()
-				on.Set(func() { on.NoHeartbeat, on.OnBatch = false, nil })
+				source.Thaw()
+				source.Revive()
+				source.Set(func() { source.NoHeartbeat, source.OnBatch = false, nil })
 			}
 			require.GreaterOrEqual(t, p.Metric("stream_resumes_total"), 6.0)
 			if name == "the node falls silent" {
@@ -92,7 +92,7 @@ func TestPlantedWrongResumeIsCaught(t *testing.T) {
 		"an empty batch":             func(b *nodev1.Batch) *nodev1.Batch { b.Count, b.Records = 0, nil; return b },
 		"fewer records than counted": func(b *nodev1.Batch) *nodev1.Batch { b.Count++; return b },
 		"more records than counted":  func(b *nodev1.Batch) *nodev1.Batch { b.Count--; return b },
-		"a cut record":               func(b *nodev1.Batch) *nodev1.Batch { b.Records = b.Records[:len(b.Records)-1]; return b },
+		"a truncated record":         func(b *nodev1.Batch) *nodev1.Batch { b.Records = b.Records[:len(b.Records)-1]; return b },
 	} {
 		forwardtest.Run(t, name, func(t *testing.T) {
 			c := forwardtest.NewCluster(t, "a", "b")
@@ -148,7 +148,7 @@ func TestConsumeStreamSpreadsAndReleases(t *testing.T) {
 
 // While a client does not read, however long that lasts, no node reads further records for it. The proxy does not
 // mistake the slow client for a stalled node. The test runs in virtual time.
-func TestSlowConsumerHoldsNothingUp(t *testing.T) {
+func TestSlowConsumerBlocksNoOtherClient(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")
 		c.Lead("a")

@@ -13,35 +13,35 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/forward/forwardtest"
 )
 
-// fetched returns how many fetches the nodes were asked for, and how many are open.
-func fetched(c *forwardtest.Cluster) (asked, now int) {
+// countFetches returns how many fetches the nodes were asked for, and how many are open.
+func countFetches(c *forwardtest.Cluster) (total, open int) {
 	for _, n := range c.Nodes {
 		n.Mu.Lock()
-		asked += len(n.Fetches)
+		total += len(n.Fetches)
 		n.Mu.Unlock()
-		now += int(n.InFlight())
+		open += int(n.InFlight())
 	}
-	return asked, now
+	return total, open
 }
 
-// untilOpen waits until n fetches are open. A fetch ends a moment after its last tail has left.
-func untilOpen(t *testing.T, c *forwardtest.Cluster, n int) {
+// awaitOpenFetches waits until n fetches are open. A fetch ends a moment after its last tail has left.
+func awaitOpenFetches(t *testing.T, c *forwardtest.Cluster, n int) {
 	t.Helper()
-	require.Eventually(t, func() bool { _, now := fetched(c); return now == n }, 20*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { _, open := countFetches(c); return open == n }, 20*time.Second, time.Millisecond)
 }
 
-// reading returns the node that streams are read from.
-func reading(c *forwardtest.Cluster) (on *forwardtest.Node) {
+// servingNode returns the node that streams are read from.
+func servingNode(c *forwardtest.Cluster) (source *forwardtest.Node) {
 	for _, n := range c.Nodes {
 		if n.InFlight() > 0 {
-			on = n
+			source = n
 		}
 	}
-	return on
+	return source
 }
 
-// unhurried is a stall timeout for tests that count fetches on a busy machine.
-const unhurried = time.Minute
+// longStallTimeout is a stall timeout for tests that count fetches on a busy machine.
+const longStallTimeout = time.Minute
 
 type stream = grpc.ServerStreamingClient[logv1.ConsumeResponse]
 
@@ -66,14 +66,14 @@ func tailFrom(t *testing.T, p *forwardtest.Proxy, ctx context.Context, offset ui
 	return s
 }
 
-// narrow returns a client of p on a new connection with a small, fixed flow-control window. So little data can be in
-// transit to a tail that does not read. By default, gRPC widens the window at unpredictable moments.
-func narrow(p *forwardtest.Proxy) *forwardtest.Proxy {
+// withSmallWindow returns a client of p on a new connection with a small, fixed flow-control window. So little data can
+// be in transit to a tail that does not read. By default, gRPC widens the window at unpredictable moments.
+func withSmallWindow(p *forwardtest.Proxy) *forwardtest.Proxy {
 	return &forwardtest.Proxy{LogClient: logv1.NewLogClient(p.Dial(grpc.WithStaticStreamWindowSize(64 << 10)))}
 }
 
-// cut ends the streams of n, and waits until the proxy has noticed.
-func cut(t *testing.T, p *forwardtest.Proxy, n *forwardtest.Node) {
+// breakStreams ends the streams of n, and waits until the proxy has noticed.
+func breakStreams(t *testing.T, p *forwardtest.Proxy, n *forwardtest.Node) {
 	t.Helper()
 	_, before := p.Hints.All()
 	n.Kill()

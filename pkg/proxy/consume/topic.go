@@ -38,11 +38,11 @@ func topicOfRead(req *logv1.TopicConsumeRequest, stream bool) (topic, error) {
 	if err := record.CheckCursorFields(req, stream); err != nil {
 		return topic{}, recorderr.ToAPI(err)
 	}
-	return askedTopic(req.GetTopic(), req.GetTopicId())
+	return requestedTopic(req.GetTopic(), req.GetTopicId())
 }
 
-// askedTopic returns the topic that a request of log.v1.Topics names.
-func askedTopic(name string, id uint64) (topic, error) {
+// requestedTopic returns the topic that a request of log.v1.Topics names.
+func requestedTopic(name string, id uint64) (topic, error) {
 	switch err := record.CheckTopic(name); {
 	case err != nil:
 		return topic{}, recorderr.ToAPI(err)
@@ -81,27 +81,27 @@ func (t topic) request(offset record.Offset, position record.Position, wait time
 	}
 }
 
-// identify resolves the topic's name to its id, at the position of t's session or later, and stores the id in key.
-// Without the id, a feed or a slow follower could serve t a deleted topic of the same name. identify waits while no
-// node answers, and while an implied topic does not exist.
-func (svc *Service) identify(ctx context.Context, t *tail, key *hubKey) error {
-	again, err := svc.askID(ctx, t, key)
-	if !again {
+// resolveTopicID resolves the topic's name to its id, at the position of t's session or later, and stores the id in
+// key. Without the id, a feed or a slow follower could serve t a deleted topic of the same name. resolveTopicID waits
+// while no node answers, and while an implied topic does not exist.
+func (svc *Service) resolveTopicID(ctx context.Context, t *tail, key *hubKey) error {
+	retry, err := svc.lookUpTopicID(ctx, t, key)
+	if !retry {
 		return err
 	}
 	// Nodes do not announce new topics, so one of the waiting tails polls at the heartbeat interval.
 	waiting := svc.fanout.enter(*key)
 	defer svc.fanout.leave(waiting)
 	select {
-	case waiting.turn <- struct{}{}:
-		defer func() { <-waiting.turn }()
+	case waiting.lookupLock <- struct{}{}:
+		defer func() { <-waiting.lookupLock }()
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
 	tick := time.NewTicker(heartbeat)
 	defer tick.Stop()
 	for {
-		if again, err = svc.askID(ctx, t, key); !again {
+		if retry, err = svc.lookUpTopicID(ctx, t, key); !retry {
 			return err
 		}
 		select {
@@ -112,11 +112,11 @@ func (svc *Service) identify(ctx context.Context, t *tail, key *hubKey) error {
 	}
 }
 
-// askID is one attempt of identify. It returns whether another should follow.
-func (svc *Service) askID(ctx context.Context, t *tail, key *hubKey) (again bool, err error) {
+// lookUpTopicID is one attempt of resolveTopicID. It returns whether another should follow.
+func (svc *Service) lookUpTopicID(ctx context.Context, t *tail, key *hubKey) (retry bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, svc.relay.HoldTimeout)
 	defer cancel()
-	found, _, err := svc.reader(key.topic, key.routing).offsets(relay.ForPrincipal(ctx, key.principal), t.asked, nil)
+	found, _, err := svc.reader(key.topic, key.routing).offsets(relay.ForPrincipal(ctx, key.principal), t.startPosition, nil)
 	switch {
 	case err == nil:
 		key.topic = topic{name: key.topic.name, id: found.GetTopicId()}

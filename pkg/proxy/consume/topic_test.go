@@ -25,8 +25,8 @@ import (
 
 type records = grpc.ServerStreamingClient[logv1.ConsumeResponse]
 
-// topicWorld is a cluster of the leader "a" and the follower "b" behind a proxy, in virtual time.
-type topicWorld struct {
+// topicFixture is a cluster of the leader "a" and the follower "b" behind a proxy, in virtual time.
+type topicFixture struct {
 	*forwardtest.Cluster
 	t    *testing.T
 	p    *forwardtest.Proxy
@@ -34,22 +34,22 @@ type topicWorld struct {
 	ctx  context.Context
 }
 
-func withTopics(t *testing.T, edit func(*forward.Config), test func(*testing.T, *topicWorld)) {
+func withTopics(t *testing.T, edit func(*forward.Config), test func(*testing.T, *topicFixture)) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a", "b")
 		c.FillTopic("other", 100) // positions differ from offsets
 		c.Lead("a")
-		test(t, &topicWorld{c, t, forwardtest.NewProxy(t, c, edit), c.Nodes["a"], c.Nodes["b"], forwardtest.Context(t, time.Hour)})
+		test(t, &topicFixture{c, t, forwardtest.NewProxy(t, c, edit), c.Nodes["a"], c.Nodes["b"], forwardtest.Context(t, time.Hour)})
 	})
 }
 
-func (w *topicWorld) tail(topic string, offset uint64) records {
+func (w *topicFixture) tail(topic string, offset uint64) records {
 	s, err := w.p.Topics.ConsumeStream(w.ctx, &logv1.TopicConsumeRequest{Topic: topic, Offset: offset})
 	require.NoError(w.t, err)
 	return s
 }
 
-func (w *topicWorld) read(topic string, offset uint64, opts ...grpc.CallOption) error {
+func (w *topicFixture) read(topic string, offset uint64, opts ...grpc.CallOption) error {
 	resp, err := w.p.Topics.Consume(w.ctx, &logv1.TopicConsumeRequest{Topic: topic, Offset: offset}, opts...)
 	if err == nil {
 		require.Equal(w.t, fmt.Sprint("v", offset), string(resp.Record.Value))
@@ -57,7 +57,7 @@ func (w *topicWorld) read(topic string, offset uint64, opts ...grpc.CallOption) 
 	return err
 }
 
-func (w *topicWorld) position() int { return int(w.p.Forwarder.Sessions.Shared().Position()) }
+func (w *topicFixture) position() int { return int(w.p.Forwarder.Sessions.Shared().Position()) }
 
 // requests returns the fetches that n has got, once all goroutines wait.
 func requests(n *forwardtest.Node) (all []*nodev1.FetchRequest) {
@@ -68,9 +68,9 @@ func requests(n *forwardtest.Node) (all []*nodev1.FetchRequest) {
 
 func errOf[T any](_ T, err error) error { return err }
 
-func TestSessionGoesByPosition(t *testing.T) {
+func TestSessionTracksPositionsNotOffsets(t *testing.T) {
 	for _, topic := range []string{"orders", "default"} {
-		withTopics(t, nil, func(t *testing.T, w *topicWorld) {
+		withTopics(t, nil, func(t *testing.T, w *topicFixture) {
 			require.NoError(t, w.read("other", 0))
 			w.FillTopic(topic, 3)
 			var header metadata.MD
@@ -94,7 +94,7 @@ func TestSessionGoesByPosition(t *testing.T) {
 
 			w.b.Kill()
 			asked := requests(w.a)
-			require.EqualValues(t, 122, asked[len(asked)-1].MinPosition, "a stream moves with its position")
+			require.EqualValues(t, 122, asked[len(asked)-1].MinPosition, "the resumed fetch carries the stream's position")
 			w.FillTopic(topic, 1)
 			forwardtest.Expect(t, s, 5, 1)
 		})
@@ -104,7 +104,7 @@ func TestSessionGoesByPosition(t *testing.T) {
 // A follower does not serve a read while it lacks records that the session has seen, even if those records belong to
 // another topic.
 func TestSessionCoversAllTopics(t *testing.T) {
-	withTopics(t, nil, func(t *testing.T, w *topicWorld) {
+	withTopics(t, nil, func(t *testing.T, w *topicFixture) {
 		w.FillTopic("audit", 1)
 		require.NoError(t, w.read("audit", 0))
 		w.FillTopic("audit", 1)
@@ -120,7 +120,7 @@ func TestSessionCoversAllTopics(t *testing.T) {
 
 func TestOnlyALaggingNodeGetsTheLongWait(t *testing.T) {
 	for _, topic := range []string{"orders", "default"} {
-		withTopics(t, nil, func(t *testing.T, w *topicWorld) {
+		withTopics(t, nil, func(t *testing.T, w *topicFixture) {
 			w.FillTopic(topic, 2)
 			forwardtest.RequireReason(t, apierr.ReasonOutOfRange, w.read(topic, 2))
 			w.b.Set(func() { w.b.Lag = 1 })
@@ -135,7 +135,7 @@ func TestOnlyALaggingNodeGetsTheLongWait(t *testing.T) {
 }
 
 func TestRightsOnOneTopicSuffice(t *testing.T) {
-	withTopics(t, nil, func(t *testing.T, w *topicWorld) {
+	withTopics(t, nil, func(t *testing.T, w *topicFixture) {
 		w.FillTopic("orders", 1)
 		lost, kept := w.tail("other", 99), w.tail("orders", 0)
 		forwardtest.Expect(t, lost, 99, 1)
@@ -162,7 +162,7 @@ func TestRightsOnOneTopicSuffice(t *testing.T) {
 }
 
 func TestReadsOfWrongTopicsAreRefused(t *testing.T) {
-	withTopics(t, nil, func(t *testing.T, w *topicWorld) {
+	withTopics(t, nil, func(t *testing.T, w *topicFixture) {
 		w.SetTopicLowest("other", 3)
 		for req, want := range map[*logv1.TopicConsumeRequest]apierr.Reason{
 			{}:                              apierr.ReasonInvalid,
@@ -186,7 +186,7 @@ func TestReadsOfWrongTopicsAreRefused(t *testing.T) {
 // A topic is deleted and created again under the same name, while the node that serves its streams hangs. Those streams
 // end, and do not continue in the new topic. (../DESIGN.md X27)
 func TestStreamStaysWithItsTopic(t *testing.T) {
-	withTopics(t, nil, func(t *testing.T, w *topicWorld) {
+	withTopics(t, nil, func(t *testing.T, w *topicFixture) {
 		w.CreateTopic("orders")
 		old, other := []records{w.tail("orders", 0), w.tail("orders", 0)}, w.tail("other", 100)
 		synctest.Wait()
@@ -208,7 +208,7 @@ func TestStreamStaysWithItsTopic(t *testing.T) {
 }
 
 func TestStreamOfATopicWaitsForNodes(t *testing.T) {
-	withTopics(t, nil, func(t *testing.T, w *topicWorld) {
+	withTopics(t, nil, func(t *testing.T, w *topicFixture) {
 		w.a.Kill()
 		w.b.Kill()
 		s := w.tail("other", 0)
@@ -219,7 +219,7 @@ func TestStreamOfATopicWaitsForNodes(t *testing.T) {
 }
 
 func TestNodesWithoutTopics(t *testing.T) {
-	withTopics(t, nil, func(t *testing.T, w *topicWorld) {
+	withTopics(t, nil, func(t *testing.T, w *topicFixture) {
 		w.b.Set(func() { w.b.NoTopics = true })
 		require.NoError(t, w.read("other", 0))
 		open := w.tail("other", 0)
@@ -238,26 +238,26 @@ func TestNodesWithoutTopics(t *testing.T) {
 	})
 }
 
-func listensTo(topic string) func(*forward.Config) {
+func withListenerTopic(topic string) func(*forward.Config) {
 	return func(c *forward.Config) { c.Relay.Topic = topic }
 }
 
 func TestListenersTopicIsAnEmptyLogAtFirst(t *testing.T) {
-	withTopics(t, listensTo("orders"), func(t *testing.T, w *topicWorld) {
+	withTopics(t, withListenerTopic("orders"), func(t *testing.T, w *topicFixture) {
 		w.Fill(5)
 		require.ErrorContains(t, errOf(w.p.Consume(w.ctx, &logv1.ConsumeRequest{})), "offset 0 outside [0, 0)")
 		require.ErrorContains(t, errOf(tailFrom(t, w.p, w.ctx, 1).Recv()), "offset 1 outside [0, 0)")
 		got, err := w.p.GetOffsets(w.ctx, &logv1.GetOffsetsRequest{Time: proto.Int64(1)})
 		require.NoError(t, err)
 		require.True(t, proto.Equal(&logv1.GetOffsetsResponse{AtTime: proto.Uint64(0)}, got))
-		require.NoError(t, w.read("default", 4), "log.v1.Topics means what it names")
+		require.NoError(t, w.read("default", 4), "log.v1.Topics ignores the listener's topic")
 
 		var tails []records
 		for range 20 {
 			tails = append(tails, tailFrom(t, w.p, w.ctx, 0))
 		}
 		time.Sleep(15 * time.Second)
-		require.Less(t, w.a.Answers.Load(), int64(100), "one tail asks for all")
+		require.Less(t, w.a.Answers.Load(), int64(100), "only one of the waiting tails polls for the topic")
 		w.FillTopic("orders", 2)
 		for _, s := range tails {
 			forwardtest.Expect(t, s, 0, 2)
@@ -272,7 +272,7 @@ func TestListenersTopicIsAnEmptyLogAtFirst(t *testing.T) {
 }
 
 func TestDrainEndsTheWaitForATopic(t *testing.T) {
-	withTopics(t, listensTo("orders"), func(t *testing.T, w *topicWorld) {
+	withTopics(t, withListenerTopic("orders"), func(t *testing.T, w *topicFixture) {
 		tails := []records{tailFrom(t, w.p, w.ctx, 0), tailFrom(t, w.p, w.ctx, 0)}
 		synctest.Wait()
 		w.p.Forwarder.Drain()
@@ -284,7 +284,7 @@ func TestDrainEndsTheWaitForATopic(t *testing.T) {
 
 func TestIdleTailsOfManyTopicsAreCheap(t *testing.T) {
 	const topics = 400
-	withTopics(t, nil, func(t *testing.T, w *topicWorld) {
+	withTopics(t, nil, func(t *testing.T, w *topicFixture) {
 		for i := range topics {
 			w.FillTopic(strconv.Itoa(i), 3)
 		}
@@ -293,7 +293,7 @@ func TestIdleTailsOfManyTopicsAreCheap(t *testing.T) {
 		}
 		require.Zero(t, w.p.Metric("tail_ring_bytes"))
 		time.Sleep(25 * time.Second)
-		require.Len(t, requests(w.b), topics, "a slow heartbeat is no stall")
+		require.Len(t, requests(w.b), topics, "a long heartbeat interval does not count as a stall")
 		require.Empty(t, requests(w.a))
 		perSecond := 0.0
 		for _, r := range requests(w.b) {
@@ -304,7 +304,7 @@ func TestIdleTailsOfManyTopicsAreCheap(t *testing.T) {
 		w.b.Freeze()
 		w.Order = []string{"a"}
 		w.Publish()
-		require.Len(t, requests(w.a), topics, "all leave a hanging node as soon as the table does")
+		require.Len(t, requests(w.a), topics, "all fetches leave a frozen node as soon as it is out of the table")
 		_, failed := w.p.Hints.All()
 		require.Empty(t, failed)
 
@@ -314,12 +314,12 @@ func TestIdleTailsOfManyTopicsAreCheap(t *testing.T) {
 		for _, r := range requests(w.a)[topics:] {
 			moved[r.Topic] = true
 		}
-		require.Len(t, moved, topics, "each notices silence by itself too")
+		require.Len(t, moved, topics, "each fetch also detects missing heartbeats")
 	})
 }
 
-func TestIdleFeedsGiveMemoryBack(t *testing.T) {
-	withTopics(t, func(c *forward.Config) { c.Consume.ShareBytes = 1 }, func(t *testing.T, w *topicWorld) {
+func TestIdleFeedsReleaseMemory(t *testing.T) {
+	withTopics(t, func(c *forward.Config) { c.Consume.ShareBytes = 1 }, func(t *testing.T, w *topicFixture) {
 		x, y := w.tail("other", 100), w.tail("other", 100)
 		synctest.Wait()
 		w.FillTopic("other", 3)

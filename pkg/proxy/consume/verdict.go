@@ -15,9 +15,9 @@ import (
 type verdict int
 
 const (
-	tryAnother verdict = iota // another node may answer
-	askLeader                 // the client may get this error only from the leader
-	tellClient                // the error is the client's answer
+	tryAnother     verdict = iota // another node may answer
+	askLeader                     // the client may get this error only from the leader
+	returnToClient                // the error is the client's answer
 )
 
 // isAnswer returns whether err is the node's answer to what it was asked. Otherwise the node
@@ -54,7 +54,7 @@ func (r *reader) isTooOldForTopic(err error) bool {
 	return r.topic.isNamed() && status.Code(err) == codes.Unimplemented
 }
 
-// refusal converts a node's error, whose verdict is tellClient, to the error for the client.
+// refusal converts a node's error, whose verdict is returnToClient, to the error for the client.
 func (r *reader) refusal(up route.Upstream, err error) error {
 	if r.isTooOldForTopic(err) {
 		return relay.NoTopics(up.ID())
@@ -62,21 +62,22 @@ func (r *reader) refusal(up route.Upstream, err error) error {
 	return relay.Refusal(err)
 }
 
-// moveOn prepares the next attempt after the given node has returned err. If no other node would answer differently, it
-// returns the error for the client.
-func (r *reader) moveOn(up route.Upstream, isLeader bool, err error) error {
-	switch r.judge(up, isLeader, err) {
-	case tellClient:
+// prepareRetry prepares the next attempt after the given node has returned err. If no other node would answer
+// differently, it returns the error for the client.
+func (r *reader) prepareRetry(up route.Upstream, isLeader bool, err error) error {
+	switch r.classify(up, isLeader, err) {
+	case returnToClient:
 		return r.refusal(up, err)
 	case askLeader:
 		r.leaderOnly = true
 	}
-	r.skip = append(r.skip, up.ID())
+	r.tried = append(r.tried, up.ID())
 	return nil
 }
 
-// judge returns the verdict on a node's error. It sends package control a hint if the node has failed or does not lead.
-func (r *reader) judge(up route.Upstream, isLeader bool, err error) verdict {
+// classify returns the verdict on a node's error. It sends package control a hint if the node has failed or does not
+// lead.
+func (r *reader) classify(up route.Upstream, isLeader bool, err error) verdict {
 	switch {
 	case errors.Is(err, errClosed):
 		return tryAnother // a node may close its streams at will
@@ -88,8 +89,8 @@ func (r *reader) judge(up route.Upstream, isLeader bool, err error) verdict {
 	info, _ := apierr.From(err)
 	switch info.Reason {
 	case apierr.ReasonOutOfRange:
-		if isLeader || r.linear {
-			return tellClient
+		if isLeader || r.linearizable {
+			return returnToClient
 		}
 		return askLeader
 	case apierr.ReasonBehind:
@@ -97,7 +98,7 @@ func (r *reader) judge(up route.Upstream, isLeader bool, err error) verdict {
 		return tryAnother
 	case apierr.ReasonPositionUnknown:
 		if isLeader {
-			return tellClient
+			return returnToClient
 		}
 		return askLeader
 	case apierr.ReasonNotLeader:
@@ -116,5 +117,5 @@ func (r *reader) judge(up route.Upstream, isLeader bool, err error) verdict {
 		// good, so this does not count against the node.
 		return tryAnother
 	}
-	return tellClient
+	return returnToClient
 }

@@ -21,12 +21,12 @@ func TestRevokedTailsEnd(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a")
 	c.Lead("a")
 	const size = 100 << 10
-	p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Consume.StallTimeout = unhurried })
+	p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Consume.StallTimeout = longStallTimeout })
 	var streams []stream
 	for range 5 {
 		streams = append(streams, tailFrom(t, p, forwardtest.Context(t, 60*time.Second), 0))
 	}
-	deaf := tailFrom(t, narrow(p), forwardtest.Context(t, 60*time.Second), 0)
+	stalled := tailFrom(t, withSmallWindow(p), forwardtest.Context(t, 60*time.Second), 0)
 	p.AwaitMetric(t, "tails_sharing", 6)
 	c.FillBig(30, size)
 	for _, s := range streams {
@@ -37,19 +37,19 @@ func TestRevokedTailsEnd(t *testing.T) {
 	a.Set(func() {
 		a.OnFetch = func(*nodev1.FetchRequest) error { return status.Error(codes.PermissionDenied, "no longer") }
 	})
-	cut(t, p, a)
+	breakStreams(t, p, a)
 	for _, s := range streams {
 		_, err := s.Recv()
 		require.Equal(t, codes.PermissionDenied, status.Code(err), "%v", err)
 	}
 	require.Zero(t, p.Metric("tail_ring_bytes"))
 	for got := 0; ; got++ {
-		_, err := deaf.Recv()
+		_, err := stalled.Recv()
 		if err != nil {
 			require.Equal(t, codes.PermissionDenied, status.Code(err), "%v", err)
 			break
 		}
-		require.Less(t, got, 29, "only what was on its way")
+		require.Less(t, got, 29, "the stalled tail gets only the records that were already in transit")
 	}
 }
 
@@ -61,7 +61,7 @@ func TestVerdictsAreNotShared(t *testing.T) {
 	for name, tc := range map[string]struct {
 		first, second []string
 		verdict       func(*nodev1.FetchRequest) error
-		told          apierr.Reason
+		wantReason    apierr.Reason
 	}{
 		"a session that knows the offset": {
 			second: []string{"logd-session", "s", "logd-position", forwardtest.ClusterID + ":10"},
@@ -71,7 +71,7 @@ func TestVerdictsAreNotShared(t *testing.T) {
 				}
 				return apierr.OutOfRange{Offset: r.Offset, Next: 5}
 			},
-			told: apierr.ReasonOutOfRange,
+			wantReason: apierr.ReasonOutOfRange,
 		},
 		"a forged position": {
 			first: []string{"logd-session", "s", "logd-position", forwardtest.ClusterID + ":1000"},
@@ -84,14 +84,14 @@ func TestVerdictsAreNotShared(t *testing.T) {
 				}
 				return apierr.Behind{Visible: 5}
 			},
-			told: apierr.ReasonPositionUnknown,
+			wantReason: apierr.ReasonPositionUnknown,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := forwardtest.NewCluster(t, "a")
 			c.Lead("a")
 			c.Fill(5)
-			p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Consume.StallTimeout = unhurried })
+			p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Consume.StallTimeout = longStallTimeout })
 			a := c.Nodes["a"]
 			// The buffer has room for all fetches.
 			asked, answer := make(chan struct{}, 100), make(chan struct{})
@@ -108,7 +108,7 @@ func TestVerdictsAreNotShared(t *testing.T) {
 			p.AwaitMetric(t, "tails_sharing", 2)
 			close(answer)
 			_, err := x.Recv()
-			forwardtest.RequireReason(t, tc.told, err)
+			forwardtest.RequireReason(t, tc.wantReason, err)
 			<-asked // y makes a fetch of its own, which succeeds once the node has the records
 			c.Fill(10)
 			a.Set(func() { a.OnFetch = nil })
@@ -123,7 +123,7 @@ func TestVerdictsAreNoOlderThanTheStream(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a")
 	c.Lead("a")
 	c.Fill(5)
-	p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Consume.StallTimeout = unhurried })
+	p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Consume.StallTimeout = longStallTimeout })
 	a := c.Nodes["a"]
 	asked, answer := make(chan struct{}, 1), make(chan struct{}) // x's fetch
 	a.Set(func() {

@@ -13,7 +13,7 @@ import (
 
 // Tails that left a follower return when it is back, whether it was silent for a second or out
 // of the table. They also spread over a new follower. (../DESIGN.md X31)
-func TestTailsSpreadAgain(t *testing.T) {
+func TestTailsAreRebalanced(t *testing.T) {
 	const tails = 60
 	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a", "b", "c")
@@ -25,29 +25,33 @@ func TestTailsSpreadAgain(t *testing.T) {
 			s := tailFrom(t, p, forwardtest.Context(t, time.Hour, "test-principal", strconv.Itoa(i)), 0)
 			forwardtest.Expect(t, s, 0, 1)
 		}
-		spread := func(over ...string) {
+		requireSpread := func(ids ...string) {
 			t.Helper()
-			for _, id := range over {
-				require.InDelta(t, tails/len(over), c.Nodes[id].InFlight(), tails/10, id)
+			for _, id := range ids {
+				require.InDelta(t, tails/len(ids), c.Nodes[id].InFlight(), tails/10, id)
 			}
 		}
-		spread("b", "c")
-		for _, away := range []func(n *forwardtest.Node){
-			func(n *forwardtest.Node) { n.Freeze(); c.Fill(1); time.Sleep(forwardStall + 100*time.Millisecond) },
+		requireSpread("b", "c")
+		for _, disrupt := range []func(n *forwardtest.Node){
+			func(n *forwardtest.Node) {
+				n.Freeze()
+				c.Fill(1)
+				time.Sleep(defaultStallTimeout + 100*time.Millisecond)
+			},
 			func(n *forwardtest.Node) { n.Kill(); time.Sleep(time.Second) },
 		} {
-			away(c.Nodes["b"])
+			disrupt(c.Nodes["b"])
 			require.EqualValues(t, tails, c.Nodes["c"].InFlight())
 			c.Nodes["b"].Thaw()
 			c.Nodes["b"].Revive()
 			time.Sleep(31 * time.Second)
-			spread("b", "c")
+			requireSpread("b", "c")
 		}
 		c.Lead("b") // node a becomes a follower
 		time.Sleep(31 * time.Second)
-		spread("a", "c")
+		requireSpread("a", "c")
 		before := p.Metric("stream_resumes_total")
 		time.Sleep(time.Minute)
-		require.Equal(t, before, p.Metric("stream_resumes_total"), "they stay")
+		require.Equal(t, before, p.Metric("stream_resumes_total"), "balanced streams do not move")
 	})
 }
