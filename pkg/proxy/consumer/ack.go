@@ -19,16 +19,16 @@ import (
 )
 
 // Ack answers Topics.Ack. It changes req.
-func (svc *Service) Ack(ctx context.Context, req *logv1.AckRequest, by *string) (any, error) {
+func (svc *Service) Ack(ctx context.Context, req *logv1.AckRequest, servedBy *string) (any, error) {
 	principal, err := svc.relay.Principal(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if !svc.prepareNext(principal, req) {
-		a, err := svc.ack(ctx, principal, req, by)
+		a, err := svc.ack(ctx, principal, req, servedBy)
 		return a.encoded(), err
 	}
-	return svc.inSession(ctx, principal, func() (answer, error) { return svc.ack(ctx, principal, req, by) })
+	return svc.inSession(ctx, principal, func() (answer, error) { return svc.ack(ctx, principal, req, servedBy) })
 }
 
 // AckStream answers Topics.AckStream. A drain ends the stream between two requests.
@@ -46,9 +46,9 @@ func (svc *Service) AckStream(stream grpc.ServerStream) error {
 		if err := relay.PastRate(svc.relay.Rates.Call(principal)); err != nil {
 			return relay.WithPushback(ctx, err)
 		}
-		reads, by := svc.prepareNext(principal, req), ""
-		a, err := svc.ack(ctx, principal, req, &by)
-		if relay.NoteServed(ctx, by); err != nil {
+		reads, servedBy := svc.prepareNext(principal, req), ""
+		a, err := svc.ack(ctx, principal, req, &servedBy)
+		if relay.NoteServed(ctx, servedBy); err != nil {
 			return err
 		}
 		if reads {
@@ -76,18 +76,18 @@ func (svc *Service) prepareNext(principal string, req *logv1.AckRequest) bool {
 
 // ack sends req to the leader, grouped with other clients' acks if possible. A traced call is sent alone, so that its
 // trace continues on the node.
-func (svc *Service) ack(ctx context.Context, principal string, req *logv1.AckRequest, by *string) (a answer, _ error) {
+func (svc *Service) ack(ctx context.Context, principal string, req *logv1.AckRequest, servedBy *string) (a answer, _ error) {
 	request, err := proto.Marshal(req)
 	if err != nil {
 		return a, err
 	}
 	isDone := req.GetAction() == logv1.AckAction_ACK_ACTION_UNSPECIFIED || req.GetAction() == logv1.AckAction_ACK_ACTION_DONE
-	shares := isDone && len(req.GetReceipts()) > 0 && len(request) <= groupBytes && svc.relay.Span(ctx) == nil
+	canGroup := isDone && len(req.GetReceipts()) > 0 && len(request) <= maxGroupBytes && svc.relay.Span(ctx) == nil
 	req.Reset() // the decoded request can take ten times the memory of the encoded one
-	call := svc.call(leader.Repeatable, by)
+	call := svc.call(leader.Repeatable, servedBy)
 	err = call.Run(ctx, principal, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
-		if shares {
-			if a, err = svc.acks.ask(ctx, way{principal, conn}, request); status.Code(err) != codes.Unimplemented {
+		if canGroup {
+			if a, err = svc.acks.submit(ctx, queueKey{principal, conn}, request); status.Code(err) != codes.Unimplemented {
 				return err
 			}
 		}

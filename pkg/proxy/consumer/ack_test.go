@@ -21,7 +21,7 @@ import (
 )
 
 // ack starts an Ack that asks for a further record. The returned function waits for the receipt of that record.
-func (w *world) ack(receipt string) func() (string, error) {
+func (w *fixture) ack(receipt string) func() (string, error) {
 	var resp logv1.AckResponse
 	end := w.start("Ack", &logv1.AckRequest{Receipts: []string{receipt}, NextRecords: 1}, &resp)
 	return func() (string, error) {
@@ -32,18 +32,18 @@ func (w *world) ack(receipt string) func() (string, error) {
 	}
 }
 
-// finish is an open call of Node.Finish.
-type finish struct {
+// finishCall is an open call of Node.Finish.
+type finishCall struct {
 	*forwardtest.Call
 	t    *testing.T
 	acks []*logv1.AckRequest
 }
 
 // nextFinish returns the next call of the node, which must have those receipts.
-func nextFinish(t *testing.T, n *forwardtest.Node, receipts ...string) finish {
+func nextFinish(t *testing.T, n *forwardtest.Node, receipts ...string) finishCall {
 	t.Helper()
 	var req nodev1.FinishRequest
-	f := finish{Call: n.Next(&req), t: t}
+	f := finishCall{Call: n.Next(&req), t: t}
 	var got []string
 	for _, raw := range req.Acks {
 		ack := new(logv1.AckRequest)
@@ -55,7 +55,7 @@ func nextFinish(t *testing.T, n *forwardtest.Node, receipts ...string) finish {
 }
 
 // answer refuses the first acks with errs, and gives each of the others its own receipt back.
-func (f finish) answer(errs ...error) {
+func (f finishCall) answer(errs ...error) {
 	resp := &nodev1.FinishResponse{Position: 42}
 	for i, ack := range f.acks {
 		var a nodev1.FinishAnswer
@@ -78,8 +78,8 @@ func requireReceipt(t *testing.T, want string, end func() (string, error)) {
 	require.Equal(t, want, got)
 }
 
-func TestAcksShareACallAndHaveOutcomesOfTheirOwn(t *testing.T) {
-	play(t, nil, func(t *testing.T, w *world) {
+func TestGroupedAcksHaveSeparateOutcomes(t *testing.T) {
+	withFixture(t, nil, func(t *testing.T, w *fixture) {
 		a, refused, unknown, b, c := w.ack("a"), w.ack("refused"), w.ack("unknown"), w.ack("b"), w.ack("c")
 		nextFinish(t, w.a, "a").answer()
 		second := nextFinish(t, w.a, "refused", "unknown", "b", "c")
@@ -97,8 +97,8 @@ func TestAcksShareACallAndHaveOutcomesOfTheirOwn(t *testing.T) {
 	})
 }
 
-func TestAnAckKeepsItsWorkerNameAtTheNextLeaderWhichMayLackFinish(t *testing.T) {
-	play(t, nil, func(t *testing.T, w *world) {
+func TestAnAckKeepsItsWorkerNameAtANewLeaderWithoutFinish(t *testing.T) {
+	withFixture(t, nil, func(t *testing.T, w *fixture) {
 		end := w.ack("a")
 		hanging := nextFinish(t, w.a, "a")
 		w.Lead("b")
@@ -111,14 +111,14 @@ func TestAnAckKeepsItsWorkerNameAtTheNextLeaderWhichMayLackFinish(t *testing.T) 
 	})
 }
 
-func TestAClientThatLeavesEndsNoOtherAck(t *testing.T) {
-	play(t, nil, func(t *testing.T, w *world) {
-		leaving := func(receipt string) func() {
+func TestCancellingAnAckDoesNotCancelItsGroup(t *testing.T) {
+	withFixture(t, nil, func(t *testing.T, w *fixture) {
+		startCancellable := func(receipt string) func() {
 			ctx, cancel := context.WithCancel(t.Context())
-			(&world{p: w.p, ctx: ctx}).ack(receipt)
+			(&fixture{p: w.p, ctx: ctx}).ack(receipt)
 			return func() { cancel(); synctest.Wait() }
 		}
-		first, unsent, sent, stays := leaving("first"), leaving("unsent"), leaving("sent"), w.ack("stays")
+		first, unsent, sent, stays := startCancellable("first"), startCancellable("unsent"), startCancellable("sent"), w.ack("stays")
 		nextFinish(t, w.a, "first")
 		unsent()
 		first()
@@ -130,13 +130,13 @@ func TestAClientThatLeavesEndsNoOtherAck(t *testing.T) {
 }
 
 func TestGroupsAreBoundedInNumberAndBytes(t *testing.T) {
-	for receipt, most := range map[string]int{"r": record.MaxFinishes, strings.Repeat("r", 100<<10): 2} {
-		play(t, nil, func(t *testing.T, w *world) {
-			for range most + 1 {
+	for receipt, limit := range map[string]int{"r": record.MaxFinishes, strings.Repeat("r", 100<<10): 2} {
+		withFixture(t, nil, func(t *testing.T, w *fixture) {
+			for range limit + 1 {
 				w.ack(receipt)
 			}
 			last := w.ack(receipt)
-			for _, n := range []int{1, most, 1} {
+			for _, n := range []int{1, limit, 1} {
 				nextFinish(t, w.a, slices.Repeat([]string{receipt}, n)...).answer()
 			}
 			requireReceipt(t, receipt, last)
@@ -146,7 +146,7 @@ func TestGroupsAreBoundedInNumberAndBytes(t *testing.T) {
 
 func TestAnAckAsksForNoRecordsWhileMemoryIsShort(t *testing.T) {
 	short := func(cfg *forward.Config) { cfg.Consumers.IsMemoryShort = func() bool { return true } }
-	play(t, short, func(t *testing.T, w *world) {
+	withFixture(t, short, func(t *testing.T, w *fixture) {
 		end := w.ack("a")
 		call := nextFinish(t, w.a, "a")
 		require.Zero(t, call.acks[0].NextRecords)
@@ -157,7 +157,7 @@ func TestAnAckAsksForNoRecordsWhileMemoryIsShort(t *testing.T) {
 }
 
 func TestAnAckStreamOutlivesALeaderAndEndsInADrain(t *testing.T) {
-	play(t, nil, func(t *testing.T, w *world) {
+	withFixture(t, nil, func(t *testing.T, w *fixture) {
 		open := func() logv1.Topics_AckStreamClient {
 			s, err := logv1.NewTopicsClient(w.p.Conn).AckStream(w.ctx)
 			require.NoError(t, err)
@@ -170,11 +170,11 @@ func TestAnAckStreamOutlivesALeaderAndEndsInADrain(t *testing.T) {
 		nextFinish(t, w.a, "a")
 		w.Lead("b")
 		nextFinish(t, w.b, "a").answer()
-		underWay := nextFinish(t, w.b, "b")
+		inFlight := nextFinish(t, w.b, "b")
 		w.p.Forwarder.Drain()
 		_, err := idle.Recv()
 		forwardtest.RequireReason(t, apierr.ReasonDraining, err)
-		underWay.answer()
+		inFlight.answer()
 		for _, want := range []string{"a", "b"} {
 			resp, err := busy.Recv()
 			require.NoError(t, err)

@@ -17,7 +17,7 @@ type Config struct {
 	IsMemoryShort func() bool
 }
 
-// Service answers the calls. Each method sets *by to the id of the node that was asked last.
+// Service answers the calls. Each method sets *servedBy to the id of the node that was asked last.
 type Service struct {
 	cfg      Config
 	relay    *relay.Relay
@@ -30,54 +30,54 @@ func New(r *relay.Relay, sessions *session.Store, cfg Config) *Service {
 	if cfg.IsMemoryShort == nil {
 		cfg.IsMemoryShort = func() bool { return false }
 	}
-	return &Service{cfg: cfg, relay: r, sessions: sessions, acks: gatherer{relay: r, lines: make(map[way]*line)}}
+	return &Service{cfg: cfg, relay: r, sessions: sessions, acks: gatherer{relay: r, queues: make(map[queueKey]*ackQueue)}}
 }
 
-func (svc *Service) call(kind leader.Kind, by *string) leader.Call {
-	return leader.Call{Relay: svc.relay, Kind: kind, By: by}
+func (svc *Service) call(kind leader.Kind, servedBy *string) leader.Call {
+	return leader.Call{Relay: svc.relay, Kind: kind, ServedBy: servedBy}
 }
 
 // Commit returns when the cursor has moved.
-func (svc *Service) Commit(ctx context.Context, req *logv1.CommitRequest, by *string) (*logv1.CommitResponse, error) {
-	return leader.Invoke[logv1.CommitResponse](ctx, svc.call(leader.Repeatable, by), logv1.Topics_Commit_FullMethodName, req)
+func (svc *Service) Commit(ctx context.Context, req *logv1.CommitRequest, servedBy *string) (*logv1.CommitResponse, error) {
+	return leader.Invoke[logv1.CommitResponse](ctx, svc.call(leader.Repeatable, servedBy), logv1.Topics_Commit_FullMethodName, req)
 }
 
 // RewindCursor returns the moved cursor.
-func (svc *Service) RewindCursor(ctx context.Context, req *logv1.RewindCursorRequest, by *string) (*logv1.Cursor, error) {
-	return leader.Invoke[logv1.Cursor](ctx, svc.call(leader.Once, by), logv1.Topics_RewindCursor_FullMethodName, req)
+func (svc *Service) RewindCursor(ctx context.Context, req *logv1.RewindCursorRequest, servedBy *string) (*logv1.Cursor, error) {
+	return leader.Invoke[logv1.Cursor](ctx, svc.call(leader.Once, servedBy), logv1.Topics_RewindCursor_FullMethodName, req)
 }
 
 // ListCursors returns the leader's list.
-func (svc *Service) ListCursors(ctx context.Context, req *logv1.ListConsumersRequest, by *string) (*logv1.ListCursorsResponse, error) {
-	return leader.Invoke[logv1.ListCursorsResponse](ctx, svc.call(leader.Read, by), logv1.Topics_ListCursors_FullMethodName, req)
+func (svc *Service) ListCursors(ctx context.Context, req *logv1.ListConsumersRequest, servedBy *string) (*logv1.ListCursorsResponse, error) {
+	return leader.Invoke[logv1.ListCursorsResponse](ctx, svc.call(leader.Read, servedBy), logv1.Topics_ListCursors_FullMethodName, req)
 }
 
 // ListCursorsAs returns the leader's list for principal.
-func (svc *Service) ListCursorsAs(ctx context.Context, principal string, req *logv1.ListConsumersRequest, by *string) (*logv1.ListCursorsResponse, error) {
-	return leader.InvokeAs[logv1.ListCursorsResponse](ctx, svc.call(leader.Read, by), principal, logv1.Topics_ListCursors_FullMethodName, req)
+func (svc *Service) ListCursorsAs(ctx context.Context, principal string, req *logv1.ListConsumersRequest, servedBy *string) (*logv1.ListCursorsResponse, error) {
+	return leader.InvokeAs[logv1.ListCursorsResponse](ctx, svc.call(leader.Read, servedBy), principal, logv1.Topics_ListCursors_FullMethodName, req)
 }
 
 // DeleteCursor returns when the cursor is gone.
-func (svc *Service) DeleteCursor(ctx context.Context, req *logv1.DeleteCursorRequest, by *string) (*logv1.DeleteCursorResponse, error) {
-	return leader.Invoke[logv1.DeleteCursorResponse](ctx, svc.call(leader.Once, by), logv1.Topics_DeleteCursor_FullMethodName, req)
+func (svc *Service) DeleteCursor(ctx context.Context, req *logv1.DeleteCursorRequest, servedBy *string) (*logv1.DeleteCursorResponse, error) {
+	return leader.Invoke[logv1.DeleteCursorResponse](ctx, svc.call(leader.Once, servedBy), logv1.Topics_DeleteCursor_FullMethodName, req)
 }
 
 // SetQueue returns the new or changed queue.
-func (svc *Service) SetQueue(ctx context.Context, req *logv1.SetQueueRequest, by *string) (*logv1.Queue, error) {
-	return leader.Invoke[logv1.Queue](ctx, svc.call(leader.Repeatable, by), logv1.Topics_SetQueue_FullMethodName, req)
+func (svc *Service) SetQueue(ctx context.Context, req *logv1.SetQueueRequest, servedBy *string) (*logv1.Queue, error) {
+	return leader.Invoke[logv1.Queue](ctx, svc.call(leader.Repeatable, servedBy), logv1.Topics_SetQueue_FullMethodName, req)
 }
 
 // ListQueues returns the leader's list.
-func (svc *Service) ListQueues(ctx context.Context, req *logv1.ListConsumersRequest, by *string) (*logv1.ListQueuesResponse, error) {
-	return leader.Invoke[logv1.ListQueuesResponse](ctx, svc.call(leader.Read, by), logv1.Topics_ListQueues_FullMethodName, req)
+func (svc *Service) ListQueues(ctx context.Context, req *logv1.ListConsumersRequest, servedBy *string) (*logv1.ListQueuesResponse, error) {
+	return leader.Invoke[logv1.ListQueuesResponse](ctx, svc.call(leader.Read, servedBy), logv1.Topics_ListQueues_FullMethodName, req)
 }
 
 // ListQueuesAs returns the leader's list for principal.
-func (svc *Service) ListQueuesAs(ctx context.Context, principal string, req *logv1.ListConsumersRequest, by *string) (*logv1.ListQueuesResponse, error) {
-	return leader.InvokeAs[logv1.ListQueuesResponse](ctx, svc.call(leader.Read, by), principal, logv1.Topics_ListQueues_FullMethodName, req)
+func (svc *Service) ListQueuesAs(ctx context.Context, principal string, req *logv1.ListConsumersRequest, servedBy *string) (*logv1.ListQueuesResponse, error) {
+	return leader.InvokeAs[logv1.ListQueuesResponse](ctx, svc.call(leader.Read, servedBy), principal, logv1.Topics_ListQueues_FullMethodName, req)
 }
 
 // DeleteQueue returns when the queue is gone.
-func (svc *Service) DeleteQueue(ctx context.Context, req *logv1.DeleteQueueRequest, by *string) (*logv1.DeleteQueueResponse, error) {
-	return leader.Invoke[logv1.DeleteQueueResponse](ctx, svc.call(leader.Once, by), logv1.Topics_DeleteQueue_FullMethodName, req)
+func (svc *Service) DeleteQueue(ctx context.Context, req *logv1.DeleteQueueRequest, servedBy *string) (*logv1.DeleteQueueResponse, error) {
+	return leader.Invoke[logv1.DeleteQueueResponse](ctx, svc.call(leader.Once, servedBy), logv1.Topics_DeleteQueue_FullMethodName, req)
 }

@@ -23,32 +23,32 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/relay"
 )
 
-// world is the leader a and the follower b behind a proxy, in virtual time.
-type world struct {
+// fixture is the leader a and the follower b behind a proxy, in virtual time.
+type fixture struct {
 	*forwardtest.Cluster
-	p     *forwardtest.Proxy
-	a, b  *forwardtest.Node
-	ctx   context.Context
-	asked logv1.ReceiveRequest // for Next
+	p           *forwardtest.Proxy
+	a, b        *forwardtest.Node
+	ctx         context.Context
+	lastRequest logv1.ReceiveRequest // the target of Node.Next
 }
 
-func play(t *testing.T, edit func(*forward.Config), test func(*testing.T, *world)) {
+func withFixture(t *testing.T, edit func(*forward.Config), test func(*testing.T, *fixture)) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a", "b")
 		c.Lead("a")
-		test(t, &world{Cluster: c, p: forwardtest.NewProxy(t, c, edit), a: c.Nodes["a"], b: c.Nodes["b"], ctx: t.Context()})
+		test(t, &fixture{Cluster: c, p: forwardtest.NewProxy(t, c, edit), a: c.Nodes["a"], b: c.Nodes["b"], ctx: t.Context()})
 	})
 }
 
 // start starts a client's call, and returns a function that waits for its end.
-func (w *world) start(method string, req, resp proto.Message, opts ...grpc.CallOption) func() error {
+func (w *fixture) start(method string, req, resp proto.Message, opts ...grpc.CallOption) func() error {
 	done := make(chan error, 1)
 	go func() { done <- w.p.Conn.Invoke(w.ctx, "/log.v1.Topics/"+method, req, resp, opts...) }()
 	synctest.Wait()
 	return func() error { return <-done }
 }
 
-func (w *world) receive(waitMs uint32, opts ...grpc.CallOption) (*logv1.ReceiveResponse, func() error) {
+func (w *fixture) receive(waitMs uint32, opts ...grpc.CallOption) (*logv1.ReceiveResponse, func() error) {
 	resp := new(logv1.ReceiveResponse)
 	return resp, w.start("Receive", &logv1.ReceiveRequest{Topic: "t", Queue: "q", WaitMs: waitMs}, resp, opts...)
 }
@@ -68,7 +68,7 @@ func TestLostAnswerAndMissingLeader(t *testing.T) {
 		"RewindCursor": {false, apierr.ReasonNotSent}, "DeleteCursor": {false, apierr.ReasonNotSent}, "DeleteQueue": {false, apierr.ReasonNotSent},
 	} {
 		t.Run(method, func(t *testing.T) {
-			play(t, nil, func(t *testing.T, w *world) {
+			withFixture(t, nil, func(t *testing.T, w *fixture) {
 				var req proto.Message = new(emptypb.Empty)
 				if method == "Consume" {
 					req = &logv1.TopicConsumeRequest{Topic: "t", Cursor: "c"}
@@ -93,27 +93,27 @@ func TestLostAnswerAndMissingLeader(t *testing.T) {
 	}
 }
 
-func TestWaitGoesOnAtTheNextLeader(t *testing.T) {
-	play(t, nil, func(t *testing.T, w *world) {
+func TestWaitContinuesAtTheNextLeader(t *testing.T) {
+	withFixture(t, nil, func(t *testing.T, w *fixture) {
 		var header metadata.MD
 		resp, end := w.receive(60_000, grpc.Header(&header))
-		hanging := w.a.Next(&w.asked)
-		require.EqualValues(t, 60_000, w.asked.WaitMs)
+		hanging := w.a.Next(&w.lastRequest)
+		require.EqualValues(t, 60_000, w.lastRequest.WaitMs)
 		w.Lead("")
 		w.Lead("a")
 		time.Sleep(30 * time.Second)
 		require.NoError(t, hanging.Context().Err(), "the same node leads")
 
 		w.Lead("b")
-		call := w.b.Next(&w.asked)
-		require.EqualValues(t, 30_000, w.asked.WaitMs)
+		call := w.b.Next(&w.lastRequest)
+		require.EqualValues(t, 30_000, w.lastRequest.WaitMs)
 		time.Sleep(29 * time.Second)
 		w.Lead("")
 		call.End(apierr.NotLeader{})
 		time.Sleep(5 * time.Second)
 		w.Lead("a")
-		w.a.Next(&w.asked).Answer(delivery(1), 42)
-		require.Zero(t, w.asked.WaitMs)
+		w.a.Next(&w.lastRequest).Answer(delivery(1), 42)
+		require.Zero(t, w.lastRequest.WaitMs)
 
 		require.NoError(t, end())
 		require.True(t, proto.Equal(delivery(1), resp))
@@ -125,11 +125,11 @@ func TestWaitGoesOnAtTheNextLeader(t *testing.T) {
 }
 
 func TestWaitWithoutALeaderLastsTheHoldTimeout(t *testing.T) {
-	play(t, nil, func(t *testing.T, w *world) {
+	withFixture(t, nil, func(t *testing.T, w *fixture) {
 		_, end := w.receive(300_000)
 		time.Sleep(time.Minute)
 		w.Lead("")
-		w.a.Next(&w.asked).End(forwardtest.ErrCut)
+		w.a.Next(&w.lastRequest).End(forwardtest.ErrCut)
 		lost := time.Now()
 		forwardtest.RequireReason(t, apierr.ReasonNotRead, end())
 		require.Equal(t, 10*time.Second, time.Since(lost))
@@ -141,13 +141,13 @@ func TestWaitWithoutALeaderLastsTheHoldTimeout(t *testing.T) {
 }
 
 func TestWaitEndsEmptyBeforeTheDeadline(t *testing.T) {
-	play(t, nil, func(t *testing.T, w *world) {
+	withFixture(t, nil, func(t *testing.T, w *fixture) {
 		w.ctx = forwardtest.Context(t, 5*time.Second)
-		var asked logv1.TopicConsumeRequest
+		var lastRequest logv1.TopicConsumeRequest
 		var resp logv1.ConsumeResponse
 		end := w.start("Consume", &logv1.TopicConsumeRequest{Topic: "t", Cursor: "c", Done: "d", WaitMs: 20_000}, &resp)
-		w.a.Next(&asked) // the leader does not answer, even after the shortened wait
-		require.EqualValues(t, 4500, asked.WaitMs)
+		w.a.Next(&lastRequest) // the leader does not answer, even after the shortened wait
+		require.EqualValues(t, 4500, lastRequest.WaitMs)
 		_, endLong := w.receive(20_000)
 		_, endShort := w.receive(100)
 		require.NoError(t, end())
@@ -160,14 +160,14 @@ func TestWaitEndsEmptyBeforeTheDeadline(t *testing.T) {
 }
 
 func TestEachReceiveHasOneWorkerName(t *testing.T) {
-	play(t, nil, func(t *testing.T, w *world) {
+	withFixture(t, nil, func(t *testing.T, w *fixture) {
 		nameOf := func(worker string) string {
 			end := w.start("Receive", &logv1.ReceiveRequest{Worker: worker}, new(logv1.ReceiveResponse))
-			w.a.Next(&w.asked).End(forwardtest.ErrCut)
-			first := w.asked.Worker
-			w.a.Next(&w.asked).Answer(delivery(1), 1)
+			w.a.Next(&w.lastRequest).End(forwardtest.ErrCut)
+			first := w.lastRequest.Worker
+			w.a.Next(&w.lastRequest).Answer(delivery(1), 1)
 			require.NoError(t, end())
-			require.Equal(t, first, w.asked.Worker)
+			require.Equal(t, first, w.lastRequest.Worker)
 			return first
 		}
 		require.Equal(t, "mine", nameOf("mine"))
@@ -177,32 +177,32 @@ func TestEachReceiveHasOneWorkerName(t *testing.T) {
 }
 
 func TestRefusalsReachTheClient(t *testing.T) {
-	play(t, nil, func(t *testing.T, w *world) {
+	withFixture(t, nil, func(t *testing.T, w *fixture) {
 		w.ctx = forwardtest.Context(t, time.Minute)
 		var trailer metadata.MD
 		_, end := w.receive(1000, grpc.Trailer(&trailer))
-		w.a.Next(&w.asked).End(forwardtest.ErrCut)
-		w.a.Next(&w.asked).End(apierr.Overloaded{RetryAfter: time.Second, Why: "max_in_flight"})
+		w.a.Next(&w.lastRequest).End(forwardtest.ErrCut)
+		w.a.Next(&w.lastRequest).End(apierr.Overloaded{RetryAfter: time.Second, Why: "max_in_flight"})
 		require.ErrorContains(t, end(), "max_in_flight")
 		require.Equal(t, []string{"1000"}, trailer.Get("grpc-retry-pushback-ms"))
 
 		_, end = w.receive(300_001)
-		w.a.Next(&w.asked).End(apierr.Invalid{Field: "wait_ms"})
-		require.EqualValues(t, 300_001, w.asked.WaitMs)
+		w.a.Next(&w.lastRequest).End(apierr.Invalid{Field: "wait_ms"})
+		require.EqualValues(t, 300_001, w.lastRequest.WaitMs)
 		forwardtest.RequireReason(t, apierr.ReasonInvalid, end())
 
 		_, end = w.receive(1000)
-		w.a.Next(&w.asked).End(status.Error(codes.Unimplemented, ""))
+		w.a.Next(&w.lastRequest).End(status.Error(codes.Unimplemented, ""))
 		require.ErrorIs(t, end(), relay.NoTopics("a"))
 	})
 }
 
 func TestClientThatLeavesEndsItsWait(t *testing.T) {
-	play(t, nil, func(t *testing.T, w *world) {
+	withFixture(t, nil, func(t *testing.T, w *fixture) {
 		ctx, cancel := context.WithCancel(w.ctx)
 		w.ctx = ctx
 		w.receive(60_000)
-		call := w.a.Next(&w.asked)
+		call := w.a.Next(&w.lastRequest)
 		cancel()
 		synctest.Wait()
 		require.Error(t, call.Context().Err())
@@ -211,14 +211,14 @@ func TestClientThatLeavesEndsItsWait(t *testing.T) {
 }
 
 func TestDrainEndsAWaitAndLosesNoRecord(t *testing.T) {
-	play(t, nil, func(t *testing.T, w *world) {
+	withFixture(t, nil, func(t *testing.T, w *fixture) {
 		resp, end := w.receive(60_000)
-		w.a.Next(&w.asked)
-		worker, began := w.asked.Worker, time.Now()
+		w.a.Next(&w.lastRequest)
+		worker, began := w.lastRequest.Worker, time.Now()
 		w.p.Forwarder.Drain()
-		w.a.Next(&w.asked).Answer(delivery(1), 1)
-		require.Equal(t, worker, w.asked.Worker)
-		require.Zero(t, w.asked.WaitMs)
+		w.a.Next(&w.lastRequest).Answer(delivery(1), 1)
+		require.Equal(t, worker, w.lastRequest.Worker)
+		require.Zero(t, w.lastRequest.WaitMs)
 		require.NoError(t, end())
 		require.Len(t, resp.Deliveries, 1)
 
@@ -227,21 +227,21 @@ func TestDrainEndsAWaitAndLosesNoRecord(t *testing.T) {
 		forwardtest.RequireReason(t, apierr.ReasonDraining, end())
 		require.Zero(t, time.Since(began))
 
-		w.Lead("b") // which is silent
+		w.Lead("b") // node b never answers
 		_, end = w.receive(60_000)
 		forwardtest.RequireReason(t, apierr.ReasonDraining, end())
 		require.Equal(t, time.Second, time.Since(began))
 	})
 }
 
-func TestAnswersCountAsRead(t *testing.T) {
+func TestAnswersCountTowardsTheReadRate(t *testing.T) {
 	rated := func(cfg *forward.Config) {
 		cfg.Relay.Rates, _ = throttle.New(throttle.Config{Rates: throttle.Rates{Consume: 1 << 20}})
 	}
-	play(t, rated, func(t *testing.T, w *world) {
+	withFixture(t, rated, func(t *testing.T, w *fixture) {
 		for range 3 {
 			_, end := w.receive(0)
-			w.a.Next(&w.asked).Answer(delivery(1800<<10), 1)
+			w.a.Next(&w.lastRequest).Answer(delivery(1800<<10), 1)
 			require.NoError(t, end())
 		}
 		_, end := w.receive(0)
@@ -251,12 +251,12 @@ func TestAnswersCountAsRead(t *testing.T) {
 
 func TestLargeAnswerIsDroppedWhileMemoryIsShort(t *testing.T) {
 	short := func(cfg *forward.Config) { cfg.Consumers.IsMemoryShort = func() bool { return true } }
-	play(t, short, func(t *testing.T, w *world) {
+	withFixture(t, short, func(t *testing.T, w *fixture) {
 		_, end := w.receive(1000)
-		w.a.Next(&w.asked).Answer(delivery(1<<10), 1)
+		w.a.Next(&w.lastRequest).Answer(delivery(1<<10), 1)
 		require.NoError(t, end())
 		_, end = w.receive(1000)
-		w.a.Next(&w.asked).Answer(delivery(100<<10), 1)
+		w.a.Next(&w.lastRequest).Answer(delivery(100<<10), 1)
 		forwardtest.RequireReason(t, apierr.ReasonOverloaded, end())
 	})
 }

@@ -20,34 +20,35 @@ import (
 )
 
 const (
-	// finalAttemptTimeout is the timeout of the final attempt after a drain has interrupted a call's wait (see fetch.collect).
+	// finalAttemptTimeout is the timeout of the final attempt after a drain has interrupted a call's wait (see
+	// fetch.finalAttempt).
 	finalAttemptTimeout = time.Second
-	// smallAnswer is the largest answer that is passed on while memory is short. The open call already uses that much
-	// memory.
-	smallAnswer = 16 << 10
+	// smallAnswerBytes is the largest answer that is passed on while memory is short. The open call already uses that
+	// much memory.
+	smallAnswerBytes = 16 << 10
 )
 
-// errNothing says that the client's deadline is near, and no record has come.
-var errNothing = errors.New("no record came")
+// errNoRecord says that the client's deadline is near, and no record has come.
+var errNoRecord = errors.New("no record arrived before the deadline")
 
 // Consume answers Topics.Consume with a cursor. It changes req.
-func (svc *Service) Consume(ctx context.Context, req *logv1.TopicConsumeRequest, by *string) (any, error) {
-	f := fetch{Call: svc.call(leader.Read, by), method: logv1.Topics_Consume_FullMethodName, req: req, waitMs: &req.WaitMs}
+func (svc *Service) Consume(ctx context.Context, req *logv1.TopicConsumeRequest, servedBy *string) (any, error) {
+	f := fetch{Call: svc.call(leader.Read, servedBy), method: logv1.Topics_Consume_FullMethodName, req: req, waitMs: &req.WaitMs}
 	resp, err := svc.read(ctx, &f)
-	if errors.Is(err, errNothing) {
+	if errors.Is(err, errNoRecord) {
 		return &logv1.ConsumeResponse{Done: req.GetDone()}, nil
 	}
 	return resp, err
 }
 
 // Receive answers Topics.Receive. It changes req.
-func (svc *Service) Receive(ctx context.Context, req *logv1.ReceiveRequest, by *string) (any, error) {
+func (svc *Service) Receive(ctx context.Context, req *logv1.ReceiveRequest, servedBy *string) (any, error) {
 	if req.GetWorker() == "" {
 		req.Worker = rand.Text() // with a worker name, a retry gets the records of a lost answer again
 	}
-	f := fetch{Call: svc.call(leader.Read, by), method: logv1.Topics_Receive_FullMethodName, req: req, waitMs: &req.WaitMs}
+	f := fetch{Call: svc.call(leader.Read, servedBy), method: logv1.Topics_Receive_FullMethodName, req: req, waitMs: &req.WaitMs}
 	resp, err := svc.read(ctx, &f)
-	if errors.Is(err, errNothing) {
+	if errors.Is(err, errNoRecord) {
 		return new(logv1.ReceiveResponse), nil
 	}
 	return resp, err
@@ -56,10 +57,10 @@ func (svc *Service) Receive(ctx context.Context, req *logv1.ReceiveRequest, by *
 // fetch is a call that asks the leader for records, and may wait for them.
 type fetch struct {
 	leader.Call
-	method string
-	req    any
-	waitMs *uint32   // in req
-	until  time.Time // the end of the wait; zero: req stays as it is
+	method    string
+	req       any
+	waitMs    *uint32   // in req
+	waitUntil time.Time // the end of the wait; zero: req stays as it is
 
 	reply   relay.Received
 	trailer metadata.MD
@@ -81,7 +82,7 @@ func (svc *Service) read(ctx context.Context, f *fetch) (any, error) {
 		switch {
 		case err != nil:
 			return answer{}, err
-		case len(f.reply.Bytes()) > smallAnswer && svc.cfg.IsMemoryShort():
+		case len(f.reply.Bytes()) > smallAnswerBytes && svc.cfg.IsMemoryShort():
 			return answer{}, relay.WithPushback(ctx, apierr.Overloaded{RetryAfter: time.Second, Why: "the proxy is above limits.memory"})
 		}
 		return f.take(), nil
@@ -98,7 +99,7 @@ func (a answer) encoded() *relay.Encoded { return &relay.Encoded{Data: mem.Buffe
 
 // take returns the answer to the last attempt, whose memory the caller has to free.
 func (f *fetch) take() answer {
-	position, _ := session.Told(f.trailer)
+	position, _ := session.FromTrailer(f.trailer)
 	return answer{f.reply.Take(), position}
 }
 
@@ -129,34 +130,35 @@ func (svc *Service) noteRead(principal string, s *session.Session, a answer) {
 	}
 }
 
-// await repeats f until a leader has answered. The given duration bounds how long all attempts together wait for a record.
-func (f *fetch) await(client context.Context, principal string, wait time.Duration) error {
-	most, granted := wait+f.Relay.HoldTimeout, wait
-	if deadline, ok := client.Deadline(); ok {
-		most = min(most, relay.Shorten(time.Until(deadline)))
-		granted = min(wait, relay.Shorten(most))
+// await repeats f until a leader has answered. The given duration bounds how long all attempts together wait for a
+// record.
+func (f *fetch) await(clientCtx context.Context, principal string, wait time.Duration) error {
+	timeout, granted := wait+f.Relay.HoldTimeout, wait
+	if deadline, ok := clientCtx.Deadline(); ok {
+		timeout = min(timeout, relay.Shorten(time.Until(deadline)))
+		granted = min(wait, relay.Shorten(timeout))
 	}
-	f.until = time.Now().Add(granted)
-	ctx, cancel := context.WithTimeout(client, most)
+	f.waitUntil = time.Now().Add(granted)
+	ctx, cancel := context.WithTimeout(clientCtx, timeout)
 	defer cancel()
 	defer context.AfterFunc(f.Relay.Draining(), cancel)()
 	err := f.Repeat(ctx, principal, f.attempt)
 	switch {
-	case err == nil || ctx.Err() == nil || client.Err() != nil:
+	case err == nil || ctx.Err() == nil || clientCtx.Err() != nil:
 		return err
 	case f.Relay.Draining().Err() != nil:
-		return f.collect(client, principal)
-	case granted < wait && *f.By != "":
-		return errNothing
+		return f.finalAttempt(clientCtx, principal)
+	case granted < wait && *f.ServedBy != "":
+		return errNoRecord
 	}
 	return err
 }
 
-// collect asks once more without a wait, since a drain may have cut off an answer with leased records.
-func (f *fetch) collect(ctx context.Context, principal string) error {
+// finalAttempt asks once more without a wait, since a drain may have cut off an answer with leased records.
+func (f *fetch) finalAttempt(ctx context.Context, principal string) error {
 	ctx, cancel := context.WithTimeout(ctx, finalAttemptTimeout)
 	defer cancel()
-	f.until = time.Now()
+	f.waitUntil = time.Now()
 	if f.Relay.Tables.Load().Leader == nil || f.Repeat(ctx, principal, f.attempt) != nil {
 		return apierr.Draining{}
 	}
@@ -166,8 +168,8 @@ func (f *fetch) collect(ctx context.Context, principal string) error {
 // attempt asks one leader, with the remaining wait.
 func (f *fetch) attempt(ctx context.Context, conn grpc.ClientConnInterface) error {
 	opts := append(make([]grpc.CallOption, 0, 4), relay.NodeCodec(), grpc.StaticMethod(), grpc.Trailer(&f.trailer))
-	if !f.until.IsZero() {
-		*f.waitMs = uint32(max(time.Until(f.until)+time.Millisecond-1, 0).Milliseconds())
+	if !f.waitUntil.IsZero() {
+		*f.waitMs = uint32(max(time.Until(f.waitUntil)+time.Millisecond-1, 0).Milliseconds())
 		opts = append(opts, route.Lasting{})
 	}
 	return conn.Invoke(ctx, f.method, f.req, &f.reply, opts...)
