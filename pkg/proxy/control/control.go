@@ -62,8 +62,8 @@ type Control struct {
 	hints chan func(*loop)
 }
 
-// hintsWaiting is the capacity of hints. The loop reads all waiting hints at once.
-const hintsWaiting = 256
+// maxPendingHints is the capacity of hints. The loop reads all waiting hints at once.
+const maxPendingHints = 256
 
 // New makes a Control. Nothing happens before Run.
 func New(cfg Config) (*Control, error) {
@@ -80,7 +80,7 @@ func New(cfg Config) (*Control, error) {
 	c := &Control{
 		cfg: cfg, log: cfg.Logger, metrics: newMetrics(),
 		posts: make(chan func(*loop)),
-		hints: make(chan func(*loop), hintsWaiting),
+		hints: make(chan func(*loop), maxPendingHints),
 	}
 	c.status.Store(&Status{})
 	c.pace.Store(newPace(cfg.StallAfter, false))
@@ -93,13 +93,13 @@ func New(cfg Config) (*Control, error) {
 // NotLeader records that a node answered that it does not lead. nodeID is that node's id. The leader's id, its
 // address and the term come from the answer, and are empty or 0 if it gave none. NotLeader does not block.
 func (c *Control) NotLeader(nodeID, leader, addr string, term uint64) {
-	c.hint(func(l *loop) { l.notLeader(nodeID, leader, addr, term) })
+	c.hint(func(l *loop) { l.onNotLeader(nodeID, leader, addr, term) })
 }
 
 // Failed records that a request failed on node id in a way that suggests a fault of the node. The caller must
 // first release the call on its upstream.Node. Failed does not block.
 func (c *Control) Failed(id string, err error) {
-	c.hint(func(l *loop) { l.failed(id, err) })
+	c.hint(func(l *loop) { l.onFailure(id, err) })
 }
 
 func (c *Control) hint(f func(*loop)) {
@@ -151,7 +151,7 @@ func (c *Control) Run(ctx context.Context) error {
 			f(l)
 		}
 		now := time.Now()
-		if next := l.settle(now); next.IsZero() {
+		if next := l.reconcile(now); next.IsZero() {
 			timer.Stop()
 		} else {
 			timer.Reset(next.Sub(now))

@@ -25,31 +25,31 @@ import (
 )
 
 const (
-	uuid  = "7b1f4a52-6c3e-4b53-9d0c-0e8f5b8f1a11"
-	other = "00000000-6c3e-4b53-9d0c-0e8f5b8f1a11"
-	bound = 30 * time.Second // only detects a hang; not a speed requirement
+	clusterID      = "7b1f4a52-6c3e-4b53-9d0c-0e8f5b8f1a11"
+	otherClusterID = "00000000-6c3e-4b53-9d0c-0e8f5b8f1a11"
+	waitTimeout    = 30 * time.Second // only detects a hang; not a speed requirement
 )
 
-// fake is a node that sends the views that a test sets.
-type fake struct {
+// fakeNode is a node that sends the views that a test sets.
+type fakeNode struct {
 	nodev1.UnimplementedNodeServer
 	t    *testing.T
 	id   string
 	addr string
 
-	mu      sync.Mutex
-	view    *nodev1.ClusterView // the current view
-	silent  bool                // if true, the node sends nothing on any watch
-	changed chan struct{}       // closed and replaced, under mu, when the above change
-	watches int                 // open now
-	asked   time.Duration       // the heartbeat that the newest watch asked for
+	mu        sync.Mutex
+	view      *nodev1.ClusterView // the current view
+	silent    bool                // if true, the node sends nothing on any watch
+	changed   chan struct{}       // closed and replaced, under mu, when the above change
+	watches   int                 // open now
+	heartbeat time.Duration       // the heartbeat that the newest watch asked for
 
 	stop func() // stops the most recently started server
 }
 
-func (f *fake) WatchCluster(req *nodev1.WatchClusterRequest, s grpc.ServerStreamingServer[nodev1.ClusterView]) error {
+func (f *fakeNode) WatchCluster(req *nodev1.WatchClusterRequest, s grpc.ServerStreamingServer[nodev1.ClusterView]) error {
 	f.mu.Lock()
-	f.asked = time.Duration(req.GetHeartbeatMs()) * time.Millisecond
+	f.heartbeat = time.Duration(req.GetHeartbeatMs()) * time.Millisecond
 	f.mu.Unlock()
 	f.count(+1)
 	defer f.count(-1)
@@ -73,20 +73,20 @@ func (f *fake) WatchCluster(req *nodev1.WatchClusterRequest, s grpc.ServerStream
 	}
 }
 
-func (f *fake) count(d int) {
+func (f *fakeNode) count(d int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.watches += d
 }
 
-func (f *fake) watched() int {
+func (f *fakeNode) openWatches() int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.watches
 }
 
-// says changes the view that the node sends.
-func (f *fake) says(change func(v *nodev1.ClusterView)) {
+// updateView changes the view that the node sends.
+func (f *fakeNode) updateView(change func(v *nodev1.ClusterView)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.view = proto.Clone(f.view).(*nodev1.ClusterView)
@@ -94,17 +94,17 @@ func (f *fake) says(change func(v *nodev1.ClusterView)) {
 	f.wake()
 }
 
-func (f *fake) falls(silent bool) {
+func (f *fakeNode) setSilent(silent bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.silent = silent
 	f.wake()
 }
 
-func (f *fake) wake() { close(f.changed); f.changed = make(chan struct{}) }
+func (f *fakeNode) wake() { close(f.changed); f.changed = make(chan struct{}) }
 
 // start starts the node's server. A restarted node listens on its previous address.
-func (f *fake) start() {
+func (f *fakeNode) start() {
 	f.t.Helper()
 	addr := f.addr
 	if addr == "" {
@@ -118,10 +118,10 @@ func (f *fake) start() {
 	f.stop = testutil.Serve(f.t, srv, lis)
 }
 
-// voice is a discovery source that sends the sets of nodes that a test gives it.
-type voice chan []discovery.Node
+// fakeSource is a discovery source that sends the sets of nodes that a test gives it.
+type fakeSource chan []discovery.Node
 
-func (v voice) Run(ctx context.Context, up chan<- []discovery.Node) error {
+func (v fakeSource) Run(ctx context.Context, up chan<- []discovery.Node) error {
 	for {
 		select {
 		case set := <-v:
@@ -137,8 +137,8 @@ func (v voice) Run(ctx context.Context, up chan<- []discovery.Node) error {
 // rig has several fake nodes and a Control that watches them.
 type rig struct {
 	t      *testing.T
-	nodes  []*fake
-	voice  voice
+	nodes  []*fakeNode
+	source fakeSource
 	holder *route.Holder
 	pool   *upstream.Pool
 	c      *control.Control
@@ -150,9 +150,9 @@ func id(i int) string { return fmt.Sprintf("n%d.0000000%d", i, i) }
 // newRig makes n nodes that are ready, have the same position, and name node 0 as the leader of term 1.
 func newRig(t *testing.T, n int, adjust func(*control.Config)) *rig {
 	t.Helper()
-	r := &rig{t: t, voice: make(voice), holder: new(route.Holder)}
+	r := &rig{t: t, source: make(fakeSource), holder: new(route.Holder)}
 	for i := range n {
-		f := &fake{t: t, id: id(i), changed: make(chan struct{})}
+		f := &fakeNode{t: t, id: id(i), changed: make(chan struct{})}
 		f.start()
 		r.nodes = append(r.nodes, f)
 	}
@@ -162,7 +162,7 @@ func newRig(t *testing.T, n int, adjust func(*control.Config)) *rig {
 	}
 	for _, f := range r.nodes {
 		f.view = &nodev1.ClusterView{
-			ClusterId: uuid, Term: 1, LeaderId: id(0), Peers: peers, Visible: 1000, NodeId: f.id, Ready: true,
+			ClusterId: clusterID, Term: 1, LeaderId: id(0), Peers: peers, Visible: 1000, NodeId: f.id, Ready: true,
 		}
 	}
 	r.pool = upstream.New(upstream.Config{
@@ -170,7 +170,7 @@ func newRig(t *testing.T, n int, adjust func(*control.Config)) *rig {
 		DrainTimeout: time.Millisecond,
 	})
 	cfg := control.Config{
-		Sources: []discovery.Source{r.voice}, Pool: r.pool, Holder: r.holder, MaxLag: 100,
+		Sources: []discovery.Source{r.source}, Pool: r.pool, Holder: r.holder, MaxLag: 100,
 	}
 	if adjust != nil {
 		adjust(&cfg)
@@ -186,26 +186,26 @@ func newRig(t *testing.T, n int, adjust func(*control.Config)) *rig {
 	return r
 }
 
-// heard waits until control has acted on the hints it was given. It sends the set of nodes four times. Once the fourth
-// is sent, control's loop has received the second. So the loop has finished with the first set, and with every earlier
-// hint.
-func (r *rig) heard() {
+// awaitHints waits until control has acted on the hints it was given. It sends the set of nodes four times. Once the
+// fourth is sent, control's loop has received the second. So the loop has finished with the first set, and with every
+// earlier hint.
+func (r *rig) awaitHints() {
 	for range 4 {
-		r.known()
+		r.discoverAll()
 	}
 }
 
-// seeds sends the addresses of these nodes, without ids.
-func (r *rig) seeds(is ...int) {
+// discoverSeeds sends the addresses of these nodes, without ids.
+func (r *rig) discoverSeeds(indexes ...int) {
 	var set []discovery.Node
-	for _, i := range is {
+	for _, i := range indexes {
 		set = append(set, discovery.Node{RPCAddr: r.nodes[i].addr})
 	}
 	r.send(set)
 }
 
-// known sends ids and addresses of all nodes.
-func (r *rig) known() {
+// discoverAll sends ids and addresses of all nodes.
+func (r *rig) discoverAll() {
 	var set []discovery.Node
 	for _, f := range r.nodes {
 		set = append(set, discovery.Node{ID: f.id, RPCAddr: f.addr})
@@ -216,24 +216,24 @@ func (r *rig) known() {
 func (r *rig) send(set []discovery.Node) {
 	r.t.Helper()
 	select {
-	case r.voice <- set:
-	case <-time.After(bound):
+	case r.source <- set:
+	case <-time.After(waitTimeout):
 		r.t.Fatal("the control loop does not receive the set")
 	}
 }
 
-// all changes the view of every node.
-func (r *rig) all(change func(v *nodev1.ClusterView)) {
+// updateAllViews changes the view of every node.
+func (r *rig) updateAllViews(change func(v *nodev1.ClusterView)) {
 	for _, f := range r.nodes {
-		f.says(change)
+		f.updateView(change)
 	}
 }
 
-// sees waits for a table with this leader ("" for none) and these followers.
-func (r *rig) sees(leader string, followers ...string) *route.Table {
+// awaitTable waits for a table with this leader ("" for none) and these followers.
+func (r *rig) awaitTable(leader string, followers ...string) *route.Table {
 	r.t.Helper()
 	var tab *route.Table
-	testutil.EventuallyOn(r.t, bound, func() <-chan struct{} { return r.holder.Load().Superseded() }, func() error {
+	testutil.EventuallyOn(r.t, waitTimeout, func() <-chan struct{} { return r.holder.Load().Superseded() }, func() error {
 		tab = r.holder.Load()
 		lead, reads := routes(tab)
 		if lead != leader || fmt.Sprint(reads) != fmt.Sprint(followers) {
@@ -257,7 +257,7 @@ func routes(tab *route.Table) (leader string, followers []string) {
 // eventually waits for a condition that the table does not show.
 func (r *rig) eventually(check func() error) {
 	r.t.Helper()
-	testutil.Eventually(r.t, bound, check)
+	testutil.Eventually(r.t, waitTimeout, check)
 }
 
 var errUnavailable = status.Error(codes.Unavailable, "gone")

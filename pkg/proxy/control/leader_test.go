@@ -12,42 +12,42 @@ import (
 )
 
 // A delayed view names a former leader.
-func TestAStaleViewMovesNothing(t *testing.T) {
+func TestAStaleViewDoesNotChangeTheLeader(t *testing.T) {
 	r := newRig(t, 3, nil)
-	r.all(func(v *nodev1.ClusterView) { v.Term, v.LeaderId = 5, id(1) })
-	r.known()
-	r.sees(id(1), id(0), id(2))
-	r.nodes[2].says(func(v *nodev1.ClusterView) { v.Term, v.LeaderId, v.Draining = 4, id(0), true })
-	tab := r.sees(id(1), id(0)) // the table reflects the drain, so the view has been read
+	r.updateAllViews(func(v *nodev1.ClusterView) { v.Term, v.LeaderId = 5, id(1) })
+	r.discoverAll()
+	r.awaitTable(id(1), id(0), id(2))
+	r.nodes[2].updateView(func(v *nodev1.ClusterView) { v.Term, v.LeaderId, v.Draining = 4, id(0), true })
+	tab := r.awaitTable(id(1), id(0)) // the table reflects the drain, so the view has been read
 	require.EqualValues(t, 5, tab.Term)
 }
 
 func TestATermNeverFalls(t *testing.T) {
 	r := newRig(t, 3, nil)
-	r.known()
-	tab := r.sees(id(0), id(1), id(2))
+	r.discoverAll()
+	tab := r.awaitTable(id(0), id(1), id(2))
 	last := tab.Term
 	for term := uint64(2); term < 8; term++ {
 		i := int(term % 3)
-		r.nodes[i].says(func(v *nodev1.ClusterView) { v.Term, v.LeaderId = term, id(i) })
+		r.nodes[i].updateView(func(v *nodev1.ClusterView) { v.Term, v.LeaderId = term, id(i) })
 		var others []string
 		for j := range 3 {
 			if j != i {
 				others = append(others, id(j))
 			}
 		}
-		tab = r.sees(id(i), others...)
+		tab = r.awaitTable(id(i), others...)
 		require.Greater(t, tab.Term, last)
 		last = tab.Term
 	}
 }
 
-func TestAViewThatSaysNothingNewPublishesNothing(t *testing.T) {
+func TestUnchangedRoutesPublishNoTable(t *testing.T) {
 	r := newRig(t, 3, nil)
-	r.known()
-	tab := r.sees(id(0), id(1), id(2))
-	r.all(func(v *nodev1.ClusterView) { v.Visible++ })
-	r.eventually(func() error { // seen by control
+	r.discoverAll()
+	tab := r.awaitTable(id(0), id(1), id(2))
+	r.updateAllViews(func(v *nodev1.ClusterView) { v.Visible++ })
+	r.eventually(func() error { // wait until control has seen the views
 		for _, n := range r.c.Status().Nodes {
 			if n.Position != 1001 {
 				return fmt.Errorf("%s is at %d", n.ID, n.Position)
@@ -58,53 +58,53 @@ func TestAViewThatSaysNothingNewPublishesNothing(t *testing.T) {
 	require.Same(t, tab, r.holder.Load())
 }
 
-func TestADeadLeaderIsHeldForAndANewOneFound(t *testing.T) {
+func TestADeadLeaderIsRemovedAndItsSuccessorFound(t *testing.T) {
 	r := newRig(t, 3, nil)
-	r.known()
-	r.sees(id(0), id(1), id(2))
+	r.discoverAll()
+	r.awaitTable(id(0), id(1), id(2))
 	r.nodes[0].stop()
-	r.sees("", id(1), id(2)) // no leader, although both followers still name node 0
-	r.nodes[2].says(func(v *nodev1.ClusterView) { v.Term, v.LeaderId = 2, id(2) })
-	r.sees(id(2), id(1))
+	r.awaitTable("", id(1), id(2)) // no leader, although both followers still name node 0
+	r.nodes[2].updateView(func(v *nodev1.ClusterView) { v.Term, v.LeaderId = 2, id(2) })
+	r.awaitTable(id(2), id(1))
 
-	r.nodes[0].says(func(v *nodev1.ClusterView) { v.Ready, v.LeaderId = false, "" })
+	r.nodes[0].updateView(func(v *nodev1.ClusterView) { v.Ready, v.LeaderId = false, "" })
 	r.nodes[0].start()
 	r.eventually(func() error {
 		if n := r.c.Status().Nodes[0]; !n.Watched {
-			return fmt.Errorf("not heard of yet: %+v", n)
+			return fmt.Errorf("the node is not watched yet: %+v", n)
 		}
 		return nil
 	})
-	r.sees(id(2), id(1))
-	r.nodes[0].says(func(v *nodev1.ClusterView) { v.Ready, v.Term, v.LeaderId = true, 2, id(2) })
-	r.sees(id(2), id(0), id(1))
+	r.awaitTable(id(2), id(1))
+	r.nodes[0].updateView(func(v *nodev1.ClusterView) { v.Ready, v.Term, v.LeaderId = true, 2, id(2) })
+	r.awaitTable(id(2), id(0), id(1))
 }
 
-func TestALeaderThatComesBackInItsTermLeadsOn(t *testing.T) {
+func TestALeaderThatReturnsInItsTermIsUsedAgain(t *testing.T) {
 	r := newRig(t, 3, nil)
-	r.known()
-	r.sees(id(0), id(1), id(2))
+	r.discoverAll()
+	r.awaitTable(id(0), id(1), id(2))
 	r.nodes[0].stop()
-	r.sees("", id(1), id(2))
+	r.awaitTable("", id(1), id(2))
 	r.nodes[0].start()
-	r.sees(id(0), id(1), id(2))
+	r.awaitTable(id(0), id(1), id(2))
 }
 
-func TestAStalledWatchIsOpenedAgainAndCostsTheLeaderNothing(t *testing.T) {
+func TestAStalledWatchIsReopenedAndKeepsTheLeader(t *testing.T) {
 	r := newRig(t, 3, func(c *control.Config) { c.StallAfter = 300 * time.Millisecond })
-	r.known()
-	r.sees(id(0), id(1), id(2))
+	r.discoverAll()
+	r.awaitTable(id(0), id(1), id(2))
 
-	r.nodes[0].falls(true)
-	r.nodes[1].falls(true)
-	r.sees(id(0), id(2))
+	r.nodes[0].setSilent(true)
+	r.nodes[1].setSilent(true)
+	r.awaitTable(id(0), id(2))
 	r.eventually(func() error {
 		if n := r.c.Status().Nodes[0]; n.Watched {
 			return fmt.Errorf("the leader's watch does not count as stalled: %+v", n)
 		}
 		return nil
 	})
-	r.nodes[2].falls(true) // the last follower is kept even if it is distrusted
+	r.nodes[2].setSilent(true) // the last follower is kept even if it is distrusted
 	r.eventually(func() error {
 		if n := r.c.Status().Nodes[2]; n.Watched {
 			return fmt.Errorf("still watched: %+v", n)
@@ -116,16 +116,16 @@ func TestAStalledWatchIsOpenedAgainAndCostsTheLeaderNothing(t *testing.T) {
 	require.Len(t, reads, 1)
 
 	for _, f := range r.nodes {
-		f.falls(false)
+		f.setSilent(false)
 	}
-	r.sees(id(0), id(1), id(2))
+	r.awaitTable(id(0), id(1), id(2))
 }
 
-func TestAStoppedLeaderIsLeftByItsFollowersWord(t *testing.T) {
+func TestAFollowersViewReplacesASilentLeader(t *testing.T) {
 	r := newRig(t, 3, nil)
-	r.known()
-	r.sees(id(0), id(1), id(2))
-	r.nodes[0].falls(true)
-	r.nodes[1].says(func(v *nodev1.ClusterView) { v.Term, v.LeaderId = 2, id(1) })
-	require.Equal(t, id(1), r.sees(id(1), id(2)).Leader.ID())
+	r.discoverAll()
+	r.awaitTable(id(0), id(1), id(2))
+	r.nodes[0].setSilent(true)
+	r.nodes[1].updateView(func(v *nodev1.ClusterView) { v.Term, v.LeaderId = 2, id(1) })
+	require.Equal(t, id(1), r.awaitTable(id(1), id(2)).Leader.ID())
 }

@@ -6,32 +6,32 @@ package control
 // overrides other nodes' reports that it does. The node can withdraw that report, since it may have sent it
 // before it won the election.
 type leadership struct {
-	term     uint64 // the highest reported; never falls
-	leader   string // the leader of term; empty: no node has named one
-	own      bool   // the leader named itself, so no other node replaces it in this term
-	resigned bool   // the leader itself reported that it does not lead in this term
+	term         uint64 // the highest reported; never falls
+	leader       string // the leader of term; empty: no node has named one
+	selfReported bool   // the leader named itself, so no other node replaces it in this term
+	resigned     bool   // the leader itself reported that it does not lead in this term
 }
 
-// hear records one node's report of the leader ("" for none) of a term. It returns true if two nodes are named for one
-// term, which Raft rules out. A node that names itself then wins over one that only other nodes have named.
-func (l *leadership) hear(from string, term uint64, leader string) (contradiction bool) {
+// observe records one node's report of the leader ("" for none) of a term. It returns true if two nodes are named for
+// one term, which Raft rules out. A node that names itself then wins over one that only other nodes have named.
+func (l *leadership) observe(from string, term uint64, leader string) (contradiction bool) {
 	switch {
 	case term < l.term:
 	case term > l.term:
-		*l = leadership{term: term, leader: leader, own: leader != "" && from == leader}
+		*l = leadership{term: term, leader: leader, selfReported: leader != "" && from == leader}
 	case leader == "":
 		if from == l.leader && from != "" {
 			l.resigned = true
 		}
 	case l.leader == "":
-		l.leader, l.own = leader, from == leader
+		l.leader, l.selfReported = leader, from == leader
 	case leader != l.leader:
-		if from == leader && !l.own {
-			l.leader, l.own, l.resigned = leader, true, false
+		if from == leader && !l.selfReported {
+			l.leader, l.selfReported, l.resigned = leader, true, false
 		}
 		return true
 	case from == leader:
-		l.own, l.resigned = true, false
+		l.selfReported, l.resigned = true, false
 	}
 	return false
 }

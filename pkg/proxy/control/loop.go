@@ -21,7 +21,7 @@ import (
 // loop is the state of Run's goroutine. No other goroutine touches it.
 type loop struct {
 	c       *Control
-	ctx     context.Context //nolint:containedctx // Run's; loop lives inside Run
+	ctx     context.Context //nolint:containedctx // the context of Run, which outlives the loop
 	workers *sync.WaitGroup // the goroutines of all links
 	log     hclog.Logger
 
@@ -34,12 +34,12 @@ type loop struct {
 	peers   peers
 	hinted  discovery.Node // the leader of lead.term, if a NotLeader answer gave its address
 
-	ledAt  time.Time // when a table last had a leader, or Run began
-	leader string    // lead.current() when settle ran last
+	lastLeaderAt time.Time // when a table last had a leader, or Run began
+	leader       string    // lead.current() when reconcile ran last
 
 	usage usage
 
-	shown string // the newest table's followers as text, for the log
+	loggedFollowers string // the newest table's followers as text, for the log
 }
 
 // peers is the Raft configuration from the best view so far.
@@ -52,10 +52,10 @@ type peers struct {
 func newLoop(ctx context.Context, c *Control, workers *sync.WaitGroup) *loop {
 	return &loop{
 		c: c, ctx: ctx, workers: workers, log: c.log,
-		sets:    make([][]discovery.Node, len(c.cfg.Sources)),
-		seeds:   map[string]*seed{},
-		members: map[string]*member{},
-		ledAt:   time.Now(),
+		sets:         make([][]discovery.Node, len(c.cfg.Sources)),
+		seeds:        map[string]*seed{},
+		members:      map[string]*member{},
+		lastLeaderAt: time.Now(),
 	}
 }
 
@@ -66,11 +66,11 @@ func (l *loop) close() {
 	}
 }
 
-// open returns a link to n, and starts the goroutine that reports its connection state.
-func (l *loop) open(n *upstream.Node) *link {
+// openLink returns a link to n, and starts the goroutine that reports its connection state.
+func (l *loop) openLink(n *upstream.Node) *link {
 	k := &link{node: n, state: connectivity.Idle}
 	k.ctx, k.cancel = context.WithCancel(l.ctx)
-	l.workers.Go(func() { l.c.follow(k) })
+	l.workers.Go(func() { l.c.followState(k) })
 	return k
 }
 
@@ -93,26 +93,26 @@ func (l *loop) owner(k *link) (*member, *seed) {
 	return nil, nil
 }
 
-// connection records the state of k's connection.
-func (l *loop) connection(k *link, s connectivity.State) {
+// onStateChange records the state of k's connection.
+func (l *loop) onStateChange(k *link, s connectivity.State) {
 	k.state = s
 	if s == connectivity.Ready {
 		k.retryAt = time.Time{} // a new connection, so the last watch's backoff does not apply
 	} else {
-		k.met = false
+		k.identified = false
 	}
 	if k.isBroken() {
 		// The node may come back empty, behind, or in another cluster.
-		k.other = ""
+		k.otherCluster = ""
 		if m, _ := l.owner(k); m != nil {
-			m.saw(nil, time.Time{})
-			m.alien = ""
+			m.setView(nil, time.Time{})
+			m.mismatch = ""
 		}
 	}
 }
 
-// watchEnded records that k's watch has ended. err is nil if the loop stopped it.
-func (l *loop) watchEnded(k *link, err error) {
+// onWatchEnd records that k's watch has ended. err is nil if the loop stopped it.
+func (l *loop) onWatchEnd(k *link, err error) {
 	k.stopWatch()
 	k.stopWatch = nil
 	wasLive := k.live
@@ -121,75 +121,75 @@ func (l *loop) watchEnded(k *link, err error) {
 		return
 	}
 	if wasLive {
-		k.barren = 0
+		k.emptyWatches = 0
 	} else {
-		k.barren++
+		k.emptyWatches++
 	}
-	k.retryAt = time.Now().Add(retryIn(k.barren))
+	k.retryAt = time.Now().Add(watchRetryDelay(k.emptyWatches))
 	reason := reasonOf(err)
 	l.c.metrics.watchEnds.WithLabelValues(reason).Inc()
 	l.log.Debug("watch ended", "node", k.node.ID(), "addr", k.node.Addr(), "reason", reason, "err", err)
 }
 
-// viewed records a view from k's node.
-func (l *loop) viewed(k *link, v *nodev1.ClusterView) {
+// onView records a view from k's node.
+func (l *loop) onView(k *link, v *nodev1.ClusterView) {
 	k.live = true
 	m, s := l.owner(k)
 	if k.isBroken() {
-		l.viewedLate(m, s, v)
+		l.onLateView(m, s, v)
 		return
 	}
-	k.met, k.other = false, ""
+	k.identified, k.otherCluster = false, ""
 	if v.ClusterId != "" && l.cluster != "" && v.ClusterId != l.cluster {
-		k.other = v.ClusterId
+		k.otherCluster = v.ClusterId
 	}
 	switch {
 	case m != nil:
-		if why := l.alien(m.id, v); why != "" {
-			l.c.metrics.aliens.Inc()
-			if m.alien != why {
+		if why := l.identityMismatch(m.id, v); why != "" {
+			l.c.metrics.mismatches.Inc()
+			if m.mismatch != why {
 				l.log.Error("a node reports an unexpected identity; the proxy sends it no requests", "node", m.id, "addr", m.node.Addr(), "err", why)
 			}
-			m.alien = why
-			m.saw(nil, time.Time{})
+			m.mismatch = why
+			m.setView(nil, time.Time{})
 			return
 		}
-		m.alien, k.met = "", v.ClusterId != ""
-		m.saw(v, time.Now())
-		l.rewind(m, v)
+		m.mismatch, k.identified = "", v.ClusterId != ""
+		m.setView(v, time.Now())
+		l.detectRewind(m, v)
 	case s != nil:
-		if why := l.alien(v.NodeId, v); why != "" {
-			l.c.metrics.aliens.Inc()
-			if s.alien != why {
+		if why := l.identityMismatch(v.NodeId, v); why != "" {
+			l.c.metrics.mismatches.Inc()
+			if s.mismatch != why {
 				l.log.Error("the node at a discovered address reports an unexpected identity; the proxy ignores it", "addr", s.node.Addr(), "node", v.NodeId, "err", why)
 			}
-			s.id, s.alien = "", why
+			s.id, s.mismatch = "", why
 			return
 		}
-		s.id, s.alien = v.NodeId, ""
+		s.id, s.mismatch = v.NodeId, ""
 	default:
 		return
 	}
 	l.learn(v)
 }
 
-// viewedLate handles a view that the node sent before its connection broke, but that arrived after the loop
+// onLateView handles a view that the node sent before its connection broke, but that arrived after the loop
 // noticed the break. The view may name the leader. It must not mark the node as reachable: a connection that
 // stays broken has no further state change that would clear the mark.
-func (l *loop) viewedLate(m *member, s *seed, v *nodev1.ClusterView) {
+func (l *loop) onLateView(m *member, s *seed, v *nodev1.ClusterView) {
 	switch {
-	case m != nil && l.alien(m.id, v) == "":
-		l.rewind(m, v)
+	case m != nil && l.identityMismatch(m.id, v) == "":
+		l.detectRewind(m, v)
 		l.learn(v)
-	case s != nil && l.alien(v.NodeId, v) == "":
+	case s != nil && l.identityMismatch(v.NodeId, v) == "":
 		l.learn(v)
 	}
 }
 
-// rewind resets the known leadership if m's view v names a leader in a lower term than m has reported before.
+// detectRewind resets the known leadership if m's view v names a leader in a lower term than m has reported before.
 // A node never forgets a term, so m runs on an older copy of its disk. Electing that leader took a majority
 // of such nodes.
-func (l *loop) rewind(m *member, v *nodev1.ClusterView) {
+func (l *loop) detectRewind(m *member, v *nodev1.ClusterView) {
 	if v.LeaderId != "" && v.Term < m.term {
 		l.log.Error("the nodes are back in an earlier term: they run on older copies of their disks, and records written after those copies are lost",
 			"node", m.id, "term", v.Term, "before", m.term)
@@ -202,12 +202,12 @@ func (l *loop) rewind(m *member, v *nodev1.ClusterView) {
 	m.term = max(m.term, v.Term)
 }
 
-// alien returns why view v, expected from node id, must be ignored. It returns "" if v is valid.
-func (l *loop) alien(id string, v *nodev1.ClusterView) string {
+// identityMismatch returns why view v, expected from node id, must be ignored. It returns "" if v is valid.
+func (l *loop) identityMismatch(id string, v *nodev1.ClusterView) string {
 	switch {
 	case v.ClusterId != "" && l.cluster != "" && v.ClusterId != l.cluster:
 		return "it belongs to cluster " + v.ClusterId + ", not " + l.cluster
-	case v.NodeId != id && v.ClusterId == "" && name(v.NodeId) == name(id):
+	case v.NodeId != id && v.ClusterId == "" && certName(v.NodeId) == certName(id):
 		return "it calls itself " + v.NodeId + ": it is back without its data, and logd members says what to do"
 	case v.NodeId != id:
 		return "it calls itself " + v.NodeId
@@ -215,8 +215,8 @@ func (l *loop) alien(id string, v *nodev1.ClusterView) string {
 	return ""
 }
 
-// name returns the part of a node's id that is also in its certificate.
-func name(id string) string {
+// certName returns the part of a node's id that is also in its certificate.
+func certName(id string) string {
 	return id[:max(0, strings.LastIndexByte(id, '.'))]
 }
 
@@ -229,7 +229,7 @@ func (l *loop) learn(v *nodev1.ClusterView) {
 		l.cluster = v.ClusterId
 		l.log.Info("cluster found", "cluster", v.ClusterId, "node", v.NodeId)
 	}
-	l.hear(v.NodeId, v.Term, v.LeaderId)
+	l.observeLeader(v.NodeId, v.Term, v.LeaderId)
 	fromLeader := v.NodeId == v.LeaderId
 	switch {
 	case len(v.Peers) == 0:
@@ -240,29 +240,29 @@ func (l *loop) learn(v *nodev1.ClusterView) {
 	}
 }
 
-func (l *loop) hear(from string, term uint64, leader string) {
+func (l *loop) observeLeader(from string, term uint64, leader string) {
 	if term > l.lead.term {
 		l.hinted = discovery.Node{}
 	}
-	if l.lead.hear(from, term, leader) {
+	if l.lead.observe(from, term, leader) {
 		l.log.Error("the nodes report two leaders for one term", "term", term, "leader", l.lead.leader, "other", leader, "node", from)
 	}
 }
 
-// notLeader records a node's NOT_LEADER answer.
-func (l *loop) notLeader(from, leader, addr string, term uint64) {
+// onNotLeader records a node's NOT_LEADER answer.
+func (l *loop) onNotLeader(from, leader, addr string, term uint64) {
 	m := l.members[from]
-	if m == nil || m.alien != "" {
+	if m == nil || m.mismatch != "" {
 		return // the request used an outdated table
 	}
-	l.hear(from, term, leader)
+	l.observeLeader(from, term, leader)
 	if leader != "" && addr != "" && leader == l.lead.leader && term == l.lead.term {
 		l.hinted = discovery.Node{ID: leader, RPCAddr: addr}
 	}
 }
 
-// failed records that a request failed on a node. The leader is never ejected, since no other node can replace it.
-func (l *loop) failed(id string, err error) {
+// onFailure records that a request failed on a node. The leader is never ejected, since no other node can replace it.
+func (l *loop) onFailure(id string, err error) {
 	m := l.members[id]
 	if m == nil || id == l.lead.current() || status.Code(err) == codes.Canceled {
 		return // canceled: control closed the connection because the node left or moved
@@ -270,7 +270,7 @@ func (l *loop) failed(id string, err error) {
 	if m.fail(time.Now(), m.node.Answers(), l.c.cfg.EjectBase) {
 		l.c.metrics.ejections.Inc()
 		m.failure = err.Error()
-		l.log.Warn("requests fail on a node; the proxy ejects it for a while", "node", id, "failures", m.inARow, "until", m.ejectedUntil, "err", err)
+		l.log.Warn("requests fail on a node; the proxy ejects it for a while", "node", id, "failures", m.consecutiveFailures, "until", m.ejectedUntil, "err", err)
 	}
 }
 
@@ -301,56 +301,56 @@ func (l *loop) addresses() map[string]string {
 	return all
 }
 
-// settle updates the connections, the watches and the table from the loop's state. It returns when it must
+// reconcile updates the connections, the watches and the table from the loop's state. It returns when it must
 // run again even without a message, or zero for never.
-func (l *loop) settle(now time.Time) (next time.Time) {
-	l.settleSeeds()
-	l.settleMembers(now)
-	ms := l.sorted()
-	l.choose(ms)
+func (l *loop) reconcile(now time.Time) (next time.Time) {
+	l.reconcileSeeds()
+	l.reconcileMembers(now)
+	ms := l.sortedMembers()
+	l.chooseWatched(ms)
 	if leader := l.lead.current(); leader != l.leader {
 		l.leader = leader
 		for _, m := range ms {
 			m.restartLeaderless(now)
 		}
 	}
-	sooner := func(t time.Time) {
+	wakeAt := func(t time.Time) {
 		if t.After(now) && (next.IsZero() || t.Before(next)) {
 			next = t
 		}
 	}
 	for _, m := range ms {
-		if m.chosen {
+		if m.shouldWatch {
 			l.ensureWatch(m.link, now)
 		} else {
-			m.saw(nil, now) // without a watch the view would go stale
+			m.setView(nil, now) // without a watch the view would go stale
 			if m.stopWatch != nil {
 				m.stopWatch()
 			}
 		}
-		sooner(m.retryAt)
-		sooner(m.ejectedUntil)
+		wakeAt(m.retryAt)
+		wakeAt(m.ejectedUntil)
 		if m.isBroken() {
-			sooner(m.nextSwing())
+			wakeAt(m.nextSwitchAt())
 		}
-		if !m.leaderless.IsZero() {
-			sooner(m.leaderless.Add(l.c.cfg.StallAfter))
+		if !m.leaderlessSince.IsZero() {
+			wakeAt(m.leaderlessSince.Add(l.c.cfg.StallAfter))
 		}
 	}
 	for _, s := range l.seeds {
 		if s.link != nil {
 			l.ensureWatch(s.link, now)
-			sooner(s.retryAt)
+			wakeAt(s.retryAt)
 		}
 	}
-	sooner(l.keepPace(ms, now))
+	wakeAt(l.updatePace(ms, now))
 	l.publish(ms, now)
 	return next
 }
 
-// settleSeeds keeps a connection to every seed address whose node is unknown or silent. Another node may have
+// reconcileSeeds keeps a connection to every seed address whose node is unknown or silent. Another node may have
 // replaced a silent one.
-func (l *loop) settleSeeds() {
+func (l *loop) reconcileSeeds() {
 	want := map[string]bool{}
 	for _, set := range l.sets {
 		for _, n := range set {
@@ -372,7 +372,7 @@ func (l *loop) settleSeeds() {
 			l.seeds[addr] = s
 		}
 		m := l.members[s.id]
-		if known := m != nil && m.live && m.alien == ""; known {
+		if known := m != nil && m.live && m.mismatch == ""; known {
 			l.closeSeed(s)
 			continue
 		}
@@ -382,29 +382,29 @@ func (l *loop) settleSeeds() {
 				l.log.Error("the proxy cannot use a discovered address", "addr", addr, "err", err)
 				continue
 			}
-			s.link = l.open(n)
+			s.link = l.openLink(n)
 		}
 	}
 }
 
-// settleMembers keeps one member and one Pool node for every known node.
-func (l *loop) settleMembers(now time.Time) {
+// reconcileMembers keeps one member and one Pool node for every known node.
+func (l *loop) reconcileMembers(now time.Time) {
 	all := l.addresses()
 	for id, m := range l.members {
-		if _, there := all[id]; !there {
+		if _, ok := all[id]; !ok {
 			l.log.Info("node gone", "node", id, "addr", m.node.Addr())
 			m.cancel()
 			l.c.cfg.Pool.Remove(id)
 			delete(l.members, id)
 		}
 	}
-	for id, found := range all {
-		m, addr := l.members[id], found
+	for id, discovered := range all {
+		m, addr := l.members[id], discovered
 		if m != nil {
-			addr = l.place(m, found, now)
+			addr = l.chooseAddress(m, discovered, now)
 		}
 		if m != nil && m.node.Addr() == addr {
-			m.found = found
+			m.discoveredAddr = discovered
 			continue
 		}
 		n, err := l.c.cfg.Pool.Ensure(id, addr)
@@ -418,18 +418,18 @@ func (l *loop) settleMembers(now time.Time) {
 			l.log.Info("node moved", "node", id, "addr", addr, "from", m.node.Addr())
 			m.cancel()
 		}
-		next := &member{id: id, link: l.open(n), found: found, since: now}
+		next := &member{id: id, link: l.openLink(n), discoveredAddr: discovered, dialedAt: now}
 		if m != nil {
 			next.term = m.term
-			if m.found == found {
-				next.swings = m.swings + 1
+			if m.discoveredAddr == discovered {
+				next.addressSwitches = m.addressSwitches + 1
 			}
 		}
 		l.members[id] = next
 	}
 }
 
-func (l *loop) sorted() []*member {
+func (l *loop) sortedMembers() []*member {
 	ms := make([]*member, 0, len(l.members))
 	for _, m := range l.members {
 		ms = append(ms, m)
@@ -438,32 +438,32 @@ func (l *loop) sorted() []*member {
 	return ms
 }
 
-// choose marks up to WatchLimit members to be watched: first the leader, then members with a live watch, then
+// chooseWatched marks up to WatchLimit members to be watched: first the leader, then members with a live watch, then
 // those with the fewest failed watches. It also marks up to WatchLimit further members until they have
 // identified themselves. A connection alone does not make a node readable, since its address may lead to
 // another cluster.
-func (l *loop) choose(sorted []*member) {
+func (l *loop) chooseWatched(sorted []*member) {
 	rank := func(m *member) int {
 		switch {
 		case m.id == l.lead.current():
 			return 0
-		case m.alien != "": // for as long as its connection lasts
+		case m.mismatch != "": // for as long as its connection lasts
 			return 999
 		case m.live:
 			return 1
 		case m.isBroken():
 			return 1000
 		}
-		return 2 + min(m.barren, 100)
+		return 2 + min(m.emptyWatches, 100)
 	}
 	byRank := slices.Clone(sorted)
 	slices.SortStableFunc(byRank, func(a, b *member) int { return rank(a) - rank(b) })
-	strangers := 0
+	unidentified := 0
 	for i, m := range byRank {
-		m.chosen = i < l.c.cfg.WatchLimit
-		if !m.chosen && !m.met && m.alien == "" && m.state == connectivity.Ready && strangers < l.c.cfg.WatchLimit {
-			m.chosen = true
-			strangers++
+		m.shouldWatch = i < l.c.cfg.WatchLimit
+		if !m.shouldWatch && !m.identified && m.mismatch == "" && m.state == connectivity.Ready && unidentified < l.c.cfg.WatchLimit {
+			m.shouldWatch = true
+			unidentified++
 		}
 	}
 }

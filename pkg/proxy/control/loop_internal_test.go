@@ -19,7 +19,7 @@ import (
 // A node's last view may arrive after its connection was seen to break, and nothing follows it. The view may
 // name the leader, but must not mark the node as reachable. If the other nodes belong to another cluster,
 // clients must still be told so.
-func TestLastWordsDoNotBringANodeBack(t *testing.T) {
+func TestALateViewDoesNotMarkANodeReachable(t *testing.T) {
 	pool := upstream.New(upstream.Config{
 		Credentials: func(string) credentials.TransportCredentials { return insecure.NewCredentials() },
 	})
@@ -41,35 +41,35 @@ func TestLastWordsDoNotBringANodeBack(t *testing.T) {
 	view := func(id, cluster string, term uint64) *nodev1.ClusterView {
 		return &nodev1.ClusterView{NodeId: id, ClusterId: cluster, Term: term, LeaderId: "a", Ready: true, Visible: 3}
 	}
-	look := func() *Status { l.publish(l.sorted(), time.Now()); return c.Status() }
+	publish := func() *Status { l.publish(l.sortedMembers(), time.Now()); return c.Status() }
 
 	a, b := join("a"), join("b")
 	for _, k := range []*link{a, b} {
-		l.connection(k, connectivity.Ready)
-		l.viewed(k, view(k.node.ID(), "ours", 1))
+		l.onStateChange(k, connectivity.Ready)
+		l.onView(k, view(k.node.ID(), "ours", 1))
 	}
-	l.connection(a, connectivity.TransientFailure)
-	l.viewed(a, view("a", "ours", 2))
-	st := look()
-	require.EqualValues(t, 2, st.Term, "what it knew of the cluster counts")
+	l.onStateChange(a, connectivity.TransientFailure)
+	l.onView(a, view("a", "ours", 2))
+	st := publish()
+	require.EqualValues(t, 2, st.Term, "the late view still advances the term")
 	require.False(t, st.Nodes[0].Heard, "%+v", st.Nodes[0])
 	require.Empty(t, st.LeaderID)
 
-	l.connection(b, connectivity.Connecting)
-	l.connection(b, connectivity.Ready)
-	l.viewed(b, view("c", "other", 1))
-	require.Equal(t, "other", look().OtherID)
-	require.Equal(t, "other", holder.Load().OtherID, "calls are told")
+	l.onStateChange(b, connectivity.Connecting)
+	l.onStateChange(b, connectivity.Ready)
+	l.onView(b, view("c", "other", 1))
+	require.Equal(t, "other", publish().OtherID)
+	require.Equal(t, "other", holder.Load().OtherID, "the routing table names the other cluster")
 
-	l.connection(b, connectivity.TransientFailure)
-	l.viewed(b, view("c", "other", 1))
-	require.Empty(t, look().OtherID, "no node answers")
+	l.onStateChange(b, connectivity.TransientFailure)
+	l.onView(b, view("c", "other", 1))
+	require.Empty(t, publish().OtherID, "no node answers")
 	require.Empty(t, holder.Load().OtherID)
-	require.Empty(t, look().Nodes[1].Problem)
+	require.Empty(t, publish().Nodes[1].Problem)
 }
 
 // When control ignores a node, the reason says whether the node has lost its data or is a different node.
-func TestAlien(t *testing.T) {
+func TestIdentityMismatch(t *testing.T) {
 	l := &loop{cluster: "ours"}
 	for _, tt := range []struct{ id, cluster, want string }{
 		{"n1.00000001", "ours", ""},
@@ -78,6 +78,6 @@ func TestAlien(t *testing.T) {
 		{"n2.00000002", "", "it calls itself n2.00000002"},
 		{"n1.aaaaaaaa", "other", "it belongs to cluster other, not ours"},
 	} {
-		require.Equal(t, tt.want, l.alien("n1.00000001", &nodev1.ClusterView{NodeId: tt.id, ClusterId: tt.cluster}))
+		require.Equal(t, tt.want, l.identityMismatch("n1.00000001", &nodev1.ClusterView{NodeId: tt.id, ClusterId: tt.cluster}))
 	}
 }

@@ -18,19 +18,19 @@ import (
 // except for node, which never changes.
 type link struct {
 	node   *upstream.Node
-	ctx    context.Context //nolint:containedctx // the life of the link: it ends when the link is let go
+	ctx    context.Context //nolint:containedctx // ends when the loop releases the link
 	cancel context.CancelFunc
 
-	state     connectivity.State // as last reported
-	stopWatch context.CancelFunc // not nil: a watch is open or opening
-	live      bool               // that watch has delivered a view
-	barren    int                // watches in a row that ended without a view
-	retryAt   time.Time          // no new watch starts before this time
+	state        connectivity.State // as last reported
+	stopWatch    context.CancelFunc // not nil: a watch is open or opening
+	live         bool               // that watch has delivered a view
+	emptyWatches int                // watches in a row that ended without a view
+	retryAt      time.Time          // no new watch starts before this time
 
-	// met is true once the node has identified itself as the expected node on the current connection.
-	met bool
-	// other is the node's cluster if it is known to differ from ours, and empty otherwise.
-	other string
+	// identified is true once the node has identified itself as the expected node on the current connection.
+	identified bool
+	// otherCluster is the node's cluster if it is known to differ from ours, and empty otherwise.
+	otherCluster string
 }
 
 // isBroken reports whether a call on the link would fail at once.
@@ -40,32 +40,32 @@ func (k *link) isBroken() bool {
 
 // seed is an address that a source gave without a node id.
 type seed struct {
-	*link        // nil while its node is known and live
-	id    string // of the node that answered there last
-	alien string // why the node that answers there is ignored; empty: it is not
+	*link           // nil while its node is known and live
+	id       string // of the node that last answered at this address
+	mismatch string // why the node that answers there is ignored; empty: it is not
 }
 
 // member is a storage node with an id.
 type member struct {
 	*link
 	id string
-	// found is the address that discovery gave when the connection was made, and the field since holds that time. The
-	// connection may use the node's other address (see loop.place). swings counts the consecutive switches between the
-	// two addresses.
-	found  string
-	since  time.Time
-	swings int
+	// discoveredAddr is the address that discovery gave when the connection was made, and dialedAt holds that time. The
+	// connection may use the node's other address (see loop.chooseAddress). addressSwitches counts the consecutive
+	// switches between the two addresses.
+	discoveredAddr  string
+	dialedAt        time.Time
+	addressSwitches int
 	// view is the node's newest view. It is nil if the node has sent none since it was last unreachable.
 	view *nodev1.ClusterView
-	// leaderless is when its views began to name no leader. It is zero while they name one, and while there
+	// leaderlessSince is when its views began to name no leader. It is zero while they name one, and while there
 	// is no view.
-	leaderless time.Time
-	term       uint64 // the highest term that it has reported
-	// alien is why the node's views are ignored: it has another cluster or another id.
-	alien string
-	// chosen is true if the node should be watched. For an unwatched node, control knows only the connection's state
-	// and whether the node has identified itself (link.met).
-	chosen bool
+	leaderlessSince time.Time
+	term            uint64 // the highest term that it has reported
+	// mismatch is why the node's views are ignored: it has another cluster or another id.
+	mismatch string
+	// shouldWatch is true if the node should be watched. For an unwatched node, control knows only the connection's
+	// state and whether the node has identified itself (link.identified).
+	shouldWatch bool
 	// failure is the error that caused its last ejection.
 	failure string
 
@@ -85,51 +85,52 @@ func (m *member) lag(newest record.Position) uint64 {
 
 // canServeReads reports whether m, by its own description, answers reads. It may still be behind.
 func (m *member) canServeReads() bool {
-	if m.alien != "" || m.isBroken() {
+	if m.mismatch != "" || m.isBroken() {
 		return false
 	}
-	if !m.chosen && m.view == nil {
-		return m.met && m.state == connectivity.Ready
+	if !m.shouldWatch && m.view == nil {
+		return m.identified && m.state == connectivity.Ready
 	}
 	return m.view != nil && m.view.Ready && !m.view.Draining
 }
 
-// saw records the newest view of m. A nil v discards the view.
-func (m *member) saw(v *nodev1.ClusterView, now time.Time) {
+// setView records the newest view of m. A nil v discards the view.
+func (m *member) setView(v *nodev1.ClusterView, now time.Time) {
 	m.view = v
 	switch {
 	case v == nil || v.LeaderId != "":
-		m.leaderless = time.Time{}
-	case m.leaderless.IsZero():
-		m.leaderless = now
+		m.leaderlessSince = time.Time{}
+	case m.leaderlessSince.IsZero():
+		m.leaderlessSince = now
 	}
 }
 
-// restartLeaderless restarts the time for which m has known no leader. The loop calls it when the leader changes or is lost.
+// restartLeaderless restarts the time for which m has known no leader. The loop calls it when the leader changes or is
+// lost.
 func (m *member) restartLeaderless(now time.Time) {
-	if !m.leaderless.IsZero() {
-		m.leaderless = now
+	if !m.leaderlessSince.IsZero() {
+		m.leaderlessSince = now
 	}
 }
 
 // isTrusted reports whether m is not ejected and, if it should be watched, has a live watch.
 func (m *member) isTrusted(now time.Time) bool {
-	return (m.live || !m.chosen) && !m.isEjected(now)
+	return (m.live || !m.shouldWatch) && !m.isEjected(now)
 }
 
 // isCutOff reports whether m has known no leader for at least the given duration. The delay excludes a node that has
 // just voted.
 func (m *member) isCutOff(now time.Time, after time.Duration) bool {
-	return !m.leaderless.IsZero() && now.Sub(m.leaderless) >= after
+	return !m.leaderlessSince.IsZero() && now.Sub(m.leaderlessSince) >= after
 }
 
 // canTakeProduces reports whether m, the reported leader, can be sent produces.
 func (m *member) canTakeProduces() bool {
-	return m.alien == "" && !m.isBroken() && (!m.live || m.view == nil || !m.view.Draining && m.view.ClusterId != "")
+	return m.mismatch == "" && !m.isBroken() && (!m.live || m.view == nil || !m.view.Draining && m.view.ClusterId != "")
 }
 
-// newest returns the highest position in any member's view.
-func newest(members []*member) (highest record.Position) {
+// highestPosition returns the highest position in any member's view.
+func highestPosition(members []*member) (highest record.Position) {
 	for _, m := range members {
 		highest = max(highest, m.position())
 	}
@@ -140,29 +141,29 @@ func newest(members []*member) (highest record.Position) {
 // leader, a member that has known none for the given duration is distrusted, since its log does not grow. If no member
 // qualifies, followers returns the best distrusted one. Failing that, it returns the one that lags least, but only if
 // there is no leader to read from.
-func followers(members []*member, leader string, haveLeader bool, maxLag uint64, patience time.Duration, now time.Time) []route.Upstream {
-	top := newest(members)
+func followers(members []*member, leader string, haveLeader bool, maxLag uint64, cutOffAfter time.Duration, now time.Time) []route.Upstream {
+	top := highestPosition(members)
 	var good []route.Upstream
-	var suspects, laggards []*member
+	var distrusted, lagging []*member
 	for _, m := range members {
 		switch {
 		case m.id == leader || !m.canServeReads():
 		case maxLag > 0 && m.lag(top) > maxLag:
-			laggards = append(laggards, m)
-		case !m.isTrusted(now) || haveLeader && m.isCutOff(now, patience):
-			suspects = append(suspects, m)
+			lagging = append(lagging, m)
+		case !m.isTrusted(now) || haveLeader && m.isCutOff(now, cutOffAfter):
+			distrusted = append(distrusted, m)
 		default:
 			good = append(good, m.node)
 		}
 	}
 	switch {
 	case len(good) > 0:
-	case len(suspects) > 0:
-		good = append(good, slices.MinFunc(suspects, func(a, b *member) int {
+	case len(distrusted) > 0:
+		good = append(good, slices.MinFunc(distrusted, func(a, b *member) int {
 			return cmp.Or(a.ejectedUntil.Compare(b.ejectedUntil), cmp.Compare(a.lag(top), b.lag(top)))
 		}).node)
-	case len(laggards) > 0 && !haveLeader:
-		good = append(good, slices.MinFunc(laggards, func(a, b *member) int {
+	case len(lagging) > 0 && !haveLeader:
+		good = append(good, slices.MinFunc(lagging, func(a, b *member) int {
 			return cmp.Compare(a.lag(top), b.lag(top))
 		}).node)
 	}

@@ -12,7 +12,7 @@ type metrics struct {
 	ejections     prometheus.Counter
 	watchEnds     *prometheus.CounterVec // by reason
 	hintsDropped  prometheus.Counter
-	aliens        prometheus.Counter
+	mismatches    prometheus.Counter
 }
 
 func newMetrics() *metrics {
@@ -27,12 +27,12 @@ func newMetrics() *metrics {
 			Namespace: "logproxy", Name: "watch_failures_total", Help: "Cluster watches that ended, by reason.",
 		}, []string{"reason"}),
 		hintsDropped: counter("hints_dropped_total", "Reports of failed or redirected requests that routing was too busy to take."),
-		aliens:       counter("alien_views_total", "Times a node reported an unexpected cluster or node id."),
+		mismatches:   counter("alien_views_total", "Times a node reported an unexpected cluster or node id."),
 	}
 }
 
 func (m *metrics) collectors() []prometheus.Collector {
-	return []prometheus.Collector{m.tables, m.leaderChanges, m.ejections, m.watchEnds, m.hintsDropped, m.aliens}
+	return []prometheus.Collector{m.tables, m.leaderChanges, m.ejections, m.watchEnds, m.hintsDropped, m.mismatches}
 }
 
 // nodeGauges are the metrics of each node as of the newest Status. The label's
@@ -70,13 +70,13 @@ func (g *nodeGauges) Collect(ch chan<- prometheus.Metric) {
 	}
 	for _, n := range g.c.Status().Nodes {
 		gauge(g.inFlight, float64(n.InFlight()), n.ID)
-		gauge(g.healthy, bit(n.Leader || n.Readable), n.ID)
-		gauge(g.leading, bit(n.Leader), n.ID)
+		gauge(g.healthy, boolToFloat(n.Leader || n.Readable), n.ID)
+		gauge(g.leading, boolToFloat(n.Leader), n.ID)
 		gauge(g.lag, float64(n.Lag), n.ID)
 	}
 }
 
-func bit(b bool) float64 {
+func boolToFloat(b bool) float64 {
 	if b {
 		return 1
 	}

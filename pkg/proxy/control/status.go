@@ -76,14 +76,14 @@ func (c *Control) Status() *Status { return c.status.Load() }
 // otherCluster returns the id of a foreign cluster that a member or seed belongs to, or "".
 func (l *loop) otherCluster(ms []*member) string {
 	for _, m := range ms {
-		if m.other != "" {
-			return m.other
+		if m.otherCluster != "" {
+			return m.otherCluster
 		}
 	}
 	others := make([]string, 0, len(l.seeds))
 	for _, s := range l.seeds {
-		if s.link != nil && s.other != "" {
-			others = append(others, s.other)
+		if s.link != nil && s.otherCluster != "" {
+			others = append(others, s.otherCluster)
 		}
 	}
 	if len(others) == 0 {
@@ -92,9 +92,9 @@ func (l *loop) otherCluster(ms []*member) string {
 	return slices.Min(others)
 }
 
-// leading returns the leader's id if spec has a leader or a view in ms names it, and "" otherwise. Without
+// confirmedLeader returns the leader's id if spec has a leader or a view in ms names it, and "" otherwise. Without
 // such evidence, the last known leader may be long gone.
-func (l *loop) leading(ms []*member, spec *route.Spec) string {
+func (l *loop) confirmedLeader(ms []*member, spec *route.Spec) string {
 	id := l.lead.current()
 	if spec.Leader != nil || slices.ContainsFunc(ms, func(m *member) bool {
 		return m.view != nil && m.view.Term == l.lead.term && m.view.LeaderId == id
@@ -106,17 +106,17 @@ func (l *loop) leading(ms []*member, spec *route.Spec) string {
 
 // describe returns the loop's current state as a Status.
 func (l *loop) describe(ms []*member, spec *route.Spec, now time.Time) *Status {
-	st := &Status{ClusterID: l.cluster, OtherID: l.otherCluster(ms), Term: l.lead.term, Topics: spec.Topics, LeaderID: l.leading(ms, spec), LedAt: l.ledAt}
+	st := &Status{ClusterID: l.cluster, OtherID: l.otherCluster(ms), Term: l.lead.term, Topics: spec.Topics, LeaderID: l.confirmedLeader(ms, spec), LedAt: l.lastLeaderAt}
 	for _, addr := range slices.Sorted(maps.Keys(l.seeds)) {
 		if s := l.seeds[addr]; s.link != nil {
 			st.seeds = append(st.seeds, s.node)
 		}
 	}
-	top := newest(ms)
+	top := highestPosition(ms)
 	for _, m := range ms {
 		n := NodeStatus{
 			ID: m.id, Addr: m.node.Addr(), Connection: m.state.String(), Watched: m.live,
-			Ejected: m.isEjected(now), CutOff: spec.Leader != nil && m.isCutOff(now, l.c.cfg.StallAfter), Problem: m.alien, Lag: m.lag(top), node: m.node,
+			Ejected: m.isEjected(now), CutOff: spec.Leader != nil && m.isCutOff(now, l.c.cfg.StallAfter), Problem: m.mismatch, Lag: m.lag(top), node: m.node,
 			Leader: spec.Leader == route.Upstream(m.node), Readable: slices.Contains(spec.Followers, route.Upstream(m.node)),
 		}
 		if n.Ejected {

@@ -23,15 +23,15 @@ func (l *loop) publish(ms []*member, now time.Time) {
 		}
 	}
 	spec.Followers = followers(ms, leader, spec.Leader != nil, l.c.cfg.MaxLag, l.c.cfg.StallAfter, now)
-	if !slices.ContainsFunc(ms, func(m *member) bool { return m.met }) {
+	if !slices.ContainsFunc(ms, func(m *member) bool { return m.identified }) {
 		spec.OtherID = l.otherCluster(ms)
 	}
-	if position := newest(ms); position > 0 { // without views, the last known position stays
+	if position := highestPosition(ms); position > 0 { // without views, the last known position stays
 		l.c.cfg.Holder.SetPosition(position)
 	}
 	old := l.c.cfg.Holder.Load()
 	if spec.Leader != nil || old.Leader != nil {
-		l.ledAt = now
+		l.lastLeaderAt = now
 	}
 	l.addEvents(l.c.status.Swap(l.describe(ms, &spec, now)), l.c.status.Load())
 
@@ -52,9 +52,9 @@ func (l *loop) publish(ms []*member, now time.Time) {
 	for _, f := range spec.Followers {
 		ids = append(ids, f.ID())
 	}
-	if shown := strings.Join(ids, " "); shown != l.shown {
-		l.shown = shown
-		l.log.Info("reads go to the followers", "nodes", shown, "term", spec.Term)
+	if list := strings.Join(ids, " "); list != l.loggedFollowers {
+		l.loggedFollowers = list
+		l.log.Info("reads go to the followers", "nodes", list, "term", spec.Term)
 	}
 }
 

@@ -7,9 +7,9 @@ import (
 )
 
 const (
-	// failuresInARow is how many requests must fail on a follower, with no answer between them, before it is
+	// maxConsecutiveFailures is how many requests must fail on a follower, with no answer between them, before it is
 	// ejected. One failure may be the fault of the request, which then fails on every follower.
-	failuresInARow = 3
+	maxConsecutiveFailures = 3
 	// maxEjection is the longest ejection. It bounds how long a healthy follower stays idle, and how often a
 	// faulty one makes requests fail.
 	maxEjection = 10 * time.Second
@@ -22,28 +22,28 @@ const (
 // An ejected node is tried again when its time is up. Until it answers a request, each further
 // failure ejects it again for twice as long.
 type trust struct {
-	answers      int64 // the node's count of answers at the last failure
-	inARow       int   // consecutive failures with no answer between them
-	ejections    int   // in close succession
-	failedAt     time.Time
-	ejectedUntil time.Time
+	answers             int64 // the node's count of answers at the last failure
+	consecutiveFailures int   // consecutive failures with no answer between them
+	ejections           int   // ejections since the failures were last forgotten
+	failedAt            time.Time
+	ejectedUntil        time.Time
 }
 
 // fail records a failed request and reports whether it ejects the node. It takes the node's count of answers so far,
 // and the duration of a first ejection. A request that its caller abandoned counts as neither a failure nor an answer.
 func (t *trust) fail(now time.Time, answers int64, base time.Duration) bool {
 	if answers > t.answers {
-		t.inARow = 0
+		t.consecutiveFailures = 0
 	}
 	t.answers = answers
 	if t.isEjected(now) {
 		return false // the request was sent before the ejection
 	}
 	if now.Sub(t.failedAt) > forgetFailuresAfter {
-		t.inARow, t.ejections = 0, 0
+		t.consecutiveFailures, t.ejections = 0, 0
 	}
 	t.failedAt = now
-	if t.inARow++; t.inARow < failuresInARow {
+	if t.consecutiveFailures++; t.consecutiveFailures < maxConsecutiveFailures {
 		return false
 	}
 	t.ejectedUntil = now.Add(wait.Doubled(base, t.ejections, max(base, maxEjection)))

@@ -21,29 +21,29 @@ func TestTrust(t *testing.T) {
 		name  string
 		steps []step
 	}{
-		{"a failure is a failure of the request", []step{{fails: 1}}},
-		{"two are bad luck", []step{{fails: 2}}},
-		{"three in a row are the node's", []step{{fails: 3, ejected: base}}},
-		{"however long it takes, while it is not too long", []step{{fails: 1}, {after: 29 * s, fails: 1}, {after: 29 * s, fails: 1, ejected: base}}},
-		{"half a minute apart they have nothing to do with each other", []step{{fails: 2}, {after: 31 * s, fails: 2}, {after: 31 * s, fails: 2}}},
-		{"an answer between them speaks for the node", []step{{fails: 2}, {answers: 1}, {fails: 2}, {answers: 1}, {fails: 2}}},
-		{"so one that is flawed, and answers most, stays", []step{
+		{"one failure does not eject", []step{{fails: 1}}},
+		{"two failures do not eject", []step{{fails: 2}}},
+		{"three consecutive failures eject", []step{{fails: 3, ejected: base}}},
+		{"failures less than 30 s apart add up", []step{{fails: 1}, {after: 29 * s, fails: 1}, {after: 29 * s, fails: 1, ejected: base}}},
+		{"failures more than 30 s apart do not add up", []step{{fails: 2}, {after: 31 * s, fails: 2}, {after: 31 * s, fails: 2}}},
+		{"an answer resets the count of failures", []step{{fails: 2}, {answers: 1}, {fails: 2}, {answers: 1}, {fails: 2}}},
+		{"a node that answers most requests is not ejected", []step{
 			{fails: 1, answers: 9}, {fails: 1, answers: 9}, {fails: 1, answers: 9}, {fails: 1, answers: 9}, {fails: 1, answers: 9}, {fails: 1, answers: 9},
 		}},
-		{"hundreds are one ejection", []step{{fails: 500, ejected: base}}},
+		{"a burst of failures causes one ejection", []step{{fails: 500, ejected: base}}},
 		{"requests that were in flight do not lengthen the ejection", []step{{fails: 3, ejected: base}, {after: base / 2, fails: 50, ejected: base / 2}}},
-		{"after the ejection it is in use", []step{{fails: 3, ejected: base}, {after: base}}},
-		{"and on trial: one failure more and it is ejected for longer", []step{
+		{"an ejection expires", []step{{fails: 3, ejected: base}, {after: base}}},
+		{"one failure after an ejection ejects for twice as long", []step{
 			{fails: 3, ejected: base}, {after: base, fails: 1, ejected: 2 * base}, {after: 2 * base, fails: 1, ejected: 4 * base},
 		}},
-		{"but never longer than ten seconds", []step{
+		{"an ejection lasts at most ten seconds", []step{
 			{fails: 3, ejected: base}, {after: base, fails: 1, ejected: s}, {after: s, fails: 1, ejected: 2 * s}, {after: 2 * s, fails: 1, ejected: 4 * s},
 			{after: 4 * s, fails: 1, ejected: 8 * s}, {after: 8 * s, fails: 1, ejected: 10 * s}, {after: 10 * s, fails: 1, ejected: 10 * s},
 		}},
-		{"an answer ends the trial, but the next ejection is not the first", []step{
+		{"an answer resets the count of failures but not the doubling", []step{
 			{fails: 3, ejected: base}, {after: base, answers: 1}, {fails: 2}, {fails: 1, ejected: 2 * base},
 		}},
-		{"half a minute without a failure, and it was nothing", []step{
+		{"30 s without a failure reset the doubling", []step{
 			{fails: 3, ejected: base}, {after: base, answers: 1}, {after: 30 * s, fails: 2}, {fails: 1, ejected: base},
 		}},
 	} {

@@ -20,11 +20,11 @@ const (
 	watchRetryMax  = 2 * time.Second
 )
 
-// follow reports k's connection state, now and at every change, until the link is released.
-func (c *Control) follow(k *link) {
+// followState reports k's connection state, now and at every change, until the link is released.
+func (c *Control) followState(k *link) {
 	for {
 		s := k.node.State()
-		if !c.post(k.ctx, func(l *loop) { l.connection(k, s) }) || s == connectivity.Shutdown {
+		if !c.post(k.ctx, func(l *loop) { l.onStateChange(k, s) }) || s == connectivity.Shutdown {
 			return
 		}
 		if !k.node.WaitForStateChange(k.ctx, s) {
@@ -35,46 +35,46 @@ func (c *Control) follow(k *link) {
 
 // watch posts the views of k's node to the loop, and then the error that ended them.
 func (c *Control) watch(ctx context.Context, k *link) {
-	err := c.views(ctx, k)
+	err := c.postViews(ctx, k)
 	if ctx.Err() != nil {
 		err = nil // the loop has stopped the watch
 	}
-	c.post(k.ctx, func(l *loop) { l.watchEnded(k, err) })
+	c.post(k.ctx, func(l *loop) { l.onWatchEnd(k, err) })
 }
 
-// views posts views at the current pace, and returns the error that ended them.
-func (c *Control) views(ctx context.Context, k *link) error {
+// postViews posts views at the current pace, and returns the error that ended them.
+func (c *Control) postViews(ctx context.Context, k *link) error {
 	for {
-		if err := c.viewsAt(ctx, k, c.pace.Load()); !errors.Is(err, errPace) {
+		if err := c.postViewsAt(ctx, k, c.pace.Load()); !errors.Is(err, errPaceChanged) {
 			return err
 		}
 	}
 }
 
-// viewsAt posts views until the stream or p ends.
-func (c *Control) viewsAt(ctx context.Context, k *link, p *pace) error {
+// postViewsAt posts views until the stream or p ends.
+func (c *Control) postViewsAt(ctx context.Context, k *link, p *pace) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	defer context.AfterFunc(p.over, func() { cancel(errPace) })()
+	defer context.AfterFunc(p.ctx, func() { cancel(errPaceChanged) })()
 	stall := time.AfterFunc(p.stall, func() { cancel(errStalled) })
 	defer stall.Stop()
 
-	stream, err := nodev1.NewNodeClient(k.node.Conn()).WatchCluster(ctx, p.asks(c.cfg.MaxLag))
+	stream, err := nodev1.NewNodeClient(k.node.Conn()).WatchCluster(ctx, p.watchRequest(c.cfg.MaxLag))
 	for err == nil {
 		var v *nodev1.ClusterView
 		if v, err = stream.Recv(); err == nil {
 			stall.Reset(p.stall)
-			c.post(k.ctx, func(l *loop) { l.viewed(k, v) })
+			c.post(k.ctx, func(l *loop) { l.onView(k, v) })
 		}
 	}
-	if cause := context.Cause(ctx); errors.Is(cause, errStalled) || errors.Is(cause, errPace) {
+	if cause := context.Cause(ctx); errors.Is(cause, errStalled) || errors.Is(cause, errPaceChanged) {
 		return cause
 	}
 	return err
 }
 
-// retryIn returns the pause after n watches in a row without a view.
-func retryIn(n int) time.Duration {
+// watchRetryDelay returns the pause after n watches in a row without a view.
+func watchRetryDelay(n int) time.Duration {
 	return wait.Doubled(watchRetryBase, n, watchRetryMax)
 }
 
