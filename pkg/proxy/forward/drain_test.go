@@ -53,7 +53,7 @@ func TestDrain(t *testing.T) {
 		time.Sleep(2 * time.Second)                    // longer than calls wait for an outcome after EndStreams
 		select {
 		case err := <-unary:
-			t.Fatalf("the produce under way ended: %v", err)
+			t.Fatalf("the drain ended a unary produce in flight: %v", err)
 		default:
 		}
 

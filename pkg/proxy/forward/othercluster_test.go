@@ -19,7 +19,7 @@ const otherCluster = "00000000-0e6b-4b4e-9a57-0d4f1f7a7b11"
 // If the nodes belong to another cluster, every client is told so at once, with the names of
 // both clusters. That holds for waiting calls and for new ones. The outcome of records that
 // were sent to the old cluster is unknown.
-func TestAnotherClusterIsSaid(t *testing.T) {
+func TestEveryCallReportsAnotherCluster(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")
 		c.Lead("a")
@@ -36,11 +36,11 @@ func TestAnotherClusterIsSaid(t *testing.T) {
 		synctest.Wait()
 		c.Lead("")
 		synctest.Wait()
-		waits := map[string]<-chan error{"a produce": forwardtest.ProduceAsync(t, p, "waits")}
-		again := func(what string, call func() error) {
+		pending := map[string]<-chan error{"a produce": forwardtest.ProduceAsync(t, p, "waits")}
+		start := func(what string, call func() error) {
 			got := make(chan error, 1)
 			go func() { got <- call() }()
-			waits[what] = got
+			pending[what] = got
 		}
 		read := func() error {
 			_, err := p.Consume(forwardtest.Context(t, time.Hour), &logv1.ConsumeRequest{Offset: 3})
@@ -53,37 +53,37 @@ func TestAnotherClusterIsSaid(t *testing.T) {
 			_, err = s.Recv()
 			return err
 		}
-		again("a read", read)
-		again("a produce stream", stream)
-		again("a consume stream", func() error { _, err := tail.Recv(); return err })
+		start("a read", read)
+		start("a produce stream", stream)
+		start("a consume stream", func() error { _, err := tail.Recv(); return err })
 		synctest.Wait()
-		for what, got := range waits {
+		for what, got := range pending {
 			require.Empty(t, got, what)
 		}
 
 		began := time.Now()
 		c.Holder.Publish(route.New(route.Spec{ClusterID: forwardtest.ClusterID, OtherID: otherCluster, Term: 2, Nodes: map[string]route.Upstream{"a": c.Nodes["a"]}}))
-		said := func(what string, err error) {
+		requireOtherCluster := func(what string, err error) {
 			t.Helper()
 			require.Equal(t, apierr.ReasonOtherCluster, apierr.ReasonOf(err), "%s: %v", what, err)
 			require.ErrorContains(t, err, forwardtest.ClusterID, what)
 			require.ErrorContains(t, err, otherCluster, what)
-			require.LessOrEqual(t, time.Since(began), time.Second, "%s: no longer than a node may take for the read that it has", what)
+			require.LessOrEqual(t, time.Since(began), time.Second, "%s: the error arrives within the timeout of one attempt", what)
 		}
 		forwardtest.RequireReason(t, apierr.ReasonOutcomeUnknown, <-sent)
-		for what, got := range waits {
-			said(what, <-got)
+		for what, got := range pending {
+			requireOtherCluster(what, <-got)
 		}
-		said("a new read", read())
-		said("a new produce stream", stream())
+		requireOtherCluster("a new read", read())
+		requireOtherCluster("a new produce stream", stream())
 		_, err = p.Produce(forwardtest.Context(t, time.Hour, "logd-request-id", "r1"), forwardtest.Request("x"))
-		said("a new produce", err)
+		requireOtherCluster("a new produce", err)
 		_, err = p.GetOffsets(forwardtest.Context(t, time.Hour, "logd-session", "s1"), &logv1.GetOffsetsRequest{})
-		said("offsets", err)
+		requireOtherCluster("offsets", err)
 		tail, err = p.ConsumeStream(forwardtest.Context(t, time.Hour), &logv1.ConsumeRequest{Offset: 1 << 40})
 		require.NoError(t, err)
 		_, err = tail.Recv()
-		said("a new consume stream", err)
+		requireOtherCluster("a new consume stream", err)
 
 		_, err = p.Consume(forwardtest.Context(t, time.Hour, "logd-position", otherCluster+":7"), &logv1.ConsumeRequest{})
 		forwardtest.RequireReason(t, apierr.ReasonInvalid, err)

@@ -22,12 +22,12 @@ import (
 
 const mib = 1 << 20
 
-// nearly is a record value of almost a MiB.
-var nearly = strings.Repeat("x", mib-8<<10)
+// largeValue is a record value of almost a MiB.
+var largeValue = strings.Repeat("x", mib-8<<10)
 
-// rated returns a proxy whose principals have rates. It takes the principal of a call from the
+// newRateLimitedProxy returns a proxy whose principals have rates. It takes the principal of a call from the
 // metadata.
-func rated(t *testing.T, c *forwardtest.Cluster, rates throttle.Rates) *forwardtest.Proxy {
+func newRateLimitedProxy(t *testing.T, c *forwardtest.Cluster, rates throttle.Rates) *forwardtest.Proxy {
 	t.Helper()
 	limit, err := throttle.New(throttle.Config{Rates: rates, Namespace: "logproxy"})
 	require.NoError(t, err)
@@ -44,24 +44,24 @@ func TestProduceRateRefusesCalls(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a", "b")
 		c.Lead("a")
-		p := rated(t, c, throttle.Rates{Produce: mib})
+		p := newRateLimitedProxy(t, c, throttle.Rates{Produce: mib})
 		alice := forwardtest.Context(t, time.Hour, "as", "alice")
 		for range 4 {
-			_, err := p.Produce(alice, forwardtest.Request(nearly))
+			_, err := p.Produce(alice, forwardtest.Request(largeValue))
 			require.NoError(t, err)
 		}
 		time.Sleep(20 * time.Millisecond)
 		var trailer metadata.MD
-		_, err := p.Produce(alice, forwardtest.Request(nearly), grpc.Trailer(&trailer))
+		_, err := p.Produce(alice, forwardtest.Request(largeValue), grpc.Trailer(&trailer))
 		forwardtest.RequireReason(t, apierr.ReasonOverloaded, err)
 		require.ErrorContains(t, err, "produce_rate")
 		info, _ := apierr.From(err)
 		require.Equal(t, []string{fmt.Sprint(info.RetryAfter().Milliseconds())}, trailer.Get("grpc-retry-pushback-ms"))
 		require.Len(t, c.Values(), 4)
-		_, err = p.Produce(forwardtest.Context(t, time.Hour, "as", "bob"), forwardtest.Request(nearly))
-		require.NoError(t, err, "others have rates of their own")
+		_, err = p.Produce(forwardtest.Context(t, time.Hour, "as", "bob"), forwardtest.Request(largeValue))
+		require.NoError(t, err, "each principal has its own rate")
 		time.Sleep(info.RetryAfter() + time.Millisecond)
-		_, err = p.Produce(alice, forwardtest.Request(nearly))
+		_, err = p.Produce(alice, forwardtest.Request(largeValue))
 		require.NoError(t, err)
 	})
 }
@@ -72,34 +72,34 @@ func TestProduceRateSlowsStreams(t *testing.T) {
 		const records = 24
 		c := forwardtest.NewCluster(t, "a", "b")
 		c.Lead("a")
-		p := rated(t, c, throttle.Rates{Produce: mib})
+		p := newRateLimitedProxy(t, c, throttle.Rates{Produce: mib})
 		s, err := p.ProduceStream(forwardtest.Context(t, time.Hour, "as", "alice"))
 		require.NoError(t, err)
 		begun := time.Now()
 		go func() {
 			for i := range records {
-				if s.Send(forwardtest.Request(fmt.Sprintf("%02d%s", i, nearly))) != nil {
+				if s.Send(forwardtest.Request(fmt.Sprintf("%02d%s", i, largeValue))) != nil {
 					return
 				}
 			}
 			_ = s.CloseSend()
 		}()
 		bob := forwardtest.Context(t, time.Hour, "as", "bob")
-		bobs := 0
+		bobRecords := 0
 		for i := range records {
 			resp, err := s.Recv()
 			require.NoError(t, err)
 			require.Equal(t, fmt.Sprintf("%02d", i), c.Values()[resp.GetOffset()][:2])
 			if i > 4 && i%6 == 0 { // alice waits
-				was := time.Now()
+				start := time.Now()
 				_, err := p.Produce(bob, forwardtest.Request("b"))
 				require.NoError(t, err)
-				require.Less(t, time.Since(was), 100*time.Millisecond)
-				bobs++
+				require.Less(t, time.Since(start), 100*time.Millisecond)
+				bobRecords++
 			}
 		}
-		require.InDelta(t, float64(20*time.Second), float64(time.Since(begun)), float64(time.Second), "four in store, one a second")
-		require.Len(t, c.Values(), records+bobs, "nothing twice")
+		require.InDelta(t, float64(20*time.Second), float64(time.Since(begun)), float64(time.Second), "a burst of four records, then one per second")
+		require.Len(t, c.Values(), records+bobRecords, "no record is appended twice")
 	})
 }
 
@@ -110,7 +110,7 @@ func TestConsumeRate(t *testing.T) {
 		const records, size = 200, 60 << 10
 		c := forwardtest.NewCluster(t, "a", "b")
 		c.Lead("a")
-		p := rated(t, c, throttle.Rates{Consume: mib})
+		p := newRateLimitedProxy(t, c, throttle.Rates{Consume: mib})
 		c.FillBig(records, size)
 		begun := time.Now()
 		s, err := p.ConsumeStream(forwardtest.Context(t, time.Hour, "as", "alice"), &logv1.ConsumeRequest{})
@@ -126,10 +126,10 @@ func TestConsumeRate(t *testing.T) {
 			for ; err == nil; read++ {
 				_, err = p.Consume(forwardtest.Context(t, time.Hour, "as", "alice"), &logv1.ConsumeRequest{})
 			}
-			require.InDelta(t, 2*mib/size, read, 2, "the share stores 2 MiB")
+			require.InDelta(t, 2*mib/size, read, 2, "unary reads get a burst of 2 MiB")
 			forwardtest.RequireReason(t, apierr.ReasonOverloaded, err)
 			require.ErrorContains(t, err, "consume_rate")
-			was := time.Now()
+			start := time.Now()
 			other, err := p.ConsumeStream(forwardtest.Context(t, time.Hour, "as", "bob"), &logv1.ConsumeRequest{})
 			require.NoError(t, err)
 			for range 4 {
@@ -138,15 +138,15 @@ func TestConsumeRate(t *testing.T) {
 			}
 			_, err = p.Consume(forwardtest.Context(t, time.Hour, "as", "carol"), &logv1.ConsumeRequest{})
 			require.NoError(t, err)
-			require.Less(t, time.Since(was), 500*time.Millisecond)
+			require.Less(t, time.Since(start), 500*time.Millisecond)
 		}
-		require.Greater(t, time.Since(begun), 6*time.Second, "4 of nearly 12 MiB in store, one a second")
+		require.Greater(t, time.Since(begun), 6*time.Second, "a burst of 4 MiB, then nearly 8 MiB at 1 MiB per second")
 	})
 }
 
 // If a node refuses a read because the principal exceeds its rate, the proxy does not retry at any node, since retries
 // come out of a budget that all principals share.
-func TestNodesRateIsFinal(t *testing.T) {
+func TestANodesRateLimitIsNotRetried(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a", "b", "c")
 	c.Lead("a")
 	c.Fill(1)
@@ -165,12 +165,12 @@ func TestNodesRateIsFinal(t *testing.T) {
 	require.Equal(t, 1500*time.Millisecond, info.RetryAfter())
 	require.Zero(t, p.Metric("read_retries_total"))
 	_, failed := p.Hints.All()
-	require.Empty(t, failed, "the node is as good as it was")
+	require.Empty(t, failed, "the node is not reported as failed")
 }
 
 // If a node is overloaded, the proxy asks another one. If all nodes stay overloaded until the client's
 // deadline, the client gets that error.
-func TestANodeWithoutRoomIsPassedOver(t *testing.T) {
+func TestAnOverloadedNodeIsSkipped(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a", "b", "c")
 	c.Lead("a")
 	c.Fill(1)

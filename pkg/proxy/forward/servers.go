@@ -19,7 +19,7 @@ func (f *Forwarder) getServers(ctx context.Context) (*logv1.GetServersResponse, 
 		return nil, err
 	}
 	if f.cfg.GetServers == ServersProxy {
-		return &logv1.GetServersResponse{Servers: []*logv1.Server{{Id: f.cfg.Self, RpcAddr: asReached(ctx, f.cfg.Addr()), IsLeader: true}}}, nil
+		return &logv1.GetServersResponse{Servers: []*logv1.Server{{Id: f.cfg.Self, RpcAddr: reachableAddr(ctx, f.cfg.Addr()), IsLeader: true}}}, nil
 	}
 	t := f.relay.Tables.Load()
 	resp := &logv1.GetServersResponse{}
@@ -32,9 +32,9 @@ func (f *Forwarder) getServers(ctx context.Context) (*logv1.GetServersResponse, 
 	return resp, nil
 }
 
-// asReached returns addr, unless its host is a wildcard such as 0.0.0.0. In that case it returns the local address of
-// the call's connection.
-func asReached(ctx context.Context, addr string) string {
+// reachableAddr returns addr, unless its host is a wildcard such as 0.0.0.0. In that case it returns the local address
+// of the call's connection.
+func reachableAddr(ctx context.Context, addr string) string {
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil || !lookup.IsUnspecified(host) {
 		return addr

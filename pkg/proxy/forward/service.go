@@ -27,7 +27,7 @@ func (f *Forwarder) logService() *grpc.ServiceDesc {
 			return f.getServers(ctx)
 		}),
 	}
-	desc.Streams = []grpc.StreamDesc{consumeStream(f.Reads.ConsumeStream), bothWays("ProduceStream", f.Produces.ProduceStream)}
+	desc.Streams = []grpc.StreamDesc{consumeStream(f.Reads.ConsumeStream), bidiStream("ProduceStream", f.Produces.ProduceStream)}
 	return &desc
 }
 
@@ -54,17 +54,18 @@ func (f *Forwarder) topicsService() *grpc.ServiceDesc {
 		unary(logv1.Topics_DeleteQueue_FullMethodName, f.Consumers.DeleteQueue),
 	}
 	desc.Streams = []grpc.StreamDesc{
-		consumeStream(f.Reads.TopicConsumeStream), bothWays("ProduceStream", f.Produces.TopicProduceStream), bothWays("AckStream", f.Consumers.AckStream),
+		consumeStream(f.Reads.TopicConsumeStream), bidiStream("ProduceStream", f.Produces.TopicProduceStream), bidiStream("AckStream", f.Consumers.AckStream),
 	}
 	return &desc
 }
 
-// topicConsume answers Topics.Consume. A request that names a cursor goes to the leader, since no other node can answer it.
-func (f *Forwarder) topicConsume(ctx context.Context, req *logv1.TopicConsumeRequest, by *string) (any, error) {
+// topicConsume answers Topics.Consume. A request that names a cursor goes to the leader, since no other node can answer
+// it.
+func (f *Forwarder) topicConsume(ctx context.Context, req *logv1.TopicConsumeRequest, servedBy *string) (any, error) {
 	if req.GetCursor() != "" {
-		return f.Consumers.Consume(ctx, req, by)
+		return f.Consumers.Consume(ctx, req, servedBy)
 	}
-	return f.Reads.TopicConsume(ctx, req, by)
+	return f.Reads.TopicConsume(ctx, req, servedBy)
 }
 
 func consumeStream[Req any](answer func(*Req, grpc.ServerStream) error) grpc.StreamDesc {
@@ -77,37 +78,37 @@ func consumeStream[Req any](answer func(*Req, grpc.ServerStream) error) grpc.Str
 	}}
 }
 
-func bothWays(name string, answer func(grpc.ServerStream) error) grpc.StreamDesc {
+func bidiStream(name string, answer func(grpc.ServerStream) error) grpc.StreamDesc {
 	return grpc.StreamDesc{StreamName: name, ServerStreams: true, ClientStreams: true, Handler: func(_ any, ss grpc.ServerStream) error {
 		return answer(ss)
 	}}
 }
 
-// unary returns the MethodDesc for a full method name, as generated code would. The function answer sets *by
+// unary returns the MethodDesc for a full method name, as generated code would. The function answer sets *servedBy
 // to the id of the node that served the call.
-func unary[Req, Resp any](method string, answer func(ctx context.Context, req *Req, by *string) (Resp, error)) grpc.MethodDesc {
+func unary[Req, Resp any](method string, answer func(ctx context.Context, req *Req, servedBy *string) (Resp, error)) grpc.MethodDesc {
 	handler := func(srv any, ctx context.Context, decode func(any) error, intercept grpc.UnaryServerInterceptor) (any, error) {
 		in := new(call[Req])
 		if err := decode(&in.req); err != nil {
 			return nil, err
 		}
 		if intercept == nil {
-			return answer(ctx, &in.req, &in.by)
+			return answer(ctx, &in.req, &in.servedBy)
 		}
 		return intercept(ctx, in, &grpc.UnaryServerInfo{Server: srv, FullMethod: method},
-			func(ctx context.Context, _ any) (any, error) { return answer(ctx, &in.req, &in.by) })
+			func(ctx context.Context, _ any) (any, error) { return answer(ctx, &in.req, &in.servedBy) })
 	}
 	return grpc.MethodDesc{MethodName: path.Base(method), Handler: handler}
 }
 
 // call wraps the request of a unary call. Interceptors receive it in place of the request.
 type call[Req any] struct {
-	req Req
-	by  string
+	req      Req
+	servedBy string
 }
 
 // ServedBy implements relay.Served.
-func (c *call[Req]) ServedBy() string { return c.by }
+func (c *call[Req]) ServedBy() string { return c.servedBy }
 
 func (c *call[Req]) canWait() bool {
 	req, ok := any(&c.req).(interface{ GetWaitMs() uint32 })

@@ -41,8 +41,8 @@ func (c *Call) Answer(resp proto.Message, position int) {
 	c.End(c.SendMsg(resp))
 }
 
-// byHand passes a call to Next, and blocks until the test or the caller ends it.
-func (n *Node) byHand(req proto.Message, s grpc.ServerStream) error {
+// passToTest passes a call to Next, and blocks until the test or the caller ends it.
+func (n *Node) passToTest(req proto.Message, s grpc.ServerStream) error {
 	c := &Call{s, req, make(chan error, 1)}
 	for calls := n.calls; ; calls = nil {
 		select {
@@ -56,13 +56,13 @@ func (n *Node) byHand(req proto.Message, s grpc.ServerStream) error {
 }
 
 func (n *Node) HoldCursor(r *nodev1.HoldCursorRequest, s grpc.ServerStreamingServer[nodev1.HoldCursorResponse]) error {
-	return n.byHand(r, s)
+	return n.passToTest(r, s)
 }
 
-func (n *Node) otherService(_ any, s grpc.ServerStream) error {
+func (n *Node) handleUnknownMethod(_ any, s grpc.ServerStream) error {
 	req := new(emptypb.Empty) // keeps all fields as unknown ones
 	if err := s.RecvMsg(req); err != nil {
 		return err
 	}
-	return n.byHand(req, s)
+	return n.passToTest(req, s)
 }

@@ -49,7 +49,7 @@ type Cluster struct {
 	RefusalEndsStream bool // a planted bug: the refusal of a part ends the Append stream
 	topics            map[string]*topic
 	lastID            uint64
-	named             []uint64 // the positions of the records outside the default topic
+	namedPositions    []uint64 // the positions of the records outside the default topic
 	deleted           map[string]bool
 	refused           map[string]error      // by topic
 	groups            map[string]keyedGroup // by first topic and request key
@@ -79,9 +79,9 @@ type Node struct {
 	Mu          sync.Mutex
 	dead        chan struct{}                       // closed: calls fail as with a broken connection
 	frozen      chan struct{}                       // not nil: calls make no progress until it is closed
-	Lag         uint64                              // records that it does not have yet; guarded by Mu, as are those around it
+	Lag         uint64                              // records that it lacks; guarded by Mu, like this whole group
 	Lowest      uint64                              // the oldest offset that it serves, if that is above the Cluster's
-	MaxRecord   int                                 // the most bytes of a record; 0: any number
+	MaxRecord   int                                 // the largest record, in bytes; 0: no limit
 	OnStream    func(principal string) <-chan error // an error on the returned channel ends the Append stream; may be nil
 	OnAppend    func(*nodev1.AppendRequest) error   // before a batch is appended
 	OnAcked     func(*nodev1.AppendRequest) error   // after it was appended, before the answer
@@ -91,20 +91,20 @@ type Node struct {
 	NoTopics    bool // the node is of a version without topics
 	OnEnable    func(*nodev1.EnableTopicsRequest) error
 	Enables     int           // calls of EnableTopics
-	tails       *ending       // ends the open FetchStreams
+	tailsEnd    *endSignal    // ends the open FetchStreams
 	Metadata    []metadata.MD // of each call
 	Fetches     []*nodev1.FetchRequest
 	Appends     int // batches received
 	Streams     int // Append streams opened
 }
 
-// ending is a signal that makes FetchStreams end with a given error.
-type ending struct {
-	over chan struct{}
-	err  error // set before over is closed
+// endSignal is a signal that makes FetchStreams end with a given error.
+type endSignal struct {
+	done chan struct{}
+	err  error // set before done is closed
 }
 
-func newEnding() *ending { return &ending{over: make(chan struct{})} }
+func newEndSignal() *endSignal { return &endSignal{done: make(chan struct{})} }
 
 // ErrCut is the error of calls to a dead node.
 var ErrCut = status.Error(codes.Unavailable, "connection cut")
@@ -118,9 +118,9 @@ func NewCluster(t testing.TB, ids ...string) *Cluster {
 		deleted: map[string]bool{}, refused: map[string]error{}, groups: map[string]keyedGroup{}, finished: map[string]bool{},
 	}
 	for _, id := range ids {
-		n := &Node{c: c, id: id, dead: make(chan struct{}), tails: newEnding(), calls: make(chan *Call)}
+		n := &Node{c: c, id: id, dead: make(chan struct{}), tailsEnd: newEndSignal(), calls: make(chan *Call)}
 		lis := bufconn.Listen(1 << 20)
-		s := grpc.NewServer(grpc.UnknownServiceHandler(n.otherService))
+		s := grpc.NewServer(grpc.UnknownServiceHandler(n.handleUnknownMethod))
 		desc := nodev1.Node_ServiceDesc
 		desc.Methods = slices.DeleteFunc(slices.Clone(desc.Methods), func(m grpc.MethodDesc) bool { return m.MethodName == "Finish" })
 		s.RegisterService(&desc, n)
@@ -184,14 +184,14 @@ func (n *Node) Thaw() {
 // EndTails ends the open FetchStreams with err; nil is a clean end.
 func (n *Node) EndTails(err error) {
 	n.Set(func() {
-		n.tails.err = err
-		close(n.tails.over)
-		n.tails = newEnding()
+		n.tailsEnd.err = err
+		close(n.tailsEnd.done)
+		n.tailsEnd = newEndSignal()
 	})
 }
 
-// alive waits while the node is frozen, and fails when it is dead.
-func (n *Node) alive(ctx context.Context) error {
+// checkAlive waits while the node is frozen, and fails when it is dead.
+func (n *Node) checkAlive(ctx context.Context) error {
 	n.Mu.Lock()
 	dead, frozen := n.dead, n.frozen
 	n.Mu.Unlock()

@@ -23,17 +23,17 @@ type view struct {
 	position     uint64 // the node's position, or the next offset if the field positions is false
 	positions    bool   // the caller knows positions, and the cluster has enabled topics
 	leads, lags  bool
-	leaderless   error // the refusal while no node leads
+	errNoLeader  error // the refusal while no node leads
 	grew         chan struct{}
 }
 
-// look returns n's view of the named topic. If id is not 0, the topic must have that id. The name is empty for methods
-// whose requests name no topic.
-func (n *Node) look(name string, id uint64, positions bool) (view, error) {
+// viewOf returns n's view of the named topic. If id is not 0, the topic must have that id. The name is empty for
+// methods whose requests name no topic.
+func (n *Node) viewOf(name string, id uint64, positions bool) (view, error) {
 	n.Mu.Lock()
-	lag, lowest, old := n.Lag, n.Lowest, n.NoTopics
+	lag, lowest, noTopics := n.Lag, n.Lowest, n.NoTopics
 	n.Mu.Unlock()
-	if old && name != "" {
+	if noTopics && name != "" {
 		return view{}, errNoTopics
 	}
 	c := n.c
@@ -42,7 +42,7 @@ func (n *Node) look(name string, id uint64, positions bool) (view, error) {
 	all := uint64(len(c.Records))
 	t := c.topics[cmp.Or(name, defaultTopic)]
 	v := view{
-		c: c, topic: t, position: all - min(all, lag), positions: (positions || name != "") && c.Enabled && !old,
+		c: c, topic: t, position: all - min(all, lag), positions: (positions || name != "") && c.Enabled && !noTopics,
 		leads: c.Leader == n.id, lags: min(all, lag) > 0, grew: c.Grew,
 	}
 	switch missing := t == nil || id != 0 && id != t.id; {
@@ -62,7 +62,7 @@ func (n *Node) look(name string, id uint64, positions bool) (view, error) {
 		v.position = v.next
 	}
 	if c.Leader == "" {
-		v.leaderless = c.notLeader()
+		v.errNoLeader = c.notLeader()
 	}
 	return v, nil
 }
@@ -70,8 +70,8 @@ func (n *Node) look(name string, id uint64, positions bool) (view, error) {
 // check returns the refusal of r, or nil.
 func (v view) check(r *nodev1.FetchRequest) error {
 	switch {
-	case r.Linearizable && v.leaderless != nil:
-		return v.leaderless
+	case r.Linearizable && v.errNoLeader != nil:
+		return v.errNoLeader
 	case r.Linearizable && v.lags:
 		return apierr.Behind{Visible: v.position}
 	case r.Linearizable && r.Offset >= v.next:
@@ -105,7 +105,7 @@ func (v view) batchStart(offset uint64) uint64 {
 
 // batch returns a batch that begins at the given offset and has at most the given number of records. It ends early
 // where the positions of the records are not consecutive.
-func (v view) batch(first, most uint64) *nodev1.Batch {
+func (v view) batch(first, maxRecords uint64) *nodev1.Batch {
 	v.c.Mu.Lock()
 	defer v.c.Mu.Unlock()
 	b := &nodev1.Batch{FirstOffset: first}
@@ -113,7 +113,7 @@ func (v view) batch(first, most uint64) *nodev1.Batch {
 	if v.positions && at != first {
 		b.Position = &at
 	}
-	for i := uint64(0); i < min(most, v.next-first) && v.c.positionOf(v.topic, first+i) == at+i; i++ {
+	for i := uint64(0); i < min(maxRecords, v.next-first) && v.c.positionOf(v.topic, first+i) == at+i; i++ {
 		b.Records = append(b.Records, testutil.Batch(v.c.Records[at+i])...)
 		b.Count++
 	}
@@ -124,8 +124,8 @@ func (v view) response(batches ...*nodev1.Batch) *nodev1.FetchResponse {
 	return &nodev1.FetchResponse{Batches: batches, Visible: v.position, TopicId: v.id}
 }
 
-func (n *Node) began(ctx context.Context, r *nodev1.FetchRequest) error {
-	if err := n.alive(ctx); err != nil {
+func (n *Node) recordFetch(ctx context.Context, r *nodev1.FetchRequest) error {
+	if err := n.checkAlive(ctx); err != nil {
 		return err
 	}
 	md, _ := metadata.FromIncomingContext(ctx)
@@ -142,10 +142,10 @@ func (n *Node) began(ctx context.Context, r *nodev1.FetchRequest) error {
 
 // open begins a read, and returns the view or the refusal.
 func (n *Node) open(ctx context.Context, r *nodev1.FetchRequest, name string, id uint64) (view, error) {
-	if err := n.began(ctx, r); err != nil {
+	if err := n.recordFetch(ctx, r); err != nil {
 		return view{}, err
 	}
-	v, err := n.look(name, id, r.Positions)
+	v, err := n.viewOf(name, id, r.Positions)
 	if v.leads && r.MinPosition > v.position { // a node looks at the position before the topic
 		return v, apierr.PositionUnknown{Visible: v.position}
 	}
@@ -194,7 +194,7 @@ func (n *Node) tail(r *nodev1.FetchRequest, s grpc.ServerStreamingServer[nodev1.
 	beat := time.NewTicker(time.Duration(r.HeartbeatMs) * time.Millisecond)
 	defer beat.Stop()
 	n.Mu.Lock()
-	end := n.tails
+	end := n.tailsEnd
 	n.Mu.Unlock()
 	if name != "" && at == v.next { // the caller learns the topic's id at once
 		if err := s.Send(v.response()); err != nil {
@@ -202,13 +202,13 @@ func (n *Node) tail(r *nodev1.FetchRequest, s grpc.ServerStreamingServer[nodev1.
 		}
 	}
 	for {
-		if err := n.alive(ctx); err != nil {
+		if err := n.checkAlive(ctx); err != nil {
 			return err
 		}
-		if v, err = n.look(name, v.id, r.Positions); err != nil {
+		if v, err = n.viewOf(name, v.id, r.Positions); err != nil {
 			return err
 		}
-		n.Mu.Lock() // lock after n.look, so that a test's settings apply to the records that it appends next
+		n.Mu.Lock() // lock after n.viewOf, so that a test's settings apply to the records that it appends next
 		dead, edit, noBeat := n.dead, n.OnBatch, n.NoHeartbeat
 		n.Mu.Unlock()
 		if at < v.next {
@@ -234,7 +234,7 @@ func (n *Node) tail(r *nodev1.FetchRequest, s grpc.ServerStreamingServer[nodev1.
 			if err := s.Send(v.response()); err != nil {
 				return err
 			}
-		case <-end.over:
+		case <-end.done:
 			return end.err
 		case <-dead:
 			return ErrCut
@@ -253,10 +253,10 @@ func (n *Node) TopicOffsets(ctx context.Context, r *nodev1.OffsetsRequest) (*nod
 }
 
 func (n *Node) offsets(ctx context.Context, r *nodev1.OffsetsRequest, name string) (*nodev1.OffsetsResponse, error) {
-	if err := n.alive(ctx); err != nil {
+	if err := n.checkAlive(ctx); err != nil {
 		return nil, err
 	}
-	v, err := n.look(name, 0, r.Positions)
+	v, err := n.viewOf(name, 0, r.Positions)
 	if err != nil {
 		return nil, err
 	}

@@ -19,7 +19,7 @@ import (
 )
 
 // append applies r to the shared log, as the real state machine does.
-func (c *Cluster) append(n *Node, r *nodev1.AppendRequest, largest int) (*nodev1.AppendResponse, error) {
+func (c *Cluster) append(n *Node, r *nodev1.AppendRequest, maxRecord int) (*nodev1.AppendResponse, error) {
 	c.Mu.Lock()
 	defer c.Mu.Unlock()
 	if c.Leader != n.id {
@@ -78,7 +78,7 @@ func (c *Cluster) append(n *Node, r *nodev1.AppendRequest, largest int) (*nodev1
 	var refusal error
 	if len(r.Parts) > 0 {
 		c.checkParts(r)
-		resp.Parts, refusal = c.appendParts(r.Parts, largest)
+		resp.Parts, refusal = c.appendParts(r.Parts, maxRecord)
 	} else {
 		recs, ok := split(r.Records, r.Count)
 		if !ok {
@@ -134,16 +134,16 @@ func (n *Node) Append(s grpc.BidiStreamingServer[nodev1.AppendRequest, nodev1.Ap
 		return err
 	default:
 	}
-	type in struct {
+	type received struct {
 		r   *nodev1.AppendRequest
 		err error
 	}
-	reqs := make(chan in)
+	reqs := make(chan received)
 	go func() {
 		for {
 			r, err := s.Recv()
 			select {
-			case reqs <- in{r, err}:
+			case reqs <- received{r, err}:
 			case <-s.Context().Done():
 				return
 			}
@@ -156,7 +156,7 @@ func (n *Node) Append(s grpc.BidiStreamingServer[nodev1.AppendRequest, nodev1.Ap
 		n.Mu.Lock()
 		dead := n.dead
 		n.Mu.Unlock()
-		var q in
+		var q received
 		select {
 		case q = <-reqs:
 		case err := <-refused:
@@ -172,17 +172,17 @@ func (n *Node) Append(s grpc.BidiStreamingServer[nodev1.AppendRequest, nodev1.Ap
 			}
 			return q.err
 		}
-		if err := n.alive(s.Context()); err != nil {
+		if err := n.checkAlive(s.Context()); err != nil {
 			return err
 		}
 		n.Mu.Lock()
-		before, after, largest := n.OnAppend, n.OnAcked, n.MaxRecord
+		before, after, maxRecord := n.OnAppend, n.OnAcked, n.MaxRecord
 		n.Appends++
 		if n.NoTopics {
 			q.r.Parts = nil // a version without topics does not know this field
 		}
 		n.Mu.Unlock()
-		if largest > 0 && len(q.r.Records) > largest+binary.MaxVarintLen16 {
+		if maxRecord > 0 && len(q.r.Records) > maxRecord+binary.MaxVarintLen16 {
 			return apierr.Invalid{Field: "records[0]", Why: "too large"}
 		}
 		if before != nil {
@@ -190,7 +190,7 @@ func (n *Node) Append(s grpc.BidiStreamingServer[nodev1.AppendRequest, nodev1.Ap
 				return err
 			}
 		}
-		resp, err := n.c.append(n, q.r, largest)
+		resp, err := n.c.append(n, q.r, maxRecord)
 		if err != nil {
 			return err
 		}
@@ -199,7 +199,7 @@ func (n *Node) Append(s grpc.BidiStreamingServer[nodev1.AppendRequest, nodev1.Ap
 				return err
 			}
 		}
-		if err := n.alive(s.Context()); err != nil {
+		if err := n.checkAlive(s.Context()); err != nil {
 			return err
 		}
 		if err := s.Send(resp); err != nil {

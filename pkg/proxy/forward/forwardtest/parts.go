@@ -49,13 +49,13 @@ func (c *Cluster) checkParts(r *nodev1.AppendRequest) {
 
 // appendParts judges each group of parts by itself. It returns the results and the first refusal.
 // Mu is held.
-func (c *Cluster) appendParts(parts []*nodev1.Part, largest int) (results []*nodev1.PartResult, refusal error) {
+func (c *Cluster) appendParts(parts []*nodev1.Part, maxRecord int) (results []*nodev1.PartResult, refusal error) {
 	for len(parts) > 0 {
 		n := 1
 		for n < len(parts) && parts[n].Joined {
 			n++
 		}
-		offsets, err := c.appendGroup(parts[:n], largest)
+		offsets, err := c.appendGroup(parts[:n], maxRecord)
 		for i := range n {
 			r := new(nodev1.PartResult)
 			if err == nil {
@@ -77,10 +77,10 @@ func (c *Cluster) appendParts(parts []*nodev1.Part, largest int) (results []*nod
 func groupKey(topic string, requestKey []byte) string { return fmt.Sprintf("%s/%x", topic, requestKey) }
 
 // appendGroup appends all parts of a group and returns their offsets, or appends none. Mu is held.
-func (c *Cluster) appendGroup(group []*nodev1.Part, largest int) (offsets []uint64, err error) {
+func (c *Cluster) appendGroup(group []*nodev1.Part, maxRecord int) (offsets []uint64, err error) {
 	var records []byte
 	for _, p := range group {
-		if err := c.checkPart(p, largest); err != nil {
+		if err := c.checkPart(p, maxRecord); err != nil {
 			return nil, err
 		}
 		records = append(records, p.Records...)
@@ -119,13 +119,13 @@ func (c *Cluster) appendGroup(group []*nodev1.Part, largest int) (offsets []uint
 }
 
 // checkPart returns the refusal of p for its topic or for the size of a record. Mu is held.
-func (c *Cluster) checkPart(p *nodev1.Part, largest int) error {
+func (c *Cluster) checkPart(p *nodev1.Part, maxRecord int) error {
 	if c.deleted[p.Topic] {
 		return apierr.TopicNotFound{Topic: p.Topic, Why: "it was deleted"}
 	}
 	recs, _ := split(p.Records, p.Count)
 	for i, rec := range recs {
-		if largest > 0 && len(rec) > largest {
+		if maxRecord > 0 && len(rec) > maxRecord {
 			return apierr.Invalid{Field: fmt.Sprintf("records[%d]", i), Why: "too large"}
 		}
 	}

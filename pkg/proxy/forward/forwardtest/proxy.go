@@ -61,7 +61,7 @@ type Proxy struct {
 	Hints     *Hints
 	Registry  *prometheus.Registry
 	Stop      func()
-	Conn      *grpc.ClientConn                          // LogClient's
+	Conn      *grpc.ClientConn                          // the connection of LogClient and Topics
 	Dial      func(...grpc.DialOption) *grpc.ClientConn // opens another connection
 }
 
@@ -82,7 +82,7 @@ func NewProxy(t testing.TB, c *Cluster, edit func(*forward.Config)) *Proxy {
 	lis := bufconn.Listen(1 << 20)
 	s := grpc.NewServer(relay.ServerCodec(), grpc.MaxConcurrentStreams(1<<20), grpc.StreamInterceptor(burst.Intercept))
 	fwd.Register(s)
-	go func() { _ = s.Serve(&addressed{Listener: lis}) }()
+	go func() { _ = s.Serve(&addressedListener{Listener: lis}) }()
 	var conns []*grpc.ClientConn
 	p.Dial = func(opts ...grpc.DialOption) *grpc.ClientConn {
 		conn, err := grpc.NewClient("passthrough:///proxy", append(opts, grpc.WithTransportCredentials(insecure.NewCredentials()),
@@ -105,13 +105,13 @@ func NewProxy(t testing.TB, c *Cluster, edit func(*forward.Config)) *Proxy {
 	return p
 }
 
-// addressed gives each connection an address of its own, which bufconn does not.
-type addressed struct {
+// addressedListener gives each connection an address of its own, which bufconn does not.
+type addressedListener struct {
 	net.Listener
 	n int
 }
 
-func (l *addressed) Accept() (net.Conn, error) {
+func (l *addressedListener) Accept() (net.Conn, error) {
 	conn, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err

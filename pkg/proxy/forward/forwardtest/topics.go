@@ -32,7 +32,7 @@ type topic struct {
 // nextAt returns how many records of t lie below position. Mu is held.
 func (c *Cluster) nextAt(t *topic, position uint64) uint64 {
 	if t.id == defaultTopicID {
-		others, _ := slices.BinarySearch(c.named, position)
+		others, _ := slices.BinarySearch(c.namedPositions, position)
 		return position - uint64(others)
 	}
 	n, _ := slices.BinarySearch(t.positions, position)
@@ -52,7 +52,7 @@ func (c *Cluster) positionOf(t *topic, offset uint64) uint64 {
 	if t.id != defaultTopicID {
 		return t.positions[offset]
 	}
-	return offset + uint64(sort.Search(len(c.named), func(i int) bool { return c.named[i]-uint64(i) > offset }))
+	return offset + uint64(sort.Search(len(c.namedPositions), func(i int) bool { return c.namedPositions[i]-uint64(i) > offset }))
 }
 
 // create returns a topic, and creates it if needed. Mu is held.
@@ -70,7 +70,7 @@ func (c *Cluster) create(name string) *topic {
 func (c *Cluster) add(name string, rec []byte) {
 	if t := c.create(name); t.id != defaultTopicID {
 		t.positions = append(t.positions, uint64(len(c.Records)))
-		c.named = append(c.named, uint64(len(c.Records)))
+		c.namedPositions = append(c.namedPositions, uint64(len(c.Records)))
 	}
 	c.Records = append(c.Records, rec)
 }
@@ -156,7 +156,7 @@ func (n *Node) hasTopics() bool {
 }
 
 func (n *Node) EnableTopics(ctx context.Context, r *nodev1.EnableTopicsRequest) (*nodev1.EnableTopicsResponse, error) {
-	if err := n.alive(ctx); err != nil {
+	if err := n.checkAlive(ctx); err != nil {
 		return nil, err
 	}
 	if !n.hasTopics() {
