@@ -1,7 +1,8 @@
 // Package inproc calls gRPC services inside the process. A call passes the same handlers,
 // interceptors and stats handler as one that a grpc.Server has read from a connection.
 //
-// Requests and answers are passed as encoded bytes. The caller puts the peer and the incoming metadata into the context.
+// Requests and answers are passed as encoded bytes. The caller puts the peer and the incoming metadata into the
+// context.
 package inproc
 
 import (
@@ -25,7 +26,7 @@ import (
 type Config struct {
 	Codec  encoding.CodecV2
 	Unary  []grpc.UnaryServerInterceptor  // the outermost first
-	Stream []grpc.StreamServerInterceptor // likewise
+	Stream []grpc.StreamServerInterceptor // the outermost first
 	Stats  stats.Handler                  // is told of the start and the end of each call; may be nil
 }
 
@@ -86,7 +87,7 @@ type Reply struct {
 func (s *Server) Unary(ctx context.Context, name string, request []byte) (reply Reply, err error) {
 	m := s.methods[name]
 	if m.unary == nil {
-		return reply, unknown(name)
+		return reply, unknownMethod(name)
 	}
 	c := &call{name: name}
 	err = s.observe(grpc.NewContextWithServerTransportStream(ctx, c), name, func(ctx context.Context) error {
@@ -141,7 +142,9 @@ func (s *Server) encode(message any) ([]byte, error) {
 	return data.Materialize(), nil
 }
 
-func unknown(name string) error { return status.Errorf(codes.Unimplemented, "unknown method %q", name) }
+func unknownMethod(name string) error {
+	return status.Errorf(codes.Unimplemented, "unknown method %q", name)
+}
 
 // call is a grpc.ServerTransportStream that gathers the metadata of an answer.
 type call struct {

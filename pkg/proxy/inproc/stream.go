@@ -52,7 +52,7 @@ func Single(request []byte) Source {
 func (s *Server) Stream(ctx context.Context, name string, source Source, sink Sink) (metadata.MD, error) {
 	m := s.methods[name]
 	if m.stream == nil {
-		return nil, unknown(name)
+		return nil, unknownMethod(name)
 	}
 	handler := func(service any, ss grpc.ServerStream) error {
 		if err := m.stream(service, ss); !errors.Is(err, ErrEnough) {
@@ -80,16 +80,16 @@ func (s *Server) Stream(ctx context.Context, name string, source Source, sink Si
 // stream is the grpc.ServerStream of a call of Stream.
 type stream struct {
 	server *Server
-	ctx    context.Context //nolint:containedctx // what Context returns
+	ctx    context.Context //nolint:containedctx // the method Context returns it
 	call   *call
 
 	receiving sync.Mutex // held while the source runs
 	source    Source
 
-	mu    sync.Mutex // held while the sink runs
-	sink  Sink
-	begun bool // the sink has the header; guarded by mu
-	ended bool // written under both mutexes
+	mu         sync.Mutex // held while the sink runs
+	sink       Sink
+	headerSent bool // the sink has the header; guarded by mu
+	ended      bool // written under both mutexes
 }
 
 func (s *stream) Context() context.Context       { return s.ctx }
@@ -143,10 +143,10 @@ func (s *stream) begin() error {
 	if s.ended {
 		return context.Canceled
 	}
-	if s.begun || s.sink.Header == nil {
+	if s.headerSent || s.sink.Header == nil {
 		return nil
 	}
-	s.begun = true
+	s.headerSent = true
 	header, _ := s.call.metadata()
 	return s.sink.Header(header)
 }
