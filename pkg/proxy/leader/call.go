@@ -30,15 +30,15 @@ const (
 
 // Call is the state of one client's call as it moves from leader to leader. One goroutine uses it.
 type Call struct {
-	Relay *relay.Relay
-	Kind  Kind
-	By    *string // gets the id of the node that was asked last
-	// Patient makes the call wait for a leader until its context ends. Otherwise the call waits up to the
+	Relay    *relay.Relay
+	Kind     Kind
+	ServedBy *string // gets the id of the node that was asked last
+	// NoHoldTimeout makes the call wait for a leader until its context ends. Otherwise the call waits up to the
 	// hold timeout each time that it loses the leader.
-	Patient bool
+	NoHoldTimeout bool
 
-	unsure  bool
-	damaged time.Time // start of the first attempt that met damaged data
+	outcomeUnknown bool
+	damagedSince   time.Time // start of the first attempt that met damaged data
 }
 
 // Attempt asks one leader. Its ctx ends when another node leads, or when the Attempt returns.
@@ -47,8 +47,8 @@ type Attempt func(ctx context.Context, conn grpc.ClientConnInterface) error
 // ErrAgain is returned by an Attempt to request another attempt. It does not count as a failure of the node.
 var ErrAgain = errors.New("ask the leader again")
 
-// IsUnsure returns whether an attempt may have made the change.
-func (c *Call) IsUnsure() bool { return c.unsure }
+// IsOutcomeUnknown returns whether an attempt may have made the change.
+func (c *Call) IsOutcomeUnknown() bool { return c.outcomeUnknown }
 
 // Invoke returns the leader's answer to the client's request of a unary method.
 func Invoke[Resp any](ctx context.Context, c Call, method string, req any) (*Resp, error) {
@@ -94,10 +94,10 @@ func (c *Call) Repeat(ctx context.Context, principal string, try Attempt) error 
 			if err == nil {
 				return nil
 			}
-			if err := c.refusal(table.Leader, err); err != nil && !c.awaitsRepair(err, began) {
+			if err := c.refusal(table.Leader, err); err != nil && !c.canAwaitRepair(err, began) {
 				return err
 			}
-			if c.unsure = c.unsure || c.Kind != Read && isUnknown(err); c.unsure && c.Kind == Once {
+			if c.outcomeUnknown = c.outcomeUnknown || c.Kind != Read && isUnknown(err); c.outcomeUnknown && c.Kind == Once {
 				break
 			}
 			if time.Since(began) > relay.MaxBackoff {
@@ -108,13 +108,13 @@ func (c *Call) Repeat(ctx context.Context, principal string, try Attempt) error 
 			break
 		}
 	}
-	return c.unanswered(ctx)
+	return c.unansweredError(ctx)
 }
 
-// unanswered returns the error of a call that no leader has answered.
-func (c *Call) unanswered(ctx context.Context) error {
+// unansweredError returns the error of a call that no leader has answered.
+func (c *Call) unansweredError(ctx context.Context) error {
 	switch {
-	case c.unsure:
+	case c.outcomeUnknown:
 		return apierr.OutcomeUnknown{}
 	case c.Relay.Ending().Err() != nil:
 		return apierr.Draining{}
@@ -128,7 +128,7 @@ func (c *Call) unanswered(ctx context.Context) error {
 
 // ask runs one attempt against the table's leader.
 func (c *Call) ask(ctx context.Context, table *route.Table, try Attempt) error {
-	*c.By = table.Leader.ID()
+	*c.ServedBy = table.Leader.ID()
 	defer table.Leader.Acquire()()
 	ctx, cancel := context.WithCancel(c.Relay.ForCluster(ctx))
 	defer cancel()
@@ -138,8 +138,8 @@ func (c *Call) ask(ctx context.Context, table *route.Table, try Attempt) error {
 
 // isUnknown returns whether err leaves open what the leader has done.
 func isUnknown(err error) bool {
-	info, ours := apierr.From(err)
-	if ours {
+	info, isAPIError := apierr.From(err)
+	if isAPIError {
 		return info.Reason == apierr.ReasonOutcomeUnknown
 	}
 	return info.Code == codes.Unavailable || info.Code == codes.Canceled || info.Code == codes.DeadlineExceeded
@@ -148,7 +148,7 @@ func isUnknown(err error) bool {
 // refusal returns the leader's err as the client gets it, or nil if the call continues. It also sends control
 // a hint if err concerns the node.
 func (c *Call) refusal(leader route.Upstream, err error) error {
-	info, ours := apierr.From(err)
+	info, isAPIError := apierr.From(err)
 	var moved apierr.NotLeader
 	switch {
 	case errors.Is(err, ErrAgain):
@@ -156,48 +156,49 @@ func (c *Call) refusal(leader route.Upstream, err error) error {
 		c.Relay.Hints.NotLeader(leader.ID(), moved.Leader, moved.Address, moved.Term)
 	case info.Code == codes.Unimplemented:
 		return relay.NoTopics(leader.ID())
-	case !ours && info.Code == codes.Unavailable:
+	case !isAPIError && info.Code == codes.Unavailable:
 		c.Relay.Hints.Failed(leader.ID(), err)
 	case isUnknown(err), info.Reason == apierr.ReasonDraining, info.Reason == apierr.ReasonBehind, info.Reason == apierr.ReasonNotSent:
-	case c.unsure && info.Reason == apierr.ReasonOverloaded: // OVERLOADED would tell the client that nothing has changed
+	case c.outcomeUnknown && info.Reason == apierr.ReasonOverloaded:
+		// OVERLOADED would tell the client that nothing has changed.
 	default:
 		return info.Err()
 	}
 	return nil
 }
 
-// awaitsRepair returns whether the call should continue because err reports damaged data. It takes the start time of
+// canAwaitRepair returns whether the call should continue because err reports damaged data. It takes the start time of
 // the failed attempt. Within seconds, a leader with damaged data repairs it or starts a handover, and no other node can
 // answer.
-func (c *Call) awaitsRepair(err error, began time.Time) bool {
+func (c *Call) canAwaitRepair(err error, began time.Time) bool {
 	if c.Kind == Once || status.Code(err) != codes.DataLoss {
 		return false
 	}
-	if c.damaged.IsZero() {
-		c.damaged = began
+	if c.damagedSince.IsZero() {
+		c.damagedSince = began
 	}
-	return time.Since(c.damaged) < c.Relay.HoldTimeout/2
+	return time.Since(c.damagedSince) < c.Relay.HoldTimeout/2
 }
 
 // backOff waits for a newer table. If the table has a leader, it waits at most for this round's backoff. It returns
 // false if the call has waited too long for a leader since the given time.
 func (c *Call) backOff(ctx context.Context, table *route.Table, round int, since time.Time) bool {
-	var pause, over <-chan time.Time
+	var pause, timeout <-chan time.Time
 	if table.Leader != nil {
 		timer := time.NewTimer(relay.Backoff(round))
 		defer timer.Stop()
 		pause = timer.C
 	}
-	if !c.Patient {
+	if !c.NoHoldTimeout {
 		timer := time.NewTimer(c.Relay.HoldTimeout - time.Since(since))
 		defer timer.Stop()
-		over = timer.C
+		timeout = timer.C
 	}
 	select {
 	case <-pause:
 	case <-table.Superseded():
 	case <-ctx.Done():
-	case <-over:
+	case <-timeout:
 		return false
 	}
 	return true
