@@ -19,55 +19,55 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/relay"
 )
 
-// Service answers the calls. Each method sets *by to the id of the node that was asked last.
+// Service answers the calls. Each method sets *servedBy to the id of the node that was asked last.
 type Service struct{ relay *relay.Relay }
 
 // New returns a Service. It has no goroutine between calls.
 func New(r *relay.Relay) *Service { return &Service{relay: r} }
 
-func (svc *Service) call(kind leader.Kind, by *string) leader.Call {
-	return leader.Call{Relay: svc.relay, Kind: kind, By: by}
+func (svc *Service) call(kind leader.Kind, servedBy *string) leader.Call {
+	return leader.Call{Relay: svc.relay, Kind: kind, ServedBy: servedBy}
 }
 
 // ListTopics returns the leader's list.
-func (svc *Service) ListTopics(ctx context.Context, req *logv1.ListTopicsRequest, by *string) (*logv1.ListTopicsResponse, error) {
-	return leader.Invoke[logv1.ListTopicsResponse](ctx, svc.call(leader.Read, by), logv1.Topics_ListTopics_FullMethodName, req)
+func (svc *Service) ListTopics(ctx context.Context, req *logv1.ListTopicsRequest, servedBy *string) (*logv1.ListTopicsResponse, error) {
+	return leader.Invoke[logv1.ListTopicsResponse](ctx, svc.call(leader.Read, servedBy), logv1.Topics_ListTopics_FullMethodName, req)
 }
 
 // ListAs returns the leader's list for principal.
-func (svc *Service) ListAs(ctx context.Context, principal string, req *logv1.ListTopicsRequest, by *string) (*logv1.ListTopicsResponse, error) {
-	return leader.InvokeAs[logv1.ListTopicsResponse](ctx, svc.call(leader.Read, by), principal, logv1.Topics_ListTopics_FullMethodName, req)
+func (svc *Service) ListAs(ctx context.Context, principal string, req *logv1.ListTopicsRequest, servedBy *string) (*logv1.ListTopicsResponse, error) {
+	return leader.InvokeAs[logv1.ListTopicsResponse](ctx, svc.call(leader.Read, servedBy), principal, logv1.Topics_ListTopics_FullMethodName, req)
 }
 
 // CreateTopic returns the new topic.
-func (svc *Service) CreateTopic(ctx context.Context, req *logv1.CreateTopicRequest, by *string) (*logv1.Topic, error) {
+func (svc *Service) CreateTopic(ctx context.Context, req *logv1.CreateTopicRequest, servedBy *string) (*logv1.Topic, error) {
 	principal, err := svc.relay.Principal(ctx)
 	if err != nil {
 		return nil, err
 	}
 	var topic *logv1.Topic
-	c := svc.call(leader.Repeatable, by)
+	c := svc.call(leader.Repeatable, servedBy)
 	err = c.Run(ctx, principal, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
-		topic, err = create(ctx, logv1.NewTopicsClient(conn), req, c.IsUnsure())
+		topic, err = create(ctx, logv1.NewTopicsClient(conn), req, c.IsOutcomeUnknown())
 		return err
 	})
 	return topic, err
 }
 
 // SetTopic returns the changed topic.
-func (svc *Service) SetTopic(ctx context.Context, req *logv1.SetTopicRequest, by *string) (*logv1.Topic, error) {
-	return leader.Invoke[logv1.Topic](ctx, svc.call(leader.Once, by), logv1.Topics_SetTopic_FullMethodName, req)
+func (svc *Service) SetTopic(ctx context.Context, req *logv1.SetTopicRequest, servedBy *string) (*logv1.Topic, error) {
+	return leader.Invoke[logv1.Topic](ctx, svc.call(leader.Once, servedBy), logv1.Topics_SetTopic_FullMethodName, req)
 }
 
 // DeleteTopic returns the leader's answer to a deletion.
-func (svc *Service) DeleteTopic(ctx context.Context, req *logv1.DeleteTopicRequest, by *string) (*logv1.DeleteTopicResponse, error) {
-	return leader.Invoke[logv1.DeleteTopicResponse](ctx, svc.call(leader.Once, by), logv1.Topics_DeleteTopic_FullMethodName, req)
+func (svc *Service) DeleteTopic(ctx context.Context, req *logv1.DeleteTopicRequest, servedBy *string) (*logv1.DeleteTopicResponse, error) {
+	return leader.Invoke[logv1.DeleteTopicResponse](ctx, svc.call(leader.Once, servedBy), logv1.Topics_DeleteTopic_FullMethodName, req)
 }
 
-// create is one attempt of CreateTopic. The unsure flag says that an earlier attempt may have created the topic.
-func create(ctx context.Context, node logv1.TopicsClient, req *logv1.CreateTopicRequest, unsure bool) (*logv1.Topic, error) {
+// create is one attempt of CreateTopic. outcomeUnknown says that an earlier attempt may have created the topic.
+func create(ctx context.Context, node logv1.TopicsClient, req *logv1.CreateTopicRequest, outcomeUnknown bool) (*logv1.Topic, error) {
 	created, refusal := node.CreateTopic(ctx, req)
-	if !unsure || apierr.ReasonOf(refusal) != apierr.ReasonTopicExists {
+	if !outcomeUnknown || apierr.ReasonOf(refusal) != apierr.ReasonTopicExists {
 		return created, refusal
 	}
 	found, err := find(ctx, node, req.GetTopic())

@@ -53,16 +53,16 @@ func (n *node) Invoke(ctx context.Context, _ string, _, reply any, _ ...grpc.Cal
 	return err
 }
 
-type world struct {
+type fixture struct {
 	route.Holder
-	hints forwardtest.Hints
-	relay *relay.Relay
-	svc   *manage.Service
-	by    string
+	hints    forwardtest.Hints
+	relay    *relay.Relay
+	svc      *manage.Service
+	servedBy string
 }
 
-func newWorld(t *testing.T) *world {
-	w := new(world)
+func newFixture(t *testing.T) *fixture {
+	w := new(fixture)
 	var err error
 	w.relay, err = relay.New(relay.Config{Tables: w, Hints: &w.hints})
 	require.NoError(t, err)
@@ -70,22 +70,22 @@ func newWorld(t *testing.T) *world {
 	return w
 }
 
-func (w *world) lead(id string, script ...any) *node {
+func (w *fixture) lead(id string, script ...any) *node {
 	n := &node{id: id, script: script}
 	w.Publish(route.New(route.Spec{ClusterID: "c", Leader: n}))
 	return n
 }
 
-func (w *world) call(ctx context.Context, verb string) (err error) {
+func (w *fixture) call(ctx context.Context, verb string) (err error) {
 	switch verb {
 	case "list":
-		_, err = w.svc.ListTopics(ctx, &logv1.ListTopicsRequest{}, &w.by)
+		_, err = w.svc.ListTopics(ctx, &logv1.ListTopicsRequest{}, &w.servedBy)
 	case "create":
-		_, err = w.svc.CreateTopic(ctx, &logv1.CreateTopicRequest{Topic: "t"}, &w.by)
+		_, err = w.svc.CreateTopic(ctx, &logv1.CreateTopicRequest{Topic: "t"}, &w.servedBy)
 	case "set":
-		_, err = w.svc.SetTopic(ctx, &logv1.SetTopicRequest{Topic: "t"}, &w.by)
+		_, err = w.svc.SetTopic(ctx, &logv1.SetTopicRequest{Topic: "t"}, &w.servedBy)
 	case "delete":
-		_, err = w.svc.DeleteTopic(ctx, &logv1.DeleteTopicRequest{Topic: "t"}, &w.by)
+		_, err = w.svc.DeleteTopic(ctx, &logv1.DeleteTopicRequest{Topic: "t"}, &w.servedBy)
 	}
 	return err
 }
@@ -101,24 +101,24 @@ func TestAnswersOfTheLeader(t *testing.T) {
 		script []any
 		want   error
 	}{
-		"a list is repeated":                   {"list", []any{cut, apierr.Behind{}, list()}, nil},
-		"a leader repairs its data":            {"list", []any{damaged, damaged, list()}, nil},
-		"an old leader":                        {"list", []any{status.Error(codes.Unimplemented, "")}, relay.NoTopics("a")},
-		"a topic that exists":                  {"create", []any{apierr.NotLeader{}, exists}, exists},
-		"a repeat finds its own topic":         {"create", []any{unknown, busy, exists, cut, exists, list(empty)}, nil},
-		"a repeat finds a topic with records":  {"create", []any{cut, exists, list(&logv1.Topic{Name: "t", Next: 1})}, exists},
-		"a repeat finds another setting":       {"create", []any{cut, exists, list(&logv1.Topic{Name: "t", RetainSeconds: 1})}, exists},
-		"a repeat finds only a longer name":    {"create", []any{cut, exists, list(&logv1.Topic{Name: "t2"})}, exists},
-		"a silent leader":                      {"create", []any{errHangs}, unknown},
-		"a busy leader":                        {"create", []any{busy}, busy},
-		"a refused change is repeated":         {"set", []any{apierr.Draining{}, apierr.NotSent{}, empty}, nil},
-		"an unknown change is not repeated":    {"set", []any{unknown}, unknown},
-		"an unknown deletion is not repeated":  {"delete", []any{cut}, unknown},
-		"a missing right is the client's news": {"delete", []any{denied}, denied},
+		"a list is repeated":                  {"list", []any{cut, apierr.Behind{}, list()}, nil},
+		"a leader repairs its data":           {"list", []any{damaged, damaged, list()}, nil},
+		"a leader without topics":             {"list", []any{status.Error(codes.Unimplemented, "")}, relay.NoTopics("a")},
+		"a topic that exists":                 {"create", []any{apierr.NotLeader{}, exists}, exists},
+		"a repeat finds its own topic":        {"create", []any{unknown, busy, exists, cut, exists, list(empty)}, nil},
+		"a repeat finds a topic with records": {"create", []any{cut, exists, list(&logv1.Topic{Name: "t", Next: 1})}, exists},
+		"a repeat finds another setting":      {"create", []any{cut, exists, list(&logv1.Topic{Name: "t", RetainSeconds: 1})}, exists},
+		"a repeat finds only a longer name":   {"create", []any{cut, exists, list(&logv1.Topic{Name: "t2"})}, exists},
+		"a silent leader":                     {"create", []any{errHangs}, unknown},
+		"a busy leader":                       {"create", []any{busy}, busy},
+		"a refused change is repeated":        {"set", []any{apierr.Draining{}, apierr.NotSent{}, empty}, nil},
+		"an unknown change is not repeated":   {"set", []any{unknown}, unknown},
+		"an unknown deletion is not repeated": {"delete", []any{cut}, unknown},
+		"a denial reaches the client":         {"delete", []any{denied}, denied},
 	} {
 		t.Run(name, func(t *testing.T) {
 			testutil.Bubble(t, func(t *testing.T) {
-				w := newWorld(t)
+				w := newFixture(t)
 				n := w.lead("a", tc.script...)
 				require.ErrorIs(t, w.call(t.Context(), tc.verb), tc.want)
 				require.Empty(t, n.script)
@@ -127,9 +127,9 @@ func TestAnswersOfTheLeader(t *testing.T) {
 	}
 }
 
-func TestDamageThatStaysIsReported(t *testing.T) {
+func TestUnrepairedDamageIsReported(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		w, began := newWorld(t), time.Now()
+		w, began := newFixture(t), time.Now()
 		w.lead("a", slices.Repeat([]any{apierr.Corrupt{}}, 1000)...)
 		require.Equal(t, codes.DataLoss, status.Code(w.call(t.Context(), "list")))
 		require.GreaterOrEqual(t, time.Since(began), w.relay.HoldTimeout/2)
@@ -138,7 +138,7 @@ func TestDamageThatStaysIsReported(t *testing.T) {
 
 func TestCallIsHeldThroughAFailover(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		done := make(chan error)
 		go func() { done <- w.call(t.Context(), "create") }()
 		time.Sleep(time.Second)
@@ -146,7 +146,7 @@ func TestCallIsHeldThroughAFailover(t *testing.T) {
 		time.Sleep(time.Second)
 		b := w.lead("b", &logv1.Topic{})
 		require.NoError(t, <-done)
-		require.Equal(t, "b", w.by)
+		require.Equal(t, "b", w.servedBy)
 		require.Equal(t, []string{"local"}, b.sent.Get("logd-original-principal"))
 		leads, failed := w.hints.All()
 		require.Equal(t, []string{"a→b@b:1/2", "a"}, append(leads, failed...))
@@ -155,7 +155,7 @@ func TestCallIsHeldThroughAFailover(t *testing.T) {
 
 func TestCallsWithoutALeader(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		forwardtest.RequireReason(t, apierr.ReasonNotRead, w.call(t.Context(), "list"))
 		forwardtest.RequireReason(t, apierr.ReasonNotSent, w.call(t.Context(), "create"))
 		ctx, cancel := context.WithCancel(t.Context())
@@ -164,7 +164,7 @@ func TestCallsWithoutALeader(t *testing.T) {
 		time.AfterFunc(time.Second, w.relay.EndStreams)
 		forwardtest.RequireReason(t, apierr.ReasonDraining, w.call(t.Context(), "create"))
 
-		w = newWorld(t)
+		w = newFixture(t)
 		w.Publish(route.New(route.Spec{ClusterID: "c", OtherID: "d"}))
 		forwardtest.RequireReason(t, apierr.ReasonOtherCluster, w.call(t.Context(), "create"))
 	})
