@@ -26,46 +26,46 @@ type appender struct {
 	svc *Service
 	appenderKey
 
-	mu        sync.Mutex
-	queue     fairQueue            // guarded by mu
-	clients   map[net.Addr]*client // of unary produces, by connection; guarded by mu
-	sweepAt   int                  // with this many clients, idle ones are removed; guarded by mu
-	inflight  []*batch             // frozen (see batch), oldest first, at most record.Window; guarded by mu
-	producer  [16]byte             // guarded by mu
-	epoch     uint32               // changes only while inflight is empty, unless the kind is keyed; guarded by mu
-	seq       uint64               // of the next batch in epoch; guarded by mu
-	running   bool                 // the run goroutine has started and has not ended; guarded by mu
-	retired   bool                 // removed from Service.appenders: nothing may be queued; guarded by mu
-	paused    bool                 // no leader is known: no new batch is sent; guarded by mu
-	stream    *appendStream        // the open one, or nil; guarded by mu
-	maxRecord int                  // largest record that the stream's node accepts, in bytes; 0: unknown; guarded by mu
-	greeted   bool                 // the header of the open stream has come, so maxRecord is final; guarded by mu
-	cramped   bool                 // the last batch reached the limit on parts; guarded by mu
-	idle      bool                 // the sender is blocked on the work channel; guarded by mu
-	waiting   bool                 // the run goroutine has no stream and is blocked on the news channel; guarded by mu
-	// stalled is the time at which the leader stopped making progress. While the leader makes progress, it is 0 and no
-	// record expires. setStalled sets it. Guarded by mu.
-	stalled    int64
-	overloaded *apierr.Overloaded // the node's last refusal, if that was OVERLOADED; guarded by mu
-	nextDue    int64              // the latest time at which the run goroutine wakes; guarded by mu
-	lastAck    int64              // guarded by mu
-	acks       int                // batches acknowledged on the open stream; guarded by mu
+	mu           sync.Mutex
+	queue        fairQueue            // guarded by mu
+	clients      map[net.Addr]*client // of unary produces, by connection; guarded by mu
+	sweepAt      int                  // with this many clients, idle ones are removed; guarded by mu
+	inflight     []*batch             // frozen (see batch), oldest first, at most record.Window; guarded by mu
+	producer     [16]byte             // guarded by mu
+	epoch        uint32               // changes only while inflight is empty, unless the kind is keyed; guarded by mu
+	seq          uint64               // of the next batch in epoch; guarded by mu
+	running      bool                 // the run goroutine has started and has not ended; guarded by mu
+	retired      bool                 // removed from Service.appenders: nothing may be queued; guarded by mu
+	paused       bool                 // no leader is known: no new batch is sent; guarded by mu
+	stream       *appendStream        // the open one, or nil; guarded by mu
+	maxRecord    int                  // the node's limit on record size, in bytes; 0: unknown; guarded by mu
+	hasHeader    bool                 // the header of the open stream has come, so maxRecord is final; guarded by mu
+	hitPartLimit bool                 // the last batch reached the limit on parts; guarded by mu
+	senderIdle   bool                 // the sender is blocked on wakeSender; guarded by mu
+	runIdle      bool                 // the run goroutine has no stream and is blocked on wakeRun; guarded by mu
+	// stalledSince is the time at which the leader stopped making progress. While the leader makes progress, it is 0
+	// and no record expires. setStalled sets it. Guarded by mu.
+	stalledSince int64
+	overloaded   *apierr.Overloaded // the node's last refusal, if that was OVERLOADED; guarded by mu
+	nextDue      int64              // the latest time at which the run goroutine wakes; guarded by mu
+	lastAck      int64              // guarded by mu
+	acks         int                // batches acknowledged on the open stream; guarded by mu
 
-	linger   linger    // guarded by mu
-	crowd    peak      // records waiting and in flight; guarded by mu
-	heaviest peak      // bytes held by the client that held most; guarded by mu
-	lights   []*client // light clients (see light.go); includes all that have a waiting record; guarded by mu
-	spared   []*client // recently light clients, for which batches stay small; guarded by mu
+	linger          linger    // guarded by mu
+	peakRecords     peak      // records waiting and in flight; guarded by mu
+	peakClientBytes peak      // bytes held by the client that held most; guarded by mu
+	lightClients    []*client // light clients (see light.go); includes all that have a waiting record; guarded by mu
+	protected       []*client // recently light clients, for which batches stay small; guarded by mu
 
-	work chan struct{} // capacity 1: wakes the sender
-	news chan struct{} // capacity 1: wakes the run goroutine
+	wakeSender chan struct{} // capacity 1: wakes the sender
+	wakeRun    chan struct{} // capacity 1: wakes the run goroutine
 }
 
 func newAppender(svc *Service, k appenderKey) *appender {
 	return &appender{
 		svc: svc, appenderKey: k, producer: newProducer(),
-		clients: make(map[net.Addr]*client), sweepAt: idleClients,
-		work: make(chan struct{}, 1), news: make(chan struct{}, 1),
+		clients: make(map[net.Addr]*client), sweepAt: minSweepClients,
+		wakeSender: make(chan struct{}, 1), wakeRun: make(chan struct{}, 1),
 	}
 }
 
@@ -80,7 +80,7 @@ var errRetired = errors.New("appender is retired")
 // belongs to the caller, and isNoRoom reports whether a bound was the cause. If the appender is idle, the caller's
 // goroutine sends o, without blocking.
 func (a *appender) enqueue(o *op, from net.Addr) error {
-	o.queued = a.svc.now()
+	o.queuedAt = a.svc.now()
 	a.mu.Lock()
 	s, err := a.push(o, from)
 	a.mu.Unlock()
@@ -91,7 +91,7 @@ func (a *appender) enqueue(o *op, from net.Addr) error {
 }
 
 // push queues o. Then it either wakes the sender, or returns the stream on which the caller must send, with the
-// stream's turn mutex locked. mu is held.
+// stream's sendMu locked. mu is held.
 func (a *appender) push(o *op, from net.Addr) (*appendStream, error) {
 	if a.retired {
 		return nil, errRetired
@@ -102,7 +102,7 @@ func (a *appender) push(o *op, from net.Addr) (*appendStream, error) {
 	} else {
 		c = a.clientOf(from)
 	}
-	if c.over {
+	if c.closed {
 		return nil, apierr.NotSent{}
 	}
 	if err := relay.OtherCluster(a.svc.relay.Tables.Load()); err != nil {
@@ -123,17 +123,17 @@ func (a *appender) push(o *op, from net.Addr) (*appendStream, error) {
 	}
 	o.client = c
 	c.held.add(load{1, int64(o.size)})
-	a.weigh(c, o.queued)
+	a.classifyClient(c, o.queuedAt)
 	a.queue.pushBack(o)
-	a.linger.arrival = o.queued
-	a.crowd.see(int64(a.queue.n+a.recordsInFlight()), o.queued)
-	if a.stalled != 0 {
+	a.linger.arrival = o.queuedAt
+	a.peakRecords.observe(int64(a.queue.n+a.recordsInFlight()), o.queuedAt)
+	if a.stalledSince != 0 {
 		a.svc.metrics.held.Inc()
 		if o.due != 0 && o.due < a.nextDue-int64(expireStep) {
-			wait.Wake(a.news)
+			wait.Wake(a.wakeRun)
 		}
 	}
-	if s := a.idleStream(o.queued); s != nil {
+	if s := a.idleStream(o.queuedAt); s != nil {
 		return s, nil
 	}
 	a.wake()
@@ -145,7 +145,7 @@ func (a *appender) push(o *op, from net.Addr) (*appendStream, error) {
 func (a *appender) noteMaxRecord(header metadata.MD) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.greeted = true
+	a.hasHeader = true
 	v := header.Get(record.MetadataMaxRecordSize)
 	if len(v) != 1 {
 		return // the node's version does not send it
@@ -158,14 +158,14 @@ func (a *appender) noteMaxRecord(header metadata.MD) {
 // isTooLarge returns whether the node is known to refuse a record of n bytes. mu is held.
 func (a *appender) isTooLarge(n int) bool { return a.maxRecord > 0 && n > a.maxRecord }
 
-// idleStream returns the open stream, with its turn mutex locked, if the caller should send on it. Otherwise it returns
+// idleStream returns the open stream, with its sendMu locked, if the caller should send on it. Otherwise it returns
 // nil. The caller sends if no batch is in flight, and too few records are expected to fill a larger batch. A single
 // call then saves the time that it takes to wake the sender. gRPC's send buffer has room in this case, so sending does
 // not block. mu is held.
 func (a *appender) idleStream(now int64) *appendStream {
 	s := a.stream
-	if !a.idle || s == nil || s.ctx.Err() != nil || len(a.inflight) > 0 || a.admits() == admitNone ||
-		a.crowd.lately(now) >= crowded || !s.turn.TryLock() {
+	if !a.senderIdle || s == nil || s.ctx.Err() != nil || len(a.inflight) > 0 || a.nextAdmission() == admitNone ||
+		a.peakRecords.recent(now) >= gatherThreshold || !s.sendMu.TryLock() {
 		return nil
 	}
 	return s
@@ -173,13 +173,13 @@ func (a *appender) idleStream(now int64) *appendStream {
 
 // wake wakes the goroutine that has to handle the queued records: the sender or the run goroutine. mu is held.
 func (a *appender) wake() {
-	if a.idle && a.admits() != admitNone {
-		a.idle = false
-		wait.Wake(a.work)
+	if a.senderIdle && a.nextAdmission() != admitNone {
+		a.senderIdle = false
+		wait.Wake(a.wakeSender)
 	}
-	if a.waiting {
-		a.waiting = false
-		wait.Wake(a.news)
+	if a.runIdle {
+		a.runIdle = false
+		wait.Wake(a.wakeRun)
 	}
 }
 
@@ -192,7 +192,7 @@ func (a *appender) abandon(o *op) (done bool, err error) {
 		a.mu.Unlock()
 		return true, nil
 	case opInFlight:
-		o.gone = true
+		o.abandoned = true
 		a.mu.Unlock()
 		return false, apierr.OutcomeUnknown{}
 	}
@@ -213,7 +213,7 @@ func (a *appender) abandonLane(l *lane) (inFlight bool) {
 	var res results
 	a.mu.Lock()
 	c := l.clientAt(a)
-	c.over = true
+	c.closed = true
 	a.drop(c, &res)
 	inFlight = c.held.count > 0
 	a.mu.Unlock()
@@ -237,7 +237,7 @@ func (a *appender) close() {
 	a.mu.Lock()
 	a.fail(&res, len(a.inflight), apierr.OutcomeUnknown{})
 	a.failWaiting(&res, apierr.Draining{})
-	a.forgetLights()
+	a.forgetLightClients()
 	a.running = false
 	a.mu.Unlock()
 	res.deliver(a.svc)

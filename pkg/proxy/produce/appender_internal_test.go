@@ -17,8 +17,8 @@ import (
 // The waiting records of a stream do not expire while a batch with earlier ones is being built.
 // Otherwise the client would hear that the earlier ones were not sent either, and then they
 // would be appended. (../DESIGN.md X21)
-func TestNothingExpiresBehindABatchInTheMaking(t *testing.T) {
-	a := undriven(t, Config{})
+func TestNothingExpiresBehindABatchBeingBuilt(t *testing.T) {
+	a := newManualAppender(t, Config{})
 	a.svc.relay.HoldTimeout = time.Nanosecond
 	l := newLane()
 	queue := func() {
@@ -28,12 +28,12 @@ func TestNothingExpiresBehindABatchInTheMaking(t *testing.T) {
 	}
 	queue()
 	a.mu.Lock()
-	b := a.take(admitAll, new(results)) // as the sender does just before it builds the batch
+	b := a.takeBatch(admitAll, new(results)) // as the sender does just before it builds the batch
 	a.setStalled(1)
 	a.mu.Unlock()
 	queue()
 	now := a.svc.now() + int64(time.Hour)
-	require.Equal(t, now+int64(expireStep), a.expire(now), "it looks again soon")
+	require.Equal(t, now+int64(expireStep), a.expire(now), "the next scan follows after expireStep")
 	l.mu.Lock()
 	require.NoError(t, l.err)
 	l.mu.Unlock()
@@ -47,45 +47,45 @@ func TestNothingExpiresBehindABatchInTheMaking(t *testing.T) {
 	a.setStalled(1)
 	a.mu.Unlock()
 	a.expire(now)
-	told, err := l.taken(nil)
-	require.Len(t, told, 1)
-	require.EqualValues(t, 7, told[0].offset)
-	require.Error(t, err, "and then the one that waited")
+	outcomes, err := l.takeOutcomes(nil)
+	require.Len(t, outcomes, 1)
+	require.EqualValues(t, 7, outcomes[0].offset)
+	require.Error(t, err, "the waiting record expires after the acknowledged one")
 }
 
 // After a long idle time, the acknowledgement timeout does not fire for a batch that is still being built. Otherwise
 // the stream to the leader would end and be opened again needlessly. (../DESIGN.md X22)
-func TestAnIdleLeaderIsNotLateWithABatchBeingBuilt(t *testing.T) {
-	a := undriven(t, Config{})
+func TestIdleTimeDoesNotCountTowardsTheAckTimeout(t *testing.T) {
+	a := newManualAppender(t, Config{})
 	a.lastAck = a.svc.now() - 2*int64(a.svc.cfg.AckTimeout)
 	s := &appendStream{a: a, began: a.lastAck, opened: true}
 	rec := []byte("r")
 	require.NoError(t, a.enqueue(&op{rec: rec, buf: mem.SliceBuffer(rec), size: len(rec), done: make(chan struct{}, 1)}, nil))
 	var res results
-	b := a.take(admitAll, &res) // as the sender does, and then builds it
+	b := a.takeBatch(admitAll, &res) // as the sender does, and then builds it
 	_, cause := a.check(s)
 	require.NoError(t, cause)
 	b.sentAt -= 2 * int64(a.svc.cfg.AckTimeout)
 	_, cause = a.check(s)
-	require.ErrorIs(t, cause, errAckTimeout, "it is when time has passed since")
+	require.ErrorIs(t, cause, errAckTimeout, "the timeout fires once the batch itself is old enough")
 }
 
-// named is an upstream that only has an id.
-type named struct {
+// namedUpstream is an upstream that only has an id.
+type namedUpstream struct {
 	route.Upstream
 	id string
 }
 
-func (n named) ID() string { return n.id }
+func (n namedUpstream) ID() string { return n.id }
 
 // If no batch is in flight, the goroutine that queues a record sends it. A call that waits
 // alone then does not wait for the sender to wake up. (../DESIGN.md X16)
-func TestALoneCallIsSentByItsOwn(t *testing.T) {
-	a := undriven(t, Config{})
+func TestALoneCallIsSentOnItsOwnGoroutine(t *testing.T) {
+	a := newManualAppender(t, Config{})
 	ctx, cancel := context.WithCancelCause(t.Context())
 	defer cancel(nil)
-	cs := &sentBatches{ctx: ctx}
-	s := &appendStream{a: a, up: named{id: "a"}, ctx: ctx, cancel: cancel, cs: cs}
+	cs := &countingStream{ctx: ctx}
+	s := &appendStream{a: a, up: namedUpstream{id: "a"}, ctx: ctx, cancel: cancel, cs: cs}
 	queue := func(n int) {
 		t.Helper()
 		for range n {
@@ -99,61 +99,61 @@ func TestALoneCallIsSentByItsOwn(t *testing.T) {
 		b := a.inflight[0]
 		require.NoError(t, a.acknowledge(&nodev1.AppendResponse{FirstSequence: b.first, Count: b.count}, "a"))
 	}
-	wants := func(sent int, woken bool) {
+	requireSent := func(sent int, woken bool) {
 		t.Helper()
 		require.Equal(t, sent, cs.n)
 		select {
-		case <-a.work:
+		case <-a.wakeSender:
 			require.True(t, woken, "the sender is woken")
 		default:
 			require.False(t, woken, "the sender is not woken")
 		}
 	}
-	a.idle, a.stream = true, s // as when the sender sleeps
+	a.senderIdle, a.stream = true, s // as when the sender sleeps
 	queue(1)
-	wants(1, false)
+	requireSent(1, false)
 	require.True(t, a.inflight[0].sent)
 	queue(1) // a batch is in flight, so the sender sends it
-	wants(1, true)
-	s.turn.Lock()
+	requireSent(1, true)
+	s.sendMu.Lock()
 	s.sendNow()
-	wants(2, false)
+	requireSent(2, false)
 	acknowledge()
 	acknowledge()
 
-	s.turn.Lock() // the sender is at work
-	a.idle = true
+	s.sendMu.Lock() // the sender is at work
+	a.senderIdle = true
 	queue(1)
-	wants(2, true)
+	requireSent(2, true)
 	s.sendNow()
-	wants(3, false)
+	requireSent(3, false)
 	acknowledge()
 
-	a.crowd.see(crowded, a.svc.now()) // more records are expected, so the sender may batch them with this one
-	a.idle = true
+	a.peakRecords.observe(gatherThreshold, a.svc.now()) // more records are expected, so the sender batches them
+	a.senderIdle = true
 	queue(1)
-	wants(3, true)
-	s.turn.Lock()
+	requireSent(3, true)
+	s.sendMu.Lock()
 	s.sendNow()
 	acknowledge()
-	a.crowd = peak{}
+	a.peakRecords = peak{}
 
-	cancel(errMoved)
-	a.idle = true
+	cancel(errLeaderChanged)
+	a.senderIdle = true
 	queue(1)
-	wants(4, true)
+	requireSent(4, true)
 	a.stream = nil
-	require.Empty(t, a.inflight, "it was never sent")
+	require.Empty(t, a.inflight, "no batch is built for a cancelled stream")
 }
 
-// sentBatches counts the batches that are sent on a stream.
-type sentBatches struct {
+// countingStream counts the batches that are sent on a stream.
+type countingStream struct {
 	grpc.ClientStream
 	ctx context.Context // the stream's
 	n   int
 }
 
-func (s *sentBatches) SendMsg(m any) error {
+func (s *countingStream) SendMsg(m any) error {
 	s.n++
 	m.(*relay.Encoded).Data.Free()
 	return s.ctx.Err()

@@ -20,23 +20,23 @@ var appendDesc = grpc.StreamDesc{StreamName: "Append", ClientStreams: true, Serv
 
 // These errors are the reasons for which the proxy itself ends an append stream.
 var (
-	errMoved      = errors.New("another node leads now")
-	errAckTimeout = errors.New("the leader does not acknowledge")
-	errClosing    = errors.New("the proxy is closing")
-	errIdle       = errors.New("idle")
-	errBroken     = errors.New("the stream has ended")
+	errLeaderChanged = errors.New("another node leads now")
+	errAckTimeout    = errors.New("the leader does not acknowledge")
+	errClosing       = errors.New("the proxy is closing")
+	errIdle          = errors.New("idle")
+	errBroken        = errors.New("the stream has ended")
 )
 
 // appendStream is an Append stream to a leader. An appender has at most one.
 type appendStream struct {
 	a      *appender
 	up     route.Upstream
-	ctx    context.Context //nolint:containedctx // the stream's life
+	ctx    context.Context //nolint:containedctx // ends with the stream
 	cancel context.CancelCauseFunc
 	began  int64
 	opened bool              // gRPC has opened the stream; guarded by a.mu
 	cs     grpc.ClientStream // valid once the stream is opened
-	turn   sync.Mutex        // held from taking a batch until it is sent; taken before a.mu, or tried under it
+	sendMu sync.Mutex        // held from taking a batch until it is sent; taken before a.mu, or tried under it
 	done   chan struct{}     // closed when no goroutine sends or receives any more
 	err    error             // how it ended; readable after done
 }
@@ -46,14 +46,14 @@ func (a *appender) open(up route.Upstream) *appendStream {
 	ctx, cancel := context.WithCancelCause(a.svc.relay.ForCluster(relay.ForPrincipal(context.Background(), a.principal)))
 	s := &appendStream{a: a, up: up, ctx: ctx, cancel: cancel, began: a.svc.now(), done: make(chan struct{})}
 	a.mu.Lock()
-	a.acks, a.idle, a.paused = 0, false, false
+	a.acks, a.senderIdle, a.paused = 0, false, false
 	if len(a.inflight) == 0 && a.seq != 0 {
 		// No batch depends on the old sequence numbers, and the log may have forgotten them.
 		a.renumber()
 	}
-	if len(a.inflight) > 0 && a.inflight[0].tainted && a.inflight[0].first == 0 && a.kind != keyed {
+	if len(a.inflight) > 0 && a.inflight[0].inDoubt && a.inflight[0].first == 0 && a.kind != keyed {
 		// If the log has forgotten the producer, it would take this batch for a new one.
-		s.ctx = metadata.AppendToOutgoingContext(ctx, record.MetadataSentAt, strconv.FormatUint(uint64(a.inflight[0].since), 10))
+		s.ctx = metadata.AppendToOutgoingContext(ctx, record.MetadataSentAt, strconv.FormatUint(uint64(a.inflight[0].sincePosition), 10))
 	}
 	a.mu.Unlock()
 	go s.send()
@@ -90,7 +90,7 @@ func (s *appendStream) send() {
 		}
 		if !sent {
 			select {
-			case <-s.a.work:
+			case <-s.a.wakeSender:
 			case <-s.ctx.Done():
 			}
 		}
@@ -99,13 +99,13 @@ func (s *appendStream) send() {
 	s.a.mu.Lock()
 	s.a.stream = nil
 	s.a.mu.Unlock()
-	s.turn.Lock() // waits for a handler that still sends
+	s.sendMu.Lock() // waits for a handler that still sends
 }
 
 // sendNext sends one batch, if there is one to be sent now.
 func (s *appendStream) sendNext() (sent bool, err error) {
-	s.turn.Lock()
-	defer s.turn.Unlock()
+	s.sendMu.Lock()
+	defer s.sendMu.Unlock()
 	m := s.next()
 	if m == nil {
 		return false, nil
@@ -113,17 +113,17 @@ func (s *appendStream) sendNext() (sent bool, err error) {
 	return true, s.cs.SendMsg(m)
 }
 
-// sendNow is like sendNext, but the caller has already locked s.turn, and sendNow unlocks it. The sender goroutine
+// sendNow is like sendNext, but the caller has already locked s.sendMu, and sendNow unlocks it. The sender goroutine
 // sends the remaining records. If sending fails, recv returns the reason.
 func (s *appendStream) sendNow() {
-	defer s.turn.Unlock()
+	defer s.sendMu.Unlock()
 	if m := s.next(); m != nil {
 		_ = s.cs.SendMsg(m)
 	}
 }
 
 // next returns the next batch to send: the oldest one in flight from an earlier stream, or a new one if the window
-// allows it. If next returns nil, the sender has to be woken for the next batch. s.turn is held.
+// allows it. If next returns nil, the sender has to be woken for the next batch. s.sendMu is held.
 func (s *appendStream) next() *relay.Encoded {
 	a := s.a
 	var res results
@@ -134,11 +134,11 @@ func (s *appendStream) next() *relay.Encoded {
 	if b != nil {
 		a.svc.metrics.resent.Inc()
 	} else {
-		if admitted := a.admits(); admitted != admitNone {
-			b = a.take(admitted, &res)
+		if admitted := a.nextAdmission(); admitted != admitNone {
+			b = a.takeBatch(admitted, &res)
 		}
 		if b == nil {
-			a.idle = true
+			a.senderIdle = true
 			return nil
 		}
 		producer, epoch := a.producer, a.epoch
@@ -147,7 +147,7 @@ func (s *appendStream) next() *relay.Encoded {
 		b.build(producer, epoch)
 		a.svc.metrics.batchRecords.Observe(float64(b.count))
 		a.mu.Lock()
-		b.built, b.since = true, a.svc.relay.Tables.Position()
+		b.built, b.sincePosition = true, a.svc.relay.Tables.Position()
 	}
 	b.sent, b.sentAt = true, a.svc.now()
 	b.noteSent(s.up.ID())

@@ -18,23 +18,23 @@ import (
 //	AppendRequest = head (all fields but the parts) | parts
 type batch struct {
 	// Set once, by the sender that builds it.
-	records mem.Buffer // count times {uvarint length, record}, or the encoded parts
-	parts   []part     // nil unless the appender is of the kind inParts
-	key     record.Key // of the request id; zero without one
-	parent  []byte     // the traceparent; empty: it is not traced
-	span    trace.Span // started by that sender too; ended under the appender's mu; nil: none
+	records     mem.Buffer // count times {uvarint length, record}, or the encoded parts
+	parts       []part     // nil unless the appender is of the kind inParts
+	key         record.Key // of the request id; zero without one
+	traceparent []byte     // the traceparent; empty: it is not traced
+	span        trace.Span // started by that sender too; ended under the appender's mu; nil: none
 
 	// Guarded by the appender's mu.
-	head    mem.Buffer
-	ops     []*op // in the order of the queue; nil where the client knows the outcome already
-	first   uint64
-	count   uint32
-	since   record.Position // a position that the log had reached before the first attempt
-	bytes   int             // of records
-	built   bool            // head and records are set
-	sent    bool            // on the open stream
-	tainted bool            // an attempt ended without an outcome, so it may be appended
-	sentAt  int64           // when it was last sent; until the first send, when it was created
+	head          mem.Buffer
+	ops           []*op // in the order of the queue; nil where the client knows the outcome already
+	first         uint64
+	count         uint32
+	sincePosition record.Position // a position that the log had reached before the first attempt
+	bytes         int             // of records
+	built         bool            // head and records are set
+	sent          bool            // on the open stream
+	inDoubt       bool            // an attempt ended without an outcome, so it may be appended
+	sentAt        int64           // when it was last sent; until the first send, when it was created
 	// kept counts the bytes of the records whose clients already have an answer. These bytes count against the
 	// limiter's bounds for as long as the batch exists. keptOfStreams is the share of them that came from
 	// ProduceStreams.
@@ -66,7 +66,7 @@ func (b *batch) build(producer [16]byte, epoch uint32) {
 	} else {
 		b.buildRecords()
 	}
-	b.number(producer, epoch)
+	b.encodeHead(producer, epoch)
 }
 
 func (b *batch) buildRecords() {
@@ -83,13 +83,13 @@ func (b *batch) buildRecords() {
 	b.records = mem.NewBuffer(recs, &buffers.Pool)
 }
 
-// number encodes the head of b, with its producer, epoch and sequence number.
-func (b *batch) number(producer [16]byte, epoch uint32) {
+// encodeHead encodes the head of b, with its producer, epoch and sequence number.
+func (b *batch) encodeHead(producer [16]byte, epoch uint32) {
 	if b.head != nil {
 		b.head.Free()
 	}
 	head := record.AppendRequest{
-		Producer: producer, Epoch: epoch, FirstSequence: b.first, Count: b.count, Key: b.key, Traceparent: b.parent,
+		Producer: producer, Epoch: epoch, FirstSequence: b.first, Count: b.count, Key: b.key, Traceparent: b.traceparent,
 	}
 	if b.parts != nil {
 		b.head = mem.SliceBuffer(head.HeadOfParts())
@@ -98,12 +98,12 @@ func (b *batch) number(producer [16]byte, epoch uint32) {
 	b.head = mem.SliceBuffer(head.Head(b.bytes))
 }
 
-// unbuild gives the ops their records back, as slices of the batch's buffer.
-func (b *batch) unbuild() {
+// restoreRecords gives the ops their records back, as slices of the batch's buffer.
+func (b *batch) restoreRecords() {
 	if b.parts != nil {
 		for _, o := range b.ops {
 			if o != nil {
-				b.giveBack(o)
+				b.restoreOp(o)
 			}
 		}
 		return

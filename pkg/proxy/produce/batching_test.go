@@ -16,12 +16,12 @@ import (
 // Two batches in flight keep a leader busy. Later records wait, and are sent together when one of the two batches has
 // its outcome. They are sent sooner if they fill a batch and the window has room. A record with a request id is sent in
 // an additional batch of its own. (../DESIGN.md X16)
-func TestSmallBatchesAreTwoAtATime(t *testing.T) {
+func TestAtMostTwoSmallBatchesAreInFlight(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a")
 	c.Lead("a")
 	step := make(chan struct{})
 	c.Nodes["a"].OnAppend = func(*nodev1.AppendRequest) error { <-step; return nil }
-	p := forwardtest.NewProxy(t, c, patient)
+	p := forwardtest.NewProxy(t, c, withLongTimeouts)
 	held := 0
 	produce := func(n, size int, kv ...string) {
 		ctx := metadata.AppendToOutgoingContext(context.Background(), kv...)
@@ -31,19 +31,19 @@ func TestSmallBatchesAreTwoAtATime(t *testing.T) {
 		held += n
 		awaitHeld(t, p, held)
 	}
-	made := func(n int) {
+	awaitBatches := func(n int) {
 		t.Helper()
 		require.Eventually(t, func() bool { return batches(p) == n }, 20*time.Second, time.Millisecond)
 	}
 	produce(1, 10)
-	made(1)
+	awaitBatches(1)
 	produce(1, 10)
-	made(2)
+	awaitBatches(2)
 	produce(30, 10)
 	require.Equal(t, 2, batches(p))
 	step <- struct{}{}
 	held--
-	made(3)
+	awaitBatches(3)
 	c.Mu.Lock()
 	require.Equal(t, []int{1}, c.Batches)
 	c.Mu.Unlock()
@@ -54,13 +54,13 @@ func TestSmallBatchesAreTwoAtATime(t *testing.T) {
 	produce(1, full/2)
 	require.Equal(t, 3, batches(p))
 	produce(1, full/2) // this record does not fit, so the waiting ones become the third batch in flight
-	made(4)
+	awaitBatches(4)
 	produce(1, 10, "logd-request-id", "x")
-	made(5)
+	awaitBatches(5)
 	produce(1, full) // this brings the batches in flight to five
-	made(7)
+	awaitBatches(7)
 	produce(1, full) // waits: the window has no room for a sixth batch
 	require.Equal(t, 7, batches(p))
 	close(step)
-	made(8)
+	awaitBatches(8)
 }

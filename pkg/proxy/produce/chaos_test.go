@@ -68,7 +68,7 @@ func TestManyProducersThroughLeaderChanges(t *testing.T) {
 		cfg.Produce.BatchBytes = 4 << 10
 	})
 	const producers, changes = 1000, 20
-	told := &acks{at: map[string]uint64{}}
+	acked := &acks{at: map[string]uint64{}}
 	ctx, stop := context.WithTimeout(context.Background(), 90*time.Second)
 	defer stop()
 	changed := make(chan struct{})
@@ -83,7 +83,7 @@ func TestManyProducersThroughLeaderChanges(t *testing.T) {
 						t.Errorf("%s: %v", v, err)
 						return
 					}
-					told.put(v, resp.Offset)
+					acked.put(v, resp.Offset)
 					select {
 					case <-changed:
 						return
@@ -121,7 +121,7 @@ func TestManyProducersThroughLeaderChanges(t *testing.T) {
 						t.Errorf("stream %d: %v", i, err)
 						return
 					}
-					told.put(fmt.Sprintf("s%d-%d", i, m), resp.Offset)
+					acked.put(fmt.Sprintf("s%d-%d", i, m), resp.Offset)
 					if more {
 						break
 					}
@@ -131,11 +131,11 @@ func TestManyProducersThroughLeaderChanges(t *testing.T) {
 	}
 
 	logLen := func() int { c.Mu.Lock(); defer c.Mu.Unlock(); return len(c.Records) }
-	now := "a"
+	current := "a"
 	for k := range changes {
 		grown := logLen() + 500
 		require.Eventually(t, func() bool { return logLen() > grown || t.Failed() }, 30*time.Second, time.Millisecond)
-		old, next := c.Nodes[now], ids[(k+1)%len(ids)]
+		old, next := c.Nodes[current], ids[(k+1)%len(ids)]
 		hit := make(chan struct{})
 		once := sync.OnceFunc(func() { close(hit) })
 		fail := func(err error) func(*nodev1.AppendRequest) error {
@@ -167,7 +167,7 @@ func TestManyProducersThroughLeaderChanges(t *testing.T) {
 		select {
 		case <-hit:
 		case <-ctx.Done():
-			t.Fatal("the leader was asked nothing")
+			t.Fatal("the leader received no batch")
 		}
 		if rng.IntN(4) > 0 {
 			c.Publish()
@@ -178,11 +178,11 @@ func TestManyProducersThroughLeaderChanges(t *testing.T) {
 		old.Thaw()
 		old.Revive()
 		old.Set(func() { old.OnAppend, old.OnAcked = nil, nil })
-		now = next
+		current = next
 	}
 	close(changed)
 	wg.Wait()
-	requireOnce(t, c, told)
+	requireOnce(t, c, acked)
 	// The records of each client are in its order.
 	last := map[string]int{}
 	for _, v := range c.Values() {
@@ -195,24 +195,24 @@ func TestManyProducersThroughLeaderChanges(t *testing.T) {
 	}
 	awaitHeld(t, p, 0)
 	require.Zero(t, p.Metric("produce_bytes_held"))
-	t.Logf("%d records in %d batches, %v resent, %v duplicates", len(told.at), len(c.Batches), p.Metric("batches_resent_total"), p.Metric("batches_duplicate_total"))
+	t.Logf("%d records in %d batches, %v resent, %v duplicates", len(acked.at), len(c.Batches), p.Metric("batches_resent_total"), p.Metric("batches_duplicate_total"))
 }
 
 // Leaders change, and clients come and go with short deadlines. A record whose client was told
 // NOT_SENT is not in the log, and no record is there twice. Records reach a new leader at once.
-func TestImpatientProducersThroughLeaderChanges(t *testing.T) {
-	testutil.Bubble(t, impatientProducers)
+func TestShortDeadlinesThroughLeaderChanges(t *testing.T) {
+	testutil.Bubble(t, produceWithShortDeadlines)
 }
 
-func impatientProducers(t *testing.T) {
+func produceWithShortDeadlines(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a", "b")
 	c.Lead("a")
 	p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) {
 		cfg.Produce.AckTimeout = 30 * time.Millisecond
 		cfg.Relay.HoldTimeout = 40 * time.Millisecond
 	})
-	told := &acks{at: map[string]uint64{}}
-	never := sync.Map{}
+	acked := &acks{at: map[string]uint64{}}
+	notSent := sync.Map{}
 	changed := make(chan struct{})
 	var wg sync.WaitGroup
 	stop := sync.OnceFunc(func() { close(changed); wg.Wait() })
@@ -226,9 +226,9 @@ func impatientProducers(t *testing.T) {
 				cancel()
 				switch {
 				case err == nil:
-					told.put(v, resp.Offset)
+					acked.put(v, resp.Offset)
 				case apierr.ReasonOf(err) == apierr.ReasonNotSent:
-					never.Store(v, true)
+					notSent.Store(v, true)
 				}
 				select {
 				case <-changed:
@@ -240,37 +240,37 @@ func impatientProducers(t *testing.T) {
 	}
 	logLen := func() int { c.Mu.Lock(); defer c.Mu.Unlock(); return len(c.Records) }
 	for k := range 20 {
-		now, next := c.Nodes[[]string{"a", "b"}[k%2]], []string{"b", "a"}[k%2]
+		current, next := c.Nodes[[]string{"a", "b"}[k%2]], []string{"b", "a"}[k%2]
 		switch k % 4 {
 		case 0:
-			now.Freeze()
+			current.Freeze()
 		case 1:
 			c.Lead("")
 		case 2:
-			now.Set(func() { now.OnAppend = func(*nodev1.AppendRequest) error { return apierr.Draining{} } })
+			current.Set(func() { current.OnAppend = func(*nodev1.AppendRequest) error { return apierr.Draining{} } })
 		case 3:
-			now.Set(func() { now.OnAcked = func(*nodev1.AppendRequest) error { return forwardtest.ErrCut } })
+			current.Set(func() { current.OnAcked = func(*nodev1.AppendRequest) error { return forwardtest.ErrCut } })
 		}
 		before := p.Metric("hold_expired_total")
 		require.Eventually(t, func() bool { return p.Metric("hold_expired_total") > before }, 20*time.Second, time.Millisecond)
 		c.Lead(next)
-		now.Thaw()
-		now.Set(func() { now.OnAppend, now.OnAcked = nil, nil })
+		current.Thaw()
+		current.Set(func() { current.OnAppend, current.OnAcked = nil, nil })
 		grown := logLen() + 50
 		require.Eventually(t, func() bool { return logLen() > grown }, 10*time.Millisecond, time.Millisecond, "change %d", k)
 	}
 	stop()
 	vs := map[string]bool{}
 	for i, v := range c.Values() {
-		require.False(t, vs[v], "%s is there twice", v)
+		require.False(t, vs[v], "%s is in the log twice", v)
 		vs[v] = true
-		if offset, ok := told.at[v]; ok {
+		if offset, ok := acked.at[v]; ok {
 			require.EqualValues(t, i, offset)
 		}
-		_, ok := never.Load(v)
+		_, ok := notSent.Load(v)
 		require.False(t, ok, "%s is in the log, and its client was told that it was not sent", v)
 	}
-	for v := range told.at {
+	for v := range acked.at {
 		require.True(t, vs[v], v)
 	}
 	require.Eventually(t, func() bool { return p.Metric("produce_records_held") == 0 }, 20*time.Second, time.Millisecond)

@@ -13,21 +13,21 @@ import (
 // of other clients.
 type client struct {
 	// Guarded by the appender's mu.
-	waiting     opQueue
-	start       uint64   // the bytes it has been served, in fairQueue's virtual time
-	owed        int      // bytes served that have not been added to the start field yet
-	slot        int      // its index in fairQueue.line while a record waits
-	held        load     // its ops without an outcome, waiting or in flight
-	most        peak     // recent peak of the bytes held
-	listed      bool     // it is in appender.lights
-	sparedUntil int64    // until when batches stay small for it; 0: it is not in appender.spared
-	over        bool     // it failed or left, so none of its records is sent; never false again
-	refusal     *refusal // the first refusal of a ProduceStream's record; nil: the leader has refused none
+	waiting        opQueue
+	startTag       uint64   // the bytes it has been served, in fairQueue's virtual time
+	uncharged      int      // bytes served that have not been added to startTag yet
+	heapIndex      int      // its index in fairQueue.heap while a record waits
+	held           load     // its ops without an outcome, waiting or in flight
+	peakBytes      peak     // recent peak of the bytes held
+	listedAsLight  bool     // it is in appender.lightClients
+	protectedUntil int64    // until when batches stay small for it; 0: it is not in appender.protected
+	closed         bool     // it failed or left, so none of its records is sent; never false again
+	refusal        *refusal // the first refusal of a ProduceStream's record; nil: the leader has refused none
 }
 
-// idleClients is how many connections an appender remembers before it first removes the idle
+// minSweepClients is how many connections an appender remembers before it first removes the idle
 // ones.
-const idleClients = 64
+const minSweepClients = 64
 
 // clientOf returns the client for the unary produces of a connection. It occasionally removes idle clients, which keeps
 // their number below about twice the peak number of clients with records. mu is held.
@@ -38,7 +38,7 @@ func (a *appender) clientOf(from net.Addr) *client {
 	}
 	if len(a.clients) >= a.sweepAt {
 		maps.DeleteFunc(a.clients, func(_ net.Addr, c *client) bool { return c.held.count == 0 })
-		a.sweepAt = 2*len(a.clients) + idleClients
+		a.sweepAt = 2*len(a.clients) + minSweepClients
 	}
 	c = &client{}
 	a.clients[from] = c

@@ -8,7 +8,7 @@ import (
 	"github.com/logd-io/logd/config"
 )
 
-func TestDefaultsAreTheConfigurations(t *testing.T) {
+func TestDefaultsMatchPackageConfig(t *testing.T) {
 	want, got := config.DefaultProxy().Produce, Config{}.withDefaults()
 	require.Equal(t, want.MaxHeld, got.HoldRecords)
 	require.EqualValues(t, want.MaxHeldBytes, got.HoldBytes)

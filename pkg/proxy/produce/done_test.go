@@ -31,7 +31,7 @@ func output(topic string, input int) *logv1.TopicProduceRequest {
 // Two workers produce an output for each input, mixed with ordinary records, and the leader's answers are lost.
 func TestEachInputHasOneOutputThroughAFailover(t *testing.T) {
 	for _, topic := range []string{"t", "default"} {
-		play(t, nil, func(t *testing.T, s scene) {
+		withFixture(t, nil, func(t *testing.T, s fixture) {
 			require.NoError(t, s.call(to("first", "x")).err) // from now on records share parts
 			s.a.Set(func() { s.a.OnAcked = func(*nodev1.AppendRequest) error { s.a.Freeze(); return nil } })
 			const inputs = 50
@@ -64,7 +64,7 @@ func TestEachInputHasOneOutputThroughAFailover(t *testing.T) {
 }
 
 func TestStreamStopsAtAFinishedInput(t *testing.T) {
-	play(t, nil, func(t *testing.T, s scene) {
+	withFixture(t, nil, func(t *testing.T, s fixture) {
 		s.Lead("")
 		stream, err := s.p.Topics.ProduceStream(t.Context())
 		require.NoError(t, err)
@@ -81,7 +81,7 @@ func TestStreamStopsAtAFinishedInput(t *testing.T) {
 }
 
 func TestSessionSeesTheOutputOfAQuickerWorker(t *testing.T) {
-	play(t, nil, func(t *testing.T, s scene) {
+	withFixture(t, nil, func(t *testing.T, s fixture) {
 		_, err := forwardtest.NewProxy(t, s.Cluster, nil).Topics.Produce(t.Context(), output("t", 0))
 		require.NoError(t, err)
 		_, err = s.p.Topics.Produce(t.Context(), output("t", 0))
@@ -91,7 +91,7 @@ func TestSessionSeesTheOutputOfAQuickerWorker(t *testing.T) {
 }
 
 func TestMalformedDoneIsRefused(t *testing.T) {
-	play(t, nil, func(t *testing.T, s scene) {
+	withFixture(t, nil, func(t *testing.T, s fixture) {
 		req := output("t", 0)
 		req.Done += "\n"
 		_, err := s.p.Topics.Produce(t.Context(), req)

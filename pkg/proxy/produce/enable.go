@@ -11,9 +11,9 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/relay"
 )
 
-// enableTime is added to AckTimeout while the leader enables topics. The sum has to exceed the 4 seconds that
+// extraEnableTimeout is added to AckTimeout while the leader enables topics. The sum has to exceed the 4 seconds that
 // the leader waits for a node that is down, because only the leader's answer names that node.
-const enableTime = 2 * time.Second
+const extraEnableTimeout = 2 * time.Second
 
 // enableTopics asks the leader to enable topics before s carries parts, unless the proxy knows that they are enabled.
 // It asks on behalf of the oldest op, and after a refusal on behalf of the next one. If it returns an error, s ends,
@@ -57,9 +57,9 @@ func isFinal(info apierr.Info) bool {
 	return info.Code == codes.Unimplemented || info.Code == codes.PermissionDenied || info.Code == codes.Unauthenticated
 }
 
-// doubtTopics makes the next stream enable topics again if err, which ended a stream, may mean that the cluster
+// recheckTopicsAfter makes the next stream enable topics again if err, which ended a stream, may mean that the cluster
 // lacks them. A cluster loses them when it is rebuilt from a node that was behind.
-func (a *appender) doubtTopics(err error) {
+func (a *appender) recheckTopicsAfter(err error) {
 	if reason := apierr.ReasonOf(err); a.kind == inParts && (reason == apierr.ReasonNotSent || reason == apierr.ReasonInvalid) {
 		a.svc.hasTopics.Store(false)
 	}
@@ -74,8 +74,8 @@ func (a *appender) oldestTopics() (topics []string, frozen bool) {
 		return []string{a.inflight[0].parts[0].Topic}, true
 	}
 	var oldest *op
-	for _, c := range a.queue.line {
-		if o := c.waiting.head; oldest == nil || o.queued < oldest.queued {
+	for _, c := range a.queue.heap {
+		if o := c.waiting.head; oldest == nil || o.queuedAt < oldest.queuedAt {
 			oldest = o
 		}
 	}
@@ -88,11 +88,11 @@ func (a *appender) oldestTopics() (topics []string, frozen bool) {
 // refuseWaiting ends waiting ops with err, which is the answer of the given node. If topics is nil, it ends all of
 // them. Otherwise it ends the ops at the head of each client's queue that write exactly these topics. The answer counts
 // as progress of the leader.
-func (a *appender) refuseWaiting(topics []string, err error, by string) {
-	res := results{by: by}
+func (a *appender) refuseWaiting(topics []string, err error, servedBy string) {
+	res := results{servedBy: servedBy}
 	a.mu.Lock()
-	for _, c := range slices.Clone(a.queue.line) {
-		for o := c.waiting.head; o != nil && (topics == nil || c.over || slices.Equal(topics, o.topics())); o = c.waiting.head {
+	for _, c := range slices.Clone(a.queue.heap) {
+		for o := c.waiting.head; o != nil && (topics == nil || c.closed || slices.Equal(topics, o.topics())); o = c.waiting.head {
 			a.queue.remove(o)
 			res.add(o, 0, false, err)
 		}

@@ -15,54 +15,54 @@ import (
 )
 
 // answerEnable makes node "a" answer EnableTopics with err.
-func (s scene) answerEnable(err error) {
+func (s fixture) answerEnable(err error) {
 	s.a.Set(func() { s.a.OnEnable = func(*nodev1.EnableTopicsRequest) error { return err } })
 }
 
 // loseTopics makes the cluster forget that it has enabled topics.
-func (s scene) loseTopics() {
+func (s fixture) loseTopics() {
 	s.Mu.Lock()
 	defer s.Mu.Unlock()
 	s.Enabled = false
 }
 
 func TestEnablingIsSharedAndDelaysNoDefaultRecord(t *testing.T) {
-	play(t, nil, func(t *testing.T, s scene) {
+	withFixture(t, nil, func(t *testing.T, s fixture) {
 		slow, began := make(chan error), time.Now()
 		s.a.Set(func() { s.a.OnEnable = func(*nodev1.EnableTopicsRequest) error { return <-slow } })
 		one, two := s.call(to("t", "v")), s.call(to("u", "v"))
-		s.call(to("default", "v")).gets(0)
+		s.call(to("default", "v")).requireOffsets(0)
 		require.Zero(t, time.Since(began))
 		close(slow)
-		one.gets(0)
-		two.gets(0)
+		one.requireOffsets(0)
+		two.requireOffsets(0)
 		s.Lead("b")
-		s.call(to("t", "v")).gets(1)
+		s.call(to("t", "v")).requireOffsets(1)
 		require.Equal(t, 1, s.a.Enables+s.b.Enables)
 	})
 }
 
 func TestEnablingIsHeldThroughAFailover(t *testing.T) {
-	for name, fail := range map[string]func(scene){
-		"dead":     func(s scene) { s.a.Kill() },
-		"silent":   func(s scene) { s.a.Freeze() },
-		"deposed":  func(s scene) { s.Elect("") },
-		"draining": func(s scene) { s.answerEnable(apierr.Draining{}) },
-		"unknown":  func(s scene) { s.answerEnable(apierr.OutcomeUnknown{}) },
+	for name, fail := range map[string]func(fixture){
+		"dead":     func(s fixture) { s.a.Kill() },
+		"silent":   func(s fixture) { s.a.Freeze() },
+		"deposed":  func(s fixture) { s.Elect("") },
+		"draining": func(s fixture) { s.answerEnable(apierr.Draining{}) },
+		"unknown":  func(s fixture) { s.answerEnable(apierr.OutcomeUnknown{}) },
 	} {
-		play(t, nil, func(t *testing.T, s scene) {
+		withFixture(t, nil, func(t *testing.T, s fixture) {
 			fail(s)
 			require.Equal(t, apierr.NotSent{}, s.call(to("t", "expires")).wait(), name)
 			held := s.call(to("t", "v"))
 			time.Sleep(5 * time.Second)
 			s.Lead("b")
-			held.gets(0)
+			held.requireOffsets(0)
 		})
 	}
 }
 
 func TestTheClientLearnsWhichNodeHoldsUpEnabling(t *testing.T) {
-	play(t, nil, func(t *testing.T, s scene) {
+	withFixture(t, nil, func(t *testing.T, s fixture) {
 		silent := apierr.Failed{Why: "no answer from c"}
 		s.a.Set(func() {
 			s.a.OnEnable = func(*nodev1.EnableTopicsRequest) error { time.Sleep(4 * time.Second); return silent }
@@ -72,7 +72,7 @@ func TestTheClientLearnsWhichNodeHoldsUpEnabling(t *testing.T) {
 }
 
 func TestARefusedEnablingFailsOnlyItsRequests(t *testing.T) {
-	play(t, nil, func(t *testing.T, s scene) {
+	withFixture(t, nil, func(t *testing.T, s fixture) {
 		s.Refuse("secret", errForbidden)
 		require.Equal(t, errForbidden, s.call(to("t", "v"), to("secret", "v")).wait())
 		old := apierr.Failed{Why: "node c is too old"}
@@ -85,26 +85,26 @@ func TestARefusedEnablingFailsOnlyItsRequests(t *testing.T) {
 		denied, allowed := s.call(to("secret", "v")), s.call(to("t", "v"))
 		s.Lead("a")
 		require.Equal(t, errForbidden, denied.wait())
-		allowed.gets(0)
+		allowed.requireOffsets(0)
 		_, failed := s.p.Hints.All()
 		require.Empty(t, failed)
 	})
 }
 
 func TestALeaderWithoutTopics(t *testing.T) {
-	play(t, nil, func(t *testing.T, s scene) {
+	withFixture(t, nil, func(t *testing.T, s fixture) {
 		s.a.Set(func() { s.a.NoTopics = true })
-		for _, c := range []*pending{s.call(to("t", "no")), s.call(onlyAt(0, to("default", "no"))), s.call(to("default", "no", "no"))} {
+		for _, c := range []*pendingCall{s.call(to("t", "no")), s.call(onlyAt(0, to("default", "no"))), s.call(to("default", "no", "no"))} {
 			require.ErrorIs(t, c.wait(), relay.NoTopics("a"))
 		}
-		s.call(to("default", "0")).gets(0)
-		s.callWithID("id", to("default", "1")).gets(1)
+		s.call(to("default", "0")).requireOffsets(0)
+		s.callWithID("id", to("default", "1")).requireOffsets(1)
 		_, err := s.stream(to("default", "2")).end()
 		require.ErrorIs(t, err, io.EOF)
 
 		// Even a proxy that has seen topics enabled cannot make the node append a record to a named topic.
 		s.Lead("b")
-		s.call(to("t", "v")).gets(0)
+		s.call(to("t", "v")).requireOffsets(0)
 		s.Lead("a")
 		synctest.Wait()
 		forwardtest.RequireReason(t, apierr.ReasonInvalid, s.call(to("t", "no")).wait())
@@ -114,23 +114,23 @@ func TestALeaderWithoutTopics(t *testing.T) {
 }
 
 func TestTopicsAreEnabledAgainInARebuiltCluster(t *testing.T) {
-	play(t, nil, func(t *testing.T, s scene) {
-		s.call(to("t", "v")).gets(0)
+	withFixture(t, nil, func(t *testing.T, s fixture) {
+		s.call(to("t", "v")).requireOffsets(0)
 		s.loseTopics()
-		s.call(to("t", "v")).gets(1)
+		s.call(to("t", "v")).requireOffsets(1)
 		require.Equal(t, 2, s.a.Enables)
 	})
 }
 
 func TestARefusedEnablingDoesNotAnswerABatchInDoubt(t *testing.T) {
-	play(t, nil, func(t *testing.T, s scene) {
-		s.call(to("t", "0")).gets(0)
+	withFixture(t, nil, func(t *testing.T, s fixture) {
+		s.call(to("t", "0")).requireOffsets(0)
 		s.answerEnable(errForbidden)
 		s.a.Set(func() { s.a.OnAcked = func(*nodev1.AppendRequest) error { s.loseTopics(); return forwardtest.ErrCut } })
 		inDoubt := s.call(to("t", "1"))
 		time.Sleep(time.Second)
 		s.a.Set(func() { require.Greater(t, s.a.Enables, 1) })
 		s.Lead("b")
-		inDoubt.gets(1)
+		inDoubt.requireOffsets(1)
 	})
 }

@@ -21,7 +21,7 @@ func (a *appender) expire(now int64) (next int64) {
 		a.mu.Unlock()
 		res.deliver(a.svc)
 	}()
-	if a.stalled == 0 {
+	if a.stalledSince == 0 {
 		return 0
 	}
 	otherCluster := relay.OtherCluster(a.svc.relay.Tables.Load()) != nil
@@ -29,7 +29,7 @@ func (a *appender) expire(now int64) (next int64) {
 		if otherCluster {
 			return true
 		}
-		due := max(o.queued, a.stalled) + int64(a.svc.relay.HoldTimeout)
+		due := max(o.queuedAt, a.stalledSince) + int64(a.svc.relay.HoldTimeout)
 		if o.due != 0 {
 			due = min(due, o.due)
 		}
@@ -61,9 +61,9 @@ func (a *appender) expire(now int64) (next int64) {
 		return now + int64(expireStep)
 	}
 	var expired []*op
-	for _, c := range a.queue.line {
+	for _, c := range a.queue.heap {
 		for o := c.waiting.head; o != nil; o = o.next {
-			if c.over || hasExpired(o) {
+			if c.closed || hasExpired(o) {
 				expired = append(expired, o)
 			}
 		}
@@ -88,7 +88,7 @@ func (a *appender) expire(now int64) (next int64) {
 func (a *appender) dropAbandoned() bool {
 	a.expire(a.svc.now())
 	isAwaited := func(b *batch) bool {
-		return slices.ContainsFunc(b.ops, func(o *op) bool { return o != nil && !o.gone })
+		return slices.ContainsFunc(b.ops, func(o *op) bool { return o != nil && !o.abandoned })
 	}
 	var res results
 	a.mu.Lock()
@@ -108,8 +108,8 @@ func (a *appender) notSent() error {
 	if err := relay.OtherCluster(a.svc.relay.Tables.Load()); err != nil {
 		return err
 	}
-	if over := a.overloaded; over != nil {
-		return apierr.Overloaded{RetryAfter: pushback, Why: over.Why, Limit: over.Limit, IsDiskLow: over.IsDiskLow}
+	if overloaded := a.overloaded; overloaded != nil {
+		return apierr.Overloaded{RetryAfter: pushback, Why: overloaded.Why, Limit: overloaded.Limit, IsDiskLow: overloaded.IsDiskLow}
 	}
 	return apierr.NotSent{}
 }

@@ -3,7 +3,7 @@ package produce
 // IsStalled returns whether an appender has noted that its leader makes no progress. A test that breaks a leader waits
 // for IsStalled before it produces, since until then the appender may still send records.
 func (svc *Service) IsStalled() bool {
-	return svc.hasAppender(func(a *appender) bool { return a.stalled != 0 })
+	return svc.hasAppender(func(a *appender) bool { return a.stalledSince != 0 })
 }
 
 // IsFirstInDoubt returns whether the first batch of an epoch has no outcome yet. If the log forgets the producer at

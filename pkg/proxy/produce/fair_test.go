@@ -55,8 +55,8 @@ func flood(t *testing.T, client logv1.LogClient, name string, n, size int) logv1
 	return s
 }
 
-// patient sets timeouts for tests whose leader makes clients wait.
-func patient(cfg *forward.Config) {
+// withLongTimeouts sets timeouts for tests whose leader makes clients wait.
+func withLongTimeouts(cfg *forward.Config) {
 	cfg.Produce.AckTimeout, cfg.Relay.HoldTimeout = time.Hour, time.Hour
 }
 
@@ -73,7 +73,7 @@ func TestALightClientGoesIntoTheNextBatch(t *testing.T) {
 		c.Lead("a")
 		step := make(chan struct{})
 		c.Nodes["a"].OnAppend = func(*nodev1.AppendRequest) error { <-step; return nil }
-		p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { patient(cfg); cfg.Produce.BatchBytes = 4 << 10 })
+		p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { withLongTimeouts(cfg); cfg.Produce.BatchBytes = 4 << 10 })
 		require.Equal(t, 0, batches(p))
 
 		// Three streams and 200 unary calls on a connection of their own.
@@ -114,7 +114,7 @@ func TestALightClientGoesIntoTheNextBatch(t *testing.T) {
 			if i == 0 {
 				require.Equal(t, made, sent, "the window is full")
 			} else {
-				require.Equal(t, made+2, sent, "each goes at once")
+				require.Equal(t, made+2, sent, "each light record is sent at once")
 			}
 			for len(got) < 2 {
 				step <- struct{}{}
@@ -123,7 +123,7 @@ func TestALightClientGoesIntoTheNextBatch(t *testing.T) {
 			}
 			require.Equal(t, made, batchOf(c, <-got))
 			require.Equal(t, max(made, sent-1), batchOf(c, <-got))
-			require.Equal(t, stepped+2, batches(p), "under way of the flood")
+			require.Equal(t, stepped+2, batches(p), "the flood has two batches in flight")
 		}
 		close(step)
 	})
@@ -145,7 +145,7 @@ func TestABatchIsSharedEvenly(t *testing.T) {
 	c.Lead("a")
 	awaitHeld(t, p, 0)
 	vs := c.Values()
-	had := map[byte]int{}
+	served := map[byte]int{}
 	var shared int
 	for _, n := range c.Batches {
 		got := map[byte]int{}
@@ -154,9 +154,9 @@ func TestABatchIsSharedEvenly(t *testing.T) {
 		}
 		vs = vs[n:]
 		for name := range sizes {
-			had[name] += got[name]
+			served[name] += got[name]
 		}
-		if max(had['a'], had['b'], had['c']) > each-batch {
+		if max(served['a'], served['b'], served['c']) > each-batch {
 			break // from here on, some clients have no waiting records
 		}
 		shared++
@@ -164,7 +164,7 @@ func TestABatchIsSharedEvenly(t *testing.T) {
 			// The tolerance allows for one record more or less at either end of the batch, and for the bytes that the
 			// proxy charges to a client in one step.
 			require.InDelta(t, batch/len(sizes), got[name], float64(2*4000+size+1024), "client %c", name)
-			require.InDelta(t, had['a'], had[name], float64(4000+size+2*1024), "client %c in all", name)
+			require.InDelta(t, served['a'], served[name], float64(4000+size+2*1024), "client %c in all", name)
 		}
 	}
 	require.GreaterOrEqual(t, shared, 15)
@@ -177,7 +177,7 @@ func TestAFloodOfRequestIDs(t *testing.T) {
 	c.Lead("a")
 	step := make(chan struct{})
 	c.Nodes["a"].OnAppend = func(*nodev1.AppendRequest) error { <-step; return nil }
-	p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { patient(cfg); cfg.Produce.HoldRecords = 65536 })
+	p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { withLongTimeouts(cfg); cfg.Produce.HoldRecords = 65536 })
 	flooder := p.NewClient()
 	for i := range 100 {
 		go func() {
@@ -203,7 +203,7 @@ func TestAFloodOfRequestIDs(t *testing.T) {
 
 // The proxy holds at most as much for one client as it still has free, so a single client can fill only half of the
 // capacity, and other clients find room. (../DESIGN.md X19)
-func TestAClientHoldsItsShare(t *testing.T) {
+func TestAClientIsLimitedToItsShare(t *testing.T) {
 	for name, tc := range map[string]struct {
 		edit func(*forward.Config)
 		size int
@@ -262,7 +262,7 @@ func TestAClientHoldsItsShare(t *testing.T) {
 // (../DESIGN.md X19)
 func TestStreamsLeaveRoomForCalls(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a")
-	p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { patient(cfg); cfg.Produce.HoldRecords = 24 })
+	p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { withLongTimeouts(cfg); cfg.Produce.HoldRecords = 24 })
 	var streams []logv1.Log_ProduceStreamClient
 	for i, held := range []int{6, 6 + 3, 6 + 3 + 2, 6 + 3 + 2 + 1, 12, 12} {
 		streams = append(streams, flood(t, p.NewClient(), fmt.Sprint(i), 30, 10))
@@ -303,7 +303,7 @@ func TestBatchesAreSmallBesideLightClients(t *testing.T) {
 			largest = max(largest, len(r.GetRecords()))
 			return nil
 		}
-		send := func(floods int, beside bool) (most int) {
+		send := func(floods int, withLight bool) (largestBatch int) {
 			c.Lead("") // so that the proxy holds all records of the flood
 			synctest.Wait()
 			largest = 0
@@ -312,7 +312,7 @@ func TestBatchesAreSmallBesideLightClients(t *testing.T) {
 				ss = append(ss, flood(t, p.NewClient(), "flood", 500, 1000))
 			}
 			synctest.Wait()
-			if beside {
+			if withLight {
 				go func() { _, _ = p.Produce(context.Background(), forwardtest.Request("light")) }()
 			} else {
 				time.Sleep(time.Second) // the proxy remembers the last light client for this long

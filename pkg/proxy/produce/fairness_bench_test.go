@@ -33,8 +33,8 @@ type syncingLeader struct {
 }
 
 const (
-	syncTime       = time.Millisecond
-	syncBytesASecs = 200 << 20
+	syncTime           = time.Millisecond
+	diskBytesPerSecond = 200 << 20
 )
 
 func (l *syncingLeader) Append(s grpc.BidiStreamingServer[nodev1.AppendRequest, nodev1.AppendResponse]) error {
@@ -60,7 +60,7 @@ func (l *syncingLeader) Append(s grpc.BidiStreamingServer[nodev1.AppendRequest, 
 		for _, r := range together {
 			bytes += len(r.Records)
 		}
-		time.Sleep(syncTime + time.Duration(bytes)*time.Second/syncBytesASecs)
+		time.Sleep(syncTime + time.Duration(bytes)*time.Second/diskBytesPerSecond)
 		for _, r := range together {
 			l.mu.Lock()
 			first := l.next
@@ -77,19 +77,19 @@ func (l *syncingLeader) Append(s grpc.BidiStreamingServer[nodev1.AppendRequest, 
 	return err
 }
 
-// fairWorld has a leader, a proxy in front of it, and connections for a client that produces
+// fairnessFixture has a leader, a proxy in front of it, and connections for a client that produces
 // one small record at a time and for a flood.
-type fairWorld struct {
+type fairnessFixture struct {
 	leader         *syncingLeader
 	light, flooder *grpc.ClientConn
 }
 
-func newFairWorld(b *testing.B) fairWorld {
+func newFairnessFixture(b *testing.B) fairnessFixture {
 	up := grpc.NewServer()
 	leader := &syncingLeader{}
 	nodev1.RegisterNodeServer(up, leader)
 	_, light := forwardtest.ServeThrough(b, up)
-	return fairWorld{leader, light, testutil.Dial(b, light.Target(), nil)}
+	return fairnessFixture{leader, light, testutil.Dial(b, light.Target(), nil)}
 }
 
 // timings has how long each record took its client, and how much of the flood was acknowledged
@@ -97,7 +97,7 @@ func newFairWorld(b *testing.B) fairWorld {
 type timings struct {
 	took    []time.Duration
 	flooded int64
-	during  time.Duration
+	elapsed time.Duration
 }
 
 // measure produces n records one after the other, with pauses of that average length between
@@ -114,12 +114,12 @@ func (m *timings) measure(t testing.TB, client logv1.LogClient, n int, pause tim
 		require.NoError(t, err)
 		m.took = append(m.took, time.Since(begun))
 	}
-	m.during += time.Since(start)
+	m.elapsed += time.Since(start)
 	m.flooded += flooded.Load() - before
 }
 
-// at returns the percentile in milliseconds.
-func (m *timings) at(percent int) float64 {
+// percentile returns the percentile in milliseconds.
+func (m *timings) percentile(percent int) float64 {
 	slices.Sort(m.took)
 	return float64(m.took[len(m.took)*percent/100].Microseconds()) / 1000
 }
@@ -135,12 +135,12 @@ func BenchmarkFairness(b *testing.B) {
 		flood floodFunc
 	}{{"calls", floodCalls(256, 1000)}, {"streams", floodStreams(4, 1000)}} {
 		b.Run(bc.name, func(b *testing.B) {
-			here, elsewhere := newFairWorld(b), newFairWorld(b)
+			here, elsewhere := newFairnessFixture(b), newFairnessFixture(b)
 			light := logv1.NewLogClient(here.light)
 			var none atomic.Int64
 			new(timings).measure(b, light, 300, 0, &none) // warm-up
 			var alone, apart, beside timings
-			flooded := func(w fairWorld, m *timings) {
+			flooded := func(w fairnessFixture, m *timings) {
 				ctx, cancel := context.WithCancel(context.Background())
 				var wg sync.WaitGroup
 				var got atomic.Int64
@@ -156,13 +156,13 @@ func BenchmarkFairness(b *testing.B) {
 				flooded(here, &beside)
 			}
 			for name, m := range map[string]*timings{"alone": &alone, "apart": &apart, "beside": &beside} {
-				b.ReportMetric(m.at(50), "p50-"+name+"-ms")
-				b.ReportMetric(m.at(99), "p99-"+name+"-ms")
+				b.ReportMetric(m.percentile(50), "p50-"+name+"-ms")
+				b.ReportMetric(m.percentile(99), "p99-"+name+"-ms")
 			}
-			b.ReportMetric(float64(apart.flooded)/apart.during.Seconds(), "flood-apart/s")
-			b.ReportMetric(float64(beside.flooded)/beside.during.Seconds(), "flood-beside/s")
-			b.ReportMetric(beside.at(99)/alone.at(99), "p99-ratio")
-			b.ReportMetric(beside.at(99)/apart.at(99), "p99-to-apart")
+			b.ReportMetric(float64(apart.flooded)/apart.elapsed.Seconds(), "flood-apart/s")
+			b.ReportMetric(float64(beside.flooded)/beside.elapsed.Seconds(), "flood-beside/s")
+			b.ReportMetric(beside.percentile(99)/alone.percentile(99), "p99-ratio")
+			b.ReportMetric(beside.percentile(99)/apart.percentile(99), "p99-to-apart")
 			b.ReportMetric(0, "ns/op")
 		})
 	}
@@ -173,7 +173,7 @@ func BenchmarkFairness(b *testing.B) {
 func BenchmarkProduceOfMany(b *testing.B) {
 	for _, calls := range []int{64, 256} {
 		b.Run(fmt.Sprintf("calls=%d", calls), func(b *testing.B) {
-			w := newFairWorld(b)
+			w := newFairnessFixture(b)
 			var clients []logv1.LogClient
 			for range 8 {
 				conn, err := grpc.NewClient(w.light.Target(), grpc.WithTransportCredentials(insecure.NewCredentials()))

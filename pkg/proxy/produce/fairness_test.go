@@ -16,8 +16,8 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/route"
 )
 
-// leadBySyncing makes a syncingLeader the leader that the proxies of c know.
-func leadBySyncing(t testing.TB, c *forwardtest.Cluster) {
+// useSyncingLeader makes a syncingLeader the leader that the proxies of c know.
+func useSyncingLeader(t testing.TB, c *forwardtest.Cluster) {
 	s := grpc.NewServer(grpc.WaitForHandlers(true))
 	nodev1.RegisterNodeServer(s, &syncingLeader{})
 	conn := testutil.ServeInMemory(t, s)
@@ -40,7 +40,7 @@ func TestAFloodDoesNotStarveALightClient(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			testutil.Bubble(t, func(t *testing.T) {
 				c := forwardtest.NewCluster(t, "a")
-				leadBySyncing(t, c)
+				useSyncingLeader(t, c)
 				p := forwardtest.NewProxy(t, c, nil)
 				light := p.NewClient()
 				var alone, beside timings
@@ -55,8 +55,8 @@ func TestAFloodDoesNotStarveALightClient(t *testing.T) {
 				beside.measure(t, light, 50, pause, &got)
 				cancel()
 				wg.Wait()
-				t.Logf("p50 %v ms, p99 %v ms alone, %v ms beside", beside.at(50), alone.at(99), beside.at(99))
-				require.Less(t, beside.at(99), 3*alone.at(99))
+				t.Logf("p50 %v ms, p99 %v ms alone, %v ms beside", beside.percentile(50), alone.percentile(99), beside.percentile(99))
+				require.Less(t, beside.percentile(99), 3*alone.percentile(99))
 			})
 		})
 	}

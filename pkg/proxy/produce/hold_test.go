@@ -61,7 +61,7 @@ func TestHoldEnds(t *testing.T) {
 		forwardtest.RequireReason(t, apierr.ReasonNotSent, err)
 		require.Empty(t, c.Values())
 	})
-	forwardtest.Run(t, "refused as too much", func(t *testing.T) {
+	forwardtest.Run(t, "refused for a rate limit", func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")
 		c.Lead("a")
 		c.Nodes["a"].OnAppend = func(*nodev1.AppendRequest) error {
@@ -73,7 +73,7 @@ func TestHoldEnds(t *testing.T) {
 		forwardtest.RequireReason(t, apierr.ReasonOverloaded, err)
 		require.ErrorContains(t, err, "past it")
 		info, _ := apierr.From(err)
-		require.Equal(t, "produce_rate", info.Metadata[apierr.KeyLimit], "whose doing it is")
+		require.Equal(t, "produce_rate", info.Metadata[apierr.KeyLimit], "the error names the limit")
 		require.Equal(t, []string{"250"}, trailer["grpc-retry-pushback-ms"])
 	})
 	forwardtest.Run(t, "refused for a low disk", func(t *testing.T) {
@@ -87,7 +87,7 @@ func TestHoldEnds(t *testing.T) {
 		info, _ := apierr.From(err)
 		require.Equal(t, "low", info.Metadata[apierr.KeyDisk])
 	})
-	forwardtest.Run(t, "though the deposed leader still acknowledged", func(t *testing.T) {
+	forwardtest.Run(t, "a late acknowledgement of the deposed leader", func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")
 		c.Lead("a")
 		p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Relay.HoldTimeout = 200 * time.Millisecond })
@@ -157,7 +157,7 @@ func TestHoldIsBounded(t *testing.T) {
 			c.Lead("a")
 			_, err = p.Produce(forwardtest.Context(t, 10*time.Second), forwardtest.Request("after"))
 			require.NoError(t, err)
-			require.Equal(t, []string{"after"}, c.Values()) // what was cancelled was never sent
+			require.Equal(t, []string{"after"}, c.Values()) // the cancelled records were never sent
 		})
 	}
 }
@@ -171,9 +171,9 @@ func TestFrozenBatchesAreCounted(t *testing.T) {
 		silent bool // the leader does not answer, and then refuses; else the stream breaks
 		stream bool
 	}{
-		"appended":              {},
-		"appended, of a stream": {stream: true},
-		"refused in the end":    {silent: true},
+		"appended":               {},
+		"appended from a stream": {stream: true},
+		"refused in the end":     {silent: true},
 	} {
 		forwardtest.Run(t, name, func(t *testing.T) {
 			c := forwardtest.NewCluster(t, "a")
@@ -204,7 +204,7 @@ func TestFrozenBatchesAreCounted(t *testing.T) {
 			}
 			awaitHeld(t, p, 0)
 			bytes := p.Metric("produce_bytes_held")
-			require.GreaterOrEqual(t, bytes, float64(len(big)), "they are kept")
+			require.GreaterOrEqual(t, bytes, float64(len(big)), "the bytes of the sent record still count")
 			require.Less(t, bytes, float64(len(big)+100))
 			a.Set(func() { a.OnAcked, a.OnAppend = nil, nil })
 			close(answer)
@@ -254,7 +254,7 @@ func TestReadersDoNotHoldUpProduces(t *testing.T) {
 }
 
 // A client does not get DRAINING when a node stops, because it would conclude that the proxy is stopping.
-func TestANodeThatDrainsIsNoProxyThatDoes(t *testing.T) {
+func TestANodesDrainingDoesNotReachTheClient(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")
 		c.Lead("a")
@@ -272,7 +272,7 @@ func TestBatchOfVeryManyRecords(t *testing.T) {
 	const n = 40_000
 	c := forwardtest.NewCluster(t, "a")
 	p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) {
-		patient(cfg)
+		withLongTimeouts(cfg)
 		cfg.Produce.HoldRecords, cfg.Produce.StreamRecords, cfg.Produce.StreamBytes = 4*n, n, 64<<20
 	})
 	s, err := p.ProduceStream(forwardtest.Context(t, 30*time.Second))

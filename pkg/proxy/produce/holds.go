@@ -9,23 +9,23 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/relay"
 )
 
-// holds tracks the periods in which produces wait because no leader makes progress. Such a period counts as one hold,
-// however many principals and records wait.
-type holds struct {
-	mu      sync.Mutex
-	stalled int     // appenders whose leader makes no progress; guarded by mu, like the fields below
-	began   int64   // when the first of them stalled; 0: none has
-	waiting int     // records that the appenders had when they stalled
-	before  float64 // the value of metrics.held when the first appender stalled
+// holdTracker tracks the periods in which produces wait because no leader makes progress. Such a period counts as one
+// hold, however many principals and records wait.
+type holdTracker struct {
+	mu          sync.Mutex
+	stalled     int     // appenders whose leader makes no progress; guarded by mu, like the fields below
+	began       int64   // when the first of them stalled; 0: none has
+	waiting     int     // records that the appenders had when they stalled
+	heldAtStart float64 // the value of metrics.held when the first appender stalled
 }
 
 // setStalled records the time since which the leader has made no progress. The time 0 means that the leader makes
 // progress. a.mu is held.
 func (a *appender) setStalled(at int64) {
-	if (a.stalled == 0) == (at == 0) {
+	if (a.stalledSince == 0) == (at == 0) {
 		return
 	}
-	a.stalled = at
+	a.stalledSince = at
 	if at == 0 {
 		a.svc.holds.end(a.svc)
 		return
@@ -33,16 +33,16 @@ func (a *appender) setStalled(at int64) {
 	a.svc.holds.begin(a.svc, at, a.queue.n+a.recordsInFlight())
 }
 
-func (h *holds) begin(svc *Service, at int64, records int) {
+func (h *holdTracker) begin(svc *Service, at int64, records int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.stalled++; h.stalled == 1 {
-		h.began, h.waiting, h.before = at, 0, relay.Value(svc.metrics.held)
+		h.began, h.waiting, h.heldAtStart = at, 0, relay.Value(svc.metrics.held)
 	}
 	h.waiting += records
 }
 
-func (h *holds) end(svc *Service) {
+func (h *holdTracker) end(svc *Service) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.stalled--; h.stalled > 0 {
@@ -56,13 +56,13 @@ func (h *holds) end(svc *Service) {
 	}
 	svc.cfg.Events.Add(events.Event{
 		Kind: "hold", Severity: events.Warning, Count: held,
-		Text: fmt.Sprintf("held %s for %v", produces(held), lasted(took)),
+		Text: fmt.Sprintf("held %s for %v", formatProduces(held), formatDuration(took)),
 	})
 }
 
 // records returns how many records were held so far. mu is held.
-func (h *holds) records(svc *Service) uint64 {
-	return uint64(h.waiting) + uint64(relay.Value(svc.metrics.held)-h.before)
+func (h *holdTracker) records(svc *Service) uint64 {
+	return uint64(h.waiting) + uint64(relay.Value(svc.metrics.held)-h.heldAtStart)
 }
 
 // Holding returns for how long produces have been waiting for a leader to make progress, and
@@ -80,15 +80,15 @@ func (svc *Service) Holding() (since time.Duration, records uint64) {
 	return time.Duration(svc.now() - h.began), records
 }
 
-func produces(n uint64) string {
+func formatProduces(n uint64) string {
 	if n == 1 {
 		return "1 produce"
 	}
 	return fmt.Sprintf("%d produces", n)
 }
 
-// lasted formats d for the text of an event.
-func lasted(d time.Duration) string {
+// formatDuration formats d for the text of an event.
+func formatDuration(d time.Duration) string {
 	if d < time.Second {
 		return fmt.Sprintf("%d ms", max(d.Milliseconds(), 1))
 	}

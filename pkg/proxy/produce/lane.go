@@ -21,7 +21,7 @@ type lane struct {
 	outstanding int             // records admitted and not yet answered; guarded by mu
 	bytes       int             // of these records; guarded by mu
 	ended       bool            // no record is admitted any more; guarded by mu
-	by          string          // the node that decided the last outcome; guarded by mu
+	servedBy    string          // the node that decided the last outcome; guarded by mu
 	endErr      error           // how the stream ends if no record fails; guarded by mu
 
 	ready chan struct{} // capacity 1: signals a change of l.outcomes, l.err or l.ended
@@ -81,10 +81,10 @@ func (l *lane) withdraw(n int) {
 }
 
 // finish notes the outcome of the lane's oldest unfinished op.
-func (l *lane) finish(o outcome, by string, err error) {
+func (l *lane) finish(o outcome, servedBy string, err error) {
 	l.mu.Lock()
-	if by != "" {
-		l.by = by
+	if servedBy != "" {
+		l.servedBy = servedBy
 	}
 	wake := false
 	switch {
@@ -103,10 +103,10 @@ func (l *lane) finish(o outcome, by string, err error) {
 }
 
 // last returns the node that decided the last outcome and, if that is a conflict, its position.
-func (l *lane) last() (by string, failedAt record.Position) {
+func (l *lane) last() (servedBy string, failedAt record.Position) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.by, l.failedAt
+	return l.servedBy, l.failedAt
 }
 
 // end admits no more records. The first call decides how the stream ends.
@@ -126,9 +126,9 @@ func (l *lane) hasEnded() bool {
 	return l.ended
 }
 
-// taken removes and returns the finished outcomes. The lane collects the next ones in buf, which must be empty. If err
-// is not nil, the caller must end the stream with it after sending the outcomes.
-func (l *lane) taken(buf []outcome) (_ []outcome, err error) {
+// takeOutcomes removes and returns the finished outcomes. The lane collects the next ones in buf, which must be empty.
+// If err is not nil, the caller must end the stream with it after sending the outcomes.
+func (l *lane) takeOutcomes(buf []outcome) (_ []outcome, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	got := l.outcomes
@@ -136,16 +136,16 @@ func (l *lane) taken(buf []outcome) (_ []outcome, err error) {
 	return got, l.err
 }
 
-// answered records that the given outcomes were sent to the client. It returns whether they were the stream's last ones
-// and, if so, the error with which the stream ends.
-func (l *lane) answered(os []outcome) (over bool, err error) {
+// markAnswered records that the given outcomes were sent to the client. It returns whether they were the stream's last
+// ones and, if so, the error with which the stream ends.
+func (l *lane) markAnswered(outcomes []outcome) (done bool, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, o := range os {
+	for _, o := range outcomes {
 		l.bytes -= o.size
 	}
-	l.outstanding -= len(os)
-	if len(os) > 0 {
+	l.outstanding -= len(outcomes)
+	if len(outcomes) > 0 {
 		wait.Wake(l.room)
 	}
 	return l.ended && l.outstanding == 0, l.endErr

@@ -98,7 +98,7 @@ func TestSilentLeaderIsTriedAgain(t *testing.T) {
 
 // A node may name a leader of a term that never existed. The proxy forgets that leader as soon as the named
 // node names another. Otherwise nothing would ever be appended again.
-func TestALeaderThatNeverWasIsForgotten(t *testing.T) {
+func TestAFalseLeaderHintIsDropped(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a", "b")
 		c.Lead("a")
@@ -118,7 +118,7 @@ func TestALeaderThatNeverWasIsForgotten(t *testing.T) {
 }
 
 // One refusal that names the leader is enough. No new table is needed.
-func TestNotLeaderIsOneHop(t *testing.T) {
+func TestNotLeaderRedirectsWithoutANewTable(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a", "b")
 	c.Lead("a")
 	p := forwardtest.NewProxy(t, c, nil)

@@ -65,7 +65,7 @@ func TestLeaderlessUnderAThousandClients(t *testing.T) {
 			return nil
 		}
 
-		told := &acks{at: map[string]uint64{}}
+		acked := &acks{at: map[string]uint64{}}
 		pad := strings.Repeat("x", 1000)
 		ctx, cancel := context.WithTimeout(context.Background(), 60*time.Second) // of virtual time
 		defer cancel()
@@ -85,7 +85,7 @@ func TestLeaderlessUnderAThousandClients(t *testing.T) {
 							t.Errorf("client %d, record %d: %v", i, n, err)
 							return
 						}
-						told.put(value(n), resp.Offset)
+						acked.put(value(n), resp.Offset)
 					}
 					return
 				}
@@ -111,30 +111,30 @@ func TestLeaderlessUnderAThousandClients(t *testing.T) {
 						t.Errorf("client %d after %d answers: %v", i, n, err)
 						return
 					}
-					told.put(value(n), resp.Offset)
+					acked.put(value(n), resp.Offset)
 				}
 			})
 		}
 
 		<-lost
 		begun := time.Now()
-		most := 0.0
+		peak := 0.0
 		for time.Since(begun) < outage {
 			time.Sleep(100 * time.Millisecond)
 			synctest.Wait() // every client waits now
-			most = max(most, p.Metric("produce_bytes_held"))
+			peak = max(peak, p.Metric("produce_bytes_held"))
 		}
-		require.LessOrEqual(t, most, float64(holdBytes))
-		require.Greater(t, most, holdBytes*0.5, "the streams filled what they may, and the calls are there as well")
+		require.LessOrEqual(t, peak, float64(holdBytes))
+		require.Greater(t, peak, holdBytes*0.5, "streams fill their half of the limit, and unary calls add to it")
 		require.GreaterOrEqual(t, p.Metric("produce_records_held"), float64(clients/2), "every unary client's record is held")
 		c.Lead("b")
 		wg.Wait()
 		require.False(t, t.Failed())
 		require.Equal(t, clients*each, requireOrder(t, c))
-		requireOnce(t, c, told)
+		requireOnce(t, c, acked)
 		require.Len(t, c.Producers, 1, "one producer, kept across leaders")
 		require.Zero(t, p.Metric("produce_records_held"))
 		require.Zero(t, p.Metric("produce_bytes_held"))
-		t.Logf("held at most %.2f MiB of %d MiB; %d batches", most/(1<<20), holdBytes>>20, len(c.Batches))
+		t.Logf("held at most %.2f MiB of %d MiB; %d batches", peak/(1<<20), holdBytes>>20, len(c.Batches))
 	})
 }

@@ -32,44 +32,44 @@ func (l *load) sub(m load) { l.count -= m.count; l.bytes -= m.bytes }
 // Hahne, IEEE/ACM ToN 1998, with factor 1.) Streams share half of the bounds in the same way. The proxy can make a
 // stream wait but not a unary call, so streams leave room for unary calls.
 type limiter struct {
-	most load
+	capacity load
 
 	mu      sync.Mutex
 	all     load        // guarded by mu
 	streams load        // the share of the total that came from streams; guarded by mu
-	opened  wait.Signal // fired when records are released; guarded by mu
+	freed   wait.Signal // fired when records are released; guarded by mu
 }
 
-func newLimiter(most load) *limiter { return &limiter{most: most} }
+func newLimiter(capacity load) *limiter { return &limiter{capacity: capacity} }
 
 // take counts one more record of n bytes for a client with the given load, or returns errFull or errShare. A record
 // always fits if the proxy holds no other.
-func (l *limiter) take(has load, n int, stream bool) error {
-	one := load{1, int64(n)}
+func (l *limiter) take(clientLoad load, n int, stream bool) error {
+	added := load{1, int64(n)}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if err := checkFits(has, one, l.all, l.most); err != nil {
+	if err := checkFits(clientLoad, added, l.all, l.capacity); err != nil {
 		return err
 	}
 	if stream {
-		if err := checkFits(has, one, l.streams, load{(l.most.count + 1) / 2, l.most.bytes / 2}); err != nil {
+		if err := checkFits(clientLoad, added, l.streams, load{(l.capacity.count + 1) / 2, l.capacity.bytes / 2}); err != nil {
 			return err
 		}
-		l.streams.add(one)
+		l.streams.add(added)
 	}
-	l.all.add(one)
+	l.all.add(added)
 	return nil
 }
 
 // checkFits checks the limit of all records, then the client's share.
-func checkFits(has, one, all, most load) error {
-	free := most
+func checkFits(clientLoad, added, all, capacity load) error {
+	free := capacity
 	free.sub(all)
 	switch {
 	case all.count == 0:
-	case free.count < 1 || free.bytes < one.bytes:
+	case free.count < 1 || free.bytes < added.bytes:
 		return errFull
-	case free.count <= has.count || free.bytes-one.bytes < has.bytes:
+	case free.count <= clientLoad.count || free.bytes-added.bytes < clientLoad.bytes:
 		return errShare
 	}
 	return nil
@@ -83,7 +83,7 @@ func (l *limiter) release(all, streams load) {
 	l.mu.Lock()
 	l.all.sub(all)
 	l.streams.sub(streams)
-	l.opened.Fire()
+	l.freed.Fire()
 	l.mu.Unlock()
 }
 
@@ -91,7 +91,7 @@ func (l *limiter) release(all, streams load) {
 func (l *limiter) released() <-chan struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.opened.Next()
+	return l.freed.Next()
 }
 
 func (l *limiter) held() load {

@@ -6,30 +6,30 @@ import "time"
 // records came during that round trip than one for every lingerShare answered calls. lingerShare is above
 // lingerTrips+1, so records that come at a steady rate cannot make one batch after another linger.
 const (
-	lingerTrips   = 2
-	lingerShare   = 4
-	longestLinger = 5 * time.Millisecond
+	lingerTrips = 2
+	lingerShare = 4
+	maxLinger   = 5 * time.Millisecond
 )
 
 // The appender estimates the time that it loses by lingering. A useless wait (see expireLinger) adds lingerTrips round
 // trips to the loss, and any other wait subtracts one. Whenever the loss reaches maxLingerLoss, the appender skips the
-// next lingerRest chances to linger.
+// next lingerSkips chances to linger.
 const (
 	maxLingerLoss = 8
-	lingerRest    = 32
+	lingerSkips   = 32
 )
 
 // linger holds the next batch back until the callers that just got their answers have called again. Without it, the
 // first of them gets a commit of its own, and the others wait for that commit and then for theirs.
 // The appender's mu guards it.
 type linger struct {
-	answered int         // unary calls answered since the newest batch was made
-	want     int         // the next batch waits for this many records; 0: it does not wait
-	from, to int64       // the start of that wait, and its latest end
-	arrival  int64       // when the newest record was queued
-	loss     int         // estimated time lost by lingering, in round trips
-	rest     int         // how many more chances to linger are skipped
-	timer    *time.Timer // ends the wait; nil before the first wait
+	answered        int         // unary calls answered since the newest batch was made
+	want            int         // the next batch waits for this many records; 0: it does not wait
+	start, deadline int64       // the start of that wait, and its latest end
+	arrival         int64       // when the newest record was queued
+	loss            int         // estimated time lost by lingering, in round trips
+	skipsLeft       int         // how many more chances to linger are skipped
+	timer           *time.Timer // ends the wait; nil before the first wait
 }
 
 // end ends the wait, if there is one, and counts it as useful, which lowers the loss.
@@ -49,13 +49,13 @@ func (a *appender) noteAnswered(b *batch, calls int) {
 	if len(a.inflight) > 0 || l.answered/lingerShare <= a.queue.n {
 		return
 	}
-	if l.rest > 0 {
-		l.rest--
+	if l.skipsLeft > 0 {
+		l.skipsLeft--
 		return
 	}
 	now := a.svc.now()
-	wait := min(lingerTrips*time.Duration(now-b.sentAt), longestLinger)
-	l.want, l.from, l.to = a.queue.n+l.answered, now, now+int64(wait)
+	wait := min(lingerTrips*time.Duration(now-b.sentAt), maxLinger)
+	l.want, l.start, l.deadline = a.queue.n+l.answered, now, now+int64(wait)
 	if l.timer == nil {
 		l.timer = time.AfterFunc(wait, a.expireLinger)
 	} else {
@@ -69,17 +69,17 @@ func (a *appender) expireLinger() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	l := &a.linger
-	if l.want == 0 || a.svc.now() < l.to {
+	if l.want == 0 || a.svc.now() < l.deadline {
 		return // the timer belongs to an earlier wait
 	}
 	switch {
 	case a.queue.n == 0:
 		l.want = 0
 		return
-	case a.queue.n < l.want && l.arrival-l.from < (l.to-l.from)/2:
+	case a.queue.n < l.want && l.arrival-l.start < (l.deadline-l.start)/2:
 		l.want, l.loss = 0, min(l.loss+lingerTrips, maxLingerLoss)
 		if l.loss == maxLingerLoss {
-			l.rest = lingerRest
+			l.skipsLeft = lingerSkips
 		}
 	default:
 		l.end()

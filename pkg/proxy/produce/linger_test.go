@@ -75,18 +75,18 @@ func TestLinger(t *testing.T) {
 			require.Equal(t, commit, l.call("r"))
 		})
 	}
-	forwardtest.Run(t, "a call after the wait goes at once", func(t *testing.T) {
+	forwardtest.Run(t, "a call after the wait is sent at once", func(t *testing.T) {
 		l := newSlowLog(t, commit)
 		l.calls(16, time.Microsecond)
 		time.Sleep(5 * time.Millisecond)
 		require.Equal(t, commit, l.call("r"))
 	})
-	forwardtest.Run(t, "a full batch goes at once", func(t *testing.T) {
+	forwardtest.Run(t, "a full batch is sent at once", func(t *testing.T) {
 		l := newSlowLog(t, commit)
 		l.calls(16, time.Microsecond)
 		require.Equal(t, commit, l.call(string(make([]byte, 256<<10))))
 	})
-	forwardtest.Run(t, "waits in vain become rare", func(t *testing.T) {
+	forwardtest.Run(t, "useless waits become rare", func(t *testing.T) {
 		l := newSlowLog(t, commit)
 		delayed := 0
 		for range 200 {
@@ -107,7 +107,7 @@ func TestLinger(t *testing.T) {
 }
 
 // A record that lingers gets its outcome, and is appended at most once, whatever happens meanwhile.
-func TestLingerMeetsTrouble(t *testing.T) {
+func TestLingerDuringFailuresAndShutdown(t *testing.T) {
 	const commit, wait = time.Millisecond, 4 * time.Millisecond
 	// run starts a subtest with a stream whose record "x" lingers. It checks that the values in want reach the log from
 	// then on.
@@ -130,16 +130,16 @@ func TestLingerMeetsTrouble(t *testing.T) {
 		require.Equal(t, want, time.Since(begun))
 	}
 	x, full := []string{"x"}, string(make([]byte, 256<<10))
-	run("a drain waits for it", x, func(t *testing.T, l slowLog, recv func() error) {
+	run("a drain waits for the record", x, func(t *testing.T, l slowLog, recv func() error) {
 		l.proxy.Forwarder.Drain()
 		succeedsAfter(t, wait+commit, recv)
 		forwardtest.RequireReason(t, apierr.ReasonDraining, recv())
 	})
-	run("closing refuses it", []string{}, func(t *testing.T, l slowLog, recv func() error) {
+	run("Close refuses the record", []string{}, func(t *testing.T, l slowLog, recv func() error) {
 		require.NoError(t, l.proxy.Forwarder.Close())
 		forwardtest.RequireReason(t, apierr.ReasonDraining, recv())
 	})
-	run("a new leader gets it when the wait ends", x, func(t *testing.T, l slowLog, recv func() error) {
+	run("a new leader gets the record when the wait ends", x, func(t *testing.T, l slowLog, recv func() error) {
 		l.nodes.Lead("b")
 		succeedsAfter(t, wait, recv)
 	})
@@ -153,11 +153,11 @@ func TestLingerMeetsTrouble(t *testing.T) {
 		// Node a refuses at once, and node b is slow.
 		a.Set(func() { b.Set(func() { a.OnAppend, b.OnAppend = nil, a.OnAppend }) })
 		l.nodes.Elect("b")
-		require.Equal(t, 2*commit, l.call(full), "it ends the wait, and travels behind x")
+		require.Equal(t, 2*commit, l.call(full), "a full batch ends the wait, and is sent after x")
 		require.Equal(t, commit, l.call("y"))
 		succeedsAfter(t, 0, recv)
 	})
-	run("an invalid neighbour fails alone", x, func(t *testing.T, l slowLog, recv func() error) {
+	run("an invalid record in the same batch fails alone", x, func(t *testing.T, l slowLog, recv func() error) {
 		a := l.nodes.Nodes["a"]
 		a.Set(func() {
 			a.OnAppend = func(r *nodev1.AppendRequest) error {

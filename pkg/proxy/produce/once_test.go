@@ -16,20 +16,20 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/forward/forwardtest"
 )
 
-// forget makes the log forget every producer, as it does with those whose last batch lies too
-// far back.
-func forget(c *forwardtest.Cluster) {
+// forgetProducers makes the log forget every producer, as a real log does when a producer's last batch is
+// too old.
+func forgetProducers(c *forwardtest.Cluster) {
 	c.Mu.Lock()
 	defer c.Mu.Unlock()
 	clear(c.Producers)
 }
 
-// forgetUnless is like forget, but does nothing if the callback returns true. No batch is appended between the callback
-// and the removal of the producers.
-func forgetUnless(c *forwardtest.Cluster, doubt func() bool) {
+// forgetProducersUnless is like forgetProducers, but does nothing if the callback returns true. No batch is appended
+// between the callback and the removal of the producers.
+func forgetProducersUnless(c *forwardtest.Cluster, isInDoubt func() bool) {
 	c.Mu.Lock()
 	defer c.Mu.Unlock()
-	if !doubt() {
+	if !isInDoubt() {
 		clear(c.Producers)
 	}
 }
@@ -42,7 +42,7 @@ func TestForgottenProducerStartsAnew(t *testing.T) {
 	p := forwardtest.NewProxy(t, c, nil)
 	for i := range 10 {
 		if i == 4 || i == 7 {
-			forget(c)
+			forgetProducers(c)
 		}
 		resp, err := p.Produce(forwardtest.Context(t, 5*time.Second), forwardtest.Request(fmt.Sprint(i)))
 		require.NoError(t, err)
@@ -54,7 +54,7 @@ func TestForgottenProducerStartsAnew(t *testing.T) {
 // A batch that may have been appended before the log forgot its producer is never sent under other sequence numbers,
 // since the log would not recognise it. Its client gets OUTCOME_UNKNOWN. (P3)
 func TestForgottenProducerWithAnUnknownOutcome(t *testing.T) {
-	for name, appended := range map[string]bool{"it was appended": true, "it was not": false} {
+	for name, appended := range map[string]bool{"appended": true, "not appended": false} {
 		t.Run(name, func(t *testing.T) {
 			c := forwardtest.NewCluster(t, "a")
 			c.Lead("a")
@@ -67,7 +67,7 @@ func TestForgottenProducerWithAnUnknownOutcome(t *testing.T) {
 					return nil
 				}
 				once = false
-				forget(c)
+				forgetProducers(c)
 				return forwardtest.ErrCut
 			}
 			want := []string{"first", "last"}
@@ -118,7 +118,7 @@ func TestTheProxyReplacesAProducerIDOfAnotherPrincipal(t *testing.T) {
 // that the log has forgotten the request id.
 func TestAnAbandonedBatchIsNotSentAgain(t *testing.T) {
 	for _, topic := range []string{"t", "default"} {
-		play(t, nil, func(t *testing.T, s scene) {
+		withFixture(t, nil, func(t *testing.T, s fixture) {
 			require.NoError(t, s.call(to(topic, "first")).wait())
 			s.a.Set(func() {
 				s.a.OnAppend = func(*nodev1.AppendRequest) error { s.Lead(""); return forwardtest.ErrCut }
@@ -132,7 +132,7 @@ func TestAnAbandonedBatchIsNotSentAgain(t *testing.T) {
 	}
 }
 
-// X21: hold_timeout expires for an appended record just when a drain stops waiting for the stream (see lastChance). The
+// X21: hold_timeout expires for an appended record just when a drain stops waiting for the stream (see finalGrace). The
 // client must get OUTCOME_UNKNOWN, since DRAINING would ask it to send the record again. Either timer may fire first,
 // so the test tries often.
 func TestDrainingHidesNoUnknownOutcome(t *testing.T) {
@@ -155,12 +155,12 @@ func TestDrainingHidesNoUnknownOutcome(t *testing.T) {
 	}
 }
 
-func TestALargeBatchHasTimeForItsWay(t *testing.T) {
+func TestALargeBatchGetsALongerAckTimeout(t *testing.T) {
 	for _, tc := range []struct{ size, seconds, streams int }{{1, 4, 2}, {1_000_000, 4, 1}, {1_000_000, 6, 2}} {
-		play(t, nil, func(t *testing.T, s scene) {
+		withFixture(t, nil, func(t *testing.T, s fixture) {
 			s.a.Freeze()
 			time.AfterFunc(time.Duration(tc.seconds)*time.Second, s.a.Thaw)
-			s.call(to("default", strings.Repeat("x", tc.size))).gets(0)
+			s.call(to("default", strings.Repeat("x", tc.size))).requireOffsets(0)
 			s.a.Set(func() { require.Equal(t, tc.streams, s.a.Streams) })
 		})
 	}

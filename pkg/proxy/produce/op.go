@@ -29,27 +29,27 @@ type op struct {
 
 	msg relay.Received // what the client sent; used by the handler before the op is queued
 
-	state  opState
-	gone   bool       // no handler waits any more; the goroutine that ends the op recycles it
-	keyed  bool       // it has a request id
-	alone  bool       // gets a batch of its own, since a batch that contained it was refused as invalid
-	buf    mem.Buffer // holds rec; nil once rec was copied into a batch
-	rec    []byte     // the encoded Record; nil when buf is nil
-	key    [16]byte
-	client *client // set from the time it is queued
-	lane   *lane   // nil for a unary produce
-	size   int     // the bytes that it counts against the bounds
-	cost   int     // what its client was charged for it in the queue
+	state     opState
+	abandoned bool       // no handler waits any more; the goroutine that ends the op recycles it
+	keyed     bool       // it has a request id
+	alone     bool       // gets a batch of its own, since a batch that contained it was refused as invalid
+	buf       mem.Buffer // holds rec; nil once rec was copied into a batch
+	rec       []byte     // the encoded Record; nil when buf is nil
+	key       [16]byte
+	client    *client // set from the time it is queued
+	lane      *lane   // nil for a unary produce
+	size      int     // the bytes that it counts against the bounds
+	cost      int     // what its client was charged for it in the queue
 	// Times are nanoseconds since the Service was made. due is 0 if the client has no
 	// deadline.
-	queued, due int64
+	queuedAt, due int64
 
 	topic       string        // of rec
 	expected    record.Offset // the offset that rec must get, if conditional
 	conditional bool
 	input       *record.Mark  // the done token of the input that appending rec finishes; nil: none
 	group       []record.Part // the parts of a ProduceBatch; replaces rec and the four fields above
-	place       place
+	location    partLocation
 
 	offset    record.Offset
 	offsets   []record.Offset // of the parts of group
@@ -57,11 +57,11 @@ type op struct {
 	duplicate bool
 	err       error
 	span      trace.Span // of the client's call; nil: none is recorded
-	by        string     // the node that decided the outcome; empty: none did
+	servedBy  string     // the node that decided the outcome; empty: none did
 	// done has room for the one signal that the op is done, so that sending it never blocks.
 	// Lanes do not use it.
 	done  chan struct{}
-	alarm *time.Timer // the handler's timer, recycled like the done channel; nil before its first use
+	timer *time.Timer // the handler's timer, recycled like the done channel; nil before its first use
 }
 
 // opPool recycles ops with their channels. An op goes back only when its done channel is empty
@@ -78,27 +78,27 @@ func (p *opPool) get() *op {
 func (p *opPool) put(o *op) {
 	o.release()
 	o.msg.Free()
-	*o = op{done: o.done, alarm: o.alarm}
+	*o = op{done: o.done, timer: o.timer}
 	p.p.Put(o)
 }
 
-// setAlarm returns a channel that fires when o is due, unless stopAlarm is called before. It is
+// startTimer returns a channel that fires when o is due, unless stopTimer is called before. It is
 // nil if o has no due time.
-func (o *op) setAlarm(now int64) <-chan time.Time {
+func (o *op) startTimer(now int64) <-chan time.Time {
 	switch left := time.Duration(o.due - now); {
 	case o.due == 0:
 		return nil
-	case o.alarm == nil:
-		o.alarm = time.NewTimer(left)
+	case o.timer == nil:
+		o.timer = time.NewTimer(left)
 	default:
-		o.alarm.Reset(left)
+		o.timer.Reset(left)
 	}
-	return o.alarm.C
+	return o.timer.C
 }
 
-func (o *op) stopAlarm() {
-	if o.alarm != nil {
-		o.alarm.Stop()
+func (o *op) stopTimer() {
+	if o.timer != nil {
+		o.timer.Stop()
 	}
 }
 

@@ -13,12 +13,12 @@ import (
 var errProtocol = errors.New("the leader's acknowledgement matches no batch that the proxy sent")
 
 // acknowledge gives the oldest batch in flight its outcome from r, the response of the given node.
-func (a *appender) acknowledge(r *nodev1.AppendResponse, by string) error {
+func (a *appender) acknowledge(r *nodev1.AppendResponse, servedBy string) error {
 	refusals, err := refusalsOf(r)
 	if err != nil {
 		return err
 	}
-	res := results{by: by}
+	res := results{servedBy: servedBy}
 	a.mu.Lock()
 	if len(a.inflight) == 0 || !a.inflight[0].isAcknowledgedBy(r) {
 		a.mu.Unlock()
@@ -26,10 +26,10 @@ func (a *appender) acknowledge(r *nodev1.AppendResponse, by string) error {
 	}
 	b := a.inflight[0]
 	a.pop()
-	b.endSpan(by, r)
+	b.endSpan(servedBy, r)
 	res.grow(len(b.ops))
 	if b.parts != nil {
-		a.judgeParts(b, r, refusals, &res)
+		a.settleParts(b, r, refusals, &res)
 	} else {
 		b.accept(r, &res)
 	}
@@ -92,30 +92,30 @@ func (a *appender) renumber() {
 	for _, b := range a.inflight {
 		b.first = a.seq
 		a.seq += uint64(b.count)
-		b.number(a.producer, a.epoch)
+		b.encodeHead(a.producer, a.epoch)
 	}
 }
 
 // settle decides what happens to the batches in flight after the stream to the given node has ended with err. It
 // returns the verdict on err. The stream's goroutines have ended.
-func (a *appender) settle(err error, by string) verdict {
-	res := results{by: by}
+func (a *appender) settle(err error, servedBy string) verdict {
+	res := results{servedBy: servedBy}
 	a.mu.Lock()
-	a.idle, a.greeted, a.maxRecord = false, false, 0
+	a.senderIdle, a.hasHeader, a.maxRecord = false, false, 0
 	v := verdictOf(err)
 	a.overloaded = nil
-	if over := new(apierr.Overloaded); v == refusedForNow && errors.As(relay.Refusal(err), over) {
-		a.overloaded = over
+	if overloaded := new(apierr.Overloaded); v == refusedForNow && errors.As(relay.Refusal(err), overloaded) {
+		a.overloaded = overloaded
 	}
-	tainted := false
+	inDoubt := false
 	for _, b := range a.inflight {
-		if b.sent && v == unknown {
-			b.tainted = true
+		if b.sent && v == outcomeUnknown {
+			b.inDoubt = true
 		}
 		b.sent = false
-		tainted = tainted || b.tainted
+		inDoubt = inDoubt || b.inDoubt
 	}
-	if v == refusedContent && tainted && isUnderWay(err) {
+	if v == refusedContent && inDoubt && isUnderWay(err) {
 		// Another record with the same request id is in flight. It may turn out to be a duplicate of an appended
 		// record, so this refusal is not final.
 		v = refusedForNow
@@ -127,11 +127,11 @@ func (a *appender) settle(err error, by string) verdict {
 		a.producer = newProducer()
 	}
 	switch {
-	case len(a.inflight) == 0 || v == unknown:
-	case tainted && v == refusedForNow:
+	case len(a.inflight) == 0 || v == outcomeUnknown:
+	case inDoubt && v == refusedForNow:
 		// The batches stay frozen, and are sent again with the same sequence numbers.
-	case v == refusedCaller:
-		a.failTainted(&res)
+	case v == refusedPrincipal:
+		a.failInDoubt(&res)
 		a.fail(&res, len(a.inflight), relay.Refusal(err))
 		a.renumber()
 	default:
@@ -139,11 +139,11 @@ func (a *appender) settle(err error, by string) verdict {
 			a.refuseFirst(&res, err)
 		}
 		if a.kind != keyed {
-			a.failTainted(&res)
+			a.failInDoubt(&res)
 		}
 		a.recall(&res)
 	}
-	if v == refusedCaller {
+	if v == refusedPrincipal {
 		// On another stream the same caller's records would be refused too, a window at a time.
 		a.failWaiting(&res, relay.Refusal(err))
 	}
@@ -163,17 +163,17 @@ func (a *appender) refuseFirst(res *results, err error) {
 				o.alone = true
 			}
 		}
-	case first.tainted && apierr.ReasonOf(err) != apierr.ReasonRequestIDReused:
+	case first.inDoubt && apierr.ReasonOf(err) != apierr.ReasonRequestIDReused:
 		a.fail(res, 1, apierr.OutcomeUnknown{}) // the node of an earlier attempt may have had other limits
 	default:
 		a.fail(res, 1, relay.Refusal(err))
 	}
 }
 
-// failTainted ends the batches that may have been appended, which are the oldest, with OUTCOME_UNKNOWN. Resending them
+// failInDoubt ends the batches that may have been appended, which are the oldest, with OUTCOME_UNKNOWN. Resending them
 // with new sequence numbers could append them twice. mu is held.
-func (a *appender) failTainted(res *results) {
-	for len(a.inflight) > 0 && a.inflight[0].tainted {
+func (a *appender) failInDoubt(res *results) {
+	for len(a.inflight) > 0 && a.inflight[0].inDoubt {
 		a.fail(res, 1, apierr.OutcomeUnknown{})
 	}
 }
@@ -205,15 +205,15 @@ func (a *appender) fail(res *results, n int, err error) {
 // to the heads of their clients' queues, in order. It begins the next epoch. mu is held.
 func (a *appender) recall(res *results) {
 	i := len(a.inflight) - 1
-	for ; i >= 0 && !a.inflight[i].tainted; i-- {
+	for ; i >= 0 && !a.inflight[i].inDoubt; i-- {
 		b := a.inflight[i]
 		if b.built {
-			b.unbuild()
+			b.restoreRecords()
 		}
 		for j := len(b.ops) - 1; j >= 0; j-- {
 			switch o := b.ops[j]; {
 			case o == nil:
-			case o.gone || o.client.over:
+			case o.abandoned || o.client.closed:
 				res.add(o, 0, false, apierr.NotSent{})
 				a.svc.metrics.dropped.Inc()
 			default:

@@ -20,21 +20,21 @@ import (
 // part is a part of a batch. Its Records are nil: they are in the batch's buffer.
 type part struct {
 	record.Part
-	at, size int  // start and length of its records in that buffer; the start is set when the batch is built
-	shared   bool // it takes the plain records of any client
+	start, size int  // start and length of its records in that buffer; the start is set when the batch is built
+	shared      bool // it takes the plain records of any client
 }
 
-// place locates the records of an op within a batch with parts.
-type place struct {
-	part int    // index of the op's first part
-	nth  uint32 // number of records before the op in that part
-	at   int    // size of those records, in bytes
+// partLocation locates the records of an op within a batch with parts.
+type partLocation struct {
+	part          int    // index of the op's first part
+	recordsBefore uint32 // number of records before the op in that part
+	bytesBefore   int    // size of those records, in bytes
 }
 
 // canShare returns whether o may be in one part with other ops. The node judges a part as a whole,
 // so o must have no reason of its own to be refused. mu is held.
 func (a *appender) canShare(o *op) bool {
-	return !o.keyed && !o.hasCondition() && o.group == nil && a.greeted && !a.isTooLarge(len(o.rec))
+	return !o.keyed && !o.hasCondition() && o.group == nil && a.hasHeader && !a.isTooLarge(len(o.rec))
 }
 
 // assign gives o its place in b. It returns false if b would have too many parts.
@@ -45,7 +45,7 @@ func (b *batch) assign(o *op, shared bool) bool {
 	}
 	if i >= 0 {
 		p := &b.parts[i]
-		o.place = place{i, p.Count, p.size}
+		o.location = partLocation{i, p.Count, p.size}
 		p.Count++
 		p.size += o.bytes()
 		return true
@@ -53,7 +53,7 @@ func (b *batch) assign(o *op, shared bool) bool {
 	if len(b.parts)+max(len(o.group), 1) > record.MaxParts {
 		return false
 	}
-	o.place = place{part: len(b.parts)}
+	o.location = partLocation{part: len(b.parts)}
 	if o.group == nil {
 		p := record.Part{Topic: o.topic, Count: 1, Expected: o.expected, Conditional: o.conditional, Done: o.input}
 		b.parts = append(b.parts, part{Part: p, size: o.bytes(), shared: shared})
@@ -63,7 +63,7 @@ func (b *batch) assign(o *op, shared bool) bool {
 		p.Records = nil
 		b.parts = append(b.parts, part{Part: p, size: size})
 	}
-	b.parts[o.place.part].Key = o.key
+	b.parts[o.location.part].Key = o.key
 	return true
 }
 
@@ -94,16 +94,16 @@ func (b *batch) buildParts() {
 	for i := range b.parts {
 		p := &b.parts[i]
 		out = record.AppendPartHead(out, &p.Part, p.size)
-		p.at = len(out)
-		out = out[:p.at+p.size] // the ops fill this room
+		p.start = len(out)
+		out = out[:p.start+p.size] // the ops fill this room
 	}
 	for _, o := range b.ops {
-		parts := b.parts[o.place.part:]
+		parts := b.parts[o.location.part:]
 		if o.group == nil {
-			record.AppendToBatch(out[:parts[0].at+o.place.at], o.rec)
+			record.AppendToBatch(out[:parts[0].start+o.location.bytesBefore], o.rec)
 		}
 		for i := range o.group {
-			copy(out[parts[i].at:], o.group[i].Records)
+			copy(out[parts[i].start:], o.group[i].Records)
 		}
 		o.release()
 	}
@@ -111,16 +111,16 @@ func (b *batch) buildParts() {
 	b.records = mem.NewBuffer(buf, &buffers.Pool)
 }
 
-// giveBack gives o, an op of a batch with parts, its records back. They refer to the batch's bytes.
-func (b *batch) giveBack(o *op) {
+// restoreOp gives o, an op of a batch with parts, its records back. They refer to the batch's bytes.
+func (b *batch) restoreOp(o *op) {
 	b.records.Ref()
 	o.buf = b.records
-	data, parts := b.records.ReadOnlyData(), b.parts[o.place.part:]
+	data, parts := b.records.ReadOnlyData(), b.parts[o.location.part:]
 	if o.group == nil {
-		o.rec, _ = mustCut(data[parts[0].at+o.place.at:])
+		o.rec, _ = mustCut(data[parts[0].start+o.location.bytesBefore:])
 	}
 	for i := range o.group {
-		o.group[i].Records = data[parts[i].at:][:parts[i].size]
+		o.group[i].Records = data[parts[i].start:][:parts[i].size]
 	}
 }
 
@@ -142,40 +142,40 @@ func refusalsOf(r *nodev1.AppendResponse) (errs []error, _ error) {
 	return errs, nil
 }
 
-// judgeParts gives the ops of b the outcomes of their parts. errs is the result of refusalsOf(r). mu is held.
-func (a *appender) judgeParts(b *batch, r *nodev1.AppendResponse, errs []error, res *results) {
-	var again []*op
+// settleParts gives the ops of b the outcomes of their parts. errs is the result of refusalsOf(r). mu is held.
+func (a *appender) settleParts(b *batch, r *nodev1.AppendResponse, errs []error, res *results) {
+	var retry []*op
 	for _, o := range b.ops {
 		if o == nil {
 			continue
 		}
-		i := o.place.part
+		i := o.location.part
 		o.position = record.Position(r.GetPosition())
 		if errs == nil || errs[i] == nil {
 			for _, p := range r.GetParts()[i:][:len(o.group)] {
 				o.offsets = append(o.offsets, record.Offset(p.GetOffset()))
 			}
-			res.add(o, record.Offset(r.GetParts()[i].GetOffset())+record.Offset(o.place.nth), r.GetDuplicate(), nil)
+			res.add(o, record.Offset(r.GetParts()[i].GetOffset())+record.Offset(o.location.recordsBefore), r.GetDuplicate(), nil)
 			continue
 		}
 		err := errs[i]
 		if b.parts[i].shared && b.parts[i].Count > 1 && errors.As(err, new(apierr.Invalid)) {
-			// Several ops share this part, which was built under an earlier leader's higher size limit. Another op's record
-			// may have caused the refusal.
-			b.giveBack(o)
+			// Several ops share this part, which was built under an earlier leader's higher size limit. Another op's
+			// record may have caused the refusal.
+			b.restoreOp(o)
 			switch {
 			case a.isTooLarge(len(o.rec)):
 				err = tooLarge(len(o.rec), a.maxRecord)
-			case o.lane != nil || o.gone: // later records of a stream may be appended already
+			case o.lane != nil || o.abandoned: // later records of a stream may be appended already
 				err = apierr.NotSent{}
 			default:
-				again = append(again, o)
+				retry = append(retry, o)
 				continue
 			}
 		}
 		res.refuse(o, err)
 	}
-	for _, o := range slices.Backward(again) {
+	for _, o := range slices.Backward(retry) {
 		o.state, o.alone, o.position = opWaiting, true, 0
 		a.queue.pushFront(o)
 	}

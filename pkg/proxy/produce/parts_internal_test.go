@@ -10,16 +10,16 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-func undrivenInParts(t *testing.T) *appender {
-	a := undriven(t, Config{})
-	a.kind, a.greeted = inParts, true
+func newManualPartsAppender(t *testing.T) *appender {
+	a := newManualAppender(t, Config{})
+	a.kind, a.hasHeader = inParts, true
 	return a
 }
 
 func TestAMalformedAnswerAcknowledgesNoPart(t *testing.T) {
-	a := undrivenInParts(t)
-	a.queues(t, nil, nil, 1)
-	a.sends()
+	a := newManualPartsAppender(t)
+	a.enqueueRecords(t, nil, nil, 1)
+	a.sendBatch()
 	for _, parts := range [][]*nodev1.PartResult{nil, {{}, {}}, {{Error: []byte{0xff}}}, {{Error: []byte{0x08, 0}}}} {
 		require.Error(t, a.acknowledge(&nodev1.AppendResponse{Count: 1, Parts: parts}, "a"))
 	}
@@ -28,13 +28,13 @@ func TestAMalformedAnswerAcknowledgesNoPart(t *testing.T) {
 
 // A client's tiny records for many topics take few bytes, but must not use up all parts of a batch. (../DESIGN.md X17)
 func TestPartsAreSharedEvenly(t *testing.T) {
-	a := undrivenInParts(t)
+	a := newManualPartsAppender(t)
 	for _, from := range []addr{newAddr(), newAddr()} {
 		for range 100 {
 			require.NoError(t, a.enqueue(&op{topic: strconv.Itoa(a.queue.n), size: opCost}, from))
 		}
 	}
-	got := a.sends()
+	got := a.sendBatch()
 	require.Len(t, got, 2)
 	for _, n := range got {
 		require.Equal(t, record.MaxParts/2, n)
@@ -43,11 +43,11 @@ func TestPartsAreSharedEvenly(t *testing.T) {
 
 func TestAGateRemembersABoundedNumberOfTopics(t *testing.T) {
 	var g gate
-	for i := range maxProven {
+	for i := range maxSeenTopics {
 		require.True(t, g.pass(&op{topic: strconv.Itoa(i)}))
 	}
-	require.True(t, g.pass(&op{topic: "0"}), "it waits for the first record of the last topic")
+	require.True(t, g.pass(&op{topic: "0"}), "the record waits for the first record of the previous topic")
 	require.False(t, g.pass(&op{topic: "1"}))
 	require.True(t, g.pass(&op{topic: "more"}))
-	require.Len(t, g.proven, 1)
+	require.Len(t, g.seenTopics, 1)
 }

@@ -2,17 +2,17 @@ package produce
 
 // fairQueue holds the waiting ops of an appender. Each client's ops stay in order, and the client that has been served
 // least goes next. That is start-time fair queueing (Goyal, Vin and Cheng, SIGCOMM 1996) with equal weights. A client's
-// start tag (client.start) grows by the bytes that it is served. A client that had no waiting op starts no earlier than
-// the current virtual time. So it goes before clients that have been served since, but earns no credit for the time in
-// which it sent nothing.
+// start tag (client.startTag) grows by the bytes that it is served. A client that had no waiting op starts no earlier
+// than the current virtual time. So it goes before clients that have been served since, but earns no credit for the
+// time in which it sent nothing.
 //
 // The appender's mu guards all of it.
 type fairQueue struct {
-	n      int       // ops
-	bytes  int       // size of their records in a batch
-	line   []*client // a min-heap of the clients with a waiting op, ordered by start tag
-	now    uint64    // virtual time: the start tag of the client served last
-	latest uint64    // the greatest start tag so far; an upper bound for q.now and for all tags in q.line
+	n           int       // ops
+	bytes       int       // size of their records in a batch
+	heap        []*client // a min-heap of the clients with a waiting op, ordered by start tag
+	virtualTime uint64    // virtual time: the start tag of the client served last
+	maxTag      uint64    // the greatest start tag so far; an upper bound for q.virtualTime and for all tags in q.heap
 }
 
 // chargeStep is the smallest number of bytes by which a start tag advances, so that not every small record reorders the
@@ -21,10 +21,10 @@ const chargeStep = 1 << 10
 
 // first returns the client whose turn it is, or nil if no op waits.
 func (q *fairQueue) first() *client {
-	if len(q.line) == 0 {
+	if len(q.heap) == 0 {
 		return nil
 	}
-	return q.line[0]
+	return q.heap[0]
 }
 
 // serve removes and returns the oldest op of c, and charges c the given cost in bytes. c is either the next client in
@@ -32,24 +32,24 @@ func (q *fairQueue) first() *client {
 func (q *fairQueue) serve(c *client, cost int) *op {
 	o := c.waiting.head
 	o.cost = cost
-	if c == q.line[0] {
-		q.now = c.start
+	if c == q.heap[0] {
+		q.virtualTime = c.startTag
 	}
-	if c.owed += cost; c.owed >= chargeStep {
-		c.start += uint64(c.owed)
-		c.owed = 0
-		q.latest = max(q.latest, c.start)
+	if c.uncharged += cost; c.uncharged >= chargeStep {
+		c.startTag += uint64(c.uncharged)
+		c.uncharged = 0
+		q.maxTag = max(q.maxTag, c.startTag)
 	}
 	q.remove(o)
 	if c.waiting.n > 0 {
-		q.down(c.slot)
+		q.down(c.heapIndex)
 	}
 	return o
 }
 
 func (q *fairQueue) pushBack(o *op) {
 	o.client.waiting.pushBack(o)
-	q.added(o)
+	q.noteAdded(o)
 }
 
 // pushFront undoes serve: it puts o back at the head of its client's queue, and refunds what the client was charged.
@@ -57,29 +57,29 @@ func (q *fairQueue) pushBack(o *op) {
 // client would otherwise lose its turn.
 func (q *fairQueue) pushFront(o *op) {
 	c := o.client
-	if c.owed -= o.cost; c.owed < 0 {
-		c.start -= min(c.start, uint64(-c.owed))
-		c.owed = 0
+	if c.uncharged -= o.cost; c.uncharged < 0 {
+		c.startTag -= min(c.startTag, uint64(-c.uncharged))
+		c.uncharged = 0
 	}
 	o.cost = 0
-	q.now = min(q.now, c.start)
+	q.virtualTime = min(q.virtualTime, c.startTag)
 	c.waiting.pushFront(o)
-	q.added(o)
-	q.up(c.slot)
+	q.noteAdded(o)
+	q.up(c.heapIndex)
 }
 
-func (q *fairQueue) added(o *op) {
+func (q *fairQueue) noteAdded(o *op) {
 	c := o.client
 	q.n++
 	q.bytes += o.bytes()
 	if c.waiting.n > 1 {
 		return
 	}
-	// A client from another appender may have any start tag, so clamp it between q.now and q.latest.
-	c.start = min(max(c.start, q.now), q.latest)
-	c.slot = len(q.line)
-	q.line = append(q.line, c)
-	q.up(c.slot)
+	// A client from another appender may have any start tag, so clamp it between q.virtualTime and q.maxTag.
+	c.startTag = min(max(c.startTag, q.virtualTime), q.maxTag)
+	c.heapIndex = len(q.heap)
+	q.heap = append(q.heap, c)
+	q.up(c.heapIndex)
 }
 
 // remove removes o from wherever it waits.
@@ -91,14 +91,14 @@ func (q *fairQueue) remove(o *op) {
 	if c.waiting.n > 0 {
 		return
 	}
-	last := len(q.line) - 1
-	i := c.slot
+	last := len(q.heap) - 1
+	i := c.heapIndex
 	q.swap(i, last)
-	q.line[last] = nil
-	q.line = q.line[:last]
+	q.heap[last] = nil
+	q.heap = q.heap[:last]
 	switch {
 	case last == 0:
-		q.now = q.latest // no client waits, so none is owed anything
+		q.virtualTime = q.maxTag // no client waits, so none is owed anything
 	case i < last:
 		q.down(i)
 		q.up(i)
@@ -106,14 +106,14 @@ func (q *fairQueue) remove(o *op) {
 }
 
 func (q *fairQueue) swap(i, j int) {
-	q.line[i], q.line[j] = q.line[j], q.line[i]
-	q.line[i].slot, q.line[j].slot = i, j
+	q.heap[i], q.heap[j] = q.heap[j], q.heap[i]
+	q.heap[i].heapIndex, q.heap[j].heapIndex = i, j
 }
 
 func (q *fairQueue) up(i int) {
 	for i > 0 {
 		parent := (i - 1) / 2
-		if q.line[parent].start <= q.line[i].start {
+		if q.heap[parent].startTag <= q.heap[i].startTag {
 			return
 		}
 		q.swap(i, parent)
@@ -124,8 +124,8 @@ func (q *fairQueue) up(i int) {
 func (q *fairQueue) down(i int) {
 	for {
 		least := i
-		for child := 2*i + 1; child <= 2*i+2 && child < len(q.line); child++ {
-			if q.line[child].start < q.line[least].start {
+		for child := 2*i + 1; child <= 2*i+2 && child < len(q.heap); child++ {
+			if q.heap[child].startTag < q.heap[least].startTag {
 				least = child
 			}
 		}

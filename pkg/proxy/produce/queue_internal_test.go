@@ -12,20 +12,20 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// check requires that q.line is a heap of exactly the clients that have waiting ops.
+// check requires that q.heap is a heap of exactly the clients that have waiting ops.
 func (q *fairQueue) check(t *testing.T, clients []*client) {
 	t.Helper()
 	n := 0
-	for i, c := range q.line {
-		require.Equal(t, i, c.slot)
+	for i, c := range q.heap {
+		require.Equal(t, i, c.heapIndex)
 		require.Positive(t, c.waiting.n)
-		require.GreaterOrEqual(t, c.start, q.line[max(0, i-1)/2].start)
-		require.LessOrEqual(t, c.start, q.latest)
+		require.GreaterOrEqual(t, c.startTag, q.heap[max(0, i-1)/2].startTag)
+		require.LessOrEqual(t, c.startTag, q.maxTag)
 		n += c.waiting.n
 	}
 	require.Equal(t, n, q.n)
 	for _, c := range clients {
-		require.Equal(t, c.waiting.n > 0, slices.Contains(q.line, c))
+		require.Equal(t, c.waiting.n > 0, slices.Contains(q.heap, c))
 	}
 }
 
@@ -33,29 +33,29 @@ const maxOpBytes = 3000
 
 // A client is not charged for an op that was served and put back. The client whose turn it was
 // has its turn again.
-func TestARecallCostsNothing(t *testing.T) {
+func TestRecalledOpsAreRefunded(t *testing.T) {
 	const size, batch = 2000, 5
 	var q fairQueue
-	had, owed := &client{}, &client{}
+	ahead, behind := &client{}, &client{}
 	serve := func(c *client) *op { return q.serve(c, c.waiting.head.size) }
-	for _, c := range []*client{had, owed} {
+	for _, c := range []*client{ahead, behind} {
 		for range 4 * batch {
 			q.pushBack(&op{client: c, size: size})
 		}
 	}
 	for range batch {
-		serve(had)
+		serve(ahead)
 	}
 	for range 3 {
 		var b []*op
 		for range batch {
-			require.Same(t, owed, q.first(), "the other has had %d more", batch-len(b))
-			b = append(b, serve(owed))
+			require.Same(t, behind, q.first(), "the other client is %d ops ahead", batch-len(b))
+			b = append(b, serve(behind))
 		}
 		for _, o := range slices.Backward(b) {
 			q.pushFront(o)
 		}
-		q.check(t, []*client{had, owed})
+		q.check(t, []*client{ahead, behind})
 	}
 }
 
@@ -141,7 +141,7 @@ func TestFairQueue(t *testing.T) {
 
 // A client that was idle is served before a client that was served meanwhile. Being idle for longer earns it no more
 // credit.
-func TestFairQueueDoesNotSaveUp(t *testing.T) {
+func TestFairQueueGivesNoCreditForIdleTime(t *testing.T) {
 	var q fairQueue
 	flooder, light := &client{}, &client{}
 	push := func(c *client, n int) {

@@ -73,10 +73,10 @@ func (p produceResponse) Encode() mem.BufferSlice {
 	return mem.BufferSlice{mem.SliceBuffer(record.AppendProduceResponse(b, record.Offset(p)))}
 }
 
-// producedBatch is an encoded ProduceBatchResponse.
-type producedBatch []record.Offset
+// produceBatchResponse is an encoded ProduceBatchResponse.
+type produceBatchResponse []record.Offset
 
 // Encode implements relay.Encoder.
-func (p producedBatch) Encode() mem.BufferSlice {
+func (p produceBatchResponse) Encode() mem.BufferSlice {
 	return mem.BufferSlice{mem.SliceBuffer(record.AppendProduceBatchResponse(nil, p))}
 }

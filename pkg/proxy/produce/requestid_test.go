@@ -64,8 +64,8 @@ func TestAReusedRequestIDAndANewLeader(t *testing.T) {
 		err    apierr.RequestIDReused
 		always bool
 	}{
-		"in the log":             {apierr.RequestIDReused{Offset: 7}, true},
-		"under way at the first": {apierr.RequestIDReused{UnderWay: true}, false},
+		"the other record is in the log": {apierr.RequestIDReused{Offset: 7}, true},
+		"the other record is in flight":  {apierr.RequestIDReused{UnderWay: true}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			testutil.Bubble(t, func(t *testing.T) {
@@ -119,18 +119,18 @@ func TestAReusedRequestIDAndANewLeader(t *testing.T) {
 }
 
 func TestRequestIDsOfTheDefaultTopicShareABatchOnceThereAreTopics(t *testing.T) {
-	play(t, nil, func(t *testing.T, s scene) {
-		s.callWithID("early", to("default", "early")).gets(0)
+	withFixture(t, nil, func(t *testing.T, s fixture) {
+		s.callWithID("early", to("default", "early")).requireOffsets(0)
 		require.Zero(t, s.a.Enables, "a request id does not switch the cluster's format")
 
-		batches := s.gather()
-		calls := []*pending{s.callWithID("early", to("default", "early"))}
+		batches := s.holdRecords()
+		calls := []*pendingCall{s.callWithID("early", to("default", "early"))}
 		for i := range 9 {
 			calls = append(calls, s.callWithID(fmt.Sprint(i), to("default", fmt.Sprint(i))))
 		}
 		s.Lead("a")
 		for i, c := range calls {
-			c.gets(uint64(i))
+			c.requireOffsets(uint64(i))
 		}
 		require.Equal(t, []int{10}, batches())
 	})

@@ -11,18 +11,18 @@ import (
 // results gathers ops that get their outcome while an appender's mu is held, to tell their
 // clients after it is released.
 type results struct {
-	unary   []*op
-	spent   []*op // ops that no handler waits for
-	all     load
-	streams load   // the share of the total load that came from streams
-	by      string // the node that decided the outcomes
+	unary     []*op
+	unawaited []*op // ops that no handler waits for
+	all       load
+	streams   load   // the share of the total load that came from streams
+	servedBy  string // the node that decided the outcomes
 }
 
 func (res *results) grow(n int) { res.unary = make([]*op, 0, n) }
 
 // add gives o its outcome. The appender's mu is held, and o is in no queue or batch any more.
 func (res *results) add(o *op, offset record.Offset, duplicate bool, err error) {
-	o.state, o.offset, o.duplicate, o.err, o.by = opDone, offset, duplicate, err, res.by
+	o.state, o.offset, o.duplicate, o.err, o.servedBy = opDone, offset, duplicate, err, res.servedBy
 	all, streams := o.load()
 	res.all.add(all)
 	res.streams.add(streams)
@@ -30,9 +30,9 @@ func (res *results) add(o *op, offset record.Offset, duplicate bool, err error) 
 	switch {
 	case o.lane != nil:
 		o.finishInLane()
-		res.spent = append(res.spent, o)
-	case o.gone:
-		res.spent = append(res.spent, o)
+		res.unawaited = append(res.unawaited, o)
+	case o.abandoned:
+		res.unawaited = append(res.unawaited, o)
 	default:
 		res.unary = append(res.unary, o)
 	}
@@ -62,7 +62,7 @@ func isUnknown(err error) bool { return errors.As(err, new(apierr.OutcomeUnknown
 func (o *op) finishInLane() {
 	c, err := o.client, o.err
 	if err != nil {
-		c.over = true
+		c.closed = true
 	}
 	if r := c.refusal; r != nil {
 		r.overtaken = r.overtaken || err == nil || isUnknown(err)
@@ -73,7 +73,7 @@ func (o *op) finishInLane() {
 			err = fmt.Errorf("%w: this record was refused (%s), but later ones may be appended", apierr.OutcomeUnknown{}, r.err.Error())
 		}
 	}
-	o.lane.finish(outcome{o.offset, o.position, o.size, o.duplicate}, o.by, err)
+	o.lane.finish(outcome{o.offset, o.position, o.size, o.duplicate}, o.servedBy, err)
 }
 
 // keep makes the bytes of o continue to count against the bounds, although o has been passed to res.add. They are still
@@ -99,7 +99,7 @@ func (res *results) end(b *batch) {
 // deliver wakes the clients, and releases what the ops held. No mu is held.
 func (res *results) deliver(svc *Service) {
 	svc.limit.release(res.all, res.streams)
-	for _, o := range res.spent {
+	for _, o := range res.unawaited {
 		svc.ops.put(o)
 	}
 	for _, o := range res.unary {

@@ -23,7 +23,7 @@ import (
 )
 
 // If no batch is in flight, a record is sent at once: no virtual time passes. (../DESIGN.md X16)
-func TestNothingWaitsForCompany(t *testing.T) {
+func TestALoneRecordIsSentAtOnce(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")
 		c.Lead("a")
@@ -43,36 +43,36 @@ func TestNothingWaitsForCompany(t *testing.T) {
 func TestHoldTimes(t *testing.T) {
 	const step = 5 * time.Millisecond // the interval between two checks for expired records
 	for name, tc := range map[string]struct {
-		before func(*forwardtest.Cluster) // prepares the cluster before the produce
-		client time.Duration              // the client's timeout; 0: none
-		wait   time.Duration
-		reason apierr.Reason
-		code   codes.Code
+		before  func(*forwardtest.Cluster) // prepares the cluster before the produce
+		timeout time.Duration              // the client's timeout; 0: none
+		wait    time.Duration
+		reason  apierr.Reason
+		code    codes.Code
 	}{
 		"no leader": {
 			wait: 10 * time.Second, reason: apierr.ReasonNotSent, code: codes.Unavailable},
-		"no leader, and a client in a hurry": {
-			client: time.Second, wait: 900 * time.Millisecond, reason: apierr.ReasonNotSent, code: codes.Unavailable},
-		"no leader, and a client with more time than a produce is held": {
-			client: time.Minute, wait: 10 * time.Second, reason: apierr.ReasonNotSent, code: codes.Unavailable},
-		"the leader took it and is gone": {
+		"no leader, short deadline": {
+			timeout: time.Second, wait: 900 * time.Millisecond, reason: apierr.ReasonNotSent, code: codes.Unavailable},
+		"no leader, deadline beyond the hold timeout": {
+			timeout: time.Minute, wait: 10 * time.Second, reason: apierr.ReasonNotSent, code: codes.Unavailable},
+		"sent, then the leader is lost": {
 			before: func(c *forwardtest.Cluster) {
 				c.Lead("a")
 				c.Nodes["a"].OnAppend = func(*nodev1.AppendRequest) error { c.Lead(""); return forwardtest.ErrCut }
 			},
 			wait: 10 * time.Second, reason: apierr.ReasonOutcomeUnknown, code: codes.Aborted},
-		"the leader took it and is gone, and a client in a hurry": {
+		"sent, then the leader is lost, short deadline": {
 			before: func(c *forwardtest.Cluster) {
 				c.Lead("a")
 				c.Nodes["a"].OnAppend = func(*nodev1.AppendRequest) error { c.Lead(""); return forwardtest.ErrCut }
 			},
-			client: 4 * time.Second, wait: 3750 * time.Millisecond, reason: apierr.ReasonOutcomeUnknown, code: codes.Aborted},
-		"the leader took it and is silent": { // the wait counts from when the record was sent
+			timeout: 4 * time.Second, wait: 3750 * time.Millisecond, reason: apierr.ReasonOutcomeUnknown, code: codes.Aborted},
+		"sent to a silent leader": { // the wait counts from when the record was sent
 			before: func(c *forwardtest.Cluster) { c.Lead("a"); c.Nodes["a"].Freeze() },
 			wait:   10 * time.Second, reason: apierr.ReasonOutcomeUnknown, code: codes.Aborted},
-		"the leader took it and is silent, and a client in a hurry": { // the client's deadline comes first
-			before: func(c *forwardtest.Cluster) { c.Lead("a"); c.Nodes["a"].Freeze() },
-			client: time.Second, wait: 900 * time.Millisecond, reason: apierr.ReasonOutcomeUnknown, code: codes.Aborted},
+		"sent to a silent leader, short deadline": { // the client's deadline comes first
+			before:  func(c *forwardtest.Cluster) { c.Lead("a"); c.Nodes["a"].Freeze() },
+			timeout: time.Second, wait: 900 * time.Millisecond, reason: apierr.ReasonOutcomeUnknown, code: codes.Aborted},
 	} {
 		t.Run(name, func(t *testing.T) {
 			testutil.Bubble(t, func(t *testing.T) {
@@ -82,8 +82,8 @@ func TestHoldTimes(t *testing.T) {
 				}
 				p := forwardtest.NewProxy(t, c, nil)
 				ctx := context.Background()
-				if tc.client > 0 {
-					ctx = forwardtest.Context(t, tc.client)
+				if tc.timeout > 0 {
+					ctx = forwardtest.Context(t, tc.timeout)
 				}
 				begun := time.Now()
 				_, err := p.Produce(ctx, forwardtest.Request("x"))
@@ -132,13 +132,13 @@ func TestAppendStreamsAreBudgeted(t *testing.T) {
 		streams := func() int { a.Mu.Lock(); defer a.Mu.Unlock(); return a.Streams }
 		time.Sleep(900 * time.Millisecond)
 		synctest.Wait()
-		require.LessOrEqual(t, streams(), principals+100+10, "each once, and the tokens")
+		require.LessOrEqual(t, streams(), principals+100+10, "one stream per principal, plus the retry budget")
 		time.Sleep(60 * time.Second)
 		synctest.Wait()
 		before := streams()
 		time.Sleep(10 * time.Second)
 		synctest.Wait()
-		require.LessOrEqual(t, streams()-before, 10*(principals+10)*11/10, "one a second each, and the tokens")
+		require.LessOrEqual(t, streams()-before, 10*(principals+10)*11/10, "one stream per principal and second, plus the retry budget")
 		refuse.Store(false)
 		wg.Wait()
 		require.Len(t, c.Values(), principals)
@@ -147,7 +147,7 @@ func TestAppendStreamsAreBudgeted(t *testing.T) {
 
 // When a stream's client leaves, its waiting records are released at once. The records that were sent are sent again,
 // with the same bytes, until their outcome is known. Later records get other sequence numbers. (../DESIGN.md X11, X20)
-func TestAStreamThatLeaves(t *testing.T) {
+func TestACancelledStreamReleasesItsWaitingRecords(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a", "b")
 		c.Lead("a")
@@ -165,7 +165,7 @@ func TestAStreamThatLeaves(t *testing.T) {
 		synctest.Wait()
 		sent := int(p.Metric("produce_records_held"))
 		require.Positive(t, sent)
-		require.Less(t, sent, 60, "five batches of at most ten")
+		require.Less(t, sent, 60, "five batches of at most ten records")
 
 		got := make(chan error, 1)
 		go func() { _, err := p.Produce(context.Background(), forwardtest.Request("o-0")); got <- err }()

@@ -12,24 +12,24 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/route"
 )
 
-// sendPerKiB is the time per KiB that a batch gets to reach the leader, in addition to AckTimeout. Without it, a large
-// batch on a slow link would be resent again and again. The extra time never raises the total above half of the hold
-// timeout, which leaves the other half for a second try.
-const sendPerKiB = time.Second / 64
+// sendTimePerKiB is the time per KiB that a batch gets to reach the leader, in addition to AckTimeout. Without it, a
+// large batch on a slow link would be resent again and again. The extra time never raises the total above half of the
+// hold timeout, which leaves the other half for a second try.
+const sendTimePerKiB = time.Second / 64
 
-// hint is the leader that a node named in a refusal. It applies until a table has that leader or a later term.
-type hint struct {
+// leaderHint is the leader that a node named in a refusal. It applies until a table has that leader or a later term.
+type leaderHint struct {
 	id   string
 	term uint64
 }
 
 // leader returns the node to append to, according to the hint and table t, or nil.
-func (h *hint) leader(t *route.Table) route.Upstream {
+func (h *leaderHint) leader(t *route.Table) route.Upstream {
 	if h.id == "" {
 		return t.Leader
 	}
 	if t.Term > h.term || t.Term == h.term && t.Leader != nil && t.Leader.ID() == h.id {
-		*h = hint{}
+		*h = leaderHint{}
 		return t.Leader
 	}
 	if up := t.Nodes[h.id]; up != nil {
@@ -44,11 +44,11 @@ func (a *appender) run() {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	var (
-		h        hint
-		failures int          // streams in a row without an acknowledgement
-		tried    *route.Table // the routing table used for the last of those streams
-		hop      bool         // the next try follows a fresh hint
-		after    time.Duration
+		h          leaderHint
+		failures   int          // streams in a row without an acknowledgement
+		tried      *route.Table // the routing table used for the last of those streams
+		redirected bool         // the next try follows a fresh hint
+		retryAfter time.Duration
 	)
 	for {
 		if !a.awaitWork(timer) {
@@ -61,8 +61,8 @@ func (a *appender) run() {
 			a.hold(timer, t, -1)
 			continue
 		}
-		if failures > 0 && t == tried && !hop {
-			pause := max(after, relay.Backoff(failures))
+		if failures > 0 && t == tried && !redirected {
+			pause := max(retryAfter, relay.Backoff(failures))
 			if !a.svc.retries.Spend() {
 				pause = max(pause, relay.MaxBackoff)
 			}
@@ -81,23 +81,23 @@ func (a *appender) run() {
 		a.mu.Lock()
 		progress := a.acks > 0
 		a.mu.Unlock()
-		a.doubtTopics(err)
+		a.recheckTopicsAfter(err)
 		v := a.settle(err, up.ID())
 		if progress {
 			failures = 0
 		}
 		failures++
-		tried, hop, after = t, false, 0
+		tried, redirected, retryAfter = t, false, 0
 		switch {
 		case errors.Is(err, errIdle):
 			failures = 0
 			continue
-		case errors.Is(err, errMoved):
+		case errors.Is(err, errLeaderChanged):
 			tried = nil
 		default:
-			hop, after = a.learn(up, err, &h)
+			redirected, retryAfter = a.updateHint(up, err, &h)
 		}
-		if v == refusedCaller || v == refusedContent {
+		if v == refusedPrincipal || v == refusedContent {
 			// The refusal was the final answer for its records. Sending the next records is not a retry, so it takes
 			// nothing from the retry budget.
 			failures = 0
@@ -107,9 +107,9 @@ func (a *appender) run() {
 	}
 }
 
-// learn updates h from err, which ended a stream, and reports what it has learned to package control. It returns
+// updateHint updates h from err, which ended a stream, and reports what it has learned to package control. It returns
 // whether there is a new leader to try at once, and how long the node has asked the proxy to wait.
-func (a *appender) learn(up route.Upstream, err error, h *hint) (hop bool, after time.Duration) {
+func (a *appender) updateHint(up route.Upstream, err error, h *leaderHint) (redirected bool, retryAfter time.Duration) {
 	info, _ := apierr.From(err)
 	from := up.ID()
 	switch info.Reason {
@@ -118,27 +118,27 @@ func (a *appender) learn(up route.Upstream, err error, h *hint) (hop bool, after
 		_ = errors.As(info.Err(), &nl)
 		a.svc.relay.Hints.NotLeader(from, nl.Leader, nl.Address, nl.Term)
 		if nl.Leader == "" || nl.Leader == from {
-			*h = hint{}
+			*h = leaderHint{}
 			return false, 0
 		}
 		if from == h.id && nl.Term < h.term {
-			*h = hint{} // the hinted node has not reached the term of the hint
+			*h = leaderHint{} // the hinted node has not reached the term of the hint
 		}
-		next := hint{nl.Leader, nl.Term}
-		hop = next != *h && nl.Term >= h.term
-		if hop {
+		next := leaderHint{nl.Leader, nl.Term}
+		redirected = next != *h && nl.Term >= h.term
+		if redirected {
 			*h = next
-			_, hop = a.svc.relay.Tables.Load().Nodes[next.id]
+			_, redirected = a.svc.relay.Tables.Load().Nodes[next.id]
 		}
-		return hop, 0
+		return redirected, 0
 	case apierr.ReasonOverloaded:
 		return false, min(info.RetryAfter(), relay.MaxBackoff)
 	case apierr.ReasonDraining:
-		*h = hint{}
+		*h = leaderHint{}
 		return false, 0
 	}
 	if h.id == from {
-		*h = hint{}
+		*h = leaderHint{}
 	}
 	if info.Reason == "" && info.Code != codes.PermissionDenied && info.Code != codes.Unauthenticated && !errors.Is(err, errClosing) {
 		a.svc.relay.Hints.Failed(from, err)
@@ -148,7 +148,7 @@ func (a *appender) learn(up route.Upstream, err error, h *hint) (hop bool, after
 
 // watch waits for the end of the stream, ends it when it should not go on, and returns the
 // reason.
-func (a *appender) watch(s *appendStream, t *route.Table, h *hint, timer *time.Timer) error {
+func (a *appender) watch(s *appendStream, t *route.Table, h *leaderHint, timer *time.Timer) error {
 	end := func(cause error) error {
 		s.cancel(cause)
 		<-s.done
@@ -171,11 +171,11 @@ func (a *appender) watch(s *appendStream, t *route.Table, h *hint, timer *time.T
 			t = a.svc.relay.Tables.Load()
 			up := h.leader(t)
 			if up != nil && up.ID() != s.up.ID() {
-				return end(errMoved)
+				return end(errLeaderChanged)
 			}
 			a.setPaused(up == nil)
 		case <-timer.C:
-		case <-a.news:
+		case <-a.wakeRun:
 		case <-a.svc.relay.Closed():
 			return end(errClosing)
 		}
@@ -194,28 +194,28 @@ func (a *appender) check(s *appendStream) (pause time.Duration, cause error) {
 	if due != 0 {
 		next = min(next, due)
 	}
-	busy := max(s.began, a.lastAck)
+	lastActive := max(s.began, a.lastAck)
 	switch {
 	case len(a.inflight) > 0, a.queue.n > 0 && !s.opened:
-		late := busy
+		deadline := lastActive
 		if len(a.inflight) > 0 {
-			late = max(late, a.inflight[0].sentAt)
-			ack = max(ack, min(ack+int64(a.inflight[0].bytes>>10)*int64(sendPerKiB), int64(a.svc.relay.HoldTimeout/2)))
+			deadline = max(deadline, a.inflight[0].sentAt)
+			ack = max(ack, min(ack+int64(a.inflight[0].bytes>>10)*int64(sendTimePerKiB), int64(a.svc.relay.HoldTimeout/2)))
 		} else if a.kind == inParts && !a.svc.hasTopics.Load() {
-			ack += int64(enableTime)
+			ack += int64(extraEnableTimeout)
 		}
-		if late += ack; late <= now {
-			if a.stalled == 0 {
-				a.setStalled(late - ack)
+		if deadline += ack; deadline <= now {
+			if a.stalledSince == 0 {
+				a.setStalled(deadline - ack)
 			}
 			return 0, errAckTimeout
 		}
-		next = min(next, late)
+		next = min(next, deadline)
 	case a.queue.n == 0:
-		if busy+idle <= now {
+		if lastActive+idle <= now {
 			return 0, errIdle
 		}
-		next = min(next, busy+idle)
+		next = min(next, lastActive+idle)
 	}
 	a.nextDue = next
 	return time.Duration(next - now), nil
@@ -230,7 +230,7 @@ func (a *appender) setPaused(paused bool) {
 	}
 	a.paused = paused
 	if paused {
-		if a.stalled == 0 {
+		if a.stalledSince == 0 {
 			a.setStalled(a.svc.now())
 		}
 		return
@@ -238,9 +238,9 @@ func (a *appender) setPaused(paused bool) {
 	if len(a.inflight) == 0 {
 		a.setStalled(0)
 	}
-	if a.idle {
-		a.idle = false
-		wait.Wake(a.work)
+	if a.senderIdle {
+		a.senderIdle = false
+		wait.Wake(a.wakeSender)
 	}
 }
 
@@ -248,7 +248,7 @@ func (a *appender) setPaused(paused bool) {
 func (a *appender) stall() {
 	now := a.svc.now()
 	a.mu.Lock()
-	if a.stalled == 0 {
+	if a.stalledSince == 0 {
 		a.setStalled(now)
 	}
 	a.mu.Unlock()
@@ -265,23 +265,23 @@ func (a *appender) awaitWork(timer *time.Timer) bool {
 		}
 		a.mu.Lock()
 		if a.queue.n > 0 || len(a.inflight) > 0 {
-			a.waiting = false
+			a.runIdle = false
 			a.mu.Unlock()
 			return true
 		}
 		if idle {
-			a.running, a.waiting = false, false
+			a.running, a.runIdle = false, false
 			clear(a.clients) // none has a record
-			a.sweepAt = idleClients
-			a.forgetLights()
+			a.sweepAt = minSweepClients
+			a.forgetLightClients()
 			a.mu.Unlock()
 			return false
 		}
-		a.waiting = true
+		a.runIdle = true
 		a.setStalled(0)
 		a.mu.Unlock()
 		select {
-		case <-a.news:
+		case <-a.wakeRun:
 		case <-timer.C:
 			idle = true
 		case <-a.svc.relay.Closed():
@@ -322,7 +322,7 @@ func (a *appender) hold(timer *time.Timer, t *route.Table, pause time.Duration) 
 		case <-t.Superseded():
 			return
 		case <-timer.C:
-		case <-a.news:
+		case <-a.wakeRun:
 		case <-a.svc.relay.Closed():
 			return
 		}

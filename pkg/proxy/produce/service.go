@@ -50,9 +50,9 @@ func orDefault[T int | int64 | time.Duration](v *T, def T) {
 // pushback is how long a client that has reached a bound is asked to wait before it retries.
 const pushback = 250 * time.Millisecond
 
-// lastChance is how long calls still wait for their outcome after Relay.EndStreams. Then each call ends, if necessary
+// finalGrace is how long calls still wait for their outcome after Relay.EndStreams. Then each call ends, if necessary
 // with an unknown outcome.
-const lastChance = time.Second
+const finalGrace = time.Second
 
 // Service answers the produces of clients.
 type Service struct {
@@ -62,7 +62,7 @@ type Service struct {
 	metrics   *metrics
 	start     time.Time
 	limit     *limiter
-	holds     holds
+	holds     holdTracker
 	retries   *relay.Budget // for append streams; reads have a separate budget, so they cannot delay produces
 	ops       opPool
 	hasTopics atomic.Bool // a leader has said that the cluster has enabled topics
@@ -99,7 +99,7 @@ type kind uint8
 
 const (
 	plain   kind = iota // records of the default topic, in batches without parts
-	keyed               // the same with a request id, each in a batch of its own; only until topics are enabled
+	keyed               // like plain, but with a request id, each in a batch of its own; only until topics are enabled
 	inParts             // records of any topic, conditions and ProduceBatches, with or without a request id
 )
 

@@ -29,28 +29,28 @@ import (
 // and a client's records are in its order. PRODUCE_SEED repeats one seed. (../DESIGN.md X10–X14,
 // X21)
 func TestProduceSim(t *testing.T) {
-	sum := fromSeeds(t, simulate)
+	counts := runSeeds(t, simulate)
 	for _, what := range []string{"acknowledged", string(apierr.ReasonNotSent), string(apierr.ReasonOutcomeUnknown), string(apierr.ReasonRequestIDReused), "resent", "duplicates"} {
-		require.Positive(t, sum[what], what)
+		require.Positive(t, counts[what], what)
 	}
 }
 
-// told collects the outcomes that clients got for their records.
-type told struct {
-	mu     sync.Mutex
-	at     map[string]uint64 // the offset of each acknowledged record
-	absent map[string]bool   // the records that were certainly not sent
-	sum    map[string]int    // the number of outcomes of each kind
+// clientOutcomes collects the outcomes that clients got for their records.
+type clientOutcomes struct {
+	mu      sync.Mutex
+	offsets map[string]uint64 // the offset of each acknowledged record
+	absent  map[string]bool   // the records that were certainly not sent
+	counts  map[string]int    // the number of outcomes of each kind
 }
 
-func (o *told) note(v string, offset uint64, err error) {
+func (o *clientOutcomes) note(v string, offset uint64, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	reason := apierr.ReasonOf(err)
 	switch {
 	case err == nil:
-		o.at[v] = offset
-		o.sum["acknowledged"]++
+		o.offsets[v] = offset
+		o.counts["acknowledged"]++
 		return
 	case reason == apierr.ReasonNotSent, reason == apierr.ReasonOverloaded, reason == apierr.ReasonRequestIDReused:
 		o.absent[v] = true
@@ -58,19 +58,19 @@ func (o *told) note(v string, offset uint64, err error) {
 	if reason == "" {
 		reason = "cancelled, or too late"
 	}
-	o.sum[string(reason)]++
+	o.counts[string(reason)]++
 }
 
-func simulate(t *testing.T, seed uint64, sum map[string]int) {
+func simulate(t *testing.T, seed uint64, counts map[string]int) {
 	rng := rand.New(rand.NewPCG(seed, 0))
 	c, p := newSim(t, rng)
-	heard := &told{at: map[string]uint64{}, absent: map[string]bool{}, sum: sum}
+	outcomes := &clientOutcomes{offsets: map[string]uint64{}, absent: map[string]bool{}, counts: counts}
 	ctx, stop := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	for i := range 30 {
 		client := p.NewClient()
 		rng := rand.New(rand.NewPCG(seed, uint64(i)+1))
-		nap := func() { time.Sleep(upTo(rng, 500*time.Millisecond)) }
+		pause := func() { time.Sleep(randomDuration(rng, 500*time.Millisecond)) }
 		value := func(n int) string { return fmt.Sprintf("%d-%d %s", i, n, strings.Repeat("x", rng.IntN(200))) }
 		if i%3 > 0 {
 			wg.Go(func() {
@@ -81,16 +81,16 @@ func simulate(t *testing.T, seed uint64, sum map[string]int) {
 					}
 					switch i % 5 {
 					case 0:
-						call, cancel = context.WithTimeout(call, upTo(rng, 3*time.Second))
+						call, cancel = context.WithTimeout(call, randomDuration(rng, 3*time.Second))
 					case 1:
 						call, cancel = context.WithCancel(call)
-						time.AfterFunc(upTo(rng, 2*time.Second), cancel)
+						time.AfterFunc(randomDuration(rng, 2*time.Second), cancel)
 					}
 					v := value(n)
 					resp, err := client.Produce(call, forwardtest.Request(v))
-					heard.note(v, resp.GetOffset(), err)
+					outcomes.note(v, resp.GetOffset(), err)
 					cancel()
-					nap()
+					pause()
 				}
 			})
 			continue
@@ -112,7 +112,7 @@ func simulate(t *testing.T, seed uint64, sum map[string]int) {
 					sent = append(sent, v)
 					n++
 					if rng.IntN(4) == 0 {
-						nap()
+						pause()
 					}
 				}
 				if rng.IntN(4) == 0 {
@@ -128,11 +128,11 @@ func simulate(t *testing.T, seed uint64, sum map[string]int) {
 						break
 					}
 					if err == nil {
-						heard.note(sent[k], resp.Offset, nil)
+						outcomes.note(sent[k], resp.Offset, nil)
 						continue
 					}
 					for ; k < len(sent); k++ { // NOT_SENT applies to all later records too
-						heard.note(sent[k], 0, err)
+						outcomes.note(sent[k], 0, err)
 						if apierr.ReasonOf(err) != apierr.ReasonNotSent {
 							break
 						}
@@ -140,23 +140,23 @@ func simulate(t *testing.T, seed uint64, sum map[string]int) {
 					break
 				}
 				cancel()
-				nap()
+				pause()
 			}
 		})
 	}
 
-	disturb(c, p, rng)
+	injectFaults(c, p, rng)
 	stop()
 	wg.Wait()
-	finishSim(t, p, sum)
+	finishSim(t, p, counts)
 	last := map[string]int{}
 	seen := map[string]bool{}
 	for offset, v := range c.Values() {
-		require.False(t, seen[v], "%s is there twice", v)
+		require.False(t, seen[v], "%s is in the log twice", v)
 		seen[v] = true
-		require.False(t, heard.absent[v], "%s is at %d, and its client was told that it was not sent", v, offset)
-		if at, ok := heard.at[v]; ok {
-			require.EqualValues(t, at, offset, v)
+		require.False(t, outcomes.absent[v], "%s is at %d, and its client was told that it was not sent", v, offset)
+		if offsets, ok := outcomes.offsets[v]; ok {
+			require.EqualValues(t, offsets, offset, v)
 		}
 		clientID, rest, _ := strings.Cut(v, "-")
 		num, _, _ := strings.Cut(rest, " ")
@@ -165,32 +165,32 @@ func simulate(t *testing.T, seed uint64, sum map[string]int) {
 		require.Greater(t, k+1, last[clientID], "order of client %s", clientID)
 		last[clientID] = k + 1
 	}
-	for v, offset := range heard.at {
+	for v, offset := range outcomes.offsets {
 		require.True(t, seen[v], "%s was acknowledged at %d and is lost", v, offset)
 	}
 }
 
-func upTo(rng *rand.Rand, d time.Duration) time.Duration {
+func randomDuration(rng *rand.Rand, d time.Duration) time.Duration {
 	return time.Duration(rng.Int64N(int64(d)))
 }
 
-// fromSeeds runs simulate from several seeds, and returns what the runs have counted.
-func fromSeeds(t *testing.T, simulate func(t *testing.T, seed uint64, sum map[string]int)) map[string]int {
+// runSeeds runs simulate from several seeds, and returns what the runs have counted.
+func runSeeds(t *testing.T, simulate func(t *testing.T, seed uint64, counts map[string]int)) map[string]int {
 	first, runs := uint64(time.Now().UnixNano()), uint64(5)
 	if s := os.Getenv("PRODUCE_SEED"); s != "" {
 		n, err := strconv.ParseUint(s, 10, 64)
 		require.NoError(t, err)
 		first, runs = n, 1
 	}
-	sum := map[string]int{}
+	counts := map[string]int{}
 	for seed := first; seed < first+runs; seed++ {
-		testutil.Bubble(t, func(t *testing.T) { simulate(t, seed, sum) })
+		testutil.Bubble(t, func(t *testing.T) { simulate(t, seed, counts) })
 		if t.Failed() {
 			t.Fatalf("seed %d", seed)
 		}
 	}
-	t.Log(sum)
-	return sum
+	t.Log(counts)
+	return counts
 }
 
 // newSim returns three nodes and a proxy with random settings.
@@ -208,18 +208,18 @@ func newSim(t *testing.T, rng *rand.Rand) (*forwardtest.Cluster, *forwardtest.Pr
 	return c, p
 }
 
-// disturb makes leaders fail for about a minute, and then heals the cluster.
-func disturb(c *forwardtest.Cluster, p *forwardtest.Proxy, rng *rand.Rand) {
+// injectFaults makes leaders fail for about a minute, and then restores all nodes.
+func injectFaults(c *forwardtest.Cluster, p *forwardtest.Proxy, rng *rand.Rand) {
 	ids := c.Order
 	for range 25 {
-		time.Sleep(upTo(rng, 2*time.Second))
+		time.Sleep(randomDuration(rng, 2*time.Second))
 		n := c.Nodes[ids[rng.IntN(3)]]
 		c.Mu.Lock()
-		if led := c.Nodes[c.Leader]; led != nil && rng.IntN(4) > 0 {
-			n = led
+		if leader := c.Nodes[c.Leader]; leader != nil && rng.IntN(4) > 0 {
+			n = leader
 		}
 		c.Mu.Unlock()
-		once := func(err error) func(*nodev1.AppendRequest) error {
+		failBriefly := func(err error) func(*nodev1.AppendRequest) error {
 			var mu sync.Mutex
 			left := 1 + rng.IntN(3)
 			return func(*nodev1.AppendRequest) error {
@@ -232,28 +232,28 @@ func disturb(c *forwardtest.Cluster, p *forwardtest.Proxy, rng *rand.Rand) {
 			}
 		}
 		errs := []error{forwardtest.ErrCut, apierr.OutcomeUnknown{}}
-		refusals := []error{apierr.Draining{}, apierr.Overloaded{RetryAfter: upTo(rng, 2*time.Second)}, apierr.NotLeader{Term: 1}, apierr.NotLeader{Leader: "b", Term: 99}}
+		refusals := []error{apierr.Draining{}, apierr.Overloaded{RetryAfter: randomDuration(rng, 2*time.Second)}, apierr.NotLeader{Term: 1}, apierr.NotLeader{Leader: "b", Term: 99}}
 		switch rng.IntN(9) {
 		case 0:
 			n.Kill()
 		case 1:
 			n.Freeze()
 		case 2:
-			n.Set(func() { n.OnAcked = once(errs[rng.IntN(2)]) })
+			n.Set(func() { n.OnAcked = failBriefly(errs[rng.IntN(2)]) })
 		case 3:
-			n.Set(func() { n.OnAppend = once(errs[rng.IntN(2)]) })
+			n.Set(func() { n.OnAppend = failBriefly(errs[rng.IntN(2)]) })
 		case 4:
-			n.Set(func() { n.OnAppend = once(refusals[rng.IntN(4)]) })
+			n.Set(func() { n.OnAppend = failBriefly(refusals[rng.IntN(4)]) })
 		case 5:
 			c.Elect("") // the proxy is not told
 		case 6:
 			c.Lead("")
 		case 7:
-			forgetUnless(c, p.Forwarder.Produces.IsFirstInDoubt)
+			forgetProducersUnless(c, p.Forwarder.Produces.IsFirstInDoubt)
 		case 8:
 			c.Elect(ids[rng.IntN(3)])
 		}
-		time.Sleep(upTo(rng, 3*time.Second))
+		time.Sleep(randomDuration(rng, 3*time.Second))
 		if rng.IntN(3) > 0 {
 			c.Lead(ids[rng.IntN(3)])
 		}
@@ -272,12 +272,12 @@ func disturb(c *forwardtest.Cluster, p *forwardtest.Proxy, rng *rand.Rand) {
 }
 
 // finishSim checks that the proxy holds nothing after its clients have stopped.
-func finishSim(t *testing.T, p *forwardtest.Proxy, sum map[string]int) {
+func finishSim(t *testing.T, p *forwardtest.Proxy, counts map[string]int) {
 	time.Sleep(20 * time.Second) // the batches of clients that have gone get their outcome
 	synctest.Wait()
 
 	require.Zero(t, p.Metric("produce_records_held"))
 	require.Zero(t, p.Metric("produce_bytes_held"))
-	sum["resent"] += int(p.Metric("batches_resent_total"))
-	sum["duplicates"] += int(p.Metric("batches_duplicate_total"))
+	counts["resent"] += int(p.Metric("batches_resent_total"))
+	counts["duplicates"] += int(p.Metric("batches_duplicate_total"))
 }

@@ -47,19 +47,19 @@ func (svc *Service) stream(ss grpc.ServerStream, parse parser) error {
 		return err
 	}
 	l := newLane()
-	var at atomic.Pointer[appender] // where l's records are queued
-	if !svc.relay.Go(func() { l.end(svc.receive(ss, parse, principal, l, &at)) }) {
+	var current atomic.Pointer[appender] // where l's records are queued
+	if !svc.relay.Go(func() { l.end(svc.receive(ss, parse, principal, l, &current)) }) {
 		return apierr.Draining{}
 	}
 	defer func() {
 		l.end(nil)
-		if a := at.Load(); a != nil {
+		if a := current.Load(); a != nil {
 			a.abandonLane(l)
 		}
 	}()
-	err = svc.answer(ss, l, s, &at)
-	by, failedAt := l.last()
-	relay.NoteServed(ctx, by)
+	err = svc.answer(ss, l, s, &current)
+	servedBy, failedAt := l.last()
+	relay.NoteServed(ctx, servedBy)
 	s.Advance(failedAt)
 	if md := svc.sessions.Metadata(s.Position()); md != nil {
 		ss.SetTrailer(md)
@@ -70,7 +70,7 @@ func (svc *Service) stream(ss grpc.ServerStream, parse parser) error {
 
 // receive queues the records that the client sends until the stream ends, and returns the
 // reason. It is nil if the client has sent everything.
-func (svc *Service) receive(ss grpc.ServerStream, parse parser, principal string, l *lane, at *atomic.Pointer[appender]) error {
+func (svc *Service) receive(ss grpc.ServerStream, parse parser, principal string, l *lane, current *atomic.Pointer[appender]) error {
 	ctx := ss.Context()
 	due, span := svc.dueOf(ctx), svc.relay.Span(ctx)
 	var g gate
@@ -94,16 +94,16 @@ func (svc *Service) receive(ss grpc.ServerStream, parse parser, principal string
 			return apierr.NotSent{}
 		}
 		o.lane, o.due, o.span = l, due, span
-		most := svc.cfg.StreamRecords
+		maxRecords := svc.cfg.StreamRecords
 		if g.pass(o) {
-			most = 1
+			maxRecords = 1
 		}
-		if !l.admit(ctx, o.size, most, svc.cfg.StreamBytes) {
+		if !l.admit(ctx, o.size, maxRecords, svc.cfg.StreamBytes) {
 			svc.ops.put(o)
 			return apierr.NotSent{}
 		}
 		size := o.size // once o is queued it belongs to the appender
-		if err := svc.queueInLane(ctx, appenderKey{principal, g.kind}, o, at); err != nil {
+		if err := svc.queueInLane(ctx, appenderKey{principal, g.kind}, o, current); err != nil {
 			l.withdraw(size)
 			svc.ops.put(o)
 			return err
@@ -112,9 +112,9 @@ func (svc *Service) receive(ss grpc.ServerStream, parse parser, principal string
 }
 
 // queueInLane is like svc.queue, for an op of a ProduceStream. If there is no room, it waits for up to HoldTimeout. It
-// stores the appender in *at before it queues o there. So if the stream's handler returns concurrently, either the
+// stores the appender in *current before it queues o there. So if the stream's handler returns concurrently, either the
 // handler finds the appender, or queueInLane sees that the lane has ended.
-func (svc *Service) queueInLane(ctx context.Context, k appenderKey, o *op, at *atomic.Pointer[appender]) error {
+func (svc *Service) queueInLane(ctx context.Context, k appenderKey, o *op, current *atomic.Pointer[appender]) error {
 	var released <-chan struct{} // obtained before the last try, so that no release is missed
 	var timeout <-chan time.Time
 	for {
@@ -122,7 +122,7 @@ func (svc *Service) queueInLane(ctx context.Context, k appenderKey, o *op, at *a
 		if err != nil {
 			return err
 		}
-		if at.Store(a); o.lane.hasEnded() {
+		if current.Store(a); o.lane.hasEnded() {
 			return apierr.NotSent{}
 		}
 		err = a.enqueue(o, nil)
@@ -153,13 +153,13 @@ func (svc *Service) queueInLane(ctx context.Context, k appenderKey, o *op, at *a
 }
 
 // answer sends the lane's outcomes to the client until there are no more.
-func (svc *Service) answer(ss grpc.ServerStream, l *lane, s *session.Session, at *atomic.Pointer[appender]) error {
+func (svc *Service) answer(ss grpc.ServerStream, l *lane, s *session.Session, current *atomic.Pointer[appender]) error {
 	ctx := ss.Context()
 	draining, ending := svc.relay.Draining().Done(), svc.relay.Ending().Done()
-	last := time.NewTimer(time.Hour)
-	defer last.Stop()
-	last.Stop()
-	var told []outcome
+	grace := time.NewTimer(time.Hour)
+	defer grace.Stop()
+	grace.Stop()
+	var outcomes []outcome
 	for {
 		select {
 		case <-l.ready:
@@ -168,41 +168,41 @@ func (svc *Service) answer(ss grpc.ServerStream, l *lane, s *session.Session, at
 			l.end(apierr.Draining{})
 		case <-ending:
 			ending = nil
-			last.Reset(lastChance)
-		case <-last.C:
+			grace.Reset(finalGrace)
+		case <-grace.C:
 			var end error = apierr.Draining{}
-			if a := at.Load(); a != nil && a.abandonLane(l) {
+			if a := current.Load(); a != nil && a.abandonLane(l) {
 				end = apierr.OutcomeUnknown{}
 			}
-			told, failure := l.taken(told[:0])
+			outcomes, failure := l.takeOutcomes(outcomes[:0])
 			if isUnknown(failure) { // a record has just expired
 				end = failure
 			}
-			return cmp.Or(tell(ss, s, told), end)
+			return cmp.Or(sendOutcomes(ss, s, outcomes), end)
 		case <-ctx.Done():
 			return status.FromContextError(ctx.Err()).Err()
 		}
 		var err error
-		told, err = l.taken(told[:0])
-		if err := tell(ss, s, told); err != nil {
+		outcomes, err = l.takeOutcomes(outcomes[:0])
+		if err := sendOutcomes(ss, s, outcomes); err != nil {
 			return err
 		}
 		if err != nil {
 			return err
 		}
-		if over, err := l.answered(told); over {
+		if done, err := l.markAnswered(outcomes); done {
 			return err
 		}
 	}
 }
 
-// tell sends outcomes to a stream's client.
-func tell(ss grpc.ServerStream, s *session.Session, told []outcome) error {
+// sendOutcomes sends outcomes to a stream's client.
+func sendOutcomes(ss grpc.ServerStream, s *session.Session, outcomes []outcome) error {
 	var b burst.Builder
-	for i, o := range told {
+	for i, o := range outcomes {
 		s.Appended(o.position, o.duplicate) // before the client can receive the outcome
 		b.Add(record.MaxProduceResponse, func(to []byte) []byte { return record.AppendProduceResponse(to, o.offset) })
-		if i == len(told)-1 || !b.Fits(record.MaxProduceResponse) {
+		if i == len(outcomes)-1 || !b.Fits(record.MaxProduceResponse) {
 			if err := b.Flush(ss.Context(), ss.SendMsg); err != nil {
 				return err
 			}

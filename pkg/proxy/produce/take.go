@@ -2,11 +2,11 @@ package produce
 
 import "github.com/logd-io/logd/pkg/record"
 
-// The constant ahead is how many batches in flight may have any size. Each further batch must be full. If the recent
-// peak number of records reaches the constant crowded, the second batch waits for more records (see isGathering).
+// maxPartialBatches is how many batches in flight may have any size. Each further batch must be full. If the recent
+// peak number of records reaches gatherThreshold, the second batch waits for more records (see isGathering).
 const (
-	ahead   = 2
-	crowded = 8
+	maxPartialBatches = 2
+	gatherThreshold   = 8
 )
 
 // maxBatchRecords bounds the records of a batch, however small they are: a node adds a
@@ -22,19 +22,20 @@ const (
 	admitAll
 )
 
-// admits returns whose records may go into a new batch now. Two batches in flight keep the leader busy: it writes one
-// while the other is in transit. More batches would each be smaller, but cost proxy and leader just as much. So a third
-// batch must be full, or hold a record that needs a batch of its own. While both light and heavy clients send, further
-// batches are reserved for the light clients, so that they do not wait for the records of heavy ones. mu is held.
-func (a *appender) admits() admission {
+// nextAdmission returns whose records may go into a new batch now. Two batches in flight keep the leader busy: it
+// writes one while the other is in transit. More batches would each be smaller, but cost proxy and leader just as much.
+// So a third batch must be full, or hold a record that needs a batch of its own. While both light and heavy clients
+// send, further batches are reserved for the light clients, so that they do not wait for the records of heavy ones. mu
+// is held.
+func (a *appender) nextAdmission() admission {
 	switch n := len(a.inflight); {
 	case a.paused || n >= record.Window || a.queue.n == 0:
 		return admitNone
-	case n < ahead && !a.isGathering():
+	case n < maxPartialBatches && !a.isGathering():
 		return admitAll
 	}
 	now, solo := a.svc.now(), a.isSolo(a.queue.first().waiting.head)
-	if a.isUneven(now) {
+	if a.hasMixedLoad(now) {
 		switch {
 		case a.nextLight(now) != nil:
 			return admitLight
@@ -54,7 +55,7 @@ func (a *appender) isSolo(o *op) bool { return o.alone || o.keyed && a.kind != i
 
 // hasPartsWaiting returns whether the next batch is likely to be full by the number of its parts,
 // as the last one was. mu is held.
-func (a *appender) hasPartsWaiting() bool { return a.cramped && a.queue.n >= record.MaxParts }
+func (a *appender) hasPartsWaiting() bool { return a.hitPartLimit && a.queue.n >= record.MaxParts }
 
 // isGathering returns whether the next batch should wait for more records. Clients that each wait for an answer send
 // their next records at about the same time. A batch for only the first client would cost proxy and leader as much as a
@@ -64,8 +65,8 @@ func (a *appender) isGathering() bool {
 	if len(a.inflight) == 0 {
 		return a.queue.n < a.linger.want
 	}
-	crowd := a.crowd.lately(a.svc.now())
-	return crowd >= crowded && int64(a.queue.n)*2 < crowd
+	recentPeak := a.peakRecords.recent(a.svc.now())
+	return recentPeak >= gatherThreshold && int64(a.queue.n)*2 < recentPeak
 }
 
 // recordsInFlight returns the number of records in batches without an outcome. A ProduceBatch
@@ -77,29 +78,29 @@ func (a *appender) recordsInFlight() (n int) {
 	return n
 }
 
-// take makes the next batch from the waiting records that the admission allows, or returns nil if there are none. With
-// admitAll, up to half of the batch is for light clients. The rest is for all clients in fair order, so that many light
-// clients cannot starve the heavy ones. mu is held.
-func (a *appender) take(admitted admission, res *results) *batch {
+// takeBatch makes the next batch from the waiting records that the admission allows, or returns nil if there are none.
+// With admitAll, up to half of the batch is for light clients. The rest is for all clients in fair order, so that many
+// light clients cannot starve the heavy ones. mu is held.
+func (a *appender) takeBatch(admitted admission, res *results) *batch {
 	now, limit := a.svc.now(), a.svc.cfg.BatchBytes
-	if a.isUneven(now) {
-		limit = min(limit, unevenBytes)
+	if a.hasMixedLoad(now) {
+		limit = min(limit, mixedBatchBytes)
 	}
 	b := &batch{first: a.seq, sentAt: now}
-	a.cramped = false
+	a.hitPartLimit = false
 	room := limit / 2
 	if admitted == admitLight {
 		room = limit
 	}
-	for c := a.nextLight(now); c != nil && a.put(b, c, room, limit); c = a.nextLight(now) {
-		a.lights = append(a.lights[1:], c) // one record each, in turn
+	for c := a.nextLight(now); c != nil && a.addToBatch(b, c, room, limit); c = a.nextLight(now) {
+		a.lightClients = append(a.lightClients[1:], c) // one record each, in turn
 	}
 	for c := a.queue.first(); admitted == admitAll && c != nil; c = a.queue.first() {
-		if c.over {
+		if c.closed {
 			a.drop(c, res)
 			continue
 		}
-		if !a.put(b, c, limit, limit) {
+		if !a.addToBatch(b, c, limit, limit) {
 			break
 		}
 	}
@@ -112,11 +113,11 @@ func (a *appender) take(admitted admission, res *results) *batch {
 	return b
 }
 
-// put moves the oldest op of c to b, and returns false if the op does not fit. The parameter room is the size to which
-// b may grow, and the parameter full is the size of a full batch, both in bytes. An op that needs a batch of its own
-// fits only into an empty batch. Since the number of batches in flight is limited, its client is charged for a full
+// addToBatch moves the oldest op of c to b, and returns false if the op does not fit. The parameter room is the size to
+// which b may grow, and the parameter full is the size of a full batch, both in bytes. An op that needs a batch of its
+// own fits only into an empty batch. Since the number of batches in flight is limited, its client is charged for a full
 // one. The number of parts is limited too, so a new part costs at least its share of a full batch. mu is held.
-func (a *appender) put(b *batch, c *client, room, full int) bool {
+func (a *appender) addToBatch(b *batch, c *client, room, full int) bool {
 	o := c.waiting.head
 	n, count := o.bytes(), o.count()
 	cost, solo := n, a.isSolo(o)
@@ -135,7 +136,7 @@ func (a *appender) put(b *batch, c *client, room, full int) bool {
 			return false // light clients get half of the parts, just as they get half of the bytes
 		}
 		if !b.assign(o, a.canShare(o)) {
-			a.cramped = true
+			a.hitPartLimit = true
 			return false
 		}
 		cost = max(cost, (len(b.parts)-before)*full/record.MaxParts)

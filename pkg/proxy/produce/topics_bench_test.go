@@ -14,17 +14,17 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/forward/forwardtest"
 )
 
-// promptLeader acknowledges every batch at once.
-type promptLeader struct {
+// instantLeader acknowledges every batch at once.
+type instantLeader struct {
 	nodev1.UnimplementedNodeServer
 	batches atomic.Uint64
 }
 
-func (*promptLeader) EnableTopics(context.Context, *nodev1.EnableTopicsRequest) (*nodev1.EnableTopicsResponse, error) {
+func (*instantLeader) EnableTopics(context.Context, *nodev1.EnableTopicsRequest) (*nodev1.EnableTopicsResponse, error) {
 	return &nodev1.EnableTopicsResponse{}, nil
 }
 
-func (l *promptLeader) Append(s grpc.BidiStreamingServer[nodev1.AppendRequest, nodev1.AppendResponse]) error {
+func (l *instantLeader) Append(s grpc.BidiStreamingServer[nodev1.AppendRequest, nodev1.AppendResponse]) error {
 	for {
 		r, err := s.Recv()
 		if err != nil {
@@ -45,7 +45,7 @@ func (l *promptLeader) Append(s grpc.BidiStreamingServer[nodev1.AppendRequest, n
 func BenchmarkTopics(b *testing.B) {
 	for _, named := range []int{0, 1, 64} {
 		b.Run(fmt.Sprint("named=", named), func(b *testing.B) {
-			leader, server := new(promptLeader), grpc.NewServer()
+			leader, server := new(instantLeader), grpc.NewServer()
 			nodev1.RegisterNodeServer(server, leader)
 			_, conn := forwardtest.ServeThrough(b, server)
 			client := logv1.NewTopicsClient(conn)

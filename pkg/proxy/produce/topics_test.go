@@ -56,27 +56,27 @@ func send(ctx context.Context, c logv1.TopicsClient, parts ...*logv1.TopicRecord
 	return resp.GetOffsets(), err
 }
 
-// scene is a proxy in front of the nodes "a" and "b", in virtual time. Node "a" leads.
-type scene struct {
+// fixture is a proxy in front of the nodes "a" and "b", in virtual time. Node "a" leads.
+type fixture struct {
 	*forwardtest.Cluster
 	t    *testing.T
 	p    *forwardtest.Proxy
 	a, b *forwardtest.Node
 }
 
-func play(t *testing.T, edit func(*forward.Config), fn func(*testing.T, scene)) {
+func withFixture(t *testing.T, edit func(*forward.Config), fn func(*testing.T, fixture)) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a", "b")
 		c.Lead("a")
-		s := scene{c, t, forwardtest.NewProxy(t, c, edit), c.Nodes["a"], c.Nodes["b"]}
+		s := fixture{c, t, forwardtest.NewProxy(t, c, edit), c.Nodes["a"], c.Nodes["b"]}
 		fn(t, s)
 		synctest.Wait()
 		require.Zero(t, s.p.Metric("produce_bytes_held"))
 	})
 }
 
-// pending is a call under way.
-type pending struct {
+// pendingCall is a call under way.
+type pendingCall struct {
 	t       *testing.T
 	done    chan struct{}
 	offsets []uint64
@@ -84,14 +84,16 @@ type pending struct {
 }
 
 // call starts a call, and returns when it is answered or held.
-func (s scene) call(parts ...*logv1.TopicRecords) *pending { return s.callIn(s.t.Context(), parts...) }
+func (s fixture) call(parts ...*logv1.TopicRecords) *pendingCall {
+	return s.callIn(s.t.Context(), parts...)
+}
 
-func (s scene) callWithID(id string, parts ...*logv1.TopicRecords) *pending {
+func (s fixture) callWithID(id string, parts ...*logv1.TopicRecords) *pendingCall {
 	return s.callIn(metadata.AppendToOutgoingContext(s.t.Context(), "logd-request-id", id), parts...)
 }
 
-func (s scene) callIn(ctx context.Context, parts ...*logv1.TopicRecords) *pending {
-	c := &pending{t: s.t, done: make(chan struct{})}
+func (s fixture) callIn(ctx context.Context, parts ...*logv1.TopicRecords) *pendingCall {
+	c := &pendingCall{t: s.t, done: make(chan struct{})}
 	go func() {
 		defer close(c.done)
 		c.offsets, c.err = send(ctx, s.p.Topics, parts...)
@@ -100,20 +102,20 @@ func (s scene) callIn(ctx context.Context, parts ...*logv1.TopicRecords) *pendin
 	return c
 }
 
-func (c *pending) wait() error {
+func (c *pendingCall) wait() error {
 	<-c.done
 	return relay.Refusal(c.err)
 }
 
-func (c *pending) gets(offsets ...uint64) {
+func (c *pendingCall) requireOffsets(offsets ...uint64) {
 	c.t.Helper()
 	require.NoError(c.t, c.wait())
 	require.Equal(c.t, offsets, c.offsets)
 }
 
-// gather opens a stream to node "a", and then makes the proxy hold new records until a node leads again. It returns a
-// function that lists the number of parts in each batch that node "a" has received since.
-func (s scene) gather() func() []int {
+// holdRecords opens a stream to node "a", and then makes the proxy hold new records until a node leads again. It
+// returns a function that lists the number of parts in each batch that node "a" has received since.
+func (s fixture) holdRecords() func() []int {
 	require.NoError(s.t, s.call(to("warm", "up")).wait())
 	s.Lead("")
 	synctest.Wait()
@@ -131,7 +133,7 @@ type topicStream struct {
 	grpc.BidiStreamingClient[logv1.TopicProduceRequest, logv1.ProduceResponse]
 }
 
-func (s scene) stream(records ...*logv1.TopicRecords) topicStream {
+func (s fixture) stream(records ...*logv1.TopicRecords) topicStream {
 	stream, err := s.p.Topics.ProduceStream(s.t.Context())
 	require.NoError(s.t, err)
 	return topicStream{stream}.send(records...)
@@ -158,28 +160,28 @@ func (s topicStream) end() (offsets []uint64, err error) {
 }
 
 func TestManyTopicsShareABatch(t *testing.T) {
-	play(t, nil, func(t *testing.T, s scene) {
-		parts := s.gather()
-		var calls []*pending
+	withFixture(t, nil, func(t *testing.T, s fixture) {
+		parts := s.holdRecords()
+		var calls []*pendingCall
 		for i := range 3 * 64 {
 			calls = append(calls, s.call(to(fmt.Sprint("t", i%64), fmt.Sprint(i))))
 		}
 		more := s.call(to("t64", "v"))
 		s.Lead("a")
 		for i, c := range calls {
-			c.gets(uint64(i / 64))
+			c.requireOffsets(uint64(i / 64))
 			require.Equal(t, fmt.Sprint(i), s.TopicValues(fmt.Sprint("t", i%64))[i/64])
 		}
-		more.gets(0)
+		more.requireOffsets(0)
 		require.Equal(t, []int{64, 1}, parts())
 		require.Empty(t, s.Values())
 	})
 }
 
 func TestBatchesFullOfPartsUseTheWindow(t *testing.T) {
-	play(t, nil, func(t *testing.T, s scene) {
-		s.gather()
-		var last *pending
+	withFixture(t, nil, func(t *testing.T, s fixture) {
+		s.holdRecords()
+		var last *pendingCall
 		for i := range 6 * 64 {
 			last = s.callWithID(fmt.Sprint(i), to("t", "v"))
 		}
@@ -187,25 +189,25 @@ func TestBatchesFullOfPartsUseTheWindow(t *testing.T) {
 		s.Lead("a")
 		synctest.Wait()
 		s.Lead("b")
-		last.gets(6*64 - 1)
+		last.requireOffsets(6*64 - 1)
 		require.EqualValues(t, 5, s.p.Metric("batches_resent_total"))
 	})
 }
 
 func TestAProduceBatchIsNeverSplit(t *testing.T) {
-	play(t, nil, func(t *testing.T, s scene) {
-		parts := s.gather()
+	withFixture(t, nil, func(t *testing.T, s fixture) {
+		parts := s.holdRecords()
 		big := strings.Repeat("x", 500<<10)
 		first := s.call(to("t", "first"))
 		wide := s.call(slices.Repeat([]*logv1.TopicRecords{to("t", "1", "2")}, 64)...)
 		large := s.call(to("t", big), to("default", big))
 		many := s.call(to("t", make([]string, 1<<16)...))
 		s.Lead("a")
-		first.gets(0)
+		first.requireOffsets(0)
 		require.NoError(t, wide.wait())
 		require.EqualValues(t, 127, wide.offsets[63])
-		large.gets(129, 0)
-		many.gets(130)
+		large.requireOffsets(129, 0)
+		many.requireOffsets(130)
 		require.ElementsMatch(t, []int{1, 64, 2, 1}, parts())
 	})
 }
@@ -213,14 +215,14 @@ func TestAProduceBatchIsNeverSplit(t *testing.T) {
 // The outcomes are the same if the batch is recalled, or is sent again after its answer was lost.
 func TestARefusalFailsOnlyItsRequest(t *testing.T) {
 	for _, fault := range []string{"none", "recalled", "answer lost"} {
-		play(t, nil, func(t *testing.T, s scene) {
+		withFixture(t, nil, func(t *testing.T, s fixture) {
 			limit := apierr.TopicLimit{Topic: "new", Limit: "max", Why: "too many"}
 			s.Refuse("secret", errForbidden)
 			s.Refuse("new", limit)
-			s.callWithID("id", onlyAt(0, to("t", "0"))).gets(0)
-			parts := s.gather()
+			s.callWithID("id", onlyAt(0, to("t", "0"))).requireOffsets(0)
+			parts := s.holdRecords()
 			before := s.call(to("t", "1"))
-			refused := map[error]*pending{
+			refused := map[error]*pendingCall{
 				apierr.Conflict{Topic: "t", Expected: 1, Next: 2}: s.call(onlyAt(1, to("t", "no"))),
 				errForbidden:             s.call(to("t", "no"), to("secret", "no")),
 				limit:                    s.call(to("new", "no")),
@@ -238,10 +240,10 @@ func TestARefusalFailsOnlyItsRequest(t *testing.T) {
 				}
 			})
 			s.Lead("a")
-			before.gets(1)
-			repeat.gets(0)
-			batch.gets(2, 0)
-			behind.gets(4)
+			before.requireOffsets(1)
+			repeat.requireOffsets(0)
+			batch.requireOffsets(2, 0)
+			behind.requireOffsets(4)
 			for want, c := range refused {
 				require.Equal(t, want, c.wait(), fault)
 			}
@@ -253,21 +255,21 @@ func TestARefusalFailsOnlyItsRequest(t *testing.T) {
 }
 
 func TestRightsOnSomeTopics(t *testing.T) {
-	play(t, nil, func(t *testing.T, s scene) {
+	withFixture(t, nil, func(t *testing.T, s fixture) {
 		s.Refuse("default", errForbidden)
-		s.gather()
+		s.holdRecords()
 		denied, allowed := s.call(to("default", "no")), s.call(to("t", "v"))
 		s.Lead("a")
 		require.Equal(t, errForbidden, denied.wait())
-		allowed.gets(0)
+		allowed.requireOffsets(0)
 	})
 }
 
 func TestALowerLimitFailsOnlyTheLargeRecord(t *testing.T) {
 	for _, frozen := range []bool{false, true} {
-		play(t, nil, func(t *testing.T, s scene) {
+		withFixture(t, nil, func(t *testing.T, s fixture) {
 			s.b.Set(func() { s.b.MaxRecord = 100 })
-			s.gather()
+			s.holdRecords()
 			one, large, two := s.call(to("t", "1")), s.call(to("t", strings.Repeat("x", 200))), s.call(to("t", "2"))
 			stream := s.stream(to("t", "3"))
 			if frozen {
@@ -291,7 +293,7 @@ func TestALowerLimitFailsOnlyTheLargeRecord(t *testing.T) {
 }
 
 func TestInvalidRequestsReachNoNode(t *testing.T) {
-	play(t, func(c *forward.Config) { c.Produce.MaxRecordBytes = 100 }, func(t *testing.T, s scene) {
+	withFixture(t, func(c *forward.Config) { c.Produce.MaxRecordBytes = 100 }, func(t *testing.T, s fixture) {
 		large := strings.Repeat("x", 100)
 		for field, parts := range map[string][]*logv1.TopicRecords{
 			"topic": {to("", "v")}, "record": {to("t", large)}, "parts": nil,
@@ -312,7 +314,7 @@ func TestAStreamEndsAtARefusal(t *testing.T) {
 	for code, refused := range map[codes.Code]*logv1.TopicRecords{
 		codes.PermissionDenied: to("secret", "no"), codes.FailedPrecondition: onlyAt(7, to("t", "no")),
 	} {
-		play(t, nil, func(t *testing.T, s scene) {
+		withFixture(t, nil, func(t *testing.T, s fixture) {
 			s.Refuse("secret", errForbidden)
 			s.a.Set(func() { s.a.OnAppend = func(*nodev1.AppendRequest) error { time.Sleep(time.Millisecond); return nil } })
 			offsets, err := s.stream(to("default", "0"), to("t", "0"), to("default", "1"), to("t", "1"), onlyAt(2, to("t", "2")),
@@ -329,7 +331,7 @@ func TestAStreamEndsAtARefusal(t *testing.T) {
 // if no later record is appended.
 func TestARefusalInTheMiddleOfAStream(t *testing.T) {
 	for later, want := range map[string]apierr.Reason{"t": apierr.ReasonTopicNotFound, "u": apierr.ReasonOutcomeUnknown} {
-		play(t, nil, func(t *testing.T, s scene) {
+		withFixture(t, nil, func(t *testing.T, s fixture) {
 			stream := s.stream(to("t", "0"), to("u", "0"), to("u", "1"))
 			s.a.Freeze()
 			stream.send(to("t", "no")).send(to(later, "later"))
@@ -344,8 +346,8 @@ func TestARefusalInTheMiddleOfAStream(t *testing.T) {
 }
 
 func TestAListenerWithATopic(t *testing.T) {
-	play(t, func(c *forward.Config) { c.Relay.Topic = "orders" }, func(t *testing.T, s scene) {
-		s.call(to("default", "d")).gets(0)
+	withFixture(t, func(c *forward.Config) { c.Relay.Topic = "orders" }, func(t *testing.T, s fixture) {
+		s.call(to("default", "d")).requireOffsets(0)
 		require.NoError(t, <-forwardtest.ProduceAsync(t, s.p, "0"))
 		stream, err := s.p.ProduceStream(t.Context())
 		require.NoError(t, err)
@@ -358,8 +360,8 @@ func TestAListenerWithATopic(t *testing.T) {
 	})
 }
 
-func TestSessionsGoByPosition(t *testing.T) {
-	play(t, nil, func(t *testing.T, s scene) {
+func TestSessionsTrackPositionsNotOffsets(t *testing.T) {
+	withFixture(t, nil, func(t *testing.T, s fixture) {
 		end := func() []string { return []string{fmt.Sprint(forwardtest.ClusterID, ":", len(s.Records))} }
 		for _, r := range []*logv1.TopicRecords{to("t", "v"), to("default", "v"), onlyAt(0, to("other", "conflict"))} {
 			s.FillTopic("other", 10)

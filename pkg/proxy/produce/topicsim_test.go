@@ -25,13 +25,13 @@ import (
 // TestTopicsSim is TestProduceSim over five topics, with conditions, batches, repeated request ids and a permission
 // that is repeatedly granted and revoked. (../DESIGN.md X10–X14, X21, X23–X25)
 func TestTopicsSim(t *testing.T) {
-	sum := fromSeeds(t, func(t *testing.T, seed uint64, sum map[string]int) {
-		if err := simulateTopics(t, seed, sum, false); err != nil {
+	counts := runSeeds(t, func(t *testing.T, seed uint64, counts map[string]int) {
+		if err := simulateTopics(t, seed, counts, false); err != nil {
 			t.Errorf("seed %d: %v", seed, err)
 		}
 	})
 	for _, what := range []string{"OK", "CONFLICT", "TOPIC_NOT_FOUND", "PermissionDenied", "NOT_SENT", "OUTCOME_UNKNOWN", "resent", "duplicates"} {
-		require.Positive(t, sum[what], what)
+		require.Positive(t, counts[what], what)
 	}
 }
 
@@ -58,8 +58,8 @@ type attempt struct {
 	absent  bool // the client may conclude that it is not appended
 }
 
-// isCertain returns whether err says that a request was not appended.
-func isCertain(err error) bool {
+// isDefiniteRefusal returns whether err says that a request was not appended.
+func isDefiniteRefusal(err error) bool {
 	return apierr.Answered(err) && apierr.ReasonOf(err) != apierr.ReasonOutcomeUnknown
 }
 
@@ -72,15 +72,15 @@ type simClient struct {
 	attempts []attempt
 }
 
-func (c *simClient) nap() { time.Sleep(upTo(c.rng, 500*time.Millisecond)) }
+func (c *simClient) pause() { time.Sleep(randomDuration(c.rng, 500*time.Millisecond)) }
 
-// part returns n new records for a random topic. The part has an expected offset with a probability of 1/rarely.
-func (c *simClient) part(n, rarely int) *logv1.TopicRecords {
+// part returns n new records for a random topic. The part has an expected offset with a probability of 1/oneIn.
+func (c *simClient) part(n, oneIn int) *logv1.TopicRecords {
 	p := &logv1.TopicRecords{Topic: simTopics[c.rng.IntN(len(simTopics))]}
 	if c.rng.IntN(50) == 0 {
 		p.Topic = "deleted"
 	}
-	if next := c.next[p.Topic]; c.rng.IntN(rarely) == 0 {
+	if next := c.next[p.Topic]; c.rng.IntN(oneIn) == 0 {
 		p.ExpectedOffset = &next
 	}
 	for range n {
@@ -102,10 +102,10 @@ func (c *simClient) call() {
 		base = metadata.AppendToOutgoingContext(base, "logd-request-id", fmt.Sprint(c.id, "-", c.sent))
 	}
 	for range 3 {
-		ctx, cancel := context.WithTimeout(base, upTo(c.rng, 8*time.Second))
+		ctx, cancel := context.WithTimeout(base, randomDuration(c.rng, 8*time.Second))
 		a.offsets, a.err = send(ctx, c, a.parts...)
 		cancel()
-		a.absent = a.absent && isCertain(a.err)
+		a.absent = a.absent && isDefiniteRefusal(a.err)
 		if info, _ := apierr.From(a.err); info.Reason == apierr.ReasonConflict && a.absent && len(a.parts) == 1 {
 			*a.parts[0].ExpectedOffset, _ = info.Uint(apierr.KeyNext)
 		} else if a.err == nil || a.absent || !keyed {
@@ -130,7 +130,7 @@ func (c *simClient) stream(t *testing.T) {
 			break
 		}
 		if sent = append(sent, p); c.rng.IntN(8) == 0 {
-			c.nap()
+			c.pause()
 		}
 	}
 	if c.rng.IntN(6) == 0 {
@@ -147,13 +147,13 @@ func (c *simClient) stream(t *testing.T) {
 			a.offsets, a.err = []uint64{resp.GetOffset()}, err
 			c.next[p.Topic] = resp.GetOffset() + 1
 		}
-		a.absent = isCertain(err) // a refusal applies to all later records too
+		a.absent = isDefiniteRefusal(err) // a refusal applies to all later records too
 		c.attempts = append(c.attempts, a)
 	}
 }
 
 // simulateTopics runs one simulation, and returns an error for the first violated guarantee.
-func simulateTopics(t *testing.T, seed uint64, sum map[string]int, refusalEndsStream bool) error {
+func simulateTopics(t *testing.T, seed uint64, counts map[string]int, refusalEndsStream bool) error {
 	rng := rand.New(rand.NewPCG(seed, 0))
 	c, p := newSim(t, rng)
 	c.RefusalEndsStream = refusalEndsStream
@@ -168,7 +168,7 @@ func simulateTopics(t *testing.T, seed uint64, sum map[string]int, refusalEndsSt
 		client := &simClient{TopicsClient: logv1.NewTopicsClient(p.Dial()), id: i, rng: rand.New(rand.NewPCG(seed, uint64(i)+1)), next: map[string]uint64{}}
 		clients = append(clients, client)
 		wg.Go(func() {
-			for ; ctx.Err() == nil; client.nap() {
+			for ; ctx.Err() == nil; client.pause() {
 				if i%3 == 0 {
 					client.stream(t)
 				} else {
@@ -185,27 +185,27 @@ func simulateTopics(t *testing.T, seed uint64, sum map[string]int, refusalEndsSt
 			c.Refuse("flaky", nil)
 		}
 	})
-	disturb(c, p, rng)
+	injectFaults(c, p, rng)
 	stop()
 	wg.Wait()
-	finishSim(t, p, sum)
-	return checkTopics(c, clients, sum)
+	finishSim(t, p, counts)
+	return checkTopics(c, clients, counts)
 }
 
-// spot is where a record is.
-type spot struct {
+// recordLocation is where a record is.
+type recordLocation struct {
 	topic  string
 	offset uint64
 }
 
-func checkTopics(c *forwardtest.Cluster, clients []*simClient, sum map[string]int) error {
-	log := map[string]spot{}
+func checkTopics(c *forwardtest.Cluster, clients []*simClient, counts map[string]int) error {
+	log := map[string]recordLocation{}
 	for _, topic := range simTopics {
 		for offset, v := range c.TopicValues(topic) {
 			if _, ok := log[v]; ok {
-				return fmt.Errorf("%s is there twice", v)
+				return fmt.Errorf("%s is in the log twice", v)
 			}
-			log[v] = spot{topic, uint64(offset)}
+			log[v] = recordLocation{topic, uint64(offset)}
 		}
 	}
 	for _, client := range clients {
@@ -215,7 +215,7 @@ func checkTopics(c *forwardtest.Cluster, clients []*simClient, sum map[string]in
 			if what == "" {
 				what = status.Code(a.err).String()
 			}
-			sum[what]++
+			counts[what]++
 			if err := errors.Join(a.checkRefusal(what), a.check(log, next)); err != nil {
 				return fmt.Errorf("%v was answered with %v, %s: %w", a.parts, a.offsets, fmt.Sprint(a.err), err)
 			}
@@ -240,19 +240,19 @@ func (a attempt) checkRefusal(what string) error {
 
 // check compares the attempt with the log. For each topic, next[topic] is the offset that follows the client's earlier
 // records.
-func (a attempt) check(log map[string]spot, next map[string]uint64) error {
+func (a attempt) check(log map[string]recordLocation, next map[string]uint64) error {
 	_, appended := log[string(a.parts[0].Records[0].Value)]
 	switch {
 	case appended && a.absent:
-		return errors.New("it is appended")
+		return errors.New("the request was refused but is in the log")
 	case !appended && a.err == nil:
-		return errors.New("it is lost")
+		return errors.New("the request was acknowledged but is not in the log")
 	}
 	for i, p := range a.parts {
 		first := log[string(p.Records[0].Value)].offset
 		for k, r := range p.Records {
-			if at, ok := log[string(r.Value)]; ok != appended || ok && at != (spot{p.Topic, first + uint64(k)}) {
-				return fmt.Errorf("it is split or misplaced: %s is at %v", r.Value, at)
+			if at, ok := log[string(r.Value)]; ok != appended || ok && at != (recordLocation{p.Topic, first + uint64(k)}) {
+				return fmt.Errorf("the request is split or misplaced: %s is at %v", r.Value, at)
 			}
 		}
 		switch {

@@ -36,7 +36,7 @@ func (b *batch) startSpan(tracer trace.Tracer) {
 		trace.WithAttributes(attribute.Int("logd.records", int(b.count)), attribute.Int("logd.bytes", b.bytes)))
 	carrier := propagation.MapCarrier{}
 	propagation.TraceContext{}.Inject(ctx, carrier)
-	b.span, b.parent = span, []byte(carrier["traceparent"])
+	b.span, b.traceparent = span, []byte(carrier["traceparent"])
 }
 
 // noteSent records on the span that the batch goes to a node now.

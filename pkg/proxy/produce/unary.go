@@ -20,12 +20,12 @@ import (
 // call is the request value that interceptors get for a Produce. It does not refer to the op, which may have been
 // recycled for another call by the time they read it.
 type call struct {
-	handled bool
-	by      string
+	handled  bool
+	servedBy string
 }
 
 // ServedBy implements relay.Served.
-func (c *call) ServedBy() string { return c.by }
+func (c *call) ServedBy() string { return c.servedBy }
 
 // Produce is the [grpc.MethodHandler] of log.v1.Log/Produce. It appends one record to the
 // listener's topic, and answers with its offset.
@@ -57,7 +57,7 @@ func (svc *Service) unary(ctx context.Context, method string, parse parser, srv 
 	reply, err := intercept(ctx, c, &grpc.UnaryServerInfo{Server: srv, FullMethod: method},
 		func(ctx context.Context, _ any) (any, error) {
 			c.handled = true
-			return svc.produce(ctx, parse, o, &c.by)
+			return svc.produce(ctx, parse, o, &c.servedBy)
 		})
 	if !c.handled {
 		svc.ops.put(o)
@@ -65,9 +65,9 @@ func (svc *Service) unary(ctx context.Context, method string, parse parser, srv 
 	return reply, err
 }
 
-// produce appends the records in o.msg, and takes ownership of o. It sets *by to the id of the node that decided the
-// outcome.
-func (svc *Service) produce(ctx context.Context, parse parser, o *op, by *string) (any, error) {
+// produce appends the records in o.msg, and takes ownership of o. It sets *servedBy to the id of the node that decided
+// the outcome.
+func (svc *Service) produce(ctx context.Context, parse parser, o *op, servedBy *string) (any, error) {
 	principal, err := svc.relay.Principal(ctx)
 	if err == nil {
 		err = parse(svc, o)
@@ -103,7 +103,7 @@ func (svc *Service) produce(ctx context.Context, parse parser, o *op, by *string
 		}
 		<-o.done
 	}
-	*by = o.by
+	*servedBy = o.servedBy
 	defer svc.ops.put(o)
 	return svc.reply(ctx, o, s)
 }
@@ -120,33 +120,33 @@ func (svc *Service) reply(ctx context.Context, o *op, s *session.Session) (any, 
 	s.Appended(o.position, o.duplicate)
 	svc.sessions.SetHeader(ctx, s, 0)
 	if o.group != nil {
-		return producedBatch(o.offsets), nil
+		return produceBatchResponse(o.offsets), nil
 	}
 	return produceResponse(o.offset), nil
 }
 
 // await waits for o's outcome. It returns false if the call should not wait any longer: the client has gone, its
-// deadline is near, or lastChance has passed since Relay.EndStreams.
+// deadline is near, or finalGrace has passed since Relay.EndStreams.
 func (svc *Service) await(ctx context.Context, o *op) bool {
-	alarm := o.setAlarm(svc.now())
-	defer o.stopAlarm()
+	due := o.startTimer(svc.now())
+	defer o.stopTimer()
 	select {
 	case <-o.done:
 		return true
-	case <-alarm:
+	case <-due:
 		return false
 	case <-ctx.Done():
 		return false
 	case <-svc.relay.Ending().Done():
 	}
-	last := time.NewTimer(lastChance)
-	defer last.Stop()
+	grace := time.NewTimer(finalGrace)
+	defer grace.Stop()
 	select {
 	case <-o.done:
 		return true
-	case <-alarm:
+	case <-due:
 	case <-ctx.Done():
-	case <-last.C:
+	case <-grace.C:
 	}
 	return false
 }

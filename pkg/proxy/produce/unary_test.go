@@ -169,7 +169,7 @@ func TestRefusedRecordFailsAlone(t *testing.T) {
 	require.Len(t, c.Values(), good)
 }
 
-func TestRequestIDTravelsAlone(t *testing.T) {
+func TestARequestIDGetsItsOwnBatch(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a")
 	c.Lead("a")
 	p1, p2 := forwardtest.NewProxy(t, c, nil), forwardtest.NewProxy(t, c, nil)

@@ -15,34 +15,34 @@ import (
 type verdict int
 
 const (
-	unknown        verdict = iota // may have been appended
-	refusedForNow                 // was not appended; another node may take it, or the same one later
-	refusedNumber                 // was not appended under this producer id, epoch and sequence number
-	refusedContent                // was not appended and never will be
-	refusedCaller                 // was not appended: the principal may not produce
+	outcomeUnknown   verdict = iota // may have been appended
+	refusedForNow                   // was not appended; another node may take it, or the same one later
+	refusedSequence                 // was not appended under this producer id, epoch and sequence number
+	refusedContent                  // was not appended and never will be
+	refusedPrincipal                // was not appended: the principal may not produce
 )
 
 func verdictOf(err error) verdict {
 	if err == nil || errors.Is(err, io.EOF) || errors.Is(err, context.Canceled) {
-		return unknown
+		return outcomeUnknown
 	}
 	info, ok := apierr.From(err)
 	if !ok {
 		switch info.Err().(type) { //nolint:errorlint // Err makes a new value
 		case apierr.Unauthenticated, apierr.PermissionDenied:
-			return refusedCaller
+			return refusedPrincipal
 		}
-		return unknown
+		return outcomeUnknown
 	}
 	switch info.Reason {
 	case apierr.ReasonNotLeader, apierr.ReasonDraining, apierr.ReasonOverloaded, apierr.ReasonNotSent:
 		return refusedForNow
 	case apierr.ReasonSequenceGap, apierr.ReasonUnknownProducer, apierr.ReasonFenced:
-		return refusedNumber
+		return refusedSequence
 	case apierr.ReasonInvalid, apierr.ReasonRequestIDReused:
 		return refusedContent
 	}
-	return unknown
+	return outcomeUnknown
 }
 
 // isUnderWay returns whether err refuses a record because another one with its request id has

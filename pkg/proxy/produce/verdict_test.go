@@ -21,21 +21,21 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/forward/forwardtest"
 )
 
-// refusals makes a node refuse the append streams of the principal bob while he may not produce.
-type refusals struct {
-	mu   sync.Mutex
-	open []chan error // one channel for each of bob's open streams
-	not  bool         // bob may not produce
+// bobPermission makes a node refuse the append streams of the principal bob while he may not produce.
+type bobPermission struct {
+	mu     sync.Mutex
+	open   []chan error // one channel for each of bob's open streams
+	denied bool         // bob may not produce
 }
 
-func (r *refusals) stream(principal string) <-chan error {
+func (r *bobPermission) stream(principal string) <-chan error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if principal != "bob" {
 		return nil
 	}
 	c := make(chan error, 1) // has room for the one refusal
-	if r.not {
+	if r.denied {
 		c <- apierr.PermissionDenied{Why: "bob may not produce"}
 	} else {
 		r.open = append(r.open, c)
@@ -44,11 +44,11 @@ func (r *refusals) stream(principal string) <-chan error {
 }
 
 // set sets whether bob may produce. If he may not, it also ends his open streams.
-func (r *refusals) set(may bool) {
+func (r *bobPermission) set(allowed bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.not = !may
-	if !may {
+	r.denied = !allowed
+	if !allowed {
 		for _, c := range r.open {
 			c <- apierr.PermissionDenied{Why: "bob may not produce"}
 		}
@@ -57,10 +57,10 @@ func (r *refusals) set(may bool) {
 }
 
 // withBob returns a proxy in front of a node that may refuse bob.
-func withBob(t *testing.T) (*forwardtest.Cluster, *forwardtest.Proxy, *refusals) {
+func withBob(t *testing.T) (*forwardtest.Cluster, *forwardtest.Proxy, *bobPermission) {
 	c := forwardtest.NewCluster(t, "a")
 	c.Lead("a")
-	r := &refusals{}
+	r := &bobPermission{}
 	c.Nodes["a"].OnStream = r.stream
 	return c, forwardtest.NewProxy(t, c, func(cfg *forward.Config) {
 		cfg.Relay.Principal = func(ctx context.Context) (string, error) {
@@ -69,7 +69,7 @@ func withBob(t *testing.T) (*forwardtest.Cluster, *forwardtest.Proxy, *refusals)
 	}), r
 }
 
-func as(name string) context.Context {
+func asPrincipal(name string) context.Context {
 	return metadata.AppendToOutgoingContext(context.Background(), "test-principal", name)
 }
 
@@ -78,28 +78,28 @@ func as(name string) context.Context {
 func TestARefusedPrincipalDelaysNoOtherPrincipal(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c, p, r := withBob(t)
-		_, err := p.Produce(as("alice"), forwardtest.Request("x"))
+		_, err := p.Produce(asPrincipal("alice"), forwardtest.Request("x"))
 		require.NoError(t, err)
 		r.set(false)
 		begun := time.Now()
 		for range 300 { // three times the budget
-			_, err := p.Produce(as("bob"), forwardtest.Request("x"))
+			_, err := p.Produce(asPrincipal("bob"), forwardtest.Request("x"))
 			require.Equal(t, codes.PermissionDenied, status.Code(err), "%v", err)
 			require.ErrorContains(t, err, "bob may not produce")
-			_, err = p.Produce(as("alice"), forwardtest.Request("x"))
+			_, err = p.Produce(asPrincipal("alice"), forwardtest.Request("x"))
 			require.NoError(t, err)
 		}
 		require.Zero(t, time.Since(begun), "a call waited")
 		require.Zero(t, p.Metric("append_retries_total"))
 		require.Zero(t, p.Metric("holds_total"))
-		require.LessOrEqual(t, c.Nodes["a"].Streams, 1+300, "a stream a call of bob's, and one of alice's")
+		require.LessOrEqual(t, c.Nodes["a"].Streams, 1+300, "one stream for each of bob's calls, and one for alice")
 		_, failed := p.Hints.All()
-		require.Empty(t, failed, "the node is in order")
+		require.Empty(t, failed, "the node is not reported as failed")
 
 		r.set(true)
-		_, err = p.Produce(as("bob"), forwardtest.Request("x"))
+		_, err = p.Produce(asPrincipal("bob"), forwardtest.Request("x"))
 		require.NoError(t, err)
-		require.Zero(t, time.Since(begun), "what was refused before delays nothing")
+		require.Zero(t, time.Since(begun), "earlier refusals cause no backoff")
 		p.Stop()
 		c.Nodes["a"].Stop()
 	})
@@ -107,7 +107,7 @@ func TestARefusedPrincipalDelaysNoOtherPrincipal(t *testing.T) {
 
 // If a principal may not produce, all its waiting records are refused together. They need not
 // be refused a window at a time, on one stream after the other.
-func TestAllThatWaitsIsRefused(t *testing.T) {
+func TestAllWaitingRecordsOfADeniedPrincipalAreRefused(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c, p, r := withBob(t)
 		c.Nodes["a"].Freeze()
@@ -116,12 +116,12 @@ func TestAllThatWaitsIsRefused(t *testing.T) {
 		errs := make(chan error, calls) // has room for each call's result
 		for i := range calls {
 			go func() {
-				_, err := p.Produce(as("bob"), forwardtest.Request(fmt.Sprint(i, string(make([]byte, 100<<10)))))
+				_, err := p.Produce(asPrincipal("bob"), forwardtest.Request(fmt.Sprint(i, string(make([]byte, 100<<10)))))
 				errs <- err
 			}()
 		}
 		alice := make(chan error, 1) // has room for the one result
-		go func() { _, err := p.Produce(as("alice"), forwardtest.Request("x")); alice <- err }()
+		go func() { _, err := p.Produce(asPrincipal("alice"), forwardtest.Request("x")); alice <- err }()
 		synctest.Wait()
 		r.set(false)
 		c.Nodes["a"].Thaw()
@@ -137,7 +137,7 @@ func TestAllThatWaitsIsRefused(t *testing.T) {
 			}
 		}
 		require.Greater(t, refused, calls/2)
-		require.LessOrEqual(t, c.Nodes["a"].Streams, 3, "one for each, and no more windows to be refused")
+		require.LessOrEqual(t, c.Nodes["a"].Streams, 3, "the proxy does not open a stream for each refused window")
 		require.NoError(t, <-alice)
 		require.Zero(t, time.Since(begun))
 		p.Stop()
@@ -150,9 +150,9 @@ func TestAllThatWaitsIsRefused(t *testing.T) {
 func TestAnOpenStreamEndsWhenItsPrincipalIsRefused(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c, p, r := withBob(t)
-		bob, err := p.ProduceStream(as("bob"))
+		bob, err := p.ProduceStream(asPrincipal("bob"))
 		require.NoError(t, err)
-		alice, err := p.ProduceStream(as("alice"))
+		alice, err := p.ProduceStream(asPrincipal("alice"))
 		require.NoError(t, err)
 		exchange := func(s logv1.Log_ProduceStreamClient) error {
 			if err := s.Send(forwardtest.Request("x")); err != nil {
