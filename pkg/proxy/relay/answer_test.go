@@ -9,10 +9,10 @@ import (
 )
 
 // PastRate is called for every produce and every read, nearly always without an error.
-func TestNoErrorCostsNothing(t *testing.T) {
+func TestPastRateOfNilDoesNotAllocate(t *testing.T) {
 	require.Zero(t, testing.AllocsPerRun(100, func() {
 		if relay.PastRate(nil) != nil {
-			t.Error("nothing became an error")
+			t.Error("PastRate(nil) returned an error")
 		}
 	}))
 }

@@ -10,24 +10,24 @@ import (
 // Budget limits retries to a fraction of the work. Each retry costs a token, and each success earns a tenth
 // of one. A few tokens are added every second, so that an idle proxy can always retry.
 type Budget struct {
-	mu     sync.Mutex
-	tokens float64   // guarded by mu; in [0, budgetMax]
-	at     time.Time // when tokens was last brought up to date; guarded by mu
+	mu        sync.Mutex
+	tokens    float64   // guarded by mu; in [0, budgetMax]
+	updatedAt time.Time // when tokens was last brought up to date; guarded by mu
 }
 
 const (
-	budgetMax       = 100
-	budgetPerSecond = 10
-	budgetPerDone   = 0.1
+	budgetMax        = 100
+	budgetPerSecond  = 10
+	budgetPerSuccess = 0.1
 )
 
 // NewBudget returns a full Budget.
-func NewBudget() *Budget { return &Budget{tokens: budgetMax, at: time.Now()} }
+func NewBudget() *Budget { return &Budget{tokens: budgetMax, updatedAt: time.Now()} }
 
 // Earn adds the credit for one success.
 func (b *Budget) Earn() {
 	b.mu.Lock()
-	b.tokens = min(budgetMax, b.tokens+budgetPerDone)
+	b.tokens = min(budgetMax, b.tokens+budgetPerSuccess)
 	b.mu.Unlock()
 }
 
@@ -36,8 +36,8 @@ func (b *Budget) Spend() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	now := time.Now()
-	b.tokens = min(budgetMax, b.tokens+budgetPerSecond*now.Sub(b.at).Seconds())
-	b.at = now
+	b.tokens = min(budgetMax, b.tokens+budgetPerSecond*now.Sub(b.updatedAt).Seconds())
+	b.updatedAt = now
 	if b.tokens < 1 {
 		return false
 	}

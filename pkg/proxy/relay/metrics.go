@@ -7,24 +7,24 @@ import (
 )
 
 // Metrics makes the metrics of the data path, whose names begin with logproxy_forward_.
-type Metrics struct{ with promauto.Factory }
+type Metrics struct{ factory promauto.Factory }
 
 // NewMetrics returns a Metrics that registers with reg. If reg is nil, nothing is registered.
 func NewMetrics(reg prometheus.Registerer) Metrics { return Metrics{promauto.With(reg)} }
 
 // Counter returns a new counter.
 func (m Metrics) Counter(name, help string) prometheus.Counter {
-	return m.with.NewCounter(prometheus.CounterOpts{Namespace: "logproxy", Subsystem: "forward", Name: name, Help: help})
+	return m.factory.NewCounter(prometheus.CounterOpts{Namespace: "logproxy", Subsystem: "forward", Name: name, Help: help})
 }
 
 // Gauge registers a gauge with the value that read returns.
 func (m Metrics) Gauge(name, help string, read func() float64) {
-	m.with.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "logproxy", Subsystem: "forward", Name: name, Help: help}, read)
+	m.factory.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "logproxy", Subsystem: "forward", Name: name, Help: help}, read)
 }
 
 // Histogram returns a new histogram.
 func (m Metrics) Histogram(name, help string, buckets []float64) prometheus.Histogram {
-	return m.with.NewHistogram(prometheus.HistogramOpts{Namespace: "logproxy", Subsystem: "forward", Name: name, Help: help, Buckets: buckets})
+	return m.factory.NewHistogram(prometheus.HistogramOpts{Namespace: "logproxy", Subsystem: "forward", Name: name, Help: help, Buckets: buckets})
 }
 
 // Value returns what c has counted.

@@ -57,9 +57,9 @@ type Config struct {
 type Relay struct {
 	Config
 
-	draining  context.Context //nolint:containedctx // over once Drain was called
+	draining  context.Context //nolint:containedctx // Drain cancels it
 	drain     context.CancelFunc
-	ending    context.Context //nolint:containedctx // over once EndStreams was called
+	ending    context.Context //nolint:containedctx // EndStreams cancels it
 	endStream context.CancelFunc
 
 	mu      sync.Mutex     // serialises the methods Go and Close

@@ -10,7 +10,7 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/route"
 )
 
-func TestDefaultIsTheConfigurations(t *testing.T) {
+func TestDefaultMatchesPackageConfig(t *testing.T) {
 	r, err := relay.New(relay.Config{Tables: new(route.Holder)})
 	require.NoError(t, err)
 	require.Equal(t, config.DefaultProxy().Produce.HoldTimeout, r.HoldTimeout)

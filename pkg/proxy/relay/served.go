@@ -16,7 +16,7 @@ type Served interface {
 }
 
 // StreamServed holds the id of the node that last served a stream. It may be read while the stream is open.
-type StreamServed struct{ by atomic.Pointer[string] }
+type StreamServed struct{ nodeID atomic.Pointer[string] }
 
 type servedKey struct{}
 
@@ -28,7 +28,7 @@ func WatchServed(ss grpc.ServerStream) (grpc.ServerStream, *StreamServed) {
 
 // ServedBy returns the node's id, or an empty string.
 func (s *StreamServed) ServedBy() string {
-	if id := s.by.Load(); id != nil {
+	if id := s.nodeID.Load(); id != nil {
 		return *id
 	}
 	return ""
@@ -37,13 +37,13 @@ func (s *StreamServed) ServedBy() string {
 // NoteServed records that the node with that id serves the stream of ctx.
 func NoteServed(ctx context.Context, id string) {
 	if s, ok := ctx.Value(servedKey{}).(*StreamServed); ok && id != "" && s.ServedBy() != id {
-		s.by.Store(&id)
+		s.nodeID.Store(&id)
 	}
 }
 
 type servedStream struct {
 	grpc.ServerStream
-	ctx context.Context //nolint:containedctx // what Context returns
+	ctx context.Context //nolint:containedctx // the method Context returns it
 }
 
 func (s *servedStream) Context() context.Context { return s.ctx }
