@@ -28,7 +28,7 @@ type Upstream interface {
 // calls per connection, so that short calls still have room.
 type Lasting struct{ grpc.EmptyCallOption }
 
-// Spec is what a Table is made of.
+// Spec holds the contents of a Table.
 type Spec struct {
 	// ClusterID is the uuid of the cluster that the table describes. It is empty while no cluster is known.
 	ClusterID string
@@ -60,7 +60,7 @@ type Table struct {
 // tenure lasts from the first table with a given leader until a table has another leader.
 type tenure struct {
 	leader string
-	ctx    context.Context //nolint:containedctx // an event
+	ctx    context.Context //nolint:containedctx // only signals the end of the tenure
 	end    context.CancelFunc
 }
 
