@@ -30,8 +30,8 @@ func (s *Store) Sent(ctx context.Context) (position record.Position, sent bool, 
 	return position, true, nil
 }
 
-// Told returns the position in the trailer of a node's answer, and whether it has one.
-func Told(trailer metadata.MD) (record.Position, bool) {
+// FromTrailer returns the position in the trailer of a node's answer, and whether it has one.
+func FromTrailer(trailer metadata.MD) (record.Position, bool) {
 	_, position, ok := parse(trailer[record.MetadataPosition])
 	return position, ok
 }

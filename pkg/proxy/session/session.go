@@ -30,8 +30,8 @@ type Session struct {
 	// shrunk is the leader's answer that the log ends before position. It is nil if there was no such
 	// answer, or if a read has succeeded since.
 	shrunk atomic.Pointer[apierr.PositionUnknown]
-	// forgotten is set once the Store has dropped the session. Open calls may still advance it.
-	forgotten atomic.Pointer[place]
+	// evictedFrom is set once the Store has dropped the session. Open calls may still advance it.
+	evictedFrom atomic.Pointer[storeSlot]
 }
 
 // Position returns the position up to which the client has seen the log.
@@ -43,7 +43,7 @@ func (s *Session) IsKnown() bool { return s.known.Load() }
 
 // Advance notes that the client was told of every record below position.
 func (s *Session) Advance(position record.Position) {
-	if p := s.forgotten.Load(); p != nil {
+	if p := s.evictedFrom.Load(); p != nil {
 		p.advance(position)
 	}
 	for {

@@ -45,7 +45,7 @@ func TestSessionReadsItsOwnWrites(t *testing.T) {
 	require.Len(t, c.Nodes["a"].Fetches, before) // node "b" has caught up, so the leader gets no read
 }
 
-func TestSessionsAreApart(t *testing.T) {
+func TestSessionsAreIndependent(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a", "b")
 	c.Lead("a")
 	c.Fill(5)
@@ -176,7 +176,7 @@ func TestReadsWithoutALeader(t *testing.T) {
 }
 
 // The proxy also learns the position for a client that only tails the log, and so can serve it without a leader.
-func TestATailIsReadForWithoutALeader(t *testing.T) {
+func TestAskAheadAllowsReadsWithoutALeader(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a", "b")
 	c.Lead("a")
 	c.Fill(3)
@@ -195,7 +195,7 @@ func TestATailIsReadForWithoutALeader(t *testing.T) {
 
 // If the log ends before the position that clients have seen, reads fail with an error that names both positions. They
 // succeed again once the log has grown back to the position seen.
-func TestALogThatWasPutBack(t *testing.T) {
+func TestReadsFailWhileTheLogEndsBeforeTheSession(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a", "b")
 	c.Lead("a")
 	c.Fill(9)
@@ -214,7 +214,7 @@ func TestALogThatWasPutBack(t *testing.T) {
 	require.ErrorContains(t, p.Forwarder.Sessions.Shared().Shrunk(), "restart the proxy")
 	_, err = p.Consume(forwardtest.Context(t, 10*time.Second, "logd-session", "new", "logd-position", forwardtest.ClusterID+":7"), &logv1.ConsumeRequest{})
 	forwardtest.RequireReason(t, apierr.ReasonPositionUnknown, err)
-	require.NotContains(t, err.Error(), "clients of this proxy", "it is this client's own position")
+	require.NotContains(t, err.Error(), "clients of this proxy", "the position came from the call, not from the session")
 
 	c.Fill(4)
 	_, err = p.Consume(forwardtest.Context(t, 10*time.Second), &logv1.ConsumeRequest{})
@@ -223,7 +223,7 @@ func TestALogThatWasPutBack(t *testing.T) {
 }
 
 // A node that no longer leads, or never did, cannot say where the log ends.
-func TestFirstReadAsksOneThatReallyLeads(t *testing.T) {
+func TestFirstReadDoesNotTrustADeposedLeader(t *testing.T) {
 	for name, ask := range map[string]func(p *forwardtest.Proxy) (uint64, error){
 		"consume": func(p *forwardtest.Proxy) (uint64, error) {
 			r, err := p.Consume(forwardtest.Context(t, 10*time.Second), &logv1.ConsumeRequest{Offset: 9})
@@ -376,7 +376,7 @@ func TestSessionMovesBetweenProxies(t *testing.T) {
 
 // A streamed record advances its session's position as soon as the client can receive it, not only when the rest of its
 // batch has been delivered. A client may read one record and then make another call while the stream is blocked. (P5)
-func TestEachDeliveredRecordBindsItsSession(t *testing.T) {
+func TestEachDeliveredRecordAdvancesItsSession(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a", "b", "c")
 	c.Lead("a")
 	c.Fill(6)

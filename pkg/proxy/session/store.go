@@ -23,7 +23,7 @@ const (
 	PerConnection
 )
 
-// Config is what a Store is made of.
+// Config has the settings of a Store.
 type Config struct {
 	Scope Scope
 	Max   int // sessions remembered; 0: 10,000
@@ -39,7 +39,7 @@ type Store struct {
 
 	mu   sync.Mutex
 	byID map[key]*list.Element // guarded by mu
-	used list.List             // of *entry, most recently used first; guarded by mu
+	lru  list.List             // of *entry, most recently used first; guarded by mu
 }
 
 type key struct{ principal, id string }
@@ -79,30 +79,30 @@ func (s *Store) get(k key) *Session {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if e, ok := s.byID[k]; ok {
-		s.used.MoveToFront(e)
+		s.lru.MoveToFront(e)
 		return &e.Value.(*entry).Session
 	}
-	if s.used.Len() >= s.cfg.Max {
-		last := s.used.Back()
-		s.used.Remove(last)
+	if s.lru.Len() >= s.cfg.Max {
+		last := s.lru.Back()
+		s.lru.Remove(last)
 		old := last.Value.(*entry)
 		delete(s.byID, old.key)
-		old.forgotten.Store(&place{s, old.key})
+		old.evictedFrom.Store(&storeSlot{s, old.key})
 	}
 	n := &entry{key: k}
-	s.byID[k] = s.used.PushFront(n)
+	s.byID[k] = s.lru.PushFront(n)
 	return &n.Session
 }
 
-// place identifies a session by its Store and key, so that an evicted session can find its replacement.
-type place struct {
+// storeSlot identifies a session by its Store and key, so that an evicted session can find its replacement.
+type storeSlot struct {
 	store *Store
 	key   key
 }
 
 // advance advances the session that is currently stored under p.key. If there is none, it does nothing: a later session
 // with that key starts by asking the leader.
-func (p *place) advance(position record.Position) {
+func (p *storeSlot) advance(position record.Position) {
 	p.store.mu.Lock()
 	e := p.store.byID[p.key]
 	p.store.mu.Unlock()
@@ -115,7 +115,7 @@ func (p *place) advance(position record.Position) {
 func (s *Store) Len() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.used.Len()
+	return s.lru.Len()
 }
 
 // Shared returns the session of the calls without one of their own.

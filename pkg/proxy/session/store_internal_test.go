@@ -8,12 +8,12 @@ import (
 	"github.com/logd-io/logd/config"
 )
 
-func TestDefaultIsTheConfigurations(t *testing.T) {
+func TestDefaultMatchesPackageConfig(t *testing.T) {
 	require.Equal(t, config.DefaultProxy().Session.MaxSessions, New(Config{}, nil).cfg.Max)
 }
 
 // X28: a stream may still run after its session was evicted. It then advances the new session with the same id.
-func TestAForgottenSessionAdvancesItsSuccessor(t *testing.T) {
+func TestAnEvictedSessionAdvancesItsSuccessor(t *testing.T) {
 	s := New(Config{Max: 1}, nil)
 	streaming := s.get(key{id: "me"})
 	s.get(key{id: "other"})
