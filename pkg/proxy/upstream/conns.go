@@ -17,62 +17,62 @@ import (
 // principals would make all other calls wait.
 const maxStreamsPerConn = 500
 
-// conns is a node's first connection plus those added when all are full of streams. Added connections stay
+// connSet is a node's first connection plus the connections added when all are full of streams. Added connections stay
 // until the node is closed. Unary calls use the first connection. Calls with route.Lasting are the exception:
 // they count as streams.
-type conns struct {
+type connSet struct {
 	*grpc.ClientConn
 	dial func() (*grpc.ClientConn, error)
 
 	mu     sync.Mutex
-	closed bool    // guarded by mu
-	lanes  []*lane // guarded by mu; the first is ClientConn
+	closed bool           // guarded by mu
+	conns  []*countedConn // guarded by mu; the first is ClientConn
 }
 
-type lane struct {
-	conn *grpc.ClientConn
-	n    int // guarded by the conns' mu
+type countedConn struct {
+	conn    *grpc.ClientConn
+	streams int // guarded by connSet.mu
 }
 
 // NewStream opens a stream on a connection that has room. The stream counts until ctx ends.
-func (c *conns) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
-	l, err := c.place()
+func (c *connSet) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+	cc, err := c.acquire()
 	if err != nil {
 		return nil, err
 	}
-	context.AfterFunc(ctx, func() { c.leave(l) })
-	return l.conn.NewStream(ctx, desc, method, opts...)
+	context.AfterFunc(ctx, func() { c.release(cc) })
+	return cc.conn.NewStream(ctx, desc, method, opts...)
 }
 
 // Invoke makes a unary call.
-func (c *conns) Invoke(ctx context.Context, method string, req, reply any, opts ...grpc.CallOption) error {
+func (c *connSet) Invoke(ctx context.Context, method string, req, reply any, opts ...grpc.CallOption) error {
 	if !slices.Contains(opts, grpc.CallOption(route.Lasting{})) {
 		return c.ClientConn.Invoke(ctx, method, req, reply, opts...)
 	}
-	l, err := c.place()
+	cc, err := c.acquire()
 	if err != nil {
 		return err
 	}
-	defer c.leave(l)
-	return l.conn.Invoke(ctx, method, req, reply, opts...)
+	defer c.release(cc)
+	return cc.conn.Invoke(ctx, method, req, reply, opts...)
 }
 
-func (c *conns) leave(l *lane) {
+func (c *connSet) release(cc *countedConn) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	l.n--
+	cc.streams--
 }
 
-func (c *conns) place() (*lane, error) {
+func (c *connSet) acquire() (*countedConn, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.lanes == nil {
-		c.lanes = []*lane{{conn: c.ClientConn}}
+	if c.conns == nil {
+		c.conns = []*countedConn{{conn: c.ClientConn}}
 	}
-	for _, l := range c.lanes {
-		if l.n < maxStreamsPerConn {
-			l.n++
-			return l, nil
+	for _, cc := range c.conns {
+		if cc.streams < maxStreamsPerConn {
+			cc.streams++
+			return cc, nil
 		}
 	}
 	if c.closed {
@@ -82,22 +82,22 @@ func (c *conns) place() (*lane, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := &lane{conn: conn, n: 1}
-	c.lanes = append(c.lanes, l)
-	return l, nil
+	cc := &countedConn{conn: conn, streams: 1}
+	c.conns = append(c.conns, cc)
+	return cc, nil
 }
 
 // Close closes all connections.
-func (c *conns) Close() error {
+func (c *connSet) Close() error {
 	c.mu.Lock()
 	c.closed = true
-	var more []*lane
-	if len(c.lanes) > 1 {
-		more = c.lanes[1:]
+	var extra []*countedConn
+	if len(c.conns) > 1 {
+		extra = c.conns[1:]
 	}
 	c.mu.Unlock()
-	for _, l := range more {
-		_ = l.conn.Close()
+	for _, cc := range extra {
+		_ = cc.conn.Close()
 	}
 	return c.ClientConn.Close()
 }

@@ -4,15 +4,15 @@ package upstream
 func (n *Node) Conns() int {
 	n.conn.mu.Lock()
 	defer n.conn.mu.Unlock()
-	return max(len(n.conn.lanes), 1)
+	return max(len(n.conn.conns), 1)
 }
 
 // Streams returns how many streams to n are open.
 func (n *Node) Streams() (open int) {
 	n.conn.mu.Lock()
 	defer n.conn.mu.Unlock()
-	for _, l := range n.conn.lanes {
-		open += l.n
+	for _, l := range n.conn.conns {
+		open += l.streams
 	}
 	return open
 }

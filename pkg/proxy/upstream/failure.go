@@ -12,9 +12,9 @@ import (
 	"github.com/logd-io/logd/pkg/internal/errline"
 )
 
-// failures remembers why the attempts to connect to a node fail. gRPC reports the reason only in the errors of calls,
-// and the proxy makes no calls to a node without a connection.
-type failures struct {
+// failureTracker remembers why the attempts to connect to a node fail. gRPC reports the reason only in the errors of
+// calls, and the proxy makes no calls to a node without a connection.
+type failureTracker struct {
 	report func(error) // gets the first error of each cause; may be nil
 
 	mu     sync.Mutex
@@ -22,8 +22,8 @@ type failures struct {
 	causes errline.Causes // since the last success; guarded by mu
 }
 
-// note records the outcome of an attempt. It ignores one that the proxy itself has ended.
-func (f *failures) note(err error) {
+// record stores the outcome of an attempt. It ignores an attempt that the proxy itself has ended.
+func (f *failureTracker) record(err error) {
 	if errors.Is(err, context.Canceled) || errors.Is(err, net.ErrClosed) {
 		return
 	}
@@ -44,49 +44,49 @@ func (n *Node) Failure() error {
 }
 
 // dialer wraps a dial function for gRPC, and records its errors.
-func (f *failures) dialer(dial func(ctx context.Context, network, address string) (net.Conn, error)) func(context.Context, string) (net.Conn, error) {
+func (f *failureTracker) dialer(dial func(ctx context.Context, network, address string) (net.Conn, error)) func(context.Context, string) (net.Conn, error) {
 	return func(ctx context.Context, address string) (net.Conn, error) {
 		conn, err := dial(ctx, "tcp", address)
 		if err != nil {
-			f.note(err)
+			f.record(err)
 		}
 		return conn, err
 	}
 }
 
-// notingCreds are credentials that note the outcome of each handshake.
-type notingCreds struct {
+// recordingCreds are credentials that record the outcome of each handshake.
+type recordingCreds struct {
 	credentials.TransportCredentials
-	failures *failures
+	failures *failureTracker
 }
 
-func (c notingCreds) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+func (c recordingCreds) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	conn, info, err := c.TransportCredentials.ClientHandshake(ctx, authority, raw)
 	if err != nil {
-		c.failures.note(fmt.Errorf("TLS handshake: %w", err))
+		c.failures.record(fmt.Errorf("TLS handshake: %w", err))
 		return nil, nil, err
 	}
-	return &notingConn{Conn: conn, failures: c.failures}, info, nil
+	return &recordingConn{Conn: conn, failures: c.failures}, info, nil
 }
 
-func (c notingCreds) Clone() credentials.TransportCredentials {
-	return notingCreds{c.TransportCredentials.Clone(), c.failures}
+func (c recordingCreds) Clone() credentials.TransportCredentials {
+	return recordingCreds{c.TransportCredentials.Clone(), c.failures}
 }
 
-// notingConn notes the outcome of its first read. In TLS 1.3 a client learns only then that the server has refused its
-// certificate.
-type notingConn struct {
+// recordingConn records the outcome of its first read. In TLS 1.3 a client learns only then that the server has refused
+// its certificate.
+type recordingConn struct {
 	net.Conn
-	failures *failures // nil after the first read
+	failures *failureTracker // nil after the first read
 }
 
-func (c *notingConn) Read(b []byte) (int, error) {
+func (c *recordingConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if f := c.failures; f != nil {
 		if c.failures = nil; n == 0 && err != nil {
-			f.note(fmt.Errorf("the node refuses the proxy, and its log may say why: %w", err))
+			f.record(fmt.Errorf("the node refuses the proxy, and its log may say why: %w", err))
 		} else {
-			f.note(nil)
+			f.record(nil)
 		}
 	}
 	return n, err

@@ -46,8 +46,8 @@ const (
 // Node is one storage node and the connection to it.
 type Node struct {
 	id, addr string
-	conn     *conns
-	failures failures
+	conn     *connSet
+	failures failureTracker
 	inFlight atomic.Int64
 	calls    atomic.Int64
 	answers  atomic.Int64  // never decreases
@@ -70,7 +70,7 @@ func open(id, addr string, cfg Config) (*Node, error) {
 		n.failures.report = func(err error) { cfg.Failed(id, addr, err) }
 	}
 	opts := append([]grpc.DialOption{
-		grpc.WithTransportCredentials(notingCreds{countingCreds{bulkCreds{cfg.Credentials(Name(id))}, &n.received}, &n.failures}),
+		grpc.WithTransportCredentials(recordingCreds{countingCreds{bulkCreds{cfg.Credentials(Name(id))}, &n.received}, &n.failures}),
 		grpc.WithContextDialer(n.failures.dialer(cfg.Dial)),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff: backoff.Config{
@@ -102,7 +102,7 @@ func open(id, addr string, cfg Config) (*Node, error) {
 		return nil, fmt.Errorf("upstream %s at %s: %w", id, addr, err)
 	}
 	conn.Connect()
-	n.conn = &conns{ClientConn: conn, dial: dial}
+	n.conn = &connSet{ClientConn: conn, dial: dial}
 	return n, nil
 }
 

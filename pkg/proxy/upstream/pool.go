@@ -34,10 +34,10 @@ type Config struct {
 
 // Pool holds the Nodes by id.
 type Pool struct {
-	cfg     Config
-	ctx     context.Context //nolint:containedctx // ends in Close; bounds the goroutines that drain
-	cancel  context.CancelFunc
-	leaving sync.WaitGroup // those goroutines, one per removed Node
+	cfg      Config
+	ctx      context.Context //nolint:containedctx // ends in Close; bounds the goroutines that drain
+	cancel   context.CancelFunc
+	draining sync.WaitGroup // those goroutines, one per removed Node
 
 	mu     sync.Mutex
 	nodes  map[string]*Node // guarded by mu
@@ -72,7 +72,7 @@ func (p *Pool) Ensure(id, addr string) (*Node, error) {
 	}
 	p.nodes[id] = n
 	if old != nil {
-		p.leave(old)
+		p.closeWhenDrained(old)
 	}
 	return n, nil
 }
@@ -88,13 +88,13 @@ func (p *Pool) Remove(id string) {
 	defer p.mu.Unlock()
 	if n := p.nodes[id]; n != nil {
 		delete(p.nodes, id)
-		p.leave(n)
+		p.closeWhenDrained(n)
 	}
 }
 
-// leave closes n once it is drained. The caller holds mu, so that Close waits for the goroutine.
-func (p *Pool) leave(n *Node) {
-	p.leaving.Go(func() {
+// closeWhenDrained closes n once it is drained. The caller holds mu, so that Close waits for the goroutine.
+func (p *Pool) closeWhenDrained(n *Node) {
+	p.draining.Go(func() {
 		ctx, cancel := context.WithTimeout(p.ctx, p.cfg.DrainTimeout)
 		defer cancel()
 		n.drain(ctx)
@@ -114,7 +114,7 @@ func (p *Pool) Close() error {
 	for _, n := range nodes {
 		errs = append(errs, n.Close())
 	}
-	p.leaving.Wait()
+	p.draining.Wait()
 	return errors.Join(errs...)
 }
 

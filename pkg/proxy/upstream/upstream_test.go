@@ -31,7 +31,7 @@ type node struct {
 	nodev1.UnimplementedNodeServer
 	name    string
 	entered chan struct{} // one for each Offsets call that has come in
-	let     chan struct{} // closed: Offsets calls return
+	release chan struct{} // closed: Offsets calls return
 }
 
 func (n *node) Stats(context.Context, *nodev1.StatsRequest) (*nodev1.StatsResponse, error) {
@@ -41,7 +41,7 @@ func (n *node) Stats(context.Context, *nodev1.StatsRequest) (*nodev1.StatsRespon
 func (n *node) Offsets(ctx context.Context, _ *nodev1.OffsetsRequest) (*nodev1.OffsetsResponse, error) {
 	n.entered <- struct{}{}
 	select {
-	case <-n.let:
+	case <-n.release:
 		return &nodev1.OffsetsResponse{Visible: 7}, nil
 	case <-ctx.Done():
 		return nil, status.FromContextError(ctx.Err()).Err()
@@ -71,12 +71,12 @@ func serve(t *testing.T, addr, name string) (*node, string, func()) {
 	lis, err := net.Listen("tcp", addr)
 	require.NoError(t, err)
 	s := grpc.NewServer(grpc.MaxConcurrentStreams(1000)) // a node's default
-	n := &node{name: name, entered: make(chan struct{}, 8), let: make(chan struct{})}
+	n := &node{name: name, entered: make(chan struct{}, 8), release: make(chan struct{})}
 	nodev1.RegisterNodeServer(s, n)
 	return n, lis.Addr().String(), testutil.Serve(t, s, lis)
 }
 
-func pool(t *testing.T, cfg upstream.Config) *upstream.Pool {
+func newPool(t *testing.T, cfg upstream.Config) *upstream.Pool {
 	t.Helper()
 	if cfg.Credentials == nil {
 		cfg.Credentials = func(string) credentials.TransportCredentials { return insecure.NewCredentials() }
@@ -86,7 +86,7 @@ func pool(t *testing.T, cfg upstream.Config) *upstream.Pool {
 	return p
 }
 
-func await(t *testing.T, n *upstream.Node, want connectivity.State) {
+func awaitState(t *testing.T, n *upstream.Node, want connectivity.State) {
 	t.Helper()
 	ctx := testutil.Context(t, 20*time.Second)
 	for s := n.State(); s != want; s = n.State() {
@@ -111,7 +111,7 @@ func TestName(t *testing.T) {
 func TestCredentialsAreAskedForTheNameInTheID(t *testing.T) {
 	_, addr, _ := serve(t, "127.0.0.1:0", "n1")
 	var asked []string
-	p := pool(t, upstream.Config{Credentials: func(name string) credentials.TransportCredentials {
+	p := newPool(t, upstream.Config{Credentials: func(name string) credentials.TransportCredentials {
 		asked = append(asked, name)
 		return insecure.NewCredentials()
 	}})
@@ -123,19 +123,19 @@ func TestCredentialsAreAskedForTheNameInTheID(t *testing.T) {
 	require.Equal(t, []string{"n1", ""}, asked)
 }
 
-func TestANodeCountsTheBytesThatCome(t *testing.T) {
+func TestANodeCountsReceivedBytes(t *testing.T) {
 	_, addr, _ := serve(t, "127.0.0.1:0", strings.Repeat("n", 100_000))
-	n, err := pool(t, upstream.Config{}).Ensure("n1.0000000a", addr)
+	n, err := newPool(t, upstream.Config{}).Ensure("n1.0000000a", addr)
 	require.NoError(t, err)
 	_, err = nodev1.NewNodeClient(n.Conn()).Stats(t.Context(), &nodev1.StatsRequest{}, grpc.WaitForReady(true))
 	require.NoError(t, err)
 	require.InDelta(t, 100_000, n.Received(), 1000)
 }
 
-func TestOneNodeAnID(t *testing.T) {
+func TestThePoolHasOneNodePerID(t *testing.T) {
 	_, addr1, _ := serve(t, "127.0.0.1:0", "first")
 	_, addr2, _ := serve(t, "127.0.0.1:0", "second")
-	p := pool(t, upstream.Config{})
+	p := newPool(t, upstream.Config{})
 
 	a, err := p.Ensure("n1.0000000a", addr1)
 	require.NoError(t, err)
@@ -149,14 +149,14 @@ func TestOneNodeAnID(t *testing.T) {
 	require.NotSame(t, a, moved)
 	require.Equal(t, addr2, moved.Addr())
 	require.Equal(t, "second", nodeIDOf(t, moved))
-	await(t, a, connectivity.Shutdown)
+	awaitState(t, a, connectivity.Shutdown)
 }
 
 // More streams than a node allows on one connection do not block other calls. Freed slots are used before a
 // new connection is added.
 func TestStreamsLeaveRoomForOtherCalls(t *testing.T) {
 	_, addr, _ := serve(t, "127.0.0.1:0", "n")
-	n, err := pool(t, upstream.Config{}).Ensure("n.0000000a", addr)
+	n, err := newPool(t, upstream.Config{}).Ensure("n.0000000a", addr)
 	require.NoError(t, err)
 	for range 2 {
 		ctx, cancel := context.WithCancel(testutil.Context(t, 20*time.Second))
@@ -180,7 +180,7 @@ func TestStreamsLeaveRoomForOtherCalls(t *testing.T) {
 
 func TestLastingCallsLeaveRoomForOthers(t *testing.T) {
 	srv, addr, _ := serve(t, "127.0.0.1:0", "n")
-	n, err := pool(t, upstream.Config{}).Ensure("n.0000000a", addr)
+	n, err := newPool(t, upstream.Config{}).Ensure("n.0000000a", addr)
 	require.NoError(t, err)
 	ctx, errs := testutil.Context(t, time.Minute), make(chan error, 1100)
 	for range cap(errs) {
@@ -195,7 +195,7 @@ func TestLastingCallsLeaveRoomForOthers(t *testing.T) {
 		}
 	}
 	require.Equal(t, "n", nodeIDOf(t, n))
-	close(srv.let)
+	close(srv.release)
 	for range cap(errs) {
 		require.NoError(t, <-errs)
 	}
@@ -204,7 +204,7 @@ func TestLastingCallsLeaveRoomForOthers(t *testing.T) {
 
 func TestANodeThatLeavesFinishesItsCalls(t *testing.T) {
 	srv, addr, _ := serve(t, "127.0.0.1:0", "n")
-	p := pool(t, upstream.Config{DrainTimeout: time.Minute})
+	p := newPool(t, upstream.Config{DrainTimeout: time.Minute})
 	n, err := p.Ensure("n.0000000a", addr)
 	require.NoError(t, err)
 
@@ -212,17 +212,17 @@ func TestANodeThatLeavesFinishesItsCalls(t *testing.T) {
 	require.EqualValues(t, 1, n.InFlight())
 	got := heldCall(srv, n)
 	p.Remove("n.0000000a")
-	close(srv.let)
+	close(srv.release)
 	require.NoError(t, <-got)
 	require.NotEqual(t, connectivity.Shutdown, n.State())
 	release()
 	release() // a second release changes nothing
 	require.Zero(t, n.InFlight())
-	await(t, n, connectivity.Shutdown)
+	awaitState(t, n, connectivity.Shutdown)
 }
 
 func TestCallsAreCounted(t *testing.T) {
-	n, err := pool(t, upstream.Config{}).Ensure("n1.00000001", "127.0.0.1:1")
+	n, err := newPool(t, upstream.Config{}).Ensure("n1.00000001", "127.0.0.1:1")
 	require.NoError(t, err)
 	a, b := n.Acquire(), n.Acquire()
 	require.EqualValues(t, 2, n.InFlight())
@@ -236,9 +236,9 @@ func TestCallsAreCounted(t *testing.T) {
 	require.EqualValues(t, 1, n.Answers())
 }
 
-func TestDrainingANodeHasAnEnd(t *testing.T) {
+func TestDrainTimeoutCancelsOpenCalls(t *testing.T) {
 	srv, addr, _ := serve(t, "127.0.0.1:0", "n")
-	p := pool(t, upstream.Config{DrainTimeout: 10 * time.Millisecond})
+	p := newPool(t, upstream.Config{DrainTimeout: 10 * time.Millisecond})
 	n, err := p.Ensure("n.0000000a", addr)
 	require.NoError(t, err)
 	defer n.Acquire()()
@@ -249,7 +249,7 @@ func TestDrainingANodeHasAnEnd(t *testing.T) {
 
 func TestCloseEndsEverything(t *testing.T) {
 	srv, addr, _ := serve(t, "127.0.0.1:0", "n")
-	p := pool(t, upstream.Config{DrainTimeout: time.Hour})
+	p := newPool(t, upstream.Config{DrainTimeout: time.Hour})
 	gone, err := p.Ensure("gone.0000000a", addr)
 	require.NoError(t, err)
 	defer gone.Acquire()()
@@ -274,19 +274,19 @@ func TestCloseEndsEverything(t *testing.T) {
 // however long it was away: the pauses between attempts are bounded.
 func TestARestartedNodeIsReachedAgain(t *testing.T) {
 	_, addr, stop := serve(t, testutil.Loopback(t.Name())+":0", "before")
-	p := pool(t, upstream.Config{})
+	p := newPool(t, upstream.Config{})
 	n, err := p.Ensure("n.0000000a", addr)
 	require.NoError(t, err)
 	require.Equal(t, "before", nodeIDOf(t, n))
 
 	stop()
-	await(t, n, connectivity.TransientFailure)
+	awaitState(t, n, connectivity.TransientFailure)
 	_, err = nodev1.NewNodeClient(n.Conn()).Stats(testutil.Context(t, 10*time.Second), &nodev1.StatsRequest{})
-	require.Equal(t, codes.Unavailable, status.Code(err), "a call to a node that is away fails at once")
+	require.Equal(t, codes.Unavailable, status.Code(err), "a call to a stopped node fails at once")
 
 	serve(t, addr, "after")
 	back := time.Now()
-	await(t, n, connectivity.Ready)
+	awaitState(t, n, connectivity.Ready)
 	t.Logf("reached again %s after it listened", time.Since(back))
 	require.Equal(t, "after", nodeIDOf(t, n))
 }
