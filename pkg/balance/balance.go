@@ -65,8 +65,8 @@ func ByName(name string) (Policy, error) {
 	return nil, &UnknownPolicyError{Name: name}
 }
 
-// left counts the candidates that the function skip does not exclude.
-func left(cs []Candidate, skip func(id string) bool) (n int) {
+// countEligible counts the candidates that the function skip does not exclude.
+func countEligible(cs []Candidate, skip func(id string) bool) (n int) {
 	for _, c := range cs {
 		if !skip(c.ID()) {
 			n++
@@ -75,8 +75,8 @@ func left(cs []Candidate, skip func(id string) bool) (n int) {
 	return n
 }
 
-// nth returns the index of the n-th candidate, counted from 0, that the function skip does not exclude.
-func nth(cs []Candidate, skip func(id string) bool, n int) (i int, ok bool) {
+// nthEligible returns the index of the n-th candidate, counted from 0, that the function skip does not exclude.
+func nthEligible(cs []Candidate, skip func(id string) bool, n int) (i int, ok bool) {
 	for i, c := range cs {
 		if skip(c.ID()) {
 			continue

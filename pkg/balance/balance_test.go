@@ -42,9 +42,9 @@ func TestEveryNamedPolicyExists(t *testing.T) {
 }
 
 // counts picks n times and returns how often each candidate was chosen.
-func counts(t *testing.T, p balance.Picker, of, n int, skip func(string) bool) []int {
+func counts(t *testing.T, p balance.Picker, candidates, n int, skip func(string) bool) []int {
 	t.Helper()
-	got := make([]int, of)
+	got := make([]int, candidates)
 	for range n {
 		i, ok := p.Pick("", skip)
 		require.True(t, ok)
@@ -58,8 +58,8 @@ func TestRoundRobinIsEven(t *testing.T) {
 	require.Equal(t, []int{100, 100, 100}, counts(t, p, 3, 300, nil))
 }
 
-// requireTurns fails unless pol spreads picks without a key evenly, although each pick has a new picker.
-func requireTurns(t *testing.T, pol balance.Policy) {
+// requireRoundRobin fails unless pol spreads picks without a key evenly, although each pick has a new picker.
+func requireRoundRobin(t *testing.T, pol balance.Policy) {
 	t.Helper()
 	got := make([]int, 3)
 	for range 300 {
@@ -72,13 +72,13 @@ func requireTurns(t *testing.T, pol balance.Policy) {
 
 // While a cluster changes, the proxy builds a new routing table and a new picker several times a second. The rotation
 // must not restart each time.
-func TestRoundRobinGoesOnOverNewPickers(t *testing.T) {
-	requireTurns(t, balance.NewRoundRobin())
+func TestRoundRobinContinuesAcrossPickers(t *testing.T) {
+	requireRoundRobin(t, balance.NewRoundRobin())
 }
 
 // A candidate that every call skips, a follower that is behind for instance, does
 // not double the load of the one next to it.
-func TestRoundRobinIsEvenOverThoseThatAreLeft(t *testing.T) {
+func TestRoundRobinIsEvenWithSkippedCandidates(t *testing.T) {
 	for _, c := range []struct {
 		skip []string
 		want []int

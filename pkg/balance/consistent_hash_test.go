@@ -14,8 +14,8 @@ import (
 
 const keys = 10_000
 
-// places returns the candidate that each key goes to.
-func places(t *testing.T, cs []balance.Candidate, skip func(string) bool) (ids []string) {
+// assignKeys returns the candidate that each key goes to.
+func assignKeys(t *testing.T, cs []balance.Candidate, skip func(string) bool) (ids []string) {
 	t.Helper()
 	p := balance.NewConsistentHash().Build(cs)
 	for k := range keys {
@@ -36,9 +36,9 @@ func shares(ids []string) map[string]float64 {
 	return got
 }
 
-// around checks that each of n candidates has its share of the keys, within four standard deviations of the
+// requireEvenShares checks that each of n candidates has its share of the keys, within four standard deviations of the
 // binomial distribution.
-func around(t *testing.T, n int, got map[string]float64) {
+func requireEvenShares(t *testing.T, n int, got map[string]float64) {
 	t.Helper()
 	require.Len(t, got, n)
 	p := 1 / float64(n)
@@ -49,7 +49,7 @@ func around(t *testing.T, n int, got map[string]float64) {
 
 func TestConsistentHashIsEvenOverKeys(t *testing.T) {
 	for n := 1; n <= 7; n++ {
-		around(t, n, shares(places(t, balancetest.Candidates(n), nil)))
+		requireEvenShares(t, n, shares(assignKeys(t, balancetest.Candidates(n), nil)))
 	}
 }
 
@@ -58,10 +58,10 @@ func TestConsistentHashIsEvenOverKeys(t *testing.T) {
 func TestConsistentHashMovesTheKeysOfTheNodeThatLeft(t *testing.T) {
 	for n := 2; n <= 5; n++ {
 		all := balancetest.Candidates(n)
-		before := places(t, all, nil)
+		before := assignKeys(t, all, nil)
 		for gone := range n {
 			rest := slices.Delete(slices.Clone(all), gone, gone+1)
-			after := places(t, rest, nil)
+			after := assignKeys(t, rest, nil)
 			moved := 0
 			var to []string
 			for k := range before {
@@ -84,20 +84,20 @@ func TestConsistentHashMovesTheKeysOfTheNodeThatLeft(t *testing.T) {
 
 // Skipping a candidate, for example because it is behind, has the same effect as removing it: a key's second
 // choice is the same either way.
-func TestConsistentHashSkipsLikeLeaving(t *testing.T) {
+func TestConsistentHashTreatsSkippingLikeRemoval(t *testing.T) {
 	all := balancetest.Candidates(4)
 	require.Equal(t,
-		places(t, slices.Delete(slices.Clone(all), 1, 2), nil),
-		places(t, all, func(id string) bool { return id == "n1" }))
+		assignKeys(t, slices.Delete(slices.Clone(all), 1, 2), nil),
+		assignKeys(t, all, func(id string) bool { return id == "n1" }))
 }
 
 // Proxies agree even if they list the nodes in another order. The next version must agree too, or every cache
 // is cold after an upgrade.
 func TestConsistentHashIsTheSameEverywhere(t *testing.T) {
 	all := balancetest.Candidates(5)
-	turned := slices.Clone(all)
-	slices.Reverse(turned)
-	require.Equal(t, places(t, all, nil), places(t, turned, nil))
+	reversed := slices.Clone(all)
+	slices.Reverse(reversed)
+	require.Equal(t, assignKeys(t, all, nil), assignKeys(t, reversed, nil))
 
 	p := balance.NewConsistentHash().Build(all)
 	var got []int
@@ -108,6 +108,6 @@ func TestConsistentHashIsTheSameEverywhere(t *testing.T) {
 	require.Equal(t, []int{2, 0, 0, 3, 2, 1, 0, 2, 2, 4, 2, 0}, got)
 }
 
-func TestConsistentHashTakesTurnsWithoutAKey(t *testing.T) {
-	requireTurns(t, balance.NewConsistentHash())
+func TestConsistentHashUsesRoundRobinWithoutAKey(t *testing.T) {
+	requireRoundRobin(t, balance.NewConsistentHash())
 }

@@ -35,7 +35,7 @@ type leastRequestPicker struct {
 func (p *leastRequestPicker) Pick(_ string, skip func(id string) bool) (int, bool) {
 	n := len(p.candidates)
 	if skip != nil {
-		n = left(p.candidates, skip)
+		n = countEligible(p.candidates, skip)
 	}
 	if n < 2 {
 		return p.at(0, skip)
@@ -60,5 +60,5 @@ func (p *leastRequestPicker) at(k int, skip func(id string) bool) (int, bool) {
 	if skip == nil {
 		return k, k < len(p.candidates)
 	}
-	return nth(p.candidates, skip, k)
+	return nthEligible(p.candidates, skip, k)
 }

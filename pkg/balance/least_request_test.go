@@ -52,19 +52,19 @@ func TestLeastRequestIsEvenAmongEquals(t *testing.T) {
 	}
 }
 
-// queues models followers that each serve one read at a time, behind proxies that know only their own reads.
+// queueModel models followers that each serve one read at a time, behind proxies that know only their own reads.
 // It runs in simulated time.
-type queues struct {
-	service []time.Duration // mean time of a read on each follower
-	proxies int
-	every   time.Duration // mean time between two reads, of all proxies together
+type queueModel struct {
+	service  []time.Duration // mean time of a read on each follower
+	proxies  int
+	interval time.Duration // mean time between two reads, of all proxies together
 }
 
 // run simulates n reads. It returns the 99th percentile of their latency, and how many each follower got.
-func (q queues) run(n int, policy func() balance.Policy) (p99 time.Duration, got []int) {
+func (q queueModel) run(n int, policy func() balance.Policy) (p99 time.Duration, got []int) {
 	rnd := rand.New(rand.NewPCG(3, 4))
 	type read struct {
-		leaves time.Duration
+		endsAt time.Duration
 		load   *atomic.Int64
 	}
 	nodes := make([][]read, len(q.service)) // each follower's queue, in order
@@ -79,9 +79,9 @@ func (q queues) run(n int, policy func() balance.Policy) (p99 time.Duration, got
 	took := make([]time.Duration, n)
 	var now time.Duration
 	for k := range n {
-		now += time.Duration(rnd.ExpFloat64() * float64(q.every))
+		now += time.Duration(rnd.ExpFloat64() * float64(q.interval))
 		for i := range nodes {
-			for len(nodes[i]) > 0 && nodes[i][0].leaves <= now {
+			for len(nodes[i]) > 0 && nodes[i][0].endsAt <= now {
 				nodes[i][0].load.Add(-1)
 				nodes[i] = nodes[i][1:]
 			}
@@ -103,22 +103,22 @@ func (q queues) run(n int, policy func() balance.Policy) (p99 time.Duration, got
 func TestLeastRequestHasAShorterTailThanRoundRobin(t *testing.T) {
 	const ms = time.Millisecond
 	for _, c := range []struct {
-		name  string
-		q     queues
-		times time.Duration // the p99 of round robin is at least this many times as long
+		name   string
+		q      queueModel
+		factor time.Duration // the p99 of round robin is at least this many times as long
 	}{
-		{"two followers", queues{[]time.Duration{ms, 4 * ms}, 1, 2222 * time.Microsecond}, 4},
-		{"three followers", queues{[]time.Duration{ms, ms, 4 * ms}, 1, 1481 * time.Microsecond}, 4},
-		{"three, and four proxies", queues{[]time.Duration{ms, ms, 4 * ms}, 4, 1481 * time.Microsecond}, 4},
-		{"all are quick, and no harm is done", queues{[]time.Duration{ms, ms, ms}, 1, 500 * time.Microsecond}, 1},
+		{"two followers", queueModel{[]time.Duration{ms, 4 * ms}, 1, 2222 * time.Microsecond}, 4},
+		{"three followers", queueModel{[]time.Duration{ms, ms, 4 * ms}, 1, 1481 * time.Microsecond}, 4},
+		{"three followers and four proxies", queueModel{[]time.Duration{ms, ms, 4 * ms}, 4, 1481 * time.Microsecond}, 4},
+		{"equally fast followers", queueModel{[]time.Duration{ms, ms, ms}, 1, 500 * time.Microsecond}, 1},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			q := c.q
 			const n = 60_000
-			turns, evenly := q.run(n, func() balance.Policy { return balance.NewRoundRobin() })
-			least, spread := q.run(n, func() balance.Policy { return seeded() })
-			t.Logf("p99: round_robin %v %v, least_request %v %v", turns, evenly, least, spread)
-			require.Less(t, c.times*least, turns)
+			roundRobinP99, roundRobinReads := q.run(n, func() balance.Policy { return balance.NewRoundRobin() })
+			leastRequestP99, leastRequestReads := q.run(n, func() balance.Policy { return seeded() })
+			t.Logf("p99: round_robin %v %v, least_request %v %v", roundRobinP99, roundRobinReads, leastRequestP99, leastRequestReads)
+			require.Less(t, c.factor*leastRequestP99, roundRobinP99)
 		})
 	}
 }

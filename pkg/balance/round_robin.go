@@ -36,9 +36,9 @@ func (p *roundRobinPicker) Pick(_ string, skip func(id string) bool) (int, bool)
 	}
 	// A skipped candidate's turn rotates among the others by the number of the round. If it always went to
 	// the neighbour, that one would get twice its share.
-	m := left(p.candidates, skip)
+	m := countEligible(p.candidates, skip)
 	if m == 0 {
 		return 0, false
 	}
-	return nth(p.candidates, skip, int(turn/n%uint64(m)))
+	return nthEligible(p.candidates, skip, int(turn/n%uint64(m)))
 }

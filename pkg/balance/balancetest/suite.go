@@ -44,12 +44,12 @@ type Suite struct {
 	Empty bool
 }
 
-// bound is how long a Pick may hang before a test gives up. It is not a speed requirement.
-const bound = 30 * time.Second
+// hangTimeout is how long a Pick may hang before a test gives up. It is not a speed requirement.
+const hangTimeout = 30 * time.Second
 
 // Run runs the suite.
 func (s Suite) Run(t *testing.T) {
-	t.Run("has the name it is found by", s.name)
+	t.Run("has a stable name", s.checkName)
 	t.Run("picks nothing without candidates", func(t *testing.T) {
 		for _, c := range [][]balance.Candidate{nil, {}} {
 			for _, key := range keys {
@@ -64,17 +64,17 @@ func (s Suite) Run(t *testing.T) {
 			require.False(t, ok)
 		}
 	})
-	t.Run("chooses one that is not skipped, whenever there is one", s.skips)
-	t.Run("chooses every candidate", s.choosesAll)
-	t.Run("a picker keeps to the list it was built from", s.changing)
-	t.Run("a picker is used by many while others are built and loads change", s.concurrent)
-	t.Run("a pick does not wait for another pick", s.blocks)
-	t.Run("a pick allocates nothing", s.allocates)
+	t.Run("chooses a candidate that is not skipped, if there is any", s.checkSkip)
+	t.Run("chooses every candidate", s.checkChoosesAll)
+	t.Run("a picker keeps to the list it was built from", s.checkOwnList)
+	t.Run("picks, builds and load changes may run concurrently", s.checkConcurrent)
+	t.Run("a pick does not wait for another pick", s.checkNonBlocking)
+	t.Run("a pick allocates nothing", s.checkNoAllocs)
 }
 
-// name checks that the policy has a name. A policy of package balance must be the one that ByName returns for it.
+// checkName checks that the policy has a name. A policy of package balance must be the one that ByName returns for it.
 // Any other policy may have any name.
-func (s Suite) name(t *testing.T) {
+func (s Suite) checkName(t *testing.T) {
 	p := s.New()
 	require.NotEmpty(t, p.Name())
 	require.Equal(t, p.Name(), s.New().Name(), "the name changes")
@@ -89,17 +89,17 @@ func (s Suite) name(t *testing.T) {
 
 // isBuiltIn reports whether package balance declares the type of p.
 func isBuiltIn(p balance.Policy) bool {
-	of := reflect.TypeOf(p)
-	if of.Kind() == reflect.Pointer {
-		of = of.Elem()
+	typ := reflect.TypeOf(p)
+	if typ.Kind() == reflect.Pointer {
+		typ = typ.Elem()
 	}
-	return of.PkgPath() == reflect.TypeFor[balance.Policy]().PkgPath()
+	return typ.PkgPath() == reflect.TypeFor[balance.Policy]().PkgPath()
 }
 
 // keys are the keys that the suite passes to Pick. Every policy must handle both.
 var keys = []string{"", "key"}
 
-func (s Suite) skips(t *testing.T) {
+func (s Suite) checkSkip(t *testing.T) {
 	for n := 1; n <= 5; n++ {
 		cs := Candidates(n)
 		p := s.New().Build(cs)
@@ -110,7 +110,7 @@ func (s Suite) skips(t *testing.T) {
 						return mask&(1<<i) != 0
 					}
 				}
-				t.Errorf("skip was asked about %q, which is no candidate", id)
+				t.Errorf("skip was asked about %q, which is not a candidate", id)
 				return true
 			}
 			for k := range 4 * n {
@@ -125,15 +125,15 @@ func (s Suite) skips(t *testing.T) {
 	}
 }
 
-// choosesAll checks that each of several equal candidates is chosen, unless it is skipped.
-func (s Suite) choosesAll(t *testing.T) {
+// checkChoosesAll checks that each of several equal candidates is chosen, unless it is skipped.
+func (s Suite) checkChoosesAll(t *testing.T) {
 	if s.Empty {
 		t.Skip("the policy chooses no candidate")
 	}
 	for n := 1; n <= 5; n++ {
-		for refused := range n + 1 { // n: none is refused
+		for skipped := range n + 1 { // n: none is skipped
 			p := s.New().Build(Candidates(n))
-			skip := func(id string) bool { return id == "n"+strconv.Itoa(refused) }
+			skip := func(id string) bool { return id == "n"+strconv.Itoa(skipped) }
 			seen := make([]int, n)
 			for k := range 500 {
 				if i, ok := p.Pick(fmt.Sprint("key ", k), skip); ok {
@@ -141,13 +141,13 @@ func (s Suite) choosesAll(t *testing.T) {
 				}
 			}
 			for i, count := range seen {
-				require.Equal(t, i != refused, count > 0, "n %d, %d refused: %v", n, refused, seen)
+				require.Equal(t, i != skipped, count > 0, "n %d, %d skipped: %v", n, skipped, seen)
 			}
 		}
 	}
 }
 
-func (s Suite) changing(t *testing.T) {
+func (s Suite) checkOwnList(t *testing.T) {
 	pol, all := s.New(), Candidates(6)
 	rnd := rand.New(rand.NewPCG(1, 2))
 	type built struct {
@@ -163,7 +163,7 @@ func (s Suite) changing(t *testing.T) {
 		for _, b := range pickers {
 			i, ok := b.p.Pick(keys[rnd.IntN(len(keys))], func(id string) bool {
 				require.True(t, slices.ContainsFunc(b.list, func(c balance.Candidate) bool { return c.ID() == id }),
-					"skip was asked about %q, which is no candidate", id)
+					"skip was asked about %q, which is not a candidate", id)
 				return false
 			})
 			require.Equal(t, !s.Empty && len(b.list) > 0, ok)
@@ -171,22 +171,22 @@ func (s Suite) changing(t *testing.T) {
 		}
 	}
 	for _, b := range pickers {
-		require.Equal(t, b.copy, b.list, "the list was changed, and the caller's indexes with it")
+		require.Equal(t, b.copy, b.list, "the policy modified the caller's list of candidates")
 	}
 }
 
-func (s Suite) concurrent(t *testing.T) {
+func (s Suite) checkConcurrent(t *testing.T) {
 	pol, cs := s.New(), Candidates(3)
 	p := pol.Build(cs)
 	var wg sync.WaitGroup
 	for g := range 4 {
 		wg.Go(func() {
-			refused := fmt.Sprint("n", g%3)
+			skipped := fmt.Sprint("n", g%3)
 			for k := range 200 {
 				cs[k%3].(Candidate).Load.Add(int64(k%5 - 2))
-				i, ok := p.Pick(keys[k%2], func(id string) bool { return id == refused })
-				if ok == s.Empty || i < 0 || i >= len(cs) || ok && cs[i].ID() == refused {
-					t.Errorf("picked %d, %v; %s was refused", i, ok, refused)
+				i, ok := p.Pick(keys[k%2], func(id string) bool { return id == skipped })
+				if ok == s.Empty || i < 0 || i >= len(cs) || ok && cs[i].ID() == skipped {
+					t.Errorf("picked %d, %v; %s was skipped", i, ok, skipped)
 					return
 				}
 				pol.Build(Candidates(2)).Pick("", nil)
@@ -196,21 +196,21 @@ func (s Suite) concurrent(t *testing.T) {
 	wg.Wait()
 }
 
-// stuck is a candidate whose InFlight blocks for as long as a test wants.
-type stuck struct {
+// blockingCandidate is a candidate whose InFlight blocks for as long as a test wants.
+type blockingCandidate struct {
 	Candidate
-	asked func()
+	onCall func()
 }
 
-func (c stuck) InFlight() int64 { c.asked(); return 0 }
+func (c blockingCandidate) InFlight() int64 { c.onCall(); return 0 }
 
-// blocks checks that a Pick which is blocked in skip or InFlight does not block other Picks.
-func (s Suite) blocks(t *testing.T) {
+// checkNonBlocking checks that a Pick which is blocked in skip or InFlight does not block other Picks.
+func (s Suite) checkNonBlocking(t *testing.T) {
 	for _, where := range []string{"skip", "load"} {
 		for _, key := range keys {
 			entered, release, done := make(chan struct{}), make(chan struct{}), make(chan struct{})
 			hold := sync.OnceFunc(func() { close(entered); <-release })
-			asked := func(at string) {
+			onCall := func(at string) {
 				if at == where {
 					hold()
 				}
@@ -218,12 +218,12 @@ func (s Suite) blocks(t *testing.T) {
 			pol := s.New()
 			cs := Candidates(3)
 			for i := range cs {
-				cs[i] = stuck{cs[i].(Candidate), func() { asked("load") }}
+				cs[i] = blockingCandidate{cs[i].(Candidate), func() { onCall("load") }}
 			}
 			p := pol.Build(cs)
 			go func() { // the test waits for it below
 				defer close(done)
-				p.Pick(key, func(string) bool { asked("skip"); return false })
+				p.Pick(key, func(string) bool { onCall("skip"); return false })
 			}()
 			select {
 			case <-entered: // the Pick is blocked
@@ -239,14 +239,14 @@ func (s Suite) blocks(t *testing.T) {
 				}()
 				select {
 				case <-others:
-				case <-time.After(bound):
-					t.Errorf("a pick held up in %s holds up others", where)
+				case <-time.After(hangTimeout):
+					t.Errorf("a pick that is blocked in %s blocks other picks", where)
 				}
 				close(release)
 				<-others
 			case <-done: // the policy does not call the blocking function
 				close(release)
-			case <-time.After(bound):
+			case <-time.After(hangTimeout):
 				t.Errorf("a pick hangs")
 				close(release)
 			}
@@ -255,7 +255,7 @@ func (s Suite) blocks(t *testing.T) {
 	}
 }
 
-func (s Suite) allocates(t *testing.T) {
+func (s Suite) checkNoAllocs(t *testing.T) {
 	p := s.New().Build(Candidates(4))
 	skip := func(id string) bool { return id == "n1" }
 	for _, key := range keys {
