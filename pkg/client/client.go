@@ -65,19 +65,19 @@ func Dial(address string, conf *tls.Config, opts ...grpc.DialOption) (*Client, e
 		grpc.WithDisableRetry(),
 		// A server that restarts is back in a moment. By default, gRPC's pause between attempts grows to
 		// two minutes.
-		grpc.WithConnectParams(grpc.ConnectParams{Backoff: soon(), MinConnectTimeout: 20 * time.Second}),
-	}, opts, []grpc.DialOption{grpc.WithResolvers(new(names))})...) // gRPC takes the first resolver of a scheme
+		grpc.WithConnectParams(grpc.ConnectParams{Backoff: reconnectBackoff(), MinConnectTimeout: 20 * time.Second}),
+	}, opts, []grpc.DialOption{grpc.WithResolvers(new(resolverBuilder))})...) // gRPC takes a scheme's first resolver
 	if err != nil {
 		return nil, fmt.Errorf("dial %s: %w", address, err)
 	}
 	return &Client{conn: conn, log: logv1.NewLogClient(conn), topics: logv1.NewTopicsClient(conn)}, nil
 }
 
-// soon returns gRPC's default backoff for reconnecting, with the longest pause cut to a second.
-func soon() backoff.Config {
-	pace := backoff.DefaultConfig
-	pace.MaxDelay = time.Second
-	return pace
+// reconnectBackoff returns gRPC's default backoff for reconnecting, with the longest pause cut to a second.
+func reconnectBackoff() backoff.Config {
+	cfg := backoff.DefaultConfig
+	cfg.MaxDelay = time.Second
+	return cfg
 }
 
 // Conn returns the connection, for other services of the same server.

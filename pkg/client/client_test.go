@@ -79,7 +79,7 @@ func TestProducerCountsAndKeepsOrder(t *testing.T) {
 	}
 	require.NoError(t, p.Close(ctx))
 	require.Equal(t, client.Acked{Sent: n, Acked: n, First: 0, Last: n - 1}, p.Progress())
-	require.NoError(t, p.Close(ctx), "a second time")
+	require.NoError(t, p.Close(ctx), "a second Close succeeds too")
 	require.Error(t, p.Send(ctx, record(0)))
 
 	var got []string
@@ -92,7 +92,7 @@ func TestProducerCountsAndKeepsOrder(t *testing.T) {
 	require.Equal(t, "999", got[len(got)-1])
 }
 
-func TestProducerSaysHowFarItGot(t *testing.T) {
+func TestProducerReportsProgressAfterAFailure(t *testing.T) {
 	c := dial(t, &memlog.Log{Limit: 7})
 	ctx := testutil.Context(t, time.Minute)
 	p, err := c.Producer(ctx, 2)
@@ -129,7 +129,7 @@ func TestSendWaitsForTheWindowAndTheContext(t *testing.T) {
 	require.ErrorIs(t, p.Close(stop), context.Canceled)
 }
 
-func TestConsumeEndsWithItsFunction(t *testing.T) {
+func TestConsumeReturnsTheCallbacksError(t *testing.T) {
 	s := memlog.Of("0", "1")
 	c := dial(t, s)
 	enough := errors.New("enough")
@@ -150,7 +150,7 @@ func TestConsumeDeliversNothingAfterItsContextHasEnded(t *testing.T) {
 	require.Equal(t, 500, calls)
 }
 
-func TestFollowGoesOnWhereItWas(t *testing.T) {
+func TestFollowResumesAfterABrokenStream(t *testing.T) {
 	s := memlog.Of("0", "1", "2", "3", "4")
 	s.BreakAt(2, nil)
 	enough := errors.New("enough")
@@ -162,16 +162,16 @@ func TestFollowGoesOnWhereItWas(t *testing.T) {
 		return nil
 	}), enough)
 	require.Equal(t, []string{"1", "2", "3", "4"}, got)
-	require.False(t, s.WillBreak(), "the stream broke on the way")
+	require.False(t, s.WillBreak(), "the server did break the stream")
 }
 
 // An error from the server itself ends Follow, even if it carries no apierr reason.
-func TestFollowEndsWithTheServersWord(t *testing.T) {
-	for _, said := range []error{status.Error(codes.Unknown, "a fault"), apierr.PermissionDenied{}.GRPCStatus().Err()} {
+func TestFollowReturnsAServerError(t *testing.T) {
+	for _, serverErr := range []error{status.Error(codes.Unknown, "a fault"), apierr.PermissionDenied{}.GRPCStatus().Err()} {
 		s := memlog.Of("0", "1")
-		s.BreakAt(1, said)
+		s.BreakAt(1, serverErr)
 		err := dial(t, s).Follow(testutil.Context(t, time.Minute), 0, func(*logv1.Record) error { return nil })
-		require.Equal(t, status.Code(said), status.Code(err), "%v", err)
+		require.Equal(t, status.Code(serverErr), status.Code(err), "%v", err)
 	}
 }
 
@@ -229,7 +229,7 @@ func TestMutualTLSAndUnixSocket(t *testing.T) {
 	})
 }
 
-func TestAddressesThatAreNone(t *testing.T) {
+func TestDialRefusesInvalidAddresses(t *testing.T) {
 	for _, address := range []string{"", "host", "http://host:1", "unix://relative"} {
 		_, err := client.Dial(address, nil)
 		require.Error(t, err, address)

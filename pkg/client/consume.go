@@ -64,8 +64,8 @@ func (t *Topic) consumeStream(ctx context.Context, from uint64) (logv1.Log_Consu
 	return t.client.topics.ConsumeStream(ctx, &logv1.TopicConsumeRequest{Topic: t.name, TopicId: t.id, Offset: from})
 }
 
-// errRange ends a bounded consume.
-var errRange = errors.New("end of range")
+// errEndOfRange ends a bounded consume.
+var errEndOfRange = errors.New("end of range")
 
 // ConsumeRange is Consume for the offsets [from, to). It returns after the last of them.
 func (c *Client) ConsumeRange(ctx context.Context, from, to uint64, fn func(*logv1.Record) error) error {
@@ -84,11 +84,11 @@ func (t *Topic) ConsumeRange(ctx context.Context, from, to uint64, fn func(*logv
 			}
 		}
 		if r.GetOffset()+1 >= to {
-			return errRange
+			return errEndOfRange
 		}
 		return nil
 	})
-	if errors.Is(err, errRange) {
+	if errors.Is(err, errEndOfRange) {
 		return nil
 	}
 	return err

@@ -10,7 +10,7 @@ import (
 )
 
 func TestCursorsAreListedOverAllPages(t *testing.T) {
-	play(t, func(s *scene) {
+	withFixture(t, func(s *fixture) {
 		go func() {
 			s.answer(&logv1.ListCursorsResponse{Cursors: []*logv1.Cursor{{Topic: "t", Name: "a"}}, More: true})
 			c := <-s.calls
@@ -24,7 +24,7 @@ func TestCursorsAreListedOverAllPages(t *testing.T) {
 }
 
 func TestEmptyNamesAndTokensAreRefused(t *testing.T) {
-	play(t, func(s *scene) {
+	withFixture(t, func(s *fixture) {
 		_, err := s.client.Topic("t").Cursor("").Next(s.ctx, "", 0)
 		require.ErrorAs(s, err, new(apierr.Invalid))
 		_, err = s.client.Log().Queue("q").Describe(s.ctx)

@@ -68,7 +68,7 @@ func (c *Cursor) Each(ctx context.Context, fn func(*logv1.ConsumeResponse) error
 // each is Each up to the first error. It also returns the done token of the last handled record.
 func (c *Cursor) each(ctx context.Context, fn func(*logv1.ConsumeResponse) error) (done string, _ error) {
 	for answered := false; ; answered = true {
-		res, err := repeat(ctx, waitsAfter(answered), func(ctx context.Context) (*logv1.ConsumeResponse, error) {
+		res, err := repeat(ctx, retryPredicate(answered), func(ctx context.Context) (*logv1.ConsumeResponse, error) {
 			return c.Next(ctx, done, longPoll)
 		})
 		if err = cmp.Or(ctx.Err(), err); err != nil {
@@ -84,9 +84,9 @@ func (c *Cursor) each(ctx context.Context, fn func(*logv1.ConsumeResponse) error
 	}
 }
 
-// waitsAfter returns a predicate for the errors that a loop retries. Once the loop has had an answer, a missing
+// retryPredicate returns a predicate for the errors that a loop retries. Once the loop has had an answer, a missing
 // topic must have been deleted.
-func waitsAfter(answered bool) func(error) bool {
+func retryPredicate(answered bool) func(error) bool {
 	if answered {
 		return canRepeatCall
 	}
@@ -110,7 +110,7 @@ func (c *Cursor) commitLast(ctx context.Context, done string, cause error) error
 	if done == "" {
 		return cause
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastCallTime)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finalCallTimeout)
 	defer cancel()
 	if err := c.Commit(ctx, done); err != nil && !c.isMoved(err) {
 		return errors.Join(cause, fmt.Errorf("the last commit failed: %w", err))
@@ -161,15 +161,15 @@ func (c *Cursor) Follow(ctx context.Context, opt FollowOptions, fn func(*logv1.C
 	var skipped uint64 // since the last record
 	backoff := newBackoff()
 	for {
-		var own error // the error of fn
+		var fnErr error // the error of fn
 		err := c.stream(ctx, done, opt, func(res *logv1.ConsumeResponse) error {
 			done = res.GetDone()
 			backoff.Reset()
 			if skipped += res.GetSkipped(); res.GetRecord() != nil {
 				res.Skipped, skipped = skipped, 0
 			}
-			own = c.deliver(res, fn)
-			return own
+			fnErr = c.deliver(res, fn)
+			return fnErr
 		})
 		switch {
 		case c.isMoved(err):
@@ -177,8 +177,8 @@ func (c *Cursor) Follow(ctx context.Context, opt FollowOptions, fn func(*logv1.C
 				return err
 			}
 			done = ""
-		case own != nil, !waitsAfter(done != "")(err):
-			return cmp.Or(own, ctx.Err(), err)
+		case fnErr != nil, !retryPredicate(done != "")(err):
+			return cmp.Or(fnErr, ctx.Err(), err)
 		}
 		if pauseAfter(ctx, err, backoff.Next()) != nil {
 			return ctx.Err()

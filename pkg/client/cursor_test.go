@@ -15,17 +15,17 @@ import (
 	"github.com/logd-io/logd/pkg/client"
 )
 
-func TestCursorLoopsResumeAndFollowARewindButNoDelete(t *testing.T) {
+func TestCursorLoopsSurviveARewindAndEndAtADeletion(t *testing.T) {
 	fn := func(*logv1.ConsumeResponse) error { return nil }
 	for _, loop := range []func(context.Context, *client.Cursor) error{
 		func(ctx context.Context, c *client.Cursor) error { return c.Each(ctx, fn) },
 		func(ctx context.Context, c *client.Cursor) error { return c.Follow(ctx, client.FollowOptions{}, fn) },
 	} {
-		play(t, func(s *scene) {
+		withFixture(t, func(s *fixture) {
 			go func() { s.ended <- loop(s.ctx, s.client.Topic("t").Cursor("c")) }()
 			s.wantDone("", apierr.TopicNotFound{})
 			s.wantDone("", withDone("1"))
-			s.answer(errAway)
+			s.answer(errUnavailable)
 			s.wantDone("1", apierr.CursorMoved{})
 			s.answer(&logv1.ListCursorsResponse{Cursors: []*logv1.Cursor{{}}})
 			s.wantDone("", apierr.CursorMoved{})
@@ -36,7 +36,7 @@ func TestCursorLoopsResumeAndFollowARewindButNoDelete(t *testing.T) {
 }
 
 func TestEachCommitsOnlyHandledRecords(t *testing.T) {
-	play(t, func(s *scene) {
+	withFixture(t, func(s *fixture) {
 		var skipped []uint64
 		go func() {
 			s.ended <- s.client.Topic("t").Cursor("c").Each(s.ctx, func(r *logv1.ConsumeResponse) error {
@@ -62,7 +62,7 @@ func TestAnErrorAboutAnythingButTheCursorIsAFailure(t *testing.T) {
 		errors.Join(apierr.CursorMoved{Topic: "t", Cursor: "c"}, io.ErrShortWrite),
 		apierr.AlreadyDone{Topic: "t", Name: "other"}, apierr.AlreadyDone{Topic: "other", Name: "c"}, apierr.CursorMoved{Topic: "t", Cursor: "other"},
 	} {
-		play(t, func(s *scene) {
+		withFixture(t, func(s *fixture) {
 			c, fn := s.client.Topic("t").Cursor("c"), func(*logv1.ConsumeResponse) error { return failure }
 			go s.answer(withDone("1"))
 			require.Equal(s, failure, c.Each(s.ctx, fn))
@@ -73,7 +73,7 @@ func TestAnErrorAboutAnythingButTheCursorIsAFailure(t *testing.T) {
 }
 
 func TestEachPausesBeforeItRepeatsARecordAfterARewind(t *testing.T) {
-	play(t, func(s *scene) {
+	withFixture(t, func(s *fixture) {
 		var handled []time.Time
 		go func() {
 			s.ended <- s.client.Topic("t").Cursor("c").Each(s.ctx, func(*logv1.ConsumeResponse) error {

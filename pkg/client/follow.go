@@ -18,8 +18,8 @@ import (
 // RefusedByTLS reports whether a call failed because one side rejects the other's certificate, or does
 // not speak TLS. Another attempt would fail the same way.
 func RefusedByTLS(err error) bool {
-	said := status.Convert(err).Message()
-	return strings.Contains(said, "tls: ") || strings.Contains(said, "x509: ")
+	message := status.Convert(err).Message()
+	return strings.Contains(message, "tls: ") || strings.Contains(message, "x509: ")
 }
 
 // isBroken reports whether err is a failure of the connection after which another attempt may succeed.
@@ -46,31 +46,31 @@ func (c *Client) Follow(ctx context.Context, from uint64, fn func(*logv1.Record)
 // Follow is [Client.Follow] for the topic. It ends with TOPIC_NOT_FOUND when the topic is deleted,
 // also if a new topic has taken the name while the server was away.
 func (t *Topic) Follow(ctx context.Context, from uint64, fn func(*logv1.Record) error) error {
-	reading := ctx // carries the position, which names the cluster, once that is known
-	ours := func(position string) {
+	readCtx := ctx // carries the position, which names the cluster, once that is known
+	pinCluster := func(position string) {
 		if position != "" {
 			// A proxy that serves another cluster after its restart refuses this position.
-			reading = metadata.AppendToOutgoingContext(ctx, record.MetadataPosition, position)
+			readCtx = metadata.AppendToOutgoingContext(ctx, record.MetadataPosition, position)
 		}
 	}
 	backoff := newBackoff()
 	for {
-		var own error // the error of fn
+		var fnErr error // the error of fn
 		pinned, err := t.Pin(ctx)
 		if err == nil {
 			t = pinned
-			err = t.consume(reading, from, ours, func(r *logv1.Record) error {
+			err = t.consume(readCtx, from, pinCluster, func(r *logv1.Record) error {
 				from = r.GetOffset() + 1
 				backoff.Reset()
-				own = fn(r)
-				return own
+				fnErr = fn(r)
+				return fnErr
 			})
 		}
 		var invalid apierr.Invalid
 		info, _ := apierr.From(err)
 		switch {
-		case own != nil:
-			return own
+		case fnErr != nil:
+			return fnErr
 		case errors.As(info.Err(), &invalid) && invalid.Field == record.MetadataPosition:
 			return fmt.Errorf("the followed log no longer exists: %s", invalid.Why)
 		case !isTransient(err):

@@ -32,7 +32,7 @@ func (c *Client) ProduceOnce(ctx context.Context, requestID string, rec *logv1.R
 
 // ProduceOnce is [Client.ProduceOnce] for the topic.
 func (t *Topic) ProduceOnce(ctx context.Context, requestID string, rec *logv1.Record) (uint64, error) {
-	return once(ctx, requestID, func(ctx context.Context, _ grpc.CallOption) (uint64, error) { return t.Produce(ctx, rec) }, nil)
+	return produceOnce(ctx, requestID, func(ctx context.Context, _ grpc.CallOption) (uint64, error) { return t.Produce(ctx, rec) }, nil)
 }
 
 // ProduceAt is ProduceOnce with a condition: it appends the record at exactly that offset, or fails with CONFLICT. If
@@ -43,9 +43,9 @@ func (t *Topic) ProduceOnce(ctx context.Context, requestID string, rec *logv1.Re
 // then fails with OUTCOME_UNKNOWN, unless it can read a different record at that offset.
 func (t *Topic) ProduceAt(ctx context.Context, requestID string, offset uint64, rec *logv1.Record) error {
 	req := &logv1.TopicProduceRequest{Topic: t.name, Record: rec, ExpectedOffset: &offset}
-	_, err := once(ctx, cmp.Or(requestID, rand.Text()), func(ctx context.Context, opt grpc.CallOption) (*logv1.ProduceResponse, error) {
+	_, err := produceOnce(ctx, cmp.Or(requestID, rand.Text()), func(ctx context.Context, opt grpc.CallOption) (*logv1.ProduceResponse, error) {
 		return t.client.topics.Produce(ctx, req, opt)
-	}, t.client.rivalCheck(t.PartAt(offset, rec)))
+	}, t.client.offsetTakenCheck(t.PartAt(offset, rec)))
 	return err
 }
 
@@ -78,54 +78,54 @@ func (c *Client) ProduceDone(ctx context.Context, requestID, done string, parts 
 }
 
 func (c *Client) produceBatch(ctx context.Context, requestID, done string, parts []*logv1.TopicRecords) ([]uint64, error) {
-	res, err := once(ctx, cmp.Or(requestID, rand.Text()), func(ctx context.Context, opt grpc.CallOption) (*logv1.ProduceBatchResponse, error) {
+	res, err := produceOnce(ctx, cmp.Or(requestID, rand.Text()), func(ctx context.Context, opt grpc.CallOption) (*logv1.ProduceBatchResponse, error) {
 		return c.topics.ProduceBatch(ctx, &logv1.ProduceBatchRequest{Parts: parts, Done: done}, opt)
-	}, c.rivalCheck(parts...))
+	}, c.offsetTakenCheck(parts...))
 	if err == nil && len(res.GetOffsets()) != len(parts) {
 		return nil, fmt.Errorf("the server sent %d offsets for %d parts", len(res.GetOffsets()), len(parts))
 	}
 	return res.GetOffsets(), err
 }
 
-// once repeats a produce with a request id until it succeeds, fails permanently, or ctx ends. For a conditional append,
-// the function produce must pass the CallOption to its gRPC call, and hasLost reports whether another record has taken
-// the expected offset. For other appends, hasLost may be nil.
-func once[T any](ctx context.Context, requestID string, produce func(context.Context, grpc.CallOption) (T, error),
-	hasLost func(context.Context, apierr.Conflict) bool,
+// produceOnce repeats a produce with a request id until it succeeds, fails permanently, or ctx ends. For a conditional
+// append, the function produce must pass the CallOption to its gRPC call, and isOffsetTaken reports whether another
+// record has taken the expected offset. For other appends, isOffsetTaken may be nil.
+func produceOnce[T any](ctx context.Context, requestID string, produce func(context.Context, grpc.CallOption) (T, error),
+	isOffsetTaken func(context.Context, apierr.Conflict) bool,
 ) (T, error) {
 	if strings.ContainsFunc(requestID, func(r rune) bool { return r < ' ' || r > '~' }) {
 		var none T
 		return none, apierr.Invalid{Field: record.MetadataRequestID, Why: "gRPC carries only printable ASCII"}
 	}
-	named := metadata.AppendToOutgoingContext(ctx, record.MetadataRequestID, requestID)
-	var unknown error // the error of the newest attempt that may have appended the record
-	var sent bool     // such an attempt had a connection
+	idCtx := metadata.AppendToOutgoingContext(ctx, record.MetadataRequestID, requestID)
+	var unknownErr error // the error of the newest attempt that may have appended the record
+	var sent bool        // such an attempt had a connection
 	backoff := newBackoff()
 	for {
 		var server peer.Peer
-		res, err := produce(named, grpc.Peer(&server))
+		res, err := produce(idCtx, grpc.Peer(&server))
 		info, _ := apierr.From(err)
 		if err == nil || isInputGone(info) || info.Reason == apierr.ReasonOutcomeUnknown && info.Metadata[apierr.KeyTopic] != "" {
 			return res, err
 		}
-		if conflict, ok := errors.AsType[apierr.Conflict](info.Err()); ok && hasLost != nil {
-			if sent && !hasLost(ctx, conflict) {
+		if conflict, ok := errors.AsType[apierr.Conflict](info.Err()); ok && isOffsetTaken != nil {
+			if sent && !isOffsetTaken(ctx, conflict) {
 				err = fmt.Errorf("%w: an earlier attempt had no answer, and %s", apierr.OutcomeUnknown{}, conflict.Error())
 			}
 			return res, err
 		}
 		if info.Reason == apierr.ReasonOutcomeUnknown || !apierr.Answered(err) && !RefusedByTLS(err) {
-			unknown, sent = err, sent || server.Addr != nil || apierr.Answered(err)
+			unknownErr, sent = err, sent || server.Addr != nil || apierr.Answered(err)
 		}
 		if !canRepeatProduce(err) || pauseAfter(ctx, err, backoff.Next()) != nil {
-			return res, cmp.Or(unknown, err)
+			return res, cmp.Or(unknownErr, err)
 		}
 	}
 }
 
-// rivalCheck returns a function that reports whether another record has the offset that one of the parts expects.
+// offsetTakenCheck returns a function that reports whether another record has the offset that one of the parts expects.
 // If so, no earlier attempt was appended, and an attempt that is still in flight will fail with the same conflict.
-func (c *Client) rivalCheck(parts ...*logv1.TopicRecords) func(context.Context, apierr.Conflict) bool {
+func (c *Client) offsetTakenCheck(parts ...*logv1.TopicRecords) func(context.Context, apierr.Conflict) bool {
 	return func(ctx context.Context, conflict apierr.Conflict) bool {
 		i := slices.IndexFunc(parts, func(p *logv1.TopicRecords) bool {
 			return p.GetTopic() == conflict.Topic && p.ExpectedOffset != nil && p.GetExpectedOffset() == conflict.Expected && len(p.GetRecords()) > 0

@@ -17,9 +17,9 @@ import (
 	"github.com/logd-io/logd/pkg/client"
 )
 
-// answering returns a client whose calls have these outcomes in turn. The last outcome repeats, and nil
+// scriptedClient returns a client whose calls have these outcomes in turn. The last outcome repeats, and nil
 // means offset 7. ids collects the request id of each call. A read finds record 1.
-func answering(t *testing.T, ids *[]string, outcomes ...error) *client.Client {
+func scriptedClient(t *testing.T, ids *[]string, outcomes ...error) *client.Client {
 	c, err := client.Dial("127.0.0.1:1", nil, grpc.WithUnaryInterceptor(
 		func(ctx context.Context, _ string, _, reply any, _ *grpc.ClientConn, _ grpc.UnaryInvoker, _ ...grpc.CallOption) error {
 			if read, ok := reply.(*logv1.ConsumeResponse); ok {
@@ -44,7 +44,7 @@ func answering(t *testing.T, ids *[]string, outcomes ...error) *client.Client {
 func TestProduceOnceRepeats(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		var ids []string
-		c := answering(t, &ids, apierr.OutcomeUnknown{}, apierr.Overloaded{RetryAfter: 3 * time.Second}, apierr.NotSent{},
+		c := scriptedClient(t, &ids, apierr.OutcomeUnknown{}, apierr.Overloaded{RetryAfter: 3 * time.Second}, apierr.NotSent{},
 			status.Error(codes.Unavailable, "the connection broke"), nil)
 		began := time.Now()
 		offset, err := c.ProduceOnce(t.Context(), "a", record(0))
@@ -55,26 +55,26 @@ func TestProduceOnceRepeats(t *testing.T) {
 	})
 }
 
-func TestProduceOnceEnds(t *testing.T) {
+func TestProduceOnceStopsAtAPermanentErrorOrTheDeadline(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		for _, final := range []error{
 			apierr.Invalid{Field: "record"}, apierr.PermissionDenied{}, status.Error(codes.Unavailable, "tls: bad certificate"),
 			status.Error(codes.Internal, "unknown failure"), apierr.OutcomeUnknown{Topic: "t"},
 		} {
 			var ids []string
-			_, err := answering(t, &ids, final).ProduceOnce(t.Context(), "a", record(0))
+			_, err := scriptedClient(t, &ids, final).ProduceOnce(t.Context(), "a", record(0))
 			require.ErrorIs(t, err, final)
 			require.Len(t, ids, 1)
 		}
 		var ids []string
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		_, err := answering(t, &ids, apierr.OutcomeUnknown{}).ProduceOnce(ctx, "a", record(0))
-		require.Equal(t, apierr.ReasonOutcomeUnknown, apierr.ReasonOf(err), "the last word on it")
+		_, err := scriptedClient(t, &ids, apierr.OutcomeUnknown{}).ProduceOnce(ctx, "a", record(0))
+		require.Equal(t, apierr.ReasonOutcomeUnknown, apierr.ReasonOf(err), "the caller gets the last attempt's error, not the context's")
 		require.Greater(t, len(ids), 50)
 
-		_, err = answering(t, &ids, apierr.OutcomeUnknown{}, apierr.NotSent{}, apierr.PermissionDenied{}).ProduceOnce(t.Context(), "a", record(0))
-		require.Equal(t, apierr.ReasonOutcomeUnknown, apierr.ReasonOf(err), "the first attempt may have appended it")
+		_, err = scriptedClient(t, &ids, apierr.OutcomeUnknown{}, apierr.NotSent{}, apierr.PermissionDenied{}).ProduceOnce(t.Context(), "a", record(0))
+		require.Equal(t, apierr.ReasonOutcomeUnknown, apierr.ReasonOf(err), "the first attempt may have appended the record")
 	})
 }
 
@@ -82,7 +82,7 @@ func TestARequestIDThatGRPCCannotCarryIsInvalid(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		var ids []string
 		for _, id := range []string{"bestellung-ä", "order-1\r", "\xff"} {
-			_, err := answering(t, &ids, nil).ProduceOnce(t.Context(), id, record(0))
+			_, err := scriptedClient(t, &ids, nil).ProduceOnce(t.Context(), id, record(0))
 			require.Equal(t, apierr.ReasonInvalid, apierr.ReasonOf(err), "%q", id)
 		}
 		require.Empty(t, ids)

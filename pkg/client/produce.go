@@ -103,7 +103,7 @@ func (p *Producer) Send(ctx context.Context, record *logv1.Record) error {
 	select {
 	case p.window <- struct{}{}:
 	case <-p.done:
-		return p.broken()
+		return p.streamError()
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
@@ -116,12 +116,12 @@ func (p *Producer) Send(ctx context.Context, record *logv1.Record) error {
 	p.mu.Unlock()
 	if err := p.stream.Send(record); err != nil {
 		<-p.done // receive learns why the stream broke
-		return p.broken()
+		return p.streamError()
 	}
 	return nil
 }
 
-func (p *Producer) broken() error {
+func (p *Producer) streamError() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.err == nil {

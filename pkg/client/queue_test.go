@@ -12,13 +12,13 @@ import (
 	"github.com/logd-io/logd/pkg/client"
 )
 
-func TestAckAndReceiveRepeatsUnderOneName(t *testing.T) {
-	play(t, func(s *scene) {
+func TestAckAndReceiveRetriesWithTheSameWorkerName(t *testing.T) {
+	withFixture(t, func(s *fixture) {
 		go func() {
 			_, err := s.client.Topic("t").Queue("q").AckAndReceive(s.ctx, client.ReceiveOptions{Max: 7}, "r")
 			s.ended <- err
 		}()
-		name := s.answer(errAway).(*logv1.AckRequest).GetWorker()
+		name := s.answer(errUnavailable).(*logv1.AckRequest).GetWorker()
 		require.NotEmpty(s, name)
 		req := s.ack(ackDone, ackOK)
 		require.Equal(s, []any{name, uint32(7)}, []any{req.GetWorker(), req.GetNextRecords()})
@@ -27,7 +27,7 @@ func TestAckAndReceiveRepeatsUnderOneName(t *testing.T) {
 }
 
 func TestAcknowledgementsCarryTheirActions(t *testing.T) {
-	play(t, func(s *scene) {
+	withFixture(t, func(s *fixture) {
 		q := s.client.Topic("t").Queue("q")
 		go func() {
 			_, _ = q.Ack(s.ctx) // no receipts, no call
@@ -43,18 +43,18 @@ func TestAcknowledgementsCarryTheirActions(t *testing.T) {
 	})
 }
 
-func TestRedriveSkipsLettersThatAnotherCallSentAndLaterOnes(t *testing.T) {
-	play(t, func(s *scene) {
+func TestRedriveSkipsAlreadySentAndNewerLetters(t *testing.T) {
+	withFixture(t, func(s *fixture) {
 		name := strings.Repeat("q", 128)
 		letter := func(offset uint64) *logv1.ConsumeResponse {
 			return &logv1.ConsumeResponse{Done: "d", Record: &logv1.Record{Offset: offset, Headers: []*logv1.Header{{Key: "logd-dead-queue", Value: []byte(name)}}}}
 		}
 		go func() {
-			for _, with := range []any{
+			for _, reply := range []any{
 				&logv1.ListQueuesResponse{Queues: []*logv1.Queue{{}}}, &logv1.ListTopicsResponse{Topics: []*logv1.Topic{{Name: "t.dead", Next: 2}}},
-				letter(0), errAway, apierr.AlreadyDone{}, errAway, letter(1), &logv1.ProduceBatchResponse{Offsets: []uint64{9}}, letter(2),
+				letter(0), errUnavailable, apierr.AlreadyDone{}, errUnavailable, letter(1), &logv1.ProduceBatchResponse{Offsets: []uint64{9}}, letter(2),
 			} {
-				s.answer(with)
+				s.answer(reply)
 			}
 		}()
 		sent, err := s.client.Topic("t").Queue(name).Redrive(s.ctx, 0)

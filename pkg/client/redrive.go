@@ -41,7 +41,7 @@ func (q *Queue) Redrive(ctx context.Context, limit uint64) (sent uint64, _ error
 		if done = res.GetDone(); !q.hasGivenUp(letter) {
 			continue
 		}
-		if _, err := q.client.ProduceDone(ctx, "", done, q.client.Topic(q.topic).Part(q.revived(letter))); err == nil {
+		if _, err := q.client.ProduceDone(ctx, "", done, q.client.Topic(q.topic).Part(q.originalRecord(letter))); err == nil {
 			sent++
 		} else if apierr.ReasonOf(err) != apierr.ReasonAlreadyDone {
 			return sent, fmt.Errorf("cursor %s of topic %s stopped at offset %d (rewinding it to %d leaves this letter out): %w",
@@ -67,8 +67,8 @@ func (q *Queue) hasGivenUp(letter *logv1.Record) bool {
 	})
 }
 
-// revived returns the original record of a dead letter, addressed to q.
-func (q *Queue) revived(letter *logv1.Record) *logv1.Record {
+// originalRecord returns the original record of a dead letter, addressed to q.
+func (q *Queue) originalRecord(letter *logv1.Record) *logv1.Record {
 	headers := slices.DeleteFunc(slices.Clone(letter.GetHeaders()), func(h *logv1.Header) bool {
 		return strings.HasPrefix(h.GetKey(), record.HeaderDeadPrefix)
 	})

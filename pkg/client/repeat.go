@@ -13,10 +13,10 @@ import (
 const (
 	// longPoll is how long the loops of cursors and queues let the server wait for a record.
 	longPoll = 20 * time.Second
-	// attemptTime is the timeout of one attempt, so that an unresponsive server cannot block it for ever.
-	attemptTime = longPoll + 15*time.Second
-	// lastCallTime is how long a loop that is ending keeps trying to commit or acknowledge finished work.
-	lastCallTime = 15 * time.Second
+	// attemptTimeout is the timeout of one attempt, so that an unresponsive server cannot block it for ever.
+	attemptTimeout = longPoll + 15*time.Second
+	// finalCallTimeout is how long a loop that is ending keeps trying to commit or acknowledge finished work.
+	finalCallTimeout = 15 * time.Second
 )
 
 // minPause is the shortest pause between two attempts to reach a server.
@@ -27,8 +27,8 @@ func newBackoff() wait.Backoff { return wait.Backoff{Min: minPause, Max: time.Se
 
 // canRepeatCall reports whether a call about a cursor or a queue may succeed if it is repeated.
 func canRepeatCall(err error) bool {
-	isLate := status.Code(err) == status.FromContextError(context.DeadlineExceeded).Code()
-	return isLate || isTransient(err) || canRepeatProduce(err) || apierr.ReasonOf(err) == apierr.ReasonResumeFailed
+	isTimeout := status.Code(err) == status.FromContextError(context.DeadlineExceeded).Code()
+	return isTimeout || isTransient(err) || canRepeatProduce(err) || apierr.ReasonOf(err) == apierr.ReasonResumeFailed
 }
 
 // isWorthWaiting is canRepeatCall for loops, which also wait for their topic to be created. A new queue needs a topic
@@ -42,7 +42,7 @@ func isWorthWaiting(err error) bool {
 func repeat[T any](ctx context.Context, canRetry func(error) bool, call func(context.Context) (T, error)) (T, error) {
 	backoff := newBackoff()
 	for {
-		attempt, cancel := context.WithTimeout(ctx, attemptTime)
+		attempt, cancel := context.WithTimeout(ctx, attemptTimeout)
 		res, err := call(attempt)
 		cancel()
 		if err == nil || !canRetry(err) || pauseAfter(ctx, err, backoff.Next()) != nil {
@@ -58,8 +58,8 @@ func pauseAfter(ctx context.Context, err error, pause time.Duration) error {
 	return wait.Sleep(ctx, max(pause, info.RetryAfter()))
 }
 
-// outlast returns a context that ends d after ctx does, or d from now if ctx has ended.
-func outlast(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
+// withGrace returns a context that ends d after ctx does, or d from now if ctx has ended.
+func withGrace(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
 	longer, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() {
 		_ = wait.Sleep(longer, d) // fails only if longer is cancelled already

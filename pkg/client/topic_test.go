@@ -24,15 +24,15 @@ func TestConditionsAreRepeatedWithOneRequestID(t *testing.T) {
 		own                 *logv1.Record
 		first, second, want error
 	}{
-		"appended":                         {record(2), unknown, nil, nil},
-		"another record has the offset":    {record(2), unknown, taken, taken},
-		"only a header differs":            {marked, unknown, taken, taken},
-		"its request id may be forgotten":  {record(1), unknown, taken, unknown},
-		"the first had no connection":      {record(1), errAway, taken, taken},
-		"the first attempt may yet get it": {record(2), unknown, apierr.Conflict{Topic: "orders", Expected: 7, Next: 6}, unknown},
+		"appended":                            {record(2), unknown, nil, nil},
+		"another record has the offset":       {record(2), unknown, taken, taken},
+		"only a header differs":               {marked, unknown, taken, taken},
+		"the request id may be forgotten":     {record(1), unknown, taken, unknown},
+		"the first attempt had no connection": {record(1), errUnavailable, taken, taken},
+		"the first attempt may still succeed": {record(2), unknown, apierr.Conflict{Topic: "orders", Expected: 7, Next: 6}, unknown},
 	} {
 		var ids []string
-		orders := answering(t, &ids, tc.first, tc.second).Topic("orders")
+		orders := scriptedClient(t, &ids, tc.first, tc.second).Topic("orders")
 		require.ErrorIs(t, orders.ProduceAt(t.Context(), "", 7, tc.own), tc.want, name)
 		require.Equal(t, tc.second, orders.ProduceAt(t.Context(), "", 7, record(1)), name)
 		require.Len(t, ids, 3)
@@ -41,43 +41,43 @@ func TestConditionsAreRepeatedWithOneRequestID(t *testing.T) {
 	}
 }
 
-// forgetful is a server that appends a record, ends the call without a reason, and then forgets the request id.
-type forgetful struct {
+// forgetfulServer is a server that appends a record, ends the call without a reason, and then forgets the request id.
+type forgetfulServer struct {
 	logv1.UnimplementedTopicsServer
 	stored atomic.Pointer[logv1.Record]
 }
 
-func (s *forgetful) Produce(_ context.Context, req *logv1.TopicProduceRequest) (*logv1.ProduceResponse, error) {
+func (s *forgetfulServer) Produce(_ context.Context, req *logv1.TopicProduceRequest) (*logv1.ProduceResponse, error) {
 	if s.stored.CompareAndSwap(nil, req.GetRecord()) {
-		return nil, errAway
+		return nil, errUnavailable
 	}
 	return nil, apierr.Conflict{Topic: req.GetTopic(), Next: 1}
 }
 
-func (s *forgetful) Consume(context.Context, *logv1.TopicConsumeRequest) (*logv1.ConsumeResponse, error) {
+func (s *forgetfulServer) Consume(context.Context, *logv1.TopicConsumeRequest) (*logv1.ConsumeResponse, error) {
 	return &logv1.ConsumeResponse{Record: s.stored.Load()}, nil
 }
 
-func TestAConflictWithItsOwnRecordIsNoRefusal(t *testing.T) {
-	err := dialTopics(t, new(forgetful)).Topic("t").ProduceAt(t.Context(), "", 0, record(1))
+func TestAConflictWithItsOwnRecordIsAnUnknownOutcome(t *testing.T) {
+	err := dialTopics(t, new(forgetfulServer)).Topic("t").ProduceAt(t.Context(), "", 0, record(1))
 	require.Equal(t, apierr.ReasonOutcomeUnknown, apierr.ReasonOf(err), err)
 }
 
-// reborn is a server whose first call fails, and whose topic is replaced after each record. It lists one
+// recreatingServer is a server whose first call fails, and whose topic is replaced after each record. It lists one
 // topic a page.
-type reborn struct {
+type recreatingServer struct {
 	logv1.UnimplementedTopicsServer
 	id atomic.Uint64
 }
 
-func (s *reborn) GetOffsets(context.Context, *logv1.TopicOffsetsRequest) (*logv1.TopicOffsetsResponse, error) {
+func (s *recreatingServer) GetOffsets(context.Context, *logv1.TopicOffsetsRequest) (*logv1.TopicOffsetsResponse, error) {
 	if s.id.CompareAndSwap(0, 2) {
 		return nil, apierr.Draining{}
 	}
 	return &logv1.TopicOffsetsResponse{TopicId: s.id.Load()}, nil
 }
 
-func (s *reborn) ConsumeStream(req *logv1.TopicConsumeRequest, stream logv1.Topics_ConsumeStreamServer) error {
+func (s *recreatingServer) ConsumeStream(req *logv1.TopicConsumeRequest, stream logv1.Topics_ConsumeStreamServer) error {
 	if id := s.id.Add(1) - 1; req.GetTopicId() != 0 && req.GetTopicId() != id {
 		return apierr.TopicNotFound{Topic: req.GetTopic()}
 	}
@@ -87,13 +87,13 @@ func (s *reborn) ConsumeStream(req *logv1.TopicConsumeRequest, stream logv1.Topi
 	return apierr.Draining{}
 }
 
-func (*reborn) ListTopics(_ context.Context, req *logv1.ListTopicsRequest) (*logv1.ListTopicsResponse, error) {
+func (*recreatingServer) ListTopics(_ context.Context, req *logv1.ListTopicsRequest) (*logv1.ListTopicsResponse, error) {
 	names := []string{"a1", "a2", "a3"}
 	i := slices.Index(names, req.GetAfter()) + 1
 	return &logv1.ListTopicsResponse{Topics: []*logv1.Topic{{Name: names[i]}}, More: i < 2}, nil
 }
 
-func (*reborn) ProduceBatch(context.Context, *logv1.ProduceBatchRequest) (*logv1.ProduceBatchResponse, error) {
+func (*recreatingServer) ProduceBatch(context.Context, *logv1.ProduceBatchRequest) (*logv1.ProduceBatchResponse, error) {
 	return &logv1.ProduceBatchResponse{}, nil
 }
 
@@ -105,9 +105,9 @@ func dialTopics(t *testing.T, s logv1.TopicsServer) *client.Client {
 	return connect(t, lis)
 }
 
-func TestFollowDoesNotGoOnInANewTopicOfTheSameName(t *testing.T) {
+func TestFollowEndsWhenItsTopicIsRecreated(t *testing.T) {
 	seen := 0
-	err := dialTopics(t, new(reborn)).Topic("orders").Follow(t.Context(), 0, func(r *logv1.Record) error {
+	err := dialTopics(t, new(recreatingServer)).Topic("orders").Follow(t.Context(), 0, func(r *logv1.Record) error {
 		require.Zero(t, r.GetOffset())
 		seen++
 		return nil
@@ -117,17 +117,17 @@ func TestFollowDoesNotGoOnInANewTopicOfTheSameName(t *testing.T) {
 }
 
 func TestTopicsAreListedOverAllPages(t *testing.T) {
-	all, err := dialTopics(t, new(reborn)).Topics(t.Context(), "")
+	all, err := dialTopics(t, new(recreatingServer)).Topics(t.Context(), "")
 	require.NoError(t, err)
 	require.Len(t, all, 3)
 }
 
 func TestTheClientChecksTopicArgumentsAndAnswers(t *testing.T) {
-	c := dialTopics(t, new(reborn))
+	c := dialTopics(t, new(recreatingServer))
 	_, err := c.Topic("a").Describe(t.Context())
 	require.ErrorAs(t, err, new(apierr.TopicNotFound), "only longer names exist")
 	_, err = c.Topic("a").SetRetention(t.Context(), time.Millisecond)
-	require.ErrorAs(t, err, new(apierr.Invalid), "it would be sent as 0")
+	require.ErrorAs(t, err, new(apierr.Invalid), "a fraction of a second would be sent as 0")
 	_, err = c.Topic("a").Create(t.Context(), -time.Second)
 	require.ErrorAs(t, err, new(apierr.Invalid))
 	_, err = c.ProduceBatch(t.Context(), "", c.Topic("a").Part(record(1)))

@@ -48,8 +48,8 @@ type WorkOptions struct {
 // delay returns the time from a failed attempt to the next.
 func (o *WorkOptions) delay(attempt uint32) time.Duration {
 	d := cmp.Or(o.Backoff, defaults.WorkBackoff)
-	most := min(cmp.Or(o.MaxBackoff, max(d, 10*time.Minute)), 12*time.Hour)
-	return wait.Doubled(d, int(attempt)-1, most)
+	limit := min(cmp.Or(o.MaxBackoff, max(d, 10*time.Minute)), 12*time.Hour)
+	return wait.Doubled(d, int(attempt)-1, limit)
 }
 
 // Work calls fn for the records of the queue, and extends the lease of each while fn runs. If fn returns
@@ -65,11 +65,11 @@ func (q *Queue) Work(ctx context.Context, opt WorkOptions, fn func(context.Conte
 		opt.OnError = func(error) {}
 	}
 	p := &pool{queue: q, opt: opt, fn: fn, polling: make(chan struct{}, maxPolling), running: make(map[record.Mark]*job)}
-	workers, receiving := errgroup.WithContext(ctx)
-	receiving, p.stop = context.WithCancel(receiving)
+	workers, receiveCtx := errgroup.WithContext(ctx)
+	receiveCtx, p.stop = context.WithCancel(receiveCtx)
 	defer p.stop()
 	for range max(opt.Workers, 1) {
-		workers.Go(func() error { return p.work(receiving) })
+		workers.Go(func() error { return p.work(receiveCtx) })
 	}
 	return cmp.Or(workers.Wait(), ctx.Err())
 }
@@ -78,23 +78,23 @@ func (q *Queue) Work(ctx context.Context, opt WorkOptions, fn func(context.Conte
 // of concurrent calls, and delay acknowledgements.
 const maxPolling = 64
 
-// lateAnswer is how long after the end of Work's context a worker still accepts a record that is on its
+// lateAnswerGrace is how long after the end of Work's context a worker still accepts a record that is on its
 // way. Dropping the record would cost it an attempt.
-const lateAnswer = 250 * time.Millisecond
+const lateAnswerGrace = 250 * time.Millisecond
 
-// roomTries is how many times a worker tries to report a failed record while the cluster has no disk space for a dead
-// letter.
-const roomTries = 5
+// maxLowDiskAttempts is how many times a worker tries to report a failed record while the cluster has no disk space for
+// a dead letter.
+const maxLowDiskAttempts = 5
 
 // pool is the state of one call of Work.
 type pool struct {
-	queue   *Queue
-	opt     WorkOptions
-	fn      func(context.Context, *logv1.Delivery) error
-	stop    context.CancelFunc // ends the receiving
-	polling chan struct{}      // has a token for each worker that receives
-	exists  atomic.Bool        // a Receive has succeeded, so a missing topic must have been deleted
-	refused atomic.Int32       // the number of acknowledgements and extensions that request_rate is delaying
+	queue     *Queue
+	opt       WorkOptions
+	fn        func(context.Context, *logv1.Delivery) error
+	stop      context.CancelFunc // ends the receiving
+	polling   chan struct{}      // has a token for each worker that receives
+	exists    atomic.Bool        // a Receive has succeeded, so a missing topic must have been deleted
+	throttled atomic.Int32       // the number of acknowledgements and extensions that request_rate is delaying
 
 	mu      sync.Mutex
 	running map[record.Mark]*job // by job.key; guarded by mu
@@ -133,13 +133,13 @@ func (p *pool) receive(ctx context.Context, worker string) ([]*logv1.Delivery, e
 	if !p.awaitRate(ctx) {
 		return nil, nil
 	}
-	calling, cancel := outlast(ctx, lateAnswer)
+	callCtx, cancel := withGrace(ctx, lateAnswerGrace)
 	defer cancel()
 	var existed bool // when the last call began
-	canRetry := p.reporting(func(err error) bool {
+	canRetry := p.withErrorReports(func(err error) bool {
 		return (canRepeatCall(err) || !existed && isWorthWaiting(err)) && p.awaitRate(ctx)
 	})
-	got, err := repeat(calling, canRetry, func(ctx context.Context) ([]*logv1.Delivery, error) {
+	got, err := repeat(callCtx, canRetry, func(ctx context.Context) ([]*logv1.Delivery, error) {
 		opt := ReceiveOptions{Worker: worker}
 		if existed = p.exists.Load(); existed { // the first call does not wait, so an idle pool learns of the queue too
 			opt.Wait = longPoll
@@ -159,13 +159,13 @@ func (p *pool) receive(ctx context.Context, worker string) ([]*logv1.Delivery, e
 // awaitRate blocks while the limit request_rate delays an acknowledgement or an extension. It returns false if ctx has
 // ended.
 func (p *pool) awaitRate(ctx context.Context) bool {
-	for p.refused.Load() > 0 && wait.Sleep(ctx, minPause) == nil {
+	for p.throttled.Load() > 0 && wait.Sleep(ctx, minPause) == nil {
 	}
 	return ctx.Err() == nil
 }
 
-// reporting wraps canRetry, and passes the errors that canRetry accepts to OnError.
-func (p *pool) reporting(canRetry func(error) bool) func(error) bool {
+// withErrorReports wraps canRetry, and passes the errors that canRetry accepts to OnError.
+func (p *pool) withErrorReports(canRetry func(error) bool) func(error) bool {
 	return func(err error) bool {
 		ok := canRetry(err)
 		if ok {
@@ -189,16 +189,16 @@ func (p *pool) handle(ctx context.Context, d *logv1.Delivery, worker string) ([]
 		req.Action, req.Reason = logv1.AckAction_ACK_ACTION_GIVE_UP, failure.Error()
 	case failure != nil:
 		req.Action, req.Reason, req.DelayMs = logv1.AckAction_ACK_ACTION_RETRY, failure.Error(), millis(p.opt.delay(d.GetAttempt()))
-	case ctx.Err() == nil && p.refused.Load() == 0:
-		if got, ok := p.finish(ctx, req.GetReceipts(), worker); ok {
+	case ctx.Err() == nil && p.throttled.Load() == 0:
+		if got, ok := p.ackAndReceive(ctx, req.GetReceipts(), worker); ok {
 			return got, nil
 		}
 	}
-	ctx, cancel := outlast(ctx, lastCallTime)
+	ctx, cancel := withGrace(ctx, finalCallTimeout)
 	defer cancel()
 	switch _, err := p.send(ctx, req); {
 	case err == nil:
-	case ctx.Err() == nil && lacksRoom(req, err):
+	case ctx.Err() == nil && isLowDiskRefusal(req, err):
 		p.opt.OnError(fmt.Errorf("offset %d comes again after its lease: %w", j.offset, err))
 	default:
 		return nil, fmt.Errorf("acknowledging offset %d: %w", j.offset, err)
@@ -206,8 +206,8 @@ func (p *pool) handle(ctx context.Context, d *logv1.Delivery, worker string) ([]
 	return nil, nil
 }
 
-// lacksRoom reports whether req may make a dead letter, and err says that the cluster is low on disk space.
-func lacksRoom(req *logv1.AckRequest, err error) bool {
+// isLowDiskRefusal reports whether req may make a dead letter, and err says that the cluster is low on disk space.
+func isLowDiskRefusal(req *logv1.AckRequest, err error) bool {
 	info, _ := apierr.From(err)
 	isFailure := req.GetAction() == logv1.AckAction_ACK_ACTION_RETRY || req.GetAction() == logv1.AckAction_ACK_ACTION_GIVE_UP
 	return isFailure && info.Metadata[apierr.KeyDisk] != ""
@@ -215,28 +215,28 @@ func lacksRoom(req *logv1.AckRequest, err error) bool {
 
 // send repeats an acknowledgement or an extension until ctx ends. If the limit request_rate refuses the request, the
 // pool receives no new records until send returns: those calls would use up the rate, and the leases of running records
-// would expire. If the cluster has no disk space for a dead letter, send gives up after roomTries attempts, since the
-// worker can still finish other records.
+// would expire. If the cluster has no disk space for a dead letter, send gives up after maxLowDiskAttempts attempts,
+// since the worker can still finish other records.
 func (p *pool) send(ctx context.Context, req *logv1.AckRequest) (*logv1.AckResponse, error) {
 	var counted int32
-	var roomless int
-	defer func() { p.refused.Add(-counted) }()
-	return p.queue.send(ctx, p.reporting(func(err error) bool {
+	var lowDiskAttempts int
+	defer func() { p.throttled.Add(-counted) }()
+	return p.queue.send(ctx, p.withErrorReports(func(err error) bool {
 		if info, _ := apierr.From(err); counted == 0 && info.Metadata[apierr.KeyLimit] == "request_rate" {
 			counted = 1
-			p.refused.Add(1)
+			p.throttled.Add(1)
 		}
-		if lacksRoom(req, err) {
-			roomless++
+		if isLowDiskRefusal(req, err) {
+			lowDiskAttempts++
 		}
-		return ctx.Err() == nil && canRepeatCall(err) && roomless < roomTries
+		return ctx.Err() == nil && canRepeatCall(err) && lowDiskAttempts < maxLowDiskAttempts
 	}), req)
 }
 
-// finish makes one attempt to acknowledge a record and to lease the next one. If the answer is lost, the worker's next
-// Receive returns the newly leased record.
-func (p *pool) finish(ctx context.Context, receipts []string, worker string) (_ []*logv1.Delivery, ok bool) {
-	ctx, cancel := outlast(ctx, lateAnswer)
+// ackAndReceive makes one attempt to acknowledge a record and to lease the next one. If the answer is lost, the
+// worker's next Receive returns the newly leased record.
+func (p *pool) ackAndReceive(ctx context.Context, receipts []string, worker string) (_ []*logv1.Delivery, ok bool) {
+	ctx, cancel := withGrace(ctx, lateAnswerGrace)
 	defer cancel()
 	req := &logv1.AckRequest{Action: logv1.AckAction_ACK_ACTION_DONE, Receipts: receipts, NextRecords: 1, Worker: worker}
 	res, err := p.queue.send(ctx, func(error) bool { return false }, req)
@@ -245,22 +245,22 @@ func (p *pool) finish(ctx context.Context, receipts []string, worker string) (_ 
 
 // run returns the result of fn, and keeps the lease until then.
 func (p *pool) run(ctx context.Context, j *job, d *logv1.Delivery) error {
-	graceful, cancel := outlast(ctx, cmp.Or(p.opt.Grace, 30*time.Second))
+	graceCtx, cancel := withGrace(ctx, cmp.Or(p.opt.Grace, 30*time.Second))
 	defer cancel()
-	leased, lose := context.WithCancelCause(graceful)
-	defer lose(nil)
+	leaseCtx, cancelLease := context.WithCancelCause(graceCtx)
+	defer cancelLease(nil)
 	var keeper sync.WaitGroup
 	defer keeper.Wait()
-	keeping, stop := context.WithCancel(context.WithoutCancel(ctx))
+	keeperCtx, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	keeper.Go(func() {
-		if p.keepLease(keeping, j) {
+		if p.keepLease(keeperCtx, j) {
 			p.forget(j)
-			lose(ErrLeaseLost)
+			cancelLease(ErrLeaseLost)
 			p.opt.OnError(fmt.Errorf("offset %d: %w", j.offset, ErrLeaseLost))
 		}
 	})
-	return p.fn(leased, d)
+	return p.fn(leaseCtx, d)
 }
 
 // keepLease extends the lease of j until ctx ends, the record is finished or the lease is lost.

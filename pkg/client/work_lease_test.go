@@ -14,17 +14,17 @@ import (
 )
 
 func TestWorkCancelsARecordWhoseLeaseIsLost(t *testing.T) {
-	play(t, func(s *scene) {
+	withFixture(t, func(s *fixture) {
 		reported := make(chan error, 2) // 2: the errors that the test causes below
 		s.work(client.WorkOptions{OnError: func(err error) { reported <- err }}, untilCancelled)
 		s.answer(delivery("r", 1))
 		began := time.Now()
 		s.ack(ackExtend, ackOK)
 		require.Equal(s, time.Second, time.Since(began))
-		s.answer(errAway)
+		s.answer(errUnavailable)
 		s.ack(ackExtend, ackStale)
 		require.Equal(s, client.ErrLeaseLost.Error(), s.ack(ackRetry, ackStale).GetReason())
-		require.Equal(s, errAway, <-reported)
+		require.Equal(s, errUnavailable, <-reported)
 		require.ErrorIs(s, <-reported, client.ErrLeaseLost)
 		s.stop()
 		require.Equal(s, context.Canceled, <-s.ended)
@@ -32,7 +32,7 @@ func TestWorkCancelsARecordWhoseLeaseIsLost(t *testing.T) {
 }
 
 func TestWorkTakesNoRecordWhileAnExtensionIsRefused(t *testing.T) {
-	play(t, func(s *scene) {
+	withFixture(t, func(s *fixture) {
 		s.work(client.WorkOptions{Workers: 2}, untilCancelled)
 		s.answer(delivery("r", 1))
 		receive := <-s.calls
@@ -50,7 +50,7 @@ func TestWorkTakesNoRecordWhileAnExtensionIsRefused(t *testing.T) {
 }
 
 func TestWorkExtendsSoonerOnceTheLeaseIsShortened(t *testing.T) {
-	play(t, func(s *scene) {
+	withFixture(t, func(s *fixture) {
 		s.work(client.WorkOptions{}, untilCancelled)
 		s.answer(delivery("r", 1))
 		s.answer(&logv1.AckResponse{Results: []logv1.AckResult{ackOK}, LeaseMs: 300})
@@ -64,7 +64,7 @@ func TestWorkExtendsSoonerOnceTheLeaseIsShortened(t *testing.T) {
 }
 
 func TestWorkDoesNotRunARecordAgainForANewLeader(t *testing.T) {
-	play(t, func(s *scene) {
+	withFixture(t, func(s *fixture) {
 		finish, runs := make(chan error), 0
 		s.work(client.WorkOptions{Workers: 2}, func(context.Context) error { runs++; return <-finish })
 		s.answer(delivery("t~q~1~0~1~1~q", 1))
@@ -82,12 +82,12 @@ func TestWorkDoesNotRunARecordAgainForANewLeader(t *testing.T) {
 }
 
 func TestWorkExtendsWithinTheShorterLeaseOfANewLeader(t *testing.T) {
-	for name, before := range map[string]func(*scene){
-		"between extensions":      func(*scene) {},
-		"the old leader is quiet": func(s *scene) { s.answer(nil) },
+	for name, before := range map[string]func(*fixture){
+		"between extensions":         func(*fixture) {},
+		"an extension is unanswered": func(s *fixture) { s.answer(nil) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			play(t, func(s *scene) {
+			withFixture(t, func(s *fixture) {
 				finish := make(chan error)
 				s.work(client.WorkOptions{Workers: 2, OnError: func(err error) { s.Error(err) }}, func(context.Context) error { return <-finish })
 				first, second := <-s.calls, <-s.calls

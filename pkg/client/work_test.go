@@ -14,17 +14,17 @@ import (
 	"github.com/logd-io/logd/pkg/client"
 )
 
-func (s *scene) work(opt client.WorkOptions, fn func(context.Context) error) {
+func (s *fixture) work(opt client.WorkOptions, fn func(context.Context) error) {
 	go func() {
 		s.ended <- s.client.Topic("t").Queue("q").Work(s.ctx, opt, func(ctx context.Context, _ *logv1.Delivery) error { return fn(ctx) })
 	}()
 }
 
 func TestWorkRepeatsAReceiveWithItsNameAndBacksOff(t *testing.T) {
-	play(t, func(s *scene) {
+	withFixture(t, func(s *fixture) {
 		reported := 0
 		s.work(client.WorkOptions{OnError: func(error) { reported++ }}, func(context.Context) error { return errors.New("bad \xff") })
-		name := s.answer(errAway).(*logv1.ReceiveRequest).GetWorker()
+		name := s.answer(errUnavailable).(*logv1.ReceiveRequest).GetWorker()
 		require.NotEmpty(s, name)
 		for _, with := range []any{nil, apierr.TopicNotFound{}, apierr.ConsumerLimit{Limit: "creations_per_minute"}, &logv1.ReceiveResponse{}} {
 			require.Equal(s, name, s.answer(with).(*logv1.ReceiveRequest).GetWorker())
@@ -41,10 +41,10 @@ func TestWorkRepeatsAReceiveWithItsNameAndBacksOff(t *testing.T) {
 	})
 }
 
-// Work ends when its topic is deleted. Otherwise the workers would recreate the queue, without its settings, in the next
-// topic of that name.
+// Work ends when its topic is deleted. Otherwise the workers would recreate the queue, without its settings, in the
+// next topic of that name.
 func TestWorkEndsWithItsTopic(t *testing.T) {
-	play(t, func(s *scene) {
+	withFixture(t, func(s *fixture) {
 		s.work(client.WorkOptions{}, untilCancelled)
 		s.answer(apierr.TopicNotFound{})
 		require.Zero(s, s.answer(&logv1.ReceiveResponse{}).(*logv1.ReceiveRequest).GetWaitMs())
@@ -54,16 +54,16 @@ func TestWorkEndsWithItsTopic(t *testing.T) {
 }
 
 func TestWorkGetsItsNextRecordWithTheAcknowledgement(t *testing.T) {
-	play(t, func(s *scene) {
+	withFixture(t, func(s *fixture) {
 		s.work(client.WorkOptions{}, func(context.Context) error { return nil })
 		with := func(receipt string) *logv1.AckResponse {
 			return &logv1.AckResponse{Results: []logv1.AckResult{ackOK}, Deliveries: delivery(receipt, 1).GetDeliveries()}
 		}
 		s.answer(delivery("a", 1))
 		require.EqualValues(s, 1, s.answer(with("b")).(*logv1.AckRequest).GetNextRecords())
-		name := s.answer(errAway).(*logv1.AckRequest).GetWorker()
+		name := s.answer(errUnavailable).(*logv1.AckRequest).GetWorker()
 		require.Equal(s, []string{"b"}, s.ack(ackDone, ackOK).GetReceipts())
-		require.Equal(s, name, s.answer(delivery("c", 1)).(*logv1.ReceiveRequest).GetWorker(), "it gets the record of the lost answer")
+		require.Equal(s, name, s.answer(delivery("c", 1)).(*logv1.ReceiveRequest).GetWorker(), "the worker reuses its name to get the record of the lost answer")
 
 		late := <-s.calls
 		s.stop()
@@ -75,8 +75,8 @@ func TestWorkGetsItsNextRecordWithTheAcknowledgement(t *testing.T) {
 	})
 }
 
-func TestWorkTakesNoRecordLongAfterItsEnd(t *testing.T) {
-	play(t, func(s *scene) {
+func TestWorkStopsAskingForRecordsAfterCancellation(t *testing.T) {
+	withFixture(t, func(s *fixture) {
 		s.work(client.WorkOptions{}, func(context.Context) error { return nil })
 		s.answer(delivery("a", 1))
 		s.answer(nil) // a proxy holds the acknowledgement
@@ -94,8 +94,8 @@ func untilCancelled(ctx context.Context) error {
 }
 
 // A node that is low on disk space refuses dead letters, but accepts the acknowledgements of other records.
-func TestWorkGoesOnBesideARefusedDeadLetter(t *testing.T) {
-	play(t, func(s *scene) {
+func TestOtherWorkersContinueWhileADeadLetterIsRefused(t *testing.T) {
+	withFixture(t, func(s *fixture) {
 		s.work(client.WorkOptions{Workers: 2}, func(context.Context) error { return client.ErrGiveUp })
 		first, second := <-s.calls, <-s.calls
 		first.answer <- delivery("r", 1)
@@ -108,8 +108,8 @@ func TestWorkGoesOnBesideARefusedDeadLetter(t *testing.T) {
 	})
 }
 
-func TestAWorkerGoesOnIfThereIsNoRoomForItsDeadLetter(t *testing.T) {
-	play(t, func(s *scene) {
+func TestAWorkerContinuesIfLowDiskBlocksItsDeadLetter(t *testing.T) {
+	withFixture(t, func(s *fixture) {
 		s.work(client.WorkOptions{}, func(context.Context) error { return client.ErrGiveUp })
 		s.answer(delivery("r", 1))
 		for i := range 15 { // only the last five refusals, for low disk space, count towards the limit
@@ -122,7 +122,7 @@ func TestAWorkerGoesOnIfThereIsNoRoomForItsDeadLetter(t *testing.T) {
 }
 
 func TestWorkFinishesALateAnswerAndEndsWithoutAServer(t *testing.T) {
-	play(t, func(s *scene) {
+	withFixture(t, func(s *fixture) {
 		s.work(client.WorkOptions{Grace: time.Minute}, untilCancelled)
 		receive, began := <-s.calls, time.Now()
 		s.stop()
@@ -135,7 +135,7 @@ func TestWorkFinishesALateAnswerAndEndsWithoutAServer(t *testing.T) {
 }
 
 func TestIdleWorkersLeaveRoomForOtherCalls(t *testing.T) {
-	play(t, func(s *scene) {
+	withFixture(t, func(s *fixture) {
 		s.work(client.WorkOptions{Workers: 2000}, untilCancelled)
 		for range 63 {
 			s.answer(nil)

@@ -32,7 +32,7 @@ func TestACallDoesNotWaitForASilentNameserver(t *testing.T) {
 	s.Set("node1.test.", "127.0.0.1")
 	testutil.Eventually(t, time.Minute, func() error { // a machine that stalls misses a deadline
 		s.Lose(true)
-		c, err := Dial("node1.test.:"+port, nil, grpc.WithResolvers(&names{lookup.Resolver{Nameserver: s.Dial}}))
+		c, err := Dial("node1.test.:"+port, nil, grpc.WithResolvers(&resolverBuilder{lookup.Resolver{Nameserver: s.Dial}}))
 		require.NoError(t, err)
 		defer func() { require.NoError(t, c.Close()) }()
 		_, err = c.Offsets(testutil.Context(t, 4*time.Second))
@@ -43,7 +43,7 @@ func TestACallDoesNotWaitForASilentNameserver(t *testing.T) {
 		return nil
 	})
 
-	gone, err := Dial("gone.test.:"+port, nil, grpc.WithResolvers(&names{lookup.Resolver{Nameserver: s.Dial}}))
+	gone, err := Dial("gone.test.:"+port, nil, grpc.WithResolvers(&resolverBuilder{lookup.Resolver{Nameserver: s.Dial}}))
 	require.NoError(t, err)
 	defer func() { require.NoError(t, gone.Close()) }()
 	s.Lose(false)

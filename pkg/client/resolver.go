@@ -14,25 +14,25 @@ import (
 	"github.com/logd-io/logd/internal/wait"
 )
 
-// How long a client waits before it looks a name up again. The pause grows from againMin to againMax
-// while lookups fail. After a success, it is at least againMin.
+// How long a client waits before it looks a name up again. The pause grows from minLookupPause to maxLookupPause
+// while lookups fail. After a success, it is at least minLookupPause.
 const (
-	againMin = time.Second
-	againMax = 10 * time.Second
-	// lookupIn limits one lookup. It is less than a command's -timeout, so that the command can report
+	minLookupPause = time.Second
+	maxLookupPause = 10 * time.Second
+	// lookupTimeout limits one lookup. It is less than a command's -timeout, so that the command can report
 	// the cause.
-	lookupIn = 10 * time.Second
+	lookupTimeout = 10 * time.Second
 )
 
-// names builds the resolvers of a client's connections. They replace gRPC's own, with which a silent
+// resolverBuilder builds the resolvers of a client's connections. They replace gRPC's own, with which a silent
 // nameserver costs a call five seconds for each search domain.
-type names struct{ lookup lookup.Resolver }
+type resolverBuilder struct{ lookup lookup.Resolver }
 
 // Scheme implements resolver.Builder.
-func (n *names) Scheme() string { return "dns" }
+func (n *resolverBuilder) Scheme() string { return "dns" }
 
 // Build implements resolver.Builder.
-func (n *names) Build(target resolver.Target, conn resolver.ClientConn, _ resolver.BuildOptions) (resolver.Resolver, error) {
+func (n *resolverBuilder) Build(target resolver.Target, conn resolver.ClientConn, _ resolver.BuildOptions) (resolver.Resolver, error) {
 	host, port, err := net.SplitHostPort(target.Endpoint())
 	if err != nil {
 		return nil, err
@@ -41,7 +41,7 @@ func (n *names) Build(target resolver.Target, conn resolver.ClientConn, _ resolv
 		host = "localhost"
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	w := &watch{names: n, host: host, port: port, conn: conn, now: make(chan struct{}, 1), cancel: cancel}
+	w := &hostResolver{builder: n, host: host, port: port, conn: conn, resolveNow: make(chan struct{}, 1), cancel: cancel}
 	if addr, err := netip.ParseAddr(host); err == nil {
 		return w, w.setAddresses([]netip.Addr{addr})
 	}
@@ -49,21 +49,21 @@ func (n *names) Build(target resolver.Target, conn resolver.ClientConn, _ resolv
 	return w, nil
 }
 
-// watch looks up the host of one connection and passes the addresses to it.
-type watch struct {
-	names      *names
+// hostResolver looks up the host of one connection and passes the addresses to it.
+type hostResolver struct {
+	builder    *resolverBuilder
 	host, port string
 	conn       resolver.ClientConn
-	now        chan struct{} // one token: gRPC asks for a new lookup, since the addresses do not answer
+	resolveNow chan struct{} // one token: gRPC asks for a new lookup, since the addresses do not answer
 	cancel     context.CancelFunc
 	running    sync.WaitGroup
 }
 
-func (w *watch) run(ctx context.Context) {
-	backoff := wait.Backoff{Min: againMin, Max: againMax}
+func (w *hostResolver) run(ctx context.Context) {
+	backoff := wait.Backoff{Min: minLookupPause, Max: maxLookupPause}
 	for {
-		looking, cancel := context.WithTimeout(ctx, lookupIn)
-		addrs, err := w.names.lookup.LookupNetIP(looking, "ip", w.host)
+		lookupCtx, cancel := context.WithTimeout(ctx, lookupTimeout)
+		addrs, err := w.builder.lookup.LookupNetIP(lookupCtx, "ip", w.host)
 		cancel()
 		if ctx.Err() != nil {
 			return
@@ -76,7 +76,7 @@ func (w *watch) run(ctx context.Context) {
 		if err == nil {
 			backoff.Reset()
 			select {
-			case <-w.now:
+			case <-w.resolveNow:
 			case <-ctx.Done():
 				return
 			}
@@ -88,7 +88,7 @@ func (w *watch) run(ctx context.Context) {
 }
 
 // setAddresses gives the connection its addresses. gRPC tries them concurrently.
-func (w *watch) setAddresses(addrs []netip.Addr) error {
+func (w *hostResolver) setAddresses(addrs []netip.Addr) error {
 	var s resolver.State
 	for _, a := range addrs {
 		s.Addresses = append(s.Addresses, resolver.Address{Addr: net.JoinHostPort(a.Unmap().String(), w.port)})
@@ -100,12 +100,12 @@ func (w *watch) setAddresses(addrs []netip.Addr) error {
 }
 
 // ResolveNow implements resolver.Resolver.
-func (w *watch) ResolveNow(resolver.ResolveNowOptions) {
-	wait.Wake(w.now)
+func (w *hostResolver) ResolveNow(resolver.ResolveNowOptions) {
+	wait.Wake(w.resolveNow)
 }
 
 // Close implements resolver.Resolver.
-func (w *watch) Close() {
+func (w *hostResolver) Close() {
 	w.cancel()
 	w.running.Wait()
 }

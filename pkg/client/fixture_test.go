@@ -15,10 +15,10 @@ import (
 	"github.com/logd-io/logd/pkg/client"
 )
 
-var errAway = status.Error(codes.Unavailable, "connection refused")
+var errUnavailable = status.Error(codes.Unavailable, "connection refused")
 
-// scene lets a test play the server of a client, in virtual time and without a connection.
-type scene struct {
+// fixture lets a test play the server of a client, in virtual time and without a connection.
+type fixture struct {
 	*testing.T
 	client *client.Client
 	ctx    context.Context
@@ -33,17 +33,17 @@ type call struct {
 	answer chan any
 }
 
-func play(t *testing.T, test func(*scene)) {
+func withFixture(t *testing.T, test func(*fixture)) {
 	testutil.Bubble(t, func(t *testing.T) {
-		s := &scene{T: t, calls: make(chan call), ended: make(chan error, 1)}
+		s := &fixture{T: t, calls: make(chan call), ended: make(chan error, 1)}
 		s.ctx, s.stop = context.WithCancel(t.Context())
 		var err error
 		s.client, err = client.Dial("/never/opened", nil,
 			grpc.WithUnaryInterceptor(func(ctx context.Context, _ string, req, reply any, _ *grpc.ClientConn, _ grpc.UnaryInvoker, _ ...grpc.CallOption) error {
-				return (&playedCall{ctx: ctx, calls: s.calls, req: req}).RecvMsg(reply)
+				return (&scriptedCall{ctx: ctx, calls: s.calls, req: req}).RecvMsg(reply)
 			}),
 			grpc.WithStreamInterceptor(func(ctx context.Context, _ *grpc.StreamDesc, _ *grpc.ClientConn, _ string, _ grpc.Streamer, _ ...grpc.CallOption) (grpc.ClientStream, error) {
-				return &playedCall{ctx: ctx, calls: s.calls}, nil
+				return &scriptedCall{ctx: ctx, calls: s.calls}, nil
 			}))
 		require.NoError(t, err)
 		defer s.client.Close()
@@ -51,18 +51,18 @@ func play(t *testing.T, test func(*scene)) {
 	})
 }
 
-// playedCall asks the test for each of its answers.
-type playedCall struct {
+// scriptedCall asks the test for each of its answers.
+type scriptedCall struct {
 	grpc.ClientStream
 	ctx   context.Context
 	calls chan call
 	req   any
 }
 
-func (p *playedCall) SendMsg(req any) error { p.req = req; return nil }
-func (p *playedCall) CloseSend() error      { return nil }
+func (p *scriptedCall) SendMsg(req any) error { p.req = req; return nil }
+func (p *scriptedCall) CloseSend() error      { return nil }
 
-func (p *playedCall) RecvMsg(reply any) error {
+func (p *scriptedCall) RecvMsg(reply any) error {
 	for c, calls := (call{p.req, make(chan any, 1)}), p.calls; p.ctx.Err() == nil; calls = nil {
 		select {
 		case calls <- c:
@@ -80,20 +80,20 @@ func (p *playedCall) RecvMsg(reply any) error {
 
 // answer waits for the next call, sends it the given reply, and returns its request. A nil reply leaves the call
 // unanswered.
-func (s *scene) answer(with any) any {
+func (s *fixture) answer(reply any) any {
 	c := <-s.calls
-	if with != nil {
-		c.answer <- with
+	if reply != nil {
+		c.answer <- reply
 	}
 	return c.req
 }
 
-func (s *scene) wantDone(done string, with any) {
+func (s *fixture) wantDone(done string, reply any) {
 	s.Helper()
-	require.Equal(s, done, s.answer(with).(interface{ GetDone() string }).GetDone())
+	require.Equal(s, done, s.answer(reply).(interface{ GetDone() string }).GetDone())
 }
 
-func (s *scene) ack(action logv1.AckAction, result logv1.AckResult) *logv1.AckRequest {
+func (s *fixture) ack(action logv1.AckAction, result logv1.AckResult) *logv1.AckRequest {
 	s.Helper()
 	req := s.answer(&logv1.AckResponse{Results: []logv1.AckResult{result}}).(*logv1.AckRequest)
 	require.Equal(s, action, req.GetAction())
