@@ -12,7 +12,6 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"github.com/logd-io/logd/internal/testutil"
@@ -72,9 +71,7 @@ func TestFetchesAreSeparatePerPrincipalAndRoutingKey(t *testing.T) {
 	c.Fill(5)
 	p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) {
 		cfg.Consume.StallTimeout = longStallTimeout
-		cfg.Relay.Principal = func(ctx context.Context) (string, error) {
-			return metadata.ValueFromIncomingContext(ctx, "test-principal")[0], nil
-		}
+		cfg.Relay.Principal = forwardtest.PrincipalFromMetadata
 	})
 	for _, md := range [][]string{{"test-principal", "x"}, {"test-principal", "y"}, {"test-principal", "y", "logd-routing-key", "k"}} {
 		for range 2 {

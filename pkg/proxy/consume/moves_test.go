@@ -1,7 +1,6 @@
 package consume_test
 
 import (
-	"context"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -9,7 +8,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"github.com/logd-io/logd/internal/testutil"
@@ -21,9 +19,7 @@ import (
 // principalFromMetadata takes the principal from metadata, so that some streams share a fetch and others do
 // not.
 func principalFromMetadata(cfg *forward.Config) {
-	cfg.Relay.Principal = func(ctx context.Context) (string, error) {
-		return metadata.ValueFromIncomingContext(ctx, "test-principal")[0], nil
-	}
+	cfg.Relay.Principal = forwardtest.PrincipalFromMetadata
 }
 
 // Streams that share a fetch and streams that do not move a thousand times, for every reason

@@ -127,10 +127,7 @@ func TestConsumeStreamSpreadsAndReleases(t *testing.T) {
 		c.Lead("a")
 		c.Fill(3)
 		p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) {
-			cfg.Relay.Principal = func(ctx context.Context) (string, error) {
-				// Streams of the same principal would share a fetch.
-				return metadata.ValueFromIncomingContext(ctx, "test-principal")[0], nil
-			}
+			cfg.Relay.Principal = forwardtest.PrincipalFromMetadata // streams of one principal would share a fetch
 		})
 		ctx, cancel := context.WithCancel(context.Background())
 		defer cancel()

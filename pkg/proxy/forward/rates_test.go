@@ -1,7 +1,6 @@
 package forward_test
 
 import (
-	"context"
 	"fmt"
 	"strings"
 	"testing"
@@ -33,9 +32,7 @@ func newRateLimitedProxy(t *testing.T, c *forwardtest.Cluster, rates throttle.Ra
 	require.NoError(t, err)
 	return forwardtest.NewProxy(t, c, func(cfg *forward.Config) {
 		cfg.Relay.Rates = limit
-		cfg.Relay.Principal = func(ctx context.Context) (string, error) {
-			return metadata.ValueFromIncomingContext(ctx, "as")[0], nil
-		}
+		cfg.Relay.Principal = forwardtest.PrincipalFromMetadata
 	})
 }
 
@@ -45,7 +42,7 @@ func TestProduceRateRefusesCalls(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a", "b")
 		c.Lead("a")
 		p := newRateLimitedProxy(t, c, throttle.Rates{Produce: mib})
-		alice := forwardtest.Context(t, time.Hour, "as", "alice")
+		alice := forwardtest.Context(t, time.Hour, "test-principal", "alice")
 		for range 4 {
 			_, err := p.Produce(alice, forwardtest.Request(largeValue))
 			require.NoError(t, err)
@@ -58,7 +55,7 @@ func TestProduceRateRefusesCalls(t *testing.T) {
 		info, _ := apierr.From(err)
 		require.Equal(t, []string{fmt.Sprint(info.RetryAfter().Milliseconds())}, trailer.Get("grpc-retry-pushback-ms"))
 		require.Len(t, c.Values(), 4)
-		_, err = p.Produce(forwardtest.Context(t, time.Hour, "as", "bob"), forwardtest.Request(largeValue))
+		_, err = p.Produce(forwardtest.Context(t, time.Hour, "test-principal", "bob"), forwardtest.Request(largeValue))
 		require.NoError(t, err, "each principal has its own rate")
 		time.Sleep(info.RetryAfter() + time.Millisecond)
 		_, err = p.Produce(alice, forwardtest.Request(largeValue))
@@ -73,7 +70,7 @@ func TestProduceRateSlowsStreams(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a", "b")
 		c.Lead("a")
 		p := newRateLimitedProxy(t, c, throttle.Rates{Produce: mib})
-		s, err := p.ProduceStream(forwardtest.Context(t, time.Hour, "as", "alice"))
+		s, err := p.ProduceStream(forwardtest.Context(t, time.Hour, "test-principal", "alice"))
 		require.NoError(t, err)
 		begun := time.Now()
 		go func() {
@@ -84,7 +81,7 @@ func TestProduceRateSlowsStreams(t *testing.T) {
 			}
 			_ = s.CloseSend()
 		}()
-		bob := forwardtest.Context(t, time.Hour, "as", "bob")
+		bob := forwardtest.Context(t, time.Hour, "test-principal", "bob")
 		bobRecords := 0
 		for i := range records {
 			resp, err := s.Recv()
@@ -113,7 +110,7 @@ func TestConsumeRate(t *testing.T) {
 		p := newRateLimitedProxy(t, c, throttle.Rates{Consume: mib})
 		c.FillBig(records, size)
 		begun := time.Now()
-		s, err := p.ConsumeStream(forwardtest.Context(t, time.Hour, "as", "alice"), &logv1.ConsumeRequest{})
+		s, err := p.ConsumeStream(forwardtest.Context(t, time.Hour, "test-principal", "alice"), &logv1.ConsumeRequest{})
 		require.NoError(t, err)
 		for i := range uint64(records) {
 			resp, err := s.Recv()
@@ -124,19 +121,19 @@ func TestConsumeRate(t *testing.T) {
 			}
 			read := -1
 			for ; err == nil; read++ {
-				_, err = p.Consume(forwardtest.Context(t, time.Hour, "as", "alice"), &logv1.ConsumeRequest{})
+				_, err = p.Consume(forwardtest.Context(t, time.Hour, "test-principal", "alice"), &logv1.ConsumeRequest{})
 			}
 			require.InDelta(t, 2*mib/size, read, 2, "unary reads get a burst of 2 MiB")
 			forwardtest.RequireReason(t, apierr.ReasonOverloaded, err)
 			require.ErrorContains(t, err, "consume_rate")
 			start := time.Now()
-			other, err := p.ConsumeStream(forwardtest.Context(t, time.Hour, "as", "bob"), &logv1.ConsumeRequest{})
+			other, err := p.ConsumeStream(forwardtest.Context(t, time.Hour, "test-principal", "bob"), &logv1.ConsumeRequest{})
 			require.NoError(t, err)
 			for range 4 {
 				_, err := other.Recv()
 				require.NoError(t, err)
 			}
-			_, err = p.Consume(forwardtest.Context(t, time.Hour, "as", "carol"), &logv1.ConsumeRequest{})
+			_, err = p.Consume(forwardtest.Context(t, time.Hour, "test-principal", "carol"), &logv1.ConsumeRequest{})
 			require.NoError(t, err)
 			require.Less(t, time.Since(start), 500*time.Millisecond)
 		}

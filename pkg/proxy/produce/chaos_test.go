@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/wait"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/proxy/forward"
@@ -84,10 +85,8 @@ func TestManyProducersThroughLeaderChanges(t *testing.T) {
 						return
 					}
 					acked.put(v, resp.Offset)
-					select {
-					case <-changed:
+					if wait.IsClosed(changed) {
 						return
-					default:
 					}
 				}
 			}
@@ -98,12 +97,7 @@ func TestManyProducersThroughLeaderChanges(t *testing.T) {
 			}
 			const ahead = 3
 			for n := 0; ; n++ {
-				more := true
-				select {
-				case <-changed:
-					more = false
-				default:
-				}
+				more := !wait.IsClosed(changed)
 				if more {
 					if err := s.Send(forwardtest.Request(fmt.Sprintf("s%d-%d", i, n))); err != nil {
 						t.Errorf("stream %d: send: %v", i, err)
@@ -273,5 +267,5 @@ func produceWithShortDeadlines(t *testing.T) {
 	for v := range acked.at {
 		require.True(t, vs[v], v)
 	}
-	require.Eventually(t, func() bool { return p.Metric("produce_records_held") == 0 }, 20*time.Second, time.Millisecond)
+	awaitHeld(t, p, 0)
 }

@@ -137,10 +137,7 @@ func TestHoldIsBounded(t *testing.T) {
 				client := p.NewClient()
 				go func() { _, err := client.Produce(ctx, forwardtest.Request(v)); errs <- err }()
 			}
-			held := func(n int) {
-				require.Eventually(t, func() bool { return p.Metric("produce_records_held") == float64(n) }, 10*time.Second, time.Millisecond)
-			}
-			held(tc.fit)
+			awaitHeld(t, p, tc.fit)
 			var trailer metadata.MD
 			_, err := p.Produce(forwardtest.Context(t, 10*time.Second), forwardtest.Request(v), grpc.Trailer(&trailer))
 			forwardtest.RequireReason(t, apierr.ReasonOverloaded, err)
@@ -152,7 +149,7 @@ func TestHoldIsBounded(t *testing.T) {
 			for range tc.fit {
 				require.Equal(t, codes.Canceled, status.Code(<-errs))
 			}
-			held(0)
+			awaitHeld(t, p, 0)
 			require.Zero(t, p.Metric("produce_bytes_held"))
 			c.Lead("a")
 			_, err = p.Produce(forwardtest.Context(t, 10*time.Second), forwardtest.Request("after"))
@@ -280,7 +277,7 @@ func TestBatchOfVeryManyRecords(t *testing.T) {
 	for range n {
 		require.NoError(t, s.Send(&logv1.ProduceRequest{}))
 	}
-	require.Eventually(t, func() bool { return p.Metric("produce_records_held") == n }, 20*time.Second, time.Millisecond)
+	awaitHeld(t, p, n)
 	c.Lead("a")
 	for i := range uint64(n) {
 		resp, err := s.Recv()

@@ -203,9 +203,7 @@ func TestForgottenProducerOnAFirstSend(t *testing.T) {
 	for i := range 3 {
 		_, err := p.Produce(forwardtest.Context(t, 10*time.Second), forwardtest.Request(strconv.Itoa(i)))
 		require.NoError(t, err)
-		c.Mu.Lock()
-		c.Producers = map[string]*forwardtest.Producer{}
-		c.Mu.Unlock()
+		forgetProducers(c)
 	}
 	require.Equal(t, []string{"0", "1", "2"}, c.Values())
 }

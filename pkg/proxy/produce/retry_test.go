@@ -107,9 +107,7 @@ func TestAppendStreamsAreBudgeted(t *testing.T) {
 		c.Lead("a")
 		p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) {
 			cfg.Relay.HoldTimeout = time.Hour
-			cfg.Relay.Principal = func(ctx context.Context) (string, error) {
-				return metadata.ValueFromIncomingContext(ctx, "test-principal")[0], nil
-			}
+			cfg.Relay.Principal = forwardtest.PrincipalFromMetadata
 		})
 		a := c.Nodes["a"]
 		var refuse atomic.Bool

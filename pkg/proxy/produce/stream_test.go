@@ -55,9 +55,7 @@ func TestProduceStreamStopsAtTheFirstFailure(t *testing.T) {
 		for i := range 100 {
 			_ = s.Send(forwardtest.Request(fmt.Sprint("later", i)))
 		}
-		c.Mu.Lock()
-		c.Producers = map[string]*forwardtest.Producer{}
-		c.Mu.Unlock()
+		forgetProducers(c)
 		c.Lead("a")
 		_, err = s.Recv()
 		forwardtest.RequireReason(t, apierr.ReasonOutcomeUnknown, err)
@@ -88,7 +86,7 @@ func TestRecalledRecordsKeepTheirOrder(t *testing.T) {
 	for i := range total {
 		require.NoError(t, s.Send(forwardtest.Request(strconv.Itoa(i))))
 	}
-	require.Eventually(t, func() bool { return p.Metric("produce_records_held") == total }, 10*time.Second, time.Millisecond)
+	awaitHeld(t, p, total)
 	n.Thaw()
 	for i := range total {
 		resp, err := s.Recv()
@@ -215,7 +213,7 @@ func TestEndStreamsGivesHeldRecordsTheirOutcome(t *testing.T) {
 			return forwardtest.ProduceAsync(t, p, "unary"), s
 		}
 		never, neverStream := start()
-		require.Eventually(t, func() bool { return p.Metric("produce_records_held") == 2 }, 10*time.Second, time.Millisecond)
+		awaitHeld(t, p, 2)
 		p.Forwarder.EndStreams()
 		forwardtest.RequireReason(t, apierr.ReasonNotSent, <-never)
 		_, err := neverStream.Recv()
@@ -227,7 +225,7 @@ func TestEndStreamsGivesHeldRecordsTheirOutcome(t *testing.T) {
 		p = forwardtest.NewProxy(t, c, nil)
 		c.Nodes["a"].Freeze()
 		taken, takenStream := start()
-		require.Eventually(t, func() bool { return p.Metric("produce_records_held") == 2 }, 10*time.Second, time.Millisecond)
+		awaitHeld(t, p, 2)
 		synctest.Wait() // both are sent
 		p.Forwarder.EndStreams()
 		forwardtest.RequireReason(t, apierr.ReasonOutcomeUnknown, <-taken)

@@ -63,9 +63,7 @@ func withBob(t *testing.T) (*forwardtest.Cluster, *forwardtest.Proxy, *bobPermis
 	r := &bobPermission{}
 	c.Nodes["a"].OnStream = r.stream
 	return c, forwardtest.NewProxy(t, c, func(cfg *forward.Config) {
-		cfg.Relay.Principal = func(ctx context.Context) (string, error) {
-			return metadata.ValueFromIncomingContext(ctx, "test-principal")[0], nil
-		}
+		cfg.Relay.Principal = forwardtest.PrincipalFromMetadata
 	}), r
 }
 

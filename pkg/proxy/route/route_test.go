@@ -9,6 +9,7 @@ import (
 	"go.uber.org/goleak"
 	"google.golang.org/grpc"
 
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/balance"
 	"github.com/logd-io/logd/pkg/proxy/route"
 )
@@ -81,17 +82,9 @@ func TestPublishSupersedesOnlyTheOldTable(t *testing.T) {
 	require.Same(t, a, h.Load())
 	h.Publish(b)
 	<-a.Superseded()
-	select {
-	case <-b.Superseded():
-		t.Fatal("the newest table is superseded")
-	default:
-	}
+	require.False(t, wait.IsClosed(b.Superseded()), "the newest table is superseded")
 	h.Publish(b)
-	select {
-	case <-b.Superseded():
-		t.Fatal("a table superseded itself")
-	default:
-	}
+	require.False(t, wait.IsClosed(b.Superseded()), "a table superseded itself")
 }
 
 // A goroutine that loads a table, checks it and then waits for its Superseded always sees the last table, however

@@ -255,12 +255,7 @@ func TestCloseEndsEverything(t *testing.T) {
 	defer gone.Acquire()()
 	kept, err := p.Ensure("kept.0000000a", addr)
 	require.NoError(t, err)
-	got := make(chan error, 1)
-	go func() {
-		_, err := nodev1.NewNodeClient(kept.Conn()).Offsets(context.Background(), &nodev1.OffsetsRequest{})
-		got <- err
-	}()
-	<-srv.entered
+	got := heldCall(srv, kept)
 	p.Remove("gone.0000000a")
 	require.NoError(t, p.Close())
 	require.Equal(t, codes.Canceled, status.Code(<-got))

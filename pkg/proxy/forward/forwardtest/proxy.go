@@ -152,6 +152,11 @@ func Context(t testing.TB, d time.Duration, kv ...string) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, kv...)
 }
 
+// PrincipalFromMetadata is a relay.Config.Principal that reads the metadata "test-principal". Every call must send it.
+func PrincipalFromMetadata(ctx context.Context) (string, error) {
+	return metadata.ValueFromIncomingContext(ctx, "test-principal")[0], nil
+}
+
 // Run runs a subtest in virtual time, so that a busy machine causes no timeouts.
 func Run(t *testing.T, name string, test func(*testing.T)) {
 	t.Run(name, func(t *testing.T) { testutil.Bubble(t, test) })
