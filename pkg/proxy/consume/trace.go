@@ -2,6 +2,8 @@ package consume
 
 import (
 	"context"
+	"maps"
+	"slices"
 
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/trace"
@@ -15,10 +17,7 @@ func (p *fetch) startSpan(ctx context.Context, node string) (context.Context, fu
 		return ctx, func(error) {}
 	}
 	p.hub.mu.Lock()
-	spans := make([]trace.Span, 0, len(p.spans))
-	for span := range p.spans {
-		spans = append(spans, span)
-	}
+	spans := slices.Collect(maps.Keys(p.spans))
 	p.hub.mu.Unlock()
 	if len(spans) == 0 {
 		return ctx, func(error) {}

@@ -163,14 +163,8 @@ func (g *gatherer) answerAndGather(q *ackQueue, gr *group, took time.Duration) {
 	for _, a := range gr.acks {
 		close(a.done)
 	}
-	if isFull {
-		return
-	}
-	timer := time.NewTimer(min(took, maxGatherTime))
-	defer timer.Stop()
-	select {
-	case <-q.full:
-	case <-timer.C:
+	if !isFull {
+		wait.Until(min(took, maxGatherTime), q.full)
 	}
 }
 

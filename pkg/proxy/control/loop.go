@@ -140,7 +140,7 @@ func (l *loop) onView(k *link, v *nodev1.ClusterView) {
 		return
 	}
 	k.identified, k.otherCluster = false, ""
-	if v.ClusterId != "" && l.cluster != "" && v.ClusterId != l.cluster {
+	if l.isForeign(v) {
 		k.otherCluster = v.ClusterId
 	}
 	switch {
@@ -202,10 +202,15 @@ func (l *loop) detectRewind(m *member, v *nodev1.ClusterView) {
 	m.term = max(m.term, v.Term)
 }
 
+// isForeign reports whether v names a cluster other than the pinned one.
+func (l *loop) isForeign(v *nodev1.ClusterView) bool {
+	return v.ClusterId != "" && l.cluster != "" && v.ClusterId != l.cluster
+}
+
 // identityMismatch returns why view v, expected from node id, must be ignored. It returns "" if v is valid.
 func (l *loop) identityMismatch(id string, v *nodev1.ClusterView) string {
 	switch {
-	case v.ClusterId != "" && l.cluster != "" && v.ClusterId != l.cluster:
+	case l.isForeign(v):
 		return "it belongs to cluster " + v.ClusterId + ", not " + l.cluster
 	case v.NodeId != id && v.ClusterId == "" && certName(v.NodeId) == certName(id):
 		return "it calls itself " + v.NodeId + ": it is back without its data, and logd members says what to do"

@@ -1,6 +1,7 @@
 package control
 
 import (
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -60,14 +61,6 @@ func (l *loop) publish(ms []*member, now time.Time) {
 
 // hasSameRoutes reports whether two tables would route alike.
 func hasSameRoutes(a, b *route.Spec) bool {
-	if a.ClusterID != b.ClusterID || a.OtherID != b.OtherID || a.Term != b.Term || a.Leader != b.Leader ||
-		a.Topics != b.Topics || !slices.Equal(a.Followers, b.Followers) || len(a.Nodes) != len(b.Nodes) {
-		return false
-	}
-	for id, n := range a.Nodes {
-		if b.Nodes[id] != n {
-			return false
-		}
-	}
-	return true
+	return a.ClusterID == b.ClusterID && a.OtherID == b.OtherID && a.Term == b.Term && a.Leader == b.Leader &&
+		a.Topics == b.Topics && slices.Equal(a.Followers, b.Followers) && maps.Equal(a.Nodes, b.Nodes)
 }

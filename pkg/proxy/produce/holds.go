@@ -20,7 +20,7 @@ type holdTracker struct {
 }
 
 // setStalled records the time since which the leader has made no progress. The time 0 means that the leader makes
-// progress. a.mu is held.
+// progress. An appender that is already stalled keeps its earlier time. a.mu is held.
 func (a *appender) setStalled(at int64) {
 	if (a.stalledSince == 0) == (at == 0) {
 		return

@@ -2,6 +2,7 @@ package produce
 
 import (
 	"errors"
+	"slices"
 
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -74,11 +75,7 @@ func (a *appender) noteProgress() {
 }
 
 // pop removes the oldest batch in flight. mu is held.
-func (a *appender) pop() {
-	n := copy(a.inflight, a.inflight[1:])
-	a.inflight[n] = nil
-	a.inflight = a.inflight[:n]
-}
+func (a *appender) pop() { a.inflight = slices.Delete(a.inflight, 0, 1) }
 
 // renumber begins the next epoch, and gives the batches in flight its first sequence numbers. Only a keyed appender may
 // have batches in flight here: without a request id, a record with a second sequence number could be appended twice. mu

@@ -205,9 +205,7 @@ func (a *appender) check(s *appendStream) (pause time.Duration, cause error) {
 			ack += int64(extraEnableTimeout)
 		}
 		if deadline += ack; deadline <= now {
-			if a.stalledSince == 0 {
-				a.setStalled(deadline - ack)
-			}
+			a.setStalled(deadline - ack)
 			return 0, errAckTimeout
 		}
 		next = min(next, deadline)
@@ -230,9 +228,7 @@ func (a *appender) setPaused(paused bool) {
 	}
 	a.paused = paused
 	if paused {
-		if a.stalledSince == 0 {
-			a.setStalled(a.svc.now())
-		}
+		a.setStalled(a.svc.now())
 		return
 	}
 	if len(a.inflight) == 0 {
@@ -248,9 +244,7 @@ func (a *appender) setPaused(paused bool) {
 func (a *appender) stall() {
 	now := a.svc.now()
 	a.mu.Lock()
-	if a.stalledSince == 0 {
-		a.setStalled(now)
-	}
+	a.setStalled(now)
 	a.mu.Unlock()
 }
 
