@@ -217,7 +217,7 @@ func (l *loader) environ(environ []string, prefix string, target reflect.Value) 
 	}
 	for _, f := range leaves(target, "") {
 		name := variable(prefix, f.path)
-		if value := textfile.Unwrap(vars[name]); value != "" {
+		if value := textfile.Unquote(vars[name]); value != "" {
 			l.applyText(f, value, "environment "+name)
 			at := l.origins[f.path]
 			at.raw = vars[name]

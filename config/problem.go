@@ -91,7 +91,7 @@ type origin struct {
 	rng   *hcl.Range // only for files
 	// overflow is set if the field cannot hold the value. The field then holds the nearest value that fits.
 	overflow *overflowError
-	raw      string // the value of a variable before Unwrap; empty for other origins
+	raw      string // the value of a variable before Unquote; empty for other origins
 }
 
 // sources maps file names to their content, for the diagnostics.

@@ -42,7 +42,7 @@ func (v *validator) text(path, value string) {
 		v.add(path, "%q begins or ends with a space or a line break", value)
 	case strings.ContainsFunc(value, unicode.IsControl):
 		v.add(path, "%q contains an invisible character", value)
-	case textfile.Unwrap(value) != value:
+	case textfile.Unquote(value) != value:
 		v.add(path, "%q has quotes inside its quotes: leave them out", value)
 	case isPath(path) && strings.HasPrefix(value, "~"):
 		v.add(path, "%q: only a shell expands ~; write the whole path, or ./%s for a file of that name", value, value)

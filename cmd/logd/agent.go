@@ -98,8 +98,8 @@ func openAgent(ctx context.Context, conf config.Node, load func() (config.Node, 
 	for _, typo := range config.NodeTypos(env.Environ) {
 		tel.WarnOfTypo(typo.Name, typo.Meant)
 	}
-	for _, doubt := range agent.Doubts(conf) {
-		tel.Logger.Warn(agent.Doubtful, "policy", doubt)
+	for _, doubt := range agent.PolicyWarnings(conf) {
+		tel.Logger.Warn(agent.PolicyWarningMessage, "policy", doubt)
 	}
 	if err := cli.AwaitHost(ctx, env, new(lookup.Resolver), "advertise_addr", conf.AdvertiseAddr, tel.Logger.Warn); err != nil {
 		return nil, err

@@ -44,5 +44,5 @@ func TestExamplesNameTheDataDirectory(t *testing.T) {
 
 // Existing scripts must keep working: see docs/promises.md.
 func TestReleasedCommands(t *testing.T) {
-	promises.Hold(t, "commands-logd", promises.Commands("logd", commands(telemetry.ReadBuild("1.2.3"))))
+	promises.RequireKept(t, "commands-logd", promises.Commands("logd", commands(telemetry.ReadBuild("1.2.3"))))
 }

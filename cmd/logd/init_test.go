@@ -72,7 +72,7 @@ func (r processStops) start(t *testing.T, command string) (admin string) {
 	} else {
 		conf, err := config.LoadNode(config.From{Paths: words[3:], Environ: []string{"LOGD_RAFT_HEARTBEAT_TIMEOUT=1s"}})
 		require.NoError(t, err)
-		require.Empty(t, agent.Doubts(conf))
+		require.Empty(t, agent.PolicyWarnings(conf))
 		p, err = agent.Open(conf, agent.Deps{})
 		require.NoError(t, err)
 	}

@@ -69,7 +69,7 @@ func inspectVerify(ctx context.Context, env cli.Env, o *offline.Node, format cli
 	if err != nil {
 		return err
 	}
-	out := verifyResult{Entries: v.Entries, Records: v.Records, Bytes: v.Bytes, Warning: v.Doubt, Damage: listDamage(v)}
+	out := verifyResult{Entries: v.Entries, Records: v.Records, Bytes: v.Bytes, Warning: v.RebuildRisk, Damage: listDamage(v)}
 	if v.Next.Refused != nil {
 		out.Refused = v.Next.Refused.Error()
 	}

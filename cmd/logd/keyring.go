@@ -42,23 +42,23 @@ func keyringAction(fs *flag.FlagSet, env cli.Env, argCount int, call func(contex
 
 // keyJSON is a gossip key as -format json writes it.
 type keyJSON struct {
-	ID      string `json:"id"`
-	Has     uint32 `json:"members_with_key"`   // members that accept it
-	Speaks  uint32 `json:"members_encrypting"` // members that encrypt with it
-	Members uint32 `json:"members"`            // live members
+	ID       string `json:"id"`
+	Has      uint32 `json:"members_with_key"`   // members that accept it
+	Encrypts uint32 `json:"members_encrypting"` // members that encrypt with it
+	Members  uint32 `json:"members"`            // live members
 }
 
 func showKeyring(w io.Writer, ring *nodev1.Keyring, format cli.Format) error {
 	shown := make([]keyJSON, 0, len(ring.GetKeys()))
 	for _, k := range ring.GetKeys() {
-		shown = append(shown, keyJSON{ID: k.GetId(), Has: k.GetHas(), Speaks: k.GetSpeaks(), Members: ring.GetMembers()})
+		shown = append(shown, keyJSON{ID: k.GetId(), Has: k.GetHas(), Encrypts: k.GetSpeaks(), Members: ring.GetMembers()})
 	}
 	if format == cli.JSON {
 		return cli.WriteJSON(w, shown)
 	}
 	rows := cli.NewRows("KEY", "MEMBERS WITH IT", "MEMBERS ENCRYPTING WITH IT")
 	for _, k := range shown {
-		rows.Add(k.ID, formatFraction(k.Has, k.Members), formatFraction(k.Speaks, k.Members))
+		rows.Add(k.ID, formatFraction(k.Has, k.Members), formatFraction(k.Encrypts, k.Members))
 	}
 	if err := rows.Write(w); err != nil {
 		return err

@@ -19,7 +19,7 @@ func produceAt(ctx context.Context, c *client.Client, part *logv1.TopicRecords, 
 	size := 0
 	err := sendLines(ctx, read, key, func(_ context.Context, r *logv1.Record) error {
 		if size += proto.Size(r) + record.Overhead; size > record.MaxProduceBatch {
-			return fmt.Errorf("record %d does not fit: with -expected-offset, all records are one batch of at most %s", len(part.Records)+1, bytesize.Word(record.MaxProduceBatch))
+			return fmt.Errorf("record %d does not fit: with -expected-offset, all records are one batch of at most %s", len(part.Records)+1, bytesize.Compact(record.MaxProduceBatch))
 		}
 		part.Records = append(part.Records, r)
 		return nil

@@ -116,7 +116,7 @@ func TestAFailedProduceReportsTheAcknowledgedRecords(t *testing.T) {
 // A sidecar without a leader holds records for longer than -timeout.
 func TestProduceEndsWithItsTimeout(t *testing.T) {
 	s, addr := startLog(t)
-	s.Silent = true
+	s.Hang = true
 	for _, args := range [][]string{{"produce", "x"}, {"bench", "produce", "-stream", "-n", "1"}} {
 		withGrowingTimeout(t, func(timeout time.Duration) bool {
 			got := logd(t, "", append(args, "-address", addr, "-timeout", timeout.String())...)

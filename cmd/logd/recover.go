@@ -215,7 +215,7 @@ func examine(ctx context.Context, env cli.Env, dir string, o *offline.Node) (ins
 	if f, ok := o.DamagedEntry(v); ok && d.NextStart.Refused == "" {
 		d.NextStart.Refused = fmt.Sprintf("entry %d cannot be read (%s: %s)", f.Index, f.Path, f.What)
 	}
-	d.NextStart.Refused = cmp.Or(d.NextStart.Refused, v.Doubt)
+	d.NextStart.Refused = cmp.Or(d.NextStart.Refused, v.RebuildRisk)
 	return d, nil
 }
 

@@ -36,7 +36,7 @@ func (s start) resolve(ctx context.Context, topic *client.Topic, log client.Offs
 	if ns := s.UnixNano(); ns != nil {
 		return topic.OffsetAt(ctx, time.Unix(0, *ns))
 	}
-	return s.In(log.Lowest, log.Next, 0), nil
+	return s.Resolve(log.Lowest, log.Next, 0), nil
 }
 
 // resolveAtLeader calls s.resolve with the leader's offsets, so that "latest" comes after every acknowledged record.

@@ -14,20 +14,20 @@ import (
 
 // certJSON is a certificate in the output of tls show -format json.
 type certJSON struct {
-	Kind         string    `json:"kind"` // certificate, CA
-	Subject      string    `json:"subject"`
-	Issuer       string    `json:"issuer"`
-	Serial       string    `json:"serial"`
-	Cluster      string    `json:"cluster"`
-	Role         string    `json:"role,omitempty"`
-	Name         string    `json:"name,omitempty"`
-	DNS          []string  `json:"dns,omitempty"`
-	IPs          []string  `json:"ips,omitempty"`
-	NotBefore    time.Time `json:"not_before"`
-	NotAfter     time.Time `json:"not_after"`
-	IsEndingSoon bool      `json:"ends_soon"`
-	Uses         []string  `json:"uses"`
-	Problems     []string  `json:"problems"` // why peers would refuse it
+	Kind           string    `json:"kind"` // certificate, CA
+	Subject        string    `json:"subject"`
+	Issuer         string    `json:"issuer"`
+	Serial         string    `json:"serial"`
+	Cluster        string    `json:"cluster"`
+	Role           string    `json:"role,omitempty"`
+	Name           string    `json:"name,omitempty"`
+	DNS            []string  `json:"dns,omitempty"`
+	IPs            []string  `json:"ips,omitempty"`
+	NotBefore      time.Time `json:"not_before"`
+	NotAfter       time.Time `json:"not_after"`
+	IsExpiringSoon bool      `json:"ends_soon"`
+	Uses           []string  `json:"uses"`
+	Problems       []string  `json:"problems"` // why peers would refuse it
 }
 
 func tlsShowCommand() cli.Command {
@@ -85,7 +85,7 @@ func newCertJSON(r tlsconf.Report, now time.Time) certJSON {
 	s := certJSON{
 		Kind: "certificate", Subject: c.Subject.String(), Issuer: c.Issuer.String(), Serial: c.SerialNumber.Text(16),
 		Cluster: r.Identity.Cluster, Role: string(r.Identity.Role), Name: r.Identity.Name, DNS: c.DNSNames,
-		NotBefore: c.NotBefore.UTC(), NotAfter: c.NotAfter.UTC(), IsEndingSoon: tlsconf.IsEndingSoon(c, now),
+		NotBefore: c.NotBefore.UTC(), NotAfter: c.NotAfter.UTC(), IsExpiringSoon: tlsconf.IsExpiringSoon(c, now),
 		Uses: []string{}, Problems: append([]string{}, r.Problems...),
 	}
 	for _, ip := range c.IPAddresses {
@@ -125,7 +125,7 @@ func (s certJSON) write(w io.Writer, checked bool, now time.Time) error {
 	if left := s.NotAfter.Sub(now); left > 0 {
 		until += fmt.Sprintf(" (%d days left)", left/day)
 	}
-	if s.IsEndingSoon {
+	if s.IsExpiringSoon {
 		until += "; replace it soon"
 	}
 	line("Valid until", until)

@@ -184,7 +184,7 @@ func (c topicCall) delete(ctx context.Context, args []string, ask bool) error {
 	out, text := deleteTopicResult{Name: t.GetName(), ID: t.GetId(), consumerNames: consumers}, fmt.Sprintf("==> Deleted topic %s%s\n", t.GetName(), consumers.text())
 	if holder != nil {
 		out.HoldsMost = newTopicJSON(holder)
-		text += fmt.Sprintf("    Topic %s holds the most disk space: %s\n", holder.GetName(), bytesize.Word(holder.GetHeldBytes()))
+		text += fmt.Sprintf("    Topic %s holds the most disk space: %s\n", holder.GetName(), bytesize.Compact(holder.GetHeldBytes()))
 	}
 	return c.format.Answer(c.env.Stdout, out, text)
 }

@@ -38,7 +38,7 @@ Files with a mirror block are checked as 'logd mirror -config' would read them.`
 			if err != nil {
 				return nil
 			}
-			return agent.Doubts(conf)
+			return agent.PolicyWarnings(conf)
 		},
 	}
 }

@@ -19,5 +19,5 @@ func TestCommands(t *testing.T) {
 
 // Existing scripts must keep working: see docs/promises.md.
 func TestReleasedCommands(t *testing.T) {
-	promises.Hold(t, "commands-logproxy", promises.Commands("logproxy", commands(telemetry.ReadBuild("1.2.3"))))
+	promises.RequireKept(t, "commands-logproxy", promises.Commands("logproxy", commands(telemetry.ReadBuild("1.2.3"))))
 }

@@ -99,7 +99,7 @@ func formatEvent(e proxy.Event) string {
 	return fmt.Sprintf("%s  %-7s  %s", e.Time.Local().Format(time.TimeOnly), e.Severity, text)
 }
 
-func formatCapability(c proxy.Can) string {
+func formatCapability(c proxy.Availability) string {
 	if c.OK {
 		return "yes: " + c.Why
 	}

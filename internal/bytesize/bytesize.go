@@ -17,5 +17,5 @@ func Text(bytes uint64) string {
 	return text
 }
 
-// Word returns a size like "1.5MiB", for output that scripts split at spaces.
-func Word(bytes uint64) string { return strings.ReplaceAll(Text(bytes), " ", "") }
+// Compact returns a size like "1.5MiB", for output that scripts split at spaces.
+func Compact(bytes uint64) string { return strings.ReplaceAll(Text(bytes), " ", "") }

@@ -12,5 +12,5 @@ func TestASizeGetsTheLargestUnitThatFits(t *testing.T) {
 	for n, want := range map[uint64]string{0: "0 B", 1023: "1023 B", 1024: "1.0 KiB", 3 << 19: "1.5 MiB", 1 << 40: "1.0 TiB", 1 << 63: "8192.0 PiB"} {
 		require.Equal(t, want, bytesize.Text(n))
 	}
-	require.Equal(t, "1.5MiB", bytesize.Word(3<<19))
+	require.Equal(t, "1.5MiB", bytesize.Compact(3<<19))
 }

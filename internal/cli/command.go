@@ -76,7 +76,7 @@ func OSEnv() Env {
 func (e Env) Getenv(name string) string {
 	for _, kv := range slices.Backward(e.Environ) {
 		if value, ok := strings.CutPrefix(kv, name+"="); ok {
-			return textfile.Unwrap(value)
+			return textfile.Unquote(value)
 		}
 	}
 	return ""

@@ -4,6 +4,6 @@ package planted
 type Batcher struct {
 	// AckProposed: a batch is acknowledged when Raft has taken it.
 	AckProposed bool
-	// Early: a batch gets the offsets that were predicted when it was proposed.
-	Early bool
+	// PredictedOffsets: a batch gets the offsets that were predicted when it was proposed.
+	PredictedOffsets bool
 }

@@ -28,6 +28,6 @@ type Transport struct {
 	CountRefusals bool
 	// MaxBytes is where an outgoing AppendEntries is cut; 0: as in production.
 	MaxBytes int
-	// Sends, if set, gets each outgoing *raft.AppendEntriesRequest before it is cut.
-	Sends func(request any)
+	// OnSend, if set, gets each outgoing *raft.AppendEntriesRequest before it is cut.
+	OnSend func(request any)
 }

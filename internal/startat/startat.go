@@ -52,9 +52,9 @@ func (s Start) UnixNano() *int64 {
 	return new(int64(s.Time.Sub(time.Unix(0, 0))))
 }
 
-// In returns the first offset to read in a topic whose readable offsets are [lowest, next). atTime is the topic's
+// Resolve returns the first offset to read in a topic whose readable offsets are [lowest, next). atTime is the topic's
 // offset for s.Time. An exact offset may lie outside that range.
-func (s Start) In(lowest, next, atTime uint64) uint64 {
+func (s Start) Resolve(lowest, next, atTime uint64) uint64 {
 	switch {
 	case s.Exact:
 		return s.Offset

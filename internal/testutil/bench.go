@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// Calls measures b.N calls, spread over the given number of goroutines, after one call to warm up.
-func Calls(b *testing.B, goroutines int, call func() error) {
+// BenchmarkCalls measures b.N calls, spread over the given number of goroutines, after one call to warm up.
+func BenchmarkCalls(b *testing.B, goroutines int, call func() error) {
 	if err := call(); err != nil {
 		b.Fatal(err)
 	}

@@ -2,9 +2,9 @@ package testutil
 
 import "runtime"
 
-// Objects returns how many objects on the heap are in use. A test compares it before and after a
+// HeapObjects returns how many objects on the heap are in use. A test compares it before and after a
 // few thousand calls to find out what they leave behind.
-func Objects() int {
+func HeapObjects() int {
 	runtime.GC()
 	runtime.GC() // the second one frees objects of pools and finalizers
 	var m runtime.MemStats

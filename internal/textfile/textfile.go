@@ -2,7 +2,7 @@
 //
 // Editors on Windows and PowerShell begin a file with a byte-order mark, or write it in UTF-16. Some
 // programs end lines with a carriage return alone. Every file that people write for logd and logproxy
-// goes through UTF8. Every environment variable goes through Unwrap, since it may come from such a file.
+// goes through UTF8. Every environment variable goes through Unquote, since it may come from such a file.
 package textfile
 
 import (
@@ -27,9 +27,9 @@ func UTF8(text []byte) ([]byte, error) {
 // quotes are the pairs that can enclose a value: straight quotes, and the curly ones of word processors.
 var quotes = []struct{ open, end string }{{`"`, `"`}, {`'`, `'`}, {"“", "”"}, {"‘", "’"}}
 
-// Unwrap returns a variable's value without the characters that a file of variables can add: a line end,
+// Unquote returns a variable's value without the characters that a file of variables can add: a line end,
 // spaces, and the quotes that docker run --env-file keeps.
-func Unwrap(value string) string {
+func Unquote(value string) string {
 	value = strings.TrimSpace(value)
 	for _, q := range quotes {
 		if inner, ok := strings.CutPrefix(value, q.open); ok {

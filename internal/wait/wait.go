@@ -19,8 +19,8 @@ func Sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// Until blocks for d. If stop is closed first, Until returns false at once.
-func Until(d time.Duration, stop <-chan struct{}) bool {
+// SleepUnlessClosed blocks for d. If stop is closed first, SleepUnlessClosed returns false at once.
+func SleepUnlessClosed(d time.Duration, stop <-chan struct{}) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {

@@ -31,7 +31,7 @@ func (a *Agent) loadID(name string) (err error) {
 	} else {
 		err = fmt.Errorf("%s is gone", file)
 	}
-	known, recallErr := offline.Recall(a.deps.FS, a.raftDir())
+	known, recallErr := offline.ReadIdentity(a.deps.FS, a.raftDir())
 	if recallErr != nil {
 		return errors.Join(err, recallErr)
 	}
@@ -59,7 +59,7 @@ func (a *Agent) loadID(name string) (err error) {
 // inferID returns the id that the other files in data_dir give this node. If they do not agree
 // on one, it returns "" and all candidates with that name. The configuration in the log is not
 // enough: a node that replaces one with the same name finds the old id there first.
-func (a *Agent) inferID(name string, known offline.Recollection) (id string, candidates []string) {
+func (a *Agent) inferID(name string, known offline.StoredIdentity) (id string, candidates []string) {
 	add := func(id string) {
 		if identity.NameOf(id) == name && !slices.Contains(candidates, id) {
 			candidates = append(candidates, id)
@@ -105,7 +105,7 @@ func (a *Agent) repairClusterID() error {
 	if uuid != "" || err != nil && !errors.As(err, &unreadable) {
 		return err
 	}
-	known, recallErr := offline.Recall(a.deps.FS, dir)
+	known, recallErr := offline.ReadIdentity(a.deps.FS, dir)
 	if recallErr != nil {
 		return errors.Join(err, recallErr)
 	}
@@ -134,7 +134,7 @@ func (a *Agent) repairClusterID() error {
 
 // promisedCluster returns the cluster of this node's promise. It returns "" if there is none, or if
 // the log belongs to another cluster.
-func (a *Agent) promisedCluster(known offline.Recollection) string {
+func (a *Agent) promisedCluster(known offline.StoredIdentity) string {
 	store, err := bootstrap.Open(a.deps.FS, a.cfg.DataDir)
 	if err != nil {
 		return ""

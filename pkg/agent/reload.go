@@ -40,8 +40,8 @@ func (a *Agent) reload(load func() (config.Node, error)) (result telemetry.Reloa
 			was := a.live.Swap(&next)
 			a.logger.SetLevel(hclog.LevelFromString(next.LogLevel))
 			result = telemetry.Reloaded{Changed: live, Warnings: a.warnOfLosses(was, &next)}
-			for _, doubt := range Doubts(next) {
-				a.logger.Warn(Doubtful, "policy", doubt)
+			for _, doubt := range PolicyWarnings(next) {
+				a.logger.Warn(PolicyWarningMessage, "policy", doubt)
 				result.Warnings = append(result.Warnings, doubt)
 			}
 			a.retention.Store(retentionOf(&next))

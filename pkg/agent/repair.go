@@ -36,7 +36,7 @@ var _ repair.Source = repairSource{}
 
 func (s repairSource) Known() []string { return s.book.ids() }
 
-func (s repairSource) Standing(ctx context.Context, id string) (st repair.Standing, err error) {
+func (s repairSource) PeerState(ctx context.Context, id string) (st repair.PeerState, err error) {
 	err = s.ask(ctx, id, peerTimeout, func(_ context.Context, _ func(), _ nodev1.NodeClient, stats *nodev1.StatsResponse) error {
 		st.Newest.Index, st.Newest.Term = stats.GetLastIndex(), stats.GetLastTerm()
 		st.Term, st.Frontiers = stats.GetTerm(), stats.GetFrontiers()

@@ -48,7 +48,7 @@ func TestAChangeOfRetainReportsHowManyRecordsItDeletes(t *testing.T) {
 		require.Contains(t, warned[0], part)
 	}
 	testutil.Eventually(t, timeout, func() error {
-		if found := log.With("lowest offset moved"); len(found) == 0 {
+		if found := log.With("lowest position moved"); len(found) == 0 {
 			return fmt.Errorf("the lowest offset has not moved yet")
 		}
 		return nil

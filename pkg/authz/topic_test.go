@@ -130,8 +130,8 @@ func TestDecisionsAboutTopicsAreBounded(t *testing.T) {
 
 func TestAPatternThatTheModelCannotMatchGetsAWarning(t *testing.T) {
 	const policy = "p, n1, *, join\np, alice, orders.*, produce\n"
-	require.Empty(t, authz.Doubts(write(t, authz.DefaultModel, policy).Files, "n1"))
-	require.Contains(t, fmt.Sprint(authz.Doubts(write(t, bookModel, policy).Files, "n1")), `"orders.*" matches no topic`)
+	require.Empty(t, authz.Warnings(write(t, authz.DefaultModel, policy).Files, "n1"))
+	require.Contains(t, fmt.Sprint(authz.Warnings(write(t, bookModel, policy).Files, "n1")), `"orders.*" matches no topic`)
 }
 
 // Casbin ignores these rules in silence, so a principal keeps a right that the operator has denied.
@@ -150,7 +150,7 @@ func TestARuleWithoutEffectGetsAWarning(t *testing.T) {
 		{ignoresDeny, "p, alice, secret, produce, deny", "add && !some(where (p.eft == deny))"},
 	} {
 		policy := "p, n1, *, join, allow\np, alice, *, produce, allow\n" + c.rule + "\n"
-		doubts := authz.Doubts(write(t, c.model, policy).Files, "n1")
+		doubts := authz.Warnings(write(t, c.model, policy).Files, "n1")
 		require.Equal(t, c.doubt != "", canCallOn(open(t, c.model, policy), named("client", "alice"), produceTo, "secret"), c.rule)
 		if c.doubt == "" {
 			require.Empty(t, doubts)

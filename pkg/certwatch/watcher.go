@@ -159,13 +159,13 @@ func (w *Watcher) warnOfExpiry() {
 	}
 	leaf, ca := w.src.Certificates()
 	files := w.src.Files()
-	if tlsconf.IsEndingSoon(leaf, now) {
+	if tlsconf.IsExpiringSoon(leaf, now) {
 		w.lastWarned = now
 		w.log.Warn("the certificate expires soon; replace the file", "setting", w.setting,
 			"file", files.Cert, "not_after", leaf.NotAfter.UTC().Format(time.RFC3339))
 		w.events.Addf("certificate_ends", events.Warning, "", "%s: the certificate expires on %s", w.setting, leaf.NotAfter.UTC().Format(time.DateTime))
 	}
-	if tlsconf.IsEndingSoon(ca, now) {
+	if tlsconf.IsExpiringSoon(ca, now) {
 		w.lastWarned = now
 		w.log.Warn("the CA expires soon, and all its certificates with it; rotate it", "setting", w.setting,
 			"file", files.CA, "not_after", ca.NotAfter.UTC().Format(time.RFC3339))

@@ -107,7 +107,7 @@ func TestProducerReportsProgressAfterAFailure(t *testing.T) {
 }
 
 func TestUnansweredRecordsAreAnError(t *testing.T) {
-	c := dial(t, &memlog.Log{Swallow: true})
+	c := dial(t, &memlog.Log{DropAcks: true})
 	ctx := testutil.Context(t, time.Minute)
 	p, err := c.Producer(ctx, 0)
 	require.NoError(t, err)
@@ -117,7 +117,7 @@ func TestUnansweredRecordsAreAnError(t *testing.T) {
 }
 
 func TestSendWaitsForTheWindowAndTheContext(t *testing.T) {
-	c := dial(t, &memlog.Log{Swallow: true})
+	c := dial(t, &memlog.Log{DropAcks: true})
 	ctx := testutil.Context(t, time.Minute)
 	p, err := c.Producer(ctx, 1)
 	require.NoError(t, err)

@@ -222,9 +222,9 @@ func open(cfg Config, sw switches) (_ *Gossip, err error) {
 	return g, nil
 }
 
-// ExchangeEvery is how often a member exchanges its whole list with another over TCP. Above 32 members, each
+// ExchangeInterval is how often a member exchanges its whole list with another over TCP. Above 32 members, each
 // doubling adds that time once more. If UDP is blocked, news spreads only this way (watchUDP).
-const ExchangeEvery = 10 * time.Second
+const ExchangeInterval = 10 * time.Second
 
 // serfConfig returns Serf's LAN profile with faster gossip and probes. All members learn of a
 // change in about a tenth of a second, and of a failure in about a second.
@@ -257,7 +257,7 @@ func (g *Gossip) serfConfig(cfg Config, tags map[string]string, std *log.Logger,
 		ml.ProbeInterval = 200 * time.Millisecond
 		ml.ProbeTimeout = 100 * time.Millisecond
 	}
-	ml.PushPullInterval = ExchangeEvery
+	ml.PushPullInterval = ExchangeInterval
 	// A dead member may come back at another address at once. Two processes with one id are told
 	// apart in moved.go, not by the address.
 	ml.DeadNodeReclaimTime = time.Millisecond

@@ -36,9 +36,9 @@ type Keyring struct {
 
 // Key is one gossip key.
 type Key struct {
-	ID     string
-	Has    int // members that accept it
-	Speaks int // members that encrypt with it
+	ID       string
+	Has      int // members that accept it
+	Encrypts int // members that encrypt with it
 }
 
 // KeyringError reports that a change of the keyring was refused, or that some members have not
@@ -165,8 +165,8 @@ func (g *Gossip) UseKey(id string, force bool) (Keyring, error) {
 			return ring, keyringErrorf("only %d of %d members have key %s, and the others would be cut off; install it first", k.Has, ring.Members, id)
 		}
 		return g.changeConfirmed(ring, "use", key, g.serf.KeyManager().UseKey, func(r Keyring) error {
-			if k := r.find(id); k.Speaks < r.Members {
-				return keyringErrorf("%d of %d members encrypt with key %s; use it again", k.Speaks, r.Members, id)
+			if k := r.find(id); k.Encrypts < r.Members {
+				return keyringErrorf("%d of %d members encrypt with key %s; use it again", k.Encrypts, r.Members, id)
 			}
 			return nil
 		})
@@ -177,8 +177,8 @@ func (g *Gossip) UseKey(id string, force bool) (Keyring, error) {
 // Without force, it also fails if storage nodes are down.
 func (g *Gossip) RemoveKey(id string, force bool) (Keyring, error) {
 	return g.withKey(id, force, func(ring Keyring, key []byte) (Keyring, error) {
-		if k := ring.find(id); k.Speaks > 0 {
-			return ring, keyringErrorf("%d of %d members encrypt with key %s; use another first", k.Speaks, ring.Members, id)
+		if k := ring.find(id); k.Encrypts > 0 {
+			return ring, keyringErrorf("%d of %d members encrypt with key %s; use another first", k.Encrypts, ring.Members, id)
 		}
 		return g.changeConfirmed(ring, "remove", key, g.serf.KeyManager().RemoveKey, func(r Keyring) error {
 			if k := r.find(id); k.Has > 0 {
@@ -314,7 +314,7 @@ func (g *Gossip) listKeys() (Keyring, map[string][]byte, error) {
 		}
 		id := KeyID(key)
 		byID[id] = key
-		ring.Keys = append(ring.Keys, Key{ID: id, Has: has, Speaks: resp.PrimaryKeys[encoded]})
+		ring.Keys = append(ring.Keys, Key{ID: id, Has: has, Encrypts: resp.PrimaryKeys[encoded]})
 	}
 	slices.SortFunc(ring.Keys, func(a, b Key) int { return bytes.Compare([]byte(a.ID), []byte(b.ID)) })
 	for _, m := range g.serf.Members() {

@@ -51,13 +51,13 @@ func TestKeysAreRotated(t *testing.T) {
 	before, after := membership.KeyID(key), membership.KeyID(newKey)
 	ring, err := n1.Keyring()
 	require.NoError(t, err)
-	require.Equal(t, membership.Keyring{Keys: []membership.Key{{ID: before, Has: 3, Speaks: 3}}, Members: 3, Answered: 3}, ring)
+	require.Equal(t, membership.Keyring{Keys: []membership.Key{{ID: before, Has: 3, Encrypts: 3}}, Members: 3, Answered: 3}, ring)
 
 	_, err = n1.UseKey(after, false)
 	requireRefused(t, err, "no member has a key")
 	ring, err = p1.InstallKey(newKey) // any member can do it
 	require.NoError(t, err)
-	require.ElementsMatch(t, []membership.Key{{ID: before, Has: 3, Speaks: 3}, {ID: after, Has: 3}}, ring.Keys)
+	require.ElementsMatch(t, []membership.Key{{ID: before, Has: 3, Encrypts: 3}, {ID: after, Has: 3}}, ring.Keys)
 
 	// A proxy that has only the old key would be cut off by a switch to the new one. Such a proxy joins below, after
 	// the members have stopped gossiping the new key.
@@ -82,12 +82,12 @@ func TestKeysAreRotated(t *testing.T) {
 	requireRefused(t, err, "4 of 4 members encrypt with key "+before)
 	ring, err = n1.UseKey(after, false)
 	require.NoError(t, err)
-	require.ElementsMatch(t, []membership.Key{{ID: before, Has: 4}, {ID: after, Has: 4, Speaks: 4}}, ring.Keys)
+	require.ElementsMatch(t, []membership.Key{{ID: before, Has: 4}, {ID: after, Has: 4, Encrypts: 4}}, ring.Keys)
 	_, err = n1.RemoveKey(after, false)
 	requireRefused(t, err, "encrypt with key "+after)
 	ring, err = n2.RemoveKey(before, false)
 	require.NoError(t, err)
-	require.Equal(t, []membership.Key{{ID: after, Has: 4, Speaks: 4}}, ring.Keys)
+	require.Equal(t, []membership.Key{{ID: after, Has: 4, Encrypts: 4}}, ring.Keys)
 
 	// A restarted node uses the keys in its keyring file, whatever its configuration says.
 	require.NoError(t, n2.stop())

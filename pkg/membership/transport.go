@@ -99,7 +99,7 @@ func portOf(l *net.TCPListener) int {
 // passStreams passes accepted connections on to memberlist. It bounds their number by closing the
 // oldest ones, since any host can open a connection and needs the key only to send.
 func (t *transport) passStreams() {
-	limiter := netlimit.NewNewest(netlimit.Aside(netlimit.Files()), nil)
+	limiter := netlimit.NewPendingConns(netlimit.SidePortLimit(netlimit.FileLimit()), nil)
 	for {
 		c, err := t.tcp.Accept()
 		if err != nil {
@@ -144,7 +144,7 @@ func (t *transport) pauseAfter(err error) bool {
 		return false
 	}
 	t.logger.Printf("[ERR] gossip cannot receive: %v", err)
-	return wait.Until(socketPause, t.ctx.Done())
+	return wait.SleepUnlessClosed(socketPause, t.ctx.Done())
 }
 
 // FinalAdvertiseAddr returns its arguments, which Open has checked.

@@ -45,7 +45,7 @@ func (a *admission) checkEarly(method string) error {
 		return nil
 	case a.memory.isOverLimit():
 		a.m.refusedCalls.WithLabelValues("memory").Inc()
-	case a.gate.Open() >= a.gate.Most():
+	case a.gate.Open() >= a.gate.Limit():
 		a.m.refusedCalls.WithLabelValues("all").Inc()
 	default:
 		return nil
@@ -112,13 +112,13 @@ func (a *admission) enter(ctx context.Context, gate *netlimit.Gate) (leave func(
 	if err := gate.Enter(client); err != nil {
 		why := "all"
 		var full *netlimit.FullError
-		if errors.As(err, &full) && full.Of != "" {
+		if errors.As(err, &full) && full.Client != "" {
 			why = "client"
 		}
 		a.m.refusedCalls.WithLabelValues(why).Inc()
 		if gate == a.waitGate {
 			return nil, apierr.Overloaded{RetryAfter: overloadRetryAfter, Why: fmt.Sprintf(
-				"too many calls wait for records: limits.max_calls allows %d, and with TLS half of that for one client", gate.Most())}
+				"too many calls wait for records: limits.max_calls allows %d, and with TLS half of that for one client", gate.Limit())}
 		}
 		return nil, overloaded()
 	}

@@ -20,7 +20,7 @@ func BenchmarkProduce(b *testing.B) {
 		b.Run(fmt.Sprintf("clients=%d", clients), func(b *testing.B) {
 			client := logv1.NewLogClient(testutil.Dial(b, r.Addr(), nil))
 			req := &logv1.ProduceRequest{Record: &logv1.Record{Value: make([]byte, 100)}}
-			testutil.Calls(b, clients, func() error {
+			testutil.BenchmarkCalls(b, clients, func() error {
 				_, err := client.Produce(context.Background(), req)
 				return err
 			})

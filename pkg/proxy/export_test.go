@@ -15,7 +15,7 @@ import (
 
 // WrapListener wraps lis as Run does.
 func WrapListener(lis net.Listener) net.Listener {
-	return acceptListener{netlimit.Listener{Listener: lis, Newest: netlimit.NewNewest(8, nil)}}
+	return acceptListener{netlimit.Listener{Listener: lis, PendingConns: netlimit.NewPendingConns(8, nil)}}
 }
 
 // UpstreamSeries counts one call for each of n nodes, with one node in the table at a time. It returns the

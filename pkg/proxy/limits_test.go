@@ -282,7 +282,7 @@ func TestAConnectionWithManyUnreadStreamsIsClosed(t *testing.T) {
 	for range 80 {
 		require.NoError(t, c.WriteData(c.Call("/test.Play/Flood"), true, nil))
 	}
-	c.IsClosed()
+	c.RequireClosed()
 	require.EqualValues(t, 1, r.gauge(t, `logproxy_connections_refused_total{limit="unread"}`))
 	r.awaitMetric(t, "logproxy_connections", 1)
 	r.awaitMetric(t, "logproxy_calls", 0)
@@ -352,7 +352,7 @@ func TestHeadersAreBounded(t *testing.T) {
 func TestPingsAreBounded(t *testing.T) {
 	_, r := startWithLimits(t, func(*config.ProxyLimits) {})
 	c := http2test.Connect(t, r.Addr(), bound)
-	c.PingsTooMuch()
+	c.RequirePingLimit()
 }
 
 // A client that does not finish the handshake in time loses the connection, wherever it stalls.
@@ -384,7 +384,7 @@ func TestSlowHandshakes(t *testing.T) {
 					break
 				}
 			}
-			conn.IsClosed()
+			conn.RequireClosed()
 			r.awaitMetric(t, "logproxy_connections_unknown", 0)
 			r.awaitMetric(t, "logproxy_connections", 0)
 		})

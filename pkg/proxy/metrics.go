@@ -118,10 +118,10 @@ func (m *metrics) registerGauges(reg prometheus.Registerer, b *bounds) error {
 		read       func() int
 	}{
 		{"connections", "Open client connections.", b.conns.Open},
-		{"connections_limit", "Limit of open client connections.", b.conns.Most},
+		{"connections_limit", "Limit of open client connections.", b.conns.Limit},
 		{"connections_unknown", "Open connections whose client has sent nothing yet.", b.unidentified.Len},
 		{"calls", "Open client calls, including streams.", b.calls.gate.Open},
-		{"calls_limit", "Limit of open client calls.", b.calls.gate.Most},
+		{"calls_limit", "Limit of open client calls.", b.calls.gate.Limit},
 		{"unread_streams", "Streams whose clients are not reading.", func() int { return int(b.unread.stuck.Load()) }},
 	} {
 		c := prometheus.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "logproxy", Name: g.name, Help: g.help},
@@ -134,7 +134,7 @@ func (m *metrics) registerGauges(reg prometheus.Registerer, b *bounds) error {
 }
 
 func (m *metrics) countRefusedConn(full *netlimit.FullError) {
-	if full.Of != "" {
+	if full.Client != "" {
 		m.refusedConns.WithLabelValues("client").Inc()
 	} else {
 		m.refusedConns.WithLabelValues("all").Inc()
@@ -191,5 +191,5 @@ func (m *metrics) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerI
 
 func (m *metrics) logAccess(ctx context.Context, method string, code codes.Code, took time.Duration, servedBy string) {
 	principal, _ := m.principalOf(ctx) // empty if the call was refused for lack of an identity
-	m.access.Note(telemetry.Call{Method: method, Code: code, Took: took, Principal: principal, Upstream: servedBy})
+	m.access.Log(telemetry.Call{Method: method, Code: code, Took: took, Principal: principal, Upstream: servedBy})
 }

@@ -89,7 +89,7 @@ func (p *Proxy) view() *adminpage.View {
 	return v
 }
 
-func answer(question string, c Can) adminpage.Answer {
+func answer(question string, c Availability) adminpage.Answer {
 	if c.OK {
 		return adminpage.Answer{Question: question, Text: "Yes", Why: c.Why, Tone: adminpage.Good}
 	}

@@ -51,7 +51,7 @@ func TestPageShowsWhetherReadsAndWritesWork(t *testing.T) {
 	require.Equal(t, map[string]string{"cluster": "", "found": n.id, "leader": n.id}, nodeByKind)
 
 	st := p.Status()
-	require.Equal(t, proxy.Can{OK: true, Why: "produces go to n1"}, st.Write)
+	require.Equal(t, proxy.Availability{OK: true, Why: "produces go to n1"}, st.Write)
 	require.True(t, st.Read.OK)
 	require.Eventually(t, func() bool { return p.Status().Nodes[0].CertificateEnds != nil }, bound, time.Millisecond, "the proxy learns the expiry from the handshake")
 	_, body := get(t, p.AdminAddr(), "/")

@@ -107,7 +107,7 @@ type passthroughConn struct {
 // cancels ctx, which it does whichever way the call ends.
 func (c *passthroughConn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	if dl, ok := ctx.Deadline(); ok {
-		shorter, cancel := context.WithTimeoutCause(ctx, relay.Shorten(time.Until(dl)), context.DeadlineExceeded)
+		shorter, cancel := context.WithTimeoutCause(ctx, relay.LessMargin(time.Until(dl)), context.DeadlineExceeded)
 		context.AfterFunc(ctx, cancel)
 		ctx = shorter
 	}

@@ -322,7 +322,7 @@ func (p *Proxy) buildServer(down *tlsconf.Source, name string, reg prometheus.Re
 		Produce: produce.Config{
 			HoldRecords: p.cfg.Produce.MaxHeld, HoldBytes: int64(p.cfg.Produce.MaxHeldBytes), Events: p.events,
 		},
-		Consume:    consume.Config{AskAhead: true},
+		Consume:    consume.Config{PrefetchPosition: true},
 		Consumers:  consumer.Config{IsMemoryShort: func() bool { return p.bounds.calls.memory.isOverLimit() }},
 		GetServers: p.cfg.GetServers, Self: p.id, Addr: func() string { return boundAddress(p.lis) },
 	})

@@ -54,10 +54,10 @@ func TestRefusedCallsLeakNoMemory(t *testing.T) {
 				}
 			}
 			refuse(calls / 10) // warm up, so that pools and maps have grown
-			before := testutil.Objects()
+			before := testutil.HeapObjects()
 			refuse(calls)
 			testutil.Eventually(t, bound, func() error { // the last of them may still be ending
-				if left := testutil.Objects() - before; left > calls/2 {
+				if left := testutil.HeapObjects() - before; left > calls/2 {
 					return fmt.Errorf("%d calls left %d objects", calls, left)
 				}
 				return nil

@@ -47,9 +47,9 @@ const (
 
 // bounds limits the resources that clients can make the proxy hold.
 type bounds struct {
-	conns        *netlimit.Gate   // connections that have finished their handshake
-	unidentified *netlimit.Newest // connections that have not finished it yet
-	turns        *netlimit.Turns  // limits concurrent handshakes; nil without TLS
+	conns        *netlimit.Gate             // connections that have finished their handshake
+	unidentified *netlimit.PendingConns     // connections that have not finished it yet
+	turns        *netlimit.HandshakeLimiter // limits concurrent handshakes; nil without TLS
 	calls        *admission
 	unread       *unreadStreams
 }
@@ -57,7 +57,7 @@ type bounds struct {
 // newBounds returns the bounds that cfg sets. With TLS the proxy can tell clients apart, and no client gets
 // more than half of the connections or calls.
 func newBounds(cfg *config.Proxy, principalOf func(context.Context) (string, error), rates *throttle.Throttle, m *metrics, reg prometheus.Registerer) (*bounds, error) {
-	budget := netlimit.Clients(netlimit.Files())
+	budget := netlimit.ClientBudget(netlimit.FileLimit())
 	if limit := cfg.Limits.MaxConnections; limit != 0 {
 		budget.Kept = min(limit, budget.Kept)
 	}
@@ -69,7 +69,7 @@ func newBounds(cfg *config.Proxy, principalOf func(context.Context) (string, err
 	}
 	b := &bounds{
 		conns:        netlimit.NewFairGate(budget.Kept, share(budget.Kept)),
-		unidentified: netlimit.NewNewest(budget.New, m.refusedConns.WithLabelValues("unknown").Inc),
+		unidentified: netlimit.NewPendingConns(budget.New, m.refusedConns.WithLabelValues("unknown").Inc),
 		calls: &admission{
 			gate:     netlimit.NewFairGate(cfg.Limits.MaxCalls, share(cfg.Limits.MaxCalls)),
 			waitGate: netlimit.NewFairGate(cfg.Limits.MaxCalls, share(cfg.Limits.MaxCalls)),
@@ -78,7 +78,7 @@ func newBounds(cfg *config.Proxy, principalOf func(context.Context) (string, err
 		unread: newUnread(cfg.Limits.MaxUnread, m),
 	}
 	if !cfg.Listener.TLS.IsZero() {
-		b.turns = netlimit.NewTurns()
+		b.turns = netlimit.NewHandshakeLimiter()
 	}
 	return b, m.registerGauges(reg, b)
 }
@@ -103,8 +103,8 @@ func (b *bounds) run(ctx context.Context) error {
 func (p *Proxy) newServer(tls *tlsconf.Source, m *metrics, pass *passthrough) *grpc.Server {
 	limits, b := p.cfg.Limits, p.bounds
 	var failures netlimit.Failures
-	door := netlimit.Door{
-		Gate: b.conns, Turns: b.turns,
+	door := netlimit.Admission{
+		Gate: b.conns, Handshakes: b.turns,
 		Refused: m.countRefusedConn,
 		Failed: func(remote net.Addr, err error) {
 			if _, ok := errors.AsType[*httpHandoff](err); ok || errors.Is(err, errUnused) {
@@ -177,7 +177,7 @@ func nameOf(auth credentials.AuthInfo) (string, error) {
 	if name, ok := auth.(httpdoor.Caller); ok && name != "" {
 		return string(name), nil
 	}
-	if held, ok := auth.(netlimit.Held); ok {
+	if held, ok := auth.(netlimit.ConnInfo); ok {
 		auth = held.AuthInfo
 	}
 	info, ok := auth.(credentials.TLSInfo)

@@ -30,8 +30,8 @@ type Status struct {
 	OtherID  string       `json:"other_cluster_id,omitempty"`
 	Term     uint64       `json:"term"`
 	LeaderID string       `json:"leader_id,omitempty"` // empty: none is reachable or named by another node
-	Write    Can          `json:"write"`
-	Read     Can          `json:"read"`
+	Write    Availability `json:"write"`
+	Read     Availability `json:"read"`
 	Held     uint64       `json:"held_produces"`      // produces in the current hold
 	HeldFor  float64      `json:"held_for_seconds"`   // 0: there is no hold
 	Records  float64      `json:"records_per_second"` // the growth of the log
@@ -108,8 +108,8 @@ func (n NodeStatus) State() string {
 
 func (n NodeStatus) isConnected() bool { return n.Connection == "READY" }
 
-// Can says whether an operation is possible now. The field Why names the nodes that serve it, or the obstacle.
-type Can struct {
+// Availability says whether an operation is possible now. The field Why names the nodes that serve it, or the obstacle.
+type Availability struct {
 	OK  bool   `json:"ok"`
 	Why string `json:"why"`
 }
@@ -134,7 +134,7 @@ func (p *Proxy) Status() Status {
 			Calls: r.calls, Errors: r.errors, P50: secondsOrNil(r.p50), P99: secondsOrNil(r.p99),
 			CertificateEnds: p.peers.expiry(upstream.Name(n.ID)),
 		}
-		if n.Heard {
+		if n.HasView {
 			node.Position, node.Lag = &n.Position, &n.Lag
 			if !known.Topics {
 				node.Next = new(record.Offset(n.Position))
@@ -155,51 +155,51 @@ func secondsOrNil(d time.Duration) *float64 {
 }
 
 // canWrite reports whether a produce would go to a leader now.
-func (p *Proxy) canWrite() Can {
+func (p *Proxy) canWrite() Availability {
 	t := p.holder.Load()
 	leader := t.Leader
 	heldFor, held := p.forward.Produces.Holding()
 	switch {
 	case p.draining.Load():
-		return Can{Why: "the proxy is draining"}
+		return Availability{Why: "the proxy is draining"}
 	case t.OtherID != "":
-		return Can{Why: "no leader can be reached" + p.clusterRemark()}
+		return Availability{Why: "no leader can be reached" + p.clusterRemark()}
 	case leader == nil && held > 0:
-		return Can{Why: fmt.Sprintf("no leader can be reached; %d produces are held", held)}
+		return Availability{Why: fmt.Sprintf("no leader can be reached; %d produces are held", held)}
 	case leader == nil:
-		return Can{Why: fmt.Sprintf("no leader can be reached; produces wait for one for %v", p.cfg.Produce.HoldTimeout)}
+		return Availability{Why: fmt.Sprintf("no leader can be reached; produces wait for one for %v", p.cfg.Produce.HoldTimeout)}
 	case heldFor >= minReportedHold:
-		return Can{Why: fmt.Sprintf("%s makes no progress; %d produces are held", upstream.Name(leader.ID()), held)}
+		return Availability{Why: fmt.Sprintf("%s makes no progress; %d produces are held", upstream.Name(leader.ID()), held)}
 	}
-	return Can{OK: true, Why: "produces go to " + upstream.Name(leader.ID())}
+	return Availability{OK: true, Why: "produces go to " + upstream.Name(leader.ID())}
 }
 
 // canRead reports whether a read of a single record would be answered now.
-func (p *Proxy) canRead() Can {
+func (p *Proxy) canRead() Availability {
 	t, shrunk := p.holder.Load(), p.forward.Sessions.Shared().Shrunk()
 	switch {
 	case p.draining.Load():
-		return Can{Why: "the proxy is draining"}
+		return Availability{Why: "the proxy is draining"}
 	case shrunk != nil:
-		return Can{Why: shrunk.Error()}
+		return Availability{Why: shrunk.Error()}
 	case t.Leader == nil && len(t.Followers) > 0:
 		return p.canReadLeaderless(t)
 	case len(t.Followers) > 0:
-		return Can{OK: true, Why: "reads go to " + joinNames(t.Followers)}
+		return Availability{OK: true, Why: "reads go to " + joinNames(t.Followers)}
 	case t.Leader != nil:
-		return Can{OK: true, Why: "reads go to the leader " + upstream.Name(t.Leader.ID()) + ", as no follower can be read"}
+		return Availability{OK: true, Why: "reads go to the leader " + upstream.Name(t.Leader.ID()) + ", as no follower can be read"}
 	case len(t.Nodes) == 0:
-		return Can{Why: "no node has been found" + p.unreachableRemark()}
+		return Availability{Why: "no node has been found" + p.unreachableRemark()}
 	}
-	return Can{Why: "no node can be read from" + p.clusterRemark()}
+	return Availability{Why: "no node can be read from" + p.clusterRemark()}
 }
 
 // canReadLeaderless is canRead while no leader is reachable. A follower can then answer only if the proxy
 // knows how far the clients have seen the log, and the follower has reached that position.
-func (p *Proxy) canReadLeaderless(t *route.Table) Can {
+func (p *Proxy) canReadLeaderless(t *route.Table) Availability {
 	seen, known := p.forward.Sessions.Seen()
 	if !known {
-		return Can{Why: "no leader can be reached, and only a leader knows whether the other nodes have every record that clients have seen; consume streams go to " + joinNames(t.Followers)}
+		return Availability{Why: "no leader can be reached, and only a leader knows whether the other nodes have every record that clients have seen; consume streams go to " + joinNames(t.Followers)}
 	}
 	var caughtUp []route.Upstream
 	var highest record.Position
@@ -212,9 +212,9 @@ func (p *Proxy) canReadLeaderless(t *route.Table) Can {
 		highest = max(highest, n.Position)
 	}
 	if len(caughtUp) == 0 {
-		return Can{Why: fmt.Sprintf("no leader can be reached; the other nodes have the log up to position %d, and clients have seen it up to %d", highest, seen)}
+		return Availability{Why: fmt.Sprintf("no leader can be reached; the other nodes have the log up to position %d, and clients have seen it up to %d", highest, seen)}
 	}
-	return Can{OK: true, Why: "reads go to " + joinNames(caughtUp) + ", without a leader"}
+	return Availability{OK: true, Why: "reads go to " + joinNames(caughtUp) + ", without a leader"}
 }
 
 // joinNames returns the names of nodes as a list for messages.
@@ -239,7 +239,7 @@ func (p *Proxy) unreachableRemark() string {
 func (p *Proxy) clusterRemark() string {
 	st := p.control.Status()
 	if st.OtherID == "" {
-		if slices.ContainsFunc(st.Nodes, func(n control.NodeStatus) bool { return n.InNone }) {
+		if slices.ContainsFunc(st.Nodes, func(n control.NodeStatus) bool { return n.HasNoCluster }) {
 			return " (nodes that answer are in no cluster yet; /readyz on their admin port says what they wait for)"
 		}
 		return p.unreachableRemark()
@@ -282,7 +282,7 @@ func (p *Proxy) notReadyReason(t *route.Table) string {
 // holdTimeLeft returns how much of the hold timeout remains, counted from the loss of the last leader or from
 // the start of the proxy.
 func (p *Proxy) holdTimeLeft() time.Duration {
-	return p.cfg.Produce.HoldTimeout - time.Since(p.control.Status().LedAt)
+	return p.cfg.Produce.HoldTimeout - time.Since(p.control.Status().LastLeaderAt)
 }
 
 // follow calls f with the newest table, at once and whenever notReadyReason may have changed, until ctx ends.

@@ -60,7 +60,7 @@ func newUnread(limit int, m *metrics) *unreadStreams {
 func (u *unreadStreams) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
 	s := &watchedStream{ServerStream: ss, end: make(chan struct{})}
 	if p, ok := peer.FromContext(ss.Context()); ok {
-		if held, ok := p.AuthInfo.(netlimit.Held); ok {
+		if held, ok := p.AuthInfo.(netlimit.ConnInfo); ok {
 			s.conn, _ = held.Conn.(*netlimit.Conn)
 		}
 	}

@@ -13,8 +13,8 @@ import (
 )
 
 // installed is a checkpoint that lies beyond a log of 20 entries.
-func installed() raftstore.Installed {
-	return raftstore.Installed{Index: 25, Term: 2, Next: 25, Config: config("a"), ConfigIndex: 1, State: []byte("state at 25")}
+func installed() raftstore.PeerCheckpoint {
+	return raftstore.PeerCheckpoint{Index: 25, Term: 2, Next: 25, Config: config("a"), ConfigIndex: 1, State: []byte("state at 25")}
 }
 
 // An install that a full disk refused never comes back, whatever a crash leaves of its files. Entries that

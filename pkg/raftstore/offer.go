@@ -9,7 +9,7 @@ import (
 // These methods answer other nodes, not Raft. After Close they return an error.
 
 // Checkpoint returns the newest valid checkpoint at or below the given entry index. ok is false if there is none.
-func (s *Store) Checkpoint(max uint64) (c Installed, ok bool, err error) {
+func (s *Store) Checkpoint(max uint64) (c PeerCheckpoint, ok bool, err error) {
 	s.gate.RLock()
 	defer s.gate.RUnlock()
 	if s.closed {
@@ -30,7 +30,7 @@ func (s *Store) Checkpoint(max uint64) (c Installed, ok bool, err error) {
 			}
 			continue
 		}
-		return Installed{Index: h.index, Term: h.term, Next: h.next, Bytes: h.bytes,
+		return PeerCheckpoint{Index: h.index, Term: h.term, Next: h.next, Bytes: h.bytes,
 			Config: config, ConfigIndex: h.configIndex, State: state}, true, nil
 	}
 	return c, false, errors.Join(errs...)
@@ -46,9 +46,9 @@ func (s *Store) Term() uint64 {
 	return view.term
 }
 
-// Starting sets whether Raft is being started. During the start, an error because of damage would
+// SetStarting sets whether Raft is being started. During the start, an error because of damage would
 // make Raft panic, so the store ends Raft's goroutine instead.
-func (s *Store) Starting(starting bool) { s.starting.Store(starting) }
+func (s *Store) SetStarting(starting bool) { s.starting.Store(starting) }
 
 // HasFailed returns whether the store has had a fatal fault. If the store has ended a goroutine and HasFailed is false,
 // the cause was damage that can be repaired.

@@ -151,7 +151,7 @@ func (s *Store) RepairStable(term uint64) error {
 // PutCheckpoint adds a checkpoint from another node. It is for a store that has no checkpoint left, or lacks the one at
 // the log's start. The checkpoint must be at a committed entry of this log, or at the entry just before the log's first
 // one. The log does not change.
-func (s *Store) PutCheckpoint(in Installed) error {
+func (s *Store) PutCheckpoint(in PeerCheckpoint) error {
 	s.enter()
 	defer s.leave()
 	c := s.checkpoints
@@ -189,7 +189,7 @@ func (s *Store) PutCheckpoint(in Installed) error {
 // MoveStart makes another node's checkpoint the start of the log, and keeps the entries above it. The caller has
 // made sure that the log has the checkpoint's entry, and that retention has deleted all records that it covers.
 // Raft must not run. After a crash, the store may have the checkpoint and its old start.
-func (s *Store) MoveStart(in Installed) error {
+func (s *Store) MoveStart(in PeerCheckpoint) error {
 	err := s.PutCheckpoint(in)
 	if vfs.IsFull(err) && s.failIfFatal(s.log.DropSpare()) == nil { // as in Install
 		err = s.PutCheckpoint(in)

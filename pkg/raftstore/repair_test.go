@@ -174,8 +174,8 @@ func TestNoCheckpointLeft(t *testing.T) {
 	require.Error(t, s.Damage().Checkpoint)
 	require.True(t, s.Damage().Blocked)
 	require.Zero(t, countFailedReads(t, s, "the log is intact"))
-	in := func(index, term uint64, next record.Position) raftstore.Installed {
-		return raftstore.Installed{Index: index, Term: term, Next: next, Config: config("a"), ConfigIndex: 1, State: fmt.Appendf(nil, "state at %d", index)}
+	in := func(index, term uint64, next record.Position) raftstore.PeerCheckpoint {
+		return raftstore.PeerCheckpoint{Index: index, Term: term, Next: next, Config: config("a"), ConfigIndex: 1, State: fmt.Appendf(nil, "state at %d", index)}
 	}
 	require.Error(t, s.PutCheckpoint(in(9, 2, 9)), "below the start")
 	require.Error(t, s.PutCheckpoint(in(10, 3, 10)), "another start")

@@ -17,7 +17,7 @@ import (
 // Snapshots implements raft.SnapshotStore for one run of Raft.
 type Snapshots struct {
 	s       *Store
-	flipped atomic.Bool // see Flip
+	flipped atomic.Bool // see EndStartup
 }
 
 var _ raft.SnapshotStore = (*Snapshots)(nil)
@@ -25,12 +25,12 @@ var _ raft.SnapshotStore = (*Snapshots)(nil)
 // Snapshots returns the raft.SnapshotStore for a new run of Raft.
 func (s *Store) Snapshots() *Snapshots { return &Snapshots{s: s} }
 
-// Flip marks the end of Raft's startup. From then on, List returns only the checkpoint at which the log starts,
+// EndStartup marks the end of Raft's startup. From then on, List returns only the checkpoint at which the log starts,
 // which Raft sends to other nodes.
-func (v *Snapshots) Flip() { v.flipped.Store(true) }
+func (v *Snapshots) EndStartup() { v.flipped.Store(true) }
 
-// List returns the checkpoints for Raft. Until Flip is called, Raft is restoring this node, so the newest comes first.
-// After Flip, List returns only the oldest: an empty node gets that one, and then every entry of the log as ordinary
+// List returns the checkpoints for Raft. Until EndStartup is called, Raft is restoring this node, so the newest comes first.
+// After EndStartup, List returns only the oldest: an empty node gets that one, and then every entry of the log as ordinary
 // AppendEntries. If that checkpoint is lost, List returns none, since a node that installs a later one would lack
 // records.
 func (v *Snapshots) List() ([]*raft.SnapshotMeta, error) {
@@ -210,8 +210,8 @@ func (s *Store) setStart(to *checkpoint) error {
 	return s.log.SetStart(*to.start())
 }
 
-// Installed is a checkpoint from another node.
-type Installed struct {
+// PeerCheckpoint is a checkpoint from another node.
+type PeerCheckpoint struct {
 	Index, Term uint64
 	Next        record.Position // as in Sink.Cover
 	Bytes       uint64          // as in Sink.Cover
@@ -224,7 +224,7 @@ type Installed struct {
 // after it. Raft must not run. If a crash interrupts Install, Open completes it. If the disk is
 // full, Install changes nothing and returns an error for which vfs.IsFull is true. After any other
 // failed write it does not return.
-func (s *Store) Install(in Installed) error {
+func (s *Store) Install(in PeerCheckpoint) error {
 	s.enter()
 	defer s.leave()
 	c := s.checkpoints
@@ -263,11 +263,11 @@ func (s *Store) Install(in Installed) error {
 	return nil
 }
 
-// Holds looks for the entry (index, term). The first result is true if the entry is in the log, or is the one just
+// HasEntry looks for the entry (index, term). The first result is true if the entry is in the log, or is the one just
 // before the log's first entry. The second result is true if index is lower than that. An entry that cannot be read is
 // an error, not a missing entry, since it may have been acknowledged. After a *DamageError, ask again when the entry is
 // repaired.
-func (s *Store) Holds(index, term uint64) (holds, below bool, err error) {
+func (s *Store) HasEntry(index, term uint64) (holds, below bool, err error) {
 	e, err := s.log.Entry(index)
 	switch {
 	case errors.Is(err, commitlog.ErrNotFound):

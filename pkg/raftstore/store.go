@@ -48,9 +48,9 @@ type Options struct {
 	// error, and calls OnRefused, which has to start Raft again.
 	IsLeader  func() bool
 	OnRefused func()
-	// OnCut is called on Raft's goroutine before a leader's entries replace the end of this node's log. Its argument is
-	// the last entry that stays. OnCut may be nil.
-	OnCut func(below EntryID)
+	// OnTruncate is called on Raft's goroutine before a leader's entries replace the end of this node's log. Its argument is
+	// the last entry that stays. OnTruncate may be nil.
+	OnTruncate func(below EntryID)
 
 	// OnFatal is called once, with the first fatal fault, on the goroutine that had it. It must
 	// not call the store or wait for Raft.
@@ -93,7 +93,7 @@ type Store struct {
 	onRefused   func()
 	onCut       func(below EntryID)
 	interrupted atomic.Bool // damage has ended a goroutine of Raft
-	starting    atomic.Bool // see Starting
+	starting    atomic.Bool // see SetStarting
 
 	onFatal func(error)
 	dead    atomic.Bool // set by the first fatal fault, before onFatal is called
@@ -123,7 +123,7 @@ var (
 // If files are damaged, it fails with a CorruptError of this package or of commitlog.
 func Open(o Options) (_ *Store, err error) {
 	s := &Store{fs: o.FS, switches: o.Switches, logger: o.Logger, onFatal: o.OnFatal, onDamage: o.OnDamage,
-		isLeader: o.IsLeader, onRefused: o.OnRefused, onCut: o.OnCut}
+		isLeader: o.IsLeader, onRefused: o.OnRefused, onCut: o.OnTruncate}
 	if s.logger == nil {
 		s.logger = hclog.NewNullLogger()
 	}
@@ -270,8 +270,8 @@ func (s *Store) Noop() EntryID {
 	return EntryID{}
 }
 
-// Full returns how many calls failed because the disk was full.
-func (s *Store) Full() uint64 { return s.fullCount.Load() }
+// DiskFullCount returns how many calls failed because the disk was full.
+func (s *Store) DiskFullCount() uint64 { return s.fullCount.Load() }
 
 // IsStuck reports whether a full disk has refused the entry that the log needs next.
 func (s *Store) IsStuck() bool { return s.fullIndex.Load() == s.log.Last()+1 }
@@ -310,9 +310,9 @@ func (s *Store) reportFatal(err error) {
 	}
 }
 
-// Condemn reports a fatal fault that was found outside the store, such as an operation that
+// ReportFatal reports a fatal fault that was found outside the store, such as an operation that
 // hangs. It does not block. Calls in progress do not return to Raft.
-func (s *Store) Condemn(err error) {
+func (s *Store) ReportFatal(err error) {
 	s.reportFatal(err)
 	s.log.Fail(err)
 }
@@ -320,7 +320,7 @@ func (s *Store) Condemn(err error) {
 // Fail reports a fatal fault and ends the calling goroutine, so it never returns. The caller must
 // be a goroutine of Raft, or one whose owner notices its end.
 func (s *Store) Fail(err error) {
-	s.Condemn(err)
+	s.ReportFatal(err)
 	runtime.Goexit()
 }
 

@@ -224,7 +224,7 @@ func TestCheckpointsListFlipAndRetain(t *testing.T) {
 		checkpoint(t, v, i, i)
 	}
 	require.Equal(t, []uint64{50, 40, 30, 20, 10}, indexes(t, v), "newest first while Raft starts")
-	v.Flip()
+	v.EndStartup()
 	require.Empty(t, indexes(t, v), "a node that installs any of the checkpoints would lack records")
 	s.Log().SetLowest(25)
 	require.Equal(t, []uint64{10}, indexes(t, v), "only the oldest once Raft runs")
@@ -290,7 +290,7 @@ func TestInstallSurvivesACrashAnywhere(t *testing.T) {
 	publish(t, s, entries(1, 20, 2))
 	checkpoint(t, s.Snapshots(), 5, 5)
 	fs.Record()
-	in := raftstore.Installed{Index: 50, Term: 3, Next: 40, Config: config("a"), ConfigIndex: 1, State: []byte("state at 50")}
+	in := raftstore.PeerCheckpoint{Index: 50, Term: 3, Next: 40, Config: config("a"), ConfigIndex: 1, State: []byte("state at 50")}
 	require.NoError(t, s.Install(in))
 	require.Equal(t, []uint64{50}, indexes(t, s.Snapshots()))
 	require.NoError(t, s.StoreLogs(entries(51, 52, 3)))
@@ -364,7 +364,7 @@ func TestHolds(t *testing.T) {
 		index, term  uint64
 		holds, below bool
 	}{{9, 2, false, true}, {10, 2, true, false}, {10, 3, false, false}, {11, 2, true, false}, {40, 2, true, false}, {40, 1, false, false}, {41, 2, false, false}} {
-		holds, below, err := s.Holds(tc.index, tc.term)
+		holds, below, err := s.HasEntry(tc.index, tc.term)
 		require.NoError(t, err)
 		require.Equal(t, []bool{tc.holds, tc.below}, []bool{holds, below}, "%+v", tc)
 	}
@@ -403,7 +403,7 @@ func TestNoReadableCheckpointIsFatal(t *testing.T) {
 	fs := memfs.New()
 	s := open(t, fs, nil)
 	require.NoError(t, s.StoreLogs(entries(1, 20, 1)))
-	require.NoError(t, s.Install(raftstore.Installed{Index: 30, Term: 2, State: []byte("state")}))
+	require.NoError(t, s.Install(raftstore.PeerCheckpoint{Index: 30, Term: 2, State: []byte("state")}))
 	require.NoError(t, s.Close())
 
 	var failing faultfs.Switch

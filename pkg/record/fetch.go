@@ -22,8 +22,8 @@ const (
 	batchPosition  = 5
 )
 
-// ErrFetched is the error for a node.v1.FetchResponse that does not parse.
-var ErrFetched = errors.New("malformed answer of a node")
+// ErrMalformedFetch is the error for a node.v1.FetchResponse that does not parse.
+var ErrMalformedFetch = errors.New("malformed answer of a node")
 
 // FetchResponse encodes a node.v1.FetchResponse, in pieces. The records are not copied:
 // they are pieces of their own. If cluster is not empty, the response has what a backup
@@ -71,25 +71,25 @@ func fetchResponse(batches []Batch, next Position, field protowire.Number, value
 	return append(out, tail)
 }
 
-// EachBatch calls fn for each batch of an encoded FetchResponse, in order, and returns ErrFetched or the first error of
+// EachBatch calls fn for each batch of an encoded FetchResponse, in order, and returns ErrMalformedFetch or the first error of
 // fn. The records are slices of resp.
 func EachBatch(resp []byte, fn func(Batch) error) error {
 	for len(resp) > 0 {
 		num, typ, n := protowire.ConsumeTag(resp)
 		if n < 0 {
-			return ErrFetched
+			return ErrMalformedFetch
 		}
 		resp = resp[n:]
 		if num != fetchBatches || typ != protowire.BytesType {
 			if n = protowire.ConsumeFieldValue(num, typ, resp); n < 0 {
-				return ErrFetched
+				return ErrMalformedFetch
 			}
 			resp = resp[n:]
 			continue
 		}
 		v, n := protowire.ConsumeBytes(resp)
 		if n < 0 {
-			return ErrFetched
+			return ErrMalformedFetch
 		}
 		resp = resp[n:]
 		b, err := parseBatch(v)
@@ -131,7 +131,7 @@ func parseBatch(v []byte) (b Batch, err error) {
 	for len(v) > 0 {
 		num, typ, n := protowire.ConsumeTag(v)
 		if n < 0 {
-			return b, ErrFetched
+			return b, ErrMalformedFetch
 		}
 		v = v[n:]
 		var number uint64
@@ -154,7 +154,7 @@ func parseBatch(v []byte) (b Batch, err error) {
 			n = protowire.ConsumeFieldValue(num, typ, v)
 		}
 		if n < 0 {
-			return b, ErrFetched
+			return b, ErrMalformedFetch
 		}
 		v = v[n:]
 	}
@@ -162,7 +162,7 @@ func parseBatch(v []byte) (b Batch, err error) {
 		b.Position = Position(b.First) // a node leaves it out if both are the same number
 	}
 	if b.Next() < b.First || b.End() < b.Position {
-		return b, ErrFetched
+		return b, ErrMalformedFetch
 	}
 	return b, nil
 }
@@ -179,7 +179,7 @@ func At(resp []byte, offset Offset) (found []byte, end Position, err error) {
 		for at := b.First; ; at++ {
 			var err error
 			if found, rest, err = Cut(rest); err != nil {
-				return ErrFetched
+				return ErrMalformedFetch
 			}
 			if at == offset {
 				ok, end = true, b.PositionOf(offset+1)
@@ -188,7 +188,7 @@ func At(resp []byte, offset Offset) (found []byte, end Position, err error) {
 		}
 	})
 	if err == nil && !ok {
-		err = fmt.Errorf("%w: offset %d is not in it", ErrFetched, offset)
+		err = fmt.Errorf("%w: offset %d is not in it", ErrMalformedFetch, offset)
 	}
 	return found, end, err
 }

@@ -128,9 +128,9 @@ func (n *damagedNode) Resume() (again bool) {
 	return false
 }
 
-// StandBack implements repair.Node. A leader with a damaged log transfers leadership to another voter, if one can take
+// PrepareForRepair implements repair.Node. A leader with a damaged log transfers leadership to another voter, if one can take
 // over. A node that has lost all checkpoints takes a new checkpoint.
-func (n *damagedNode) StandBack(ctx context.Context, d raftstore.Damage, interrupted bool) bool {
+func (n *damagedNode) PrepareForRepair(ctx context.Context, d raftstore.Damage, interrupted bool) bool {
 	e := n.engine.Load()
 	if e == nil {
 		return true

@@ -41,13 +41,13 @@ func (p peerSource) Known() []string {
 	return slices.Sorted(maps.Keys(p.c.nodes))
 }
 
-func (p peerSource) Standing(_ context.Context, id string) (s repair.Standing, err error) {
+func (p peerSource) PeerState(_ context.Context, id string) (s repair.PeerState, err error) {
 	r, err := p.replicaOf(id)
 	if err != nil {
 		return s, err
 	}
 	v := r.View()
-	s = repair.Standing{Term: r.Stats().Term, Running: v.State != replica.StateIdle, Leads: v.State == replica.StateLeader, Frontiers: r.Stats().Frontiers}
+	s = repair.PeerState{Term: r.Stats().Term, Running: v.State != replica.StateIdle, Leads: v.State == replica.StateLeader, Frontiers: r.Stats().Frontiers}
 	stats := r.Stats()
 	s.Newest.Index, s.Newest.Term = stats.LastIndex, stats.LastTerm
 	for _, x := range v.Peers {

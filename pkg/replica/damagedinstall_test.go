@@ -31,8 +31,8 @@ func (s *fakeSource) open() {
 
 func (s *fakeSource) Known() []string { return []string{s.id} }
 
-func (s *fakeSource) Standing(context.Context, string) (repair.Standing, error) {
-	return repair.Standing{}, errors.New("connection refused")
+func (s *fakeSource) PeerState(context.Context, string) (repair.PeerState, error) {
+	return repair.PeerState{}, errors.New("connection refused")
 }
 
 func (s *fakeSource) Checkpoint(context.Context, string, uint64) (repair.Checkpoint, error) {

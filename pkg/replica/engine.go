@@ -127,11 +127,11 @@ func (r *Replica) netOptions(e *engine, snaps *raftstore.Snapshots, logger hclog
 	opt := raftnet.Options{
 		ID: r.cfg.ID, Cluster: r.cluster, Dial: r.cfg.Dial, Logger: logger, Planted: r.net,
 		Start:    func() (uint64, uint64) { s := log.Start(); return s.Index, s.Term },
-		Restored: snaps.Flip, Heard: e.onLeaderCommit, Replicates: e.isReplicatingTo, Install: e.install, Answers: e.reads.answers,
-		Low: r.reserve.IsLow, Full: r.store.Full, Answered: e.followers.Record, Remarks: e.remarks,
+		Restored: snaps.EndStartup, OnAppend: e.onLeaderCommit, Replicates: e.isReplicatingTo, Install: e.install, Answers: e.reads.answers,
+		Low: r.reserve.IsLow, DiskFullCount: r.store.DiskFullCount, Answered: e.followers.Record, Remarks: e.remarks,
 	}
 	if r.rules.reserve {
-		opt.Takes = r.reserve.Admit
+		opt.Admit = r.reserve.Admit
 	}
 	if r.rules.candidacy {
 		opt.CandidacyDelayed = func() bool { return r.candidacy.isDelayed(time.Now()) }
@@ -140,15 +140,15 @@ func (r *Replica) netOptions(e *engine, snaps *raftstore.Snapshots, logger hclog
 		opt.Votes, opt.Term, opt.VoterIDs, opt.Leaderless = r.votes, r.store.Term, e.voterIDs, e.isLeaderless
 	}
 	if r.rules.push {
-		opt.Commit, opt.Fresh = func() uint64 { return e.raft.CommitIndex() }, r.cfg.Heartbeat/10
+		opt.Commit, opt.AnswerTTL = func() uint64 { return e.raft.CommitIndex() }, r.cfg.Heartbeat/10
 	}
 	return opt
 }
 
 // newRaft starts Raft, through the probe of a test if there is one.
 func (r *Replica) newRaft(conf *raft.Config, e *engine, snaps *raftstore.Snapshots) (*raft.Raft, error) {
-	r.store.Starting(true)
-	defer r.store.Starting(false)
+	r.store.SetStarting(true)
+	defer r.store.SetStarting(false)
 	p := r.probe
 	var logs raft.LogStore = r.store
 	if p == nil {

@@ -101,7 +101,7 @@ func (r *Replica) BeforeStoring(wait func()) {
 
 // OnAppend makes the replica call f for each AppendEntries that it sends, except heartbeats.
 func (r *Replica) OnAppend(f func()) {
-	r.net.Sends = func(req any) {
+	r.net.OnSend = func(req any) {
 		if !raftnet.IsHeartbeat(req.(*raft.AppendEntriesRequest)) {
 			f()
 		}

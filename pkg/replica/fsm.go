@@ -110,7 +110,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 			f.probe.applied(l, f.m, f.result.Outcomes, f.result.Accepted[published:])
 		}
 		if announced != nil {
-			f.comparisons = f.notes.Heard(f.comparisons, divergence.Note{Index: l.Index, Digest: f.m.Fingerprint()}, announced)
+			f.comparisons = f.notes.OnAnnouncement(f.comparisons, divergence.Note{Index: l.Index, Digest: f.m.Fingerprint()}, announced)
 		} else {
 			f.notes.Applied()
 		}

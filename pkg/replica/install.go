@@ -27,7 +27,7 @@ func (e *engine) install(rpc raft.RPC, req *raft.InstallSnapshotRequest, state [
 		rpc.Respond(nil, fmt.Errorf("this node does not know term %d yet", req.Term))
 		return
 	}
-	holds, below, err := e.r.store.Holds(req.LastLogIndex, req.LastLogTerm)
+	holds, below, err := e.r.store.HasEntry(req.LastLogIndex, req.LastLogTerm)
 	switch {
 	case e.r.isRepairable(err):
 		// The entry is damaged, so it is unknown whether the log covers the checkpoint. The leader sends it again.
@@ -56,26 +56,26 @@ func (e *engine) install(rpc raft.RPC, req *raft.InstallSnapshotRequest, state [
 }
 
 // decodeCheckpoint validates a checkpoint before the node discards any data for it.
-func (e *engine) decodeCheckpoint(req *raft.InstallSnapshotRequest, state []byte) (raftstore.Installed, error) {
+func (e *engine) decodeCheckpoint(req *raft.InstallSnapshotRequest, state []byte) (raftstore.PeerCheckpoint, error) {
 	m, err := machine.Decode(state)
 	if err != nil {
-		return raftstore.Installed{}, err
+		return raftstore.PeerCheckpoint{}, err
 	}
 	config, err := raftstore.DecodeConfiguration(req.Configuration)
 	if err != nil {
-		return raftstore.Installed{}, err
+		return raftstore.PeerCheckpoint{}, err
 	}
 	if m.Applied > req.LastLogIndex || req.LastLogIndex == 0 {
-		return raftstore.Installed{}, fmt.Errorf("%w: it is at entry %d, not %d", machine.ErrMalformed, m.Applied, req.LastLogIndex)
+		return raftstore.PeerCheckpoint{}, fmt.Errorf("%w: it is at entry %d, not %d", machine.ErrMalformed, m.Applied, req.LastLogIndex)
 	}
-	return raftstore.Installed{
+	return raftstore.PeerCheckpoint{
 		Index: req.LastLogIndex, Term: req.LastLogTerm, Next: m.Next, Bytes: m.Bytes,
 		Config: config, ConfigIndex: req.ConfigurationIndex, State: state,
 	}, nil
 }
 
 // reinstall replaces all of this node's data with a received checkpoint, and starts Raft again.
-func (r *Replica) reinstall(in raftstore.Installed) error {
+func (r *Replica) reinstall(in raftstore.PeerCheckpoint) error {
 	r.lifecycleMu.Lock()
 	defer r.lifecycleMu.Unlock()
 	e := r.engine.Load()
@@ -84,7 +84,7 @@ func (r *Replica) reinstall(in raftstore.Installed) error {
 	}
 	committed := max(e.raft.CommitIndex(), e.fsm.applied.Load())
 	r.stopEngine()
-	holds, below, err := r.store.Holds(in.Index, in.Term)
+	holds, below, err := r.store.HasEntry(in.Index, in.Term)
 	switch {
 	case r.isRepairable(err): // the leader sends the checkpoint again
 	case err != nil:

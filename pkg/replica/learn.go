@@ -28,7 +28,7 @@ func (e *engine) runVotes() {
 
 // askRepairing implements election.Cluster.AskRepairing.
 func (r *Replica) askRepairing(ctx context.Context, id string) election.Answer {
-	st, _ := r.cfg.Source.Standing(ctx, id)
+	st, _ := r.cfg.Source.PeerState(ctx, id)
 	frontiers, _ := election.Decode(st.Frontiers) // none from a silent node or an older version
 	return election.Answer{Term: st.Term, Frontiers: map[string]raftstore.EntryID{r.cfg.ID: frontiers[r.cfg.ID], id: st.Newest}}
 }
@@ -81,7 +81,7 @@ func (r *Replica) newestEntry() raftstore.EntryID {
 	}
 }
 
-// hasForgotten implements repair.Config.Forgot.
+// hasForgotten implements repair.Config.HasLostEntries.
 func (r *Replica) hasForgotten(id string, first uint64, newest raftstore.EntryID) bool {
 	m := r.votes.Frontiers.Of(id)
 	return m.Index >= first && election.IsOlder(newest, m)

@@ -22,7 +22,7 @@ const maintenanceRetry = time.Second
 func (e *engine) maintenance() {
 	tick := time.NewTimer(retention.SweepPeriod)
 	defer tick.Stop()
-	var pace retention.Sweeping
+	var pace retention.SweepPacer
 	var retryAt time.Time // time of the next retry; zero: nothing failed
 	failures := 0
 	var late lateStart

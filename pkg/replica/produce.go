@@ -149,7 +149,7 @@ func (r *Replica) Drain(ctx context.Context) error {
 		return nil
 	}
 	wait.Wake(e.changed)
-	return e.batch.Drained(ctx)
+	return e.batch.WaitDrained(ctx)
 }
 
 // SetLowest deletes the records below the position from all topics without a retention age of their own. Each node then

@@ -25,9 +25,9 @@ const (
 
 // remarksOutbox holds the remarks (status and requests) that a follower attaches to its AppendEntries responses.
 type remarksOutbox struct {
-	encoded    atomic.Pointer[[]byte]
-	hasReaders atomic.Bool // the result of Config.HasReaders at the last response
-	isSpent    atomic.Bool // the result of reserve.Disk.IsSpent at the last response
+	encoded     atomic.Pointer[[]byte]
+	hasReaders  atomic.Bool // the result of Config.HasReaders at the last response
+	isExhausted atomic.Bool // the result of reserve.Disk.IsExhausted at the last response
 
 	mu      sync.Mutex
 	remarks raftnet.Remarks // guarded by mu
@@ -38,8 +38,8 @@ func (e *engine) remarks() []byte {
 	if has := e.r.cfg.HasReaders == nil || e.r.cfg.HasReaders(); has != e.outbox.hasReaders.Swap(has) {
 		e.outbox.update(func(r *raftnet.Remarks) { r.HasReaders = e.outbox.hasReaders.Load() })
 	}
-	if is := e.r.reserve.IsSpent(); is != e.outbox.isSpent.Swap(is) {
-		e.outbox.update(func(r *raftnet.Remarks) { r.IsSpent = e.outbox.isSpent.Load() })
+	if is := e.r.reserve.IsExhausted(); is != e.outbox.isExhausted.Swap(is) {
+		e.outbox.update(func(r *raftnet.Remarks) { r.IsExhausted = e.outbox.isExhausted.Load() })
 	}
 	if b := e.outbox.encoded.Load(); b != nil {
 		return *b
@@ -70,13 +70,13 @@ func (e *engine) probeLeader() {
 		return
 	}
 	leader, failed := "", 0
-	for pause := reconnectPeriod; wait.Until(pause, e.trans.Context().Done()); {
+	for pause := reconnectPeriod; wait.SleepUnlessClosed(pause, e.trans.Context().Done()); {
 		if current := e.r.View().LeaderID; current != leader {
 			leader, failed = current, 0
 		}
 		var unreached []string
 		if leader != "" && leader != e.r.cfg.ID {
-			if err := e.trans.Try(leader); err == nil {
+			if err := e.trans.Probe(leader); err == nil {
 				failed = 0
 			} else if failed++; failed >= maxConnectFailures {
 				unreached = append(e.unreachableVoters(leader), leader)
@@ -107,7 +107,7 @@ func (e *engine) unreachableVoters(leader string) (unreached []string) {
 			continue
 		}
 		wg.Go(func() {
-			if e.trans.Try(p.ID) != nil {
+			if e.trans.Probe(p.ID) != nil {
 				mu.Lock()
 				defer mu.Unlock()
 				unreached = append(unreached, p.ID)

@@ -70,13 +70,13 @@ func (e *engine) readRound(ctx context.Context, calls int) (index uint64, err er
 		case !e.isLeaderIn(term):
 			// The majority includes this node, so it must still lead.
 			return 0, e.notLeader()
-		case e.hasMajority(e.reads.answers.Of()):
+		case e.hasMajority(e.reads.answers.Peers()):
 			e.r.metrics.reads.Observe(float64(calls))
 			e.r.metrics.readSeconds.Observe(time.Since(began).Seconds())
 			return index, nil
 		}
 		select {
-		case <-e.reads.answers.News:
+		case <-e.reads.answers.Answered:
 		case <-changed:
 		case <-ctx.Done():
 			return 0, context.Cause(ctx)

@@ -246,7 +246,7 @@ func (n *node) offlineDoubt() string {
 	defer o.Close()
 	v, err := o.Verify(nil)
 	require.NoError(n.c.t, err)
-	return v.Doubt
+	return v.RebuildRisk
 }
 
 func TestARepairPrefersAPeerWithAllRetainedRecords(t *testing.T) {

@@ -77,9 +77,9 @@ type Replica struct {
 
 	votes *election.Votes
 
-	installs chan raftstore.Installed // unbuffered: to Run
-	restarts chan struct{}            // capacity 1: "start Raft again"; to Run
-	stopped  chan struct{}            // capacity 1: Raft stopped by itself
+	installs chan raftstore.PeerCheckpoint // unbuffered: to Run
+	restarts chan struct{}                 // capacity 1: "start Raft again"; to Run
+	stopped  chan struct{}                 // capacity 1: Raft stopped by itself
 
 	viewMu      sync.Mutex
 	lastLeader  string               // the id of the last known leader; guarded by viewMu
@@ -96,7 +96,7 @@ func Open(cfg Config) (_ *Replica, err error) {
 	r := &Replica{
 		cfg: cfg, logger: cfg.Logger, metrics: newMetrics(cfg.Registerer), switches: switches{rules: allRules},
 		closing: make(chan struct{}), ended: make(chan struct{}), fatal: make(chan struct{}), hung: make(chan struct{}),
-		installs: make(chan raftstore.Installed), restarts: make(chan struct{}, 1), stopped: make(chan struct{}, 1), viewChanged: make(chan struct{}),
+		installs: make(chan raftstore.PeerCheckpoint), restarts: make(chan struct{}, 1), stopped: make(chan struct{}, 1), viewChanged: make(chan struct{}),
 		confMu: make(chan struct{}, 1),
 	}
 	cfg.FS, r.ops = vfs.Watch(cfg.FS)
@@ -123,14 +123,14 @@ func Open(cfg Config) (_ *Replica, err error) {
 		r.setCluster(uuid)
 	}
 	r.repair = repair.New(repair.Config{
-		ID: cfg.ID, Heartbeat: cfg.Heartbeat, Node: &damagedNode{Replica: r}, Source: cfg.Source, Forgot: r.hasForgotten,
+		ID: cfg.ID, Heartbeat: cfg.Heartbeat, Node: &damagedNode{Replica: r}, Source: cfg.Source, HasLostEntries: r.hasForgotten,
 		Logger: r.logger, Installs: r.metrics.installs, Registerer: cfg.Registerer,
 	})
 	err = r.guard(func() (err error) {
 		r.store, err = raftstore.Open(raftstore.Options{
 			FS: cfg.FS, Dir: cfg.Dir, SegmentBytes: cfg.SegmentBytes, CacheBytes: cfg.CacheBytes, ZeroAheadBytes: cfg.ZeroAheadBytes,
 			AllowDamage: cfg.Source != nil, OnDamage: r.damageFound,
-			IsLeader: r.isRaftLeader, OnRefused: func() { wait.Wake(r.restarts) }, OnCut: r.beforeReplace,
+			IsLeader: r.isRaftLeader, OnRefused: func() { wait.Wake(r.restarts) }, OnTruncate: r.beforeReplace,
 			OnFatal: r.fail, Logger: r.logger.Named("store"), Registerer: cfg.Registerer,
 		})
 		return err
@@ -205,7 +205,7 @@ func (r *Replica) fail(err error) {
 func (r *Replica) failHung(err error) {
 	close(r.hung) // first, so that Run does not wait for the operation when it stops Raft
 	r.fail(err)
-	r.store.Condemn(err)
+	r.store.ReportFatal(err)
 }
 
 // waitUnlessHung runs f and waits for it. It stops waiting when an operation hangs, because f may depend on
@@ -262,7 +262,7 @@ func (r *Replica) Run(ctx context.Context) error {
 	var watches sync.WaitGroup
 	watches.Go(func() { r.reserve.Run(stop) })
 	watches.Go(func() { r.watchDisk(stop) })
-	watches.Go(func() { r.votes.Frontiers.Keep(stop) })
+	watches.Go(func() { r.votes.Frontiers.Persist(stop) })
 	var err error
 	if r.cluster != "" {
 		err = r.startUnlessDamaged()

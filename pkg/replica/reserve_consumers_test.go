@@ -46,7 +46,7 @@ func TestConsumersGoOnWhileDisksAreLow(t *testing.T) {
 
 		queue := record.Consumer{Topic: record.DefaultTopic, Name: "mail", Queue: true}
 		ack := func(action dispatch.Action) error {
-			got, _, err := consumers.Receive(ctx, dispatch.Caller{}, queue, dispatch.Ask{Wait: time.Minute})
+			got, _, err := consumers.Receive(ctx, dispatch.Caller{}, queue, dispatch.ReceiveRequest{Wait: time.Minute})
 			require.NoError(t, err)
 			require.Len(t, got, 1)
 			verdicts, _, err := consumers.Ack(ctx, queue, dispatch.Ack{Receipts: []string{got[0].Receipt.Token()}, Action: action})
@@ -95,7 +95,7 @@ func TestConsumersLeaveTheFollowersRoomForADeletion(t *testing.T) {
 		d.produce([16]byte{1}, 0, "job")
 		require.NoError(t, l.r.CreateTopic(ctx, "big", 0, 0))
 		queue := record.Consumer{Topic: record.DefaultTopic, Name: "mail", Queue: true}
-		_, _, err := l.r.Consumers().Receive(ctx, dispatch.Caller{}, queue, dispatch.Ask{Wait: time.Minute})
+		_, _, err := l.r.Consumers().Receive(ctx, dispatch.Caller{}, queue, dispatch.ReceiveRequest{Wait: time.Minute})
 		require.NoError(t, err)
 		for _, n := range d.up() {
 			if n != l {

@@ -262,7 +262,7 @@ func TestProducesNeverFillADisk(t *testing.T) {
 			refusals, next := 0, 0
 			full := func() (n uint64) {
 				for _, x := range d.up() {
-					n += x.r.Store().Full()
+					n += x.r.Store().DiskFullCount()
 				}
 				return n
 			}

@@ -242,7 +242,7 @@ func (e *engine) raiseFloors(ctx context.Context, term uint64, floors []entry.Fl
 		return
 	}
 	e.r.retentionMetrics.moves.Inc()
-	logger.Info("lowest offset moved", fields...)
+	logger.Info("lowest position moved", fields...)
 }
 
 var errOutdatedFloors = errors.New("the term or the age of a topic has changed")

@@ -14,7 +14,7 @@ func (e *engine) checkSpace() error { return e.countRefusal(e.diskLowError()) }
 // the reserve, as long as this node and a majority of voters would still have room for an entry that frees space.
 func (e *engine) checkSpaceForConsumers() error {
 	err := e.diskLowError()
-	if err != nil && !e.r.reserve.IsSpent() && e.followers.CanMajorityFreeSpace(votersOf(e.peers())) {
+	if err != nil && !e.r.reserve.IsExhausted() && e.followers.CanMajorityFreeSpace(votersOf(e.peers())) {
 		return nil
 	}
 	return e.countRefusal(err)

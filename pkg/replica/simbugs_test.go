@@ -22,7 +22,7 @@ var plantedBugs = []struct {
 			o.configureHost = func(h *simHost) { h.skipsSync = h.id == simID(2, 1) }
 		}},
 	{"offsets when proposed", "a batch gets the offsets that the log seemed to end at when it was proposed",
-		[]string{"acknowledged", "real time"}, func(o *simOptions) { o.bugs.batcher.Early = true }},
+		[]string{"acknowledged", "real time"}, func(o *simOptions) { o.bugs.batcher.PredictedOffsets = true }},
 	{"new offsets for a duplicate", "a repeat is answered with the offsets it would get now",
 		[]string{"once"}, func(o *simOptions) { o.bugs.machine.NewOffsets = true }},
 	{"no sequence check", "a batch is appended regardless of its sequence",

@@ -72,8 +72,8 @@ func (m *simModel) changeConsumer(change *entry.ConsumerChange) {
 		m.beginEpoch(c.name, c.first, c.settings)
 	case change.Op == entry.Remove:
 		delete(m.consumers, c.name)
-	case change.Sets&entry.SetsMaxOpen == 0 || change.MaxOpen >= c.settings.MaxOpen:
-		c.settings = c.settings.With(change.Settings, change.Sets)
+	case change.SettingsMask&entry.SetsMaxOpen == 0 || change.MaxOpen >= c.settings.MaxOpen:
+		c.settings = c.settings.With(change.Settings, change.SettingsMask)
 	}
 }
 

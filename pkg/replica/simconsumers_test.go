@@ -104,7 +104,7 @@ func (c *simClient) operate(ctx context.Context, n *simNode) {
 	case c.oneIn(5):
 	case name.Queue:
 		change = dispatch.Change{
-			Op: entry.Configure, Sets: entry.SetsLease | entry.SetsPaused | entry.SetsMaxOpen*entry.Sets(c.rng.IntN(2)),
+			Op: entry.Configure, SettingsMask: entry.SetsLease | entry.SetsPaused | entry.SetsMaxOpen*entry.SettingsMask(c.rng.IntN(2)),
 			Settings: entry.Settings{Lease: 200 * time.Millisecond << c.rng.IntN(4), MaxOpen: 1 + c.rng.Uint32N(12), Paused: c.oneIn(6)},
 		}
 	default:
@@ -211,7 +211,7 @@ func (c *simClient) work(ctx context.Context, n *simNode) {
 	if !c.prepareQueue(ctx, n) {
 		return
 	}
-	ask := dispatch.Ask{Worker: []string{"", c.id}[c.rng.IntN(2)], Max: c.rng.IntN(5), Wait: time.Duration(c.rng.IntN(2)) * time.Second}
+	ask := dispatch.ReceiveRequest{Worker: []string{"", c.id}[c.rng.IntN(2)], Max: c.rng.IntN(5), Wait: time.Duration(c.rng.IntN(2)) * time.Second}
 	since := c.o.confirmations()
 	got, _, _ := n.r.Consumers().Receive(ctx, dispatch.Caller{}, c.consumer, ask)
 	c.settle(n, got, since)
@@ -239,7 +239,7 @@ func (c *simClient) settle(n *simNode, got []dispatch.Delivery, since int) {
 // MaxAttempts stay as they are during an epoch, so the oracle can check each delivery against them.
 func (c *simClient) prepareQueue(ctx context.Context, n *simNode) bool {
 	r, err := n.r.Topics().Consumer(c.consumer)
-	change := entry.ConsumerChange{Op: entry.Ensure, Sets: entry.SetsPaused, Progress: entry.Progress{
+	change := entry.ConsumerChange{Op: entry.Ensure, SettingsMask: entry.SetsPaused, Progress: entry.Progress{
 		Consumer: c.consumer, Settings: entry.Settings{Lease: 500 * time.Millisecond, MaxAttempts: 3, MaxOpen: 4, ByKey: c.consumer == simKeyed},
 	}}
 	if err == nil && (r.Consumer == nil || r.Consumer.Paused && c.rng.IntN(4) == 0) {
@@ -282,7 +282,7 @@ func (c *simClient) finish(ctx context.Context, n *simNode, receipt record.Mark)
 	since := c.o.confirmations()
 	if n.r.Consumers().Finish(ctx, "", &f); c.succeeded(n, f.Err) {
 		c.o.checkConfirmation(n, receipt)
-		c.settle(n, f.Got, since)
+		c.settle(n, f.Deliveries, since)
 	}
 }
 

@@ -177,7 +177,7 @@ func (m *simModel) repeatParts(h *entry.Batch, placed map[int]record.Position) (
 			if at, ok := placed[len(out)]; ok {
 				o = machine.PartOutcome{Verdict: machine.Repeated, Position: at}
 			} else if o.Verdict == machine.Accepted || o.Verdict == machine.Duplicate && isOpen {
-				o = machine.PartOutcome{Verdict: machine.Lapsed, Cause: from}
+				o = machine.PartOutcome{Verdict: machine.RefusedBefore, Cause: from}
 			}
 			out = append(out, o)
 		}

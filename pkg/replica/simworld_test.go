@@ -198,7 +198,7 @@ func (h *simHost) start() {
 	r.consumers.Plant(w.opt.dispatch)
 	r.rules.clocks = false // no node reports its clock here
 	r.net = w.opt.net
-	r.net.Sends = func(req any) { w.o.checkSender(n, req.(*raft.AppendEntriesRequest)) }
+	r.net.OnSend = func(req any) { w.o.checkSender(n, req.(*raft.AppendEntriesRequest)) }
 	n.r, r.probe = r, h.probe(n)
 	n.committedAtStart = w.o.committed()
 	n.alive.Store(true)

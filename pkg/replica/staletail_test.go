@@ -22,7 +22,7 @@ func interruptedInstall(t *testing.T, split, lastOf3 uint64) (*cluster, []*node)
 	c := newCluster(t, func(cfg *replica.Config) { cfg.Heartbeat = heartbeat })
 	ids, p := []string{nodeID(1), nodeID(2), nodeID(3)}, newFakePeer(c, nodeID(2))
 	var nodes []*node
-	var in raftstore.Installed
+	var in raftstore.PeerCheckpoint
 	for i, id := range ids {
 		n := c.add(id)
 		nodes, p.id = append(nodes, n), ids[(i+1)%3]

@@ -128,7 +128,7 @@ func (e *engine) checkReadsTopics(ctx context.Context, id string) error {
 	r := e.r
 	if !r.topics.IsEnabled() {
 		// The entry that enables topics may be in flight. To wait for it, commit an entry that changes nothing.
-		if _, err := e.control(ctx, entry.GiveTo(r.cluster), "add non-voter"); err != nil || !r.topics.IsEnabled() {
+		if _, err := e.control(ctx, entry.BindCluster(r.cluster), "add non-voter"); err != nil || !r.topics.IsEnabled() {
 			return err
 		}
 	}

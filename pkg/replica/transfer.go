@@ -22,7 +22,7 @@ import (
 // A voter that has just started refuses to lead for a moment, and the chosen one may die after its answer.
 // Transfer then tries again, and accepts batches between the attempts.
 func (r *Replica) Transfer(ctx context.Context, target string) error {
-	for deadline := time.Now().Add(election.Patience); ; {
+	for deadline := time.Now().Add(election.AnswerTimeout); ; {
 		err := r.transfer(ctx, target)
 		isRetryable := election.IsJustStarted(err) || target == "" && isSuccessorGone(err)
 		if !isRetryable || time.Now().After(deadline) || wait.Sleep(ctx, r.cfg.Heartbeat/4) != nil {
@@ -52,7 +52,7 @@ func (r *Replica) transfer(ctx context.Context, target string) error {
 		return ErrNoOtherVoter
 	}
 	asked := time.Now()
-	if err := e.batch.Drained(ctx); err != nil {
+	if err := e.batch.WaitDrained(ctx); err != nil {
 		return fmt.Errorf("drain before transfer: %w", err)
 	}
 	// Under load a majority has just answered, and those answers count. But after a long drain, voters that

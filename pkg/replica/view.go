@@ -122,7 +122,7 @@ func (e *engine) peers() []Peer {
 // purpose because it never reaches the state machine. The very first of these entries gives the cluster its uuid, and
 // later ones must agree.
 func (e *engine) proposeClusterID() {
-	f := e.raft.Apply(entry.GiveTo(e.r.cluster), 0)
+	f := e.raft.Apply(entry.BindCluster(e.r.cluster), 0)
 	future.EndWith(f, e.done)
 	e.wg.Go(func() { // safe: the calling goroutine is in the group, so the count is not zero
 		if f.Error() != nil {

@@ -140,7 +140,7 @@ func (s *Server) parseAck(ctx context.Context, in *frame, c *ackCall) error {
 	}
 	c.action, c.Queue, c.Receipts, c.Worker = action, queueOf(req), req.GetReceipts(), req.GetWorker()
 	by, err := s.permitConsumer(ctx, c.Queue)
-	if err == nil && req.GetNextRecords() > 0 && by.grant.Can(c.Queue.Topic, authz.Receive) && by.rates.MayRead(by.principal) == nil {
+	if err == nil && req.GetNextRecords() > 0 && by.grant.Can(c.Queue.Topic, authz.Receive) && by.rates.CheckRead(by.principal) == nil {
 		c.Next = int(min(req.GetNextRecords(), math.MaxInt32))
 	}
 	return err
@@ -151,9 +151,9 @@ func (c *ackCall) response(by caller) ([]byte, error) {
 	if c.Err != nil {
 		return nil, c.Err
 	}
-	response, read := encodeDeliveries(c.Got, record.AppendNextDelivery)
+	response, read := encodeDeliveries(c.Deliveries, record.AppendNextDelivery)
 	if read > 0 {
-		by.rates.HasRead(by.principal, read)
+		by.rates.ChargeRead(by.principal, read)
 	}
 	results := make([]logv1.AckResult, len(c.Verdicts))
 	for i, v := range c.Verdicts {

@@ -204,7 +204,7 @@ func (s *Server) logAccess(ctx *context.Context, method string, begin time.Time,
 			by = info.identity.Name
 		}
 	}
-	s.access.Note(telemetry.Call{Method: path.Base(method), Code: telemetry.CodeOf(*err), Took: time.Since(begin), Principal: by})
+	s.access.Log(telemetry.Call{Method: path.Base(method), Code: telemetry.CodeOf(*err), Took: time.Since(begin), Principal: by})
 }
 
 func (s *Server) interceptStream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) (err error) {

@@ -36,7 +36,7 @@ func (s *Server) PlanBackup(ctx context.Context, req *nodev1.PlanBackupRequest) 
 		return nil, err
 	}
 	oldest := s.log.Lowest() // read before the topics' lowest offsets, so that their records lie at or above it
-	topics, consumers, err := s.topics.Moment(ctx)
+	topics, consumers, err := s.topics.Snapshot(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -122,7 +122,7 @@ func (g *growthNotifier) follow(s *Server, signalled uint64) {
 		g.mu.Lock()
 		g.signal.Fire()
 		g.mu.Unlock()
-		wait.Until(s.cfg.OffsetsInterval, ctx.Done())
+		wait.SleepUnlessClosed(s.cfg.OffsetsInterval, ctx.Done())
 	}
 }
 
@@ -364,7 +364,7 @@ var ErrDiskLow = errors.New("low on disk space")
 // A voter that is low on disk space may refuse entries. It counts as available only if the node to be removed is also
 // low on disk space or does not answer.
 func (s *Server) checkRemoval(ctx context.Context, id string, peers []replica.Peer) error {
-	if s.cfg.Answers == nil {
+	if s.cfg.Probe == nil {
 		return nil
 	}
 	var others []string
@@ -381,7 +381,7 @@ func (s *Server) checkRemoval(ctx context.Context, id string, peers []replica.Pe
 	probe := func(id string) error {
 		ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 		defer cancel()
-		return s.cfg.Answers(ctx, id)
+		return s.cfg.Probe(ctx, id)
 	}
 	isTargetHealthy := sync.OnceValue(func() bool { return probe(id) == nil })
 	type answer struct {

@@ -228,7 +228,7 @@ func TestRemovingAHealthyVoterDoesNotRelyOnALowDiskVoter(t *testing.T) {
 	const low = "n3.00000003"
 	for removed, refused := range map[error]bool{nil: true, server.ErrDiskLow: false, errors.New("gone"): false} {
 		r := start(t, func(c *server.Config) {
-			c.Answers = func(_ context.Context, id string) error {
+			c.Probe = func(_ context.Context, id string) error {
 				return map[string]error{low: server.ErrDiskLow, otherID: removed}[id]
 			}
 		})
@@ -244,7 +244,7 @@ func TestRemovalsAreSerialized(t *testing.T) {
 	const third, dead = "n3.00000003", "n4.00000004"
 	var r *rig
 	r = start(t, func(c *server.Config) {
-		c.Answers = func(_ context.Context, id string) error { return map[string]error{dead: errors.New("gone")}[id] }
+		c.Probe = func(_ context.Context, id string) error { return map[string]error{dead: errors.New("gone")}[id] }
 		c.Replica = removalHook{c.Replica, func(id string) {
 			r.updateView(func(v *replica.View) {
 				v.Peers = slices.DeleteFunc(slices.Clone(v.Peers), func(p replica.Peer) bool { return p.ID == id })
@@ -274,7 +274,7 @@ func TestARemovalDoesNotCountOnARemovedVoter(t *testing.T) {
 		ahead.peers.Store(&peers)
 		r := start(t, func(c *server.Config) {
 			ahead.Replica, c.Replica = c.Replica, ahead
-			c.Answers = func(_ context.Context, id string) error {
+			c.Probe = func(_ context.Context, id string) error {
 				ahead.peers.Store(&[]replica.Peer{peers[0], peers[1], peers[3]})
 				return map[string]error{dead: errors.New("gone")}[id]
 			}
@@ -322,7 +322,7 @@ func TestARemovalThatLeavesNoLiveMajorityIsRefused(t *testing.T) {
 	const third, fourth = "n3.00000003", "n4.00000004"
 	var dead atomic.Pointer[string]
 	r := start(t, func(c *server.Config) {
-		c.Answers = func(_ context.Context, id string) error {
+		c.Probe = func(_ context.Context, id string) error {
 			if *dead.Load() == id {
 				return errors.New("gone")
 			}

@@ -144,9 +144,9 @@ type Config struct {
 	Keyring  Keyring // nil: there is no gossip
 	TLS      *tlsconf.Source
 	Authz    *authz.Authorizer // nil: roles alone decide
-	// Declared returns the retention age that this node's configuration sets for a topic. ok is false if the
+	// DeclaredAge returns the retention age that this node's configuration sets for a topic. ok is false if the
 	// configuration has no block for that topic. Nil: there are no topic blocks.
-	Declared func(topic string) (age time.Duration, ok bool)
+	DeclaredAge func(topic string) (age time.Duration, ok bool)
 
 	// Addresses returns the host:port of a node's RPC listener, or "" if it is unknown.
 	Addresses func(id string) string
@@ -156,9 +156,9 @@ type Config struct {
 	// Autopilot returns this node's assessment of the servers while it leads, and nil otherwise.
 	// Nil: Stats omits it.
 	Autopilot func() *nodev1.Autopilot
-	// Answers probes another node. It returns nil if the node answers, ErrDiskLow if it answers but is low on disk
+	// Probe probes another node. It returns nil if the node answers, ErrDiskLow if it answers but is low on disk
 	// space, and another error otherwise. Nil: no node is probed before a removal.
-	Answers func(ctx context.Context, id string) error
+	Probe func(ctx context.Context, id string) error
 	// Readers counts the calls that read. Nil: they are not counted.
 	Readers *Readers
 	// RaftConn takes over an authenticated logd-raft/1 connection from the
@@ -194,7 +194,7 @@ func (c *Config) setDefaults() {
 	c.SendTimeout = cmp.Or(c.SendTimeout, defaults.SendTimeout)
 	c.OffsetsInterval = cmp.Or(c.OffsetsInterval, defaultOffsetsInterval)
 	if c.Connections == (netlimit.Budget{}) {
-		c.Connections = netlimit.Clients(netlimit.Files())
+		c.Connections = netlimit.ClientBudget(netlimit.FileLimit())
 	}
 	if c.Authz == nil {
 		c.Authz = authz.ByRole()
@@ -211,8 +211,8 @@ func (c *Config) setDefaults() {
 	if c.Hold == nil {
 		c.Hold = func() *nodev1.Hold { return nil }
 	}
-	if c.Declared == nil {
-		c.Declared = func(string) (time.Duration, bool) { return 0, false }
+	if c.DeclaredAge == nil {
+		c.DeclaredAge = func(string) (time.Duration, bool) { return 0, false }
 	}
 	if c.Addresses == nil {
 		c.Addresses = func(string) string { return "" }

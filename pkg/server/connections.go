@@ -15,7 +15,7 @@ import (
 // client that leaks connections cannot lock out a proxy. One client may use at most half of the clients' limit, so
 // that it cannot lock out all other clients. Nodes and admins are only counted.
 type connections struct {
-	unidentified *netlimit.Newest // connections that have not presented a certificate yet
+	unidentified *netlimit.PendingConns // connections that have not presented a certificate yet
 	byRole       map[tlsconf.Role]*netlimit.Gate
 	refused      *prometheus.CounterVec // by reason: client, proxy, unknown, handshake
 }
@@ -34,7 +34,7 @@ func newConnections(b netlimit.Budget, reg prometheus.Registerer) (*connections,
 			Help: "Connections closed after a failed handshake, or at the limit for clients, proxies or unidentified callers.",
 		}, []string{"why"}),
 	}
-	c.unidentified = netlimit.NewNewest(b.New, c.refused.WithLabelValues("unknown").Inc)
+	c.unidentified = netlimit.NewPendingConns(b.New, c.refused.WithLabelValues("unknown").Inc)
 	for _, why := range []string{"client", "proxy", "handshake"} {
 		c.refused.WithLabelValues(why)
 	}
@@ -49,10 +49,10 @@ func newConnections(b netlimit.Budget, reg prometheus.Registerer) (*connections,
 		all = append(all, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Namespace: "logd", Name: "connections", Help: "Open connections, by the caller's role.", ConstLabels: labels,
 		}, func() float64 { return float64(gate.Open()) }))
-		if gate.Most() < math.MaxInt {
+		if gate.Limit() < math.MaxInt {
 			all = append(all, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 				Namespace: "logd", Name: "connections_limit", Help: "Limit of open connections for the role.", ConstLabels: labels,
-			}, func() float64 { return float64(gate.Most()) }))
+			}, func() float64 { return float64(gate.Limit()) }))
 		}
 	}
 	if err := series.Register(reg, all...); err != nil {

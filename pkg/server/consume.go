@@ -62,7 +62,7 @@ func (s *Server) consumeTopic(ctx context.Context, in *frame) (*frame, error) {
 
 func (s *Server) consumeOne(ctx context.Context, q *readCall) (*frame, error) {
 	by := q.by
-	if err := by.rates.MayRead(by.principal); err != nil {
+	if err := by.rates.CheckRead(by.principal); err != nil {
 		return nil, err
 	}
 	if _, err := q.open(ctx, 0, linearizableTimeout); err != nil {
@@ -84,7 +84,7 @@ func (s *Server) consumeOne(ctx context.Context, q *readCall) (*frame, error) {
 	if err != nil {
 		return nil, err
 	}
-	by.rates.HasRead(by.principal, len(rec))
+	by.rates.ChargeRead(by.principal, len(rec))
 	return consumeResponse(rec, q.offset), nil
 }
 
@@ -141,7 +141,7 @@ func (s *Server) sendNextRecords(ctx context.Context, snd *sender, q *readCall, 
 	if err != nil {
 		return err
 	}
-	q.by.rates.HasStreamed(q.by.principal, recordBytes(batches))
+	q.by.rates.ChargeStreamed(q.by.principal, recordBytes(batches))
 	return sendRecords(ctx, snd, batches, &q.offset, respond)
 }
 

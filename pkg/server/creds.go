@@ -26,7 +26,7 @@ type serverCreds struct {
 	raft    func(conn net.Conn, name string)
 
 	conns *connections
-	turns *netlimit.Turns // limits concurrent handshakes
+	turns *netlimit.HandshakeLimiter // limits concurrent handshakes
 	// wrapClient wraps a client's connection before gRPC gets it.
 	wrapClient func(net.Conn) net.Conn
 

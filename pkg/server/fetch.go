@@ -64,7 +64,7 @@ func (s *Server) fetchOnce(ctx context.Context, f *fetchCall) (*frame, error) {
 	if f.req.GetForBackup() {
 		return nil, apierr.Invalid{Field: "for_backup", Why: "is for a stream, not for a single read"}
 	}
-	if err := f.by.rates.MayRead(f.by.principal); err != nil {
+	if err := f.by.rates.CheckRead(f.by.principal); err != nil {
 		return nil, err
 	}
 	left, err := f.open(ctx, f.req.GetMinPosition(), waitOf(f.req.GetWaitMs()))
@@ -77,7 +77,7 @@ func (s *Server) fetchOnce(ctx context.Context, f *fetchCall) (*frame, error) {
 	if err := s.recheckGrant(f.by); err != nil {
 		return nil, err
 	}
-	return s.nextFetchResponse(f, (*throttle.Throttle).HasRead)
+	return s.nextFetchResponse(f, (*throttle.Throttle).ChargeRead)
 }
 
 // nextFetchResponse returns a response with the batches from f.offset on, and moves f.offset past them. The callback
@@ -161,7 +161,7 @@ func (s *Server) sendFetched(ctx context.Context, snd *sender, f *fetchCall, hea
 	if !canSend {
 		return snd.send(&frame{out: f.response(nil)})
 	}
-	out, err := s.nextFetchResponse(f, (*throttle.Throttle).HasStreamed)
+	out, err := s.nextFetchResponse(f, (*throttle.Throttle).ChargeStreamed)
 	if err != nil {
 		return err
 	}

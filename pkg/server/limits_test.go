@@ -28,7 +28,7 @@ func (r *rig) rawConn() *http2test.Conn {
 	conf := r.ca.Source(r.t, tlsconf.RoleClient, "app").Client(tlsconf.ALPNgRPC, tlsconf.RoleStorage, "n1")
 	conn, err := (&tls.Dialer{Config: conf}).DialContext(r.t.Context(), "tcp", r.addr)
 	require.NoError(r.t, err)
-	c := http2test.Over(r.t, conn, testTimeout)
+	c := http2test.Wrap(r.t, conn, testTimeout)
 	c.Hello()
 	return c
 }
@@ -69,7 +69,7 @@ func TestHeadersAreBounded(t *testing.T) {
 func TestPingsAreBounded(t *testing.T) {
 	r := start(t)
 	c := r.rawConn()
-	c.PingsTooMuch()
+	c.RequirePingLimit()
 	r.requireServing()
 }
 
@@ -117,7 +117,7 @@ func TestStreamsOfOneConnectionAreBounded(t *testing.T) {
 func TestConnectionsEndAtTheirAge(t *testing.T) {
 	r := start(t, func(c *server.Config) { c.ConnectionAge = 200 * time.Millisecond })
 	c := r.rawConn()
-	c.GoesAway(http2.ErrCodeNo)
+	c.RequireGoAway(http2.ErrCodeNo)
 	client := r.client()
 	for begin := time.Now(); time.Since(begin) < time.Second; {
 		_, err := client.Produce(ctxOf(t), &logv1.ProduceRequest{})

@@ -30,7 +30,7 @@ type pollAnswer struct {
 // longPoll runs the callback as a unary read that may wait for waitMs, under the caller's read rate limit. The
 // callback's context ends when the server stops or the caller loses its right.
 func (s *Server) longPoll(ctx context.Context, by caller, waitMs uint32, read func(context.Context, time.Duration) (pollAnswer, error)) (*frame, error) {
-	if err := by.rates.MayRead(by.principal); err != nil {
+	if err := by.rates.CheckRead(by.principal); err != nil {
 		return nil, err
 	}
 	wait := millis(waitMs)
@@ -48,7 +48,7 @@ func (s *Server) longPoll(ctx context.Context, by caller, waitMs uint32, read fu
 	if err != nil {
 		return nil, err
 	}
-	by.rates.HasRead(by.principal, p.read)
+	by.rates.ChargeRead(by.principal, p.read)
 	s.setPositionTrailer(ctx, p.position)
 	return &frame{out: [][]byte{p.response}}, nil
 }

@@ -37,7 +37,7 @@ func (s *Server) receive(ctx context.Context, in *frame) (*frame, error) {
 	}
 	s.auditFirstUse(by, name)
 	return s.longPoll(ctx, by, req.GetWaitMs(), func(ctx context.Context, wait time.Duration) (pollAnswer, error) {
-		ask := dispatch.Ask{Worker: req.GetWorker(), Max: int(min(req.GetMaxRecords(), math.MaxInt32)), Wait: wait}
+		ask := dispatch.ReceiveRequest{Worker: req.GetWorker(), Max: int(min(req.GetMaxRecords(), math.MaxInt32)), Wait: wait}
 		got, position, err := s.replica.Consumers().Receive(ctx, by.dispatchCaller(name), name, ask)
 		response, read := encodeDeliveries(got, record.AppendDelivery)
 		return pollAnswer{response, read, position}, err
@@ -65,7 +65,7 @@ func (t *topicsServer) SetQueue(ctx context.Context, req *logv1.SetQueueRequest)
 		change.Op = entry.Ensure
 	}
 	var err error
-	if change.Settings, change.Sets, err = settingsOf(req.GetSettings()); err != nil {
+	if change.Settings, change.SettingsMask, err = settingsOf(req.GetSettings()); err != nil {
 		return nil, err
 	}
 	c, err := t.s.changeConsumer(ctx, queueOf(req), change, "create", req.GetCreate(), "settings", req.GetSettings().String())
@@ -77,14 +77,14 @@ func (t *topicsServer) SetQueue(ctx context.Context, req *logv1.SetQueueRequest)
 
 // settingsOf returns the settings of a request, and which of them it sets. It refuses only a number that does not
 // fit its type; the replica checks the ranges.
-func settingsOf(req *logv1.QueueSettings) (s entry.Settings, sets entry.Sets, _ error) {
+func settingsOf(req *logv1.QueueSettings) (s entry.Settings, sets entry.SettingsMask, _ error) {
 	if req == nil {
 		return s, 0, nil
 	}
 	if n := req.GetMaxAttempts(); n > math.MaxUint8 {
 		return s, 0, apierr.Invalid{Field: "max_attempts", Why: fmt.Sprintf("a record has 1 to 255 attempts, not %d", n)}
 	}
-	for bit, isSet := range map[entry.Sets]bool{
+	for bit, isSet := range map[entry.SettingsMask]bool{
 		entry.SetsLease: req.LeaseMs != nil, entry.SetsMaxAttempts: req.MaxAttempts != nil, entry.SetsMaxOpen: req.MaxInFlight != nil,
 		entry.SetsByKey: req.ByKey != nil, entry.SetsPaused: req.Paused != nil,
 	} {

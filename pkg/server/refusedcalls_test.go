@@ -61,11 +61,11 @@ func TestRefusedCallsLeakNoMemory(t *testing.T) {
 				}
 			}
 			refuse(calls / 10) // warm up, so that pools and maps grow before the count
-			before := testutil.Objects()
+			before := testutil.HeapObjects()
 			refuse(calls)
 			require.Greater(t, refused, calls, "nearly all calls are refused; a rate limit admits a few")
 			testutil.Eventually(t, testTimeout, func() error {
-				if left := testutil.Objects() - before; left > calls/2 {
+				if left := testutil.HeapObjects() - before; left > calls/2 {
 					return fmt.Errorf("%d calls left %d objects", calls, left)
 				}
 				return nil

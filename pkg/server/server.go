@@ -113,7 +113,7 @@ func New(cfg Config) (*Server, error) {
 		wrapClient:  s.trackClient,
 		raft:        cfg.RaftConn,
 		handshaking: make(map[net.Conn]struct{}),
-		turns:       netlimit.NewTurns(),
+		turns:       netlimit.NewHandshakeLimiter(),
 		onFailed: func(remote net.Addr, err error) {
 			s.handshakeFailures.Log(s.logger, remote, tlsconf.Explain(err))
 		},
@@ -172,7 +172,7 @@ func (s *Server) Serve(lis net.Listener) error {
 	var watch sync.WaitGroup
 	watch.Go(func() { s.followReadiness(done) })
 	watch.Go(func() { s.followLeader(done) })
-	err := s.grpc.Serve(handoffListener{netlimit.Listener{Listener: lis, Newest: s.creds.conns.unidentified, Turns: s.creds.turns}})
+	err := s.grpc.Serve(handoffListener{netlimit.Listener{Listener: lis, PendingConns: s.creds.conns.unidentified, Handshakes: s.creds.turns}})
 	close(done)
 	watch.Wait()
 	if errors.Is(err, grpc.ErrServerStopped) {

@@ -96,7 +96,7 @@ func (t *topicsServer) SetTopic(ctx context.Context, req *logv1.SetTopicRequest)
 		return nil, err
 	}
 	age, err := ageOf(req.GetRetainSeconds())
-	switch declared, _ := s.cfg.Declared(name); {
+	switch declared, _ := s.cfg.DeclaredAge(name); {
 	case err != nil:
 	case req.RetainSeconds == nil:
 		err = s.confirmLeader(ctx)
@@ -120,7 +120,7 @@ func (t *topicsServer) DeleteTopic(ctx context.Context, req *logv1.DeleteTopicRe
 	if err != nil {
 		return nil, err
 	}
-	if _, ok := s.cfg.Declared(name); ok {
+	if _, ok := s.cfg.DeclaredAge(name); ok {
 		return nil, declaredTopicError(name, "remove it")
 	}
 	s.audit.allowed(by, by.grant.Method(), "topic", name)

@@ -39,11 +39,11 @@ func NewAccessLog(log hclog.Logger) *AccessLog {
 	return &AccessLog{log: log}
 }
 
-// IsEnabled returns whether lines are written at all. Check it before collecting the data for Note.
+// IsEnabled returns whether lines are written at all. Check it before collecting the data for Log.
 func (a *AccessLog) IsEnabled() bool { return a != nil && a.log.IsDebug() }
 
-// Note writes the call's line, or counts it as left out.
-func (a *AccessLog) Note(c Call) {
+// Log writes the call's line, or counts it as left out.
+func (a *AccessLog) Log(c Call) {
 	dropped, ok := a.limiter.Allow(accessRule, accessKind{c.Method, c.Code})
 	if !ok {
 		return

@@ -28,7 +28,7 @@ func TestAccessLogIsSampled(t *testing.T) {
 		}
 		note := func(n int, method string, code codes.Code) {
 			for range n {
-				a.Note(telemetry.Call{Method: method, Code: code, Took: 3 * time.Millisecond, Principal: "alice", Upstream: "n1.00000001"})
+				a.Log(telemetry.Call{Method: method, Code: code, Took: 3 * time.Millisecond, Principal: "alice", Upstream: "n1.00000001"})
 			}
 		}
 
@@ -54,7 +54,7 @@ func TestAccessLogStaysShortWithManyMethods(t *testing.T) {
 		var out bytes.Buffer
 		a := telemetry.NewAccessLog(hclog.New(&hclog.LoggerOptions{Level: hclog.Debug, Output: &out}))
 		for i := range 20_000 {
-			a.Note(telemetry.Call{Method: strconv.Itoa(i), Code: codes.OK})
+			a.Log(telemetry.Call{Method: strconv.Itoa(i), Code: codes.OK})
 		}
 		require.Less(t, bytes.Count(out.Bytes(), []byte("\n")), loglimit.MaxKinds+100)
 	})
@@ -65,7 +65,7 @@ func BenchmarkAccessLogOff(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
 		if a.IsEnabled() {
-			a.Note(telemetry.Call{Method: "Produce", Principal: "alice"})
+			a.Log(telemetry.Call{Method: "Produce", Principal: "alice"})
 		}
 	}
 }
@@ -75,7 +75,7 @@ func TestAccessLogOffCostsNothing(t *testing.T) {
 	require.False(t, a.IsEnabled(), "callers can skip building the line")
 	require.Zero(t, testing.AllocsPerRun(1000, func() {
 		if a.IsEnabled() {
-			a.Note(telemetry.Call{Method: "Produce", Principal: "alice"})
+			a.Log(telemetry.Call{Method: "Produce", Principal: "alice"})
 		}
 	}))
 }

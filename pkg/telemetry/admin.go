@@ -92,7 +92,7 @@ func OpenAdmin(o AdminOptions) (*Admin, error) {
 	}
 	a.server.RegisterOnShutdown(func() { close(a.stopping) })
 	if o.TLS != nil {
-		a.tls = o.TLS.Open()
+		a.tls = o.TLS.OptionalAuthServer()
 	}
 	return a, nil
 }
@@ -127,7 +127,7 @@ func (a *Admin) Run(ctx context.Context) error {
 		}
 	}()
 	// During a flood, the oldest connection is closed, so that probes still get in.
-	var lis net.Listener = netlimit.Listener{Listener: a.listener, Newest: netlimit.NewNewest(netlimit.Aside(netlimit.Files()), nil)}
+	var lis net.Listener = netlimit.Listener{Listener: a.listener, PendingConns: netlimit.NewPendingConns(netlimit.SidePortLimit(netlimit.FileLimit()), nil)}
 	if a.tls != nil {
 		lis = tls.NewListener(lis, a.tls) // ReadHeaderTimeout also limits the handshake
 	}
@@ -291,7 +291,7 @@ func guard(next http.Handler, certs *tlsconf.Source) http.Handler {
 }
 
 func isAdmin(r *http.Request, certs *tlsconf.Source) bool {
-	return certs != nil && r.TLS != nil && certs.Holds(*r.TLS, tlsconf.RoleAdmin) == nil
+	return certs != nil && r.TLS != nil && certs.VerifyPeer(*r.TLS, tlsconf.RoleAdmin) == nil
 }
 
 // isCrossSite returns whether a browser makes the request for a page of another site. Other

@@ -186,7 +186,7 @@ func TestConnectionsToTheAdminPortAreBounded(t *testing.T) {
 	_, err = io.ReadAll(res.Body)
 	require.NoError(t, err)
 	require.NoError(t, res.Body.Close())
-	for range netlimit.Aside(netlimit.Files()) {
+	for range netlimit.SidePortLimit(netlimit.FileLimit()) {
 		dial()
 	}
 	code, _ := get(t, "http://"+addr+"/healthz", "")

@@ -74,10 +74,10 @@ func (s *Source) SharedServer(anonymous bool, allow ...Role) *tls.Config {
 	return shared
 }
 
-// Open returns the configuration of a listener that asks for a certificate but also accepts a peer without one. A
-// handshake with a bad certificate fails. No protocol is negotiated. Use [Source.Holds] to check the role of a
+// OptionalAuthServer returns the configuration of a listener that asks for a certificate but also accepts a peer without one. A
+// handshake with a bad certificate fails. No protocol is negotiated. Use [Source.VerifyPeer] to check the role of a
 // connection's peer.
-func (s *Source) Open() *tls.Config {
+func (s *Source) OptionalAuthServer() *tls.Config {
 	return &tls.Config{
 		MinVersion:             tls.VersionTLS13,
 		ClientAuth:             tls.VerifyClientCertIfGiven,
@@ -95,10 +95,10 @@ func (s *Source) Open() *tls.Config {
 	}
 }
 
-// Holds returns nil if the peer of an established connection has shown a certificate of this
+// VerifyPeer returns nil if the peer of an established connection has shown a certificate of this
 // cluster with an allowed role, and the current CAs still vouch for it. A change of the CA does
 // not end connections, so ask again whenever the connection is used.
-func (s *Source) Holds(cs tls.ConnectionState, allow ...Role) error {
+func (s *Source) VerifyPeer(cs tls.ConnectionState, allow ...Role) error {
 	if len(cs.PeerCertificates) == 0 {
 		return errNoCertificate
 	}

@@ -71,7 +71,7 @@ func (a *ackTracker) more(ctx context.Context, n int) error {
 		defer a.mu.Unlock()
 		switch {
 		case a.err != nil:
-			return harness.Ended(fmt.Errorf("a naive client saw an error: %w", a.err))
+			return harness.Permanent(fmt.Errorf("a naive client saw an error: %w", a.err))
 		case a.n < want:
 			return fmt.Errorf("%d of %d acknowledgements", a.n, want)
 		}

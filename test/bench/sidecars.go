@@ -63,7 +63,7 @@ func (b *bench) sidecars(ctx context.Context, w *world) (err error) {
 		if err := wait.Sleep(ctx, 2*settleTime); err != nil {
 			return err
 		}
-		span = membershiptest.ExchangeEvery(members) // the longest cycle of gossip
+		span = membershiptest.ExchangeInterval(members) // the longest cycle of gossip
 	}
 	after, err := measureUsage(ctx, w.nodes(), span)
 	if err != nil {
@@ -97,7 +97,7 @@ func (c *idleProxies) join(w *world, total int) error {
 	}
 	i := len(c.members)
 	m, err := membershiptest.Join(membershiptest.Config{
-		ID: fmt.Sprintf("sidecar%d.%08x", i, i), Host: w.Host(201 + i%50), Label: label, Key: key, Nodes: nodes, Crowd: total,
+		ID: fmt.Sprintf("sidecar%d.%08x", i, i), Host: w.Host(201 + i%50), Label: label, Key: key, Nodes: nodes, Sidecars: total,
 	})
 	if err != nil {
 		return err

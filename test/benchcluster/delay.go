@@ -81,6 +81,6 @@ func (b *bench) tail(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	results.Hold(benchkit.Bound{Kind: benchkit.Goal, Name: "tail-p50", Of: benchkit.P50, Us: proxied, Them: jetStream, AtMost: 1})
+	results.Report(benchkit.Bound{Kind: benchkit.Goal, Name: "tail-p50", Of: benchkit.P50, Us: proxied, Them: jetStream, AtMost: 1})
 	return nil
 }

@@ -30,7 +30,7 @@ func (b *bench) unary(ctx context.Context) error {
 				return err
 			}
 			bound := func(what string, of func(benchkit.Result) float64, us, them string, minRatio, maxRatio float64) {
-				results.Hold(benchkit.Bound{
+				results.Report(benchkit.Bound{
 					Kind: benchkit.Goal, Name: fmt.Sprintf("unary-%s-%d-%s", benchkit.SizeName(size), n, what),
 					Of: of, Us: us, Them: them, AtLeast: minRatio, AtMost: maxRatio,
 				})
@@ -74,7 +74,7 @@ func (b *bench) produceStream(ctx context.Context) error {
 			return err
 		}
 		name := "produce-stream-" + benchkit.SizeName(size)
-		results.Hold(
+		results.Report(
 			benchkit.Bound{Kind: benchkit.Goal, Name: name, Of: benchkit.PerSecond, Us: direct, Them: jetStream, AtLeast: 3},
 			benchkit.Bound{Kind: benchkit.Goal, Name: name, Of: benchkit.PerSecond, Us: proxied, Them: jetStream, AtLeast: 3},
 		)
@@ -119,7 +119,7 @@ func (b *bench) consumeStream(ctx context.Context) error {
 		}
 		name := "consume-stream-" + benchkit.SizeName(size)
 		for _, us := range []string{direct, proxied} {
-			results.Hold(benchkit.Bound{Kind: benchkit.Goal, Name: name, Of: benchkit.PerSecond, Us: us, Them: jetStream, AtLeast: readGoal[size]})
+			results.Report(benchkit.Bound{Kind: benchkit.Goal, Name: name, Of: benchkit.PerSecond, Us: us, Them: jetStream, AtLeast: readGoal[size]})
 		}
 	}
 	return nil

@@ -139,7 +139,7 @@ func checkSyncAlways(ctx context.Context, host string) error {
 		return err
 	}
 	if !varz.JetStream.Config.SyncAlways {
-		return harness.Ended(errors.New("the server does not sync every write"))
+		return harness.Permanent(errors.New("the server does not sync every write"))
 	}
 	return nil
 }

@@ -80,7 +80,7 @@ func (b *bench) queueRate(ctx context.Context) error {
 			}
 			name := fmt.Sprintf("queue-batch%d-%d-rate", batch, workers)
 			for _, us := range []string{direct, proxied} {
-				results.Hold(benchkit.Bound{Kind: benchkit.Goal, Name: name, Of: benchkit.PerSecond, Us: us, Them: jetStream, AtLeast: 1})
+				results.Report(benchkit.Bound{Kind: benchkit.Goal, Name: name, Of: benchkit.PerSecond, Us: us, Them: jetStream, AtLeast: 1})
 			}
 		}
 	}
@@ -123,7 +123,7 @@ func (b *bench) queueDelay(ctx context.Context) error {
 		}
 		name := fmt.Sprintf("queue-%d-p99", workers)
 		for _, us := range []string{direct, proxied} {
-			results.Hold(benchkit.Bound{Kind: benchkit.Goal, Name: name, Of: benchkit.P99, Us: us, Them: jetStream, AtMost: 1})
+			results.Report(benchkit.Bound{Kind: benchkit.Goal, Name: name, Of: benchkit.P99, Us: us, Them: jetStream, AtMost: 1})
 		}
 	}
 	return nil

@@ -147,7 +147,7 @@ func (b *bench) measure(ctx context.Context, d disk) (err error) {
 		case hasFloor:
 			benchkit.Goal.AtMost(name+"/floor", ratioToFloor(results), d.serialTarget, "")
 		case calls == 64:
-			results.Hold(benchkit.Bound{Kind: benchkit.Goal, Name: name, Of: benchkit.P50, Us: current, Them: old, AtMost: d.concurrentTarget})
+			results.Report(benchkit.Bound{Kind: benchkit.Goal, Name: name, Of: benchkit.P50, Us: current, Them: old, AtMost: d.concurrentTarget})
 		}
 	}
 	return b.throughProxy(ctx, d, clusters)

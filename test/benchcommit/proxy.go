@@ -28,7 +28,7 @@ func (b *bench) throughProxy(ctx context.Context, d disk, clusters map[string]*c
 			return err
 		}
 		name := fmt.Sprintf("%s-proxy-p50-%s", d.name(), l.name)
-		results.Hold(benchkit.Bound{Kind: benchkit.Goal, Name: name, Of: benchkit.P50, Us: current, Them: old, AtMost: 1})
+		results.Report(benchkit.Bound{Kind: benchkit.Goal, Name: name, Of: benchkit.P50, Us: current, Them: old, AtMost: 1})
 	}
 	return nil
 }

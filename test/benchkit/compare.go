@@ -113,8 +113,8 @@ type Bound struct {
 	AtLeast, AtMost float64 // limit of the ratio; the one that is not 0 applies
 }
 
-// Hold prints a line for each bound. It skips a bound if one of its contenders was not measured.
-func (rs Results) Hold(bounds ...Bound) {
+// Report prints a line for each bound. It skips a bound if one of its contenders was not measured.
+func (rs Results) Report(bounds ...Bound) {
 	for _, b := range bounds {
 		us, them := rs[b.Us], rs[b.Them]
 		if us == nil || them == nil {

@@ -56,7 +56,7 @@ func (b *bench) httpCalls(ctx context.Context, w *world) error {
 	if err != nil {
 		return err
 	}
-	results.Hold(
+	results.Report(
 		benchkit.Bound{Kind: benchkit.Goal, Name: "http-raw-proxy-cpu", Of: benchkit.CPU(proxyCPU), Us: "raw", Them: "grpc", AtMost: 2},
 		benchkit.Bound{Kind: benchkit.Goal, Name: "http-raw-proxy-cpu", Of: benchkit.CPU(proxyCPU), Us: "raw", Them: "base64", AtMost: 1},
 	)

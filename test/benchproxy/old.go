@@ -68,7 +68,7 @@ func (b *bench) compareWithOld(ctx context.Context, w *world) error {
 		if err != nil {
 			return err
 		}
-		results.Hold(
+		results.Report(
 			benchkit.Bound{Kind: benchkit.Goal, Name: load.name + "-rate", Of: benchkit.PerSecond, Us: logproxy, Them: "old", AtLeast: 1 - noise},
 			benchkit.Bound{Kind: benchkit.Goal, Name: load.name + "-proxy-cpu", Of: benchkit.CPU(proxyCPU), Us: logproxy, Them: "old", AtMost: 1 + noise},
 		)

@@ -112,7 +112,7 @@ func (p offsetRange) read(ctx context.Context, t *target) (benchkit.Load, error)
 // reportStreamGoals checks and prints the goals of a stream. Through logproxy, the stream should reach the given
 // fraction of its rate over a direct connection.
 func reportStreamGoals(results benchkit.Results, name string, share float64) {
-	results.Hold(
+	results.Report(
 		benchkit.Bound{Kind: benchkit.Goal, Name: name, Of: benchkit.PerSecond, Us: logproxy, Them: direct, AtLeast: share},
 		benchkit.Bound{Kind: benchkit.Next, Name: name, Of: benchkit.PerSecond, Us: logproxy, Them: haproxy, AtLeast: 1},
 	)

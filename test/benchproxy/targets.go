@@ -85,7 +85,7 @@ func (t *target) awaitReady(ctx context.Context) error {
 	for _, conn := range t.conns {
 		err := harness.Until(ctx, func() error {
 			if t.proxy != nil && !t.proxy.Running() {
-				return harness.Ended(fmt.Errorf("the proxy has exited; the end of its log:\n%s", t.proxy.Tail(20)))
+				return harness.Permanent(fmt.Errorf("the proxy has exited; the end of its log:\n%s", t.proxy.Tail(20)))
 			}
 			_, err := logv1.NewLogClient(conn).GetOffsets(ctx, &logv1.GetOffsetsRequest{})
 			return err

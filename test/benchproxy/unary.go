@@ -29,7 +29,7 @@ func (b *bench) unary(ctx context.Context, w *world) error {
 				return err
 			}
 			bound := func(kind benchkit.Kind, what string, of func(benchkit.Result) float64, baseline string, minRatio, maxRatio float64) {
-				results.Hold(benchkit.Bound{
+				results.Report(benchkit.Bound{
 					Kind: kind, Name: fmt.Sprintf("unary-%s-%d-%s", benchkit.SizeName(size), n, what),
 					Of: of, Us: logproxy, Them: baseline, AtLeast: minRatio, AtMost: maxRatio,
 				})

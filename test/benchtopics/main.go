@@ -120,12 +120,12 @@ func (b *bench) compare(ctx context.Context, figure string, m measure, more ...s
 		return err
 	}
 	for _, us := range []string{unnamed, named} {
-		results.Hold(
+		results.Report(
 			benchkit.Bound{Kind: benchkit.Goal, Name: figure + "-rate", Of: benchkit.PerSecond, Us: us, Them: old, AtLeast: 0.9},
 			benchkit.Bound{Kind: benchkit.Goal, Name: figure + "-cpu", Of: benchkit.CPU(0), Us: us, Them: old, AtMost: 1.03},
 		)
 	}
-	results.Hold(benchkit.Bound{Kind: benchkit.Goal, Name: figure + "-rate", Of: benchkit.PerSecond, Us: many, Them: named, AtLeast: 0.9})
+	results.Report(benchkit.Bound{Kind: benchkit.Goal, Name: figure + "-rate", Of: benchkit.PerSecond, Us: many, Them: named, AtLeast: 0.9})
 	return nil
 }
 

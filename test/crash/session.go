@@ -236,7 +236,7 @@ func (s *session) verifyStore(e expectation, m *model) (*model, error) {
 	default:
 		m.checkpoints = e.before.checkpoints
 	}
-	view.Flip()
+	view.EndStartup()
 	if metas, err = view.List(); err != nil {
 		return nil, fmt.Errorf("list checkpoints: %w", err)
 	}

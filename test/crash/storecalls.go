@@ -80,7 +80,7 @@ func (s *session) install() error {
 	after.checkpoints = []checkpoint{{index: at.Index, term: at.Term, next: at.Offset, state: fmt.Sprintf("installed at %d", at.Index)}}
 	e := expectation{what: fmt.Sprintf("install a checkpoint at entry %d", at.Index), before: s.current, after: after, emptied: true}
 	return s.callAs(e, func() error {
-		return s.store.Install(raftstore.Installed{
+		return s.store.Install(raftstore.PeerCheckpoint{
 			Index: at.Index, Term: at.Term, Next: record.Position(at.Offset), Bytes: at.Offset * 100,
 			Config: configuration, ConfigIndex: 1, State: []byte(after.checkpoints[0].state),
 		})

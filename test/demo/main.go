@@ -236,7 +236,7 @@ func (d *demo) verdict(ctx context.Context, c *harness.Cluster, conn grpc.Client
 
 // compare reads a topic from every node and returns the worst figures. It fails if nodes differ.
 func (d *demo) compare(ctx context.Context, c *harness.Cluster, proxy grpc.ClientConnInterface, topic string, acked map[uint64]uint64) (worst harness.Verdict, diffErr error) {
-	next, err := harness.End(ctx, harness.InTopic(proxy, topic))
+	next, err := harness.NextOffset(ctx, harness.InTopic(proxy, topic))
 	if err != nil {
 		return worst, err
 	}
@@ -253,7 +253,7 @@ func (d *demo) compare(ctx context.Context, c *harness.Cluster, proxy grpc.Clien
 		worst = harness.Verdict{InLog: v.InLog, Lost: max(worst.Lost, v.Lost), Duplicates: max(worst.Duplicates, v.Duplicates)}
 		if i == 0 {
 			first = recs
-		} else if err := harness.Same(first, recs); err != nil {
+		} else if err := harness.CompareLogs(first, recs); err != nil {
 			diffErr = fmt.Errorf("%s and %s differ: %w", c.Nodes[0].Name, n.Name, err)
 		}
 	}

@@ -46,7 +46,7 @@ func (t *tail) wait(ctx context.Context, n uint64) error {
 	return harness.Until(ctx, func() error {
 		select {
 		case err := <-t.ended:
-			return harness.Ended(err)
+			return harness.Permanent(err)
 		default:
 		}
 		if read := t.read.Load(); read != n {

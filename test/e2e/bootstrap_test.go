@@ -74,7 +74,7 @@ func (w *world) readiness(n *harness.Node) (string, error) {
 	case err == nil:
 		return "", nil
 	case !n.Running():
-		return "", harness.Ended(fmt.Errorf("%s has ended:\n%s", n.Name, n.Tail(20)))
+		return "", harness.Permanent(fmt.Errorf("%s has ended:\n%s", n.Name, n.Tail(20)))
 	case !strings.Contains(err.Error(), "503"):
 		return "", err
 	}

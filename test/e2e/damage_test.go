@@ -220,6 +220,6 @@ func TestADamagedLeaderHandsOverAndIsRepaired(t *testing.T) {
 		require.NoError(t, err)
 		all = append(all, recs)
 	}
-	require.NoError(t, harness.Same(all[0], all[1]))
-	require.NoError(t, harness.Same(all[0], all[2]))
+	require.NoError(t, harness.CompareLogs(all[0], all[1]))
+	require.NoError(t, harness.CompareLogs(all[0], all[2]))
 }

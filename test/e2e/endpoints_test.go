@@ -42,10 +42,10 @@ func TestReleasedEndpoints(t *testing.T) {
 
 	t.Run("admin routes", func(t *testing.T) {
 		paths := candidatePaths(t, promises.Released(t, "routes"))
-		promises.Hold(t, "routes", slices.Concat(servedRoutes(t, w.ctx, "logd", leader.Admin, paths), servedRoutes(t, w.ctx, "logproxy", w.proxy.Admin, paths)))
+		promises.RequireKept(t, "routes", slices.Concat(servedRoutes(t, w.ctx, "logd", leader.Admin, paths), servedRoutes(t, w.ctx, "logproxy", w.proxy.Admin, paths)))
 	})
 	t.Run("gRPC", func(t *testing.T) {
-		promises.Hold(t, "grpc", slices.Concat(grpcMethods(t, w.ctx, "logd", w.dial("admin", leader)), grpcMethods(t, w.ctx, "logproxy", w.naive())))
+		promises.RequireKept(t, "grpc", slices.Concat(grpcMethods(t, w.ctx, "logd", w.dial("admin", leader)), grpcMethods(t, w.ctx, "logproxy", w.naive())))
 	})
 	t.Run("JSON", func(t *testing.T) {
 		// Some keys appear only after a node has heard of the others.
@@ -64,9 +64,9 @@ func TestReleasedEndpoints(t *testing.T) {
 			return nil
 		})
 		if err != nil {
-			t.Log(err) // Hold reports the missing lines
+			t.Log(err) // RequireKept reports the missing lines
 		}
-		promises.Hold(t, "json", slices.Collect(maps.Keys(seen)))
+		promises.RequireKept(t, "json", slices.Collect(maps.Keys(seen)))
 	})
 }
 

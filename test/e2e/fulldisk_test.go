@@ -117,7 +117,7 @@ func (d *smallDiskWorld) check() {
 		if first == nil {
 			first = recs
 		}
-		require.NoError(d.t, harness.Same(first, recs), n.Name)
+		require.NoError(d.t, harness.CompareLogs(first, recs), n.Name)
 	}
 	d.t.Logf("%d records, %d acknowledged, on every node", next, len(d.acked))
 }

@@ -19,10 +19,10 @@ import (
 
 // ringKey is a key as `logd keyring list -format json` shows it.
 type ringKey struct {
-	ID      string `json:"id"`
-	Has     int    `json:"members_with_key"`
-	Speaks  int    `json:"members_encrypting"`
-	Members int    `json:"members"`
+	ID       string `json:"id"`
+	Has      int    `json:"members_with_key"`
+	Encrypts int    `json:"members_encrypting"`
+	Members  int    `json:"members"`
 }
 
 // TestGossipKeyRotatesUnderLoad changes the gossip key of a cluster and its proxies with logd keyring. It restarts a
@@ -55,7 +55,7 @@ func TestGossipKeyRotatesUnderLoad(t *testing.T) {
 		t.Helper()
 		w.until("the keyring has the expected keys", func() error {
 			for _, k := range w.keyring("list") {
-				if k.Members != members || k.Has != has[k.ID] || k.Speaks != encrypting[k.ID] {
+				if k.Members != members || k.Has != has[k.ID] || k.Encrypts != encrypting[k.ID] {
 					return fmt.Errorf("%+v", k)
 				}
 			}

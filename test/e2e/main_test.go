@@ -279,7 +279,7 @@ func (w *world) logEnd(cert string) uint64 {
 func (w *world) topicEnd(cert, topic string) (next uint64) {
 	w.t.Helper()
 	require.NoError(w.t, w.askAny(w.ctx, cert, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
-		next, err = harness.End(ctx, harness.InTopic(conn, topic))
+		next, err = harness.NextOffset(ctx, harness.InTopic(conn, topic))
 		return err
 	}))
 	return next

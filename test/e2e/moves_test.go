@@ -83,7 +83,7 @@ func TestStreamsMove(t *testing.T) {
 		for i, m := range streams {
 			select {
 			case err := <-m.err:
-				return harness.Ended(fmt.Errorf("stream %d, at %d: %w", i, m.next.Load(), err))
+				return harness.Permanent(fmt.Errorf("stream %d, at %d: %w", i, m.next.Load(), err))
 			default:
 			}
 		}

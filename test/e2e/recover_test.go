@@ -50,7 +50,7 @@ func TestRecoverAfterTheMajorityIsLost(t *testing.T) {
 	next := uint64(len(want))
 	got, err := w.ReadNode(w.ctx, survivor, next)
 	require.NoError(t, err)
-	require.NoError(t, harness.Same(want, got))
+	require.NoError(t, harness.CompareLogs(want, got))
 
 	require.NoError(t, w.proxy.Start())
 	require.NoError(t, w.ProxyReady(w.ctx, w.proxy))
@@ -62,7 +62,7 @@ func TestRecoverAfterTheMajorityIsLost(t *testing.T) {
 		require.NoError(t, w.NodeReady(w.ctx, n))
 		got, err := w.ReadNode(w.ctx, n, off+1)
 		require.NoError(t, err)
-		require.NoError(t, harness.Same(want, got[:next]))
+		require.NoError(t, harness.CompareLogs(want, got[:next]))
 		require.Equal(t, "after the loss", string(got[off].GetValue()))
 	}
 	require.Len(t, w.peers(), 3)
@@ -110,7 +110,7 @@ func TestBackupAndRestore(t *testing.T) {
 	for _, n := range w.Nodes {
 		got, err := w.ReadNode(w.ctx, n, next)
 		require.NoError(t, err)
-		require.NoError(t, harness.Same(want[:next], got), n.Name)
+		require.NoError(t, harness.CompareLogs(want[:next], got), n.Name)
 	}
 	off, err := produce(w.ctx, w.naive(), "after the restore")
 	require.NoError(t, err)

@@ -31,7 +31,7 @@ func TestReleasedTopics(t *testing.T) {
 			w := prepare(t, nil, func(o *harness.Options) { o.Nodes = 1 })
 			want := unpack(t, archive, w.Nodes[0].DataDir)
 			c := w.startWithClient()
-			require.NoError(t, harness.Same(want, w.storedRecords()))
+			require.NoError(t, harness.CompareLogs(want, w.storedRecords()))
 			for _, name := range storedTopics {
 				w.requireStoredState(c.Topic(name))
 			}

@@ -131,7 +131,7 @@ func TestRetentionBySize(t *testing.T) {
 	w.rejoinEmpty(n)
 	first, rejoinedRecs := w.readRetained(w.dial("client", n), logStart, count)
 	require.NotEmpty(t, rejoinedRecs)
-	require.NoError(t, harness.Same(recs[first-logStart:], rejoinedRecs))
+	require.NoError(t, harness.CompareLogs(recs[first-logStart:], rejoinedRecs))
 	resp, err := log.Produce(w.ctx, &logv1.ProduceRequest{Record: &logv1.Record{Value: value}})
 	require.NoError(t, err)
 	require.EqualValues(t, count, resp.GetOffset())

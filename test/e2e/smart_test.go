@@ -92,10 +92,10 @@ func (w *world) consumeEach(conn *grpc.ClientConn, l smartLog) map[string]int {
 				return err
 			}
 			if err != nil {
-				return harness.Ended(err)
+				return harness.Permanent(err)
 			}
 			if got := string(resp.GetRecord().GetValue()); got != want {
-				return harness.Ended(fmt.Errorf("offset %d holds %q", off, got))
+				return harness.Permanent(fmt.Errorf("offset %d holds %q", off, got))
 			}
 			readsByNode[from.Addr.String()]++
 			return nil

@@ -92,7 +92,7 @@ func (tr *traffic) checkTopic(topic string) harness.Verdict {
 		if first == nil {
 			first = recs
 		}
-		require.NoError(t, harness.Same(first, recs), n.Name)
+		require.NoError(t, harness.CompareLogs(first, recs), n.Name)
 	}
 	return verdict
 }
@@ -110,7 +110,7 @@ func awaitCount[N int64 | uint64](w *world, name string, count func() N, want N,
 	w.until(name, func() error {
 		select {
 		case err := <-failed:
-			return harness.Ended(fmt.Errorf("%s ended: %w", name, err))
+			return harness.Permanent(fmt.Errorf("%s ended: %w", name, err))
 		default:
 		}
 		if got := count(); got < want {

@@ -223,7 +223,7 @@ func (c *workload) finish() *history.History {
 	require.Equal(t, c.appended.Load(), total, "records in the log")
 	w.until("the tails have read all records", func() error {
 		if err := c.err(); err != nil {
-			return harness.Ended(err)
+			return harness.Permanent(err)
 		}
 		for i, at := range c.tails {
 			if next := ends[c.topic(i)]; at.Load() < next {

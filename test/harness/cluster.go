@@ -350,7 +350,7 @@ func (c *Cluster) ProxyReady(ctx context.Context, p *Proxy) error {
 func (c *Cluster) awaitReady(ctx context.Context, p *Process, ok func() error) error {
 	err := Until(ctx, func() error {
 		if !p.Running() {
-			return Ended(fmt.Errorf("%s has ended", p.Name))
+			return Permanent(fmt.Errorf("%s has ended", p.Name))
 		}
 		return ok()
 	})

@@ -201,8 +201,8 @@ func (e *GapError) Error() string {
 	return fmt.Sprintf("the stream continued at offset %d instead of %d", e.Got, e.Want)
 }
 
-// End returns the next offset of the log by a linearizable read.
-func End(ctx context.Context, conn grpc.ClientConnInterface) (uint64, error) {
+// NextOffset returns the next offset of the log by a linearizable read.
+func NextOffset(ctx context.Context, conn grpc.ClientConnInterface) (uint64, error) {
 	_, err := logv1.NewLogClient(conn).Consume(ctx, &logv1.ConsumeRequest{Offset: math.MaxUint64, Linearizable: true})
 	info, _ := apierr.From(err)
 	if next, ok := info.Uint(apierr.KeyNext); ok && info.Reason == apierr.ReasonOutOfRange {

@@ -40,8 +40,8 @@ func (c *Cluster) ReadTopic(ctx context.Context, n *Node, topic string, next uin
 	return ReadTo(ctx, InTopic(conn, topic), 0, next)
 }
 
-// Same compares two logs record by record.
-func Same(a, b []*logv1.Record) error {
+// CompareLogs compares two logs record by record.
+func CompareLogs(a, b []*logv1.Record) error {
 	for i := range min(len(a), len(b)) {
 		if proto.Equal(a[i], b[i]) {
 			continue

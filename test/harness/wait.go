@@ -17,7 +17,7 @@ import (
 const pollInterval = 20 * time.Millisecond
 
 // Until calls ok() until that returns nil. If ctx ends first, the returned error includes the last error from ok().
-// If ok() returns an error wrapped by Ended, Until returns it at once.
+// If ok() returns an error wrapped by Permanent, Until returns it at once.
 func Until(ctx context.Context, ok func() error) error {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
@@ -48,11 +48,11 @@ func Within(ctx context.Context, limit time.Duration, what string, ok func() err
 
 // Sleep waits for d or until ctx ends.
 func Sleep(ctx context.Context, d time.Duration) {
-	wait.Until(d, ctx.Done())
+	wait.SleepUnlessClosed(d, ctx.Done())
 }
 
-// Ended wraps err so that Until stops retrying.
-func Ended(err error) error { return &endedError{err} }
+// Permanent wraps err so that Until stops retrying.
+func Permanent(err error) error { return &endedError{err} }
 
 type endedError struct{ err error }
 

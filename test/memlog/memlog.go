@@ -23,9 +23,9 @@ import (
 type Log struct {
 	logv1.UnimplementedLogServer
 
-	Limit   int  // the length at which appending fails; 0: never
-	Silent  bool // a produce stream hangs, as if it waited for a leader
-	Swallow bool // a produce stream appends, and acknowledges nothing
+	Limit    int  // the length at which appending fails; 0: never
+	Hang     bool // a produce stream hangs, as if it waited for a leader
+	DropAcks bool // a produce stream appends, and acknowledges nothing
 
 	mu          sync.Mutex
 	records     []*logv1.Record // guarded by mu
@@ -135,7 +135,7 @@ func (s *Log) ProduceStream(stream logv1.Log_ProduceStreamServer) error {
 		if err != nil {
 			return err
 		}
-		if s.Silent {
+		if s.Hang {
 			<-stream.Context().Done()
 			return stream.Context().Err()
 		}
@@ -143,7 +143,7 @@ func (s *Log) ProduceStream(stream logv1.Log_ProduceStreamServer) error {
 		if err != nil {
 			return err
 		}
-		if s.Swallow {
+		if s.DropAcks {
 			continue
 		}
 		if err := stream.Send(&logv1.ProduceResponse{Offset: off}); err != nil {

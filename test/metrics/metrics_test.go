@@ -292,5 +292,5 @@ func TestReleasedMetrics(t *testing.T) {
 			}
 		}
 	}
-	promises.Hold(t, "metrics", lines)
+	promises.RequireKept(t, "metrics", lines)
 }

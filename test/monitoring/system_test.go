@@ -201,7 +201,7 @@ func TestSystemPrometheusSeesTheCluster(t *testing.T) {
 	p.until("every alert is inactive", func() error {
 		for name, state := range states() {
 			if state == "firing" {
-				return harness.Ended(fmt.Errorf("%s fires", name))
+				return harness.Permanent(fmt.Errorf("%s fires", name))
 			}
 			if state == "pending" && !slices.Contains(slowMachineAlerts, name) {
 				return fmt.Errorf("%s is pending", name)
@@ -352,7 +352,7 @@ func (p *server) start(path string, c *harness.Cluster, proxy *harness.Proxy) {
 	})
 	p.until("Prometheus is ready", func() error {
 		if !process.Running() {
-			return harness.Ended(errors.New("the Prometheus process has ended: " + process.Tail(20)))
+			return harness.Permanent(errors.New("the Prometheus process has ended: " + process.Tail(20)))
 		}
 		_, err := harness.Get(p.ctx, p.base+"/-/ready")
 		return err
@@ -411,7 +411,7 @@ func (p *server) checkForData(queries map[usedExpr]bool) error {
 	for a := range queries {
 		n, err := p.values(a.expr)
 		if err != nil {
-			return harness.Ended(fmt.Errorf("%s: %w", a.place, err))
+			return harness.Permanent(fmt.Errorf("%s: %w", a.place, err))
 		}
 		if n > 0 {
 			delete(queries, a)

@@ -18,9 +18,9 @@ import (
 // repository's root.
 const releasedDir = "../../test/promises/released"
 
-// Hold compares the current lines with the named list of the last release. It fails t for
-// each released line that is missing. If LOGD_TEST_RELEASE is set, Hold saves the current lines as the new list.
-func Hold(t *testing.T, list string, current []string) {
+// RequireKept compares the current lines with the named list of the last release. It fails t for
+// each released line that is missing. If LOGD_TEST_RELEASE is set, RequireKept saves the current lines as the new list.
+func RequireKept(t *testing.T, list string, current []string) {
 	t.Helper()
 	require.NotEmpty(t, current, "%s: found nothing", list)
 	file := filepath.Join(releasedDir, list+".txt")

@@ -20,7 +20,7 @@ import (
 func TestReleasedSettings(t *testing.T) {
 	node := settings("logd", "LOGD_", reflect.TypeFor[config.Node](), "")
 	proxy := settings("logproxy", "LOGPROXY_", reflect.TypeFor[config.Proxy](), "")
-	Hold(t, "settings", append(node, proxy...))
+	RequireKept(t, "settings", append(node, proxy...))
 }
 
 func settings(program, prefix string, block reflect.Type, path string) (lines []string) {
@@ -60,7 +60,7 @@ func TestReleasedExitCodes(t *testing.T) {
 		code := cli.Main(t.Context(), "logd", "v0", []cli.Command{command}, cli.Env{Stdout: io.Discard, Stderr: io.Discard}, []string{"try"})
 		lines = append(lines, fmt.Sprintf("%d: %s", code, what))
 	}
-	Hold(t, "exit-codes", lines)
+	RequireKept(t, "exit-codes", lines)
 }
 
 func TestMissingIsFound(t *testing.T) {

@@ -83,7 +83,7 @@ func (s *soak) verdict(ctx context.Context, start usage) error {
 		worst = harness.Verdict{InLog: got.InLog, Lost: max(worst.Lost, got.Lost), Duplicates: max(worst.Duplicates, got.Duplicates)}
 		if first == nil {
 			first = recs
-		} else if err := harness.Same(first, recs); err != nil {
+		} else if err := harness.CompareLogs(first, recs); err != nil {
 			errs = append(errs, fmt.Errorf("%s differs from %s: %w", n.Name, s.c.Nodes[0].Name, err))
 		}
 	}

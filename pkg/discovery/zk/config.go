@@ -88,7 +88,7 @@ func (c Config) credentials() (string, error) {
 	}
 	password := c.Password
 	if c.PasswordFile != "" {
-		text, err := tlsconf.Secret("password file", c.PasswordFile)
+		text, err := tlsconf.ReadSecret("password file", c.PasswordFile)
 		if err != nil {
 			return "", err
 		}
@@ -129,7 +129,7 @@ func (c Config) connect(ctx context.Context, server string) (net.Conn, error) {
 // tls reads the files again at each connection, so that a new certificate needs no restart. It
 // allows TLS 1.2, since servers on Java 8 have nothing newer.
 func (c Config) tls(server string) (*tls.Config, error) {
-	roots, cert, err := tlsconf.Foreign(tlsconf.Files{CA: c.CAFile, Cert: c.CertFile, Key: c.KeyFile})
+	roots, cert, err := tlsconf.LoadExternal(tlsconf.Files{CA: c.CAFile, Cert: c.CertFile, Key: c.KeyFile})
 	if err != nil {
 		return nil, err
 	}

@@ -37,11 +37,11 @@ func Dial(t *testing.T, addr string, bound time.Duration) *Conn {
 	t.Helper()
 	conn, err := new(net.Dialer).DialContext(t.Context(), "tcp", addr)
 	require.NoError(t, err)
-	return Over(t, conn, bound)
+	return Wrap(t, conn, bound)
 }
 
-// Over is Dial for an existing connection.
-func Over(t *testing.T, conn net.Conn, bound time.Duration) *Conn {
+// Wrap is Dial for an existing connection.
+func Wrap(t *testing.T, conn net.Conn, bound time.Duration) *Conn {
 	t.Helper()
 	t.Cleanup(func() { _ = conn.Close() })
 	require.NoError(t, conn.SetDeadline(time.Now().Add(bound)))
@@ -105,9 +105,9 @@ func (c *Conn) Until(what string, want func(http2.Frame) bool) {
 	}
 }
 
-// IsClosed reads until the connection ends. It fails the test if the test's own deadline ended
+// RequireClosed reads until the connection ends. It fails the test if the test's own deadline ended
 // it.
-func (c *Conn) IsClosed() {
+func (c *Conn) RequireClosed() {
 	c.t.Helper()
 	b := make([]byte, 4096)
 	for {
@@ -119,17 +119,17 @@ func (c *Conn) IsClosed() {
 	}
 }
 
-// PingsTooMuch sends pings without a pause, and checks that the server closes the connection
+// RequirePingLimit sends pings without a pause, and checks that the server closes the connection
 // because of them.
-func (c *Conn) PingsTooMuch() {
+func (c *Conn) RequirePingLimit() {
 	c.t.Helper()
 	for range 10 {
 		if c.WritePing(false, [8]byte{}) != nil {
 			break
 		}
 	}
-	c.GoesAway(http2.ErrCodeEnhanceYourCalm)
-	c.IsClosed()
+	c.RequireGoAway(http2.ErrCodeEnhanceYourCalm)
+	c.RequireClosed()
 }
 
 // Refused reads until the server has refused n streams, and returns them.
@@ -146,8 +146,8 @@ func (c *Conn) Refused(n int) map[uint32]bool {
 	return refused
 }
 
-// GoesAway reads until a GOAWAY frame and checks its reason.
-func (c *Conn) GoesAway(why http2.ErrCode) {
+// RequireGoAway reads until a GOAWAY frame and checks its reason.
+func (c *Conn) RequireGoAway(why http2.ErrCode) {
 	c.t.Helper()
 	c.Until("GOAWAY", func(f http2.Frame) bool {
 		g, ok := f.(*http2.GoAwayFrame)
@@ -169,5 +169,5 @@ func (c *Conn) EndlessHeaders(stream uint32) {
 			break
 		}
 	}
-	c.IsClosed()
+	c.RequireClosed()
 }

@@ -11,8 +11,8 @@ type Budget struct {
 // defaultFileLimit is used if the system does not report its limit.
 const defaultFileLimit = 1024
 
-// Files returns how many file descriptors this process may have open.
-func Files() int {
+// FileLimit returns how many file descriptors this process may have open.
+func FileLimit() int {
 	var r syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &r); err != nil {
 		return defaultFileLimit
@@ -20,15 +20,15 @@ func Files() int {
 	return int(min(uint64(r.Cur), 1<<20)) //nolint:unconvert // its type differs between systems
 }
 
-// Clients returns the budget for the port that clients use: half of the file descriptors for clients with a
+// ClientBudget returns the budget for the port that clients use: half of the file descriptors for clients with a
 // finished handshake, and an eighth for those without. The rest is for gossip, the admin server,
 // files, and outgoing connections.
-func Clients(files int) Budget {
+func ClientBudget(files int) Budget {
 	return Budget{New: clampLimit(files / 8), Kept: max(files/2, 1)}
 }
 
-// Aside returns the connection limit for a port that clients do not use, such as the gossip port.
+// SidePortLimit returns the connection limit for a port that clients do not use, such as the gossip port.
 // Each of those connections is short.
-func Aside(files int) int { return clampLimit(files / 16) }
+func SidePortLimit(files int) int { return clampLimit(files / 16) }
 
 func clampLimit(n int) int { return min(max(n, 8), 1024) }

@@ -6,9 +6,9 @@
 // real client gets in even during a flood. After the handshake, a connection is never closed for
 // others. At the limit, new ones are refused.
 //
-// If many clients connect at the same time, only a few handshakes compute at a time; see Turns.
+// If many clients connect at the same time, only a few handshakes compute at a time; see HandshakeLimiter.
 //
-// Invariant: a Newest never holds more open connections than its limit. A connection leaves the Newest through Keep or
+// Invariant: a PendingConns never holds more open connections than its limit. A connection leaves the PendingConns through Keep or
 // Close.
 //
 // Every listener uses the package. It starts no goroutine and does not depend on any protocol.

@@ -12,15 +12,15 @@ import (
 
 // FullError refuses a connection above a limit.
 type FullError struct {
-	Most int
-	Of   string // the client that has reached its limit; empty: the limit of all clients
+	Limit  int
+	Client string // the client that has reached its limit; empty: the limit of all clients
 }
 
 func (e *FullError) Error() string {
-	if e.Of != "" {
-		return fmt.Sprintf("%q has %d connections open, and that is the limit of one client", e.Of, e.Most)
+	if e.Client != "" {
+		return fmt.Sprintf("%q has %d connections open, and that is the limit of one client", e.Client, e.Limit)
 	}
-	return fmt.Sprintf("%d connections are open, and that is the limit", e.Most)
+	return fmt.Sprintf("%d connections are open, and that is the limit", e.Limit)
 }
 
 // Gate limits how many connections, or other resources, are open, in total and for each client.
@@ -48,9 +48,9 @@ func (g *Gate) Enter(client string) error {
 	defer g.mu.Unlock()
 	switch {
 	case g.open >= g.limit:
-		return &FullError{Most: g.limit}
+		return &FullError{Limit: g.limit}
 	case g.openByClient[client] >= g.clientLimit:
-		return &FullError{Most: g.clientLimit, Of: client}
+		return &FullError{Limit: g.clientLimit, Client: client}
 	}
 	g.open++
 	if g.clientLimit < g.limit {
@@ -76,11 +76,11 @@ func (g *Gate) Open() int {
 	return g.open
 }
 
-// Most returns how many connections may be open.
-func (g *Gate) Most() int { return g.limit }
+// Limit returns how many connections may be open.
+func (g *Gate) Limit() int { return g.limit }
 
-// Door says how a server admits connections.
-type Door struct {
+// Admission says how a server admits connections.
+type Admission struct {
 	Gate *Gate
 	// Caller returns the identity on a connection; nil: callers are not distinguished.
 	Caller func(credentials.AuthInfo) string
@@ -88,57 +88,57 @@ type Door struct {
 	Refused func(*FullError)
 	// Failed is called for each handshake that failed; may be nil.
 	Failed func(remote net.Addr, err error)
-	// Turns limits how many handshakes compute at a time; nil: there is no limit.
-	Turns *Turns
+	// Handshakes limits how many handshakes compute at a time; nil: there is no limit.
+	Handshakes *HandshakeLimiter
 }
 
 // Credentials returns the credentials for a gRPC server behind a Listener. They use inner for the
 // handshake, and then keep the connection if the gate of the door admits it.
-func Credentials(inner credentials.TransportCredentials, door Door) credentials.TransportCredentials {
-	return &gatedCredentials{inner, door}
+func Credentials(inner credentials.TransportCredentials, admission Admission) credentials.TransportCredentials {
+	return &gatedCredentials{inner, admission}
 }
 
 type gatedCredentials struct {
 	credentials.TransportCredentials
-	door Door
+	admission Admission
 }
 
 // ServerHandshake does the handshake. If it returns an error, gRPC closes the connection.
 func (g *gatedCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	conn, info, err := g.handshake(raw)
 	if err != nil {
-		if g.door.Failed != nil {
-			g.door.Failed(raw.RemoteAddr(), err)
+		if g.admission.Failed != nil {
+			g.admission.Failed(raw.RemoteAddr(), err)
 		}
 		return nil, nil, err
 	}
 	if c, ok := raw.(*Conn); ok {
 		var caller string
-		if g.door.Caller != nil {
-			caller = g.door.Caller(info)
+		if g.admission.Caller != nil {
+			caller = g.admission.Caller(info)
 		}
-		if err := c.KeepFor(g.door.Gate, caller); err != nil {
+		if err := c.KeepFor(g.admission.Gate, caller); err != nil {
 			var full *FullError
-			if errors.As(err, &full) && g.door.Refused != nil {
-				g.door.Refused(full)
+			if errors.As(err, &full) && g.admission.Refused != nil {
+				g.admission.Refused(full)
 			}
 			return nil, nil, err
 		}
 	}
-	return conn, Held{AuthInfo: info, Conn: raw}, nil
+	return conn, ConnInfo{AuthInfo: info, Conn: raw}, nil
 }
 
 func (g *gatedCredentials) handshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	if g.door.Turns == nil {
+	if g.admission.Handshakes == nil {
 		return g.TransportCredentials.ServerHandshake(raw)
 	}
-	turn := g.door.Turns.Begin(raw)
+	turn := g.admission.Handshakes.Begin(raw)
 	defer turn.End()
 	return g.TransportCredentials.ServerHandshake(turn)
 }
 
-// Held is the AuthInfo of a connection that came through Credentials.
-type Held struct {
+// ConnInfo is the AuthInfo of a connection that came through Credentials.
+type ConnInfo struct {
 	credentials.AuthInfo          // from the inner credentials
 	Conn                 net.Conn // closing it ends every call on it
 }

@@ -32,12 +32,12 @@ func pair(t *testing.T, lis net.Listener) (server *netlimit.Conn, client net.Con
 	return c.(*netlimit.Conn), client
 }
 
-func listen(t *testing.T, n *netlimit.Newest) net.Listener {
+func listen(t *testing.T, n *netlimit.PendingConns) net.Listener {
 	t.Helper()
 	lis, err := new(net.ListenConfig).Listen(context.Background(), "tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, lis.Close()) })
-	return netlimit.Listener{Listener: lis, Newest: n}
+	return netlimit.Listener{Listener: lis, PendingConns: n}
 }
 
 // canTalk reports whether data written at the server's end arrives at the client's.
@@ -51,7 +51,7 @@ func canTalk(server, client net.Conn) bool {
 
 func TestTheOldestConnectionIsEvicted(t *testing.T) {
 	evicted := 0
-	n := netlimit.NewNewest(2, func() { evicted++ })
+	n := netlimit.NewPendingConns(2, func() { evicted++ })
 	lis := listen(t, n)
 	s1, c1 := pair(t, lis)
 	s2, c2 := pair(t, lis)
@@ -72,7 +72,7 @@ func TestTheOldestConnectionIsEvicted(t *testing.T) {
 }
 
 func TestGateCountsUntilClosed(t *testing.T) {
-	lis := listen(t, netlimit.NewNewest(8, nil))
+	lis := listen(t, netlimit.NewPendingConns(8, nil))
 	g := netlimit.NewGate(2)
 	s1, _ := pair(t, lis)
 	s2, _ := pair(t, lis)
@@ -81,7 +81,7 @@ func TestGateCountsUntilClosed(t *testing.T) {
 	require.NoError(t, s2.Keep(g))
 	var full *netlimit.FullError
 	require.ErrorAs(t, s3.Keep(g), &full)
-	require.Equal(t, 2, full.Most)
+	require.Equal(t, 2, full.Limit)
 	require.NoError(t, s1.Close())
 	_ = s1.Close() // a second Close does not free a second slot
 	require.NoError(t, s3.Keep(g))
@@ -99,16 +99,16 @@ func (failingHandshake) ServerHandshake(net.Conn) (net.Conn, credentials.AuthInf
 }
 
 func TestOnlyASuccessfulHandshakeCountsAgainstTheLimit(t *testing.T) {
-	n := netlimit.NewNewest(8, nil)
+	n := netlimit.NewPendingConns(8, nil)
 	lis := listen(t, n)
 	refused := 0
-	door := netlimit.Door{Gate: netlimit.NewGate(1), Refused: func(*netlimit.FullError) { refused++ }}
+	door := netlimit.Admission{Gate: netlimit.NewGate(1), Refused: func(*netlimit.FullError) { refused++ }}
 	creds := netlimit.Credentials(insecure.NewCredentials(), door)
 	s1, c1 := pair(t, lis)
 	s2, _ := pair(t, lis)
 	conn, info, err := creds.ServerHandshake(s1)
 	require.NoError(t, err)
-	require.Same(t, s1, info.(netlimit.Held).Conn)
+	require.Same(t, s1, info.(netlimit.ConnInfo).Conn)
 	require.Equal(t, "insecure", info.AuthType())
 	require.Equal(t, 1, n.Len())
 	_, _, err = creds.ServerHandshake(s2)
@@ -130,11 +130,11 @@ func TestFairGate(t *testing.T) {
 	require.NoError(t, g.Enter("a"))
 	var full *netlimit.FullError
 	require.ErrorAs(t, g.Enter("a"), &full)
-	require.Equal(t, netlimit.FullError{Most: 2, Of: "a"}, *full)
+	require.Equal(t, netlimit.FullError{Limit: 2, Client: "a"}, *full)
 	require.NoError(t, g.Enter("b"))
 	require.NoError(t, g.Enter("c"))
 	require.ErrorAs(t, g.Enter("d"), &full)
-	require.Equal(t, netlimit.FullError{Most: 4}, *full)
+	require.Equal(t, netlimit.FullError{Limit: 4}, *full)
 	require.Equal(t, 4, g.Open())
 	g.Leave("a")
 	require.NoError(t, g.Enter("a"))
@@ -147,18 +147,18 @@ func TestFairGate(t *testing.T) {
 
 func TestBudgetLeavesRoom(t *testing.T) {
 	for _, files := range []int{200, 1024, 4096, 65536, 1 << 20} {
-		b := netlimit.Clients(files)
+		b := netlimit.ClientBudget(files)
 		require.Positive(t, b.New)
-		require.LessOrEqual(t, b.New+b.Kept+2*netlimit.Aside(files), files*4/5, "%d files", files)
+		require.LessOrEqual(t, b.New+b.Kept+2*netlimit.SidePortLimit(files), files*4/5, "%d files", files)
 	}
-	require.Positive(t, netlimit.Files())
+	require.Positive(t, netlimit.FileLimit())
 }
 
 func TestStrikesAreForgotten(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		near, far := net.Pipe()
 		defer far.Close()
-		c := netlimit.NewNewest(1, nil).Add(near)
+		c := netlimit.NewPendingConns(1, nil).Add(near)
 		defer c.Close()
 		for range 365 {
 			require.Equal(t, 1, c.Strike(), "a strike expires within a day")

@@ -170,9 +170,9 @@ func (t *Throttle) Message(ctx context.Context, principal string, n int, maxWait
 	return nil
 }
 
-// MayRead checks whether a single call may read. It returns an *Error if the principal's earlier reads exceed its
+// CheckRead checks whether a single call may read. It returns an *Error if the principal's earlier reads exceed its
 // rate.
-func (t *Throttle) MayRead(principal string) error {
+func (t *Throttle) CheckRead(principal string) error {
 	b := t.readBucket(principal)
 	if b == nil {
 		return nil
@@ -185,8 +185,8 @@ func (t *Throttle) MayRead(principal string) error {
 	return t.refuseFor(d, principal, consume)
 }
 
-// HasRead counts n bytes that a single call has sent to the principal.
-func (t *Throttle) HasRead(principal string, n int) {
+// ChargeRead counts n bytes that a single call has sent to the principal.
+func (t *Throttle) ChargeRead(principal string, n int) {
 	if b := t.readBucket(principal); b != nil {
 		now := time.Now()
 		charge(b.all, now, n)
@@ -196,8 +196,8 @@ func (t *Throttle) HasRead(principal string, n int) {
 	}
 }
 
-// HasStreamed counts n bytes that a stream has sent to the principal.
-func (t *Throttle) HasStreamed(principal string, n int) {
+// ChargeStreamed counts n bytes that a stream has sent to the principal.
+func (t *Throttle) ChargeStreamed(principal string, n int) {
 	if b := t.readBucket(principal); b != nil {
 		charge(b.all, time.Now(), n)
 	}

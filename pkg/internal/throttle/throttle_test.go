@@ -43,8 +43,8 @@ func TestNothingIsBoundedByDefault(t *testing.T) {
 		require.NoError(t, th.Call("a"))
 		require.NoError(t, th.Produce("a", 1<<30))
 		require.NoError(t, th.Message(t.Context(), "a", 1<<30, 0))
-		require.NoError(t, th.MayRead("a"))
-		th.HasRead("a", 1<<30)
+		require.NoError(t, th.CheckRead("a"))
+		th.ChargeRead("a", 1<<30)
 	}
 	require.NoError(t, promtest.GatherAndCompare(reg, strings.NewReader(`
 # HELP x_throttle_principals Principals whose rates are tracked.
@@ -54,12 +54,12 @@ x_throttle_principals 0
 	require.Zero(t, testing.AllocsPerRun(100, func() {
 		_ = th.Message(context.Background(), "a", 1, 0)
 		_, _ = th.WaitRead(context.Background(), "a", 0)
-		th.HasRead("a", 1)
+		th.ChargeRead("a", 1)
 	}))
 	var none *throttle.Throttle
 	require.NoError(t, none.Call("a"))
-	none.HasRead("a", 1)
-	require.NoError(t, none.MayRead("a"))
+	none.ChargeRead("a", 1)
+	require.NoError(t, none.CheckRead("a"))
 }
 
 func BenchmarkNoRates(b *testing.B) {
@@ -84,7 +84,7 @@ func TestRatesChange(t *testing.T) {
 		begun := time.Now()
 		require.NoError(t, th.Produce("a", 4*mib), "bytes from before the limit was set do not count")
 		require.Error(t, th.Produce("a", mib))
-		th.HasRead("a", 10*mib)
+		th.ChargeRead("a", 10*mib)
 		for range 10 {
 			require.NoError(t, th.Call("a"))
 		}
@@ -114,16 +114,16 @@ func TestRatesChange(t *testing.T) {
 		require.Equal(t, "read 1.1s", <-ended, "the higher rate ends the six-second wait early")
 
 		begun = time.Now()
-		th.HasRead("a", 200*mib)
+		th.ChargeRead("a", 200*mib)
 		wait("read", func() error { _, err := th.WaitRead(t.Context(), "a", 0); return err })
-		th.HasRead("b", 200*mib)
+		th.ChargeRead("b", 200*mib)
 		may, err := th.WaitRead(t.Context(), "b", time.Second/2)
 		require.NoError(t, err)
 		require.False(t, may)
 		th.Set(throttle.Rates{})
 		require.Equal(t, "read 500ms", <-ended)
 		require.NoError(t, th.Message(t.Context(), "a", 100*mib, 0))
-		require.NoError(t, th.MayRead("b"))
+		require.NoError(t, th.CheckRead("b"))
 		waiting.Wait()
 	})
 }
@@ -141,7 +141,7 @@ func TestRatesChangeUnderLoad(t *testing.T) {
 				_ = th.Produce(name, mib)
 				_ = th.Message(ctx, name, mib, 0)
 				_, _ = th.WaitRead(ctx, name, 0)
-				th.HasRead(name, mib)
+				th.ChargeRead(name, mib)
 			}
 		})
 	}
@@ -235,10 +235,10 @@ func TestWaitsAreBounded(t *testing.T) {
 func TestReads(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		th, _ := newThrottle(t, throttle.Rates{Consume: mib})
-		require.NoError(t, th.MayRead("a"))
-		th.HasRead("a", 7*mib) // more than the burst
-		require.Equal(t, 3*time.Second, retryAfter(t, th.MayRead("a")))
-		require.NoError(t, th.MayRead("b"))
+		require.NoError(t, th.CheckRead("a"))
+		th.ChargeRead("a", 7*mib) // more than the burst
+		require.Equal(t, 3*time.Second, retryAfter(t, th.CheckRead("a")))
+		require.NoError(t, th.CheckRead("b"))
 		may, err := th.WaitRead(t.Context(), "a", time.Second)
 		require.NoError(t, err)
 		require.False(t, may)
@@ -247,7 +247,7 @@ func TestReads(t *testing.T) {
 		require.Equal(t, 2*time.Second, time.Since(begun))
 		require.NoError(t, err)
 		require.True(t, may)
-		require.NoError(t, th.MayRead("a"))
+		require.NoError(t, th.CheckRead("a"))
 	})
 }
 
@@ -264,12 +264,12 @@ func TestCallsGetHalfOfARateBesideAStream(t *testing.T) {
 		"produce":  {throttle.Rates{Produce: perSecond * unit}, message, func(_ context.Context, th *throttle.Throttle) error { return th.Produce("a", unit) }},
 		"consume": {throttle.Rates{Consume: perSecond * unit}, func(ctx context.Context, th *throttle.Throttle) error {
 			_, err := th.WaitRead(ctx, "a", 0)
-			th.HasStreamed("a", unit)
+			th.ChargeStreamed("a", unit)
 			return err
 		}, func(_ context.Context, th *throttle.Throttle) error {
-			err := th.MayRead("a")
+			err := th.CheckRead("a")
 			if err == nil {
-				th.HasRead("a", unit)
+				th.ChargeRead("a", unit)
 			}
 			return err
 		}},

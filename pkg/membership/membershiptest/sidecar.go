@@ -25,12 +25,12 @@ type Sidecar struct{ list *memberlist.Memberlist }
 
 // Config says where a Sidecar listens and which cluster it joins.
 type Config struct {
-	ID    string
-	Host  string // an IP address; the port is a free one
-	Label string
-	Key   []byte
-	Nodes []string // host:port of every node
-	Crowd int      // how many Sidecars there will be
+	ID       string
+	Host     string // an IP address; the port is a free one
+	Label    string
+	Key      []byte
+	Nodes    []string // host:port of every node
+	Sidecars int      // how many Sidecars there will be
 }
 
 // Join starts a Sidecar, and returns it when at least one node has answered.
@@ -45,8 +45,8 @@ func Join(cfg Config) (*Sidecar, error) {
 	c.Delegate, c.LogOutput = tags, io.Discard
 	c.DelegateProtocolMin, c.DelegateProtocolMax, c.DelegateProtocolVersion = serf.ProtocolVersionMin, serf.ProtocolVersionMax, serf.ProtocolVersionMax
 	c.Alive, c.EnableCompression = ignoreSidecars{ownID: cfg.ID, tags: tags}, false
-	slowdown := time.Duration(max(1, cfg.Crowd/max(1, len(cfg.Nodes))))
-	c.ProbeInterval, c.PushPullInterval = slowdown*c.ProbeInterval, slowdown*ExchangeEvery(cfg.Crowd)
+	slowdown := time.Duration(max(1, cfg.Sidecars/max(1, len(cfg.Nodes))))
+	c.ProbeInterval, c.PushPullInterval = slowdown*c.ProbeInterval, slowdown*ExchangeInterval(cfg.Sidecars)
 	list, err := memberlist.Create(c)
 	if err != nil {
 		return nil, fmt.Errorf("start %s: %w", cfg.ID, err)
@@ -61,11 +61,11 @@ func Join(cfg Config) (*Sidecar, error) {
 // Close ends the member without telling the others.
 func (s *Sidecar) Close() error { return s.list.Shutdown() }
 
-// ExchangeEvery returns the interval at which a member exchanges its full member list with another, in a cluster of the
+// ExchangeInterval returns the interval at which a member exchanges its full member list with another, in a cluster of the
 // given size.
-func ExchangeEvery(members int) time.Duration {
+func ExchangeInterval(members int) time.Duration {
 	doublings := bits.Len(uint(max(0, members-1) / 32))
-	return time.Duration(1+doublings) * membership.ExchangeEvery
+	return time.Duration(1+doublings) * membership.ExchangeInterval
 }
 
 // ignoreSidecars is a memberlist.AliveDelegate that refuses the other members with these tags.

@@ -45,7 +45,7 @@ func nextChunk(records []byte, first, end record.Offset) (c *chunk, rest []byte,
 	for at := first; at < end; at++ {
 		rec, after, err := record.Cut(records)
 		if err != nil {
-			return nil, nil, record.ErrFetched
+			return nil, nil, record.ErrMalformedFetch
 		}
 		size := record.ConsumeResponseSize(len(rec), at)
 		if !b.Fits(size) {

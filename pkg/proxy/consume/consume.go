@@ -57,7 +57,7 @@ func (svc *Service) consume(ctx context.Context, t topic, offset record.Offset, 
 	got, err := r.readOne(relay.ForPrincipal(ctx, principal), offset, position)
 	switch {
 	case err == nil:
-		svc.relay.Rates.HasRead(principal, len(got.reply))
+		svc.relay.Rates.ChargeRead(principal, len(got.reply))
 	case apierr.ReasonOf(err) == apierr.ReasonOutOfRange:
 		position = min(position, got.nodePosition)
 	case t.isEmptyLog(err):

@@ -163,7 +163,7 @@ func (p *fetch) publishBatch(ctx context.Context, b record.Batch, first bool) er
 	for at := b.First; at < p.nextOffset; at++ {
 		var err error
 		if _, rest, err = record.Cut(rest); err != nil {
-			return fmt.Errorf("%w: %w", apierr.ResumeFailed{Offset: uint64(p.nextOffset)}, record.ErrFetched)
+			return fmt.Errorf("%w: %w", apierr.ResumeFailed{Offset: uint64(p.nextOffset)}, record.ErrMalformedFetch)
 		}
 	}
 	for p.nextOffset < end {

@@ -38,7 +38,7 @@ func (svc *Service) readPosition(ctx context.Context, t topic, principal string,
 	return s, max(s.Position(), sent), named, nil
 }
 
-// learnShared asks the leader for the position of the shared session, as Config.AskAhead describes, on a new goroutine.
+// learnShared asks the leader for the position of the shared session, as Config.PrefetchPosition describes, on a new goroutine.
 // It does nothing while such a goroutine is already running.
 func (svc *Service) learnShared(t topic, principal string) {
 	if !svc.learning.CompareAndSwap(false, true) {

@@ -10,10 +10,10 @@ import (
 
 // Config has the settings of reads. Zero values mean the defaults named beside them.
 type Config struct {
-	// AskAhead makes the first consume stream ask a leader how far the clients that share a
+	// PrefetchPosition makes the first consume stream ask a leader how far the clients that share a
 	// session may have seen the log. Followers can then answer the single reads of these
 	// clients too if the leader is lost.
-	AskAhead bool
+	PrefetchPosition bool
 
 	AttemptTimeout time.Duration // one try of a unary read; 1 s
 	StallTimeout   time.Duration // a fetch moves to another node if its node is silent for this long, or longer with a slow heartbeat; 1 s

@@ -70,8 +70,8 @@ func (svc *Service) stream(source topic, offset record.Offset, h *hold, lineariz
 		return err
 	}
 	// A stream waits for each offset to exist, so it cannot show an older log. Only unary reads need the leader's
-	// position for an unknown session. AskAhead fetches that position for them in advance.
-	if svc.cfg.AskAhead && s == svc.sessions.Shared() && !s.IsKnown() {
+	// position for an unknown session. PrefetchPosition fetches that position for them in advance.
+	if svc.cfg.PrefetchPosition && s == svc.sessions.Shared() && !s.IsKnown() {
 		svc.learnShared(source, principal)
 	}
 	startPosition := max(s.Position(), sent)
@@ -119,7 +119,7 @@ func (t *tail) run(ctx context.Context, svc *Service, key hubKey) error {
 			return t.clientError(ctx, err)
 		}
 		msgs := c.from(t.cursor)
-		rates.HasStreamed(principal, msgs.Bytes())
+		rates.ChargeStreamed(principal, msgs.Bytes())
 		t.noteSource(c)
 		c.release()
 		if err := t.deliver(ctx, msgs); err != nil {

@@ -43,7 +43,7 @@ func (svc *Service) AckStream(stream grpc.ServerStream) error {
 		return err
 	}
 	err = lockstep.Serve(svc.relay.Draining(), stream, func(f func()) { svc.relay.Go(f) }, func(req *logv1.AckRequest) error {
-		if err := relay.PastRate(svc.relay.Rates.Call(principal)); err != nil {
+		if err := relay.RateLimitError(svc.relay.Rates.Call(principal)); err != nil {
 			return relay.WithPushback(ctx, err)
 		}
 		reads, servedBy := svc.prepareNext(principal, req), ""
@@ -64,7 +64,7 @@ func (svc *Service) AckStream(stream grpc.ServerStream) error {
 
 // prepareNext returns whether req should lease further records, and changes req accordingly.
 func (svc *Service) prepareNext(principal string, req *logv1.AckRequest) bool {
-	if req.GetNextRecords() == 0 || svc.cfg.IsMemoryShort() || svc.relay.Rates.MayRead(principal) != nil {
+	if req.GetNextRecords() == 0 || svc.cfg.IsMemoryShort() || svc.relay.Rates.CheckRead(principal) != nil {
 		req.NextRecords = 0 // the worker's next Receive returns the reason
 		return false
 	}

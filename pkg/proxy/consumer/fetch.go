@@ -124,7 +124,7 @@ func (svc *Service) inSession(ctx context.Context, principal string, ask func() 
 
 // noteRead counts the answer's bytes towards the principal's read rate, and advances the session.
 func (svc *Service) noteRead(principal string, s *session.Session, a answer) {
-	svc.relay.Rates.HasRead(principal, a.response.Len())
+	svc.relay.Rates.ChargeRead(principal, a.response.Len())
 	if a.position > 0 {
 		s.Learn(a.position) // the node has made sure that it leads
 	}
@@ -135,8 +135,8 @@ func (svc *Service) noteRead(principal string, s *session.Session, a answer) {
 func (f *fetch) await(clientCtx context.Context, principal string, wait time.Duration) error {
 	timeout, granted := wait+f.Relay.HoldTimeout, wait
 	if deadline, ok := clientCtx.Deadline(); ok {
-		timeout = min(timeout, relay.Shorten(time.Until(deadline)))
-		granted = min(wait, relay.Shorten(timeout))
+		timeout = min(timeout, relay.LessMargin(time.Until(deadline)))
+		granted = min(wait, relay.LessMargin(timeout))
 	}
 	f.waitUntil = time.Now().Add(granted)
 	ctx, cancel := context.WithTimeout(clientCtx, timeout)
@@ -170,7 +170,7 @@ func (f *fetch) attempt(ctx context.Context, conn grpc.ClientConnInterface) erro
 	opts := append(make([]grpc.CallOption, 0, 4), relay.NodeCodec(), grpc.StaticMethod(), grpc.Trailer(&f.trailer))
 	if !f.waitUntil.IsZero() {
 		*f.waitMs = uint32(max(time.Until(f.waitUntil)+time.Millisecond-1, 0).Milliseconds())
-		opts = append(opts, route.Lasting{})
+		opts = append(opts, route.LongRunning{})
 	}
 	return conn.Invoke(ctx, f.method, f.req, &f.reply, opts...)
 }

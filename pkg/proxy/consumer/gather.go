@@ -164,7 +164,7 @@ func (g *gatherer) answerAndGather(q *ackQueue, gr *group, took time.Duration) {
 		close(a.done)
 	}
 	if !isFull {
-		wait.Until(min(took, maxGatherTime), q.full)
+		wait.SleepUnlessClosed(min(took, maxGatherTime), q.full)
 	}
 }
 

@@ -52,7 +52,7 @@ func TestALateViewDoesNotMarkANodeReachable(t *testing.T) {
 	l.onView(a, view("a", "ours", 2))
 	st := publish()
 	require.EqualValues(t, 2, st.Term, "the late view still advances the term")
-	require.False(t, st.Nodes[0].Heard, "%+v", st.Nodes[0])
+	require.False(t, st.Nodes[0].HasView, "%+v", st.Nodes[0])
 	require.Empty(t, st.LeaderID)
 
 	l.onStateChange(b, connectivity.Connecting)

@@ -20,10 +20,10 @@ type Status struct {
 	Topics    bool // a node reports that the cluster has enabled topics
 	// LeaderID is the leader, if it is reachable or another node's view names it. Empty: none is known.
 	LeaderID string
-	// LedAt is the last time, as of this Status, at which a leader was reachable. Until there is one, it is
+	// LastLeaderAt is the last time, as of this Status, at which a leader was reachable. Until there is one, it is
 	// when Run began.
-	LedAt time.Time
-	Nodes []NodeStatus
+	LastLeaderAt time.Time
+	Nodes        []NodeStatus
 
 	seeds []*upstream.Node // the discovered addresses without a live node, sorted
 }
@@ -48,21 +48,21 @@ func (s *Status) Unreachable() (addr string, _ error) {
 
 // NodeStatus is one node in a Status.
 type NodeStatus struct {
-	ID, Addr   string
-	Connection string // grpc's name of the state
-	Watched    bool   // views are coming in
-	Heard      bool   // a view has arrived; Ready, Draining, Position and Lag are from the last one
-	Ready      bool
-	Draining   bool
-	Ejected    bool // suspended after requests failed on it
-	CutOff     bool // there is a leader, but this node has known none for a while
-	InNone     bool // it answers, and is in no cluster yet
-	Readable   bool // among the followers of the table
-	Leader     bool // the leader of the table
-	Position   record.Position
-	Lag        uint64 // records behind the newest known
-	Problem    string // why it gets no request at all; empty: no problem
-	Failure    string // why it is ejected; empty: it is not
+	ID, Addr     string
+	Connection   string // grpc's name of the state
+	Watched      bool   // views are coming in
+	HasView      bool   // a view has arrived; Ready, Draining, Position and Lag are from the last one
+	Ready        bool
+	Draining     bool
+	Ejected      bool // suspended after requests failed on it
+	CutOff       bool // there is a leader, but this node has known none for a while
+	HasNoCluster bool // it answers, and is in no cluster yet
+	Readable     bool // among the followers of the table
+	Leader       bool // the leader of the table
+	Position     record.Position
+	Lag          uint64 // records behind the newest known
+	Problem      string // why it gets no request at all; empty: no problem
+	Failure      string // why it is ejected; empty: it is not
 
 	node *upstream.Node
 }
@@ -106,7 +106,7 @@ func (l *loop) confirmedLeader(ms []*member, spec *route.Spec) string {
 
 // describe returns the loop's current state as a Status.
 func (l *loop) describe(ms []*member, spec *route.Spec, now time.Time) *Status {
-	st := &Status{ClusterID: l.cluster, OtherID: l.otherCluster(ms), Term: l.lead.term, Topics: spec.Topics, LeaderID: l.confirmedLeader(ms, spec), LedAt: l.lastLeaderAt}
+	st := &Status{ClusterID: l.cluster, OtherID: l.otherCluster(ms), Term: l.lead.term, Topics: spec.Topics, LeaderID: l.confirmedLeader(ms, spec), LastLeaderAt: l.lastLeaderAt}
 	for _, addr := range slices.Sorted(maps.Keys(l.seeds)) {
 		if s := l.seeds[addr]; s.link != nil {
 			st.seeds = append(st.seeds, s.node)
@@ -123,8 +123,8 @@ func (l *loop) describe(ms []*member, spec *route.Spec, now time.Time) *Status {
 			n.Failure = m.failure
 		}
 		if m.view != nil {
-			n.InNone = m.view.ClusterId == ""
-			n.Heard, n.Ready, n.Draining, n.Position = true, m.view.Ready, m.view.Draining, m.position()
+			n.HasNoCluster = m.view.ClusterId == ""
+			n.HasView, n.Ready, n.Draining, n.Position = true, m.view.Ready, m.view.Draining, m.position()
 		}
 		st.Nodes = append(st.Nodes, n)
 	}

@@ -34,7 +34,7 @@ func BenchmarkProduce(b *testing.B) {
 					client = through
 				}
 				req := forwardtest.Request(string(make([]byte, 100)))
-				testutil.Calls(b, clients, func() error {
+				testutil.BenchmarkCalls(b, clients, func() error {
 					_, err := client.Produce(context.Background(), req)
 					return err
 				})

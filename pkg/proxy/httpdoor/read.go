@@ -78,7 +78,7 @@ func (x *exchange) locate(ctx context.Context, sel selection) (span, error) {
 	if err := x.call(ctx, logv1.Topics_GetOffsets_FullMethodName, &logv1.TopicOffsetsRequest{Topic: x.topic, Time: sel.from.UnixNano()}, &got); err != nil {
 		return span{}, err
 	}
-	first := sel.from.In(got.GetLowest(), got.GetNext(), got.GetAtTime())
+	first := sel.from.Resolve(got.GetLowest(), got.GetNext(), got.GetAtTime())
 	s := span{cmp.Or(sel.topicID, got.GetTopicId()), record.Offset(first), record.Offset(got.GetNext())}
 	if s.topicID == got.GetTopicId() && record.Offset(got.GetLowest()) <= s.first && s.first <= s.next {
 		return s, nil

@@ -77,7 +77,7 @@ func (svc *Service) produce(ctx context.Context, parse parser, o *op, servedBy *
 		if o.group != nil {
 			n = o.bytes()
 		}
-		err = relay.PastRate(svc.relay.Rates.Produce(principal, n))
+		err = relay.RateLimitError(svc.relay.Rates.Produce(principal, n))
 	}
 	if err == nil {
 		err = o.setKey(ctx, principal)
@@ -184,7 +184,7 @@ func (svc *Service) dueOf(ctx context.Context) int64 {
 	if !ok {
 		return 0
 	}
-	return svc.now() + int64(relay.Shorten(time.Until(dl)))
+	return svc.now() + int64(relay.LessMargin(time.Until(dl)))
 }
 
 // setKey gives o the key of the request id that the client sent, if it sent one.

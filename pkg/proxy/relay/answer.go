@@ -39,14 +39,14 @@ func (r *Relay) AdmitRead(ctx context.Context) (principal string, err error) {
 	if principal, err = r.Principal(ctx); err != nil {
 		return "", err
 	}
-	if err := PastRate(r.Rates.MayRead(principal)); err != nil {
+	if err := RateLimitError(r.Rates.CheckRead(principal)); err != nil {
 		return "", WithPushback(ctx, err)
 	}
 	return principal, nil
 }
 
-// PastRate converts a throttle's err to the error for the client. Nil stays nil.
-func PastRate(err error) error {
+// RateLimitError converts a throttle's err to the error for the client. Nil stays nil.
+func RateLimitError(err error) error {
 	if err == nil { // return before e is declared, since e is allocated on the heap
 		return nil
 	}
@@ -74,8 +74,8 @@ func WithPushback(ctx context.Context, err error) error {
 	return err
 }
 
-// Shorten returns the time that a client has left, less a margin in which the answer reaches it.
-func Shorten(left time.Duration) time.Duration {
+// LessMargin returns the time that a client has left, less a margin in which the answer reaches it.
+func LessMargin(left time.Duration) time.Duration {
 	return left - min(left/10, 250*time.Millisecond)
 }
 
@@ -89,7 +89,7 @@ func NoTopics(leader string) error {
 func (r *Relay) Bounded(ctx context.Context) (context.Context, context.CancelFunc) {
 	left := r.HoldTimeout
 	if dl, ok := ctx.Deadline(); ok {
-		left = min(left, Shorten(time.Until(dl)))
+		left = min(left, LessMargin(time.Until(dl)))
 	}
 	return context.WithTimeout(ctx, left)
 }

@@ -8,10 +8,10 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/relay"
 )
 
-// PastRate is called for every produce and every read, nearly always without an error.
+// RateLimitError is called for every produce and every read, nearly always without an error.
 func TestPastRateOfNilDoesNotAllocate(t *testing.T) {
 	require.Zero(t, testing.AllocsPerRun(100, func() {
-		if relay.PastRate(nil) != nil {
+		if relay.RateLimitError(nil) != nil {
 			t.Error("PastRate(nil) returned an error")
 		}
 	}))

@@ -180,7 +180,7 @@ func TestAskAheadAllowsReadsWithoutALeader(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a", "b")
 	c.Lead("a")
 	c.Fill(3)
-	p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Consume.AskAhead = true })
+	p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Consume.PrefetchPosition = true })
 	_, err := p.ConsumeStream(forwardtest.Context(t, 10*time.Second), &logv1.ConsumeRequest{Offset: 3})
 	require.NoError(t, err)
 	require.Eventually(t, func() bool {

@@ -18,7 +18,7 @@ import (
 const maxStreamsPerConn = 500
 
 // connSet is a node's first connection plus the connections added when all are full of streams. Added connections stay
-// until the node is closed. Unary calls use the first connection. Calls with route.Lasting are the exception:
+// until the node is closed. Unary calls use the first connection. Calls with route.LongRunning are the exception:
 // they count as streams.
 type connSet struct {
 	*grpc.ClientConn
@@ -46,7 +46,7 @@ func (c *connSet) NewStream(ctx context.Context, desc *grpc.StreamDesc, method s
 
 // Invoke makes a unary call.
 func (c *connSet) Invoke(ctx context.Context, method string, req, reply any, opts ...grpc.CallOption) error {
-	if !slices.Contains(opts, grpc.CallOption(route.Lasting{})) {
+	if !slices.Contains(opts, grpc.CallOption(route.LongRunning{})) {
 		return c.ClientConn.Invoke(ctx, method, req, reply, opts...)
 	}
 	cc, err := c.acquire()

@@ -238,7 +238,7 @@ func (b *Batcher) propose() {
 			}
 			payload := pr.encode()
 			b.cfg.Metrics.entryBytes.Observe(float64(len(payload)))
-			if b.cfg.Planted.Early || b.cfg.Planted.AckProposed {
+			if b.cfg.Planted.PredictedOffsets || b.cfg.Planted.AckProposed {
 				pr.guessOutcomes(record.Offset(b.cfg.Log.Visible()))
 			}
 			pr.traceProposal()
@@ -265,7 +265,7 @@ func (b *Batcher) collect() {
 		}
 		if err == nil {
 			if a, ok := pr.future.Response().(*Applied); ok {
-				if b.cfg.Planted.Early {
+				if b.cfg.Planted.PredictedOffsets {
 					a.Outcomes = pr.guessed
 				}
 				pr.traceCommit(pr.future.Index(), a.Term)
@@ -324,8 +324,8 @@ func (b *Batcher) releaseLocked(batches ...*Pending) {
 	}
 }
 
-// Drained waits until no batch waits or is in flight.
-func (b *Batcher) Drained(ctx context.Context) error {
+// WaitDrained waits until no batch waits or is in flight.
+func (b *Batcher) WaitDrained(ctx context.Context) error {
 	b.mu.Lock()
 	if b.bytes == 0 {
 		b.mu.Unlock()

@@ -39,7 +39,7 @@ func TestPayloadRoundTrip(t *testing.T) {
 	require.Len(t, hs, 3)
 	for i, want := range []Batch{one, keyed, both} {
 		h := hs[i]
-		require.Equal(t, want, Batch{Producer: h.Producer, Owner: h.Owner, Epoch: h.Epoch, FirstSeq: h.FirstSeq,
+		require.Equal(t, want, Batch{Producer: h.Producer, Owner: h.Principal, Epoch: h.Epoch, FirstSeq: h.FirstSeq,
 			Count: h.Count, Key: h.Key, Records: payload[h.Pos : h.Pos+h.Len], Timestamp: h.Timestamp})
 	}
 }

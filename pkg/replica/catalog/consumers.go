@@ -70,8 +70,8 @@ func (c *Catalog) dropConsumers(topic string) {
 	}
 }
 
-// Reading is a consumer and its topic at one moment.
-type Reading struct {
+// ConsumerView is a consumer and its topic at one moment.
+type ConsumerView struct {
 	Topic    Topic
 	Consumer *machine.Consumer // immutable; nil: it does not exist, and the channels are nil
 
@@ -84,7 +84,7 @@ type Reading struct {
 
 // Consumer returns a cursor or a queue with its topic. Its errors are those of Find, and a
 // *record.InvalidError for a mirror's copy.
-func (c *Catalog) Consumer(name record.Consumer) (Reading, error) {
+func (c *Catalog) Consumer(name record.Consumer) (ConsumerView, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	t, err := c.find(name.Topic)
@@ -93,9 +93,9 @@ func (c *Catalog) Consumer(name record.Consumer) (Reading, error) {
 	}
 	s := c.consumers[name]
 	if err != nil || s == nil {
-		return Reading{Topic: t}, err
+		return ConsumerView{Topic: t}, err
 	}
-	return Reading{t, s.state, s.changed.Next(), s.moved.Next(), c.slots[name.Topic].grew.Next()}, nil
+	return ConsumerView{t, s.state, s.changed.Next(), s.moved.Next(), c.slots[name.Topic].grew.Next()}, nil
 }
 
 // Consumers returns a consistent snapshot of all cursors and queues, sorted. They are immutable.
@@ -120,10 +120,10 @@ func sorted(list []*machine.Consumer) []*machine.Consumer {
 	return list
 }
 
-// Moment returns the results of List and Consumers as of the same entry. So a consumed record is finished if and only
+// Snapshot returns the results of List and Consumers as of the same entry. So a consumed record is finished if and only
 // if the records that were produced together with its Done mark are in their topics. It waits while entries are being
 // applied.
-func (c *Catalog) Moment(ctx context.Context) ([]Topic, []*machine.Consumer, error) {
+func (c *Catalog) Snapshot(ctx context.Context) ([]Topic, []*machine.Consumer, error) {
 	c.mu.Lock()
 	for c.isApplying {
 		shown := c.shown.Next()

@@ -110,9 +110,9 @@ func (d *Dispatcher) ackAttempts(ctx context.Context, marks []record.Mark, a *Ac
 }
 
 // claim sets the action of each mark according to the Ack, and returns a verdict for each. If a mark is for its
-// record's current attempt, claim renews the lease, for the duration in the returned Reading. A receipt from an
+// record's current attempt, claim renews the lease, for the duration in the returned ConsumerView. A receipt from an
 // earlier leader stays current until this leader delivers the record.
-func (t *term) claim(marks []record.Mark, a *Ack) (catalog.Reading, []machine.Verdict, error) {
+func (t *term) claim(marks []record.Mark, a *Ack) (catalog.ConsumerView, []machine.Verdict, error) {
 	q, now := t.queue(marks[0].Consumer), time.Now()
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -148,7 +148,7 @@ func (t *term) claim(marks []record.Mark, a *Ack) (catalog.Reading, []machine.Ve
 
 // endAttempts commits marks that end attempts, and returns their verdicts. A record that is given up, or fails its last
 // attempt, becomes a dead letter in the entry of its mark.
-func (t *term) endAttempts(ctx context.Context, r *catalog.Reading, marks []record.Mark, cause, reason string) ([]machine.Verdict, error) {
+func (t *term) endAttempts(ctx context.Context, r *catalog.ConsumerView, marks []record.Mark, cause, reason string) ([]machine.Verdict, error) {
 	proposals := make([]Proposal, len(marks))
 	isDead := func(m *record.Mark) bool {
 		return m.Action == record.GiveUp || m.Action == record.Retry && m.Attempt >= r.Consumer.MaxAttempts
@@ -218,6 +218,6 @@ func deadLetter(rec []byte, m record.Mark, cause, reason string) record.Part {
 }
 
 // skipTo returns the mark that finishes the records of a queue below lowest.
-func skipTo(r *catalog.Reading, lowest record.Offset) record.Mark {
+func skipTo(r *catalog.ConsumerView, lowest record.Offset) record.Mark {
 	return record.Mark{Consumer: r.Consumer.Consumer, Epoch: r.Consumer.Epoch, Offset: lowest, Action: record.Skip}
 }

@@ -13,10 +13,10 @@ import (
 
 // Change is a request to create, configure, rewind or delete a consumer.
 type Change struct {
-	Op       entry.ConsumerOp
-	Offset   *record.Offset // where a new or rewound consumer begins; nil: at the lowest
-	Settings entry.Settings
-	Sets     entry.Sets // which fields of Settings to apply
+	Op           entry.ConsumerOp
+	Offset       *record.Offset // where a new or rewound consumer begins; nil: at the lowest
+	Settings     entry.Settings
+	SettingsMask entry.SettingsMask // which fields of Settings to apply
 }
 
 // Change commits c, and returns the consumer as it is afterwards; nil after entry.Remove. An offset outside the
@@ -32,7 +32,7 @@ func (d *Dispatcher) Change(ctx context.Context, caller Caller, name record.Cons
 
 // ensure returns a consumer, and creates it if it does not exist. If several workers start together, one proposes the
 // entry that creates it, and the others wait.
-func (t *term) ensure(ctx context.Context, caller Caller, name record.Consumer) (catalog.Reading, error) {
+func (t *term) ensure(ctx context.Context, caller Caller, name record.Consumer) (catalog.ConsumerView, error) {
 	for {
 		if r, err := t.lookup(name); err != nil || r.Consumer != nil {
 			return r, err
@@ -46,19 +46,19 @@ func (t *term) ensure(ctx context.Context, caller Caller, name record.Consumer) 
 			return r, err
 		}
 		if err := t.await(ctx, time.Time{}, other.(chan struct{}), nil); err != nil {
-			return catalog.Reading{}, err
+			return catalog.ConsumerView{}, err
 		}
 	}
 }
 
-func (t *term) change(ctx context.Context, caller Caller, name record.Consumer, c Change) (catalog.Reading, error) {
+func (t *term) change(ctx context.Context, caller Caller, name record.Consumer, c Change) (catalog.ConsumerView, error) {
 	r, err := t.lookup(name)
 	if err != nil {
 		return r, err
 	}
 	change := entry.ConsumerChange{Op: c.Op, Progress: entry.Progress{Consumer: name}, TopicID: r.Topic.ID, Creator: caller.Creator}
 	if name.Queue {
-		change.Settings, change.Sets = entry.DefaultSettings().With(c.Settings, c.Sets), c.Sets
+		change.Settings, change.SettingsMask = entry.DefaultSettings().With(c.Settings, c.SettingsMask), c.SettingsMask
 	}
 	switch {
 	case c.Op == entry.Ensure && r.Consumer != nil:
@@ -76,7 +76,7 @@ func (t *term) change(ctx context.Context, caller Caller, name record.Consumer, 
 	case err != nil:
 		return r, err
 	case v != machine.Accepted || c.Op == entry.Remove:
-		return catalog.Reading{}, refusal(name, v)
+		return catalog.ConsumerView{}, refusal(name, v)
 	}
 	// The change has taken effect, so it is reported as a success even if the term has ended.
 	if r, _ = t.topics.Consumer(name); r.Consumer == nil {

@@ -106,7 +106,7 @@ func (t *term) cursorState(c *machine.Consumer) (*cursor, record.Offset) {
 }
 
 // step reads the next readable record into s, if there is one, and advances s.Done past it.
-func (t *term) step(r catalog.Reading, s *Step) error {
+func (t *term) step(r catalog.ConsumerView, s *Step) error {
 	cur, next := t.cursorState(r.Consumer)
 	s.Done.Offset, s.Position = max(s.Done.Offset, next), r.Topic.Position
 	for s.Done.Offset < r.Topic.Next {

@@ -92,7 +92,7 @@ func TestANewEpochInvalidatesTokensAndPendingCommits(t *testing.T) {
 			l.fill(2)
 		},
 		"cluster rebuilt": func(l *leader) {
-			l.apply(entry.Succeed("11111111-1111-4111-8111-111111111111", "22222222-2222-4222-8222-222222222222"))
+			l.apply(entry.ReplaceCluster("11111111-1111-4111-8111-111111111111", "22222222-2222-4222-8222-222222222222"))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -191,10 +191,10 @@ func TestWaitingCallsAreBounded(t *testing.T) {
 			}
 		}
 		require.ErrorAs(t, l.nextErr(""), new(*dispatch.LimitError))
-		_, _, err := l.d.Receive(l.ctx, dispatch.Caller{}, mail, dispatch.Ask{Wait: time.Second})
+		_, _, err := l.d.Receive(l.ctx, dispatch.Caller{}, mail, dispatch.ReceiveRequest{Wait: time.Second})
 		require.ErrorAs(t, err, new(*dispatch.LimitError))
 		last.Release()
-		_, _, err = l.d.Receive(l.ctx, dispatch.Caller{}, mail, dispatch.Ask{Wait: time.Second})
+		_, _, err = l.d.Receive(l.ctx, dispatch.Caller{}, mail, dispatch.ReceiveRequest{Wait: time.Second})
 		require.NoError(t, err)
 	})
 }

@@ -123,7 +123,7 @@ func (d *Dispatcher) confirmLeadership(ctx context.Context, name record.Consumer
 }
 
 // lookup returns a consumer, which need not exist, and its topic.
-func (t *term) lookup(name record.Consumer) (catalog.Reading, error) {
+func (t *term) lookup(name record.Consumer) (catalog.ConsumerView, error) {
 	r, err := t.topics.Consumer(name)
 	switch {
 	case t.current.Load() != t: // the catalog may have gone back to a checkpoint since
@@ -135,7 +135,7 @@ func (t *term) lookup(name record.Consumer) (catalog.Reading, error) {
 }
 
 // lookupInEpoch is like term.lookup, but refuses with machine.Moved unless the consumer exists and has the given epoch.
-func (t *term) lookupInEpoch(name record.Consumer, epoch uint64) (catalog.Reading, error) {
+func (t *term) lookupInEpoch(name record.Consumer, epoch uint64) (catalog.ConsumerView, error) {
 	r, err := t.lookup(name)
 	if err == nil && (r.Consumer == nil || r.Consumer.Epoch != epoch) {
 		err = refusal(name, machine.Moved)

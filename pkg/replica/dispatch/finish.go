@@ -14,9 +14,9 @@ type Finish struct {
 	Next     int    // how many further records the worker wants
 	Worker   string // optional
 
-	Verdicts []machine.Verdict // as Ack returns them
-	Got      []Delivery
-	Err      error
+	Verdicts   []machine.Verdict // as Ack returns them
+	Deliveries []Delivery
+	Err        error
 
 	marks   []record.Mark
 	applied Proposal
@@ -28,7 +28,7 @@ type Finish struct {
 func (d *Dispatcher) Finish(ctx context.Context, principal string, all ...*Finish) (position record.Position) {
 	for _, f := range all {
 		if f.Err == nil {
-			f.Err = (&Ask{Worker: f.Worker, Max: f.Next}).check("next_records")
+			f.Err = (&ReceiveRequest{Worker: f.Worker, Max: f.Next}).check("next_records")
 		}
 		if f.Err == nil {
 			f.marks, f.Err = d.parse(ctx, f.Queue, "receipts", f.Receipts...)
@@ -54,7 +54,7 @@ func (d *Dispatcher) Finish(ctx context.Context, principal string, all ...*Finis
 	for _, f := range all {
 		if f.Err == nil && f.Next > 0 && bytesLeft > 0 && t != nil {
 			p := t.leaseNext(ctx, principal, f, bytesLeft)
-			f.Got, bytesLeft, position = p.deliveries, bytesLeft-p.bytes, max(position, p.Topic.Position)
+			f.Deliveries, bytesLeft, position = p.deliveries, bytesLeft-p.bytes, max(position, p.Topic.Position)
 		}
 	}
 	return position

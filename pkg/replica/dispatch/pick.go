@@ -22,7 +22,7 @@ var keySeed = maphash.MakeSeed()
 // pick is one scan of a queue on behalf of a receiver. Its methods run with the queue's mu held.
 type pick struct {
 	*receiver
-	catalog.Reading
+	catalog.ConsumerView
 	now time.Time
 
 	deliveries []Delivery
@@ -38,7 +38,7 @@ func (rc *receiver) pick() (p pick, err error) {
 	rc.q.mu.Lock()
 	defer rc.q.mu.Unlock()
 	p = pick{receiver: rc, now: time.Now()}
-	if p.Reading, err = rc.q.refresh(rc.t, rc.name, rc.epoch); err != nil || p.Consumer.Paused || rc.isReplaced() {
+	if p.ConsumerView, err = rc.q.refresh(rc.t, rc.name, rc.epoch); err != nil || p.Consumer.Paused || rc.isReplaced() {
 		return p, err
 	}
 	if p.expire(); len(p.expired) == 0 {
@@ -116,7 +116,7 @@ func (p *pick) lease() (err error) {
 	if c.ByKey {
 		seenKeys = make(map[uint64]bool)
 	}
-	for i := 0; p.hasRoom() && (i < len(q.slots) || q.grow(&p.Reading)); i++ {
+	for i := 0; p.hasRoom() && (i < len(q.slots) || q.grow(&p.ConsumerView)); i++ {
 		s := &q.slots[i]
 		var rec []byte
 		if !s.isRead {

@@ -64,7 +64,7 @@ func (t *term) queue(name record.Consumer) *queue {
 
 // refresh updates the slots to the queue's newest replicated state, and returns that state. It fails if the queue does
 // not have the given epoch; mu is held.
-func (q *queue) refresh(t *term, name record.Consumer, epoch uint64) (catalog.Reading, error) {
+func (q *queue) refresh(t *term, name record.Consumer, epoch uint64) (catalog.ConsumerView, error) {
 	r, err := t.lookupInEpoch(name, epoch)
 	if err != nil {
 		return r, err
@@ -94,7 +94,7 @@ func (q *queue) refresh(t *term, name record.Consumer, epoch uint64) (catalog.Re
 }
 
 // grow adds a slot for the next open record, and reports whether the window has one; mu is held.
-func (q *queue) grow(r *catalog.Reading) bool {
+func (q *queue) grow(r *catalog.ConsumerView) bool {
 	offset, _ := q.state.Unfinished(q.end, r.Topic.Next)
 	if offset >= min(q.state.WindowEnd(), r.Topic.Next) {
 		return false
@@ -126,7 +126,7 @@ func dueOf(at time.Time) uint32 {
 }
 
 // find returns the slot of an open record in the window; mu is held.
-func (q *queue) find(r *catalog.Reading, offset record.Offset) *slot {
+func (q *queue) find(r *catalog.ConsumerView, offset record.Offset) *slot {
 	for more := true; more && q.end <= offset; {
 		more = q.grow(r)
 	}

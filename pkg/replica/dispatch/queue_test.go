@@ -18,13 +18,13 @@ import (
 const lease = 30 * time.Second
 
 var (
-	all      = dispatch.Ask{Max: 500}
-	longWait = dispatch.Ask{Wait: dispatch.MaxWait}
+	all      = dispatch.ReceiveRequest{Max: 500}
+	longWait = dispatch.ReceiveRequest{Wait: dispatch.MaxWait}
 )
 
 // receive requires that the queue "mail" makes the wanted deliveries, written as "offset/attempt ...". It returns their
 // receipts.
-func (l *leader) receive(ask dispatch.Ask, want string) (receipts []string) {
+func (l *leader) receive(ask dispatch.ReceiveRequest, want string) (receipts []string) {
 	l.t.Helper()
 	deliveries, _, err := l.d.Receive(l.ctx, alice, mail, ask)
 	require.NoError(l.t, err)
@@ -52,8 +52,8 @@ func (l *leader) ack(action dispatch.Action, receipt string, want machine.Verdic
 	require.Equal(l.t, want.String(), got[0].String())
 }
 
-func (l *leader) set(sets entry.Sets, s entry.Settings) {
-	require.NoError(l.t, l.change(mail, dispatch.Change{Op: entry.Ensure, Settings: s, Sets: sets}))
+func (l *leader) set(sets entry.SettingsMask, s entry.Settings) {
+	require.NoError(l.t, l.change(mail, dispatch.Change{Op: entry.Ensure, Settings: s, SettingsMask: sets}))
 }
 
 // deadLetters returns the key and the headers of each dead letter.
@@ -78,7 +78,7 @@ func TestDeliveringAndIdlingCostNoEntry(t *testing.T) {
 		l.receive(all, "")
 		l.fill(3)
 		entries := l.log.Last()
-		r := l.receive(dispatch.Ask{Max: 2}, "0/1 1/1")
+		r := l.receive(dispatch.ReceiveRequest{Max: 2}, "0/1 1/1")
 		l.receive(all, "2/1")
 		l.ack(dispatch.Extend, r[0], machine.Accepted)
 		require.Equal(t, dispatch.Activity{InFlight: 3}, l.d.Activity(l.state(mail)))
@@ -171,7 +171,7 @@ func TestADeadLetterWaitsForRoomAndStopsNoOtherRecord(t *testing.T) {
 
 func TestAWorkerGetsItsRecordsAgain(t *testing.T) {
 	withLeader(t, func(t *testing.T, l *leader) {
-		w := dispatch.Ask{Worker: "w", Wait: time.Minute}
+		w := dispatch.ReceiveRequest{Worker: "w", Wait: time.Minute}
 		lost := start(func() []string { return l.receive(w, "") })
 		newer := start(func() []string { return l.receive(w, "0/1") })
 		require.Len(t, lost, 1)
@@ -201,7 +201,7 @@ func TestReceiversAreServedInTurn(t *testing.T) {
 			}))
 		}
 		l.fill(2)
-		l.receive(dispatch.Ask{Wait: time.Second}, "")
+		l.receive(dispatch.ReceiveRequest{Wait: time.Second}, "")
 		require.Equal(t, dispatch.Activity{Waiting: 5}, l.d.Activity(l.state(mail)))
 		l.set(entry.SetsPaused, entry.Settings{})
 		synctest.Wait()
@@ -223,7 +223,7 @@ func TestASlowRecordTakesOneSlotOfTheWindow(t *testing.T) {
 			l.ack(dispatch.Done, receipt, machine.Accepted)
 			receipt = l.receive(all, fmt.Sprintf("%d/1", i))[0]
 		}
-		_, _, err := l.d.Receive(l.ctx, alice, mail, dispatch.Ask{Wait: time.Second})
+		_, _, err := l.d.Receive(l.ctx, alice, mail, dispatch.ReceiveRequest{Wait: time.Second})
 		require.ErrorContains(t, err, "max_in_flight")
 
 		forged := record.Mark{Consumer: mail, Epoch: l.state(mail).Epoch, Offset: 10, Attempt: 1, Term: 1}
@@ -231,7 +231,7 @@ func TestASlowRecordTakesOneSlotOfTheWindow(t *testing.T) {
 			_, _, err = l.d.Ack(l.ctx, mail, dispatch.Ack{Action: action, Receipts: []string{forged.Token()}})
 			l.requireRefused(machine.NotDelivered, err)
 		}
-		l.requireRefused(machine.Shrinks, l.change(mail, dispatch.Change{Op: entry.Configure, Sets: entry.SetsMaxOpen, Settings: entry.Settings{MaxOpen: 1}}))
+		l.requireRefused(machine.Shrinks, l.change(mail, dispatch.Change{Op: entry.Configure, SettingsMask: entry.SetsMaxOpen, Settings: entry.Settings{MaxOpen: 1}}))
 		l.set(entry.SetsMaxOpen, entry.Settings{MaxOpen: 3})
 		l.elect()
 		l.receive(all, "0/1 9/1 10/1")
@@ -278,7 +278,7 @@ func TestRetentionOvertakesAQueue(t *testing.T) {
 		l.fill(4)
 		l.fill(2)
 		l.fill(1)
-		r := l.receive(dispatch.Ask{Max: 2}, "0/1 1/1")
+		r := l.receive(dispatch.ReceiveRequest{Max: 2}, "0/1 1/1")
 		l.ack(dispatch.Done, r[1], machine.Accepted)
 		l.apply(entry.SetLowest(4))
 		lag, err := l.topics.Lag(l.state(mail), time.Now())
@@ -293,7 +293,7 @@ func TestRetentionOvertakesAQueue(t *testing.T) {
 }
 
 func TestADeletedDelayedRecordBlocksNoOtherRecord(t *testing.T) {
-	for sets, settings := range map[entry.Sets]entry.Settings{entry.SetsByKey: {ByKey: true}, entry.SetsMaxOpen: {MaxOpen: 1}} {
+	for sets, settings := range map[entry.SettingsMask]entry.Settings{entry.SetsByKey: {ByKey: true}, entry.SetsMaxOpen: {MaxOpen: 1}} {
 		withLeader(t, func(t *testing.T, l *leader) {
 			l.set(sets, settings)
 			l.write(keyed("k"))
@@ -361,7 +361,7 @@ func TestAnAnswerIsBoundedInBytes(t *testing.T) {
 func TestConsumersShareTheStateWithTopics(t *testing.T) {
 	withLeader(t, func(t *testing.T, l *leader) {
 		l.fill(1)
-		l.receive(dispatch.Ask{Worker: "w"}, "0/1")
+		l.receive(dispatch.ReceiveRequest{Worker: "w"}, "0/1")
 		create := func(by dispatch.Caller, queue bool, want machine.Verdict) (n int) {
 			for ; ; n++ {
 				name := record.Consumer{Topic: "orders", Name: fmt.Sprint(by.Principal, n), Queue: queue}
@@ -374,7 +374,7 @@ func TestConsumersShareTheStateWithTopics(t *testing.T) {
 		require.Equal(t, 26, create(alice, true, machine.ShareFull))
 		create(alice, false, machine.ShareFull)
 		require.InDelta(t, 1, l.topics.Usage().FullestShare, 0.01)
-		l.requireRefused(machine.ShareFull, l.change(mail, dispatch.Change{Op: entry.Configure, Sets: entry.SetsMaxOpen, Settings: entry.Settings{MaxOpen: 600}}))
+		l.requireRefused(machine.ShareFull, l.change(mail, dispatch.Change{Op: entry.Configure, SettingsMask: entry.SetsMaxOpen, Settings: entry.Settings{MaxOpen: 600}}))
 		require.Equal(t, 245, create(dispatch.Caller{Principal: "admin"}, true, machine.StateFull))
 		l.elect()
 		l.ack(dispatch.Done, l.receive(all, "0/1")[0], machine.Accepted)

@@ -13,8 +13,8 @@ import (
 // maxWorkerName is the length of the longest name of a worker.
 const maxWorkerName = 128
 
-// Ask is a request for records of a queue.
-type Ask struct {
+// ReceiveRequest is a request for records of a queue.
+type ReceiveRequest struct {
 	Worker string // optional
 	Max    int    // 0 means 1
 	Wait   time.Duration
@@ -45,7 +45,7 @@ var errNoRecords = errors.New("no record came")
 // Receive leases records to the caller, and creates the queue if need be. If no record becomes available in time, it
 // returns no records, with a *LimitError if max_in_flight is the reason. It also returns the position up to which the
 // leader's log is readable.
-func (d *Dispatcher) Receive(ctx context.Context, caller Caller, name record.Consumer, ask Ask) (_ []Delivery, position record.Position, _ error) {
+func (d *Dispatcher) Receive(ctx context.Context, caller Caller, name record.Consumer, ask ReceiveRequest) (_ []Delivery, position record.Position, _ error) {
 	if err := ask.check("max_records"); err != nil {
 		return nil, 0, err
 	}
@@ -78,7 +78,7 @@ func (d *Dispatcher) Receive(ctx context.Context, caller Caller, name record.Con
 }
 
 // check returns a *record.InvalidError if the request is invalid. maxField is the name of Max in the client's request.
-func (a *Ask) check(maxField string) error {
+func (a *ReceiveRequest) check(maxField string) error {
 	switch {
 	case len(a.Worker) > maxWorkerName:
 		return &record.InvalidError{Field: "worker", Why: fmt.Sprintf("the name has %d bytes, at most %d", len(a.Worker), maxWorkerName)}
@@ -120,11 +120,11 @@ func (rc *receiver) take(ctx context.Context) (pick, error) {
 		p, err := rc.pick()
 		if err == nil && len(p.expired) > 0 {
 			// After a failure the receiver can still get other records, and pick.expire finds these attempts again.
-			_, _ = rc.t.endAttempts(ctx, &p.Reading, p.expired, causeLease, "")
+			_, _ = rc.t.endAttempts(ctx, &p.ConsumerView, p.expired, causeLease, "")
 			continue
 		}
 		if p.skipBelow > 0 {
-			if _, err = rc.t.mark(ctx, skipTo(&p.Reading, p.skipBelow)); err == nil {
+			if _, err = rc.t.mark(ctx, skipTo(&p.ConsumerView, p.skipBelow)); err == nil {
 				continue
 			}
 		}

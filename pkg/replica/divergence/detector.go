@@ -23,8 +23,8 @@ const (
 
 // Config connects a Detector with one run of Raft.
 type Config struct {
-	ID    string
-	Every time.Duration // between two calls of Announce; not positive: never
+	ID       string
+	Interval time.Duration // between two calls of Announce; not positive: never
 	// Announce puts this node's state into the log, if it leads.
 	Announce func(context.Context)
 	// Compare sends another node this node's digest at an entry, and returns that node's digest. It may be
@@ -151,8 +151,8 @@ func (d *Detector) Run() {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	var announce <-chan time.Time // nil: never
-	if d.cfg.Every > 0 {
-		tick := time.NewTicker(d.cfg.Every)
+	if d.cfg.Interval > 0 {
+		tick := time.NewTicker(d.cfg.Interval)
 		defer tick.Stop()
 		announce = tick.C
 	}

@@ -74,7 +74,7 @@ func TestFingerprintsOfTwoVersionsAreNotCompared(t *testing.T) {
 	var s Notes
 	var seen []Comparison
 	announce := func(index uint64, a *entry.Announcement) {
-		seen = s.Heard(seen, Note{index, machine.New().Fingerprint()}, a)
+		seen = s.OnAnnouncement(seen, Note{index, machine.New().Fingerprint()}, a)
 	}
 	announce(5, &entry.Announcement{})
 	require.Empty(t, seen)

@@ -67,10 +67,10 @@ type Comparison struct {
 	known          bool // this node remembers its own digest
 }
 
-// Heard handles an applied announcement, and stores the note of this node's state at its entry. If the announcement
-// carries the leader's digest at an earlier entry, Heard appends a Comparison for that entry to the slice. It returns
+// OnAnnouncement handles an applied announcement, and stores the note of this node's state at its entry. If the announcement
+// carries the leader's digest at an earlier entry, OnAnnouncement appends a Comparison for that entry to the slice. It returns
 // the slice.
-func (s *Notes) Heard(comparisons []Comparison, at Note, a *entry.Announcement) []Comparison {
+func (s *Notes) OnAnnouncement(comparisons []Comparison, at Note, a *entry.Announcement) []Comparison {
 	if a.Index > 0 {
 		own, known := s.Find(a.Index)
 		known = known && machine.IsComparable(a.Digest)

@@ -184,9 +184,9 @@ func (a *Frontiers) Replaced(newest raftstore.EntryID, term uint64, lastKept raf
 	}
 }
 
-// Keep writes the frontiers to their file as they rise, until stop is closed. While the disk refuses the
+// Persist writes the frontiers to their file as they rise, until stop is closed. While the disk refuses the
 // file, the frontiers stay in memory and the write is tried again.
-func (a *Frontiers) Keep(stop <-chan struct{}) {
+func (a *Frontiers) Persist(stop <-chan struct{}) {
 	w := a.file
 	failing := false // from a failure until a sync succeeds
 	retryOnError := func(err error) {
@@ -210,7 +210,7 @@ func (a *Frontiers) Keep(stop <-chan struct{}) {
 				sync.Reset(syncPause)
 			}
 			retryOnError(err)
-			running = wait.Until(writePause, stop)
+			running = wait.SleepUnlessClosed(writePause, stop)
 		case <-sync.C:
 			err := w.sync()
 			retryOnError(err)

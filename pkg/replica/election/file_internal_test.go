@@ -29,7 +29,7 @@ func TestKeepSyncsTheFrontiersOfAKilledProcess(t *testing.T) {
 	fs = fs.Kill().Record()
 	stop := make(chan struct{})
 	close(stop)
-	open(fs).Keep(stop)
+	open(fs).Persist(stop)
 	for every := new(memfs.Every); every.Next(); {
 		require.Equal(t, want, open(fs.CrashWith(fs.Ops(), every)).Of("a"))
 	}
@@ -50,7 +50,7 @@ func TestKeepRepeatsAFailedSync(t *testing.T) {
 				disk := faultfs.Wrap(fs, faultfs.When(faultfs.All(failing.On, faultfs.Is(faultfs.Sync)), faultfs.Fail(syscall.EIO)))
 				a := Open(disk, "data", "self", hclog.New(&hclog.LoggerOptions{Output: &log}))
 				var keep sync.WaitGroup
-				keep.Go(func() { a.Keep(t.Context().Done()) })
+				keep.Go(func() { a.Persist(t.Context().Done()) })
 				t.Cleanup(keep.Wait)
 				a.Raise("self", old)
 				time.Sleep(2 * syncPause)

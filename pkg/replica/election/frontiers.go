@@ -53,7 +53,7 @@ func Open(fsys vfs.FS, dir, self string, logger hclog.Logger) *Frontiers {
 	a := newFrontiers(self)
 	a.file, a.logger = newFile(fsys, dir, seq), logger
 	for id, m := range frontiers {
-		a.Raise(id, m) // makes Keep write them again, since a killed process may not have synced them
+		a.Raise(id, m) // makes Persist write them again, since a killed process may not have synced them
 	}
 	a.replacedTerm = frontiers[replacedTermKey].Term // set last, so that Raise accepts the file's frontiers
 	return a

@@ -59,7 +59,7 @@ func (v *Votes) Run(ctx context.Context, c Cluster) {
 		case <-ctx.Done():
 			return
 		}
-		if !wait.Until(Patience, ctx.Done()) {
+		if !wait.SleepUnlessClosed(AnswerTimeout, ctx.Done()) {
 			return
 		}
 		if c.IsLeaderless() {
@@ -88,7 +88,7 @@ func (q *inquiry) askAtStart(ctx context.Context) (answers map[string]Answer, re
 	isOutdated := func() bool { return q.isBehindFrontier() || q.isBeyondAll(repairing.newest, answers) }
 	for first := true; isOutdated() && q.IsLeaderless() && time.Since(began) < outdatedTimeout; first = false {
 		silent := q.unanswered(q.Voters(), answers)
-		if len(silent) == 0 || !wait.Until(askPause, ctx.Done()) {
+		if len(silent) == 0 || !wait.SleepUnlessClosed(askPause, ctx.Done()) {
 			break
 		}
 		if first && !q.isBehindFrontier() {
@@ -124,7 +124,7 @@ func (q *inquiry) isBeyondAll(m raftstore.EntryID, answers map[string]Answer) bo
 
 // askMembers polls all members, since a non-voter may have become a voter after the end of this node's log.
 func (q *inquiry) askMembers(ctx context.Context) (answers map[string]Answer, allAnswered bool) {
-	return q.poll(ctx, Patience, q.Voters(), q.Members())
+	return q.poll(ctx, AnswerTimeout, q.Voters(), q.Members())
 }
 
 // askWitnesses asks the witnesses that are not members and have not answered yet. If this node's data is from before a

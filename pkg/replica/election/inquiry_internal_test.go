@@ -37,7 +37,7 @@ func TestARestoredNodeDoesNotVoteInARepairingNodesTerm(t *testing.T) {
 				},
 				AskRepairing: func(context.Context, string) Answer { return tc.repairing },
 			})
-			require.NoError(t, v.Admits("c", old), name)
+			require.NoError(t, v.CheckVote("c", old), name)
 			require.Equal(t, tc.free, v.FreeTerm(), name)
 		})
 	}

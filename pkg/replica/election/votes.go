@@ -57,10 +57,10 @@ type Votes struct {
 }
 
 const (
-	// Patience bounds the time for which a node that starts waits for the
+	// AnswerTimeout bounds the time for which a node that starts waits for the
 	// answers of the other voters. It covers the start of a whole cluster at once.
-	Patience = 3 * time.Second
-	// outdatedTimeout replaces Patience once the node knows that its data is outdated.
+	AnswerTimeout = 3 * time.Second
+	// outdatedTimeout replaces AnswerTimeout once the node knows that its data is outdated.
 	outdatedTimeout = 30 * time.Second
 	// bestHeartbeats is a number of heartbeat timeouts. For that long after it resumes voting, a node refuses
 	// candidates whose log ends before Votes.best.
@@ -79,9 +79,9 @@ func Refuse(format string, args ...any) error {
 	return &refusal{why: fmt.Sprintf(format, args...)}
 }
 
-// Admits returns nil if this node may vote for the candidate. The offer argument is the newest entry of the
+// CheckVote returns nil if this node may vote for the candidate. The offer argument is the newest entry of the
 // candidate's log.
-func (v *Votes) Admits(candidate string, offer raftstore.EntryID) error {
+func (v *Votes) CheckVote(candidate string, offer raftstore.EntryID) error {
 	if v == nil {
 		return nil
 	}
@@ -108,8 +108,8 @@ func (v *Votes) Admits(candidate string, offer raftstore.EntryID) error {
 	return nil
 }
 
-// Stands returns nil if this node may become a candidate.
-func (v *Votes) Stands() error {
+// CheckCandidacy returns nil if this node may become a candidate.
+func (v *Votes) CheckCandidacy() error {
 	if v == nil {
 		return nil
 	}
@@ -117,7 +117,7 @@ func (v *Votes) Stands() error {
 		wait.Wake(v.blocked)
 		return Refuse("%s had acknowledged entry %d of term %d and does not have it", v.self, m.Index, m.Term)
 	}
-	return v.Admits(v.self, v.Newest())
+	return v.CheckVote(v.self, v.Newest())
 }
 
 // IsFree reports whether this node certainly did not vote in term before it started.

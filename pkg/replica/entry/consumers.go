@@ -40,12 +40,12 @@ func DefaultSettings() Settings {
 	return Settings{Lease: 30 * time.Second, MaxAttempts: 5, MaxOpen: 500}
 }
 
-// Sets has a bit for each of the Settings that a change sets.
-type Sets uint8
+// SettingsMask has a bit for each of the Settings that a change sets.
+type SettingsMask uint8
 
-// The bits of Sets.
+// The bits of SettingsMask.
 const (
-	SetsLease Sets = 1 << iota
+	SetsLease SettingsMask = 1 << iota
 	SetsMaxAttempts
 	SetsMaxOpen
 	SetsByKey
@@ -53,7 +53,7 @@ const (
 )
 
 // With returns a copy of s in which the fields that the bit mask selects have the values of the other Settings.
-func (s Settings) With(to Settings, sets Sets) Settings {
+func (s Settings) With(to Settings, sets SettingsMask) Settings {
 	if sets&SetsLease != 0 {
 		s.Lease = to.Lease
 	}
@@ -164,7 +164,7 @@ type ConsumerOp uint8
 // The changes of a cursor or a queue.
 const (
 	Ensure    ConsumerOp = iota + 1 // creates the consumer with the Progress; acts like Configure if it exists
-	Configure                       // changes the settings that Sets names
+	Configure                       // changes the settings that SettingsMask names
 	Rewind                          // puts a cursor at Next, in a new epoch, or creates it there
 	TakeOver                        // gives a cursor a new epoch, for an exclusive stream
 	Remove
@@ -177,10 +177,10 @@ var consumerOps = [...]string{Ensure: "create", Configure: "set", Rewind: "rewin
 type ConsumerChange struct {
 	Op ConsumerOp
 	Progress
-	TopicID uint64 // the id that the topic must have; 0: any
-	Sets    Sets
-	Creator uint64 // as in Batch
-	Time    int64  // the leader's clock, unix ns
+	TopicID      uint64 // the id that the topic must have; 0: any
+	SettingsMask SettingsMask
+	Creator      uint64 // as in Batch
+	Time         int64  // the leader's clock, unix ns
 }
 
 func (c *ConsumerChange) String() string {
@@ -201,13 +201,13 @@ func (c *ConsumerChange) Check() error {
 // ChangeConsumer returns the control entry of a change that Check accepts.
 func ChangeConsumer(c ConsumerChange) []byte {
 	b := AppendU64(c.Append([]byte{kindControl, controlConsumer, byte(c.Op)}), c.TopicID)
-	return AppendU64(append(b, byte(c.Sets)), c.Creator, uint64(c.Time))
+	return AppendU64(append(b, byte(c.SettingsMask)), c.Creator, uint64(c.Time))
 }
 
 // decodeConsumer decodes the body of an entry from ChangeConsumer.
 func decodeConsumer(body []byte) (Control, error) {
 	f := Fields{Rest: body}
-	c := &ConsumerChange{Op: ConsumerOp(f.U8()), Progress: f.Progress(), TopicID: f.U64(), Sets: Sets(f.U8()), Creator: f.U64(), Time: int64(f.U64())}
+	c := &ConsumerChange{Op: ConsumerOp(f.U8()), Progress: f.Progress(), TopicID: f.U64(), SettingsMask: SettingsMask(f.U8()), Creator: f.U64(), Time: int64(f.U64())}
 	switch {
 	case c.Op > Remove:
 		return Control{}, &unknownKindError{fmt.Sprintf("change %d of a cursor or a queue", c.Op)}

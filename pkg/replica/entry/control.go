@@ -57,14 +57,14 @@ func Announce(a Announcement) []byte {
 	return append(binary.LittleEndian.AppendUint64(b, a.Digest), a.By...)
 }
 
-// GiveTo returns the control entry that binds the log to the cluster with that uuid.
-func GiveTo(uuid string) []byte {
+// BindCluster returns the control entry that binds the log to the cluster with that uuid.
+func BindCluster(uuid string) []byte {
 	return append([]byte{kindControl, controlCluster}, uuid...)
 }
 
-// Succeed returns the control entry with which a rebuilt cluster takes over the log. The arguments are the uuids of
+// ReplaceCluster returns the control entry with which a rebuilt cluster takes over the log. The arguments are the uuids of
 // the former cluster and of the new one.
-func Succeed(former, uuid string) []byte {
+func ReplaceCluster(former, uuid string) []byte {
 	return append(append([]byte{kindControl, controlSucceed}, former...), uuid...)
 }
 

@@ -62,15 +62,15 @@ const (
 // ErrMalformed reports data that is not a valid entry of any version.
 var ErrMalformed = errors.New("malformed entry payload")
 
-// unknownKindError is the error for an entry that is intact, but of a kind that this version does not know. Located
+// unknownKindError is the error for an entry that is intact, but of a kind that this version does not know. WrapError
 // adds the entry's index and term.
 type unknownKindError struct{ what string }
 
 func (e *unknownKindError) Error() string { return "unknown " + e.what }
 
-// Located returns err, which a decoder gave for the entry at index, as an error that names the
+// WrapError returns err, which a decoder gave for the entry at index, as an error that names the
 // entry.
-func Located(index, term uint64, err error) error {
+func WrapError(index, term uint64, err error) error {
 	var u *unknownKindError
 	if errors.As(err, &u) {
 		return &UnknownError{Index: index, Term: term, What: u.what}
@@ -104,7 +104,7 @@ func BeginData(dst []byte, batches int) []byte {
 // the default topic.
 type Batch struct {
 	Producer  [16]byte
-	Owner     uint64
+	Principal uint64
 	Epoch     uint32
 	FirstSeq  uint64
 	Count     uint32
@@ -134,7 +134,7 @@ func HeaderSize(keyed bool) int {
 // AppendHeader appends h for records of n bytes, which the caller appends next.
 func AppendHeader(dst []byte, h *Batch, n int) []byte {
 	dst = append(dst, h.Producer[:]...)
-	dst = binary.LittleEndian.AppendUint64(dst, h.Owner)
+	dst = binary.LittleEndian.AppendUint64(dst, h.Principal)
 	dst = binary.LittleEndian.AppendUint32(dst, h.Epoch)
 	dst = binary.LittleEndian.AppendUint64(dst, h.FirstSeq)
 	dst = binary.LittleEndian.AppendUint32(dst, h.Count)
@@ -174,10 +174,10 @@ func Batches(payload []byte, each func(h *Batch)) error {
 			return fmt.Errorf("%w: batch header at %d", ErrMalformed, pos)
 		}
 		h = Batch{
-			Owner:    binary.LittleEndian.Uint64(p[16:]),
-			Epoch:    binary.LittleEndian.Uint32(p[24:]),
-			FirstSeq: binary.LittleEndian.Uint64(p[28:]),
-			Count:    binary.LittleEndian.Uint32(p[36:]),
+			Principal: binary.LittleEndian.Uint64(p[16:]),
+			Epoch:     binary.LittleEndian.Uint32(p[24:]),
+			FirstSeq:  binary.LittleEndian.Uint64(p[28:]),
+			Count:     binary.LittleEndian.Uint32(p[36:]),
 		}
 		copy(h.Producer[:], p)
 		flags, at := p[batchFlagsAt], batchFlagsAt+1

@@ -23,8 +23,8 @@ func FuzzDecodeData(f *testing.F) {
 	data := append(AppendHeader(BeginData(nil, 2), &Batch{Count: 1}, 2), 1, 'a')
 	f.Add(append(AppendHeader(data, &Batch{Count: 1, Key: [16]byte{1}}, 2), 1, 'b'))
 	f.Add(SetLowest(7))
-	f.Add(GiveTo("00000000-0000-4000-8000-000000000000"))
-	f.Add(Succeed("00000000-0000-4000-8000-000000000000", "00000000-0000-4000-8000-000000000001"))
+	f.Add(BindCluster("00000000-0000-4000-8000-000000000000"))
+	f.Add(ReplaceCluster("00000000-0000-4000-8000-000000000000", "00000000-0000-4000-8000-000000000001"))
 	f.Add([]byte{kindData, 0xff, 0xff, 0xff, 0xff, 0x0f})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var end uint32
@@ -43,10 +43,10 @@ func FuzzDecodeData(f *testing.F) {
 				again = Announce(*c.Announced)
 			}
 			if c.Cluster != "" {
-				again = GiveTo(c.Cluster)
+				again = BindCluster(c.Cluster)
 			}
 			if c.Former != "" {
-				again = Succeed(c.Former, c.Cluster)
+				again = ReplaceCluster(c.Former, c.Cluster)
 			}
 			if !bytes.Equal(again, b) {
 				t.Fatalf("%x decodes to %+v, which encodes to %x", b, c, again)

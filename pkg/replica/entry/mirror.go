@@ -214,7 +214,7 @@ func Copy(source string, batches []Copied) ([]byte, error) {
 	data := BeginData(make([]byte, 0, size), len(batches))
 	h := Batch{Producer: PackUUID(source), Parts: make([]record.Part, 1)}
 	for _, b := range batches {
-		h.Owner, h.Count, h.Timestamp = b.SourceID, b.Count, b.Timestamp
+		h.Principal, h.Count, h.Timestamp = b.SourceID, b.Count, b.Timestamp
 		h.Parts[0] = record.Part{Topic: b.Topic, Count: b.Count, Records: b.Records, Conditional: true, Expected: b.First}
 		flagsAt := len(data) + batchFlagsAt
 		data = AppendParts(data, &h)

@@ -40,7 +40,7 @@ func (d Disks) IsMajorityAbove() bool { return len(d.Above) > len(d.Low)+len(d.S
 func (t *Table) CanMajorityFreeSpace(voters []string) bool {
 	able := 0
 	for _, id := range voters {
-		if r := t.reportOf(id); id == t.leader || !r.spent && t.isCurrent(r) {
+		if r := t.reportOf(id); id == t.leader || !r.exhausted && t.isCurrent(r) {
 			able++
 		}
 	}

@@ -37,7 +37,7 @@ func New(leader string, heartbeat time.Duration) *Table {
 // report is the state of a follower according to its answers.
 type report struct {
 	low          bool // its disk is below its reserve
-	spent        bool // as reserve.Disk.IsSpent
+	exhausted    bool // as reserve.Disk.IsExhausted
 	log          peerLog
 	answeredAt   time.Time // when it last answered
 	unreached    []string  // voters that it cannot connect to
@@ -60,11 +60,11 @@ func (t *Table) Record(id string, req *raft.AppendEntriesRequest, resp *raft.App
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	prev := t.reports[id]
-	next := report{low: low, spent: prev.spent, log: prev.log, answeredAt: time.Now(), unreached: prev.unreached, lastTransfer: prev.lastTransfer}
+	next := report{low: low, exhausted: prev.exhausted, log: prev.log, answeredAt: time.Now(), unreached: prev.unreached, lastTransfer: prev.lastTransfer}
 	if err == nil {
 		next.log = prev.log.after(req, resp)
 		remarks := raftnet.ReadRemarks(resp.Addr)
-		next.unreached, next.spent = remarks.Unreached, remarks.IsSpent
+		next.unreached, next.exhausted = remarks.Unreached, remarks.IsExhausted
 		if transfer := remarks.Transfer; transfer != nil && transfer.Number != prev.lastTransfer {
 			select {
 			case t.transfers <- Transfer{id, *transfer}:

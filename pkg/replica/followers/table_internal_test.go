@@ -74,7 +74,7 @@ func TestALeaderRecordsItsFollowersRemarks(t *testing.T) {
 
 func TestTheDisksOfAMajority(t *testing.T) {
 	now := time.Now().Add(time.Hour)
-	above, low, spent, silent := report{answeredAt: now}, report{answeredAt: now, low: true}, report{answeredAt: now, low: true, spent: true}, report{}
+	above, low, spent, silent := report{answeredAt: now}, report{answeredAt: now, low: true}, report{answeredAt: now, low: true, exhausted: true}, report{}
 	for name, tc := range map[string]struct {
 		isLeaderLow      bool
 		b, c             report

@@ -167,7 +167,7 @@ func (m *Machine) createConsumer(change *entry.ConsumerChange, result *Result) V
 // state from then on.
 func (s *topics) configure(c *Consumer, change *entry.ConsumerChange) Verdict {
 	next := *c
-	next.Settings = c.With(change.Settings, change.Sets)
+	next.Settings = c.With(change.Settings, change.SettingsMask)
 	switch {
 	case next.MaxOpen < c.MaxOpen:
 		return Shrinks

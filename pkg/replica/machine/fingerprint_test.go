@@ -17,7 +17,7 @@ func TestFingerprint(t *testing.T) {
 		m.Cluster = "00000000-0000-4000-8000-000000000000"
 		m.Applied, m.term, m.Next, m.Bytes, m.Hash = 100, 3, 50, 5000, 16
 		for i := range byte(5) {
-			h := &entry.Batch{Producer: [16]byte{i + 1}, Owner: uint64(i), Count: 2}
+			h := &entry.Batch{Producer: [16]byte{i + 1}, Principal: uint64(i), Count: 2}
 			for k := range uint64(7) {
 				h.FirstSeq = 2 * k
 				m.producers.append(h, rememberedBatch{at: 10*uint64(i) + k}, 0)

@@ -89,7 +89,7 @@ func (m *Machine) Apply(index, term uint64, config bool, data []byte, result *Re
 		err = m.applyBatches(index, data, result)
 	}
 	if err != nil {
-		return true, entry.Located(index, term, err)
+		return true, entry.WrapError(index, term, err)
 	}
 	return true, nil
 }

@@ -21,7 +21,7 @@ func TestProducerTable(t *testing.T) {
 		want Outcome
 	}
 	at := func(id [16]byte, epoch uint32, seq uint64, count uint32) entry.Batch {
-		return entry.Batch{Producer: id, Owner: 1, Epoch: epoch, FirstSeq: seq, Count: count}
+		return entry.Batch{Producer: id, Principal: 1, Epoch: epoch, FirstSeq: seq, Count: count}
 	}
 	ok := func(off record.Offset, count uint32) Outcome { return Outcome{Count: count, Offset: off} }
 	dup := func(off record.Offset, count uint32) Outcome {
@@ -50,8 +50,8 @@ func TestProducerTable(t *testing.T) {
 		},
 		"another principal gets UnknownProducer": {
 			{at(p, 0, 0, 1), ok(0, 1)},
-			{entry.Batch{Producer: p, Owner: 2, FirstSeq: 1, Count: 1}, Outcome{Verdict: UnknownProducer}},
-			{entry.Batch{Producer: p, Owner: 2, Epoch: 9, Count: 1}, Outcome{Verdict: UnknownProducer}},
+			{entry.Batch{Producer: p, Principal: 2, FirstSeq: 1, Count: 1}, Outcome{Verdict: UnknownProducer}},
+			{entry.Batch{Producer: p, Principal: 2, Epoch: 9, Count: 1}, Outcome{Verdict: UnknownProducer}},
 			{at(p, 0, 1, 1), ok(1, 1)},
 		},
 		"five batches are remembered": {
@@ -170,7 +170,7 @@ func dataEntry(batches ...entry.Batch) []byte {
 
 // randomEntries mixes new batches, repeats, gaps, keys and control entries.
 func randomEntries(rng *rand.Rand, n int) [][]byte {
-	entries := [][]byte{entry.GiveTo("00000000-0000-4000-8000-000000000000")}
+	entries := [][]byte{entry.BindCluster("00000000-0000-4000-8000-000000000000")}
 	for i := 1; i < n; i++ {
 		if rng.IntN(8) == 0 {
 			entries = append(entries, entry.SetLowest(record.Position(rng.IntN(i))))
@@ -194,10 +194,10 @@ func randomEntries(rng *rand.Rand, n int) [][]byte {
 
 func TestASecondClusterIsFatal(t *testing.T) {
 	m := New()
-	applyEntry(t, m, 1, entry.GiveTo("00000000-0000-4000-8000-000000000000"))
-	applyEntry(t, m, 2, entry.GiveTo("00000000-0000-4000-8000-000000000000"))
+	applyEntry(t, m, 1, entry.BindCluster("00000000-0000-4000-8000-000000000000"))
+	applyEntry(t, m, 2, entry.BindCluster("00000000-0000-4000-8000-000000000000"))
 	var mismatch *identity.MismatchError
-	_, err := m.Apply(3, 1, false, entry.GiveTo("11111111-0000-4000-8000-000000000000"), &Result{})
+	_, err := m.Apply(3, 1, false, entry.BindCluster("11111111-0000-4000-8000-000000000000"), &Result{})
 	require.ErrorAs(t, err, &mismatch)
 }
 

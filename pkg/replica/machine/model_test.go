@@ -66,7 +66,7 @@ func (m *history) lookupProducer(id [16]byte) (owner uint64, epoch uint32, batch
 		}
 	}
 	slices.Reverse(batches)
-	return m.batches[last].h.Owner, epoch, batches
+	return m.batches[last].h.Principal, epoch, batches
 }
 
 func (m *history) key(key [16]byte) (offset record.Offset, ok bool) {
@@ -93,7 +93,7 @@ func (m *history) decide(h *entry.Batch) Outcome {
 			return p.h.FirstSeq == h.FirstSeq && p.h.Count == h.Count
 		})
 		switch {
-		case isNew && h.FirstSeq != 0, !isNew && owner != h.Owner:
+		case isNew && h.FirstSeq != 0, !isNew && owner != h.Principal:
 			return Outcome{Verdict: UnknownProducer}
 		case isNew:
 		case h.Epoch < epoch:
@@ -143,7 +143,7 @@ func (s *script) next() entry.Batch {
 	}
 	id := [16]byte{byte(1 + r.IntN(7))}
 	sent := s.sent[id]
-	h := entry.Batch{Producer: id, Owner: 1, Count: 1 + r.Uint32N(3)}
+	h := entry.Batch{Producer: id, Principal: 1, Count: 1 + r.Uint32N(3)}
 	if n := len(sent); n > 0 {
 		last := sent[n-1]
 		h.Epoch, h.FirstSeq = last.Epoch, last.FirstSeq+uint64(last.Count)
@@ -162,7 +162,7 @@ func (s *script) next() entry.Batch {
 		case 9:
 			h.Epoch -= min(h.Epoch, 1)
 		case 10:
-			h.Owner = 2
+			h.Principal = 2
 		case 11:
 			h.Epoch, h.FirstSeq = 0, 0
 		}
@@ -223,7 +223,7 @@ func TestDeduplicationWindowSizes(t *testing.T) {
 		return id
 	}
 	h := func(p int, seq uint64) *entry.Batch {
-		return &entry.Batch{Producer: id(p), Owner: 1, FirstSeq: seq, Count: 1}
+		return &entry.Batch{Producer: id(p), Principal: 1, FirstSeq: seq, Count: 1}
 	}
 	for p := range 4096 {
 		for seq := range uint64(6) {

@@ -88,7 +88,7 @@ func (m *Machine) judgeRepeat(b *entry.Batch, first rememberedBatch, out []PartO
 				out[i] = PartOutcome{Verdict: Repeated, Position: at}
 				at += record.Position(b.Parts[i].Count)
 			case out[i].Verdict == Accepted, out[i].Verdict == Duplicate && done != nil && m.judgeMark(done) == Accepted:
-				out[i] = PartOutcome{Verdict: Lapsed, Cause: from}
+				out[i] = PartOutcome{Verdict: RefusedBefore, Cause: from}
 			}
 		}
 	}

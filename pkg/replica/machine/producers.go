@@ -80,7 +80,7 @@ func (t *producers) check(h *entry.Batch) (_ Outcome, first rememberedBatch) {
 			return Outcome{Verdict: UnknownProducer}, first
 		}
 		return Outcome{Verdict: Accepted, Count: h.Count}, first
-	case p.owner != h.Owner:
+	case p.owner != h.Principal:
 		// The answer is the same as for an unknown id: the id belongs to another principal.
 		return Outcome{Verdict: UnknownProducer}, first
 	case h.Epoch < p.epoch:
@@ -109,7 +109,7 @@ func (t *producers) append(h *entry.Batch, r rememberedBatch, end record.Positio
 	}
 	p := t.byID[h.Producer]
 	if p == nil {
-		p = &producer{id: h.Producer, owner: h.Owner, epoch: h.Epoch}
+		p = &producer{id: h.Producer, owner: h.Principal, epoch: h.Epoch}
 		t.insert(p)
 	}
 	if h.Epoch > p.epoch {

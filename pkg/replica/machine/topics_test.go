@@ -128,7 +128,7 @@ func TestARecreatedTopicIsANewTopic(t *testing.T) {
 // A checkpoint of more than 4 MiB could be neither stored nor sent.
 func TestTheLargestStateFitsACheckpoint(t *testing.T) {
 	d := newWithTopics(t, highLimits)
-	d.apply(entry.GiveTo("0f0e0d0c-0b0a-4908-8706-050403020100"))
+	d.apply(entry.BindCluster("0f0e0d0c-0b0a-4908-8706-050403020100"))
 	for i := 0; d.write(0, partFor(longName(i))) == Accepted; i++ {
 		if i < 2*maxDeleted {
 			d.applyChange(entry.TopicChange{Op: entry.Delete, Name: longName(i)})

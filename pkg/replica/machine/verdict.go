@@ -11,20 +11,20 @@ const (
 	Fenced                  // its producer has a newer epoch
 	UnknownProducer         // it continues a producer that the machine does not remember
 
-	Repeated   // the part was accepted when its batch was first applied; the offset index has its offset
-	Lapsed     // the part was refused when its batch was first applied, for a reason that no longer holds
-	Refused    // the leader had refused the part
-	KeyReused  // the machine knows the request key for some parts of the group only
-	Conflict   // the part would not get the offset that it expects
-	NotFound   // the topic to change does not exist
-	Exists     // the topic to create exists
-	Deleted    // the topic was deleted recently
-	NotCreated // Limits.NoCreate forbids creating the topic
-	TooMany    // Limits.Max is reached
-	TooFast    // Limits.PerMinute is reached
-	StateFull  // MaxTopicBytes is reached
-	ShareFull  // the creator has used up its tenth of MaxTopicBytes
-	InUse      // the topic to delete takes the dead letters of a queue
+	Repeated      // the part was accepted when its batch was first applied; the offset index has its offset
+	RefusedBefore // the part was refused when its batch was first applied, for a reason that no longer holds
+	Refused       // the leader had refused the part
+	KeyReused     // the machine knows the request key for some parts of the group only
+	Conflict      // the part would not get the offset that it expects
+	NotFound      // the topic to change does not exist
+	Exists        // the topic to create exists
+	Deleted       // the topic was deleted recently
+	NotCreated    // Limits.NoCreate forbids creating the topic
+	TooMany       // Limits.Max is reached
+	TooFast       // Limits.PerMinute is reached
+	StateFull     // MaxTopicBytes is reached
+	ShareFull     // the creator has used up its tenth of MaxTopicBytes
+	InUse         // the topic to delete takes the dead letters of a queue
 
 	NoConsumer   // the cursor or queue to change does not exist
 	Shrinks      // the change would lower MaxOpen
@@ -41,7 +41,7 @@ const (
 
 var verdictNames = [...]string{
 	Accepted: "accepted", Duplicate: "duplicate", Gap: "gap", Fenced: "fenced", UnknownProducer: "unknown producer",
-	Repeated: "repeated", Lapsed: "refused before", Refused: "refused", KeyReused: "request id reused", Conflict: "conflict",
+	Repeated: "repeated", RefusedBefore: "refused before", Refused: "refused", KeyReused: "request id reused", Conflict: "conflict",
 	NotFound: "not found", Exists: "exists", Deleted: "deleted", NotCreated: "creation forbidden",
 	TooMany: "too many topics", TooFast: "too many creations", StateFull: "state full", ShareFull: "share full",
 	InUse: "in use", NoConsumer: "does not exist", Shrinks: "max_in_flight cannot be lowered", Moved: "moved or deleted",

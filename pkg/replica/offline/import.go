@@ -177,7 +177,7 @@ func (i *importer) createConsumers() error {
 		return nil
 	}
 	// Epochs come from the hash of the log. With the uuid in it, two imports of one file share no tokens.
-	if err := i.append(entry.GiveTo(i.im.Cluster)); err != nil {
+	if err := i.append(entry.BindCluster(i.im.Cluster)); err != nil {
 		return err
 	}
 	for _, p := range h.Consumers {
@@ -197,7 +197,7 @@ func (i *importer) begin() error {
 		return err
 	}
 	i.m, i.index = m, importIndex
-	return i.store.Install(raftstore.Installed{Index: importIndex, Term: importTerm, Next: m.Next, Config: i.config, ConfigIndex: importIndex, State: m.Encode()})
+	return i.store.Install(raftstore.PeerCheckpoint{Index: importIndex, Term: importTerm, Next: m.Next, Config: i.config, ConfigIndex: importIndex, State: m.Encode()})
 }
 
 // createTopics enables topics and creates those of the export, if it is of version 2.

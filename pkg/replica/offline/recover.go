@@ -83,7 +83,7 @@ func rebuildEntries(t *datadir.Task) []*raft.Log {
 	now := time.Now()
 	return []*raft.Log{
 		{Index: t.Index, Term: t.Term, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(config), AppendedAt: now},
-		{Index: t.Index + 1, Term: t.Term, Type: raft.LogCommand, Data: entry.Succeed(t.Former, t.Cluster), AppendedAt: now},
+		{Index: t.Index + 1, Term: t.Term, Type: raft.LogCommand, Data: entry.ReplaceCluster(t.Former, t.Cluster), AppendedAt: now},
 	}
 }
 

@@ -21,8 +21,8 @@ type Verdict struct {
 	Bytes            int64 // of payload
 	Findings         []commitlog.Finding
 	Next             NextStart
-	// Doubt says why a cluster that is rebuilt from this node would lack records, or could not grow. Empty: no reason.
-	Doubt string
+	// RebuildRisk says why a cluster that is rebuilt from this node would lack records, or could not grow. Empty: no reason.
+	RebuildRisk string
 }
 
 // Verify reads and checks every byte of the directory: each frame, the chain of segments, Raft's state, and
@@ -51,7 +51,7 @@ func (o *Node) Verify(progress func(index, last uint64) error) (*Verdict, error)
 		return nil, a.indexErr
 	}
 	o.checkIdentity(a)
-	a.v.Findings, a.v.Next, a.v.Doubt = o.findings, next, a.rebuildRisk()
+	a.v.Findings, a.v.Next, a.v.RebuildRisk = o.findings, next, a.rebuildRisk()
 	return &a.v, nil
 }
 
@@ -225,7 +225,7 @@ func (a *audit) checkBeyondEnd() {
 	}
 }
 
-// rebuildRisk returns Verdict.Doubt, once all entries are replayed.
+// rebuildRisk returns Verdict.RebuildRisk, once all entries are replayed.
 func (a *audit) rebuildRisk() string {
 	start := a.o.Store.Log.Start
 	if a.m == nil || start.Index == 0 {

@@ -22,7 +22,7 @@ const (
 	// would clearly have been useless.
 	missesUntilEager = 2
 	eagerCommits     = 16
-	// readersTTLFactor is how long a follower's report that it has readers stays valid, in multiples of Options.Fresh.
+	// readersTTLFactor is how long a follower's report that it has readers stays valid, in multiples of Options.AnswerTTL.
 	// That time spans several heartbeats.
 	readersTTLFactor = 10
 )

@@ -12,7 +12,7 @@ import (
 // AppendEntries of the leader's term that was started after the round began. A linearizable read needs a majority of
 // such answers (I16). Outside a round, the cost is one or two atomic loads per AppendEntries.
 type Answers struct {
-	News chan struct{} // capacity 1: a peer answered
+	Answered chan struct{} // capacity 1: a peer answered
 
 	begun atomic.Uint64 // rounds begun: a request that saw n of them was started after the n-th began
 	open  atomic.Uint64 // number of the round under way, 0: none
@@ -23,7 +23,7 @@ type Answers struct {
 }
 
 // NewAnswers returns Answers with no round in progress.
-func NewAnswers() *Answers { return &Answers{News: make(chan struct{}, 1)} }
+func NewAnswers() *Answers { return &Answers{Answered: make(chan struct{}, 1)} }
 
 // Begin starts a round for the given term, in which this node leads.
 func (s *Answers) Begin(term uint64) {
@@ -55,12 +55,12 @@ func (s *Answers) acknowledged(id string, term, started uint64) {
 	defer s.mu.Unlock()
 	if s.open.Load() == n && s.term == term {
 		s.from[id] = true
-		wait.Wake(s.News)
+		wait.Wake(s.Answered)
 	}
 }
 
-// Of returns the peers that have answered in the round under way.
-func (s *Answers) Of() map[string]bool {
+// Peers returns the peers that have answered in the round under way.
+func (s *Answers) Peers() map[string]bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	ids := make(map[string]bool, len(s.from))

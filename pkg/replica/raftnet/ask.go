@@ -28,7 +28,7 @@ func (t *Transport) Ask(ctx context.Context, id string) (election.Answer, bool) 
 			frontiers, _ := election.Decode(resp.Addr) // none from an older version
 			return election.Answer{Term: resp.Term, Frontiers: frontiers}, true
 		}
-		wait.Until(backoff.Next(), ctx.Done())
+		wait.SleepUnlessClosed(backoff.Next(), ctx.Done())
 	}
 	return election.Answer{}, false
 }
@@ -85,8 +85,8 @@ func voteFrontiers(req *raft.RequestVoteRequest) *[]byte {
 // tryTimeout bounds an attempt to connect.
 const tryTimeout = 2 * time.Second
 
-// Try connects to a node as Raft does, and closes the connection.
-func (t *Transport) Try(id string) error {
+// Probe connects to a node as Raft does, and closes the connection.
+func (t *Transport) Probe(id string) error {
 	conn, err := (&outbound{t: t}).Dial(raft.ServerAddress(id), tryTimeout)
 	if err != nil {
 		return err

@@ -32,8 +32,8 @@ func (t *Transport) checkEntries(ex *exchange, req *raft.AppendEntriesRequest) (
 		}
 	}
 	if t.opt.Low != nil && t.opt.Low() { // lowSuffix must come last
-		full := t.opt.Full()
-		ex.edits = append(ex.edits, func(r *raft.RPCResponse) { addLowSuffix(r, t.opt.Full() != full) })
+		full := t.opt.DiskFullCount()
+		ex.edits = append(ex.edits, func(r *raft.RPCResponse) { addLowSuffix(r, t.opt.DiskFullCount() != full) })
 	}
 	return false, nil
 }
@@ -44,7 +44,7 @@ func (t *Transport) checkPreVote(rpc raft.RPC, req *raft.RequestPreVoteRequest, 
 		return true, t.answerAsk(rpc, peer)
 	}
 	candidateLast := raftstore.EntryID{Index: req.LastLogIndex, Term: req.LastLogTerm}
-	if err := t.opt.Votes.Admits(peer, candidateLast); err != nil {
+	if err := t.opt.Votes.CheckVote(peer, candidateLast); err != nil {
 		return false, err
 	}
 	if !t.opt.Votes.IsFree(req.Term) && t.opt.Leaderless() { // with a leader, Raft refuses without disturbing it
@@ -61,7 +61,7 @@ func (t *Transport) checkVote(rpc raft.RPC, req *raft.RequestVoteRequest, peer s
 		t.opt.Votes.Frontiers.Merge(*voteFrontiers(req))
 	}
 	candidateLast := raftstore.EntryID{Index: req.LastLogIndex, Term: req.LastLogTerm}
-	if err := t.opt.Votes.Admits(peer, candidateLast); err != nil {
+	if err := t.opt.Votes.CheckVote(peer, candidateLast); err != nil {
 		return false, err
 	}
 	if !t.opt.Votes.IsFree(req.Term) {
@@ -77,7 +77,7 @@ func (t *Transport) checkTimeoutNow() error {
 	if t.isCandidacyDelayed() {
 		return errCandidacyDelayed
 	}
-	if err := t.opt.Votes.Stands(); err != nil {
+	if err := t.opt.Votes.CheckCandidacy(); err != nil {
 		return err
 	}
 	if t.opt.Votes != nil && !t.opt.Votes.IsFree(t.opt.Term()+1) { // this node would stand without a pre-vote
@@ -118,8 +118,8 @@ func (t *Transport) harden(req *raft.AppendEntriesRequest) (answered func(), err
 			return nil, fmt.Errorf("entry %d is of type %d, which logd never writes", e.Index, e.Type)
 		}
 	}
-	if !IsHeartbeat(req) && t.opt.Heard != nil {
-		answered = t.opt.Heard(req.Term, req.LeaderCommitIndex)
+	if !IsHeartbeat(req) && t.opt.OnAppend != nil {
+		answered = t.opt.OnAppend(req.Term, req.LeaderCommitIndex)
 	}
 	if !t.opt.Planted.NoRaise {
 		raiseToStart(req, t.opt.Start)
@@ -127,8 +127,8 @@ func (t *Transport) harden(req *raft.AppendEntriesRequest) (answered func(), err
 	if verified := req.PrevLogEntry + uint64(len(req.Entries)); !t.opt.Planted.NoClamp && req.LeaderCommitIndex > verified {
 		req.LeaderCommitIndex = verified
 	}
-	if t.opt.Takes != nil {
-		if err := t.opt.Takes(req.Entries); err != nil {
+	if t.opt.Admit != nil {
+		if err := t.opt.Admit(req.Entries); err != nil {
 			return nil, err
 		}
 	}

@@ -24,10 +24,10 @@ type Options struct {
 	Start func() (index, term uint64)
 	// Restored is called when Raft has restored its state, before it does anything else.
 	Restored func()
-	// Heard is called for every AppendEntries that is not a heartbeat, with the leader's term and its
+	// OnAppend is called for every AppendEntries that is not a heartbeat, with the leader's term and its
 	// commit index before any clamp. If it returns a function, that is called once Raft has answered.
 	// May be nil.
-	Heard func(term, commit uint64) func()
+	OnAppend func(term, commit uint64) func()
 	// Replicates reports whether this node, in that term, still has to replicate to that peer.
 	Replicates func(id string, term uint64) bool
 	// Install decides about a checkpoint that a leader sends. It answers the RPC, or leaves it
@@ -36,12 +36,12 @@ type Options struct {
 	// Answers records which peers confirm this node as their leader.
 	Answers *Answers
 
-	// Takes returns an error if this node has no room for the entries. If it is nil, all entries are accepted.
-	Takes func([]*raft.Log) error
-	// Low reports whether this node's disk is below the reserve, and Full counts the writes that the store
+	// Admit returns an error if this node has no room for the entries. If it is nil, all entries are accepted.
+	Admit func([]*raft.Log) error
+	// Low reports whether this node's disk is below the reserve, and DiskFullCount counts the writes that the store
 	// refused for a full disk. Set both or neither.
-	Low  func() bool
-	Full func() uint64
+	Low           func() bool
+	DiskFullCount func() uint64
 	// Answered is called with a peer's answer to an AppendEntries. A failure in a stream is left out, since an
 	// ordinary request follows it. May be nil.
 	Answered func(id string, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, err error)
@@ -61,8 +61,8 @@ type Options struct {
 	// Commit returns Raft's commit index. If it is set, a leader sends entries while it stores them, and
 	// announces a commit when it happens (see pusher). If it is nil, only the library sends.
 	Commit func() uint64
-	// Fresh is how long an answer to pushed entries counts as a sign of life.
-	Fresh time.Duration
+	// AnswerTTL is how long an answer to pushed entries counts as a sign of life.
+	AnswerTTL time.Duration
 
 	// Planted is zero outside tests.
 	Planted planted.Transport

@@ -150,8 +150,8 @@ var errNotReplicated = errors.New("this node does not replicate to that peer any
 // follows.
 func (p *pusher) sendOnce(id string, req *raft.AppendEntriesRequest) (resp raft.AppendEntriesResponse, err error) {
 	t := p.t
-	if t.opt.Planted.Sends != nil {
-		t.opt.Planted.Sends(req)
+	if t.opt.Planted.OnSend != nil {
+		t.opt.Planted.OnSend(req)
 	}
 	if !t.opt.Planted.NoShorten {
 		shorten(req, t.maxBytes())

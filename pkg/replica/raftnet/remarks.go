@@ -30,10 +30,10 @@ const (
 
 // Remarks are what a follower tells its leader, besides that its disk is low.
 type Remarks struct {
-	Unreached  []string         // voters that it cannot connect to
-	Transfer   *TransferRequest // nil: it asks for none
-	HasReaders bool             // clients read from it
-	IsSpent    bool             // it has no room even for the entries of consumers
+	Unreached   []string         // voters that it cannot connect to
+	Transfer    *TransferRequest // nil: it asks for none
+	HasReaders  bool             // clients read from it
+	IsExhausted bool             // it has no room even for the entries of consumers
 }
 
 // TransferRequest asks the leader of a term to transfer its leadership.
@@ -54,7 +54,7 @@ func (r Remarks) Encode() []byte {
 	if r.HasReaders {
 		b = append(b, remarkSeparator+remarkReaders...)
 	}
-	if r.IsSpent {
+	if r.IsExhausted {
 		b = append(b, remarkSeparator+remarkSpent...)
 	}
 	return b
@@ -71,7 +71,7 @@ func ReadRemarks(addr []byte) (r Remarks) {
 		} else if string(part) == remarkReaders {
 			r.HasReaders = true
 		} else if string(part) == remarkSpent {
-			r.IsSpent = true
+			r.IsExhausted = true
 		}
 	}
 	return r

@@ -18,7 +18,7 @@ func TestRemarksInAnAnswer(t *testing.T) {
 		"none":                     {},
 		"unreached":                {Unreached: []string{"n2.00000002", "n3.00000003"}},
 		"a transfer":               {Transfer: &TransferRequest{Term: 7, Number: 8, Target: "n:3.00000003"}},
-		"spent":                    {IsSpent: true},
+		"spent":                    {IsExhausted: true},
 		"readers":                  {HasReaders: true},
 		"unreached and a transfer": {Unreached: []string{"n2.00000002"}, Transfer: &TransferRequest{Term: 7, Number: 8}},
 	} {

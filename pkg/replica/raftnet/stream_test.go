@@ -69,7 +69,7 @@ func newLaggingPair(t *testing.T, entries int, accept func(net.Conn)) *laggingPa
 		Start: func() (uint64, uint64) { return 0, 0 }, Answers: NewAnswers(),
 	}
 	l.follower = New(opt)
-	opt.ID, opt.Commit, opt.Fresh = leaderID, func() uint64 { return 0 }, time.Millisecond
+	opt.ID, opt.Commit, opt.AnswerTTL = leaderID, func() uint64 { return 0 }, time.Millisecond
 	opt.Replicates = func(string, uint64) bool { return true }
 	opt.Dial = func(context.Context, string) (net.Conn, error) {
 		if l.dials.Add(1); l.refuses {
@@ -335,9 +335,9 @@ func TestARequestAheadOfAReadDoesNotConfirmIt(t *testing.T) {
 		answers := l.leader.opt.Answers
 		answers.Begin(1)
 		l.replicate(t, 2*perRequest, 3*perRequest)
-		require.Empty(t, answers.Of())
+		require.Empty(t, answers.Peers())
 		l.replicate(t, 3*perRequest, 4*perRequest)
-		require.Len(t, answers.Of(), 1)
+		require.Len(t, answers.Peers(), 1)
 	})
 }
 

@@ -78,7 +78,7 @@ var errTransportClosed = errors.New("raft transport is closed")
 func New(opt Options) *Transport {
 	t := &Transport{opt: opt}
 	if opt.Commit != nil {
-		t.push = &pusher{t: t, followers: map[string]*follower{}, commit: opt.Commit, freshFor: opt.Fresh, jobs: make(chan func())}
+		t.push = &pusher{t: t, followers: map[string]*follower{}, commit: opt.Commit, freshFor: opt.AnswerTTL, jobs: make(chan func())}
 	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.rpcs = make(chan raft.RPC)
@@ -133,8 +133,8 @@ func (t *Transport) AppendEntriesPipeline(id raft.ServerID, addr raft.ServerAddr
 // AppendEntries implements raft.Transport. It may shorten req, because with one RPC in flight Raft reads back
 // the same struct that it passed.
 func (t *Transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if t.opt.Planted.Sends != nil {
-		t.opt.Planted.Sends(req)
+	if t.opt.Planted.OnSend != nil {
+		t.opt.Planted.OnSend(req)
 	}
 	var f *follower
 	if t.push != nil && len(req.Entries) > 0 {
@@ -243,7 +243,7 @@ func countFitting(entries []*raft.Log, limit int) int {
 // RequestVote implements raft.Transport.
 func (t *Transport) RequestVote(id raft.ServerID, addr raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
 	if t.opt.Votes != nil {
-		if err := t.opt.Votes.Stands(); err != nil {
+		if err := t.opt.Votes.CheckCandidacy(); err != nil {
 			return err
 		}
 		withFrontiers := *req // copy it, since Raft shares one request among all voters
@@ -258,7 +258,7 @@ func (t *Transport) RequestPreVote(id raft.ServerID, addr raft.ServerAddress, re
 	if t.isCandidacyDelayed() {
 		return errCandidacyDelayed
 	}
-	if err := t.opt.Votes.Stands(); err != nil {
+	if err := t.opt.Votes.CheckCandidacy(); err != nil {
 		return err
 	}
 	err := t.retryOnClosedConn(func() error { return t.out.RequestPreVote(id, addr, req, resp) })

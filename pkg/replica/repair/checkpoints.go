@@ -50,7 +50,7 @@ func (r *Repairer) repairCheckpoint(ctx context.Context, peers []string) error {
 	return nil
 }
 
-func (r *Repairer) putCheckpoint(from string, in raftstore.Installed) error {
+func (r *Repairer) putCheckpoint(from string, in raftstore.PeerCheckpoint) error {
 	if err := r.Node.Guard(func() error { return r.Store.PutCheckpoint(in) }); err != nil {
 		return err
 	}
@@ -101,7 +101,7 @@ func (r *Repairer) repairBaseFrom(ctx context.Context, id string, peerStart uint
 	case c.Index < peerStart:
 		return false, fmt.Errorf("has no checkpoint at entry %d, where its log starts", peerStart)
 	}
-	in := raftstore.Installed{State: machine.New().Encode()}
+	in := raftstore.PeerCheckpoint{State: machine.New().Encode()}
 	if c.Index > 0 {
 		in, err = c.toInstalled()
 	}
@@ -126,7 +126,7 @@ func (r *Repairer) repairBaseFrom(ctx context.Context, id string, peerStart uint
 
 // advance moves the given checkpoint forward by applying a peer's entries, up to and including lastIndex. The store
 // later compares the term at lastIndex, to check that the peer's entries match this node's.
-func (r *Repairer) advance(ctx context.Context, id string, in *raftstore.Installed, lastIndex uint64) error {
+func (r *Repairer) advance(ctx context.Context, id string, in *raftstore.PeerCheckpoint, lastIndex uint64) error {
 	if in.Index == lastIndex {
 		return nil
 	}
@@ -157,7 +157,7 @@ func (r *Repairer) advance(ctx context.Context, id string, in *raftstore.Install
 
 // moveStart makes a peer's base the start of this node's log. It keeps the entries after the base, because this node
 // may have acknowledged them. It drops them only if they cannot have been committed. It runs in Node.WithoutRaft.
-func (r *Repairer) moveStart(from string, in raftstore.Installed) error {
+func (r *Repairer) moveStart(from string, in raftstore.PeerCheckpoint) error {
 	d, last := r.Store.Damage(), r.Store.Log().Last()
 	isOpen := len(d.Log) > 0 && d.Log[len(d.Log)-1].Open
 	term, isKnown := r.termAt(d, in.Index)

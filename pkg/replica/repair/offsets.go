@@ -89,19 +89,19 @@ func machineBelow(store *raftstore.Store, first record.Position) (*machine.Machi
 
 // toInstalled checks a checkpoint from a peer of this cluster, and converts it for the store. The checkpoint
 // may name an earlier cluster from which this one was rebuilt.
-func (c *Checkpoint) toInstalled() (raftstore.Installed, error) {
+func (c *Checkpoint) toInstalled() (raftstore.PeerCheckpoint, error) {
 	config, err := raftstore.DecodeConfiguration(c.Config)
 	if err != nil {
-		return raftstore.Installed{}, err
+		return raftstore.PeerCheckpoint{}, err
 	}
 	m, err := machine.Decode(c.State)
 	switch {
 	case err != nil:
-		return raftstore.Installed{}, err
+		return raftstore.PeerCheckpoint{}, err
 	case m.Applied > c.Index || m.Next != c.Next || m.Bytes != c.Bytes:
-		return raftstore.Installed{}, fmt.Errorf("%w: it is at entry %d, position %d, not %d, %d", machine.ErrMalformed, m.Applied, m.Next, c.Index, c.Next)
+		return raftstore.PeerCheckpoint{}, fmt.Errorf("%w: it is at entry %d, position %d, not %d, %d", machine.ErrMalformed, m.Applied, m.Next, c.Index, c.Next)
 	}
-	return raftstore.Installed{
+	return raftstore.PeerCheckpoint{
 		Index: c.Index, Term: c.Term, Next: c.Next, Bytes: c.Bytes,
 		Config: config, ConfigIndex: c.ConfigIndex, State: c.State,
 	}, nil

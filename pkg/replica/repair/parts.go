@@ -212,7 +212,7 @@ func damageAt(d raftstore.Damage, first uint64) (commitlog.Damage, bool) {
 
 // observation is a voter's answer about its log at one entry.
 type observation struct {
-	Standing
+	PeerState
 	last         uint64 // the last index of its log
 	at           uint64 // the entry asked for
 	term         uint64 // of its entry there; 0: it has none
@@ -237,9 +237,9 @@ func (r *Repairer) repairTail(ctx context.Context, d commitlog.Damage, knownVote
 			errs = append(errs, fmt.Errorf("%s: %w", id, err))
 			continue
 		}
-		if r.Forgot != nil && r.Forgot(id, d.First, o.Newest) {
+		if r.HasLostEntries != nil && r.HasLostEntries(id, d.First, o.Newest) {
 			errs = append(errs, fmt.Errorf("%s: lacks entries that it had acknowledged", id))
-			witnesses = append(witnesses, witness{id: id, Standing: o.Standing})
+			witnesses = append(witnesses, witness{id: id, PeerState: o.PeerState})
 			continue
 		}
 		first, ok := r.firstAnswers[id]
@@ -247,12 +247,12 @@ func (r *Repairer) repairTail(ctx context.Context, d commitlog.Damage, knownVote
 			first = o
 			r.firstAnswers[id] = o
 		}
-		w := witness{id: id, Standing: o.Standing}
+		w := witness{id: id, PeerState: o.PeerState}
 		w.lacks = o.isConclusive && (o.term == 0 || ownTerm != 0 && o.term > ownTerm)
 		if !w.lacks && first.Running && first.last < d.First {
 			// The voter's log ended before the damage when it first answered. This node cannot have acknowledged more
 			// entries than that log had, either to the voter or to the leader that the voter followed.
-			w.Standing, w.lacks = first.Standing, true
+			w.PeerState, w.lacks = first.PeerState, true
 		}
 		witnesses = append(witnesses, w)
 	}
@@ -270,11 +270,11 @@ func (r *Repairer) repairTail(ctx context.Context, d commitlog.Damage, knownVote
 	return errors.Join(errs...)
 }
 
-// observe asks a voter for its Standing, and then for its entry at the given index.
+// observe asks a voter for its PeerState, and then for its entry at the given index.
 func (r *Repairer) observe(ctx context.Context, id string, at uint64) (o observation, err error) {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
-	if o.Standing, err = r.Source.Standing(ctx, id); err != nil {
+	if o.PeerState, err = r.Source.PeerState(ctx, id); err != nil {
 		return o, err
 	}
 	o.at = at
@@ -301,7 +301,7 @@ func (r *Repairer) repairStable(ctx context.Context, knownVoters []string) error
 			continue
 		}
 		askCtx, cancel := context.WithTimeout(ctx, answerTimeout)
-		st, err := r.Source.Standing(askCtx, id)
+		st, err := r.Source.PeerState(askCtx, id)
 		cancel()
 		if err == nil && st.Term == 0 {
 			err = errors.New("does not know its term")
@@ -310,7 +310,7 @@ func (r *Repairer) repairStable(ctx context.Context, knownVoters []string) error
 			errs = append(errs, fmt.Errorf("%s: %w", id, err))
 			continue
 		}
-		witnesses = append(witnesses, witness{id: id, Standing: st})
+		witnesses = append(witnesses, witness{id: id, PeerState: st})
 		for _, voter := range st.Voters { // the cluster may have grown while this node was away
 			if !slices.Contains(voters, voter) {
 				voters = append(voters, voter)

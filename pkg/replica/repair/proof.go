@@ -10,11 +10,11 @@ import (
 // log whose last entries are damaged, and a lost vote. In both cases the answers can prove that nothing
 // depends on the lost data.
 
-// witness is a voter's answer. The voter reported its Standing before its entries, so its term was at least
-// Standing.Term when it reported the entries.
+// witness is a voter's answer. The voter reported its PeerState before its entries, so its term was at least
+// PeerState.Term when it reported the entries.
 type witness struct {
 	id string
-	Standing
+	PeerState
 	// lacks is true if, from the entry in question on, the voter has no entry that we may have stored.
 	lacks bool
 }

@@ -8,7 +8,7 @@ import (
 
 // answer returns a voter's answer. Its flags are 'l' (lacks the entry), 'L' (leads) and 'i' (Raft is not running).
 func answer(id string, term uint64, flags string, voters ...string) witness {
-	w := witness{id: id, Standing: Standing{Term: term, Running: true, Voters: voters}}
+	w := witness{id: id, PeerState: PeerState{Term: term, Running: true, Voters: voters}}
 	for _, c := range flags {
 		switch c {
 		case 'l':

@@ -45,10 +45,10 @@ type Node interface {
 	IsRaftRunning() bool
 	// Committed returns the highest entry that the node knows to be committed.
 	Committed() uint64
-	// StandBack makes a damaged node give up leadership, and stops Raft if Raft has yet to read the damage.
-	// interrupted is true if the damage has ended one of Raft's goroutines. StandBack returns false if Raft
+	// PrepareForRepair makes a damaged node give up leadership, and stops Raft if Raft has yet to read the damage.
+	// interrupted is true if the damage has ended one of Raft's goroutines. PrepareForRepair returns false if Raft
 	// is being started or stopped. The caller must then repair nothing.
-	StandBack(ctx context.Context, d raftstore.Damage, interrupted bool) bool
+	PrepareForRepair(ctx context.Context, d raftstore.Damage, interrupted bool) bool
 	// Resume starts Raft if no damage prevents it. It returns true if that has to be tried again.
 	Resume() (again bool)
 	// Fail stops the node with a fatal error.
@@ -63,9 +63,9 @@ type Config struct {
 	Node      Node
 	Source    Source
 	Logger    hclog.Logger
-	// Forgot reports whether a node has lost entries that it had acknowledged, at or after the given index. The last
-	// argument is the newest entry that the node's log has. Forgot may be nil.
-	Forgot func(id string, firstAnswers uint64, newest raftstore.EntryID) bool
+	// HasLostEntries reports whether a node has lost entries that it had acknowledged, at or after the given index. The last
+	// argument is the newest entry that the node's log has. HasLostEntries may be nil.
+	HasLostEntries func(id string, firstAnswers uint64, newest raftstore.EntryID) bool
 	// Installs counts checkpoints that replaced all of this node's data.
 	Installs   prometheus.Counter
 	Registerer prometheus.Registerer // may be nil
@@ -151,7 +151,7 @@ func (r *Repairer) round(ctx context.Context) (left, progress bool) {
 		r.metrics.damages.Inc()
 		r.metrics.repairing.Set(1)
 	}
-	if !r.Node.StandBack(ctx, d, interrupted) {
+	if !r.Node.PrepareForRepair(ctx, d, interrupted) {
 		return true, false
 	}
 	err := r.repair(ctx, d)

@@ -41,7 +41,7 @@ func (n *startingNode) Resume() (again bool) {
 	return true
 }
 
-func (n *startingNode) StandBack(_ context.Context, _ raftstore.Damage, interrupted bool) bool {
+func (n *startingNode) PrepareForRepair(_ context.Context, _ raftstore.Damage, interrupted bool) bool {
 	if interrupted {
 		close(n.stopped)
 	}
@@ -53,8 +53,8 @@ type peer struct{ entries []commitlog.Entry }
 
 func (p peer) Known() []string { return []string{"b.00000002"} }
 
-func (p peer) Standing(context.Context, string) (repair.Standing, error) {
-	return repair.Standing{Term: 1, Running: true}, nil
+func (p peer) PeerState(context.Context, string) (repair.PeerState, error) {
+	return repair.PeerState{Term: 1, Running: true}, nil
 }
 
 func (p peer) Entries(_ context.Context, _ string, first, last uint64, take func(repair.Extract) error) error {

@@ -20,8 +20,8 @@ const maxPeers = 64
 type Source interface {
 	// Known returns the nodes with a known address, besides those of the configuration.
 	Known() []string
-	// Standing returns the Raft state that a node reports.
-	Standing(ctx context.Context, id string) (Standing, error)
+	// PeerState returns the Raft state that a node reports.
+	PeerState(ctx context.Context, id string) (PeerState, error)
 	// Entries fetches the entries in [first, last] that a node has. It passes them to the callback in order, a few at
 	// a time. If the node has none, it calls the callback once without entries. It returns the callback's error.
 	Entries(ctx context.Context, id string, first, last uint64, take func(Extract) error) error
@@ -29,8 +29,8 @@ type Source interface {
 	Checkpoint(ctx context.Context, id string, max uint64) (Checkpoint, error)
 }
 
-// Standing is the Raft state that another node reports about itself.
-type Standing struct {
+// PeerState is the Raft state that another node reports about itself.
+type PeerState struct {
 	Term    uint64 // as stored; 0 if the node does not know it
 	Running bool   // its Raft runs, so its log is intact after its newest checkpoint
 	Leads   bool

@@ -207,8 +207,8 @@ func (d *Disk) Note(size int64) {
 // IsLow reports whether this node is below its reserve.
 func (d *Disk) IsLow() bool { return d.state.Load().low }
 
-// IsSpent reports whether this node has no room even for cursor commits and queue acknowledgements.
-func (d *Disk) IsSpent() bool {
+// IsExhausted reports whether this node has no room even for cursor commits and queue acknowledgements.
+func (d *Disk) IsExhausted() bool {
 	s := d.state.Load()
 	return s.preallocated < s.reserve/8 && s.room < d.cfg.Segment+s.reserve/8
 }

@@ -24,7 +24,7 @@ func TestANodeIsSpentOnlyIfLittleCanBeAppended(t *testing.T) {
 	} {
 		d := Disk{cfg: Config{Segment: 64}}
 		d.state.Store(&state)
-		require.Equal(t, want, d.IsSpent(), "%+v", state)
+		require.Equal(t, want, d.IsExhausted(), "%+v", state)
 	}
 }
 

@@ -193,7 +193,7 @@ func TestClocksAgree(t *testing.T) {
 }
 
 func TestPaceOfSweeping(t *testing.T) {
-	var s Sweeping
+	var s SweepPacer
 	now := time.Unix(100, 0)
 	require.Equal(t, 1, s.Due(now, 0), "a sweep is due without waiting segments, for the offset files")
 	now = now.Add(time.Minute)

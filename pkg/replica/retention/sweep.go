@@ -13,11 +13,11 @@ const (
 	sweepBacklog    = 16
 )
 
-// Sweeping is the pace at which segments are removed.
-type Sweeping struct{ last time.Time }
+// SweepPacer is the pace at which segments are removed.
+type SweepPacer struct{ last time.Time }
 
 // Due returns how many of the waiting segments to remove now.
-func (s *Sweeping) Due(now time.Time, waiting int) int {
+func (s *SweepPacer) Due(now time.Time, waiting int) int {
 	if waiting <= sweepBacklog && now.Sub(s.last) < removalInterval {
 		return 0
 	}

@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// Newest holds a limited number of connections. For each new one above the limit, it closes the
+// PendingConns holds a limited number of connections. For each new one above the limit, it closes the
 // oldest. It is safe for concurrent use.
-type Newest struct {
+type PendingConns struct {
 	limit   int
 	onEvict func() // called for each connection that was closed for a newer one; may be nil
 
@@ -17,17 +17,17 @@ type Newest struct {
 	byAge list.List // of *Conn, oldest first; guarded by mu
 }
 
-// NewNewest returns a Newest with the given limit on connections. Whenever the Newest closes a connection to make
+// NewPendingConns returns a PendingConns with the given limit on connections. Whenever the PendingConns closes a connection to make
 // room, it calls the callback without holding a lock.
-func NewNewest(limit int, onEvict func()) *Newest {
-	return &Newest{limit: max(limit, 1), onEvict: onEvict}
+func NewPendingConns(limit int, onEvict func()) *PendingConns {
+	return &PendingConns{limit: max(limit, 1), onEvict: onEvict}
 }
 
-// Conn is a connection of a Newest.
+// Conn is a connection of a PendingConns.
 type Conn struct {
 	net.Conn
-	owner   *Newest
-	element *list.Element // its element in Newest.byAge; nil after Keep or Close; guarded by owner.mu
+	owner   *PendingConns
+	element *list.Element // its element in PendingConns.byAge; nil after Keep or Close; guarded by owner.mu
 	gate    *Gate         // the gate that counts it; nil before Keep and after Close; guarded by owner.mu
 	client  string        // its client; guarded by owner.mu
 
@@ -40,7 +40,7 @@ type Conn struct {
 const strikeLifetime = time.Hour
 
 // Add adds c. If there are too many connections then, it closes the oldest.
-func (n *Newest) Add(c net.Conn) *Conn {
+func (n *PendingConns) Add(c net.Conn) *Conn {
 	conn := &Conn{Conn: c, owner: n}
 	var oldest *Conn
 	n.mu.Lock()
@@ -59,13 +59,13 @@ func (n *Newest) Add(c net.Conn) *Conn {
 }
 
 // Len returns the number of connections.
-func (n *Newest) Len() int {
+func (n *PendingConns) Len() int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.byAge.Len()
 }
 
-// Keep takes the connection out of the Newest, so that it is no longer closed for newer ones. Unless g is nil, the
+// Keep takes the connection out of the PendingConns, so that it is no longer closed for newer ones. Unless g is nil, the
 // gate must admit it. Keep returns net.ErrClosed if the connection is closed already, or a *FullError. After an
 // error, the caller closes the connection.
 func (c *Conn) Keep(g *Gate) error { return c.KeepFor(g, "") }
@@ -119,21 +119,21 @@ func (c *Conn) Close() error {
 	return c.Conn.Close()
 }
 
-// Listener adds the connections that it accepts to a Newest.
+// Listener adds the connections that it accepts to a PendingConns.
 type Listener struct {
 	net.Listener
-	Newest *Newest
-	Turns  *Turns // delays accepting if many handshakes wait; may be nil
+	PendingConns *PendingConns
+	Handshakes   *HandshakeLimiter // delays accepting if many handshakes wait; may be nil
 }
 
 // Accept returns a *Conn.
 func (l Listener) Accept() (net.Conn, error) {
-	if l.Turns != nil {
-		l.Turns.Accept()
+	if l.Handshakes != nil {
+		l.Handshakes.Accept()
 	}
 	c, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
 	}
-	return l.Newest.Add(c), nil
+	return l.PendingConns.Add(c), nil
 }

@@ -15,7 +15,7 @@ import (
 )
 
 // startHandshake starts a fake handshake that reads one byte and then computes for a millisecond.
-func startHandshake(t *testing.T, turns *netlimit.Turns) (peer net.Conn, finished <-chan time.Time) {
+func startHandshake(t *testing.T, turns *netlimit.HandshakeLimiter) (peer net.Conn, finished <-chan time.Time) {
 	near, far := net.Pipe()
 	done := make(chan time.Time, 1)
 	go func() {
@@ -35,7 +35,7 @@ func startHandshake(t *testing.T, turns *netlimit.Turns) (peer net.Conn, finishe
 // When many handshakes compete, the earliest finish at once, and silent peers do not delay the others.
 func TestHandshakesTakeTurns(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		turns := netlimit.NewTurns()
+		turns := netlimit.NewHandshakeLimiter()
 		cpus := runtime.GOMAXPROCS(0)
 		var silent []net.Conn
 		for range 10 * cpus {
@@ -64,7 +64,7 @@ func TestHandshakesTakeTurns(t *testing.T) {
 // While many connections wait for their turn, Accept blocks. It continues when fewer wait.
 func TestAcceptBlocksWhileTooManyHandshakesWait(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		turns := netlimit.NewTurns()
+		turns := netlimit.NewHandshakeLimiter()
 		turns.Accept() // no connection waits
 		began := time.Now()
 		var handshakes sync.WaitGroup
@@ -84,7 +84,7 @@ func TestAcceptBlocksWhileTooManyHandshakesWait(t *testing.T) {
 
 func TestATurnIsAConnectionAfterwards(t *testing.T) {
 	near, far := net.Pipe()
-	turns := netlimit.NewTurns()
+	turns := netlimit.NewHandshakeLimiter()
 	turn := turns.Begin(near)
 	turn.End()
 	go func() { _, _ = far.Write([]byte("xyz")); _ = far.Close() }()

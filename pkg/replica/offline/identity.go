@@ -15,18 +15,18 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/overlay"
 )
 
-// Recollection is a node's identity as the replica's log, checkpoints and votes show it. It is used when the
+// StoredIdentity is a node's identity as the replica's log, checkpoints and votes show it. It is used when the
 // identity files are damaged.
-type Recollection struct {
+type StoredIdentity struct {
 	State   bool     // the node was in a cluster
 	Cluster string   // uuid of that cluster; "" if unknown
 	Servers []string // ids in the newest configuration, in order
 	Vote    string   // id of the node that this one voted for last; "": none
 }
 
-// Recall reads the files of the replica in dir, and changes nothing. The replica must not
+// ReadIdentity reads the files of the replica in dir, and changes nothing. The replica must not
 // be open.
-func Recall(fsys vfs.FS, dir string) (r Recollection, err error) {
+func ReadIdentity(fsys vfs.FS, dir string) (r StoredIdentity, err error) {
 	fsys = overlay.New(fsys)
 	if exists, err := raftstore.PrepareInspect(fsys, dir); err != nil || !exists {
 		return r, err
@@ -70,7 +70,7 @@ func Recall(fsys vfs.FS, dir string) (r Recollection, err error) {
 	return r, err
 }
 
-func (r *Recollection) setServers(c raft.Configuration) {
+func (r *StoredIdentity) setServers(c raft.Configuration) {
 	r.Servers = nil
 	for _, s := range c.Servers {
 		r.Servers = append(r.Servers, string(s.ID))

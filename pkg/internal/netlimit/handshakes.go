@@ -9,13 +9,13 @@ import (
 // maxWaiting is how many connections may wait for a turn before no more are accepted.
 const maxWaiting = 64
 
-// Turns lets only as many handshakes compute at a time as there are CPUs, in the order in which
+// HandshakeLimiter lets only as many handshakes compute at a time as there are CPUs, in the order in which
 // their peers have sent data. If a thousand clients connect at the same time, the first ones are
 // done after a few milliseconds. Otherwise all would finish together, many after their deadline.
 // A call on an open connection waits for one handshake, not for a thousand.
 //
 // A handshake that waits for its peer has no turn, so a silent peer delays no other.
-type Turns struct {
+type HandshakeLimiter struct {
 	free chan struct{} // a token for each handshake that may begin to compute
 
 	mu      sync.Mutex
@@ -23,9 +23,9 @@ type Turns struct {
 	hasRoom sync.Cond // signalled when t.waiting falls to maxWaiting; its lock is mu
 }
 
-// NewTurns returns Turns for this process's CPUs.
-func NewTurns() *Turns {
-	t := &Turns{free: make(chan struct{}, runtime.GOMAXPROCS(0))}
+// NewHandshakeLimiter returns a HandshakeLimiter for this process's CPUs.
+func NewHandshakeLimiter() *HandshakeLimiter {
+	t := &HandshakeLimiter{free: make(chan struct{}, runtime.GOMAXPROCS(0))}
 	t.hasRoom.L = &t.mu
 	for range cap(t.free) {
 		t.free <- struct{}{}
@@ -35,7 +35,7 @@ func NewTurns() *Turns {
 
 // Accept blocks while many connections wait for their turn. Connections that are not accepted yet
 // wait in the kernel's listen backlog, where no deadline runs.
-func (t *Turns) Accept() {
+func (t *HandshakeLimiter) Accept() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for t.waiting > maxWaiting {
@@ -43,7 +43,7 @@ func (t *Turns) Accept() {
 	}
 }
 
-func (t *Turns) acquire() {
+func (t *HandshakeLimiter) acquire() {
 	t.mu.Lock()
 	t.waiting++
 	t.mu.Unlock()
@@ -57,13 +57,13 @@ func (t *Turns) acquire() {
 
 // Begin returns a Turn for the handshake of conn at a server. The caller calls End after the
 // handshake, and may then continue to use the Turn as a connection.
-func (t *Turns) Begin(conn net.Conn) *Turn { return &Turn{Conn: conn, turns: t} }
+func (t *HandshakeLimiter) Begin(conn net.Conn) *Turn { return &Turn{Conn: conn, turns: t} }
 
 // Turn is a connection whose handshake takes turns. Before End, only the goroutine of the
 // handshake uses it.
 type Turn struct {
 	net.Conn
-	turns *Turns
+	turns *HandshakeLimiter
 	held  bool
 	ended bool
 }

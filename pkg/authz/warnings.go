@@ -10,9 +10,9 @@ import (
 	"github.com/casbin/casbin/v3/model"
 )
 
-// Doubts returns warnings about probable mistakes in valid files, as used on the node with that name. The rules in the
+// Warnings returns warnings about probable mistakes in valid files, as used on the node with that name. The rules in the
 // files apply despite the warnings.
-func Doubts(f Files, node string) (doubts []string) {
+func Warnings(f Files, node string) (doubts []string) {
 	src, err := f.read()
 	if err != nil {
 		return nil

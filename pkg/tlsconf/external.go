@@ -7,10 +7,10 @@ import (
 	"time"
 )
 
-// Foreign reads the files for dialling a service outside the cluster: the service's CAs, and the client certificate
+// LoadExternal reads the files for dialling a service outside the cluster: the service's CAs, and the client certificate
 // with its key. It does not check the certificate's issuer or holder, since those matter only to that service.
 // Otherwise it checks the files as Load does, and returns the same errors.
-func Foreign(files Files) (roots *x509.CertPool, cert tls.Certificate, err error) {
+func LoadExternal(files Files) (roots *x509.CertPool, cert tls.Certificate, err error) {
 	cas, errs := readCAs(files.CA)
 	cert, _, pairErrs := loadPair(files)
 	if len(pairErrs) == 0 {
@@ -35,9 +35,9 @@ func checkValidity(c *x509.Certificate) error {
 	return nil
 }
 
-// Secret reads a file with a password. The file must have the permissions of a key file: only its owner may write it,
+// ReadSecret reads a file with a password. The file must have the permissions of a key file: only its owner may write it,
 // and only its owner and group may read it. label describes the file in errors, which are of type *FileError.
-func Secret(label, path string) ([]byte, error) {
+func ReadSecret(label, path string) ([]byte, error) {
 	b, errs := readSecret(label, path)
 	if errs != nil {
 		return nil, errs
