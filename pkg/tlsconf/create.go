@@ -156,7 +156,7 @@ func template(validFor, fallback time.Duration) (*x509.Certificate, error) {
 }
 
 func loadCA(certFile, keyFile string) (*x509.Certificate, *ecdsa.PrivateKey, error) {
-	certPEM, fileErr := readFile("CA file", certFile)
+	certPEM, fileErr := readPEM("CA file", certFile)
 	if fileErr != nil {
 		return nil, nil, fileErr
 	}

@@ -183,3 +183,13 @@ func TestPEMFilesMadeByHand(t *testing.T) {
 	_, err := tlsconf.Load(files)
 	require.NoError(t, err)
 }
+
+func TestCreateCertAcceptsAnIndentedCA(t *testing.T) {
+	ca := tlstest.NewCA(t, "prod")
+	for _, path := range []string{ca.CertFile, ca.KeyFile} {
+		indented := "  " + strings.ReplaceAll(testutil.ReadFile(t, path), "\n", "\n  ")
+		require.NoError(t, os.WriteFile(path, []byte(indented), 0o600))
+	}
+	_, err := tlsconf.Load(ca.Files(t, tlsconf.RoleStorage, "n1"))
+	require.NoError(t, err)
+}

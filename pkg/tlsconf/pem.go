@@ -143,8 +143,11 @@ func normalizePEM(text []byte) []byte {
 	return bytes.Join(lines, []byte("\n"))
 }
 
-// readKey reads a key file. It refuses a file that others can read.
-func readKey(path string) ([]byte, *FileError) { return readSecret("key file", path) }
+// readKey reads a key file and corrects the same mistakes as readPEM. It refuses a file that others can read.
+func readKey(path string) ([]byte, *FileError) {
+	b, fileErr := readSecret("key file", path)
+	return normalizePEM(b), fileErr
+}
 
 // readSecret reads a file and refuses it if others can access it or its group can write it. The
 // group may read it: secrets are mounted with mode 0640 for a process without root.

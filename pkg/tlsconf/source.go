@@ -165,7 +165,6 @@ func loadPair(files Files) (cert tls.Certificate, chain []*x509.Certificate, err
 	if fileErr != nil {
 		errs = append(errs, fileErr)
 	}
-	keyPEM = normalizePEM(keyPEM)
 	if len(errs) > 0 {
 		return cert, nil, errs
 	}
