@@ -62,9 +62,13 @@ func (c Config) Check() error {
 func (c Config) Files() (password, tls error) {
 	_, password = c.credentials()
 	if c.CAFile != "" {
-		_, tls = c.tls(c.Servers[0])
+		_, _, tls = tlsconf.LoadExternal(c.tlsFiles())
 	}
 	return password, tls
+}
+
+func (c Config) tlsFiles() tlsconf.Files {
+	return tlsconf.Files{CA: c.CAFile, Cert: c.CertFile, Key: c.KeyFile}
 }
 
 func (c Config) sessionTimeout() time.Duration {
@@ -129,7 +133,7 @@ func (c Config) connect(ctx context.Context, server string) (net.Conn, error) {
 // tls reads the files again at each connection, so that a new certificate needs no restart. It
 // allows TLS 1.2, since servers on Java 8 have nothing newer.
 func (c Config) tls(server string) (*tls.Config, error) {
-	roots, cert, err := tlsconf.LoadExternal(tlsconf.Files{CA: c.CAFile, Cert: c.CertFile, Key: c.KeyFile})
+	roots, cert, err := tlsconf.LoadExternal(c.tlsFiles())
 	if err != nil {
 		return nil, err
 	}

@@ -418,3 +418,15 @@ func TestMembersUseFinaglesFormat(t *testing.T) {
 		require.Error(t, err, addr)
 	}
 }
+
+func TestFilesAreCheckedWithoutValidServers(t *testing.T) {
+	files := tlstest.NewCA(t, "prod").Files(t, tlsconf.RoleStorage, "n1")
+	for _, servers := range [][]string{nil, {"portless"}} {
+		cfg := zk.Config{Servers: servers, CAFile: files.CA, CertFile: files.Cert, KeyFile: files.Key}
+		_, err := cfg.Files()
+		require.NoError(t, err)
+		cfg.CAFile += ".missing"
+		_, err = cfg.Files()
+		require.ErrorContains(t, err, cfg.CAFile)
+	}
+}
