@@ -83,7 +83,7 @@ func (s *Source) Run(ctx context.Context, up chan<- []discovery.Node) error {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		next := s.cfg.Interval - s.cfg.Interval/10 + rand.N(s.cfg.Interval/5)
+		next := s.cfg.Interval - s.cfg.Interval/10 + rand.N(max(s.cfg.Interval/5, 1))
 		state := "DNS returned the addresses of the nodes"
 		if err != nil {
 			state = "the DNS lookup of the nodes failed; the known nodes stay in use"

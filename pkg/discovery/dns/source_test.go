@@ -226,3 +226,15 @@ func TestAResolverThatHangs(t *testing.T) {
 		require.Greater(t, failures, 50)
 	})
 }
+
+func TestAnIntervalTooShortForJitter(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		const interval = 4 * time.Nanosecond
+		resolver := &fakeResolver{addrs: []string{"10.0.0.1"}}
+		ctx, cancel := context.WithTimeout(t.Context(), 10*interval-1)
+		defer cancel()
+		err := source(t, dns.Config{Resolver: resolver, Interval: interval}).Run(ctx, make(chan []discovery.Node, 1))
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		require.Equal(t, 10, resolver.lookups)
+	})
+}
