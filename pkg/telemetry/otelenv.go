@@ -18,24 +18,25 @@ type Collector struct {
 // the one from OpenTelemetry's environment variables. An error is about those variables; the
 // program can work without traces.
 func TraceCollector(configured string, getenv func(string) string) (Collector, error) {
-	if strings.EqualFold(getenv("OTEL_SDK_DISABLED"), "true") {
+	env := func(name string) string { return strings.TrimSpace(getenv(name)) }
+	if strings.EqualFold(env("OTEL_SDK_DISABLED"), "true") {
 		return Collector{}, nil
 	}
-	exporters := strings.Split(strings.ReplaceAll(getenv("OTEL_TRACES_EXPORTER"), " ", ""), ",")
+	exporters := strings.Split(strings.ReplaceAll(env("OTEL_TRACES_EXPORTER"), " ", ""), ",")
 	switch {
 	case slices.Contains(exporters, "none"):
 		return Collector{}, nil
 	case configured != "":
 		return Collector{URL: configured}, nil
 	case exporters[0] != "" && !slices.Contains(exporters, "otlp"):
-		return Collector{}, fmt.Errorf("OTEL_TRACES_EXPORTER=%s: only otlp and none are supported", getenv("OTEL_TRACES_EXPORTER"))
+		return Collector{}, fmt.Errorf("OTEL_TRACES_EXPORTER=%s: only otlp and none are supported", env("OTEL_TRACES_EXPORTER"))
 	}
 	// Variables for traces take precedence over the general ones.
 	otlpVar := func(name string) string {
-		if v := strings.TrimSpace(getenv("OTEL_EXPORTER_OTLP_TRACES_" + name)); v != "" {
+		if v := env("OTEL_EXPORTER_OTLP_TRACES_" + name); v != "" {
 			return v
 		}
-		return strings.TrimSpace(getenv("OTEL_EXPORTER_OTLP_" + name))
+		return env("OTEL_EXPORTER_OTLP_" + name)
 	}
 	endpoint := otlpVar("ENDPOINT")
 	if endpoint == "" {
@@ -55,7 +56,7 @@ func TraceCollector(configured string, getenv func(string) string) (Collector, e
 	case "", "grpc":
 		return Collector{URL: endpoint}, nil
 	case "http/protobuf":
-		if getenv("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT") == "" { // if set, this variable already includes the path
+		if env("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT") == "" { // if set, this variable already includes the path
 			endpoint = strings.TrimSuffix(endpoint, "/") + "/v1/traces"
 		}
 		return Collector{URL: endpoint, HTTP: true}, nil

@@ -53,6 +53,9 @@ func TestWhereTracesGo(t *testing.T) {
 		"no URL":                   {env: map[string]string{endpoint: "tcp://b:4317"}, err: "http://host:port"},
 		"by HTTP":                  {env: map[string]string{endpoint: "http://b:4318/", protocol: "http/protobuf"}, want: telemetry.Collector{URL: "http://b:4318/v1/traces", HTTP: true}},
 		"by HTTP, a path":          {env: map[string]string{traces: "http://b:4318/x", protocol: "http/protobuf"}, want: telemetry.Collector{URL: "http://b:4318/x", HTTP: true}},
+		"a blank traces endpoint":  {env: map[string]string{endpoint: "http://b:4318", traces: " ", protocol: "http/protobuf"}, want: telemetry.Collector{URL: "http://b:4318/v1/traces", HTTP: true}},
+		"disabled, with a newline": {configured: "http://a:1", env: map[string]string{"OTEL_SDK_DISABLED": "true\n"}},
+		"none, with a newline":     {configured: "http://a:1", env: map[string]string{"OTEL_TRACES_EXPORTER": "none\n"}},
 		"in JSON":                  {env: map[string]string{endpoint: "http://b:4318", protocol: "http/json"}, err: "only grpc and http/protobuf are supported"},
 	} {
 		t.Run(name, func(t *testing.T) {
