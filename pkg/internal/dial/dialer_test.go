@@ -24,7 +24,8 @@ func TestMain(m *testing.M) { testutil.VerifyMain(m) }
 // fakeNetwork is a network and its nameservers, in a synctest bubble.
 type fakeNetwork struct {
 	*dial.Names
-	reg *prometheus.Registry
+	reg      *prometheus.Registry
+	onAccept func() // runs before connect returns a connection; may be nil
 
 	mu          sync.Mutex
 	names       map[string][]string // host → addresses
@@ -78,6 +79,9 @@ func (w *fakeNetwork) connect(ctx context.Context, _, address string) (net.Conn,
 	ours, theirs := net.Pipe()
 	_ = theirs.Close()
 	w.set(func() { w.open++ })
+	if w.onAccept != nil {
+		w.onAccept()
+	}
 	return &fakeConn{Conn: ours, w: w, address: address}, nil
 }
 
@@ -224,13 +228,23 @@ func TestSilentAddressesAreTriedConcurrentlyWithOthers(t *testing.T) {
 		_, took, err = w.timedDial(t, "log:8400")
 		require.ErrorIs(t, err, errRefused)
 		require.Zero(t, took, "the dial fails at once")
+	})
+}
 
-		// Two addresses accept connections. The dial leaves no extra connection open.
-		w.set(func() { w.up = map[string]bool{"10.0.0.1:8400": true, "[fd00::1]:8400": true} })
-		_, _, err = w.timedDial(t, "log:8400")
+func TestTheLoserOfTwoConnectionsIsClosed(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		w := newFakeNetwork(t)
+		w.names["log"] = []string{"10.0.0.1", "10.0.0.2"}
+		w.up["10.0.0.1:8400"], w.up["10.0.0.2:8400"] = true, true
+		var both sync.WaitGroup
+		both.Add(2)
+		w.onAccept = func() { both.Done(); both.Wait() }
+		conn, err := w.DialContext(t.Context(), "tcp", "log:8400")
 		require.NoError(t, err)
 		synctest.Wait()
-		require.Zero(t, w.open)
+		require.Equal(t, 1, w.open)
+		require.NoError(t, conn.Close())
+		require.Zero(t, w.open, "the open connection was the one that the dial returned")
 	})
 }
 
