@@ -30,7 +30,7 @@ func Check(cfg config.Proxy) error {
 	return cfg.Found(append(findings, registrar.CheckFiles(cfg.Register)...))
 }
 
-// certificates loads the proxy's certificates for nodes (up) and for clients (down, nil for plaintext).
+// loadCertificates loads the proxy's certificates for nodes (up) and for clients (down, nil for plaintext).
 func loadCertificates(cfg *config.Proxy) (up, down *tlsconf.Source, findings config.Findings) {
 	// Nodes accept a forwarded principal only from a certificate with the proxy role.
 	up, findings = named.Certificate("upstream.tls", cfg.Upstream.TLS, named.Holder{Role: tlsconf.RoleProxy, Name: cfg.Name, Cluster: cfg.Cluster})

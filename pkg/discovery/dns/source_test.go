@@ -192,7 +192,7 @@ func TestNewRefusesAMissingNameOrAnInvalidPort(t *testing.T) {
 	}
 }
 
-// slow is a resolver that takes 12 s to answer, which is longer than Go's resolver waits for a silent nameserver.
+// slowResolver takes 12 s to answer, which is longer than Go's resolver waits for a silent nameserver.
 type slowResolver struct{ fakeResolver }
 
 func (s *slowResolver) LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error) {

@@ -164,7 +164,7 @@ type stream struct {
 	control *http.ResponseController
 }
 
-// enter takes a slot of the given semaphore and starts an event stream on w. It returns the stream and a function that
+// openStream takes a slot of the given semaphore and starts an event stream on w. It returns the stream and a function that
 // frees the slot. If the page is closed or there are too many streams, it answers with an error and returns nil. It
 // also returns nil if the viewer has gone.
 func (p *Page) openStream(w http.ResponseWriter, slots chan struct{}) (*stream, func()) {

@@ -85,7 +85,7 @@ func (t *Topics) Run(ctx context.Context) error {
 	}
 }
 
-// look returns a new listing. It computes the write rates against the given previous listing.
+// newListing returns a new listing. It computes the write rates against the given previous listing.
 func (t *Topics) newListing(ctx context.Context, previous *listing) *listing {
 	ctx, cancel := context.WithTimeout(ctx, listingTimeout)
 	defer cancel()

@@ -381,7 +381,7 @@ func (r *rateSet) account(oldRates *rateSet, oldAccount *account) *account {
 	}
 }
 
-// note counts that a principal exceeded a limit, and logs its name now and then.
+// noteThrottled counts that a principal exceeded a limit, and logs its name now and then.
 func (t *Throttle) noteThrottled(principal string, setting limit, result outcome, d time.Duration) {
 	t.metrics.count(setting, result, d)
 	now := time.Now()
