@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 	"unicode/utf8"
+
+	"github.com/logd-io/logd/internal/wait"
 )
 
 // Severity says how serious an event is.
@@ -50,7 +52,7 @@ type Log struct {
 	ring      [maxEvents]Event  // event id is at id % maxEvents; guarded by mu
 	first     uint64            // id of the first event ever; guarded by mu, but never changed
 	next      uint64            // id of the next event; guarded by mu
-	changed   chan struct{}     // closed and replaced, under mu, whenever next changes
+	changed   wait.Signal       // fires whenever next changes; guarded by mu
 	lastAdded map[key]time.Time // when the last event of each key was added; guarded by mu
 	pending   map[key]*Event    // the events that came within the window after that; guarded by mu
 }
@@ -61,7 +63,7 @@ type key struct{ kind, node string }
 // above those of earlier processes.
 func New() *Log {
 	first := uint64(time.Now().UnixMicro())
-	return &Log{first: first, next: first, changed: make(chan struct{}), lastAdded: map[key]time.Time{}, pending: map[key]*Event{}}
+	return &Log{first: first, next: first, lastAdded: map[key]time.Time{}, pending: map[key]*Event{}}
 }
 
 // Add adds e and sets its ID and Time. If an event of the same kind and node came just before,
@@ -109,8 +111,7 @@ func (l *Log) put(k key, e Event) {
 	e.ID = l.next
 	l.ring[l.next%maxEvents] = e
 	l.next++
-	close(l.changed)
-	l.changed = make(chan struct{})
+	l.changed.Fire()
 }
 
 // Flush adds the events that Add has only counted, if their window is over. Call it about once a
@@ -142,7 +143,7 @@ func (l *Log) Changes() <-chan struct{} {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.changed
+	return l.changed.Next()
 }
 
 // Since returns the events with ids above id, oldest first, and how many of them are no longer
