@@ -8,11 +8,12 @@ import (
 	"net"
 	"os"
 	"slices"
-	"strings"
 	"time"
 
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
+
+	"github.com/logd-io/logd/pkg/proxy/httpdoor"
 )
 
 // Limits on what a client may send before its first request is known.
@@ -76,5 +77,5 @@ func firstRequest(conn net.Conn, maxStreams int) (_ net.Conn, isGRPC bool, err e
 }
 
 func isGRPCType(f hpack.HeaderField) bool {
-	return f.Name == "content-type" && strings.HasPrefix(f.Value, "application/grpc") && !strings.HasPrefix(f.Value, "application/grpc-web")
+	return f.Name == "content-type" && httpdoor.IsGRPCType(f.Value)
 }

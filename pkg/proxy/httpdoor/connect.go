@@ -69,12 +69,16 @@ func isUnaryType(r *http.Request) bool {
 	return strings.HasPrefix(kind, "application/json") || strings.HasPrefix(kind, "application/proto")
 }
 
+// IsGRPCType returns whether contentType is that of gRPC. gRPC-Web does not count.
+func IsGRPCType(contentType string) bool {
+	return strings.HasPrefix(contentType, "application/grpc") && !strings.HasPrefix(contentType, "application/grpc-web")
+}
+
 // isGRPC returns whether gRPC's own server would have taken the request, had it been the first on
 // its connection.
 func (x *exchange) isGRPC() bool {
-	kind := x.r.Header.Get("Content-Type")
 	return x.r.ProtoMajor == 2 && x.conn.Caller != "" && x.door.cfg.Services.Has(x.r.URL.Path) &&
-		strings.HasPrefix(kind, "application/grpc") && !strings.HasPrefix(kind, "application/grpc-web")
+		IsGRPCType(x.r.Header.Get("Content-Type"))
 }
 
 // rpc returns the handler of the method with that full name.
