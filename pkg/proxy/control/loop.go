@@ -212,17 +212,12 @@ func (l *loop) identityMismatch(id string, v *nodev1.ClusterView) string {
 	switch {
 	case l.isForeign(v):
 		return "it belongs to cluster " + v.ClusterId + ", not " + l.cluster
-	case v.NodeId != id && v.ClusterId == "" && certName(v.NodeId) == certName(id):
+	case v.NodeId != id && v.ClusterId == "" && upstream.Name(v.NodeId) == upstream.Name(id):
 		return "it calls itself " + v.NodeId + ": it is back without its data, and logd members says what to do"
 	case v.NodeId != id:
 		return "it calls itself " + v.NodeId
 	}
 	return ""
-}
-
-// certName returns the part of a node's id that is also in its certificate.
-func certName(id string) string {
-	return id[:max(0, strings.LastIndexByte(id, '.'))]
 }
 
 // learn records the cluster id, leader and peers from v. It ignores a node that is in no cluster.
