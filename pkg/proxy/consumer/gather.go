@@ -6,12 +6,10 @@ import (
 	"sync"
 	"time"
 
-	spb "google.golang.org/genproto/googleapis/rpc/status"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/internal/wait"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
@@ -180,9 +178,9 @@ func (gr *group) answer(index int) (answer, error) {
 	if len(all[index].GetStatus()) == 0 {
 		return answer{mem.SliceBuffer(all[index].GetResponse()), record.Position(gr.resp.GetPosition())}, nil
 	}
-	var refusal spb.Status
-	if err := proto.Unmarshal(all[index].GetStatus(), &refusal); err != nil || refusal.GetCode() == 0 {
+	refusal, ok := relay.DecodeRefusal(all[index].GetStatus())
+	if !ok {
 		return answer{}, status.Error(codes.Internal, "the leader sent a malformed status")
 	}
-	return answer{}, status.ErrorProto(&refusal)
+	return answer{}, refusal.Err()
 }

@@ -5,10 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	spb "google.golang.org/genproto/googleapis/rpc/status"
 	"google.golang.org/grpc/mem"
-	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
 
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -130,14 +127,14 @@ func refusalsOf(r *nodev1.AppendResponse) (errs []error, _ error) {
 		if len(p.GetError()) == 0 {
 			continue
 		}
-		var st spb.Status
-		if err := proto.Unmarshal(p.GetError(), &st); err != nil || st.GetCode() == 0 {
+		st, ok := relay.DecodeRefusal(p.GetError())
+		if !ok {
 			return nil, fmt.Errorf("the error of part %d is malformed", i)
 		}
 		if errs == nil {
 			errs = make([]error, len(r.GetParts()))
 		}
-		errs[i] = relay.Refusal(status.ErrorProto(&st))
+		errs[i] = relay.Refusal(st.Err())
 	}
 	return errs, nil
 }

@@ -6,10 +6,12 @@ import (
 	"strconv"
 	"time"
 
+	spb "google.golang.org/genproto/googleapis/rpc/status"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/internal/throttle"
@@ -31,6 +33,16 @@ func OtherCluster(t *route.Table) error {
 func Refusal(err error) error {
 	info, _ := apierr.From(err)
 	return info.Err()
+}
+
+// DecodeRefusal returns the status in raw, a marshalled google.rpc.Status. It returns false if raw is malformed or has
+// the code OK.
+func DecodeRefusal(raw []byte) (*status.Status, bool) {
+	var st spb.Status
+	if err := proto.Unmarshal(raw, &st); err != nil || st.GetCode() == 0 {
+		return nil, false
+	}
+	return status.FromProto(&st), true
 }
 
 // AdmitRead returns the principal of a unary read. It returns an error if the client has no identity or has exceeded
