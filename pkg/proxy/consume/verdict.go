@@ -102,9 +102,7 @@ func (r *reader) classify(up route.Upstream, isLeader bool, err error) verdict {
 		}
 		return askLeader
 	case apierr.ReasonNotLeader:
-		var nl apierr.NotLeader
-		_ = errors.As(info.Err(), &nl)
-		r.svc.relay.Hints.NotLeader(up.ID(), nl.Leader, nl.Address, nl.Term)
+		r.svc.relay.ReportNotLeader(up.ID(), info)
 		return tryAnother
 	case apierr.ReasonDraining, apierr.ReasonOverloaded:
 		return tryAnother

@@ -149,11 +149,10 @@ func isUnknown(err error) bool {
 // a hint if err concerns the node.
 func (c *Call) refusal(leader route.Upstream, err error) error {
 	info, isAPIError := apierr.From(err)
-	var moved apierr.NotLeader
 	switch {
 	case errors.Is(err, ErrAgain):
-	case errors.As(info.Err(), &moved):
-		c.Relay.Hints.NotLeader(leader.ID(), moved.Leader, moved.Address, moved.Term)
+	case info.Reason == apierr.ReasonNotLeader:
+		c.Relay.ReportNotLeader(leader.ID(), info)
 	case info.Code == codes.Unimplemented:
 		return relay.NoTopics(leader.ID())
 	case !isAPIError && info.Code == codes.Unavailable:

@@ -114,9 +114,7 @@ func (a *appender) updateHint(up route.Upstream, err error, h *leaderHint) (redi
 	from := up.ID()
 	switch info.Reason {
 	case apierr.ReasonNotLeader:
-		var nl apierr.NotLeader
-		_ = errors.As(info.Err(), &nl)
-		a.svc.relay.Hints.NotLeader(from, nl.Leader, nl.Address, nl.Term)
+		nl := a.svc.relay.ReportNotLeader(from, info)
 		if nl.Leader == "" || nl.Leader == from {
 			*h = leaderHint{}
 			return false, 0

@@ -45,6 +45,16 @@ func DecodeRefusal(raw []byte) (*status.Status, bool) {
 	return status.FromProto(&st), true
 }
 
+// ReportNotLeader tells r.Hints which leader a node has named, and returns the decoded answer. It takes the node's id
+// and its answer, whose reason must be NOT_LEADER.
+func (r *Relay) ReportNotLeader(from string, info apierr.Info) apierr.NotLeader {
+	var nl apierr.NotLeader
+	if errors.As(info.Err(), &nl) {
+		r.Hints.NotLeader(from, nl.Leader, nl.Address, nl.Term)
+	}
+	return nl
+}
+
 // AdmitRead returns the principal of a unary read. It returns an error if the client has no identity or has exceeded
 // its read rate.
 func (r *Relay) AdmitRead(ctx context.Context) (principal string, err error) {
