@@ -136,18 +136,21 @@ func TestManyProducersThroughLeaderChanges(t *testing.T) {
 			return func(*nodev1.AppendRequest) error { c.Elect(next); once(); return err }
 		}
 		die := func(*nodev1.AppendRequest) error { c.Elect(next); old.Kill(); once(); return forwardtest.ErrCut }
-		switch kind := rng.IntN(7); kind {
+		namesSuccessor := false // whether the old leader answers the next batch with NOT_LEADER
+		switch rng.IntN(7) {
 		case 0:
 			old.Set(func() { old.OnAppend = die })
 		case 1:
 			old.Set(func() { old.OnAcked = die })
 		case 2:
 			old.Set(func() { old.OnAcked = fail(apierr.OutcomeUnknown{}) })
+			namesSuccessor = true
 		case 3:
 			old.Set(func() { old.OnAppend = fail(apierr.Draining{}) })
 		case 4: // the leader is deposed, and names its successor
 			c.Elect(next)
 			once()
+			namesSuccessor = true
 		case 5: // SIGSTOP
 			old.Freeze()
 			c.Elect(next)
@@ -163,12 +166,12 @@ func TestManyProducersThroughLeaderChanges(t *testing.T) {
 		case <-ctx.Done():
 			t.Fatal("the leader received no batch")
 		}
-		if rng.IntN(4) > 0 {
+		if hintsOnly := namesSuccessor && rng.IntN(4) > 0; !hintsOnly {
 			c.Publish()
-		} // otherwise the proxy has only the nodes' hints, until the next Publish
+		}
 		grown = logLen() + 10
-		c.Publish()
 		require.Eventually(t, func() bool { return logLen() > grown || t.Failed() }, 30*time.Second, time.Millisecond)
+		c.Publish() // the next change begins with a current table
 		old.Thaw()
 		old.Revive()
 		old.Set(func() { old.OnAppend, old.OnAcked = nil, nil })
