@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -133,24 +134,51 @@ func TestNotLeaderRedirectsWithoutANewTable(t *testing.T) {
 	require.Equal(t, 1, c.Nodes["b"].Streams)
 }
 
-// A batch whose outcome is unknown is sent again even if its client has gone, and the next batch does not reuse its
-// sequence numbers.
+// A batch whose client has gone is sent again if another client waits for a batch behind it.
 func TestSentBatchOutlivesItsClient(t *testing.T) {
-	c := forwardtest.NewCluster(t, "a", "b")
-	c.Lead("a")
-	p := forwardtest.NewProxy(t, c, nil)
-	cut := make(chan struct{})
-	c.Nodes["a"].OnAcked = func(*nodev1.AppendRequest) error { c.Lead(""); close(cut); return forwardtest.ErrCut }
-	ctx, cancel := context.WithCancel(context.Background())
+	testutil.Bubble(t, func(t *testing.T) {
+		c := forwardtest.NewCluster(t, "a", "b")
+		c.Lead("a")
+		p := forwardtest.NewProxy(t, c, nil)
+		require.NoError(t, <-forwardtest.ProduceAsync(t, p, "first"))
+		c.Nodes["a"].Freeze()
+		produceAndLeave(t, p, "gone")
+		got := forwardtest.ProduceAsync(t, p, "next")
+		synctest.Wait()
+		require.Equal(t, []string{"first"}, c.Values())
+		c.Lead("b")
+		require.NoError(t, <-got)
+		require.Equal(t, []string{"first", "gone", "next"}, c.Values())
+	})
+}
+
+// The proxy drops a batch that no client waits for. That batch may be in the log, so the next batch must not look like
+// its duplicate.
+func TestTheBatchAfterAnAbandonedOneIsAppended(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		c := forwardtest.NewCluster(t, "a", "b")
+		c.Lead("a")
+		p := forwardtest.NewProxy(t, c, nil)
+		c.Nodes["a"].OnAcked = func(*nodev1.AppendRequest) error { c.Lead(""); return forwardtest.ErrCut }
+		produceAndLeave(t, p, "gone")
+		got := forwardtest.ProduceAsync(t, p, "next")
+		c.Lead("b")
+		require.NoError(t, <-got)
+		require.Equal(t, []string{"gone", "next"}, c.Values())
+	})
+}
+
+// produceAndLeave produces v and cancels the call once it is blocked. It returns when the proxy has noticed that. It
+// needs a bubble.
+func produceAndLeave(t *testing.T, p *forwardtest.Proxy, v string) {
+	t.Helper()
+	ctx, cancel := context.WithCancel(t.Context())
 	gone := make(chan error, 1)
-	go func() { _, err := p.Produce(ctx, forwardtest.Request("gone")); gone <- err }()
-	<-cut
+	go func() { _, err := p.Produce(ctx, forwardtest.Request(v)); gone <- err }()
+	synctest.Wait()
 	cancel()
 	require.Equal(t, codes.Canceled, status.Code(<-gone))
-	got := forwardtest.ProduceAsync(t, p, "next")
-	c.Lead("b")
-	require.NoError(t, <-got)
-	require.Equal(t, []string{"gone", "next"}, c.Values())
+	synctest.Wait()
 }
 
 // After a batch was sent again, UNKNOWN_PRODUCER leaves its outcome unknown. The clients are told so, no record is sent
