@@ -256,7 +256,7 @@ func TestImportRefusesADamagedExport(t *testing.T) {
 		t.Helper()
 		var bad *export.Error
 		_, _, err := export.Check(bytes.NewReader(b))
-		require.ErrorAs(t, err, &bad, what, args)
+		require.ErrorAsf(t, err, &bad, what, args...)
 	}
 	for n := range whole {
 		requireRefused(whole[:n], "cut to %d bytes", n)
