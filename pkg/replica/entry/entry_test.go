@@ -1,10 +1,11 @@
 package entry
 
 import (
-	"bytes"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/pkg/record"
 )
 
 func TestAnnouncement(t *testing.T) {
@@ -26,10 +27,25 @@ func FuzzDecodeData(f *testing.F) {
 	f.Add(BindCluster("00000000-0000-4000-8000-000000000000"))
 	f.Add(ReplaceCluster("00000000-0000-4000-8000-000000000000", "00000000-0000-4000-8000-000000000001"))
 	f.Add([]byte{kindData, 0xff, 0xff, 0xff, 0xff, 0x0f})
+	cursor := record.Consumer{Topic: "t", Name: "c"}
+	queue := Progress{Consumer: record.Consumer{Queue: true, Topic: "t", Name: "q"}, Next: 2, Settings: DefaultSettings(), Open: []Open{{Offset: 1}}}
+	f.Add(AppendMarks(BeginData(nil, 1), record.Mark{Consumer: cursor, Action: record.Done}))
+	f.Add(AppendParts(BeginData(nil, 1), &Batch{Count: 1001, Parts: []record.Part{
+		{Topic: "t", Count: 1, Records: []byte{1, 'a'}}, {Count: 1000, Refused: true},
+	}}))
+	f.Add(Announce(Announcement{Index: 7, Digest: 1, By: "n1.00000001"}))
+	f.Add(SetLimits(Limits{}))
+	f.Add(SetFloors([]Floor{{}}))
+	f.Add(ChangeTopic(TopicChange{Op: Create, Name: "t"}))
+	f.Add(ChangeConsumer(ConsumerChange{Op: Ensure, Progress: queue}))
+	f.Add(ChangeMirror(MirrorChange{
+		Op: Bind, Peer: "00000000-0000-4000-8000-000000000000", Patterns: Patterns{"*"},
+		Bindings: []Binding{{Name: "t", SourceID: 1}}, Consumers: []CopiedConsumer{{SourceID: 1, Progress: queue}},
+	}))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var end uint32
 		err := Batches(b, func(h *Batch) {
-			if h.Pos < end || uint64(h.Pos)+uint64(h.Len) > uint64(len(b)) || h.Count == 0 || h.Count > h.Len {
+			if h.Pos < end || uint64(h.Pos)+uint64(h.Len) > uint64(len(b)) || !hasValidCount(h) {
 				t.Fatalf("header out of bounds: %+v of %d", h, len(b))
 			}
 			end = h.Pos + h.Len
@@ -37,20 +53,56 @@ func FuzzDecodeData(f *testing.F) {
 		if err == nil && int(end) != len(b) {
 			t.Fatalf("%d of %d bytes accounted for", end, len(b))
 		}
-		if c, err := DecodeControl(b); err == nil {
-			again := SetLowest(c.Lowest)
-			if c.Announced != nil {
-				again = Announce(*c.Announced)
-			}
-			if c.Cluster != "" {
-				again = BindCluster(c.Cluster)
-			}
-			if c.Former != "" {
-				again = ReplaceCluster(c.Former, c.Cluster)
-			}
-			if !bytes.Equal(again, b) {
-				t.Fatalf("%x decodes to %+v, which encodes to %x", b, c, again)
-			}
+		c, err := DecodeControl(b)
+		if err != nil {
+			return
 		}
+		again := encodeControl(c)
+		if c.Limits == nil && c.Consumer == nil && c.Mirror == nil {
+			require.Equal(t, b, again)
+			return
+		}
+		// These entries have flag bytes, in which several values mean the same.
+		require.Len(t, again, len(b))
+		decoded, err := DecodeControl(again)
+		require.NoError(t, err)
+		require.Equal(t, c, decoded)
 	})
+}
+
+// hasValidCount reports whether the count of h fits its contents. A record takes at least one byte, unless its part
+// was refused.
+func hasValidCount(h *Batch) bool {
+	if len(h.Marks) > 0 {
+		return h.Count == 0
+	}
+	stored := h.Count
+	for _, p := range h.Parts {
+		if p.Refused {
+			stored -= p.Count
+		}
+	}
+	return h.Count > 0 && stored <= h.Len
+}
+
+func encodeControl(c Control) []byte {
+	switch {
+	case c.Former != "":
+		return ReplaceCluster(c.Former, c.Cluster)
+	case c.Cluster != "":
+		return BindCluster(c.Cluster)
+	case c.Announced != nil:
+		return Announce(*c.Announced)
+	case c.Limits != nil:
+		return SetLimits(*c.Limits)
+	case c.Topic != nil:
+		return ChangeTopic(*c.Topic)
+	case c.Floors != nil:
+		return SetFloors(c.Floors)
+	case c.Consumer != nil:
+		return ChangeConsumer(*c.Consumer)
+	case c.Mirror != nil:
+		return ChangeMirror(*c.Mirror)
+	}
+	return SetLowest(c.Lowest)
 }
