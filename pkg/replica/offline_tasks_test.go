@@ -62,6 +62,17 @@ func rebuildNode(t testing.TB, fs *memfs.FS) {
 	require.NoError(t, o.Close())
 }
 
+func TestRebuildRefusesAnEntryOfAnotherTerm(t *testing.T) {
+	t.Parallel()
+	fs, _, _ := survivor(t)
+	o := inspect(t, fs)
+	plan, err := o.PlanRebuild(otherCluster)
+	require.NoError(t, err)
+	plan.Index--
+	require.Regexp(t, `did not write entry \d+: it has term \d+, not \d+$`, o.Rebuild(plan))
+	require.NoError(t, o.Close())
+}
+
 // I19: a rebuilt cluster keeps all its data, and gets a new uuid.
 func TestRecoverMakesASurvivorAClusterOfItsOwn(t *testing.T) {
 	t.Parallel()

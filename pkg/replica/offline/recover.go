@@ -94,8 +94,12 @@ func extendLog(s *raftstore.Store, t *datadir.Task) error {
 		return fmt.Errorf("the log ends at entry %d, but the rebuild was to continue from %d: the log has changed since the rebuild began", last, t.Index)
 	}
 	for i := t.Index; i <= last; i++ {
-		if e, err := s.Log().Entry(i); err != nil || e.Term != t.Term {
-			return fmt.Errorf("the rebuild did not write entry %d: it has term %d, not %d (%w)", i, e.Term, t.Term, err)
+		e, err := s.Log().Entry(i)
+		if err != nil {
+			return fmt.Errorf("read entry %d: %w", i, err)
+		}
+		if e.Term != t.Term {
+			return fmt.Errorf("the rebuild did not write entry %d: it has term %d, not %d", i, e.Term, t.Term)
 		}
 	}
 	// Store the term first: no entry may have a term in which this node could still vote.
