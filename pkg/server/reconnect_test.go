@@ -109,8 +109,11 @@ func TestClientsOfALeaderlessNodeReconnect(t *testing.T) {
 	require.NoError(t, ask())
 	r.becomeFollower()
 	testutil.Eventually(t, testTimeout, func() error {
-		if err := ask(); err != nil || dials.Load() != 2 {
-			return fmt.Errorf("the client has connected %d times: %w", dials.Load(), err)
+		if err := ask(); err != nil {
+			return err
+		}
+		if n := dials.Load(); n != 2 {
+			return fmt.Errorf("the client has connected %d times", n)
 		}
 		return nil
 	})
