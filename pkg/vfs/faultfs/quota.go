@@ -1,6 +1,7 @@
 package faultfs
 
 import (
+	"errors"
 	"io/fs"
 	"path"
 	"sync"
@@ -112,7 +113,7 @@ func (q *Quota) OpenReadWrite(name string) (vfs.File, error) {
 	if n == nil { // not below dir
 		n = &node{}
 		if n.size, err = f.Size(); err != nil {
-			return nil, err
+			return nil, errors.Join(err, f.Close())
 		}
 		q.nodes[path.Clean(name)] = n
 		q.used += n.size

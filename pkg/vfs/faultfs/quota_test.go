@@ -56,3 +56,18 @@ func TestQuota(t *testing.T) {
 	require.NoError(t, f.Close())
 	require.Zero(t, q.Used())
 }
+
+func TestQuotaClosesAFileOfUnknownSize(t *testing.T) {
+	mem := memfs.New()
+	require.NoError(t, mem.MkdirAll("d"))
+	require.NoError(t, vfs.WriteFileAtomic(mem, "outside", nil))
+	closes := 0
+	q, err := faultfs.NewQuota(faultfs.Wrap(mem,
+		faultfs.When(faultfs.Is(faultfs.Size), faultfs.Fail(syscall.EIO)),
+		faultfs.When(faultfs.Is(faultfs.Close), func(faultfs.Op) (int, error) { closes++; return -1, nil }),
+	), "d", 1000)
+	require.NoError(t, err)
+	_, err = q.OpenReadWrite("outside")
+	require.ErrorIs(t, err, syscall.EIO)
+	require.Equal(t, 1, closes)
+}
