@@ -41,11 +41,12 @@ type file struct {
 	fs   vfs.FS
 	path string
 
-	lock  chan struct{} // capacity 1: a lock for the fields below
-	file  vfs.File      // nil until the first write
-	seq   uint64        // of the newest synced slot; writes go to the other one
-	dirty bool          // written and not synced
-	torn  bool          // the last write failed, so its slot may not verify
+	lock   chan struct{} // capacity 1: a lock for the fields below
+	file   vfs.File      // nil until the first write
+	seq    uint64        // of the newest synced slot; writes go to the other one
+	dirty  bool          // written and not synced
+	torn   bool          // the last write failed, so its slot may not verify
+	synced bool          // the last write succeeded, and so did its sync
 }
 
 func newFile(fsys vfs.FS, dir string, seq uint64) *file {
@@ -95,6 +96,7 @@ func (w *file) write(frontiers func() []byte) (first bool, err error) {
 
 // put writes one slot. The caller holds w.lock.
 func (w *file) put(frontiers []byte) (err error) {
+	w.synced = false
 	if w.file == nil {
 		if w.file, err = w.open(); err != nil {
 			return err
@@ -153,8 +155,16 @@ func (w *file) sync() error {
 	}
 	if !w.torn {
 		w.seq++
+		w.synced = true
 	}
 	return nil
+}
+
+// isSynced reports whether the last write is durable.
+func (w *file) isSynced() bool {
+	w.lock <- struct{}{}
+	defer func() { <-w.lock }()
+	return w.synced
 }
 
 // close closes the file. A write opens it again.
@@ -188,7 +198,7 @@ func (a *Frontiers) Replaced(newest raftstore.EntryID, term uint64, lastKept raf
 // file, the frontiers stay in memory and the write is tried again.
 func (a *Frontiers) Persist(stop <-chan struct{}) {
 	w := a.file
-	failing := false // from a failure until a sync succeeds
+	failing := false // from a failure until a later write is durable
 	retryOnError := func(err error) {
 		if err == nil {
 			return
@@ -212,9 +222,8 @@ func (a *Frontiers) Persist(stop <-chan struct{}) {
 			retryOnError(err)
 			running = wait.SleepUnlessClosed(writePause, stop)
 		case <-sync.C:
-			err := w.sync()
-			retryOnError(err)
-			failing = err != nil
+			retryOnError(w.sync())
+			failing = failing && !w.isSynced()
 		case <-stop:
 			running = false
 		}

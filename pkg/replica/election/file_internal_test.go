@@ -72,6 +72,34 @@ func TestKeepRepeatsAFailedSync(t *testing.T) {
 	}
 }
 
+func TestPersistWarnsOncePerOutage(t *testing.T) {
+	for name, lastWrite := range map[string]time.Duration{"after a sync": 2 * syncPause, "before a sync": syncPause / 2} {
+		t.Run(name, func(t *testing.T) {
+			testutil.Bubble(t, func(t *testing.T) {
+				fs := memfs.New()
+				require.NoError(t, fs.MkdirAll("data"))
+				var failing faultfs.Switch
+				var log testutil.Log
+				disk := faultfs.Wrap(fs, faultfs.When(faultfs.All(failing.On, faultfs.Is(faultfs.Write)), faultfs.Fail(syscall.EIO)))
+				a := Open(disk, "data", "self", hclog.New(&hclog.LoggerOptions{Output: &log}))
+				var persist sync.WaitGroup
+				persist.Go(func() { a.Persist(t.Context().Done()) })
+				t.Cleanup(persist.Wait)
+				for outage := 1; outage <= 2; outage++ {
+					a.Raise("peer", raftstore.EntryID{Term: uint64(outage), Index: 1})
+					time.Sleep(lastWrite)
+					failing.Set(true)
+					a.Raise("peer", raftstore.EntryID{Term: uint64(outage), Index: 2})
+					time.Sleep(5 * syncPause)
+					failing.Set(false)
+					time.Sleep(2 * syncPause)
+					require.Len(t, log.With("cannot store which entries"), outage)
+				}
+			})
+		})
+	}
+}
+
 // The frontiers take two sectors, so a power loss can tear a slot.
 func TestSyncedFrontiersOutliveLaterWrites(t *testing.T) {
 	for _, between := range []string{"nothing", "a kill", "a failed sync", "a short write", "a failed read"} {
