@@ -8,7 +8,6 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/logd-io/logd/internal/planted"
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/raftstore"
 	"github.com/logd-io/logd/pkg/replica/divergence"
@@ -24,13 +23,10 @@ type Switch string
 const (
 	NoClamp       Switch = "commit clamp"
 	NoRaise       Switch = "append below the start"
-	NoShorten     Switch = "append by bytes"
 	NoInstall     Switch = "install with raft stopped"
 	NoFrontiers   Switch = "a node asks what it had acknowledged"
-	Replay        Switch = "applied guard"
 	NoPersist     Switch = "replication waits for a peer"
 	NoReserve     Switch = "reserve of disk space"
-	NoRefused     Switch = "peers without disk space get the entries before the first record"
 	NoLastRecords Switch = "a low disk accepts the records in flight"
 	OlderAnswers  Switch = "a read counts only answers to later requests"
 	NoClockCheck  Switch = "clock check"
@@ -51,8 +47,6 @@ func (r *Replica) Without(off ...Switch) {
 			r.net.NoClamp = true
 		case NoRaise:
 			r.net.NoRaise = true
-		case NoShorten:
-			r.net.NoShorten = true
 		case NoInstall:
 			r.net.NoInstall = true
 		case NoPush:
@@ -71,8 +65,6 @@ func (r *Replica) Without(off ...Switch) {
 			r.net.NoPersist = true
 		case NoReserve:
 			r.rules.reserve = false
-		case NoRefused:
-			r.net.NoRefused = true
 		case NoLastRecords:
 			r.reserve.Planted.NoLastRecords = true
 		case OlderAnswers:
@@ -83,8 +75,6 @@ func (r *Replica) Without(off ...Switch) {
 			r.net.NoPreface = true
 		case KeepTail:
 			r.probe = &probe{bugs: bugs{keepTail: true}}
-		case Replay:
-			r.probe = &probe{bugs: bugs{machine: planted.Machine{ApplyAgain: true}}}
 		}
 	}
 }
