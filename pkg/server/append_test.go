@@ -67,11 +67,13 @@ func TestAppendIsPipelinedAndAcknowledgedInOrder(t *testing.T) {
 		require.Equal(t, uint64(2*i), ack.FirstSequence)
 		require.Equal(t, want, ack.FirstOffset)
 		require.Equal(t, uint32(2), ack.Count)
+		require.False(t, ack.Duplicate)
 	}
 	arrived[2].res.Duplicate = true
 	r.settle(arrived[2], nil)
-	_, err = stream.Recv()
+	ack, err := stream.Recv()
 	require.NoError(t, err)
+	require.True(t, ack.Duplicate)
 	for _, p := range arrived[3:] {
 		r.settle(p, nil)
 	}

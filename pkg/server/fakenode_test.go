@@ -90,7 +90,7 @@ func (n *node) Submit(b replica.Batch) (server.Pending, error) {
 }
 
 func (n *node) commitLocked(p *pending) {
-	p.res = replica.Result{FirstOffset: record.Offset(n.next), Count: p.batch.Count}
+	p.res.FirstOffset, p.res.Count = record.Offset(n.next), p.batch.Count
 	if p.batch.Key != [16]byte{} {
 		if off, ok := n.keys[p.batch.Key]; ok {
 			p.res.FirstOffset, p.res.Duplicate = record.Offset(off), true
