@@ -16,7 +16,9 @@ import (
 func TestMain(m *testing.M) { testutil.VerifyMain(m) }
 
 func methods() (all []string) {
-	for _, f := range []protoreflect.FileDescriptor{logv1.File_log_v1_log_proto, logv1.File_log_v1_topics_proto, nodev1.File_node_v1_node_proto} {
+	for _, f := range []protoreflect.FileDescriptor{
+		logv1.File_log_v1_log_proto, logv1.File_log_v1_topics_proto, nodev1.File_node_v1_node_proto, nodev1.File_node_v1_mirror_proto,
+	} {
 		s := f.Services().Get(0)
 		for i := range s.Methods().Len() {
 			all = append(all, "/"+string(s.FullName())+"/"+string(s.Methods().Get(i).Name()))
@@ -102,6 +104,7 @@ func TestOnlyClusterOperationsAreAudited(t *testing.T) {
 		"/node.v1.Node/Join": true, "/node.v1.Node/Promise": true,
 		"/node.v1.Node/TransferLeadership": true, "/node.v1.Node/RemovePeer": true,
 		"/node.v1.Node/ListKeys": true, "/node.v1.Node/InstallKey": true, "/node.v1.Node/UseKey": true, "/node.v1.Node/RemoveKey": true,
+		"/node.v1.Mirror/ChangeLink": true,
 	}
 	for _, m := range methods() {
 		require.Equal(t, audited[m], authz.IsAudited(m), m)

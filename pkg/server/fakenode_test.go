@@ -2,6 +2,7 @@ package server_test
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/repair"
 	"github.com/logd-io/logd/pkg/server"
 )
@@ -295,3 +297,7 @@ func (n *node) confirmWith(f func(context.Context) (record.Position, error)) {
 	defer n.mu.Unlock()
 	n.confirm = f
 }
+
+func (*node) Copy(context.Context, string, []entry.Copied) error { return errors.ErrUnsupported }
+
+func (*node) StartTopic(context.Context, string, record.Offset) error { return errors.ErrUnsupported }

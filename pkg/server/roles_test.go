@@ -52,12 +52,14 @@ var allowedRoles = map[string]string{
 	"/node.v1.Node/TransferLeadership": "admin", "/node.v1.Node/RemovePeer": "admin",
 	"/node.v1.Node/ListKeys": "admin", "/node.v1.Node/InstallKey": "admin",
 	"/node.v1.Node/UseKey": "admin", "/node.v1.Node/RemoveKey": "admin",
+	"/node.v1.Mirror/Describe": "admin", "/node.v1.Mirror/Read": "admin", "/node.v1.Mirror/Copy": "admin",
+	"/node.v1.Mirror/ChangeLink": "admin", "/node.v1.Mirror/ChangeCopies": "admin", "/node.v1.Mirror/StartTopic": "admin",
 }
 
 func TestRolesPerMethod(t *testing.T) {
 	r := start(t)
 	all := map[string]bool{} // by full method name: whether it is a streaming method
-	for _, sd := range []grpc.ServiceDesc{logv1.Log_ServiceDesc, logv1.Topics_ServiceDesc, nodev1.Node_ServiceDesc} {
+	for _, sd := range []grpc.ServiceDesc{logv1.Log_ServiceDesc, logv1.Topics_ServiceDesc, nodev1.Node_ServiceDesc, nodev1.Mirror_ServiceDesc} {
 		for _, m := range sd.Methods {
 			all["/"+sd.ServiceName+"/"+m.MethodName] = false
 		}
