@@ -157,3 +157,20 @@ func TestVerifyFindsEveryFlippedBit(t *testing.T) {
 	t.Logf("%d flipped bits, %d missed", flips, missed)
 	require.Greater(t, flips, 1500)
 }
+
+// A node refuses to start on such a file, even if the excess is only spaces.
+func TestInspectionReportsAnOversizedIDFile(t *testing.T) {
+	t.Parallel()
+	fs, _, _ := survivor(t)
+	for _, name := range []string{"/node-id", "/data/cluster-id"} {
+		id, err := vfs.ReadFile(fs, name)
+		require.NoError(t, err)
+		require.NoError(t, vfs.WriteFileAtomic(fs, name, fmt.Appendf(nil, "%-5000s", id)))
+	}
+	o := inspect(t, fs)
+	require.Equal(t, []commitlog.Finding{
+		{Kind: offline.FindCluster, Path: "/data/cluster-id", What: "5000 bytes are too many"},
+		{Kind: offline.FindNode, Path: "/node-id", What: "5000 bytes are too many"},
+	}, o.Findings())
+	require.NoError(t, o.Close())
+}

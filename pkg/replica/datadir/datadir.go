@@ -46,7 +46,7 @@ func LoadNodeID(fsys vfs.FS, dir, name string) (string, error) {
 		return "", &record.InvalidError{Field: "name", Why: fmt.Sprintf("%q cannot be part of a node id", name)}
 	}
 	file := path.Join(dir, NodeIDFile)
-	suffix, ok, err := readSmall(fsys, file)
+	suffix, ok, err := ReadLine(fsys, file)
 	if err != nil {
 		return "", err
 	}
@@ -90,7 +90,7 @@ func RemoveClusterID(fsys vfs.FS, dir string) error { return removeSmall(fsys, d
 // The error is an *UnreadableError if the file does not hold a valid uuid.
 func LoadClusterID(fsys vfs.FS, dir string) (string, error) {
 	file := path.Join(dir, ClusterIDFile)
-	uuid, ok, err := readSmall(fsys, file)
+	uuid, ok, err := ReadLine(fsys, file)
 	if err != nil || !ok {
 		return "", err
 	}
@@ -108,9 +108,9 @@ func WriteClusterID(fsys vfs.FS, dir, uuid string) error {
 	return writeSmall(fsys, path.Join(dir, ClusterIDFile), uuid)
 }
 
-// readSmall reads a one-line file. ok is false without an error only if the file does not exist: callers then create
-// it, so other errors must not be reported this way.
-func readSmall(fsys vfs.FS, name string) (line string, ok bool, err error) {
+// ReadLine reads a one-line file. ok is false without an error only if the file does not exist: callers then create
+// it, so other errors must not be reported this way. The error is an *UnreadableError if the file is too large.
+func ReadLine(fsys vfs.FS, name string) (line string, ok bool, err error) {
 	info, err := fsys.Stat(name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", false, nil
@@ -125,12 +125,12 @@ func readSmall(fsys vfs.FS, name string) (line string, ok bool, err error) {
 	if err != nil {
 		return "", false, fmt.Errorf("read %s: %w", name, err)
 	}
-	return Line(b), true, nil
+	return lineOf(b), true, nil
 }
 
-// Line returns the text of a one-line file, without the byte-order mark, spaces and line ending that an editor may
+// lineOf returns the text of a one-line file, without the byte-order mark, spaces and line ending that an editor may
 // have left. A vertical tab stays, because it is a line feed with a flipped bit.
-func Line(content []byte) string {
+func lineOf(content []byte) string {
 	if text, err := textfile.UTF8(content); err == nil {
 		content = text
 	}

@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"math"
 	"path"
 	"slices"
@@ -161,19 +160,19 @@ func (o *Node) readIDs(view vfs.FS) error {
 		{FindCluster, path.Join(o.dir, datadir.ClusterIDFile), &o.Cluster, identity.CheckCluster},
 		{FindNode, path.Join(o.home, datadir.NodeIDFile), &o.suffix, func(s string) error { return identity.CheckNode("n." + s) }},
 	} {
-		b, err := vfs.ReadFile(view, s.path)
-		if errors.Is(err, fs.ErrNotExist) {
-			continue
+		line, ok, err := datadir.ReadLine(view, s.path)
+		var unreadable *datadir.UnreadableError
+		switch {
+		case errors.As(err, &unreadable):
+			o.report(s.kind, s.path, 0, unreadable.Reason)
+		case err != nil:
+			return err
+		case !ok:
+		case s.check(line) != nil:
+			o.report(s.kind, s.path, 0, fmt.Sprintf("%.80q is not valid content for this file", line))
+		default:
+			*s.value = line
 		}
-		if err != nil {
-			return fmt.Errorf("read %s: %w", s.path, err)
-		}
-		line := datadir.Line(b)
-		if s.check(line) != nil {
-			o.report(s.kind, s.path, 0, fmt.Sprintf("%.80q is not valid content for this file", b))
-			continue
-		}
-		*s.value = line
 	}
 	return nil
 }
