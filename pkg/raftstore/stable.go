@@ -348,6 +348,9 @@ func (s *Store) SetUint64(key []byte, val uint64) error {
 	return s.Set(key, binary.BigEndian.AppendUint64(nil, val))
 }
 
+// SetTerm stores Raft's term durably. It is for a store on which Raft does not run.
+func (s *Store) SetTerm(term uint64) error { return s.SetUint64([]byte(keyCurrentTerm), term) }
+
 // GetUint64 implements raft.StableStore.
 func (s *Store) GetUint64(key []byte) (uint64, error) {
 	s.enterStable()

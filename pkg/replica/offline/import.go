@@ -193,7 +193,7 @@ func (i *importer) createConsumers() error {
 func (i *importer) begin() error {
 	first := export.Default(i.x.Header.Contents(0)).First
 	m := machine.NewAt(i.im.Cluster, importIndex, importTerm, record.Position(first))
-	if err := i.store.SetUint64([]byte("CurrentTerm"), importTerm); err != nil {
+	if err := i.store.SetTerm(importTerm); err != nil {
 		return err
 	}
 	i.m, i.index = m, importIndex

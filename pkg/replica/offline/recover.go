@@ -103,7 +103,7 @@ func extendLog(s *raftstore.Store, t *datadir.Task) error {
 		}
 	}
 	// Store the term first: no entry may have a term in which this node could still vote.
-	if err := s.SetUint64([]byte("CurrentTerm"), t.Term); err != nil {
+	if err := s.SetTerm(t.Term); err != nil {
 		return err
 	}
 	missing := rebuildEntries(t)[last+1-t.Index:]
