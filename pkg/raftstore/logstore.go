@@ -175,6 +175,9 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 	return nil
 }
 
+// IsForMachine reports whether Raft applies entries of that type to the state machine.
+func IsForMachine(t raft.LogType) bool { return t == raft.LogCommand || t == raft.LogConfiguration }
+
 func isConfiguration(l *raft.Log) bool { return l.Type == raft.LogConfiguration }
 
 // DeleteRange removes the end of the log. If that includes an entry that this node knows to be

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/pkg/raftstore"
 	"github.com/logd-io/logd/pkg/record"
 )
 
@@ -161,11 +162,7 @@ func (e *engine) hasAppliedTo(index uint64) bool {
 	log := e.r.store.Log()
 	for i := index; i > e.fsm.applied.Load() && i > log.Start().Index; i-- {
 		entry, err := log.Entry(i)
-		if err != nil {
-			return false
-		}
-		switch raft.LogType(entry.Type) {
-		case raft.LogCommand, raft.LogConfiguration:
+		if err != nil || raftstore.IsForMachine(raft.LogType(entry.Type)) {
 			return false
 		}
 	}

@@ -177,7 +177,7 @@ func (e *Entry) add(h *entry.Batch) {
 
 // decide applies the entry to the state machine and fills in its verdicts.
 func (r *replayer) decide(e *Entry, typ raft.LogType) {
-	if r.m == nil || e.Err != nil || typ != raft.LogCommand && typ != raft.LogConfiguration {
+	if r.m == nil || e.Err != nil || !raftstore.IsForMachine(typ) {
 		return
 	}
 	var result machine.Result

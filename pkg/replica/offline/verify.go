@@ -135,7 +135,7 @@ func (a *audit) apply(f *commitlog.Frame) {
 		}
 		a.o.learnNodeID(c)
 	}
-	if a.m == nil || typ != raft.LogCommand && typ != raft.LogConfiguration {
+	if a.m == nil || !raftstore.IsForMachine(typ) {
 		return
 	}
 	a.result.Outcomes, a.result.Accepted = a.result.Outcomes[:0], a.result.Accepted[:0]
