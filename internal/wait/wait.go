@@ -31,6 +31,16 @@ func SleepUnlessClosed(d time.Duration, stop <-chan struct{}) bool {
 	}
 }
 
+// For blocks until c is closed or yields a token. If ctx ends first, For returns context.Cause(ctx).
+func For(ctx context.Context, c <-chan struct{}) error {
+	select {
+	case <-c:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
 // Wake leaves a token in c, which has a capacity of one. It never blocks: if a token is already
 // there, the receiver will wake anyway.
 func Wake(c chan<- struct{}) {

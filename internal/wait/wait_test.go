@@ -26,6 +26,17 @@ func TestSleepReturnsTheCause(t *testing.T) {
 	})
 }
 
+func TestForTakesATokenOrReturnsTheCause(t *testing.T) {
+	ctx, cancel := context.WithCancelCause(t.Context())
+	c := make(chan struct{}, 1)
+	wait.Wake(c)
+	require.NoError(t, wait.For(ctx, c))
+
+	reason := errors.New("enough")
+	cancel(reason)
+	require.ErrorIs(t, wait.For(ctx, c), reason)
+}
+
 func TestWakeLeavesOneToken(t *testing.T) {
 	c := make(chan struct{}, 1)
 	wait.Wake(c)

@@ -217,10 +217,8 @@ func (x *offsetIndex) wait(ctx context.Context, off uint64) error {
 		if err := x.disk.failure(); err != nil {
 			return err
 		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return context.Cause(ctx)
+		if err := wait.For(ctx, changed); err != nil {
+			return err
 		}
 	}
 }

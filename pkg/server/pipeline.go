@@ -183,10 +183,8 @@ func (p *pipeline) acknowledge(ctx context.Context, snd *sender) error {
 	out := ackBuffer{p: p, snd: snd}
 	var batches []submission
 	for {
-		select {
-		case <-p.queued:
-		case <-ctx.Done():
-			return context.Cause(ctx)
+		if err := wait.For(ctx, p.queued); err != nil {
+			return err
 		}
 		batches = p.takeQueued(batches)
 		ended, err := p.settleAll(ctx, &out, batches)
@@ -223,10 +221,8 @@ func (p *pipeline) settle(ctx context.Context, out *ackBuffer, b submission) err
 		if err := out.flush(ctx); err != nil {
 			return err
 		}
-		select {
-		case <-b.pending.Done():
-		case <-ctx.Done():
-			return context.Cause(ctx)
+		if err := wait.For(ctx, b.pending.Done()); err != nil {
+			return err
 		}
 	}
 	r, err := b.pending.Result()

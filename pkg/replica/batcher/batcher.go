@@ -333,12 +333,7 @@ func (b *Batcher) WaitDrained(ctx context.Context) error {
 	}
 	idle := b.idle.Next()
 	b.mu.Unlock()
-	select {
-	case <-idle:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
+	return wait.For(ctx, idle)
 }
 
 // Load returns the bytes of the batches that wait or are in flight.

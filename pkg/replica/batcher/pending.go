@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/dispatch"
 	"github.com/logd-io/logd/pkg/replica/machine"
@@ -33,12 +34,10 @@ func (p *Pending) Result() (Result, error) {
 
 // Wait is like Result, but returns when ctx ends. That does not cancel the batch.
 func (p *Pending) Wait(ctx context.Context) (Result, error) {
-	select {
-	case <-p.done:
-		return p.res, p.err
-	case <-ctx.Done():
-		return Result{}, context.Cause(ctx)
+	if err := wait.For(ctx, p.done); err != nil {
+		return Result{}, err
 	}
+	return p.res, p.err
 }
 
 // decide ends the batch with the state machine's outcome. base is where its

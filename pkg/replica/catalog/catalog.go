@@ -200,7 +200,7 @@ func (c *Catalog) Wait(ctx context.Context, t Topic, offset record.Offset) (Topi
 		switch {
 		case err != nil:
 		case event != nil:
-			err = await(ctx, event)
+			err = wait.For(ctx, event)
 		case offset < current.Next:
 			return current, nil
 		default:
@@ -232,15 +232,6 @@ func (c *Catalog) poll(t *Topic, offset record.Offset) (current Topic, event <-c
 	return current, nil, ErrNotFound
 }
 
-func await(ctx context.Context, event <-chan struct{}) error {
-	select {
-	case <-event:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-}
-
 // Changes returns how often a topic or a consumer was created, configured, rewound or deleted. These changes do not
 // advance the log's position.
 func (c *Catalog) Changes() uint64 {
@@ -263,7 +254,7 @@ func (c *Catalog) WaitChanges(ctx context.Context, n uint64) error {
 		if c.Changes() >= n {
 			return nil
 		}
-		if err := await(ctx, changed); err != nil {
+		if err := wait.For(ctx, changed); err != nil {
 			return err
 		}
 	}

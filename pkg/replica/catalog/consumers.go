@@ -128,7 +128,7 @@ func (c *Catalog) Snapshot(ctx context.Context) ([]Topic, []*machine.Consumer, e
 	for c.isApplying {
 		shown := c.shown.Next()
 		c.mu.Unlock()
-		if err := await(ctx, shown); err != nil {
+		if err := wait.For(ctx, shown); err != nil {
 			return nil, nil, err
 		}
 		c.mu.Lock()
