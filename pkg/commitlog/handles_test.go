@@ -116,3 +116,42 @@ func TestNothingStaysOpenAfterAFault(t *testing.T) {
 		}
 	}
 }
+
+func TestNothingStaysOpenAfterAFaultInOpen(t *testing.T) {
+	fs := memfs.New()
+	l := open(t, smallOptions(fs))
+	es := entries(1, 30, 1, 90)
+	require.NoError(t, l.Append(es))
+	require.NoError(t, l.Publish(batches(es, 0, 1)))
+	require.NoError(t, l.SetStart(commitlog.Start{Index: 10, Term: 1, Offset: 10}))
+	require.NoError(t, l.Close())
+	requireOpenLeaksNothing(t, fs)
+
+	// Open now has to unseal the first offset file, whose intact records end below the start.
+	require.NoError(t, fs.Remove(dir+"/00000000000000000012.off"))
+	const first = dir + "/00000000000000000008.off"
+	b, err := vfs.ReadFile(fs, first)
+	require.NoError(t, err)
+	b[len(b)/2] ^= 1
+	require.NoError(t, vfs.WriteFileAtomic(fs, first, b))
+	requireOpenLeaksNothing(t, fs)
+}
+
+// requireOpenLeaksNothing fails each operation of Open and Close in turn, on a copy of fs.
+func requireOpenLeaksNothing(t *testing.T, fs *memfs.FS) {
+	t.Helper()
+	for n := int64(1); ; n++ {
+		var ops, files atomic.Int64
+		isNth := func(faultfs.Op) bool { return ops.Add(1) == n }
+		l, err := commitlog.Open(smallOptions(countingFS{faultfs.Wrap(fs.Kill(), faultfs.When(isNth, faultfs.Fail(syscall.EIO))), &files}))
+		if err == nil {
+			err = l.Close()
+		}
+		require.Zero(t, files.Load(), "files left open after a fault at operation %d: %v", n, err)
+		if ops.Load() < n {
+			require.NoError(t, err)
+			require.Greater(t, n, int64(50))
+			return
+		}
+	}
+}

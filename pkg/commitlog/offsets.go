@@ -155,6 +155,9 @@ func (x *offsetIndex) unseal() error {
 	x.recent, x.next = recs, max(f.next, x.start.Offset)
 	x.mu.Unlock()
 	if err := sealed.handle.release(); err != nil {
+		if isBelowStart {
+			f.handle.drop()
+		}
 		return fmt.Errorf("close %s: %w", sealed.path, err)
 	}
 	if isBelowStart {

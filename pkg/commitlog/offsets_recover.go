@@ -89,6 +89,7 @@ func (x *offsetIndex) recoverFile(name string, laterNames []string) (usable bool
 		return giveUp()
 	}
 	if err := f.handle.file.Truncate(f.place(len(recs))); err != nil {
+		f.handle.drop()
 		return false, x.disk.fail("truncate", f.path, err)
 	}
 	x.current, x.recent, x.next = f, recs, f.next
