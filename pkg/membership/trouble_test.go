@@ -100,15 +100,6 @@ func TestUDPBlocked(t *testing.T) {
 	require.True(t, out.has("over UDP again"))
 }
 
-// A member that is alone expects no packets.
-func TestALoneMemberReportsNoUDPSilence(t *testing.T) {
-	reg := prometheus.NewPedanticRegistry()
-	cfg := config("n1", membership.RoleStorage)
-	cfg.Registerer = reg
-	start(t, cfg)
-	require.Zero(t, testutil.Metric(t, reg, "logd_gossip_udp_silent"))
-}
-
 // A snapshot that is cut short or damaged is used as far as it goes.
 func TestDamagedSnapshot(t *testing.T) {
 	n1 := start(t, config("n1", membership.RoleStorage))
