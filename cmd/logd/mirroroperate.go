@@ -122,23 +122,35 @@ first. On a terminal the command asks before it skips; elsewhere it needs -yes.`
 				if len(args) == 0 {
 					return cli.Usagef("name at least one topic")
 				}
-				gaps, err := m.Skip(ctx, args, func(gaps []mirror.Skipped) error {
-					if *yes {
-						return nil
-					}
-					if !env.Interactive {
-						return cli.Usagef("the copies would give up records that the source has dropped: confirm with -yes")
-					}
-					fmt.Fprint(env.Stdout, gapsText(gaps))
-					return confirm(env, "skip")
-				})
-				if gaps == nil {
-					return err
-				}
-				return errors.Join(format.Answer(env.Stdout, gaps, gapsText(gaps)), err)
+				return skipGaps(env, *format, *yes, func(approve gapApproval) ([]mirror.Skipped, error) { return m.Skip(ctx, args, approve) })
 			})
 		},
 	}
+}
+
+// gapApproval returns nil if the copies may skip those gaps.
+type gapApproval func([]mirror.Skipped) error
+
+// skipGaps calls skip with the user's approval, and prints the result.
+func skipGaps(env cli.Env, format cli.Format, yes bool, skip func(gapApproval) ([]mirror.Skipped, error)) error {
+	gaps, err := skip(func(gaps []mirror.Skipped) error {
+		if yes {
+			return nil
+		}
+		if !env.Interactive {
+			return cli.Usagef("the copies would give up records that the source has dropped: confirm with -yes")
+		}
+		fmt.Fprint(env.Stdout, gapsText(gaps))
+		return confirm(env, "skip")
+	})
+	if gaps == nil {
+		return err
+	}
+	text := "==> Skipped the gaps\n" // the question has listed them
+	if yes {
+		text = gapsText(gaps)
+	}
+	return errors.Join(format.Answer(env.Stdout, gaps, text), err)
 }
 
 func gapsText(gaps []mirror.Skipped) string {

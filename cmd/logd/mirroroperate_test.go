@@ -19,3 +19,20 @@ func TestAMirrorsStatusNamesUncheckedTopics(t *testing.T) {
 	require.NoError(t, writeMirror(&json, cli.JSON, s))
 	require.Regexp(t, `"unchecked_topics":\s*\[\s*"orders"`, json.String())
 }
+
+// skipOnTerminal skips one gap of the topic orders, and confirms if it is asked.
+func skipOnTerminal(t *testing.T, format cli.Format, yes bool) (stdout, stderr string) {
+	t.Helper()
+	var out, errs strings.Builder
+	env := cli.Env{Stdin: strings.NewReader("skip\n"), Stdout: &out, Stderr: &errs, Interactive: true}
+	gaps := []mirror.Skipped{{Topic: "orders", From: 3, To: 7}}
+	require.NoError(t, skipGaps(env, format, yes, func(approve gapApproval) ([]mirror.Skipped, error) { return gaps, approve(gaps) }))
+	return out.String(), errs.String()
+}
+
+func TestMirrorSkipListsEachGapOnce(t *testing.T) {
+	for _, yes := range []bool{false, true} {
+		stdout, stderr := skipOnTerminal(t, cli.Table, yes)
+		require.Equal(t, 1, strings.Count(stdout+stderr, "skips the offsets 3 to 6"), stdout)
+	}
+}
