@@ -102,8 +102,8 @@ func (c *consumerCall) confirmDelete(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(c.env.Stdout, "This deletes %s %s, with a lag of %d. Its next use begins at the lowest offset.", c.Kind(), c.title(), found.GetLag())
-	return confirm(c.env, c.Name)
+	warning := fmt.Sprintf("This deletes %s %s, with a lag of %d. Its next use begins at the lowest offset.", c.Kind(), c.title(), found.GetLag())
+	return confirm(c.env, *c.format, warning, c.Name)
 }
 
 // consumerJSON is the JSON that names a cursor or a queue.

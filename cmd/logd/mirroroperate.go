@@ -140,8 +140,7 @@ func skipGaps(env cli.Env, format cli.Format, yes bool, skip func(gapApproval) (
 		if !env.Interactive {
 			return cli.Usagef("the copies would give up records that the source has dropped: confirm with -yes")
 		}
-		fmt.Fprint(env.Stdout, gapsText(gaps))
-		return confirm(env, "skip")
+		return confirm(env, format, gapsText(gaps), "skip")
 	})
 	if gaps == nil {
 		return err

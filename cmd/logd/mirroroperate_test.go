@@ -36,3 +36,10 @@ func TestMirrorSkipListsEachGapOnce(t *testing.T) {
 		require.Equal(t, 1, strings.Count(stdout+stderr, "skips the offsets 3 to 6"), stdout)
 	}
 }
+
+func TestMirrorSkipAsksBesideTheJSON(t *testing.T) {
+	stdout, stderr := skipOnTerminal(t, cli.JSON, false)
+	want, _ := skipOnTerminal(t, cli.JSON, true)
+	require.JSONEq(t, want, stdout)
+	require.Regexp(t, `(?s)skips the offsets 3 to 6.*Type skip to continue`, stderr)
+}

@@ -140,15 +140,15 @@ func (r *rebuild) run(ctx context.Context, compare []string) error {
 	if err := r.show(plan, found); err != nil {
 		return err
 	}
-	switch {
-	case r.dryRun:
+	if r.dryRun {
 		return nil
-	case r.yes:
-	case behind:
-		fmt.Fprintf(r.env.Stdout, "\nAnother survivor has more data than this one, or may have. ")
-		fallthrough
-	default:
-		if err := confirm(r.env, plan.NodeID); err != nil {
+	}
+	if !r.yes {
+		warning := ""
+		if behind {
+			warning = "\nAnother survivor has more data than this one, or may have. "
+		}
+		if err := confirm(r.env, r.format, warning, plan.NodeID); err != nil {
 			return err
 		}
 	}
@@ -287,8 +287,13 @@ func isMoreComplete(a, b *inspection) bool {
 }
 
 // confirm makes the user type id, such as a node's id or a topic's name, before a change that cannot be undone.
-func confirm(env cli.Env, id string) error {
-	fmt.Fprintf(env.Stdout, "\nType %s to continue: ", id)
+// It prints the warning before the question. Both go to stderr if stdout is for JSON.
+func confirm(env cli.Env, format cli.Format, warning, id string) error {
+	w := env.Stdout
+	if format == cli.JSON {
+		w = env.Stderr
+	}
+	fmt.Fprintf(w, "%s\nType %s to continue: ", warning, id)
 	line, err := bufio.NewReader(env.Stdin).ReadString('\n')
 	if strings.TrimSpace(line) != id {
 		return errors.Join(errors.New("nothing was changed: the answer did not match (-yes skips the question)"), ignoreEOF(err))

@@ -169,8 +169,8 @@ func (c topicCall) delete(ctx context.Context, args []string, ask bool) error {
 		return err
 	}
 	if ask {
-		fmt.Fprintf(c.env.Stdout, "This deletes topic %s and its %d records for good.%s", t.GetName(), t.GetNext()-t.GetLowest(), consumers.text())
-		if err := confirm(c.env, t.GetName()); err != nil {
+		warning := fmt.Sprintf("This deletes topic %s and its %d records for good.%s", t.GetName(), t.GetNext()-t.GetLowest(), consumers.text())
+		if err := confirm(c.env, *c.format, warning, t.GetName()); err != nil {
 			return err
 		}
 	}
