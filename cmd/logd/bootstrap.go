@@ -1,12 +1,10 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"flag"
 	"fmt"
-	"io"
 	"strings"
 
 	"github.com/logd-io/logd/internal/cli"
@@ -67,13 +65,8 @@ func forget(env cli.Env, fsys vfs.FS, dir string, o *offline.Node, yes bool, for
 		return fmt.Errorf("%s: %w", dir, bootstrap.ErrNoPromise)
 	}
 	if !yes {
-		fmt.Fprintf(env.Stdout, "Promised to %s.\nType the cluster's uuid to forget it: ", p)
-		line, err := bufio.NewReader(env.Stdin).ReadString('\n')
-		if err != nil && !errors.Is(err, io.EOF) {
+		if err := confirm(env, format, fmt.Sprintf("This forgets the promise to %s.", p), p.Cluster); err != nil {
 			return err
-		}
-		if strings.TrimSpace(line) != p.Cluster {
-			return errors.New("nothing was changed: the answer did not match (-yes skips the question)")
 		}
 	}
 	switch err := o.Unbind(p.Cluster); {
