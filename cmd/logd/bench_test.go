@@ -8,6 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/client"
 )
 
 // benchSummary runs a benchmark and returns its JSON summary.
@@ -109,4 +111,20 @@ func TestASlowAnswerDoesNotMoveARecordsDueTime(t *testing.T) {
 		_, ok = schedule.next(t.Context())
 		require.False(t, ok, "the limit is three records")
 	})
+}
+
+// With a window of one record, the durations do not overlap, so their sum fits into the run.
+func TestAStreamWithoutARateDoesNotCountTheWaitForTheWindow(t *testing.T) {
+	const records = 500
+	_, addr := startLog(t)
+	c, err := client.Dial(addr, nil)
+	require.NoError(t, err)
+	defer c.Close()
+	load := &benchLoad{benchLimit: benchLimit{records: records}, connections: 1, inFlight: 1}
+	m := newBenchStats()
+	load.sendStream(t.Context(), new(topicName).on(c), &logv1.Record{}, &sendSchedule{load: load}, m)
+	took := time.Since(m.start)
+	require.NoError(t, m.firstErr)
+	require.EqualValues(t, records, m.records)
+	require.Less(t, m.latencies.Mean()*records, 1.1*float64(took.Microseconds())) // the histogram rounds
 }

@@ -94,6 +94,12 @@ func (l *benchLoad) sendCalls(ctx context.Context, c *client.Client, record *log
 	}
 }
 
+// sendWindow limits the records in flight on one stream. Both channels have that limit as their capacity.
+type sendWindow struct {
+	slots      chan struct{}  // holds a value for each record that is in flight or about to be sent
+	startTimes chan time.Time // of the records in flight, in order
+}
+
 // sendStream sends records on one stream. The streams divide the limit of records in flight equally.
 func (l *benchLoad) sendStream(ctx context.Context, topic *client.Topic, record *logv1.Record, t *sendSchedule, m *benchStats) {
 	streamCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
@@ -103,39 +109,43 @@ func (l *benchLoad) sendStream(ctx context.Context, topic *client.Topic, record 
 		m.observe(time.Now(), 0, err)
 		return
 	}
-	inFlight := make(chan time.Time, max(1, l.inFlight/max(l.connections, len(l.topics)))) // the start times of the records in flight, in order; its capacity is the window
+	size := max(1, l.inFlight/max(l.connections, len(l.topics)))
+	window := sendWindow{slots: make(chan struct{}, size), startTimes: make(chan time.Time, size)}
 	receiverDone := make(chan struct{})
 	go func() { // receives the answers; sendStream waits for it
 		defer close(receiverDone)
 		for {
 			_, err := stream.Recv()
-			if errors.Is(err, io.EOF) && len(inFlight) == 0 {
+			if errors.Is(err, io.EOF) && len(window.startTimes) == 0 {
 				return
 			}
 			if err != nil {
 				m.observe(time.Now(), 0, err)
 				return
 			}
-			m.observe(<-inFlight, len(record.GetValue()), nil)
+			m.observe(<-window.startTimes, len(record.GetValue()), nil)
+			<-window.slots
 		}
 	}()
-	l.sendRecords(ctx, stream, record, t, inFlight, receiverDone)
+	l.sendRecords(ctx, stream, record, t, window, receiverDone)
 	_ = stream.CloseSend() // the receiver reports a broken stream
 	<-receiverDone
 }
 
 // sendRecords sends until there are no more records or the receiver has ended.
-func (l *benchLoad) sendRecords(ctx context.Context, stream *client.ProduceStream, record *logv1.Record, t *sendSchedule, inFlight chan<- time.Time, receiverDone <-chan struct{}) {
+func (l *benchLoad) sendRecords(ctx context.Context, stream *client.ProduceStream, record *logv1.Record, t *sendSchedule, window sendWindow, receiverDone <-chan struct{}) {
 	for {
+		// Take the slot first: without a rate, a record's duration begins when next returns.
+		select {
+		case window.slots <- struct{}{}:
+		case <-receiverDone:
+			return
+		}
 		startTime, ok := t.next(ctx)
 		if !ok {
 			return
 		}
-		select {
-		case inFlight <- startTime:
-		case <-receiverDone:
-			return
-		}
+		window.startTimes <- startTime
 		if stream.Send(record) != nil {
 			return
 		}
