@@ -40,7 +40,7 @@ type cursorPrinter struct {
 	syncErr   error
 
 	writeMu sync.Mutex
-	printed uint64 // guarded by writing
+	printed uint64 // guarded by writeMu
 }
 
 func (p *cursorPrinter) run(ctx context.Context) error {

@@ -58,7 +58,7 @@ func consumerAction(fs *flag.FlagSet, env cli.Env, kind record.Consumer, do func
 // title returns the consumer's name for the first line of an answer.
 func (c *consumerCall) title() string { return c.Name + " of topic " + c.Topic }
 
-// resolveAtLeader runs the callback with a client for the consumer's topic, connected to a proxy or the leader.
+// atLeader runs the callback with a client for the consumer's topic, connected to a proxy or the leader.
 func (c *consumerCall) atLeader(ctx context.Context, do func(context.Context, *client.Topic) error) error {
 	return c.connect.ToLeader(ctx, func(ctx context.Context, leader *client.Client) error { return do(ctx, leader.Topic(c.Topic)) })
 }

@@ -115,7 +115,7 @@ type Gossip struct {
 	mu        sync.Mutex
 	answered  map[string]bool // addresses of retryJoin that have answered; guarded by mu
 	closed    bool            // guarded by mu; once it is true, nothing is added to g.worker
-	closeErr  error           // what Close returns; set within g.once
+	closeErr  error           // what Close returns; set within closeOnce
 	closeOnce sync.Once       // the work of Close
 	keysMu    sync.Mutex      // held during a change of the keys
 	tagsMu    sync.Mutex      // held while g.wanted is read, changed and stored
