@@ -23,6 +23,7 @@ func (g *Gossip) watchUDP(ctx context.Context) {
 	last := time.Now()
 	expectedSince := last // since when packets should have come
 	silent := false
+	var warnedAt time.Time // zero if no warning waits for a packet
 	for waitFor(ctx, g, tick.C) {
 		now := time.Now()
 		// Use the cached member list, since hasLiveOthers could copy a thousand members each second.
@@ -31,19 +32,23 @@ func (g *Gossip) watchUDP(ctx context.Context) {
 			expectedSince = now
 		}
 		last = now
-		if at := g.transport.lastPacketTime(); at.After(expectedSince) {
-			expectedSince = at
+		packetAt := g.transport.lastPacketTime()
+		if packetAt.After(expectedSince) {
+			expectedSince = packetAt
 		}
-		was := silent
-		silent = now.Sub(expectedSince) >= udpSilenceLimit
 		switch {
-		case silent && !was:
+		case !warnedAt.IsZero() && packetAt.After(warnedAt):
+			g.log.Info("gossip comes over UDP again", "address", g.bound)
+			silent, warnedAt = false, time.Time{}
+			g.metrics.udpSilent.Set(0)
+		case !hasOthers: // no packets are expected, which says nothing about UDP
+			silent = false
+			g.metrics.udpSilent.Set(0)
+		case !silent && now.Sub(expectedSince) >= udpSilenceLimit:
 			g.log.Warn("members are alive, but none of their gossip comes over UDP; gossip continues over TCP, which is slower: is UDP open to this address?",
 				"address", g.bound, "for", now.Sub(expectedSince).Round(time.Second))
+			silent, warnedAt = true, now
 			g.metrics.udpSilent.Set(1)
-		case was && !silent:
-			g.log.Info("gossip comes over UDP again", "address", g.bound)
-			g.metrics.udpSilent.Set(0)
 		}
 	}
 }

@@ -39,3 +39,17 @@ func TestALoneMemberReportsNoUDPSilence(t *testing.T) {
 		require.Empty(t, out.String())
 	})
 }
+
+func TestLosingTheLastPeerDoesNotReportThatUDPWorks(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		g, out, silentLater := startUDPWatch(t, Member{ID: "n2", State: Alive})
+		require.EqualValues(t, 1, silentLater())
+		g.view.Store(&view{members: []Member{{ID: g.id, State: Alive}, {ID: "n2", State: Failed}}})
+		require.Zero(t, silentLater())
+		require.Empty(t, out.With("over UDP again"))
+
+		g.transport.lastPacket.Store(int64(time.Since(g.transport.created)))
+		require.Zero(t, silentLater())
+		require.Len(t, out.With("over UDP again"), 1)
+	})
+}
