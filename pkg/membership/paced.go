@@ -7,29 +7,25 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/time/rate"
+	"github.com/logd-io/logd/internal/loglimit"
 )
 
-// The rate at which memberlist's warnings and errors ("complaints") are logged.
-const (
-	pacedBurst    = 50          // lines in a burst
-	pacedInterval = time.Second // the time between lines after a burst
-)
+// complaintRule limits memberlist's warnings and errors ("complaints").
+var complaintRule = loglimit.Rule{Period: time.Minute, Burst: 50}
 
 // pacedWriter passes lines of Serf and memberlist to the log, but limits the complaints of
 // memberlist. Any host can send a packet that causes one, and the log may be on the same disk as
 // the records.
 type pacedWriter struct {
 	w     io.Writer
-	limit *rate.Limiter // of complaints
+	limit loglimit.Limiter[struct{}] // all complaints are of one kind
 
-	mu      sync.Mutex
-	dropped int  // complaints dropped since the last one that was written; guarded by mu
-	ended   bool // end was called; guarded by mu
+	mu    sync.Mutex
+	ended bool // end was called; guarded by mu
 }
 
 func newPacedWriter(w io.Writer) *pacedWriter {
-	return &pacedWriter{w: w, limit: rate.NewLimiter(rate.Every(pacedInterval), pacedBurst)}
+	return &pacedWriter{w: w}
 }
 
 // end drops all complaints from now on.
@@ -63,15 +59,14 @@ func (p *pacedWriter) Write(line []byte) (int, error) {
 	if p.ended {
 		return len(line), nil
 	}
-	if !p.limit.Allow() {
-		p.dropped++
+	dropped, ok := p.limit.Allow(complaintRule, struct{}{})
+	if !ok {
 		return len(line), nil
 	}
-	if p.dropped > 0 {
-		if _, err := fmt.Fprintf(p.w, "[WARN] memberlist: %d lines like the next were left out\n", p.dropped); err != nil {
+	if dropped > 0 {
+		if _, err := fmt.Fprintf(p.w, "[WARN] memberlist: %d lines like the next were left out\n", dropped); err != nil {
 			return 0, err
 		}
-		p.dropped = 0
 	}
 	return p.w.Write(line)
 }

@@ -21,14 +21,13 @@ func TestComplaintsArePaced(t *testing.T) {
 			fmt.Fprint(p, "[ERR] memberlist: discarding packet\n")
 			fmt.Fprint(p, "[WARN] memberlist: Got bad packet\n")
 		}
-		require.Equal(t, pacedBurst, lines())
+		require.Equal(t, complaintRule.Burst, lines())
 		fmt.Fprint(p, "[INFO] serf: EventMemberJoin: node1\n")
 		fmt.Fprint(p, "[DEBUG] memberlist: Stream connection\n")
 		fmt.Fprint(p, "[WARN] serf: Shutdown without a Leave\n")
-		require.Equal(t, pacedBurst+2, lines(), "info and debug lines pass, and the line about the shutdown is dropped")
-		time.Sleep(pacedInterval)
+		require.Equal(t, complaintRule.Burst+2, lines(), "info and debug lines pass, and the line about the shutdown is dropped")
+		time.Sleep(complaintRule.Period)
 		fmt.Fprint(p, "[ERR] memberlist: one more\n")
-		fmt.Fprint(p, "[ERR] memberlist: and not this\n")
 		require.True(t, strings.HasSuffix(out.String(),
 			"[WARN] memberlist: 19950 lines like the next were left out\n[ERR] memberlist: one more\n"), out.String())
 		time.Sleep(time.Hour)
@@ -36,7 +35,7 @@ func TestComplaintsArePaced(t *testing.T) {
 		for range 1000 {
 			fmt.Fprint(p, "[ERR] memberlist: x\n")
 		}
-		require.Equal(t, pacedBurst+1, lines(), "an idle hour allows only one burst")
+		require.Equal(t, complaintRule.Burst, lines(), "an idle hour allows only one burst")
 		time.Sleep(time.Hour)
 		out.Reset()
 		p.end()
