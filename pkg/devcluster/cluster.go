@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/agent"
 	"github.com/logd-io/logd/pkg/proxy"
 	"github.com/logd-io/logd/pkg/tlsconf"
@@ -28,6 +29,9 @@ type Cluster struct {
 	proxy     *proxy.Proxy
 	isTempDir bool     // Close removes opt.Dir
 	lags      sync.Map // address of a node → time.Duration
+
+	mu         sync.Mutex
+	nodeChange wait.Signal // fires when a node starts, ends, is cut off or is healed; guarded by mu
 
 	wg        sync.WaitGroup // the calls of Run
 	failed    chan error     // capacity 1: the first Run that failed

@@ -58,6 +58,7 @@ func (n *Node) Revive() error {
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan struct{})
 	n.agent, n.end, n.ended = a, cancel, ended
+	n.cluster.announceNodeChange()
 	n.cluster.wg.Go(func() {
 		defer close(ended)
 		err := a.Run(ctx)
@@ -70,6 +71,7 @@ func (n *Node) Revive() error {
 		defer n.mu.Unlock()
 		if n.agent == a {
 			n.agent = nil
+			n.cluster.announceNodeChange()
 		}
 	})
 	return nil
@@ -84,6 +86,7 @@ func (n *Node) Kill() error {
 	if a == nil {
 		return fmt.Errorf("%s does not run", n.Name)
 	}
+	n.cluster.announceNodeChange()
 	err := a.Close()
 	<-ended
 	return err
@@ -104,14 +107,20 @@ func (n *Node) Stop() {
 
 // Partition breaks all connections between the node and the others, including proxies, until
 // Heal. Gossip continues.
-func (n *Node) Partition() { n.link.cut() }
+func (n *Node) Partition() {
+	n.link.cut()
+	n.cluster.announceNodeChange()
+}
 
 // Block refuses connections to the node, as a firewall rule for its port does, and breaks the
 // existing ones, until Heal. Connections that the node has opened itself continue.
 func (n *Node) Block() { n.link.block() }
 
 // Heal ends a Partition or a Block.
-func (n *Node) Heal() { n.link.heal() }
+func (n *Node) Heal() {
+	n.link.heal()
+	n.cluster.announceNodeChange()
+}
 
 // Lag delays each message from the other nodes to this one by d, so that this node lags by that time. Messages from
 // this node, and from proxies and clients, are not delayed. 0 ends the delay.

@@ -33,6 +33,7 @@ func (c *Cluster) Ready(ctx context.Context) (err error) {
 // WaitLeader waits until a node leads, and returns it.
 func (c *Cluster) WaitLeader(ctx context.Context) (*Node, error) {
 	for {
+		nodeChanged := c.nextNodeChange()
 		stop := make(chan struct{})
 		changed, done := c.viewChanges(stop)
 		if leader := c.Leader(); leader != nil {
@@ -42,6 +43,7 @@ func (c *Cluster) WaitLeader(ctx context.Context) (*Node, error) {
 		}
 		select {
 		case <-changed:
+		case <-nodeChanged:
 		case <-ctx.Done():
 		}
 		close(stop)
@@ -50,6 +52,20 @@ func (c *Cluster) WaitLeader(ctx context.Context) (*Node, error) {
 			return nil, context.Cause(ctx)
 		}
 	}
+}
+
+// nextNodeChange returns a channel that the next announceNodeChange closes.
+func (c *Cluster) nextNodeChange() <-chan struct{} {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.nodeChange.Next()
+}
+
+// announceNodeChange wakes WaitLeader after a change of the nodes whose views Leader compares.
+func (c *Cluster) announceNodeChange() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.nodeChange.Fire()
 }
 
 // viewChanges returns a channel that gets a value when the view of a node changes, until stop is
