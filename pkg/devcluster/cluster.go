@@ -2,8 +2,6 @@ package devcluster
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"os"
@@ -13,6 +11,7 @@ import (
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/agent"
+	"github.com/logd-io/logd/pkg/membership"
 	"github.com/logd-io/logd/pkg/proxy"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
@@ -105,11 +104,7 @@ func (c *Cluster) prepare() (err error) {
 	case !errors.Is(err, os.ErrNotExist):
 		return err
 	}
-	var raw [32]byte
-	if _, err := rand.Read(raw[:]); err != nil {
-		return err
-	}
-	c.key = base64.StdEncoding.EncodeToString(raw[:])
+	c.key = membership.GenerateKey()
 	return os.WriteFile(file, []byte(c.key), 0o600)
 }
 

@@ -119,7 +119,7 @@ var importTable = deptest.May{
 
 	{Package: "pkg/telemetry"},
 	{Package: "pkg/devcluster/clustertest", Imports: []string{"pkg/devcluster", "pkg/client"}},
-	{Package: "pkg/devcluster", Imports: []string{"config", "pkg/agent", "pkg/proxy", "pkg/replica", "pkg/client/...", "pkg/api/...", "pkg/vfs/..."}},
+	{Package: "pkg/devcluster", Imports: []string{"config", "pkg/agent", "pkg/membership", "pkg/proxy", "pkg/replica", "pkg/client/...", "pkg/api/...", "pkg/vfs/..."}},
 	{Package: "pkg/internal/named", Imports: []string{"config", "pkg/discovery/zk"}},
 	{Package: "pkg/internal/adminpage", Imports: []string{"pkg/record"}},
 	{Package: "pkg/internal/recorderr", Imports: []string{"pkg/apierr", "pkg/record"}},
