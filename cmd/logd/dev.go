@@ -159,7 +159,7 @@ func writeDevIntro(w io.Writer, c *devcluster.Cluster, dir string) error {
   logd members%[8]s
   logd operator raft list-peers -address %[4]s -ca-cert %[5]s -cert %[6]s -key %[7]s
 
-`, address, c.Proxy(), c.ProxyAdmin(), c.Nodes()[0].Addr(), shellQuote(admin.CA), shellQuote(admin.Cert), shellQuote(admin.Key), adminFlag)
+`, address, c.Proxy(), c.ProxyAdmin(), c.Nodes()[0].Addr(), cli.ShellQuote(admin.CA), cli.ShellQuote(admin.Cert), cli.ShellQuote(admin.Key), adminFlag)
 	return err
 }
 

@@ -11,7 +11,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -260,10 +259,10 @@ func (c *clusterFiles) report(dir string, requested, made []string) *initResult 
 	i.Steps = append(i.Steps, start)
 	first, grown := c.soleBootstrapNode()
 	if grown && (slices.Contains(made, joinConfigPath(first)) || len(requested) == 0 || slices.Contains(requested, first.Name)) {
-		file := shellQuote(filepath.Join(dir, joinConfigPath(first)))
+		file := cli.ShellQuote(filepath.Join(dir, joinConfigPath(first)))
 		copyCommand := "scp " + file + " root@" + first.scpHost() + ":/etc/logd/logd.hcl"
 		if c.InPlace {
-			copyCommand = "cp " + file + " " + shellQuote(filepath.Join(dir, first.Name, "logd", "logd.hcl"))
+			copyCommand = "cp " + file + " " + cli.ShellQuote(filepath.Join(dir, first.Name, "logd", "logd.hcl"))
 		}
 		i.Steps = append(i.Steps, initStep{
 			first.Name + " began alone and keeps running. Once the others are ready, give it a configuration that joins them,\nso that it can rejoin if it ever loses its data. It needs no restart:",
@@ -271,7 +270,7 @@ func (c *clusterFiles) report(dir string, requested, made []string) *initResult 
 		})
 	}
 	nodes := c.nodes()
-	admin := shellQuote(filepath.Join(dir, adminName))
+	admin := cli.ShellQuote(filepath.Join(dir, adminName))
 	i.Steps = append(i.Steps, initStep{"Check that every node is ready:", []string{
 		fmt.Sprintf("logd members -address %s -ca-cert %s/ca.pem -cert %[2]s/admin.pem -key %[2]s/admin-key.pem", nodes[0].address(0), admin),
 	}})
@@ -309,10 +308,10 @@ func (c *clusterFiles) proxyAddressFlag(requested []string) (option string, ok b
 func (c *clusterFiles) startCommands(files string, m machine) []string {
 	program := filepath.Base(files)
 	if c.InPlace {
-		return []string{program + " agent -config " + shellQuote(filepath.Join(files, program+".hcl"))}
+		return []string{program + " agent -config " + cli.ShellQuote(filepath.Join(files, program+".hcl"))}
 	}
 	return []string{
-		"scp -r " + shellQuote(files) + " root@" + m.scpHost() + ":/etc/",
+		"scp -r " + cli.ShellQuote(files) + " root@" + m.scpHost() + ":/etc/",
 		fmt.Sprintf("ssh root@%s 'chown -R root:%[2]s /etc/%[2]s && chmod -R g=rX /etc/%[2]s && systemctl enable --now %[2]s'", m.Host, program),
 	}
 }
@@ -323,14 +322,4 @@ func (m machine) scpHost() string {
 		return "[" + m.Host + "]"
 	}
 	return m.Host
-}
-
-var shellSafeWord = regexp.MustCompile(`^[A-Za-z0-9_./@:+-]+$`)
-
-// shellQuote returns path as a single word for a shell.
-func shellQuote(path string) string {
-	if shellSafeWord.MatchString(path) {
-		return path
-	}
-	return "'" + strings.ReplaceAll(path, "'", `'\''`) + "'"
 }

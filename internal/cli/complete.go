@@ -72,7 +72,7 @@ func (a *adapter) predictNames(kind string) complete.PredictFunc {
 			names = Names(queues)
 		}
 		// Drop names that need quoting, since the shell inserts a completion without quotes.
-		return slices.DeleteFunc(names, func(name string) bool { return quote(name) != name })
+		return slices.DeleteFunc(names, func(name string) bool { return ShellQuote(name) != name })
 	}
 }
 
@@ -128,16 +128,16 @@ source <(` + program + ` completion bash). For all sessions, write them to the f
 				if err != nil {
 					return err
 				}
-				_, err = fmt.Fprintf(env.Stdout, completionScripts[args[0]], quote(self), program, quote(quote(self)))
+				_, err = fmt.Fprintf(env.Stdout, completionScripts[args[0]], ShellQuote(self), program, ShellQuote(ShellQuote(self)))
 				return err
 			}
 		},
 	}
 }
 
-// quote returns s as a single word for all three shells.
-func quote(s string) string {
-	if !strings.ContainsFunc(s, func(r rune) bool { return !strings.ContainsRune(shellSafeChars, r) }) {
+// ShellQuote returns s as a single word for bash, zsh and fish.
+func ShellQuote(s string) string {
+	if s != "" && !strings.ContainsFunc(s, func(r rune) bool { return !strings.ContainsRune(shellSafeChars, r) }) {
 		return s
 	}
 	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
