@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/pkg/agent"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/raftstore"
 	"github.com/logd-io/logd/pkg/record"
@@ -18,7 +19,7 @@ import (
 )
 
 // raftDir is the directory of the log in a node's data directory.
-const raftDir = "raft"
+const raftDir = agent.RaftDir
 
 // openOffline opens the directory of a stopped node.
 func openOffline(args []string) (*offline.Node, error) {
