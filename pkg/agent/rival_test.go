@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -193,7 +194,7 @@ func TestCopiesInACluster(t *testing.T) {
 	for i, n := range nodes {
 		if n != leader {
 			n.drain()
-			requireConflict(t, w.start(copies[0]))
+			requireConflict(t, w.start(copies[slices.Index(nodes, leader)]))
 			nodes[i] = w.start(configs[identity.NameOf(n.ID())])
 			nodes[i].waitUntil("ready", isReady)
 			break
