@@ -46,6 +46,7 @@ type peerGauges struct {
 	descs
 	a                     *Agent
 	lag, contact, healthy *prometheus.Desc
+	tolerance             *prometheus.Desc
 }
 
 func newPeerGauges(a *Agent) *peerGauges {
@@ -53,6 +54,7 @@ func newPeerGauges(a *Agent) *peerGauges {
 	g.lag = g.add("logd_peer_lag_entries", "Entries that the server lacks, as of autopilot's last check. Leader only.", "peer")
 	g.contact = g.add("logd_peer_contact_age_seconds", "Time since the server last heard from its leader, as of autopilot's last check. Leader only.", "peer")
 	g.healthy = g.add("logd_peer_healthy", "1 if autopilot considers the server healthy. Leader only.", "peer")
+	g.tolerance = g.add("logd_replica_failure_tolerance", "Voters that may fail before the cluster stops, as of autopilot's last check. Leader only.")
 	return g
 }
 
@@ -66,6 +68,7 @@ func (g *peerGauges) Collect(ch chan<- prometheus.Metric) {
 	if st == nil {
 		return
 	}
+	ch <- prometheus.MustNewConstMetric(g.tolerance, prometheus.GaugeValue, float64(max(st.FailureTolerance, 0)))
 	gauge := func(d *prometheus.Desc, v float64, id string) {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, id)
 	}
