@@ -4,10 +4,10 @@ package e2e_test
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"maps"
-	"net"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -18,6 +18,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/discovery/zk"
@@ -43,14 +44,7 @@ func prepareZKWorld(t *testing.T, tls bool) *zkWorld {
 	z.world = w
 	opt := harness.ZooKeeperOptions{Dir: filepath.Dir(w.Nodes[0].DataDir), Host: w.Host(210)}
 	if tls {
-		w.reissueCert(w.CA(), tlsconf.RoleStorage, "zookeeper", opt.Host)
-		f := w.Cert("zookeeper")
-		opt.PEM, opt.CA = filepath.Join(opt.Dir, "zookeeper.pem"), f.CA
-		key, err := os.ReadFile(f.Key)
-		require.NoError(t, err)
-		cert, err := os.ReadFile(f.Cert)
-		require.NoError(t, err)
-		require.NoError(t, os.WriteFile(opt.PEM, append(key, cert...), 0o600))
+		opt.PEM, opt.CA = z.issueServerCert(opt.Host)
 	}
 	server, err := harness.NewZooKeeper(opt)
 	if errors.Is(err, harness.ErrNoZooKeeper) && os.Getenv("LOGD_TEST_ZOOKEEPER") == "" {
@@ -85,6 +79,17 @@ func prepareZKWorld(t *testing.T, tls bool) *zkWorld {
 		return text + "\ndiscovery \"zookeeper\" {\n  " + settings(w.proxy.Name) + "}\n"
 	})
 	return z
+}
+
+// issueServerCert issues a certificate for host, which ZooKeeper uses from its next start. It returns the file with the
+// key and the certificate, and the file of the CA.
+func (z *zkWorld) issueServerCert(host string) (pem, ca string) {
+	z.t.Helper()
+	z.reissueCert(z.CA(), tlsconf.RoleStorage, "zookeeper", host)
+	f := z.Cert("zookeeper")
+	pem = filepath.Join(filepath.Dir(z.Nodes[0].DataDir), "zookeeper.pem")
+	require.NoError(z.t, os.WriteFile(pem, []byte(testutil.ReadFile(z.t, f.Key)+testutil.ReadFile(z.t, f.Cert)), 0o600))
+	return pem, f.CA
 }
 
 // session opens the test's own connection to ZooKeeper.
@@ -239,7 +244,8 @@ func TestSystemZooKeeper(t *testing.T) {
 	z.requireServes("in the end")
 }
 
-// Registration works over mutual TLS, and ZooKeeper refuses a client without a certificate.
+// Registration works over mutual TLS. ZooKeeper refuses a client without TLS, and a client refuses a ZooKeeper whose
+// certificate is for another host.
 func TestSystemZooKeeperTLS(t *testing.T) {
 	z := prepareZKWorld(t, true)
 	require.NoError(t, z.server.Start())
@@ -252,14 +258,23 @@ func TestSystemZooKeeperTLS(t *testing.T) {
 	defer cancel()
 	_, err := zk.Dial(ctx, zk.Config{Servers: []string{z.server.TLS}, Path: zkPath})
 	require.Error(t, err)
-	_, port, err := net.SplitHostPort(z.server.TLS)
-	require.NoError(t, err)
 	f := z.Cert("client")
-	_, err = zk.Dial(ctx, zk.Config{
-		Servers: []string{net.JoinHostPort("localhost", port)}, Path: zkPath,
-		CAFile: f.CA, CertFile: f.Cert, KeyFile: f.Key,
+	withTLS := zk.Config{Servers: []string{z.server.TLS}, Path: zkPath, CAFile: f.CA, CertFile: f.Cert, KeyFile: f.Key}
+	require.NoError(t, z.session(withTLS).Close())
+
+	require.NoError(t, z.server.Kill())
+	z.issueServerCert(z.Host(211))
+	require.NoError(t, z.server.Start())
+	z.until("the client refuses a certificate for another host", func() error {
+		c, err := zk.Dial(z.ctx, withTLS)
+		if err == nil {
+			return harness.Permanent(errors.Join(errors.New("the client accepted a certificate for another host"), c.Close()))
+		}
+		if errors.As(err, new(x509.HostnameError)) {
+			return nil
+		}
+		return err
 	})
-	require.Error(t, err, "ZooKeeper's certificate is for another host")
 }
 
 // A client that knows only ZooKeeper finds a proxy that takes its writes, until that proxy stops.
