@@ -290,6 +290,9 @@ func (s *soak) stream(ctx, load context.Context, f func(context.Context, uint64,
 			}
 			readCtx, done := context.WithTimeout(load, time.Duration(10+rand.IntN(20))*time.Second)
 			defer done()
+			// Cancelling ends a Recv that waits at the end of the log. The stream does not get readCtx's deadline, because the
+			// server could report it before readCtx has ended.
+			defer context.AfterFunc(readCtx, cancel)()
 			return f(readCtx, from, stream)
 		}()
 		if err != nil {
@@ -303,6 +306,9 @@ func (s *soak) readSlowly(ctx, load context.Context) error {
 	return s.stream(ctx, load, func(readCtx context.Context, next uint64, stream grpc.ServerStreamingClient[logv1.ConsumeResponse]) error {
 		for readCtx.Err() == nil {
 			resp, err := stream.Recv()
+			if status.Code(err) == codes.Canceled && readCtx.Err() != nil {
+				return nil
+			}
 			if err != nil {
 				return fmt.Errorf("at %d: %w", next, err)
 			}

@@ -7,8 +7,12 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
 
+	"github.com/logd-io/logd/internal/testutil"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/test/gobuild"
+	"github.com/logd-io/logd/test/harness"
 )
 
 // TestSoakSample is a short version of the soak that `make soak` runs for ten minutes.
@@ -28,4 +32,28 @@ func TestSoakSample(t *testing.T) {
 	require.NoError(t, s.run(ctx))
 	require.Positive(t, s.counts.restarts.Load())
 	require.Positive(t, s.counts.hostile.Load())
+}
+
+// emptyLog is a log whose consume streams never get a record.
+type emptyLog struct {
+	logv1.UnimplementedLogServer
+	onStream func()
+}
+
+func (l emptyLog) ConsumeStream(_ *logv1.ConsumeRequest, stream logv1.Log_ConsumeStreamServer) error {
+	l.onStream()
+	<-stream.Context().Done()
+	return stream.Context().Err()
+}
+
+func TestSlowReaderAtTheEndOfTheLogStopsWithTheLoad(t *testing.T) {
+	ctx := testutil.Context(t, 20*time.Second)
+	load, stop := context.WithCancel(ctx)
+	defer stop()
+	srv, lis := grpc.NewServer(), testutil.Listen(t)
+	logv1.RegisterLogServer(srv, emptyLog{onStream: stop})
+	testutil.Serve(t, srv, lis)
+	s := soak{proxy: &harness.Proxy{Addr: lis.Addr().String()}}
+	require.NoError(t, s.readSlowly(ctx, load))
+	require.NoError(t, ctx.Err())
 }
