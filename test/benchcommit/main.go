@@ -125,9 +125,9 @@ func (b *bench) measure(ctx context.Context, d disk) (err error) {
 	}
 	clusters := map[string]*cluster{}
 	for name, bin := range map[string]string{current: b.bin, old: b.old} {
-		c, err := b.start(ctx, bin, filepath.Join(dir, name))
-		if err != nil {
-			return err
+		c, startErr := b.start(ctx, bin, filepath.Join(dir, name))
+		if startErr != nil {
+			return startErr
 		}
 		defer func() { err = errors.Join(err, c.Close()) }()
 		clusters[name] = c
