@@ -14,16 +14,6 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// appendConfig appends text to a node's configuration file. Call it before the node starts.
-func appendConfig(t *testing.T, n *harness.Node, text string) {
-	t.Helper()
-	f, err := os.OpenFile(n.Config, os.O_APPEND|os.O_WRONLY, 0)
-	require.NoError(t, err)
-	_, err = f.WriteString(text)
-	require.NoError(t, err)
-	require.NoError(t, f.Close())
-}
-
 // openFiles returns how many file descriptors a process has open.
 func openFiles(p *harness.Process) int {
 	open, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", p.PID()))

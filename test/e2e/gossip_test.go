@@ -211,3 +211,9 @@ func editFile(t *testing.T, name string, change func(string) string) {
 	t.Helper()
 	require.NoError(t, os.WriteFile(name, []byte(change(testutil.ReadFile(t, name))), 0o600))
 }
+
+// appendConfig appends text to a node's configuration file. Call it before the node starts.
+func appendConfig(t *testing.T, n *harness.Node, text string) {
+	t.Helper()
+	editFile(t, n.Config, func(old string) string { return old + text })
+}
