@@ -103,7 +103,7 @@ func TestGarbageOnTheRPCPort(t *testing.T) {
 			t.Run("after the handshake, "+alpn, func(t *testing.T) {
 				cert := "client"
 				if alpn == tlsconf.ALPNRaft {
-					cert = w.follower().Name
+					cert = w.in(t).follower().Name
 				}
 				conf, err := w.TLS(cert, leader, alpn)
 				require.NoError(t, err)

@@ -45,10 +45,9 @@ func startConsumerWorld(t *testing.T) consumerWorld {
 // run runs a subtest with all processes up.
 func (o consumerWorld) run(name string, test func(consumerWorld)) {
 	o.t.Run(name, func(t *testing.T) {
-		w := *o.world
-		w.t = t
+		w := o.in(t)
 		w.up()
-		test(consumerWorld{&w, o.topics})
+		test(consumerWorld{w, o.topics})
 	})
 }
 

@@ -45,9 +45,11 @@ func TestReleasedEndpoints(t *testing.T) {
 		promises.RequireKept(t, "routes", slices.Concat(servedRoutes(t, w.ctx, "logd", leader.Admin, paths), servedRoutes(t, w.ctx, "logproxy", w.proxy.Admin, paths)))
 	})
 	t.Run("gRPC", func(t *testing.T) {
+		w := w.in(t)
 		promises.RequireKept(t, "grpc", slices.Concat(grpcMethods(t, w.ctx, "logd", w.dial("admin", leader)), grpcMethods(t, w.ctx, "logproxy", w.naive())))
 	})
 	t.Run("JSON", func(t *testing.T) {
+		w := w.in(t)
 		// Some keys appear only after a node has heard of the others.
 		released := promises.Released(t, "json")
 		seen := map[string]bool{}

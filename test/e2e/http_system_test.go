@@ -54,7 +54,7 @@ func TestSystemHTTP(t *testing.T) {
 	w := prepare(t, nil, withLongHeartbeat)
 	runAsUser := func(name, testdata string, test func(httpUser)) {
 		t.Run(name, func(t *testing.T) {
-			u := httpUser{t, w, t.TempDir()}
+			u := httpUser{t, w.in(t), t.TempDir()}
 			require.NoError(t, os.CopyFS(u.dir, os.DirFS(filepath.Join("testdata", testdata))))
 			test(u)
 		})

@@ -94,6 +94,13 @@ func start(t *testing.T) *world {
 	return w
 }
 
+// in returns the same cluster for the subtest t, so that a failure ends the subtest and not its parent.
+func (w *world) in(t *testing.T) *world {
+	sub := *w
+	sub.t = t
+	return &sub
+}
+
 // up starts every process that is not running, and waits until all can serve.
 func (w *world) up() {
 	w.t.Helper()

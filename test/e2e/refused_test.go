@@ -80,8 +80,8 @@ func TestUnauthorizedCallersAreRefused(t *testing.T) {
 		_, err = conn.Read(make([]byte, 1))
 		require.ErrorIs(t, err, io.EOF, "the node closes the connection")
 	})
-	t.Run("wrong role", func(t *testing.T) { requireRefusedByRole(w, n) })
-	t.Run("another gossip key", func(t *testing.T) { requireRefusedByGossip(w) })
+	t.Run("wrong role", func(t *testing.T) { requireRefusedByRole(w.in(t), n) })
+	t.Run("another gossip key", func(t *testing.T) { requireRefusedByGossip(w.in(t)) })
 	tr.finish()
 }
 

@@ -43,6 +43,7 @@ func TestInventedMethodsMakeNoSeries(t *testing.T) {
 		"node":  {w.dial("client", w.leader()), w.leader().Admin},
 	} {
 		t.Run(name, func(t *testing.T) {
+			w := w.in(t)
 			call := func(method string) codes.Code {
 				return status.Code(target.conn.Invoke(w.ctx, method, &emptypb.Empty{}, &emptypb.Empty{}))
 			}
