@@ -183,7 +183,7 @@ func TestRejoinFromTheSnapshot(t *testing.T) {
 }
 
 // A host name that is too long for a node's gossip data is refused, and the error names the setting.
-func TestLongHostsAreRefused(t *testing.T) {
+func TestOverlongHostsAreRefused(t *testing.T) {
 	w := prepare(t, nil)
 	long := strings.Repeat("a.", 127)
 	appendConfig(t, w.Nodes[0], fmt.Sprintf("\nadvertise_addr = %q\n", long))
