@@ -161,8 +161,9 @@ func TestSystemDebLifecycle(t *testing.T) {
 	edited := r.sh("cat /etc/logd/logd.hcl")
 	out = r.run("dpkg", "--install", "logd_1.2.4.deb", "logproxy_1.2.4.deb")
 	require.Contains(t, out, "logd: version 1.2.3 is still running")
+	upgradeCalls := systemctlCalls()
 	for _, verb := range []string{"stop", "restart", "disable"} {
-		require.NotContains(t, systemctlCalls(), verb, "an upgrade leaves the node running")
+		require.NotContains(t, upgradeCalls, verb, "an upgrade leaves the node running")
 	}
 	require.Equal(t, edited, r.sh("cat /etc/logd/logd.hcl"))
 	require.Equal(t, "1.2.4", r.run("dpkg-query", "--show", "--showformat", "${Version}", "logd"))
