@@ -10,10 +10,12 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
 
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/agent"
+	"github.com/logd-io/logd/pkg/discovery/dns/dnstest"
 	"github.com/logd-io/logd/pkg/membership"
 	"github.com/logd-io/logd/pkg/proxy"
 	"github.com/logd-io/logd/pkg/tlsconf"
@@ -27,8 +29,8 @@ type process interface {
 	AdminAddr() string
 }
 
-// TestEveryExampleStarts starts a process with each example. Environment variables replace only its files and
-// addresses with the test's own.
+// TestEveryExampleStarts starts a process with each example. It replaces only the files and addresses with the test's
+// own. That includes the peers, ZooKeeper and the name server, so all traffic stays on loopback.
 func TestEveryExampleStarts(t *testing.T) {
 	for _, file := range configurations(t) {
 		if !strings.HasPrefix(file, "hcl/") || filepath.Base(file) == "broken.hcl" {
@@ -74,6 +76,16 @@ func certificate(t *testing.T, role tlsconf.Role, name string, prefixes ...strin
 	return environ
 }
 
+// replacePeers replaces each address with that of a local server, which fails every handshake of a node or a proxy.
+func replacePeers(t *testing.T, addrs []string) {
+	t.Helper()
+	for i := range addrs {
+		lis := testutil.Listen(t)
+		testutil.Serve(t, grpc.NewServer(), lis)
+		addrs[i] = lis.Addr().String()
+	}
+}
+
 func startNode(t *testing.T, file, dir, keyFile string) process {
 	t.Helper()
 	shipped, err := config.LoadNode(config.From{Paths: []string{file}})
@@ -84,7 +96,11 @@ func startNode(t *testing.T, file, dir, keyFile string) process {
 		"LOGD_BIND_ADDR=127.0.0.1", "LOGD_ADVERTISE_ADDR=127.0.0.1",
 		"LOGD_PORTS_RPC=0", "LOGD_PORTS_GOSSIP=0", "LOGD_PORTS_ADMIN=0")})
 	require.NoError(t, err)
-	a, err := agent.Open(conf, agent.Deps{})
+	replacePeers(t, conf.RetryJoin)
+	for _, r := range conf.Register {
+		replacePeers(t, r.Servers)
+	}
+	a, err := agent.Open(conf, agent.Deps{Nameserver: dnstest.New(t).Dial})
 	require.NoError(t, err)
 	return a
 }
@@ -108,7 +124,15 @@ func startProxy(t *testing.T, file, dir, keyFile string) process {
 	}
 	conf, err := config.LoadProxy(config.From{Paths: []string{file}, Environ: environ})
 	require.NoError(t, err)
-	p, err := proxy.Open(conf, proxy.Deps{})
+	replacePeers(t, conf.Gossip.RetryJoin)
+	for _, d := range conf.Discovery {
+		replacePeers(t, d.Nodes)
+		replacePeers(t, d.Servers)
+	}
+	for _, r := range conf.Register {
+		replacePeers(t, r.Servers)
+	}
+	p, err := proxy.Open(conf, proxy.Deps{Nameserver: dnstest.New(t).Dial})
 	require.NoError(t, err)
 	return p
 }
