@@ -235,30 +235,14 @@ func (d *demo) verdict(ctx context.Context, c *harness.Cluster, conn grpc.Client
 }
 
 // compare reads a topic from every node and returns the worst figures. It fails if nodes differ.
-func (d *demo) compare(ctx context.Context, c *harness.Cluster, proxy grpc.ClientConnInterface, topic string, acked map[uint64]uint64) (worst harness.Verdict, diffErr error) {
+func (d *demo) compare(ctx context.Context, c *harness.Cluster, proxy grpc.ClientConnInterface, topic string, acked map[uint64]uint64) (worst harness.Verdict, err error) {
 	next, err := harness.NextOffset(ctx, harness.InTopic(proxy, topic))
 	if err != nil {
 		return worst, err
 	}
-	var first []*logv1.Record
-	for i, n := range c.Nodes {
-		recs, err := c.ReadTopic(ctx, n, topic, next)
-		if err != nil {
-			return worst, fmt.Errorf("read %s: %w", n.Name, err)
-		}
-		v, err := harness.Check(recs, acked)
-		if err != nil {
-			return worst, fmt.Errorf("read %s: %w", n.Name, err)
-		}
-		worst = harness.Verdict{InLog: v.InLog, Lost: max(worst.Lost, v.Lost), Duplicates: max(worst.Duplicates, v.Duplicates)}
-		if i == 0 {
-			first = recs
-		} else if err := harness.CompareLogs(first, recs); err != nil {
-			diffErr = fmt.Errorf("%s and %s differ: %w", c.Nodes[0].Name, n.Name, err)
-		}
-	}
+	worst, err = c.CheckNodes(ctx, c.Nodes, topic, next, acked)
 	d.logf("topic %s has %d records", cmp.Or(topic, "default"), worst.InLog)
-	return worst, diffErr
+	return worst, err
 }
 
 func (d *demo) logf(format string, args ...any) {

@@ -214,12 +214,5 @@ func TestADamagedLeaderHandsOverAndIsRepaired(t *testing.T) {
 	resp, err := direct.Consume(w.ctx, &logv1.ConsumeRequest{Offset: off})
 	require.NoError(t, err)
 	require.Equal(t, marker, string(resp.GetRecord().GetValue()))
-	var all [][]*logv1.Record
-	for _, n := range w.Nodes {
-		recs, err := w.ReadNode(w.ctx, n, off+13)
-		require.NoError(t, err)
-		all = append(all, recs)
-	}
-	require.NoError(t, harness.CompareLogs(all[0], all[1]))
-	require.NoError(t, harness.CompareLogs(all[0], all[2]))
+	require.NoError(t, w.CompareNodes(w.ctx, w.Nodes, "", off+13, nil))
 }

@@ -105,20 +105,17 @@ func (d *smallDiskWorld) requireRefused(err error, low ...*harness.Node) {
 func (d *smallDiskWorld) check() {
 	d.t.Helper()
 	next := d.stats(d.leader()).GetVisible()
-	var first []*logv1.Record
-	for _, n := range d.Nodes {
-		recs, err := d.ReadNode(d.ctx, n, next)
-		require.NoError(d.t, err, n.Name)
-		require.Len(d.t, recs, int(next), n.Name)
+	require.NoError(d.t, d.CompareNodes(d.ctx, d.Nodes, "", next, func(recs []*logv1.Record) error {
+		if uint64(len(recs)) != next {
+			return fmt.Errorf("the log has %d of %d records", len(recs), next)
+		}
 		for off, value := range d.acked {
-			require.Less(d.t, off, next)
-			require.Equal(d.t, value, recs[off].GetValue(), "%s at %d", n.Name, off)
+			if off >= next || !bytes.Equal(value, recs[off].GetValue()) {
+				return fmt.Errorf("the acknowledged record is not at offset %d", off)
+			}
 		}
-		if first == nil {
-			first = recs
-		}
-		require.NoError(d.t, harness.CompareLogs(first, recs), n.Name)
-	}
+		return nil
+	}))
 	d.t.Logf("%d records, %d acknowledged, on every node", next, len(d.acked))
 }
 

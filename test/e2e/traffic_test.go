@@ -7,7 +7,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -77,23 +76,10 @@ func (tr *traffic) checkTopic(topic string) harness.Verdict {
 	t.Helper()
 	acked := tr.OffsetsIn(topic)
 	next := w.topicEnd("client", topic)
-	var first []*logv1.Record
-	var verdict harness.Verdict
-	for _, n := range w.Nodes {
-		if !n.Running() {
-			continue
-		}
-		recs, err := w.ReadTopic(w.ctx, n, topic, next)
-		require.NoError(t, err, n.Name)
-		verdict, err = harness.Check(recs, acked)
-		require.NoError(t, err, n.Name)
-		require.Zero(t, verdict.Lost, "%s lost acknowledged records", n.Name)
-		require.Zero(t, verdict.Duplicates, "%s has records twice", n.Name)
-		if first == nil {
-			first = recs
-		}
-		require.NoError(t, harness.CompareLogs(first, recs), n.Name)
-	}
+	verdict, err := w.CheckNodes(w.ctx, w.RunningNodes(), topic, next, acked)
+	require.NoError(t, err)
+	require.Zero(t, verdict.Lost, "the nodes lost acknowledged records")
+	require.Zero(t, verdict.Duplicates, "the nodes have records twice")
 	return verdict
 }
 

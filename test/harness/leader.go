@@ -3,7 +3,6 @@ package harness
 import (
 	"context"
 	"errors"
-	"slices"
 
 	"github.com/logd-io/logd/internal/quorum"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
@@ -31,7 +30,7 @@ type answer struct {
 // capacity is their number. A call outlives ctx until Stats gives up, since a node would count an
 // abandoned handshake as a failed one.
 func (c *Cluster) askAll(ctx context.Context) <-chan answer {
-	running := slices.DeleteFunc(slices.Clone(c.Nodes), func(n *Node) bool { return !n.Running() })
+	running := c.RunningNodes()
 	answers := make(chan answer, len(running))
 	for _, n := range running {
 		asked := *n // the test may change n before the call ends

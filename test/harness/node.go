@@ -3,7 +3,9 @@ package harness
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -11,6 +13,11 @@ import (
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 )
+
+// RunningNodes returns the nodes whose processes run.
+func (c *Cluster) RunningNodes() []*Node {
+	return slices.DeleteFunc(slices.Clone(c.Nodes), func(n *Node) bool { return !n.Running() })
+}
 
 // Stats returns the state of a node.
 func (c *Cluster) Stats(ctx context.Context, n *Node) (*nodev1.StatsResponse, error) {
@@ -38,6 +45,38 @@ func (c *Cluster) ReadTopic(ctx context.Context, n *Node, topic string, next uin
 	}
 	defer conn.Close()
 	return ReadTo(ctx, InTopic(conn, topic), 0, next)
+}
+
+// CheckNodes is CompareNodes that also compares each log with the acknowledgements. It returns the worst figures.
+func (c *Cluster) CheckNodes(ctx context.Context, nodes []*Node, topic string, next uint64, acked map[uint64]uint64) (worst Verdict, err error) {
+	err = c.CompareNodes(ctx, nodes, topic, next, func(recs []*logv1.Record) error {
+		v, err := Check(recs, acked)
+		worst = Verdict{InLog: v.InLog, Lost: max(worst.Lost, v.Lost), Duplicates: max(worst.Duplicates, v.Duplicates)}
+		return err
+	})
+	return worst, err
+}
+
+// CompareNodes reads [0, next) of a topic from each of the nodes, and returns an error for each log that differs from
+// the first. It passes each log to check, unless check is nil. It stops when a read or a check fails.
+func (c *Cluster) CompareNodes(ctx context.Context, nodes []*Node, topic string, next uint64, check func([]*logv1.Record) error) error {
+	var first []*logv1.Record
+	var diffs error
+	for i, n := range nodes {
+		recs, err := c.ReadTopic(ctx, n, topic, next)
+		if err == nil && check != nil {
+			err = check(recs)
+		}
+		if err != nil {
+			return errors.Join(diffs, fmt.Errorf("read %s: %w", n.Name, err))
+		}
+		if i == 0 {
+			first = recs
+		} else if err := CompareLogs(first, recs); err != nil {
+			diffs = errors.Join(diffs, fmt.Errorf("%s and %s differ: %w", nodes[0].Name, n.Name, err))
+		}
+	}
+	return diffs
 }
 
 // CompareLogs compares two logs record by record.

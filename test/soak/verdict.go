@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -69,23 +68,9 @@ func (s *soak) verdict(ctx context.Context, start usage) error {
 	if err != nil {
 		return err
 	}
-	var first []*logv1.Record
-	var worst harness.Verdict
-	for _, n := range s.c.Nodes {
-		recs, err := s.c.ReadNode(ctx, n, st.GetVisible())
-		if err != nil {
-			return fmt.Errorf("read %s: %w", n.Name, err)
-		}
-		got, err := harness.Check(recs, s.acked)
-		if err != nil {
-			return fmt.Errorf("read %s: %w", n.Name, err)
-		}
-		worst = harness.Verdict{InLog: got.InLog, Lost: max(worst.Lost, got.Lost), Duplicates: max(worst.Duplicates, got.Duplicates)}
-		if first == nil {
-			first = recs
-		} else if err := harness.CompareLogs(first, recs); err != nil {
-			errs = append(errs, fmt.Errorf("%s differs from %s: %w", n.Name, s.c.Nodes[0].Name, err))
-		}
+	worst, err := s.c.CheckNodes(ctx, s.c.Nodes, "", st.GetVisible(), s.acked)
+	if err != nil {
+		errs = append(errs, err)
 	}
 	if worst.Lost+worst.Duplicates > 0 || worst.InLog != uint64(len(s.acked)) {
 		errs = append(errs, errors.New("the record counts are wrong"))
