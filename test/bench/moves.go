@@ -10,7 +10,6 @@ import (
 	"google.golang.org/grpc"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/test/benchkit"
 	"github.com/logd-io/logd/test/harness"
 )
@@ -158,7 +157,7 @@ func rollingRestartSteps(w *world) (steps []step) {
 // replaceAllSteps returns steps that replace every node by a new one.
 func replaceAllSteps(w *world) (steps []step) {
 	for _, n := range w.Nodes {
-		steps = append(steps, step{"a node joins", w.join}, step{"removal of " + n.Name, func(ctx context.Context) error { return w.retire(ctx, n) }})
+		steps = append(steps, step{"a node joins", w.join}, step{"removal of " + n.Name, func(ctx context.Context) error { return w.Retire(ctx, n) }})
 	}
 	return steps
 }
@@ -171,7 +170,7 @@ func growAndShrinkSteps(w *world) []step {
 		if err != nil {
 			return err
 		}
-		return w.retire(ctx, n)
+		return w.Retire(ctx, n)
 	}
 	retireFollower := func(ctx context.Context) error {
 		l, err := w.Leader(ctx)
@@ -180,7 +179,7 @@ func growAndShrinkSteps(w *world) []step {
 		}
 		for _, n := range w.Nodes {
 			if n != l && n.Running() {
-				return w.retire(ctx, n)
+				return w.Retire(ctx, n)
 			}
 		}
 		return errors.New("no follower runs")
@@ -188,69 +187,8 @@ func growAndShrinkSteps(w *world) []step {
 	return []step{{"a fourth node joins", w.join}, {"a fifth node joins", w.join}, {"removal of the leader", leader}, {"removal of a follower", retireFollower}}
 }
 
-// join starts a new node and waits until it votes.
+// join is Join as a step.
 func (w *world) join(ctx context.Context) error {
-	n, err := w.AddNode(0)
-	if err != nil {
-		return err
-	}
-	if err := n.Start(); err != nil {
-		return err
-	}
-	if err := w.NodeReady(ctx, n); err != nil {
-		return err
-	}
-	nodeStats, err := w.Stats(ctx, n)
-	if err != nil {
-		return err
-	}
-	return harness.Until(ctx, func() error {
-		leader, err := w.Leader(ctx)
-		if err != nil {
-			return err
-		}
-		st, err := w.Stats(ctx, leader)
-		if err != nil {
-			return err
-		}
-		for _, p := range st.GetPeers() {
-			if p.GetId() == nodeStats.GetNodeId() && p.GetVoter() {
-				return nil
-			}
-		}
-		return fmt.Errorf("%s has no vote yet", n.Name)
-	})
-}
-
-// retire removes a node as an operator does. It transfers leadership if the node leads, removes the node's id
-// from the configuration, and stops the node.
-func (w *world) retire(ctx context.Context, n *harness.Node) error {
-	nodeStats, err := w.Stats(ctx, n)
-	if err != nil {
-		return err
-	}
-	err = harness.Until(ctx, func() error {
-		leader, err := w.Leader(ctx)
-		if err != nil {
-			return err
-		}
-		conn, err := w.Dial("admin", leader)
-		if err != nil {
-			return err
-		}
-		defer conn.Close()
-		admin := nodev1.NewNodeClient(conn)
-		if leader == n {
-			if _, err := admin.TransferLeadership(ctx, &nodev1.TransferLeadershipRequest{}); err != nil {
-				return err
-			}
-			return errors.New("leadership was just handed over")
-		}
-		_, err = admin.RemovePeer(ctx, &nodev1.RemovePeerRequest{Id: nodeStats.GetNodeId()})
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	return n.Stop(ctx)
+	_, err := w.Join(ctx)
+	return err
 }

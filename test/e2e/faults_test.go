@@ -123,14 +123,9 @@ func TestNodeJoinsRunningCluster(t *testing.T) {
 // awaitVoter waits until the leader's configuration has id as a voter.
 func (w *world) awaitVoter(id string) {
 	w.t.Helper()
-	w.until(id+" is a voter", func() error {
-		for _, p := range w.stats(w.leader()).GetPeers() {
-			if p.GetId() == id && p.GetVoter() {
-				return nil
-			}
-		}
-		return fmt.Errorf("%s is not a voter yet", id)
-	})
+	ctx, cancel := w.withTimeout(waitTimeout)
+	defer cancel()
+	require.NoError(w.t, w.AwaitVoter(ctx, id), "%s becomes a voter", id)
 }
 
 // A node with a wiped disk is a new node under the old name. It is refused until the old id is removed, and

@@ -8,7 +8,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/proxy"
 	"github.com/logd-io/logd/test/harness"
 )
@@ -16,36 +15,19 @@ import (
 // join adds a new node to the running cluster, and waits until it is a voter.
 func (w *world) join() *harness.Node {
 	w.t.Helper()
-	n, err := w.AddNode(0)
+	ctx, cancel := w.withTimeout(waitTimeout)
+	defer cancel()
+	n, err := w.Join(ctx)
 	require.NoError(w.t, err)
-	require.NoError(w.t, n.Process.Start())
-	require.NoError(w.t, w.NodeReady(w.ctx, n))
-	w.awaitVoter(w.stats(n).GetNodeId())
 	return n
 }
 
-// retire removes a running node from the cluster, as an operator does. It transfers leadership away from the node,
-// removes the node's id from the Raft configuration, and then stops the node.
+// retire removes a running node from the cluster, as an operator does.
 func (w *world) retire(n *harness.Node) {
 	w.t.Helper()
-	id := w.stats(n).GetNodeId()
-	w.until("another node leads", func() error {
-		leader := w.leader()
-		if leader != n {
-			return nil
-		}
-		_, err := nodev1.NewNodeClient(w.dial("admin", leader)).TransferLeadership(w.ctx, &nodev1.TransferLeadershipRequest{})
-		if err == nil {
-			err = fmt.Errorf("%s has just transferred leadership", n.Name)
-		}
-		return err
-	})
-	w.until(n.Name+" is removed", func() error {
-		leader := w.leader()
-		_, err := nodev1.NewNodeClient(w.dial("admin", leader)).RemovePeer(w.ctx, &nodev1.RemovePeerRequest{Id: id})
-		return err
-	})
-	w.stop(n)
+	ctx, cancel := w.withTimeout(waitTimeout)
+	defer cancel()
+	require.NoError(w.t, w.Retire(ctx, n), "retire %s", n.Name)
 }
 
 // Every node is replaced in turn, including the nodes in the proxy's configuration. Naive clients notice
