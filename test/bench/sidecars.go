@@ -32,7 +32,7 @@ func (b *bench) sidecars(ctx context.Context, w *world) (err error) {
 	if err := wait.Sleep(ctx, settleTime); err != nil {
 		return err
 	}
-	before, err := measureUsage(ctx, w.nodes(), idleWindow)
+	before, err := harness.MeasureUsage(ctx, w.nodes(), idleWindow)
 	if err != nil {
 		return err
 	}
@@ -65,26 +65,26 @@ func (b *bench) sidecars(ctx context.Context, w *world) (err error) {
 		}
 		span = membershiptest.ExchangeInterval(members) // the longest cycle of gossip
 	}
-	after, err := measureUsage(ctx, w.nodes(), span)
+	after, err := harness.MeasureUsage(ctx, w.nodes(), span)
 	if err != nil {
 		return err
 	}
-	var worst usage
+	var worst harness.Usage
 	for i, n := range w.Nodes {
 		values, err := harness.Metrics(ctx, n.Admin)
 		if err != nil {
 			return err
 		}
 		alive := int(values[`logd_gossip_members{role="proxy",state="alive"}`]) - 1 // without the real proxy
-		cost := usage{after[i].cpu - before[i].cpu, after[i].memory - before[i].memory}
-		fmt.Printf("  %d proxies, %d of them alive in gossip, cost %s %.1f %% of a CPU and %.1f MiB\n", b.proxies, alive, n.Name, cost.cpu, cost.memory)
+		cost := harness.Usage{CPU: after[i].CPU - before[i].CPU, OwnMemory: after[i].OwnMemory - before[i].OwnMemory}
+		fmt.Printf("  %d proxies, %d of them alive in gossip, cost %s %.1f %% of a CPU and %.1f MiB\n", b.proxies, alive, n.Name, cost.CPU, inMiB(cost.OwnMemory))
 		if alive < members*99/100 {
 			return fmt.Errorf("%s has lost members: this machine is too slow for %d", n.Name, members)
 		}
-		worst = usage{max(worst.cpu, cost.cpu), max(worst.memory, cost.memory)}
+		worst = harness.Usage{CPU: max(worst.CPU, cost.CPU), OwnMemory: max(worst.OwnMemory, cost.OwnMemory)}
 	}
-	benchkit.Goal.AtMost("watching-proxies-cpu", worst.cpu, watchCPUTarget, "%")
-	benchkit.Goal.AtMost("watching-proxies-memory", worst.memory, watchMemoryTarget, "MiB")
+	benchkit.Goal.AtMost("watching-proxies-cpu", worst.CPU, watchCPUTarget, "%")
+	benchkit.Goal.AtMost("watching-proxies-memory", inMiB(worst.OwnMemory), watchMemoryTarget, "MiB")
 	return nil
 }
 

@@ -8,7 +8,6 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/test/benchkit"
 	"github.com/logd-io/logd/test/harness"
 )
@@ -27,12 +26,12 @@ func (s *setup) waiting(ctx context.Context) error {
 		return err
 	}
 	servers := []*harness.Process{s.leader.Process, s.proxy.Process}
-	idle, err := measureUsage(ctx, servers, s.Time)
+	idle, err := harness.MeasureUsage(ctx, servers, s.Time)
 	if err != nil {
 		return err
 	}
 	_, err = c.withWorkerPool(ctx, receivers, func(ctx context.Context, w *workerPool) (load benchkit.Load, _ error) {
-		busy, err := measureUsage(ctx, servers, time.Duration(s.Rounds)*receiveWait)
+		busy, err := harness.MeasureUsage(ctx, servers, time.Duration(s.Rounds)*receiveWait)
 		if err != nil {
 			return load, err
 		}
@@ -50,37 +49,11 @@ func (s *setup) waiting(ctx context.Context) error {
 	return err
 }
 
-func printWaiting(idle, busy []usage, load benchkit.Load) {
+func printWaiting(idle, busy []harness.Usage, load benchkit.Load) {
 	fmt.Printf("\n%d receivers wait through one proxy, and each asks again every %s; resident memory, and CPU of one core\n", receivers, receiveWait)
 	for i, name := range []string{"leader", "proxy"} {
 		fmt.Printf("  %-6s  %4d MiB (%d without them, %d KiB each)  %.1f %% (%.1f without them)\n", name,
-			busy[i].memory>>20, idle[i].memory>>20, (busy[i].memory-idle[i].memory)/receivers>>10, busy[i].percent, idle[i].percent)
+			busy[i].Memory>>20, idle[i].Memory>>20, (busy[i].Memory-idle[i].Memory)/receivers>>10, busy[i].CPU, idle[i].CPU)
 	}
 	fmt.Printf("  from produce to receive: p50 %s, p99 %s\n", load.P50.Round(10*time.Microsecond), load.P99.Round(10*time.Microsecond))
-}
-
-// usage is a process's share of one core over some time, and its resident bytes at the end.
-type usage struct {
-	percent float64
-	memory  int64
-}
-
-// measureUsage returns what each of the servers uses in the next d.
-func measureUsage(ctx context.Context, servers []*harness.Process, d time.Duration) (used []usage, err error) {
-	before := make([]time.Duration, len(servers))
-	for i, p := range servers {
-		if before[i], err = p.CPU(); err != nil {
-			return nil, err
-		}
-	}
-	if err := wait.Sleep(ctx, d); err != nil {
-		return nil, err
-	}
-	for i, p := range servers {
-		cpu, errCPU := p.CPU()
-		memory, errMemory := p.Memory()
-		err = errors.Join(err, errCPU, errMemory)
-		used = append(used, usage{100 * (cpu - before[i]).Seconds() / d.Seconds(), memory})
-	}
-	return used, err
 }
