@@ -19,8 +19,8 @@ func Sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// SleepUnlessClosed blocks for d. If stop is closed first, SleepUnlessClosed returns false at once.
-func SleepUnlessClosed(d time.Duration, stop <-chan struct{}) bool {
+// SleepUnless blocks for d. If stop is closed or yields a token first, SleepUnless returns false at once.
+func SleepUnless(d time.Duration, stop <-chan struct{}) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {

@@ -77,7 +77,7 @@ func (w *world) pause(ctx context.Context, limit time.Duration) {
 	w.mu.Lock()
 	d := time.Duration(w.rng.Int64N(int64(limit)))
 	w.mu.Unlock()
-	wait.SleepUnlessClosed(d, ctx.Done())
+	wait.SleepUnless(d, ctx.Done())
 }
 
 // loseData removes all data, or only the promise, of a node that is down. w.mu is held.

@@ -144,7 +144,7 @@ func (t *transport) pauseAfter(err error) bool {
 		return false
 	}
 	t.logger.Printf("[ERR] gossip cannot receive: %v", err)
-	return wait.SleepUnlessClosed(socketPause, t.ctx.Done())
+	return wait.SleepUnless(socketPause, t.ctx.Done())
 }
 
 // FinalAdvertiseAddr returns its arguments, which Open has checked.

@@ -70,7 +70,7 @@ func (e *engine) probeLeader() {
 		return
 	}
 	leader, failed := "", 0
-	for pause := reconnectPeriod; wait.SleepUnlessClosed(pause, e.trans.Context().Done()); {
+	for pause := reconnectPeriod; wait.SleepUnless(pause, e.trans.Context().Done()); {
 		if current := e.r.View().LeaderID; current != leader {
 			leader, failed = current, 0
 		}

@@ -64,7 +64,7 @@ func (c *delayConn) Read(b []byte) (int, error) {
 	}
 	c.l.mu.Unlock()
 	if delay > 0 {
-		wait.SleepUnlessClosed(delay, c.closed)
+		wait.SleepUnless(delay, c.closed)
 	}
 	return n, err
 }

@@ -122,7 +122,7 @@ func (g *growthNotifier) follow(s *Server, signalled uint64) {
 		g.mu.Lock()
 		g.signal.Fire()
 		g.mu.Unlock()
-		wait.SleepUnlessClosed(s.cfg.OffsetsInterval, ctx.Done())
+		wait.SleepUnless(s.cfg.OffsetsInterval, ctx.Done())
 	}
 }
 

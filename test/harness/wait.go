@@ -48,7 +48,7 @@ func Within(ctx context.Context, limit time.Duration, what string, ok func() err
 
 // Sleep waits for d or until ctx ends.
 func Sleep(ctx context.Context, d time.Duration) {
-	wait.SleepUnlessClosed(d, ctx.Done())
+	wait.SleepUnless(d, ctx.Done())
 }
 
 // Permanent wraps err so that Until stops retrying.

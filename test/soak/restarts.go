@@ -15,7 +15,7 @@ import (
 func (s *soak) restartNodes(ctx, load context.Context) error {
 	rng := rand.New(rand.NewPCG(s.seed, 1))
 	for round := 0; ; round++ {
-		if !wait.SleepUnlessClosed(time.Duration(3+rng.IntN(8))*time.Second, load.Done()) {
+		if !wait.SleepUnless(time.Duration(3+rng.IntN(8))*time.Second, load.Done()) {
 			return nil
 		}
 		leader, err := s.c.Leader(ctx)

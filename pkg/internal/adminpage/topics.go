@@ -81,7 +81,7 @@ func (t *Topics) Run(ctx context.Context) error {
 		previous, began := t.last.Load(), time.Now()
 		t.last.Store(t.newListing(ctx, previous))
 		close(previous.replaced)
-		wait.SleepUnlessClosed(min(max(minListingPause, listingPauseFactor*time.Since(began)), maxListingAge/4), ctx.Done())
+		wait.SleepUnless(min(max(minListingPause, listingPauseFactor*time.Since(began)), maxListingAge/4), ctx.Done())
 	}
 }
 

@@ -162,7 +162,7 @@ func (g *gatherer) answerAndGather(q *ackQueue, gr *group, took time.Duration) {
 		close(a.done)
 	}
 	if !isFull {
-		wait.SleepUnlessClosed(min(took, maxGatherTime), q.full)
+		wait.SleepUnless(min(took, maxGatherTime), q.full)
 	}
 }
 

@@ -220,7 +220,7 @@ func (a *Frontiers) Persist(stop <-chan struct{}) {
 				sync.Reset(syncPause)
 			}
 			retryOnError(err)
-			running = wait.SleepUnlessClosed(writePause, stop)
+			running = wait.SleepUnless(writePause, stop)
 		case <-sync.C:
 			retryOnError(w.sync())
 			failing = failing && !w.isSynced()

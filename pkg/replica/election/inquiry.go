@@ -59,7 +59,7 @@ func (v *Votes) Run(ctx context.Context, c Cluster) {
 		case <-ctx.Done():
 			return
 		}
-		if !wait.SleepUnlessClosed(AnswerTimeout, ctx.Done()) {
+		if !wait.SleepUnless(AnswerTimeout, ctx.Done()) {
 			return
 		}
 		if c.IsLeaderless() {
@@ -88,7 +88,7 @@ func (q *inquiry) askAtStart(ctx context.Context) (answers map[string]Answer, re
 	isOutdated := func() bool { return q.isBehindFrontier() || q.isBeyondAll(repairing.newest, answers) }
 	for first := true; isOutdated() && q.IsLeaderless() && time.Since(began) < outdatedTimeout; first = false {
 		silent := q.unanswered(q.Voters(), answers)
-		if len(silent) == 0 || !wait.SleepUnlessClosed(askPause, ctx.Done()) {
+		if len(silent) == 0 || !wait.SleepUnless(askPause, ctx.Done()) {
 			break
 		}
 		if first && !q.isBehindFrontier() {

@@ -28,7 +28,7 @@ func (t *Transport) Ask(ctx context.Context, id string) (election.Answer, bool) 
 			frontiers, _ := election.Decode(resp.Addr) // none from an older version
 			return election.Answer{Term: resp.Term, Frontiers: frontiers}, true
 		}
-		wait.SleepUnlessClosed(backoff.Next(), ctx.Done())
+		wait.SleepUnless(backoff.Next(), ctx.Done())
 	}
 	return election.Answer{}, false
 }

@@ -53,7 +53,7 @@ func IsLow(resp *raft.AppendEntriesResponse) bool { return bytes.HasSuffix(resp.
 // error would make Raft back off longer and longer, and a quick success would make it retry at once. It shortens req
 // in place; Raft reads req afterwards, and so knows which entries were left out.
 func (t *Transport) retryWithoutRecords(req *raft.AppendEntriesRequest, call func() error) error {
-	if !wait.SleepUnlessClosed(refusedPause, t.ctx.Done()) {
+	if !wait.SleepUnless(refusedPause, t.ctx.Done()) {
 		return errTransportClosed
 	}
 	n := 0
