@@ -83,7 +83,7 @@ func TestAnInterruptedForgetCanBeRepeated(t *testing.T) {
 		dataDir, id := promisedNode(t, uuid, func(*replica.Replica, string) {})
 		disk := faultfs.Wrap(vfs.OS{}, faultfs.When(
 			faultfs.All(faultfs.Is(faultfs.Remove, faultfs.SyncDir), faultfs.From(n)), faultfs.Fail(syscall.EIO)))
-		o, err := offline.Open(disk, dataDir, raftDir)
+		o, err := offline.Open(disk, dataDir, datadir.Subdir)
 		require.NoError(t, err)
 		err = forget(cli.Env{Stdout: io.Discard}, disk, dataDir, o, true, cli.Table)
 		require.NoError(t, o.Close())

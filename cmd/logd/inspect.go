@@ -10,23 +10,20 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/pkg/agent"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/raftstore"
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/datadir"
 	"github.com/logd-io/logd/pkg/replica/offline"
 	"github.com/logd-io/logd/pkg/vfs"
 )
-
-// raftDir is the directory of the log in a node's data directory.
-const raftDir = agent.RaftDir
 
 // openOffline opens the directory of a stopped node.
 func openOffline(args []string) (*offline.Node, error) {
 	if len(args) != 1 {
 		return nil, cli.Usagef("give exactly one data directory: data_dir in the node's configuration")
 	}
-	o, err := offline.Open(vfs.OS{}, args[0], raftDir)
+	o, err := offline.Open(vfs.OS{}, args[0], datadir.Subdir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, notDataDirError(args[0])
 	}
@@ -36,9 +33,9 @@ func openOffline(args []string) (*offline.Node, error) {
 // notDataDirError returns an error saying that dir is not a data directory. If dir/data or the parent of dir is one,
 // the error suggests it.
 func notDataDirError(dir string) error {
-	err := fmt.Errorf("%s is not the data directory of a node: it contains no %s", dir, raftDir)
+	err := fmt.Errorf("%s is not the data directory of a node: it contains no %s", dir, datadir.Subdir)
 	for _, candidate := range []string{filepath.Join(dir, "data"), filepath.Dir(filepath.Clean(dir))} {
-		if _, statErr := os.Stat(filepath.Join(candidate, raftDir)); statErr == nil {
+		if _, statErr := os.Stat(filepath.Join(candidate, datadir.Subdir)); statErr == nil {
 			return fmt.Errorf("%w. Did you mean %s?", err, candidate)
 		}
 	}

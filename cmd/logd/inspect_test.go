@@ -33,7 +33,7 @@ func runNode(t *testing.T, dataDir string, cluster string, voters []string, use 
 	id, err := datadir.LoadNodeID(vfs.OS{}, dataDir, "n1")
 	require.NoError(t, err)
 	r, err := replica.Open(replica.Config{
-		ID: id, FS: vfs.OS{}, Dir: filepath.Join(dataDir, raftDir), SegmentBytes: 1 << 20, CheckpointBytes: 4 << 20, Heartbeat: time.Second, ScrubRate: 1 << 20,
+		ID: id, FS: vfs.OS{}, Dir: filepath.Join(dataDir, datadir.Subdir), SegmentBytes: 1 << 20, CheckpointBytes: 4 << 20, Heartbeat: time.Second, ScrubRate: 1 << 20,
 		Dial: func(context.Context, string) (net.Conn, error) { return nil, errors.New("alone") },
 	})
 	require.NoError(t, err)
@@ -268,13 +268,13 @@ func TestRecoverPrefersAnIntactSurvivor(t *testing.T) {
 			produceTo(t, r, &logv1.Record{Value: make([]byte, 900<<10)})
 		}
 		require.Eventually(t, func() bool {
-			found, _ := filepath.Glob(filepath.Join(intact, raftDir, "checkpoints", "*.ckp"))
+			found, _ := filepath.Glob(filepath.Join(intact, datadir.Subdir, "checkpoints", "*.ckp"))
 			return found != nil
 		}, testTimeout, time.Millisecond)
 	})
 	damaged := filepath.Join(t.TempDir(), "n1")
 	require.NoError(t, os.CopyFS(damaged, os.DirFS(intact)))
-	segments, err := filepath.Glob(filepath.Join(damaged, raftDir, "log", "*.seg"))
+	segments, err := filepath.Glob(filepath.Join(damaged, datadir.Subdir, "log", "*.seg"))
 	require.NoError(t, err)
 	first, err := os.ReadFile(segments[0])
 	require.NoError(t, err)
@@ -293,7 +293,7 @@ func TestOfflineCommandsNameADivergedNode(t *testing.T) {
 	diverged := filepath.Join(t.TempDir(), "n1")
 	require.NoError(t, os.CopyFS(diverged, os.DirFS(healthy)))
 	runNode(t, diverged, inspectedCluster, nil, func(r *replica.Replica) { produceTo(t, r, &logv1.Record{Value: []byte("more")}) })
-	require.NoError(t, (&datadir.DivergenceError{Node: "n1", Votes: 2, Voters: 3}).Save(vfs.OS{}, filepath.Join(diverged, raftDir)))
+	require.NoError(t, (&datadir.DivergenceError{Node: "n1", Votes: 2, Voters: 3}).Save(vfs.OS{}, filepath.Join(diverged, datadir.Subdir)))
 
 	require.Regexp(t, `Diverged: .*differs from that of 2 of 3 voters`, logd(t, "", "inspect", "list", diverged).stdout)
 	require.Contains(t, logd(t, "", "inspect", "export", diverged).stderr, "has diverged")
@@ -309,7 +309,7 @@ func TestAnInterruptedRecoverIsRepeated(t *testing.T) {
 	plan, err := o.PlanRebuild("22222222-0000-4000-8000-000000000002")
 	require.NoError(t, err)
 	require.NoError(t, o.Close())
-	require.NoError(t, plan.Begin(vfs.OS{}, filepath.Join(dataDir, raftDir)))
+	require.NoError(t, plan.Begin(vfs.OS{}, filepath.Join(dataDir, datadir.Subdir)))
 
 	got := logd(t, "", "recover", "-yes", dataDir)
 	require.Equal(t, 0, got.code, got.stderr)

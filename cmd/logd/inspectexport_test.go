@@ -14,6 +14,7 @@ import (
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/replica/datadir"
 )
 
 // After a power loss the offset index may lack everything since the last checkpoint, so only the frames show how far
@@ -36,7 +37,7 @@ func TestAnExportNoticesDamageBeyondTheOffsetIndex(t *testing.T) {
 
 // logFile returns the one file of a node's log that matches.
 func logFile(t *testing.T, dataDir, pattern string) string {
-	names, err := filepath.Glob(filepath.Join(dataDir, raftDir, "log", pattern))
+	names, err := filepath.Glob(filepath.Join(dataDir, datadir.Subdir, "log", pattern))
 	require.NoError(t, err)
 	require.Len(t, names, 1)
 	return names[0]
@@ -45,7 +46,7 @@ func logFile(t *testing.T, dataDir, pattern string) string {
 func TestAnExportDoesNotChooseBetweenTwoLogs(t *testing.T) {
 	dataDir, _ := stoppedNode(t)
 	foreign := logFile(t, agedNode(t), "*.seg")
-	require.NoError(t, os.Rename(foreign, filepath.Join(dataDir, raftDir, "log", filepath.Base(foreign))))
+	require.NoError(t, os.Rename(foreign, filepath.Join(dataDir, datadir.Subdir, "log", filepath.Base(foreign))))
 	got := logd(t, "", "inspect", "export", dataDir)
 	require.Equal(t, 1, got.code)
 	require.Contains(t, got.stderr, "begin at the same entry")

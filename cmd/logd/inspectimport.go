@@ -16,6 +16,7 @@ import (
 
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/datadir"
 	"github.com/logd-io/logd/pkg/replica/export"
 	"github.com/logd-io/logd/pkg/replica/offline"
 	"github.com/logd-io/logd/pkg/vfs"
@@ -51,7 +52,7 @@ inspect import -name node1 /var/lib/logd/data <records.logd`,
 				case *name == "":
 					return cli.Usagef("-name is needed: the name in the node's certificate")
 				}
-				im := offline.Import{FS: vfs.OS{}, Home: args[0], Dir: raftDir, Name: *name, Cluster: uuid.NewString(), WithoutAges: *withoutAges, Now: time.Now()}
+				im := offline.Import{FS: vfs.OS{}, Home: args[0], Dir: datadir.Subdir, Name: *name, Cluster: uuid.NewString(), WithoutAges: *withoutAges, Now: time.Now()}
 				return inspectImport(ctx, env, *file, im, *format)
 			}
 		},

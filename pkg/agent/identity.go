@@ -14,11 +14,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/offline"
 )
 
-// RaftDir is the name of the replica's directory in a node's data directory.
-const RaftDir = "raft"
-
 // raftDir returns the replica's directory.
-func (a *Agent) raftDir() string { return filepath.Join(a.cfg.DataDir, RaftDir) }
+func (a *Agent) raftDir() string { return filepath.Join(a.cfg.DataDir, datadir.Subdir) }
 
 // loadID finds out the id of this node, whose certificate has that name. If node-id is damaged,
 // or missing while the log exists, loadID restores it from other files.

@@ -28,6 +28,9 @@ import (
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
+// Subdir is the name of the replica's directory in a node's data_dir.
+const Subdir = "raft"
+
 const (
 	NodeIDFile    = "node-id"
 	ClusterIDFile = "cluster-id"
