@@ -307,7 +307,7 @@ func (s *soak) readSlowly(ctx, load context.Context) error {
 		for readCtx.Err() == nil {
 			resp, err := stream.Recv()
 			if status.Code(err) == codes.Canceled && readCtx.Err() != nil {
-				return nil
+				return nil //nolint:nilerr // the end of the reading time cancels the stream
 			}
 			if err != nil {
 				return fmt.Errorf("at %d: %w", next, err)

@@ -102,7 +102,7 @@ func (r *reader) classify(up route.Upstream, isLeader bool, err error) verdict {
 		}
 		return askLeader
 	case apierr.ReasonNotLeader:
-		r.svc.relay.ReportNotLeader(up.ID(), info)
+		_ = r.svc.relay.ReportNotLeader(up.ID(), info) // the routing table supplies the next leader
 		return tryAnother
 	case apierr.ReasonDraining, apierr.ReasonOverloaded:
 		return tryAnother

@@ -152,7 +152,7 @@ func (c *Call) refusal(leader route.Upstream, err error) error {
 	switch {
 	case errors.Is(err, ErrAgain):
 	case info.Reason == apierr.ReasonNotLeader:
-		c.Relay.ReportNotLeader(leader.ID(), info)
+		_ = c.Relay.ReportNotLeader(leader.ID(), info) // the routing table supplies the next leader
 	case info.Code == codes.Unimplemented:
 		return relay.NoTopics(leader.ID())
 	case !isAPIError && info.Code == codes.Unavailable:
