@@ -9,10 +9,10 @@ import (
 )
 
 // RateLimitError is called for every produce and every read, nearly always without an error.
-func TestPastRateOfNilDoesNotAllocate(t *testing.T) {
+func TestRateLimitErrorOfNilDoesNotAllocate(t *testing.T) {
 	require.Zero(t, testing.AllocsPerRun(100, func() {
 		if relay.RateLimitError(nil) != nil {
-			t.Error("PastRate(nil) returned an error")
+			t.Error("RateLimitError(nil) returned an error")
 		}
 	}))
 }
