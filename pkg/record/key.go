@@ -32,6 +32,15 @@ func KeyOf(principal string, ids []string) (Key, error) {
 	return Key(sum[:len(Key{})]), nil
 }
 
+// CheckStreamIDs returns an *InvalidError if a produce stream carries a request id, which would name all of its
+// records. ids are as for KeyOf.
+func CheckStreamIDs(ids []string) error {
+	if len(ids) > 0 {
+		return &InvalidError{MetadataRequestID, "a request id names one record: use it with Produce, not with a stream"}
+	}
+	return nil
+}
+
 // OneID returns the id that a client sent as a value of metadata. It refuses several
 // values, an empty one and one that is too long.
 func OneID(values []string) (string, error) {

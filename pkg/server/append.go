@@ -16,6 +16,7 @@ import (
 
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/recorderr"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 )
@@ -73,7 +74,7 @@ func (s *Server) parseAppend(ctx context.Context, by caller, in []byte) (w write
 	r, err := record.ParseAppend(in)
 	switch {
 	case err != nil:
-		return w, invalid(err)
+		return w, recorderr.Refusal("", err)
 	case len(r.Parts) > 0:
 		w, err = s.appendParts(ctx, by, r.Parts)
 	default:
@@ -92,7 +93,7 @@ func (s *Server) appendDefault(by caller, r *record.AppendRequest) (write, error
 	now := s.cfg.Clock().UnixNano()
 	records, err := record.StoreBatch(r.Records, r.Count, s.cfg.MaxRecordBytes, now)
 	if err != nil {
-		return write{}, invalid(err)
+		return write{}, recorderr.Refusal("", err)
 	}
 	return write{batch: replica.Batch{Count: r.Count, Key: r.Key, Records: records, Timestamp: now}}, nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/logd-io/logd/pkg/internal/buffers"
 	"github.com/logd-io/logd/pkg/internal/burst"
+	"github.com/logd-io/logd/pkg/internal/recorderr"
 )
 
 // frame is a message in its wire format. The hot methods take and return frames, so that records are neither
@@ -50,7 +51,7 @@ func (f *frame) decode(m proto.Message) error {
 	in := f.in
 	f.in = nil
 	if err := (proto.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(in, m); err != nil {
-		return malformed("", err)
+		return recorderr.Refusal("", err)
 	}
 	return nil
 }

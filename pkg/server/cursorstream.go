@@ -66,7 +66,7 @@ func (s *Server) holdCursor(stream grpc.ServerStream) error {
 // streamCursor answers a Topics.ConsumeStream with a cursor. If retention overtakes the stream, it goes on at
 // the lowest offset.
 func (s *Server) streamCursor(stream grpc.ServerStream, req *logv1.TopicConsumeRequest) error {
-	if err := cmp.Or(record.CheckCursorFields(req, true), checkNotLinearizable(req.GetLinearizable())); err != nil {
+	if err := cmp.Or(record.CheckCursorFields(req, true), record.CheckStreamRead(req.GetLinearizable())); err != nil {
 		return err
 	}
 	return s.withCursorHold(stream, req, func(ctx context.Context, snd *sender, h *dispatch.Hold) (err error) {

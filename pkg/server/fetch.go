@@ -10,6 +10,7 @@ import (
 
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/recorderr"
 	"github.com/logd-io/logd/pkg/internal/throttle"
 	"github.com/logd-io/logd/pkg/record"
 )
@@ -41,7 +42,7 @@ type fetchCall struct {
 func (s *Server) parseFetch(by caller, in []byte, named bool) (f *fetchCall, err error) {
 	f = &fetchCall{named: named}
 	if err := proto.Unmarshal(in, &f.req); err != nil {
-		return nil, malformed("", err)
+		return nil, recorderr.Refusal("", err)
 	}
 	f.readCall, err = s.readForProxy(by, &f.req, named)
 	f.id, f.offset, f.linearizable = f.req.GetTopicId(), record.Offset(f.req.GetOffset()), f.req.GetLinearizable()
@@ -171,8 +172,8 @@ func (s *Server) sendFetched(ctx context.Context, snd *sender, f *fetchCall, hea
 // followTopic runs a stream that reads a topic, for as long as the caller has the right on that topic. It opens q
 // within the given time limit, and then calls the step function repeatedly until it fails.
 func (s *Server) followTopic(stream grpc.ServerStream, q *readCall, seen uint64, timeout time.Duration, step func(context.Context, *sender) error) error {
-	if err := checkNotLinearizable(q.linearizable); err != nil {
-		return err
+	if err := record.CheckStreamRead(q.linearizable); err != nil {
+		return recorderr.ToAPI(err)
 	}
 	return s.serveReadStream(q.by.wrapStream(stream), func(ctx context.Context, snd *sender) error {
 		left, err := q.open(ctx, seen, timeout)

@@ -120,12 +120,3 @@ func (s *Server) ReadIndex(ctx context.Context, _ *nodev1.ReadIndexRequest) (*no
 	}
 	return &nodev1.ReadIndexResponse{Term: s.replica.View().Term, Position: uint64(point.Position), TopicChanges: point.TopicChanges}, nil
 }
-
-// checkNotLinearizable refuses linearizable on a stream. A stream follows the log, so the guarantee could apply only to
-// its first record.
-func checkNotLinearizable(linearizable bool) error {
-	if linearizable {
-		return apierr.Invalid{Field: "linearizable", Why: "is for a single read, not for a stream"}
-	}
-	return nil
-}

@@ -6,6 +6,7 @@ import (
 
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/recorderr"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/machine"
@@ -39,7 +40,7 @@ func (m *mirrorServer) Copy(ctx context.Context, req *nodev1.CopyRequest) (*node
 		}
 		records, err := record.StoreBatch(b.GetRecords(), b.GetCount(), entry.MaxBatchBytes, b.GetTimestamp())
 		if err != nil {
-			return nil, invalid(err)
+			return nil, recorderr.Refusal("", err)
 		}
 		batches[i] = entry.Copied{Topic: b.GetTopic(), SourceID: b.GetTopicId(), Batch: record.Batch{
 			First: record.Offset(b.GetFirstOffset()), Count: b.GetCount(), Records: records, Timestamp: b.GetTimestamp(),

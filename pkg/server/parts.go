@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/recorderr"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/entry"
@@ -53,7 +54,7 @@ func (s *Server) storeGroup(by caller, group []record.Part, now int64, bytesLeft
 		}
 		stored, err := record.StoreBatch(p.Records, p.Count, s.cfg.MaxRecordBytes, now)
 		if err != nil {
-			return invalid(err)
+			return recorderr.Refusal("", err)
 		}
 		p.Records = stored
 	}

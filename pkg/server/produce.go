@@ -50,7 +50,7 @@ func (s *Server) singleRecordWrite(rec []byte) (write, error) {
 	now := s.cfg.Clock().UnixNano()
 	stored, err := record.Store(rec, s.cfg.MaxRecordBytes, now)
 	if err != nil {
-		return write{}, malformed("record", err)
+		return write{}, recorderr.Refusal("record", err)
 	}
 	return write{batch: replica.Batch{Count: 1, Records: stored, Timestamp: now}}, nil
 }
@@ -60,7 +60,7 @@ func (s *Server) singleRecordWrite(rec []byte) (write, error) {
 func (s *Server) parseTopicRecord(by caller, in []byte) (write, error) {
 	r, err := record.ParseTopicProduce(in, "")
 	if err != nil {
-		return write{}, invalid(err)
+		return write{}, recorderr.Refusal("", err)
 	}
 	if _, err := s.permit(by, r.Topic); err != nil {
 		return write{}, err
@@ -85,7 +85,7 @@ func (s *Server) parseTopicRecord(by caller, in []byte) (write, error) {
 func (s *Server) parseTopicBatch(by caller, in []byte) (write, error) {
 	parts, err := record.ParseProduceBatch(in, s.cfg.MaxRecordBytes)
 	if err != nil {
-		return write{}, invalid(err)
+		return write{}, recorderr.Refusal("", err)
 	}
 	w := s.prepareParts(by, parts)
 	if w.refused != nil {
@@ -191,12 +191,11 @@ func (c caller) pace(waitLimit time.Duration) func(ctx context.Context, n int) e
 	return func(ctx context.Context, n int) error { return c.rates.Message(ctx, c.principal, n, waitLimit) }
 }
 
-// produceStream returns the handler of Log.ProduceStream or Topics.ProduceStream. A request id on a
-// stream would name all of its records, so it is refused.
+// produceStream returns the handler of Log.ProduceStream or Topics.ProduceStream.
 func (s *Server) produceStream(parse produceParser) streamHandler {
 	return func(stream grpc.ServerStream) error {
-		if len(metadata.ValueFromIncomingContext(stream.Context(), record.MetadataRequestID)) > 0 {
-			return apierr.Invalid{Field: record.MetadataRequestID, Why: "names one record; a stream has many"}
+		if err := record.CheckStreamIDs(metadata.ValueFromIncomingContext(stream.Context(), record.MetadataRequestID)); err != nil {
+			return recorderr.ToAPI(err)
 		}
 		by := callerOf(stream.Context())
 		return newPipeline(produceWindow, produceBytes, by.pace(0), stages{

@@ -7,6 +7,7 @@ import (
 
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/authz"
+	"github.com/logd-io/logd/pkg/internal/recorderr"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 )
@@ -15,7 +16,7 @@ import (
 // the caller with a grant that lasts as long as the right on that topic. actions are as in CheckTopic.
 func (s *Server) permit(by caller, topic string, actions ...authz.Action) (caller, error) {
 	if err := record.CheckTopic(topic); err != nil {
-		return by, invalid(err)
+		return by, recorderr.Refusal("", err)
 	}
 	grant, err := s.authz.CheckTopic(by.grant, topic, actions...)
 	if err != nil {

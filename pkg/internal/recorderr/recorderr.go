@@ -15,3 +15,12 @@ func ToAPI(err error) error {
 	}
 	return err
 }
+
+// Refusal returns the apierr.Invalid for an error from parsing or checking a request. It names the given field, unless
+// err names a field itself.
+func Refusal(field string, err error) error {
+	if e, ok := errors.AsType[*record.InvalidError](err); ok {
+		return ToAPI(e)
+	}
+	return apierr.Invalid{Field: field, Why: err.Error()}
+}

@@ -11,6 +11,7 @@ import (
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/internal/burst"
+	"github.com/logd-io/logd/pkg/internal/recorderr"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 	"github.com/logd-io/logd/pkg/proxy/session"
 	"github.com/logd-io/logd/pkg/record"
@@ -58,8 +59,8 @@ func (svc *Service) stream(source topic, offset record.Offset, h *hold, lineariz
 	if err != nil {
 		return err
 	}
-	if linearizable {
-		return apierr.Invalid{Field: "linearizable", Why: "is for a single read, not for a stream"}
+	if err := record.CheckStreamRead(linearizable); err != nil {
+		return recorderr.ToAPI(err)
 	}
 	s, named, err := svc.sessions.Of(ctx, principal)
 	if err != nil {

@@ -37,31 +37,21 @@ func tooLarge(n, limit int) error {
 	return apierr.Invalid{Field: "record", Why: fmt.Sprintf("%d bytes, the limit is %d", n, limit)}
 }
 
-var errMalformed = apierr.Invalid{Why: "malformed request"}
-
 // malformed converts a parse error from package record to the error for the client.
-func malformed(err error) error {
-	if e := new(record.InvalidError); errors.As(err, &e) {
-		return recorderr.ToAPI(e)
-	}
-	e := new(record.StructureError)
-	if !errors.As(err, &e) {
-		return err
-	}
-	wrongType := e.Type != e.Want
+func malformed(err error) error { return recorderr.Refusal(malformedField(err), err) }
+
+// malformedField returns the path of the field that a parse error is about, or "" if it is about the whole request.
+func malformedField(err error) string {
+	e, ok := errors.AsType[*record.StructureError](err)
 	switch {
-	case e.In == record.InRequest && (e.Field != record.FieldRecord || wrongType):
-		return errMalformed
-	case e.In == record.InRecord && wrongType:
-		return apierr.Invalid{Field: "record", Why: fmt.Sprintf("field %d has wire type %d, not %d", e.Field, e.Type, e.Want)}
-	case e.In == record.InHeader && wrongType:
-		return apierr.Invalid{Field: "record.headers", Why: fmt.Sprintf("field %d has wire type %d", e.Field, e.Type)}
+	case !ok, e.In == record.InRequest && (e.Field != record.FieldRecord || e.Type != e.Want):
+		return ""
 	case errors.Is(e.Err, record.ErrNotUTF8):
-		return apierr.Invalid{Field: "record.headers.key", Why: "not UTF-8"}
-	case e.In == record.InHeader, e.In == record.InRecord && e.Field == record.FieldHeaders:
-		return apierr.Invalid{Field: "record.headers", Why: "malformed"}
+		return "record.headers.key"
+	case e.In == record.InHeader, e.In == record.InRecord && e.Field == record.FieldHeaders && e.Type == e.Want:
+		return "record.headers"
 	}
-	return apierr.Invalid{Field: "record", Why: "malformed"}
+	return "record"
 }
 
 // produceResponse is an encoded ProduceResponse.

@@ -1,8 +1,7 @@
 package produce
 
 import (
-	"errors"
-
+	"github.com/logd-io/logd/pkg/internal/recorderr"
 	"github.com/logd-io/logd/pkg/record"
 )
 
@@ -42,11 +41,8 @@ func parseTopicProduce(svc *Service, o *op) error {
 // parseBatch is the parser of a ProduceBatchRequest.
 func parseBatch(svc *Service, o *op) error {
 	group, err := record.ParseProduceBatch(o.msg.Bytes(), svc.cfg.MaxRecordBytes)
-	if e := new(record.StructureError); errors.As(err, &e) {
-		return errMalformed
-	}
 	if err != nil {
-		return malformed(err)
+		return recorderr.Refusal("", err)
 	}
 	o.group, o.size = group, len(o.msg.Bytes())+len(group)*partCost+opCost
 	o.msg.Free() // the group has a copy

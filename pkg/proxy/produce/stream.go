@@ -14,6 +14,7 @@ import (
 
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/internal/burst"
+	"github.com/logd-io/logd/pkg/internal/recorderr"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 	"github.com/logd-io/logd/pkg/proxy/session"
 	"github.com/logd-io/logd/pkg/record"
@@ -36,8 +37,8 @@ func (svc *Service) stream(ss grpc.ServerStream, parse parser) error {
 	if err != nil {
 		return err
 	}
-	if len(metadata.ValueFromIncomingContext(ctx, record.MetadataRequestID)) > 0 {
-		return apierr.Invalid{Field: record.MetadataRequestID, Why: "a request id names one record: use it with Produce, not with a stream"}
+	if err := record.CheckStreamIDs(metadata.ValueFromIncomingContext(ctx, record.MetadataRequestID)); err != nil {
+		return recorderr.ToAPI(err)
 	}
 	s, _, err := svc.sessions.Of(ctx, principal)
 	if err != nil {

@@ -34,3 +34,12 @@ func CheckCursorFields(req ReadRequest, stream bool) error {
 	}
 	return nil
 }
+
+// CheckStreamRead returns an *InvalidError if a stream asks to be linearizable. A stream follows the log, so the
+// guarantee could apply only to its first record.
+func CheckStreamRead(linearizable bool) error {
+	if linearizable {
+		return &InvalidError{"linearizable", "is for a single read, not for a stream"}
+	}
+	return nil
+}
