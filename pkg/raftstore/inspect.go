@@ -93,10 +93,12 @@ func (n *Inspection) readStable(found func(commitlog.Finding)) error {
 	}
 	b, err := vfs.ReadFile(n.fs, p)
 	if errors.Is(err, fs.ErrNotExist) {
-		if _, err := n.fs.Stat(path.Join(n.dir, logDir)); err == nil {
-			report(0, "missing, but there is a log")
+		err = checkMissingStable(n.fs, n.dir)
+		if lost, ok := errors.AsType[*CorruptError](err); ok {
+			report(0, lost.Reason)
+			return nil
 		}
-		return nil
+		return err
 	}
 	if err != nil {
 		return fmt.Errorf("read %s: %w", p, err)

@@ -9,6 +9,7 @@ import (
 	"io"
 	"io/fs"
 	"maps"
+	"path"
 	"runtime"
 	"slices"
 	"sync"
@@ -72,16 +73,34 @@ func (s *stable) publishView() {
 	s.view.Store(&stableView{term: decodeUint64(s.vals[keyCurrentTerm]), bad: s.bad})
 }
 
-// openStable opens the file, or creates it if it does not exist. If allowDamage is set, it also opens a file with
-// an invalid slot, which stable.replace can repair. If mustExist is set, a missing file counts as damaged.
-func openStable(fsys vfs.FS, name string, allowDamage, mustExist bool) (_ *stable, err error) {
+// checkMissingStable returns a *CorruptError if dir, which has no file with Raft's term and vote, has a log. Open
+// makes that file before the log. A node that has forgotten its vote could vote twice.
+func checkMissingStable(fsys vfs.FS, dir string) error {
+	_, err := fsys.Stat(path.Join(dir, logDir))
+	switch {
+	case err == nil:
+		return &CorruptError{Path: path.Join(dir, stableFile), Reason: "missing, but there is a log"}
+	case errors.Is(err, fs.ErrNotExist):
+		return nil
+	}
+	return err
+}
+
+// openStable opens the file in dir, or creates it if dir has no log yet. If allowDamage is set, it also accepts a lost
+// file or an invalid slot, which stable.replace can repair.
+func openStable(fsys vfs.FS, dir string, allowDamage bool) (_ *stable, err error) {
+	name := path.Join(dir, stableFile)
 	s := &stable{path: name, vals: make(map[string][]byte)}
 	_, err = fsys.Stat(name)
 	if errors.Is(err, fs.ErrNotExist) {
-		if mustExist {
-			s.bad = &CorruptError{Path: name, Reason: "missing, but there is a log"}
+		err = checkMissingStable(fsys, dir)
+		if lost, ok := errors.AsType[*CorruptError](err); ok && allowDamage {
+			s.bad = lost
 			s.publishView()
 			return s, nil
+		}
+		if err != nil {
+			return nil, err
 		}
 		b := make([]byte, stableSize)
 		copy(b, encodeSlot(0, nil))
@@ -89,7 +108,7 @@ func openStable(fsys vfs.FS, name string, allowDamage, mustExist bool) (_ *stabl
 		err = vfs.WriteFileAtomic(fsys, name, b)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("create %s: %w", name, err)
+		return nil, fmt.Errorf("find or create %s: %w", name, err)
 	}
 	if s.file, err = fsys.OpenReadWrite(name); err != nil {
 		return nil, fmt.Errorf("open %s: %w", name, err)

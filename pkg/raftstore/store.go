@@ -144,12 +144,7 @@ func Open(o Options) (_ *Store, err error) {
 			return nil, fmt.Errorf("sync directory %s: %w", dir, err)
 		}
 	}
-	err = checkStable(o.FS, o.Dir)
-	lost := o.AllowDamage && isCorrupt(err)
-	if err != nil && !lost {
-		return nil, err
-	}
-	if s.stable, err = openStable(o.FS, path.Join(o.Dir, stableFile), o.AllowDamage, lost); err != nil {
+	if s.stable, err = openStable(o.FS, o.Dir, o.AllowDamage); err != nil {
 		return nil, err
 	}
 	defer func() {
@@ -215,29 +210,6 @@ func (s *Store) openLog(o commitlog.Options) (*commitlog.Log, error) {
 	}
 	o.VerifiedTo, o.Reset = restored, nil
 	return commitlog.Open(o)
-}
-
-// checkStable refuses a directory that has a log but no file with Raft's term and vote. Open
-// makes that file before the log. A node that has forgotten its vote could vote twice.
-func checkStable(fsys vfs.FS, dir string) error {
-	_, err := fsys.Stat(path.Join(dir, stableFile))
-	if !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	_, err = fsys.Stat(path.Join(dir, logDir))
-	switch {
-	case err == nil:
-		return &CorruptError{Path: path.Join(dir, stableFile), Reason: "missing, but there is a log"}
-	case errors.Is(err, fs.ErrNotExist):
-		return nil
-	}
-	return err
-}
-
-// isCorrupt returns whether err reports damage, rather than a disk that cannot be read.
-func isCorrupt(err error) bool {
-	var c *CorruptError
-	return errors.As(err, &c)
 }
 
 // removeTemps removes the temporary files that an interrupted WriteFileAtomic has left in dirs.
