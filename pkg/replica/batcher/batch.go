@@ -1,7 +1,6 @@
 package batcher
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
@@ -88,8 +87,8 @@ func (b *Batch) Check() error {
 	if b.Marks != nil {
 		return entry.CheckMarks(b.Marks...)
 	}
-	if b.RecordBytes() > entry.MaxBatchBytes {
-		return &record.InvalidError{Field: "records", Why: fmt.Sprintf("%d bytes in one batch, more than %d", b.RecordBytes(), entry.MaxBatchBytes)}
+	if err := entry.CheckBatchBytes(b.RecordBytes()); err != nil {
+		return err
 	}
 	if b.Key != [16]byte{} && b.Count != 1 {
 		return &record.InvalidError{Field: "request_key", Why: "a keyed batch holds one record"}

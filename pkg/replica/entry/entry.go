@@ -21,6 +21,14 @@ const (
 	FullBytes = 256 << 10
 )
 
+// CheckBatchBytes returns a *record.InvalidError if n bytes of records are too many for one batch.
+func CheckBatchBytes(n int) error {
+	if n > MaxBatchBytes {
+		return &record.InvalidError{Field: "records", Why: fmt.Sprintf("%d bytes in one batch, more than %d", n, MaxBatchBytes)}
+	}
+	return nil
+}
+
 // The data of an entry. Fixed integers are little endian.
 //
 //	data     kind u8 = 1 | batch count uvarint | batch...

@@ -206,8 +206,8 @@ func Copy(source string, batches []Copied) ([]byte, error) {
 		if err := errors.Join(record.CheckTopic(b.Topic), record.CheckBatch(b.Records, b.Count)); err != nil {
 			return nil, err
 		}
-		if len(b.Records) > MaxBatchBytes {
-			return nil, &record.InvalidError{Field: "records", Why: fmt.Sprintf("%d bytes in one batch, more than %d", len(b.Records), MaxBatchBytes)}
+		if err := CheckBatchBytes(len(b.Records)); err != nil {
+			return nil, err
 		}
 		size += CopyOverhead + len(b.Topic) + len(b.Records)
 	}
