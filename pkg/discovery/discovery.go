@@ -41,3 +41,26 @@ func Send(ctx context.Context, up chan<- []Node, set []Node) error {
 		return context.Cause(ctx)
 	}
 }
+
+// Sender sends the sets of one call of Source.Run. It is not safe for concurrent use.
+type Sender struct {
+	up   chan<- []Node
+	last []Node
+}
+
+// NewSender returns a Sender that sends on the channel.
+func NewSender(up chan<- []Node) *Sender { return &Sender{up: up} }
+
+// SendIfChanged is like Send, but skips a set that is empty or equals the last one that it sent. The caller sorts the
+// set with Set first.
+func (s *Sender) SendIfChanged(ctx context.Context, set []Node) error {
+	if len(set) == 0 || slices.Equal(set, s.last) {
+		return nil
+	}
+	kept := slices.Clone(set) // the receiver may change set
+	if err := Send(ctx, s.up, set); err != nil {
+		return err
+	}
+	s.last = kept
+	return nil
+}

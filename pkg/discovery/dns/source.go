@@ -7,7 +7,6 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/netip"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -75,7 +74,7 @@ func New(cfg Config) (*Source, error) {
 
 // Run implements discovery.Source. It sends nothing until the name has an address.
 func (s *Source) Run(ctx context.Context, up chan<- []discovery.Node) error {
-	var last []discovery.Node
+	sender := discovery.NewSender(up)
 	var logged string
 	backoff := wait.ServiceBackoff()
 	for {
@@ -98,11 +97,8 @@ func (s *Source) Run(ctx context.Context, up chan<- []discovery.Node) error {
 				err = fmt.Errorf("%d addresses, of which %d are used", len(set), maxNodes)
 				set = set[:maxNodes]
 			}
-			if !slices.Equal(set, last) {
-				last = slices.Clone(set)
-				if err := discovery.Send(ctx, up, set); err != nil {
-					return err
-				}
+			if err := sender.SendIfChanged(ctx, set); err != nil {
+				return err
 			}
 		}
 		s.logState(state, logged, err)

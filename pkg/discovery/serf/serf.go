@@ -2,7 +2,6 @@ package serf
 
 import (
 	"context"
-	"slices"
 
 	"github.com/logd-io/logd/pkg/discovery"
 	"github.com/logd-io/logd/pkg/membership"
@@ -24,14 +23,11 @@ func New(g Gossip) *Source { return &Source{gossip: g} }
 
 // Run implements discovery.Source. It sends nothing while no storage member is known.
 func (s *Source) Run(ctx context.Context, up chan<- []discovery.Node) error {
-	var last []discovery.Node
+	sender := discovery.NewSender(up)
 	for {
 		changed := s.gossip.Changes()
-		if set := nodes(s.gossip.Members()); len(set) > 0 && !slices.Equal(set, last) {
-			last = slices.Clone(set)
-			if err := discovery.Send(ctx, up, set); err != nil {
-				return err
-			}
+		if err := sender.SendIfChanged(ctx, nodes(s.gossip.Members())); err != nil {
+			return err
 		}
 		select {
 		case <-changed:

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -70,8 +69,7 @@ func newSource(path string, opt Options, dial func(context.Context) (session, er
 // runState is the state of one call of Run.
 type runState struct {
 	*Source
-	up      chan<- []discovery.Node
-	last    []discovery.Node  // the set that was sent last
+	sender  *discovery.Sender
 	skipped map[string]string // the members that were skipped, and why
 	state   string            // the state that was logged last
 	failing bool              // a failure was logged, and no session has lasted for steadyAfter since
@@ -82,7 +80,7 @@ type runState struct {
 // Run implements discovery.Source. It sends nothing while no live member is known: an empty set
 // is of no use, and an empty serverset usually means that the sessions of its members have ended.
 func (s *Source) Run(ctx context.Context, up chan<- []discovery.Node) error {
-	r := &runState{Source: s, up: up, skipped: map[string]string{}, backoff: wait.ServiceBackoff()}
+	r := &runState{Source: s, sender: discovery.NewSender(up), skipped: map[string]string{}, backoff: wait.ServiceBackoff()}
 	for {
 		err := r.runSession(ctx)
 		if ctx.Err() != nil {
@@ -134,11 +132,8 @@ func (r *runState) runSession(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if len(set) > 0 && !slices.Equal(set, r.last) {
-			r.last = slices.Clone(set)
-			if err := discovery.Send(ctx, r.up, set); err != nil {
-				return err
-			}
+		if err := r.sender.SendIfChanged(ctx, set); err != nil {
+			return err
 		}
 		poll.Reset(pollInterval)
 		select {
