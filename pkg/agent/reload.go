@@ -27,29 +27,19 @@ func (a *Agent) Reload(load func() (config.Node, error)) (changed []string, err 
 func (a *Agent) reload(load func() (config.Node, error)) (result telemetry.Reloaded, err error) {
 	a.reloading.Lock()
 	defer a.reloading.Unlock()
-	err = a.reloader.All(a.certs, a.authz, reload.Func(func() (func(), error) {
-		next, err := load()
-		if err != nil {
-			return nil, err
+	err = a.reloader.All(a.certs, a.authz, reload.Settings(load, a.live.Load().Changed, func(next config.Node, live []string) {
+		was := a.live.Swap(&next)
+		a.logger.SetLevel(hclog.LevelFromString(next.LogLevel))
+		result = telemetry.Reloaded{Changed: live, Warnings: a.warnOfLosses(was, &next)}
+		for _, doubt := range PolicyWarnings(next) {
+			a.logger.Warn(PolicyWarningMessage, "policy", doubt)
+			result.Warnings = append(result.Warnings, doubt)
 		}
-		live, restart := a.live.Load().Changed(next)
-		if len(restart) > 0 {
-			return nil, &config.RestartError{Settings: restart}
-		}
-		return func() {
-			was := a.live.Swap(&next)
-			a.logger.SetLevel(hclog.LevelFromString(next.LogLevel))
-			result = telemetry.Reloaded{Changed: live, Warnings: a.warnOfLosses(was, &next)}
-			for _, doubt := range PolicyWarnings(next) {
-				a.logger.Warn(PolicyWarningMessage, "policy", doubt)
-				result.Warnings = append(result.Warnings, doubt)
-			}
-			a.retention.Store(retentionOf(&next))
-			a.replica.Retain(retain(next.Retain))
-			a.replica.SetTopicLimits(topicLimits(next.Topics))
-			wait.Wake(a.redeclare)
-			a.server.SetRates(rates(next.Limits))
-		}, nil
+		a.retention.Store(retentionOf(&next))
+		a.replica.Retain(retain(next.Retain))
+		a.replica.SetTopicLimits(topicLimits(next.Topics))
+		wait.Wake(a.redeclare)
+		a.server.SetRates(rates(next.Limits))
 	}))
 	return result, err
 }

@@ -21,20 +21,10 @@ func (p *Proxy) Reload(load func() (config.Proxy, error)) (changed []string, err
 	if p.tokens != nil {
 		parts = append(parts, p.tokens)
 	}
-	err = p.reloader.All(append(parts, reload.Func(func() (func(), error) {
-		next, err := load()
-		if err != nil {
-			return nil, err
-		}
-		live, restart := p.live.Changed(next)
-		if len(restart) > 0 {
-			return nil, &config.RestartError{Settings: restart}
-		}
-		return func() {
-			p.live, changed = next, live
-			p.log.SetLevel(hclog.LevelFromString(next.LogLevel))
-			p.bounds.calls.rates.Set(rates(next.Limits))
-		}, nil
+	err = p.reloader.All(append(parts, reload.Settings(load, p.live.Changed, func(next config.Proxy, live []string) {
+		p.live, changed = next, live
+		p.log.SetLevel(hclog.LevelFromString(next.LogLevel))
+		p.bounds.calls.rates.Set(rates(next.Limits))
 	}))...)
 	return changed, err
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/pkg/internal/series"
 )
 
@@ -27,6 +28,22 @@ type Func func() (apply func(), err error)
 
 // Prepare calls f.
 func (f Func) Prepare() (apply func(), err error) { return f() }
+
+// Settings returns the Part for a process's configuration. The part calls load, and compares the result with the running
+// configuration by calling compare. It fails with a *config.RestartError if a changed setting needs a restart.
+func Settings[C any](load func() (C, error), compare func(next C) (live, restart []string), apply func(next C, changed []string)) Part {
+	return Func(func() (func(), error) {
+		next, err := load()
+		if err != nil {
+			return nil, err
+		}
+		live, restart := compare(next)
+		if len(restart) > 0 {
+			return nil, &config.RestartError{Settings: restart}
+		}
+		return func() { apply(next, live) }, nil
+	})
+}
 
 // Reloader reloads parts and exports the result as metrics. It is not safe for concurrent use.
 type Reloader struct {
