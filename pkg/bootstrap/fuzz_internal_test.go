@@ -18,7 +18,7 @@ func FuzzPromise(f *testing.F) {
 			return
 		}
 		require.NoError(t, p.check())
-		b, err := encode(p)
+		b, err := sealed.Marshal(p)
 		require.NoError(t, err)
 		again, reason := decode(b)
 		require.Empty(t, reason)

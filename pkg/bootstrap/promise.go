@@ -1,7 +1,6 @@
 package bootstrap
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -136,9 +135,9 @@ func (s *Store) Make(p Promise) error {
 		}
 	}
 	p.Servers = slices.Clone(p.Servers)
-	data, err := encode(p)
+	data, err := sealed.Marshal(p)
 	if err != nil {
-		return err
+		return fmt.Errorf("encode promise: %w", err)
 	}
 	s.promise, s.durable = &p, false
 	if err := vfs.WriteFileAtomic(s.fs, s.name, data); err != nil {
@@ -168,21 +167,9 @@ func (s *Store) Forget() error {
 	return nil
 }
 
-func encode(p Promise) ([]byte, error) {
-	line, err := json.Marshal(p)
-	if err != nil {
-		return nil, fmt.Errorf("encode promise: %w", err)
-	}
-	return sealed.Seal(line), nil
-}
-
 // decode returns the promise, or the reason why data is not a valid promise.
 func decode(data []byte) (p Promise, reason string) {
-	line, ok := sealed.Open(data)
-	if !ok {
-		return Promise{}, "checksum does not match"
-	}
-	if err := json.Unmarshal(line, &p); err != nil {
+	if err := sealed.Unmarshal(data, &p); err != nil {
 		return Promise{}, err.Error()
 	}
 	if err := p.check(); err != nil {

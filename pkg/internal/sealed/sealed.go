@@ -4,6 +4,8 @@ package sealed
 
 import (
 	"bytes"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"hash/crc32"
 )
@@ -24,4 +26,22 @@ func Open(file []byte) (line []byte, ok bool) {
 		return nil, false
 	}
 	return line, true
+}
+
+// Marshal returns the contents of a file whose line is v as JSON.
+func Marshal(v any) ([]byte, error) {
+	line, err := json.Marshal(v)
+	if err != nil {
+		return nil, err
+	}
+	return Seal(line), nil
+}
+
+// Unmarshal verifies a file that Marshal made, and decodes its line into v.
+func Unmarshal(file []byte, v any) error {
+	line, ok := Open(file)
+	if !ok {
+		return errors.New("its checksum does not verify")
+	}
+	return json.Unmarshal(line, v)
 }

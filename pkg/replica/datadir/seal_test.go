@@ -10,7 +10,7 @@ import (
 )
 
 func FuzzTask(f *testing.F) {
-	b, err := seal(&Task{Kind: TaskRecover, Cluster: "c", NodeID: "n1.00000001", Index: 5, Term: 2})
+	b, err := sealed.Marshal(&Task{Kind: TaskRecover, Cluster: "c", NodeID: "n1.00000001", Index: 5, Term: 2})
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -20,7 +20,7 @@ func FuzzTask(f *testing.F) {
 
 func FuzzScrubNote(f *testing.F) {
 	now := time.Unix(1_700_000_000, 5).UTC()
-	b, err := seal(&ScrubNote{Passes: 3, Finished: now, Began: now, Position: 5, Bytes: 2, Damaged: 1})
+	b, err := sealed.Marshal(&ScrubNote{Passes: 3, Finished: now, Began: now, Position: 5, Bytes: 2, Damaged: 1})
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -31,14 +31,14 @@ func FuzzScrubNote(f *testing.F) {
 // fuzzSealed reads line as a small file, both unchanged and with a correct checksum. A value that was read
 // can be written, and reads back the same.
 func fuzzSealed[T any](t *testing.T, line []byte) {
-	_ = unseal("f", line, new(T))
+	_ = sealed.Unmarshal(line, new(T))
 	b := sealed.Seal(line)
 	v, same := new(T), new(T)
-	if unseal("f", b, v) != nil {
+	if sealed.Unmarshal(b, v) != nil {
 		return
 	}
-	again, err := seal(v)
+	again, err := sealed.Marshal(v)
 	require.NoError(t, err)
-	require.NoError(t, unseal("f", again, same))
+	require.NoError(t, sealed.Unmarshal(again, same))
 	require.Equal(t, v, same)
 }
