@@ -140,30 +140,7 @@ func consume(ctx context.Context, topic *client.Topic, timeout time.Duration, at
 	if !follow {
 		return topic.ConsumeRange(ctx, from, to, show)
 	}
-	return tail(ctx, topic, from, to, show)
-}
-
-// errEnd ends a tail after its last record.
-var errEnd = errors.New("end of range")
-
-// tail shows the records [from, to) as they arrive.
-func tail(ctx context.Context, topic *client.Topic, from, to uint64, show func(*logv1.Record) error) error {
-	if from >= to {
-		return nil
-	}
-	err := topic.Follow(ctx, from, func(r *logv1.Record) error {
-		if err := show(r); err != nil {
-			return err
-		}
-		if r.GetOffset()+1 >= to {
-			return errEnd
-		}
-		return nil
-	})
-	if errors.Is(err, errEnd) {
-		return nil
-	}
-	return err
+	return topic.FollowRange(ctx, from, to, show)
 }
 
 // rangeError reports an offset outside the log.

@@ -104,6 +104,9 @@ func (p *cursorPrinter) stream(ctx context.Context) error {
 	return err
 }
 
+// errEnd ends the reading after the last record to print.
+var errEnd = errors.New("end of range")
+
 // print writes a record unless ctx has ended. It returns errEnd if no record is to follow.
 func (p *cursorPrinter) print(ctx context.Context, res *logv1.ConsumeResponse) error {
 	p.writeMu.Lock()

@@ -6,6 +6,7 @@ import (
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/topiclist"
 )
 
 // Topics returns, sorted by name, the topics that begin with prefix and on which the caller has any
@@ -25,13 +26,8 @@ func (c *Client) Topics(ctx context.Context, prefix string) (all []*logv1.Topic,
 
 // Describe returns the topic's offsets, size and settings.
 func (t *Topic) Describe(ctx context.Context) (*logv1.Topic, error) {
-	// A name sorts before all others that begin with it.
-	page, err := t.client.topics.ListTopics(ctx, &logv1.ListTopicsRequest{Prefix: t.name, Limit: 1})
-	if err != nil {
-		return nil, err
-	}
-	if found := page.GetTopics(); len(found) > 0 && found[0].GetName() == t.name {
-		return found[0], nil
+	if found, err := topiclist.Find(ctx, t.client.topics, t.name); found != nil || err != nil {
+		return found, err
 	}
 	return nil, apierr.TopicNotFound{Topic: t.name, Why: "it does not exist, or you have no right on it"}
 }

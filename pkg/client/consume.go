@@ -74,10 +74,23 @@ func (c *Client) ConsumeRange(ctx context.Context, from, to uint64, fn func(*log
 
 // ConsumeRange is [Client.ConsumeRange] for the topic.
 func (t *Topic) ConsumeRange(ctx context.Context, from, to uint64, fn func(*logv1.Record) error) error {
+	return readRange(ctx, t.Consume, from, to, fn)
+}
+
+// FollowRange is [Topic.Follow] for the offsets [from, to). It returns after the last of them.
+func (t *Topic) FollowRange(ctx context.Context, from, to uint64, fn func(*logv1.Record) error) error {
+	return readRange(ctx, t.Follow, from, to, fn)
+}
+
+// readFunc is Topic.Consume or Topic.Follow.
+type readFunc func(ctx context.Context, from uint64, fn func(*logv1.Record) error) error
+
+// readRange calls read, and ends it after the last of the offsets [from, to).
+func readRange(ctx context.Context, read readFunc, from, to uint64, fn func(*logv1.Record) error) error {
 	if from >= to {
 		return nil
 	}
-	err := t.Consume(ctx, from, func(r *logv1.Record) error {
+	err := read(ctx, from, func(r *logv1.Record) error {
 		if r.GetOffset() < to {
 			if err := fn(r); err != nil {
 				return err

@@ -124,6 +124,7 @@ var importTable = deptest.May{
 	{Package: "pkg/internal/adminpage", Imports: []string{"pkg/record"}},
 	{Package: "pkg/internal/recorderr", Imports: []string{"pkg/apierr", "pkg/record"}},
 	{Package: "pkg/internal/reload", Imports: []string{"config"}},
+	{Package: "pkg/internal/topiclist", Imports: []string{"pkg/api/..."}},
 	{Package: "pkg/internal/..."},
 
 	{Package: "examples/...", Imports: []string{"config", "pkg/authz", "pkg/api/..."}},

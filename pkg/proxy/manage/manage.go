@@ -15,6 +15,7 @@ import (
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/topiclist"
 	"github.com/logd-io/logd/pkg/proxy/leader"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 )
@@ -70,18 +71,9 @@ func create(ctx context.Context, node logv1.TopicsClient, req *logv1.CreateTopic
 	if !outcomeUnknown || apierr.ReasonOf(refusal) != apierr.ReasonTopicExists {
 		return created, refusal
 	}
-	found, err := find(ctx, node, req.GetTopic())
+	found, err := topiclist.Find(ctx, node, req.GetTopic())
 	if err == nil && (found == nil || found.GetNext() != 0 || found.GetRetainSeconds() != req.GetRetainSeconds()) {
 		return nil, refusal
 	}
 	return found, err
-}
-
-// find returns the topic of that name, or nil if the leader does not list it.
-func find(ctx context.Context, node logv1.TopicsClient, name string) (*logv1.Topic, error) {
-	list, err := node.ListTopics(ctx, &logv1.ListTopicsRequest{Prefix: name, Limit: 1})
-	if topics := list.GetTopics(); len(topics) > 0 && topics[0].GetName() == name {
-		return topics[0], nil
-	}
-	return nil, err
 }
