@@ -73,8 +73,8 @@ func (a *Agent) join(ctx context.Context, id string) (cluster string, err error)
 	}
 	err = ask(id, a.address(id))
 	info, _ := apierr.From(err)
-	if leader := info.Metadata["leader"]; info.Reason == apierr.ReasonNotLeader && leader != "" && leader != a.id {
-		if addr := info.Metadata["address"]; addr != "" {
+	if leader := info.Metadata[apierr.KeyLeader]; info.Reason == apierr.ReasonNotLeader && leader != "" && leader != a.id {
+		if addr := info.Metadata[apierr.KeyAddress]; addr != "" {
 			err = ask(leader, addr)
 		}
 	}

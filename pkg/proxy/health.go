@@ -8,6 +8,7 @@ import (
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/proxy/route"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 // newHealth returns a health service that answers NOT_SERVING. The library's own begins with SERVING, and a
@@ -21,7 +22,7 @@ func newHealth() *health.Server {
 // setHealth sets the status of all service names, including "leader" as on a node that leads. It has no
 // effect once the proxy drains.
 func setHealth(h *health.Server, s healthv1.HealthCheckResponse_ServingStatus) {
-	for _, name := range []string{"", logv1.Log_ServiceDesc.ServiceName, logv1.Topics_ServiceDesc.ServiceName, "leader"} {
+	for _, name := range []string{"", logv1.Log_ServiceDesc.ServiceName, logv1.Topics_ServiceDesc.ServiceName, record.HealthLeader} {
 		h.SetServingStatus(name, s)
 	}
 }

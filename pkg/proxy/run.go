@@ -122,12 +122,7 @@ func (p *Proxy) isAborted() bool { return wait.IsClosed(p.abort) }
 // Drain makes Run drain, and waits until Run returns or ctx ends. If Run is never called, it waits until ctx ends.
 func (p *Proxy) Drain(ctx context.Context) error {
 	p.beginDrain()
-	select {
-	case <-p.runDone:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
+	return wait.For(ctx, p.runDone)
 }
 
 func (p *Proxy) beginDrain() { p.drainOnce.Do(func() { close(p.drain) }) }

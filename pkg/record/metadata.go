@@ -28,3 +28,7 @@ const (
 	// try again.
 	MetadataPushback = "grpc-retry-pushback-ms"
 )
+
+// HealthLeader is a health service name that only the leader and ready proxies report as SERVING. A gRPC client checks
+// it to route leader-only calls.
+const HealthLeader = "leader"

@@ -117,10 +117,8 @@ func (r *Registrar) Run(ctx context.Context) error {
 	for {
 		ready, changed := r.readiness()
 		if !ready {
-			select {
-			case <-changed:
-			case <-ctx.Done():
-				return context.Cause(ctx)
+			if err := wait.For(ctx, changed); err != nil {
+				return err
 			}
 			continue
 		}

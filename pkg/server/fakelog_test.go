@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 )
@@ -53,10 +54,8 @@ func (n *node) Wait(ctx context.Context, off uint64) error {
 		if off < next {
 			return nil
 		}
-		select {
-		case <-grew:
-		case <-ctx.Done():
-			return context.Cause(ctx)
+		if err := wait.For(ctx, grew); err != nil {
+			return err
 		}
 	}
 }

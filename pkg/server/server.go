@@ -28,6 +28,7 @@ import (
 	"github.com/logd-io/logd/pkg/internal/burst"
 	"github.com/logd-io/logd/pkg/internal/netlimit"
 	"github.com/logd-io/logd/pkg/internal/throttle"
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/telemetry"
@@ -162,7 +163,7 @@ func New(cfg Config) (*Server, error) {
 	healthv1.RegisterHealthServer(s.grpc, s.health)
 	reflection.Register(s.grpc)
 	s.setHealth(healthv1.HealthCheckResponse_NOT_SERVING)
-	s.health.SetServingStatus(healthLeader, healthv1.HealthCheckResponse_NOT_SERVING)
+	s.health.SetServingStatus(record.HealthLeader, healthv1.HealthCheckResponse_NOT_SERVING)
 	return s, nil
 }
 
@@ -181,10 +182,6 @@ func (s *Server) Serve(lis net.Listener) error {
 	return err
 }
 
-// healthLeader is a health service name that only the leader reports as SERVING. A gRPC client checks it
-// to route leader-only calls to the leader.
-const healthLeader = "leader"
-
 // followReadiness updates the health status whenever the replica's view changes.
 func (s *Server) followReadiness(done <-chan struct{}) {
 	for {
@@ -197,7 +194,7 @@ func (s *Server) followReadiness(done <-chan struct{}) {
 			}
 		}
 		s.setHealth(state)
-		s.health.SetServingStatus(healthLeader, leaderState)
+		s.health.SetServingStatus(record.HealthLeader, leaderState)
 		select {
 		case <-changed:
 		case <-s.draining:

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/attributes"
 	"google.golang.org/grpc/resolver"
 
+	"github.com/logd-io/logd/internal/wait"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
@@ -55,10 +56,7 @@ type serverResolver struct {
 
 // ResolveNow implements resolver.Resolver; it does not wait for the answer.
 func (r *serverResolver) ResolveNow(resolver.ResolveNowOptions) {
-	select {
-	case r.wake <- struct{}{}:
-	default:
-	}
+	wait.Wake(r.wake)
 }
 
 // Close implements resolver.Resolver.

@@ -3,6 +3,7 @@ package serf
 import (
 	"context"
 
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/discovery"
 	"github.com/logd-io/logd/pkg/membership"
 )
@@ -29,10 +30,8 @@ func (s *Source) Run(ctx context.Context, up chan<- []discovery.Node) error {
 		if err := sender.SendIfChanged(ctx, nodes(s.gossip.Members())); err != nil {
 			return err
 		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return context.Cause(ctx)
+		if err := wait.For(ctx, changed); err != nil {
+			return err
 		}
 	}
 }

@@ -169,10 +169,8 @@ func (g *feed) awaitDemand(ctx context.Context) error {
 		if wanted {
 			return nil
 		}
-		select {
-		case <-g.wake:
-		case <-ctx.Done():
-			return context.Cause(ctx)
+		if err := wait.For(ctx, g.wake); err != nil {
+			return err
 		}
 	}
 }
