@@ -1,21 +1,17 @@
 package main
 
 import (
-	"context"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/admintest"
 	"github.com/logd-io/logd/pkg/telemetry"
 )
 
 func TestDrain(t *testing.T) {
 	drainCalls := make(chan struct{}, 1) // 1: the handler does not block
-	a, err := telemetry.OpenAdmin(telemetry.AdminOptions{Address: "127.0.0.1:0", Drain: func() { drainCalls <- struct{}{} }})
-	require.NoError(t, err)
-	done := make(chan error, 1) // 1: Run's result
-	ctx, stop := context.WithCancel(t.Context())
-	go func() { done <- a.Run(ctx) }()
+	a := admintest.Start(t, telemetry.AdminOptions{Drain: func() { drainCalls <- struct{}{} }})
 	addr := a.Addr().String()
 
 	require.Equal(t, result{0, "The proxy drains.\n", ""}, logproxy(t, "drain", "-timeout", "0", "-admin", addr))
@@ -27,9 +23,9 @@ func TestDrain(t *testing.T) {
 	require.Contains(t, got.stderr, "the proxy still drains after 200ms")
 	<-drainCalls
 
-	go func() { <-drainCalls; stop() }() // the command waits for the process to end
+	go func() { <-drainCalls; a.Cancel() }() // the command waits for the process to end
 	require.Equal(t, result{0, "The proxy has stopped.\n", ""}, logproxy(t, "drain", "-admin", addr))
-	require.NoError(t, <-done)
+	a.Wait()
 
 	got = logproxy(t, "drain", "-admin", addr)
 	require.Equal(t, 1, got.code)

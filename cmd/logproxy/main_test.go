@@ -18,6 +18,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/admintest"
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/internal/cli/clitest"
 	"github.com/logd-io/logd/internal/testutil"
@@ -49,12 +50,7 @@ func logproxyIn(t *testing.T, environ []string, args ...string) result {
 
 func startAdmin(t *testing.T, o telemetry.AdminOptions) string {
 	t.Helper()
-	o.Address = "127.0.0.1:0"
-	a, err := telemetry.OpenAdmin(o)
-	require.NoError(t, err)
-	stop := testutil.Start(t.Context(), a.Run)
-	t.Cleanup(func() { require.NoError(t, stop()) })
-	return a.Addr().String()
+	return admintest.Start(t, o).Addr().String()
 }
 
 func TestWait(t *testing.T) {

@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/testutil"
 )
 
 // runAsProgramEnv makes the test binary a program with the commands below, in a process of its own.
@@ -76,16 +77,8 @@ func pipe(t *testing.T) (r, w *os.File) {
 func fullPipe(t *testing.T) *os.File {
 	t.Helper()
 	_, w := pipe(t)
-	fill(t, w)
+	testutil.FillPipe(t, w)
 	return w
-}
-
-// fill writes to w until it is full.
-func fill(t *testing.T, w *os.File) {
-	t.Helper()
-	require.NoError(t, w.SetWriteDeadline(time.Now().Add(10*time.Millisecond)))
-	_, err := w.Write(make([]byte, 16<<20))
-	require.ErrorIs(t, err, os.ErrDeadlineExceeded)
 }
 
 // journal returns both ends of a socket, and the environment variable with which systemd marks that socket as a
@@ -158,7 +151,7 @@ func TestFinalOutputIsWrittenBeforeExit(t *testing.T) {
 func TestACrashDoesNotBlockOnItsOutput(t *testing.T) {
 	require.Equal(t, 2, runToExit(t, "crash", nil, fullPipe(t)).ExitCode())
 	_, w, environ := journal(t)
-	fill(t, w)
+	testutil.FillPipe(t, w)
 	require.NoError(t, syscall.SetNonblock(int(w.Fd()), false)) // a program normally inherits a blocking descriptor
 	require.Equal(t, 2, runToExit(t, "crash", nil, w, environ).ExitCode())
 }

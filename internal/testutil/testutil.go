@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+
+	"github.com/logd-io/logd/internal/wait"
 )
 
 // VerifyMain runs the tests of a package and fails if a goroutine outlives them.
@@ -42,43 +44,32 @@ const pollInterval = 5 * time.Millisecond
 // claim about speed, so make it generous.
 func Eventually(t testing.TB, timeout time.Duration, check func() error) {
 	t.Helper()
-	EventuallyOn(t, timeout, nil, check)
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
+	defer cancel()
+	var last error
+	passes := func() (bool, error) {
+		last = check()
+		return last == nil, nil
+	}
+	if wait.Poll(ctx, pollInterval, passes) != nil {
+		t.Fatalf("not within %v: %v", timeout, last)
+	}
 }
 
 // EventuallyOn is like Eventually, for state that announces its changes. Before each check it gets a channel from
 // changes(), and it checks again when that channel is closed.
 func EventuallyOn(t testing.TB, timeout time.Duration, changes func() <-chan struct{}, check func() error) {
 	t.Helper()
-	if err := wait(t.Context(), timeout, changes, check); err != nil {
-		t.Fatalf("not within %v: %v", timeout, err)
-	}
-}
-
-func wait(ctx context.Context, timeout time.Duration, changes func() <-chan struct{}, check func() error) error {
-	deadline := time.NewTimer(timeout)
-	defer deadline.Stop()
-	var tick <-chan time.Time
-	if changes == nil {
-		ticker := time.NewTicker(pollInterval)
-		defer ticker.Stop()
-		tick = ticker.C
-	}
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
+	defer cancel()
 	for {
-		var changed <-chan struct{}
-		if changes != nil {
-			changed = changes()
-		}
+		changed := changes()
 		err := check()
 		if err == nil {
-			return nil
+			return
 		}
-		select {
-		case <-changed:
-		case <-tick:
-		case <-deadline.C:
-			return err
-		case <-ctx.Done():
-			return err
+		if wait.For(ctx, changed) != nil {
+			t.Fatalf("not within %v: %v", timeout, err)
 		}
 	}
 }

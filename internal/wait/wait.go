@@ -59,3 +59,20 @@ func IsClosed(c <-chan struct{}) bool {
 		return false
 	}
 }
+
+// Poll calls check at once and then at every interval, until check is done or fails. It returns the error of check. If
+// ctx ends first, Poll returns context.Cause(ctx).
+func Poll(ctx context.Context, interval time.Duration, check func() (done bool, err error)) error {
+	tick := time.NewTicker(interval)
+	defer tick.Stop()
+	for {
+		if done, err := check(); done || err != nil {
+			return err
+		}
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}

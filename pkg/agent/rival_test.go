@@ -44,12 +44,7 @@ func onOtherHost(c config.Node) config.Node {
 func requireConflict(t *testing.T, n *node) {
 	t.Helper()
 	var conflict *membership.ConflictError
-	select {
-	case err := <-n.ended:
-		require.ErrorAs(t, err, &conflict)
-	case <-time.After(timeout):
-		t.Fatal("a second process keeps running with the id " + n.ID())
-	}
+	require.ErrorAs(t, testutil.Receive(t, timeout, n.ended, "the end of the second process with the id "+n.ID()), &conflict)
 	require.Equal(t, n.ID(), conflict.ID)
 	require.NoError(t, n.Close())
 }

@@ -24,7 +24,7 @@ func TestNodesWithNamesAndASilentNameserver(t *testing.T) {
 	require.NoError(t, err)
 
 	zoo := zktest.New(t)
-	zoo.Set("/logd/member_0000000000", memberJSON(t, "node1.test.:"+port))
+	zoo.Set("/logd/member_0000000000", zktest.MemberJSON(t, "node1.test.:"+port))
 	_, zooPort, err := net.SplitHostPort(zoo.Addr())
 	require.NoError(t, err)
 

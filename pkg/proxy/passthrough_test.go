@@ -149,11 +149,7 @@ func TestCancellationReachesTheLeader(t *testing.T) {
 	require.NoError(t, got.ctx.Err())
 	cancel()
 	require.Equal(t, codes.Canceled, status.Code(<-ended))
-	select {
-	case <-got.ctx.Done():
-	case <-time.After(bound):
-		t.Fatal("the call did not end at the node")
-	}
+	testutil.Receive(t, bound, got.ctx.Done(), "the end of the call at the node")
 }
 
 func TestDeadlineReachesTheLeader(t *testing.T) {
@@ -166,11 +162,7 @@ func TestDeadlineReachesTheLeader(t *testing.T) {
 		cancel()
 		require.Equal(t, codes.DeadlineExceeded, status.Code(err))
 	}
-	select {
-	case <-n.nextCall(t).ctx.Done():
-	case <-time.After(bound):
-		t.Fatal("the call did not end at the node")
-	}
+	testutil.Receive(t, bound, n.nextCall(t).ctx.Done(), "the end of the call at the node")
 }
 
 func TestNodeAndGRPCServicesNeverPassThrough(t *testing.T) {

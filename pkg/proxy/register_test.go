@@ -37,7 +37,7 @@ func TestAProxyIsRegisteredWhileItAcceptsWrites(t *testing.T) {
 	defer r.Close()
 	require.Zero(t, r.gauge(t, "logproxy_registered"), "the proxy knows no node yet")
 
-	s.Set("/nodes/member_0000000000", memberJSON(t, n.addr))
+	s.Set("/nodes/member_0000000000", zktest.MemberJSON(t, n.addr))
 	r.awaitMetric(t, "logproxy_registered", 1)
 	var member zk.Member
 	for _, data := range s.Children(path) {

@@ -10,7 +10,6 @@ import (
 
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/testutil"
-	"github.com/logd-io/logd/pkg/discovery/zk"
 	"github.com/logd-io/logd/pkg/discovery/zk/zktest"
 	"github.com/logd-io/logd/pkg/proxy"
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
@@ -26,7 +25,7 @@ func TestANodeThatIsRegisteredInZooKeeper(t *testing.T) {
 	c.Discovery = []config.Discovery{{Kind: "zookeeper", Servers: []string{s.Addr()}, Path: "/discovery/test/logd"}}
 	reg := prometheus.NewRegistry()
 	p := runWith(t, c, proxy.Deps{Version: "v0", Registry: reg})
-	s.Set("/discovery/test/logd/member_0000000000", memberJSON(t, n.addr))
+	s.Set("/discovery/test/logd/member_0000000000", zktest.MemberJSON(t, n.addr))
 	p.awaitReady(t)
 	s.Cut()
 	testutil.Eventually(t, bound, func() error {
@@ -49,14 +48,4 @@ func TestCheckOpensTheFilesOfTheDiscoveryBlock(t *testing.T) {
 	err := proxy.Check(c)
 	require.ErrorContains(t, err, "discovery.zookeeper.password_file")
 	require.ErrorContains(t, err, "discovery.zookeeper.tls")
-}
-
-// memberJSON returns the data of the serverset member for addr.
-func memberJSON(t *testing.T, addr string) string {
-	t.Helper()
-	m, err := zk.NewMember(addr)
-	require.NoError(t, err)
-	data, err := m.Data()
-	require.NoError(t, err)
-	return string(data)
 }

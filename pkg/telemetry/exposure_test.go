@@ -14,7 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/admintest"
 	"github.com/logd-io/logd/pkg/internal/netlimit"
 	"github.com/logd-io/logd/pkg/telemetry"
 )
@@ -38,14 +38,7 @@ func startAdminAt(t *testing.T, address string, o telemetry.AdminOptions) string
 	o.Address = address
 	o.Gatherer = telemetry.NewRegistry("logd", telemetry.ReadBuild("1.2.3"))
 	o.Status = func() any { return "secret" }
-	a, err := telemetry.OpenAdmin(o)
-	require.NoError(t, err)
-	stop := testutil.Start(t.Context(), a.Run)
-	t.Cleanup(func() {
-		http.DefaultClient.CloseIdleConnections()
-		require.NoError(t, stop())
-	})
-	return a.Addr().String()
+	return admintest.Start(t, o).Addr().String()
 }
 
 // Other machines get only probes and metrics, whatever a request claims. The answers do not reveal which

@@ -16,21 +16,22 @@ import (
 	hclog "github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/admintest"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/telemetry"
 )
 
 // startMonitoredAdmin starts an admin server with a logger at level warn.
-func startMonitoredAdmin(t *testing.T, format string) (admin, *telemetry.Logger, *bytes.Buffer) {
+func startMonitoredAdmin(t *testing.T, format string) (*admintest.Server, *telemetry.Logger, *bytes.Buffer) {
 	t.Helper()
 	var out bytes.Buffer
 	l, err := telemetry.NewLogger(telemetry.LogOptions{Name: "logd", Level: "warn", Format: format, Output: &out})
 	require.NoError(t, err)
-	return startAdmin(t, telemetry.AdminOptions{Logger: l.Named("admin")}), l, &out
+	return admintest.Start(t, telemetry.AdminOptions{Logger: l.Named("admin")}), l, &out
 }
 
 // watchLog opens /api/monitor.
-func watchLog(t *testing.T, a admin, query string) (*bufio.Scanner, context.CancelFunc) {
+func watchLog(t *testing.T, a *admintest.Server, query string) (*bufio.Scanner, context.CancelFunc) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	t.Cleanup(cancel)
@@ -67,8 +68,7 @@ func TestMonitorShowsLinesBelowTheLogLevel(t *testing.T) {
 
 	stop()
 	require.Eventually(t, func() bool { return sub.IsTrace() && l.Watchers() == 1 }, 20*time.Second, time.Millisecond)
-	a.cancel()
-	require.NoError(t, <-a.done)
+	a.Stop()
 	require.Equal(t, "# the process has stopped", next(t, raft))
 	require.False(t, raft.Scan())
 	require.NoError(t, raft.Err(), "the stream ends cleanly")
@@ -96,11 +96,7 @@ func TestMonitorDropsLinesForASlowWatcher(t *testing.T) {
 		}
 		writers.Wait()
 	}()
-	select {
-	case <-done:
-	case <-time.After(60 * time.Second):
-		t.Fatal("the log waits for a watcher that does not read")
-	}
+	testutil.Receive(t, time.Minute, done, "the end of the writers, although a watcher does not read")
 	l.Debug("the last")
 	got, dropped := 0, 0
 	for lines.Scan() {
@@ -143,7 +139,7 @@ func TestMonitorIsForThisMachineAndBounded(t *testing.T) {
 }
 
 func TestMonitorIsNotServedForAPlainLogger(t *testing.T) {
-	a := startAdmin(t, telemetry.AdminOptions{Logger: hclog.New(&hclog.LoggerOptions{Output: io.Discard})})
+	a := admintest.Start(t, telemetry.AdminOptions{Logger: hclog.New(&hclog.LoggerOptions{Output: io.Discard})})
 	code, _ := get(t, "http://"+a.Addr().String()+"/api/monitor", "")
 	require.Equal(t, http.StatusNotFound, code)
 }
@@ -161,11 +157,5 @@ func TestShutdownDoesNotWaitForAWatcherThatHangs(t *testing.T) {
 	for range 1000 { // more than the socket buffers and the watcher's queue hold
 		l.Debug("a line that is long", "pad", pad)
 	}
-	a.cancel()
-	select {
-	case err := <-a.done:
-		require.NoError(t, err)
-	case <-time.After(20 * time.Second):
-		t.Fatal("the server waits for a client that does not read")
-	}
+	a.Stop() // must not wait for the client that does not read
 }

@@ -2,7 +2,6 @@ package telemetry_test
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
 	"errors"
 	"net"
@@ -19,6 +18,7 @@ import (
 	promtest "github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/admintest"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/telemetry"
 )
@@ -159,27 +159,6 @@ func TestTwoRegistriesInAProcess(t *testing.T) {
 	}
 }
 
-type admin struct {
-	*telemetry.Admin
-	cancel context.CancelFunc
-	done   chan error
-}
-
-func startAdmin(t *testing.T, o telemetry.AdminOptions) admin {
-	t.Helper()
-	o.Address = "127.0.0.1:0"
-	a, err := telemetry.OpenAdmin(o)
-	require.NoError(t, err)
-	ctx, cancel := context.WithCancel(t.Context())
-	run := admin{a, cancel, make(chan error, 1)} // room for Run's result, whenever the test reads it
-	go func() { run.done <- a.Run(ctx) }()
-	t.Cleanup(func() {
-		cancel()
-		http.DefaultClient.CloseIdleConnections()
-	})
-	return run
-}
-
 func get(t *testing.T, url, host string) (int, string) {
 	t.Helper()
 	page, err := testutil.Fetch(t.Context(), http.DefaultClient, url, "Host", host)
@@ -189,7 +168,7 @@ func get(t *testing.T, url, host string) (int, string) {
 
 func TestAdmin(t *testing.T) {
 	reasons := make(chan []string, 1) // holds the result of the next readiness check
-	a := startAdmin(t, telemetry.AdminOptions{
+	a := admintest.Start(t, telemetry.AdminOptions{
 		Gatherer: telemetry.NewRegistry("logd", telemetry.ReadBuild("1.2.3")),
 		Ready:    func() []string { return <-reasons },
 		Status:   func() any { return map[string]any{"leader": "n1"} },
@@ -236,8 +215,7 @@ func TestAdmin(t *testing.T) {
 		require.Equal(t, http.StatusNotFound, code, path)
 	}
 
-	a.cancel()
-	require.NoError(t, <-a.done)
+	a.Stop()
 	_, err := net.DialTimeout("tcp", a.Addr().String(), time.Second)
 	require.Error(t, err, "the listener is gone")
 	require.NoError(t, a.Close())
@@ -254,11 +232,11 @@ func TestAdminClosedWithoutRun(t *testing.T) {
 }
 
 func TestAdminClosedUnderRun(t *testing.T) {
-	a := startAdmin(t, telemetry.AdminOptions{})
+	a := admintest.Start(t, telemetry.AdminOptions{})
 	code, _ := get(t, "http://"+a.Addr().String()+"/healthz", "")
 	require.Equal(t, http.StatusOK, code)
 	require.NoError(t, a.Close())
-	require.NoError(t, <-a.done)
+	a.Wait()
 }
 
 func TestAdminPortInUseNamesIt(t *testing.T) {

@@ -81,7 +81,7 @@ func startACLCluster(t *testing.T) *aclCluster {
 // writePolicy replaces the policy file atomically.
 func (p *aclCluster) writePolicy(text string) {
 	p.t.Helper()
-	replaceFile(p.t, p.file, text)
+	testutil.ReplaceFile(p.t, p.file, text)
 }
 
 // conns returns a client's connections through the gateway, through a sidecar, and straight to the leader.

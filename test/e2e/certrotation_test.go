@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"sync/atomic"
 	"syscall"
@@ -77,12 +76,12 @@ func TestCertificatesRotateUnderLoad(t *testing.T) {
 		}
 	}
 	step("new certificates", false, func() { renew(oldCA) })
-	step("both CAs", true, func() { replaceFile(t, files.CA, oldPEM+newPEM) })
+	step("both CAs", true, func() { testutil.ReplaceFile(t, files.CA, oldPEM+newPEM) })
 	step("certificates of the new CA", false, func() { renew(ca) })
 	w.reissueCert(ca, tlsconf.RoleAdmin, "admin", "127.0.0.1")
 	w.reissueCert(ca, tlsconf.RoleClient, "client", "127.0.0.1")
 	probe.more(20) // with the client's new certificate
-	step("the new CA alone", true, func() { replaceFile(t, files.CA, newPEM) })
+	step("the new CA alone", true, func() { testutil.ReplaceFile(t, files.CA, newPEM) })
 
 	// Make the nodes reconnect to each other too.
 	leader := w.leader()
@@ -106,7 +105,7 @@ func (w *world) copyCert(name string) tlsconf.Files {
 	dir, f := w.t.TempDir(), w.Cert(name)
 	copied := tlsconf.Files{CA: filepath.Join(dir, "ca.pem"), Cert: filepath.Join(dir, "cert.pem"), Key: filepath.Join(dir, "key.pem")}
 	for to, from := range map[string]string{copied.CA: f.CA, copied.Cert: f.Cert, copied.Key: f.Key} {
-		replaceFile(w.t, to, testutil.ReadFile(w.t, from))
+		testutil.ReplaceFile(w.t, to, testutil.ReadFile(w.t, from))
 	}
 	return copied
 }
@@ -206,13 +205,6 @@ func (w *world) handshakeError(addr string, f tlsconf.Files) error {
 	return err
 }
 
-// replaceFile replaces a file atomically.
-func replaceFile(t *testing.T, path, text string) {
-	t.Helper()
-	require.NoError(t, os.WriteFile(path+".new", []byte(text), 0o600))
-	require.NoError(t, os.Rename(path+".new", path))
-}
-
 // addGateway adds a proxy with a TLS listener and those settings.
 func (w *world) addGateway(settings string) *harness.Proxy {
 	t := w.t
@@ -220,7 +212,7 @@ func (w *world) addGateway(settings string) *harness.Proxy {
 	require.NoError(t, err)
 	g := w.Cert(gateway.Name)
 	listener := filepath.Join(t.TempDir(), "listener.hcl")
-	replaceFile(t, listener, fmt.Sprintf("listener {\n  tls {\n    ca_file = %q\n    cert_file = %q\n    key_file = %q\n  }\n}\n", g.CA, g.Cert, g.Key))
+	testutil.ReplaceFile(t, listener, fmt.Sprintf("listener {\n  tls {\n    ca_file = %q\n    cert_file = %q\n    key_file = %q\n  }\n}\n", g.CA, g.Cert, g.Key))
 	gateway.Args = append(gateway.Args, "-config", listener)
 	return gateway
 }

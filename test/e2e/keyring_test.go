@@ -40,13 +40,13 @@ func TestGossipKeyRotatesUnderLoad(t *testing.T) {
 	text := testutil.ReadFile(t, second.Config)
 	oldText := inline.FindStringSubmatch(text)[1] + "\n"
 	keyFile := filepath.Join(t.TempDir(), "gossip.key")
-	replaceFile(t, keyFile, oldText)
-	replaceFile(t, second.Config, inline.ReplaceAllString(text, fmt.Sprintf("  key_file = %q", keyFile)))
+	testutil.ReplaceFile(t, keyFile, oldText)
+	testutil.ReplaceFile(t, second.Config, inline.ReplaceAllString(text, fmt.Sprintf("  key_file = %q", keyFile)))
 	require.NoError(t, second.Start())
 	require.NoError(t, w.ProxyReady(w.ctx, second))
-	replaceFile(t, oldFile, oldText)
+	testutil.ReplaceFile(t, oldFile, oldText)
 	newText := membership.GenerateKey() + "\n"
-	replaceFile(t, newFile, newText)
+	testutil.ReplaceFile(t, newFile, newText)
 	oldID, newID := keyID(t, oldText), keyID(t, newText)
 
 	tr := w.load()
@@ -80,7 +80,7 @@ func TestGossipKeyRotatesUnderLoad(t *testing.T) {
 	awaitKeyring(map[string]int{oldID: 5, newID: 4}, map[string]int{oldID: 5}, 5)
 	require.Contains(t, w.keyringRefused("use", newID), "only 4 of 5 members have key "+newID)
 	// With both keys in its key file, the proxy has the new key after a restart.
-	replaceFile(t, keyFile, oldText+newText)
+	testutil.ReplaceFile(t, keyFile, oldText+newText)
 	restart(second.Process)
 	restart(w.follower().Process) // a node keeps its keyring across a restart
 	awaitKeyring(map[string]int{oldID: 5, newID: 5}, map[string]int{oldID: 5}, 5)
@@ -94,7 +94,7 @@ func TestGossipKeyRotatesUnderLoad(t *testing.T) {
 	restart(second.Process) // the proxy encrypts with the old key again, which the others still accept
 	awaitKeyring(map[string]int{oldID: 5, newID: 5}, map[string]int{oldID: 1, newID: 4}, 5)
 	require.Contains(t, w.keyringRefused("remove", oldID), "1 of 5 members encrypt with key "+oldID)
-	replaceFile(t, keyFile, newText)
+	testutil.ReplaceFile(t, keyFile, newText)
 	w.requireNoGossipFailures(func() {
 		w.keyring("use", newID)
 		w.keyring("remove", oldFile)
@@ -118,7 +118,7 @@ func TestGossipIsEncrypted(t *testing.T) {
 	for program, config := range map[string]string{"logd": w.Nodes[0].Config, "logproxy": w.proxy.Config} {
 		text := regexp.MustCompile(`(?m)^ *(gossip_key|key) +=.*$`).ReplaceAllString(testutil.ReadFile(t, config), "")
 		bare := filepath.Join(t.TempDir(), "bare.hcl")
-		replaceFile(t, bare, text)
+		testutil.ReplaceFile(t, bare, text)
 		out, err := exec.CommandContext(w.ctx, filepath.Join(bin, program), "agent", "-config", bare).CombinedOutput()
 		require.Error(t, err)
 		require.Contains(t, string(out), "logd keygen", program)

@@ -47,16 +47,16 @@ func TestReload(t *testing.T) {
 
 	n := w.Nodes[0]
 	good := testutil.ReadFile(t, n.Config)
-	replaceFile(t, n.Config, good+"retain { size = \"4MiB\" \n")
+	testutil.ReplaceFile(t, n.Config, good+"retain { size = \"4MiB\" \n")
 	reload(n.Process, "Nothing was changed")
 	require.Zero(t, w.gauge(n.Admin, "logd_config_last_reload_successful"))
-	replaceFile(t, n.Config, strings.Replace(good, "[", "[\"localhost:1\", ", 1)+"retain { size = \"4MiB\" }\n")
+	testutil.ReplaceFile(t, n.Config, strings.Replace(good, "[", "[\"localhost:1\", ", 1)+"retain { size = \"4MiB\" }\n")
 	reload(n.Process, "a restart is needed for retry_join")
 	require.Zero(t, lowest())
 
-	replaceFile(t, n.Config, good)
+	testutil.ReplaceFile(t, n.Config, good)
 	for _, n := range w.Nodes {
-		replaceFile(t, n.Config, strings.Replace(testutil.ReadFile(t, n.Config), `"info"`, `"debug"`, 1)+"retain { size = \"4MiB\" }\n")
+		testutil.ReplaceFile(t, n.Config, strings.Replace(testutil.ReadFile(t, n.Config), `"info"`, `"debug"`, 1)+"retain { size = \"4MiB\" }\n")
 		reload(n.Process, "reloaded: took=")
 		require.InDelta(t, 1, w.gauge(n.Admin, "logd_config_last_reload_successful"), 0)
 	}
@@ -66,7 +66,7 @@ func TestReload(t *testing.T) {
 	// If certificates fail to load, the other changes are not applied either.
 	key := w.Cert(n.Name).Key
 	require.NoError(t, os.Chmod(key, 0o644))
-	replaceFile(t, n.Config, strings.Replace(testutil.ReadFile(t, n.Config), `"debug"`, `"trace"`, 1))
+	testutil.ReplaceFile(t, n.Config, strings.Replace(testutil.ReadFile(t, n.Config), `"debug"`, `"trace"`, 1))
 	reload(n.Process, "Nothing was changed")
 	require.NoError(t, os.Chmod(key, 0o600))
 	reload(n.Process, "reloaded: took=")
@@ -80,7 +80,7 @@ func TestReload(t *testing.T) {
 		if set {
 			text += limits
 		}
-		replaceFile(t, file, text)
+		testutil.ReplaceFile(t, file, text)
 		reload(p, "reloaded: took=")
 	}
 	countRefused := func() (refused int) {
@@ -106,10 +106,10 @@ func TestReload(t *testing.T) {
 
 	p := w.Proxy[0]
 	text := strings.Replace(testutil.ReadFile(t, p.Config), `"info"`, `"debug"`, 1)
-	replaceFile(t, p.Config, text)
+	testutil.ReplaceFile(t, p.Config, text)
 	reload(p.Process, "reloaded: took=")
 	require.InDelta(t, 1, w.gauge(p.Admin, "logproxy_config_last_reload_successful"), 0)
-	replaceFile(t, p.Config, text+"principal = \"another\"\n")
+	testutil.ReplaceFile(t, p.Config, text+"principal = \"another\"\n")
 	reload(p.Process, "a restart is needed for principal")
 	require.Zero(t, w.gauge(p.Admin, "logproxy_config_last_reload_successful"))
 }

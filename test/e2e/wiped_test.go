@@ -114,7 +114,7 @@ func TestWipedFirstNodeFormsNoSecondCluster(t *testing.T) {
 	}
 	require.Equal(t, uuid, w.awaitCluster(w.Nodes...))
 	list := fmt.Sprintf("[%q", first.Gossip)
-	replaceFile(t, first.Config, strings.Replace(testutil.ReadFile(t, first.Config), list,
+	testutil.ReplaceFile(t, first.Config, strings.Replace(testutil.ReadFile(t, first.Config), list,
 		fmt.Sprintf("%s, %q, %q", list, others[0].Gossip, others[1].Gossip), 1))
 	old := w.stats(first).GetNodeId()
 

@@ -19,23 +19,19 @@ const pollInterval = 20 * time.Millisecond
 // Until calls ok() until that returns nil. If ctx ends first, the returned error includes the last error from ok().
 // If ok() returns an error wrapped by Permanent, Until returns it at once.
 func Until(ctx context.Context, ok func() error) error {
-	tick := time.NewTicker(pollInterval)
-	defer tick.Stop()
-	for {
-		err := ok()
-		if err == nil {
-			return nil
-		}
-		var ended *endedError
-		if errors.As(err, &ended) {
-			return ended.err
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return fmt.Errorf("%w; last: %w", context.Cause(ctx), err)
-		}
+	var last error
+	var ended *endedError
+	err := wait.Poll(ctx, pollInterval, func() (bool, error) {
+		last = ok()
+		return last == nil || errors.As(last, &ended), nil
+	})
+	switch {
+	case err != nil:
+		return fmt.Errorf("%w; last: %w", err, last)
+	case ended != nil:
+		return ended.err
 	}
+	return nil
 }
 
 // Within is Until with a time limit. The parameter what describes the awaited condition. After a timeout, the error

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/logd-io/logd/internal/wait"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/test/harness"
@@ -256,7 +257,7 @@ func (s *soak) tail(ctx context.Context, producersDone <-chan struct{}) error {
 			return true
 		})
 	}()
-	err = poll(ctx, 100*time.Millisecond, func() (bool, error) {
+	err = wait.Poll(ctx, 100*time.Millisecond, func() (bool, error) {
 		select {
 		case err := <-ended:
 			ended <- err

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -133,7 +134,7 @@ func (s *soak) progress(ctx, load context.Context) error {
 // awaitStableUsage waits until the proxy's figures stop changing.
 func (s *soak) awaitStableUsage(ctx context.Context) (v usage, err error) {
 	unchanged := 0
-	err = poll(ctx, time.Second, func() (bool, error) {
+	err = wait.Poll(ctx, time.Second, func() (bool, error) {
 		now, err := s.proxyUsage(ctx)
 		if err != nil {
 			return false, err
@@ -147,20 +148,4 @@ func (s *soak) awaitStableUsage(ctx context.Context) (v usage, err error) {
 		return unchanged >= 3, nil
 	})
 	return v, err
-}
-
-// poll calls f at once and then every d, until f reports that it is done.
-func poll(ctx context.Context, d time.Duration, f func() (done bool, err error)) error {
-	tick := time.NewTicker(d)
-	defer tick.Stop()
-	for {
-		if done, err := f(); done || err != nil {
-			return err
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-	}
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -44,7 +45,7 @@ func (s *soak) verdict(ctx context.Context, start usage) error {
 	s.logf("waiting until the proxy has released its resources")
 	var v usage
 	waitCtx, cancel := context.WithTimeout(ctx, releaseTimeout)
-	err := poll(waitCtx, time.Second, func() (bool, error) {
+	err := wait.Poll(waitCtx, time.Second, func() (bool, error) {
 		var err error
 		v, err = s.proxyUsage(ctx)
 		return v.goroutines <= start.goroutines+goroutineSlack && v.files <= start.files+fileSlack &&

@@ -183,12 +183,8 @@ func TestInvalidAnswersEndTheCallOrTheConnection(t *testing.T) {
 				require.Error(t, err)
 			}
 			require.Empty(t, names)
-			select {
-			case <-c.Lost():
-				require.ErrorIs(t, c.Err(), zk.ErrLost)
-			case <-time.After(bound):
-				t.Fatal("the client does not notice the lost connection")
-			}
+			testutil.Receive(t, bound, c.Lost(), "the loss of the connection")
+			require.ErrorIs(t, c.Err(), zk.ErrLost)
 		})
 	}
 }

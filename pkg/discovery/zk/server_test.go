@@ -11,18 +11,10 @@ import (
 	"github.com/logd-io/logd/pkg/discovery/zk/zktest"
 )
 
-func memberJSON(t *testing.T, addr string) string {
-	m, err := zk.NewMember(addr)
-	require.NoError(t, err)
-	text, err := m.Data()
-	require.NoError(t, err)
-	return string(text)
-}
-
 // The source also passes the suite over a real connection, not only over a fake session.
 func TestConformanceOverAConnection(t *testing.T) {
 	s := zktest.New(t)
-	s.Set("/a/b/member_0000000000", memberJSON(t, "n1:8400"))
+	s.Set("/a/b/member_0000000000", zktest.MemberJSON(t, "n1:8400"))
 	discoverytest.Suite{
 		New: func(t *testing.T) discovery.Source {
 			src, err := zk.New(zk.Config{Servers: []string{s.Addr()}, Path: "/a/b"}, zk.Options{})
@@ -54,21 +46,21 @@ func TestMembersComeAndGo(t *testing.T) {
 	}
 
 	one, two := connect(), connect()
-	name, err := one.Add(t.Context(), "/a/b", zk.MemberPrefix, []byte(memberJSON(t, "n1:8400")))
+	name, err := one.Add(t.Context(), "/a/b", zk.MemberPrefix, []byte(zktest.MemberJSON(t, "n1:8400")))
 	require.NoError(t, err)
 	require.Equal(t, "/a/b/member_0000000000", name)
 	next("n1:8400")
 	exists, gone, err := one.Exists(t.Context(), name)
 	require.NoError(t, err)
 	require.True(t, exists)
-	second, err := two.Add(t.Context(), "/a/b", zk.MemberPrefix, []byte(memberJSON(t, "n2:8400")))
+	second, err := two.Add(t.Context(), "/a/b", zk.MemberPrefix, []byte(zktest.MemberJSON(t, "n2:8400")))
 	require.NoError(t, err)
 	next("n1:8400", "n2:8400")
 	require.NoError(t, two.Remove(t.Context(), name))
 	require.NoError(t, two.Remove(t.Context(), name), "removing a missing znode succeeds")
 	<-gone
 	next("n2:8400")
-	s.Set("/a/b/member_0000000009", memberJSON(t, "n3:8400"))
+	s.Set("/a/b/member_0000000009", zktest.MemberJSON(t, "n3:8400"))
 	next("n2:8400", "n3:8400")
 	require.NoError(t, two.Close())
 	next("n3:8400")
@@ -78,7 +70,7 @@ func TestMembersComeAndGo(t *testing.T) {
 	// All connections are lost; the source makes another, and watches anew.
 	s.Cut()
 	<-one.Lost()
-	s.Set("/a/b/member_0000000010", memberJSON(t, "n4:8400"))
+	s.Set("/a/b/member_0000000010", zktest.MemberJSON(t, "n4:8400"))
 	next("n3:8400", "n4:8400")
 	require.NoError(t, one.Close())
 }
@@ -86,8 +78,8 @@ func TestMembersComeAndGo(t *testing.T) {
 // If an ACL forbids reading one member, the source still reads the others.
 func TestAMemberThatMayNotBeRead(t *testing.T) {
 	s := zktest.New(t)
-	s.Set("/a/b/member_0000000000", memberJSON(t, "n0:8400"))
-	s.Set("/a/b/member_0000000001", memberJSON(t, "n1:8400"))
+	s.Set("/a/b/member_0000000000", zktest.MemberJSON(t, "n0:8400"))
+	s.Set("/a/b/member_0000000001", zktest.MemberJSON(t, "n1:8400"))
 	s.Lock("/a/b/member_0000000000")
 	src, err := zk.New(zk.Config{Servers: []string{s.Addr()}, Path: "/a/b"}, zk.Options{})
 	require.NoError(t, err)

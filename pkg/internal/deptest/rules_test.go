@@ -46,6 +46,7 @@ var importTable = deptest.May{
 	{Package: "internal/owner"},
 	{Package: "internal/startat"},
 	{Package: "internal/testutil"},
+	{Package: "internal/admintest"},
 	{Package: "internal/exampletest"},
 	{Package: "pkg/internal/throttle/throttletest", Imports: []string{"pkg/apierr"}},
 	{Package: "internal/textfile"},
@@ -96,6 +97,7 @@ var importTable = deptest.May{
 	{Package: "pkg/registrar", Imports: []string{"config", "pkg/discovery/zk"}},
 
 	{Package: "pkg/discovery/serf", Imports: []string{"pkg/discovery", "pkg/membership"}},
+	{Package: "pkg/discovery/zk/zktest", Imports: []string{"pkg/discovery/zk"}},
 	{Package: "pkg/discovery/...", Imports: []string{"pkg/discovery"}},
 	{Package: "pkg/balance/...", Imports: []string{"pkg/balance"}},
 	{Package: "pkg/proxy/route", Imports: []string{"pkg/balance", "pkg/discovery", "pkg/record"}},
@@ -198,7 +200,7 @@ var neverBoth = deptest.NeverBoth{
 
 // testOnly lists the packages that only support tests.
 var testOnly = []string{
-	"test/...", "internal/testutil", "internal/exampletest", "pkg/internal/http2test", "pkg/internal/throttle/throttletest", "internal/cli/clitest", "pkg/tlsconf/tlstest", "pkg/balance/balancetest", "pkg/discovery/discoverytest", "pkg/discovery/dns/dnstest", "pkg/discovery/zk/zktest",
+	"test/...", "internal/testutil", "internal/admintest", "internal/exampletest", "pkg/internal/http2test", "pkg/internal/throttle/throttletest", "internal/cli/clitest", "pkg/tlsconf/tlstest", "pkg/balance/balancetest", "pkg/discovery/discoverytest", "pkg/discovery/dns/dnstest", "pkg/discovery/zk/zktest",
 	"pkg/proxy/forward/forwardtest", "pkg/membership/membershiptest",
 	"pkg/vfs/vfstest", "pkg/commitlog/commitlogtest", "pkg/devcluster/clustertest",
 }

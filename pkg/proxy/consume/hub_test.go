@@ -150,7 +150,7 @@ func TestSlowTailGetsItsOwnFetch(t *testing.T) {
 		for round := range rounds {
 			c.FillBig(n, size)
 			for _, s := range fast {
-				expectBig(t, s, round*n, n, size)
+				forwardtest.ExpectBig(t, s, round*n, n, size)
 			}
 			synctest.Wait() // the proxy has sent all that it can to the tail that does not read
 			require.LessOrEqual(t, p.Metric("tail_ring_bytes"), float64(share+64<<10+2*size))
@@ -158,7 +158,7 @@ func TestSlowTailGetsItsOwnFetch(t *testing.T) {
 		require.Greater(t, rounds*n*size, 10*share)
 		_, open := countFetches(c)
 		require.Equal(t, 1, open)
-		expectBig(t, stalled, 0, rounds*n, size)
+		forwardtest.ExpectBig(t, stalled, 0, rounds*n, size)
 		require.EqualValues(t, 1, p.Metric("tail_falls_behind_total"))
 		p.AwaitMetric(t, "tails_sharing", 6)
 		awaitOpenFetches(t, c, 1)
@@ -166,7 +166,7 @@ func TestSlowTailGetsItsOwnFetch(t *testing.T) {
 		require.Equal(t, 2, started, "the slow tail started exactly one fetch of its own")
 		c.FillBig(1, size)
 		for _, s := range append(fast, stalled) {
-			expectBig(t, s, rounds*n, 1, size)
+			forwardtest.ExpectBig(t, s, rounds*n, 1, size)
 		}
 	})
 }
@@ -194,7 +194,7 @@ func TestStalledTailsPauseTheirFetch(t *testing.T) {
 		require.Less(t, len(sent), 20)
 		require.Less(t, p.Metric("tail_ring_bytes"), float64(5<<20))
 		for _, s := range stalled {
-			expectBig(t, s, 0, 20, size)
+			forwardtest.ExpectBig(t, s, 0, 20, size)
 		}
 	})
 }
@@ -218,7 +218,7 @@ func TestANewTailAvoidsAStaleFeed(t *testing.T) {
 				return b
 			}
 		})
-		expectBig(t, tailFrom(t, p, forwardtest.Context(t, time.Minute), 0), 0, 1, size)
+		forwardtest.ExpectBig(t, tailFrom(t, p, forwardtest.Context(t, time.Minute), 0), 0, 1, size)
 		require.True(t, fetchedAgain.Load())
 	})
 }

@@ -154,13 +154,13 @@ func TestSlowConsumerBlocksNoOtherClient(t *testing.T) {
 		const size = 100 << 10
 		c.FillBig(40, size)
 		s := tailFrom(t, p, forwardtest.Context(t, time.Hour), 0)
-		expectBig(t, s, 0, 1, size)
+		forwardtest.ExpectBig(t, s, 0, 1, size)
 		for range 60 { // another client is served meanwhile
 			time.Sleep(time.Second)
 			_, err := p.Consume(forwardtest.Context(t, 10*time.Second), &logv1.ConsumeRequest{Offset: 39})
 			require.NoError(t, err)
 		}
-		expectBig(t, s, 1, 39, size)
+		forwardtest.ExpectBig(t, s, 1, 39, size)
 		require.Zero(t, p.Metric("stream_stalls_total"))
 		require.Zero(t, p.Metric("stream_resumes_total"))
 	})

@@ -1,7 +1,6 @@
 package consume_test
 
 import (
-	"bytes"
 	"context"
 	"testing"
 	"time"
@@ -44,17 +43,6 @@ func servingNode(c *forwardtest.Cluster) (source *forwardtest.Node) {
 const longStallTimeout = time.Minute
 
 type stream = grpc.ServerStreamingClient[logv1.ConsumeResponse]
-
-// expectBig reads n records of FillBig.
-func expectBig(t *testing.T, s stream, from, n, size int) {
-	t.Helper()
-	for i := from; i < from+n; i++ {
-		resp, err := s.Recv()
-		require.NoError(t, err)
-		require.EqualValues(t, i, resp.Record.Offset)
-		require.True(t, bytes.Equal(forwardtest.BigValue(uint64(i), size), resp.Record.Value))
-	}
-}
 
 // tailFrom opens a stream and waits for its header.
 func tailFrom(t *testing.T, p *forwardtest.Proxy, ctx context.Context, offset uint64) stream {

@@ -30,7 +30,7 @@ func TestRevokedTailsEnd(t *testing.T) {
 	p.AwaitMetric(t, "tails_sharing", 6)
 	c.FillBig(30, size)
 	for _, s := range streams {
-		expectBig(t, s, 0, 30, size)
+		forwardtest.ExpectBig(t, s, 0, 30, size)
 	}
 	require.Greater(t, p.Metric("tail_ring_bytes"), float64(29*size))
 	a := c.Nodes["a"]

@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"fmt"
 	"net/http"
-	"os"
 	"path/filepath"
 
 	"github.com/stretchr/testify/require"
@@ -62,11 +61,7 @@ func testTokensNameTheCaller(w fixture) {
 	line := func(token, principal string) string {
 		return fmt.Sprintf("%x %s\n", sha256.Sum256([]byte(token)), principal)
 	}
-	write := func(text string) {
-		require.NoError(w, os.WriteFile(file+".new", []byte(text), 0o600))
-		require.NoError(w, os.Rename(file+".new", file))
-	}
-	write(line("good", "client") + line("weak", "stranger"))
+	testutil.ReplaceFile(w, file, line("good", "client")+line("weak", "stranger"))
 	s := w.start(enableTLS, func(c *config.Proxy) { c.Listener.TokenFile = file }).withTLS(w.tls(""))
 
 	for _, header := range []string{"Accept: text/html", "Authorization: Bearer", "Authorization: Bearer " + line("good", "")[:64], "Authorization: Basic good"} {
@@ -103,11 +98,11 @@ func testTokensNameTheCaller(w fixture) {
 		_, err := s.Reload(func() (config.Proxy, error) { return s.conf, nil })
 		return err
 	}
-	write("good client")
+	testutil.ReplaceFile(w, file, "good client")
 	require.ErrorContains(w, reload(), "line 1")
 	require.ErrorContains(w, proxy.Check(s.conf), "listener.token_file")
 	s.get(records, good).expect(200)
-	write(line("weak", "client"))
+	testutil.ReplaceFile(w, file, line("weak", "client"))
 	require.NoError(w, reload())
 	live.next("event: failure .*revoked")
 	require.Contains(w, readAll(w.T, waiting), "revoked")

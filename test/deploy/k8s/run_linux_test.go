@@ -18,6 +18,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/logd-io/logd/internal/wait"
 )
 
 // testTimeout is how long anything may take before a test gives up.
@@ -166,15 +168,7 @@ func eventually(t *testing.T, ok func() bool, what string, args ...any) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
-	for !ok() {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			require.Fail(t, "timed out waiting for a condition", slices.Concat([]any{what}, args)...)
-		}
-	}
+	require.NoErrorf(t, wait.Poll(ctx, 50*time.Millisecond, func() (bool, error) { return ok(), nil }), what, args...)
 }
 
 // stop ends a pod as the kubelet does. The process must exit cleanly within the pod's grace period.

@@ -1,6 +1,7 @@
 package forwardtest
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"net"
@@ -178,11 +179,22 @@ func RequireReason(t testing.TB, want apierr.Reason, err error) {
 // given offset.
 func Expect(t *testing.T, s grpc.ServerStreamingClient[logv1.ConsumeResponse], from, n int) {
 	t.Helper()
+	expect(t, s, from, n, func(offset int) []byte { return []byte("v" + strconv.Itoa(offset)) })
+}
+
+// ExpectBig is Expect for the records that FillBig wrote.
+func ExpectBig(t *testing.T, s grpc.ServerStreamingClient[logv1.ConsumeResponse], from, n, size int) {
+	t.Helper()
+	expect(t, s, from, n, func(offset int) []byte { return BigValue(uint64(offset), size) })
+}
+
+func expect(t *testing.T, s grpc.ServerStreamingClient[logv1.ConsumeResponse], from, n int, valueAt func(offset int) []byte) {
+	t.Helper()
 	for i := from; i < from+n; i++ {
 		resp, err := s.Recv()
 		require.NoError(t, err)
 		require.EqualValues(t, i, resp.Record.Offset)
-		require.Equal(t, "v"+strconv.Itoa(i), string(resp.Record.Value))
+		require.True(t, bytes.Equal(valueAt(i), resp.Record.Value), "offset %d has the value %.40q", i, resp.Record.Value)
 	}
 }
 
