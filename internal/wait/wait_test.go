@@ -54,3 +54,17 @@ func TestSignalWakesOnlyEarlierWaiters(t *testing.T) {
 	require.True(t, wait.IsClosed(second))
 	require.False(t, wait.IsClosed(s.Next()))
 }
+
+func TestPollEndsWithItsCheckOrItsContext(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		began, checks := time.Now(), 0
+		require.NoError(t, wait.Poll(t.Context(), time.Second, func() (bool, error) { checks++; return checks == 3, nil }))
+		require.Equal(t, 2*time.Second, time.Since(began))
+
+		reason := errors.New("enough")
+		require.ErrorIs(t, wait.Poll(t.Context(), time.Second, func() (bool, error) { return false, reason }), reason)
+		ctx, cancel := context.WithTimeoutCause(t.Context(), time.Minute, reason)
+		defer cancel()
+		require.ErrorIs(t, wait.Poll(ctx, time.Second, func() (bool, error) { return false, nil }), reason)
+	})
+}

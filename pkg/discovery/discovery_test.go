@@ -28,3 +28,21 @@ func TestSendGivesUpWithItsContext(t *testing.T) {
 	cancel(why)
 	require.ErrorIs(t, discovery.Send(ctx, make(chan []discovery.Node), nil), why)
 }
+
+func TestSenderSkipsEmptyAndUnchangedSets(t *testing.T) {
+	up := make(chan []discovery.Node, 1)
+	sender := discovery.NewSender(up)
+	setOf := func(addr string) []discovery.Node { return []discovery.Node{{RPCAddr: addr}} }
+	require.NoError(t, sender.SendIfChanged(t.Context(), setOf("a:1")))
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	require.ErrorIs(t, sender.SendIfChanged(ended, setOf("b:1")), context.Canceled)
+
+	(<-up)[0].RPCAddr = "changed by the receiver"
+	for _, set := range [][]discovery.Node{nil, setOf("a:1")} {
+		require.NoError(t, sender.SendIfChanged(t.Context(), set))
+		require.Empty(t, up)
+	}
+	require.NoError(t, sender.SendIfChanged(t.Context(), setOf("b:1")))
+	require.Len(t, up, 1, "a set that could not be sent is still a change")
+}
