@@ -101,7 +101,7 @@ type summary struct {
 	Failed         uint64             `json:"failed"`
 	Seconds        float64            `json:"seconds"` // from the start to the last record
 	PerSecond      float64            `json:"records_per_second"`
-	BytesPerSecond float64            `json:"bytes_per_second"` // of values
+	BytesPerSecond float64            `json:"bytes_per_second"` // counts only the records' values
 	Latency        map[string]float64 `json:"latency_seconds,omitempty"`
 	Histogram      []bucket           `json:"histogram,omitempty"`
 }

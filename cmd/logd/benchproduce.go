@@ -97,7 +97,7 @@ func (l *benchLoad) sendCalls(ctx context.Context, c *client.Client, record *log
 // sendWindow limits the records in flight on one stream. Both channels have that limit as their capacity.
 type sendWindow struct {
 	slots      chan struct{}  // holds a value for each record that is in flight or about to be sent
-	startTimes chan time.Time // of the records in flight, in order
+	startTimes chan time.Time // the start times of the records in flight, in order
 }
 
 // sendStream sends records on one stream. The streams divide the limit of records in flight equally.

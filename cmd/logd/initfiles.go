@@ -280,7 +280,7 @@ type settings struct {
 	Expect int
 	Ports  []int // none: the defaults
 
-	Principal, Listener, Gossip, Advertise, Admin string // of a proxy
+	Principal, Listener, Gossip, Advertise, Admin string // only a proxy's template uses these
 }
 
 // settings returns the settings that nodes and proxies share, with the paths for the program.

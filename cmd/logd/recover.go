@@ -105,7 +105,7 @@ type (
 		LastTerm    uint64 `json:"last_term"`
 		LastIndex   uint64 `json:"last_index"`
 		CommitKnown uint64 `json:"commit_known_index"`
-		NextOffset  uint64 `json:"next_offset"` // of the topic "default"
+		NextOffset  uint64 `json:"next_offset"` // the next offset of the topic "default"
 		Position    uint64 `json:"position"`
 		Says        string `json:"says"` // "has the most", "of another cluster", "diverged", "damaged: <why>" or ""
 	}

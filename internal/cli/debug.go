@@ -82,8 +82,8 @@ type debugRun struct {
 type debugSummary struct {
 	File    string        `json:"file,omitempty"`
 	Program string        `json:"program"`
-	Version string        `json:"version"` // of the command; the version of the process is in its metrics
-	Address string        `json:"address"` // of the admin server
+	Version string        `json:"version"` // the version of the command; the version of the process is in its metrics
+	Address string        `json:"address"` // the address of the admin server
 	Began   time.Time     `json:"began"`
 	Ended   time.Time     `json:"ended"`
 	Missing []missingFile `json:"missing"`

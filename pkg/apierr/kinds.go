@@ -187,7 +187,7 @@ func (e Invalid) GRPCStatus() *status.Status {
 
 // RequestIDReused refuses a record whose request id came with another record before.
 type RequestIDReused struct {
-	Offset   uint64 // of that other record
+	Offset   uint64 // the offset of that other record
 	UnderWay bool   // the other record is not in the log yet and may never be; Offset is 0
 }
 

@@ -58,7 +58,7 @@ const (
 	KeyServed       = "served"         // uuid of the cluster that a proxy serves
 	KeyFound        = "found"          // uuid of the cluster of the nodes that the proxy finds
 	KeyTopic        = "topic"          // name of a topic
-	KeyName         = "name"           // of a cursor or a queue
+	KeyName         = "name"           // the name of a cursor or a queue
 	KeyExpected     = "expected"       // the offset that a conditional append asked for
 	KeyPosition     = "position"       // how many records, of all topics, the answering node has made readable
 )

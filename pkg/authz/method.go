@@ -15,7 +15,7 @@ const (
 
 // rule says which callers may call a method.
 type rule struct {
-	roles []string // of the callers that may call it
+	roles []string // the roles of the callers that may call it
 	// actions: the caller needs one of them. If there are none, the role alone decides, except
 	// that role admin always needs the action Admin.
 	actions []Action

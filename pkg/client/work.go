@@ -107,8 +107,8 @@ type job struct {
 
 	// pool.mu guards these:
 
-	receipt   string             // of the newest delivery
-	lease     time.Duration      // of the newest delivery
+	receipt   string             // the receipt of the newest delivery
+	lease     time.Duration      // the lease of the newest delivery
 	interrupt context.CancelFunc // ends the extensions of an earlier delivery; nil before keepLease runs
 }
 

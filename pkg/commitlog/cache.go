@@ -29,7 +29,7 @@ type chunk [chunkEntries]cachedEntry
 
 type cachedEntry struct {
 	entry Entry
-	place int64 // of its frame
+	place int64 // the byte at which its frame begins in the segment
 }
 
 // get returns the entry at index. It is valid while the cache is not changed.

@@ -68,7 +68,7 @@ func (e *ProofError) Error() string {
 type damage struct {
 	Damage
 	seg         *segment    // its file has the frames, or should have them; nil: there is no such file
-	header      frameHeader // of the one frame, if Pinned
+	header      frameHeader // the header of the one frame, if Pinned
 	end         int64       // place of the frame after the damage; 0: the file ends with the damage
 	endsCleanly bool        // the file ends cleanly where the damage begins: the frames are missing, not garbled
 }

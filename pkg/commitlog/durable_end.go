@@ -26,8 +26,8 @@ const (
 
 // durableEnd is the end of the entries that are known to be synced.
 type durableEnd struct {
-	index, term uint64 // of the newest entry
-	id          uint64 // of its segment
+	index, term uint64 // the index and term of the newest entry
+	id          uint64 // the id of its segment
 	place       int64  // after the entry's frame
 	cut         uint64 // 1: the segment's bytes after place are invalid
 }

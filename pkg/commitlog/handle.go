@@ -12,7 +12,7 @@ type handle struct {
 	file    vfs.File
 	mapping vfs.Mapping  // may be nil
 	refs    atomic.Int64 // holders; 0: the file is permanently closed
-	err     error        // of the close; only the last holder reads it
+	err     error        // the error from closing the file; only the last holder reads it
 }
 
 // newHandle returns a handle with one holder, the caller.

@@ -43,7 +43,7 @@ const (
 	SegmentSealed SegmentState = "sealed"
 	SegmentActive SegmentState = "active" // the newest: it may get more entries
 	SegmentBelow  SegmentState = "below start"
-	SegmentOld    SegmentState = "emptied" // of a log that was emptied
+	SegmentOld    SegmentState = "emptied" // the segment belongs to a log that was emptied
 )
 
 // SegmentInfo describes a segment. Last is 0 if it is not known without reading the frames.
@@ -102,7 +102,7 @@ type Frame struct {
 type OffsetRecord struct {
 	Applied
 	Newest    int64 // highest timestamp of this and all earlier batches
-	Place     int64 // of the entry's frame in its segment
+	Place     int64 // the byte at which the entry's frame begins in its segment
 	File      string
 	FilePlace int64
 }

@@ -11,7 +11,7 @@ import (
 // index ends at the first record that does not verify. A wrong pointer to an earlier batch is a finding, too, but does
 // not end the index. OffsetRecords stops if the callback returns an error.
 func (n *Inspection) OffsetRecords(each func(*OffsetRecord) error) error {
-	v := view{start: n.Start.Offset} // of the records read so far
+	v := view{start: n.Start.Offset} // describes the records read so far
 	defer func() {
 		v.release()
 		releaseFiles(v.sealed)
@@ -31,7 +31,7 @@ func (n *Inspection) OffsetRecords(each func(*OffsetRecord) error) error {
 			n.report(FindOffsets, o.File, 8, 0, "belongs to another file")
 			return nil
 		case h.floor != n.Floor:
-			return nil // of a log that was emptied
+			return nil // the file belongs to a log that was emptied
 		case i > 0 && o.First != v.next, i == 0 && o.First > n.Start.Offset:
 			n.report(FindOffsets, o.File, 0, 0, fmt.Sprintf("begins with offset %d where %d must come next", o.First, max(v.next, n.Start.Offset)))
 			return nil

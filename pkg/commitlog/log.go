@@ -25,7 +25,7 @@ type Log struct {
 	options Options
 	logger  hclog.Logger
 	metrics *metrics
-	lock    io.Closer // of the directory
+	lock    io.Closer // the lock on the directory
 
 	offsets  *offsetIndex
 	scrubber scrubber

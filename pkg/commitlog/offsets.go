@@ -318,7 +318,7 @@ func (x *offsetIndex) takeExpired(size int64) (files []*offsetFile, more bool) {
 type offsetStats struct {
 	lowest, next uint64
 	batches      uint64 // in all files together
-	expiredBytes int64  // of files below the start
+	expiredBytes int64  // the total size of files below the start
 }
 
 func (x *offsetIndex) stats() offsetStats {

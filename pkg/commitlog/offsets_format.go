@@ -73,7 +73,7 @@ type batch struct {
 	Applied
 	shortcuts
 	newest int64 // highest Timestamp of this and all earlier batches
-	place  int64 // of the entry's frame in its segment
+	place  int64 // the byte at which the entry's frame begins in its segment
 	slot   int   // number of the record in its file; not stored
 }
 
@@ -155,7 +155,7 @@ func (f offsetFormat) decode(r []byte, slot int, b *batch) bool {
 type offsetHeader struct {
 	format offsetFormat
 	first  uint64 // the file's first offset
-	floor  uint64 // of the start record under which the file was created
+	floor  uint64 // the floor of the start record under which the file was created
 }
 
 func (h offsetHeader) encode() []byte {

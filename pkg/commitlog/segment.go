@@ -55,7 +55,7 @@ type segment struct {
 	prevTerm uint64  // term of the entry before first
 	headless bool    // the header is damaged: prevTerm is not known
 	end      int64   // place after the last frame; 0: not known yet
-	size     int64   // of the file
+	size     int64   // the size of the file
 	points   []point // ascending; known frames, about one every pointSpacing bytes
 	hint     point   // the frame after the one read last
 }

@@ -5,7 +5,7 @@ import "fmt"
 // surveyResult is the result of segment.survey.
 type surveyResult struct {
 	damage      []*damage
-	last        tail   // of the last frame whose header verifies
+	last        tail   // describes the last frame whose header verifies
 	next        point  // where the frame after that one is, or would be
 	commit      uint64 // highest in any frame
 	hasPrevTerm bool   // the term before the first frame is known

@@ -100,9 +100,9 @@ type Applied struct {
 // Where topics are concerned, the log's own offsets are called positions.
 type Link struct {
 	Topic    uint64 // id, never 0, never reused
-	Offset   uint64 // of the batch's first record in its topic; a topic may begin at any offset
+	Offset   uint64 // the offset of the batch's first record in its topic; a topic may begin at any offset
 	Previous uint64 // position after the topic's previous linked batch; 0: none
-	Bytes    uint64 // of the records of all earlier batches of the topic: the sum of their Len
+	Bytes    uint64 // the size of the records of all earlier batches of the topic: the sum of their Len
 	CRC      uint32 // CRC-32C of the batch's records, so that they can be read without the rest of the entry
 }
 
@@ -112,7 +112,7 @@ type Chain struct {
 	Topic uint64
 	End   uint64 // position after its newest batch, at most Visible; 0: none
 	Next  uint64 // offset after its newest batch
-	Bytes uint64 // of all its batches
+	Bytes uint64 // the total size of all its batches
 	Floor uint64 // records at positions below max(Floor, Lowest) are no longer readable; Floor may lie inside a batch
 }
 
@@ -137,7 +137,7 @@ type Stats struct {
 	Committed     uint64 // highest commit index known
 	Lowest, Next  uint64 // readable offsets
 	Segments      int
-	Bytes         int64 // of segments, preallocated space included
+	Bytes         int64 // the total size of segments, preallocated space included
 	Unused        int64 // preallocated and not written yet, in the newest segment and in spares
 	Going         int   // segments below the start that Sweep has yet to remove
 	GoingBytes    int64 // size of these and of their offset files

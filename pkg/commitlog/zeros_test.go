@@ -16,7 +16,7 @@ import (
 func TestZerosAhead(t *testing.T) {
 	const maxZeros, segment, appends = 64 << 10, 1 << 20, 1000
 	for name, c := range map[string]struct {
-		sizes         []int   // of the appends, in turn
+		sizes         []int   // the sizes of the appends, in turn
 		fresh         int     // at most this many writes reach bytes that were never written
 		amplification float64 // the highest allowed ratio of bytes written to bytes of data
 	}{

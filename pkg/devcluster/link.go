@@ -15,7 +15,7 @@ var errCut = errors.New("this node is partitioned from the others")
 // broken and new ones fail. Gossip does not use it: leadership does not depend on gossip, and a
 // member that is visible but cannot be reached is the harder case.
 type link struct {
-	lags    *sync.Map // of the cluster: address → time.Duration; see Node.Lag
+	lags    *sync.Map // the cluster's lags: address → time.Duration; see Node.Lag
 	mu      sync.Mutex
 	down    bool                      // guarded by mu
 	blocked bool                      // no connection is accepted, but outgoing ones work; guarded by mu

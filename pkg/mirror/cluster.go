@@ -45,7 +45,7 @@ type cluster struct {
 	learned []string // addresses of the nodes, as the cluster reports them
 	turn    int
 	conn    *client.Client // nil: the next call connects
-	address string         // of conn
+	address string         // the address that conn connects to
 }
 
 // call runs the given function against the leader, and limits each attempt to timeout. It tries every known address

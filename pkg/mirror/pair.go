@@ -42,9 +42,9 @@ type pair struct {
 // source has all that the target has copied.
 type comparison struct {
 	source, target *nodev1.Description // source is nil if it does not answer
-	link           *nodev1.MirrorLink  // of the target, to the source
+	link           *nodev1.MirrorLink  // the target's link to the source
 	pairs          []*pair             // by name
-	sourceIDs      map[uint64]bool     // of the described topics
+	sourceIDs      map[uint64]bool     // the ids of the topics that the source described
 }
 
 // compare pairs the topics of two descriptions by name, and sets the state of each pair. matchedStops maps a topic's

@@ -27,7 +27,7 @@ type Status struct {
 	Unchecked     []string      `json:"unchecked_topics"` // the names of the copies that the mirror cannot compare
 	Problems      []string      `json:"problems"`
 	Topics        []TopicStatus `json:"topics"`
-	At            time.Time     `json:"at"` // of the comparison
+	At            time.Time     `json:"at"` // the time of the comparison
 
 	failure string // the error that has prevented a newer comparison
 }

@@ -27,7 +27,7 @@ import (
 // The listener's limits that need no setting.
 const (
 	maxMessageBytes = 1<<20 + 64<<10   // the largest record plus the rest of its message
-	maxHeaderBytes  = 16 << 10         // of one call
+	maxHeaderBytes  = 16 << 10         // limits the headers of one call
 	pingTime        = 30 * time.Second // a client that is silent for this long gets a ping
 	pingTimeout     = 10 * time.Second
 	minPingInterval = 5 * time.Second // clients that ping more often are disconnected

@@ -42,7 +42,7 @@ type checkpoint struct {
 	stateLen    uint32
 	bodyCRC     uint32
 	reset       bool   // it was installed from a leader, and empties a log that starts below it
-	name        string // of its file
+	name        string // the name of its file
 }
 
 func (c *checkpoint) id() string { return fmt.Sprintf("%020d-%d", c.index, c.term) }

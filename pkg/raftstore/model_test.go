@@ -23,7 +23,7 @@ type model struct {
 	checkpoints      map[uint64]string // the state in each checkpoint, by index
 	newest           uint64            // index of the newest checkpoint
 	commit           uint64
-	term             uint64 // of the next entry to be stored
+	term             uint64 // the term of the next entry to be stored
 	currentTerm      uint64 // Raft's current term
 }
 

@@ -31,7 +31,7 @@ type AppendRequest struct {
 	Epoch         uint32
 	FirstSequence uint64
 	Count         uint32
-	Key           Key    // of the only record's request id; zero: it has none
+	Key           Key    // the key of the only record's request id; zero: it has none
 	Traceparent   []byte // the span that the batch belongs to; empty: it is not traced
 	Records       []byte // Count times {uvarint length, record}
 	Parts         []Part // in place of Key and Records; Count is the sum of their counts

@@ -9,8 +9,8 @@ import (
 
 // Batch is a run of consecutive records, as the log stores them.
 type Batch struct {
-	First     Offset   // of the first record
-	Position  Position // of the first record
+	First     Offset   // the offset of the first record
+	Position  Position // the position of the first record
 	Count     uint32
 	Records   []byte // Count times {uvarint length, record}
 	Timestamp int64  // when the leader accepted it, in unix ns; 0 if the node does not send it

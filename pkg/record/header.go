@@ -11,7 +11,7 @@ import (
 const (
 	HeaderDeadPrefix   = "logd-dead-"
 	HeaderDeadQueue    = HeaderDeadPrefix + "queue"    // the queue that gave the record up
-	HeaderDeadOffset   = HeaderDeadPrefix + "offset"   // of the record in its topic
+	HeaderDeadOffset   = HeaderDeadPrefix + "offset"   // the offset of the record in its topic
 	HeaderDeadAttempts = HeaderDeadPrefix + "attempts" // the number of delivery attempts
 	HeaderDeadCause    = HeaderDeadPrefix + "cause"    // how the last one ended: "given-up", "failed" or "lease-ended"
 	HeaderDeadReason   = HeaderDeadPrefix + "reason"   // the reason that the worker gave, if any

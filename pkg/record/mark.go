@@ -59,8 +59,8 @@ type Mark struct {
 	Epoch uint64
 	// Offset is the record's offset for a queue, and the offset after the record for a cursor.
 	Offset  Offset
-	Attempt uint8  // of the delivery, from 1
-	Term    uint64 // of the leader that delivered the record; not stored in log entries
+	Attempt uint8  // the number of the delivery, from 1
+	Term    uint64 // the term of the leader that delivered the record; not stored in log entries
 
 	// These fields are not encoded in tokens.
 	Action Action

@@ -103,7 +103,7 @@ func ParseProduceBatch(req []byte, limit int) ([]Part, error) {
 // batchParser gathers the records of a ProduceBatchRequest.
 type batchParser struct {
 	limit   int    // largest allowed record, in bytes
-	records []byte // of all parts so far
+	records []byte // the records of all parts so far
 	counted int    // towards MaxProduceBatch
 }
 

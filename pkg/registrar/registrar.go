@@ -36,7 +36,7 @@ type Session interface {
 // Config says what a Registrar registers, and where.
 type Config struct {
 	Dial    func(ctx context.Context) (Session, error)
-	Path    string // of the serverset
+	Path    string // the path of the serverset
 	Address string // host:port that is registered
 
 	Failed func()       // called for each failure; may be nil
@@ -47,7 +47,7 @@ type Config struct {
 // Registrar keeps one member registered.
 type Registrar struct {
 	cfg  Config
-	data []byte // of the member; never changed
+	data []byte // the content of the member's znode; never changed
 
 	mu      sync.Mutex
 	ready   bool        // guarded by mu
@@ -58,7 +58,7 @@ type Registrar struct {
 	stale   string         // the member of a lost session, still to be removed
 	warned  bool           // a warning was logged that a stale member could not be removed
 	failing bool           // a failure was logged, and no member has existed for steadyAfter since
-	causes  errline.Causes // of the failures since a member last reached the age steadyAfter
+	causes  errline.Causes // the causes of the failures since a member last reached the age steadyAfter
 	backoff wait.Backoff
 }
 

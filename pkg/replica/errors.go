@@ -65,7 +65,7 @@ func (e *NotLeaderError) Error() string {
 // voters that includes the leader. Nothing was appended.
 type DiskLowError struct {
 	Low        []string // ids of voters below their reserve
-	Silent     []string // of voters that do not answer
+	Silent     []string // ids of voters that do not answer
 	Holder     string   // the topic that holds most disk space; "" without topics
 	RetryAfter time.Duration
 }

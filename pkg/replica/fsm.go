@@ -32,12 +32,12 @@ type fsm struct {
 
 	mu          sync.Mutex
 	m           *machine.Machine // guarded by mu
-	result      machine.Result   // of one ApplyBatch, reused; guarded by mu
+	result      machine.Result   // the result of one ApplyBatch, reused; guarded by mu
 	ckpt        progress         // at the newest checkpoint; guarded by mu
 	pending     progress         // at the checkpoint being taken; guarded by mu
 	applied     atomic.Uint64
 	notes       divergence.Notes              // guarded by mu
-	comparisons []divergence.Comparison       // of one ApplyBatch, reused; guarded by mu
+	comparisons []divergence.Comparison       // the comparisons of one ApplyBatch, reused; guarded by mu
 	onCompared  func([]divergence.Comparison) // called with f.comparisons unless that is empty; must not block
 	probe       *probe                        // set only by tests
 }

@@ -167,7 +167,7 @@ func (c *cluster) leaderOtherThan(old *node) *node {
 				return n
 			}
 		}
-		time.Sleep(10 * time.Millisecond) // of virtual time
+		time.Sleep(10 * time.Millisecond) // the sleep is in virtual time
 	}
 }
 

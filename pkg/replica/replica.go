@@ -38,8 +38,8 @@ type Replica struct {
 	store     *raftstore.Store
 	topics    *catalog.Catalog
 	consumers *dispatch.Dispatcher
-	lock      io.Closer     // of the data directory
-	reserve   *reserve.Disk // of disk space
+	lock      io.Closer     // the lock on the data directory
+	reserve   *reserve.Disk // the reserve of disk space
 	switches                // tests change them; production has all rules and no probe
 
 	// lifecycleMu serialises starting and stopping Raft. It guards the fields after it.
@@ -59,7 +59,7 @@ type Replica struct {
 	draining        atomic.Bool  // Drain was called
 	transfers       atomic.Int32 // Transfers under way
 
-	clocks           retention.Clocks // of the other nodes
+	clocks           retention.Clocks // the clocks of the other nodes
 	stamps           retention.Stamper
 	correctsStamps   atomic.Bool   // at the last reading, the other clocks were ahead
 	retention        retainSetting // the current retention limits

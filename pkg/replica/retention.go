@@ -133,7 +133,7 @@ func (e *engine) retain() {
 	defer tick.Stop()
 	var (
 		p      *retention.Policy                           // nil while this node does not lead
-		byAge  = make(map[time.Duration]*retention.Policy) // of topics with an age of their own
+		byAge  = make(map[time.Duration]*retention.Policy) // the policies of topics with an age of their own
 		term   uint64
 		since  time.Time // when this node began to lead, or when the clocks last agreed
 		paused bool

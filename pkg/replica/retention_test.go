@@ -27,7 +27,7 @@ type retentionSim struct {
 	wg   sync.WaitGroup
 
 	skewMu sync.Mutex
-	skew   map[string]time.Duration // of a node's clock; guarded by skewMu
+	skew   map[string]time.Duration // the skew of each node's clock; guarded by skewMu
 }
 
 // sizes are a node's segment size and its distance between checkpoints.

@@ -214,7 +214,7 @@ type simPipe struct {
 	rest     []byte    // the unread bytes of the current piece; guarded by mu
 	last     time.Time // when the newest piece arrives; guarded by mu
 	err      error     // ends reading; io.EOF does so only after the remaining data; guarded by mu
-	deadline time.Time // of the reader; guarded by mu
+	deadline time.Time // the deadline of the reader; guarded by mu
 	wake     chan struct{}
 }
 

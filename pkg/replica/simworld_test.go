@@ -63,7 +63,7 @@ type simHost struct {
 	id      string
 	created time.Time
 	rng     *rand.Rand
-	skew    time.Duration // of its clock
+	skew    time.Duration // the skew of its clock
 
 	segment, cache         int64
 	checkpoint             uint64

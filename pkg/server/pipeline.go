@@ -58,7 +58,7 @@ type pipeline struct {
 
 	mu     sync.Mutex
 	ended  bool          // guarded by mu; once true, nothing is submitted or queued
-	count  uint64        // of the batches submitted; guarded by mu
+	count  uint64        // the number of batches submitted; guarded by mu
 	queue  []submission  // oldest first; at most one per slot, plus the end marker; guarded by mu
 	queued chan struct{} // capacity 1: signals that something was queued
 }
@@ -246,7 +246,7 @@ type ackBuffer struct {
 	p        *pipeline
 	snd      *sender
 	gathered burst.Builder
-	cost     int64 // of the gathered batches
+	cost     int64 // the total cost of the gathered batches
 }
 
 // add gathers the encoded acknowledgement of a batch.

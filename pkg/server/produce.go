@@ -30,7 +30,7 @@ type write struct {
 	// exclusive is true if the state machine may well refuse the batch. A ProduceStream then has nothing else in
 	// flight, so that it appends no record after a refusal.
 	exclusive   bool
-	traceparent []byte // of a batch from a proxy
+	traceparent []byte // the trace context of a batch from a proxy
 }
 
 // produceParser returns the write that a client's request asks for, if the client may do that.

@@ -208,7 +208,7 @@ func (c *clientConn) writeGoAway() error {
 // frameTracker tracks the boundaries of HTTP/2 frames in the written bytes.
 type frameTracker struct {
 	begun     bool    // at least part of the first frame, which must be gRPC's settings, was written
-	header    [9]byte // of the frame under way
+	header    [9]byte // the header of the frame under way
 	headerLen int     // how much of header was written
 	bodyLeft  int     // how much of the frame is still to come after header
 }

@@ -34,7 +34,7 @@ func serveEntries(first, last, bad uint64) func(uint64, uint64) (repair.Extract,
 
 func TestFetchEntries(t *testing.T) {
 	for name, tc := range map[string]struct {
-		first, last, bad uint64 // of the log
+		first, last, bad uint64 // the indexes of the log's first, last and damaged entries
 		from, to         uint64
 		want             []uint64
 	}{

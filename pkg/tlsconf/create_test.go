@@ -136,7 +136,7 @@ func TestLoadNamesTheFile(t *testing.T) {
 	for _, tc := range []struct {
 		name    string
 		files   tlsconf.Files
-		path    string // of the FileError; empty: not about a file
+		path    string // the path of the FileError; empty: not about a file
 		wantErr string
 	}{
 		{"no path", tlsconf.Files{Cert: good.Cert, Key: good.Key}, "", "CA file: no path"},

@@ -10,7 +10,7 @@ import (
 
 // RoleError reports a peer whose role is not allowed here.
 type RoleError struct {
-	Subject string // of the peer's certificate
+	Subject string // the subject of the peer's certificate
 	Got     Identity
 	Allowed []Role
 }

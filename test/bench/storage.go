@@ -21,7 +21,7 @@ import (
 const (
 	lagBytes       = 1 << 30
 	lagRecordBytes = 4 << 10
-	catchupTarget  = 0.6 // of the disk's sequential write speed
+	catchupTarget  = 0.6 // a fraction of the disk's sequential write speed
 	memoryTarget   = 300 // MiB
 )
 

@@ -12,7 +12,7 @@ import (
 type Load struct {
 	Count     int
 	PerSecond float64
-	P50, P99  time.Duration // of one call
+	P50, P99  time.Duration // percentiles of the duration of one call
 }
 
 // Run lets each worker make one call at a time for d, and waits for the last answer. The first error of a call

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	readBytes    = 256 << 20 // of records of 1 KiB
+	readBytes    = 256 << 20 // the total size of the records, which have 1 KiB each
 	recordBytes  = 1 << 10
 	perEntry     = 64 // records in an entry of a log that is read by offset
 	fetchBytes   = 1 << 20

@@ -56,7 +56,7 @@ type client struct {
 	logv1.LogClient
 	record benchkit.Record
 	req    *logv1.ProduceRequest // the request that carries the record
-	offset uint64                // of the last record that was acknowledged
+	offset uint64                // the offset of the last record that was acknowledged
 	acked  int
 }
 

@@ -30,7 +30,7 @@ type event struct {
 	dir  string
 	file *file
 	off  int64
-	data []byte // of a write; a hook may replace it
+	data []byte // the bytes of a write; a hook may replace it
 	size int64
 }
 

@@ -20,7 +20,7 @@ import (
 // when the test ends.
 type root struct {
 	t   *testing.T
-	pid int // of the process that holds the mounts
+	pid int // the id of the process that holds the mounts
 }
 
 // mounts is a shell script that sets up the overlay and then waits for the end of the test.

@@ -129,7 +129,7 @@ func (k *conditionalWriter) applyResult(err error) error {
 type topicRecycler struct {
 	c               *workload
 	recorded, plain grpc.ClientConnInterface // to the first proxy
-	id              uint64                   // of the last topic
+	id              uint64                   // the id of the last topic
 }
 
 // runCycle creates, fills and deletes the topic for the nth time. When n is 0, the first write creates the topic

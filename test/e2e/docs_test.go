@@ -39,7 +39,7 @@ var commandStart = regexp.MustCompile(`^(\$ )?((make|logd|logproxy|grpcurl|curl|
 // docBlock is a fenced block, or a comment for the test: <!-- test: words -->.
 type docBlock struct {
 	chapter string // the heading of level two above it
-	line    int    // of its opening line in the document
+	line    int    // the number of its opening line in the document
 	info    string // what follows the fence; "test" for a comment
 	body    []string
 }

@@ -30,7 +30,7 @@ type roamingClient struct {
 	conns      []grpc.ClientConnInterface // one per proxy
 	streams    []grpc.ClientConnInterface // one per proxy, for the streams that m.follow opens
 	proxyIndex int                        // index of its current proxy
-	topic      string                     // of the current step
+	topic      string                     // the topic of the current step
 	steps      []func(p int) error
 
 	cluster  string

@@ -71,7 +71,7 @@ type Node struct {
 type Proxy struct {
 	*Process
 	Name   string
-	Addr   string // of the plaintext listener: host:port or unix:///path
+	Addr   string // the address of the plaintext listener: host:port or unix:///path
 	Admin  string
 	Config string
 }

@@ -65,7 +65,7 @@ type Report struct {
 	Topics     int
 	Batches    int // calls of ProduceBatch
 	Conditions int // conditional produces
-	Conflicts  int // of these, the ones that met a conflict
+	Conflicts  int // conditional produces that met a conflict
 	Taken      int // deliveries by cursors and queues
 	Outputs    int // outputs appended by a call that also marks an input as done
 }

@@ -50,7 +50,7 @@ type Event struct {
 	Start   int64  // before the request can have been sent
 	End     int64  // after the answer had come
 	Asked   uint64 // Consume, Open: the offset asked for; Take: the offset in the token
-	Offset  uint64 // of the record, when OK
+	Offset  uint64 // the offset of the record, when OK
 	Lowest  uint64 // Ends, OutOfRange
 	Next    uint64 // Ends, OutOfRange, PositionUnknown
 	Sum     uint64 // Produce, Consume, Deliver: the record's Sum

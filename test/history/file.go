@@ -29,7 +29,7 @@ type line struct {
 	Time    int64  `json:"time,omitempty"`
 	Key     uint64 `json:"key,omitempty"`
 
-	Topic       string `json:"topic,omitempty"` // of an event or a log
+	Topic       string `json:"topic,omitempty"` // the topic of an event or a log
 	Batch       int32  `json:"batch,omitempty"`
 	Conditional bool   `json:"conditional,omitempty"`
 	Consumer    string `json:"consumer,omitempty"`

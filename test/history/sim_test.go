@@ -26,7 +26,7 @@ type pendingOp struct {
 	event  int
 	done   bool // it has taken effect
 	offset uint64
-	length uint64 // of the log, as a read saw it
+	length uint64 // the length of the log, as a read saw it
 }
 
 func simulate(rng *rand.Rand, clients, ops int) *history.History {

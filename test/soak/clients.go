@@ -59,7 +59,7 @@ func (l *ledger) end() uint64 {
 // counts are for the progress line.
 type counts struct {
 	unary, streamed, read, churned, abandoned, hostile, restarts atomic.Uint64
-	longest                                                      atomic.Int64 // of one unary produce, in ns
+	longest                                                      atomic.Int64 // the duration of the slowest unary produce, in ns
 }
 
 func (c *counts) String() string {

@@ -31,13 +31,13 @@ var ErrLost = errors.New("the connection to ZooKeeper is lost")
 type Conn struct {
 	raw     net.Conn
 	server  string
-	timeout time.Duration // of the session, as the server granted it
+	timeout time.Duration // the timeout of the session, as the server granted it
 	acl     []acl         // for the znodes that this Conn makes
 
 	writeMu sync.Mutex // held while a request is written
 
 	mu      sync.Mutex
-	xid     int32                    // of the newest request; guarded by mu
+	xid     int32                    // the id of the newest request; guarded by mu
 	calls   map[int32]chan reply     // the callers that wait for an answer, by xid; guarded by mu
 	watches map[string]chan struct{} // closed when that path may have changed; guarded by mu
 	err     error                    // why the connection has ended; guarded by mu

@@ -144,7 +144,7 @@ func (p *Page) tail(w http.ResponseWriter, r *http.Request) {
 type tailer struct {
 	*Tail
 	started    bool
-	id         uint64        // of the topic that cursor belongs to
+	id         uint64        // the id of the topic that cursor belongs to
 	cursor     record.Offset // the next offset to show
 	tokens     float64       // records that may be sent now
 	refilledAt time.Time     // when tokens was last increased

@@ -29,7 +29,7 @@ type Topic struct {
 	ID           uint64
 	Name         string
 	Lowest, Next uint64
-	Bytes        uint64        // of the records in [Lowest, Next)
+	Bytes        uint64        // the size of the records in [Lowest, Next)
 	Held         uint64        // the disk space that cannot be freed while the topic keeps its oldest record
 	LastWrite    int64         // unix nanoseconds; 0: never
 	Age          time.Duration // 0: the cluster's retention applies

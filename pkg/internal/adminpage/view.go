@@ -47,7 +47,7 @@ type Place struct {
 
 // Table is a table. Its rows may change, but not its columns.
 type Table struct {
-	ID      string   `json:"id"` // of the HTML element
+	ID      string   `json:"id"` // the id of the HTML element
 	Caption string   `json:"caption"`
 	Note    string   `json:"note"` // explains columns that are not obvious
 	Columns []Column `json:"columns"`

@@ -25,7 +25,7 @@ const MinPooled = 1 << minBits
 var Pool pool
 
 type pool struct {
-	sizes [maxBits - minBits + 1]sync.Pool // of *[]byte with that capacity
+	sizes [maxBits - minBits + 1]sync.Pool // each pool holds *[]byte of one capacity
 }
 
 // Get returns a buffer of n bytes with arbitrary content. The caller fills it before the first

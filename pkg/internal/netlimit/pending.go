@@ -14,7 +14,7 @@ type PendingConns struct {
 	onEvict func() // called for each connection that was closed for a newer one; may be nil
 
 	mu    sync.Mutex
-	byAge list.List // of *Conn, oldest first; guarded by mu
+	byAge list.List // holds *Conn, oldest first; guarded by mu
 }
 
 // NewPendingConns returns a PendingConns with the given limit on connections. Whenever the PendingConns closes a connection to make

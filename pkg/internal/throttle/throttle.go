@@ -39,7 +39,7 @@ type Rates struct {
 // Config is what New needs.
 type Config struct {
 	Rates
-	Namespace  string                // of the metrics
+	Namespace  string                // the prefix of the metrics' names
 	Logger     hclog.Logger          // nil: quiet
 	Registerer prometheus.Registerer // nil: no metrics
 }

@@ -14,7 +14,7 @@ const chunkOverhead = 264
 // chunk has consecutive records, each encoded as the ConsumeResponse that every client gets.
 // It never changes, so any number of streams can send its messages at the same time.
 type chunk struct {
-	first       record.Offset   // of the first record
+	first       record.Offset   // the offset of the first record
 	endPosition record.Position // the position after the last record
 	msgs        burst.Messages
 	servedBy    string // the node that the records came from

@@ -42,9 +42,9 @@ type feed struct {
 
 	ring            []*chunk                // consecutive, up to next
 	next            record.Offset           // the offset that comes next
-	bytes           int64                   // of ring
+	bytes           int64                   // the size of the chunks in ring
 	readers         int                     // the number of tails that read this feed
-	spans           map[trace.Span]struct{} // of the readers that have one
+	spans           map[trace.Span]struct{} // the spans of the readers that have one
 	wanted          bool                    // a reader has the last chunk, or waits for another
 	waitingSince    time.Time               // when the fetch began to wait for a reader to want more; zero: not waiting
 	changed         wait.Signal             // fired when the readers that have caught up should check again

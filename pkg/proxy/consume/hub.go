@@ -18,7 +18,7 @@ type hubKey struct {
 // fanout lets consume streams at the same offset share one fetch. It has a hub for each key that has streams.
 type fanout struct {
 	svc   *Service
-	bytes atomic.Int64 // of the chunks in all rings
+	bytes atomic.Int64 // the total size of the chunks in all rings
 
 	mu   sync.Mutex
 	hubs map[hubKey]*hub // guarded by mu; only hubs that have tails

@@ -27,7 +27,7 @@ type tail struct {
 	cursor        record.Offset   // the offset that the client gets next
 	started       bool            // a record has been delivered
 	servedBy      string          // the node that the latest record came from
-	span          trace.Span      // of the stream; nil: none is recorded
+	span          trace.Span      // the span of the stream; nil: none is recorded
 	startPosition record.Position // the session's position at the start
 	sawBeyondEnd  bool            // a node reported the cursor as beyond the topic's end; see tail.minPosition
 	seenPosition  record.Position // the position after the last record that was delivered

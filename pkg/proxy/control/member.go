@@ -41,7 +41,7 @@ func (k *link) isBroken() bool {
 // seed is an address that a source gave without a node id.
 type seed struct {
 	*link           // nil while its node is known and live
-	id       string // of the node that last answered at this address
+	id       string // the id of the node that last answered at this address
 	mismatch string // why the node that answers there is ignored; empty: it is not
 }
 

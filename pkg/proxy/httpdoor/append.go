@@ -29,7 +29,7 @@ const (
 // appendResult is the answer to an append.
 type appendResult struct {
 	Topic  string         `json:"topic"`
-	Offset record.Offset  `json:"offset"` // of the first record
+	Offset record.Offset  `json:"offset"` // the offset of the first record
 	Count  int            `json:"count,omitempty"`
 	Last   *record.Offset `json:"last_offset,omitempty"`
 }

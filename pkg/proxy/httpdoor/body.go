@@ -18,9 +18,9 @@ import (
 )
 
 const (
-	maxJSONBytes   = 2 << 20  // of a body that may hold the largest record in base64
-	maxLinesBytes  = 16 << 20 // of a body of JSON lines
-	maxBodiesBytes = 64 << 20 // of all requests that are under way
+	maxJSONBytes   = 2 << 20  // limits a body that may hold the largest record in base64
+	maxLinesBytes  = 16 << 20 // limits a body of JSON lines
+	maxBodiesBytes = 64 << 20 // limits the bodies of all requests in progress together
 )
 
 // bodyBudget bounds the bytes of request bodies in memory, in total and for each caller.

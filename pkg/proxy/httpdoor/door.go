@@ -42,7 +42,7 @@ type Config struct {
 
 	MaxHeaderBytes  int
 	MaxMessageBytes int
-	MaxStreams      int // of an HTTP/2 connection
+	MaxStreams      int // the limit for one HTTP/2 connection
 	// HeaderTimeout limits the time for reading a request's headers. The limit for a complete request, and for each
 	// write, is three times as long. The limit for an idle connection is six times as long.
 	HeaderTimeout time.Duration
@@ -54,7 +54,7 @@ type Config struct {
 // Door is an HTTP server for the connections that it is given.
 type Door struct {
 	cfg      Config
-	timeout  time.Duration // of a whole request, and of a write
+	timeout  time.Duration // limits a whole request, and each write
 	server   *http.Server
 	listener *handoffListener
 	conns    sync.WaitGroup
@@ -186,7 +186,7 @@ type Conn struct {
 	// Abort closes the connection without sending anything more.
 	Abort func()
 
-	timeout  time.Duration // of a write
+	timeout  time.Duration // limits each write
 	keepOnce sync.Once
 	keepErr  error // the result of Keep
 }

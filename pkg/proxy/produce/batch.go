@@ -20,7 +20,7 @@ type batch struct {
 	// Set once, by the sender that builds it.
 	records     mem.Buffer // count times {uvarint length, record}, or the encoded parts
 	parts       []part     // nil unless the appender is of the kind inParts
-	key         record.Key // of the request id; zero without one
+	key         record.Key // the key of the request id; zero without one
 	traceparent []byte     // the traceparent; empty: it is not traced
 	span        trace.Span // started by that sender too; ended under the appender's mu; nil: none
 
@@ -30,7 +30,7 @@ type batch struct {
 	first         uint64
 	count         uint32
 	sincePosition record.Position // a position that the log had reached before the first attempt
-	bytes         int             // of records
+	bytes         int             // the size of the records
 	built         bool            // head and records are set
 	sent          bool            // on the open stream
 	inDoubt       bool            // an attempt ended without an outcome, so it may be appended

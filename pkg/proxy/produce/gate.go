@@ -11,7 +11,7 @@ const maxSeenTopics = 1 << 14
 // first record for a topic.
 type gate struct {
 	kind   kind   // changes once, to inParts, while the stream has no other record under way
-	topic  string // of the last record
+	topic  string // the topic of the last record
 	atRisk bool   // the last record is at risk of refusal
 
 	seed       maphash.Seed

@@ -19,7 +19,7 @@ type lane struct {
 	err         error           // ends the stream once the outcomes have been sent; guarded by mu
 	failedAt    record.Position // the position that came with err; guarded by mu
 	outstanding int             // records admitted and not yet answered; guarded by mu
-	bytes       int             // of these records; guarded by mu
+	bytes       int             // the size of these records; guarded by mu
 	ended       bool            // no record is admitted any more; guarded by mu
 	servedBy    string          // the node that decided the last outcome; guarded by mu
 	endErr      error           // how the stream ends if no record fails; guarded by mu

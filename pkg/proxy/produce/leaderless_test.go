@@ -67,7 +67,7 @@ func TestLeaderlessUnderAThousandClients(t *testing.T) {
 
 		acked := &acks{at: map[string]uint64{}}
 		pad := strings.Repeat("x", 1000)
-		ctx, cancel := context.WithTimeout(context.Background(), 60*time.Second) // of virtual time
+		ctx, cancel := context.WithTimeout(context.Background(), 60*time.Second) // the timeout is in virtual time
 		defer cancel()
 		var conns []logv1.LogClient
 		for range 50 {

@@ -44,7 +44,7 @@ type op struct {
 	// deadline.
 	queuedAt, due int64
 
-	topic       string        // of rec
+	topic       string        // the topic of rec
 	expected    record.Offset // the offset that rec must get, if conditional
 	conditional bool
 	input       *record.Mark  // the done token of the input that appending rec finishes; nil: none
@@ -52,11 +52,11 @@ type op struct {
 	location    partLocation
 
 	offset    record.Offset
-	offsets   []record.Offset // of the parts of group
+	offsets   []record.Offset // the offsets of the parts of group
 	position  record.Position // a node that has reached it reflects the outcome; 0: the leader has not decided
 	duplicate bool
 	err       error
-	span      trace.Span // of the client's call; nil: none is recorded
+	span      trace.Span // the span of the client's call; nil: none is recorded
 	servedBy  string     // the node that decided the outcome; empty: none did
 	// done has room for the one signal that the op is done, so that sending it never blocks.
 	// Lanes do not use it.

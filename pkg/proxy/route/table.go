@@ -54,7 +54,7 @@ type Table struct {
 	Spec
 	picker     balance.Picker // over Followers
 	superseded chan struct{}  // closed by Holder when a newer Table is in place
-	tenure     *tenure        // of the last known leader; set by Holder; nil: no leader was known yet
+	tenure     *tenure        // the tenure of the last known leader; set by Holder; nil: no leader was known yet
 }
 
 // tenure lasts from the first table with a given leader until a table has another leader.

@@ -35,11 +35,11 @@ type Config struct {
 type Store struct {
 	cfg     Config
 	cluster func() string
-	shared  Session // of the calls without a session of their own
+	shared  Session // serves the calls that have no session of their own
 
 	mu   sync.Mutex
 	byID map[key]*list.Element // guarded by mu
-	lru  list.List             // of *entry, most recently used first; guarded by mu
+	lru  list.List             // holds *entry, most recently used first; guarded by mu
 }
 
 type key struct{ principal, id string }

@@ -57,7 +57,7 @@ func (b *Batch) hasKeyedDone() bool {
 type Commit struct {
 	Proposed time.Time // when Raft was given its entry
 	Applied  time.Time // when the state machine had applied the entry, and readers saw it
-	Index    uint64    // of the entry; 0: it was not applied
+	Index    uint64    // the index of the entry; 0: it was not applied
 	Term     uint64
 	Batches  int // the number of batches in the entry
 }
@@ -69,8 +69,8 @@ type Result struct {
 	Count       uint32
 	Duplicate   bool
 	Position    record.Position   // the batch is readable on a node that has reached this position
-	Parts       []PartResult      // of a batch with parts, in place of FirstOffset
-	Marks       []machine.Verdict // of a batch with marks
+	Parts       []PartResult      // replaces FirstOffset if the batch has parts
+	Marks       []machine.Verdict // the verdicts on the batch's marks, if it has any
 }
 
 // PartResult says where a part is in its topic, or why it is not.

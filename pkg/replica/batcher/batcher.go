@@ -61,7 +61,7 @@ type Batcher struct {
 	mu              sync.Mutex
 	queue           []*Pending  // waiting, in Submit's order; guarded by mu
 	queued          int64       // bytes of queue; guarded by mu
-	bytes           int64       // of batches waiting or in flight; guarded by mu
+	bytes           int64       // the size of batches waiting or in flight; guarded by mu
 	entriesInFlight int         // entries in flight; guarded by mu
 	lastProposed    time.Time   // when the newest entry was proposed; guarded by mu
 	gather          gatherState // guarded by mu

@@ -12,7 +12,7 @@ import (
 // Update describes the effect of some entries on the topics.
 type Update struct {
 	Accepted []commitlog.Applied
-	Names    []string // of topics that control entries named
+	Names    []string // the topics that control entries named
 	Floors   bool     // any topic may have changed, as when floors rise
 }
 

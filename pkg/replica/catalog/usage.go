@@ -35,7 +35,7 @@ func (c *Catalog) Limits() entry.Limits {
 // Extent is how much a topic keeps.
 type Extent struct {
 	Lowest record.Offset
-	Bytes  uint64 // of its readable records; an estimate for those from before topics were enabled
+	Bytes  uint64 // the size of its readable records; an estimate for those from before topics were enabled
 	Held   uint64 // bytes of the full segments that those records keep this node from removing; at least Bytes
 }
 

@@ -25,7 +25,7 @@ type DivergenceError struct {
 	// Lost is set if the leader has different entries in place of entries that this node has committed. They have the
 	// indexes Lost to Index. Lost is 0 if the error comes from a comparison of states.
 	Lost uint64 `json:"lost,omitempty"`
-	Path string `json:"-"` // of the file, when Open found it
+	Path string `json:"-"` // the path of the file, when Open found it
 }
 
 func (e *DivergenceError) Error() string {

@@ -28,8 +28,8 @@ const (
 type Ack struct {
 	Receipts []string
 	Action   Action
-	Delay    time.Duration // of Retry
-	Reason   string        // of Retry and GiveUp
+	Delay    time.Duration // applies to Retry
+	Reason   string        // applies to Retry and GiveUp
 }
 
 // The values of record.HeaderDeadCause.

@@ -20,7 +20,7 @@ const commitDelay = 100 * time.Millisecond
 type cursor struct {
 	reader
 	owner      *Hold     // the exclusive stream; nil: none
-	epoch      uint64    // of the owner; 0 while it takes over
+	epoch      uint64    // the epoch of the owner; 0 while it takes over
 	releasedAt time.Time // when the last owner left
 }
 

@@ -15,7 +15,7 @@ const pageBytes = 16 << 10
 // page holds consecutive records of a topic.
 type page struct {
 	topic   uint64
-	floor   record.Position // of the topic, when they were read
+	floor   record.Position // the topic's floor when the records were read
 	first   record.Offset
 	records [][]byte
 }

@@ -57,7 +57,7 @@ type Detector struct {
 // doubt is a difference under investigation; guarded by Detector.mu.
 type doubt struct {
 	index, own uint64
-	answers    map[string]answer // of the other nodes, by id
+	answers    map[string]answer // the answers of the other nodes, by id
 	tried      bool              // a whole round of questions did not decide the doubt
 	exhausted  bool              // further questions about this entry cannot decide the doubt
 }

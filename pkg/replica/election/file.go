@@ -43,7 +43,7 @@ type file struct {
 
 	lock   chan struct{} // capacity 1: a lock for the fields below
 	file   vfs.File      // nil until the first write
-	seq    uint64        // of the newest synced slot; writes go to the other one
+	seq    uint64        // the sequence number of the newest synced slot; writes go to the other one
 	dirty  bool          // written and not synced
 	torn   bool          // the last write failed, so its slot may not verify
 	synced bool          // the last write succeeded, and so did its sync

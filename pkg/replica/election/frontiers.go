@@ -85,7 +85,7 @@ func (a *Frontiers) raiseLocked(id string, m raftstore.EntryID) {
 		return
 	}
 	if !ok && len(a.frontiers) >= maxNodes {
-		delete(a.frontiers, a.oldest()) // of a node that left the cluster long ago
+		delete(a.frontiers, a.oldest()) // the oldest frontier belongs to a node that left the cluster long ago
 	}
 	a.frontiers[id] = m
 	a.encoded = nil

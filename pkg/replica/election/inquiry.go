@@ -73,7 +73,7 @@ func (v *Votes) Run(ctx context.Context, c Cluster) {
 
 // progress holds the newest entry and the highest term that the nodes under repair have reported.
 type progress struct {
-	newest raftstore.EntryID // of the voters among them
+	newest raftstore.EntryID // only the reports of voters count
 	term   uint64
 }
 

@@ -105,7 +105,7 @@ type Binding struct {
 
 // CopiedConsumer sets or removes a cursor or a queue of a copy.
 type CopiedConsumer struct {
-	SourceID uint64 // of its topic
+	SourceID uint64 // the id of its topic in the source
 	Remove   bool
 	Progress
 }

@@ -100,8 +100,8 @@ func (e *Batch) Cut(to record.Offset) {
 // The output is a valid export only after End.
 type Writer struct {
 	w            *bufio.Writer
-	sum          hash.Hash32       // of everything written
-	topicNumbers map[string]uint32 // of the topics
+	sum          hash.Hash32       // the checksum of everything written
+	topicNumbers map[string]uint32 // each topic's number in the export, by name
 	tally
 	buf []byte
 }
@@ -199,7 +199,7 @@ type Reader struct {
 	Header Header
 
 	r     *bufio.Reader
-	sum   hash.Hash32 // of everything read before the end
+	sum   hash.Hash32 // the checksum of everything read before the end
 	place int64
 	tally
 	buf []byte

@@ -123,7 +123,7 @@ func (x *Reader) readTopics(n uint64) (topics []Topic, _ error) {
 // tally checks the batches of an export against its header, for both the writer and the reader.
 type tally struct {
 	hasTopics bool    // version 2
-	remaining []Topic // of each topic, the offsets that are still to come
+	remaining []Topic // the offsets that are still to come in each topic
 	next      uint64  // the value that the export's end holds: an offset or, in version 2, the number of records
 	batches   uint64
 }

@@ -30,7 +30,7 @@ type Machine struct {
 	Cluster string          // uuid; "" until the first control entry
 	Applied uint64          // index of the last entry applied
 	term    uint64          // its term
-	Next    record.Position // of the next record
+	Next    record.Position // the position of the next record
 	Lowest  record.Position // no topic keeps a record below it
 	Bytes   uint64          // payload bytes applied since the beginning of the log
 	Hash    uint64          // over index, term and CRC of every entry applied
@@ -56,7 +56,7 @@ func NewAt(cluster string, index, term uint64, first record.Position) *Machine {
 
 // Result collects the effects of applied entries. Apply appends to both slices.
 type Result struct {
-	Outcomes []Outcome           // of each batch, in order
+	Outcomes []Outcome           // the outcome of each batch, in order
 	Accepted []commitlog.Applied // the batches and parts that were accepted
 	Change   Verdict             // the verdict on the last control entry
 	// Touched gets the names of the cursors and queues that may have changed, unless it is nil.

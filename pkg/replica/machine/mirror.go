@@ -16,14 +16,14 @@ type Link struct {
 	State    entry.MirrorOp
 	Patterns entry.Patterns
 	NextID   uint64 // the peer's topics with this id or a higher one were created while this cluster followed it
-	Version  uint64 // of the newest cursors and queues that were copied
+	Version  uint64 // the version of the newest cursors and queues that were copied
 
 	peerID [16]byte // Peer in binary form
 }
 
 // Origin names the topic that a topic copies. It is zero for a topic that never was a copy.
 type Origin struct {
-	ID       uint64        // of the topic in the peer
+	ID       uint64        // the id of the topic in the peer
 	Seen     record.Offset // the highest next offset that a mirror has reported for the source topic
 	Until    record.Offset // if Promoted: the records from here on are this cluster's own
 	Age      time.Duration // the source topic's last known age

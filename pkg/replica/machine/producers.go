@@ -15,11 +15,11 @@ const maxProducers = 4096
 type Outcome struct {
 	Verdict Verdict
 	Count   uint32
-	Offset  record.Offset // of the first record, if accepted or duplicate
+	Offset  record.Offset // the offset of the first record, if accepted or duplicate
 	Want    uint64        // gap: the sequence that has to come next
 	Epoch   uint32        // fenced: the current epoch
-	Parts   []PartOutcome // of a batch with parts, if accepted or duplicate
-	Marks   []Verdict     // of a batch of marks
+	Parts   []PartOutcome // the outcomes of the batch's parts, if accepted or duplicate
+	Marks   []Verdict     // the verdicts on the batch's marks, if it has any
 }
 
 // rememberedBatch is one appended batch of a producer.
@@ -63,7 +63,7 @@ func (p *producer) remember(r rememberedBatch) {
 // equal tables.
 type producers struct {
 	byID  map[[16]byte]*producer
-	order *list.List // of *producer; least recently appended first
+	order *list.List // holds *producer, least recently appended first
 	max   int
 }
 

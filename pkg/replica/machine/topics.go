@@ -26,10 +26,10 @@ const (
 type Topic struct {
 	ID        uint64 // never reused
 	Name      string
-	Next      record.Offset   // of its next record
+	Next      record.Offset   // the offset of its next record
 	End       record.Position // after its newest record; 0: it had none since it was created or started
 	Floor     record.Position // the topic's records below this position count as deleted
-	Bytes     uint64          // of all records that it ever got
+	Bytes     uint64          // the total size of all records that it ever got
 	LastWrite int64           // timestamp of its newest batch; 0: none since topics were enabled
 	Age       time.Duration   // how long it keeps records; 0: as the cluster does
 	Creator   uint64          // as in entry.Batch
@@ -67,7 +67,7 @@ type topics struct {
 	minute  int64          // since 1970, by the timestamps in entries
 	created uint64         // how many topics clients created in that minute
 
-	consumers []*Consumer // of all topics, sorted
+	consumers []*Consumer // the consumers of all topics, sorted
 	links     []Link      // immutable
 }
 

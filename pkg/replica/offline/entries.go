@@ -19,10 +19,10 @@ import (
 type Entry struct {
 	*commitlog.Frame
 	What    string           // "data", "control", "configuration", "no-op", …
-	Control string           // of a control entry: its description
-	Servers []raftstore.Peer // of a configuration
-	Batches []Batch          // of a data entry, except batches of marks
-	Marks   []Mark           // of a data entry: those in batches of marks, and those of parts
+	Control string           // the description of a control entry
+	Servers []raftstore.Peer // the members of a configuration
+	Batches []Batch          // the batches of a data entry, except batches of marks
+	Marks   []Mark           // the marks of a data entry, both from batches of marks and from parts
 	Err     error            // why it could not be decoded or decided; nil on success
 }
 
@@ -42,8 +42,8 @@ type Batch struct {
 
 	Topic    string          // empty if the leader refused the part
 	Part     *record.Part    // nil for a batch without parts
-	TopicID  uint64          // of an accepted batch
-	Position record.Position // of an accepted batch
+	TopicID  uint64          // set only if the batch was accepted
+	Position record.Position // set only if the batch was accepted
 }
 
 // Verdicts of a Batch.

@@ -56,7 +56,7 @@ type exporter struct {
 	node             *Node
 	progress         func(index, last uint64) error // may be nil
 	topics           []Topic                        // in the order of Exported.Topics
-	deadLetterTopics []export.Topic                 // of the one selected topic, if that has a queue; without records
+	deadLetterTopics []export.Topic                 // set if the one selected topic has a queue; exported without records
 	begin            record.Position                // no record of the export lies below it
 }
 

@@ -118,7 +118,7 @@ type importer struct {
 	store  *raftstore.Store
 	x      *export.Reader
 	m      *machine.Machine
-	result machine.Result // of one flush, reused
+	result machine.Result // the result of one flush, reused
 	config raft.Configuration
 
 	ages    map[string]time.Duration // by topic
@@ -127,8 +127,8 @@ type importer struct {
 	data    []byte // batches of the entry being gathered
 	batches int
 	logs    []*raft.Log
-	bytes   int    // of logs
-	index   uint64 // of the last entry
+	bytes   int    // the size of the entries in logs
+	index   uint64 // the index of the last entry
 
 	checkpointed uint64 // payload bytes up to the newest checkpoint
 }

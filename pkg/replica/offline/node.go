@@ -59,7 +59,7 @@ type Node struct {
 	fs       vfs.FS
 	home     string // the node's data directory
 	dir      string // the replica's, within it
-	suffix   string // of the node id
+	suffix   string // the suffix of the node id
 	locks    []io.Closer
 	findings []commitlog.Finding
 }

@@ -18,7 +18,7 @@ import (
 // Verdict is the result of Verify.
 type Verdict struct {
 	Entries, Records uint64
-	Bytes            int64 // of payload
+	Bytes            int64 // the total size of the payloads
 	Findings         []commitlog.Finding
 	Next             NextStart
 	// RebuildRisk says why a cluster that is rebuilt from this node would lack records, or could not grow. Empty: no reason.

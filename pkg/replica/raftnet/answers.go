@@ -18,7 +18,7 @@ type Answers struct {
 	open  atomic.Uint64 // number of the round under way, 0: none
 
 	mu   sync.Mutex
-	term uint64          // of the round under way; guarded by mu
+	term uint64          // the term of the round under way; guarded by mu
 	from map[string]bool // peers that answered in it; guarded by mu
 }
 

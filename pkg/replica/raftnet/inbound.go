@@ -97,7 +97,7 @@ type inbound struct {
 	t       *Transport
 	peer    string
 	wire    *wire
-	evicted <-chan struct{} // of its trackedConn
+	evicted <-chan struct{} // the channel of the same name in its trackedConn
 }
 
 // logFailure logs the error that ends the connection, unless one of the two nodes has closed it.

@@ -41,7 +41,7 @@ type pusher struct {
 type follower struct {
 	id           string
 	term         uint64
-	header       raft.RPCHeader // of the library's requests
+	header       raft.RPCHeader // the header of the library's requests
 	end          uint64         // the follower has this leader's log up to there; 0: nothing is known
 	endTerm      uint64         // the term of that entry
 	knownCommit  uint64         // the follower knows that entries up to there are committed

@@ -215,7 +215,7 @@ type observation struct {
 	PeerState
 	last         uint64 // the last index of its log
 	at           uint64 // the entry asked for
-	term         uint64 // of its entry there; 0: it has none
+	term         uint64 // the term of that entry in the voter's log; 0: the voter lacks it
 	isConclusive bool   // the voter has the entry, or its log ends before it
 }
 

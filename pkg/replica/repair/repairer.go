@@ -57,7 +57,7 @@ type Node interface {
 
 // Config is what a Repairer needs.
 type Config struct {
-	ID        string // of this node
+	ID        string // the id of this node
 	Heartbeat time.Duration
 	Store     *raftstore.Store
 	Node      Node

@@ -22,7 +22,7 @@ const scrubSaveInterval = time.Minute
 // Scrubber reads everything in a store repeatedly, so that damage is found while the other nodes still have
 // the data. A Repairer repairs that damage.
 type Scrubber struct {
-	ID     string // of this node
+	ID     string // the id of this node
 	Store  *raftstore.Store
 	FS     vfs.FS
 	Dir    string // the replica's directory, where the Scrubber saves its progress in a datadir.ScrubNote

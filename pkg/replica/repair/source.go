@@ -34,7 +34,7 @@ type PeerState struct {
 	Term    uint64 // as stored; 0 if the node does not know it
 	Running bool   // its Raft runs, so its log is intact after its newest checkpoint
 	Leads   bool
-	Voters  []string // of its configuration; nil while its Raft does not run
+	Voters  []string // the voters of its configuration; nil while its Raft does not run
 	// Frontiers records up to which entry each node had acknowledged the log, as package election encodes it.
 	Frontiers []byte
 	// Newest is the last entry of its log. The term is 0 if that entry is damaged.

@@ -86,7 +86,7 @@ type Agreement struct {
 	Differing []string // the voters whose settings are not the leader's
 
 	own      *Settings
-	all      []*Settings // of the voters that have reported, and of the leader
+	all      []*Settings // the settings of the voters that have reported, and of the leader
 	majority int
 }
 

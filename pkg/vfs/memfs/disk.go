@@ -66,11 +66,11 @@ func (r *rebinding) apply(names map[string]uint64) {
 // op is an operation that changes the disk. The recording consists of them.
 type op struct {
 	kind  opKind
-	path  string // directory, of rebind, mkdir and syncdir
-	inode uint64 // of all other kinds
-	off   int64  // of write
-	data  []byte // of write; of corrupt: the bits to flip
-	size  int64  // of resize
+	path  string // the directory, for rebind, mkdir and syncdir
+	inode uint64 // the file, for all other kinds
+	off   int64  // the byte at which a write begins
+	data  []byte // the bytes to write; for corrupt, the bits to flip
+	size  int64  // the new size, for resize
 	re    rebinding
 }
 

@@ -175,8 +175,8 @@ func (p pod) files(t *testing.T, c corev1.Container, secrets map[string]map[stri
 
 // An agentConfig is an agent's configuration as the agent itself would load it.
 type agentConfig struct {
-	node  *config.Node  // of logd
-	proxy *config.Proxy // of logproxy
+	node  *config.Node  // set for logd
+	proxy *config.Proxy // set for logproxy
 }
 
 func (s agentConfig) drainSeconds() (d float64) {

@@ -70,7 +70,7 @@ type process struct {
 	cmd    *exec.Cmd
 	log    string
 	done   chan struct{} // closed when it has ended
-	status error         // of Wait; read it only after done
+	status error         // the result of Wait; read it only after done
 }
 
 // start starts a container of a pod.

@@ -32,7 +32,7 @@ type Server struct {
 
 type znode struct {
 	data     []byte
-	owner    *session // of an ephemeral znode
+	owner    *session // set only for an ephemeral znode
 	children int      // how many were ever made, for sequential names
 	locked   bool     // no client may read it or remove its children
 }

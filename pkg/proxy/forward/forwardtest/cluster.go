@@ -37,7 +37,7 @@ type Cluster struct {
 	Mu        sync.Mutex
 	Leader    string // id of the node that leads; guarded by Mu, as are those below
 	term      uint64
-	Records   [][]byte      // of all topics, encoded, by position
+	Records   [][]byte      // the records of all topics, encoded, by position
 	Grew      chan struct{} // closed and replaced when Records grows
 	Producers map[string]*Producer
 	keys      map[string]uint64 // request key → position
@@ -92,7 +92,7 @@ type Node struct {
 	OnEnable    func(*nodev1.EnableTopicsRequest) error
 	Enables     int           // calls of EnableTopics
 	tailsEnd    *endSignal    // ends the open FetchStreams
-	Metadata    []metadata.MD // of each call
+	Metadata    []metadata.MD // the metadata of each call
 	Fetches     []*nodev1.FetchRequest
 	Appends     int // batches received
 	Streams     int // Append streams opened

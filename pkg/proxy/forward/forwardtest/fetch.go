@@ -18,7 +18,7 @@ import (
 type view struct {
 	c            *Cluster
 	topic        *topic
-	id           uint64 // of the topic, if the caller named it
+	id           uint64 // the id of the topic, if the caller named it
 	lowest, next uint64 // offsets
 	position     uint64 // the node's position, or the next offset if the field positions is false
 	positions    bool   // the caller knows positions, and the cluster has enabled topics
