@@ -67,7 +67,7 @@ func TestLeaderDiesMidProduce(t *testing.T) {
 	old := c.leader()
 	var pending []*replica.Pending
 	for i := range 5 { // the window: at most five batches may be in flight
-		x, err := old.r.Submit(replica.Batch{Producer: p, Owner: 1, FirstSeq: uint64(1 + i), Count: 1,
+		x, err := old.r.Submit(replica.Batch{Producer: p, PrincipalHash: 1, FirstSeq: uint64(1 + i), Count: 1,
 			Records: replica.Framed(fmt.Sprintf("record %d", 1+i))})
 		require.NoError(t, err)
 		pending = append(pending, x)

@@ -121,7 +121,7 @@ func TestEqualNodesAgree(t *testing.T) {
 
 // I17: if a bit flips anywhere in a follower's state, the follower stops and the others continue.
 func TestADivergedFollowerStops(t *testing.T) {
-	for _, what := range []string{"hash", "sequence", "window", "owner", "bytes", "key"} {
+	for _, what := range []string{"hash", "sequence", "window", "principal", "bytes", "key"} {
 		t.Run(what, func(t *testing.T) {
 			withDivergenceCluster(t, nil, func(s *sim) {
 				s.produceFor(6 * unit)
@@ -394,11 +394,11 @@ func TestADoubtEndsWithItsCause(t *testing.T) {
 			}
 		}
 		s.produceFor(5 * unit)
-		diverged.r.Flip("owner")
+		diverged.r.Flip("principal")
 		s.tryProduceFor(11 * unit)
 		require.True(s.t, l.r.IsInDoubt())
 		require.True(s.t, diverged.r.IsInDoubt())
-		diverged.r.Flip("owner")
+		diverged.r.Flip("principal")
 		for _, n := range []*node{l, diverged} {
 			n.await("ready again", isReady)
 			require.False(s.t, n.r.IsInDoubt(), n.id)

@@ -150,7 +150,7 @@ func (r *Replica) Flip(what string) {
 		"bytes":      {30, fields + 4*8},
 		"hash":       {17, fields + 5*8},
 		"other hash": {18, fields + 5*8},
-		"owner":      {63, producer + 16},
+		"principal":  {63, producer + 16},
 		"sequence":   {40, producer + 16 + 8 + 4},
 		"window":     {0, producer + 16 + 8 + 4 + 8 + 1 + 8},
 		"key":        {20, keys + 4 + 16},

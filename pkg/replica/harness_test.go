@@ -337,7 +337,7 @@ func (n *node) awaitNext(off uint64) {
 // known.
 func (c *cluster) produce(p [16]byte, seq uint64, msgs ...string) replica.Result {
 	c.t.Helper()
-	b := replica.Batch{Producer: p, Owner: 1, FirstSeq: seq, Count: uint32(len(msgs)), Records: replica.Framed(msgs...), Timestamp: 1}
+	b := replica.Batch{Producer: p, PrincipalHash: 1, FirstSeq: seq, Count: uint32(len(msgs)), Records: replica.Framed(msgs...), Timestamp: 1}
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	for {

@@ -26,7 +26,7 @@ func (n *node) submitAndWait(b replica.Batch) (replica.Result, error) {
 }
 
 func sequenced(p byte, epoch uint32, seq uint64, msgs ...string) replica.Batch {
-	return replica.Batch{Producer: [16]byte{p}, Owner: 1, Epoch: epoch, FirstSeq: seq, Count: uint32(len(msgs)), Records: replica.Framed(msgs...), Timestamp: 1}
+	return replica.Batch{Producer: [16]byte{p}, PrincipalHash: 1, Epoch: epoch, FirstSeq: seq, Count: uint32(len(msgs)), Records: replica.Framed(msgs...), Timestamp: 1}
 }
 
 // I4: a window of five batches is sent again while the first copies are still passing through Raft. It is
@@ -129,7 +129,7 @@ func (h *history) repeat(l *node, when string) {
 	require.NoError(h.t, err, when)
 	require.Equal(h.t, replica.Result{FirstOffset: record.Offset(h.keyedAt), Count: 1, Duplicate: true, Position: res.Position}, res, when)
 	elsewhere := h.keyed // the client's repeat, through another proxy's producer
-	elsewhere.Producer, elsewhere.Owner = [16]byte{2, byte(end), byte(len(when))}, 2
+	elsewhere.Producer, elsewhere.PrincipalHash = [16]byte{2, byte(end), byte(len(when))}, 2
 	res, err = l.submitAndWait(elsewhere)
 	require.NoError(h.t, err, when)
 	require.Equal(h.t, replica.Result{FirstOffset: record.Offset(h.keyedAt), Count: 1, Duplicate: true, Position: res.Position}, res, when)
@@ -138,8 +138,8 @@ func (h *history) repeat(l *node, when string) {
 	_, err = l.submitAndWait(sequenced(1, 3, 1, "older epoch"))
 	require.ErrorAs(h.t, err, &fenced, when)
 	require.Equal(h.t, uint32(4), fenced.Epoch)
-	foreign := sequenced(1, 5, 0, "another owner's")
-	foreign.Owner = 2
+	foreign := sequenced(1, 5, 0, "another principal's")
+	foreign.PrincipalHash = 2
 	_, err = l.submitAndWait(foreign)
 	require.ErrorAs(h.t, err, &unknown, when)
 	_, err = l.submitAndWait(sequenced(99, 0, 4, "never heard of"))

@@ -57,7 +57,7 @@ func TestVerdictsReachTheProducer(t *testing.T) {
 	}
 	seq := func(epoch uint32, first uint64) replica.Batch {
 		b := batchOf("x")
-		b.Producer, b.Owner, b.Epoch, b.FirstSeq = [16]byte{1}, 1, epoch, first
+		b.Producer, b.PrincipalHash, b.Epoch, b.FirstSeq = [16]byte{1}, 1, epoch, first
 		return b
 	}
 	_, err := submit(seq(1, 5))

@@ -71,7 +71,7 @@ func (s *damageSim) produceWindowed(id byte, batches int, rng *rand.Rand) {
 			for i := range uint64(count) {
 				msgs = append(msgs, name(seq+i))
 			}
-			b := replica.Batch{Producer: p, Owner: 7, FirstSeq: seq, Count: count, Records: replica.Framed(msgs...), Timestamp: time.Now().UnixNano()}
+			b := replica.Batch{Producer: p, PrincipalHash: 7, FirstSeq: seq, Count: count, Records: replica.Framed(msgs...), Timestamp: time.Now().UnixNano()}
 			open = append(open, b)
 			seq += uint64(count)
 			made++

@@ -393,7 +393,7 @@ func (s *retentionSim) crashAndRestart(n *node) {
 
 // putAs is like put, but takes the timestamp from n's clock.
 func (s *retentionSim) putAs(n *node, p [16]byte) {
-	pending, err := n.r.Submit(replica.Batch{Producer: p, Owner: 1, FirstSeq: s.seq[p], Count: 1,
+	pending, err := n.r.Submit(replica.Batch{Producer: p, PrincipalHash: 1, FirstSeq: s.seq[p], Count: 1,
 		Records: replica.Framed("stamped"), Timestamp: s.clock(n.id).UnixNano()})
 	require.NoError(s.t, err)
 	res, err := pending.Result()

@@ -76,7 +76,7 @@ func (p *simProxy) resetProducer() {
 func (p *simProxy) addBatch(n *simNode) {
 	count := uint64(1 + p.rng.IntN(3))
 	b := openBatch{since: p.w.o.nextAcked()}
-	b.batch = Batch{Producer: p.id, Owner: 7, Epoch: p.epoch, FirstSeq: p.seq, Timestamp: time.Now().Add(n.host.skew).UnixNano()}
+	b.batch = Batch{Producer: p.id, PrincipalHash: 7, Epoch: p.epoch, FirstSeq: p.seq, Timestamp: time.Now().Add(n.host.skew).UnixNano()}
 	again, known := p.keyed.pick(p.rng)
 	switch k := p.rng.IntN(12); {
 	case k >= 6 && n.r.Topics().IsEnabled():
@@ -230,17 +230,17 @@ func (p *simProxy) run() {
 
 // sendInvalid sends a batch that a producer must not send, and expects a refusal.
 func (p *simProxy) sendInvalid(n *simNode) {
-	b := openBatch{batch: Batch{Producer: p.id, Owner: 7, Epoch: p.epoch, FirstSeq: p.seq + 100, Count: 1}, msgs: []string{fmt.Sprintf("mischief %d", p.rng.Uint64())}}
+	b := openBatch{batch: Batch{Producer: p.id, PrincipalHash: 7, Epoch: p.epoch, FirstSeq: p.seq + 100, Count: 1}, msgs: []string{fmt.Sprintf("mischief %d", p.rng.Uint64())}}
 	kind := p.rng.IntN(5)
 	switch kind {
 	case 0: // a gap
 	case 1: // an unknown producer
 		b.batch.Producer, b.batch.FirstSeq = [16]byte{66, byte(p.rng.IntN(256))}, 5
-	case 2: // another owner's id
+	case 2: // another principal's id
 		if p.made == 0 {
 			return
 		}
-		b.batch.Owner = 8
+		b.batch.PrincipalHash = 8
 	case 3: // an older epoch
 		if p.epoch == 0 {
 			return

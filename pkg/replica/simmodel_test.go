@@ -26,10 +26,10 @@ type simModel struct {
 }
 
 type simProducer struct {
-	id      [16]byte
-	owner   uint64
-	epoch   uint32
-	batches []simBatch // all of this epoch
+	id            [16]byte
+	principalHash uint64
+	epoch         uint32
+	batches       []simBatch // all of this epoch
 }
 
 type simBatch struct {
@@ -106,7 +106,7 @@ func (m *simModel) decide(index uint64, h *entry.Batch, records []byte) machine.
 	}
 	if sequenced {
 		if p == nil {
-			p = &simProducer{id: h.Producer, owner: h.Principal, epoch: h.Epoch}
+			p = &simProducer{id: h.Producer, principalHash: h.PrincipalHash, epoch: h.Epoch}
 		} else {
 			m.producers = append(m.producers[:at:at], m.producers[at+1:]...)
 		}
@@ -126,7 +126,7 @@ func (m *simModel) decide(index uint64, h *entry.Batch, records []byte) machine.
 // refuse returns the verdict on a batch that is not the next one of its producer.
 func (m *simModel) refuse(p *simProducer, h *entry.Batch) (machine.Outcome, bool) {
 	switch {
-	case p == nil && h.FirstSeq != 0, p != nil && p.owner != h.Principal:
+	case p == nil && h.FirstSeq != 0, p != nil && p.principalHash != h.PrincipalHash:
 		return machine.Outcome{Verdict: machine.UnknownProducer}, true
 	case p == nil:
 		return machine.Outcome{}, false

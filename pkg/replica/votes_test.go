@@ -82,7 +82,7 @@ func TestANodeWhoseEntriesWereReplacedElects(t *testing.T) {
 		// The leader is cut off with entries that take several RPCs.
 		c.partition(first)
 		for i := range byte(16) {
-			_, err := first.r.Submit(replica.Batch{Producer: [16]byte{2 + i}, Owner: 1, Count: 1, Records: replica.Framed(string(make([]byte, 1<<20-100))), Timestamp: 1})
+			_, err := first.r.Submit(replica.Batch{Producer: [16]byte{2 + i}, PrincipalHash: 1, Count: 1, Records: replica.Framed(string(make([]byte, 1<<20-100))), Timestamp: 1})
 			require.NoError(t, err)
 		}
 

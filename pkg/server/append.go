@@ -32,17 +32,17 @@ const (
 	maxAppendDelay = time.Second
 )
 
-// appendStream answers Node.Append. The owner of its producer ids is fixed when the stream opens.
+// appendStream answers Node.Append. The principal hash of its batches is fixed when the stream opens.
 func (s *Server) appendStream(stream grpc.ServerStream) error {
 	by := callerOf(stream.Context())
-	owner, sentAt := by.owner(), sentAtOf(stream.Context())
+	principalHash, sentAt := by.principalHash(), sentAtOf(stream.Context())
 	if err := stream.SetHeader(metadata.Pairs(record.MetadataMaxRecordSize, strconv.Itoa(s.cfg.MaxRecordBytes))); err != nil {
 		return err
 	}
 	return newPipeline(appendWindow, appendBytes, by.pace(maxAppendDelay), stages{
 		prepare: func(ctx context.Context, in []byte) (write, error) {
 			w, err := s.parseAppend(ctx, by, in)
-			w.batch.Owner = owner
+			w.batch.PrincipalHash = principalHash
 			w.batch.SentAt, sentAt = sentAt, nil
 			if err == nil && w.batch.SentAt != nil && !s.replica.View().IsLeader {
 				err = s.confirmLeader(ctx) // a new leader would refuse the batch until it has applied its log

@@ -37,9 +37,9 @@ type caller struct {
 	connected time.Time          // when its connection was opened
 }
 
-// owner returns a number for the owner of a producer id: the principal together with
-// the certificate it came under.
-func (c caller) owner() uint64 {
+// principalHash returns the hash of the principal and of the role and name in the caller's certificate.
+// A producer id belongs to one such hash.
+func (c caller) principalHash() uint64 {
 	return hashNames(c.principal, string(c.identity.Role), c.identity.Name)
 }
 

@@ -136,21 +136,21 @@ func TestOnlyAProxyMayNameAPrincipal(t *testing.T) {
 	require.Equal(t, codes.PermissionDenied, status.Code(err), "an append without a principal")
 }
 
-func TestOwnerIsPrincipalAndCertificate(t *testing.T) {
+func TestPrincipalHashCoversPrincipalAndCertificate(t *testing.T) {
 	r := start(t)
-	owner := func(proxy, principal string) uint64 {
+	principalHash := func(proxy, principal string) uint64 {
 		stream, err := r.proxyFor(proxy, principal).Append(ctxOf(t))
 		require.NoError(t, err)
 		require.NoError(t, stream.Send(&nodev1.AppendRequest{Count: 1, Records: []byte{0}}))
 		_, err = stream.Recv()
 		require.NoError(t, err)
-		return r.last().Owner
+		return r.last().PrincipalHash
 	}
-	one := owner("p1", "alice")
-	require.Equal(t, one, owner("p1", "alice"))
-	require.NotEqual(t, one, owner("p2", "alice"), "another proxy")
-	require.NotEqual(t, one, owner("p1", "bob"), "another principal")
-	require.Equal(t, one, owner("p1", "%61lice"), "percent-encoded")
+	one := principalHash("p1", "alice")
+	require.Equal(t, one, principalHash("p1", "alice"))
+	require.NotEqual(t, one, principalHash("p2", "alice"), "another proxy")
+	require.NotEqual(t, one, principalHash("p1", "bob"), "another principal")
+	require.Equal(t, one, principalHash("p1", "%61lice"), "percent-encoded")
 }
 
 func TestRequestKeyBelongsToPrincipal(t *testing.T) {

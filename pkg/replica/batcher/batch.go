@@ -15,12 +15,12 @@ type Batch struct {
 	// Producer is the producer id; all zero means that the batch is not
 	// deduplicated, and that it may be merged with its neighbours.
 	Producer [16]byte
-	// Owner identifies the principal and certificate name the producer id
-	// belongs to; another owner's use of the id is refused.
-	Owner    uint64
-	Epoch    uint32
-	FirstSeq uint64
-	Count    uint32
+	// PrincipalHash identifies the principal and certificate name that the producer id
+	// belongs to. The state machine refuses a batch that uses the id with another hash.
+	PrincipalHash uint64
+	Epoch         uint32
+	FirstSeq      uint64
+	Count         uint32
 	// SentAt is set if the batch begins an epoch and an earlier attempt may have appended it already. It is the lowest
 	// position at which that attempt can be in the log.
 	SentAt *record.Position

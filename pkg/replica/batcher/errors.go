@@ -45,7 +45,7 @@ func (e *FencedError) Error() string {
 }
 
 // UnknownProducerError refuses a batch that continues a producer the state
-// machine does not know (any more), or that belongs to another owner.
+// machine does not know (any more), or that belongs to another principal.
 type UnknownProducerError struct{}
 
 func (*UnknownProducerError) Error() string { return "unknown producer" }

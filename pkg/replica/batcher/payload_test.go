@@ -31,7 +31,7 @@ func decodeAll(t testing.TB, payload []byte) []entry.Batch {
 }
 
 func TestPayloadRoundTrip(t *testing.T) {
-	one := Batch{Producer: [16]byte{1}, Owner: 7, Epoch: 3, FirstSeq: 9, Count: 2, Records: records("a", "bc"), Timestamp: 11}
+	one := Batch{Producer: [16]byte{1}, PrincipalHash: 7, Epoch: 3, FirstSeq: 9, Count: 2, Records: records("a", "bc"), Timestamp: 11}
 	keyed := Batch{Key: [16]byte{5}, Count: 1, Records: records("k"), Timestamp: 12}
 	both := Batch{Producer: [16]byte{2}, Key: [16]byte{6}, Count: 1, Records: records(""), Timestamp: -1}
 	payload := proposalOf(one, keyed, both).encode()
@@ -39,7 +39,7 @@ func TestPayloadRoundTrip(t *testing.T) {
 	require.Len(t, hs, 3)
 	for i, want := range []Batch{one, keyed, both} {
 		h := hs[i]
-		require.Equal(t, want, Batch{Producer: h.Producer, Owner: h.Principal, Epoch: h.Epoch, FirstSeq: h.FirstSeq,
+		require.Equal(t, want, Batch{Producer: h.Producer, PrincipalHash: h.PrincipalHash, Epoch: h.Epoch, FirstSeq: h.FirstSeq,
 			Count: h.Count, Key: h.Key, Records: payload[h.Pos : h.Pos+h.Len], Timestamp: h.Timestamp})
 	}
 }

@@ -54,7 +54,7 @@ func (pr *proposal) encode() []byte {
 			continue
 		}
 		h := entry.Batch{
-			Producer: first.Producer, Principal: first.Owner, Epoch: first.Epoch,
+			Producer: first.Producer, PrincipalHash: first.PrincipalHash, Epoch: first.Epoch,
 			FirstSeq: first.FirstSeq, Key: first.Key, Timestamp: first.Timestamp,
 		}
 		length := 0

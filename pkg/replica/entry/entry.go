@@ -32,7 +32,7 @@ func CheckBatchBytes(n int) error {
 // The data of an entry. Fixed integers are little endian.
 //
 //	data     kind u8 = 1 | batch count uvarint | batch...
-//	batch    producer 16B | owner u64 | epoch u32 | first sequence u64 | count u32
+//	batch    producer 16B | principal hash u64 | epoch u32 | first sequence u64 | count u32
 //	         | flags u8 | request key 16B, if flags&1 | timestamp i64
 //	         | records length u32 | records
 //	records  count × {length uvarint, message}; as received, never decoded here
@@ -111,14 +111,14 @@ func BeginData(dst []byte, batches int) []byte {
 // Batch is a batch of a data entry. Without parts, its records are payload[Pos:Pos+Len] and belong to
 // the default topic.
 type Batch struct {
-	Producer  [16]byte
-	Principal uint64
-	Epoch     uint32
-	FirstSeq  uint64
-	Count     uint32
-	Key       [16]byte
-	Timestamp int64
-	Pos, Len  uint32
+	Producer      [16]byte
+	PrincipalHash uint64
+	Epoch         uint32
+	FirstSeq      uint64
+	Count         uint32
+	Key           [16]byte
+	Timestamp     int64
+	Pos, Len      uint32
 
 	Parts   []record.Part
 	PartPos []uint32 // where in the payload the records of each part begin
@@ -142,7 +142,7 @@ func HeaderSize(keyed bool) int {
 // AppendHeader appends h for records of n bytes, which the caller appends next.
 func AppendHeader(dst []byte, h *Batch, n int) []byte {
 	dst = append(dst, h.Producer[:]...)
-	dst = binary.LittleEndian.AppendUint64(dst, h.Principal)
+	dst = binary.LittleEndian.AppendUint64(dst, h.PrincipalHash)
 	dst = binary.LittleEndian.AppendUint32(dst, h.Epoch)
 	dst = binary.LittleEndian.AppendUint64(dst, h.FirstSeq)
 	dst = binary.LittleEndian.AppendUint32(dst, h.Count)
@@ -182,10 +182,10 @@ func Batches(payload []byte, each func(h *Batch)) error {
 			return fmt.Errorf("%w: batch header at %d", ErrMalformed, pos)
 		}
 		h = Batch{
-			Principal: binary.LittleEndian.Uint64(p[16:]),
-			Epoch:     binary.LittleEndian.Uint32(p[24:]),
-			FirstSeq:  binary.LittleEndian.Uint64(p[28:]),
-			Count:     binary.LittleEndian.Uint32(p[36:]),
+			PrincipalHash: binary.LittleEndian.Uint64(p[16:]),
+			Epoch:         binary.LittleEndian.Uint32(p[24:]),
+			FirstSeq:      binary.LittleEndian.Uint64(p[28:]),
+			Count:         binary.LittleEndian.Uint32(p[36:]),
 		}
 		copy(h.Producer[:], p)
 		flags, at := p[batchFlagsAt], batchFlagsAt+1

@@ -21,7 +21,7 @@ import (
 //	binding  name | source id u64 | target id u64 | first offset u64 | seen offset u64 | age i64
 //
 // A batch with flagParts|flagCopied has one conditional part. Its producer is the uuid of the source,
-// and its owner is the topic's id there.
+// and its principal hash holds the topic's id there.
 const (
 	controlMirror = 9
 
@@ -214,7 +214,7 @@ func Copy(source string, batches []Copied) ([]byte, error) {
 	data := BeginData(make([]byte, 0, size), len(batches))
 	h := Batch{Producer: PackUUID(source), Parts: make([]record.Part, 1)}
 	for _, b := range batches {
-		h.Principal, h.Count, h.Timestamp = b.SourceID, b.Count, b.Timestamp
+		h.PrincipalHash, h.Count, h.Timestamp = b.SourceID, b.Count, b.Timestamp
 		h.Parts[0] = record.Part{Topic: b.Topic, Count: b.Count, Records: b.Records, Conditional: true, Expected: b.First}
 		flagsAt := len(data) + batchFlagsAt
 		data = AppendParts(data, &h)

@@ -22,7 +22,7 @@ func (m *Machine) Fingerprint() uint64 {
 	h = mix(h, uint64(m.producers.order.Len()))
 	for e := m.producers.order.Front(); e != nil; e = e.Next() {
 		p := e.Value.(*producer)
-		h = mix(mixID(h, p.id), p.owner)
+		h = mix(mixID(h, p.id), p.principalHash)
 		h = mix(mix(mix(h, uint64(p.epoch)), p.nextSeq), uint64(p.kept))
 		for _, r := range p.window[:p.kept] {
 			h = mix(mix(mix(h, r.firstSeq), r.at), uint64(r.count))

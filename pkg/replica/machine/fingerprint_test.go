@@ -17,7 +17,7 @@ func TestFingerprint(t *testing.T) {
 		m.Cluster = "00000000-0000-4000-8000-000000000000"
 		m.Applied, m.term, m.Next, m.Bytes, m.Hash = 100, 3, 50, 5000, 16
 		for i := range byte(5) {
-			h := &entry.Batch{Producer: [16]byte{i + 1}, Principal: uint64(i), Count: 2}
+			h := &entry.Batch{Producer: [16]byte{i + 1}, PrincipalHash: uint64(i), Count: 2}
 			for k := range uint64(7) {
 				h.FirstSeq = 2 * k
 				m.producers.append(h, rememberedBatch{at: 10*uint64(i) + k}, 0)
@@ -36,20 +36,20 @@ func TestFingerprint(t *testing.T) {
 	require.Equal(t, digest, again.Fingerprint())
 	front := func(m *Machine) *producer { return m.producers.order.Front().Value.(*producer) }
 	for name, change := range map[string]func(*Machine){
-		"hash":     func(m *Machine) { m.Hash ^= 1 << 60 },
-		"next":     func(m *Machine) { m.Next++ },
-		"lowest":   func(m *Machine) { m.Lowest++ },
-		"bytes":    func(m *Machine) { m.Bytes++ },
-		"applied":  func(m *Machine) { m.Applied++ },
-		"cluster":  func(m *Machine) { m.Cluster = "" },
-		"producer": func(m *Machine) { front(m).id[9] ^= 1 },
-		"owner":    func(m *Machine) { front(m).owner ^= 1 },
-		"epoch":    func(m *Machine) { front(m).epoch ^= 1 },
-		"sequence": func(m *Machine) { front(m).nextSeq ^= 1 },
-		"window":   func(m *Machine) { front(m).window[2].count ^= 1 },
-		"kept":     func(m *Machine) { front(m).kept-- },
-		"order":    func(m *Machine) { m.producers.order.MoveToBack(m.producers.order.Front()) },
-		"keys":     func(m *Machine) { m.keys.add([16]byte{9, 9}, 1) },
+		"hash":      func(m *Machine) { m.Hash ^= 1 << 60 },
+		"next":      func(m *Machine) { m.Next++ },
+		"lowest":    func(m *Machine) { m.Lowest++ },
+		"bytes":     func(m *Machine) { m.Bytes++ },
+		"applied":   func(m *Machine) { m.Applied++ },
+		"cluster":   func(m *Machine) { m.Cluster = "" },
+		"producer":  func(m *Machine) { front(m).id[9] ^= 1 },
+		"principal": func(m *Machine) { front(m).principalHash ^= 1 },
+		"epoch":     func(m *Machine) { front(m).epoch ^= 1 },
+		"sequence":  func(m *Machine) { front(m).nextSeq ^= 1 },
+		"window":    func(m *Machine) { front(m).window[2].count ^= 1 },
+		"kept":      func(m *Machine) { front(m).kept-- },
+		"order":     func(m *Machine) { m.producers.order.MoveToBack(m.producers.order.Front()) },
+		"keys":      func(m *Machine) { m.keys.add([16]byte{9, 9}, 1) },
 		"a key": func(m *Machine) { // changes all keys, since a fingerprint covers only a sixteenth of them
 			for k := range m.keys.byKey {
 				m.keys.byKey[k] ^= 1 << 30

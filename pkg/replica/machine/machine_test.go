@@ -21,7 +21,7 @@ func TestProducerTable(t *testing.T) {
 		want Outcome
 	}
 	at := func(id [16]byte, epoch uint32, seq uint64, count uint32) entry.Batch {
-		return entry.Batch{Producer: id, Principal: 1, Epoch: epoch, FirstSeq: seq, Count: count}
+		return entry.Batch{Producer: id, PrincipalHash: 1, Epoch: epoch, FirstSeq: seq, Count: count}
 	}
 	ok := func(off record.Offset, count uint32) Outcome { return Outcome{Count: count, Offset: off} }
 	dup := func(off record.Offset, count uint32) Outcome {
@@ -50,8 +50,8 @@ func TestProducerTable(t *testing.T) {
 		},
 		"another principal gets UnknownProducer": {
 			{at(p, 0, 0, 1), ok(0, 1)},
-			{entry.Batch{Producer: p, Principal: 2, FirstSeq: 1, Count: 1}, Outcome{Verdict: UnknownProducer}},
-			{entry.Batch{Producer: p, Principal: 2, Epoch: 9, Count: 1}, Outcome{Verdict: UnknownProducer}},
+			{entry.Batch{Producer: p, PrincipalHash: 2, FirstSeq: 1, Count: 1}, Outcome{Verdict: UnknownProducer}},
+			{entry.Batch{Producer: p, PrincipalHash: 2, Epoch: 9, Count: 1}, Outcome{Verdict: UnknownProducer}},
 			{at(p, 0, 1, 1), ok(1, 1)},
 		},
 		"five batches are remembered": {

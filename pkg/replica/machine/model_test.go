@@ -39,7 +39,7 @@ type keyOffset struct {
 
 // lookupProducer looks up a producer. It returns the batches of the producer's current epoch since the producer last
 // entered the table, or nil batches if the producer is not known.
-func (m *history) lookupProducer(id [16]byte) (owner uint64, epoch uint32, batches []sequencedBatch) {
+func (m *history) lookupProducer(id [16]byte) (principalHash uint64, epoch uint32, batches []sequencedBatch) {
 	others := map[[16]byte]bool{}
 	last := -1
 	for i := len(m.batches) - 1; i >= 0 && last < 0; i-- {
@@ -66,7 +66,7 @@ func (m *history) lookupProducer(id [16]byte) (owner uint64, epoch uint32, batch
 		}
 	}
 	slices.Reverse(batches)
-	return m.batches[last].h.Principal, epoch, batches
+	return m.batches[last].h.PrincipalHash, epoch, batches
 }
 
 func (m *history) key(key [16]byte) (offset record.Offset, ok bool) {
@@ -82,7 +82,7 @@ func (m *history) decide(h *entry.Batch) Outcome {
 	sequenced := h.Producer != [16]byte{}
 	isNew := false
 	if sequenced {
-		owner, epoch, batches := m.lookupProducer(h.Producer)
+		principalHash, epoch, batches := m.lookupProducer(h.Producer)
 		isNew = batches == nil
 		var next uint64
 		if !isNew {
@@ -93,7 +93,7 @@ func (m *history) decide(h *entry.Batch) Outcome {
 			return p.h.FirstSeq == h.FirstSeq && p.h.Count == h.Count
 		})
 		switch {
-		case isNew && h.FirstSeq != 0, !isNew && owner != h.Principal:
+		case isNew && h.FirstSeq != 0, !isNew && principalHash != h.PrincipalHash:
 			return Outcome{Verdict: UnknownProducer}
 		case isNew:
 		case h.Epoch < epoch:
@@ -143,7 +143,7 @@ func (s *script) next() entry.Batch {
 	}
 	id := [16]byte{byte(1 + r.IntN(7))}
 	sent := s.sent[id]
-	h := entry.Batch{Producer: id, Principal: 1, Count: 1 + r.Uint32N(3)}
+	h := entry.Batch{Producer: id, PrincipalHash: 1, Count: 1 + r.Uint32N(3)}
 	if n := len(sent); n > 0 {
 		last := sent[n-1]
 		h.Epoch, h.FirstSeq = last.Epoch, last.FirstSeq+uint64(last.Count)
@@ -162,7 +162,7 @@ func (s *script) next() entry.Batch {
 		case 9:
 			h.Epoch -= min(h.Epoch, 1)
 		case 10:
-			h.Principal = 2
+			h.PrincipalHash = 2
 		case 11:
 			h.Epoch, h.FirstSeq = 0, 0
 		}
@@ -223,7 +223,7 @@ func TestDeduplicationWindowSizes(t *testing.T) {
 		return id
 	}
 	h := func(p int, seq uint64) *entry.Batch {
-		return &entry.Batch{Producer: id(p), Principal: 1, FirstSeq: seq, Count: 1}
+		return &entry.Batch{Producer: id(p), PrincipalHash: 1, FirstSeq: seq, Count: 1}
 	}
 	for p := range 4096 {
 		for seq := range uint64(6) {

@@ -36,13 +36,13 @@ type rememberedBatch struct {
 // producer is the state of one producer id. It changes only with the entries of the log, so every node
 // forgets the producer at the same entry.
 type producer struct {
-	id      [16]byte
-	owner   uint64
-	epoch   uint32
-	nextSeq uint64
-	window  [record.Window]rememberedBatch // oldest first
-	kept    int                            // number of used elements of window
-	element *list.Element                  // in producers.order
+	id            [16]byte
+	principalHash uint64
+	epoch         uint32
+	nextSeq       uint64
+	window        [record.Window]rememberedBatch // oldest first
+	kept          int                            // number of used elements of window
+	element       *list.Element                  // in producers.order
 	// end is the position after the producer's last batch, or after the checkpoint that the producer was decoded from.
 	// The value can differ between nodes, so no verdict may depend on it.
 	end record.Position
@@ -80,7 +80,7 @@ func (t *producers) check(h *entry.Batch) (_ Outcome, first rememberedBatch) {
 			return Outcome{Verdict: UnknownProducer}, first
 		}
 		return Outcome{Verdict: Accepted, Count: h.Count}, first
-	case p.owner != h.Principal:
+	case p.principalHash != h.PrincipalHash:
 		// The answer is the same as for an unknown id: the id belongs to another principal.
 		return Outcome{Verdict: UnknownProducer}, first
 	case h.Epoch < p.epoch:
@@ -109,7 +109,7 @@ func (t *producers) append(h *entry.Batch, r rememberedBatch, end record.Positio
 	}
 	p := t.byID[h.Producer]
 	if p == nil {
-		p = &producer{id: h.Producer, owner: h.Principal, epoch: h.Epoch}
+		p = &producer{id: h.Producer, principalHash: h.PrincipalHash, epoch: h.Epoch}
 		t.insert(p)
 	}
 	if h.Epoch > p.epoch {

@@ -16,7 +16,7 @@ import (
 //	| applied u64 | term u64 | next u64 | lowest u64 | bytes u64 | hash u64
 //	| producers u32 | producer...   (least recently appended first)
 //	| keys u32      | {key 16B, offset u64}...   (oldest first)
-//	producer: id 16B | owner u64 | epoch u32 | next sequence u64 | kept u8
+//	producer: id 16B | principal hash u64 | epoch u32 | next sequence u64 | kept u8
 //	          | kept × {first sequence u64, offset u64, count u32}
 const stateVersion = 1
 
@@ -37,7 +37,7 @@ func (m *Machine) Encode() []byte {
 	for e := m.producers.order.Front(); e != nil; e = e.Next() {
 		p := e.Value.(*producer)
 		b = append(b, p.id[:]...)
-		b = binary.LittleEndian.AppendUint64(b, p.owner)
+		b = binary.LittleEndian.AppendUint64(b, p.principalHash)
 		b = binary.LittleEndian.AppendUint32(b, p.epoch)
 		b = binary.LittleEndian.AppendUint64(b, p.nextSeq)
 		b = append(b, byte(p.kept))
@@ -79,7 +79,7 @@ func Decode(b []byte) (*Machine, error) {
 		return nil, fmt.Errorf("%w: %d producers", ErrMalformed, n)
 	}
 	for range n {
-		p := &producer{id: c.ID(), owner: c.U64(), epoch: c.U32(), nextSeq: c.U64(), kept: int(c.U8()), end: m.Next}
+		p := &producer{id: c.ID(), principalHash: c.U64(), epoch: c.U32(), nextSeq: c.U64(), kept: int(c.U8()), end: m.Next}
 		if c.Short || p.kept > record.Window || m.producers.byID[p.id] != nil {
 			return nil, fmt.Errorf("%w: producer", ErrMalformed)
 		}
