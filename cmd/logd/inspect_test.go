@@ -356,7 +356,7 @@ func TestRecoverRebuildsOnlyAfterConfirmation(t *testing.T) {
 	require.Equal(t, []string{"", "has the most"}, []string{plan.Survivors[0].Says, plan.Survivors[1].Says})
 	require.Equal(t, id, plan.NodeID)
 	require.Equal(t, inspectedCluster, plan.FormerID)
-	require.False(t, plan.Recovered)
+	require.False(t, plan.Rebuilt)
 	notAListing := filepath.Join(t.TempDir(), "plan.json")
 	require.NoError(t, os.WriteFile(notAListing, []byte(got.stdout), 0o600))
 	require.Contains(t, logd(t, "", "recover", "-dry-run", "-compare", notAListing, dataDir).stderr, "is not the output of")

@@ -96,7 +96,7 @@ type (
 		NodeID    string         `json:"node_id"`
 		ClusterID string         `json:"cluster_id"` // new
 		FormerID  string         `json:"former_cluster_id"`
-		Recovered bool           `json:"recovered"` // false: with -dry-run
+		Rebuilt   bool           `json:"recovered"` // false: with -dry-run
 	}
 	survivorJSON struct {
 		NodeID      string `json:"node_id"`

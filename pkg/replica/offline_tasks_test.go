@@ -74,7 +74,7 @@ func TestRebuildRefusesAnEntryOfAnotherTerm(t *testing.T) {
 }
 
 // I19: a rebuilt cluster keeps all its data, and gets a new uuid.
-func TestRecoverMakesASurvivorAClusterOfItsOwn(t *testing.T) {
+func TestRebuildMakesASurvivorAClusterOfItsOwn(t *testing.T) {
 	t.Parallel()
 	fs, id, want := survivor(t)
 	ops := fs.Ops()
@@ -121,7 +121,7 @@ func TestRecoverMakesASurvivorAClusterOfItsOwn(t *testing.T) {
 
 // I20: if a crash interrupts a rebuild at any point, the node refuses to start. Repeating the rebuild gives the
 // same result as an uninterrupted one.
-func TestRecoverSurvivesACrashAnywhere(t *testing.T) {
+func TestRebuildSurvivesACrashAnywhere(t *testing.T) {
 	t.Parallel()
 	fs, id, want := survivor(t)
 	fs.Record()
@@ -172,7 +172,7 @@ func TestRecoverSurvivesACrashAnywhere(t *testing.T) {
 }
 
 // A rebuild needs undamaged data.
-func TestRecoverRefusesADamagedLog(t *testing.T) {
+func TestRebuildRefusesADamagedLog(t *testing.T) {
 	t.Parallel()
 	fs, _, _ := survivor(t)
 	require.NoError(t, fs.Corrupt("/data/raft-state", 10, 1))

@@ -166,7 +166,7 @@ func recordsOfExport(t *testing.T, file []byte) (all []savedRecord) {
 	return all
 }
 
-func TestExportImportAndRecoverKeepTopics(t *testing.T) {
+func TestExportImportAndRebuildKeepTopics(t *testing.T) {
 	t.Parallel()
 	// The floor lies before topics were enabled, at that moment, inside a batch, and near the end of the log.
 	for _, floor := range []int{3, 6, 53, 170} {

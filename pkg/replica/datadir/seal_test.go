@@ -10,7 +10,7 @@ import (
 )
 
 func FuzzTask(f *testing.F) {
-	b, err := sealed.Marshal(&Task{Kind: TaskRecover, Cluster: "c", NodeID: "n1.00000001", Index: 5, Term: 2})
+	b, err := sealed.Marshal(&Task{Kind: TaskRebuild, Cluster: "c", NodeID: "n1.00000001", Index: 5, Term: 2})
 	if err != nil {
 		f.Fatal(err)
 	}

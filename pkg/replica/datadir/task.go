@@ -11,7 +11,7 @@ const TaskFile = "unfinished"
 // The kinds of Task. Each prepares a directory for a node, and leaves it unusable until the task has
 // finished.
 const (
-	TaskRecover = "recover"
+	TaskRebuild = "recover" // the stored value is the name of the command
 	TaskImport  = "import"
 )
 
@@ -22,8 +22,8 @@ type Task struct {
 	Cluster string `json:"cluster"`          // uuid of the node's new cluster
 	Former  string `json:"former,omitempty"` // uuid of the cluster that the data comes from
 	NodeID  string `json:"node_id"`
-	Index   uint64 `json:"index,omitempty"` // TaskRecover only: index of the first entry that the rebuild adds
-	Term    uint64 `json:"term,omitempty"`  // TaskRecover only: term of the added entries
+	Index   uint64 `json:"index,omitempty"` // TaskRebuild only: index of the first entry that the rebuild adds
+	Term    uint64 `json:"term,omitempty"`  // TaskRebuild only: term of the added entries
 }
 
 // UnfinishedError refuses a directory in which a task was begun.

@@ -36,7 +36,7 @@ type Selection struct {
 // Export writes the selected records, cursors and queues to w. The cluster may have newer ones than this node. Damage,
 // or a missing record, is an error. The output then lacks its end marker and is not a valid export.
 func (o *Node) Export(w io.Writer, s Selection, progress func(index, last uint64) error) (Exported, error) {
-	if o.Task != nil && o.Task.Kind != datadir.TaskRecover {
+	if o.Task != nil && o.Task.Kind != datadir.TaskRebuild {
 		return Exported{}, &datadir.UnfinishedError{Dir: o.dir, Kind: o.Task.Kind}
 	}
 	x := exporter{node: o, progress: progress}

@@ -50,7 +50,7 @@ func (e *RunningError) Error() string {
 type Node struct {
 	NodeID  string             // "" when no configuration names a node with this directory's suffix
 	Cluster string             // uuid, "" for none
-	Task    *datadir.Task      // recover or import, begun and not finished; nil: none
+	Task    *datadir.Task      // an unfinished rebuild or import; nil: none
 	Scrub   *datadir.ScrubNote // progress of the search for damage; nil if unknown
 	Store   *raftstore.Inspection
 	// Diverged is the reason why the node may not start on this data again; nil: there is none.

@@ -20,7 +20,7 @@ import (
 // The new uuid keeps the old cluster out if its nodes come back. They do not talk to this node, and a proxy
 // that follows one cluster does not switch to the other.
 func (o *Node) PlanRebuild(cluster string) (*datadir.Task, error) {
-	if o.Task != nil && o.Task.Kind == datadir.TaskRecover {
+	if o.Task != nil && o.Task.Kind == datadir.TaskRebuild {
 		return o.Task, nil
 	}
 	switch {
@@ -47,7 +47,7 @@ func (o *Node) PlanRebuild(cluster string) (*datadir.Task, error) {
 		return nil, fmt.Errorf("%s: no configuration in the log names this node", o.dir)
 	}
 	return &datadir.Task{
-		Kind: datadir.TaskRecover, Cluster: cluster, Former: o.Cluster, NodeID: o.NodeID,
+		Kind: datadir.TaskRebuild, Cluster: cluster, Former: o.Cluster, NodeID: o.NodeID,
 		Index: next.Last + 1, Term: max(o.Store.Term, o.Store.VoteTerm, next.LastTerm) + 1,
 	}, nil
 }
