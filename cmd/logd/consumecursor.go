@@ -33,11 +33,11 @@ type cursorPrinter struct {
 	follow, exclusive bool
 	limit             uint64 // the maximum number of records to print; 0: no limit
 
-	cursor    *client.Cursor
-	end       uint64                 // the offset at which to stop
-	written   atomic.Pointer[string] // the commit token (ConsumeResponse.Done) of the last record written
-	committed *string                // the value of p.written at the last commit
-	syncErr   error
+	cursor     *client.Cursor
+	stopOffset uint64                 // the offset at which to stop
+	written    atomic.Pointer[string] // the commit token (ConsumeResponse.Done) of the last record written
+	committed  *string                // the value of p.written at the last commit
+	syncErr    error
 
 	writeMu sync.Mutex
 	printed uint64 // guarded by writeMu
@@ -68,11 +68,11 @@ func (p *cursorPrinter) findEnd(ctx context.Context) (hasWork bool, err error) {
 		if first.GetRecord() == nil && first.GetSkipped() > 0 && !p.follow {
 			fmt.Fprintf(p.env.Stderr, "logd: retention has deleted all %d unread records\n", first.GetSkipped())
 		}
-		if hasWork, p.end = p.follow || first.GetRecord() != nil, math.MaxUint64; err != nil || p.follow {
+		if hasWork, p.stopOffset = p.follow || first.GetRecord() != nil, math.MaxUint64; err != nil || p.follow {
 			return err
 		}
 		described, err := topic.Describe(ctx)
-		p.end = described.GetNext()
+		p.stopOffset = described.GetNext()
 		return err
 	})
 	return hasWork, err
@@ -112,7 +112,7 @@ func (p *cursorPrinter) print(ctx context.Context, res *logv1.ConsumeResponse) e
 	p.writeMu.Lock()
 	defer p.writeMu.Unlock()
 	offset := res.GetRecord().GetOffset()
-	if ctx.Err() != nil || offset >= p.end {
+	if ctx.Err() != nil || offset >= p.stopOffset {
 		return errEnd
 	}
 	if res.GetSkipped() > 0 {
@@ -127,7 +127,7 @@ func (p *cursorPrinter) print(ctx context.Context, res *logv1.ConsumeResponse) e
 		return err
 	}
 	p.written.Store(new(res.GetDone()))
-	if p.printed++; p.printed == p.limit || offset+1 == p.end {
+	if p.printed++; p.printed == p.limit || offset+1 == p.stopOffset {
 		return errEnd
 	}
 	return nil
@@ -173,7 +173,7 @@ func (p *cursorPrinter) commitLoop(ctx context.Context) (err error) {
 func (p *cursorPrinter) checkEnd(ctx context.Context) error {
 	return p.connect.RetryWhileNotLeader(ctx, func(ctx context.Context) error {
 		c, err := p.cursor.Describe(ctx)
-		if err == nil && (c.GetLag() == 0 || c.GetNext() >= p.end) {
+		if err == nil && (c.GetLag() == 0 || c.GetNext() >= p.stopOffset) {
 			return errEnd
 		}
 		return err

@@ -151,7 +151,7 @@ func TestCursorAndQueueCommands(t *testing.T) {
 	})
 	user.run("consume ends when a rewind leaves nothing to print", func(t *testing.T, s shell) {
 		s.ok("cursor rewind -topic t -to latest c")
-		p := cursorPrinter{connect: &cli.Connect{Address: cli.Env{Environ: s.environ}.Getenv("LOGD_ADDR"), Timeout: time.Minute}, end: 4}
+		p := cursorPrinter{connect: &cli.Connect{Address: cli.Env{Environ: s.environ}.Getenv("LOGD_ADDR"), Timeout: time.Minute}, stopOffset: 4}
 		c, err := p.connect.Dial()
 		require.NoError(t, err)
 		defer c.Close()

@@ -27,7 +27,7 @@ func runScript(t *testing.T, fs vfs.FS, script []byte) {
 		commit    uint64
 		term      = uint64(1)
 		published []commitlog.Applied // begins at or below start.Offset
-		visible   uint64
+		next      uint64
 	)
 	var es []commitlog.Entry
 	for i := 0; i+1 < len(script); i += 2 {
@@ -60,8 +60,8 @@ func runScript(t *testing.T, fs vfs.FS, script []byte) {
 		case 3, 4:
 			var fresh []commitlog.Applied
 			for k := commit + 1; k <= min(last, commit+arg%7); k++ {
-				fresh = append(fresh, commitlog.Applied{FirstOffset: visible, Count: uint32(k%3) + 1, Index: k, Pos: 4, Len: 5, Timestamp: int64(k)})
-				visible += k%3 + 1
+				fresh = append(fresh, commitlog.Applied{FirstOffset: next, Count: uint32(k%3) + 1, Index: k, Pos: 4, Len: 5, Timestamp: int64(k)})
+				next += k%3 + 1
 				commit = k
 			}
 			require.NoError(t, l.Publish(fresh))
@@ -69,7 +69,7 @@ func runScript(t *testing.T, fs vfs.FS, script []byte) {
 		case 5:
 			if commit > start.Index {
 				at := start.Index + 1 + arg%(commit-start.Index)
-				s := commitlog.Start{Index: at, Term: want[at].Term, Offset: visible}
+				s := commitlog.Start{Index: at, Term: want[at].Term, Offset: next}
 				for _, p := range published {
 					if p.Index == at {
 						s.Offset = p.FirstOffset + uint64(p.Count)
@@ -81,18 +81,18 @@ func runScript(t *testing.T, fs vfs.FS, script []byte) {
 		case 6:
 			require.NoError(t, l.Close())
 			l = open(t, smallOptions(fs))
-			require.NoError(t, l.Rewind(visible))
+			require.NoError(t, l.Rewind(next))
 		case 7:
 			if arg < 32 {
 				term++
-				start = commitlog.Start{Index: last + arg, Term: term, Offset: visible + arg}
+				start = commitlog.Start{Index: last + arg, Term: term, Offset: next + arg}
 				require.NoError(t, l.Reset(start))
-				last, commit, visible, published = start.Index, start.Index, start.Offset, nil
+				last, commit, next, published = start.Index, start.Index, start.Offset, nil
 			}
 		}
 		require.Equal(t, start, l.Start())
 		require.Equal(t, last, l.Last())
-		require.Equal(t, visible, l.Visible())
+		require.Equal(t, next, l.Visible())
 		require.Equal(t, start.Offset, l.Lowest())
 		for k := start.Index + 1; k <= last; k++ {
 			got, err := l.Entry(k)

@@ -167,20 +167,20 @@ func TestScrubDuringAppendsTruncationsAndResets(t *testing.T) {
 			wait.Wake(passes)
 		}
 	})
-	last, visible := uint64(60), uint64(60)
+	last, next := uint64(60), uint64(60)
 	for round := range 200 {
 		es := entries(last+1, last+5, 2, 40)
 		require.NoError(t, l.Append(es))
 		require.NoError(t, l.TruncateSuffix(last+4))
 		last += 3
-		require.NoError(t, l.Publish(batches(es[:3], visible, 1)))
-		visible += 3
+		require.NoError(t, l.Publish(batches(es[:3], next, 1)))
+		next += 3
 		switch {
 		case round%20 == 19:
 			last += 10
-			require.NoError(t, l.Reset(commitlog.Start{Index: last, Term: 2, Offset: visible}))
+			require.NoError(t, l.Reset(commitlog.Start{Index: last, Term: 2, Offset: next}))
 		case round%5 == 4:
-			require.NoError(t, l.SetStart(commitlog.Start{Index: last - 6, Term: 2, Offset: visible - 6}))
+			require.NoError(t, l.SetStart(commitlog.Start{Index: last - 6, Term: 2, Offset: next - 6}))
 		}
 		if round%10 == 0 {
 			<-passes

@@ -49,7 +49,7 @@ type node struct {
 	mu      sync.Mutex
 	leader  string // guarded by mu
 	cluster string // guarded by mu
-	visible uint64 // guarded by mu
+	next    uint64 // guarded by mu
 
 	endless atomic.Bool // FetchStream sends large records as long as the caller reads them
 
@@ -69,7 +69,7 @@ func startNode(t testing.TB, ca *tlstest.CA) *node {
 	t.Helper()
 	lis := testutil.Listen(t)
 	n := &node{
-		id: "n1.0000000a", addr: lis.Addr().String(), leader: "n1.0000000a", cluster: uuid, visible: 1,
+		id: "n1.0000000a", addr: lis.Addr().String(), leader: "n1.0000000a", cluster: uuid, next: 1,
 		calls: make(chan call, 16), releaseSlow: make(chan struct{}), waitErrs: make(chan error, 16),
 	}
 	src := ca.Source(t, tlsconf.RoleStorage, "n1")
@@ -97,10 +97,10 @@ func (n *node) WatchCluster(_ *nodev1.WatchClusterRequest, s grpc.ServerStreamin
 	defer tick.Stop()
 	for {
 		n.mu.Lock()
-		leader, cluster, visible := n.leader, n.cluster, n.visible
+		leader, cluster, next := n.leader, n.cluster, n.next
 		n.mu.Unlock()
 		if err := s.Send(&nodev1.ClusterView{
-			ClusterId: cluster, Term: 1, LeaderId: leader, NodeId: n.id, Ready: cluster != "", Visible: visible,
+			ClusterId: cluster, Term: 1, LeaderId: leader, NodeId: n.id, Ready: cluster != "", Visible: next,
 			Peers: append([]*nodev1.Peer{{Id: n.id, RpcAddr: n.addr, Voter: true}}, n.absentPeers...),
 		}); err != nil {
 			return err
@@ -156,7 +156,7 @@ func (n *node) FetchStream(req *nodev1.FetchRequest, s grpc.ServerStreamingServe
 func (n *node) Offsets(context.Context, *nodev1.OffsetsRequest) (*nodev1.OffsetsResponse, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return &nodev1.OffsetsResponse{Visible: n.visible}, nil
+	return &nodev1.OffsetsResponse{Visible: n.next}, nil
 }
 
 // handleUnknown handles all methods of the node's other services.

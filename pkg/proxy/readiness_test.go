@@ -61,7 +61,7 @@ func TestReadinessWithoutALeader(t *testing.T) {
 	n.setLeader("")
 	r.awaitReadiness(t, false, "up to position 1, and clients have seen it up to 2")
 	require.Empty(t, r.Status().LeaderID)
-	n.updateView(func() { n.visible = 2 })
+	n.updateView(func() { n.next = 2 })
 	testutil.Eventually(t, bound, func() error {
 		if st := r.Status(); !st.Ready || !st.Read.OK || !strings.Contains(st.Read.Why, "n1, without a leader") {
 			return fmt.Errorf("%+v", st)

@@ -19,8 +19,8 @@ type Batch struct {
 // Next returns the offset after the batch's last record.
 func (b Batch) Next() Offset { return b.First + Offset(b.Count) }
 
-// End returns the position after the batch's last record.
-func (b Batch) End() Position { return b.Position + Position(b.Count) }
+// PositionAfter returns the position after the batch's last record.
+func (b Batch) PositionAfter() Position { return b.Position + Position(b.Count) }
 
 // Has reports whether the record at offset is in the batch.
 func (b Batch) Has(offset Offset) bool {

@@ -161,7 +161,7 @@ func parseBatch(v []byte) (b Batch, err error) {
 	if !hasPosition {
 		b.Position = Position(b.First) // a node leaves it out if both are the same number
 	}
-	if b.Next() < b.First || b.End() < b.Position {
+	if b.Next() < b.First || b.PositionAfter() < b.Position {
 		return b, ErrMalformedFetch
 	}
 	return b, nil
@@ -169,7 +169,7 @@ func parseBatch(v []byte) (b Batch, err error) {
 
 // At returns the record at the given offset in an encoded FetchResponse, as a slice of resp, and the position after
 // that record.
-func At(resp []byte, offset Offset) (found []byte, end Position, err error) {
+func At(resp []byte, offset Offset) (found []byte, positionAfter Position, err error) {
 	ok := false
 	err = EachBatch(resp, func(b Batch) error {
 		if ok || !b.Has(offset) {
@@ -182,7 +182,7 @@ func At(resp []byte, offset Offset) (found []byte, end Position, err error) {
 				return ErrMalformedFetch
 			}
 			if at == offset {
-				ok, end = true, b.PositionOf(offset+1)
+				ok, positionAfter = true, b.PositionOf(offset+1)
 				return nil
 			}
 		}
@@ -190,5 +190,5 @@ func At(resp []byte, offset Offset) (found []byte, end Position, err error) {
 	if err == nil && !ok {
 		err = fmt.Errorf("%w: offset %d is not in it", ErrMalformedFetch, offset)
 	}
-	return found, end, err
+	return found, positionAfter, err
 }

@@ -73,15 +73,15 @@ func TestADamagedLeaderStepsDownAndRepairs(t *testing.T) {
 				_, err = l.r.Log().Entry(20)
 				var corrupt *commitlog.CorruptError
 				require.ErrorAs(t, err, &corrupt, "a damaged entry is not served")
-				lowest, visible := l.r.Log().Lowest(), l.r.Log().Visible()
+				lowest, next := l.r.Log().Lowest(), l.r.Log().Visible()
 				served := 0
-				for off := lowest; off < visible; off++ {
+				for off := lowest; off < next; off++ {
 					if b, err := l.r.Log().Read(off, 1); err == nil {
 						require.Equal(t, s.acked[off], recordsOf(t, b[0])[off-b[0].FirstOffset])
 						served++
 					}
 				}
-				require.Greater(t, served, int(visible-lowest)-20, "the rest is served")
+				require.Greater(t, served, int(next-lowest)-20, "the rest is served")
 				l.await("another node leads", func(v replica.View) bool { return v.LeaderID != "" && v.LeaderID != l.id })
 				l.awaitRepair()
 				s.put([16]byte{2})

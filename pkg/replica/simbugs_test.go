@@ -33,10 +33,10 @@ var plantedBugs = []struct {
 		[]string{"state machine safety"}, func(o *simOptions) { o.bugs.noProducers = true }},
 	{"keys lost on restore", "the request keys of a checkpoint are not restored",
 		[]string{"state machine safety"}, func(o *simOptions) { o.bugs.machine.LoseKeys = true }},
-	{"visible too high", "the offset index is left as it is when an earlier checkpoint is restored",
-		[]string{"visible"}, func(o *simOptions) { o.bugs.noRewind = true }},
+	{"next too high", "the offset index is left as it is when an earlier checkpoint is restored",
+		[]string{"next"}, func(o *simOptions) { o.bugs.noRewind = true }},
 	{"shown when stored", "one node serves stored records before they are committed",
-		[]string{"committed only", "stops", "visible"}, func(o *simOptions) {
+		[]string{"committed only", "stops", "next"}, func(o *simOptions) {
 			o.configureHost = func(h *simHost) { h.showsUncommitted = h.id == simID(2, 1) }
 		}},
 	{"vote not persisted", "one node forgets its vote when it restarts",

@@ -85,7 +85,7 @@ func (o *oracle) checkRestored(n *simNode, m *machine.Machine, next uint64) {
 	case at.digest != digest(m):
 		o.violateLocked("state machine safety", "%s restores another state at entry %d than the others had", id, m.Applied)
 	case next != uint64(m.Next):
-		o.violateLocked("visible", "%s shows positions up to %d with a state that ends at %d", id, next, m.Next)
+		o.violateLocked("next", "%s shows positions up to %d with a state that ends at %d", id, next, m.Next)
 	}
 }
 

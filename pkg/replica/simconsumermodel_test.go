@@ -37,8 +37,8 @@ func (c *simConsumer) isFinished(offset record.Offset) bool {
 }
 
 // openBelow returns the unfinished records below end.
-func (c *simConsumer) openBelow(end record.Offset) (open []record.Offset) {
-	for offset := c.first; offset < end; offset++ {
+func (c *simConsumer) openBelow(stopOffset record.Offset) (open []record.Offset) {
+	for offset := c.first; offset < stopOffset; offset++ {
 		if !c.finished[offset] {
 			open = append(open, offset)
 		}

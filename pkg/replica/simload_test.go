@@ -316,28 +316,28 @@ func (w *world) reader(rng *rand.Rand) {
 			w.o.violate("committed stays readable", "%s leads and knows no position %d: %v", n.id, next, err)
 		}
 		e := n.r.engine.Load()
-		visible := log.Visible()
+		nextPosition := log.Visible()
 		if now := (incarnation{n, e}); e != nil && e == n.r.engine.Load() {
-			if visible < seen[now] {
-				w.o.violate("visible", "%s showed positions up to %d, now %d", n.id, seen[now], visible)
+			if nextPosition < seen[now] {
+				w.o.violate("next", "%s showed positions up to %d, now %d", n.id, seen[now], nextPosition)
 			}
-			seen[now] = visible
+			seen[now] = nextPosition
 		}
-		if visible == 0 {
+		if nextPosition == 0 {
 			continue
 		}
 		if rng.IntN(16) == 0 {
-			next = uint64(rng.Int64N(int64(visible)))
+			next = uint64(rng.Int64N(int64(nextPosition)))
 		}
 		from := max(next, log.Lowest())
-		if from >= visible {
+		if from >= nextPosition {
 			continue
 		}
 		batches, err := log.Read(from, 1<<(8+rng.IntN(8)))
 		if err != nil || len(batches) == 0 {
 			continue // retention deleted the record meanwhile, or the node died
 		}
-		w.o.checkRead(n, batches, visible)
+		w.o.checkRead(n, batches, nextPosition)
 		last := batches[len(batches)-1]
 		next = last.FirstOffset + uint64(last.Count)
 	}

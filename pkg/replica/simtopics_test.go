@@ -156,7 +156,7 @@ func (w *world) readTopic(n *simNode, t catalog.Topic, offset record.Offset, max
 	}
 	model := o.model.topics[t.ID-1]
 	if below := sort.Search(len(model.records), func(i int) bool { return model.records[i].position >= t.Position }); below != int(t.Next) {
-		o.violateLocked("visible", "%s shows %d records of %s at position %d, and there are %d", n.id, t.Next, t.Name, t.Position, below)
+		o.violateLocked("next", "%s shows %d records of %s at position %d, and there are %d", n.id, t.Next, t.Name, t.Position, below)
 		return t.Next
 	}
 	var outside *commitlog.OutOfRangeError
@@ -173,7 +173,7 @@ func (w *world) readTopic(n *simNode, t catalog.Topic, offset record.Offset, max
 	}
 	o.counts.TopicReads++
 	for _, b := range batches {
-		if !b.Has(offset) || !model.has(b.First, texts(b.Records), b.End()) || model.records[b.First].position != b.Position {
+		if !b.Has(offset) || !model.has(b.First, texts(b.Records), b.PositionAfter()) || model.records[b.First].position != b.Position {
 			o.violateLocked("committed only", "%s reads %q at %d, position %d, for offset %d of %s", n.id, texts(b.Records), b.First, b.Position, offset, t.Name)
 			return t.Next
 		}

@@ -314,10 +314,10 @@ func (w *world) advanceRetention(rng *rand.Rand) {
 		if l == nil {
 			continue
 		}
-		visible := l.r.Log().Visible()
+		next := l.r.Log().Visible()
 		keep := uint64(1) << rng.IntN(9)
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
-		if l.r.SetLowest(ctx, record.Position(max(visible, keep)-keep)) == nil {
+		if l.r.SetLowest(ctx, record.Position(max(next, keep)-keep)) == nil {
 			w.o.count(func(c *counts) { c.Retained++ })
 		}
 		cancel()

@@ -146,16 +146,16 @@ func (s *Server) FetchBackup(req *nodev1.FetchBackupRequest, stream nodev1.Node_
 
 // backupStream is the state of one FetchBackup.
 type backupStream struct {
-	s             *Server
-	position, end record.Position
-	missing       map[uint64]*nodev1.BackupTopic // by id, the topics with records still to send; First advances
-	single        *catalog.Topic                 // set if the plan has a single topic, which is read without the others
+	s                      *Server
+	position, stopPosition record.Position
+	missing                map[uint64]*nodev1.BackupTopic // by id, the topics with records still to send; First advances
+	single                 *catalog.Topic                 // set if the plan has a single topic, which is read without the others
 }
 
 // openBackup starts reading a plan. It checks that each topic id in the plan matches its name, since rights are
 // checked by name but records are read by id.
 func (s *Server) openBackup(plan *nodev1.BackupPlan) (*backupStream, error) {
-	b := &backupStream{s: s, position: record.Position(plan.GetBegin()), end: record.Position(plan.GetEnd()), missing: map[uint64]*nodev1.BackupTopic{}}
+	b := &backupStream{s: s, position: record.Position(plan.GetBegin()), stopPosition: record.Position(plan.GetEnd()), missing: map[uint64]*nodev1.BackupTopic{}}
 	for _, want := range plan.GetTopics() {
 		if want.GetFirst() >= want.GetNext() {
 			continue
@@ -183,7 +183,7 @@ func (b *backupStream) send(snd *sender) (err error) {
 	case len(b.missing) == 0:
 	case b.single != nil:
 		err = b.readTopic(resp, &r)
-	case b.position >= b.end:
+	case b.position >= b.stopPosition:
 		err = apierr.Invalid{Field: "plan", Why: "it has offsets that do not lie between its positions"}
 	default:
 		err = b.readLog(resp, &r)
@@ -206,7 +206,7 @@ func (b *backupStream) readTopic(resp *nodev1.FetchBackupResponse, r *readBuffer
 
 func (b *backupStream) readLog(resp *nodev1.FetchBackupResponse, r *readBuffer) error {
 	got, err := b.s.log.ReadInto(uint64(b.position), backupReadBytes, r.get)
-	if err != nil && b.s.progress.nextPosition() < b.end {
+	if err != nil && b.s.progress.nextPosition() < b.stopPosition {
 		return b.s.progress.behindError() // the node replays its log after a repair
 	}
 	for _, g := range got[:min(len(got), backupBatches)] {
@@ -222,7 +222,7 @@ func (b *backupStream) readLog(resp *nodev1.FetchBackupResponse, r *readBuffer) 
 // addBatch advances the stream past a batch of the topic with that id. It adds to resp the batch's records that the
 // plan needs next.
 func (b *backupStream) addBatch(resp *nodev1.FetchBackupResponse, id uint64, batch record.Batch) {
-	b.position = batch.End()
+	b.position = batch.PositionAfter()
 	t, first := b.missing[id], uint64(batch.First)
 	if t == nil || t.GetFirst() < first || t.GetFirst() >= uint64(batch.Next()) {
 		return

@@ -104,7 +104,7 @@ func (f *fetchCall) response(batches []record.Batch) [][]byte {
 		if !f.positions {
 			b.Position = record.Position(b.First)
 		}
-		next = max(next, b.End())
+		next = max(next, b.PositionAfter())
 	}
 	if f.named {
 		return record.TopicFetchResponse(batches, next, f.topic.ID, f.cluster)

@@ -78,7 +78,7 @@ func (m *mirrorServer) describeTopic(t catalog.Topic, req *nodev1.DescribeReques
 	if err != nil {
 		return nil, err
 	}
-	d := &nodev1.MirrorTopic{Name: t.Name, Id: t.ID, Lowest: uint64(lowest), Next: uint64(t.Next), RetainNanos: int64(t.Age), Written: t.End > 0}
+	d := &nodev1.MirrorTopic{Name: t.Name, Id: t.ID, Lowest: uint64(lowest), Next: uint64(t.Next), RetainNanos: int64(t.Age), Written: t.PositionAfter > 0}
 	if appended := m.appendedAt(t, lowest, max(record.Offset(req.GetCopied()[t.ID]), lowest)); appended != 0 {
 		d.LagNanos = max(m.s.cfg.Clock().UnixNano()-appended, 0)
 	}
@@ -104,7 +104,7 @@ func (m *mirrorServer) describeTopic(t catalog.Topic, req *nodev1.DescribeReques
 
 // appendedAt returns when the record of t at offset was appended, in unix ns, or 0 if the node does not know.
 func (m *mirrorServer) appendedAt(t catalog.Topic, lowest, offset record.Offset) int64 {
-	if offset+1 == t.Next && t.End > 0 && t.LastWrite != 0 { // LastWrite is known even after the record is deleted
+	if offset+1 == t.Next && t.PositionAfter > 0 && t.LastWrite != 0 { // LastWrite is known even after the record is deleted
 		return t.LastWrite
 	}
 	if offset < lowest || offset >= t.Next {

@@ -32,18 +32,18 @@ func TestAnOldProxyCountsInOffsetsOfDefault(t *testing.T) {
 	require.Equal(t, []string{"1"}, values(t, resp.Batches[0]))
 	require.EqualValues(t, 2, resp.Visible)
 	require.Nil(t, resp.Batches[0].Position)
-	for positions, visible := range map[bool]uint64{false: 2, true: 5} {
+	for positions, next := range map[bool]uint64{false: 2, true: 5} {
 		fetch := func(offset, seen uint64) callResult[*nodev1.FetchResponse] {
 			return call(p.Fetch(r.ctx, &nodev1.FetchRequest{Offset: offset, MinPosition: seen, Positions: positions, WaitMs: 20_000}))
 		}
-		require.Equal(t, visible, fetch(1, visible).ok(t).Visible)
-		require.Equal(t, apierr.PositionUnknown{Visible: visible}, fetch(1, visible+1).refusal(t))
+		require.Equal(t, next, fetch(1, next).ok(t).Visible)
+		require.Equal(t, apierr.PositionUnknown{Visible: next}, fetch(1, next+1).refusal(t))
 		info, _ := apierr.From(fetch(3, 0).err)
 		require.Equal(t, apierr.OutOfRange{Offset: 3, Next: 2}, info.Err())
 		require.Equal(t, positions, info.Metadata[apierr.KeyPosition] == "5")
-		require.Equal(t, visible, call(p.Offsets(r.ctx, &nodev1.OffsetsRequest{Positions: positions})).ok(t).Visible)
+		require.Equal(t, next, call(p.Offsets(r.ctx, &nodev1.OffsetsRequest{Positions: positions})).ok(t).Visible)
 		watch := call(p.WatchCluster(r.ctx, &nodev1.WatchClusterRequest{Positions: positions})).ok(t)
-		require.Equal(t, visible, call(watch.Recv()).ok(t).Visible)
+		require.Equal(t, next, call(watch.Recv()).ok(t).Visible)
 	}
 	require.EqualValues(t, 2, call(p.Fetch(r.ctx, &nodev1.FetchRequest{Linearizable: true})).ok(t).Visible)
 	require.EqualValues(t, 2, call(r.as("alice").GetOffsets(r.ctx, &logv1.GetOffsetsRequest{})).ok(t).Next)

@@ -126,9 +126,9 @@ func (k *keyedPending) Result() (replica.Result, error) {
 const maxPosition record.Position = math.MaxUint64
 
 // checkReuse compares records with those stored earlier under the same request id, at the given offset of a topic. It
-// returns a refusal if they differ. It ignores stored records at or above the end position, because those belong to a
+// returns a refusal if they differ. It ignores stored records at or above stopPosition, because those belong to a
 // new topic with the same name. Records that cannot be read, because they were removed or are damaged, count as equal.
-func (s *Server) checkReuse(topic string, offset record.Offset, end record.Position, records []byte) error {
+func (s *Server) checkReuse(topic string, offset record.Offset, stopPosition record.Position, records []byte) error {
 	var r readBuffer
 	defer r.free()
 	var batches []record.Batch
@@ -136,7 +136,7 @@ func (s *Server) checkReuse(topic string, offset record.Offset, end record.Posit
 	if err == nil {
 		batches, err = s.read(t, offset, 1, &r)
 	}
-	if err == nil && batches[0].Position < end && !hasSameRecords(batches[0].Records, records) {
+	if err == nil && batches[0].Position < stopPosition && !hasSameRecords(batches[0].Records, records) {
 		return apierr.RequestIDReused{Offset: uint64(offset)}
 	}
 	return nil

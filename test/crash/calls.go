@@ -148,7 +148,7 @@ func (s *session) publish() error {
 		from = s.current.batches[n-1].Index + 1 // republish the batches that a rewind dropped
 	}
 	from = max(from, s.current.start.Index+1)
-	if s.current.visible == s.current.start.Offset {
+	if s.current.next == s.current.start.Offset {
 		from = s.current.start.Index + 1
 	}
 	if s.current.last() < from {
@@ -161,7 +161,7 @@ func (s *session) publish() error {
 		after.apply(e, s.cfg.topicsFrom > 0 && i >= s.cfg.topicsFrom)
 	}
 	fresh := after.batches[len(s.current.batches):]
-	after.maxVisible = max(after.maxVisible, after.visible)
+	after.maxNext = max(after.maxNext, after.next)
 	after.commit = max(after.commit, to)
 	err := s.call(fmt.Sprintf("publish entries %d to %d", from, to), after, func() error {
 		s.log.SetCommitted(to)
@@ -173,7 +173,7 @@ func (s *session) publish() error {
 
 func (s *session) syncOffsets() error {
 	after := s.current.clone()
-	after.synced = after.visible
+	after.synced = after.next
 	return s.call("sync the offset index", after, s.log.SyncOffsets)
 }
 
@@ -183,7 +183,7 @@ func startAt(m *model, b commitlog.Applied) commitlog.Start {
 }
 
 func (s *session) setStart() error {
-	if s.current.synced != s.current.visible {
+	if s.current.synced != s.current.next {
 		if err := s.syncOffsets(); err != nil {
 			return err
 		}
@@ -228,7 +228,7 @@ func (s *session) sweep() error {
 func (s *session) foreignStart() commitlog.Start {
 	s.term = max(s.term, s.current.term(s.current.last())) + 1
 	low := s.firstCuttable()
-	return commitlog.Start{Index: low + s.rng.Uint64N(s.current.last()-low+1+10), Term: s.term, Offset: s.current.maxVisible + 5}
+	return commitlog.Start{Index: low + s.rng.Uint64N(s.current.last()-low+1+10), Term: s.term, Offset: s.current.maxNext + 5}
 }
 
 func (s *session) reset() error {

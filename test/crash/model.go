@@ -10,14 +10,14 @@ import (
 // model is the expected state of a log or a store. It is immutable: each call of a workload derives a new model
 // from the previous one.
 type model struct {
-	start      commitlog.Start
-	entries    []commitlog.Entry   // from start.Index+1 on
-	batches    []commitlog.Applied // published, in offset order; the first may lie below the start
-	visible    uint64
-	synced     uint64 // the offset index is durable up to here
-	maxVisible uint64 // the highest value that the field visible has had; a rewind does not lower it
-	commit     uint64
-	origin     uint64 // the offset at which the log was emptied; the topics' earlier batches are not in this log
+	start   commitlog.Start
+	entries []commitlog.Entry   // from start.Index+1 on
+	batches []commitlog.Applied // published, in offset order; the first may lie below the start
+	next    uint64
+	synced  uint64 // the offset index is durable up to here
+	maxNext uint64 // the highest value that the field next has had; a rewind does not lower it
+	commit  uint64
+	origin  uint64 // the offset at which the log was emptied; the topics' earlier batches are not in this log
 
 	// Only for a store.
 	keys        map[string]string
@@ -87,12 +87,12 @@ func (m *model) rewound(next uint64) *model {
 	for len(c.batches) > 0 && c.batches[len(c.batches)-1].FirstOffset >= next {
 		c.batches = c.batches[:len(c.batches)-1]
 	}
-	c.visible, c.synced = next, next
+	c.next, c.synced = next, next
 	return c
 }
 
 func emptied(m *model, s commitlog.Start) *model {
-	return &model{start: s, visible: s.Offset, synced: s.Offset, maxVisible: s.Offset, origin: s.Offset, commit: s.Index, keys: m.keys}
+	return &model{start: s, next: s.Offset, synced: s.Offset, maxNext: s.Offset, origin: s.Offset, commit: s.Index, keys: m.keys}
 }
 
 // expectation describes the states that a crash during a call may leave: the log before the call, the log after it,
@@ -148,12 +148,12 @@ func (e *expectation) match(start commitlog.Start, last uint64) (*model, error) 
 		}
 		return side, nil
 	}
-	low, maxVisible := min(e.before.last(), e.after.last()), max(e.before.last(), e.after.last())
+	low, high := min(e.before.last(), e.after.last()), max(e.before.last(), e.after.last())
 	if last < low {
 		return nil, fmt.Errorf("the log ends at entry %d: acknowledged entries up to %d are lost", last, low)
 	}
-	if last > maxVisible {
-		return nil, fmt.Errorf("the log ends at entry %d: entries after %d were never appended", last, maxVisible)
+	if last > high {
+		return nil, fmt.Errorf("the log ends at entry %d: entries after %d were never appended", last, high)
 	}
 	m := e.longer()
 	if start != m.start {
@@ -169,8 +169,8 @@ func (e *expectation) match(start commitlog.Start, last uint64) (*model, error) 
 	m = m.clone()
 	m.commit = max(e.before.commit, e.after.commit)
 	m.synced = max(min(e.before.synced, e.after.synced), start.Offset)
-	m.maxVisible = max(e.before.maxVisible, e.after.maxVisible)
-	if len(e.after.batches) > 0 && e.after.visible >= e.before.visible {
+	m.maxNext = max(e.before.maxNext, e.after.maxNext)
+	if len(e.after.batches) > 0 && e.after.next >= e.before.next {
 		m.batches = e.after.batches
 	} else {
 		m.batches = e.before.batches

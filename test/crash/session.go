@@ -143,8 +143,8 @@ func (s *session) verify(e expectation) (*model, error) {
 		}
 		next = max(m.newest().next, m.start.Offset)
 	}
-	if v := s.log.Visible(); v < next || v > m.maxVisible {
-		return nil, fmt.Errorf("visible is %d: %d was durable and %d ever published", v, next, m.maxVisible)
+	if v := s.log.Visible(); v < next || v > m.maxNext {
+		return nil, fmt.Errorf("the next offset is %d: %d was durable and %d ever published", v, next, m.maxNext)
 	}
 	if err := s.log.Rewind(next); err != nil {
 		return nil, fmt.Errorf("rewind to offset %d: %w", next, err)
@@ -155,8 +155,8 @@ func (s *session) verify(e expectation) (*model, error) {
 
 // verifyOffsets reads and checks every record batch.
 func (s *session) verifyOffsets(m *model) error {
-	if v, low := s.log.Visible(), s.log.Lowest(); v != m.visible || low != m.start.Offset {
-		return fmt.Errorf("offsets are [%d, %d), not [%d, %d)", low, v, m.start.Offset, m.visible)
+	if v, low := s.log.Visible(), s.log.Lowest(); v != m.next || low != m.start.Offset {
+		return fmt.Errorf("offsets are [%d, %d), not [%d, %d)", low, v, m.start.Offset, m.next)
 	}
 	for i := 0; i < len(m.batches); {
 		if m.batches[i].Index <= m.start.Index {

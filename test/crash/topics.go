@@ -66,13 +66,13 @@ func (m *model) apply(e commitlog.Entry, linked bool) {
 	}
 	size := (uint32(len(e.Data)) - 4) / parts
 	for p := range parts {
-		b := commitlog.Applied{FirstOffset: m.visible, Count: 1 + (uint32(e.Index)+p)%3, Index: e.Index, Pos: 4 + p*size, Len: size, Timestamp: e.AppendedAt}
+		b := commitlog.Applied{FirstOffset: m.next, Count: 1 + (uint32(e.Index)+p)%3, Index: e.Index, Pos: 4 + p*size, Len: size, Timestamp: e.AppendedAt}
 		if linked {
 			sum := crc32.Checksum(e.Data[b.Pos:][:b.Len], castagnoli)
 			c := m.chain(idOf(1+uint64(min(sum%topics, sum>>16%topics)), e.Index)) // topic 1 is busy, topic 5 rare
 			b.Link = commitlog.Link{Topic: c.Topic, Offset: c.Next, Previous: c.End, Bytes: c.Bytes, CRC: sum}
 		}
-		m.batches, m.visible = append(m.batches, b), batchEnd(b)
+		m.batches, m.next = append(m.batches, b), batchEnd(b)
 	}
 }
 

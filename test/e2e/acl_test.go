@@ -255,7 +255,7 @@ func TestARefusedPrincipalDisturbsNoOtherPrincipal(t *testing.T) {
 		}
 		return nil
 	})
-	next := p.logEnd("bob")
+	next := p.nextOffset("bob")
 	require.Equal(t, appended.Load(), int64(next), "a refused record is in the log")
 }
 

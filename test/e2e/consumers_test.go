@@ -65,7 +65,7 @@ func (o consumerWorld) fill(topic string, from, next int) {
 
 // values returns the values of a topic's records, parsed as integers.
 func (o consumerWorld) values(topic string) (values []int) {
-	records, err := o.ReadTopic(o.ctx, o.leader(), topic, o.topicEnd("client", topic))
+	records, err := o.ReadTopic(o.ctx, o.leader(), topic, o.topicNextOffset("client", topic))
 	require.NoError(o.t, err)
 	for _, rec := range records {
 		n, err := strconv.Atoi(string(rec.GetValue()))

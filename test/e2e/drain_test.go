@@ -96,7 +96,7 @@ func TestProxyDrains(t *testing.T) {
 	wg.Wait()
 	require.Empty(t, l.unexpected)
 
-	next := w.logEnd("client")
+	next := w.nextOffset("client")
 	_, report := w.verifyHistory(r, 0, next)
 	require.Equal(t, report.Acked, report.Records, "every record in the log was acknowledged before the proxy exited")
 }

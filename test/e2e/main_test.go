@@ -274,16 +274,16 @@ func (w *world) loadOf(p *harness.Proxy, topics ...string) *traffic {
 	return tr
 }
 
-// logEnd returns the log's next offset, so all earlier acknowledged records are below it. It uses a linearizable read,
+// nextOffset returns the log's next offset, so all earlier acknowledged records are below it. It uses a linearizable read,
 // because a new leader, or a deposed one that has not yet heard of its successor, may otherwise report a lower offset.
 // cert must name a client that may consume.
-func (w *world) logEnd(cert string) uint64 {
+func (w *world) nextOffset(cert string) uint64 {
 	w.t.Helper()
-	return w.topicEnd(cert, "")
+	return w.topicNextOffset(cert, "")
 }
 
-// topicEnd is like logEnd for one topic. As in harness.InTopic, "" means the unnamed log.
-func (w *world) topicEnd(cert, topic string) (next uint64) {
+// topicNextOffset is like nextOffset for one topic. As in harness.InTopic, "" means the unnamed log.
+func (w *world) topicNextOffset(cert, topic string) (next uint64) {
 	w.t.Helper()
 	require.NoError(w.t, w.askAny(w.ctx, cert, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
 		next, err = harness.NextOffset(ctx, harness.InTopic(conn, topic))

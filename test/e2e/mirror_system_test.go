@@ -68,9 +68,9 @@ func TestSystemMirrorSurvivesKills(t *testing.T) {
 	mirror := harness.NewMirror(a.Cluster, b.Cluster, "*")
 	t.Cleanup(func() { _ = mirror.Kill(); requireNoRace(t, mirror) })
 	awaitProgress := func() {
-		end := b.logEnd("admin")
+		end := b.nextOffset("admin")
 		b.until("the mirror copies", func() error {
-			if b.logEnd("admin") > end {
+			if b.nextOffset("admin") > end {
 				return nil
 			}
 			return fmt.Errorf("the mirror's log ends with\n%s", mirror.Tail(5))
@@ -122,7 +122,7 @@ func TestSystemMirrorSurvivesKills(t *testing.T) {
 // returns the records.
 func requireCopy(t *testing.T, a, b *world, topic *logv1.Topic) []*logv1.Record {
 	t.Helper()
-	require.Equal(t, topic.GetNext(), b.topicEnd("admin", topic.GetName()))
+	require.Equal(t, topic.GetNext(), b.topicNextOffset("admin", topic.GetName()))
 	read := func(w *world, n *harness.Node) (all []*logv1.Record) {
 		w.until("the records of "+topic.GetName(), func() (err error) {
 			all, err = w.ReadTopic(w.ctx, n, topic.GetName(), topic.GetNext())

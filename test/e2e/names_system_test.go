@@ -117,7 +117,7 @@ func TestSystemHostNamesChangeAddress(t *testing.T) {
 	}
 	tr.finish()
 
-	next := w.logEnd("client")
+	next := w.nextOffset("client")
 	w.kill(w.Nodes...)
 	for i, n := range w.Nodes {
 		w.readdress(h, dns, n, 61+i)

@@ -85,7 +85,7 @@ func TestProxiesKilledUnderLoad(t *testing.T) {
 	wg.Wait()
 	require.Positive(t, repeated.Load(), "no call was under way when its proxy was killed")
 
-	next := w.logEnd("client")
+	next := w.nextOffset("client")
 	total := 0
 	for p, offsets := range acked {
 		total += len(offsets)

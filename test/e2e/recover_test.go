@@ -30,7 +30,7 @@ func TestRecoverAfterTheMajorityIsLost(t *testing.T) {
 	tr.more(500)
 	tr.finish()
 	survivor := w.follower()
-	want, err := w.ReadNode(w.ctx, survivor, w.logEnd("client"))
+	want, err := w.ReadNode(w.ctx, survivor, w.nextOffset("client"))
 	require.NoError(t, err)
 	before := w.stats(survivor).GetNodeId()
 	var lost []*harness.Node
@@ -87,7 +87,7 @@ func TestBackupAndRestore(t *testing.T) {
 	out := w.logd("backup", "-o", backup, "-address", n.RPC, "-timeout", "60s", "-ca-cert", f.CA, "-cert", f.Cert, "-key", f.Key)
 	tr.more(300)
 	tr.finish()
-	want, err := w.ReadNode(w.ctx, n, w.logEnd("client"))
+	want, err := w.ReadNode(w.ctx, n, w.nextOffset("client"))
 	require.NoError(t, err)
 	for _, n := range w.Nodes {
 		require.NoError(t, n.Stop(w.ctx))

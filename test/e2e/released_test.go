@@ -49,7 +49,7 @@ func TestReleasedData(t *testing.T) {
 			// The snapshot has addresses of processes that are gone. The other nodes are known from the log.
 			require.NoError(t, os.Remove(filepath.Join(n.DataDir, "gossip.snapshot")))
 			w.up()
-			next := w.logEnd("client")
+			next := w.nextOffset("client")
 			require.Equal(t, want[len(want)-1].GetOffset()+1, next)
 			w.requireRecords(n, want)
 
@@ -212,7 +212,7 @@ func writeReleaseArchive(t *testing.T, archive string) {
 		&logv1.Record{Value: []byte("before 1970"), Timestamp: -1},
 		&logv1.Record{Value: bytes.Repeat([]byte("large "), 50_000)},
 	)
-	records, err := harness.ReadTo(w.ctx, w.dial("client", n), w.stats(n).GetLowest(), w.logEnd("client"))
+	records, err := harness.ReadTo(w.ctx, w.dial("client", n), w.stats(n).GetLowest(), w.nextOffset("client"))
 	require.NoError(t, err)
 	require.NoError(t, n.Stop(w.ctx))
 	pack(t, archive, n.DataDir, records)

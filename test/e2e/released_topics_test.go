@@ -51,7 +51,7 @@ func (w *world) startWithClient() *client.Client {
 func (w *world) storedRecords() (all []*logv1.Record) {
 	for _, name := range storedTopics {
 		for _, topic := range []string{name, name + ".dead"} {
-			records, err := w.ReadTopic(w.ctx, w.Nodes[0], topic, w.topicEnd("client", topic))
+			records, err := w.ReadTopic(w.ctx, w.Nodes[0], topic, w.topicNextOffset("client", topic))
 			require.NoError(w.t, err)
 			all = append(all, records...)
 		}

@@ -151,7 +151,7 @@ func TestSystemTenThousand(t *testing.T) {
 	tr.halt()
 
 	// Open ten thousand tails through ten connections, then kill the leader.
-	next := w.logEnd("client")
+	next := w.nextOffset("client")
 	reached := make(chan error, many)
 	var conns []*grpc.ClientConn
 	ctx, cancel := context.WithCancel(w.ctx)

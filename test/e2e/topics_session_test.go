@@ -46,7 +46,7 @@ func TestWriteOrdersThenReadAudit(t *testing.T) {
 			require.Equal(t, fmt.Sprint(round), string(resp.GetRecord().GetValue()))
 		}
 	}
-	require.Zero(t, w.logEnd("client"), "records in the unnamed log")
+	require.Zero(t, w.nextOffset("client"), "records in the unnamed log")
 }
 
 // createTopics creates the topics, and skips the empty name.

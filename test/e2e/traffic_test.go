@@ -75,7 +75,7 @@ func (tr *traffic) checkTopic(topic string) harness.Verdict {
 	t, w := tr.w.t, tr.w
 	t.Helper()
 	acked := tr.OffsetsIn(topic)
-	next := w.topicEnd("client", topic)
+	next := w.topicNextOffset("client", topic)
 	verdict, err := w.CheckNodes(w.ctx, w.RunningNodes(), topic, next, acked)
 	require.NoError(t, err)
 	require.Zero(t, verdict.Lost, "the nodes lost acknowledged records")

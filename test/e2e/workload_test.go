@@ -205,10 +205,10 @@ func (c *workload) finish() *history.History {
 	t.Helper()
 	c.stop()
 	c.wg.Wait()
-	next := w.logEnd("client")
+	next := w.nextOffset("client")
 	ends, total := map[string]uint64{"": next}, next
 	for _, topic := range slices.Concat(c.topics[1:], c.extraTopics) {
-		ends[topic] = w.topicEnd("client", topic)
+		ends[topic] = w.topicNextOffset("client", topic)
 		total += ends[topic]
 		w.addLogs(c.recorder, topic, 0, ends[topic])
 	}

@@ -50,7 +50,7 @@ func (l *ledger) ack(number, offset uint64) {
 	l.highest = max(l.highest, offset+1)
 }
 
-func (l *ledger) end() uint64 {
+func (l *ledger) nextOffset() uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.highest
@@ -263,7 +263,7 @@ func (s *soak) tail(ctx context.Context, producersDone <-chan struct{}) error {
 			ended <- err
 			return true, fmt.Errorf("ended at %d: %w", next.Load(), err)
 		case <-producersDone:
-			return next.Load() >= s.end(), nil
+			return next.Load() >= s.nextOffset(), nil
 		default:
 			return false, nil
 		}
@@ -284,7 +284,7 @@ func (s *soak) stream(ctx, load context.Context, f func(context.Context, uint64,
 			defer conn.Close()
 			ctx, cancel := context.WithCancel(ctx)
 			defer cancel()
-			from := rand.Uint64N(s.end() + 1)
+			from := rand.Uint64N(s.nextOffset() + 1)
 			stream, err := logv1.NewLogClient(conn).ConsumeStream(ctx, &logv1.ConsumeRequest{Offset: from})
 			if err != nil {
 				return err
@@ -344,10 +344,10 @@ func (s *soak) abandonCalls(ctx, load context.Context) error {
 		var err error
 		switch rand.IntN(3) {
 		case 0:
-			_, err = client.Consume(call, &logv1.ConsumeRequest{Offset: rand.Uint64N(s.end() + 1)})
+			_, err = client.Consume(call, &logv1.ConsumeRequest{Offset: rand.Uint64N(s.nextOffset() + 1)})
 		case 1:
 			var stream grpc.ServerStreamingClient[logv1.ConsumeResponse]
-			if stream, err = client.ConsumeStream(call, &logv1.ConsumeRequest{Offset: rand.Uint64N(s.end() + 1)}); err == nil {
+			if stream, err = client.ConsumeStream(call, &logv1.ConsumeRequest{Offset: rand.Uint64N(s.nextOffset() + 1)}); err == nil {
 				for err == nil {
 					_, err = stream.Recv()
 				}

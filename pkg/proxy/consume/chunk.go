@@ -25,7 +25,7 @@ type chunk struct {
 	refs atomic.Int32
 }
 
-func (c *chunk) end() record.Offset { return c.first + record.Offset(c.msgs.Count()) }
+func (c *chunk) offsetAfter() record.Offset { return c.first + record.Offset(c.msgs.Count()) }
 
 // from returns the messages that start at the given offset. The caller frees them.
 func (c *chunk) from(cursor record.Offset) burst.Messages { return c.msgs.From(int(cursor - c.first)) }
@@ -38,11 +38,11 @@ func (c *chunk) release() {
 	}
 }
 
-// nextChunk encodes a prefix of the given records, whose offsets are [first, end). It takes as many as fit into one
+// nextChunk encodes a prefix of the given records, whose offsets are [first, offsetAfter). It takes as many as fit into one
 // burst, and at least one. It also returns the remaining records. The caller releases the chunk.
-func nextChunk(records []byte, first, end record.Offset) (c *chunk, rest []byte, err error) {
+func nextChunk(records []byte, first, offsetAfter record.Offset) (c *chunk, rest []byte, err error) {
 	var b burst.Builder
-	for at := first; at < end; at++ {
+	for at := first; at < offsetAfter; at++ {
 		rec, after, err := record.Cut(records)
 		if err != nil {
 			return nil, nil, record.ErrMalformedFetch

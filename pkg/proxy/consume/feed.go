@@ -97,7 +97,7 @@ func (g *feed) isAheadOf(o *feed) bool {
 func (g *feed) chunkAt(cursor record.Offset) *chunk {
 	i := len(g.ring) - 1
 	if g.ring[i].first > cursor {
-		i = sort.Search(i, func(i int) bool { return g.ring[i].end() > cursor })
+		i = sort.Search(i, func(i int) bool { return g.ring[i].offsetAfter() > cursor })
 	} else {
 		g.requestMore()
 	}
@@ -140,7 +140,7 @@ func (g *feed) publish(c *chunk) {
 		return
 	}
 	g.ring = append(g.ring, c)
-	g.next, g.wanted = c.end(), false
+	g.next, g.wanted = c.offsetAfter(), false
 	g.bytes += c.size
 	total := g.hub.fan.bytes.Add(c.size)
 	limit := g.hub.fan.svc.cfg.ShareBytes

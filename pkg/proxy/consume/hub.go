@@ -118,7 +118,7 @@ func (h *hub) tryNext(t *tail) (c *chunk, changed <-chan struct{}, err error) {
 		case t.cursor < g.next:
 			c := g.chunkAt(t.cursor)
 			c.hold()
-			if h.key.topic.isNamed() && g.readers == 1 && len(h.feeds) == 1 && c.end() == g.next {
+			if h.key.topic.isNamed() && g.readers == 1 && len(h.feeds) == 1 && c.offsetAfter() == g.next {
 				g.clearRing() // no other tail could read the ring, and there may be thousands of topics
 			}
 			return c, nil, nil

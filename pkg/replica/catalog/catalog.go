@@ -135,7 +135,7 @@ func (c *Catalog) nextPosition() (record.Position, error) {
 func (c *Catalog) topicAt(name string, position record.Position) (Topic, error) {
 	t := Topic{Position: position}
 	if s := c.slots[name]; s != nil {
-		if t.Topic = s.staged; t.End > position {
+		if t.Topic = s.staged; t.PositionAfter > position {
 			t.Topic = s.published
 		}
 	}
@@ -144,7 +144,7 @@ func (c *Catalog) topicAt(name string, position record.Position) (Topic, error) 
 		t.split, t.splitBytes = c.summary.Split, c.summary.SplitBytes
 	case name == record.DefaultTopic: // it is the whole log
 		t.Topic = machine.Topic{
-			ID: record.DefaultTopicID, Name: name, Next: record.Offset(position), End: position,
+			ID: record.DefaultTopicID, Name: name, Next: record.Offset(position), PositionAfter: position,
 			Floor: record.Position(c.log.Lowest()), Bytes: c.bytes,
 		}
 		t.split, t.splitBytes = position, c.bytes
@@ -184,7 +184,7 @@ func (c *Catalog) finishList(list []Topic) []Topic {
 		return nil
 	}
 	if t := &list[0]; t.LastWrite == 0 && t.HasRecords() {
-		if newest, err := c.log.BatchAt(uint64(t.End) - 1); err == nil {
+		if newest, err := c.log.BatchAt(uint64(t.PositionAfter) - 1); err == nil {
 			t.LastWrite = newest.Timestamp
 		}
 	}

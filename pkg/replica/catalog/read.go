@@ -10,8 +10,8 @@ import (
 // chain returns the description with which the log finds the batches appended to t since topics were enabled.
 func (t *Topic) chain() commitlog.Chain {
 	c := commitlog.Chain{Topic: t.ID, Next: uint64(t.Next), Bytes: t.Bytes, Floor: uint64(t.Floor)}
-	if t.End > t.split {
-		c.End = uint64(t.End)
+	if t.PositionAfter > t.split {
+		c.End = uint64(t.PositionAfter)
 	}
 	return c
 }
@@ -72,7 +72,7 @@ func (c *Catalog) OutOfRange(t Topic, offset record.Offset) error {
 func (c *Catalog) seek(t *Topic, position record.Position) (record.Offset, uint64, error) {
 	position = max(position, t.Floor, record.Position(c.log.Lowest()))
 	switch {
-	case position >= t.End:
+	case position >= t.PositionAfter:
 		return t.Next, t.Bytes, nil
 	case position < t.split: // estimate: assume that the records from before topics were enabled have equal sizes
 		return record.Offset(position), uint64(float64(t.splitBytes) * float64(position) / float64(t.split)), nil

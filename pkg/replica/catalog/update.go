@@ -111,7 +111,7 @@ func (c *Catalog) put(t machine.Topic) *slot {
 		s = new(slot)
 		c.slots[t.Name] = s
 	}
-	if t.End != s.staged.End || t.Next != s.staged.Next {
+	if t.PositionAfter != s.staged.PositionAfter || t.Next != s.staged.Next {
 		s.published = s.staged
 		c.written = append(c.written, s)
 	}

@@ -18,8 +18,8 @@ type queue struct {
 
 	mu                sync.Mutex        // guards all below; held while records are read, but never across a commit
 	state             *machine.Consumer // the replicated state that the slots were last updated to
-	slots             []slot            // the open (unfinished) records below q.end, sorted by offset
-	end               record.Offset
+	slots             []slot            // the open (unfinished) records below q.nextSlotOffset, sorted by offset
+	nextSlotOffset    record.Offset
 	formerLeasesBelow record.Offset // earlier leaders can have leased only the records below it
 	waiting           int
 	turn              chan struct{}        // capacity 1; full while one waiting receiver watches the queue on behalf of all
@@ -75,7 +75,7 @@ func (q *queue) refresh(t *term, name record.Consumer, epoch uint64) (catalog.Co
 		if err != nil {
 			first = r.Topic.Next // safe fallback: more records than necessary wait for the leases of earlier leaders
 		}
-		q.slots, q.end, q.formerLeasesBelow = nil, 0, min(c.WindowEnd(), first)
+		q.slots, q.nextSlotOffset, q.formerLeasesBelow = nil, 0, min(c.OffsetAfterWindow(), first)
 	}
 	if q.state != c {
 		q.state = c
@@ -95,14 +95,14 @@ func (q *queue) refresh(t *term, name record.Consumer, epoch uint64) (catalog.Co
 
 // grow adds a slot for the next open record, and reports whether the window has one; mu is held.
 func (q *queue) grow(r *catalog.ConsumerView) bool {
-	offset, _ := q.state.Unfinished(q.end, r.Topic.Next)
-	if offset >= min(q.state.WindowEnd(), r.Topic.Next) {
+	offset, _ := q.state.Unfinished(q.nextSlotOffset, r.Topic.Next)
+	if offset >= min(q.state.OffsetAfterWindow(), r.Topic.Next) {
 		return false
 	}
 	o, _ := q.state.Find(offset)
 	s := slot{offset: offset}
 	s.syncAttempt(o)
-	q.slots, q.end = append(q.slots, s), offset+1
+	q.slots, q.nextSlotOffset = append(q.slots, s), offset+1
 	return true
 }
 
@@ -127,7 +127,7 @@ func dueOf(at time.Time) uint32 {
 
 // find returns the slot of an open record in the window; mu is held.
 func (q *queue) find(r *catalog.ConsumerView, offset record.Offset) *slot {
-	for more := true; more && q.end <= offset; {
+	for more := true; more && q.nextSlotOffset <= offset; {
 		more = q.grow(r)
 	}
 	i, _ := slices.BinarySearchFunc(q.slots, offset, func(s slot, offset record.Offset) int { return cmp.Compare(s.offset, offset) })

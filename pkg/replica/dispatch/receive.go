@@ -159,7 +159,7 @@ func (rc *receiver) wait(ctx context.Context, caller Caller, deadline time.Time)
 			return p, err
 		}
 		p.scheduleRescan(deadline)
-		if p.Consumer.Paused || p.Topic.Next >= p.Consumer.WindowEnd() {
+		if p.Consumer.Paused || p.Topic.Next >= p.Consumer.OffsetAfterWindow() {
 			p.Grew = nil
 		}
 		if err := rc.t.await(ctx, p.rescanAt, p.Changed, p.Grew); err != nil {
@@ -180,7 +180,7 @@ func (q *queue) addWaiting(delta int) chan struct{} {
 
 // limitError returns a *LimitError if all records of the window are in flight, and more records wait beyond it.
 func (p *pick) limitError() error {
-	if c := p.Consumer; p.inFlight >= int(c.MaxOpen) && p.Topic.Next > c.WindowEnd() {
+	if c := p.Consumer; p.inFlight >= int(c.MaxOpen) && p.Topic.Next > c.OffsetAfterWindow() {
 		return &LimitError{fmt.Sprintf("%s has %d records in flight (with workers, or waiting for a retry or their key), as many as its max_in_flight allows", p.name, c.MaxOpen)}
 	}
 	return nil

@@ -25,9 +25,9 @@ func (c *Consumer) Find(offset record.Offset) (_ entry.Open, open bool) {
 	return entry.Open{}, false
 }
 
-// WindowEnd returns the end of a queue's window: the offset after its first MaxOpen open records. The value never
+// OffsetAfterWindow returns the end of a queue's window: the offset after its first MaxOpen open records. The value never
 // decreases.
-func (c *Consumer) WindowEnd() record.Offset {
+func (c *Consumer) OffsetAfterWindow() record.Offset {
 	return c.Next + record.Offset(int(c.MaxOpen)-len(c.Open))
 }
 
@@ -54,7 +54,7 @@ func (c *Consumer) Judge(mark *record.Mark, next record.Offset) Verdict {
 		return AlreadyDone
 	case !c.Queue || mark.Action == record.Skip:
 		return Accepted
-	case mark.Offset >= min(next, c.WindowEnd()):
+	case mark.Offset >= min(next, c.OffsetAfterWindow()):
 		return NotDelivered
 	}
 	switch o, open := c.Find(mark.Offset); {

@@ -176,7 +176,7 @@ func (m *Machine) bind(link int, b *entry.Binding, skip bool) Verdict {
 			return v
 		}
 		t = s.create(b.Name, 0, 0)
-	case t.IsCopy(), t.Next > b.First, t.End > 0 && (b.TargetID == 0 || t.Next != b.First):
+	case t.IsCopy(), t.Next > b.First, t.PositionAfter > 0 && (b.TargetID == 0 || t.Next != b.First):
 		return Conflict
 	case s.checkSpace(originSize-t.Origin.size(), 0) != Accepted:
 		return StateFull
@@ -201,7 +201,7 @@ func (m *Machine) startAt(t *Topic, first record.Offset) {
 		return
 	}
 	hadRecords := t.HasRecords()
-	t.Next, t.End, t.Floor = first, 0, m.Next
+	t.Next, t.PositionAfter, t.Floor = first, 0, m.Next
 	m.topics.Changes++
 	if hadRecords {
 		m.raiseFloors()

@@ -69,7 +69,7 @@ func (m *Machine) accept(t *Topic, b *entry.Batch, i int, index uint64, result *
 		Pos: b.PartPos[i], Len: uint32(len(p.Records)), Timestamp: b.Timestamp,
 	}
 	m.topics.link(t, &a, p.Records)
-	m.Next = t.End
+	m.Next = t.PositionAfter
 	result.Accepted = append(result.Accepted, a)
 }
 
@@ -205,15 +205,15 @@ func keyIn(t *Topic, group []record.Part, i int) record.Key {
 // link appends an accepted batch with the given records to t's chain of batches. It sets a.Link and advances t.
 func (s *topics) link(t *Topic, a *commitlog.Applied, records []byte) {
 	a.Link = commitlog.Link{Topic: t.ID, Offset: uint64(t.Next), Bytes: t.Bytes, CRC: crc32.Checksum(records, castagnoli)}
-	if t.End > s.Split {
-		a.Link.Previous = uint64(t.End)
+	if t.PositionAfter > s.Split {
+		a.Link.Previous = uint64(t.PositionAfter)
 	}
 	at := record.Position(a.FirstOffset)
 	if !t.HasRecords() {
 		t.Floor = at // the topic holds no disk space below its first record
 	}
 	t.Next += record.Offset(a.Count)
-	t.End = at + record.Position(a.Count)
+	t.PositionAfter = at + record.Position(a.Count)
 	t.Bytes += uint64(len(records))
 	t.LastWrite = a.Timestamp
 }

@@ -43,9 +43,9 @@ type producer struct {
 	window        [record.Window]rememberedBatch // oldest first
 	kept          int                            // number of used elements of window
 	element       *list.Element                  // in producers.order
-	// end is the position after the producer's last batch, or after the checkpoint that the producer was decoded from.
+	// positionAfter is the position after the producer's last batch, or after the checkpoint that the producer was decoded from.
 	// The value can differ between nodes, so no verdict may depend on it.
-	end record.Position
+	positionAfter record.Position
 }
 
 // remember adds a batch to the window and moves the sequence on.
@@ -101,9 +101,9 @@ func (t *producers) check(h *entry.Batch) (_ Outcome, first rememberedBatch) {
 	return Outcome{Verdict: Gap, Want: p.nextSeq}, first
 }
 
-// append records that h, which check accepted, is in the log as r describes, and ends at position end. It
+// append records that h, which check accepted, is in the log as r describes, and ends before positionAfter. It
 // ignores a batch without a producer.
-func (t *producers) append(h *entry.Batch, r rememberedBatch, end record.Position) {
+func (t *producers) append(h *entry.Batch, r rememberedBatch, positionAfter record.Position) {
 	if h.Producer == [16]byte{} {
 		return
 	}
@@ -117,7 +117,7 @@ func (t *producers) append(h *entry.Batch, r rememberedBatch, end record.Positio
 	}
 	r.firstSeq, r.count = h.FirstSeq, h.Count
 	p.remember(r)
-	p.end = end
+	p.positionAfter = positionAfter
 	t.order.MoveToBack(p.element)
 }
 
@@ -147,7 +147,7 @@ func (m *Machine) CanRecognize(id [16]byte, since record.Position, ahead map[[16
 	newer := len(ahead) // producers that may write after the producer id
 	for e := t.order.Back(); e != nil; e = e.Prev() {
 		p := e.Value.(*producer)
-		if p.id == id || p.end <= since {
+		if p.id == id || p.positionAfter <= since {
 			break
 		}
 		if _, isCounted := ahead[p.id]; !isCounted {

@@ -79,7 +79,7 @@ func Decode(b []byte) (*Machine, error) {
 		return nil, fmt.Errorf("%w: %d producers", ErrMalformed, n)
 	}
 	for range n {
-		p := &producer{id: c.ID(), principalHash: c.U64(), epoch: c.U32(), nextSeq: c.U64(), kept: int(c.U8()), end: m.Next}
+		p := &producer{id: c.ID(), principalHash: c.U64(), epoch: c.U32(), nextSeq: c.U64(), kept: int(c.U8()), positionAfter: m.Next}
 		if c.Short || p.kept > record.Window || m.producers.byID[p.id] != nil {
 			return nil, fmt.Errorf("%w: producer", ErrMalformed)
 		}

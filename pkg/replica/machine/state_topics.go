@@ -28,7 +28,7 @@ func (s *topics) encode(b []byte) []byte {
 	b = entry.AppendU64(s.Limits.Append(b), uint64(s.Split), s.SplitBytes, s.NextID, s.Changes, uint64(s.minute), s.created, uint64(len(s.byID)))
 	for _, t := range s.byID {
 		b = entry.AppendU64(entry.AppendName(b, t.Name),
-			t.ID, uint64(t.Next), uint64(t.End), uint64(t.Floor), t.Bytes, uint64(t.LastWrite), uint64(t.Age), t.Creator)
+			t.ID, uint64(t.Next), uint64(t.PositionAfter), uint64(t.Floor), t.Bytes, uint64(t.LastWrite), uint64(t.Age), t.Creator)
 	}
 	b = entry.AppendU64(b, uint64(len(s.deleted)))
 	for _, d := range s.deleted {
@@ -52,10 +52,10 @@ func decodeTopics(f *entry.Fields, next record.Position) (*topics, error) {
 	var last uint64
 	for range f.U64() {
 		t := &Topic{
-			Name: f.Name(), ID: f.U64(), Next: record.Offset(f.U64()), End: record.Position(f.U64()), Floor: record.Position(f.U64()),
+			Name: f.Name(), ID: f.U64(), Next: record.Offset(f.U64()), PositionAfter: record.Position(f.U64()), Floor: record.Position(f.U64()),
 			Bytes: f.U64(), LastWrite: int64(f.U64()), Age: time.Duration(f.U64()), Creator: f.U64(),
 		}
-		if f.Short || record.CheckTopic(t.Name) != nil || s.byName[t.Name] != nil || t.ID <= last || t.ID >= s.NextID || t.End > next {
+		if f.Short || record.CheckTopic(t.Name) != nil || s.byName[t.Name] != nil || t.ID <= last || t.ID >= s.NextID || t.PositionAfter > next {
 			return nil, fmt.Errorf("%w: topic %q", ErrMalformed, t.Name)
 		}
 		s.insert(t)

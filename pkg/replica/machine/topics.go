@@ -24,20 +24,20 @@ const (
 
 // Topic is the state of one topic.
 type Topic struct {
-	ID        uint64 // never reused
-	Name      string
-	Next      record.Offset   // the offset of its next record
-	End       record.Position // after its newest record; 0: it had none since it was created or started
-	Floor     record.Position // the topic's records below this position count as deleted
-	Bytes     uint64          // the total size of all records that it ever got
-	LastWrite int64           // timestamp of its newest batch; 0: none since topics were enabled
-	Age       time.Duration   // how long it keeps records; 0: as the cluster does
-	Creator   uint64          // as in entry.Batch
-	Origin    Origin
+	ID            uint64 // never reused
+	Name          string
+	Next          record.Offset   // the offset of its next record
+	PositionAfter record.Position // the position after its newest record; 0: it had none since it was created or started
+	Floor         record.Position // the topic's records below this position count as deleted
+	Bytes         uint64          // the total size of all records that it ever got
+	LastWrite     int64           // timestamp of its newest batch; 0: none since topics were enabled
+	Age           time.Duration   // how long it keeps records; 0: as the cluster does
+	Creator       uint64          // as in entry.Batch
+	Origin        Origin
 }
 
 // HasRecords reports whether the topic keeps any record.
-func (t *Topic) HasRecords() bool { return t.End > t.Floor }
+func (t *Topic) HasRecords() bool { return t.PositionAfter > t.Floor }
 
 // Summary describes all topics together. It is zero until topics are enabled.
 type Summary struct {
@@ -88,7 +88,7 @@ func (m *Machine) Summary() Summary {
 
 // wholeLog returns the default topic of a machine without topics.
 func (m *Machine) wholeLog() Topic {
-	return Topic{ID: record.DefaultTopicID, Name: record.DefaultTopic, Next: record.Offset(m.Next), End: m.Next, Floor: m.Lowest, Bytes: m.Bytes}
+	return Topic{ID: record.DefaultTopicID, Name: record.DefaultTopic, Next: record.Offset(m.Next), PositionAfter: m.Next, Floor: m.Lowest, Bytes: m.Bytes}
 }
 
 // Topics returns all topics, sorted by id. The default topic is always among them.
