@@ -135,7 +135,7 @@ func (a *Agent) keptByOthers() []catalog.Topic {
 		return nil
 	}
 	topics, _ := a.replica.Topics().List() // a node that restores its state does not lead
-	return slices.DeleteFunc(slices.Clone(topics), func(t catalog.Topic) bool { return !t.HasRecords() || agreement.MayExpire(t.Name, t.Age) })
+	return slices.DeleteFunc(slices.Clone(topics), func(t catalog.Topic) bool { return !t.HasRecords() || agreement.CanExpire(t.Name, t.Age) })
 }
 
 func topicLimits(c config.Topics) replica.TopicLimits {

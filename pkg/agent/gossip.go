@@ -52,7 +52,7 @@ func (a *Agent) openGossip() error {
 			Cluster:  a.replica.View().ClusterID,
 		},
 		Ask:        a.askRival,
-		Gone:       a.isRemoved,
+		IsGone:     a.isRemoved,
 		Logger:     a.logger.Named("gossip"),
 		Registerer: a.deps.Registry,
 	})

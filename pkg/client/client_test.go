@@ -162,7 +162,7 @@ func TestFollowResumesAfterABrokenStream(t *testing.T) {
 		return nil
 	}), enough)
 	require.Equal(t, []string{"1", "2", "3", "4"}, got)
-	require.False(t, s.WillBreak(), "the server did break the stream")
+	require.False(t, s.IsBreakPending(), "the server did break the stream")
 }
 
 // An error from the server itself ends Follow, even if it carries no apierr reason.

@@ -94,7 +94,7 @@ func (x *offsetIndex) findEntry(index uint64) uint64 {
 	if len(recent) == 0 || matches(&recent[0]) {
 		// n is the first file that begins with such a batch. The one before it may
 		// have some at its end.
-		n := sort.Search(len(sealed), func(i int) bool { return x.mayBeginWith(sealed[i], matches) })
+		n := sort.Search(len(sealed), func(i int) bool { return x.canBeginWith(sealed[i], matches) })
 		if n > 0 {
 			if off, ok, _ := x.findIn(sealed[n-1], matches); ok {
 				return max(off, lowest)
@@ -107,10 +107,10 @@ func (x *offsetIndex) findEntry(index uint64) uint64 {
 	return max(firstOffset(recent, matches, next), lowest)
 }
 
-// mayBeginWith reports whether the first batch of a sealed file matches or cannot be read. A search thus errs towards
-// lower offsets, so damage never makes retention delete more (I17). mayBeginWith records the damage. The caller holds
+// canBeginWith reports whether the first batch of a sealed file matches or cannot be read. A search thus errs towards
+// lower offsets, so damage never makes retention delete more (I17). canBeginWith records the damage. The caller holds
 // no lock.
-func (x *offsetIndex) mayBeginWith(f *offsetFile, matches func(*batch) bool) bool {
+func (x *offsetIndex) canBeginWith(f *offsetFile, matches func(*batch) bool) bool {
 	if !f.handle.acquire() {
 		return true
 	}

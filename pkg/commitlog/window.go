@@ -58,7 +58,7 @@ func (w *window) at(place, n int64) ([]byte, error) {
 		}
 		if err := readFull(w.file, w.buf, place); err != nil {
 			w.buf = nil
-			if w.wasCut() {
+			if w.shrinkToFileSize() {
 				return w.at(place, n)
 			}
 			return nil, fmt.Errorf("read %s at %d: %w", w.path, place, err)
@@ -67,9 +67,9 @@ func (w *window) at(place, n int64) ([]byte, error) {
 	return w.buf[place-w.off:][:n], nil
 }
 
-// wasCut reports whether the file is shorter than it was known to be, and lowers end to its size. The missing
+// shrinkToFileSize lowers w.end to the file's size if the file is shorter, and reports whether it did. The missing
 // bytes then count as damage, not as a disk that cannot be read.
-func (w *window) wasCut() bool {
+func (w *window) shrinkToFileSize() bool {
 	size, err := w.file.Size()
 	if err != nil || size >= w.end {
 		return false

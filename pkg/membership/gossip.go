@@ -44,9 +44,9 @@ type Config struct {
 	// that address, and which of the two processes keeps running. It must return within seconds, or when ctx ends. If
 	// it is nil, gossip assumes that no process is there.
 	Ask func(ctx context.Context, c Claim) Answer
-	// Gone reports whether the storage node with this id will never come back, so that a change
+	// IsGone reports whether the storage node with this id will never come back, so that a change
 	// of keys need not wait for it. It must not block. If it is nil, every node may come back.
-	Gone func(id string) bool
+	IsGone func(id string) bool
 
 	Logger     hclog.Logger          // nil: quiet
 	Registerer prometheus.Registerer // nil: not exported
@@ -99,7 +99,7 @@ type Gossip struct {
 	switches  switches        // the zero value in production
 	claimed   chan Claim      // capacity 1: another address that others know for this id; see moved.go
 	ask       func(context.Context, Claim) Answer
-	gone      func(string) bool // as in Config
+	isGone    func(string) bool // as in Config
 	dirty     chan struct{}     // one token: the members may differ from view
 	retag     chan struct{}     // one token: g.wanted may differ from g.announced
 	joining   chan struct{}     // holds a token during a join or Leave; see tryJoin
@@ -199,7 +199,7 @@ func open(cfg Config, sw switches) (_ *Gossip, err error) {
 		id: cfg.ID, role: cfg.Role, retryJoin: slices.Clone(cfg.RetryJoin), answered: make(map[string]bool), snapshot: cfg.SnapshotPath, remembered: remembered,
 		bound:   net.JoinHostPort(bind.IP.String(), strconv.Itoa(port)),
 		ownAddr: ownAddr, switches: sw,
-		ask: cfg.Ask, gone: cfg.Gone, moved: moved,
+		ask: cfg.Ask, isGone: cfg.IsGone, moved: moved,
 		log: logger, lines: lines, reg: cfg.Registerer, metrics: m, transport: tr, names: cfg.Names, ring: ring,
 		events:  make(chan serf.Event, 512), // room for a burst while pump is not scheduled
 		dirty:   make(chan struct{}, 1),

@@ -318,7 +318,7 @@ func (g *Gossip) listKeys() (Keyring, map[string][]byte, error) {
 	}
 	slices.SortFunc(ring.Keys, func(a, b Key) int { return bytes.Compare([]byte(a.ID), []byte(b.ID)) })
 	for _, m := range g.serf.Members() {
-		if m.Status == serf.StatusFailed && Role(m.Tags[tagRole]) == RoleStorage && !(g.gone != nil && g.gone(m.Name)) {
+		if m.Status == serf.StatusFailed && Role(m.Tags[tagRole]) == RoleStorage && !(g.isGone != nil && g.isGone(m.Name)) {
 			ring.Down = append(ring.Down, m.Name)
 		}
 	}

@@ -130,7 +130,7 @@ func TestKeysWaitForNodesThatAreDown(t *testing.T) {
 // A removed node does not come back, so changes of keys do not wait for it.
 func TestKeysDoNotWaitForNodesThatAreGone(t *testing.T) {
 	conf := config("n1", membership.RoleStorage)
-	conf.Gone = func(id string) bool { return id == "n2" }
+	conf.IsGone = func(id string) bool { return id == "n2" }
 	n1 := start(t, conf)
 	var others []*testMember
 	for _, id := range []string{"n2", "n3"} {

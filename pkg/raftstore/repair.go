@@ -38,10 +38,10 @@ type Damage struct {
 }
 
 // HasAny returns whether anything is damaged.
-func (d *Damage) HasAny() bool { return d.NeedsRepair() || len(d.Checkpoints) > 0 }
+func (d *Damage) HasAny() bool { return d.IsRepairNeeded() || len(d.Checkpoints) > 0 }
 
-// NeedsRepair returns whether anything is damaged that the store needs.
-func (d *Damage) NeedsRepair() bool {
+// IsRepairNeeded returns whether anything is damaged that the store needs.
+func (d *Damage) IsRepairNeeded() bool {
 	return d.Blocked || d.Base != nil || len(d.Log) > 0 || len(d.Offsets) > 0
 }
 
@@ -67,7 +67,7 @@ func (s *Store) Damage() Damage {
 // missingBase returns the error for Damage.Base.
 func (s *Store) missingBase() error {
 	list, _ := s.checkpoints.snapshot() // read before the log's start, which only rises
-	if start := s.log.Start().Index; start == 0 || len(list) == 0 || list[0].index <= start || !s.coversRecords(list[0]) {
+	if start := s.log.Start().Index; start == 0 || len(list) == 0 || list[0].index <= start || !s.hasRetainedRecords(list[0]) {
 		return nil
 	}
 	return &CorruptError{Path: s.checkpoints.dir, Reason: "the checkpoint at the start of the log is lost"}

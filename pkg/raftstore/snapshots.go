@@ -38,7 +38,7 @@ func (v *Snapshots) List() ([]*raft.SnapshotMeta, error) {
 	defer v.s.leave()
 	list, base := v.s.checkpoints.snapshot()
 	if v.flipped.Load() {
-		if len(list) == 0 || list[0].index < base || list[0].index > base && v.s.coversRecords(list[0]) {
+		if len(list) == 0 || list[0].index < base || list[0].index > base && v.s.hasRetainedRecords(list[0]) {
 			return nil, nil
 		}
 		list = list[:1]
@@ -64,8 +64,10 @@ func (v *Snapshots) List() ([]*raft.SnapshotMeta, error) {
 	return metas, nil
 }
 
-// coversRecords reports whether h covers records that retention has not deleted.
-func (s *Store) coversRecords(h *checkpoint) bool { return h.next > record.Position(s.log.Lowest()) }
+// hasRetainedRecords reports whether h covers records that retention has not deleted.
+func (s *Store) hasRetainedRecords(h *checkpoint) bool {
+	return h.next > record.Position(s.log.Lowest())
+}
 
 // Open reads the whole checkpoint into memory, so that it may be removed while Raft uses it.
 func (v *Snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {

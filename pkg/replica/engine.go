@@ -127,17 +127,17 @@ func (r *Replica) netOptions(e *engine, snaps *raftstore.Snapshots, logger hclog
 	opt := raftnet.Options{
 		ID: r.cfg.ID, Cluster: r.cluster, Dial: r.cfg.Dial, Logger: logger, Planted: r.net,
 		Start:    func() (uint64, uint64) { s := log.Start(); return s.Index, s.Term },
-		Restored: snaps.EndStartup, OnAppend: e.onLeaderCommit, Replicates: e.isReplicatingTo, Install: e.install, Answers: e.reads.answers,
-		Low: r.reserve.IsLow, DiskFullCount: r.store.DiskFullCount, Answered: e.followers.Record, Remarks: e.remarks,
+		Restored: snaps.EndStartup, OnAppend: e.onLeaderCommit, HasToReplicate: e.isReplicatingTo, Install: e.install, Answers: e.reads.answers,
+		IsDiskLow: r.reserve.IsLow, DiskFullCount: r.store.DiskFullCount, Answered: e.followers.Record, Remarks: e.remarks,
 	}
 	if r.rules.reserve {
 		opt.Admit = r.reserve.Admit
 	}
 	if r.rules.candidacy {
-		opt.CandidacyDelayed = func() bool { return r.candidacy.isDelayed(time.Now()) }
+		opt.IsCandidacyDelayed = func() bool { return r.candidacy.isDelayed(time.Now()) }
 	}
 	if r.rules.frontiers {
-		opt.Votes, opt.Term, opt.VoterIDs, opt.Leaderless = r.votes, r.store.Term, e.voterIDs, e.isLeaderless
+		opt.Votes, opt.Term, opt.VoterIDs, opt.IsLeaderless = r.votes, r.store.Term, e.voterIDs, e.isLeaderless
 	}
 	if r.rules.push {
 		opt.Commit, opt.AnswerTTL = func() uint64 { return e.raft.CommitIndex() }, r.cfg.Heartbeat/10

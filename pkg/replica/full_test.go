@@ -38,7 +38,7 @@ type fillingDisk struct {
 	once       sync.Once
 }
 
-func (f *fillingDisk) matches(op faultfs.Op) bool {
+func (f *fillingDisk) isMatch(op faultfs.Op) bool {
 	if f.freed.Load() || !needsSpace(op) || f.seen.Add(1) < f.n {
 		return false
 	}
@@ -70,7 +70,7 @@ func runWithFullDisks(t *testing.T, n int64, nodes int, leads bool) (ops int64) 
 				mu.Lock()
 				f := faults[id]
 				mu.Unlock()
-				return f != nil && f.matches(op)
+				return f != nil && f.isMatch(op)
 			}, faultfs.Fail(syscall.ENOSPC)))
 		})
 		p := [16]byte{1}

@@ -163,7 +163,7 @@ func sendRecords(ctx context.Context, snd *sender, batches []record.Batch, next 
 				return cmp.Or(flush(), err)
 			}
 			size := record.ConsumeResponseSize(len(rec), off) + respond.extra
-			if !gathered.Fits(size) {
+			if !gathered.HasRoomFor(size) {
 				if err := flush(); err != nil {
 					return err
 				}

@@ -251,7 +251,7 @@ type ackBuffer struct {
 
 // add gathers the encoded acknowledgement of a batch.
 func (a *ackBuffer) add(ctx context.Context, ack []byte, cost int64) error {
-	if !a.gathered.Fits(len(ack)) {
+	if !a.gathered.HasRoomFor(len(ack)) {
 		if err := a.flush(ctx); err != nil {
 			return err
 		}

@@ -178,7 +178,7 @@ func growAndShrinkSteps(w *world) []step {
 			return err
 		}
 		for _, n := range w.Nodes {
-			if n != l && n.Running() {
+			if n != l && n.IsRunning() {
 				return w.Retire(ctx, n)
 			}
 		}

@@ -84,7 +84,7 @@ func (t *target) awaitReady(ctx context.Context) error {
 	defer cancel()
 	for _, conn := range t.conns {
 		err := harness.Until(ctx, func() error {
-			if t.proxy != nil && !t.proxy.Running() {
+			if t.proxy != nil && !t.proxy.IsRunning() {
 				return harness.Permanent(fmt.Errorf("the proxy has exited; the end of its log:\n%s", t.proxy.Tail(20)))
 			}
 			_, err := logv1.NewLogClient(conn).GetOffsets(ctx, &logv1.GetOffsetsRequest{})

@@ -29,7 +29,7 @@ func (w *world) usage(proxy *harness.Process) ([]time.Duration, error) {
 		return nil, err
 	}
 	for _, f := range w.followers {
-		if !f.Running() {
+		if !f.IsRunning() {
 			continue
 		}
 		if err := add(followersCPU, f.PID()); err != nil {

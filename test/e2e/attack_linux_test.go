@@ -82,7 +82,7 @@ func TestFloodLeavesFileDescriptorsForTheLog(t *testing.T) {
 	})
 	stop()
 	for _, n := range w.Nodes {
-		require.True(t, n.Running(), "%s ended:\n%s", n.Name, n.Tail(20))
+		require.True(t, n.IsRunning(), "%s ended:\n%s", n.Name, n.Tail(20))
 	}
 	tr.finish()
 }

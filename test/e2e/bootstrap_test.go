@@ -40,7 +40,7 @@ func (w *world) stop(n *harness.Node) {
 func (w *world) kill(nodes ...*harness.Node) {
 	w.t.Helper()
 	for _, n := range nodes {
-		if n.Running() {
+		if n.IsRunning() {
 			require.NoError(w.t, n.Kill())
 		}
 	}
@@ -73,7 +73,7 @@ func (w *world) readiness(n *harness.Node) (string, error) {
 	switch {
 	case err == nil:
 		return "", nil
-	case !n.Running():
+	case !n.IsRunning():
 		return "", harness.Permanent(fmt.Errorf("%s has ended:\n%s", n.Name, n.Tail(20)))
 	case !strings.Contains(err.Error(), "503"):
 		return "", err
@@ -378,7 +378,7 @@ func TestLongKilledDuringBootstrap(t *testing.T) {
 		}
 		for range 6 {
 			for _, n := range w.Nodes {
-				if !n.Running() {
+				if !n.IsRunning() {
 					w.boot(n)
 				}
 			}

@@ -67,7 +67,7 @@ func (w *world) killFollowers(n int) (ids []string) {
 	w.t.Helper()
 	leader := w.leader()
 	for _, node := range slices.Backward(w.Nodes) {
-		if node == leader || !node.Running() || len(ids) == n {
+		if node == leader || !node.IsRunning() || len(ids) == n {
 			continue
 		}
 		ids = append(ids, w.stats(node).GetNodeId())
@@ -249,7 +249,7 @@ func TestLongADeadServerComesBackInTime(t *testing.T) {
 		t.Skip("this machine is too slow to restart the node within the grace period")
 	}
 	for _, n := range w.Nodes {
-		if !n.Running() {
+		if !n.IsRunning() {
 			require.NoError(t, n.Process.Start())
 			require.NoError(t, w.NodeReady(w.ctx, n))
 		}

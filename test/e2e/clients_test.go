@@ -218,6 +218,6 @@ func TestSystemGhz(t *testing.T) {
 	}()
 	load("Produce", one, 5000)
 	require.NoError(t, <-killed)
-	require.False(t, leader.Running())
+	require.False(t, leader.IsRunning())
 	require.Len(t, w.valuesByOffset(), 7000)
 }

@@ -66,7 +66,7 @@ func TestNodesAreFoundByName(t *testing.T) {
 	_, err = produce(w.ctx, conn, "without a name and a leader")
 	require.NoError(t, err, "the proxy hides the failover from the client")
 	for _, n := range w.Nodes {
-		if n.Running() {
+		if n.IsRunning() {
 			require.NoError(t, n.Stop(w.ctx))
 		}
 	}

@@ -246,7 +246,7 @@ func TestSystemFullDisk(t *testing.T) {
 	d.awaitProduces(naive)
 	for _, n := range c.Nodes {
 		d.awaitDiskLow(n, false)
-		require.True(t, n.Running())
+		require.True(t, n.IsRunning())
 	}
 	d.check()
 }

@@ -48,7 +48,7 @@ func (w *world) awaitFailedMembers(n *harness.Node, want int) {
 	w.t.Helper()
 	w.until(fmt.Sprintf("gossip reports %d failed nodes", want), func() error {
 		for _, other := range w.Nodes {
-			if other == n || !other.Running() {
+			if other == n || !other.IsRunning() {
 				continue
 			}
 			if err := w.hasMetric(other.Admin, `logd_gossip_members{role="storage",state="failed"}`, float64(want)); err != nil {

@@ -36,7 +36,7 @@ func (w *world) awaitGossip(n *harness.Node, id, state string) {
 	w.t.Helper()
 	w.until(fmt.Sprintf("gossip says that %s is %s", id, state), func() error {
 		for _, other := range w.Nodes {
-			if other == n || !other.Running() {
+			if other == n || !other.IsRunning() {
 				continue
 			}
 			got, err := w.gossipStates(other)

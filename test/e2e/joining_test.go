@@ -111,7 +111,7 @@ func TestLongARemovedIDStaysOut(t *testing.T) {
 	old = w.stats(n).GetNodeId()
 	w.removePeer(old)
 	w.until("the node notices its removal", func() error {
-		if !n.Running() {
+		if !n.IsRunning() {
 			return nil
 		}
 		got, err := w.readiness(n)

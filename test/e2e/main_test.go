@@ -218,7 +218,7 @@ func (w *world) follower() *harness.Node {
 	w.t.Helper()
 	leader := w.leader()
 	for _, n := range w.Nodes {
-		if n != leader && n.Running() {
+		if n != leader && n.IsRunning() {
 			return n
 		}
 	}
@@ -297,7 +297,7 @@ func (w *world) askAny(ctx context.Context, cert string, call func(context.Conte
 	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 	ask := func(n *harness.Node) error {
-		if !n.Running() {
+		if !n.IsRunning() {
 			return errors.New("the node is not running")
 		}
 		conn, err := w.Dial(cert, n)

@@ -88,7 +88,7 @@ func TestSystemMirrorSurvivesKills(t *testing.T) {
 			awaitProgress()
 		}
 		time.Sleep(rand.N(100 * time.Millisecond)) // kill the mirror at a random moment
-		require.True(t, mirror.Running(), mirror.Tail(10))
+		require.True(t, mirror.IsRunning(), mirror.Tail(10))
 		require.NoError(t, mirror.Kill())
 	}
 	require.NoError(t, mirror.Start())

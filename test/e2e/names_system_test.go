@@ -167,7 +167,7 @@ func TestSystemHostNamesResolveLate(t *testing.T) {
 			}
 			return nil
 		})
-		require.True(t, p.Running())
+		require.True(t, p.IsRunning())
 	}
 	for _, n := range w.Nodes[:2] {
 		require.Empty(t, w.stats(n).GetClusterId(), "no cluster forms without the third node")

@@ -95,7 +95,7 @@ func (m *machine) start(line string) *harness.Process {
 	p := &harness.Process{Name: line, Path: argv[0], Args: argv[1:], Log: filepath.Join(m.t.TempDir(), "out")}
 	require.NoError(m.t, p.Start())
 	m.t.Cleanup(func() {
-		if p.Running() {
+		if p.IsRunning() {
 			ctx, cancel := context.WithTimeout(context.Background(), waitTimeout) // the test's context has ended
 			defer cancel()
 			require.NoError(m.t, p.Stop(ctx))

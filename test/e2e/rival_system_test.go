@@ -35,7 +35,7 @@ func TestSystemTwoProcessesWithoutUDP(t *testing.T) {
 		tr.more(100)
 	})
 	w.awaitFailedMembers(f, 0)
-	require.True(t, f.Running())
+	require.True(t, f.IsRunning())
 	require.NoError(t, w.NodeReady(w.ctx, f))
 	tr.finish()
 }

@@ -73,12 +73,12 @@ func requireCopyExits(w *world, copyBin string) {
 	}
 	w.requireRaftUnchanged(func() {
 		for _, order := range orders {
-			if f.Running() {
+			if f.IsRunning() {
 				w.stop(f)
 			}
 			order.start()
 			w.requireNameConflict(second, id, order.when)
-			require.True(t, f.Running(), order.when)
+			require.True(t, f.IsRunning(), order.when)
 			require.NoError(t, w.NodeReady(w.ctx, f), order.when)
 			w.awaitGossip(f, id, "alive")
 			tr.more(50)
@@ -108,7 +108,7 @@ func (w *world) cloneNode(f *harness.Node, programs string) *harness.Process {
 		Log: filepath.Join(t.TempDir(), "copy.log"),
 	}
 	t.Cleanup(func() {
-		if second.Running() {
+		if second.IsRunning() {
 			require.NoError(t, second.Kill())
 		}
 		requireNoRace(t, second)

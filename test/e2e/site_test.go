@@ -175,7 +175,7 @@ func (s *site) id(name string) (id string) {
 	s.t.Helper()
 	s.until("the id of "+name, func() error {
 		for other, p := range s.services {
-			if !p.Running() || s.hostNumbers[other] > 100 {
+			if !p.IsRunning() || s.hostNumbers[other] > 100 {
 				continue
 			}
 			for _, p := range s.peers(other) {
@@ -211,7 +211,7 @@ func (s *site) awaitOtherLeader(id string) {
 	s.t.Helper()
 	s.until("a leader that is not "+id, func() error {
 		for name, p := range s.services {
-			if !p.Running() || s.hostNumbers[name] > 100 {
+			if !p.IsRunning() || s.hostNumbers[name] > 100 {
 				continue
 			}
 			if !slices.ContainsFunc(s.peers(name), func(p listedPeer) bool { return p.Leader && p.ID != id }) {
@@ -270,7 +270,7 @@ func (s *site) systemctl(host, verb, name string) error {
 		return p.Signal(syscall.SIGHUP)
 	case "stop", "restart":
 		s.unsupervise(host)
-		if p.Running() {
+		if p.IsRunning() {
 			if err := p.Stop(s.ctx); err != nil {
 				return err
 			}
@@ -373,7 +373,7 @@ func (s *site) unsupervise(host string) {
 func (s *site) kill(host string) {
 	s.t.Helper()
 	s.unsupervise(host)
-	if p := s.services[host]; p.Running() {
+	if p := s.services[host]; p.IsRunning() {
 		require.NoError(s.t, p.Kill())
 	}
 }

@@ -37,7 +37,7 @@ func TestUnreadLogOutputDoesNotBlock(t *testing.T) {
 	_, err = produce(w.ctx, conn, "y")
 	require.NoError(t, err)
 	for _, p := range all {
-		if p.Running() {
+		if p.IsRunning() {
 			require.NoError(t, p.Stop(w.ctx), "shutdown does not block on log output either")
 		}
 	}

@@ -53,7 +53,7 @@ func prepareZKWorld(t *testing.T, tls bool) *zkWorld {
 	require.NoError(t, err)
 	z.server = server
 	t.Cleanup(func() {
-		if server.Running() {
+		if server.IsRunning() {
 			require.NoError(t, server.Kill())
 		}
 		if t.Failed() {

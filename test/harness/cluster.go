@@ -260,7 +260,7 @@ func (c *Cluster) listener(name, host string) string {
 func (c *Cluster) Start() error {
 	var errs []error
 	for _, p := range c.Processes() {
-		if !p.Running() {
+		if !p.IsRunning() {
 			errs = append(errs, p.Start())
 		}
 	}
@@ -297,7 +297,7 @@ func Up(ctx context.Context, opt Options) (c *Cluster, proxy *Proxy, leader *Nod
 func (c *Cluster) Close() error {
 	var errs []error
 	for _, p := range c.Processes() {
-		if p.Running() {
+		if p.IsRunning() {
 			errs = append(errs, p.Kill())
 		}
 	}
@@ -321,14 +321,14 @@ func (c *Cluster) Processes() []*Process {
 // running proxy can serve.
 func (c *Cluster) Ready(ctx context.Context) error {
 	for _, n := range c.Nodes {
-		if n.Running() {
+		if n.IsRunning() {
 			if err := c.NodeReady(ctx, n); err != nil {
 				return err
 			}
 		}
 	}
 	for _, p := range c.Proxy {
-		if p.Running() {
+		if p.IsRunning() {
 			if err := c.ProxyReady(ctx, p); err != nil {
 				return err
 			}
@@ -349,7 +349,7 @@ func (c *Cluster) ProxyReady(ctx context.Context, p *Proxy) error {
 
 func (c *Cluster) awaitReady(ctx context.Context, p *Process, ok func() error) error {
 	err := Until(ctx, func() error {
-		if !p.Running() {
+		if !p.IsRunning() {
 			return Permanent(fmt.Errorf("%s has ended", p.Name))
 		}
 		return ok()

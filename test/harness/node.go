@@ -16,7 +16,7 @@ import (
 
 // RunningNodes returns the nodes whose processes run.
 func (c *Cluster) RunningNodes() []*Node {
-	return slices.DeleteFunc(slices.Clone(c.Nodes), func(n *Node) bool { return !n.Running() })
+	return slices.DeleteFunc(slices.Clone(c.Nodes), func(n *Node) bool { return !n.IsRunning() })
 }
 
 // Stats returns the state of a node.

@@ -62,8 +62,8 @@ func (p *Process) Start() error {
 
 func (p *Process) isRunning() bool { return !wait.IsClosed(p.done) }
 
-// Running reports whether the process was started and has not ended.
-func (p *Process) Running() bool {
+// IsRunning reports whether the process was started and has not ended.
+func (p *Process) IsRunning() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.cmd != nil && p.isRunning()
@@ -90,7 +90,7 @@ func (p *Process) Kill() error {
 
 // Close kills a process that should still run. If it has ended, the error shows the end of its log.
 func (p *Process) Close() error {
-	if !p.Running() {
+	if !p.IsRunning() {
 		return fmt.Errorf("%s has ended by itself; the end of its log:\n%s", p.Name, p.Tail(20))
 	}
 	return p.Kill()

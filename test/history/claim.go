@@ -59,15 +59,15 @@ func (c *checker) assign(i int32, start int64) bool {
 	if !ok {
 		return e.Offset < c.log.Base // the record is gone and cannot be checked
 	}
-	if c.owner[idx] != noEvent || !e.matches(rec) {
+	if c.owner[idx] != noEvent || !e.isMatch(rec) {
 		return false
 	}
 	c.owner[idx], c.sent[idx] = i, start
 	return true
 }
 
-// matches reports whether rec can be the record that e sent.
-func (e *Event) matches(rec Record) bool {
+// isMatch reports whether rec can be the record that e sent.
+func (e *Event) isMatch(rec Record) bool {
 	return e.Sum == rec.Sum && (e.Time == 0 || e.Time == rec.Time)
 }
 

@@ -95,8 +95,8 @@ func (s *Log) BreakAt(offset uint64, err error) {
 	s.breakOffset, s.breakErr = offset, err
 }
 
-// WillBreak reports whether the failure that BreakAt has scheduled is still pending.
-func (s *Log) WillBreak() bool {
+// IsBreakPending reports whether the failure that BreakAt has scheduled is still pending.
+func (s *Log) IsBreakPending() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.breakOffset > 0

@@ -343,7 +343,7 @@ func (p *server) start(path string, c *harness.Cluster, proxy *harness.Proxy) {
 	}}
 	require.NoError(p.t, process.Start())
 	p.t.Cleanup(func() {
-		if process.Running() {
+		if process.IsRunning() {
 			require.NoError(p.t, process.Kill())
 		}
 		if p.t.Failed() {
@@ -351,7 +351,7 @@ func (p *server) start(path string, c *harness.Cluster, proxy *harness.Proxy) {
 		}
 	})
 	p.until("Prometheus is ready", func() error {
-		if !process.Running() {
+		if !process.IsRunning() {
 			return harness.Permanent(errors.New("the Prometheus process has ended: " + process.Tail(20)))
 		}
 		_, err := harness.Get(p.ctx, p.base+"/-/ready")

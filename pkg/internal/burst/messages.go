@@ -79,8 +79,8 @@ type Builder struct {
 // Count returns the number of messages that were added since the last Take.
 func (b *Builder) Count() int { return b.count }
 
-// Fits returns whether the burst has room for a message of size bytes. Any message fits into an empty one.
-func (b *Builder) Fits(size int) bool {
+// HasRoomFor returns whether the burst has room for a message of size bytes. Any message fits into an empty one.
+func (b *Builder) HasRoomFor(size int) bool {
 	return b.count == 0 || len(*b.buf)+prefixBytes+size <= MaxBytes
 }
 

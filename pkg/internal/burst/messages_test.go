@@ -50,7 +50,7 @@ func FuzzBursts(f *testing.F) {
 		}
 		for i := 0; i+1 < len(sizes); i += 2 {
 			message := bytes.Repeat([]byte{byte(i)}, int(sizes[i])<<8|int(sizes[i+1]))
-			if !b.Fits(len(message)) {
+			if !b.HasRoomFor(len(message)) {
 				check()
 			}
 			add(&b, message)

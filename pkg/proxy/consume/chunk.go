@@ -48,7 +48,7 @@ func nextChunk(records []byte, first, offsetAfter record.Offset) (c *chunk, rest
 			return nil, nil, record.ErrMalformedFetch
 		}
 		size := record.ConsumeResponseSize(len(rec), at)
-		if !b.Fits(size) {
+		if !b.HasRoomFor(size) {
 			break
 		}
 		b.Add(size, func(to []byte) []byte { return record.AppendConsumeResponse(to, rec, at) })

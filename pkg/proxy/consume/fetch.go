@@ -120,7 +120,7 @@ func (p *fetch) fetchFrom(ctx context.Context, r *reader, up route.Upstream) (er
 		if err := cs.RecvMsg(&m); err != nil {
 			return causeOf(err)
 		}
-		if r.shouldLeave(up) { // whether the node sent records or a heartbeat
+		if r.hasToLeave(up) { // whether the node sent records or a heartbeat
 			return errClosed
 		}
 		if r.chosen = p.home.moveTarget(r, up); r.chosen != nil {

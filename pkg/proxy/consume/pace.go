@@ -74,7 +74,7 @@ func (p *pacer) join(r *reader, up route.Upstream) *watch {
 
 func (w *watch) run(r *reader, up route.Upstream) {
 	defer w.cancel()
-	for !r.shouldLeave(up) {
+	for !r.hasToLeave(up) {
 		select {
 		case <-r.table.Superseded():
 		case <-w.ctx.Done():

@@ -110,10 +110,10 @@ func (r *reader) backOff(ctx context.Context) error {
 // reload switches to the newest table. It keeps the list of nodes that were already tried.
 func (r *reader) reload() { r.table = r.svc.relay.Tables.Load() }
 
-// shouldLeave returns whether a fetch should leave the given node, because the newest table lacks that node and offers
+// hasToLeave returns whether a fetch must leave the given node, because the newest table lacks that node and offers
 // another. It also returns true if only nodes of another cluster answer. It is called for every message, and is cheap
 // while the table stays the same.
-func (r *reader) shouldLeave(up route.Upstream) bool {
+func (r *reader) hasToLeave(up route.Upstream) bool {
 	t := r.svc.relay.Tables.Load()
 	if t == r.table {
 		return false

@@ -203,7 +203,7 @@ func sendOutcomes(ss grpc.ServerStream, s *session.Session, outcomes []outcome) 
 	for i, o := range outcomes {
 		s.Appended(o.position, o.duplicate) // before the client can receive the outcome
 		b.Add(record.MaxProduceResponse, func(to []byte) []byte { return record.AppendProduceResponse(to, o.offset) })
-		if i == len(outcomes)-1 || !b.Fits(record.MaxProduceResponse) {
+		if i == len(outcomes)-1 || !b.HasRoomFor(record.MaxProduceResponse) {
 			if err := b.Flush(ss.Context(), ss.SendMsg); err != nil {
 				return err
 			}

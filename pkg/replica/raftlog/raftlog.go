@@ -26,23 +26,23 @@ type limiters [hclog.Error + 1]loglimit.Limiter[lineKind]
 
 type raftLog struct {
 	hclog.Logger
-	stopping func() bool
-	limiters *limiters
+	isStopping func() bool
+	limiters   *limiters
 }
 
-// New returns a logger for Raft. While stopping returns true, all lines have the level debug.
-func New(to hclog.Logger, stopping func() bool) hclog.Logger {
-	return &raftLog{Logger: to, stopping: stopping, limiters: new(limiters)}
+// New returns a logger for Raft. While isStopping returns true, all lines have the level debug.
+func New(to hclog.Logger, isStopping func() bool) hclog.Logger {
+	return &raftLog{Logger: to, isStopping: isStopping, limiters: new(limiters)}
 }
 
 // Named implements hclog.Logger.
 func (l *raftLog) Named(name string) hclog.Logger {
-	return &raftLog{Logger: l.Logger.Named(name), stopping: l.stopping, limiters: l.limiters}
+	return &raftLog{Logger: l.Logger.Named(name), isStopping: l.isStopping, limiters: l.limiters}
 }
 
 // With implements hclog.Logger.
 func (l *raftLog) With(args ...any) hclog.Logger {
-	return &raftLog{Logger: l.Logger.With(args...), stopping: l.stopping, limiters: l.limiters}
+	return &raftLog{Logger: l.Logger.With(args...), isStopping: l.isStopping, limiters: l.limiters}
 }
 
 // Info implements hclog.Logger.
@@ -66,7 +66,7 @@ func (l *raftLog) Error(msg string, args ...any) {
 }
 
 func (l *raftLog) logLimited(level hclog.Level, msg string, args []any) {
-	if l.stopping() {
+	if l.isStopping() {
 		l.Debug(msg, args...)
 		return
 	}

@@ -20,8 +20,8 @@ import (
 func TestRaftLogIsPaced(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		var out bytes.Buffer
-		stopping := false
-		l := New(hclog.New(&hclog.LoggerOptions{Output: &out, Level: hclog.Info}), func() bool { return stopping }).Named("raft")
+		isStopping := false
+		l := New(hclog.New(&hclog.LoggerOptions{Output: &out, Level: hclog.Info}), func() bool { return isStopping }).Named("raft")
 		lines := func() []string {
 			defer out.Reset()
 			return strings.SplitAfter(strings.TrimSuffix(out.String(), "\n"), "\n")
@@ -76,7 +76,7 @@ func TestRaftLogIsPaced(t *testing.T) {
 		}
 		require.Len(t, lines(), raftLogBurst, "idle kinds are evicted, so a new kind gets its own limit")
 
-		stopping = true
+		isStopping = true
 		l.Error("failed to appendEntries to", "peer", "node9")
 		l.With("id", 1).Warn("failed to get log")
 		require.Equal(t, []string{""}, lines(), "during shutdown, all lines have the level debug")

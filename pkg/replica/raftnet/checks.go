@@ -31,7 +31,7 @@ func (t *Transport) checkEntries(ex *exchange, req *raft.AppendEntriesRequest) (
 			ex.edits = append(ex.edits, func(r *raft.RPCResponse) { addRemarks(r, remarks) })
 		}
 	}
-	if t.opt.Low != nil && t.opt.Low() { // lowSuffix must come last
+	if t.opt.IsDiskLow != nil && t.opt.IsDiskLow() { // lowSuffix must come last
 		full := t.opt.DiskFullCount()
 		ex.edits = append(ex.edits, func(r *raft.RPCResponse) { addLowSuffix(r, t.opt.DiskFullCount() != full) })
 	}
@@ -47,7 +47,7 @@ func (t *Transport) checkPreVote(rpc raft.RPC, req *raft.RequestPreVoteRequest, 
 	if err := t.opt.Votes.CheckVote(peer, candidateLast); err != nil {
 		return false, err
 	}
-	if !t.opt.Votes.IsFree(req.Term) && t.opt.Leaderless() { // with a leader, Raft refuses without disturbing it
+	if !t.opt.Votes.IsFree(req.Term) && t.opt.IsLeaderless() { // with a leader, Raft refuses without disturbing it
 		t.answerWithLaterTerm(rpc)
 		return true, nil
 	}

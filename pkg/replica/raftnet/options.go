@@ -28,8 +28,8 @@ type Options struct {
 	// commit index before any clamp. If it returns a function, that is called once Raft has answered.
 	// May be nil.
 	OnAppend func(term, commit uint64) func()
-	// Replicates reports whether this node, in that term, still has to replicate to that peer.
-	Replicates func(id string, term uint64) bool
+	// HasToReplicate reports whether this node, in that term, still has to replicate to that peer.
+	HasToReplicate func(id string, term uint64) bool
 	// Install decides about a checkpoint that a leader sends. It answers the RPC, or leaves it
 	// unanswered when Raft is about to be stopped.
 	Install func(rpc raft.RPC, req *raft.InstallSnapshotRequest, state []byte)
@@ -38,25 +38,25 @@ type Options struct {
 
 	// Admit returns an error if this node has no room for the entries. If it is nil, all entries are accepted.
 	Admit func([]*raft.Log) error
-	// Low reports whether this node's disk is below the reserve, and DiskFullCount counts the writes that the store
+	// IsDiskLow reports whether this node's disk is below the reserve, and DiskFullCount counts the writes that the store
 	// refused for a full disk. Set both or neither.
-	Low           func() bool
+	IsDiskLow     func() bool
 	DiskFullCount func() uint64
 	// Answered is called with a peer's answer to an AppendEntries. A failure in a stream is left out, since an
 	// ordinary request follows it. May be nil.
 	Answered func(id string, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, err error)
 	// Remarks returns this node's encoded remarks for its leader. May be nil.
 	Remarks func() []byte
-	// CandidacyDelayed reports whether this node should not try to lead now; nil: never.
-	CandidacyDelayed func() bool
+	// IsCandidacyDelayed reports whether this node should not try to lead now; nil: never.
+	IsCandidacyDelayed func() bool
 
-	// Votes decides which candidates this node may elect; nil: all. Term returns Raft's term. Leaderless
+	// Votes decides which candidates this node may elect; nil: all. Term returns Raft's term. IsLeaderless
 	// reports whether Raft knows no leader. VoterIDs returns the voters of the newest configuration, or
 	// none before Raft runs.
-	Votes      *election.Votes
-	Term       func() uint64
-	Leaderless func() bool
-	VoterIDs   func() []string
+	Votes        *election.Votes
+	Term         func() uint64
+	IsLeaderless func() bool
+	VoterIDs     func() []string
 
 	// Commit returns Raft's commit index. If it is set, a leader sends entries while it stores them, and
 	// announces a commit when it happens (see pusher). If it is nil, only the library sends.

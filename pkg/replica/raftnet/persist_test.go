@@ -29,8 +29,8 @@ func TestRetriesToAnAbsentPeerEnd(t *testing.T) {
 		a := New(Options{
 			ID: "a.00000001", Cluster: transportCluster, Logger: hclog.NewNullLogger(),
 			Start: func() (uint64, uint64) { return 0, 0 }, Restored: func() {}, Answers: NewAnswers(),
-			Dial:       func(context.Context, string) (net.Conn, error) { dials++; return nil, errors.New("refused") },
-			Replicates: func(id string, term uint64) bool { return wanted.Load() && id == "b.00000002" && term == 3 },
+			Dial:           func(context.Context, string) (net.Conn, error) { dials++; return nil, errors.New("refused") },
+			HasToReplicate: func(id string, term uint64) bool { return wanted.Load() && id == "b.00000002" && term == 3 },
 		})
 		append1 := &raft.AppendEntriesRequest{Term: 3, Entries: []*raft.Log{{Index: 1, Term: 3}}}
 		took := func(req *raft.AppendEntriesRequest) time.Duration {
@@ -128,7 +128,7 @@ func TestCommitsAreNotAnnouncedToARemovedFollower(t *testing.T) {
 		l := newLaggingPair(t, 1, nil)
 		l.replicate(t, 0, 1)
 		var tries atomic.Int32
-		l.leader.opt.Replicates = func(string, uint64) bool { tries.Add(1); return false }
+		l.leader.opt.HasToReplicate = func(string, uint64) bool { tries.Add(1); return false }
 		l.leader.push.commit = func() uint64 { return 1 }
 		for range 10 {
 			l.leader.Committed(1)
@@ -142,7 +142,7 @@ func TestAPeerThatConnectsEndsThePause(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		a, b := newTransportPair(t, planted.Transport{})
 		back, dial := time.Now().Add(time.Minute), a.opt.Dial
-		a.opt.Replicates = func(string, uint64) bool { return true }
+		a.opt.HasToReplicate = func(string, uint64) bool { return true }
 		a.opt.Dial = func(ctx context.Context, id string) (net.Conn, error) {
 			if time.Now().Before(back) {
 				return nil, errors.New("refused")

@@ -157,7 +157,7 @@ func (p *pusher) sendOnce(id string, req *raft.AppendEntriesRequest) (resp raft.
 		shorten(req, t.maxBytes())
 	}
 	started := t.opt.Answers.started()
-	if !t.opt.Replicates(id, req.Term) { // a peer that was removed has had its last request
+	if !t.opt.HasToReplicate(id, req.Term) { // a peer that was removed has had its last request
 		return resp, errNotReplicated
 	}
 	err = t.retryOnClosedConn(func() error { return t.appendOnce(raft.ServerID(id), raft.ServerAddress(id), req, &resp) })

@@ -55,7 +55,7 @@ func newThrottledPair(t *testing.T, entries int, rate *atomic.Int64, buffered bo
 		e.Data = data
 	}
 	end := time.Now().Add(time.Hour)
-	l.leader.opt.Replicates = func(string, uint64) bool { return time.Now().Before(end) }
+	l.leader.opt.HasToReplicate = func(string, uint64) bool { return time.Now().Before(end) }
 	return l
 }
 

@@ -70,7 +70,7 @@ func newLaggingPair(t *testing.T, entries int, accept func(net.Conn)) *laggingPa
 	}
 	l.follower = New(opt)
 	opt.ID, opt.Commit, opt.AnswerTTL = leaderID, func() uint64 { return 0 }, time.Millisecond
-	opt.Replicates = func(string, uint64) bool { return true }
+	opt.HasToReplicate = func(string, uint64) bool { return true }
 	opt.Dial = func(context.Context, string) (net.Conn, error) {
 		if l.dials.Add(1); l.refuses {
 			return nil, errors.New("refused")

@@ -270,7 +270,7 @@ func (t *Transport) RequestPreVote(id raft.ServerID, addr raft.ServerAddress, re
 }
 
 func (t *Transport) isCandidacyDelayed() bool {
-	return t.opt.CandidacyDelayed != nil && t.opt.CandidacyDelayed()
+	return t.opt.IsCandidacyDelayed != nil && t.opt.IsCandidacyDelayed()
 }
 
 // TimeoutNow implements raft.Transport.

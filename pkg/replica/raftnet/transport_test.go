@@ -273,7 +273,7 @@ func TestARefusalLeavesTheRecordsOut(t *testing.T) {
 			a.opt.Answered = func(id string, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, err error) {
 				low = append(low, IsRefusal(err) || IsLow(resp))
 			}
-			b.opt.Low, b.opt.DiskFullCount = func() bool { return true }, func() uint64 { return 0 }
+			b.opt.IsDiskLow, b.opt.DiskFullCount = func() bool { return true }, func() uint64 { return 0 }
 			b.opt.Admit = func(entries []*raft.Log) error {
 				for _, e := range entries {
 					if HasRecords(e) {

@@ -142,7 +142,7 @@ func (r *Repairer) round(ctx context.Context) (left, progress bool) {
 	// must see that.
 	interrupted := r.Node.IsRaftRunning() && r.Store.TakeInterrupted()
 	d := r.Store.Damage()
-	if !interrupted && !d.NeedsRepair() {
+	if !interrupted && !d.IsRepairNeeded() {
 		return r.Node.Resume(), false
 	}
 	if !r.damaged {
@@ -163,7 +163,7 @@ func (r *Repairer) round(ctx context.Context) (left, progress bool) {
 		err = fmt.Errorf("%s", after.Log[0])
 	}
 	r.reportRemaining(after, err)
-	return r.Node.Resume() || after.NeedsRepair(), hasLessDamage(d, after)
+	return r.Node.Resume() || after.IsRepairNeeded(), hasLessDamage(d, after)
 }
 
 // errorsOf returns the damage to the term and vote, and to checkpoints.

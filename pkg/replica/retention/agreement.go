@@ -104,10 +104,10 @@ func (a Agreement) TopicAge(name string) time.Duration {
 	return time.Duration(a.agreed(func(s *Settings) int64 { return s.TopicAges[key] }))
 }
 
-// MayExpire reports whether the leader may delete records of a topic under the topic's current retention age. That age
+// CanExpire reports whether the leader may delete records of a topic under the topic's current retention age. That age
 // is 0 if the cluster-wide retention applies. A voter agrees unless its configuration sets a longer age for the topic,
 // and a majority must agree.
-func (a Agreement) MayExpire(name string, age time.Duration) bool {
+func (a Agreement) CanExpire(name string, age time.Duration) bool {
 	key, agreeing := TopicKey(name), 0
 	for _, s := range a.all {
 		if s.TopicAges[key] <= int64(age) {

@@ -20,7 +20,7 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-func selects(t *testing.T, s *metav1.LabelSelector, set map[string]string) bool {
+func isSelected(t *testing.T, s *metav1.LabelSelector, set map[string]string) bool {
 	t.Helper()
 	selector, err := metav1.LabelSelectorAsSelector(s)
 	require.NoError(t, err)
@@ -150,7 +150,7 @@ func TestDisruptionTakesOneNodeAtATime(t *testing.T) {
 			}
 			matching := 0
 			for _, b := range budgets {
-				if namespaceOf(r, b) == p.namespace && selects(t, b.Spec.Selector, p.meta.Labels) {
+				if namespaceOf(r, b) == p.namespace && isSelected(t, b.Spec.Selector, p.meta.Labels) {
 					matching++
 					require.Equal(t, 1, b.Spec.MaxUnavailable.IntValue())
 					require.Nil(t, b.Spec.MinAvailable)
@@ -180,10 +180,10 @@ func isAllowed(t *testing.T, r rendering, from, to side, port int, protocol core
 				if endpoint.namespace != home {
 					return false
 				}
-			} else if !selects(t, p.NamespaceSelector, map[string]string{corev1.LabelMetadataName: endpoint.namespace}) {
+			} else if !isSelected(t, p.NamespaceSelector, map[string]string{corev1.LabelMetadataName: endpoint.namespace}) {
 				return false
 			}
-			return p.PodSelector == nil || selects(t, p.PodSelector, endpoint.labels)
+			return p.PodSelector == nil || isSelected(t, p.PodSelector, endpoint.labels)
 		})
 	}
 	hasPort := func(ports []networkingv1.NetworkPolicyPort) bool {
@@ -198,7 +198,7 @@ func isAllowed(t *testing.T, r rendering, from, to side, port int, protocol core
 	isAllowedBy := func(endpoint side, direction networkingv1.PolicyType, ok func(networkingv1.NetworkPolicy) bool) bool {
 		hasPolicy, passes := false, false
 		for _, p := range objectsOf[*networkingv1.NetworkPolicy](r) {
-			if namespaceOf(r, p) == endpoint.namespace && slices.Contains(p.Spec.PolicyTypes, direction) && selects(t, &p.Spec.PodSelector, endpoint.labels) {
+			if namespaceOf(r, p) == endpoint.namespace && slices.Contains(p.Spec.PolicyTypes, direction) && isSelected(t, &p.Spec.PodSelector, endpoint.labels) {
 				hasPolicy, passes = true, passes || ok(*p)
 			}
 		}
@@ -321,7 +321,7 @@ func TestMonitorsFindEveryAgent(t *testing.T) {
 				require.Len(t, m.Spec.Endpoints, 1)
 				require.Equal(t, "/metrics", m.Spec.Endpoints[0].Path)
 				for _, s := range objectsOf[*corev1.Service](r) {
-					if selects(t, &m.Spec.Selector, s.Labels) && p.namespace == namespaceOf(r, s) && labels.SelectorFromSet(s.Spec.Selector).Matches(labels.Set(p.meta.Labels)) {
+					if isSelected(t, &m.Spec.Selector, s.Labels) && p.namespace == namespaceOf(r, s) && labels.SelectorFromSet(s.Spec.Selector).Matches(labels.Set(p.meta.Labels)) {
 						require.True(t, slices.ContainsFunc(s.Spec.Ports, func(port corev1.ServicePort) bool { return port.Name == m.Spec.Endpoints[0].Port }))
 						found++
 						require.Equal(t, map[string]string{"job": "logd", "cluster": p.load(t, p.agent(t)).cluster()}, relabels(m.Spec.Endpoints[0].RelabelConfigs))
@@ -332,7 +332,7 @@ func TestMonitorsFindEveryAgent(t *testing.T) {
 				require.True(t, m.Spec.NamespaceSelector.Any)
 				require.Len(t, m.Spec.PodMetricsEndpoints, 1)
 				require.Equal(t, "/metrics", m.Spec.PodMetricsEndpoints[0].Path)
-				if selects(t, &m.Spec.Selector, p.meta.Labels) {
+				if isSelected(t, &m.Spec.Selector, p.meta.Labels) {
 					port, ok := p.port(*m.Spec.PodMetricsEndpoints[0].Port)
 					require.True(t, ok, p.name)
 					require.True(t, strings.HasSuffix(p.load(t, p.agent(t)).admin(), fmt.Sprintf(":%d", port.ContainerPort)))
@@ -365,7 +365,7 @@ func TestClustersShareAKubernetes(t *testing.T) {
 		for proxyCluster, p := range proxies {
 			monitors := objectsOf[*monv1.PodMonitor](r)
 			require.Len(t, monitors, 1)
-			require.Equal(t, cluster == proxyCluster, selects(t, &monitors[0].Spec.Selector, p.meta.Labels), "%s scrapes proxies of %s", cluster, proxyCluster)
+			require.Equal(t, cluster == proxyCluster, isSelected(t, &monitors[0].Spec.Selector, p.meta.Labels), "%s scrapes proxies of %s", cluster, proxyCluster)
 			require.Equal(t, cluster == proxyCluster, isAllowed(t, r, p.side(), pods(r)[0].side(), 8400, corev1.ProtocolTCP), "%s lets in proxies of %s", cluster, proxyCluster)
 			require.Equal(t, cluster == proxyCluster, isAllowed(t, r, p.side(), proxies[cluster].side(), 8411, corev1.ProtocolTCP), "proxies of %s gossip with %s", cluster, proxyCluster)
 		}
@@ -379,7 +379,7 @@ func TestClustersShareAKubernetes(t *testing.T) {
 			foreignLabels := maps.Clone(p.meta.Labels)
 			foreignLabels[label] = "another"
 			for _, m := range objectsOf[*monv1.PodMonitor](r) {
-				require.False(t, selects(t, &m.Spec.Selector, foreignLabels), "%s scrapes proxies of another cluster", r.name)
+				require.False(t, isSelected(t, &m.Spec.Selector, foreignLabels), "%s scrapes proxies of another cluster", r.name)
 			}
 			if len(objectsOf[*networkingv1.NetworkPolicy](r)) > 0 {
 				node := pods(r)[0].side()

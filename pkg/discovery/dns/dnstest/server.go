@@ -114,7 +114,7 @@ func (s *Server) serve() {
 		if m.Unpack(buf[:n]) != nil || len(m.Questions) != 1 {
 			continue
 		}
-		if s.shouldIgnore(m.Questions[0]) {
+		if s.hasToIgnore(m.Questions[0]) {
 			continue
 		}
 		answer := s.answer(m)
@@ -124,7 +124,8 @@ func (s *Server) serve() {
 	}
 }
 
-func (s *Server) shouldIgnore(q dnsmessage.Question) bool {
+// hasToIgnore counts q, and reports whether the server must leave it unanswered.
+func (s *Server) hasToIgnore(q dnsmessage.Question) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.questionCounts[q.GoString()]++
