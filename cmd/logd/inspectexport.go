@@ -47,7 +47,7 @@ inspect export -topic orders -from 1000 -to 2000 /var/lib/logd/data | zstd >part
 }
 
 func inspectExport(ctx context.Context, env cli.Env, o *offline.Node, file string, s offline.Selection) error {
-	var x offline.Exported
+	var x offline.ExportResult
 	err := cli.MakeFile(env, file, func(w io.Writer) (err error) {
 		meter := showEntryProgress(env, "exporting")
 		defer meter.Stop()

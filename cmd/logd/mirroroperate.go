@@ -122,18 +122,18 @@ first. On a terminal the command asks before it skips; elsewhere it needs -yes.`
 				if len(args) == 0 {
 					return cli.Usagef("name at least one topic")
 				}
-				return skipGaps(env, *format, *yes, func(approve gapApproval) ([]mirror.Skipped, error) { return m.Skip(ctx, args, approve) })
+				return skipGaps(env, *format, *yes, func(approve gapApproval) ([]mirror.SkipResult, error) { return m.Skip(ctx, args, approve) })
 			})
 		},
 	}
 }
 
 // gapApproval returns nil if the copies may skip those gaps.
-type gapApproval func([]mirror.Skipped) error
+type gapApproval func([]mirror.SkipResult) error
 
 // skipGaps calls skip with the user's approval, and prints the result.
-func skipGaps(env cli.Env, format cli.Format, yes bool, skip func(gapApproval) ([]mirror.Skipped, error)) error {
-	gaps, err := skip(func(gaps []mirror.Skipped) error {
+func skipGaps(env cli.Env, format cli.Format, yes bool, skip func(gapApproval) ([]mirror.SkipResult, error)) error {
+	gaps, err := skip(func(gaps []mirror.SkipResult) error {
 		if yes {
 			return nil
 		}
@@ -152,7 +152,7 @@ func skipGaps(env cli.Env, format cli.Format, yes bool, skip func(gapApproval) (
 	return errors.Join(format.Answer(env.Stdout, gaps, text), err)
 }
 
-func gapsText(gaps []mirror.Skipped) string {
+func gapsText(gaps []mirror.SkipResult) string {
 	var b strings.Builder
 	for _, g := range gaps {
 		fmt.Fprintf(&b, "==> The copy of %s skips the offsets %d to %d, and gives up its %d older records\n", g.Topic, g.From, g.To-1, g.From-g.Lowest)

@@ -25,8 +25,8 @@ func skipOnTerminal(t *testing.T, format cli.Format, yes bool) (stdout, stderr s
 	t.Helper()
 	var out, errs strings.Builder
 	env := cli.Env{Stdin: strings.NewReader("skip\n"), Stdout: &out, Stderr: &errs, Interactive: true}
-	gaps := []mirror.Skipped{{Topic: "orders", From: 3, To: 7}}
-	require.NoError(t, skipGaps(env, format, yes, func(approve gapApproval) ([]mirror.Skipped, error) { return gaps, approve(gaps) }))
+	gaps := []mirror.SkipResult{{Topic: "orders", From: 3, To: 7}}
+	require.NoError(t, skipGaps(env, format, yes, func(approve gapApproval) ([]mirror.SkipResult, error) { return gaps, approve(gaps) }))
 	return out.String(), errs.String()
 }
 

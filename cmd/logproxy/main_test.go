@@ -84,7 +84,7 @@ func TestCommandsRefuseTheAdminServerOfANode(t *testing.T) {
 	addr := startAdmin(t, telemetry.AdminOptions{
 		Program: "logd", Status: func() any { return proxy.Status{} },
 		Drain: func() { t.Error("logproxy asked a node to drain") },
-		Reload: func() (none telemetry.Reloaded, _ error) {
+		Reload: func() (none telemetry.ReloadResult, _ error) {
 			t.Error("logproxy asked a node to reload")
 			return none, nil
 		},

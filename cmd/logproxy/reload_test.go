@@ -12,8 +12,8 @@ import (
 func TestReload(t *testing.T) {
 	var changed, warnings []string
 	var reloadErr error
-	addr := startAdmin(t, telemetry.AdminOptions{Reload: func() (telemetry.Reloaded, error) {
-		return telemetry.Reloaded{Changed: changed, Warnings: warnings}, reloadErr
+	addr := startAdmin(t, telemetry.AdminOptions{Reload: func() (telemetry.ReloadResult, error) {
+		return telemetry.ReloadResult{Changed: changed, Warnings: warnings}, reloadErr
 	}})
 	require.Equal(t, result{0, "Reloaded; no setting has changed.\n", ""}, logproxy(t, "reload", "-admin", addr))
 	require.JSONEq(t, `{"reloaded": true, "changed": []}`, logproxy(t, "reload", "-format", "json", "-admin", addr).stdout)

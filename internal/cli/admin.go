@@ -254,7 +254,7 @@ func (a *Admin) Drain(ctx context.Context) error {
 
 // Reload makes the process read its configuration and the files that it names again. It returns
 // the settings that changed and any warnings, or an *UnchangedError.
-func (a *Admin) Reload(ctx context.Context) (answer telemetry.Reloaded, err error) {
+func (a *Admin) Reload(ctx context.Context) (answer telemetry.ReloadResult, err error) {
 	code, body, err := a.exchange(ctx, http.MethodPost, "/api/reload")
 	switch {
 	case err != nil:

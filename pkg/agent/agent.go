@@ -325,9 +325,9 @@ func (a *Agent) openAdmin() (err error) {
 	if a.cfg.Admin.TLS {
 		adminTLS = a.tls
 	}
-	var reload func() (telemetry.Reloaded, error)
+	var reload func() (telemetry.ReloadResult, error)
 	if load := a.deps.Load; load != nil {
-		reload = func() (telemetry.Reloaded, error) { return a.reload(load) }
+		reload = func() (telemetry.ReloadResult, error) { return a.reload(load) }
 	}
 	a.admin, err = telemetry.OpenAdmin(telemetry.AdminOptions{
 		Program:  "logd",

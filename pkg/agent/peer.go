@@ -134,4 +134,4 @@ func announceInterval(configured time.Duration) time.Duration {
 // submitter adapts the replica to the server's interface.
 type submitter struct{ *replica.Replica }
 
-func (s submitter) Submit(b replica.Batch) (server.Pending, error) { return s.Replica.Submit(b) }
+func (s submitter) Submit(b replica.Batch) (server.PendingBatch, error) { return s.Replica.Submit(b) }

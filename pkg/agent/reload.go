@@ -24,13 +24,13 @@ func (a *Agent) Reload(load func() (config.Node, error)) (changed []string, err 
 }
 
 // reload is Reload, and also returns warnings for the operator.
-func (a *Agent) reload(load func() (config.Node, error)) (result telemetry.Reloaded, err error) {
+func (a *Agent) reload(load func() (config.Node, error)) (result telemetry.ReloadResult, err error) {
 	a.reloading.Lock()
 	defer a.reloading.Unlock()
 	err = a.reloader.All(a.certs, a.authz, reload.Settings(load, a.live.Load().Changed, func(next config.Node, live []string) {
 		was := a.live.Swap(&next)
 		a.logger.SetLevel(hclog.LevelFromString(next.LogLevel))
-		result = telemetry.Reloaded{Changed: live, Warnings: a.warnOfLosses(was, &next)}
+		result = telemetry.ReloadResult{Changed: live, Warnings: a.warnOfLosses(was, &next)}
 		for _, doubt := range PolicyWarnings(next) {
 			a.logger.Warn(PolicyWarningMessage, "policy", doubt)
 			result.Warnings = append(result.Warnings, doubt)

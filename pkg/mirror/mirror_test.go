@@ -265,11 +265,11 @@ func TestAGapStopsATopicUntilItIsSkipped(t *testing.T) {
 	a.produce("old", 1) // the source is not sealed
 
 	no := errors.New("no")
-	_, err = newMirror(a, b).Skip(ctx, []string{"*"}, func([]Skipped) error { return no })
+	_, err = newMirror(a, b).Skip(ctx, []string{"*"}, func([]SkipResult) error { return no })
 	require.ErrorIs(t, err, no)
-	gaps, err := newMirror(a, b).Skip(ctx, []string{"*"}, func([]Skipped) error { return nil })
+	gaps, err := newMirror(a, b).Skip(ctx, []string{"*"}, func([]SkipResult) error { return nil })
 	require.NoError(t, err)
-	require.Equal(t, []Skipped{{"default", 0, 2, 5}, {"orders", 0, 2, 5}, {"young", 0, 0, 3}}, gaps)
+	require.Equal(t, []SkipResult{{"default", 0, 2, 5}, {"orders", 0, 2, 5}, {"young", 0, 0, 3}}, gaps)
 	a.produce("orders", 1)
 	awaitEqual(a, b, lossy...)
 	b.restart()

@@ -191,8 +191,8 @@ func (m *Mirror) Unseal(ctx context.Context, peer string) (patterns []string, _ 
 	return link.GetPatterns(), m.source.require(ctx, entry.MirrorChange{Op: entry.Unseal, Peer: link.GetPeer()})
 }
 
-// Skipped describes a gap. The copy had the offsets [Lowest, From), and goes on at To.
-type Skipped struct {
+// SkipResult describes a gap. The copy had the offsets [Lowest, From), and goes on at To.
+type SkipResult struct {
 	Topic  string `json:"topic"`
 	Lowest uint64 `json:"lowest"`
 	From   uint64 `json:"from"`
@@ -202,7 +202,7 @@ type Skipped struct {
 // Skip moves each matching copy that has a gap forward to the source's lowest offset, if the confirm callback returns
 // nil. A topic's offsets must be consecutive, so these copies drop the records that they have. If a copy fails to catch
 // up afterwards, Skip returns the gaps with an error.
-func (m *Mirror) Skip(ctx context.Context, patterns entry.Patterns, confirm func([]Skipped) error) (gaps []Skipped, _ error) {
+func (m *Mirror) Skip(ctx context.Context, patterns entry.Patterns, confirm func([]SkipResult) error) (gaps []SkipResult, _ error) {
 	if err := patterns.Check(); err != nil {
 		return nil, err
 	}
@@ -213,7 +213,7 @@ func (m *Mirror) Skip(ctx context.Context, patterns entry.Patterns, confirm func
 	var bindings []entry.Binding
 	for _, p := range c.pairs {
 		if p.state == Gap && patterns.Match(p.name) {
-			gaps = append(gaps, Skipped{p.name, p.target.GetLowest(), p.next, p.source.GetLowest()})
+			gaps = append(gaps, SkipResult{p.name, p.target.GetLowest(), p.next, p.source.GetLowest()})
 			b := p.binding()
 			b.First = record.Offset(p.source.GetLowest())
 			bindings = append(bindings, b)

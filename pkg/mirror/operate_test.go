@@ -13,7 +13,7 @@ import (
 	"github.com/logd-io/logd/pkg/devcluster/clustertest"
 )
 
-func confirmSkip([]Skipped) error { return nil }
+func confirmSkip([]SkipResult) error { return nil }
 
 // produceAndExpire appends three records to each topic, and has the site drop them with all older ones.
 func (s *site) produceAndExpire(topics ...string) {
@@ -39,7 +39,7 @@ func TestASkipTouchesOnlyItsTopicsAndKeepsTheirConsumers(t *testing.T) {
 	require.ErrorContains(t, err, "no copy of whole, absent has a gap")
 	gaps, err := newMirror(a, b).Skip(ctx, []string{"orders", "whole"}, confirmSkip)
 	require.NoError(t, err)
-	require.Equal(t, []Skipped{{"orders", 0, 2, 5}}, gaps)
+	require.Equal(t, []SkipResult{{"orders", 0, 2, 5}}, gaps)
 	require.NoError(t, checkEqual(a, b, "orders", "whole"), "Skip copies the records without a running mirror")
 	kept, err := b.records("other")
 	require.NoError(t, err)
@@ -61,12 +61,12 @@ func TestASkipFailsIfTheSourceDropsMoreWhileTheOperatorDecides(t *testing.T) {
 	a.produce("orders", 2)
 	mirrorOnce(a, b)
 	a.produceAndExpire("orders")
-	gaps, err := newMirror(a, b).Skip(ctx, []string{"orders"}, func([]Skipped) error {
+	gaps, err := newMirror(a, b).Skip(ctx, []string{"orders"}, func([]SkipResult) error {
 		a.produceAndExpire("orders")
 		return nil
 	})
 	require.ErrorContains(t, err, "offsets 5 to 7")
-	require.Equal(t, []Skipped{{"orders", 0, 2, 5}}, gaps)
+	require.Equal(t, []SkipResult{{"orders", 0, 2, 5}}, gaps)
 	a.produce("orders", 1)
 	_, err = newMirror(a, b).Skip(ctx, []string{"orders"}, confirmSkip)
 	require.NoError(t, err)

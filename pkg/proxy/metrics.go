@@ -154,7 +154,7 @@ func (m *metrics) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo
 	resp, err := handler(ctx, req)
 	code, took := telemetry.CodeOf(err), time.Since(begin)
 	servedBy := ""
-	if s, ok := req.(relay.Served); ok {
+	if s, ok := req.(relay.NodeReporter); ok {
 		servedBy = s.ServedBy()
 	}
 	l := m.label(info.FullMethod)

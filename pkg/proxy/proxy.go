@@ -204,11 +204,11 @@ func Open(cfg config.Proxy, deps Deps) (_ *Proxy, err error) {
 	if cfg.Admin.TLS {
 		adminTLS = up
 	}
-	var reload func() (telemetry.Reloaded, error)
+	var reload func() (telemetry.ReloadResult, error)
 	if deps.Load != nil {
-		reload = func() (telemetry.Reloaded, error) {
+		reload = func() (telemetry.ReloadResult, error) {
 			changed, err := p.Reload(deps.Load)
-			return telemetry.Reloaded{Changed: changed}, err
+			return telemetry.ReloadResult{Changed: changed}, err
 		}
 	}
 	p.admin, err = telemetry.OpenAdmin(telemetry.AdminOptions{

@@ -91,11 +91,11 @@ type Config struct {
 
 // Submit takes and returns these types of package batcher.
 type (
-	Batch      = batcher.Batch
-	Commit     = batcher.Commit
-	Pending    = batcher.Pending
-	Result     = batcher.Result
-	PartResult = batcher.PartResult
+	Batch        = batcher.Batch
+	Commit       = batcher.Commit
+	PendingBatch = batcher.PendingBatch
+	Result       = batcher.Result
+	PartResult   = batcher.PartResult
 )
 
 // Retain says what the cluster keeps.

@@ -40,7 +40,7 @@ func BenchmarkSubmit(b *testing.B) {
 	b.Run("pipelined", func(b *testing.B) {
 		l := benchLeader(b)
 		b.ReportAllocs()
-		window := make([]*replica.Pending, 0, 4096)
+		window := make([]*replica.PendingBatch, 0, 4096)
 		for b.Loop() {
 			p, err := l.r.Submit(batchOf("a record of a hundred bytes ........................................................................"))
 			require.NoError(b, err)

@@ -65,7 +65,7 @@ func TestLeaderDiesMidProduce(t *testing.T) {
 	p := [16]byte{1}
 	c.produce(p, 0, "first")
 	old := c.leader()
-	var pending []*replica.Pending
+	var pending []*replica.PendingBatch
 	for i := range 5 { // the window: at most five batches may be in flight
 		x, err := old.r.Submit(replica.Batch{Producer: p, PrincipalHash: 1, FirstSeq: uint64(1 + i), Count: 1,
 			Records: replica.Framed(fmt.Sprintf("record %d", 1+i))})

@@ -101,7 +101,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 			}
 			answers[i] = &appliedControl{term: l.Term, verdict: f.result.Change}
 		default:
-			answers[i] = &batcher.Applied{Term: l.Term, Outcomes: f.result.Outcomes, Next: f.m.Next}
+			answers[i] = &batcher.ApplyResult{Term: l.Term, Outcomes: f.result.Outcomes, Next: f.m.Next}
 		}
 		if err != nil {
 			f.fail(err)

@@ -42,7 +42,7 @@ func (r *Replica) ChangeMirror(ctx context.Context, c entry.MirrorChange) (machi
 
 // Copy appends batches from the source cluster to the local copies of their topics, and returns nil once the copies
 // have all batches. The batches form one entry, so the promotion of a copy comes either before or after all of them.
-func (r *Replica) Copy(ctx context.Context, source string, batches []entry.Copied) error {
+func (r *Replica) Copy(ctx context.Context, source string, batches []entry.CopiedBatch) error {
 	data, err := entry.Copy(source, batches)
 	if err != nil {
 		return err
@@ -62,7 +62,7 @@ func (r *Replica) Copy(ctx context.Context, source string, batches []entry.Copie
 	if err := e.translateError(future.Await(ctx, f, e.done), "copy"); err != nil {
 		return err
 	}
-	a, ok := f.Response().(*batcher.Applied)
+	a, ok := f.Response().(*batcher.ApplyResult)
 	if !ok {
 		return ErrOutcomeUnknown
 	}

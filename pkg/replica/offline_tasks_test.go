@@ -182,7 +182,7 @@ func TestRebuildRefusesADamagedLog(t *testing.T) {
 	require.NoError(t, o.Close())
 }
 
-func exportRange(t testing.TB, fs *memfs.FS, from, to uint64) ([]byte, offline.Exported) {
+func exportRange(t testing.TB, fs *memfs.FS, from, to uint64) ([]byte, offline.ExportResult) {
 	o := inspect(t, fs)
 	var b bytes.Buffer
 	x, err := o.Export(&b, offline.Selection{From: record.Offset(from), To: record.Offset(to)}, nil)
@@ -191,7 +191,7 @@ func exportRange(t testing.TB, fs *memfs.FS, from, to uint64) ([]byte, offline.E
 	return b.Bytes(), x
 }
 
-func importFile(t testing.TB, export []byte) (*memfs.FS, offline.Imported) {
+func importFile(t testing.TB, export []byte) (*memfs.FS, offline.ImportResult) {
 	fs := memfs.New()
 	im, err := offline.Import{FS: fs, Home: "/", Dir: "data", Name: "m1", Cluster: otherCluster, Planted: planted.Import{SegmentBytes: 4096}}.Run(bytes.NewReader(export))
 	require.NoError(t, err)

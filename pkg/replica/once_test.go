@@ -44,7 +44,7 @@ func TestRepeatedBatchesInFlightAreAppendedOnce(t *testing.T) {
 		}
 		keyed.Key[1] = byte(round)
 		window = append(window, keyed)
-		var pending []*replica.Pending
+		var pending []*replica.PendingBatch
 		for range 3 {
 			for _, b := range window {
 				p, err := l.r.Submit(b)

@@ -19,7 +19,7 @@ import (
 // After an error (*NotLeaderError, ErrDraining, ErrTopicsDisabled, *OverloadedError, *DiskLowError,
 // *UnknownProducerError or *record.InvalidError) the call has certainly appended nothing. The Pending reports every
 // later outcome.
-func (r *Replica) Submit(b Batch) (*Pending, error) {
+func (r *Replica) Submit(b Batch) (*PendingBatch, error) {
 	if err := b.Check(); err != nil {
 		return nil, err
 	}
@@ -60,7 +60,7 @@ func (r *Replica) Submit(b Batch) (*Pending, error) {
 // submitResent queues a resent batch, which has SentAt. It refuses the batch if the state machine may have forgotten an
 // earlier attempt by the time it applies this one. The state machine cannot detect that itself: at sequence 0, a
 // forgotten producer looks new.
-func (e *engine) submitResent(b Batch) (*Pending, error) {
+func (e *engine) submitResent(b Batch) (*PendingBatch, error) {
 	e.fsm.mu.Lock() // so that each earlier batch of this term is either applied or counted in the ahead map
 	defer e.fsm.mu.Unlock()
 	return e.batch.SubmitIf(b, func(ahead map[[16]byte]int) error {

@@ -26,7 +26,7 @@ func TestAQueuedResendDoesNotOutliveItsTerm(t *testing.T) {
 	}
 	c.boot(3)
 	l := c.leader()
-	submit := func(n *node, b replica.Batch) *replica.Pending {
+	submit := func(n *node, b replica.Batch) *replica.PendingBatch {
 		p, err := n.r.Submit(b)
 		require.NoError(t, err)
 		return p
@@ -36,7 +36,7 @@ func TestAQueuedResendDoesNotOutliveItsTerm(t *testing.T) {
 	require.NoError(t, err)
 
 	first.SentAt = new(record.Position)
-	var resend *replica.Pending
+	var resend *replica.PendingBatch
 	var release func()
 	func() {
 		storing.Lock()
@@ -53,7 +53,7 @@ func TestAQueuedResendDoesNotOutliveItsTerm(t *testing.T) {
 		c.eventually(func() bool { return to.r.TakeOver(from.r) }, "%s leads", to.id)
 	}
 	lead(l, other)
-	var last *replica.Pending
+	var last *replica.PendingBatch
 	for i := range 4096 {
 		b := sequenced(0, 0, 0, "other")
 		copy(b.Producer[:], fmt.Sprint("p", i))

@@ -98,7 +98,7 @@ func TestConcurrentProducesShareEntries(t *testing.T) {
 	c := boot(t, 3, nil)
 	l := c.leader()
 	before := l.r.Stats().LastIndex
-	var pending []*replica.Pending
+	var pending []*replica.PendingBatch
 	for i := range 2000 {
 		p, err := l.r.Submit(batchOf(fmt.Sprintf("record %d", i)))
 		require.NoError(t, err)
@@ -126,7 +126,7 @@ func TestOverload(t *testing.T) {
 	}
 	var accepted int
 	var overloaded *replica.OverloadedError
-	var pending []*replica.Pending
+	var pending []*replica.PendingBatch
 	for {
 		p, err := l.r.Submit(batchOf(string(make([]byte, 8<<10))))
 		if err != nil {
@@ -161,7 +161,7 @@ func TestOutcomesWhenRaftStops(t *testing.T) {
 		require.NoError(t, n.stop())
 	}
 	before := l.r.Log().Last()
-	var pending []*replica.Pending
+	var pending []*replica.PendingBatch
 	for i := range 100 {
 		p, err := l.r.Submit(batchOf(fmt.Sprint(i)))
 		if err == nil {
@@ -194,7 +194,7 @@ func TestTransferDrainsFirst(t *testing.T) {
 			l := c.leader()
 			target := c.others(l)[0]
 			target.await("ready", isReady)
-			var pending []*replica.Pending
+			var pending []*replica.PendingBatch
 			for i := range 200 {
 				p, err := l.r.Submit(batchOf(fmt.Sprintf("%d/%d", round, i)))
 				require.NoError(t, err)

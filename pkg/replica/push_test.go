@@ -212,7 +212,7 @@ func TestAFollowerKeepsEntriesThatItsLeaderIsStoring(t *testing.T) {
 			_, err := l.r.Submit(batchOf("stored first"))
 			require.NoError(t, err)
 			time.Sleep(time.Second)
-			var more []*replica.Pending
+			var more []*replica.PendingBatch
 			for i := range 3 { // stored together, after the first
 				p, err := l.r.Submit(batchOf(strings.Repeat(fmt.Sprint(i), entry.FullBytes)))
 				require.NoError(t, err)

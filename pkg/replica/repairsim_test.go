@@ -46,7 +46,7 @@ func (s *damageSim) produceWindowed(id byte, batches int, rng *rand.Rand) {
 	name := func(seq uint64) string { return fmt.Sprintf("%d/%d", id, seq) }
 	seq := uint64(0)
 	resend := false
-	var pending []*replica.Pending
+	var pending []*replica.PendingBatch
 	for made := 0; made < batches || len(open) > 0; {
 		time.Sleep(time.Duration(rng.IntN(30)) * time.Millisecond)
 		r := s.anyLeader()

@@ -321,7 +321,7 @@ func TestRetentionGetsPastTheRecordsInFlight(t *testing.T) {
 				n.awaitNext(40)
 				d.partition(n)
 			}
-			var pending []*replica.Pending
+			var pending []*replica.PendingBatch
 			for i := range 4 {
 				x, err := l.r.Submit(batchOf(paddedRecord(100+i, 10_000)))
 				require.NoError(t, err)

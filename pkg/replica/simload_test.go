@@ -34,7 +34,7 @@ type simProxy struct {
 	seq        uint64
 	made       int
 	open       []openBatch
-	inFlight   []*Pending
+	inFlight   []*PendingBatch
 	target     *simNode // the node to which p.inFlight was submitted, in the order of p.open
 	keyed      *simKeys
 	keyedGroup []record.Part // the newest group with a request key
@@ -104,7 +104,7 @@ func (p *simProxy) addBatch(n *simNode) {
 	p.open = append(p.open, b)
 }
 
-func (p *simProxy) submit(n *simNode, b *openBatch) (*Pending, error) {
+func (p *simProxy) submit(n *simNode, b *openBatch) (*PendingBatch, error) {
 	batch := b.batch
 	batch.Records = Framed(b.msgs...)
 	return n.r.Submit(batch)
@@ -149,7 +149,7 @@ func (p *simProxy) checkResult(n *simNode, b *openBatch, res Result) {
 	}
 }
 
-func waitFor(x *Pending, d time.Duration) (Result, error) {
+func waitFor(x *PendingBatch, d time.Duration) (Result, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), d)
 	defer cancel()
 	return x.Wait(ctx)

@@ -218,7 +218,7 @@ func TestMergedBatchesKeepTheirTopicsAndOffsets(t *testing.T) {
 		r := s.leader().r
 		require.NoError(s.t, r.EnableTopics(s.t.Context()))
 		names := strings.Split(strings.Repeat("aaabb", 40), "")
-		var pending []*replica.Pending
+		var pending []*replica.PendingBatch
 		for i, name := range names {
 			p, err := r.Submit(forTopic(name, strconv.Itoa(i)))
 			require.NoError(s.t, err)

@@ -201,7 +201,7 @@ func TestSubmittedBatchesAreAcknowledgedBeforeADenial(t *testing.T) {
 	for i := range 3 {
 		require.NoError(t, s.Send(&nodev1.AppendRequest{FirstSequence: uint64(i), Count: 1, Records: []byte{0}}))
 	}
-	taken := []*pending{<-p.arrived, <-p.arrived, <-p.arrived}
+	taken := []*pendingBatch{<-p.arrived, <-p.arrived, <-p.arrived}
 	p.reload("p, alice, *, produce\np, p1, *, impersonate\n")
 	require.Eventually(t, func() bool { return len(p.log.With("denied", "bob")) == 1 }, 20*time.Second, 5*time.Millisecond)
 	require.NoError(t, s.Send(&nodev1.AppendRequest{FirstSequence: 3, Count: 1, Records: []byte{0}}))

@@ -49,7 +49,7 @@ func TestAppendIsPipelinedAndAcknowledgedInOrder(t *testing.T) {
 	for i := range 5 {
 		require.NoError(t, stream.Send(batch(uint64(2*i), "a", "b")))
 	}
-	var arrived []*pending
+	var arrived []*pendingBatch
 	for i := range 5 { // all five are submitted while none is acknowledged
 		p := <-r.arrived
 		arrived = append(arrived, p)
@@ -214,7 +214,7 @@ func TestAppendLimitsBatchesInFlight(t *testing.T) {
 		}
 		sent <- nil
 	}()
-	var held []*pending
+	var held []*pendingBatch
 	for range 16 {
 		held = append(held, <-r.arrived)
 	}
@@ -254,7 +254,7 @@ func TestProduceStreamBoundsItsBytes(t *testing.T) {
 		}
 		sent <- nil
 	}()
-	var held []*pending
+	var held []*pendingBatch
 	for range fit {
 		held = append(held, <-r.arrived)
 	}
@@ -348,7 +348,7 @@ func TestWaitingBatchesKeepTheirRecords(t *testing.T) {
 	r := start(t)
 	r.hold()
 	stream := r.append()
-	waiting := map[*pending][]byte{}
+	waiting := map[*pendingBatch][]byte{}
 	for i, letter := range "abcdefgh" {
 		b := batch(uint64(i), strings.Repeat(string(letter), 8<<10))
 		require.NoError(t, stream.Send(b))

@@ -50,7 +50,7 @@ const (
 // Replica is the part of the replicated log that the services use.
 type Replica interface {
 	// Submit queues batches in the order of the calls. It does not wait for Raft.
-	Submit(b replica.Batch) (Pending, error)
+	Submit(b replica.Batch) (PendingBatch, error)
 	// OffsetOf returns the offset of the record with a request key, if the key is known.
 	OffsetOf(key [16]byte) (offset record.Offset, known bool)
 	// Recall marks the parts of a group whose request key is known as duplicates. It needs the leader.
@@ -73,7 +73,7 @@ type Replica interface {
 	// StartTopic, ChangeMirror and Copy serve a mirror. They need the leader.
 	StartTopic(ctx context.Context, name string, first record.Offset) error
 	ChangeMirror(ctx context.Context, c entry.MirrorChange) (machine.Verdict, error)
-	Copy(ctx context.Context, source string, batches []entry.Copied) error
+	Copy(ctx context.Context, source string, batches []entry.CopiedBatch) error
 	// Consumers serves cursors and queues on the leader.
 	Consumers() *dispatch.Dispatcher
 	View() replica.View
@@ -95,8 +95,8 @@ type Replica interface {
 	NewestCheckpoint(max uint64) (repair.Checkpoint, error)
 }
 
-// Pending is a submitted batch. Result is valid once Done is closed.
-type Pending interface {
+// PendingBatch is a submitted batch. Result is valid once Done is closed.
+type PendingBatch interface {
 	Done() <-chan struct{}
 	Result() (replica.Result, error)
 }

@@ -161,7 +161,7 @@ func TestARequestIDInFlightFinishesNoInput(t *testing.T) {
 	output := recordWithDone("out", "B", call(r.alice.Receive(r.ctx, mail(1, 0))).ok(t).Deliveries[0].Receipt)
 	r.hold()
 	ended := make(chan error, 1)
-	produce := func(req *logv1.TopicProduceRequest) *pending {
+	produce := func(req *logv1.TopicProduceRequest) *pendingBatch {
 		go func() { ended <- call(r.alice.Produce(withRequestID(t, "1"), req)).err }()
 		return <-r.arrived
 	}

@@ -18,16 +18,16 @@ import (
 	"github.com/logd-io/logd/pkg/server"
 )
 
-// pending is a submitted batch whose outcome the test decides.
-type pending struct {
+// pendingBatch is a submitted batch whose outcome the test decides.
+type pendingBatch struct {
 	batch replica.Batch
 	done  chan struct{}
 	res   replica.Result
 	err   error
 }
 
-func (p *pending) Done() <-chan struct{}           { return p.done }
-func (p *pending) Result() (replica.Result, error) { return p.res, p.err }
+func (p *pendingBatch) Done() <-chan struct{}           { return p.done }
+func (p *pendingBatch) Result() (replica.Result, error) { return p.res, p.err }
 
 // node is a replica and its log in memory. It appends a batch at once or, if batches are held, when the test
 // settles it.
@@ -43,8 +43,8 @@ type node struct {
 	view        replica.View
 	changed     chan struct{}
 	held        bool
-	submitted   []*pending
-	arrived     chan *pending // receives each held batch; large enough for every test
+	submitted   []*pendingBatch
+	arrived     chan *pendingBatch // receives each held batch; large enough for every test
 	refuse      func(replica.Batch) error
 	extraPeers  []replica.Peer
 	transferErr error // the error that Transfer returns, set before any call; nil: it succeeds
@@ -63,7 +63,7 @@ type node struct {
 func newNode() *node {
 	n := &node{
 		keys: make(map[[16]byte]uint64),
-		grew: make(chan struct{}), changed: make(chan struct{}), arrived: make(chan *pending, 1024),
+		grew: make(chan struct{}), changed: make(chan struct{}), arrived: make(chan *pendingBatch, 1024),
 		view: replica.View{
 			ClusterID: cluster, Term: 4, LeaderID: selfID, Ready: true, IsLeader: true, State: replica.StateLeader,
 			Peers: []replica.Peer{{ID: selfID, Voter: true}, {ID: otherID, Voter: true}},
@@ -73,7 +73,7 @@ func newNode() *node {
 	return n
 }
 
-func (n *node) Submit(b replica.Batch) (server.Pending, error) {
+func (n *node) Submit(b replica.Batch) (server.PendingBatch, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.refuse != nil {
@@ -81,7 +81,7 @@ func (n *node) Submit(b replica.Batch) (server.Pending, error) {
 			return nil, err
 		}
 	}
-	p := &pending{batch: b, done: make(chan struct{})}
+	p := &pendingBatch{batch: b, done: make(chan struct{})}
 	n.submitted = append(n.submitted, p)
 	if n.held {
 		n.arrived <- p
@@ -91,7 +91,7 @@ func (n *node) Submit(b replica.Batch) (server.Pending, error) {
 	return p, nil
 }
 
-func (n *node) commitLocked(p *pending) {
+func (n *node) commitLocked(p *pendingBatch) {
 	p.res.FirstOffset, p.res.Count = record.Offset(n.next), p.batch.Count
 	if p.batch.Key != [16]byte{} {
 		if off, ok := n.keys[p.batch.Key]; ok {
@@ -118,7 +118,7 @@ func (n *node) OffsetOf(key [16]byte) (record.Offset, bool) {
 }
 
 // settle commits a held batch, or ends it with err.
-func (n *node) settle(p *pending, err error) {
+func (n *node) settle(p *pendingBatch, err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if err != nil {
@@ -134,7 +134,7 @@ func (n *node) put(values ...string) {
 	recs := batch(0, values...).Records
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.commitLocked(&pending{batch: replica.Batch{Count: uint32(len(values)), Records: recs}, done: make(chan struct{})})
+	n.commitLocked(&pendingBatch{batch: replica.Batch{Count: uint32(len(values)), Records: recs}, done: make(chan struct{})})
 }
 
 // encoded returns a record as the log has it: value and timestamp.
@@ -298,6 +298,6 @@ func (n *node) confirmWith(f func(context.Context) (record.Position, error)) {
 	n.confirm = f
 }
 
-func (*node) Copy(context.Context, string, []entry.Copied) error { return errors.ErrUnsupported }
+func (*node) Copy(context.Context, string, []entry.CopiedBatch) error { return errors.ErrUnsupported }
 
 func (*node) StartTopic(context.Context, string, record.Offset) error { return errors.ErrUnsupported }

@@ -31,7 +31,7 @@ func (m *mirrorServer) StartTopic(ctx context.Context, req *nodev1.StartTopicReq
 // Copy appends batches from the source cluster to this cluster's copies of their topics. The source has accepted the
 // records, so this node's max_record_size does not apply.
 func (m *mirrorServer) Copy(ctx context.Context, req *nodev1.CopyRequest) (*nodev1.CopyResponse, error) {
-	by, batches := callerOf(ctx), make([]entry.Copied, len(req.GetBatches()))
+	by, batches := callerOf(ctx), make([]entry.CopiedBatch, len(req.GetBatches()))
 	for i, b := range req.GetBatches() {
 		if i == 0 || b.GetTopic() != batches[i-1].Topic {
 			if _, err := m.s.permit(by, b.GetTopic()); err != nil {
@@ -42,7 +42,7 @@ func (m *mirrorServer) Copy(ctx context.Context, req *nodev1.CopyRequest) (*node
 		if err != nil {
 			return nil, recorderr.Refusal("", err)
 		}
-		batches[i] = entry.Copied{Topic: b.GetTopic(), SourceID: b.GetTopicId(), Batch: record.Batch{
+		batches[i] = entry.CopiedBatch{Topic: b.GetTopic(), SourceID: b.GetTopicId(), Batch: record.Batch{
 			First: record.Offset(b.GetFirstOffset()), Count: b.GetCount(), Records: records, Timestamp: b.GetTimestamp(),
 		}}
 	}

@@ -72,9 +72,9 @@ func partBytes(parts []record.Part) (n int) {
 	return n
 }
 
-// partsPending is the Pending of a batch with parts. It adds this server's own refusals to the state machine's result.
-type partsPending struct {
-	Pending
+// pendingParts is the Pending of a batch with parts. It adds this server's own refusals to the state machine's result.
+type pendingParts struct {
+	PendingBatch
 	s       *Server
 	parts   []record.Part
 	refused []error // see write.refused
@@ -82,8 +82,8 @@ type partsPending struct {
 
 // Result returns the outcome of each part. FirstOffset is that of the first part, and Duplicate is set if any part is
 // a duplicate.
-func (p *partsPending) Result() (replica.Result, error) {
-	r, err := p.Pending.Result()
+func (p *pendingParts) Result() (replica.Result, error) {
+	r, err := p.PendingBatch.Result()
 	if err != nil {
 		return r, err
 	}
@@ -101,7 +101,7 @@ func (p *partsPending) Result() (replica.Result, error) {
 
 // refusalOf returns the error of the group of parts [at, end), or nil if its records are in the log.
 // The records may be in the log although this node refused them, if an earlier attempt was allowed.
-func (p *partsPending) refusalOf(r replica.Result, at, end int) error {
+func (p *pendingParts) refusalOf(r replica.Result, at, end int) error {
 	first, result := &p.parts[at], r.Parts[at]
 	e, refused := errors.AsType[*replica.TopicError](result.Err)
 	switch {

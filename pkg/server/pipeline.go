@@ -25,7 +25,7 @@ type submission struct {
 	number  uint64 // among the batches of the stream, from 1
 	count   uint32
 	cost    int64 // bytes acquired from pipeline.byteBudget
-	pending Pending
+	pending PendingBatch
 	trace   *batchTrace
 	err     error
 }

@@ -24,21 +24,21 @@ func (s ackStream) SendMsg(m any) error {
 	return nil
 }
 
-// fakePending is a Pending whose outcome the test decides.
-type fakePending struct {
+// fakePendingBatch is a Pending whose outcome the test decides.
+type fakePendingBatch struct {
 	done chan struct{}
 	err  error
 }
 
-func (p *fakePending) Done() <-chan struct{}           { return p.done }
-func (p *fakePending) Result() (replica.Result, error) { return replica.Result{}, p.err }
+func (p *fakePendingBatch) Done() <-chan struct{}           { return p.done }
+func (p *fakePendingBatch) Result() (replica.Result, error) { return replica.Result{}, p.err }
 
 func TestGatheredAcknowledgementsWaitForNoLaterBatch(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		p := newPipeline(5, 50, nil, stages{ack: func(b submission, _ replica.Result) ([]byte, error) { return []byte{byte(b.number)}, nil }})
-		var batches []*fakePending
+		var batches []*fakePendingBatch
 		p.submit = func(write) (submission, error) {
-			batches = append(batches, &fakePending{done: make(chan struct{})})
+			batches = append(batches, &fakePendingBatch{done: make(chan struct{})})
 			return submission{pending: batches[len(batches)-1]}, nil
 		}
 		for range 5 {

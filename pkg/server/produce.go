@@ -166,7 +166,7 @@ func (s *Server) commit(ctx context.Context, parse produceParser, in []byte) (r 
 }
 
 // submit hands a write to the replica, and does not wait for Raft.
-func (s *Server) submit(w write, t *batchTrace) (p Pending, err error) {
+func (s *Server) submit(w write, t *batchTrace) (p PendingBatch, err error) {
 	w.batch.Commit = t.commitInfo()
 	switch {
 	case w.batch.Key != record.Key{}:
@@ -179,7 +179,7 @@ func (s *Server) submit(w write, t *batchTrace) (p Pending, err error) {
 	if err != nil || len(w.batch.Parts) == 0 {
 		return p, err
 	}
-	return &partsPending{p, s, w.batch.Parts, w.refused}, nil
+	return &pendingParts{p, s, w.batch.Parts, w.refused}, nil
 }
 
 // pace returns a function that delays a stream's message until the caller's rate limits allow it. waitLimit bounds

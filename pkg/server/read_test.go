@@ -339,7 +339,7 @@ func TestOffsetsAtATime(t *testing.T) {
 func TestFetchStreamForBackup(t *testing.T) {
 	r := start(t)
 	r.mu.Lock()
-	r.commitLocked(&pending{
+	r.commitLocked(&pendingBatch{
 		batch: replica.Batch{Count: 1, Timestamp: 77, Records: protowire.AppendBytes(nil, encoded("0"))}, done: make(chan struct{}),
 	})
 	r.mu.Unlock()

@@ -20,7 +20,7 @@ import (
 // A record whose request id belongs to another record is refused with [apierr.RequestIDReused] before it is
 // submitted. This is because a proxy assumes that the batches after a refused one are refused too, and
 // resends them under other sequences. Only a repeat costs a read of the log.
-func (s *Server) submitKeyed(b replica.Batch) (Pending, error) {
+func (s *Server) submitKeyed(b replica.Batch) (PendingBatch, error) {
 	s.requests.mu.Lock()
 	defer s.requests.mu.Unlock()
 	inFlight := s.requests.inFlight(topicKey{b.Key, record.DefaultTopic})
@@ -45,7 +45,7 @@ func (s *Server) submitKeyed(b replica.Batch) (Pending, error) {
 		return nil, err
 	}
 	s.remember(added, p)
-	return &keyedPending{p, s, b.Records}, nil
+	return &pendingKeyedBatch{p, s, b.Records}, nil
 }
 
 // submitKeyedParts hands a batch with parts and request ids to the replica.
@@ -54,7 +54,7 @@ func (s *Server) submitKeyed(b replica.Batch) (Pending, error) {
 // without comparing records. So a group with a done token is refused here if its request id belongs to other records.
 // A refusal after the commit would leave the input finished without its output. The lock keeps other records with that
 // id from being submitted between the check and this batch.
-func (s *Server) submitKeyedParts(w *write) (Pending, error) {
+func (s *Server) submitKeyedParts(w *write) (PendingBatch, error) {
 	s.requests.mu.Lock()
 	defer s.requests.mu.Unlock()
 	w.batch.CheckedIn = s.replica.View().Term // first, since the checks may wait for the disk
@@ -106,16 +106,16 @@ func (s *Server) checkReuseWithDone(group []record.Part, groupRequests []*reques
 	return nil
 }
 
-// keyedPending is a Pending that came with a request id. A leader that was just elected may not
+// pendingKeyedBatch is a Pending that came with a request id. A leader that was just elected may not
 // know yet that the id belongs to another record, and learns it with the result.
-type keyedPending struct {
-	Pending
+type pendingKeyedBatch struct {
+	PendingBatch
 	s       *Server
 	records []byte
 }
 
-func (k *keyedPending) Result() (replica.Result, error) {
-	r, err := k.Pending.Result()
+func (k *pendingKeyedBatch) Result() (replica.Result, error) {
+	r, err := k.PendingBatch.Result()
 	if err == nil && r.Duplicate {
 		err = k.s.checkReuse(record.DefaultTopic, r.FirstOffset, maxPosition, k.records)
 	}

@@ -150,7 +150,7 @@ func TestRequestIDsOfClientsThatGaveUp(t *testing.T) {
 	r := start(t)
 	r.hold()
 	c := r.client()
-	var inFlight []*pending
+	var inFlight []*pendingBatch
 	for i := range 3 {
 		ctx, cancel := context.WithCancel(withRequestID(t, fmt.Sprint(i%2))) // the third call repeats the first id
 		done := make(chan error, 1)                                          // buffered, so the goroutine never blocks

@@ -26,9 +26,9 @@ type topicKey struct {
 // request is what a call with a request id sends to one topic.
 type request struct {
 	topicKey
-	parts       [][]byte // the stored records of each part
-	conflicting bool     // other records with this key were in flight when this request arrived
-	pending     Pending  // nil until it is submitted
+	parts       [][]byte     // the stored records of each part
+	conflicting bool         // other records with this key were in flight when this request arrived
+	pending     PendingBatch // nil until it is submitted
 }
 
 // add takes the requests collected so far for a batch, and appends those of a group with a request key. It marks a new
@@ -73,7 +73,7 @@ func (r *requests) inFlight(key topicKey) *request {
 }
 
 // remember keeps the requests of a submitted batch until p is done. requests.mu is held.
-func (s *Server) remember(added []*request, p Pending) {
+func (s *Server) remember(added []*request, p PendingBatch) {
 	r := &s.requests
 	if r.byKey == nil {
 		r.byKey = make(map[topicKey]*request)

@@ -44,7 +44,7 @@ func (d controlledReplica) View() replica.View {
 
 func (d controlledReplica) Changes() <-chan struct{} { return d.role.Changes() }
 
-func (d controlledReplica) Submit(b replica.Batch) (server.Pending, error) {
+func (d controlledReplica) Submit(b replica.Batch) (server.PendingBatch, error) {
 	if f := d.onElection.Swap(nil); f != nil {
 		(*f)()
 	}
@@ -53,15 +53,15 @@ func (d controlledReplica) Submit(b replica.Batch) (server.Pending, error) {
 		return nil, err
 	}
 	p, err := d.Replica.Submit(b)
-	return gatedPending{gate, p}, err
+	return gatedPendingBatch{gate, p}, err
 }
 
-// gatedPending is a real outcome that the test can hold back.
-type gatedPending struct{ gate, real server.Pending }
+// gatedPendingBatch is a real outcome that the test can hold back.
+type gatedPendingBatch struct{ gate, real server.PendingBatch }
 
-func (g gatedPending) Done() <-chan struct{} { return g.gate.Done() }
+func (g gatedPendingBatch) Done() <-chan struct{} { return g.gate.Done() }
 
-func (g gatedPending) Result() (replica.Result, error) {
+func (g gatedPendingBatch) Result() (replica.Result, error) {
 	<-g.real.Done()
 	return g.real.Result()
 }

@@ -46,7 +46,7 @@ type AdminOptions struct {
 	Drain func()
 	// Reload does the work of POST /api/reload. It returns the settings that changed, or why
 	// nothing has changed. Nil: 404.
-	Reload func() (Reloaded, error)
+	Reload func() (ReloadResult, error)
 	// Profiling adds /debug/pprof, which shows what the process does and where its memory is. To
 	// use it slows the process down.
 	Profiling bool
@@ -244,9 +244,9 @@ func withServerHeader(program string, next http.Handler) http.Handler {
 	})
 }
 
-// Reloaded is the answer of a successful POST /api/reload. A failed one answers 409 with the
+// ReloadResult is the answer of a successful POST /api/reload. A failed one answers 409 with the
 // reason.
-type Reloaded struct {
+type ReloadResult struct {
 	Changed  []string `json:"changed"`            // settings, by HCL path
 	Warnings []string `json:"warnings,omitempty"` // effects that the operator may not have meant
 }

@@ -130,7 +130,7 @@ func TestDrainAndReloadRefuseCrossSiteRequests(t *testing.T) {
 		checkCrossSitePostIsRefused(t, "/api/drain", telemetry.AdminOptions{Drain: func() { drained++ }}, &drained, http.StatusAccepted)
 	})
 	t.Run("reload", func(t *testing.T) {
-		reload := func() (none telemetry.Reloaded, _ error) { reloaded++; return none, nil }
+		reload := func() (none telemetry.ReloadResult, _ error) { reloaded++; return none, nil }
 		checkCrossSitePostIsRefused(t, "/api/reload", telemetry.AdminOptions{Reload: reload}, &reloaded, http.StatusOK)
 	})
 }

@@ -87,7 +87,7 @@ func batch(n, size int) replica.Batch {
 // submitted and not yet decided. Batches that wait share an entry.
 func (s *singleNode) produce(ctx context.Context, b replica.Batch, inFlight int, total int64) error {
 	bytes := int64(len(b.Records))
-	var waiting []*replica.Pending
+	var waiting []*replica.PendingBatch
 	for done := int64(0); done < total || len(waiting) > 0; {
 		if done < total && len(waiting) < inFlight {
 			p, err := s.Submit(b)

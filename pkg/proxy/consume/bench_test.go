@@ -35,19 +35,19 @@ func newEndlessServer(size, batchBytes int) *endlessServer {
 
 func (l *endlessServer) ConsumeStream(_ *logv1.ConsumeRequest, s grpc.ServerStreamingServer[logv1.ConsumeResponse]) error {
 	for {
-		if err := s.SendMsg(preEncoded(l.record)); err != nil {
+		if err := s.SendMsg(preEncodedMessage(l.record)); err != nil {
 			return err
 		}
 	}
 }
 
-// preEncoded is a message that is encoded already. preEncodedCodec sends it.
-type preEncoded mem.BufferSlice
+// preEncodedMessage is a message that is encoded already. preEncodedCodec sends it.
+type preEncodedMessage mem.BufferSlice
 
 type preEncodedCodec struct{ encoding.CodecV2 }
 
 func (c preEncodedCodec) Marshal(v any) (mem.BufferSlice, error) {
-	if r, ok := v.(preEncoded); ok {
+	if r, ok := v.(preEncodedMessage); ok {
 		return mem.BufferSlice(r), nil
 	}
 	return c.CodecV2.Marshal(v)

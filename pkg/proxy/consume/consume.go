@@ -74,7 +74,7 @@ func (svc *Service) consume(ctx context.Context, t topic, offset record.Offset, 
 	if err != nil {
 		return nil, err
 	}
-	return &relay.Encoded{Data: mem.BufferSlice{mem.SliceBuffer(got.reply)}}, nil
+	return &relay.EncodedMessage{Data: mem.BufferSlice{mem.SliceBuffer(got.reply)}}, nil
 }
 
 // Read reads one record of the listener's topic for the proxy itself, as principal, like a client's Consume. It
@@ -124,7 +124,7 @@ func (r *reader) readOne(ctx context.Context, offset record.Offset, position rec
 // readOneFrom sends the request for a single record to the given node, and returns its answer.
 func (r *reader) readOneFrom(ctx context.Context, up route.Upstream, req *nodev1.FetchRequest) (answer, error) {
 	req.Linearizable = r.linearizable
-	var m relay.Received
+	var m relay.ReceivedMessage
 	if err := up.Conn().Invoke(ctx, r.topic.methods().fetch, req, &m, relay.NodeCodec()); err != nil {
 		next := nodePositionOf(err)
 		return answer{seenPosition: next, nodePosition: next}, err

@@ -57,7 +57,7 @@ func (t *tail) skipToLowest(err error) bool {
 // deliverWithDone sends each message with its done token, which the client uses to commit the record. Before each
 // message it waits until t's hold allows delivery.
 func (t *tail) deliverWithDone(ctx context.Context, msgs burst.Messages) error {
-	var m relay.Encoded
+	var m relay.EncodedMessage
 	for response := range msgs.All() {
 		if err := t.hold.await(ctx); err != nil {
 			response.Free()

@@ -111,7 +111,7 @@ func (p *fetch) fetchFrom(ctx context.Context, r *reader, up route.Upstream) (er
 	if err := cs.SendMsg(req); err == nil {
 		_ = cs.CloseSend()
 	}
-	var m relay.Received
+	var m relay.ReceivedMessage
 	defer func() { m.Free() }()
 	for first := true; ; {
 		if stall.restart(); context.Cause(ctx) != nil {

@@ -91,7 +91,7 @@ func (svc *Service) ack(ctx context.Context, principal string, req *logv1.AckReq
 				return err
 			}
 		}
-		alone := fetch{method: logv1.Topics_Ack_FullMethodName, req: &relay.Encoded{Data: mem.BufferSlice{mem.SliceBuffer(request)}}}
+		alone := fetch{method: logv1.Topics_Ack_FullMethodName, req: &relay.EncodedMessage{Data: mem.BufferSlice{mem.SliceBuffer(request)}}}
 		defer alone.reply.Free()
 		if err = alone.attempt(ctx, conn); err == nil {
 			a = alone.take()

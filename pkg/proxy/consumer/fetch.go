@@ -62,7 +62,7 @@ type fetch struct {
 	waitMs    *uint32   // in req
 	waitUntil time.Time // the end of the wait; zero: req stays as it is
 
-	reply   relay.Received
+	reply   relay.ReceivedMessage
 	trailer metadata.MD
 }
 
@@ -95,7 +95,9 @@ type answer struct {
 	position record.Position // the leader's position; 0: not reported
 }
 
-func (a answer) encoded() *relay.Encoded { return &relay.Encoded{Data: mem.BufferSlice{a.response}} }
+func (a answer) encoded() *relay.EncodedMessage {
+	return &relay.EncodedMessage{Data: mem.BufferSlice{a.response}}
+}
 
 // take returns the answer to the last attempt, whose memory the caller has to free.
 func (f *fetch) take() answer {
@@ -170,7 +172,7 @@ func (f *fetch) attempt(ctx context.Context, conn grpc.ClientConnInterface) erro
 	opts := append(make([]grpc.CallOption, 0, 4), relay.NodeCodec(), grpc.StaticMethod(), grpc.Trailer(&f.trailer))
 	if !f.waitUntil.IsZero() {
 		*f.waitMs = uint32(max(time.Until(f.waitUntil)+time.Millisecond-1, 0).Milliseconds())
-		opts = append(opts, route.LongRunning{})
+		opts = append(opts, route.LongRunningOption{})
 	}
 	return conn.Invoke(ctx, f.method, f.req, &f.reply, opts...)
 }

@@ -155,6 +155,6 @@ type countingStream struct {
 
 func (s *countingStream) SendMsg(m any) error {
 	s.n++
-	m.(*relay.Encoded).Data.Free()
+	m.(*relay.EncodedMessage).Data.Free()
 	return s.ctx.Err()
 }

@@ -124,7 +124,7 @@ func (s *appendStream) sendNow() {
 
 // next returns the next batch to send: the oldest one in flight from an earlier stream, or a new one if the window
 // allows it. If next returns nil, the sender has to be woken for the next batch. s.sendMu is held.
-func (s *appendStream) next() *relay.Encoded {
+func (s *appendStream) next() *relay.EncodedMessage {
 	a := s.a
 	var res results
 	defer func() { res.deliver(a.svc) }()

@@ -43,10 +43,10 @@ type batch struct {
 
 // message returns the encoded batch for one send. The message holds its own buffer references, so it can outlive the
 // batch. The appender's mu is held.
-func (b *batch) message() *relay.Encoded {
+func (b *batch) message() *relay.EncodedMessage {
 	b.head.Ref()
 	b.records.Ref()
-	return &relay.Encoded{Data: mem.BufferSlice{b.head, b.records}}
+	return &relay.EncodedMessage{Data: mem.BufferSlice{b.head, b.records}}
 }
 
 func (b *batch) free() {

@@ -27,7 +27,7 @@ const (
 type op struct {
 	next, prev *op // in client's queue while opWaiting
 
-	msg relay.Received // what the client sent; used by the handler before the op is queued
+	msg relay.ReceivedMessage // what the client sent; used by the handler before the op is queued
 
 	state     opState
 	abandoned bool       // no handler waits any more; the goroutine that ends the op recycles it

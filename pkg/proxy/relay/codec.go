@@ -38,7 +38,7 @@ func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 }
 
 func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
-	if m, ok := v.(*Received); ok {
+	if m, ok := v.(*ReceivedMessage); ok {
 		m.Free()
 		m.buf = data.MaterializeToBuffer(&buffers.Pool) // copies only what came in several buffers
 		return nil
@@ -46,23 +46,23 @@ func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 	return c.protobuf.Unmarshal(data, v)
 }
 
-// Received is a received message as bytes. Receive into it, and free it when it was read.
-type Received struct {
+// ReceivedMessage is a received message as bytes. Receive into it, and free it when it was read.
+type ReceivedMessage struct {
 	buf mem.Buffer
 }
 
 // Bytes returns the encoded message. It is valid until Free.
-func (m *Received) Bytes() []byte { return m.buf.ReadOnlyData() }
+func (m *ReceivedMessage) Bytes() []byte { return m.buf.ReadOnlyData() }
 
 // Take hands the message's memory to the caller, which must free it.
-func (m *Received) Take() mem.Buffer {
+func (m *ReceivedMessage) Take() mem.Buffer {
 	buf := m.buf
 	m.buf = nil
 	return buf
 }
 
 // Free releases the memory, if there is any.
-func (m *Received) Free() {
+func (m *ReceivedMessage) Free() {
 	if m.buf != nil {
 		m.buf.Free()
 		m.buf = nil
@@ -75,10 +75,10 @@ type Encoder interface {
 	Encode() mem.BufferSlice
 }
 
-// Encoded is a message that is encoded already. It can be sent once.
-type Encoded struct {
+// EncodedMessage is a message that is encoded already. It can be sent once.
+type EncodedMessage struct {
 	Data mem.BufferSlice
 }
 
 // Encode returns Data.
-func (m *Encoded) Encode() mem.BufferSlice { return m.Data }
+func (m *EncodedMessage) Encode() mem.BufferSlice { return m.Data }

@@ -7,27 +7,27 @@ import (
 	"google.golang.org/grpc"
 )
 
-// Served is the request value that interceptors get for a unary call. Once the handler has returned, it reports which
+// NodeReporter is the request value that interceptors get for a unary call. Once the handler has returned, it reports which
 // node served the call.
-type Served interface {
+type NodeReporter interface {
 	// ServedBy returns the node's id. It is empty if no node was asked, or if no node is known to have decided the
 	// outcome.
 	ServedBy() string
 }
 
-// StreamServed holds the id of the node that last served a stream. It may be read while the stream is open.
-type StreamServed struct{ nodeID atomic.Pointer[string] }
+// StreamNode holds the id of the node that last served a stream. It may be read while the stream is open.
+type StreamNode struct{ nodeID atomic.Pointer[string] }
 
 type servedKey struct{}
 
 // WatchServed returns ss with a context in which NoteServed records the node.
-func WatchServed(ss grpc.ServerStream) (grpc.ServerStream, *StreamServed) {
-	s := new(StreamServed)
+func WatchServed(ss grpc.ServerStream) (grpc.ServerStream, *StreamNode) {
+	s := new(StreamNode)
 	return &servedStream{ss, context.WithValue(ss.Context(), servedKey{}, s)}, s
 }
 
 // ServedBy returns the node's id, or an empty string.
-func (s *StreamServed) ServedBy() string {
+func (s *StreamNode) ServedBy() string {
 	if id := s.nodeID.Load(); id != nil {
 		return *id
 	}
@@ -36,7 +36,7 @@ func (s *StreamServed) ServedBy() string {
 
 // NoteServed records that the node with that id serves the stream of ctx.
 func NoteServed(ctx context.Context, id string) {
-	if s, ok := ctx.Value(servedKey{}).(*StreamServed); ok && id != "" && s.ServedBy() != id {
+	if s, ok := ctx.Value(servedKey{}).(*StreamNode); ok && id != "" && s.ServedBy() != id {
 		s.nodeID.Store(&id)
 	}
 }

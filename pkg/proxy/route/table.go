@@ -24,9 +24,9 @@ type Upstream interface {
 	Received() int64
 }
 
-// LongRunning is a call option that marks a unary call as possibly long-running. Upstream.Conn limits the number of such
+// LongRunningOption is a call option that marks a unary call as possibly long-running. Upstream.Conn limits the number of such
 // calls per connection, so that short calls still have room.
-type LongRunning struct{ grpc.EmptyCallOption }
+type LongRunningOption struct{ grpc.EmptyCallOption }
 
 // Spec holds the contents of a Table.
 type Spec struct {

@@ -46,7 +46,7 @@ func (c *connSet) NewStream(ctx context.Context, desc *grpc.StreamDesc, method s
 
 // Invoke makes a unary call.
 func (c *connSet) Invoke(ctx context.Context, method string, req, reply any, opts ...grpc.CallOption) error {
-	if !slices.Contains(opts, grpc.CallOption(route.LongRunning{})) {
+	if !slices.Contains(opts, grpc.CallOption(route.LongRunningOption{})) {
 		return c.ClientConn.Invoke(ctx, method, req, reply, opts...)
 	}
 	cc, err := c.acquire()

@@ -185,7 +185,7 @@ func TestLastingCallsLeaveRoomForOthers(t *testing.T) {
 	ctx, errs := testutil.Context(t, time.Minute), make(chan error, 1100)
 	for range cap(errs) {
 		go func() {
-			_, err := nodev1.NewNodeClient(n.Conn()).Offsets(ctx, &nodev1.OffsetsRequest{}, route.LongRunning{})
+			_, err := nodev1.NewNodeClient(n.Conn()).Offsets(ctx, &nodev1.OffsetsRequest{}, route.LongRunningOption{})
 			errs <- err
 		}()
 		select {

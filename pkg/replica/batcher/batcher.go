@@ -39,8 +39,8 @@ type Config struct {
 	Planted   planted.Batcher
 }
 
-// Applied is the state machine's response to an entry of batches.
-type Applied struct {
+// ApplyResult is the state machine's response to an entry of batches.
+type ApplyResult struct {
 	Outcomes []machine.Outcome
 	Term     uint64
 	Next     record.Position // the position after the entry
@@ -59,14 +59,14 @@ type Batcher struct {
 	cfg Config
 
 	mu              sync.Mutex
-	queue           []*Pending  // waiting, in Submit's order; guarded by mu
-	queued          int64       // bytes of queue; guarded by mu
-	bytes           int64       // the size of batches waiting or in flight; guarded by mu
-	entriesInFlight int         // entries in flight; guarded by mu
-	lastProposed    time.Time   // when the newest entry was proposed; guarded by mu
-	gather          gatherState // guarded by mu
-	closed          bool        // guarded by mu; once true nothing is queued
-	idle            wait.Signal // fired when bytes is 0; guarded by mu
+	queue           []*PendingBatch // waiting, in Submit's order; guarded by mu
+	queued          int64           // bytes of queue; guarded by mu
+	bytes           int64           // the size of batches waiting or in flight; guarded by mu
+	entriesInFlight int             // entries in flight; guarded by mu
+	lastProposed    time.Time       // when the newest entry was proposed; guarded by mu
+	gather          gatherState     // guarded by mu
+	closed          bool            // guarded by mu; once true nothing is queued
+	idle            wait.Signal     // fired when bytes is 0; guarded by mu
 
 	ahead map[[16]byte]int // the number of batches waiting or in flight, by producer; guarded by mu
 
@@ -90,7 +90,7 @@ func (b *Batcher) Run() {
 }
 
 // Submit queues a batch. It never waits.
-func (b *Batcher) Submit(batch Batch) (*Pending, error) { return b.SubmitIf(batch, nil) }
+func (b *Batcher) Submit(batch Batch) (*PendingBatch, error) { return b.SubmitIf(batch, nil) }
 
 // SubmitIf is like Submit, but first calls the check function, which may be nil, and refuses the batch with its error.
 // The function runs under the batcher's lock, and receives the number of waiting or in-flight batches of each
@@ -99,8 +99,8 @@ func (b *Batcher) Submit(batch Batch) (*Pending, error) { return b.SubmitIf(batc
 // A check is valid for one term: a batch that is still queued in a later term ends with ErrOutcomeUnknown. The same
 // applies to a batch in which a part has a Done mark and a request id, because the caller has checked that id against
 // the log (I32).
-func (b *Batcher) SubmitIf(batch Batch, check func(ahead map[[16]byte]int) error) (*Pending, error) {
-	p := &Pending{
+func (b *Batcher) SubmitIf(batch Batch, check func(ahead map[[16]byte]int) error) (*PendingBatch, error) {
+	p := &PendingBatch{
 		batch:     batch,
 		submitted: time.Now(),
 		size:      int64(len(batch.Records) + entry.HeaderSize(batch.Key != [16]byte{}) + entry.MarksSize(batch.Marks...)),
@@ -264,7 +264,7 @@ func (b *Batcher) collect() {
 			continue
 		}
 		if err == nil {
-			if a, ok := pr.future.Response().(*Applied); ok {
+			if a, ok := pr.future.Response().(*ApplyResult); ok {
 				if b.cfg.Planted.PredictedOffsets {
 					a.Outcomes = pr.guessed
 				}
@@ -303,13 +303,13 @@ func (b *Batcher) close() {
 	}
 }
 
-func (b *Batcher) release(batches ...*Pending) {
+func (b *Batcher) release(batches ...*PendingBatch) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.releaseLocked(batches...)
 }
 
-func (b *Batcher) releaseLocked(batches ...*Pending) {
+func (b *Batcher) releaseLocked(batches ...*PendingBatch) {
 	for _, p := range batches {
 		b.bytes -= p.size
 		if id := p.batch.Producer; b.ahead[id] > 1 {
@@ -359,7 +359,7 @@ func (b *Batcher) locate(outcomes []machine.Outcome) {
 }
 
 // isStale reports whether p was checked in an earlier term. Other leaders may have appended since.
-func (b *Batcher) isStale(p *Pending) bool { return p.term != 0 && p.term != b.cfg.Term() }
+func (b *Batcher) isStale(p *PendingBatch) bool { return p.term != 0 && p.term != b.cfg.Term() }
 
 // dropStale ends the stale batches at the head of the queue with ErrOutcomeUnknown. It does not report a refusal,
 // because the producer would conclude that its later batches were refused too, although they stay queued. mu is held.

@@ -52,7 +52,7 @@ func (f *slowFuture) Error() error {
 }
 
 func (f *slowFuture) Response() any {
-	return &Applied{Outcomes: make([]machine.Outcome, MaxEntriesInFlight)}
+	return &ApplyResult{Outcomes: make([]machine.Outcome, MaxEntriesInFlight)}
 }
 func (f *slowFuture) Index() uint64 { return 1 }
 
@@ -105,7 +105,7 @@ func TestACheckHoldsForOneTerm(t *testing.T) {
 	withBatcher(t, time.Millisecond, func(t *testing.T, b *Batcher, s *slowCommit) {
 		var term atomic.Uint64
 		b.cfg.Term = term.Load
-		want := make(map[*Pending]error)
+		want := make(map[*PendingBatch]error)
 		submit := func(check func(map[[16]byte]int) error, outcome error) {
 			p, err := b.SubmitIf(Batch{Producer: [16]byte{1}, Count: 1, Records: records("x")}, check)
 			require.NoError(t, err)

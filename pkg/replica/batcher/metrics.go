@@ -71,7 +71,7 @@ func (m *Metrics) count(pr *proposal) {
 }
 
 // counterOf returns the counter for the verdict on p. A new batch with parts counts as its most successful part.
-func (m *Metrics) counterOf(p *Pending) prometheus.Counter {
+func (m *Metrics) counterOf(p *PendingBatch) prometheus.Counter {
 	switch {
 	case p.err != nil:
 		return m.refused

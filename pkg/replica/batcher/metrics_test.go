@@ -21,14 +21,14 @@ func TestABatchWithPartsCountsAsAcceptedOnlyIfItAppends(t *testing.T) {
 		{[]machine.Verdict{machine.Duplicate, machine.Refused}, "duplicate"},
 		{[]machine.Verdict{machine.Duplicate, machine.Accepted, machine.Mirrored}, "accepted"},
 	} {
-		p, o := &Pending{done: make(chan struct{})}, machine.Outcome{Verdict: machine.Accepted}
+		p, o := &PendingBatch{done: make(chan struct{})}, machine.Outcome{Verdict: machine.Accepted}
 		for _, v := range c.parts {
 			p.batch.Parts = append(p.batch.Parts, record.Part{Topic: record.DefaultTopic, Count: 1})
 			o.Parts = append(o.Parts, machine.PartOutcome{Verdict: v})
 		}
 		p.decide(o, 0, 1)
 		reg := prometheus.NewRegistry()
-		NewMetrics(reg).count(&proposal{waiting: []*Pending{p}})
+		NewMetrics(reg).count(&proposal{waiting: []*PendingBatch{p}})
 		require.EqualValues(t, 1, testutil.Metrics(t, reg)["logd_replica_batches_total "+c.want], "%v", c.parts)
 	}
 }

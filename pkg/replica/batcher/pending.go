@@ -10,8 +10,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// Pending is a submitted batch that awaits its outcome.
-type Pending struct {
+// PendingBatch is a submitted batch that awaits its outcome.
+type PendingBatch struct {
 	batch     Batch
 	submitted time.Time     // when it was submitted
 	size      int64         // the bytes that the batch counts against Config.MaxBytes
@@ -22,18 +22,18 @@ type Pending struct {
 }
 
 // Done is closed when the batch is decided.
-func (p *Pending) Done() <-chan struct{} { return p.done }
+func (p *PendingBatch) Done() <-chan struct{} { return p.done }
 
 // Result waits for Done and returns the outcome. If the state machine refused the batch, the error is a *GapError,
 // *FencedError or *UnknownProducerError, or a *record.InvalidError for a mirrored or sealed topic. A *NotLeaderError
 // or ErrDraining also means that the batch was certainly not appended. After ErrOutcomeUnknown it may have been.
-func (p *Pending) Result() (Result, error) {
+func (p *PendingBatch) Result() (Result, error) {
 	<-p.done
 	return p.res, p.err
 }
 
 // Wait is like Result, but returns when ctx ends. That does not cancel the batch.
-func (p *Pending) Wait(ctx context.Context) (Result, error) {
+func (p *PendingBatch) Wait(ctx context.Context) (Result, error) {
 	if err := wait.For(ctx, p.done); err != nil {
 		return Result{}, err
 	}
@@ -42,7 +42,7 @@ func (p *Pending) Wait(ctx context.Context) (Result, error) {
 
 // decide ends the batch with the state machine's outcome. base is where its
 // records begin within the batch they were merged into.
-func (p *Pending) decide(o machine.Outcome, base record.Offset, next record.Position) {
+func (p *PendingBatch) decide(o machine.Outcome, base record.Offset, next record.Position) {
 	switch o.Verdict {
 	case machine.Accepted, machine.Duplicate:
 		p.res = Result{FirstOffset: o.Offset + base, Count: p.batch.Count, Duplicate: o.Verdict == machine.Duplicate, Position: next, Marks: o.Marks}
@@ -89,7 +89,7 @@ func partResults(parts []record.Part, outcomes []machine.PartOutcome, base recor
 	return results
 }
 
-func (p *Pending) fail(err error) {
+func (p *PendingBatch) fail(err error) {
 	p.err = err
 	close(p.done)
 }

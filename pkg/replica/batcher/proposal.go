@@ -16,7 +16,7 @@ import (
 type proposal struct {
 	future  raft.ApplyFuture
 	taken   bool // Raft accepted the proposal, as far as the batcher can tell
-	waiting []*Pending
+	waiting []*PendingBatch
 	groups  []int
 	guessed []machine.Outcome // outcomes that a planted bug has made up (tests only)
 	acked   bool              // a planted bug has answered the batches before the commit (tests only)
@@ -78,7 +78,7 @@ func (pr *proposal) encode() []byte {
 
 // appendParts encodes a group as one batch with the header h, and appends it to out. The group is either one batch
 // with parts, or several batches that canMerge accepts.
-func appendParts(out []byte, h *entry.Batch, group []*Pending) []byte {
+func appendParts(out []byte, h *entry.Batch, group []*PendingBatch) []byte {
 	h.Parts, h.Creator = group[0].batch.Parts, group[0].batch.Creator
 	if len(group) == 1 {
 		return entry.AppendParts(out, h)

@@ -187,8 +187,8 @@ func PackUUID(uuid string) (id [16]byte) {
 	return id
 }
 
-// Copied is a batch of a topic in another cluster.
-type Copied struct {
+// CopiedBatch is a batch of a topic in another cluster.
+type CopiedBatch struct {
 	Topic    string
 	SourceID uint64
 	record.Batch
@@ -196,7 +196,7 @@ type Copied struct {
 
 // Copy returns the data entry that appends batches from another cluster to the copies of their topics, or a
 // *record.InvalidError. source is that cluster's uuid.
-func Copy(source string, batches []Copied) ([]byte, error) {
+func Copy(source string, batches []CopiedBatch) ([]byte, error) {
 	if len(batches) == 0 || identity.CheckCluster(source) != nil {
 		return nil, &record.InvalidError{Field: "batches", Why: "a copy needs the uuid of its source and at least one batch"}
 	}

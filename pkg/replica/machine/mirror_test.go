@@ -58,7 +58,7 @@ func bindEntry(b ...entry.Binding) []byte {
 }
 
 func (m *target) copyEntry(peer string, id uint64, first record.Offset, count uint32) []byte {
-	data, err := entry.Copy(peer, []entry.Copied{{Topic: "t", SourceID: id, Batch: record.Batch{First: first, Count: count, Records: make([]byte, count)}}})
+	data, err := entry.Copy(peer, []entry.CopiedBatch{{Topic: "t", SourceID: id, Batch: record.Batch{First: first, Count: count, Records: make([]byte, count)}}})
 	require.NoError(m.t, err)
 	return data
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/export"
 )
 
-// Exported says what an export holds.
-type Exported struct {
+// ExportResult says what an export holds.
+type ExportResult struct {
 	Topics    []export.Topic
 	Consumers []entry.Progress // as the node has them
 	Batches   uint64
@@ -35,9 +35,9 @@ type Selection struct {
 
 // Export writes the selected records, cursors and queues to w. The cluster may have newer ones than this node. Damage,
 // or a missing record, is an error. The output then lacks its end marker and is not a valid export.
-func (o *Node) Export(w io.Writer, s Selection, progress func(index, last uint64) error) (Exported, error) {
+func (o *Node) Export(w io.Writer, s Selection, progress func(index, last uint64) error) (ExportResult, error) {
 	if o.Task != nil && o.Task.Kind != datadir.TaskRebuild {
-		return Exported{}, &datadir.UnfinishedError{Dir: o.dir, Kind: o.Task.Kind}
+		return ExportResult{}, &datadir.UnfinishedError{Dir: o.dir, Kind: o.Task.Kind}
 	}
 	x := exporter{node: o, progress: progress}
 	err := x.findEnd(s.Uncommitted)
@@ -47,15 +47,15 @@ func (o *Node) Export(w io.Writer, s Selection, progress func(index, last uint64
 	if err == nil {
 		err = x.write(w)
 	}
-	return x.Exported, err
+	return x.ExportResult, err
 }
 
 // exporter is one run of Export.
 type exporter struct {
-	Exported
+	ExportResult
 	node             *Node
 	progress         func(index, last uint64) error // may be nil
-	topics           []Topic                        // in the order of Exported.Topics
+	topics           []Topic                        // in the order of ExportResult.Topics
 	deadLetterTopics []export.Topic                 // set if the one selected topic has a queue; exported without records
 	begin            record.Position                // no record of the export lies below it
 }

@@ -44,8 +44,8 @@ type Import struct {
 	Planted     planted.Import             // zero outside tests
 }
 
-// Imported describes the result of an import.
-type Imported struct {
+// ImportResult describes the result of an import.
+type ImportResult struct {
 	NodeID    string
 	Topics    []export.Topic
 	Consumers []entry.Progress
@@ -55,7 +55,7 @@ type Imported struct {
 // Run creates the data directory for the only node of a new cluster. The records of the export keep their
 // offsets. Until Run succeeds, the directory is marked as unfinished and no node starts in it. An incomplete
 // or damaged export gives an *export.Error.
-func (im Import) Run(from io.Reader) (out Imported, err error) {
+func (im Import) Run(from io.Reader) (out ImportResult, err error) {
 	if err := errors.Join(identity.CheckCluster(im.Cluster), identity.CheckNode(im.Name+".00000000")); err != nil {
 		return out, err
 	}

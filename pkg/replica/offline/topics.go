@@ -38,7 +38,7 @@ func (o *Node) Topics(commit uint64) ([]Topic, error) {
 		return nil
 	})
 	if err == nil && len(search) > 0 {
-		x := exporter{Exported: Exported{Through: commit}, node: o, topics: topics, begin: floorOf(topics)}
+		x := exporter{ExportResult: ExportResult{Through: commit}, node: o, topics: topics, begin: floorOf(topics)}
 		if err = x.findFirst(0); errors.As(err, new(damageError)) {
 			err = nil // list the topics even if the log is damaged
 		}

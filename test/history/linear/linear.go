@@ -174,15 +174,15 @@ func merge(op porcupine.Operation, in input, call, ret int64) porcupine.Operatio
 	return op
 }
 
-// Sampled counts what Sample checked.
-type Sampled struct {
+// SampleCounts counts what Sample checked.
+type SampleCounts struct {
 	Windows, Ops int
 	Unknown      int // windows that timed out
 }
 
 // Sample checks randomly placed windows, taking the topics of h in turn. width is the number of offsets per window.
 // Sample fails on the first window that is not linearizable.
-func Sample(h *history.History, rng *rand.Rand, windows int, width uint64, limit time.Duration) (s Sampled, err error) {
+func Sample(h *history.History, rng *rand.Rand, windows int, width uint64, limit time.Duration) (s SampleCounts, err error) {
 	parts := []*history.History{h}
 	if topics := h.Topics(); len(topics) > 1 {
 		parts = nil
