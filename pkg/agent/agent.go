@@ -229,7 +229,7 @@ func (a *Agent) openReplica() (err error) {
 		ZeroAheadBytes:   vfs.ZeroAheadBytes(a.cfg.DataDir),
 		CacheBytes:       int64(a.cfg.Log.CacheSize),
 		Reserve:          int64(a.cfg.Log.Reserve),
-		Announce:         announceInterval(a.cfg.Raft.AnnounceInterval),
+		AnnounceInterval: announceInterval(a.cfg.Raft.AnnounceInterval),
 		Compare:          a.compare,
 		ReadIndex:        a.readIndex,
 		Retain:           retain(a.cfg.Retain),

@@ -58,14 +58,14 @@ func frameBytes(payload int) int64 {
 
 func crc(b []byte) uint32 { return crc32.Checksum(b, castagnoli) }
 
-// headerSeed spreads the upper half of an id over the seed of headerCRC.
-const headerSeed = 0x9e3779b1
+// headerSeedMultiplier spreads the upper half of an id over the seed of headerCRC.
+const headerSeedMultiplier = 0x9e3779b1
 
 // headerCRC returns the CRC of the frame header b at place in the segment id. Its initial value
 // differs for any two places in a segment, and for two segments except for one chance in 2^32.
 // Every such difference changes the CRC.
 func headerCRC(b []byte, id uint64, place int64) uint32 {
-	seed := uint32(id) ^ uint32(id>>32)*headerSeed
+	seed := uint32(id) ^ uint32(id>>32)*headerSeedMultiplier
 	seed += uint32(place / frameAlign)
 	seed = crc32.Update(seed, castagnoli, b[0:4])
 	return crc32.Update(seed, castagnoli, b[8:frameHeaderBytes])

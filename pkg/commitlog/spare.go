@@ -36,7 +36,7 @@ type spares struct {
 func (s *spares) nextID() uint64 {
 	s.lastCounter++
 	if s.planted.UnseededHeaders {
-		return floorOf(s.lastCounter) | uint64(s.lastCounter*headerSeed) // headerCRC's seed becomes 0
+		return floorOf(s.lastCounter) | uint64(s.lastCounter*headerSeedMultiplier) // headerCRC's seed becomes 0
 	}
 	return floorOf(s.lastCounter) | uint64(rand.Uint32())
 }

@@ -71,9 +71,9 @@ type Config struct {
 	// Witnesses returns nodes that may belong to the cluster, according to a source other than this node's log. A
 	// starting node asks them, as well as its peers, whether its data is outdated. Nil: there are none.
 	Witnesses func() []string
-	// Announce is how often a leader announces its state, so that the others
+	// AnnounceInterval is how often a leader announces its state, so that the others
 	// compare theirs; negative: never.
-	Announce time.Duration
+	AnnounceInterval time.Duration
 	// Compare calls CompareHash on another node. Both sides must check the name in the other's certificate.
 	Compare func(ctx context.Context, id string, index, digest uint64) (known bool, theirs uint64, err error)
 	// ReadIndex asks the node with that id, which leads, for its ReadIndex. A follower

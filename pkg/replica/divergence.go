@@ -22,7 +22,7 @@ const announceTimeout = 10 * time.Second
 func (e *engine) newDetector() *divergence.Detector {
 	r := e.r
 	return divergence.New(divergence.Config{
-		ID: r.cfg.ID, Interval: r.cfg.Announce, Announce: e.announceState, Compare: r.cfg.Compare, Diverged: r.stopDiverged,
+		ID: r.cfg.ID, Interval: r.cfg.AnnounceInterval, Announce: e.announceState, Compare: r.cfg.Compare, Diverged: r.stopDiverged,
 		Voters:  func() []string { return votersOf(e.peers()) }, // also while Raft stops: without voters no state has a majority
 		Leader:  func() string { _, id := e.raft.LeaderWithID(); return string(id) },
 		Changed: e.changed, Stop: e.stop, Logger: r.logger, Metrics: r.metrics.compared,

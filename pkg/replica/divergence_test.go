@@ -22,7 +22,7 @@ const unit = 200 * time.Millisecond
 func withDivergenceCluster(t *testing.T, conf func(*replica.Config), f func(*sim)) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := boot(t, 3, func(cfg *replica.Config) {
-			cfg.Heartbeat, cfg.Announce = 300*time.Millisecond, 5*unit
+			cfg.Heartbeat, cfg.AnnounceInterval = 300*time.Millisecond, 5*unit
 			if conf != nil {
 				conf(cfg)
 			}
@@ -165,7 +165,7 @@ func TestADivergedLeaderStops(t *testing.T) {
 
 // Without the detector a diverged node goes on for ever.
 func TestWithoutTheDetectorADivergedNodeGoesOn(t *testing.T) {
-	withDivergenceCluster(t, func(cfg *replica.Config) { cfg.Announce = -1 }, func(s *sim) {
+	withDivergenceCluster(t, func(cfg *replica.Config) { cfg.AnnounceInterval = -1 }, func(s *sim) {
 		s.produceFor(6 * unit)
 		n := s.follower()
 		n.r.Flip("hash")

@@ -166,7 +166,7 @@ func setDefaults(c *Config) {
 	c.SegmentBytes = cmp.Or(c.SegmentBytes, commitlog.DefaultSegmentBytes)
 	c.CheckpointEntries = cmp.Or(c.CheckpointEntries, CheckpointEntries)
 	c.CheckpointBytes = cmp.Or(c.CheckpointBytes, CheckpointBytes)
-	c.Announce = cmp.Or(c.Announce, defaults.AnnounceInterval)
+	c.AnnounceInterval = cmp.Or(c.AnnounceInterval, defaults.AnnounceInterval)
 	if c.Clock == nil {
 		c.Clock = time.Now
 	}

@@ -352,7 +352,7 @@ func TestRetentionOvertakesASlowFollower(t *testing.T) {
 // Records expire by age under any leader, on an idle cluster too. The next offset keeps counting.
 func TestRetentionByAge(t *testing.T) {
 	retain := replica.Retain{Age: 90 * time.Second}
-	quiet := func(cfg *replica.Config) { cfg.Announce = -1 }
+	quiet := func(cfg *replica.Config) { cfg.AnnounceInterval = -1 }
 	withRetention(t, 1, retain, quiet, nil, func(s *retentionSim) {
 		for range 200 {
 			s.put([16]byte{1})

@@ -183,7 +183,7 @@ func (h *simHost) start() {
 	}()
 	r, err := Open(Config{
 		ID: h.id, FS: n.disk.fs, Dir: "data", SegmentBytes: h.segment, CacheBytes: h.cache, ZeroAheadBytes: h.segment / 2,
-		Heartbeat: w.heartbeat, CheckpointEntries: h.checkpoint, Logger: w.opt.log, Announce: 3 * time.Second,
+		Heartbeat: w.heartbeat, CheckpointEntries: h.checkpoint, Logger: w.opt.log, AnnounceInterval: 3 * time.Second,
 		TopicLimits: TopicLimits{Max: h.maxTopics},
 		Dial:        func(ctx context.Context, id string) (net.Conn, error) { return w.net.dial(ctx, n, id) },
 		ReadIndex:   func(ctx context.Context, id string) (record.Position, error) { return w.net.readIndex(ctx, n, id) },

@@ -75,8 +75,8 @@ func (t *batchTrace) settled(r replica.Result, err error) {
 		if len(r.Parts) > 0 {
 			attrs = append(attrs, attribute.Int("logd.parts", len(r.Parts)))
 		}
-		_, span := t.tracer.Start(t.ctx, "commit", trace.WithTimestamp(c.Proposed), trace.WithAttributes(attrs...))
-		span.End(trace.WithTimestamp(c.Applied))
+		_, span := t.tracer.Start(t.ctx, "commit", trace.WithTimestamp(c.ProposedAt), trace.WithAttributes(attrs...))
+		span.End(trace.WithTimestamp(c.AppliedAt))
 	}
 	if t.span == nil {
 		return

@@ -67,7 +67,7 @@ func (b *bench) produceStream(ctx context.Context) error {
 			return c.checkWritten(ctx, func() (benchkit.Load, error) {
 				begun := time.Now()
 				acked, err := c.stream(ctx, size, func(int) bool { return time.Since(begun) < d })
-				return benchkit.Done(acked, begun), err
+				return benchkit.LoadSince(acked, begun), err
 			})
 		})
 		if err != nil {
@@ -112,7 +112,7 @@ func (b *bench) consumeStream(ctx context.Context) error {
 		results, err := b.compare(ctx, benchkit.SizeName(size), reads, func(ctx context.Context, c *contender, _ time.Duration) (benchkit.Load, error) {
 			begun := time.Now()
 			err := c.read(ctx, from[c.name], n)
-			return benchkit.Done(n, begun), err
+			return benchkit.LoadSince(n, begun), err
 		})
 		if err != nil {
 			return err

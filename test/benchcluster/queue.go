@@ -108,7 +108,7 @@ func drainBacklog(ctx context.Context, q queue, backlog, workers, batch int, d t
 		})
 	}
 	wg.Wait()
-	return benchkit.Done(int(finished.Load()), begun), context.Cause(ctx)
+	return benchkit.LoadSince(int(finished.Load()), begun), context.Cause(ctx)
 }
 
 // queueDelay measures how long a record takes to reach a worker that waits for it.

@@ -58,8 +58,8 @@ func Timed(all []time.Duration, elapsed time.Duration) (Load, error) {
 	}, nil
 }
 
-// Done returns the load for a number of records that were handled since the given time. It is for records whose
+// LoadSince returns the load for a number of records that were handled since the given time. It is for records whose
 // individual durations have no meaning.
-func Done(count int, begun time.Time) Load {
+func LoadSince(count int, begun time.Time) Load {
 	return Load{Count: count, PerSecond: float64(count) / time.Since(begun).Seconds()}
 }

@@ -52,7 +52,7 @@ func (b *bench) compareWithOld(ctx context.Context, w *world) error {
 		{"produce-stream", func(ctx context.Context, t *target, d time.Duration) (benchkit.Load, error) {
 			begun := time.Now()
 			n, err := harness.Produce(ctx, t.conns[0], 100, func(int) bool { return time.Since(begun) < d })
-			return benchkit.Done(n, begun), err
+			return benchkit.LoadSince(n, begun), err
 		}},
 		{"consume-stream", func(ctx context.Context, t *target, _ time.Duration) (benchkit.Load, error) {
 			next, err := w.next(ctx, t)
@@ -61,7 +61,7 @@ func (b *bench) compareWithOld(ctx context.Context, w *world) error {
 			}
 			begun, n := time.Now(), min(next, 1_000_000)
 			err = harness.Tail(ctx, t.conns[0], next-n, func(r *logv1.Record) bool { return r.GetOffset()+1 < next })
-			return benchkit.Done(int(n), begun), err
+			return benchkit.LoadSince(int(n), begun), err
 		}},
 	} {
 		results, err := b.Compare(ctx, load.name, columns, w.contenders(targets, load.measure))

@@ -29,7 +29,7 @@ func (b *bench) produceStream(ctx context.Context, w *world) error {
 			if err != nil {
 				return benchkit.Load{}, err
 			}
-			return benchkit.Done(acked, begun), w.checkGrowth(ctx, targets[0], from, acked)
+			return benchkit.LoadSince(acked, begun), w.checkGrowth(ctx, targets[0], from, acked)
 		}))
 		if err != nil {
 			return err
@@ -106,7 +106,7 @@ type offsetRange struct{ from, next uint64 }
 func (p offsetRange) read(ctx context.Context, t *target) (benchkit.Load, error) {
 	begun := time.Now()
 	err := harness.Tail(ctx, t.conns[0], p.from, func(rec *logv1.Record) bool { return rec.GetOffset()+1 < p.next })
-	return benchkit.Done(int(p.next-p.from), begun), err
+	return benchkit.LoadSince(int(p.next-p.from), begun), err
 }
 
 // reportStreamGoals checks and prints the goals of a stream. Through logproxy, the stream should reach the given

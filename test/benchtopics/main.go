@@ -147,7 +147,7 @@ func (b *bench) stream(ctx context.Context) error {
 	return b.compare(ctx, "stream", func(ctx context.Context, name string, d time.Duration) (benchkit.Load, error) {
 		begun := time.Now()
 		acked, err := harness.Produce(ctx, b.conn(name, 0), recordSize, func(int) bool { return time.Since(begun) < d })
-		return benchkit.Done(acked, begun), err
+		return benchkit.LoadSince(acked, begun), err
 	})
 }
 
@@ -162,6 +162,6 @@ func (b *bench) consume(ctx context.Context) error {
 		for ; err == nil && time.Since(begun) < d; read += readCount {
 			err = harness.Tail(ctx, b.conn(name, 0), 0, func(r *logv1.Record) bool { return r.GetOffset()+1 < readCount })
 		}
-		return benchkit.Done(read, begun), err
+		return benchkit.LoadSince(read, begun), err
 	})
 }

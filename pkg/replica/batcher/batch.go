@@ -55,11 +55,11 @@ func (b *Batch) hasKeyedDone() bool {
 
 // Commit has the times and the entry of a batch that was applied, for traces.
 type Commit struct {
-	Proposed time.Time // when Raft was given its entry
-	Applied  time.Time // when the state machine had applied the entry, and readers saw it
-	Index    uint64    // the index of the entry; 0: it was not applied
-	Term     uint64
-	Batches  int // the number of batches in the entry
+	ProposedAt time.Time // when Raft was given its entry
+	AppliedAt  time.Time // when the state machine had applied the entry, and readers saw it
+	Index      uint64    // the index of the entry; 0: it was not applied
+	Term       uint64
+	Batches    int // the number of batches in the entry
 }
 
 // Result says where a batch is in the log. The offsets of a duplicate are those

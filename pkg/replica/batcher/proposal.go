@@ -95,7 +95,7 @@ func appendParts(out []byte, h *entry.Batch, group []*PendingBatch) []byte {
 func (pr *proposal) traceProposal() {
 	for _, p := range pr.waiting {
 		if p.batch.Commit != nil {
-			p.batch.Commit.Proposed = time.Now()
+			p.batch.Commit.ProposedAt = time.Now()
 		}
 	}
 }
@@ -105,7 +105,7 @@ func (pr *proposal) traceProposal() {
 func (pr *proposal) traceCommit(index, term uint64) {
 	for _, p := range pr.waiting {
 		if c := p.batch.Commit; c != nil {
-			c.Applied, c.Index, c.Term, c.Batches = time.Now(), index, term, len(pr.waiting)
+			c.AppliedAt, c.Index, c.Term, c.Batches = time.Now(), index, term, len(pr.waiting)
 		}
 	}
 }

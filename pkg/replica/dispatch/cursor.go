@@ -181,7 +181,7 @@ func (d *Dispatcher) Commit(ctx context.Context, name record.Consumer, done stri
 	if err != nil {
 		return err
 	}
-	verdicts, err := d.mark(ctx, marks...)
+	verdicts, err := d.commitMarks(ctx, marks...)
 	if err != nil || verdicts[0] == machine.AlreadyDone {
 		return err
 	}

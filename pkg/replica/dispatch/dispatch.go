@@ -183,8 +183,8 @@ func (t *term) await(ctx context.Context, at time.Time, a, b <-chan struct{}) er
 	return nil
 }
 
-// mark commits marks and returns their verdicts.
-func (d *Dispatcher) mark(ctx context.Context, marks ...record.Mark) ([]machine.Verdict, error) {
+// commitMarks commits marks and returns their verdicts.
+func (d *Dispatcher) commitMarks(ctx context.Context, marks ...record.Mark) ([]machine.Verdict, error) {
 	applied, err := d.raft.Mark(marks...)
 	if err != nil {
 		return nil, err

@@ -124,7 +124,7 @@ func (rc *receiver) take(ctx context.Context) (pick, error) {
 			continue
 		}
 		if p.skipBelow > 0 {
-			if _, err = rc.t.mark(ctx, skipTo(&p.ConsumerView, p.skipBelow)); err == nil {
+			if _, err = rc.t.commitMarks(ctx, skipTo(&p.ConsumerView, p.skipBelow)); err == nil {
 				continue
 			}
 		}

@@ -85,27 +85,27 @@ func (m *Machine) decideMarks(marks []record.Mark, result *Result) Outcome {
 }
 
 // mark returns the verdict on a mark, and carries it out.
-func (m *Machine) applyMark(applyMark *record.Mark, result *Result) Verdict {
-	if v := m.judgeMark(applyMark); v != Accepted {
+func (m *Machine) applyMark(mark *record.Mark, result *Result) Verdict {
+	if v := m.judgeMark(mark); v != Accepted {
 		return v
 	}
-	c := m.topics.consumer(applyMark.Consumer)
+	c := m.topics.consumer(mark.Consumer)
 	result.touch(c)
 	switch {
 	case !c.Queue:
-		c.Next = applyMark.Offset
-	case applyMark.Action == record.Skip:
-		c.skip(applyMark.Offset)
-	case applyMark.Action == record.Retry:
-		i := c.advancePast(applyMark.Offset)
-		c.Open[i].Failures, c.Open[i].Due = min(applyMark.Attempt, math.MaxUint8-1), applyMark.Due
+		c.Next = mark.Offset
+	case mark.Action == record.Skip:
+		c.skip(mark.Offset)
+	case mark.Action == record.Retry:
+		i := c.advancePast(mark.Offset)
+		c.Open[i].Failures, c.Open[i].Due = min(mark.Attempt, math.MaxUint8-1), mark.Due
 	default:
 		if m.planted.DoneFinishesEarlier {
-			c.Next = max(c.Next, applyMark.Offset)
+			c.Next = max(c.Next, mark.Offset)
 		}
-		i := c.advancePast(applyMark.Offset)
+		i := c.advancePast(mark.Offset)
 		c.Open = slices.Delete(c.Open, i, i+1)
-		if applyMark.Action == record.GiveUp {
+		if mark.Action == record.GiveUp {
 			c.Dead++
 		}
 	}
