@@ -105,7 +105,7 @@ type Agent struct {
 	readiness     chan struct{}          // one token: NotReady may have changed; received only by Follow
 	removalReason atomic.Pointer[string] // why the cluster refuses this node as removed; nil: it does not
 
-	replaced chan error // capacity 1: the files in data_dir are not those that this node opened
+	replaced chan error // capacity 1: the files in data_dir are not the files that this node opened
 
 	closers closerStack // what Open acquired; Close releases it in reverse order
 

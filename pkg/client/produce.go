@@ -15,10 +15,10 @@ const DefaultWindow = 1024
 
 // Acked is the progress of a Producer. Records are acknowledged in the order they were sent.
 type Acked struct {
-	Sent  uint64 // handed to the stream
-	Acked uint64 // the first Acked of them are in the log
-	First uint64 // offset of the first; meaningless while Acked is 0
-	Last  uint64 // offset of the last one acknowledged; likewise
+	Sent  uint64 // the number of records handed to the stream
+	Acked uint64 // the number of records acknowledged; they are the first ones sent, and are in the log
+	First uint64 // the offset of the first acknowledged record; meaningless while Acked is 0
+	Last  uint64 // the offset of the last acknowledged record; meaningless while Acked is 0
 }
 
 // ErrProducerClosed is returned by Send after Close.

@@ -215,8 +215,8 @@ func (r *repairer) idBetween(low, high uint64) (uint64, error) {
 	}
 	step := uint64(1 << 32)
 	if free := high - low - 1; free <= step {
-		// Leave ids for thousands of further segments. The range can be this small because finishReset puts the floor
-		// just below the first id that it knows.
+		// Few ids are free, so take a small step that leaves room for thousands of further segments. This happens after
+		// finishReset, which sets the start record's floor just below the first segment id that it knows.
 		step = max(free/1024, 1)
 	}
 	return low + 1 + rand.Uint64N(step), nil

@@ -25,7 +25,7 @@ func (g *Gossip) Refused() error {
 }
 
 // guard refuses members without valid logd tags, and members of another cluster that happens to use the same label and
-// key. Serf calls it for every "alive" message, including those that other members forward.
+// key. Serf calls it for every "alive" message, including messages that other members forward.
 type guard struct{ g *Gossip }
 
 func (d guard) NotifyMerge(members []*serf.Member) error {

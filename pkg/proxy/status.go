@@ -32,8 +32,8 @@ type Status struct {
 	LeaderID string       `json:"leader_id,omitempty"` // empty: none is reachable or named by another node
 	Write    Availability `json:"write"`
 	Read     Availability `json:"read"`
-	Held     uint64       `json:"held_produces"`      // produces in the current hold
-	HeldFor  float64      `json:"held_for_seconds"`   // 0: there is no hold
+	Held     uint64       `json:"held_produces"`      // how many produces have had to wait since the leader stalled or was lost
+	HeldFor  float64      `json:"held_for_seconds"`   // how long that wait has lasted; 0: no produce waits
 	Records  float64      `json:"records_per_second"` // the growth of the log
 	Topic    string       `json:"listener_topic"`     // the topic that log.v1.Log reads and writes
 	Addrs    Addrs        `json:"addresses"`

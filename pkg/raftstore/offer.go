@@ -36,8 +36,8 @@ func (s *Store) Checkpoint(max uint64) (c PeerCheckpoint, ok bool, err error) {
 	return c, false, errors.Join(errs...)
 }
 
-// Term returns the term that Raft has stored. It returns 0 if there is none or if it cannot be
-// read: then only a lower bound is known.
+// Term returns the term that Raft has stored. It returns 0 if no term is stored, or if the stored term is
+// damaged. After damage, the real term may thus be higher than the result.
 func (s *Store) Term() uint64 {
 	view := s.stable.view.Load()
 	if view.bad != nil {

@@ -17,7 +17,7 @@ import (
 
 // Submit queues a batch and never waits. Batches of one caller are appended in the order of its calls.
 // After an error (*NotLeaderError, ErrDraining, ErrTopicsDisabled, *OverloadedError, *DiskLowError,
-// *UnknownProducerError or *record.InvalidError) the call has certainly appended nothing. The Pending reports every
+// *UnknownProducerError or *record.InvalidError) the call has certainly appended nothing. The PendingBatch reports every
 // later outcome.
 func (r *Replica) Submit(b Batch) (*PendingBatch, error) {
 	if err := b.Check(); err != nil {
@@ -85,7 +85,7 @@ func (r *Replica) OffsetOf(key [16]byte) (offset record.Offset, known bool) {
 }
 
 // Recall returns an outcome for each part of a group: a Duplicate with its offset if the log knows the part's
-// request key. It covers every entry but those that this leader has in flight. The error is a *NotLeaderError,
+// request key. It covers all entries except the entries that this leader has in flight. The error is a *NotLeaderError,
 // or ErrDraining while a new leader has yet to apply the entries of earlier terms.
 func (r *Replica) Recall(group []record.Part) ([]machine.PartOutcome, error) {
 	e := r.engine.Load()

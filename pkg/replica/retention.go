@@ -292,7 +292,8 @@ func (r *Replica) RaiseTopicAge(ctx context.Context, name string, age time.Durat
 	return isRaised, err
 }
 
-// withSettledAges calls f while this node has no change of an age in flight. Later changes wait for f.
+// withSettledAges waits until this node's pending changes of retention ages have finished, and then calls f.
+// New changes wait until f returns.
 func (e *engine) withSettledAges(ctx context.Context, f func() error) error {
 	k := &e.r.retention
 	if k.ageChanges.Acquire(ctx, maxAgeChanges) != nil {

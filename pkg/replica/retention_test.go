@@ -19,8 +19,8 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/faultfs"
 )
 
-// retentionSim is a simulated cluster whose nodes keep a bounded log, in segments
-// of different sizes and with checkpoints at different places.
+// retentionSim is a simulated cluster whose nodes keep a bounded log. The nodes use different segment sizes,
+// and write their checkpoints at different entries.
 type retentionSim struct {
 	*sim
 	stop chan struct{}

@@ -72,7 +72,7 @@ func partBytes(parts []record.Part) (n int) {
 	return n
 }
 
-// pendingParts is the Pending of a batch with parts. It adds this server's own refusals to the state machine's result.
+// pendingParts is the PendingBatch of a batch with parts. It adds this server's own refusals to the state machine's result.
 type pendingParts struct {
 	PendingBatch
 	s       *Server

@@ -24,7 +24,7 @@ func (s ackStream) SendMsg(m any) error {
 	return nil
 }
 
-// fakePendingBatch is a Pending whose outcome the test decides.
+// fakePendingBatch is a PendingBatch whose outcome the test decides.
 type fakePendingBatch struct {
 	done chan struct{}
 	err  error

@@ -106,7 +106,7 @@ func (s *Server) checkReuseWithDone(group []record.Part, groupRequests []*reques
 	return nil
 }
 
-// pendingKeyedBatch is a Pending that came with a request id. A leader that was just elected may not
+// pendingKeyedBatch is a PendingBatch that came with a request id. A leader that was just elected may not
 // know yet that the id belongs to another record, and learns it with the result.
 type pendingKeyedBatch struct {
 	PendingBatch

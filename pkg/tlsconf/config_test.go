@@ -104,7 +104,7 @@ func TestCertificateWithoutRoleURIIsAClient(t *testing.T) {
 	require.Equal(t, tlsconf.RoleClient, re.Got.Role)
 }
 
-// The server's side of every refusal in the design's list.
+// The server refuses each kind of unacceptable client, and its error says why.
 func TestServerRefuses(t *testing.T) {
 	ca, otherCA, otherCluster := tlstest.NewCA(t, "prod"), tlstest.NewCA(t, "prod"), tlstest.NewCA(t, "test")
 	node := ca.Source(t, tlsconf.RoleStorage, "n1")

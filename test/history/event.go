@@ -58,7 +58,7 @@ type Event struct {
 	Key     uint64 // Produce: hash of principal and request id; 0: it had no id
 
 	Topic string // empty: the unnamed log. A topic x that is deleted and created again becomes "x#2"
-	Batch int32  // numbers each ProduceBatch, and each Produce that marks an input as done, from 1; 0: neither
+	Batch int32  // the call's number, from 1, for a ProduceBatch or a Produce that marks an input as done; otherwise 0
 	// Conditional marks a Produce whose record must get the offset in Asked. It also marks the Ends event that is
 	// recorded when such a Produce meets a conflict.
 	Conditional bool

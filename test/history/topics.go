@@ -133,8 +133,8 @@ type sessionView struct {
 	sent    witness            // the latest time at which a record that the session has seen was sent
 }
 
-// checkSessions checks that a session which has seen a record also sees, in every topic, the rest of the
-// record's batch and all records that were known before that record was sent.
+// checkSessions checks each session's reads across topics. Once a session has seen a record, it must see the rest of
+// that record's batch. It must also see all records that were known to be in the log before that record was sent.
 func (a *crossTopicChecker) checkSessions() {
 	events := a.h.Events
 	var proofs, answers []int

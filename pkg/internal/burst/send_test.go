@@ -129,7 +129,7 @@ type otherTransport struct{ grpc.ServerTransportStream }
 func (otherTransport) SendCompress() string { return "" }
 func (otherTransport) Write([]byte) error   { return nil }
 
-// collector is a stream that keeps what is sent.
+// collector is a stream that keeps the sent messages.
 type collector struct {
 	grpc.ServerStream
 	transport grpc.ServerTransportStream

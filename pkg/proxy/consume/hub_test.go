@@ -189,7 +189,7 @@ func TestStalledTailsPauseTheirFetch(t *testing.T) {
 		}
 		p.AwaitMetric(t, "tails_sharing", 5)
 		time.Sleep(5 * time.Second) // long enough to notice a fetch that runs ahead of its readers
-		// The log has 30 batches of 700 KiB. The node sends only the batch that the proxy is delivering, and those that
+		// The log has 30 batches of 700 KiB. The node sends only the batch that the proxy is delivering, and the batches that
 		// fit into the flow-control windows.
 		require.Less(t, len(sent), 20)
 		require.Less(t, p.Metric("tail_ring_bytes"), float64(5<<20))

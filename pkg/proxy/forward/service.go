@@ -107,7 +107,7 @@ type call[Req any] struct {
 	servedBy string
 }
 
-// ServedBy implements relay.Served.
+// ServedBy implements relay.NodeReporter.
 func (c *call[Req]) ServedBy() string { return c.servedBy }
 
 func (c *call[Req]) canWait() bool {

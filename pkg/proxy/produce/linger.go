@@ -2,9 +2,10 @@ package produce
 
 import "time"
 
-// A batch lingers for at most lingerTrips round trips of the batch before it. It lingers only if fewer
-// records came during that round trip than one for every lingerShare answered calls. lingerShare is above
-// lingerTrips+1, so records that come at a steady rate cannot make one batch after another linger.
+// A batch lingers (waits for more records) only if the queue is short: the number of queued records must be below the
+// number of calls just answered, divided by lingerShare. The wait lasts at most lingerTrips times the previous batch's
+// round trip, and never longer than maxLinger. lingerShare is above lingerTrips+1, so records that come at a steady
+// rate cannot make one batch after another linger.
 const (
 	lingerTrips = 2
 	lingerShare = 4

@@ -24,7 +24,7 @@ type call struct {
 	servedBy string
 }
 
-// ServedBy implements relay.Served.
+// ServedBy implements relay.NodeReporter.
 func (c *call) ServedBy() string { return c.servedBy }
 
 // Produce is the [grpc.MethodHandler] of log.v1.Log/Produce. It appends one record to the

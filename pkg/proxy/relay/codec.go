@@ -20,7 +20,7 @@ func NodeCodec() grpc.CallOption { return nodeCodec }
 
 var nodeCodec = grpc.ForceCodecV2(newCodec())
 
-// codec passes the bytes of a Received or an Encoder through unchanged, and treats other messages as protobuf. It has
+// codec passes the bytes of a ReceivedMessage or an Encoder through unchanged, and treats other messages as protobuf. It has
 // the name of the protobuf codec, since the bytes on the wire are the same.
 type codec struct {
 	protobuf encoding.CodecV2

@@ -18,7 +18,7 @@ import (
 const maxStreamsPerConn = 500
 
 // connSet is a node's first connection plus the connections added when all are full of streams. Added connections stay
-// until the node is closed. Unary calls use the first connection. Calls with route.LongRunning are the exception:
+// until the node is closed. Unary calls use the first connection. Calls with route.LongRunningOption are the exception:
 // they count as streams.
 type connSet struct {
 	*grpc.ClientConn

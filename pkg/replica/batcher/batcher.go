@@ -28,7 +28,7 @@ const MaxEntriesInFlight = 4
 
 // Config connects a Batcher with one run of Raft.
 type Config struct {
-	Apply     func(payload []byte) raft.ApplyFuture // its response is an *Applied
+	Apply     func(payload []byte) raft.ApplyFuture // its response is an *ApplyResult
 	NotLeader func() error                          // returns the error for a batch that was certainly not appended
 	Term      func() uint64                         // returns Raft's current term
 	Log       *commitlog.Log

@@ -87,7 +87,7 @@ type Catalog struct {
 // slot is a topic in the catalog.
 type slot struct {
 	staged    machine.Topic
-	published machine.Topic // readers get this until the log is readable up to staged.End; zero: the topic is new
+	published machine.Topic // readers get this until the log is readable up to staged.PositionAfter; zero: the topic is new
 	grew      wait.Signal
 }
 

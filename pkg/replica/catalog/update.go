@@ -38,7 +38,7 @@ func (u *Update) Add(c entry.Control) {
 	u.Floors = u.Floors || c.Lowest > 0 || c.Floors != nil
 }
 
-// Load replaces all topics with those of m. The log's readable records must be exactly those that m has accepted.
+// Load replaces all topics with those of m. The log's readable records must be exactly the records that m has accepted.
 func (c *Catalog) Load(m *machine.Machine) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

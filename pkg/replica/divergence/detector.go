@@ -117,7 +117,7 @@ func (d *Detector) renewDoubt(at Note) {
 	wait.Wake(d.wake)
 }
 
-// endDoubt ends the doubt; mu is held.
+// endDoubt stops investigating this node's state, logs why, and signals Config.Changed. The caller holds mu.
 func (d *Detector) endDoubt(why string) {
 	d.cfg.Logger.Info("this node's state is no longer in doubt", "node", d.cfg.ID, "index", d.doubt.index, "why", why)
 	d.doubt = nil
@@ -269,7 +269,7 @@ func (d *Detector) judge(ctx context.Context, index uint64) bool {
 	case rulingInMajority:
 		d.endDoubt("a majority of voters agrees")
 	case rulingUndecided:
-		d.doubt.exhausted = true // the next announcement decides it, or starts new questions
+		d.doubt.exhausted = true // the next announcement ends the doubt, or makes this node ask the voters again
 	}
 	d.mu.Unlock()
 	if ruling != rulingDiverged && ruling != rulingNoMajority {

@@ -84,7 +84,7 @@ func (m *Machine) decideMarks(marks []record.Mark, result *Result) Outcome {
 	return o
 }
 
-// mark returns the verdict on a mark, and carries it out.
+// applyMark returns the verdict on a mark, and carries it out.
 func (m *Machine) applyMark(mark *record.Mark, result *Result) Verdict {
 	if v := m.judgeMark(mark); v != Accepted {
 		return v

@@ -238,7 +238,7 @@ func (s *topics) remove(t *Topic, now int64) {
 	s.Changes++
 }
 
-// change returns the verdict on a change of a topic, and carries it out.
+// changeTopic returns the verdict on a change of a topic, and carries it out.
 func (m *Machine) changeTopic(c *entry.TopicChange, result *Result) Verdict {
 	s := m.topics
 	t := s.byName[c.Name]

@@ -39,7 +39,7 @@ type Import struct {
 	Cluster string // uuid of the new cluster
 	// WithoutAges makes all topics follow the cluster's retention.
 	WithoutAges bool
-	Now         time.Time                  // for Imported.Expired
+	Now         time.Time                  // for ImportResult.Expired
 	Progress    func(records uint64) error // receives the number of records read; an error ends the import; may be nil
 	Planted     planted.Import             // zero outside tests
 }
@@ -122,7 +122,7 @@ type importer struct {
 	config raft.Configuration
 
 	ages    map[string]time.Duration // by topic
-	expired map[string]uint64        // Imported.Expired
+	expired map[string]uint64        // ImportResult.Expired
 
 	data    []byte // batches of the entry being gathered
 	batches int

@@ -97,7 +97,7 @@ type inbound struct {
 	t       *Transport
 	peer    string
 	wire    *wire
-	evicted <-chan struct{} // the channel of the same name in its trackedConn
+	evicted <-chan struct{} // closed when the connection has to make room for a newer one
 }
 
 // logFailure logs the error that ends the connection, unless one of the two nodes has closed it.

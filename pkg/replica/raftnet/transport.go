@@ -263,7 +263,8 @@ func (t *Transport) RequestPreVote(id raft.ServerID, addr raft.ServerAddress, re
 	}
 	err := t.retryOnClosedConn(func() error { return t.out.RequestPreVote(id, addr, req, resp) })
 	if err == nil && resp.Granted && !t.opt.Votes.IsFree(req.Term) {
-		// Raft adopts the term in a peer's answer, and stands in the next one.
+		// This node may have voted in req.Term before it started, so turn the grant into a refusal with a free term.
+		// Raft adopts the term of the refusal, and becomes a candidate in the term after it.
 		resp.Granted, resp.Term = false, t.opt.Votes.FreeTerm()
 	}
 	return err

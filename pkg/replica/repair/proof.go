@@ -82,7 +82,7 @@ func lackingFromTerm(witnesses []witness, minTerm uint64) (ids []string) {
 	return ids
 }
 
-// holders counts the voters that may hold an entry: all voters except those that are listed as lacking it.
+// holders counts the voters that may hold an entry: every voter that is not listed as lacking it.
 // This node counts, whether it is in the configuration or not.
 func holders(self string, voters, lacking []string) int {
 	n := 1

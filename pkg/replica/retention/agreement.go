@@ -60,7 +60,7 @@ func (r *Reports) Note(id string, s *Settings) (changed bool) {
 	return !known || !prev.settings.equals(s)
 }
 
-// Agreement compares the leader's settings with those that the voters have reported. The first two arguments are the
+// Agreement compares the leader's settings with the settings that the voters have reported. The first two arguments are the
 // leader's id and settings. A voter whose version of logd reports no settings counts as agreeing with the leader.
 func (r *Reports) Agreement(self string, own *Settings, voters []string) Agreement {
 	r.mu.Lock()

@@ -101,7 +101,8 @@ func (f *FS) KillAt(n int) *FS {
 	return &FS{disk: f.replay(n).clone(), lastInode: f.lastInode, locked: map[string]bool{}}
 }
 
-// Kill returns the state after the process was killed now. It needs no recording.
+// Kill returns a copy of the file system as a killed process would leave it: unsynced writes survive, and locks are
+// released. Kill also works if f does not record its operations.
 func (f *FS) Kill() *FS {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -72,7 +72,7 @@ func TestServicesReachTheirPods(t *testing.T) {
 	}
 }
 
-// names returns the DNS names of a StatefulSet's pods, within their namespace and from other namespaces. Each
+// podDNSNames returns the DNS names of a StatefulSet's pods, within their namespace and from other namespaces. Each
 // name maps to its pod.
 func podDNSNames(t *testing.T, r rendering) (shortNames, fullNames map[string]string) {
 	t.Helper()

@@ -47,7 +47,7 @@ func main() {
 	}
 }
 
-// output spends a while on a record, at times more than a lease, and copies it to the outputs.
+// output sleeps to simulate work, and then copies rec to the output topics. Sometimes the sleep outlasts the lease.
 func (c *consumer) output(ctx context.Context, rec *logv1.Record, done string) error {
 	if time.Sleep(rand.N(10 * time.Millisecond)); rand.IntN(30) == 0 {
 		time.Sleep(400 * time.Millisecond)
