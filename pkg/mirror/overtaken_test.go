@@ -86,7 +86,7 @@ func TestAStopOutlastsTheBufferedRecordsOfASecondMirror(t *testing.T) {
 	}
 }
 
-func TestAnOvertakenStopEndsWhenTheSourceGetsItsNewestDisksBack(t *testing.T) {
+func TestMirrorRemovesItsStopWhenTheSourceRegainsItsLostRecords(t *testing.T) {
 	ctx, a, b := twoSites(t)
 	overtakeStop(ctx, a, b)()
 	require.Empty(t, mirrorOnce(a, b).Problems)

@@ -106,7 +106,7 @@ func (s *damageSim) ack(res replica.Result, seq uint64, name func(uint64) string
 	for i := range uint64(res.Count) {
 		msg := name(seq + i)
 		if was, ok := s.got[uint64(res.FirstOffset)+i]; ok && was != msg {
-			s.t.Errorf("offset %d is %q and %q", uint64(res.FirstOffset)+i, was, msg)
+			s.t.Errorf("offset %d was acknowledged for two records: %q and %q", uint64(res.FirstOffset)+i, was, msg)
 		}
 		s.got[uint64(res.FirstOffset)+i] = msg
 	}

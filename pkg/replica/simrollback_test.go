@@ -237,8 +237,8 @@ func TestRollbacks(t *testing.T) {
 	}
 }
 
-// Without the rule about votes (I27), the same rollbacks lose records.
-func TestRollbacksNeedTheRuleAboutVotes(t *testing.T) {
+// If voters ignore the frontiers (I27), the same rollbacks lose records.
+func TestRollbacksLoseRecordsIfVotesIgnoreFrontiers(t *testing.T) {
 	skipWithRace(t)
 	for seed := uint64(0); seed < 40; seed++ {
 		opt := simOptions{seed: seed, length: time.Minute, rollbacks: true, rules: func(r *rules) { r.frontiers = false }}
@@ -247,5 +247,5 @@ func TestRollbacksNeedTheRuleAboutVotes(t *testing.T) {
 			return
 		}
 	}
-	t.Fatal("no seed lost a record without the rule")
+	t.Fatal("no seed lost a record, although the voters ignored the frontiers")
 }

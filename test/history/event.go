@@ -113,7 +113,7 @@ func (l *Log) Add(rec *logv1.Record) error {
 		l.Base = rec.GetOffset()
 	}
 	if rec.GetOffset() != l.Next() {
-		return fmt.Errorf("%s: offset %d where %d is due", l.Node, rec.GetOffset(), l.Next())
+		return fmt.Errorf("%s: the record has offset %d, but the log's next offset is %d", l.Node, rec.GetOffset(), l.Next())
 	}
 	l.Records = append(l.Records, Record{Sum: Sum(rec), Time: rec.GetTimestamp()})
 	return nil

@@ -169,7 +169,7 @@ func TestLogAdd(t *testing.T) {
 	l := history.Log{Node: "a"}
 	require.NoError(t, l.Add(&logv1.Record{Offset: 5}))
 	require.NoError(t, l.Add(&logv1.Record{Offset: 6}))
-	require.ErrorContains(t, l.Add(&logv1.Record{Offset: 8}), "7 is due")
+	require.ErrorContains(t, l.Add(&logv1.Record{Offset: 8}), "next offset is 7")
 	require.EqualValues(t, 5, l.Base)
 	require.EqualValues(t, 7, l.Next())
 }

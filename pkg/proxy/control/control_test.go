@@ -242,7 +242,7 @@ func TestOnlySomeOfManyNodesAreWatched(t *testing.T) {
 
 // A node that appears at an unwatched node's address may belong to another cluster. It serves reads only
 // after it has named our cluster.
-func TestANodeOfAnotherClusterAmongManyIsNotReadFrom(t *testing.T) {
+func TestProxyDoesNotReadFromAnUnwatchedNodeOfAnotherCluster(t *testing.T) {
 	r := newRig(t, 7, func(c *control.Config) { c.WatchLimit = 2 })
 	r.discoverAll()
 	r.awaitTable(id(0), id(1), id(2), id(3), id(4), id(5), id(6))

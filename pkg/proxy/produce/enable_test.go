@@ -71,7 +71,7 @@ func TestTheClientLearnsWhichNodeHoldsUpEnabling(t *testing.T) {
 	})
 }
 
-func TestARefusedEnablingFailsOnlyItsRequests(t *testing.T) {
+func TestFailureToEnableTopicsFailsOnlyTheRequestsThatAskedForIt(t *testing.T) {
 	withFixture(t, nil, func(t *testing.T, s fixture) {
 		s.Refuse("secret", errForbidden)
 		require.Equal(t, errForbidden, s.call(to("t", "v"), to("secret", "v")).wait())

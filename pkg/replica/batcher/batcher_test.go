@@ -101,7 +101,7 @@ func TestSmallEntriesAreNotInFlightTogether(t *testing.T) {
 }
 
 // A new term fails only the batches whose check ran in an earlier term, wherever they are in the queue.
-func TestACheckHoldsForOneTerm(t *testing.T) {
+func TestNewTermFailsBatchesCheckedInAnEarlierTerm(t *testing.T) {
 	withBatcher(t, time.Millisecond, func(t *testing.T, b *Batcher, s *slowCommit) {
 		var term atomic.Uint64
 		b.cfg.Term = term.Load

@@ -17,7 +17,7 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-func TestKeepSyncsTheFrontiersOfAKilledProcess(t *testing.T) {
+func TestPersistSyncsTheFrontiersOfAKilledProcess(t *testing.T) {
 	open := func(fs *memfs.FS) *Frontiers { return Open(fs, "data", "n", hclog.NewNullLogger()) }
 	fs, want := memfs.New(), raftstore.EntryID{Term: 2, Index: 10}
 	require.NoError(t, fs.MkdirAll("data"))
@@ -35,7 +35,7 @@ func TestKeepSyncsTheFrontiersOfAKilledProcess(t *testing.T) {
 	}
 }
 
-func TestKeepRepeatsAFailedSync(t *testing.T) {
+func TestPersistRepeatsAFailedSync(t *testing.T) {
 	old, want := raftstore.EntryID{Term: 1, Index: 10}, raftstore.EntryID{Term: 1, Index: 5}
 	for id, change := range map[string]func(*Frontiers){
 		"peer": func(a *Frontiers) { a.Raise("peer", want) },
