@@ -64,7 +64,7 @@ p, admin, *, consume
 # Clients with certificates of their own, like alice:
 # p, alice, *, produce
 # p, alice, *, consume
-# The topic * means all topics, and orders.* those that begin with "orders.":
+# The topic * means all topics, and orders.* means the topics that begin with "orders.":
 # p, bob, orders.*, consume
 `
 

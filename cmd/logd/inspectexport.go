@@ -20,12 +20,13 @@ func inspectExportCommand() cli.Command {
 		Args:     "<data dir>",
 		Long: `Writes the committed records of a stopped node, with their offsets, keys, headers and times,
 to a file for 'logd inspect import'. 'logd inspect verify' checks that the file is complete.
-It has all topics, or the one in -topic, with their cursors and queues. The command does not
-change the data directory.
+The file holds all topics, or only the topic that -topic names, with their cursors and queues.
+The command does not change the data directory.
 
 A node may not know that its newest entries are committed, and the other nodes may have
-more. The command prints on stderr how far it went. If the cluster is lost, give -uncommitted.
-If a record in the range is missing or damaged, it ends with 1 and writes no usable file.`,
+more entries. The command prints the exported range on stderr. If the cluster is lost, give
+-uncommitted. If a record in the range is missing or damaged, the command ends with 1 and
+writes no usable file.`,
 		Examples: `inspect export -o records.logd /var/lib/logd/data
 inspect export -topic orders -from 1000 -to 2000 /var/lib/logd/data | zstd >part.zst`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {

@@ -16,7 +16,7 @@ import (
 func inspectListCommand() cli.Command {
 	return cli.Command{
 		Name:     "inspect list",
-		Synopsis: "Show what is in a stopped node's directory",
+		Synopsis: "Show the contents of a stopped node's directory",
 		Args:     "<data dir>",
 		Long: `Shows the node's id, its term and vote, where its log begins and ends, how far its own search
 for damage (the scrub) got, and its segments, offset files, checkpoints, topics, cursors and

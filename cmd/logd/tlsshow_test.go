@@ -42,10 +42,10 @@ func TestTLSShow(t *testing.T) {
 			URIs: uri("spiffe://prod/client/c"), NotBefore: time.Now().Add(time.Hour), NotAfter: time.Now().Add(2 * time.Hour),
 		}).Cert},
 		"no identity": {wantProblem: true, want: []string{"neither a role URI nor a CN"}, file: ca.Sign(t, &x509.Certificate{}).Cert},
-		"a node's certificate without server usage": {wantProblem: true, want: []string{"not for servers"}, file: ca.Sign(t, &x509.Certificate{
+		"a node's certificate without server usage": {wantProblem: true, want: []string{"lacks server authentication"}, file: ca.Sign(t, &x509.Certificate{
 			URIs: uri("spiffe://prod/storage/n"), ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 		}).Cert},
-		"a proxy's certificate without client usage": {wantProblem: true, want: []string{"not for clients"}, file: ca.Sign(t, &x509.Certificate{
+		"a proxy's certificate without client usage": {wantProblem: true, want: []string{"lacks client authentication"}, file: ca.Sign(t, &x509.Certificate{
 			URIs: uri("spiffe://prod/proxy/p"), ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 		}).Cert},
 		"another cluster than its CA": {wantProblem: true, ca: ca.CertFile, want: []string{`belongs to cluster "test", but its CA belongs to cluster "prod"`},

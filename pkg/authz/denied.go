@@ -28,9 +28,9 @@ func (e *DeniedError) Error() string {
 	switch e.reason {
 	case wrongRole:
 		if strings.HasPrefix(e.Method, "/log.v1.Topics/") && c.Role == "proxy" {
-			return fmt.Sprintf("%s: not for role proxy (%s): call a node, with a certificate of role admin", e.Method, c.Name)
+			return fmt.Sprintf("%s: role proxy (%s) may not call this method: call a node, with a certificate of role admin", e.Method, c.Name)
 		}
-		return fmt.Sprintf("%s: not for role %s (%s)", e.Method, c.Role, c.Name)
+		return fmt.Sprintf("%s: role %s (%s) may not call this method", e.Method, c.Role, c.Name)
 	case notAProxy:
 		return fmt.Sprintf("logd-original-principal: only a proxy speaks for others, %s is of role %s", c.Name, c.Role)
 	case noPrincipal:

@@ -168,7 +168,7 @@ func TestADenialNamesTheCallerAndTheReason(t *testing.T) {
 		"/log.v1.Log/Produce: bob may not produce":                                                    {named("client", "bob"), produce},
 		"/node.v1.Node/Append: bob, calling through gateway, may not produce":                         {through("gateway", "bob"), "/node.v1.Node/Append"},
 		"/node.v1.Node/Append: lost may not impersonate":                                              {through("lost", "bob"), "/node.v1.Node/Append"},
-		"/node.v1.Node/Join: not for role proxy (gateway)":                                            {named("proxy", "gateway"), "/node.v1.Node/Join"},
+		"/node.v1.Node/Join: role proxy (gateway) may not call this method":                           {named("proxy", "gateway"), "/node.v1.Node/Join"},
 		"/node.v1.Node/Append: gateway must name the principal of the call (logd-original-principal)": {named("proxy", "gateway"), "/node.v1.Node/Append"},
 	} {
 		_, err := a.Check(call.caller, call.method)

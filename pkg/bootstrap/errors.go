@@ -65,7 +65,7 @@ type ExpectError struct {
 
 func (e *ExpectError) Error() string {
 	return fmt.Sprintf("bootstrap_expect is %d on %s, but %d here: set the same number on all of the first nodes, "+
-		"and none on those that join later", e.Expect, e.ID, e.Wanted)
+		"and none on nodes that join later", e.Expect, e.ID, e.Wanted)
 }
 
 // TooManyError reports more candidates than expected. Run keeps waiting, since only an operator

@@ -65,7 +65,7 @@ func openCheckpoints(fsys vfs.FS, dir string, logger hclog.Logger) (*checkpoints
 		}
 		h, err := c.readHeader(n)
 		if err == nil && !h.hasName(n) {
-			err = fmt.Errorf("it is checkpoint %s", h.id()) // it is damaged, or a file with the correct name exists
+			err = fmt.Errorf("the file's name does not match its header, which names checkpoint %s", h.id()) // it is damaged, or a file with the correct name exists
 		}
 		if isInaccessible(err) {
 			return nil, fmt.Errorf("read checkpoint: %w", err)

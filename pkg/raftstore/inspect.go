@@ -156,7 +156,7 @@ func (n *Inspection) readCheckpoints(found func(commitlog.Finding)) error {
 			c.header = h
 			c.Index, c.Term, c.Next, c.LogBytes, c.ConfigIndex, c.Reset = h.index, h.term, h.next, h.bytes, h.configIndex, h.reset
 			if !h.hasName(name) {
-				err = fmt.Errorf("it is checkpoint %s", h.id())
+				err = fmt.Errorf("the file's name does not match its header, which names checkpoint %s", h.id())
 			} else {
 				c.Config, _, err = h.decodeBody(b)
 			}

@@ -52,7 +52,7 @@ func TestKeyring(t *testing.T) {
 	require.Equal(t, []string{"list", "install k", "use 1 forced"}, k.calls)
 	for _, role := range []tlsconf.Role{tlsconf.RoleClient, tlsconf.RoleProxy, tlsconf.RoleStorage} {
 		_, err := nodev1.NewNodeClient(r.dial(role, "x")).UseKey(ctxOf(t), &nodev1.UseKeyRequest{Id: "1"})
-		require.ErrorContains(t, err, "not for role", role)
+		require.ErrorContains(t, err, "may not call this method", role)
 	}
 	require.Len(t, k.calls, 3)
 

@@ -195,7 +195,7 @@ func (e *countingExporter) registerCounters(program string, reg prometheus.Regis
 	counter := func(name, help string) prometheus.Counter {
 		return promauto.With(reg).NewCounter(prometheus.CounterOpts{Namespace: program, Subsystem: "trace", Name: name, Help: help})
 	}
-	e.ended = counter("spans_ended_total", "Recorded spans, including those that wait for export or that a full queue dropped.")
+	e.ended = counter("spans_ended_total", "Recorded spans, including spans that wait for export or that a full queue dropped.")
 	e.exported = counter("spans_exported_total", "Spans that the collector took.")
 	e.failed = counter("spans_failed_total", "Spans that could not be sent to the collector.")
 }

@@ -76,10 +76,10 @@ func inspect(c *x509.Certificate, now time.Time) Report {
 			len(c.ExtKeyUsage) == 0 && len(c.UnknownExtKeyUsage) == 0
 	}
 	if !hasUsage(x509.ExtKeyUsageClientAuth) {
-		problem("it is not for clients (extended key usage), but every role makes connections")
+		problem("its extended key usage lacks client authentication, which every role needs")
 	}
 	if id.Role == RoleStorage && !hasUsage(x509.ExtKeyUsageServerAuth) {
-		problem("it is not for servers (extended key usage), which role %s needs", id.Role)
+		problem("its extended key usage lacks server authentication, which role %s needs", id.Role)
 	}
 	return r
 }

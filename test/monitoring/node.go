@@ -158,7 +158,7 @@ func Node() Dashboard {
 				query{`logd_replica_disk_reserve_bytes{@}`, "reserve " + perNode}),
 			graph("No space", "none", "Times a full disk prevented a new segment, per interval. Should be 0.",
 				query{`sum by (instance) (increase(logd_commitlog_no_space_total{@}[$__rate_interval]))`, perNode}),
-			graph("Kept", "bytes", "Size of the segments on disk, and of those that await deletion.",
+			graph("Kept", "bytes", "Size of the segments on disk, and of the segments that await deletion.",
 				query{`logd_replica_retained_bytes{@}`, "kept " + perNode},
 				query{`logd_replica_removing_bytes{@}`, "removing " + perNode}),
 			graph("Oldest record", "s", "Age of the oldest record. `retain { age }` limits it, but deletes only whole segments.",

@@ -52,7 +52,7 @@ func Proxy() Dashboard {
 				query{`logproxy_forward_produce_bytes_held{@}`, perNode}),
 		}},
 		{"Consumes", []Panel{
-			graph("Streams and fetches", "none", "The clients' consume streams, those that share a fetch, and the fetches from nodes that feed them.",
+			graph("Streams and fetches", "none", "The clients' consume streams, the streams that share a fetch, and the fetches from nodes that feed them.",
 				query{`sum(logproxy_forward_tails{@})`, "streams"},
 				query{`sum(logproxy_forward_tails_sharing{@})`, "sharing"},
 				query{`sum(logproxy_forward_tail_fetches{@})`, "fetches"}),
@@ -106,7 +106,7 @@ func Proxy() Dashboard {
 				rateOf("logproxy_http_refused_total", "reason", "HTTP: {{reason}}"),
 				rateOf("logproxy_connections_refused_total", "limit", "connections: {{limit}}"),
 				query{`sum(rate(logproxy_handshakes_failed_total{@}[$__rate_interval]))`, "handshakes"}),
-			graph("Streams that are not read", "none", "Open streams whose clients do not read, and those that the proxy ended per interval.",
+			graph("Streams that are not read", "none", "Open streams whose clients do not read, and the number of such streams that the proxy ended per interval.",
 				query{`logproxy_unread_streams{@}`, "open " + perNode},
 				query{`sum by (instance) (increase(logproxy_unread_streams_ended_total{@}[$__rate_interval]))`, "ended " + perNode}),
 		}, throttlePanels("logproxy")...)},

@@ -39,7 +39,7 @@ func (x *exchange) appendRecords(ctx context.Context) error {
 	defer x.door.cfg.Leave()
 	expected, done := x.params.number("expected_offset"), x.params.Get("done")
 	if done == "" && x.params.Has("done") {
-		x.params.refuse("done", "is empty, so the append would finish no input")
+		x.params.refuse("done", "is empty; give the token of a cursor or a queue, or omit the parameter")
 	}
 	if x.r.Header["Logd-Done"] != nil || x.r.Header["Logd-Receipt"] != nil {
 		x.params.refuse("done", "belongs in the query, not in a header")

@@ -36,7 +36,7 @@ func (e *DivergenceError) Error() string {
 		}
 		return fmt.Sprintf("%sthe cluster has lost records: node %s has the committed entries %d to %d, and the leader has others in their place; "+
 			"this node keeps them and does not start on this data again; 'logd inspect dump -entries %d-%d -records' shows them; "+
-			"produce again what is missing, then remove node %s from the cluster (logd operator raft remove-peer) and start it with an empty data_dir",
+			"produce the missing records again, then remove node %s from the cluster (logd operator raft remove-peer) and start it with an empty data_dir",
 			at, e.Node, e.Lost, e.Index, e.Lost, e.Index, e.Node)
 	}
 	what := fmt.Sprintf("the state of node %s at entry %d (%016x) differs from that of %d of %d voters (%016x)",

@@ -64,7 +64,7 @@ func (h Header) checkConsumers() error {
 		case p.Queue && findTopic(h.Topics, p.Topic+record.DeadSuffix) == nil:
 			return fmt.Errorf("%s lacks the topic for its dead letters", p.Consumer)
 		case p.Next > t.Next:
-			return fmt.Errorf("%s is at offset %d, but the topic ends at %d", p.Consumer, p.Next, t.Next)
+			return fmt.Errorf("%s is at offset %d, but the topic's next offset is only %d", p.Consumer, p.Next, t.Next)
 		}
 	}
 	return nil

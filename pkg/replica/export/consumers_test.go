@@ -53,13 +53,13 @@ func TestConsumersThatNoImportCanCreateAreRefused(t *testing.T) {
 		queue  = cursor + 13 + 4 + consumerBytes
 	)
 	for wantErr, change := range map[string][2]int{
-		"bytes of cursors and queues":    {cursor - 5, 1},
-		"is malformed":                   {cursor, 1},
-		"lacks its topic":                {cursor + 2, 'b'},
-		"the topic for its dead letters": {cursor - consumerBytes - 5, 'x'},
-		`follows cursor "z"`:             {cursor + 4, 'z'},
-		"10, but the topic ends at 9":    {cursor + 5, 10},
-		"too many or out of order":       {queue + 5, 6},
+		"bytes of cursors and queues":               {cursor - 5, 1},
+		"is malformed":                              {cursor, 1},
+		"lacks its topic":                           {cursor + 2, 'b'},
+		"the topic for its dead letters":            {cursor - consumerBytes - 5, 'x'},
+		`follows cursor "z"`:                        {cursor + 4, 'z'},
+		"10, but the topic's next offset is only 9": {cursor + 5, 10},
+		"too many or out of order":                  {queue + 5, 6},
 	} {
 		b := withConsumers(t)
 		b[change[0]] = byte(change[1])

@@ -289,7 +289,7 @@ func (x *Reader) Next() (*Batch, error) {
 	case kind == kindEnd:
 		return nil, x.readEnd()
 	case kind != kindBatch:
-		return nil, x.errorf("neither a batch nor the end")
+		return nil, x.errorf("expected a batch or the end marker")
 	}
 	size := batchBytes
 	if x.hasTopics {
