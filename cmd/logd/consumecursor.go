@@ -47,7 +47,7 @@ func (p *cursorPrinter) run(ctx context.Context) error {
 	if err := checkConsumer(p.name); err != nil {
 		return err
 	}
-	if hasWork, err := p.findEnd(ctx); err != nil || !hasWork {
+	if hasWork, err := p.findStopOffset(ctx); err != nil || !hasWork {
 		return err
 	}
 	leader, err := p.connect.DialLeader()
@@ -60,8 +60,8 @@ func (p *cursorPrinter) run(ctx context.Context) error {
 	return p.stream(ctx)
 }
 
-// findEnd sets p.end, and returns whether there may be records to print. It creates the cursor if it is missing.
-func (p *cursorPrinter) findEnd(ctx context.Context) (hasWork bool, err error) {
+// findStopOffset sets p.stopOffset, and returns whether there may be records to print. It creates the cursor if it is missing.
+func (p *cursorPrinter) findStopOffset(ctx context.Context) (hasWork bool, err error) {
 	err = p.connect.ToLeader(ctx, func(ctx context.Context, leader *client.Client) error {
 		topic := leader.Topic(p.name.Topic)
 		first, err := topic.Cursor(p.name.Name).Next(ctx, "", 0)

@@ -31,7 +31,7 @@ type exchange struct {
 
 	isInBurst bool // streamRPC is writing a message, and will flush by itself
 
-	// Of a plain route:
+	// Only a plain route sets these fields:
 	topic    string
 	params   params
 	position []string // the logd-position of the last call that reported one

@@ -24,7 +24,7 @@ type Upstream interface {
 	Received() int64
 }
 
-// LongRunningOption is a call option that marks a unary call as possibly long-running. Upstream.Conn limits the number of such
+// LongRunningOption marks a unary call as possibly long-running. Upstream.Conn limits the number of such
 // calls per connection, so that short calls still have room.
 type LongRunningOption struct{ grpc.EmptyCallOption }
 

@@ -43,8 +43,8 @@ type producer struct {
 	window        [record.Window]rememberedBatch // oldest first
 	kept          int                            // number of used elements of window
 	element       *list.Element                  // in producers.order
-	// positionAfter is the position after the producer's last batch, or after the checkpoint that the producer was decoded from.
-	// The value can differ between nodes, so no verdict may depend on it.
+	// positionAfter is the position after the producer's last batch, or after the checkpoint that the producer was
+	// decoded from. The value can differ between nodes, so no verdict may depend on it.
 	positionAfter record.Position
 }
 
