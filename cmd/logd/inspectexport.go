@@ -24,7 +24,7 @@ The file holds all topics, or only the topic that -topic names, with their curso
 The command does not change the data directory.
 
 A node may not know that its newest entries are committed, and the other nodes may have
-more entries. The command prints the exported range on stderr. If the cluster is lost, give
+more entries. The command prints a summary on stderr. If the cluster is lost, give
 -uncommitted. If a record in the range is missing or damaged, the command ends with 1 and
 writes no usable file.`,
 		Examples: `inspect export -o records.logd /var/lib/logd/data

@@ -58,7 +58,7 @@ func drain(ctx context.Context, env cli.Env, a *cli.Admin, timeout time.Duration
 	p := cli.ShowProgress(env, func() string {
 		return fmt.Sprintf("The proxy has been draining for %v.", time.Since(began).Round(time.Second))
 	})
-	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("the proxy still drains after %v; logproxy status shows the open calls", timeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("the proxy still drains after %v; logproxy status shows its state", timeout))
 	defer cancel()
 	err := a.WaitEnded(ctx)
 	p.Stop()
