@@ -121,10 +121,7 @@ func (s certJSON) write(w io.Writer, checked bool, now time.Time) error {
 	line("Issued by", s.Issuer)
 	line("Serial number", s.Serial)
 	line("Valid from", s.NotBefore.Format(time.RFC3339))
-	until := s.NotAfter.Format(time.RFC3339)
-	if left := s.NotAfter.Sub(now); left > 0 {
-		until += fmt.Sprintf(" (%d days left)", left/day)
-	}
+	until := s.NotAfter.Format(time.RFC3339) + " (" + tlsconf.TimeLeft(s.NotAfter, now) + ")"
 	if s.IsExpiringSoon {
 		until += "; replace it soon"
 	}

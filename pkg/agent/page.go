@@ -11,6 +11,7 @@ import (
 	"github.com/logd-io/logd/pkg/membership"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/identity"
+	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
 func (a *Agent) newPage() (*adminpage.Page, error) {
@@ -56,7 +57,7 @@ func (a *Agent) pageView() *adminpage.View {
 		page.Facts = append(page.Facts, adminpage.Fact{Name: "Repair", Value: st.Repairs})
 	}
 	leaf, _ := a.tls.Certificates()
-	page.Facts = append(page.Facts, adminpage.Fact{Name: "Certificate", Value: fmt.Sprintf("%.0f days left", leaf.NotAfter.Sub(now).Hours()/24)})
+	page.Facts = append(page.Facts, adminpage.Fact{Name: "Certificate", Value: tlsconf.TimeLeft(leaf.NotAfter, now)})
 	if !st.Ready && len(st.Reasons) > 0 {
 		page.Self.State, page.Self.Tone = st.Reasons[0], adminpage.Bad
 	}

@@ -1,11 +1,14 @@
 package proxy
 
 import (
+	"crypto/x509"
 	"testing"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/pkg/internal/adminpage"
 )
 
 // Rates and durations cover the time between two samples, and only the node's own calls.
@@ -55,14 +58,26 @@ func TestPageFormatsNumbersAndDurations(t *testing.T) {
 	require.Equal(t, "0.5 ms", formatSeconds(secondsOrNil(500*time.Microsecond)))
 	require.Equal(t, "25 ms", formatSeconds(secondsOrNil(25*time.Millisecond)))
 	require.Equal(t, "1.5 s", formatSeconds(secondsOrNil(1500*time.Millisecond)))
+}
+
+func TestPageWarnsOfACertificateWhenTheLogDoes(t *testing.T) {
+	const day, year = 24 * time.Hour, 365 * 24 * time.Hour
 	now := time.Now()
-	in := func(d time.Duration) string {
-		end := now.Add(d)
-		text, tone := formatTimeLeft(&end, now)
-		return text + string(tone)
+	for _, c := range []struct {
+		lifetime, left time.Duration
+		text           string
+		tone           adminpage.Tone
+	}{
+		{year, year - time.Second, "364 days", ""},
+		{year, 7*day - time.Second, "6 days", adminpage.Warn},
+		{year, 30 * time.Hour, "30 hours", adminpage.Warn},
+		{year, -3 * day, "expired", adminpage.Bad},
+		{day, day - time.Second, "23 hours", ""},
+		{day, 20 * time.Minute, "20 min", adminpage.Warn},
+	} {
+		end := now.Add(c.left)
+		text, tone := formatTimeLeft(&x509.Certificate{NotBefore: end.Add(-c.lifetime), NotAfter: end}, now)
+		require.Equal(t, c.text, text)
+		require.Equal(t, c.tone, tone, text)
 	}
-	require.Equal(t, "overbad", in(-time.Second))
-	require.Equal(t, "30 hwarn", in(30*time.Hour))
-	require.Equal(t, "6 dayswarn", in(6*24*time.Hour+time.Hour))
-	require.Equal(t, "364 days", in(365*24*time.Hour-time.Second))
 }

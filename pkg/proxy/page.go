@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"context"
+	"crypto/x509"
 	"fmt"
 	"math"
 	"strconv"
@@ -12,6 +13,7 @@ import (
 	"github.com/logd-io/logd/pkg/internal/adminpage"
 	"github.com/logd-io/logd/pkg/proxy/upstream"
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
 func (p *Proxy) newPage() (*adminpage.Page, error) {
@@ -77,8 +79,7 @@ func (p *Proxy) view() *adminpage.View {
 	}
 	for i, s := range p.tlsSources {
 		leaf, _ := s.Certificates()
-		text, _ := formatTimeLeft(&leaf.NotAfter, now)
-		v.Facts = append(v.Facts, adminpage.Fact{Name: [...]string{"Certificate to nodes", "Certificate to clients"}[i], Value: text + " left"})
+		v.Facts = append(v.Facts, adminpage.Fact{Name: [...]string{"Certificate to nodes", "Certificate to clients"}[i], Value: tlsconf.TimeLeft(leaf.NotAfter, now)})
 	}
 	for _, n := range st.Nodes {
 		state, tone := stateOf(n)
@@ -136,7 +137,7 @@ func (p *Proxy) nodesTable(st Status, now time.Time) adminpage.Table {
 	}
 	for _, n := range st.Nodes {
 		state, tone := stateOf(n)
-		left, leftTone := formatTimeLeft(n.CertificateEnds, now)
+		left, leftTone := formatTimeLeft(p.peers.of(upstream.Name(n.ID)), now)
 		errors := adminpage.Cell{Text: formatRate(n.Errors)}
 		if n.Errors > 0 {
 			errors.Tone = adminpage.Warn
@@ -231,22 +232,15 @@ func formatSeconds(s *float64) string {
 	return fmt.Sprintf("%.1f s", *s)
 }
 
-// certificateWarnPeriod is the remaining validity below which the page warns about a certificate.
-const certificateWarnPeriod = 7 * 24 * time.Hour
-
-// formatTimeLeft formats the time left until end.
-func formatTimeLeft(end *time.Time, now time.Time) (string, adminpage.Tone) {
-	if end == nil {
-		return "–", ""
-	}
-	left := end.Sub(now)
+// formatTimeLeft returns a table cell's text and tone for a certificate's remaining time. c is nil if it is unknown.
+func formatTimeLeft(c *x509.Certificate, now time.Time) (text string, tone adminpage.Tone) {
 	switch {
-	case left <= 0:
-		return "over", adminpage.Bad
-	case left < 48*time.Hour:
-		return fmt.Sprintf("%.0f h", left.Hours()), adminpage.Warn
-	case left < certificateWarnPeriod:
-		return fmt.Sprintf("%.0f days", math.Floor(left.Hours()/24)), adminpage.Warn
+	case c == nil:
+		return "–", ""
+	case !now.Before(c.NotAfter):
+		tone = adminpage.Bad
+	case tlsconf.IsExpiringSoon(c, now):
+		tone = adminpage.Warn
 	}
-	return fmt.Sprintf("%.0f days", math.Floor(left.Hours()/24)), ""
+	return strings.TrimSuffix(tlsconf.TimeLeft(c.NotAfter, now), " left"), tone
 }
