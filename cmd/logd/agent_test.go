@@ -19,7 +19,6 @@ import (
 	"github.com/logd-io/logd/internal/cli/clitest"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/replica"
-	"github.com/logd-io/logd/pkg/telemetry"
 	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
@@ -60,7 +59,7 @@ func TestAgent(t *testing.T) {
 	var out, errs testutil.Log
 	done := make(chan int, 1) // 1: the exit code
 	go func() {
-		done <- cli.Main(ctx, "logd", "1.2.3", commands(telemetry.ReadBuild("1.2.3")),
+		done <- runMain(ctx,
 			cli.Env{Stdout: &out, Stderr: &errs, Environ: []string{"LOGD_LOG_FORMAT=json"}}, []string{"agent", "-config", file})
 	}()
 	fact := func(name string) string {
@@ -124,7 +123,7 @@ func TestAgent(t *testing.T) {
 	var monitorOut testutil.Log
 	monitorDone := make(chan int, 1) // 1: the exit code
 	go func() {
-		monitorDone <- cli.Main(t.Context(), "logd", "1.2.3", commands(telemetry.ReadBuild("1.2.3")),
+		monitorDone <- runMain(t.Context(),
 			cli.Env{Stdout: &monitorOut, Stderr: &errs}, []string{"monitor", "-admin", fact("Admin"), "-log-level", "debug", "-log-format", "text"})
 	}()
 	rpc, _, _ := strings.Cut(fact("RPC"), " ")

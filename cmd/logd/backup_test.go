@@ -20,7 +20,6 @@ import (
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/replica/export"
-	"github.com/logd-io/logd/pkg/telemetry"
 	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 	"github.com/logd-io/logd/test/exporttest"
@@ -324,7 +323,7 @@ func TestBackupForASlowReader(t *testing.T) {
 	var out *slowWriter
 	withGrowingTimeout(t, func(timeout time.Duration) bool {
 		out = &slowWriter{delay: 2 * timeout}
-		return cli.Main(t.Context(), "logd", "1.2.3", commands(telemetry.ReadBuild("1.2.3")), cli.Env{Stdout: out, Stderr: t.Output()},
+		return runMain(t.Context(), cli.Env{Stdout: out, Stderr: t.Output()},
 			[]string{"backup", "-address", addr, "-timeout", timeout.String()}) == 0
 	})
 	require.Greater(t, out.Len(), 10*size)

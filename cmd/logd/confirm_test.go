@@ -8,7 +8,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/pkg/telemetry"
 )
 
 // requireAsksBesideJSON runs a command on a terminal and types the answer. It checks that stdout holds only JSON.
@@ -16,7 +15,7 @@ func (s shell) requireAsksBesideJSON(line, answer string) {
 	s.t.Helper()
 	var out, errs strings.Builder
 	env := cli.Env{Stdin: strings.NewReader(answer + "\n"), Stdout: &out, Stderr: &errs, Environ: s.environ, Interactive: true}
-	require.Zero(s.t, cli.Main(s.t.Context(), "logd", "1", commands(telemetry.Build{}), env, strings.Fields(line)), errs.String())
+	require.Zero(s.t, runMain(s.t.Context(), env, strings.Fields(line)), errs.String())
 	require.True(s.t, json.Valid([]byte(out.String())), out.String())
 	require.Contains(s.t, errs.String(), "Type "+answer+" to continue")
 }

@@ -18,7 +18,6 @@ import (
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/devcluster"
 	"github.com/logd-io/logd/pkg/devcluster/clustertest"
-	"github.com/logd-io/logd/pkg/telemetry"
 )
 
 // runAsProgramEnv is the variable that makes the test binary run as logd.
@@ -86,7 +85,7 @@ func (s shell) runOnTerminal(code int, line, input string) string {
 	s.t.Helper()
 	var out testutil.Log
 	env := cli.Env{Stdin: strings.NewReader(input), Stdout: &out, Stderr: &out, Environ: s.environ, Interactive: true}
-	require.Equal(s.t, code, cli.Main(s.t.Context(), "logd", "1", commands(telemetry.Build{}), env, strings.Fields(line)), out.String())
+	require.Equal(s.t, code, runMain(s.t.Context(), env, strings.Fields(line)), out.String())
 	return out.String()
 }
 
@@ -132,7 +131,7 @@ func TestCursorAndQueueCommands(t *testing.T) {
 		defer interrupt()
 		consume := func(out writerFunc) int {
 			env := cli.Env{Stdout: out, Stderr: t.Output(), Environ: s.environ}
-			return cli.Main(ctx, "logd", "1", commands(telemetry.Build{}), env, strings.Fields("consume -topic t -cursor w -f"))
+			return runMain(ctx, env, strings.Fields("consume -topic t -cursor w -f"))
 		}
 		require.Equal(t, 1, consume(func(line string) error { return map[string]error{"b\n": syscall.ENOSPC}[line] }))
 		require.Equal(t, 0, consume(func(string) error { interrupt(); return nil }))

@@ -32,23 +32,10 @@ func initIn(t *testing.T, dir string, args ...string) (made initResult) {
 	return made
 }
 
-// readTree returns the content and mode of each file below a folder, by path. It leaves out the plan, which
-// each run writes.
+// readTree is readFiles without data directories and without the plan, which each run writes.
 func readTree(t *testing.T, dir string) map[string]string {
 	t.Helper()
-	files := map[string]string{}
-	require.NoError(t, filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
-		if err != nil || entry.IsDir() || entry.Name() == planFile || strings.Contains(path, "-data/") {
-			return err
-		}
-		text, err := os.ReadFile(path)
-		require.NoError(t, err)
-		info, err := entry.Info()
-		require.NoError(t, err)
-		files[strings.TrimPrefix(path, dir+"/")] = fmt.Sprint(info.Mode(), " ", string(text))
-		return nil
-	}))
-	return files
+	return readFilesExcept(t, dir, func(path string) bool { return filepath.Base(path) == planFile || strings.Contains(path, "-data/") })
 }
 
 // processStops holds a function that stops each process, by the name of its machine.

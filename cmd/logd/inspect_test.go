@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
@@ -85,19 +86,25 @@ func stoppedNode(t *testing.T) (dataDir, id string) {
 	return dataDir, id
 }
 
-// readFiles returns all files below dir.
+// readFiles returns the mode and content of each file below dir, by its relative path.
 func readFiles(t *testing.T, dir string) map[string]string {
 	t.Helper()
-	all := map[string]string{}
-	require.NoError(t, filepath.WalkDir(dir, func(path string, d os.DirEntry, err error) error {
-		if err != nil || d.IsDir() {
+	return readFilesExcept(t, dir, func(string) bool { return false })
+}
+
+func readFilesExcept(t *testing.T, dir string, isSkipped func(path string) bool) map[string]string {
+	t.Helper()
+	files := map[string]string{}
+	require.NoError(t, filepath.WalkDir(dir, func(path string, entry os.DirEntry, err error) error {
+		if err != nil || entry.IsDir() || isSkipped(path) {
 			return err
 		}
-		b, err := os.ReadFile(path)
-		all[path] = string(b)
-		return err
+		info, err := entry.Info()
+		require.NoError(t, err)
+		files[strings.TrimPrefix(path, dir+"/")] = fmt.Sprint(info.Mode(), " ", testutil.ReadFile(t, path))
+		return nil
 	}))
-	return all
+	return files
 }
 
 func TestInspectIsReadOnly(t *testing.T) {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"crypto/x509"
 	"encoding/base64"
 	"encoding/json"
@@ -17,6 +18,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/internal/cli/clitest"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/telemetry"
@@ -322,4 +324,9 @@ func TestHelp(t *testing.T) {
 			require.Empty(t, got.stderr)
 		}
 	}
+}
+
+// runMain runs logd in the given environment, and returns its exit code.
+func runMain(ctx context.Context, env cli.Env, args []string) int {
+	return cli.Main(ctx, "logd", clitest.Version, commands(telemetry.ReadBuild(clitest.Version)), env, args)
 }

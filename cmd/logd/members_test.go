@@ -15,7 +15,6 @@ import (
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/agent"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
-	"github.com/logd-io/logd/pkg/telemetry"
 	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
@@ -155,7 +154,7 @@ func TestLeaveAnnouncesTheNodeBeforeRemovingIt(t *testing.T) {
 		env := cli.Env{Stdin: strings.NewReader(""), Stdout: out, Stderr: out, Interactive: terminal, Environ: []string{
 			"LOGD_ADDR=" + addr, "LOGD_CACERT=" + admin.CA, "LOGD_CERT=" + admin.Cert, "LOGD_KEY=" + admin.Key,
 		}}
-		code := cli.Main(ctx, "logd", "1", commands(telemetry.Build{}), env, append([]string{"leave"}, args...))
+		code := runMain(ctx, env, append([]string{"leave"}, args...))
 		require.Equal(t, 1, code, "there is no other node")
 		return output
 	}

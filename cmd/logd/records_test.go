@@ -27,7 +27,6 @@ import (
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
-	"github.com/logd-io/logd/pkg/telemetry"
 	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 	"github.com/logd-io/logd/test/memlog"
@@ -84,7 +83,7 @@ func TestConsumeOnATerminal(t *testing.T) {
 	_, addr := startLog(t, "\x1b[2Jgone", "tab\tسلام\u200c", "two\nlines", "\xff")
 	var out, errs bytes.Buffer
 	env := cli.Env{Stdout: &out, Stderr: &errs, Interactive: true}
-	require.Zero(t, cli.Main(t.Context(), "logd", "", commands(telemetry.Build{}), env, []string{"consume", "-address", addr}))
+	require.Zero(t, runMain(t.Context(), env, []string{"consume", "-address", addr}))
 	require.Equal(t, "\\x1b[2Jgone\ntab\tسلام\u200c\ntwo\\nlines\n\\xff\n", out.String())
 }
 
@@ -142,7 +141,7 @@ func TestProduceInterrupted(t *testing.T) {
 	var out, errs testutil.Log
 	done := make(chan int, 1) // 1: the exit code
 	go func() {
-		done <- cli.Main(ctx, "logd", "", commands(telemetry.Build{}), cli.Env{Stdin: stdin, Stdout: &out, Stderr: &errs}, []string{"produce", "-address", addr})
+		done <- runMain(ctx, cli.Env{Stdin: stdin, Stdout: &out, Stderr: &errs}, []string{"produce", "-address", addr})
 	}()
 	_, err := io.WriteString(stdinWriter, "one\ntwo\n")
 	require.NoError(t, err)
@@ -273,7 +272,7 @@ func TestConsumeFollowsUntilInterrupted(t *testing.T) {
 	var out, errs testutil.Log
 	done := make(chan int, 1) // 1: the exit code
 	go func() {
-		done <- cli.Main(ctx, "logd", "", commands(telemetry.Build{}), cli.Env{Stdout: &out, Stderr: &errs}, []string{"consume", "-follow", "-from=0", "-address", addr})
+		done <- runMain(ctx, cli.Env{Stdout: &out, Stderr: &errs}, []string{"consume", "-follow", "-from=0", "-address", addr})
 	}()
 	for i := range 3 {
 		_, err := s.Append(&logv1.Record{Value: []byte(strconv.Itoa(i))})
@@ -305,7 +304,7 @@ func TestAnInterruptedConsumeFailsUnlessItFollows(t *testing.T) {
 		ctx, interrupt := context.WithCancel(t.Context())
 		var errs bytes.Buffer
 		env := cli.Env{Stdout: writerFunc(func(string) error { interrupt(); return nil }), Stderr: &errs, Environ: user.environ}
-		require.Equal(t, code, cli.Main(ctx, "logd", "1", commands(telemetry.Build{}), env, strings.Fields(line)), errs.String())
+		require.Equal(t, code, runMain(ctx, env, strings.Fields(line)), errs.String())
 		interrupt()
 	}
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"io"
 	"math/rand/v2"
@@ -10,8 +9,8 @@ import (
 	"time"
 
 	"golang.org/x/net/http2"
-	"golang.org/x/net/http2/hpack"
 
+	"github.com/logd-io/logd/internal/http2test"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/test/harness"
 )
@@ -117,26 +116,7 @@ func afterPreface(attack func(context.Context, *http2.Framer, net.Conn)) func(co
 
 // sendHeaders sends the headers of a ConsumeStream, padded with the given number of extra bytes.
 func sendHeaders(f *http2.Framer, id uint32, extra int) error {
-	var b bytes.Buffer
-	enc := hpack.NewEncoder(&b)
-	for _, h := range []hpack.HeaderField{
-		{Name: ":method", Value: "POST"}, {Name: ":scheme", Value: "http"}, {Name: ":authority", Value: "x"},
-		{Name: ":path", Value: logv1.Log_ConsumeStream_FullMethodName}, {Name: "content-type", Value: "application/grpc"},
-		{Name: "te", Value: "trailers"}, {Name: "x-more", Value: strings.Repeat("x", extra)},
-	} {
-		_ = enc.WriteField(h) // a write to a buffer never fails
-	}
-	const frame = 16 << 10
-	block := b.Bytes()
-	first := block[:min(len(block), frame)]
-	rest := block[len(first):]
-	err := f.WriteHeaders(http2.HeadersFrameParam{StreamID: id, BlockFragment: first, EndHeaders: len(rest) == 0})
-	for err == nil && len(rest) > 0 {
-		next := rest[:min(len(rest), frame)]
-		rest = rest[len(next):]
-		err = f.WriteContinuation(id, len(rest) == 0, next)
-	}
-	return err
+	return http2test.WriteBlock(f, id, http2test.Headers(logv1.Log_ConsumeStream_FullMethodName, "x-more", strings.Repeat("x", extra)))
 }
 
 // sendRequest sends a complete request for a ConsumeStream from offset 0.

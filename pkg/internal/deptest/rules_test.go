@@ -46,6 +46,7 @@ var importTable = deptest.May{
 	{Package: "internal/owner"},
 	{Package: "internal/startat"},
 	{Package: "internal/testutil"},
+	{Package: "internal/http2test"},
 	{Package: "internal/admintest"},
 	{Package: "internal/exampletest"},
 	{Package: "pkg/internal/throttle/throttletest", Imports: []string{"pkg/apierr"}},
@@ -130,7 +131,7 @@ var importTable = deptest.May{
 	{Package: "pkg/internal/..."},
 
 	{Package: "examples/...", Imports: []string{"config", "pkg/authz", "pkg/api/..."}},
-	{Package: "test/...", Imports: []string{"test/...", "config", "pkg/...", "internal/cli/...", "internal/planted"}},
+	{Package: "test/...", Imports: []string{"test/...", "config", "pkg/...", "internal/cli/...", "internal/http2test", "internal/planted"}},
 }
 
 // alwaysAllowed lists the packages that every package may import. The rules below limit pkg/tlsconf and pkg/telemetry
@@ -200,7 +201,7 @@ var neverBoth = deptest.NeverBoth{
 
 // testOnly lists the packages that only support tests.
 var testOnly = []string{
-	"test/...", "internal/testutil", "internal/admintest", "internal/exampletest", "pkg/internal/http2test", "pkg/internal/throttle/throttletest", "internal/cli/clitest", "pkg/tlsconf/tlstest", "pkg/balance/balancetest", "pkg/discovery/discoverytest", "pkg/discovery/dns/dnstest", "pkg/discovery/zk/zktest",
+	"test/...", "internal/testutil", "internal/admintest", "internal/exampletest", "internal/http2test", "pkg/internal/throttle/throttletest", "internal/cli/clitest", "pkg/tlsconf/tlstest", "pkg/balance/balancetest", "pkg/discovery/discoverytest", "pkg/discovery/dns/dnstest", "pkg/discovery/zk/zktest",
 	"pkg/proxy/forward/forwardtest", "pkg/membership/membershiptest",
 	"pkg/vfs/vfstest", "pkg/commitlog/commitlogtest", "pkg/devcluster/clustertest",
 }

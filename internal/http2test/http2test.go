@@ -79,18 +79,22 @@ func (c *Conn) Call(method string, more ...string) uint32 {
 	if c.last%2 == 0 {
 		c.last--
 	}
-	block := Headers(method, more...)
+	require.NoError(c.t, WriteBlock(c.Framer, c.last, Headers(method, more...)))
+	return c.last
+}
+
+// WriteBlock sends a header block of any size, as a HEADERS frame and CONTINUATION frames.
+func WriteBlock(f *http2.Framer, stream uint32, block []byte) error {
 	const frame = 16 << 10
 	first := block[:min(len(block), frame)]
 	rest := block[len(first):]
-	err := c.WriteHeaders(http2.HeadersFrameParam{StreamID: c.last, BlockFragment: first, EndHeaders: len(rest) == 0})
+	err := f.WriteHeaders(http2.HeadersFrameParam{StreamID: stream, BlockFragment: first, EndHeaders: len(rest) == 0})
 	for err == nil && len(rest) > 0 {
 		next := rest[:min(len(rest), frame)]
 		rest = rest[len(next):]
-		err = c.WriteContinuation(c.last, len(rest) == 0, next)
+		err = f.WriteContinuation(stream, len(rest) == 0, next)
 	}
-	require.NoError(c.t, err)
-	return c.last
+	return err
 }
 
 // Until reads frames until the given function returns true for one.
