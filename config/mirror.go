@@ -85,7 +85,7 @@ func MirrorTypos(environ []string) []Typo {
 }
 
 // Settings returns every setting of the mirror, in the order of the reference.
-func (c *MirrorFile) Settings() []Setting { return settings(reflect.ValueOf(c).Elem(), "", c.origins) }
+func (c *MirrorFile) Settings() []Setting { return settings(reflect.ValueOf(c).Elem(), c.origins) }
 
 // Validate returns all problems as an *Error, or nil. A cluster may be missing, since some commands need only one.
 func (c *MirrorFile) Validate() error {
@@ -101,7 +101,7 @@ func (c *MirrorFile) Validate() error {
 	checkRange(v, "mirror.timeout", m.Timeout, 100*time.Millisecond, time.Hour)
 	v.bind("mirror.admin_address", m.AdminAddress)
 	v.logging(c.LogLevel, c.LogFormat)
-	v.texts(reflect.ValueOf(c).Elem(), "")
+	v.texts(reflect.ValueOf(c).Elem())
 	return v.err()
 }
 

@@ -130,32 +130,32 @@ type Upstream struct {
 type Discovery struct {
 	// "serf", "static", "dns" or "zookeeper".
 	Kind string `hcl:"kind,label"`
-	// Of "static": host:port of nodes.
+	// For "static": host:port of nodes.
 	Nodes []string `hcl:"nodes,optional"`
 
-	// Of "dns": the name of the nodes, like logd.default.svc. End it with a dot to skip search
+	// For "dns": the name of the nodes, like logd.default.svc. End it with a dot to skip search
 	// domains.
 	Name string `hcl:"name,optional"`
-	// Of "dns": the port of the nodes.
+	// For "dns": the port of the nodes.
 	Port int `hcl:"port,optional"`
-	// Of "dns": take hosts and ports from SRV records.
+	// For "dns": take hosts and ports from SRV records.
 	SRV bool `hcl:"srv,optional"`
-	// Of "dns": how often the name is looked up. 0: "10s".
+	// For "dns": how often the name is looked up. 0: "10s".
 	Interval time.Duration `hcl:"interval,optional"`
 
-	// Of "zookeeper": host:port of each server.
+	// For "zookeeper": host:port of each server.
 	Servers []string `hcl:"servers,optional"`
-	// Of "zookeeper": the path of the members, like /discovery/prod/logd.
+	// For "zookeeper": the path of the members, like /discovery/prod/logd.
 	Path string `hcl:"path,optional"`
-	// Of "zookeeper": the proxy's user in the digest scheme. Empty: none.
+	// For "zookeeper": the proxy's user in the digest scheme. Empty: none.
 	User string `hcl:"user,optional"`
-	// Of "zookeeper": the password of user. Use tls, or others can read it on the way.
+	// For "zookeeper": the password of user. Use tls, or others can read it on the way.
 	Password string `hcl:"password,optional"`
-	// Of "zookeeper": a file whose first line is the password. Read at each connection.
+	// For "zookeeper": a file whose first line is the password. Read at each connection.
 	PasswordFile string `hcl:"password_file,optional"`
-	// Of "zookeeper": how long a silent session lasts, within the servers' bounds. 0: "10s".
+	// For "zookeeper": how long a silent session lasts, within the servers' bounds. 0: "10s".
 	SessionTimeout time.Duration `hcl:"session_timeout,optional"`
-	// Of "zookeeper": mutual TLS to its servers. Without it the connection is plaintext. The proxy reads
+	// For "zookeeper": mutual TLS to its servers. Without it the connection is plaintext. The proxy reads
 	// only addresses there, and still checks each node's certificate.
 	TLS TLS `hcl:"tls,block"`
 }

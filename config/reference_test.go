@@ -187,7 +187,7 @@ func hasSettings(v reflect.Value) bool {
 
 // kindPrefix matches the prefix that marks a setting's comment if the setting applies only to blocks with a certain
 // label.
-var kindPrefix = regexp.MustCompile(`^Of ("\w+"): `)
+var kindPrefix = regexp.MustCompile(`^For ("\w+"): `)
 
 // settings writes a line for each setting in v. Settings that logd has too share one line.
 func (r *reference) settings(path string, v reflect.Value) {

@@ -16,33 +16,39 @@ type Setting struct {
 }
 
 // Settings returns every setting of the node, in the order of the reference.
-func (c *Node) Settings() []Setting { return settings(reflect.ValueOf(c).Elem(), "", c.origins) }
+func (c *Node) Settings() []Setting { return settings(reflect.ValueOf(c).Elem(), c.origins) }
 
 // Settings returns every setting of the proxy, in the order of the reference.
-func (c *Proxy) Settings() []Setting { return settings(reflect.ValueOf(c).Elem(), "", c.origins) }
+func (c *Proxy) Settings() []Setting { return settings(reflect.ValueOf(c).Elem(), c.origins) }
 
-func settings(v reflect.Value, path string, from origins) (all []Setting) {
-	for i := range v.NumField() {
-		name, kind := tag(v.Type().Field(i))
-		f, path := v.Field(i), join(path, name)
+func settings(config reflect.Value, from origins) (all []Setting) {
+	eachSetting(config, "", func(path, name string, value reflect.Value) {
+		s := Setting{Path: path, Value: formatValue(value), From: cmp.Or(from[path].where, "default")}
+		if isSecret(name) && s.Value != `""` {
+			s.Value = "(secret)"
+		}
+		all = append(all, s)
+	})
+	return all
+}
+
+// eachSetting calls visit for every setting in the block at path and in its inner blocks. The path of a repeated block
+// includes its label.
+func eachSetting(block reflect.Value, path string, visit func(path, name string, value reflect.Value)) {
+	for i := range block.NumField() {
+		name, kind := tag(block.Type().Field(i))
+		f, path := block.Field(i), join(path, name)
 		switch {
-		case name == "":
 		case kind == "block" && f.Kind() == reflect.Slice:
 			for j := range f.Len() {
-				all = append(all, settings(f.Index(j), join(path, f.Index(j).Field(0).String()), from)...)
+				eachSetting(f.Index(j), join(path, f.Index(j).Field(0).String()), visit)
 			}
 		case kind == "block":
-			all = append(all, settings(f, path, from)...)
+			eachSetting(f, path, visit)
 		case kind == "optional":
-			s := Setting{Path: path, Value: formatValue(f), From: from[path].where}
-			if isSecret(name) && s.Value != `""` {
-				s.Value = "(secret)"
-			}
-			s.From = cmp.Or(s.From, "default")
-			all = append(all, s)
+			visit(path, name, f)
 		}
 	}
-	return all
 }
 
 // formatValue returns a value as it would be written in a file.

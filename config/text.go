@@ -11,18 +11,10 @@ import (
 
 // texts reports likely mistakes in string values, such as stray spaces or quotes. It skips settings that already have
 // a problem. It also skips secrets: a password may be anything, and no message should show one.
-func (v *validator) texts(c reflect.Value, path string) {
-	for i := range c.NumField() {
-		name, kind := tag(c.Type().Field(i))
-		f, path := c.Field(i), join(path, name)
+func (v *validator) texts(config reflect.Value) {
+	eachSetting(config, "", func(path, name string, f reflect.Value) {
 		switch {
-		case name == "" || kind == "label" || isSecret(name):
-		case kind == "block" && f.Kind() == reflect.Slice:
-			for j := range f.Len() {
-				v.texts(f.Index(j), join(path, f.Index(j).Field(0).String()))
-			}
-		case kind == "block":
-			v.texts(f, path)
+		case isSecret(name):
 		case f.Kind() == reflect.String:
 			v.text(path, f.String())
 		case f.Type() == reflect.TypeFor[[]string]():
@@ -30,7 +22,7 @@ func (v *validator) texts(c reflect.Value, path string) {
 				v.text(path, item)
 			}
 		}
-	}
+	})
 }
 
 func (v *validator) text(path, value string) {

@@ -98,7 +98,7 @@ func (c *Node) Validate() error {
 	checkRange(v, "drain_timeout", c.DrainTimeout, 0, time.Hour)
 	v.telemetry(c.Telemetry)
 	v.logging(c.LogLevel, c.LogFormat)
-	v.texts(reflect.ValueOf(c).Elem(), "")
+	v.texts(reflect.ValueOf(c).Elem())
 	return v.err()
 }
 
@@ -147,7 +147,7 @@ func (c *Proxy) Validate() error {
 	checkRange(v, "drain_timeout", c.DrainTimeout, 0, time.Hour)
 	v.telemetry(c.Telemetry)
 	v.logging(c.LogLevel, c.LogFormat)
-	v.texts(reflect.ValueOf(c).Elem(), "")
+	v.texts(reflect.ValueOf(c).Elem())
 	return v.err()
 }
 
