@@ -22,5 +22,9 @@ func Refusal(field string, err error) error {
 	if e, ok := errors.AsType[*record.InvalidError](err); ok {
 		return ToAPI(e)
 	}
+	if e, ok := errors.AsType[*record.StructureError](err); ok && e.Err != nil {
+		// Alone, a text such as "unexpected EOF" would read like a broken connection.
+		return apierr.Invalid{Field: field, Why: "malformed: " + err.Error()}
+	}
 	return apierr.Invalid{Field: field, Why: err.Error()}
 }

@@ -41,6 +41,7 @@ func tooLarge(n, limit int) error {
 func malformed(err error) error { return recorderr.Refusal(malformedField(err), err) }
 
 // malformedField returns the path of the field that a parse error is about, or "" if it is about the whole request.
+// Nodes name fields less exactly. Both keep their names, since clients may compare them.
 func malformedField(err error) string {
 	e, ok := errors.AsType[*record.StructureError](err)
 	switch {
