@@ -258,7 +258,7 @@ func TestATailResumesSoonAfterARestart(t *testing.T) {
 		require.NoError(t, err)
 		served := make(chan error, 1) // 1: Serve's result
 		go func() { served <- srv.Serve(lis) }()
-		require.NoError(t, c.Log().FollowRange(t.Context(), 0, 1, func(*logv1.Record) error { return nil }))
+		require.NoError(t, c.FollowRange(t.Context(), 0, 1, func(*logv1.Record) error { return nil }))
 		require.Less(t, time.Since(restartAt), 2500*time.Millisecond)
 		require.NoError(t, c.Close())
 		srv.Stop()

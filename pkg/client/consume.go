@@ -77,7 +77,12 @@ func (t *Topic) ConsumeRange(ctx context.Context, from, to uint64, fn func(*logv
 	return readRange(ctx, t.Consume, from, to, fn)
 }
 
-// FollowRange is [Topic.Follow] for the offsets [from, to). It returns after the last of them.
+// FollowRange is Follow for the offsets [from, to). It returns after the last of them.
+func (c *Client) FollowRange(ctx context.Context, from, to uint64, fn func(*logv1.Record) error) error {
+	return c.Log().FollowRange(ctx, from, to, fn)
+}
+
+// FollowRange is [Client.FollowRange] for the topic.
 func (t *Topic) FollowRange(ctx context.Context, from, to uint64, fn func(*logv1.Record) error) error {
 	return readRange(ctx, t.Follow, from, to, fn)
 }
