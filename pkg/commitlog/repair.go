@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// repairer replaces damaged entries with those of a peer, if one of the proofs that Damage describes holds
-// (I12). repair_quarantine.go decides whether the log may take entries meanwhile, and repair_write.go does
+// repairer replaces damaged entries with a peer's copies, once it has proved them correct (see Damage,
+// I12). repair_quarantine.go decides whether the log may take entries meanwhile, and repair_write.go does
 // the writing.
 //
 // Log.writing is held for all methods unless their comment says otherwise, so only the repairer changes entries.

@@ -96,8 +96,6 @@ type Applied struct {
 
 // Link places a batch in a topic. Batches from before the first use of topics have the zero
 // Link. All batches after the first linked one are linked.
-//
-// Where topics are concerned, the log's own offsets are called positions.
 type Link struct {
 	Topic    uint64 // id, never 0, never reused
 	Offset   uint64 // the offset of the batch's first record in its topic; a topic may begin at any offset

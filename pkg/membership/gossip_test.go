@@ -232,7 +232,7 @@ func TestRememberedMembersAreContactedAfterAJoin(t *testing.T) {
 	awaitMembers(t, p1, "n1:alive", "n2:alive", "p1:alive")
 }
 
-// The members that a proxy remembers may be those of the cluster that its operator has moved it away from.
+// A proxy that was moved to another cluster must forget the old cluster's members.
 func TestAProxyWithAnotherRetryJoinForgetsItsSnapshot(t *testing.T) {
 	blue, green := start(t, config("blue", membership.RoleStorage)), start(t, config("green", membership.RoleStorage))
 	cfg := config("p1", membership.RoleProxy)

@@ -166,7 +166,7 @@ func (g *Gossip) UseKey(id string, force bool) (Keyring, error) {
 		}
 		return g.changeConfirmed(ring, "use", key, g.serf.KeyManager().UseKey, func(r Keyring) error {
 			if k := r.find(id); k.Encrypts < r.Members {
-				return keyringErrorf("%d of %d members encrypt with key %s; use it again", k.Encrypts, r.Members, id)
+				return keyringErrorf("%d of %d members encrypt with key %s; repeat the command", k.Encrypts, r.Members, id)
 			}
 			return nil
 		})

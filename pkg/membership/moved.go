@@ -58,7 +58,7 @@ const (
 // few seconds, in which they do not repeat the old address.
 const (
 	introduceInterval = time.Second
-	introduceDuration = 10 * time.Second // since the last claim of the old address
+	introduceDuration = 10 * time.Second // counted from the last time that gossip reported the old address
 	introduceFanout   = 16               // members per round; they tell the others
 )
 

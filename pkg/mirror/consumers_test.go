@@ -81,7 +81,7 @@ func TestWhichConsumersWouldSkip(t *testing.T) {
 
 // The source's stream describes a new topic when it first reaches the topic. A lagging mirror gets that message late,
 // so the retention age in it may be outdated.
-func TestTheStreamSetsNoOutdatedAge(t *testing.T) {
+func TestTheStreamDoesNotRestoreAnOldRetainAge(t *testing.T) {
 	ctx, a, b := twoSites(t)
 	topic, err := a.Topic("orders").Create(ctx, 24*time.Hour)
 	require.NoError(t, err)

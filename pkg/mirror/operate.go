@@ -142,7 +142,7 @@ func (m *Mirror) drain(ctx context.Context, link *nodev1.MirrorLink, force bool)
 		return err
 	}
 	if err := m.catchUp(ctx); err != nil {
-		return fmt.Errorf("the source is sealed (logd mirror unseal opens it), but: %w", err)
+		return fmt.Errorf("%w; the source is sealed until you run logd mirror unseal", err)
 	}
 	if !m.last.Load().IsDrained() {
 		return errors.New("another command has unsealed the source, or added topics to the mirror")

@@ -44,7 +44,7 @@ var gossipKey = base64.StdEncoding.EncodeToString(make([]byte, 32))
 type node struct {
 	nodev1.UnimplementedNodeServer
 	id, addr    string
-	absentPeers []*nodev1.Peer // named in its view; set before a proxy asks
+	absentPeers []*nodev1.Peer // extra peers that its view lists; set before a proxy connects
 
 	mu      sync.Mutex
 	leader  string // guarded by mu

@@ -225,7 +225,7 @@ func (c *checkpoints) reconcile(start commitlog.Start, last uint64, allowDamage 
 
 // at returns the checkpoint at an entry, or nil.
 func (c *checkpoints) at(index uint64) *checkpoint {
-	list, _ := c.snapshot()
+	list, _ := c.current()
 	for _, h := range list {
 		if h.index == index {
 			return h
@@ -234,15 +234,15 @@ func (c *checkpoints) at(index uint64) *checkpoint {
 	return nil
 }
 
-// snapshot returns the current list, which is immutable, and the index of the checkpoint at the log's start.
-func (c *checkpoints) snapshot() (list []*checkpoint, base uint64) {
+// current returns the list, which is immutable, and the index of the checkpoint at the log's start.
+func (c *checkpoints) current() (list []*checkpoint, base uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.list, c.base
 }
 
 func (c *checkpoints) newest() *checkpoint {
-	if list, _ := c.snapshot(); len(list) > 0 {
+	if list, _ := c.current(); len(list) > 0 {
 		return list[len(list)-1]
 	}
 	return nil
@@ -251,7 +251,7 @@ func (c *checkpoints) newest() *checkpoint {
 // newestCovered returns the newest checkpoint whose records are all below the given position, which is the end of the
 // offset index. It returns nil if there is none.
 func (c *checkpoints) newestCovered(next record.Position) *checkpoint {
-	list, _ := c.snapshot()
+	list, _ := c.current()
 	for i := len(list) - 1; i >= 0; i-- {
 		if list[i].next <= next {
 			return list[i]
@@ -261,7 +261,7 @@ func (c *checkpoints) newestCovered(next record.Position) *checkpoint {
 }
 
 func (c *checkpoints) find(id string) *checkpoint {
-	list, _ := c.snapshot()
+	list, _ := c.current()
 	for _, h := range list {
 		if h.id() == id {
 			return h
@@ -321,7 +321,7 @@ func (c *checkpoints) writeCopy(h *checkpoint) error {
 // that lies above the log's current start index, and covers only records below the lowest retained position.
 // newestBelow discards checkpoints that turn out to be damaged.
 func (c *checkpoints) newestBelow(lowest record.Position, start uint64) *checkpoint {
-	list, _ := c.snapshot()
+	list, _ := c.current()
 	for _, h := range slices.Backward(list) {
 		if h.next > lowest || h.index <= start {
 			continue
@@ -345,7 +345,7 @@ func (c *checkpoints) dropBelow(index uint64) error {
 // thin removes surplus checkpoints. It keeps the keepNewest newest ones, the oldest one, and between them one per step
 // (see keepSteps).
 func (c *checkpoints) thin() error {
-	_, base := c.snapshot()
+	_, base := c.current()
 	return c.keep(base, func(list []*checkpoint) []*checkpoint {
 		if len(list) <= keepNewest+1 {
 			return list

@@ -13,8 +13,8 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// Raft forgets that it cut the end of its log if the replacing entries cannot be stored. So a full disk
-// refuses the cut. If the disk turns out to be full only after the cut, the node stops.
+// If Raft cuts its log and cannot store the new entries, it forgets the cut. So the store refuses to cut
+// on a full disk. If the disk turns out to be full only after the cut, the node stops.
 func TestConflictOnAFullDisk(t *testing.T) {
 	var full faultfs.Switch
 	mem := memfs.New()

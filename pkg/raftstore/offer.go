@@ -15,7 +15,7 @@ func (s *Store) Checkpoint(max uint64) (c PeerCheckpoint, ok bool, err error) {
 	if s.closed {
 		return c, false, commitlog.ErrClosed
 	}
-	list, _ := s.checkpoints.snapshot()
+	list, _ := s.checkpoints.current()
 	var errs []error
 	for i := len(list) - 1; i >= 0; i-- {
 		h := list[i]

@@ -66,7 +66,7 @@ func (s *Store) Damage() Damage {
 
 // missingBase returns the error for Damage.Base.
 func (s *Store) missingBase() error {
-	list, _ := s.checkpoints.snapshot() // read before the log's start, which only rises
+	list, _ := s.checkpoints.current() // read before the log's start, which only rises
 	if start := s.log.Start().Index; start == 0 || len(list) == 0 || list[0].index <= start || !s.hasRetainedRecords(list[0]) {
 		return nil
 	}

@@ -14,7 +14,7 @@ import (
 
 // scrubMetadata verifies the checkpoints and the file with Raft's term and vote.
 func (s *Store) scrubMetadata(ctx context.Context, pace func(ctx context.Context, bytes int64) error) error {
-	list, _ := s.checkpoints.snapshot()
+	list, _ := s.checkpoints.current()
 	for _, h := range list {
 		if err := pace(ctx, int64(checkpointHeader)+int64(h.configLen)+int64(h.stateLen)); err != nil {
 			return err
@@ -37,7 +37,7 @@ func (s *Store) scrubCheckpoint(h *checkpoint) error {
 	c := s.checkpoints
 	c.changeMu.Lock()
 	defer c.changeMu.Unlock()
-	list, base := c.snapshot()
+	list, base := c.current()
 	if c.find(h.id()) == nil || len(list) == 0 {
 		return nil // removed in between
 	}

@@ -36,7 +36,7 @@ func (v *Snapshots) EndStartup() { v.flipped.Store(true) }
 func (v *Snapshots) List() ([]*raft.SnapshotMeta, error) {
 	v.s.enter()
 	defer v.s.leave()
-	list, base := v.s.checkpoints.snapshot()
+	list, base := v.s.checkpoints.current()
 	if v.flipped.Load() {
 		if len(list) == 0 || list[0].index < base || list[0].index > base && v.s.hasRetainedRecords(list[0]) {
 			return nil, nil
@@ -192,7 +192,7 @@ func (s *Store) Sweep() (more bool) {
 // copyBase restores the checkpoint at the log's start or its copy, if a full disk had no space
 // for the copy or one of them is damaged. The caller holds checkpoints.changeMu.
 func (s *Store) copyBase() error {
-	list, base := s.checkpoints.snapshot()
+	list, base := s.checkpoints.current()
 	if base == 0 || len(list) == 0 || list[0].index != base {
 		return nil
 	}

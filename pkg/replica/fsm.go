@@ -240,11 +240,11 @@ func (f *fsm) offsetOf(key [16]byte) (offset record.Offset, known bool) {
 	return f.m.OffsetOf(key)
 }
 
-// recall returns the result of the machine's Recall.
-func (f *fsm) recall(group []record.Part) (known []machine.PartOutcome, term uint64) {
+// findDuplicates returns the result of the machine's FindDuplicates.
+func (f *fsm) findDuplicates(group []record.Part) (known []machine.PartOutcome, term uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.m.Recall(group)
+	return f.m.FindDuplicates(group)
 }
 
 func (f *fsm) lowest() record.Position {

@@ -84,15 +84,15 @@ func (r *Replica) OffsetOf(key [16]byte) (offset record.Offset, known bool) {
 	return e.fsm.offsetOf(key)
 }
 
-// Recall returns an outcome for each part of a group: a Duplicate with its offset if the log knows the part's
+// FindDuplicates returns an outcome for each part of a group: a Duplicate with its offset if the log knows the part's
 // request key. It covers all entries except the entries that this leader has in flight. The error is a *NotLeaderError,
 // or ErrDraining while a new leader has yet to apply the entries of earlier terms.
-func (r *Replica) Recall(group []record.Part) ([]machine.PartOutcome, error) {
+func (r *Replica) FindDuplicates(group []record.Part) ([]machine.PartOutcome, error) {
 	e := r.engine.Load()
 	if e == nil {
 		return nil, &NotLeaderError{}
 	}
-	known, term := e.fsm.recall(group)
+	known, term := e.fsm.findDuplicates(group)
 	switch {
 	case e.raft.State() != raft.Leader:
 		return nil, e.notLeader()

@@ -53,8 +53,8 @@ func newSimModel(maxProducers, maxKeys int) *simModel {
 	return m
 }
 
-// recall returns the offset of the part of a group with that request key.
-func (m *simModel) recall(key record.Key, t *simTopic, part int) (record.Offset, bool) {
+// findKey returns the offset of the part of a group with that request key.
+func (m *simModel) findKey(key record.Key, t *simTopic, part int) (record.Offset, bool) {
 	for _, k := range m.keys {
 		if k.key == key && k.topic == t && k.part == part {
 			return k.offset, true
@@ -90,7 +90,7 @@ func (m *simModel) decide(index uint64, h *entry.Batch, records []byte) machine.
 	}
 	o := machine.Outcome{Verdict: machine.Accepted, Count: h.Count}
 	var positions map[int]record.Position
-	switch offset, known := m.recall(h.Key, m.topics[0], 0); {
+	switch offset, known := m.findKey(h.Key, m.topics[0], 0); {
 	case h.Marks != nil:
 		for i := range h.Marks {
 			o.Marks = append(o.Marks, m.mark(&h.Marks[i], nil))

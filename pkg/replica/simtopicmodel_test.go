@@ -108,7 +108,7 @@ func (m *simModel) judge(h *entry.Batch, from int) (out []machine.PartOutcome) {
 		if p.Refused {
 			return refusal(machine.Refused, i, 0)
 		}
-		if offset, ok := m.recall(group[0].Key, m.topic(p.Topic), partsFor(p.Topic, group[:i])); ok {
+		if offset, ok := m.findKey(group[0].Key, m.topic(p.Topic), partsFor(p.Topic, group[:i])); ok {
 			out, last = append(out, machine.PartOutcome{Verdict: machine.Duplicate, Offset: offset}), i
 		}
 	}

@@ -91,7 +91,7 @@ func TestOnlyALeaderThatAppliedItsTermRecallsKeys(t *testing.T) {
 		c.onOpen = func(_ string, r *replica.Replica) {
 			r.BeforeStoring(func() {
 				if watching.Load() {
-					_, err := r.Recall(b.Parts)
+					_, err := r.FindDuplicates(b.Parts)
 					early <- err
 				}
 			})
@@ -110,7 +110,7 @@ func TestOnlyALeaderThatAppliedItsTermRecallsKeys(t *testing.T) {
 		require.ErrorIs(t, <-early, replica.ErrDraining)
 
 		for _, n := range c.up() {
-			known, err := n.r.Recall(b.Parts)
+			known, err := n.r.FindDuplicates(b.Parts)
 			if n != next {
 				require.ErrorAs(t, err, new(*replica.NotLeaderError))
 				continue

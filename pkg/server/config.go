@@ -53,8 +53,8 @@ type Replica interface {
 	Submit(b replica.Batch) (PendingBatch, error)
 	// OffsetOf returns the offset of the record with a request key, if the key is known.
 	OffsetOf(key [16]byte) (offset record.Offset, known bool)
-	// Recall marks the parts of a group whose request key is known as duplicates. It needs the leader.
-	Recall(group []record.Part) ([]machine.PartOutcome, error)
+	// FindDuplicates marks the parts of a group whose request key is known as duplicates. It needs the leader.
+	FindDuplicates(group []record.Part) ([]machine.PartOutcome, error)
 	WaitPosition(ctx context.Context, position record.Position, bound time.Duration) error
 	// CompareHash returns this node's hash of the state at an entry that was announced for comparison. name is the
 	// certificate name of the asking peer, and digest is that peer's hash.

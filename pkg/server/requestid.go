@@ -88,7 +88,7 @@ func (s *Server) checkReuseWithDone(group []record.Part, groupRequests []*reques
 	if group[0].Done == nil {
 		return nil
 	}
-	known, err := s.replica.Recall(group)
+	known, err := s.replica.FindDuplicates(group)
 	if err != nil {
 		return err
 	}

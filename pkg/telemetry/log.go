@@ -26,7 +26,7 @@ func NewLogger(o LogOptions) (*Logger, error) {
 		return nil, fmt.Errorf("log level %q: one of trace, debug, info, warn, error, off", o.Level)
 	}
 	if o.Format != "text" && o.Format != "json" {
-		return nil, fmt.Errorf("log format %q: text or json", o.Format)
+		return nil, fmt.Errorf("unknown log format %q: use text or json", o.Format)
 	}
 	output := o.Output
 	if output == nil {

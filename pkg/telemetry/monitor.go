@@ -254,7 +254,7 @@ func (a *Admin) monitor(l *Logger) http.HandlerFunc {
 			writeText(rw, http.StatusBadRequest, "log_level: one of trace, debug, info, warn, error")
 			return
 		case !slices.Contains([]string{"", "text", "json"}, format):
-			writeText(rw, http.StatusBadRequest, "format: text or json")
+			writeText(rw, http.StatusBadRequest, "unknown format: use text or json")
 			return
 		case len(name) > maxLoggerNameBytes:
 			writeText(rw, http.StatusBadRequest, "name: too long")

@@ -13,8 +13,8 @@ import (
 
 // The limits of an Output.
 const (
-	maxQueuedBytes = 512 << 10          // bytes that may wait, while up to as many are being written
-	reservedBytes  = maxQueuedBytes / 4 // the part of them that is only for warnings and errors
+	maxQueuedBytes = 512 << 10          // the limit of the queue; a write in progress may hold as much again
+	reservedBytes  = maxQueuedBytes / 4 // the part of the queue that is only for warnings and errors
 	maxWriteBytes  = 4 << 10            // bytes in one write: a pipe takes this many completely or not at all
 	maxReusedBytes = 64 << 10           // the largest buffer that is kept for reuse
 )

@@ -58,8 +58,7 @@ func Timed(all []time.Duration, elapsed time.Duration) (Load, error) {
 	}, nil
 }
 
-// LoadSince returns the load for a number of records that were handled since the given time. It is for records whose
-// individual durations have no meaning.
+// LoadSince returns the throughput of count records since the given time, without latencies.
 func LoadSince(count int, begun time.Time) Load {
 	return Load{Count: count, PerSecond: float64(count) / time.Since(begun).Seconds()}
 }

@@ -51,7 +51,7 @@ func TestAMachineIsRestoredFromACopy(t *testing.T) {
 	require.NoError(t, os.Chmod(restored.DataDir, 0o700))
 	require.NoError(t, restored.Start())
 	require.NoError(t, lagging.Start())
-	w.logs(restored.Process, "waits for silent voters")
+	w.logs(restored.Process, "until the silent voters answer")
 	require.NoError(t, complete.Start())
 
 	require.NoError(t, w.Ready(w.ctx))

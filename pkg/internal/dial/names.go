@@ -28,7 +28,7 @@ const (
 )
 
 // ErrClosed is returned after Close.
-var ErrClosed = errors.New("the lookup of names was closed")
+var ErrClosed = errors.New("the resolver is closed")
 
 // Resolver looks up the addresses of a host. Package lookup has one, and so does package [net].
 type Resolver interface {

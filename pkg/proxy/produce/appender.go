@@ -33,7 +33,7 @@ type appender struct {
 	inflight     []*batch             // frozen (see batch), oldest first, at most record.Window; guarded by mu
 	producer     [16]byte             // guarded by mu
 	epoch        uint32               // changes only while inflight is empty, unless the kind is keyed; guarded by mu
-	seq          uint64               // the sequence number of the next batch in epoch; guarded by mu
+	seq          uint64               // the sequence number of the next batch's first record in epoch; guarded by mu
 	running      bool                 // the run goroutine has started and has not ended; guarded by mu
 	retired      bool                 // removed from Service.appenders: nothing may be queued; guarded by mu
 	paused       bool                 // no leader is known: no new batch is sent; guarded by mu

@@ -228,7 +228,7 @@ func TestAClientIsLimitedToItsShare(t *testing.T) {
 				_, err := client.Produce(forwardtest.Context(t, 10*time.Second), forwardtest.Request(v), grpc.Trailer(&trailer))
 				forwardtest.RequireReason(t, apierr.ReasonOverloaded, err)
 				require.Equal(t, codes.ResourceExhausted, status.Code(err))
-				require.ErrorContains(t, err, "this client has reached its share")
+				require.ErrorContains(t, err, "this client has too many produces waiting")
 				require.Equal(t, []string{"250"}, trailer["grpc-retry-pushback-ms"])
 			}
 			first, second, third := p.NewClient(), p.NewClient(), p.NewClient()

@@ -10,7 +10,7 @@ import (
 // These errors are the reasons why there is no room for a record.
 var (
 	errFull  = errors.New("the proxy has reached its limit of held produces")
-	errShare = errors.New("this client has reached its share of the proxy's held produces")
+	errShare = errors.New("this client has too many produces waiting at the proxy")
 )
 
 // isNoRoom returns whether err means that a bound is reached.

@@ -108,7 +108,7 @@ func (b *batch) buildParts() {
 	b.records = mem.NewBuffer(buf, &buffers.Pool)
 }
 
-// restoreOp gives o, an op of a batch with parts, its records back. They refer to the batch's bytes.
+// restoreOp points o's records at their bytes in b. b must have parts.
 func (b *batch) restoreOp(o *op) {
 	b.records.Ref()
 	o.buf = b.records

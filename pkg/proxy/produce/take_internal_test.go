@@ -207,8 +207,7 @@ func TestClientsThatGrowHeavyLeaveBatchesLarge(t *testing.T) {
 	})
 }
 
-// peak forgets a value after two periods.
-func TestPeak(t *testing.T) {
+func TestPeakForgetsAValueAfterTwoPeriods(t *testing.T) {
 	const period = int64(peakPeriod)
 	var p peak
 	p.observe(5, 10*period)

@@ -95,7 +95,7 @@ func (q *inquiry) askAtStart(ctx context.Context) (answers map[string]Answer, re
 			q.logger.Warn("a voter with a newer log is not running Raft, and this node waits for it before it votes",
 				"node", q.self, "silent", silent, "at_most", outdatedTimeout)
 		} else if first {
-			q.logger.Warn("this node lacks entries that it had acknowledged, and waits for silent voters before it votes: start them",
+			q.logger.Warn("this node lacks entries that it had acknowledged, and does not vote until the silent voters answer: start them",
 				"node", q.self, "silent", silent, "at_most", outdatedTimeout)
 		}
 		more, _ := q.askMembers(ctx)

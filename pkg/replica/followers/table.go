@@ -133,5 +133,5 @@ func (t *Table) NextAnswer() <-chan struct{} {
 	return t.answered.Next()
 }
 
-// Transfers returns the transfers of leadership that followers ask for, each once.
+// Transfers returns a channel of the followers' requests for a leadership transfer. It delivers each request once.
 func (t *Table) Transfers() <-chan Transfer { return t.transfers }

@@ -110,7 +110,7 @@ func (m *Machine) judgeGroup(b *entry.Batch, from, to int, out []PartOutcome) {
 			return
 		}
 	}
-	if known, cause := m.recall(group, out); known == len(group) {
+	if known, cause := m.markDuplicates(group, out); known == len(group) {
 		return
 	} else if known > 0 {
 		refuse(KeyReused, cause, out[cause].Offset)
@@ -157,19 +157,19 @@ func (m *Machine) judgeGroup(b *entry.Batch, from, to int, out []PartOutcome) {
 	}
 }
 
-// Recall returns an outcome for each part of a group: a Duplicate if the machine knows the part by the group's
+// FindDuplicates returns an outcome for each part of a group: a Duplicate if the machine knows the part by the group's
 // request key. term is that of the last applied entry.
-func (m *Machine) Recall(group []record.Part) (known []PartOutcome, term uint64) {
+func (m *Machine) FindDuplicates(group []record.Part) (known []PartOutcome, term uint64) {
 	known = make([]PartOutcome, len(group))
 	if m.topics != nil {
-		m.recall(group, known)
+		m.markDuplicates(group, known)
 	}
 	return known, m.term
 }
 
-// recall marks as duplicates the parts of a group that the machine knows by the group's request key. It returns how
+// markDuplicates marks as duplicates the parts of a group that the machine knows by the group's request key. It returns how
 // many there are, and the index of the last one.
-func (m *Machine) recall(group []record.Part, out []PartOutcome) (known, last int) {
+func (m *Machine) markDuplicates(group []record.Part, out []PartOutcome) (known, last int) {
 	if group[0].Key == (record.Key{}) {
 		return 0, 0
 	}

@@ -48,7 +48,7 @@ func (e *RunningError) Error() string {
 // through an overlay, so nothing in it changes. Until Close, no node
 // starts there.
 type Node struct {
-	NodeID  string             // "" when no configuration names a node with this directory's suffix
+	NodeID  string             // empty if no id in a stored Raft configuration ends in this directory's suffix
 	Cluster string             // uuid, "" for none
 	Task    *datadir.Task      // an unfinished rebuild or import; nil: none
 	Scrub   *datadir.ScrubNote // progress of the search for damage; nil if unknown

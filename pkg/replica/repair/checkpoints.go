@@ -185,7 +185,7 @@ func (r *Repairer) moveStart(from string, in raftstore.PeerCheckpoint) error {
 // startsWithinDamageError returns the error for a peer whose log starts within a run of damaged entries. A repair in
 // place needs the whole run.
 func startsWithinDamageError(index uint64) error {
-	return fmt.Errorf("its log starts after entry %d, within this node's damage; wait until retention passes the damage, or replace this node", index)
+	return fmt.Errorf("the peer's log starts after entry %d, so it lacks some of the damaged entries; wait until retention passes the damage, or replace this node", index)
 }
 
 // termAt returns the term of this node's entry at index, if the entry is readable or the damage report has its term.

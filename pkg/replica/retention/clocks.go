@@ -46,8 +46,8 @@ func (c *Clocks) Note(id string, clock, sent, received time.Time) {
 	c.byID[id] = reading{clock, sent, received}
 }
 
-// IsInAgreement reports whether the clocks of a majority of voters, this node's own among
-// them, are certainly within clockTolerance of now.
+// IsInAgreement reports whether a majority of voters, including this node, have clocks that are known to be
+// within clockTolerance of now.
 func (c *Clocks) IsInAgreement(self string, voters []string, now time.Time) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
