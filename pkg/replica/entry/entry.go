@@ -112,7 +112,7 @@ func BeginData(dst []byte, batches int) []byte {
 // the default topic.
 type Batch struct {
 	Producer      [16]byte
-	PrincipalHash uint64
+	PrincipalHash uint64 // a copied batch stores its SourceID here
 	Epoch         uint32
 	FirstSeq      uint64
 	Count         uint32

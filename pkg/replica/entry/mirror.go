@@ -222,3 +222,6 @@ func Copy(source string, batches []CopiedBatch) ([]byte, error) {
 	}
 	return data, nil
 }
+
+// SourceID returns the id that the topic of a copied batch has in the source cluster.
+func (b *Batch) SourceID() uint64 { return b.PrincipalHash }

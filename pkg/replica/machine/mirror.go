@@ -85,7 +85,7 @@ func (m *Machine) decideCopy(b *entry.Batch, index uint64, result *Result) Outco
 	switch t := s.byName[p.Topic]; {
 	case l.State != entry.Follow:
 		o.Verdict = NotFollowing
-	case !t.isCopyOf(link, b.PrincipalHash):
+	case !t.isCopyOf(link, b.SourceID()):
 		o.Verdict = NotFound
 	case p.Expected < t.Next && t.Next-p.Expected >= record.Offset(p.Count):
 		o.Verdict = Duplicate

@@ -25,7 +25,7 @@ type Verdict struct {
 	RebuildRisk string
 }
 
-// Verify reads and checks every byte of the directory: each frame, the chain of segments, Raft's state, and
+// Verify reads and checks every byte of the replicated data: each frame, the chain of segments, Raft's state, and
 // each checkpoint and its copy. It replays the entries to check that the offset index and the checkpoints
 // agree with them. progress, if not nil, receives the index of each entry and the last index. An error from
 // progress ends Verify.
