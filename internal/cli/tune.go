@@ -5,23 +5,34 @@ import (
 	"os"
 	"runtime/debug"
 	"sync"
+	"time"
 
+	"github.com/logd-io/logd/internal/procs"
 	"github.com/logd-io/logd/internal/sysmon"
 	"github.com/logd-io/logd/internal/wait"
 )
 
-// TuneRuntime adapts Go's runtime to a server. It slows the monitor thread. Unless GOGC is set, it also paces the
-// garbage collection and releases free memory.
-// Call it before the server opens its data. stop ends the adjustments, and undoes none.
+// TuneRuntime adapts Go's runtime to a server. It slows the monitor thread, and adapts the number of processors to the
+// load. Unless GOGC is set, it also paces the garbage collection and releases free memory.
+// Call it before the server opens its data. stop ends the adjustments, and restores only the number of processors.
 func TuneRuntime() (stop func()) {
 	sysmon.Slow()
 	isPaced := os.Getenv("GOGC") == ""
 	ctx, cancel := context.WithCancel(context.Background())
 	var tuning sync.WaitGroup
+	tuning.Go(func() { procs.Pace(ctx) })
 	tuning.Go(func() {
 		var pacer gcPacer
 		var release releasePacer
-		for current, age := gcDefaultPercent, gcInterval; wait.Sleep(ctx, gcInterval) == nil; age += gcInterval {
+		tick := wait.NewTicker(gcInterval)
+		defer tick.Stop()
+		for current, age := gcDefaultPercent, time.Duration(0); ; {
+			select {
+			case <-tick.C:
+				age += gcInterval
+			case <-ctx.Done():
+				return
+			}
 			sysmon.RestoreThread()
 			if !isPaced {
 				continue

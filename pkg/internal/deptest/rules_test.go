@@ -21,7 +21,7 @@ var importTable = deptest.May{
 	}},
 	{Package: "cmd/logproxy", Imports: []string{"internal/cli/...", "config", "pkg/proxy", "pkg/client/...", "pkg/api/...", "pkg/apierr"}},
 	{Package: "internal/cli/validate", Imports: []string{"internal/cli", "config"}},
-	{Package: "internal/cli/...", Imports: []string{"internal/cli/...", "internal/sysmon", "pkg/client/...", "pkg/api/...", "pkg/apierr"}},
+	{Package: "internal/cli/...", Imports: []string{"internal/cli/...", "internal/procs", "internal/sysmon", "pkg/client/...", "pkg/api/...", "pkg/apierr"}},
 	{Package: "config", Imports: []string{"pkg/record"}},
 
 	{Package: "pkg/api/..."},
@@ -32,6 +32,7 @@ var importTable = deptest.May{
 	{Package: "pkg/vfs/...", Imports: []string{"pkg/vfs/...", "internal/blocking"}},
 	{Package: "internal/blocking", Imports: []string{"internal/sysmon"}},
 	{Package: "internal/sysmon"},
+	{Package: "internal/procs"},
 	{Package: "internal/planted"},
 	{Package: "internal/ascii"},
 	{Package: "internal/bytesize"},

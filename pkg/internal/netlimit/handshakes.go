@@ -9,6 +9,9 @@ import (
 // maxWaiting is how many connections may wait for a turn before no more are accepted.
 const maxWaiting = 64
 
+// cpus is read at the start, since a server lowers GOMAXPROCS while its load is light.
+var cpus = runtime.GOMAXPROCS(0)
+
 // HandshakeLimiter lets only as many handshakes compute at a time as there are CPUs, in the order in which
 // their peers have sent data. If a thousand clients connect at the same time, the first ones are
 // done after a few milliseconds. Otherwise all would finish together, many after their deadline.
@@ -25,7 +28,7 @@ type HandshakeLimiter struct {
 
 // NewHandshakeLimiter returns a HandshakeLimiter for this process's CPUs.
 func NewHandshakeLimiter() *HandshakeLimiter {
-	t := &HandshakeLimiter{free: make(chan struct{}, runtime.GOMAXPROCS(0))}
+	t := &HandshakeLimiter{free: make(chan struct{}, cpus)}
 	t.hasRoom.L = &t.mu
 	for range cap(t.free) {
 		t.free <- struct{}{}
