@@ -47,6 +47,8 @@ type engine struct {
 	stop     chan struct{} // closed after e.done; ends the engine's goroutines
 	wg       sync.WaitGroup
 
+	transferring chan struct{} // capacity 1: "a transfer of leadership has begun"
+
 	stopping atomic.Bool // stopEngine was called
 
 	leaderTerm atomic.Uint64 // newest term in which this node led and applied an entry of its own
@@ -61,6 +63,8 @@ func (r *Replica) startEngine() (err error) {
 		maintain: make(chan struct{}, 1),
 		done:     make(chan struct{}),
 		stop:     make(chan struct{}),
+
+		transferring: make(chan struct{}, 1),
 	}
 	e.reads = newReads(e.readRound)
 	e.enabling = rounds.New(e.enable)
@@ -114,7 +118,7 @@ func (r *Replica) startEngine() (err error) {
 		return false // send nothing: the woken goroutine reads Raft's state itself
 	}))
 	r.engine.Store(e) // before e.runVotes looks up the voters
-	for _, f := range []func(){e.batch.Run, e.watch, e.maintenance, e.retain, e.handover, e.detector.Run, e.catchUp, e.runVotes, e.probeLeader} {
+	for _, f := range []func(){e.batch.Run, e.watch, e.maintenance, e.retain, e.handover, e.detector.Run, e.catchUp, e.runVotes, e.probeLeader, e.paceHeartbeats} {
 		e.wg.Go(f)
 	}
 	wait.Wake(e.changed)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"time"
 
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
@@ -96,6 +97,20 @@ func (r *Replica) OnAppend(f func()) {
 			f()
 		}
 	}
+}
+
+// OnHeartbeat makes the replica call f for each heartbeat that it sends.
+func (r *Replica) OnHeartbeat(f func()) {
+	r.net.OnSend = func(req any) {
+		if raftnet.IsHeartbeat(req.(*raft.AppendEntriesRequest)) {
+			f()
+		}
+	}
+}
+
+// HeartbeatTimeout returns the heartbeat timeout that Raft uses at the moment.
+func (r *Replica) HeartbeatTimeout() time.Duration {
+	return r.engine.Load().raft.ReloadableConfig().HeartbeatTimeout
 }
 
 type waitingLog struct {

@@ -52,6 +52,7 @@ func (r *Replica) transfer(ctx context.Context, target string) error {
 		return ErrNoOtherVoter
 	}
 	asked := time.Now()
+	wait.Wake(e.transferring) // a quiet leader sends a heartbeat at once
 	if err := e.batch.WaitDrained(ctx); err != nil {
 		return fmt.Errorf("drain before transfer: %w", err)
 	}

@@ -123,6 +123,9 @@ func (t *Table) reportOf(id string) report {
 	return t.reports[id]
 }
 
+// AnsweredAt returns when a follower last answered, or the zero time if it never has.
+func (t *Table) AnsweredAt(id string) time.Time { return t.reportOf(id).answeredAt }
+
 // isCurrent reports whether r is recent enough to describe its follower.
 func (t *Table) isCurrent(r report) bool { return time.Since(r.answeredAt) < t.maxReportAge }
 
