@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/logd-io/logd/internal/wait"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/autopilot"
@@ -71,7 +72,7 @@ const forgetInterval = 5 * time.Second
 // are not in Raft's configuration. Their ids never come back, and every proxy would otherwise
 // count them as down for days.
 func (a *Agent) forgetRemovedNodes(ctx context.Context) error {
-	retry := time.NewTicker(forgetInterval)
+	retry := wait.NewTicker(forgetInterval)
 	defer retry.Stop()
 	for {
 		gossip, raft := a.gossip.Changes(), a.replica.Changes()

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/internal/bytesize"
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/internal/events"
 	"github.com/logd-io/logd/pkg/membership"
@@ -30,7 +31,7 @@ type observer struct {
 }
 
 func (o *observer) run(ctx context.Context) error {
-	tick := time.NewTicker(observeInterval)
+	tick := wait.NewTicker(observeInterval)
 	defer tick.Stop()
 	for {
 		raft, gossip := o.replica.Changes(), o.gossip.Changes()

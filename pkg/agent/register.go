@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/registrar"
 )
 
@@ -29,7 +30,7 @@ func (a *Agent) registeredPath() string {
 
 // reportReadiness tells the registrar whether this node can serve, until ctx ends.
 func (a *Agent) reportReadiness(ctx context.Context) error {
-	tick := time.NewTicker(readyPollInterval)
+	tick := wait.NewTicker(readyPollInterval)
 	defer tick.Stop()
 	for {
 		changed := a.replica.Changes()

@@ -8,6 +8,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/logd-io/logd/internal/wait"
 )
 
 // Options says what Open reads and where it reports.
@@ -74,7 +76,7 @@ func (a *Authorizer) Run(ctx context.Context) error {
 		<-ctx.Done()
 		return nil
 	}
-	tick := time.NewTicker(pollInterval)
+	tick := wait.NewTicker(pollInterval)
 	defer tick.Stop()
 	for {
 		select {

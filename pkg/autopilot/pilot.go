@@ -19,7 +19,7 @@ import (
 
 // The defaults of Config.
 const (
-	DefaultUpdate        = 500 * time.Millisecond
+	DefaultUpdate        = time.Second
 	DefaultReconcile     = time.Second
 	DefaultStabilization = 5 * time.Second
 

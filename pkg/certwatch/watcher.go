@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/internal/events"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
@@ -86,7 +87,7 @@ func (w *Watcher) Prepare() (use func(), err error) {
 
 // Run reloads changed files until ctx ends, and then returns nil. Call it once.
 func (w *Watcher) Run(ctx context.Context) error {
-	tick := time.NewTicker(w.interval)
+	tick := wait.NewTicker(w.interval)
 	defer tick.Stop()
 	w.mu.Lock()
 	w.warnOfExpiry()

@@ -226,8 +226,8 @@ func open(cfg Config, sw switches) (_ *Gossip, err error) {
 // doubling adds that time once more. If UDP is blocked, news spreads only this way (watchUDP).
 const ExchangeInterval = 10 * time.Second
 
-// serfConfig returns Serf's LAN profile with faster gossip and probes. All members learn of a
-// change in about a tenth of a second, and of a failure in about a second.
+// serfConfig returns Serf's LAN profile, with faster probes for nodes and slower gossip for proxies. Members learn of a
+// node's change in about a fifth of a second, and of its failure in two to three seconds.
 func (g *Gossip) serfConfig(cfg Config, tags map[string]string, std *log.Logger, adv hostPort, port int) *serf.Config {
 	c := serf.DefaultConfig()
 	c.NodeName = cfg.ID
@@ -252,10 +252,12 @@ func (g *Gossip) serfConfig(cfg Config, tags map[string]string, std *log.Logger,
 		// after it has declared the old one dead, and if all nodes have moved, no member confirms its suspicions.
 		// These settings keep failed probes and missing confirmations from lengthening its timeouts.
 		ml.SuspicionMult, ml.SuspicionMaxTimeoutMult, ml.AwarenessMaxMultiplier = 3, 1, 1
+		// Each tick wakes an idle proxy. Among up to nine members, one tick is enough to send a message.
+		ml.GossipInterval, ml.RetransmitMult = 500*time.Millisecond, ml.GossipNodes
 	} else {
-		ml.GossipInterval = 100 * time.Millisecond // each tick wakes an idle node
-		ml.ProbeInterval = 200 * time.Millisecond
-		ml.ProbeTimeout = 100 * time.Millisecond
+		// Each probe wakes two members. A suspicion lasts 1.5 s if another member confirms it, and 4.5 s otherwise.
+		ml.ProbeInterval, ml.ProbeTimeout = 500*time.Millisecond, 200*time.Millisecond
+		ml.SuspicionMult, ml.SuspicionMaxTimeoutMult, ml.AwarenessMaxMultiplier = 3, 3, 4
 	}
 	ml.PushPullInterval = ExchangeInterval
 	// A dead member may come back at another address at once. Two processes with one id are told

@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 	"time"
+
+	"github.com/logd-io/logd/internal/wait"
 )
 
 const (
@@ -18,7 +20,7 @@ const (
 // go unnoticed, since TCP keeps the cluster together. Members still find failures, but tags spread only
 // with the full exchanges, one in ten seconds.
 func (g *Gossip) watchUDP(ctx context.Context) {
-	tick := time.NewTicker(udpCheckInterval)
+	tick := wait.NewTicker(udpCheckInterval)
 	defer tick.Stop()
 	last := time.Now()
 	expectedSince := last // since when packets should have come

@@ -9,6 +9,7 @@ import (
 
 	dto "github.com/prometheus/client_model/go"
 
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/internal/events"
 	"github.com/logd-io/logd/pkg/internal/series"
 	"github.com/logd-io/logd/pkg/internal/throttle"
@@ -113,7 +114,7 @@ func (t tallies) combine(o tallies, f func(a, b float64) float64) tallies {
 
 // run samples the counters until ctx ends.
 func (o *observer) run(ctx context.Context) error {
-	tick := time.NewTicker(observeInterval)
+	tick := wait.NewTicker(observeInterval)
 	defer tick.Stop()
 	o.takeSample()
 	for {

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/reflection"
 
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/internal/burst"
 	"github.com/logd-io/logd/pkg/internal/netlimit"
 	"github.com/logd-io/logd/pkg/internal/throttle"
@@ -85,7 +86,7 @@ func newBounds(cfg *config.Proxy, principalOf func(context.Context) (string, err
 
 // run periodically checks the memory and the unread streams, until ctx ends.
 func (b *bounds) run(ctx context.Context) error {
-	tick := time.NewTicker(checkInterval)
+	tick := wait.NewTicker(checkInterval)
 	defer tick.Stop()
 	for {
 		b.calls.memory.measure()

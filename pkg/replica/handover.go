@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/replica/followers"
 )
 
@@ -21,7 +22,7 @@ const (
 // handover transfers leadership in three cases: only this node's low disk keeps the cluster from accepting records (a
 // follower's low disk would not), other nodes cannot connect to this node, or a follower asks for a transfer.
 func (e *engine) handover() {
-	tick := time.NewTicker(handoverPeriod)
+	tick := wait.NewTicker(handoverPeriod)
 	defer tick.Stop()
 	hadSuccessors := false
 	for {

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
@@ -129,7 +130,7 @@ func (e *engine) retain() {
 	r := e.r
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	tick := time.NewTicker(retainPeriod)
+	tick := wait.NewTicker(retainPeriod)
 	defer tick.Stop()
 	var (
 		p      *retention.Policy                           // nil while this node does not lead

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
@@ -14,7 +15,7 @@ const watchdogPeriod = time.Second
 // directory: the log, the votes, checkpoints and the offset index. It has its own goroutine, since any
 // other may be the one that hangs.
 func (r *Replica) watchDisk(stop <-chan struct{}) {
-	ticks := time.NewTicker(watchdogPeriod)
+	ticks := wait.NewTicker(watchdogPeriod)
 	defer ticks.Stop()
 	w := watchdog{limit: max(3*time.Second, 4*r.cfg.Heartbeat)}
 	for {

@@ -21,6 +21,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/logd-io/logd/internal/textfile"
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
@@ -85,7 +86,7 @@ func (f *File) Prepare() (apply func(), err error) {
 // read the same lines, so that a half-written file revokes nothing. While the file has a mistake, the old
 // tokens stay.
 func (f *File) Run(ctx context.Context, log hclog.Logger) error {
-	tick := time.NewTicker(checkInterval)
+	tick := wait.NewTicker(checkInterval)
 	defer tick.Stop()
 	var previous map[hash]string // nil: the last check failed
 	var lastLogged string

@@ -124,7 +124,7 @@ func defaultReserve(room, used, segment uint64) uint64 {
 
 // Run checks the free space and maintains the ballast file, until stop is closed.
 func (d *Disk) Run(stop <-chan struct{}) {
-	ticks := time.NewTicker(checkInterval)
+	ticks := wait.NewTicker(checkInterval)
 	defer ticks.Stop()
 	for {
 		select {
