@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"syscall"
+	"time"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -25,9 +26,11 @@ func Fdatasync(fd int) error {
 		return syscall.Fdatasync(fd)
 	}
 	sysmon.RestoreThread() // syncs run on every busy thread, so this reaches each sooner than the periodic call does
-	if _, errno := call(unix.SYS_FDATASYNC, uintptr(fd), nil, 0, 0); errno != 0 {
+	begun := time.Now()
+	if _, errno := call(handling(syncs.canKeep()), unix.SYS_FDATASYNC, uintptr(fd), nil, 0, 0); errno != 0 {
 		return errno
 	}
+	syncs.note(time.Since(begun))
 	return nil
 }
 
@@ -56,7 +59,7 @@ func readFull(fd uintptr, b []byte, off int64) (int, error) {
 		n = 0
 	}
 	for n < len(b) {
-		got, errno := call(unix.SYS_PREAD64, fd, unsafe.Pointer(&b[n]), uintptr(len(b)-n), uintptr(off)+uintptr(n))
+		got, errno := call(release, unix.SYS_PREAD64, fd, unsafe.Pointer(&b[n]), uintptr(len(b)-n), uintptr(off)+uintptr(n))
 		switch {
 		case errno == unix.EINTR:
 		case errno != 0:

@@ -95,18 +95,26 @@ func testErrors(t *testing.T) {
 
 // The system call fails at once, so the runtime's monitor (sysmon) has no time to take the processor away. If the other
 // goroutine runs, Fdatasync itself has released the processor.
-func TestAWaitingGoroutineRunsDuringASync(t *testing.T) {
+func TestAWaitingGoroutineRunsDuringASyncUnlessSyncsAreShort(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	defer func(before *syncPolicy) { syncs = before }(syncs)
+	syncs = newSyncPolicy()
 	const tries = 200
-	during := 0
-	for range tries {
-		ran := make(chan struct{}, 1)
-		go func() { ran <- struct{}{} }()
-		_ = Fdatasync(-1)
-		during += len(ran)
-		<-ran
+	runsDuringSyncs := func() (n int) {
+		for range tries {
+			ran := make(chan struct{}, 1)
+			go func() { ran <- struct{}{} }()
+			_ = Fdatasync(-1)
+			n += len(ran)
+			<-ran
+		}
+		return n
 	}
-	require.Greater(t, during, tries/2) // the scheduler sometimes prefers the caller
+	require.Greater(t, runsDuringSyncs(), tries/2) // the scheduler sometimes prefers the caller
+	syncs.average.Store(0)
+	require.Less(t, runsDuringSyncs(), tries/2)
+	syncs.hurriedUntil.Store(math.MaxInt64)
+	require.Greater(t, runsDuringSyncs(), tries/2)
 }
 
 // growStack grows the caller's stack so far that the garbage collector would later shrink it, which moves it.
@@ -121,6 +129,11 @@ func growStack(depth int) byte {
 // A disk that hangs must not stop the process, since its watchdog has to run. A garbage collection stops all
 // goroutines, so it must not wait for the blocked call.
 func TestGarbageCollectionRunsDuringACall(t *testing.T) {
+	t.Run("released processor", func(t *testing.T) { testCollectionDuringCall(t, release) })
+	t.Run("kept processor", func(t *testing.T) { testCollectionDuringCall(t, keep) })
+}
+
+func testCollectionDuringCall(t *testing.T, processor handling) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	var pipe [2]int
 	require.NoError(t, unix.Pipe(pipe[:]))
@@ -130,7 +143,7 @@ func TestGarbageCollectionRunsDuringACall(t *testing.T) {
 		var onStack [8]byte
 		growStack(256)
 		close(calling)
-		n, _ := call(unix.SYS_READ, uintptr(pipe[0]), unsafe.Pointer(&onStack), uintptr(len(onStack)), 0)
+		n, _ := call(processor, unix.SYS_READ, uintptr(pipe[0]), unsafe.Pointer(&onStack), uintptr(len(onStack)), 0)
 		read <- string(onStack[:max(n, 0)])
 	}()
 	<-calling
@@ -148,7 +161,7 @@ func BenchmarkSlowCalls(b *testing.B) {
 	sysmon.Slow()
 	for name, sleep := range map[string]func(){
 		"ordinary": func() { _ = unix.Nanosleep(&millisecond, nil) },
-		"blocking": func() { _, _ = call(unix.SYS_NANOSLEEP, uintptr(unsafe.Pointer(&millisecond)), nil, 0, 0) },
+		"blocking": func() { _, _ = call(release, unix.SYS_NANOSLEEP, uintptr(unsafe.Pointer(&millisecond)), nil, 0, 0) },
 	} {
 		b.Run(name, func(b *testing.B) {
 			for b.Loop() {

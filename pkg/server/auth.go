@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 
+	"github.com/logd-io/logd/internal/blocking"
 	"github.com/logd-io/logd/internal/loglimit"
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -187,6 +188,9 @@ func (s *Server) interceptUnary(ctx context.Context, req any, info *grpc.UnarySe
 	ctx = admitted
 	if s.cfg.Readers.begin(info.FullMethod) {
 		defer s.cfg.Readers.end()
+	}
+	if authz.IsRead(info.FullMethod) {
+		blocking.Hurry() // the caller's next read should not wait for a sync
 	}
 	resp, err = next(ctx, req)
 	if err != nil {
