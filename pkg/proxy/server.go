@@ -37,8 +37,8 @@ const (
 	// does not grow with the measured bandwidth.
 	streamWindowBytes = 256 << 10
 	connWindowBytes   = 1 << 20
-	readBufferBytes   = 8 << 10  // per connection, even an idle one
-	writeBufferBytes  = 64 << 10 // per connection, only while it writes
+	readBufferBytes   = 8 << 10   // per connection, even an idle one
+	writeBufferBytes  = 128 << 10 // per connection, only while it writes
 	// streamWorkers goroutines take one call after another, so their stacks need not grow each time.
 	// Further calls get goroutines of their own.
 	streamWorkers = 288
