@@ -10,13 +10,13 @@ import (
 )
 
 const (
-	// A server is light if it has used less than lightLoad CPUs in each of the last lightPeriods periods.
+	// A server is light if it has stayed below lightLoad CPUs in each of the last lightPeriods periods.
 	lightLoad    = 0.5
 	lightPeriods = 2
 	period       = time.Second
 
 	// A server on one processor is busy if it has spent busySpan of CPU time at a load of at least busyLoad CPUs. The span
-	// is far below any heartbeat timeout, so a sudden load gets all processors before it can cause an election.
+	// is far below the default heartbeat timeout, so that a sudden load starts no election.
 	busyLoad = 0.8
 	busySpan = 20 * time.Millisecond
 )
@@ -40,28 +40,47 @@ func Pace(ctx context.Context) {
 		return
 	}
 	defer clock.close()
-	pace(ctx, clock, func() { runtime.GOMAXPROCS(1) }, runtime.SetDefaultGOMAXPROCS)
+	p := pacer{clock: clock, longWaits: newWaitCounter(), useOne: func() { runtime.GOMAXPROCS(1) }, useAll: runtime.SetDefaultGOMAXPROCS}
+	p.run(ctx)
 }
 
-// pace calls useOne when the server becomes light, and useAll when it becomes busy or ctx ends.
-func pace(ctx context.Context, clock cpuClock, useOne, useAll func()) {
-	for awaitLight(ctx, clock) {
-		rings, stop := clock.ringEvery(busySpan)
-		useOne()
-		awaitBusy(ctx, clock, rings)
-		useAll()
+// pacer measures the load of a server, and chooses its number of processors.
+type pacer struct {
+	clock          cpuClock
+	longWaits      func() uint64 // see newWaitCounter
+	useOne, useAll func()
+
+	last reading // the beginning of the current measurement
+}
+
+// reading is the state of the process at one moment.
+type reading struct {
+	at        time.Time
+	used      time.Duration // CPU time
+	longWaits uint64
+}
+
+func (p *pacer) read() reading { return reading{time.Now(), p.clock.used(), p.longWaits()} }
+
+// run calls useOne when the server becomes light, and useAll when it becomes busy or ctx ends.
+func (p *pacer) run(ctx context.Context) {
+	for p.awaitLight(ctx) {
+		rings, stop := p.clock.ringEvery(busySpan)
+		p.useOne()
+		p.awaitBusy(ctx, rings)
+		p.useAll()
 		stop()
 	}
 }
 
 // awaitLight blocks until the server is light. It returns false if ctx ends first.
-func awaitLight(ctx context.Context, clock cpuClock) bool {
-	m := newMeter(clock)
+func (p *pacer) awaitLight(ctx context.Context) bool {
+	p.last = p.read()
 	for light := 0; light < lightPeriods; {
 		if wait.Sleep(ctx, period) != nil {
 			return false
 		}
-		if light++; m.load() >= lightLoad {
+		if light++; p.hasReached(lightLoad) {
 			light = 0
 		}
 	}
@@ -70,13 +89,13 @@ func awaitLight(ctx context.Context, clock cpuClock) bool {
 
 // awaitBusy blocks until the server is busy or ctx ends. It waits for CPU time to pass, so it hardly ever wakes an
 // idle server.
-func awaitBusy(ctx context.Context, clock cpuClock, rings <-chan os.Signal) {
-	m := newMeter(clock)
+func (p *pacer) awaitBusy(ctx context.Context, rings <-chan os.Signal) {
+	p.last = p.read()
 	for {
 		select {
 		case <-rings:
-			// A late ring can come just before the next. Any process is busy for such a moment.
-			if clock.used()-m.used >= busySpan/2 && m.load() >= busyLoad {
+			// A late ring can come just before the next. Skip so short a measurement, in which any process looks busy.
+			if p.clock.used()-p.last.used >= busySpan/2 && p.hasReached(busyLoad) {
 				return
 			}
 		case <-ctx.Done():
@@ -85,18 +104,11 @@ func awaitBusy(ctx context.Context, clock cpuClock, rings <-chan os.Signal) {
 	}
 }
 
-// meter measures the load of the process.
-type meter struct {
-	clock cpuClock
-	at    time.Time     // when the current measurement began
-	used  time.Duration // the CPU time then
-}
-
-func newMeter(clock cpuClock) *meter { return &meter{clock, time.Now(), clock.used()} }
-
-// load returns how many CPUs the process has used on average since the last call, and begins the next measurement.
-func (m *meter) load() float64 {
-	before := *m
-	m.at, m.used = time.Now(), m.clock.used()
-	return float64(m.used-before.used) / float64(max(m.at.Sub(before.at), 1))
+// hasReached reports whether the server has used that many CPUs on average during the current measurement, and begins
+// the next. A long wait for a processor counts as any load: on a crowded machine, or during system calls that keep their
+// processor, a server can be short of processors and use little CPU time.
+func (p *pacer) hasReached(load float64) bool {
+	before := p.last
+	p.last = p.read()
+	return p.last.longWaits > before.longWaits || float64(p.last.used-before.used) >= load*float64(p.last.at.Sub(before.at))
 }

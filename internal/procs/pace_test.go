@@ -16,8 +16,9 @@ import (
 
 // server is a process in virtual time, whose load a test chooses. It is its own cpuClock.
 type server struct {
-	cpu    atomic.Int64 // ns
-	span   atomic.Int64 // ns between two rings; 0: the clock does not ring
+	cpu    atomic.Int64  // ns
+	span   atomic.Int64  // ns between two rings; 0: the clock does not ring
+	waits  atomic.Uint64 // long waits for a processor
 	rings  chan os.Signal
 	hasOne atomic.Bool // it runs on one processor
 }
@@ -55,7 +56,8 @@ func withLightServer(t *testing.T, f func(t *testing.T, s *server)) {
 		s := &server{rings: make(chan os.Signal, 1)}
 		ctx, cancel := context.WithCancel(t.Context())
 		var pacing sync.WaitGroup
-		pacing.Go(func() { pace(ctx, s, func() { s.hasOne.Store(true) }, func() { s.hasOne.Store(false) }) })
+		p := pacer{clock: s, longWaits: s.waits.Load, useOne: func() { s.hasOne.Store(true) }, useAll: func() { s.hasOne.Store(false) }}
+		pacing.Go(func() { p.run(ctx) })
 		defer pacing.Wait()
 		defer cancel()
 		s.work(0.01, time.Second)
@@ -65,7 +67,7 @@ func withLightServer(t *testing.T, f func(t *testing.T, s *server)) {
 		f(t, s)
 		cancel()
 		pacing.Wait()
-		require.False(t, s.hasOne.Load(), "pace leaves all processors behind")
+		require.False(t, s.hasOne.Load(), "the pacer leaves all processors behind")
 		require.Zero(t, s.span.Load())
 	})
 }
@@ -108,6 +110,18 @@ func TestTwoRingsInAMomentAreNoLoad(t *testing.T) {
 		s.ring()
 		s.cpu.Add(int64(time.Microsecond))
 		s.ring()
+		require.True(t, s.hasOne.Load())
+	})
+}
+
+func TestAServerWhoseGoroutinesWaitGetsAllProcessors(t *testing.T) {
+	withLightServer(t, func(t *testing.T, s *server) {
+		for range 100 {
+			s.waits.Add(1)
+			s.work(0.2, 200*time.Millisecond)
+			require.False(t, s.hasOne.Load())
+		}
+		s.work(0.2, (lightPeriods+1)*period)
 		require.True(t, s.hasOne.Load())
 	})
 }
