@@ -226,6 +226,10 @@ func open(cfg Config, sw switches) (_ *Gossip, err error) {
 // doubling adds that time once more. If UDP is blocked, news spreads only this way (watchUDP).
 const ExchangeInterval = 10 * time.Second
 
+// queryTimeout is how long a query, such as for the keys, waits for answers. Above nine members, each power of ten adds
+// that time once more.
+const queryTimeout = 2 * time.Second
+
 // serfConfig returns Serf's LAN profile, with faster probes for nodes and slower gossip for proxies. Members learn of a
 // node's change in about a fifth of a second, and of its failure in two to three seconds.
 func (g *Gossip) serfConfig(cfg Config, tags map[string]string, std *log.Logger, adv hostPort, port int) *serf.Config {
@@ -252,8 +256,9 @@ func (g *Gossip) serfConfig(cfg Config, tags map[string]string, std *log.Logger,
 		// after it has declared the old one dead, and if all nodes have moved, no member confirms its suspicions.
 		// These settings keep failed probes and missing confirmations from lengthening its timeouts.
 		ml.SuspicionMult, ml.SuspicionMaxTimeoutMult, ml.AwarenessMaxMultiplier = 3, 1, 1
-		// Each tick wakes an idle proxy. Among up to nine members, one tick is enough to send a message.
+		// Each tick wakes an idle proxy. With four to nine members, one tick is enough to send a message.
 		ml.GossipInterval, ml.RetransmitMult = 500*time.Millisecond, ml.GossipNodes
+		c.LeavePropagateDelay = 600 * time.Millisecond // three rounds of the nodes' gossip
 	} else {
 		// Each probe wakes two members. A suspicion lasts 1.5 s if another member confirms it, and 4.5 s otherwise.
 		ml.ProbeInterval, ml.ProbeTimeout = 500*time.Millisecond, 200*time.Millisecond
@@ -267,7 +272,7 @@ func (g *Gossip) serfConfig(cfg Config, tags map[string]string, std *log.Logger,
 	ml.Label = cfg.Label
 	ml.Keyring = g.ring
 	c.KeyringFile = cfg.KeyringPath
-	c.QueryTimeoutMult = 20 // 2 s among up to nine members
+	c.QueryTimeoutMult = int(queryTimeout / ml.GossipInterval)
 	c.MemberlistConfig = ml
 	return c
 }
