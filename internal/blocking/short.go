@@ -18,8 +18,8 @@ const (
 // syncs is the policy of this process.
 var syncs = newSyncPolicy()
 
-// Hurry makes all syncs of the next second give up their processor. A server calls it for work that needs no sync,
-// and whose caller is likely to come back at once.
+// Hurry makes all syncs of the next second give up their processor. A node calls it for a read if the client is
+// likely to read again at once.
 func Hurry() { syncs.hurry() }
 
 // syncPolicy decides whether a sync keeps its processor. Giving it up wakes a second thread, which on a fast disk costs

@@ -19,8 +19,10 @@ const (
 // node's CPU time. A leader is quiet if its log has not grown for quietPeriod, every follower answers, and it is not
 // transferring leadership.
 //
-// The library derives the pause from its heartbeat timeout, so a quiet leader raises that until its View changes. The
-// leader's lease and the followers' timeouts stay the same, so a failover takes no longer.
+// The library derives the pause from its heartbeat timeout, so a quiet leader doubles that timeout. It restores the timeout
+// at once for a transfer or a change of its View, and otherwise at the next tick. The leader's lease and the followers'
+// timeouts stay the same, so a failover takes no longer. But a stall of three fifths of the timeout can start an
+// election, where a busy leader survives four fifths.
 func (e *engine) paceHeartbeats() {
 	tick := wait.NewTicker(quietPeriod)
 	defer tick.Stop()

@@ -15,7 +15,8 @@ import (
 //   - CommitTimeout is how often the library repeats the log's end and the commit index to
 //     each follower. raftnet's pusher sends both at once, so the repetition matters
 //     only for a follower that refused an entry, or has not got one that the library
-//     believes it has.
+//     believes it has. It also gives a follower the recent contact that autopilot
+//     requires, however long the heartbeat timeout is.
 //   - TrailingLogs and SnapshotThreshold at their largest: Raft never deletes
 //     entries and takes no snapshot by itself; the start of the log moves by
 //     retention only.

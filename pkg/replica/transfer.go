@@ -52,7 +52,7 @@ func (r *Replica) transfer(ctx context.Context, target string) error {
 		return ErrNoOtherVoter
 	}
 	asked := time.Now()
-	wait.Wake(e.transferring) // a quiet leader sends a heartbeat at once
+	wait.Wake(e.transferring) // restores the usual rate of heartbeats, since the transfer waits for an answer
 	if err := e.batch.WaitDrained(ctx); err != nil {
 		return fmt.Errorf("drain before transfer: %w", err)
 	}
