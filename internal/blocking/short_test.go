@@ -3,15 +3,16 @@ package blocking
 import (
 	"runtime"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/testutil"
 )
 
 func TestOnlyShortSyncsKeepTheOnlyProcessor(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		p := newSyncPolicy()
 		canKeepAfter := func(n int, took time.Duration) bool {
 			for range n {
@@ -27,12 +28,16 @@ func TestOnlyShortSyncsKeepTheOnlyProcessor(t *testing.T) {
 		require.True(t, canKeepAfter(20, shortSync/4))
 
 		p.hurry()
-		time.Sleep(hurryTime - 1)
+		time.Sleep(hurryTime - time.Nanosecond)
 		require.False(t, p.canKeep())
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		require.True(t, p.canKeep())
-
-		runtime.GOMAXPROCS(2)
-		require.False(t, p.canKeep())
 	})
+}
+
+func TestNoSyncKeepsOneOfSeveralProcessors(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
+	p := newSyncPolicy()
+	p.average.Store(0)
+	require.False(t, p.canKeep())
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/wait"
 )
 
@@ -52,7 +53,7 @@ func (s *server) ring() {
 
 // withLightServer runs f on a paced server that has gone down to one processor.
 func withLightServer(t *testing.T, f func(t *testing.T, s *server)) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		s := &server{rings: make(chan os.Signal, 1)}
 		ctx, cancel := context.WithCancel(t.Context())
 		var pacing sync.WaitGroup

@@ -2,16 +2,16 @@ package wait_test
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/wait"
 )
 
 func TestTickersFireTogetherWheneverTheyStart(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		start := time.Now() // a whole second
 		time.Sleep(130 * time.Millisecond)
 		fast := wait.NewTicker(250 * time.Millisecond)
@@ -27,7 +27,7 @@ func TestTickersFireTogetherWheneverTheyStart(t *testing.T) {
 }
 
 func TestATickerDropsMissedTicksAndStops(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		start := time.Now()
 		tick := wait.NewTicker(time.Second)
 		time.Sleep(3500 * time.Millisecond)
