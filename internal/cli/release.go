@@ -10,7 +10,7 @@ const (
 
 	// A release needs at least releaseBytes of garbage. The garbage must also be at least 1/releaseDivisor of the live
 	// memory, since a collection scans all live memory.
-	releaseBytes   = 384 << 10
+	releaseBytes   = 256 << 10
 	releaseDivisor = 16
 
 	// releaseRepeats is how many releases follow a busy period, however little garbage there is. Pools and stacks need

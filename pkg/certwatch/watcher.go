@@ -182,6 +182,7 @@ type digest [sha256.Size]byte
 func digestOf(files tlsconf.Files) (sum digest) {
 	const maxBytes = 4 << 20
 	h := sha256.New()
+	buf := make([]byte, 2<<10) // the buffers of io.Copy would be most of an idle server's garbage
 	for _, path := range []string{files.CA, files.Cert, files.Key} {
 		fmt.Fprintf(h, "%s\x00", path)
 		f, err := os.Open(path)
@@ -189,7 +190,7 @@ func digestOf(files tlsconf.Files) (sum digest) {
 			fmt.Fprintf(h, "error %v\x00", err)
 			continue
 		}
-		n, err := io.Copy(h, io.LimitReader(f, maxBytes))
+		n, err := io.CopyBuffer(h, io.LimitReader(f, maxBytes), buf)
 		_ = f.Close() // reading needs no flush
 		fmt.Fprintf(h, "\x00%d %v\x00", n, err)
 	}
