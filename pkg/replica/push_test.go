@@ -93,7 +93,7 @@ func TestACommitIsAnnouncedOnce(t *testing.T) {
 		before := sent.Load()
 		const quiet = 100 * defaults.HeartbeatTimeout
 		time.Sleep(quiet)
-		require.LessOrEqual(t, sent.Load()-before, int64(2*100), "an idle leader sends each follower at most one request per heartbeat timeout")
+		require.LessOrEqual(t, sent.Load()-before, int64(100), "an idle leader sends each follower at most one request per two heartbeat timeouts")
 		s.close()
 	})
 }

@@ -32,7 +32,7 @@ func raftConfig(id string, heartbeat time.Duration, logger hclog.Logger) *raft.C
 	c.HeartbeatTimeout = heartbeat
 	c.ElectionTimeout = heartbeat
 	c.LeaderLeaseTimeout = heartbeat
-	c.CommitTimeout = min(heartbeat, defaults.HeartbeatTimeout)
+	c.CommitTimeout = 2 * min(heartbeat, defaults.HeartbeatTimeout)
 	c.MaxAppendEntries = 64
 	c.BatchApplyCh = true
 	c.ShutdownOnRemove = true
