@@ -8,7 +8,7 @@ import (
 
 const (
 	// shortSync is the longest average duration at which syncs keep a server's only processor.
-	shortSync = time.Millisecond
+	shortSync = 1500 * time.Microsecond
 	// syncWeight is how many syncs the average spans.
 	syncWeight = 8
 	// hurryTime is how long syncs give up the processor after a call of Hurry.
@@ -18,8 +18,8 @@ const (
 // syncs is the policy of this process.
 var syncs = newSyncPolicy()
 
-// Hurry makes all syncs of the next second give up their processor. A node calls it for a read if the client is
-// likely to read again at once.
+// Hurry makes all syncs of the next second give up their processor. A node calls it when requests are likely to
+// arrive during a sync: from a client that reads again at once, or from many producers.
 func Hurry() { syncs.hurry() }
 
 // syncPolicy decides whether a sync keeps its processor. Giving it up wakes a second thread, which on a fast disk costs

@@ -75,7 +75,7 @@ var importTable = deptest.May{
 	{Package: "pkg/replica/divergence", Imports: []string{"pkg/replica/datadir", "pkg/replica/entry", "pkg/replica/machine"}},
 	{Package: "pkg/replica/reserve", Imports: []string{"pkg/replica/batcher", "pkg/replica/entry", "pkg/replica/raftnet", "pkg/commitlog", "pkg/raftstore", "pkg/vfs", "internal/planted"}},
 	{Package: "pkg/replica/batcher", Imports: []string{
-		"pkg/record", "pkg/replica/dispatch", "pkg/replica/entry", "pkg/replica/future", "pkg/replica/machine", "pkg/commitlog", "internal/planted",
+		"pkg/record", "pkg/replica/dispatch", "pkg/replica/entry", "pkg/replica/future", "pkg/replica/machine", "pkg/commitlog", "internal/blocking", "internal/planted",
 	}},
 	{Package: "pkg/replica", Imports: []string{
 		"pkg/replica/batcher", "pkg/replica/divergence", "pkg/replica/future", "pkg/replica/raftlog", "pkg/replica/reserve", "pkg/replica/retention",

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/logd-io/logd/internal/blocking"
 	"github.com/logd-io/logd/internal/planted"
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/commitlog"
@@ -25,6 +26,10 @@ const retryAfter = 50 * time.Millisecond
 
 // MaxEntriesInFlight is how many entries are proposed at a time.
 const MaxEntriesInFlight = 4
+
+// crowdBatches is how many batches in one entry show that there are many producers. The leader should then receive
+// their next batches while it syncs.
+const crowdBatches = 3
 
 // Config connects a Batcher with one run of Raft.
 type Config struct {
@@ -235,6 +240,9 @@ func (b *Batcher) propose() {
 			if pr == nil {
 				<-b.slots
 				break
+			}
+			if len(pr.waiting) >= crowdBatches {
+				blocking.Hurry()
 			}
 			payload := pr.encode()
 			b.cfg.Metrics.entryBytes.Observe(float64(len(payload)))
