@@ -14,6 +14,9 @@ import (
 	"github.com/logd-io/logd/pkg/internal/netlimit"
 )
 
+// cpus is read at the start, as the limiter does. A bubble may lower GOMAXPROCS.
+var cpus = runtime.GOMAXPROCS(0)
+
 // startHandshake starts a fake handshake that reads one byte and then computes for a millisecond.
 func startHandshake(t *testing.T, turns *netlimit.HandshakeLimiter) (peer net.Conn, finished <-chan time.Time) {
 	near, far := net.Pipe()
@@ -36,7 +39,6 @@ func startHandshake(t *testing.T, turns *netlimit.HandshakeLimiter) (peer net.Co
 func TestHandshakesTakeTurns(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		turns := netlimit.NewHandshakeLimiter()
-		cpus := runtime.GOMAXPROCS(0)
 		var silent []net.Conn
 		for range 10 * cpus {
 			peer, _ := startHandshake(t, turns)
@@ -68,7 +70,7 @@ func TestAcceptBlocksWhileTooManyHandshakesWait(t *testing.T) {
 		turns.Accept() // no connection waits
 		began := time.Now()
 		var handshakes sync.WaitGroup
-		capacity := 64 + runtime.GOMAXPROCS(0)
+		capacity := 64 + cpus
 		for range capacity + 1 {
 			peer, finished := startHandshake(t, turns)
 			_, err := peer.Write([]byte("x"))
