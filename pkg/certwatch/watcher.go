@@ -182,7 +182,7 @@ type digest [sha256.Size]byte
 func digestOf(files tlsconf.Files) (sum digest) {
 	const maxBytes = 4 << 20
 	h := sha256.New()
-	buf := make([]byte, 2<<10) // the buffers of io.Copy would be most of an idle server's garbage
+	buf := make([]byte, 2<<10) // io.Copy would allocate 32 KiB for each file
 	for _, path := range []string{files.CA, files.Cert, files.Key} {
 		fmt.Fprintf(h, "%s\x00", path)
 		f, err := os.Open(path)
