@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/logd-io/logd/internal/bytesize"
@@ -21,8 +22,7 @@ const observeInterval = time.Second
 type observer struct {
 	*Agent
 	view        replica.View
-	listed      []membership.Member
-	members     map[string]membership.Member // the members in o.listed, by id
+	listed      []membership.Member // sorted by id
 	stats       replica.Stats
 	slowSyncs   uint64 // slow syncs of the log
 	hasPrevious bool   // the fields above are set
@@ -116,10 +116,12 @@ func (o *observer) observeMembers(members []membership.Member) {
 	if slices.Equal(members, o.listed) {
 		return
 	}
-	now := make(map[string]membership.Member, len(members))
 	for _, m := range members {
-		now[m.ID] = m
-		was, existed := o.members[m.ID]
+		var was membership.Member
+		i, existed := slices.BinarySearchFunc(o.listed, m.ID, func(l membership.Member, id string) int { return strings.Compare(l.ID, id) })
+		if existed {
+			was = o.listed[i]
+		}
 		switch {
 		case m.ID == o.id:
 		case !existed && m.State == membership.Alive:
@@ -134,7 +136,7 @@ func (o *observer) observeMembers(members []membership.Member) {
 			o.events.Addf("draining", events.Info, m.ID, "drains")
 		}
 	}
-	o.listed, o.members = members, now
+	o.listed = members
 }
 
 func (o *observer) observeStats(st replica.Stats, slowSyncs uint64) {

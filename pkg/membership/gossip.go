@@ -443,8 +443,9 @@ func (g *Gossip) refresh() {
 	g.mu.Lock()
 	unanswered := slices.DeleteFunc(slices.Clone(g.retryJoin), func(addr string) bool { return g.answered[addr] })
 	g.mu.Unlock()
-	var members []Member
-	for _, m := range g.serf.Members() {
+	known := g.serf.Members()
+	members := make([]Member, 0, len(known))
+	for _, m := range known {
 		if x, err := memberOf(m); err == nil { // guard has already reported members with invalid tags
 			members = append(members, x)
 		}

@@ -76,11 +76,11 @@ func (g *Gossip) hintAddresses(members []Member) {
 		return
 	}
 	for _, m := range members {
-		host, _, err := net.SplitHostPort(m.RPCAddr)
-		if err != nil || m.Role != RoleStorage || m.State != Alive {
+		if m.Role != RoleStorage || m.State != Alive {
 			continue
 		}
-		if at, err := netip.ParseAddrPort(m.GossipAddr); err == nil {
+		host, _, errHost := net.SplitHostPort(m.RPCAddr)
+		if at, err := netip.ParseAddrPort(m.GossipAddr); err == nil && errHost == nil {
 			g.names.Hint(host, at.Addr())
 		}
 	}
