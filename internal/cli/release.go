@@ -5,8 +5,11 @@ import "time"
 // Go keeps room for garbage even if a server makes almost none, and takes minutes to give back the memory of a
 // past load. So a quiet server collects by itself, and releases all free memory to the system.
 const (
-	releaseInterval   = 10 * time.Second // the shortest time between two releases
-	releaseQuietBytes = 4 << 20          // a server is quiet if it allocates fewer bytes in that time
+	releaseInterval = 10 * time.Second // the shortest time between two releases
+
+	// A server is quiet if it allocates less than half of its live memory in that time, within these bounds. The
+	// heartbeats of a thousand idle connections are no load.
+	releaseMinQuietBytes, releaseMaxQuietBytes = 4 << 20, 10 << 20
 
 	// A release needs at least releaseBytes of garbage. The garbage must also be at least 1/releaseDivisor of the live
 	// memory, since a collection scans all live memory.
@@ -27,7 +30,8 @@ type releasePacer struct {
 // isDue returns whether the server should release memory. Call it once per releaseInterval, with the results of
 // heapStats.
 func (p *releasePacer) isDue(allocated, live uint64) bool {
-	isQuiet := p.sampled == 0 || allocated-p.sampled < releaseQuietBytes // allocations at startup do not count as load
+	quietBytes := min(max(live/2, releaseMinQuietBytes), releaseMaxQuietBytes)
+	isQuiet := p.sampled == 0 || allocated-p.sampled < quietBytes // allocations at startup do not count as load
 	p.sampled = allocated
 	switch {
 	case !isQuiet:
