@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"slices"
+	"sync/atomic"
 )
 
 // The protocols on the RPC port, which ALPN distinguishes.
@@ -22,6 +23,7 @@ var errNoCertificate = errors.New("the peer showed no certificate")
 // the error into a *ChainError.
 func (s *Source) Server(alpn []string, allow ...Role) *tls.Config {
 	alpn, allow = slices.Clone(alpn), slices.Clone(allow)
+	var last atomic.Pointer[serverConfig] // connections keep their configuration, so they share one
 	return &tls.Config{
 		MinVersion:             tls.VersionTLS13,
 		ClientAuth:             tls.RequireAndVerifyClientCert,
@@ -35,9 +37,20 @@ func (s *Source) Server(alpn []string, allow ...Role) *tls.Config {
 				(len(protos) == 0 || slices.Contains(protos, "http/1.1")) { // crypto/tls refuses all others
 				return nil, &ALPNError{Want: alpn}
 			}
-			return s.current.Load().server(alpn, allow), nil
+			m, c := s.current.Load(), last.Load()
+			if c == nil || c.of != m {
+				c = &serverConfig{m, m.server(alpn, allow)}
+				last.Store(c)
+			}
+			return c.config, nil
 		},
 	}
+}
+
+// serverConfig is the configuration of a listener's handshakes, as long as the certificates stay the same.
+type serverConfig struct {
+	of     *material
+	config *tls.Config
 }
 
 const alpnHTTP1 = "http/1.1"
@@ -110,7 +123,7 @@ func (s *Source) VerifyPeer(cs tls.ConnectionState, allow ...Role) error {
 	return err
 }
 
-// server returns the configuration for one handshake of a listener.
+// server returns the configuration for the handshakes of a listener.
 func (m *material) server(alpn []string, allow []Role) *tls.Config {
 	return &tls.Config{
 		MinVersion:             tls.VersionTLS13,
