@@ -73,6 +73,12 @@ func (g Grant) Changed() <-chan struct{} {
 	return g.version.superseded
 }
 
+// IsStale returns whether other rules are in force than those that gave the grant.
+func (g Grant) IsStale() bool { return g.authorizer != nil && g.authorizer.current.Load() != g.version }
+
+// Changed returns a channel that is closed after the next change of the rules.
+func (a *Authorizer) Changed() <-chan struct{} { return a.current.Load().superseded }
+
 // Method returns the full name of the method that the grant is for.
 func (g Grant) Method() string { return g.method }
 

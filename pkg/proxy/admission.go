@@ -36,9 +36,7 @@ type admission struct {
 func isExempt(method string) bool { return strings.HasPrefix(method, "/grpc.") }
 
 // checkEarly refuses a call while memory is short or the limit of open calls is reached. It runs before any of the
-// call is read, and before the other interceptors. A tap handle would run earlier still. But gRPC does not
-// cancel the context of a call that a tap handle refuses, and holds it until the client's deadline (v1.85.0,
-// operateHeaders).
+// call is read, and before the other interceptors.
 func (a *admission) checkEarly(method string) error {
 	switch {
 	case isExempt(method):

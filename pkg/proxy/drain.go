@@ -47,11 +47,11 @@ func (p *Proxy) drainServer(serveDone <-chan struct{}) {
 	p.drainer.endWatchers(errDraining)
 
 	done := make(chan struct{})
-	go func() { // GracefulStop closes the listener, sends GOAWAY and waits for all calls; we wait for it
+	go func() { // Drain closes the listener, sends GOAWAY and waits for all calls; we wait for it
 		defer close(done)
 		var door sync.WaitGroup
 		door.Go(p.door.Drain)
-		p.server.GracefulStop()
+		p.server.Drain()
 		door.Wait()
 	}()
 	// Clients that reconnect at once go elsewhere, since this proxy accepts no more connections.
@@ -76,7 +76,7 @@ func (p *Proxy) drainServer(serveDone <-chan struct{}) {
 		}
 	}
 	p.door.Close()
-	p.server.Stop()
+	p.server.Close()
 	<-done
 	p.bounds.unread.wait()
 }

@@ -1,20 +1,17 @@
 package proxy
 
 import (
-	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
 	"net"
 	"strings"
-	"time"
 
 	"golang.org/x/net/http2"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/logd-io/logd/pkg/internal/netlimit"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
@@ -28,7 +25,6 @@ const useHTTPS = "HTTP/1.0 400 Bad Request\r\nContent-Type: application/json\r\n
 // protocolDetector is the handshake that finds out which protocol a client speaks. It succeeds for gRPC,
 // and returns an *httpHandoff for the HTTP door.
 type protocolDetector struct {
-	credentials.TransportCredentials
 	tls     *tls.Config // nil: plaintext
 	http    bool        // the HTTP door is enabled
 	streams int         // limit of concurrent streams on an HTTP/2 connection of the door
@@ -36,7 +32,7 @@ type protocolDetector struct {
 
 // newProtocolDetector returns the handshake of the listener. If source is nil, it is plaintext.
 func (p *Proxy) newProtocolDetector(source *tlsconf.Source) protocolDetector {
-	g := protocolDetector{TransportCredentials: insecure.NewCredentials(), http: p.cfg.Listener.HTTP, streams: p.httpStreams()}
+	g := protocolDetector{http: p.cfg.Listener.HTTP, streams: p.httpStreams()}
 	switch {
 	case source == nil:
 		return g
@@ -45,11 +41,10 @@ func (p *Proxy) newProtocolDetector(source *tlsconf.Source) protocolDetector {
 	default:
 		g.tls = source.Server([]string{tlsconf.ALPNgRPC}, tlsconf.RoleClient, tlsconf.RoleAdmin)
 	}
-	g.TransportCredentials = credentials.NewTLS(g.tls)
 	return g
 }
 
-// httpHandoff is the error that carries an HTTP client's connection out of gRPC's handshake.
+// httpHandoff is the error that carries an HTTP client's connection out of the handshake.
 type httpHandoff struct {
 	conn   net.Conn
 	caller string // empty without a certificate
@@ -57,16 +52,15 @@ type httpHandoff struct {
 
 func (*httpHandoff) Error() string { return "the client speaks HTTP, not gRPC" }
 
-// ServerHandshake runs under the deadline that gRPC has set.
-func (g protocolDetector) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+// handshake runs under the deadline that the server has set.
+func (g protocolDetector) handshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	if g.tls == nil {
 		conn, err := g.expectPreface(raw)
 		if err != nil {
 			return nil, nil, err
 		}
-		return g.TransportCredentials.ServerHandshake(conn)
+		return insecure.NewCredentials().ServerHandshake(conn)
 	}
-	// gRPC's own handshake would refuse a client without ALPN, and many HTTP clients do not use ALPN.
 	conf, mayBeHTTP := g.tls.Clone(), false
 	conf.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		mayBeHTTP = g.http && tlsconf.IsHTTPClient(hello)
@@ -133,51 +127,4 @@ func (a *replayConn) Read(b []byte) (int, error) {
 		a.prefix = nil
 	}
 	return n, nil
-}
-
-// dispatchCredentials is the outermost handshake of the gRPC server. It passes HTTP connections to the function take.
-type dispatchCredentials struct {
-	credentials.TransportCredentials
-	take func(*netlimit.Conn, *httpHandoff)
-	// When this context ends, the open handshakes are aborted. Otherwise stopping the gRPC server would wait for them,
-	// and browsers open connections in advance and send nothing on them.
-	stopping context.Context //nolint:containedctx // an event, not a request
-}
-
-func (f dispatchCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	c := raw.(*handshakeConn)
-	defer context.AfterFunc(f.stopping, func() { _ = c.Close() })() // the handshake gets the error
-	conn, info, err := f.TransportCredentials.ServerHandshake(c.Conn)
-	if client, ok := errors.AsType[*httpHandoff](err); ok {
-		c.dispatched = true
-		f.take(c.Conn, client)
-		return nil, nil, credentials.ErrConnDispatched
-	}
-	return conn, info, err
-}
-
-// dispatchListener is the listener of a server that uses dispatchCredentials.
-type dispatchListener struct{ acceptListener }
-
-func (l dispatchListener) Accept() (net.Conn, error) {
-	c, err := l.acceptListener.Accept()
-	if err != nil {
-		return nil, err
-	}
-	return &handshakeConn{Conn: c.(*netlimit.Conn)}, nil
-}
-
-// handshakeConn is a connection as the goroutine of gRPC's handshake sees it.
-type handshakeConn struct {
-	*netlimit.Conn
-	dispatched bool
-}
-
-// SetDeadline leaves a dispatched connection alone. gRPC clears the deadline after every
-// handshake, and would clear the one that the HTTP server has set meanwhile.
-func (a *handshakeConn) SetDeadline(t time.Time) error {
-	if a.dispatched {
-		return nil
-	}
-	return a.Conn.SetDeadline(t)
 }

@@ -12,19 +12,17 @@ import (
 	"github.com/logd-io/logd/pkg/internal/netlimit"
 	"github.com/logd-io/logd/pkg/proxy/httpdoor"
 	"github.com/logd-io/logd/pkg/proxy/inproc"
-	"github.com/logd-io/logd/pkg/proxy/relay"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
 // newDoor returns the HTTP door, in front of the services and interceptors of the gRPC server. With
 // listener { http = false } it gets no connection.
 func (p *Proxy) newDoor(tls *tlsconf.Source, m *metrics, reg prometheus.Registerer) (*httpdoor.Door, error) {
-	unary, stream := p.interceptors(m)
-	services := inproc.New(inproc.Config{Codec: relay.Codec(), Unary: unary, Stream: stream, Stats: p.tracing.ServerStats()})
-	p.register(services)
+	calls := inproc.New(p.serviceConfig(m))
+	p.register(calls)
 	l := p.cfg.Listener
 	return httpdoor.New(httpdoor.Config{
-		Services: services, Admit: p.bounds.calls.checkEarly, Enter: p.drainer.open.enter, Leave: p.drainer.open.leave,
+		Services: calls, Admit: p.bounds.calls.checkEarly, Enter: p.drainer.open.enter, Leave: p.drainer.open.leave,
 		TLS: tls != nil, Tokens: p.tokens, Origins: l.Origins, RequireHeader: l.RequireHeader,
 		IsOwnHost:      func(name string) bool { return p.isOwnHost(tls, name) },
 		MaxHeaderBytes: maxHeaderBytes, MaxMessageBytes: maxMessageBytes, HeaderTimeout: p.cfg.Limits.HandshakeTimeout,

@@ -47,8 +47,7 @@ func listen(l config.Listener) (net.Listener, error) {
 type acceptListener struct{ netlimit.Listener }
 
 // Accept returns a *netlimit.Conn. A peer that does not accept sent data within pingTimeout loses the
-// connection. gRPC would set this timeout itself if it could see that the connection is TCP. Without it, a
-// peer that keeps sending and never reads is never pinged.
+// connection. Without that timeout, a peer that keeps sending and never reads is never pinged.
 func (a acceptListener) Accept() (net.Conn, error) {
 	c, err := a.Listener.Accept()
 	if err != nil {

@@ -39,9 +39,9 @@ type metrics struct {
 	unreadEnded      prometheus.Counter
 }
 
-// services returns the services that the listener knows. Methods with the same name share one value of the
+// knownServices returns the services that the listener knows. Methods with the same name share one value of the
 // label method, so that alerts cover topics too.
-func services() []grpc.ServiceDesc {
+func knownServices() []grpc.ServiceDesc {
 	return []grpc.ServiceDesc{
 		logv1.Log_ServiceDesc, logv1.Topics_ServiceDesc, healthv1.Health_ServiceDesc,
 		reflectionv1.ServerReflection_ServiceDesc, reflectionv1alpha.ServerReflection_ServiceDesc,
@@ -91,10 +91,10 @@ func newMetrics(reg prometheus.Registerer, access *telemetry.AccessLog, principa
 	}
 	m.series.init(m.calls, m.seconds, m.rateLimited, holder)
 	var err error
-	if m.grpc, err = telemetry.ServerCalls(reg, services()...); err != nil {
+	if m.grpc, err = telemetry.ServerCalls(reg, knownServices()...); err != nil {
 		return nil, err
 	}
-	for _, d := range services() {
+	for _, d := range knownServices() {
 		for _, x := range d.Methods {
 			m.methods["/"+d.ServiceName+"/"+x.MethodName] = x.MethodName
 		}

@@ -15,7 +15,6 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/health"
 
@@ -30,6 +29,7 @@ import (
 	"github.com/logd-io/logd/pkg/internal/dial"
 	"github.com/logd-io/logd/pkg/internal/events"
 	"github.com/logd-io/logd/pkg/internal/reload"
+	"github.com/logd-io/logd/pkg/internal/rpcserver"
 	"github.com/logd-io/logd/pkg/internal/throttle"
 	"github.com/logd-io/logd/pkg/membership"
 	"github.com/logd-io/logd/pkg/proxy/consume"
@@ -78,7 +78,7 @@ type Proxy struct {
 	forward  *forward.Forwarder
 	health   *health.Server
 	drainer  *drainer
-	server   *grpc.Server
+	server   *rpcserver.Server
 	door     *httpdoor.Door
 	tokens   *tokens.File // nil without listener.token_file
 	bounds   *bounds

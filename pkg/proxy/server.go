@@ -11,14 +11,14 @@ import (
 	"google.golang.org/grpc/credentials"
 	_ "google.golang.org/grpc/encoding/gzip" // for clients that compress; their answers are compressed too
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
-	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/reflection"
 
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/wait"
-	"github.com/logd-io/logd/pkg/internal/burst"
 	"github.com/logd-io/logd/pkg/internal/netlimit"
+	"github.com/logd-io/logd/pkg/internal/rpcserver"
+	"github.com/logd-io/logd/pkg/internal/services"
 	"github.com/logd-io/logd/pkg/internal/throttle"
 	"github.com/logd-io/logd/pkg/proxy/httpdoor"
 	"github.com/logd-io/logd/pkg/proxy/relay"
@@ -37,8 +37,6 @@ const (
 	// does not grow with the measured bandwidth.
 	streamWindowBytes = 256 << 10
 	connWindowBytes   = 1 << 20
-	readBufferBytes   = 8 << 10   // per connection, even an idle one
-	writeBufferBytes  = 128 << 10 // per connection, only while it writes
 	// streamWorkers goroutines take one call after another, so their stacks need not grow each time.
 	// Further calls get goroutines of their own.
 	streamWorkers = 288
@@ -101,7 +99,7 @@ func (b *bounds) run(ctx context.Context) error {
 
 // newServer returns the gRPC server for clients, with the services that p has at this point. If tls is nil,
 // the server speaks plaintext.
-func (p *Proxy) newServer(tls *tlsconf.Source, m *metrics, pass *passthrough) *grpc.Server {
+func (p *Proxy) newServer(tls *tlsconf.Source, m *metrics, pass *passthrough) *rpcserver.Server {
 	limits, b := p.cfg.Limits, p.bounds
 	var failures netlimit.Failures
 	door := netlimit.Admission{
@@ -121,36 +119,35 @@ func (p *Proxy) newServer(tls *tlsconf.Source, m *metrics, pass *passthrough) *g
 			return name
 		}
 	}
-	unary, stream := p.interceptors(m)
-	s := grpc.NewServer(append(p.tracing.ServerOptions(),
-		grpc.Creds(dispatchCredentials{netlimit.Credentials(p.newProtocolDetector(tls), door), p.takeHTTP, p.drainer.watchers}),
-		relay.ServerCodec(),
-		grpc.MaxConcurrentStreams(uint32(limits.MaxConcurrentStreams)),
-		grpc.MaxRecvMsgSize(maxMessageBytes),
-		grpc.MaxHeaderListSize(maxHeaderBytes),
-		grpc.ReadBufferSize(readBufferBytes),
-		grpc.WriteBufferSize(writeBufferBytes),
-		grpc.StaticStreamWindowSize(streamWindowBytes),
-		grpc.StaticConnWindowSize(connWindowBytes),
-		grpc.ConnectionTimeout(limits.HandshakeTimeout),
-		grpc.NumStreamWorkers(streamWorkers),
-		grpc.KeepaliveParams(keepalive.ServerParameters{Time: pingTime, Timeout: pingTimeout}),
-		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: minPingInterval, PermitWithoutStream: true}),
-		grpc.WaitForHandlers(true), // Stop must not return while a handler uses parts that are closed next
-		grpc.ChainUnaryInterceptor(unary...),
-		grpc.ChainStreamInterceptor(stream...),
-		grpc.UnknownServiceHandler(pass.handler()),
-	)...)
-	p.register(s)
-	reflection.Register(s) // v1 and v1alpha
-	return s
+	detector, table := p.newProtocolDetector(tls), services.New(p.serviceConfig(m))
+	p.register(table)
+	reflection.Register(table) // v1 and v1alpha
+	return rpcserver.New(rpcserver.Config{
+		Services: table, Unknown: pass.handler(),
+		Handshake: func(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+			conn, info, err := door.Admit(raw, detector.handshake)
+			if client, ok := errors.AsType[*httpHandoff](err); ok {
+				p.takeHTTP(raw.(*netlimit.Conn), client)
+				return nil, nil, rpcserver.ErrTaken
+			}
+			return conn, info, err
+		},
+		HandshakeTimeout: limits.HandshakeTimeout,
+		MaxStreams:       limits.MaxConcurrentStreams, MaxMessageBytes: maxMessageBytes, MaxHeaderBytes: maxHeaderBytes,
+		StreamWindow: streamWindowBytes, ConnWindow: connWindowBytes,
+		PingTime: pingTime, PingTimeout: pingTimeout, MinPingInterval: minPingInterval,
+		Workers: streamWorkers,
+	})
 }
 
-// interceptors returns the interceptors of every call, over gRPC and HTTP alike, the outermost first.
-func (p *Proxy) interceptors(m *metrics) ([]grpc.UnaryServerInterceptor, []grpc.StreamServerInterceptor) {
+// serviceConfig returns the codec and the interceptors of every call, over gRPC and HTTP alike.
+func (p *Proxy) serviceConfig(m *metrics) services.Config {
 	b := p.bounds
-	return []grpc.UnaryServerInterceptor{m.unary, b.calls.unary, p.drainer.unary},
-		[]grpc.StreamServerInterceptor{burst.Intercept, b.calls.checkStreamEarly, m.stream, b.calls.stream, b.unread.stream, p.drainer.stream}
+	return services.Config{
+		Codec: relay.Codec(), Stats: p.tracing.ServerStats(),
+		Unary:  []grpc.UnaryServerInterceptor{m.unary, b.calls.unary, p.drainer.unary},
+		Stream: []grpc.StreamServerInterceptor{b.calls.checkStreamEarly, m.stream, b.calls.stream, b.unread.stream, p.drainer.stream},
+	}
 }
 
 // register adds the services that gRPC and HTTP clients can call.

@@ -57,6 +57,7 @@ func (s *Server) WatchCluster(req *nodev1.WatchClusterRequest, stream grpc.Serve
 			if v.Topics {
 				topicsChanged = nil // other changes of topics are not in the view
 			}
+			visible := v.Visible // an idle stream keeps no view
 			if err := snd.send(v); err != nil {
 				return err
 			}
@@ -66,7 +67,7 @@ func (s *Server) WatchCluster(req *nodev1.WatchClusterRequest, stream grpc.Serve
 				case <-grown:
 					grown = s.growth.next(s)
 					_, next := s.wireBounds(req.GetPositions())
-					due = next-v.Visible >= step
+					due = next-visible >= step
 				case <-topicsChanged:
 					due = true
 				case <-changed:

@@ -40,11 +40,15 @@ const (
 	// maxMessageBytes is more than the largest batch, so that a batch somewhat
 	// over its limit gets an error that names the cause.
 	maxMessageBytes = 4 << 20
-	// With fixed windows gRPC does not measure the bandwidth, which costs a ping for each lone call.
+	// The windows are fixed, since measuring the bandwidth would cost a ping for each lone call.
 	streamWindowBytes = 1 << 20
 	connWindowBytes   = 4 << 20
 	// streamWorkers goroutines take one call after another, so their stacks need not grow each time.
 	streamWorkers = 128
+
+	pingTime        = 20 * time.Second // a peer that is silent for this long gets a ping
+	pingTimeout     = 10 * time.Second
+	minPingInterval = 5 * time.Second // peers that ping more often are disconnected
 )
 
 // Replica is the part of the replicated log that the services use.

@@ -13,7 +13,7 @@
 // read by offset goes through the catalog, and log.v1.Log means the topic "default" (reading.go). Only the leader
 // answers for cursors and queues, through package dispatch. longpoll.go says when a wait ends.
 //
-// A node that has lost leadership makes its clients reconnect, by writing a GOAWAY between gRPC's frames.
+// A node that has lost leadership makes its clients reconnect, by draining their connections.
 // reconnect.go explains why. Proxies know the leader, and stay connected.
 //
 // The agent makes one Server per node. status.go is the one place where domain errors become statuses. The

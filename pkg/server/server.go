@@ -6,14 +6,12 @@ import (
 	"fmt"
 	"net"
 	"sync"
-	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"go.opentelemetry.io/otel/trace"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/health"
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
-	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/reflection"
 	reflectionv1 "google.golang.org/grpc/reflection/grpc_reflection_v1"
 	reflectionv1alpha "google.golang.org/grpc/reflection/grpc_reflection_v1alpha"
@@ -24,9 +22,9 @@ import (
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/authz"
-	"github.com/logd-io/logd/pkg/internal/bulktls"
-	"github.com/logd-io/logd/pkg/internal/burst"
 	"github.com/logd-io/logd/pkg/internal/netlimit"
+	"github.com/logd-io/logd/pkg/internal/rpcserver"
+	"github.com/logd-io/logd/pkg/internal/services"
 	"github.com/logd-io/logd/pkg/internal/throttle"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
@@ -51,7 +49,7 @@ type Server struct {
 	rates   *throttle.Throttle
 	access  *telemetry.AccessLog
 	tracer  trace.Tracer // nil: nothing is traced
-	grpc    *grpc.Server
+	grpc    *rpcserver.Server
 	health  *health.Server
 
 	draining chan struct{} // closed by SetDraining; views and health then report draining
@@ -66,9 +64,10 @@ type Server struct {
 	removeMu sync.Mutex // held while a RemovePeer checks the voters and then changes the configuration
 	joinMu   sync.Mutex // held while a Join reads and then changes the configuration
 
-	clients  clients        // the connections of clients
-	growth   growthNotifier // signals the log's growth to callers of WatchCluster
-	requests requests       // records in flight that came with a request id
+	supervisor supervisor
+	clients    clients        // the connections of clients
+	growth     growthNotifier // signals the log's growth to callers of WatchCluster
+	requests   requests       // records in flight that came with a request id
 
 	extractSlots      chan struct{}              // capacity maxExtracts: a token for each peer being served entries
 	handshakeFailures netlimit.Failures          // logs failed handshakes
@@ -92,6 +91,7 @@ func New(cfg Config) (*Server, error) {
 		tracer:   cfg.Tracing.Tracer(),
 		health:   health.NewServer(),
 		draining: make(chan struct{}), stopping: make(chan struct{}),
+		supervisor:   supervisor{streams: map[*supervised]struct{}{}, recheck: make(chan struct{}, 1)},
 		extractSlots: make(chan struct{}, maxExtracts),
 	}
 	s.progress = newNodeProgress(cfg)
@@ -109,12 +109,9 @@ func New(cfg Config) (*Server, error) {
 	s.creds = &serverCreds{
 		tls: cfg.TLS.Server([]string{tlsconf.ALPNgRPC, tlsconf.ALPNRaft},
 			tlsconf.RoleStorage, tlsconf.RoleProxy, tlsconf.RoleClient, tlsconf.RoleAdmin),
-		timeout:     cfg.HandshakeTimeout,
-		conns:       conns,
-		wrapClient:  s.trackClient,
-		raft:        cfg.RaftConn,
-		handshaking: make(map[net.Conn]struct{}),
-		turns:       netlimit.NewHandshakeLimiter(),
+		conns: conns,
+		raft:  cfg.RaftConn,
+		turns: netlimit.NewHandshakeLimiter(),
 		onFailed: func(remote net.Addr, err error) {
 			s.handshakeFailures.Log(s.logger, remote, tlsconf.Explain(err))
 		},
@@ -133,35 +130,20 @@ func New(cfg Config) (*Server, error) {
 		unary = append([]grpc.UnaryServerInterceptor{calls.UnaryServer}, unary...)
 		stream = append([]grpc.StreamServerInterceptor{calls.StreamServer}, stream...)
 	}
-	s.grpc = grpc.NewServer(append(cfg.Tracing.ServerOptions(),
-		grpc.Creds(s.creds),
-		grpc.ForceServerCodecV2(codec{}),
-		grpc.ConnectionTimeout(cfg.HandshakeTimeout),
-		grpc.MaxConcurrentStreams(cfg.MaxConcurrentStreams),
-		grpc.MaxHeaderListSize(maxHeaderBytes),
-		grpc.MaxRecvMsgSize(maxMessageBytes),
-		grpc.ReadBufferSize(0), // TLS buffers each record already, and an idle connection would keep a second buffer
-		grpc.WriteBufferSize(bulktls.WriteBufferBytes),
-		grpc.StaticStreamWindowSize(streamWindowBytes),
-		grpc.StaticConnWindowSize(connWindowBytes),
-		grpc.NumStreamWorkers(streamWorkers),
-		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
-		grpc.KeepaliveParams(keepalive.ServerParameters{
-			// gRPC adds ± 10 % of its own to the age.
-			MaxConnectionAge: cfg.ConnectionAge, MaxConnectionAgeGrace: ageGrace,
-			Time: 20 * time.Second, Timeout: 10 * time.Second,
-		}),
-		grpc.WaitForHandlers(true),
-		grpc.ChainUnaryInterceptor(unary...),
-		grpc.StreamInterceptor(burst.Intercept), // runs before the chain
-		grpc.ChainStreamInterceptor(stream...),
-	)...)
-	s.grpc.RegisterService(s.logService(), s)
-	s.grpc.RegisterService(s.topicsService(), &topicsServer{s: s})
-	s.grpc.RegisterService(s.nodeService(), s)
-	s.grpc.RegisterService(withFrameHandlers(nodev1.Mirror_ServiceDesc, nil, nil), &mirrorServer{s: s})
-	healthv1.RegisterHealthServer(s.grpc, s.health)
-	reflection.Register(s.grpc)
+	table := services.New(services.Config{Codec: codec{}, Unary: unary, Stream: stream, Stats: cfg.Tracing.ServerStats()})
+	table.RegisterService(s.logService(), s)
+	table.RegisterService(s.topicsService(), &topicsServer{s: s})
+	table.RegisterService(s.nodeService(), s)
+	table.RegisterService(withFrameHandlers(nodev1.Mirror_ServiceDesc, nil, nil), &mirrorServer{s: s})
+	healthv1.RegisterHealthServer(table, s.health)
+	reflection.Register(table)
+	s.grpc = rpcserver.New(rpcserver.Config{
+		Services: table, Handshake: s.creds.accept, HandshakeTimeout: cfg.HandshakeTimeout, Opened: s.trackClient,
+		MaxStreams: int(cfg.MaxConcurrentStreams), MaxMessageBytes: maxMessageBytes, MaxHeaderBytes: maxHeaderBytes,
+		StreamWindow: streamWindowBytes, ConnWindow: connWindowBytes,
+		PingTime: pingTime, PingTimeout: pingTimeout, MinPingInterval: minPingInterval,
+		MaxAge: cfg.ConnectionAge, AgeGrace: ageGrace, Workers: streamWorkers,
+	})
 	s.setHealth(healthv1.HealthCheckResponse_NOT_SERVING)
 	s.health.SetServingStatus(record.HealthLeader, healthv1.HealthCheckResponse_NOT_SERVING)
 	return s, nil
@@ -173,12 +155,9 @@ func (s *Server) Serve(lis net.Listener) error {
 	var watch sync.WaitGroup
 	watch.Go(func() { s.followReadiness(done) })
 	watch.Go(func() { s.followLeader(done) })
-	err := s.grpc.Serve(handoffListener{netlimit.Listener{Listener: lis, PendingConns: s.creds.conns.unidentified, Handshakes: s.creds.turns}})
+	err := s.grpc.Serve(netlimit.Listener{Listener: lis, PendingConns: s.creds.conns.unidentified, Handshakes: s.creds.turns})
 	close(done)
 	watch.Wait()
-	if errors.Is(err, grpc.ErrServerStopped) {
-		return nil
-	}
 	return err
 }
 
@@ -228,11 +207,10 @@ func (s *Server) SetDraining() {
 	})
 }
 
-// beginStop refuses new calls and handshakes, and tells the open streams to end.
+// beginStop refuses new calls, and tells the open streams to end.
 func (s *Server) beginStop() {
 	s.SetDraining()
 	s.stopOnce.Do(func() { close(s.stopping) })
-	s.creds.close()
 }
 
 // Drain stops the server gracefully. It refuses new connections, and answers new calls with DRAINING.
@@ -243,14 +221,14 @@ func (s *Server) Drain(ctx context.Context) error {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		s.grpc.GracefulStop()
+		s.grpc.Drain()
 	}()
 	var err error
 	select {
 	case <-done:
 	case <-ctx.Done():
 		err = fmt.Errorf("drain: calls cut off: %w", context.Cause(ctx))
-		s.grpc.Stop()
+		s.grpc.Close()
 		<-done
 	}
 	s.progress.readIndexCalls.Close()
@@ -261,7 +239,7 @@ func (s *Server) Drain(ctx context.Context) error {
 // Close cuts off all connections and calls. It waits until no handler runs.
 func (s *Server) Close() error {
 	s.beginStop()
-	s.grpc.Stop()
+	s.grpc.Close()
 	s.progress.readIndexCalls.Close()
 	s.goroutines.Wait()
 	return nil

@@ -6,10 +6,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/encoding"
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/internal/burst"
+	"github.com/logd-io/logd/pkg/internal/rpcserver/rpcservertest"
+	"github.com/logd-io/logd/pkg/internal/services"
 	"github.com/logd-io/logd/pkg/telemetry"
 )
 
@@ -30,9 +33,9 @@ func TestEachMessageOfABurstCounts(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	calls, err := telemetry.ServerCalls(registry, healthv1.Health_ServiceDesc)
 	require.NoError(t, err)
-	s := grpc.NewServer(grpc.ChainStreamInterceptor(burst.Intercept, calls.StreamServer))
+	s := services.New(services.Config{Stream: []grpc.StreamServerInterceptor{calls.StreamServer}, Codec: encoding.GetCodecV2("proto")})
 	healthv1.RegisterHealthServer(s, threeAtOnce{})
-	watch, err := healthv1.NewHealthClient(testutil.ServeInMemory(t, s)).Watch(t.Context(), &healthv1.HealthCheckRequest{})
+	watch, err := healthv1.NewHealthClient(rpcservertest.ServeInMemory(t, rpcservertest.Config(s))).Watch(t.Context(), &healthv1.HealthCheckRequest{})
 	require.NoError(t, err)
 	received := 0
 	for _, err = watch.Recv(); err == nil; _, err = watch.Recv() {

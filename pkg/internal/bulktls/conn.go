@@ -14,7 +14,7 @@ import (
 	"github.com/logd-io/logd/pkg/internal/buffers"
 )
 
-// WriteBufferBytes is the size for gRPC's write buffer on such a connection. That many bytes plus their TLS record
+// WriteBufferBytes is the size for the write buffer of a gRPC client on such a connection. That many bytes plus their TLS record
 // headers fit into a pooled buffer of 128 KiB. Like this package, gRPC holds its buffer only while it writes.
 const WriteBufferBytes = 112 << 10
 

@@ -1,6 +1,6 @@
 // Package burst lets a gRPC server send many small messages with one write.
 //
-// gRPC gives each message a queue entry and an HTTP/2 frame of its own, which costs sender and receiver more
+// A single message gets a queue entry and an HTTP/2 frame of its own, which costs sender and receiver more
 // than a small message itself. The protocol allows any number of messages in a frame. ADR 36 has the reasons.
 package burst
 
@@ -38,6 +38,12 @@ func (m Messages) Bytes() int { return m.data.Len() - m.count*prefixBytes }
 
 // Memory returns how many bytes the result of [Builder.Take] keeps allocated.
 func (m Messages) Memory() int { return cap(m.data.ReadOnlyData()) }
+
+// Encode returns the messages with their prefixes. The caller frees the result too.
+func (m Messages) Encode() mem.BufferSlice {
+	m.data.Ref()
+	return mem.BufferSlice{m.data}
+}
 
 // Free releases m. The memory is used again once the transports have written it.
 func (m Messages) Free() { m.data.Free() }
@@ -104,7 +110,7 @@ func (b *Builder) Take() Messages {
 	}
 	buf, count := b.buf, b.count
 	*b = Builder{}
-	// gRPC limits a stream's queue by length, not by capacity, so a short burst must not keep a large buffer
+	// The server limits a stream's queue by length, not by capacity, so a short burst must not keep a large buffer
 	// allocated.
 	if len(*buf) <= cap(*buf)/2 {
 		short := buffers.Pool.Get(len(*buf))

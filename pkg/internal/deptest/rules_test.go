@@ -203,7 +203,7 @@ var neverBoth = deptest.NeverBoth{
 // testOnly lists the packages that only support tests.
 var testOnly = []string{
 	"test/...", "internal/testutil", "internal/admintest", "internal/exampletest", "internal/http2test", "pkg/internal/throttle/throttletest", "internal/cli/clitest", "pkg/tlsconf/tlstest", "pkg/balance/balancetest", "pkg/discovery/discoverytest", "pkg/discovery/dns/dnstest", "pkg/discovery/zk/zktest",
-	"pkg/proxy/forward/forwardtest", "pkg/membership/membershiptest",
+	"pkg/proxy/forward/forwardtest", "pkg/membership/membershiptest", "pkg/internal/rpcserver/rpcservertest",
 	"pkg/vfs/vfstest", "pkg/commitlog/commitlogtest", "pkg/devcluster/clustertest",
 }
 

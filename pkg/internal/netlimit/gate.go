@@ -1,7 +1,6 @@
 package netlimit
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net"
@@ -92,35 +91,28 @@ type Admission struct {
 	Handshakes *HandshakeLimiter
 }
 
-// Credentials returns the credentials for a gRPC server behind a Listener. They use inner for the
-// handshake, and then keep the connection if the gate of the door admits it.
-func Credentials(inner credentials.TransportCredentials, admission Admission) credentials.TransportCredentials {
-	return &gatedCredentials{inner, admission}
-}
+// Handshake identifies the client of raw, and returns the connection that carries its calls.
+type Handshake = func(raw net.Conn) (net.Conn, credentials.AuthInfo, error)
 
-type gatedCredentials struct {
-	credentials.TransportCredentials
-	admission Admission
-}
-
-// ServerHandshake does the handshake. If it returns an error, gRPC closes the connection.
-func (g *gatedCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	conn, info, err := g.handshake(raw)
+// Admit runs the handshake of a connection from a Listener, and then keeps the connection if the gate admits it. After
+// an error, the caller closes the connection.
+func (a Admission) Admit(raw net.Conn, handshake Handshake) (net.Conn, credentials.AuthInfo, error) {
+	conn, info, err := a.inTurn(raw, handshake)
 	if err != nil {
-		if g.admission.Failed != nil {
-			g.admission.Failed(raw.RemoteAddr(), err)
+		if a.Failed != nil {
+			a.Failed(raw.RemoteAddr(), err)
 		}
 		return nil, nil, err
 	}
 	if c, ok := raw.(*Conn); ok {
 		var caller string
-		if g.admission.Caller != nil {
-			caller = g.admission.Caller(info)
+		if a.Caller != nil {
+			caller = a.Caller(info)
 		}
-		if err := c.KeepFor(g.admission.Gate, caller); err != nil {
+		if err := c.KeepFor(a.Gate, caller); err != nil {
 			var full *FullError
-			if errors.As(err, &full) && g.admission.Refused != nil {
-				g.admission.Refused(full)
+			if errors.As(err, &full) && a.Refused != nil {
+				a.Refused(full)
 			}
 			return nil, nil, err
 		}
@@ -128,23 +120,17 @@ func (g *gatedCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials.
 	return conn, ConnInfo{AuthInfo: info, Conn: raw}, nil
 }
 
-func (g *gatedCredentials) handshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	if g.admission.Handshakes == nil {
-		return g.TransportCredentials.ServerHandshake(raw)
+func (a Admission) inTurn(raw net.Conn, handshake Handshake) (net.Conn, credentials.AuthInfo, error) {
+	if a.Handshakes == nil {
+		return handshake(raw)
 	}
-	turn := g.admission.Handshakes.Begin(raw)
+	turn := a.Handshakes.Begin(raw)
 	defer turn.End()
-	return g.TransportCredentials.ServerHandshake(turn)
+	return handshake(turn)
 }
 
-// ConnInfo is the AuthInfo of a connection that came through Credentials.
+// ConnInfo is the AuthInfo of a connection that came through Admit.
 type ConnInfo struct {
-	credentials.AuthInfo          // from the inner credentials
+	credentials.AuthInfo          // from the handshake
 	Conn                 net.Conn // closing it ends every call on it
 }
-
-func (g *gatedCredentials) ClientHandshake(context.Context, string, net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	return nil, nil, errors.New("these credentials are only for servers")
-}
-
-func (g *gatedCredentials) Clone() credentials.TransportCredentials { return g }

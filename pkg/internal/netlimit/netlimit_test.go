@@ -89,12 +89,7 @@ func TestGateCountsUntilClosed(t *testing.T) {
 	require.ErrorAs(t, s4.Keep(g), &full)
 }
 
-// failingHandshake is a handshake that fails.
-type failingHandshake struct {
-	credentials.TransportCredentials
-}
-
-func (failingHandshake) ServerHandshake(net.Conn) (net.Conn, credentials.AuthInfo, error) {
+func failingHandshake(net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	return nil, nil, errors.New("no")
 }
 
@@ -103,23 +98,23 @@ func TestOnlyASuccessfulHandshakeCountsAgainstTheLimit(t *testing.T) {
 	lis := listen(t, n)
 	refused := 0
 	door := netlimit.Admission{Gate: netlimit.NewGate(1), Refused: func(*netlimit.FullError) { refused++ }}
-	creds := netlimit.Credentials(insecure.NewCredentials(), door)
+	plain := insecure.NewCredentials().ServerHandshake
 	s1, c1 := pair(t, lis)
 	s2, _ := pair(t, lis)
-	conn, info, err := creds.ServerHandshake(s1)
+	conn, info, err := door.Admit(s1, plain)
 	require.NoError(t, err)
 	require.Same(t, s1, info.(netlimit.ConnInfo).Conn)
 	require.Equal(t, "insecure", info.AuthType())
 	require.Equal(t, 1, n.Len())
-	_, _, err = creds.ServerHandshake(s2)
+	_, _, err = door.Admit(s2, plain)
 	var full *netlimit.FullError
 	require.ErrorAs(t, err, &full)
 	require.Equal(t, 1, refused)
 	require.True(t, canTalk(conn, c1))
 	require.NoError(t, conn.Close())
-	_, _, err = netlimit.Credentials(failingHandshake{}, door).ServerHandshake(s2)
+	_, _, err = door.Admit(s2, failingHandshake)
 	require.EqualError(t, err, "no")
-	_, _, err = creds.ServerHandshake(s2)
+	_, _, err = door.Admit(s2, plain)
 	require.NoError(t, err, "a failed handshake holds no slot")
 }
 

@@ -7,7 +7,7 @@
 //	           └─▶ consume ──┴───────────┘
 //	                  produce, consumer and consume note in session what a client has seen
 //
-// Package proxy makes one Forwarder, and registers it with a gRPC server made with relay.ServerCodec. Routing
+// Package proxy makes one Forwarder, and registers it with a gRPC server that uses relay.Codec. Routing
 // comes in as immutable route.Tables. The data path reports what it learns about the cluster through
 // relay.Hints, and no call waits for that.
 //

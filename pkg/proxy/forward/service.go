@@ -9,7 +9,7 @@ import (
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
-// Register adds log.v1.Log and log.v1.Topics to a server made with relay.ServerCodec. They are the
+// Register adds log.v1.Log and log.v1.Topics to a server that uses relay.Codec. They are the
 // generated services, but records pass as bytes.
 func (f *Forwarder) Register(r grpc.ServiceRegistrar) {
 	r.RegisterService(f.logService(), f)

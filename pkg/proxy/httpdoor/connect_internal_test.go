@@ -13,6 +13,7 @@ import (
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/internal/burst"
+	"github.com/logd-io/logd/pkg/internal/services"
 	"github.com/logd-io/logd/pkg/proxy/inproc"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 )
@@ -39,9 +40,9 @@ func TestAServerStreamFlushesOnceForABurst(t *testing.T) {
 			}
 			return nil
 		}
-		services := inproc.New(inproc.Config{Codec: relay.Codec()})
-		services.RegisterService(&grpc.ServiceDesc{ServiceName: "test", Streams: []grpc.StreamDesc{{StreamName: "Letters", Handler: handler}}}, nil)
-		d, err := New(Config{Services: services, Admit: func(string) error { return nil }, Logger: hclog.NewNullLogger(), Registerer: prometheus.NewRegistry()})
+		calls := inproc.New(services.Config{Codec: relay.Codec()})
+		calls.RegisterService(&grpc.ServiceDesc{ServiceName: "test", Streams: []grpc.StreamDesc{{StreamName: "Letters", Handler: handler}}}, nil)
+		d, err := New(Config{Services: calls, Admit: func(string) error { return nil }, Logger: hclog.NewNullLogger(), Registerer: prometheus.NewRegistry()})
 		require.NoError(t, err)
 		t.Cleanup(d.Close)
 

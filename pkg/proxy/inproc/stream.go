@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"slices"
 	"sync"
 
 	"google.golang.org/grpc"
@@ -50,28 +49,24 @@ func Single(request []byte) Source {
 // Stream calls the method with that full name, which answers with a stream. It blocks until the
 // stream ends, and returns the trailer. The error is a status.
 func (s *Server) Stream(ctx context.Context, name string, source Source, sink Sink) (metadata.MD, error) {
-	m := s.methods[name]
-	if m.stream == nil {
+	m, _ := s.Find(name)
+	handler := m.Stream
+	if handler == nil {
 		return nil, unknownMethod(name)
 	}
-	handler := func(service any, ss grpc.ServerStream) error {
-		if err := m.stream(service, ss); !errors.Is(err, ErrEnough) {
+	m.Stream = func(service any, ss grpc.ServerStream) error {
+		if err := handler(service, ss); !errors.Is(err, ErrEnough) {
 			return err
 		}
 		return nil
 	}
-	info := &grpc.StreamServerInfo{FullMethod: name, IsClientStream: m.isClientStream, IsServerStream: true}
-	for _, outer := range slices.Backward(s.cfg.Stream) {
-		inner := handler
-		handler = func(service any, ss grpc.ServerStream) error { return outer(service, ss, info, inner) }
-	}
 	c := &call{name: name}
-	err := s.observe(grpc.NewContextWithServerTransportStream(ctx, c), name, func(ctx context.Context) error {
+	err := s.Observe(grpc.NewContextWithServerTransportStream(ctx, c), name, func(ctx context.Context) error {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		ss := &stream{server: s, ctx: ctx, call: c, source: source, sink: sink}
 		defer ss.end()
-		return handler(m.service, ss)
+		return s.CallStream(name, m, ss)
 	})
 	_, trailer := c.metadata()
 	return trailer, err

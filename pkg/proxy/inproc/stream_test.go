@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/mem"
 
 	"github.com/logd-io/logd/pkg/internal/burst"
+	"github.com/logd-io/logd/pkg/internal/services"
 	"github.com/logd-io/logd/pkg/proxy/inproc"
 )
 
@@ -33,7 +34,7 @@ func TestASinkFlushesOnceForABurst(t *testing.T) {
 		}
 		return ss.SendMsg("e")
 	}
-	s := inproc.New(inproc.Config{Codec: textCodec{}})
+	s := inproc.New(services.Config{Codec: textCodec{}})
 	s.RegisterService(&grpc.ServiceDesc{ServiceName: "test", Streams: []grpc.StreamDesc{{StreamName: "Letters", Handler: handler}}}, nil)
 	got := ""
 	_, err := s.Stream(t.Context(), "/test/Letters", inproc.Single(nil), inproc.Sink{

@@ -9,10 +9,7 @@ import (
 	"github.com/logd-io/logd/pkg/internal/buffers"
 )
 
-// ServerCodec is the option that the clients' gRPC server must be made with.
-func ServerCodec() grpc.ServerOption { return grpc.ForceServerCodecV2(newCodec()) }
-
-// Codec returns the codec of ServerCodec.
+// Codec returns the codec that the clients' gRPC server needs.
 func Codec() encoding.CodecV2 { return newCodec() }
 
 // NodeCodec returns the option for calls to nodes that send or receive messages as raw bytes.

@@ -21,7 +21,9 @@ import (
 	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/internal/burst"
+	"github.com/logd-io/logd/pkg/internal/rpcserver"
+	"github.com/logd-io/logd/pkg/internal/rpcserver/rpcservertest"
+	"github.com/logd-io/logd/pkg/internal/services"
 	"github.com/logd-io/logd/pkg/proxy/forward"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 )
@@ -81,9 +83,7 @@ func NewProxy(t testing.TB, c *Cluster, edit func(*forward.Config)) *Proxy {
 	require.NoError(t, err)
 	p.Forwarder = fwd
 	lis := bufconn.Listen(1 << 20)
-	s := grpc.NewServer(relay.ServerCodec(), grpc.MaxConcurrentStreams(1<<20), grpc.StreamInterceptor(burst.Intercept))
-	fwd.Register(s)
-	go func() { _ = s.Serve(&addressedListener{Listener: lis}) }()
+	_, stopServer := rpcservertest.Serve(t, serverConfig(fwd), &addressedListener{Listener: lis})
 	var conns []*grpc.ClientConn
 	p.Dial = func(opts ...grpc.DialOption) *grpc.ClientConn {
 		conn, err := grpc.NewClient("passthrough:///proxy", append(opts, grpc.WithTransportCredentials(insecure.NewCredentials()),
@@ -99,11 +99,18 @@ func NewProxy(t testing.TB, c *Cluster, edit func(*forward.Config)) *Proxy {
 		for _, conn := range conns {
 			_ = conn.Close()
 		}
-		s.Stop()
+		stopServer()
 		require.NoError(t, fwd.Close())
 	})
 	t.Cleanup(p.Stop)
 	return p
+}
+
+// serverConfig returns the configuration of a server with the services of fwd.
+func serverConfig(fwd *forward.Forwarder) rpcserver.Config {
+	table := services.New(services.Config{Codec: relay.Codec()})
+	fwd.Register(table)
+	return rpcservertest.Config(table)
 }
 
 // addressedListener gives each connection an address of its own, which bufconn does not.

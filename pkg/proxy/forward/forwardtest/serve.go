@@ -15,6 +15,7 @@ import (
 	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/internal/rpcserver/rpcservertest"
 	"github.com/logd-io/logd/pkg/proxy/forward"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 	"github.com/logd-io/logd/pkg/proxy/route"
@@ -36,21 +37,17 @@ func (BareNode) Answered()                        {}
 // ServeThrough serves leader over TCP, and returns a connection to it, and one to a Forwarder
 // that has it as the only node.
 func ServeThrough(b testing.TB, leader *grpc.Server) (direct, through *grpc.ClientConn) {
-	direct = serve(b, leader)
+	up := testutil.Listen(b)
+	testutil.Serve(b, leader, up)
+	direct = testutil.Dial(b, up.Addr().String(), nil)
 	var h route.Holder
 	h.Publish(route.New(route.Spec{ClusterID: ClusterID, Term: 1, Leader: BareNode{direct}}))
 	fwd, err := forward.New(forward.Config{Relay: relay.Config{Tables: &h}})
 	require.NoError(b, err)
-	down := grpc.NewServer(relay.ServerCodec())
-	fwd.Register(down)
 	b.Cleanup(func() { require.NoError(b, fwd.Close()) })
-	return direct, serve(b, down)
-}
-
-func serve(b testing.TB, s *grpc.Server) *grpc.ClientConn {
-	lis := testutil.Listen(b)
-	testutil.Serve(b, s, lis)
-	return testutil.Dial(b, lis.Addr().String(), nil)
+	down := testutil.Listen(b)
+	rpcservertest.Serve(b, serverConfig(fwd), down)
+	return direct, testutil.Dial(b, down.Addr().String(), nil)
 }
 
 // Endless is a leader that does no work, so that a benchmark measures gRPC and the proxy.

@@ -1,0 +1,149 @@
+package rpcserver
+
+import (
+	"errors"
+	"io"
+	"math/rand/v2"
+	"time"
+
+	"golang.org/x/net/http2"
+)
+
+const (
+	// maxEarlyPings is how many pings may come sooner than MinPingInterval after the one before.
+	maxEarlyPings = 2
+	// warningTimeout limits the wait for a client to confirm that it has seen the first GOAWAY of a drain.
+	warningTimeout = 5 * time.Second
+	// lingerTime is how long a client has to close the connection first. If the server closed it while the client
+	// sends, the kernel would reset it, and the client could lose frames that it has not read yet.
+	lingerTime = time.Second
+)
+
+// warningPing follows the first GOAWAY of a drain. Its answer comes after all calls that the client has begun before.
+var warningPing = [8]byte{'d', 'r', 'a', 'i', 'n'}
+
+// after calls f after d, unless the connection has ended by then. mu is held.
+func (c *Conn) after(d time.Duration, f func()) *time.Timer {
+	t := time.AfterFunc(d, f)
+	c.timers = append(c.timers, t)
+	if c.phase == phaseClosed {
+		t.Stop()
+	}
+	return t
+}
+
+// startTimers starts the timers for pings and for the connection's age.
+func (c *Conn) startTimers() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	k := &keepalive{conn: c}
+	k.timer = c.after(c.cfg.PingTime, k.check)
+	if age := c.cfg.MaxAge; age > 0 {
+		c.after(age-age/10+rand.N(age/5+1), func() {
+			c.Drain("the connection has reached its age")
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			c.after(c.cfg.AgeGrace, c.Close)
+		})
+	}
+}
+
+// keepalive pings a silent client, and closes its connection if it stays silent. conn.mu guards it.
+type keepalive struct {
+	conn     *Conn
+	timer    *time.Timer
+	pingedAt time.Duration // the time of the last ping, as input.now counts
+}
+
+func (k *keepalive) check() {
+	c := k.conn
+	c.mu.Lock()
+	now, lastRead := c.in.now(), time.Duration(c.in.lastRead.Load())
+	isDead := lastRead < k.pingedAt
+	switch {
+	case isDead || c.phase >= phaseLingering:
+	case now < lastRead+c.cfg.PingTime:
+		k.timer.Reset(lastRead + c.cfg.PingTime - now)
+	default:
+		k.pingedAt = now
+		c.putPing(0, [8]byte{})
+		k.timer.Reset(c.cfg.PingTimeout)
+	}
+	c.mu.Unlock()
+	if isDead {
+		c.Close()
+	}
+}
+
+// answerPing handles a ping, or the answer to one. mu is held.
+func (c *Conn) answerPing(f *http2.PingFrame) error {
+	if f.IsAck() {
+		if f.Data == warningPing {
+			c.nameLastStream()
+		}
+		return nil
+	}
+	c.putPing(http2.FlagPingAck, f.Data)
+	now := c.in.now()
+	if c.earlyPings < 0 || now-c.lastPing < c.cfg.MinPingInterval {
+		c.earlyPings++
+	}
+	c.lastPing = now
+	if c.earlyPings > maxEarlyPings {
+		return violation{http2.ErrCodeEnhanceYourCalm, "too_many_pings"} // gRPC's clients know this text, and ping less often
+	}
+	return nil
+}
+
+// Drain asks the client to make its next calls on another connection, for the reason why. Calls that it has already
+// sent run to their end, and then the connection is closed. Drain does not wait.
+func (c *Conn) Drain(why string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.phase != phaseOpen {
+		return
+	}
+	c.phase = phaseWarned
+	c.putGoAway(maxStreamID, http2.ErrCodeNo, why)
+	c.putPing(0, warningPing)
+	c.after(warningTimeout, func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.nameLastStream()
+	})
+}
+
+// nameLastStream tells a warned client which of its calls is the last. mu is held.
+func (c *Conn) nameLastStream() {
+	if c.phase == phaseWarned {
+		c.phase = phaseDraining
+		c.putGoAway(c.lastStream, http2.ErrCodeNo, "")
+	}
+}
+
+// lingerIfDrained schedules the end of a draining connection that has no call and nothing to write. mu is held.
+func (c *Conn) lingerIfDrained() {
+	if c.phase == phaseDraining && len(c.streams) == 0 && !c.isWriting {
+		c.phase = phaseLingering
+		c.after(lingerTime, c.Close)
+	}
+}
+
+// hangUp tells the client which rule it has broken, if that is what has ended the reader with err. It then waits until
+// the client closes the connection, for at most lingerTime.
+func (c *Conn) hangUp(err error) {
+	v, ok := errors.AsType[violation](err)
+	if code, isCode := errors.AsType[http2.ConnectionError](err); isCode {
+		v.code = http2.ErrCode(code)
+	} else if errors.Is(err, http2.ErrFrameTooLarge) {
+		v.code = http2.ErrCodeFrameSize
+	} else if !ok {
+		return
+	}
+	c.mu.Lock()
+	c.putGoAway(c.lastStream, v.code, v.why)
+	c.abandon(phaseLingering)
+	c.after(lingerTime, c.Close)
+	c.mu.Unlock()
+	_, _ = io.Copy(io.Discard, &c.in) // any error ends the wait
+}

@@ -1,0 +1,251 @@
+package rpcserver_test
+
+import (
+	"errors"
+	"io"
+	"math"
+	"net"
+	"runtime"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"golang.org/x/net/http2"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/test/bufconn"
+
+	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/pkg/internal/rpcserver"
+	"github.com/logd-io/logd/pkg/internal/rpcserver/rpcservertest"
+)
+
+// inBackground runs f on a goroutine, and returns a function that tells whether f has returned.
+func inBackground(f func()) (isDone func() bool) {
+	done := make(chan struct{})
+	go func() { defer close(done); f() }()
+	return func() bool { synctest.Wait(); return wait.IsClosed(done) }
+}
+
+func TestAHandshakeHasADeadline(t *testing.T) {
+	for name, sent := range map[string]string{
+		"nothing":             "",
+		"the preface":         http2.ClientPreface,
+		"half of the setting": http2.ClientPreface + "\x00\x00\x06\x04\x00\x00\x00\x00\x00\x00",
+		"another protocol":    "GET /a/long/path HTTP/1.1\r\n\r\n",
+		"a ping first":        http2.ClientPreface + "\x00\x00\x08\x06\x00\x00\x00\x00\x0012345678",
+	} {
+		t.Run(name, func(t *testing.T) {
+			testutil.Bubble(t, func(t *testing.T) {
+				cfg := config()
+				p := silentPeer(t, cfg).listen()
+				_, err := io.WriteString(p.conn, sent)
+				require.NoError(t, err)
+				time.Sleep(cfg.HandshakeTimeout)
+				require.True(t, p.state().isClosed)
+				require.Zero(t, p.state().pongs)
+			})
+		})
+	}
+}
+
+func TestOnlyATakenConnectionOutlivesItsHandshake(t *testing.T) {
+	for _, result := range []error{errors.New("a bad certificate"), rpcserver.ErrTaken} {
+		testutil.Bubble(t, func(t *testing.T) {
+			cfg, lis := config(), bufconn.Listen(pipeBytes)
+			cfg.Handshake = func(net.Conn) (net.Conn, credentials.AuthInfo, error) { return nil, nil, result }
+			_, stop := rpcservertest.Serve(t, cfg, lis)
+			p := dial(t, lis).listen()
+			stop()
+			require.Equal(t, !errors.Is(result, rpcserver.ErrTaken), p.state().isClosed)
+		})
+	}
+}
+
+func TestAStopDoesNotWaitForHandshakes(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		cfg, lis := config(), bufconn.Listen(pipeBytes)
+		cfg.Handshake = func(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+			_, _ = raw.Read(make([]byte, 1)) // succeeds even so
+			return raw, nil, nil
+		}
+		s, _ := rpcservertest.Serve(t, cfg, lis)
+		p := dial(t, lis).listen()
+		require.True(t, inBackground(s.Drain)())
+		require.True(t, p.state().isClosed)
+	})
+}
+
+func TestASilentClientIsPingedAndThenDropped(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		cfg := config()
+		cfg.PingTime, cfg.PingTimeout = 20*time.Second, 10*time.Second
+		p := connect(t, cfg)
+		for range 10 {
+			time.Sleep(cfg.PingTime - 1)
+			p.requireServing()
+		}
+		require.Empty(t, p.state().pings)
+
+		p.call("Wait")
+		for i := range 3 { // the answer comes in the same instant as the ping
+			time.Sleep(cfg.PingTime)
+			require.Len(t, p.state().pings, i+1)
+			require.NoError(t, p.WritePing(true, p.state().pings[i]))
+		}
+		time.Sleep(cfg.PingTime + cfg.PingTimeout - 1)
+		require.False(t, p.state().isClosed)
+		time.Sleep(time.Nanosecond)
+		require.True(t, p.state().isClosed)
+		require.Zero(t, p.usage())
+	})
+}
+
+func TestADrainServesTheCallsThatAreUnderWay(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		p := connect(t, config())
+		open := p.call("Echo")
+		isDrained := inBackground(p.server.Drain)
+		require.Equal(t, []goAway{{math.MaxInt32, http2.ErrCodeNo, "the server stops"}}, p.state().goAways)
+		p.requireServing() // this call has crossed the warning
+
+		require.NoError(t, p.WritePing(true, p.state().pings[0]))
+		require.Equal(t, goAway{last: 3}, p.state().goAways[1])
+		require.Zero(t, p.answer(p.finish(p.call("Echo"), framed("too late"))))
+
+		p.setWindow(0)
+		p.finish(open, framed("slow"))
+		time.Sleep(time.Hour)
+		require.False(t, isDrained(), "the client has not read its answer")
+		p.grant(open, 100)
+		require.Equal(t, "0", p.answer(open).status())
+		time.Sleep(rpcserver.LingerTime)
+		require.True(t, isDrained())
+		require.True(t, p.state().isClosed)
+	})
+}
+
+func TestADrainGoesOnWithoutTheClientsConfirmation(t *testing.T) {
+	for name, last := range map[string]func(p *peer){
+		"without calls": func(*peer) {},
+		"after a reset": func(p *peer) { _ = p.WriteRSTStream(1, http2.ErrCodeCancel) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			testutil.Bubble(t, func(t *testing.T) {
+				p := connect(t, config())
+				if name == "after a reset" {
+					p.call("Wait")
+				}
+				p.remote.Drain("once")
+				p.remote.Drain("twice")
+				time.Sleep(rpcserver.WarningTimeout)
+				require.Len(t, p.state().goAways, 2)
+				last(p)
+				time.Sleep(rpcserver.LingerTime)
+				require.True(t, p.state().isClosed)
+			})
+		})
+	}
+}
+
+func TestCloseEndsADrainAndWaitsForHandlers(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		release := make(chan struct{})
+		p := connect(t, config(bidi("Slow", func(ss grpc.ServerStream) error { <-ss.Context().Done(); <-release; return nil })))
+		p.answer(p.call("Slow"))
+		isDrained, isClosed := inBackground(p.server.Drain), inBackground(p.server.Close)
+		require.True(t, p.state().isClosed)
+		require.False(t, isDrained() || isClosed())
+		close(release)
+		require.True(t, isDrained() && isClosed())
+	})
+}
+
+func TestAnOldConnectionDrainsAndThenEnds(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		cfg := config()
+		cfg.MaxAge, cfg.AgeGrace = 100*time.Second, time.Minute
+		p := connect(t, cfg)
+		p.call("Wait")
+		time.Sleep(90*time.Second - 1)
+		require.Empty(t, p.state().goAways)
+		time.Sleep(20*time.Second + 1)
+		require.NotEmpty(t, p.state().goAways)
+		time.Sleep(39 * time.Second)
+		require.False(t, p.state().isClosed)
+		time.Sleep(21 * time.Second)
+		require.True(t, p.state().isClosed)
+	})
+}
+
+// failingListener returns errors before it accepts.
+type failingListener struct {
+	*bufconn.Listener
+	errs []error
+}
+
+func (l *failingListener) Accept() (net.Conn, error) {
+	if len(l.errs) == 0 {
+		return l.Listener.Accept()
+	}
+	err := &net.OpError{Op: "accept", Err: l.errs[0]}
+	l.errs = l.errs[1:]
+	return nil, err
+}
+
+func TestServeOutlastsOnlyTemporaryErrors(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		lis := bufconn.Listen(pipeBytes)
+		rpcservertest.Serve(t, config(), &failingListener{lis, []error{syscall.EMFILE, syscall.EMFILE, syscall.ECONNABORTED}})
+		dial(t, lis).hello().listen().requireServing()
+
+		s := rpcserver.New(config())
+		require.ErrorIs(t, s.Serve(&failingListener{bufconn.Listen(1), []error{syscall.EBADF}}), syscall.EBADF)
+		s.Close()
+		require.NoError(t, s.Serve(bufconn.Listen(1)), "a server that has stopped")
+	})
+}
+
+// brokenConn is a connection whose writes fail once isBroken is set.
+type brokenConn struct {
+	net.Conn
+	isBroken *atomic.Bool
+}
+
+func (c brokenConn) Write(b []byte) (int, error) {
+	if c.isBroken.Load() {
+		return 0, syscall.ETIMEDOUT
+	}
+	return c.Conn.Write(b)
+}
+
+func TestAFailedWriteEndsTheConnection(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		cfg, isBroken := config(), new(atomic.Bool)
+		cfg.Handshake = func(raw net.Conn) (net.Conn, credentials.AuthInfo, error) { return brokenConn{raw, isBroken}, nil, nil }
+		p := connect(t, cfg)
+		isBroken.Store(true)
+		p.call("Flood")
+		require.True(t, p.state().isClosed)
+		require.Zero(t, p.usage())
+	})
+}
+
+func TestAnIdleConnectionHasOneGoroutine(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		cfg, lis := config(), bufconn.Listen(pipeBytes)
+		cfg.Workers = 2
+		rpcservertest.Serve(t, cfg, lis)
+		synctest.Wait()
+		before := runtime.NumGoroutine()
+		const conns = 50
+		for range conns {
+			dial(t, lis).hello().listen().requireServing()
+		}
+		require.InDelta(t, 2*conns, runtime.NumGoroutine()-before, conns/5, "the server's reader and the peer's")
+	})
+}

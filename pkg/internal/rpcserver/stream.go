@@ -1,0 +1,226 @@
+package rpcserver
+
+import (
+	"container/list"
+	"context"
+	"net/http"
+
+	"golang.org/x/net/http2/hpack"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/encoding"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
+	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/pkg/internal/services"
+)
+
+var errHeaderSent = status.Error(codes.Internal, "the header of the answer has been sent already")
+
+// stream is one call, and its grpc.ServerStream.
+type stream struct {
+	conn        *Conn
+	id          uint32
+	name        string
+	method      services.Method
+	contentType string              // of the answer
+	compressor  encoding.Compressor // for both directions; nil: none
+	ctx         context.Context     //nolint:containedctx // ends with the call
+	cancel      context.CancelFunc
+	handlerCtx  context.Context //nolint:containedctx // ctx, with the values of the stats handler
+
+	// conn.mu guards the rest.
+
+	isEnded bool           // the outcome is settled, and ctx has ended
+	final   *status.Status // that outcome, if the stream is still in conn.streams; nil means OK
+
+	received     queue // messages with their prefixes; the last one may be incomplete
+	arriving     int   // the data that is still to come in the current frame
+	recvWindow   int   // how many more bytes the client may send
+	isHalfClosed bool  // the client has sent everything
+	isReceiving  bool  // the handler waits for a message
+	hasRequest   bool  // the handler has taken a message
+	readable     wait.Signal
+
+	header, trailer []hpack.HeaderField // the metadata of the answer
+	isHeaderSent    bool
+	unsent          outbox
+	sendWindow      int
+	turn            *list.Element // in conn.sendable; nil: not there
+	writable        wait.Signal
+}
+
+// run runs the handler, and ends the call with its result.
+func (st *stream) run() {
+	c := st.conn
+	var reply message
+	err := c.cfg.Services.Observe(st.ctx, st.name, func(ctx context.Context) error {
+		st.handlerCtx = ctx
+		if st.method.Unary == nil {
+			return c.cfg.Services.CallStream(st.name, st.method, st)
+		}
+		return st.callUnary(&reply)
+	})
+	st.finish(&reply, err)
+}
+
+// callUnary runs a unary handler, and stores its encoded answer in reply.
+func (st *stream) callUnary(reply *message) error {
+	answer, err := st.conn.cfg.Services.CallUnary(st.handlerCtx, st.method, st.RecvMsg)
+	if err == nil {
+		*reply, err = st.encode(answer)
+	}
+	return err
+}
+
+// finish ends a call whose handler has returned. The answer of a unary call and its status leave in one write.
+func (st *stream) finish(reply *message, err error) {
+	c := st.conn
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if st.method.Unary != nil {
+		c.unaryCalls--
+		if err == nil && !st.isEnded {
+			st.enqueue(*reply)
+		} else {
+			reply.data.Free()
+		}
+	}
+	st.end(err)
+	c.handlers--
+	c.progress.Signal()
+}
+
+// end settles the outcome of the call, unless it is settled. The status of err follows the queued messages. mu is held.
+func (st *stream) end(err error) {
+	if st.isEnded {
+		return
+	}
+	st.final = status.Convert(err)
+	st.interrupt()
+	st.putTrailerIfDue()
+}
+
+// fail ends the call with the status err, whatever the handler returns later. It returns err.
+func (st *stream) fail(err error) error {
+	st.conn.mu.Lock()
+	defer st.conn.mu.Unlock()
+	st.end(err)
+	return err
+}
+
+// interrupt cancels the context, and makes sending and receiving fail. mu is held.
+func (st *stream) interrupt() {
+	st.isEnded = true
+	st.received.release()
+	st.cancel()
+}
+
+// putTrailerIfDue sends the status if it is settled and no message is queued. mu is held.
+func (st *stream) putTrailerIfDue() {
+	if st.isEnded && st.unsent.size == 0 {
+		st.putTrailer(http.StatusOK, st.final)
+		st.remove()
+	}
+}
+
+// remove takes the call out of its connection, and frees what it has queued. mu is held.
+func (st *stream) remove() {
+	c := st.conn
+	st.interrupt()
+	st.unsent.release()
+	st.schedule()
+	delete(c.streams, st.id)
+	c.lingerIfDrained()
+	c.progress.Signal()
+}
+
+// check returns the error for sending or receiving on a call that has ended, or whose context has.
+func (st *stream) check() error {
+	if err := st.ctx.Err(); err != nil {
+		return status.FromContextError(err).Err()
+	}
+	return nil
+}
+
+// await unlocks mu until the signal fires or the call's context ends.
+func (st *stream) await(signal *wait.Signal) {
+	fired := signal.Next()
+	st.conn.mu.Unlock()
+	select {
+	case <-fired:
+	case <-st.ctx.Done():
+	}
+	st.conn.mu.Lock()
+}
+
+func (st *stream) Context() context.Context { return st.handlerCtx }
+
+func (st *stream) SetHeader(md metadata.MD) error {
+	if len(md) == 0 {
+		return nil
+	}
+	st.conn.mu.Lock()
+	defer st.conn.mu.Unlock()
+	return st.addHeader(md)
+}
+
+func (st *stream) SendHeader(md metadata.MD) error {
+	st.conn.mu.Lock()
+	defer st.conn.mu.Unlock()
+	err := st.addHeader(md)
+	if err == nil {
+		st.putHeader()
+	}
+	return err
+}
+
+// addHeader adds md to the header of the answer. mu is held.
+func (st *stream) addHeader(md metadata.MD) error {
+	if st.isEnded {
+		return errGone
+	}
+	if st.isHeaderSent {
+		return errHeaderSent
+	}
+	st.header = appendMetadata(st.header, md)
+	return nil
+}
+
+func (st *stream) SetTrailer(md metadata.MD) {
+	if len(md) == 0 {
+		return
+	}
+	st.conn.mu.Lock()
+	defer st.conn.mu.Unlock()
+	if !st.isEnded {
+		st.trailer = appendMetadata(st.trailer, md)
+	}
+}
+
+// transportStream is a call as functions such as grpc.SetTrailer find it in the context.
+type transportStream stream
+
+var _ grpc.ServerTransportStream = (*transportStream)(nil)
+
+func (t *transportStream) Method() string                  { return t.name }
+func (t *transportStream) SetHeader(md metadata.MD) error  { return (*stream)(t).SetHeader(md) }
+func (t *transportStream) SendHeader(md metadata.MD) error { return (*stream)(t).SendHeader(md) }
+
+func (t *transportStream) SetTrailer(md metadata.MD) error {
+	(*stream)(t).SetTrailer(md)
+	return nil
+}
+
+// TakesBursts returns whether SendMsg takes a burst.Messages. Compressed messages go one by one.
+func (t *transportStream) TakesBursts() bool { return t.compressor == nil }
+
+// Interrupt cancels the context of the call that ctx belongs to, so that its handler stops waiting for the client. The
+// status that the handler then returns follows the messages that it has sent. Interrupt does nothing if this package
+// does not serve the call.
+func Interrupt(ctx context.Context) {
+	if t, ok := grpc.ServerTransportStreamFromContext(ctx).(*transportStream); ok {
+		t.cancel()
+	}
+}
