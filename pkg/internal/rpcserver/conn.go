@@ -42,6 +42,7 @@ type Conn struct {
 	progress sync.Cond
 	phase    phase
 	timers   []*time.Timer
+	linger   time.Duration // how long phaseLingering lasts after a drain
 
 	streams      map[uint32]*stream // the calls whose last frame is not in out yet
 	lastStream   uint32             // the highest id that the client has used
@@ -75,7 +76,7 @@ const (
 func newConn(ctx context.Context, s *Server, raw, secure net.Conn) *Conn {
 	c := &Conn{
 		server: s, cfg: &s.cfg, ctx: ctx, raw: raw, streams: map[uint32]*stream{},
-		earlyPings: -1, sendWindow: initialWindow, streamWindow: initialWindow,
+		linger: longLinger, earlyPings: -1, sendWindow: initialWindow, streamWindow: initialWindow,
 	}
 	c.in.conn, c.in.opened = secure, time.Now()
 	c.progress.L = &c.mu

@@ -5,7 +5,8 @@ const (
 	MaxUnsentBytes = maxUnsentBytes
 	MaxOutBytes    = maxOutBytes
 	WarningTimeout = warningTimeout
-	LingerTime     = lingerTime
+	ShortLinger    = shortLinger
+	LongLinger     = longLinger
 )
 
 // Usage is what a connection holds.

@@ -127,8 +127,35 @@ func TestTheWindowGrowsOnlyForAMessageThatTheHandlerAwaits(t *testing.T) {
 		require.Zero(t, p.answer(p.send(p.call("Wait"), large[:window])).credit)
 
 		id := p.send(p.call("Ignore"), large[:5])
-		require.Equal(t, len(large)-window, p.answer(id).credit)
+		require.Equal(t, len(large)+frameBytes-window, p.answer(id).credit)
 		require.Equal(t, "0", p.answer(p.send(id, large[5:])).status())
+	})
+}
+
+// nghttp2 and nginx wait for a window even before an empty frame.
+func TestTheWindowStaysOpenForTheEndOfARequest(t *testing.T) {
+	for _, size := range []int{window - 6, window - 5, window - 4, window - 5 + frameBytes, maxMessage} {
+		testutil.Bubble(t, func(t *testing.T) {
+			p, request := connect(t, config()), framed(strings.Repeat("x", size))
+			id := p.call("Echo")
+			for sent := 0; sent < len(request); {
+				allowed := min(window+p.answer(id).credit, len(request))
+				require.Greater(t, allowed, sent)
+				p.send(id, request[sent:allowed])
+				sent = allowed
+			}
+			require.Greater(t, window+p.answer(id).credit, len(request), "a message of %d bytes", size)
+		})
+	}
+}
+
+func TestTheServerKeepsToTheClientsHeaderTable(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		p := silentPeer(t, config()).hello()
+		require.NoError(t, p.WriteSettings(http2.Setting{ID: http2.SettingHeaderTableSize}))
+		p.tableBytes = 0
+		p.listen().requireServing()
+		p.requireServing()
 	})
 }
 
@@ -224,6 +251,24 @@ func TestWaitsEndWithTheCall(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestTheAnswerOfAResetCallIsDropped(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		cfg := config()
+		cfg.Services.RegisterService(&grpc.ServiceDesc{ServiceName: "t", Methods: []grpc.MethodDesc{
+			unary("Late", func(ctx context.Context, _ string) (string, error) {
+				<-ctx.Done()
+				return strings.Repeat("x", floodBytes), nil
+			}),
+		}}, nil)
+		p := connect(t, cfg)
+		id := p.finish(p.call("Late"), framed(""))
+		require.Equal(t, 1, p.usage().Handlers)
+		require.NoError(t, p.WriteRSTStream(id, http2.ErrCodeCancel))
+		require.Zero(t, p.answer(id))
+		require.Zero(t, p.usage())
+	})
 }
 
 // Goroutines that a handler has started may outlive it.

@@ -18,7 +18,7 @@ func requireBounded(t *testing.T, u rpcserver.Usage) {
 	t.Helper()
 	require.LessOrEqual(t, u.Streams, maxStreams)
 	require.LessOrEqual(t, u.Handlers, maxStreams)
-	require.LessOrEqual(t, u.Received, 3*(window+maxMessage))
+	require.LessOrEqual(t, u.Received, 3*(frameBytes+maxMessage+5))
 	require.LessOrEqual(t, u.Unsent, rpcserver.MaxUnsentBytes+maxMessage+5)
 }
 
@@ -112,7 +112,8 @@ func (c *fuzzedClient) act(step, which, size byte) {
 
 // end ends the client's side of the call with that index, if it has sent all its messages.
 func (c *fuzzedClient) end(i int) {
-	if call := c.calls[i]; call.unsent == "" && !call.isEnded && !call.isGone {
+	// Like nghttp2, this client needs a window even for an empty frame.
+	if call := c.calls[i]; call.unsent == "" && !call.isEnded && !call.isGone && window+c.answer(uint32(2*i+1)).credit > len(call.sent) {
 		call.isEnded = true
 		c.finish(uint32(2*i+1), "")
 	}

@@ -14,9 +14,10 @@ const (
 	maxEarlyPings = 2
 	// warningTimeout limits the wait for a client to confirm that it has seen the first GOAWAY of a drain.
 	warningTimeout = 5 * time.Second
-	// lingerTime is how long a client has to close the connection first. If the server closed it while the client
-	// sends, the kernel would reset it, and the client could lose frames that it has not read yet.
-	lingerTime = time.Second
+	// A client has some time to close an ended connection first. If the server closed it while the client sends, the
+	// kernel would reset it, and drop the answers that a slow link has not carried yet. The short time applies after a
+	// broken rule, and when the server stops.
+	shortLinger, longLinger = time.Second, time.Minute
 )
 
 // warningPing follows the first GOAWAY of a drain. Its answer comes after all calls that the client has begun before.
@@ -125,12 +126,22 @@ func (c *Conn) nameLastStream() {
 func (c *Conn) lingerIfDrained() {
 	if c.phase == phaseDraining && len(c.streams) == 0 && !c.isWriting {
 		c.phase = phaseLingering
-		c.after(lingerTime, c.Close)
+		c.after(c.linger, c.Close)
+	}
+}
+
+// drainForStop drains the connection, and gives its client only a short time to close it.
+func (c *Conn) drainForStop() {
+	c.Drain("the server stops")
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.linger = shortLinger; c.phase == phaseLingering {
+		c.after(c.linger, c.Close)
 	}
 }
 
 // hangUp tells the client which rule it has broken, if that is what has ended the reader with err. It then waits until
-// the client closes the connection, for at most lingerTime.
+// the client closes the connection, for at most shortLinger.
 func (c *Conn) hangUp(err error) {
 	v, ok := errors.AsType[violation](err)
 	if code, isCode := errors.AsType[http2.ConnectionError](err); isCode {
@@ -143,7 +154,7 @@ func (c *Conn) hangUp(err error) {
 	c.mu.Lock()
 	c.putGoAway(c.lastStream, v.code, v.why)
 	c.abandon(phaseLingering)
-	c.after(lingerTime, c.Close)
+	c.after(shortLinger, c.Close)
 	c.mu.Unlock()
 	_, _ = io.Copy(io.Discard, &c.in) // any error ends the wait
 }

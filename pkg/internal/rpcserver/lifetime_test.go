@@ -123,29 +123,37 @@ func TestADrainServesTheCallsThatAreUnderWay(t *testing.T) {
 		require.False(t, isDrained(), "the client has not read its answer")
 		p.grant(open, 100)
 		require.Equal(t, "0", p.answer(open).status())
-		time.Sleep(rpcserver.LingerTime)
+		time.Sleep(rpcserver.ShortLinger)
 		require.True(t, isDrained())
 		require.True(t, p.state().isClosed)
 	})
 }
 
-func TestADrainGoesOnWithoutTheClientsConfirmation(t *testing.T) {
-	for name, last := range map[string]func(p *peer){
-		"without calls": func(*peer) {},
-		"after a reset": func(p *peer) { _ = p.WriteRSTStream(1, http2.ErrCodeCancel) },
+// The client neither confirms the warning nor closes the connection.
+func TestADrainedConnectionEndsWithoutItsClient(t *testing.T) {
+	for name, tc := range map[string]struct {
+		hasCall bool
+		last    func(p *peer)
+		linger  time.Duration
+	}{
+		"without calls":    {false, func(*peer) {}, rpcserver.LongLinger},
+		"after a reset":    {true, func(p *peer) { _ = p.WriteRSTStream(1, http2.ErrCodeCancel) }, rpcserver.LongLinger},
+		"the server stops": {false, func(p *peer) { go p.server.Drain() }, rpcserver.ShortLinger},
 	} {
 		t.Run(name, func(t *testing.T) {
 			testutil.Bubble(t, func(t *testing.T) {
 				p := connect(t, config())
-				if name == "after a reset" {
+				if tc.hasCall {
 					p.call("Wait")
 				}
 				p.remote.Drain("once")
 				p.remote.Drain("twice")
 				time.Sleep(rpcserver.WarningTimeout)
 				require.Len(t, p.state().goAways, 2)
-				last(p)
-				time.Sleep(rpcserver.LingerTime)
+				tc.last(p)
+				time.Sleep(tc.linger - time.Millisecond)
+				require.False(t, p.state().isClosed, "a slow link may still carry answers")
+				time.Sleep(time.Millisecond)
 				require.True(t, p.state().isClosed)
 			})
 		})

@@ -172,7 +172,7 @@ func TestABrokenRuleEndsTheConnection(t *testing.T) {
 				require.EqualValues(t, 1, got.goAways[0].last)
 				require.False(t, got.isClosed, "the client has time to read the reason")
 				require.Zero(t, p.usage())
-				time.Sleep(rpcserver.LingerTime)
+				time.Sleep(rpcserver.ShortLinger)
 				require.True(t, p.state().isClosed)
 			})
 		})
@@ -193,8 +193,11 @@ func TestPingsAreLimitedWhileNothingIsAnswered(t *testing.T) {
 			ping(1)
 			time.Sleep(cfg.MinPingInterval)
 		}
-		for range 10 { // as a client does that measures the bandwidth
-			p.requireServing()
+		id := p.call("Chat")
+		for range 5 { // as a client does that measures the bandwidth
+			p.answer(p.call("Other")) // gets only headers
+			ping(3)
+			p.answer(p.send(id, framed("data")))
 			ping(3)
 		}
 		require.Equal(t, state{pongs: 40}, p.state())

@@ -31,9 +31,10 @@ type peer struct {
 	t    *testing.T
 	conn net.Conn
 	*http2.Framer
-	server *rpcserver.Server
-	remote *rpcserver.Conn // the server's side
-	next   uint32          // the id of the next call
+	server     *rpcserver.Server
+	remote     *rpcserver.Conn // the server's side
+	next       uint32          // the id of the next call
+	tableBytes uint32          // of the header table, from listen on
 
 	mu                       sync.Mutex // guards the rest
 	answers                  map[uint32]*answer
@@ -69,13 +70,15 @@ func dial(t *testing.T, lis *bufconn.Listener) *peer {
 	conn, err := lis.Dial()
 	require.NoError(t, err)
 	t.Cleanup(func() { conn.Close() })
-	p := &peer{t: t, conn: conn, Framer: http2.NewFramer(conn, nil), next: 1, answers: map[uint32]*answer{}, connWindow: initialWindow, streamWindow: initialWindow}
+	p := &peer{t: t, conn: conn, Framer: http2.NewFramer(conn, nil), next: 1, tableBytes: 4096, answers: map[uint32]*answer{}, connWindow: initialWindow, streamWindow: initialWindow}
 	p.AllowIllegalWrites = true
 	return p
 }
 
 // silentPeer starts a server, and returns a peer of it that has sent nothing, and does not read.
 func silentPeer(t *testing.T, cfg rpcserver.Config) *peer {
+	before := lent.Load()
+	t.Cleanup(func() { require.Equal(t, before, lent.Load(), "the server frees each message") })
 	lis, opened := bufconn.Listen(pipeBytes), make(chan *rpcserver.Conn, 1)
 	cfg.Opened = func(c *rpcserver.Conn) func() { opened <- c; return func() {} }
 	server, _ := rpcservertest.Serve(t, cfg, lis)
@@ -97,7 +100,7 @@ func (p *peer) hello() *peer {
 func (p *peer) listen() *peer {
 	frames := http2.NewFramer(nil, p.conn)
 	frames.SetMaxReadFrameSize(frameBytes)
-	frames.ReadMetaHeaders = hpack.NewDecoder(4096, nil)
+	frames.ReadMetaHeaders = hpack.NewDecoder(p.tableBytes, nil)
 	go func() { // ends with the connection
 		for {
 			f, err := frames.ReadFrame()

@@ -46,7 +46,8 @@ func (st *stream) missing() (int, error) {
 }
 
 // renewWindow lets the client send up to StreamWindow bytes that the handler has not taken. While the handler waits for
-// a message, the client may also send all of that one. mu is held.
+// a message, the client may also send all of that one and a frame more: nghttp2 and nginx do not end a stream whose
+// window is 0, not even with an empty frame. mu is held.
 func (st *stream) renewWindow() {
 	if st.isHalfClosed {
 		return
@@ -54,8 +55,8 @@ func (st *stream) renewWindow() {
 	c := st.conn
 	granted := st.recvWindow + st.arriving
 	credit := c.cfg.StreamWindow - st.received.len() - granted
-	if missing, _ := st.missing(); st.isReceiving && missing > granted {
-		credit = max(credit, missing-granted)
+	if missing, _ := st.missing(); st.isReceiving && missing >= granted {
+		credit = max(credit, missing+maxFrameBytes-granted)
 	} else if credit < c.cfg.StreamWindow/4 {
 		return
 	}

@@ -152,7 +152,7 @@ func (s *Server) forget(raw net.Conn) {
 
 // Drain closes the listener, and asks all clients to go away. It returns when they have read the answers to their
 // open calls, and no handler runs. Close makes it return sooner.
-func (s *Server) Drain() { s.stop(func(c *Conn) { c.Drain("the server stops") }) }
+func (s *Server) Drain() { s.stop((*Conn).drainForStop) }
 
 // Close closes the listener and all connections, and waits until no handler runs.
 func (s *Server) Close() { s.stop((*Conn).Close) }

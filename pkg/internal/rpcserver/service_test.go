@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"google.golang.org/grpc"
@@ -26,6 +27,16 @@ import (
 )
 
 func TestMain(m *testing.M) { testutil.VerifyMain(m) }
+
+// lent counts the buffers of textCodec that have not been freed.
+var lent atomic.Int64
+
+type countingPool struct{}
+
+func (countingPool) Get(n int) *[]byte { lent.Add(1); return buffers.Pool.Get(n) }
+
+// Put also spoils the content, so that a later use shows.
+func (countingPool) Put(b *[]byte) { lent.Add(-1); clear(*b); buffers.Pool.Put(b) }
 
 // The limits of the tests' servers.
 const (
@@ -47,7 +58,7 @@ func (textCodec) Marshal(v any) (mem.BufferSlice, error) {
 		return nil, errors.New("no")
 	}
 	half := len(text) / 2
-	return mem.BufferSlice{mem.Copy([]byte(text[:half]), &buffers.Pool), mem.SliceBuffer(nil), mem.Copy([]byte(text[half:]), &buffers.Pool), mem.SliceBuffer(nil)}, nil
+	return mem.BufferSlice{mem.Copy([]byte(text[:half]), countingPool{}), mem.SliceBuffer(nil), mem.Copy([]byte(text[half:]), countingPool{}), mem.SliceBuffer(nil)}, nil
 }
 
 func (textCodec) Unmarshal(data mem.BufferSlice, v any) error {
