@@ -18,10 +18,10 @@ import (
 type frame struct {
 	// in is a received message; it belongs to the receiver.
 	in []byte
-	// usePool asks the codec to copy a large message into a pooled buffer, and to store that buffer in pooled. The
-	// receiver returns that buffer to the pool.
+	// usePool asks the codec to leave the message in the server's pooled memory, and to store that buffer in pooled. The
+	// receiver frees it.
 	usePool bool
-	pooled  *[]byte
+	pooled  mem.Buffer
 	// longPoll is true if the request asks to wait for a record.
 	longPoll bool
 	// out is a message to send, in pieces. The pieces never change, except that pooled memory (see outBuffer) is
@@ -89,10 +89,9 @@ func (codec) Marshal(v any) (mem.BufferSlice, error) {
 func (codec) Unmarshal(data mem.BufferSlice, v any) error {
 	switch m := v.(type) {
 	case *frame:
-		if n := data.Len(); m.usePool && n >= buffers.MinPooled {
-			m.pooled = buffers.Pool.Get(n)
-			m.in = *m.pooled
-			data.CopyTo(m.in)
+		if m.usePool {
+			m.pooled = data.MaterializeToBuffer(&buffers.Pool)
+			m.in = m.pooled.ReadOnlyData()
 			return nil
 		}
 		m.in = data.Materialize() // a copy: gRPC reuses its buffers

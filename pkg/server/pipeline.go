@@ -13,7 +13,6 @@ import (
 
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/internal/buffers"
 	"github.com/logd-io/logd/pkg/internal/burst"
 	"github.com/logd-io/logd/pkg/replica"
 )
@@ -112,9 +111,7 @@ func (p *pipeline) receive(ctx context.Context, stream grpc.ServerStream) {
 			}
 		}
 		w, err := p.prepare(ctx, in.in)
-		if in.pooled != nil {
-			buffers.Pool.Put(in.pooled)
-		}
+		in.pooled.Free()
 		if err != nil {
 			p.end(err)
 			return

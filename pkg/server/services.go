@@ -8,7 +8,6 @@ import (
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
-	"github.com/logd-io/logd/pkg/internal/buffers"
 )
 
 // The service descriptions are the generated ones. The methods that carry records get handlers that take and
@@ -91,9 +90,7 @@ func plainMethod(h grpc.MethodHandler) grpc.MethodHandler {
 			if err := dec(in); err != nil {
 				return err
 			}
-			if in.pooled != nil {
-				defer buffers.Pool.Put(in.pooled) // decoding copies
-			}
+			defer in.pooled.Free() // decoding copies
 			return in.decode(v.(proto.Message))
 		}, chain)
 	}
