@@ -164,11 +164,19 @@ func (s *Server) clusterView(positions bool) *nodev1.ClusterView {
 	}
 }
 
+// peers returns the peers of v with their addresses. The heartbeats of all watching proxies share the result, so the
+// caller must not change it.
 func (s *Server) peers(v replica.View) []*nodev1.Peer {
+	if last := s.lastPeers.Load(); last != nil && slices.EqualFunc(*last, v.Peers, func(sent *nodev1.Peer, p replica.Peer) bool {
+		return sent.GetId() == p.ID && sent.GetVoter() == p.Voter && sent.GetRpcAddr() == s.address(p.ID)
+	}) {
+		return *last
+	}
 	peers := make([]*nodev1.Peer, len(v.Peers))
 	for i, p := range v.Peers {
 		peers[i] = &nodev1.Peer{Id: p.ID, RpcAddr: s.address(p.ID), Voter: p.Voter}
 	}
+	s.lastPeers.Store(&peers)
 	return peers
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"sync"
+	"sync/atomic"
 
 	"github.com/hashicorp/go-hclog"
 	"go.opentelemetry.io/otel/trace"
@@ -68,6 +69,8 @@ type Server struct {
 	clients    clients        // the connections of clients
 	growth     growthNotifier // signals the log's growth to callers of WatchCluster
 	requests   requests       // records in flight that came with a request id
+
+	lastPeers atomic.Pointer[[]*nodev1.Peer] // the last result of peers
 
 	extractSlots      chan struct{}              // capacity maxExtracts: a token for each peer being served entries
 	handshakeFailures netlimit.Failures          // logs failed handshakes
