@@ -58,6 +58,9 @@ agent -config /etc/logd -log-level debug`,
 				if err := checkDataDir(conf); err != nil {
 					return err
 				}
+				if conf.Admin.PProf {
+					cli.ResumeHeapProfile()
+				}
 				return asFatal(cli.RunAgent(ctx, env, func() (cli.Service, error) { return agentService(ctx, from, conf, build, env) }))
 			}
 		},

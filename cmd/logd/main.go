@@ -16,6 +16,7 @@ var version = "dev"
 func main() { os.Exit(run()) }
 
 func run() int {
+	cli.StopHeapProfile()
 	ctx, stop := cli.Signals(context.Background())
 	defer stop()
 	build := telemetry.ReadBuild(version)

@@ -50,6 +50,9 @@ agent -listener-address unix:///run/logproxy.sock -gossip-retry-join node1:8401`
 				if err != nil {
 					return proxyConfigKind().Refuse(env, from, err)
 				}
+				if conf.Admin.PProf {
+					cli.ResumeHeapProfile()
+				}
 				return cli.RunAgent(ctx, env, func() (cli.Service, error) { return agentService(ctx, from, conf, build, env) })
 			}
 		},

@@ -44,6 +44,12 @@ func TestReleasedEndpoints(t *testing.T) {
 		paths := candidatePaths(t, promises.Released(t, "routes"))
 		promises.RequireKept(t, "routes", slices.Concat(servedRoutes(t, w.ctx, "logd", leader.Admin, paths), servedRoutes(t, w.ctx, "logproxy", w.proxy.Admin, paths)))
 	})
+	t.Run("heap profile", func(t *testing.T) {
+		profile, err := harness.Get(w.ctx, "http://"+leader.Admin+"/debug/pprof/heap?debug=1")
+		require.NoError(t, err)
+		header, _, _ := strings.Cut(profile, "\n")
+		require.Contains(t, header, "@ heap/1048576", "twice the runtime's usual distance between samples")
+	})
 	t.Run("gRPC", func(t *testing.T) {
 		w := w.in(t)
 		promises.RequireKept(t, "grpc", slices.Concat(grpcMethods(t, w.ctx, "logd", w.dial("admin", leader)), grpcMethods(t, w.ctx, "logproxy", w.naive())))
