@@ -73,7 +73,7 @@ func (g Grant) Changed() <-chan struct{} {
 	return g.version.superseded
 }
 
-// IsStale returns whether other rules are in force than those that gave the grant.
+// IsStale returns whether the rules have changed since the grant was given.
 func (g Grant) IsStale() bool { return g.authorizer != nil && g.authorizer.current.Load() != g.version }
 
 // Changed returns a channel that is closed after the next change of the rules.

@@ -89,7 +89,7 @@ func field(name, value string) hpack.HeaderField {
 	return hpack.HeaderField{Name: name, Value: value}
 }
 
-// appendMetadata appends the fields of md, except for those that belong to the protocol.
+// appendMetadata appends the fields of md. It skips the names that the protocol reserves.
 func appendMetadata(fields []hpack.HeaderField, md metadata.MD) []hpack.HeaderField {
 	for name, values := range md {
 		if isReserved(name) {

@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/encoding"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/stats"
 	"google.golang.org/grpc/status"
 )
@@ -20,7 +21,7 @@ type Config struct {
 	Codec  encoding.CodecV2
 	Unary  []grpc.UnaryServerInterceptor  // the outermost first
 	Stream []grpc.StreamServerInterceptor // the outermost first
-	Stats  stats.Handler                  // is told of the start and the end of each call; may be nil
+	Stats  stats.Handler                  // is told of the addresses, the start and the end of each call; may be nil
 }
 
 // Table is a grpc.ServiceRegistrar. Register all services before the first call.
@@ -118,6 +119,9 @@ func (t *Table) Observe(ctx context.Context, name string, run func(context.Conte
 func (t *Table) observe(ctx context.Context, name string, run func(context.Context) error) error {
 	h, begin := t.cfg.Stats, time.Now()
 	ctx = h.TagRPC(ctx, &stats.RPCTagInfo{FullMethodName: name})
+	if p, ok := peer.FromContext(ctx); ok { // spans get the server's address from this event
+		h.HandleRPC(ctx, &stats.InHeader{FullMethod: name, RemoteAddr: p.Addr, LocalAddr: p.LocalAddr})
+	}
 	h.HandleRPC(ctx, &stats.Begin{BeginTime: begin})
 	err := asStatus(run(ctx))
 	h.HandleRPC(ctx, &stats.End{BeginTime: begin, EndTime: time.Now(), Error: err})
