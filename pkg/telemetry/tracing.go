@@ -114,6 +114,14 @@ func (t *Tracing) Tracer() trace.Tracer {
 	return t.provider.Tracer("github.com/logd-io/logd/" + t.program)
 }
 
+// ServerOptions returns the options for a grpc.Server whose calls have spans.
+func (t *Tracing) ServerOptions() []grpc.ServerOption {
+	if t == nil {
+		return nil
+	}
+	return []grpc.ServerOption{grpc.StatsHandler(t.ServerStats())}
+}
+
 // ServerStats returns the handler that gives a server's calls their spans, or nil if t is nil.
 func (t *Tracing) ServerStats() stats.Handler {
 	if t == nil {

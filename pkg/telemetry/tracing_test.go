@@ -23,7 +23,7 @@ func TestTracingIsOffWithoutAnEndpoint(t *testing.T) {
 	require.NoError(t, err)
 	require.Nil(t, off)
 	require.Nil(t, off.Tracer())
-	require.Empty(t, off.ServerStats())
+	require.Empty(t, off.ServerOptions())
 	require.Empty(t, off.DialOptions())
 	require.NoError(t, off.Close())
 	for _, bad := range []string{"127.0.0.1:4317", "tcp://a:1", "http://", "://"} {
