@@ -257,3 +257,21 @@ func TestAnIdleConnectionHasOneGoroutine(t *testing.T) {
 		require.InDelta(t, 2*conns, runtime.NumGoroutine()-before, conns/5, "the server's reader and the peer's")
 	})
 }
+
+func TestTheGoroutinesOfPastCallsEnd(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		const calls = 60
+		cfg := config()
+		cfg.MaxStreams = calls
+		p := connect(t, cfg)
+		before := runtime.NumGoroutine()
+		for range 2 {
+			for range calls {
+				p.call("Wait", "grpc-timeout", "1S")
+			}
+			require.Equal(t, calls, p.usage().Handlers)
+			time.Sleep(time.Minute)
+			require.Less(t, runtime.NumGoroutine()-before, calls/4)
+		}
+	})
+}

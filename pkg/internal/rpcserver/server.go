@@ -48,7 +48,7 @@ type Config struct {
 	// A connection drains after MaxAge ± 10 %, and is closed AgeGrace later. 0: connections do not age.
 	MaxAge, AgeGrace time.Duration
 
-	// Workers is how many goroutines wait for the next call, so that their stacks need not grow each time.
+	// Workers is how many goroutines may wait for the next call, so that their stacks need not grow each time.
 	Workers int
 }
 

@@ -3,6 +3,13 @@ package rpcserver
 import (
 	"sync"
 	"sync/atomic"
+	"time"
+)
+
+// Idle goroutines beyond minWorkers end within trimDelay, so that a quiet server gives their stacks back.
+const (
+	minWorkers = 4
+	trimDelay  = 5 * time.Second
 )
 
 // task is the handler of a call, or the writer of a connection.
@@ -10,11 +17,15 @@ type task interface{ run() }
 
 // workers runs each task at once on a goroutine of its own, and keeps some goroutines for later tasks.
 type workers struct {
-	maxIdle int64
-	idle    atomic.Int64 // the goroutines that wait on next
-	next    chan task
-	running sync.WaitGroup
-	closing sync.Once
+	maxIdle   int64
+	idle      atomic.Int64 // the goroutines that wait on next
+	next      chan task    // a nil task ends its goroutine
+	running   sync.WaitGroup
+	isTrimDue atomic.Bool // trimTimer runs
+
+	mu        sync.Mutex
+	trimTimer *time.Timer // guarded by mu
+	isClosed  bool        // guarded by mu
 }
 
 func newWorkers(maxIdle int) *workers {
@@ -36,15 +47,48 @@ func (w *workers) work(t task) {
 	for t != nil {
 		t.run()
 		t = nil
-		if w.idle.Add(1) <= w.maxIdle {
+		if idle := w.idle.Add(1); idle <= w.maxIdle {
+			if idle > minWorkers && !w.isTrimDue.Load() {
+				w.scheduleTrim()
+			}
 			t = <-w.next
 		}
 		w.idle.Add(-1)
 	}
 }
 
+func (w *workers) scheduleTrim() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !w.isClosed && !w.isTrimDue.Swap(true) {
+		w.trimTimer = time.AfterFunc(trimDelay, w.trim)
+	}
+}
+
+// trim ends the idle goroutines beyond minWorkers. A busy server starts them again.
+func (w *workers) trim() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.isTrimDue.Store(false)
+	for excess := w.idle.Load() - minWorkers; excess > 0 && !w.isClosed; excess-- {
+		select {
+		case w.next <- nil:
+		default:
+			return
+		}
+	}
+}
+
 // close waits for all goroutines. No task may start any more.
 func (w *workers) close() {
-	w.closing.Do(func() { close(w.next) })
+	w.mu.Lock()
+	if !w.isClosed {
+		w.isClosed = true
+		close(w.next)
+	}
+	if w.trimTimer != nil {
+		w.trimTimer.Stop()
+	}
+	w.mu.Unlock()
 	w.running.Wait()
 }
