@@ -98,6 +98,50 @@ func TestACommitIsAnnouncedOnce(t *testing.T) {
 	})
 }
 
+// Only a follower with readers costs the leader a request for each commit. The other one shows the last record soon.
+func TestOnlyAFollowerWithReadersLearnsOfACommitAtOnce(t *testing.T) {
+	for _, tc := range []struct {
+		name       string
+		gap, delay time.Duration // between two records, and until the follower with readers shows one
+	}{
+		{"quiet leader", 5 * time.Millisecond, 0},
+		{"busy leader", 500 * time.Microsecond, time.Millisecond},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			testutil.Bubble(t, func(t *testing.T) {
+				var readID atomic.Value
+				c := newCluster(t, func(cfg *replica.Config) {
+					id := cfg.ID
+					cfg.HasReaders = func() bool { return readID.Load() == id }
+				})
+				c.boot(3)
+				s := fill(c, 20)
+				l, followers := s.leader(), s.followers()
+				for i := range 2 { // the readers move to the other follower
+					read, unread := followers[i], followers[1-i]
+					readID.Store(read.id)
+					for range 50 {
+						time.Sleep(tc.gap)
+						p, err := l.r.Submit(batchOf("a record"))
+						require.NoError(t, err)
+						_, err = p.Result()
+						require.NoError(t, err)
+					}
+					visible := l.r.Log().Visible()
+					time.Sleep(tc.delay)
+					synctest.Wait()
+					require.Equal(t, visible, read.r.Log().Visible())
+					require.Equal(t, visible-1, unread.r.Log().Visible())
+					time.Sleep(10 * time.Millisecond)
+					synctest.Wait()
+					require.Equal(t, visible, unread.r.Log().Visible())
+				}
+				s.close()
+			})
+		})
+	}
+}
+
 // While no follower has readers, the next entry announces a commit. Followers still show the last record soon.
 func TestACommitIsAnnouncedLateWithoutReaders(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {

@@ -187,7 +187,7 @@ func (s *Server) interceptUnary(ctx context.Context, req any, info *grpc.UnarySe
 	}
 	ctx = admitted
 	if s.cfg.Readers.begin(info.FullMethod) {
-		defer s.cfg.Readers.end()
+		defer s.cfg.Readers.endUnary()
 	}
 	if authz.IsRead(info.FullMethod) {
 		blocking.Hurry() // the caller's next read should not wait for a sync
@@ -222,7 +222,7 @@ func (s *Server) interceptStream(srv any, ss grpc.ServerStream, info *grpc.Strea
 	}
 	ctx = admitted
 	if s.cfg.Readers.begin(info.FullMethod) {
-		defer s.cfg.Readers.end()
+		defer s.cfg.Readers.endStream()
 	}
 	ss = &callerStream{ServerStream: ss, ctx: ctx}
 	if authz.IsPublic(info.FullMethod) {

@@ -7,26 +7,28 @@ import (
 	"github.com/logd-io/logd/pkg/authz"
 )
 
-// readersLinger is how long a reader counts after its call. It covers the pauses of a client that polls.
-const readersLinger = time.Minute
+// A reader counts for some time after its call.
+const (
+	unaryLinger  = time.Minute // covers the pauses of a client that polls
+	streamLinger = time.Second // covers those of a client that opens one stream after another
+)
 
-// Readers tracks whether clients read from a node. A leader does not announce each commit while no follower
-// has readers. The zero value is ready for concurrent use.
+// Readers tracks whether clients read from a node. A leader does not announce each commit to a follower
+// without readers. The zero value is ready for concurrent use.
 type Readers struct {
-	calls atomic.Int64              // reads under way
-	last  atomic.Pointer[time.Time] // when the last one ended
+	calls      atomic.Int64              // reads under way
+	lastUnary  atomic.Pointer[time.Time] // when the last unary read ended
+	lastStream atomic.Pointer[time.Time] // when the last stream ended
 }
 
-// HasAny reports whether a read is under way, or has ended within the last minute.
+// HasAny reports whether a read is under way, or has ended recently.
 func (r *Readers) HasAny() bool {
-	if r.calls.Load() > 0 {
-		return true
-	}
-	last := r.last.Load()
-	return last != nil && time.Since(*last) < readersLinger
+	return r.calls.Load() > 0 || isWithin(r.lastUnary.Load(), unaryLinger) || isWithin(r.lastStream.Load(), streamLinger)
 }
 
-// begin counts a call if its method reads records. If it returns true, the caller calls end.
+func isWithin(t *time.Time, d time.Duration) bool { return t != nil && time.Since(*t) < d }
+
+// begin counts a call if its method reads records. If it returns true, the caller calls endUnary or endStream.
 func (r *Readers) begin(method string) bool {
 	if r == nil || !authz.IsRead(method) {
 		return false
@@ -35,7 +37,10 @@ func (r *Readers) begin(method string) bool {
 	return true
 }
 
-func (r *Readers) end() {
-	r.last.Store(new(time.Now()))
+func (r *Readers) endUnary()  { r.end(&r.lastUnary) }
+func (r *Readers) endStream() { r.end(&r.lastStream) }
+
+func (r *Readers) end(last *atomic.Pointer[time.Time]) {
+	last.Store(new(time.Now()))
 	r.calls.Add(-1)
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/logd-io/logd/internal/testutil"
 )
 
-func TestAReaderCountsDuringItsCallAndAMinuteLonger(t *testing.T) {
+func TestAReaderCountsDuringItsCallAndSomeTimeAfter(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		var r Readers
 		require.False(t, r.begin("/node.v1.Node/WatchCluster"))
@@ -19,10 +19,19 @@ func TestAReaderCountsDuringItsCallAndAMinuteLonger(t *testing.T) {
 		require.True(t, r.begin("/node.v1.Node/FetchTopicStream"))
 		time.Sleep(time.Hour)
 		require.True(t, r.HasAny())
-		r.end()
-		time.Sleep(readersLinger - time.Second)
-		require.True(t, r.HasAny())
-		time.Sleep(time.Second)
-		require.False(t, r.HasAny())
+		countsFor := func(d time.Duration) {
+			time.Sleep(d - 1)
+			require.True(t, r.HasAny())
+			time.Sleep(1)
+			require.False(t, r.HasAny())
+		}
+		r.endStream()
+		countsFor(streamLinger)
+
+		require.True(t, r.begin("/node.v1.Node/FetchTopic"))
+		r.endUnary()
+		require.True(t, r.begin("/node.v1.Node/FetchTopicStream"))
+		r.endStream()
+		countsFor(unaryLinger)
 	})
 }

@@ -2,6 +2,7 @@ package raftnet
 
 import (
 	"errors"
+	"runtime"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -15,19 +16,16 @@ const (
 	// send again, and a shorter delay would slow them down without bringing the records to readers sooner.
 	largeCommitDelay   = 6 * time.Millisecond
 	largeCommitRecords = 8
-	// noReadersDelay is the delay for a commit that no reader on a follower waits for.
+	// noReadersDelay is the delay for a follower without readers, and for a commit that shows readers nothing.
 	noReadersDelay = 10 * time.Millisecond
 	// If no entries arrive during the delay of missesUntilEager commits in a row, the next eagerCommits commits are
 	// announced at once. The count of eagerCommits starts again whenever the next entries arrive so late that a delay
 	// would clearly have been useless.
 	missesUntilEager = 2
 	eagerCommits     = 16
-	// readersTTLFactor is how long a follower's report that it has readers stays valid, in multiples of Options.AnswerTTL.
-	// That time spans several heartbeats.
-	readersTTLFactor = 10
 )
 
-// pace decides when a leader announces a commit. A busy leader waits for the next entry to carry the commit
+// pace decides when a leader announces a commit to followers with readers. A busy leader waits for the next entry to carry the commit
 // index, which saves a request. A quiet leader announces at once, so that readers do not wait.
 type pace struct {
 	timer   *time.Timer
@@ -87,15 +85,21 @@ func (c *pace) expired() {
 // Committed tells the leader's transport that the commit index has advanced. The argument is the number of records and
 // changes that the newly committed entries make visible to readers.
 func (t *Transport) Committed(awaited int) {
-	if p := t.push; p != nil {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		if !time.Now().Before(p.hasReadersUntil) {
-			awaited = 0
-		}
-		p.pace.committed(awaited)
-		p.announceSoon()
+	if t.push != nil && t.push.committed(awaited) {
+		// Let the announcements go before the producers' answers, since a reader is one hop further away.
+		runtime.Gosched()
 	}
+}
+
+// committed announces a new commit, or schedules that. It reports whether it has begun to send an announcement.
+func (p *pusher) committed(awaited int) (sends bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.pace.committed(awaited)
+	for _, f := range p.followers {
+		sends = p.announceSoon(f) || sends
+	}
+	return sends
 }
 
 // noteContact notes whether a request reached a follower, and whether the follower has readers. A follower that
@@ -103,51 +107,70 @@ func (t *Transport) Committed(awaited int) {
 func (p *pusher) noteContact(id string, ok, hasReaders bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if hasReaders {
-		p.hasReadersUntil = time.Now().Add(readersTTLFactor * p.freshFor)
-	}
-	f := p.followers[id]
-	switch {
+	switch f := p.followers[id]; {
 	case f == nil:
-	case !ok:
+	case ok:
+		f.hasReaders = hasReaders
+		p.announceSoon(f)
+	default:
 		f.knownCommit = 0
-	case f.inFlight == nil && !f.isAnnouncing && p.isCommitUnknownTo(f):
-		p.announceSoon()
 	}
 }
 
-// isCommitUnknownTo reports whether a follower has committed entries that it does not know to be committed. The caller
+// needsAnnouncement reports whether a follower has committed entries that it does not know to be committed. It returns
+// false while a request to the follower is outstanding, since the leader checks again after the answer. The caller
 // holds mu.
-func (p *pusher) isCommitUnknownTo(f *follower) bool { return f.knownCommit < min(p.commit(), f.end) }
-
-// announceSoon schedules announce for when the pace allows. The caller holds mu.
-func (p *pusher) announceSoon() {
-	switch c := &p.pace; {
-	case c.wait == 0:
-		p.announce()
-	case c.timer == nil:
-		c.armed, c.timer = c.wait, time.AfterFunc(c.wait, func() {
-			p.mu.Lock()
-			defer p.mu.Unlock()
-			c.expired()
-			p.announce()
-		})
-	case c.armed == 0 || c.wait < c.armed:
-		c.armed = c.wait
-		c.timer.Reset(c.wait)
-	}
+func (p *pusher) needsAnnouncement(f *follower) bool {
+	return f.inFlight == nil && !f.isAnnouncing && f.knownCommit < min(p.commit(), f.end)
 }
 
-// announce sends the commit index to followers that do not know it and are not being sent
-// entries. Entries that come meanwhile do not wait for the answer. The caller holds mu.
-func (p *pusher) announce() {
+// announceSoon tells a follower the commit index when the pace allows, if the follower needs that. It reports whether
+// it has begun to send it. The caller holds mu.
+func (p *pusher) announceSoon(f *follower) (sends bool) {
+	if !p.needsAnnouncement(f) {
+		return false
+	}
+	wait := noReadersDelay
+	if f.hasReaders {
+		wait = p.pace.wait
+	}
+	switch c := &p.pace; {
+	case wait == 0:
+		return p.announce(f)
+	case c.timer == nil:
+		c.armed, c.timer = wait, time.AfterFunc(wait, p.announceDue)
+	case c.armed == 0 || wait < c.armed:
+		c.armed = wait
+		c.timer.Reset(wait)
+	}
+	return false
+}
+
+// announceDue runs when the pace's timer expires. After a short wait, followers without readers go on waiting.
+func (p *pusher) announceDue() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	isDueForAll := p.pace.armed == noReadersDelay
+	p.pace.expired()
 	for _, f := range p.followers {
-		if f.inFlight == nil && !f.isAnnouncing && p.isCommitUnknownTo(f) && p.t.begin() {
-			f.isAnnouncing = true
-			req := p.request(f, nil)
-			p.start(func() { p.sendCommit(f, req) })
+		if !isDueForAll && !f.hasReaders {
+			p.announceSoon(f)
+		} else if p.needsAnnouncement(f) {
+			p.announce(f)
 		}
 	}
+}
+
+// announce begins to send a follower the commit index. It returns false if the transport is closed. Entries that come
+// meanwhile do not wait for the answer. The caller holds mu.
+func (p *pusher) announce(f *follower) bool {
+	if !p.t.begin() {
+		return false
+	}
+	f.isAnnouncing = true
+	req := p.request(f, nil)
+	p.start(func() { p.sendCommit(f, req) })
+	return true
 }
 
 // sendCommit sends a follower the commit index.
@@ -165,8 +188,6 @@ func (p *pusher) sendCommit(f *follower, req *raft.AppendEntriesRequest) {
 		f.end = 0
 	default:
 		f.knownCommit = max(f.knownCommit, min(req.PrevLogEntry, req.LeaderCommitIndex))
-		if f.inFlight == nil && p.isCommitUnknownTo(f) {
-			p.announceSoon()
-		}
+		p.announceSoon(f)
 	}
 }

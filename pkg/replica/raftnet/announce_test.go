@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
@@ -11,7 +12,10 @@ import (
 
 func TestACommitWaitsOnlyWhileEntriesFollowClosely(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		tr := &Transport{push: &pusher{hasReadersUntil: time.Now().Add(time.Hour)}}
+		// The follower never learns the commit index, since a closed transport sends nothing.
+		tr := New(Options{Commit: func() uint64 { return 1 }, Logger: hclog.NewNullLogger()})
+		require.NoError(t, tr.Close())
+		tr.push.followers["f"] = &follower{id: "f", end: 1, hasReaders: true}
 		locked := func(f func(*pace)) {
 			tr.push.mu.Lock()
 			defer tr.push.mu.Unlock()

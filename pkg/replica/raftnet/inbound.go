@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -113,6 +114,8 @@ type exchange struct {
 	answers  chan raft.RPCResponse     // capacity 1: Raft never blocks on it
 	edits    []func(*raft.RPCResponse) // change the answer, in this order
 	answered func()                    // may be nil
+
+	isAnnouncement bool // the request brings only the commit index
 }
 
 func newExchange(req raft.WithRPCHeader) *exchange {
@@ -134,6 +137,7 @@ func (in *inbound) serve() error {
 		ex := newExchange(req)
 		entries, isAppend := req.(*raft.AppendEntriesRequest)
 		large := isAppend && in.t.isLarge(entries) // before Raft owns the request
+		ex.isAnnouncement = isAppend && len(entries.Entries) == 0 && !IsHeartbeat(entries)
 		if err := in.dispatch(ex); err != nil {
 			ex.edits, ex.answered = nil, nil
 			ex.rpc.Respond(nil, err)
@@ -165,6 +169,9 @@ func (in *inbound) answer(ex *exchange) error {
 		}
 		if ex.answered != nil {
 			ex.answered()
+		}
+		if ex.isAnnouncement {
+			runtime.Gosched() // readers get the committed records first, since no commit waits for this answer
 		}
 		return in.wire.writeAnswer(resp)
 	case <-in.t.ctx.Done():

@@ -30,11 +30,10 @@ type pusher struct {
 	// node's log yet; 0: none. See Replica.Entries.
 	offered atomic.Uint64
 
-	mu              sync.Mutex
-	storing         []*raft.Log          // the entries that this node is storing, all commands of one term; guarded by mu
-	followers       map[string]*follower // by id; guarded by mu
-	pace            pace                 // guarded by mu
-	hasReadersUntil time.Time            // until then, a follower is taken to have readers; guarded by mu
+	mu        sync.Mutex
+	storing   []*raft.Log          // the entries that this node is storing, all commands of one term; guarded by mu
+	followers map[string]*follower // by id; guarded by mu
+	pace      pace                 // guarded by mu
 }
 
 // follower is this leader's knowledge of a follower in one term. pusher.mu guards all but catchUpState.
@@ -48,6 +47,7 @@ type follower struct {
 	confirmedAt  time.Time      // when the follower last confirmed how much of the log it has
 	inFlight     chan struct{}  // closed when the call with entries that is in progress ends; nil if there is none
 	isAnnouncing bool           // an AppendEntries without entries is outstanding
+	hasReaders   bool           // its latest answer said that clients read from it
 
 	catchUpState
 }
@@ -83,8 +83,11 @@ func (p *pusher) begin(logs []*raft.Log) (sends bool) {
 	defer p.mu.Unlock()
 	p.storing = logs
 	p.pace.cancelWait()
-	for _, f := range p.followers {
-		sends = p.offer(f) || sends
+	// Go runs the goroutine first that was started last, so followers with readers get the entries first.
+	for _, hasReaders := range [...]bool{false, true} {
+		for _, f := range p.followers {
+			sends = f.hasReaders == hasReaders && p.offer(f) || sends
+		}
 	}
 	return sends
 }
@@ -253,7 +256,5 @@ func (p *pusher) answered(f *follower, req *raft.AppendEntriesRequest, accepted 
 	close(f.inFlight)
 	f.inFlight = nil
 	p.offer(f)
-	if p.isCommitUnknownTo(f) {
-		p.announceSoon()
-	}
+	p.announceSoon(f)
 }
