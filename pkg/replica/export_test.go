@@ -12,6 +12,7 @@ import (
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/raftstore"
 	"github.com/logd-io/logd/pkg/replica/divergence"
+	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/future"
 	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/replica/raftnet"
@@ -214,6 +215,15 @@ func (r *Replica) HoldApply() (release func()) {
 	f := r.engine.Load().fsm
 	f.mu.Lock()
 	return f.mu.Unlock
+}
+
+// ProposeRound proposes an entry for each value, as the batcher does with a round, and does not wait for the outcomes.
+func (r *Replica) ProposeRound(values ...string) {
+	for _, value := range values {
+		records := Framed(value)
+		header := entry.AppendHeader(entry.BeginData(nil, 1), &entry.Batch{Count: 1, Timestamp: 1}, len(records))
+		r.engine.Load().raft.Apply(append(header, records...), 0)
+	}
 }
 
 // Restart starts Raft again within the process.

@@ -9,7 +9,6 @@ import (
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
-	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
 // I4: a resend waits behind an entry that the leader is slow to apply. Meanwhile another leader makes the log forget
@@ -17,9 +16,12 @@ import (
 func TestAQueuedResendDoesNotOutliveItsTerm(t *testing.T) {
 	t.Parallel()
 	var storing sync.RWMutex
+	var waiting sync.Map // has the ids of the nodes that wait for storing
 	c := newCluster(t, nil)
-	c.onOpen = func(_ string, r *replica.Replica) {
+	c.onOpen = func(id string, r *replica.Replica) {
 		r.BeforeStoring(func() {
+			waiting.Store(id, true)
+			defer waiting.Delete(id)
 			storing.RLock()
 			defer storing.RUnlock()
 		})
@@ -41,7 +43,8 @@ func TestAQueuedResendDoesNotOutliveItsTerm(t *testing.T) {
 	func() {
 		storing.Lock()
 		defer storing.Unlock()
-		submit(l, batchOf(string(make([]byte, entry.FullBytes)))) // fills an entry, so the resend stays queued
+		submit(l, batchOf("in flight"))
+		c.eventually(func() bool { _, ok := waiting.Load(l.id); return ok }, "the entry is in flight, so the resend stays queued")
 		resend = submit(l, first)
 		release = sync.OnceFunc(l.r.HoldApply())
 	}()

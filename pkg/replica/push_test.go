@@ -3,7 +3,6 @@ package replica_test
 import (
 	"fmt"
 	"net"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -14,7 +13,6 @@ import (
 	"github.com/logd-io/logd/internal/defaults"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/replica"
-	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
 // bootWithSlowStores returns a cluster and its leader, for use in virtual time. The leader and the followers take the
@@ -256,12 +254,7 @@ func TestAFollowerKeepsEntriesThatItsLeaderIsStoring(t *testing.T) {
 			_, err := l.r.Submit(batchOf("stored first"))
 			require.NoError(t, err)
 			time.Sleep(time.Second)
-			var more []*replica.PendingBatch
-			for i := range 3 { // stored together, after the first
-				p, err := l.r.Submit(batchOf(strings.Repeat(fmt.Sprint(i), entry.FullBytes)))
-				require.NoError(t, err)
-				more = append(more, p)
-			}
+			l.r.ProposeRound("stored", "together", "after the first")
 			time.Sleep(time.Second + 100*time.Millisecond)
 			stored := l.r.Log().Last()
 			require.GreaterOrEqual(t, f.r.Log().Last(), stored+3, "the follower has the entries that its leader is storing")
@@ -273,10 +266,7 @@ func TestAFollowerKeepsEntriesThatItsLeaderIsStoring(t *testing.T) {
 			f.start()
 			time.Sleep(time.Second)
 			cut = f.r.Log().Last() == stored
-			for _, p := range more {
-				_, err := p.Result()
-				require.NoError(t, err)
-			}
+			s.eventually(func() bool { return l.r.Log().Applied() >= stored+3 }, "the leader counts the follower")
 			s.heal()
 			s.close()
 		})

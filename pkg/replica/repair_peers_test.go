@@ -15,7 +15,6 @@ import (
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/replica"
-	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/repair"
 	"github.com/logd-io/logd/pkg/vfs"
 )
@@ -227,13 +226,8 @@ func TestADamagedUncommittedTailIsCutOff(t *testing.T) {
 		s := bootFilled(t, 50, smallConfig)
 		old := s.leader()
 		s.partition(old)
-		// Only full entries are proposed while another one is in flight.
 		last := old.r.Log().Last() + 3
-		for i := range 3 {
-			msg := fmt.Sprintf("uncommitted %d", i) + strings.Repeat(".", entry.FullBytes)
-			_, err := old.r.Submit(replica.Batch{Count: 1, Records: replica.Framed(msg), Timestamp: 1})
-			require.NoError(t, err)
-		}
+		old.r.ProposeRound("uncommitted 1", "uncommitted 2", "uncommitted 3")
 		s.eventually(func() bool { return old.r.Log().Last() == last }, "the old leader stores its tail")
 		data, err := old.r.Log().Entry(last - 1)
 		require.NoError(t, err)

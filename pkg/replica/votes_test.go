@@ -81,10 +81,8 @@ func TestANodeWhoseEntriesWereReplacedElects(t *testing.T) {
 
 		// The leader is cut off with entries that take several RPCs.
 		c.partition(first)
-		for i := range byte(16) {
-			_, err := first.r.Submit(replica.Batch{Producer: [16]byte{2 + i}, PrincipalHash: 1, Count: 1, Records: replica.Framed(string(make([]byte, 1<<20-100))), Timestamp: 1})
-			require.NoError(t, err)
-		}
+		large := string(make([]byte, 1<<20-100))
+		first.r.ProposeRound(large, large, large, large)
 
 		// The next leader is cut off too, with one entry of a newer term.
 		net.drop(rest[0], rest[1], everyRPC)

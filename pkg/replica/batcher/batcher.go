@@ -24,11 +24,11 @@ import (
 // entries in flight have been synced and replicated.
 const retryAfter = 50 * time.Millisecond
 
-// MaxEntriesInFlight is how many entries are proposed at a time.
+// MaxEntriesInFlight is the most entries in a round.
 const MaxEntriesInFlight = 4
 
 // crowdBatches is how many batches in one entry show that there are many producers. The leader should then receive
-// their next batches while it syncs.
+// their next batches while it syncs, as it should if a round has several entries.
 const crowdBatches = 3
 
 // Config connects a Batcher with one run of Raft.
@@ -55,11 +55,11 @@ type ApplyResult struct {
 // entries and proposes them in order; another (collect) waits for the entries, in the
 // same order.
 //
-// Raft's main loop notices a commit only between two entries that it stores. Proposing a second entry while the first
-// is in flight therefore delays the first entry's answer by one disk sync. Only full entries justify that delay; up to
-// MaxEntriesInFlight of them are in flight. A smaller entry gathers batches until nothing is in flight, and then until
-// the producers that were just answered have had time to send again. Otherwise the producers would split into two
-// groups that wait for each other's commits (see finishEntry).
+// Raft's main loop notices a commit only between two writes to its log. Proposing an entry while another is in flight
+// would therefore delay the other's answer by a disk sync, and leave its producers idle. So the batcher proposes in
+// rounds: when nothing is in flight, it proposes up to MaxEntriesInFlight entries together, which Raft usually stores
+// with one sync. Unless an entry is full, a round first waits until the producers that were just answered have had time
+// to send again. Otherwise they would split into two groups that wait for each other's commits (see finishEntry).
 type Batcher struct {
 	cfg Config
 
@@ -68,15 +68,15 @@ type Batcher struct {
 	queued          int64           // bytes of queue; guarded by mu
 	bytes           int64           // the size of batches waiting or in flight; guarded by mu
 	entriesInFlight int             // entries in flight; guarded by mu
-	lastProposed    time.Time       // when the newest entry was proposed; guarded by mu
+	roundBatches    int             // the batches of the newest round; guarded by mu
+	lastProposed    time.Time       // when that round was proposed; guarded by mu
 	gather          gatherState     // guarded by mu
 	closed          bool            // guarded by mu; once true nothing is queued
 	idle            wait.Signal     // fired when bytes is 0; guarded by mu
 
 	ahead map[[16]byte]int // the number of batches waiting or in flight, by producer; guarded by mu
 
-	work      chan struct{}  // capacity 1: "an entry may be due"
-	slots     chan struct{}  // capacity: entries in flight
+	work      chan struct{}  // capacity 1: "a round may be due"
 	proposals chan *proposal // capacity: entries in flight, so sending never blocks
 }
 
@@ -84,7 +84,7 @@ type Batcher struct {
 func New(cfg Config) *Batcher {
 	return &Batcher{
 		cfg: cfg, work: make(chan struct{}, 1), ahead: make(map[[16]byte]int),
-		slots: make(chan struct{}, MaxEntriesInFlight), proposals: make(chan *proposal, MaxEntriesInFlight),
+		proposals: make(chan *proposal, MaxEntriesInFlight),
 	}
 }
 
@@ -140,58 +140,55 @@ func (b *Batcher) SubmitIf(batch Batch, check func(ahead map[[16]byte]int) error
 	b.cfg.Metrics.inFlight.Set(float64(b.bytes))
 	b.queue = append(b.queue, p)
 	b.queued += p.size
-	if len(b.queue) == 1 || len(b.queue) == b.gather.targetBatches || b.queued >= entry.FullBytes {
+	if b.entriesInFlight == 0 && (len(b.queue) == 1 || len(b.queue) == b.gather.targetBatches || b.queued >= entry.FullBytes) {
 		b.wake()
 	}
 	return p, nil
 }
 
-// gatherState says how long the next entry waits for more batches while nothing is in flight.
+// gatherState says how long the next round waits for more batches while nothing is in flight.
 type gatherState struct {
-	until         time.Time // the entry waits at most until then
+	until         time.Time // the round waits at most until then
 	targetBatches int       // or until it has this many batches
-	minBatches    int       // the wait was useful if the entry gets this many batches; 0: the entry does not wait
-	skipsLeft     int       // how many more entries skip the wait, because an earlier wait brought too few batches
+	minBatches    int       // the wait was useful if the round gets this many batches; 0: the round does not wait
+	skipsLeft     int       // how many more rounds skip the wait, because an earlier wait brought too few batches
 }
 
 const (
-	// maxGatherDelay bounds how long an entry waits.
+	// maxGatherDelay bounds how long a round waits.
 	maxGatherDelay = time.Millisecond
-	// gatherSkips is how many entries skip the wait after a wait that brought too few batches.
+	// gatherSkips is how many rounds skip the wait after a wait that brought too few batches.
 	gatherSkips = 16
 )
 
-// wake makes propose check whether an entry is due.
+// wake makes propose check whether a round is due.
 func (b *Batcher) wake() { wait.Wake(b.work) }
 
-// isDue reports whether the next entry should be proposed now. If the entry only waits for time to pass, the second
+// isDue reports whether the next round should be proposed now. If the round only waits for time to pass, the second
 // result is the remaining time.
 func (b *Batcher) isDue() (ok bool, after time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch {
-	case len(b.queue) == 0:
+	case len(b.queue) == 0 || b.entriesInFlight > 0:
 		return false, 0
-	case b.queued >= entry.FullBytes:
-		return true, 0
-	case b.entriesInFlight > 0:
-		return false, 0
-	case len(b.queue) >= b.gather.targetBatches:
+	case b.queued >= entry.FullBytes || len(b.queue) >= b.gather.targetBatches:
 		return true, 0
 	}
 	after = time.Until(b.gather.until)
 	return after <= 0, after
 }
 
-// finishEntry counts an entry that is no longer in flight, and whose batches are about to be answered. The next
-// entry waits for the same number of new batches, for at most a quarter of the time that this entry took.
-// If fewer than half arrive, the following entries do not wait.
-func (b *Batcher) finishEntry(batches int) {
+// finishEntry counts an entry that is no longer in flight, and whose batches are about to be answered. After the last
+// entry of a round, the next round waits for as many new batches as this one had, for at most a quarter of the time that
+// this one took. If fewer than half arrive, the following rounds do not wait.
+func (b *Batcher) finishEntry() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.entriesInFlight--
-	switch g := &b.gather; {
-	case b.entriesInFlight > 0:
+	if b.entriesInFlight--; b.entriesInFlight > 0 {
+		return
+	}
+	switch g, batches := &b.gather, b.roundBatches; {
 	case g.skipsLeft > 0:
 		*g = gatherState{skipsLeft: g.skipsLeft - 1}
 	case 4*batches < len(b.queue):
@@ -222,41 +219,38 @@ func (b *Batcher) propose() {
 			b.close()
 			return
 		}
-		for {
-			due, after := b.isDue()
-			if !due {
-				if after > 0 {
-					gatherTimer.Reset(after)
-				}
-				break
-			}
-			select {
-			case b.slots <- struct{}{}: // take a slot first, so that batches that arrive meanwhile fill the entry
-			case <-b.cfg.Stop:
-				b.close()
-				return
-			}
-			pr := b.take()
-			if pr == nil {
-				<-b.slots
-				break
-			}
-			if len(pr.waiting) >= crowdBatches {
-				blocking.Hurry()
-			}
-			payload := pr.encode()
-			b.cfg.Metrics.entryBytes.Observe(float64(len(payload)))
-			if b.cfg.Planted.PredictedOffsets || b.cfg.Planted.AckProposed {
-				pr.guessOutcomes(record.Offset(b.cfg.Log.Visible()))
-			}
-			pr.traceProposal()
-			pr.future = b.cfg.Apply(payload)
-			pr.taken = future.EndWith(pr.future, b.cfg.Done)
-			if pr.acked = b.cfg.Planted.AckProposed && pr.taken; pr.acked {
-				pr.decide(pr.guessed, 0)
-			}
-			b.proposals <- pr
+		if due, after := b.isDue(); due {
+			b.proposeRound(b.takeRound())
+		} else if after > 0 {
+			gatherTimer.Reset(after)
 		}
+	}
+}
+
+// proposeRound passes the entries to Raft and to collect. It does nothing else between the entries, so that Raft
+// usually finds them waiting together.
+func (b *Batcher) proposeRound(round []*proposal) {
+	var payloads [MaxEntriesInFlight][]byte
+	for i, pr := range round {
+		if len(pr.waiting) >= crowdBatches || len(round) > 1 {
+			blocking.Hurry()
+		}
+		payloads[i] = pr.encode()
+		b.cfg.Metrics.entryBytes.Observe(float64(len(payloads[i])))
+		if b.cfg.Planted.PredictedOffsets || b.cfg.Planted.AckProposed {
+			pr.guessOutcomes(record.Offset(b.cfg.Log.Visible()))
+		}
+		pr.traceProposal()
+	}
+	for i, pr := range round {
+		pr.future = b.cfg.Apply(payloads[i])
+	}
+	for _, pr := range round {
+		pr.taken = future.EndWith(pr.future, b.cfg.Done)
+		if pr.acked = b.cfg.Planted.AckProposed && pr.taken; pr.acked {
+			pr.decide(pr.guessed, 0)
+		}
+		b.proposals <- pr
 	}
 }
 
@@ -264,10 +258,9 @@ func (b *Batcher) propose() {
 func (b *Batcher) collect() {
 	for pr := range b.proposals {
 		err := pr.future.Error()
-		<-b.slots
 		// Release the bytes before answering, so that the producers' next batches fit.
 		b.release(pr.waiting...)
-		b.finishEntry(len(pr.waiting))
+		b.finishEntry()
 		if pr.acked {
 			continue
 		}
@@ -382,15 +375,26 @@ func (b *Batcher) dropStale() {
 	}
 }
 
-// take removes the batches of the next entry from the queue: as many as fit,
-// at least one. It returns nil if none waits.
-func (b *Batcher) take() *proposal {
+// takeRound removes the batches of the next round from the queue, and returns its entries.
+func (b *Batcher) takeRound() (round []*proposal) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.dropStale()
-	if len(b.queue) == 0 {
-		return nil
+	b.roundBatches = 0
+	for b.dropStale(); len(b.queue) > 0 && len(round) < MaxEntriesInFlight; b.dropStale() {
+		pr := b.takeEntry()
+		round = append(round, pr)
+		b.roundBatches += len(pr.waiting)
 	}
+	b.entriesInFlight, b.lastProposed = len(round), time.Now()
+	if b.gather.minBatches > b.roundBatches {
+		b.gather = gatherState{skipsLeft: gatherSkips}
+	}
+	return round
+}
+
+// takeEntry removes the batches of the next entry from the queue, which is not empty: as many as fit, and at least
+// one. mu is held.
+func (b *Batcher) takeEntry() *proposal {
 	var size int64
 	n := 0
 	for n < len(b.queue) && (n == 0 || size+b.queue[n].size <= entry.FullBytes && !b.isStale(b.queue[n])) {
@@ -400,11 +404,6 @@ func (b *Batcher) take() *proposal {
 	pr := &proposal{waiting: b.queue[:n:n]}
 	b.queue = b.queue[n:]
 	b.queued -= size
-	b.entriesInFlight++
-	b.lastProposed = time.Now()
-	if b.gather.minBatches > n {
-		b.gather = gatherState{skipsLeft: gatherSkips}
-	}
 	if len(b.queue) == 0 {
 		b.queue = nil // drop the reference to the array, which pr.waiting still uses
 	}

@@ -1,6 +1,7 @@
 package batcher
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -151,15 +152,22 @@ func TestAKeyedDoneDoesNotOutliveItsTerm(t *testing.T) {
 	})
 }
 
-// An entry that is full gains nothing by waiting.
-func TestFullEntriesAreInFlightTogether(t *testing.T) {
-	withBatcher(t, 4*time.Millisecond, func(t *testing.T, b *Batcher, s *slowCommit) {
+// Entries that fill up during a commit wait for it, and then share the next round with a last, partial entry.
+func TestEntriesAreProposedInRounds(t *testing.T) {
+	const latency = 4 * time.Millisecond
+	withBatcher(t, latency, func(t *testing.T, b *Batcher, _ *slowCommit) {
+		full := string(make([]byte, entry.FullBytes))
+		values := append(slices.Repeat([]string{full}, 1+MaxEntriesInFlight+2), "small")
+		rounds := make([]int, len(values))
 		var all sync.WaitGroup
-		for range 3 * MaxEntriesInFlight {
-			all.Go(func() { produceOne(t, b, string(make([]byte, entry.FullBytes))) })
+		for i, value := range values {
+			all.Go(func() { rounds[i] = int(produceOne(t, b, value) / latency) })
+			synctest.Wait()
 		}
+		began := time.Now()
 		all.Wait()
-		require.Equal(t, MaxEntriesInFlight, s.maxInFlight)
+		require.Equal(t, []int{1, 2, 2, 2, 2, 3, 3, 3}, rounds)
+		require.Equal(t, 3*latency, time.Since(began), "a round with a full entry waits for no more batches")
 	})
 }
 

@@ -21,7 +21,7 @@ func proposalOf(batches ...Batch) *proposal {
 		}
 		_ = p
 	}
-	return b.take()
+	return b.takeRound()[0]
 }
 
 func decodeAll(t testing.TB, payload []byte) []entry.Batch {
@@ -77,7 +77,7 @@ func TestEntryStaysBelowItsLimitUnlessOneBatchIsLarger(t *testing.T) {
 		require.NoError(t, err)
 	}
 	var sizes []int
-	for pr := b.take(); pr != nil; pr = b.take() {
+	for _, pr := range append(b.takeRound(), b.takeRound()...) {
 		sizes = append(sizes, len(pr.waiting))
 	}
 	require.Equal(t, []int{1, 1, 1, 1, 1}, sizes)
