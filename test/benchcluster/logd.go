@@ -75,8 +75,14 @@ func (s *setup) logdContender(name string, servers []*harness.Process, conns int
 			return harness.Produce(ctx, writers[0], size, more)
 		},
 		read: func(ctx context.Context, from uint64, n int) error {
+			// The client chooses a connection's flow-control window partly by chance, so each round gets another one.
+			conn, err := dialReader()
+			if err != nil {
+				return err
+			}
+			defer conn.Close()
 			next := from + uint64(n)
-			return harness.Tail(ctx, reader, from, func(rec *logv1.Record) bool { return rec.GetOffset()+1 < next })
+			return harness.Tail(ctx, conn, from, func(rec *logv1.Record) bool { return rec.GetOffset()+1 < next })
 		},
 		follow: func(ctx context.Context, from uint64, got func([]byte)) error {
 			return harness.Tail(ctx, reader, from, func(rec *logv1.Record) bool { got(rec.GetValue()); return true })

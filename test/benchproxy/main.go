@@ -27,6 +27,10 @@ import (
 const heartbeat = time.Second
 
 func main() {
+	if len(os.Args) > 1 && os.Args[1] == tunnelCommand {
+		fmt.Fprintln(os.Stderr, serveTunnel(context.Background(), os.Args[2:]))
+		os.Exit(1)
+	}
 	b := bench{Settings: benchkit.Settings{Rounds: 5, Time: 2 * time.Second}}
 	flag.StringVar(&b.bin, "bin", "bin", "folder with logd and logproxy")
 	flag.StringVar(&b.peers, "peers", "bin/peers", "folder with nginx and haproxy")

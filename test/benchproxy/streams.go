@@ -51,6 +51,11 @@ func (b *bench) consumeStream(ctx context.Context, w *world) error {
 	if err != nil {
 		return err
 	}
+	floor, err := w.openTunnel(ctx, follower)
+	if err != nil {
+		return err
+	}
+	targets = append(targets, floor)
 	leader, err := w.Dial("client", w.leader)
 	if err != nil {
 		return err
@@ -83,7 +88,7 @@ func (b *bench) consumeStream(ctx context.Context, w *world) error {
 	if err != nil {
 		return err
 	}
-	fmt.Print("\none ConsumeStream from the same follower, nginx and haproxy in front of it too; CPU in µs a record\n")
+	fmt.Print("\none ConsumeStream from the same follower, nginx, haproxy and a bare TLS tunnel in front of it too; CPU in µs a record\n")
 	for _, size := range benchkit.Sizes {
 		results, err := b.Compare(ctx, benchkit.SizeName(size), columns, w.contenders(targets, func(ctx context.Context, t *target, _ time.Duration) (benchkit.Load, error) {
 			return parts[size].read(ctx, t)
@@ -103,9 +108,19 @@ func (b *bench) consumeStream(ctx context.Context, w *world) error {
 // offsetRange is a part of the log: [from, next).
 type offsetRange struct{ from, next uint64 }
 
+// read reads the range on a new connection. gRPC's client chooses a flow-control window for each connection, partly by
+// chance, and the rate depends on it. With one connection, all rounds would repeat the same choice.
 func (p offsetRange) read(ctx context.Context, t *target) (benchkit.Load, error) {
+	conn, err := t.dial()
+	if err != nil {
+		return benchkit.Load{}, err
+	}
+	defer conn.Close()
+	if _, err := logv1.NewLogClient(conn).GetOffsets(ctx, &logv1.GetOffsetsRequest{}); err != nil {
+		return benchkit.Load{}, err
+	}
 	begun := time.Now()
-	err := harness.Tail(ctx, t.conns[0], p.from, func(rec *logv1.Record) bool { return rec.GetOffset()+1 < p.next })
+	err = harness.Tail(ctx, conn, p.from, func(rec *logv1.Record) bool { return rec.GetOffset()+1 < p.next })
 	return benchkit.LoadSince(int(p.next-p.from), begun), err
 }
 
@@ -115,5 +130,7 @@ func reportStreamGoals(results benchkit.Results, name string, share float64) {
 	results.Report(
 		benchkit.Bound{Kind: benchkit.Goal, Name: name, Of: benchkit.PerSecond, Us: logproxy, Them: direct, AtLeast: share},
 		benchkit.Bound{Kind: benchkit.Next, Name: name, Of: benchkit.PerSecond, Us: logproxy, Them: haproxy, AtLeast: 1},
+		benchkit.Bound{Kind: benchkit.Next, Name: name, Of: benchkit.PerSecond, Us: tunnel, Them: direct, AtLeast: share},
+		benchkit.Bound{Kind: benchkit.Next, Name: name, Of: benchkit.PerSecond, Us: logproxy, Them: tunnel, AtLeast: share},
 	)
 }

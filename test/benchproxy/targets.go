@@ -26,7 +26,8 @@ var allTargets = []string{direct, logproxy, nginx, haproxy}
 type target struct {
 	name  string
 	conns []grpc.ClientConnInterface
-	proxy *harness.Process // nil when there is none
+	dial  func() (*grpc.ClientConn, error) // opens another connection
+	proxy *harness.Process                 // nil when there is none
 }
 
 // open opens the targets that lead to node, the direct one first. conns is how many connections each has.
@@ -67,6 +68,7 @@ func (w *world) proxyTarget(ctx context.Context, name string, p *harness.Proxy, 
 
 // connect gives t its connections, and waits until they are ready.
 func (w *world) connect(ctx context.Context, t *target, conns int, dial func() (*grpc.ClientConn, error)) error {
+	t.dial = dial
 	for range conns {
 		conn, err := dial()
 		if err != nil {
