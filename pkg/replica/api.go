@@ -79,8 +79,8 @@ type Config struct {
 	// ReadIndex asks the node with that id, which leads, for its ReadIndex. A follower
 	// is not ready before it has an answer. Nil: it does not ask.
 	ReadIndex func(ctx context.Context, leader string) (record.Position, error)
-	// HasReaders reports whether clients read from this node. A follower without readers learns of a commit about
-	// 10 ms later. Nil: the node always has readers.
+	// HasReaders reports whether clients read from this node. A follower without readers learns of a commit 10 to
+	// 16 ms later. Nil: the node always has readers.
 	HasReaders func() bool
 	// Clock returns the time by which records age. Nil: the system's clock. It may jump.
 	Clock func() time.Time

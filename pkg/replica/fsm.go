@@ -26,7 +26,7 @@ type fsm struct {
 	cluster    string        // the uuid this node is bound to
 	isCaughtUp func() bool   // reports whether the node has caught up, so that applied entries are its own cluster's; nil: never
 	fail       func(error)   // does not return
-	onApplied  func(dueWork) // called after every batch; must not block
+	onApplied  func(dueWork) // called with mu held after every batch; it may yield, but must not block
 
 	checkpointEntries, checkpointBytes uint64
 

@@ -140,6 +140,29 @@ func TestOnlyAFollowerWithReadersLearnsOfACommitAtOnce(t *testing.T) {
 	}
 }
 
+// A follower that loses power forgets the last commit. The leader repeats it after the next heartbeat that arrives, and
+// does not wait for the library's repetition.
+func TestARestartedFollowerLearnsTheLastCommitSoon(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		c := newCluster(t, nil)
+		c.boot(3)
+		s := fill(c, 20)
+		l, f := s.leader(), s.followers()[0]
+		for i := range 8 {
+			_, err := l.submitAndWait(batchOf("a record"))
+			require.NoError(t, err)
+			time.Sleep(time.Duration(i+1) * 110 * time.Millisecond)
+			f.losePower(1)
+			time.Sleep(defaults.HeartbeatTimeout)
+			f.start()
+			time.Sleep(defaults.HeartbeatTimeout)
+			synctest.Wait()
+			require.Equal(t, l.r.Log().Visible(), f.r.Log().Visible())
+		}
+		s.close()
+	})
+}
+
 // While no follower has readers, the next entry announces a commit. Followers still show the last record soon.
 func TestACommitIsAnnouncedLateWithoutReaders(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {

@@ -20,9 +20,9 @@ func TestAReaderCountsDuringItsCallAndSomeTimeAfter(t *testing.T) {
 		time.Sleep(time.Hour)
 		require.True(t, r.HasAny())
 		countsFor := func(d time.Duration) {
-			time.Sleep(d - 1)
+			time.Sleep(d - time.Nanosecond)
 			require.True(t, r.HasAny())
-			time.Sleep(1)
+			time.Sleep(time.Nanosecond)
 			require.False(t, r.HasAny())
 		}
 		r.endStream()

@@ -76,6 +76,7 @@ func (s *setup) logdContender(name string, servers []*harness.Process, conns int
 		},
 		read: func(ctx context.Context, from uint64, n int) error {
 			// The client chooses a connection's flow-control window partly by chance, so each round gets another one.
+			// The handshake counts towards the time, as the creation of JetStream's consumer does.
 			conn, err := dialReader()
 			if err != nil {
 				return err

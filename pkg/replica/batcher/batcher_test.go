@@ -171,6 +171,29 @@ func TestEntriesAreProposedInRounds(t *testing.T) {
 	})
 }
 
+// After a round of five batches in two entries, the next round waits for five batches, or until an entry is full.
+func TestARoundWaitsForTheProducersOfTheLastOne(t *testing.T) {
+	const latency, pause = 4 * time.Millisecond, 100 * time.Microsecond
+	full := string(make([]byte, entry.FullBytes))
+	for _, next := range [][]string{{"a", "b", "c", "d", "e"}, {"a", full}} {
+		withBatcher(t, latency, func(t *testing.T, b *Batcher, _ *slowCommit) {
+			var producers sync.WaitGroup
+			for _, value := range []string{"ahead", "w", "x", "y", "z", full} {
+				producers.Go(func() { produceOne(t, b, value) })
+				synctest.Wait()
+			}
+			producers.Wait()
+			waits := make([]time.Duration, len(next))
+			for i, value := range next {
+				producers.Go(func() { waits[i] = produceOne(t, b, value) - latency })
+				time.Sleep(pause)
+			}
+			producers.Wait()
+			require.Equal(t, time.Duration(len(next)-1)*pause, waits[0], "the round begins with the last of %d batches", len(next))
+		})
+	}
+}
+
 // A lone record waits for others for at most a quarter of a commit, and at most a millisecond, however many
 // batches were answered together before. The next record does not wait at all.
 func TestALoneRecordHardlyWaits(t *testing.T) {

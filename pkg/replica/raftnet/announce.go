@@ -25,8 +25,8 @@ const (
 	eagerCommits     = 16
 )
 
-// pace decides when a leader announces a commit to followers with readers. A busy leader waits for the next entry to carry the commit
-// index, which saves a request. A quiet leader announces at once, so that readers do not wait.
+// pace decides when a leader announces a commit to followers with readers. A busy leader waits for the next entry to
+// carry the commit index, which saves a request. A quiet leader announces at once, so that readers do not wait.
 type pace struct {
 	timer   *time.Timer
 	wait    time.Duration // for the newest commit

@@ -171,7 +171,7 @@ func (in *inbound) answer(ex *exchange) error {
 			ex.answered()
 		}
 		if ex.isAnnouncement {
-			runtime.Gosched() // readers get the committed records first, since no commit waits for this answer
+			runtime.Gosched() // readers get the committed records first, since a commit rarely waits for this answer
 		}
 		return in.wire.writeAnswer(resp)
 	case <-in.t.ctx.Done():
