@@ -123,6 +123,7 @@ func (w *world) forceCheckpoint(n *harness.Node, p *harness.Proxy) {
 func damageFollowers(tr *traffic) {
 	t, w := tr.w.t, tr.w
 	tr.awaitSegments()
+	var stored uint64 // the index of an entry that the follower has stored before its kill
 	for _, damage := range []struct {
 		name string
 		do   func(n *harness.Node)
@@ -143,13 +144,20 @@ func damageFollowers(tr *traffic) {
 		}},
 		{"a truncated tail", func(n *harness.Node) {
 			names := requireSegments(t, n)
-			require.NoError(t, os.Truncate(names[len(names)-1], 100))
+			// The kill may have left a new segment without entries. Cutting only that one would lose nothing.
+			for _, name := range slices.Backward(names) {
+				require.NoError(t, os.Truncate(name, 100))
+				if first, _, _ := strings.Cut(filepath.Base(name), "-"); first <= fmt.Sprintf("%020d", stored) {
+					break
+				}
+			}
 		}},
 		{"the term and vote", func(n *harness.Node) {
 			overwriteAt(t, filepath.Join(n.DataDir, "raft", "raft-state"), 0, make([]byte, 8192))
 		}},
 	} {
 		n := w.follower()
+		stored = w.stats(n).GetLastIndex()
 		require.NoError(t, n.Kill())
 		t.Logf("%s: %s", n.Name, damage.name)
 		damage.do(n)
