@@ -95,9 +95,9 @@ func TestRetentionBySize(t *testing.T) {
 	require.Less(t, maxUsed, limit)
 	w.until("disk usage falls to the retention limit", func() error {
 		for _, n := range w.Nodes {
-			// A log begins at a checkpoint, and retention takes one about every second. So allow for one more second
-			// of records.
-			if got := dirSize(n.DataDir); got > size+rate+4*segment+size/4 {
+			// A log begins at a checkpoint. A node takes the next one when retention has passed the last, which the leader
+			// checks every second. So the retained size and one second of records may lie between two checkpoints.
+			if got := dirSize(n.DataDir); got > size+(size+rate)+4*segment+size/4 {
 				return fmt.Errorf("%s takes %d KiB", n.Name, got>>10)
 			}
 		}
