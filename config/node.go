@@ -76,27 +76,6 @@ type Ports struct {
 	Admin int `hcl:"admin,optional"`
 }
 
-// TLS names three PEM files, all or none. The process reads them again when they change.
-type TLS struct {
-	// The trusted CAs. List both while you replace one.
-	CAFile string `hcl:"ca_file,optional"`
-	// The process's own certificate, then any intermediate ones.
-	CertFile string `hcl:"cert_file,optional"`
-	// The private key. Its mode must be 0640 or stricter.
-	KeyFile string `hcl:"key_file,optional"`
-}
-
-// IsZero returns whether nothing is set.
-func (t TLS) IsZero() bool { return t == TLS{} }
-
-// ACL names the casbin files. Without a policy, the roles in certificates decide alone.
-type ACL struct {
-	// The casbin model. Empty: the built-in one.
-	Model string `hcl:"model,optional"`
-	// The casbin policy. Empty: none.
-	Policy string `hcl:"policy,optional"`
-}
-
 // Raft is the timing of the replication.
 type Raft struct {
 	// How long nodes wait for a silent leader before they elect another. The same on all nodes;
@@ -166,25 +145,6 @@ type Register struct {
 	SessionTimeout time.Duration `hcl:"session_timeout,optional"`
 	// Mutual TLS to ZooKeeper's servers. Without it the connection is plaintext.
 	TLS TLS `hcl:"tls,block"`
-}
-
-// Limits are a node's defences against its clients.
-type Limits struct {
-	// Concurrent calls per connection.
-	MaxConcurrentStreams int `hcl:"max_concurrent_streams,optional"`
-	// How long a client may take to present its certificate.
-	HandshakeTimeout time.Duration `hcl:"handshake_timeout,optional"`
-	// How long a connection lives, ± 10 %. 0: for ever.
-	ConnectionAge time.Duration `hcl:"connection_age,optional"`
-	// How long a consumer may take to read the next 16 KiB, or a larger record.
-	SendTimeout time.Duration `hcl:"send_timeout,optional"`
-
-	// Bytes per second that a principal may produce here. 0: no limit.
-	ProduceRate Size `hcl:"produce_rate,optional" reload:"yes"`
-	// Bytes per second that a principal may read here. 0: no limit.
-	ConsumeRate Size `hcl:"consume_rate,optional" reload:"yes"`
-	// Calls, new streams and messages per second that a principal may send here. 0: no limit.
-	RequestRate int `hcl:"request_rate,optional" reload:"yes"`
 }
 
 // NodeAdmin is the admin HTTP server, at ports.admin.

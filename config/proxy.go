@@ -200,32 +200,6 @@ type Session struct {
 	MaxSessions int `hcl:"max_sessions,optional"`
 }
 
-// ProxyLimits are a proxy's defences against its clients.
-type ProxyLimits struct {
-	// Open client connections, at most half of the file descriptors. 0: that many.
-	MaxConnections int `hcl:"max_connections,optional"`
-	// Concurrent calls per connection.
-	MaxConcurrentStreams int `hcl:"max_concurrent_streams,optional"`
-	// Concurrent calls on all connections. The same number again may wait for records with wait_ms.
-	MaxCalls int `hcl:"max_calls,optional"`
-	// How many streams may go unread by their clients. Beyond it, the oldest get OVERLOADED, or OUTCOME_UNKNOWN if they
-	// write.
-	MaxUnread int `hcl:"max_unread,optional"`
-	// How long a client may take to present its certificate or, in plaintext, to send its first bytes. An
-	// HTTP request gets this long for its headers, and three times as long including its body.
-	HandshakeTimeout time.Duration `hcl:"handshake_timeout,optional"`
-	// The size of the heap above which new calls get OVERLOADED. 0: no limit. Set GOMEMLIMIT too
-	// where the system has a limit.
-	Memory Size `hcl:"memory,optional"`
-
-	// Bytes per second that a principal may produce here. 0: no limit.
-	ProduceRate Size `hcl:"produce_rate,optional" reload:"yes"`
-	// Bytes per second that a principal may read here. 0: no limit.
-	ConsumeRate Size `hcl:"consume_rate,optional" reload:"yes"`
-	// Calls, new streams and messages per second that a principal may send here. 0: no limit.
-	RequestRate int `hcl:"request_rate,optional" reload:"yes"`
-}
-
 // DefaultProxy returns the default configuration of a proxy. It is not valid: the upstream
 // certificates have no defaults, nor have the gossip key and retry_join for discovery "serf".
 func DefaultProxy() Proxy {
