@@ -7,6 +7,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strconv"
 	"sync"
 	"testing"
 	"time"
@@ -97,7 +98,7 @@ func newGroup(t *testing.T, voters []string, running ...string) *group {
 func (g *group) View() replica.View {
 	f := g.leader.GetConfiguration()
 	require.NoError(g.t, f.Error())
-	v := replica.View{Term: g.leader.CurrentTerm(), LeaderID: idA, IsLeader: g.leader.State() == raft.Leader}
+	v := replica.View{Term: termOf(g.leader), LeaderID: idA, IsLeader: g.leader.State() == raft.Leader}
 	for _, s := range f.Configuration().Servers {
 		v.Peers = append(v.Peers, replica.Peer{ID: string(s.ID), Voter: s.Suffrage == raft.Voter})
 	}
@@ -107,7 +108,7 @@ func (g *group) Peers() []replica.Peer    { return g.View().Peers }
 func (g *group) Changes() <-chan struct{} { return make(chan struct{}) }
 func (g *group) Raft() *raft.Raft         { return g.leader }
 func (g *group) Stats() replica.Stats {
-	return replica.Stats{LastIndex: g.leader.LastIndex(), LastTerm: g.leader.CurrentTerm()}
+	return replica.Stats{LastIndex: g.leader.LastIndex(), LastTerm: termOf(g.leader)}
 }
 
 func (g *group) Promote(_ context.Context, id string) error {
@@ -128,9 +129,9 @@ func (g *group) stats(_ context.Context, id string) (autopilot.Stats, error) {
 	case r == nil || g.silent[id]:
 		return autopilot.Stats{}, errors.New("it does not run")
 	case g.behind[id]:
-		return autopilot.Stats{LastTerm: g.leader.CurrentTerm()}, nil
+		return autopilot.Stats{LastTerm: termOf(g.leader)}, nil
 	}
-	return autopilot.Stats{LastContact: time.Since(r.LastContact()), LastIndex: r.LastIndex(), LastTerm: r.CurrentTerm()}, nil
+	return autopilot.Stats{LastContact: time.Since(r.LastContact()), LastIndex: r.LastIndex(), LastTerm: termOf(r)}, nil
 }
 
 func (g *group) Members() []membership.Member {
@@ -386,4 +387,9 @@ func TestDefect05ProxyInGossipBecomesVoter(t *testing.T) {
 		defer g.mu.Unlock()
 		require.Zero(t, g.asked[proxy.ID])
 	})
+}
+
+func termOf(r *raft.Raft) uint64 {
+	term, _ := strconv.ParseUint(r.Stats()["term"], 10, 64)
+	return term
 }

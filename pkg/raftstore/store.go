@@ -43,7 +43,7 @@ type Options struct {
 	// store.
 	OnDamage func()
 	// IsLeader returns whether Raft leads now; nil: never. If a full disk refuses a new
-	// configuration, a leader continues as if it were in the log (hashicorp/raft v1.8.0,
+	// configuration, a leader continues as if it were in the log (hashicorp/raft v1.7.1,
 	// appendConfigurationEntry). So the store ends the leader's goroutine before it gets the
 	// error, and calls OnRefused, which has to start Raft again.
 	IsLeader  func() bool

@@ -70,7 +70,7 @@ func (r dispatchRaft) Refusal() error {
 	switch e := r.engine.Load(); {
 	case e == nil:
 		return &NotLeaderError{}
-	case e.isLeaderIn(e.raft.CurrentTerm()):
+	case e.isLeaderIn(e.term()):
 		return ErrDraining
 	default:
 		return e.notLeader()

@@ -104,12 +104,12 @@ func (r *Replica) startEngine() (err error) {
 		return errors.Join(fmt.Errorf("start raft: %w", err), e.trans.Close())
 	}
 	e.batch = batcher.New(batcher.Config{
-		Apply: func(b []byte) raft.ApplyFuture { return e.raft.Apply(b, 0) }, NotLeader: e.notLeader, Term: e.raft.CurrentTerm, Log: log,
+		Apply: func(b []byte) raft.ApplyFuture { return e.raft.Apply(b, 0) }, NotLeader: e.notLeader, Term: e.term, Log: log,
 		MaxBytes: r.cfg.MaxInFlightBytes, Done: e.done, Stop: e.stop, Metrics: r.metrics.batches, Planted: r.probe.planted().batcher,
 	})
 	e.raft.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
 		if s, ok := o.Data.(raft.RaftState); ok && r.probe != nil && r.probe.state != nil {
-			r.probe.state(o.Raft, s)
+			r.probe.state(s, e.term())
 		}
 		switch o.Data.(type) {
 		case raft.LeaderObservation, raft.RaftState, raft.PeerObservation:
@@ -220,12 +220,16 @@ func (e *engine) onApplied(d dueWork) {
 	}
 }
 
+// term returns Raft's current term without waiting for the disk. The library has no cheap accessor, but it stores
+// each term just before it adopts it. By then it has stepped down and forgotten the last term's leader.
+func (e *engine) term() uint64 { return e.r.store.Term() }
+
 // notLeader returns the error for a batch that was certainly not appended.
 func (e *engine) notLeader() error {
 	for {
-		term := e.raft.CurrentTerm()
+		term := e.term()
 		_, id := e.raft.LeaderWithID()
-		if term != e.raft.CurrentTerm() {
+		if term != e.term() {
 			continue // otherwise the error could pair a term with the leader of another term
 		}
 		if id == raft.ServerID(e.r.cfg.ID) {
@@ -237,7 +241,7 @@ func (e *engine) notLeader() error {
 
 // isReplicatingTo reports whether this node leads in that term and has that peer.
 func (e *engine) isReplicatingTo(id string, term uint64) bool {
-	if e.r.engine.Load() != e || e.raft.State() != raft.Leader || e.raft.CurrentTerm() != term {
+	if e.r.engine.Load() != e || e.raft.State() != raft.Leader || e.term() != term {
 		return false // e.raft may be nil until r.engine points to e
 	}
 	return slices.ContainsFunc(e.peers(), func(p Peer) bool { return p.ID == id })

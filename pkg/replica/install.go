@@ -14,7 +14,7 @@ import (
 // install handles a checkpoint from the leader. If this node's log already covers it, install answers at
 // once. Otherwise Run stops Raft and installs it.
 func (e *engine) install(rpc raft.RPC, req *raft.InstallSnapshotRequest, state []byte) {
-	term := e.raft.CurrentTerm()
+	term := e.term()
 	resp := &raft.InstallSnapshotResponse{
 		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(e.r.cfg.ID), Addr: []byte(e.r.cfg.ID)},
 		Term:      term,

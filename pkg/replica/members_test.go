@@ -4,10 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
@@ -194,51 +192,6 @@ func TestTheDirectoryIsLocked(t *testing.T) {
 	require.NoError(t, r.Close())
 	require.NoError(t, r.Close())
 	require.ErrorIs(t, r.Run(context.Background()), replica.ErrClosed)
-}
-
-// commitTrackingStore adds the methods that RestoreCommittedLogs needs to a log store.
-type commitTrackingStore struct {
-	raft.LogStore
-	commit uint64
-}
-
-func (c *commitTrackingStore) StageCommitIndex(i uint64) error { return nil }
-func (c *commitTrackingStore) GetCommitIndex() (uint64, error) { return c.commit, nil }
-
-type nullFSM struct{}
-
-func (nullFSM) Apply(*raft.Log) any                 { return nil }
-func (nullFSM) Snapshot() (raft.FSMSnapshot, error) { return nil, errors.New("none") }
-func (nullFSM) Restore(r io.ReadCloser) error       { return r.Close() }
-
-// RestoreCommittedLogs stays off because v1.8.0 then forgets every configuration entry between the newest
-// checkpoint and the commit index. If this test fails after an upgrade, reconsider the setting.
-func TestWhyRestoreCommittedLogsIsOff(t *testing.T) {
-	for _, on := range []bool{false, true} {
-		c := newCluster(t, nil)
-		n := c.add(nodeID(1))
-		r := n.open()
-		require.NoError(t, r.Bootstrap(context.Background(), testCluster, []string{nodeID(1), nodeID(2), nodeID(3)}))
-		store := r.Store()
-		require.NoError(t, store.StoreLogs(entries(2, 5, 1, "a")))
-		conf := raft.DefaultConfig()
-		conf.LocalID = raft.ServerID(n.id)
-		conf.HeartbeatTimeout, conf.ElectionTimeout = time.Hour, time.Hour
-		conf.LogOutput = io.Discard
-		conf.RestoreCommittedLogs = on
-		_, trans := raft.NewInmemTransport(raft.ServerAddress(n.id))
-		ra, err := raft.NewRaft(conf, nullFSM{}, &commitTrackingStore{store, 5}, store, store.Snapshots(), trans)
-		require.NoError(t, err)
-		f := ra.GetConfiguration()
-		require.NoError(t, f.Error())
-		want := 3
-		if on {
-			want = 0 // the node does not know its cluster any more
-		}
-		require.Len(t, f.Configuration().Servers, want, "RestoreCommittedLogs %v", on)
-		require.NoError(t, ra.Shutdown().Error())
-		require.NoError(t, r.Close())
-	}
 }
 
 // I24: a leader drops a configuration that its full disk refused. Raft alone would keep it, because Raft

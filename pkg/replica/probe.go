@@ -23,7 +23,7 @@ type probe struct {
 	// started is called right after Raft has started, before it can have acted.
 	started func(*raft.Raft)
 	// state is called with each state that Raft enters, on Raft's main goroutine.
-	state func(*raft.Raft, raft.RaftState)
+	state func(state raft.RaftState, term uint64)
 	// onMachine is called with each new or restored state machine, before it applies its first entry.
 	onMachine func(m *machine.Machine, next record.Position)
 	// applied is called after the state machine has applied an entry, before the entry's records can be read.

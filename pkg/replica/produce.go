@@ -65,7 +65,7 @@ func (e *engine) submitResent(b Batch) (*PendingBatch, error) {
 	defer e.fsm.mu.Unlock()
 	return e.batch.SubmitIf(b, func(ahead map[[16]byte]int) error {
 		switch m := e.fsm.m; {
-		case m.Term() != e.raft.CurrentTerm():
+		case m.Term() != e.term():
 			return ErrDraining // a new leader has yet to apply its log
 		case !m.CanRecognize(b.Producer, *b.SentAt, ahead):
 			return &UnknownProducerError{}
@@ -96,7 +96,7 @@ func (r *Replica) FindDuplicates(group []record.Part) ([]machine.PartOutcome, er
 	switch {
 	case e.raft.State() != raft.Leader:
 		return nil, e.notLeader()
-	case e.raft.CurrentTerm() != term:
+	case e.term() != term:
 		return nil, ErrDraining
 	}
 	return known, nil

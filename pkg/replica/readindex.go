@@ -88,7 +88,7 @@ func (e *engine) readRound(ctx context.Context, calls int) (index uint64, err er
 
 // isLeaderIn reports whether this node leads in that term.
 func (e *engine) isLeaderIn(term uint64) bool {
-	return e.raft.CurrentTerm() == term && e.raft.State() == raft.Leader && e.raft.CurrentTerm() == term
+	return e.term() == term && e.raft.State() == raft.Leader && e.term() == term
 }
 
 // awaitLeaderTerm returns the term in which this node leads. It waits until an entry of that term is applied. Until
@@ -96,9 +96,9 @@ func (e *engine) isLeaderIn(term uint64) bool {
 func (e *engine) awaitLeaderTerm(ctx context.Context) (uint64, error) {
 	for {
 		changed := e.r.Changes()
-		term := e.raft.CurrentTerm()
+		term := e.term()
 		switch {
-		case !e.isLeaderIn(term) && term == e.raft.CurrentTerm():
+		case !e.isLeaderIn(term) && term == e.term():
 			return 0, e.notLeader()
 		case e.isLeaderIn(term) && e.leaderTerm.Load() == term:
 			return term, nil

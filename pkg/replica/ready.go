@@ -112,7 +112,7 @@ func (e *engine) fetchReadIndex(ctx context.Context) (position record.Position, 
 // onLeaderCommit records the commit index of an AppendEntries. A leader that has just started knows of no commit,
 // and sends 0.
 func (e *engine) onLeaderCommit(term, commit uint64) func() {
-	if e.ready.Load() || term < e.raft.CurrentTerm() {
+	if e.ready.Load() || term < e.term() {
 		return nil
 	}
 	if commit > 0 {

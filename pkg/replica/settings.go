@@ -20,9 +20,6 @@ import (
 //   - TrailingLogs and SnapshotThreshold at their largest: Raft never deletes
 //     entries and takes no snapshot by itself; the start of the log moves by
 //     retention only.
-//   - RestoreCommittedLogs stays off: in v1.8.0 it loses the configuration
-//     entries between the newest checkpoint and the commit index, and hangs
-//     NewRaft when there is much to replay.
 //   - LeaderLeaseTimeout is the most Raft allows, since heartbeats wait for the
 //     follower's disk here.
 func raftConfig(id string, heartbeat time.Duration, logger hclog.Logger) *raft.Config {
@@ -38,8 +35,6 @@ func raftConfig(id string, heartbeat time.Duration, logger hclog.Logger) *raft.C
 	c.ShutdownOnRemove = true
 	c.TrailingLogs = math.MaxUint64
 	c.SnapshotThreshold = math.MaxUint64
-	c.RestoreCommittedLogs = false
-	c.NoLegacyTelemetry = true
 	c.PreVoteDisabled = false
 	c.Logger = logger
 	return c

@@ -38,7 +38,7 @@ func (h *simHost) probe(n *simNode) *probe {
 			return s
 		},
 		started: func(r *raft.Raft) { o.checkConfiguration(n, r) },
-		state:   func(r *raft.Raft, s raft.RaftState) { o.checkStateChange(n, s, r.CurrentTerm()) },
+		state:   func(s raft.RaftState, term uint64) { o.checkStateChange(n, s, term) },
 		ready:   func(next record.Position) { o.checkReady(n, uint64(next)) },
 		onMachine: func(m *machine.Machine, next record.Position) {
 			o.checkRestored(n, m, uint64(next))

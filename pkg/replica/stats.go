@@ -31,7 +31,7 @@ func (r *Replica) Stats() Stats {
 		s.Term, s.CommitIndex = r.store.Term(), r.committed()
 		return s
 	}
-	s.Term = e.raft.CurrentTerm()
+	s.Term = e.term()
 	s.CommitIndex = e.raft.CommitIndex()
 	s.AppliedIndex = e.fsm.applied.Load()
 	if e.hasAppliedTo(s.CommitIndex) {

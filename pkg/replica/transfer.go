@@ -100,7 +100,7 @@ func (e *engine) awaitDeposed(ctx context.Context, term uint64) {
 // given time. It returns that node's id. If target is "", any voter will do. The error is a *NotLeaderError if this
 // node has stopped leading, which the caller's View may not have shown yet.
 //
-// Raft's own wait has a bug in v1.8.0. If the target is behind and accepts nothing, the second attempt
+// Raft's own wait has a bug in v1.7.1. If the target is behind and accepts nothing, the second attempt
 // hangs, and Raft refuses every record until the target is back. Also, when Raft chooses the target, it
 // does not check which voters are alive.
 func (e *engine) awaitSuccessor(ctx context.Context, target string, since time.Time) (string, error) {

@@ -90,10 +90,10 @@ func (e *engine) watch() {
 func (e *engine) currentView() View {
 	v := View{ClusterID: e.r.clusterID(), Draining: e.r.draining.Load()}
 	for {
-		v.Term = e.raft.CurrentTerm()
+		v.Term = e.term()
 		_, id := e.raft.LeaderWithID()
 		state := e.raft.State()
-		if v.LeaderID = string(id); v.Term != e.raft.CurrentTerm() {
+		if v.LeaderID = string(id); v.Term != e.term() {
 			continue
 		}
 		v.State = State(strings.ToLower(state.String()))

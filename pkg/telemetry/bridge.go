@@ -30,8 +30,8 @@ func ownLabelNames(labels []string) []string {
 	return out
 }
 
-// bridge returns the go-metrics keys that are exported to Prometheus. The keys are those of raft v1.8.0 (with
-// NoLegacyTelemetry), serf v0.11.0 and memberlist v0.7.0.
+// bridge returns the go-metrics keys that are exported to Prometheus. The keys are those of raft v1.7.1,
+// serf v0.11.0 and memberlist v0.7.0.
 func bridge() []metricMapping {
 	peer := []string{"peer_id"}
 	return []metricMapping{

@@ -79,8 +79,10 @@ func (s *Sink) InstallGlobal() error {
 	c := metrics.DefaultConfig("")
 	c.EnableHostname = false
 	c.EnableRuntimeMetrics = false // the Go collector has them
-	_, err := metrics.NewGlobal(c, s)
-	return err
+	if _, err := metrics.NewGlobal(c, s); err != nil {
+		return err
+	}
+	return installRaftSink(s)
 }
 
 // durationBuckets returns buckets from half a millisecond to ten seconds.
