@@ -14,6 +14,8 @@ type Node struct {
 	Name string `hcl:"name,optional"`
 	// The cluster's name, as in the certificate. Empty: read from there.
 	Cluster string `hcl:"cluster,optional"`
+	// The node's availability zone. Proxies of the same zone prefer the node for reads. Empty: none.
+	Zone string `hcl:"zone,optional"`
 
 	// The directory of all data. Required.
 	DataDir string `hcl:"data_dir,optional"`
