@@ -22,6 +22,8 @@ const (
 	Receive // create a queue and lease its records
 	Ack     // finish, retry or give up the records of a queue, and extend their leases
 	Manage  // rewind and delete cursors; set and delete queues
+
+	ImpersonateAs // Impersonate, for only the principals that the rule names
 )
 
 // consumeParts are the actions that come with Consume.
@@ -29,7 +31,7 @@ var consumeParts = []Action{Read, Commit, Receive, Ack, Manage}
 
 // parent returns Consume if the action is a part of Consume. It returns any other action unchanged.
 func (a Action) parent() Action {
-	if a >= Read {
+	if Read <= a && a <= Manage {
 		return Consume
 	}
 	return a
@@ -38,6 +40,7 @@ func (a Action) parent() Action {
 var actionNames = [...]string{
 	Produce: "produce", Consume: "consume", Admin: "admin", Join: "join", Impersonate: "impersonate",
 	Read: "consume.read", Commit: "consume.commit", Receive: "consume.receive", Ack: "consume.ack", Manage: "consume.manage",
+	ImpersonateAs: "impersonate.as",
 }
 
 func (a Action) String() string {

@@ -112,7 +112,11 @@ func (a *Authorizer) Renew(g Grant) (Grant, error) {
 // Can returns whether the principal of the call may do one of the actions on a topic, by the rules
 // that are in force now. A false result does not count as a denied call in the metrics.
 func (g Grant) Can(topic string, actions ...Action) bool {
-	return g.authorizer != nil && g.authorizer.current.Load().canAny(g.caller, topic, actions)
+	if g.authorizer == nil {
+		return false
+	}
+	v := g.authorizer.current.Load()
+	return (!g.caller.Proxied || v.canActAs(g.caller)) && v.canAny(g.caller, topic, actions)
 }
 
 // CanSee returns whether the principal of the call has any right on a topic, as Can does.
@@ -130,7 +134,7 @@ func (v *version) check(c Caller, method, topic string, needs actionSet) *Denied
 		if c.Role != proxy {
 			return deny(notAProxy, Impersonate)
 		}
-		if !v.can(c.Name, everything, possible[proxy], granted[proxy], Impersonate) {
+		if !v.canActAs(c) {
 			return deny(notAllowed, Impersonate)
 		}
 	}

@@ -36,11 +36,14 @@ func (e *DeniedError) Error() string {
 	case noPrincipal:
 		return fmt.Sprintf("%s: %s must name the principal of the call (logd-original-principal)", e.Method, c.Name)
 	}
+	if c.Proxied && e.Action == Impersonate {
+		return e.Method + ": " + mayNotActAs(c)
+	}
 	what := e.Action.String()
 	if e.Topic != "" && e.Action != Impersonate {
 		what += fmt.Sprintf(" on topic %q", e.Topic)
 	}
-	if c.Proxied && e.Action != Impersonate {
+	if c.Proxied {
 		return fmt.Sprintf("%s: %s, calling through %s, may not %s", e.Method, c.Principal, c.Name, what)
 	}
 	return fmt.Sprintf("%s: %s may not %s", e.Method, c.Name, what)

@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/casbin/casbin/v3"
@@ -142,8 +143,11 @@ func (f Files) compile(src sources) (p *policy, err error) {
 	}
 	p = &policy{enforcer: e, cache: make(map[query]bool), onError: func(error) {}}
 	p.canDeny, p.anyMatcher, p.parts = canDeny(m), anyTopicMatcher(m), namedParts(m)
+	p.hasNarrowRules = slices.ContainsFunc(m["p"]["p"].Policy, func(rule []string) bool { return isNarrowRule(m, rule) })
 	if f.Model == "" {
 		p.index = index(m)
+	} else if p.hasNarrowRules {
+		addNarrowMatcher(e)
 	}
 	return p, nil
 }
@@ -179,7 +183,7 @@ func (f Files) loadRules(m model.Model, text string) error {
 		}
 		if err == nil && len(fields) > 0 {
 			found = found || strings.HasPrefix(fields[0], "p")
-			if err = cmp.Or(f.checkRule(fields), checkPatterns(m, fields)); err == nil {
+			if err = cmp.Or(f.checkRule(fields), checkPrincipals(m, fields), checkPatterns(m, fields)); err == nil {
 				err = persist.LoadPolicyArray(fields, m)
 			}
 		}
@@ -247,8 +251,10 @@ func (f Files) checkRule(fields []string) error {
 		return errors.New("the rule names no principal")
 	case !isAction(fields[3]):
 		return fmt.Errorf("action %q: one of %s", fields[3], actionList())
-	case fields[2] == everything:
-	case fields[3] == Join.String() || fields[3] == Impersonate.String():
+	case fields[2] == everything, fields[3] == ImpersonateAs.String():
+	case fields[3] == Impersonate.String():
+		return fmt.Errorf("object %q: %s covers all principals, so its object is %s; use %s to name some", fields[2], Impersonate, everything, ImpersonateAs)
+	case fields[3] == Join.String():
 		return fmt.Errorf("object %q: %s is not about a topic, so its object is %s", fields[2], fields[3], everything)
 	case record.CheckTopic(strings.TrimSuffix(fields[2], "*")) != nil:
 		return fmt.Errorf("object %q: write a topic's name, a prefix followed by *, or * alone", fields[2])

@@ -22,8 +22,8 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		errors:  prometheus.NewCounter(prometheus.CounterOpts(opts("errors_total", "Calls denied because the acl could not be evaluated."))),
 	}
 	m.denied.WithLabelValues("role")
-	for a := range actionNames {
-		m.denied.WithLabelValues(Action(a).parent().String())
+	for a := range Impersonate + 1 { // the later actions count as Consume or Impersonate
+		m.denied.WithLabelValues(a.String())
 	}
 	for _, result := range []string{"ok", "failed"} {
 		m.reloads.WithLabelValues(result)

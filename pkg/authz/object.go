@@ -25,8 +25,11 @@ type right struct {
 	action  Action
 }
 
-func (r right) isFor(object string, a Action) bool {
-	return (r.action == a || r.action == a.parent()) && (object == anyTopic || util.KeyMatch(object, r.pattern))
+func (r right) isFor(q query) bool {
+	if q.action == ImpersonateAs {
+		return r.action == q.action && covers(r.pattern, q)
+	}
+	return (r.action == q.action || r.action == q.action.parent()) && (q.object == anyTopic || util.KeyMatch(q.object, r.pattern))
 }
 
 // canDeny returns whether the rules of a model have an effect column, so that a rule can say "deny".
@@ -56,7 +59,7 @@ func ineffectivePattern(m model.Model) string {
 		return ""
 	}
 	for _, rule := range m["p"]["p"].Policy {
-		if object := rule[column]; object != everything && strings.HasSuffix(object, "*") {
+		if object := rule[column]; object != everything && strings.HasSuffix(object, "*") && !isNarrowRule(m, rule) {
 			return object
 		}
 	}

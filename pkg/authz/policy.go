@@ -26,6 +26,8 @@ type policy struct {
 	anyMatcher string      // decides about anyTopic
 	parts      actionSet   // the parts of Consume that the files name; Consume decides about the others
 
+	hasNarrowRules bool // some rule is for ImpersonateAs
+
 	mu    sync.RWMutex
 	cache map[query]bool // guarded by mu; at most maxCached
 
@@ -69,6 +71,8 @@ func (p *policy) decideCached(q query) bool {
 // thousand rules.
 func (p *policy) decide(q query) (bool, error) {
 	switch {
+	case p.index == nil && q.action == ImpersonateAs:
+		return p.enforceNarrow(q)
 	case p.index == nil && p.parts.has(q.action):
 		return p.enforcePart(q)
 	case p.index == nil:
@@ -76,7 +80,7 @@ func (p *policy) decide(q query) (bool, error) {
 		return ok, err
 	}
 	has := func(name string) bool {
-		return slices.ContainsFunc(p.index[name], func(r right) bool { return r.isFor(q.object, q.action) })
+		return slices.ContainsFunc(p.index[name], func(r right) bool { return r.isFor(q) })
 	}
 	if has(q.principal) {
 		return true, nil

@@ -165,11 +165,11 @@ func TestADenialNamesTheCallerAndTheReason(t *testing.T) {
 		caller authz.Caller
 		method string
 	}{
-		"/log.v1.Log/Produce: bob may not produce":                                                    {named("client", "bob"), produce},
-		"/node.v1.Node/Append: bob, calling through gateway, may not produce":                         {through("gateway", "bob"), "/node.v1.Node/Append"},
-		"/node.v1.Node/Append: lost may not impersonate":                                              {through("lost", "bob"), "/node.v1.Node/Append"},
-		"/node.v1.Node/Join: role proxy (gateway) may not call this method":                           {named("proxy", "gateway"), "/node.v1.Node/Join"},
-		"/node.v1.Node/Append: gateway must name the principal of the call (logd-original-principal)": {named("proxy", "gateway"), "/node.v1.Node/Append"},
+		"/log.v1.Log/Produce: bob may not produce":                                                                      {named("client", "bob"), produce},
+		"/node.v1.Node/Append: bob, calling through gateway, may not produce":                                           {through("gateway", "bob"), "/node.v1.Node/Append"},
+		"/node.v1.Node/Append: lost may not impersonate bob: the policy needs a rule like p, lost, bob, impersonate.as": {through("lost", "bob"), "/node.v1.Node/Append"},
+		"/node.v1.Node/Join: role proxy (gateway) may not call this method":                                             {named("proxy", "gateway"), "/node.v1.Node/Join"},
+		"/node.v1.Node/Append: gateway must name the principal of the call (logd-original-principal)":                   {named("proxy", "gateway"), "/node.v1.Node/Append"},
 	} {
 		_, err := a.Check(call.caller, call.method)
 		require.EqualError(t, err, want)
@@ -273,6 +273,7 @@ func TestFilesThatDoNotLoad(t *testing.T) {
 func FuzzFiles(f *testing.F) {
 	f.Add(bookModel, bookPolicy)
 	f.Add("", "p, \"a\", *, produce\ng, b, a\n")
+	f.Add(bookModel, "p, web, proxy/{self}*, impersonate.as")
 	f.Add("[request_definition]\nr =", ",")
 	f.Fuzz(func(t *testing.T, model, policy string) {
 		a, err := authz.Open(authz.Options{Files: write(t, model, policy).Files})
@@ -284,6 +285,7 @@ func FuzzFiles(f *testing.F) {
 			return
 		}
 		canCall(a, named("client", "root"), produce)
+		canCall(a, through("web", "root"), produce)
 	})
 }
 
