@@ -44,15 +44,16 @@ type Conn struct {
 	timers   []*time.Timer
 	linger   time.Duration // how long phaseLingering lasts after a drain
 
-	streams      map[uint32]*stream // the calls whose last frame is not in out yet
-	lastStream   uint32             // the highest id that the client has used
-	handlers     int                // the running handlers, including those of reset calls
-	unaryCalls   int                // those of handlers that answer with one message
-	uncredited   int                // the received bytes for which the client has no new window yet
-	lastPing     time.Duration      // when the client's last ping came, as c.in.now counts
-	earlyPings   int                // the pings that came too soon; -1: the server has answered since the last ping
-	sendWindow   int                // the connection's window for answers
-	streamWindow int                // the client's initial window for the answers of a call
+	streams        map[uint32]*stream // the calls whose last frame is not in out yet
+	lastStream     uint32             // the highest id that the client has used
+	handlers       int                // the running handlers, including those of reset calls
+	unaryCalls     int                // those of handlers that answer with one message
+	uncredited     int                // the received bytes for which the client has no new window yet
+	lastPing       time.Duration      // when the client's last ping came, as c.in.now counts
+	earlyPings     int                // the pings that came too soon; -1: the server has answered since the last ping
+	sendWindow     int                // the connection's window for answers
+	streamWindow   int                // the client's initial window for the answers of a call
+	maxHeaderBytes int                // the client's limit on a header or a trailer
 
 	out       queue     // whole frames that the writer has not taken yet
 	isWriting bool      // the writer runs
@@ -76,7 +77,7 @@ const (
 func newConn(ctx context.Context, s *Server, raw, secure net.Conn) *Conn {
 	c := &Conn{
 		server: s, cfg: &s.cfg, ctx: ctx, raw: raw, streams: map[uint32]*stream{},
-		linger: longLinger, earlyPings: -1, sendWindow: initialWindow, streamWindow: initialWindow,
+		linger: longLinger, earlyPings: -1, sendWindow: initialWindow, streamWindow: initialWindow, maxHeaderBytes: math.MaxInt32,
 	}
 	c.in.conn, c.in.opened = secure, time.Now()
 	c.progress.L = &c.mu

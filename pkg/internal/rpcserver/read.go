@@ -3,6 +3,7 @@ package rpcserver
 import (
 	"errors"
 	"io"
+	"math"
 	"net"
 	"time"
 
@@ -130,6 +131,8 @@ func (c *Conn) applySettings(f *http2.SettingsFrame) error {
 		switch s.ID {
 		case http2.SettingInitialWindowSize:
 			c.streamWindow = int(s.Val)
+		case http2.SettingMaxHeaderListSize:
+			c.maxHeaderBytes = int(min(s.Val, math.MaxInt32))
 		case http2.SettingHeaderTableSize:
 			c.encoder.SetMaxDynamicTableSize(s.Val)
 		}

@@ -1,6 +1,7 @@
 package rpcserver
 
 import (
+	"cmp"
 	"encoding/binary"
 	"io"
 
@@ -19,7 +20,7 @@ const prefixBytes = 5
 
 // store adds received data, and wakes the handler if it can go on. mu is held.
 func (st *stream) store(data []byte) {
-	if st.isEnded {
+	if st.isEnded || st.refusal != nil {
 		return
 	}
 	if len(data) > 0 {
@@ -64,8 +65,8 @@ func (st *stream) renewWindow() {
 	c.putNumber(http2.FrameWindowUpdate, st.id, uint32(credit))
 }
 
-// RecvMsg decodes the next request into m. It returns io.EOF after the last. A request that it refuses ends the
-// call with that status, whatever the handler returns.
+// RecvMsg decodes the next request into m. It returns io.EOF after the last. After a request that it refuses, it
+// keeps returning that error. The handler can still respond to the earlier requests, but the call cannot end with OK.
 func (st *stream) RecvMsg(m any) error {
 	data, format, err := st.nextMessage()
 	if err != nil {
@@ -73,14 +74,28 @@ func (st *stream) RecvMsg(m any) error {
 	}
 	if format != 0 {
 		if data, err = st.decompress(data, format); err != nil {
-			return st.fail(err)
+			return st.refuse(err)
 		}
 	}
 	defer data.Free()
 	if err := st.conn.cfg.Services.Codec().Unmarshal(data, m); err != nil {
-		return st.fail(status.Errorf(codes.Internal, "grpc: failed to unmarshal the received message: %v", err))
+		return st.refuse(status.Errorf(codes.Internal, "grpc: failed to unmarshal the received message: %v", err))
 	}
 	return nil
+}
+
+// refuse calls stopReceiving, and returns err.
+func (st *stream) refuse(err error) error {
+	st.conn.mu.Lock()
+	defer st.conn.mu.Unlock()
+	st.stopReceiving(err)
+	return err
+}
+
+// stopReceiving discards all requests that the handler has not taken, because of the status err. mu is held.
+func (st *stream) stopReceiving(err error) {
+	st.refusal = err
+	st.received.release()
 }
 
 // nextMessage waits for a message, and returns a copy with the first byte of its prefix. If the method takes one
@@ -89,7 +104,7 @@ func (st *stream) nextMessage() (data mem.BufferSlice, format byte, err error) {
 	st.conn.mu.Lock()
 	defer st.conn.mu.Unlock()
 	for {
-		if err := st.check(); err != nil {
+		if err := cmp.Or(st.refusal, st.check()); err != nil {
 			return nil, 0, err
 		}
 		missing, err := st.missing()
@@ -113,7 +128,7 @@ func (st *stream) nextMessage() (data mem.BufferSlice, format byte, err error) {
 		default:
 			return nil, 0, io.EOF
 		}
-		st.end(err)
+		st.stopReceiving(err)
 		return nil, 0, err
 	}
 }
@@ -138,12 +153,12 @@ func (st *stream) takeMessage(end int) (data mem.BufferSlice, format byte) {
 // decompress returns the content of a message whose prefix begins with format. It frees compressed.
 func (st *stream) decompress(compressed mem.BufferSlice, format byte) (mem.BufferSlice, error) {
 	defer compressed.Free()
-	if format != 1 || st.compressor == nil {
+	if format != 1 || st.decompressor == nil {
 		return nil, status.Errorf(codes.Internal, "a message has the format %d, which does not fit the call's grpc-encoding", format)
 	}
 	source := compressed.Reader()
 	defer source.Close()
-	plain, err := st.compressor.Decompress(source)
+	plain, err := st.decompressor.Decompress(source)
 	if err != nil {
 		return nil, status.Errorf(codes.Internal, "a message cannot be decompressed: %v", err)
 	}

@@ -20,7 +20,12 @@ import (
 	"github.com/logd-io/logd/pkg/internal/services"
 )
 
-const grpcType = "application/grpc"
+const (
+	grpcType             = "application/grpc"
+	maxSubtypeBytes      = 32  // a longer subtype is not repeated in the response
+	maxBinaryValues      = 512 // of a call; each costs the client one comma, and the server 16 bytes
+	acceptEncodingHeader = "grpc-accept-encoding"
+)
 
 // open begins the call whose headers are f, or refuses it.
 func (c *Conn) open(f *http2.MetaHeadersFrame) error {
@@ -81,11 +86,12 @@ func (st *stream) start(r *request) {
 type request struct {
 	verb, path, contentType, encoding string
 
-	timeout     time.Duration
-	hasTimeout  bool
-	metadata    metadata.MD
-	isMalformed bool  // by the rules of HTTP/2
-	invalid     error // the status for a header that cannot be decoded
+	timeout      time.Duration
+	hasTimeout   bool
+	metadata     metadata.MD
+	binaryValues int
+	isMalformed  bool  // by the rules of HTTP/2
+	invalid      error // the status for a header that cannot be decoded
 }
 
 // parse fills r from the fields.
@@ -112,14 +118,11 @@ func (r *request) parse(fields []hpack.HeaderField) {
 		if isReserved(f.Name) && f.Name != ":authority" && f.Name != "user-agent" && f.Name != "content-type" {
 			continue
 		}
-		values[i] = f.Value
 		if strings.HasSuffix(f.Name, "-bin") {
-			decoded, err := base64.RawStdEncoding.DecodeString(strings.TrimRight(f.Value, "="))
-			if err != nil {
-				r.invalid = status.Errorf(codes.Internal, "malformed binary metadata in header %q: %v", f.Name, err)
-			}
-			values[i] = string(decoded)
+			r.parseBinary(f)
+			continue
 		}
+		values[i] = f.Value
 		if earlier := r.metadata[f.Name]; earlier != nil {
 			r.metadata[f.Name] = append(earlier, values[i])
 		} else {
@@ -131,6 +134,42 @@ func (r *request) parse(fields []hpack.HeaderField) {
 			r.metadata[":authority"] = host
 		}
 	}
+}
+
+// parseBinary adds the values of a binary header to the metadata. An intermediary may have joined them with commas.
+func (r *request) parseBinary(f hpack.HeaderField) {
+	for value := range strings.SplitSeq(f.Value, ",") {
+		decoded, err := base64.RawStdEncoding.DecodeString(strings.TrimRight(strings.TrimSpace(value), "="))
+		if err != nil {
+			r.invalid = status.Errorf(codes.Internal, "malformed binary metadata in header %q: %v", f.Name, err)
+			return
+		}
+		if r.binaryValues++; r.binaryValues > maxBinaryValues {
+			r.invalid = status.Errorf(codes.Internal, "the call exceeds the limit of %d binary metadata values", maxBinaryValues)
+			return
+		}
+		r.metadata[f.Name] = append(r.metadata[f.Name], string(decoded))
+	}
+}
+
+// isEncodingAccepted returns whether responses may have the encoding of the requests. A client that lists no encodings
+// is taken to understand its own.
+func (r *request) isEncodingAccepted() bool {
+	lists := r.metadata[acceptEncodingHeader]
+	for name := range strings.SplitSeq(strings.Join(lists, ","), ",") {
+		if strings.TrimSpace(name) == r.encoding {
+			return true
+		}
+	}
+	return lists == nil
+}
+
+// knownEncodings returns the value of grpc-accept-encoding. grpc-go cannot list its compressors, and ships only gzip.
+func knownEncodings() string {
+	if encoding.GetCompressor("gzip") == nil {
+		return encoding.Identity
+	}
+	return encoding.Identity + ",gzip"
 }
 
 // isReserved returns whether a header belongs to the protocol, so that metadata cannot set it.
@@ -166,7 +205,7 @@ func (st *stream) prepare(r *request) (httpStatus int, refusal error) {
 	if !ok || subtype != "" && subtype[0] != '+' && subtype[0] != ';' {
 		return http.StatusUnsupportedMediaType, status.Errorf(codes.InvalidArgument, "invalid gRPC request content-type %q", r.contentType)
 	}
-	if len(subtype) > 1 {
+	if len(subtype) > 1 && len(subtype) <= maxSubtypeBytes {
 		st.contentType = grpcType + "+" + subtype[1:]
 	}
 	switch {
@@ -184,8 +223,12 @@ func (st *stream) prepare(r *request) (httpStatus int, refusal error) {
 		return http.StatusOK, refusal
 	}
 	if r.encoding != "" && r.encoding != encoding.Identity {
-		if st.compressor = encoding.GetCompressor(r.encoding); st.compressor == nil {
-			return http.StatusOK, status.Errorf(codes.Unimplemented, "unknown grpc-encoding %q", r.encoding)
+		if st.decompressor = encoding.GetCompressor(r.encoding); st.decompressor == nil {
+			st.trailer = append(st.trailer, field(acceptEncodingHeader, knownEncodings()))
+			return http.StatusOK, status.Errorf(codes.Unimplemented, "unknown grpc-encoding %q: use one of %s", r.encoding, knownEncodings())
+		}
+		if r.isEncodingAccepted() {
+			st.compressor = st.decompressor
 		}
 	}
 	return http.StatusOK, nil

@@ -10,13 +10,22 @@ import (
 
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
+	spb "google.golang.org/genproto/googleapis/rpc/status"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 )
 
-const detailsHeader = "grpc-status-details-bin"
+const (
+	detailsHeader = "grpc-status-details-bin"
+
+	// ownFieldBytes is the part of the client's limit on headers that is reserved for the protocol's short fields.
+	ownFieldBytes = 256
+	// maxErrorBytes limits an error's text and details for every client. nginx accepts 4 KiB of headers, and does not
+	// announce that.
+	maxErrorBytes = 3584
+)
 
 // headerBlock gathers the encoded fields of one header or trailer.
 type headerBlock struct{ queue }
@@ -49,19 +58,58 @@ func (st *stream) putTrailer(httpStatus int, s *status.Status) {
 	}
 	c.encode(field("grpc-status", strconv.Itoa(int(s.Code()))))
 	if s.Code() != codes.OK {
-		c.encode(field("grpc-message", percentEncode(s.Message())))
-		if p := s.Proto(); len(p.GetDetails()) > 0 {
-			p.Message = strings.ToValidUTF8(p.GetMessage(), "\uFFFD")
-			details, _ := proto.Marshal(p) // fails only for a text that is not UTF-8
-			c.encode(field(detailsHeader, string(details)))
+		p := s.Proto()
+		if len(p.GetDetails()) > 0 {
 			st.trailer = slices.DeleteFunc(st.trailer, func(f hpack.HeaderField) bool { return f.Name == detailsHeader })
 		}
+		c.encode(fitError(p, min(c.maxHeaderBytes-ownFieldBytes-sizeOf(st.trailer), maxErrorBytes))...)
 	}
 	c.encode(st.trailer...)
 	c.putBlock(st.id, http2.FlagHeadersEndStream)
 	if !st.isHalfClosed {
 		c.putNumber(http2.FrameRSTStream, st.id, uint32(http2.ErrCodeNo)) // the client may stop sending
 	}
+}
+
+// fitError returns the text and the details of p in at most limit bytes, and changes p to that end. Programs act on the
+// details, so it shortens the text first. Errors can be long because they quote the request.
+func fitError(p *spb.Status, limit int) []hpack.HeaderField {
+	const ellipsis = "..."
+	text := strings.ToValidUTF8(p.GetMessage(), "\uFFFD")
+	p.Message = text
+	if fields := errorFields(p); sizeOf(fields) <= limit {
+		return fields
+	}
+	if p.Message = ellipsis; sizeOf(errorFields(p)) > limit {
+		p.Details = nil
+	}
+	for p.Message = text; ; p.Message = text + ellipsis {
+		if fields := errorFields(p); sizeOf(fields) <= limit {
+			return fields
+		}
+		if text == "" || limit < 0 {
+			return nil
+		}
+		text = strings.ToValidUTF8(text[:min(len(text), limit)*3/4], "")
+	}
+}
+
+// errorFields returns the text and the details of p.
+func errorFields(p *spb.Status) []hpack.HeaderField {
+	fields := []hpack.HeaderField{field("grpc-message", percentEncode(p.GetMessage()))}
+	if len(p.GetDetails()) > 0 {
+		details, _ := proto.Marshal(p) // fails only for a text that is not UTF-8
+		fields = append(fields, field(detailsHeader, string(details)))
+	}
+	return fields
+}
+
+// sizeOf returns the size of fields as HTTP/2 counts it.
+func sizeOf(fields []hpack.HeaderField) (size int) {
+	for _, f := range fields {
+		size += int(f.Size())
+	}
+	return size
 }
 
 // encodeOpening encodes the fields with which every answer begins.
@@ -117,7 +165,7 @@ func (c *Conn) putBlock(id uint32, flags http2.Flags) {
 // percentEncode returns text in the form of the header grpc-message.
 func percentEncode(text string) string {
 	var b strings.Builder
-	for _, c := range []byte(strings.ToValidUTF8(text, "\uFFFD")) {
+	for _, c := range []byte(text) {
 		if c < ' ' || c > '~' || c == '%' {
 			fmt.Fprintf(&b, "%%%02X", c)
 		} else {

@@ -128,7 +128,7 @@ func fail(ctx context.Context, kind string) (string, error) {
 	case "header":
 		return "", errors.Join(grpc.SetHeader(ctx, metadata.Pairs("a", "1")), status.Error(codes.Aborted, ""))
 	case "long":
-		return "", status.Error(codes.Aborted, strings.Repeat("Z~", 30_000))
+		return "", errors.Join(grpc.SetTrailer(ctx, metadata.Pairs("a", strings.Repeat("Z~", 30_000))), status.Error(codes.Aborted, ""))
 	case "details":
 		s, _ := status.New(codes.NotFound, "with details").WithDetails(wrapperspb.String("why"))
 		return "", errors.Join(grpc.SetTrailer(ctx, metadata.Pairs("grpc-status-details-bin", "replaced")), s.Err())

@@ -1,10 +1,13 @@
 package rpcserver
 
 import (
+	"cmp"
 	"container/list"
 	"context"
 	"net/http"
+	"time"
 
+	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -16,24 +19,30 @@ import (
 	"github.com/logd-io/logd/pkg/internal/services"
 )
 
+// deadlineGrace is how long after its deadline a call may still send its queued messages. A client that reads thus gets
+// the handler's status in place of a reset.
+const deadlineGrace = time.Second
+
 var errHeaderSent = status.Error(codes.Internal, "the header of the answer has been sent already")
 
 // stream is one call, and its grpc.ServerStream.
 type stream struct {
-	conn        *Conn
-	id          uint32
-	name        string
-	method      services.Method
-	contentType string              // of the answer
-	compressor  encoding.Compressor // for both directions; nil: none
-	ctx         context.Context     //nolint:containedctx // ends with the call
-	cancel      context.CancelFunc
-	handlerCtx  context.Context //nolint:containedctx // ctx, with the values of the stats handler
+	conn         *Conn
+	id           uint32
+	name         string
+	method       services.Method
+	contentType  string              // of the answer
+	compressor   encoding.Compressor // for responses; nil: none
+	decompressor encoding.Compressor // for requests; nil: none
+	ctx          context.Context     //nolint:containedctx // ends with the call
+	cancel       context.CancelFunc
+	handlerCtx   context.Context //nolint:containedctx // ctx, with the values of the stats handler
 
 	// conn.mu guards the rest.
 
 	isEnded bool           // the outcome is settled, and ctx has ended
 	final   *status.Status // that outcome, if the stream is still in conn.streams; nil means OK
+	expiry  *time.Timer    // resets an ended call whose client does not read; may be nil
 
 	received     queue // messages with their prefixes; the last one may be incomplete
 	arriving     int   // the data that is still to come in the current frame
@@ -41,6 +50,7 @@ type stream struct {
 	isHalfClosed bool  // the client has sent everything
 	isReceiving  bool  // the handler waits for a message
 	hasRequest   bool  // the handler has taken a message
+	refusal      error // the status for an invalid request; later ones are discarded
 	readable     wait.Signal
 
 	header, trailer []hpack.HeaderField // the metadata of the answer
@@ -87,7 +97,7 @@ func (st *stream) finish(reply *message, err error) {
 			reply.data.Free()
 		}
 	}
-	st.end(err)
+	st.end(cmp.Or(err, st.refusal))
 	c.handlers--
 	c.progress.Signal()
 }
@@ -100,6 +110,22 @@ func (st *stream) end(err error) {
 	st.final = status.Convert(err)
 	st.interrupt()
 	st.putTrailerIfDue()
+	if st.unsent.size == 0 {
+		return
+	}
+	if deadline, ok := st.ctx.Deadline(); ok {
+		st.expiry = time.AfterFunc(time.Until(deadline.Add(deadlineGrace)), st.expire)
+	}
+}
+
+// expire resets the call, unless its status has been sent meanwhile.
+func (st *stream) expire() {
+	c := st.conn
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.streams[st.id] == st {
+		c.reset(st.id, http2.ErrCodeCancel)
+	}
 }
 
 // fail ends the call with the status err, whatever the handler returns later. It returns err.
@@ -129,6 +155,9 @@ func (st *stream) putTrailerIfDue() {
 func (st *stream) remove() {
 	c := st.conn
 	st.interrupt()
+	if st.expiry != nil {
+		st.expiry.Stop()
+	}
 	st.unsent.release()
 	st.schedule()
 	delete(c.streams, st.id)
@@ -184,7 +213,19 @@ func (st *stream) addHeader(md metadata.MD) error {
 	if st.isHeaderSent {
 		return errHeaderSent
 	}
-	st.header = appendMetadata(st.header, md)
+	return st.addMetadata(&st.header, md)
+}
+
+// addMetadata adds md to the header or the trailer. If the client would refuse the result, it ends the call instead:
+// grpc-java would close the whole connection. mu is held.
+func (st *stream) addMetadata(fields *[]hpack.HeaderField, md metadata.MD) error {
+	all := appendMetadata(*fields, md)
+	if size, limit := sizeOf(all)+ownFieldBytes, st.conn.maxHeaderBytes; len(all) > 0 && size > limit {
+		err := status.Errorf(codes.Internal, "the response needs %d bytes of metadata: raise the client's limit of %d", size, limit)
+		st.end(err)
+		return err
+	}
+	*fields = all
 	return nil
 }
 
@@ -195,7 +236,7 @@ func (st *stream) SetTrailer(md metadata.MD) {
 	st.conn.mu.Lock()
 	defer st.conn.mu.Unlock()
 	if !st.isEnded {
-		st.trailer = appendMetadata(st.trailer, md)
+		_ = st.addMetadata(&st.trailer, md) // an error becomes the call's status
 	}
 }
 

@@ -1,0 +1,73 @@
+package rpcserver_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/logd-io/logd/internal/testutil"
+)
+
+func TestResponsesPrecedeTheRefusalOfALaterRequest(t *testing.T) {
+	for name, tc := range map[string]struct {
+		bad    string
+		result error
+		want   string
+	}{
+		"oversized":          {bad: prefix(0, maxMessage+1), want: "8"},
+		"inflating":          {bad: gzipped(strings.Repeat("x", maxMessage+1)), want: "8"},
+		"not gzip":           {bad: prefix(1, 1) + "x", want: "13"},
+		"undecodable":        {bad: framed("undecodable"), want: "13"},
+		"incomplete":         {bad: prefix(0, 1000), want: "13"},
+		"an earlier failure": {bad: prefix(0, maxMessage+1), result: status.Error(codes.Aborted, ""), want: "10"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			testutil.Bubble(t, func(t *testing.T) {
+				committed := make(chan struct{})
+				p := connect(t, config(bidi("Pipeline", func(ss grpc.ServerStream) error {
+					var first string
+					assert.NoError(t, ss.RecvMsg(&first))
+					refusal := ss.RecvMsg(new(string))
+					<-committed
+					assert.Equal(t, refusal, ss.RecvMsg(new(string)), "no later request gets through")
+					assert.NoError(t, ss.SendMsg(first))
+					return tc.result
+				})))
+				id := p.send(p.call("Pipeline", "grpc-encoding", "gzip", "grpc-accept-encoding", "identity"), framed("first")+tc.bad+framed("next"))
+				assert.False(t, p.answer(id).isOver())
+				p.finish(id, framed("last"))
+				assert.Zero(t, p.usage().Received)
+				close(committed)
+				require.Equal(t, framed("first"), p.answer(id).Data)
+				require.Equal(t, tc.want, p.answer(id).status())
+			})
+		})
+	}
+}
+
+func TestAnUnreadCallEndsAfterItsDeadline(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		p := connect(t, config())
+		p.setWindow(1)
+		p.grant(0, 1<<20)
+		stream, slow := p.call("Flood", "grpc-timeout", "2S"), p.call("Flood", "grpc-timeout", "2S")
+		unary := p.finish(p.call("Echo", "grpc-timeout", "2S"), framed("its handler returns early"))
+		patient := p.finish(p.call("Echo", "grpc-timeout", "99999999H"), framed(""))
+
+		time.Sleep(2500 * time.Millisecond)
+		p.grant(slow, 1<<20)
+		require.Equal(t, "4", p.answer(slow).status(), "a client that reads gets the status")
+
+		time.Sleep(time.Second)
+		require.Equal(t, "CANCEL", p.answer(stream).Reset)
+		require.Equal(t, "CANCEL", p.answer(unary).Reset)
+		require.False(t, p.answer(patient).isOver())
+		require.Equal(t, 1, p.usage().Streams)
+	})
+}
