@@ -15,6 +15,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/memberlist"
 	"github.com/hashicorp/serf/serf"
+
+	"github.com/logd-io/logd/internal/ascii"
 )
 
 const (
@@ -71,6 +73,12 @@ func openKeyring(cfg Config, logger hclog.Logger) (*memberlist.Keyring, error) {
 		// A power loss can do this: Serf does not write the file atomically.
 		logger.Error("gossip keyring cannot be read; using the configured keys", "file", cfg.KeyringPath, "err", err)
 	case len(saved) > 0:
+		for _, k := range keys {
+			if i := corruptCopy(saved, k); i >= 0 {
+				logger.Error("a key in the gossip keyring is corrupt; using the configured key in its place", "file", cfg.KeyringPath, "key", KeyID(k))
+				saved[i] = k
+			}
+		}
 		if !slices.ContainsFunc(saved, func(k []byte) bool { return bytes.Equal(k, cfg.Key) }) {
 			logger.Warn("the configured gossip key is not in the keyring, which is used instead; to use the configured key, stop the node and remove the keyring file",
 				"file", cfg.KeyringPath, "configured", KeyID(cfg.Key), "speaks", KeyID(saved[0]))
@@ -83,6 +91,29 @@ func openKeyring(cfg Config, logger hclog.Logger) (*memberlist.Keyring, error) {
 		}
 	}
 	return memberlist.NewKeyring(keys, keys[0])
+}
+
+// corruptCopy returns the index of a saved key whose text differs from that of key in one character. It returns -1 if
+// there is none, or if saved has key itself. Serf's file has no checksum, but two random keys are never so alike.
+func corruptCopy(saved [][]byte, key []byte) int {
+	found := -1
+	for i, k := range saved {
+		switch ascii.Distance(base64.StdEncoding.EncodeToString(k), base64.StdEncoding.EncodeToString(key)) {
+		case 0:
+			return -1
+		case 1:
+			found = i
+		}
+	}
+	return found
+}
+
+// CheckKeyring returns an error if the keyring file at path exists and is not a list of keys.
+func CheckKeyring(path string) error {
+	if _, err := readKeyring(path); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
 }
 
 // readKeyring reads a keyring file that Serf has written. The first key is the one to encrypt
