@@ -62,6 +62,34 @@ func leaves(v reflect.Value, path string) []field {
 	return out
 }
 
+// textPaths returns the paths of the settings that a variable or a flag can set. They include a proxy's discovery
+// blocks, whose labels are known in advance.
+func textPaths(config reflect.Value) (paths []string) {
+	for _, f := range leaves(config, "") {
+		paths = append(paths, f.path)
+	}
+	if config.Type() == reflect.TypeFor[Proxy]() {
+		paths = append(paths, discoveryPaths()...)
+	}
+	return paths
+}
+
+// fieldAt returns the setting at path, which is one of textPaths. It adds the setting's discovery block if config
+// lacks it.
+func fieldAt(config reflect.Value, path string) field {
+	block, blockPath := config, ""
+	if rest, ok := strings.CutPrefix(path, "discovery."); ok {
+		kind, _, _ := strings.Cut(rest, ".")
+		block, blockPath = labelled(config.FieldByName("Discovery"), kind), "discovery."+kind
+	}
+	for _, f := range leaves(block, blockPath) {
+		if f.path == path {
+			return f
+		}
+	}
+	panic("config: a flag for " + path + ", which is not a setting") // a mistake in a command, not of the user
+}
+
 // body applies an HCL body to the struct v.
 func (l *loader) body(body hcl.Body, v reflect.Value, path string) {
 	schema, _ := gohcl.ImpliedBodySchema(v.Interface())

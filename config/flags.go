@@ -4,6 +4,7 @@ import (
 	"errors"
 	"flag"
 	"reflect"
+	"slices"
 	"strings"
 )
 
@@ -34,11 +35,10 @@ func (f *From) Bind(fs *flag.FlagSet, settings map[string]string) {
 
 // isList reports whether the setting at path is a list, in any of the programs.
 func isList(path string) bool {
-	for _, settings := range []any{Node{}, Proxy{}, MirrorFile{}} {
-		for _, f := range leaves(reflect.ValueOf(settings), "") {
-			if f.path == path && f.value.Kind() == reflect.Slice {
-				return true
-			}
+	for _, settings := range []any{new(Node), new(Proxy), new(MirrorFile)} {
+		config := reflect.ValueOf(settings).Elem()
+		if slices.Contains(textPaths(config), path) && fieldAt(config, path).value.Kind() == reflect.Slice {
+			return true
 		}
 	}
 	return false

@@ -215,28 +215,20 @@ func (l *loader) environ(environ []string, prefix string, target reflect.Value) 
 			vars[name] = value
 		}
 	}
-	for _, f := range leaves(target, "") {
-		name := variable(prefix, f.path)
+	for _, path := range textPaths(target) {
+		name := variable(prefix, path)
 		if value := textfile.Unquote(vars[name]); value != "" {
-			l.applyText(f, value, "environment "+name)
-			at := l.origins[f.path]
+			l.applyText(fieldAt(target, path), value, "environment "+name)
+			at := l.origins[path]
 			at.raw = vars[name]
-			l.origins[f.path] = at
+			l.origins[path] = at
 		}
 	}
 }
 
 func (l *loader) flags(flags map[string]string, target reflect.Value) {
-	fields := map[string]field{}
-	for _, f := range leaves(target, "") {
-		fields[f.path] = f
-	}
 	for _, path := range slices.Sorted(maps.Keys(flags)) {
-		f, ok := fields[path]
-		if !ok {
-			panic("config: a flag for " + path + ", which is not a setting") // a mistake in a command, not of the user
-		}
-		l.applyText(f, flags[path], "flag -"+flagName(path))
+		l.applyText(fieldAt(target, path), flags[path], "flag -"+flagName(path))
 	}
 }
 

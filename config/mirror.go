@@ -10,6 +10,10 @@ import (
 type MirrorFile struct {
 	Mirror Mirror `hcl:"mirror,block"`
 
+	// Roles for standard SPIFFE ids, like "proxy=spiffe://example.org/ns/*/sa/*": docs/ops/security.md. Empty: such
+	// ids are refused.
+	SPIFFERoles []string `hcl:"spiffe_roles,optional"`
+
 	// "trace", "debug", "info", "warn", "error" or "off".
 	LogLevel string `hcl:"log_level,optional"`
 	// "text" or "json", on standard error.

@@ -16,6 +16,14 @@ type Proxy struct {
 	// The cluster's name, as in the certificate. Empty: read from there.
 	Cluster string `hcl:"cluster,optional"`
 
+	// Roles for standard SPIFFE ids, like "proxy=spiffe://example.org/ns/*/sa/*": docs/ops/security.md. Empty: such
+	// ids are refused.
+	SPIFFERoles []string `hcl:"spiffe_roles,optional"`
+
+	// The proxy's availability zone, like "eu-west-1a". Reads prefer healthy followers with the same zone, which
+	// saves traffic between zones. Empty: reads go to all followers.
+	Zone string `hcl:"zone,optional"`
+
 	// Where the proxy stores its addresses (addrs.json), the members (gossip.snapshot) and its cluster's
 	// id. It logs a change of cluster after a restart. Empty: it stores nothing.
 	DataDir string `hcl:"data_dir,optional"`
@@ -94,14 +102,15 @@ func (l Listener) Network() (network, address string) {
 	return "tcp", l.Address
 }
 
-// Gossip is the setup for discovery "serf", which requires retry_join and a key.
+// Gossip is the setup for discovery "serf", which requires a key.
 type Gossip struct {
 	// host:port to bind, on TCP and UDP.
 	Address string `hcl:"address,optional"`
 	// The host or host:port that others use. Empty: as bound.
 	AdvertiseAddress string `hcl:"advertise_address,optional"`
-	// Gossip addresses of nodes.
-	RetryJoin []string `hcl:"retry_join,optional"`
+	// Gossip addresses of nodes; one that responds is enough. Empty: the proxy waits, not ready, for a reload that
+	// adds one.
+	RetryJoin []string `hcl:"retry_join,optional" reload:"yes"`
 	// The gossip key.
 	Key string `hcl:"key,optional"`
 	// A file with one key per line.
@@ -119,6 +128,9 @@ type Admin struct {
 	// Show the newest records on the admin page. Unset: only if the page has no tls and the listener is
 	// plaintext TCP.
 	Tail *bool `hcl:"tail,optional"`
+	// What /metrics exports: "all", or "lean" for large fleets of sidecars. The lean set has what the shipped alerts
+	// need, and leaves some dashboard panels empty.
+	Metrics string `hcl:"metrics,optional"`
 }
 
 // Upstream is how the proxy presents itself to the nodes.
@@ -201,12 +213,12 @@ type Session struct {
 }
 
 // DefaultProxy returns the default configuration of a proxy. It is not valid: the upstream
-// certificates have no defaults, nor have the gossip key and retry_join for discovery "serf".
+// certificates have no defaults, nor has the gossip key for discovery "serf".
 func DefaultProxy() Proxy {
 	return Proxy{
 		Listener: Listener{Address: "127.0.0.1:8410", HTTP: true},
 		Gossip:   Gossip{Address: "0.0.0.0:8411"},
-		Admin:    Admin{Address: "127.0.0.1:8412"},
+		Admin:    Admin{Address: "127.0.0.1:8412", Metrics: "all"},
 		Produce: Produce{
 			HoldTimeout:  defaults.HoldTimeout,
 			MaxHeld:      defaults.MaxHeld,

@@ -28,7 +28,7 @@ const referenceHead = `# Every setting
 ~go test ./config -run TestReference -update~ generates this page. [examples/hcl](../../examples/hcl) has complete files.
 
 - **Files** are HCL or JSON, in UTF-8 or UTF-16. ~-config~ may be repeated, and may name a directory, whose ~*.hcl~ and ~*.json~ are read in lexical order.
-- **Variables** are named after the setting: ~LOGD_PORTS_RPC~, ~LOGPROXY_LISTENER_ADDRESS~. Blocks with a label have none. Commas separate lists. Spaces and quotes around a value are ignored.
+- **Variables** are named after the setting: ~LOGD_PORTS_RPC~, ~LOGPROXY_LISTENER_ADDRESS~. Of the blocks with a label, only ~discovery~ has them: ~LOGPROXY_DISCOVERY_DNS_NAME~. Commas separate lists. Spaces and quotes around a value are ignored.
 - **Flags** beat variables, variables beat files, and later files beat earlier ones.
 - **A reload** (~logd reload~, ~logproxy reload~ or SIGHUP) applies certificates, the acl and the settings marked ↻. It applies nothing if a file does not load or another setting has changed.
 - **Commands** read ~LOGD_ADDR~ for ~-address~; ~LOGD_CACERT~, ~LOGD_CERT~ and ~LOGD_KEY~ for TLS; and ~LOGD_ADMIN_ADDR~ or ~LOGPROXY_ADMIN_ADDRESS~ for ~-admin~.

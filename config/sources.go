@@ -18,6 +18,25 @@ var sourceSettings = map[string][]string{
 	"zookeeper": {"servers", "path", "user", "password", "password_file", "session_timeout", "tls"},
 }
 
+// discoveryPaths returns the paths of the settings of all kinds of discovery, such as discovery.dns.name.
+func discoveryPaths() (paths []string) {
+	for _, f := range leaves(reflect.ValueOf(Discovery{}), "") {
+		name, _, _ := strings.Cut(f.path, ".")
+		paths = append(paths, "discovery."+sourceOf(name)+"."+f.path)
+	}
+	return paths
+}
+
+// sourceOf returns the kind of discovery that has the setting.
+func sourceOf(setting string) string {
+	for kind, settings := range sourceSettings {
+		if slices.Contains(settings, setting) {
+			return kind
+		}
+	}
+	return ""
+}
+
 func (v *validator) discovery(c *Proxy) {
 	for _, d := range c.Discovery {
 		path := "discovery." + d.Kind
@@ -48,17 +67,11 @@ func (v *validator) foreignSettings(path string, d Discovery) {
 		if kind == "label" || value.Field(i).IsZero() || slices.Contains(sourceSettings[d.Kind], name) {
 			continue
 		}
-		owner := ""
-		for other, settings := range sourceSettings {
-			if slices.Contains(settings, name) {
-				owner = other
-			}
-		}
 		hint := ""
 		if d.Kind == "serf" && name == "nodes" {
 			hint = "; here it is gossip.retry_join"
 		}
-		v.add(path+"."+name, "belongs to discovery %q%s", owner, hint)
+		v.add(path+"."+name, "belongs to discovery %q%s", sourceOf(name), hint)
 	}
 }
 

@@ -23,12 +23,12 @@ func variable(prefix, path string) string {
 }
 
 // Typo is an environment variable that has no effect, but whose name resembles a valid one. Meant is the valid name.
-// Meant is empty if the variable is named after a setting in a labelled block, which only a file can set.
+// Meant is empty if the variable is named after a setting in a labelled block that has no such variable.
 type Typo struct{ Name, Meant string }
 
 func (t Typo) String() string {
 	if t.Meant == "" {
-		return t.Name + " in the environment has no effect: only a file can set a block with a label."
+		return t.Name + " in the environment has no effect: of the blocks with a label, only discovery has variables, like LOGPROXY_DISCOVERY_DNS_NAME."
 	}
 	return fmt.Sprintf("%s in the environment is not a setting. Did you mean %s?", t.Name, t.Meant)
 }
@@ -47,8 +47,8 @@ func ProxyTypos(environ []string) []Typo {
 
 func typos(environ []string, prefix string, settings reflect.Value) (found []Typo) {
 	var names []string
-	for _, f := range leaves(settings, "") {
-		names = append(names, variable(prefix, f.path))
+	for _, path := range textPaths(settings) {
+		names = append(names, variable(prefix, path))
 	}
 	for _, name := range commandVariables {
 		if strings.HasPrefix(name, prefix) {
@@ -58,10 +58,6 @@ func typos(environ []string, prefix string, settings reflect.Value) (found []Typ
 	for _, kv := range environ {
 		name, value, _ := strings.Cut(kv, "=")
 		if value == "" || !strings.HasPrefix(name, prefix) {
-			continue
-		}
-		if isOfLabelledBlock(name, prefix, settings) {
-			found = append(found, Typo{Name: name})
 			continue
 		}
 		best := typoDistanceLimit
@@ -77,7 +73,7 @@ func typos(environ []string, prefix string, settings reflect.Value) (found []Typ
 				best, meant = d, known
 			}
 		}
-		if 0 < best && best < typoDistanceLimit {
+		if best > 0 && (meant != "" || isOfLabelledBlock(name, prefix, settings)) {
 			found = append(found, Typo{Name: name, Meant: meant})
 		}
 	}

@@ -43,5 +43,7 @@ func TestVariablesOfLabelledBlocksAreReported(t *testing.T) {
 	found := config.NodeTypos([]string{"LOGD_TOPIC_AUDIT_RETAIN_AGE=8760h", "LOGD_TOPIC=orders", "LOGD_TOPICS_MAX=5", "LOGD_TOPIC_UI_SERVICE_HOST=10.0.0.1"})
 	require.Len(t, found, 1)
 	require.Contains(t, found[0].String(), "LOGD_TOPIC_AUDIT_RETAIN_AGE in the environment has no effect")
-	require.Len(t, config.ProxyTypos([]string{"LOGPROXY_DISCOVERY_STATIC_NODES=a:1"}), 1)
+	require.Equal(t, []config.Typo{
+		{Name: "LOGPROXY_DISCOVERY_DSN_NAME", Meant: "LOGPROXY_DISCOVERY_DNS_NAME"}, {Name: "LOGPROXY_DISCOVERY_NODES"},
+	}, config.ProxyTypos([]string{"LOGPROXY_DISCOVERY_STATIC_NODES=a:1", "LOGPROXY_DISCOVERY_DSN_NAME=a", "LOGPROXY_DISCOVERY_NODES=a:1"}))
 }

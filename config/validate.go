@@ -110,14 +110,12 @@ func (c *Proxy) Validate() error {
 	v.listener(c.Listener)
 	v.http(c.Listener)
 	v.bind("admin.address", c.Admin.Address)
+	v.oneOf("admin.metrics", cmp.Or(c.Admin.Metrics, "all"), "all", "lean")
 	v.tls("upstream.tls", c.Upstream.TLS, true)
 	v.discovery(c)
 	v.registerProxy(c)
 	if c.HasGossip() {
 		v.bind("gossip.address", c.Gossip.Address)
-		if len(c.Gossip.RetryJoin) == 0 {
-			v.add("gossip.retry_join", "required: the gossip address of at least one node")
-		}
 		v.host("gossip.advertise_address", c.Gossip.AdvertiseAddress)
 		v.dialAddrs("gossip.retry_join", c.Gossip.RetryJoin)
 		v.gossipKey("gossip.key", c.Gossip.Key, "gossip.key_file", c.Gossip.KeyFile)

@@ -107,7 +107,7 @@ func TestValidateProxy(t *testing.T) {
 		"no listener port":            {func(c *config.Proxy) { c.Listener.Address = "127.0.0.1" }, "listener.address"},
 		"listener tls without a key":  {func(c *config.Proxy) { c.Listener.TLS = config.TLS{CAFile: "a", CertFile: "b"} }, "listener.tls.key_file"},
 		"no upstream key":             {func(c *config.Proxy) { c.Upstream.TLS.KeyFile = "" }, "upstream.tls.key_file"},
-		"no address to join":          {func(c *config.Proxy) { c.Gossip.RetryJoin = nil }, "gossip.retry_join"},
+		"unknown set of metrics":      {func(c *config.Proxy) { c.Admin.Metrics = "few" }, "admin.metrics"},
 		"advertised name too long":    {func(c *config.Proxy) { c.Gossip.AdvertiseAddress = strings.Repeat("a", 254) }, "gossip.advertise_address"},
 		"no gossip key":               {func(c *config.Proxy) { c.Gossip.Key = "" }, "gossip.key"},
 		"unknown discovery":           {func(c *config.Proxy) { c.Discovery = []config.Discovery{{Kind: "consul"}} }, "discovery.consul"},

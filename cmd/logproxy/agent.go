@@ -16,15 +16,27 @@ import (
 // agentSettings returns the settings that have a flag, each with the usage of its flag.
 func agentSettings() map[string]string {
 	return map[string]string{
-		"name":              "`name` that the certificate must have. Default: the certificate's name",
-		"data_dir":          "`directory` for the file with the bound addresses",
-		"listener.address":  "`host:port` or unix:///path for clients. Default: 127.0.0.1:8410",
-		"admin.address":     "`host:port` of the admin HTTP server. Default: 127.0.0.1:8412",
-		"gossip.address":    "`host:port` for gossip. Default: 0.0.0.0:8411",
-		"gossip.retry_join": "`address` of a node's gossip; repeatable",
-		"get_servers":       "`proxy|cluster`: the servers that GetServers returns. Default: proxy",
-		"log_level":         "`trace|debug|info|warn|error|off`. Default: info",
-		"log_format":        "`text|json`. Default: text",
+		"name":                     "`name` that the certificate must have. Default: the certificate's name",
+		"data_dir":                 "`directory` for the file with the bound addresses",
+		"listener.address":         "`host:port` or unix:///path for clients. Default: 127.0.0.1:8410",
+		"admin.address":            "`host:port` of the admin HTTP server. Default: 127.0.0.1:8412",
+		"gossip.address":           "`host:port` for gossip. Default: 0.0.0.0:8411",
+		"gossip.retry_join":        "`address` of a node's gossip; repeatable",
+		"gossip.key_file":          "`file` with the gossip key",
+		"gossip.advertise_address": "`host` or host:port at which others reach this proxy's gossip. Default: as bound",
+		"discovery.dns.name":       "DNS `name` of the nodes, in place of gossip",
+		"discovery.dns.port":       "RPC `port` of the nodes that DNS finds, usually 8400",
+		"discovery.dns.srv":        "`true|false`: take hosts and ports from SRV records. Default: false",
+		"discovery.static.nodes":   "RPC `address` of a node, in place of gossip; repeatable",
+		"upstream.tls.ca_file":     "`file` with the cluster's CA certificates",
+		"upstream.tls.cert_file":   "`file` with the proxy's certificate",
+		"upstream.tls.key_file":    "`file` with the proxy's private key",
+		"principal":                "`name` under which clients of a plaintext listener act. Default: the certificate's name",
+		"zone":                     "availability `zone` whose followers get the reads. Default: all zones",
+		"admin.metrics":            "`all|lean`: the set of metrics to export. Default: all",
+		"get_servers":              "`proxy|cluster`: the servers that GetServers returns. Default: proxy",
+		"log_level":                "`trace|debug|info|warn|error|off`. Default: info",
+		"log_format":               "`text|json`. Default: text",
 	}
 }
 
@@ -36,12 +48,14 @@ func agentCommand(build telemetry.Build) cli.Command {
 		Long: `Runs until the first SIGTERM or SIGINT, and then drains; a second one ends it at once.
 
 Flags take precedence over the environment (LOGPROXY_ and a setting's path in capitals,
-like LOGPROXY_LISTENER_ADDRESS), then come files, then defaults. On SIGHUP, the proxy
-reads all of them again, applies log_level and the rates of limits, and reloads the
-certificates. If something does not load, it changes nothing.`,
+like LOGPROXY_LISTENER_ADDRESS), then come files, then defaults. A file is optional.
+
+On SIGHUP, the proxy reads its files again, applies gossip.retry_join, log_level and the rates
+of limits, and reloads the certificates. If something does not load, it changes nothing.`,
 		Examples: `agent
 agent -config /etc/logproxy/logproxy.hcl
-agent -listener-address unix:///run/logproxy.sock -gossip-retry-join node1:8401`,
+agent -listener-address unix:///run/logproxy.sock -gossip-retry-join node1:8401
+agent -discovery-dns-name logd.logd.svc -discovery-dns-port 8400 -zone eu-west-1a`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			from := config.From{Environ: env.Environ}
 			from.Bind(fs, agentSettings())

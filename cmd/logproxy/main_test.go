@@ -177,10 +177,9 @@ func TestThePackagedProxyHasAWritableDataDirectory(t *testing.T) {
 }
 
 func TestValidateReadsTheEnvironment(t *testing.T) {
-	shipped := filepath.Join("..", "..", "deploy", "nomad", "logproxy.hcl")
-	environ := []string{"LOGPROXY_GOSSIP_RETRY_JOIN=10.0.0.1:8401"}
-	require.Equal(t, 1, logproxy(t, "validate", "-no-files", shipped).code, "the file leaves the join addresses to the environment")
-	require.Equal(t, result{0, "Configuration is valid!\n", ""}, logproxyIn(t, environ, "validate", "-no-files", shipped))
+	environ := []string{"LOGPROXY_UPSTREAM_TLS_CA_FILE=a", "LOGPROXY_UPSTREAM_TLS_CERT_FILE=b", "LOGPROXY_UPSTREAM_TLS_KEY_FILE=c", "LOGPROXY_DISCOVERY_STATIC_NODES=n1:8400"}
+	require.Equal(t, 1, logproxy(t, "validate", "-no-files", os.DevNull).code)
+	require.Equal(t, result{0, "Configuration is valid!\n", ""}, logproxyIn(t, environ, "validate", "-no-files", os.DevNull))
 }
 
 func TestAMistypedVariableIsWarnedAbout(t *testing.T) {

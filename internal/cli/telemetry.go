@@ -39,7 +39,7 @@ func StartTelemetry(env Env, program string, build telemetry.Build, logLevel, lo
 // meant. An empty suggestion means that only a file can set the setting.
 func (t *Telemetry) WarnOfTypo(variable, meant string) {
 	if meant == "" {
-		t.Logger.Warn("ignoring a variable in the environment: only a file can set a block with a label", "variable", variable)
+		t.Logger.Warn("ignoring a variable in the environment: of the blocks with a label, only discovery has variables, like LOGPROXY_DISCOVERY_DNS_NAME", "variable", variable)
 		return
 	}
 	t.Logger.Warn("ignoring a variable in the environment that is not a setting", "variable", variable, "did_you_mean", meant)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"maps"
 	"net"
 	"slices"
 	"strconv"
@@ -80,7 +81,7 @@ type view struct {
 type Gossip struct {
 	id         string
 	role       Role
-	retryJoin  []string
+	seeds      string   // the seedLine of the list at Open, to which the members trace back even after SetRetryJoin
 	snapshot   string   // file that keeps the members; empty: none
 	remembered []string // host:port of the members in snapshot at the start
 	moved      bool     // snapshot had this member at another address
@@ -102,6 +103,7 @@ type Gossip struct {
 	isGone    func(string) bool // as in Config
 	dirty     chan struct{}     // one token: the members may differ from view
 	retag     chan struct{}     // one token: g.wanted may differ from g.announced
+	rejoin    chan struct{}     // one token: retryJoin has changed
 	joining   chan struct{}     // holds a token during a join or Leave; see tryJoin
 	closing   chan struct{}     // closed by Close
 	stopPump  chan struct{}     // closed when Serf has ended; ends pump
@@ -113,6 +115,7 @@ type Gossip struct {
 	announced Tags                         // the tags that gossip announces; used only by keepTagged
 
 	mu        sync.Mutex
+	retryJoin []string        // replaced, never changed in place; guarded by mu
 	answered  map[string]bool // addresses of retryJoin that have answered; guarded by mu
 	closed    bool            // guarded by mu; once it is true, nothing is added to g.worker
 	closeErr  error           // what Close returns; set within closeOnce
@@ -187,7 +190,8 @@ func open(cfg Config, sw switches) (_ *Gossip, err error) {
 		return nil, err
 	}
 	ownAddr := net.JoinHostPort(advertise.host, strconv.Itoa(advertise.port))
-	remembered, moved, err := openSnapshot(cfg.SnapshotPath, cfg.ID, ownAddr, seedLine(cfg.Role, cfg.RetryJoin), logger)
+	seeds := seedLine(cfg.Role, cfg.RetryJoin)
+	remembered, moved, err := openSnapshot(cfg.SnapshotPath, cfg.ID, ownAddr, seeds, logger)
 	if err != nil {
 		return nil, err
 	}
@@ -198,13 +202,14 @@ func open(cfg Config, sw switches) (_ *Gossip, err error) {
 	g := &Gossip{
 		id: cfg.ID, role: cfg.Role, retryJoin: slices.Clone(cfg.RetryJoin), answered: make(map[string]bool), snapshot: cfg.SnapshotPath, remembered: remembered,
 		bound:   net.JoinHostPort(bind.IP.String(), strconv.Itoa(port)),
-		ownAddr: ownAddr, switches: sw,
+		ownAddr: ownAddr, seeds: seeds, switches: sw,
 		ask: cfg.Ask, isGone: cfg.IsGone, moved: moved,
 		log: logger, lines: lines, reg: cfg.Registerer, metrics: m, transport: tr, names: cfg.Names, ring: ring,
 		events:  make(chan serf.Event, 512), // room for a burst while pump is not scheduled
 		dirty:   make(chan struct{}, 1),
 		claimed: make(chan Claim, 1),
 		retag:   make(chan struct{}, 1),
+		rejoin:  make(chan struct{}, 1),
 		joining: make(chan struct{}, 1),
 		closing: make(chan struct{}), stopPump: make(chan struct{}), pumpDone: make(chan struct{}),
 	}
@@ -305,6 +310,33 @@ func (g *Gossip) SetTags(change func(*Tags)) {
 	}
 	g.wanted.Store(&next)
 	wait.Wake(g.retag)
+}
+
+// RetryJoin returns the addresses that Run joins. The slice must not be changed.
+func (g *Gossip) RetryJoin() []string {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.retryJoin
+}
+
+// SetRetryJoin replaces the addresses that Run joins. Known members stay. It does not block.
+func (g *Gossip) SetRetryJoin(addrs []string) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if slices.Equal(addrs, g.retryJoin) {
+		return
+	}
+	g.retryJoin = slices.Clone(addrs)
+	maps.DeleteFunc(g.answered, func(addr string, _ bool) bool { return !slices.Contains(addrs, addr) })
+	wait.Wake(g.rejoin)
+	wait.Wake(g.dirty)
+}
+
+// unanswered returns a new slice with the addresses of retryJoin that have not answered.
+func (g *Gossip) unanswered() []string {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(g.retryJoin), func(addr string) bool { return g.answered[addr] })
 }
 
 // Join contacts members and returns how many answered. The error is nil if at least one did. Join
@@ -440,9 +472,7 @@ func (g *Gossip) pump() {
 // refresh publishes the members that Serf knows, if they changed.
 func (g *Gossip) refresh() {
 	// Read g.answered before the members, so that the list includes every member that an answered address reported.
-	g.mu.Lock()
-	unanswered := slices.DeleteFunc(slices.Clone(g.retryJoin), func(addr string) bool { return g.answered[addr] })
-	g.mu.Unlock()
+	unanswered := g.unanswered()
 	known := g.serf.Members()
 	members := make([]Member, 0, len(known))
 	for _, m := range known {

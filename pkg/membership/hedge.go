@@ -36,7 +36,7 @@ func (g *Gossip) hedge(addrs []string) (stop func()) {
 			return
 		}
 		contact(g.remembered) // first, since they need no name server
-		configured, _ := g.resolveAll(g.retryJoin)
+		configured, _ := g.resolveAll(g.RetryJoin())
 		contact(configured)
 	})
 	return func() {

@@ -64,27 +64,41 @@ func (g *Gossip) Run(ctx context.Context) error {
 // it has found a live member, it also contacts, once, each member of the snapshot that gossip does not show as alive.
 // Otherwise, if all nodes came back at new addresses, the proxies would never learn of them.
 func (g *Gossip) keepJoined(ctx context.Context) {
-	if len(g.retryJoin)+len(g.remembered) == 0 {
-		return
+	if len(g.RetryJoin())+len(g.remembered) == 0 {
+		if g.role == RoleProxy {
+			g.log.Warn("gossip.retry_join is empty; waiting for a reload that adds a node's gossip address")
+		}
+		if !waitFor(ctx, g, g.rejoin) {
+			return
+		}
 	}
-	pending, unasked := slices.Clone(g.retryJoin), slices.Clone(g.remembered)
+	pending, unasked := g.unanswered(), slices.Clone(g.remembered)
 	hadPeers := false     // another member was alive in the last round
 	var lastLogged string // the last failure that was logged as a warning
 	rounds := 0           // since the backoff was last reset
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	for waitFor(ctx, g, timer.C) {
+	for {
+		select {
+		case <-timer.C:
+		case <-g.rejoin:
+			pending, rounds = g.unanswered(), 0
+		case <-g.closing:
+			return
+		case <-ctx.Done():
+			return
+		}
 		alone := !g.hasLiveOthers()
 		if alone {
-			pending = slices.Clone(g.retryJoin)
+			pending = slices.Clone(g.RetryJoin())
 			if hadPeers {
-				g.log.Warn("no other member is alive; joining again", "addresses", g.retryJoin)
+				g.log.Warn("no other member is alive; joining again", "addresses", g.RetryJoin())
 				hadPeers, rounds = false, 0
 			}
 		}
 		var failure error
 		join := func(addr string) bool {
-			if ctx.Err() != nil {
+			if ctx.Err() != nil || len(g.rejoin) > 0 { // dead addresses of an old list must not delay a new one
 				return false
 			}
 			_, err := g.tryJoin([]string{addr})
@@ -123,7 +137,7 @@ func (g *Gossip) keepJoined(ctx context.Context) {
 			lastLogged = failure.Error()
 			g.log.Warn("no other member yet, still joining", "addresses", distinct(pending, g.remembered), "err", failure, "hint", joinHint(failure))
 		case rounds == 0:
-			g.log.Info("no other member yet, still joining", "addresses", g.retryJoin)
+			g.log.Info("no other member yet, still joining", "addresses", g.RetryJoin())
 		}
 		// Even if nothing is pending, keepJoined checks now and then whether other members are
 		// alive.

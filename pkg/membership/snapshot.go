@@ -39,7 +39,7 @@ const seedPrefix = "not-alive: retry_join."
 // changed. The remembered members may then belong to another cluster, and the proxy would serve that cluster if one of
 // them answered first. seedLine returns "" for a storage node, which is bound to its cluster.
 func seedLine(role Role, retryJoin []string) string {
-	if role != RoleProxy || len(retryJoin) == 0 {
+	if role != RoleProxy {
 		return ""
 	}
 	return fmt.Sprintf("%s%08x\n", seedPrefix, crc32.ChecksumIEEE([]byte(strings.Join(distinct(retryJoin), " "))))
@@ -134,7 +134,7 @@ func (g *Gossip) snapshotText() string {
 			lines = append(lines, fmt.Sprintf("alive: once.%d %s\n", i, addr))
 		}
 	}
-	return strings.Join(lines, "") + seedLine(g.role, g.retryJoin)
+	return strings.Join(lines, "") + g.seeds
 }
 
 // readSnapshot returns the addresses in the lines, except ownAddr, and the number of bad lines.

@@ -25,6 +25,9 @@ func (p *Proxy) Reload(load func() (config.Proxy, error)) (changed []string, err
 		p.live, changed = next, live
 		p.log.SetLevel(hclog.LevelFromString(next.LogLevel))
 		p.bounds.calls.rates.Set(rates(next.Limits))
+		if p.gossip != nil {
+			p.gossip.SetRetryJoin(next.Gossip.RetryJoin)
+		}
 	}))...)
 	return changed, err
 }

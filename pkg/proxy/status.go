@@ -189,7 +189,7 @@ func (p *Proxy) canRead() Availability {
 	case t.Leader != nil:
 		return Availability{OK: true, Why: "reads go to the leader " + upstream.Name(t.Leader.ID()) + ", as no follower can be read"}
 	case len(t.Nodes) == 0:
-		return Availability{Why: "no node has been found" + p.unreachableRemark()}
+		return Availability{Why: p.noNodeReason()}
 	}
 	return Availability{Why: "no node can be read from" + p.clusterRemark()}
 }
@@ -224,6 +224,15 @@ func joinNames(nodes []route.Upstream) string {
 		all[i] = upstream.Name(n.ID())
 	}
 	return strings.Join(all, ", ")
+}
+
+// noNodeReason returns why the proxy knows no node.
+func (p *Proxy) noNodeReason() string {
+	remark := p.unreachableRemark()
+	if remark == "" && p.gossip != nil && len(p.gossip.RetryJoin()) == 0 {
+		remark = " (gossip.retry_join is empty: add a node's gossip address, and reload)"
+	}
+	return "no node has been found" + remark
 }
 
 // unreachableRemark returns a remark with one node's error if the proxy can connect to none, and "" otherwise.
@@ -267,7 +276,7 @@ func (p *Proxy) notReadyReason(t *route.Table) string {
 	case t.Leader != nil:
 		return ""
 	case len(t.Nodes) == 0:
-		return "no node has been found" + p.unreachableRemark()
+		return p.noNodeReason()
 	case len(t.Followers) == 0:
 		return "no node can be written to or read from" + p.clusterRemark()
 	case p.holdTimeLeft() > 0:
