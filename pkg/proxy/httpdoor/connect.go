@@ -119,7 +119,11 @@ func (d *Door) rpc(name string, method protoreflect.MethodDescriptor) handler {
 		}
 		r := x.r.WithContext(context.WithValue(ctx, exchangeKey{}, x))
 		r.Body = io.NopCloser(bytes.NewReader(body))
-		h.ServeHTTP(burstWriter{x.w, x}, r)
+		w := x.w
+		if x.isHTTP10() && isUnaryType(r) { // the other protocols mark their own end
+			w = sizedWriter{w}
+		}
+		h.ServeHTTP(burstWriter{w, x}, r)
 		return nil
 	}
 }

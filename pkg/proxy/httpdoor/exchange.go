@@ -1,6 +1,7 @@
 package httpdoor
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"io"
@@ -121,14 +122,26 @@ func (x *exchange) writeHeader(code int, contentType string) {
 
 // send answers with body.
 func (x *exchange) send(contentType string, body []byte) error {
+	return x.sendAs(http.StatusOK, contentType, body)
+}
+
+// sendAs is like send, with any status.
+func (x *exchange) sendAs(code int, contentType string, body []byte) error {
 	x.w.Header().Set("Content-Length", strconv.Itoa(len(body)))
-	x.writeHeader(http.StatusOK, contentType)
+	x.writeHeader(code, contentType)
 	_, _ = x.w.Write(body) // fails only when the client has gone
 	return nil
 }
 
 // answer answers with v as JSON.
 func (x *exchange) answer(code int, v any) error {
+	if x.isHTTP10() {
+		var body bytes.Buffer
+		if err := writeJSON(&body, v); err != nil {
+			return err
+		}
+		return x.sendAs(code, "application/json", body.Bytes())
+	}
 	x.writeHeader(code, "application/json")
 	_ = writeJSON(x.w, v) // fails only when the client has gone
 	return nil

@@ -18,10 +18,8 @@ import (
 
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/testutil"
-	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/proxy"
 	"github.com/logd-io/logd/pkg/telemetry"
-	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
 func testForeignHostsAndOriginsAreRefused(w fixture) {
@@ -152,24 +150,6 @@ func testTailsShareARate(w fixture) {
 	for _, method := range []string{"GetOffsets", "ConsumeStream"} {
 		s.awaitAdminLine("/metrics", fmt.Sprintf(`logproxy_requests_total{code="OK",method="[^"]*%s",.*} %d`, method, tails))
 	}
-}
-
-// X39: in HTTP/1.0, a list that fails partway ends with a line that is not JSON.
-func testTruncatedHTTP10ListIsNotJSON(w fixture) {
-	const records = "/v1/topics/cut/records"
-	s := w.start()
-	for range 12 { // far more data than the buffers between node and client hold
-		s.post(records, string(make([]byte, 900_000))).expect(200)
-	}
-	list := bufio.NewReader(s.sendRaw("GET " + records + " HTTP/1.0\r\n\r\n"))
-	resp, err := http.ReadResponse(list, nil)
-	require.NoError(w, err)
-	defer resp.Body.Close()
-	require.Equal(w, 200, resp.StatusCode)
-	_, err = w.topics(w.cluster.Nodes()[0].Addr(), w.tls(tlsconf.RoleAdmin)).DeleteTopic(w.Context(), &logv1.DeleteTopicRequest{Topic: "cut"})
-	require.NoError(w, err)
-	body := readAll(w.T, resp.Body)
-	require.Regexp(w, "}\nthe list is incomplete\n$", body[max(0, len(body)-100):])
 }
 
 func testCallsAreTraced(w fixture) {

@@ -101,7 +101,7 @@ func FuzzRecordForms(f *testing.F) {
 		name := strings.ToLower(string(b))
 		want := &logv1.Record{Key: b, Headers: []*logv1.Header{{Key: name, Value: b}, {Key: name}}}
 		h := http.Header{}
-		setRecordHeaders(h, want)
+		setRecordHeaders(h, want, false)
 		for field, values := range h {
 			require.True(t, httpguts.ValidHeaderFieldName(field) && httpguts.ValidHeaderFieldValue(values[0]))
 			require.Equal(t, strings.TrimSpace(values[0]), values[0])

@@ -3,7 +3,6 @@ package httpdoor
 import (
 	"cmp"
 	"context"
-	"io"
 	"math"
 	"net/http"
 	"strconv"
@@ -45,7 +44,7 @@ func (x *exchange) sendValue(r *logv1.Record) error {
 		x.writeHeader(http.StatusNoContent, valueType)
 		return nil
 	}
-	setRecordHeaders(x.w.Header(), r)
+	setRecordHeaders(x.w.Header(), r, x.isHTTP10())
 	return x.send(valueType, r.GetValue())
 }
 
@@ -139,45 +138,56 @@ func (x *exchange) listRecords(ctx context.Context) error {
 	return err
 }
 
-// truncatedListLine ends a failed list on HTTP/1.0, which cannot signal a truncated body. It is not valid JSON, so no
-// client mistakes it for a record.
-const truncatedListLine = "the list is incomplete\n"
-
 // list answers with the selected records that exist, as JSON lines.
 func (x *exchange) list(ctx context.Context, sel selection) error {
 	s, err := x.locate(ctx, sel)
 	if err != nil {
 		return err
 	}
-	n, begun := min(sel.n, uint64(s.next-s.first)), false
+	s.next = s.first + record.Offset(min(sel.n, uint64(s.next-s.first)))
+	if x.isHTTP10() {
+		return x.sendPage(ctx, s)
+	}
+	begun := false
 	begin := func() {
 		begun = true
-		x.w.Header().Set("Logd-Next", strconv.FormatUint(uint64(s.first)+n, 10))
-		x.w.Header().Set("Logd-Topic-Id", strconv.FormatUint(s.topicID, 10))
+		x.setListHeaders(s)
 		x.writeHeader(http.StatusOK, linesType)
 	}
-	if n == 0 || x.r.Method == http.MethodHead {
+	if s.first == s.next || x.r.Method == http.MethodHead {
 		begin()
+		return nil
+	}
+	err = x.readSpan(ctx, s, func(r *logv1.Record) error {
+		if !begun {
+			begin()
+		}
+		return writeJSON(x.w, recordToJSON(r))
+	})
+	if err != nil && begun {
+		x.abort() // so that the client cannot take a part of the list for all of it
+		return nil
+	}
+	return err
+}
+
+// setListHeaders sets the headers of a list with the records of s.
+func (x *exchange) setListHeaders(s span) {
+	x.w.Header().Set("Logd-Next", strconv.FormatUint(uint64(s.next), 10))
+	x.w.Header().Set("Logd-Topic-Id", strconv.FormatUint(s.topicID, 10))
+}
+
+// readSpan passes the records of s, which exist, to the callback. It fails if they stall, or if the proxy drains.
+func (x *exchange) readSpan(ctx context.Context, s span, each func(*logv1.Record) error) error {
+	if s.first == s.next {
 		return nil
 	}
 	ctx, cancel := x.untilDrain(ctx)
 	defer cancel(nil)
 	stalled := time.AfterFunc(x.door.timeout, func() { cancel(apierr.NotRead{Why: "no node sent the records in time"}) })
 	defer stalled.Stop()
-	err = x.follow(ctx, s, n, nil, func(r *logv1.Record) error {
-		if !begun {
-			begin()
-		}
+	return x.follow(ctx, s, uint64(s.next-s.first), nil, func(r *logv1.Record) error {
 		stalled.Reset(x.door.timeout)
-		return writeJSON(x.w, recordToJSON(r))
+		return each(r)
 	})
-	if err != nil && begun {
-		if !x.r.ProtoAtLeast(1, 1) { // every body of HTTP/1.0 ends with its connection
-			_, _ = io.WriteString(x.w, truncatedListLine) // if these fail, the client has gone
-			_ = http.NewResponseController(x.w).Flush()
-		}
-		x.abort() // so that the client cannot take a part of the list for all of it
-		return nil
-	}
-	return err
 }

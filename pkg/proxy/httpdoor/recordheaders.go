@@ -58,11 +58,16 @@ func recordOfHeaders(h http.Header) (*logv1.Record, error) {
 	return r, nil
 }
 
-// setRecordHeaders sets the HTTP headers that carry the record's offset, time, key and headers.
-func setRecordHeaders(h http.Header, r *logv1.Record) {
+// setRecordHeaders sets the HTTP headers that carry the record's offset, time, key and headers. Call it after
+// setting the other headers, whose size counts in HTTP/1.0.
+func setRecordHeaders(h http.Header, r *logv1.Record, isHTTP10 bool) {
 	h.Set("Logd-Offset", strconv.FormatUint(r.GetOffset(), 10))
 	h.Set("Logd-Time", timeOf(r.GetTimestamp()).Format(time.RFC3339Nano))
-	if key := escapeValue(r.GetKey()); len(key) > maxShownBytes {
+	limit, isExposed := maxShownBytes, h.Get(exposeHeaders) != ""
+	if isHTTP10 {
+		limit = shownBytesForHTTP10(h)
+	}
+	if key := escapeValue(r.GetKey()); len(key) > limit {
 		h.Add("Logd-Omitted", "key")
 	} else if key != "" {
 		h.Set(keyHeader, key)
@@ -71,14 +76,20 @@ func setRecordHeaders(h http.Header, r *logv1.Record) {
 	for i, header := range r.GetHeaders() {
 		name := headerPrefix + escape([]byte(header.GetKey()), func(_ int, c byte) bool { return httpguts.IsTokenRune(rune(c)) })
 		value := escapeValue(header.GetValue())
-		if size += len(name) + len(value); size > maxShownBytes || i == maxShownHeaders {
+		if isHTTP10 {
+			size += lineOverhead
+			if isExposed {
+				size += len(name) + len(", ")
+			}
+		}
+		if size += len(name) + len(value); size > limit || i == maxShownHeaders {
 			h.Add("Logd-Omitted", "headers")
 			return
 		}
 		stored[name] = append(stored[name], value)
 	}
 	maps.Copy(h, stored)
-	if len(stored) > 0 && h.Get(exposeHeaders) != "" {
+	if len(stored) > 0 && isExposed {
 		h.Add(exposeHeaders, strings.Join(slices.Sorted(maps.Keys(stored)), ", "))
 	}
 }
