@@ -135,6 +135,7 @@ type Keyring interface {
 type Config struct {
 	NodeID  string
 	Version string
+	Zone    string // the availability zone that views report; empty: none
 	Process string // random; differs at each start of the node
 	// Hold returns this process's claim to NodeID, which decides which of two processes with the same id keeps
 	// running. Nil: Stats omits it.
