@@ -1598,8 +1598,11 @@ type WatchClusterRequest struct {
 	HeartbeatMs uint32 `protobuf:"varint,1,opt,name=heartbeat_ms,json=heartbeatMs,proto3" json:"heartbeat_ms,omitempty"`
 	// With heartbeat_ms: when visible has moved this far, the node sends a view within a few
 	// hundred milliseconds. 0: a change of visible waits for the next heartbeat.
-	OffsetsStep   uint64 `protobuf:"varint,2,opt,name=offsets_step,json=offsetsStep,proto3" json:"offsets_step,omitempty"`
-	Positions     bool   `protobuf:"varint,3,opt,name=positions,proto3" json:"positions,omitempty"`
+	OffsetsStep uint64 `protobuf:"varint,2,opt,name=offsets_step,json=offsetsStep,proto3" json:"offsets_step,omitempty"`
+	Positions   bool   `protobuf:"varint,3,opt,name=positions,proto3" json:"positions,omitempty"`
+	// The principal of all the calling proxy's clients, for ClusterView.denial.
+	// Empty: each client has its own.
+	Principal     string `protobuf:"bytes,4,opt,name=principal,proto3" json:"principal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1655,6 +1658,13 @@ func (x *WatchClusterRequest) GetPositions() bool {
 	return false
 }
 
+func (x *WatchClusterRequest) GetPrincipal() string {
+	if x != nil {
+		return x.Principal
+	}
+	return ""
+}
+
 type ClusterView struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Made at bootstrap; empty while this node is in no cluster.
@@ -1671,7 +1681,12 @@ type ClusterView struct {
 	Ready    bool `protobuf:"varint,8,opt,name=ready,proto3" json:"ready,omitempty"`
 	Draining bool `protobuf:"varint,9,opt,name=draining,proto3" json:"draining,omitempty"`
 	// The cluster has enabled topics.
-	Topics        bool `protobuf:"varint,10,opt,name=topics,proto3" json:"topics,omitempty"`
+	Topics bool `protobuf:"varint,10,opt,name=topics,proto3" json:"topics,omitempty"`
+	// The availability zone of the node that sends this view; empty if it has none.
+	Zone string `protobuf:"bytes,11,opt,name=zone,proto3" json:"zone,omitempty"`
+	// Why this node would deny every call that the calling proxy makes for its clients.
+	// Empty if it would allow some, and from older nodes.
+	Denial        string `protobuf:"bytes,12,opt,name=denial,proto3" json:"denial,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1774,6 +1789,20 @@ func (x *ClusterView) GetTopics() bool {
 		return x.Topics
 	}
 	return false
+}
+
+func (x *ClusterView) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
+}
+
+func (x *ClusterView) GetDenial() string {
+	if x != nil {
+		return x.Denial
+	}
+	return ""
 }
 
 type Peer struct {
@@ -3412,6 +3441,104 @@ func (*RemovePeerResponse) Descriptor() ([]byte, []int) {
 	return file_node_v1_node_proto_rawDescGZIP(), []int{47}
 }
 
+type ForceVoteRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ForceVoteRequest) Reset() {
+	*x = ForceVoteRequest{}
+	mi := &file_node_v1_node_proto_msgTypes[48]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ForceVoteRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ForceVoteRequest) ProtoMessage() {}
+
+func (x *ForceVoteRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_node_proto_msgTypes[48]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ForceVoteRequest.ProtoReflect.Descriptor instead.
+func (*ForceVoteRequest) Descriptor() ([]byte, []int) {
+	return file_node_v1_node_proto_rawDescGZIP(), []int{48}
+}
+
+type ForceVoteResponse struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	NodeId string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// The voters that did not respond.
+	SilentIds []string `protobuf:"bytes,2,rep,name=silent_ids,json=silentIds,proto3" json:"silent_ids,omitempty"`
+	// The last entry of the newest log among the nodes that responded.
+	LastIndex     uint64 `protobuf:"varint,3,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ForceVoteResponse) Reset() {
+	*x = ForceVoteResponse{}
+	mi := &file_node_v1_node_proto_msgTypes[49]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ForceVoteResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ForceVoteResponse) ProtoMessage() {}
+
+func (x *ForceVoteResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_node_proto_msgTypes[49]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ForceVoteResponse.ProtoReflect.Descriptor instead.
+func (*ForceVoteResponse) Descriptor() ([]byte, []int) {
+	return file_node_v1_node_proto_rawDescGZIP(), []int{49}
+}
+
+func (x *ForceVoteResponse) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *ForceVoteResponse) GetSilentIds() []string {
+	if x != nil {
+		return x.SilentIds
+	}
+	return nil
+}
+
+func (x *ForceVoteResponse) GetLastIndex() uint64 {
+	if x != nil {
+		return x.LastIndex
+	}
+	return 0
+}
+
 type ListKeysRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -3420,7 +3547,7 @@ type ListKeysRequest struct {
 
 func (x *ListKeysRequest) Reset() {
 	*x = ListKeysRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[48]
+	mi := &file_node_v1_node_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3432,7 +3559,7 @@ func (x *ListKeysRequest) String() string {
 func (*ListKeysRequest) ProtoMessage() {}
 
 func (x *ListKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[48]
+	mi := &file_node_v1_node_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3445,7 +3572,7 @@ func (x *ListKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeysRequest.ProtoReflect.Descriptor instead.
 func (*ListKeysRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{48}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{50}
 }
 
 type InstallKeyRequest struct {
@@ -3458,7 +3585,7 @@ type InstallKeyRequest struct {
 
 func (x *InstallKeyRequest) Reset() {
 	*x = InstallKeyRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[49]
+	mi := &file_node_v1_node_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3470,7 +3597,7 @@ func (x *InstallKeyRequest) String() string {
 func (*InstallKeyRequest) ProtoMessage() {}
 
 func (x *InstallKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[49]
+	mi := &file_node_v1_node_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3483,7 +3610,7 @@ func (x *InstallKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstallKeyRequest.ProtoReflect.Descriptor instead.
 func (*InstallKeyRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{49}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *InstallKeyRequest) GetKey() []byte {
@@ -3504,7 +3631,7 @@ type UseKeyRequest struct {
 
 func (x *UseKeyRequest) Reset() {
 	*x = UseKeyRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[50]
+	mi := &file_node_v1_node_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3516,7 +3643,7 @@ func (x *UseKeyRequest) String() string {
 func (*UseKeyRequest) ProtoMessage() {}
 
 func (x *UseKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[50]
+	mi := &file_node_v1_node_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3529,7 +3656,7 @@ func (x *UseKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseKeyRequest.ProtoReflect.Descriptor instead.
 func (*UseKeyRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{50}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *UseKeyRequest) GetId() string {
@@ -3557,7 +3684,7 @@ type RemoveKeyRequest struct {
 
 func (x *RemoveKeyRequest) Reset() {
 	*x = RemoveKeyRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[51]
+	mi := &file_node_v1_node_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3569,7 +3696,7 @@ func (x *RemoveKeyRequest) String() string {
 func (*RemoveKeyRequest) ProtoMessage() {}
 
 func (x *RemoveKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[51]
+	mi := &file_node_v1_node_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3582,7 +3709,7 @@ func (x *RemoveKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveKeyRequest.ProtoReflect.Descriptor instead.
 func (*RemoveKeyRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{51}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *RemoveKeyRequest) GetId() string {
@@ -3614,7 +3741,7 @@ type Keyring struct {
 
 func (x *Keyring) Reset() {
 	*x = Keyring{}
-	mi := &file_node_v1_node_proto_msgTypes[52]
+	mi := &file_node_v1_node_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3626,7 +3753,7 @@ func (x *Keyring) String() string {
 func (*Keyring) ProtoMessage() {}
 
 func (x *Keyring) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[52]
+	mi := &file_node_v1_node_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3639,7 +3766,7 @@ func (x *Keyring) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Keyring.ProtoReflect.Descriptor instead.
 func (*Keyring) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{52}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Keyring) GetKeys() []*GossipKey {
@@ -3684,7 +3811,7 @@ type GossipKey struct {
 
 func (x *GossipKey) Reset() {
 	*x = GossipKey{}
-	mi := &file_node_v1_node_proto_msgTypes[53]
+	mi := &file_node_v1_node_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3696,7 +3823,7 @@ func (x *GossipKey) String() string {
 func (*GossipKey) ProtoMessage() {}
 
 func (x *GossipKey) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[53]
+	mi := &file_node_v1_node_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3709,7 +3836,7 @@ func (x *GossipKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GossipKey.ProtoReflect.Descriptor instead.
 func (*GossipKey) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{53}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *GossipKey) GetId() string {
@@ -3862,11 +3989,12 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\btopic_id\x18\x05 \x01(\x04R\atopicIdB\n" +
 	"\n" +
 	"\b_at_timeB\a\n" +
-	"\x05_next\"y\n" +
+	"\x05_next\"\x97\x01\n" +
 	"\x13WatchClusterRequest\x12!\n" +
 	"\fheartbeat_ms\x18\x01 \x01(\rR\vheartbeatMs\x12!\n" +
 	"\foffsets_step\x18\x02 \x01(\x04R\voffsetsStep\x12\x1c\n" +
-	"\tpositions\x18\x03 \x01(\bR\tpositions\"\x97\x02\n" +
+	"\tpositions\x18\x03 \x01(\bR\tpositions\x12\x1c\n" +
+	"\tprincipal\x18\x04 \x01(\tR\tprincipal\"\xc3\x02\n" +
 	"\vClusterView\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x12\n" +
@@ -3879,7 +4007,9 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\x05ready\x18\b \x01(\bR\x05ready\x12\x1a\n" +
 	"\bdraining\x18\t \x01(\bR\bdraining\x12\x16\n" +
 	"\x06topics\x18\n" +
-	" \x01(\bR\x06topics\"G\n" +
+	" \x01(\bR\x06topics\x12\x12\n" +
+	"\x04zone\x18\v \x01(\tR\x04zone\x12\x16\n" +
+	"\x06denial\x18\f \x01(\tR\x06denial\"G\n" +
 	"\x04Peer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x19\n" +
 	"\brpc_addr\x18\x02 \x01(\tR\arpcAddr\x12\x14\n" +
@@ -4010,7 +4140,14 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\tleader_id\x18\x01 \x01(\tR\bleaderId\"#\n" +
 	"\x11RemovePeerRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"\x14\n" +
-	"\x12RemovePeerResponse\"\x11\n" +
+	"\x12RemovePeerResponse\"\x12\n" +
+	"\x10ForceVoteRequest\"j\n" +
+	"\x11ForceVoteResponse\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1d\n" +
+	"\n" +
+	"silent_ids\x18\x02 \x03(\tR\tsilentIds\x12\x1d\n" +
+	"\n" +
+	"last_index\x18\x03 \x01(\x04R\tlastIndex\"\x11\n" +
 	"\x0fListKeysRequest\"%\n" +
 	"\x11InstallKeyRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\"5\n" +
@@ -4028,7 +4165,7 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\tGossipKey\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
 	"\x03has\x18\x02 \x01(\rR\x03has\x12\x16\n" +
-	"\x06speaks\x18\x03 \x01(\rR\x06speaks2\xfc\r\n" +
+	"\x06speaks\x18\x03 \x01(\rR\x06speaks2\xc2\x0e\n" +
 	"\x04Node\x12?\n" +
 	"\x06Append\x12\x16.node.v1.AppendRequest\x1a\x17.node.v1.AppendResponse\"\x00(\x010\x01\x128\n" +
 	"\x05Fetch\x12\x15.node.v1.FetchRequest\x1a\x16.node.v1.FetchResponse\"\x00\x12@\n" +
@@ -4055,7 +4192,8 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\vCompareHash\x12\x1b.node.v1.CompareHashRequest\x1a\x1c.node.v1.CompareHashResponse\"\x00\x12_\n" +
 	"\x12TransferLeadership\x12\".node.v1.TransferLeadershipRequest\x1a#.node.v1.TransferLeadershipResponse\"\x00\x12G\n" +
 	"\n" +
-	"RemovePeer\x12\x1a.node.v1.RemovePeerRequest\x1a\x1b.node.v1.RemovePeerResponse\"\x00\x128\n" +
+	"RemovePeer\x12\x1a.node.v1.RemovePeerRequest\x1a\x1b.node.v1.RemovePeerResponse\"\x00\x12D\n" +
+	"\tForceVote\x12\x19.node.v1.ForceVoteRequest\x1a\x1a.node.v1.ForceVoteResponse\"\x00\x128\n" +
 	"\bListKeys\x12\x18.node.v1.ListKeysRequest\x1a\x10.node.v1.Keyring\"\x00\x12<\n" +
 	"\n" +
 	"InstallKey\x12\x1a.node.v1.InstallKeyRequest\x1a\x10.node.v1.Keyring\"\x00\x124\n" +
@@ -4074,7 +4212,7 @@ func file_node_v1_node_proto_rawDescGZIP() []byte {
 	return file_node_v1_node_proto_rawDescData
 }
 
-var file_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 55)
+var file_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 57)
 var file_node_v1_node_proto_goTypes = []any{
 	(*AppendRequest)(nil),              // 0: node.v1.AppendRequest
 	(*Part)(nil),                       // 1: node.v1.Part
@@ -4124,13 +4262,15 @@ var file_node_v1_node_proto_goTypes = []any{
 	(*TransferLeadershipResponse)(nil), // 45: node.v1.TransferLeadershipResponse
 	(*RemovePeerRequest)(nil),          // 46: node.v1.RemovePeerRequest
 	(*RemovePeerResponse)(nil),         // 47: node.v1.RemovePeerResponse
-	(*ListKeysRequest)(nil),            // 48: node.v1.ListKeysRequest
-	(*InstallKeyRequest)(nil),          // 49: node.v1.InstallKeyRequest
-	(*UseKeyRequest)(nil),              // 50: node.v1.UseKeyRequest
-	(*RemoveKeyRequest)(nil),           // 51: node.v1.RemoveKeyRequest
-	(*Keyring)(nil),                    // 52: node.v1.Keyring
-	(*GossipKey)(nil),                  // 53: node.v1.GossipKey
-	nil,                                // 54: node.v1.Retention.TopicAgeNanosEntry
+	(*ForceVoteRequest)(nil),           // 48: node.v1.ForceVoteRequest
+	(*ForceVoteResponse)(nil),          // 49: node.v1.ForceVoteResponse
+	(*ListKeysRequest)(nil),            // 50: node.v1.ListKeysRequest
+	(*InstallKeyRequest)(nil),          // 51: node.v1.InstallKeyRequest
+	(*UseKeyRequest)(nil),              // 52: node.v1.UseKeyRequest
+	(*RemoveKeyRequest)(nil),           // 53: node.v1.RemoveKeyRequest
+	(*Keyring)(nil),                    // 54: node.v1.Keyring
+	(*GossipKey)(nil),                  // 55: node.v1.GossipKey
+	nil,                                // 56: node.v1.Retention.TopicAgeNanosEntry
 }
 var file_node_v1_node_proto_depIdxs = []int32{
 	1,  // 0: node.v1.AppendRequest.parts:type_name -> node.v1.Part
@@ -4146,10 +4286,10 @@ var file_node_v1_node_proto_depIdxs = []int32{
 	33, // 10: node.v1.StatsResponse.autopilot:type_name -> node.v1.Autopilot
 	32, // 11: node.v1.StatsResponse.hold:type_name -> node.v1.Hold
 	31, // 12: node.v1.StatsResponse.retention:type_name -> node.v1.Retention
-	54, // 13: node.v1.Retention.topic_age_nanos:type_name -> node.v1.Retention.TopicAgeNanosEntry
+	56, // 13: node.v1.Retention.topic_age_nanos:type_name -> node.v1.Retention.TopicAgeNanosEntry
 	34, // 14: node.v1.Autopilot.servers:type_name -> node.v1.ServerHealth
 	37, // 15: node.v1.FetchEntriesResponse.entries:type_name -> node.v1.Entry
-	53, // 16: node.v1.Keyring.keys:type_name -> node.v1.GossipKey
+	55, // 16: node.v1.Keyring.keys:type_name -> node.v1.GossipKey
 	0,  // 17: node.v1.Node.Append:input_type -> node.v1.AppendRequest
 	11, // 18: node.v1.Node.Fetch:input_type -> node.v1.FetchRequest
 	11, // 19: node.v1.Node.FetchStream:input_type -> node.v1.FetchRequest
@@ -4172,38 +4312,40 @@ var file_node_v1_node_proto_depIdxs = []int32{
 	42, // 36: node.v1.Node.CompareHash:input_type -> node.v1.CompareHashRequest
 	44, // 37: node.v1.Node.TransferLeadership:input_type -> node.v1.TransferLeadershipRequest
 	46, // 38: node.v1.Node.RemovePeer:input_type -> node.v1.RemovePeerRequest
-	48, // 39: node.v1.Node.ListKeys:input_type -> node.v1.ListKeysRequest
-	49, // 40: node.v1.Node.InstallKey:input_type -> node.v1.InstallKeyRequest
-	50, // 41: node.v1.Node.UseKey:input_type -> node.v1.UseKeyRequest
-	51, // 42: node.v1.Node.RemoveKey:input_type -> node.v1.RemoveKeyRequest
-	10, // 43: node.v1.Node.Append:output_type -> node.v1.AppendResponse
-	12, // 44: node.v1.Node.Fetch:output_type -> node.v1.FetchResponse
-	12, // 45: node.v1.Node.FetchStream:output_type -> node.v1.FetchResponse
-	21, // 46: node.v1.Node.Offsets:output_type -> node.v1.OffsetsResponse
-	12, // 47: node.v1.Node.FetchTopic:output_type -> node.v1.FetchResponse
-	12, // 48: node.v1.Node.FetchTopicStream:output_type -> node.v1.FetchResponse
-	21, // 49: node.v1.Node.TopicOffsets:output_type -> node.v1.OffsetsResponse
-	4,  // 50: node.v1.Node.EnableTopics:output_type -> node.v1.EnableTopicsResponse
-	9,  // 51: node.v1.Node.HoldCursor:output_type -> node.v1.HoldCursorResponse
-	6,  // 52: node.v1.Node.Finish:output_type -> node.v1.FinishResponse
-	15, // 53: node.v1.Node.PlanBackup:output_type -> node.v1.BackupPlan
-	18, // 54: node.v1.Node.FetchBackup:output_type -> node.v1.FetchBackupResponse
-	23, // 55: node.v1.Node.WatchCluster:output_type -> node.v1.ClusterView
-	26, // 56: node.v1.Node.Join:output_type -> node.v1.JoinResponse
-	28, // 57: node.v1.Node.Promise:output_type -> node.v1.PromiseResponse
-	30, // 58: node.v1.Node.Stats:output_type -> node.v1.StatsResponse
-	36, // 59: node.v1.Node.FetchEntries:output_type -> node.v1.FetchEntriesResponse
-	39, // 60: node.v1.Node.FetchCheckpoint:output_type -> node.v1.FetchCheckpointResponse
-	41, // 61: node.v1.Node.ReadIndex:output_type -> node.v1.ReadIndexResponse
-	43, // 62: node.v1.Node.CompareHash:output_type -> node.v1.CompareHashResponse
-	45, // 63: node.v1.Node.TransferLeadership:output_type -> node.v1.TransferLeadershipResponse
-	47, // 64: node.v1.Node.RemovePeer:output_type -> node.v1.RemovePeerResponse
-	52, // 65: node.v1.Node.ListKeys:output_type -> node.v1.Keyring
-	52, // 66: node.v1.Node.InstallKey:output_type -> node.v1.Keyring
-	52, // 67: node.v1.Node.UseKey:output_type -> node.v1.Keyring
-	52, // 68: node.v1.Node.RemoveKey:output_type -> node.v1.Keyring
-	43, // [43:69] is the sub-list for method output_type
-	17, // [17:43] is the sub-list for method input_type
+	48, // 39: node.v1.Node.ForceVote:input_type -> node.v1.ForceVoteRequest
+	50, // 40: node.v1.Node.ListKeys:input_type -> node.v1.ListKeysRequest
+	51, // 41: node.v1.Node.InstallKey:input_type -> node.v1.InstallKeyRequest
+	52, // 42: node.v1.Node.UseKey:input_type -> node.v1.UseKeyRequest
+	53, // 43: node.v1.Node.RemoveKey:input_type -> node.v1.RemoveKeyRequest
+	10, // 44: node.v1.Node.Append:output_type -> node.v1.AppendResponse
+	12, // 45: node.v1.Node.Fetch:output_type -> node.v1.FetchResponse
+	12, // 46: node.v1.Node.FetchStream:output_type -> node.v1.FetchResponse
+	21, // 47: node.v1.Node.Offsets:output_type -> node.v1.OffsetsResponse
+	12, // 48: node.v1.Node.FetchTopic:output_type -> node.v1.FetchResponse
+	12, // 49: node.v1.Node.FetchTopicStream:output_type -> node.v1.FetchResponse
+	21, // 50: node.v1.Node.TopicOffsets:output_type -> node.v1.OffsetsResponse
+	4,  // 51: node.v1.Node.EnableTopics:output_type -> node.v1.EnableTopicsResponse
+	9,  // 52: node.v1.Node.HoldCursor:output_type -> node.v1.HoldCursorResponse
+	6,  // 53: node.v1.Node.Finish:output_type -> node.v1.FinishResponse
+	15, // 54: node.v1.Node.PlanBackup:output_type -> node.v1.BackupPlan
+	18, // 55: node.v1.Node.FetchBackup:output_type -> node.v1.FetchBackupResponse
+	23, // 56: node.v1.Node.WatchCluster:output_type -> node.v1.ClusterView
+	26, // 57: node.v1.Node.Join:output_type -> node.v1.JoinResponse
+	28, // 58: node.v1.Node.Promise:output_type -> node.v1.PromiseResponse
+	30, // 59: node.v1.Node.Stats:output_type -> node.v1.StatsResponse
+	36, // 60: node.v1.Node.FetchEntries:output_type -> node.v1.FetchEntriesResponse
+	39, // 61: node.v1.Node.FetchCheckpoint:output_type -> node.v1.FetchCheckpointResponse
+	41, // 62: node.v1.Node.ReadIndex:output_type -> node.v1.ReadIndexResponse
+	43, // 63: node.v1.Node.CompareHash:output_type -> node.v1.CompareHashResponse
+	45, // 64: node.v1.Node.TransferLeadership:output_type -> node.v1.TransferLeadershipResponse
+	47, // 65: node.v1.Node.RemovePeer:output_type -> node.v1.RemovePeerResponse
+	49, // 66: node.v1.Node.ForceVote:output_type -> node.v1.ForceVoteResponse
+	54, // 67: node.v1.Node.ListKeys:output_type -> node.v1.Keyring
+	54, // 68: node.v1.Node.InstallKey:output_type -> node.v1.Keyring
+	54, // 69: node.v1.Node.UseKey:output_type -> node.v1.Keyring
+	54, // 70: node.v1.Node.RemoveKey:output_type -> node.v1.Keyring
+	44, // [44:71] is the sub-list for method output_type
+	17, // [17:44] is the sub-list for method input_type
 	17, // [17:17] is the sub-list for extension type_name
 	17, // [17:17] is the sub-list for extension extendee
 	0,  // [0:17] is the sub-list for field type_name
@@ -4224,7 +4366,7 @@ func file_node_v1_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_node_v1_node_proto_rawDesc), len(file_node_v1_node_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   55,
+			NumMessages:   57,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -49,6 +49,7 @@ const (
 	Node_CompareHash_FullMethodName        = "/node.v1.Node/CompareHash"
 	Node_TransferLeadership_FullMethodName = "/node.v1.Node/TransferLeadership"
 	Node_RemovePeer_FullMethodName         = "/node.v1.Node/RemovePeer"
+	Node_ForceVote_FullMethodName          = "/node.v1.Node/ForceVote"
 	Node_ListKeys_FullMethodName           = "/node.v1.Node/ListKeys"
 	Node_InstallKey_FullMethodName         = "/node.v1.Node/InstallKey"
 	Node_UseKey_FullMethodName             = "/node.v1.Node/UseKey"
@@ -125,6 +126,9 @@ type NodeClient interface {
 	TransferLeadership(ctx context.Context, in *TransferLeadershipRequest, opts ...grpc.CallOption) (*TransferLeadershipResponse, error)
 	// RemovePeer takes a node out of the Raft group.
 	RemovePeer(ctx context.Context, in *RemovePeerRequest, opts ...grpc.CallOption) (*RemovePeerResponse, error)
+	// ForceVote makes this node vote although it lacks entries that it had acknowledged.
+	// Records that only the silent voters have are lost. The call needs no leader.
+	ForceVote(ctx context.Context, in *ForceVoteRequest, opts ...grpc.CallOption) (*ForceVoteResponse, error)
 	// ListKeys makes this node ask all gossip members for their keys.
 	ListKeys(ctx context.Context, in *ListKeysRequest, opts ...grpc.CallOption) (*Keyring, error)
 	// InstallKey gives all members a key that they can then decrypt with. A repeated call
@@ -421,6 +425,16 @@ func (c *nodeClient) RemovePeer(ctx context.Context, in *RemovePeerRequest, opts
 	return out, nil
 }
 
+func (c *nodeClient) ForceVote(ctx context.Context, in *ForceVoteRequest, opts ...grpc.CallOption) (*ForceVoteResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ForceVoteResponse)
+	err := c.cc.Invoke(ctx, Node_ForceVote_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *nodeClient) ListKeys(ctx context.Context, in *ListKeysRequest, opts ...grpc.CallOption) (*Keyring, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(Keyring)
@@ -531,6 +545,9 @@ type NodeServer interface {
 	TransferLeadership(context.Context, *TransferLeadershipRequest) (*TransferLeadershipResponse, error)
 	// RemovePeer takes a node out of the Raft group.
 	RemovePeer(context.Context, *RemovePeerRequest) (*RemovePeerResponse, error)
+	// ForceVote makes this node vote although it lacks entries that it had acknowledged.
+	// Records that only the silent voters have are lost. The call needs no leader.
+	ForceVote(context.Context, *ForceVoteRequest) (*ForceVoteResponse, error)
 	// ListKeys makes this node ask all gossip members for their keys.
 	ListKeys(context.Context, *ListKeysRequest) (*Keyring, error)
 	// InstallKey gives all members a key that they can then decrypt with. A repeated call
@@ -615,6 +632,9 @@ func (UnimplementedNodeServer) TransferLeadership(context.Context, *TransferLead
 }
 func (UnimplementedNodeServer) RemovePeer(context.Context, *RemovePeerRequest) (*RemovePeerResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RemovePeer not implemented")
+}
+func (UnimplementedNodeServer) ForceVote(context.Context, *ForceVoteRequest) (*ForceVoteResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ForceVote not implemented")
 }
 func (UnimplementedNodeServer) ListKeys(context.Context, *ListKeysRequest) (*Keyring, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListKeys not implemented")
@@ -992,6 +1012,24 @@ func _Node_RemovePeer_Handler(srv interface{}, ctx context.Context, dec func(int
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Node_ForceVote_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ForceVoteRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServer).ForceVote(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Node_ForceVote_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServer).ForceVote(ctx, req.(*ForceVoteRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Node_ListKeys_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListKeysRequest)
 	if err := dec(in); err != nil {
@@ -1130,6 +1168,10 @@ var Node_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RemovePeer",
 			Handler:    _Node_RemovePeer_Handler,
+		},
+		{
+			MethodName: "ForceVote",
+			Handler:    _Node_ForceVote_Handler,
 		},
 		{
 			MethodName: "ListKeys",
