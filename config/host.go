@@ -37,8 +37,8 @@ func gossipKeys(inline, file string) ([][]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("gossip key: %w", err)
 	}
-	if open := info.Mode().Perm() & 0o027; open != 0 {
-		return nil, fmt.Errorf("gossip key: %s has mode %v: only its owner may write it, and only its owner and group may read it", file, info.Mode().Perm())
+	if err := textfile.CheckSecretMode(file, info.Mode()); err != nil {
+		return nil, fmt.Errorf("gossip key: %w", err)
 	}
 	content, err := os.ReadFile(file)
 	if err == nil {

@@ -231,7 +231,7 @@ acl {
 		"expired":                        {expiredCert, "", []string{"Invalid tls.cert_file", "has expired", "make another (logd tls cert create)"}},
 		"a wrong name and cluster":       {nodeCert, "name = \"n2\"\ncluster = \"test\"", []string{"Invalid name", "n.hcl line 12", `is the certificate of "n1"`, "Invalid cluster", "n.hcl line 13", `of cluster "prod"`}},
 		"an acl with typos":              {nodeCert, "", []string{"Invalid acl.policy", "n.hcl line 10", policy + `:2: action "comsume": one of produce, consume, admin, join, impersonate`}},
-		"a world-writable gossip key":    {nodeCert, "", []string{"Invalid gossip_key_file", "n.hcl line 3", gossip + " has mode -rw-rw-rw-"}},
+		"a world-writable gossip key":    {nodeCert, "", []string{"Invalid gossip_key_file", "n.hcl line 3", gossip + " has mode 0666", "defaultMode"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			switch name {

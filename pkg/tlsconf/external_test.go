@@ -63,5 +63,6 @@ func TestSecret(t *testing.T) {
 		var file *tlsconf.FileError
 		require.ErrorAs(t, err, &file, mode)
 		require.ErrorContains(t, err, "password file has mode")
+		require.ErrorContains(t, err, "defaultMode: 0440")
 	}
 }

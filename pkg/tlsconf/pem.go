@@ -149,8 +149,7 @@ func readKey(path string) ([]byte, *FileError) {
 	return normalizePEM(b), fileErr
 }
 
-// readSecret reads a file and refuses it if others can access it or its group can write it. The
-// group may read it: secrets are mounted with mode 0640 for a process without root.
+// readSecret reads a file and refuses it if others can access it or its group can write it.
 func readSecret(label, path string) ([]byte, *FileError) {
 	b, fileErr := readFile(label, path)
 	if fileErr != nil {
@@ -160,8 +159,8 @@ func readSecret(label, path string) ([]byte, *FileError) {
 	if err != nil {
 		return nil, &FileError{path, fmt.Errorf("stat %s: %w", label, textfile.Cause(err))}
 	}
-	if mode := info.Mode().Perm(); mode&0o027 != 0 {
-		return nil, &FileError{path, fmt.Errorf("%s has mode %04o, which gives others access; run chmod 600 on it", label, mode)}
+	if err := textfile.CheckSecretMode(label, info.Mode()); err != nil {
+		return nil, &FileError{path, err}
 	}
 	return b, nil
 }
