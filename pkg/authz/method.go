@@ -99,6 +99,7 @@ var rules = map[string]rule{
 	"/node.v1.Node/CompareHash":        {nodeRoles, byRoleOnly, false, everything},
 	"/node.v1.Node/TransferLeadership": {adminRoles, operates, false, everything},
 	"/node.v1.Node/RemovePeer":         {adminRoles, operates, false, everything},
+	"/node.v1.Node/ForceVote":          {adminRoles, operates, false, everything},
 	"/node.v1.Node/ListKeys":           {adminRoles, operates, false, everything},
 	"/node.v1.Node/InstallKey":         {adminRoles, operates, false, everything},
 	"/node.v1.Node/UseKey":             {adminRoles, operates, false, everything},
