@@ -22,7 +22,7 @@ import (
 
 // initOptions holds the flags of init.
 type initOptions struct {
-	nodes, proxies             string
+	nodes, proxies, app        string
 	dir, cluster, dnsName, key string
 	inPlace                    bool
 }
@@ -42,14 +42,20 @@ command makes them again. It needs the CA's key to make certificates.
 
 Write each machine as a DNS name or an IP address that the others can reach. If you add a port,
 the node uses that port and the next two instead of 8400 to 8402, and the proxy uses ports
-that are ten higher.`,
+that are ten higher.
+
+Each proxy may act only as its own principal, proxy/<machine>. With -app, the proxies share the
+principal proxy/<app>, so a request id that is retried on another machine is appended once.
+Run the command once for each application.`,
 		Examples: `init -nodes node1.example.net,node2.example.net,node3.example.net -proxies app1.example.net
+init -proxies web1.example.net,web2.example.net -app shop
 init -nodes node1.example.net
 init -in-place -nodes 127.0.0.1:7000,127.0.0.1:7020,127.0.0.1:7040 -proxies 127.0.0.1:7060`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			var o initOptions
 			fs.StringVar(&o.nodes, "nodes", "", "`machines` with a node, separated by commas: one, three or five")
 			fs.StringVar(&o.proxies, "proxies", "", "`machines` with a proxy, separated by commas: the machines on which programs use the log")
+			fs.StringVar(&o.app, "app", "", "`name` of the application whose replicas run on -proxies. Default: each machine is its own")
 			fs.StringVar(&o.dir, "out", "cluster", "`directory` to write to. Default: cluster")
 			fs.StringVar(&o.cluster, "cluster", "", "`name` of the cluster. Default: logd")
 			fs.StringVar(&o.dnsName, "dns", "", "DNS `name` for all nodes together, for clients that balance by themselves. Default: logd in the domain of the nodes")
@@ -72,6 +78,14 @@ init -in-place -nodes 127.0.0.1:7000,127.0.0.1:7020,127.0.0.1:7040 -proxies 127.
 
 // initialize makes the missing files for the machines that the flags name.
 func initialize(o initOptions) (*initResult, error) {
+	if o.app != "" {
+		if o.proxies == "" {
+			return nil, cli.Usagef("-app needs -proxies: the machines on which %s runs", o.app)
+		}
+		if err := tlsconf.CheckName(o.app); err != nil {
+			return nil, cli.Usagef("-app: %v", err)
+		}
+	}
 	dir, err := filepath.Abs(o.dir)
 	if err != nil {
 		return nil, err
@@ -100,7 +114,7 @@ func initialize(o initOptions) (*initResult, error) {
 			return nil, cli.Usagef("%s: %v", list.flag, err)
 		}
 	}
-	requested, err := p.add(dir, nodes, proxies)
+	requested, err := p.add(dir, nodes, proxies, o.app)
 	if err != nil {
 		return nil, err
 	}

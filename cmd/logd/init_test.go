@@ -203,7 +203,7 @@ func TestInitResumesAfterACrash(t *testing.T) {
 		dir := t.TempDir()
 		p, err := initOptions{}.newPlan(dir)
 		require.NoError(t, err)
-		_, err = p.add(dir, nodes, nil)
+		_, err = p.add(dir, nodes, nil, "")
 		require.NoError(t, err)
 		c := clusterFiles{plan: &p, dir: dir, caKey: filepath.Join(dir, "ca/ca-key.pem")}
 		require.NoError(t, p.write(dir))

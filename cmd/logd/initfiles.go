@@ -45,15 +45,19 @@ var clusterModel = "# The casbin model of policy.csv: a rule is for a name, for 
 	strings.Replace(authz.DefaultModel, "g(r.sub, p.sub)", "(g(r.sub, p.sub) || keyMatch(r.sub, p.sub))", 1)
 
 // clusterRules is a policy that needs no change when machines are added.
-const clusterRules = `# p, <name in the certificate>, <topic>, <action>: produce, consume, admin, join, impersonate.
+const clusterRules = `# p, <name in the certificate>, <topic>, <action>: produce, consume, admin, join.
 # A call needs a rule that allows it. Every node has this file, and reads it again when it changes.
 
-# A rule grants no more than the certificate's role allows: only nodes join, and only proxies
-# speak for others.
+# A rule grants no more than the certificate's role allows: only nodes join.
 p, *, *, join
-p, *, *, impersonate
 
-# The programs beside proxies: the principal in each logproxy.hcl.
+# Each proxy acts only as proxy/<the name in its certificate>: the principal in its logproxy.hcl.
+p, *, proxy/{self}, impersonate.as
+# A proxy with a TLS listener also needs the names of its clients:
+# p, gateway, shop-*, impersonate.as
+
+# The programs beside proxies may use all topics. To keep applications apart, replace these two
+# rules with rules like: p, proxy/shop, orders.*, produce
 p, proxy/*, *, produce
 p, proxy/*, *, consume
 
@@ -207,7 +211,7 @@ func (c *clusterFiles) fill(path, dir string) error {
 			Cluster: c.Cluster, CertFile: filepath.Join(dir, "ca.pem"), KeyFile: filepath.Join(dir, "ca-key.pem"),
 		})
 	case adminName:
-		return c.writeCertificate(dir, tlsconf.RoleAdmin, adminName, nil, nil)
+		return c.writeCertificate(dir, adminName, tlsconf.Identity{Role: tlsconf.RoleAdmin, Name: adminName}, nil, nil)
 	}
 	for _, m := range c.Machines {
 		switch path {
@@ -224,8 +228,8 @@ func (c *clusterFiles) fill(path, dir string) error {
 	return fmt.Errorf("%s: %s belongs to no machine of the plan", planFile, path)
 }
 
-// writeCertificate writes a certificate, its key and the CA's certificate into dir.
-func (c *clusterFiles) writeCertificate(dir string, role tlsconf.Role, name string, dns []string, ips []net.IP) error {
+// writeCertificate writes the certificate <name>.pem, its key and the CA's certificate into dir.
+func (c *clusterFiles) writeCertificate(dir, name string, holder tlsconf.Identity, dns []string, ips []net.IP) error {
 	if err := (vfs.OS{}).MkdirAll(dir); err != nil {
 		return err
 	}
@@ -233,7 +237,7 @@ func (c *clusterFiles) writeCertificate(dir string, role tlsconf.Role, name stri
 		return err
 	}
 	return tlsconf.CreateCert(tlsconf.CertParams{
-		CAFile: c.caFile(), CAKeyFile: c.caKey, Identity: tlsconf.Identity{Role: role, Name: name}, DNS: dns, IPs: ips,
+		CAFile: c.caFile(), CAKeyFile: c.caKey, Identity: holder, DNS: dns, IPs: ips,
 		CertFile: filepath.Join(dir, name+".pem"), KeyFile: filepath.Join(dir, name+"-key.pem"),
 	})
 }
@@ -263,12 +267,12 @@ func (m machine) names(more ...string) (dns []string, ips []net.IP) {
 
 func (c *clusterFiles) writeNodeCertificate(m machine, dir string) error {
 	dns, ips := m.names(c.DNSName)
-	return c.writeCertificate(dir, tlsconf.RoleStorage, m.Name, dns, ips)
+	return c.writeCertificate(dir, m.Name, tlsconf.Identity{Role: tlsconf.RoleStorage, Name: m.Name}, dns, ips)
 }
 
 func (c *clusterFiles) writeProxyCertificate(m machine, dir string) error {
 	dns, ips := m.names()
-	return c.writeCertificate(dir, tlsconf.RoleProxy, m.Name, dns, ips)
+	return c.writeCertificate(dir, m.Name, tlsconf.Identity{Role: tlsconf.RoleProxy, Name: m.proxyName()}, dns, ips)
 }
 
 // settings holds the values for both templates.
@@ -359,7 +363,7 @@ func (c *clusterFiles) fillProxy(m machine, dir string) error {
 		return err
 	}
 	s := c.settings(m, "logproxy")
-	s.Principal = "proxy/" + m.Name
+	s.Name, s.Principal = m.proxyName(), "proxy/"+m.proxyName()
 	if net.ParseIP(m.Host) != nil {
 		s.Advertise = m.Host
 	}

@@ -51,7 +51,12 @@ type machine struct {
 	Node  bool   `json:"node"`
 	First bool   `json:"first"` // the node is one of the nodes that bootstrap the cluster
 	Proxy bool   `json:"proxy"`
+	App   string `json:"app,omitempty"` // the application of its proxy; empty: the machine is its own
 }
+
+// proxyName returns the name in the proxy's certificate. Replicas of an application have the same one. The policy derives
+// the principal from it, and so needs no rule for each application.
+func (m machine) proxyName() string { return cmp.Or(m.App, m.Name) }
 
 // programs returns the directories of a machine's programs.
 func (m machine) programs() (dirs []string) {
@@ -189,7 +194,7 @@ func (p *plan) findOrAddMachine(a machine, kind string) (*machine, error) {
 // is taken. For an IP address it returns kind and a number.
 func (p *plan) unusedName(host, kind string) string {
 	taken := func(name string) bool {
-		return name == caDir || name == adminName || slices.ContainsFunc(p.Machines, func(m machine) bool { return m.Name == name })
+		return name == caDir || name == adminName || slices.ContainsFunc(p.Machines, func(m machine) bool { return m.Name == name || m.App == name })
 	}
 	if net.ParseIP(host) == nil {
 		labels := strings.Split(host, ".")
@@ -273,8 +278,9 @@ func parseMachine(word string, inPlace bool) (machine, error) {
 	return m, nil
 }
 
-// add adds machines to the plan and returns their names. It adds their missing files to Unmade.
-func (p *plan) add(dir string, nodes, proxies []machine) (requested []string, err error) {
+// add adds machines to the plan and returns their names. It adds their missing files to Unmade. Unless app is empty,
+// it becomes the application of the proxies.
+func (p *plan) add(dir string, nodes, proxies []machine, app string) (requested []string, err error) {
 	isNewCluster := len(p.nodes()) == 0
 	for _, a := range nodes {
 		m, err := p.findOrAddMachine(a, "node")
@@ -290,13 +296,19 @@ func (p *plan) add(dir string, nodes, proxies []machine) (requested []string, er
 		if err != nil {
 			return nil, err
 		}
-		m.Proxy = true
+		if app != "" && app != m.proxyName() {
+			files := filepath.Join(dir, m.Name, "logproxy")
+			if _, err := os.Lstat(files); err == nil {
+				return nil, cli.Usagef("-app %s: the proxy of %s has a certificate for %s; to replace it, delete %s first", app, m.Host, m.proxyName(), files)
+			}
+		}
+		m.Proxy, m.App = true, cmp.Or(app, m.App)
 		requested = append(requested, m.Name)
 	}
 	if len(p.nodes()) == 0 {
 		return nil, cli.Usagef("-nodes is required: a new cluster needs at least one node")
 	}
-	if err := p.checkPorts(); err != nil {
+	if err := cmp.Or(p.checkPorts(), p.checkApps()); err != nil {
 		return nil, err
 	}
 	p.DNSName = cmp.Or(p.DNSName, sharedName(p.nodes()))
@@ -312,6 +324,17 @@ func (p *plan) add(dir string, nodes, proxies []machine) (requested []string, er
 	}
 	p.addIfMissing(dir, adminName)
 	return requested, nil
+}
+
+// checkApps refuses a proxy that would get an application's principal only because of its machine's name.
+func (p *plan) checkApps() error {
+	for _, m := range p.Machines {
+		if m.Proxy && m.App == "" && slices.ContainsFunc(p.Machines, func(other machine) bool { return other.App == m.Name }) {
+			return cli.Usagef("the proxy of %s and the application %s would share a principal: choose another name with -app, "+
+				"or name that machine in -proxies with -app %[2]s", m.Host, m.Name)
+		}
+	}
+	return nil
 }
 
 // checkPorts refuses programs that would listen on the same port of a host.

@@ -82,6 +82,15 @@ func TestANarrowRuleGrantsNothingElse(t *testing.T) {
 	require.False(t, canCall(a, authz.Caller{Role: "client", Name: "web", Principal: "shop", Proxied: true}, produce))
 }
 
+func TestTheNarrowFormDecidesEveryMethod(t *testing.T) {
+	const rules = "p, shop, *, produce\np, shop, *, consume\np, bank, *, produce\np, bank, *, consume\n"
+	broad, narrow := open(t, "", rules+"p, web, *, impersonate"), open(t, "", rules+"p, web, shop, impersonate.as")
+	for _, m := range methods() {
+		require.Equal(t, canCall(broad, through("web", "shop"), m), canCall(narrow, through("web", "shop"), m), m)
+		require.False(t, canCall(narrow, through("web", "bank"), m), m)
+	}
+}
+
 func TestAGrantEndsWithItsNarrowRule(t *testing.T) {
 	f := write(t, "", "p, web, shop, impersonate.as\np, shop, *, produce")
 	a, err := authz.Open(authz.Options{Files: f.Files})
