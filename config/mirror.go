@@ -94,6 +94,7 @@ func (c *MirrorFile) Settings() []Setting { return settings(reflect.ValueOf(c).E
 // Validate returns all problems as an *Error, or nil. A cluster may be missing, since some commands need only one.
 func (c *MirrorFile) Validate() error {
 	v, m := &validator{origins: c.origins}, &c.Mirror
+	v.spiffeRoles(c.SPIFFERoles)
 	v.dialAddrs("mirror.from.addresses", m.From.Addresses)
 	v.tls("mirror.from.tls", m.From.TLS, len(m.From.Addresses) > 0)
 	v.dialAddrs("mirror.to.addresses", m.To.Addresses)

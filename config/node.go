@@ -12,7 +12,7 @@ import (
 type Node struct {
 	// The node's name, as in its certificate: spiffe://<cluster>/storage/<name>. Empty: read from there.
 	Name string `hcl:"name,optional"`
-	// The cluster's name, as in the certificate. Empty: read from there.
+	// The cluster's name, as in the certificate. Empty: read from there. Required with a standard SPIFFE id.
 	Cluster string `hcl:"cluster,optional"`
 	// The node's availability zone. Proxies of the same zone prefer the node for reads. Empty: none.
 	Zone string `hcl:"zone,optional"`
@@ -38,6 +38,10 @@ type Node struct {
 	GossipKey string `hcl:"gossip_key,optional"`
 	// A file with one key per line: the first encrypts, all decrypt.
 	GossipKeyFile string `hcl:"gossip_key_file,optional"`
+
+	// Roles for standard SPIFFE ids, like "proxy=spiffe://example.org/ns/*/sa/*": docs/ops/security.md. Empty: such ids
+	// are refused.
+	SPIFFERoles []string `hcl:"spiffe_roles,optional"`
 
 	TLS    TLS       `hcl:"tls,block"`
 	ACL    ACL       `hcl:"acl,block"`

@@ -1,5 +1,7 @@
 package config
 
+import "github.com/logd-io/logd/internal/spiffe"
+
 // TLS names three PEM files, all or none. The process reads them again when they change.
 type TLS struct {
 	// The trusted CAs. List both while you replace one.
@@ -12,6 +14,12 @@ type TLS struct {
 
 // IsZero returns whether nothing is set.
 func (t TLS) IsZero() bool { return t == TLS{} }
+
+func (v *validator) spiffeRoles(rules []string) {
+	if _, err := spiffe.Parse(rules); err != nil {
+		v.add("spiffe_roles", "%v", err)
+	}
+}
 
 // ACL names the casbin files. Without a policy, the roles in certificates decide alone.
 type ACL struct {

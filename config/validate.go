@@ -61,6 +61,7 @@ func (c *Node) Validate() error {
 	}
 	v.dialAddrs("retry_join", c.RetryJoin)
 	v.gossipKey("gossip_key", c.GossipKey, "gossip_key_file", c.GossipKeyFile)
+	v.spiffeRoles(c.SPIFFERoles)
 	v.tls("tls", c.TLS, true)
 	if _, block := c.origins["acl"]; c.ACL.Policy == "" && (block || c.ACL.Model != "") {
 		v.add("acl.policy", "required: the file of rules. Without an acl block, roles decide alone")
@@ -111,6 +112,7 @@ func (c *Proxy) Validate() error {
 	v.http(c.Listener)
 	v.bind("admin.address", c.Admin.Address)
 	v.oneOf("admin.metrics", cmp.Or(c.Admin.Metrics, "all"), "all", "lean")
+	v.spiffeRoles(c.SPIFFERoles)
 	v.tls("upstream.tls", c.Upstream.TLS, true)
 	v.discovery(c)
 	v.registerProxy(c)

@@ -46,7 +46,7 @@ func TestTheACLExampleGrantsTheDocumentedRights(t *testing.T) {
 	}
 	for _, proxy := range []string{"gateway", "proxy1"} {
 		_, err := a.Check(authz.Caller{Role: "proxy", Name: proxy, Principal: "alice", Proxied: true}, "/node.v1.Node/Append")
-		require.NoError(t, err)
+		require.Equal(t, proxy == "gateway", err == nil, "%s: %v", proxy, err)
 	}
 	// The model from "Distributed Services with Go" has no groups, so this policy, which uses them, does not load with
 	// it.

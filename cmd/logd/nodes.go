@@ -215,7 +215,7 @@ members -admin 127.0.0.1:8402`,
 			format := cli.FormatFlag(fs)
 			admin := fs.String("admin", "", "`host:port` of a node's admin server, like 127.0.0.1:8402: on this machine or, with TLS and role admin, on any.\nYou can also set LOGD_ADMIN_ADDR. Default: 127.0.0.1:8402 if there is neither a certificate nor an -address")
 			return func(ctx context.Context, _ []string) error {
-				if *admin == "" && connect.Certs == (cli.Certs{}) && connect.Address == cli.Node {
+				if *admin == "" && connect.IsPlaintext() && connect.Address == cli.Node {
 					*admin = cmp.Or(env.Getenv("LOGD_ADMIN_ADDR"), defaultAdminAddr)
 				}
 				if *admin != "" {

@@ -42,20 +42,26 @@ problem.`,
 		Examples: "tls show -ca ca.pem node1.pem",
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			ca := fs.String("ca", "", "`file` with the CAs of the peers. Default: not checked")
+			var roles cli.SPIFFERoles
+			roles.Flag(fs, env)
 			format := cli.FormatFlag(fs)
 			return func(_ context.Context, args []string) error {
 				if len(args) != 1 {
 					return cli.Usagef("give exactly one file")
 				}
-				return tlsShow(env.Stdout, args[0], *ca, *format)
+				mapping, err := roles.Mapping()
+				if err != nil {
+					return err
+				}
+				return tlsShow(env.Stdout, args[0], *ca, mapping, *format)
 			}
 		},
 	}
 }
 
-func tlsShow(w io.Writer, file, ca string, format cli.Format) error {
+func tlsShow(w io.Writer, file, ca string, mapping tlsconf.Mapping, format cli.Format) error {
 	now := time.Now()
-	reports, err := tlsconf.Inspect(file, ca, now)
+	reports, err := mapping.Inspect(file, ca, now)
 	if err != nil {
 		return err
 	}

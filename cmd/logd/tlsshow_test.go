@@ -53,7 +53,7 @@ func TestTLSShow(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var out bytes.Buffer
-			err := tlsShow(&out, tc.file, tc.ca, cli.Table)
+			err := tlsShow(&out, tc.file, tc.ca, tlsconf.Mapping{}, cli.Table)
 			if tc.wantProblem {
 				require.ErrorIs(t, err, cli.ErrReported)
 			} else {
@@ -64,12 +64,12 @@ func TestTLSShow(t *testing.T) {
 				require.Contains(t, out.String(), part)
 			}
 			out.Reset()
-			require.Equal(t, tc.wantProblem, tlsShow(&out, tc.file, tc.ca, cli.JSON) != nil)
+			require.Equal(t, tc.wantProblem, tlsShow(&out, tc.file, tc.ca, tlsconf.Mapping{}, cli.JSON) != nil)
 			var shown []certJSON
 			require.NoError(t, json.Unmarshal(out.Bytes(), &shown))
 			require.Len(t, shown, 1)
 			require.Equal(t, tc.wantProblem, len(shown[0].Problems) > 0)
 		})
 	}
-	require.ErrorContains(t, tlsShow(new(bytes.Buffer), node.Key, "", cli.Table), "no certificate")
+	require.ErrorContains(t, tlsShow(new(bytes.Buffer), node.Key, "", tlsconf.Mapping{}, cli.Table), "no certificate")
 }

@@ -1,6 +1,6 @@
 # A gateway: one proxy for many programs on other machines. Each program presents a
 # certificate of role client, which names its principal. A policy on the nodes
-# (examples/acl) must let this proxy act on their behalf: p, gateway, *, impersonate.
+# (examples/acl) must let this proxy act on their behalf: p, gateway, alice, impersonate.as.
 
 name    = "gateway"
 cluster = "example"

@@ -28,17 +28,42 @@ type Connect struct {
 	Timeout time.Duration // limit for one call and, on a stream of produces, for the next answer
 }
 
-// Certs names the files for mutual TLS. Either all are set or none.
-type Certs struct{ CACert, Cert, Key string }
+// Certs holds the flags for mutual TLS.
+type Certs struct {
+	CACert, Cert, Key string // either all are set or none
+	SPIFFERoles       SPIFFERoles
+}
 
-// flags adds -ca-cert, -cert and -key. noCertsHelp is the help text that says what happens without certificates.
+// IsPlaintext returns whether no file is named.
+func (c *Certs) IsPlaintext() bool { return c.CACert == "" && c.Cert == "" && c.Key == "" }
+
+// SPIFFERoles is the setting spiffe_roles, with commas between its rules.
+type SPIFFERoles string
+
+// Flag adds -spiffe-roles.
+func (r *SPIFFERoles) Flag(fs *flag.FlagSet, env Env) {
+	fs.StringVar((*string)(r), "spiffe-roles", env.Getenv("LOGD_SPIFFE_ROLES"),
+		"`rules` that give roles to standard SPIFFE ids, as in spiffe_roles, separated by commas. You can also set LOGD_SPIFFE_ROLES")
+}
+
+// Mapping parses the rules.
+func (r SPIFFERoles) Mapping() (tlsconf.Mapping, error) {
+	m, err := tlsconf.ParseMapping("", strings.FieldsFunc(strings.TrimSpace(string(r)), func(c rune) bool { return c == ',' }))
+	if err != nil {
+		return m, Usagef("-spiffe-roles: %v", err)
+	}
+	return m, nil
+}
+
+// flags adds -ca-cert, -cert, -key and -spiffe-roles. noCertsHelp says what happens without certificates.
 func (c *Certs) flags(fs *flag.FlagSet, env Env, noCertsHelp string) {
 	fs.StringVar(&c.CACert, "ca-cert", env.Getenv("LOGD_CACERT"), "`file` with the cluster's CA certificates. You can also set LOGD_CACERT.\n"+noCertsHelp)
 	fs.StringVar(&c.Cert, "cert", env.Getenv("LOGD_CERT"), "`file` with your certificate. You can also set LOGD_CERT")
 	fs.StringVar(&c.Key, "key", env.Getenv("LOGD_KEY"), "`file` with the key of your certificate. You can also set LOGD_KEY")
+	c.SPIFFERoles.Flag(fs, env)
 }
 
-// ConnectFlags adds -address, -ca-cert, -cert, -key and -timeout. The defaults of the first four
+// ConnectFlags adds -address, -ca-cert, -cert, -key, -spiffe-roles and -timeout. The defaults of the first four
 // are LOGD_ADDR, LOGD_CACERT, LOGD_CERT and LOGD_KEY.
 func ConnectFlags(fs *flag.FlagSet, env Env, address string) *Connect {
 	c := &Connect{}
@@ -55,13 +80,17 @@ func (c *Connect) TLS() (*tls.Config, error) { return c.load(tlsconf.ALPNgRPC) }
 // load loads the files for a connection with the protocol alpn. If alpn is empty, the protocol is
 // not negotiated.
 func (c *Certs) load(alpn string) (*tls.Config, error) {
-	if c.CACert == "" && c.Cert == "" && c.Key == "" {
+	if c.IsPlaintext() {
 		return nil, nil
 	}
 	if c.CACert == "" || c.Cert == "" || c.Key == "" {
 		return nil, Usagef("mutual TLS needs all of -ca-cert, -cert and -key (LOGD_CACERT, LOGD_CERT, LOGD_KEY)")
 	}
-	source, err := tlsconf.Load(tlsconf.Files{CA: c.CACert, Cert: c.Cert, Key: c.Key})
+	mapping, err := c.SPIFFERoles.Mapping()
+	if err != nil {
+		return nil, err
+	}
+	source, err := mapping.Load(tlsconf.Files{CA: c.CACert, Cert: c.Cert, Key: c.Key})
 	if err != nil {
 		return nil, err
 	}

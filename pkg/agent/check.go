@@ -33,5 +33,5 @@ func Check(cfg config.Node) error {
 
 // certificate loads the node's own certificate.
 func certificate(cfg *config.Node) (*tlsconf.Source, config.Findings) {
-	return named.Certificate("tls", cfg.TLS, named.Holder{Role: tlsconf.RoleStorage, Name: cfg.Name, Cluster: cfg.Cluster})
+	return named.Certificate("tls", cfg.TLS, named.Holder{Role: tlsconf.RoleStorage, Name: cfg.Name, Cluster: cfg.Cluster, SPIFFERoles: cfg.SPIFFERoles})
 }

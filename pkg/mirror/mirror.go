@@ -35,17 +35,17 @@ func Open(file config.MirrorFile, log hclog.Logger) (*Mirror, error) {
 	m := &Mirror{cfg: cfg, log: log, events: events.New(), period: time.Second}
 	m.last.Store(&Status{State: "starting", Topics: []TopicStatus{}, Problems: []string{"the mirror has not compared the clusters yet"}, At: time.Now()})
 	found := checkPatterns(cfg)
-	open := func(role, path string, end config.MirrorCluster, holder named.Holder) cluster {
+	open := func(role, path string, end config.MirrorCluster) cluster {
 		c := cluster{role: role, configured: end.Addresses, leaderTimeout: cfg.Timeout}
 		if len(c.configured) > 0 {
 			var more config.Findings
-			c.tls, more = named.Certificate(path, end.TLS, holder)
+			c.tls, more = named.Certificate(path, end.TLS, named.Holder{Role: tlsconf.RoleAdmin, SPIFFERoles: file.SPIFFERoles})
 			found = append(found, more...)
 		}
 		return c
 	}
-	m.source = open("source", "mirror.from.tls", cfg.From, named.Holder{Role: tlsconf.RoleAdmin})
-	m.target = open("target", "mirror.to.tls", cfg.To, named.Holder{Role: tlsconf.RoleAdmin})
+	m.source = open("source", "mirror.from.tls", cfg.From)
+	m.target = open("target", "mirror.to.tls", cfg.To)
 	return m, file.Found(found)
 }
 

@@ -33,10 +33,14 @@ func Check(cfg config.Proxy) error {
 // loadCertificates loads the proxy's certificates for nodes (up) and for clients (down, nil for plaintext).
 func loadCertificates(cfg *config.Proxy) (up, down *tlsconf.Source, findings config.Findings) {
 	// Nodes accept a forwarded principal only from a certificate with the proxy role.
-	up, findings = named.Certificate("upstream.tls", cfg.Upstream.TLS, named.Holder{Role: tlsconf.RoleProxy, Name: cfg.Name, Cluster: cfg.Cluster})
+	up, findings = named.Certificate("upstream.tls", cfg.Upstream.TLS, named.Holder{Role: tlsconf.RoleProxy, Name: cfg.Name, Cluster: cfg.Cluster, SPIFFERoles: cfg.SPIFFERoles})
 	if !cfg.Listener.TLS.IsZero() {
+		holder := named.Holder{SPIFFERoles: cfg.SPIFFERoles}
+		if up != nil {
+			holder.MappedCluster = up.Identity().Cluster
+		}
 		var more config.Findings
-		down, more = named.Certificate("listener.tls", cfg.Listener.TLS, named.Holder{})
+		down, more = named.Certificate("listener.tls", cfg.Listener.TLS, holder)
 		findings = append(findings, more...)
 	}
 	return up, down, findings

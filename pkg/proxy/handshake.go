@@ -25,14 +25,15 @@ const useHTTPS = "HTTP/1.0 400 Bad Request\r\nContent-Type: application/json\r\n
 // protocolDetector is the handshake that finds out which protocol a client speaks. It succeeds for gRPC,
 // and returns an *httpHandoff for the HTTP door.
 type protocolDetector struct {
-	tls     *tls.Config // nil: plaintext
-	http    bool        // the HTTP door is enabled
-	streams int         // limit of concurrent streams on an HTTP/2 connection of the door
+	tls     *tls.Config     // nil: plaintext
+	source  *tlsconf.Source // of tls
+	http    bool            // the HTTP door is enabled
+	streams int             // limit of concurrent streams on an HTTP/2 connection of the door
 }
 
 // newProtocolDetector returns the handshake of the listener. If source is nil, it is plaintext.
 func (p *Proxy) newProtocolDetector(source *tlsconf.Source) protocolDetector {
-	g := protocolDetector{http: p.cfg.Listener.HTTP, streams: p.httpStreams()}
+	g := protocolDetector{source: source, http: p.cfg.Listener.HTTP, streams: p.httpStreams()}
 	switch {
 	case source == nil:
 		return g
@@ -77,7 +78,7 @@ func (g protocolDetector) handshake(raw net.Conn) (net.Conn, credentials.AuthInf
 	if !mayBeHTTP {
 		return secure, info, nil
 	}
-	id, _ := tlsconf.Peer(info.State) // empty without a certificate
+	id, _ := g.source.Peer(info.State) // empty without a certificate
 	if id.Name == "" || info.State.NegotiatedProtocol != tlsconf.ALPNgRPC {
 		return nil, nil, &httpHandoff{secure, id.Name}
 	}

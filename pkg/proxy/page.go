@@ -37,7 +37,7 @@ func (p *Proxy) principal() string {
 	if p.cfg.Principal != "" && p.cfg.Listener.TLS.IsZero() {
 		return p.cfg.Principal
 	}
-	return upstream.Name(p.id)
+	return p.tlsSources[0].Identity().Name
 }
 
 func (p *Proxy) readForPage(ctx context.Context, offset record.Offset) (adminpage.Record, error) {

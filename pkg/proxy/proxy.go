@@ -258,7 +258,7 @@ func (p *Proxy) openCertificates(reg prometheus.Registerer) (up, down *tlsconf.S
 	// Several proxies may share a certificate, and gossip must see a restarted proxy as a new member.
 	var suffix [4]byte
 	_, _ = rand.Read(suffix[:]) // never fails
-	p.id = up.Identity().Name + "." + hex.EncodeToString(suffix[:])
+	p.id = up.Identity().MemberName() + "." + hex.EncodeToString(suffix[:])
 	return up, down, nil
 }
 

@@ -115,7 +115,7 @@ func (p *Proxy) newServer(tls *tlsconf.Source, m *metrics, pass *passthrough) *r
 	}
 	if tls != nil {
 		door.Caller = func(info credentials.AuthInfo) string {
-			name, _ := nameOf(info) // a call without a name is refused
+			name, _ := nameOf(tls, info) // a call without a name is refused
 			return name
 		}
 	}
@@ -167,11 +167,11 @@ func caller(tls *tlsconf.Source, sidecar string) func(context.Context) (string, 
 		if !ok {
 			return "", noIdentity("no peer")
 		}
-		return nameOf(p.AuthInfo)
+		return nameOf(tls, p.AuthInfo)
 	}
 }
 
-func nameOf(auth credentials.AuthInfo) (string, error) {
+func nameOf(tls *tlsconf.Source, auth credentials.AuthInfo) (string, error) {
 	if name, ok := auth.(httpdoor.Caller); ok && name != "" {
 		return string(name), nil
 	}
@@ -182,7 +182,7 @@ func nameOf(auth credentials.AuthInfo) (string, error) {
 	if !ok {
 		return "", noIdentity("no certificate")
 	}
-	id, err := tlsconf.Peer(info.State)
+	id, err := tls.Peer(info.State)
 	if err != nil {
 		return "", noIdentity(err.Error())
 	}

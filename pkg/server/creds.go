@@ -18,8 +18,9 @@ import (
 // serverCreds does the TLS handshake of the RPC port, under the deadline that the gRPC server has set. It passes the
 // connection to gRPC or Raft, depending on the negotiated protocol.
 type serverCreds struct {
-	tls  *tls.Config
-	raft func(conn net.Conn, name string)
+	tls    *tls.Config
+	source *tlsconf.Source // of tls
+	raft   func(conn net.Conn, name string)
 
 	conns *connections
 	turns *netlimit.HandshakeLimiter // limits concurrent handshakes
@@ -82,7 +83,7 @@ func (sc *serverCreds) handshake(raw net.Conn) (net.Conn, peerInfo, error) {
 		return nil, peerInfo{}, err
 	}
 	state := conn.ConnectionState()
-	id, err := tlsconf.Peer(state)
+	id, err := sc.source.Peer(state)
 	if err != nil {
 		return nil, peerInfo{}, err
 	}

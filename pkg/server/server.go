@@ -112,9 +112,10 @@ func New(cfg Config) (*Server, error) {
 	s.creds = &serverCreds{
 		tls: cfg.TLS.Server([]string{tlsconf.ALPNgRPC, tlsconf.ALPNRaft},
 			tlsconf.RoleStorage, tlsconf.RoleProxy, tlsconf.RoleClient, tlsconf.RoleAdmin),
-		conns: conns,
-		raft:  cfg.RaftConn,
-		turns: netlimit.NewHandshakeLimiter(),
+		source: cfg.TLS,
+		conns:  conns,
+		raft:   cfg.RaftConn,
+		turns:  netlimit.NewHandshakeLimiter(),
 		onFailed: func(remote net.Addr, err error) {
 			s.handshakeFailures.Log(s.logger, remote, tlsconf.Explain(err))
 		},

@@ -194,12 +194,12 @@ func (s *Source) Client(alpn string, wantRole Role, wantName string) *tls.Config
 // admit returns the identity of the peer. It fails unless the peer is in this cluster and has an
 // allowed role.
 func (m *material) admit(cs tls.ConnectionState, allow []Role) (Identity, error) {
-	id, err := Peer(cs)
+	id, err := m.mapping.peer(cs)
 	if err != nil {
 		return Identity{}, err
 	}
-	// If either certificate has no URI, there is no cluster to compare. The CA is enough.
-	if own := m.identity.Cluster; own != "" && id.Cluster != "" && id.Cluster != own {
+	// If either certificate names no cluster, there is none to compare. The CA is enough.
+	if own := m.identity.Cluster; own != "" && !isSPIFFEID(id.Name) && id.Cluster != "" && id.Cluster != own {
 		return Identity{}, &ClusterError{Got: id, Want: own}
 	}
 	if !slices.Contains(allow, id.Role) {
@@ -208,10 +208,17 @@ func (m *material) admit(cs tls.ConnectionState, allow []Role) (Identity, error)
 	return id, nil
 }
 
-// Peer returns the identity of the peer of an established connection.
-func Peer(cs tls.ConnectionState) (Identity, error) {
+// Peer returns the identity of the peer of an established connection, without a [Mapping].
+func Peer(cs tls.ConnectionState) (Identity, error) { return Mapping{}.peer(cs) }
+
+// Peer returns the identity of the peer of a connection that was established with this source.
+func (s *Source) Peer(cs tls.ConnectionState) (Identity, error) {
+	return s.current.Load().mapping.peer(cs)
+}
+
+func (m Mapping) peer(cs tls.ConnectionState) (Identity, error) {
 	if len(cs.PeerCertificates) == 0 {
 		return Identity{}, errNoCertificate
 	}
-	return IdentityOf(cs.PeerCertificates[0])
+	return m.identityOf(cs.PeerCertificates[0])
 }

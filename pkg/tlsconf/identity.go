@@ -52,9 +52,9 @@ func (id Identity) URI() *url.URL {
 	return &url.URL{Scheme: scheme, Host: id.Cluster, Path: "/" + string(id.Role) + "/" + id.Name}
 }
 
-// String returns the SPIFFE URI, or role and name if there is no cluster.
+// String returns the SPIFFE URI, or role and name if there is no cluster or the name is a mapped id.
 func (id Identity) String() string {
-	if id.Cluster == "" {
+	if id.Cluster == "" || isSPIFFEID(id.Name) {
 		return string(id.Role) + "/" + id.Name
 	}
 	return id.URI().String()
@@ -87,7 +87,10 @@ func (e *IdentityError) Error() string {
 // IdentityOf returns the identity in a certificate. It does not verify the certificate. It fails
 // if the URI and the CN name different holders, since two readers could then see different
 // principals in the same certificate.
-func IdentityOf(cert *x509.Certificate) (Identity, error) {
+func IdentityOf(cert *x509.Certificate) (Identity, error) { return Mapping{}.identityOf(cert) }
+
+// identityOf ignores the CN beside a mapped id, since issuers fill it with a DNS name.
+func (m Mapping) identityOf(cert *x509.Certificate) (Identity, error) {
 	refuse := func(format string, args ...any) (Identity, error) {
 		return Identity{}, &IdentityError{Subject: subjectOf(cert), Reason: fmt.Sprintf(format, args...)}
 	}
@@ -106,14 +109,14 @@ func IdentityOf(cert *x509.Certificate) (Identity, error) {
 		if cn == "" {
 			return refuse("has neither a role URI nor a CN")
 		}
+		if len(m.rules) > 0 && isSPIFFEID(cn) {
+			return refuse("has a SPIFFE id as its CN: put the id into a URI")
+		}
 		return Identity{Role: RoleClient, Name: cn}, nil
 	}
-	id, err := parseURI(found)
+	id, err := m.resolve(found, cn)
 	if err != nil {
 		return refuse("%v", err)
-	}
-	if cn != "" && cn != id.Name {
-		return refuse("role URI %s and CN %q name different holders", found, cn)
 	}
 	return id, nil
 }

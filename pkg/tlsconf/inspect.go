@@ -21,6 +21,11 @@ type Report struct {
 // in it vouches for them. It fails only if it cannot read the files; problems with a certificate
 // are in its report.
 func Inspect(file, caFile string, now time.Time) ([]Report, error) {
+	return Mapping{}.Inspect(file, caFile, now)
+}
+
+// Inspect is like the function [Inspect], for peers that have this mapping.
+func (m Mapping) Inspect(file, caFile string, now time.Time) ([]Report, error) {
 	certs, err := parseFile("certificate file", file)
 	if err != nil {
 		return nil, err
@@ -33,7 +38,7 @@ func Inspect(file, caFile string, now time.Time) ([]Report, error) {
 	}
 	reports := make([]Report, len(certs))
 	for i, c := range certs {
-		reports[i] = inspect(c, now)
+		reports[i] = m.inspect(c, now)
 		if caFile != "" {
 			reports[i].checkChain(certs, roots, now)
 		}
@@ -49,7 +54,7 @@ func parseFile(label, path string) ([]*x509.Certificate, error) {
 	return certs, nil
 }
 
-func inspect(c *x509.Certificate, now time.Time) Report {
+func (m Mapping) inspect(c *x509.Certificate, now time.Time) Report {
 	r := Report{Cert: c, CA: c.IsCA}
 	problem := func(format string, args ...any) { r.Problems = append(r.Problems, fmt.Sprintf(format, args...)) }
 	switch {
@@ -65,7 +70,7 @@ func inspect(c *x509.Certificate, now time.Time) Report {
 		}
 		return r
 	}
-	id, err := IdentityOf(c)
+	id, err := m.identityOf(c)
 	if err != nil {
 		problem("%s", err.(*IdentityError).Reason) //nolint:errorlint,forcetypeassert // IdentityOf's only error type
 		return r

@@ -56,18 +56,22 @@ type material struct {
 	roots    *x509.CertPool
 	issuer   *x509.Certificate // see Certificates
 	identity Identity
+	mapping  Mapping
 }
 
 // Load reads and checks the files. The key must belong to the certificate. The certificate must
 // be valid now, name its holder, and chain to the CA. The error wraps a *FileError for everything
 // that is wrong.
-func Load(files Files) (*Source, error) {
-	m, err := load(files)
+func Load(files Files) (*Source, error) { return Mapping{}.Load(files) }
+
+// Load is like the function [Load]. The mapping applies to the source's own certificate and to those of its peers.
+func (m Mapping) Load(files Files) (*Source, error) {
+	loaded, err := load(files, m)
 	if err != nil {
 		return nil, fmt.Errorf("load certificates: %w", err)
 	}
 	s := &Source{files: files}
-	s.current.Store(m)
+	s.current.Store(loaded)
 	return s, nil
 }
 
@@ -84,7 +88,7 @@ func (s *Source) Reload() error {
 
 // Prepare is the part of Reload that can fail. The returned function activates the new files.
 func (s *Source) Prepare() (apply func(), err error) {
-	m, err := load(s.files)
+	m, err := load(s.files, s.current.Load().mapping)
 	if err == nil {
 		if current := s.Identity(); m.identity != current {
 			err = &FileError{s.files.Cert, fmt.Errorf("is the certificate of %s, but this process runs as %s", m.identity, current)}
@@ -109,12 +113,12 @@ func (s *Source) Identity() Identity { return s.current.Load().identity }
 // Files returns the paths of the files that the source reads.
 func (s *Source) Files() Files { return s.files }
 
-func load(files Files) (*material, error) {
+func load(files Files, mapping Mapping) (*material, error) {
 	cas, caErrs := readCAs(files.CA)
 	if err := checkCAs(cas); err != nil {
 		caErrs = FilesError{{files.CA, err}}
 	}
-	m, chain, holderErrs := loadHolder(files)
+	m, chain, holderErrs := loadHolder(files, mapping)
 	if errs := append(caErrs, holderErrs...); len(errs) == 1 {
 		return nil, errs[0]
 	} else if len(errs) > 1 {
@@ -143,16 +147,16 @@ func load(files Files) (*material, error) {
 
 // loadHolder loads the certificate, its key and its identity, but not the CAs. chain begins with
 // the certificate.
-func loadHolder(files Files) (m *material, chain []*x509.Certificate, errs FilesError) {
+func loadHolder(files Files, mapping Mapping) (m *material, chain []*x509.Certificate, errs FilesError) {
 	cert, chain, errs := loadPair(files)
 	if len(errs) > 0 {
 		return nil, nil, errs
 	}
-	identity, err := IdentityOf(cert.Leaf)
+	identity, err := mapping.identityOf(cert.Leaf)
 	if err != nil {
 		return nil, nil, FilesError{{files.Cert, err}}
 	}
-	return &material{cert: cert, identity: identity}, chain, nil
+	return &material{cert: cert, identity: identity, mapping: mapping}, chain, nil
 }
 
 // loadPair loads a certificate and its key. It does not read the identity.

@@ -6,6 +6,7 @@
 package named
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -17,11 +18,19 @@ import (
 type Holder struct {
 	Role          tlsconf.Role
 	Name, Cluster string // the values of the settings name and cluster
+
+	SPIFFERoles []string // the setting spiffe_roles, for the holder and its peers
+	// MappedCluster is the cluster of mapped ids if Cluster is empty. Other certificates need not be of that cluster.
+	MappedCluster string
 }
 
 // Certificate loads the files in the tls block at path, and checks their holder.
 func Certificate(path string, t config.TLS, want Holder) (*tlsconf.Source, config.Findings) {
-	source, err := tlsconf.Load(tlsconf.Files{CA: t.CAFile, Cert: t.CertFile, Key: t.KeyFile})
+	mapping, err := tlsconf.ParseMapping(cmp.Or(want.Cluster, want.MappedCluster), want.SPIFFERoles)
+	if err != nil {
+		return nil, config.Findings{{Path: "spiffe_roles", Err: err}}
+	}
+	source, err := mapping.Load(tlsconf.Files{CA: t.CAFile, Cert: t.CertFile, Key: t.KeyFile})
 	if err != nil {
 		return nil, findingsOf(path, t, err)
 	}
@@ -39,6 +48,9 @@ func Certificate(path string, t config.TLS, want Holder) (*tlsconf.Source, confi
 	}
 	if want.Cluster != "" && identity.Cluster != want.Cluster {
 		add("cluster", "%q, but %s is a certificate of cluster %q", want.Cluster, t.CertFile, identity.Cluster)
+	}
+	if identity.Cluster == "" && (identity.Role == tlsconf.RoleStorage || identity.Role == tlsconf.RoleProxy) && identity.Role == want.Role {
+		add("cluster", "required: the SPIFFE id in %s does not name the cluster", t.CertFile)
 	}
 	if len(found) > 0 {
 		return nil, found

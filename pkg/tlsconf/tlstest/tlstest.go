@@ -1,7 +1,7 @@
 // Package tlstest makes certificate authorities and certificates for tests, in temporary
 // directories.
 //
-// Except for Sign, it makes only what package tlsconf can make. Sign is for certificates that
+// Except for Sign and SVID, it makes only what package tlsconf can make. They are for certificates that
 // tlsconf would refuse to make.
 package tlstest
 
@@ -11,9 +11,11 @@ import (
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
+	"crypto/x509/pkix"
 	"encoding/pem"
 	"math/big"
 	"net"
+	"net/url"
 	"os"
 	"path/filepath"
 	"testing"
@@ -88,6 +90,14 @@ func (ca *CA) Sign(t testing.TB, tmpl *x509.Certificate) tlsconf.Files {
 	write(f.Cert, "CERTIFICATE", der)
 	write(f.Key, "PRIVATE KEY", keyDER)
 	return f
+}
+
+// SVID makes a certificate for a standard SPIFFE id. Like SPIRE, it puts a DNS name into the CN.
+func (ca *CA) SVID(t testing.TB, id string) tlsconf.Files {
+	t.Helper()
+	u, err := url.Parse(id)
+	require.NoError(t, err)
+	return ca.Sign(t, &x509.Certificate{Subject: pkix.Name{CommonName: "localhost"}, DNSNames: []string{"localhost"}, URIs: []*url.URL{u}})
 }
 
 // KeyPair loads a certificate and its key without the checks of tlsconf.
