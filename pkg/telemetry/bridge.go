@@ -9,6 +9,8 @@ const (
 	sample            // a size or number; bridged as a count and a sum
 )
 
+const healthScoreKey = "memberlist.health.score"
+
 // metricMapping maps a key of go-metrics to a metric of ours.
 type metricMapping struct {
 	key    string
@@ -78,7 +80,7 @@ func bridge() []metricMapping {
 		{"serf.queue.Event", sample, "serf_event_queue_messages", "Depth of the queue of events.", nil},
 		{"serf.queue.Query", sample, "serf_query_queue_messages", "Depth of the queue of queries.", nil},
 
-		{"memberlist.health.score", gauge, "gossip_health_score", "0 is healthy; more means that this member is slow or loses packets.", nil},
+		{healthScoreKey, gauge, "gossip_health_score", "0 is healthy; more means that this member is slow or loses packets. Always 0 on a proxy, which never slows its probes.", nil},
 		{"memberlist.probeNode", milliseconds, "gossip_probe_duration_seconds", "Time to probe a member.", nil},
 		{"memberlist.gossip", milliseconds, "gossip_round_duration_seconds", "Duration of a gossip round.", nil},
 		{"memberlist.pushPullNode", milliseconds, "gossip_sync_duration_seconds", "Time to exchange the full state with a member.", nil},

@@ -49,6 +49,9 @@ func NewSink(program string, reg prometheus.Registerer) (*Sink, error) {
 			c = vec
 		case gauge:
 			vec := prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: name, Help: b.help}, ours)
+			if b.key == healthScoreKey {
+				vec.WithLabelValues() // it begins at 0, and memberlist reports only changes
+			}
 			s.gauges[b.key] = bridgedMetric[*prometheus.GaugeVec]{vec, b.labels, 1}
 			c = vec
 		case milliseconds:
