@@ -1,4 +1,4 @@
-// Package ascii checks whether a text is usable as a single word in a line, a path or a header.
+// Package ascii checks and compares texts that serve as a single word in a line, a path or a header.
 package ascii
 
 import "strings"
