@@ -279,6 +279,7 @@ func (a *Agent) openServer() (err error) {
 	a.server, err = server.New(server.Config{
 		NodeID:               a.id,
 		Version:              a.deps.Version,
+		Zone:                 a.cfg.Zone,
 		Process:              a.processID,
 		Retention:            a.reportRetention,
 		Hold:                 a.hold.report,

@@ -8,6 +8,8 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/logd-io/logd/pkg/internal/events"
+	"github.com/logd-io/logd/pkg/proxy/control"
+	"github.com/logd-io/logd/pkg/proxy/route"
 )
 
 // clusterFile is the file in data_dir whose one line is the uuid of the last served cluster.
@@ -29,34 +31,36 @@ func readClusterID(dir string) string {
 	return id.String()
 }
 
-// saveClusterID waits until the cluster is found and stores its uuid for the next start. A running proxy stays
-// with one cluster, and an operator restarts it to serve another. Processes also restart for other reasons,
-// so saveClusterID warns if the cluster has changed.
+// saveClusterID stores the uuid of the served cluster for the next start, until ctx ends.
 func (p *Proxy) saveClusterID(ctx context.Context) error {
-	t := p.holder.Load()
-	for ; t.ClusterID == ""; t = p.holder.Load() {
-		select {
-		case <-t.Superseded():
-		case <-ctx.Done():
-			return nil
+	saved := ""
+	p.follow(ctx, func(t *route.Table) {
+		if t.ClusterID != saved { // found, or corrected by control
+			saved = t.ClusterID
+			p.writeClusterID(saved)
 		}
-	}
+	})
+	return nil
+}
+
+// writeClusterID stores a cluster's uuid. A running proxy stays with one cluster, and an operator restarts it to serve
+// another. Processes also restart for other reasons, so writeClusterID warns if the cluster has changed.
+func (p *Proxy) writeClusterID(id string) {
 	before := readClusterID(p.cfg.DataDir)
-	if p.cfg.DataDir == "" || before == t.ClusterID {
-		return nil
+	if p.cfg.DataDir == "" || before == id {
+		return
 	}
-	if before != "" {
+	if before != "" && !control.IsCorruptCopy(before, id) {
 		p.formerClusterID.Store(&before)
 		p.log.Warn("this is another cluster than before the restart: it has other records, so offsets and positions from the former cluster are not valid in it",
-			"cluster", t.ClusterID, "former", before)
+			"cluster", id, "former", before)
 		p.events.Addf("another_cluster", events.Warning, "",
 			"this is another cluster than before the restart: the former cluster was %s", before)
 	}
 	// Write after the warning, so that a proxy that is killed in between warns again.
-	if err := replaceFile(filepath.Join(p.cfg.DataDir, clusterFile), []byte(t.ClusterID+"\n")); err != nil {
+	if err := replaceFile(filepath.Join(p.cfg.DataDir, clusterFile), []byte(id+"\n")); err != nil {
 		p.log.Warn("the proxy cannot save the cluster id for its next start", "err", err)
 	}
-	return nil
 }
 
 // formerCluster returns the cluster that was served before the last restart if it was another one, or "".

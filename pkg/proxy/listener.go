@@ -121,8 +121,9 @@ func readAddrs(dir string) (a Addrs) {
 }
 
 // reusePort returns addr, but replaces port 0 with the port of the previously bound address. Clients then find a
-// restarted proxy at the same address.
-func reusePort(addr, before string) string {
+// restarted proxy at the same address. If that port cannot be bound, because it is taken or addrs.json is corrupt,
+// port 0 stays.
+func (p *Proxy) reusePort(addr, before string) string {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil || port != "0" {
 		return addr
@@ -130,7 +131,14 @@ func reusePort(addr, before string) string {
 	if _, port, err = net.SplitHostPort(before); err != nil {
 		return addr
 	}
-	return net.JoinHostPort(host, port)
+	reused := net.JoinHostPort(host, port)
+	probe, err := net.Listen("tcp", reused)
+	if err != nil {
+		p.log.Warn("cannot bind the port in addrs.json again; the system chooses a new one", "err", err)
+		return addr
+	}
+	_ = probe.Close() // if it stays open, the real bind reports that
+	return reused
 }
 
 // write atomically replaces addrs.json in dir with these addresses. The file only reports the ports of a process that

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
@@ -151,11 +152,8 @@ func Open(cfg config.Proxy, deps Deps) (_ *Proxy, err error) {
 		}
 	}
 	before := readAddrs(cfg.DataDir)
-	cfg.Listener.Address = reusePort(cfg.Listener.Address, before.Listener)
-	cfg.Gossip.Address = reusePort(cfg.Gossip.Address, before.Gossip)
-	cfg.Admin.Address = reusePort(cfg.Admin.Address, before.Admin)
-	p.cfg = cfg
-	if p.lis, err = listen(cfg.Listener); err != nil {
+	p.cfg.Listener.Address = p.reusePort(cfg.Listener.Address, before.Listener)
+	if p.lis, err = listen(p.cfg.Listener); err != nil {
 		return nil, err
 	}
 	p.resolver.Nameserver = deps.Nameserver
@@ -165,6 +163,7 @@ func Open(cfg config.Proxy, deps Deps) (_ *Proxy, err error) {
 	if err := p.openRegister(reg); err != nil {
 		return nil, err
 	}
+	p.cfg.Gossip.Address = p.reusePort(cfg.Gossip.Address, before.Gossip)
 	sources, err := p.discover(up.Identity(), reg)
 	if err != nil {
 		return nil, err
@@ -186,14 +185,18 @@ func Open(cfg config.Proxy, deps Deps) (_ *Proxy, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("consume.balance: %w", err)
 	}
+	principal := "" // with TLS, each client has its own
+	if down == nil {
+		principal = cmp.Or(cfg.Principal, up.Identity().Name)
+	}
 	p.control, err = control.New(control.Config{
 		Sources: sources, Pool: p.pool, Holder: p.holder, Policy: policy, MaxLag: uint64(max(cfg.Consume.MaxLag, 0)),
-		Logger: p.log.Named("control"), Registerer: reg, Events: p.events,
+		Zone: cfg.Zone, Principal: principal, Logger: p.log.Named("control"), Registerer: reg, Events: p.events,
 	})
 	if err != nil {
 		return nil, err
 	}
-	if err := p.buildServer(down, up.Identity().Name, reg); err != nil {
+	if err := p.buildServer(down, principal, reg); err != nil {
 		return nil, err
 	}
 	p.topics = adminpage.NewTopics(p.topicsForPage, nil)
@@ -211,8 +214,13 @@ func Open(cfg config.Proxy, deps Deps) (_ *Proxy, err error) {
 			return telemetry.ReloadResult{Changed: changed}, err
 		}
 	}
+	if err := reg.Register(p.readyGauge()); err != nil {
+		return nil, err
+	}
+	p.cfg.Admin.Address = p.reusePort(cfg.Admin.Address, before.Admin)
 	p.admin, err = telemetry.OpenAdmin(telemetry.AdminOptions{
-		Program: "logproxy", Address: cfg.Admin.Address, TLS: adminTLS, Gatherer: reg, Ready: p.NotReady, Profiling: cfg.Admin.PProf,
+		Program: "logproxy", Address: p.cfg.Admin.Address, TLS: adminTLS, Gatherer: exportedMetrics(reg, cfg.Admin.Metrics),
+		Ready: p.NotReady, Profiling: cfg.Admin.PProf,
 		Status: func() any { return p.Status() }, Page: p.page, Drain: p.beginDrain, Reload: reload, Logger: p.log.Named("admin"),
 	})
 	if err != nil {
@@ -297,12 +305,9 @@ func (p *Proxy) discover(id tlsconf.Identity, reg prometheus.Registerer) ([]disc
 	return p.sources(reg)
 }
 
-// buildServer makes the data path and the server in front of it.
-func (p *Proxy) buildServer(down *tlsconf.Source, name string, reg prometheus.Registerer) (err error) {
-	sidecar, scope := name, session.PerProxy
-	if p.cfg.Principal != "" {
-		sidecar = p.cfg.Principal
-	}
+// buildServer makes the data path and the server in front of it. sidecar is the principal of plaintext clients.
+func (p *Proxy) buildServer(down *tlsconf.Source, sidecar string, reg prometheus.Registerer) (err error) {
+	scope := session.PerProxy
 	if down != nil {
 		scope = session.PerConnection
 	}

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/logd-io/logd/pkg/internal/events"
 	"github.com/logd-io/logd/pkg/proxy/control"
 	"github.com/logd-io/logd/pkg/proxy/route"
@@ -21,6 +23,7 @@ type Event = events.Event
 type Status struct {
 	ID        string   `json:"id"`
 	Version   string   `json:"version"`
+	Zone      string   `json:"zone,omitempty"`
 	Ready     bool     `json:"ready"`
 	Reasons   []string `json:"reasons"` // why it is not ready
 	ClusterID string   `json:"cluster_id,omitempty"`
@@ -44,6 +47,7 @@ type Status struct {
 type NodeStatus struct {
 	ID         string `json:"id"`
 	Address    string `json:"address,omitempty"`
+	Zone       string `json:"zone,omitempty"`
 	Connection string `json:"connection"` // grpc's name of the state
 	Leader     bool   `json:"leader"`     // produces go there
 	Readable   bool   `json:"readable"`   // reads go there, as to a follower
@@ -119,7 +123,7 @@ func (p *Proxy) Status() Status {
 	known, observed := p.control.Status(), p.observer.latest()
 	heldFor, held := p.forward.Produces.Holding()
 	st := Status{
-		ID: p.id, Version: p.version, Reasons: p.NotReady(),
+		ID: p.id, Version: p.version, Zone: p.cfg.Zone, Reasons: p.NotReady(),
 		ClusterID: known.ClusterID, FormerID: p.formerCluster(), OtherID: known.OtherID, Term: known.Term, LeaderID: known.LeaderID,
 		Write: p.canWrite(), Read: p.canRead(), Held: held, HeldFor: heldFor.Seconds(), Records: observed.records,
 		Topic: p.topic(), Addrs: p.addrs, Nodes: make([]NodeStatus, 0, len(known.Nodes)),
@@ -128,7 +132,7 @@ func (p *Proxy) Status() Status {
 	for _, n := range known.Nodes {
 		r := observed.nodes[n.ID]
 		node := NodeStatus{
-			ID: n.ID, Address: n.Addr, Connection: n.Connection, Leader: n.Leader, Readable: n.Readable,
+			ID: n.ID, Address: n.Addr, Zone: n.Zone, Connection: n.Connection, Leader: n.Leader, Readable: n.Readable,
 			Watched: n.Watched, Ready: n.Ready, Draining: n.Draining, Ejected: n.Ejected, CutOff: n.CutOff,
 			InFlight: n.InFlight(), Problem: n.Problem, Failure: n.Failure,
 			Calls: r.calls, Errors: r.errors, P50: secondsOrNil(r.p50), P99: secondsOrNil(r.p99),
@@ -154,6 +158,13 @@ func secondsOrNil(d time.Duration) *float64 {
 	return &s
 }
 
+const deniedPrefix = "the nodes would deny every call: "
+
+// isDenied reports whether there are nodes to call, and they would deny every call.
+func isDenied(t *route.Table) bool {
+	return t.Denial != "" && (t.Leader != nil || len(t.Followers) > 0)
+}
+
 // canWrite reports whether a produce would go to a leader now.
 func (p *Proxy) canWrite() Availability {
 	t := p.holder.Load()
@@ -162,6 +173,8 @@ func (p *Proxy) canWrite() Availability {
 	switch {
 	case p.draining.Load():
 		return Availability{Why: "the proxy is draining"}
+	case isDenied(t):
+		return Availability{Why: deniedPrefix + t.Denial}
 	case t.OtherID != "":
 		return Availability{Why: "no leader can be reached" + p.clusterRemark()}
 	case leader == nil && held > 0:
@@ -180,10 +193,16 @@ func (p *Proxy) canRead() Availability {
 	switch {
 	case p.draining.Load():
 		return Availability{Why: "the proxy is draining"}
+	case isDenied(t):
+		return Availability{Why: deniedPrefix + t.Denial}
 	case shrunk != nil:
 		return Availability{Why: shrunk.Error()}
 	case t.Leader == nil && len(t.Followers) > 0:
 		return p.canReadLeaderless(t)
+	case len(t.Local) > 0:
+		return Availability{OK: true, Why: "reads go to " + joinNames(t.Local) + " in zone " + p.cfg.Zone}
+	case len(t.Followers) > 0 && p.cfg.Zone != "":
+		return Availability{OK: true, Why: "reads go to " + joinNames(t.Followers) + ", as zone " + p.cfg.Zone + " has no healthy follower"}
 	case len(t.Followers) > 0:
 		return Availability{OK: true, Why: "reads go to " + joinNames(t.Followers)}
 	case t.Leader != nil:
@@ -270,9 +289,21 @@ func (p *Proxy) NotReady() []string {
 	return reasons
 }
 
+// readyGauge returns the metric that follows NotReady.
+func (p *Proxy) readyGauge() prometheus.Collector {
+	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "logproxy", Name: "ready", Help: "1 while /readyz succeeds."}, func() float64 {
+		if len(p.NotReady()) > 0 {
+			return 0
+		}
+		return 1
+	})
+}
+
 // notReadyReason returns why a proxy with table t cannot serve, or "" if it can.
 func (p *Proxy) notReadyReason(t *route.Table) string {
 	switch {
+	case isDenied(t):
+		return deniedPrefix + t.Denial
 	case t.Leader != nil:
 		return ""
 	case len(t.Nodes) == 0:

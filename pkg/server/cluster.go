@@ -17,6 +17,7 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
 // probeTimeout limits the wait for the voters to confirm that they are alive.
@@ -43,6 +44,7 @@ func (s *Server) WatchCluster(req *nodev1.WatchClusterRequest, stream grpc.Serve
 		heartbeat = s.cfg.OffsetsInterval
 	}
 	return s.serveReadStream(stream, func(ctx context.Context, snd *sender) error {
+		policyChanged, denial := s.denial(stream.Context(), req.GetPrincipal())
 		heartbeatTimer := time.NewTimer(heartbeat)
 		defer heartbeatTimer.Stop()
 		draining := s.draining
@@ -53,7 +55,7 @@ func (s *Server) WatchCluster(req *nodev1.WatchClusterRequest, stream grpc.Serve
 				grown = s.growth.next(s)
 			}
 			topicsChanged := s.topics.Changed()
-			v := s.clusterView(req.GetPositions())
+			v := s.clusterView(req.GetPositions(), denial)
 			if v.Topics {
 				topicsChanged = nil // other changes of topics are not in the view
 			}
@@ -70,6 +72,9 @@ func (s *Server) WatchCluster(req *nodev1.WatchClusterRequest, stream grpc.Serve
 					due = next-visible >= step
 				case <-topicsChanged:
 					due = true
+				case <-policyChanged:
+					policyChanged, denial = s.denial(stream.Context(), req.GetPrincipal())
+					due = true
 				case <-changed:
 					due = true
 				case <-heartbeatTimer.C:
@@ -78,13 +83,30 @@ func (s *Server) WatchCluster(req *nodev1.WatchClusterRequest, stream grpc.Serve
 					draining, due = nil, true // the channel stays closed, so stop selecting on it
 				case <-ctx.Done():
 					if draining != nil {
-						_ = snd.send(s.clusterView(req.GetPositions())) // the last view; the stream ends either way
+						_ = snd.send(s.clusterView(req.GetPositions(), denial)) // the last view; the stream ends either way
 					}
 					return context.Cause(ctx)
 				}
 			}
 		}
 	})
+}
+
+// denial returns why this node would deny every call that the calling proxy makes for principal, or "". The result holds
+// until changed is closed.
+func (s *Server) denial(ctx context.Context, principal string) (changed <-chan struct{}, why string) {
+	id := callerOf(ctx).identity
+	if id.Role != tlsconf.RoleProxy {
+		return nil, ""
+	}
+	if len(principal) > maxPrincipal {
+		return nil, fmt.Sprintf("the principal has %d bytes: shorten it to at most %d", len(principal), maxPrincipal)
+	}
+	changed = s.authz.Changed() // obtained first, so that no change is missed
+	if err := s.authz.CheckPrincipal(id.Name, principal); err != nil {
+		why = err.Error()
+	}
+	return changed, why
 }
 
 // growthNotifier signals that the log has grown, at most once per OffsetsInterval. The streams of a thousand proxies
@@ -154,13 +176,13 @@ func (s *Server) wireBounds(positions bool) (lowest, next uint64) {
 	return uint64(lowestOffset), uint64(nextOffset)
 }
 
-func (s *Server) clusterView(positions bool) *nodev1.ClusterView {
+func (s *Server) clusterView(positions bool, denial string) *nodev1.ClusterView {
 	v := s.view()
 	lowest, next := s.wireBounds(positions)
 	return &nodev1.ClusterView{
 		ClusterId: v.ClusterID, Term: v.Term, LeaderId: v.LeaderID, Peers: s.peers(v),
 		Visible: next, Lowest: lowest, Topics: s.topics.IsEnabled(),
-		NodeId: s.cfg.NodeID, Ready: v.Ready, Draining: v.Draining,
+		NodeId: s.cfg.NodeID, Ready: v.Ready, Draining: v.Draining, Zone: s.cfg.Zone, Denial: denial,
 	}
 }
 

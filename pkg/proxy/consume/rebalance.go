@@ -54,12 +54,13 @@ func (h *homeNode) moveTarget(r *reader, up route.Upstream) route.Upstream {
 		return nil
 	}
 	var except func(id string) bool // the nodes that the policy may not choose; nil: none
-	if !h.hasNewFollower(r.table) {
+	if !h.isOutdated(r.table) {
 		except = func(id string) bool { return id != h.id }
 	}
 	if to, ok := r.table.PickReader(r.key, except); ok {
 		h.choose(r.table, to)
 		if to.ID() != up.ID() {
+			h.currentID = to.ID() // if the move fails, the next message schedules another
 			return to
 		}
 	}
@@ -75,8 +76,15 @@ func (h *homeNode) choose(t *route.Table, up route.Upstream) {
 
 // canRebalance returns whether the policy may prefer another node to the current one.
 func (h *homeNode) canRebalance(t *route.Table, up route.Upstream) bool {
-	isHome := func(f route.Upstream) bool { return f.ID() == h.id }
-	return h.hasNewFollower(t) || up.ID() != h.id && slices.ContainsFunc(t.Followers, isHome)
+	return h.isOutdated(t) || up.ID() != h.id && slices.ContainsFunc(t.Followers, h.is)
+}
+
+func (h *homeNode) is(f route.Upstream) bool { return f.ID() == h.id }
+
+// isOutdated returns whether the policy should choose again: there is a new follower, or the home node is not among the
+// followers of the proxy's zone.
+func (h *homeNode) isOutdated(t *route.Table) bool {
+	return h.hasNewFollower(t) || len(t.Local) > 0 && !slices.ContainsFunc(t.Local, h.is)
 }
 
 // hasNewFollower returns whether t has a follower that was absent when the home node was chosen.

@@ -55,3 +55,28 @@ func TestTailsAreRebalanced(t *testing.T) {
 		require.Equal(t, before, p.Metric("stream_resumes_total"), "balanced streams do not move")
 	})
 }
+
+// A tail uses another zone only while its own has no follower that works. (../DESIGN.md X31)
+func TestTailsReturnToTheirZone(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		c := forwardtest.NewCluster(t, "a", "b", "c")
+		c.Local = "b"
+		c.Lead("a")
+		c.Fill(1)
+		p := forwardtest.NewProxy(t, c, principalFromMetadata)
+		defer p.Stop()
+		c.Nodes["b"].Kill() // it stays in the table
+		forwardtest.Expect(t, tailFrom(t, p, forwardtest.Context(t, time.Hour, "test-principal", "app"), 0), 0, 1)
+		requireAt := func(id string) {
+			t.Helper()
+			time.Sleep(35 * time.Second)
+			require.EqualValues(t, 1, c.Nodes[id].InFlight(), id)
+		}
+		requireAt("c")
+		c.Nodes["b"].Revive()
+		requireAt("b")
+		c.Local = "c"
+		c.Publish()
+		requireAt("c")
+	})
+}

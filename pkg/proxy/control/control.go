@@ -26,6 +26,11 @@ type Config struct {
 	Holder  *route.Holder  // control alone publishes to it
 	Policy  balance.Policy // nil: round robin
 
+	// Zone is the proxy's availability zone, whose followers reads prefer. Empty: none.
+	Zone string
+	// Principal is the principal of all clients, whose permissions the nodes report on. Empty: each client has its own.
+	Principal string
+
 	// MaxLag is how many records a follower may be behind the newest known position and still serve reads.
 	// 0: no limit.
 	MaxLag uint64

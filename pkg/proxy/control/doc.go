@@ -10,6 +10,7 @@
 //   - Control pins the first cluster uuid that it receives. A node of another cluster is logged as an error
 //     and gets no request. A node serves reads only after it has named its cluster on the present connection.
 //     Produces do not wait for that: every call names its cluster, and a node of another cluster refuses it.
+//     The pin changes only if it proves to be a corrupt copy, before any call was served (pin.go).
 //   - The term of published tables never falls, and within a term the leader never changes to another node.
 //     The exception is a node that runs on an older copy of its disk (X2 in ../DESIGN.md).
 //     Gossip affects neither term nor leader: discovery supplies only addresses.

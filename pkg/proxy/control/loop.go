@@ -29,10 +29,12 @@ type loop struct {
 	seeds   map[string]*seed   // by address
 	members map[string]*member // by id
 
-	cluster string // the pinned uuid; once set, never changes
-	lead    leadership
-	peers   peers
-	hinted  discovery.Node // the leader of lead.term, if a NotLeader answer gave its address
+	cluster    string // the pinned uuid; only correctPin replaces it
+	isPinFinal bool   // a view has confirmed the pinned uuid
+	denial     string // from the newest view of the cluster
+	lead       leadership
+	peers      peers
+	hinted     discovery.Node // the leader of lead.term, if a NotLeader answer gave its address
 
 	lastLeaderAt time.Time // when a table last had a leader, or Run began
 	leader       string    // lead.current() when reconcile ran last
@@ -139,6 +141,7 @@ func (l *loop) onView(k *link, v *nodev1.ClusterView) {
 		l.onLateView(m, s, v)
 		return
 	}
+	l.correctPin(v)
 	k.identified, k.otherCluster = false, ""
 	if l.isForeign(v) {
 		k.otherCluster = v.ClusterId
@@ -155,6 +158,7 @@ func (l *loop) onView(k *link, v *nodev1.ClusterView) {
 			return
 		}
 		m.mismatch, k.identified = "", v.ClusterId != ""
+		m.zone = v.Zone
 		m.setView(v, time.Now())
 		l.detectRewind(m, v)
 	case s != nil:
@@ -229,6 +233,8 @@ func (l *loop) learn(v *nodev1.ClusterView) {
 		l.cluster = v.ClusterId
 		l.log.Info("cluster found", "cluster", v.ClusterId, "node", v.NodeId)
 	}
+	l.isPinFinal = l.isPinFinal || confirmsCluster(v)
+	l.denial = v.Denial
 	l.observeLeader(v.NodeId, v.Term, v.LeaderId)
 	fromLeader := v.NodeId == v.LeaderId
 	switch {

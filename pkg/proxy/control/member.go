@@ -61,6 +61,7 @@ type member struct {
 	// is no view.
 	leaderlessSince time.Time
 	term            uint64 // the highest term that it has reported
+	zone            string // from its last view; it outlasts the view, since not all nodes stay watched
 	// mismatch is why the node's views are ignored: it has another cluster or another id.
 	mismatch string
 	// shouldWatch is true if the node should be watched. For an unwatched node, control knows only the connection's

@@ -37,8 +37,8 @@ func newPace(stall time.Duration, quiet bool) *pace {
 
 // watchRequest returns the request for a watch. It also asks for a view when a node's position has moved by maxLag/4,
 // so that an old view does not make a follower appear to lag.
-func (p *pace) watchRequest(maxLag uint64) *nodev1.WatchClusterRequest {
-	return &nodev1.WatchClusterRequest{HeartbeatMs: uint32(p.heartbeat.Milliseconds()), OffsetsStep: maxLag / 4, Positions: true}
+func (p *pace) watchRequest(maxLag uint64, principal string) *nodev1.WatchClusterRequest {
+	return &nodev1.WatchClusterRequest{HeartbeatMs: uint32(p.heartbeat.Milliseconds()), OffsetsStep: maxLag / 4, Positions: true, Principal: principal}
 }
 
 // usage tracks the proxy's calls to the nodes.

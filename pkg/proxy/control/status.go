@@ -49,6 +49,7 @@ func (s *Status) Unreachable() (addr string, _ error) {
 // NodeStatus is one node in a Status.
 type NodeStatus struct {
 	ID, Addr     string
+	Zone         string // empty: it has reported none
 	Connection   string // grpc's name of the state
 	Watched      bool   // views are coming in
 	HasView      bool   // a view has arrived; Ready, Draining, Position and Lag are from the last one
@@ -115,7 +116,7 @@ func (l *loop) describe(ms []*member, spec *route.Spec, now time.Time) *Status {
 	top := highestPosition(ms)
 	for _, m := range ms {
 		n := NodeStatus{
-			ID: m.id, Addr: m.node.Addr(), Connection: m.state.String(), Watched: m.live,
+			ID: m.id, Addr: m.node.Addr(), Zone: m.zone, Connection: m.state.String(), Watched: m.live,
 			Ejected: m.isEjected(now), CutOff: spec.Leader != nil && m.isCutOff(now, l.c.cfg.StallAfter), Problem: m.mismatch, Lag: m.lag(top), node: m.node,
 			Leader: spec.Leader == route.Upstream(m.node), Readable: slices.Contains(spec.Followers, route.Upstream(m.node)),
 		}

@@ -24,6 +24,15 @@ func (l *loop) publish(ms []*member, now time.Time) {
 		}
 	}
 	spec.Followers = followers(ms, leader, spec.Leader != nil, l.c.cfg.MaxLag, l.c.cfg.StallAfter, now)
+	for _, f := range spec.Followers {
+		if zone := l.c.cfg.Zone; zone != "" && l.members[f.ID()].zone == zone {
+			spec.Local = append(spec.Local, f)
+		}
+	}
+	// Each node has its own copy of the policy, and an older node reports no denial. One that may allow calls is enough.
+	if !slices.ContainsFunc(ms, func(m *member) bool { return m.view.GetClusterId() != "" && m.view.Denial == "" }) {
+		spec.Denial = l.denial
+	}
 	if !slices.ContainsFunc(ms, func(m *member) bool { return m.identified }) {
 		spec.OtherID = l.otherCluster(ms)
 	}
@@ -49,6 +58,13 @@ func (l *loop) publish(ms []*member, now time.Time) {
 			l.log.Warn("no leader can be reached; produces are held", "leader", leader, "term", spec.Term)
 		}
 	}
+	switch spec.Denial {
+	case old.Denial:
+	case "":
+		l.log.Info("the nodes no longer deny every call")
+	default:
+		l.log.Error("the nodes would deny every call; the proxy is not ready until their policy changes", "err", spec.Denial)
+	}
 	var ids []string
 	for _, f := range spec.Followers {
 		ids = append(ids, f.ID())
@@ -62,5 +78,6 @@ func (l *loop) publish(ms []*member, now time.Time) {
 // hasSameRoutes reports whether two tables would route alike.
 func hasSameRoutes(a, b *route.Spec) bool {
 	return a.ClusterID == b.ClusterID && a.OtherID == b.OtherID && a.Term == b.Term && a.Leader == b.Leader &&
-		a.Topics == b.Topics && slices.Equal(a.Followers, b.Followers) && maps.Equal(a.Nodes, b.Nodes)
+		a.Topics == b.Topics && a.Denial == b.Denial && slices.Equal(a.Local, b.Local) &&
+		slices.Equal(a.Followers, b.Followers) && maps.Equal(a.Nodes, b.Nodes)
 }

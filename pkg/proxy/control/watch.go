@@ -59,7 +59,7 @@ func (c *Control) postViewsAt(ctx context.Context, k *link, p *pace) error {
 	stall := time.AfterFunc(p.stall, func() { cancel(errStalled) })
 	defer stall.Stop()
 
-	stream, err := nodev1.NewNodeClient(k.node.Conn()).WatchCluster(ctx, p.watchRequest(c.cfg.MaxLag))
+	stream, err := nodev1.NewNodeClient(k.node.Conn()).WatchCluster(ctx, p.watchRequest(c.cfg.MaxLag, c.cfg.Principal))
 	for err == nil {
 		var v *nodev1.ClusterView
 		if v, err = stream.Recv(); err == nil {

@@ -43,6 +43,10 @@ type Spec struct {
 	// Followers may be read from now: ready, not draining, not too far behind, not
 	// failed. The leader is not among them.
 	Followers []Upstream
+	// Local are those of Followers that are in the proxy's zone. Reads try them first.
+	Local []Upstream
+	// Denial is why the nodes would deny every call of the proxy's clients. Empty: they may allow some.
+	Denial string
 	// Nodes are all storage nodes by id, including nodes that cannot be read from.
 	Nodes map[string]Upstream
 	// Policy spreads reads over Followers; nil is policy "leader".
@@ -52,9 +56,10 @@ type Spec struct {
 // Table is one immutable answer to "where does this request go".
 type Table struct {
 	Spec
-	picker     balance.Picker // over Followers
-	superseded chan struct{}  // closed by Holder when a newer Table is in place
-	tenure     *tenure        // the tenure of the last known leader; set by Holder; nil: no leader was known yet
+	picker      balance.Picker // over Followers
+	localPicker balance.Picker // over Local
+	superseded  chan struct{}  // closed by Holder when a newer Table is in place
+	tenure      *tenure        // the tenure of the last known leader; set by Holder; nil: no leader was known yet
 }
 
 // tenure lasts from the first table with a given leader until a table has another leader.
@@ -70,17 +75,24 @@ func New(s Spec) *Table {
 	if s.Policy == nil {
 		s.Policy = balance.Leader{}
 	}
-	cs := make([]balance.Candidate, len(s.Followers))
-	for i, f := range s.Followers {
-		cs[i] = f
-	}
-	return &Table{Spec: s, picker: s.Policy.Build(cs), superseded: make(chan struct{})}
+	return &Table{Spec: s, picker: newPicker(s.Policy, s.Followers), localPicker: newPicker(s.Policy, s.Local), superseded: make(chan struct{})}
 }
 
-// PickReader returns the node to read from: a follower chosen by the policy, or else the leader. It leaves out the
-// nodes for which the skip function, which may be nil, returns true. ok is false if no node is left. The policy may
-// send equal keys to the same node.
+func newPicker(policy balance.Policy, nodes []Upstream) balance.Picker {
+	cs := make([]balance.Candidate, len(nodes))
+	for i, n := range nodes {
+		cs[i] = n
+	}
+	return policy.Build(cs)
+}
+
+// PickReader returns the node to read from: a local follower, or else any follower, or else the leader. It leaves out
+// the nodes for which the skip function, which may be nil, returns true. ok is false if no node is left. The policy
+// chooses among followers, and may send equal keys to the same node.
 func (t *Table) PickReader(key string, skip func(id string) bool) (u Upstream, ok bool) {
+	if i, ok := t.localPicker.Pick(key, skip); ok {
+		return t.Local[i], true
+	}
 	if i, ok := t.picker.Pick(key, skip); ok {
 		return t.Followers[i], true
 	}

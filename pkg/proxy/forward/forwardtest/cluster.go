@@ -36,6 +36,7 @@ type Cluster struct {
 
 	Mu        sync.Mutex
 	Leader    string // id of the node that leads; guarded by Mu, as are those below
+	Local     string // the node in the proxies' zone; empty: none
 	term      uint64
 	Records   [][]byte      // the records of all topics, encoded, by position
 	Grew      chan struct{} // closed and replaced when Records grows
@@ -228,6 +229,9 @@ func (c *Cluster) Publish() {
 			s.Leader = c.Nodes[id]
 		} else {
 			s.Followers = append(s.Followers, c.Nodes[id])
+			if id == c.Local {
+				s.Local = append(s.Local, c.Nodes[id])
+			}
 		}
 	}
 	c.Mu.Unlock()

@@ -1,0 +1,82 @@
+package control_test
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/proxy/control"
+)
+
+// awaitReaders waits until exactly the given nodes get the reads that skip some nodes.
+func (r *rig) awaitReaders(skip []string, want ...string) {
+	r.t.Helper()
+	r.eventually(func() error {
+		picked := map[string]bool{}
+		for range 24 {
+			if u, ok := r.holder.Load().PickReader("", func(id string) bool { return slices.Contains(skip, id) }); ok {
+				picked[u.ID()] = true
+			}
+		}
+		if got := slices.Sorted(maps.Keys(picked)); !slices.Equal(got, want) {
+			return fmt.Errorf("reads go to %v, want %v", got, want)
+		}
+		return nil
+	})
+}
+
+func TestReadsPreferHealthyFollowersOfTheZone(t *testing.T) {
+	r := newRig(t, 5, func(c *control.Config) { c.Zone = "east" })
+	for i, zone := range []string{"east", "east", "east", "west", ""} { // the last is an older node
+		r.nodes[i].updateView(func(v *nodev1.ClusterView) { v.Zone = zone })
+	}
+	r.discoverSeeds(4)
+	r.awaitTable(id(0), id(1), id(2), id(3), id(4))
+	r.awaitReaders(nil, id(1), id(2))
+	r.awaitReaders([]string{id(1), id(2)}, id(3), id(4))
+	r.nodes[1].updateView(func(v *nodev1.ClusterView) { v.Visible = 1 })
+	r.awaitReaders(nil, id(2))
+	r.nodes[2].stop()
+	r.awaitReaders(nil, id(3), id(4))
+	r.nodes[2].start()
+	r.awaitReaders(nil, id(2))
+}
+
+func TestAnUnwatchedNodeKeepsItsZone(t *testing.T) {
+	r := newRig(t, 5, func(c *control.Config) { c.Zone, c.WatchLimit = "east", 2 })
+	for _, f := range r.nodes[2:] {
+		f.updateView(func(v *nodev1.ClusterView) { v.Zone = "east" })
+	}
+	r.discoverAll()
+	r.awaitTable(id(0), id(1), id(2), id(3), id(4))
+	r.awaitReaders(nil, id(2), id(3), id(4))
+}
+
+func TestADenialCountsOnlyIfEveryNodeReportsIt(t *testing.T) {
+	const why = "no rule"
+	r := newRig(t, 3, nil)
+	awaitDenial := func(want string) {
+		t.Helper()
+		r.eventually(func() error {
+			if got := r.holder.Load().Denial; got != want {
+				return fmt.Errorf("the denial is %q", got)
+			}
+			return nil
+		})
+	}
+	r.updateAllViews(func(v *nodev1.ClusterView) { v.Denial = why })
+	r.discoverSeeds(1)
+	for tab := r.holder.Load(); len(tab.Followers) < 2; tab = r.holder.Load() {
+		require.False(t, tab.Leader != nil && tab.Denial == "", "a startup probe must not find the proxy ready")
+		<-tab.Superseded()
+	}
+	awaitDenial(why)
+	r.nodes[2].updateView(func(v *nodev1.ClusterView) { v.Denial = "" }) // as from an older node
+	awaitDenial("")
+	r.nodes[2].stop()
+	awaitDenial(why)
+}
