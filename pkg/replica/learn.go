@@ -10,20 +10,46 @@ import (
 // runVotes runs election.Votes for as long as Raft runs. Votes asks the other nodes what this node had acknowledged, to
 // detect that it has started on older data (I27).
 func (e *engine) runVotes() {
-	r := e.r
-	if !r.rules.frontiers {
-		return
+	if e.r.rules.frontiers {
+		e.r.votes.Run(e.trans.Context(), e.electionCluster())
 	}
+}
+
+// WithheldVote returns why this node withholds its vote while it has no leader (I27), or "" if it does not.
+func (r *Replica) WithheldVote() string {
+	if e := r.engine.Load(); e == nil || !e.isLeaderless() {
+		return ""
+	}
+	return r.votes.Withheld()
+}
+
+// ForcedVote is the result of ForceVote.
+type ForcedVote = election.Forced
+
+// ForceVoteError says why ForceVote has changed nothing.
+type ForceVoteError = election.ForceError
+
+// ForceVote ends the wait that WithheldVote reports, and gives up the entries that only the silent voters have.
+func (r *Replica) ForceVote(ctx context.Context) (ForcedVote, error) {
+	e := r.engine.Load()
+	if e == nil {
+		return ForcedVote{}, &ForceVoteError{Why: "it does not run Raft; its /readyz says why"}
+	}
+	return r.votes.Force(ctx, e.electionCluster())
+}
+
+func (e *engine) electionCluster() election.Cluster {
+	r := e.r
 	c := election.Cluster{
 		Heartbeat: r.cfg.Heartbeat, IsLeaderless: e.isLeaderless, Members: e.memberIDs, Voters: e.voterIDs,
-		Witnesses: r.cfg.Witnesses, Ask: e.trans.Ask,
+		Witnesses: r.cfg.Witnesses, Ask: e.trans.Ask, IsStopping: func() bool { return r.engine.Load() != e },
 	}
 	if r.cfg.Source != nil {
 		if c.Known, c.AskRepairing = c.Witnesses, r.askRepairing; c.Known == nil {
 			c.Known = r.cfg.Source.Known
 		}
 	}
-	r.votes.Run(e.trans.Context(), c)
+	return c
 }
 
 // askRepairing implements election.Cluster.AskRepairing.

@@ -59,6 +59,19 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	return m
 }
 
+func (r *Replica) registerVoteMetric() {
+	if r.cfg.Registerer == nil {
+		return
+	}
+	opts := metricOpts("vote_withheld", "1 while this node has no leader and lacks entries that it had acknowledged.")
+	r.cfg.Registerer.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts(opts), func() float64 {
+		if r.WithheldVote() == "" {
+			return 0
+		}
+		return 1
+	}))
+}
+
 func metricOpts(name, help string) prometheus.Opts {
 	return prometheus.Opts{Namespace: "logd", Subsystem: "replica", Name: name, Help: help}
 }

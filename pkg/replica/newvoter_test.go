@@ -90,10 +90,10 @@ func TestAReturningNodeDoesNotDeposeTheLeader(t *testing.T) {
 // replacedAndRestored boots c and replaces one voter with the node "newVoter", which has all 40 records. Afterwards the
 // removed voter runs again, the leader is gone, and the node "restored" is stopped with a disk from before the removal.
 // "restored" and the removed voter are a majority of their configuration, which does not include "newVoter".
-func replacedAndRestored(t *testing.T, c *cluster) (restored, newVoter *node) {
+func replacedAndRestored(t *testing.T, c *cluster) (restored, newVoter, lead *node) {
 	c.boot(3)
 	c.produce([16]byte{1}, 0, numbered(0, 10)...)
-	lead := c.leader()
+	lead = c.leader()
 	followers := c.others(lead)
 	restored, removed := followers[0], followers[1]
 	restored.awaitNext(10)
@@ -113,18 +113,22 @@ func replacedAndRestored(t *testing.T, c *cluster) (restored, newVoter *node) {
 	restored.fs = before
 	removed.start()
 	time.Sleep(10 * time.Second)
-	return restored, newVoter
+	return restored, newVoter, lead
 }
 
 func TestANodeFromBeforeAReplacementAsksAWitness(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := newCluster(t, func(cfg *replica.Config) { cfg.Witnesses = func() []string { return []string{nodeID(4)} } })
 		net := newLossyNet(c)
-		restored, newVoter := replacedAndRestored(t, c)
+		restored, newVoter, lead := replacedAndRestored(t, c)
 		net.drop(newVoter, restored, everyRPC) // drop the new voter's requests, so that the other two have time for an election
 		restored.start()
 		time.Sleep(15 * time.Second)
 		net.drop(newVoter, restored, nil)
+		c.requireNoLeader()
+		forced, err := restored.r.ForceVote(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, []string{lead.id}, forced.Silent)
 		require.Equal(t, newVoter.id, c.leader().id)
 		restored.awaitNext(40)
 		c.close()
@@ -136,9 +140,11 @@ func TestANodeFromBeforeAReplacementHeedsANewerCandidate(t *testing.T) {
 	for range 20 { // the timers decide which candidate comes first
 		testutil.Bubble(t, func(t *testing.T) {
 			c := newCluster(t, func(cfg *replica.Config) { cfg.Heartbeat = defaults.HeartbeatTimeout })
-			restored, newVoter := replacedAndRestored(t, c)
+			restored, _, lead := replacedAndRestored(t, c)
 			restored.start()
-			require.Equal(t, newVoter.id, c.leader().id)
+			time.Sleep(15 * time.Second)
+			c.requireNoLeader()
+			lead.start()
 			restored.awaitNext(40)
 			c.close()
 		})

@@ -171,7 +171,7 @@ func TestANodeFromBeforeAReplacementAsksARepairingWitness(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := newCluster(t, func(cfg *replica.Config) { cfg.Witnesses = func() []string { return []string{nodeID(4)} } })
 		defer c.close()
-		restored, newVoter := replacedAndRestored(t, c)
+		restored, newVoter, _ := replacedAndRestored(t, c)
 		_ = newVoter.stop()
 		damage(t, newVoter, "stable", "remove", rand.New(rand.NewPCG(1, 1)))
 		newVoter.start()

@@ -156,6 +156,7 @@ func Open(cfg Config) (_ *Replica, err error) {
 	})
 	r.retention.set(cfg.Retain)
 	r.retentionMetrics = newRetentionMetrics(cfg.Registerer, r)
+	r.registerVoteMetric()
 	r.publish(r.idleView())
 	return r, nil
 }

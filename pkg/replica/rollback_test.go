@@ -1,6 +1,8 @@
 package replica_test
 
 import (
+	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"testing"
@@ -59,33 +61,150 @@ func TestARolledBackNodeElectsNoLeaderThatLacksItsEntries(t *testing.T) {
 	})
 }
 
-// A node that learns that its data is old waits longer for the voter that may have more, but not for ever.
-func TestANodeThatDetectsItsRollbackWaitsForASilentVoter(t *testing.T) {
-	for _, returns := range []bool{true, false} {
-		testutil.Bubble(t, func(t *testing.T) {
-			c, complete, restored, lagging := clusterWithRollback(t)
-			before := restored.fs.Kill()
-			restored.fs = before.Kill()
-			for _, n := range []*node{complete, restored, lagging} {
-				n.start()
-			}
-			restored.awaitNext(40)
-			lagging.awaitNext(40)
-			time.Sleep(5 * time.Second) // node "lagging" learns how far the log of node "restored" reaches
-			_ = lagging.stop()
-			c.produce([16]byte{1}, 40, numbered(40, 50)...)
-			c.close()
+// clusterWithKnownRollback is like clusterWithRollback, but "lagging" knows that "restored" had 40 records. It has
+// these, and lacks the ten that came later.
+func clusterWithKnownRollback(t *testing.T) (c *cluster, complete, restored, lagging *node) {
+	c, complete, restored, lagging = clusterWithRollback(t)
+	before := restored.fs.Kill()
+	restored.fs = before.Kill()
+	for _, n := range []*node{complete, restored, lagging} {
+		n.start()
+	}
+	c.awaitNext(40)
+	time.Sleep(5 * time.Second) // heartbeats spread the frontiers
+	_ = lagging.stop()
+	c.produce([16]byte{1}, 40, numbered(40, 50)...)
+	c.close()
+	restored.fs = before
+	return c, complete, restored, lagging
+}
 
+// A node that learns that its data is old waits without limit for the voter that may have more.
+func TestANodeThatDetectsItsRollbackWaitsForASilentVoter(t *testing.T) {
+	for name, start := range map[string]func(c *cluster, restored, lagging *node){
+		"both start together": func(_ *cluster, restored, lagging *node) {
+			restored.start()
+			lagging.start()
+		},
+		"the node that knows starts later": func(_ *cluster, restored, lagging *node) {
+			restored.start()
+			time.Sleep(time.Minute)
+			lagging.start()
+		},
+		"after a power loss only its own disk knows": func(c *cluster, restored, lagging *node) {
+			restored.start()
+			lagging.start()
+			time.Sleep(4 * time.Second)
+			crashed := restored.fs.Crash(1)
+			c.close()
+			restored.fs = crashed
+			restored.start()
+			c.off = []replica.Switch{replica.NoFrontiers}
+			lagging.start()
+			c.off = nil
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			testutil.Bubble(t, func(t *testing.T) {
+				c, complete, restored, lagging := clusterWithKnownRollback(t)
+				start(c, restored, lagging)
+				time.Sleep(10 * time.Minute)
+				c.requireNoLeader()
+				require.Contains(t, restored.r.WithheldVote(), complete.id)
+				require.Empty(t, lagging.r.WithheldVote())
+				complete.start()
+				c.awaitNext(50)
+				c.requireNumbered(50)
+				require.Empty(t, restored.r.WithheldVote())
+				c.close()
+			})
+		})
+	}
+}
+
+// A restored node that has caught up with a leader votes again, although a voter stays down.
+func TestALeaderEndsTheWaitOfARestoredNode(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		c := boot(t, 5, nil)
+		c.produce([16]byte{1}, 0, numbered(0, 10)...)
+		c.awaitNext(10)
+		rest := c.others(c.leader())
+		restored, before := rest[0], rest[0].fs.Kill()
+		c.produce([16]byte{1}, 10, numbered(10, 20)...)
+		c.awaitNext(20)
+		_, _ = restored.stop(), rest[1].stop()
+		restored.fs = before
+		restored.start()
+		restored.awaitNext(20)
+		_ = c.leader().stop()
+		c.produce([16]byte{1}, 20, numbered(20, 30)...)
+		c.close()
+	})
+}
+
+func TestForceVoteGivesUpTheRecordsOfASilentVoter(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		c, complete, restored, lagging := clusterWithKnownRollback(t)
+		restored.start()
+		lagging.start()
+		time.Sleep(time.Minute)
+		_, err := lagging.r.ForceVote(t.Context())
+		require.ErrorContains(t, err, "does not withhold")
+		_ = lagging.stop()
+		_, err = restored.r.ForceVote(t.Context())
+		require.ErrorContains(t, err, "only 1 of 3 voters")
+		lagging.start()
+		impatient, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		_, err = restored.r.ForceVote(impatient)
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		time.Sleep(time.Minute)
+		c.requireNoLeader()
+
+		last := lagging.r.Log().Last()
+		forced, err := restored.r.ForceVote(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, replica.ForcedVote{Silent: []string{complete.id}, LastIndex: last}, forced)
+		require.EqualValues(t, 40, c.produce([16]byte{2}, 0, "after").FirstOffset)
+		_, err = restored.r.ForceVote(t.Context())
+		require.ErrorContains(t, err, "has a leader")
+		c.close()
+	})
+}
+
+// Both survivors know of acknowledged entries that neither has. The restored one has the longer log, so the other must
+// accept it as a candidate, even if both restart right after the override.
+func TestForceVoteGivesUpAFrontierThatNoSurvivorReaches(t *testing.T) {
+	for _, restarts := range []bool{false, true} {
+		testutil.Bubble(t, func(t *testing.T) {
+			c := newCluster(t, nil)
+			net := newLossyNet(c)
+			c.bootSettled(3)
+			complete := c.leader()
+			rest := c.others(complete)
+			restored, lagging := rest[0], rest[1]
+			net.drop(complete, lagging, func(rpc []byte) bool { return bytes.Contains(rpc, []byte("record ")) })
+			c.produce([16]byte{1}, 0, numbered(0, 10)...)
+			before := restored.fs.Kill()
+			c.produce([16]byte{1}, 10, numbered(10, 20)...)
+			time.Sleep(2 * time.Second)
+			c.close()
 			restored.fs = before
 			restored.start()
 			lagging.start()
-			time.Sleep(20 * time.Second)
-			want := lagging
-			if returns {
-				complete.start()
-				want = complete
+			time.Sleep(time.Minute)
+			c.requireNoLeader()
+
+			_, err := restored.r.ForceVote(t.Context())
+			require.NoError(t, err)
+			if restarts {
+				crashed := restored.fs.Crash(1)
+				c.close()
+				restored.fs = crashed
+				restored.start()
+				lagging.start()
 			}
-			require.Equal(t, want.id, c.leader().id)
+			require.EqualValues(t, 10, c.produce([16]byte{2}, 0, "after").FirstOffset)
 			c.close()
 		})
 	}
@@ -153,8 +272,8 @@ func TestAClusterContinuesAfterEveryNodeIsRestored(t *testing.T) {
 	})
 }
 
-// The cluster loses records if the only node that has them is away for too long. That node reports the loss,
-// keeps the records, and does not start on its data again.
+// The cluster loses records if the only node that has them is away, and no other knows of the rollback. That node
+// reports the loss, keeps the records, and does not start on its data again.
 func TestANodeKeepsRecordsThatTheClusterLost(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c, complete, restored, lagging := clusterWithRollback(t)

@@ -14,14 +14,16 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/pkg/raftstore"
 	"github.com/logd-io/logd/pkg/replica/election"
 	"github.com/logd-io/logd/pkg/vfs"
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
 // playRollbacks runs clients while nodes come back on older disks. A rollback hits one node or all but one, and
-// whole disks or single files. One node always keeps all committed entries, and is never away for longer than a
-// process takes to start. So nothing may be lost, and the cluster must recover after each rollback.
+// whole disks or single files. One node always keeps all committed entries, and is away for longer than a process
+// takes to start only if the rollback can be detected without it.
+// So nothing may be lost, and the cluster must recover after each rollback.
 func (w *world) playRollbacks() {
 	w.startClients()
 	w.spawn(w.injectRollbacks)
@@ -70,6 +72,9 @@ func (w *world) injectRollbacks(rng *rand.Rand) {
 		powerLoss := rng.IntN(3) == 0 // by a loss of power
 		maxRollbacks := 1 + rng.IntN(2)*len(hosts)
 		part := rollbackParts[rng.IntN(len(rollbackParts))]
+		if w.opt.restores {
+			stopsAll, maxRollbacks, part = true, 1, "data/"
+		}
 		down := func(h *simHost) {
 			if powerLoss {
 				h.losePower(rng.Uint64())
@@ -77,21 +82,27 @@ func (w *world) injectRollbacks(rng *rand.Rand) {
 				h.kill()
 			}
 		}
-		var ended []*simHost
-		rolledBack := 0
+		var ended, restored []*simHost
 		for _, i := range rng.Perm(len(hosts)) {
 			h := hosts[i]
-			rollsBack := h != intact && rolledBack < maxRollbacks && past[i] != nil
+			rollsBack := h != intact && len(restored) < maxRollbacks && past[i] != nil
 			if !rollsBack && !stopsAll {
 				continue
 			}
 			down(h)
 			ended = append(ended, h)
 			if rollsBack && w.rollBack(h, past[i], part) {
-				rolledBack++
+				restored = append(restored, h)
 			}
 		}
 		w.net.release()
+		if stopsAll && len(restored) == 1 && part == "data/" {
+			ended = slices.DeleteFunc(ended, func(h *simHost) bool { return h == intact })
+			if !w.startWithoutIntact(rng, ended, restored[0]) {
+				return
+			}
+			ended = []*simHost{intact}
+		}
 		for _, h := range ended {
 			if !w.pause(ms(0, 300)) {
 				return
@@ -112,6 +123,51 @@ func (w *world) injectRollbacks(rng *rand.Rand) {
 			return
 		}
 	}
+}
+
+// startWithoutIntact starts the given hosts. If the restored one then knows of its rollback, they stay on their own for
+// a long time, in which it may lose power. Then an operator forces its vote, if that loses nothing.
+// The result is false if the simulation has ended.
+func (w *world) startWithoutIntact(rng *rand.Rand, hosts []*simHost, restored *simHost) bool {
+	for _, h := range hosts {
+		h.start()
+	}
+	if !w.pause(time.Second) {
+		return false
+	}
+	if n := w.running(restored); n == nil || n.r.WithheldVote() == "" {
+		return true
+	}
+	w.o.count(func(c *counts) { c.Withheld++ })
+	if rng.IntN(2) == 0 {
+		restored.losePower(rng.Uint64())
+		restored.start()
+	}
+	if !w.pause(40 * time.Second) {
+		return false
+	}
+	n := w.running(restored)
+	if n == nil || election.IsOlder(w.running(w.mostCompleteHost()).r.newestEntry(), w.o.lastCommitted()) {
+		return true
+	}
+	if _, err := n.r.ForceVote(context.Background()); err != nil {
+		return true // the other nodes have elected a leader
+	}
+	w.o.count(func(c *counts) { c.Forced++ })
+	if !w.pause(20 * time.Second) {
+		return false
+	}
+	if w.leader() == nil {
+		w.o.violate("cluster recovers", "no node leads after %s was forced to vote", restored.id)
+	}
+	return true
+}
+
+func (o *oracle) lastCommitted() raftstore.EntryID {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	last := len(o.committedTerms) - 1
+	return raftstore.EntryID{Index: uint64(last), Term: o.committedTerms[last]}
 }
 
 // mostCompleteHost returns the host of the running node with the most complete log. It has
@@ -235,6 +291,15 @@ func TestRollbacks(t *testing.T) {
 			res.require(t, seed)
 		})
 	}
+}
+
+// No committed entry is lost while the most complete node is away, and a forced vote elects a leader.
+func TestRestoresWhileAVoterIsAway(t *testing.T) {
+	t.Parallel()
+	res := simulate(t, simOptions{seed: 2, length: 8 * time.Minute, rollbacks: true, restores: true})
+	t.Log(res.counts)
+	res.require(t, 2)
+	require.Positive(t, res.counts.Withheld)
 }
 
 // If voters ignore the frontiers (I27), the same rollbacks lose records.

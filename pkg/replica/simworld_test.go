@@ -30,6 +30,7 @@ type simOptions struct {
 	log           hclog.Logger
 
 	rollbacks bool // nodes come back on older disks, and nothing else goes wrong
+	restores  bool // with rollbacks: each stops all nodes, and restores one whole machine
 	stalls    bool // leaders stall, and nothing else goes wrong
 	consumers bool // clients use cursors and queues too
 	dispatch  planted.Dispatch

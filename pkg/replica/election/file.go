@@ -187,9 +187,14 @@ func (a *Frontiers) Replaced(newest raftstore.EntryID, term uint64, lastKept raf
 		return // the frontier lies beyond this log, so its entry is not being replaced and still counts
 	}
 	a.replace(term, lastKept)
+	a.store()
+}
+
+// store makes the frontiers durable now. After a failure, Persist retries.
+func (a *Frontiers) store() {
 	_, err := a.file.write(a.encodeForFile)
 	if err = errors.Join(err, a.file.sync()); err != nil {
-		a.logger.Warn("this node cannot store that a leader replaces entries", "after", lastKept.Index, "err", err)
+		a.logger.Warn("this node cannot store which entries it has acknowledged", "err", err)
 		wait.Wake(a.changed)
 	}
 }

@@ -22,6 +22,7 @@ const (
 type Cluster struct {
 	Heartbeat    time.Duration // Raft's heartbeat timeout
 	IsLeaderless func() bool
+	IsStopping   func() bool
 	// Members returns the nodes of this node's newest configuration, and Voters those with a vote.
 	Members, Voters func() []string
 	// Witnesses returns the nodes that were just seen alive, members or not. It may be nil.
@@ -41,17 +42,13 @@ type inquiry struct {
 	Cluster
 }
 
-// Run asks the other nodes how far this node had acknowledged, if voting is suspended, and resumes voting. Then it
+// Run asks the other nodes how far this node had acknowledged, if it has just started, and resumes voting. Then it
 // watches for frontiers that no voter can reach, until ctx ends. If every machine of a cluster was restored, the
 // entries at some frontiers are on no disk, and no node would ever be elected.
 func (v *Votes) Run(ctx context.Context, c Cluster) {
 	q := &inquiry{v, c}
-	if v.isSuspended() {
-		answers, repairing := q.askAtStart(ctx)
-		if ctx.Err() != nil {
-			return // the next Run asks again
-		}
-		v.resume(answers, repairing.term, c.Heartbeat)
+	if v.isUninformed() {
+		q.askAtStart(ctx)
 	}
 	for {
 		select {
@@ -64,7 +61,7 @@ func (v *Votes) Run(ctx context.Context, c Cluster) {
 		}
 		if c.IsLeaderless() {
 			frontiers := v.Frontiers.All() // read before asking: a later answer then covers these frontiers, unless their entries are lost
-			if answers, allAnswered := q.askMembers(ctx); allAnswered && c.IsLeaderless() {
+			if answers := q.askMembers(ctx); len(q.noteSilent(answers)) == 0 && c.IsLeaderless() && q.isRunning(ctx) {
 				v.dropLostFrontiers(frontiers, answers)
 			}
 		}
@@ -77,32 +74,81 @@ type progress struct {
 	term   uint64
 }
 
-// askAtStart asks the other nodes after this node has started, and returns their answers. These may show that this
-// node's data is outdated, or that a voter under repair has the newest log. A voter that has not answered may then be
-// the only one with the newest records, so this node keeps asking until there is a leader or outdatedTimeout is over.
-func (q *inquiry) askAtStart(ctx context.Context) (answers map[string]Answer, repairing progress) {
+// askAtStart asks the other nodes until this node has a leader or all voters have responded. The first round resumes
+// voting, unless a voter under repair has the newest log. Any round may show that this node's data is outdated, since
+// the voter that knows it may start much later. If ctx ends first, the next Run asks again.
+func (q *inquiry) askAtStart(ctx context.Context) {
 	began := time.Now()
-	answers, _ = q.askMembers(ctx)
-	maps.Copy(answers, q.askWitnesses(ctx, answers))
-	repairing = q.askRepairing(ctx, answers, repairing)
-	isOutdated := func() bool { return q.isBehindFrontier() || q.isBeyondAll(repairing.newest, answers) }
-	for first := true; isOutdated() && q.IsLeaderless() && time.Since(began) < outdatedTimeout; first = false {
-		silent := q.unanswered(q.Voters(), answers)
-		if len(silent) == 0 || !wait.SleepUnless(askPause, ctx.Done()) {
-			break
-		}
-		if first && !q.isBehindFrontier() {
-			q.logger.Warn("a voter with a newer log is not running Raft, and this node waits for it before it votes",
-				"node", q.self, "silent", silent, "at_most", outdatedTimeout)
-		} else if first {
-			q.logger.Warn("this node lacks entries that it had acknowledged, and does not vote until the silent voters answer: start them",
-				"node", q.self, "silent", silent, "at_most", outdatedTimeout)
-		}
-		more, _ := q.askMembers(ctx)
-		maps.Copy(answers, more)
+	answers := make(map[string]Answer)
+	var repairing progress
+	var outdatedWarning, withheldWarning, repairWarning sync.Once
+	for {
+		hadLeader := !q.IsLeaderless() // a leader counts once it has had a whole round to respond
+		maps.Copy(answers, q.askAll(ctx))
 		repairing = q.askRepairing(ctx, answers, repairing)
+		silent, leaderless := q.noteSilent(answers), q.IsLeaderless()
+		if !q.isRunning(ctx) {
+			return
+		}
+		informed := len(silent) == 0 || hadLeader && !leaderless || !q.isUninformed()
+		frontier, behind := q.ownFrontier()
+		switch {
+		case behind:
+			// This node may have acknowledged more than the other nodes have recorded.
+			q.Frontiers.Raise(q.self, newestLogEnd(frontier, answers))
+			outdatedWarning.Do(func() {
+				q.Frontiers.store()
+				q.logger.Warn("this node lacks entries that it had acknowledged: its data directory is older than its last run, "+
+					"for example because it was restored or copied; the node fetches the entries, and votes only for nodes that have them",
+					"node", q.self, "acknowledged", frontier.Index, "term", frontier.Term, "has", q.Newest().Index)
+			})
+			if !informed && leaderless {
+				withheldWarning.Do(func() { q.logger.Error("this node "+withheldReason(silent), "node", q.self) })
+			}
+			q.resume(answers, repairing.term, q.Heartbeat)
+		case !q.isSuspended():
+		case !informed && leaderless && q.isBeyondAll(repairing.newest, answers) && time.Since(began) < repairTimeout:
+			repairWarning.Do(func() {
+				q.logger.Warn("a voter with a newer log is not running Raft, and this node waits for it before it votes",
+					"node", q.self, "silent", silent, "at_most", repairTimeout)
+			})
+		default:
+			q.resume(answers, repairing.term, q.Heartbeat)
+		}
+		if informed {
+			q.setInformed()
+			return
+		}
+		if !wait.SleepUnless(askPause, ctx.Done()) {
+			return
+		}
 	}
-	return answers, repairing
+}
+
+// isRunning reports whether Raft still runs. A Raft that stops has no voters, which must not pass for "none is silent".
+func (q *inquiry) isRunning(ctx context.Context) bool { return ctx.Err() == nil && !q.IsStopping() }
+
+// newestVoters returns the voters of the newest log among this node's and those that have responded.
+func (q *inquiry) newestVoters(answers map[string]Answer) []string {
+	newest, voters := q.Newest(), q.Voters()
+	for id, a := range answers {
+		if last := a.Frontiers[id]; IsOlder(newest, last) {
+			newest, voters = last, a.voters()
+		}
+	}
+	return slices.Sorted(slices.Values(voters))
+}
+
+// noteSilent records for Withheld, and returns, the other voters that have not reported the end of their log: they are
+// down or damaged, or their version has no frontiers.
+func (q *inquiry) noteSilent(answers map[string]Answer) []string {
+	silent := slices.DeleteFunc(q.newestVoters(answers), func(id string) bool {
+		return id == q.self || answers[id].Frontiers[id] != raftstore.EntryID{}
+	})
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.silent = silent
+	return silent
 }
 
 // unanswered returns ids without this node and without the nodes that have answered.
@@ -123,8 +169,15 @@ func (q *inquiry) isBeyondAll(m raftstore.EntryID, answers map[string]Answer) bo
 }
 
 // askMembers polls all members, since a non-voter may have become a voter after the end of this node's log.
-func (q *inquiry) askMembers(ctx context.Context) (answers map[string]Answer, allAnswered bool) {
-	return q.poll(ctx, AnswerTimeout, q.Voters(), q.Members())
+func (q *inquiry) askMembers(ctx context.Context) map[string]Answer {
+	return q.poll(ctx, AnswerTimeout, q.Members())
+}
+
+// askAll polls the members, then the witnesses.
+func (q *inquiry) askAll(ctx context.Context) map[string]Answer {
+	answers := q.askMembers(ctx)
+	maps.Copy(answers, q.askWitnesses(ctx, answers))
+	return answers
 }
 
 // askWitnesses asks the witnesses that are not members and have not answered yet. If this node's data is from before a
@@ -135,8 +188,7 @@ func (q *inquiry) askWitnesses(ctx context.Context, answers map[string]Answer) m
 	}
 	members := q.Members()
 	nonMembers := slices.DeleteFunc(q.unanswered(q.Witnesses(), answers), func(id string) bool { return slices.Contains(members, id) })
-	more, _ := q.poll(ctx, witnessTimeout, nil, nonMembers)
-	return more
+	return q.poll(ctx, witnessTimeout, nonMembers)
 }
 
 // askRepairing asks the nodes of Cluster.Known that have not answered yet. It raises this node's frontier to what they
@@ -166,11 +218,10 @@ func (q *inquiry) askRepairing(ctx context.Context, answers map[string]Answer, p
 	return p
 }
 
-// poll asks the nodes in both lists. If a node with a newer log answers, poll also asks that node's voters, since this
+// poll asks the given nodes. If a node with a newer log answers, poll also asks that node's voters, since this
 // node's configuration may be old. It returns when all have answered or the time limit is over. It raises this node's
-// frontier to what they report. The second result is true if all voters in the newest log's configuration reported the
-// end of their own log.
-func (q *inquiry) poll(ctx context.Context, limit time.Duration, voters, others []string) (answers map[string]Answer, allAnswered bool) {
+// frontier to what they report.
+func (q *inquiry) poll(ctx context.Context, limit time.Duration, ids []string) map[string]Answer {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	type reply struct {
@@ -182,7 +233,7 @@ func (q *inquiry) poll(ctx context.Context, limit time.Duration, voters, others 
 	defer asking.Wait()
 	asked := map[string]bool{q.self: true}
 	waiting := 0
-	askAll := func(ids []string) {
+	ask := func(ids []string) {
 		for _, id := range ids {
 			if asked[id] || len(asked) > maxNodes {
 				continue
@@ -200,9 +251,8 @@ func (q *inquiry) poll(ctx context.Context, limit time.Duration, voters, others 
 		}
 	}
 	newest := q.Newest()
-	askAll(voters)
-	askAll(others)
-	answers = make(map[string]Answer)
+	ask(ids)
+	answers := make(map[string]Answer)
 	for ; waiting > 0; waiting-- {
 		select {
 		case a := <-replies:
@@ -214,17 +264,12 @@ func (q *inquiry) poll(ctx context.Context, limit time.Duration, voters, others 
 			q.Frontiers.Raise(q.self, a.Frontiers[q.self])
 			q.Frontiers.correct(a.id, last, a.Frontiers[replacedTermKey].Term)
 			if IsOlder(newest, last) {
-				newest, voters = last, a.voters()
-				askAll(voters)
+				newest = last
+				ask(a.voters())
 			}
 		case <-ctx.Done(): // a dial may take longer
-			return answers, false
+			return answers
 		}
 	}
-	for _, id := range voters {
-		if id != q.self && answers[id].Frontiers[id] == (raftstore.EntryID{}) { // silent, of an older version, or damaged
-			return answers, false
-		}
-	}
-	return answers, true
+	return answers
 }

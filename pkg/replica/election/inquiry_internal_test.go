@@ -27,11 +27,12 @@ func TestARestoredNodeDoesNotVoteInARepairingNodesTerm(t *testing.T) {
 		testutil.Bubble(t, func(t *testing.T) {
 			v := New(newFrontiers("a"), func() raftstore.EntryID { return old }, hclog.NewNullLogger())
 			v.Suspend(old.Term)
-			ctx, cancel := context.WithTimeout(t.Context(), 2*outdatedTimeout)
+			ctx, cancel := context.WithTimeout(t.Context(), 2*repairTimeout)
 			defer cancel()
 			all := func() []string { return []string{"a", "b", "c"} }
 			v.Run(ctx, Cluster{
 				Heartbeat: time.Second, IsLeaderless: func() bool { return true }, Members: all, Voters: all, Known: all,
+				IsStopping: func() bool { return false },
 				Ask: func(_ context.Context, id string) (Answer, bool) {
 					return Answer{Term: old.Term, Frontiers: map[string]raftstore.EntryID{"a": old, "c": old}}, id == "c"
 				},

@@ -2,8 +2,8 @@
 //
 // Raft is safe as long as every node keeps what it acknowledged and how it voted. A node that was restored
 // from a snapshot of its machine does not. Frontiers records what each node had acknowledged, in memory and on
-// disk, Votes has the rules that use the frontiers, and inquiry.go asks the other nodes.
-// Not promised to importers outside this repository.
+// disk, Votes has the rules that use the frontiers, inquiry.go asks the other nodes, and force.go is the operator's
+// override. Not promised to importers outside this repository.
 package election
 
 import (
@@ -26,8 +26,9 @@ import (
 // see Frontiers). Until all have answered, or it has given up waiting, it neither votes nor stands for election. From
 // then on:
 //
-//   - A node whose log ends before its own frontier does not stand, and votes only for
-//     candidates that have the entry at the frontier. One complete node is enough to go on.
+//   - A node whose log ends before its own frontier does not stand. It may have acknowledged more than that frontier
+//     shows, so it withholds its vote until it has a leader, all voters have responded, or an operator calls Force.
+//     Then it votes only for candidates that have the entry at the frontier and every log that was reported to it.
 //   - No node votes for a candidate whose log ends before the candidate's frontier. This
 //     also stops a candidate of an older version.
 //   - For a while after its start, a node votes for no candidate whose log is behind the log that another
@@ -50,6 +51,8 @@ type Votes struct {
 
 	mu             sync.Mutex
 	suspended      bool              // the other voters are being asked; guarded by mu
+	uninformed     bool              // since the start, neither a leader nor all voters have said what this node had acknowledged; guarded by mu
+	silent         []string          // the voters that have not responded; guarded by mu
 	startTerm      uint64            // the term that this node started with; guarded by mu
 	best           raftstore.EntryID // newest entry that a voter reported, or a candidate offered, while this node was asking; guarded by mu
 	bestUntil      time.Time         // until then, candidates whose log ends before v.best are refused; guarded by mu
@@ -60,8 +63,8 @@ const (
 	// AnswerTimeout bounds the time for which a node that starts waits for the
 	// answers of the other voters. It covers the start of a whole cluster at once.
 	AnswerTimeout = 3 * time.Second
-	// outdatedTimeout replaces AnswerTimeout once the node knows that its data is outdated.
-	outdatedTimeout = 30 * time.Second
+	// repairTimeout replaces AnswerTimeout if a voter that is repairing its data has the newest log.
+	repairTimeout = 30 * time.Second
 	// bestHeartbeats is a number of heartbeat timeouts. For that long after it resumes voting, a node refuses
 	// candidates whose log ends before Votes.best.
 	bestHeartbeats = 10
@@ -90,7 +93,8 @@ func (v *Votes) CheckVote(candidate string, offer raftstore.EntryID) error {
 		return Refuse("%s has entries up to %d of term %d and had acknowledged %d of term %d: its data is from an earlier time",
 			candidate, offer.Index, offer.Term, m.Index, m.Term)
 	}
-	if m, behind := v.ownFrontier(); behind && IsOlder(offer, m) {
+	m, behind := v.ownFrontier()
+	if behind && IsOlder(offer, m) {
 		wait.Wake(v.blocked)
 		return Refuse("%s lacks entry %d of term %d, which %s had acknowledged", candidate, m.Index, m.Term, v.self)
 	}
@@ -102,6 +106,8 @@ func (v *Votes) CheckVote(candidate string, offer raftstore.EntryID) error {
 			v.best = offer
 		}
 		return Refuse("%s "+JustStarted, v.self)
+	case behind && v.uninformed:
+		return Refuse("%s lacks entries that it had acknowledged, and withholds its vote until all voters respond", v.self)
 	case IsOlder(offer, v.best) && time.Now().Before(v.bestUntil):
 		return Refuse("%s lacks entry %d of term %d, which another voter has", candidate, v.best.Index, v.best.Term)
 	}
@@ -128,12 +134,6 @@ func (v *Votes) FreeTerm() uint64 {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return v.maybeVotedTerm + 1
-}
-
-// isBehindFrontier reports whether this node's log ends before an entry that it is known to have acknowledged.
-func (v *Votes) isBehindFrontier() bool {
-	_, behind := v.ownFrontier()
-	return behind
 }
 
 // ownFrontier returns this node's frontier, and whether its log ends before it.
@@ -163,7 +163,19 @@ func (v *Votes) Answer(asker string, voters []string) []byte {
 func (v *Votes) Suspend(term uint64) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.suspended, v.startTerm = true, term
+	v.suspended, v.uninformed, v.startTerm = true, true, term
+}
+
+func (v *Votes) isUninformed() bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.uninformed
+}
+
+func (v *Votes) setInformed() {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.uninformed = false
 }
 
 func (v *Votes) isSuspended() bool {
@@ -172,7 +184,7 @@ func (v *Votes) isSuspended() bool {
 	return v.suspended
 }
 
-// resume resumes voting. It takes the answers of the other nodes by id, and the highest term that the nodes under
+// resume undoes Suspend. It takes the answers of the other nodes by id, and the highest term that the nodes under
 // repair have reported.
 func (v *Votes) resume(answers map[string]Answer, term uint64, heartbeat time.Duration) {
 	best := newestLogEnd(raftstore.EntryID{}, answers)
@@ -182,11 +194,10 @@ func (v *Votes) resume(answers map[string]Answer, term uint64, heartbeat time.Du
 	}
 	m, behind := v.ownFrontier()
 	if behind {
-		v.logger.Warn("this node lacks entries that it had acknowledged: its data directory is older than its last run, "+
-			"for example because it was restored or copied; the node fetches the entries, and votes only for nodes that have them",
-			"node", v.self, "acknowledged", m.Index, "term", m.Term, "has", v.Newest().Index)
-		// This node may have acknowledged more than the other nodes have recorded.
-		v.Frontiers.Raise(v.self, best)
+		newest = max(newest, m.Term)
+	}
+	if replaced := v.Frontiers.lastReplacedTerm(); replaced > 0 {
+		newest = max(newest, replaced-1) // Force may have given up entries of that term before a restart
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -195,7 +206,7 @@ func (v *Votes) resume(answers map[string]Answer, term uint64, heartbeat time.Du
 		v.best = best
 	}
 	if newest > v.startTerm || behind { // restored data may lack a vote that this node cast later in the same term
-		v.maybeVotedTerm = max(newest, v.startTerm)
+		v.maybeVotedTerm = max(v.maybeVotedTerm, newest, v.startTerm)
 	}
 }
 

@@ -1,0 +1,76 @@
+package election
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/logd-io/logd/pkg/raftstore"
+)
+
+// Withheld returns why this node, which has no leader, withholds its vote. It returns "" unless the node knows that it
+// lacks entries that it had acknowledged.
+func (v *Votes) Withheld() string {
+	if _, behind := v.ownFrontier(); !behind || v.Newest() == (raftstore.EntryID{}) { // an unreadable entry is repaired
+		return ""
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return withheldReason(v.silent)
+}
+
+func withheldReason(silent []string) string {
+	const lacks = "lacks entries that it had acknowledged, and "
+	if len(silent) == 0 {
+		return lacks + "waits for a leader that has them"
+	}
+	return lacks + "withholds its vote until these voters respond: " + strings.Join(silent, ", ") +
+		". Start them. If they are lost permanently, see 'logd operator raft force-vote -h'"
+}
+
+// Forced is the result of Force.
+type Forced struct {
+	Silent    []string // the voters that did not respond
+	LastIndex uint64   // the last entry of the newest log among the other nodes and this one
+}
+
+// ForceError says why Force has changed nothing.
+type ForceError struct{ Why string }
+
+func (e *ForceError) Error() string { return "this node's vote was not forced: " + e.Why }
+
+// Force makes a node that withholds its vote accept the newest log among the nodes that respond now. Entries that only
+// the silent voters have are lost. It blocks for a few seconds.
+func (v *Votes) Force(ctx context.Context, c Cluster) (Forced, error) {
+	q := &inquiry{v, c}
+	answers := q.askAll(ctx)
+	voters, silent := q.newestVoters(answers), q.noteSilent(answers)
+	up := len(voters) - len(q.unanswered(voters, answers))
+	switch {
+	case ctx.Err() != nil: // a short poll would take slow voters for silent ones
+		return Forced{}, ctx.Err()
+	case c.IsStopping():
+		return Forced{}, &ForceError{"its Raft is stopping or restarting; retry"}
+	case !c.IsLeaderless():
+		return Forced{}, &ForceError{"it has a leader"}
+	case v.Withheld() == "":
+		return Forced{}, &ForceError{"it does not withhold its vote; the /readyz of a node that does says so"}
+	case len(silent) == 0:
+		return Forced{}, &ForceError{"all voters respond, so they elect a leader without that"}
+	case up <= len(voters)/2:
+		return Forced{}, &ForceError{fmt.Sprintf("only %d of %d voters respond, and an election needs %d; start more of %s, or see 'logd recover -h'",
+			up, len(voters), len(voters)/2+1, strings.Join(silent, ", "))}
+	}
+	v.resume(answers, 0, c.Heartbeat)
+	best := newestLogEnd(v.Newest(), answers)
+	v.Frontiers.Raise(v.self, best)
+	if frontier := v.Frontiers.Of(v.self); IsOlder(best, frontier) {
+		// The next leader replaces these entries. Saying so also lowers this node's frontier at its peers.
+		v.Frontiers.replace(frontier.Term+1, best)
+		v.Frontiers.store()
+	}
+	v.setInformed()
+	v.logger.Warn("an operator has forced this node to vote; entries that only the silent voters have are lost",
+		"node", v.self, "silent", silent, "goes_on_after", best.Index)
+	return Forced{Silent: silent, LastIndex: best.Index}, nil
+}
