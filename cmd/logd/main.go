@@ -73,6 +73,7 @@ func commands(build telemetry.Build) []cli.Command {
 		listPeersCommand(),
 		removePeerCommand(),
 		transferLeaderCommand(),
+		forceVoteCommand(),
 		autopilotStateCommand(),
 		{Name: "operator", Synopsis: "Show and change the Raft configuration"},
 		{Name: "operator raft", Synopsis: "Show and change the servers and the leader"},

@@ -151,6 +151,9 @@ func (a *Agent) NotReady() []string {
 		return []string{"has not caught up with a leader since it started: it cannot connect to " + v.LeaderID + ", which leads, to ask how far the log goes"}
 	}
 	if !v.Ready {
+		if why := a.replica.WithheldVote(); why != "" {
+			return []string{why}
+		}
 		return []string{"has not caught up with a leader since it started" + a.aloneReason()}
 	}
 	return nil
@@ -168,7 +171,7 @@ func (a *Agent) notVoterReasons() []string {
 }
 
 // Follow calls f at once, and again whenever NotReady may have changed, until ctx ends. It does not call f if the only
-// change is in what a repair waits for. Only one goroutine at a time may call Follow.
+// change is in what a repair or a withheld vote waits for. Only one goroutine at a time may call Follow.
 func (a *Agent) Follow(ctx context.Context, f func()) {
 	for {
 		changed := a.replica.Changes()

@@ -92,6 +92,8 @@ type Replica interface {
 	Transfer(ctx context.Context, target string) error
 	// PassTransfer, called on a follower, asks the leader to transfer leadership. It returns the next leader.
 	PassTransfer(ctx context.Context, target string) (leader string, err error)
+	// ForceVote makes this node vote although it lacks entries that it had acknowledged. It needs no leader.
+	ForceVote(ctx context.Context) (replica.ForcedVote, error)
 	// Entries and NewestCheckpoint return data from this node's disk, with which a peer repairs its own.
 	// They need no Raft.
 	Entries(first, last uint64, maxBytes int) (repair.Extract, error)

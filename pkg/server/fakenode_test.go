@@ -207,6 +207,10 @@ func (n *node) Changes() <-chan struct{} {
 	return n.changed
 }
 
+func (n *node) ForceVote(context.Context) (replica.ForcedVote, error) {
+	return replica.ForcedVote{}, &replica.ForceVoteError{Why: "it has a leader"}
+}
+
 func (n *node) Stats() replica.Stats {
 	v := n.View()
 	return replica.Stats{State: v.State, Term: v.Term, LeaderID: v.LeaderID, Next: record.Position(n.Visible()), LastContact: -1}

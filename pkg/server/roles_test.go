@@ -49,7 +49,7 @@ var allowedRoles = map[string]string{
 	"/node.v1.Node/Join": "storage", "/node.v1.Node/Promise": "storage",
 	"/node.v1.Node/FetchEntries": "storage", "/node.v1.Node/FetchCheckpoint": "storage",
 	"/node.v1.Node/ReadIndex": "storage", "/node.v1.Node/CompareHash": "storage",
-	"/node.v1.Node/TransferLeadership": "admin", "/node.v1.Node/RemovePeer": "admin",
+	"/node.v1.Node/TransferLeadership": "admin", "/node.v1.Node/RemovePeer": "admin", "/node.v1.Node/ForceVote": "admin",
 	"/node.v1.Node/ListKeys": "admin", "/node.v1.Node/InstallKey": "admin",
 	"/node.v1.Node/UseKey": "admin", "/node.v1.Node/RemoveKey": "admin",
 	"/node.v1.Mirror/Describe": "admin", "/node.v1.Mirror/Read": "admin", "/node.v1.Mirror/Copy": "admin",

@@ -14,14 +14,12 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// All nodes are killed, and one is restored from an old copy of its disk. That node and a node that missed the newest
-// records start first, before the only node with the complete log. No acknowledged record is lost.
-func TestAMachineIsRestoredFromACopy(t *testing.T) {
-	t.Parallel()
-	w := start(t)
-	tr := w.load()
+// restoreMachine kills all nodes, and restores one from an old copy of its disk. It starts that node and a node that
+// missed the newest records. The only node with the complete log stays down.
+func (w *world) restoreMachine(tr *traffic) (complete, restored *harness.Node) {
+	t := w.t
 	tr.more(200)
-	complete, restored := w.leader(), w.follower()
+	complete, restored = w.leader(), w.follower()
 	var lagging *harness.Node
 	for _, n := range w.Nodes {
 		if n != complete && n != restored {
@@ -51,9 +49,50 @@ func TestAMachineIsRestoredFromACopy(t *testing.T) {
 	require.NoError(t, os.Chmod(restored.DataDir, 0o700))
 	require.NoError(t, restored.Start())
 	require.NoError(t, lagging.Start())
-	w.logs(restored.Process, "until the silent voters answer")
-	require.NoError(t, complete.Start())
+	w.logs(restored.Process, "withholds its vote until these voters respond: "+complete.Name)
+	require.EqualValues(t, 1, w.gauge(restored.Admin, "logd_replica_vote_withheld"))
+	require.Zero(t, w.metric(lagging, "logd_replica_vote_withheld"))
+	return complete, restored
+}
 
+// No acknowledged record is lost if the node with the complete log returns.
+func TestAMachineIsRestoredFromACopy(t *testing.T) {
+	t.Parallel()
+	w := start(t)
+	tr := w.load()
+	complete, _ := w.restoreMachine(tr)
+	require.NoError(t, complete.Start())
 	require.NoError(t, w.Ready(w.ctx))
 	tr.finish()
+}
+
+func TestAnOperatorForcesTheVoteOfARestoredNode(t *testing.T) {
+	t.Parallel()
+	w := start(t)
+	complete, restored := w.restoreMachine(w.load())
+	logd := filepath.Join(bin, "logd")
+	status, _, _ := w.runTool(logd, "status", "-admin", restored.Admin)
+	require.Contains(t, status, "force-vote")
+	force := func(cert string, more ...string) (stdout, stderr string, err error) {
+		f := w.Cert(cert)
+		args := []string{"operator", "raft", "force-vote", "-address", restored.RPC, "-ca-cert", f.CA, "-cert", f.Cert, "-key", f.Key}
+		return w.runTool(logd, append(args, more...)...)
+	}
+	_, stderr, err := force("admin")
+	require.Error(t, err)
+	require.Contains(t, stderr, "nothing was changed")
+	_, _, err = force("client", "-yes")
+	require.Error(t, err)
+	w.logs(restored.Process, "denied.*ForceVote")
+
+	stdout, stderr, err := force("admin", "-yes")
+	require.NoError(t, err, stderr)
+	require.Contains(t, stdout, "votes without waiting for "+complete.Name)
+	w.logs(restored.Process, "allowed.*ForceVote.*admin")
+	require.NoError(t, w.NodeReady(w.ctx, restored))
+	require.Zero(t, w.gauge(restored.Admin, "logd_replica_vote_withheld"))
+
+	_, stderr, err = force("admin", "-yes")
+	require.Error(t, err)
+	require.Contains(t, stderr, "vote was not forced")
 }
