@@ -17,6 +17,7 @@ import (
 
 	"github.com/logd-io/logd/internal/cli"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/record"
 )
@@ -127,6 +128,11 @@ func consume(ctx context.Context, topic *client.Topic, timeout time.Duration, at
 	if err != nil {
 		return err
 	}
+	if at.Exact && from > log.Next && !follow {
+		if log, err = confirmEnd(lookupCtx, topic, from, log); err != nil {
+			return err
+		}
+	}
 	if at.Exact && (from > log.Next && !follow || from < log.Lowest) {
 		return &rangeError{from, log}
 	}
@@ -141,6 +147,18 @@ func consume(ctx context.Context, topic *client.Topic, timeout time.Duration, at
 		return topic.ConsumeRange(ctx, from, to, show)
 	}
 	return topic.FollowRange(ctx, from, to, show)
+}
+
+// confirmEnd returns the topic's offsets, given offsets that end before from. Those may come from a node that lags, and
+// only a leader can tell that a record does not exist. A linearizable read beyond every log gets the leader's range.
+func confirmEnd(ctx context.Context, topic *client.Topic, from uint64, seen client.Offsets) (client.Offsets, error) {
+	_, err := topic.ReadLinearizable(ctx, math.MaxInt64)
+	info, _ := apierr.From(err)
+	if outside, ok := errors.AsType[apierr.OutOfRange](info.Err()); ok {
+		return client.Offsets{Lowest: outside.Lowest, Next: outside.Next}, nil
+	}
+	return seen, fmt.Errorf("cannot tell whether offset %d exists: a node has [%d, %d), and no leader has confirmed that end: %w",
+		from, seen.Lowest, seen.Next, err)
 }
 
 // rangeError reports an offset outside the log.
