@@ -5,10 +5,16 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"path/filepath"
 	"sync/atomic"
 
 	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/pkg/bootstrap"
+	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/membership"
 	"github.com/logd-io/logd/pkg/replica/offline"
+	"github.com/logd-io/logd/pkg/vfs"
+	"github.com/logd-io/logd/pkg/vfs/overlay"
 )
 
 func inspectVerifyCommand() cli.Command {
@@ -17,9 +23,9 @@ func inspectVerifyCommand() cli.Command {
 		Synopsis: "Check a stopped node's directory or a backup",
 		Args:     "<data dir or backup>",
 		Long: `Reads every byte of the log, its checkpoints and Raft's state, and replays the entries to
-check the offset index and the checkpoints. It shows each piece of damage with its file,
-place and entry, and what the next start will do about it. The node must be stopped. The
-command changes nothing.
+check the offset index and the checkpoints. It also checks the small files, such as the ids.
+It shows each piece of damage with its file, place and entry, and what the next start will do
+about it. The node must be stopped. The command changes nothing.
 
 If there is damage, it exits with 1. It also shows an unfinished write at the end of the log,
 which a power loss leaves and which is harmless.
@@ -39,7 +45,7 @@ inspect verify -format json /var/lib/logd/data`,
 				if err != nil {
 					return err
 				}
-				return errors.Join(inspectVerify(ctx, env, o, *format), o.Close())
+				return errors.Join(inspectVerify(ctx, env, o, args[0], *format), o.Close())
 			}
 		},
 	}
@@ -64,11 +70,12 @@ func verify(ctx context.Context, env cli.Env, o *offline.Node) (*offline.Verdict
 	})
 }
 
-func inspectVerify(ctx context.Context, env cli.Env, o *offline.Node, format cli.Format) error {
+func inspectVerify(ctx context.Context, env cli.Env, o *offline.Node, dir string, format cli.Format) error {
 	v, err := verify(ctx, env, o)
 	if err != nil {
 		return err
 	}
+	v.Findings = append(v.Findings, verifyAgentFiles(dir)...)
 	out := verifyResult{Entries: v.Entries, Records: v.Records, Bytes: v.Bytes, Warning: v.RebuildRisk, Damage: listDamage(v)}
 	if v.Next.Refused != nil {
 		out.Refused = v.Next.Refused.Error()
@@ -89,6 +96,19 @@ func inspectVerify(ctx context.Context, env cli.Env, o *offline.Node, format cli
 		err = cli.ErrReported
 	}
 	return err
+}
+
+// verifyAgentFiles checks the files of a data directory that do not belong to the replica.
+func verifyAgentFiles(dir string) (found []commitlog.Finding) {
+	_, err := bootstrap.Open(overlay.New(vfs.OS{}), dir)
+	if corrupt, ok := errors.AsType[*bootstrap.CorruptError](err); ok {
+		found = append(found, commitlog.Finding{Kind: offline.FindPromise, Path: corrupt.Path, What: corrupt.Reason})
+	}
+	keyring := filepath.Join(dir, "gossip.keyring")
+	if err := membership.CheckKeyring(keyring); err != nil {
+		found = append(found, commitlog.Finding{Kind: offline.FindKeyring, Path: keyring, What: err.Error()})
+	}
+	return found
 }
 
 // entryMeter shows how many entries of the log have been processed.

@@ -16,8 +16,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/logd-io/logd/internal/textfile"
 	"github.com/logd-io/logd/pkg/membership"
+	"github.com/logd-io/logd/pkg/replica/datadir"
 	"github.com/logd-io/logd/pkg/replica/identity"
 	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/pkg/vfs"
@@ -34,21 +34,14 @@ type Addrs struct {
 
 // Files in the data directory.
 const (
-	addrsFile = "addrs.json"
-	peersFile = "peers.json" // see addressBook
+	addrsFile = datadir.AddrsFile
+	peersFile = datadir.PeersFile // see addressBook
 )
 
-// savedAddrs is the content of addrs.json. Its id is a copy of the one in node-id.
-type savedAddrs struct {
-	ID string `json:"id"`
-	Addrs
-}
-
 func (a *Agent) writeAddrs() error {
-	current := savedAddrs{a.id, a.addrs}
+	current := datadir.Addrs{ID: a.id, RPC: a.addrs.RPC, Gossip: a.addrs.Gossip, Admin: a.addrs.Admin}
 	name := filepath.Join(a.cfg.DataDir, addrsFile)
-	var old savedAddrs
-	if readJSON(a.deps.FS, name, &old) == nil && old == current {
+	if old, err := datadir.ReadAddrs(a.deps.FS, name); err == nil && old == current {
 		return nil // write nothing, so that a restart works on a full disk
 	}
 	return writeJSON(a.deps.FS, name, current)
@@ -60,9 +53,9 @@ func (a *Agent) withOldPort(addr string, pick func(Addrs) string) (string, error
 	if err != nil || port != "0" {
 		return addr, err
 	}
-	var old Addrs
-	var damaged *formatError
-	switch err := readJSON(a.deps.FS, filepath.Join(a.cfg.DataDir, addrsFile), &old); {
+	var damaged *datadir.UnreadableError
+	old, err := datadir.ReadAddrs(a.deps.FS, filepath.Join(a.cfg.DataDir, addrsFile))
+	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return addr, nil
 	case errors.As(err, &damaged):
@@ -71,7 +64,7 @@ func (a *Agent) withOldPort(addr string, pick func(Addrs) string) (string, error
 	case err != nil:
 		return "", err
 	}
-	if _, port, err = net.SplitHostPort(pick(old)); err != nil {
+	if _, port, err = net.SplitHostPort(pick(Addrs{RPC: old.RPC, Gossip: old.Gossip, Admin: old.Admin})); err != nil {
 		return addr, nil //nolint:nilerr // the file has no old address for this listener
 	}
 	return net.JoinHostPort(host, port), nil
@@ -170,19 +163,18 @@ type addressBook struct {
 
 func openAddressBook(files vfs.FS, name string, logger hclog.Logger) (*addressBook, error) {
 	b := &addressBook{fs: files, name: name, m: make(map[string]string)}
-	var damaged *formatError
-	switch err := readJSON(files, name, &b.m); {
+	var damaged *datadir.UnreadableError
+	saved, err := datadir.ReadPeers(files, name)
+	switch {
 	case err == nil, errors.Is(err, fs.ErrNotExist):
 	case errors.As(err, &damaged):
 		// This costs only time: gossip announces the addresses again.
 		logger.Warn("the saved addresses of the other nodes are damaged; gossip will find them again", "err", err)
-		b.m = nil
+		b.dirty = true
 	default:
 		return nil, err
 	}
-	if b.m == nil { // after damage, or after null in JSON
-		b.m = make(map[string]string)
-	}
+	maps.Copy(b.m, saved)
 	return b, nil
 }
 
@@ -222,44 +214,6 @@ func (b *addressBook) learn(members []membership.Member) error {
 		return err
 	}
 	b.dirty = false
-	return nil
-}
-
-// formatError reports a file with damaged content.
-type formatError struct {
-	name string
-	err  error
-}
-
-func (e *formatError) Error() string { return fmt.Sprintf("%s is damaged: %v", e.name, e.err) }
-func (e *formatError) Unwrap() error { return e.err }
-
-// maxJSONBytes is the largest file that readJSON reads.
-const maxJSONBytes = 1 << 20
-
-func readJSON(files vfs.FS, name string, into any) error {
-	f, err := files.Open(name)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	size, err := f.Size()
-	if err != nil {
-		return err
-	}
-	if size > maxJSONBytes {
-		return &formatError{name, fmt.Errorf("%d bytes are too many", size)}
-	}
-	text := make([]byte, size)
-	if _, err := f.ReadAt(text, 0); err != nil && size > 0 {
-		return fmt.Errorf("read %s: %w", name, err)
-	}
-	if text, err = textfile.UTF8(text); err == nil {
-		err = json.Unmarshal(text, into)
-	}
-	if err != nil {
-		return &formatError{name, err}
-	}
 	return nil
 }
 

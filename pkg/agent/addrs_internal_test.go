@@ -51,7 +51,7 @@ func TestAddressBookWorksOnAFullDisk(t *testing.T) {
 
 // A damaged address book only delays a node, which learns the addresses from gossip again.
 func TestAddressBookStartsAnewWhenDamaged(t *testing.T) {
-	for name, text := range map[string]string{"empty": "", "cut off": `{"n1.00000001": "10.0`, "not an object": "[1]", "nothing": "null", "huge": string(make([]byte, maxJSONBytes+1))} {
+	for name, text := range map[string]string{"empty": "", "cut off": `{"n1.00000001": "10.0`, "not an object": "[1]", "nothing": "null", "huge": string(make([]byte, 2<<20))} {
 		disk := memfs.New()
 		require.NoError(t, disk.MkdirAll("/data"))
 		require.NoError(t, vfs.WriteFileAtomic(disk, "/data/peers.json", []byte(text)))

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/agent"
 	"github.com/logd-io/logd/pkg/bootstrap"
 	"github.com/logd-io/logd/pkg/replica/datadir"
@@ -27,9 +28,18 @@ var damages = map[string]func(text []byte) []byte{
 	"empty":             func([]byte) []byte { return []byte{} },
 	"garbage":           func(b []byte) []byte { return bytes.Repeat([]byte{0xa7, 'x', '\n'}, len(b)/3+1) },
 	"too long":          func(b []byte) []byte { return append(b, bytes.Repeat([]byte("0"), 2<<20)...) },
+	"a flipped bit":     func(b []byte) []byte { return flipBit(b, 8*(len(b)/2)+6) },
+	"another digit":     func(b []byte) []byte { return flipBit(b, 8*max(0, bytes.IndexAny(b, "0123456789bcde"))) },
 	"missing":           func([]byte) []byte { return nil },
 	"a byte-order mark": func(b []byte) []byte { return append([]byte("\ufeff"), b...) },
 	"CRLF line ends":    func(b []byte) []byte { return bytes.ReplaceAll(b, []byte("\n"), []byte("\r\n")) },
+}
+
+func flipBit(b []byte, bit int) []byte {
+	if b = bytes.Clone(b); len(b) > 0 {
+		b[bit/8] ^= 1 << (bit % 8)
+	}
+	return b
 }
 
 // stoppedNode is a node that was ready and has stopped, whose directory can be copied.
@@ -111,6 +121,34 @@ func TestSmallFiles(t *testing.T) {
 			})
 		}
 	}
+}
+
+// The log alone is enough to repair an id, as on a node that joined its cluster and so has no promise.
+func TestAFlippedBitOfAnIDIsRepaired(t *testing.T) {
+	s := newWorld(t).stoppedNode()
+	require.NoError(t, os.Remove(filepath.Join(s.DataDir, "promise")))
+	for _, file := range []string{"node-id", "raft/cluster-id"} {
+		name := filepath.Join(s.DataDir, file)
+		intact := testutil.ReadFile(t, name)
+		for bit := 0; bit < 8*len(intact); bit += 7 { // reaches every byte, and every bit of a byte
+			require.NoError(t, os.WriteFile(name, flipBit([]byte(intact), bit), 0o600))
+			require.Contains(t, s.requireOpens(t, s.Node), "has been restored", "bit %d of %s", bit, file)
+			require.Equal(t, intact, testutil.ReadFile(t, name))
+		}
+	}
+}
+
+// The log of a node that catches up may name only the predecessors of the node and of its rebuilt cluster.
+func TestIDsThatTheLogDoesNotNameYetAreKept(t *testing.T) {
+	s := newWorld(t).stoppedNode()
+	s.id, s.cluster = "n1.01234567", "0f1e2d3c-4b5a-4978-8695-a4b3c2d1e0f1"
+	require.NoError(t, datadir.WriteNodeID(vfs.OS{}, s.DataDir, s.id))
+	require.NoError(t, datadir.WriteClusterID(vfs.OS{}, filepath.Join(s.DataDir, "raft"), s.cluster))
+	require.NotContains(t, s.requireOpens(t, s.Node), "has been restored")
+
+	require.NoError(t, os.WriteFile(filepath.Join(s.DataDir, "peers.json"), []byte(`{"n1.01234567": "127.0.0.1:1"}`), 0o600))
+	damage(t, filepath.Join(s.DataDir, "node-id"), damages["another digit"])
+	require.Contains(t, s.requireOpens(t, s.Node), "has been restored", "addrs.json and peers.json agree")
 }
 
 // A file that forbids a node to start still does so when it is damaged, and the error says what to do.

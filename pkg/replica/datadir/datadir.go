@@ -2,6 +2,8 @@
 // unfinished work in it:
 //
 //	node-id          last part of the node's id
+//	addrs.json       the node's id, and the addresses that it bound
+//	peers.json       the address of each node
 //	raft/cluster-id  uuid of its cluster
 //	raft/raft.lock   locked while a process uses the directory
 //	raft/unfinished  a rebuild or an import that is under way
@@ -36,7 +38,7 @@ const (
 	ClusterIDFile = "cluster-id"
 )
 
-// UnreadableError reports a file that does not hold a valid id.
+// UnreadableError reports a small file with malformed content.
 type UnreadableError struct{ Path, Reason string }
 
 func (e *UnreadableError) Error() string { return fmt.Sprintf("%s is damaged: %s", e.Path, e.Reason) }

@@ -10,8 +10,8 @@ import (
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
-// divergedFile exists in a data directory whose state cannot be trusted any more.
-const divergedFile = "diverged"
+// DivergedFile exists in a data directory whose state cannot be trusted any more.
+const DivergedFile = "diverged"
 
 // DivergenceError reports that this node's state machine differs from the others'. Run returns it inside a
 // FatalError, and from then on Open refuses the data directory with it.
@@ -62,15 +62,15 @@ func (e *DivergenceError) Save(fsys vfs.FS, dir string) error {
 	if err != nil {
 		return err
 	}
-	if err := vfs.WriteFileAtomic(fsys, path.Join(dir, divergedFile), append(b, '\n')); err != nil {
-		return fmt.Errorf("write %s: %w", divergedFile, err)
+	if err := vfs.WriteFileAtomic(fsys, path.Join(dir, DivergedFile), append(b, '\n')); err != nil {
+		return fmt.Errorf("write %s: %w", DivergedFile, err)
 	}
 	return nil
 }
 
 // CheckDiverged returns an error if dir has the file that Save writes. An unreadable file counts too.
 func CheckDiverged(fsys vfs.FS, dir string) error {
-	name := path.Join(dir, divergedFile)
+	name := path.Join(dir, DivergedFile)
 	b, err := vfs.ReadFile(fsys, name)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):

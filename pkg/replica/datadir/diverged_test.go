@@ -17,11 +17,11 @@ func TestSaveDivergence(t *testing.T) {
 	require.NoError(t, e.Save(fs, "d"))
 	var found *DivergenceError
 	require.ErrorAs(t, CheckDiverged(fs.Crash(1), "d"), &found)
-	e.Path = "d/" + divergedFile
+	e.Path = "d/" + DivergedFile
 	require.Equal(t, e, found)
 	require.ErrorContains(t, found, "remove node n1.00000001")
 	require.NoError(t, (&DivergenceError{Node: "n1.00000001", Index: 9, Voters: 3}).Save(fs, "d"))
 	require.ErrorContains(t, CheckDiverged(fs, "d"), "delete that file on the nodes whose state is correct")
-	require.NoError(t, vfs.WriteFileAtomic(fs, "d/"+divergedFile, []byte("{")))
+	require.NoError(t, vfs.WriteFileAtomic(fs, "d/"+DivergedFile, []byte("{")))
 	require.ErrorContains(t, CheckDiverged(fs, "d"), "is damaged itself")
 }

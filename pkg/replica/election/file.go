@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io/fs"
+	"iter"
 	"path"
+	"slices"
 	"time"
 
 	"github.com/logd-io/logd/internal/wait"
@@ -64,24 +66,47 @@ func readFile(fsys vfs.FS, dir string) (frontiers map[string]raftstore.EntryID, 
 		return nil, 0, fmt.Errorf("read %s: %w", fileName, err)
 	}
 	err = fmt.Errorf("%s: no slot verifies", fileName)
-	for at := 0; at < 2*slotBytes && at+headerBytes <= len(b); at += slotBytes {
-		slot := b[at:min(at+slotBytes, len(b))]
-		n := uint64(binary.LittleEndian.Uint32(slot[12:]))
-		if string(slot[:8]) != fileMagic || headerBytes+n > uint64(len(slot)) ||
-			binary.LittleEndian.Uint32(slot[8:]) != crc32.Checksum(slot[12:headerBytes+n], castagnoli) {
-			continue
+	for slot := range slots(b) {
+		if m, s, ok := decodeSlot(slot); ok && s >= seq {
+			frontiers, seq, err = m, s, nil
 		}
-		s := binary.LittleEndian.Uint64(slot[16:])
-		if s < seq {
-			continue
-		}
-		m, decodeErr := Decode(slot[headerBytes : headerBytes+n])
-		if decodeErr != nil {
-			continue
-		}
-		frontiers, seq, err = m, s, nil
 	}
 	return frontiers, seq, err
+}
+
+func slots(file []byte) iter.Seq[[]byte] {
+	return slices.Chunk(file[:min(len(file), 2*slotBytes)], slotBytes)
+}
+
+func decodeSlot(slot []byte) (frontiers map[string]raftstore.EntryID, seq uint64, ok bool) {
+	if len(slot) < headerBytes || string(slot[:8]) != fileMagic {
+		return nil, 0, false
+	}
+	end := headerBytes + uint64(binary.LittleEndian.Uint32(slot[12:]))
+	if end > uint64(len(slot)) || binary.LittleEndian.Uint32(slot[8:]) != crc32.Checksum(slot[12:end], castagnoli) {
+		return nil, 0, false
+	}
+	frontiers, err := Decode(slot[headerBytes:end])
+	return frontiers, binary.LittleEndian.Uint64(slot[16:]), err == nil
+}
+
+// VerifyFile returns the path of the frontiers' file in dir, and an error if it cannot be read or a slot that was written
+// does not verify.
+func VerifyFile(fsys vfs.FS, dir string) (name string, _ error) {
+	name = path.Join(dir, fileName)
+	b, err := vfs.ReadFile(fsys, name)
+	if err != nil {
+		return name, err
+	}
+	if len(b) < 2*slotBytes {
+		return name, fmt.Errorf("it has %d bytes instead of %d", len(b), 2*slotBytes)
+	}
+	for slot := range slots(b) {
+		if _, _, ok := decodeSlot(slot); !ok && [headerBytes]byte(slot) != [headerBytes]byte{} {
+			return name, errors.New("one of its two slots does not verify")
+		}
+	}
+	return name, nil
 }
 
 // write stores the result of the frontiers function, which is in wire form, in the slot for sequence w.seq+1. It calls

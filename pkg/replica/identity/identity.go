@@ -8,6 +8,7 @@ package identity
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/logd-io/logd/pkg/record"
 )
@@ -58,6 +59,38 @@ func CheckCluster(u string) error {
 		return &record.InvalidError{Field: "cluster id", Why: fmt.Sprintf("%q is not a canonical uuid", u)}
 	}
 	return nil
+}
+
+// Correct returns the trusted id of which id is a corrupt copy, or id if there is none. The ids are uuids, or the last
+// parts of node ids. Both are random, so two that agree in seven of eight characters have the same origin. An id that
+// differs more may be right: the log of a node that catches up names the predecessors of that node and of its cluster.
+func Correct(id string, trusted ...string) string {
+	if slices.Contains(trusted, id) {
+		return id
+	}
+	for _, t := range trusted {
+		if len(t) != len(id) {
+			continue
+		}
+		differing := 0
+		for i := range len(id) {
+			if id[i] != t[i] {
+				differing++
+			}
+		}
+		if differing <= len(id)/8 {
+			return t
+		}
+	}
+	return id
+}
+
+// SuffixOf returns the random last part of a node id, "" if id is not the id of a node.
+func SuffixOf(id string) string {
+	if CheckNode(id) != nil {
+		return ""
+	}
+	return id[len(id)-SuffixLen:]
 }
 
 // MismatchError refuses data or a request of the cluster Got on a node that is bound to another cluster.

@@ -15,8 +15,8 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/overlay"
 )
 
-// StoredIdentity is a node's identity as the replica's log, checkpoints and votes show it. It is used when the
-// identity files are damaged.
+// StoredIdentity is a node's identity as the replica's log, checkpoints and votes show it. The identity files are
+// checked and repaired with it.
 type StoredIdentity struct {
 	State   bool     // the node was in a cluster
 	Cluster string   // uuid of that cluster; "" if unknown

@@ -27,11 +27,16 @@ import (
 
 // Kinds of findings, in addition to those for the files of the stores.
 const (
-	FindCluster commitlog.FindingKind = "cluster id"
-	FindNode    commitlog.FindingKind = "node id"
-	FindEntry   commitlog.FindingKind = "entry"
-	FindTask    commitlog.FindingKind = "unfinished task"
-	FindScrub   commitlog.FindingKind = "scrub note"
+	FindCluster   commitlog.FindingKind = "cluster id"
+	FindNode      commitlog.FindingKind = "node id"
+	FindEntry     commitlog.FindingKind = "entry"
+	FindTask      commitlog.FindingKind = "unfinished task"
+	FindScrub     commitlog.FindingKind = "scrub note"
+	FindAddresses commitlog.FindingKind = "addresses"
+	FindFrontiers commitlog.FindingKind = "acknowledged entries"
+	FindDiverged  commitlog.FindingKind = "diverged"
+	FindPromise   commitlog.FindingKind = "promise"
+	FindKeyring   commitlog.FindingKind = "gossip keys"
 )
 
 // errStopWalk ends a walk over entries.
@@ -149,16 +154,23 @@ func (o *Node) report(kind commitlog.FindingKind, path string, index uint64, wha
 	o.addFinding(commitlog.Finding{Kind: kind, Path: path, Index: index, What: what})
 }
 
-// readIDs reads the ids of the node and of its cluster.
+// readIDs reads the ids of the node and of its cluster, and corrects them as a start would. A rebuild or an export
+// would otherwise pass a corrupt id on.
 func (o *Node) readIDs(view vfs.FS) error {
+	known, _ := ReadIdentity(o.fs, o.dir) // the inspection reports a log that cannot be read
+	var suffixes []string
+	for _, id := range known.Servers {
+		suffixes = append(suffixes, identity.SuffixOf(id))
+	}
 	for _, s := range []struct {
-		kind  commitlog.FindingKind
-		path  string
-		value *string
-		check func(string) error
+		kind    commitlog.FindingKind
+		path    string
+		value   *string
+		trusted []string
+		check   func(string) error
 	}{
-		{FindCluster, path.Join(o.dir, datadir.ClusterIDFile), &o.Cluster, identity.CheckCluster},
-		{FindNode, path.Join(o.home, datadir.NodeIDFile), &o.suffix, func(s string) error { return identity.CheckNode("n." + s) }},
+		{FindCluster, path.Join(o.dir, datadir.ClusterIDFile), &o.Cluster, []string{known.Cluster}, identity.CheckCluster},
+		{FindNode, path.Join(o.home, datadir.NodeIDFile), &o.suffix, suffixes, func(s string) error { return identity.CheckNode("n." + s) }},
 	} {
 		line, ok, err := datadir.ReadLine(view, s.path)
 		var unreadable *datadir.UnreadableError
@@ -171,7 +183,9 @@ func (o *Node) readIDs(view vfs.FS) error {
 		case s.check(line) != nil:
 			o.report(s.kind, s.path, 0, fmt.Sprintf("%.80q is not valid content for this file", line))
 		default:
-			*s.value = line
+			if *s.value = identity.Correct(line, s.trusted...); *s.value != line {
+				o.report(s.kind, s.path, 0, fmt.Sprintf("it says %s, but the log says %s", line, *s.value))
+			}
 		}
 	}
 	return nil

@@ -51,6 +51,7 @@ func (o *Node) Verify(progress func(index, last uint64) error) (*Verdict, error)
 		return nil, a.indexErr
 	}
 	o.checkIdentity(a)
+	o.checkSmallFiles()
 	a.v.Findings, a.v.Next, a.v.RebuildRisk = o.findings, next, a.rebuildRisk()
 	return &a.v, nil
 }
@@ -278,7 +279,15 @@ func (v *Verdict) Consequence(f commitlog.Finding) string {
 		return "the node takes no part in the cluster before its peers have told it their terms"
 	case FindCluster, FindNode:
 		return "the node writes it again from what its other files say, or refuses to start and says what to do"
-	case FindTask:
+	case FindAddresses:
+		return "the node starts, and learns the addresses again"
+	case FindFrontiers:
+		return "the node starts, and learns from its peers what it had acknowledged"
+	case FindPromise:
+		return "a node that is in a cluster removes the file; any other refuses to start"
+	case FindKeyring:
+		return "the node uses the gossip keys of its configuration"
+	case FindTask, FindDiverged:
 		return "the node refuses to start"
 	case FindScrub:
 		return "the scrub starts again from the beginning"
