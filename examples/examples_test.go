@@ -21,12 +21,10 @@ const deploy = "../deploy"
 // reads each deployment's environment variables from the deployment's files.
 func TestEveryConfigurationLoads(t *testing.T) {
 	environs := map[string][][]string{
-		"../deploy/docker/config/node.hcl":   composeEnvirons(t, "node1", "node2", "node3"),
-		"../deploy/docker/config/proxy.hcl":  composeEnvirons(t, "gateway"),
-		"../deploy/k8s/base/logd.hcl":        {podEnviron(t, "k8s/base/statefulset.yaml", "logd-0"), podEnviron(t, "k8s/base/statefulset.yaml", "logd-2")},
-		"../deploy/k8s/sidecar/logproxy.hcl": {podEnviron(t, "k8s/sidecar/deployment.yaml", "tail")},
-		"../deploy/nomad/logd.hcl":           {{"LOGD_ADVERTISE_ADDR=10.0.0.1", "LOGD_RETRY_JOIN=10.0.0.1:8401,10.0.0.2:8401"}},
-		"../deploy/nomad/logproxy.hcl":       {{"LOGPROXY_GOSSIP_RETRY_JOIN=10.0.0.1:8401,10.0.0.2:8401"}},
+		"../deploy/docker/config/node.hcl":  composeEnvirons(t, "node1", "node2", "node3"),
+		"../deploy/docker/config/proxy.hcl": composeEnvirons(t, "gateway"),
+		"../deploy/k8s/base/logd.hcl":       {podEnviron(t, "k8s/base/statefulset.yaml", "logd-0"), podEnviron(t, "k8s/base/statefulset.yaml", "logd-2")},
+		"../deploy/nomad/logd.hcl":          {{"LOGD_ADVERTISE_ADDR=10.0.0.1", "LOGD_RETRY_JOIN=10.0.0.1:8401,10.0.0.2:8401"}},
 	}
 	files := configurations(t)
 	for file := range environs {
@@ -162,7 +160,7 @@ func podEnviron(t *testing.T, file, name string) []string {
 	}
 	parse(t, file, &object)
 
-	fields := map[string]string{"metadata.name": name, "metadata.namespace": "logd", "status.podIP": "10.0.0.7"}
+	fields := map[string]string{"metadata.name": name, "metadata.namespace": "logd", "metadata.labels['topology.kubernetes.io/zone']": "a"}
 	for _, p := range []pod{object.Spec.Pod, object.Spec.Template.Spec} {
 		for _, c := range append(p.InitContainers, p.Containers...) {
 			if len(c.Command) < 2 || c.Command[1] != "agent" {

@@ -13,3 +13,7 @@ tls {
   cert_file = "/etc/logd/tls/node.pem"
   key_file  = "/etc/logd/tls/node-key.pem"
 }
+
+acl {
+  policy = "/etc/logd/config/policy.csv"
+}

@@ -14,7 +14,7 @@ clusterName: k8s
 nodes:
   replicas: 3 # an odd number: 3 nodes tolerate one failure, 5 tolerate two
   cpu: 500m
-  memoryMiB: 1024 # the memory limit; GOMEMLIMIT is 90% of it
+  memoryMiB: 1024 # the container's limit, which the node's memory budget follows
   storage:
     size: 10Gi
     class: "" # the cluster's default
@@ -22,6 +22,11 @@ nodes:
   nodeSelector: {}
   tolerations: []
   priorityClassName: ""
+  podAnnotations: {}
+  # Each of these replaces the chart's own context, which meets the restricted standard with
+  # user, group and fsGroup 65532. A pod needs an fsGroup to read its keys; OpenShift assigns one.
+  podSecurityContext: {}
+  securityContext: {}
 
 settings:
   heartbeatTimeout: 1s # 300ms on local disks
@@ -33,8 +38,8 @@ settings:
   # More HCL for every node, read after the rest: docs/ops/configuration.md has all settings.
   extra: ""
 
-# A casbin policy that grants principals the rights to produce, consume, join and
-# impersonate. Without a policy, roles alone decide.
+# A casbin policy. Without one, every client and proxy may read and write all topics. Start
+# from deploy/k8s/components/acl/policy.csv, which limits each proxy with impersonate.as.
 acl:
   policy: ""
 
@@ -48,7 +53,8 @@ tls:
     enabled: false # true: cert-manager makes and renews them
     duration: 2160h
     renewBefore: 720h
-    # An existing issuer. If the name is empty, the chart creates its own CA.
+    # An existing issuer. If the name is empty, the chart creates its own CA. Any namespace can
+    # request an admin certificate from an open ClusterIssuer: see docs/ops/kubernetes.md.
     issuer:
       name: ""
       kind: Issuer
@@ -61,6 +67,14 @@ gateway:
   memoryMiB: 1024
   # Holds ca.crt, tls.crt and tls.key for the role proxy. If enabled, cert-manager creates it.
   tlsSecretName: logd-gateway-tls
+  extra: "" # more HCL, read after the rest
+  # As for nodes:
+  nodeSelector: {}
+  tolerations: []
+  priorityClassName: ""
+  podAnnotations: {}
+  podSecurityContext: {}
+  securityContext: {}
 
 networkPolicy:
   enabled: true

@@ -74,8 +74,10 @@ spec:
               value: /etc/logd/tls/$(POD_NAME).pem
             - name: LOGD_TLS_KEY_FILE
               value: /etc/logd/tls/$(POD_NAME)-key.pem
-            - name: GOMEMLIMIT # nine tenths of limits.memory
-              value: 920MiB
+            - name: LOGD_ZONE # Kubernetes 1.35 and later copy the label from the machine
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['topology.kubernetes.io/zone']
           ports:
             - name: rpc
               containerPort: 8400

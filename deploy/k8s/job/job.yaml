@@ -4,6 +4,8 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   name: export
+  labels:
+    logd.io/sidecar: "true" # the component in kustomization.yaml adds the proxy
 spec:
   backoffLimit: 3
   activeDeadlineSeconds: 3600
@@ -12,8 +14,6 @@ spec:
     metadata:
       labels:
         app.kubernetes.io/name: export
-        logd.io/client: "true" # may reach the nodes
-        logd.io/cluster: k8s # of this cluster
       annotations:
         kubectl.kubernetes.io/default-container: export
     spec:
@@ -29,48 +29,6 @@ spec:
         fsGroup: 65532
         seccompProfile:
           type: RuntimeDefault
-      initContainers:
-        - name: logproxy
-          image: logd:dev
-          restartPolicy: Always
-          command: [logproxy, agent, -config, /etc/logproxy/config]
-          env:
-            - name: GOMEMLIMIT # nine tenths of limits.memory
-              value: 230MiB
-          ports:
-            - name: proxy-admin
-              containerPort: 8412
-          startupProbe: # the program starts when the log can be used
-            httpGet:
-              path: /readyz
-              port: proxy-admin
-            periodSeconds: 1
-            failureThreshold: 300
-          livenessProbe: # passes even while the cluster is down
-            httpGet:
-              path: /healthz
-              port: proxy-admin
-            periodSeconds: 10
-            timeoutSeconds: 5
-            failureThreshold: 6
-          resources:
-            requests:
-              cpu: 100m
-              memory: 64Mi
-            limits:
-              memory: 256Mi
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities:
-              drop: [ALL]
-          volumeMounts:
-            - name: config
-              mountPath: /etc/logproxy/config
-              readOnly: true
-            - name: secret
-              mountPath: /etc/logproxy/secret
-              readOnly: true
       containers:
         - name: export
           image: logd:dev # replace with your image, which needs no logd code
@@ -86,11 +44,3 @@ spec:
             readOnlyRootFilesystem: true
             capabilities:
               drop: [ALL]
-      volumes:
-        - name: config
-          configMap:
-            name: logproxy-job
-        - name: secret
-          secret:
-            secretName: logproxy
-            defaultMode: 0440

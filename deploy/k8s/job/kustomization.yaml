@@ -6,7 +6,5 @@ apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
   - job.yaml
-configMapGenerator:
-  - name: logproxy-job
-    files:
-      - logproxy.hcl
+components:
+  - ../components/sidecar-dns

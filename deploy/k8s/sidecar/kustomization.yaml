@@ -6,7 +6,5 @@ apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
   - deployment.yaml
-configMapGenerator:
-  - name: logproxy
-    files:
-      - logproxy.hcl
+components:
+  - ../components/sidecar

@@ -80,7 +80,7 @@ func pageCommands(t *testing.T) (lines []string) {
 	require.Equal(t, 1, len(parts)%2, "a code fence is not closed")
 	for i := 1; i < len(parts); i += 2 {
 		info, body, _ := strings.Cut(parts[i], "\n")
-		if info == "yaml kubernetes" { // TestThePagesPolicyLetsTracesOut checks this block
+		if strings.HasPrefix(info, "yaml ") { // the tests of sidecars and network policies use these blocks
 			continue
 		}
 		require.Equal(t, "sh kubernetes", info, "the page has a code block that no test runs")

@@ -11,6 +11,7 @@ import (
 	"helm.sh/helm/v3/pkg/chartutil"
 	"helm.sh/helm/v3/pkg/lint"
 	"helm.sh/helm/v3/pkg/lint/support"
+	corev1 "k8s.io/api/core/v1"
 	sigsyaml "sigs.k8s.io/yaml"
 )
 
@@ -56,6 +57,8 @@ func TestWrongValuesAreRefused(t *testing.T) {
 		"tls: {certManager: {duration: 90d}}":             "duration",
 		"tls: {certManager: {issuer: {kind: Certifier}}}": "kind",
 		"gateway: {enabled: true, memoryMiB: 100}":        "memoryMiB",
+		"gateway: {tolerations: [{keys: logd}]}":          "keys",
+		"gateway: {podAnnotations: {port: 1}}":            "podAnnotations",
 		"gateway: {replicas: 0}":                          "replicas",
 		"image: {pullPolicy: Sometimes}":                  "pullPolicy",
 		"image: {repository: \"Logd image\"}":             "repository",
@@ -174,5 +177,41 @@ func TestTheChartWarnsOfRetentionBeyondTheVolume(t *testing.T) {
 		given := `{settings: {retain: {size: "` + c.retain + `"}}, nodes: {storage: {size: ` + c.volume + `}}}`
 		warning := "WARNING: settings.retain.size (" + c.retain + ") is not below nodes.storage.size (" + c.volume + ")"
 		require.Equal(t, c.warns, strings.Contains(helmNotes(t, given), warning), given)
+	}
+}
+
+func TestPodOptionsReachOnlyTheirPods(t *testing.T) {
+	const options = `podAnnotations: {team: a}, tolerations: [{key: logd}], nodeSelector: {disk: nvme}, priorityClassName: high,
+  podSecurityContext: {fsGroup: 7}, securityContext: {runAsUser: 8}`
+	const extra = `extra: 'log_level = "warn"'`
+	for component, given := range map[string]string{
+		"storage": "{gateway: {enabled: true}, nodes: {" + options + "}, settings: {" + extra + "}}",
+		"gateway": "{gateway: {enabled: true, " + options + ", " + extra + "}}",
+	} {
+		podsOf := func(values string) []pod {
+			text, err := helm(t, values, "")
+			require.NoError(t, err)
+			return pods(rendering{component, "storage", decode(t, text)})
+		}
+		plain := podsOf("gateway: {enabled: true}")
+		for i, p := range podsOf(given) {
+			if p.meta.Labels["app.kubernetes.io/component"] != component {
+				require.Equal(t, plain[i].meta, p.meta)
+				require.Equal(t, plain[i].spec, p.spec)
+				continue
+			}
+			require.Equal(t, "a", p.meta.Annotations["team"])
+			require.NotEqual(t, plain[i].meta.Annotations["checksum/config"], p.meta.Annotations["checksum/config"])
+			require.Equal(t, []corev1.Toleration{{Key: "logd"}}, p.spec.Tolerations)
+			require.Equal(t, map[string]string{"disk": "nvme"}, p.spec.NodeSelector)
+			require.Equal(t, "high", p.spec.PriorityClassName)
+			require.Equal(t, &corev1.PodSecurityContext{FSGroup: new(int64(7))}, p.spec.SecurityContext)
+			require.Equal(t, &corev1.SecurityContext{RunAsUser: new(int64(8))}, p.agent(t).SecurityContext)
+			if s := p.load(t, p.agent(t)); s.node != nil {
+				require.EqualValues(t, "warn", s.node.LogLevel)
+			} else {
+				require.EqualValues(t, "warn", s.proxy.LogLevel)
+			}
+		}
 	}
 }

@@ -189,7 +189,7 @@ func checkApplied(namespaceDir, kindAndName string) error {
 }
 
 // helmCommand is the stand-in for helm. It accepts only "upgrade --install NAME CHART -n NAMESPACE --create-namespace",
-// with optional --set and -f flags.
+// with optional --set, --set-file and -f flags.
 func helmCommand(args []string) error {
 	if len(args) < 4 || args[0] != "upgrade" || args[1] != "--install" {
 		return fmt.Errorf("the stand-in does not support %q", args)
@@ -212,6 +212,15 @@ func helmCommand(args []string) error {
 			namespace, args = args[1], args[1:]
 		case len(args) > 1 && args[0] == "--set":
 			if err := strvals.ParseInto(args[1], values); err != nil {
+				return err
+			}
+			args = args[1:]
+		case len(args) > 1 && args[0] == "--set-file":
+			read := func(path []rune) (any, error) {
+				text, err := os.ReadFile(string(path))
+				return string(text), err
+			}
+			if err := strvals.ParseIntoFile(args[1], values, read); err != nil {
 				return err
 			}
 			args = args[1:]

@@ -73,7 +73,7 @@ func TestServicesReachTheirPods(t *testing.T) {
 }
 
 // podDNSNames returns the DNS names of a StatefulSet's pods, within their namespace and from other namespaces. Each
-// name maps to its pod.
+// name maps to its pod, and the Service's own name to one of them.
 func podDNSNames(t *testing.T, r rendering) (shortNames, fullNames map[string]string) {
 	t.Helper()
 	shortNames, fullNames = map[string]string{}, map[string]string{}
@@ -87,6 +87,7 @@ func podDNSNames(t *testing.T, r rendering) (shortNames, fullNames map[string]st
 		require.True(t, labels.SelectorFromSet(s.Spec.Selector).Matches(labels.Set(p.meta.Labels)))
 		shortNames[p.name+"."+s.Name] = p.name
 		fullNames[p.name+"."+s.Name+"."+p.namespace+".svc"] = p.name
+		fullNames[s.Name+"."+p.namespace+".svc"] = p.name
 	}
 	return shortNames, fullNames
 }
@@ -364,7 +365,7 @@ func TestClustersShareAKubernetes(t *testing.T) {
 	for cluster, r := range clusters {
 		for proxyCluster, p := range proxies {
 			monitors := objectsOf[*monv1.PodMonitor](r)
-			require.Len(t, monitors, 1)
+			require.NotEmpty(t, monitors)
 			require.Equal(t, cluster == proxyCluster, isSelected(t, &monitors[0].Spec.Selector, p.meta.Labels), "%s scrapes proxies of %s", cluster, proxyCluster)
 			require.Equal(t, cluster == proxyCluster, isAllowed(t, r, p.side(), pods(r)[0].side(), 8400, corev1.ProtocolTCP), "%s lets in proxies of %s", cluster, proxyCluster)
 			require.Equal(t, cluster == proxyCluster, isAllowed(t, r, p.side(), proxies[cluster].side(), 8411, corev1.ProtocolTCP), "proxies of %s gossip with %s", cluster, proxyCluster)

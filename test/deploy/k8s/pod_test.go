@@ -72,13 +72,16 @@ func (p pod) agent(t *testing.T) corev1.Container {
 	return p.agents()[0]
 }
 
+// zone is the zone of every pod.
+const zone = "eu-west-1a"
+
 var reference = regexp.MustCompile(`\$\(([A-Za-z_][A-Za-z0-9_]*)\)`)
 
 // environ returns a container's environment, as the kubelet expands it. A reference sees only earlier
 // variables, and an unresolved one stays as written.
 func (p pod) environ(t *testing.T, c corev1.Container, ip string) map[string]string {
 	t.Helper()
-	fields := map[string]string{"metadata.name": p.name, "metadata.namespace": p.namespace, "status.podIP": ip}
+	fields := map[string]string{"metadata.name": p.name, "metadata.namespace": p.namespace, "status.podIP": ip, "metadata.labels['topology.kubernetes.io/zone']": zone}
 	env := map[string]string{}
 	for _, e := range c.Env {
 		value := reference.ReplaceAllStringFunc(e.Value, func(r string) string {
@@ -202,13 +205,16 @@ func (s agentConfig) cluster() string {
 	return s.proxy.Cluster
 }
 
-// joins returns the configured gossip addresses and the static RPC addresses.
+// joins returns the configured gossip addresses and the RPC addresses.
 func (s agentConfig) joins() (gossip, rpc []string) {
 	if s.node != nil {
 		return s.node.RetryJoin, nil
 	}
 	for _, source := range s.proxy.Sources() {
 		rpc = append(rpc, source.Nodes...)
+		if source.Name != "" {
+			rpc = append(rpc, fmt.Sprintf("%s:%d", source.Name, source.Port))
+		}
 	}
 	if s.proxy.HasGossip() {
 		gossip = s.proxy.Gossip.RetryJoin
@@ -278,7 +284,6 @@ func (p pod) load(t *testing.T, c corev1.Container) agentConfig {
 	for _, path := range flags["config"] {
 		from.Paths = append(from.Paths, filepath.Join(root, path))
 	}
-	require.NotEmpty(t, from.Paths)
 	switch c.Command[0] {
 	case "logd":
 		n, err := config.LoadNode(from)

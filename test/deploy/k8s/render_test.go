@@ -88,7 +88,7 @@ var cached []rendering // the result of render; tests do not change it
 func render(t *testing.T) []rendering {
 	t.Helper()
 	var all []rendering
-	for _, dir := range []string{"base", "overlays/*", "sidecar", "job"} {
+	for _, dir := range []string{"base", "overlays/*", "sidecar*", "job"} {
 		paths, err := filepath.Glob(filepath.Join(manifests, dir))
 		require.NoError(t, err)
 		require.NotEmpty(t, paths, dir)
@@ -186,6 +186,8 @@ var kinds = map[string]func() metav1.Object{
 	"v1/ServiceAccount":                       func() metav1.Object { return &corev1.ServiceAccount{} },
 	"apps/v1/Deployment":                      func() metav1.Object { return &appsv1.Deployment{} },
 	"apps/v1/StatefulSet":                     func() metav1.Object { return &appsv1.StatefulSet{} },
+	"batch/v1/CronJob":                        func() metav1.Object { return &batchv1.CronJob{} },
+	"apps/v1/DaemonSet":                       func() metav1.Object { return &appsv1.DaemonSet{} },
 	"batch/v1/Job":                            func() metav1.Object { return &batchv1.Job{} },
 	"networking.k8s.io/v1/NetworkPolicy":      func() metav1.Object { return &networkingv1.NetworkPolicy{} },
 	"policy/v1/PodDisruptionBudget":           func() metav1.Object { return &policyv1.PodDisruptionBudget{} },

@@ -34,12 +34,13 @@ type kubelet struct {
 	t            *testing.T
 	net          [2]byte
 	ips          map[string]string // by pod
+	hosts        map[string]string // addresses by full DNS name
 	secrets      func(namespace string) secrets
 	replacements []string // pairs of old and new text for strings.NewReplacer
 }
 
 func newKubelet(t *testing.T, secrets func(string) secrets) *kubelet {
-	k := &kubelet{t: t, ips: map[string]string{}, secrets: secrets}
+	k := &kubelet{t: t, ips: map[string]string{}, hosts: map[string]string{}, secrets: secrets}
 	_, err := rand.Read(k.net[:])
 	require.NoError(t, err)
 	k.net[0] = k.net[0]%254 + 1
@@ -53,10 +54,13 @@ func (k *kubelet) assignAddresses(r rendering) []pod {
 	for _, p := range all {
 		k.ips[p.name] = net.IPv4(127, k.net[0], k.net[1], byte(len(k.ips)+1)).String()
 	}
+	for name, pod := range fullNames {
+		k.hosts[name] = k.ips[pod]
+	}
 	for _, known := range []map[string]string{fullNames, shortNames} { // replace the longer names first
 		for name, pod := range known {
 			for _, port := range []string{":8400", ":8401"} {
-				k.replacements = append(k.replacements, `"`+name+port, `"`+k.ips[pod]+port)
+				k.replacements = append(k.replacements, name+port, k.ips[pod]+port)
 			}
 		}
 	}
@@ -80,7 +84,7 @@ func (k *kubelet) start(p pod, c corev1.Container) *process {
 	root := filepath.Join(t.TempDir(), p.name, c.Name)
 	require.NoError(t, os.MkdirAll(root, 0o755))
 	pairs := slices.Clone(k.replacements)
-	pairs = append(pairs, `"0.0.0.0:`, `"`+ip+`:`, `"127.0.0.1:`, `"`+ip+`:`)
+	pairs = append(pairs, "0.0.0.0:", ip+":")
 	for _, m := range c.VolumeMounts {
 		pairs = append(pairs, m.MountPath, root+m.MountPath)
 		require.NoError(t, os.MkdirAll(root+m.MountPath, 0o755))
@@ -92,10 +96,9 @@ func (k *kubelet) start(p pod, c corev1.Container) *process {
 	for i := range argv {
 		argv[i] = change.Replace(argv[i])
 	}
-	_, fullNames := podDNSNames(t, p.in)
 	for name, value := range env {
-		if pod, ok := fullNames[value]; ok { // resolve the DNS name
-			value = k.ips[pod]
+		if ip, ok := k.hosts[value]; ok {
+			value = ip
 		}
 		env[name] = change.Replace(value)
 	}
@@ -104,6 +107,7 @@ func (k *kubelet) start(p pod, c corev1.Container) *process {
 		env["LOGD_BIND_ADDR"] = ip // in place of 0.0.0.0
 	case argv[1] == "agent":
 		env["LOGPROXY_GOSSIP_ADDRESS"] = ip + ":8411" // likewise
+		env["LOGPROXY_LISTENER_ADDRESS"] = ip + ":8410"
 	default:
 		env["LOGD_ADDR"] = ip + ":8410" // in place of the pod's loopback address
 	}
@@ -262,6 +266,18 @@ func TestThePodsRun(t *testing.T) {
 		return strings.Contains(program.output(t), "more ")
 	}, "the application prints a produced record")
 	program.stop(t)
+	sidecar.stop(t)
+
+	// A pod that names another application's principal gets no records, and is not ready.
+	renamed := tail.agent(t)
+	renamed.Env = append(renamed.Env, corev1.EnvVar{Name: "LOGPROXY_PRINCIPAL", Value: "alice"})
+	sidecar = k.start(tail, renamed)
+	eventually(t, func() bool {
+		ready, response := k.probe(sidecar, renamed.StartupProbe)
+		return !ready && strings.Contains(response, "impersonate")
+	}, "the sidecar names the permission that it lacks")
+	out, err := exec.Command(programs.Path("logd"), "consume", "-address", k.ips[tail.name]+":8410", "-from", "earliest").CombinedOutput()
+	require.Error(t, err, "%s", out)
 	sidecar.stop(t)
 
 	job := k.assignAddresses(rendered(t, "job"))[0]

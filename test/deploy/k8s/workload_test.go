@@ -6,14 +6,12 @@ import (
 	"net"
 	"slices"
 	"strconv"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/api/resource"
 	psa "k8s.io/pod-security-admission/api"
 	"k8s.io/pod-security-admission/policy"
 
@@ -162,18 +160,13 @@ func TestMemoryLimitsAreInOrder(t *testing.T) {
 		}
 		c := p.agent(t)
 		limit := c.Resources.Limits.Memory().Value()
-		text := strings.Replace(p.environ(t, c, "10.0.0.7")["GOMEMLIMIT"], "iB", "i", 1)
-		soft, err := resource.ParseQuantity(text)
-		require.NoError(t, err, text)
-		require.Less(t, soft.Value(), limit, "GOMEMLIMIT is below the container's memory limit")
-		require.Greater(t, soft.Value(), limit*8/10)
+		require.NotContains(t, p.environ(t, c, "10.0.0.7"), "GOMEMLIMIT", "the container's limit is the only one")
 		s := p.load(t, c)
 		if s.proxy != nil {
-			require.Less(t, int64(s.proxy.Limits.Memory), soft.Value(), "the proxy refuses calls before it reaches GOMEMLIMIT")
-			require.Less(t, int64(s.proxy.Produce.MaxHeldBytes), int64(s.proxy.Limits.Memory))
+			require.Equal(t, config.DefaultProxy().Limits.Memory, s.proxy.Limits.Memory)
 			return
 		}
-		require.Less(t, int64(s.node.Log.CacheSize+s.node.Log.MaxInFlight), soft.Value())
+		require.Less(t, int64(s.node.Log.CacheSize+s.node.Log.MaxInFlight), limit/2)
 	})
 }
 
@@ -231,7 +224,7 @@ func TestSidecarsStartBeforeAndStopAfterThePrograms(t *testing.T) {
 			require.Empty(t, app.VolumeMounts, "the application needs no certificate")
 		}
 	})
-	require.Equal(t, 2, n)
+	require.Equal(t, 3, n)
 }
 
 // Nodes are updated one at a time, each ready before the next. At first they all start at once.
@@ -269,4 +262,14 @@ func TestOneImage(t *testing.T) {
 		}
 		require.Len(t, images, 1, r.name)
 	}
+}
+
+func TestAgentsKnowTheirZone(t *testing.T) {
+	eachPod(t, func(t *testing.T, p pod) {
+		if s := p.load(t, p.agent(t)); s.node != nil {
+			require.Equal(t, zone, s.node.Zone)
+		} else {
+			require.Equal(t, zone, s.proxy.Zone)
+		}
+	})
 }

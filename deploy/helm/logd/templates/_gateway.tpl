@@ -27,10 +27,6 @@ upstream {
   }
 }
 
-limits {
-  memory = "{{ div (mul 5 (int .Values.gateway.memoryMiB)) 8 }}MiB"
-}
-
 drain_delay   = "5s" # gives the Service time to notice that the pod is stopping
 drain_timeout = "{{ .Values.settings.drainTimeoutSeconds }}s"
 log_level     = {{ .Values.settings.logLevel | quote }}

@@ -36,21 +36,36 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- $drain := int .Values.settings.drainTimeoutSeconds }}{{ add $drain (max 15 (div $drain 2)) }}
 {{- end }}
 
-{{- define "logd.podSecurity" -}}
-runAsNonRoot: true
-runAsUser: 65532
-runAsGroup: 65532
-fsGroup: 65532
-fsGroupChangePolicy: OnRootMismatch
-seccompProfile:
-  type: RuntimeDefault
+{{- /* The fields of a pod that come from .Values.nodes or .Values.gateway, which is the argument. */ -}}
+{{- define "logd.podOptions" -}}
+securityContext:
+  {{- with get . "podSecurityContext" }}
+  {{- toYaml . | nindent 2 }}
+  {{- else }}
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile:
+    type: RuntimeDefault
+  {{- end }}
+{{- range $field, $value := pick . "nodeSelector" "priorityClassName" "tolerations" }}
+{{- if $value }}
+{{ dict $field $value | toYaml }}
+{{- end }}
+{{- end }}
 {{- end }}
 
 {{- define "logd.containerSecurity" -}}
+{{- with get . "securityContext" }}
+{{- toYaml . }}
+{{- else -}}
 allowPrivilegeEscalation: false
 readOnlyRootFilesystem: true
 capabilities:
   drop: [ALL]
+{{- end }}
 {{- end }}
 
 {{- define "logd.issuer" -}}

@@ -25,15 +25,17 @@ spec:
         logd.io/client: "true" # may reach the nodes
         logd.io/cluster: {{ .Values.clusterName | quote }} # of this cluster
       annotations:
-        checksum/config: {{ include "logd.gatewayConfig" . | sha256sum }}
+        checksum/config: {{ print (include "logd.gatewayConfig" .) (get .Values.gateway "extra") | sha256sum }}
+        {{- with get .Values.gateway "podAnnotations" }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
     spec:
       serviceAccountName: {{ include "logd.name" . }}
       # Longer than drain_delay and drain_timeout together: SIGTERM drains.
       terminationGracePeriodSeconds: {{ include "logd.grace" . }}
       enableServiceLinks: false
       automountServiceAccountToken: false
-      securityContext:
-        {{- include "logd.podSecurity" . | nindent 8 }}
+      {{- include "logd.podOptions" .Values.gateway | nindent 6 }}
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
@@ -54,8 +56,10 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: status.podIP
-            - name: GOMEMLIMIT
-              value: {{ div (mul 9 (int .Values.gateway.memoryMiB)) 10 }}MiB
+            - name: LOGPROXY_ZONE # Kubernetes 1.35 and later copy the label from the machine
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['topology.kubernetes.io/zone']
           ports:
             - name: log
               containerPort: 8410
@@ -92,7 +96,7 @@ spec:
             limits:
               memory: {{ .Values.gateway.memoryMiB }}Mi
           securityContext:
-            {{- include "logd.containerSecurity" . | nindent 12 }}
+            {{- include "logd.containerSecurity" .Values.gateway | nindent 12 }}
           volumeMounts:
             - name: config
               mountPath: /etc/logproxy/config
@@ -155,4 +159,8 @@ metadata:
 data:
   logproxy.hcl: |
     {{- include "logd.gatewayConfig" . | nindent 4 }}
+  {{- with get .Values.gateway "extra" }}
+  logproxy.more.hcl: |
+    {{- . | nindent 4 }}
+  {{- end }}
 {{- end }}

@@ -54,6 +54,35 @@ spec:
         - targetLabel: cluster
           replacement: {{ .Values.clusterName | quote }}
 ---
+# Every mirror that copies to this cluster, in all namespaces.
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  name: {{ include "logd.name" . }}-mirrors
+  namespace: {{ .Release.Namespace }}
+  labels:
+    {{- include "logd.labels" . | nindent 4 }}
+    {{- with .Values.monitoring.labels }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+spec:
+  namespaceSelector:
+    any: true
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: logd-mirror
+      logd.io/cluster: {{ .Values.clusterName | quote }}
+  podMetricsEndpoints:
+    - port: mirror-admin
+      path: /metrics
+      interval: {{ .Values.monitoring.interval }}
+      # The rules and dashboards rely on these labels.
+      relabelings:
+        - targetLabel: job
+          replacement: logd-mirror
+        - targetLabel: cluster
+          replacement: {{ .Values.clusterName | quote }}
+---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:

@@ -37,24 +37,15 @@ spec:
         # A node reads these settings only at startup, so a change rolls the pods. The
         # checksum omits the policy, which a running node reloads.
         checksum/config: {{ omit (include (print $.Template.BasePath "/configmap.yaml") . | fromYaml).data "policy.csv" | toJson | sha256sum }}
+        {{- with get .Values.nodes "podAnnotations" }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
     spec:
       serviceAccountName: {{ $name }}
       terminationGracePeriodSeconds: {{ include "logd.grace" . }}
       enableServiceLinks: false
       automountServiceAccountToken: false
-      securityContext:
-        {{- include "logd.podSecurity" . | nindent 8 }}
-      {{- with .Values.nodes.priorityClassName }}
-      priorityClassName: {{ . }}
-      {{- end }}
-      {{- with .Values.nodes.nodeSelector }}
-      nodeSelector:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.nodes.tolerations }}
-      tolerations:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
+      {{- include "logd.podOptions" .Values.nodes | nindent 6 }}
       topologySpreadConstraints:
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
@@ -104,8 +95,10 @@ spec:
               value: /etc/logd/tls/$(POD_NAME).pem
             - name: LOGD_TLS_KEY_FILE
               value: /etc/logd/tls/$(POD_NAME)-key.pem
-            - name: GOMEMLIMIT
-              value: {{ div (mul 9 (int .Values.nodes.memoryMiB)) 10 }}MiB
+            - name: LOGD_ZONE # Kubernetes 1.35 and later copy the label from the machine
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['topology.kubernetes.io/zone']
           ports:
             - name: rpc
               containerPort: 8400
@@ -142,7 +135,7 @@ spec:
             limits:
               memory: {{ .Values.nodes.memoryMiB }}Mi
           securityContext:
-            {{- include "logd.containerSecurity" . | nindent 12 }}
+            {{- include "logd.containerSecurity" .Values.nodes | nindent 12 }}
           volumeMounts:
             - name: data
               mountPath: /var/lib/logd

@@ -56,8 +56,10 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: status.podIP
-            - name: GOMEMLIMIT # nine tenths of limits.memory
-              value: 920MiB
+            - name: LOGPROXY_ZONE # Kubernetes 1.35 and later copy the label from the machine
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['topology.kubernetes.io/zone']
           ports:
             - name: log
               containerPort: 8410

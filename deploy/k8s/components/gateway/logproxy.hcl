@@ -26,10 +26,6 @@ upstream {
   }
 }
 
-limits {
-  memory = "640MiB" # the proxy refuses calls above this; keep it below GOMEMLIMIT and the container's limit
-}
-
 drain_delay   = "5s"  # gives the Service time to notice that the pod is stopping
 drain_timeout = "30s" # terminationGracePeriodSeconds is longer than both
 log_format    = "json"

@@ -20,3 +20,26 @@ spec:
           replacement: logproxy
         - targetLabel: cluster
           replacement: k8s
+---
+# Every mirror that copies to this cluster, in all namespaces.
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  name: logd-mirror
+spec:
+  namespaceSelector:
+    any: true
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: logd-mirror
+      logd.io/cluster: k8s
+  podMetricsEndpoints:
+    - port: mirror-admin
+      path: /metrics
+      interval: 15s
+      # The rules and dashboards rely on these labels.
+      relabelings:
+        - targetLabel: job
+          replacement: logd-mirror
+        - targetLabel: cluster
+          replacement: k8s

@@ -8,6 +8,7 @@ resources:
   - namespace.yaml
   - ../../base
 components:
+  - ../../components/acl
   - ../../components/gateway
 patches:
   - target:
@@ -24,22 +25,6 @@ patches:
       - op: replace
         path: /spec/volumeClaimTemplates/0/spec/resources/requests/storage
         value: 1Gi
-  - target:
-      kind: StatefulSet
-      name: logd
-    patch: |-
-      apiVersion: apps/v1
-      kind: StatefulSet
-      metadata:
-        name: logd
-      spec:
-        template:
-          spec:
-            containers:
-              - name: logd
-                env:
-                  - name: GOMEMLIMIT
-                    value: 460MiB
   - target:
       kind: Deployment
       name: logd-gateway

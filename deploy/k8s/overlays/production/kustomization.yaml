@@ -9,6 +9,7 @@ resources:
   - namespace.yaml
   - ../../base
 components:
+  - ../../components/acl
   - ../../components/gateway
 images:
   - name: logd

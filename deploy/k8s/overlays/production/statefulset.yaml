@@ -15,9 +15,6 @@ spec:
               app.kubernetes.io/component: storage
       containers:
         - name: logd
-          env:
-            - name: GOMEMLIMIT
-              value: 3680MiB
           resources:
             requests:
               cpu: "2"

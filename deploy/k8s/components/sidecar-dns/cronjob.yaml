@@ -1,0 +1,28 @@
+# The same as workload.yaml, at the path where a CronJob has its pod.
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  name: any
+spec:
+  jobTemplate:
+    spec:
+      template:
+        spec:
+          initContainers:
+            - name: logproxy
+              env:
+                - {name: LOGPROXY_DISCOVERY_DNS_NAME, value: logd.logd.svc}
+                - {name: LOGPROXY_DISCOVERY_DNS_PORT, value: "8400"}
+                - {name: LOGPROXY_GOSSIP_RETRY_JOIN, $patch: delete}
+                - {name: LOGPROXY_GOSSIP_KEY_FILE, $patch: delete}
+                - {name: LOGPROXY_GOSSIP_ADVERTISE_ADDRESS, $patch: delete}
+              ports:
+                - {containerPort: 8411, protocol: TCP, $patch: delete}
+                - {containerPort: 8411, protocol: UDP, $patch: delete}
+          volumes:
+            - name: logproxy
+              secret:
+                items:
+                  - {key: ca.pem, path: ca.pem}
+                  - {key: tls.pem, path: tls.pem}
+                  - {key: tls-key.pem, path: tls-key.pem}
