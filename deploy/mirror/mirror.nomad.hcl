@@ -30,6 +30,14 @@ job "logd-mirror" {
       }
     }
 
+    # After the last attempt, Nomad waits for the rest of the interval, so keep that short.
+    restart {
+      attempts = 10
+      interval = "15s"
+      delay    = "1s"
+      mode     = "delay"
+    }
+
     task "mirror" {
       driver = "docker"
       user   = "65532:65532"

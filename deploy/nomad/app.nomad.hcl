@@ -14,10 +14,11 @@ job "tail" {
   type = "service"
 
   update {
-    max_parallel     = 1
-    health_check     = "checks"
-    min_healthy_time = "10s"
-    healthy_deadline = "10m"
+    max_parallel      = 1
+    health_check      = "checks"
+    min_healthy_time  = "10s"
+    healthy_deadline  = "10m"
+    progress_deadline = "15m"
   }
 
   group "app" {
@@ -26,7 +27,10 @@ job "tail" {
     # The group's tasks share a loopback interface, separate from the host's.
     network {
       mode = "bridge"
-      port "gossip" { to = 8411 }
+
+      # Gossip uses one dynamic port inside and outside. UDP packets keep their source port when
+      # they leave the host, so a sidecar on 8411 would share that port with the host's proxy.
+      port "gossip" {}
       port "admin" { to = 8412 }
     }
 
@@ -58,9 +62,10 @@ job "tail" {
       }
     }
 
+    # After the last attempt, Nomad waits for the rest of the interval, so keep that short.
     restart {
       attempts = 10
-      interval = "10m"
+      interval = "15s"
       delay    = "1s"
       mode     = "delay"
     }
@@ -82,7 +87,7 @@ job "tail" {
       config {
         image           = var.image
         command         = "logproxy"
-        args            = ["agent", "-config", "/local/logproxy.hcl"]
+        args            = ["agent", "-config", "/local/logproxy.hcl", "-config", "/local/join.hcl"]
         readonly_rootfs = true
         cap_drop        = ["all"]
         security_opt    = ["no-new-privileges"]
@@ -91,7 +96,9 @@ job "tail" {
       env {
         # The address at which other members reach the proxy from outside the group's network.
         LOGPROXY_GOSSIP_ADVERTISE_ADDRESS = "${NOMAD_ADDR_gossip}"
-        GOMEMLIMIT                        = "230MiB" # nine tenths of memory
+        LOGPROXY_GOSSIP_ADDRESS           = "0.0.0.0:${NOMAD_PORT_gossip}"
+        LOGPROXY_ADMIN_METRICS            = "lean"
+        LOGPROXY_ZONE                     = "${node.datacenter}"
       }
 
       template {
@@ -144,13 +151,15 @@ job "tail" {
         EOT
       }
 
-      # The addresses to join at startup. After that, gossip tracks the members.
+      # The proxy waits while this list is empty, and reloads it without a restart.
       template {
-        destination = "local/join.env"
-        env         = true
-        change_mode = "noop"
-        data        = <<-EOT
-          LOGPROXY_GOSSIP_RETRY_JOIN={{ range $i, $n := nomadService "logd-gossip" }}{{ if $i }},{{ end }}{{ $n.Address }}:{{ $n.Port }}{{ end }}
+        destination   = "local/join.hcl"
+        change_mode   = "signal"
+        change_signal = "SIGHUP"
+        data          = <<-EOT
+          gossip {
+            retry_join = [{{ range nomadService "logd-gossip" }}"{{ .Address }}:{{ .Port }}", {{ end }}]
+          }
         EOT
       }
 

@@ -43,6 +43,14 @@ job "export" {
         sidecar = true
       }
 
+      # The proxy cannot start while Nomad lists no node. The task "wait" limits how long it tries.
+      restart {
+        attempts = 10
+        interval = "15s"
+        delay    = "1s"
+        mode     = "delay"
+      }
+
       # SIGTERM starts a drain, so kill_timeout is longer than drain_timeout.
       kill_signal  = "SIGTERM"
       kill_timeout = "45s"
@@ -57,43 +65,43 @@ job "export" {
       }
 
       env {
-        GOMEMLIMIT = "230MiB" # nine tenths of memory
+        LOGPROXY_ZONE = "${node.datacenter}"
       }
 
+      # The list of nodes changes whenever one restarts. The proxy needs it only to start, and
+      # then learns of changes from the nodes.
       template {
         destination = "local/logproxy.hcl"
         data        = file("batch.hcl.tmpl")
-        change_mode = "restart"
+        change_mode = "noop"
       }
 
+      # The proxy notices new certificates by itself. A reload would refuse a changed list of nodes.
       template {
-        destination   = "secrets/ca.pem"
-        perms         = "0644"
-        change_mode   = "signal"
-        change_signal = "SIGHUP"
-        data          = <<-EOT
+        destination = "secrets/ca.pem"
+        perms       = "0644"
+        change_mode = "noop"
+        data        = <<-EOT
           {{- with nomadVar "nomad/jobs/export" }}{{ .ca }}{{ end }}
         EOT
       }
 
       template {
-        destination   = "secrets/proxy-key.pem"
-        perms         = "0600"
-        uid           = 65532
-        gid           = 65532
-        change_mode   = "signal"
-        change_signal = "SIGHUP"
-        data          = <<-EOT
+        destination = "secrets/proxy-key.pem"
+        perms       = "0600"
+        uid         = 65532
+        gid         = 65532
+        change_mode = "noop"
+        data        = <<-EOT
           {{- with nomadVar "nomad/jobs/export" }}{{ .key }}{{ end }}
         EOT
       }
 
       template {
-        destination   = "secrets/proxy.pem"
-        perms         = "0644"
-        change_mode   = "signal"
-        change_signal = "SIGHUP"
-        data          = <<-EOT
+        destination = "secrets/proxy.pem"
+        perms       = "0644"
+        change_mode = "noop"
+        data        = <<-EOT
           {{- with nomadVar "nomad/jobs/export" }}{{ .cert }}{{ end }}
         EOT
       }

@@ -13,4 +13,8 @@ tls {
   key_file  = "/secrets/node-key.pem"
 }
 
+acl {
+  policy = "/local/policy.csv"
+}
+
 drain_timeout = "30s" # kill_timeout is longer

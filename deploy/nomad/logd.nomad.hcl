@@ -108,9 +108,10 @@ job "logd" {
       }
     }
 
+    # After the last attempt, Nomad waits for the rest of the interval, so keep that short.
     restart {
       attempts = 10
-      interval = "10m"
+      interval = "15s"
       delay    = "1s"
       mode     = "delay"
     }
@@ -138,13 +139,18 @@ job "logd" {
         LOGD_NAME           = "${node.unique.name}"
         LOGD_ADVERTISE_ADDR = "${attr.unique.network.ip-address}"
         LOGD_RETRY_JOIN     = join(",", var.join)
-        GOMEMLIMIT          = "920MiB" # nine tenths of memory
+        LOGD_ZONE           = "${node.datacenter}"
       }
 
       template {
         destination = "local/logd.hcl"
         data        = file("logd.hcl")
         change_mode = "restart"
+      }
+
+      template {
+        destination = "local/policy.csv"
+        data        = file("policy.csv")
       }
 
       # The node reloads its certificates on SIGHUP, without a restart.

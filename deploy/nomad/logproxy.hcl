@@ -1,5 +1,5 @@
-# The logproxy of app.nomad.hcl and system.nomad.hcl. It gets its gossip address and the
-# addresses to join from its environment. Nomad renders the files in /secrets.
+# The logproxy of app.nomad.hcl and system.nomad.hcl. It gets its gossip address from its
+# environment, and the addresses to join from join.hcl. Nomad renders the files in /secrets.
 
 cluster = "nomad"
 
@@ -21,14 +21,6 @@ upstream {
     cert_file = "/secrets/proxy.pem"
     key_file  = "/secrets/proxy-key.pem"
   }
-}
-
-limits {
-  memory = "160MiB" # the proxy refuses calls above this; keep it below GOMEMLIMIT and the task's memory
-}
-
-produce {
-  max_held_bytes = "32MiB"
 }
 
 drain_timeout = "30s" # kill_timeout is longer

@@ -1,4 +1,4 @@
-# Prometheus, scraping the nodes and proxies that the other jobs have registered.
+# Prometheus, scraping the nodes, proxies and mirrors that the other jobs have registered.
 #
 #   nomad job run prometheus.nomad.hcl
 
@@ -35,6 +35,14 @@ job "prometheus" {
         interval = "10s"
         timeout  = "2s"
       }
+    }
+
+    # After the last attempt, Nomad waits for the rest of the interval, so keep that short.
+    restart {
+      attempts = 10
+      interval = "15s"
+      delay    = "1s"
+      mode     = "delay"
     }
 
     task "prometheus" {

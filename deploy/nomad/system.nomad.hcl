@@ -1,7 +1,7 @@
 # One logproxy per host, for programs that Nomad does not run, or that share the host's
 # network: they talk to 127.0.0.1:8410. All of them are one principal.
 #
-#   nomad job run -var image=<registry>/logd:<tag> system.nomad.hcl
+#   nomad job run -var image=<registry>/logd:<tag> -var hosts=3 system.nomad.hcl
 #
 # The Nomad variable nomad/jobs/logproxy holds the certificate and the other secrets.
 # docs/ops/nomad.md shows how to set it.
@@ -11,8 +11,15 @@ variable "image" {
   description = "The image made from deploy/docker/Dockerfile."
 }
 
+# Before Nomad 1.11, a system job's update ignores health, so one mistake stops every host's
+# proxy. A service job's update stops at the first proxy that does not become ready.
+variable "hosts" {
+  type        = number
+  description = "The number of hosts, for a service job. 0: a system job, for Nomad 1.11 or later."
+}
+
 job "logproxy" {
-  type = "system"
+  type = var.hosts > 0 ? "service" : "system"
 
   # Nomad updates one host at a time, because a host's programs cannot produce while its
   # proxy is down.
@@ -20,10 +27,14 @@ job "logproxy" {
     max_parallel     = 1
     health_check     = "checks"
     min_healthy_time = "10s"
-    healthy_deadline = "5m"
+    healthy_deadline = "2m"
+    auto_revert      = true
+    stagger          = "5m" # time to revert by hand, if an older Nomad runs the system job
   }
 
   group "logproxy" {
+    count = var.hosts > 0 ? var.hosts : 1 # the static ports allow one proxy per host
+
     network {
       mode = "host"
       port "gossip" { static = 8411 }
@@ -57,9 +68,10 @@ job "logproxy" {
       }
     }
 
+    # After the last attempt, Nomad waits for the rest of the interval, so keep that short.
     restart {
       attempts = 10
-      interval = "10m"
+      interval = "15s"
       delay    = "1s"
       mode     = "delay"
     }
@@ -76,7 +88,7 @@ job "logproxy" {
         image           = var.image
         network_mode    = "host"
         command         = "logproxy"
-        args            = ["agent", "-config", "/local/logproxy.hcl"]
+        args            = ["agent", "-config", "/local/logproxy.hcl", "-config", "/local/join.hcl"]
         readonly_rootfs = true
         cap_drop        = ["all"]
         security_opt    = ["no-new-privileges"]
@@ -84,7 +96,7 @@ job "logproxy" {
 
       env {
         LOGPROXY_GOSSIP_ADVERTISE_ADDRESS = "${attr.unique.network.ip-address}"
-        GOMEMLIMIT                        = "230MiB" # nine tenths of memory
+        LOGPROXY_ZONE                     = "${node.datacenter}"
       }
 
       template {
@@ -137,13 +149,15 @@ job "logproxy" {
         EOT
       }
 
-      # The addresses to join at startup. After that, gossip tracks the members.
+      # The proxy waits while this list is empty, and reloads it without a restart.
       template {
-        destination = "local/join.env"
-        env         = true
-        change_mode = "noop"
-        data        = <<-EOT
-          LOGPROXY_GOSSIP_RETRY_JOIN={{ range $i, $n := nomadService "logd-gossip" }}{{ if $i }},{{ end }}{{ $n.Address }}:{{ $n.Port }}{{ end }}
+        destination   = "local/join.hcl"
+        change_mode   = "signal"
+        change_signal = "SIGHUP"
+        data          = <<-EOT
+          gossip {
+            retry_join = [{{ range nomadService "logd-gossip" }}"{{ .Address }}:{{ .Port }}", {{ end }}]
+          }
         EOT
       }
 

@@ -1,4 +1,4 @@
-# Scrapes nodes and proxies. Their admin ports need no client certificate for /metrics. A
+# Scrapes nodes, proxies and mirrors. Their admin ports need no client certificate for /metrics. A
 # proxy's admin port binds to loopback unless admin.address says otherwise. Rules and
 # dashboards rely on the job names, and distinguish clusters by the label cluster.
 global:
@@ -16,4 +16,9 @@ scrape_configs:
   - job_name: logproxy
     static_configs:
       - targets: [proxy1.example.net:8412]
+        labels: {cluster: example}
+
+  - job_name: logd-mirror
+    static_configs:
+      - targets: [] # each mirror's admin_address, such as mirror1.example.net:8422
         labels: {cluster: example}

@@ -18,7 +18,7 @@ var variables = map[string][]string{
 	"logd":       {"image=logd:dev", `join=["10.0.0.1:8401","10.0.0.2:8401"]`},
 	"app":        {"image=logd:dev"},
 	"batch":      {"image=logd:dev"},
-	"system":     {"image=logd:dev"},
+	"system":     {"image=logd:dev", "hosts=0"},
 	"prometheus": nil,
 }
 
@@ -70,11 +70,7 @@ type jobTask struct {
 // argv returns the task's command line.
 func (p jobTask) argv(t *testing.T) []string {
 	t.Helper()
-	argv := []string{p.Config["command"].(string)}
-	for _, a := range p.Config["args"].([]any) {
-		argv = append(argv, a.(string))
-	}
-	return argv
+	return append([]string{p.Config["command"].(string)}, p.Config["args"].([]string)...)
 }
 
 // programTasks returns the tasks that run one of our programs.

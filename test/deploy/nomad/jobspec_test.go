@@ -1,9 +1,8 @@
 package nomad_test
 
 import (
-	"bytes"
-	"encoding/json"
-	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,28 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// parse reads a job as `nomad job run` does, with values for its variables, and fills in Nomad's defaults.
-func parse(path string, vars ...string) (*api.Job, error) {
-	cmd := exec.Command(parser, append([]string{path}, vars...)...)
-	var out, problems bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &problems
-	if err := cmd.Run(); err != nil {
-		return nil, fmt.Errorf("%w: %s", err, &problems)
-	}
-	job := &api.Job{}
-	dec := json.NewDecoder(&out)
-	dec.DisallowUnknownFields() // fails if test/nomad has another version of the types
-	if err := dec.Decode(job); err != nil {
-		return nil, fmt.Errorf("%s as JSON: %w", path, err)
-	}
-	job.Canonicalize()
-	return job, nil
-}
-
 // The parser refuses an invalid job, and names the place of the error.
 func TestAnInvalidJobIsRefused(t *testing.T) {
-	src, err := os.ReadFile(folder + "/logd.nomad.hcl")
-	require.NoError(t, err)
 	for old, wrong := range map[string]string{
 		`max_parallel      = 1`:        `max_parallels = 1`,
 		`healthy_deadline  = "10m"`:    `healthy_deadline = "10 minutes"`,
@@ -47,20 +26,90 @@ func TestAnInvalidJobIsRefused(t *testing.T) {
 		`var.image`:                    `var.picture`,
 		`file("logd.hcl")`:             `file("logproxyd.hcl")`,
 		`driver = "docker"`:            `driver = ["docker"]`,
+		`cap_drop`:                     `cap_drops`,
+		`node.unique.name}`:            `node.name}`,
+		`migrate {`:                    "migrate {}\nmigrate {",
 		`volume "data" {`:              `volume {`,
 		`join(",", var.join)`:          `concatenate(",", var.join)`,
 		`  group "node" {`:             "}\n  group \"node\" {",
 	} {
-		require.Equal(t, 1, min(1, strings.Count(string(src), old)), old)
-		dir := t.TempDir()
-		require.NoError(t, os.CopyFS(dir, os.DirFS(folder)))
-		path := filepath.Join(dir, "logd.nomad.hcl")
-		require.NoError(t, os.WriteFile(path, []byte(strings.Replace(string(src), old, wrong, 1)), 0o600))
-		_, err := parse(path, variables["logd"]...)
-		require.ErrorContains(t, err, "logd.nomad.hcl:", "%s", wrong)
+		require.ErrorContains(t, parseChanged(t, "logd", old, wrong), "logd.nomad.hcl:", "%s", wrong)
 	}
-	_, err = parse(folder + "/logd.nomad.hcl")
-	require.ErrorContains(t, err, `Unset variable "image"`)
+	_, err := parse(folder + "/logd.nomad.hcl")
+	require.ErrorContains(t, err, `variable "image" is not set`)
 	_, err = parse(folder+"/app.nomad.hcl", variables["logd"]...)
-	require.ErrorContains(t, err, `Undefined -var variable`)
+	require.ErrorContains(t, err, `undeclared variables`)
+}
+
+// parseChanged parses a shipped job with one replacement.
+func parseChanged(t *testing.T, job, old, wrong string) error {
+	t.Helper()
+	dir := t.TempDir()
+	require.NoError(t, os.CopyFS(dir, os.DirFS(folder)))
+	path := filepath.Join(dir, job+".nomad.hcl")
+	src, err := os.ReadFile(path)
+	require.NoError(t, err)
+	require.Contains(t, string(src), old)
+	require.NoError(t, os.WriteFile(path, []byte(strings.Replace(string(src), old, wrong, 1)), 0o600))
+	_, err = parse(path, variables[job]...)
+	return err
+}
+
+func TestTheRulesFindMistakes(t *testing.T) {
+	for _, c := range []struct{ job, old, wrong, want string }{
+		{"app", `progress_deadline = "15m"`, ``, "healthy_deadline 10m0s must be below progress_deadline 10m0s"},
+		{"app", `min_healthy_time  = "10s"`, `min_healthy_time = "10m"`, "must be below healthy_deadline"},
+		{"app", `"45s"`, `"45m"`, "exceeds progress_deadline"},
+		{"app", `port "gossip" {}`, `port "gossip" { to = 8411 }`, "the host's port 8411"},
+		{"app", `port "admin"`, `port "http"`, "no port admin"},
+		{"app", `timeout  = "2s"`, ``, "at least 1s"},
+		{"app", `"local/join.hcl"`, "\"local/join.env\"\nenv = true", "cannot reload"},
+		{"logd", `interval = "15s"`, `interval = "10m"`, "pauses for 9m50s"},
+		{"logd", `interval = "15s"`, `interval = "9s"`, "must cover all attempts"},
+		{"logd", `volume "data"`, `volume "log"`, "no volume data"},
+		{"batch", `"delay"`, `"fail"`, "logproxy gives up"},
+		{"batch", `change_mode = "noop"`, ``, "restarts its task"},
+		{"batch", `"noop"`, `"none"`, "unknown change_mode"},
+		{"system", `stagger `, `# stagger `, "stagger must be"},
+		{"system", `: 1 #`, `: 3 #`, "count must be 1"},
+	} {
+		require.ErrorContains(t, parseChanged(t, c.job, c.old, c.wrong), c.want)
+	}
+}
+
+// Every version of Nomad stops the update of a service job at an unhealthy allocation.
+func TestTheHostsProxiesCanBeAServiceJob(t *testing.T) {
+	job, err := parse(folder+"/system.nomad.hcl", "image=logd:dev", "hosts=4")
+	require.NoError(t, err)
+	g := group(t, job)
+	require.Equal(t, api.JobTypeService, *job.Type)
+	require.Equal(t, 4, *g.Count)
+	require.Equal(t, 1, *g.Update.MaxParallel)
+	require.Equal(t, "checks", *g.Update.HealthCheck)
+	require.True(t, *g.Update.AutoRevert)
+}
+
+func TestNomadValidatesTheJobs(t *testing.T) {
+	nomad, err := exec.LookPath("nomad")
+	if err != nil {
+		t.Skip("nomad is not installed")
+	}
+	// Nomad validates a job by itself if it reaches no agent. This server keeps the test away from a real one.
+	noAgent := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }))
+	defer noAgent.Close()
+	validate := func(job string, vars ...string) {
+		cmd := exec.CommandContext(t.Context(), nomad, "job", "validate")
+		for _, v := range vars {
+			cmd.Args = append(cmd.Args, "-var", v)
+		}
+		cmd.Args = append(cmd.Args, filepath.Base(job)+".nomad.hcl")
+		cmd.Dir, cmd.Env = filepath.Join(folder, filepath.Dir(job)), []string{"NOMAD_ADDR=" + noAgent.URL}
+		out, err := cmd.CombinedOutput()
+		require.NoError(t, err, "%s: %s", job, out)
+	}
+	for job, vars := range variables {
+		validate(job, vars...)
+	}
+	validate("system", "image=logd:dev", "hosts=3")
+	validate("../mirror/mirror", "image=logd:dev")
 }

@@ -16,7 +16,8 @@ func TestTheMirrorsJobHasTheConfiguredFilesAndPort(t *testing.T) {
 	require.NoError(t, err)
 	c, err := config.LoadMirror(config.From{Paths: []string{folder + "/../mirror/mirror.hcl"}}, config.TLS{})
 	require.NoError(t, err)
-	require.Equal(t, portOf(t, c.Mirror.AdminAddress), g.Networks[0].ReservedPorts[0].Value)
+	require.Equal(t, portOf(t, c.Mirror.AdminAddress), ports(t, g)[g.Services[0].PortLabel])
+	require.Contains(t, services, g.Services[0].Name, "Prometheus scrapes this service")
 
 	from, to := c.Mirror.From.TLS, c.Mirror.To.TLS
 	items := map[string]string{ // each value is the path of the file that the item must be rendered to

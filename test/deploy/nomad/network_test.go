@@ -1,6 +1,7 @@
 package nomad_test
 
 import (
+	"cmp"
 	"maps"
 	"net"
 	"slices"
@@ -17,8 +18,8 @@ func ports(t *testing.T, g *api.TaskGroup) map[string]int {
 	require.Len(t, g.Networks, 1)
 	n := g.Networks[0]
 	all := map[string]int{}
-	for _, p := range slices.Concat(n.DynamicPorts, n.ReservedPorts) {
-		all[p.Label] = max(p.To, p.Value)
+	for _, p := range n.DynamicPorts { // parse puts static ports here too
+		all[p.Label] = cmp.Or(p.To, p.Value, dynamicPort)
 		require.Equal(t, n.Mode == "bridge", p.Value == 0, p.Label)
 	}
 	return all

@@ -26,7 +26,7 @@ func TestThePage(t *testing.T) {
 		_, err := os.Stat(filepath.Join(repo, "docs/ops", m[1]))
 		require.NoError(t, err)
 	}
-	put := regexp.MustCompile(`(?m)^nomad var put (nomad/jobs/\S+)(.*)$`)
+	put := regexp.MustCompile(`(?m)^nomad var put -force (nomad/jobs/\S+)(.*)$`)
 	items := map[string][]string{}
 	for _, m := range put.FindAllStringSubmatch(page, -1) {
 		for item := range strings.FieldsSeq(m[2]) {
@@ -70,8 +70,8 @@ func TestThePagesCommands(t *testing.T) {
 			n++
 			words := strings.Fields(line)
 			switch {
-			case strings.HasPrefix(line, "nomad var put nomad/jobs/"):
-				for _, item := range words[4:] {
+			case strings.HasPrefix(line, "nomad var put -force nomad/jobs/"): // without -force, it works only once
+				for _, item := range words[5:] {
 					_, file, ok := strings.Cut(item, "=@")
 					require.True(t, ok, item)
 					require.FileExists(t, filepath.Join(workDir, file))
@@ -120,8 +120,9 @@ func TestTheReadmesTask(t *testing.T) {
 	require.NoError(t, err)
 	m := regexp.MustCompile("(?s)\n```hcl nomad\n(.*?)\n```").FindSubmatch(readme)
 	require.NotNil(t, m)
+	const restart = "restart {\nmode = \"delay\"\ninterval = \"30s\"\n}\n"
 	file := filepath.Join(t.TempDir(), "app.nomad.hcl")
-	require.NoError(t, os.WriteFile(file, []byte("job \"app\" {\ngroup \"app\" {\n"+string(m[1])+"\n}\n}\n"), 0o600))
+	require.NoError(t, os.WriteFile(file, []byte("job \"app\" {\ngroup \"app\" {\n"+restart+string(m[1])+"\n}\n}\n"), 0o600))
 	job, err := parse(file)
 	require.NoError(t, err)
 	task := group(t, job).Tasks[0]

@@ -1,8 +1,6 @@
 package nomad_test
 
 import (
-	"strconv"
-	"strings"
 	"testing"
 	"time"
 
@@ -26,8 +24,8 @@ func TestTheProgramsAcceptTheCommandLines(t *testing.T) {
 		require.Empty(t, rest)
 		require.Equal(t, "65532:65532", p.User)
 		require.Equal(t, true, p.Config["readonly_rootfs"])
-		require.Equal(t, []any{"all"}, p.Config["cap_drop"])
-		require.Equal(t, []any{"no-new-privileges"}, p.Config["security_opt"])
+		require.Equal(t, []string{"all"}, p.Config["cap_drop"])
+		require.Equal(t, []string{"no-new-privileges"}, p.Config["security_opt"])
 		require.NotEmpty(t, p.Config["image"])
 	}
 }
@@ -72,17 +70,11 @@ func TestSidecarsOutliveThePrograms(t *testing.T) {
 
 func TestMemoryLimitsAreInOrder(t *testing.T) {
 	for _, p := range agents(t) {
-		text, ok := strings.CutSuffix(p.Env["GOMEMLIMIT"], "MiB")
-		require.True(t, ok)
-		soft, err := strconv.Atoi(text)
-		require.NoError(t, err)
-		require.Less(t, soft, *p.Resources.MemoryMB)
-		require.Greater(t, soft, *p.Resources.MemoryMB*8/10)
+		require.NotContains(t, p.Env, "GOMEMLIMIT", "the task's limit is the only one")
 		if node, proxy := p.load(t); node == nil {
-			require.Less(t, int(proxy.Limits.Memory>>20), soft)
-			require.Less(t, proxy.Produce.MaxHeldBytes, proxy.Limits.Memory)
+			require.Equal(t, config.DefaultProxy().Limits.Memory, proxy.Limits.Memory)
 		} else {
-			require.Less(t, int((node.Log.CacheSize+node.Log.MaxInFlight)>>20), soft)
+			require.Less(t, int((node.Log.CacheSize+node.Log.MaxInFlight)>>20), *p.Resources.MemoryMB/2)
 		}
 	}
 }

@@ -14,12 +14,13 @@ import (
 	"github.com/logd-io/logd/config"
 )
 
-// services are the services that Nomad offers to templates: two nodes and two proxies.
+// services are the services that Nomad offers to templates: two nodes, two proxies and a mirror.
 var services = map[string][]service{
 	"logd":           {{"10.0.0.1", 8400}, {"10.0.0.2", 8400}},
 	"logd-gossip":    {{"10.0.0.1", 8401}, {"10.0.0.2", 8401}},
 	"logd-admin":     {{"10.0.0.1", 8402}, {"10.0.0.2", 8402}},
 	"logproxy-admin": {{"10.0.0.1", 23001}, {"10.0.0.2", 23002}},
+	"logd-mirror":    {{"10.0.0.3", 8422}},
 }
 
 type service struct {
@@ -62,26 +63,16 @@ func storedVariables(id string) map[string]map[string]string {
 	return map[string]map[string]string{"nomad/jobs/" + id: items}
 }
 
-// files returns the files that a task's templates make, by their path in the task, and the task's environment
-// with the templates' additions.
+// files returns the files that a task's templates make, by their path in the task, and the task's environment.
 func (p jobTask) files(t *testing.T) (files map[string]string, environ []string) {
 	t.Helper()
 	files = map[string]string{}
-	runtimeVars := strings.NewReplacer(
-		"${node.unique.name}", "host", "${attr.unique.network.ip-address}", "10.0.0.9", "${NOMAD_ADDR_gossip}", "10.0.0.9:23411")
 	for name, value := range p.Env {
-		value = runtimeVars.Replace(value)
-		require.NotContains(t, value, "${")
 		environ = append(environ, name+"="+value)
 	}
 	for _, tmpl := range p.Templates {
 		text := render(t, *tmpl.EmbeddedTmpl, storedVariables(p.id))
 		files["/"+*tmpl.DestPath] = text
-		if *tmpl.Envvars {
-			for line := range strings.Lines(text) {
-				environ = append(environ, strings.TrimSpace(line))
-			}
-		}
 	}
 	return files, environ
 }
@@ -115,11 +106,15 @@ func TestConfigurationsLoad(t *testing.T) {
 		node, proxy := p.load(t)
 		if node != nil {
 			require.Equal(t, "host", node.Name)
+			require.Equal(t, "dc1", node.Zone)
+			files, _ := p.files(t)
+			require.Contains(t, files, node.ACL.Policy)
 			require.Equal(t, "10.0.0.9", node.AdvertiseAddr)
 			require.Equal(t, []string{"10.0.0.1:8401", "10.0.0.2:8401"}, node.RetryJoin)
 			require.EqualValues(t, node.BootstrapExpect, *p.group.Count)
 			continue
 		}
+		require.Equal(t, "dc1", proxy.Zone)
 		if proxy.HasGossip() {
 			require.Equal(t, []string{"10.0.0.1:8401", "10.0.0.2:8401"}, proxy.Gossip.RetryJoin)
 			continue
@@ -156,12 +151,30 @@ func TestSecretsAreRenderedAndReadAgain(t *testing.T) {
 			}
 			switch path {
 			case tls.CAFile, tls.CertFile, tls.KeyFile:
-				require.Equal(t, "signal", *tmpl.ChangeMode, path)
-				require.Equal(t, "SIGHUP", *tmpl.ChangeSignal, path)
+				require.True(t, *tmpl.ChangeMode == "noop" || *tmpl.ChangeSignal == "SIGHUP", path)
 				require.True(t, strings.HasPrefix(path, "/secrets/"), path)
 			case key:
 				require.Equal(t, "noop", *tmpl.ChangeMode, path)
 			}
 		}
 	}
+}
+
+// A proxy that starts before the nodes has a valid configuration, and gets a signal when they appear.
+func TestProxiesWaitForTheNodes(t *testing.T) {
+	nodes := services["logd-gossip"]
+	t.Cleanup(func() { services["logd-gossip"] = nodes })
+	services["logd-gossip"] = []service{}
+	n := 0
+	for _, p := range agents(t) {
+		for _, tmpl := range p.Templates {
+			if strings.Contains(*tmpl.EmbeddedTmpl, "logd-gossip") {
+				n++
+				_, proxy := p.load(t)
+				require.Empty(t, proxy.Gossip.RetryJoin)
+				require.Equal(t, "SIGHUP", *tmpl.ChangeSignal)
+			}
+		}
+	}
+	require.Equal(t, 2, n)
 }
