@@ -1,4 +1,5 @@
 # kustomization.yaml selects the targets, whatever their kind and name.
+# The volume leaves out the gossip key, even if the Secret has one.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -20,7 +21,7 @@ spec:
       volumes:
         - name: logproxy
           secret:
-            items: # no gossip key, even if the Secret has one
+            items:
               - {key: ca.pem, path: ca.pem}
               - {key: tls.pem, path: tls.pem}
               - {key: tls-key.pem, path: tls-key.pem}

@@ -1,4 +1,14 @@
 # kustomization.yaml selects the targets, whatever their kind and name.
+#
+# - The cluster's network policy and monitors select the labels.
+# - restartPolicy makes a native sidecar, which starts before the program and stops after it.
+# - The program starts when /readyz passes. /healthz passes even while the cluster is down.
+# - Kubernetes 1.35 and later copy the zone label from the machine.
+# - The proxy's memory budget follows the container's limit.
+# - The proxy refuses a key that everyone can read. Without an fsGroup, which is the
+#   application's choice, the Secret's files belong to group 0.
+#
+# Keep comments up here: kustomize fails to merge them into a workload in flow style.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -7,13 +17,13 @@ spec:
   template:
     metadata:
       labels:
-        logd.io/client: "true" # may reach the nodes
-        logd.io/cluster: k8s # of this cluster
+        logd.io/client: "true"
+        logd.io/cluster: k8s
     spec:
       initContainers:
         - name: logproxy
           image: logd:dev
-          restartPolicy: Always # a native sidecar: it starts before the program and stops after it
+          restartPolicy: Always
           command: [logproxy, agent]
           env:
             - {name: LOGPROXY_CLUSTER, value: k8s}
@@ -23,10 +33,10 @@ spec:
             - {name: LOGPROXY_UPSTREAM_TLS_CA_FILE, value: /etc/logproxy/secret/ca.pem}
             - {name: LOGPROXY_UPSTREAM_TLS_CERT_FILE, value: /etc/logproxy/secret/tls.pem}
             - {name: LOGPROXY_UPSTREAM_TLS_KEY_FILE, value: /etc/logproxy/secret/tls-key.pem}
-            - {name: LOGPROXY_ADMIN_ADDRESS, value: "0.0.0.0:8412"} # probes and Prometheus come from outside
+            - {name: LOGPROXY_ADMIN_ADDRESS, value: "0.0.0.0:8412"}
             - {name: LOGPROXY_ADMIN_METRICS, value: lean}
             - {name: LOGPROXY_LOG_FORMAT, value: json}
-            - name: LOGPROXY_ZONE # Kubernetes 1.35 and later copy the label from the machine
+            - name: LOGPROXY_ZONE
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.labels['topology.kubernetes.io/zone']
@@ -34,11 +44,11 @@ spec:
             - {name: proxy-gossip, containerPort: 8411, protocol: TCP}
             - {name: proxy-gossip-u, containerPort: 8411, protocol: UDP}
             - {name: proxy-admin, containerPort: 8412, protocol: TCP}
-          startupProbe: # the program starts when the log can be used
+          startupProbe:
             httpGet: {path: /readyz, port: 8412}
             periodSeconds: 1
             failureThreshold: 300
-          livenessProbe: # passes even while the cluster is down
+          livenessProbe:
             httpGet: {path: /healthz, port: 8412}
             periodSeconds: 10
             timeoutSeconds: 5
@@ -47,11 +57,11 @@ spec:
             - {name: logproxy, mountPath: /etc/logproxy/secret, readOnly: true}
           resources:
             requests: {cpu: 100m, memory: 64Mi}
-            limits: {memory: 256Mi} # the proxy's memory budget follows this limit
+            limits: {memory: 256Mi}
           securityContext:
             runAsNonRoot: true
             runAsUser: 65532
-            runAsGroup: 0 # the group of a Secret's files in a pod without fsGroup
+            runAsGroup: 0
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
@@ -60,4 +70,4 @@ spec:
         - name: logproxy
           secret:
             secretName: logproxy
-            defaultMode: 0440 # the proxy refuses a key that everyone can read
+            defaultMode: 0440
