@@ -365,11 +365,16 @@ func newCompose(t *testing.T) *compose {
 	_, err = rand.Read(raw[:])
 	require.NoError(t, err)
 	project := "logd-test-" + hex.EncodeToString(raw[:])
+	// The project's name must reach the guide's commands as it does in a fresh shell: through the file alone.
+	dotEnv := filepath.Join(dir, ".env")
+	settings := testutil.ReadFile(t, dotEnv)
+	require.Contains(t, settings, "\nCOMPOSE_PROJECT_NAME=logd\n")
+	require.NoError(t, os.WriteFile(dotEnv, []byte(strings.Replace(settings, "=logd\n", "="+project+"\n", 1)), 0o600))
+	environ := slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "COMPOSE_") })
 	c := &compose{
 		t: t, ctx: ctx, dir: dir, project: project, command: command, ids: map[string]string{},
-		env: append(os.Environ(),
+		env: append(environ,
 			"COMPOSE="+strings.Join(command, " "),
-			"COMPOSE_PROJECT_NAME="+project,
 			"LOGD_IMAGE="+project+":test", "LOGD_CLIENT_IMAGE="+project+"-client:test",
 			"LOGD_GATEWAY_PORT=", "LOGD_GATEWAY_ADMIN_PORT=",
 			"MAKE="+make,
