@@ -26,12 +26,12 @@ groups:
           description: No target has the job logd, so the other alerts on nodes cannot fire.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdnotscraped
       - alert: LogdNodeDown
-        expr: up{job=~"(.*/)?logd"} == 0
+        expr: up{job=~"(.*/)?logd"} == 0 or count by (cluster, namespace, job) (up{job=~"(.*/)?logd"}) < min by (cluster, namespace, job) (logd_replica_voters > 0)
         for: 2m
         labels:
           severity: warning
         annotations:
-          summary: The node at {{ $labels.instance }} does not answer.
+          summary: '{{ with $labels.instance }}The node at {{ . }} does not answer.{{ else }}A voter of {{ $labels.job }} is missing from Prometheus''s targets.{{ end }}'
           description: Prometheus cannot scrape its admin port. The cluster works while a majority of nodes is up, but tolerates one failure fewer.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdnodedown
       - alert: LogdNoLeader
@@ -43,6 +43,15 @@ groups:
           summary: '{{ $labels.job }} has no leader.'
           description: No node has accepted records for a minute. Proxies hold produces and then refuse them. Existing records stay readable.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdnoleader
+      - alert: LogdVoteWithheld
+        expr: logd_replica_vote_withheld == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: '{{ $labels.instance }} lacks entries that it had acknowledged, and withholds its vote.'
+          description: The node started on older data, such as a restored snapshot, and a voter that is down may have the only copy of acknowledged records. There is no leader, so produces fail.
+          runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdvotewithheld
       - alert: LogdTwoLeaders
         expr: sum by (cluster, namespace, job) (logd_replica_leader) > 1
         for: 1m
@@ -292,8 +301,8 @@ groups:
           description: It had some in the last six hours. The alerts on these nodes or mirrors cannot fire.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdtargetsgone
       - alert: LogdCertificateEndsSoon
-        expr: logd_tls_not_after_seconds - time() < 1209600
-        for: 1h
+        expr: logd_tls_not_after_seconds - time() < 1209600 unless logd_tls_not_after_seconds - time() > (logd_tls_not_after_seconds - logd_tls_not_before_seconds) / 5
+        for: 5m
         labels:
           severity: warning
         annotations:
@@ -301,8 +310,8 @@ groups:
           description: It is the {{ $labels.certificate }} of {{ $labels.setting }}. Once it expires, new connections that use it fail.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdcertificateendssoon
       - alert: LogdCertificateEnds
-        expr: logd_tls_not_after_seconds - time() < 172800
-        for: 10m
+        expr: logd_tls_not_after_seconds - time() < 172800 unless logd_tls_not_after_seconds - time() > (logd_tls_not_after_seconds - logd_tls_not_before_seconds) / 20
+        for: 1m
         labels:
           severity: critical
         annotations:
@@ -346,7 +355,7 @@ groups:
           description: Attempts to join have failed for 15 minutes. The other members are unreachable, or have a different gossip key or cluster name.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdgossipcannotjoin
       - alert: LogdGossipUnhealthy
-        expr: min_over_time(logd_gossip_health_score[10m]) > 0 or min_over_time(logproxy_gossip_health_score[10m]) > 0
+        expr: min_over_time(logd_gossip_health_score[10m]) > 0
         for: 5m
         labels:
           severity: warning
@@ -393,13 +402,13 @@ groups:
           description: Prometheus cannot scrape its admin port. If the proxy is down, its clients can neither write nor read.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logproxydown
       - alert: LogproxyNotReady
-        expr: (sum by (cluster, namespace, job, instance) (logproxy_upstream_healthy) or 0 * sum by (cluster, namespace, job, instance) (logproxy_build_info)) == 0
+        expr: (sum by (cluster, namespace, job, instance) (logproxy_upstream_healthy) or 0 * sum by (cluster, namespace, job, instance) (logproxy_build_info)) == 0 or sum by (cluster, namespace, job, instance) (logproxy_ready) == 0
         for: 1m
         labels:
           severity: critical
         annotations:
-          summary: The proxy at {{ $labels.instance }} has no healthy node.
-          description: It cannot serve any call. It finds no node, or all nodes refuse its certificate.
+          summary: The proxy at {{ $labels.instance }} is not ready.
+          description: It cannot serve any call. It finds no healthy node, all nodes refuse its certificate, or the policy denies all its calls.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logproxynotready
       - alert: LogproxyNoLeader
         expr: (sum by (cluster, namespace, job, instance) (logproxy_upstream_is_leader) or 0 * sum by (cluster, namespace, job, instance) (logproxy_build_info)) == 0

@@ -9,15 +9,20 @@ import (
 )
 
 type metrics struct {
-	notAfter *prometheus.GaugeVec   // by certificate
-	reloads  *prometheus.CounterVec // by result
-	last     *prometheus.GaugeVec   // by result
+	notBefore *prometheus.GaugeVec   // by certificate
+	notAfter  *prometheus.GaugeVec   // by certificate
+	reloads   *prometheus.CounterVec // by result
+	last      *prometheus.GaugeVec   // by result
 }
 
 // newMetrics registers the metrics with reg. If reg is nil, they are not exported.
 func newMetrics(setting string, reg prometheus.Registerer) (*metrics, error) {
 	labels := prometheus.Labels{"setting": setting}
 	m := &metrics{
+		notBefore: prometheus.NewGaugeVec(prometheus.GaugeOpts{
+			Namespace: "logd", Subsystem: "tls", Name: "not_before_seconds", ConstLabels: labels,
+			Help: "Unix time when the certificate in use, or its CA, became valid.",
+		}, []string{"certificate"}),
 		notAfter: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Namespace: "logd", Subsystem: "tls", Name: "not_after_seconds", ConstLabels: labels,
 			Help: "Unix time when the certificate in use, or its CA, expires.",
@@ -35,7 +40,7 @@ func newMetrics(setting string, reg prometheus.Registerer) (*metrics, error) {
 		m.reloads.WithLabelValues(result)
 		m.last.WithLabelValues(result)
 	}
-	if err := series.Register(reg, m.notAfter, m.reloads, m.last); err != nil {
+	if err := series.Register(reg, m.notBefore, m.notAfter, m.reloads, m.last); err != nil {
 		return nil, err
 	}
 	return m, nil
@@ -48,6 +53,8 @@ func (m *metrics) countReload(result string) {
 }
 
 func (m *metrics) setExpiry(leaf, ca *x509.Certificate) {
+	m.notBefore.WithLabelValues("leaf").Set(float64(leaf.NotBefore.Unix()))
 	m.notAfter.WithLabelValues("leaf").Set(float64(leaf.NotAfter.Unix()))
+	m.notBefore.WithLabelValues("ca").Set(float64(ca.NotBefore.Unix()))
 	m.notAfter.WithLabelValues("ca").Set(float64(ca.NotAfter.Unix()))
 }

@@ -121,6 +121,10 @@ func TestFilesThatChangeAreLoaded(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, float64(ca.NotAfter.Unix()), series[0].GetGauge().GetValue())
 		require.Equal(t, float64(leaf.NotAfter.Unix()), series[1].GetGauge().GetValue())
+		series, err = testutil.FindSeries(w.reg, "logd_tls_not_before_seconds")
+		require.NoError(t, err)
+		require.Equal(t, float64(ca.NotBefore.Unix()), series[0].GetGauge().GetValue())
+		require.Equal(t, float64(leaf.NotBefore.Unix()), series[1].GetGauge().GetValue())
 	})
 }
 

@@ -72,14 +72,19 @@ func nodeAlerts() []Rule {
 			`absent(up{`+nodes+`})`,
 			"Prometheus scrapes no logd node.",
 			"No target has the job logd, so the other alerts on nodes cannot fire."),
+		// Service discovery drops the target of a stopped Nomad task or a deleted pod, so the alert also counts targets.
 		alert(warning, "LogdNodeDown", "2m",
-			`up{`+nodes+`} == 0`,
-			"The node at {{ $labels.instance }} does not answer.",
+			`up{`+nodes+`} == 0 or count by (`+by+`) (up{`+nodes+`}) < min by (`+by+`) (logd_replica_voters > 0)`,
+			"{{ with $labels.instance }}The node at {{ . }} does not answer.{{ else }}A voter of {{ $labels.job }} is missing from Prometheus's targets.{{ end }}",
 			"Prometheus cannot scrape its admin port. The cluster works while a majority of nodes is up, but tolerates one failure fewer."),
 		alert(critical, "LogdNoLeader", "1m",
 			`max by (`+by+`) (logd_replica_leader or 0 * up{`+nodes+`}) == 0`,
 			"{{ $labels.job }} has no leader.",
 			"No node has accepted records for a minute. Proxies hold produces and then refuse them. Existing records stay readable."),
+		alert(critical, "LogdVoteWithheld", "1m",
+			`logd_replica_vote_withheld == 1`,
+			"{{ $labels.instance }} lacks entries that it had acknowledged, and withholds its vote.",
+			"The node started on older data, such as a restored snapshot, and a voter that is down may have the only copy of acknowledged records. There is no leader, so produces fail."),
 		alert(critical, "LogdTwoLeaders", "1m",
 			`sum by (`+by+`) (logd_replica_leader) > 1`,
 			"{{ $labels.job }} has {{ $value }} leaders.",
@@ -197,8 +202,12 @@ func nodeAlerts() []Rule {
 
 // sharedAlerts returns the alerts that apply to both programs.
 func sharedAlerts() []Rule {
-	const day = 86400
-	end := `logd_tls_not_after_seconds - time() < `
+	// A certificate must also be in the last part of its lifetime, or a short-lived one would always alert. For a
+	// process that does not export not_before, the days decide alone.
+	expires := func(days, part int) string {
+		const left = `logd_tls_not_after_seconds - time()`
+		return fmt.Sprintf(`%s < %d unless %[1]s > (logd_tls_not_after_seconds - logd_tls_not_before_seconds) / %[3]d`, left, days*86400, part)
+	}
 	servers := `up{job=~"(.*/)?logd(-mirror)?"}`
 	return []Rule{
 		alert(warning, "LogdRestarts", "",
@@ -209,12 +218,12 @@ func sharedAlerts() []Rule {
 			`count by (`+by+`) (max_over_time(`+servers+`[6h])) unless count by (`+by+`) (`+servers+`)`,
 			"Prometheus no longer has any target of {{ $labels.job }}.",
 			"It had some in the last six hours. The alerts on these nodes or mirrors cannot fire."),
-		alert(warning, "LogdCertificateEndsSoon", "1h",
-			end+fmt.Sprint(14*day),
+		alert(warning, "LogdCertificateEndsSoon", "5m",
+			expires(14, 5),
 			"A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.",
 			"It is the {{ $labels.certificate }} of {{ $labels.setting }}. Once it expires, new connections that use it fail."),
-		alert(critical, "LogdCertificateEnds", "10m",
-			end+fmt.Sprint(2*day),
+		alert(critical, "LogdCertificateEnds", "1m",
+			expires(2, 20),
 			"A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.",
 			"It is the {{ $labels.certificate }} of {{ $labels.setting }}. Once it expires, new connections that use it fail."),
 		alert(warning, "LogdCertificateReloadFailed", "5m",
@@ -234,7 +243,7 @@ func sharedAlerts() []Rule {
 			"{{ $labels.instance }} cannot join gossip.",
 			"Attempts to join have failed for 15 minutes. The other members are unreachable, or have a different gossip key or cluster name."),
 		alert(warning, "LogdGossipUnhealthy", "5m",
-			`min_over_time(logd_gossip_health_score[10m]) > 0 or min_over_time(logproxy_gossip_health_score[10m]) > 0`,
+			`min_over_time(logd_gossip_health_score[10m]) > 0`,
 			"{{ $labels.instance }} is slow in gossip.",
 			"Its probes go unanswered or its answers are late: the machine is overloaded, or packets are lost."),
 		alert(info, "LogdGossipWithoutUDP", "10m",
@@ -267,9 +276,9 @@ func proxyAlerts() []Rule {
 			"The proxy at {{ $labels.instance }} does not answer.",
 			"Prometheus cannot scrape its admin port. If the proxy is down, its clients can neither write nor read."),
 		alert(critical, "LogproxyNotReady", "1m",
-			upstreams("logproxy_upstream_healthy"),
-			"The proxy at {{ $labels.instance }} has no healthy node.",
-			"It cannot serve any call. It finds no node, or all nodes refuse its certificate."),
+			upstreams("logproxy_upstream_healthy")+` or sum by (`+perProxy+`) (logproxy_ready) == 0`,
+			"The proxy at {{ $labels.instance }} is not ready.",
+			"It cannot serve any call. It finds no healthy node, all nodes refuse its certificate, or the policy denies all its calls."),
 		alert(critical, "LogproxyNoLeader", "1m",
 			upstreams("logproxy_upstream_is_leader"),
 			"The proxy at {{ $labels.instance }} knows no leader.",

@@ -132,6 +132,16 @@ func TestEveryMetricAndLabelExists(t *testing.T) {
 	}
 }
 
+// An alert on a job that nothing scrapes cannot fire. test/deploy checks the other scrape configurations.
+func TestEveryJobOfAnAlertIsScraped(t *testing.T) {
+	config := read(t, "deploy/prometheus/prometheus.yml")
+	jobs := regexp.MustCompile(`job=~"\(\.\*/\)\?([\w-]+)"`).FindAllStringSubmatch(read(t, "deploy/prometheus/rules.yaml"), -1)
+	require.NotEmpty(t, jobs)
+	for _, job := range jobs {
+		require.Contains(t, config, "job_name: "+job[1]+"\n")
+	}
+}
+
 // An unknown name must be noticed, whatever its prefix.
 func TestNamesInAnExpressionAreFoundWithAnyPrefix(t *testing.T) {
 	require.Equal(t, []string{"rate", "acme_total", "and"}, monitoring.Words(`rate(acme_total[5m]) and logd_x`))

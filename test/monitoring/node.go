@@ -21,8 +21,8 @@ func Node() Dashboard {
 				`min(logd_replica_failure_tolerance{@})`, "orange", 1, "green"),
 			stat("Records a second", "cps", "Records that the leader accepted.",
 				`sum(rate(logd_replica_batch_records_sum{@}[$__rate_interval]))`),
-			stat("First certificate ends in", "s", "Time until the first certificate of a node or CA expires.",
-				`min(logd_tls_not_after_seconds{@} - time())`, "red", 172800, "orange", 1209600, "green"),
+			stat("Certificate lifetime left", "percent", "The smallest share that any certificate or CA has left.",
+				lifetimeLeft, "red", 5, "orange", 20, "green"),
 			stat("Space above the reserve", "bytes", "On the node with the least space. The cluster refuses records while the leader or a majority is below 0.",
 				`min(logd_replica_disk_free_bytes{@} - logd_replica_disk_reserve_bytes{@})`, "red", 0, "orange", 1<<30, "green"),
 			stat("Damage", "none", "Entries and files that cannot be read and wait for repair.",
@@ -37,8 +37,9 @@ func Node() Dashboard {
 				`count(logd_config_last_reload_successful{@}) - sum(logd_config_last_reload_successful{@}) + sum(logd_acl_reload_failing{@})`, "green", 1, "orange"),
 		}},
 		{"Leadership", []Panel{
-			graph("Leader", "none", "1 while the node leads. \"unreached\" is 1 while it cannot connect to the leader.",
+			graph("Leader", "none", "1 while the node leads. \"unreached\" is 1 while it cannot connect to the leader, and \"vote withheld\" while it lacks entries that it had acknowledged.",
 				query{`logd_replica_leader{@}`, perNode},
+				query{`logd_replica_vote_withheld{@}`, "vote withheld by " + perNode},
 				query{`logd_replica_leader_unreached{@}`, "unreached from " + perNode}),
 			graph("Term", "none", "Rises with every election.",
 				query{`logd_replica_term{@}`, perNode}),
@@ -297,3 +298,6 @@ func processPanels(program string) []Panel {
 			query{`count by (version, revision, goversion) (` + program + `_build_info{@})`, "{{version}} {{revision}} {{goversion}}"}),
 	}
 }
+
+// lifetimeLeft is a share, so that one set of colours fits certificates that last hours or years.
+const lifetimeLeft = `100 * min((logd_tls_not_after_seconds{@} - time()) / (logd_tls_not_after_seconds{@} - logd_tls_not_before_seconds{@}))`

@@ -71,8 +71,6 @@ var mayBeEmpty = map[string]string{
 	"logd_mirror_ready":                                "this test has no mirror",
 	"logd_mirror_stopped_topics":                       "this test has no mirror",
 
-	"logd_gossip_health_score":     "memberlist exports the score only after it changes",
-	"logproxy_gossip_health_score": "memberlist exports the score only after it changes",
 	`logproxy_requests_total{method=~".*Stream",code=~"DataLoss|Internal|Unavailable|Unknown"}`: "no stream fails in this test, and a code has no series until it occurs",
 }
 
@@ -319,7 +317,7 @@ func (p *server) start(path string, c *harness.Cluster, proxy *harness.Proxy) {
 	var config map[string]any
 	require.NoError(p.t, yaml.Unmarshal([]byte(read(p.t, "deploy/prometheus/prometheus.yml")), &config))
 	config["global"] = map[string]any{"scrape_interval": "1s", "scrape_timeout": "1s", "evaluation_interval": "1s"}
-	admins := map[string][]string{"logproxy": {proxy.Admin}}
+	admins := map[string][]string{"logproxy": {proxy.Admin}, "logd-mirror": {}}
 	for _, n := range c.Nodes {
 		admins["logd"] = append(admins["logd"], n.Admin)
 	}

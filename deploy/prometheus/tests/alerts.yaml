@@ -42,6 +42,58 @@ tests:
               description: Prometheus cannot scrape its admin port. The cluster works while a majority of nodes is up, but tolerates one failure fewer.
               runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdnodedown
 
+  - name: LogdNodeDown, when its target vanishes and returns at another address
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x25'}
+      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x25'}
+      - {series: 'logd_replica_voters{cluster="c",job="logd",instance="n1"}', values: '3x25'}
+      - {series: 'up{cluster="c",job="logd",instance="n2"}', values: '1x25'}
+      - {series: 'up{cluster="c",job="logd",instance="n3"}', values: '1x10 stale'}
+      - {series: 'up{cluster="c",job="logd",instance="n4"}', values: '_x18 1x7'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 12m, exp_samples: []}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 14m
+        exp_samples:
+          - {labels: '{alertname="LogdNodeDown"}', value: 1}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 20m, exp_samples: []}
+    alert_rule_test:
+      - alertname: LogdNodeDown
+        eval_time: 14m
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: c, job: logd}
+            exp_annotations:
+              summary: A voter of logd is missing from Prometheus's targets.
+              description: Prometheus cannot scrape its admin port. The cluster works while a majority of nodes is up, but tolerates one failure fewer.
+              runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdnodedown
+
+  - name: LogdNodeDown, not for a node that was removed
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x20'}
+      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x20'}
+      - {series: 'logd_replica_voters{cluster="c",job="logd",instance="n1"}', values: '4x10 3x10'}
+      - {series: 'up{cluster="c",job="logd",instance="n2"}', values: '1x20'}
+      - {series: 'up{cluster="c",job="logd",instance="n3"}', values: '1x20'}
+      - {series: 'up{cluster="c",job="logd",instance="n4"}', values: '1x10 stale'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 15m, exp_samples: []}
+
+  - name: LogdVoteWithheld
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x15'}
+      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x5 0x10'}
+      - {series: 'logd_replica_vote_withheld{cluster="c",job="logd",instance="n1"}', values: '0x5 1x10'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 6m, exp_samples: []}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="LogdNoLeader"}', value: 1}
+          - {labels: '{alertname="LogdVoteWithheld"}', value: 1}
+
   - name: LogdNoLeader
     interval: 1m
     input_series:
@@ -101,6 +153,8 @@ tests:
     input_series:
       - {series: 'logd_replica_voters{cluster="c",job="logd",instance="n1"}', values: '3x35'}
       - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x35'}
+      - {series: 'up{cluster="c",job="logd",instance="n2"}', values: '1x35'}
+      - {series: 'up{cluster="c",job="logd",instance="n3"}', values: '1x35'}
       - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x35'}
       - {series: 'logd_replica_leader_changes_total{cluster="c",job="logd",instance="n1"}', values: '1x20 2+1x20'}
     promql_expr_test:
@@ -117,6 +171,10 @@ tests:
   - name: LogdLeaderFlaps, and not for a roll of five
     interval: 1m
     input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n5"}', values: '1x60'}
+      - {series: 'up{cluster="c",job="logd",instance="n5"}', values: '1x60'}
+      - {series: 'up{cluster="c",job="logd",instance="n5"}', values: '1x60'}
+      - {series: 'up{cluster="c",job="logd",instance="n5"}', values: '1x60'}
       - {series: 'up{cluster="c",job="logd",instance="n5"}', values: '1x60'}
       - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n5"}', values: '1x60'}
       - {series: 'logd_replica_voters{cluster="c",job="logd",instance="n4"}', values: '5x60'}
@@ -493,6 +551,8 @@ tests:
     interval: 1m
     input_series:
       - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x25'}
+      - {series: 'up{cluster="c",job="logd",instance="n2"}', values: '1x25'}
+      - {series: 'up{cluster="c",job="logd",instance="n3"}', values: '1x25'}
       - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x25'}
       - {series: 'logd_replica_voters{cluster="c",job="logd",instance="n1"}', values: '3x25'}
       - {series: 'logd_gossip_members{cluster="c",job="logd",instance="n1",role="storage",state="alive"}', values: '3x5 2x60'}
@@ -516,25 +576,68 @@ tests:
       - {series: 'logd_tls_not_after_seconds{cluster="c",job="logd",instance="n1",certificate="ca",setting="tls"}', values: '315360000x85'}
     promql_expr_test:
       - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 10m, exp_samples: []}
-      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 65m, exp_samples: []}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 14m, exp_samples: []}
       - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
         eval_time: 80m
         exp_samples:
           - {labels: '{alertname="LogdCertificateEndsSoon"}', value: 1}
 
-  - name: LogdCertificateEnds
+  - name: LogdCertificateEnds, without not_before
     interval: 1m
     input_series:
       - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x45'}
       - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x45'}
-      - {series: 'logd_tls_not_after_seconds{cluster="c",job="logd",instance="n1",certificate="leaf",setting="tls"}', values: '8640000x20 86400x45'}
+      - {series: 'logd_tls_not_after_seconds{cluster="c",job="logd",instance="n1",certificate="leaf",setting="tls"}', values: '8640000x20 86400x25'}
     promql_expr_test:
-      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 10m, exp_samples: []}
-      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 25m, exp_samples: []}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 20m, exp_samples: []}
       - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
         eval_time: 40m
         exp_samples:
           - {labels: '{alertname="LogdCertificateEnds"}', value: 1}
+          - {labels: '{alertname="LogdCertificateEndsSoon"}', value: 1}
+
+  - name: LogdCertificateEnds, not for a fresh one-day certificate
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x70'}
+      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x70'}
+      - {series: 'logd_tls_not_before_seconds{cluster="c",job="logd",instance="n1",certificate="leaf",setting="tls"}', values: '0x70'}
+      - {series: 'logd_tls_not_after_seconds{cluster="c",job="logd",instance="n1",certificate="leaf",setting="tls"}', values: '86400x70'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 70m, exp_samples: []}
+
+  - name: LogdCertificateEnds, for a one-hour certificate that is not renewed
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x60'}
+      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x60'}
+      - {series: 'logd_tls_not_before_seconds{cluster="c",job="logd",instance="n1",certificate="leaf",setting="tls"}', values: '0x60'}
+      - {series: 'logd_tls_not_after_seconds{cluster="c",job="logd",instance="n1",certificate="leaf",setting="tls"}', values: '3600x60'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 45m, exp_samples: []}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 55m
+        exp_samples:
+          - {labels: '{alertname="LogdCertificateEndsSoon"}', value: 1}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 59m
+        exp_samples:
+          - {labels: '{alertname="LogdCertificateEnds"}', value: 1}
+          - {labels: '{alertname="LogdCertificateEndsSoon"}', value: 1}
+
+  - name: LogdCertificateEndsSoon, two weeks before the end of a year
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x20'}
+      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x20'}
+      - {series: 'logd_tls_not_before_seconds{cluster="c",job="logd",instance="n1",certificate="leaf",setting="tls"}', values: '-30325800x20'}
+      - {series: 'logd_tls_not_after_seconds{cluster="c",job="logd",instance="n1",certificate="leaf",setting="tls"}', values: '1210200x20'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 10m, exp_samples: []}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="LogdCertificateEndsSoon"}', value: 1}
 
   - name: LogdCertificateReloadFailed
     interval: 1m
@@ -622,20 +725,6 @@ tests:
       - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 45m, exp_samples: []}
       - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
         eval_time: 65m
-        exp_samples:
-          - {labels: '{alertname="LogdGossipUnhealthy"}', value: 1}
-
-  - name: LogdGossipUnhealthy, of a proxy
-    interval: 1m
-    input_series:
-      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x50'}
-      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x50'}
-      - {series: 'logproxy_gossip_health_score{cluster="c",job="logproxy",instance="p1"}', values: '0x20 2x60'}
-    promql_expr_test:
-      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 20m, exp_samples: []}
-      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 30m, exp_samples: []}
-      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
-        eval_time: 45m
         exp_samples:
           - {labels: '{alertname="LogdGossipUnhealthy"}', value: 1}
 
@@ -728,6 +817,19 @@ tests:
         exp_samples:
           - {labels: '{alertname="LogproxyNotReady"}', value: 1}
       - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 20m, exp_samples: []}
+
+  - name: LogproxyNotReady, when the policy denies all calls
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x15'}
+      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x15'}
+      - {series: 'logproxy_ready{cluster="c",job="logproxy",instance="p1"}', values: '1x5 0x10'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 6m, exp_samples: []}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="LogproxyNotReady"}', value: 1}
 
   - name: LogproxyNoLeader
     interval: 1m
@@ -938,6 +1040,8 @@ tests:
     interval: 1m
     input_series:
       - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x120'}
+      - {series: 'up{cluster="c",job="logd",instance="n2"}', values: '1x120'}
+      - {series: 'up{cluster="c",job="logd",instance="n3"}', values: '1x120'}
       - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x120'}
       - {series: 'logd_replica_voters{cluster="c",job="logd",instance="n1"}', values: '3x5 2x40 3x60'}
     promql_expr_test:

@@ -59,8 +59,11 @@ groups:
       description: Prometheus cannot scrape its admin port. The cluster works while
         a majority of nodes is up, but tolerates one failure fewer.
       runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdnodedown
-      summary: The node at {{ $labels.instance }} does not answer.
-    expr: up{job=~"(.*/)?logd"} == 0
+      summary: '{{ with $labels.instance }}The node at {{ . }} does not answer.{{
+        else }}A voter of {{ $labels.job }} is missing from Prometheus''s targets.{{
+        end }}'
+    expr: up{job=~"(.*/)?logd"} == 0 or count by (cluster, namespace, job) (up{job=~"(.*/)?logd"})
+      < min by (cluster, namespace, job) (logd_replica_voters > 0)
     for: 2m
     labels:
       severity: warning
@@ -72,6 +75,18 @@ groups:
       summary: '{{ $labels.job }} has no leader.'
     expr: max by (cluster, namespace, job) (logd_replica_leader or 0 * up{job=~"(.*/)?logd"})
       == 0
+    for: 1m
+    labels:
+      severity: critical
+  - alert: LogdVoteWithheld
+    annotations:
+      description: The node started on older data, such as a restored snapshot, and
+        a voter that is down may have the only copy of acknowledged records. There
+        is no leader, so produces fail.
+      runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdvotewithheld
+      summary: '{{ $labels.instance }} lacks entries that it had acknowledged, and
+        withholds its vote.'
+    expr: logd_replica_vote_withheld == 1
     for: 1m
     labels:
       severity: critical
@@ -380,8 +395,9 @@ groups:
       runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdcertificateendssoon
       summary: A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration
         }}.
-    expr: logd_tls_not_after_seconds - time() < 1209600
-    for: 1h
+    expr: logd_tls_not_after_seconds - time() < 1209600 unless logd_tls_not_after_seconds
+      - time() > (logd_tls_not_after_seconds - logd_tls_not_before_seconds) / 5
+    for: 5m
     labels:
       severity: warning
   - alert: LogdCertificateEnds
@@ -391,8 +407,9 @@ groups:
       runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdcertificateends
       summary: A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration
         }}.
-    expr: logd_tls_not_after_seconds - time() < 172800
-    for: 10m
+    expr: logd_tls_not_after_seconds - time() < 172800 unless logd_tls_not_after_seconds
+      - time() > (logd_tls_not_after_seconds - logd_tls_not_before_seconds) / 20
+    for: 1m
     labels:
       severity: critical
   - alert: LogdCertificateReloadFailed
@@ -443,8 +460,7 @@ groups:
         is overloaded, or packets are lost.'
       runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdgossipunhealthy
       summary: '{{ $labels.instance }} is slow in gossip.'
-    expr: min_over_time(logd_gossip_health_score[10m]) > 0 or min_over_time(logproxy_gossip_health_score[10m])
-      > 0
+    expr: min_over_time(logd_gossip_health_score[10m]) > 0
     for: 5m
     labels:
       severity: warning
@@ -494,13 +510,13 @@ groups:
       severity: warning
   - alert: LogproxyNotReady
     annotations:
-      description: It cannot serve any call. It finds no node, or all nodes refuse
-        its certificate.
+      description: It cannot serve any call. It finds no healthy node, all nodes refuse
+        its certificate, or the policy denies all its calls.
       runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logproxynotready
-      summary: The proxy at {{ $labels.instance }} has no healthy node.
+      summary: The proxy at {{ $labels.instance }} is not ready.
     expr: (sum by (cluster, namespace, job, instance) (logproxy_upstream_healthy)
       or 0 * sum by (cluster, namespace, job, instance) (logproxy_build_info)) ==
-      0
+      0 or sum by (cluster, namespace, job, instance) (logproxy_ready) == 0
     for: 1m
     labels:
       severity: critical
