@@ -3,6 +3,7 @@ package e2e_test
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"testing"
 
@@ -70,29 +71,32 @@ func TestAnOperatorForcesTheVoteOfARestoredNode(t *testing.T) {
 	t.Parallel()
 	w := start(t)
 	complete, restored := w.restoreMachine(w.load())
-	logd := filepath.Join(bin, "logd")
-	status, _, _ := w.runTool(logd, "status", "-admin", restored.Admin)
-	require.Contains(t, status, "force-vote")
-	force := func(cert string, more ...string) (stdout, stderr string, err error) {
+	run := func(args ...string) (string, error) {
+		out, err := exec.CommandContext(w.ctx, filepath.Join(bin, "logd"), args...).CombinedOutput()
+		return string(out), err
+	}
+	out, _ := run("status", "-admin", restored.Admin)
+	require.Contains(t, out, "force-vote")
+	force := func(cert string, more ...string) (string, error) {
 		f := w.Cert(cert)
 		args := []string{"operator", "raft", "force-vote", "-address", restored.RPC, "-ca-cert", f.CA, "-cert", f.Cert, "-key", f.Key}
-		return w.runTool(logd, append(args, more...)...)
+		return run(append(args, more...)...)
 	}
-	_, stderr, err := force("admin")
+	out, err := force("admin")
 	require.Error(t, err)
-	require.Contains(t, stderr, "nothing was changed")
-	_, _, err = force("client", "-yes")
+	require.Contains(t, out, "nothing was changed")
+	_, err = force("client", "-yes")
 	require.Error(t, err)
 	w.logs(restored.Process, "denied.*ForceVote")
 
-	stdout, stderr, err := force("admin", "-yes")
-	require.NoError(t, err, stderr)
-	require.Contains(t, stdout, "votes without waiting for "+complete.Name)
+	out, err = force("admin", "-yes")
+	require.NoError(t, err, out)
+	require.Contains(t, out, "votes without waiting for "+complete.Name)
 	w.logs(restored.Process, "allowed.*ForceVote.*admin")
 	require.NoError(t, w.NodeReady(w.ctx, restored))
 	require.Zero(t, w.gauge(restored.Admin, "logd_replica_vote_withheld"))
 
-	_, stderr, err = force("admin", "-yes")
+	out, err = force("admin", "-yes")
 	require.Error(t, err)
-	require.Contains(t, stderr, "vote was not forced")
+	require.Contains(t, out, "vote was not forced")
 }
