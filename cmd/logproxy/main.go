@@ -29,7 +29,7 @@ func commands(build telemetry.Build) []cli.Command {
 		waitCommand(),
 		statusCommand(),
 		monitorCommand(),
-		cli.ReloadCommand("proxy", "gossip.retry_join, log_level, the rates of limits and the certificates", adminFlags),
+		cli.ReloadCommand("proxy", "gossip.retry_join, log_level, the rates of limits\nand the certificates", adminFlags),
 		cli.DebugCommand("logproxy", build.Version, "proxy", adminFlags),
 		drainCommand(),
 		validate.Command(proxyConfigKind()),
