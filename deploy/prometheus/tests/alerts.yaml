@@ -171,10 +171,10 @@ tests:
   - name: LogdLeaderFlaps, and not for a roll of five
     interval: 1m
     input_series:
-      - {series: 'up{cluster="c",job="logd",instance="n5"}', values: '1x60'}
-      - {series: 'up{cluster="c",job="logd",instance="n5"}', values: '1x60'}
-      - {series: 'up{cluster="c",job="logd",instance="n5"}', values: '1x60'}
-      - {series: 'up{cluster="c",job="logd",instance="n5"}', values: '1x60'}
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x60'}
+      - {series: 'up{cluster="c",job="logd",instance="n2"}', values: '1x60'}
+      - {series: 'up{cluster="c",job="logd",instance="n3"}', values: '1x60'}
+      - {series: 'up{cluster="c",job="logd",instance="n4"}', values: '1x60'}
       - {series: 'up{cluster="c",job="logd",instance="n5"}', values: '1x60'}
       - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n5"}', values: '1x60'}
       - {series: 'logd_replica_voters{cluster="c",job="logd",instance="n4"}', values: '5x60'}
