@@ -117,3 +117,12 @@ type Kept struct{}
 		t.Fatalf("%q\n%s", broken, made)
 	}
 }
+
+func TestStubOfPartlyNamedResults(t *testing.T) {
+	p, number := types.NewPackage("m/a", "a"), types.Typ[types.Int]
+	results := types.NewTuple(types.NewParam(0, p, "n", number), types.NewParam(0, p, "", number))
+	p.Scope().Insert(types.NewFunc(0, p, "F", types.NewSignatureType(nil, nil, nil, nil, results, false)))
+	if _, err := stubOf(p, map[string]bool{"F": true}); err != nil {
+		t.Fatal(err)
+	}
+}

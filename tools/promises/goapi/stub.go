@@ -32,7 +32,11 @@ func stubOf(pkg *types.Package, names map[string]bool) ([]byte, error) {
 	}
 	out.WriteByte('\n')
 	out.Write(s.body.Bytes())
-	return format.Source(out.Bytes())
+	text, err := format.Source(out.Bytes())
+	if err != nil {
+		return nil, fmt.Errorf("%w in:\n%s", err, &out)
+	}
+	return text, nil
 }
 
 // qualify returns the name under which the stub imports p.
@@ -107,11 +111,25 @@ func (s *stub) typeName(o *types.TypeName) {
 
 func (s *stub) function(receiver string, f *types.Func) {
 	fmt.Fprintf(&s.body, "func %s%s", receiver, f.Name())
-	types.WriteSignature(&s.body, f.Signature(), s.qualify)
-	if f.Signature().TypeParams().Len() > 0 {
+	sig := f.Signature()
+	if sig.TypeParams().Len() == 0 { // type parameters cannot be bound to a second signature
+		sig = types.NewSignatureType(nil, nil, nil, sig.Params(), withoutNames(sig.Results()), sig.Variadic())
+	}
+	types.WriteSignature(&s.body, sig, s.qualify)
+	if sig.TypeParams().Len() > 0 {
 		s.body.WriteString(" {}") // a generic function must have a body
 	}
 	s.body.WriteByte('\n')
+}
+
+// withoutNames removes the names of results. The compiler's export data may lack the name of a blank result, and a list
+// in which only some results have names does not parse.
+func withoutNames(results *types.Tuple) *types.Tuple {
+	var vars []*types.Var
+	for v := range results.Variables() {
+		vars = append(vars, types.NewParam(0, nil, "", v.Type()))
+	}
+	return types.NewTuple(vars...)
 }
 
 // visible replaces all hidden fields of a struct by a single one, which is comparable if all of them are.
