@@ -41,8 +41,11 @@ SOAK_FLAGS   ?=
 CRASH_FLAGS  ?=
 # OLD is the release that make upgrade starts from: the latest tag, or RELEASED if there is
 # no tag.
-RELEASED := 6b97757
+RELEASED := 32e62148
 OLD      ?= $(or $(shell git describe --tags --abbrev=0 2>/dev/null),$(RELEASED))
+OLD_BIN  := $(BIN)/old
+# The last release without topics. The tests of their introduction always start from it.
+BEFORE_TOPICS := 6b97757
 
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
@@ -124,15 +127,15 @@ test-browser: ## test the admin pages in Debian's chromium (TEST_FLAGS=-update w
 test-long: ## run the tests that take a minute each, without the race detector
 	$(GO) test -v -run '^TestLong' -count 1 -timeout 12m $(TEST_FLAGS) ./test/e2e
 
-# Builds the programs of OLD into bin/old.
+# Builds the programs of OLD into OLD_BIN.
 old:
-	@git cat-file -e '$(OLD)^{commit}' 2>/dev/null || { echo "this clone lacks $(OLD): run make upgrade OLD=<commit> in a clone with the full history" >&2; exit 1; }
 	@set -eu; tmp=$$(mktemp -d); trap 'rm -rf "$$tmp"' EXIT; \
-	git archive $(OLD) | tar -x -C "$$tmp"; \
-	cd "$$tmp" && $(GO) build -tags grpcnotrace -trimpath -buildvcs=false -ldflags '-X main.version=$(OLD)' -o $(BIN)/old/ ./cmd/...
+	GO=$(GO) test/promises/source.sh $(OLD) "$$tmp"; \
+	cd "$$tmp" && $(GO) build -tags grpcnotrace,hashicorpmetrics -trimpath -buildvcs=false -ldflags '-X main.version=$(OLD)' -o $(OLD_BIN)/ ./cmd/...
 
 upgrade: old ## upgrade a cluster under load from OLD (a tag or commit, by default the last release), and roll it back
-	LOGD_OLD_BIN=$(BIN)/old $(GO) test -v -run '^TestUpgrade' -count 1 $(TEST_FLAGS) ./test/e2e
+	@$(MAKE) --no-print-directory old OLD=$(BEFORE_TOPICS) OLD_BIN=$(BIN)/before-topics
+	LOGD_OLD_BIN=$(OLD_BIN) LOGD_BEFORE_TOPICS_BIN=$(BIN)/before-topics $(GO) test -v -run '^TestUpgrade' -count 1 $(TEST_FLAGS) ./test/e2e
 
 sim: ## simulate replication in virtual time and check every step (SIM_HOURS=50, SIM_FOR=seconds, SIM_FROM=, SIM_SEED=)
 	$(GO) test -c -o $(BIN)/sim.test ./pkg/replica
@@ -167,13 +170,13 @@ bench-cluster: build ## measure logd beside NATS JetStream and etcd (BENCH_FLAGS
 
 bench-commit: ## measure durable commits beside those of OLD, on disks of different speed (BENCH_FLAGS)
 	@set -eu; tmp=$$(mktemp -d); trap 'rm -rf "$$tmp"' EXIT; \
-	git archive $(OLD) | tar -x -C "$$tmp"; \
+	GO=$(GO) test/promises/source.sh $(OLD) "$$tmp"; \
 	test/benchcommit/build.sh "$$tmp" $(BIN)/slow-old
 	test/benchcommit/build.sh . $(BIN)/slow
 	$(GO) run -buildvcs=false ./test/benchcommit -bin $(BIN)/slow -old $(BIN)/slow-old $(BENCH_FLAGS)
 
 bench-topics: build old ## measure one topic and many beside the unnamed log of OLD (BENCH_FLAGS)
-	$(GO) run -buildvcs=false ./test/benchtopics -bin $(BIN) -old $(BIN)/old $(BENCH_FLAGS)
+	$(GO) run -buildvcs=false ./test/benchtopics -bin $(BIN) -old $(OLD_BIN) $(BENCH_FLAGS)
 
 bench-mirror: build ## measure a mirror beside a ProduceStream (BENCH_FLAGS)
 	$(GO) run -buildvcs=false ./test/benchmirror -bin $(BIN) $(BENCH_FLAGS)
@@ -223,7 +226,8 @@ modules: ## check that every module builds as committed, with a complete go.mod 
 
 ## --- compatibility promises (docs/promises.md) ---
 
-PROMISED := ./pkg/api/... ./pkg/apierr/... ./pkg/client/... ./pkg/commitlog/... ./pkg/vfs/... ./pkg/discovery/... ./pkg/balance/... ./pkg/devcluster/...
+PROMISED := ./pkg/api/... ./pkg/apierr/... ./pkg/client/... ./pkg/commitlog/... ./pkg/vfs/... ./pkg/discovery/... ./pkg/balance/... ./pkg/devcluster/... \
+	./config ./pkg/agent ./pkg/proxy ./pkg/mirror ./pkg/tlsconf
 # The promised packages that build for Windows.
 PORTABLE := ./pkg/api/... ./pkg/apierr ./pkg/client ./pkg/balance/... ./pkg/discovery $(patsubst %,./pkg/discovery/%/...,discoverytest dns static zk)
 BASELINE := test/promises/released
@@ -272,7 +276,6 @@ supply-check: $(TOOLS)/supply.stamp sbom ## check the modules against go.sum, an
 	@set -eu; for module in $(MODULES); do \
 		printf '%s: ' "$$module"; (cd "$$module" && GOWORK=off $(GO) mod verify); \
 	done
-	$(TOOLS)/licenses test/nomad . >/dev/null
 	$(TOOLS)/licenses . ./cmd/... >$(BIN)/dependencies.md
 	@if ! sed -n '/^| module/,$$p' docs/dependencies.md | diff -u - $(BIN)/dependencies.md; then \
 		echo "docs/dependencies.md does not match the modules: run make licenses" >&2; exit 1; \

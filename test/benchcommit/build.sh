@@ -51,4 +51,4 @@ cat >"$tmp/overlay.json" <<JSON
 {"Replace": {"$file": "$tmp/edited.go", "$folder/slow.go": "$tmp/slow.go"}}
 JSON
 cd "$tree"
-CGO_ENABLED=0 GOWORK=off go build -buildvcs=false -tags grpcnotrace -ldflags '-s -w' -overlay "$tmp/overlay.json" -o "$out/" ./cmd/logd ./cmd/logproxy
+CGO_ENABLED=0 GOWORK=off go build -buildvcs=false -tags grpcnotrace,hashicorpmetrics -ldflags '-s -w' -overlay "$tmp/overlay.json" -o "$out/" ./cmd/logd ./cmd/logproxy

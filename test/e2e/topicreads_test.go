@@ -155,7 +155,7 @@ func (w *world) requirePageTail(before string, write func(), after string) {
 }
 
 func TestUpgradedProxyReadsFromOldNodes(t *testing.T) {
-	old := oldPrograms(t)
+	old := programsBeforeTopics(t)
 	w := prepare(t, nil)
 	for _, n := range w.Nodes {
 		n.Path = filepath.Join(old, "logd")
@@ -170,9 +170,6 @@ func TestUpgradedProxyReadsFromOldNodes(t *testing.T) {
 	require.Equal(t, []uint64{1, 1}, []uint64{got.GetNext(), got.GetTopicId()})
 
 	_, listErr := topics.ListTopics(w.ctx, &logv1.ListTopicsRequest{})
-	if listErr == nil {
-		return // the old programs have topics
-	}
 	_, readErr := topics.Consume(w.ctx, &logv1.TopicConsumeRequest{Topic: "orders"})
 	_, tailErr := w.tailOfTopic(topics, "orders").Recv()
 	for _, err := range []error{listErr, readErr, tailErr} {

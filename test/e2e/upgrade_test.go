@@ -75,14 +75,19 @@ func TestUpgradeTwoProcessesWithOneID(t *testing.T) {
 	})
 }
 
-// oldPrograms returns the folder with the old programs.
-func oldPrograms(t *testing.T) string {
+// oldPrograms returns the folder with the programs of the release from which the upgrade starts.
+func oldPrograms(t *testing.T) string { return programsIn(t, "LOGD_OLD_BIN") }
+
+// programsBeforeTopics returns the folder with the programs of the last release without topics.
+func programsBeforeTopics(t *testing.T) string { return programsIn(t, "LOGD_BEFORE_TOPICS_BIN") }
+
+func programsIn(t *testing.T, variable string) string {
 	t.Helper()
-	old := os.Getenv("LOGD_OLD_BIN")
-	if old == "" {
-		t.Skip("LOGD_OLD_BIN is not set; make upgrade sets it")
+	dir := os.Getenv(variable)
+	if dir == "" {
+		t.Skip(variable + " is not set; make upgrade sets it")
 	}
-	return old
+	return dir
 }
 
 // restart stops a node, starts it with the program in that folder, and waits until it is ready.

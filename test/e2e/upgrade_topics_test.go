@@ -19,10 +19,54 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
+// Topics, cursors and queues are in use while the nodes are upgraded and rolled back. Each version leads the other, and
+// starts from a checkpoint of the other. Some clients move between an old and a current proxy. No client sees an error,
+// and their history has no violation.
+func TestUpgradeWithTopicsInUse(t *testing.T) {
+	old := oldPrograms(t)
+	for name, current := range map[string]int{"consumers use a current proxy": 0, "consumers use an old proxy": 1} {
+		t.Run(name, func(t *testing.T) {
+			w := prepare(t, nil, withAppPrincipal, func(o *harness.Options) { o.Bin = old })
+			_, err := w.AddProxy("")
+			require.NoError(t, err)
+			w.Proxy[current].Path = filepath.Join(bin, "logproxy")
+			w.up()
+			if w.stats(w.Nodes[0]).GetFormat() < 2 {
+				t.Skip("the programs in LOGD_OLD_BIN have no topics")
+			}
+			c := newWorkload(w, "orders", "audit")
+			c.start()
+			drain := c.startConsumers()
+			c.more()
+			for _, to := range []string{bin, old} {
+				w.forceCheckpoint(w.Nodes[0], w.proxy)
+				for _, n := range w.Nodes {
+					w.restart(n, to)
+					c.more()
+					w.elect(w.Nodes[0])
+				}
+			}
+			drain()
+			c.finish()
+		})
+	}
+}
+
+// more waits until the clients have appended 500 more records, or one has failed.
+func (c *workload) more() {
+	want := c.appended.Load() + 500
+	c.w.until("the clients write", func() error {
+		if !c.isStopped() && c.appended.Load() < want {
+			return errors.New("not yet")
+		}
+		return nil
+	})
+}
+
 // startBeforeTopics starts the nodes and w.proxy from a version without topics. It also starts and returns two
 // proxies of this version. The one named bound has listener { topic = "orders" }.
 func startBeforeTopics(t *testing.T) (w *world, current, bound *harness.Proxy) {
-	old := oldPrograms(t)
+	old := programsBeforeTopics(t)
 	w = prepare(t, nil, withAppPrincipal, func(o *harness.Options) { o.Bin = old })
 	for range 2 {
 		p, err := w.AddProxy("")
@@ -34,9 +78,6 @@ func startBeforeTopics(t *testing.T) (w *world, current, bound *harness.Proxy) {
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(bound.Config, []byte(strings.Replace(string(text), "listener {", "listener {\n  topic = \"orders\"", 1)), 0o600))
 	w.up()
-	if w.stats(w.Nodes[0]).GetFormat() >= 2 {
-		t.Skip("the programs in LOGD_OLD_BIN have topics")
-	}
 	return w, current, bound
 }
 
@@ -84,7 +125,7 @@ func TestUpgradeRefusesTopicsWhileANodeIsOld(t *testing.T) {
 	_, err = topics.Consume(w.ctx, &logv1.TopicConsumeRequest{Topic: "orders"})
 	require.NoError(t, checkTopicNotFound("a read", err))
 	for _, n := range w.Nodes {
-		w.restart(n, oldPrograms(t))
+		w.restart(n, programsBeforeTopics(t))
 		tr.more(100)
 	}
 	tr.finish()
@@ -131,16 +172,7 @@ func TestUpgradeOldProxyWorksAfterTopicsAreEnabled(t *testing.T) {
 	w, current, bound := startBeforeTopics(t)
 	c := newWorkload(w)
 	c.startNaive()
-	more := func() {
-		want := c.appended.Load() + 500
-		w.until("the old proxy's clients write", func() error {
-			if !c.isStopped() && c.appended.Load() < want {
-				return errors.New("not yet")
-			}
-			return nil
-		})
-	}
-	more()
+	c.more()
 	for _, n := range w.Nodes {
 		w.restart(n, bin)
 	}
@@ -161,13 +193,13 @@ func TestUpgradeOldProxyWorksAfterTopicsAreEnabled(t *testing.T) {
 		require.NoError(t, err)
 		require.EqualValues(t, i, offset)
 	}
-	more()
+	c.more()
 
 	leader := w.leader()
 	w.forceCheckpoint(leader, current)
 	require.NoError(t, leader.Kill())
-	more()
-	leader.Path = filepath.Join(oldPrograms(t), "logd")
+	c.more()
+	leader.Path = filepath.Join(programsBeforeTopics(t), "logd")
 	require.NoError(t, leader.Start())
 	ctx, cancel := w.withTimeout(waitTimeout)
 	defer cancel()
@@ -178,13 +210,13 @@ func TestUpgradeOldProxyWorksAfterTopicsAreEnabled(t *testing.T) {
 	leader.Path = filepath.Join(bin, "logd")
 	require.NoError(t, leader.Start())
 	require.NoError(t, w.NodeReady(w.ctx, leader))
-	more()
+	c.more()
 	named.finish()
 	c.finish()
 
 	late, err := w.AddNode(0)
 	require.NoError(t, err)
-	late.Path = filepath.Join(oldPrograms(t), "logd")
+	late.Path = filepath.Join(programsBeforeTopics(t), "logd")
 	w.boot(late)
 	w.awaitNotReadyReason(late, "upgrade that node")
 	w.restart(late, bin)

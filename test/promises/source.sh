@@ -1,0 +1,23 @@
+#!/usr/bin/env bash
+# Copies the source of a release into an empty folder, ready to build with the tag hashicorpmetrics:
+#
+#   source.sh <tag or commit> <folder>
+set -euo pipefail
+release=$1 folder=$2 go=${GO:-go}
+
+if ! git cat-file -e "$release^{commit}" 2>/dev/null; then
+	echo "this clone lacks $release: fetch the full history, or set OLD to another commit" >&2
+	exit 1
+fi
+git archive "$release" | tar -x -C "$folder"
+cd "$folder"
+
+# Early releases pin raft v1.8.0, which we may not use. v1.7.3 has all that they need except one setting, which they
+# leave off. It requires an older go-metrics, and therefore an older serf and memberlist. The build tag makes all three
+# report their metrics to that module. go mod edit downloads nothing, while go get would first load the pinned versions.
+if grep -q 'github.com/hashicorp/raft v1\.8\.0' go.mod; then
+	export GOWORK=off
+	"$go" mod edit -require=github.com/hashicorp/{raft@v1.7.3,serf@v0.10.4,memberlist@v0.6.0,go-metrics@v0.6.0}
+	sed -i.orig '/c\.RestoreCommittedLogs = false/d' pkg/replica/settings.go
+	"$go" list -mod=mod -buildvcs=false -tags hashicorpmetrics -deps ./cmd/... >/dev/null # completes go.sum
+fi
