@@ -158,8 +158,7 @@ func grpcMethods(t *testing.T, ctx context.Context, program string, conn grpc.Cl
 // commands that failed, as some do during an election.
 func (w *world) collectJSONKeys(leader *harness.Node) (lines []string, failed error) {
 	w.t.Helper()
-	cert := w.Cert("admin")
-	node := []string{"-address", leader.RPC, "-ca-cert", cert.CA, "-cert", cert.Cert, "-key", cert.Key}
+	cert, node := w.Cert("admin"), w.flagsFor("admin", leader)
 	for command, args := range map[string][]string{
 		"logd version": nil, "logd members": node, "logd servers": node, "logd operator raft list-peers": node,
 		"logd operator autopilot state": node, "logd keyring list": node,
@@ -186,6 +185,12 @@ func (w *world) collectJSONKeys(leader *harness.Node) (lines []string, failed er
 		lines = append(lines, jsonKeys(w.t, program+" GET /api/status", []byte(status))...)
 	}
 	return lines, failed
+}
+
+// flagsFor returns the flags with which a command connects to a node.
+func (w *world) flagsFor(cert string, n *harness.Node) []string {
+	files := w.Cert(cert)
+	return []string{"-address", n.RPC, "-ca-cert", files.CA, "-cert", files.Cert, "-key", files.Key}
 }
 
 // jsonKeys returns the path and kind of each value in text, which is JSON or JSON lines.

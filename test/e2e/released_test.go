@@ -10,7 +10,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -255,35 +254,47 @@ func pack(t *testing.T, archive, dir string, records []*logv1.Record) {
 	require.NoError(t, os.WriteFile(archive, out.Bytes(), 0o644))
 }
 
-// unpack puts the data directory of an archive into dir and returns its records.
+// unpack replaces dir by the data directory of an archive, and returns the archive's records.
 func unpack(t *testing.T, archive, dir string) (records []*logv1.Record) {
+	t.Helper()
+	files := extract(t, archive)
+	require.NoError(t, os.RemoveAll(dir))
+	require.NoError(t, os.Rename(filepath.Join(files, "data"), dir))
+	body, err := os.ReadFile(filepath.Join(files, recordsFile))
+	require.NoError(t, err)
+	for list := bytes.NewReader(body); list.Len() > 0; {
+		record := &logv1.Record{}
+		require.NoError(t, protodelim.UnmarshalFrom(list, record))
+		records = append(records, record)
+	}
+	require.NotEmpty(t, records)
+	return records
+}
+
+// extract returns a temporary folder with the files of an archive.
+func extract(t *testing.T, archive string) string {
 	t.Helper()
 	f, err := os.Open(archive)
 	require.NoError(t, err)
 	defer f.Close()
 	z, err := gzip.NewReader(f)
 	require.NoError(t, err)
+	dir := t.TempDir()
 	for r := tar.NewReader(z); ; {
 		h, err := r.Next()
 		if errors.Is(err, io.EOF) {
-			require.NotEmpty(t, records)
-			return records
+			return dir
 		}
 		require.NoError(t, err)
-		body, err := io.ReadAll(r)
-		require.NoError(t, err)
-		if h.Name == recordsFile {
-			for list := bytes.NewReader(body); list.Len() > 0; {
-				record := &logv1.Record{}
-				require.NoError(t, protodelim.UnmarshalFrom(list, record))
-				records = append(records, record)
-			}
+		if h.Typeflag == tar.TypeDir {
 			continue
 		}
-		name, ok := strings.CutPrefix(h.Name, "data/")
-		require.True(t, ok && filepath.IsLocal(name), h.Name)
-		file := filepath.Join(dir, name)
+		require.True(t, filepath.IsLocal(h.Name), h.Name)
+		file := filepath.Join(dir, h.Name)
 		require.NoError(t, os.MkdirAll(filepath.Dir(file), 0o700))
-		require.NoError(t, os.WriteFile(file, body, 0o600))
+		out, err := os.OpenFile(file, os.O_WRONLY|os.O_CREATE, 0o600)
+		require.NoError(t, err)
+		_, err = io.Copy(out, r)
+		require.NoError(t, errors.Join(err, out.Close()))
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -14,13 +15,16 @@ import (
 
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/pkg/authz"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 // A released setting keeps its name in configuration files, its type, and its environment variable.
 func TestReleasedSettings(t *testing.T) {
 	node := settings("logd", "LOGD_", reflect.TypeFor[config.Node](), "")
 	proxy := settings("logproxy", "LOGPROXY_", reflect.TypeFor[config.Proxy](), "")
-	RequireKept(t, "settings", append(node, proxy...))
+	mirror := settings("logd mirror", "LOGD_", reflect.TypeFor[config.MirrorFile](), "")
+	RequireKept(t, "settings", slices.Concat(node, proxy, mirror))
 }
 
 func settings(program, prefix string, block reflect.Type, path string) (lines []string) {
@@ -61,6 +65,27 @@ func TestReleasedExitCodes(t *testing.T) {
 		lines = append(lines, fmt.Sprintf("%d: %s", code, what))
 	}
 	RequireKept(t, "exit-codes", lines)
+}
+
+// Clients and policies spell out these names, whose Go packages are not promised. The reasons of errors and the keys of
+// their metadata are constants of package apierr, so make promises checks their values.
+func TestReleasedNames(t *testing.T) {
+	var lines []string
+	add := func(kind string, names ...string) {
+		for _, name := range names {
+			lines = append(lines, kind+" "+name)
+		}
+	}
+	add("metadata", record.MetadataRequestID, record.MetadataSession, record.MetadataRoutingKey, record.MetadataPosition,
+		record.MetadataPrincipal, record.MetadataCluster, record.MetadataMaxRecordSize, record.MetadataSentAt, record.MetadataPushback)
+	add("record header", record.HeaderDeadQueue, record.HeaderDeadOffset, record.HeaderDeadAttempts, record.HeaderDeadCause,
+		record.HeaderDeadReason, record.HeaderOnlyQueue)
+	add("topic suffix", record.DeadSuffix)
+	add("health service", record.HealthLeader)
+	for a := authz.Action(0); !strings.HasPrefix(a.String(), "action "); a++ {
+		add("policy action", a.String())
+	}
+	RequireKept(t, "names", lines)
 }
 
 func TestMissingIsFound(t *testing.T) {

@@ -1,0 +1,138 @@
+package e2e_test
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"net/http"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/test/harness"
+	"github.com/logd-io/logd/test/promises"
+)
+
+// The proxy's HTTP API still describes what the last release described. It also responds to the same requests with the
+// same statuses, headers, JSON keys and reasons.
+func TestReleasedHTTP(t *testing.T) {
+	t.Parallel()
+	w := prepare(t, nil, func(o *harness.Options) { o.Nodes = 1 })
+	w.up()
+	document, err := harness.Get(w.ctx, "http://"+w.proxy.Addr+"/openapi.json")
+	require.NoError(t, err)
+	described, err := promises.OpenAPI([]byte(document))
+	require.NoError(t, err)
+	promises.RequireKept(t, "openapi", described)
+
+	const (
+		topic, records = "/v1/topics/t", "/v1/topics/t/records"
+		cursor, queue  = topic + "/cursors/c", topic + "/queues/q"
+		raw, asJSON    = "Accept: application/octet-stream", "Content-Type: application/json"
+		asLines        = "Content-Type: application/x-ndjson"
+	)
+	h := &httpTranscript{w: w}
+	h.call("PUT "+topic, "")
+	h.call("PUT "+topic, "")
+	h.call("POST "+records+"?expected_offset=0", "v", "Idempotency-Key: a", "Logd-Key: k", "Logd-Header-By: ann")
+	h.call("POST "+records, "other", "Idempotency-Key: a")
+	h.call("POST "+records, "other", "Logd-Request-Id: a")
+	h.call("POST "+records+"?expected_offset=0", "v")
+	h.call("POST "+records, strings.Repeat(`{"value":{"base64":"/w=="},"key":"k","headers":{"tag":["a","b"]},"time":"2030-01-02T15:04:05Z"}`+"\n", 5), asLines)
+	h.call("POST "+records, `{"value":"v","key":"`+strings.Repeat("k", 9000)+`"}`, asLines)
+	h.call("POST "+records, "v", "Content-Encoding: br")
+	h.call("GET "+records+"/0?linearizable=true&topic_id=2", "")
+	h.call("GET "+records+"/6", "")
+	h.call("GET "+records+"/99", "")
+	h.call("GET "+records+"?from=earliest&n=2", "")
+	h.call("GET "+records+"?n=1", "", "Accept: text/event-stream", "Last-Event-ID: 0")
+	h.call("GET "+records+"?unknown=1", "")
+	h.call("PATCH "+records, "")
+	h.call("GET "+topic, "")
+	h.call("GET /v1/topics?prefix=t&after=a&n=1", "")
+	h.call("GET /v1/topics/unknown", "")
+	h.call("GET /unknown", "")
+
+	h.call("POST "+cursor+"/next", "", raw)
+	h.call("POST "+cursor+"/next?done={token}&wait=1s", "")
+	h.call("PUT "+cursor+"?done={token}", "")
+	h.call("POST "+records+"?done={token}", "v")
+	h.call("POST "+cursor+"/rewind", `{"to":"latest"}`, asJSON)
+	h.call("PUT "+cursor+"?done={token}", "")
+	h.call("POST "+cursor+"/next", "", raw)
+
+	h.call("PUT "+queue+"?lease=1h&max_attempts=9&max_in_flight=9&by_key=false&paused=false&offset=0", "")
+	h.call("POST "+queue+"/receive?wait=1m&n=1&worker=w", "")
+	for _, action := range []string{"extend", "retry&delay=1h", "give_up&reason=r", "done&n=1"} {
+		h.call("POST "+queue+"/receive?wait=1m", "", raw)
+		h.call("POST "+queue+"/ack?receipts={token}&action="+action, "")
+	}
+	h.call("GET "+topic+"/cursors?after=a&n=1", "")
+	h.call("GET "+topic+"/queues?after=a&n=1", "")
+	for _, method := range []string{"GET ", "DELETE ", "GET "} {
+		h.call(method+cursor, "")
+		h.call(method+queue, "")
+	}
+
+	h.call("POST /", `{"record":{"value":"dg=="}}`)
+	h.call("GET /", `{"offset":0}`)
+	h.call("GET /", `{"offset":9}`)
+	h.call("POST /log.v1.Topics/GetOffsets", `{"topic":"t"}`, asJSON)
+	h.call("POST /log.v1.Log/GetOffsets", "\x00\x00\x00\x00\x00", "Content-Type: application/grpc-web+proto")
+	promises.RequireKept(t, "http", h.lines)
+}
+
+// httpTranscript collects the parts of a proxy's responses that are the same in every run.
+type httpTranscript struct {
+	w     *world
+	token string // the last Logd-Done or Logd-Receipt, which replaces {token} in a request
+	lines []string
+}
+
+var problemReason = regexp.MustCompile(`"(code|reason)":"\w+"`)
+
+// call sends a request, given as its method and path.
+func (h *httpTranscript) call(request, body string, headers ...string) {
+	t := h.w.t
+	t.Helper()
+	method, path, _ := strings.Cut(strings.ReplaceAll(request, "{token}", h.token), " ")
+	req, err := http.NewRequestWithContext(h.w.ctx, method, "http://"+h.w.proxy.Addr+path, strings.NewReader(body))
+	require.NoError(t, err)
+	for _, header := range headers {
+		name, value, _ := strings.Cut(header, ": ")
+		req.Header.Set(name, value)
+		request += " +" + name
+	}
+	resp, err := http.DefaultClient.Do(req)
+	require.NoError(t, err)
+	defer resp.Body.Close()
+	text, err := io.ReadAll(resp.Body)
+	require.NoError(t, err)
+	h.token = cmp.Or(resp.Header.Get("Logd-Done"), resp.Header.Get("Logd-Receipt"), h.token)
+
+	exchange, media := fmt.Sprint(request, " ", resp.StatusCode), resp.Header.Get("Content-Type")
+	if len(text) == 0 {
+		media = "no body"
+	}
+	facts := append(problemReason.FindAllString(string(text), -1), media)
+	for name := range resp.Header {
+		if strings.HasPrefix(name, "Logd-") || name == "Allow" {
+			facts = append(facts, "header "+name)
+		}
+	}
+	switch {
+	case strings.Contains(media, "json"):
+		h.lines = append(h.lines, jsonKeys(t, exchange, text)...)
+	case strings.HasPrefix(media, "text/event-stream"):
+		for line := range strings.Lines(string(text)) {
+			if field, _, ok := strings.Cut(line, ":"); ok && field != "" {
+				facts = append(facts, "event field "+field)
+			}
+		}
+	}
+	for _, fact := range facts {
+		h.lines = append(h.lines, exchange+": "+fact)
+	}
+}
