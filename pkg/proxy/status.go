@@ -73,6 +73,9 @@ type NodeStatus struct {
 	P99    *float64 `json:"p99_seconds"`
 	// CertificateEnds is when the node's last certificate expires.
 	CertificateEnds *time.Time `json:"certificate_ends,omitempty"`
+
+	// Deprecated: Use Next.
+	Visible *uint64 `json:"-"`
 }
 
 // Role returns what the proxy uses the node for: "leader", "follower" or "unused".
@@ -142,6 +145,7 @@ func (p *Proxy) Status() Status {
 			node.Position, node.Lag = &n.Position, &n.Lag
 			if !known.Topics {
 				node.Next = new(record.Offset(n.Position))
+				node.Visible = (*uint64)(node.Next)
 			}
 		}
 		st.Nodes = append(st.Nodes, node)
