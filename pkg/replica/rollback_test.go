@@ -172,6 +172,38 @@ func TestForceVoteGivesUpTheRecordsOfASilentVoter(t *testing.T) {
 	})
 }
 
+// The restored node and the silent voter have elected a leader in a term that no survivor knows. A second leader of
+// that term would write other entries with the same index and term, which Raft takes for equal.
+func TestForceVoteSkipsTheTermsOfASilentVoter(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		c := boot(t, 3, nil)
+		complete := c.leader()
+		rest := c.others(complete)
+		restored, lagging := rest[0], rest[1]
+		c.produce([16]byte{1}, 0, numbered(0, 10)...)
+		c.awaitNext(10)
+		before := restored.fs.Kill()
+		c.produce([16]byte{1}, 10, numbered(10, 20)...)
+		time.Sleep(5 * time.Second)
+		c.close()
+		complete.start()
+		restored.start()
+		c.produce([16]byte{1}, 20, numbered(20, 30)...)
+		c.awaitNext(30)
+		unknown := c.leader().r.View().Term
+		c.close()
+
+		restored.fs = before
+		restored.start()
+		lagging.start()
+		time.Sleep(time.Minute)
+		_, err := restored.r.ForceVote(t.Context())
+		require.NoError(t, err)
+		defer c.close()
+		require.Greater(t, c.leader().r.View().Term, unknown)
+	})
+}
+
 // Both survivors know of acknowledged entries that neither has. The restored one has the longer log, so the other must
 // accept it as a candidate, even if both restart right after the override.
 func TestForceVoteGivesUpAFrontierThatNoSurvivorReaches(t *testing.T) {

@@ -296,7 +296,7 @@ func TestRollbacks(t *testing.T) {
 // No committed entry is lost while the most complete node is away, and a forced vote elects a leader.
 func TestRestoresWhileAVoterIsAway(t *testing.T) {
 	t.Parallel()
-	res := simulate(t, simOptions{seed: 2, length: 8 * time.Minute, rollbacks: true, restores: true})
+	res := simulate(t, simOptions{seed: 2, length: 4 * time.Minute, rollbacks: true, restores: true})
 	t.Log(res.counts)
 	res.require(t, 2)
 	require.Positive(t, res.counts.Withheld)

@@ -28,6 +28,10 @@ func withheldReason(silent []string) string {
 		". Start them. If they are lost permanently, see 'logd operator raft force-vote -h'"
 }
 
+// termMargin is how many terms Force skips. This node may have elected a leader in a term that only the silent voters
+// know, and that term must not get a second leader. Terms would take days of constant elections to rise this far.
+const termMargin = 1 << 20
+
 // Forced is the result of Force.
 type Forced struct {
 	Silent    []string // the voters that did not respond
@@ -62,11 +66,14 @@ func (v *Votes) Force(ctx context.Context, c Cluster) (Forced, error) {
 			up, len(voters), len(voters)/2+1, strings.Join(silent, ", "))}
 	}
 	v.resume(answers, 0, c.Heartbeat)
+	v.mu.Lock()
+	v.maybeVotedTerm += termMargin
+	v.mu.Unlock()
 	best := newestLogEnd(v.Newest(), answers)
 	v.Frontiers.Raise(v.self, best)
-	if frontier := v.Frontiers.Of(v.self); IsOlder(best, frontier) {
+	if IsOlder(best, v.Frontiers.Of(v.self)) {
 		// The next leader replaces these entries. Saying so also lowers this node's frontier at its peers.
-		v.Frontiers.replace(frontier.Term+1, best)
+		v.Frontiers.replace(v.FreeTerm(), best)
 		v.Frontiers.store()
 	}
 	v.setInformed()

@@ -197,7 +197,7 @@ func (v *Votes) resume(answers map[string]Answer, term uint64, heartbeat time.Du
 		newest = max(newest, m.Term)
 	}
 	if replaced := v.Frontiers.lastReplacedTerm(); replaced > 0 {
-		newest = max(newest, replaced-1) // Force may have given up entries of that term before a restart
+		newest = max(newest, replaced-1) // Force may have skipped these terms before a restart
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
