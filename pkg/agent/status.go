@@ -37,6 +37,9 @@ type Status struct {
 	Addrs     Addrs    `json:"addresses"`
 	Member    string   `json:"member,omitempty"` // the node's path in ZooKeeper, if it is registered there
 	Members   []Member `json:"members"`
+
+	// Deprecated: Use Next.
+	Visible uint64 `json:"-"`
 }
 
 // Topics sums up the topics.
@@ -89,6 +92,7 @@ func (a *Agent) status() Status {
 		DiskFree: st.DiskFree, DiskLow: st.DiskLow, Addrs: a.addrs, Member: a.registeredPath(), Members: []Member{},
 	}
 	s.Lowest, s.Next = a.defaultOffsets()
+	s.Visible = s.Next
 	s.Ready = len(s.Reasons) == 0
 	for _, m := range a.gossip.Members() {
 		addr := m.RPCAddr
