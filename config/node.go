@@ -180,6 +180,7 @@ func DefaultNode() Node {
 			HandshakeTimeout:     defaults.HandshakeTimeout,
 			ConnectionAge:        defaults.ConnectionAge,
 			SendTimeout:          defaults.SendTimeout,
+			Memory:               defaultMemory,
 		},
 		Autopilot: Autopilot{
 			CleanupDeadServers: true,

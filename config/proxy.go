@@ -187,7 +187,7 @@ type Produce struct {
 	// How many records may await an outcome. Beyond it, clients get OVERLOADED. One client may use half of
 	// what others leave free. All streams together may use half.
 	MaxHeld int `hcl:"max_held,optional"`
-	// The same limit in bytes, shared in the same way.
+	// The same limit in bytes, shared in the same way. The default is at most a quarter of limits.memory.
 	MaxHeldBytes Size `hcl:"max_held_bytes,optional"`
 }
 
@@ -231,7 +231,9 @@ func DefaultProxy() Proxy {
 			MaxCalls:             10_000,
 			MaxUnread:            256,
 			HandshakeTimeout:     defaults.HandshakeTimeout,
-			Memory:               GiB,
+			PingInterval:         30 * time.Second,
+			StallTimeout:         24 * time.Hour,
+			Memory:               defaultMemory,
 		},
 		GetServers:   "proxy",
 		Telemetry:    defaultTelemetry(),

@@ -91,6 +91,7 @@ func (c *Node) Validate() error {
 		checkRange(v, "limits.connection_age", c.Limits.ConnectionAge, time.Second, 30*24*time.Hour)
 	}
 	checkRange(v, "limits.send_timeout", c.Limits.SendTimeout, 100*time.Millisecond, time.Hour)
+	v.memory(c.Limits.Memory)
 	v.rates(c.Limits.ProduceRate, c.Limits.ConsumeRate, c.Limits.RequestRate)
 	checkRange(v, "autopilot.dead_server_grace", c.Autopilot.DeadServerGrace, time.Second, 30*24*time.Hour)
 	checkRange(v, "autopilot.min_quorum", c.Autopilot.MinQuorum, 1, 99)
@@ -135,9 +136,13 @@ func (c *Proxy) Validate() error {
 	checkRange(v, "limits.max_calls", c.Limits.MaxCalls, 2, 10_000_000)
 	checkRange(v, "limits.max_unread", c.Limits.MaxUnread, 1, 1_000_000)
 	checkRange(v, "limits.handshake_timeout", c.Limits.HandshakeTimeout, 100*time.Millisecond, time.Minute)
-	if c.Limits.Memory != 0 {
-		checkRange(v, "limits.memory", c.Limits.Memory, 64*MiB, 16*1024*GiB)
+	if c.Limits.PingInterval != 0 {
+		checkRange(v, "limits.ping_interval", c.Limits.PingInterval, time.Second, 24*time.Hour)
 	}
+	if c.Limits.StallTimeout != 0 {
+		checkRange(v, "limits.stall_timeout", c.Limits.StallTimeout, time.Second, 365*24*time.Hour)
+	}
+	v.memory(c.Limits.Memory)
 	v.rates(c.Limits.ProduceRate, c.Limits.ConsumeRate, c.Limits.RequestRate)
 	v.oneOf("get_servers", c.GetServers, "proxy", "cluster")
 	if !ascii.IsVisible(c.Principal) {

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/logd-io/logd/internal/cgroup"
 	"github.com/logd-io/logd/internal/procs"
 	"github.com/logd-io/logd/internal/sysmon"
 	"github.com/logd-io/logd/internal/wait"
@@ -14,8 +15,12 @@ import (
 
 // TuneRuntime adapts Go's runtime to a server. It slows the monitor thread, and adapts the number of processors to the
 // load. Unless GOGC is set, it also paces the garbage collection and releases free memory.
+// Unless GOMEMLIMIT is set, it keeps garbage within the cgroup's memory limit.
 // Call it before the server opens its data. stop ends the adjustments, and restores only the number of processors.
 func TuneRuntime() (stop func()) {
+	if limit := cgroup.MemoryLimit(); limit > 0 && os.Getenv("GOMEMLIMIT") == "" {
+		debug.SetMemoryLimit(limit / 4 * 3) // the cgroup also counts the program's code and the kernel's buffers
+	}
 	sysmon.Slow()
 	isPaced := os.Getenv("GOGC") == ""
 	ctx, cancel := context.WithCancel(context.Background())

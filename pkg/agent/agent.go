@@ -296,6 +296,7 @@ func (a *Agent) openServer() (err error) {
 		Autopilot:            a.autopilotState,
 		Probe:                a.checkPeer,
 		RaftConn:             a.replica.Accept,
+		MemoryBytes:          int(a.cfg.MemoryBudget()),
 		MaxRecordBytes:       int(a.cfg.Log.MaxRecordSize),
 		MaxConcurrentStreams: uint32(a.cfg.Limits.MaxConcurrentStreams),
 		HandshakeTimeout:     a.cfg.Limits.HandshakeTimeout,

@@ -4,11 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime"
-	rtmetrics "runtime/metrics"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -22,12 +19,11 @@ import (
 // overloadRetryAfter is how long a client that hit a limit is asked to wait.
 const overloadRetryAfter = 250 * time.Millisecond
 
-// admission bounds the open calls, in total and per client, and refuses new ones while memory is short.
+// admission bounds the open calls, in total and per client.
 // Health and reflection calls are exempt: the proxy must always report its state, and they hold nothing.
 type admission struct {
 	gate        *netlimit.Gate
 	waitGate    *netlimit.Gate // counts calls that wait for records, so gate has room for produces and Ack
-	memory      *memoryMonitor // nil: not watched
 	principalOf func(context.Context) (string, error)
 	m           *metrics
 	rates       *throttle.Throttle // limits each client's rates; nil: no limits
@@ -35,19 +31,13 @@ type admission struct {
 
 func isExempt(method string) bool { return strings.HasPrefix(method, "/grpc.") }
 
-// checkEarly refuses a call while memory is short or the limit of open calls is reached. It runs before any of the
+// checkEarly refuses a call while the limit of open calls is reached. It runs before any of the
 // call is read, and before the other interceptors.
 func (a *admission) checkEarly(method string) error {
-	switch {
-	case isExempt(method):
-		return nil
-	case a.memory.isOverLimit():
-		a.m.refusedCalls.WithLabelValues("memory").Inc()
-	case a.gate.Open() >= a.gate.Limit():
-		a.m.refusedCalls.WithLabelValues("all").Inc()
-	default:
+	if isExempt(method) || a.gate.Open() < a.gate.Limit() {
 		return nil
 	}
+	a.m.refusedCalls.WithLabelValues("all").Inc()
 	return overloaded()
 }
 
@@ -152,39 +142,3 @@ func (a *admission) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServe
 }
 
 func overloaded() error { return apierr.Overloaded{RetryAfter: overloadRetryAfter}.GRPCStatus().Err() }
-
-// memoryMonitor tracks whether the objects on the heap exceed a limit.
-type memoryMonitor struct {
-	limit     uint64
-	overLimit atomic.Bool // the result of the last measurement
-}
-
-// newMemoryMonitor returns nil if there is no limit. A nil *memory is never short.
-func newMemoryMonitor(limit uint64) *memoryMonitor {
-	if limit == 0 {
-		return nil
-	}
-	return &memoryMonitor{limit: limit}
-}
-
-func (m *memoryMonitor) isOverLimit() bool { return m != nil && m.overLimit.Load() }
-
-// measure reads the heap's size and sets m.overLimit. If the heap exceeds the limit, it collects garbage and
-// measures again, since the excess may be only garbage.
-func (m *memoryMonitor) measure() {
-	if m == nil {
-		return
-	}
-	overLimit := heapBytes() > m.limit
-	if overLimit {
-		runtime.GC()
-		overLimit = heapBytes() > m.limit
-	}
-	m.overLimit.Store(overLimit)
-}
-
-func heapBytes() uint64 {
-	s := []rtmetrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}}
-	rtmetrics.Read(s)
-	return s[0].Value.Uint64()
-}

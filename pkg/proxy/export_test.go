@@ -2,21 +2,14 @@ package proxy
 
 import (
 	"fmt"
-	"net"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc/codes"
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 
-	"github.com/logd-io/logd/pkg/internal/netlimit"
 	"github.com/logd-io/logd/pkg/proxy/route"
 )
-
-// WrapListener wraps lis as Run does.
-func WrapListener(lis net.Listener) net.Listener {
-	return acceptListener{netlimit.Listener{Listener: lis, PendingConns: netlimit.NewPendingConns(8, nil)}}
-}
 
 // UpstreamSeries counts one call for each of n nodes, with one node in the table at a time. It returns the
 // number of series after each call.

@@ -2,7 +2,6 @@ package proxy
 
 import (
 	"errors"
-	"net"
 	"slices"
 	"strings"
 
@@ -26,7 +25,7 @@ func (p *Proxy) newDoor(tls *tlsconf.Source, m *metrics, reg prometheus.Register
 		TLS: tls != nil, Tokens: p.tokens, Origins: l.Origins, RequireHeader: l.RequireHeader,
 		IsOwnHost:      func(name string) bool { return p.isOwnHost(tls, name) },
 		MaxHeaderBytes: maxHeaderBytes, MaxMessageBytes: maxMessageBytes, HeaderTimeout: p.cfg.Limits.HandshakeTimeout,
-		MaxStreams: p.httpStreams(), Logger: p.log.Named("http"), Registerer: reg,
+		MaxStreams: p.httpStreams(), Memory: p.bounds.memory, Logger: p.log.Named("http"), Registerer: reg,
 	})
 }
 
@@ -50,12 +49,8 @@ func (p *Proxy) isOwnHost(tls *tlsconf.Source, name string) bool {
 // takeHTTP passes a connection to the HTTP door. The connection counts as unidentified until a request has passed the
 // door's guards, so that unidentified peers cannot use up the clients' connection limit.
 func (p *Proxy) takeHTTP(raw *netlimit.Conn, client *httpHandoff) {
-	if tcp, ok := raw.Conn.(*net.TCPConn); ok {
-		// A busy HTTP/1 client can only pause a stream by not reading. The door bounds each write.
-		_ = setUserTimeout(tcp, 0)
-	}
 	p.door.Take(&httpdoor.Conn{
-		Conn: client.conn, Caller: client.caller,
+		Conn: client.conn, Caller: client.caller, Patience: p.patienceFor(raw.RemoteAddr()),
 		Abort: func() { _ = raw.Close() }, // the goroutine that uses the connection gets an error
 		Keep: func(caller string) error {
 			err := raw.KeepFor(p.bounds.conns, caller)

@@ -349,10 +349,13 @@ func TestHeadersAreBounded(t *testing.T) {
 	c.EndlessHeaders(next + 2)
 }
 
-func TestPingsAreBounded(t *testing.T) {
+func TestALocalClientMayPingOften(t *testing.T) {
 	_, r := startWithLimits(t, func(*config.ProxyLimits) {})
 	c := http2test.Connect(t, r.Addr(), bound)
-	c.RequirePingLimit()
+	for range 20 {
+		require.NoError(t, c.WritePing(false, [8]byte{}))
+		c.Until("the response", func(f http2.Frame) bool { return f.Header().Type == http2.FramePing })
+	}
 }
 
 // A client that does not finish the handshake in time loses the connection, wherever it stalls.

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/pkg/internal/netlimit"
 )
 
 // PlaintextError refuses to serve without TLS on an address that other machines can reach.
@@ -40,23 +39,6 @@ func listen(l config.Listener) (net.Listener, error) {
 		return nil, errors.Join(&PlaintextError{Addr: lis.Addr().String()}, lis.Close())
 	}
 	return lis, nil
-}
-
-// acceptListener is a listener that tracks its connections in a bounded set until their clients are identified. When
-// the set is full, its oldest connection is closed.
-type acceptListener struct{ netlimit.Listener }
-
-// Accept returns a *netlimit.Conn. A peer that does not accept sent data within pingTimeout loses the
-// connection. Without that timeout, a peer that keeps sending and never reads is never pinged.
-func (a acceptListener) Accept() (net.Conn, error) {
-	c, err := a.Listener.Accept()
-	if err != nil {
-		return nil, err
-	}
-	if tcp, ok := c.(*netlimit.Conn).Conn.(*net.TCPConn); ok {
-		_ = setUserTimeout(tcp, pingTimeout) // where this is unsupported, only keepalive detects a dead peer
-	}
-	return c, nil
 }
 
 // removeStale removes the socket at path if no process listens on it. It leaves anything else there for

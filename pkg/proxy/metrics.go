@@ -34,7 +34,7 @@ type metrics struct {
 
 	rateLimited      *prometheus.CounterVec // by method and upstream
 	refusedCalls     *prometheus.CounterVec // by limit: all, client, memory
-	refusedConns     *prometheus.CounterVec // by limit: all, client, unknown, unread
+	refusedConns     *prometheus.CounterVec // by limit: all, client, unknown, unread, stalled
 	failedHandshakes prometheus.Counter
 	unreadEnded      prometheus.Counter
 }
@@ -72,7 +72,7 @@ func newMetrics(reg prometheus.Registerer, access *telemetry.AccessLog, principa
 		}, []string{"limit"}),
 		refusedConns: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Namespace: "logproxy", Name: "connections_refused_total",
-			Help: "Connections closed at a limit: all, client, unknown (silent connections) or unread (streams).",
+			Help: "Connections closed at a limit: all, client, unknown (silent connections), unread (streams) or stalled (the client neither reads nor responds).",
 		}, []string{"limit"}),
 		failedHandshakes: prometheus.NewCounter(prometheus.CounterOpts{
 			Namespace: "logproxy", Name: "handshakes_failed_total",
@@ -86,7 +86,7 @@ func newMetrics(reg prometheus.Registerer, access *telemetry.AccessLog, principa
 	for _, l := range []string{"all", "client", "memory"} {
 		m.refusedCalls.WithLabelValues(l)
 	}
-	for _, l := range []string{"all", "client", "unknown", "unread"} {
+	for _, l := range []string{"all", "client", "unknown", "unread", "stalled"} {
 		m.refusedConns.WithLabelValues(l)
 	}
 	m.series.init(m.calls, m.seconds, m.rateLimited, holder)

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc/health"
 
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/defaults"
 	"github.com/logd-io/logd/internal/diskfull"
 	"github.com/logd-io/logd/internal/lookup"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
@@ -34,7 +35,6 @@ import (
 	"github.com/logd-io/logd/pkg/internal/throttle"
 	"github.com/logd-io/logd/pkg/membership"
 	"github.com/logd-io/logd/pkg/proxy/consume"
-	"github.com/logd-io/logd/pkg/proxy/consumer"
 	"github.com/logd-io/logd/pkg/proxy/control"
 	"github.com/logd-io/logd/pkg/proxy/forward"
 	"github.com/logd-io/logd/pkg/proxy/httpdoor"
@@ -318,31 +318,34 @@ func (p *Proxy) buildServer(down *tlsconf.Source, sidecar string, reg prometheus
 	if err != nil {
 		return err
 	}
+	m, err := newMetrics(reg, telemetry.NewAccessLog(p.log.Named("access")), principalOf, p.holder)
+	if err != nil {
+		return err
+	}
+	if p.bounds, err = newBounds(&p.cfg, principalOf, rateLimiter, m, reg); err != nil {
+		return err
+	}
+	holdBytes := int64(p.cfg.Produce.MaxHeldBytes)
+	if holdBytes == defaults.MaxHeldBytes {
+		holdBytes = p.bounds.capped(holdBytes, 4)
+	}
 	p.forward, err = forward.New(forward.Config{
 		Relay: relay.Config{
 			Tables: p.holder, Hints: p.control, Principal: principalOf, HoldTimeout: p.cfg.Produce.HoldTimeout, Rates: rateLimiter,
-			Logger: p.log.Named("forward"), Registerer: reg, Tracer: p.tracing.Tracer(), Topic: p.topic(),
+			Logger: p.log.Named("forward"), Registerer: reg, Tracer: p.tracing.Tracer(), Topic: p.topic(), Account: p.sharedAccount,
 		},
 		Sessions: session.Config{Scope: scope, Max: p.cfg.Session.MaxSessions},
 		Produce: produce.Config{
-			HoldRecords: p.cfg.Produce.MaxHeld, HoldBytes: int64(p.cfg.Produce.MaxHeldBytes), Events: p.events,
+			HoldRecords: p.cfg.Produce.MaxHeld, HoldBytes: holdBytes, Events: p.events,
 		},
-		Consume:    consume.Config{PrefetchPosition: true},
-		Consumers:  consumer.Config{IsMemoryShort: func() bool { return p.bounds.calls.memory.isOverLimit() }},
+		Consume:    consume.Config{PrefetchPosition: true, ShareBytes: p.bounds.capped(consume.DefaultShareBytes, 16)},
 		GetServers: p.cfg.GetServers, Self: p.id, Addr: func() string { return boundAddress(p.lis) },
 	})
 	if err != nil {
 		return err
 	}
-	m, err := newMetrics(reg, telemetry.NewAccessLog(p.log.Named("access")), principalOf, p.holder)
-	if err != nil {
-		return err
-	}
 	p.observer = &observer{events: p.events, forward: p.forward, holder: p.holder, newest: p.highestPosition, metrics: m, throttle: rateLimiter}
 	pass := &passthrough{holder: p.holder, principal: principalOf, holdTimeout: p.cfg.Produce.HoldTimeout}
-	if p.bounds, err = newBounds(&p.cfg, principalOf, rateLimiter, m, reg); err != nil {
-		return err
-	}
 	if p.door, err = p.newDoor(down, m, reg); err != nil {
 		return err
 	}

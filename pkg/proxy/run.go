@@ -66,7 +66,7 @@ func (p *Proxy) Run(ctx context.Context) error {
 	door := start("http", func(context.Context) error { return p.door.Run() })
 	listener := start("listener", func(context.Context) error {
 		limited := netlimit.Listener{Listener: p.lis, PendingConns: p.bounds.unidentified, Handshakes: p.bounds.turns}
-		return p.server.Serve(acceptListener{limited})
+		return p.server.Serve(limited)
 	})
 	p.log.Info("logproxy is running", "id", p.id, "listener", p.addrs.Listener, "gossip", p.addrs.Gossip, "admin", p.addrs.Admin)
 

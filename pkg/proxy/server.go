@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -15,7 +16,9 @@ import (
 	"google.golang.org/grpc/reflection"
 
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/loglimit"
 	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/pkg/internal/membudget"
 	"github.com/logd-io/logd/pkg/internal/netlimit"
 	"github.com/logd-io/logd/pkg/internal/rpcserver"
 	"github.com/logd-io/logd/pkg/internal/services"
@@ -27,11 +30,13 @@ import (
 
 // The listener's limits that need no setting.
 const (
-	maxMessageBytes = 1<<20 + 64<<10   // the largest record plus the rest of its message
-	maxHeaderBytes  = 16 << 10         // limits the headers of one call
-	pingTime        = 30 * time.Second // a client that is silent for this long gets a ping
+	maxMessageBytes = 1<<20 + 64<<10 // the largest record plus the rest of its message
+	maxHeaderBytes  = 16 << 10       // limits the headers of one call
+
+	// The owner of an exclusive cursor gets a ping when it is silent for pingTime, and has pingTimeout to respond.
+	pingTime        = 30 * time.Second
 	pingTimeout     = 10 * time.Second
-	minPingInterval = 5 * time.Second // clients that ping more often are disconnected
+	minPingInterval = 5 * time.Second // clients on other machines that ping more often are disconnected
 
 	// The windows are fixed, so the data that a client may send on one call before the proxy reads it
 	// does not grow with the measured bandwidth.
@@ -51,13 +56,16 @@ type bounds struct {
 	turns        *netlimit.HandshakeLimiter // limits concurrent handshakes; nil without TLS
 	calls        *admission
 	unread       *unreadStreams
+	memory       *membudget.Budget
+	cutLog       loglimit.Limiter[struct{}]
 }
 
 // newBounds returns the bounds that cfg sets. With TLS the proxy can tell clients apart, and no client gets
 // more than half of the connections or calls.
 func newBounds(cfg *config.Proxy, principalOf func(context.Context) (string, error), rates *throttle.Throttle, m *metrics, reg prometheus.Registerer) (*bounds, error) {
 	budget := netlimit.ClientBudget(netlimit.FileLimit())
-	if limit := cfg.Limits.MaxConnections; limit != 0 {
+	memory := membudget.New(int(cfg.MemoryBudget()), m.refusedCalls.WithLabelValues("memory").Inc)
+	if limit := cmp.Or(cfg.Limits.MaxConnections, memory.MaxConns()); limit != 0 {
 		budget.Kept = min(limit, budget.Kept)
 	}
 	share := func(n int) int {
@@ -70,24 +78,40 @@ func newBounds(cfg *config.Proxy, principalOf func(context.Context) (string, err
 		conns:        netlimit.NewFairGate(budget.Kept, share(budget.Kept)),
 		unidentified: netlimit.NewPendingConns(budget.New, m.refusedConns.WithLabelValues("unknown").Inc),
 		calls: &admission{
-			gate:     netlimit.NewFairGate(cfg.Limits.MaxCalls, share(cfg.Limits.MaxCalls)),
-			waitGate: netlimit.NewFairGate(cfg.Limits.MaxCalls, share(cfg.Limits.MaxCalls)),
-			memory:   newMemoryMonitor(uint64(cfg.Limits.Memory)), principalOf: principalOf, m: m, rates: rates,
+			gate:        netlimit.NewFairGate(cfg.Limits.MaxCalls, share(cfg.Limits.MaxCalls)),
+			waitGate:    netlimit.NewFairGate(cfg.Limits.MaxCalls, share(cfg.Limits.MaxCalls)),
+			principalOf: principalOf, m: m, rates: rates,
 		},
 		unread: newUnread(cfg.Limits.MaxUnread, m),
+		memory: memory,
 	}
 	if !cfg.Listener.TLS.IsZero() {
 		b.turns = netlimit.NewHandshakeLimiter()
 	}
-	return b, m.registerGauges(reg, b)
+	return b, errors.Join(m.registerGauges(reg, b), memory.Register(reg, "logproxy"))
 }
 
-// run periodically checks the memory and the unread streams, until ctx ends.
+// capped returns the default size of a buffer that has a limit of its own, or that part of the budget if it is less.
+func (b *bounds) capped(size, divisor int64) int64 {
+	if b.memory == nil {
+		return size
+	}
+	return min(size, int64(b.memory.Limit())/divisor)
+}
+
+// sharedAccount returns the budget for the work that a principal's calls share. A sidecar's only principal may use all.
+func (p *Proxy) sharedAccount(principal string) *membudget.Account {
+	if p.cfg.Listener.TLS.IsZero() {
+		principal = ""
+	}
+	return p.bounds.memory.For(principal)
+}
+
+// run periodically checks the unread streams, until ctx ends.
 func (b *bounds) run(ctx context.Context) error {
 	tick := wait.NewTicker(checkInterval)
 	defer tick.Stop()
 	for {
-		b.calls.memory.measure()
 		b.unread.check()
 		select {
 		case <-tick.C:
@@ -135,8 +159,16 @@ func (p *Proxy) newServer(tls *tlsconf.Source, m *metrics, pass *passthrough) *r
 		HandshakeTimeout: limits.HandshakeTimeout,
 		MaxStreams:       limits.MaxConcurrentStreams, MaxMessageBytes: maxMessageBytes, MaxHeaderBytes: maxHeaderBytes,
 		StreamWindow: streamWindowBytes, ConnWindow: connWindowBytes,
-		PingTime: pingTime, PingTimeout: pingTimeout, MinPingInterval: minPingInterval,
-		Workers: streamWorkers,
+		PingTime: pingTime, PingTimeout: pingTimeout, MinPingInterval: minPingInterval, Patience: p.patienceFor,
+		Account: func(info credentials.AuthInfo) *membudget.Account {
+			if door.Caller == nil {
+				return b.memory.ForConn("")
+			}
+			return b.memory.ForConn(door.Caller(info))
+		},
+		CallBytes:   membudget.ProxiedCallBytes,
+		IsEssential: func(method string) bool { return method == healthv1.Health_Check_FullMethodName },
+		Workers:     streamWorkers,
 	})
 }
 

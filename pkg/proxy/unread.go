@@ -11,6 +11,7 @@ import (
 
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/internal/netlimit"
+	"github.com/logd-io/logd/pkg/internal/rpcserver"
 )
 
 // unreadStreams bounds the streams whose clients do not read. Each makes the proxy hold a call's flow-control
@@ -42,8 +43,9 @@ type watchedStream struct {
 	end     chan struct{} // closed to end the stream, only by unreadStreams.check
 	conn    *netlimit.Conn
 
-	lastSendSeq uint64 // sendSeq at the last check; only unreadStreams.check uses it
-	stuckChecks int    // checks that found the stream in the same send; only unreadStreams.check uses it
+	lastSendSeq  uint64 // sendSeq at the last check; only unreadStreams.check uses it
+	lastProgress uint64 // likewise, of rpcserver.Progress
+	stuckChecks  int    // checks that found the stream in the same send; only unreadStreams.check uses it
 }
 
 func (s *watchedStream) SendMsg(m any) error {
@@ -93,8 +95,11 @@ func (u *unreadStreams) check() {
 	var stuck []*watchedStream
 	for s := range u.streams {
 		sendSeq := s.sendSeq.Load()
-		if sendSeq%2 == 0 || sendSeq != s.lastSendSeq {
-			s.lastSendSeq, s.stuckChecks = sendSeq, 0
+		if sendSeq%2 == 0 {
+			continue
+		}
+		if progress := rpcserver.Progress(s.Context()); sendSeq != s.lastSendSeq || progress != s.lastProgress {
+			s.lastSendSeq, s.lastProgress, s.stuckChecks = sendSeq, progress, 0
 			continue
 		}
 		s.stuckChecks++

@@ -135,7 +135,7 @@ func (s *Server) FetchBackup(req *nodev1.FetchBackupRequest, stream nodev1.Node_
 			case <-changed:
 				changed, err = s.permitBackup(by, plan)
 			default:
-				if err = b.send(snd); len(b.missing) == 0 {
+				if err = b.send(ctx, snd); len(b.missing) == 0 {
 					return err
 				}
 			}
@@ -175,9 +175,12 @@ func (s *Server) openBackup(plan *nodev1.BackupPlan) (*backupStream, error) {
 }
 
 // send sends the next message.
-func (b *backupStream) send(snd *sender) (err error) {
+func (b *backupStream) send(ctx context.Context, snd *sender) (err error) {
 	var r readBuffer
 	defer r.free() // sending encodes a copy
+	if err := r.reserve(ctx, backupReadBytes); err != nil {
+		return err
+	}
 	resp := new(nodev1.FetchBackupResponse)
 	switch {
 	case len(b.missing) == 0:

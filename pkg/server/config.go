@@ -173,6 +173,7 @@ type Config struct {
 	RaftConn func(conn net.Conn, name string)
 
 	MaxRecordBytes       int
+	MemoryBytes          int            // the budget for the calls of clients and proxies; 0: no limit
 	MaxConcurrentStreams uint32         // per connection
 	HandshakeTimeout     time.Duration  // TLS and HTTP/2 preface, each
 	ConnectionAge        time.Duration  // ± 10 % jitter

@@ -8,6 +8,7 @@ import (
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/internal/burst"
+	"github.com/logd-io/logd/pkg/internal/membudget"
 	"github.com/logd-io/logd/pkg/record"
 )
 
@@ -71,11 +72,14 @@ func (s *Server) consumeOne(ctx context.Context, q *readCall) (*frame, error) {
 	if err := q.awaitRecord(ctx, defaultWait, false); err != nil {
 		return nil, err
 	}
+	var r readBuffer
+	defer r.free() // the response is a copy
+	if err := r.reserveBriefly(ctx, 1); err != nil {
+		return nil, err
+	}
 	if err := s.recheckGrant(by); err != nil {
 		return nil, err
 	}
-	var r readBuffer
-	defer r.free() // the response is a copy
 	batches, err := s.read(q.topic, q.offset, 1, &r)
 	if err != nil {
 		return nil, err
@@ -137,17 +141,21 @@ func (s *Server) sendNextRecords(ctx context.Context, snd *sender, q *readCall, 
 	}
 	var r readBuffer
 	defer r.free() // the responses hold copies
+	if err := r.reserve(ctx, consumeBytes); err != nil {
+		return err
+	}
 	batches, err := s.read(q.topic, q.offset, consumeBytes, &r)
 	if err != nil {
 		return err
 	}
 	q.by.rates.ChargeStreamed(q.by.principal, recordBytes(batches))
+	r.memory.Set(max(r.size, recordBytes(batches))) // what a slow reader makes the stream hold
 	return sendRecords(ctx, snd, batches, &q.offset, respond)
 }
 
 // sendRecords sends the records of batches in bursts, and moves *next past each burst.
 func sendRecords(ctx context.Context, snd *sender, batches []record.Batch, next *record.Offset, respond responder) error {
-	var gathered burst.Builder
+	gathered := burst.Builder{Account: membudget.From(ctx)}
 	flush := func() error {
 		count := gathered.Count()
 		if err := gathered.Flush(ctx, snd.send); err != nil {

@@ -75,24 +75,27 @@ func (s *Server) fetchOnce(ctx context.Context, f *fetchCall) (*frame, error) {
 	if err := f.awaitRecord(ctx, left, !f.linearizable); err != nil {
 		return nil, err
 	}
+	var r readBuffer
+	defer r.free()
+	if err := r.reserveBriefly(ctx, fetchBytes(f.req.GetMaxBytes())); err != nil {
+		return nil, err
+	}
 	if err := s.recheckGrant(f.by); err != nil {
 		return nil, err
 	}
-	return s.nextFetchResponse(f, (*throttle.Throttle).ChargeRead)
+	return s.nextFetchResponse(f, &r, (*throttle.Throttle).ChargeRead)
 }
 
 // nextFetchResponse returns a response with the batches from f.offset on, and moves f.offset past them. The callback
 // counts their size against the caller's rate limit.
-func (s *Server) nextFetchResponse(f *fetchCall, count func(t *throttle.Throttle, principal string, n int)) (*frame, error) {
-	var r readBuffer
-	batches, err := s.read(f.topic, f.offset, fetchBytes(f.req.GetMaxBytes()), &r)
+func (s *Server) nextFetchResponse(f *fetchCall, r *readBuffer, count func(t *throttle.Throttle, principal string, n int)) (*frame, error) {
+	batches, err := s.read(f.topic, f.offset, fetchBytes(f.req.GetMaxBytes()), r)
 	if err != nil {
-		r.free()
 		return nil, err
 	}
 	f.offset = batches[len(batches)-1].Next()
 	count(f.by.rates, f.by.principal, recordBytes(batches))
-	return &frame{out: f.response(batches), outBuffer: r.buf}, nil
+	return r.frameOf(f.response(batches), recordBytes(batches)), nil
 }
 
 // response encodes a FetchResponse, with positions or offsets as the caller expects. Without batches it is a
@@ -150,8 +153,8 @@ func (s *Server) fetchStream(named bool) streamHandler {
 	}
 }
 
-// sendFetched sends the next batches. It sends a heartbeat if there are none, or if the caller's rate allows
-// none within the heartbeat interval.
+// sendFetched sends the next batches. It sends a heartbeat if there are none, or if the caller's rate or memory
+// allows none within the heartbeat interval.
 func (s *Server) sendFetched(ctx context.Context, snd *sender, f *fetchCall, heartbeat time.Duration) (err error) {
 	canSend := f.offset < f.topic.Next
 	if canSend {
@@ -159,10 +162,17 @@ func (s *Server) sendFetched(ctx context.Context, snd *sender, f *fetchCall, hea
 			return err
 		}
 	}
+	var r readBuffer
+	if canSend {
+		bounded, cancel := context.WithTimeout(ctx, heartbeat)
+		canSend = r.reserve(bounded, fetchBytes(f.req.GetMaxBytes())) == nil
+		cancel()
+	}
 	if !canSend {
 		return snd.send(&frame{out: f.response(nil)})
 	}
-	out, err := s.nextFetchResponse(f, (*throttle.Throttle).ChargeStreamed)
+	out, err := s.nextFetchResponse(f, &r, (*throttle.Throttle).ChargeStreamed)
+	r.free()
 	if err != nil {
 		return err
 	}

@@ -46,7 +46,7 @@ func (m *mirrorServer) Read(req *nodev1.ReadRequest, stream nodev1.Mirror_ReadSe
 		err := r.open(req.GetOffsets())
 		for err == nil {
 			if err = cmp.Or(ctx.Err(), m.s.log.Wait(ctx, uint64(r.position))); err == nil {
-				err = r.send(snd)
+				err = r.send(ctx, snd)
 			}
 		}
 		return err
@@ -101,9 +101,12 @@ func (r *mirrorStream) discover(id uint64) error {
 }
 
 // send reads the next part of the log, and sends a message if that part has records of the selected topics.
-func (r *mirrorStream) send(snd *sender) error {
+func (r *mirrorStream) send(ctx context.Context, snd *sender) error {
 	var buf readBuffer
 	defer buf.free() // sending encodes a copy
+	if err := buf.reserve(ctx, mirrorReadBytes); err != nil {
+		return err
+	}
 	resp := new(nodev1.ReadResponse)
 	if err := r.fill(resp, &buf); err != nil || len(resp.Batches) == 0 {
 		return err

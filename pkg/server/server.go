@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"go.opentelemetry.io/otel/trace"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/health"
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/reflection"
@@ -23,6 +24,7 @@ import (
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/authz"
+	"github.com/logd-io/logd/pkg/internal/membudget"
 	"github.com/logd-io/logd/pkg/internal/netlimit"
 	"github.com/logd-io/logd/pkg/internal/rpcserver"
 	"github.com/logd-io/logd/pkg/internal/services"
@@ -105,6 +107,10 @@ func New(cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
+	memory := membudget.New(cfg.MemoryBytes, nil)
+	if err := memory.Register(cfg.Registerer, "logd"); err != nil {
+		return nil, err
+	}
 	conns, err := newConnections(cfg.Connections, cfg.Registerer)
 	if err != nil {
 		return nil, err
@@ -147,6 +153,8 @@ func New(cfg Config) (*Server, error) {
 		StreamWindow: streamWindowBytes, ConnWindow: connWindowBytes,
 		PingTime: pingTime, PingTimeout: pingTimeout, MinPingInterval: minPingInterval,
 		MaxAge: cfg.ConnectionAge, AgeGrace: ageGrace, Workers: streamWorkers,
+		Account:   func(info credentials.AuthInfo) *membudget.Account { return accountOf(memory, info) },
+		CallBytes: membudget.CallBytes, IsEssential: isEssential,
 	})
 	s.setHealth(healthv1.HealthCheckResponse_NOT_SERVING)
 	s.health.SetServingStatus(record.HealthLeader, healthv1.HealthCheckResponse_NOT_SERVING)

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/mem"
 
 	"github.com/logd-io/logd/pkg/internal/buffers"
+	"github.com/logd-io/logd/pkg/internal/membudget"
 )
 
 // MaxBytes is the largest size of a burst of several messages: one HTTP/2 frame. A slow client with gRPC's default
@@ -78,6 +79,8 @@ func endOf(data []byte, at int) int {
 
 // Builder gathers a burst. The zero value is empty, and holds no memory.
 type Builder struct {
+	Account *membudget.Account // pays for each burst until it is freed; may be nil
+
 	buf   *[]byte // from the pool; nil while count is 0
 	count int
 }
@@ -109,7 +112,7 @@ func (b *Builder) Take() Messages {
 		return Messages{data: mem.SliceBuffer(nil)}
 	}
 	buf, count := b.buf, b.count
-	*b = Builder{}
+	b.buf, b.count = nil, 0
 	// The server limits a stream's queue by length, not by capacity, so a short burst must not keep a large buffer
 	// allocated.
 	if len(*buf) <= cap(*buf)/2 {
@@ -118,5 +121,5 @@ func (b *Builder) Take() Messages {
 		buffers.Pool.Put(buf)
 		buf = short
 	}
-	return Messages{mem.NewBuffer(buf, &buffers.Pool), count}
+	return Messages{b.Account.Share(buf), count}
 }

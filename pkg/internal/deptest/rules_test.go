@@ -16,13 +16,13 @@ import (
 var importTable = deptest.May{
 	{Package: "cmd/logd", Imports: []string{
 		"internal/cli/...", "config", "pkg/agent", "pkg/devcluster", "pkg/client/...", "pkg/api/...", "pkg/apierr",
-		"pkg/commitlog", "pkg/raftstore", "pkg/replica/...", "pkg/vfs", "pkg/membership", "pkg/autopilot", "pkg/bootstrap", "pkg/server",
+		"pkg/commitlog", "pkg/raftstore", "pkg/replica/...", "pkg/vfs/...", "pkg/membership", "pkg/autopilot", "pkg/bootstrap", "pkg/server",
 		"pkg/authz", "pkg/discovery/...", "pkg/balance", "pkg/proxy", "pkg/record", "pkg/mirror",
 	}},
 	{Package: "cmd/logproxy", Imports: []string{"internal/cli/...", "config", "pkg/proxy", "pkg/client/...", "pkg/api/...", "pkg/apierr"}},
 	{Package: "internal/cli/validate", Imports: []string{"internal/cli", "config"}},
-	{Package: "internal/cli/...", Imports: []string{"internal/cli/...", "internal/procs", "internal/sysmon", "pkg/client/...", "pkg/api/...", "pkg/apierr"}},
-	{Package: "config", Imports: []string{"pkg/record"}},
+	{Package: "internal/cli/...", Imports: []string{"internal/cli/...", "internal/cgroup", "internal/procs", "internal/sysmon", "pkg/client/...", "pkg/api/...", "pkg/apierr"}},
+	{Package: "config", Imports: []string{"pkg/record", "internal/cgroup", "internal/spiffe"}},
 
 	{Package: "pkg/api/..."},
 	{Package: "pkg/apierr", Imports: []string{"pkg/api/...", "pkg/record"}},
@@ -36,6 +36,8 @@ var importTable = deptest.May{
 	{Package: "internal/planted"},
 	{Package: "internal/ascii"},
 	{Package: "internal/bytesize"},
+	{Package: "internal/cgroup"},
+	{Package: "internal/spiffe"},
 	{Package: "internal/quorum"},
 	{Package: "internal/defaults"},
 	{Package: "internal/diskfull"},
@@ -62,7 +64,7 @@ var importTable = deptest.May{
 	{Package: "pkg/replica/datadir", Imports: []string{"pkg/replica/identity", "pkg/record", "pkg/vfs"}},
 	{Package: "pkg/replica/export", Imports: []string{"pkg/replica/entry", "pkg/replica/identity", "pkg/record"}},
 	{Package: "pkg/replica/offline", Imports: []string{
-		"pkg/replica/catalog", "pkg/replica/datadir", "pkg/replica/entry", "pkg/replica/export", "pkg/replica/identity", "pkg/replica/machine",
+		"pkg/replica/catalog", "pkg/replica/datadir", "pkg/replica/election", "pkg/replica/entry", "pkg/replica/export", "pkg/replica/identity", "pkg/replica/machine",
 		"pkg/commitlog", "pkg/raftstore", "pkg/record", "pkg/vfs/...", "internal/planted",
 	}},
 	{Package: "pkg/replica/election", Imports: []string{"pkg/raftstore", "pkg/vfs"}},
@@ -88,7 +90,7 @@ var importTable = deptest.May{
 	{Package: "pkg/autopilot", Imports: []string{"pkg/membership", "pkg/replica", "pkg/replica/identity"}},
 	{Package: "pkg/mirror", Imports: []string{"config", "pkg/api/...", "pkg/apierr", "pkg/certwatch", "pkg/client", "pkg/record", "pkg/replica/entry"}},
 	{Package: "pkg/authz", Imports: []string{"pkg/record"}},
-	{Package: "pkg/tlsconf/...", Imports: []string{"pkg/tlsconf"}},
+	{Package: "pkg/tlsconf/...", Imports: []string{"pkg/tlsconf", "internal/spiffe"}},
 	{Package: "pkg/certwatch", Imports: []string{"pkg/tlsconf"}},
 	{Package: "pkg/server/...", Imports: []string{"pkg/server/...", "internal/blocking", "pkg/api/...", "pkg/apierr", "pkg/authz", "pkg/commitlog", "pkg/replica", "pkg/replica/catalog", "pkg/replica/dispatch", "pkg/replica/entry", "pkg/replica/machine", "pkg/replica/identity", "pkg/replica/repair", "pkg/bootstrap", "pkg/record"}},
 	{Package: "pkg/agent/...", Imports: []string{
@@ -127,6 +129,7 @@ var importTable = deptest.May{
 	{Package: "pkg/internal/named", Imports: []string{"config", "pkg/discovery/zk"}},
 	{Package: "pkg/internal/adminpage", Imports: []string{"pkg/record"}},
 	{Package: "pkg/internal/recorderr", Imports: []string{"pkg/apierr", "pkg/record"}},
+	{Package: "pkg/internal/membudget", Imports: []string{"pkg/apierr"}},
 	{Package: "pkg/internal/reload", Imports: []string{"config"}},
 	{Package: "pkg/internal/topiclist", Imports: []string{"pkg/api/..."}},
 	{Package: "pkg/internal/..."},

@@ -14,11 +14,15 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
+
+	"github.com/logd-io/logd/pkg/internal/membudget"
+	"github.com/logd-io/logd/pkg/internal/netlimit"
 )
 
 // Values of HTTP/2 (RFC 9113).
 const (
 	frameHeaderBytes = 9
+	pingFrameBytes   = frameHeaderBytes + 8
 	maxFrameBytes    = 16 << 10 // every peer accepts this payload, and this server accepts no more
 	initialWindow    = 1<<16 - 1
 	maxWindow        = math.MaxInt32
@@ -37,12 +41,16 @@ type Conn struct {
 	raw    net.Conn        // closing it interrupts every read and write
 	in     input           // only the reader uses it, except for in.conn and in.lastRead
 
+	account  *membudget.Account
+	patience *netlimit.Patience // nil: the limits of cfg always apply
+
 	mu sync.Mutex // guards the rest, and the state of all streams
 	// progress wakes the reader when a handler has returned or the writer has taken frames.
-	progress sync.Cond
-	phase    phase
-	timers   []*time.Timer
-	linger   time.Duration // how long phaseLingering lasts after a drain
+	progress  sync.Cond
+	phase     phase
+	timers    []*time.Timer
+	keepalive keepalive
+	linger    time.Duration // how long phaseLingering lasts after a drain
 
 	streams        map[uint32]*stream // the calls whose last frame is not in out yet
 	lastStream     uint32             // the highest id that the client has used
@@ -55,11 +63,12 @@ type Conn struct {
 	streamWindow   int                // the client's initial window for the answers of a call
 	maxHeaderBytes int                // the client's limit on a header or a trailer
 
-	out       queue     // whole frames that the writer has not taken yet
-	isWriting bool      // the writer runs
-	sendable  list.List // of *stream: the calls that have data and window, and wait for sendWindow or for room in out
-	encoder   *hpack.Encoder
-	block     headerBlock // what encoder has written
+	out        queue     // whole frames that the writer has not taken yet
+	dataFrames uint64    // how many have been added to out
+	isWriting  bool      // the writer runs
+	sendable   list.List // of *stream: the calls that have data and window, and wait for sendWindow or for room in out
+	encoder    *hpack.Encoder
+	block      headerBlock // what encoder has written
 }
 
 // phase is the stage of a connection's life. It only increases.
@@ -80,13 +89,21 @@ func newConn(ctx context.Context, s *Server, raw, secure net.Conn) *Conn {
 		linger: longLinger, earlyPings: -1, sendWindow: initialWindow, streamWindow: initialWindow, maxHeaderBytes: math.MaxInt32,
 	}
 	c.in.conn, c.in.opened = secure, time.Now()
+	if c.cfg.Account != nil {
+		c.account = c.cfg.Account(c.AuthInfo())
+		c.ctx = membudget.NewContext(c.ctx, c.account)
+	}
+	if c.cfg.Patience != nil {
+		c.patience = new(c.cfg.Patience(raw.RemoteAddr()))
+		c.ctx = netlimit.WithWatcher(c.ctx, c)
+	}
 	c.progress.L = &c.mu
 	c.encoder = hpack.NewEncoder(&c.block)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.putSettings(
 		http2.Setting{ID: http2.SettingMaxConcurrentStreams, Val: uint32(c.cfg.MaxStreams)},
-		http2.Setting{ID: http2.SettingInitialWindowSize, Val: uint32(c.cfg.StreamWindow)},
+		http2.Setting{ID: http2.SettingInitialWindowSize, Val: uint32(c.openingWindow())},
 		http2.Setting{ID: http2.SettingMaxHeaderListSize, Val: uint32(c.cfg.MaxHeaderBytes)})
 	c.putNumber(http2.FrameWindowUpdate, 0, uint32(c.cfg.ConnWindow-initialWindow))
 	return c
@@ -101,6 +118,9 @@ func (c *Conn) AuthInfo() credentials.AuthInfo {
 // serve reads the connection until it ends, and then waits for its handlers.
 func (c *Conn) serve() {
 	defer c.server.forget(c.raw)
+	memory := c.account.Reserve(membudget.Calls)
+	memory.Set(membudget.ConnBytes)
+	defer memory.Release()
 	if c.cfg.Opened != nil {
 		defer c.cfg.Opened(c)()
 	}

@@ -19,10 +19,11 @@ type input struct {
 	opened   time.Time
 	lastRead atomic.Int64 // when bytes last came, as now counts
 
-	unread   []byte  // a part of small or large
-	lastSize int     // of the last read
-	large    *[]byte // from the pool; nil: small is the buffer
-	small    [256]byte
+	unread    []byte  // a part of small or large
+	lastSize  int     // of the last read, plus that of the one before if the last only waited for bytes
+	isWaiting bool    // the last read has emptied the socket, so the next one may block
+	large     *[]byte // from the pool; nil: small is the buffer
+	small     [256]byte
 }
 
 // now returns the age of the connection.
@@ -36,7 +37,10 @@ func (in *input) next(n int) ([]byte, error) {
 		if size == 0 && err != nil {
 			return nil, err
 		}
-		in.unread, in.lastSize = buf[:size], size
+		if !in.isWaiting || size < len(buf) {
+			in.lastSize = 0
+		}
+		in.unread, in.lastSize, in.isWaiting = buf[:size], in.lastSize+size, size < len(buf)
 		in.lastRead.Store(int64(in.now()))
 	}
 	n = min(n, len(in.unread))
@@ -47,7 +51,8 @@ func (in *input) next(n int) ([]byte, error) {
 
 // buffer returns the memory for the next read.
 func (in *input) buffer() []byte {
-	if in.lastSize < len(in.small) {
+	// A large buffer is not held while the read blocks: thousands of clients may each send one large request.
+	if in.lastSize < len(in.small) || in.isWaiting && in.lastSize > buffers.MinPooled {
 		in.release()
 		return in.small[:]
 	}

@@ -1,8 +1,10 @@
 package rpcserver
 
 import (
+	"cmp"
 	"errors"
 	"io"
+	"math"
 	"math/rand/v2"
 	"time"
 
@@ -37,8 +39,8 @@ func (c *Conn) after(d time.Duration, f func()) *time.Timer {
 func (c *Conn) startTimers() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	k := &keepalive{conn: c}
-	k.timer = c.after(c.cfg.PingTime, k.check)
+	interval, _ := c.pingLimits()
+	c.keepalive.timer = c.after(interval, c.checkAlive)
 	if age := c.cfg.MaxAge; age > 0 {
 		c.after(age-age/10+rand.N(age/5+1), func() {
 			c.Drain("the connection has reached its age")
@@ -49,29 +51,63 @@ func (c *Conn) startTimers() {
 	}
 }
 
-// keepalive pings a silent client, and closes its connection if it stays silent. conn.mu guards it.
+// keepalive is the state of the server's pings. Its times are as input.now counts.
 type keepalive struct {
-	conn     *Conn
 	timer    *time.Timer
-	pingedAt time.Duration // the time of the last ping, as input.now counts
+	pingedAt time.Duration
+	wroteAt  time.Duration // when the socket last took more than a ping
+	watches  int
 }
 
-func (k *keepalive) check() {
-	c := k.conn
+// isPatient returns whether c.patience applies now. mu is held.
+func (c *Conn) isPatient() bool { return c.patience != nil && c.keepalive.watches == 0 }
+
+// pingLimits returns after what silence a client gets a ping, and how long it then has. mu is held.
+func (c *Conn) pingLimits() (interval, timeout time.Duration) {
+	if c.isPatient() {
+		return c.patience.PingInterval, cmp.Or(c.patience.Timeout, math.MaxInt64)
+	}
+	return c.cfg.PingTime, c.cfg.PingTimeout
+}
+
+// AddWatches implements netlimit.Watcher.
+func (c *Conn) AddWatches(n int) {
 	c.mu.Lock()
-	now, lastRead := c.in.now(), time.Duration(c.in.lastRead.Load())
-	isDead := lastRead < k.pingedAt
+	defer c.mu.Unlock()
+	k := &c.keepalive
+	if k.watches == 0 && c.phase < phaseLingering {
+		k.pingedAt = 0 // an earlier ping had more time
+		k.timer.Reset(0)
+	}
+	k.watches += n
+}
+
+// checkAlive pings a silent client, and closes its connection if it stays silent.
+func (c *Conn) checkAlive() {
+	c.mu.Lock()
+	k, isPatient := &c.keepalive, c.isPatient()
+	interval, timeout := c.pingLimits()
+	now, lastSign := c.in.now(), time.Duration(c.in.lastRead.Load())
+	if isPatient {
+		lastSign = max(lastSign, k.wroteAt) // a ping can wait for hours behind the records of a slow reader
+	}
+	isDead := lastSign < k.pingedAt && now-k.pingedAt >= timeout
 	switch {
 	case isDead || c.phase >= phaseLingering:
-	case now < lastRead+c.cfg.PingTime:
-		k.timer.Reset(lastRead + c.cfg.PingTime - now)
+	case lastSign < k.pingedAt:
+		k.timer.Reset(min(interval, timeout-(now-k.pingedAt)))
+	case now < lastSign+interval:
+		k.timer.Reset(lastSign + interval - now)
 	default:
 		k.pingedAt = now
 		c.putPing(0, [8]byte{})
-		k.timer.Reset(c.cfg.PingTimeout)
+		k.timer.Reset(min(interval, timeout))
 	}
 	c.mu.Unlock()
 	if isDead {
+		if c.patience != nil {
+			c.patience.OnCut(now-lastSign, !isPatient)
+		}
 		c.Close()
 	}
 }
@@ -85,6 +121,9 @@ func (c *Conn) answerPing(f *http2.PingFrame) error {
 		return nil
 	}
 	c.putPing(http2.FlagPingAck, f.Data)
+	if c.patience != nil && c.patience.AcceptsPings {
+		return nil
+	}
 	now := c.in.now()
 	if c.earlyPings < 0 || now-c.lastPing < c.cfg.MinPingInterval {
 		c.earlyPings++

@@ -20,6 +20,7 @@ import (
 
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/pkg/internal/netlimit"
 	"github.com/logd-io/logd/pkg/internal/rpcserver"
 	"github.com/logd-io/logd/pkg/internal/rpcserver/rpcservertest"
 )
@@ -273,5 +274,56 @@ func TestTheGoroutinesOfPastCallsEnd(t *testing.T) {
 			time.Sleep(time.Minute)
 			require.Less(t, runtime.NumGoroutine()-before, calls/4)
 		}
+	})
+}
+
+// patientConfig returns a server with that patience, and the silence after which it has cut off its client.
+func patientConfig(timeout time.Duration) (rpcserver.Config, *atomic.Int64) {
+	cfg, cutAfter := config(bidi("Own", func(ss grpc.ServerStream) error {
+		defer netlimit.Watch(ss.Context())()
+		return ss.RecvMsg(new(string))
+	})), new(atomic.Int64)
+	cfg.PingTime, cfg.PingTimeout, cfg.MinPingInterval = 30*time.Second, 10*time.Second, time.Hour
+	cfg.Patience = func(net.Addr) netlimit.Patience {
+		return netlimit.Patience{PingInterval: time.Minute, Timeout: timeout, AcceptsPings: true, OnCut: func(d time.Duration, _ bool) { cutAfter.Store(int64(d)) }}
+	}
+	return cfg, cutAfter
+}
+
+func TestABusyClientIsCutOffOnlyWhileItIsWatched(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		cfg, cutAfter := patientConfig(0)
+		p := connect(t, cfg)
+		require.Equal(t, "0", p.answer(p.finish(p.call("Own"), framed(""))).status())
+		for range 10 {
+			require.NoError(t, p.WritePing(false, [8]byte{}))
+		}
+		time.Sleep(100 * time.Hour)
+		require.Len(t, p.state().pings, 1)
+		p.requireServing()
+
+		p.call("Own")
+		time.Sleep(cfg.PingTime + cfg.PingTimeout)
+		require.True(t, p.state().isClosed)
+		require.EqualValues(t, cfg.PingTime+cfg.PingTimeout, cutAfter.Load())
+	})
+}
+
+// As nginx does, the client grants large windows, sends nothing, and reads its socket slowly.
+func TestASlowReaderOutlastsItsPatience(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		cfg, cutAfter := patientConfig(time.Hour)
+		p := silentPeer(t, cfg).hello()
+		p.setWindow(1 << 30)
+		p.grant(0, 1<<29)
+		p.call("Flood")
+		for range 10 {
+			time.Sleep(50 * time.Minute)
+			_, err := io.CopyN(io.Discard, p.conn, 256<<10)
+			require.NoError(t, err)
+		}
+		require.Zero(t, cutAfter.Load())
+		time.Sleep(2 * time.Hour)
+		require.EqualValues(t, time.Hour+time.Minute, cutAfter.Load())
 	})
 }

@@ -1,6 +1,10 @@
 package rpcserver
 
-import "google.golang.org/grpc/mem"
+import (
+	"google.golang.org/grpc/mem"
+
+	"github.com/logd-io/logd/pkg/internal/membudget"
+)
 
 const (
 	maxUnsentBytes  = 64 << 10 // an outbox holds at most this and one message
@@ -14,6 +18,12 @@ type message struct {
 	copied int             // how much of prefix has been copied
 	piece  int             // the first piece of data that has not been copied entirely
 	at     int             // how much of that piece has been copied
+	memory membudget.Reservation
+}
+
+func (m *message) free() {
+	m.data.Free()
+	m.memory.Release()
 }
 
 // copyTo copies the next bytes of m, and returns their number. It is less than len(b) only at the end of m.
@@ -57,7 +67,7 @@ func (o *outbox) moveTo(b []byte) {
 	for len(b) > 0 {
 		first := &o.messages[0]
 		if b = b[first.copyTo(b):]; first.isCopied() {
-			first.data.Free()
+			first.free()
 			*first, o.messages = message{}, o.messages[1:]
 		}
 	}
@@ -69,7 +79,7 @@ func (o *outbox) moveTo(b []byte) {
 // release frees all messages.
 func (o *outbox) release() {
 	for _, m := range o.messages {
-		m.data.Free()
+		m.free()
 	}
 	*o = outbox{}
 }

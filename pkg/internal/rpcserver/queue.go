@@ -19,6 +19,23 @@ func (q *queue) bytes() []byte {
 
 func (q *queue) len() int { return len(q.bytes()) }
 
+// capacity returns the memory that the queue holds.
+func (q *queue) capacity() int {
+	if q.buf == nil {
+		return 0
+	}
+	return cap(*q.buf)
+}
+
+// shrink moves the content into a buffer that just fits, and forgets how large the queue was.
+func (q *queue) shrink() {
+	old := q.take()
+	if q.peak = 0; old.len() > 0 {
+		copy(q.extend(old.len()), old.bytes())
+	}
+	old.release()
+}
+
 // extend adds n bytes at the end, and returns them for the caller to fill.
 func (q *queue) extend(n int) []byte {
 	old := q.bytes()
@@ -32,7 +49,7 @@ func (q *queue) extend(n int) []byte {
 		copy(*q.buf, old)
 		q.start = 0
 	default:
-		larger := buffers.Pool.Get(size + size/2)
+		larger := buffers.Pool.Get(max(size, min(size+size/2, 2*cap(*q.buf))))
 		copy(*larger, old)
 		buffers.Pool.Put(q.buf)
 		q.buf, q.start = larger, 0

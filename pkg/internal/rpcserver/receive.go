@@ -26,7 +26,12 @@ func (st *stream) store(data []byte) {
 	if len(data) > 0 {
 		copy(st.received.extend(len(data)), data)
 	}
-	if missing, err := st.missing(); missing <= 0 || err != nil || st.isHalfClosed {
+	if err := st.reserveReceived(); err != nil {
+		st.stopReceiving(err)
+		st.readable.Fire()
+		return
+	}
+	if missing, err := st.missing(); missing <= 0 || err != nil || st.isHalfClosed || !st.isRequestReserved() {
 		st.readable.Fire()
 	}
 	st.renewWindow()
@@ -46,8 +51,8 @@ func (st *stream) missing() (int, error) {
 	return prefixBytes + int(size) - len(have), nil
 }
 
-// renewWindow lets the client send up to StreamWindow bytes that the handler has not taken. While the handler waits for
-// a message, the client may also send all of that one and a frame more: nghttp2 and nginx do not end a stream whose
+// renewWindow lets the client send up to st.window() bytes that the handler has not taken. While the handler waits for
+// a reserved message, the client may also send all of that one and a frame more: nghttp2 and nginx do not end a stream whose
 // window is 0, not even with an empty frame. mu is held.
 func (st *stream) renewWindow() {
 	if st.isHalfClosed {
@@ -55,10 +60,10 @@ func (st *stream) renewWindow() {
 	}
 	c := st.conn
 	granted := st.recvWindow + st.arriving
-	credit := c.cfg.StreamWindow - st.received.len() - granted
-	if missing, _ := st.missing(); st.isReceiving && missing >= granted {
+	credit := st.window() - st.received.len() - granted
+	if missing, _ := st.missing(); st.isReceiving && missing >= granted && st.isRequestReserved() {
 		credit = max(credit, missing+maxFrameBytes-granted)
-	} else if credit < c.cfg.StreamWindow/4 {
+	} else if credit < st.window()/4 {
 		return
 	}
 	st.recvWindow += credit
@@ -76,6 +81,9 @@ func (st *stream) RecvMsg(m any) error {
 		if data, err = st.decompress(data, format); err != nil {
 			return st.refuse(err)
 		}
+		st.conn.mu.Lock()
+		st.memory.request.Set(min(st.memory.request.Size(), costOf(data.Len())))
+		st.conn.mu.Unlock()
 	}
 	defer data.Free()
 	if err := st.conn.cfg.Services.Codec().Unmarshal(data, m); err != nil {
@@ -95,7 +103,7 @@ func (st *stream) refuse(err error) error {
 // stopReceiving discards all requests that the handler has not taken, because of the status err. mu is held.
 func (st *stream) stopReceiving(err error) {
 	st.refusal = err
-	st.received.release()
+	st.dropReceived()
 }
 
 // nextMessage waits for a message, and returns a copy with the first byte of its prefix. If the method takes one
@@ -103,6 +111,7 @@ func (st *stream) stopReceiving(err error) {
 func (st *stream) nextMessage() (data mem.BufferSlice, format byte, err error) {
 	st.conn.mu.Lock()
 	defer st.conn.mu.Unlock()
+	st.memory.request.Release() // the handler is done with the last request
 	for {
 		if err := cmp.Or(st.refusal, st.check()); err != nil {
 			return nil, 0, err
@@ -112,6 +121,10 @@ func (st *stream) nextMessage() (data mem.BufferSlice, format byte, err error) {
 		case err != nil:
 		case missing < 0 && isSingle:
 			err = status.Error(codes.Internal, "the method takes one request, but got more")
+		case !st.isRequestReserved():
+			if err = st.reserveRequest(); err == nil {
+				continue
+			}
 		case missing <= 0 && (st.isHalfClosed || !isSingle):
 			data, format = st.takeMessage(st.received.len() + missing)
 			return data, format, nil
@@ -145,6 +158,12 @@ func (st *stream) takeMessage(end int) (data mem.BufferSlice, format byte) {
 		data = mem.BufferSlice{mem.NewBuffer(pooled, &buffers.Pool)}
 	}
 	st.received.consume(end)
+	if st.received.capacity() > 2*(st.window()+1) {
+		st.received.shrink()
+	}
+	if !st.memory.isWide && st.received.len() == 0 {
+		st.memory.window.Release()
+	}
 	st.hasRequest = true
 	st.renewWindow()
 	return data, format

@@ -29,7 +29,7 @@ const (
 
 // open begins the call whose headers are f, or refuses it.
 func (c *Conn) open(f *http2.MetaHeadersFrame) error {
-	st := &stream{conn: c, id: f.StreamID, contentType: grpcType, isHalfClosed: f.StreamEnded(), recvWindow: c.cfg.StreamWindow}
+	st := &stream{conn: c, id: f.StreamID, contentType: grpcType, isHalfClosed: f.StreamEnded(), recvWindow: c.openingWindow()}
 	var r request
 	r.parse(f.Fields)
 	httpStatus, refusal := st.prepare(&r)
@@ -59,6 +59,10 @@ func (c *Conn) open(f *http2.MetaHeadersFrame) error {
 	case refusal != nil:
 		st.putTrailer(httpStatus, status.Convert(refusal))
 	default:
+		if err := st.admit(sizeOf(f.Fields)); err != nil {
+			st.putTrailer(http.StatusOK, status.Convert(err))
+			break
+		}
 		st.start(&r)
 	}
 	return nil

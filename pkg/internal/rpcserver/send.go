@@ -11,6 +11,7 @@ import (
 
 	"github.com/logd-io/logd/pkg/internal/buffers"
 	"github.com/logd-io/logd/pkg/internal/burst"
+	"github.com/logd-io/logd/pkg/internal/membudget"
 )
 
 // SendMsg queues m, which may be a burst.Messages if the stream takes bursts. It waits while the queue is full.
@@ -23,7 +24,7 @@ func (st *stream) SendMsg(m any) error {
 	defer st.conn.mu.Unlock()
 	for {
 		if err := st.check(); err != nil {
-			encoded.data.Free()
+			encoded.free()
 			return err
 		}
 		if st.unsent.hasRoom() {
@@ -44,11 +45,19 @@ func (st *stream) encode(m any) (message, error) {
 	if encoded.data, err = st.conn.cfg.Services.Codec().Marshal(m); err != nil {
 		return message{}, status.Errorf(codes.Internal, "the answer cannot be encoded: %v", err)
 	}
-	if st.compressor != nil && encoded.data.Len() > 0 {
+	// Each message says whether it is compressed, so it can go plain while memory is short.
+	scratch := st.conn.account.Reserve(membudget.Encoding)
+	defer scratch.Release()
+	if size := encoded.data.Len(); st.compressor != nil && size > 0 && !st.conn.account.IsShort(membudget.Responses) && scratch.Try(compressorBytes+size) {
 		encoded.prefix[0] = 1
 		if encoded.data, err = st.compress(encoded.data); err != nil {
 			return message{}, status.Errorf(codes.Internal, "the answer cannot be compressed: %v", err)
 		}
+	}
+	// The builder of a burst has counted its memory, once for all streams that share it.
+	if _, isShared := m.(burst.Message); (!isShared || encoded.prefix[0] == 1) && encoded.data.Len() > membudget.SmallBytes {
+		encoded.memory = st.conn.account.Reserve(membudget.Responses)
+		encoded.memory.Set(encoded.data.Len())
 	}
 	binary.BigEndian.PutUint32(encoded.prefix[1:], uint32(encoded.data.Len()))
 	return encoded, nil
@@ -89,6 +98,8 @@ func (st *stream) putData() {
 	size := min(st.unsent.size, st.sendWindow, c.sendWindow, maxFrameBytes)
 	st.unsent.moveTo(c.putFrame(http2.FrameData, 0, st.id, size))
 	st.sendWindow -= size
+	c.dataFrames++
+	st.lastFrame = c.dataFrames
 	c.sendWindow -= size
 	c.earlyPings = -1
 	if st.unsent.hasRoom() {

@@ -12,6 +12,8 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/pkg/internal/membudget"
+	"github.com/logd-io/logd/pkg/internal/netlimit"
 	"github.com/logd-io/logd/pkg/internal/services"
 )
 
@@ -32,12 +34,20 @@ type Config struct {
 	// Opened is called before the first call of a connection, and the function that it returns after the last. May be nil.
 	Opened func(*Conn) (closed func())
 
+	// Account returns the memory budget of a client. Nil, or a nil result: it has no limit.
+	Account func(credentials.AuthInfo) *membudget.Account
+	// CallBytes is what each call reserves from that budget, beside its headers and large messages.
+	CallBytes int
+	// IsEssential returns whether calls of a method are accepted even if the budget is used up. May be nil.
+	IsEssential func(method string) bool
+
 	MaxStreams      int // open calls of a connection, and also its running handlers
 	MaxMessageBytes int // of a request, before and after decompression
 	MaxHeaderBytes  int // of a call, as HTTP/2 counts them
 
 	// StreamWindow is how many bytes of a call may arrive before its handler reads them. ConnWindow is how many bytes of
-	// all calls may be in transit. Both are at least 64 KiB.
+	// all calls may be in transit. Both are at least 64 KiB. With a budget, only a stream that has reserved
+	// StreamWindow gets more than 64 KiB.
 	StreamWindow, ConnWindow int
 
 	// A client that is silent for PingTime gets a ping, and loses its connection if it stays silent for PingTimeout.
@@ -45,6 +55,9 @@ type Config struct {
 	// A client loses its connection at the third ping that comes within MinPingInterval of the one before, unless it
 	// has been sent a part of an answer meanwhile.
 	MinPingInterval time.Duration
+	// Patience replaces the three limits above for a client. PingTime and PingTimeout then apply only during a
+	// netlimit.Watch. May be nil.
+	Patience func(remote net.Addr) netlimit.Patience
 	// A connection drains after MaxAge ± 10 %, and is closed AgeGrace later. 0: connections do not age.
 	MaxAge, AgeGrace time.Duration
 

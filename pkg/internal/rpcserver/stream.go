@@ -44,6 +44,9 @@ type stream struct {
 	final   *status.Status // that outcome, if the stream is still in conn.streams; nil means OK
 	expiry  *time.Timer    // resets an ended call whose client does not read; may be nil
 
+	hasReturned bool // the handler has returned
+	memory      callMemory
+
 	received     queue // messages with their prefixes; the last one may be incomplete
 	arriving     int   // the data that is still to come in the current frame
 	recvWindow   int   // how many more bytes the client may send
@@ -56,6 +59,7 @@ type stream struct {
 	header, trailer []hpack.HeaderField // the metadata of the answer
 	isHeaderSent    bool
 	unsent          outbox
+	lastFrame       uint64 // conn.dataFrames after the last of this call
 	sendWindow      int
 	turn            *list.Element // in conn.sendable; nil: not there
 	writable        wait.Signal
@@ -94,10 +98,12 @@ func (st *stream) finish(reply *message, err error) {
 		if err == nil && !st.isEnded {
 			st.enqueue(*reply)
 		} else {
-			reply.data.Free()
+			reply.free()
 		}
 	}
 	st.end(cmp.Or(err, st.refusal))
+	st.hasReturned = true
+	st.releaseIfOver()
 	c.handlers--
 	c.progress.Signal()
 }
@@ -139,7 +145,7 @@ func (st *stream) fail(err error) error {
 // interrupt cancels the context, and makes sending and receiving fail. mu is held.
 func (st *stream) interrupt() {
 	st.isEnded = true
-	st.received.release()
+	st.dropReceived()
 	st.cancel()
 }
 
@@ -161,6 +167,7 @@ func (st *stream) remove() {
 	st.unsent.release()
 	st.schedule()
 	delete(c.streams, st.id)
+	st.releaseIfOver()
 	c.lingerIfDrained()
 	c.progress.Signal()
 }
@@ -264,4 +271,20 @@ func Interrupt(ctx context.Context) {
 	if t, ok := grpc.ServerTransportStreamFromContext(ctx).(*transportStream); ok {
 		t.cancel()
 	}
+}
+
+// Progress returns a number that changes while the client reads the call that ctx belongs to, even within one large
+// message. It also changes while the call waits for its turn on a busy connection. It is 0 if this package does not serve
+// the call.
+func Progress(ctx context.Context) uint64 {
+	t, ok := grpc.ServerTransportStreamFromContext(ctx).(*transportStream)
+	if !ok {
+		return 0
+	}
+	t.conn.mu.Lock()
+	defer t.conn.mu.Unlock()
+	if t.turn != nil {
+		return t.conn.dataFrames
+	}
+	return t.lastFrame
 }

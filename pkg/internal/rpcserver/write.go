@@ -5,6 +5,8 @@ import (
 	"runtime"
 
 	"golang.org/x/net/http2"
+
+	"github.com/logd-io/logd/pkg/internal/membudget"
 )
 
 const (
@@ -81,12 +83,20 @@ func (w *writer) run() {
 		c.pump()
 		c.progress.Signal()
 		c.mu.Unlock()
+		size, memory := frames.len(), c.account.Reserve(membudget.Responses)
+		if size > maxFrameBytes {
+			memory.Set(2 * frames.capacity()) // if the write blocks, out fills again
+		}
 		_, err := c.in.conn.Write(frames.bytes())
 		frames.release()
+		memory.Release()
 		if err != nil {
 			c.Close()
 		}
 		c.mu.Lock()
+		if size != pingFrameBytes {
+			c.keepalive.wroteAt = c.in.now()
+		}
 	}
 	c.isWriting = false
 	c.lingerIfDrained()

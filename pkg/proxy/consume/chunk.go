@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 
 	"github.com/logd-io/logd/pkg/internal/burst"
+	"github.com/logd-io/logd/pkg/internal/membudget"
 	"github.com/logd-io/logd/pkg/record"
 )
 
@@ -40,8 +41,8 @@ func (c *chunk) release() {
 
 // nextChunk encodes a prefix of the given records, whose offsets are [first, offsetAfter). It takes as many as fit into one
 // burst, and at least one. It also returns the remaining records. The caller releases the chunk.
-func nextChunk(records []byte, first, offsetAfter record.Offset) (c *chunk, rest []byte, err error) {
-	var b burst.Builder
+func nextChunk(account *membudget.Account, records []byte, first, offsetAfter record.Offset) (c *chunk, rest []byte, err error) {
+	b := burst.Builder{Account: account}
 	for at := first; at < offsetAfter; at++ {
 		rec, after, err := record.Cut(records)
 		if err != nil {

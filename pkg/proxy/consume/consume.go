@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
 
@@ -111,21 +112,23 @@ func (r *reader) readOne(ctx context.Context, offset record.Offset, position rec
 	if r.linearizable || !hasTopics && uint64(offset) < uint64(position) {
 		wait = waitForPosition
 	}
-	err = r.tryNodes(ctx, func(ctx context.Context, up route.Upstream, _ bool) (err error) {
-		got, err = r.readOneFrom(ctx, up, r.topic.request(offset, position, wait))
-		if hasTopics && !r.linearizable && apierr.ReasonOf(err) == apierr.ReasonBehind && got.nodePosition < position {
-			got, err = r.readOneFrom(ctx, up, r.topic.request(offset, position, waitForPosition))
-		}
-		return err
+	err = relay.FetchWithin(ctx, readBytes, false, func(limit grpc.CallOption) error {
+		return r.tryNodes(ctx, func(ctx context.Context, up route.Upstream, _ bool) (err error) {
+			got, err = r.readOneFrom(ctx, up, r.topic.request(offset, position, wait), limit)
+			if hasTopics && !r.linearizable && apierr.ReasonOf(err) == apierr.ReasonBehind && got.nodePosition < position {
+				got, err = r.readOneFrom(ctx, up, r.topic.request(offset, position, waitForPosition), limit)
+			}
+			return err
+		})
 	})
 	return got, err
 }
 
 // readOneFrom sends the request for a single record to the given node, and returns its answer.
-func (r *reader) readOneFrom(ctx context.Context, up route.Upstream, req *nodev1.FetchRequest) (answer, error) {
+func (r *reader) readOneFrom(ctx context.Context, up route.Upstream, req *nodev1.FetchRequest, limit grpc.CallOption) (answer, error) {
 	req.Linearizable = r.linearizable
 	var m relay.ReceivedMessage
-	if err := up.Conn().Invoke(ctx, r.topic.methods().fetch, req, &m, relay.NodeCodec()); err != nil {
+	if err := up.Conn().Invoke(ctx, r.topic.methods().fetch, req, &m, relay.NodeCodec(), limit); err != nil {
 		next := nodePositionOf(err)
 		return answer{seenPosition: next, nodePosition: next}, err
 	}

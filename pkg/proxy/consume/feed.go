@@ -11,6 +11,7 @@ import (
 
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/membudget"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 	"github.com/logd-io/logd/pkg/record"
 )
@@ -34,6 +35,7 @@ const staleAfter = time.Second
 // Its goroutine, feed.run, ends when the last reader leaves or when fetching ends. relay.Relay's Close waits for it.
 type feed struct {
 	hub         *hub
+	account     *membudget.Account
 	minPosition record.Position    // the minimum position in its requests until a record has arrived
 	cancel      context.CancelFunc // ends run
 	wake        chan struct{}      // capacity 1: signals that the field wanted has become true
@@ -54,10 +56,18 @@ type feed struct {
 
 // startFeed returns a new feed that begins at t's cursor. mu is held.
 func (h *hub) startFeed(t *tail) (*feed, error) {
+	account := h.fan.svc.relay.Account(h.key.principal)
+	memory := account.Reserve(membudget.Calls)
+	if t.started { // a running stream is not refused
+		memory.Set(idleFeedBytes)
+	} else if err := memory.Require(idleFeedBytes); err != nil {
+		return nil, err
+	}
 	ctx, cancel := context.WithCancel(relay.ForPrincipal(context.Background(), h.key.principal))
-	g := &feed{hub: h, minPosition: t.minPosition(), cancel: cancel, wake: make(chan struct{}, 1), next: t.cursor}
+	g := &feed{hub: h, account: account, minPosition: t.minPosition(), cancel: cancel, wake: make(chan struct{}, 1), next: t.cursor}
 	offset := t.cursor
-	if !h.fan.svc.relay.Go(func() { g.run(ctx, offset) }) {
+	if !h.fan.svc.relay.Go(func() { defer memory.Release(); g.run(ctx, offset) }) {
+		memory.Release()
 		cancel()
 		return nil, apierr.Draining{}
 	}
@@ -68,7 +78,8 @@ func (h *hub) startFeed(t *tail) (*feed, error) {
 // run fetches records, starting at the given offset, and ends the feed when fetching ends.
 func (g *feed) run(ctx context.Context, offset record.Offset) {
 	defer g.cancel()
-	p := &fetch{feed: g, nextOffset: offset, lastMinPosition: g.minPosition}
+	p := &fetch{feed: g, nextOffset: offset, lastMinPosition: g.minPosition, memory: g.account.Reserve(membudget.Responses), timer: time.NewTimer(turnTime)}
+	defer p.memory.Release()
 	err := p.run(ctx)
 	g.end(err, p.lastMinPosition)
 }
@@ -122,12 +133,17 @@ func (g *feed) clearRing() {
 	g.ring, g.bytes = nil, 0
 }
 
-// clearIfOverLimit empties the ring of an idle feed if all rings together are above their bound.
+// dropRing is clearRing for the fetch, which does not hold hub.mu.
+func (g *feed) dropRing() {
+	g.hub.mu.Lock()
+	defer g.hub.mu.Unlock()
+	g.clearRing()
+}
+
+// clearIfOverLimit empties the ring of an idle feed if all rings together are above their bound, or memory is short.
 func (g *feed) clearIfOverLimit() {
-	if fan := g.hub.fan; fan.bytes.Load() > fan.svc.cfg.ShareBytes {
-		g.hub.mu.Lock()
-		defer g.hub.mu.Unlock()
-		g.clearRing()
+	if fan := g.hub.fan; fan.bytes.Load() > fan.svc.cfg.ShareBytes || g.account.IsShort(membudget.Responses) {
+		g.dropRing()
 	}
 }
 
@@ -155,24 +171,16 @@ func (g *feed) publish(c *chunk) {
 	g.changed.Fire()
 }
 
-// awaitDemand waits until a reader wants another chunk.
-func (g *feed) awaitDemand(ctx context.Context) error {
-	for {
-		g.hub.mu.Lock()
-		wanted := g.wanted
-		if wanted {
-			g.waitingSince = time.Time{}
-		} else if g.waitingSince.IsZero() {
-			g.waitingSince = time.Now()
-		}
-		g.hub.mu.Unlock()
-		if wanted {
-			return nil
-		}
-		if err := wait.For(ctx, g.wake); err != nil {
-			return err
-		}
+// isWanted returns whether a reader wants another chunk. If not, the caller waits for g.wake.
+func (g *feed) isWanted() bool {
+	g.hub.mu.Lock()
+	defer g.hub.mu.Unlock()
+	if g.wanted {
+		g.waitingSince = time.Time{}
+	} else if g.waitingSince.IsZero() {
+		g.waitingSince = time.Now()
 	}
+	return g.wanted
 }
 
 // end stops the feed. Readers that have caught up receive err.

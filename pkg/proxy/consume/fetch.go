@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"time"
 
 	"google.golang.org/grpc"
 
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/membudget"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 	"github.com/logd-io/logd/pkg/proxy/route"
 	"github.com/logd-io/logd/pkg/record"
@@ -30,6 +32,10 @@ type fetch struct {
 	lastMinPosition record.Position // the minimum position in the latest request
 	servedBy        string          // the node that is fetched from
 	home            homeNode
+
+	memory    membudget.Reservation // for the open stream; memory.go has the rules
+	turnStart time.Time             // when a stream was last opened with a reservation
+	timer     *time.Timer           // for awaitReaders
 }
 
 // run fetches until ctx ends or an error is final, and returns the error for the clients.
@@ -53,6 +59,12 @@ func (p *fetch) run(ctx context.Context) error {
 		err = p.fetchFrom(ctx, r, up)
 		if p.nextOffset != before {
 			r.tried, r.leaderOnly, r.rounds = r.tried[:0], false, 0
+		}
+		if p.reserveAfter(ctx, err) {
+			if opened = false; !r.hasToLeave(up) { // the node has not failed
+				r.chosen = up
+			}
+			continue
 		}
 		var resumeErr apierr.ResumeFailed
 		switch {
@@ -101,7 +113,7 @@ func (p *fetch) fetchFrom(ctx context.Context, r *reader, up route.Upstream) (er
 		}
 		return err
 	}
-	cs, err := up.Conn().NewStream(svc.relay.ForCluster(ctx), &fetchDesc, r.topic.methods().stream, relay.NodeCodec())
+	cs, err := up.Conn().NewStream(svc.relay.ForCluster(ctx), &fetchDesc, r.topic.methods().stream, relay.NodeCodec(), p.sizeLimit())
 	if err != nil {
 		return causeOf(err)
 	}
@@ -145,7 +157,10 @@ func (p *fetch) fetchFrom(ctx context.Context, r *reader, up route.Upstream) (er
 		if p.nextOffset == before {
 			p.clearIfOverLimit()
 		}
-		if err := p.awaitDemand(ctx); err != nil {
+		if err := p.awaitReaders(ctx); err != nil {
+			return err
+		}
+		if err := p.checkTurn(p.nextOffset == before); err != nil {
 			return err
 		}
 	}
@@ -167,10 +182,10 @@ func (p *fetch) publishBatch(ctx context.Context, b record.Batch, first bool) er
 		}
 	}
 	for p.nextOffset < end {
-		if err := p.awaitDemand(ctx); err != nil {
+		if err := p.awaitReaders(ctx); err != nil {
 			return err
 		}
-		c, after, err := nextChunk(rest, p.nextOffset, end)
+		c, after, err := nextChunk(p.account, rest, p.nextOffset, end)
 		if err != nil {
 			return fmt.Errorf("%w: %w", apierr.ResumeFailed{Offset: uint64(p.nextOffset)}, err)
 		}

@@ -162,10 +162,10 @@ func (r *reader) tryNodes(ctx context.Context, call func(ctx context.Context, up
 		if status.Code(err) == codes.DeadlineExceeded && time.Until(deadline) <= deadlineSkew {
 			<-ctx.Done() // the node saw the client's deadline pass a little earlier
 		}
-		if err == nil {
+		if err == nil || relay.IsTooLarge(err) {
 			up.Answered()
 			r.svc.retries.Earn()
-			return nil
+			return err
 		}
 		if ctx.Err() != nil {
 			if hadEnoughTime && errors.Is(ctx.Err(), context.DeadlineExceeded) {

@@ -8,6 +8,9 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/session"
 )
 
+// DefaultShareBytes is the default of Config.ShareBytes.
+const DefaultShareBytes = 64 << 20
+
 // Config has the settings of reads. Zero values mean the defaults named beside them.
 type Config struct {
 	// PrefetchPosition makes the first consume stream ask a leader how far the clients that share a
@@ -45,7 +48,7 @@ func New(r *relay.Relay, sessions *session.Store, cfg Config) *Service {
 		cfg.FetchBytes = 256 << 10
 	}
 	if cfg.ShareBytes <= 0 {
-		cfg.ShareBytes = 64 << 20
+		cfg.ShareBytes = DefaultShareBytes
 	}
 	svc := &Service{cfg: cfg, relay: r, sessions: sessions, retries: relay.NewBudget()}
 	svc.pacer.watches = make(map[string]*watch)

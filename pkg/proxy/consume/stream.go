@@ -11,6 +11,7 @@ import (
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/internal/burst"
+	"github.com/logd-io/logd/pkg/internal/netlimit"
 	"github.com/logd-io/logd/pkg/internal/recorderr"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 	"github.com/logd-io/logd/pkg/proxy/session"
@@ -98,6 +99,9 @@ func (t *tail) run(ctx context.Context, svc *Service, key hubKey) error {
 	if t.hold != nil {
 		if err := t.beginAtHold(ctx, cancel, &key); err != nil {
 			return t.clientError(ctx, err)
+		}
+		if t.hold.exclusive { // a standby takes over only when this stream ends
+			defer netlimit.Watch(ctx)()
 		}
 	} else if key.topic.isNamed() && key.topic.id == 0 {
 		if err := svc.resolveTopicID(ctx, t, &key); err != nil {

@@ -14,6 +14,7 @@ import (
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/internal/lockstep"
+	"github.com/logd-io/logd/pkg/internal/membudget"
 	"github.com/logd-io/logd/pkg/proxy/leader"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 )
@@ -64,7 +65,7 @@ func (svc *Service) AckStream(stream grpc.ServerStream) error {
 
 // prepareNext returns whether req should lease further records, and changes req accordingly.
 func (svc *Service) prepareNext(principal string, req *logv1.AckRequest) bool {
-	if req.GetNextRecords() == 0 || svc.cfg.IsMemoryShort() || svc.relay.Rates.CheckRead(principal) != nil {
+	if req.GetNextRecords() == 0 || svc.relay.Account(principal).IsShort(membudget.Responses) || svc.relay.Rates.CheckRead(principal) != nil {
 		req.NextRecords = 0 // the worker's next Receive returns the reason
 		return false
 	}
@@ -72,6 +73,16 @@ func (svc *Service) prepareNext(principal string, req *logv1.AckRequest) bool {
 		req.Worker = rand.Text() // as in Receive
 	}
 	return true
+}
+
+// reserveForNext reserves the response to one call of acks. An ack never waits for memory: prepareNext has seen that
+// some is free.
+func reserveForNext(r *relay.Relay, principal string, wantsRecords bool) membudget.Reservation {
+	memory := r.Account(principal).Reserve(membudget.Responses)
+	if wantsRecords {
+		memory.Set(responseBytes)
+	}
+	return memory
 }
 
 // ack sends req to the leader, grouped with other clients' acks if possible. A traced call is sent alone, so that its
@@ -83,15 +94,18 @@ func (svc *Service) ack(ctx context.Context, principal string, req *logv1.AckReq
 	}
 	isDone := req.GetAction() == logv1.AckAction_ACK_ACTION_UNSPECIFIED || req.GetAction() == logv1.AckAction_ACK_ACTION_DONE
 	canGroup := isDone && len(req.GetReceipts()) > 0 && len(request) <= maxGroupBytes && svc.relay.Span(ctx) == nil
+	wantsRecords := req.GetNextRecords() > 0
 	req.Reset() // the decoded request can take ten times the memory of the encoded one
 	call := svc.call(leader.Repeatable, servedBy)
 	err = call.Run(ctx, principal, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
 		if canGroup {
-			if a, err = svc.acks.submit(ctx, queueKey{principal, conn}, request); status.Code(err) != codes.Unimplemented {
+			if a, err = svc.acks.submit(ctx, queueKey{principal, conn}, request, wantsRecords); status.Code(err) != codes.Unimplemented {
 				return err
 			}
 		}
-		alone := fetch{method: logv1.Topics_Ack_FullMethodName, req: &relay.EncodedMessage{Data: mem.BufferSlice{mem.SliceBuffer(request)}}}
+		memory := reserveForNext(svc.relay, principal, wantsRecords)
+		defer memory.Release()
+		alone := fetch{method: logv1.Topics_Ack_FullMethodName, sizeLimit: relay.AnySize, req: &relay.EncodedMessage{Data: mem.BufferSlice{mem.SliceBuffer(request)}}}
 		defer alone.reply.Free()
 		if err = alone.attempt(ctx, conn); err == nil {
 			a = alone.take()

@@ -15,7 +15,6 @@ import (
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/proxy/forward"
 	"github.com/logd-io/logd/pkg/proxy/forward/forwardtest"
 	"github.com/logd-io/logd/pkg/record"
 )
@@ -145,7 +144,7 @@ func TestGroupsAreBoundedInNumberAndBytes(t *testing.T) {
 }
 
 func TestAnAckAsksForNoRecordsWhileMemoryIsShort(t *testing.T) {
-	short := func(cfg *forward.Config) { cfg.Consumers.IsMemoryShort = func() bool { return true } }
+	short, _ := shortMemory()
 	withFixture(t, short, func(t *testing.T, w *fixture) {
 		end := w.ack("a")
 		call := nextFinish(t, w.a, "a")

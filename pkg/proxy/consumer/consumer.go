@@ -11,26 +11,16 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/session"
 )
 
-// Config is what a Service needs beside the relay.
-type Config struct {
-	// IsMemoryShort returns whether the proxy is above its limit of memory. Nil: it never is.
-	IsMemoryShort func() bool
-}
-
 // Service answers the calls. Each method sets *servedBy to the id of the node that was asked last.
 type Service struct {
-	cfg      Config
 	relay    *relay.Relay
 	sessions *session.Store
 	acks     gatherer
 }
 
 // New returns a Service. It has goroutines only while it answers calls.
-func New(r *relay.Relay, sessions *session.Store, cfg Config) *Service {
-	if cfg.IsMemoryShort == nil {
-		cfg.IsMemoryShort = func() bool { return false }
-	}
-	return &Service{cfg: cfg, relay: r, sessions: sessions, acks: gatherer{relay: r, queues: make(map[queueKey]*ackQueue)}}
+func New(r *relay.Relay, sessions *session.Store) *Service {
+	return &Service{relay: r, sessions: sessions, acks: gatherer{relay: r, queues: make(map[queueKey]*ackQueue)}}
 }
 
 func (svc *Service) call(kind leader.Kind, servedBy *string) leader.Call {

@@ -17,6 +17,7 @@ import (
 	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/membudget"
 	"github.com/logd-io/logd/pkg/internal/throttle"
 	"github.com/logd-io/logd/pkg/proxy/forward"
 	"github.com/logd-io/logd/pkg/proxy/forward/forwardtest"
@@ -249,14 +250,33 @@ func TestAnswersCountTowardsTheReadRate(t *testing.T) {
 	})
 }
 
-func TestLargeAnswerIsDroppedWhileMemoryIsShort(t *testing.T) {
-	short := func(cfg *forward.Config) { cfg.Consumers.IsMemoryShort = func() bool { return true } }
+// shortMemory returns the settings of a proxy that has no memory for responses until free is called.
+func shortMemory() (edit func(*forward.Config), free func()) {
+	budget := membudget.New(64<<20, nil)
+	unread := budget.For("").Reserve(membudget.Responses)
+	unread.Set(32 << 20)
+	return forwardtest.WithBudget(budget), unread.Release
+}
+
+func TestOnlyALargeResponseWaitsForMemory(t *testing.T) {
+	short, free := shortMemory()
 	withFixture(t, short, func(t *testing.T, w *fixture) {
 		_, end := w.receive(1000)
 		w.a.Next(&w.lastRequest).Answer(delivery(1<<10), 1)
 		require.NoError(t, end())
+
 		_, end = w.receive(1000)
 		w.a.Next(&w.lastRequest).Answer(delivery(100<<10), 1)
 		forwardtest.RequireReason(t, apierr.ReasonOverloaded, end())
+
+		_, end = w.receive(1000)
+		w.a.Next(&w.lastRequest).Answer(delivery(100<<10), 1)
+		worker := w.lastRequest.GetWorker()
+		synctest.Wait()
+		free()
+		w.a.Next(&w.lastRequest).Answer(delivery(100<<10), 1)
+		require.Equal(t, worker, w.lastRequest.GetWorker(), "so the leader sends the same records")
+		require.Zero(t, w.lastRequest.GetWaitMs())
+		require.NoError(t, end())
 	})
 }

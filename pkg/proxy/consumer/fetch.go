@@ -23,9 +23,9 @@ const (
 	// finalAttemptTimeout is the timeout of the final attempt after a drain has interrupted a call's wait (see
 	// fetch.finalAttempt).
 	finalAttemptTimeout = time.Second
-	// smallAnswerBytes is the largest answer that is passed on while memory is short. The open call already uses that
-	// much memory.
-	smallAnswerBytes = 16 << 10
+	// responseBytes is the memory of the largest response, in frames and in one piece. The leader adds records to a
+	// response until it has 1 MiB, so it can have nearly two.
+	responseBytes = 4 << 20
 )
 
 // errNoRecord says that the client's deadline is near, and no record has come.
@@ -61,6 +61,7 @@ type fetch struct {
 	req       any
 	waitMs    *uint32   // in req
 	waitUntil time.Time // the end of the wait; zero: req stays as it is
+	sizeLimit grpc.CallOption
 
 	reply   relay.ReceivedMessage
 	trailer metadata.MD
@@ -73,17 +74,20 @@ func (svc *Service) read(ctx context.Context, f *fetch) (any, error) {
 		return nil, err
 	}
 	defer f.reply.Free()
-	return svc.inSession(ctx, principal, func() (_ answer, err error) {
-		if wait := time.Duration(*f.waitMs) * time.Millisecond; wait == 0 || wait > record.MaxWait { // the leader refuses the latter
-			err = f.Run(ctx, principal, f.attempt)
-		} else {
-			err = relay.WithPushback(ctx, f.await(ctx, principal, wait))
-		}
-		switch {
-		case err != nil:
+	return svc.inSession(ctx, principal, func() (answer, error) {
+		err := relay.FetchWithin(ctx, responseBytes, *f.waitMs > 0, func(limit grpc.CallOption) error {
+			if f.sizeLimit != nil { // the first response was too large, so its records are there
+				*f.waitMs, f.waitUntil = 0, time.Time{}
+			}
+			f.sizeLimit = limit
+			wait := time.Duration(*f.waitMs) * time.Millisecond
+			if wait == 0 || wait > record.MaxWait { // the leader refuses the latter
+				return f.Run(ctx, principal, f.attempt)
+			}
+			return relay.WithPushback(ctx, f.await(ctx, principal, wait))
+		})
+		if err != nil {
 			return answer{}, err
-		case len(f.reply.Bytes()) > smallAnswerBytes && svc.cfg.IsMemoryShort():
-			return answer{}, relay.WithPushback(ctx, apierr.Overloaded{RetryAfter: time.Second, Why: "the proxy is above limits.memory"})
 		}
 		return f.take(), nil
 	})
@@ -161,15 +165,17 @@ func (f *fetch) finalAttempt(ctx context.Context, principal string) error {
 	ctx, cancel := context.WithTimeout(ctx, finalAttemptTimeout)
 	defer cancel()
 	f.waitUntil = time.Now()
-	if f.Relay.Tables.Load().Leader == nil || f.Repeat(ctx, principal, f.attempt) != nil {
-		return apierr.Draining{}
+	if f.Relay.Tables.Load().Leader != nil {
+		if err := f.Repeat(ctx, principal, f.attempt); err == nil || relay.IsTooLarge(err) {
+			return err
+		}
 	}
-	return nil
+	return apierr.Draining{}
 }
 
 // attempt asks one leader, with the remaining wait.
 func (f *fetch) attempt(ctx context.Context, conn grpc.ClientConnInterface) error {
-	opts := append(make([]grpc.CallOption, 0, 4), relay.NodeCodec(), grpc.StaticMethod(), grpc.Trailer(&f.trailer))
+	opts := append(make([]grpc.CallOption, 0, 5), relay.NodeCodec(), f.sizeLimit, grpc.StaticMethod(), grpc.Trailer(&f.trailer))
 	if !f.waitUntil.IsZero() {
 		*f.waitMs = uint32(max(time.Until(f.waitUntil)+time.Millisecond-1, 0).Milliseconds())
 		opts = append(opts, route.LongRunningOption{})

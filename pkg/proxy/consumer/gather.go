@@ -48,10 +48,11 @@ type ackQueue struct {
 
 // ack is one client's request.
 type ack struct {
-	request []byte
-	group   *group // nil while the ack waits in its queue
-	index   int    // its index in the group
-	done    chan struct{}
+	request      []byte
+	wantsRecords bool
+	group        *group // nil while the ack waits in its queue
+	index        int    // its index in the group
+	done         chan struct{}
 }
 
 // group is one call of Node.Finish.
@@ -64,8 +65,8 @@ type group struct {
 }
 
 // submit returns the node's answer to an encoded AckRequest, or the error that a separate call would have returned.
-func (g *gatherer) submit(ctx context.Context, key queueKey, request []byte) (answer, error) {
-	a := &ack{request: request, done: make(chan struct{})}
+func (g *gatherer) submit(ctx context.Context, key queueKey, request []byte, wantsRecords bool) (answer, error) {
+	a := &ack{request: request, wantsRecords: wantsRecords, done: make(chan struct{})}
 	if !g.join(key, a) {
 		return answer{}, apierr.Draining{}
 	}
@@ -120,7 +121,9 @@ func (g *gatherer) serve(key queueKey, q *ackQueue) {
 			cancel()
 			return
 		}
+		memory := reserveForNext(g.relay, key.principal, slices.ContainsFunc(gr.acks, func(a *ack) bool { return a.wantsRecords }))
 		gr.resp, gr.err = node.Finish(ctx, req)
+		memory.Release()
 		cancel()
 		g.answerAndGather(q, gr, time.Since(began))
 	}

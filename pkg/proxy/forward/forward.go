@@ -19,11 +19,10 @@ const (
 
 // Config has the settings of each part of the data path.
 type Config struct {
-	Relay     relay.Config
-	Sessions  session.Config
-	Produce   produce.Config
-	Consume   consume.Config
-	Consumers consumer.Config
+	Relay    relay.Config
+	Sessions session.Config
+	Produce  produce.Config
+	Consume  consume.Config
 
 	GetServers string        // ServersProxy or ServersCluster; "": ServersProxy
 	Self       string        // the proxy's id in GetServers
@@ -65,7 +64,7 @@ func New(cfg Config) (*Forwarder, error) {
 		Produces:  produce.New(r, sessions, cfg.Produce),
 		Reads:     consume.New(r, sessions, cfg.Consume),
 		Topics:    manage.New(r),
-		Consumers: consumer.New(r, sessions, cfg.Consumers),
+		Consumers: consumer.New(r, sessions),
 		cfg:       cfg,
 		relay:     r,
 	}, nil

@@ -9,65 +9,17 @@ import (
 	"net/http"
 	"os"
 	"strings"
-	"sync"
-	"time"
 	"unicode/utf8"
 
 	"github.com/logd-io/logd/internal/textfile"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/membudget"
 )
 
 const (
-	maxJSONBytes   = 2 << 20  // limits a body that may hold the largest record in base64
-	maxLinesBytes  = 16 << 20 // limits a body of JSON lines
-	maxBodiesBytes = 64 << 20 // limits the bodies of all requests in progress together
+	maxJSONBytes  = 2 << 20  // limits a body that may hold the largest record in base64
+	maxLinesBytes = 16 << 20 // limits a body of JSON lines
 )
-
-// bodyBudget bounds the bytes of request bodies in memory, in total and for each caller.
-type bodyBudget struct {
-	callerLimit int
-
-	mu       sync.Mutex
-	total    int            // guarded by mu
-	byCaller map[string]int // without entries for 0; guarded by mu
-}
-
-// take counts n bytes for caller, and returns false if they do not fit.
-func (b *bodyBudget) take(caller string, n int) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.total+n > maxBodiesBytes || b.byCaller[caller]+n > b.callerLimit {
-		return false
-	}
-	b.total += n
-	b.byCaller[caller] += n
-	return true
-}
-
-// release releases n bytes that take has counted.
-func (b *bodyBudget) release(caller string, n int) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.total -= n
-	if b.byCaller[caller] -= n; b.byCaller[caller] == 0 {
-		delete(b.byCaller, caller)
-	}
-}
-
-// countedBody reads the body of an exchange, and charges its bytes to the budget as they arrive. So a client cannot use
-// up the budget just by announcing a large Content-Length.
-type countedBody struct{ *exchange }
-
-var errBodyBudget = apierr.Overloaded{RetryAfter: time.Second, Why: "the proxy has reached its memory limit for the bodies of HTTP requests"}
-
-func (c countedBody) Read(b []byte) (int, error) {
-	n, err := c.r.Body.Read(b)
-	if !c.door.bodies.take(c.caller, n) {
-		return 0, errBodyBudget
-	}
-	c.bodyBytes += n
-	return n, err
-}
 
 // readBody returns the complete body, or an error if its size exceeds the limit.
 func (x *exchange) readBody(limit int) ([]byte, error) {
@@ -77,16 +29,40 @@ func (x *exchange) readBody(limit int) ([]byte, error) {
 	if err := x.door.cfg.Admit(x.r.URL.Path); err != nil {
 		return nil, err
 	}
-	body, err := io.ReadAll(io.LimitReader(countedBody{x}, int64(limit)+1))
+	body, err := x.readReserved(limit + 1)
 	switch {
-	case errors.Is(err, errBodyBudget):
-		return nil, x.refuse("bodies", err)
+	case apierr.ReasonOf(err) == apierr.ReasonOverloaded:
+		x.door.refused.WithLabelValues("bodies").Inc()
+		return nil, err
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return nil, invalidAs(http.StatusRequestTimeout, "the request did not arrive within %v", x.door.timeout)
 	case err != nil:
 		return nil, apierr.Invalid{Field: "body", Why: err.Error()}
 	case len(body) > limit:
 		return nil, tooLarge("the body", limit)
+	}
+	return body, nil
+}
+
+// readReserved reads up to limit bytes of the body, into memory that it has reserved. For a body of unknown length it
+// reserves in steps: nothing, the largest record, and then twice as much each time.
+func (x *exchange) readReserved(limit int) (body []byte, err error) {
+	size := int(x.r.ContentLength) + 1 // to see the end
+	if x.r.ContentLength < 0 {
+		size = membudget.SmallBytes
+	}
+	for ; len(body) < limit; size = min(max(2*size, 1<<20+1), limit) {
+		if err := x.reserveBody(size); err != nil {
+			return nil, err
+		}
+		for body = append(make([]byte, 0, size), body...); len(body) < size; {
+			n, err := x.r.Body.Read(body[len(body):size])
+			if body = body[:len(body)+n]; errors.Is(err, io.EOF) {
+				return body, nil
+			} else if err != nil {
+				return nil, err
+			}
+		}
 	}
 	return body, nil
 }

@@ -21,6 +21,7 @@ import (
 	"google.golang.org/protobuf/types/dynamicpb"
 
 	"github.com/logd-io/logd/internal/textfile"
+	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/proxy/inproc"
 )
 
@@ -102,7 +103,9 @@ func (d *Door) rpc(name string, method protoreflect.MethodDescriptor) handler {
 			return x.wrongMethod(http.MethodPost)
 		case method.IsStreamingClient() && x.isGRPC():
 			x.setReadDeadline(time.Time{})
-			h.ServeHTTP(x.w, x.r.WithContext(context.WithValue(ctx, exchangeKey{}, x)))
+			r := x.r.WithContext(context.WithValue(ctx, exchangeKey{}, x))
+			r.Body = streamedBody{r.Body, x}
+			h.ServeHTTP(x.w, r)
 			return nil
 		case method.IsStreamingClient():
 			x.w.Header().Set("Connection", "close") // or the server would wait for the end of the stream
@@ -114,6 +117,10 @@ func (d *Door) rpc(name string, method protoreflect.MethodDescriptor) handler {
 				"or GET /v1/topics/{topic}/records with Accept: text/event-stream", method.Name())
 		}
 		body, err := x.readBody(maxJSONBytes)
+		if err == nil && isCompressed(x.r) { // the size after decompression is unknown
+			x.memory.body.Release()
+			err = x.reserveBody(maxJSONBytes)
+		}
 		if err != nil {
 			return err
 		}
@@ -129,11 +136,17 @@ func (d *Door) rpc(name string, method protoreflect.MethodDescriptor) handler {
 }
 
 func (d *Door) unaryRPC(ctx context.Context, req *connect.Request[wireMessage]) (*connect.Response[wireMessage], error) {
+	memory := &ctx.Value(exchangeKey{}).(*exchange).memory
+	memory.shrinkBody(*req.Msg)
 	reply, err := d.cfg.Services.Unary(ctx, req.Spec().Procedure, *req.Msg)
 	if err != nil {
 		failed := connectError(withCancelReason(ctx, err))
 		addMetadata(failed.Meta(), metadata.Join(reply.Header, reply.Trailer))
 		return nil, failed
+	}
+	memory.holdResponse(reply.Message)
+	if err := memory.encoding.Wait(ctx, connectCost(reply.Message)); err != nil {
+		return nil, err
 	}
 	resp := connect.NewResponse(new(wireMessage(reply.Message)))
 	addMetadata(resp.Header(), reply.Header)
@@ -157,6 +170,7 @@ func (w burstWriter) Flush() {
 // streamRPC serves a server stream, and flushes once for each burst.
 func streamRPC(ctx context.Context, req *connect.Request[wireMessage], out *connect.ServerStream[wireMessage]) error {
 	x := ctx.Value(exchangeKey{}).(*exchange)
+	x.memory.shrinkBody(*req.Msg)
 	ctx, cancel := x.untilDrain(ctx)
 	defer cancel(nil)
 	trailer, err := x.stream(ctx, req.Spec().Procedure, *req.Msg, inproc.Sink{
@@ -167,7 +181,7 @@ func streamRPC(ctx context.Context, req *connect.Request[wireMessage], out *conn
 		Message: func(message []byte) error {
 			x.isInBurst = true
 			defer func() { x.isInBurst = false }()
-			return out.Send(new(wireMessage(message)))
+			return x.sendMessage(ctx, message, out.Send)
 		},
 		Flush: http.NewResponseController(x.w).Flush,
 	})
@@ -183,9 +197,13 @@ func duplexRPC(ctx context.Context, stream *connect.BidiStream[wireMessage, wire
 	x := ctx.Value(exchangeKey{}).(*exchange)
 	trailer, err := x.door.cfg.Services.Stream(ctx, stream.Spec().Procedure, inproc.Source{
 		Next: func() ([]byte, error) {
+			x.memory.body.Release()
+			x.memory.streamed = 0
 			request, err := stream.Receive()
 			if errors.Is(err, io.EOF) {
 				return nil, io.EOF
+			} else if refusal, ok := errors.AsType[apierr.Overloaded](err); ok {
+				return nil, refusal
 			} else if err != nil {
 				return nil, status.Error(codes.Code(connect.CodeOf(err)), err.Error())
 			}
@@ -197,7 +215,7 @@ func duplexRPC(ctx context.Context, stream *connect.BidiStream[wireMessage, wire
 			addMetadata(stream.ResponseHeader(), md)
 			return stream.Send(nil)
 		},
-		Message: func(message []byte) error { return stream.Send(new(wireMessage(message))) },
+		Message: func(message []byte) error { return x.sendMessage(ctx, message, stream.Send) },
 		Abort:   x.abort,
 	})
 	addMetadata(stream.ResponseTrailer(), trailer)
@@ -205,6 +223,15 @@ func duplexRPC(ctx context.Context, stream *connect.BidiStream[wireMessage, wire
 		return connectError(err)
 	}
 	return nil
+}
+
+// sendMessage passes a copy of a stream's message to connect-go, which takes over its memory.
+func (x *exchange) sendMessage(ctx context.Context, message []byte, send func(*wireMessage) error) error {
+	defer x.memory.encoding.Release()
+	if err := x.memory.encoding.Wait(ctx, connectCost(message)); err != nil {
+		return err
+	}
+	return send(new(wireMessage(bytes.Clone(message))))
 }
 
 func addMetadata(h http.Header, md metadata.MD) {

@@ -13,12 +13,15 @@ import (
 	"path"
 	"runtime/debug"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc/reflection"
 
+	"github.com/logd-io/logd/pkg/internal/membudget"
+	"github.com/logd-io/logd/pkg/internal/netlimit"
 	"github.com/logd-io/logd/pkg/internal/series"
 	"github.com/logd-io/logd/pkg/proxy/inproc"
 	"github.com/logd-io/logd/pkg/proxy/tokens"
@@ -40,11 +43,12 @@ type Config struct {
 	Origins       []string               // the origins of the web pages that may call the proxy
 	RequireHeader string                 // the header that every request needs; empty: none
 
+	Memory          *membudget.Budget
 	MaxHeaderBytes  int
 	MaxMessageBytes int
 	MaxStreams      int // the limit for one HTTP/2 connection
 	// HeaderTimeout limits the time for reading a request's headers. The limit for a complete request, and for each
-	// write, is three times as long. The limit for an idle connection is six times as long.
+	// write during a netlimit.Watch, is three times as long. The limit for an idle connection is six times as long.
 	HeaderTimeout time.Duration
 
 	Logger     hclog.Logger
@@ -54,14 +58,13 @@ type Config struct {
 // Door is an HTTP server for the connections that it is given.
 type Door struct {
 	cfg      Config
-	timeout  time.Duration // limits a whole request, and each write
+	timeout  time.Duration // limits a whole request
 	server   *http.Server
 	listener *handoffListener
 	conns    sync.WaitGroup
 	handlers sync.RWMutex          // each handler holds a read lock: on HTTP/2, handlers outlive their connection
 	mux      func() *http.ServeMux // made for the first request: many proxies never get one
 	origins  http.CrossOriginProtection
-	bodies   bodyBudget
 	decoding decodeBudget
 	refused  *prometheus.CounterVec // by guard
 
@@ -73,10 +76,7 @@ type Door struct {
 
 // New returns a Door, and adds gRPC's reflection to cfg.Services. It starts no goroutine.
 func New(cfg Config) (*Door, error) {
-	d := &Door{cfg: cfg, timeout: 3 * cfg.HeaderTimeout, bodies: bodyBudget{callerLimit: maxBodiesBytes, byCaller: map[string]int{}}}
-	if cfg.TLS {
-		d.bodies.callerLimit /= 2
-	}
+	d := &Door{cfg: cfg, timeout: 3 * cfg.HeaderTimeout}
 	d.refused = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Namespace: "logproxy", Name: "http_refused_total",
 		Help: "HTTP requests refused for their host, origin or token, a missing header, or the memory limit for bodies.",
@@ -104,11 +104,13 @@ func New(cfg Config) (*Door, error) {
 		ErrorLog:    cfg.Logger.StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Debug}), // clients cause these lines
 		BaseContext: func(net.Listener) context.Context { return d.closed },
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) },
-		ConnState: func(_ net.Conn, state http.ConnState) {
+		ConnState: func(c net.Conn, state http.ConnState) {
 			switch state {
 			case http.StateNew:
 				d.conns.Add(1)
+				c.(*Conn).memory.Set(membudget.ConnBytes)
 			case http.StateClosed:
+				c.(*Conn).memory.Release()
 				d.conns.Done()
 			}
 		},
@@ -131,7 +133,7 @@ func (d *Door) serve(w http.ResponseWriter, r *http.Request) {
 		}
 	}()
 	if r.ProtoMajor == 2 {
-		stream := timedStream{w, d.timeout}
+		stream := timedStream{w, r.Context().Value(connKey{}).(*Conn)}
 		defer stream.arm() // bounds the write of the data that is still buffered when the handler returns
 		w = stream
 	}
@@ -152,7 +154,8 @@ func (d *Door) Run() error {
 
 // Take passes c to the server, which serves it and then closes it. It blocks until Run has accepted c.
 func (d *Door) Take(c *Conn) {
-	c.timeout = d.timeout
+	c.watchedTimeout, c.account = d.timeout, d.cfg.Memory.ForConn("")
+	c.memory = c.account.Reserve(membudget.Calls)
 	select {
 	case d.listener.conns <- c:
 	case <-d.draining.Done():
@@ -185,10 +188,17 @@ type Conn struct {
 	Keep func(caller string) error
 	// Abort closes the connection without sending anything more.
 	Abort func()
+	// Patience limits each write.
+	Patience netlimit.Patience
 
-	timeout  time.Duration // limits each write
-	keepOnce sync.Once
-	keepErr  error // the result of Keep
+	account        *membudget.Account // for requests without an identity
+	memory         membudget.Reservation
+	waitingBodies  atomic.Int32
+	watches        atomic.Int32
+	watchedTimeout time.Duration
+	cutOnce        sync.Once
+	keepOnce       sync.Once
+	keepErr        error // the result of Keep
 }
 
 type connKey struct{}
@@ -196,10 +206,38 @@ type connKey struct{}
 // Write fails if the client does not accept b in time. Each write has its own deadline, since one deadline for the
 // complete answer would end live tails.
 func (c *Conn) Write(b []byte) (int, error) {
-	if err := c.SetWriteDeadline(time.Now().Add(c.timeout)); err != nil {
+	deadline := c.writeDeadline()
+	if err := c.SetWriteDeadline(deadline); err != nil {
 		return 0, err
 	}
-	return c.Conn.Write(b)
+	n, err := c.Conn.Write(b)
+	c.noteWrite(deadline, err)
+	return n, err
+}
+
+// AddWatches implements netlimit.Watcher.
+func (c *Conn) AddWatches(n int) { c.watches.Add(int32(n)) }
+
+func (c *Conn) writeTimeout() time.Duration {
+	if c.watches.Load() > 0 {
+		return c.watchedTimeout
+	}
+	return c.Patience.Timeout
+}
+
+// writeDeadline returns the deadline of a write that begins now, or the zero time.
+func (c *Conn) writeDeadline() time.Time {
+	if timeout := c.writeTimeout(); timeout > 0 {
+		return time.Now().Add(timeout)
+	}
+	return time.Time{}
+}
+
+// noteWrite reports the connection's first write that has timed out.
+func (c *Conn) noteWrite(deadline time.Time, err error) {
+	if err != nil && !deadline.IsZero() && !time.Now().Before(deadline) {
+		c.cutOnce.Do(func() { c.Patience.OnCut(c.writeTimeout(), c.watches.Load() > 0) })
+	}
 }
 
 // handoffListener is the listener from which the server accepts the connections passed to Door.Take.

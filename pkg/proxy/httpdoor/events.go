@@ -2,9 +2,12 @@ package httpdoor
 
 import (
 	"fmt"
+	"io"
 	"net/http"
 	"sync"
 	"time"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
 const (
@@ -120,10 +123,17 @@ func (e *eventWriter) write(head string, data any) error {
 	fmt.Fprint(e.w, head) // if this write fails, the final write below fails too
 	if data != nil {
 		fmt.Fprint(e.w, "data: ")
-		if err := writeJSON(e.w, data); err != nil {
+		if err := writeData(e.w, data); err != nil {
 			return err
 		}
 	}
 	_, err := fmt.Fprint(e.w, "\n")
 	return err
+}
+
+func writeData(w io.Writer, data any) error {
+	if r, ok := data.(*logv1.Record); ok {
+		return writeRecord(w, r)
+	}
+	return writeJSON(w, data)
 }

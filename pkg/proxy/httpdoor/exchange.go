@@ -17,18 +17,20 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/membudget"
+	"github.com/logd-io/logd/pkg/internal/netlimit"
 	"github.com/logd-io/logd/pkg/proxy/inproc"
 	"github.com/logd-io/logd/pkg/record"
 )
 
 // exchange is one request with its answer.
 type exchange struct {
-	door      *Door
-	w         http.ResponseWriter
-	r         *http.Request
-	conn      *Conn
-	caller    string
-	bodyBytes int // the bytes that this request has taken from door.bodies
+	door   *Door
+	w      http.ResponseWriter
+	r      *http.Request
+	conn   *Conn
+	caller string
+	memory exchangeMemory
 
 	isInBurst bool // streamRPC is writing a message, and will flush by itself
 
@@ -62,6 +64,7 @@ func (x *exchange) callContext(ctx context.Context) context.Context {
 		md[record.MetadataSession] = []string{sharedSession}
 	}
 	from := &peer.Peer{Addr: x.conn.RemoteAddr(), LocalAddr: x.conn.LocalAddr(), AuthInfo: Caller(x.caller)}
+	ctx = netlimit.WithWatcher(membudget.NewContext(ctx, x.memory.account), x.conn)
 	return metadata.NewIncomingContext(peer.NewContext(ctx, from), md)
 }
 
@@ -84,6 +87,7 @@ func (x *exchange) call(ctx context.Context, method string, req, resp proto.Mess
 	if err != nil {
 		return withCancelReason(ctx, err)
 	}
+	x.memory.holdResponse(reply.Message)
 	return proto.Unmarshal(reply.Message, resp)
 }
 
@@ -98,6 +102,7 @@ func (x *exchange) callNoContent(ctx context.Context, method string, req proto.M
 // stream makes a call that answers with a stream.
 func (x *exchange) stream(ctx context.Context, method string, req []byte, sink inproc.Sink) (metadata.MD, error) {
 	sink.Abort = x.abort
+	x.memory.holdResponse(nil)
 	trailer, err := x.door.cfg.Services.Stream(ctx, method, inproc.Single(req), sink)
 	return trailer, withCancelReason(ctx, err)
 }
@@ -135,6 +140,10 @@ func (x *exchange) sendAs(code int, contentType string, body []byte) error {
 
 // answer answers with v as JSON.
 func (x *exchange) answer(code int, v any) error {
+	// The call has had its effect, so OVERLOADED would be wrong here.
+	if err := x.memory.encoding.Wait(x.r.Context(), x.memory.jsonCost); err != nil {
+		return err
+	}
 	if x.isHTTP10() {
 		var body bytes.Buffer
 		if err := writeJSON(&body, v); err != nil {

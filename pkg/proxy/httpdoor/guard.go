@@ -34,13 +34,14 @@ var errRevoked = apierr.Unauthenticated{Why: "the token was revoked"}
 func (d *Door) guarded(h handler, fail func(*exchange, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		x := &exchange{door: d, w: w, r: r, conn: r.Context().Value(connKey{}).(*Conn)}
-		defer func() { d.bodies.release(x.caller, x.bodyBytes) }()
+		defer x.memory.release()
 		header := w.Header()
 		header.Set("Cache-Control", "no-store")
 		header.Set("X-Content-Type-Options", "nosniff")
 		header.Set("Content-Security-Policy", "sandbox; default-src 'none'; frame-ancestors 'none'")
 		header.Set("Cross-Origin-Resource-Policy", "same-origin")
 		if err := x.guard(r.Context(), h); err != nil {
+			x.memory.release()
 			x.discardBody()
 			fail(x, err)
 		}
@@ -79,6 +80,9 @@ func (x *exchange) guard(ctx context.Context, h handler) error {
 	if x.conn.keepErr != nil {
 		x.w.Header().Set("Connection", "close")
 		return x.conn.keepErr
+	}
+	if err := x.admit(); err != nil {
+		return err
 	}
 	return h(x, x.callContext(ctx))
 }

@@ -6,7 +6,10 @@ import (
 	"net/http"
 	"strconv"
 
+	"google.golang.org/protobuf/proto"
+
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/internal/membudget"
 	"github.com/logd-io/logd/pkg/proxy/inproc"
 )
 
@@ -29,25 +32,26 @@ func (x *exchange) sendPage(ctx context.Context, s span) error {
 	var page bytes.Buffer
 	sent := span{s.topicID, s.first, s.first}
 	err := x.readSpan(ctx, s, func(r *logv1.Record) error {
-		before := page.Len()
-		if err := writeJSON(&page, recordToJSON(r)); err != nil {
+		if size := page.Len() + proto.Size(r); size > membudget.SmallBytes {
+			cost := 2*size + jsonCost(r.GetValue())
+			if page.Len() > 0 && !x.memory.body.Try(cost) {
+				return inproc.ErrEnough
+			}
+			if err := x.memory.body.WaitBriefly(ctx, cost); err != nil { // an empty page would mean the end of the topic
+				return err
+			}
+		}
+		if err := writeRecord(&page, r); err != nil {
 			return err
 		}
-		if !x.door.bodies.take(x.caller, page.Len()-before) {
-			page.Truncate(before)
-			return inproc.ErrEnough
-		}
-		x.bodyBytes += page.Len() - before
-		if sent.next++; page.Len() >= pageBytes {
+		// A page does not hold much memory while its next record waits for some.
+		if sent.next++; page.Len() >= pageBytes || page.Len() >= pageBytes/16 && x.memory.account.IsShort(membudget.Responses) {
 			return inproc.ErrEnough
 		}
 		return nil
 	})
 	if err != nil {
 		return err
-	}
-	if page.Len() == 0 && s.first < s.next { // an empty page would mean the end of the topic
-		return x.refuse("bodies", errBodyBudget)
 	}
 	x.setListHeaders(sent)
 	return x.send(linesType, page.Bytes())

@@ -17,24 +17,32 @@ const (
 // stream.
 type timedStream struct {
 	http.ResponseWriter
-	timeout time.Duration
+	conn *Conn
 }
 
 func (s timedStream) setDeadline(t time.Time) {
 	_ = http.NewResponseController(s.ResponseWriter).SetWriteDeadline(t) // never fails on HTTP/2
 }
 
-func (s timedStream) arm() { s.setDeadline(time.Now().Add(s.timeout)) }
+// arm sets the deadline of the next write, and returns it.
+func (s timedStream) arm() time.Time {
+	deadline := s.conn.writeDeadline()
+	s.setDeadline(deadline)
+	return deadline
+}
 
-func (s timedStream) Write(b []byte) (int, error) {
-	s.arm()
-	defer s.setDeadline(time.Time{})
+func (s timedStream) disarm(deadline time.Time, err *error) {
+	s.setDeadline(time.Time{})
+	s.conn.noteWrite(deadline, *err)
+}
+
+func (s timedStream) Write(b []byte) (_ int, err error) {
+	defer s.disarm(s.arm(), &err)
 	return s.ResponseWriter.Write(b)
 }
 
-func (s timedStream) FlushError() error {
-	s.arm()
-	defer s.setDeadline(time.Time{})
+func (s timedStream) FlushError() (err error) {
+	defer s.disarm(s.arm(), &err)
 	return http.NewResponseController(s.ResponseWriter).Flush()
 }
 

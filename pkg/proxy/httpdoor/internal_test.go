@@ -1,14 +1,18 @@
 package httpdoor
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"path"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/net/http/httpguts"
@@ -17,6 +21,8 @@ import (
 	"github.com/logd-io/logd/internal/startat"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/membudget"
+	"github.com/logd-io/logd/pkg/internal/netlimit"
 )
 
 func TestOpenAPIHasTheRoutesAndTheirParameters(t *testing.T) {
@@ -74,20 +80,54 @@ func TestTailReportsThatRetentionOvertookIt(t *testing.T) {
 	require.Regexp(t, "event: reset\ndata: .*\"lowest\":\"10\"", w.Body.String())
 }
 
-func TestBodiesShareABudget(t *testing.T) {
-	const half = maxBodiesBytes / 2
-	d := &Door{bodies: bodyBudget{callerLimit: half, byCaller: map[string]int{}}}
-	read := func(caller string) error {
-		_, err := countedBody{&exchange{door: d, caller: caller, r: httptest.NewRequest("POST", "/", strings.NewReader("x"))}}.Read(make([]byte, 1))
-		return err
+func TestABodyIsReadOnlyAfterItsReservation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		budget := membudget.New(64<<20, nil)
+		read := func(caller string, size int, length int64) (_ *exchange, unread int, _ error) {
+			body := bytes.NewReader(make([]byte, size))
+			x := &exchange{door: &Door{cfg: Config{Memory: budget}}, conn: new(Conn), caller: caller, r: httptest.NewRequest("POST", "/", body)}
+			x.r.ContentLength = length
+			require.NoError(t, x.admit())
+			got, err := x.readReserved(maxLinesBytes)
+			if err == nil {
+				require.Len(t, got, size)
+			}
+			return x, body.Len(), err
+		}
+		first, _, err := read("a", 2<<20, -1)
+		require.NoError(t, err)
+		_, unread, err := read("a", 1<<20, 1<<20)
+		require.Equal(t, apierr.ReasonOverloaded, apierr.ReasonOf(err))
+		require.Equal(t, 1<<20, unread)
+		_, _, err = read("a", 100, -1)
+		require.NoError(t, err, "a small body needs no reservation")
+		other, _, err := read("b", 1<<20, 1<<20)
+		require.NoError(t, err)
+		other.memory.release()
+		time.AfterFunc(time.Second, first.memory.release)
+		_, _, err = read("a", 15<<20, -1)
+		require.NoError(t, err, "the largest body fits the smallest budget")
+	})
+}
+
+func TestAWriteWaitsAsLongAsTheClientsPatience(t *testing.T) {
+	for _, c := range []struct {
+		patience, want time.Duration
+		watches        int
+	}{{0, 0, 0}, {time.Hour, time.Hour, 0}, {0, time.Minute, 1}} {
+		synctest.Test(t, func(t *testing.T) {
+			server, client := net.Pipe()
+			defer time.AfterFunc(1000*time.Hour, func() { _, _ = client.Read(make([]byte, 1)) }).Stop()
+			var cutAfter time.Duration
+			conn := &Conn{Conn: server, watchedTimeout: time.Minute, Patience: netlimit.Patience{
+				Timeout: c.patience, OnCut: func(after time.Duration, _ bool) { cutAfter = after },
+			}}
+			conn.AddWatches(c.watches)
+			_, err := conn.Write([]byte{0})
+			require.Equal(t, c.want, cutAfter)
+			require.Equal(t, c.want == 0, err == nil)
+		})
 	}
-	require.True(t, d.bodies.take("a", half))
-	require.ErrorIs(t, read("a"), errBodyBudget)
-	require.True(t, d.bodies.take("b", half))
-	require.ErrorIs(t, read("c"), errBodyBudget)
-	d.bodies.release("a", half)
-	require.NoError(t, read("c"))
-	require.Equal(t, map[string]int{"b": half, "c": 1}, d.bodies.byCaller)
 }
 
 // Arbitrary bytes survive a round trip through both HTTP forms of a record, and cannot break out of their header or

@@ -104,11 +104,7 @@ func (x *exchange) follow(ctx context.Context, s span, n uint64, flush func() er
 		return err
 	}
 	_, err = x.stream(ctx, logv1.Topics_ConsumeStream_FullMethodName, req, inproc.Sink{Flush: flush, Message: func(message []byte) error {
-		var resp logv1.ConsumeResponse
-		if err := proto.Unmarshal(message, &resp); err != nil {
-			return apierr.Corrupt{}
-		}
-		if err := each(resp.GetRecord()); err != nil {
+		if err := x.withRecord(ctx, message, each); err != nil {
 			return err
 		}
 		if n--; n == 0 {
@@ -162,7 +158,7 @@ func (x *exchange) list(ctx context.Context, sel selection) error {
 		if !begun {
 			begin()
 		}
-		return writeJSON(x.w, recordToJSON(r))
+		return writeRecord(x.w, r)
 	})
 	if err != nil && begun {
 		x.abort() // so that the client cannot take a part of the list for all of it
@@ -187,7 +183,8 @@ func (x *exchange) readSpan(ctx context.Context, s span, each func(*logv1.Record
 	stalled := time.AfterFunc(x.door.timeout, func() { cancel(apierr.NotRead{Why: "no node sent the records in time"}) })
 	defer stalled.Stop()
 	return x.follow(ctx, s, uint64(s.next-s.first), nil, func(r *logv1.Record) error {
-		stalled.Reset(x.door.timeout)
+		stalled.Stop() // a busy client is not a stalled node
+		defer stalled.Reset(x.door.timeout)
 		return each(r)
 	})
 }

@@ -150,7 +150,7 @@ func (t *liveTail) sendRecords(ctx context.Context) error {
 	for {
 		err := t.follow(ctx, span{topicID: t.sel.topicID, first: record.Offset(t.sel.from.Offset)}, t.sel.n, t.out.flush, func(r *logv1.Record) error {
 			t.sel.from.Offset, t.sel.n = r.GetOffset()+1, t.sel.n-1
-			return t.out.add("", t.eventID(record.Offset(r.GetOffset())+1), recordToJSON(r))
+			return t.out.add("", t.eventID(record.Offset(r.GetOffset())+1), r)
 		})
 		info, _ := apierr.From(err)
 		if info.Reason != apierr.ReasonOverloaded || info.Metadata[apierr.KeyLimit] == "" {

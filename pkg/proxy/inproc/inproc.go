@@ -6,6 +6,7 @@
 package inproc
 
 import (
+	"bytes"
 	"context"
 	"sync"
 
@@ -15,6 +16,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/logd-io/logd/pkg/internal/buffers"
 	"github.com/logd-io/logd/pkg/internal/services"
 )
 
@@ -46,8 +48,13 @@ func (s *Server) Unary(ctx context.Context, name string, request []byte) (reply 
 	c := &call{name: name}
 	err = s.Observe(grpc.NewContextWithServerTransportStream(ctx, c), name, func(ctx context.Context) error {
 		answer, err := s.CallUnary(ctx, m, func(into any) error { return s.decode(request, into) })
+		if err != nil {
+			return err
+		}
+		message, err := s.encode(answer)
 		if err == nil {
-			reply.Message, err = s.encode(answer)
+			reply.Message = bytes.Clone(message.ReadOnlyData())
+			message.Free()
 		}
 		return err
 	})
@@ -62,14 +69,14 @@ func (s *Server) decode(message []byte, into any) error {
 	return nil
 }
 
-// encode returns a copy of the encoded message, since the codec's memory is used again.
-func (s *Server) encode(message any) ([]byte, error) {
+// encode returns the encoded message, which the caller frees.
+func (s *Server) encode(message any) (mem.Buffer, error) {
 	data, err := s.Codec().Marshal(message)
 	if err != nil {
 		return nil, status.Errorf(codes.Internal, "malformed answer: %v", err)
 	}
 	defer data.Free()
-	return data.Materialize(), nil
+	return data.MaterializeToBuffer(&buffers.Pool), nil
 }
 
 func unknownMethod(name string) error {

@@ -21,8 +21,8 @@ var ErrEnough = errors.New("the caller has all the messages that it wants")
 // a time, and never after Stream has returned.
 type Sink struct {
 	Header  func(metadata.MD) error // called once, before the first message; may be nil
-	Message func([]byte) error
-	Flush   func() error // called after each successful Message, unless the next follows at once; may be nil
+	Message func([]byte) error      // the bytes are shared, and valid only during the call
+	Flush   func() error            // called after each successful Message, unless the next follows at once; may be nil
 	// Abort unblocks a running call of Header, Message or Flush. Stream calls it if an interceptor has ended the stream
 	// while its handler still runs.
 	Abort func()
@@ -116,10 +116,11 @@ func (s *stream) SendMsg(m any) error {
 	if err != nil {
 		return err
 	}
+	defer message.Free()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err = s.begin(); err == nil {
-		err = s.sink.Message(message)
+		err = s.sink.Message(message.ReadOnlyData())
 	}
 	if err == nil && s.sink.Flush != nil && !hasNext(m) {
 		err = s.sink.Flush()

@@ -59,12 +59,23 @@ func Invoke[Resp any](ctx context.Context, c Call, method string, req any) (*Res
 	return InvokeAs[Resp](ctx, c, principal, method, req)
 }
 
+// pageBytes is the memory of the largest page of a list, encoded and decoded.
+const pageBytes = 1 << 20
+
 // InvokeAs is Invoke on behalf of principal.
 func InvokeAs[Resp any](ctx context.Context, c Call, principal, method string, req any) (*Resp, error) {
 	resp := new(Resp)
-	err := c.Run(ctx, principal, func(ctx context.Context, conn grpc.ClientConnInterface) error {
-		return conn.Invoke(ctx, method, req, resp, grpc.StaticMethod())
-	})
+	invoke := func(limit grpc.CallOption) error {
+		return c.Run(ctx, principal, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+			return conn.Invoke(ctx, method, req, resp, grpc.StaticMethod(), limit)
+		})
+	}
+	var err error
+	if c.Kind == Read {
+		err = relay.FetchWithin(ctx, pageBytes, false, invoke)
+	} else {
+		err = invoke(relay.AnySize) // the response to a change is small
+	}
 	if err != nil {
 		return nil, err
 	}

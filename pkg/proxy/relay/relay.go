@@ -13,6 +13,7 @@ import (
 
 	"github.com/logd-io/logd/internal/defaults"
 	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/pkg/internal/membudget"
 	"github.com/logd-io/logd/pkg/internal/throttle"
 	"github.com/logd-io/logd/pkg/proxy/route"
 	"github.com/logd-io/logd/pkg/record"
@@ -46,6 +47,8 @@ type Config struct {
 	// HoldTimeout is the longest that a call waits for a leader, or a read for any node. The default is 10 s.
 	HoldTimeout time.Duration
 	Rates       *throttle.Throttle // rate limits per principal; calls are counted before they get here; nil: none
+	// Account returns the memory budget for work that a principal's calls share. Nil: there is no limit.
+	Account func(principal string) *membudget.Account
 
 	Tracer     trace.Tracer          // nil: nothing is traced
 	Logger     hclog.Logger          // nil: quiet
@@ -71,6 +74,9 @@ type Relay struct {
 func New(cfg Config) (*Relay, error) {
 	if cfg.Tables == nil {
 		return nil, errors.New("Tables: required")
+	}
+	if cfg.Account == nil {
+		cfg.Account = func(string) *membudget.Account { return nil }
 	}
 	if cfg.Hints == nil {
 		cfg.Hints = noHints{}

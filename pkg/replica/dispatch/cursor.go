@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/internal/membudget"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/entry"
@@ -54,10 +55,15 @@ func (d *Dispatcher) Next(ctx context.Context, caller Caller, name record.Consum
 		t.commitSoon(at)
 	}
 	for {
+		memory := membudget.From(ctx).Reserve(membudget.Responses)
+		if err := memory.WaitBriefly(ctx, readBytes); err != nil {
+			return s, err
+		}
 		r, err := t.lookupInEpoch(name, at.Epoch)
 		if err == nil {
 			err = t.step(r, &s)
 		}
+		memory.Release()
 		if err != nil || s.Found || !time.Now().Before(deadline) {
 			return s, err
 		}

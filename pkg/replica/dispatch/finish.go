@@ -64,7 +64,7 @@ func (d *Dispatcher) Finish(ctx context.Context, principal string, all ...*Finis
 // before the call, so no ReadIndex is needed. After a failure the worker gets no record, and its Receive
 // reports why.
 func (t *term) leaseNext(ctx context.Context, principal string, f *Finish, bytesLeft int) pick {
-	rc := &receiver{t: t, q: t.queue(f.Queue), name: f.Queue, epoch: f.marks[0].Epoch, max: f.Next, maxBytes: bytesLeft}
+	rc := &receiver{t: t, q: t.queue(f.Queue), name: f.Queue, epoch: f.marks[0].Epoch, max: f.Next, maxBytes: bytesLeft, isAfterAck: true}
 	if f.Worker != "" {
 		rc.worker = worker{principal, f.Worker}
 		ctx, rc.stop = context.WithCancelCause(ctx)

@@ -12,6 +12,10 @@ import (
 // pageBytes is how much a reader reads ahead.
 const pageBytes = 16 << 10
 
+// readBytes is what a call reserves while it reads records: a page, and the largest response. It holds nothing while it
+// waits for records, and the transport counts the response.
+const readBytes = 3 * maxAnswerBytes
+
 // page holds consecutive records of a topic.
 type page struct {
 	topic   uint64

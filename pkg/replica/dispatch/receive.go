@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/logd-io/logd/pkg/internal/membudget"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
@@ -29,14 +30,15 @@ type Delivery struct {
 
 // receiver is a call that asks for records.
 type receiver struct {
-	t        *term
-	q        *queue
-	name     record.Consumer
-	epoch    uint64
-	worker   worker
-	max      int
-	maxBytes int                     // the number of bytes at which the call gets no more records
-	stop     context.CancelCauseFunc // ends the call's wait
+	t          *term
+	q          *queue
+	name       record.Consumer
+	epoch      uint64
+	worker     worker
+	max        int
+	maxBytes   int                     // the number of bytes at which the call gets no more records
+	stop       context.CancelCauseFunc // ends the call's wait
+	isAfterAck bool                    // the call is an ack, whose response must not wait
 }
 
 // errNoRecords ends the waiting of a receiver that gets an empty answer.
@@ -117,7 +119,7 @@ func (rc *receiver) isReplaced() bool { return rc.stop != nil && rc.q.receivers[
 // expired, and skips the records that retention has deleted.
 func (rc *receiver) take(ctx context.Context) (pick, error) {
 	for ctx.Err() == nil {
-		p, err := rc.pick()
+		p, err := rc.pickWithinBudget(ctx)
 		if err == nil && len(p.expired) > 0 {
 			// After a failure the receiver can still get other records, and pick.expire finds these attempts again.
 			_, _ = rc.t.endAttempts(ctx, &p.ConsumerView, p.expired, causeLease, "")
@@ -133,6 +135,19 @@ func (rc *receiver) take(ctx context.Context) (pick, error) {
 		}
 	}
 	return pick{}, context.Cause(ctx)
+}
+
+// pickWithinBudget is pick once there is memory for the records. No lease runs while it waits for that.
+func (rc *receiver) pickWithinBudget(ctx context.Context) (pick, error) {
+	memory := membudget.From(ctx).Reserve(membudget.Responses)
+	defer memory.Release()
+	if rc.isAfterAck && !memory.Try(readBytes) {
+		return pick{}, errNoRecords
+	}
+	if err := memory.WaitBriefly(ctx, readBytes); err != nil {
+		return pick{}, err
+	}
+	return rc.pick()
 }
 
 // wait repeats receiver.take until it gets records or the deadline passes. Waiting receivers take turns, and only the

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/test/bufconn"
@@ -21,6 +22,7 @@ import (
 	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/membudget"
 	"github.com/logd-io/logd/pkg/internal/rpcserver"
 	"github.com/logd-io/logd/pkg/internal/rpcserver/rpcservertest"
 	"github.com/logd-io/logd/pkg/internal/services"
@@ -83,7 +85,11 @@ func NewProxy(t testing.TB, c *Cluster, edit func(*forward.Config)) *Proxy {
 	require.NoError(t, err)
 	p.Forwarder = fwd
 	lis := bufconn.Listen(1 << 20)
-	_, stopServer := rpcservertest.Serve(t, serverConfig(fwd), &addressedListener{Listener: lis})
+	server := serverConfig(fwd)
+	if account := cfg.Relay.Account; account != nil {
+		server.Account = func(credentials.AuthInfo) *membudget.Account { return account("") }
+	}
+	_, stopServer := rpcservertest.Serve(t, server, &addressedListener{Listener: lis})
 	var conns []*grpc.ClientConn
 	p.Dial = func(opts ...grpc.DialOption) *grpc.ClientConn {
 		conn, err := grpc.NewClient("passthrough:///proxy", append(opts, grpc.WithTransportCredentials(insecure.NewCredentials()),
@@ -104,6 +110,11 @@ func NewProxy(t testing.TB, c *Cluster, edit func(*forward.Config)) *Proxy {
 	})
 	t.Cleanup(p.Stop)
 	return p
+}
+
+// WithBudget returns an edit for NewProxy that makes all clients share b.
+func WithBudget(b *membudget.Budget) func(*forward.Config) {
+	return func(cfg *forward.Config) { cfg.Relay.Account = func(string) *membudget.Account { return b.For("") } }
 }
 
 // serverConfig returns the configuration of a server with the services of fwd.

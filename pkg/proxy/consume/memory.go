@@ -1,0 +1,100 @@
+package consume
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/pkg/internal/membudget"
+	"github.com/logd-io/logd/pkg/proxy/relay"
+)
+
+const (
+	// readBytes is the memory of a unary read: the largest batch, in frames and in one piece.
+	readBytes = 2 << 20
+	// fetchBytes is the memory of a fetch that takes large messages: one more may wait in gRPC's window.
+	fetchBytes = readBytes + 1<<20
+	// idleFeedBytes is the memory of a feed's goroutines and its gRPC stream.
+	idleFeedBytes = 32 << 10
+
+	// turnTime is how long a fetch keeps its reservation while others wait for one.
+	turnTime = 100 * time.Millisecond
+	// pauseAfter is how long a fetch keeps its stream open for readers that are busy. The node holds memory for it too.
+	pauseAfter = 5 * time.Second
+)
+
+// Reasons for a fetch to close its stream, and to open another with a different reservation.
+var (
+	errIdle      = errors.New("no records come, so the fetch needs no reservation")
+	errNeedsTurn = errors.New("the fetch waits for its turn at the memory")
+	errPaused    = errors.New("all readers are busy")
+)
+
+// sizeLimit returns the limit for the messages of the next stream. Without a reservation, a fetch follows small
+// records as they are appended.
+func (p *fetch) sizeLimit() grpc.CallOption {
+	if !p.isReserved() && !p.memory.TrySpare(fetchBytes) {
+		return relay.SmallOnly
+	}
+	p.turnStart = time.Now()
+	return relay.AnySize
+}
+
+func (p *fetch) isReserved() bool { return p.memory.Size() > 0 }
+
+// checkTurn returns an error if the fetch should release its reservation after a message.
+func (p *fetch) checkTurn(isHeartbeat bool) error {
+	switch {
+	case !p.isReserved() || time.Since(p.turnStart) < turnTime:
+	case isHeartbeat && !p.account.HasSpare(membudget.Responses):
+		return errIdle
+	case p.account.IsShort(membudget.Responses):
+		return errNeedsTurn
+	}
+	return nil
+}
+
+// awaitReaders waits until a reader wants another chunk. The node fills the stream's window meanwhile, so it returns
+// errPaused if that takes long, or if the fetch has no memory for it.
+func (p *fetch) awaitReaders(ctx context.Context) error {
+	for waited := time.Duration(0); !p.isWanted(); {
+		if waited > 0 && (waited >= pauseAfter || !p.isReserved() || p.account.IsShort(membudget.Responses)) {
+			return errPaused
+		}
+		p.timer.Reset(turnTime)
+		select {
+		case <-p.wake:
+			p.timer.Stop()
+		case <-p.timer.C:
+			waited += turnTime
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+	return nil
+}
+
+// reserveAfter prepares the reservation for the next stream, after the last one has ended with the reason why. It
+// returns whether that reason was about memory. It blocks until the fetch may go on, or ctx ends.
+func (p *fetch) reserveAfter(ctx context.Context, why error) bool {
+	wasReserved := p.isReserved()
+	p.memory.Release()
+	switch {
+	case errors.Is(why, errIdle):
+	case errors.Is(why, errPaused):
+		p.dropRing()
+		for !p.isWanted() && wait.For(ctx, p.wake) == nil {
+		}
+	case errors.Is(why, errNeedsTurn), !wasReserved && relay.IsTooLarge(why):
+		if !p.memory.Try(fetchBytes) {
+			p.dropRing()                       // or the rings of waiting fetches could hold the memory that they wait for
+			_ = p.memory.Wait(ctx, fetchBytes) // the next stream reports the end of ctx
+		}
+	default:
+		return false
+	}
+	return true
+}

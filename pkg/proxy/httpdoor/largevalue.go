@@ -1,0 +1,108 @@
+package httpdoor
+
+import (
+	"bytes"
+	"context"
+	"encoding/base64"
+	"io"
+	"unicode/utf8"
+
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/membudget"
+)
+
+// A list or a tail encodes a large value piece by piece, straight from the memory that all readers of the record share.
+// A busy client thus holds no copy of it.
+
+// pieceBytes is how much of a value is encoded at a time.
+const pieceBytes = membudget.SmallBytes
+
+var (
+	recordField = new(logv1.ConsumeResponse).ProtoReflect().Descriptor().Fields().ByName("record").Number()
+	valueField  = new(logv1.Record).ProtoReflect().Descriptor().Fields().ByName("value").Number()
+)
+
+// cutField returns the content of a message's first field with that number, and the bytes before and after the field.
+// If there is none, before is the whole message.
+func cutField(message []byte, want protowire.Number) (before, content, after []byte) {
+	for rest := message; ; {
+		number, kind, n := protowire.ConsumeField(rest)
+		if n < 0 {
+			return message, nil, nil
+		}
+		if number == want && kind == protowire.BytesType {
+			_, _, tag := protowire.ConsumeTag(rest)
+			content, _ = protowire.ConsumeBytes(rest[tag:])
+			return message[:len(message)-len(rest)], content, rest[n:]
+		}
+		rest = rest[n:]
+	}
+}
+
+// withRecord passes the record of an encoded ConsumeResponse to use. Its value points into message.
+func (x *exchange) withRecord(ctx context.Context, message []byte, use func(*logv1.Record) error) error {
+	_, encoded, _ := cutField(message, recordField)
+	before, value, after := cutField(encoded, valueField)
+	memory := x.memory.account.Reserve(membudget.Encoding) // for a large key or large headers
+	defer memory.Release()
+	if err := memory.Wait(ctx, jsonCost(before)+jsonCost(after)); err != nil {
+		return err
+	}
+	r, merge := &logv1.Record{Value: value}, proto.UnmarshalOptions{Merge: true}
+	if encoded == nil || merge.Unmarshal(before, r) != nil || merge.Unmarshal(after, r) != nil {
+		return apierr.Corrupt{}
+	}
+	return use(r)
+}
+
+// writeRecord writes r as one line of JSON.
+func writeRecord(w io.Writer, r *logv1.Record) error {
+	value := r.GetValue()
+	if len(value) <= pieceBytes {
+		return writeJSON(w, recordToJSON(r))
+	}
+	var text bytes.Buffer
+	rest := &logv1.Record{Offset: r.GetOffset(), Timestamp: r.GetTimestamp(), Key: r.GetKey(), Headers: r.GetHeaders()}
+	if err := writeJSON(&text, recordToJSON(rest)); err != nil {
+		return err
+	}
+	text.Truncate(text.Len() - len("\"\"}\n")) // the value is the last field
+	opening, closing, addPiece := `{"base64":"`, "\"}}\n", addBase64Piece
+	if utf8.Valid(value) {
+		opening, closing, addPiece = `"`, "\"}\n", addStringPiece
+	}
+	for text.WriteString(opening); len(value) > 0; {
+		if value = addPiece(&text, value); len(value) == 0 {
+			text.WriteString(closing)
+		} else if text.Len() < 3*pieceBytes {
+			continue
+		}
+		if _, err := text.WriteTo(w); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// addBase64Piece adds the start of value to text, and returns the rest.
+func addBase64Piece(text *bytes.Buffer, value []byte) []byte {
+	n := min(len(value), pieceBytes/3*3)
+	text.Write(base64.StdEncoding.AppendEncode(text.AvailableBuffer(), value[:n]))
+	return value[n:]
+}
+
+// addStringPiece adds the start of value, which is UTF-8, to a JSON string in text. It returns the rest.
+func addStringPiece(text *bytes.Buffer, value []byte) []byte {
+	n, at := min(len(value), pieceBytes), text.Len()
+	for n < len(value) && !utf8.RuneStart(value[n]) {
+		n--
+	}
+	_ = writeJSON(text, string(value[:n])) // cannot fail
+	quoted := text.Bytes()[at:]
+	text.Truncate(at + copy(quoted, quoted[1:len(quoted)-len("\"\n")]))
+	return value[n:]
+}

@@ -1,0 +1,49 @@
+package httpdoor
+
+import (
+	"bytes"
+	"math/rand/v2"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+)
+
+// requireSameLine compares the line that is written in pieces with that of the plain decoder and encoder.
+func requireSameLine(t *testing.T, encodedRecord []byte) {
+	var want, got bytes.Buffer
+	message := protowire.AppendBytes(protowire.AppendTag(nil, recordField, protowire.BytesType), encodedRecord)
+	err := new(exchange).withRecord(t.Context(), message, func(r *logv1.Record) error { return writeRecord(&got, r) })
+	var r logv1.Record
+	if proto.Unmarshal(encodedRecord, &r) != nil {
+		require.Error(t, err)
+		return
+	}
+	require.NoError(t, err)
+	require.NoError(t, writeJSON(&want, recordToJSON(&r)))
+	require.Equal(t, want.String(), got.String())
+}
+
+func TestLargeValuesGiveTheSameLines(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 0))
+	parts := []string{"a", "\"", "\x00", "<", "é", "€", "\u2028", "😀", "\xff"}
+	for i := range 200 {
+		r := &logv1.Record{Offset: uint64(i), Key: []byte("k"), Headers: []*logv1.Header{{Key: "value"}}}
+		for size := random.IntN(6 * pieceBytes); len(r.Value) < size; {
+			r.Value = append(r.Value, parts[random.IntN(len(parts)-i%2)]...)
+		}
+		encoded, err := proto.Marshal(r)
+		require.NoError(t, err)
+		requireSameLine(t, encoded)
+	}
+}
+
+func FuzzRecordLine(f *testing.F) {
+	f.Add([]byte{})
+	f.Add([]byte("\x0a\x01a\x0a\x01b"))
+	f.Add([]byte("\x0a\x05a"))
+	f.Fuzz(requireSameLine)
+}

@@ -1,0 +1,131 @@
+package httpdoor
+
+import (
+	"io"
+	"net/http"
+
+	"github.com/logd-io/logd/pkg/internal/membudget"
+)
+
+const (
+	// waitingBodyBytes stands for the part of a waiting request's body that the kernel or HTTP/2 has buffered.
+	waitingBodyBytes = streamWindowBytes
+	// maxWaitingBodies keeps the waiting requests of an HTTP/2 connection from using up its window, which the others need.
+	maxWaitingBodies = connWindowBytes/streamWindowBytes - 2
+)
+
+// exchangeMemory has the reservations of a request. They end with its handler.
+type exchangeMemory struct {
+	account  *membudget.Account
+	call     membudget.Reservation
+	body     membudget.Reservation // the request's body, or the page of a list
+	response membudget.Reservation // the result of the last unary call
+	encoding membudget.Reservation
+
+	jsonCost int // of the result of the last unary call
+	streamed int // the bytes of a client stream's current message that have been read
+}
+
+// admit reserves the memory of the request itself, or returns OVERLOADED.
+func (x *exchange) admit() error {
+	a := x.conn.account
+	if x.caller != "" {
+		a = x.door.cfg.Memory.For(x.caller) // tokens let several callers share a connection
+	}
+	x.memory = exchangeMemory{
+		account: a, call: a.Reserve(membudget.Calls), body: a.Reserve(membudget.Requests),
+		response: a.Reserve(membudget.Responses), encoding: a.Reserve(membudget.Encoding),
+	}
+	return x.memory.call.Require(membudget.ProxiedCallBytes + membudget.CallBytes) // net/http adds a goroutine
+}
+
+func (m *exchangeMemory) release() {
+	m.call.Release()
+	m.body.Release()
+	m.response.Release()
+	m.encoding.Release()
+}
+
+// bodyCost returns the memory for a body of size bytes: its text, its records, and two copies of one batch.
+func bodyCost(size int) int {
+	if size <= membudget.SmallBytes {
+		return 0
+	}
+	return 2*size + 2*min(size, maxJSONBytes)
+}
+
+// reserveBody waits for the memory of a body of size bytes, or returns OVERLOADED.
+func (x *exchange) reserveBody(size int) error {
+	m, cost := &x.memory, bodyCost(size)
+	if m.body.Try(cost) {
+		return nil
+	}
+	defer x.conn.waitingBodies.Add(-1)
+	if x.conn.waitingBodies.Add(1) > maxWaitingBodies || m.body.Size() > 0 {
+		return m.body.Require(cost)
+	}
+	buffered := m.account.Reserve(membudget.Windows)
+	defer buffered.Release()
+	if err := buffered.Require(min(size, waitingBodyBytes)); err != nil {
+		return err
+	}
+	return m.body.WaitBriefly(x.r.Context(), cost)
+}
+
+// isCompressed returns whether a request of connect-go's protocols names an encoding.
+func isCompressed(r *http.Request) bool {
+	return r.Header.Get("Content-Encoding")+r.Header.Get("Connect-Content-Encoding")+r.Header.Get("Grpc-Encoding") != ""
+}
+
+// shrinkBody keeps no more of the body's reservation than its decoded message needs.
+func (m *exchangeMemory) shrinkBody(message []byte) {
+	m.body.Set(min(m.body.Size(), 2*bodyCost(len(message))))
+}
+
+// streamedBody is the body of a client stream. It reserves the largest message once the current one is not small.
+type streamedBody struct {
+	io.ReadCloser
+	x *exchange
+}
+
+func (s streamedBody) Read(b []byte) (int, error) {
+	n, err := s.ReadCloser.Read(b)
+	if s.x.memory.streamed += n; s.x.memory.streamed > membudget.SmallBytes {
+		if err := s.x.reserveBody(s.x.door.cfg.MaxMessageBytes); err != nil {
+			return 0, err
+		}
+	}
+	return n, err
+}
+
+// holdResponse counts the result of a unary call, encoded and decoded.
+func (m *exchangeMemory) holdResponse(message []byte) {
+	if m.jsonCost = jsonCost(message); m.jsonCost == 0 {
+		m.response.Release()
+		return
+	}
+	m.response.Set(2 * len(message))
+}
+
+// jsonCost returns the memory in which a message becomes JSON. A control character takes six bytes there, and the
+// encoder's buffer can be twice as large as its content.
+func jsonCost(message []byte) int {
+	if len(message) <= membudget.SmallBytes {
+		return 0
+	}
+	cost := 4 * len(message)
+	for _, c := range message {
+		if c < ' ' {
+			cost += 10
+		}
+	}
+	return cost
+}
+
+// connectCost returns the memory in which connect-go encodes, compresses and frames a message.
+func connectCost(message []byte) int {
+	if len(message) <= membudget.SmallBytes {
+		return 0
+	}
+	return 6 * len(message)
+}

@@ -1,0 +1,46 @@
+package relay
+
+import (
+	"context"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/membudget"
+)
+
+// smallResponseBytes is the largest message that the proxy takes from a node without a reservation.
+const smallResponseBytes = 16 << 10
+
+// The options of a call to a node, with and without a reservation for its response. gRPC refuses a message by its
+// prefix, so nodes of every version can be asked this way.
+var (
+	AnySize   grpc.CallOption = grpc.EmptyCallOption{}
+	SmallOnly                 = grpc.MaxCallRecvMsgSize(smallResponseBytes)
+)
+
+// IsTooLarge returns whether gRPC has refused a node's message for its size.
+func IsTooLarge(err error) bool {
+	return status.Code(err) == codes.ResourceExhausted && apierr.ReasonOf(err) == ""
+}
+
+// FetchWithin calls fetch, which gets a response that takes up to size bytes of the client's budget, and which must be
+// idempotent. fetch passes limit to its calls. If the memory is not free, it first asks for a small response, so that
+// small reads never wait behind large ones and thousands of long polls hold nothing. The transport counts the response
+// from when it gets it.
+func FetchWithin(ctx context.Context, size int, isLongPoll bool, fetch func(limit grpc.CallOption) error) error {
+	memory := membudget.From(ctx).Reserve(membudget.Responses)
+	defer memory.Release()
+	if isLongPoll && memory.TrySpare(size) || !isLongPoll && memory.Try(size) {
+		return fetch(AnySize)
+	}
+	if err := fetch(SmallOnly); !IsTooLarge(err) {
+		return err
+	}
+	if err := memory.WaitBriefly(ctx, size); err != nil {
+		return WithPushback(ctx, err)
+	}
+	return fetch(AnySize)
+}
