@@ -2,6 +2,8 @@ package interop
 
 import (
 	"bufio"
+	"bytes"
+	"compress/zlib"
 	"context"
 	"encoding/base64"
 	"errors"
@@ -141,11 +143,23 @@ func (s *call) command(words ...any) {
 
 func (s *call) SendMsg(m any) error {
 	message, err := proto.Marshal(m.(proto.Message))
-	if err == nil {
-		s.command("send", base64.StdEncoding.EncodeToString(message))
+	if err != nil {
+		return err
 	}
-	return err
+	var packed bytes.Buffer
+	w := packers.Get().(*zlib.Writer)
+	w.Reset(&packed)
+	_, _ = w.Write(message) // writing to a buffer never fails
+	_ = w.Close()
+	packers.Put(w)
+	s.command("send", base64.StdEncoding.EncodeToString(packed.Bytes()))
+	return nil
 }
+
+var packers = sync.Pool{New: func() any {
+	w, _ := zlib.NewWriterLevel(nil, zlib.BestSpeed) // fails only for an unknown level
+	return w
+}}
 
 func (s *call) RecvMsg(m any) error {
 	var hung <-chan time.Time

@@ -12,5 +12,6 @@
 //	<call> message <message>
 //	<call> end <code> <text> <name>:<value>...
 //
-// Messages, texts and values are in base64.
+// Messages, texts and values are in base64. A message to send is first compressed with zlib, or the pipe would slow a
+// burst down to the pace of the server.
 package interop

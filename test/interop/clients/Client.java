@@ -5,6 +5,7 @@ import io.grpc.netty.NettyChannelBuilder;
 import java.io.*;
 import java.util.*;
 import java.util.concurrent.*;
+import java.util.zip.InflaterInputStream;
 
 /** Makes the calls that package interop asks for, with grpc-java. */
 public class Client {
@@ -34,7 +35,7 @@ public class Client {
                 start(channel, words);
             } else if (call != null) {
                 switch (words[1]) {
-                    case "send" -> call.sendMessage(Base64.getDecoder().decode(words[2]));
+                    case "send" -> call.sendMessage(unpack(words[2]));
                     case "close" -> call.halfClose();
                     case "cancel" -> {
                         calls.remove(words[0]);
@@ -94,6 +95,12 @@ public class Client {
             }
         }
         return fields.toString();
+    }
+
+    static byte[] unpack(String text) throws IOException {
+        try (var plain = new InflaterInputStream(new ByteArrayInputStream(Base64.getDecoder().decode(text)))) {
+            return plain.readAllBytes();
+        }
     }
 
     static String encode(byte[] value) {

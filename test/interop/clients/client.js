@@ -47,7 +47,8 @@ function start(number, method, kind, timeout, encoding, ...fields) {
   stream.on('end', end).on('error', end).on('close', end);
   return {
     send(text) {
-      const message = encoding === 'gzip' ? zlib.gzipSync(decode(text)) : decode(text);
+      const plain = zlib.inflateSync(decode(text));
+      const message = encoding === 'gzip' ? zlib.gzipSync(plain) : plain;
       const prefix = Buffer.of(encoding === 'gzip', 0, 0, 0, 0);
       prefix.writeUInt32BE(message.length, 1);
       if (stream.writable) stream.write(Buffer.concat([prefix, message]));

@@ -2,6 +2,7 @@
 import queue
 import sys
 import threading
+import zlib
 from base64 import b64decode, b64encode
 
 import grpc
@@ -31,11 +32,12 @@ class Call:
         if not self.is_unary:
             self.watch(channel.stream_stream(method)(iter(self.requests.get, None), **self.options))
 
-    def send(self, message):
+    def send(self, packed):
+        message = zlib.decompress(b64decode(packed))
         if self.is_unary:
-            self.watch(channel.unary_unary(self.method).future(b64decode(message), **self.options))
+            self.watch(channel.unary_unary(self.method).future(message, **self.options))
         else:
-            self.requests.put(b64decode(message))
+            self.requests.put(message)
 
     def close(self):
         self.requests.put(None)
