@@ -42,7 +42,7 @@ func (e *engine) electionCluster() election.Cluster {
 	r := e.r
 	c := election.Cluster{
 		Heartbeat: r.cfg.Heartbeat, IsLeaderless: e.isLeaderless, Members: e.memberIDs, Voters: e.voterIDs,
-		Witnesses: r.cfg.Witnesses, Ask: e.trans.Ask, IsStopping: func() bool { return r.engine.Load() != e },
+		Witnesses: r.cfg.Witnesses, Ask: e.trans.Ask, HasCaughtUp: e.ready.Load, IsStopping: func() bool { return r.engine.Load() != e },
 	}
 	if r.cfg.Source != nil {
 		if c.Known, c.AskRepairing = c.Witnesses, r.askRepairing; c.Known == nil {

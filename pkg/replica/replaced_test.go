@@ -98,7 +98,10 @@ func (c *cluster) restoreAndCatchUpPartly(net *lossyNet, restored *node, before 
 	_ = restored.stop()
 	_ = complete.stop()
 	restored.fs = before
+	lagging.start()
 	restored.start()
+	time.Sleep(time.Second) // the restored node votes only after every voter has responded
+	_ = lagging.stop()
 	net.drop(complete, restored, func([]byte) bool { return enough() })
 	complete.start()
 	c.eventually(enough, "the leader's entries replace the old ones")

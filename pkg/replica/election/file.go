@@ -219,7 +219,7 @@ func (a *Frontiers) Replaced(newest raftstore.EntryID, term uint64, lastKept raf
 func (a *Frontiers) store() {
 	_, err := a.file.write(a.encodeForFile)
 	if err = errors.Join(err, a.file.sync()); err != nil {
-		a.logger.Warn("this node cannot store which entries it has acknowledged", "err", err)
+		a.logger.Warn("this node cannot store how far its log has reached", "err", err)
 		wait.Wake(a.changed)
 	}
 }

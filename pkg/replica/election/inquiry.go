@@ -23,6 +23,9 @@ type Cluster struct {
 	Heartbeat    time.Duration // Raft's heartbeat timeout
 	IsLeaderless func() bool
 	IsStopping   func() bool
+	// HasCaughtUp reports whether this node has caught up with a leader that a majority has confirmed. Hearing from a
+	// leader proves less: the request may be a late one from a deposed leader.
+	HasCaughtUp func() bool
 	// Members returns the nodes of this node's newest configuration, and Voters those with a vote.
 	Members, Voters func() []string
 	// Witnesses returns the nodes that were just seen alive, members or not. It may be nil.
@@ -74,23 +77,22 @@ type progress struct {
 	term   uint64
 }
 
-// askAtStart asks the other nodes until this node has a leader or all voters have responded. The first round resumes
-// voting, unless a voter under repair has the newest log. Any round may show that this node's data is outdated, since
-// the voter that knows it may start much later. If ctx ends first, the next Run asks again.
+// askAtStart asks the other nodes until this node has caught up with a leader, or all voters have responded.
+// The first round resumes voting, unless a voter under repair has the newest log. Any round may show that this node's
+// data is outdated, since the voter that knows it may start much later. If ctx ends first, the next Run asks again.
 func (q *inquiry) askAtStart(ctx context.Context) {
 	began := time.Now()
 	answers := make(map[string]Answer)
 	var repairing progress
 	var outdatedWarning, withheldWarning, repairWarning sync.Once
 	for {
-		hadLeader := !q.IsLeaderless() // a leader counts once it has had a whole round to respond
 		maps.Copy(answers, q.askAll(ctx))
 		repairing = q.askRepairing(ctx, answers, repairing)
 		silent, leaderless := q.noteSilent(answers), q.IsLeaderless()
 		if !q.isRunning(ctx) {
 			return
 		}
-		informed := len(silent) == 0 || hadLeader && !leaderless || !q.isUninformed()
+		informed := len(silent) == 0 || q.HasCaughtUp() || !q.isUninformed()
 		frontier, behind := q.ownFrontier()
 		switch {
 		case behind:

@@ -10,6 +10,7 @@ import (
 
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/raftstore"
+	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
 // The restored node "a" may have elected node "b", which is repairing. A second vote in that term would give two
@@ -32,7 +33,7 @@ func TestARestoredNodeDoesNotVoteInARepairingNodesTerm(t *testing.T) {
 			all := func() []string { return []string{"a", "b", "c"} }
 			v.Run(ctx, Cluster{
 				Heartbeat: time.Second, IsLeaderless: func() bool { return true }, Members: all, Voters: all, Known: all,
-				IsStopping: func() bool { return false },
+				IsStopping: never, HasCaughtUp: never,
 				Ask: func(_ context.Context, id string) (Answer, bool) {
 					return Answer{Term: old.Term, Frontiers: map[string]raftstore.EntryID{"a": old, "c": old}}, id == "c"
 				},
@@ -42,4 +43,25 @@ func TestARestoredNodeDoesNotVoteInARepairingNodesTerm(t *testing.T) {
 			require.Equal(t, tc.free, v.FreeTerm(), name)
 		})
 	}
+}
+
+func never() bool { return false }
+
+// Late requests of a deposed leader make Raft name that leader. The silent voter "b" may still have more.
+func TestOnlyCatchingUpWithALeaderEndsTheWait(t *testing.T) {
+	old, acknowledged := raftstore.EntryID{Index: 10, Term: 2}, raftstore.EntryID{Index: 20, Term: 2}
+	testutil.Bubble(t, func(t *testing.T) {
+		v := New(Open(memfs.New(), "/", "a", hclog.NewNullLogger()), func() raftstore.EntryID { return old }, hclog.NewNullLogger())
+		v.Suspend(old.Term)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		all := func() []string { return []string{"a", "b", "c"} }
+		v.Run(ctx, Cluster{
+			Heartbeat: time.Second, IsLeaderless: never, IsStopping: never, HasCaughtUp: never, Members: all, Voters: all,
+			Ask: func(_ context.Context, id string) (Answer, bool) {
+				return Answer{Term: 2, Frontiers: map[string]raftstore.EntryID{"a": acknowledged, "b": old, "c": acknowledged}}, id == "c"
+			},
+		})
+		require.ErrorContains(t, v.CheckVote("c", acknowledged), "withholds its vote")
+	})
 }

@@ -27,8 +27,8 @@ import (
 // then on:
 //
 //   - A node whose log ends before its own frontier does not stand. It may have acknowledged more than that frontier
-//     shows, so it withholds its vote until it has a leader, all voters have responded, or an operator calls Force.
-//     Then it votes only for candidates that have the entry at the frontier and every log that was reported to it.
+//     shows, so it withholds its vote until it has caught up with a leader, all voters have responded, or an operator
+//     calls Force. Then it votes only for candidates that reach the frontier and every log that was reported to it.
 //   - No node votes for a candidate whose log ends before the candidate's frontier. This
 //     also stops a candidate of an older version.
 //   - For a while after its start, a node votes for no candidate whose log is behind the log that another
