@@ -73,7 +73,7 @@ var attacks = []func(ctx context.Context, addr string){
 				return
 			}
 		}
-		for f.WritePing(false, [8]byte{}) == nil && ctx.Err() == nil {
+		for i := 0; i < 10_000 && f.WritePing(false, [8]byte{}) == nil && ctx.Err() == nil; i++ {
 		}
 	}),
 	// A message that never ends.

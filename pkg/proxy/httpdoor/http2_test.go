@@ -97,18 +97,21 @@ func testSlowHTTP2Ends(w fixture) {
 	})
 	testutil.Eventually(w, bound, func() error {
 		s := w.withBothProtocols(shortTimeout)
-		live, err := s.send("GET", records+"?n=1", "", asEvents)
+		busy, err := s.send("GET", records+"?n=1&from=0", "", asEvents)
 		if err != nil {
 			return err
 		}
-		defer live.close()
-		if _, err := s.send("GET", records+"?from=0", "", asEvents); err != nil {
+		defer busy.close()
+		const request = `{"topic":"h2slow","cursor":"c","exclusive":true}`
+		owner, err := w.withBothProtocols(shortTimeout).send("POST", "/log.v1.Topics/ConsumeStream",
+			fmt.Sprintf("\x00\x00\x00\x00%c%s", len(request), request), "Content-Type: application/connect+json")
+		if err != nil {
 			return err
 		}
-		// The proxy cancels the second tail, which the client does not read.
-		s.awaitAdminLine("/metrics", `logproxy_requests_total{code="Canceled",method="ConsumeStream".*`)
-		defaultTimeout.post(records, "b").expect(200)
-		_, err = io.Copy(io.Discard, live.rest) // the idle tail has outlived the unread one
+		defer owner.close()
+		// Neither client reads. Only the owner of the exclusive cursor is cut off.
+		s.awaitAdminLine("/metrics", `logproxy_connections_refused_total{limit="stalled"} [1-9].*`)
+		_, err = io.Copy(io.Discard, busy.rest)
 		return err
 	})
 }
