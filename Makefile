@@ -115,6 +115,7 @@ test-race: ## run all tests that need only Go and gcc, the slowest too, with the
 # LOGD_TEST_ZOOKEEPER. If that variable is set, the jars and java are required.
 test-system: $(TOOLS)/test.stamp $(TOOLS)/deb.stamp ## run the tests that need root, iproute2, curl, docker, chromium, prometheus or other clients (build tag system)
 	LOGD_TEST_TOOLS=$(TOOLS) $(GO) test -v -tags system -run '^TestSystem' -count 1 -timeout 22m -p 1 $(TEST_FLAGS) ./test/...
+	cd test/deploy && GOWORK=off $(GO) test -v -tags system -run '^TestSystem' -count 1 -timeout 8m $(TEST_FLAGS) ./k8s
 	@$(MAKE) --no-print-directory test-browser
 
 # test/deploy is a separate module because its dependencies (Kubernetes, Helm) are large.
