@@ -26,6 +26,7 @@ var leanPrefixes = []string{
 	"logproxy_forward_stream_resume_failed_",
 	"logproxy_gossip_health_score",
 	"logproxy_log_lines_dropped_",
+	"logproxy_memory_",
 	"logproxy_ready",
 	"logproxy_requests_",
 	"logproxy_upstream_healthy",
