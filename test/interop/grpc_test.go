@@ -57,7 +57,7 @@ func TestSystemGRPCClients(t *testing.T) {
 type scenario struct {
 	*testing.T
 	logv1.TopicsClient
-	ctx   context.Context //nolint:containedctx // ends with the test
+	ctx   context.Context
 	conn  *interop.Conn
 	proxy *harness.Proxy
 	topic string

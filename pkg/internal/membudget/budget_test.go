@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/internal/buffers"
 	"github.com/logd-io/logd/pkg/internal/membudget"
@@ -48,7 +49,7 @@ func TestLimits(t *testing.T) {
 }
 
 func TestOwnersTakeTurns(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		b := newBudget()
 		all := hold(b.For(""), membudget.Requests, 150)
 		var order string
@@ -70,7 +71,7 @@ func TestOwnersTakeTurns(t *testing.T) {
 }
 
 func TestAUnaryCallIsRefusedBeforeItsDeadline(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		a := newBudget().For("")
 		hold(a, membudget.Requests, 200)
 		for deadline, want := range map[time.Duration]time.Duration{time.Second: 800 * time.Millisecond, time.Hour: membudget.MaxWait} {
@@ -94,7 +95,7 @@ func TestASharedBufferCountsOnceUntilItsLastReference(t *testing.T) {
 }
 
 func TestRandomCallsStayWithinTheLimitsAndEnd(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		b := newBudget()
 		var calls sync.WaitGroup
 		for seed := range uint64(500) {

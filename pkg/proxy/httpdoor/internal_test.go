@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -19,6 +18,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/internal/startat"
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/internal/membudget"
@@ -81,7 +81,7 @@ func TestTailReportsThatRetentionOvertookIt(t *testing.T) {
 }
 
 func TestABodyIsReadOnlyAfterItsReservation(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		budget := membudget.New(64<<20, nil)
 		read := func(caller string, size int, length int64) (_ *exchange, unread int, _ error) {
 			body := bytes.NewReader(make([]byte, size))
@@ -115,7 +115,7 @@ func TestAWriteWaitsAsLongAsTheClientsPatience(t *testing.T) {
 		patience, want time.Duration
 		watches        int
 	}{{0, 0, 0}, {time.Hour, time.Hour, 0}, {0, time.Minute, 1}} {
-		synctest.Test(t, func(t *testing.T) {
+		testutil.Bubble(t, func(t *testing.T) {
 			server, client := net.Pipe()
 			defer time.AfterFunc(1000*time.Hour, func() { _, _ = client.Read(make([]byte, 1)) }).Stop()
 			var cutAfter time.Duration
