@@ -47,7 +47,6 @@ func TestLibraryMetricsMove(t *testing.T) {
 		}
 	}
 	w.up()
-	w.createTopics("bulk") // the first topic needs all nodes
 	w.nextOffset("client") // the leader verifies that it leads
 	w.keyring("list")      // a query of serf
 	scrape(w.proxy.Admin)
@@ -56,8 +55,10 @@ func TestLibraryMetricsMove(t *testing.T) {
 	behind := w.follower()
 	scrape(behind.Admin)
 	w.kill(behind)
-	w.forceCheckpoint(w.leader(), w.proxy)
-	w.until("retention moves the log's start", func() error {
+	conn := w.naive()
+	w.until("retention moves the log's start", func() error { // once it has passed a checkpoint
+		_, err := harness.Produce(w.ctx, conn, 1_000_000, func(sent int) bool { return sent < 2 })
+		require.NoError(t, err)
 		for _, n := range w.RunningNodes() {
 			if !hasFile(n, "log/start") {
 				return fmt.Errorf("not on %s", n.Name)
