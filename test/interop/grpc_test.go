@@ -129,6 +129,7 @@ func (s scenario) roundTrip(value []byte, opts ...grpc.CallOption) error {
 // follow returns a stream that has delivered the first record, and a function that cancels it.
 func (s scenario) follow(opts ...grpc.CallOption) (_ logv1.Topics_ConsumeStreamClient, stop func()) {
 	ctx, cancel := context.WithCancel(s.Context()) // without a deadline, only the cancellation can end it
+	context.AfterFunc(s.ctx, cancel)
 	records, err := s.ConsumeStream(ctx, &logv1.TopicConsumeRequest{Topic: s.topic}, opts...)
 	require.NoError(s, err)
 	_, err = records.Recv()
@@ -237,9 +238,16 @@ func testCompression(s scenario) {
 	require.ErrorContains(s, err, "after decompression")
 }
 
+// Large messages travel in both directions at once, which can deadlock a balancer's flow control.
 func testLarge(s scenario) {
-	s.streamRoundTrip(2, 3, random(1_000_000))
-	require.NoError(s, s.roundTrip(random(1_000_000)))
+	value := bytes.Repeat(random(1000), 1000)
+	s.streamRoundTrip(1, 10, value)
+	var calls errgroup.Group
+	calls.SetLimit(4)
+	for range 10 {
+		calls.Go(func() error { return s.roundTrip(value) })
+	}
+	require.NoError(s, calls.Wait())
 }
 
 func testOversized(s scenario) {
