@@ -23,6 +23,9 @@ const (
 	// MetadataSentAt marks an Append stream whose first batch begins an epoch and may be in the log already. It
 	// is a position that the log had reached before the proxy first sent that batch.
 	MetadataSentAt = "logd-sent-at"
+	// MetadataSizeLimit is the largest response to a Receive for which a proxy has memory, in bytes. The leader refuses
+	// with ResourceExhausted instead of leasing more. Older nodes ignore it.
+	MetadataSizeLimit = "logd-size-limit"
 
 	// MetadataPushback is gRPC's name for the milliseconds after which a refused client may
 	// try again.

@@ -2,9 +2,15 @@ package server
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
+	"strconv"
 	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -38,7 +44,13 @@ func (s *Server) receive(ctx context.Context, in *frame) (*frame, error) {
 	s.auditFirstUse(by, name)
 	return s.longPoll(ctx, by, req.GetWaitMs(), func(ctx context.Context, wait time.Duration) (pollAnswer, error) {
 		ask := dispatch.ReceiveRequest{Worker: req.GetWorker(), Max: int(min(req.GetMaxRecords(), math.MaxInt32)), Wait: wait}
+		if limit := metadata.ValueFromIncomingContext(ctx, record.MetadataSizeLimit); len(limit) > 0 {
+			ask.SizeLimit, _ = strconv.Atoi(limit[0]) // anything else is no limit
+		}
 		got, position, err := s.replica.Consumers().Receive(ctx, by.dispatchCaller(name), name, ask)
+		if errors.Is(err, dispatch.ErrTooLarge) {
+			err = status.Error(codes.ResourceExhausted, err.Error())
+		}
 		response, read := encodeDeliveries(got, record.AppendDelivery)
 		return pollAnswer{response, read, position}, err
 	})

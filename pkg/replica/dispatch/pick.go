@@ -47,7 +47,8 @@ func (rc *receiver) pick() (p pick, err error) {
 		}
 	}
 	if len(p.deliveries) > 0 {
-		return p, nil // deliver these records; the next scan reports any error
+		err = p.settle() // deliver these records; the next scan reports an earlier error
+		return p, err
 	}
 	if lowest, gone := lostToRetention(err); gone {
 		p.skipBelow, err = lowest, nil
@@ -81,6 +82,9 @@ func (p *pick) scheduleRescan(at time.Time) {
 func (p *pick) expire() {
 	for i := range p.q.slots {
 		s := &p.q.slots[i]
+		if s.isOffer && !p.now.Before(s.until) {
+			s.lease = lease{}
+		}
 		if s.term != 0 && !p.now.Before(s.until) && len(p.expired) < entry.MaxMarks {
 			m := p.q.receipt(s)
 			if !s.foreign {
@@ -141,7 +145,7 @@ func (p *pick) lease() (err error) {
 				return err
 			}
 		}
-		s.lease = lease{term: p.t.number, worker: p.worker, until: p.now.Add(c.Lease)}
+		s.lease = lease{term: p.t.number, worker: p.worker, until: p.now.Add(min(c.Lease, offerTime)), isOffer: true}
 		p.deliver(s, rec)
 	}
 	return nil

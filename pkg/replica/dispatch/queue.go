@@ -51,6 +51,8 @@ type lease struct {
 	// ending is true if an entry is about to end the attempt. The until field is then the time at which to propose
 	// that entry again.
 	ending bool
+	// isOffer is true until the record is in a response. An offer that expires is no attempt.
+	isOffer bool
 }
 
 func (l *lease) isHeld(now time.Time) bool { return !l.ending && now.Before(l.until) }

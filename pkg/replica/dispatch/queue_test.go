@@ -393,3 +393,27 @@ func TestAWindowFullOfOneKeyIsReported(t *testing.T) {
 		require.ErrorAs(t, err, new(*dispatch.LimitError))
 	})
 }
+
+func TestRecordsThatAProxyCannotTakeLoseNoAttempt(t *testing.T) {
+	withLeader(t, func(t *testing.T, l *leader) {
+		l.receive(all, "")
+		l.fill(1)
+		refuse := func() {
+			got, _, err := l.d.Receive(l.ctx, alice, mail, dispatch.ReceiveRequest{Worker: "w", SizeLimit: 1})
+			require.ErrorIs(t, err, dispatch.ErrTooLarge)
+			require.Empty(t, got)
+		}
+		for range 10 {
+			advance(time.Hour)
+			refuse()
+		}
+		l.ack(dispatch.Done, l.receiveAfter(2*time.Second, "0/1"), machine.Accepted)
+
+		l.fill(1)
+		refuse()
+		advance(time.Second)
+		l.receive(dispatch.ReceiveRequest{Worker: "w"}, "1/1")
+		refuse() // the worker keeps what it has received
+		l.receiveAfter(lease, "1/2")
+	})
+}

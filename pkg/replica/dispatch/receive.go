@@ -16,9 +16,10 @@ const maxWorkerName = 128
 
 // ReceiveRequest is a request for records of a queue.
 type ReceiveRequest struct {
-	Worker string // optional
-	Max    int    // 0 means 1
-	Wait   time.Duration
+	Worker    string // optional
+	Max       int    // 0 means 1
+	Wait      time.Duration
+	SizeLimit int // the largest response that the caller accepts; 0: any
 }
 
 // Delivery is a leased record.
@@ -36,7 +37,8 @@ type receiver struct {
 	epoch      uint64
 	worker     worker
 	max        int
-	maxBytes   int                     // the number of bytes at which the call gets no more records
+	maxBytes   int // the number of bytes at which the call gets no more records
+	sizeLimit  int
 	stop       context.CancelCauseFunc // ends the call's wait
 	isAfterAck bool                    // the call is an ack, whose response must not wait
 }
@@ -60,7 +62,7 @@ func (d *Dispatcher) Receive(ctx context.Context, caller Caller, name record.Con
 	if err != nil {
 		return nil, 0, err
 	}
-	rc := &receiver{t: t, q: t.queue(name), name: name, epoch: r.Consumer.Epoch, max: max(ask.Max, 1), maxBytes: maxAnswerBytes}
+	rc := &receiver{t: t, q: t.queue(name), name: name, epoch: r.Consumer.Epoch, max: max(ask.Max, 1), maxBytes: maxAnswerBytes, sizeLimit: ask.SizeLimit}
 	if ask.Worker != "" {
 		rc.worker = worker{caller.Principal, ask.Worker}
 		ctx, rc.stop = context.WithCancelCause(ctx)
