@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/membudget"
 	"github.com/logd-io/logd/pkg/internal/netlimit"
 	"github.com/logd-io/logd/pkg/internal/rpcserver"
 )
@@ -98,7 +99,9 @@ func (u *unreadStreams) check() {
 		if sendSeq%2 == 0 {
 			continue
 		}
-		if progress := rpcserver.Progress(s.Context()); sendSeq != s.lastSendSeq || progress != s.lastProgress {
+		progress := rpcserver.Progress(s.Context())
+		waitsForMemory := progress == 0 && membudget.From(s.Context()).IsWaiting() // over HTTP, a send can do that
+		if sendSeq != s.lastSendSeq || progress != s.lastProgress || waitsForMemory {
 			s.lastSendSeq, s.lastProgress, s.stuckChecks = sendSeq, progress, 0
 			continue
 		}

@@ -32,7 +32,7 @@ func readCost(limit int) int { return 2 * max(limit, 1<<20) }
 
 // reserve waits until a stream may read with that limit. free ends the reservation.
 func (r *readBuffer) reserve(ctx context.Context, limit int) error {
-	r.memory = membudget.From(ctx).Reserve(membudget.Responses)
+	r.memory = membudget.From(ctx).Reserve(membudget.Streams)
 	return r.memory.Wait(ctx, readCost(limit))
 }
 

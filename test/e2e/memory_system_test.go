@@ -46,7 +46,7 @@ func TestSystemBurstsStayWithinAContainersMemory(t *testing.T) {
 	w.up()
 	reserved := func(program, admin string) (sum float64) {
 		values, err := harness.Metrics(w.ctx, admin)
-		for _, use := range []string{"requests", "responses", "encoding"} {
+		for _, use := range []string{"requests", "responses", "streams", "encoding", "copies"} {
 			value, ok := values[fmt.Sprintf("%s_memory_reserved_bytes{use=%q}", program, use)]
 			if err != nil || !ok {
 				return -1

@@ -36,7 +36,7 @@ func sendEach(m Messages, send func(any) error) error {
 	left := m.count
 	for data := range m.All() {
 		left--
-		if err := send(Message{data, left > 0}); err != nil {
+		if err := send(Message{data: data, hasNext: left > 0}); err != nil {
 			return err
 		}
 	}
@@ -46,14 +46,23 @@ func sendEach(m Messages, send func(any) error) error {
 // Message is one encoded message. The server's codec has to support this type.
 type Message struct {
 	data    mem.Buffer
+	suffix  mem.Buffer // may be nil
 	hasNext bool
 }
+
+// Extend returns a message of [Messages.All] with further encoded fields.
+func Extend(data, suffix mem.Buffer) Message { return Message{data: data, suffix: suffix} }
 
 // HasNext returns whether another message of the same burst follows at once.
 func (m Message) HasNext() bool { return m.hasNext }
 
 // Encode returns the message's bytes, which gRPC frees.
-func (m Message) Encode() mem.BufferSlice { return mem.BufferSlice{m.data} }
+func (m Message) Encode() mem.BufferSlice {
+	if m.suffix != nil {
+		return mem.BufferSlice{m.data, m.suffix}
+	}
+	return mem.BufferSlice{m.data}
+}
 
 // CountOf returns how many messages the client receives for an argument of SendMsg.
 func CountOf(v any) int {

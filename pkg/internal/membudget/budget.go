@@ -15,7 +15,7 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
-// Use is a purpose of memory. Each has a limit of its own, so that unread responses cannot block produces. A call that
+// Use is a purpose of memory. Each has a limit of its own, so that unread streams block no other call. A call that
 // holds memory waits only for a later use, which rules out a deadlock.
 type Use int8
 
@@ -24,15 +24,17 @@ const (
 	Calls     Use = iota // open connections and calls, with their small messages
 	Windows              // request bytes that flow control lets a client send before they have a reservation
 	Requests             // requests that are being read or handled
-	Responses            // responses that are being fetched, or that their client has not read yet
-	Encoding             // the JSON or compressed form of responses
+	Responses            // responses to unary calls that are being fetched, or that their client has not read yet
+	Streams              // the same for the records of streams, whose clients may be busy for long
+	Encoding             // the JSON or compressed form of a response
+	Copies               // the same for a stream's message, if it has to last until the client reads
 	useCount
 )
 
 var uses = [useCount]struct {
 	name    string
 	eighths int // the limit, as a part of the budget
-}{{"calls", 6}, {"windows", 2}, {"requests", 2}, {"responses", 3}, {"encoding", 1}}
+}{{"calls", 6}, {"windows", 2}, {"requests", 2}, {"responses", 3}, {"streams", 4}, {"encoding", 1}, {"copies", 1}}
 
 // Estimates for Calls. They are mostly goroutine stacks.
 const (
@@ -114,6 +116,9 @@ func (p *pool) next() (*list.Element, *waiter) {
 // canTake returns whether owner can have n more bytes without passing a waiter.
 func (b *Budget) canTake(use Use, owner string, n int) bool {
 	p := &b.pools[use]
+	if use == Requests && n < p.limit/128 && p.held[owner] < p.limit/8 && p.used+n <= p.limit+p.limit/4 && b.total+n <= b.limit {
+		return true // a modest request passes large uploads, which may be slow
+	}
 	_, w := p.next()
 	return w == nil && p.queues[owner] == nil && p.isFair(owner, n) && b.fits(use, n)
 }
@@ -172,8 +177,9 @@ func (p *pool) dequeue(e *list.Element) {
 
 // Account is one owner's access to a budget. A nil *Account has no limit.
 type Account struct {
-	budget *Budget
-	owner  string
+	budget  *Budget
+	owner   string
+	waiting atomic.Int32
 }
 
 // For returns the account of a client identity. The empty name stands for all clients, and may use the whole budget.
@@ -181,7 +187,7 @@ func (b *Budget) For(name string) *Account {
 	if b == nil {
 		return nil
 	}
-	return &Account{b, name}
+	return &Account{budget: b, owner: name}
 }
 
 // ForConn is like For, but a connection without an identity is an owner of its own. One frozen program then cannot
@@ -216,6 +222,9 @@ func (a *Account) IsShort(use Use) bool {
 	defer a.budget.mu.Unlock()
 	return !a.budget.canTake(use, a.owner, 0)
 }
+
+// IsWaiting returns whether a reservation made from a waits for memory.
+func (a *Account) IsWaiting() bool { return a != nil && a.waiting.Load() > 0 }
 
 // HasSpare returns whether the owner may keep a reservation that it does not use now.
 func (a *Account) HasSpare(use Use) bool {

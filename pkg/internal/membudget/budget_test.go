@@ -48,6 +48,13 @@ func TestLimits(t *testing.T) {
 	require.True(t, unread.Try(5000), "any message gets its turn")
 }
 
+func TestAModestRequestPassesSlowUploads(t *testing.T) {
+	b := membudget.New(160<<20, nil)
+	hold(b.For("slow"), membudget.Requests, 40<<20)
+	require.False(t, hold(b.For("a"), membudget.Requests, 0).Try(1<<20))
+	require.True(t, hold(b.For("a"), membudget.Requests, 0).Try(100<<10))
+}
+
 func TestOwnersTakeTurns(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		b := newBudget()
@@ -89,9 +96,9 @@ func TestASharedBufferCountsOnceUntilItsLastReference(t *testing.T) {
 	buf := b.For("a").Share(buffers.Pool.Get(5000))
 	part := buf.Slice(1, 2)
 	buf.Free()
-	require.Equal(t, 8192, b.Usage(membudget.Responses).Reserved)
+	require.Equal(t, 8192, b.Usage(membudget.Streams).Reserved)
 	part.Free()
-	require.Zero(t, b.Usage(membudget.Responses))
+	require.Zero(t, b.Usage(membudget.Streams))
 }
 
 func TestRandomCallsStayWithinTheLimitsAndEnd(t *testing.T) {
@@ -107,7 +114,7 @@ func TestRandomCallsStayWithinTheLimitsAndEnd(t *testing.T) {
 					defer cancel()
 				}
 				a := b.For(strconv.Itoa(random.IntN(5)))
-				for i, limit := range []int{200, 300, 100} {
+				for i, limit := range []int{200, 300, 400, 100} {
 					use := membudget.Requests + membudget.Use(i)
 					r := a.Reserve(use)
 					defer r.Release()
@@ -120,7 +127,7 @@ func TestRandomCallsStayWithinTheLimitsAndEnd(t *testing.T) {
 			})
 		}
 		calls.Wait()
-		for use := range membudget.Encoding + 1 {
+		for use := range membudget.Copies + 1 {
 			require.Zero(t, b.Usage(use))
 		}
 	})

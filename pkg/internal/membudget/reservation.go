@@ -78,6 +78,8 @@ func (r *Reservation) Wait(ctx context.Context, n int) error {
 		return nil
 	}
 	r.Release()
+	r.account.waiting.Add(1)
+	defer r.account.waiting.Add(-1)
 	b, w := r.account.budget, &waiter{r.account.owner, n, make(chan struct{})}
 	b.mu.Lock()
 	queued := b.pools[r.use].enqueue(w)
@@ -117,12 +119,12 @@ func (r *Reservation) WaitBriefly(ctx context.Context, n int) error {
 }
 
 // Share returns buf, which is from buffers.Pool, as a buffer that many streams can send. It counts once towards
-// Responses, until its last reference is freed.
+// Streams, until its last reference is freed.
 func (a *Account) Share(buf *[]byte) mem.Buffer {
 	if a == nil || cap(*buf) < buffers.MinPooled {
 		return mem.NewBuffer(buf, &buffers.Pool)
 	}
-	r := a.Reserve(Responses)
+	r := a.Reserve(Streams)
 	r.Set(cap(*buf))
 	return mem.NewBuffer(buf, (*sharedPool)(a))
 }
@@ -133,7 +135,7 @@ type sharedPool Account
 func (*sharedPool) Get(n int) *[]byte { return buffers.Pool.Get(n) }
 
 func (p *sharedPool) Put(buf *[]byte) {
-	r := Reservation{(*Account)(p), cap(*buf), Responses}
+	r := Reservation{(*Account)(p), cap(*buf), Streams}
 	buffers.Pool.Put(buf)
 	r.Release()
 }

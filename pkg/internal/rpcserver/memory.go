@@ -115,6 +115,14 @@ func (st *stream) reserveRequest() (err error) {
 	return err
 }
 
+// responseUse returns what the call's queued messages count as.
+func (st *stream) responseUse() membudget.Use {
+	if st.method.Unary == nil && !st.method.IsClientStream {
+		return membudget.Streams
+	}
+	return membudget.Responses
+}
+
 // dropReceived frees the bytes that the handler has not taken.
 func (st *stream) dropReceived() {
 	st.received.release()

@@ -29,7 +29,7 @@ func withBudget(t *testing.T, taken membudget.Use, test func(t *testing.T, p *pe
 		test(t, p, b, other.Release)
 		other.Release()
 		p.server.Close()
-		for use := range membudget.Encoding + 1 {
+		for use := range membudget.Copies + 1 {
 			require.Zero(t, b.Usage(use).Reserved+b.Usage(use).Waiting, "use %d", use)
 		}
 	})

@@ -83,7 +83,7 @@ func (w *writer) run() {
 		c.pump()
 		c.progress.Signal()
 		c.mu.Unlock()
-		size, memory := frames.len(), c.account.Reserve(membudget.Responses)
+		size, memory := frames.len(), c.account.Reserve(membudget.Streams)
 		if size > maxFrameBytes {
 			memory.Set(2 * frames.capacity()) // if the write blocks, out fills again
 		}

@@ -112,7 +112,7 @@ func (r *reader) readOne(ctx context.Context, offset record.Offset, position rec
 	if r.linearizable || !hasTopics && uint64(offset) < uint64(position) {
 		wait = waitForPosition
 	}
-	err = relay.FetchWithin(ctx, readBytes, false, func(limit grpc.CallOption) error {
+	err = r.svc.relay.FetchWithin(ctx, readBytes, false, func(limit grpc.CallOption) error {
 		return r.tryNodes(ctx, func(ctx context.Context, up route.Upstream, _ bool) (err error) {
 			got, err = r.readOneFrom(ctx, up, r.topic.request(offset, position, wait), limit)
 			if hasTopics && !r.linearizable && apierr.ReasonOf(err) == apierr.ReasonBehind && got.nodePosition < position {

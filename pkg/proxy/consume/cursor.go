@@ -9,7 +9,6 @@ import (
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/internal/burst"
-	"github.com/logd-io/logd/pkg/proxy/relay"
 	"github.com/logd-io/logd/pkg/record"
 )
 
@@ -57,14 +56,12 @@ func (t *tail) skipToLowest(err error) bool {
 // deliverWithDone sends each message with its done token, which the client uses to commit the record. Before each
 // message it waits until t's hold allows delivery.
 func (t *tail) deliverWithDone(ctx context.Context, msgs burst.Messages) error {
-	var m relay.EncodedMessage
 	for response := range msgs.All() {
 		if err := t.hold.await(ctx); err != nil {
 			response.Free()
 			return t.clientError(ctx, err)
 		}
-		m.Data = mem.BufferSlice{response, t.takeDone()}
-		if err := t.send(&m); err != nil {
+		if err := t.send(burst.Extend(response, t.takeDone())); err != nil {
 			return err
 		}
 	}

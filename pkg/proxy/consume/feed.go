@@ -78,7 +78,7 @@ func (h *hub) startFeed(t *tail) (*feed, error) {
 // run fetches records, starting at the given offset, and ends the feed when fetching ends.
 func (g *feed) run(ctx context.Context, offset record.Offset) {
 	defer g.cancel()
-	p := &fetch{feed: g, nextOffset: offset, lastMinPosition: g.minPosition, memory: g.account.Reserve(membudget.Responses), timer: time.NewTimer(turnTime)}
+	p := &fetch{feed: g, nextOffset: offset, lastMinPosition: g.minPosition, memory: g.account.Reserve(membudget.Streams), timer: time.NewTimer(turnTime)}
 	defer p.memory.Release()
 	err := p.run(ctx)
 	g.end(err, p.lastMinPosition)
@@ -142,7 +142,7 @@ func (g *feed) dropRing() {
 
 // clearIfOverLimit empties the ring of an idle feed if all rings together are above their bound, or memory is short.
 func (g *feed) clearIfOverLimit() {
-	if fan := g.hub.fan; fan.bytes.Load() > fan.svc.cfg.ShareBytes || g.account.IsShort(membudget.Responses) {
+	if fan := g.hub.fan; fan.bytes.Load() > fan.svc.cfg.ShareBytes || g.account.IsShort(membudget.Streams) {
 		g.dropRing()
 	}
 }

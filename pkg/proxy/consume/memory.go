@@ -49,9 +49,9 @@ func (p *fetch) isReserved() bool { return p.memory.Size() > 0 }
 func (p *fetch) checkTurn(isHeartbeat bool) error {
 	switch {
 	case !p.isReserved() || time.Since(p.turnStart) < turnTime:
-	case isHeartbeat && !p.account.HasSpare(membudget.Responses):
+	case isHeartbeat && !p.account.HasSpare(membudget.Streams):
 		return errIdle
-	case p.account.IsShort(membudget.Responses):
+	case p.account.IsShort(membudget.Streams):
 		return errNeedsTurn
 	}
 	return nil
@@ -61,7 +61,7 @@ func (p *fetch) checkTurn(isHeartbeat bool) error {
 // errPaused if that takes long, or if the fetch has no memory for it.
 func (p *fetch) awaitReaders(ctx context.Context) error {
 	for waited := time.Duration(0); !p.isWanted(); {
-		if waited > 0 && (waited >= pauseAfter || !p.isReserved() || p.account.IsShort(membudget.Responses)) {
+		if waited > 0 && (waited >= pauseAfter || !p.isReserved() || p.account.IsShort(membudget.Streams)) {
 			return errPaused
 		}
 		p.timer.Reset(turnTime)

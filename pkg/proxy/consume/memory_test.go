@@ -23,7 +23,7 @@ func TestReadsWithinABudget(t *testing.T) {
 		p := forwardtest.NewProxy(t, c, forwardtest.WithBudget(budget))
 		t.Cleanup(func() {
 			p.Stop()
-			require.Zero(t, budget.Usage(membudget.Responses).Reserved+budget.Usage(membudget.Calls).Reserved)
+			require.Zero(t, budget.Usage(membudget.Streams).Reserved+budget.Usage(membudget.Calls).Reserved)
 			_, failed := p.Hints.All()
 			require.Empty(t, failed, "a lack of memory is no failure of a node")
 		})
@@ -32,8 +32,10 @@ func TestReadsWithinABudget(t *testing.T) {
 
 	forwardtest.Run(t, "only large records wait", func(t *testing.T) {
 		c, p, budget := start(t)
-		unread := budget.For("").Reserve(membudget.Responses)
+		unread := budget.For("").Reserve(membudget.Streams)
 		unread.Set(32 << 20)
+		responses := budget.For("").Reserve(membudget.Responses)
+		responses.Set(24 << 20)
 		c.Fill(5)
 		s := tailFrom(t, p, t.Context(), 0)
 		forwardtest.Expect(t, s, 0, 5)
@@ -43,7 +45,10 @@ func TestReadsWithinABudget(t *testing.T) {
 		c.FillBig(5, size)
 		_, err = p.Consume(t.Context(), &logv1.ConsumeRequest{Offset: 5})
 		forwardtest.RequireReason(t, apierr.ReasonOverloaded, err)
-		require.Equal(t, 1, budget.Usage(membudget.Responses).Waiting, "the stream")
+		responses.Release()
+		_, err = p.Consume(t.Context(), &logv1.ConsumeRequest{Offset: 5})
+		require.NoError(t, err, "unread streams block no unary read")
+		require.Equal(t, 1, budget.Usage(membudget.Streams).Waiting, "the stream")
 		unread.Release()
 		forwardtest.ExpectBig(t, s, 5, 5, size)
 	})
@@ -53,14 +58,14 @@ func TestReadsWithinABudget(t *testing.T) {
 		c.FillBig(12, size)
 		client := logv1.NewLogClient(p.Dial(grpc.WithStaticStreamWindowSize(64 << 10)))
 		var streams []stream
-		for i := range 30 { // the budget has 8 reservations
+		for i := range 30 { // the budget has 10 reservations
 			s, err := client.ConsumeStream(forwardtest.Context(t, time.Hour, record.MetadataRoutingKey, strconv.Itoa(i)), new(logv1.ConsumeRequest))
 			require.NoError(t, err)
 			streams = append(streams, s)
 		}
 		for from := 0; from < 12; from += 4 {
 			time.Sleep(42 * time.Second)
-			require.Less(t, budget.Usage(membudget.Responses).Reserved, len(streams)*4*size)
+			require.Less(t, budget.Usage(membudget.Streams).Reserved, len(streams)*4*size)
 			awaitOpenFetches(t, c, 0)
 			for _, s := range streams {
 				forwardtest.ExpectBig(t, s, from, 4, size)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"strconv"
 	"time"
 
 	"google.golang.org/grpc"
@@ -75,7 +76,7 @@ func (svc *Service) read(ctx context.Context, f *fetch) (any, error) {
 	}
 	defer f.reply.Free()
 	return svc.inSession(ctx, principal, func() (answer, error) {
-		err := relay.FetchWithin(ctx, responseBytes, *f.waitMs > 0, func(limit grpc.CallOption) error {
+		err := svc.relay.FetchWithin(ctx, responseBytes, *f.waitMs > 0, func(limit grpc.CallOption) error {
 			if f.sizeLimit != nil { // the first response was too large, so its records are there
 				*f.waitMs, f.waitUntil = 0, time.Time{}
 			}
@@ -179,6 +180,9 @@ func (f *fetch) attempt(ctx context.Context, conn grpc.ClientConnInterface) erro
 	if !f.waitUntil.IsZero() {
 		*f.waitMs = uint32(max(time.Until(f.waitUntil)+time.Millisecond-1, 0).Milliseconds())
 		opts = append(opts, route.LongRunningOption{})
+	}
+	if f.sizeLimit == relay.SmallOnly {
+		ctx = metadata.AppendToOutgoingContext(ctx, record.MetadataSizeLimit, strconv.Itoa(relay.SmallResponseBytes))
 	}
 	return conn.Invoke(ctx, f.method, f.req, &f.reply, opts...)
 }

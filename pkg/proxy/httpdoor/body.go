@@ -52,7 +52,7 @@ func (x *exchange) readReserved(limit int) (body []byte, err error) {
 		size = membudget.SmallBytes
 	}
 	for ; len(body) < limit; size = min(max(2*size, 1<<20+1), limit) {
-		if err := x.reserveBody(size); err != nil {
+		if err := x.reserveBody(size, len(body)); err != nil {
 			return nil, err
 		}
 		for body = append(make([]byte, 0, size), body...); len(body) < size; {

@@ -12,16 +12,17 @@ import (
 
 	"connectrpc.com/connect"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
-	"google.golang.org/protobuf/types/dynamicpb"
 
 	"github.com/logd-io/logd/internal/textfile"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/membudget"
 	"github.com/logd-io/logd/pkg/proxy/inproc"
 )
 
@@ -98,6 +99,7 @@ func (d *Door) rpc(name string, method protoreflect.MethodDescriptor) handler {
 		h = connect.NewUnaryHandler(name, d.unaryRPC, options)
 	}
 	return func(x *exchange, ctx context.Context) error {
+		x.method = method
 		switch {
 		case x.r.Method != http.MethodPost:
 			return x.wrongMethod(http.MethodPost)
@@ -118,8 +120,7 @@ func (d *Door) rpc(name string, method protoreflect.MethodDescriptor) handler {
 		}
 		body, err := x.readBody(maxJSONBytes)
 		if err == nil && isCompressed(x.r) { // the size after decompression is unknown
-			x.memory.body.Release()
-			err = x.reserveBody(maxJSONBytes)
+			err = x.reserveBody(maxJSONBytes, len(body))
 		}
 		if err != nil {
 			return err
@@ -136,16 +137,16 @@ func (d *Door) rpc(name string, method protoreflect.MethodDescriptor) handler {
 }
 
 func (d *Door) unaryRPC(ctx context.Context, req *connect.Request[wireMessage]) (*connect.Response[wireMessage], error) {
-	memory := &ctx.Value(exchangeKey{}).(*exchange).memory
-	memory.shrinkBody(*req.Msg)
+	x := ctx.Value(exchangeKey{}).(*exchange)
+	x.memory.shrinkBody(*req.Msg)
 	reply, err := d.cfg.Services.Unary(ctx, req.Spec().Procedure, *req.Msg)
 	if err != nil {
 		failed := connectError(withCancelReason(ctx, err))
 		addMetadata(failed.Meta(), metadata.Join(reply.Header, reply.Trailer))
 		return nil, failed
 	}
-	memory.holdResponse(reply.Message)
-	if err := memory.encoding.Wait(ctx, connectCost(reply.Message)); err != nil {
+	x.memory.holdResponse(reply.Message)
+	if err := x.memory.encoding.Wait(ctx, x.connectCost(reply.Message)); err != nil {
 		return nil, err
 	}
 	resp := connect.NewResponse(new(wireMessage(reply.Message)))
@@ -178,7 +179,7 @@ func streamRPC(ctx context.Context, req *connect.Request[wireMessage], out *conn
 			addMetadata(out.ResponseHeader(), md)
 			return out.Send(nil)
 		},
-		Message: func(message []byte) error {
+		Message: func(message mem.BufferSlice) error {
 			x.isInBurst = true
 			defer func() { x.isInBurst = false }()
 			return x.sendMessage(ctx, message, out.Send)
@@ -215,7 +216,7 @@ func duplexRPC(ctx context.Context, stream *connect.BidiStream[wireMessage, wire
 			addMetadata(stream.ResponseHeader(), md)
 			return stream.Send(nil)
 		},
-		Message: func(message []byte) error { return x.sendMessage(ctx, message, stream.Send) },
+		Message: func(message mem.BufferSlice) error { return x.sendMessage(ctx, message, stream.Send) },
 		Abort:   x.abort,
 	})
 	addMetadata(stream.ResponseTrailer(), trailer)
@@ -226,12 +227,16 @@ func duplexRPC(ctx context.Context, stream *connect.BidiStream[wireMessage, wire
 }
 
 // sendMessage passes a copy of a stream's message to connect-go, which takes over its memory.
-func (x *exchange) sendMessage(ctx context.Context, message []byte, send func(*wireMessage) error) error {
-	defer x.memory.encoding.Release()
-	if err := x.memory.encoding.Wait(ctx, connectCost(message)); err != nil {
+func (x *exchange) sendMessage(ctx context.Context, message mem.BufferSlice, send func(*wireMessage) error) error {
+	memory, cost := x.memory.account.Reserve(membudget.Copies), 0
+	defer memory.Release()
+	for _, piece := range message { // each has whole fields
+		cost += x.connectCost(piece.ReadOnlyData())
+	}
+	if err := memory.Wait(ctx, cost); err != nil {
 		return err
 	}
-	return send(new(wireMessage(bytes.Clone(message))))
+	return send(new(wireMessage(message.Materialize())))
 }
 
 func addMetadata(h http.Header, md metadata.MD) {
@@ -274,7 +279,11 @@ func (c codec) Marshal(v any) ([]byte, error) {
 	case c.name == "proto":
 		return *message, nil
 	}
-	m := dynamicpb.NewMessage(c.method.Output())
+	kind, err := protoregistry.GlobalTypes.FindMessageByName(c.method.Output().FullName())
+	if err != nil {
+		return nil, err
+	}
+	m := kind.New().Interface()
 	if err := proto.Unmarshal(*message, m); err != nil {
 		return nil, err
 	}

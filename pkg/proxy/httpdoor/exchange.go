@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/logd-io/logd/pkg/apierr"
@@ -32,7 +33,8 @@ type exchange struct {
 	caller string
 	memory exchangeMemory
 
-	isInBurst bool // streamRPC is writing a message, and will flush by itself
+	method    protoreflect.MethodDescriptor // of a call that connect-go serves
+	isInBurst bool                          // streamRPC is writing a message, and will flush by itself
 
 	// Only a plain route sets these fields:
 	topic    string
@@ -80,6 +82,7 @@ func (x *exchange) call(ctx context.Context, method string, req, resp proto.Mess
 	if len(message) > x.door.cfg.MaxMessageBytes {
 		return tooLarge("the request", x.door.cfg.MaxMessageBytes)
 	}
+	x.memory.holdResponse(nil)
 	reply, err := x.door.cfg.Services.Unary(ctx, method, message)
 	if position := reply.Header[record.MetadataPosition]; position != nil {
 		x.position = position
@@ -87,8 +90,7 @@ func (x *exchange) call(ctx context.Context, method string, req, resp proto.Mess
 	if err != nil {
 		return withCancelReason(ctx, err)
 	}
-	x.memory.holdResponse(reply.Message)
-	return proto.Unmarshal(reply.Message, resp)
+	return x.memory.decodeResponse(ctx, reply.Message, resp)
 }
 
 // callNoContent makes a unary call whose answer is empty, and answers 204.

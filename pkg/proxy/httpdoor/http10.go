@@ -45,7 +45,7 @@ func (x *exchange) sendPage(ctx context.Context, s span) error {
 			return err
 		}
 		// A page does not hold much memory while its next record waits for some.
-		if sent.next++; page.Len() >= pageBytes || page.Len() >= pageBytes/16 && x.memory.account.IsShort(membudget.Responses) {
+		if sent.next++; page.Len() >= pageBytes || page.Len() >= pageBytes/16 && x.memory.account.IsShort(membudget.Streams) {
 			return inproc.ErrEnough
 		}
 		return nil

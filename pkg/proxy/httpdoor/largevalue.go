@@ -23,33 +23,45 @@ const pieceBytes = membudget.SmallBytes
 
 var (
 	recordField = new(logv1.ConsumeResponse).ProtoReflect().Descriptor().Fields().ByName("record").Number()
-	valueField  = new(logv1.Record).ProtoReflect().Descriptor().Fields().ByName("value").Number()
+	recordKind  = new(logv1.Record).ProtoReflect().Descriptor()
+	valueField  = recordKind.Fields().ByName("value").Number()
 )
 
 // cutField returns the content of a message's first field with that number, and the bytes before and after the field.
 // If there is none, before is the whole message.
 func cutField(message []byte, want protowire.Number) (before, content, after []byte) {
 	for rest := message; ; {
-		number, kind, n := protowire.ConsumeField(rest)
-		if n < 0 {
+		number, content, after, ok := nextField(rest)
+		switch {
+		case !ok:
 			return message, nil, nil
+		case number == want && content != nil:
+			return message[:len(message)-len(rest)], content, after
 		}
-		if number == want && kind == protowire.BytesType {
-			_, _, tag := protowire.ConsumeTag(rest)
-			content, _ = protowire.ConsumeBytes(rest[tag:])
-			return message[:len(message)-len(rest)], content, rest[n:]
-		}
-		rest = rest[n:]
+		rest = after
 	}
+}
+
+// nextField splits off the first field of a message. content is nil unless the field has a length.
+func nextField(message []byte) (_ protowire.Number, content, rest []byte, ok bool) {
+	number, kind, n := protowire.ConsumeField(message)
+	if n < 0 {
+		return 0, nil, nil, false
+	}
+	if kind == protowire.BytesType {
+		_, _, tag := protowire.ConsumeTag(message)
+		content, _ = protowire.ConsumeBytes(message[tag:])
+	}
+	return number, content, message[n:], true
 }
 
 // withRecord passes the record of an encoded ConsumeResponse to use. Its value points into message.
 func (x *exchange) withRecord(ctx context.Context, message []byte, use func(*logv1.Record) error) error {
 	_, encoded, _ := cutField(message, recordField)
 	before, value, after := cutField(encoded, valueField)
-	memory := x.memory.account.Reserve(membudget.Encoding) // for a large key or large headers
+	memory := x.memory.account.Reserve(membudget.Copies) // for a large key or large headers
 	defer memory.Release()
-	if err := memory.Wait(ctx, jsonCost(before)+jsonCost(after)); err != nil {
+	if err := memory.Wait(ctx, decodedCost(encoded, recordKind)+jsonCost(before)+jsonCost(after)); err != nil {
 		return err
 	}
 	r, merge := &logv1.Record{Value: value}, proto.UnmarshalOptions{Merge: true}

@@ -3,6 +3,7 @@ package httpdoor
 import (
 	"bytes"
 	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -46,4 +47,13 @@ func FuzzRecordLine(f *testing.F) {
 	f.Add([]byte("\x0a\x01a\x0a\x01b"))
 	f.Add([]byte("\x0a\x05a"))
 	f.Fuzz(requireSameLine)
+}
+
+func TestManyHeadersCostMoreThanTheirBytes(t *testing.T) {
+	resp := &logv1.ReceiveResponse{Deliveries: []*logv1.Delivery{{Record: &logv1.Record{Headers: slices.Repeat([]*logv1.Header{{}}, 1000)}}}}
+	message, err := proto.Marshal(resp)
+	require.NoError(t, err)
+	var m exchangeMemory
+	require.NoError(t, m.decodeResponse(t.Context(), message, resp))
+	require.Equal(t, 1002*256, m.encoding.Size())
 }

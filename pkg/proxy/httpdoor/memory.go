@@ -1,8 +1,12 @@
 package httpdoor
 
 import (
+	"context"
 	"io"
 	"net/http"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/logd-io/logd/pkg/internal/membudget"
 )
@@ -54,19 +58,19 @@ func bodyCost(size int) int {
 	return 2*size + 2*min(size, maxJSONBytes)
 }
 
-// reserveBody waits for the memory of a body of size bytes, or returns OVERLOADED.
-func (x *exchange) reserveBody(size int) error {
+// reserveBody waits for the memory of a body of size bytes, of which held have been read, or returns OVERLOADED.
+func (x *exchange) reserveBody(size, held int) error {
 	m, cost := &x.memory, bodyCost(size)
 	if m.body.Try(cost) {
 		return nil
 	}
 	defer x.conn.waitingBodies.Add(-1)
-	if x.conn.waitingBodies.Add(1) > maxWaitingBodies || m.body.Size() > 0 {
+	if x.conn.waitingBodies.Add(1) > maxWaitingBodies {
 		return m.body.Require(cost)
 	}
 	buffered := m.account.Reserve(membudget.Windows)
 	defer buffered.Release()
-	if err := buffered.Require(min(size, waitingBodyBytes)); err != nil {
+	if err := buffered.Require(held + min(size, waitingBodyBytes)); err != nil {
 		return err
 	}
 	return m.body.WaitBriefly(x.r.Context(), cost)
@@ -91,24 +95,61 @@ type streamedBody struct {
 func (s streamedBody) Read(b []byte) (int, error) {
 	n, err := s.ReadCloser.Read(b)
 	if s.x.memory.streamed += n; s.x.memory.streamed > membudget.SmallBytes {
-		if err := s.x.reserveBody(s.x.door.cfg.MaxMessageBytes); err != nil {
+		if err := s.x.reserveBody(s.x.door.cfg.MaxMessageBytes, 0); err != nil {
 			return 0, err
 		}
 	}
 	return n, err
 }
 
-// holdResponse counts the result of a unary call, encoded and decoded.
+// holdResponse counts the result of a unary call, encoded and decoded, in place of the last one.
 func (m *exchangeMemory) holdResponse(message []byte) {
-	if m.jsonCost = jsonCost(message); m.jsonCost == 0 {
-		m.response.Release()
-		return
+	m.encoding.Release()
+	if m.jsonCost = 0; len(message) <= membudget.SmallBytes {
+		message = nil
 	}
 	m.response.Set(2 * len(message))
 }
 
-// jsonCost returns the memory in which a message becomes JSON. A control character takes six bytes there, and the
-// encoder's buffer can be twice as large as its content.
+// decodeResponse decodes the result of a unary call. The call has had its effect, so it waits instead of returning
+// OVERLOADED.
+func (m *exchangeMemory) decodeResponse(ctx context.Context, message []byte, into proto.Message) error {
+	m.holdResponse(message)
+	decoded := decodedCost(message, into.ProtoReflect().Descriptor())
+	if m.jsonCost = decoded + jsonCost(message); decoded > 0 {
+		if err := m.encoding.Wait(ctx, m.jsonCost); err != nil {
+			return err
+		}
+	}
+	return proto.Unmarshal(message, into)
+}
+
+// decodedCost returns the memory that the parts of a message take beside their bytes, or 0 if that is little. A record
+// header of two bytes takes a hundred times that once it is decoded.
+func decodedCost(message []byte, kind protoreflect.MessageDescriptor) int {
+	const partBytes, fewParts = 256, 32
+	if n := countParts(message, kind); n > fewParts {
+		return n * partBytes
+	}
+	return 0
+}
+
+// countParts returns how many messages are nested in an encoded one.
+func countParts(message []byte, kind protoreflect.MessageDescriptor) (parts int) {
+	for {
+		number, content, rest, ok := nextField(message)
+		if !ok {
+			return parts
+		}
+		if field := kind.Fields().ByNumber(number); field != nil && field.Message() != nil {
+			parts += 1 + countParts(content, field.Message())
+		}
+		message = rest
+	}
+}
+
+// jsonCost returns the memory in which bytes become JSON. A control character takes six bytes there, and the encoder's
+// buffer can be twice as large as its content.
 func jsonCost(message []byte) int {
 	if len(message) <= membudget.SmallBytes {
 		return 0
@@ -122,10 +163,11 @@ func jsonCost(message []byte) int {
 	return cost
 }
 
-// connectCost returns the memory in which connect-go encodes, compresses and frames a message.
-func connectCost(message []byte) int {
-	if len(message) <= membudget.SmallBytes {
-		return 0
+// connectCost returns the memory in which connect-go encodes, compresses and frames a response.
+func (x *exchange) connectCost(message []byte) int {
+	cost := decodedCost(message, x.method.Output())
+	if len(message) > membudget.SmallBytes {
+		cost += 6 * len(message)
 	}
-	return 6 * len(message)
+	return cost
 }

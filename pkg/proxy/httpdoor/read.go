@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/internal/startat"
@@ -103,8 +104,8 @@ func (x *exchange) follow(ctx context.Context, s span, n uint64, flush func() er
 	if err != nil {
 		return err
 	}
-	_, err = x.stream(ctx, logv1.Topics_ConsumeStream_FullMethodName, req, inproc.Sink{Flush: flush, Message: func(message []byte) error {
-		if err := x.withRecord(ctx, message, each); err != nil {
+	_, err = x.stream(ctx, logv1.Topics_ConsumeStream_FullMethodName, req, inproc.Sink{Flush: flush, Message: func(message mem.BufferSlice) error {
+		if err := x.withRecord(ctx, message[0].ReadOnlyData(), each); err != nil {
 			return err
 		}
 		if n--; n == 0 {

@@ -6,7 +6,6 @@
 package inproc
 
 import (
-	"bytes"
 	"context"
 	"sync"
 
@@ -16,7 +15,6 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"github.com/logd-io/logd/pkg/internal/buffers"
 	"github.com/logd-io/logd/pkg/internal/services"
 )
 
@@ -53,7 +51,7 @@ func (s *Server) Unary(ctx context.Context, name string, request []byte) (reply 
 		}
 		message, err := s.encode(answer)
 		if err == nil {
-			reply.Message = bytes.Clone(message.ReadOnlyData())
+			reply.Message = message.Materialize()
 			message.Free()
 		}
 		return err
@@ -70,13 +68,12 @@ func (s *Server) decode(message []byte, into any) error {
 }
 
 // encode returns the encoded message, which the caller frees.
-func (s *Server) encode(message any) (mem.Buffer, error) {
+func (s *Server) encode(message any) (mem.BufferSlice, error) {
 	data, err := s.Codec().Marshal(message)
 	if err != nil {
 		return nil, status.Errorf(codes.Internal, "malformed answer: %v", err)
 	}
-	defer data.Free()
-	return data.MaterializeToBuffer(&buffers.Pool), nil
+	return data, nil
 }
 
 func unknownMethod(name string) error {

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
@@ -20,9 +21,9 @@ var ErrEnough = errors.New("the caller has all the messages that it wants")
 // Sink takes the answers of a stream. Header, Message and Flush may run on another goroutine, but one at
 // a time, and never after Stream has returned.
 type Sink struct {
-	Header  func(metadata.MD) error // called once, before the first message; may be nil
-	Message func([]byte) error      // the bytes are shared, and valid only during the call
-	Flush   func() error            // called after each successful Message, unless the next follows at once; may be nil
+	Header  func(metadata.MD) error     // called once, before the first message; may be nil
+	Message func(mem.BufferSlice) error // the bytes are shared, and valid only during the call
+	Flush   func() error                // called after each successful Message, unless the next follows at once; may be nil
 	// Abort unblocks a running call of Header, Message or Flush. Stream calls it if an interceptor has ended the stream
 	// while its handler still runs.
 	Abort func()
@@ -120,7 +121,7 @@ func (s *stream) SendMsg(m any) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err = s.begin(); err == nil {
-		err = s.sink.Message(message.ReadOnlyData())
+		err = s.sink.Message(message)
 	}
 	if err == nil && s.sink.Flush != nil && !hasNext(m) {
 		err = s.sink.Flush()

@@ -38,7 +38,7 @@ func TestASinkFlushesOnceForABurst(t *testing.T) {
 	s.RegisterService(&grpc.ServiceDesc{ServiceName: "test", Streams: []grpc.StreamDesc{{StreamName: "Letters", Handler: handler}}}, nil)
 	got := ""
 	_, err := s.Stream(t.Context(), "/test/Letters", inproc.Single(nil), inproc.Sink{
-		Message: func(m []byte) error { got += string(m); return nil },
+		Message: func(m mem.BufferSlice) error { got += string(m.Materialize()); return nil },
 		Flush:   func() error { got += "|"; return nil },
 	})
 	require.NoError(t, err)

@@ -72,7 +72,7 @@ func InvokeAs[Resp any](ctx context.Context, c Call, principal, method string, r
 	}
 	var err error
 	if c.Kind == Read {
-		err = relay.FetchWithin(ctx, pageBytes, false, invoke)
+		err = c.Relay.FetchWithin(ctx, pageBytes, false, invoke)
 	} else {
 		err = invoke(relay.AnySize) // the response to a change is small
 	}

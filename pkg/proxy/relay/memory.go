@@ -11,14 +11,18 @@ import (
 	"github.com/logd-io/logd/pkg/internal/membudget"
 )
 
-// smallResponseBytes is the largest message that the proxy takes from a node without a reservation.
-const smallResponseBytes = 16 << 10
+// SmallResponseBytes is the largest message that the proxy takes from a node without a reservation.
+const SmallResponseBytes = 16 << 10
+
+// maxSmallFetches limits the reads without a reservation, apart from long polls. A node does the work for a refused
+// response too, so thousands at once would keep it from serving any.
+const maxSmallFetches = 256
 
 // The options of a call to a node, with and without a reservation for its response. gRPC refuses a message by its
 // prefix, so nodes of every version can be asked this way.
 var (
 	AnySize   grpc.CallOption = grpc.EmptyCallOption{}
-	SmallOnly                 = grpc.MaxCallRecvMsgSize(smallResponseBytes)
+	SmallOnly                 = grpc.MaxCallRecvMsgSize(SmallResponseBytes)
 )
 
 // IsTooLarge returns whether gRPC has refused a node's message for its size.
@@ -28,16 +32,22 @@ func IsTooLarge(err error) bool {
 
 // FetchWithin calls fetch, which gets a response that takes up to size bytes of the client's budget, and which must be
 // idempotent. fetch passes limit to its calls. If the memory is not free, it first asks for a small response, so that
-// small reads never wait behind large ones and thousands of long polls hold nothing. The transport counts the response
+// small reads do not wait behind large ones and thousands of long polls hold nothing. The transport counts the response
 // from when it gets it.
-func FetchWithin(ctx context.Context, size int, isLongPoll bool, fetch func(limit grpc.CallOption) error) error {
+func (r *Relay) FetchWithin(ctx context.Context, size int, isLongPoll bool, fetch func(limit grpc.CallOption) error) error {
 	memory := membudget.From(ctx).Reserve(membudget.Responses)
 	defer memory.Release()
 	if isLongPoll && memory.TrySpare(size) || !isLongPoll && memory.Try(size) {
 		return fetch(AnySize)
 	}
-	if err := fetch(SmallOnly); !IsTooLarge(err) {
-		return err
+	if isLongPoll || r.smallFetches.TryAcquire(1) {
+		err := fetch(SmallOnly)
+		if !isLongPoll {
+			r.smallFetches.Release(1)
+		}
+		if !IsTooLarge(err) {
+			return err
+		}
 	}
 	if err := memory.WaitBriefly(ctx, size); err != nil {
 		return WithPushback(ctx, err)

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 	"go.opentelemetry.io/otel/trace"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/logd-io/logd/internal/defaults"
 	"github.com/logd-io/logd/internal/wait"
@@ -59,6 +60,7 @@ type Config struct {
 // and Close.
 type Relay struct {
 	Config
+	smallFetches *semaphore.Weighted
 
 	draining  context.Context //nolint:containedctx // Drain cancels it
 	drain     context.CancelFunc
@@ -91,7 +93,7 @@ func New(cfg Config) (*Relay, error) {
 	if cfg.HoldTimeout <= 0 {
 		cfg.HoldTimeout = defaults.HoldTimeout
 	}
-	r := &Relay{Config: cfg, closed: make(chan struct{})}
+	r := &Relay{smallFetches: semaphore.NewWeighted(maxSmallFetches), Config: cfg, closed: make(chan struct{})}
 	r.ending, r.endStream = context.WithCancel(context.Background())
 	r.draining, r.drain = context.WithCancel(r.ending)
 	return r, nil
