@@ -116,7 +116,7 @@ func (p *pool) next() (*list.Element, *waiter) {
 // canTake returns whether owner can have n more bytes without passing a waiter.
 func (b *Budget) canTake(use Use, owner string, n int) bool {
 	p := &b.pools[use]
-	if use == Requests && n < p.limit/128 && p.held[owner] < p.limit/8 && p.used+n <= p.limit+p.limit/4 && b.total+n <= b.limit {
+	if use == Requests && 0 < n && n < p.limit/128 && p.held[owner] < p.limit/8 && p.used+n <= p.limit+p.limit/4 && b.total+n <= b.limit {
 		return true // a modest request passes large uploads, which may be slow
 	}
 	_, w := p.next()
