@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
@@ -11,13 +12,30 @@ import (
 )
 
 // Ready waits until there is a leader and the proxy accepts records. It returns an error if ctx ends or the proxy
-// stops before that.
+// stops before that. It does not wait for a policy that denies the proxy's calls to change.
 func (c *Cluster) Ready(ctx context.Context) (err error) {
 	conn, err := grpc.NewClient(c.Proxy(), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, conn.Close()) }()
+	for {
+		round, cancel := context.WithCancel(ctx)
+		timer := time.AfterFunc(time.Second, cancel)
+		err := awaitServing(round, conn)
+		isRoundOver := !timer.Stop()
+		cancel()
+		if err == nil || !isRoundOver || ctx.Err() != nil {
+			return err
+		}
+		if c.proxy.IsDenied() && c.Leader() != nil {
+			return nil
+		}
+	}
+}
+
+// awaitServing waits until the proxy reports that it is ready.
+func awaitServing(ctx context.Context, conn *grpc.ClientConn) error {
 	watch, err := healthv1.NewHealthClient(conn).Watch(ctx, &healthv1.HealthCheckRequest{}, grpc.WaitForReady(true))
 	if err != nil {
 		return err

@@ -164,6 +164,9 @@ func secondsOrNil(d time.Duration) *float64 {
 
 const deniedPrefix = "the nodes would deny every call: "
 
+// IsDenied reports whether the proxy is not ready because the nodes' policy would deny every call.
+func (p *Proxy) IsDenied() bool { return isDenied(p.holder.Load()) }
+
 // isDenied reports whether there are nodes to call, and they would deny every call.
 func isDenied(t *route.Table) bool {
 	return t.Denial != "" && (t.Leader != nil || len(t.Followers) > 0)
