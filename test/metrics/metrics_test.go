@@ -235,7 +235,7 @@ var allowedLabels = map[string]string{
 	"grpc_service": "ours, or other", "grpc_type": "four, or other", "goversion": "one", "limit": "four", "source": "four", "why": "four", "method": "of our services, or other",
 	"outcome": "of throttle", "peer": "nodes of the Raft configuration", "reason": "of control", "result": "two or three", "revision": "one", "role": "two", "setting": "tls, upstream.tls, listener.tls",
 	"state": "three", "consumer": "at most 50 at a time", "kind": "cursor and queue",
-	"topic": "at most 50 that the operator lists, or those of consumer", "upstream": "nodes in the table, and at most 64", "verdict": "three", "version": "one",
+	"topic": "at most 50 that the operator lists, or those of consumer", "upstream": "nodes in the table, and at most 64", "use": "of membudget", "verdict": "three", "version": "one",
 }
 
 func TestNamesFollowTheRules(t *testing.T) {
