@@ -66,6 +66,9 @@ func (p *Proxy) Run(ctx context.Context) error {
 	door := start("http", func(context.Context) error { return p.door.Run() })
 	listener := start("listener", func(context.Context) error {
 		limited := netlimit.Listener{Listener: p.lis, PendingConns: p.bounds.unidentified, Handshakes: p.bounds.turns}
+		if limited.Handshakes == nil {
+			limited.Pause = 2 * time.Millisecond
+		}
 		return p.server.Serve(limited)
 	})
 	p.log.Info("logproxy is running", "id", p.id, "listener", p.addrs.Listener, "gossip", p.addrs.Gossip, "admin", p.addrs.Admin)

@@ -124,12 +124,18 @@ type Listener struct {
 	net.Listener
 	PendingConns *PendingConns
 	Handshakes   *HandshakeLimiter // delays accepting if many handshakes wait; may be nil
+	// Pause delays each Accept while PendingConns is over half full. Without handshakes to pace it, a burst would push out
+	// connections whose first request has not been read yet.
+	Pause time.Duration
 }
 
 // Accept returns a *Conn.
 func (l Listener) Accept() (net.Conn, error) {
 	if l.Handshakes != nil {
 		l.Handshakes.Accept()
+	}
+	if l.Pause > 0 && l.PendingConns.Len() > l.PendingConns.limit/2 {
+		time.Sleep(l.Pause)
 	}
 	c, err := l.Listener.Accept()
 	if err != nil {
