@@ -38,7 +38,7 @@ type feed struct {
 	account     *membudget.Account
 	minPosition record.Position    // the minimum position in its requests until a record has arrived
 	cancel      context.CancelFunc // ends run
-	wake        chan struct{}      // capacity 1: signals that the field wanted has become true
+	wake        chan struct{}      // capacity 1: signals that the field wanted may have become true
 
 	// The rest is guarded by hub.mu.
 
@@ -78,7 +78,7 @@ func (h *hub) startFeed(t *tail) (*feed, error) {
 // run fetches records, starting at the given offset, and ends the feed when fetching ends.
 func (g *feed) run(ctx context.Context, offset record.Offset) {
 	defer g.cancel()
-	p := &fetch{feed: g, nextOffset: offset, lastMinPosition: g.minPosition, memory: g.account.Reserve(membudget.Streams), timer: time.NewTimer(turnTime)}
+	p := &fetch{feed: g, nextOffset: offset, lastMinPosition: g.minPosition, memory: g.account.Reserve(membudget.Streams)}
 	defer p.memory.Release()
 	err := p.run(ctx)
 	g.end(err, p.lastMinPosition)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -35,7 +36,7 @@ type fetch struct {
 
 	memory    membudget.Reservation // for the open stream; memory.go has the rules
 	turnStart time.Time             // when a stream was last opened with a reservation
-	timer     *time.Timer           // for awaitReaders
+	hasAlarm  atomic.Bool           // a timer will wake awaitReaders
 }
 
 // run fetches until ctx ends or an error is final, and returns the error for the clients.

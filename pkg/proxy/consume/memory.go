@@ -60,18 +60,16 @@ func (p *fetch) checkTurn(isHeartbeat bool) error {
 // awaitReaders waits until a reader wants another chunk. The node fills the stream's window meanwhile, so it returns
 // errPaused if that takes long, or if the fetch has no memory for it.
 func (p *fetch) awaitReaders(ctx context.Context) error {
-	for waited := time.Duration(0); !p.isWanted(); {
-		if waited > 0 && (waited >= pauseAfter || !p.isReserved() || p.account.IsShort(membudget.Streams)) {
+	for began := time.Now(); !p.isWanted(); {
+		waited := time.Since(began)
+		if waited >= pauseAfter || waited >= turnTime && (!p.isReserved() || p.account.IsShort(membudget.Streams)) {
 			return errPaused
 		}
-		p.timer.Reset(turnTime)
-		select {
-		case <-p.wake:
-			p.timer.Stop()
-		case <-p.timer.C:
-			waited += turnTime
-		case <-ctx.Done():
-			return context.Cause(ctx)
+		if !p.hasAlarm.Swap(true) { // one timer serves many chunks
+			time.AfterFunc(turnTime, func() { p.hasAlarm.Store(false); wait.Wake(p.wake) })
+		}
+		if err := wait.For(ctx, p.wake); err != nil {
+			return err
 		}
 	}
 	return nil
