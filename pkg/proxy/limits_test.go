@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"strconv"
 	"strings"
@@ -400,17 +401,16 @@ func TestTheOldestSilentConnectionIsClosed(t *testing.T) {
 	cc := testutil.Dial(t, r.Addr(), nil)
 	ctx := testutil.Context(t, bound)
 	require.NoError(t, echo(ctx, cc))
-	var opened int
 	var all []net.Conn
-	for opened = 0; r.gauge(t, `logproxy_connections_refused_total{limit="unknown"}`) == 0; opened += 100 {
-		require.Less(t, opened, 2000, "the proxy closes no silent connection")
-		for range 100 {
-			all = append(all, http2test.Dial(t, r.Addr(), bound))
-		}
+	for range 1100 {
+		all = append(all, http2test.Dial(t, r.Addr(), bound))
 	}
+	_, err := all[0].Read(make([]byte, 1))
+	require.ErrorIs(t, err, io.EOF)
 	require.LessOrEqual(t, r.gauge(t, "logproxy_connections_unknown"), 1024.0)
 	require.NoError(t, echo(ctx, cc))
 	require.NoError(t, echo(ctx, testutil.Dial(t, r.Addr(), nil)))
+	require.Positive(t, r.gauge(t, `logproxy_connections_refused_total{limit="unknown"}`))
 	for _, c := range all {
 		_ = c.Close()
 	}

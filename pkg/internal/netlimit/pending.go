@@ -135,7 +135,7 @@ func (l Listener) Accept() (net.Conn, error) {
 		l.Handshakes.Accept()
 	}
 	if l.Pause > 0 && l.PendingConns.Len() > l.PendingConns.limit/2 {
-		time.Sleep(l.Pause)
+		time.Sleep(l.Pause) //nolint:forbidigo // it limits a rate, and waits for no event
 	}
 	c, err := l.Listener.Accept()
 	if err != nil {
