@@ -89,7 +89,7 @@ linters:
             - "!**/pkg/apierr/**"
             - "!**/pkg/api/**"
             - "!**/pkg/server/**"
-            - "!**/pkg/internal/rpcserver/**" # it implements the protocol
+            - "!**/internal/rpc/rpcserver/**" # it implements the protocol
             # A proxy may receive a transport's status, which has no reason.
             - "!**/pkg/proxy/**"
             # telemetry uses the code only to count and log calls.

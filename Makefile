@@ -123,7 +123,7 @@ test-deploy: ## check the files in deploy for Kubernetes, Helm, Nomad and Grafan
 	cd test/deploy && GOWORK=off $(GO) test -vet all -count 1 -timeout 6m -p 2 $(TEST_FLAGS) ./...
 
 test-browser: ## test the admin pages in Debian's chromium (TEST_FLAGS=-update writes the pictures in docs/images)
-	cd test/browser && GOWORK=off $(GO) test -v -run '^TestSystem' -count 1 -timeout 6m $(TEST_FLAGS) ./...
+	cd test/e2e/browser && GOWORK=off $(GO) test -v -run '^TestSystem' -count 1 -timeout 6m $(TEST_FLAGS) ./...
 
 test-long: ## run the tests that take a minute each, without the race detector
 	$(GO) test -v -run '^TestLong' -count 1 -timeout 12m $(TEST_FLAGS) ./test/e2e
@@ -244,7 +244,7 @@ BROKEN := This was released and has to stay: docs/promises.md says what to do.
 release-baseline: $(TOOLS)/promises.stamp ## record the current interfaces as promised, for a release
 	$(TOOLS)/goapi write $(BASELINE)/go.txtar $(PROMISED)
 	rm -rf $(BASELINE)/proto && cp -r pkg/api $(BASELINE)/proto && find $(BASELINE)/proto -name '*.go' -delete
-	LOGD_TEST_RELEASE=$(VERSION) $(GO) test -count 1 -run '^TestReleased' ./cmd/... ./test/metrics ./test/promises/... ./test/e2e
+	LOGD_TEST_RELEASE=$(VERSION) $(GO) test -count 1 -run '^TestReleased' ./cmd/... ./test/promises/metrics ./test/promises/... ./test/e2e
 
 ## --- supply chain ---
 

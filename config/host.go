@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/logd-io/logd/internal/textfile"
+	"github.com/logd-io/logd/internal/files"
 )
 
 // GossipKeyLen is the length of a gossip key in bytes.
@@ -37,12 +37,12 @@ func gossipKeys(inline, file string) ([][]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("gossip key: %w", err)
 	}
-	if err := textfile.CheckSecretMode(file, info.Mode()); err != nil {
+	if err := files.CheckSecretMode(file, info.Mode()); err != nil {
 		return nil, fmt.Errorf("gossip key: %w", err)
 	}
 	content, err := os.ReadFile(file)
 	if err == nil {
-		content, err = textfile.UTF8(content)
+		content, err = files.UTF8(content)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("gossip key: %w", err)

@@ -3,7 +3,7 @@ package config
 import (
 	"time"
 
-	"github.com/logd-io/logd/internal/cgroup"
+	"github.com/logd-io/logd/internal/limits/cgroup"
 )
 
 // Limits are a node's defences against its clients.

@@ -14,7 +14,7 @@ import (
 	"github.com/hashicorp/hcl/v2/gohcl"
 	"github.com/hashicorp/hcl/v2/hclparse"
 
-	"github.com/logd-io/logd/internal/textfile"
+	"github.com/logd-io/logd/internal/files"
 )
 
 // From says where a configuration comes from. Later sources take precedence: defaults, Paths in
@@ -121,7 +121,7 @@ func (l *loader) parse(name string) hcl.Body {
 		return nil
 	}
 	l.read = append(l.read, name)
-	if src, err = textfile.UTF8(src); err != nil {
+	if src, err = files.UTF8(src); err != nil {
 		l.unreadable(name, err)
 		return nil
 	}
@@ -217,7 +217,7 @@ func (l *loader) environ(environ []string, prefix string, target reflect.Value) 
 	}
 	for _, path := range textPaths(target) {
 		name := variable(prefix, path)
-		if value := textfile.Unquote(vars[name]); value != "" {
+		if value := files.Unquote(vars[name]); value != "" {
 			l.applyText(fieldAt(target, path), value, "environment "+name)
 			at := l.origins[path]
 			at.raw = vars[name]

@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/logd-io/logd/internal/defaults"
+	"github.com/logd-io/logd/internal/settings/defaults"
 )
 
 // Node is the configuration of a storage node.

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/logd-io/logd/internal/defaults"
+	"github.com/logd-io/logd/internal/settings/defaults"
 )
 
 // Proxy is the configuration of a logproxy.

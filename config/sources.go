@@ -6,8 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/logd-io/logd/internal/ascii"
-	"github.com/logd-io/logd/internal/znode"
+	"github.com/logd-io/logd/internal/syntax"
 )
 
 // sourceSettings lists the kinds of discovery with the settings that each may have.
@@ -78,7 +77,7 @@ func (v *validator) foreignSettings(path string, d Discovery) {
 func (v *validator) dns(path string, d Discovery) {
 	if v.required(path+".name", d.Name) {
 		v.host(path+".name", d.Name)
-		if !ascii.IsVisible(d.Name) || strings.ContainsAny(d.Name, "/:[]") {
+		if !syntax.IsVisible(d.Name) || strings.ContainsAny(d.Name, "/:[]") {
 			v.add(path+".name", "%q: a DNS name, without a port", d.Name)
 		} else if !hasLabels(d.Name) {
 			v.add(path+".name", "%q: a DNS name is labels of 1 to 63 bytes with dots between them", d.Name)
@@ -132,7 +131,7 @@ func (v *validator) zookeeper(path string, r Register) {
 		}
 	}
 	if v.required(path+".path", r.Path) {
-		if err := znode.Check(r.Path); err != nil {
+		if err := syntax.CheckZNode(r.Path); err != nil {
 			v.add(path+".path", "%v", err)
 		}
 	}

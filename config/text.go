@@ -6,7 +6,7 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/logd-io/logd/internal/textfile"
+	"github.com/logd-io/logd/internal/files"
 )
 
 // texts reports likely mistakes in string values, such as stray spaces or quotes. It skips settings that already have
@@ -34,7 +34,7 @@ func (v *validator) text(path, value string) {
 		v.add(path, "%q begins or ends with a space or a line break", value)
 	case strings.ContainsFunc(value, unicode.IsControl):
 		v.add(path, "%q contains an invisible character", value)
-	case textfile.Unquote(value) != value:
+	case files.Unquote(value) != value:
 		v.add(path, "%q has quotes inside its quotes: leave them out", value)
 	case isPath(path) && strings.HasPrefix(value, "~"):
 		v.add(path, "%q: only a shell expands ~; write the whole path, or ./%s for a file of that name", value, value)

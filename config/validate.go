@@ -13,8 +13,8 @@ import (
 
 	hclog "github.com/hashicorp/go-hclog"
 
-	"github.com/logd-io/logd/internal/ascii"
-	"github.com/logd-io/logd/internal/lookup"
+	"github.com/logd-io/logd/internal/net/lookup"
+	"github.com/logd-io/logd/internal/syntax"
 )
 
 // validator collects the problems that Validate finds.
@@ -145,7 +145,7 @@ func (c *Proxy) Validate() error {
 	v.memory(c.Limits.Memory)
 	v.rates(c.Limits.ProduceRate, c.Limits.ConsumeRate, c.Limits.RequestRate)
 	v.oneOf("get_servers", c.GetServers, "proxy", "cluster")
-	if !ascii.IsVisible(c.Principal) {
+	if !syntax.IsVisible(c.Principal) {
 		v.add("principal", "%q: only printable ASCII without spaces", c.Principal)
 	}
 	checkRange(v, "drain_delay", c.DrainDelay, 0, time.Hour)

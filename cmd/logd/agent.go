@@ -8,7 +8,7 @@ import (
 
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/lookup"
+	"github.com/logd-io/logd/internal/net/lookup"
 	"github.com/logd-io/logd/pkg/agent"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/telemetry"

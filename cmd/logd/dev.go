@@ -17,8 +17,8 @@ import (
 	"golang.org/x/term"
 
 	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/quorum"
 	"github.com/logd-io/logd/pkg/devcluster"
+	"github.com/logd-io/logd/pkg/replica/election"
 	"github.com/logd-io/logd/pkg/telemetry"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
@@ -302,7 +302,7 @@ func (d *console) quorumStatus() string {
 		}
 	}
 	text := fmt.Sprintf("%d of %d nodes are up", len(up), len(d.cluster.Nodes()))
-	if len(up) < quorum.Of(len(d.cluster.Nodes())) {
+	if len(up) < election.Quorum(len(d.cluster.Nodes())) {
 		return text + ", which is not a majority: produces are held, then fail"
 	}
 	return text + " (" + strings.Join(up, ", ") + ")"

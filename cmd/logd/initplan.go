@@ -17,7 +17,7 @@ import (
 	"syscall"
 
 	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/lookup"
+	"github.com/logd-io/logd/internal/net/lookup"
 	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/pkg/vfs"
 )

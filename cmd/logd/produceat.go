@@ -7,7 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/logd-io/logd/internal/bytesize"
+	"github.com/logd-io/logd/internal/syntax"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/record"
@@ -19,7 +19,7 @@ func produceAt(ctx context.Context, c *client.Client, part *logv1.TopicRecords, 
 	size := 0
 	err := sendLines(ctx, read, key, func(_ context.Context, r *logv1.Record) error {
 		if size += proto.Size(r) + record.Overhead; size > record.MaxProduceBatch {
-			return fmt.Errorf("record %d does not fit: with -expected-offset, all records are one batch of at most %s", len(part.Records)+1, bytesize.Compact(record.MaxProduceBatch))
+			return fmt.Errorf("record %d does not fit: with -expected-offset, all records are one batch of at most %s", len(part.Records)+1, syntax.CompactSize(record.MaxProduceBatch))
 		}
 		part.Records = append(part.Records, r)
 		return nil

@@ -16,7 +16,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/textfile"
+	"github.com/logd-io/logd/internal/files"
 	"github.com/logd-io/logd/pkg/replica/datadir"
 	"github.com/logd-io/logd/pkg/replica/offline"
 )
@@ -178,7 +178,7 @@ func readSurvivors(ctx context.Context, env cli.Env, compare []string) (others [
 		} else {
 			var b []byte
 			if b, err = os.ReadFile(path); err == nil {
-				b, err = textfile.UTF8(b)
+				b, err = files.UTF8(b)
 			}
 			if err == nil {
 				err = json.Unmarshal(b, &d)

@@ -5,12 +5,12 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/startat"
+	"github.com/logd-io/logd/internal/syntax"
 	"github.com/logd-io/logd/pkg/client"
 )
 
 // start is the place where reading begins: an offset, a time, or one end of the log.
-type start struct{ startat.Start }
+type start struct{ syntax.Start }
 
 // startUsage describes a flag that takes a start.
 const startUsage = "`earliest|latest|offset|time`; -5 means the last five records. A time is like 2006-01-02 or\n2006-01-02T15:04:05Z, or an age like 10m"
@@ -18,13 +18,13 @@ const startUsage = "`earliest|latest|offset|time`; -5 means the last five record
 // parseFrom parses the -from flag of consume. The default is the beginning of the log or, with -follow, its end.
 func parseFrom(text string, follow bool) (start, error) {
 	if text == "" {
-		return start{startat.Start{FromEnd: follow}}, nil
+		return start{syntax.Start{FromEnd: follow}}, nil
 	}
 	return parseStart("-from", text)
 }
 
 func parseStart(flag, text string) (start, error) {
-	at, err := startat.Parse(text, time.Now())
+	at, err := syntax.ParseStart(text, time.Now())
 	if err != nil {
 		return start{}, cli.Usagef("%s %q: %w", flag, text, err)
 	}

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/logd-io/logd/internal/bytesize"
 	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/syntax"
 	"github.com/logd-io/logd/pkg/agent"
 )
 
@@ -46,7 +46,7 @@ func writeStatus(env cli.Env, st agent.Status) error {
 		disk += ", which is too little"
 	}
 	if t := st.Topics; t.Enabled && t.Holder != "" {
-		disk += fmt.Sprintf("; topic %s holds %s", t.Holder, bytesize.Compact(t.Held))
+		disk += fmt.Sprintf("; topic %s holds %s", t.Holder, syntax.CompactSize(t.Held))
 	}
 	facts.Add("Disk", disk)
 	for _, warning := range st.Topics.Warnings {

@@ -5,8 +5,8 @@ import (
 	"flag"
 	"fmt"
 
-	"github.com/logd-io/logd/internal/bytesize"
 	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/syntax"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/record"
@@ -184,7 +184,7 @@ func (c topicCall) delete(ctx context.Context, args []string, ask bool) error {
 	out, text := deleteTopicResult{Name: t.GetName(), ID: t.GetId(), consumerNames: consumers}, fmt.Sprintf("==> Deleted topic %s%s\n", t.GetName(), consumers.text())
 	if holder != nil {
 		out.HoldsMost = newTopicJSON(holder)
-		text += fmt.Sprintf("    Topic %s holds the most disk space: %s\n", holder.GetName(), bytesize.Compact(holder.GetHeldBytes()))
+		text += fmt.Sprintf("    Topic %s holds the most disk space: %s\n", holder.GetName(), syntax.CompactSize(holder.GetHeldBytes()))
 	}
 	return c.format.Answer(c.env.Stdout, out, text)
 }

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/logd-io/logd/internal/bytesize"
 	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/syntax"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
@@ -53,7 +53,7 @@ func (s *topicJSON) lastWrite() string {
 func writeTopics(w io.Writer, format cli.Format, topics []*logv1.Topic) error {
 	header := []string{"TOPIC", "LOWEST", "NEXT", "SIZE", "HOLDS", "RETAIN", "LAST WRITE"}
 	return cli.WriteList(w, format, topics, newTopicJSON, header, func(s *topicJSON) []any {
-		return []any{s.Name, s.Lowest, s.Next, bytesize.Compact(s.Bytes), bytesize.Compact(s.Held), ageText(s.Retain), s.lastWrite()}
+		return []any{s.Name, s.Lowest, s.Next, syntax.CompactSize(s.Bytes), syntax.CompactSize(s.Held), ageText(s.Retain), s.lastWrite()}
 	})
 }
 
@@ -65,8 +65,8 @@ func writeTopic(w io.Writer, format cli.Format, title string, t *logv1.Topic) er
 	return cli.WriteFacts(w, title+" "+s.Name, []cli.Fact{
 		{Name: "ID", Value: fmt.Sprint(s.ID)},
 		{Name: "Offsets", Value: fmt.Sprintf("[%d, %d)", s.Lowest, s.Next)},
-		{Name: "Size", Value: bytesize.Compact(s.Bytes)},
-		{Name: "Holds", Value: bytesize.Compact(s.Held) + " of each node's disk"},
+		{Name: "Size", Value: syntax.CompactSize(s.Bytes)},
+		{Name: "Holds", Value: syntax.CompactSize(s.Held) + " of each node's disk"},
 		{Name: "Retain", Value: cmp.Or(ageText(s.Retain), "as the cluster does")},
 		{Name: "Last Write", Value: cmp.Or(s.lastWrite(), "-")},
 	})

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/defaults"
+	"github.com/logd-io/logd/internal/settings/defaults"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"

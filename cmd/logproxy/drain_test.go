@@ -5,7 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/admintest"
+	"github.com/logd-io/logd/internal/testutil/admintest"
 	"github.com/logd-io/logd/pkg/telemetry"
 )
 

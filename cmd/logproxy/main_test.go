@@ -18,10 +18,10 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/admintest"
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/internal/cli/clitest"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/admintest"
 	"github.com/logd-io/logd/pkg/proxy"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/telemetry"

@@ -16,7 +16,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/logd-io/logd/internal/lookup"
+	"github.com/logd-io/logd/internal/net/lookup"
 	"github.com/logd-io/logd/pkg/telemetry"
 )
 

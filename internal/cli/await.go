@@ -6,7 +6,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/logd-io/logd/internal/loglimit"
+	"github.com/logd-io/logd/internal/observe/loglimit"
 	"github.com/logd-io/logd/internal/wait"
 )
 

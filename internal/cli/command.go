@@ -18,7 +18,7 @@ import (
 	hcli "github.com/hashicorp/cli"
 	"golang.org/x/term"
 
-	"github.com/logd-io/logd/internal/textfile"
+	"github.com/logd-io/logd/internal/files"
 )
 
 // Exit codes.
@@ -76,7 +76,7 @@ func OSEnv() Env {
 func (e Env) Getenv(name string) string {
 	for _, kv := range slices.Backward(e.Environ) {
 		if value, ok := strings.CutPrefix(kv, name+"="); ok {
-			return textfile.Unquote(value)
+			return files.Unquote(value)
 		}
 	}
 	return ""

@@ -6,7 +6,7 @@
 // line, and 3 for a fatal fault of the process.
 //
 // The output of -format json follows the rule for keys in docs/ops/monitoring.md, which
-// test/jsonkeys checks.
+// test/promises/jsonkeys checks.
 //
 // The package never ends the process: only main does.
 package cli

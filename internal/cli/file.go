@@ -3,10 +3,10 @@ package cli
 import (
 	"io"
 
-	"github.com/logd-io/logd/internal/wholefile"
+	"github.com/logd-io/logd/internal/files"
 )
 
-// MakeFile calls write to make a new file that only its owner may access, as [wholefile.Create] does.
+// MakeFile calls write to make a new file that only its owner may access, as [files.Create] does.
 // "-" stands for stdout, unless that is a terminal.
 func MakeFile(env Env, file string, write func(io.Writer) error) error {
 	if file == "-" {
@@ -15,5 +15,5 @@ func MakeFile(env Env, file string, write func(io.Writer) error) error {
 		}
 		return write(env.Stdout)
 	}
-	return wholefile.Create(file, 0o600, write)
+	return files.Create(file, 0o600, write)
 }

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/logd-io/logd/internal/cgroup"
+	"github.com/logd-io/logd/internal/limits/cgroup"
 	"github.com/logd-io/logd/internal/procs"
 	"github.com/logd-io/logd/internal/sysmon"
 	"github.com/logd-io/logd/internal/wait"

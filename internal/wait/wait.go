@@ -1,5 +1,5 @@
 // Package wait has the ways of waiting that most packages need: for a duration that can be cut short,
-// for a token or a signal from another goroutine, and for longer after each failure.
+// for a token or a signal from another goroutine, for shared work, and for longer after each failure.
 package wait
 
 import (

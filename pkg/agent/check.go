@@ -4,8 +4,8 @@ import (
 	"errors"
 
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/settings/named"
 	"github.com/logd-io/logd/pkg/authz"
-	"github.com/logd-io/logd/pkg/internal/named"
 	"github.com/logd-io/logd/pkg/registrar"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )

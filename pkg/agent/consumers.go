@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/logd-io/logd/pkg/internal/adminpage"
+	"github.com/logd-io/logd/internal/observe/adminpage"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/dispatch"

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/pkg/internal/events"
+	"github.com/logd-io/logd/internal/observe/events"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 )

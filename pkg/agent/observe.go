@@ -7,10 +7,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/logd-io/logd/internal/bytesize"
+	"github.com/logd-io/logd/internal/observe/events"
+	"github.com/logd-io/logd/internal/syntax"
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/commitlog"
-	"github.com/logd-io/logd/pkg/internal/events"
 	"github.com/logd-io/logd/pkg/membership"
 	"github.com/logd-io/logd/pkg/replica"
 )
@@ -150,9 +150,9 @@ func (o *observer) observeStats(st replica.Stats, slowSyncs uint64) {
 	}
 	switch {
 	case st.DiskLow && !was.DiskLow:
-		o.events.Addf("disk", events.Error, o.id, "the disk is below its reserve: %s are free, and %s should stay free", bytesize.Text(st.DiskFree), bytesize.Text(st.DiskReserve))
+		o.events.Addf("disk", events.Error, o.id, "the disk is below its reserve: %s are free, and %s should stay free", syntax.Size(st.DiskFree), syntax.Size(st.DiskReserve))
 	case was.DiskLow && !st.DiskLow:
-		o.events.Addf("disk", events.Info, o.id, "the disk is above its reserve again: %s are free", bytesize.Text(st.DiskFree))
+		o.events.Addf("disk", events.Info, o.id, "the disk is above its reserve again: %s are free", syntax.Size(st.DiskFree))
 	}
 	if st.Lowest > was.Lowest {
 		o.events.Add(events.Event{Kind: "retention", Node: o.id, Count: uint64(st.Lowest - was.Lowest),

@@ -5,7 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/pkg/internal/events"
+	"github.com/logd-io/logd/internal/observe/events"
 	"github.com/logd-io/logd/pkg/membership"
 	"github.com/logd-io/logd/pkg/replica"
 )

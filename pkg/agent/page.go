@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/logd-io/logd/internal/bytesize"
-	"github.com/logd-io/logd/pkg/internal/adminpage"
+	"github.com/logd-io/logd/internal/observe/adminpage"
+	"github.com/logd-io/logd/internal/syntax"
 	"github.com/logd-io/logd/pkg/membership"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/identity"
@@ -39,11 +39,11 @@ func (a *Agent) pageView() *adminpage.View {
 			{Name: "RPC", Value: st.Addrs.RPC},
 			{Name: "Gossip", Value: st.Addrs.Gossip},
 			{Name: "Readable " + numbering(st.Topics.Enabled) + "s", Value: fmt.Sprintf("from %d to before %d", rs.Lowest, rs.Next)},
-			{Name: "Log on disk", Value: fmt.Sprintf("%s in %d segments", bytesize.Text(uint64(max(st.LogBytes, 0))), rs.Segments)},
-			{Name: "Disk", Value: fmt.Sprintf("%s free, %s of them kept in reserve", bytesize.Text(rs.DiskFree), bytesize.Text(rs.DiskReserve))},
+			{Name: "Log on disk", Value: fmt.Sprintf("%s in %d segments", syntax.Size(uint64(max(st.LogBytes, 0))), rs.Segments)},
+			{Name: "Disk", Value: fmt.Sprintf("%s free, %s of them kept in reserve", syntax.Size(rs.DiskFree), syntax.Size(rs.DiskReserve))},
 			{Name: "Raft index", Value: fmt.Sprintf("last %d, committed %d, applied %d", rs.LastIndex, rs.CommitIndex, rs.AppliedIndex)},
 			{Name: "Damaged entries", Value: number(rs.Damaged)},
-			{Name: "Bytes scrubbed", Value: fmt.Sprintf("%s, %d passes", bytesize.Text(rs.Scrub.Bytes), rs.Scrub.Passes)},
+			{Name: "Bytes scrubbed", Value: fmt.Sprintf("%s, %d passes", syntax.Size(rs.Scrub.Bytes), rs.Scrub.Passes)},
 			{Name: "Running for", Value: now.Sub(a.began).Round(time.Second).String()},
 		},
 	}
@@ -51,7 +51,7 @@ func (a *Agent) pageView() *adminpage.View {
 		page.Answers = append(page.Answers, topicsAnswer(st.Topics))
 	}
 	if t := st.Topics; t.Holder != "" {
-		page.Facts = append(page.Facts, adminpage.Fact{Name: "Holds most disk", Value: fmt.Sprintf("topic %s, %s", t.Holder, bytesize.Text(t.Held))})
+		page.Facts = append(page.Facts, adminpage.Fact{Name: "Holds most disk", Value: fmt.Sprintf("topic %s, %s", t.Holder, syntax.Size(t.Held))})
 	}
 	if st.Repairs != "" {
 		page.Facts = append(page.Facts, adminpage.Fact{Name: "Repair", Value: st.Repairs})

@@ -4,9 +4,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/limits/throttle"
+	"github.com/logd-io/logd/internal/settings/reload"
 	"github.com/logd-io/logd/internal/wait"
-	"github.com/logd-io/logd/pkg/internal/reload"
-	"github.com/logd-io/logd/pkg/internal/throttle"
 	"github.com/logd-io/logd/pkg/telemetry"
 )
 

@@ -5,7 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/pkg/internal/adminpage"
+	"github.com/logd-io/logd/internal/observe/adminpage"
 	"github.com/logd-io/logd/pkg/replica"
 )
 

@@ -5,9 +5,9 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/logd-io/logd/internal/bytesize"
-	"github.com/logd-io/logd/pkg/internal/adminpage"
-	"github.com/logd-io/logd/pkg/internal/events"
+	"github.com/logd-io/logd/internal/observe/adminpage"
+	"github.com/logd-io/logd/internal/observe/events"
+	"github.com/logd-io/logd/internal/syntax"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 )
@@ -99,7 +99,7 @@ func (a *Agent) observeTopics(u *topicUsage) {
 		"the state of topics, cursors and queues is well below its limit again")
 	check("topic_pins", u.pinned, u.room,
 		fmt.Sprintf("topic %q holds %s that retain cannot free, and %s allows %s: shorten the topic's age, or give the log more space",
-			u.pinningTopic, bytesize.Text(u.pinned), u.limitName, bytesize.Text(u.room)),
+			u.pinningTopic, syntax.Size(u.pinned), u.limitName, syntax.Size(u.room)),
 		"topics with an age of their own leave the log enough space again")
 	if u.undeclared != "" || u.differing != "" {
 		u.failedChecks = a.usage.Load().failedChecks + 1

@@ -16,7 +16,7 @@ import (
 	"github.com/casbin/casbin/v3/model"
 	"github.com/casbin/casbin/v3/persist"
 
-	"github.com/logd-io/logd/internal/textfile"
+	"github.com/logd-io/logd/internal/files"
 	"github.com/logd-io/logd/pkg/record"
 )
 
@@ -90,17 +90,17 @@ func (f Files) read() (src sources, err error) {
 func readFile(path string) (string, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return "", &FileError{Path: path, Err: textfile.Cause(err)}
+		return "", &FileError{Path: path, Err: files.Cause(err)}
 	}
 	defer f.Close()
 	b, err := io.ReadAll(io.LimitReader(f, maxFileBytes+1))
 	switch {
 	case err != nil:
-		return "", &FileError{Path: path, Err: textfile.Cause(err)}
+		return "", &FileError{Path: path, Err: files.Cause(err)}
 	case len(b) > maxFileBytes:
 		return "", &FileError{Path: path, Err: fmt.Errorf("larger than %d MiB", maxFileBytes>>20)}
 	}
-	if b, err = textfile.UTF8(b); err != nil {
+	if b, err = files.UTF8(b); err != nil {
 		return "", &FileError{Path: path, Err: err}
 	}
 	return string(b), nil

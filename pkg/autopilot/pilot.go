@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 	lib "github.com/hashicorp/raft-autopilot"
 
-	"github.com/logd-io/logd/internal/defaults"
+	"github.com/logd-io/logd/internal/settings/defaults"
 	"github.com/logd-io/logd/pkg/membership"
 	"github.com/logd-io/logd/pkg/replica"
 )

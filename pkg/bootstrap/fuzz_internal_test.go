@@ -5,7 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/pkg/internal/sealed"
+	"github.com/logd-io/logd/internal/files"
 )
 
 func FuzzPromise(f *testing.F) {
@@ -13,12 +13,12 @@ func FuzzPromise(f *testing.F) {
 	f.Add(`null`)
 	f.Fuzz(func(t *testing.T, line string) {
 		_, _ = decode([]byte(line))
-		p, reason := decode(sealed.Seal([]byte(line)))
+		p, reason := decode(files.Seal([]byte(line)))
 		if reason != "" {
 			return
 		}
 		require.NoError(t, p.check())
-		b, err := sealed.Marshal(p)
+		b, err := files.SealJSON(p)
 		require.NoError(t, err)
 		again, reason := decode(b)
 		require.Empty(t, reason)

@@ -11,7 +11,7 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/logd-io/logd/pkg/internal/sealed"
+	"github.com/logd-io/logd/internal/files"
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
@@ -135,7 +135,7 @@ func (s *Store) Make(p Promise) error {
 		}
 	}
 	p.Servers = slices.Clone(p.Servers)
-	data, err := sealed.Marshal(p)
+	data, err := files.SealJSON(p)
 	if err != nil {
 		return fmt.Errorf("encode promise: %w", err)
 	}
@@ -169,7 +169,7 @@ func (s *Store) Forget() error {
 
 // decode returns the promise, or the reason why data is not a valid promise.
 func decode(data []byte) (p Promise, reason string) {
-	if err := sealed.Unmarshal(data, &p); err != nil {
+	if err := files.UnsealJSON(data, &p); err != nil {
 		return Promise{}, err.Error()
 	}
 	if err := p.check(); err != nil {

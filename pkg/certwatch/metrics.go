@@ -5,7 +5,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/logd-io/logd/pkg/internal/series"
+	"github.com/logd-io/logd/internal/observe/series"
 )
 
 type metrics struct {

@@ -12,8 +12,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/logd-io/logd/internal/observe/events"
 	"github.com/logd-io/logd/internal/wait"
-	"github.com/logd-io/logd/pkg/internal/events"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 

@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
+	"github.com/logd-io/logd/internal/rpc/topiclist"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/internal/topiclist"
 )
 
 // Topics returns, sorted by name, the topics that begin with prefix and on which the caller has any

@@ -3,9 +3,9 @@ package client
 import (
 	"context"
 
+	"github.com/logd-io/logd/internal/rpc/recorderr"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/internal/recorderr"
 	"github.com/logd-io/logd/pkg/record"
 )
 

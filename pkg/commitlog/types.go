@@ -6,8 +6,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/logd-io/logd/internal/defaults"
 	"github.com/logd-io/logd/internal/planted"
+	"github.com/logd-io/logd/internal/settings/defaults"
 	"github.com/logd-io/logd/pkg/vfs"
 )
 

@@ -19,8 +19,8 @@ import (
 	"github.com/hashicorp/serf/serf"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/logd-io/logd/internal/net/dial"
 	"github.com/logd-io/logd/internal/wait"
-	"github.com/logd-io/logd/pkg/internal/dial"
 )
 
 // Config says how a member takes part in gossip and how it finds the others.

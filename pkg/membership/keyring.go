@@ -16,7 +16,7 @@ import (
 	"github.com/hashicorp/memberlist"
 	"github.com/hashicorp/serf/serf"
 
-	"github.com/logd-io/logd/internal/ascii"
+	"github.com/logd-io/logd/internal/syntax"
 )
 
 const (
@@ -98,7 +98,7 @@ func openKeyring(cfg Config, logger hclog.Logger) (*memberlist.Keyring, error) {
 func corruptCopy(saved [][]byte, key []byte) int {
 	found := -1
 	for i, k := range saved {
-		switch ascii.Distance(base64.StdEncoding.EncodeToString(k), base64.StdEncoding.EncodeToString(key)) {
+		switch syntax.Distance(base64.StdEncoding.EncodeToString(k), base64.StdEncoding.EncodeToString(key)) {
 		case 0:
 			return -1
 		case 1:

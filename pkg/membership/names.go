@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/logd-io/logd/pkg/internal/dial"
+	"github.com/logd-io/logd/internal/net/dial"
 )
 
 // lookupTimeout is how long a join waits for the first lookup of a name. The lookup continues, so

@@ -7,9 +7,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/lookup"
+	"github.com/logd-io/logd/internal/net/dial"
+	"github.com/logd-io/logd/internal/net/lookup"
 	"github.com/logd-io/logd/pkg/discovery/dns/dnstest"
-	"github.com/logd-io/logd/pkg/internal/dial"
 	"github.com/logd-io/logd/pkg/membership"
 )
 

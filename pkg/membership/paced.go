@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/logd-io/logd/internal/loglimit"
+	"github.com/logd-io/logd/internal/observe/loglimit"
 )
 
 // complaintRule limits memberlist's warnings and errors ("complaints").

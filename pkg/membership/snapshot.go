@@ -16,7 +16,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/logd-io/logd/internal/ascii"
+	"github.com/logd-io/logd/internal/syntax"
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
@@ -186,5 +186,5 @@ func parseSnapshotLine(line string) (name, addr string, ok bool) {
 
 // isPrintable returns whether s may be a member's id.
 func isPrintable(s string) bool {
-	return s != "" && ascii.IsVisible(s)
+	return s != "" && syntax.IsVisible(s)
 }

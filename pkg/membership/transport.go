@@ -15,8 +15,8 @@ import (
 	gometrics "github.com/hashicorp/go-metrics"
 	"github.com/hashicorp/memberlist"
 
+	"github.com/logd-io/logd/internal/net/netlimit"
 	"github.com/logd-io/logd/internal/wait"
-	"github.com/logd-io/logd/pkg/internal/netlimit"
 )
 
 const (

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/logd-io/logd/internal/bytesize"
-	"github.com/logd-io/logd/pkg/internal/adminpage"
+	"github.com/logd-io/logd/internal/observe/adminpage"
+	"github.com/logd-io/logd/internal/syntax"
 )
 
 // shownTopics is how many topics the page lists.
@@ -53,7 +53,7 @@ func (m *Mirror) view() *adminpage.View {
 		Tables: []adminpage.Table{table},
 		Facts: []adminpage.Fact{
 			{Name: "Patterns", Value: strings.Join(s.Patterns, " ")},
-			{Name: "Copied since the start", Value: fmt.Sprintf("%d records, %s", m.records.Load(), bytesize.Text(m.bytes.Load()))},
+			{Name: "Copied since the start", Value: fmt.Sprintf("%d records, %s", m.records.Load(), syntax.Size(m.bytes.Load()))},
 		},
 	}
 }

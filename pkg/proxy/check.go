@@ -2,7 +2,7 @@ package proxy
 
 import (
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/pkg/internal/named"
+	"github.com/logd-io/logd/internal/settings/named"
 	"github.com/logd-io/logd/pkg/proxy/tokens"
 	"github.com/logd-io/logd/pkg/registrar"
 	"github.com/logd-io/logd/pkg/tlsconf"

@@ -9,10 +9,10 @@ import (
 
 	dto "github.com/prometheus/client_model/go"
 
+	"github.com/logd-io/logd/internal/limits/throttle"
+	"github.com/logd-io/logd/internal/observe/events"
+	"github.com/logd-io/logd/internal/observe/series"
 	"github.com/logd-io/logd/internal/wait"
-	"github.com/logd-io/logd/pkg/internal/events"
-	"github.com/logd-io/logd/pkg/internal/series"
-	"github.com/logd-io/logd/pkg/internal/throttle"
 	"github.com/logd-io/logd/pkg/proxy/forward"
 	"github.com/logd-io/logd/pkg/proxy/route"
 	"github.com/logd-io/logd/pkg/record"

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/logd-io/logd/internal/observe/adminpage"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/internal/adminpage"
 	"github.com/logd-io/logd/pkg/proxy/upstream"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/tlsconf"

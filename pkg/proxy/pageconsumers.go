@@ -5,9 +5,9 @@ import (
 	"errors"
 	"time"
 
+	"github.com/logd-io/logd/internal/observe/adminpage"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/internal/adminpage"
 )
 
 // consumersForPage returns the cursors and queues of all topics on which the proxy's own principal has a right.

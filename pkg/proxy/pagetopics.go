@@ -7,9 +7,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/logd-io/logd/internal/observe/adminpage"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/internal/adminpage"
 	"github.com/logd-io/logd/pkg/record"
 )
 

@@ -20,19 +20,19 @@ import (
 	"google.golang.org/grpc/health"
 
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/defaults"
-	"github.com/logd-io/logd/internal/diskfull"
-	"github.com/logd-io/logd/internal/lookup"
+	"github.com/logd-io/logd/internal/files"
+	"github.com/logd-io/logd/internal/limits/throttle"
+	"github.com/logd-io/logd/internal/net/dial"
+	"github.com/logd-io/logd/internal/net/lookup"
+	"github.com/logd-io/logd/internal/observe/adminpage"
+	"github.com/logd-io/logd/internal/observe/events"
+	"github.com/logd-io/logd/internal/rpc/rpcserver"
+	"github.com/logd-io/logd/internal/settings/defaults"
+	"github.com/logd-io/logd/internal/settings/reload"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/balance"
 	"github.com/logd-io/logd/pkg/certwatch"
 	"github.com/logd-io/logd/pkg/discovery"
-	"github.com/logd-io/logd/pkg/internal/adminpage"
-	"github.com/logd-io/logd/pkg/internal/dial"
-	"github.com/logd-io/logd/pkg/internal/events"
-	"github.com/logd-io/logd/pkg/internal/reload"
-	"github.com/logd-io/logd/pkg/internal/rpcserver"
-	"github.com/logd-io/logd/pkg/internal/throttle"
 	"github.com/logd-io/logd/pkg/membership"
 	"github.com/logd-io/logd/pkg/proxy/consume"
 	"github.com/logd-io/logd/pkg/proxy/control"
@@ -232,7 +232,7 @@ func Open(cfg config.Proxy, deps Deps) (_ *Proxy, err error) {
 		p.addrs.Gossip = p.gossip.Addr()
 	}
 	switch err := p.addrs.write(cfg.DataDir); {
-	case diskfull.Is(err):
+	case files.IsDiskFull(err):
 		p.log.Warn("the disk is full, so addrs.json may be out of date", "err", err)
 	case err != nil:
 		return nil, err

@@ -10,9 +10,9 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/limits/throttle/throttletest"
 	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/internal/throttle/throttletest"
 )
 
 // refusals has one call of each kind that the proxy refuses once it has reached MaxCalls.

@@ -4,8 +4,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/pkg/internal/reload"
-	"github.com/logd-io/logd/pkg/internal/throttle"
+	"github.com/logd-io/logd/internal/limits/throttle"
+	"github.com/logd-io/logd/internal/settings/reload"
 )
 
 // Reload applies the reloadable settings of the configuration that load returns, and reads certificates and

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/logd-io/logd/internal/net/netlimit"
 	"github.com/logd-io/logd/internal/wait"
-	"github.com/logd-io/logd/pkg/internal/netlimit"
 )
 
 // part is a goroutine of Run.

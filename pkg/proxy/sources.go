@@ -6,13 +6,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/observe/series"
+	"github.com/logd-io/logd/internal/settings/named"
 	"github.com/logd-io/logd/pkg/discovery"
 	"github.com/logd-io/logd/pkg/discovery/dns"
 	"github.com/logd-io/logd/pkg/discovery/serf"
 	"github.com/logd-io/logd/pkg/discovery/static"
 	"github.com/logd-io/logd/pkg/discovery/zk"
-	"github.com/logd-io/logd/pkg/internal/named"
-	"github.com/logd-io/logd/pkg/internal/series"
 )
 
 // sources returns the sources of the discovery blocks. There is at most one of each kind.

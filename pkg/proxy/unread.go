@@ -9,10 +9,10 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/peer"
 
+	"github.com/logd-io/logd/internal/limits/membudget"
+	"github.com/logd-io/logd/internal/net/netlimit"
+	"github.com/logd-io/logd/internal/rpc/rpcserver"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/internal/membudget"
-	"github.com/logd-io/logd/pkg/internal/netlimit"
-	"github.com/logd-io/logd/pkg/internal/rpcserver"
 )
 
 // unreadStreams bounds the streams whose clients do not read. Each makes the proxy hold a call's flow-control

@@ -10,9 +10,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/observe/events"
+	"github.com/logd-io/logd/internal/settings/named"
 	"github.com/logd-io/logd/pkg/discovery/zk"
-	"github.com/logd-io/logd/pkg/internal/events"
-	"github.com/logd-io/logd/pkg/internal/named"
 )
 
 // Process describes the node or proxy whose configuration has the "register" blocks.

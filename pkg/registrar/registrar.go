@@ -9,10 +9,10 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/logd-io/logd/internal/observe/errline"
+	"github.com/logd-io/logd/internal/observe/events"
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/discovery/zk"
-	"github.com/logd-io/logd/pkg/internal/errline"
-	"github.com/logd-io/logd/pkg/internal/events"
 )
 
 const (

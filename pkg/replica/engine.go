@@ -12,7 +12,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/logd-io/logd/internal/wait"
-	"github.com/logd-io/logd/pkg/internal/rounds"
 	"github.com/logd-io/logd/pkg/raftstore"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/batcher"
@@ -34,7 +33,7 @@ type engine struct {
 	reads *reads
 
 	detector *divergence.Detector
-	enabling *rounds.Group[struct{}] // attempts to enable topics
+	enabling *wait.Rounds[struct{}] // attempts to enable topics
 
 	followers *followers.Table // the followers' answers to this node while it leads
 	outbox    remarksOutbox    // this node's remarks for its leader
@@ -67,7 +66,7 @@ func (r *Replica) startEngine() (err error) {
 		transferring: make(chan struct{}, 1),
 	}
 	e.reads = newReads(e.readRound)
-	e.enabling = rounds.New(e.enable)
+	e.enabling = wait.NewRounds(e.enable)
 	e.followers = followers.New(r.cfg.ID, r.cfg.Heartbeat)
 	e.detector = e.newDetector()
 	snaps := r.store.Snapshots()

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/defaults"
+	"github.com/logd-io/logd/internal/settings/defaults"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/replica"
 )

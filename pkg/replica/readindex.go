@@ -9,9 +9,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/logd-io/logd/internal/quorum"
-	"github.com/logd-io/logd/pkg/internal/rounds"
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/election"
 	"github.com/logd-io/logd/pkg/replica/raftnet"
 )
 
@@ -40,7 +40,7 @@ func (r *Replica) ReadIndex(ctx context.Context) (position record.Position, err 
 		err = e.awaitApplied(ctx, index)
 	}
 	switch {
-	case errors.Is(err, rounds.ErrClosed):
+	case errors.Is(err, wait.ErrClosed):
 		return 0, e.notLeader()
 	case err != nil:
 		return 0, err
@@ -125,7 +125,7 @@ func (e *engine) hasMajority(answered map[string]bool) bool {
 			have++
 		}
 	}
-	return have >= quorum.Of(voters)
+	return have >= election.Quorum(voters)
 }
 
 // awaitApplied waits until the state machine has applied everything up to index.
@@ -150,7 +150,7 @@ func (e *engine) awaitApplied(ctx context.Context, index uint64) error {
 // current round, and a signal for applied entries. Without reads, it costs one atomic load per batch of
 // applied entries.
 type reads struct {
-	rounds     *rounds.Group[uint64]
+	rounds     *wait.Rounds[uint64]
 	answers    *raftnet.Answers
 	hasWaiters atomic.Bool // a read waits for entries to be applied
 
@@ -159,7 +159,7 @@ type reads struct {
 }
 
 func newReads(run func(context.Context, int) (uint64, error)) *reads {
-	return &reads{rounds: rounds.New(run), answers: raftnet.NewAnswers()}
+	return &reads{rounds: wait.NewRounds(run), answers: raftnet.NewAnswers()}
 }
 
 // nextApplied returns a channel that is closed when more entries are applied. Take the channel before checking

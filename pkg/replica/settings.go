@@ -7,7 +7,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"github.com/logd-io/logd/internal/defaults"
+	"github.com/logd-io/logd/internal/settings/defaults"
 )
 
 // raftConfig returns the settings every node runs with. Some need explaining:

@@ -11,8 +11,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/logd-io/logd/internal/defaults"
-	"github.com/logd-io/logd/pkg/internal/rounds"
+	"github.com/logd-io/logd/internal/settings/defaults"
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/batcher"
 	"github.com/logd-io/logd/pkg/replica/catalog"
@@ -58,7 +58,7 @@ func (r *Replica) EnableTopics(ctx context.Context) error {
 		return &NotLeaderError{}
 	}
 	_, err := e.enabling.Do(ctx)
-	if errors.Is(err, rounds.ErrClosed) || errors.Is(err, ErrOutcomeUnknown) {
+	if errors.Is(err, wait.ErrClosed) || errors.Is(err, ErrOutcomeUnknown) {
 		return e.notLeader() // asking the next leader does no harm
 	}
 	return err

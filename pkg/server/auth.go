@@ -14,11 +14,11 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/logd-io/logd/internal/blocking"
-	"github.com/logd-io/logd/internal/loglimit"
+	"github.com/logd-io/logd/internal/limits/throttle"
+	"github.com/logd-io/logd/internal/observe/loglimit"
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/authz"
-	"github.com/logd-io/logd/pkg/internal/throttle"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/telemetry"
 	"github.com/logd-io/logd/pkg/tlsconf"

@@ -8,9 +8,9 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/logd-io/logd/pkg/internal/buffers"
-	"github.com/logd-io/logd/pkg/internal/burst"
-	"github.com/logd-io/logd/pkg/internal/recorderr"
+	"github.com/logd-io/logd/internal/rpc/buffers"
+	"github.com/logd-io/logd/internal/rpc/burst"
+	"github.com/logd-io/logd/internal/rpc/recorderr"
 )
 
 // frame is a message in its wire format. The hot methods take and return frames, so that records are neither

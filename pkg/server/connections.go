@@ -6,8 +6,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/logd-io/logd/pkg/internal/netlimit"
-	"github.com/logd-io/logd/pkg/internal/series"
+	"github.com/logd-io/logd/internal/net/netlimit"
+	"github.com/logd-io/logd/internal/observe/series"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 

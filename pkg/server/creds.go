@@ -9,9 +9,9 @@ import (
 
 	"google.golang.org/grpc/credentials"
 
-	"github.com/logd-io/logd/pkg/internal/bulktls"
-	"github.com/logd-io/logd/pkg/internal/netlimit"
-	"github.com/logd-io/logd/pkg/internal/rpcserver"
+	"github.com/logd-io/logd/internal/net/bulktls"
+	"github.com/logd-io/logd/internal/net/netlimit"
+	"github.com/logd-io/logd/internal/rpc/rpcserver"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 

@@ -14,8 +14,8 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"github.com/logd-io/logd/internal/http2test"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/http2test"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/server"

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/logd-io/logd/internal/wait"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/internal/rounds"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 )
@@ -82,7 +82,7 @@ func (r *nodeProgress) linearize(ctx context.Context) (point ReadPoint, err erro
 	switch {
 	case err == nil:
 		return point, nil
-	case errors.Is(err, rounds.ErrClosed):
+	case errors.Is(err, wait.ErrClosed):
 		return point, apierr.Draining{}
 	case errors.Is(err, errUnconfirmed), errors.Is(err, context.DeadlineExceeded):
 		return point, r.behindError()

@@ -6,8 +6,8 @@ import (
 	"google.golang.org/grpc/credentials"
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 
+	"github.com/logd-io/logd/internal/limits/membudget"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
-	"github.com/logd-io/logd/pkg/internal/membudget"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 

@@ -11,9 +11,9 @@ import (
 	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc"
 
+	"github.com/logd-io/logd/internal/rpc/burst"
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/internal/burst"
 	"github.com/logd-io/logd/pkg/replica"
 )
 

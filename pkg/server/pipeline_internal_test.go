@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
+	"github.com/logd-io/logd/internal/rpc/burst"
 	"github.com/logd-io/logd/internal/testutil"
-	"github.com/logd-io/logd/pkg/internal/burst"
 	"github.com/logd-io/logd/pkg/replica"
 )
 

@@ -5,8 +5,8 @@ import (
 
 	"google.golang.org/grpc/mem"
 
-	"github.com/logd-io/logd/pkg/internal/buffers"
-	"github.com/logd-io/logd/pkg/internal/membudget"
+	"github.com/logd-io/logd/internal/limits/membudget"
+	"github.com/logd-io/logd/internal/rpc/buffers"
 )
 
 // readBuffer is the pooled memory for the data that one read takes from the disk. New memory must be zeroed, mapped

@@ -6,8 +6,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/internal/rounds"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 )
@@ -31,12 +31,12 @@ type nodeProgress struct {
 	logger  hclog.Logger
 	// readIndex asks the node with that id for its ReadIndex. Nil: followers refuse linearizable reads.
 	readIndex      func(ctx context.Context, leader string) (ReadPoint, error)
-	readIndexCalls *rounds.Group[ReadPoint] // ReadIndex requests to the leader, which concurrent reads share
+	readIndexCalls *wait.Rounds[ReadPoint] // ReadIndex requests to the leader, which concurrent reads share
 }
 
 func newNodeProgress(cfg Config) *nodeProgress {
 	r := &nodeProgress{self: cfg.NodeID, log: cfg.Log, topics: cfg.Replica.Topics(), replica: cfg.Replica, logger: cfg.Logger, readIndex: cfg.ReadIndex}
-	r.readIndexCalls = rounds.New(r.askLeader)
+	r.readIndexCalls = wait.NewRounds(r.askLeader)
 	return r
 }
 

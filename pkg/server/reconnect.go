@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/logd-io/logd/pkg/internal/rpcserver"
+	"github.com/logd-io/logd/internal/rpc/rpcserver"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 

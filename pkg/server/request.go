@@ -3,7 +3,7 @@ package server
 import (
 	"errors"
 
-	"github.com/logd-io/logd/pkg/internal/recorderr"
+	"github.com/logd-io/logd/internal/rpc/recorderr"
 	"github.com/logd-io/logd/pkg/record"
 )
 

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/logd-io/logd/internal/rpc/recorderr"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/authz"
-	"github.com/logd-io/logd/pkg/internal/recorderr"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 )

@@ -8,9 +8,9 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/logd-io/logd/internal/rpc/rpcserver"
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/internal/rpcserver"
 )
 
 // sender sends on one stream and records when the current send began. gRPC's Send has no deadline of its own:

@@ -17,8 +17,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"github.com/logd-io/logd/internal/lookup"
-	"github.com/logd-io/logd/pkg/internal/netlimit"
+	"github.com/logd-io/logd/internal/net/lookup"
+	"github.com/logd-io/logd/internal/net/netlimit"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 

@@ -9,10 +9,10 @@ import (
 	"google.golang.org/grpc/encoding"
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 
+	"github.com/logd-io/logd/internal/rpc/burst"
+	"github.com/logd-io/logd/internal/rpc/rpcserver/rpcservertest"
+	"github.com/logd-io/logd/internal/rpc/services"
 	"github.com/logd-io/logd/internal/testutil"
-	"github.com/logd-io/logd/pkg/internal/burst"
-	"github.com/logd-io/logd/pkg/internal/rpcserver/rpcservertest"
-	"github.com/logd-io/logd/pkg/internal/services"
 	"github.com/logd-io/logd/pkg/telemetry"
 )
 

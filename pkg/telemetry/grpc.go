@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/logd-io/logd/pkg/internal/burst"
+	"github.com/logd-io/logd/internal/rpc/burst"
 )
 
 // Calls counts gRPC calls with the names and labels of go-grpc-middleware, such as

@@ -16,8 +16,8 @@ import (
 	hclog "github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/admintest"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/admintest"
 	"github.com/logd-io/logd/pkg/telemetry"
 )
 

@@ -18,8 +18,8 @@ import (
 	promtest "github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/admintest"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/admintest"
 	"github.com/logd-io/logd/pkg/telemetry"
 )
 

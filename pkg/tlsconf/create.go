@@ -19,8 +19,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/logd-io/logd/internal/textfile"
-	"github.com/logd-io/logd/internal/wholefile"
+	"github.com/logd-io/logd/internal/files"
 )
 
 // The default validity of certificates. Its start is backdated by a day, for peers whose clocks are behind.
@@ -215,15 +214,15 @@ func writePEM(path string, mode fs.FileMode, kind string, der []byte, force bool
 	if path == "" {
 		return errors.New("no path given for the " + kind)
 	}
-	write := wholefile.Create
+	write := files.Create
 	if force {
-		write = wholefile.Replace
+		write = files.Replace
 	}
 	switch err := write(path, mode, func(w io.Writer) error { return pem.Encode(w, &pem.Block{Type: kind, Bytes: der}) }); {
 	case errors.Is(err, fs.ErrExist):
 		return &FileError{path, errExists}
 	case err != nil:
-		return &FileError{path, textfile.Cause(err)}
+		return &FileError{path, files.Cause(err)}
 	}
 	return nil
 }

@@ -10,7 +10,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/logd-io/logd/internal/textfile"
+	"github.com/logd-io/logd/internal/files"
 )
 
 // readCAs returns the certificates in a file of CAs. There is at least one.
@@ -119,9 +119,9 @@ func readFile(label, path string) ([]byte, *FileError) {
 	}
 	b, err := os.ReadFile(path)
 	if err != nil {
-		return nil, &FileError{path, fmt.Errorf("read %s: %w", label, textfile.Cause(err))}
+		return nil, &FileError{path, fmt.Errorf("read %s: %w", label, files.Cause(err))}
 	}
-	if b, err = textfile.UTF8(b); err != nil {
+	if b, err = files.UTF8(b); err != nil {
 		return nil, &FileError{path, fmt.Errorf("read %s: %w", label, err)}
 	}
 	return b, nil
@@ -157,9 +157,9 @@ func readSecret(label, path string) ([]byte, *FileError) {
 	}
 	info, err := os.Stat(path)
 	if err != nil {
-		return nil, &FileError{path, fmt.Errorf("stat %s: %w", label, textfile.Cause(err))}
+		return nil, &FileError{path, fmt.Errorf("stat %s: %w", label, files.Cause(err))}
 	}
-	if err := textfile.CheckSecretMode(label, info.Mode()); err != nil {
+	if err := files.CheckSecretMode(label, info.Mode()); err != nil {
 		return nil, &FileError{path, err}
 	}
 	return b, nil

@@ -11,7 +11,7 @@ import (
 	"syscall"
 
 	"github.com/logd-io/logd/internal/blocking"
-	"github.com/logd-io/logd/internal/owner"
+	"github.com/logd-io/logd/internal/files"
 )
 
 // OS is the filesystem of the operating system. The zero value is ready to use.
@@ -39,7 +39,7 @@ func open(name string, flag int) (File, error) {
 		return nil, err
 	}
 	if flag&os.O_CREATE != 0 {
-		owner.Inherit(f)
+		files.InheritOwner(f)
 	}
 	return osFile{f}, nil
 }
@@ -93,7 +93,7 @@ func (o OS) mkdirAll(dir string, syncDir func(string) error) error {
 	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	owner.InheritDir(dir)
+	files.InheritDirOwner(dir)
 	return syncDir(parent)
 }
 
@@ -130,7 +130,7 @@ func (OS) Lock(name string) (io.Closer, error) {
 	if err != nil {
 		return nil, err
 	}
-	owner.Inherit(f)
+	files.InheritOwner(f)
 	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
 		if errors.Is(err, syscall.EWOULDBLOCK) {
 			err = ErrLocked

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"io"
 
-	"github.com/logd-io/logd/internal/diskfull"
+	"github.com/logd-io/logd/internal/files"
 )
 
 // ErrLocked is returned by [FS.Lock] if another process, or another caller in this one, holds the
@@ -80,4 +80,4 @@ type Mapping interface {
 
 // IsFull reports whether err means that the disk or the user's quota is full. That only delays a write, while
 // other errors may mean that the disk is broken.
-func IsFull(err error) bool { return diskfull.Is(err) }
+func IsFull(err error) bool { return files.IsDiskFull(err) }

@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/test/gobuild"
+	"github.com/logd-io/logd/internal/testutil/gobuild"
 )
 
 // build builds the program as make crash does, without the race detector. The detector would make it ten times

@@ -18,9 +18,9 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/gobuild"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
-	"github.com/logd-io/logd/test/gobuild"
 	"github.com/logd-io/logd/test/harness"
 )
 

@@ -28,8 +28,8 @@ import (
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
+	"github.com/logd-io/logd/test/e2e/smart"
 	"github.com/logd-io/logd/test/harness"
-	"github.com/logd-io/logd/test/smart"
 )
 
 // standardTLS returns the credentials of a program that knows nothing of logd: a CA, a certificate, and the

@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/test/gobuild"
+	"github.com/logd-io/logd/internal/testutil/gobuild"
 )
 
 // toolsMark is the environment variable that names the folder with the built tools. A test process in its own network

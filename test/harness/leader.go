@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 
-	"github.com/logd-io/logd/internal/quorum"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 )
 
@@ -92,5 +91,5 @@ func isLeader(stats *nodev1.StatsResponse, answers []answer, complete bool) bool
 			}
 		}
 	}
-	return inTerm >= quorum.Of(voters) || complete && !hasLaterTerm
+	return inTerm > voters/2 || complete && !hasLaterTerm
 }

@@ -3,7 +3,7 @@ package clustertest_test
 import (
 	"fmt"
 
-	"github.com/logd-io/logd/internal/exampletest"
+	"github.com/logd-io/logd/internal/testutil/exampletest"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/devcluster/clustertest"
 )

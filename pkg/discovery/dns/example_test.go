@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/logd-io/logd/internal/exampletest"
+	"github.com/logd-io/logd/internal/testutil/exampletest"
 	"github.com/logd-io/logd/pkg/discovery"
 	"github.com/logd-io/logd/pkg/discovery/dns"
 	"github.com/logd-io/logd/pkg/discovery/dns/dnstest"

@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/lookup"
+	"github.com/logd-io/logd/internal/net/lookup"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/discovery/discoverytest"
 	"github.com/logd-io/logd/pkg/discovery/dns"

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/logd-io/logd/internal/znode"
+	"github.com/logd-io/logd/internal/syntax"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
@@ -52,7 +52,7 @@ func (c Config) Check() error {
 			return fmt.Errorf("server %q: want host:port", s)
 		}
 	}
-	if err := znode.Check(c.Path); err != nil {
+	if err := syntax.CheckZNode(c.Path); err != nil {
 		return fmt.Errorf("path: %w", err)
 	}
 	return nil

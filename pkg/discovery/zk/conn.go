@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/logd-io/logd/pkg/internal/errline"
+	"github.com/logd-io/logd/internal/observe/errline"
 )
 
 const (

@@ -17,8 +17,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/zkwiretest"
 	"github.com/logd-io/logd/pkg/discovery/zk"
-	"github.com/logd-io/logd/pkg/internal/zkwiretest"
 	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )

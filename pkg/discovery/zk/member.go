@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/logd-io/logd/internal/ascii"
+	"github.com/logd-io/logd/internal/syntax"
 )
 
 // MemberPrefix begins the names of members. ZooKeeper appends ten digits.
@@ -72,7 +72,7 @@ func (m Member) Addr() (string, error) {
 	switch {
 	case host == "":
 		return "", errors.New("serviceEndpoint has no host")
-	case len(host) > maxHostLen || !ascii.IsVisible(host) || strings.ContainsAny(host, "[]/"):
+	case len(host) > maxHostLen || !syntax.IsVisible(host) || strings.ContainsAny(host, "[]/"):
 		return "", fmt.Errorf("serviceEndpoint has the invalid host %.40q", host)
 	case port < 1 || port > 65535:
 		return "", fmt.Errorf("serviceEndpoint has the invalid port %d", port)

@@ -9,9 +9,9 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/logd-io/logd/internal/observe/errline"
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/discovery"
-	"github.com/logd-io/logd/pkg/internal/errline"
 )
 
 const (

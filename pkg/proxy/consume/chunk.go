@@ -3,8 +3,8 @@ package consume
 import (
 	"sync/atomic"
 
-	"github.com/logd-io/logd/pkg/internal/burst"
-	"github.com/logd-io/logd/pkg/internal/membudget"
+	"github.com/logd-io/logd/internal/limits/membudget"
+	"github.com/logd-io/logd/internal/rpc/burst"
 	"github.com/logd-io/logd/pkg/record"
 )
 

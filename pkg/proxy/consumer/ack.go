@@ -11,10 +11,10 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/logd-io/logd/internal/limits/membudget"
+	"github.com/logd-io/logd/internal/rpc/lockstep"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/internal/lockstep"
-	"github.com/logd-io/logd/pkg/internal/membudget"
 	"github.com/logd-io/logd/pkg/proxy/leader"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 )

@@ -10,10 +10,10 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/logd-io/logd/internal/observe/events"
+	"github.com/logd-io/logd/internal/observe/series"
 	"github.com/logd-io/logd/pkg/balance"
 	"github.com/logd-io/logd/pkg/discovery"
-	"github.com/logd-io/logd/pkg/internal/events"
-	"github.com/logd-io/logd/pkg/internal/series"
 	"github.com/logd-io/logd/pkg/proxy/route"
 	"github.com/logd-io/logd/pkg/proxy/upstream"
 )

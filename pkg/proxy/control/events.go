@@ -3,7 +3,7 @@ package control
 import (
 	"google.golang.org/grpc/connectivity"
 
-	"github.com/logd-io/logd/pkg/internal/events"
+	"github.com/logd-io/logd/internal/observe/events"
 )
 
 // addEvents adds an event for each difference between the previous and the current status. It compares complete states,

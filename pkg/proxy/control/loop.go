@@ -12,9 +12,9 @@ import (
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/status"
 
+	"github.com/logd-io/logd/internal/observe/events"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/discovery"
-	"github.com/logd-io/logd/pkg/internal/events"
 	"github.com/logd-io/logd/pkg/proxy/upstream"
 )
 

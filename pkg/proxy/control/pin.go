@@ -3,7 +3,7 @@ package control
 import (
 	"time"
 
-	"github.com/logd-io/logd/internal/ascii"
+	"github.com/logd-io/logd/internal/syntax"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/discovery"
 )
@@ -13,7 +13,7 @@ import (
 const maxCorruptDigits = 4
 
 // IsCorruptCopy reports whether two cluster uuids differ, but too little to belong to two clusters.
-func IsCorruptCopy(a, b string) bool { return a != b && ascii.Distance(a, b) <= maxCorruptDigits }
+func IsCorruptCopy(a, b string) bool { return a != b && syntax.Distance(a, b) <= maxCorruptDigits }
 
 // confirmsCluster reports whether v's node has been in contact with a leader. Its peers refuse a node whose uuid is
 // corrupt, so such a node has not.

@@ -8,7 +8,7 @@ import (
 
 	"google.golang.org/grpc/peer"
 
-	"github.com/logd-io/logd/internal/lookup"
+	"github.com/logd-io/logd/internal/net/lookup"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 

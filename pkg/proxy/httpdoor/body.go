@@ -11,9 +11,9 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/logd-io/logd/internal/textfile"
+	"github.com/logd-io/logd/internal/files"
+	"github.com/logd-io/logd/internal/limits/membudget"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/internal/membudget"
 )
 
 const (
@@ -81,13 +81,13 @@ func mediaTypeOf(r *http.Request) string {
 	return strings.ToLower(strings.TrimSpace(mediaType))
 }
 
-// readText returns the body converted to UTF-8, since editors also write other encodings (see textfile.UTF8).
+// readText returns the body converted to UTF-8, since editors also write other encodings (see files.UTF8).
 func (x *exchange) readText(limit int) ([]byte, error) {
 	body, err := x.readBody(limit)
 	if err != nil {
 		return nil, err
 	}
-	if body, err = textfile.UTF8(body); err != nil {
+	if body, err = files.UTF8(body); err != nil {
 		return nil, apierr.Invalid{Field: "body", Why: err.Error()}
 	}
 	return body, nil

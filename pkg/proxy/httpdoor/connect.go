@@ -20,9 +20,9 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
-	"github.com/logd-io/logd/internal/textfile"
+	"github.com/logd-io/logd/internal/files"
+	"github.com/logd-io/logd/internal/limits/membudget"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/internal/membudget"
 	"github.com/logd-io/logd/pkg/proxy/inproc"
 )
 
@@ -306,7 +306,7 @@ func (c codec) Unmarshal(data []byte, v any) (err error) {
 // fromJSON converts a JSON request to protobuf's encoding. It refuses an unknown field, which may be a misspelt
 // condition such as the expected offset.
 func (c codec) fromJSON(text []byte) (message wireMessage, err error) {
-	if text, err = textfile.UTF8(text); err != nil {
+	if text, err = files.UTF8(text); err != nil {
 		return nil, err
 	}
 	kind, err := protoregistry.GlobalTypes.FindMessageByName(c.method.Input().FullName()) // a dynamic message takes more memory

@@ -20,9 +20,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc/reflection"
 
-	"github.com/logd-io/logd/pkg/internal/membudget"
-	"github.com/logd-io/logd/pkg/internal/netlimit"
-	"github.com/logd-io/logd/pkg/internal/series"
+	"github.com/logd-io/logd/internal/limits/membudget"
+	"github.com/logd-io/logd/internal/net/netlimit"
+	"github.com/logd-io/logd/internal/observe/series"
 	"github.com/logd-io/logd/pkg/proxy/inproc"
 	"github.com/logd-io/logd/pkg/proxy/tokens"
 )

@@ -8,8 +8,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/logd-io/logd/internal/limits/membudget"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/internal/membudget"
 	"github.com/logd-io/logd/pkg/proxy/inproc"
 )
 

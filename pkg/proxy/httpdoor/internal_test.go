@@ -17,12 +17,12 @@ import (
 	"golang.org/x/net/http/httpguts"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/logd-io/logd/internal/startat"
+	"github.com/logd-io/logd/internal/limits/membudget"
+	"github.com/logd-io/logd/internal/net/netlimit"
+	"github.com/logd-io/logd/internal/syntax"
 	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/internal/membudget"
-	"github.com/logd-io/logd/pkg/internal/netlimit"
 )
 
 func TestOpenAPIHasTheRoutesAndTheirParameters(t *testing.T) {
@@ -71,7 +71,7 @@ func TestStatusOfErrorsThatNeedABrokenCluster(t *testing.T) {
 
 func TestTailReportsThatRetentionOvertookIt(t *testing.T) {
 	w := httptest.NewRecorder()
-	tail := &liveTail{out: &eventWriter{w: w}, sel: selection{from: startat.Start{Offset: 3, Exact: true}, topicID: 7}}
+	tail := &liveTail{out: &eventWriter{w: w}, sel: selection{from: syntax.Start{Offset: 3, Exact: true}, topicID: 7}}
 	gone := apierr.OutOfRange{Offset: 3, Lowest: 10, Next: 20}
 	require.Error(t, tail.prepareRetry(gone), "the client named that offset itself")
 	tail.fromEventID = true

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	"github.com/logd-io/logd/pkg/internal/membudget"
+	"github.com/logd-io/logd/internal/limits/membudget"
 )
 
 const (

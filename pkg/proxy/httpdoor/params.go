@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/logd-io/logd/internal/startat"
+	"github.com/logd-io/logd/internal/syntax"
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
@@ -82,11 +82,11 @@ func (p *params) millis(name string) *uint32 {
 
 // start returns the point at which reading begins. It parses the named parameter, or the fallback if the parameter is
 // absent.
-func (p *params) start(name, fallback string) startat.Start {
+func (p *params) start(name, fallback string) syntax.Start {
 	text := cmp.Or(p.Get(name), fallback)
-	start, err := startat.Parse(text, time.Now().UTC())
+	start, err := syntax.ParseStart(text, time.Now().UTC())
 	if i := strings.LastIndexByte(text, ' '); err != nil && i > 0 { // in a query, the + of a zone becomes a space
-		start, err = startat.Parse(text[:i]+"+"+text[i+1:], time.Now().UTC())
+		start, err = syntax.ParseStart(text[:i]+"+"+text[i+1:], time.Now().UTC())
 	}
 	if err != nil {
 		p.refuse(name, "%.40q: %v", text, err)

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/logd-io/logd/internal/startat"
+	"github.com/logd-io/logd/internal/syntax"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/proxy/inproc"
@@ -51,7 +51,7 @@ func (x *exchange) sendValue(r *logv1.Record) error {
 
 // selection is the records that a list or a tail asks for.
 type selection struct {
-	from    startat.Start
+	from    syntax.Start
 	topicID uint64 // 0: any
 	n       uint64
 }

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/logd-io/logd/internal/startat"
+	"github.com/logd-io/logd/internal/syntax"
 	"github.com/logd-io/logd/internal/wait"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -42,7 +42,7 @@ func (x *exchange) servedCluster() (tag string) {
 // resume makes sel begin after the event with that id. It also accepts a bare offset as an id.
 func (sel *selection) resume(id string) error {
 	if id == earliestID {
-		sel.from = startat.Start{}
+		sel.from = syntax.Start{}
 		return nil
 	}
 	offset, topic, hasTopic := strings.Cut(id, "@")
@@ -53,7 +53,7 @@ func (sel *selection) resume(id string) error {
 	if err != nil || last < -1 || last == math.MaxInt64 {
 		return apierr.Invalid{Field: "Last-Event-ID", Why: fmt.Sprintf("%.40q is neither the id of an event nor an offset", id)}
 	}
-	sel.from = startat.Start{Offset: uint64(last + 1), Exact: true}
+	sel.from = syntax.Start{Offset: uint64(last + 1), Exact: true}
 	return nil
 }
 
@@ -126,17 +126,17 @@ func (t *liveTail) deliver(ctx context.Context) error {
 			return apierr.TopicNotFound{Topic: t.topic, Why: "the last event is from another cluster"}
 		}
 	}
-	if err == nil && t.sel.from == (startat.Start{FromEnd: true}) && t.out.isOpen() {
+	if err == nil && t.sel.from == (syntax.Start{FromEnd: true}) && t.out.isOpen() {
 		// The client was already listening before any node reported the topic's next offset. It expects the records
 		// appended since it connected.
-		t.sel.from = startat.Start{Time: t.began}
+		t.sel.from = syntax.Start{Time: t.began}
 		s, err = t.locate(ctx, t.sel)
 	}
 	if err != nil {
 		return err
 	}
 	// A browser that connects again before its first record must not begin at a later "latest".
-	t.sel.from, t.sel.topicID, t.fromEventID = startat.Start{Offset: uint64(s.first), Exact: true}, s.topicID, true
+	t.sel.from, t.sel.topicID, t.fromEventID = syntax.Start{Offset: uint64(s.first), Exact: true}, s.topicID, true
 	if err := t.out.send("", t.eventID(s.first), nil); err != nil {
 		return err
 	}
@@ -172,15 +172,15 @@ func (t *liveTail) prepareRetry(err error) error {
 	outside, isOutside := asOutOfRange(err)
 	switch reason := apierr.Reason(p.Reason); {
 	case isOutside && outside.Offset < outside.Lowest && t.fromEventID:
-		t.sel.from = startat.Start{}
+		t.sel.from = syntax.Start{}
 		return t.out.send(eventReset, "", p)
 	case reason == apierr.ReasonTopicNotFound && !t.pinned:
 		if t.sel.topicID != 0 {
-			t.sel.from, t.sel.topicID = startat.Start{}, 0
+			t.sel.from, t.sel.topicID = syntax.Start{}, 0
 			return t.out.send(eventReset, earliestID, p)
 		}
 		if t.sel.from.FromEnd { // every record of the topic will be new
-			t.sel.from = startat.Start{}
+			t.sel.from = syntax.Start{}
 			if err := t.out.send("", earliestID, nil); err != nil {
 				return err
 			}

@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"github.com/logd-io/logd/pkg/internal/services"
+	"github.com/logd-io/logd/internal/rpc/services"
 )
 
 // Server is a grpc.ServiceRegistrar. Register all services before the first call.

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"github.com/logd-io/logd/pkg/internal/burst"
+	"github.com/logd-io/logd/internal/rpc/burst"
 )
 
 // ErrEnough is the error with which a Sink ends its stream as a success.

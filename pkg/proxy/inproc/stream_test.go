@@ -8,8 +8,8 @@ import (
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/mem"
 
-	"github.com/logd-io/logd/pkg/internal/burst"
-	"github.com/logd-io/logd/pkg/internal/services"
+	"github.com/logd-io/logd/internal/rpc/burst"
+	"github.com/logd-io/logd/internal/rpc/services"
 	"github.com/logd-io/logd/pkg/proxy/inproc"
 )
 

@@ -13,9 +13,9 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/logd-io/logd/internal/rpc/topiclist"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/internal/topiclist"
 	"github.com/logd-io/logd/pkg/proxy/leader"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 )

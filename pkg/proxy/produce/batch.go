@@ -4,8 +4,8 @@ import (
 	"go.opentelemetry.io/otel/trace"
 	"google.golang.org/grpc/mem"
 
+	"github.com/logd-io/logd/internal/rpc/buffers"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
-	"github.com/logd-io/logd/pkg/internal/buffers"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 	"github.com/logd-io/logd/pkg/record"
 )

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/logd-io/logd/pkg/internal/events"
+	"github.com/logd-io/logd/internal/observe/events"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 )
 

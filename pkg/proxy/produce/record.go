@@ -6,8 +6,8 @@ import (
 
 	"google.golang.org/grpc/mem"
 
+	"github.com/logd-io/logd/internal/rpc/recorderr"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/internal/recorderr"
 	"github.com/logd-io/logd/pkg/record"
 )
 

@@ -1,7 +1,7 @@
 package produce
 
 import (
-	"github.com/logd-io/logd/pkg/internal/recorderr"
+	"github.com/logd-io/logd/internal/rpc/recorderr"
 	"github.com/logd-io/logd/pkg/record"
 )
 

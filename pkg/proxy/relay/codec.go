@@ -6,7 +6,7 @@ import (
 	"google.golang.org/grpc/encoding/proto"
 	"google.golang.org/grpc/mem"
 
-	"github.com/logd-io/logd/pkg/internal/buffers"
+	"github.com/logd-io/logd/internal/rpc/buffers"
 )
 
 // Codec returns the codec that the clients' gRPC server needs.

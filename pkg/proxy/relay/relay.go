@@ -12,10 +12,10 @@ import (
 	"go.opentelemetry.io/otel/trace"
 	"golang.org/x/sync/semaphore"
 
-	"github.com/logd-io/logd/internal/defaults"
+	"github.com/logd-io/logd/internal/limits/membudget"
+	"github.com/logd-io/logd/internal/limits/throttle"
+	"github.com/logd-io/logd/internal/settings/defaults"
 	"github.com/logd-io/logd/internal/wait"
-	"github.com/logd-io/logd/pkg/internal/membudget"
-	"github.com/logd-io/logd/pkg/internal/throttle"
 	"github.com/logd-io/logd/pkg/proxy/route"
 	"github.com/logd-io/logd/pkg/record"
 )

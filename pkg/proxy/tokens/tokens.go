@@ -20,7 +20,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/logd-io/logd/internal/textfile"
+	"github.com/logd-io/logd/internal/files"
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
@@ -142,7 +142,7 @@ func read(path string) (map[hash]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	if text, err = textfile.UTF8(text); err != nil {
+	if text, err = files.UTF8(text); err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	lines := map[hash]string{}

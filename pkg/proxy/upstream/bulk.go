@@ -6,7 +6,7 @@ import (
 
 	"google.golang.org/grpc/credentials"
 
-	"github.com/logd-io/logd/pkg/internal/bulktls"
+	"github.com/logd-io/logd/internal/net/bulktls"
 )
 
 // bulkCreds are credentials whose connections send a large batch with few system calls.

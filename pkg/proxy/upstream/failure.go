@@ -9,7 +9,7 @@ import (
 
 	"google.golang.org/grpc/credentials"
 
-	"github.com/logd-io/logd/pkg/internal/errline"
+	"github.com/logd-io/logd/internal/observe/errline"
 )
 
 // failureTracker remembers why the attempts to connect to a node fail. gRPC reports the reason only in the errors of

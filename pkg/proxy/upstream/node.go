@@ -14,8 +14,8 @@ import (
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/keepalive"
 
+	"github.com/logd-io/logd/internal/net/bulktls"
 	"github.com/logd-io/logd/internal/wait"
-	"github.com/logd-io/logd/pkg/internal/bulktls"
 )
 
 // These settings determine how soon the proxy notices a lost connection and reconnects. A failover ends

@@ -6,7 +6,7 @@ import (
 	"net"
 	"strconv"
 
-	"github.com/logd-io/logd/internal/textfile"
+	"github.com/logd-io/logd/internal/files"
 	"github.com/logd-io/logd/pkg/replica/identity"
 	"github.com/logd-io/logd/pkg/vfs"
 )
@@ -76,7 +76,7 @@ func readJSON(fsys vfs.FS, name string, into any) error {
 	if err != nil {
 		return fmt.Errorf("read %s: %w", name, err)
 	}
-	if text, err = textfile.UTF8(text); err == nil {
+	if text, err = files.UTF8(text); err == nil {
 		err = json.Unmarshal(text, into)
 	}
 	if err != nil {

@@ -24,7 +24,7 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/logd-io/logd/internal/textfile"
+	"github.com/logd-io/logd/internal/files"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/identity"
 	"github.com/logd-io/logd/pkg/vfs"
@@ -136,7 +136,7 @@ func ReadLine(fsys vfs.FS, name string) (line string, ok bool, err error) {
 // lineOf returns the text of a one-line file, without the byte-order mark, spaces and line ending that an editor may
 // have left. A vertical tab stays, because it is a line feed with a flipped bit.
 func lineOf(content []byte) string {
-	if text, err := textfile.UTF8(content); err == nil {
+	if text, err := files.UTF8(content); err == nil {
 		content = text
 	}
 	return strings.TrimFunc(string(content), func(r rune) bool { return unicode.IsSpace(r) && r != '\v' })

@@ -6,7 +6,7 @@ import (
 	"io/fs"
 	"path"
 
-	"github.com/logd-io/logd/pkg/internal/sealed"
+	"github.com/logd-io/logd/internal/files"
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
@@ -20,7 +20,7 @@ func readSealed[T any](fsys vfs.FS, dir, file string) (*T, error) {
 		return nil, err
 	}
 	v := new(T)
-	if err := sealed.Unmarshal(b, v); err != nil {
+	if err := files.UnsealJSON(b, v); err != nil {
 		return nil, fmt.Errorf("%s: %w", file, err)
 	}
 	return v, nil
@@ -28,7 +28,7 @@ func readSealed[T any](fsys vfs.FS, dir, file string) (*T, error) {
 
 // writeSealed atomically replaces a file of dir with a sealed file that holds v.
 func writeSealed(fsys vfs.FS, dir, file string, v any) error {
-	b, err := sealed.Marshal(v)
+	b, err := files.SealJSON(v)
 	if err != nil {
 		return err
 	}

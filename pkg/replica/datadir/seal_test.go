@@ -6,11 +6,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/pkg/internal/sealed"
+	"github.com/logd-io/logd/internal/files"
 )
 
 func FuzzTask(f *testing.F) {
-	b, err := sealed.Marshal(&Task{Kind: TaskRebuild, Cluster: "c", NodeID: "n1.00000001", Index: 5, Term: 2})
+	b, err := files.SealJSON(&Task{Kind: TaskRebuild, Cluster: "c", NodeID: "n1.00000001", Index: 5, Term: 2})
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -20,7 +20,7 @@ func FuzzTask(f *testing.F) {
 
 func FuzzScrubNote(f *testing.F) {
 	now := time.Unix(1_700_000_000, 5).UTC()
-	b, err := sealed.Marshal(&ScrubNote{Passes: 3, Finished: now, Began: now, Position: 5, Bytes: 2, Damaged: 1})
+	b, err := files.SealJSON(&ScrubNote{Passes: 3, Finished: now, Began: now, Position: 5, Bytes: 2, Damaged: 1})
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -31,14 +31,14 @@ func FuzzScrubNote(f *testing.F) {
 // fuzzSealed reads line as a small file, both unchanged and with a correct checksum. A value that was read
 // can be written, and reads back the same.
 func fuzzSealed[T any](t *testing.T, line []byte) {
-	_ = sealed.Unmarshal(line, new(T))
-	b := sealed.Seal(line)
+	_ = files.UnsealJSON(line, new(T))
+	b := files.Seal(line)
 	v, same := new(T), new(T)
-	if sealed.Unmarshal(b, v) != nil {
+	if files.UnsealJSON(b, v) != nil {
 		return
 	}
-	again, err := sealed.Marshal(v)
+	again, err := files.SealJSON(v)
 	require.NoError(t, err)
-	require.NoError(t, sealed.Unmarshal(again, same))
+	require.NoError(t, files.UnsealJSON(again, same))
 	require.Equal(t, v, same)
 }

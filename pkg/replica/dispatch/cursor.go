@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/logd-io/logd/internal/limits/membudget"
 	"github.com/logd-io/logd/pkg/commitlog"
-	"github.com/logd-io/logd/pkg/internal/membudget"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/entry"

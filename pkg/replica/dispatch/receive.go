@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/logd-io/logd/pkg/internal/membudget"
+	"github.com/logd-io/logd/internal/limits/membudget"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
 )

@@ -1,6 +1,6 @@
 package divergence
 
-import "github.com/logd-io/logd/internal/quorum"
+import "github.com/logd-io/logd/pkg/replica/election"
 
 // answer is a voter's report of its state at an entry. If the voter does not remember that state, it will not
 // remember it later either.
@@ -23,7 +23,7 @@ const (
 // rule derives a ruling from the answers and this node's own digest, which counts only if self is a voter.
 // majority is the digest of the majority, and votes is the number of voters that have it.
 func rule(self string, own uint64, voters []string, answers map[string]answer) (r ruling, majority uint64, votes int) {
-	need := quorum.Of(len(voters))
+	need := election.Quorum(len(voters))
 	counts := make(map[uint64]int)
 	unanswered, forgotten := 0, 0 // voters that have not answered; voters that do not remember their state
 	for _, id := range voters {

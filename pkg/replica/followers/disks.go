@@ -1,6 +1,6 @@
 package followers
 
-import "github.com/logd-io/logd/internal/quorum"
+import "github.com/logd-io/logd/pkg/replica/election"
 
 // IsAnyLow reports whether some follower was below its reserve at its last answer. It takes no lock.
 func (t *Table) IsAnyLow() bool { return t.anyLow.Load() }
@@ -44,5 +44,5 @@ func (t *Table) CanMajorityFreeSpace(voters []string) bool {
 			able++
 		}
 	}
-	return able >= quorum.Of(len(voters))
+	return able >= election.Quorum(len(voters))
 }

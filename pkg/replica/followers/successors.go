@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/logd-io/logd/internal/quorum"
+	"github.com/logd-io/logd/pkg/replica/election"
 )
 
 // Successor returns a voter to transfer leadership to. The voter must have answered after the given time, and have the
@@ -68,11 +68,11 @@ func betterConnected(leader string, voters int, unreached map[string][]string) (
 		}
 		return by, to
 	}
-	if by, _ := countConnections(leader); by >= quorum.Of(voters) {
+	if by, _ := countConnections(leader); by >= election.Quorum(voters) {
 		return nil
 	}
 	for id := range unreached {
-		if by, to := countConnections(id); id != leader && by >= quorum.Of(voters) && to >= quorum.Of(voters) {
+		if by, to := countConnections(id); id != leader && by >= election.Quorum(voters) && to >= election.Quorum(voters) {
 			successors = append(successors, id)
 		}
 	}

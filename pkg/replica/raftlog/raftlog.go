@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/logd-io/logd/internal/loglimit"
+	"github.com/logd-io/logd/internal/observe/loglimit"
 	"github.com/logd-io/logd/pkg/replica/election"
 )
 

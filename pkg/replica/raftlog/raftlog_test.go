@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/loglimit"
+	"github.com/logd-io/logd/internal/observe/loglimit"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/replica/election"
 )

@@ -3,7 +3,7 @@ package repair
 import (
 	"slices"
 
-	"github.com/logd-io/logd/internal/quorum"
+	"github.com/logd-io/logd/pkg/replica/election"
 )
 
 // This file draws conclusions from the answers of other voters. A peer cannot supply two things: the end of a
@@ -97,7 +97,7 @@ func holders(self string, voters, lacking []string) int {
 // isMinority reports whether the holders of an entry are fewer than a majority in each of three configurations: n
 // voters, n+1 voters with the new voter as another holder, and n-1 voters.
 func isMinority(holders, n int) bool {
-	return holders < quorum.Of(n) && holders+1 < quorum.Of(n+1) && (n < 2 || holders < quorum.Of(n-1))
+	return holders < election.Quorum(n) && holders+1 < election.Quorum(n+1) && (n < 2 || holders < election.Quorum(n-1))
 }
 
 // termMargin is how much safeTerm raises the term if some voters did not answer.
@@ -135,7 +135,7 @@ func safeTerm(self string, seenTerm uint64, configs [][]string, witnesses []witn
 		}
 		checkedConfigs++
 		unanswered := holders(self, voters, answered)
-		if unanswered >= quorum.Of(len(voters)) {
+		if unanswered >= election.Quorum(len(voters)) {
 			return 0, false
 		}
 		allAnswered = allAnswered && unanswered == 1

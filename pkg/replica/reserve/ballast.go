@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/logd-io/logd/internal/diskfull"
+	"github.com/logd-io/logd/internal/files"
 	"github.com/logd-io/logd/pkg/raftstore"
 	"github.com/logd-io/logd/pkg/vfs"
 )
@@ -94,7 +94,7 @@ func (d *Disk) growBallast() {
 // on a full disk, WithBallast shrinks the ballast file and calls it again. It returns the last error.
 func (d *Disk) WithBallast(write func() error) error {
 	err, parts := write(), 0
-	for ; parts < ballastSteps && diskfull.IsInText(err) && d.ballast.shrink(); parts++ {
+	for ; parts < ballastSteps && files.MentionsDiskFull(err) && d.ballast.shrink(); parts++ {
 		err = write()
 	}
 	if parts > 0 {

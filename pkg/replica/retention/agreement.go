@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/logd-io/logd/internal/quorum"
+	"github.com/logd-io/logd/pkg/replica/election"
 )
 
 // Settings are the parts of one node's configuration that delete records. They are immutable.
@@ -65,7 +65,7 @@ func (r *Reports) Note(id string, s *Settings) (changed bool) {
 func (r *Reports) Agreement(self string, own *Settings, voters []string) Agreement {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	a := Agreement{own: own, majority: quorum.Of(len(voters))}
+	a := Agreement{own: own, majority: election.Quorum(len(voters))}
 	for _, id := range voters {
 		switch got, known := r.byID[id]; {
 		case id == self:

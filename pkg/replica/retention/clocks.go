@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/logd-io/logd/internal/quorum"
+	"github.com/logd-io/logd/pkg/replica/election"
 )
 
 // maxReadingAge is how old a reading of another node's clock or settings may be.
@@ -63,7 +63,7 @@ func (c *Clocks) IsInAgreement(self string, voters []string, now time.Time) bool
 			}
 		}
 	}
-	return agreeing >= quorum.Of(len(voters))
+	return agreeing >= election.Quorum(len(voters))
 }
 
 // MajorityTime returns a time that the clocks of a majority of voters have certainly reached, not counting this node's
@@ -83,7 +83,7 @@ func (c *Clocks) MajorityTime(self string, voters []string) (_ time.Time, ok boo
 		return time.Time{}, false
 	}
 	slices.SortFunc(times, time.Time.Compare)
-	return times[max(len(times)-quorum.Of(len(voters)), 0)], true
+	return times[max(len(times)-election.Quorum(len(voters)), 0)], true
 }
 
 // Stamper corrects the timestamps of a leader whose clock is behind. Retention would otherwise mistake new records for

@@ -20,11 +20,11 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/gobuild"
 	"github.com/logd-io/logd/internal/wait"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/test/gobuild"
-	"github.com/logd-io/logd/test/interop"
+	"github.com/logd-io/logd/test/e2e/interop"
 )
 
 // burstCalls is the number of concurrent calls. At 1 MB each, they exceed the sidecar's memory limit.

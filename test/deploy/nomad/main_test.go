@@ -5,8 +5,8 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/logd-io/logd/internal/testutil/gobuild"
 	"github.com/logd-io/logd/test/deploy/program"
-	"github.com/logd-io/logd/test/gobuild"
 )
 
 const (

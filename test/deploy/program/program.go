@@ -10,7 +10,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/logd-io/logd/test/gobuild"
+	"github.com/logd-io/logd/internal/testutil/gobuild"
 )
 
 // Programs are logd and logproxy, built into a folder.

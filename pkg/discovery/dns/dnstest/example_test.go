@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"net"
 
-	"github.com/logd-io/logd/internal/exampletest"
+	"github.com/logd-io/logd/internal/testutil/exampletest"
 	"github.com/logd-io/logd/pkg/discovery/dns/dnstest"
 )
 

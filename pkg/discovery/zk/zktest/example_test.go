@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/logd-io/logd/internal/exampletest"
+	"github.com/logd-io/logd/internal/testutil/exampletest"
 	"github.com/logd-io/logd/pkg/discovery/zk"
 	"github.com/logd-io/logd/pkg/discovery/zk/zktest"
 )

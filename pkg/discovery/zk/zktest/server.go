@@ -17,7 +17,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/pkg/internal/zkwiretest"
+	"github.com/logd-io/logd/internal/testutil/zkwiretest"
 )
 
 // Server is the server with all its znodes.

@@ -19,13 +19,13 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/test/bufconn"
 
+	"github.com/logd-io/logd/internal/limits/membudget"
+	"github.com/logd-io/logd/internal/rpc/rpcserver"
+	"github.com/logd-io/logd/internal/rpc/rpcserver/rpcservertest"
+	"github.com/logd-io/logd/internal/rpc/services"
 	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/internal/membudget"
-	"github.com/logd-io/logd/pkg/internal/rpcserver"
-	"github.com/logd-io/logd/pkg/internal/rpcserver/rpcservertest"
-	"github.com/logd-io/logd/pkg/internal/services"
 	"github.com/logd-io/logd/pkg/proxy/forward"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 )

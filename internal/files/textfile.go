@@ -1,0 +1,47 @@
+package files
+
+import (
+	"bytes"
+	"errors"
+	"io/fs"
+	"strings"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
+)
+
+// UTF8 returns text in UTF-8, without a byte-order mark, and with lines that end in a line feed.
+func UTF8(text []byte) ([]byte, error) {
+	out, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), text)
+	if !bytes.ContainsRune(out, '\n') {
+		out = bytes.ReplaceAll(out, []byte{'\r'}, []byte{'\n'})
+	}
+	return out, err
+}
+
+// quotes are the pairs that can enclose a value: straight quotes, and the curly ones of word processors.
+var quotes = []struct{ open, end string }{{`"`, `"`}, {`'`, `'`}, {"“", "”"}, {"‘", "’"}}
+
+// Unquote returns a variable's value without the characters that a file of variables can add: a line end,
+// spaces, and the quotes that docker run --env-file keeps.
+func Unquote(value string) string {
+	value = strings.TrimSpace(value)
+	for _, q := range quotes {
+		if inner, ok := strings.CutPrefix(value, q.open); ok {
+			if inner, ok = strings.CutSuffix(inner, q.end); ok {
+				return strings.TrimSpace(inner)
+			}
+		}
+	}
+	return value
+}
+
+// Cause returns an error of package os without its operation and path, for callers that name the file
+// themselves. It returns any other error unchanged.
+func Cause(err error) error {
+	var pe *fs.PathError
+	if errors.As(err, &pe) {
+		return pe.Err
+	}
+	return err
+}

@@ -1,0 +1,125 @@
+// Package burst lets a gRPC server send many small messages with one write.
+//
+// A single message gets a queue entry and an HTTP/2 frame of its own, which costs sender and receiver more
+// than a small message itself. The protocol allows any number of messages in a frame. ADR 36 has the reasons.
+package burst
+
+import (
+	"encoding/binary"
+	"iter"
+
+	"google.golang.org/grpc/mem"
+
+	"github.com/logd-io/logd/internal/limits/membudget"
+	"github.com/logd-io/logd/internal/rpc/buffers"
+)
+
+// MaxBytes is the largest size of a burst of several messages: one HTTP/2 frame. A slow client with gRPC's default
+// flow-control window grants this many bytes at a time, so a server sees the client's progress as often as with single
+// messages.
+const MaxBytes = 16 << 10
+
+// prefixBytes is the size of what precedes each message in a gRPC stream:
+//
+//	0, for "not compressed" | length u32, big endian | message
+const prefixBytes = 5
+
+// Messages is a burst: messages side by side, as they travel in a stream. It never changes, so many streams
+// can send it at the same time.
+type Messages struct {
+	data  mem.Buffer
+	count int
+}
+
+// Count returns the number of messages.
+func (m Messages) Count() int { return m.count }
+
+// Bytes returns the size of the messages without their prefixes.
+func (m Messages) Bytes() int { return m.data.Len() - m.count*prefixBytes }
+
+// Memory returns how many bytes the result of [Builder.Take] keeps allocated.
+func (m Messages) Memory() int { return cap(m.data.ReadOnlyData()) }
+
+// Encode returns the messages with their prefixes. The caller frees the result too.
+func (m Messages) Encode() mem.BufferSlice {
+	m.data.Ref()
+	return mem.BufferSlice{m.data}
+}
+
+// Free releases m. The memory is used again once the transports have written it.
+func (m Messages) Free() { m.data.Free() }
+
+// From returns m without its first n messages. The caller frees the result too.
+func (m Messages) From(n int) Messages {
+	data, at := m.data.ReadOnlyData(), 0
+	for range n {
+		at = endOf(data, at)
+	}
+	return Messages{m.data.Slice(at, len(data)), m.count - n}
+}
+
+// All yields each message without its prefix. The caller frees each buffer that it gets.
+func (m Messages) All() iter.Seq[mem.Buffer] {
+	return func(yield func(mem.Buffer) bool) {
+		data := m.data.ReadOnlyData()
+		for at := 0; at < len(data); {
+			end := endOf(data, at)
+			if !yield(m.data.Slice(at+prefixBytes, end)) {
+				return
+			}
+			at = end
+		}
+	}
+}
+
+// endOf returns where the message ends whose prefix begins at data[at].
+func endOf(data []byte, at int) int {
+	return at + prefixBytes + int(binary.BigEndian.Uint32(data[at+1:]))
+}
+
+// Builder gathers a burst. The zero value is empty, and holds no memory.
+type Builder struct {
+	Account *membudget.Account // pays for each burst until it is freed; may be nil
+
+	buf   *[]byte // from the pool; nil while count is 0
+	count int
+}
+
+// Count returns the number of messages that were added since the last Take.
+func (b *Builder) Count() int { return b.count }
+
+// HasRoomFor returns whether the burst has room for a message of size bytes. Any message fits into an empty one.
+func (b *Builder) HasRoomFor(size int) bool {
+	return b.count == 0 || len(*b.buf)+prefixBytes+size <= MaxBytes
+}
+
+// Add adds one message. The function encode appends the message to its argument, and should append at most size bytes.
+func (b *Builder) Add(size int, encode func([]byte) []byte) {
+	if b.count == 0 {
+		b.buf = buffers.Pool.Get(max(MaxBytes, prefixBytes+size))
+		*b.buf = (*b.buf)[:0]
+	}
+	at := len(*b.buf)
+	data := encode(append(*b.buf, 0, 0, 0, 0, 0))
+	binary.BigEndian.PutUint32(data[at+1:], uint32(len(data)-at-prefixBytes))
+	*b.buf = data
+	b.count++
+}
+
+// Take returns the burst, which the caller frees, and leaves b empty.
+func (b *Builder) Take() Messages {
+	if b.count == 0 {
+		return Messages{data: mem.SliceBuffer(nil)}
+	}
+	buf, count := b.buf, b.count
+	b.buf, b.count = nil, 0
+	// The server limits a stream's queue by length, not by capacity, so a short burst must not keep a large buffer
+	// allocated.
+	if len(*buf) <= cap(*buf)/2 {
+		short := buffers.Pool.Get(len(*buf))
+		copy(*short, *buf)
+		buffers.Pool.Put(buf)
+		buf = short
+	}
+	return Messages{b.Account.Share(buf), count}
+}

@@ -1,0 +1,85 @@
+package rpcserver
+
+import "github.com/logd-io/logd/internal/rpc/buffers"
+
+// queue is a sequence of bytes in pooled memory. It holds memory only while it is not empty.
+type queue struct {
+	buf   *[]byte // nil: empty
+	start int     // the bytes before it have been consumed
+	peak  int     // the greatest length since the queue was last empty; then a guess of the next
+}
+
+// bytes returns the content, which is valid until the queue changes.
+func (q *queue) bytes() []byte {
+	if q.buf == nil {
+		return nil
+	}
+	return (*q.buf)[q.start:]
+}
+
+func (q *queue) len() int { return len(q.bytes()) }
+
+// capacity returns the memory that the queue holds.
+func (q *queue) capacity() int {
+	if q.buf == nil {
+		return 0
+	}
+	return cap(*q.buf)
+}
+
+// shrink moves the content into a buffer that just fits, and forgets how large the queue was.
+func (q *queue) shrink() {
+	old := q.take()
+	if q.peak = 0; old.len() > 0 {
+		copy(q.extend(old.len()), old.bytes())
+	}
+	old.release()
+}
+
+// extend adds n bytes at the end, and returns them for the caller to fill.
+func (q *queue) extend(n int) []byte {
+	old := q.bytes()
+	size := len(old) + n
+	switch {
+	case q.buf == nil:
+		q.buf = buffers.Pool.Get(max(size, min(q.peak, maxGuessBytes), buffers.MinPooled))
+		q.peak = 0
+	case q.start+size <= cap(*q.buf):
+	case size <= cap(*q.buf)/2:
+		copy(*q.buf, old)
+		q.start = 0
+	default:
+		larger := buffers.Pool.Get(max(size, min(size+size/2, 2*cap(*q.buf))))
+		copy(*larger, old)
+		buffers.Pool.Put(q.buf)
+		q.buf, q.start = larger, 0
+	}
+	*q.buf = (*q.buf)[:q.start+size]
+	q.peak = max(q.peak, size)
+	return q.bytes()[len(old):]
+}
+
+// maxGuessBytes limits the memory that an empty queue takes in advance.
+const maxGuessBytes = 128 << 10
+
+// consume removes the first n bytes.
+func (q *queue) consume(n int) {
+	if q.start += n; q.len() == 0 {
+		q.release()
+	}
+}
+
+// take returns the content as a queue of its own, and leaves q empty.
+func (q *queue) take() queue {
+	all := *q
+	q.buf, q.start = nil, 0
+	return all
+}
+
+// release makes the queue empty.
+func (q *queue) release() {
+	if q.buf != nil {
+		buffers.Pool.Put(q.buf)
+	}
+	q.buf, q.start = nil, 0
+}

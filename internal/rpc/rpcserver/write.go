@@ -1,0 +1,121 @@
+package rpcserver
+
+import (
+	"encoding/binary"
+	"runtime"
+
+	"golang.org/x/net/http2"
+
+	"github.com/logd-io/logd/internal/limits/membudget"
+)
+
+const (
+	// No DATA frame is added to out once it has writeBytes, so one write takes at most a frame more.
+	writeBytes = 96 << 10
+	// The reader pauses while out has maxOutBytes. A client that does not read thus gets no more answers to hold.
+	maxOutBytes = 128 << 10
+	// maxYields limits how often the writer lets other goroutines go first.
+	maxYields = 6
+)
+
+// putFrame adds a frame to out, and returns its payload for the caller to fill. It starts the writer. mu is held, as
+// for all methods that begin with "put".
+func (c *Conn) putFrame(kind http2.FrameType, flags http2.Flags, id uint32, size int) (payload []byte) {
+	if c.phase >= phaseLingering {
+		return make([]byte, size)
+	}
+	frame := c.out.extend(frameHeaderBytes + size)
+	binary.BigEndian.PutUint32(frame, uint32(size)<<8|uint32(kind))
+	frame[4] = byte(flags)
+	binary.BigEndian.PutUint32(frame[5:], id)
+	if !c.isWriting {
+		c.isWriting = true
+		c.server.workers.start((*writer)(c))
+	}
+	return frame[frameHeaderBytes:]
+}
+
+// putNumber adds a frame whose payload is one number.
+func (c *Conn) putNumber(kind http2.FrameType, id, n uint32) {
+	binary.BigEndian.PutUint32(c.putFrame(kind, 0, id, 4), n)
+}
+
+func (c *Conn) putSettings(settings ...http2.Setting) {
+	payload := c.putFrame(http2.FrameSettings, 0, 0, 6*len(settings))[:0]
+	for _, s := range settings {
+		payload = binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint16(payload, uint16(s.ID)), s.Val)
+	}
+}
+
+func (c *Conn) putPing(flags http2.Flags, data [8]byte) {
+	copy(c.putFrame(http2.FramePing, flags, 0, len(data)), data[:])
+}
+
+func (c *Conn) putGoAway(lastStream uint32, code http2.ErrCode, why string) {
+	payload := c.putFrame(http2.FrameGoAway, 0, 0, 8+len(why))
+	binary.BigEndian.PutUint32(payload, lastStream)
+	binary.BigEndian.PutUint32(payload[4:], uint32(code))
+	copy(payload[8:], why)
+}
+
+// hasRoom returns whether a DATA frame may be added to out. mu is held.
+func (c *Conn) hasRoom() bool { return c.sendWindow > 0 && c.out.len() < writeBytes }
+
+// pump lets the sendable calls take turns at adding a frame, while there is room. mu is held.
+func (c *Conn) pump() {
+	for c.sendable.Len() > 0 && c.hasRoom() {
+		st := c.sendable.Front().Value.(*stream)
+		c.sendable.MoveToBack(st.turn)
+		st.putData()
+	}
+}
+
+// writer is a connection as the task that writes out until it is empty.
+type writer Conn
+
+func (w *writer) run() {
+	c := (*Conn)(w)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for c.out.len() > 0 && c.phase < phaseClosed {
+		c.gather()
+		frames := c.out.take()
+		c.pump()
+		c.progress.Signal()
+		c.mu.Unlock()
+		size, memory := frames.len(), c.account.Reserve(membudget.Streams)
+		if size > maxFrameBytes {
+			memory.Set(2 * frames.capacity()) // if the write blocks, out fills again
+		}
+		_, err := c.in.conn.Write(frames.bytes())
+		frames.release()
+		memory.Release()
+		if err != nil {
+			c.Close()
+		}
+		c.mu.Lock()
+		if size != pingFrameBytes {
+			c.keepalive.wroteAt = c.in.now()
+		}
+	}
+	c.isWriting = false
+	c.lingerIfDrained()
+	c.progress.Signal()
+}
+
+// gather lets other goroutines run while they add to out, if more frames are likely to follow at once. One system call
+// then sends the answers to all calls of a commit, or several bursts of a stream. mu is held.
+func (c *Conn) gather() {
+	for range maxYields {
+		before := c.out.len()
+		if !c.hasRoom() || c.unaryCalls == 0 && before < maxFrameBytes/2 {
+			return
+		}
+		c.mu.Unlock()
+		runtime.Gosched()
+		c.mu.Lock()
+		if c.out.len() == before {
+			return
+		}
+	}
+}

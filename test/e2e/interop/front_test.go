@@ -1,0 +1,77 @@
+//go:build system
+
+package interop_test
+
+import (
+	"cmp"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/gobuild"
+	"github.com/logd-io/logd/test/harness"
+)
+
+const bound = 2 * time.Minute // only detects a hang
+
+var bin string
+
+func TestMain(m *testing.M) {
+	os.Exit(gobuild.Suite{M: m, Build: func(dir string) error { bin = dir; return gobuild.Programs(dir) }}.Run())
+}
+
+// startProxy returns the proxy of a new cluster.
+func startProxy(t *testing.T) *harness.Proxy {
+	c, proxy, _, err := harness.Up(testutil.Context(t, bound), harness.Options{Bin: bin, Dir: t.TempDir(), Nodes: 1})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, c.Close()) })
+	return proxy
+}
+
+// documented returns the manual's configuration for nginx or haproxy.
+func documented(t *testing.T, program string) string {
+	_, rest, ok := strings.Cut(testutil.ReadFile(t, "../../../docs/clients.md"), "```"+program+"\n")
+	require.True(t, ok)
+	config, _, _ := strings.Cut(rest, "```")
+	return config
+}
+
+// startFront runs nginx or haproxy before the proxy, and returns its address. config has the manual's addresses.
+func startFront(t *testing.T, program, config string, proxy *harness.Proxy) (addr string) {
+	path, err := exec.LookPath(filepath.Join(cmp.Or(os.Getenv("LOGD_TEST_PEERS"), "../../../bin/peers"), program))
+	if err != nil {
+		t.Skipf("SKIPPED: run test/benchproxy/peers.sh bin/peers: %v", err)
+	}
+	addr, dir := testutil.UnusedAddr(t), t.TempDir()
+	file := filepath.Join(dir, "config")
+	front := &harness.Process{Name: program, Path: path, Args: []string{"-db", "-f", file}, Log: filepath.Join(dir, "log")}
+	if program == "nginx" {
+		front.Args = []string{"-p", dir, "-c", file, "-e", "stderr"}
+		config = `daemon off; master_process off; pid pid; error_log stderr info; events {} http { access_log off;
+			client_body_temp_path t; proxy_temp_path t; fastcgi_temp_path t; uwsgi_temp_path t; scgi_temp_path t; ` + config + "}"
+	}
+	testutil.ReplaceFile(t, file, strings.NewReplacer("127.0.0.1:9410", addr, "127.0.0.1:8410", proxy.Addr).Replace(config))
+	require.NoError(t, front.Start())
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Log(front.Tail(10))
+		}
+		require.NoError(t, front.Close())
+	})
+	testutil.Eventually(t, bound, func() error {
+		conn, err := net.Dial("tcp", addr)
+		if err != nil {
+			require.True(t, front.IsRunning())
+			return err
+		}
+		return conn.Close()
+	})
+	return addr
+}
