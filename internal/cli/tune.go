@@ -8,24 +8,21 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/internal/limits/cgroup"
-	"github.com/logd-io/logd/internal/procs"
-	"github.com/logd-io/logd/internal/sysmon"
 	"github.com/logd-io/logd/internal/wait"
 )
 
-// TuneRuntime adapts Go's runtime to a server. It slows the monitor thread, and adapts the number of processors to the
-// load. Unless GOGC is set, it also paces the garbage collection and releases free memory.
-// Unless GOMEMLIMIT is set, it keeps garbage within the cgroup's memory limit.
-// Call it before the server opens its data. stop ends the adjustments, and restores only the number of processors.
+// TuneRuntime adapts the garbage collector to a server. Unless GOGC is set, it paces the collections and releases free
+// memory. Unless GOMEMLIMIT is set, it keeps garbage within the cgroup's memory limit.
+// Call it before the server opens its data. stop ends the adjustments.
 func TuneRuntime() (stop func()) {
 	if limit := cgroup.MemoryLimit(); limit > 0 && os.Getenv("GOMEMLIMIT") == "" {
 		debug.SetMemoryLimit(limit / 4 * 3) // the cgroup also counts the program's code and the kernel's buffers
 	}
-	sysmon.Slow()
-	isPaced := os.Getenv("GOGC") == ""
+	if os.Getenv("GOGC") != "" {
+		return func() {}
+	}
 	ctx, cancel := context.WithCancel(context.Background())
 	var tuning sync.WaitGroup
-	tuning.Go(func() { procs.Pace(ctx) })
 	tuning.Go(func() {
 		var pacer gcPacer
 		var release releasePacer
@@ -37,10 +34,6 @@ func TuneRuntime() (stop func()) {
 				age += gcInterval
 			case <-ctx.Done():
 				return
-			}
-			sysmon.RestoreThread()
-			if !isPaced {
-				continue
 			}
 			allocated, live := heapStats()
 			if percent := pacer.percent(allocated, live); percent != current {

@@ -13,7 +13,6 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 
-	"github.com/logd-io/logd/internal/blocking"
 	"github.com/logd-io/logd/internal/limits/throttle"
 	"github.com/logd-io/logd/internal/observe/loglimit"
 	"github.com/logd-io/logd/internal/wait"
@@ -188,9 +187,6 @@ func (s *Server) interceptUnary(ctx context.Context, req any, info *grpc.UnarySe
 	ctx = admitted
 	if s.cfg.Readers.begin(info.FullMethod) {
 		defer s.cfg.Readers.endUnary()
-	}
-	if authz.IsRead(info.FullMethod) {
-		blocking.Hurry() // the caller's next read should not wait for a sync
 	}
 	resp, err = next(ctx, req)
 	if err != nil {

@@ -3,7 +3,6 @@ package server
 import (
 	"fmt"
 
-	"github.com/logd-io/logd/internal/blocking"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 )
@@ -40,9 +39,6 @@ func (s *Server) read(t catalog.Topic, off record.Offset, limit int, r *readBuff
 	}
 	if len(batches) == 0 {
 		return nil, fmt.Errorf("read from %d: no batch", off)
-	}
-	if batches[len(batches)-1].Next() < t.Next {
-		blocking.Hurry() // a reader that is behind should not wait for a sync between its reads
 	}
 	return batches, nil
 }

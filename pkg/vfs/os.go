@@ -10,7 +10,6 @@ import (
 	"sort"
 	"syscall"
 
-	"github.com/logd-io/logd/internal/blocking"
 	"github.com/logd-io/logd/internal/files"
 )
 
@@ -169,8 +168,6 @@ func (f osFile) Size() (int64, error) {
 	}
 	return info.Size(), nil
 }
-
-func (f osFile) ReadAt(b []byte, off int64) (int, error) { return blocking.ReadAt(f.File, b, off) }
 
 // writebackBytes is the size of the pieces in which a large write goes to the disk.
 const writebackBytes = 1 << 20

@@ -7,7 +7,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/logd-io/logd/internal/blocking"
 )
 
 // writeback starts to write pages to the disk with sync_file_range(2). It makes nothing durable.
@@ -27,7 +26,7 @@ func writeback(f *os.File, off, n int64) error {
 // as the length. It repeats an interrupted call. All other errors are final.
 func datasync(f *os.File) error {
 	for {
-		err := blocking.Fdatasync(int(f.Fd()))
+		err := syscall.Fdatasync(int(f.Fd()))
 		if !errors.Is(err, syscall.EINTR) {
 			return err
 		}

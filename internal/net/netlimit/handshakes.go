@@ -9,7 +9,7 @@ import (
 // maxWaiting is how many connections may wait for a turn before no more are accepted.
 const maxWaiting = 64
 
-// cpus is read at the start, since a server lowers GOMAXPROCS while its load is light.
+// cpus is the number of CPUs that the process may use at its start.
 var cpus = runtime.GOMAXPROCS(0)
 
 // HandshakeLimiter lets only as many handshakes compute at a time as there are CPUs, in the order in which

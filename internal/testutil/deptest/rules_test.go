@@ -21,7 +21,7 @@ var importTable = deptest.May{
 	}},
 	{Package: "cmd/logproxy", Imports: []string{"internal/cli/...", "config", "pkg/proxy", "pkg/client/...", "pkg/api/...", "pkg/apierr"}},
 	{Package: "internal/cli/validate", Imports: []string{"internal/cli", "config"}},
-	{Package: "internal/cli/...", Imports: []string{"internal/cli/...", "internal/procs", "internal/sysmon", "pkg/client/...", "pkg/api/...", "pkg/apierr"}},
+	{Package: "internal/cli/...", Imports: []string{"internal/cli/...", "pkg/client/...", "pkg/api/...", "pkg/apierr"}},
 	{Package: "config", Imports: []string{"pkg/record"}},
 
 	{Package: "pkg/api/..."},
@@ -29,10 +29,7 @@ var importTable = deptest.May{
 	{Package: "pkg/client/...", Imports: []string{"pkg/client/...", "pkg/api/...", "pkg/apierr", "pkg/balance", "pkg/record"}},
 
 	{Package: "pkg/record"},
-	{Package: "pkg/vfs/...", Imports: []string{"pkg/vfs/...", "internal/blocking"}},
-	{Package: "internal/blocking", Imports: []string{"internal/sysmon"}},
-	{Package: "internal/sysmon"},
-	{Package: "internal/procs"},
+	{Package: "pkg/vfs/...", Imports: []string{"pkg/vfs/..."}},
 	{Package: "internal/planted"},
 	{Package: "internal/limits/throttle/throttletest", Imports: []string{"pkg/apierr"}},
 	{Package: "internal/testutil/...", Imports: []string{"pkg/..."}},
@@ -59,7 +56,7 @@ var importTable = deptest.May{
 	{Package: "pkg/replica/divergence", Imports: []string{"pkg/replica/election", "pkg/replica/datadir", "pkg/replica/entry", "pkg/replica/machine"}},
 	{Package: "pkg/replica/reserve", Imports: []string{"pkg/replica/batcher", "pkg/replica/entry", "pkg/replica/raftnet", "pkg/commitlog", "pkg/raftstore", "pkg/vfs", "internal/planted"}},
 	{Package: "pkg/replica/batcher", Imports: []string{
-		"pkg/record", "pkg/replica/dispatch", "pkg/replica/entry", "pkg/replica/future", "pkg/replica/machine", "pkg/commitlog", "internal/blocking", "internal/planted",
+		"pkg/record", "pkg/replica/dispatch", "pkg/replica/entry", "pkg/replica/future", "pkg/replica/machine", "pkg/commitlog", "internal/planted",
 	}},
 	{Package: "pkg/replica", Imports: []string{
 		"pkg/replica/batcher", "pkg/replica/divergence", "pkg/replica/future", "pkg/replica/raftlog", "pkg/replica/reserve", "pkg/replica/retention",
@@ -74,7 +71,7 @@ var importTable = deptest.May{
 	{Package: "pkg/authz", Imports: []string{"pkg/record"}},
 	{Package: "pkg/tlsconf/...", Imports: []string{"pkg/tlsconf"}},
 	{Package: "pkg/certwatch", Imports: []string{"pkg/tlsconf"}},
-	{Package: "pkg/server/...", Imports: []string{"pkg/server/...", "internal/blocking", "pkg/api/...", "pkg/apierr", "pkg/authz", "pkg/commitlog", "pkg/replica", "pkg/replica/catalog", "pkg/replica/dispatch", "pkg/replica/entry", "pkg/replica/machine", "pkg/replica/identity", "pkg/replica/repair", "pkg/bootstrap", "pkg/record"}},
+	{Package: "pkg/server/...", Imports: []string{"pkg/server/...", "pkg/api/...", "pkg/apierr", "pkg/authz", "pkg/commitlog", "pkg/replica", "pkg/replica/catalog", "pkg/replica/dispatch", "pkg/replica/entry", "pkg/replica/machine", "pkg/replica/identity", "pkg/replica/repair", "pkg/bootstrap", "pkg/record"}},
 	{Package: "pkg/agent/...", Imports: []string{
 		"pkg/agent/...", "config", "pkg/api/...", "pkg/apierr", "pkg/authz", "pkg/autopilot", "pkg/bootstrap", "pkg/certwatch", "pkg/commitlog",
 		"pkg/membership", "pkg/raftstore", "pkg/record", "pkg/replica", "pkg/replica/datadir", "pkg/replica/identity", "pkg/replica/offline", "pkg/replica/repair",

@@ -10,7 +10,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/logd-io/logd/internal/blocking"
 	"github.com/logd-io/logd/internal/planted"
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/commitlog"
@@ -26,10 +25,6 @@ const retryAfter = 50 * time.Millisecond
 
 // MaxEntriesInFlight is the most entries in a round.
 const MaxEntriesInFlight = 4
-
-// crowdBatches is how many batches in one entry show that there are many producers. The leader should then receive
-// their next batches while it syncs, as it should if a round has several entries.
-const crowdBatches = 3
 
 // Config connects a Batcher with one run of Raft.
 type Config struct {
@@ -232,9 +227,6 @@ func (b *Batcher) propose() {
 func (b *Batcher) proposeRound(round []*proposal) {
 	var payloads [MaxEntriesInFlight][]byte
 	for i, pr := range round {
-		if len(pr.waiting) >= crowdBatches || len(round) > 1 {
-			blocking.Hurry()
-		}
 		payloads[i] = pr.encode()
 		b.cfg.Metrics.entryBytes.Observe(float64(len(payloads[i])))
 		if b.cfg.Planted.PredictedOffsets || b.cfg.Planted.AckProposed {
