@@ -102,8 +102,8 @@ func dataEntry(msg string) []byte {
 
 // bootFollower returns one bootstrapped node, and a puppet for one of its two peers. The node never becomes leader,
 // because its election timeout is longer than any test.
-func bootFollower(t testing.TB, off ...replica.Switch) (*cluster, *node, *fakePeer) {
-	c := newCluster(t, func(cfg *replica.Config) { cfg.Heartbeat = time.Hour }, off...)
+func bootFollower(t testing.TB) (*cluster, *node, *fakePeer) {
+	c := newCluster(t, func(cfg *replica.Config) { cfg.Heartbeat = time.Hour })
 	n := c.add(nodeID(1))
 	n.start()
 	require.NoError(t, n.r.Bootstrap(context.Background(), testCluster, []string{nodeID(1), nodeID(2), nodeID(3)}))
@@ -115,31 +115,21 @@ func bootFollower(t testing.TB, off ...replica.Switch) (*cluster, *node, *fakePe
 // it applies the stale entries of an older leader.
 func TestCommitIsClamped(t *testing.T) {
 	t.Parallel()
-	for _, off := range [][]replica.Switch{nil, {replica.NoClamp}} {
-		t.Run(fmt.Sprint("without ", off), func(t *testing.T) {
-			_, n, p := bootFollower(t, off...)
-			resp, err := p.appendEntries(n.id, 2, 1, 1, 1, entries(2, 10, 2, "stale")...)
-			require.NoError(t, err)
-			require.True(t, resp.Success)
-			resp, err = p.appendEntries(n.id, 3, 4, 2, 10) // entries 5 to 10 differ on the new leader
-			require.NoError(t, err)
-			require.True(t, resp.Success)
-			n.awaitNext(3)
-			if off == nil {
-				require.Equal(t, uint64(4), n.r.Stats().CommitIndex)
-				resp, err = p.appendEntries(n.id, 3, 4, 2, 10, entries(5, 10, 3, "good")...)
-				require.NoError(t, err)
-				require.True(t, resp.Success)
-				n.awaitNext(9)
-				_, msgs := n.read()
-				require.Equal(t, []string{"stale 2", "stale 3", "stale 4", "good 5", "good 6", "good 7", "good 8", "good 9", "good 10"}, msgs)
-				return
-			}
-			n.awaitNext(9)
-			_, msgs := n.read()
-			require.Contains(t, msgs, "stale 10", "without the clamp, the follower applies stale entries")
-		})
-	}
+	_, n, p := bootFollower(t)
+	resp, err := p.appendEntries(n.id, 2, 1, 1, 1, entries(2, 10, 2, "stale")...)
+	require.NoError(t, err)
+	require.True(t, resp.Success)
+	resp, err = p.appendEntries(n.id, 3, 4, 2, 10) // entries 5 to 10 differ on the new leader
+	require.NoError(t, err)
+	require.True(t, resp.Success)
+	n.awaitNext(3)
+	require.Equal(t, uint64(4), n.r.Stats().CommitIndex)
+	resp, err = p.appendEntries(n.id, 3, 4, 2, 10, entries(5, 10, 3, "good")...)
+	require.NoError(t, err)
+	require.True(t, resp.Success)
+	n.awaitNext(9)
+	_, msgs := n.read()
+	require.Equal(t, []string{"stale 2", "stale 3", "stale 4", "good 5", "good 6", "good 7", "good 8", "good 9", "good 10"}, msgs)
 }
 
 // checkpointOf appends k records to a separate cluster, and returns a checkpoint that covers them.
@@ -178,57 +168,43 @@ func (p *fakePeer) install(to string, term uint64, meta *raft.SnapshotMeta, meta
 func TestInstallOverALongerDivergentLog(t *testing.T) {
 	t.Parallel()
 	meta, state := checkpointOf(t, 5)
-	for _, off := range [][]replica.Switch{nil, {replica.NoInstall}} {
-		t.Run(fmt.Sprint("without ", off), func(t *testing.T) {
-			c, n, p := bootFollower(t, off...)
-			last := meta.Index + 10
-			resp, err := p.appendEntries(n.id, 3, 1, 1, 1, entries(2, last, 3, "stale")...)
-			require.NoError(t, err)
-			require.True(t, resp.Success)
-			// The transport leaves the answer to Raft if the term is below or above the follower's.
-			install, err := p.install(n.id, 2, meta, 4, state)
-			require.NoError(t, err)
-			require.False(t, install.Success)
-			if off == nil {
-				_, err = p.install(n.id, 9, meta, 4, state)
-				require.Error(t, err)
-			}
-			_, err = p.appendEntries(n.id, 4, 0, 0, 0)
-			require.NoError(t, err)
+	c, n, p := bootFollower(t)
+	last := meta.Index + 10
+	resp, err := p.appendEntries(n.id, 3, 1, 1, 1, entries(2, last, 3, "stale")...)
+	require.NoError(t, err)
+	require.True(t, resp.Success)
+	// The transport leaves the answer to Raft if the term is below or above the follower's.
+	install, err := p.install(n.id, 2, meta, 4, state)
+	require.NoError(t, err)
+	require.False(t, install.Success)
+	_, err = p.install(n.id, 9, meta, 4, state)
+	require.Error(t, err)
+	_, err = p.appendEntries(n.id, 4, 0, 0, 0)
+	require.NoError(t, err)
 
-			install, err = p.install(n.id, 4, meta, 4, state)
-			if off == nil {
-				require.Error(t, err, "no answer while the checkpoint is installed")
-				c.eventually(func() bool { return n.r.Log().Start().Index == meta.Index && n.r.Raft() != nil }, "installed")
-				install, err = p.install(n.id, 4, meta, 4, state)
-			}
-			if off == nil {
-				require.NoError(t, err)
-				require.True(t, install.Success)
-			}
-			resp, err = p.appendEntries(n.id, 4, meta.Index, 4, meta.Index+2, entries(meta.Index+1, meta.Index+2, 4, "new")...)
-			if off != nil {
-				require.False(t, err == nil && resp.Success, "if Raft handles the install, the follower makes no progress")
-				return
-			}
-			require.NoError(t, err)
-			require.True(t, resp.Success)
-			n.awaitNext(7)
-			lowest, msgs := n.read()
-			require.Equal(t, uint64(5), lowest)
-			require.Equal(t, []string{fmt.Sprint("new ", meta.Index+1), fmt.Sprint("new ", meta.Index+2)}, msgs)
+	install, err = p.install(n.id, 4, meta, 4, state)
+	require.Error(t, err, "no answer while the checkpoint is installed")
+	c.eventually(func() bool { return n.r.Log().Start().Index == meta.Index && n.r.Raft() != nil }, "installed")
+	install, err = p.install(n.id, 4, meta, 4, state)
+	require.NoError(t, err)
+	require.True(t, install.Success)
+	resp, err = p.appendEntries(n.id, 4, meta.Index, 4, meta.Index+2, entries(meta.Index+1, meta.Index+2, 4, "new")...)
+	require.NoError(t, err)
+	require.True(t, resp.Success)
+	n.awaitNext(7)
+	lowest, msgs := n.read()
+	require.Equal(t, uint64(5), lowest)
+	require.Equal(t, []string{fmt.Sprint("new ", meta.Index+1), fmt.Sprint("new ", meta.Index+2)}, msgs)
 
-			// A checkpoint at or below the start of the node's log counts as already installed.
-			install, err = p.install(n.id, 4, meta, 4, state)
-			require.NoError(t, err)
-			require.True(t, install.Success)
-			require.Equal(t, meta.Index, n.r.Log().Start().Index)
+	// A checkpoint at or below the start of the node's log counts as already installed.
+	install, err = p.install(n.id, 4, meta, 4, state)
+	require.NoError(t, err)
+	require.True(t, install.Success)
+	require.Equal(t, meta.Index, n.r.Log().Start().Index)
 
-			require.NoError(t, n.stop())
-			n.start()
-			require.Equal(t, meta.Index, n.r.Log().Start().Index)
-		})
-	}
+	require.NoError(t, n.stop())
+	n.start()
+	require.Equal(t, meta.Index, n.r.Log().Start().Index)
 }
 
 // I7: a checkpoint that contradicts what this node knows as committed stops it.
@@ -255,25 +231,21 @@ func TestInstallAgainstTheCommitIndexIsFatal(t *testing.T) {
 func TestAppendBelowTheStart(t *testing.T) {
 	t.Parallel()
 	meta, state := checkpointOf(t, 5)
-	for _, off := range [][]replica.Switch{nil, {replica.NoRaise}} {
-		t.Run(fmt.Sprint("without ", off), func(t *testing.T) {
-			c, n, p := bootFollower(t, off...)
-			_, err := p.appendEntries(n.id, 4, 0, 0, 0)
-			require.NoError(t, err)
-			_, err = p.install(n.id, 4, meta, 4, state)
-			require.Error(t, err)
-			c.eventually(func() bool { return n.r.Log().Start().Index == meta.Index && n.r.Raft() != nil }, "installed")
-			for _, prev := range []uint64{0, 1, meta.Index - 1} {
-				es := entries(prev+1, meta.Index+2, 4, "entry")
-				resp, err := p.appendEntries(n.id, 4, prev, min(prev, 1), meta.Index+2, es...)
-				require.NoError(t, err)
-				require.Equal(t, off == nil, resp.Success, "from %d on, over a log that starts after %d", prev, meta.Index)
-			}
-			resp, err := p.appendEntries(n.id, 4, 1, 1, meta.Index)
-			require.NoError(t, err)
-			require.Equal(t, off == nil, resp.Success)
-		})
+	c, n, p := bootFollower(t)
+	_, err := p.appendEntries(n.id, 4, 0, 0, 0)
+	require.NoError(t, err)
+	_, err = p.install(n.id, 4, meta, 4, state)
+	require.Error(t, err)
+	c.eventually(func() bool { return n.r.Log().Start().Index == meta.Index && n.r.Raft() != nil }, "installed")
+	for _, prev := range []uint64{0, 1, meta.Index - 1} {
+		es := entries(prev+1, meta.Index+2, 4, "entry")
+		resp, err := p.appendEntries(n.id, 4, prev, min(prev, 1), meta.Index+2, es...)
+		require.NoError(t, err)
+		require.True(t, resp.Success, "from %d on, over a log that starts after %d", prev, meta.Index)
 	}
+	resp, err := p.appendEntries(n.id, 4, 1, 1, meta.Index)
+	require.NoError(t, err)
+	require.True(t, resp.Success)
 }
 
 // I11: an RPC that does not come from the connection's node is refused.

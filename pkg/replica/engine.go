@@ -78,15 +78,11 @@ func (r *Replica) startEngine() (err error) {
 		onCompared: e.detector.Compared, probe: r.probe, isCaughtUp: e.ready.Load,
 	}
 	e.fsm.result.Touched = make(map[record.Consumer]struct{})
-	e.fsm.m.Plant(r.probe.planted().machine)
 	if r.probe != nil && r.probe.onMachine != nil {
 		r.probe.onMachine(e.fsm.m, 0)
 	}
 	e.trans = raftnet.New(r.netOptions(e, snaps, logger.Named("transport")))
 	conf := raftConfig(r.cfg.ID, r.cfg.Heartbeat, logger.Named("raft"))
-	if !r.rules.push {
-		conf.CommitTimeout = 5 * time.Millisecond
-	}
 	err = r.guard(func() (err error) {
 		if !r.store.HasCheckpoint() {
 			// Nothing will be restored: every entry is applied from the first on.
@@ -104,7 +100,7 @@ func (r *Replica) startEngine() (err error) {
 	}
 	e.batch = batcher.New(batcher.Config{
 		Apply: func(b []byte) raft.ApplyFuture { return e.raft.Apply(b, 0) }, NotLeader: e.notLeader, Term: e.term, Log: log,
-		MaxBytes: r.cfg.MaxInFlightBytes, Done: e.done, Stop: e.stop, Metrics: r.metrics.batches, Planted: r.probe.planted().batcher,
+		MaxBytes: r.cfg.MaxInFlightBytes, Done: e.done, Stop: e.stop, Metrics: r.metrics.batches,
 	})
 	e.raft.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
 		if s, ok := o.Data.(raft.RaftState); ok && r.probe != nil && r.probe.state != nil {
@@ -128,22 +124,16 @@ func (r *Replica) startEngine() (err error) {
 func (r *Replica) netOptions(e *engine, snaps *raftstore.Snapshots, logger hclog.Logger) raftnet.Options {
 	log := r.store.Log()
 	opt := raftnet.Options{
-		ID: r.cfg.ID, Cluster: r.cluster, Dial: r.cfg.Dial, Logger: logger, Planted: r.net,
+		ID: r.cfg.ID, Cluster: r.cluster, Dial: r.cfg.Dial, Logger: logger,
 		Start:    func() (uint64, uint64) { s := log.Start(); return s.Index, s.Term },
 		Restored: snaps.EndStartup, OnAppend: e.onLeaderCommit, HasToReplicate: e.isReplicatingTo, Install: e.install, Answers: e.reads.answers,
 		IsDiskLow: r.reserve.IsLow, DiskFullCount: r.store.DiskFullCount, Answered: e.followers.Record, Remarks: e.remarks,
+		Admit: r.reserve.Admit, IsCandidacyDelayed: func() bool { return r.candidacy.isDelayed(time.Now()) },
+		Votes: r.votes, Term: r.store.Term, VoterIDs: e.voterIDs, IsLeaderless: e.isLeaderless,
+		Commit: func() uint64 { return e.raft.CommitIndex() }, AnswerTTL: r.cfg.Heartbeat / 10,
 	}
-	if r.rules.reserve {
-		opt.Admit = r.reserve.Admit
-	}
-	if r.rules.candidacy {
-		opt.IsCandidacyDelayed = func() bool { return r.candidacy.isDelayed(time.Now()) }
-	}
-	if r.rules.frontiers {
-		opt.Votes, opt.Term, opt.VoterIDs, opt.IsLeaderless = r.votes, r.store.Term, e.voterIDs, e.isLeaderless
-	}
-	if r.rules.push {
-		opt.Commit, opt.AnswerTTL = func() uint64 { return e.raft.CommitIndex() }, r.cfg.Heartbeat/10
+	if r.probe != nil && r.probe.transport != nil {
+		r.probe.transport(&opt)
 	}
 	return opt
 }
@@ -155,32 +145,20 @@ func (r *Replica) newRaft(conf *raft.Config, e *engine, snaps *raftstore.Snapsho
 	p := r.probe
 	var logs raft.LogStore = r.store
 	if p == nil {
-		return raft.NewRaft(conf, e.fsm, e.withPush(logs), r.store, snaps, e.trans)
+		return raft.NewRaft(conf, e.fsm, pushedLog{logs, e}, r.store, snaps, e.trans)
 	}
 	var stable raft.StableStore = r.store
-	var ss raft.SnapshotStore = snaps
 	if p.stores != nil {
 		logs, stable = p.stores(r.store)
-	}
-	if p.snapshots != nil {
-		ss = p.snapshots(snaps)
 	}
 	if p.commitTimeout > 0 {
 		conf.CommitTimeout = p.commitTimeout
 	}
-	ra, err := raft.NewRaft(conf, e.fsm, e.withPush(logs), stable, ss, e.trans)
+	ra, err := raft.NewRaft(conf, e.fsm, pushedLog{logs, e}, stable, snaps, e.trans)
 	if err == nil && p.started != nil {
 		p.started(ra)
 	}
 	return ra, err
-}
-
-// withPush wraps logs so that a leader sends entries to its followers while it stores them.
-func (e *engine) withPush(logs raft.LogStore) raft.LogStore {
-	if !e.r.rules.push {
-		return logs
-	}
-	return pushedLog{logs, e}
 }
 
 // stopEngine ends Raft and everything that serves it, and waits for it, unless

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/raftstore"
+	"github.com/logd-io/logd/pkg/replica/batcher"
 	"github.com/logd-io/logd/pkg/replica/divergence"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/future"
@@ -18,67 +20,18 @@ import (
 	"github.com/logd-io/logd/pkg/replica/raftnet"
 )
 
-// Switch names a rule that a test turns off to show that it is needed. It applies to a replica that does not
-// run yet.
-type Switch string
+// ActAsVersionWithoutFrontiers makes the transport of a replica that does not run yet neither send nor check frontiers.
+func (r *Replica) ActAsVersionWithoutFrontiers() {
+	r.probe = &probe{transport: func(opt *raftnet.Options) { opt.Votes = nil }}
+}
 
-const (
-	NoClamp       Switch = "commit clamp"
-	NoRaise       Switch = "append below the start"
-	NoInstall     Switch = "install with raft stopped"
-	NoFrontiers   Switch = "a node asks what it had acknowledged"
-	NoPersist     Switch = "replication waits for a peer"
-	NoReserve     Switch = "reserve of disk space"
-	NoLastRecords Switch = "a low disk accepts the records in flight"
-	OlderAnswers  Switch = "a read counts only answers to later requests"
-	NoClockCheck  Switch = "clock check"
-	NoProof       Switch = "entries are proved"
-	NoDelay       Switch = "a damaged node delays its candidacy"
-	NoForget      Switch = "a refused configuration is forgotten"
-	NoPreface     Switch = "a connection is for this node"
-	NoPush        Switch = "a leader sends entries while it stores them"
-	NoOffered     Switch = "a leader reports the entries that it is storing"
-	KeepTail      Switch = "a checkpoint that contradicts the log is not held"
-)
+// SetCommitTimeout sets how often an idle leader sends an AppendEntries. It must come before Run.
+func (r *Replica) SetCommitTimeout(d time.Duration) { r.probe = &probe{commitTimeout: d} }
 
-// Without turns rules off. It must come before Run.
-func (r *Replica) Without(off ...Switch) {
-	for _, s := range off {
-		switch s {
-		case NoClamp:
-			r.net.NoClamp = true
-		case NoRaise:
-			r.net.NoRaise = true
-		case NoInstall:
-			r.net.NoInstall = true
-		case NoPush:
-			r.rules.push = false
-		case NoOffered:
-			r.rules.offered = false
-		case NoForget:
-			r.rules.dropRefusedConfig = false
-		case NoFrontiers:
-			r.rules.frontiers = false
-		case NoProof:
-			r.repair.Planted.NoProof = true
-		case NoDelay:
-			r.rules.candidacy = false
-		case NoPersist:
-			r.net.NoPersist = true
-		case NoReserve:
-			r.rules.reserve = false
-		case NoLastRecords:
-			r.reserve.Planted.NoLastRecords = true
-		case OlderAnswers:
-			r.net.OlderAnswers = true
-		case NoClockCheck:
-			r.rules.clocks = false
-		case NoPreface:
-			r.net.NoPreface = true
-		case KeepTail:
-			r.probe = &probe{bugs: bugs{keepTail: true}}
-		}
-	}
+// SpendLastRecords uses up the bytes of records that a node still accepts once its disk is critical.
+func (r *Replica) SpendLastRecords() error {
+	data := make([]byte, 2*batcher.MaxEntriesInFlight*entry.MaxBatchBytes)
+	return r.reserve.Admit([]*raft.Log{{Index: math.MaxUint64, Type: raft.LogCommand, Data: data}})
 }
 
 // RemovePeer takes a node out of the current configuration.
@@ -93,20 +46,24 @@ func (r *Replica) BeforeStoring(wait func()) {
 
 // OnAppend makes the replica call f for each AppendEntries that it sends, except heartbeats.
 func (r *Replica) OnAppend(f func()) {
-	r.net.OnSend = func(req any) {
-		if !raftnet.IsHeartbeat(req.(*raft.AppendEntriesRequest)) {
+	r.onSend(func(req *raft.AppendEntriesRequest) {
+		if !raftnet.IsHeartbeat(req) {
 			f()
 		}
-	}
+	})
 }
 
 // OnHeartbeat makes the replica call f for each heartbeat that it sends.
 func (r *Replica) OnHeartbeat(f func()) {
-	r.net.OnSend = func(req any) {
-		if raftnet.IsHeartbeat(req.(*raft.AppendEntriesRequest)) {
+	r.onSend(func(req *raft.AppendEntriesRequest) {
+		if raftnet.IsHeartbeat(req) {
 			f()
 		}
-	}
+	})
+}
+
+func (r *Replica) onSend(f func(*raft.AppendEntriesRequest)) {
+	r.probe = &probe{transport: func(opt *raftnet.Options) { opt.OnSend = f }}
 }
 
 // HeartbeatTimeout returns the heartbeat timeout that Raft uses at the moment.

@@ -17,7 +17,7 @@ func (r *Replica) Entries(first, last uint64, maxBytes int) (repair.Extract, err
 	// acknowledgements. So it must not appear to lack the entries, or the peer would conclude that they were never
 	// committed. Read Offered before the log's last index.
 	offered := uint64(0)
-	if e := r.engine.Load(); e != nil && r.rules.offered {
+	if e := r.engine.Load(); e != nil {
 		offered = e.trans.Offered()
 	}
 	// Read the commit index before the entries: an entry that is committed by then cannot be replaced.

@@ -171,11 +171,7 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.pending = progress{index: f.m.Applied, bytes: f.m.Bytes, next: f.m.Next}
-	s := &fsmSnapshot{log: f.log, state: f.m.Encode(), next: f.m.Next, bytes: f.m.Bytes}
-	if f.probe.planted().noProducers {
-		s.state = machine.WithoutProducers(s.state)
-	}
-	return s, nil
+	return &fsmSnapshot{log: f.log, state: f.m.Encode(), next: f.m.Next, bytes: f.m.Bytes}, nil
 }
 
 // markCheckpointed notes that the checkpoint begun last is durable.
@@ -198,11 +194,7 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	bugs := f.probe.planted()
-	m.Plant(bugs.machine)
-	if bugs.noRewind {
-		// The planted bug leaves the offset index unchanged.
-	} else if err := f.log.Rewind(uint64(m.Next)); err != nil {
+	if err := f.log.Rewind(uint64(m.Next)); err != nil {
 		return fmt.Errorf("rewind to position %d: %w", m.Next, err)
 	}
 	f.log.SetCommitted(m.Applied)

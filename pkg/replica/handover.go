@@ -62,7 +62,7 @@ func (e *engine) transferToFirst(message string, successors []string) bool {
 // successors returns the voters above their reserve, if this node leads, is below its own reserve, and those
 // voters are a majority.
 func (e *engine) successors() []string {
-	if !e.r.rules.reserve || !e.r.reserve.IsLow() {
+	if !e.r.reserve.IsLow() {
 		return nil
 	}
 	v := e.r.View()

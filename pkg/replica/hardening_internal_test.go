@@ -10,7 +10,6 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/planted"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/entry"
@@ -22,33 +21,24 @@ import (
 // I3: entries that Raft applies again change nothing. Without the guard their
 // records get offsets a second time.
 func TestNothingIsAppliedAgain(t *testing.T) {
-	for _, off := range []bool{false, true} {
-		t.Run(fmt.Sprint("guard off ", off), func(t *testing.T) {
-			log, err := commitlog.Open(commitlog.Options{FS: memfs.New(), Dir: "log"})
-			require.NoError(t, err)
-			defer log.Close()
-			f := &fsm{
-				log: log, topics: catalog.New(log), m: machine.New(), onApplied: func(dueWork) {}, checkpointEntries: 1 << 30, checkpointBytes: 1 << 40,
-				fail: func(err error) { t.Fatal(err) },
-			}
-			f.m.Plant(planted.Machine{ApplyAgain: off})
-			var logs []*raft.Log
-			for i := range uint64(6) {
-				records := Framed(fmt.Sprint(i))
-				e := append(entry.AppendHeader(entry.BeginData(nil, 1), &entry.Batch{Count: 1}, len(records)), records...)
-				logs = append(logs, &raft.Log{Index: i + 1, Term: 1, Type: raft.LogCommand, Data: e})
-				require.NoError(t, log.Append([]commitlog.Entry{{Index: i + 1, Term: 1, Data: e}}))
-			}
-			f.ApplyBatch(logs)
-			require.Equal(t, []uint64{6, 6}, []uint64{uint64(f.m.Next), log.Visible()})
-			f.ApplyBatch(logs[2:])
-			if off {
-				require.Equal(t, uint64(10), log.Visible(), "without the guard, records are appended twice")
-				return
-			}
-			require.Equal(t, []uint64{6, 6}, []uint64{uint64(f.m.Next), log.Visible()})
-		})
+	log, err := commitlog.Open(commitlog.Options{FS: memfs.New(), Dir: "log"})
+	require.NoError(t, err)
+	defer log.Close()
+	f := &fsm{
+		log: log, topics: catalog.New(log), m: machine.New(), onApplied: func(dueWork) {}, checkpointEntries: 1 << 30, checkpointBytes: 1 << 40,
+		fail: func(err error) { t.Fatal(err) },
 	}
+	var logs []*raft.Log
+	for i := range uint64(6) {
+		records := Framed(fmt.Sprint(i))
+		e := append(entry.AppendHeader(entry.BeginData(nil, 1), &entry.Batch{Count: 1}, len(records)), records...)
+		logs = append(logs, &raft.Log{Index: i + 1, Term: 1, Type: raft.LogCommand, Data: e})
+		require.NoError(t, log.Append([]commitlog.Entry{{Index: i + 1, Term: 1, Data: e}}))
+	}
+	f.ApplyBatch(logs)
+	require.Equal(t, []uint64{6, 6}, []uint64{uint64(f.m.Next), log.Visible()})
+	f.ApplyBatch(logs[2:])
+	require.Equal(t, []uint64{6, 6}, []uint64{uint64(f.m.Next), log.Visible()})
 }
 
 // A future that Raft never answers ends when Raft is gone.

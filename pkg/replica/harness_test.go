@@ -31,7 +31,6 @@ const testTimeout = 60 * time.Second
 type cluster struct {
 	t      testing.TB
 	conf   func(*replica.Config)
-	off    []replica.Switch
 	wrap   func(from, to string, conn net.Conn) net.Conn // if set, wraps each dialled connection
 	onOpen func(id string, r *replica.Replica)           // if set, is called with each replica before it runs
 
@@ -54,15 +53,15 @@ type node struct {
 
 func nodeID(i int) string { return fmt.Sprintf("n%d.%08x", i, i) }
 
-func newCluster(t testing.TB, conf func(*replica.Config), off ...replica.Switch) *cluster {
-	c := &cluster{t: t, conf: conf, off: off, nodes: map[string]*node{}, cut: map[[2]string]bool{}, noDial: map[[2]string]bool{}, live: map[[2]string][]net.Conn{}}
+func newCluster(t testing.TB, conf func(*replica.Config)) *cluster {
+	c := &cluster{t: t, conf: conf, nodes: map[string]*node{}, cut: map[[2]string]bool{}, noDial: map[[2]string]bool{}, live: map[[2]string][]net.Conn{}}
 	t.Cleanup(c.close)
 	return c
 }
 
 // boot makes n nodes of one cluster and starts them.
-func boot(t testing.TB, n int, conf func(*replica.Config), off ...replica.Switch) *cluster {
-	c := newCluster(t, conf, off...)
+func boot(t testing.TB, n int, conf func(*replica.Config)) *cluster {
+	c := newCluster(t, conf)
 	c.boot(n)
 	return c
 }
@@ -186,7 +185,6 @@ func (n *node) open() *replica.Replica {
 	}
 	r, err := replica.Open(cfg)
 	require.NoError(n.c.t, err)
-	r.Without(n.c.off...)
 	if n.c.onOpen != nil {
 		n.c.onOpen(n.id, r)
 	}

@@ -36,9 +36,6 @@ func (e *engine) install(rpc raft.RPC, req *raft.InstallSnapshotRequest, state [
 	case err != nil:
 		e.r.store.Fail(err)
 	}
-	if e.r.probe.planted().keepTail {
-		holds = holds || req.LastLogIndex <= e.r.store.Log().Last()
-	}
 	if holds || below {
 		resp.Success = true
 		rpc.Respond(resp, nil)

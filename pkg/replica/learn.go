@@ -10,9 +10,7 @@ import (
 // runVotes runs election.Votes for as long as Raft runs. Votes asks the other nodes what this node had acknowledged, to
 // detect that it has started on older data (I27).
 func (e *engine) runVotes() {
-	if e.r.rules.frontiers {
-		e.r.votes.Run(e.trans.Context(), e.electionCluster())
-	}
+	e.r.votes.Run(e.trans.Context(), e.electionCluster())
 }
 
 // WithheldVote returns why this node withholds its vote while it has no leader (I27), or "" if it does not.

@@ -3,7 +3,6 @@ package replica_test
 import (
 	"context"
 	"errors"
-	"fmt"
 	"syscall"
 	"testing"
 
@@ -197,27 +196,23 @@ func TestTheDirectoryIsLocked(t *testing.T) {
 // I24: a leader drops a configuration that its full disk refused. Raft alone would keep it, because Raft
 // applies a configuration before storing it.
 func TestARefusedConfigurationIsForgotten(t *testing.T) {
-	for _, off := range []replica.Switch{"", replica.NoForget} {
-		t.Run(fmt.Sprintf("without %q", off), func(t *testing.T) {
-			testutil.Bubble(t, func(t *testing.T) {
-				for records := 0; ; records++ { // until the configuration is the entry that needs a new segment
-					if refusedConfiguration(t, records, off) {
-						return
-					}
-				}
-			})
-		})
-	}
+	testutil.Bubble(t, func(t *testing.T) {
+		for records := 0; ; records++ { // until the configuration is the entry that needs a new segment
+			if refusedConfiguration(t, records) {
+				return
+			}
+		}
+	})
 }
 
 // refusedConfiguration appends records to a cluster of one whose disk has room for one segment, and then adds a
 // node. It reports whether the disk refused that configuration.
-func refusedConfiguration(t *testing.T, records int, off replica.Switch) bool {
+func refusedConfiguration(t *testing.T, records int) bool {
 	full := &faultfs.Switch{}
 	c := newCluster(t, func(cfg *replica.Config) {
 		cfg.SegmentBytes = 4096
 		cfg.FS = faultfs.Wrap(cfg.FS, faultfs.When(faultfs.All(full.On, needsSpace), faultfs.Fail(syscall.ENOSPC)))
-	}, off)
+	})
 	n := c.add(nodeID(1))
 	n.start()
 	defer func() { require.NoError(t, n.stop()) }()
@@ -234,10 +229,6 @@ func refusedConfiguration(t *testing.T, records int, off replica.Switch) bool {
 	full.Set(false)
 	c.leader()
 	c.produce([16]byte{1}, uint64(records), "after")
-	if off != "" {
-		require.Len(t, n.r.Peers(), 2, "without the restart, Raft keeps the refused configuration")
-		return true
-	}
 	require.Len(t, n.r.Peers(), 1)
 	require.NoError(t, n.r.AddNonvoter(t.Context(), nodeID(9)))
 	require.Len(t, n.r.Peers(), 2)

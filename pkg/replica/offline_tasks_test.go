@@ -10,7 +10,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/planted"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
@@ -193,7 +192,7 @@ func exportRange(t testing.TB, fs *memfs.FS, from, to uint64) ([]byte, offline.E
 
 func importFile(t testing.TB, export []byte) (*memfs.FS, offline.ImportResult) {
 	fs := memfs.New()
-	im, err := offline.Import{FS: fs, Home: "/", Dir: "data", Name: "m1", Cluster: otherCluster, Planted: planted.Import{SegmentBytes: 4096}}.Run(bytes.NewReader(export))
+	im, err := offline.Import{FS: fs, Home: "/", Dir: "data", Name: "m1", Cluster: otherCluster, SegmentBytes: 4096}.Run(bytes.NewReader(export))
 	require.NoError(t, err)
 	return fs, im
 }
@@ -301,7 +300,7 @@ func TestImportSurvivesACrashAnywhere(t *testing.T) {
 	fs, _, _ := survivor(t)
 	whole, _ := exportRange(t, fs, 10, math.MaxUint64)
 	target := memfs.NewRecording()
-	im := offline.Import{FS: target, Home: "/home", Dir: "data", Name: "m1", Cluster: otherCluster, Planted: planted.Import{SegmentBytes: 4096}}
+	im := offline.Import{FS: target, Home: "/home", Dir: "data", Name: "m1", Cluster: otherCluster, SegmentBytes: 4096}
 	_, err := im.Run(bytes.NewReader(whole))
 	require.NoError(t, err)
 	none, interrupted, completed := 0, 0, 0

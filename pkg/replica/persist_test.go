@@ -13,9 +13,9 @@ import (
 
 // catchUpTime keeps a follower down or cut off for the given time under a steady load. It returns how long the
 // follower took to catch up once it was back.
-func catchUpTime(t *testing.T, down time.Duration, cut bool, off ...replica.Switch) (took time.Duration) {
+func catchUpTime(t *testing.T, down time.Duration, cut bool) (took time.Duration) {
 	testutil.Bubble(t, func(t *testing.T) {
-		c := boot(t, 3, func(cfg *replica.Config) { cfg.Heartbeat = 300 * time.Millisecond }, off...)
+		c := boot(t, 3, func(cfg *replica.Config) { cfg.Heartbeat = 300 * time.Millisecond })
 		p := [16]byte{1}
 		c.produce(p, 0, "record 0")
 		lead := c.leader()
@@ -65,13 +65,4 @@ func TestReplicationToANodeThatWasAway(t *testing.T) {
 			require.Less(t, took, time.Second)
 		})
 	}
-	t.Run("without the rule", func(t *testing.T) {
-		// The node comes back at a random point of Raft's backoff, which lasts up to ten seconds.
-		var took time.Duration
-		for try := 0; try < 8 && took <= time.Second; try++ {
-			took = catchUpTime(t, 60*time.Second, false, replica.NoPersist)
-		}
-		t.Logf("caught up after %v", took)
-		require.Greater(t, took, time.Second)
-	})
 }

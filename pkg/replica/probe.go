@@ -5,21 +5,19 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/logd-io/logd/internal/planted"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/raftstore"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/machine"
+	"github.com/logd-io/logd/pkg/replica/raftnet"
 )
 
-// probe lets tests look into a replica, and plant bugs to check that they are caught. In production the
-// pointer is nil.
+// probe lets tests observe a replica, and wrap its stores. In production the pointer is nil.
 type probe struct {
-	bugs bugs
-
-	// stores and snapshots wrap Raft's stores at each start of Raft.
-	stores    func(*raftstore.Store) (raft.LogStore, raft.StableStore)
-	snapshots func(*raftstore.Snapshots) raft.SnapshotStore
+	// transport adjusts the transport's options at each start of Raft.
+	transport func(*raftnet.Options)
+	// stores wraps Raft's stores at each start of Raft.
+	stores func(*raftstore.Store) (raft.LogStore, raft.StableStore)
 	// started is called right after Raft has started, before it can have acted.
 	started func(*raft.Raft)
 	// state is called with each state that Raft enters, on Raft's main goroutine.
@@ -33,22 +31,4 @@ type probe struct {
 	ready func(next record.Position)
 
 	commitTimeout time.Duration // Raft's; 0: as in production
-}
-
-// bugs selects the bugs that a test plants.
-type bugs struct {
-	machine     planted.Machine
-	batcher     planted.Batcher
-	noProducers bool // the producer table is not in the checkpoint
-	noRewind    bool // the offset index is left as it is when a checkpoint is restored
-	readyEarly  bool // a follower is ready without having asked its leader
-	keepTail    bool // a checkpoint that conflicts with the log is treated as if the log had its entry
-}
-
-// planted returns the bugs of a probe that may be nil.
-func (p *probe) planted() bugs {
-	if p == nil {
-		return bugs{}
-	}
-	return p.bugs
 }

@@ -17,13 +17,13 @@ import (
 
 // bootWithSlowStores returns a cluster and its leader, for use in virtual time. The leader and the followers take the
 // given times to store entries.
-func bootWithSlowStores(t *testing.T, leaderDelay, followerDelay time.Duration, off ...replica.Switch) (s *sim, leader *node) {
+func bootWithSlowStores(t *testing.T, leaderDelay, followerDelay time.Duration) (s *sim, leader *node) {
 	var slow atomic.Value // the id of the leader; empty: everything is fast
 	slow.Store("")
 	c := newCluster(t, func(cfg *replica.Config) {
 		smallConfig(cfg)
 		cfg.Heartbeat = 30 * time.Second // an answer is valid for a tenth of this
-	}, off...)
+	})
 	c.onOpen = func(id string, r *replica.Replica) {
 		r.BeforeStoring(func() {
 			switch slow.Load() {
@@ -45,25 +45,21 @@ func bootWithSlowStores(t *testing.T, leaderDelay, followerDelay time.Duration, 
 // The leader and its followers store a record at the same time (I28).
 func TestACommitTakesOneSync(t *testing.T) {
 	const sync = 100 * time.Millisecond
-	run := func(t *testing.T, off ...replica.Switch) (shortest time.Duration) {
-		testutil.Bubble(t, func(t *testing.T) {
-			s, l := bootWithSlowStores(t, sync, sync, off...)
-			shortest = time.Hour
-			for i := range 10 { // several tries, because the cluster's own entries can delay a record
-				began := time.Now()
-				p, err := l.r.Submit(batchOf(fmt.Sprint(i)))
-				require.NoError(t, err)
-				_, err = p.Result()
-				require.NoError(t, err)
-				shortest = min(shortest, time.Since(began))
-			}
-			s.awaitEqual()
-			s.close()
-		})
-		return shortest
-	}
-	require.Equal(t, sync, run(t))
-	require.Equal(t, 2*sync, run(t, replica.NoPush))
+	testutil.Bubble(t, func(t *testing.T) {
+		s, l := bootWithSlowStores(t, sync, sync)
+		shortest := time.Hour
+		for i := range 10 { // several tries, because the cluster's own entries can delay a record
+			began := time.Now()
+			p, err := l.r.Submit(batchOf(fmt.Sprint(i)))
+			require.NoError(t, err)
+			_, err = p.Result()
+			require.NoError(t, err)
+			shortest = min(shortest, time.Since(began))
+		}
+		require.Equal(t, sync, shortest)
+		s.awaitEqual()
+		s.close()
+	})
 }
 
 // Followers show a record at once, and an idle leader sends little but heartbeats.
@@ -262,39 +258,34 @@ func TestAnEntryThatTheLeaderNeverStoredBlocksNoElection(t *testing.T) {
 // damaged. It does not cut them off, since the leader will count them. Without the rule an acknowledged record
 // is on only one disk.
 func TestAFollowerKeepsEntriesThatItsLeaderIsStoring(t *testing.T) {
-	run := func(t *testing.T, off ...replica.Switch) (cut bool) {
-		testutil.Bubble(t, func(t *testing.T) {
-			s, l := bootWithSlowStores(t, 2*time.Second, 0, off...)
-			f, away := s.followers()[0], s.followers()[1]
-			s.mu.Lock() // cut the third node off from the leader
-			pair := [2]string{l.id, away.id}
-			s.cut[pair] = true
-			for _, conn := range s.live[pair] {
-				_ = conn.Close()
-			}
-			s.mu.Unlock()
+	testutil.Bubble(t, func(t *testing.T) {
+		s, l := bootWithSlowStores(t, 2*time.Second, 0)
+		f, away := s.followers()[0], s.followers()[1]
+		s.mu.Lock() // cut the third node off from the leader
+		pair := [2]string{l.id, away.id}
+		s.cut[pair] = true
+		for _, conn := range s.live[pair] {
+			_ = conn.Close()
+		}
+		s.mu.Unlock()
 
-			_, err := l.r.Submit(batchOf("stored first"))
-			require.NoError(t, err)
-			time.Sleep(time.Second)
-			l.r.ProposeRound("stored", "together", "after the first")
-			time.Sleep(time.Second + 100*time.Millisecond)
-			stored := l.r.Log().Last()
-			require.GreaterOrEqual(t, f.r.Log().Last(), stored+3, "the follower has the entries that its leader is storing")
+		_, err := l.r.Submit(batchOf("stored first"))
+		require.NoError(t, err)
+		time.Sleep(time.Second)
+		l.r.ProposeRound("stored", "together", "after the first")
+		time.Sleep(time.Second + 100*time.Millisecond)
+		stored := l.r.Log().Last()
+		require.GreaterOrEqual(t, f.r.Log().Last(), stored+3, "the follower has the entries that its leader is storing")
 
-			e, err := f.r.Log().Entry(stored + 1)
-			require.NoError(t, err)
-			_ = f.stop()
-			f.flipAt(e.Data, true)
-			f.start()
-			time.Sleep(time.Second)
-			cut = f.r.Log().Last() == stored
-			s.eventually(func() bool { return l.r.Log().Applied() >= stored+3 }, "the leader counts the follower")
-			s.heal()
-			s.close()
-		})
-		return cut
-	}
-	require.False(t, run(t))
-	require.True(t, run(t, replica.NoOffered), "the test detects the fault when the rule is off")
+		e, err := f.r.Log().Entry(stored + 1)
+		require.NoError(t, err)
+		_ = f.stop()
+		f.flipAt(e.Data, true)
+		f.start()
+		time.Sleep(time.Second)
+		require.NotEqual(t, stored, f.r.Log().Last(), "the follower keeps the entries")
+		s.eventually(func() bool { return l.r.Log().Applied() >= stored+3 }, "the leader counts the follower")
+		s.heal()
+		s.close()
+	})
 }

@@ -124,13 +124,14 @@ func (c *gatedConn) Write(b []byte) (int, error) {
 
 // slowLeader boots three nodes, makes n1 the leader, and returns the gate of its connections. n1 has a lease of
 // ten virtual seconds, and the others have one of 300 ms.
-func slowLeader(t *testing.T, off ...replica.Switch) (*cluster, *node, *gate) {
+func slowLeader(t *testing.T, onOpen func(string, *replica.Replica)) (*cluster, *node, *gate) {
 	c := newCluster(t, func(cfg *replica.Config) {
 		cfg.Heartbeat = 300 * time.Millisecond
 		if cfg.ID == nodeID(1) {
 			cfg.Heartbeat = 10 * time.Second
 		}
-	}, off...)
+	})
+	c.onOpen = onOpen
 	g := newGate()
 	c.wrap = func(from, to string, conn net.Conn) net.Conn {
 		if from == nodeID(1) {
@@ -175,80 +176,70 @@ func (c *cluster) leaderOtherThan(old *node) *node {
 // requests from before the read arrive late. If they counted, they would make a majority, and the read would
 // miss an acknowledged record. raft.VerifyLeader by itself does count them.
 func TestADeposedLeaderAnswersNoLinearizableRead(t *testing.T) {
-	// Without NoPush an idle leader sends too seldom for one of its requests to be held.
-	for _, off := range [][]replica.Switch{{replica.NoPush}, {replica.NoPush, replica.OlderAnswers}} {
-		t.Run(fmt.Sprint("without ", off), func(t *testing.T) {
-			testutil.Bubble(t, func(t *testing.T) {
-				ctx := context.Background()
-				c, old, g := slowLeader(t, off...)
-				defer c.close()
-				defer g.open()
-				// A follower that is not ready calls ReadIndex on the leader too, and that call's round would consume
-				// the held answer.
-				for _, n := range c.up() {
-					n.await("is ready", isReady)
-				}
-				at, err := old.r.ReadIndex(ctx)
-				require.NoError(t, err)
-				require.EqualValues(t, uint64(2), at)
+	testutil.Bubble(t, func(t *testing.T) {
+		ctx := context.Background()
+		// By default, an idle leader sends too seldom for one of its requests to be held.
+		c, old, g := slowLeader(t, func(_ string, r *replica.Replica) { r.SetCommitTimeout(5 * time.Millisecond) })
+		defer c.close()
+		defer g.open()
+		// A follower that is not ready calls ReadIndex on the leader too, and that call's round would consume
+		// the held answer.
+		for _, n := range c.up() {
+			n.await("is ready", isReady)
+		}
+		at, err := old.r.ReadIndex(ctx)
+		require.NoError(t, err)
+		require.EqualValues(t, uint64(2), at)
 
-				g.holdIf(func() bool { return true })
-				time.Sleep(100 * time.Millisecond) // an AppendEntries is sent to each peer every 10 ms
-				require.NotZero(t, g.heldOf(nodeID(2)))
-				require.NotZero(t, g.heldOf(nodeID(3)))
-				g.set(func() { g.blocked = true })
+		g.holdIf(func() bool { return true })
+		time.Sleep(100 * time.Millisecond) // an AppendEntries is sent to each peer every 10 ms
+		require.NotZero(t, g.heldOf(nodeID(2)))
+		require.NotZero(t, g.heldOf(nodeID(3)))
+		g.set(func() { g.blocked = true })
 
-				l := c.leaderOtherThan(old)
-				p, err := l.r.Submit(batchOf("acknowledged"))
-				require.NoError(t, err)
-				_, err = p.Wait(ctx)
-				require.NoError(t, err)
-				require.Equal(t, uint64(3), l.r.Log().Visible())
-				require.True(t, old.r.View().IsLeader, "the deposed leader still believes that it leads")
+		l := c.leaderOtherThan(old)
+		p, err := l.r.Submit(batchOf("acknowledged"))
+		require.NoError(t, err)
+		_, err = p.Wait(ctx)
+		require.NoError(t, err)
+		require.Equal(t, uint64(3), l.r.Log().Visible())
+		require.True(t, old.r.View().IsLeader, "the deposed leader still believes that it leads")
 
-				type answer struct {
-					at  uint64
-					err error
-				}
-				answers := make(chan answer, 1)
-				go func() {
-					at, err := old.r.ReadIndex(ctx)
-					answers <- answer{uint64(at), err}
-				}()
-				verified := make(chan error, 1)
-				go func() { verified <- old.r.Raft().VerifyLeader().Error() }()
-				synctest.Wait()
-				g.releaseOne(nodeID(2))
-				synctest.Wait()
-				require.NoError(t, <-verified, "raft.VerifyLeader wrongly confirms the deposed leader")
-				if len(off) > 1 {
-					a := <-answers
-					require.NoError(t, a.err)
-					require.Equal(t, uint64(2), a.at, "if older answers count, the read is stale")
-					return
-				}
-				require.Empty(t, answers)
-				g.releaseOne(nodeID(3))
-				synctest.Wait()
-				require.Empty(t, answers)
-				bounded, cancel := context.WithTimeout(ctx, time.Second)
-				defer cancel()
-				_, err = old.r.ReadIndex(bounded)
-				require.ErrorIs(t, err, context.DeadlineExceeded)
+		type answer struct {
+			at  uint64
+			err error
+		}
+		answers := make(chan answer, 1)
+		go func() {
+			at, err := old.r.ReadIndex(ctx)
+			answers <- answer{uint64(at), err}
+		}()
+		verified := make(chan error, 1)
+		go func() { verified <- old.r.Raft().VerifyLeader().Error() }()
+		synctest.Wait()
+		g.releaseOne(nodeID(2))
+		synctest.Wait()
+		require.NoError(t, <-verified, "raft.VerifyLeader wrongly confirms the deposed leader")
+		require.Empty(t, answers)
+		g.releaseOne(nodeID(3))
+		synctest.Wait()
+		require.Empty(t, answers)
+		bounded, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		_, err = old.r.ReadIndex(bounded)
+		require.ErrorIs(t, err, context.DeadlineExceeded)
 
-				// The deposed leader also does not report a position as unknown just because its own log ends earlier.
-				var behind *replica.BehindError
-				require.ErrorAs(t, old.r.WaitPosition(ctx, 3, 50*time.Millisecond), &behind)
+		// The deposed leader also does not report a position as unknown just because its own log ends earlier.
+		var behind *replica.BehindError
+		require.ErrorAs(t, old.r.WaitPosition(ctx, 3, 50*time.Millisecond), &behind)
 
-				g.open()
-				var notLeader *replica.NotLeaderError
-				require.ErrorAs(t, (<-answers).err, &notLeader)
-				at, err = l.r.ReadIndex(ctx)
-				require.NoError(t, err)
-				require.EqualValues(t, uint64(3), at)
-			})
-		})
-	}
+		g.open()
+		var notLeader *replica.NotLeaderError
+		require.ErrorAs(t, (<-answers).err, &notLeader)
+		at, err = l.r.ReadIndex(ctx)
+		require.NoError(t, err)
+		require.EqualValues(t, uint64(3), at)
+	})
 }
 
 // A leader that has not applied an entry of its own term yet does not know

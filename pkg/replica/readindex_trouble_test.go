@@ -87,7 +87,7 @@ func (c *delayConn) Write(b []byte) (int, error) {
 
 // countStaleReads cuts leaders off repeatedly while old answers to them are still on their way. It counts the
 // linearizable reads, and the stale ones, which missed a record acknowledged before they began.
-func countStaleReads(t *testing.T, seed uint64, rounds int, off ...replica.Switch) (reads, stale int) {
+func countStaleReads(t *testing.T, seed uint64, rounds int) (reads, stale int) {
 	testutil.Bubble(t, func(t *testing.T) {
 		ctx := context.Background()
 		l := &delayNet{rng: rand.New(rand.NewPCG(seed, 0)), slow: map[string]time.Duration{}, changed: make(chan struct{})}
@@ -96,7 +96,7 @@ func countStaleReads(t *testing.T, seed uint64, rounds int, off ...replica.Switc
 			if cfg.ID == nodeID(1) {
 				cfg.Heartbeat = 3 * time.Second // it keeps believing that it leads for a long time
 			}
-		}, off...)
+		})
 		defer c.close()
 		c.wrap = func(from, to string, conn net.Conn) net.Conn {
 			return &delayConn{Conn: conn, l: l, from: from, to: to, closed: make(chan struct{})}
@@ -180,15 +180,11 @@ func countStaleReads(t *testing.T, seed uint64, rounds int, off ...replica.Switc
 	return reads, stale
 }
 
-// Whatever happens to leaders, no linearizable read misses a record that was acknowledged before it began. Some
-// reads do if answers to older requests count.
+// Whatever happens to leaders, no linearizable read misses a record that was acknowledged before it began.
 func TestNoStaleReadsDuringPartitions(t *testing.T) {
 	seed := uint64(simSeed(t))
 	reads, stale := countStaleReads(t, seed, 20)
 	t.Logf("%d reads", reads)
 	require.Greater(t, reads, 1000)
 	require.Zero(t, stale)
-	reads, stale = countStaleReads(t, seed, 20, replica.OlderAnswers)
-	t.Logf("counting older answers: %d of %d reads are stale", stale, reads)
-	require.Positive(t, stale, "if older answers count, some reads are stale")
 }

@@ -149,7 +149,7 @@ func (e *engine) hasReachedGoal() bool {
 	if committed == 0 || e.raft.CommitIndex() < committed || !e.hasAppliedTo(committed) {
 		return false
 	}
-	if e.r.cfg.ReadIndex == nil || e.r.probe.planted().readyEarly {
+	if e.r.cfg.ReadIndex == nil {
 		return true
 	}
 	position := e.r.goal.position.Load()

@@ -110,7 +110,7 @@ func TestANodeEndsIfItCannotReplaceItsLostCheckpoints(t *testing.T) {
 		},
 			faultfs.Fail(syscall.EIO)))
 	}
-	withRetention(t, 1, replica.Retain{}, failing, nil, func(s *retentionSim) {
+	withRetention(t, 1, replica.Retain{}, failing, func(s *retentionSim) {
 		s.writeWithRetention(200)
 		n := s.followers()[0]
 		fails.Store(true)

@@ -38,8 +38,8 @@ func (n *node) flipAt(data []byte, header bool) {
 }
 
 // bootFilled returns a cluster of three in which every node has the given number of records.
-func bootFilled(t *testing.T, records int, conf func(*replica.Config), off ...replica.Switch) *sim {
-	return fill(boot(t, 3, conf, off...), records)
+func bootFilled(t *testing.T, records int, conf func(*replica.Config)) *sim {
+	return fill(boot(t, 3, conf), records)
 }
 
 // fill appends records to a cluster, and waits until every node has them.
@@ -174,33 +174,27 @@ func (p staleSource) Entries(ctx context.Context, id string, first, last uint64,
 // A node takes a peer's entries only with a proof. Trusting the first peer that answers would put entries into
 // the log that were never committed.
 func TestEntriesAreTakenOnlyWithProof(t *testing.T) {
-	run := func(t *testing.T, off ...replica.Switch) (equal bool) {
-		testutil.Bubble(t, func(t *testing.T) {
-			s := bootFilled(t, 150, smallConfig, off...)
-			n, stalePeer := s.followers()[0], s.followers()[1]
-			want := s.leader().allEntries()
-			_ = n.stop()
-			e, err := stalePeer.r.Log().Entry(20)
-			require.NoError(t, err)
-			n.flipAt(e.Data, true) // in the header, so that no local data identifies the entry
-			s.conf = func(cfg *replica.Config) {
-				smallConfig(cfg)
-				cfg.Source = staleFirstSource{peerSource: peerSource{c: s.cluster, id: n.id}, stale: stalePeer.id}
-			}
-			n.start()
-			n.scanForDamage()
-			n.awaitRepair()
-			got := n.allEntries()
-			equal = true
-			for i := range want {
-				equal = equal && bytes.Equal(want[i].Data, got[i].Data)
-			}
-			s.close()
-		})
-		return equal
-	}
-	require.True(t, run(t))
-	require.False(t, run(t, replica.NoProof), "the test detects the fault when the rule is off")
+	testutil.Bubble(t, func(t *testing.T) {
+		s := bootFilled(t, 150, smallConfig)
+		n, stalePeer := s.followers()[0], s.followers()[1]
+		want := s.leader().allEntries()
+		_ = n.stop()
+		e, err := stalePeer.r.Log().Entry(20)
+		require.NoError(t, err)
+		n.flipAt(e.Data, true) // in the header, so that no local data identifies the entry
+		s.conf = func(cfg *replica.Config) {
+			smallConfig(cfg)
+			cfg.Source = staleFirstSource{peerSource: peerSource{c: s.cluster, id: n.id}, stale: stalePeer.id}
+		}
+		n.start()
+		n.scanForDamage()
+		n.awaitRepair()
+		got := n.allEntries()
+		for i := range want {
+			require.True(t, bytes.Equal(want[i].Data, got[i].Data), "entry %d", want[i].Index)
+		}
+		s.close()
+	})
 }
 
 // staleFirstSource is a repair.Source that offers altered entries (see staleSource) before each honest peer's entries.
@@ -298,29 +292,25 @@ func TestDamageOfASingleNode(t *testing.T) {
 // A node that found damage delays its candidacy for two election timeouts, and no longer. Once in several hundred runs
 // the others need more time because their vote is split, so the test tolerates one win of the damaged node.
 func TestADamagedNodeDelaysItsCandidacy(t *testing.T) {
-	winsTwice := func(t *testing.T, times int, off ...replica.Switch) bool {
-		damaged := 0
-		for seed := 0; seed < times && damaged < 2; seed++ {
-			testutil.Bubble(t, func(t *testing.T) {
-				s := bootFilled(t, 100+seed, smallConfig, off...)
-				n, l := s.followers()[0], s.leader()
-				e, err := n.r.Log().Entry(20)
-				require.NoError(t, err)
-				n.flipAt(e.Data, false)
-				_, err = n.r.Log().Entry(20)
-				require.Error(t, err)
-				_ = l.stop()
-				if s.leader() == n {
-					damaged++
-				}
-				n.awaitRepair() // from the remaining node
-				s.close()
-			})
-		}
-		return damaged == 2
+	damaged := 0
+	for seed := range 6 {
+		testutil.Bubble(t, func(t *testing.T) {
+			s := bootFilled(t, 100+seed, smallConfig)
+			n, l := s.followers()[0], s.leader()
+			e, err := n.r.Log().Entry(20)
+			require.NoError(t, err)
+			n.flipAt(e.Data, false)
+			_, err = n.r.Log().Entry(20)
+			require.Error(t, err)
+			_ = l.stop()
+			if s.leader() == n {
+				damaged++
+			}
+			n.awaitRepair() // from the remaining node
+			s.close()
+		})
 	}
-	require.False(t, winsTwice(t, 6))
-	require.True(t, winsTwice(t, 40, replica.NoDelay), "without the delay, the damaged node wins some elections")
+	require.Less(t, damaged, 2)
 }
 
 // The delay ends when no other node can lead.

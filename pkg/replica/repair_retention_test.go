@@ -82,7 +82,7 @@ func TestARepairDropsNoRetainedRecord(t *testing.T) {
 	for kind, applyDamage := range baseDamage {
 		for seed := first; seed < first+5; seed++ {
 			t.Run(fmt.Sprint(kind, "/", seed), func(t *testing.T) {
-				withRetention(t, seed, replica.Retain{}, nil, nil, func(s *retentionSim) {
+				withRetention(t, seed, replica.Retain{}, nil, func(s *retentionSim) {
 					s.rng = rand.New(rand.NewPCG(uint64(seed), uint64(len(kind))))
 					s.writeWithRetention(200 + s.rng.IntN(40))
 					n := s.node(nodeID(1 + s.rng.IntN(3)))
@@ -175,7 +175,7 @@ func TestALostBaseIsComputedFromThePeersEntries(t *testing.T) {
 			cfg.CheckpointEntries = 1000
 		}
 	}
-	withRetention(t, 1, replica.Retain{}, rare, nil, func(s *retentionSim) {
+	withRetention(t, 1, replica.Retain{}, rare, func(s *retentionSim) {
 		s.write(200)
 		s.writeWithRetention(0)
 		s.write(20)
@@ -198,7 +198,7 @@ func TestALostBaseIsComputedFromThePeersEntries(t *testing.T) {
 func TestANodeReportsALogThatStartsTooLate(t *testing.T) {
 	var log testutil.Log
 	logged := func(cfg *replica.Config) { cfg.Logger = hclog.New(&hclog.LoggerOptions{Output: &log}) }
-	withRetention(t, 1, replica.Retain{}, logged, nil, func(s *retentionSim) {
+	withRetention(t, 1, replica.Retain{}, logged, func(s *retentionSim) {
 		const line = "lacks records that the cluster retains"
 		lowest := s.writeWithRetention(200)
 		s.requireRecordsFrom(s.joinUnder(s.leader()), lowest)
@@ -213,7 +213,7 @@ func TestANodeReportsALogThatStartsTooLate(t *testing.T) {
 
 // The state in memory is the last copy, so the nodes keep running and write new checkpoints from it.
 func TestRunningNodesThatLoseAllCheckpointsTakeNewOnes(t *testing.T) {
-	withRetention(t, 1, replica.Retain{}, nil, nil, func(s *retentionSim) {
+	withRetention(t, 1, replica.Retain{}, nil, func(s *retentionSim) {
 		lowest := s.writeWithRetention(200)
 		s.loseCheckpoints(s.up()...)
 		s.write(0)
@@ -250,7 +250,7 @@ func (n *node) offlineDoubt() string {
 }
 
 func TestARepairPrefersAPeerWithAllRetainedRecords(t *testing.T) {
-	withRetention(t, 1, replica.Retain{}, nil, nil, func(s *retentionSim) {
+	withRetention(t, 1, replica.Retain{}, nil, func(s *retentionSim) {
 		lowest := s.writeWithRetention(200)
 		late, damaged := s.node(nodeID(1)), s.node(nodeID(3))
 		s.makeLeader(s.node(nodeID(2)))
@@ -271,7 +271,7 @@ func TestARepairPrefersAPeerWithAllRetainedRecords(t *testing.T) {
 
 // I34: the node has the last copy of some records, and needs no base to start Raft.
 func TestALostBaseCostsNoRecordWhileOtherDamageStopsRaft(t *testing.T) {
-	withRetention(t, 1, replica.Retain{}, nil, nil, func(s *retentionSim) {
+	withRetention(t, 1, replica.Retain{}, nil, func(s *retentionSim) {
 		lowest := s.writeWithRetention(200)
 		late, gone, n := s.node(nodeID(1)), s.node(nodeID(2)), s.node(nodeID(3))
 		s.write(40)

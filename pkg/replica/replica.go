@@ -40,7 +40,7 @@ type Replica struct {
 	consumers *dispatch.Dispatcher
 	lock      io.Closer     // the lock on the data directory
 	reserve   *reserve.Disk // the reserve of disk space
-	switches                // tests change them; production has all rules and no probe
+	probe     *probe        // set only by tests
 
 	// lifecycleMu serialises starting and stopping Raft. It guards the fields after it.
 	lifecycleMu sync.Mutex
@@ -94,7 +94,7 @@ func Open(cfg Config) (_ *Replica, err error) {
 	}
 	setDefaults(&cfg)
 	r := &Replica{
-		cfg: cfg, logger: cfg.Logger, metrics: newMetrics(cfg.Registerer), switches: switches{rules: allRules},
+		cfg: cfg, logger: cfg.Logger, metrics: newMetrics(cfg.Registerer),
 		closing: make(chan struct{}), ended: make(chan struct{}), fatal: make(chan struct{}), hung: make(chan struct{}),
 		installs: make(chan raftstore.PeerCheckpoint), restarts: make(chan struct{}, 1), stopped: make(chan struct{}, 1), viewChanged: make(chan struct{}),
 		confMu: make(chan struct{}, 1),
@@ -319,7 +319,7 @@ func (r *Replica) serve(ctx context.Context) error {
 // isRaftLeader reports whether this node's Raft leads. On Raft's main goroutine, the answer cannot go stale.
 func (r *Replica) isRaftLeader() bool {
 	e := r.engine.Load()
-	return e != nil && e.raft.State() == raft.Leader && r.rules.dropRefusedConfig
+	return e != nil && e.raft.State() == raft.Leader
 }
 
 // restart starts Raft again from the stored state. Raft has adopted a configuration that the full disk

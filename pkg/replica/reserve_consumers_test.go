@@ -20,7 +20,7 @@ import (
 // Consumers keep finishing records while all disks are below their reserve. Only a dead letter has to wait.
 func TestConsumersGoOnWhileDisksAreLow(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		d := bootDisks(t, replica.NoLastRecords)
+		d := bootDisks(t)
 		defer d.close()
 		for i, text := range numbered(0, 3) {
 			d.produce([16]byte{1}, uint64(i), text)
@@ -32,6 +32,9 @@ func TestConsumersGoOnWhileDisksAreLow(t *testing.T) {
 			time.Sleep(5 * time.Second) // a leader may hand over before it knows that all disks are low
 		}
 		setFree(diskReserve / 3) // with the open segment, less than half of the reserve
+		for _, n := range d.up() {
+			require.NoError(t, n.r.SpendLastRecords())
+		}
 		d.requireRefused(d.up()...)
 		ctx, consumers := t.Context(), d.leader().r.Consumers()
 

@@ -30,9 +30,9 @@ type diskCluster struct {
 	quota map[string]*faultfs.Quota
 }
 
-func bootDisks(t *testing.T, off ...replica.Switch) *diskCluster {
+func bootDisks(t *testing.T) *diskCluster {
 	d := &diskCluster{quota: map[string]*faultfs.Quota{}}
-	c := newCluster(t, nil, off...)
+	c := newCluster(t, nil)
 	c.conf = func(cfg *replica.Config) {
 		q, err := faultfs.NewQuota(cfg.FS, cfg.Dir, diskBytes)
 		require.NoError(t, err)
@@ -256,110 +256,95 @@ func TestANewLeaderLearnsWhichDisksAreLow(t *testing.T) {
 // I22: produces alone never fill a disk. The reserve stays available to retention, which frees space. Without
 // the reserve the disks get full.
 func TestProducesNeverFillADisk(t *testing.T) {
-	for _, off := range [][]replica.Switch{nil, {replica.NoReserve}} {
-		testutil.Bubble(t, func(t *testing.T) {
-			d := bootDisks(t, off...)
-			refusals, next := 0, 0
-			full := func() (n uint64) {
-				for _, x := range d.up() {
-					n += x.r.Store().DiskFullCount()
-				}
-				return n
+	testutil.Bubble(t, func(t *testing.T) {
+		d := bootDisks(t)
+		refusals, next := 0, 0
+		full := func() (n uint64) {
+			for _, x := range d.up() {
+				n += x.r.Store().DiskFullCount()
 			}
-			// Write twice the size of a disk. After each refusal, run retention.
-			for next*20_000 < 2*diskBytes && full() == 0 {
-				l := d.leader()
-				x, err := l.r.Submit(replica.Batch{Producer: [16]byte{1}, PrincipalHash: 1, FirstSeq: uint64(next), Count: 1,
-					Records: replica.Framed(paddedRecord(next, 20_000)), Timestamp: 1})
-				var low *replica.DiskLowError
-				if errors.As(err, &low) {
-					refusals++
-					require.NoError(t, l.r.SetLowest(t.Context(), record.Position(next-10)))
-					d.settle()
-					continue
-				}
-				if errors.Is(err, replica.ErrDraining) { // its disk alone is low, and it hands over
-					time.Sleep(20 * time.Millisecond)
-					continue
-				}
-				require.NoError(t, err)
-				if _, err = x.Result(); err == nil {
-					next++
-				}
-				time.Sleep(20 * time.Millisecond) // 1 MB a second, on disks of 4 MiB
+			return n
+		}
+		// Write twice the size of a disk. After each refusal, run retention.
+		for next*20_000 < 2*diskBytes && full() == 0 {
+			l := d.leader()
+			x, err := l.r.Submit(replica.Batch{Producer: [16]byte{1}, PrincipalHash: 1, FirstSeq: uint64(next), Count: 1,
+				Records: replica.Framed(paddedRecord(next, 20_000)), Timestamp: 1})
+			var low *replica.DiskLowError
+			if errors.As(err, &low) {
+				refusals++
+				require.NoError(t, l.r.SetLowest(t.Context(), record.Position(next-10)))
+				d.settle()
+				continue
 			}
-			if off != nil {
-				require.Positive(t, full(), "without a reserve the disk gets full")
-				require.Zero(t, refusals)
-				d.close()
-				return
+			if errors.Is(err, replica.ErrDraining) { // its disk alone is low, and it hands over
+				time.Sleep(20 * time.Millisecond)
+				continue
 			}
-			require.Zero(t, full())
-			require.GreaterOrEqual(t, refusals, 2)
-			for _, n := range d.up() {
-				n.awaitNext(uint64(next))
-				require.LessOrEqual(t, d.quota[n.id].Used(), int64(diskBytes-diskReserve/2), n.id)
+			require.NoError(t, err)
+			if _, err = x.Result(); err == nil {
+				next++
 			}
-			d.awaitEqual()
-			d.close()
-		})
-	}
+			time.Sleep(20 * time.Millisecond) // 1 MB a second, on disks of 4 MiB
+		}
+		require.Zero(t, full())
+		require.GreaterOrEqual(t, refusals, 2)
+		for _, n := range d.up() {
+			n.awaitNext(uint64(next))
+			require.LessOrEqual(t, d.quota[n.id].Used(), int64(diskBytes-diskReserve/2), n.id)
+		}
+		d.awaitEqual()
+		d.close()
+	})
 }
 
 // Followers still take the records that were in flight when the disks of a majority filled up. Otherwise the
 // retention entry behind those records could never commit.
 func TestRetentionGetsPastTheRecordsInFlight(t *testing.T) {
-	for _, off := range [][]replica.Switch{nil, {replica.NoLastRecords}} {
-		testutil.Bubble(t, func(t *testing.T) {
-			d := bootDisks(t, off...)
-			for i := range 40 {
-				d.produce([16]byte{1}, uint64(i), paddedRecord(i, 10_000))
-				synctest.Wait() // a checkpoint is taken before the next record, if one is due
-			}
-			l, f := d.leader(), d.followers()
-			for _, n := range f {
-				n.awaitNext(40)
-				d.partition(n)
-			}
-			var pending []*replica.PendingBatch
-			for i := range 4 {
-				x, err := l.r.Submit(batchOf(paddedRecord(100+i, 10_000)))
-				require.NoError(t, err)
-				pending = append(pending, x)
-			}
-			for _, n := range f {
-				d.setFree(n, 0)
-			}
-			time.Sleep(400 * time.Millisecond)
-			d.heal()
-			require.Equal(t, l.id, d.leader().id)
-			ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-			defer cancel()
-			err := l.r.SetLowest(ctx, 40)
-			if off != nil {
-				require.ErrorIs(t, err, context.DeadlineExceeded, "stuck behind records that no follower takes")
-				d.close()
-				return
-			}
+	testutil.Bubble(t, func(t *testing.T) {
+		d := bootDisks(t)
+		for i := range 40 {
+			d.produce([16]byte{1}, uint64(i), paddedRecord(i, 10_000))
+			synctest.Wait() // a checkpoint is taken before the next record, if one is due
+		}
+		l, f := d.leader(), d.followers()
+		for _, n := range f {
+			n.awaitNext(40)
+			d.partition(n)
+		}
+		var pending []*replica.PendingBatch
+		for i := range 4 {
+			x, err := l.r.Submit(batchOf(paddedRecord(100+i, 10_000)))
 			require.NoError(t, err)
-			for _, x := range pending {
-				_, err := x.Result()
-				require.NoError(t, err)
-			}
-			for _, n := range f {
-				d.eventually(func() bool { return n.r.Log().Start().Index > 0 }, "%s: start of the log moves", n.id)
-			}
-			d.settle()
-			d.close()
-		})
-	}
+			pending = append(pending, x)
+		}
+		for _, n := range f {
+			d.setFree(n, 0)
+		}
+		time.Sleep(400 * time.Millisecond)
+		d.heal()
+		require.Equal(t, l.id, d.leader().id)
+		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+		defer cancel()
+		err := l.r.SetLowest(ctx, 40)
+		require.NoError(t, err)
+		for _, x := range pending {
+			_, err := x.Result()
+			require.NoError(t, err)
+		}
+		for _, n := range f {
+			d.eventually(func() bool { return n.r.Log().Start().Index > 0 }, "%s: start of the log moves", n.id)
+		}
+		d.settle()
+		d.close()
+	})
 }
 
 // A node whose disk is almost full falls behind, and the others continue without it. It resumes within moments
 // of having space, and needs nothing else for that. The term never changes.
 func TestAnAlmostFullNodeFallsBehindAndCatchesUp(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		d := bootDisks(t, replica.NoLastRecords)
+		d := bootDisks(t)
 		p := [16]byte{1}
 		d.produce(p, 0, "record 0")
 		l, f := d.leader(), d.followers()
@@ -367,6 +352,7 @@ func TestAnAlmostFullNodeFallsBehindAndCatchesUp(t *testing.T) {
 		n.awaitNext(1)
 		d.setFree(n, diskReserve/4)
 		d.settle()
+		require.NoError(t, n.r.SpendLastRecords())
 		next := 1
 		for begin := time.Now(); time.Since(begin) < time.Minute; next++ {
 			d.produce(p, uint64(next), fmt.Sprintf("record %d", next))

@@ -39,7 +39,7 @@ func (r *Replica) Retain(limits Retain) { r.retention.set(limits) }
 // NoteClock takes a reading of another node's clock, as retention.Clocks.Note does.
 func (r *Replica) NoteClock(id string, clock, sent, received time.Time) {
 	r.clocks.Note(id, clock, sent, received)
-	if now, ok := r.clocks.MajorityTime(r.cfg.ID, votersOf(r.View().Peers)); ok && r.rules.clocks {
+	if now, ok := r.clocks.MajorityTime(r.cfg.ID, votersOf(r.View().Peers)); ok {
 		r.stamps.Set(now)
 		own := r.cfg.Clock().UnixNano()
 		if ahead := time.Duration(r.stamps.Correct(own) - own); r.correctsStamps.Swap(ahead > 0) != (ahead > 0) && ahead > 0 {
@@ -171,7 +171,7 @@ func (e *engine) retain() {
 		}
 		now := r.cfg.Clock()
 		floors := r.topics.Floors()
-		clocksAgree := p.Age <= 0 && len(floors) == 1 || !r.rules.clocks || r.clocks.IsInAgreement(r.cfg.ID, votersOf(v.Peers), now)
+		clocksAgree := p.Age <= 0 && len(floors) == 1 || r.clocks.IsInAgreement(r.cfg.ID, votersOf(v.Peers), now)
 		switch {
 		case clocksAgree:
 			if paused {

@@ -10,10 +10,10 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 )
 
-// A leader whose clock is wrong expires no records. With the check off it expires all of them.
-func testSkewedLeader(t *testing.T, off ...replica.Switch) (lowest uint64) {
+// A leader whose clock is wrong expires no records.
+func TestRetentionPausesWhenTheClockIsWrong(t *testing.T) {
 	retain := replica.Retain{Age: 90 * time.Second}
-	withRetention(t, 1, retain, nil, off, func(s *retentionSim) {
+	withRetention(t, 1, retain, nil, func(s *retentionSim) {
 		for range 100 {
 			s.put([16]byte{1})
 		}
@@ -21,10 +21,7 @@ func testSkewedLeader(t *testing.T, off ...replica.Switch) (lowest uint64) {
 		s.setSkew(l.id, 48*time.Hour)
 		time.Sleep(40 * time.Second)
 		require.Equal(s.t, l, s.leader())
-		lowest = l.r.Log().Lowest()
-		if len(off) > 0 {
-			return
-		}
+		require.Zero(s.t, l.r.Log().Lowest())
 		// A record stamped by the wrong clock is kept as long as its neighbours, and then expires.
 		s.putAs(l, [16]byte{2})
 		s.setSkew(l.id, 0)
@@ -47,20 +44,11 @@ func testSkewedLeader(t *testing.T, off ...replica.Switch) (lowest uint64) {
 		time.Sleep(95 * time.Second)
 		require.Equal(s.t, s.leader().r.Log().Visible(), s.leader().r.Log().Lowest())
 	})
-	return lowest
-}
-
-func TestRetentionPausesWhenTheClockIsWrong(t *testing.T) {
-	require.Zero(t, testSkewedLeader(t))
-}
-
-func TestWithoutTheClockCheckAllRecordsExpire(t *testing.T) {
-	require.Equal(t, uint64(101), testSkewedLeader(t, replica.NoClockCheck))
 }
 
 // I18: the stamps of a leader whose clock is behind would look old once the clock is right.
 func TestAClockThatIsBehindShortensNoRetention(t *testing.T) {
-	withRetention(t, 1, replica.Retain{Age: 10 * time.Minute}, nil, nil, func(s *retentionSim) {
+	withRetention(t, 1, replica.Retain{Age: 10 * time.Minute}, nil, func(s *retentionSim) {
 		time.Sleep(11 * time.Minute)
 		l := s.leader()
 		require.EqualValues(s.t, 1, l.r.Log().Lowest())
@@ -75,7 +63,7 @@ func TestAClockThatIsBehindShortensNoRetention(t *testing.T) {
 }
 
 func TestAClockThatIsBehindShortensNoRetentionWhileAFollowerIsDown(t *testing.T) {
-	withRetention(t, 1, replica.Retain{Age: 10 * time.Minute}, nil, nil, func(s *retentionSim) {
+	withRetention(t, 1, replica.Retain{Age: 10 * time.Minute}, nil, func(s *retentionSim) {
 		time.Sleep(11 * time.Minute)
 		l := s.leader()
 		up := s.up()
@@ -90,7 +78,7 @@ func TestAClockThatIsBehindShortensNoRetentionWhileAFollowerIsDown(t *testing.T)
 }
 
 func TestOneFollowerThatIsAheadChangesNoStamp(t *testing.T) {
-	withRetention(t, 1, replica.Retain{Age: 10 * time.Minute}, nil, nil, func(s *retentionSim) {
+	withRetention(t, 1, replica.Retain{Age: 10 * time.Minute}, nil, func(s *retentionSim) {
 		l := s.leader()
 		up := s.up()
 		s.setSkew(up[(slices.Index(up, l)+1)%len(up)].id, 48*time.Hour)
@@ -102,7 +90,7 @@ func TestOneFollowerThatIsAheadChangesNoStamp(t *testing.T) {
 }
 
 func TestAClockThatIsBehindRevivesNoDeletedTopic(t *testing.T) {
-	withRetention(t, 1, replica.Retain{}, nil, nil, func(s *retentionSim) {
+	withRetention(t, 1, replica.Retain{}, nil, func(s *retentionSim) {
 		l := s.leader()
 		require.NoError(s.t, l.r.CreateTopic(s.t.Context(), "a", 0, 0))
 		s.setSkew(l.id, -2*time.Hour)

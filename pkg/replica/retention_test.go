@@ -39,7 +39,7 @@ var sizes = map[string]struct {
 }
 
 // withRetention runs f over a cluster with the retention settings in retain.
-func withRetention(t *testing.T, seed int64, retain replica.Retain, conf func(*replica.Config), off []replica.Switch, f func(*retentionSim)) {
+func withRetention(t *testing.T, seed int64, retain replica.Retain, conf func(*replica.Config), f func(*retentionSim)) {
 	testutil.Bubble(t, func(t *testing.T) {
 		s := &retentionSim{stop: make(chan struct{}), skew: map[string]time.Duration{}}
 		c := boot(t, 3, func(cfg *replica.Config) {
@@ -52,7 +52,7 @@ func withRetention(t *testing.T, seed int64, retain replica.Retain, conf func(*r
 			if conf != nil {
 				conf(cfg)
 			}
-		}, off...)
+		})
 		s.sim = newSim(c, rand.New(rand.NewPCG(uint64(seed), 0)))
 		s.wg.Go(s.watchClocks)
 		defer func() {
@@ -153,7 +153,7 @@ func maxLogBytes(id string, retain replica.Retain) int64 {
 func TestRetentionUnderFaults(t *testing.T) {
 	seed := simSeed(t)
 	retain := replica.Retain{Bytes: 24 << 10}
-	withRetention(t, seed, retain, nil, nil, func(s *retentionSim) {
+	withRetention(t, seed, retain, nil, func(s *retentionSim) {
 		producers := [][16]byte{{1}, {2}, {3}}
 		tailing, slow := &reader{seen: map[uint64]string{}}, &reader{seen: map[uint64]string{}}
 		var lowest uint64
@@ -249,7 +249,7 @@ func TestRetentionUnderFaults(t *testing.T) {
 
 // The retention settings can be changed, and changed back, while the log is in use.
 func TestRetentionCanChangeWhileTheLogIsInUse(t *testing.T) {
-	withRetention(t, 1, replica.Retain{}, nil, nil, func(s *retentionSim) {
+	withRetention(t, 1, replica.Retain{}, nil, func(s *retentionSim) {
 		fill := func() {
 			for range 150 {
 				s.put([16]byte{1})
@@ -317,7 +317,7 @@ func TestRetentionOvertakesASlowFollower(t *testing.T) {
 				return -1, nil
 			}))
 		}
-	}, nil, func(s *retentionSim) {
+	}, func(s *retentionSim) {
 		slow := s.node(nodeID(3))
 		for s.leader() == slow {
 			_ = slow.r.Transfer(s.t.Context(), "")
@@ -353,7 +353,7 @@ func TestRetentionOvertakesASlowFollower(t *testing.T) {
 func TestRetentionByAge(t *testing.T) {
 	retain := replica.Retain{Age: 90 * time.Second}
 	quiet := func(cfg *replica.Config) { cfg.AnnounceInterval = -1 }
-	withRetention(t, 1, retain, quiet, nil, func(s *retentionSim) {
+	withRetention(t, 1, retain, quiet, func(s *retentionSim) {
 		for range 200 {
 			s.put([16]byte{1})
 		}
@@ -427,7 +427,7 @@ func TestLowestIsNeverBeyondTheEnd(t *testing.T) {
 
 // An operator tries one limit on a follower, and then corrects it to a milder one.
 func TestLossCountsFromTheClustersRetention(t *testing.T) {
-	withRetention(t, 1, replica.Retain{}, nil, nil, func(s *retentionSim) {
+	withRetention(t, 1, replica.Retain{}, nil, func(s *retentionSim) {
 		time.Sleep(time.Hour)
 		up := s.up()
 		follower := up[(slices.Index(up, s.leader())+1)%len(up)].r

@@ -20,8 +20,8 @@ import (
 
 // clusterWithRollback returns a stopped cluster of three. The node "complete" has all records. The node "restored" had
 // them, but went back to an earlier disk. The node "lagging" was down while the last records were written.
-func clusterWithRollback(t *testing.T, off ...replica.Switch) (c *cluster, complete, restored, lagging *node) {
-	c = boot(t, 3, nil, off...)
+func clusterWithRollback(t *testing.T) (c *cluster, complete, restored, lagging *node) {
+	c = boot(t, 3, nil)
 	p := [16]byte{1}
 	c.produce(p, 0, numbered(0, 10)...)
 	complete = c.leader()
@@ -99,9 +99,9 @@ func TestANodeThatDetectsItsRollbackWaitsForASilentVoter(t *testing.T) {
 			c.close()
 			restored.fs = crashed
 			restored.start()
-			c.off = []replica.Switch{replica.NoFrontiers}
+			c.onOpen = func(_ string, r *replica.Replica) { r.ActAsVersionWithoutFrontiers() }
 			lagging.start()
-			c.off = nil
+			c.onOpen = nil
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -350,12 +350,12 @@ func TestFrontiersBesideAnOlderVersion(t *testing.T) {
 			c.produce(p, uint64(i), fmt.Sprintf("record %d", i))
 			n := c.leader()
 			if i%2 == 0 {
-				c.off = []replica.Switch{replica.NoFrontiers}
+				c.onOpen = func(_ string, r *replica.Replica) { r.ActAsVersionWithoutFrontiers() }
 			}
 			_ = n.stop()
 			c.leader()
 			n.start()
-			c.off = nil
+			c.onOpen = nil
 			n.awaitNext(uint64(i + 1))
 		}
 		c.close()

@@ -25,16 +25,15 @@ const (
 // rollingRestart restarts the nodes as an operator does, each as soon as the previous one is ready again. It
 // returns the number of records written, and of outcomes that the writers did not learn in time. One node has a
 // slow disk, and so takes seconds to catch up.
-func rollingRestart(t *testing.T, bugs bugs) (written, unknown int64) {
+func rollingRestart(t *testing.T) (written, unknown int64) {
 	inBubble(t, func() {
-		w := newWorld(simOptions{seed: 1, log: hclog.NewNullLogger(), bugs: bugs, configureHost: func(h *simHost) {
+		w := newWorld(simOptions{seed: 1, log: hclog.NewNullLogger(), configureHost: func(h *simHost) {
 			h.segment, h.cache, h.checkpoint, h.syncTime = 1<<20, 1<<20, 4096, 50*time.Microsecond
 			if h.id == simID(2, 1) {
 				h.syncTime = 100 * time.Millisecond
 			}
 		}})
 		w.heartbeat, w.net.delay = 5*time.Second, 2*time.Millisecond
-		w.o.allowEarlyReady = bugs.readyEarly
 		w.boot(3)
 		for w.leader() == nil && w.pause(50*time.Millisecond) {
 		}
@@ -109,12 +108,8 @@ func (w *world) restart(h *simHost) {
 // Restarting each node once the previous one is ready keeps a majority up to date, so every writer learns the
 // outcome of its records.
 func TestARollingRestartByReadiness(t *testing.T) {
-	written, unknown := rollingRestart(t, bugs{})
+	written, unknown := rollingRestart(t)
 	t.Logf("%d written", written)
 	require.Greater(t, written, int64(1000))
 	require.Zero(t, unknown)
-	t.Run("a node that is ready too early", func(t *testing.T) {
-		_, unknown := rollingRestart(t, bugs{readyEarly: true})
-		require.Positive(t, unknown)
-	})
 }

@@ -32,7 +32,7 @@ func (e *engine) countRefusal(refusal error) error {
 // diskLowError returns the same error as e.checkSpace, but does not count it in the metrics.
 func (e *engine) diskLowError() error {
 	isLow := e.r.reserve.IsLow()
-	if !e.r.rules.reserve || !isLow && !e.followers.IsAnyLow() {
+	if !isLow && !e.followers.IsAnyLow() {
 		return nil
 	}
 	d := e.followers.Disks(votersOf(e.peers()), isLow)

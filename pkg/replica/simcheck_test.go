@@ -36,8 +36,6 @@ type oracle struct {
 	configs        map[entryID]string      // the servers in each configuration entry
 	shadows        map[string]*shadow
 
-	allowEarlyReady bool // nodes may be ready too early, because a test examines the effect
-
 	model        *simModel
 	content      []string // the text of each record, by position
 	entryIndexes []uint64 // the index of each record's entry, by position
@@ -316,7 +314,7 @@ func (o *oracle) checkReady(n *simNode, next uint64) {
 		return
 	}
 	o.logEventLocked(n.id, "is ready, showing .. of .. committed when it started", next, n.committedAtStart)
-	if next < n.committedAtStart && !o.allowEarlyReady {
+	if next < n.committedAtStart {
 		o.violateLocked("ready means caught up", "%s is ready with %d records, and %d were committed when it started", n.id, next, n.committedAtStart)
 	}
 }

@@ -124,8 +124,7 @@ func verdictOf(err error) (_ machine.Verdict, known bool) {
 
 // succeeded reports whether err is nil. After a refusal the client forgets its token, c.done.
 func (c *simClient) succeeded(n *simNode, err error) bool {
-	// The planted bug NoReadIndex would fail this check too. Skip it then, because ruleStaysDone has to catch that bug.
-	if v, _ := verdictOf(err); v == machine.NotDelivered && n.alive.Load() && !c.opt.dispatch.NoReadIndex {
+	if v, _ := verdictOf(err); v == machine.NotDelivered && n.alive.Load() {
 		c.o.violate("consumers", "%s refuses a token that a leader gave: %v", n.id, err)
 	} else if v != machine.Accepted {
 		c.done = ""

@@ -2,8 +2,6 @@ package replica
 
 import (
 	"math/rand/v2"
-	"path"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -36,12 +34,9 @@ type simDisk struct {
 	trigger  func()        // guarded by mu
 }
 
-func newSimDisk(mem *memfs.FS, rng *rand.Rand, syncTime time.Duration, skipsSync bool) *simDisk {
+func newSimDisk(mem *memfs.FS, rng *rand.Rand, syncTime time.Duration) *simDisk {
 	d := &simDisk{mem: mem, rng: rng, syncTime: syncTime}
 	d.fs = faultfs.Wrap(mem, faultfs.When(func(faultfs.Op) bool { return true }, d.act))
-	if skipsSync {
-		d.fs = noSyncFS{d.fs}
-	}
 	return d
 }
 
@@ -123,27 +118,3 @@ func (d *simDisk) die() {
 	d.dead.Store(true)
 	d.thaw()
 }
-
-// noSyncFS is a planted bug: syncs of segments do nothing.
-type noSyncFS struct{ vfs.FS }
-
-func (l noSyncFS) wrap(f vfs.File, name string, err error) (vfs.File, error) {
-	if b := path.Base(name); err == nil && (strings.HasSuffix(b, ".seg") || strings.HasSuffix(b, ".free")) {
-		return noSyncFile{f}, nil
-	}
-	return f, err
-}
-
-func (l noSyncFS) Create(name string) (vfs.File, error) {
-	f, err := l.FS.Create(name)
-	return l.wrap(f, name, err)
-}
-
-func (l noSyncFS) OpenReadWrite(name string) (vfs.File, error) {
-	f, err := l.FS.OpenReadWrite(name)
-	return l.wrap(f, name, err)
-}
-
-type noSyncFile struct{ vfs.File }
-
-func (noSyncFile) Sync() error { return nil }

@@ -9,7 +9,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/planted"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/machine"
@@ -19,24 +18,20 @@ import (
 func TestConsumersAgainstTheModel(t *testing.T) {
 	seen := map[machine.Verdict]int{}
 	for seed := range uint64(30) {
-		require.NoError(t, playMarks(t, seed, planted.Machine{}, seen), "seed %d", seed)
+		require.NoError(t, playMarks(t, seed, seen), "seed %d", seed)
 	}
 	for _, v := range []machine.Verdict{machine.Accepted, machine.Moved, machine.NotDelivered, machine.AlreadyDone, machine.Stale} {
 		require.Greater(t, seen[v], 100, "the verdict %q occurred too rarely", v)
-	}
-	for _, bug := range []planted.Machine{{RewindKeepsEpoch: true}, {DoneFinishesEarlier: true}, {OutputAgain: true}} {
-		require.Error(t, playMarks(t, 0, bug, seen), "%+v", bug)
 	}
 }
 
 // playMarks gives a machine and the model the same random entries, and returns their first difference. It counts in the
 // given map how often marks got each verdict.
-func playMarks(t *testing.T, seed uint64, bug planted.Machine, seen map[machine.Verdict]int) error {
+func playMarks(t *testing.T, seed uint64, seen map[machine.Verdict]int) error {
 	rng, model, m := rand.New(rand.NewPCG(seed, 0)), newSimModel(1, 1<<16), machine.New()
 	data := entry.SetLimits(entry.Limits{Max: 2 + uint32(seed%2), PerMinute: 1})
 	for index := uint64(1); index < 1000; index, data = index+1, model.randomEntry(rng) {
 		var made machine.Result
-		m.Plant(bug)
 		_, err := m.Apply(index, 1, false, data, &made)
 		require.NoError(t, err)
 		var want []machine.Outcome

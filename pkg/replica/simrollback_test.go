@@ -301,16 +301,3 @@ func TestRestoresWhileAVoterIsAway(t *testing.T) {
 	res.require(t, 2)
 	require.Positive(t, res.counts.Withheld)
 }
-
-// If voters ignore the frontiers (I27), the same rollbacks lose records.
-func TestRollbacksLoseRecordsIfVotesIgnoreFrontiers(t *testing.T) {
-	skipWithRace(t)
-	for seed := uint64(0); seed < 40; seed++ {
-		opt := simOptions{seed: seed, length: time.Minute, rollbacks: true, rules: func(r *rules) { r.frontiers = false }}
-		if res := simulate(t, opt); res.found != nil {
-			t.Logf("seed %d, %v into it: %s: %s", seed, res.found.at, res.found.check, res.found.text)
-			return
-		}
-	}
-	t.Fatal("no seed lost a record, although the voters ignored the frontiers")
-}

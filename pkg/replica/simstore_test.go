@@ -9,20 +9,18 @@ import (
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/raftstore"
 	"github.com/logd-io/logd/pkg/record"
-	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/machine"
+	"github.com/logd-io/logd/pkg/replica/raftnet"
 )
 
 // probe returns the hooks through which a node reports to the oracle until the node dies.
 func (h *simHost) probe(n *simNode) *probe {
 	o := h.w.o
-	bugs := h.w.opt.bugs
-	bugs.machine.MaxProducers, bugs.machine.MaxKeys = o.model.maxProducers, o.model.maxKeys
-	if h.ownLimit {
-		bugs.machine.MaxTopics = h.maxTopics
-	}
 	return &probe{
-		bugs:          bugs,
+		transport: func(opt *raftnet.Options) {
+			opt.MaxBytes = h.w.opt.maxAppendBytes
+			opt.OnSend = func(req *raft.AppendEntriesRequest) { o.checkSender(n, req) }
+		},
 		commitTimeout: h.w.commitTimeout,
 		stores: func(s *raftstore.Store) (raft.LogStore, raft.StableStore) {
 			p := &simStore{Store: s, n: n, o: o}
@@ -31,16 +29,11 @@ func (h *simHost) probe(n *simNode) *probe {
 			}
 			return p, p
 		},
-		snapshots: func(s *raftstore.Snapshots) raft.SnapshotStore {
-			if h.oldConfig {
-				return oldConfigs{s}
-			}
-			return s
-		},
 		started: func(r *raft.Raft) { o.checkConfiguration(n, r) },
 		state:   func(s raft.RaftState, term uint64) { o.checkStateChange(n, s, term) },
 		ready:   func(next record.Position) { o.checkReady(n, uint64(next)) },
 		onMachine: func(m *machine.Machine, next record.Position) {
+			m.LimitTables(o.model.maxProducers, o.model.maxKeys)
 			o.checkRestored(n, m, uint64(next))
 		},
 		applied: func(l *raft.Log, m *machine.Machine, outcomes []machine.Outcome, pub []commitlog.Applied) {
@@ -93,26 +86,9 @@ func (s *simStore) StoreLogs(logs []*raft.Log) error {
 	err := s.Store.StoreLogs(logs)
 	if err == nil {
 		s.o.afterStore(s.n)
-		if s.n.host.showsUncommitted {
-			s.show(logs)
-		}
 		s.n.disk.wait()
 	}
 	return err
-}
-
-// show is a planted bug: records can be read as soon as they are stored.
-func (s *simStore) show(logs []*raft.Log) {
-	for _, l := range logs {
-		if l.Type != raft.LogCommand || entry.IsControl(l.Data) {
-			continue
-		}
-		next := s.Log().Visible()
-		_ = entry.Batches(l.Data, func(h *entry.Batch) {
-			_ = s.Log().Publish([]commitlog.Applied{{FirstOffset: next, Count: h.Count, Index: l.Index, Pos: h.Pos, Len: h.Len}})
-			next += uint64(h.Count)
-		})
-	}
 }
 
 func (s *simStore) DeleteRange(first, last uint64) error {
@@ -139,11 +115,8 @@ func (s *simStore) get(key string) string {
 func (s *simStore) Set(key, val []byte) error {
 	s.n.disk.wait()
 	s.o.beforeSet(s.n, string(key), string(val))
-	vote := string(key) != "CurrentTerm"
-	if h := s.n.host; !(h.forgetVote && vote || h.forgetTerm && !vote) {
-		if err := s.Store.Set(key, val); err != nil {
-			return err
-		}
+	if err := s.Store.Set(key, val); err != nil {
+		return err
 	}
 	s.o.afterSet(s.n, string(key), string(val))
 	return nil
@@ -151,17 +124,4 @@ func (s *simStore) Set(key, val []byte) error {
 
 func (s *simStore) SetUint64(key []byte, val uint64) error {
 	return s.Set(key, binary.BigEndian.AppendUint64(nil, val))
-}
-
-// oldConfigs is a planted bug: a checkpoint loses the newest member.
-type oldConfigs struct{ *raftstore.Snapshots }
-
-func (s oldConfigs) List() ([]*raft.SnapshotMeta, error) {
-	metas, err := s.Snapshots.List()
-	for _, m := range metas {
-		if n := len(m.Configuration.Servers); n > 1 {
-			m.Configuration.Servers = m.Configuration.Servers[:n-1]
-		}
-	}
-	return metas, err
 }

@@ -16,8 +16,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/logd-io/logd/internal/planted"
 )
 
 // simLength is how long the faults of one seed last, in virtual time.
@@ -29,16 +27,15 @@ func TestSimulation(t *testing.T) {
 	for seed := range uint64(4) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
-			res := simulate(t, simOptions{seed: seed, length: time.Minute, consumers: true, net: netOf(seed)})
+			res := simulate(t, simOptions{seed: seed, length: time.Minute, consumers: true, maxAppendBytes: appendBytesOf(seed)})
 			t.Logf("%v virtual; %s", res.virtual.Round(time.Second), res.counts)
 			res.require(t, seed)
 		})
 	}
 }
 
-// netOf returns the transport settings for a seed. For two seeds in five, it limits requests to so few bytes that
-// followers catch up through streams.
-func netOf(seed uint64) planted.Transport { return planted.Transport{MaxBytes: int(seed%5%2) * 2048} }
+// appendBytesOf limits requests, for two seeds in five, to so few bytes that followers catch up through streams.
+func appendBytesOf(seed uint64) int { return int(seed%5%2) * 2048 }
 
 func (r simResult) require(t *testing.T, seed uint64) {
 	if r.found != nil {
@@ -124,7 +121,7 @@ func simulateMany(t *testing.T, seed, step uint64, tries int) {
 		require.NoError(t, out.Encode(simLine{Seed: seed}))
 		// Every third seed is about nodes that come back on older disks, every twelfth about stalled leaders.
 		res := simulate(t, simOptions{
-			seed: seed, length: simLength, rollbacks: seed%3 == 0, stalls: seed%12 == 5, consumers: true, net: netOf(seed),
+			seed: seed, length: simLength, rollbacks: seed%3 == 0, stalls: seed%12 == 5, consumers: true, maxAppendBytes: appendBytesOf(seed),
 		})
 		line := simLine{Seed: seed, Done: true, Virtual: res.virtual, Counts: res.counts}
 		if res.found != nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"github.com/logd-io/logd/internal/planted"
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
@@ -23,18 +23,16 @@ const simCluster = "5f0e0d0c-0b0a-4908-8706-050403020100"
 // simOptions configure a simulation.
 type simOptions struct {
 	seed          uint64
-	length        time.Duration // how long faults are injected, in virtual time
-	bugs          bugs
-	rules         func(*rules)
-	configureHost func(*simHost) // called for each host, to plant bugs that lie outside the replica
+	length        time.Duration  // how long faults are injected, in virtual time
+	configureHost func(*simHost) // called for each host, before it starts
 	log           hclog.Logger
 
 	rollbacks bool // nodes come back on older disks, and nothing else goes wrong
 	restores  bool // with rollbacks: each stops all nodes, and restores one whole machine
 	stalls    bool // leaders stall, and nothing else goes wrong
 	consumers bool // clients use cursors and queues too
-	dispatch  planted.Dispatch
-	net       planted.Transport // can lower MaxBytes, whose production value these small records never reach
+
+	maxAppendBytes int // lowers raftnet.Options.MaxBytes, whose default these small records never reach
 }
 
 // world is one simulated cluster. Everything in it runs in one bubble of
@@ -66,16 +64,11 @@ type simHost struct {
 	rng     *rand.Rand
 	skew    time.Duration // the skew of its clock
 
-	segment, cache         int64
-	checkpoint             uint64
-	syncTime               time.Duration
-	skipsSync              bool // planted: syncs of segments do nothing
-	forgetVote, forgetTerm bool // planted: the vote or the term is not persisted
-	showsUncommitted       bool // planted: records are readable as soon as they are stored
-	oldConfig              bool // planted: restores without the newest member
+	segment, cache int64
+	checkpoint     uint64
+	syncTime       time.Duration
 
 	maxTopics uint32 // in its configuration
-	ownLimit  bool   // planted: it applies its own maxTopics as a follower too
 
 	leaving atomic.Bool // the node may find itself removed, in this incarnation or a later one
 
@@ -172,7 +165,7 @@ func (h *simHost) start() {
 	w.mu.Lock()
 	mem, busy := h.mem, h.starting || h.node != nil
 	h.starting = h.starting || !busy
-	n.disk = newSimDisk(mem, rand.New(rand.NewPCG(h.rng.Uint64(), 3)), h.syncTime, h.skipsSync)
+	n.disk = newSimDisk(mem, rand.New(rand.NewPCG(h.rng.Uint64(), 3)), h.syncTime)
 	w.mu.Unlock()
 	if busy { // another goroutine is starting it, or has done so
 		return
@@ -193,13 +186,6 @@ func (h *simHost) start() {
 		w.o.violate("opens", "%s: %v", h.id, err)
 		return
 	}
-	if w.opt.rules != nil {
-		w.opt.rules(&r.rules)
-	}
-	r.consumers.Plant(w.opt.dispatch)
-	r.rules.clocks = false // no node reports its clock here
-	r.net = w.opt.net
-	r.net.OnSend = func(req any) { w.o.checkSender(n, req.(*raft.AppendEntriesRequest)) }
 	n.r, r.probe = r, h.probe(n)
 	n.committedAtStart = w.o.committed()
 	n.alive.Store(true)
@@ -211,6 +197,7 @@ func (h *simHost) start() {
 	w.net.mu.Lock()
 	w.net.accept[h.id] = n
 	w.net.mu.Unlock()
+	w.reaped.Go(n.readClocks)
 	w.reaped.Add(1)
 	go func() {
 		defer w.reaped.Done()
@@ -220,6 +207,17 @@ func (h *simHost) start() {
 		h.die(n, n.disk.mem.Kill) // unless it was killed, the process has exited
 		_ = r.Close()             // on a disk that is gone
 	}()
+}
+
+// readClocks tells the node that all clocks agree, until it ends. Retention by age would pause otherwise.
+func (n *simNode) readClocks() {
+	for !wait.IsClosed(n.ended) {
+		now := time.Now()
+		for _, h := range n.host.w.all() {
+			n.r.clocks.Note(h.id, now, now, now)
+		}
+		wait.SleepUnless(2*time.Second, n.ended)
+	}
 }
 
 // die ends an incarnation of a node, unless it has already ended. The callback returns the disk contents that survive.

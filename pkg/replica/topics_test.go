@@ -55,7 +55,7 @@ func TestTopicsAreEnabledOnlyWhenEveryMemberReadsThem(t *testing.T) {
 			return format.Load(), nil
 		}
 	}
-	withRetention(t, 1, replica.Retain{}, conf, nil, func(s *retentionSim) {
+	withRetention(t, 1, replica.Retain{}, conf, func(s *retentionSim) {
 		r, ctx := s.leader().r, s.t.Context()
 		var refusal *replica.FormatError
 		require.ErrorAs(s.t, r.EnableTopics(ctx), &refusal)
@@ -123,7 +123,7 @@ func TestOnlyALeaderThatAppliedItsTermRecallsKeys(t *testing.T) {
 
 // I30.
 func TestTheLeadersLimitsAreInForce(t *testing.T) {
-	withRetention(t, 1, replica.Retain{}, nil, nil, func(s *retentionSim) {
+	withRetention(t, 1, replica.Retain{}, nil, func(s *retentionSim) {
 		r := s.leader().r
 		r.SetTopicLimits(replica.TopicLimits{Max: 1})
 		require.NoError(s.t, r.CreateTopic(s.t.Context(), "a", 0, 0))
@@ -137,7 +137,7 @@ func TestTheLeadersLimitsAreInForce(t *testing.T) {
 }
 
 func TestEachTopicKeepsRecordsForItsAge(t *testing.T) {
-	withRetention(t, 1, replica.Retain{Age: time.Minute}, nil, nil, func(s *retentionSim) {
+	withRetention(t, 1, replica.Retain{Age: time.Minute}, nil, func(s *retentionSim) {
 		r, ctx := s.leader().r, s.t.Context()
 		require.NoError(s.t, r.CreateTopic(ctx, "short", 20*time.Second, 0))
 		require.NoError(s.t, r.CreateTopic(ctx, "long", 100*time.Second, 0))
@@ -167,7 +167,7 @@ func TestAnOutdatedAgeDeletesNothing(t *testing.T) {
 			return []time.Duration{0, 20 * time.Second}
 		}
 	}
-	withRetention(t, 1, replica.Retain{Age: 10 * time.Second}, outdated, nil, func(s *retentionSim) {
+	withRetention(t, 1, replica.Retain{Age: 10 * time.Second}, outdated, func(s *retentionSim) {
 		r, ctx := s.leader().r, s.t.Context()
 		for name, age := range map[string]time.Duration{"raised": 20 * time.Second, "other": 30 * time.Second, "plain": 0} {
 			require.NoError(s.t, r.CreateTopic(ctx, name, age, 0))
@@ -185,7 +185,7 @@ func TestAnOutdatedAgeDeletesNothing(t *testing.T) {
 }
 
 func TestATopicWithAnAgeHoldsTheDiskUntilItIsDeleted(t *testing.T) {
-	withRetention(t, 1, replica.Retain{Bytes: 1}, nil, nil, func(s *retentionSim) {
+	withRetention(t, 1, replica.Retain{Bytes: 1}, nil, func(s *retentionSim) {
 		r, ctx := s.leader().r, s.t.Context()
 		require.NoError(s.t, r.CreateTopic(ctx, "audit", time.Hour, 0))
 		first := forTopic("audit", "x")
@@ -214,7 +214,7 @@ func TestATopicWithAnAgeHoldsTheDiskUntilItIsDeleted(t *testing.T) {
 }
 
 func TestMergedBatchesKeepTheirTopicsAndOffsets(t *testing.T) {
-	withRetention(t, 1, replica.Retain{}, nil, nil, func(s *retentionSim) {
+	withRetention(t, 1, replica.Retain{}, nil, func(s *retentionSim) {
 		r := s.leader().r
 		require.NoError(s.t, r.EnableTopics(s.t.Context()))
 		names := strings.Split(strings.Repeat("aaabb", 40), "")
@@ -250,7 +250,7 @@ func TestANodeThatJoinsDuringTheFormatCheckIsCheckedToo(t *testing.T) {
 			return replica.Format, nil
 		}
 	}
-	withRetention(t, 1, replica.Retain{}, conf, nil, func(s *retentionSim) {
+	withRetention(t, 1, replica.Retain{}, conf, func(s *retentionSim) {
 		r, ctx := s.leader().r, s.t.Context()
 		enabled := make(chan error, 1)
 		go func() { enabled <- r.EnableTopics(ctx) }()

@@ -10,7 +10,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/logd-io/logd/internal/planted"
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
@@ -36,7 +35,6 @@ type Config struct {
 	Done      chan struct{}   // closed when Raft is gone; ends its unanswered futures
 	Stop      <-chan struct{} // closed after Done
 	Metrics   *Metrics
-	Planted   planted.Batcher
 }
 
 // ApplyResult is the state machine's response to an entry of batches.
@@ -229,9 +227,6 @@ func (b *Batcher) proposeRound(round []*proposal) {
 	for i, pr := range round {
 		payloads[i] = pr.encode()
 		b.cfg.Metrics.entryBytes.Observe(float64(len(payloads[i])))
-		if b.cfg.Planted.PredictedOffsets || b.cfg.Planted.AckProposed {
-			pr.guessOutcomes(record.Offset(b.cfg.Log.Visible()))
-		}
 		pr.traceProposal()
 	}
 	for i, pr := range round {
@@ -239,9 +234,6 @@ func (b *Batcher) proposeRound(round []*proposal) {
 	}
 	for _, pr := range round {
 		pr.taken = future.EndWith(pr.future, b.cfg.Done)
-		if pr.acked = b.cfg.Planted.AckProposed && pr.taken; pr.acked {
-			pr.decide(pr.guessed, 0)
-		}
 		b.proposals <- pr
 	}
 }
@@ -253,14 +245,8 @@ func (b *Batcher) collect() {
 		// Release the bytes before answering, so that the producers' next batches fit.
 		b.release(pr.waiting...)
 		b.finishEntry()
-		if pr.acked {
-			continue
-		}
 		if err == nil {
 			if a, ok := pr.future.Response().(*ApplyResult); ok {
-				if b.cfg.Planted.PredictedOffsets {
-					a.Outcomes = pr.guessed
-				}
 				pr.traceCommit(pr.future.Index(), a.Term)
 				b.locate(a.Outcomes)
 				pr.decide(a.Outcomes, a.Next)

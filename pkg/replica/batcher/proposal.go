@@ -18,8 +18,6 @@ type proposal struct {
 	taken   bool // Raft accepted the proposal, as far as the batcher can tell
 	waiting []*PendingBatch
 	groups  []int
-	guessed []machine.Outcome // outcomes that a planted bug has made up (tests only)
-	acked   bool              // a planted bug has answered the batches before the commit (tests only)
 }
 
 // canMerge reports whether two neighbours may be one batch of an entry, with one verdict.
@@ -121,19 +119,5 @@ func (pr *proposal) decide(outcomes []machine.Outcome, next record.Position) {
 			base += record.Offset(p.batch.Count)
 		}
 		rest = rest[n:]
-	}
-}
-
-// guessOutcomes is a planted bug: it assigns offsets before the entry is applied.
-func (pr *proposal) guessOutcomes(next record.Offset) {
-	rest := pr.waiting
-	for _, n := range pr.groups {
-		o := machine.Outcome{Verdict: machine.Accepted, Offset: next, Marks: make([]machine.Verdict, len(rest[0].batch.Marks))}
-		for _, p := range rest[:n] {
-			o.Count += p.batch.Count
-		}
-		rest = rest[n:]
-		next += record.Offset(o.Count)
-		pr.guessed = append(pr.guessed, o)
 	}
 }

@@ -124,9 +124,7 @@ func (t *term) step(r catalog.ConsumerView, s *Step) error {
 		}
 		if err == nil {
 			s.Found, s.Record = true, rec
-			if s.Done.Offset++; t.planted.CommitOnDelivery {
-				t.commitSoon(s.Done)
-			}
+			s.Done.Offset++
 		}
 		return err
 	}

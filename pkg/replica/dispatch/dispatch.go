@@ -14,7 +14,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/logd-io/logd/internal/planted"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/entry"
@@ -57,7 +56,6 @@ type Caller struct {
 type Dispatcher struct {
 	raft    Raft
 	topics  *catalog.Catalog
-	planted planted.Dispatch
 	current atomic.Pointer[term] // nil while the node does not lead
 }
 
@@ -65,9 +63,6 @@ type Dispatcher struct {
 func New(raft Raft, topics *catalog.Catalog) *Dispatcher {
 	return &Dispatcher{raft: raft, topics: topics}
 }
-
-// Plant switches bugs on, for tests that must catch them. Call it before any other method.
-func (d *Dispatcher) Plant(p planted.Dispatch) { d.planted = p }
 
 // term is a leader's in-memory state for one Raft term.
 type term struct {
@@ -111,10 +106,8 @@ func (d *Dispatcher) confirmLeadership(ctx context.Context, name record.Consumer
 	if err := name.Check(); err != nil {
 		return nil, err
 	}
-	if !d.planted.NoReadIndex {
-		if _, err := d.raft.ReadIndex(ctx); err != nil {
-			return nil, err
-		}
+	if _, err := d.raft.ReadIndex(ctx); err != nil {
+		return nil, err
 	}
 	if t := d.current.Load(); t != nil {
 		return t, nil

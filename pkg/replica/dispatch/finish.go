@@ -41,11 +41,7 @@ func (d *Dispatcher) Finish(ctx context.Context, principal string, all ...*Finis
 		}
 	}
 	for _, f := range all {
-		switch {
-		case f.Err != nil:
-		case d.planted.ConfirmEarly:
-			f.Verdicts = make([]machine.Verdict, len(f.marks))
-		default:
+		if f.Err == nil {
 			verdicts, err := f.applied(ctx)
 			f.Verdicts, f.Err = checkVerdicts(f.Queue, verdicts, err)
 		}

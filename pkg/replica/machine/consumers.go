@@ -127,9 +127,7 @@ func (m *Machine) changeConsumer(change *entry.ConsumerChange, result *Result) V
 	switch change.Op {
 	case entry.Rewind:
 		c.Next, c.Term = change.Next, 0
-		if !m.planted.RewindKeepsEpoch {
-			c.Epoch = m.Hash
-		}
+		c.Epoch = m.Hash
 	case entry.TakeOver:
 		c.Epoch, c.Term = m.Hash, m.term
 	case entry.Remove:

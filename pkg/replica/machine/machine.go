@@ -17,7 +17,6 @@ import (
 	"fmt"
 	"hash/crc32"
 
-	"github.com/logd-io/logd/internal/planted"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
@@ -38,7 +37,6 @@ type Machine struct {
 	producers *producers
 	keys      *requestKeys
 	topics    *topics // nil until they are enabled
-	planted   planted.Machine
 }
 
 // New returns the machine before the first entry.
@@ -53,6 +51,10 @@ func NewAt(cluster string, index, term uint64, first record.Position) *Machine {
 	m.Cluster, m.Applied, m.term, m.Next, m.Lowest = cluster, index, term, first, first
 	return m
 }
+
+// LimitTables sets how many producers and request keys the machine remembers, so that a short simulation fills both
+// tables. Verdicts depend on the sizes, so all machines of a cluster need the same ones.
+func (m *Machine) LimitTables(producers, keys int) { m.producers.max, m.keys.max = producers, keys }
 
 // Result collects the effects of applied entries. Apply appends to both slices.
 type Result struct {
@@ -73,14 +75,12 @@ func (r *Result) touch(c *Consumer) {
 // a configuration of Raft, which changes no offset. It returns false, and changes nothing, if the
 // entry was applied before (I3). After an error the machine must not be used.
 func (m *Machine) Apply(index, term uint64, config bool, data []byte, result *Result) (fresh bool, err error) {
-	switch {
-	case index > m.Applied:
-		m.Applied, m.term = index, term
-		m.Bytes += uint64(len(data))
-		m.Hash = mix(mix(mix(m.Hash, index), term), uint64(crc32.Checksum(data, castagnoli)))
-	case !m.planted.ApplyAgain:
+	if index <= m.Applied {
 		return false, nil
 	}
+	m.Applied, m.term = index, term
+	m.Bytes += uint64(len(data))
+	m.Hash = mix(mix(mix(m.Hash, index), term), uint64(crc32.Checksum(data, castagnoli)))
 	switch {
 	case config:
 	case entry.IsControl(data):
@@ -142,11 +142,8 @@ func (m *Machine) applyBatches(index uint64, data []byte, result *Result) error 
 
 // checkSequence returns the verdict on the sequence of a batch. For a duplicate it returns the remembered batch too.
 func (m *Machine) checkSequence(b *entry.Batch) (Outcome, rememberedBatch) {
-	if b.Producer == [16]byte{} || m.planted.NoSequence {
+	if b.Producer == [16]byte{} {
 		return Outcome{Verdict: Accepted, Count: b.Count}, rememberedBatch{}
-	}
-	if m.planted.ExpireByClock {
-		m.producers.expire()
 	}
 	return m.producers.check(b)
 }
@@ -159,9 +156,6 @@ func (m *Machine) decide(b *entry.Batch) Outcome {
 	}
 	o, _ := m.checkSequence(b)
 	if o.Verdict != Accepted {
-		if o.Verdict == Duplicate && m.planted.NewOffsets {
-			o.Offset = next
-		}
 		return o
 	}
 	if m.topics != nil {

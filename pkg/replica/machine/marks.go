@@ -100,9 +100,6 @@ func (m *Machine) applyMark(mark *record.Mark, result *Result) Verdict {
 		i := c.advancePast(mark.Offset)
 		c.Open[i].Failures, c.Open[i].Due = min(mark.Attempt, math.MaxUint8-1), mark.Due
 	default:
-		if m.planted.DoneFinishesEarlier {
-			c.Next = max(c.Next, mark.Offset)
-		}
 		i := c.advancePast(mark.Offset)
 		c.Open = slices.Delete(c.Open, i, i+1)
 		if mark.Action == record.GiveUp {

@@ -49,15 +49,10 @@ func (m *Machine) decideParts(b *entry.Batch, index uint64, result *Result) Outc
 			if b.Parts[from].Key != (record.Key{}) {
 				m.keys.add(keyIn(t, b.Parts[from:to], i-from), t.Next)
 			}
-			if m.planted.OffsetIsPosition {
-				o.Parts[i].Offset = record.Offset(m.Next)
-			}
 			m.accept(t, b, i, index, result)
 		}
 	}
-	if r.skipped == 0 || !m.planted.RefusalEndsBatch {
-		m.producers.append(b, r, m.Next)
-	}
+	m.producers.append(b, r, m.Next)
 	return o
 }
 
@@ -117,7 +112,7 @@ func (m *Machine) judgeGroup(b *entry.Batch, from, to int, out []PartOutcome) {
 		return
 	}
 	if done := group[0].Done; done != nil {
-		if v := m.judgeMark(done); v != Accepted && (v != AlreadyDone || !m.planted.OutputAgain) {
+		if v := m.judgeMark(done); v != Accepted {
 			refuse(v, 0, 0)
 			return
 		}

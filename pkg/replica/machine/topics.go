@@ -186,7 +186,7 @@ func (s *topics) checkSpace(size int, creator uint64) Verdict {
 func (m *Machine) admit(n, size int, creator uint64, now int64) Verdict {
 	s := m.topics
 	switch v := s.checkSpace(size, creator); {
-	case uint64(len(s.byID)-1+n) > uint64(cmp.Or(m.planted.MaxTopics, s.Limits.Max)):
+	case uint64(len(s.byID)-1+n) > uint64(s.Limits.Max):
 		return TooMany
 	case v != Accepted || creator == 0:
 		return v

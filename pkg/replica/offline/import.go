@@ -12,7 +12,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/logd-io/logd/internal/planted"
 	"github.com/logd-io/logd/pkg/raftstore"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/datadir"
@@ -38,10 +37,10 @@ type Import struct {
 	Name    string // the certificate name of the node
 	Cluster string // uuid of the new cluster
 	// WithoutAges makes all topics follow the cluster's retention.
-	WithoutAges bool
-	Now         time.Time                  // for ImportResult.Expired
-	Progress    func(records uint64) error // receives the number of records read; an error ends the import; may be nil
-	Planted     planted.Import             // zero outside tests
+	WithoutAges  bool
+	Now          time.Time                  // for ImportResult.Expired
+	Progress     func(records uint64) error // receives the number of records read; an error ends the import; may be nil
+	SegmentBytes int64                      // 0: the log's default
 }
 
 // ImportResult describes the result of an import.
@@ -97,7 +96,7 @@ func (im Import) Run(from io.Reader) (out ImportResult, err error) {
 		return out, err
 	}
 	err = runGuarded(func(fail func(error)) error {
-		return withStore(raftstore.Options{FS: im.FS, Dir: dir, SegmentBytes: im.Planted.SegmentBytes, OnFatal: fail}, func(s *raftstore.Store) error {
+		return withStore(raftstore.Options{FS: im.FS, Dir: dir, SegmentBytes: im.SegmentBytes, OnFatal: fail}, func(s *raftstore.Store) error {
 			i := &importer{im: im, store: s, x: x, ages: ages, expired: out.Expired}
 			return i.run(out.NodeID)
 		})

@@ -67,11 +67,3 @@ func (s *Answers) Peers() map[string]bool {
 	maps.Copy(ids, s.from)
 	return ids
 }
-
-// countAnswer notes that peer id accepted an AppendEntries of that term. started is the result of Answers.started.
-func (t *Transport) countAnswer(id string, term, started uint64) {
-	if t.opt.Planted.OlderAnswers {
-		started = t.opt.Answers.started()
-	}
-	t.opt.Answers.acknowledged(id, term, started)
-}

@@ -15,16 +15,12 @@ import (
 
 // checkEntries validates and adjusts an AppendEntries (see harden), and arranges for its answer to carry this node's
 // remarks.
-func (t *Transport) checkEntries(ex *exchange, req *raft.AppendEntriesRequest) (done bool, err error) {
+func (t *Transport) checkEntries(ex *exchange, req *raft.AppendEntriesRequest) (err error) {
 	if t.opt.Votes != nil && IsHeartbeat(req) {
 		t.opt.Votes.Frontiers.Merge(*heartbeatFrontiers(req))
 	}
-	if handler := t.heartbeats.Load(); handler != nil && IsHeartbeat(req) {
-		(*handler)(ex.rpc)
-		return true, nil
-	}
 	if ex.answered, err = t.harden(req); err != nil {
-		return false, err
+		return err
 	}
 	if t.opt.Remarks != nil {
 		if remarks := t.opt.Remarks(); len(remarks) > 0 {
@@ -35,7 +31,7 @@ func (t *Transport) checkEntries(ex *exchange, req *raft.AppendEntriesRequest) (
 		full := t.opt.DiskFullCount()
 		ex.edits = append(ex.edits, func(r *raft.RPCResponse) { addLowSuffix(r, t.opt.DiskFullCount() != full) })
 	}
-	return false, nil
+	return nil
 }
 
 // checkPreVote applies Options.Votes to a request for a pre-vote, and answers the question of Ask.
@@ -121,10 +117,8 @@ func (t *Transport) harden(req *raft.AppendEntriesRequest) (answered func(), err
 	if !IsHeartbeat(req) && t.opt.OnAppend != nil {
 		answered = t.opt.OnAppend(req.Term, req.LeaderCommitIndex)
 	}
-	if !t.opt.Planted.NoRaise {
-		raiseToStart(req, t.opt.Start)
-	}
-	if verified := req.PrevLogEntry + uint64(len(req.Entries)); !t.opt.Planted.NoClamp && req.LeaderCommitIndex > verified {
+	raiseToStart(req, t.opt.Start)
+	if verified := req.PrevLogEntry + uint64(len(req.Entries)); req.LeaderCommitIndex > verified {
 		req.LeaderCommitIndex = verified
 	}
 	if t.opt.Admit != nil {

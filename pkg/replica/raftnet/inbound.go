@@ -51,7 +51,7 @@ func (t *Transport) admit(conn *trackedConn, certName string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if err := pre.check(t.opt.Cluster, t.opt.ID, certName); err != nil && !t.opt.Planted.NoPreface {
+	if err := pre.check(t.opt.Cluster, t.opt.ID, certName); err != nil {
 		return "", err
 	}
 	if err := conn.SetDeadline(time.Time{}); err != nil {
@@ -190,7 +190,7 @@ func (in *inbound) dispatch(ex *exchange) error {
 	var err error
 	switch req := ex.rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
-		done, err = t.checkEntries(ex, req)
+		err = t.checkEntries(ex, req)
 	case *raft.RequestPreVoteRequest:
 		done, err = t.checkPreVote(ex.rpc, req, in.peer)
 	case *raft.RequestVoteRequest:
@@ -198,10 +198,7 @@ func (in *inbound) dispatch(ex *exchange) error {
 	case *raft.TimeoutNowRequest:
 		err = t.checkTimeoutNow()
 	case *raft.InstallSnapshotRequest:
-		if !t.opt.Planted.NoInstall {
-			return in.receiveCheckpoint(ex.rpc, req)
-		}
-		ex.rpc.Reader = io.LimitReader(in.wire.r, req.Size)
+		return in.receiveCheckpoint(ex.rpc, req)
 	}
 	if done || err != nil {
 		return err

@@ -9,7 +9,6 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"github.com/logd-io/logd/internal/planted"
 	"github.com/logd-io/logd/pkg/replica/election"
 )
 
@@ -64,9 +63,11 @@ type Options struct {
 	// AnswerTTL is how long an answer to pushed entries counts as a sign of life.
 	AnswerTTL time.Duration
 
-	// Planted is zero outside tests.
-	Planted planted.Transport
+	// MaxBytes is the size at which an outgoing AppendEntries is cut; 0: 4 MiB.
+	MaxBytes int
+	// OnSend observes each outgoing AppendEntries before it is cut. May be nil.
+	OnSend func(*raft.AppendEntriesRequest)
 }
 
 // maxBytes returns the size at which an outgoing AppendEntries is cut.
-func (t *Transport) maxBytes() int { return cmp.Or(t.opt.Planted.MaxBytes, maxAppendBytes) }
+func (t *Transport) maxBytes() int { return cmp.Or(t.opt.MaxBytes, maxAppendBytes) }

@@ -29,7 +29,7 @@ func (t *Transport) retryWhileReplicating(id raft.ServerID, term uint64, isRetry
 	backoff := wait.Backoff{Min: minRetryPause, Max: maxRetryPause}
 	for {
 		err := t.retryOnClosedConn(call)
-		if err == nil || !isRetryable(err) || t.opt.Planted.NoPersist || !t.opt.HasToReplicate(string(id), term) {
+		if err == nil || !isRetryable(err) || !t.opt.HasToReplicate(string(id), term) {
 			return err
 		}
 		t.mu.Lock()

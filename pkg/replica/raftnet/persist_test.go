@@ -16,7 +16,6 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/planted"
 	"github.com/logd-io/logd/internal/testutil"
 )
 
@@ -81,7 +80,7 @@ func (c resetConn) Read(b []byte) (int, error) {
 
 func TestAVoteRequestSurvivesAResetConnection(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		a, b := newTransportPair(t, planted.Transport{})
+		a, b := newTransportPair(t)
 		var isReset atomic.Bool
 		dial := a.opt.Dial
 		a.opt.Dial = func(ctx context.Context, id string) (net.Conn, error) {
@@ -107,7 +106,7 @@ func TestAVoteRequestSurvivesAResetConnection(t *testing.T) {
 // I12: a follower whose Raft is stalled keeps only the newest requests that the leader has given up.
 func TestAbandonedRequestsAreBounded(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		a, b := newTransportPair(t, planted.Transport{})
+		a, b := newTransportPair(t)
 		for term := range uint64(3 * maxInbound) {
 			require.ErrorIs(t, a.call(followerID, &raft.AppendEntriesRequest{Term: term}), os.ErrDeadlineExceeded)
 		}
@@ -140,7 +139,7 @@ func TestCommitsAreNotAnnouncedToARemovedFollower(t *testing.T) {
 
 func TestAPeerThatConnectsEndsThePause(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		a, b := newTransportPair(t, planted.Transport{})
+		a, b := newTransportPair(t)
 		back, dial := time.Now().Add(time.Minute), a.opt.Dial
 		a.opt.HasToReplicate = func(string, uint64) bool { return true }
 		a.opt.Dial = func(ctx context.Context, id string) (net.Conn, error) {

@@ -153,19 +153,17 @@ var errNotReplicated = errors.New("this node does not replicate to that peer any
 // follows.
 func (p *pusher) sendOnce(id string, req *raft.AppendEntriesRequest) (resp raft.AppendEntriesResponse, err error) {
 	t := p.t
-	if t.opt.Planted.OnSend != nil {
-		t.opt.Planted.OnSend(req)
+	if t.opt.OnSend != nil {
+		t.opt.OnSend(req)
 	}
-	if !t.opt.Planted.NoShorten {
-		shorten(req, t.maxBytes())
-	}
+	shorten(req, t.maxBytes())
 	started := t.opt.Answers.started()
 	if !t.opt.HasToReplicate(id, req.Term) { // a peer that was removed has had its last request
 		return resp, errNotReplicated
 	}
 	err = t.retryOnClosedConn(func() error { return t.appendOnce(raft.ServerID(id), raft.ServerAddress(id), req, &resp) })
 	if err == nil && isAccepted(req, &resp) {
-		t.countAnswer(id, req.Term, started)
+		t.opt.Answers.acknowledged(id, req.Term, started)
 	}
 	return resp, err
 }
@@ -174,7 +172,7 @@ func (p *pusher) sendOnce(id string, req *raft.AppendEntriesRequest) (resp raft.
 func (p *pusher) send(f *follower, req *raft.AppendEntriesRequest) {
 	defer p.t.wg.Done()
 	resp, err := p.sendOnce(f.id, req)
-	p.answered(f, req, err == nil && isAccepted(req, &resp) || p.t.opt.Planted.CountRefusals)
+	p.answered(f, req, err == nil && isAccepted(req, &resp))
 }
 
 // take is called before the library sends a request with entries. It waits for any outstanding request to

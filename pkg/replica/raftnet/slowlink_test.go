@@ -49,7 +49,7 @@ func newThrottledPair(t *testing.T, entries int, rate *atomic.Int64, buffered bo
 	l = newLaggingPair(t, entries, func(far net.Conn) {
 		l.follower.Accept(&throttledConn{Conn: far, rate: rate, buffered: buffered}, identity.NameOf(leaderID))
 	})
-	l.leader.opt.Planted.MaxBytes, l.follower.opt.Planted.MaxBytes = maxAppendBytes, 1<<40 // the follower reads and writes in turn
+	l.leader.opt.MaxBytes, l.follower.opt.MaxBytes = maxAppendBytes, 1<<40 // the follower reads and writes in turn
 	data := make([]byte, 1e6)
 	for _, e := range l.log {
 		e.Data = data

@@ -16,7 +16,6 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/planted"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/replica/election"
 	"github.com/logd-io/logd/pkg/replica/identity"
@@ -65,7 +64,7 @@ func newLaggingPair(t *testing.T, entries int, accept func(net.Conn)) *laggingPa
 		l.log = append(l.log, &raft.Log{Index: uint64(i + 1), Term: 1, Data: data, AppendedAt: time.Now().UTC()})
 	}
 	opt := Options{
-		ID: followerID, Cluster: transportCluster, Logger: hclog.NewNullLogger(), Planted: planted.Transport{MaxBytes: perRequest * (entryBytes + entryOverhead)},
+		ID: followerID, Cluster: transportCluster, Logger: hclog.NewNullLogger(), MaxBytes: perRequest * (entryBytes + entryOverhead),
 		Start: func() (uint64, uint64) { return 0, 0 }, Answers: NewAnswers(),
 	}
 	l.follower = New(opt)

@@ -14,7 +14,6 @@ import (
 	"io"
 	"net"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -51,8 +50,6 @@ type Transport struct {
 
 	out  *raft.NetworkTransport
 	rpcs chan raft.RPC // unbuffered: a sender waits until Raft takes its RPC
-
-	heartbeats atomic.Pointer[func(raft.RPC)] // Raft's handler; nil unless a test sets Planted.FastHeartbeats
 
 	ctx    context.Context //nolint:containedctx // ends with Close
 	cancel context.CancelFunc
@@ -91,12 +88,8 @@ func New(opt Options) *Transport {
 func (t *Transport) Context() context.Context { return t.ctx }
 
 func (t *Transport) netConfig() *raft.NetworkTransportConfig {
-	inFlight := 1
-	if t.opt.Planted.Pipeline {
-		inFlight = 2
-	}
 	return &raft.NetworkTransportConfig{
-		Logger: t.opt.Logger, Stream: &outbound{t: t}, MaxPool: maxPool, MaxRPCsInFlight: inFlight, Timeout: rpcTimeout,
+		Logger: t.opt.Logger, Stream: &outbound{t: t}, MaxPool: maxPool, MaxRPCsInFlight: 1, Timeout: rpcTimeout,
 	}
 }
 
@@ -115,26 +108,20 @@ func (t *Transport) DecodePeer(b []byte) raft.ServerAddress { return raft.Server
 // SetHeartbeatHandler installs nothing: with a handler, heartbeats would change term and state concurrently with the
 // main loop (hashicorp/raft #695). NewRaft calls it after restoring and before starting anything, so it calls
 // Options.Restored.
-func (t *Transport) SetHeartbeatHandler(handler func(raft.RPC)) {
+func (t *Transport) SetHeartbeatHandler(func(raft.RPC)) {
 	t.opt.Restored()
-	if t.opt.Planted.FastHeartbeats {
-		t.heartbeats.Store(&handler)
-	}
 }
 
 // AppendEntriesPipeline implements raft.Transport. It refuses, since a pipeline can wedge a follower.
-func (t *Transport) AppendEntriesPipeline(id raft.ServerID, addr raft.ServerAddress) (raft.AppendPipeline, error) {
-	if t.opt.Planted.Pipeline {
-		return t.out.AppendEntriesPipeline(id, addr)
-	}
+func (t *Transport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
 	return nil, raft.ErrPipelineReplicationNotSupported
 }
 
 // AppendEntries implements raft.Transport. It may shorten req, because with one RPC in flight Raft reads back
 // the same struct that it passed.
 func (t *Transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if t.opt.Planted.OnSend != nil {
-		t.opt.Planted.OnSend(req)
+	if t.opt.OnSend != nil {
+		t.opt.OnSend(req)
 	}
 	var f *follower
 	if t.push != nil && len(req.Entries) > 0 {
@@ -150,7 +137,7 @@ func (t *Transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req
 		t.push.answered(f, req, accepted)
 	}
 	if accepted {
-		t.countAnswer(string(id), req.Term, started)
+		t.opt.Answers.acknowledged(string(id), req.Term, started)
 		t.raiseFrontier(string(id), req)
 	}
 	return err
@@ -170,9 +157,7 @@ func (t *Transport) deliver(f *follower, id raft.ServerID, addr raft.ServerAddre
 		}
 	}
 	passed := len(req.Entries)
-	if !t.opt.Planted.NoShorten {
-		shorten(req, t.maxBytes())
-	}
+	shorten(req, t.maxBytes())
 	sent, started := len(req.Entries), t.opt.Answers.started()
 	err = t.appendEntries(id, addr, req, resp)
 	if f != nil {
@@ -200,7 +185,7 @@ func (t *Transport) appendEntries(id raft.ServerID, addr raft.ServerAddress, req
 		return t.retryOnClosedConn(call)
 	}
 	err := t.retryWhileReplicating(id, req.Term, isUnreachable, call)
-	if IsRefusal(err) && !t.opt.Planted.NoRefused {
+	if IsRefusal(err) {
 		return t.retryWithoutRecords(req, call)
 	}
 	return err

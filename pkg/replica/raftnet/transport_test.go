@@ -13,7 +13,6 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/planted"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/identity"
@@ -22,12 +21,12 @@ import (
 const transportCluster = "00000000-0000-4000-8000-000000000000"
 
 // newTransportPair returns two transports. Transport "a" dials transport "b".
-func newTransportPair(t *testing.T, r planted.Transport) (a, b *Transport) {
+func newTransportPair(t *testing.T) (a, b *Transport) {
 	ids := []string{"a.00000001", "b.00000002"}
 	ts := make([]*Transport, 2)
 	for i := range ts {
 		ts[i] = New(Options{
-			ID: ids[i], Cluster: transportCluster, Logger: hclog.NewNullLogger(), Planted: r,
+			ID: ids[i], Cluster: transportCluster, Logger: hclog.NewNullLogger(),
 			Start: func() (uint64, uint64) { return 0, 0 }, Restored: func() {}, Answers: NewAnswers(),
 			Dial: func(context.Context, string) (net.Conn, error) {
 				near, far := net.Pipe()
@@ -52,80 +51,62 @@ func (t *Transport) call(to string, req *raft.AppendEntriesRequest) error {
 // I5: whatever handler Raft sets, a heartbeat arrives on Consumer. Without the
 // rule it goes to the handler, beside the main loop.
 func TestHeartbeatsArriveOnConsumer(t *testing.T) {
-	for _, on := range []bool{true, false} {
-		t.Run(fmt.Sprint("rule ", on), func(t *testing.T) {
-			r := planted.Transport{FastHeartbeats: !on}
-			a, b := newTransportPair(t, r)
-			viaConsumer, viaHandler := 0, 0
-			var wg sync.WaitGroup
-			wg.Add(1)
-			stop := make(chan struct{})
-			go func() {
-				defer wg.Done()
-				for {
-					select {
-					case rpc := <-b.Consumer():
-						viaConsumer++
-						rpc.Respond(&raft.AppendEntriesResponse{Success: true}, nil)
-					case <-stop:
-						return
-					}
-				}
-			}()
-			require.NoError(t, a.call(b.opt.ID, &raft.AppendEntriesRequest{Term: 1}))
-			b.SetHeartbeatHandler(func(rpc raft.RPC) {
-				viaHandler++
+	a, b := newTransportPair(t)
+	viaConsumer, viaHandler := 0, 0
+	var wg sync.WaitGroup
+	wg.Add(1)
+	stop := make(chan struct{})
+	go func() {
+		defer wg.Done()
+		for {
+			select {
+			case rpc := <-b.Consumer():
+				viaConsumer++
 				rpc.Respond(&raft.AppendEntriesResponse{Success: true}, nil)
-			})
-			require.NoError(t, a.call(b.opt.ID, &raft.AppendEntriesRequest{Term: 1}))
-			close(stop)
-			wg.Wait()
-			if on {
-				require.Equal(t, []int{2, 0}, []int{viaConsumer, viaHandler})
-			} else {
-				require.Equal(t, []int{1, 1}, []int{viaConsumer, viaHandler})
+			case <-stop:
+				return
 			}
-		})
-	}
+		}
+	}()
+	require.NoError(t, a.call(b.opt.ID, &raft.AppendEntriesRequest{Term: 1}))
+	b.SetHeartbeatHandler(func(rpc raft.RPC) {
+		viaHandler++
+		rpc.Respond(&raft.AppendEntriesResponse{Success: true}, nil)
+	})
+	require.NoError(t, a.call(b.opt.ID, &raft.AppendEntriesRequest{Term: 1}))
+	close(stop)
+	wg.Wait()
+	require.Equal(t, []int{2, 0}, []int{viaConsumer, viaHandler})
 }
 
 // I9: an RPC carries at most 4 MiB of entries, and Raft sees which were sent.
 func TestAppendEntriesAreCutByBytes(t *testing.T) {
-	for _, on := range []bool{true, false} {
-		t.Run(fmt.Sprint("rule ", on), func(t *testing.T) {
-			r := planted.Transport{NoShorten: !on}
-			a, b := newTransportPair(t, r)
-			send := func(n, size int) (sent, received int) {
-				req := &raft.AppendEntriesRequest{Term: 1}
-				for i := range n {
-					req.Entries = append(req.Entries, &raft.Log{Index: uint64(i + 1), Term: 1, Data: make([]byte, size)})
-				}
-				done := make(chan error, 1)
-				go func() { done <- a.call(b.opt.ID, req) }()
-				rpc := <-b.Consumer()
-				received = len(rpc.Command.(*raft.AppendEntriesRequest).Entries)
-				rpc.Respond(&raft.AppendEntriesResponse{Success: true}, nil)
-				require.NoError(t, <-done)
-				return len(req.Entries), received
-			}
-			sent, received := send(10, 1<<20)
-			require.Equal(t, sent, received)
-			if on {
-				require.Equal(t, 3, received)
-			} else {
-				require.Equal(t, 10, received)
-			}
-			_, received = send(1, 5<<20)
-			require.Equal(t, 1, received, "an entry above the limit is still sent")
-			_, received = send(64, 100)
-			require.Equal(t, 64, received)
-		})
+	a, b := newTransportPair(t)
+	send := func(n, size int) (sent, received int) {
+		req := &raft.AppendEntriesRequest{Term: 1}
+		for i := range n {
+			req.Entries = append(req.Entries, &raft.Log{Index: uint64(i + 1), Term: 1, Data: make([]byte, size)})
+		}
+		done := make(chan error, 1)
+		go func() { done <- a.call(b.opt.ID, req) }()
+		rpc := <-b.Consumer()
+		received = len(rpc.Command.(*raft.AppendEntriesRequest).Entries)
+		rpc.Respond(&raft.AppendEntriesResponse{Success: true}, nil)
+		require.NoError(t, <-done)
+		return len(req.Entries), received
 	}
+	sent, received := send(10, 1<<20)
+	require.Equal(t, sent, received)
+	require.Equal(t, 3, received)
+	_, received = send(1, 5<<20)
+	require.Equal(t, 1, received, "an entry above the limit is still sent")
+	_, received = send(64, 100)
+	require.Equal(t, 64, received)
 }
 
 // A vote request succeeds even if the pooled connections to the peer have died.
 func TestVotesSurviveConnectionsThatDiedInThePool(t *testing.T) {
-	a, b := newTransportPair(t, planted.Transport{})
+	a, b := newTransportPair(t)
 	var wg sync.WaitGroup
 	stop := make(chan struct{})
 	wg.Add(1)
@@ -165,7 +146,7 @@ func TestVotesSurviveConnectionsThatDiedInThePool(t *testing.T) {
 
 // Raft's addresses are the node ids, unchanged: Raft persists votes in this form.
 func TestAddressesAreIDs(t *testing.T) {
-	a, _ := newTransportPair(t, planted.Transport{})
+	a, _ := newTransportPair(t)
 	require.Equal(t, raft.ServerAddress(a.opt.ID), a.LocalAddr())
 	require.Equal(t, []byte("x.00000009"), a.EncodePeer("y", "x.00000009"))
 	require.Equal(t, raft.ServerAddress("x.00000009"), a.DecodePeer([]byte("x.00000009")))
@@ -230,98 +211,64 @@ func TestPeersThatAreGoneDoNotCount(t *testing.T) {
 // I9: Raft has one outstanding AppendEntries per peer. Without the rule it keeps several in a pipeline, where
 // the transport does not shorten them.
 func TestOneAppendEntriesIsUnderWay(t *testing.T) {
-	for _, on := range []bool{true, false} {
-		t.Run(fmt.Sprint("rule ", on), func(t *testing.T) {
-			r := planted.Transport{Pipeline: !on}
-			a, b := newTransportPair(t, r)
-			pipeline, err := a.AppendEntriesPipeline(raft.ServerID(b.opt.ID), raft.ServerAddress(b.opt.ID))
-			if on {
-				require.ErrorIs(t, err, raft.ErrPipelineReplicationNotSupported)
-				return
-			}
-			require.NoError(t, err)
-			for first := range uint64(2) {
-				req := &raft.AppendEntriesRequest{RPCHeader: rpcHeader(a.opt.ID), Term: 1, PrevLogEntry: first * 10}
-				for i := range uint64(10) {
-					req.Entries = append(req.Entries, &raft.Log{Index: first*10 + i + 1, Term: 1, Data: make([]byte, 1<<20)})
-				}
-				sent := make(chan error, 1)
-				go func() {
-					_, err := pipeline.AppendEntries(req, &raft.AppendEntriesResponse{})
-					sent <- err
-				}()
-				rpc := <-b.Consumer()
-				require.Len(t, rpc.Command.(*raft.AppendEntriesRequest).Entries, 10, "a pipelined request is not shortened")
-				rpc.Respond(&raft.AppendEntriesResponse{Success: true}, nil)
-				require.NoError(t, <-sent)
-				require.NoError(t, (<-pipeline.Consumer()).Error())
-			}
-			require.NoError(t, pipeline.Close())
-		})
-	}
+	a, b := newTransportPair(t)
+	_, err := a.AppendEntriesPipeline(raft.ServerID(b.opt.ID), raft.ServerAddress(b.opt.ID))
+	require.ErrorIs(t, err, raft.ErrPipelineReplicationNotSupported)
 }
 
 // If a peer refuses entries with records, the transport pauses, and then sends only the entries before them and the
 // commit index. It shortens Raft's request, so Raft sees which entries were sent. Without the rule Raft gets the
 // failure, and would back off for longer and longer.
 func TestARefusalLeavesTheRecordsOut(t *testing.T) {
-	for _, on := range []bool{true, false} {
-		testutil.Bubble(t, func(t *testing.T) {
-			r := planted.Transport{NoRefused: !on}
-			a, b := newTransportPair(t, r)
-			var low []bool
-			a.opt.Answered = func(id string, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, err error) {
-				low = append(low, IsRefusal(err) || IsLow(resp))
-			}
-			b.opt.IsDiskLow, b.opt.DiskFullCount = func() bool { return true }, func() uint64 { return 0 }
-			b.opt.Admit = func(entries []*raft.Log) error {
-				for _, e := range entries {
-					if HasRecords(e) {
-						return ErrRefused
-					}
+	testutil.Bubble(t, func(t *testing.T) {
+		a, b := newTransportPair(t)
+		var low []bool
+		a.opt.Answered = func(id string, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, err error) {
+			low = append(low, IsRefusal(err) || IsLow(resp))
+		}
+		b.opt.IsDiskLow, b.opt.DiskFullCount = func() bool { return true }, func() uint64 { return 0 }
+		b.opt.Admit = func(entries []*raft.Log) error {
+			for _, e := range entries {
+				if HasRecords(e) {
+					return ErrRefused
 				}
-				return nil
 			}
-			var got [][]*raft.Log
-			var commits []uint64
-			done := make(chan struct{})
-			go func() {
-				defer close(done)
-				for {
-					select {
-					case rpc := <-b.Consumer():
-						req := rpc.Command.(*raft.AppendEntriesRequest)
-						got, commits = append(got, req.Entries), append(commits, req.LeaderCommitIndex)
-						rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: rpcHeader(b.opt.ID), Success: true}, nil)
-					case <-b.ctx.Done():
-						return
-					}
+			return nil
+		}
+		var got [][]*raft.Log
+		var commits []uint64
+		done := make(chan struct{})
+		go func() {
+			defer close(done)
+			for {
+				select {
+				case rpc := <-b.Consumer():
+					req := rpc.Command.(*raft.AppendEntriesRequest)
+					got, commits = append(got, req.Entries), append(commits, req.LeaderCommitIndex)
+					rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: rpcHeader(b.opt.ID), Success: true}, nil)
+				case <-b.ctx.Done():
+					return
 				}
-			}()
-			command := func(index uint64, data []byte) *raft.Log {
-				return &raft.Log{Index: index, Term: 1, Type: raft.LogCommand, Data: data}
 			}
-			req := &raft.AppendEntriesRequest{Term: 1, PrevLogEntry: 4, PrevLogTerm: 1, LeaderCommitIndex: 4,
-				Entries: []*raft.Log{{Index: 5, Term: 1, Type: raft.LogNoop}, command(6, entry.SetLowest(1)), command(7, entry.BeginData(nil, 1)), command(8, entry.SetLowest(2))}}
-			begin := time.Now()
-			err := a.call(b.opt.ID, req)
-			if !on {
-				require.ErrorContains(t, err, ErrRefused.Error())
-				require.Empty(t, got)
-			} else {
-				require.NoError(t, err)
-				require.Equal(t, refusedPause, time.Since(begin))
-				require.Len(t, req.Entries, 2, "the request is shortened to the entries that were sent")
-				require.Len(t, got, 1)
-				require.Len(t, got[0], 2)
-				require.Equal(t, []uint64{4}, commits)
-				require.Equal(t, []bool{true, true}, low, "both the refusal and the next answer's suffix report the low disk")
-			}
-			require.NoError(t, a.Close())
-			require.NoError(t, b.Close())
-			<-done
-		})
-	}
+		}()
+		command := func(index uint64, data []byte) *raft.Log {
+			return &raft.Log{Index: index, Term: 1, Type: raft.LogCommand, Data: data}
+		}
+		req := &raft.AppendEntriesRequest{Term: 1, PrevLogEntry: 4, PrevLogTerm: 1, LeaderCommitIndex: 4,
+			Entries: []*raft.Log{{Index: 5, Term: 1, Type: raft.LogNoop}, command(6, entry.SetLowest(1)), command(7, entry.BeginData(nil, 1)), command(8, entry.SetLowest(2))}}
+		begin := time.Now()
+		err := a.call(b.opt.ID, req)
+		require.NoError(t, err)
+		require.Equal(t, refusedPause, time.Since(begin))
+		require.Len(t, req.Entries, 2, "the request is shortened to the entries that were sent")
+		require.Len(t, got, 1)
+		require.Len(t, got[0], 2)
+		require.Equal(t, []uint64{4}, commits)
+		require.Equal(t, []bool{true, true}, low, "both the refusal and the next answer's suffix report the low disk")
+		require.NoError(t, a.Close())
+		require.NoError(t, b.Close())
+		<-done
+	})
 }
 
 // A follower whose disk is too full to store entries answers with an error. Success=false would make its leader go back

@@ -97,9 +97,6 @@ func (f *runRepair) take(x Extract) error {
 		return nil
 	}
 	commit := x.Commit
-	if f.r.Planted.NoProof {
-		commit = ^uint64(0) // believe any node that answers
-	}
 	f.bytes += dataBytes(x.Entries)
 	f.run = append(f.run, x.Entries...)
 	end := f.run[len(f.run)-1].Index

@@ -19,7 +19,6 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/logd-io/logd/internal/planted"
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/raftstore"
@@ -69,8 +68,6 @@ type Config struct {
 	// Installs counts checkpoints that replaced all of this node's data.
 	Installs   prometheus.Counter
 	Registerer prometheus.Registerer // may be nil
-	// Planted is zero outside tests.
-	Planted planted.Repair
 }
 
 // Repairer replaces this node's damaged data with data from its peers. No other component does that.

@@ -9,7 +9,6 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/logd-io/logd/internal/planted"
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/raftstore"
@@ -73,9 +72,7 @@ type Disk struct {
 	uncheckedBytes     atomic.Int64              // bytes of records accepted since Note last requested a check
 	refusedIndex       atomic.Uint64             // last index + 1 at Admit's latest refusal; 0: none since turning critical
 	checkNow           chan struct{}             // capacity 1
-	// Planted is zero outside tests.
-	Planted     planted.Reserve
-	checkFailed bool // the last check failed; used only by check and Run
+	checkFailed        bool                      // the last check failed; used only by check and Run
 
 	hasWarnedOfBallast bool // used only by Run
 }
@@ -231,7 +228,7 @@ func (d *Disk) Admit(entries []*raft.Log) error {
 		return nil
 	}
 	// Each connection's goroutine calls Admit, but a leader's entries come one request at a time.
-	if size > 0 && (d.bytesWhileCritical.Add(size) > lastRecordBytes || d.Planted.NoLastRecords) {
+	if size > 0 && d.bytesWhileCritical.Add(size) > lastRecordBytes {
 		d.bytesWhileCritical.Add(-size)
 		d.refusedIndex.Store(last + 1)
 		return raftnet.ErrRefused
