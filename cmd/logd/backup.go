@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/rpc/apiconf"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
@@ -180,7 +181,7 @@ func (b *backup) makePlan(ctx context.Context) (transient bool, err error) {
 func exportTopic(t *nodev1.BackupTopic) export.Topic {
 	return export.Topic{
 		Name: t.GetName(), First: record.Offset(t.GetFirst()), Next: record.Offset(t.GetNext()),
-		Age: time.Duration(t.GetRetainNanos()), ID: t.GetId(),
+		Config: apiconf.FromNode(t), ID: t.GetId(),
 	}
 }
 

@@ -181,7 +181,7 @@ func newInspection(dir string, o *offline.Node, next offline.NextStart) inspecti
 	}
 	topics, err := o.Topics(next.Commit)
 	for _, t := range topics {
-		d.Topics = append(d.Topics, inspectedTopic{t.Name, t.ID, uint64(t.Lowest), uint64(t.Next), t.Age.Seconds()})
+		d.Topics = append(d.Topics, inspectedTopic{t.Name, t.ID, uint64(t.Lowest), uint64(t.Next), t.Config.RetainAge.Seconds()})
 		d.Consumers = append(d.Consumers, savedConsumers(t.Consumers)...)
 		if t.ID == record.DefaultTopicID {
 			d.NextStart.Lowest, d.NextStart.Next = uint64(t.Lowest), uint64(t.Next)

@@ -53,7 +53,7 @@ type savedTopic struct {
 
 func savedTopics(topics []export.Topic) (out []savedTopic) {
 	for _, t := range topics {
-		out = append(out, savedTopic{t.Name, t.First, t.Next, t.Age.Seconds()})
+		out = append(out, savedTopic{t.Name, t.First, t.Next, t.Config.RetainAge.Seconds()})
 	}
 	return out
 }

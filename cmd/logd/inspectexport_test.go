@@ -80,7 +80,7 @@ func agedNode(t *testing.T) (dataDir string) {
 		require.NoError(t, r.EnableTopics(t.Context()))
 		produceTo(t, r, &logv1.Record{Timestamp: 1})
 		produceTo(t, r, &logv1.Record{Timestamp: time.Now().UnixNano()})
-		require.NoError(t, r.SetTopicAge(t.Context(), record.DefaultTopic, time.Hour))
+		require.NoError(t, r.UpdateTopic(t.Context(), record.DefaultTopic, record.TopicConfig{RetainAge: time.Hour}, record.SetsRetainAge))
 	})
 	return dataDir
 }
@@ -99,7 +99,7 @@ func TestAnImportWarnsOfRecordsPastTheirAge(t *testing.T) {
 		produceTo(t, r, &logv1.Record{Timestamp: time.Now().UnixNano()})
 		topic, err := r.Topics().Find(record.DefaultTopic)
 		require.NoError(t, err)
-		require.Zero(t, topic.Age)
+		require.Zero(t, topic.Config.RetainAge)
 	})
 }
 

@@ -286,7 +286,7 @@ func (a *Agent) openServer() (err error) {
 		Replica:              submitter{a.replica},
 		Log:                  a.replica.Log(),
 		Readers:              &a.readers,
-		DeclaredAge:          a.declaredAge,
+		DeclaredTopic:        a.declaredTopic,
 		Promises:             a.boot,
 		Keyring:              keyring{a.gossip},
 		TLS:                  a.tls,

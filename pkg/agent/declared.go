@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/machine"
@@ -44,14 +45,14 @@ func (a *Agent) declare(ctx context.Context) error {
 	}
 }
 
-// declaredAge returns retain_age of the topic block with that name, if there is one.
-func (a *Agent) declaredAge(name string) (time.Duration, bool) {
+// declaredTopic returns the properties of the topic block with that name, if there is one.
+func (a *Agent) declaredTopic(name string) (record.TopicConfig, bool) {
 	for _, d := range a.live.Load().Declared {
 		if d.Name == name {
-			return d.RetainAge, true
+			return topicConfig(d), true
 		}
 	}
-	return 0, false
+	return record.TopicConfig{}, false
 }
 
 // declareAll applies the blocks while this node leads, and returns the first failure.
@@ -80,10 +81,12 @@ var errNoMajority = errors.New("no majority of voters has a retain_age for this 
 func (a *Agent) declareOne(ctx context.Context, d config.Topic, agreedAge time.Duration) error {
 	d.RetainAge = max(d.RetainAge, agreedAge)
 	t, err := a.replica.Topics().Find(d.Name)
-	if err == nil && (d.RetainAge == 0 || d.RetainAge == t.Age) {
+	wanted := topicConfig(d)
+	fields := wanted.NonZero() & wanted.Diff(t.Config) // a block leaves alone what it does not set
+	if err == nil && fields == 0 {
 		return nil
 	}
-	isRaise := err == nil && t.Age != 0 && d.RetainAge > t.Age
+	isRaise := err == nil && t.Config.RetainAge != 0 && d.RetainAge > t.Config.RetainAge
 	if d.RetainAge > 0 && agreedAge == 0 && !isRaise {
 		return errNoMajority
 	}
@@ -91,7 +94,7 @@ func (a *Agent) declareOne(ctx context.Context, d config.Topic, agreedAge time.D
 	defer cancel()
 	switch {
 	case errors.Is(err, catalog.ErrNotFound):
-		err = a.replica.CreateTopic(ctx, d.Name, d.RetainAge, 0)
+		err = a.replica.CreateTopic(ctx, d.Name, wanted, 0)
 	case isRaise:
 		var isRaised bool
 		if isRaised, err = a.replica.RaiseTopicAge(ctx, d.Name, d.RetainAge); !isRaised {
@@ -99,12 +102,12 @@ func (a *Agent) declareOne(ctx context.Context, d config.Topic, agreedAge time.D
 		}
 	case err == nil:
 		a.warn(a.lossByAge(d))
-		err = a.replica.SetTopicAge(ctx, d.Name, d.RetainAge)
+		err = a.replica.UpdateTopic(ctx, d.Name, wanted, fields)
 	}
 	var refusal *replica.TopicError
 	switch {
 	case err == nil:
-		a.logger.Info("a topic block is in force", "node", a.id, "topic", d.Name, "retain_age", d.RetainAge)
+		a.logger.Info("a topic block is in force", wanted.LogPairs("node", a.id, "topic", d.Name)...)
 	case errors.As(err, &refusal) && (refusal.Verdict == machine.Exists || refusal.Verdict == machine.NotFound):
 		return nil // a client changed the topic first, and that change makes declare run again
 	}
@@ -115,13 +118,13 @@ func (a *Agent) declareOne(ctx context.Context, d config.Topic, agreedAge time.D
 // for which a topic block, on this node or on other voters, sets a longer age. The age 0 stands for the setting retain.
 func (a *Agent) outdatedAges() (ages []time.Duration) {
 	for _, d := range a.live.Load().Declared {
-		if t, err := a.replica.Topics().Find(d.Name); !errors.Is(err, catalog.ErrNotFound) && t.Age < d.RetainAge {
-			ages = append(ages, t.Age)
+		if t, err := a.replica.Topics().Find(d.Name); !errors.Is(err, catalog.ErrNotFound) && t.Config.RetainAge < d.RetainAge {
+			ages = append(ages, t.Config.RetainAge)
 		}
 	}
 	for _, t := range a.keptByOthers() {
-		if !slices.Contains(ages, t.Age) {
-			ages = append(ages, t.Age)
+		if !slices.Contains(ages, t.Config.RetainAge) {
+			ages = append(ages, t.Config.RetainAge)
 		}
 	}
 	return ages
@@ -135,7 +138,11 @@ func (a *Agent) keptByOthers() []catalog.Topic {
 		return nil
 	}
 	topics, _ := a.replica.Topics().List() // a node that restores its state does not lead
-	return slices.DeleteFunc(slices.Clone(topics), func(t catalog.Topic) bool { return !t.HasRecords() || agreement.CanExpire(t.Name, t.Age) })
+	return slices.DeleteFunc(slices.Clone(topics), func(t catalog.Topic) bool { return !t.HasRecords() || agreement.CanExpire(t.Name, t.Config.RetainAge) })
+}
+
+func topicConfig(d config.Topic) record.TopicConfig {
+	return record.TopicConfig{RetainAge: d.RetainAge}
 }
 
 func topicLimits(c config.Topics) replica.TopicLimits {

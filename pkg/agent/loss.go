@@ -91,7 +91,7 @@ func topicsBelow(c *catalog.Catalog, position record.Position, declared []config
 	var shares []share
 	topics, err := c.List()
 	for _, t := range topics {
-		if t.Age != 0 || slices.ContainsFunc(declared, func(d config.Topic) bool { return d.Name == t.Name && d.RetainAge > 0 }) {
+		if t.Config.RetainAge != 0 || slices.ContainsFunc(declared, func(d config.Topic) bool { return d.Name == t.Name && d.RetainAge > 0 }) {
 			continue
 		}
 		from, errFrom := c.Lowest(t)
@@ -118,7 +118,7 @@ func topicsBelow(c *catalog.Catalog, position record.Position, declared []config
 func (a *Agent) lossByAge(d config.Topic) loss {
 	topics := a.replica.Topics()
 	t, err := topics.Find(d.Name)
-	if err != nil || d.RetainAge == 0 || t.Age != 0 && t.Age <= d.RetainAge {
+	if err != nil || d.RetainAge == 0 || t.Config.RetainAge != 0 && t.Config.RetainAge <= d.RetainAge {
 		return loss{}
 	}
 	from, err := topics.Lowest(t)

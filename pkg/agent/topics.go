@@ -63,7 +63,7 @@ func (a *Agent) measureTopics() *topicUsage {
 	all, _ := topics.List() // none while the node restores its state
 	var oldest *catalog.Topic
 	for i := range all {
-		if t := &all[i]; t.Age != 0 && t.HasRecords() && (oldest == nil || t.Floor < oldest.Floor) {
+		if t := &all[i]; t.Config.RetainAge != 0 && t.HasRecords() && (oldest == nil || t.Floor < oldest.Floor) {
 			oldest = t
 		}
 	}
@@ -148,7 +148,7 @@ func (a *Agent) newTopicsTable() *adminpage.Topics {
 		all, err := a.replica.Topics().List()
 		shown := make([]adminpage.Topic, len(all))
 		for i, t := range all {
-			shown[i] = adminpage.Topic{ID: t.ID, Name: t.Name, Next: uint64(t.Next), LastWrite: t.LastWrite, Age: t.Age}
+			shown[i] = adminpage.Topic{ID: t.ID, Name: t.Name, Next: uint64(t.Next), LastWrite: t.LastWrite, Config: t.Config}
 		}
 		return shown, err
 	}, func(t *adminpage.Topic) error {

@@ -69,7 +69,7 @@ func TestWhichConsumersWouldSkip(t *testing.T) {
 	} {
 		queue := entry.Progress{
 			Consumer: record.Consumer{Topic: "t", Name: "q", Queue: true}, Next: tc.next, Open: tc.open,
-			Settings: entry.Settings{Lease: time.Second, MaxAttempts: 1, MaxOpen: 10},
+			QueueConfig: record.QueueConfig{Lease: time.Second, MaxAttempts: 1, MaxOpen: 10},
 		}
 		p := &pair{
 			state: Copying, next: 200, target: &nodev1.MirrorTopic{Lowest: tc.begin},

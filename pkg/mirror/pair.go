@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"time"
 
+	"github.com/logd-io/logd/internal/rpc/apiconf"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
@@ -263,12 +263,12 @@ func (p *pair) dropped() uint64 {
 // isBindingNeeded reports whether the target lacks the copy, or has outdated facts about its origin.
 func (p *pair) isBindingNeeded() bool {
 	o := p.target.GetOrigin()
-	return p.state == New || (p.isFlowing() || p.state == Gap) && (p.source.GetNext() > o.GetSeen() || p.source.GetRetainNanos() != o.GetRetainNanos())
+	return p.state == New || (p.isFlowing() || p.state == Gap) && (p.source.GetNext() > o.GetSeen() || apiconf.FromNode(p.source) != apiconf.FromNode(o))
 }
 
 func (p *pair) binding() entry.Binding {
 	return entry.Binding{
 		Name: p.name, SourceID: p.source.GetId(), TargetID: p.target.GetId(),
-		First: record.Offset(p.next), Seen: record.Offset(p.source.GetNext()), Age: time.Duration(p.source.GetRetainNanos()),
+		First: record.Offset(p.next), Seen: record.Offset(p.source.GetNext()), Config: apiconf.FromNode(p.source),
 	}
 }

@@ -13,7 +13,7 @@ import (
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
-	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
@@ -291,7 +291,7 @@ func (s *site) fillState(topic string) {
 		info, _ := apierr.From(err)
 		require.Equal(s.t, apierr.ReasonConsumerLimit, info.Reason, err)
 	}
-	for open := uint32(entry.MaxOpen); open > 0; open /= 4 {
+	for open := uint32(record.MaxOpen); open > 0; open /= 4 {
 		fill(func(name string) error {
 			_, err := s.Topic(topic).Queue(name).Ensure(ctx, &logv1.QueueSettings{MaxInFlight: &open})
 			return err

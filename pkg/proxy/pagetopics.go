@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/internal/observe/adminpage"
+	"github.com/logd-io/logd/internal/rpc/apiconf"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
@@ -73,7 +74,7 @@ func (p *Proxy) topicsForPage(ctx context.Context) (all []adminpage.Topic, _ err
 		for _, t := range page.GetTopics() {
 			all = append(all, adminpage.Topic{
 				ID: t.GetId(), Name: t.GetName(), Lowest: t.GetLowest(), Next: t.GetNext(), Bytes: t.GetBytes(), Held: t.GetHeldBytes(),
-				LastWrite: t.GetLastWrite(), Age: time.Duration(t.GetRetainSeconds()) * time.Second,
+				LastWrite: t.GetLastWrite(), Config: apiconf.FromTopic(t),
 			})
 			req.After = t.GetName()
 		}

@@ -78,7 +78,7 @@ func stopWithTopics(t *testing.T, floor int) (s stoppedTopics) {
 	}
 	ages := map[string]time.Duration{"aged": 100 * time.Hour, "empty": time.Hour}
 	for name, age := range ages {
-		require.NoError(t, n.r.CreateTopic(t.Context(), name, age, 0))
+		require.NoError(t, n.r.CreateTopic(t.Context(), name, record.TopicConfig{RetainAge: age}, 0))
 	}
 	submit(replica.Batch{Parts: []record.Part{part("early"), part("gone")}})
 	conflict := record.Part{Topic: "orders", Count: 2, Records: replica.Framed("no", "no"), Conditional: true, Expected: 999}
@@ -96,7 +96,7 @@ func stopWithTopics(t *testing.T, floor int) (s stoppedTopics) {
 				}
 			}
 		}
-		require.NoError(t, n.r.CreateTopic(t.Context(), "back", 0, 0))
+		require.NoError(t, n.r.CreateTopic(t.Context(), "back", record.TopicConfig{}, 0))
 	}
 	require.NoError(t, n.r.SetLowest(t.Context(), record.Position(floor)))
 	if err := n.r.Checkpoint(); !errors.Is(err, raft.ErrNothingNewToSnapshot) {
@@ -115,7 +115,7 @@ func stopWithTopics(t *testing.T, floor int) (s stoppedTopics) {
 		}
 	}
 	for i, name := range []string{"aged", "back", "default", "early", "empty", "orders"} {
-		s.topics = append(s.topics, export.Topic{Name: name, First: next[name] - kept[name], Next: next[name], Age: ages[name], ID: topics[i].ID})
+		s.topics = append(s.topics, export.Topic{Name: name, First: next[name] - kept[name], Next: next[name], Config: record.TopicConfig{RetainAge: ages[name]}, ID: topics[i].ID})
 	}
 	return s
 }
@@ -143,12 +143,12 @@ func (s stoppedTopics) requireServed(t *testing.T, fs *memfs.FS, id string) {
 	_, n := startAlone(t, fs, id)
 	for i, want := range s.topics {
 		l := listed[i]
-		require.Equal(t, want, export.Topic{Name: l.Name, First: l.Lowest, Next: l.Next, Age: l.Age, ID: l.ID})
+		require.Equal(t, want, export.Topic{Name: l.Name, First: l.Lowest, Next: l.Next, Config: l.Config, ID: l.ID})
 		topic, err := n.r.Topics().Find(want.Name)
 		require.NoError(t, err)
 		lowest, err := n.r.Topics().Lowest(topic)
 		require.NoError(t, err)
-		require.Equal(t, want, export.Topic{Name: topic.Name, First: lowest, Next: topic.Next, Age: topic.Age, ID: topic.ID})
+		require.Equal(t, want, export.Topic{Name: topic.Name, First: lowest, Next: topic.Next, Config: topic.Config, ID: topic.ID})
 		for _, r := range s.recordsIn(want.Name, 0, want.Next) {
 			got, err := n.r.Topics().Read(topic, r.offset, 1, func(n int) []byte { return make([]byte, n) })
 			require.NoError(t, err)

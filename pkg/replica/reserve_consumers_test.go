@@ -96,7 +96,7 @@ func TestConsumersLeaveTheFollowersRoomForADeletion(t *testing.T) {
 		defer d.close()
 		l, ctx := d.leader(), t.Context()
 		d.produce([16]byte{1}, 0, "job")
-		require.NoError(t, l.r.CreateTopic(ctx, "big", 0, 0))
+		require.NoError(t, l.r.CreateTopic(ctx, "big", record.TopicConfig{}, 0))
 		queue := record.Consumer{Topic: record.DefaultTopic, Name: "mail", Queue: true}
 		_, _, err := l.r.Consumers().Receive(ctx, dispatch.Caller{}, queue, dispatch.ReceiveRequest{Wait: time.Minute})
 		require.NoError(t, err)

@@ -273,7 +273,10 @@ func (r *Replica) RaiseTopicAge(ctx context.Context, name string, age time.Durat
 	if e == nil {
 		return false, &NotLeaderError{}
 	}
-	c := entry.TopicChange{Op: entry.SetAge, Name: name, Age: age, Time: r.stamps.Correct(r.cfg.Clock().UnixNano())}
+	c := entry.TopicChange{
+		Op: entry.Update, Name: name, Config: record.TopicConfig{RetainAge: age}, Fields: record.SetsRetainAge,
+		Time: r.stamps.Correct(r.cfg.Clock().UnixNano()),
+	}
 	err := e.withSettledAges(ctx, func() error {
 		if _, err := r.ReadIndex(ctx); err != nil { // a new leader may not have applied its predecessor's changes yet
 			return err
@@ -282,7 +285,7 @@ func (r *Replica) RaiseTopicAge(ctx context.Context, name string, age time.Durat
 		switch {
 		case errors.Is(err, catalog.ErrNotFound):
 			return nil
-		case err != nil || t.Age == 0 || t.Age >= age:
+		case err != nil || t.Config.RetainAge == 0 || t.Config.RetainAge >= age:
 			return err
 		}
 		c.ID = t.ID // a caller may delete the topic meanwhile, and create it with a longer age

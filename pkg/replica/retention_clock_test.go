@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 )
 
@@ -92,7 +93,7 @@ func TestOneFollowerThatIsAheadChangesNoStamp(t *testing.T) {
 func TestAClockThatIsBehindRevivesNoDeletedTopic(t *testing.T) {
 	withRetention(t, 1, replica.Retain{}, nil, func(s *retentionSim) {
 		l := s.leader()
-		require.NoError(s.t, l.r.CreateTopic(s.t.Context(), "a", 0, 0))
+		require.NoError(s.t, l.r.CreateTopic(s.t.Context(), "a", record.TopicConfig{}, 0))
 		s.setSkew(l.id, -2*time.Hour)
 		time.Sleep(5 * time.Second)
 		require.NoError(s.t, l.r.DeleteTopic(s.t.Context(), "a", 0))

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
@@ -23,19 +24,19 @@ func TestAFloorSparesADeclaredTopicWhoseLowerAgeIsInFlight(t *testing.T) {
 	const source, short = "00000000-0000-4000-8000-000000000001", 5 * time.Second
 	bind := func(ctx context.Context, r *replica.Replica, age time.Duration) error {
 		_, err := r.ChangeMirror(ctx, entry.MirrorChange{Op: entry.Bind, Peer: source, Bindings: []entry.Binding{
-			{Name: "kept", SourceID: 7, TargetID: 2, First: 1, Age: age},
+			{Name: "kept", SourceID: 7, TargetID: 2, First: 1, Config: record.TopicConfig{RetainAge: age}},
 		}})
 		return err
 	}
 	for name, lower := range map[string]func(context.Context, *replica.Replica, time.Duration) error{
 		"mirror": bind,
 		"administrator": func(ctx context.Context, r *replica.Replica, age time.Duration) error {
-			return r.SetTopicAge(ctx, "kept", age)
+			return r.UpdateTopic(ctx, "kept", record.TopicConfig{RetainAge: age}, record.SetsRetainAge)
 		},
 		"administrator times out": func(ctx context.Context, r *replica.Replica, age time.Duration) error {
 			ctx, cancel := context.WithTimeout(ctx, time.Millisecond)
 			defer cancel()
-			_ = r.SetTopicAge(ctx, "kept", age)
+			_ = r.UpdateTopic(ctx, "kept", record.TopicConfig{RetainAge: age}, record.SetsRetainAge)
 			return nil
 		},
 	} {
@@ -47,8 +48,8 @@ func TestAFloorSparesADeclaredTopicWhoseLowerAgeIsInFlight(t *testing.T) {
 					c := newCluster(t, func(cfg *replica.Config) {
 						cfg.Retain.Age = short
 						cfg.OutdatedAges = func() []time.Duration {
-							if kept, err := r.Topics().Find("kept"); err == nil && kept.Age < time.Hour {
-								return []time.Duration{kept.Age}
+							if kept, err := r.Topics().Find("kept"); err == nil && kept.Config.RetainAge < time.Hour {
+								return []time.Duration{kept.Config.RetainAge}
 							}
 							return nil
 						}
@@ -64,8 +65,8 @@ func TestAFloorSparesADeclaredTopicWhoseLowerAgeIsInFlight(t *testing.T) {
 						require.NoError(t, err)
 						return topic.HasRecords()
 					}
-					require.NoError(t, r.CreateTopic(ctx, "kept", time.Hour, 0))
-					require.NoError(t, r.CreateTopic(ctx, "other", age, 0))
+					require.NoError(t, r.CreateTopic(ctx, "kept", record.TopicConfig{RetainAge: time.Hour}, 0))
+					require.NoError(t, r.CreateTopic(ctx, "other", record.TopicConfig{RetainAge: age}, 0))
 					for _, name := range []string{"kept", "other"} {
 						_, err := l.submitAndWait(forTopic(name, "x"))
 						require.NoError(t, err)
@@ -79,7 +80,7 @@ func TestAFloorSparesADeclaredTopicWhoseLowerAgeIsInFlight(t *testing.T) {
 					time.Sleep(short)
 					require.True(t, hasRecords("kept"))
 
-					require.NoError(t, r.SetTopicAge(ctx, "kept", time.Hour))
+					require.NoError(t, r.UpdateTopic(ctx, "kept", record.TopicConfig{RetainAge: time.Hour}, record.SetsRetainAge))
 					time.Sleep(short)
 					require.True(t, hasRecords("kept"))
 					require.False(t, hasRecords("other"))
@@ -105,8 +106,8 @@ func slowWriter(t *testing.T, write time.Duration) (c *cluster, r *replica.Repli
 func TestRetentionGoesOnWhileManyCallersChangeAges(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c, r := slowWriter(t, 50*time.Millisecond)
-		require.NoError(t, r.CreateTopic(t.Context(), "busy", time.Hour, 0))
-		require.NoError(t, r.CreateTopic(t.Context(), "brief", time.Second, 0))
+		require.NoError(t, r.CreateTopic(t.Context(), "busy", record.TopicConfig{RetainAge: time.Hour}, 0))
+		require.NoError(t, r.CreateTopic(t.Context(), "brief", record.TopicConfig{RetainAge: time.Second}, 0))
 		_, err := c.leader().submitAndWait(forTopic("brief", "x"))
 		require.NoError(t, err)
 
@@ -116,7 +117,7 @@ func TestRetentionGoesOnWhileManyCallersChangeAges(t *testing.T) {
 		for range 600 {
 			callers.Go(func() {
 				for ctx.Err() == nil {
-					assert.NoError(t, r.SetTopicAge(t.Context(), "busy", time.Hour))
+					assert.NoError(t, r.UpdateTopic(t.Context(), "busy", record.TopicConfig{RetainAge: time.Hour}, record.SetsRetainAge))
 				}
 			})
 		}
@@ -130,10 +131,14 @@ func TestRetentionGoesOnWhileManyCallersChangeAges(t *testing.T) {
 func TestRaisingAnAgeHeedsTheChangesInFlight(t *testing.T) {
 	type change func(context.Context, *replica.Replica) error
 	set := func(age time.Duration) change {
-		return func(ctx context.Context, r *replica.Replica) error { return r.SetTopicAge(ctx, "kept", age) }
+		return func(ctx context.Context, r *replica.Replica) error {
+			return r.UpdateTopic(ctx, "kept", record.TopicConfig{RetainAge: age}, record.SetsRetainAge)
+		}
 	}
 	remove := func(ctx context.Context, r *replica.Replica) error { return r.DeleteTopic(ctx, "kept", 0) }
-	create := func(ctx context.Context, r *replica.Replica) error { return r.CreateTopic(ctx, "kept", 9*time.Hour, 0) }
+	create := func(ctx context.Context, r *replica.Replica) error {
+		return r.CreateTopic(ctx, "kept", record.TopicConfig{RetainAge: 9 * time.Hour}, 0)
+	}
 	const raised = 3 * time.Hour
 	for name, tc := range map[string]struct {
 		changes []change
@@ -148,7 +153,7 @@ func TestRaisingAnAgeHeedsTheChangesInFlight(t *testing.T) {
 			t.Run(fmt.Sprint(name, "/", timeout), func(t *testing.T) {
 				testutil.Bubble(t, func(t *testing.T) {
 					_, r := slowWriter(t, 50*time.Millisecond)
-					require.NoError(t, r.CreateTopic(t.Context(), "kept", time.Hour, 0))
+					require.NoError(t, r.CreateTopic(t.Context(), "kept", record.TopicConfig{RetainAge: time.Hour}, 0))
 					var callers sync.WaitGroup
 					defer callers.Wait()
 					for _, change := range tc.changes {
@@ -159,10 +164,10 @@ func TestRaisingAnAgeHeedsTheChangesInFlight(t *testing.T) {
 					require.NoError(t, err)
 					require.Equal(t, tc.want == raised, isRaised)
 
-					require.NoError(t, r.CreateTopic(t.Context(), "last", 0, 0)) // the node applies it after all changes
+					require.NoError(t, r.CreateTopic(t.Context(), "last", record.TopicConfig{}, 0)) // the node applies it after all changes
 					kept, err := r.Topics().Find("kept")
 					require.NoError(t, err)
-					require.Equal(t, tc.want, kept.Age)
+					require.Equal(t, tc.want, kept.Config.RetainAge)
 				})
 			})
 		}

@@ -16,7 +16,7 @@ type simConsumer struct {
 	name     record.Consumer
 	topic    *simTopic
 	epoch    uint64 // 0 until compareConsumers has learnt it
-	settings entry.Settings
+	settings record.QueueConfig
 
 	first, top    record.Offset // all records below c.first are finished; all marks were for records below c.top
 	finished      map[record.Offset]bool
@@ -47,7 +47,7 @@ func (c *simConsumer) openBelow(stopOffset record.Offset) (open []record.Offset)
 }
 
 // beginEpoch creates a consumer that starts at the given offset. It replaces any consumer of that name.
-func (m *simModel) beginEpoch(name record.Consumer, first record.Offset, settings entry.Settings) {
+func (m *simModel) beginEpoch(name record.Consumer, first record.Offset, settings record.QueueConfig) {
 	m.consumers[name] = &simConsumer{
 		name: name, topic: m.topic(name.Topic), settings: settings, first: first, top: first,
 		finished: map[record.Offset]bool{}, retried: map[record.Offset]record.Mark{},
@@ -66,14 +66,14 @@ func (m *simModel) changeConsumer(change *entry.ConsumerChange) {
 			}
 			m.create(dead, 0)
 		}
-		m.beginEpoch(change.Consumer, change.Next, change.Settings)
+		m.beginEpoch(change.Consumer, change.Next, change.QueueConfig)
 	case c == nil:
 	case change.Op == entry.TakeOver:
 		m.beginEpoch(c.name, c.first, c.settings)
 	case change.Op == entry.Remove:
 		delete(m.consumers, c.name)
-	case change.SettingsMask&entry.SetsMaxOpen == 0 || change.MaxOpen >= c.settings.MaxOpen:
-		c.settings = c.settings.With(change.Settings, change.SettingsMask)
+	case change.Fields&record.SetsMaxOpen == 0 || change.MaxOpen >= c.settings.MaxOpen:
+		c.settings = c.settings.With(change.QueueConfig, change.Fields)
 	}
 }
 
@@ -180,7 +180,7 @@ func (c *simConsumer) compare(got *machine.Consumer) (rule string, _ error) {
 			return "consumers", fmt.Errorf("%s is %+v after attempt %d", in, o, last.Attempt)
 		}
 	}
-	if got.Epoch != c.epoch || got.Settings != c.settings || got.Dead != c.dead || got.Skipped != c.skipped {
+	if got.Epoch != c.epoch || got.QueueConfig != c.settings || got.Dead != c.dead || got.Skipped != c.skipped {
 		return "consumers", fmt.Errorf("%s is %#v; want epoch %#x, %+v, %d dead, %d skipped", c.name, got, c.epoch, c.settings, c.dead, c.skipped)
 	}
 	return "", nil

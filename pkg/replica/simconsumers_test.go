@@ -82,7 +82,7 @@ func (c *simClient) atLeader(step func(*simClient, context.Context, *simNode)) {
 func (c *simClient) feed(ctx context.Context, n *simNode) {
 	const valueField, keyField = 1, 5
 	if _, err := n.r.Topics().Find(simJobs); err != nil {
-		_ = n.r.CreateTopic(ctx, simJobs, []time.Duration{0, 20 * time.Second}[c.rng.IntN(2)], 0)
+		_ = n.r.CreateTopic(ctx, simJobs, record.TopicConfig{RetainAge: []time.Duration{0, 20 * time.Second}[c.rng.IntN(2)]}, 0)
 	}
 	part := record.Part{Topic: simJobs, Count: 1 + c.rng.Uint32N(3)}
 	for range part.Count {
@@ -104,8 +104,8 @@ func (c *simClient) operate(ctx context.Context, n *simNode) {
 	case c.oneIn(5):
 	case name.Queue:
 		change = dispatch.Change{
-			Op: entry.Configure, SettingsMask: entry.SetsLease | entry.SetsPaused | entry.SetsMaxOpen*entry.SettingsMask(c.rng.IntN(2)),
-			Settings: entry.Settings{Lease: 200 * time.Millisecond << c.rng.IntN(4), MaxOpen: 1 + c.rng.Uint32N(12), Paused: c.oneIn(6)},
+			Op: entry.Configure, Fields: record.SetsLease | record.SetsPaused | record.SetsMaxOpen*record.QueueFields(c.rng.IntN(2)),
+			QueueConfig: record.QueueConfig{Lease: 200 * time.Millisecond << c.rng.IntN(4), MaxOpen: 1 + c.rng.Uint32N(12), Paused: c.oneIn(6)},
 		}
 	default:
 		t, _ := n.r.Topics().Find(name.Topic)
@@ -238,8 +238,8 @@ func (c *simClient) settle(n *simNode, got []dispatch.Delivery, since int) {
 // MaxAttempts stay as they are during an epoch, so the oracle can check each delivery against them.
 func (c *simClient) prepareQueue(ctx context.Context, n *simNode) bool {
 	r, err := n.r.Topics().Consumer(c.consumer)
-	change := entry.ConsumerChange{Op: entry.Ensure, SettingsMask: entry.SetsPaused, Progress: entry.Progress{
-		Consumer: c.consumer, Settings: entry.Settings{Lease: 500 * time.Millisecond, MaxAttempts: 3, MaxOpen: 4, ByKey: c.consumer == simKeyed},
+	change := entry.ConsumerChange{Op: entry.Ensure, Fields: record.SetsPaused, Progress: entry.Progress{
+		Consumer: c.consumer, QueueConfig: record.QueueConfig{Lease: 500 * time.Millisecond, MaxAttempts: 3, MaxOpen: 4, ByKey: c.consumer == simKeyed},
 	}}
 	if err == nil && (r.Consumer == nil || r.Consumer.Paused && c.rng.IntN(4) == 0) {
 		_, _ = dispatchRaft{n.r}.Change(ctx, change)

@@ -80,7 +80,7 @@ func (m *simModel) randomEntry(rng *rand.Rand) []byte {
 	case k < 15:
 		c := entry.ConsumerChange{Op: entry.Ensure + entry.ConsumerOp(rng.IntN(5)), Progress: entry.Progress{Consumer: mark.Consumer, Next: mark.Offset}}
 		if c.Queue {
-			c.Settings, c.SettingsMask = entry.Settings{Lease: time.Second, MaxAttempts: 3, MaxOpen: 1 + rng.Uint32N(6)}, entry.SettingsMask(rng.IntN(32))
+			c.QueueConfig, c.Fields = record.QueueConfig{Lease: time.Second, MaxAttempts: 3, MaxOpen: 1 + rng.Uint32N(6)}, record.QueueFields(rng.IntN(32))
 		}
 		if c.Check() != nil {
 			c.Op = entry.Ensure

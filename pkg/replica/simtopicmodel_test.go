@@ -85,9 +85,9 @@ func (m *simModel) control(c entry.Control) {
 	}
 	switch t := m.topic(c.Topic.Name); {
 	case t == nil && c.Topic.Op == entry.Create && m.room() > 0:
-		m.create(c.Topic.Name, c.Topic.Age)
-	case t != nil && c.Topic.Op == entry.SetAge:
-		t.age = c.Topic.Age
+		m.create(c.Topic.Name, c.Topic.Config.RetainAge)
+	case t != nil && c.Topic.Op == entry.Update:
+		t.age = c.Topic.Config.RetainAge
 	case t != nil && c.Topic.Op == entry.Delete:
 		m.deleteTopic(t, c.Topic.Time)
 	}

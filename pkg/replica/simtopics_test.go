@@ -45,9 +45,9 @@ func (w *world) administer(rng *rand.Rand) {
 		case 0:
 			err = n.r.DeleteTopic(ctx, name, 0)
 		case 1:
-			err = n.r.SetTopicAge(ctx, name, age)
+			err = n.r.UpdateTopic(ctx, name, record.TopicConfig{RetainAge: age}, record.SetsRetainAge)
 		default:
-			err = n.r.CreateTopic(ctx, name, age, 0)
+			err = n.r.CreateTopic(ctx, name, record.TopicConfig{RetainAge: age}, 0)
 		}
 		cancel()
 		if err == nil {

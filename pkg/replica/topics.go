@@ -140,16 +140,15 @@ func (e *engine) checkReadsTopics(ctx context.Context, id string) error {
 	return nil
 }
 
-// CreateTopic creates an empty topic with the given retention age. With age 0, the topic follows the cluster's
-// retention. creator is as in Batch.Creator. Like the other changes of topics, CreateTopic works only on the leader,
-// enables topics, and reports a refusal as a *TopicError.
-func (r *Replica) CreateTopic(ctx context.Context, name string, age time.Duration, creator uint64) error {
-	return r.changeTopic(ctx, entry.TopicChange{Op: entry.Create, Name: name, Age: age, Creator: creator})
+// CreateTopic creates an empty topic. creator is as in Batch.Creator. Like the other changes of topics, CreateTopic
+// works only on the leader, enables topics, and reports a refusal as a *TopicError.
+func (r *Replica) CreateTopic(ctx context.Context, name string, c record.TopicConfig, creator uint64) error {
+	return r.changeTopic(ctx, entry.TopicChange{Op: entry.Create, Name: name, Config: c, Creator: creator})
 }
 
-// SetTopicAge changes how long a topic keeps records. It does not bring deleted records back.
-func (r *Replica) SetTopicAge(ctx context.Context, name string, age time.Duration) error {
-	return r.changeTopic(ctx, entry.TopicChange{Op: entry.SetAge, Name: name, Age: age})
+// UpdateTopic sets the selected fields of a topic's configuration. It does not bring deleted records back.
+func (r *Replica) UpdateTopic(ctx context.Context, name string, c record.TopicConfig, fields record.TopicFields) error {
+	return r.changeTopic(ctx, entry.TopicChange{Op: entry.Update, Name: name, Config: c, Fields: fields})
 }
 
 // DeleteTopic deletes a topic with its records. If id is not 0, the topic must have that id.
@@ -189,7 +188,7 @@ func (r *Replica) changeTopic(ctx context.Context, c entry.TopicChange) error {
 	}
 	c.Time = r.stamps.Correct(r.cfg.Clock().UnixNano()) // the machine compares it with the stamps of batches
 	commit := e.control
-	if c.Op == entry.SetAge {
+	if c.Op == entry.Update {
 		commit = e.controlAges
 	}
 	v, err := commit(ctx, entry.ChangeTopic(c), c.String())
@@ -212,7 +211,7 @@ func verdictWithoutTopics(c *entry.TopicChange, limits TopicLimits, hasRecords b
 	case named:
 		return machine.NotFound, true
 	}
-	return machine.Accepted, c.Age == 0
+	return machine.Accepted, c.Config.NonZero()&c.Fields == 0
 }
 
 // control commits a control entry, and returns the state machine's verdict on it.

@@ -61,12 +61,12 @@ func TestTopicsAreEnabledOnlyWhenEveryMemberReadsThem(t *testing.T) {
 		require.ErrorAs(s.t, r.EnableTopics(ctx), &refusal)
 		require.Len(s.t, refusal.Silent, 2)
 		format.Store(1)
-		require.ErrorAs(s.t, r.CreateTopic(ctx, "a", 0, 0), &refusal)
+		require.ErrorAs(s.t, r.CreateTopic(ctx, "a", record.TopicConfig{}, 0), &refusal)
 		require.Len(s.t, refusal.Old, 2)
 
 		format.Store(replica.Format)
 		require.Equal(s.t, &replica.TopicError{Topic: "a", Verdict: machine.NotFound}, r.DeleteTopic(ctx, "a", 0))
-		require.NoError(s.t, r.SetTopicAge(ctx, record.DefaultTopic, 0))
+		require.NoError(s.t, r.UpdateTopic(ctx, record.DefaultTopic, record.TopicConfig{}, record.SetsRetainAge))
 		_, err := r.Submit(forTopic("a", "x"))
 		require.ErrorIs(s.t, err, replica.ErrTopicsDisabled, "changes without effect enable nothing")
 
@@ -76,7 +76,7 @@ func TestTopicsAreEnabledOnlyWhenEveryMemberReadsThem(t *testing.T) {
 		format.Store(0)
 		require.NoError(s.t, r.AddNonvoter(ctx, "silent.0000000b"))
 		require.NoError(s.t, r.Transfer(ctx, ""))
-		require.NoError(s.t, s.leader().r.CreateTopic(ctx, "a", 0, 0))
+		require.NoError(s.t, s.leader().r.CreateTopic(ctx, "a", record.TopicConfig{}, 0))
 	})
 }
 
@@ -126,7 +126,7 @@ func TestTheLeadersLimitsAreInForce(t *testing.T) {
 	withRetention(t, 1, replica.Retain{}, nil, func(s *retentionSim) {
 		r := s.leader().r
 		r.SetTopicLimits(replica.TopicLimits{Max: 1})
-		require.NoError(s.t, r.CreateTopic(s.t.Context(), "a", 0, 0))
+		require.NoError(s.t, r.CreateTopic(s.t.Context(), "a", record.TopicConfig{}, 0))
 		require.ErrorContains(s.t, s.submitPart(forTopic("b", "x")).Err, "topics.max")
 		r.SetTopicLimits(replica.TopicLimits{Max: 2})
 		s.eventually(func() bool { return s.submitPart(forTopic("b", "x")).Err == nil }, "the new limit applies")
@@ -139,13 +139,13 @@ func TestTheLeadersLimitsAreInForce(t *testing.T) {
 func TestEachTopicKeepsRecordsForItsAge(t *testing.T) {
 	withRetention(t, 1, replica.Retain{Age: time.Minute}, nil, func(s *retentionSim) {
 		r, ctx := s.leader().r, s.t.Context()
-		require.NoError(s.t, r.CreateTopic(ctx, "short", 20*time.Second, 0))
-		require.NoError(s.t, r.CreateTopic(ctx, "long", 100*time.Second, 0))
+		require.NoError(s.t, r.CreateTopic(ctx, "short", record.TopicConfig{RetainAge: 20 * time.Second}, 0))
+		require.NoError(s.t, r.CreateTopic(ctx, "long", record.TopicConfig{RetainAge: 100 * time.Second}, 0))
 		for _, name := range []string{"short", "long", "plain"} {
 			require.NoError(s.t, s.submitPart(forTopic(name, "x")).Err)
 		}
 		time.Sleep(30 * time.Second)
-		require.NoError(s.t, r.SetTopicAge(ctx, "short", time.Hour))
+		require.NoError(s.t, r.UpdateTopic(ctx, "short", record.TopicConfig{RetainAge: time.Hour}, record.SetsRetainAge))
 		s.requireRange("short", 1, 1)
 		s.requireRange("plain", 0, 1)
 		time.Sleep(40 * time.Second)
@@ -170,13 +170,13 @@ func TestAnOutdatedAgeDeletesNothing(t *testing.T) {
 	withRetention(t, 1, replica.Retain{Age: 10 * time.Second}, outdated, func(s *retentionSim) {
 		r, ctx := s.leader().r, s.t.Context()
 		for name, age := range map[string]time.Duration{"raised": 20 * time.Second, "other": 30 * time.Second, "plain": 0} {
-			require.NoError(s.t, r.CreateTopic(ctx, name, age, 0))
+			require.NoError(s.t, r.CreateTopic(ctx, name, record.TopicConfig{RetainAge: age}, 0))
 			require.NoError(s.t, s.submitPart(forTopic(name, "x")).Err)
 		}
 		time.Sleep(time.Minute)
 		s.requireRange("other", 1, 1)
 		s.requireRange("plain", 0, 1)
-		require.NoError(s.t, r.SetTopicAge(ctx, "raised", time.Hour))
+		require.NoError(s.t, r.UpdateTopic(ctx, "raised", record.TopicConfig{RetainAge: time.Hour}, record.SetsRetainAge))
 		isOver.Store(true)
 		time.Sleep(time.Minute)
 		s.requireRange("plain", 1, 1)
@@ -187,7 +187,7 @@ func TestAnOutdatedAgeDeletesNothing(t *testing.T) {
 func TestATopicWithAnAgeHoldsTheDiskUntilItIsDeleted(t *testing.T) {
 	withRetention(t, 1, replica.Retain{Bytes: 1}, nil, func(s *retentionSim) {
 		r, ctx := s.leader().r, s.t.Context()
-		require.NoError(s.t, r.CreateTopic(ctx, "audit", time.Hour, 0))
+		require.NoError(s.t, r.CreateTopic(ctx, "audit", record.TopicConfig{RetainAge: time.Hour}, 0))
 		first := forTopic("audit", "x")
 		first.Producer = [16]byte{77}
 		require.NoError(s.t, s.submitPart(first).Err)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/logd-io/logd/internal/rpc/apiconf"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
@@ -66,7 +67,7 @@ func (s *Server) PlanBackup(ctx context.Context, req *nodev1.PlanBackupRequest) 
 }
 
 func backupTopic(t *catalog.Topic, first record.Offset) *nodev1.BackupTopic {
-	return &nodev1.BackupTopic{Name: t.Name, Id: t.ID, First: uint64(first), Next: uint64(t.Next), RetainNanos: int64(t.Age)}
+	return apiconf.BackupTopic(t.Config, &nodev1.BackupTopic{Name: t.Name, Id: t.ID, First: uint64(first), Next: uint64(t.Next)})
 }
 
 // planConsumers adds the consumers of onlyTopic to the plan, or all consumers if onlyTopic is empty.

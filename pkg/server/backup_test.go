@@ -13,6 +13,7 @@ import (
 
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
@@ -47,14 +48,14 @@ func (r *topicRig) fetchBackup(plan *nodev1.BackupPlan) (all callResult[[]string
 
 func TestBackupIsConsistentAndOmitsDeletedAndExpiredRecords(t *testing.T) {
 	r := startTopics(t, backupPolicy)
-	require.NoError(t, r.real.CreateTopic(r.ctx, "aged", time.Hour, 0))
+	require.NoError(t, r.real.CreateTopic(r.ctx, "aged", record.TopicConfig{RetainAge: time.Hour}, 0))
 	both := batchOf([]string{"aged", "a"}, []string{"orders", "b", "c"}, []string{"gone", "d"})
 	call(r.alice.ProduceBatch(r.ctx, both)).ok(t)
 	call(r.alice.ProduceBatch(r.ctx, both)).ok(t)
 	require.NoError(t, r.real.SetLowest(r.ctx, 2))
 	require.NoError(t, r.real.DeleteTopic(r.ctx, "gone", 0))
 	require.ErrorAs(t, r.planBackup("gone").refusal(t), new(apierr.TopicNotFound))
-	require.NoError(t, r.real.CreateTopic(r.ctx, "gone", 0, 0))
+	require.NoError(t, r.real.CreateTopic(r.ctx, "gone", record.TopicConfig{}, 0))
 
 	plan, one := r.planBackup("").ok(t), r.planBackup("orders").ok(t)
 	call(r.alice.ProduceBatch(r.ctx, both)).ok(t)

@@ -71,8 +71,8 @@ type Replica interface {
 	// EnableTopics returns at once if topics are enabled. Otherwise it needs the leader, as the three
 	// methods below do.
 	EnableTopics(ctx context.Context) error
-	CreateTopic(ctx context.Context, name string, age time.Duration, creator uint64) error
-	SetTopicAge(ctx context.Context, name string, age time.Duration) error
+	CreateTopic(ctx context.Context, name string, c record.TopicConfig, creator uint64) error
+	UpdateTopic(ctx context.Context, name string, c record.TopicConfig, fields record.TopicFields) error
 	DeleteTopic(ctx context.Context, name string, id uint64) error
 	// StartTopic, ChangeMirror and Copy serve a mirror. They need the leader.
 	StartTopic(ctx context.Context, name string, first record.Offset) error
@@ -151,9 +151,9 @@ type Config struct {
 	Keyring  Keyring // nil: there is no gossip
 	TLS      *tlsconf.Source
 	Authz    *authz.Authorizer // nil: roles alone decide
-	// DeclaredAge returns the retention age that this node's configuration sets for a topic. ok is false if the
+	// DeclaredTopic returns the properties that this node's configuration sets for a topic. ok is false if the
 	// configuration has no block for that topic. Nil: there are no topic blocks.
-	DeclaredAge func(topic string) (age time.Duration, ok bool)
+	DeclaredTopic func(topic string) (c record.TopicConfig, ok bool)
 
 	// Addresses returns the host:port of a node's RPC listener, or "" if it is unknown.
 	Addresses func(id string) string
@@ -219,8 +219,8 @@ func (c *Config) setDefaults() {
 	if c.Hold == nil {
 		c.Hold = func() *nodev1.Hold { return nil }
 	}
-	if c.DeclaredAge == nil {
-		c.DeclaredAge = func(string) (time.Duration, bool) { return 0, false }
+	if c.DeclaredTopic == nil {
+		c.DeclaredTopic = func(string) (record.TopicConfig, bool) { return record.TopicConfig{}, false }
 	}
 	if c.Addresses == nil {
 		c.Addresses = func(string) string { return "" }

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 
+	"github.com/logd-io/logd/internal/rpc/apiconf"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
@@ -78,7 +79,7 @@ func (m *mirrorServer) describeTopic(t catalog.Topic, req *nodev1.DescribeReques
 	if err != nil {
 		return nil, err
 	}
-	d := &nodev1.MirrorTopic{Name: t.Name, Id: t.ID, Lowest: uint64(lowest), Next: uint64(t.Next), RetainNanos: int64(t.Age), Written: t.PositionAfter > 0}
+	d := apiconf.MirrorTopic(t.Config, &nodev1.MirrorTopic{Name: t.Name, Id: t.ID, Lowest: uint64(lowest), Next: uint64(t.Next), Written: t.PositionAfter > 0})
 	if appended := m.appendedAt(t, lowest, max(record.Offset(req.GetCopied()[t.ID]), lowest)); appended != 0 {
 		d.LagNanos = max(m.s.cfg.Clock().UnixNano()-appended, 0)
 	}
@@ -94,10 +95,9 @@ func (m *mirrorServer) describeTopic(t catalog.Topic, req *nodev1.DescribeReques
 		if !o.Promoted {
 			o.Until = t.Next
 		}
-		d.Origin = &nodev1.MirrorOrigin{
-			ClusterId: links[o.Link].Peer, TopicId: o.ID, Seen: uint64(max(o.Seen, o.Until)), Copied: uint64(o.Until),
-			RetainNanos: int64(o.Age), Promoted: o.Promoted,
-		}
+		d.Origin = apiconf.MirrorOrigin(o.Config, &nodev1.MirrorOrigin{
+			ClusterId: links[o.Link].Peer, TopicId: o.ID, Seen: uint64(max(o.Seen, o.Until)), Copied: uint64(o.Until), Promoted: o.Promoted,
+		})
 	}
 	return d, nil
 }

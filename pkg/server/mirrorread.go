@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 
+	"github.com/logd-io/logd/internal/rpc/apiconf"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
@@ -93,7 +94,7 @@ func (r *mirrorStream) discover(id uint64) error {
 		if w := r.wanted[t.ID]; w != nil {
 			wanted[t.ID] = w
 		} else if t.ID >= r.nextID && t.ID < nextID && r.patterns.Match(t.Name) {
-			wanted[t.ID] = &wantedTopic{name: t.Name, announce: &nodev1.MirrorTopic{Name: t.Name, Id: t.ID, RetainNanos: int64(t.Age)}}
+			wanted[t.ID] = &wantedTopic{name: t.Name, announce: apiconf.MirrorTopic(t.Config, &nodev1.MirrorTopic{Name: t.Name, Id: t.ID})}
 		}
 	}
 	r.wanted, r.nextID = wanted, nextID

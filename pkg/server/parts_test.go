@@ -11,6 +11,7 @@ import (
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 )
 
@@ -61,7 +62,7 @@ func TestAResentBatchIsNotComparedWithANewTopic(t *testing.T) {
 	stream := call(r.proxy().Append(r.ctx)).ok(t)
 	require.Equal(t, []any{0, 0}, outcomes(t, sendParts(t, stream, 0, a, b).ok(t)))
 	require.NoError(t, r.real.DeleteTopic(r.ctx, "a", 0))
-	require.NoError(t, r.real.CreateTopic(r.ctx, "a", 0, 0))
+	require.NoError(t, r.real.CreateTopic(r.ctx, "a", record.TopicConfig{}, 0))
 	r.fill("a", "new")
 	require.Equal(t, []any{0, 0}, outcomes(t, sendParts(t, stream, 0, a, b).ok(t)))
 	require.Equal(t, []string{"B"}, r.all("b"))

@@ -3,7 +3,6 @@ package server
 import (
 	"context"
 	"errors"
-	"fmt"
 	"math"
 	"strconv"
 	"time"
@@ -12,8 +11,8 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/logd-io/logd/internal/rpc/apiconf"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/dispatch"
 	"github.com/logd-io/logd/pkg/replica/entry"
@@ -77,7 +76,7 @@ func (t *topicsServer) SetQueue(ctx context.Context, req *logv1.SetQueueRequest)
 		change.Op = entry.Ensure
 	}
 	var err error
-	if change.Settings, change.SettingsMask, err = settingsOf(req.GetSettings()); err != nil {
+	if change.QueueConfig, change.Fields, err = apiconf.FromQueueSettings(req.GetSettings()); err != nil {
 		return nil, err
 	}
 	c, err := t.s.changeConsumer(ctx, queueOf(req), change, "create", req.GetCreate(), "settings", req.GetSettings().String())
@@ -85,29 +84,6 @@ func (t *topicsServer) SetQueue(ctx context.Context, req *logv1.SetQueueRequest)
 		return nil, err
 	}
 	return c.asQueue(), nil
-}
-
-// settingsOf returns the settings of a request, and which of them it sets. It refuses only a number that does not
-// fit its type; the replica checks the ranges.
-func settingsOf(req *logv1.QueueSettings) (s entry.Settings, sets entry.SettingsMask, _ error) {
-	if req == nil {
-		return s, 0, nil
-	}
-	if n := req.GetMaxAttempts(); n > math.MaxUint8 {
-		return s, 0, apierr.Invalid{Field: "max_attempts", Why: fmt.Sprintf("a record has 1 to 255 attempts, not %d", n)}
-	}
-	for bit, isSet := range map[entry.SettingsMask]bool{
-		entry.SetsLease: req.LeaseMs != nil, entry.SetsMaxAttempts: req.MaxAttempts != nil, entry.SetsMaxOpen: req.MaxInFlight != nil,
-		entry.SetsByKey: req.ByKey != nil, entry.SetsPaused: req.Paused != nil,
-	} {
-		if isSet {
-			sets |= bit
-		}
-	}
-	return entry.Settings{
-		Lease: millis(req.GetLeaseMs()), MaxAttempts: uint8(req.GetMaxAttempts()), MaxOpen: req.GetMaxInFlight(),
-		ByKey: req.GetByKey(), Paused: req.GetPaused(),
-	}, sets, nil
 }
 
 // DeleteQueue deletes a queue.
@@ -125,11 +101,7 @@ func (t *topicsServer) ListQueues(ctx context.Context, req *logv1.ListConsumersR
 
 func (c consumerState) asQueue() *logv1.Queue {
 	return &logv1.Queue{
-		Topic: c.Topic, Name: c.Name,
-		Settings: &logv1.QueueSettings{
-			LeaseMs: new(uint32(c.Lease.Milliseconds())), MaxAttempts: new(uint32(c.MaxAttempts)), MaxInFlight: new(c.MaxOpen),
-			ByKey: new(c.ByKey), Paused: new(c.Paused),
-		},
+		Topic: c.Topic, Name: c.Name, Settings: apiconf.QueueSettings(c.QueueConfig),
 		FirstOpen: uint64(c.FirstOpen()), Lag: c.lag.Records, LagMs: uint64(c.lag.Age.Milliseconds()),
 		InFlight: uint32(c.InFlight), Waiting: uint32(c.Waiting), Dead: c.Dead, Skipped: c.Skipped + c.lag.Gone,
 	}

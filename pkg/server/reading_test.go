@@ -97,7 +97,7 @@ func TestOnlyAConfirmedLeaderTellsAProxyThatATopicIsMissing(t *testing.T) {
 
 	s := call(p.FetchTopicStream(r.ctx, &nodev1.FetchRequest{Topic: "late", WaitMs: 30_000, HeartbeatMs: 30_000})).ok(t)
 	call(s.Header()).ok(t)
-	require.NoError(t, r.real.CreateTopic(r.ctx, "late", 0, 0))
+	require.NoError(t, r.real.CreateTopic(r.ctx, "late", record.TopicConfig{}, 0))
 	require.NotZero(t, call(s.Recv()).ok(t).TopicId)
 	require.NoError(t, r.real.DeleteTopic(r.ctx, "late", 0))
 	require.Equal(t, apierr.Behind{Visible: 1}, call(s.Recv()).refusal(t))
@@ -132,7 +132,9 @@ func TestAFollowerWaitsForTheLeadersChangesOfTopics(t *testing.T) {
 	require.IsType(t, apierr.TopicNotFound{}, ahead(func() error { return r.real.DeleteTopic(r.ctx, "orders", 0) }, func() error {
 		return call(r.alice.Consume(r.ctx, &logv1.TopicConsumeRequest{Topic: "orders", Linearizable: true})).err
 	}))
-	create := func(name string) func() error { return func() error { return r.real.CreateTopic(r.ctx, name, 0, 0) } }
+	create := func(name string) func() error {
+		return func() error { return r.real.CreateTopic(r.ctx, name, record.TopicConfig{}, 0) }
+	}
 	require.IsType(t, apierr.OutOfRange{}, ahead(create("new"), func() error {
 		return call(r.alice.Consume(r.ctx, &logv1.TopicConsumeRequest{Topic: "new", Linearizable: true})).err
 	}))

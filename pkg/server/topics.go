@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/logd-io/logd/internal/rpc/apiconf"
 	"github.com/logd-io/logd/internal/wait"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -19,8 +20,6 @@ import (
 const (
 	// maxListed is the most topics in one answer of ListTopics.
 	maxListed = 1000
-	// maxRetainSeconds is a hundred years.
-	maxRetainSeconds = 100 * 365 * 24 * 60 * 60
 	// A call that meets a damaged index retries every repairPause, for up to repairTimeout. The node repairs
 	// a file of the index within seconds, and a proxy waits ten by default.
 	repairPause   = 100 * time.Millisecond
@@ -72,39 +71,40 @@ func (t *topicsServer) CreateTopic(ctx context.Context, req *logv1.CreateTopicRe
 	if err != nil {
 		return nil, err
 	}
-	age, err := ageOf(req.GetRetainSeconds())
+	config, err := apiconf.FromRequest(req)
 	switch {
 	case err != nil:
 		return nil, err
-	case age != 0 && !by.canAdminister(name):
+	case config.NonZero() != 0 && !by.canAdminister(name):
 		return nil, s.deny(by, by.grant.Method(), fmt.Errorf("retain_seconds: only an administrator of topic %q may set it, on a node", name))
 	}
 	if by.canAdminister(name) || !s.topics.IsEnabled() { // auditing every client would crowd out operators' lines
-		s.audit.allowed(by, by.grant.Method(), "topic", name, "retain_age", age)
+		s.audit.allowed(by, by.grant.Method(), config.LogPairs("topic", name)...)
 	}
-	if err := s.replica.CreateTopic(ctx, name, age, by.creator(record.Part{Topic: name})); err != nil {
+	if err := s.replica.CreateTopic(ctx, name, config, by.creator(record.Part{Topic: name})); err != nil {
 		return nil, err
 	}
 	return s.describeChanged(ctx, name)
 }
 
-// SetTopic changes how long a topic keeps its records.
+// SetTopic changes a topic's configuration.
 func (t *topicsServer) SetTopic(ctx context.Context, req *logv1.SetTopicRequest) (*logv1.Topic, error) {
 	s, name := t.s, req.GetTopic()
 	by, err := s.permit(callerOf(ctx), name)
 	if err != nil {
 		return nil, err
 	}
-	age, err := ageOf(req.GetRetainSeconds())
-	switch declared, _ := s.cfg.DeclaredAge(name); {
+	config, err := apiconf.FromRequest(req)
+	fields := apiconf.TopicFields(req)
+	switch declared, _ := s.cfg.DeclaredTopic(name); {
 	case err != nil:
-	case req.RetainSeconds == nil:
+	case fields == 0:
 		err = s.confirmLeader(ctx)
-	case declared != 0 && declared != age:
+	case fields&declared.NonZero()&declared.Diff(config) != 0:
 		err = declaredTopicError(name, "change retain_age in it")
 	default:
-		s.audit.allowed(by, by.grant.Method(), "topic", name, "retain_age", age)
-		err = s.replica.SetTopicAge(ctx, name, age)
+		s.audit.allowed(by, by.grant.Method(), config.LogPairs("topic", name)...)
+		err = s.replica.UpdateTopic(ctx, name, config, fields)
 	}
 	if err != nil {
 		return nil, err
@@ -120,7 +120,7 @@ func (t *topicsServer) DeleteTopic(ctx context.Context, req *logv1.DeleteTopicRe
 	if err != nil {
 		return nil, err
 	}
-	if _, ok := s.cfg.DeclaredAge(name); ok {
+	if _, ok := s.cfg.DeclaredTopic(name); ok {
 		return nil, declaredTopicError(name, "remove it")
 	}
 	s.audit.allowed(by, by.grant.Method(), "topic", name)
@@ -138,13 +138,6 @@ func (t *topicsServer) DeleteTopic(ctx context.Context, req *logv1.DeleteTopicRe
 // such a change at once.
 func declaredTopicError(name, advice string) error {
 	return apierr.Precondition{Why: fmt.Sprintf("the configuration has a block topic %q, which would undo this: %s on every node, and reload", name, advice)}
-}
-
-func ageOf(seconds uint64) (time.Duration, error) {
-	if seconds > maxRetainSeconds {
-		return 0, apierr.Invalid{Field: "retain_seconds", Why: fmt.Sprintf("%d is more than a hundred years", seconds)}
-	}
-	return time.Duration(seconds) * time.Second, nil
 }
 
 // describeChanged returns a topic that this node has just created or set, unless it was deleted meanwhile.
@@ -182,8 +175,7 @@ func (s *Server) describeTopic(t catalog.Topic) (*logv1.Topic, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &logv1.Topic{
-		Name: t.Name, Id: t.ID, Lowest: uint64(e.Lowest), Next: uint64(t.Next), Bytes: e.Bytes, HeldBytes: e.Held,
-		LastWrite: t.LastWrite, RetainSeconds: uint64((t.Age + time.Second - 1) / time.Second),
-	}, nil
+	return apiconf.Topic(t.Config, &logv1.Topic{
+		Name: t.Name, Id: t.ID, Lowest: uint64(e.Lowest), Next: uint64(t.Next), Bytes: e.Bytes, HeldBytes: e.Held, LastWrite: t.LastWrite,
+	}), nil
 }

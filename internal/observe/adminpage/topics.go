@@ -11,6 +11,7 @@ import (
 
 	"github.com/logd-io/logd/internal/syntax"
 	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 const (
@@ -29,10 +30,10 @@ type Topic struct {
 	ID           uint64
 	Name         string
 	Lowest, Next uint64
-	Bytes        uint64        // the size of the records in [Lowest, Next)
-	Held         uint64        // the disk space that cannot be freed while the topic keeps its oldest record
-	LastWrite    int64         // unix nanoseconds; 0: never
-	Age          time.Duration // 0: the cluster's retention applies
+	Bytes        uint64 // the size of the records in [Lowest, Next)
+	Held         uint64 // the disk space that cannot be freed while the topic keeps its oldest record
+	LastWrite    int64  // unix nanoseconds; 0: never
+	Config       record.TopicConfig
 }
 
 // Topics makes the tables of the topics that were written last, and of the consumers that are furthest
@@ -120,8 +121,8 @@ func (t *Topics) row(topic Topic, now time.Time, previous *listing) Row {
 	if t.measure == nil || t.measure(&topic) == nil {
 		lowest, size, held = strconv.FormatUint(topic.Lowest, 10), syntax.Size(topic.Bytes), syntax.Size(topic.Held)
 	}
-	if topic.Age > 0 {
-		age = topic.Age.String()
+	if topic.Config.RetainAge > 0 {
+		age = topic.Config.RetainAge.String()
 	}
 	return Row{Key: topic.Name, Cells: []Cell{
 		{Text: topic.Name}, {Text: written}, {Text: rate}, {Text: lowest}, {Text: strconv.FormatUint(topic.Next, 10)},

@@ -13,6 +13,7 @@ import (
 
 	"github.com/logd-io/logd/internal/observe/adminpage"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 func rowText(r adminpage.Row) string {
@@ -33,7 +34,7 @@ func TestTopicsAreShownByLastWrite(t *testing.T) {
 			}
 			return append(all,
 				adminpage.Topic{ID: 10 + n, Name: "recreated", Next: n, LastWrite: now.Add(-time.Minute).UnixNano()},
-				adminpage.Topic{ID: 2, Name: "orders", Next: 10 * n, LastWrite: now.Add(time.Second).UnixNano(), Age: time.Hour}), nil
+				adminpage.Topic{ID: 2, Name: "orders", Next: 10 * n, LastWrite: now.Add(time.Second).UnixNano(), Config: record.TopicConfig{RetainAge: time.Hour}}), nil
 		}, func(topic *adminpage.Topic) error {
 			measured.Add(1)
 			if topic.Name != "orders" {

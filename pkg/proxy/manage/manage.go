@@ -13,6 +13,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/logd-io/logd/internal/rpc/apiconf"
 	"github.com/logd-io/logd/internal/rpc/topiclist"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -72,7 +73,7 @@ func create(ctx context.Context, node logv1.TopicsClient, req *logv1.CreateTopic
 		return created, refusal
 	}
 	found, err := topiclist.Find(ctx, node, req.GetTopic())
-	if err == nil && (found == nil || found.GetNext() != 0 || found.GetRetainSeconds() != req.GetRetainSeconds()) {
+	if err == nil && (found == nil || found.GetNext() != 0 || apiconf.FromTopic(found) != apiconf.FromTopic(req)) {
 		return nil, refusal
 	}
 	return found, err

@@ -128,7 +128,7 @@ func (c *Catalog) updateHolder(s *slot) {
 	}
 	if c.holder != nil {
 		h := &c.holder.staged
-		if cmp.Or(cmp.Compare(t.Floor, h.Floor), cmp.Compare(h.Age, t.Age), cmp.Compare(t.ID, h.ID)) >= 0 {
+		if cmp.Or(cmp.Compare(t.Floor, h.Floor), cmp.Compare(h.Config.RetainAge, t.Config.RetainAge), cmp.Compare(t.ID, h.ID)) >= 0 {
 			return
 		}
 	}

@@ -72,8 +72,8 @@ func (c *Catalog) Floors() map[time.Duration]record.Position {
 	floors := map[time.Duration]record.Position{0: c.staged}
 	for _, s := range c.slots {
 		t := &s.staged
-		if floor, ok := floors[t.Age]; t.HasRecords() && (!ok || t.Floor < floor) {
-			floors[t.Age] = t.Floor
+		if floor, ok := floors[t.Config.RetainAge]; t.HasRecords() && (!ok || t.Floor < floor) {
+			floors[t.Config.RetainAge] = t.Floor
 		}
 	}
 	return floors

@@ -9,7 +9,6 @@ import (
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
-	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
@@ -47,7 +46,7 @@ const maxReasonBytes = 1024
 // it also returns the duration of the new lease; a record whose lease had more time left keeps that lease. After an
 // error the action may have taken effect for some receipts; repeating the call does no harm.
 func (d *Dispatcher) Ack(ctx context.Context, name record.Consumer, a Ack) (verdicts []machine.Verdict, lease time.Duration, err error) {
-	if err := checkDuration("delay_ms", a.Delay, entry.MaxLease); err != nil {
+	if err := checkDuration("delay_ms", a.Delay, record.MaxLease); err != nil {
 		return nil, 0, err
 	}
 	if a.Action == Done {

@@ -13,10 +13,10 @@ import (
 
 // Change is a request to create, configure, rewind or delete a consumer.
 type Change struct {
-	Op           entry.ConsumerOp
-	Offset       *record.Offset // where a new or rewound consumer begins; nil: at the lowest
-	Settings     entry.Settings
-	SettingsMask entry.SettingsMask // which fields of Settings to apply
+	Op          entry.ConsumerOp
+	Offset      *record.Offset // where a new or rewound consumer begins; nil: at the lowest
+	QueueConfig record.QueueConfig
+	Fields      record.QueueFields // which fields of QueueConfig to apply
 }
 
 // Change commits c, and returns the consumer as it is afterwards; nil after entry.Remove. An offset outside the
@@ -58,7 +58,7 @@ func (t *term) change(ctx context.Context, caller Caller, name record.Consumer, 
 	}
 	change := entry.ConsumerChange{Op: c.Op, Progress: entry.Progress{Consumer: name}, TopicID: r.Topic.ID, Creator: caller.Creator}
 	if name.Queue {
-		change.Settings, change.SettingsMask = entry.DefaultSettings().With(c.Settings, c.SettingsMask), c.SettingsMask
+		change.QueueConfig, change.Fields = record.DefaultQueueConfig().With(c.QueueConfig, c.Fields), c.Fields
 	}
 	switch {
 	case c.Op == entry.Ensure && r.Consumer != nil:

@@ -52,8 +52,8 @@ func (l *leader) ack(action dispatch.Action, receipt string, want machine.Verdic
 	require.Equal(l.t, want.String(), got[0].String())
 }
 
-func (l *leader) set(sets entry.SettingsMask, s entry.Settings) {
-	require.NoError(l.t, l.change(mail, dispatch.Change{Op: entry.Ensure, Settings: s, SettingsMask: sets}))
+func (l *leader) set(sets record.QueueFields, s record.QueueConfig) {
+	require.NoError(l.t, l.change(mail, dispatch.Change{Op: entry.Ensure, QueueConfig: s, Fields: sets}))
 }
 
 // deadLetters returns the key and the headers of each dead letter.
@@ -132,7 +132,7 @@ func TestARetryCountsOnceAndKeepsItsDelay(t *testing.T) {
 
 func TestDeadLettersSayWhy(t *testing.T) {
 	withLeader(t, func(t *testing.T, l *leader) {
-		l.set(entry.SetsMaxAttempts, entry.Settings{MaxAttempts: 2})
+		l.set(record.SetsMaxAttempts, record.QueueConfig{MaxAttempts: 2})
 		l.write(keyed("a"), keyed("b"), record.AppendHeader(keyed("c"), record.HeaderDeadReason, "of an earlier death"))
 		r := l.receive(all, "0/1 1/1 2/1")
 		l.ack(dispatch.GiveUp, r[0], machine.Accepted)
@@ -155,7 +155,7 @@ func TestDeadLettersSayWhy(t *testing.T) {
 
 func TestADeadLetterWaitsForRoomAndStopsNoOtherRecord(t *testing.T) {
 	withLeader(t, func(t *testing.T, l *leader) {
-		l.set(entry.SetsMaxAttempts, entry.Settings{MaxAttempts: 1})
+		l.set(record.SetsMaxAttempts, record.QueueConfig{MaxAttempts: 1})
 		l.fill(2)
 		l.fail(nil, errFull)
 		_, _, err := l.d.Ack(l.ctx, mail, dispatch.Ack{Action: dispatch.GiveUp, Receipts: l.receive(longWait, "0/1")})
@@ -189,7 +189,7 @@ func TestAWorkerGetsItsRecordsAgain(t *testing.T) {
 
 func TestReceiversAreServedInTurn(t *testing.T) {
 	withLeader(t, func(t *testing.T, l *leader) {
-		l.set(entry.SetsPaused, entry.Settings{Paused: true})
+		l.set(record.SetsPaused, record.QueueConfig{Paused: true})
 		var calls []<-chan string
 		for range 5 {
 			calls = append(calls, start(func() string {
@@ -203,7 +203,7 @@ func TestReceiversAreServedInTurn(t *testing.T) {
 		l.fill(2)
 		l.receive(dispatch.ReceiveRequest{Wait: time.Second}, "")
 		require.Equal(t, dispatch.Activity{Waiting: 5}, l.d.Activity(l.state(mail)))
-		l.set(entry.SetsPaused, entry.Settings{})
+		l.set(record.SetsPaused, record.QueueConfig{})
 		synctest.Wait()
 		l.fill(1)
 		synctest.Wait()
@@ -216,7 +216,7 @@ func TestReceiversAreServedInTurn(t *testing.T) {
 
 func TestASlowRecordTakesOneSlotOfTheWindow(t *testing.T) {
 	withLeader(t, func(t *testing.T, l *leader) {
-		l.set(entry.SetsMaxOpen, entry.Settings{MaxOpen: 2})
+		l.set(record.SetsMaxOpen, record.QueueConfig{MaxOpen: 2})
 		l.fill(20)
 		receipt := l.receive(all, "0/1 1/1")[1]
 		for i := 2; i < 10; i++ {
@@ -231,8 +231,8 @@ func TestASlowRecordTakesOneSlotOfTheWindow(t *testing.T) {
 			_, _, err = l.d.Ack(l.ctx, mail, dispatch.Ack{Action: action, Receipts: []string{forged.Token()}})
 			l.requireRefused(machine.NotDelivered, err)
 		}
-		l.requireRefused(machine.Shrinks, l.change(mail, dispatch.Change{Op: entry.Configure, SettingsMask: entry.SetsMaxOpen, Settings: entry.Settings{MaxOpen: 1}}))
-		l.set(entry.SetsMaxOpen, entry.Settings{MaxOpen: 3})
+		l.requireRefused(machine.Shrinks, l.change(mail, dispatch.Change{Op: entry.Configure, Fields: record.SetsMaxOpen, QueueConfig: record.QueueConfig{MaxOpen: 1}}))
+		l.set(record.SetsMaxOpen, record.QueueConfig{MaxOpen: 3})
 		l.elect()
 		l.receive(all, "0/1 9/1 10/1")
 	})
@@ -240,13 +240,13 @@ func TestASlowRecordTakesOneSlotOfTheWindow(t *testing.T) {
 
 func TestRecordsOfOneKeyGoInOrder(t *testing.T) {
 	withLeader(t, func(_ *testing.T, l *leader) {
-		l.set(entry.SetsByKey, entry.Settings{ByKey: true})
+		l.set(record.SetsByKey, record.QueueConfig{ByKey: true})
 		l.write(keyed("a"), keyed("a"), keyed("b"), keyed(""), keyed(""), keyed("a"))
 		r := l.receive(all, "0/1 2/1 3/1 4/1")
 		l.ack(dispatch.Retry, r[0], machine.Accepted)
 		l.ack(dispatch.Done, l.receive(all, "0/2")[0], machine.Accepted)
 		l.receive(all, "1/1")
-		l.set(entry.SetsLease, entry.Settings{Lease: time.Second})
+		l.set(record.SetsLease, record.QueueConfig{Lease: time.Second})
 		l.elect()
 		r = l.receive(all, "3/1 4/1")
 		l.write(keyed("a"), keyed("c"))
@@ -263,7 +263,7 @@ func TestRecordsOfOneKeyGoInOrder(t *testing.T) {
 // appended before the first Receive of the term.
 func TestANewKeyDoesNotWaitForAnEarlierLeader(t *testing.T) {
 	withLeader(t, func(_ *testing.T, l *leader) {
-		l.set(entry.SetsByKey, entry.Settings{ByKey: true})
+		l.set(record.SetsByKey, record.QueueConfig{ByKey: true})
 		l.write(keyed("a"))
 		l.receive(all, "0/1")
 		l.elect()
@@ -293,7 +293,7 @@ func TestRetentionOvertakesAQueue(t *testing.T) {
 }
 
 func TestADeletedDelayedRecordBlocksNoOtherRecord(t *testing.T) {
-	for sets, settings := range map[entry.SettingsMask]entry.Settings{entry.SetsByKey: {ByKey: true}, entry.SetsMaxOpen: {MaxOpen: 1}} {
+	for sets, settings := range map[record.QueueFields]record.QueueConfig{record.SetsByKey: {ByKey: true}, record.SetsMaxOpen: {MaxOpen: 1}} {
 		withLeader(t, func(t *testing.T, l *leader) {
 			l.set(sets, settings)
 			l.write(keyed("k"))
@@ -323,7 +323,7 @@ func TestAnExtensionDoesNotShortenALease(t *testing.T) {
 	withLeader(t, func(_ *testing.T, l *leader) {
 		l.fill(1)
 		receipt := l.receiveAfter(0, "0/1")
-		l.set(entry.SetsLease, entry.Settings{Lease: time.Second})
+		l.set(record.SetsLease, record.QueueConfig{Lease: time.Second})
 		l.ack(dispatch.Extend, receipt, machine.Accepted)
 		l.receiveAfter(lease, "0/2")
 	})
@@ -338,7 +338,7 @@ func TestAHeaderThatNamesNoQueueHidesNoRecord(t *testing.T) {
 
 func TestARecordForAnotherQueueIsFinishedUndelivered(t *testing.T) {
 	withLeader(t, func(t *testing.T, l *leader) {
-		l.set(entry.SetsMaxOpen, entry.Settings{MaxOpen: 1})
+		l.set(record.SetsMaxOpen, record.QueueConfig{MaxOpen: 1})
 		only := func(queue string) []byte { return record.AppendHeader(nil, record.HeaderOnlyQueue, queue) }
 		l.write(only("orders/sms"), only("orders/sms"), only("copied/sms"), only("orders/mail"))
 		l.ack(dispatch.Done, l.receive(all, "2/1")[0], machine.Accepted)
@@ -374,7 +374,7 @@ func TestConsumersShareTheStateWithTopics(t *testing.T) {
 		require.Equal(t, 26, create(alice, true, machine.ShareFull))
 		create(alice, false, machine.ShareFull)
 		require.InDelta(t, 1, l.topics.Usage().FullestShare, 0.01)
-		l.requireRefused(machine.ShareFull, l.change(mail, dispatch.Change{Op: entry.Configure, SettingsMask: entry.SetsMaxOpen, Settings: entry.Settings{MaxOpen: 600}}))
+		l.requireRefused(machine.ShareFull, l.change(mail, dispatch.Change{Op: entry.Configure, Fields: record.SetsMaxOpen, QueueConfig: record.QueueConfig{MaxOpen: 600}}))
 		require.Equal(t, 245, create(dispatch.Caller{Principal: "admin"}, true, machine.StateFull))
 		l.elect()
 		l.ack(dispatch.Done, l.receive(all, "0/1")[0], machine.Accepted)
@@ -386,7 +386,7 @@ func TestConsumersShareTheStateWithTopics(t *testing.T) {
 
 func TestAWindowFullOfOneKeyIsReported(t *testing.T) {
 	withLeader(t, func(t *testing.T, l *leader) {
-		l.set(entry.SetsByKey|entry.SetsMaxOpen, entry.Settings{ByKey: true, MaxOpen: 2})
+		l.set(record.SetsByKey|record.SetsMaxOpen, record.QueueConfig{ByKey: true, MaxOpen: 2})
 		l.write(keyed("a"), keyed("a"), keyed("b"))
 		l.receive(all, "0/1")
 		_, _, err := l.d.Receive(l.ctx, alice, mail, all)

@@ -28,7 +28,7 @@ func FuzzDecodeData(f *testing.F) {
 	f.Add(ReplaceCluster("00000000-0000-4000-8000-000000000000", "00000000-0000-4000-8000-000000000001"))
 	f.Add([]byte{kindData, 0xff, 0xff, 0xff, 0xff, 0x0f})
 	cursor := record.Consumer{Topic: "t", Name: "c"}
-	queue := Progress{Consumer: record.Consumer{Queue: true, Topic: "t", Name: "q"}, Next: 2, Settings: DefaultSettings(), Open: []Open{{Offset: 1}}}
+	queue := Progress{Consumer: record.Consumer{Queue: true, Topic: "t", Name: "q"}, Next: 2, QueueConfig: record.DefaultQueueConfig(), Open: []Open{{Offset: 1}}}
 	f.Add(AppendMarks(BeginData(nil, 1), record.Mark{Consumer: cursor, Action: record.Done}))
 	f.Add(AppendParts(BeginData(nil, 1), &Batch{Count: 1001, Parts: []record.Part{
 		{Topic: "t", Count: 1, Records: []byte{1, 'a'}}, {Count: 1000, Refused: true},

@@ -16,9 +16,9 @@ func TestEntriesAboutConsumers(t *testing.T) {
 	mail := record.Consumer{Topic: "orders", Name: "mail", Queue: true}
 	mark := record.Mark{Consumer: mail, Epoch: 1, Offset: 2, Attempt: 3, Action: record.Retry, Due: 4}
 	output := entry.Batch{Count: 1, Parts: []record.Part{{Topic: "out", Count: 1, Records: []byte{0}, Done: &mark}}}
-	change := entry.ConsumerChange{Op: entry.Ensure, TopicID: 1, SettingsMask: 2, Creator: 3, Time: 4, Progress: entry.Progress{
+	change := entry.ConsumerChange{Op: entry.Ensure, TopicID: 1, Fields: 2, Creator: 3, Time: 4, Progress: entry.Progress{
 		Consumer: mail, Next: 9, Dead: 5, Skipped: 6, Open: []entry.Open{{Offset: 7, Failures: 1, Due: 8}},
-		Settings: entry.Settings{Lease: entry.MinLease, MaxAttempts: 2, MaxOpen: 1, Paused: true},
+		QueueConfig: record.QueueConfig{Lease: record.MinLease, MaxAttempts: 2, MaxOpen: 1, Paused: true},
 	}}
 	first := slices.Clip(entry.AppendMarks(entry.BeginData(nil, 2), mark, mark))
 	marks, mixed, control := entry.AppendMarks(first, mark), entry.AppendParts(first, &output), entry.ChangeConsumer(change)

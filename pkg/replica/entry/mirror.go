@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"path"
 	"strings"
-	"time"
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/identity"
@@ -97,10 +96,10 @@ var mirrorOps = [...]string{Follow: "follow", Promote: "take over from", Seal: "
 type Binding struct {
 	Name     string
 	SourceID uint64
-	TargetID uint64        // the id that the topic must have; 0: it is missing, or never had a record
-	First    record.Offset // the offset at which a new copy begins
-	Seen     record.Offset // the next offset in the source
-	Age      time.Duration // in the source
+	TargetID uint64             // the id that the topic must have; 0: it is missing, or never had a record
+	First    record.Offset      // the offset at which a new copy begins
+	Seen     record.Offset      // the next offset in the source
+	Config   record.TopicConfig // in the source
 }
 
 // CopiedConsumer sets or removes a cursor or a queue of a copy.
@@ -132,7 +131,7 @@ func (c *MirrorChange) String() string {
 func (c *MirrorChange) Check() error {
 	errs := []error{identity.CheckCluster(c.Peer), c.Patterns.Check()}
 	for _, b := range c.Bindings {
-		errs = append(errs, (&TopicChange{Op: Start, Name: b.Name, Age: b.Age, First: b.First}).Check())
+		errs = append(errs, (&TopicChange{Op: Start, Name: b.Name, Config: b.Config, First: b.First}).Check())
 		if b.SourceID == 0 {
 			return ErrMalformed
 		}
@@ -152,7 +151,8 @@ func ChangeMirror(c MirrorChange) []byte {
 	b := c.Patterns.Append(AppendU64(AppendName([]byte{kindControl, controlMirror, byte(c.Op)}, c.Peer), c.Version, c.NextID))
 	b = le.AppendUint32(b, uint32(len(c.Bindings)))
 	for _, t := range c.Bindings {
-		b = AppendU64(AppendName(b, t.Name), t.SourceID, t.TargetID, uint64(t.First), uint64(t.Seen), uint64(t.Age))
+		b = AppendU64(AppendName(b, t.Name), t.SourceID, t.TargetID, uint64(t.First), uint64(t.Seen))
+		b = AppendTopicConfig(b, t.Config)
 	}
 	b = le.AppendUint32(b, uint32(len(c.Consumers)))
 	for _, k := range c.Consumers {
@@ -169,7 +169,7 @@ func decodeMirror(body []byte) (Control, error) {
 		return Control{}, &unknownKindError{fmt.Sprintf("change %d of a mirror", c.Op)}
 	}
 	for n := f.U32(); n > 0 && !f.Short; n-- {
-		c.Bindings = append(c.Bindings, Binding{f.Name(), f.U64(), f.U64(), record.Offset(f.U64()), record.Offset(f.U64()), time.Duration(f.U64())})
+		c.Bindings = append(c.Bindings, Binding{f.Name(), f.U64(), f.U64(), record.Offset(f.U64()), record.Offset(f.U64()), f.TopicConfig()})
 	}
 	for n := f.U32(); n > 0 && !f.Short; n-- {
 		c.Consumers = append(c.Consumers, CopiedConsumer{f.U64(), f.U8() != 0, f.Progress()})

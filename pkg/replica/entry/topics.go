@@ -12,7 +12,7 @@ import (
 // The control entries about topics. Ages and times are nanoseconds.
 //
 //	limits  type 5 | max u32 | per minute u32 | no create u8
-//	topic   type 6 | op u8 | name length u8 | name | id u64 | age i64 | first offset u64
+//	topic   type 6 | op u8 | name length u8 | name | id u64 | configuration | first offset u64
 //	        | creator u64 | time i64
 //	floors  type 7 | {age i64, position u64}...
 const (
@@ -48,7 +48,7 @@ type Op uint8
 // The changes of a topic.
 const (
 	Create Op = iota + 1
-	SetAge
+	Update
 	Delete
 	Start // makes First the next offset of an empty topic, and creates the topic if it is missing
 )
@@ -57,30 +57,33 @@ const (
 type TopicChange struct {
 	Op      Op
 	Name    string
-	ID      uint64        // SetAge, Delete: the id that the topic must have; 0: any. Create: the lowest id that it may get
-	Age     time.Duration // Create, SetAge: how long the topic keeps records; 0: as the cluster does
-	First   record.Offset // Create, Start: the offset of the first record
-	Creator uint64        // Create: as in Batch
-	Time    int64         // the leader's clock, unix ns
+	ID      uint64             // Update, Delete: the id that the topic must have; 0: any. Create: the lowest id that it may get
+	Config  record.TopicConfig // Create, Update
+	Fields  record.TopicFields // Update: the fields of Config to set
+	First   record.Offset      // Create, Start: the offset of the first record
+	Creator uint64             // Create: as in Batch
+	Time    int64              // the leader's clock, unix ns
 }
 
 func (c *TopicChange) String() string {
 	switch c.Op {
 	case Create:
-		return fmt.Sprintf("create topic %s at offset %d, age %s", c.Name, c.First, c.Age)
+		return fmt.Sprintf("create topic %s at offset %d, %s", c.Name, c.First, c.Config)
 	case Start:
 		return fmt.Sprintf("start topic %s at offset %d", c.Name, c.First)
-	case SetAge:
-		return fmt.Sprintf("set topic %s to age %s", c.Name, c.Age)
+	case Update:
+		return fmt.Sprintf("set topic %s to %s", c.Name, c.Config)
 	}
 	return "delete topic " + c.Name
 }
 
 // Check returns a *record.InvalidError unless nodes can apply the change.
 func (c *TopicChange) Check() error {
-	switch {
-	case c.Age < 0:
-		return &record.InvalidError{Field: "retain_seconds", Why: "the age is negative"}
+	switch err := c.Config.Check(); {
+	case err != nil:
+		return err
+	case c.Op == Update && c.Fields != storedTopicFields:
+		return &record.InvalidError{Field: "retain_seconds", Why: "an update of a topic must set it"}
 	case c.Op == Create && c.ID > math.MaxInt64:
 		return &record.InvalidError{Field: "topic_id", Why: "the id is too large"}
 	case c.Op == Start && c.First > maxStartOffset:
@@ -94,7 +97,7 @@ func (c *TopicChange) Check() error {
 // ChangeTopic returns the control entry of a change that Check accepts.
 func ChangeTopic(c TopicChange) []byte {
 	b := AppendName([]byte{kindControl, controlTopic, byte(c.Op)}, c.Name)
-	return AppendU64(b, c.ID, uint64(c.Age), uint64(c.First), c.Creator, uint64(c.Time))
+	return AppendU64(AppendTopicConfig(AppendU64(b, c.ID), c.Config), uint64(c.First), c.Creator, uint64(c.Time))
 }
 
 // Floor makes all topics with the retention age Age drop their records below Position.
@@ -120,11 +123,14 @@ func decodeTopics(typ byte, body []byte) (c Control, err error) {
 		c.Limits = new(f.Limits())
 	case controlTopic:
 		c.Topic = &TopicChange{
-			Op: Op(f.U8()), Name: f.Name(), ID: f.U64(), Age: time.Duration(f.U64()),
+			Op: Op(f.U8()), Name: f.Name(), ID: f.U64(), Config: f.TopicConfig(),
 			First: record.Offset(f.U64()), Creator: f.U64(), Time: int64(f.U64()),
 		}
 		if op := c.Topic.Op; op < Create || op > Start {
 			return Control{}, &unknownKindError{fmt.Sprintf("change %d of a topic", op)}
+		}
+		if c.Topic.Op == Update {
+			c.Topic.Fields = storedTopicFields
 		}
 		err = c.Topic.Check()
 	default:

@@ -15,7 +15,7 @@ var (
 	someConsumers = []entry.Progress{
 		{Consumer: record.Consumer{Topic: "a", Name: "c"}, Next: 9},
 		{
-			Consumer: record.Consumer{Topic: "a", Name: "q", Queue: true}, Next: 8, Settings: entry.DefaultSettings(),
+			Consumer: record.Consumer{Topic: "a", Name: "q", Queue: true}, Next: 8, QueueConfig: record.DefaultQueueConfig(),
 			Dead: 1, Skipped: 2, Open: []entry.Open{{Offset: 3, Failures: 2, Due: 77}, {Offset: 6}},
 		},
 	}

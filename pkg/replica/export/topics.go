@@ -1,7 +1,6 @@
 package export
 
 import (
-	"encoding/binary"
 	"fmt"
 	"math"
 	"time"
@@ -17,8 +16,8 @@ const maxTopics = 1 << 18
 type Topic struct {
 	Name        string
 	First, Next record.Offset // the export has the records [First, Next)
-	Age         time.Duration // how long the topic keeps records; 0: as the cluster does
-	ID          uint64        // an import keeps it, since consumers store it beside their offsets
+	Config      record.TopicConfig
+	ID          uint64 // an import keeps it, since consumers store it beside their offsets
 }
 
 // Narrow limits a single topic to the offsets [from, to), or returns an error if the topic lacks some of them. A lower
@@ -50,7 +49,7 @@ func Narrow(topics []Topic, from, to record.Offset) error {
 // every logd reads, if that loses nothing.
 func NewHeader(cluster string, topics []Topic, consumers ...entry.Progress) Header {
 	h := Header{Cluster: cluster, MadeAt: time.Now().UnixNano(), Topics: topics, Consumers: fitConsumers(topics, consumers)}
-	if len(topics) == 1 && topics[0].Name == record.DefaultTopic && topics[0].Age == 0 && h.Consumers == nil {
+	if len(topics) == 1 && topics[0].Name == record.DefaultTopic && topics[0].Config.NonZero() == 0 && h.Consumers == nil {
 		h.First, h.Topics = topics[0].First, nil
 	}
 	return h
@@ -85,10 +84,8 @@ func Default(topics []Topic) Topic {
 
 func appendTopic(b []byte, t Topic) []byte {
 	at := len(b)
-	b = binary.LittleEndian.AppendUint64(b, uint64(t.First))
-	b = binary.LittleEndian.AppendUint64(b, uint64(t.Next))
-	b = binary.LittleEndian.AppendUint64(b, uint64(t.Age))
-	b = binary.LittleEndian.AppendUint64(b, t.ID)
+	b = entry.AppendU64(b, uint64(t.First), uint64(t.Next))
+	b = entry.AppendU64(entry.AppendTopicConfig(b, t.Config), t.ID)
 	b = appendChecksum(append(b, byte(len(t.Name))), at)
 	return appendChecksum(append(b, t.Name...), at+topicBytes)
 }
@@ -98,7 +95,7 @@ func (x *Reader) readTopics(n uint64) (topics []Topic, _ error) {
 	if n == 0 || n > maxTopics {
 		return nil, x.errorf("%d topics", n)
 	}
-	for le := binary.LittleEndian; n > 0; n-- {
+	for range n {
 		b, err := x.take(topicBytes)
 		if err != nil {
 			return nil, err
@@ -106,8 +103,9 @@ func (x *Reader) readTopics(n uint64) (topics []Topic, _ error) {
 		if !hasValidChecksum(b) {
 			return nil, x.errorf("checksum of a topic")
 		}
-		t := Topic{First: record.Offset(le.Uint64(b)), Next: record.Offset(le.Uint64(b[8:])), Age: time.Duration(le.Uint64(b[16:])), ID: le.Uint64(b[24:])}
-		length := int(b[32])
+		f := entry.Fields{Rest: b}
+		t := Topic{First: record.Offset(f.U64()), Next: record.Offset(f.U64()), Config: f.TopicConfig(), ID: f.U64()}
+		length := int(f.U8())
 		if b, err = x.take(length + 4); err != nil {
 			return nil, err
 		}
@@ -137,8 +135,8 @@ func newTally(h Header) (tally, error) {
 			return c, err
 		case t.Name <= prevName:
 			return c, fmt.Errorf("topic %q follows %q", t.Name, prevName)
-		case t.First > t.Next || t.Age < 0 || c.hasTopics && t.Next > math.MaxInt64:
-			return c, fmt.Errorf("topic %q has the offsets [%d, %d) and the age %v", t.Name, t.First, t.Next, t.Age)
+		case t.First > t.Next || t.Config.Check() != nil || c.hasTopics && t.Next > math.MaxInt64:
+			return c, fmt.Errorf("topic %q has the offsets [%d, %d) and the %v", t.Name, t.First, t.Next, t.Config)
 		}
 		c.remaining, prevName = append(c.remaining, t), t.Name
 	}

@@ -165,7 +165,7 @@ func (m *Machine) createConsumer(change *entry.ConsumerChange, result *Result) V
 // state from then on.
 func (s *topics) configure(c *Consumer, change *entry.ConsumerChange) Verdict {
 	next := *c
-	next.Settings = c.With(change.Settings, change.SettingsMask)
+	next.QueueConfig = c.With(change.QueueConfig, change.Fields)
 	switch {
 	case next.MaxOpen < c.MaxOpen:
 		return Shrinks

@@ -3,7 +3,6 @@ package machine
 import (
 	"cmp"
 	"slices"
-	"time"
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
@@ -23,11 +22,11 @@ type Link struct {
 
 // Origin names the topic that a topic copies. It is zero for a topic that never was a copy.
 type Origin struct {
-	ID       uint64        // the id of the topic in the peer
-	Seen     record.Offset // the highest next offset that a mirror has reported for the source topic
-	Until    record.Offset // if Promoted: the records from here on are this cluster's own
-	Age      time.Duration // the source topic's last known age
-	Link     uint32        // index in Links
+	ID       uint64             // the id of the topic in the peer
+	Seen     record.Offset      // the highest next offset that a mirror has reported for the source topic
+	Until    record.Offset      // if Promoted: the records from here on are this cluster's own
+	Config   record.TopicConfig // the source topic's last known configuration
+	Link     uint32             // index in Links
 	Promoted bool
 }
 
@@ -183,12 +182,12 @@ func (m *Machine) bind(link int, b *entry.Binding, skip bool) Verdict {
 	}
 	if !t.IsCopy() {
 		s.charge(0, originSize-t.Origin.size())
-		t.Origin = Origin{Link: uint32(link), ID: b.SourceID, Age: t.Age} // so a new copy gets the source's age
+		t.Origin = Origin{Link: uint32(link), ID: b.SourceID, Config: t.Config} // so a new copy gets the source's configuration
 		m.startAt(t, b.First)
 	}
 	t.Origin.Seen = max(t.Origin.Seen, b.Seen)
-	if t.Origin.Age != b.Age { // an age that was set here stays until the source changes its own
-		t.Origin.Age, t.Age = b.Age, b.Age
+	if changed := t.Origin.Config.Diff(b.Config); changed != 0 { // a property that was set here stays until the source changes its own
+		t.Origin.Config, t.Config = b.Config, t.Config.With(b.Config, changed)
 		s.Changes++
 	}
 	return Accepted

@@ -75,9 +75,9 @@ func TestOnlyTheOriginWritesACopyUntilThePromotion(t *testing.T) {
 	m.requireVerdict(machine.Conflict, bindEntry(entry.Binding{Name: "taken", SourceID: 6, First: 1}))
 	m.requireVerdict(machine.Conflict, bindEntry(entry.Binding{Name: "taken", SourceID: 6, TargetID: 2, First: 5}))
 	m.requireVerdict(machine.NotFound, bindEntry(entry.Binding{Name: "unmatched", SourceID: 6}))
-	m.requireVerdict(machine.Accepted, bindEntry(entry.Binding{Name: "t", SourceID: 7, First: 10, Seen: 20, Age: time.Hour}))
+	m.requireVerdict(machine.Accepted, bindEntry(entry.Binding{Name: "t", SourceID: 7, First: 10, Seen: 20, Config: record.TopicConfig{RetainAge: time.Hour}}))
 	// A second mirror would send this binding.
-	m.requireVerdict(machine.Accepted, bindEntry(entry.Binding{Name: "t", SourceID: 7, First: 15, Age: time.Hour}))
+	m.requireVerdict(machine.Accepted, bindEntry(entry.Binding{Name: "t", SourceID: 7, First: 15, Config: record.TopicConfig{RetainAge: time.Hour}}))
 	m.requireVerdict(machine.Conflict, bindEntry(entry.Binding{Name: "t", SourceID: 8, First: 10}))
 	m.requireVerdict(machine.Mirrored, writeEntry("t"))
 	m.requireVerdict(machine.Mirrored, entry.ChangeTopic(entry.TopicChange{Op: entry.Start, Name: "t", First: 99}))
@@ -114,7 +114,7 @@ func TestOnlyTheOriginWritesACopyUntilThePromotion(t *testing.T) {
 	m.requireVerdict(machine.Accepted, writeEntry("t"))
 	m.requireVerdict(machine.Accepted, linkEntry(entry.Promote, sourceUUID, "t*"))
 	topic, _ := m.Topic("t")
-	require.Equal(t, machine.Origin{ID: 7, Seen: 20, Until: 12, Age: time.Hour, Promoted: true}, topic.Origin)
+	require.Equal(t, machine.Origin{ID: 7, Seen: 20, Until: 12, Config: record.TopicConfig{RetainAge: time.Hour}, Promoted: true}, topic.Origin)
 	require.Equal(t, "beabc0f793bfb72b", fmt.Sprintf("%.8x", sha256.Sum256(m.Encode())), "the format of entries or of the state has changed")
 	m.requireVerdict(machine.Accepted, entry.ChangeTopic(entry.TopicChange{Op: entry.Delete, Name: "t"}))
 }
@@ -157,11 +157,11 @@ func TestATruncatedMirrorChangeIsRefused(t *testing.T) {
 // replaces it.
 func TestANewCopyGetsTheAgeOfItsSource(t *testing.T) {
 	m := newTarget(t)
-	m.requireVerdict(machine.Accepted, entry.ChangeTopic(entry.TopicChange{Op: entry.Create, Name: "t", Age: time.Second}))
+	m.requireVerdict(machine.Accepted, entry.ChangeTopic(entry.TopicChange{Op: entry.Create, Name: "t", Config: record.TopicConfig{RetainAge: time.Second}}))
 	m.requireVerdict(machine.Accepted, linkEntry(entry.Follow, sourceUUID, "t"))
 	m.requireVerdict(machine.Accepted, bindEntry(entry.Binding{Name: "t", SourceID: 7}))
 	copied, _ := m.Topic("t")
-	require.Zero(t, copied.Age)
+	require.Zero(t, copied.Config.RetainAge)
 }
 
 func TestACopyOfDeadLettersCanBeReplaced(t *testing.T) {
@@ -169,7 +169,7 @@ func TestACopyOfDeadLettersCanBeReplaced(t *testing.T) {
 	m.requireVerdict(machine.Accepted, linkEntry(entry.Follow, sourceUUID, "t"))
 	m.requireVerdict(machine.Accepted, bindEntry(entry.Binding{Name: "t", SourceID: 7}, entry.Binding{Name: "t.dead", SourceID: 8}))
 	m.requireVerdict(machine.Accepted, entry.ChangeMirror(entry.MirrorChange{Op: entry.Bind, Peer: sourceUUID, Consumers: []entry.CopiedConsumer{
-		{SourceID: 7, Progress: entry.Progress{Consumer: record.Consumer{Topic: "t", Name: "q", Queue: true}, Settings: entry.DefaultSettings()}},
+		{SourceID: 7, Progress: entry.Progress{Consumer: record.Consumer{Topic: "t", Name: "q", Queue: true}, QueueConfig: record.DefaultQueueConfig()}},
 	}}))
 	m.requireVerdict(machine.Accepted, entry.ChangeTopic(entry.TopicChange{Op: entry.Delete, Name: "t.dead"}))
 	m.requireVerdict(machine.Accepted, bindEntry(entry.Binding{Name: "t.dead", SourceID: 9}))

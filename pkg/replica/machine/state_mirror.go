@@ -3,7 +3,6 @@ package machine
 import (
 	"encoding/binary"
 	"fmt"
-	"time"
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
@@ -50,7 +49,8 @@ func (s *topics) encodeLinks(b []byte) []byte {
 	begin := len(b)
 	for _, t := range s.byID {
 		if o := &t.Origin; o.ID != 0 {
-			b = entry.AppendU64(b, t.ID, o.ID, uint64(o.Seen), uint64(o.Until), uint64(o.Age))
+			b = entry.AppendU64(b, t.ID, o.ID, uint64(o.Seen), uint64(o.Until))
+			b = entry.AppendTopicConfig(b, o.Config)
 			if b = append(binary.LittleEndian.AppendUint32(b, o.Link), 0); o.Promoted {
 				b[len(b)-1] = 1
 			}
@@ -80,7 +80,7 @@ func (s *topics) decodeLinks(f *entry.Fields) error {
 	last := -1
 	for range f.U64() {
 		i, exists := s.search(f.U64())
-		o := Origin{ID: f.U64(), Seen: record.Offset(f.U64()), Until: record.Offset(f.U64()), Age: time.Duration(f.U64()), Link: f.U32(), Promoted: f.U8() != 0}
+		o := Origin{ID: f.U64(), Seen: record.Offset(f.U64()), Until: record.Offset(f.U64()), Config: f.TopicConfig(), Link: f.U32(), Promoted: f.U8() != 0}
 		if f.Short || !exists || i <= last || o.ID == 0 || o.Link >= uint32(len(s.links)) {
 			return fmt.Errorf("%w: origin of a topic", ErrMalformed)
 		}

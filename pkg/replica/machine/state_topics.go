@@ -2,7 +2,6 @@ package machine
 
 import (
 	"fmt"
-	"time"
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
@@ -17,7 +16,7 @@ import (
 //	| deleted u64 | {name length u8, name, time i64}...   (oldest first)
 //	| consumers u64 | {progress as in entries, epoch u64, creator u64, term u64, leased until i64}...   (sorted)
 //	topic: name length u8 | name | id u64 | next u64 | end u64 | floor u64 | bytes u64
-//	       | last write i64 | age i64 | creator u64
+//	       | last write i64 | configuration | creator u64
 const topicsVersion = 2
 
 // stateSize returns how many bytes the topic with that name takes in the state.
@@ -28,7 +27,8 @@ func (s *topics) encode(b []byte) []byte {
 	b = entry.AppendU64(s.Limits.Append(b), uint64(s.Split), s.SplitBytes, s.NextID, s.Changes, uint64(s.minute), s.created, uint64(len(s.byID)))
 	for _, t := range s.byID {
 		b = entry.AppendU64(entry.AppendName(b, t.Name),
-			t.ID, uint64(t.Next), uint64(t.PositionAfter), uint64(t.Floor), t.Bytes, uint64(t.LastWrite), uint64(t.Age), t.Creator)
+			t.ID, uint64(t.Next), uint64(t.PositionAfter), uint64(t.Floor), t.Bytes, uint64(t.LastWrite))
+		b = entry.AppendU64(entry.AppendTopicConfig(b, t.Config), t.Creator)
 	}
 	b = entry.AppendU64(b, uint64(len(s.deleted)))
 	for _, d := range s.deleted {
@@ -53,7 +53,7 @@ func decodeTopics(f *entry.Fields, next record.Position) (*topics, error) {
 	for range f.U64() {
 		t := &Topic{
 			Name: f.Name(), ID: f.U64(), Next: record.Offset(f.U64()), PositionAfter: record.Position(f.U64()), Floor: record.Position(f.U64()),
-			Bytes: f.U64(), LastWrite: int64(f.U64()), Age: time.Duration(f.U64()), Creator: f.U64(),
+			Bytes: f.U64(), LastWrite: int64(f.U64()), Config: f.TopicConfig(), Creator: f.U64(),
 		}
 		if f.Short || record.CheckTopic(t.Name) != nil || s.byName[t.Name] != nil || t.ID <= last || t.ID >= s.NextID || t.PositionAfter > next {
 			return nil, fmt.Errorf("%w: topic %q", ErrMalformed, t.Name)

@@ -31,8 +31,8 @@ type Topic struct {
 	Floor         record.Position // the topic's records below this position count as deleted
 	Bytes         uint64          // the total size of all records that it ever got
 	LastWrite     int64           // timestamp of its newest batch; 0: none since topics were enabled
-	Age           time.Duration   // how long it keeps records; 0: as the cluster does
-	Creator       uint64          // as in entry.Batch
+	Config        record.TopicConfig
+	Creator       uint64 // as in entry.Batch
 	Origin        Origin
 }
 
@@ -255,11 +255,11 @@ func (m *Machine) changeTopic(c *entry.TopicChange, result *Result) Verdict {
 		}
 		s.NextID = max(s.NextID, c.ID)
 		t = s.create(c.Name, c.Creator, c.Time)
-		t.Age, t.Next = c.Age, c.First
+		t.Config, t.Next = c.Config, c.First
 	case t == nil || c.ID != 0 && c.ID != t.ID:
 		return NotFound
-	case c.Op == entry.SetAge:
-		t.Age = c.Age
+	case c.Op == entry.Update:
+		t.Config = t.Config.With(c.Config, c.Fields)
 		s.Changes++
 	case s.isDeadLetterTopic(t.Name) && !t.IsCopy(): // a copy may be deleted, because the mirror recreates it
 		return InUse
@@ -285,7 +285,7 @@ func (m *Machine) raiseFloors(floors ...entry.Floor) {
 	}
 	m.Lowest = m.Next
 	for _, t := range m.topics.byID {
-		if t.Floor = max(t.Floor, byAge[t.Age]); t.HasRecords() {
+		if t.Floor = max(t.Floor, byAge[t.Config.RetainAge]); t.HasRecords() {
 			m.Lowest = min(m.Lowest, t.Floor)
 		}
 	}

@@ -76,14 +76,14 @@ func (x *exporter) plan(name string, from, to record.Offset) error {
 		return err
 	}
 	for _, t := range x.topics {
-		x.Topics = append(x.Topics, export.Topic{Name: t.Name, First: t.Lowest, Next: t.Next, Age: t.Age, ID: t.ID})
+		x.Topics = append(x.Topics, export.Topic{Name: t.Name, First: t.Lowest, Next: t.Next, Config: t.Config, ID: t.ID})
 		x.Consumers = append(x.Consumers, t.Consumers...)
 	}
 	if err := export.Narrow(x.Topics, from, to); err != nil {
 		return errors.Join(fmt.Errorf("select from this node's committed records: %w", err), damage)
 	}
 	if t, ok := m.Topic(name + record.DeadSuffix); ok && name != "" && slices.ContainsFunc(x.Consumers, func(p entry.Progress) bool { return p.Queue }) {
-		x.deadLetterTopics = []export.Topic{{Name: t.Name, First: t.Next, Next: t.Next, Age: t.Age, ID: t.ID}}
+		x.deadLetterTopics = []export.Topic{{Name: t.Name, First: t.Next, Next: t.Next, Config: t.Config, ID: t.ID}}
 	}
 	return nil
 }

@@ -74,9 +74,9 @@ func (im Import) Run(from io.Reader) (out ImportResult, err error) {
 	for i := range x.Header.Topics {
 		t := &x.Header.Topics[i]
 		if im.WithoutAges {
-			t.Age = 0
+			t.Config.RetainAge = 0
 		}
-		ages[t.Name] = t.Age
+		ages[t.Name] = t.Config.RetainAge
 	}
 	out.Expired = map[string]uint64{}
 	dir := path.Join(im.Home, im.Dir)
@@ -211,9 +211,9 @@ func (i *importer) createTopics() error {
 		return err
 	}
 	for _, t := range slices.SortedFunc(slices.Values(topics), func(a, b export.Topic) int { return cmp.Compare(a.ID, b.ID) }) {
-		c := entry.TopicChange{Op: entry.Create, Name: t.Name, ID: t.ID, Age: t.Age, First: t.First, Time: i.x.Header.MadeAt}
+		c := entry.TopicChange{Op: entry.Create, Name: t.Name, ID: t.ID, Config: t.Config, First: t.First, Time: i.x.Header.MadeAt}
 		if t.Name == record.DefaultTopic {
-			c.Op, c.ID, c.First = entry.SetAge, 0, 0
+			c.Op, c.Fields, c.ID, c.First = entry.Update, record.AllTopicFields, 0, 0
 		}
 		if err := i.append(entry.ChangeTopic(c)); err != nil {
 			return err

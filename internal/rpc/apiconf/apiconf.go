@@ -1,0 +1,101 @@
+// Package apiconf converts the configurations of topics and queues to and from the fields of gRPC messages.
+// It refuses a number that its type cannot hold. The Check methods of the configurations check the ranges.
+package apiconf
+
+import (
+	"fmt"
+	"math"
+	"time"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// maxRetainSeconds is a hundred years.
+const maxRetainSeconds = 100 * 365 * 24 * 60 * 60
+
+// ClientMessage is a message of log.v1 with a topic's configuration.
+type ClientMessage interface{ GetRetainSeconds() uint64 }
+
+// NodeMessage is a message of node.v1 with a topic's configuration.
+type NodeMessage interface{ GetRetainNanos() int64 }
+
+// FromTopic returns the configuration in a message that a node has sent or accepted.
+func FromTopic(m ClientMessage) record.TopicConfig {
+	return record.TopicConfig{RetainAge: time.Duration(m.GetRetainSeconds()) * time.Second}
+}
+
+// FromRequest returns the configuration that a client asks for.
+func FromRequest(m ClientMessage) (record.TopicConfig, error) {
+	if seconds := m.GetRetainSeconds(); seconds > maxRetainSeconds {
+		return record.TopicConfig{}, apierr.Invalid{Field: "retain_seconds", Why: fmt.Sprintf("%d is more than a hundred years", seconds)}
+	}
+	return FromTopic(m), nil
+}
+
+// TopicFields returns the fields that a request sets.
+func TopicFields(req *logv1.SetTopicRequest) record.TopicFields {
+	return ifSet(req.RetainSeconds, record.SetsRetainAge)
+}
+
+// FromNode returns the configuration in a message for a backup or a mirror.
+func FromNode(m NodeMessage) record.TopicConfig {
+	return record.TopicConfig{RetainAge: time.Duration(m.GetRetainNanos())}
+}
+
+// Topic puts c into m, and returns m.
+func Topic(c record.TopicConfig, m *logv1.Topic) *logv1.Topic {
+	m.RetainSeconds = uint64((c.RetainAge + time.Second - 1) / time.Second)
+	return m
+}
+
+// BackupTopic puts c into m, and returns m.
+func BackupTopic(c record.TopicConfig, m *nodev1.BackupTopic) *nodev1.BackupTopic {
+	m.RetainNanos = int64(c.RetainAge)
+	return m
+}
+
+// MirrorTopic puts c into m, and returns m.
+func MirrorTopic(c record.TopicConfig, m *nodev1.MirrorTopic) *nodev1.MirrorTopic {
+	m.RetainNanos = int64(c.RetainAge)
+	return m
+}
+
+// MirrorOrigin puts c into m, and returns m.
+func MirrorOrigin(c record.TopicConfig, m *nodev1.MirrorOrigin) *nodev1.MirrorOrigin {
+	m.RetainNanos = int64(c.RetainAge)
+	return m
+}
+
+// FromQueueSettings returns the configuration that a client asks for, and the fields that it sets. s may be nil.
+func FromQueueSettings(s *logv1.QueueSettings) (c record.QueueConfig, _ record.QueueFields, _ error) {
+	if s == nil {
+		return c, 0, nil
+	}
+	if n := s.GetMaxAttempts(); n > math.MaxUint8 {
+		return c, 0, apierr.Invalid{Field: "max_attempts", Why: fmt.Sprintf("a record has 1 to 255 attempts, not %d", n)}
+	}
+	c = record.QueueConfig{
+		Lease: time.Duration(s.GetLeaseMs()) * time.Millisecond, MaxAttempts: uint8(s.GetMaxAttempts()), MaxOpen: s.GetMaxInFlight(),
+		ByKey: s.GetByKey(), Paused: s.GetPaused(),
+	}
+	return c, ifSet(s.LeaseMs, record.SetsLease) | ifSet(s.MaxAttempts, record.SetsMaxAttempts) | ifSet(s.MaxInFlight, record.SetsMaxOpen) |
+		ifSet(s.ByKey, record.SetsByKey) | ifSet(s.Paused, record.SetsPaused), nil
+}
+
+// QueueSettings returns c as a message in which all fields are set.
+func QueueSettings(c record.QueueConfig) *logv1.QueueSettings {
+	return &logv1.QueueSettings{
+		LeaseMs: new(uint32(c.Lease.Milliseconds())), MaxAttempts: new(uint32(c.MaxAttempts)), MaxInFlight: new(c.MaxOpen),
+		ByKey: new(c.ByKey), Paused: new(c.Paused),
+	}
+}
+
+func ifSet[Value uint32 | uint64 | bool, Fields ~uint8](optional *Value, field Fields) Fields {
+	if optional == nil {
+		return 0
+	}
+	return field
+}

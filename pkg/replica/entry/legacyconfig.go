@@ -1,0 +1,41 @@
+package entry
+
+import (
+	"encoding/binary"
+	"time"
+
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// The configurations of format 2, in entries, checkpoints and backups. Durations are nanoseconds.
+//
+//	topic  retention period i64
+//	queue  lease i64 | max attempts u8 | max open u32 | flags u8 (1: by key, 2: paused)
+const (
+	queueConfigSize = 8 + 1 + 4 + 1
+
+	// storedTopicFields are the fields that an update of a topic sets. Its entry has no space for a selection.
+	storedTopicFields = record.SetsRetainAge
+)
+
+// AppendTopicConfig appends the stored form of c.
+func AppendTopicConfig(b []byte, c record.TopicConfig) []byte {
+	return AppendU64(b, uint64(c.RetainAge))
+}
+
+// TopicConfig returns what AppendTopicConfig wrote. The caller checks it.
+func (f *Fields) TopicConfig() record.TopicConfig {
+	return record.TopicConfig{RetainAge: time.Duration(f.U64())}
+}
+
+func appendQueueConfig(b []byte, c record.QueueConfig) []byte {
+	b = binary.LittleEndian.AppendUint32(append(AppendU64(b, uint64(c.Lease)), c.MaxAttempts), c.MaxOpen)
+	return append(b, flagIf(c.ByKey, 1)|flagIf(c.Paused, 2))
+}
+
+func (f *Fields) queueConfig() record.QueueConfig {
+	c := record.QueueConfig{Lease: time.Duration(f.U64()), MaxAttempts: f.U8(), MaxOpen: f.U32()}
+	flags := f.U8()
+	c.ByKey, c.Paused = flags&1 != 0, flags&2 != 0
+	return c
+}
