@@ -213,48 +213,43 @@ func TestAliceProducesAndBobConsumes(t *testing.T) {
 
 // While one principal of a gateway is refused over and over, another produces undisturbed.
 func TestARefusedPrincipalDisturbsNoOtherPrincipal(t *testing.T) {
+	t.Parallel()
 	p := startACLCluster(t)
 	alice, bob := p.conns("alice", 2)["gateway"], p.conns("bob", 3)["gateway"]
 	var refused, appended atomic.Int64
-	p.underOneLeader(func(*harness.Node) error { // a change of leader causes retries
-		ctx, stop := context.WithCancel(p.ctx)
-		defer stop()
-		retried := p.gauge(p.gateway.Admin, "logproxy_forward_append_retries_total")
-		targets := [2]int64{refused.Load() + 300, appended.Load() + 300}
-		var wg sync.WaitGroup
-		for range 8 {
-			wg.Go(func() {
-				for ctx.Err() == nil {
-					if err := produceUnary(p.ctx, bob); status.Code(err) != codes.PermissionDenied {
-						t.Errorf("bob: got %v, want PermissionDenied", err)
-						return
-					}
-					refused.Add(1)
+	ctx, stop := context.WithCancel(p.ctx)
+	defer stop()
+	retried := p.gauge(p.gateway.Admin, "logproxy_forward_append_retries_total")
+	var wg sync.WaitGroup
+	for range 8 {
+		wg.Go(func() {
+			for ctx.Err() == nil {
+				if err := produceUnary(p.ctx, bob); status.Code(err) != codes.PermissionDenied {
+					t.Errorf("bob: got %v, want PermissionDenied", err)
+					return
 				}
-			})
-			wg.Go(func() {
-				for ctx.Err() == nil {
-					if err := produceUnary(p.ctx, alice); err != nil {
-						t.Errorf("alice: unexpected error: %v", err)
-						return
-					}
-					appended.Add(1)
-				}
-			})
-		}
-		p.until("alice and bob each get 300 answers", func() error {
-			if refused.Load() < targets[0] || appended.Load() < targets[1] {
-				return fmt.Errorf("%d refused, %d appended", refused.Load(), appended.Load())
+				refused.Add(1)
 			}
-			return nil
 		})
-		stop()
-		wg.Wait()
-		if n := p.gauge(p.gateway.Admin, "logproxy_forward_append_retries_total") - retried; n > 0 {
-			return fmt.Errorf("the proxy resent %v of alice's batches", n)
+		wg.Go(func() {
+			for ctx.Err() == nil {
+				if err := produceUnary(p.ctx, alice); err != nil {
+					t.Errorf("alice: unexpected error: %v", err)
+					return
+				}
+				appended.Add(1)
+			}
+		})
+	}
+	p.until("alice and bob each get 300 answers", func() error {
+		if refused.Load() < 300 || appended.Load() < 300 {
+			return fmt.Errorf("%d refused, %d appended", refused.Load(), appended.Load())
 		}
 		return nil
 	})
+	stop()
+	wg.Wait()
+	require.Equal(t, retried, p.gauge(p.gateway.Admin, "logproxy_forward_append_retries_total"), "the proxy resent alice's batches")
 	next := p.nextOffset("bob")
 	require.Equal(t, appended.Load(), int64(next), "a refused record is in the log")
 }

@@ -51,6 +51,7 @@ func flood(ctx context.Context, n int, addresses ...string) (stop func()) {
 // An attacker who reaches the ports without a certificate can keep others out for a while, but takes no file
 // descriptors from the log. The node can still open segments.
 func TestFloodLeavesFileDescriptorsForTheLog(t *testing.T) {
+	t.Parallel()
 	w := prepare(t, nil)
 	for _, n := range w.Nodes {
 		appendConfig(t, n, "log { segment_size = \"64KiB\" }\n")

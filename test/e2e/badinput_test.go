@@ -3,7 +3,6 @@ package e2e_test
 import (
 	"context"
 	"crypto/tls"
-	"fmt"
 	"math"
 	"net"
 	"os"
@@ -27,6 +26,7 @@ import (
 
 // Each bad request gets a clear status, through the proxy and straight at the leader, and does not affect the log.
 func TestBadRequests(t *testing.T) {
+	t.Parallel()
 	w := startStable(t)
 	for name, conn := range map[string]*grpc.ClientConn{
 		"through the proxy":      w.naive(),
@@ -88,36 +88,33 @@ func requireOutOfRange(t *testing.T, err error, off uint64) {
 
 // Garbage on the port that gRPC and Raft share does not disturb other clients.
 func TestGarbageOnTheRPCPort(t *testing.T) {
-	w := start(t)
+	t.Parallel()
+	w := startStable(t)
 	tr := w.load()
 	tr.more(50)
 	garbage := []byte(strings.Repeat("\x00\xffGET / HTTP/1.1\r\n", 4096))
 
-	w.underOneLeader(func(leader *harness.Node) error {
-		t.Run("before the handshake", func(t *testing.T) {
-			conn, err := new(net.Dialer).DialContext(w.ctx, "tcp", leader.RPC)
+	leader := w.leader()
+	t.Run("before the handshake", func(t *testing.T) {
+		conn, err := new(net.Dialer).DialContext(w.ctx, "tcp", leader.RPC)
+		require.NoError(t, err)
+		sendUntilClosed(t, conn, garbage)
+	})
+	for _, alpn := range []string{tlsconf.ALPNgRPC, tlsconf.ALPNRaft} {
+		t.Run("after the handshake, "+alpn, func(t *testing.T) {
+			cert := "client"
+			if alpn == tlsconf.ALPNRaft {
+				cert = w.in(t).follower().Name
+			}
+			conf, err := w.TLS(cert, leader, alpn)
+			require.NoError(t, err)
+			conn, err := (&tls.Dialer{Config: conf}).DialContext(w.ctx, "tcp", leader.RPC)
 			require.NoError(t, err)
 			sendUntilClosed(t, conn, garbage)
 		})
-		for _, alpn := range []string{tlsconf.ALPNgRPC, tlsconf.ALPNRaft} {
-			t.Run("after the handshake, "+alpn, func(t *testing.T) {
-				cert := "client"
-				if alpn == tlsconf.ALPNRaft {
-					cert = w.in(t).follower().Name
-				}
-				conf, err := w.TLS(cert, leader, alpn)
-				require.NoError(t, err)
-				conn, err := (&tls.Dialer{Config: conf}).DialContext(w.ctx, "tcp", leader.RPC)
-				require.NoError(t, err)
-				sendUntilClosed(t, conn, garbage)
-			})
-		}
-		tr.more(100)
-		if now := w.leader(); now != leader {
-			return fmt.Errorf("the leader is %s, want %s", now.Name, leader.Name)
-		}
-		return nil
-	})
+	}
+	tr.more(100)
+	require.Equal(t, leader.Name, w.leader().Name)
 	tr.finish()
 }
 
@@ -152,6 +149,7 @@ func runProgram(t *testing.T, name string, args ...string) (code int, output str
 
 // A program that cannot start reports the problem, names its cause, and exits with code 1.
 func TestRefusesToStart(t *testing.T) {
+	t.Parallel()
 	w := start(t)
 	tr := w.load()
 	tr.more(50)
@@ -214,6 +212,7 @@ func TestRefusesToStart(t *testing.T) {
 
 // A certificate with the wrong role is also refused on a connection.
 func TestWrongRoleIsRefusedOnAConnection(t *testing.T) {
+	t.Parallel()
 	w := start(t)
 	leader := w.leader()
 	client := w.dial("client", leader)

@@ -13,10 +13,10 @@ import (
 
 // A leader that has one follower left stays leader while 64 clients produce records near the size limit.
 func TestLongBigRecordsWithANodeDown(t *testing.T) {
+	// Not parallel: it saturates the disk and the CPU.
 	long(t)
 	w := start(t)
-	before, err := w.Stats(w.ctx, w.leader())
-	require.NoError(t, err)
+	before := w.stats(w.leader())
 	require.NoError(t, w.follower().Kill())
 	var all sync.WaitGroup
 	var produced atomic.Int64
@@ -36,7 +36,6 @@ func TestLongBigRecordsWithANodeDown(t *testing.T) {
 	}
 	all.Wait()
 	t.Log(produced.Load(), "records")
-	after, err := w.Stats(w.ctx, w.leader())
-	require.NoError(t, err)
+	after := w.stats(w.leader())
 	require.Equal(t, before.GetTerm(), after.GetTerm(), "another leader was elected")
 }

@@ -216,7 +216,6 @@ func TestOneNodeIsMissing(t *testing.T) {
 // form the cluster first and the fourth joins them. Rarely, two nodes each pick a different set of three, and at least
 // one of the two has to wait for 'logd bootstrap forget'.
 func TestOneNodeTooMany(t *testing.T) {
-	slow(t)
 	t.Parallel()
 	waited := 0
 	for range 3 {
@@ -341,6 +340,7 @@ func (w *world) writePromises(promised ...*harness.Node) (uuid string) {
 
 // However many nodes had promised when all were killed, they form the promised cluster.
 func TestKilledAfterPromises(t *testing.T) {
+	t.Parallel()
 	for n := 1; n <= 3; n++ {
 		w := prepareNodes(t, 3)
 		uuid := w.writePromises(w.Nodes[:n]...)

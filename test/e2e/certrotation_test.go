@@ -25,7 +25,6 @@ import (
 // steps for the CA are a bundle of both CAs everywhere, new certificates, and the new CA alone. Clients notice
 // nothing, and at the end the old CA is not trusted.
 func TestCertificatesRotateUnderLoad(t *testing.T) {
-	slow(t)
 	t.Parallel()
 	w := prepare(t, nil, func(o *harness.Options) {
 		// Connections are renewed all the time, so that handshakes happen during each step of the rotation.
@@ -168,6 +167,7 @@ func (w *world) startGatewayProbe(gateway *harness.Proxy) *gatewayProbe {
 				return
 			}
 			v.served.Add(1)
+			harness.Sleep(ctx, 30*time.Millisecond) // leaves CPU for other tests
 		}
 	}()
 	w.t.Cleanup(func() { stop(); <-v.done })

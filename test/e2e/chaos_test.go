@@ -21,8 +21,9 @@ import (
 // too. Clients with their own session and request ids move between the two proxies, and have the same
 // guarantees.
 //
-// LOGD_CHAOS=5m sets the duration. LOGD_CHAOS_SEED repeats a run's order of events.
+// LOGD_CHAOS=5m sets the duration, and raises the load. LOGD_CHAOS_SEED repeats a run's order of events.
 func TestChaos(t *testing.T) {
+	t.Parallel()
 	w, injectFaults := prepareChaos(t)
 	c := newWorkload(w)
 	c.start()
@@ -35,7 +36,6 @@ func TestChaos(t *testing.T) {
 
 // prepareChaos starts a cluster with two proxies, and returns a function that calls injectFaults.
 func prepareChaos(t *testing.T) (*world, func(*workload)) {
-	slow(t)
 	length := 15 * time.Second
 	if v := os.Getenv("LOGD_CHAOS"); v != "" {
 		var err error

@@ -29,6 +29,7 @@ const (
 // TestChaosOverTopics is TestChaos over several topics, with conditional appends, atomic batches, cursors, queues, and
 // a topic that is repeatedly deleted and created again.
 func TestChaosOverTopics(t *testing.T) {
+	t.Parallel()
 	w, injectFaults := prepareChaos(t)
 	c := newWorkload(w, "orders", "audit")
 	c.extraTopics = []string{ledgerTopic}

@@ -72,6 +72,7 @@ func descriptors(files ...protoreflect.FileDescriptor) *descriptorpb.FileDescrip
 }
 
 func TestSystemPythonClient(t *testing.T) {
+	t.Parallel()
 	const python = "/usr/bin/python3" // Debian's Python, which finds the python3-grpcio package
 	if out, err := exec.Command(python, "-c", "import grpc, google.protobuf").CombinedOutput(); err != nil {
 		t.Skipf("SKIPPED: Debian's python3-grpcio and python3-protobuf are not here: %v\n%s", err, out)
@@ -98,6 +99,7 @@ func TestSystemPythonClient(t *testing.T) {
 
 // The README's program in Python, with a stub made from the .proto file.
 func TestSystemPythonHello(t *testing.T) {
+	t.Parallel()
 	const python, plugin = "/usr/bin/python3", "/usr/bin/grpc_python_plugin"
 	for _, argv := range [][]string{{python, "-c", "import grpc, google.protobuf"}, {"protoc", "--version"}, {"test", "-x", plugin}} {
 		if out, err := exec.Command(argv[0], argv[1:]...).CombinedOutput(); err != nil {
@@ -130,6 +132,7 @@ func TestSystemPythonHello(t *testing.T) {
 }
 
 func TestSystemGrpcurl(t *testing.T) {
+	t.Parallel()
 	grpcurl := clientTool(t, "grpcurl")
 	w := start(t)
 	ask := func(args ...string) (string, string, error) {
@@ -161,7 +164,7 @@ func TestSystemGrpcurl(t *testing.T) {
 	require.Contains(t, out, "logd-position: ")
 
 	// A tail reads all records and then ends at its deadline.
-	out, errs, err := w.runTool(grpcurl, "-plaintext", "-max-time", "2", "-d", `{"offset":"1"}`, w.proxy.Addr, "log.v1.Log/ConsumeStream")
+	out, errs, err := w.runTool(grpcurl, "-plaintext", "-max-time", "10", "-d", `{"offset":"1"}`, w.proxy.Addr, "log.v1.Log/ConsumeStream")
 	require.Error(t, err)
 	require.Contains(t, errs, "DeadlineExceeded")
 	require.Equal(t, 20, strings.Count(out, `"record"`))
@@ -176,6 +179,7 @@ func TestSystemGrpcurl(t *testing.T) {
 // A load generator's calls must all succeed and be in the log once each, even when the leader is killed during
 // the run.
 func TestSystemGhz(t *testing.T) {
+	t.Parallel()
 	ghz := clientTool(t, "ghz")
 	w := start(t)
 	type report struct {

@@ -1,3 +1,5 @@
+//go:build system
+
 package e2e_test
 
 import (
@@ -11,7 +13,7 @@ import (
 
 // Shells ask the program itself for completions. The test has bash run the command that the script registered,
 // as the tab key would.
-func TestShellCompletion(t *testing.T) {
+func TestSystemShellCompletion(t *testing.T) {
 	t.Parallel()
 	bash, err := exec.LookPath("bash")
 	if err != nil {

@@ -39,7 +39,8 @@ import (
 // The test starts the containers of deploy/docker as docs/ops/docker.md describes, with a naive client that
 // makes constant load. It cuts networks, kills containers alone and all at once, and restarts everything. Then
 // it counts each record.
-func TestSystemCompose(t *testing.T) {
+func TestSystemPackagedCompose(t *testing.T) {
+	t.Parallel()
 	c := newCompose(t)
 	c.runDocBlocks("docker")
 	c.checkImage()

@@ -54,7 +54,8 @@ func (invalidCodec) Unmarshal(b mem.BufferSlice, v any) error {
 // A call that the proxy serves itself gives a client the same result as a call to the leader. The test runs each case
 // directly against the leader and through the proxy.
 func TestProxyAnswersLikeTheLeader(t *testing.T) {
-	w := start(t)
+	t.Parallel()
+	w := startStable(t)
 	routes := []struct {
 		name string
 		conn *grpc.ClientConn

@@ -22,8 +22,8 @@ import (
 // Eight processes share a queue, and eight compete for a cursor. They are killed at random moments, and the
 // leader every few seconds. Each input gets one output in each of two topics.
 func TestLongEachInputHasOneOutput(t *testing.T) {
-	long(t)
 	t.Parallel()
+	long(t)
 	o := startConsumerWorld(t)
 	roles := []string{"queue", "cursor"} // each role reads the topic with the same name
 	o.createTopics(slices.Concat(roles, outputTopics("queue"), outputTopics("cursor"))...)
@@ -91,8 +91,8 @@ func TestLongEachInputHasOneOutput(t *testing.T) {
 // A consumer that is killed a thousand times handles every record in order, and never repeats one that it has
 // committed.
 func TestLongKilledConsumerMissesNothing(t *testing.T) {
-	long(t)
 	t.Parallel()
+	long(t)
 	const topic, kills = "orders", 1000
 	o := startConsumerWorld(t)
 	programs := []*harness.Process{o.consumerProcess("print", o.Proxy[0], topic, ""), o.consumerProcess("print", o.Proxy[1], topic, "")}

@@ -220,30 +220,21 @@ func (o consumerWorld) takeOver(topic string, kill func(owner *harness.Process) 
 	require.NoError(o.t, o.commit(topic, o.awaitDoneToken(standby, 2)))
 }
 
-// The owner of a cursor keeps it through a failover, because a new leader waits three seconds for the owner. The test
-// tries a second time, in case the machine stalls that long.
+// The owner of a cursor keeps it through a failover, because a new leader waits three seconds for the owner.
 func (o consumerWorld) ownerOutlivesLeader() {
-	slow(o.t)
-	for _, topic := range []string{"first-try", "second-try"} {
-		owner, standby, done := o.startOwnerAndStandby(topic)
-		o.failOver()
-		o.pause(4 * time.Second)
-		if err := o.commit(topic, done); err != nil {
-			o.t.Logf("%s: %v\n%s", topic, err, o.outputOf(owner))
-			continue
-		}
-		o.fill(topic, 3, 4)
-		o.awaitDoneToken(owner, 3)
-		require.Equal(o.t, 4, strings.Count(o.outputOf(owner), "got "), "the owner has each record once")
-		require.NotContains(o.t, o.outputOf(standby), "got ")
-		return
-	}
-	o.t.Fatal("the owner lost its cursor in the failover")
+	const topic = "failover"
+	owner, standby, done := o.startOwnerAndStandby(topic)
+	o.failOver()
+	o.pause(4 * time.Second)
+	require.NoError(o.t, o.commit(topic, done), "the owner lost its cursor in the failover")
+	o.fill(topic, 3, 4)
+	o.awaitDoneToken(owner, 3)
+	require.Equal(o.t, 4, strings.Count(o.outputOf(owner), "got "), "the owner has each record once")
+	require.NotContains(o.t, o.outputOf(standby), "got ")
 }
 
 // Eight workers fail some records and drop others, and the leader dies while each key has records left.
 func (o consumerWorld) keysKeepTheirOrder() {
-	slow(o.t)
 	const topic, records = "keyed", 120
 	o.fill(topic, 0, records)
 	o.createQueue(topic, consumerName, true)

@@ -84,7 +84,6 @@ func TestADamagedFollowerIsRepaired(t *testing.T) {
 }
 
 func TestADamagedFollowerWithTopicsIsRepaired(t *testing.T) {
-	slow(t)
 	t.Parallel()
 	w := startWithSmallSegments(t)
 	unnamed := w.load() // its first records are written before any named topic exists
@@ -176,6 +175,7 @@ func damageFollowers(tr *traffic) {
 
 // A leader whose disk corrupts a byte hands over leadership and repairs the damage. It never serves wrong data.
 func TestADamagedLeaderHandsOverAndIsRepaired(t *testing.T) {
+	t.Parallel()
 	w := startWithSmallSegments(t)
 	const marker = "a record that must never change"
 	off, err := produce(w.ctx, w.naive(), marker)

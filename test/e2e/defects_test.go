@@ -2,7 +2,6 @@ package e2e_test
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -38,7 +37,8 @@ func produce(ctx context.Context, conn grpc.ClientConnInterface, value string) (
 // offset was wrong.
 func TestDefect01KillLosesAcknowledgedRecords(t *testing.T) {
 	t.Parallel()
-	w := start(t)
+	w := prepare(t, nil, func(o *harness.Options) { o.Hold = 0 }) // the producers stop when the hold timeout expires
+	w.up()
 	tr := w.load()
 	tr.more(300)
 	for _, n := range w.Nodes {
@@ -91,6 +91,7 @@ func TestDefect02RestartDuplicatesRecords(t *testing.T) {
 
 // Defect 4: a stream at the end of the log kept a core busy.
 func TestDefect04IdleTailSpins(t *testing.T) {
+	// Not parallel: on a busy machine, spinning tails would get too little CPU to fail it.
 	w := start(t)
 	_, err := produce(w.ctx, w.naive(), "the only record")
 	require.NoError(t, err)
@@ -132,6 +133,7 @@ func (w *world) cpu() (sum time.Duration) {
 
 // Defect 5: any gossip member with an address became a voter.
 func TestDefect05ProxyBecomesVoter(t *testing.T) {
+	t.Parallel()
 	w := start(t)
 	_, err := produce(w.ctx, w.naive(), "the proxy is in gossip")
 	require.NoError(t, err)
@@ -156,6 +158,7 @@ func (w *world) peers() (ids []string) {
 // Defect 6: a failed member lost its vote at once, and an event about the node itself ended the loop that
 // handles events about the others.
 func TestDefect06FailedMemberIsRemoved(t *testing.T) {
+	t.Parallel()
 	w := start(t)
 	before := w.peers()
 	f := w.follower()
@@ -199,6 +202,7 @@ func (w *world) gossipStates(n *harness.Node) (map[string]string, error) {
 // Defect 8: a read after a write needed sleep(3 s), since followers lag and
 // nothing said so.
 func TestDefect08ReadAfterWriteNeedsSleep(t *testing.T) {
+	t.Parallel()
 	w := start(t)
 	writer, reader := w.naive(), logv1.NewLogClient(w.naive())
 	for i := range 300 {
@@ -214,7 +218,8 @@ func TestDefect08ReadAfterWriteNeedsSleep(t *testing.T) {
 // Defect 9: the port read a first byte with no deadline, so a silent client held a goroutine for ever.
 func TestDefect09SilentConnectionIsHeldForEver(t *testing.T) {
 	t.Parallel()
-	w := start(t)
+	w := prepare(t, nil, func(o *harness.Options) { o.NodeConfig = `limits { handshake_timeout = "3s" }` })
+	w.up()
 	n := w.leader()
 	conns := map[string]net.Conn{}
 	for name, first := range map[string]string{"a silent client": "", "half a handshake": "\x16\x03\x01\x02\x00\x01"} {
@@ -238,6 +243,7 @@ func TestDefect09SilentConnectionIsHeldForEver(t *testing.T) {
 // Defect 9, too: no checksum on records. A flipped bit in a node's file is never
 // served.
 func TestDefect09FlippedBitIsServed(t *testing.T) {
+	t.Parallel()
 	w := start(t)
 	conn := w.naive()
 	const marker = "a record that must never change"
@@ -354,20 +360,18 @@ func TestDefect09CheckpointCopiesTheLog(t *testing.T) {
 // Defect 10: a node that does not lead answered an untyped error, and a client
 // could not find the leader.
 func TestDefect10NotLeaderIsUntyped(t *testing.T) {
-	w := start(t)
-	w.underOneLeader(func(leader *harness.Node) error {
-		_, err := produce(w.ctx, w.dial("client", w.follower()), "to the wrong node")
-		return w.checkNotLeaderError(err, leader)
-	})
+	t.Parallel()
+	w := startStable(t)
+	leader := w.leader()
+	_, err := produce(w.ctx, w.dial("client", w.follower()), "to the wrong node")
+	w.requireNotLeader(err, leader)
 }
 
-// checkNotLeaderError returns an error unless err is NOT_LEADER with the leader's id and address.
-func (w *world) checkNotLeaderError(err error, leader *harness.Node) error {
+// requireNotLeader requires that err is NOT_LEADER with the leader's id and address.
+func (w *world) requireNotLeader(err error, leader *harness.Node) {
+	w.t.Helper()
 	info, _ := apierr.From(err)
 	got := []string{string(info.Reason), info.Code.String(), info.Metadata["address"], info.Metadata["leader"]}
 	want := []string{string(apierr.ReasonNotLeader), codes.FailedPrecondition.String(), leader.RPC, w.stats(leader).GetNodeId()}
-	if !slices.Equal(got, want) {
-		return fmt.Errorf("got %q, want %q: %w", got, want, cmp.Or(err, errors.New("there is no error")))
-	}
-	return nil
+	require.Equal(w.t, want, got, "%v", err)
 }

@@ -1,9 +1,18 @@
-// Package e2e tests the built binaries from outside. It kills, pauses and restarts three nodes and a proxy
-// under load, and then looks for every record on every node. It also has the tests of bad input, and the named
-// tests of those defects of prior art that are visible only from outside.
+// Package e2e tests the built programs from outside. It kills, pauses and restarts three nodes and a proxy under load,
+// and then looks for every record on every node. It also tests bad input, and runs the commands of the documentation.
 //
-// Some tests need root or docker, and carry the build tag system. They put every process on its own test host
-// (a network namespace or a container), or run the commands of README.md. Tests that mostly wait, for
-// heartbeats and for processes to start, use t.Parallel(), because two of them need little more of two cores
-// than one.
+// A test's name decides which target runs it:
+//
+//	TestReleased…, TestSmoke…  make test (go test -short); they need only Go
+//	TestUpgrade…               make upgrade; they need the programs of earlier releases
+//	TestSystemPackag…          make release-check; they build images
+//	other TestSystem…          make test-system; they need root or other programs, and the build tag system
+//	all others                 make test-e2e; make test-long runs only TestLong…
+//
+// Every test is parallel unless it says why not. Each cluster has its own folder and loopback subnet, and -parallel
+// bounds how many run at once. A test therefore shares the machine:
+//
+//   - It paces its clients, and waits for conditions. A deadline only ends a wait that hangs.
+//   - If it needs the leader to stay, it uses startStable. If it needs a certain leader, it uses elect.
+//   - It runs its scenario once. A second try would hide intermittent bugs.
 package e2e

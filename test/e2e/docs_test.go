@@ -22,12 +22,12 @@ var docRuns = map[string]struct {
 	folder, test string
 	markers      []string // the markers after "sh" of the blocks that it runs; nil: the test checks them itself
 }{
-	"README.md":              {"test/e2e", "TestSystemReadmeCluster", nil}, // and TestSystemReadmeIsRun
+	"README.md":              {"test/e2e", "TestSystemReadmeCluster", nil}, // and TestSmokeReadmeIsRun
 	"docs/clients.md":        {"test/e2e", "TestSystemHTTP", []string{"dev", "program"}},
 	"docs/http.md":           {"test/e2e", "TestSystemHTTP", []string{"dev"}},
 	"docs/ops/security.md":   {"test/e2e", "TestSystemHTTP", []string{"token"}},
 	"docs/ops/cluster.md":    {"test/e2e", "TestLongClusterRunbook", nil},
-	"docs/ops/docker.md":     {"test/e2e", "TestSystemCompose", []string{"docker", "docker trouble"}},
+	"docs/ops/docker.md":     {"test/e2e", "TestSystemPackagedCompose", []string{"docker", "docker trouble"}},
 	"docs/ops/kubernetes.md": {"test/deploy/k8s", "TestThePagesCommands", nil},
 	"docs/ops/mirror.md":     {"test/e2e", "TestSystemMirrorRunbook", []string{"mirror", "mirror until"}},
 	"docs/ops/nomad.md":      {"test/deploy/nomad", "TestThePagesCommands", nil},
@@ -92,7 +92,8 @@ func docBlocks(t *testing.T, doc string) (all []docBlock) {
 }
 
 // Every block of commands in the documentation is run by a test, or says why not.
-func TestDocumentedCommandsAreRun(t *testing.T) {
+func TestSmokeDocumentedCommandsAreRun(t *testing.T) {
+	t.Parallel()
 	for doc, run := range docRuns {
 		require.FileExists(t, filepath.Join(repo, doc))
 		sources, err := filepath.Glob(filepath.Join(repo, run.folder, "*_test.go"))
@@ -144,22 +145,23 @@ func TestDocumentedCommandsAreRun(t *testing.T) {
 }
 
 // Each message that the runbook explains exists in a program.
-func TestExplainedMessagesExist(t *testing.T) {
+func TestSmokeExplainedMessagesExist(t *testing.T) {
+	t.Parallel()
 	text := testutil.ReadFile(t, filepath.Join(repo, "docs/ops/cluster.md"))
 	_, table, ok := strings.Cut(text, "\n## What the log says\n")
 	require.True(t, ok)
-	sources := ""
+	var all strings.Builder
 	for _, dir := range []string{"cmd", "pkg", "config", "internal"} {
 		err := filepath.WalkDir(filepath.Join(repo, dir), func(path string, entry fs.DirEntry, err error) error {
 			if err == nil && strings.HasSuffix(path, ".go") && !strings.HasSuffix(path, "_test.go") {
-				sources += testutil.ReadFile(t, path)
+				all.WriteString(testutil.ReadFile(t, path))
 			}
 			return err
 		})
 		require.NoError(t, err)
 	}
 	// A message may be written in pieces.
-	sources = regexp.MustCompile(`"\s*\+\s*"`).ReplaceAllString(sources, "")
+	sources := regexp.MustCompile(`"\s*\+\s*"`).ReplaceAllString(all.String(), "")
 	rows := regexp.MustCompile("(?m)^\\| (`.+?`) \\|").FindAllStringSubmatch(table, -1)
 	require.Greater(t, len(rows), 20)
 	for _, row := range rows {
@@ -170,7 +172,8 @@ func TestExplainedMessagesExist(t *testing.T) {
 }
 
 // Links inside a runbook lead somewhere.
-func TestRunbookLinks(t *testing.T) {
+func TestSmokeRunbookLinks(t *testing.T) {
+	t.Parallel()
 	text := testutil.ReadFile(t, filepath.Join(repo, "docs/ops/cluster.md"))
 	anchors := map[string]bool{}
 	for _, m := range regexp.MustCompile(`(?m)^#+ (.+)$`).FindAllStringSubmatch(text, -1) {
@@ -180,4 +183,49 @@ func TestRunbookLinks(t *testing.T) {
 	for _, m := range regexp.MustCompile(`\]\(#([^)]+)\)`).FindAllStringSubmatch(text, -1) {
 		require.True(t, anchors[m[1]], "no heading matches the link #%s", m[1])
 	}
+}
+
+// readmeCommandStart matches the beginning of a command.
+var readmeCommandStart = regexp.MustCompile(`^((make|logd|logproxy|grpcurl|curl|echo|cat|docker|go|for|export) |bin/|\./)`)
+
+// readmeCommands returns README.md's commands by marker, one string per command.
+func readmeCommands(t *testing.T) map[string][]string {
+	t.Helper()
+	found := make(map[string][]string)
+	for _, b := range docBlocks(t, "README.md") {
+		marker, isShell := b.shell()
+		if !isShell || strings.HasPrefix(marker, "not run: ") {
+			continue
+		}
+		for _, line := range b.commands() {
+			require.Regexp(t, readmeCommandStart, line, "each line of a runnable block must be a command")
+			found[marker] = append(found[marker], line)
+		}
+	}
+	return found
+}
+
+// Every shell block of README.md has a marker that a test in readme_test.go runs.
+func TestSmokeReadmeIsRun(t *testing.T) {
+	t.Parallel()
+	known := map[string]bool{"make": true, "dev": true, "local": true, "credentials": true, "node": true, "sidecar": true, "operator": true}
+	found := readmeCommands(t)
+	for marker := range found {
+		require.True(t, known[marker], "no test runs `sh %s`", marker)
+	}
+	require.Len(t, found, len(known))
+
+	// CI runs these make targets, except dev, which TestSystemReadmeDev covers.
+	makefile, err := os.ReadFile(filepath.Join(repo, "Makefile"))
+	require.NoError(t, err)
+	ci, err := os.ReadFile(filepath.Join(repo, ".ci", "run"))
+	require.NoError(t, err)
+	for _, line := range found["make"] {
+		target := strings.Fields(line)[1]
+		require.Contains(t, string(makefile), "\n"+target+": ", line)
+		if target != "dev" {
+			require.Regexp(t, `(?m)^\s*stage .*\bmake `+target+`( |$)`, string(ci), line)
+		}
+	}
+	require.Contains(t, string(makefile), "$(BIN)/logd dev $(DEV_FLAGS)\n")
 }

@@ -104,6 +104,7 @@ func TestProxyDrains(t *testing.T) {
 // TestProxyDrainsWithoutALeader: a proxy holds records that no node takes, and a command asks it to drain. It
 // ends in time, and reports that the records were not sent.
 func TestProxyDrainsWithoutALeader(t *testing.T) {
+	t.Parallel()
 	w := start(t)
 	p, err := w.AddProxy("drain_timeout = \"500ms\"\n")
 	require.NoError(t, err)

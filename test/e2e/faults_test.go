@@ -11,7 +11,7 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-func TestLeaderKilled(t *testing.T) {
+func TestSmokeLeaderKilled(t *testing.T) {
 	t.Parallel()
 	w := start(t)
 	tr := w.load()
@@ -26,6 +26,7 @@ func TestLeaderKilled(t *testing.T) {
 }
 
 func TestFollowerKilled(t *testing.T) {
+	t.Parallel()
 	w := start(t)
 	tr := w.load()
 	tr.more(300)
@@ -41,6 +42,7 @@ func TestFollowerKilled(t *testing.T) {
 // Clients notice a proxy's death: calls in progress have an unknown outcome. No acknowledged record is lost,
 // and none is duplicated.
 func TestProxyKilled(t *testing.T) {
+	t.Parallel()
 	w := start(t)
 	tr := w.load()
 	tr.more(300)
@@ -74,6 +76,7 @@ func TestLeaderPaused(t *testing.T) {
 }
 
 func TestAllNodesKilledAtOnce(t *testing.T) {
+	t.Parallel()
 	w := start(t)
 	tr := w.load()
 	tr.more(500)
@@ -87,11 +90,7 @@ func TestAllNodesKilledAtOnce(t *testing.T) {
 	require.NoError(t, w.Start())
 	tr.more(300)
 	require.NoError(t, w.Ready(w.ctx))
-	// The proxy holds produces for ten seconds. Three nodes may take longer to come back on a busy machine, so
-	// an error is allowed here. Loss, duplicates and gaps are not.
-	tr.halt()
-	v := tr.check()
-	tr.awaitTail(v.InLog)
+	tr.finish()
 }
 
 // A naive client does not notice a rolling restart with SIGTERM.

@@ -22,6 +22,7 @@ import (
 // On ext4 with a journal, a sync of the log flushes the disk once. Without zeros ahead of the log's end it takes two
 // flushes.
 func TestSystemACommitIsOneFlush(t *testing.T) {
+	t.Parallel()
 	if out, err := exec.CommandContext(t.Context(), "losetup", "--find").CombinedOutput(); err != nil {
 		t.Skipf("the test needs a loop device: %v: %s", err, out)
 	}

@@ -123,6 +123,7 @@ func (d *smallDiskWorld) check() {
 // the leader's and a follower's. Nodes are killed and restarted on a completely full disk. Produces are refused
 // in time, reads and Raft continue, and everything resumes by itself once there is room.
 func TestSystemFullDisk(t *testing.T) {
+	t.Parallel()
 	if !inOwnNetwork(t) {
 		return
 	}
@@ -131,7 +132,7 @@ func TestSystemFullDisk(t *testing.T) {
 	ctx, cancel := context.WithTimeoutCause(t.Context(), 6*time.Minute, errors.New("the test took too long"))
 	t.Cleanup(cancel)
 	c, err := harness.New(harness.Options{
-		Bin: bin, Dir: t.TempDir(), Heartbeat: time.Second,
+		Bin: bin, Dir: t.TempDir(), Heartbeat: longHeartbeat,
 		NodeConfig:  fmt.Sprintf("log {\n  segment_size = \"4MiB\"\n  reserve = \"%dMiB\"\n}\n", diskMiB/4),
 		ProxyConfig: "produce {\n  hold_timeout = \"2s\"\n}\n",
 	})

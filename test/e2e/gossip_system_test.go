@@ -63,12 +63,13 @@ func (w *world) awaitFailedMembers(n *harness.Node, want int) {
 // Raft stay open. That includes a leader that has restarted and never saw the node in gossip. The node stays,
 // keeps its vote and does its work. There is no election, and clients notice nothing.
 func TestSystemGossipBlocked(t *testing.T) {
+	t.Parallel()
 	needNft(t)
 	if !inOwnNetwork(t) {
 		return
 	}
 	h := newHosts(t)
-	w := prepare(t, h.Hosts, func(opt *harness.Options) {
+	w := prepare(t, h.Hosts, withLongHeartbeat, func(opt *harness.Options) {
 		opt.Nodes = 4 // so that three would be enough for the restarted leader below, which never saw four healthy nodes
 		opt.NodeConfig = "autopilot { dead_server_grace = \"1s\" }\n"
 	})
@@ -132,6 +133,7 @@ func TestSystemGossipBlocked(t *testing.T) {
 // Without any UDP the cluster forms and the proxy finds it. The death of a node is noticed, and the node comes
 // back. Every process reports what is wrong with the network.
 func TestSystemUDPBlocked(t *testing.T) {
+	t.Parallel()
 	needNft(t)
 	if !inOwnNetwork(t) {
 		return
@@ -176,7 +178,7 @@ func TestSystemUDPBlocked(t *testing.T) {
 // startWithoutUDP starts a cluster and a proxy on hosts that drop all UDP.
 func startWithoutUDP(t *testing.T) (*world, *hosts) {
 	h := newHosts(t)
-	w := prepare(t, h.Hosts)
+	w := prepare(t, h.Hosts, withLongHeartbeat)
 	for _, i := range []int{1, 2, 3, 101} {
 		h.drop(i, "meta l4proto udp")
 	}

@@ -19,7 +19,9 @@ import (
 
 // withLongHeartbeat lengthens the heartbeat timeout, so that a busy machine does not cause elections. It is for tests
 // that need a stable leader. Each election takes longer, including the first.
-func withLongHeartbeat(opt *harness.Options) { opt.Heartbeat = 3 * time.Second }
+func withLongHeartbeat(opt *harness.Options) { opt.Heartbeat = longHeartbeat }
+
+const longHeartbeat = 3 * time.Second
 
 // startStable starts three nodes whose leader does not change when the machine is busy.
 func startStable(t *testing.T, tweaks ...func(*harness.Options)) *world {
@@ -52,24 +54,22 @@ func (w *world) awaitGossip(n *harness.Node, id, state string) {
 }
 
 // requireRaftUnchanged requires that f changes nothing in Raft: not the leader, the term or the configuration.
+// The cluster needs withLongHeartbeat.
 func (w *world) requireRaftUnchanged(f func()) {
 	w.t.Helper()
-	w.underOneLeader(func(leader *harness.Node) error {
-		before, peers := w.stats(leader), w.peers()
-		f()
-		after := w.stats(leader)
-		if after.GetState() != "leader" || after.GetTerm() != before.GetTerm() {
-			return fmt.Errorf("%s, which led term %d, is %s in term %d", leader.Name, before.GetTerm(), after.GetState(), after.GetTerm())
-		}
-		require.Equal(w.t, peers, w.peers())
-		return nil
-	})
+	leader := w.leader()
+	before, peers := w.stats(leader), w.peers()
+	f()
+	after := w.stats(leader)
+	require.Equal(w.t, "leader", after.GetState(), leader.Name)
+	require.Equal(w.t, before.GetTerm(), after.GetTerm(), "the term")
+	require.Equal(w.t, peers, w.peers())
 }
 
 // A node is repeatedly paused until gossip considers it failed, and then resumed. No node is removed, there is
 // no election, and clients notice nothing.
 func TestGossipFlaps(t *testing.T) {
-	slow(t)
+	t.Parallel()
 	w := startStable(t)
 	tr := w.load()
 	tr.more(200)
@@ -93,7 +93,6 @@ func TestGossipFlaps(t *testing.T) {
 // A node and a proxy that can reach no address in retry_join find the others through their gossip snapshot,
 // even when it is damaged.
 func TestRejoinFromTheSnapshot(t *testing.T) {
-	slow(t)
 	t.Parallel()
 	w := prepare(t, nil)
 	proxyDir := filepath.Join(t.TempDir(), "proxy")
@@ -184,6 +183,7 @@ func TestRejoinFromTheSnapshot(t *testing.T) {
 
 // A host name that is too long for a node's gossip data is refused, and the error names the setting.
 func TestOverlongHostsAreRefused(t *testing.T) {
+	t.Parallel()
 	w := prepare(t, nil)
 	long := strings.Repeat("a.", 127)
 	appendConfig(t, w.Nodes[0], fmt.Sprintf("\nadvertise_addr = %q\n", long))

@@ -61,7 +61,6 @@ func (l *outcomeCounts) count(reason apierr.Reason) int {
 // there once, and any other at most once. A record that is repeated with its request id, through any proxy, is there
 // once.
 func TestErrorsAfterHoldTimeoutAreAccurate(t *testing.T) {
-	slow(t)
 	t.Parallel()
 	w := prepare(t, nil)
 	hold := "principal = \"app\"\nproduce {\n  hold_timeout = \"700ms\"\n}\n"
@@ -88,7 +87,7 @@ func TestErrorsAfterHoldTimeoutAreAccurate(t *testing.T) {
 		wg.Go(func() {
 			for i := uint64(0); ctx.Err() == nil; i++ {
 				produceOne(uint64(p)<<32 | i)
-				harness.Sleep(ctx, rand.N(10*time.Millisecond))
+				harness.Sleep(ctx, rand.N(100*time.Millisecond))
 			}
 		})
 	}
@@ -151,6 +150,12 @@ func TestErrorsAfterHoldTimeoutAreAccurate(t *testing.T) {
 			}
 		}
 		w.pause(time.Duration(1000+rng.IntN(2000)) * time.Millisecond)
+		w.until("a produce reaches the hold timeout", func() error {
+			if l.count(apierr.ReasonNotSent) == 0 {
+				return errors.New("none so far")
+			}
+			return nil
+		})
 		for i, n := range w.Nodes {
 			if i != spared {
 				require.NoError(t, n.Signal(syscall.SIGCONT))
@@ -201,7 +206,7 @@ func produceStream(ctx, sendCtx context.Context, client logv1.LogClient, l *outc
 			if s.Send(&logv1.ProduceRequest{Record: &logv1.Record{Value: harness.Value(n, nil)}}) != nil {
 				return
 			}
-			harness.Sleep(sendCtx, rand.N(2*time.Millisecond))
+			harness.Sleep(sendCtx, rand.N(20*time.Millisecond))
 		}
 		_ = s.CloseSend()
 	})

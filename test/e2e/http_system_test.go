@@ -50,6 +50,7 @@ func (u httpUser) localize(text string) string {
 }
 
 func TestSystemHTTP(t *testing.T) {
+	t.Parallel()
 	const python = "/usr/bin/python3" // Debian's Python, which finds the python3-grpcio package
 	w := prepare(t, nil, withLongHeartbeat)
 	runAsUser := func(name, testdata string, test func(httpUser)) {
@@ -133,7 +134,7 @@ func (u httpUser) runPrograms() {
 			argv[0] = "python3"
 		case "go":
 			argv = []string{file + ".bin"}
-			u.run("go", "build", "-C", u.root(), "-buildvcs=false", "-ldflags=-s -w", "-o", argv[0], file)
+			u.run("go", "build", "-C", u.root(), "-o", argv[0], file)
 		}
 		if _, err := exec.LookPath(argv[0]); err != nil {
 			u.Logf("SKIPPED: %v", err)

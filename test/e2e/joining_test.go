@@ -13,7 +13,6 @@ import (
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/replica/datadir"
 	"github.com/logd-io/logd/pkg/vfs"
-	"github.com/logd-io/logd/test/harness"
 )
 
 func (w *world) removePeer(id string) {
@@ -29,6 +28,7 @@ func (w *world) removePeer(id string) {
 
 // A node with the data of another cluster is kept out, and says which cluster the data belongs to.
 func TestDataOfAnotherCluster(t *testing.T) {
+	t.Parallel()
 	w := start(t)
 	first := w.awaitCluster(w.Nodes...)
 	w.kill(w.Nodes...)
@@ -68,11 +68,14 @@ func TestDataOfAnotherCluster(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// Names in retry_join that do not resolve delay nothing.
+// Names in retry_join that do not resolve delay nothing. Go's resolver rejects a name in .onion without asking a
+// name server, so the test needs no network.
 func TestNamesThatDoNotResolve(t *testing.T) {
+	t.Parallel()
 	w := prepareNodes(t, 3)
 	for _, n := range w.Nodes {
-		replaceInFile(t, n.Config, "retry_join       = [", `retry_join       = ["nobody.invalid:8401", `)
+		n.Env = []string{"GODEBUG=netdns=go"}
+		replaceInFile(t, n.Config, "retry_join       = [", `retry_join       = ["nobody.onion.:8401", `)
 	}
 	w.boot(w.Nodes...)
 	w.awaitCluster(w.Nodes...)
@@ -132,9 +135,8 @@ func TestLongARemovedIDStaysOut(t *testing.T) {
 // A follower that is asked to admit a node names the leader, and changes nothing. The node finds the leader
 // while leadership moves.
 func TestJoinThroughFollowers(t *testing.T) {
-	slow(t)
 	t.Parallel()
-	w := start(t)
+	w := startStable(t)
 	uuid := w.awaitCluster(w.Nodes...)
 	fresh, err := w.AddNode(0)
 	require.NoError(t, err)
@@ -144,22 +146,15 @@ func TestJoinThroughFollowers(t *testing.T) {
 	req := &nodev1.JoinRequest{Id: id, RpcAddr: fresh.RPC}
 
 	// Call Join directly: a follower names the leader, and changes nothing itself.
-	w.underOneLeader(func(leader *harness.Node) error {
-		for _, n := range w.Nodes[:3] {
-			if n == leader {
-				continue
-			}
-			_, err := nodev1.NewNodeClient(w.dial(fresh.Name, n)).Join(w.ctx, req)
-			if err == nil { // it has just been elected
-				w.removePeer(id)
-			}
-			if err := w.checkNotLeaderError(err, leader); err != nil {
-				return err
-			}
+	leader := w.leader()
+	for _, n := range w.Nodes[:3] {
+		if n == leader {
+			continue
 		}
-		require.Len(t, w.stats(leader).GetPeers(), 3)
-		return nil
-	})
+		_, err := nodev1.NewNodeClient(w.dial(fresh.Name, n)).Join(w.ctx, req)
+		w.requireNotLeader(err, leader)
+	}
+	require.Len(t, w.stats(leader).GetPeers(), 3)
 
 	moved := 0
 	for range 3 {

@@ -29,7 +29,6 @@ type ringKey struct {
 // node and a proxy during the rotation and after it. Clients notice nothing, and no running member is ever considered
 // failed.
 func TestGossipKeyRotatesUnderLoad(t *testing.T) {
-	slow(t)
 	t.Parallel()
 	w := startStable(t)
 	// The load does not go through the proxy that is restarted.
@@ -114,6 +113,7 @@ func TestGossipKeyRotatesUnderLoad(t *testing.T) {
 
 // TestGossipIsEncrypted: neither program starts without a gossip key.
 func TestGossipIsEncrypted(t *testing.T) {
+	t.Parallel()
 	w := prepare(t, nil)
 	for program, config := range map[string]string{"logd": w.Nodes[0].Config, "logproxy": w.proxy.Config} {
 		text := regexp.MustCompile(`(?m)^ *(gossip_key|key) +=.*$`).ReplaceAllString(testutil.ReadFile(t, config), "")

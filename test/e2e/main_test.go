@@ -4,12 +4,16 @@ import (
 	"bufio"
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
+	"runtime"
+	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -28,14 +32,53 @@ import (
 // the programs, and a race in a program fails the test that triggered it.
 var bin string
 
+// binVariable is the environment variable that names a folder with programs that are built already.
+const binVariable = "LOGD_TEST_BIN"
+
+// smokeTests matches the tests that run with -short. make test-e2e skips them.
+const smokeTests = "^Test(Released|Smoke)"
+
 func TestMain(m *testing.M) {
 	if filepath.Base(os.Args[0]) == "curl" { // stand in for curl in a runbook if this machine has none
 		os.Exit(curl(os.Args[1:]))
 	}
+	flag.Parse()
+	setDefault("test.parallel", strconv.Itoa(testsAtOnce()))
+	if testing.Short() {
+		setDefault("test.run", smokeTests)
+	}
+	if bin = os.Getenv(binVariable); bin != "" {
+		os.Exit(m.Run())
+	}
 	os.Exit(gobuild.Suite{M: m, Build: func(dir string) error {
 		bin = dir
-		return gobuild.Programs(bin, fmt.Sprint("-race=", testutil.Race), "./test/e2e/testdata/consumer")
+		args := []string{"./test/e2e/testdata/consumer"}
+		if testutil.Race {
+			args = slices.Insert(args, 0, "-race")
+		}
+		return gobuild.Programs(bin, args...)
 	}}.Run())
+}
+
+// testsAtOnce bounds the clusters that run at once. It exceeds the number of cores because a cluster mostly waits.
+// The upper limit is for the disk, which all clusters share.
+func testsAtOnce() int {
+	perCore := 6
+	if testutil.Race || testing.Short() { // with -short, other packages are tested meanwhile
+		perCore = 2
+	}
+	return min(perCore*runtime.GOMAXPROCS(0), 24)
+}
+
+// setDefault sets a flag of go test, unless the command line has.
+func setDefault(name, value string) {
+	isSet := false
+	flag.Visit(func(f *flag.Flag) { isSet = isSet || f.Name == name })
+	if !isSet {
+		if err := flag.Set(name, value); err != nil {
+			panic(err)
+		}
+	}
 }
 
 // curl fetches the URL that ends the command line and prints the body, as the real curl does with -s or -sf.
@@ -58,20 +101,11 @@ func curl(args []string) int {
 	return 0
 }
 
-// long marks a test that takes a minute, or several with the race detector. make test-long runs the tests whose
-// names begin with TestLong, without the detector.
+// long marks a test that would take minutes with the race detector. Its name begins with TestLong.
 func long(t *testing.T) {
 	t.Helper()
-	if testutil.Race || testing.Short() {
+	if testutil.Race {
 		t.Skip("make test-long runs it, without the race detector")
-	}
-}
-
-// slow marks a test that is too slow for `make test`. `make test-race` runs it.
-func slow(t *testing.T) {
-	t.Helper()
-	if testing.Short() {
-		t.Skip("make test-race runs it")
 	}
 }
 
@@ -111,7 +145,7 @@ func (w *world) up() {
 // prepare makes a cluster and a proxy, and starts nothing.
 func prepare(t *testing.T, hosts *harness.Hosts, tweaks ...func(*harness.Options)) *world {
 	t.Helper()
-	return prepareFor(t, hosts, 4*time.Minute, tweaks...)
+	return prepareFor(t, hosts, 8*time.Minute, tweaks...)
 }
 
 // prepareFor is like prepare, with the given time limit for the test.
@@ -119,8 +153,9 @@ func prepareFor(t *testing.T, hosts *harness.Hosts, limit time.Duration, tweaks 
 	t.Helper()
 	ctx, cancel := context.WithTimeoutCause(t.Context(), limit, errors.New("the test took too long"))
 	t.Cleanup(cancel)
-	// With the default heartbeat, a busy machine is enough to cause elections.
-	opt := harness.Options{Bin: bin, Dir: t.TempDir(), Heartbeat: time.Second, Hosts: hosts}
+	// With the default heartbeat, a busy machine is enough to cause elections. With the default hold timeout, a test
+	// that accepts no error would assert the speed of a failover.
+	opt := harness.Options{Bin: bin, Dir: t.TempDir(), Heartbeat: time.Second, Hold: time.Minute, Hosts: hosts}
 	for _, tweak := range tweaks {
 		tweak(&opt)
 	}
@@ -196,24 +231,6 @@ func (w *world) leader() *harness.Node {
 	return n
 }
 
-// underOneLeader runs f, a check that assumes a stable leader. If f fails and there was an election meanwhile,
-// which a busy machine can cause, it runs f once more. A second failure is blamed on the code under test.
-func (w *world) underOneLeader(f func(leader *harness.Node) error) {
-	w.t.Helper()
-	leader := w.leader()
-	term := w.stats(leader).GetTerm()
-	err := f(leader)
-	if err == nil {
-		return
-	}
-	next := w.leader()
-	if w.stats(next).GetTerm() == term {
-		require.NoError(w.t, err)
-	}
-	w.t.Logf("retrying after an election: %v", err)
-	require.NoError(w.t, f(next), "after an election")
-}
-
 func (w *world) follower() *harness.Node {
 	w.t.Helper()
 	leader := w.leader()
@@ -252,9 +269,7 @@ func (w *world) load() *traffic { return w.loadOf(w.proxy, "") }
 func (w *world) loadOf(p *harness.Proxy, topics ...string) *traffic {
 	w.createTopics(topics...)
 	tr := &traffic{w: w, Load: &harness.Load{Producers: 16, Topics: topics}, ended: make(chan struct{}), tailErr: make(chan error, 1)}
-	if testing.Short() || testutil.Race {
-		tr.Pace = tr.pace
-	}
+	tr.Pace = tr.pace
 	conns := []grpc.ClientConnInterface{w.naiveTo(p), w.naiveTo(p), w.naiveTo(p), w.naiveTo(p)}
 	tailConn := harness.InTopic(w.naiveTo(p), topics[0])
 	ctx, cancel := context.WithCancel(w.ctx)

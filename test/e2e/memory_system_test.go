@@ -37,6 +37,7 @@ const (
 // A proxy and a node run in containers with memory limits, and without a setting for memory. Each call of a burst
 // succeeds or gets OVERLOADED, and all memory is released afterwards.
 func TestSystemBurstsStayWithinAContainersMemory(t *testing.T) {
+	// Not parallel: it saturates the disk and the CPU.
 	if exec.Command("docker", "info").Run() != nil {
 		t.Skip("needs docker")
 	}

@@ -29,7 +29,7 @@ import (
 // the source.
 func startTwoClusters(t *testing.T, nodes int, limit time.Duration) (a, b *world, source *client.Client) {
 	t.Helper()
-	tweak := func(o *harness.Options) { o.Nodes, o.Heartbeat = nodes, time.Duration(nodes)*100*time.Millisecond }
+	tweak := func(o *harness.Options) { o.Nodes = nodes }
 	a, b = prepareFor(t, nil, limit, tweak), prepareFor(t, nil, limit, tweak)
 	require.NoError(t, cmp.Or(a.Start(), b.Start(), a.Ready(a.ctx), b.Ready(b.ctx)))
 	source, err := client.Dial(a.proxy.Addr, nil)
@@ -41,6 +41,7 @@ func startTwoClusters(t *testing.T, nodes int, limit time.Duration) (a, b *world
 // Producers write atomic batches while the mirror and the leaders are killed, and continue through the
 // promotion. LOGD_TEST_MIRROR_KILLS=1000 is the full test.
 func TestSystemMirrorSurvivesKills(t *testing.T) {
+	t.Parallel()
 	kills, err := strconv.Atoi(cmp.Or(os.Getenv("LOGD_TEST_MIRROR_KILLS"), "36"))
 	require.NoError(t, err)
 	a, b, source := startTwoClusters(t, 3, 4*time.Minute+time.Duration(kills)*2*time.Second)
@@ -151,6 +152,7 @@ type mirrorRunbook struct {
 }
 
 func TestSystemMirrorRunbook(t *testing.T) {
+	t.Parallel()
 	d := &mirrorRunbook{t: t, dir: t.TempDir()}
 	d.a, d.b, d.source = startTwoClusters(t, 1, 4*time.Minute)
 	d.produce("orders.eu")

@@ -40,7 +40,7 @@ func updateChecksum(s uint64, value []byte) uint64 { return crc64.Update(s, crcT
 // LOGD_MOVES=1000 runs until there have been that many moves. Without it the test lasts 20 seconds.
 // LOGD_MOVES_SEED repeats a run's order of events.
 func TestStreamsMove(t *testing.T) {
-	slow(t)
+	t.Parallel()
 	const shared, unshared = 10, 30
 	length, moves, limit := 20*time.Second, 0.0, 4*time.Minute
 	if v := os.Getenv("LOGD_MOVES"); v != "" {
@@ -102,7 +102,7 @@ func TestStreamsMove(t *testing.T) {
 		})
 	}
 
-	// Produce a record every few milliseconds.
+	// Produce up to 40 records per second.
 	var acked atomic.Uint64
 	stop, stopped := make(chan struct{}), make(chan error, 1)
 	wg.Go(func() {
@@ -123,7 +123,7 @@ func TestStreamsMove(t *testing.T) {
 				return
 			}
 			acked.Store(resp.GetOffset() + 1)
-			harness.Sleep(ctx, 5*time.Millisecond)
+			harness.Sleep(ctx, 25*time.Millisecond)
 		}
 	})
 

@@ -94,6 +94,7 @@ func (w *world) readdress(h *hosts, dns *hostsFile, n *harness.Node, i int) {
 // Nodes are known by name, and the names move to other addresses: those of a follower and of the leader under
 // load, and then all at once. No configuration changes.
 func TestSystemHostNamesChangeAddress(t *testing.T) {
+	t.Parallel()
 	if !inOwnNetwork(t) {
 		return
 	}
@@ -151,6 +152,7 @@ func (w *world) servers(n *harness.Node) []*logv1.Server {
 // A node and a proxy are started before their names have an address. They say so, and
 // wait.
 func TestSystemHostNamesResolveLate(t *testing.T) {
+	t.Parallel()
 	if !inOwnNetwork(t) {
 		return
 	}

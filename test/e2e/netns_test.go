@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"slices"
 	"syscall"
 	"testing"
 
@@ -16,7 +17,8 @@ import (
 
 // inOwnNetwork runs the calling test in a process with its own network and mounts. Its changes to the network
 // are invisible outside, and vanish with the process. It reports whether this is that process.
-func inOwnNetwork(t *testing.T) bool {
+// env is added to its environment.
+func inOwnNetwork(t *testing.T, env ...string) bool {
 	t.Helper()
 	const mark = "LOGD_TEST_OWN_NETWORK"
 	if os.Getenv(mark) != "" {
@@ -26,7 +28,7 @@ func inOwnNetwork(t *testing.T) bool {
 		t.Skip("network namespaces need root; make test-system says so too")
 	}
 	cmd := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=10m")
-	cmd.Env = append(os.Environ(), mark+"=1")
+	cmd.Env = slices.Concat(os.Environ(), env, []string{mark + "=1", binVariable + "=" + bin})
 	cmd.SysProcAttr = &syscall.SysProcAttr{
 		Cloneflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWNS,
 		Pdeathsig:  syscall.SIGKILL,

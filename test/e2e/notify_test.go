@@ -20,11 +20,12 @@ import (
 // days to form. A sidecar sends READY=1 once an application that starts after it can use the log. Both report what they
 // wait for, when they have reloaded, and that they are stopping.
 func TestServiceManager(t *testing.T) {
+	t.Parallel()
 	w := prepare(t, nil)
 	node, sidecar := w.Nodes[0], w.proxy
 	nodeSocket, sidecarSocket := newNotifySocket(t), newNotifySocket(t)
 
-	t.Setenv("NOTIFY_SOCKET", nodeSocket.Path)
+	node.Env = []string{"NOTIFY_SOCKET=" + nodeSocket.Path}
 	require.NoError(t, node.Start())
 	message := nodeSocket.next()
 	require.Contains(t, message, "STATUS=reading the log in "+node.DataDir)
@@ -32,13 +33,12 @@ func TestServiceManager(t *testing.T) {
 	// These lines come in one message or in two, depending on whether the bootstrap's first check precedes READY=1.
 	nodeSocket.until("READY=1", "STATUS=in no cluster yet: waiting for nodes to begin a cluster with: bootstrap_expect is 3")
 
-	t.Setenv("NOTIFY_SOCKET", sidecarSocket.Path)
+	sidecar.Env = []string{"NOTIFY_SOCKET=" + sidecarSocket.Path}
 	require.NoError(t, sidecar.Start())
 	message = sidecarSocket.next()
 	require.Len(t, message, 1, "the sidecar must send only a status before it is ready: %q", message)
 	require.Regexp(t, "^STATUS=no node (has been found|can be written to or read from)", message[0])
 
-	t.Setenv("NOTIFY_SOCKET", "")
 	require.NoError(t, w.Start())
 	nodeSocket.until("STATUS=ready")
 	sidecarSocket.until("READY=1")

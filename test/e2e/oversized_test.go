@@ -13,6 +13,7 @@ import (
 )
 
 func TestRecordsBeforeAnOversizedMessageGetResponses(t *testing.T) {
+	t.Parallel()
 	const before = 200
 	w := prepare(t, nil, func(opt *harness.Options) { opt.Nodes = 1 })
 	w.up()

@@ -12,10 +12,10 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-func startOnHosts(t *testing.T) (*world, *hosts) {
+func startOnHosts(t *testing.T, tweaks ...func(*harness.Options)) (*world, *hosts) {
 	t.Helper()
 	h := newHosts(t)
-	w := prepare(t, h.Hosts)
+	w := prepare(t, h.Hosts, tweaks...)
 	w.up()
 	return w, h
 }
@@ -55,6 +55,7 @@ func (w *world) awaitStepDown(n *harness.Node) {
 
 // A leader is cut off from all other hosts. The others continue, and it comes back as a follower with the same log.
 func TestSystemLeaderIsolated(t *testing.T) {
+	t.Parallel()
 	if !inOwnNetwork(t) {
 		return
 	}
@@ -75,10 +76,11 @@ func TestSystemLeaderIsolated(t *testing.T) {
 
 // The leader cannot reach one follower, which can reach it. Nothing is lost, and there is one leader at the end.
 func TestSystemOneWayCut(t *testing.T) {
+	t.Parallel()
 	if !inOwnNetwork(t) {
 		return
 	}
-	w, h := startOnHosts(t)
+	w, h := startOnHosts(t, withLongHeartbeat)
 	tr := w.load()
 	tr.more(200)
 	leader, follower := w.leader(), w.follower()
@@ -106,6 +108,7 @@ func TestSystemOneWayCut(t *testing.T) {
 // Both followers are cut off. Nothing can be acknowledged, so the proxy holds the produces. When the followers
 // are back, every held produce is answered.
 func TestSystemMajorityLost(t *testing.T) {
+	t.Parallel()
 	if !inOwnNetwork(t) {
 		return
 	}

@@ -57,7 +57,6 @@ func (w *world) dialLossy(addr string) (*grpc.ClientConn, *atomic.Bool) {
 
 // Clients use several proxies with one principal, and one more proxy with another.
 func TestSeveralProxies(t *testing.T) {
-	slow(t)
 	t.Parallel()
 	w := prepare(t, nil)
 	r := history.NewRecorder()

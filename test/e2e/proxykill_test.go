@@ -36,7 +36,6 @@ func startTwoProxies(t *testing.T) (w *world, proxies [2]*harness.Proxy, clients
 // through any proxy until they get an answer. Each record is in the log once, at its acknowledged offset, and
 // in its client's order.
 func TestProxiesKilledUnderLoad(t *testing.T) {
-	slow(t)
 	t.Parallel()
 	w, proxies, clients := startTwoProxies(t)
 	const producers = 16
@@ -51,7 +50,7 @@ func TestProxiesKilledUnderLoad(t *testing.T) {
 				select {
 				case <-stop:
 					return
-				default:
+				case <-time.After(rand.N(30 * time.Millisecond)): // leaves CPU for other tests
 				}
 				for first := true; ; first = false {
 					ctx, cancel := context.WithTimeout(w.ctx, 5*time.Second)
@@ -70,6 +69,7 @@ func TestProxiesKilledUnderLoad(t *testing.T) {
 						return
 					}
 					try++
+					w.pause(10 * time.Millisecond) // both connections may be down
 				}
 			}
 		})
@@ -109,6 +109,7 @@ func TestProxiesKilledUnderLoad(t *testing.T) {
 // The limit of P3: if a proxy dies before it answers, and the client repeats the request without a request id, the
 // record is in the log twice. README says so.
 func TestWithoutARequestIDAtLeastOnce(t *testing.T) {
+	t.Parallel()
 	readme, err := os.ReadFile("../../README.md")
 	require.NoError(t, err)
 	require.Contains(t, strings.Join(strings.Fields(string(readme)), " "),

@@ -10,7 +10,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -24,26 +23,6 @@ import (
 // README.md marks each block of commands with the place where it is run: `sh dev`
 // beside `make dev`, `sh node` on a node's machine, and so on. The tests below
 // run them all there as they are written.
-
-// readmeCommandStart matches the beginning of a command.
-var readmeCommandStart = regexp.MustCompile(`^((make|logd|logproxy|grpcurl|curl|echo|cat|docker|go|for|export) |bin/|\./)`)
-
-// readmeCommands returns README.md's commands by marker, one string per command.
-func readmeCommands(t *testing.T) map[string][]string {
-	t.Helper()
-	found := make(map[string][]string)
-	for _, b := range docBlocks(t, "README.md") {
-		marker, isShell := b.shell()
-		if !isShell || strings.HasPrefix(marker, "not run: ") {
-			continue
-		}
-		for _, line := range b.commands() {
-			require.Regexp(t, readmeCommandStart, line, "each line of a runnable block must be a command")
-			found[marker] = append(found[marker], line)
-		}
-	}
-	return found
-}
 
 // isLongRunning reports whether a command runs until it is told to end.
 func isLongRunning(line string) bool {
@@ -126,34 +105,10 @@ func newMachine(t *testing.T) *machine {
 	return &machine{t: t, ctx: ctx, dir: dir, path: path}
 }
 
-// Every shell block of README.md has a marker that one of the tests in this file runs.
-func TestSystemReadmeIsRun(t *testing.T) {
-	known := map[string]bool{"make": true, "dev": true, "local": true, "credentials": true, "node": true, "sidecar": true, "operator": true}
-	found := readmeCommands(t)
-	for marker := range found {
-		require.True(t, known[marker], "no test runs `sh %s`", marker)
-	}
-	require.Len(t, found, len(known))
-
-	// CI runs these make targets, except dev, which the next test covers.
-	makefile, err := os.ReadFile(filepath.Join(repo, "Makefile"))
-	require.NoError(t, err)
-	ci, err := os.ReadFile(filepath.Join(repo, ".ci", "run"))
-	require.NoError(t, err)
-	for _, line := range found["make"] {
-		target := strings.Fields(line)[1]
-		require.Contains(t, string(makefile), "\n"+target+": ", line)
-		if target != "dev" {
-			require.Regexp(t, `(?m)^stage \S+ \S+ make `+target+`$`, string(ci), line)
-		}
-	}
-	require.Contains(t, string(makefile), "$(BIN)/logd dev $(DEV_FLAGS)\n")
-}
-
 // The quick start, with the default ports.
 func TestSystemReadmeDev(t *testing.T) {
-	clientTool(t, "grpcurl")
-	if !inOwnNetwork(t) {
+	t.Parallel()
+	if !inOwnNetwork(t, toolsMark+"="+filepath.Dir(clientTool(t, "grpcurl"))) {
 		return
 	}
 	require.NoError(t, harness.IP("link set lo up"))
@@ -196,8 +151,8 @@ func TestSystemReadmeDev(t *testing.T) {
 // The test sets up a cluster as README.md describes: three nodes and a sidecar, each on its own host with the
 // files that logd init has written for it. Later steps are in docs/ops/cluster.md.
 func TestSystemReadmeCluster(t *testing.T) {
-	clientTool(t, "grpcurl")
-	if !inOwnNetwork(t) {
+	t.Parallel()
+	if !inOwnNetwork(t, toolsMark+"="+filepath.Dir(clientTool(t, "grpcurl"))) {
 		return
 	}
 	commands := readmeCommands(t)

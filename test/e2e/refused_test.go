@@ -33,7 +33,8 @@ import (
 // An unauthorized caller is refused with a clear error, and other clients do not notice. Each case tries a
 // node's RPC port while the cluster is under load.
 func TestUnauthorizedCallersAreRefused(t *testing.T) {
-	w := prepare(t, nil, func(o *harness.Options) { o.NodeConfig = "limits {\n  handshake_timeout = \"1s\"\n}\n" })
+	t.Parallel()
+	w := prepare(t, nil, withLongHeartbeat, func(o *harness.Options) { o.NodeConfig = "limits {\n  handshake_timeout = \"1s\"\n}\n" })
 	w.up()
 	tr := w.load()
 	tr.more(100)

@@ -55,6 +55,7 @@ func TestReleasedFormat2(t *testing.T) {
 	require.NoError(t, d.Decode(&want))
 
 	t.Run("data directories", func(t *testing.T) {
+		t.Parallel()
 		w := prepare(t, nil)
 		w.installDataDirs(filepath.Join(dir, "d"))
 		for _, n := range w.Nodes {
@@ -83,6 +84,7 @@ func TestReleasedFormat2(t *testing.T) {
 		want.requireAppends(w, c)
 	})
 	t.Run("backup", func(t *testing.T) {
+		t.Parallel()
 		w, backup := prepare(t, nil, func(o *harness.Options) { o.Nodes = 1 }), filepath.Join(dir, "backup.logd")
 		w.logd("inspect", "verify", backup)
 		w.logd("inspect", "import", "-i", backup, "-name", w.Nodes[0].Name, w.Nodes[0].DataDir)

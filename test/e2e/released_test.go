@@ -42,6 +42,7 @@ func TestReleasedData(t *testing.T) {
 	require.NotEmpty(t, archives)
 	for _, archive := range archives {
 		t.Run(filepath.Base(archive), func(t *testing.T) {
+			t.Parallel()
 			w := prepare(t, nil, func(o *harness.Options) { o.Nodes = 1 })
 			n := w.Nodes[0]
 			want := unpack(t, archive, n.DataDir)

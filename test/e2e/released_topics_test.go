@@ -28,6 +28,7 @@ func TestReleasedTopics(t *testing.T) {
 	require.NotEmpty(t, archives)
 	for _, archive := range archives {
 		t.Run(filepath.Base(archive), func(t *testing.T) {
+			t.Parallel()
 			w := prepare(t, nil, func(o *harness.Options) { o.Nodes = 1 })
 			want := unpack(t, archive, w.Nodes[0].DataDir)
 			c := w.startWithClient()

@@ -73,7 +73,7 @@ func TestReload(t *testing.T) {
 
 	// Set a rate limit, exceed it and remove it again: first on all nodes, then on the proxy. The nodes charge the
 	// proxy's requests to the proxy's clients.
-	const limits = "limits { request_rate = 10 }\n"
+	const limits = "limits { request_rate = 1 }\n"
 	setRateLimit := func(set bool, p *harness.Process, file string) {
 		t.Helper()
 		text := strings.ReplaceAll(testutil.ReadFile(t, file), limits, "")

@@ -33,7 +33,6 @@ func (w *world) retire(n *harness.Node) {
 // Every node is replaced in turn, including the nodes in the proxy's configuration. Naive clients notice
 // nothing.
 func TestEveryNodeIsReplaced(t *testing.T) {
-	slow(t)
 	t.Parallel()
 	w := start(t)
 	tr := w.load()
@@ -66,7 +65,6 @@ func TestEveryNodeIsReplaced(t *testing.T) {
 
 // Three nodes become five, and then three again. Two of the original nodes leave, one of them the leader.
 func TestClusterGrowsAndShrinks(t *testing.T) {
-	slow(t)
 	t.Parallel()
 	w := start(t)
 	tr := w.load()

@@ -34,7 +34,6 @@ func dirSize(dir string) (bytes int64) {
 // that keeps up notices nothing, and a late one is told where the log begins. A node that lost its disk comes
 // back with the remaining records.
 func TestRetentionBySize(t *testing.T) {
-	slow(t)
 	t.Parallel()
 	const (
 		size     = 1 << 20

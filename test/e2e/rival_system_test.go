@@ -11,6 +11,7 @@ import (
 // A second process starts on a copy of a running node's data directory while UDP is blocked. The other nodes tell the
 // copy over RPC that they know the node at another address. The copy exits, and the node continues.
 func TestSystemTwoProcessesWithoutUDP(t *testing.T) {
+	t.Parallel()
 	needNft(t)
 	if !inOwnNetwork(t) {
 		return

@@ -122,7 +122,7 @@ func (m *roamingClient) run(p int) {
 			m.c.fail(fmt.Errorf("%s: %w", m.name, err))
 			return
 		}
-		harness.Sleep(m.c.ctx, rand.N(20*time.Millisecond))
+		m.c.think(20 * time.Millisecond)
 	}
 }
 

@@ -21,7 +21,6 @@ import (
 // that answer. Just before the leader, the test kills a proxy too, which thereby forgets all sessions. Half of the
 // clients use only one proxy, and the others alternate between two. All clients send their position with their calls.
 func TestSessionsOnFollowersThatLag(t *testing.T) {
-	slow(t)
 	t.Parallel()
 	w := prepare(t, nil, withAppPrincipal, func(o *harness.Options) { o.Heartbeat = time.Second })
 	_, err := w.AddProxy("")

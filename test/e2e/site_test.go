@@ -2,7 +2,6 @@ package e2e_test
 
 import (
 	"context"
-	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -47,7 +46,7 @@ type site struct {
 	doc          string
 	dir          string // contains one folder per machine, named after it
 	shims        string
-	net          [2]byte
+	subnet       *harness.Subnet
 	hostNumbers  map[string]int // the last byte of each machine's address
 	env          map[string][]string
 	services     map[string]*harness.Process // by machine
@@ -67,9 +66,10 @@ func newSite(t *testing.T, doc string, limit time.Duration) *site {
 	for i := 1; i <= 5; i++ {
 		s.hostNumbers[fmt.Sprintf("node%d", i)] = i
 	}
-	_, err := rand.Read(s.net[:])
+	var err error
+	s.subnet, err = harness.ReserveSubnet()
 	require.NoError(t, err)
-	s.net[0] = s.net[0]%254 + 1
+	t.Cleanup(s.subnet.Close)
 	s.shims = filepath.Join(s.dir, "shims")
 	require.NoError(t, os.MkdirAll(s.shims, 0o700))
 	if _, err := exec.LookPath("curl"); err != nil {
@@ -98,13 +98,13 @@ func (s *site) createMachine(name string) {
 	if s.hostNumbers[name] > 100 {
 		s.env[name] = []string{"LOGPROXY_ADMIN_ADDRESS=" + s.address(name) + ":8412", "LOGD_ADDR=" + s.address(name) + ":8410"}
 	}
-	if testutil.Race && s.hostNumbers[name] > 0 && s.hostNumbers[name] <= 100 {
-		s.env[name] = []string{"LOGD_RAFT_HEARTBEAT_TIMEOUT=1s"}
+	if s.hostNumbers[name] > 0 && s.hostNumbers[name] <= 100 {
+		s.env[name] = []string{"LOGD_RAFT_HEARTBEAT_TIMEOUT=1s"} // with the default, a busy machine causes elections
 	}
 }
 
 func (s *site) address(name string) string {
-	return fmt.Sprintf("127.%d.%d.%d", s.net[0], s.net[1], s.hostNumbers[name])
+	return s.subnet.Host(s.hostNumbers[name])
 }
 
 // writeSCPShim writes the stand-in for scp, which knows the machines' addresses.

@@ -1,10 +1,8 @@
 package e2e_test
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
-	"errors"
 	"fmt"
 	"maps"
 	"net"
@@ -108,37 +106,31 @@ func (w *world) consumeEach(conn *grpc.ClientConn, l smartLog) map[string]int {
 // killed, at most the calls in progress fail, and the client continues with the next leader by itself. The client
 // keeps calling GetServers for as long as its connection to the old leader stays broken.
 func TestSmartClientAtTheNodes(t *testing.T) {
-	w := start(t)
-	var conn *grpc.ClientConn
-	var log smartLog
-	var old *harness.Node
-	w.underOneLeader(func(leader *harness.Node) error {
-		conn, log, old = w.dialSmart(w.follower().RPC, smart.Options{Servers: w.standardTLS()}), smartLog{}, leader
-		if err := w.addAt(leader, conn, log); err != nil {
-			return err
-		}
-		w.until("both followers have all records, and the client is connected to both", func() error {
-			// A follower that is behind would leave its reads to the other and skew the balance.
-			for _, node := range w.Nodes {
-				if _, err := w.ReadNode(w.ctx, node, slices.Max(slices.Collect(maps.Keys(log)))+1); err != nil {
-					return err
-				}
-			}
-			if readsByNode := w.consumeEach(conn, log); len(readsByNode) < 2 {
-				return fmt.Errorf("the reads went only to %v", readsByNode)
-			}
-			return nil
-		})
-		readsByNode := w.consumeEach(conn, log)
+	t.Parallel()
+	w := startStable(t)
+	leader := w.leader()
+	conn, log := w.dialSmart(w.follower().RPC, smart.Options{Servers: w.standardTLS()}), smartLog{}
+	require.NoError(t, w.addAt(leader, conn, log))
+	w.until("both followers have all records, and the client is connected to both", func() error {
+		// A follower that is behind would leave its reads to the other and skew the balance.
 		for _, node := range w.Nodes {
-			if n := readsByNode[node.RPC]; node == leader && n > 0 || node != leader && (n < 6 || n > 14) {
-				return fmt.Errorf("the reads went to %v", readsByNode)
+			if _, err := w.ReadNode(w.ctx, node, slices.Max(slices.Collect(maps.Keys(log)))+1); err != nil {
+				return err
 			}
+		}
+		if readsByNode := w.consumeEach(conn, log); len(readsByNode) < 2 {
+			return fmt.Errorf("the reads went only to %v", readsByNode)
 		}
 		return nil
 	})
+	readsByNode := w.consumeEach(conn, log)
+	for _, node := range w.Nodes {
+		if n := readsByNode[node.RPC]; node == leader && n > 0 || node != leader && (n < 6 || n > 14) {
+			t.Fatalf("the reads went to %v", readsByNode)
+		}
+	}
 
-	require.NoError(t, old.Kill())
+	require.NoError(t, leader.Kill())
 	var refused []error
 	w.until("the client has found the next leader", func() error {
 		ctx, cancel := context.WithTimeout(w.ctx, 2*time.Second)
@@ -167,25 +159,21 @@ func TestSmartClientAtTheNodes(t *testing.T) {
 // is killed. A client that calls GetServers after a refusal, and one that finds the leader by health checks, continue
 // as well.
 func TestSmartClientsWhenLeadershipMoves(t *testing.T) {
-	w := start(t)
+	t.Parallel()
+	w := startStable(t)
 	creds := w.standardTLS()
 	clients := map[string]*grpc.ClientConn{}
-	var seedNode *harness.Node
-	w.underOneLeader(func(leader *harness.Node) error {
-		seedNode = leader
-		clients["asks when a connection breaks"] = w.dialSmart(leader.RPC, smart.Options{Servers: creds})
-		clients["asks on a refusal"] = w.dialSmart(leader.RPC, smart.Options{Servers: creds, AskOnRefusal: true})
-		byHealth, err := smart.ToLeader([]string{w.Nodes[0].RPC, w.Nodes[1].RPC, w.Nodes[2].RPC}, creds)
-		require.NoError(t, err)
-		t.Cleanup(func() { _ = byHealth.Close() })
-		clients["uses health checks"] = byHealth
-		for name, conn := range clients {
-			if _, err := produce(w.ctx, conn, "before"); err != nil {
-				return fmt.Errorf("%s: %w", name, err)
-			}
-		}
-		return nil
-	})
+	leader := w.leader()
+	clients["asks when a connection breaks"] = w.dialSmart(leader.RPC, smart.Options{Servers: creds})
+	clients["asks on a refusal"] = w.dialSmart(leader.RPC, smart.Options{Servers: creds, AskOnRefusal: true})
+	byHealth, err := smart.ToLeader([]string{w.Nodes[0].RPC, w.Nodes[1].RPC, w.Nodes[2].RPC}, creds)
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = byHealth.Close() })
+	clients["uses health checks"] = byHealth
+	for name, conn := range clients {
+		_, err := produce(w.ctx, conn, "before")
+		require.NoError(t, err, name)
+	}
 	awaitProduces := func(when string) {
 		t.Helper()
 		begun := time.Now()
@@ -200,49 +188,35 @@ func TestSmartClientsWhenLeadershipMoves(t *testing.T) {
 		}
 	}
 	for range 3 {
-		w.underOneLeader(w.requestTransfer)
+		w.transferLeadership()
 		awaitProduces("after a transfer")
 	}
-	w.until("the leader is not the clients' seed node", func() error {
-		if leader := w.leader(); leader == seedNode {
-			return cmp.Or(w.requestTransfer(leader), errors.New("the seed node still leads"))
-		}
-		return nil
-	})
+	if w.leader() == leader { // the clients' seed node has to survive
+		w.transferLeadership()
+	}
 	require.NoError(t, w.leader().Kill())
 	awaitProduces("after a kill")
 }
 
-// requestTransfer asks the leader for a leadership transfer. It returns an error unless the response names the new leader.
-func (w *world) requestTransfer(leader *harness.Node) error {
+// transferLeadership asks the leader for a transfer, and requires that the response names the new leader. The cluster
+// needs withLongHeartbeat, because Raft gives up on a transfer after one heartbeat timeout.
+func (w *world) transferLeadership() {
 	w.t.Helper()
-	admin := nodev1.NewNodeClient(w.dial("admin", leader))
-	var resp *nodev1.TransferLeadershipResponse
-	var transferErr error
-	w.until("leadership is transferred", func() error {
-		resp, transferErr = admin.TransferLeadership(w.ctx, &nodev1.TransferLeadershipRequest{})
-		if transferErr != nil && w.leader() == leader {
-			return transferErr // Raft gives up on a target that does not stand for election in time
-		}
-		return nil
-	})
-	if transferErr != nil {
-		return fmt.Errorf("%s lost leadership, but its transfer failed: %w", leader.Name, transferErr)
-	}
+	old := w.leader()
+	resp, err := nodev1.NewNodeClient(w.dial("admin", old)).TransferLeadership(w.ctx, &nodev1.TransferLeadershipRequest{})
+	require.NoError(w.t, err)
 	next := w.leader()
-	if id := w.stats(next).GetNodeId(); next == leader || id != resp.GetLeaderId() {
-		return fmt.Errorf("the leader is %s, but %s named %s", id, leader.Name, resp.GetLeaderId())
-	}
-	return nil
+	require.NotEqual(w.t, old.Name, next.Name)
+	require.Equal(w.t, w.stats(next).GetNodeId(), resp.GetLeaderId())
 }
 
 // (b) Behind a proxy, which lists itself as the only server and leader: the client never sees a lagging follower, and
 // a dead leader causes a pause but no error.
 func TestSmartClientBehindAProxy(t *testing.T) {
-	slow(t)
 	t.Parallel()
 	for name, listener := range map[string]string{"tcp": "", "unix": "unix://" + filepath.Join(shortDir(t), "p.sock")} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			w := prepare(t, nil)
 			if listener != "" {
 				w.proxy.Addr = listener
@@ -313,30 +287,22 @@ func shortDir(t *testing.T) string {
 // (c) The client asks a proxy for the nodes, and no record goes through the proxy. The proxy knows the next
 // leader before the client asks, whichever node has died.
 func TestSmartClientDiscoversNodesThroughAProxy(t *testing.T) {
-	w := prepare(t, nil)
+	t.Parallel()
+	w := prepare(t, nil, withLongHeartbeat)
 	directory, err := w.AddProxy(`get_servers = "cluster"`)
 	require.NoError(t, err)
 	w.up()
 	nodes := []string{w.Nodes[0].RPC, w.Nodes[1].RPC, w.Nodes[2].RPC}
-	var conn *grpc.ClientConn
-	var log smartLog
-	var old *harness.Node
-	w.underOneLeader(func(leader *harness.Node) error {
-		old, log = leader, smartLog{}
-		conn = w.dialSmart(directory.Addr, smart.Options{Servers: w.standardTLS(), Ask: insecure.NewCredentials()})
-		if err := w.addAt(leader, conn, log); err != nil {
-			return err
-		}
-		for addr := range w.consumeEach(conn, log) {
-			require.Contains(t, nodes, addr)
-			if addr == leader.RPC {
-				return errors.New("a read went to the leader")
-			}
-		}
-		return nil
-	})
+	leader := w.leader()
+	log := smartLog{}
+	conn := w.dialSmart(directory.Addr, smart.Options{Servers: w.standardTLS(), Ask: insecure.NewCredentials()})
+	require.NoError(t, w.addAt(leader, conn, log))
+	for addr := range w.consumeEach(conn, log) {
+		require.Contains(t, nodes, addr)
+		require.NotEqual(t, leader.RPC, addr, "a read went to the leader")
+	}
 
-	require.NoError(t, old.Kill())
+	require.NoError(t, leader.Kill())
 	w.until("the client has found the next leader", func() error {
 		ctx, cancel := context.WithTimeout(w.ctx, 2*time.Second)
 		defer cancel()

@@ -12,6 +12,7 @@ import (
 // the records that it receives before it notices the partition, and its answers about the end of the log are not
 // trusted. Clients see only a pause.
 func TestSystemLeaderLostByFollowersOnly(t *testing.T) {
+	t.Parallel()
 	if !inOwnNetwork(t) {
 		return
 	}

@@ -21,7 +21,7 @@ import (
 // clients abandon calls in every phase. The proxy's memory stays bounded, and every tail continues. When all clients
 // have left, the proxy and the nodes hold no resources for them.
 func TestManyStreams(t *testing.T) {
-	slow(t)
+	t.Parallel()
 	w := start(t)
 	r := history.NewRecorder()
 	big, small := w.recordedConn(r, "big", w.proxy, ""), w.recordedConn(r, "quiet", w.proxy, "")

@@ -83,6 +83,7 @@ func ackFrame(c net.Conn) error {
 // wants ten thousand streams on one connection. Working clients notice nothing, even if the leader is killed. When
 // the extra clients have left, the proxy holds no resources for them.
 func TestSystemTenThousand(t *testing.T) {
+	t.Parallel()
 	const many = 10_000
 	w := prepare(t, nil, func(o *harness.Options) {
 		o.ProxyConfig = "limits {\n max_calls = 11000\n}\nproduce {\n hold_timeout = \"60s\"\n}\n"
@@ -228,8 +229,9 @@ func TestSystemTenThousand(t *testing.T) {
 // that never finish their handshake. It keeps as many as it has room for, other callers still get in, and the
 // cluster is not affected.
 func TestSystemTenThousandAtANode(t *testing.T) {
+	t.Parallel()
 	const many = 10_000
-	w := start(t)
+	w := startStable(t)
 	tr := w.load()
 	tr.more(200)
 	n := w.leader()

@@ -23,10 +23,9 @@ func clientTool(t *testing.T, name string) string {
 	dir := os.Getenv(toolsMark)
 	if dir == "" {
 		dir = t.TempDir()
-		cmd := gobuild.Command(filepath.Join(repo, "tools", "test"), dir, "-buildvcs=false", "tool")
+		cmd := gobuild.Command(filepath.Join(repo, "tools", "test"), dir, "tool")
 		cmd.Env = append(os.Environ(), "GOWORK=off", "CGO_ENABLED=0")
 		require.NoError(t, gobuild.Run(cmd))
-		t.Setenv(toolsMark, dir)
 	}
 	return filepath.Join(dir, name)
 }

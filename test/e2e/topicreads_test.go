@@ -155,6 +155,7 @@ func (w *world) requirePageTail(before string, write func(), after string) {
 }
 
 func TestUpgradedProxyReadsFromOldNodes(t *testing.T) {
+	t.Parallel()
 	old := programsBeforeTopics(t)
 	w := prepare(t, nil)
 	for _, n := range w.Nodes {
@@ -179,6 +180,7 @@ func TestUpgradedProxyReadsFromOldNodes(t *testing.T) {
 
 // TestLongIdleTailsOfManyTopics logs the resources that idle tails of 10,000 topics use.
 func TestLongIdleTailsOfManyTopics(t *testing.T) {
+	t.Parallel()
 	long(t)
 	const count, batchSize, idle = 10_000, 50, 30 * time.Second
 	w := prepare(t, nil, withLongHeartbeat, func(o *harness.Options) {

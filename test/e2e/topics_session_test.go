@@ -18,7 +18,6 @@ import (
 // A client that has written to the topic "orders" sees all earlier records of the topic "audit". This holds although
 // the proxy reads from followers, one of which has just missed those records. The first round creates both topics.
 func TestWriteOrdersThenReadAudit(t *testing.T) {
-	slow(t)
 	t.Parallel()
 	w := start(t)
 	w.createTopics("other") // enabling topics needs all nodes

@@ -13,7 +13,7 @@ import (
 // traffic is a set of naive producers and a naive tail that run while a test breaks things.
 type traffic struct {
 	*harness.Load
-	awaited  atomic.Uint64 // the number of acknowledgements that more() last waited for
+	unpaced  atomic.Uint64 // the number of the last record that is sent at full speed
 	w        *world
 	ended    chan struct{} // closed when the producers have stopped
 	tailErr  chan error    // one value: why the tail ended
@@ -24,7 +24,7 @@ type traffic struct {
 func (tr *traffic) more(n uint64) {
 	tr.w.t.Helper()
 	want := tr.Acked() + n
-	tr.awaited.Store(want)
+	tr.unpaced.Store(tr.Produced() + n + 500)
 	tr.w.until(fmt.Sprintf("%d acknowledgements", want), func() error {
 		if got := tr.Acked(); got < want {
 			return fmt.Errorf("%d acknowledged, %d failed: %w", got, tr.Failed(), tr.Err())
@@ -36,8 +36,8 @@ func (tr *traffic) more(n uint64) {
 // pace leaves the CPU to other tests while this one waits for something other than records. The producers keep their
 // full speed for a while after a call of more(), since a fault usually follows.
 func (tr *traffic) pace() {
-	if tr.Acked() > tr.awaited.Load()+500 {
-		const interval = 50 * time.Millisecond
+	if tr.Produced() > tr.unpaced.Load() {
+		const interval = 100 * time.Millisecond
 		time.Sleep(time.Until(time.Now().Truncate(interval).Add(interval)))
 	}
 }

@@ -33,6 +33,7 @@ func methodCount(t *testing.T) int {
 
 // Names that callers invent appear in no metric, so labels are bounded.
 func TestInventedMethodsMakeNoSeries(t *testing.T) {
+	t.Parallel()
 	w := start(t)
 	n := methodCount(t)
 	for name, target := range map[string]struct {
@@ -75,7 +76,8 @@ func TestInventedMethodsMakeNoSeries(t *testing.T) {
 // A caller describes itself in metadata. Metadata that is too large, that the caller may not set, or that
 // belongs to another cluster is refused, and the error names it.
 func TestInvalidMetadataIsRefused(t *testing.T) {
-	w := start(t)
+	t.Parallel()
+	w := startStable(t)
 	leader := w.leader()
 	_, err := produce(w.ctx, w.naive(), "one")
 	require.NoError(t, err)
@@ -124,7 +126,7 @@ func TestInvalidMetadataIsRefused(t *testing.T) {
 	// No caller can call Join or Promise in the name of another node, and a proxy cannot call them at all.
 	for _, cert := range []string{"client", "admin", "proxy1", w.follower().Name} {
 		node := nodev1.NewNodeClient(w.dial(cert, leader))
-		_, err := node.Join(w.ctx, &nodev1.JoinRequest{Id: "node9.00000009", RpcAddr: "127.0.0.1:1"})
+		_, err := node.Join(w.ctx, &nodev1.JoinRequest{Id: "node9.00000009", RpcAddr: w.Host(201) + ":1"})
 		require.Contains(t, []codes.Code{codes.PermissionDenied, codes.InvalidArgument}, status.Code(err), "%s: %v", cert, err)
 		_, err = node.Promise(w.ctx, &nodev1.PromiseRequest{ClusterId: "00000000-0000-4000-8000-000000000000", Initiator: "node9.00000009", Servers: []string{"node9.00000009"}})
 		require.Contains(t, []codes.Code{codes.PermissionDenied, codes.InvalidArgument}, status.Code(err), "%s: %v", cert, err)
@@ -136,7 +138,7 @@ func TestInvalidMetadataIsRefused(t *testing.T) {
 	// A replayed Join of a current member changes nothing.
 	f := w.follower()
 	before := w.stats(leader).GetPeers()
-	_, err = nodev1.NewNodeClient(w.dial(f.Name, leader)).Join(w.ctx, &nodev1.JoinRequest{Id: w.stats(f).GetNodeId(), RpcAddr: "203.0.113.1:1"})
+	_, err = nodev1.NewNodeClient(w.dial(f.Name, leader)).Join(w.ctx, &nodev1.JoinRequest{Id: w.stats(f).GetNodeId(), RpcAddr: w.Host(201) + ":1"})
 	require.NoError(t, err)
 	require.Equal(t, fmt.Sprint(before), fmt.Sprint(w.stats(leader).GetPeers()))
 	_, err = produce(w.ctx, w.naive(), "the log still works")

@@ -14,9 +14,11 @@ import (
 // load goes through an old proxy, and through a current one. No client sees an error, and all nodes have the
 // same records. The test also downgrades, since an upgrade may have to be undone.
 func TestUpgrade(t *testing.T) {
+	t.Parallel()
 	old := oldPrograms(t)
 	for name, proxies := range map[string]string{"through an old proxy": old, "through a current proxy": bin} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			w := prepare(t, nil, func(o *harness.Options) { o.Bin = old })
 			w.proxy.Path = filepath.Join(proxies, "logproxy")
 			w.up()
@@ -37,12 +39,14 @@ func TestUpgrade(t *testing.T) {
 // A follower catches up with a leader of the other version, even if that takes many replication requests of the
 // maximum size.
 func TestUpgradeCatchingUp(t *testing.T) {
+	t.Parallel()
 	old := oldPrograms(t)
 	for name, c := range map[string]struct{ leader, follower string }{
 		"an old follower": {bin, old},
 		"an old leader":   {old, bin},
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			const records, size = 200, 300 << 10
 			w := startStable(t, func(o *harness.Options) { o.Bin = c.leader })
 			n := w.follower()
@@ -62,12 +66,18 @@ func TestUpgradeCatchingUp(t *testing.T) {
 
 // The process on a copied data directory also exits when it or the cluster runs the old programs.
 func TestUpgradeTwoProcessesWithOneID(t *testing.T) {
+	t.Parallel()
 	old := oldPrograms(t)
-	t.Run("the copy runs the old version", func(t *testing.T) { requireCopyExits(startStable(t), old) })
+	t.Run("the copy runs the old version", func(t *testing.T) {
+		t.Parallel()
+		requireCopyExits(startStable(t), old)
+	})
 	t.Run("the cluster runs the old version", func(t *testing.T) {
+		t.Parallel()
 		requireCopyExits(startStable(t, func(o *harness.Options) { o.Bin = old }), bin)
 	})
 	t.Run("another node runs the old version", func(t *testing.T) {
+		t.Parallel()
 		w := prepare(t, nil, withLongHeartbeat)
 		w.Nodes[2].Path = filepath.Join(old, "logd") // the last node, since the test copies the first follower
 		w.up()

@@ -23,9 +23,11 @@ import (
 // starts from a checkpoint of the other. Some clients move between an old and a current proxy. No client sees an error,
 // and their history has no violation.
 func TestUpgradeWithTopicsInUse(t *testing.T) {
+	t.Parallel()
 	old := oldPrograms(t)
 	for name, current := range map[string]int{"consumers use a current proxy": 0, "consumers use an old proxy": 1} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			w := prepare(t, nil, withAppPrincipal, func(o *harness.Options) { o.Bin = old })
 			_, err := w.AddProxy("")
 			require.NoError(t, err)
@@ -84,6 +86,7 @@ func startBeforeTopics(t *testing.T) (w *world, current, bound *harness.Proxy) {
 // While any node is old, the cluster refuses every call that needs topics, whether it comes directly or through an
 // old or a new proxy. None of these calls reaches the unnamed log, and a downgrade stays possible.
 func TestUpgradeRefusesTopicsWhileANodeIsOld(t *testing.T) {
+	t.Parallel()
 	w, current, bound := startBeforeTopics(t)
 	tr := w.loadOf(current, "")
 	old := w.Nodes[2]
@@ -169,6 +172,7 @@ func (w *world) elect(n *harness.Node) {
 // of offsets, and the leader dies. An old node cannot start on data with topics, and does not damage that data. An
 // added node joins only once it is upgraded.
 func TestUpgradeOldProxyWorksAfterTopicsAreEnabled(t *testing.T) {
+	t.Parallel()
 	w, current, bound := startBeforeTopics(t)
 	c := newWorkload(w)
 	c.startNaive()

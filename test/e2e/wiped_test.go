@@ -21,6 +21,7 @@ import (
 // A node of the planned cluster loses all its data, including its bootstrap promise, before the cluster has formed.
 // The cluster therefore never forms. The other nodes report this and explain how to proceed.
 func TestNodeWipedBeforeBootstrap(t *testing.T) {
+	t.Parallel()
 	w := prepareNodes(t, 3)
 	uuid := w.writePromises(w.Nodes[:2]...)
 	w.wipe(w.Nodes[2])
@@ -39,6 +40,7 @@ func TestNodeWipedBeforeBootstrap(t *testing.T) {
 // A node that lost all its data is a new node under its old name. It can join once an operator has removed the
 // old id, and says so until then.
 func TestNodeWipedAfterBootstrap(t *testing.T) {
+	t.Parallel()
 	w := start(t)
 	uuid := w.awaitCluster(w.Nodes...)
 	_, err := produce(w.ctx, w.naive(), "before")
@@ -65,7 +67,6 @@ func TestNodeWipedAfterBootstrap(t *testing.T) {
 
 // All nodes but one lose all their data. They form no new cluster beside the survivor, whether it is up or down.
 func TestTheMajorityIsWiped(t *testing.T) {
-	slow(t)
 	t.Parallel()
 	w := start(t)
 	uuid := w.awaitCluster(w.Nodes...)
@@ -99,7 +100,6 @@ func TestTheMajorityIsWiped(t *testing.T) {
 // A node that formed a cluster alone, which has since grown to three, loses its disk. Restarted with its
 // original bootstrap_expect, it forms no second cluster, whether the others are down or up.
 func TestWipedFirstNodeFormsNoSecondCluster(t *testing.T) {
-	slow(t)
 	t.Parallel()
 	w := prepare(t, nil, func(o *harness.Options) { o.Nodes = 1 })
 	first := w.Nodes[0]
@@ -134,7 +134,8 @@ func TestWipedFirstNodeFormsNoSecondCluster(t *testing.T) {
 // Clients are told to wait, and operators are told why. After a restart the proxy serves the new cluster, and
 // reports that too.
 func TestProxyRefusesAReplacedCluster(t *testing.T) {
-	w := prepareNodes(t, 3)
+	t.Parallel()
+	w := prepare(t, nil, withLongHeartbeat)
 	w.proxy = w.addProxyWithDataDir()
 	require.NoError(t, w.proxy.Start())
 	w.boot(w.Nodes...)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -57,6 +58,15 @@ func newWorkload(w *world, named ...string) *workload {
 	c.stopCtx, c.stop = context.WithCancel(c.ctx)
 	w.t.Cleanup(func() { c.cancel(); c.wg.Wait(); c.tailing.Wait() })
 	return c
+}
+
+// think pauses a client between two calls for up to d, which keeps two cores busy. Outside a dedicated run with
+// LOGD_CHAOS it pauses longer, to leave CPU for other tests.
+func (c *workload) think(d time.Duration) {
+	if os.Getenv("LOGD_CHAOS") == "" {
+		d *= 6
+	}
+	harness.Sleep(c.ctx, rand.N(d))
 }
 
 // topic returns the topic of client i of a kind.
@@ -134,7 +144,7 @@ func (c *workload) runUnary(p int, client logv1.LogClient) {
 		if _, ok := c.produce(p, i, client); !ok {
 			return
 		}
-		harness.Sleep(c.ctx, rand.N(60*time.Millisecond))
+		c.think(60 * time.Millisecond)
 	}
 }
 
@@ -164,7 +174,7 @@ func (c *workload) runStream(p int, client logv1.LogClient) {
 			if s.Send(numberedRequest(p, i)) != nil {
 				return // the receiver gets the error
 			}
-			harness.Sleep(c.ctx, rand.N(10*time.Millisecond))
+			c.think(10 * time.Millisecond)
 		}
 		_ = s.CloseSend()
 	})
@@ -195,7 +205,7 @@ func (c *workload) runReader(p int, client logv1.LogClient) {
 			c.fail(fmt.Errorf("reader %d asks for the end: %w", p, err))
 			return
 		}
-		harness.Sleep(c.ctx, rand.N(20*time.Millisecond))
+		c.think(20 * time.Millisecond)
 	}
 }
 

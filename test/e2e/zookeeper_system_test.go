@@ -172,6 +172,7 @@ func (z *zkWorld) requireServes(what string) {
 // The registrations in ZooKeeper follow the nodes as they are killed, stopped, or paused until their session expires.
 // The cluster and the proxy keep serving, no matter what happens to ZooKeeper.
 func TestSystemZooKeeper(t *testing.T) {
+	t.Parallel()
 	z := prepareZKWorld(t, false)
 	require.NoError(t, z.Start()) // the nodes and the proxy start before ZooKeeper
 	for _, n := range z.Nodes {
@@ -247,6 +248,7 @@ func TestSystemZooKeeper(t *testing.T) {
 // Registration works over mutual TLS. ZooKeeper refuses a client without TLS, and a client refuses a ZooKeeper whose
 // certificate is for another host.
 func TestSystemZooKeeperTLS(t *testing.T) {
+	t.Parallel()
 	z := prepareZKWorld(t, true)
 	require.NoError(t, z.server.Start())
 	require.NoError(t, z.Start())
@@ -279,6 +281,7 @@ func TestSystemZooKeeperTLS(t *testing.T) {
 
 // A client that knows only ZooKeeper finds a proxy that takes its writes, until that proxy stops.
 func TestSystemZooKeeperHasAGateway(t *testing.T) {
+	t.Parallel()
 	z := prepareZKWorld(t, false)
 	z.config.Path = "/discovery/test/logproxy"
 	gateway := z.addGateway(fmt.Sprintf("register \"zookeeper\" {\n  servers = [%q]\n  path = %q\n  user = %q\n  password = %q\n}\n",

@@ -36,6 +36,8 @@ type Options struct {
 	// Heartbeat is Raft's heartbeat timeout; 0 leaves the default. Slow machines and race builds
 	// need a second.
 	Heartbeat time.Duration
+	// Hold is the hold_timeout of proxies without a produce block; 0: long enough for a failover.
+	Hold time.Duration
 	// NodeConfig and ProxyConfig are appended to every configuration file.
 	NodeConfig  string
 	ProxyConfig string
@@ -43,15 +45,14 @@ type Options struct {
 	Hosts *Hosts
 }
 
-// Cluster is a set of processes with addresses from 127.a.b.1 on. a and b are random, so that
-// clusters do not collide.
+// Cluster is a set of processes on addresses of their own, so that clusters do not collide.
 type Cluster struct {
-	opt   Options
-	net   [2]byte
-	key   string
-	temp  string // the directory that Close removes, if any
-	Nodes []*Node
-	Proxy []*Proxy
+	opt    Options
+	subnet *Subnet // nil with Options.Hosts
+	key    string
+	temp   string // the directory that Close removes, if any
+	Nodes  []*Node
+	Proxy  []*Proxy
 
 	statsCalls sync.WaitGroup // the calls of Leader that wait for a node's answer
 }
@@ -80,18 +81,21 @@ type Proxy struct {
 func New(opt Options) (_ *Cluster, err error) {
 	opt.Nodes = cmp.Or(opt.Nodes, 3)
 	c := &Cluster{opt: opt}
-	var raw [34]byte
+	var raw [32]byte
 	if _, err := rand.Read(raw[:]); err != nil {
 		return nil, err
 	}
-	// Leave 127.0.x.x to people and their development clusters.
-	c.net = [2]byte{raw[0]%254 + 1, raw[1]}
-	c.key = base64.StdEncoding.EncodeToString(raw[2:])
+	c.key = base64.StdEncoding.EncodeToString(raw[:])
 	if opt.Dir == "" {
 		if c.temp, err = os.MkdirTemp("", "logd-cluster-"); err != nil {
 			return nil, err
 		}
 		c.opt.Dir = c.temp
+	}
+	if opt.Hosts == nil {
+		if c.subnet, err = ReserveSubnet(); err != nil {
+			return nil, errors.Join(err, c.Close())
+		}
 	}
 	if err := c.createCA(); err != nil {
 		return nil, errors.Join(err, c.Close())
@@ -113,7 +117,7 @@ func (c *Cluster) Host(i int) string {
 	if c.opt.Hosts != nil {
 		return c.opt.Hosts.Address(i)
 	}
-	return net.IPv4(127, c.net[0], c.net[1], byte(i)).String()
+	return c.subnet.Host(i)
 }
 
 // AddNode adds a node without starting it. expect is its bootstrap_expect: 0 for a node that
@@ -227,7 +231,7 @@ upstream {
 %s
 %s`, name, clusterName, p.Addr, net.JoinHostPort(host, fmt.Sprint(proxyGossipPort)),
 		c.gossip(1), c.gossip(2), c.gossip(3), c.key, p.Admin, cert.CA, cert.Cert, cert.Key, c.opt.ProxyConfig, extra)
-	if hold := 10 * c.opt.Heartbeat; hold > defaultHold && !strings.Contains(text, "produce {") {
+	if hold := cmp.Or(c.opt.Hold, max(defaultHold, 10*c.opt.Heartbeat)); hold != defaultHold && !strings.Contains(text, "produce {") {
 		text += fmt.Sprintf("\nproduce { hold_timeout = %q }\n", hold) // a failover takes up to five heartbeat timeouts
 	}
 	if err := os.WriteFile(p.Config, []byte(text), 0o600); err != nil {
@@ -302,6 +306,9 @@ func (c *Cluster) Close() error {
 		}
 	}
 	c.statsCalls.Wait()
+	if c.subnet != nil {
+		c.subnet.Close()
+	}
 	return errors.Join(append(errs, os.RemoveAll(c.temp))...)
 }
 

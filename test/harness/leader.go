@@ -12,7 +12,7 @@ import (
 // delay it.
 func (c *Cluster) Leader(ctx context.Context) (*Node, error) {
 	var leader *Node
-	err := Until(ctx, func() (err error) {
+	err := poll(ctx, maxPause, func() (err error) {
 		leader, err = awaitLeader(ctx, c.askAll(ctx))
 		return err
 	})

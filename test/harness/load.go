@@ -28,7 +28,7 @@ type Load struct {
 	Total     uint64   // the number of records; 0: no limit until Stop
 	Text      []string // lines that the records contain in turn
 	Topics    []string // topics that the records go to in turn, named as for InTopic; none: the unnamed log
-	Pace      func()   // if set, a producer calls it after each acknowledgement
+	Pace      func()   // if set, a producer calls it before each record
 
 	next    atomic.Uint64
 	acked   atomic.Uint64
@@ -61,6 +61,9 @@ func (l *Load) Run(ctx context.Context, conns ...grpc.ClientConnInterface) {
 
 func (l *Load) produce(ctx context.Context, conn grpc.ClientConnInterface) {
 	for ctx.Err() == nil && !l.stopped.Load() {
+		if l.Pace != nil {
+			l.Pace()
+		}
 		n := l.next.Add(1) - 1
 		if l.Total > 0 && n >= l.Total {
 			return
@@ -83,9 +86,6 @@ func (l *Load) produce(ctx context.Context, conn grpc.ClientConnInterface) {
 		l.mu.Lock()
 		l.offsets[n] = resp.GetOffset()
 		l.mu.Unlock()
-		if l.Pace != nil {
-			l.Pace()
-		}
 	}
 }
 

@@ -29,7 +29,7 @@ func (c *Cluster) Join(ctx context.Context) (*Node, error) {
 
 // AwaitVoter waits until the leader lists id as a voter.
 func (c *Cluster) AwaitVoter(ctx context.Context, id string) error {
-	return Until(ctx, func() error {
+	return poll(ctx, maxPause, func() error {
 		leader, err := c.Leader(ctx)
 		if err != nil {
 			return err
@@ -54,7 +54,7 @@ func (c *Cluster) Retire(ctx context.Context, n *Node) error {
 	if err != nil {
 		return err
 	}
-	err = Until(ctx, func() error {
+	err = poll(ctx, maxPause, func() error {
 		leader, err := c.Leader(ctx)
 		if err != nil {
 			return err
@@ -82,7 +82,7 @@ func (c *Cluster) Retire(ctx context.Context, n *Node) error {
 
 // awaitID waits until a node answers, and returns its id.
 func (c *Cluster) awaitID(ctx context.Context, n *Node) (id string, err error) {
-	err = Until(ctx, func() error {
+	err = poll(ctx, maxPause, func() error {
 		st, err := c.Stats(ctx, n)
 		id = st.GetNodeId()
 		return err

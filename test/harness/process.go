@@ -22,7 +22,8 @@ type Process struct {
 	Name string
 	Path string
 	Args []string
-	Log  string // the file for its output
+	Env  []string // added to the environment of this process
+	Log  string   // the file for its output
 
 	mu   sync.Mutex
 	cmd  *exec.Cmd     // guarded by mu; nil before the first Start
@@ -46,6 +47,7 @@ func (p *Process) Start() error {
 	defer out.Close()
 	cmd := exec.Command(p.Path, p.Args...)
 	cmd.Stdout, cmd.Stderr = out, out
+	cmd.Env = append(os.Environ(), p.Env...)
 	// The process ends with the test, however that ends.
 	cmd.SysProcAttr = childAttr()
 	if err := cmd.Start(); err != nil {

@@ -12,34 +12,40 @@ import (
 	"github.com/logd-io/logd/internal/wait"
 )
 
-// pollInterval is the time between two checks in Until. The checked programs cannot announce
-// changes.
-const pollInterval = 20 * time.Millisecond
+// The bounds of the pause between two checks. The checked programs cannot announce changes.
+const (
+	minPause = 20 * time.Millisecond
+	maxPause = 400 * time.Millisecond
+)
 
 // Until calls ok() until that returns nil. If ctx ends first, the returned error includes the last error from ok().
 // If ok() returns an error wrapped by Permanent, Until returns it at once.
-func Until(ctx context.Context, ok func() error) error {
-	var last error
-	var ended *endedError
-	err := wait.Poll(ctx, pollInterval, func() (bool, error) {
-		last = ok()
-		return last == nil || errors.As(last, &ended), nil
-	})
-	switch {
-	case err != nil:
-		return fmt.Errorf("%w; last: %w", err, last)
-	case ended != nil:
-		return ended.err
+func Until(ctx context.Context, ok func() error) error { return poll(ctx, minPause, ok) }
+
+// poll is Until with pauses that grow up to longest. A check may cost a handshake or a process, so constant polling
+// would take the CPU from the programs that it waits for.
+func poll(ctx context.Context, longest time.Duration, ok func() error) error {
+	for begun := time.Now(); ; {
+		last := ok()
+		if last == nil {
+			return nil
+		}
+		if ended, is := errors.AsType[*endedError](last); is {
+			return ended.err
+		}
+		Sleep(ctx, min(max(minPause, time.Since(begun)/4), longest))
+		if err := context.Cause(ctx); err != nil {
+			return fmt.Errorf("%w; last: %w", err, last)
+		}
 	}
-	return nil
 }
 
-// Within is Until with a time limit. The parameter what describes the awaited condition. After a timeout, the error
-// contains the limit and that description.
+// Within is Until with a time limit and growing pauses. The parameter what describes the awaited condition. After a
+// timeout, the error contains the limit and that description.
 func Within(ctx context.Context, limit time.Duration, what string, ok func() error) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("waited %s for: %s", limit, what))
 	defer cancel()
-	return Until(ctx, ok)
+	return poll(ctx, maxPause, ok)
 }
 
 // Sleep waits for d or until ctx ends.
@@ -60,9 +66,9 @@ func httpOK(ctx context.Context, url string) error {
 	return err
 }
 
-// Get returns the body of a page. It fails if that takes more than a second.
+// Get returns the body of a page. It fails if that takes more than 20 seconds.
 func Get(ctx context.Context, url string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 	defer cancel()
 	return get(ctx, url)
 }

@@ -9,6 +9,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -17,9 +18,10 @@ import (
 )
 
 func TestSystemHTTPDoor(t *testing.T) {
+	t.Parallel()
 	b := browser(t)
 	bin := t.TempDir()
-	require.NoError(t, gobuild.Programs(bin, "-buildvcs=false", "-ldflags=-s -w"))
+	require.NoError(t, gobuild.Programs(bin))
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 
@@ -27,7 +29,7 @@ func TestSystemHTTPDoor(t *testing.T) {
 	allowedOrigin, otherOrigin := httptest.NewServer(blank), httptest.NewServer(blank)
 	defer allowedOrigin.Close()
 	defer otherOrigin.Close()
-	c, err := harness.New(harness.Options{Bin: bin, Dir: t.TempDir()})
+	c, err := harness.New(harness.Options{Bin: bin, Dir: t.TempDir(), Heartbeat: time.Second, Hold: time.Minute})
 	require.NoError(t, err)
 	defer c.Close()
 	proxy, err := c.AddProxy("")

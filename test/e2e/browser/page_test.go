@@ -231,6 +231,7 @@ func startTraffic(t *testing.T, client logv1.LogClient) {
 
 // A person looks at the page while the leader dies and comes back.
 func TestSystemPageShowsALeaderDie(t *testing.T) {
+	t.Parallel()
 	b := browser(t)
 	c, client := start(t)
 	url := "http://" + c.ProxyAdmin() + "/"
@@ -346,6 +347,7 @@ func shrinkPNG(shot []byte) ([]byte, error) {
 
 // A user of a keyboard or a screen reader can reach every control, and every control has an accessible name.
 func TestSystemPageIsAccessible(t *testing.T) {
+	t.Parallel()
 	b := browser(t)
 	c, _ := start(t)
 	for _, url := range []string{"http://" + c.ProxyAdmin() + "/", "http://" + c.Nodes()[0].Agent().AdminAddr() + "/"} {
@@ -410,6 +412,7 @@ func TestSystemPageIsAccessible(t *testing.T) {
 
 // Without JavaScript the page is complete, and shows the state at the time of the request.
 func TestSystemPageWithoutJavaScript(t *testing.T) {
+	t.Parallel()
 	b := browser(t)
 	c, _ := start(t)
 	tb := open(t, b, "http://"+c.ProxyAdmin()+"/",
@@ -428,6 +431,7 @@ func TestSystemPageWithoutJavaScript(t *testing.T) {
 
 // When the process that served the page stops, the page shows that.
 func TestSystemPageShowsThatTheProcessHasStopped(t *testing.T) {
+	t.Parallel()
 	b := browser(t)
 	c, _ := start(t)
 	tb := open(t, b, "http://"+c.ProxyAdmin()+"/")

@@ -27,6 +27,7 @@ import (
 )
 
 func TestSystemGRPCClients(t *testing.T) {
+	t.Parallel()
 	for _, language := range interop.Languages() {
 		for _, front := range []string{"direct", "nginx", "haproxy"} {
 			t.Run(string(language)+"/"+front, func(t *testing.T) {

@@ -15,6 +15,7 @@ import (
 
 // This checks the section "Behind nginx" of docs/http.md.
 func TestSystemHTTPBehindNginx(t *testing.T) {
+	t.Parallel()
 	proxy := startProxy(t)
 	topicBehind := func(settings string) string {
 		return startFront(t, "nginx", "server { listen 127.0.0.1:9410; "+settings+" location / { proxy_pass http://127.0.0.1:8410; } }", proxy) + "/v1/topics/t"
