@@ -11,7 +11,7 @@ import (
 )
 
 var (
-	queueTopics   = []Topic{{"a", 9, 9, 0, 2}, {"a.dead", 1, 1, 0, 3}}
+	queueTopics   = []Topic{{"a", 9, 9, record.TopicConfig{}, 2}, {"a.dead", 1, 1, record.TopicConfig{}, 3}}
 	someConsumers = []entry.Progress{
 		{Consumer: record.Consumer{Topic: "a", Name: "c"}, Next: 9},
 		{

@@ -181,7 +181,7 @@ func topicEntries() [][]byte {
 		partsEntry(entry.Batch{Producer: [16]byte{1}, Creator: 2, Timestamp: 3}, keyed, joinedPartFor("b"), record.Part{Count: 1, Refused: true}),
 		entry.ChangeTopic(entry.TopicChange{Op: entry.Create, Name: "c", Config: record.TopicConfig{RetainAge: 4}, First: 5}),
 		entry.ChangeTopic(entry.TopicChange{Op: entry.Delete, Name: "a", Time: 6}),
-		entry.SetFloors([]entry.Floor{{Config: record.TopicConfig{RetainAge: 4}, Position: 1}}),
+		entry.SetFloors([]entry.Floor{{Age: 4, Position: 1}}),
 	}
 }
 
