@@ -1,7 +1,10 @@
 package commitlog_test
 
 import (
+	"bytes"
+	"encoding/binary"
 	"fmt"
+	"hash/crc32"
 	"slices"
 	"syscall"
 	"testing"
@@ -201,16 +204,39 @@ func TestARewindNeverEndsTheIndexBelowTheStart(t *testing.T) {
 	}
 }
 
+// misdirectSkipPointers points each skip pointer of an offset file at the preceding batch, whatever its topic is. The
+// checksums stay valid.
+func misdirectSkipPointers(t *testing.T, mem *memfs.FS, name string) {
+	const skipAt, checksumAt, recordBytes = 80, 100, 104
+	was := readFile(t, mem, name)
+	if !bytes.HasPrefix(was, []byte("LOGDOFF2")) {
+		return
+	}
+	data, le := bytes.Clone(was), binary.LittleEndian
+	for r := range slices.Chunk(data[recordBytes:], recordBytes) {
+		if le.Uint64(r[skipAt:]) != 0 {
+			le.PutUint64(r[skipAt:], le.Uint64(r))
+			le.PutUint32(r[checksumAt:], crc32.Checksum(r[:checksumAt], crc32.MakeTable(crc32.Castagnoli)))
+		}
+	}
+	for i := range data {
+		require.NoError(t, mem.Corrupt(name, int64(i), was[i]^data[i]))
+	}
+}
+
 // I15: reads succeed despite a wrong skip pointer. The reads, the scrub and an inspection each report the pointer.
 func TestAWrongSkipPointerIsCaught(t *testing.T) {
-	o := smallOptions(memfs.New())
-	o.Planted.WrongSkip = true
-	l := newMixedLog(t, o, 30)
+	mem := memfs.New()
+	l := newMixedLog(t, smallOptions(mem), 30)
+	l.reopen()
+	for _, name := range l.files(".off") {
+		misdirectSkipPointers(t, mem, name)
+	}
+	l.reopen()
 	require.Zero(t, l.countRefusedReads())
 	require.NotEmpty(t, l.DamagedOffsets())
 	require.Contains(t, l.findings()[0].What, "no earlier batch of its topic")
 
-	l.options.Planted.WrongSkip = false
 	l.reopen()
 	l.write(1, 2, 3, 4) // seals the last file with wrong pointers
 	l.scrub()
@@ -345,4 +371,24 @@ func TestAFailedReadOfATopicIsNotDamage(t *testing.T) {
 		broken.Set(false)
 		l.requireIntact()
 	}
+}
+
+func TestChecksumsAreVerifiedWhenPlantedIsSet(t *testing.T) {
+	mem := memfs.New()
+	o := smallOptions(unmapped(mem))
+	p := &o.Planted //nolint:staticcheck // the deprecated field is the subject
+	p.CutAnyDamage, p.SkipDamage, p.AppendAfterCut, p.UnseededHeaders, p.CutCommitted = true, true, true, true, true
+	p.TrustPayloads, p.TrustOffsets, p.WrongSkip, p.TrustLinks = true, true, true, true
+	l := newMixedLog(t, o, 30)
+	l.reopen()
+	l.requireIntact()
+
+	const firstTimestamp = 104 + 16 // only the checksum protects it
+	require.NoError(t, mem.Corrupt(l.files(".off")[3], firstTimestamp, 1))
+	require.NotZero(t, l.countRefusedReads())
+
+	segment := l.files(".seg")[0]
+	require.NoError(t, mem.Corrupt(segment, int64(bytes.LastIndex(readFile(t, mem, segment), l.entries[0].Data)), 1))
+	_, err := l.Entry(1)
+	require.ErrorContains(t, err, "payload checksum")
 }

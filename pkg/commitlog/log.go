@@ -110,13 +110,13 @@ func newLog(o Options, m *metrics) *Log {
 	d := &disk{fs: o.FS, dir: o.Dir, logger: o.Logger, metrics: m, onFatal: o.OnFatal}
 	l := &Log{
 		disk: d, options: o, logger: o.Logger, metrics: m,
-		starts: startFiles{d}, durable: durableEndFile{disk: d}, spares: spares{disk: d, planted: o.Planted},
+		starts: startFiles{d}, durable: durableEndFile{disk: d}, spares: spares{disk: d},
 		cache: cache{limit: o.CacheBytes}, damage: damageList{metrics: m},
 	}
 	l.scrubber.log, l.repairs.log = l, l
 	l.offsets = &offsetIndex{
 		disk: d, logger: o.Logger, metrics: m, placeOf: l.placeOf, misplacementReason: l.misplacementReason,
-		perFile: o.OffsetBatches, onDamage: o.OnOffsetDamage, planted: o.Planted,
+		perFile: o.OffsetBatches, onDamage: o.OnOffsetDamage,
 	}
 	d.wake = l.offsets.diskFailed
 	return l

@@ -250,7 +250,7 @@ func (l *Log) roll(prev tail) error {
 	s := &segment{
 		name: name, path: l.disk.path(name), id: sp.id, handle: newHandle(sp.file),
 		first: first, prevIndex: prev.index, prevTerm: prev.term,
-		size: sp.size, end: segmentHeaderBytes, skipVerify: l.options.Planted.TrustPayloads,
+		size: sp.size, end: segmentHeaderBytes,
 	}
 	l.spares.take()
 	l.active = s

@@ -196,7 +196,7 @@ func (s *span) read(out []RecordBatch, memory []byte) (_ []RecordBatch, intact b
 	for i := range s.batches {
 		b := &s.batches[i]
 		records := buf[b.recordsPlace()-s.begin:][:b.Len:b.Len]
-		if crc(records) != b.Link.CRC && !s.segment.skipVerify {
+		if crc(records) != b.Link.CRC {
 			return out, false
 		}
 		if !dense {

@@ -174,7 +174,6 @@ func (l *Log) openFiles(names []string) error {
 	err := g.Wait()
 	for _, s := range opened {
 		if s != nil {
-			s.skipVerify = l.options.Planted.TrustPayloads
 			l.segments = append(l.segments, s)
 		}
 	}
@@ -267,15 +266,14 @@ func (l *Log) walk(s *segment, limit uint64, d durableEnd) (walkResult, error) {
 			if v.damage, err = w.tailDamage(v.next.place); err != nil {
 				return v, err
 			}
-			skip := l.options.Planted.SkipDamage
-			if v.damage == "" || v.next.index > verifiedTo && !skip {
+			if v.damage == "" || v.next.index > verifiedTo {
 				break
 			}
 			at, place, more, err := w.search(s.id, v.next.place+frameAlign)
 			if err != nil {
 				return v, err
 			}
-			if !more || at.index <= v.next.index || at.index > verifiedTo+1 && !skip {
+			if !more || at.index <= v.next.index || at.index > verifiedTo+1 {
 				break
 			}
 			v.damage, v.next, h = "", point{at.index, place}, at
@@ -289,7 +287,7 @@ func (l *Log) walk(s *segment, limit uint64, d durableEnd) (walkResult, error) {
 			if err != nil {
 				return v, err
 			}
-			if !h.hasValidPayload(b) && !s.skipVerify {
+			if !h.hasValidPayload(b) {
 				v.damage = "payload checksum"
 				break
 			}
@@ -410,9 +408,6 @@ func (l *Log) lowerBeforeCut(s *segment, d durableEnd) error {
 // after the previous one is synced. An intact frame of the same write proves nothing, since a disk may keep any subset
 // of the sectors of an unsynced write.
 func (l *Log) checkTornWrite(s *segment, v walkResult, d durableEnd) error {
-	if l.options.Planted.CutAnyDamage {
-		return nil
-	}
 	index := v.next.index
 	switch {
 	case d.index >= index:

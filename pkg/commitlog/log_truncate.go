@@ -22,7 +22,7 @@ func (l *Log) truncateSuffix(from uint64) error {
 	if from > l.last.index {
 		return nil
 	}
-	if c := l.committed.Load(); from <= c && !l.options.Planted.CutCommitted {
+	if c := l.committed.Load(); from <= c {
 		return &CommittedError{From: from, Committed: c}
 	}
 	if err := l.repairs.checkQuarantine(); err != nil {
@@ -95,11 +95,6 @@ func (l *Log) cutAt(n int, cutIndex uint64, end durableEnd) error {
 	}
 	if keep == n || s == nil {
 		return nil
-	}
-	if l.options.Planted.AppendAfterCut {
-		size, err := s.handle.file.Size()
-		s.size, l.active = size, s
-		return err
 	}
 	if err := s.handle.file.Truncate(end.place); err != nil {
 		return l.disk.fail("truncate", s.path, err)

@@ -11,7 +11,6 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/logd-io/logd/internal/planted"
 	"github.com/logd-io/logd/internal/wait"
 )
 
@@ -32,7 +31,6 @@ type offsetIndex struct {
 	metrics  *metrics
 	perFile  int                // batches that a full file holds
 	onDamage func(OffsetDamage) // Options.OnOffsetDamage; may be nil
-	planted  planted.Storage
 
 	// The log supplies these two functions. Do not call them with a lock held that readers take.
 	//

@@ -53,7 +53,7 @@ func (v *view) hop(src *batch, end uint64, slot int, dst *batch) error {
 		if err := v.locate(end-1, slot, dst); err != nil {
 			return err
 		}
-		if v.skipVerify || dst.next() == end && dst.Link.Topic == src.Link.Topic && dst.topicNext() <= src.Link.Offset {
+		if dst.next() == end && dst.Link.Topic == src.Link.Topic && dst.topicNext() <= src.Link.Offset {
 			return nil
 		}
 	}
@@ -69,7 +69,7 @@ func (v *view) previous(src *batch, slot int, dst *batch) error {
 	if err := v.hop(src, src.Link.Previous, slot, dst); err != nil {
 		return err
 	}
-	if dst.topicNext() != src.Link.Offset && !v.skipVerify {
+	if dst.topicNext() != src.Link.Offset {
 		return v.markDamaged(src.FirstOffset, src.slot,
 			fmt.Sprintf("the batch at position %d has offset %d of its topic, but the one before it ends at %d", src.FirstOffset, src.Link.Offset, dst.topicNext()))
 	}

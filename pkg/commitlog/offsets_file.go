@@ -14,12 +14,11 @@ import (
 
 // offsetFile is a file of the offset index.
 type offsetFile struct {
-	name       string
-	path       string
-	first      uint64 // its first offset
-	format     offsetFormat
-	handle     *handle
-	skipVerify bool // a deliberate bug for tests: records are not verified
+	name   string
+	path   string
+	first  uint64 // its first offset
+	format offsetFormat
+	handle *handle
 
 	// The index sets these fields when it seals the file. Until then, offsetIndex.recent has the file's records.
 	count  int    // records
@@ -63,7 +62,7 @@ func (f *offsetFile) read(n int, b *batch) error {
 			return fmt.Errorf("read %s: %w", f.path, err)
 		}
 	}
-	if !f.format.decode(r, n, b) && !f.skipVerify {
+	if !f.format.decode(r, n, b) {
 		return &CorruptError{Path: f.path, Place: f.place(n), Reason: "offset record"}
 	}
 	return nil
@@ -84,7 +83,7 @@ func (f *offsetFile) atChecked(n int) (b batch, err error) {
 	if n < f.count {
 		err = f.read(n, &b)
 	}
-	if err == nil && b.FirstOffset != begin && !f.skipVerify {
+	if err == nil && b.FirstOffset != begin {
 		err = &CorruptError{Path: f.path, Place: f.place(n), Reason: "offset record does not follow the one before it"}
 	}
 	return b, err
@@ -120,7 +119,7 @@ func (f *offsetFile) load() (recs []batch, err error) {
 	for n := 0; f.place(n+1) <= size; n++ {
 		var r batch
 		ok := f.format.decode(b[f.place(n):], n, &r)
-		if !ok && !(f.skipVerify && r.Count > 0) || r.FirstOffset != f.next {
+		if !ok || r.FirstOffset != f.next {
 			break
 		}
 		recs = append(recs, r)
@@ -172,7 +171,7 @@ func (x *offsetIndex) openFile(name string) (f *offsetFile, ok bool, err error) 
 	if !ok {
 		return nil, false, nil
 	}
-	f = &offsetFile{name: name, path: x.disk.path(name), first: first, next: first, skipVerify: x.planted.TrustOffsets}
+	f = &offsetFile{name: name, path: x.disk.path(name), first: first, next: first}
 	file, err := x.disk.fs.OpenReadWrite(f.path)
 	if err != nil {
 		return nil, false, fmt.Errorf("open %s: %w", f.path, err)

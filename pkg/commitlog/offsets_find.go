@@ -45,7 +45,7 @@ func (x *offsetIndex) find(off uint64, maxBytes int, dst []batch) ([]batch, erro
 	}
 	for i = max(i-1, 0); i < f.count; i++ {
 		b, err := f.at(i)
-		if err == nil && (off < b.FirstOffset || off >= b.next()) && !f.skipVerify { // a misdirected write, see atChecked
+		if err == nil && (off < b.FirstOffset || off >= b.next()) { // a misdirected write, see atChecked
 			err = &CorruptError{Path: f.path, Place: f.place(i), Reason: "offset record is misplaced"}
 		}
 		if err != nil && len(dst) > 0 {

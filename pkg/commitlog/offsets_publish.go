@@ -65,9 +65,6 @@ func (x *offsetIndex) derive(v *view, a *Applied) (err error) {
 	b.newest = max(b.newest, b.Timestamp)
 	if b.Link.Topic != 0 {
 		b.shortcuts = v.shortcutsOf(&b)
-		if x.planted.WrongSkip && b.skip != 0 {
-			b.skip = b.FirstOffset
-		}
 	}
 	v.recent, v.next = append(v.recent, b), b.next()
 	return nil

@@ -20,7 +20,6 @@ type view struct {
 	recent       []batch
 	start        uint64 // the log's first offset; the index need not have anything below it
 	lowest, next uint64
-	skipVerify   bool // a deliberate bug for tests: links are not verified
 
 	held    *offsetFile  // the file that was read last; the view holds its handle
 	damaged []fileDamage // the damage that lookups found, at most once for each file
@@ -34,7 +33,7 @@ type fileDamage struct {
 
 // snapshot returns a view of the index; mu is held.
 func (x *offsetIndex) snapshot() view {
-	return view{sealed: x.sealed, recent: x.recent, start: x.start.Offset, lowest: x.lowest, next: x.next, skipVerify: x.planted.TrustLinks}
+	return view{sealed: x.sealed, recent: x.recent, start: x.start.Offset, lowest: x.lowest, next: x.next}
 }
 
 // view returns a view of the index, or ErrClosed.

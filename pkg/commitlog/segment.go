@@ -40,13 +40,12 @@ const (
 
 // segment is an open segment file.
 type segment struct {
-	name       string
-	path       string
-	id         uint64
-	first      uint64 // index of its first frame
-	prevIndex  uint64
-	handle     *handle
-	skipVerify bool // a deliberate bug for tests: payloads are not verified
+	name      string
+	path      string
+	id        uint64
+	first     uint64 // index of its first frame
+	prevIndex uint64
+	handle    *handle
 
 	// mu guards the fields below, which change during concurrent reads. It is never held across I/O, and
 	// no lock is taken under it. A call that changes the segment holds Log.writing, too, and

@@ -30,7 +30,7 @@ func (s *segment) decodeEntry(b []byte, p point) (Entry, error) {
 		return Entry{}, s.corruptError(p, "frame header checksum")
 	case h.index != p.index:
 		return Entry{}, s.corruptError(p, fmt.Sprintf("frame of entry %d in its place", h.index))
-	case !h.hasValidPayload(b) && !s.skipVerify:
+	case !h.hasValidPayload(b):
 		return Entry{}, s.corruptError(p, "payload checksum")
 	}
 	return h.entry(b), nil

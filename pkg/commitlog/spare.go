@@ -6,7 +6,6 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/logd-io/logd/internal/planted"
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
@@ -21,8 +20,7 @@ type spare struct {
 // spares preallocates segments and gives ids to them. The log's writing lock guards it, except for ready and
 // bytes.
 type spares struct {
-	disk    *disk
-	planted planted.Storage
+	disk *disk
 
 	list        []spare
 	lastCounter uint32 // upper half of the newest segment id
@@ -35,9 +33,6 @@ type spares struct {
 // nextID returns an id above every id that this log has used.
 func (s *spares) nextID() uint64 {
 	s.lastCounter++
-	if s.planted.UnseededHeaders {
-		return floorOf(s.lastCounter) | uint64(s.lastCounter*headerSeedMultiplier) // headerCRC's seed becomes 0
-	}
 	return floorOf(s.lastCounter) | uint64(rand.Uint32())
 }
 

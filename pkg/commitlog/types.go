@@ -6,7 +6,6 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/logd-io/logd/internal/planted"
 	"github.com/logd-io/logd/internal/settings/defaults"
 	"github.com/logd-io/logd/pkg/vfs"
 )
@@ -67,7 +66,13 @@ type Options struct {
 	Logger     hclog.Logger          // nil: quiet
 	Registerer prometheus.Registerer // nil: no metrics
 
-	Planted planted.Storage // deliberate bugs, for tests only
+	// Planted has no effect. It exists so that code which sets its fields compiles.
+	//
+	// Deprecated: Leave it unset.
+	Planted struct {
+		CutAnyDamage, SkipDamage, AppendAfterCut, UnseededHeaders, CutCommitted bool
+		TrustPayloads, TrustOffsets, WrongSkip, TrustLinks                      bool
+	}
 }
 
 // Entry is one entry of the replicated log. The log's cache, its callers and its

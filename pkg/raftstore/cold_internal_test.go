@@ -53,8 +53,8 @@ func TestAnEntryTruncatedAfterItsReadIsNotCached(t *testing.T) {
 	for i := range uint64(5) {
 		require.NoError(t, s.StoreLog(entry(i+1, 1)))
 	}
-	s.switches.afterRead = func() {
-		s.switches.afterRead = nil
+	s.afterRead = func() {
+		s.afterRead = nil
 		require.NoError(t, s.DeleteRange(5, 5))
 		require.NoError(t, s.StoreLog(entry(5, 2)))
 		require.NoError(t, s.log.Publish([]commitlog.Applied{{FirstOffset: 0, Count: 1, Index: 5, Len: 2}}))

@@ -90,8 +90,8 @@ func (s *Store) entry(index uint64) (commitlog.Entry, error) {
 	// between.
 	applied := index <= s.log.Applied()
 	e, err := s.log.Entry(index)
-	if s.switches.afterRead != nil {
-		s.switches.afterRead()
+	if s.afterRead != nil {
+		s.afterRead()
 	}
 	if err == nil && applied {
 		s.cold.put(e)

@@ -14,7 +14,6 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/logd-io/logd/internal/planted"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/vfs"
@@ -58,14 +57,6 @@ type Options struct {
 
 	Logger     hclog.Logger          // nil: quiet
 	Registerer prometheus.Registerer // nil: no metrics
-
-	Switches Switches // zero in production
-}
-
-// Switches are the hooks that tests use to change the behaviour of a store.
-type Switches struct {
-	Planted   planted.Storage // deliberate bugs of the log
-	afterRead func()          // called when an entry has been read from disk; may be nil
 }
 
 // CorruptError reports damage to a file that no crash explains.
@@ -86,7 +77,7 @@ type Store struct {
 	checkpoints *checkpoints
 	logger      hclog.Logger
 
-	switches Switches
+	afterRead func() // lets a test pause a reader that has read an entry from disk; may be nil
 
 	onDamage    func()      // nil: damage that Raft must not see is fatal
 	isLeader    func() bool // nil: never
@@ -122,7 +113,7 @@ var (
 // Open opens the store in o.Dir, or makes one. It completes an Install that a crash interrupted.
 // If files are damaged, it fails with a CorruptError of this package or of commitlog.
 func Open(o Options) (_ *Store, err error) {
-	s := &Store{fs: o.FS, switches: o.Switches, logger: o.Logger, onFatal: o.OnFatal, onDamage: o.OnDamage,
+	s := &Store{fs: o.FS, logger: o.Logger, onFatal: o.OnFatal, onDamage: o.OnDamage,
 		isLeader: o.IsLeader, onRefused: o.OnRefused, onCut: o.OnTruncate}
 	if s.logger == nil {
 		s.logger = hclog.NewNullLogger()
@@ -162,7 +153,7 @@ func Open(o Options) (_ *Store, err error) {
 	lo := commitlog.Options{
 		FS: o.FS, Dir: path.Join(o.Dir, logDir),
 		SegmentBytes: o.SegmentBytes, CacheBytes: o.CacheBytes, ZeroAheadBytes: o.ZeroAheadBytes,
-		AllowDamage: o.AllowDamage, OnFatal: s.reportFatal, Logger: s.logger.Named("log"), Registerer: o.Registerer, Planted: s.switches.Planted,
+		AllowDamage: o.AllowDamage, OnFatal: s.reportFatal, Logger: s.logger.Named("log"), Registerer: o.Registerer,
 	}
 	if o.OnDamage != nil {
 		lo.OnDamage = func(commitlog.Damage) { o.OnDamage() }

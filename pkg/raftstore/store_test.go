@@ -10,7 +10,6 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/planted"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/raftstore"
 	"github.com/logd-io/logd/pkg/record"
@@ -416,30 +415,14 @@ func TestNoReadableCheckpointIsFatal(t *testing.T) {
 	_ = s.Close()
 }
 
-// Entries that are known to be committed are not cut: it is better to stop than to diverge. With a planted
-// bug they are cut, and the node goes on without entries that it has acknowledged.
+// Entries that are known to be committed are not cut: it is better to stop than to diverge.
 func TestCommittedEntriesAreNotCut(t *testing.T) {
-	for _, bug := range []bool{false, true} {
-		t.Run(fmt.Sprint("planted ", bug), func(t *testing.T) {
-			var fatal error
-			s, err := raftstore.Open(raftstore.Options{
-				FS: memfs.New(), Dir: "data", SegmentBytes: 1 << 16, OnFatal: func(err error) { fatal = err },
-				Switches: raftstore.Switches{Planted: planted.Storage{CutCommitted: bug}},
-			})
-			require.NoError(t, err)
-			require.NoError(t, s.StoreLogs(entries(1, 10, 1)))
-			s.Log().SetCommitted(8)
-			returned := hasReturned(func() { _ = s.DeleteRange(5, 10) })
-			if bug {
-				require.True(t, returned)
-				require.NoError(t, fatal)
-				require.Equal(t, uint64(4), s.Log().Last(), "without the guard, committed entries are lost")
-			} else {
-				var committed *commitlog.CommittedError
-				require.False(t, returned)
-				require.ErrorAs(t, fatal, &committed)
-			}
-			_ = s.Close()
-		})
-	}
+	var fatal error
+	s, err := raftstore.Open(raftstore.Options{FS: memfs.New(), Dir: "data", SegmentBytes: 1 << 16, OnFatal: func(err error) { fatal = err }})
+	require.NoError(t, err)
+	require.NoError(t, s.StoreLogs(entries(1, 10, 1)))
+	s.Log().SetCommitted(8)
+	require.False(t, hasReturned(func() { _ = s.DeleteRange(5, 10) }), "Raft continues without committed entries")
+	require.ErrorAs(t, fatal, new(*commitlog.CommittedError))
+	_ = s.Close()
 }

@@ -8,54 +8,34 @@ import (
 	"strings"
 )
 
-// The checks that catch bugs.
-const (
-	byCalls  = "calls"  // a call of the workload itself gets a wrong answer
-	byCrash  = "crash"  // a state that a crash left
-	byDamage = "damage" // a flipped bit in acknowledged data
-)
-
-// bug is a planted bug, and which checks must catch it.
+// bug is a missing or misordered filesystem operation. A disk that skips or alters the operation and still reports
+// success simulates it. The folder planted has the bugs that need a change of the code.
 type bug struct {
 	name, description string
-	checks            string // at least one of these checks must catch the bug
-	plant             func(*config)
+	newHook           func() faultHook
 }
 
-// withFault plants a bug through a filesystem that skips or alters operations and still reports success. Each time the
-// log is opened, f makes a new hook, so that no state survives a simulated restart.
-func withFault(f func() faultHook) func(*config) { return func(c *config) { c.newHook = f } }
-
-// skipOp plants a hook that skips one kind of operation on files with the suffix.
-func skipOp(kind, suffix string) func(*config) {
-	return withFault(func() faultHook {
+// skipOp skips one kind of operation on files with the suffix.
+func skipOp(kind, suffix string) func() faultHook {
+	return func() faultHook {
 		return func(_ *disk, e *event) bool { return e.kind == kind && strings.HasSuffix(e.name, suffix) }
-	})
+	}
 }
 
 func bugs() []bug {
 	return []bug{
-		{"ack before fsync", "entries are acknowledged when they are written", byCrash, skipOp("sync", ".seg")},
-		{"sealed without fsync", "the segment that a roll ends is not synced", byCrash, withFault(sealUnsynced)},
-		{"header without fsync", "a new segment gets its name before its header is synced", byCrash, skipOp("sync", ".free")},
-		{"name without fsync", "the directory is not synced when a segment gets its name", byCrash, withFault(nameUnsynced)},
-		{"removal without fsync", "the directory is not synced between the removals of a truncation", byCrash, withFault(removalUnsynced)},
-		{"tail not rewritten", "recovery does not rewrite the data that it finds in the page cache", byCrash, withFault(rewriteSkipped)},
-		{"durable end not lowered", "a truncation does not lower the durable end first", byCrash, skipOp("sync", "durable-end")},
-		{"start last", "the start record is written when the segments below it are gone", byCrash, withFault(startLast)},
-		{"nothing outlawed", "a reset does not invalidate the files of the emptied log", byCrash, withFault(omitFloor)},
-		{"checkpoint without fsync", "a checkpoint gets its name before it is synced", byCrash, skipOp("sync", ".ckp.tmp")},
-		{"vote without fsync", "a vote is given before it is synced", byCrash, skipOp("sync", "raft-state")},
-		{"offsets without fsync", "a checkpoint does not sync the offset index", byCrash, skipOp("sync", ".off")},
-		{"cut on any damage", "recovery treats any damage at the end as a torn tail", byDamage + byCrash, func(c *config) { c.bugs.CutAnyDamage = true }},
-		{"torn write with a hole", "recovery accepts intact frames after a torn frame", byCrash, func(c *config) { c.bugs.SkipDamage = true }},
-		{"append after a cut", "after a truncation, appends overwrite the stale bytes in the same file", byCrash + byCalls, func(c *config) { c.bugs.AppendAfterCut = true }},
-		{"headers not seeded", "a frame's header verifies at the same file offset in any segment", byCrash, func(c *config) { c.bugs.UnseededHeaders = true }},
-		{"committed entries cut", "a truncation reaches entries that are committed", byCalls + byCrash, func(c *config) { c.bugs.CutCommitted = true }},
-		{"payloads trusted", "the checksum of a payload is not verified", byCrash + byCalls, func(c *config) { c.bugs.TrustPayloads = true }},
-		{"offsets trusted", "the checksum of the offset index is not verified", byDamage + byCrash, func(c *config) { c.bugs.TrustOffsets = true }},
-		{"wrong skip pointer", "a skip pointer leads to a batch of any topic", byCrash + byCalls, func(c *config) { c.bugs.WrongSkip = true }},
-		{"wrong skip pointer trusted", "a reader follows a wrong skip pointer", byCrash + byCalls, func(c *config) { c.bugs.WrongSkip, c.bugs.TrustLinks = true, true }},
+		{"ack before fsync", "entries are acknowledged when they are written", skipOp("sync", ".seg")},
+		{"sealed without fsync", "the segment that a roll ends is not synced", sealUnsynced},
+		{"header without fsync", "a new segment gets its name before its header is synced", skipOp("sync", ".free")},
+		{"name without fsync", "the directory is not synced when a segment gets its name", nameUnsynced},
+		{"removal without fsync", "the directory is not synced between the removals of a truncation", removalUnsynced},
+		{"tail not rewritten", "recovery does not rewrite the data that it finds in the page cache", rewriteSkipped},
+		{"durable end not lowered", "a truncation does not lower the durable end first", skipOp("sync", "durable-end")},
+		{"start last", "the start record is written when the segments below it are gone", startLast},
+		{"nothing outlawed", "a reset does not invalidate the files of the emptied log", omitFloor},
+		{"checkpoint without fsync", "a checkpoint gets its name before it is synced", skipOp("sync", ".ckp.tmp")},
+		{"vote without fsync", "a vote is given before it is synced", skipOp("sync", "raft-state")},
+		{"offsets without fsync", "a checkpoint does not sync the offset index", skipOp("sync", ".off")},
 	}
 }
 

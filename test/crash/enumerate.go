@@ -24,9 +24,9 @@ type limits struct {
 type run struct {
 	limits
 	seed      uint64
-	want      int64 // the number of states to check
-	onlyOp    int   // the operation to crash at; -1: each
-	cfg       func(*config)
+	want      int64            // the number of states to check
+	onlyOp    int              // the operation to crash at; -1: each
+	newHook   func() faultHook // the planted bug; may be nil
 	hash      maphash.Seed
 	states    atomic.Int64
 	checked   atomic.Int64 // states that were opened, including repeats at another call
@@ -59,6 +59,13 @@ func (s *stateSet) add(sum uint64) bool {
 
 func (r *run) isDone() bool { return r.stopped.Load() || r.states.Load() >= r.want }
 
+// The checks that find violations.
+const (
+	byCalls  = "calls"  // a call of the workload itself gets a wrong result
+	byCrash  = "crash"  // a state that a crash left
+	byDamage = "damage" // a flipped bit in acknowledged data
+)
+
 // violation describes a guarantee that the log or the store broke.
 type violation struct {
 	seed, workload uint64
@@ -78,9 +85,7 @@ func (r *run) workload(w uint64) *violation {
 	cfg := &config{store: w%2 == 1, segmentBytes: []int64{512, 1024, 1024, 2048, 6144}[rng.IntN(5)], favouredCall: rng.IntN(60)}
 	cfg.topicsFrom = []uint64{2, 4, 0, 1, 3, 7, 5}[w%7]
 	cfg.zeroBytes = []int64{0, 1024, 4096}[w%3]
-	if r.cfg != nil {
-		r.cfg(cfg)
-	}
+	cfg.newHook = r.newHook
 	s := newSession(cfg, memfs.NewRecording(), rng)
 	e := &enumeration{run: r, cfg: cfg, workload: w, rng: rng}
 	err := s.protect(func() error {

@@ -73,7 +73,7 @@ func program(args []string, stdout, stderr io.Writer) int {
 			fmt.Fprintf(stderr, "no bug is called %q\n", o.plant)
 			return 2
 		}
-		r.cfg = b.plant
+		r.newHook = b.newHook
 	}
 	ctx := context.Background()
 	if o.limit > 0 {

@@ -10,7 +10,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/logd-io/logd/internal/planted"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/raftstore"
 	"github.com/logd-io/logd/pkg/vfs/memfs"
@@ -18,12 +17,11 @@ import (
 
 // config is what all sessions of one workload share.
 type config struct {
-	store        bool   // use a raftstore, not only a log
-	segmentBytes int64  // small, so that few entries cross segments
-	zeroBytes    int64  // the limit on the zeros that are written ahead of the log's end
-	favouredCall int    // selects the kind of call that is made more often than the others
-	topicsFrom   uint64 // the first entry whose batches have topics; 0: none
-	bugs         planted.Storage
+	store        bool             // use a raftstore, not only a log
+	segmentBytes int64            // small, so that few entries cross segments
+	zeroBytes    int64            // the limit on the zeros that are written ahead of the log's end
+	favouredCall int              // selects the kind of call that is made more often than the others
+	topicsFrom   uint64           // the first entry whose batches have topics; 0: none
 	newHook      func() faultHook // nil: the disk performs every operation as asked
 }
 
@@ -93,7 +91,7 @@ func (s *session) start(damaged bool) (err error) {
 		s.fatal = nil
 		s.store, err = raftstore.Open(raftstore.Options{
 			FS: fsys, Dir: "/data", SegmentBytes: s.cfg.segmentBytes, ZeroAheadBytes: s.cfg.zeroBytes, CacheBytes: 600,
-			OnFatal: func(err error) { s.fatal = err }, Switches: raftstore.Switches{Planted: s.cfg.bugs}, AllowDamage: damaged,
+			OnFatal: func(err error) { s.fatal = err }, AllowDamage: damaged,
 		})
 		if err != nil {
 			return err
@@ -103,7 +101,7 @@ func (s *session) start(damaged bool) (err error) {
 	}
 	s.log, err = commitlog.Open(commitlog.Options{
 		FS: fsys, Dir: "/data/log", SegmentBytes: s.cfg.segmentBytes, ZeroAheadBytes: s.cfg.zeroBytes, CacheBytes: 600, OffsetBatches: 4,
-		Planted: s.cfg.bugs, AllowDamage: damaged,
+		AllowDamage: damaged,
 	})
 	return err
 }
