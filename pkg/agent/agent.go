@@ -2,15 +2,14 @@ package agent
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"net"
 	"path/filepath"
+	"strings"
 	"sync"
-	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -22,6 +21,13 @@ import (
 	"github.com/logd-io/logd/internal/observe/adminpage"
 	"github.com/logd-io/logd/internal/observe/events"
 	"github.com/logd-io/logd/internal/settings/reload"
+	"github.com/logd-io/logd/pkg/agent/internal/cluster"
+	"github.com/logd-io/logd/pkg/agent/internal/declared"
+	"github.com/logd-io/logd/pkg/agent/internal/duplicate"
+	"github.com/logd-io/logd/pkg/agent/internal/monitor"
+	"github.com/logd-io/logd/pkg/agent/internal/nodedir"
+	"github.com/logd-io/logd/pkg/agent/internal/peer"
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/authz"
 	"github.com/logd-io/logd/pkg/autopilot"
 	"github.com/logd-io/logd/pkg/bootstrap"
@@ -29,7 +35,7 @@ import (
 	"github.com/logd-io/logd/pkg/membership"
 	"github.com/logd-io/logd/pkg/registrar"
 	"github.com/logd-io/logd/pkg/replica"
-	"github.com/logd-io/logd/pkg/replica/retention"
+	"github.com/logd-io/logd/pkg/replica/datadir"
 	"github.com/logd-io/logd/pkg/server"
 	"github.com/logd-io/logd/pkg/telemetry"
 	"github.com/logd-io/logd/pkg/tlsconf"
@@ -58,54 +64,48 @@ type Deps struct {
 
 // Agent is one storage node.
 type Agent struct {
-	cfg       config.Node
-	deps      Deps
-	logger    hclog.Logger
-	id        string
-	processID string // random; distinguishes this process from others with the same id
-	hold      *hold  // this process's claim to the id
-	tls       *tlsconf.Source
-	certs     *certwatch.Watcher // reloads tls
-	conns     *openConns
-	authz     *authz.Authorizer
+	// Open sets these fields, and nothing changes them afterwards.
+	cfg    config.Node // as at the start; policy has the reloaded one
+	deps   Deps
+	logger hclog.Logger
+	events *events.Log
+	began  time.Time
+	id     string
+	addrs  Addrs
 
-	names     *dial.Names
-	replica   *replica.Replica
-	boot      *bootstrap.Bootstrap
-	promises  *bootstrap.Store
-	gossip    *membership.Gossip
-	book      *addressBook
-	server    *server.Server
-	readers   server.Readers
-	listener  net.Listener
-	admin     *telemetry.Admin
-	page      *adminpage.Page
-	topics    *adminpage.Topics
-	consumers *surveyor
-	events    *events.Log
-	began     time.Time
-	pilot     *autopilot.Pilot
-	registrar *registrar.Registrar // nil without a register block
-	calls     *telemetry.Calls     // metrics of the calls to other nodes
-	leader    leaderConn
-	addrs     Addrs
+	tls   *tlsconf.Source
+	certs *certwatch.Watcher // reloads tls
+	authz *authz.Authorizer
+
+	dir      *nodedir.Dir
+	book     *nodedir.AddressBook
+	promises *bootstrap.Store
+	replica  *replica.Replica
+	policy   *declared.Policy
+
+	names    *dial.Names
+	peers    *peer.Client
+	leader   *peer.Leader
+	listener net.Listener
+	server   *server.Server
+	readers  *server.Readers
+
+	gossip     *membership.Gossip
+	roster     *cluster.Roster
+	joiner     *cluster.Joiner
+	readiness  *cluster.Readiness
+	duplicates *duplicate.Detector
+	autopilot  *autopilot.Pilot
+	registrar  *registrar.Registrar // nil without a register block
+
+	topics   *monitor.TopicMeter
+	observer *monitor.Observer
+	table    *adminpage.Topics
+	page     *adminpage.Page
+	admin    *telemetry.Admin
 
 	reloading sync.Mutex // held during Reload
 	reloader  *reload.Reloader
-	live      atomic.Pointer[config.Node] // cfg with all reloaded changes; replaced only by Reload
-	redeclare chan struct{}               // one token: a.live or a.reports has changed; received only by declare
-
-	retention atomic.Pointer[retention.Settings] // the retention settings in a.live
-	reports   retention.Reports                  // the other nodes' retention settings, while this one leads
-
-	declareFailure atomic.Pointer[string]     // why this leader cannot apply a topic block; nil: it can
-	usage          atomic.Pointer[topicUsage] // the observer's last measurement
-
-	waitReason    atomic.Pointer[string] // what a node without a cluster waits for
-	readiness     chan struct{}          // one token: NotReady may have changed; received only by Follow
-	removalReason atomic.Pointer[string] // why the cluster refuses this node as removed; nil: it does not
-
-	replaced chan error // capacity 1: the files in data_dir are not the files that this node opened
 
 	closers closerStack // what Open acquired; Close releases it in reverse order
 
@@ -119,15 +119,7 @@ type Agent struct {
 // It serves nothing before Run. Its error names what it could not acquire.
 func Open(cfg config.Node, deps Deps) (_ *Agent, err error) {
 	setDefaults(&deps)
-	a := &Agent{
-		cfg: cfg, deps: deps, logger: deps.Logger, processID: rand.Text(),
-		readiness: make(chan struct{}, 1), redeclare: make(chan struct{}, 1), replaced: make(chan error, 1),
-		events: events.New(), began: time.Now(),
-	}
-	a.live.Store(&cfg)
-	a.usage.Store(&topicUsage{})
-	a.retention.Store(retentionOf(&a.cfg))
-	a.hold = &hold{process: a.processID, measure: a.currentHold}
+	a := &Agent{cfg: cfg, deps: deps, logger: deps.Logger, events: events.New(), began: time.Now(), readers: new(server.Readers)}
 	a.closers.push(deps.Tracing) // released last, so that the shutdown is traced
 	defer func() {
 		if err != nil {
@@ -135,12 +127,15 @@ func Open(cfg config.Node, deps Deps) (_ *Agent, err error) {
 		}
 	}()
 	for _, step := range []func() error{
-		a.openCertificate, a.openDir, a.openIdentity, a.openACL, a.openNames, a.openListener, a.openReplica, a.openPromises,
-		a.openGossip, a.openBootstrap, a.openServer, a.openRegister, a.openAutopilot, a.openAdmin, a.openReload, a.writeAddrs,
+		a.openCertificate, a.openDir, a.openIdentity, a.openACL, a.openPeers, a.openListener, a.openReplica,
+		a.openGossip, a.openCluster, a.openMonitor, a.openServer, a.openRegister, a.openAdmin, a.openReload,
 	} {
 		if err := step(); err != nil {
 			return nil, err
 		}
+	}
+	if err := a.dir.SaveAddrs(datadir.Addrs{ID: a.id, RPC: a.addrs.RPC, Gossip: a.addrs.Gossip, Admin: a.addrs.Admin}); err != nil {
+		return nil, err
 	}
 	return a, nil
 }
@@ -163,20 +158,6 @@ func setDefaults(d *Deps) {
 	}
 }
 
-// openNames prepares the connections to other nodes and to ZooKeeper.
-func (a *Agent) openNames() (err error) {
-	a.names, err = dial.New(dial.Config{
-		Resolver: &lookup.Resolver{Nameserver: a.deps.Nameserver}, Connect: a.deps.Dial, Registerer: a.deps.Registry,
-	})
-	if err != nil {
-		return err
-	}
-	a.closers.push(a.names)
-	a.conns = &openConns{connect: a.connect, conns: map[string]*openConn{}}
-	a.closers.push(a.conns)
-	return nil
-}
-
 // openCertificate comes first, so that a configuration with missing files creates no data
 // directory.
 func (a *Agent) openCertificate() error {
@@ -185,18 +166,26 @@ func (a *Agent) openCertificate() error {
 	return found.Err()
 }
 
+func (a *Agent) openDir() (err error) {
+	if a.dir, err = nodedir.Open(a.deps.FS, a.cfg.DataDir, a.logger); err != nil {
+		return err
+	}
+	a.closers.push(a.dir)
+	return nil
+}
+
 // openIdentity takes this node's identity from its certificate, because other nodes trust only the certificate.
 func (a *Agent) openIdentity() (err error) {
-	src := a.tls
 	a.certs, err = certwatch.New(certwatch.Config{
-		Source: src, Setting: "tls", Logger: a.logger.Named("tls"), Registerer: a.deps.Registry, Events: a.events,
+		Source: a.tls, Setting: "tls", Logger: a.logger.Named("tls"), Registerer: a.deps.Registry, Events: a.events,
 	})
 	if err != nil {
 		return err
 	}
-	if err := a.loadID(src.Identity().Name); err != nil {
+	if err := a.dir.LoadID(a.tls.Identity().Name); err != nil {
 		return fmt.Errorf("data_dir %s: %w", a.cfg.DataDir, err)
 	}
+	a.id = a.dir.ID
 	return nil
 }
 
@@ -212,17 +201,54 @@ func (a *Agent) openACL() (err error) {
 	return nil
 }
 
-func (a *Agent) openReplica() (err error) {
-	dir := a.raftDir()
-	if err := errors.Join(a.checkLogExists(dir), a.repairClusterID()); err != nil {
-		return err
-	}
-	a.book, err = openAddressBook(a.deps.FS, filepath.Join(a.cfg.DataDir, peersFile), a.logger)
+// openPeers prepares the connections to other nodes and to ZooKeeper.
+func (a *Agent) openPeers() (err error) {
+	a.names, err = dial.New(dial.Config{
+		Resolver: &lookup.Resolver{Nameserver: a.deps.Nameserver}, Connect: a.deps.Dial, Registerer: a.deps.Registry,
+	})
 	if err != nil {
 		return err
 	}
+	a.closers.push(a.names)
+	a.peers, err = peer.New(peer.Config{ID: a.id, TLS: a.tls, Names: a.names, Tracing: a.deps.Tracing, Registerer: a.deps.Registry})
+	if err != nil {
+		return err
+	}
+	a.closers.push(a.peers)
+	a.leader = peer.NewLeader(a.peers)
+	return nil
+}
+
+func (a *Agent) openListener() error {
+	addr, err := a.dir.WithOldPort(a.cfg.RPCAddr(), func(old datadir.Addrs) string { return old.RPC })
+	if err != nil {
+		return err
+	}
+	a.listener, err = a.deps.Listen("tcp", addr)
+	if err != nil {
+		return explainPort("ports.rpc", fmt.Errorf("RPC listener: %w", err))
+	}
+	a.closers.push(listenerCloser{a.listener})
+	a.addrs.RPC = a.listener.Addr().String()
+	return nil
+}
+
+func (a *Agent) openReplica() (err error) {
+	dir := a.dir.RaftDir()
+	if err := a.dir.CheckLog(); err != nil {
+		return err
+	}
+	a.book, err = a.dir.OpenAddressBook(advertised(a.cfg, a.addrs.RPC))
+	if err != nil {
+		return err
+	}
+	a.peers.Book = a.book
+	// These three and the replica need each other. The replica calls them only once it runs.
+	a.policy = declared.New(a.id, new(a.cfg), a.deps.Clock, a.events, a.logger)
+	a.roster = &cluster.Roster{ID: a.id, Book: a.book, Logger: a.logger}
+	source := &peer.RepairSource{Client: a.peers}
 	a.replica, err = replica.Open(replica.Config{
-		ID: a.id, FS: a.deps.FS, Dir: dir,
+		ID: a.id, FS: a.dir.FS, Dir: dir,
 		Heartbeat:        a.cfg.Raft.HeartbeatTimeout,
 		MaxInFlightBytes: int64(a.cfg.Log.MaxInFlight),
 		SegmentBytes:     int64(a.cfg.Log.SegmentSize),
@@ -230,18 +256,18 @@ func (a *Agent) openReplica() (err error) {
 		CacheBytes:       int64(a.cfg.Log.CacheSize),
 		Reserve:          int64(a.cfg.Log.Reserve),
 		AnnounceInterval: announceInterval(a.cfg.Raft.AnnounceInterval),
-		Compare:          a.compare,
-		ReadIndex:        a.readIndex,
-		Retain:           retain(a.cfg.Retain),
-		AgreedRetain:     func() replica.Retain { return a.agreement().Limits() },
-		OutdatedAges:     a.outdatedAges,
-		TopicLimits:      topicLimits(a.cfg.Topics),
-		FormatOf:         a.formatOf,
-		Witnesses:        a.witnesses,
+		Compare:          a.peers.Compare,
+		ReadIndex:        a.leader.ReadIndex,
+		Retain:           declared.Retain(a.cfg.Retain),
+		AgreedRetain:     a.policy.AgreedRetain,
+		OutdatedAges:     a.policy.OutdatedAges,
+		TopicLimits:      declared.TopicLimits(a.cfg.Topics),
+		FormatOf:         a.peers.FormatOf,
+		Witnesses:        a.roster.Witnesses,
 		HasReaders:       a.readers.HasAny,
 		Clock:            a.deps.Clock,
-		Dial:             a.dialRaft,
-		Source:           repairSource{a},
+		Dial:             a.peers.DialRaft,
+		Source:           source,
 		ScrubRate:        int64(a.cfg.Log.ScrubRate),
 		Logger:           a.logger.Named("replica"),
 		Registerer:       a.deps.Registry,
@@ -250,51 +276,124 @@ func (a *Agent) openReplica() (err error) {
 		return fmt.Errorf("open the log in %s: %w", dir, err)
 	}
 	a.closers.push(a.replica)
+	a.policy.Replica, a.roster.Replica, source.Replica = a.replica, a.replica, a.replica
+	a.promises, err = a.dir.OpenPromises(a.replica)
+	return err
+}
+
+func (a *Agent) openGossip() error {
+	bind, err := a.dir.WithOldPort(a.cfg.GossipAddr(), func(old datadir.Addrs) string { return old.Gossip })
+	if err != nil {
+		return err
+	}
+	// The system may choose the port, so gossip adds the one that it got.
+	host, err := a.cfg.AdvertiseHost()
+	if err != nil {
+		return err
+	}
+	keys, err := a.cfg.GossipKeys()
+	if err != nil {
+		return err
+	}
+	rpc, err := a.book.Own()
+	if err != nil {
+		return err
+	}
+	a.duplicates = duplicate.New(duplicate.Config{
+		ID: a.id, Began: a.began, FS: a.dir.FS, DataDir: a.cfg.DataDir, Book: a.book, Dial: a.names.DialContext,
+		Peers: a.peers, Replica: a.replica, Roster: a.roster, Logger: a.logger,
+	})
+	a.gossip, err = membership.Open(membership.Config{
+		ID:            a.id,
+		Role:          membership.RoleStorage,
+		BindAddr:      bind,
+		AdvertiseAddr: net.JoinHostPort(host, "0"),
+		Label:         a.tls.Identity().Cluster,
+		Key:           keys[0],
+		OtherKeys:     keys[1:],
+		KeyringPath:   filepath.Join(a.cfg.DataDir, "gossip.keyring"),
+		RetryJoin:     a.cfg.RetryJoin,
+		Names:         a.names,
+		SnapshotPath:  filepath.Join(a.cfg.DataDir, "gossip.snapshot"),
+		Tags: membership.Tags{
+			RPCAddr:  rpc,
+			HasState: a.replica.HasState(),
+			Expect:   a.cfg.BootstrapExpect,
+			Version:  a.deps.Version,
+			Cluster:  a.replica.View().ClusterID,
+		},
+		Ask:        a.duplicates.Ask,
+		IsGone:     a.roster.IsRemoved,
+		Logger:     a.logger.Named("gossip"),
+		Registerer: a.deps.Registry,
+	})
+	if err != nil {
+		return explainPort("ports.gossip", err)
+	}
+	a.closers.push(a.gossip)
+	a.roster.Gossip = a.gossip
+	a.addrs.Gossip = a.gossip.Addr()
 	return nil
 }
 
-// checkLogExists fails if the node has run before and has lost its log. Under its old id, it would still count as a
-// node that has all acknowledged records.
-func (a *Agent) checkLogExists(dir string) error {
-	_, err := a.deps.FS.Stat(dir)
-	if !errors.Is(err, fs.ErrNotExist) {
-		return err
+func (a *Agent) openCluster() error {
+	a.readiness = cluster.NewReadiness(a.replica, a.roster)
+	a.joiner = cluster.NewJoiner(cluster.JoinConfig{
+		ID: a.id, Expect: a.cfg.BootstrapExpect, Promises: a.promises, Roster: a.roster, Readiness: a.readiness,
+		Replica: a.replica, Peers: a.peers, Logger: a.logger,
+	})
+	health := &peer.HealthCheck{Client: a.peers, NoteRetention: a.policy.Note, NoteClock: a.replica.NoteClock}
+	a.autopilot = autopilot.New(autopilot.Config{
+		ID:      a.id,
+		Replica: a.replica,
+		Members: a.gossip.Members,
+		Stats:   health.Fetch,
+
+		KeepDead:  !a.cfg.Autopilot.CleanupDeadServers,
+		Grace:     a.cfg.Autopilot.DeadServerGrace,
+		MinQuorum: a.cfg.Autopilot.MinQuorum,
+
+		Logger: a.logger,
+	})
+	return nil
+}
+
+func (a *Agent) openMonitor() error {
+	a.topics = &monitor.TopicMeter{ID: a.id, Replica: a.replica, Policy: a.policy, Events: a.events, Logger: a.logger}
+	a.observer = &monitor.Observer{ID: a.id, Replica: a.replica, Gossip: a.gossip, Topics: a.topics, Events: a.events}
+	consumers := &monitor.Surveyor{View: a.replica.View, Catalog: a.replica.Topics(), Activity: a.replica.Consumers().Activity, Clock: a.deps.Clock}
+	a.table = a.topics.NewTable()
+	a.table.ShowConsumers(consumers.ForPage)
+	register := a.deps.Registry.Register
+	if err := errors.Join(
+		register(monitor.PeerMetrics(a.id, a.replica, a.autopilot.State)), register(monitor.TopicMetrics(a.topics)), register(monitor.ConsumerMetrics(consumers)),
+	); err != nil {
+		return fmt.Errorf("register metrics: %w", err)
 	}
-	switch _, err := a.deps.FS.Stat(filepath.Join(a.cfg.DataDir, addrsFile)); {
-	case err == nil:
-		return fmt.Errorf("data_dir %s belongs to node %s, but its log in %s is gone: bring it back, or remove all of data_dir to make this a new node",
-			a.cfg.DataDir, a.id, dir)
-	case errors.Is(err, fs.ErrNotExist):
-		return nil // this node is new
-	default:
-		return err
-	}
+	return nil
 }
 
 func (a *Agent) openServer() (err error) {
-	if err := a.openMetrics(); err != nil {
-		return err
-	}
-	a.closers.push(&a.leader) // used by the server
+	a.closers.push(a.leader) // used by the server
 	a.server, err = server.New(server.Config{
 		NodeID:               a.id,
 		Version:              a.deps.Version,
 		Zone:                 a.cfg.Zone,
-		Process:              a.processID,
-		Retention:            a.reportRetention,
-		Hold:                 a.hold.report,
+		Process:              a.duplicates.Process,
+		Retention:            a.policy.Report,
+		Hold:                 a.duplicates.Hold,
 		Replica:              submitter{a.replica},
 		Log:                  a.replica.Log(),
-		Readers:              &a.readers,
-		DeclaredTopic:        a.declaredTopic,
-		Promises:             a.boot,
+		Readers:              a.readers,
+		DeclaredTopic:        a.policy.Topic,
+		Promises:             a.joiner.Bootstrap,
 		Keyring:              keyring{a.gossip},
 		TLS:                  a.tls,
 		Authz:                a.authz,
-		Addresses:            a.address,
-		ReadIndex:            a.readPoint,
-		Autopilot:            a.autopilotState,
-		Probe:                a.checkPeer,
+		Addresses:            a.book.Address,
+		ReadIndex:            a.leader.ReadPoint,
+		Autopilot:            func() *nodev1.Autopilot { return autopilotState(a.autopilot.State()) },
+		Probe:                a.peers.Probe,
 		RaftConn:             a.replica.Accept,
 		MemoryBytes:          int(a.cfg.MemoryBudget()),
 		MaxRecordBytes:       int(a.cfg.Log.MaxRecordSize),
@@ -315,12 +414,30 @@ func (a *Agent) openServer() (err error) {
 	return nil
 }
 
+// openRegister prepares the registration of this node in ZooKeeper, if it is configured.
+func (a *Agent) openRegister() (err error) {
+	a.registrar, err = registrar.Open(a.cfg.Register, registrar.Process{
+		Program: "logd", Address: a.book.Own,
+		Dial: a.names.DialContext, Registerer: a.deps.Registry, Logger: a.logger.Named("register"), Events: a.events,
+	})
+	return err
+}
+
 func (a *Agent) openAdmin() (err error) {
-	addr, err := a.withOldPort(a.cfg.AdminAddr(), func(old Addrs) string { return old.Admin })
+	addr, err := a.dir.WithOldPort(a.cfg.AdminAddr(), func(old datadir.Addrs) string { return old.Admin })
 	if err != nil {
 		return err
 	}
-	if a.page, err = a.newPage(); err != nil {
+	status := func() any { return a.status() }
+	content := &monitor.Page{
+		ID: a.id, Version: a.deps.Version, RPCAddr: a.addrs.RPC, GossipAddr: a.addrs.Gossip, Began: a.began, TLS: a.tls,
+		Replica: a.replica, Members: a.gossip.Members, NotReady: a.readiness.NotReady, Topics: a.topics, Table: a.table,
+	}
+	a.page, err = adminpage.New(adminpage.Config{
+		View: content.View, Status: status, Events: a.events, Logger: a.logger.Named("page"),
+		NoTail: "A node does not show records. Use a proxy's page or logd consume.",
+	})
+	if err != nil {
 		return err
 	}
 	var adminTLS *tlsconf.Source
@@ -335,9 +452,9 @@ func (a *Agent) openAdmin() (err error) {
 		Program:  "logd",
 		Address:  addr,
 		Gatherer: a.deps.Registry,
-		Ready:    a.NotReady,
-		Voter:    a.notVoterReasons,
-		Status:   func() any { return a.status() },
+		Ready:    a.readiness.NotReady,
+		Voter:    a.readiness.NotVoter,
+		Status:   status,
 		Page:     a.page,
 		Reload:   reload,
 
@@ -353,27 +470,38 @@ func (a *Agent) openAdmin() (err error) {
 	return nil
 }
 
-// ID returns the node's id.
-func (a *Agent) ID() string { return a.id }
+// advertised returns a function that finds the host:port at which others reach a listener of this node.
+func advertised(cfg config.Node, bound string) func() (string, error) {
+	return func() (string, error) {
+		_, port, err := net.SplitHostPort(bound)
+		if err != nil {
+			return "", err
+		}
+		host, err := cfg.AdvertiseHost()
+		if err != nil {
+			return "", err
+		}
+		return net.JoinHostPort(host, port), nil
+	}
+}
 
-// Close ends everything at once, as a crash of the process would, and releases what Open
-// acquired. It waits for Run to end. A second call is harmless. For an orderly shutdown, end
-// the context of Run instead.
-func (a *Agent) Close() error {
-	a.mu.Lock()
-	cancel, ended, closed := a.cancel, a.ended, a.closed
-	a.closed = true
-	a.mu.Unlock()
-	if cancel != nil {
-		cancel()
+// explainPort adds the setting to change if err means that another process uses the port. It
+// compares texts, since some errors lose the error number.
+func explainPort(setting string, err error) error {
+	if strings.Contains(err.Error(), syscall.EADDRINUSE.Error()) {
+		return fmt.Errorf("%s: %w", setting, err)
 	}
-	if ended != nil {
-		<-ended
+	return err
+}
+
+// listenerCloser reports no error if the server has closed the listener already.
+type listenerCloser struct{ net.Listener }
+
+func (l listenerCloser) Close() error {
+	if err := l.Listener.Close(); !errors.Is(err, net.ErrClosed) {
+		return err
 	}
-	if closed {
-		return nil
-	}
-	return a.closers.Close()
+	return nil
 }
 
 // closerStack holds closers, and closes the last one first.

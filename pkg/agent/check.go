@@ -31,6 +31,21 @@ func Check(cfg config.Node) error {
 	return cfg.Found(append(found, registrar.CheckFiles(cfg.Register)...))
 }
 
+// PolicyWarningMessage is the message in the log for each result of PolicyWarnings.
+const PolicyWarningMessage = "the policy is valid, but probably not what you mean"
+
+// PolicyWarnings returns warnings about probable mistakes in the files that a valid configuration names.
+func PolicyWarnings(cfg config.Node) []string {
+	if cfg.ACL.Policy == "" {
+		return nil
+	}
+	cert, found := certificate(&cfg)
+	if len(found) > 0 {
+		return nil
+	}
+	return authz.Warnings(authz.Files{Model: cfg.ACL.Model, Policy: cfg.ACL.Policy}, cert.Identity().Name)
+}
+
 // certificate loads the node's own certificate.
 func certificate(cfg *config.Node) (*tlsconf.Source, config.Findings) {
 	return named.Certificate("tls", cfg.TLS, named.Holder{Role: tlsconf.RoleStorage, Name: cfg.Name, Cluster: cfg.Cluster, SPIFFERoles: cfg.SPIFFERoles})

@@ -20,7 +20,7 @@ func TestABlockWithoutAMajorityKeepsALongerAgeThatACallerHasJustSet(t *testing.T
 	w, ctx := newWorld(t), testutil.Context(t, timeout)
 	var meanwhile func()
 	a, err := agent.Open(w.config("n1", 1), agent.Deps{Clock: func() time.Time {
-		if bytes.Contains(debug.Stack(), []byte("declareOne")) { // declareOne has read the age, and timestamps its change
+		if bytes.Contains(debug.Stack(), []byte("ApplyBlock")) { // ApplyBlock has read the age, and timestamps its change
 			meanwhile()
 		}
 		return time.Now()

@@ -4,9 +4,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/limits/throttle"
 	"github.com/logd-io/logd/internal/settings/reload"
-	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/telemetry"
 )
 
@@ -27,23 +25,15 @@ func (a *Agent) Reload(load func() (config.Node, error)) (changed []string, err 
 func (a *Agent) reload(load func() (config.Node, error)) (result telemetry.ReloadResult, err error) {
 	a.reloading.Lock()
 	defer a.reloading.Unlock()
-	err = a.reloader.All(a.certs, a.authz, reload.Settings(load, a.live.Load().Changed, func(next config.Node, live []string) {
-		was := a.live.Swap(&next)
+	err = a.reloader.All(a.certs, a.authz, reload.Settings(load, a.policy.Settings().Changed, func(next config.Node, live []string) {
 		a.logger.SetLevel(hclog.LevelFromString(next.LogLevel))
-		result = telemetry.ReloadResult{Changed: live, Warnings: a.warnOfLosses(was, &next)}
+		result = telemetry.ReloadResult{Changed: live, Warnings: a.policy.WarnOfLosses(&next)}
 		for _, doubt := range PolicyWarnings(next) {
 			a.logger.Warn(PolicyWarningMessage, "policy", doubt)
 			result.Warnings = append(result.Warnings, doubt)
 		}
-		a.retention.Store(retentionOf(&next))
-		a.replica.Retain(retain(next.Retain))
-		a.replica.SetTopicLimits(topicLimits(next.Topics))
-		wait.Wake(a.redeclare)
+		a.policy.Reload(&next)
 		a.server.SetRates(rates(next.Limits))
 	}))
 	return result, err
-}
-
-func rates(c config.Limits) throttle.Rates {
-	return throttle.Rates{Produce: int64(c.ProduceRate), Consume: int64(c.ConsumeRate), Requests: c.RequestRate}
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -52,10 +51,8 @@ func (a *Agent) Run(ctx context.Context) error {
 			return err
 		})
 	}
-	if a.isOrdinaryStart() {
-		a.hold.settle() // before another process can ask for the hold
-	}
-	// The parts that use the node's id begin once settle has found that the id belongs to this
+	a.duplicates.Claim()
+	// The parts that use the node's id begin once Settle has found that the id belongs to this
 	// process.
 	settled := make(chan struct{})
 	startWhenSettled := func(name string, run func(context.Context) error) {
@@ -69,30 +66,30 @@ func (a *Agent) Run(ctx context.Context) error {
 		})
 	}
 	startPart("identity", func(life context.Context) error {
-		if err := a.settle(life); err != nil {
+		if err := a.duplicates.Settle(life); err != nil {
 			return err
 		}
 		close(settled)
 		<-life.Done()
 		return nil
 	})
-	startWhenSettled("replica", a.replica.Run)               // the replicated log
-	startWhenSettled("gossip", a.gossip.Run)                 // finds the other members
-	startPart("admin server", a.admin.Run)                   // serves probes and metrics
-	startPart("observer", (&observer{Agent: a}).run)         // collects events for the admin page
-	context.AfterFunc(life, func() { _ = a.page.Close() })   // otherwise its streams delay the end of the admin server
-	startPart("data_dir", a.watchDir)                        // ends the node if its directory is replaced
-	startPart("certificates", a.certs.Run)                   // reloads them when their files change
-	startWhenSettled("autopilot", a.pilot.Run)               // promotes and removes servers
-	startPart("acl", a.authz.Run)                            // reloads the policy when its files change
-	startWhenSettled("membership", a.syncGossip)             // saves addresses and updates tags
-	startWhenSettled("gossip cleanup", a.forgetRemovedNodes) // forgets removed nodes
-	startWhenSettled("cluster", a.enterCluster)              // begins or joins a cluster
-	startWhenSettled("topic blocks", a.declare)              // creates the declared topics
-	startPart("table of topics", a.topics.Run)               // lists topics for the page
+	startWhenSettled("replica", a.replica.Run)                 // the replicated log
+	startWhenSettled("gossip", a.gossip.Run)                   // finds the other members
+	startPart("admin server", a.admin.Run)                     // serves probes and metrics
+	startPart("observer", a.observer.Run)                      // collects events for the admin page
+	context.AfterFunc(life, func() { _ = a.page.Close() })     // otherwise its streams delay the end of the admin server
+	startPart("data_dir", a.dir.Watch)                         // ends the node if its directory is replaced
+	startPart("certificates", a.certs.Run)                     // reloads them when their files change
+	startWhenSettled("autopilot", a.autopilot.Run)             // promotes and removes servers
+	startPart("acl", a.authz.Run)                              // reloads the policy when its files change
+	startWhenSettled("membership", a.roster.Sync)              // saves addresses and updates tags
+	startWhenSettled("gossip cleanup", a.roster.ForgetRemoved) // forgets removed nodes
+	startWhenSettled("cluster", a.joiner.Run)                  // begins or joins a cluster
+	startWhenSettled("topic blocks", a.policy.Run)             // creates the declared topics
+	startPart("table of topics", a.table.Run)                  // lists topics for the page
 	if a.registrar != nil {
-		startPart("readiness", a.reportReadiness) // tells the registrar whether this node is ready
-		startPart("registrar", a.registrar.Run)   // registers this node in ZooKeeper
+		startPart("readiness", func(life context.Context) error { return a.readiness.Report(life, a.registrar.SetReady) })
+		startPart("registrar", a.registrar.Run) // registers this node in ZooKeeper
 	}
 	startPart("RPC server", func(life context.Context) error {
 		return a.serve(ctx, life, func() { end(nil) })
@@ -100,7 +97,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	err := waitAll(g.Wait, fatal)
 	switch cause := context.Cause(life); {
 	case err != nil:
-		a.noteConflict(err)
+		a.duplicates.NoteConflict(err)
 		return err
 	case errors.Is(cause, ErrClosed):
 		return ErrClosed
@@ -130,7 +127,7 @@ func waitAll(wait func() error, fatal <-chan error) error {
 	}
 }
 
-// serve answers calls until the context life is cancelled. If ctx is cancelled first, serve drains the server and then
+// serve handles calls until the context life is cancelled. If ctx is cancelled first, serve drains the server and then
 // calls the function end.
 func (a *Agent) serve(ctx, life context.Context, end func()) error {
 	served := make(chan error, 1) // capacity 1: the goroutine never blocks
@@ -159,7 +156,7 @@ func (a *Agent) serve(ctx, life context.Context, end func()) error {
 // handOver transfers leadership to another voter, if this node leads and there is one.
 func (a *Agent) handOver(ctx context.Context) {
 	v := a.replica.View()
-	if v.LeaderID != a.id || !a.hasOtherVoters(v) {
+	if v.LeaderID != a.id || !a.roster.HasOtherVoters(v) {
 		return
 	}
 	// Wait no longer than an election takes: after that, the others elect a leader themselves.
@@ -170,28 +167,22 @@ func (a *Agent) handOver(ctx context.Context) {
 	}
 }
 
-// hasOtherVoters returns whether v has a voter besides this node.
-func (a *Agent) hasOtherVoters(v replica.View) bool {
-	return slices.ContainsFunc(v.Peers, func(p replica.Peer) bool { return p.Voter && p.ID != a.id })
-}
-
-// syncGossip updates the address book from gossip, and this node's tags from the replica.
-func (a *Agent) syncGossip(ctx context.Context) error {
-	for {
-		gossip, raft := a.gossip.Changes(), a.replica.Changes()
-		if err := a.book.learn(a.gossip.Members()); err != nil {
-			a.logger.Warn("the addresses of the other nodes cannot be saved", "node", a.id, "err", err)
-		}
-		v, state := a.replica.View(), a.replica.HasState()
-		a.gossip.SetTags(func(t *membership.Tags) {
-			t.Cluster, t.HasState = v.ClusterID, state
-			t.Draining = t.Draining || v.Draining
-		})
-		select {
-		case <-gossip:
-		case <-raft:
-		case <-ctx.Done():
-			return nil
-		}
+// Close ends everything at once, as a crash of the process would, and releases what Open
+// acquired. It waits for Run to end. A second call is harmless. For an orderly shutdown, end
+// the context of Run instead.
+func (a *Agent) Close() error {
+	a.mu.Lock()
+	cancel, ended, closed := a.cancel, a.ended, a.closed
+	a.closed = true
+	a.mu.Unlock()
+	if cancel != nil {
+		cancel()
 	}
+	if ended != nil {
+		<-ended
+	}
+	if closed {
+		return nil
+	}
+	return a.closers.Close()
 }

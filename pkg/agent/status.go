@@ -2,17 +2,12 @@ package agent
 
 import (
 	"context"
-	"fmt"
-	"maps"
-	"slices"
-	"strings"
 
-	"github.com/logd-io/logd/pkg/membership"
+	"github.com/logd-io/logd/pkg/agent/internal/monitor"
 	"github.com/logd-io/logd/pkg/replica"
-	"github.com/logd-io/logd/pkg/replica/identity"
 )
 
-// Status is the answer of /api/status on the admin server.
+// Status is the response of /api/status on the admin server.
 type Status struct {
 	ID        string   `json:"id"`
 	Version   string   `json:"version"`
@@ -51,19 +46,6 @@ type Topics struct {
 	Warnings []string `json:"warnings"`
 }
 
-func (a *Agent) topicsStatus() Topics {
-	topics := a.replica.Topics()
-	s := Topics{Enabled: topics.IsEnabled(), Count: topics.Usage().Topics}
-	s.Warnings = slices.AppendSeq([]string{}, maps.Values(a.usage.Load().warnings))
-	slices.Sort(s.Warnings)
-	if t, ok := topics.Holder(); ok {
-		if extent, err := topics.Extent(t); err == nil {
-			s.Holder, s.Held = t.Name, extent.Held
-		}
-	}
-	return s
-}
-
 // Member is one member of gossip.
 type Member struct {
 	ID       string `json:"id"`
@@ -79,127 +61,44 @@ type Member struct {
 	OldID string `json:"old_id,omitempty"`
 }
 
+// Addrs holds the addresses that a node has bound, as host:port. The node writes them to
+// addrs.json in its data directory. After a restart, it binds the same ports again if its
+// configuration leaves them to the system.
+type Addrs struct {
+	RPC    string `json:"rpc"`
+	Gossip string `json:"gossip"`
+	Admin  string `json:"admin"`
+}
+
 func (a *Agent) status() Status {
 	v, st := a.replica.View(), a.replica.Stats()
-	voter := make(map[string]bool, len(v.Peers))
-	for _, p := range v.Peers {
-		voter[p.ID] = p.Voter
-	}
 	s := Status{
 		ID: a.id, Version: a.deps.Version, ClusterID: v.ClusterID, State: string(v.State), Term: v.Term, LeaderID: v.LeaderID, Unreached: v.Unreached,
-		Reasons: append([]string{}, a.NotReady()...), Position: uint64(st.Next), Topics: a.topicsStatus(), LogBytes: st.LogBytes,
+		Reasons: append([]string{}, a.NotReady()...), Position: uint64(st.Next), Topics: Topics(a.topics.Summary()), LogBytes: st.LogBytes,
 		Damaged: st.Damaged, Repairs: a.replica.WaitsFor(), Scrubbed: st.Scrub.Bytes, Scrubs: st.Scrub.Passes,
-		DiskFree: st.DiskFree, DiskLow: st.DiskLow, Addrs: a.addrs, Member: a.registeredPath(), Members: []Member{},
+		DiskFree: st.DiskFree, DiskLow: st.DiskLow, Addrs: a.addrs, Members: []Member{},
 	}
-	s.Lowest, s.Next = a.defaultOffsets()
+	s.Lowest, s.Next = a.topics.DefaultOffsets()
 	s.Visible = s.Next
 	s.Ready = len(s.Reasons) == 0
-	for _, m := range a.gossip.Members() {
-		addr := m.RPCAddr
-		if m.Role != membership.RoleStorage || addr == "" {
-			addr = m.GossipAddr
-		}
-		s.Members = append(s.Members, Member{
-			ID: m.ID, Role: string(m.Role), State: m.State.String(), Address: addr,
-			Voter: voter[m.ID], Draining: m.Draining, Version: m.Version,
-		})
+	if a.registrar != nil {
+		s.Member = a.registrar.Member()
 	}
-	setOldIDs(s.Members, v.Peers)
+	for _, m := range monitor.Members(a.gossip.Members(), v.Peers) {
+		s.Members = append(s.Members, Member(m))
+	}
 	return s
 }
 
-// setOldIDs sets OldID of each live storage member that is not in the Raft configuration, if the configuration has a
-// peer with the same name. It ignores a peer that is alive, since then two running processes share the name.
-func setOldIDs(members []Member, configured []replica.Peer) {
-	alive := map[string]bool{}
-	for _, m := range members {
-		alive[m.ID] = m.State == membership.Alive.String()
-	}
-	isConfigured := func(id string) bool {
-		return slices.ContainsFunc(configured, func(p replica.Peer) bool { return p.ID == id })
-	}
-	for i := range members {
-		m := &members[i]
-		if m.Role != string(membership.RoleStorage) || !alive[m.ID] || isConfigured(m.ID) {
-			continue
-		}
-		for _, p := range configured {
-			if !alive[p.ID] && identity.NameOf(p.ID) == identity.NameOf(m.ID) {
-				m.OldID = p.ID
-			}
-		}
-	}
-}
-
 // NotReady returns the reasons why this node cannot serve. There are none if it can.
-func (a *Agent) NotReady() []string {
-	v := a.replica.View()
-	switch {
-	case v.ClusterID == "" || !a.replica.HasState() && v.State != replica.StateIdle:
-		return []string{"in no cluster yet: " + a.currentWaitReason()}
-	case v.Draining:
-		return []string{"draining"}
-	case v.State == replica.StateIdle && a.replica.WaitsFor() != "":
-		return []string{"repairing: " + a.replica.WaitsFor()}
-	}
-	for _, p := range v.Peers {
-		if !v.Ready && p.ID != a.id && strings.HasSuffix(p.ID, a.id[len(a.id)-identity.SuffixLen:]) {
-			return []string{fmt.Sprintf("its data belongs to the node %s, but its certificate names %s. If the data is a copy, "+
-				"start with an empty directory. Otherwise use that node's certificate, or import the backup with -name %[2]s", p.ID, identity.NameOf(a.id))}
-		}
-	}
-	if why := a.removalReason.Load(); why != nil {
-		return []string{"not part of the cluster any more: " + *why}
-	}
-	if !v.Ready && v.LeaderID != "" && slices.Contains(v.Unreached, v.LeaderID) {
-		return []string{"has not caught up with a leader since it started: it cannot connect to " + v.LeaderID + ", which leads, to ask how far the log goes"}
-	}
-	if !v.Ready {
-		if why := a.replica.WithheldVote(); why != "" {
-			return []string{why}
-		}
-		return []string{"has not caught up with a leader since it started" + a.aloneReason()}
-	}
-	return nil
-}
-
-// notVoterReasons returns the reasons why this node does not count for the majority that acknowledges records.
-func (a *Agent) notVoterReasons() []string {
-	switch {
-	case !slices.ContainsFunc(a.replica.View().Peers, func(p replica.Peer) bool { return p.ID == a.id && p.Voter }):
-		return []string{"does not vote yet"}
-	case a.replica.Stats().RefusesRecords:
-		return []string{"refuses the leader's records: its disk is almost full"}
-	}
-	return nil
-}
+func (a *Agent) NotReady() []string { return a.readiness.NotReady() }
 
 // Follow calls f at once, and again whenever NotReady may have changed, until ctx ends. It does not call f if the only
 // change is in what a repair or a withheld vote waits for. Only one goroutine at a time may call Follow.
-func (a *Agent) Follow(ctx context.Context, f func()) {
-	for {
-		changed := a.replica.Changes()
-		f()
-		select {
-		case <-changed:
-		case <-a.readiness:
-		case <-ctx.Done():
-			return
-		}
-	}
-}
+func (a *Agent) Follow(ctx context.Context, f func()) { a.readiness.Follow(ctx, f) }
 
-// aloneReason returns the text to add to a reason if gossip sees no other live node, and "" otherwise.
-func (a *Agent) aloneReason() string {
-	if len(a.aliveNodes()) > 0 {
-		return ""
-	}
-	why := "; no other node is alive in gossip (retry_join)"
-	if err := a.gossip.Refused(); err != nil {
-		why += ": " + err.Error()
-	}
-	return why
-}
+// ID returns the node's id.
+func (a *Agent) ID() string { return a.id }
 
 // Addr returns the host:port that the RPC listener has bound.
 func (a *Agent) Addr() string { return a.addrs.RPC }

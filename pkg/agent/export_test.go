@@ -1,0 +1,13 @@
+package agent
+
+import (
+	"context"
+	"time"
+
+	"github.com/logd-io/logd/config"
+)
+
+// DeclareAlone applies a topic block of the configuration as if no other voter had that block.
+func (a *Agent) DeclareAlone(ctx context.Context, name string, age time.Duration) error {
+	return a.policy.ApplyBlock(ctx, config.Topic{Name: name, RetainAge: age}, 0)
+}

@@ -1,0 +1,131 @@
+package declared
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+const (
+	changeTimeout = 5 * time.Second // limits one change of a topic
+	retryPause    = 2 * time.Second // before the leader retries a failed topic block
+)
+
+func topicConfig(d config.Topic) record.TopicConfig {
+	return record.TopicConfig{RetainAge: d.RetainAge}
+}
+
+// Run applies the topic blocks of the configuration whenever this node leads, until ctx ends: it creates their
+// topics and sets their retention ages. It never deletes a topic.
+func (p *Policy) Run(ctx context.Context) error {
+	for {
+		var raft, topics <-chan struct{}
+		declared := p.Settings().Declared
+		if len(declared) > 0 {
+			raft, topics = p.Replica.Changes(), p.Replica.Topics().Changed()
+		}
+		var retry <-chan time.Time
+		err := p.applyBlocks(ctx, declared)
+		if err == nil {
+			p.failure.Store(nil)
+		} else {
+			p.failure.Store(new(err.Error()))
+			retry, topics = time.NewTimer(retryPause).C, nil
+		}
+		select {
+		case <-raft:
+		case <-topics:
+		case <-p.changed:
+		case <-retry:
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+// Topic returns the properties of the topic block with that name, if there is one.
+func (p *Policy) Topic(name string) (record.TopicConfig, bool) {
+	for _, d := range p.Settings().Declared {
+		if d.Name == name {
+			return topicConfig(d), true
+		}
+	}
+	return record.TopicConfig{}, false
+}
+
+// applyBlocks applies the blocks while this node leads, and returns the first failure.
+func (p *Policy) applyBlocks(ctx context.Context, declared []config.Topic) (first error) {
+	agreement := p.agreement()
+	for _, d := range declared {
+		if v := p.Replica.View(); !v.IsLeader || !v.Ready {
+			return nil
+		}
+		err := p.ApplyBlock(ctx, d, agreement.TopicAge(d.Name))
+		if err != nil && first == nil {
+			first = fmt.Errorf("the block topic %q is not in force: %w", d.Name, err)
+		}
+		if err != nil && !p.Replica.Topics().IsEnabled() {
+			break // the other blocks would ask the same members again
+		}
+	}
+	return first
+}
+
+var errNoMajority = errors.New("no majority of voters has a retain_age for this topic")
+
+// ApplyBlock applies one topic block. agreedAge is the retention age that a majority of voters agrees to, or 0 if
+// there is none. The longer of that age and the block's age applies. Without an agreed age, ApplyBlock neither lowers
+// a topic's age nor sets one for a topic that has none.
+func (p *Policy) ApplyBlock(ctx context.Context, d config.Topic, agreedAge time.Duration) error {
+	d.RetainAge = max(d.RetainAge, agreedAge)
+	t, err := p.Replica.Topics().Find(d.Name)
+	wanted := topicConfig(d)
+	fields := wanted.NonZero() & wanted.Diff(t.Config) // a block leaves alone what it does not set
+	if err == nil && fields == 0 {
+		return nil
+	}
+	isRaise := err == nil && t.Config.RetainAge != 0 && d.RetainAge > t.Config.RetainAge
+	if d.RetainAge > 0 && agreedAge == 0 && !isRaise {
+		return errNoMajority
+	}
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
+	defer cancel()
+	switch {
+	case errors.Is(err, catalog.ErrNotFound):
+		err = p.Replica.CreateTopic(ctx, d.Name, wanted, 0)
+	case isRaise:
+		var isRaised bool
+		if isRaised, err = p.Replica.RaiseTopicAge(ctx, d.Name, d.RetainAge); !isRaised {
+			return err // nil if a client changed the topic first
+		}
+	case err == nil:
+		p.warn(p.lossByAge(d))
+		err = p.Replica.UpdateTopic(ctx, d.Name, wanted, fields)
+	}
+	var refusal *replica.TopicError
+	switch {
+	case err == nil:
+		p.logger.Info("a topic block is in force", wanted.LogPairs("node", p.id, "topic", d.Name)...)
+	case errors.As(err, &refusal) && (refusal.Verdict == machine.Exists || refusal.Verdict == machine.NotFound):
+		return nil // a client changed the topic first, and that change wakes Run
+	}
+	return err
+}
+
+// Unapplied returns why a topic block is not in force. It returns "" if all are, or if this node does not lead.
+func (p *Policy) Unapplied() string {
+	if why := p.failure.Load(); why != nil {
+		return *why
+	}
+	if kept := p.keptByOthers(); len(kept) > 0 {
+		return fmt.Sprintf("retention is paused for topic %q and all others of its age: this leader lacks the longer retain_age of other voters", kept[0].Name)
+	}
+	return ""
+}

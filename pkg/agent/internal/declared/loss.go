@@ -1,0 +1,141 @@
+package declared
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/observe/events"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+)
+
+// maxNamedTopics is how many topics a warning names.
+const maxNamedTopics = 5
+
+// loss describes the records that a changed setting deletes, judging by this node's log and clock. The zero
+// value stands for none.
+type loss struct {
+	setting string
+	message string // for the log
+	records uint64
+	details string // continues "a change of <setting> deletes <n> records"
+	fields  []any  // for the log
+}
+
+func (l loss) String() string {
+	return fmt.Sprintf("a change of %s deletes %d records%s", l.setting, l.records, l.details)
+}
+
+// WarnOfLosses returns a sentence for each change in next that deletes records, and logs the
+// sentences. A typo of one letter can cause such a change. Records are deleted only once the leader and a majority have
+// the new setting, so an operator who sees the warning on the first node can still correct it.
+func (p *Policy) WarnOfLosses(next *config.Node) (warnings []string) {
+	add := func(l loss, shouldLog bool) {
+		if l.records > 0 {
+			warnings = append(warnings, l.String())
+		}
+		if shouldLog {
+			p.warn(l)
+		}
+	}
+	if next.Retain != p.Settings().Retain {
+		add(p.lossByRetain(next), true)
+	}
+	for _, d := range next.Declared {
+		add(p.lossByAge(d), !p.Replica.View().IsLeader) // the leader logs it when it applies the block
+	}
+	return warnings
+}
+
+// warn writes l to the log and the events, unless it has no records.
+func (p *Policy) warn(l loss) {
+	if l.records == 0 {
+		return
+	}
+	p.logger.Warn(l.message, append([]any{"node", p.id}, l.fields...)...)
+	p.events.Add(events.Event{Kind: l.setting, Severity: events.Warning, Node: p.id, Count: l.records, Text: l.String()})
+}
+
+// lossByRetain returns the records that the setting retain of the given configuration would delete.
+func (p *Policy) lossByRetain(next *config.Node) loss {
+	to := Retain(next.Retain)
+	whole, err := p.Replica.Loss(to)
+	l := loss{setting: "retain", message: "this change of retain deletes records", records: whole.Records()}
+	if l.records > 0 && p.Replica.Topics().IsEnabled() {
+		var topics string
+		var failed error
+		l.records, topics, failed = topicsBelow(p.Replica.Topics(), whole.To, next.Declared)
+		l.details, l.fields = ": "+topics, []any{"records", l.records, "topics", topics}
+		err = cmp.Or(err, failed)
+	} else {
+		l.details = fmt.Sprintf(" (%d bytes): the lowest offset goes from %d to %d, and %d are left", whole.Bytes, whole.From, whole.To, whole.Left)
+		l.fields = []any{"records", l.records, "bytes", whole.Bytes, "lowest", whole.From, "lowest_after", whole.To, "left", whole.Left}
+	}
+	if err != nil {
+		p.logger.Warn("cannot tell which records a change of retain deletes", "node", p.id, "err", err)
+	}
+	l.fields = append(l.fields, "age", to.Age, "size", to.Bytes)
+	return l
+}
+
+// topicsBelow counts the records below a position in the topics that have no age of their own, so that the setting
+// retain applies. It also describes the topics that have most of these records. After an error the count is too low.
+func topicsBelow(c *catalog.Catalog, position record.Position, declared []config.Topic) (records uint64, described string, err error) {
+	type share struct {
+		name           string
+		records, outOf uint64
+	}
+	var shares []share
+	topics, err := c.List()
+	for _, t := range topics {
+		if t.Config.RetainAge != 0 || slices.ContainsFunc(declared, func(d config.Topic) bool { return d.Name == t.Name && d.RetainAge > 0 }) {
+			continue
+		}
+		from, errFrom := c.Lowest(t)
+		to, errTo := c.OffsetFrom(t, position)
+		if failed := cmp.Or(errFrom, errTo); failed != nil {
+			err = failed
+		} else if to > from {
+			shares = append(shares, share{t.Name, uint64(to - from), uint64(t.Next - from)})
+			records += uint64(to - from)
+		}
+	}
+	slices.SortStableFunc(shares, func(a, b share) int { return cmp.Compare(b.records, a.records) })
+	var parts []string
+	for _, s := range shares[:min(len(shares), maxNamedTopics)] {
+		parts = append(parts, fmt.Sprintf("%d of %d in %s", s.records, s.outOf, s.name))
+	}
+	if more := len(shares) - maxNamedTopics; more > 0 {
+		parts = append(parts, fmt.Sprintf("the rest in %d more", more))
+	}
+	return records, strings.Join(parts, ", "), err
+}
+
+// lossByAge returns what retain_age in a topic block deletes.
+func (p *Policy) lossByAge(d config.Topic) loss {
+	topics := p.Replica.Topics()
+	t, err := topics.Find(d.Name)
+	if err != nil || d.RetainAge == 0 || t.Config.RetainAge != 0 && t.Config.RetainAge <= d.RetainAge {
+		return loss{}
+	}
+	from, err := topics.Lowest(t)
+	to := from
+	if err == nil {
+		to, err = topics.OffsetAt(t, p.clock().Add(-d.RetainAge).UnixNano())
+	}
+	if err != nil {
+		p.logger.Warn("cannot tell which records a change of retain_age deletes", "node", p.id, "topic", d.Name, "err", err)
+	}
+	if err != nil || to <= from {
+		return loss{}
+	}
+	n := uint64(to - from)
+	return loss{
+		setting: "retain_age", message: "this change of retain_age deletes records", records: n,
+		details: fmt.Sprintf(" of topic %q: its lowest offset goes from %d to %d, and %d are left", d.Name, from, to, t.Next-to),
+		fields:  []any{"topic", d.Name, "records", n, "lowest", from, "lowest_after", to, "left", t.Next - to, "age", d.RetainAge},
+	}
+}

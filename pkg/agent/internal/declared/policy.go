@@ -1,0 +1,166 @@
+// Package declared applies what a node's configuration declares about topics and retention. A leader deletes only the
+// records that a majority of voters would delete, because one node may have missed a change of the configuration.
+package declared
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/observe/events"
+	"github.com/logd-io/logd/internal/wait"
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/retention"
+)
+
+// Replica is what a Policy reads and changes.
+type Replica interface {
+	View() replica.View
+	Changes() <-chan struct{}
+	Topics() *catalog.Catalog
+	Loss(to replica.Retain) (replica.Loss, error)
+	Retain(limits replica.Retain)
+	SetTopicLimits(l replica.TopicLimits)
+	CreateTopic(ctx context.Context, name string, c record.TopicConfig, creator uint64) error
+	RaiseTopicAge(ctx context.Context, name string, age time.Duration) (isRaised bool, _ error)
+	UpdateTopic(ctx context.Context, name string, c record.TopicConfig, fields record.TopicFields) error
+}
+
+// Policy holds this node's settings for topics and retention, and those that the other voters report.
+type Policy struct {
+	Replica Replica // set it before any method is called
+
+	id     string
+	clock  func() time.Time // the clock that timestamps records
+	events *events.Log
+	logger hclog.Logger
+
+	current atomic.Pointer[settings]
+	reports retention.Reports      // the other nodes' retention settings, while this one leads
+	changed chan struct{}          // one token: current or reports has changed; received only by Run
+	failure atomic.Pointer[string] // why this leader cannot apply a topic block; nil: it can
+}
+
+// settings is one version of the configuration. It is immutable.
+type settings struct {
+	node      *config.Node
+	retention *retention.Settings // derived from node
+}
+
+// New returns the policy of the node with that id. cfg must not change afterwards.
+func New(id string, cfg *config.Node, clock func() time.Time, log *events.Log, logger hclog.Logger) *Policy {
+	p := &Policy{id: id, clock: clock, events: log, logger: logger, changed: make(chan struct{}, 1)}
+	p.current.Store(&settings{cfg, retentionOf(cfg)})
+	return p
+}
+
+// Settings returns the configuration that is in force.
+func (p *Policy) Settings() *config.Node { return p.current.Load().node }
+
+// Reload puts next in force. It must not change afterwards.
+func (p *Policy) Reload(next *config.Node) {
+	p.current.Store(&settings{next, retentionOf(next)}) // first, so that new topic blocks protect their topics from a new retain
+	p.Replica.Retain(Retain(next.Retain))
+	p.Replica.SetTopicLimits(TopicLimits(next.Topics))
+	wait.Wake(p.changed)
+}
+
+// TopicLimits converts the setting topics for the replica.
+func TopicLimits(c config.Topics) replica.TopicLimits {
+	return replica.TopicLimits{Max: uint32(c.Max), PerMinute: uint32(c.CreationsPerMinute), NoCreate: !c.Create}
+}
+
+// Retain converts the setting retain for the replica.
+func Retain(c config.Retain) replica.Retain {
+	return replica.Retain{Age: c.Age, Bytes: int64(c.Size)}
+}
+
+// retentionOf returns the settings in c that delete records.
+func retentionOf(c *config.Node) *retention.Settings {
+	s := &retention.Settings{Limits: Retain(c.Retain), TopicAges: map[uint64]int64{}}
+	for _, d := range c.Declared {
+		if d.RetainAge > 0 {
+			s.TopicAges[retention.TopicKey(d.Name)] = int64(d.RetainAge)
+		}
+	}
+	return s
+}
+
+// Report returns this node's retention settings for its Stats response.
+func (p *Policy) Report() *nodev1.Retention {
+	s := p.current.Load().retention
+	return &nodev1.Retention{AgeNanos: int64(s.Age), Bytes: s.Bytes, TopicAgeNanos: s.TopicAges}
+}
+
+// Note records the settings from another node's Stats.
+func (p *Policy) Note(id string, reported *nodev1.Retention) {
+	var s *retention.Settings
+	if reported != nil {
+		limits := replica.Retain{Age: time.Duration(reported.GetAgeNanos()), Bytes: reported.GetBytes()}
+		s = &retention.Settings{Limits: limits, TopicAges: reported.GetTopicAgeNanos()}
+	}
+	if p.reports.Note(id, s) {
+		wait.Wake(p.changed)
+	}
+}
+
+// agreement returns what this node may delete while it leads.
+func (p *Policy) agreement() retention.Agreement {
+	var voters []string
+	for _, node := range p.Replica.View().Peers {
+		if node.Voter {
+			voters = append(voters, node.ID)
+		}
+	}
+	return p.reports.Agreement(p.id, p.current.Load().retention, voters)
+}
+
+// AgreedRetain returns the limits of the whole log that this leader and a majority of voters accept.
+func (p *Policy) AgreedRetain() replica.Retain { return p.agreement().Limits() }
+
+// Disagreement returns a warning if this node leads and a voter has other settings, and "" otherwise.
+func (p *Policy) Disagreement() string {
+	differing := p.agreement().Differing
+	if len(differing) == 0 || !p.Replica.View().IsLeader {
+		return ""
+	}
+	return fmt.Sprintf("retain or a retain_age differs between this leader and %s: "+
+		"it deletes only what a majority would delete too, which may be nothing. Give all nodes the same settings", strings.Join(differing, ", "))
+}
+
+// OutdatedAges returns the retention ages by which the leader must not delete yet. Each is the current age of a topic
+// for which a topic block, on this node or on other voters, sets a longer age. The age 0 stands for the setting retain.
+func (p *Policy) OutdatedAges() (ages []time.Duration) {
+	for _, d := range p.Settings().Declared {
+		if t, err := p.Replica.Topics().Find(d.Name); !errors.Is(err, catalog.ErrNotFound) && t.Config.RetainAge < d.RetainAge {
+			ages = append(ages, t.Config.RetainAge)
+		}
+	}
+	for _, t := range p.keptByOthers() {
+		if !slices.Contains(ages, t.Config.RetainAge) {
+			ages = append(ages, t.Config.RetainAge)
+		}
+	}
+	return ages
+}
+
+// keptByOthers returns the non-empty topics whose records this leader must not expire, because the topic blocks of
+// other voters set a longer age.
+func (p *Policy) keptByOthers() []catalog.Topic {
+	agreement := p.agreement()
+	if len(agreement.Differing) == 0 || !p.Replica.View().IsLeader {
+		return nil
+	}
+	topics, _ := p.Replica.Topics().List() // a node that restores its state does not lead
+	return slices.DeleteFunc(slices.Clone(topics), func(t catalog.Topic) bool { return !t.HasRecords() || agreement.CanExpire(t.Name, t.Config.RetainAge) })
+}

@@ -1,0 +1,102 @@
+package monitor
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/dispatch"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+// fakeCatalog gives each topic the offsets [100, 1000), with one record per second.
+type fakeCatalog struct {
+	all   []*machine.Consumer
+	reads int // counts the reads of the index
+}
+
+func (e *fakeCatalog) Consumers() []*machine.Consumer { return e.all }
+
+func (e *fakeCatalog) Find(string) (catalog.Topic, error) {
+	return catalog.Topic{Topic: machine.Topic{Next: 1000}}, nil
+}
+
+func (e *fakeCatalog) Lowest(catalog.Topic) (record.Offset, error) {
+	e.reads++
+	time.Sleep(time.Millisecond)
+	return 100, nil
+}
+
+func (e *fakeCatalog) Lag(c *machine.Consumer, _ time.Time) (catalog.Lag, error) {
+	e.reads++
+	first, n := c.Unfinished(100, 1000)
+	return catalog.Lag{Records: n, Age: time.Duration(1000-first) * time.Second}, nil
+}
+
+func (e *fakeCatalog) add(topic, name string, queue bool, next record.Offset) *machine.Consumer {
+	c := &machine.Consumer{Progress: entry.Progress{Consumer: record.Consumer{Topic: topic, Name: name, Queue: queue}, Next: next}}
+	e.all = append(e.all, c)
+	return c
+}
+
+func (e *fakeCatalog) surveyor() *Surveyor {
+	return &Surveyor{Catalog: e, Clock: time.Now, Activity: func(*machine.Consumer) dispatch.Activity { return dispatch.Activity{} }}
+}
+
+func TestASurveyNamesTheWorstOfManyWithFewReads(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		var e fakeCatalog
+		for i := range 30_000 {
+			e.add(fmt.Sprintf("t%02d", i/300), fmt.Sprint("c", i), false, 999)
+		}
+		e.add("x", "briefly", false, 990)
+		e.add("y", "late", false, 500)
+		e.add("y", "overtaken", false, 70)
+		e.add("z", "stuck", true, 1000).Open = []entry.Open{{Offset: 200}}
+		e.add("z.dead", "redrive.stuck", false, 0)
+		s := e.surveyor()
+		v := s.survey()
+		require.Len(t, v.named, maxNamed)
+		for i, name := range []string{"overtaken", "stuck", "late", "c0"} {
+			require.Equal(t, name, v.named[i].Name)
+		}
+		require.Equal(t, "briefly", v.oldest[3].Name)
+		require.Equal(t, consumerStats{Lag: catalog.Lag{Records: 30_000 + 10 + 500 + 900 + 1, Age: 900 * time.Second}, skipped: 30}, v.total)
+		require.EqualValues(t, 900, v.maxLag)
+		require.Less(t, e.reads, 700)
+
+		time.Sleep(time.Second)
+		require.Same(t, v, s.survey(), "an expensive survey serves several scrapes")
+		time.Sleep(maxSurveyAge)
+		require.NotSame(t, v, s.survey())
+	})
+}
+
+func TestTheFirstDeadLetterOfAnUnnamedQueueIsNoticed(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		var e fakeCatalog
+		for i := range 100 {
+			e.add("a", fmt.Sprint("q", i), true, 1000).Dead = 7
+		}
+		q, s := e.add("b", "mail", true, 1000), e.surveyor()
+		require.Zero(t, s.survey().named[0].lastDead, "dead letters that the first survey finds count as old")
+		for range 2 {
+			q.Dead++
+			noticed := time.Now()
+			for range 2 {
+				v := s.survey()
+				require.Equal(t, "mail", v.named[0].Name)
+				require.Equal(t, noticed, v.named[0].lastDead)
+				require.Zero(t, v.named[1].lastDead)
+				time.Sleep(time.Hour)
+			}
+		}
+		require.Zero(t, e.reads, "consumers without lag need no index reads")
+	})
+}

@@ -1,0 +1,214 @@
+package monitor
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/logd-io/logd/internal/observe/adminpage"
+	"github.com/logd-io/logd/internal/syntax"
+	"github.com/logd-io/logd/pkg/membership"
+	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/replica/identity"
+	"github.com/logd-io/logd/pkg/tlsconf"
+)
+
+// Page supplies the content of the admin page.
+type Page struct {
+	ID, Version         string
+	RPCAddr, GossipAddr string
+	Began               time.Time
+	TLS                 *tlsconf.Source
+	Replica             Replica
+	Members             func() []membership.Member
+	NotReady            func() []string
+	Topics              *TopicMeter
+	Table               *adminpage.Topics
+}
+
+// View returns this node's state for the admin page.
+func (p *Page) View() *adminpage.View {
+	v, rs, now := p.Replica.View(), p.Replica.Stats(), time.Now()
+	notReady, topics, members := p.NotReady(), p.Topics.Summary(), Members(p.Members(), v.Peers)
+	page := &adminpage.View{
+		Program: "logd", Name: identity.NameOf(p.ID), At: now.UTC().Format("15:04:05") + " UTC",
+		Answers: []adminpage.Answer{writeAnswer(v, rs), readAnswer(rs, topics, notReady), leaderAnswer(v)},
+		Self:    adminpage.Place{Key: p.ID, Name: identity.NameOf(p.ID), Role: string(v.State), State: "ready", Tone: adminpage.Good, Leader: v.IsLeader},
+		Places:  []adminpage.Place{}, Tables: append([]adminpage.Table{membersTable(members, v)}, p.Table.Tables()...),
+		Facts: []adminpage.Fact{
+			{Name: "Id", Value: p.ID},
+			{Name: "Version", Value: adminpage.OrDash(p.Version)},
+			{Name: "Cluster", Value: adminpage.OrDash(v.ClusterID)},
+			{Name: "RPC", Value: p.RPCAddr},
+			{Name: "Gossip", Value: p.GossipAddr},
+			{Name: "Readable " + numbering(topics.Enabled) + "s", Value: fmt.Sprintf("from %d to before %d", rs.Lowest, rs.Next)},
+			{Name: "Log on disk", Value: fmt.Sprintf("%s in %d segments", syntax.Size(uint64(max(rs.LogBytes, 0))), rs.Segments)},
+			{Name: "Disk", Value: fmt.Sprintf("%s free, %s of them kept in reserve", syntax.Size(rs.DiskFree), syntax.Size(rs.DiskReserve))},
+			{Name: "Raft index", Value: fmt.Sprintf("last %d, committed %d, applied %d", rs.LastIndex, rs.CommitIndex, rs.AppliedIndex)},
+			{Name: "Damaged entries", Value: strconv.FormatUint(rs.Damaged, 10)},
+			{Name: "Bytes scrubbed", Value: fmt.Sprintf("%s, %d passes", syntax.Size(rs.Scrub.Bytes), rs.Scrub.Passes)},
+			{Name: "Running for", Value: now.Sub(p.Began).Round(time.Second).String()},
+		},
+	}
+	if topics.Enabled || len(topics.Warnings) > 0 {
+		page.Answers = append(page.Answers, topicsAnswer(topics))
+	}
+	if topics.Holder != "" {
+		page.Facts = append(page.Facts, adminpage.Fact{Name: "Holds most disk", Value: fmt.Sprintf("topic %s, %s", topics.Holder, syntax.Size(topics.Held))})
+	}
+	if repair := p.Replica.WaitsFor(); repair != "" {
+		page.Facts = append(page.Facts, adminpage.Fact{Name: "Repair", Value: repair})
+	}
+	leaf, _ := p.TLS.Certificates()
+	page.Facts = append(page.Facts, adminpage.Fact{Name: "Certificate", Value: tlsconf.TimeLeft(leaf.NotAfter, now)})
+	if len(notReady) > 0 {
+		page.Self.State, page.Self.Tone = notReady[0], adminpage.Bad
+	}
+	for _, m := range members {
+		if m.ID == p.ID || m.Role != string(membership.RoleStorage) {
+			continue
+		}
+		state, tone := memberState(m)
+		page.Places = append(page.Places, adminpage.Place{
+			Key: m.ID, Name: identity.NameOf(m.ID), Role: memberRole(m, v), State: state, Tone: tone, Leader: m.ID == v.LeaderID,
+		})
+	}
+	return page
+}
+
+func writeAnswer(v replica.View, st replica.Stats) adminpage.Answer {
+	a := adminpage.Answer{Question: "You can write", Text: "No", Tone: adminpage.Bad}
+	switch {
+	case v.ClusterID == "":
+		a.Why = "this node is in no cluster"
+	case v.LeaderID == "":
+		a.Why = "no leader is known"
+	case v.IsLeader && v.Draining:
+		a.Why = "this node leads, and drains"
+	case v.IsLeader && st.DiskLow:
+		a.Text, a.Tone, a.Why = "Perhaps", adminpage.Warn, "this node leads, and its disk is below its reserve: it accepts records only while a majority of the disks are above their reserve"
+	case v.IsLeader:
+		a.Text, a.Tone, a.Why = "Yes", adminpage.Good, "this node leads"
+	case v.State != replica.StateFollower:
+		a.Why = "this node is " + string(v.State)
+	default:
+		a.Text, a.Tone, a.Why = "Yes", adminpage.Good, "at the leader "+identity.NameOf(v.LeaderID)
+	}
+	return a
+}
+
+func readAnswer(st replica.Stats, topics TopicSummary, notReady []string) adminpage.Answer {
+	a := adminpage.Answer{Question: "You can read", Text: "Yes", Tone: adminpage.Good, Why: fmt.Sprintf("up to before %s %d", numbering(topics.Enabled), st.Next)}
+	if len(notReady) > 0 {
+		a.Text, a.Tone, a.Why = "No", adminpage.Bad, notReady[0]
+	}
+	return a
+}
+
+func leaderAnswer(v replica.View) adminpage.Answer {
+	a := adminpage.Answer{Question: "Leader", Text: "Unknown", Tone: adminpage.Bad, Why: fmt.Sprintf("term %d", v.Term)}
+	if v.LeaderID != "" {
+		a.Text, a.Tone = identity.NameOf(v.LeaderID), ""
+	}
+	return a
+}
+
+func topicsAnswer(t TopicSummary) adminpage.Answer {
+	a := adminpage.Answer{Question: "Named topics", Text: strconv.Itoa(t.Count), Why: "well within their limits"}
+	if len(t.Warnings) > 0 {
+		a.Tone, a.Why = adminpage.Warn, strings.Join(t.Warnings, "; ")
+	}
+	return a
+}
+
+func memberRole(m Member, v replica.View) string {
+	switch {
+	case m.Role != string(membership.RoleStorage):
+		return m.Role
+	case m.ID == v.LeaderID:
+		return "leader"
+	case m.Voter:
+		return "voter"
+	}
+	return "no vote"
+}
+
+func memberState(m Member) (string, adminpage.Tone) {
+	switch {
+	case m.State == membership.Failed.String():
+		return "failed", adminpage.Bad
+	case m.State != membership.Alive.String():
+		return m.State, adminpage.Warn
+	case m.Draining:
+		return "draining", adminpage.Warn
+	case m.OldID != "":
+		return "back without its data; joins after: logd operator raft remove-peer " + m.OldID, adminpage.Warn
+	}
+	return "alive", adminpage.Good
+}
+
+func membersTable(members []Member, v replica.View) adminpage.Table {
+	t := adminpage.Table{
+		ID: "members", Caption: "Members", Empty: "Gossip knows no member.",
+		Note: "The role comes from Raft. The state comes from gossip, and is only a hint.",
+		Columns: []adminpage.Column{
+			{Name: "Member"}, {Name: "Role"}, {Name: "State"}, {Name: "Address"}, {Name: "Version"},
+		},
+		Rows: []adminpage.Row{},
+	}
+	for _, m := range members {
+		state, tone := memberState(m)
+		t.Rows = append(t.Rows, adminpage.Row{Key: m.ID, Cells: []adminpage.Cell{
+			{Text: m.ID}, {Text: memberRole(m, v)}, {Text: state, Tone: tone}, {Text: m.Address}, {Text: adminpage.OrDash(m.Version)},
+		}})
+	}
+	return t
+}
+
+// Member has the fields of agent.Member.
+type Member struct {
+	ID, Role, State, Address string
+	Voter, Draining          bool
+	Version, OldID           string
+}
+
+// Members describes the members of gossip, with their roles in Raft's configuration.
+func Members(gossip []membership.Member, configured []replica.Peer) (members []Member) {
+	for _, m := range gossip {
+		addr := m.RPCAddr
+		if m.Role != membership.RoleStorage || addr == "" {
+			addr = m.GossipAddr
+		}
+		members = append(members, Member{
+			ID: m.ID, Role: string(m.Role), State: m.State.String(), Address: addr, Draining: m.Draining, Version: m.Version,
+			Voter: slices.ContainsFunc(configured, func(p replica.Peer) bool { return p.ID == m.ID && p.Voter }),
+		})
+	}
+	setOldIDs(members, configured)
+	return members
+}
+
+// setOldIDs sets OldID of each live storage member that is not in the Raft configuration, if the configuration has a
+// peer with the same name. It ignores a peer that is alive, since then two running processes share the name.
+func setOldIDs(members []Member, configured []replica.Peer) {
+	alive := map[string]bool{}
+	for _, m := range members {
+		alive[m.ID] = m.State == membership.Alive.String()
+	}
+	isConfigured := func(id string) bool {
+		return slices.ContainsFunc(configured, func(p replica.Peer) bool { return p.ID == id })
+	}
+	for i := range members {
+		m := &members[i]
+		if m.Role != string(membership.RoleStorage) || !alive[m.ID] || isConfigured(m.ID) {
+			continue
+		}
+		for _, p := range configured {
+			if !alive[p.ID] && identity.NameOf(p.ID) == identity.NameOf(m.ID) {
+				m.OldID = p.ID
+			}
+		}
+	}
+}

@@ -1,0 +1,199 @@
+package monitor
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/observe/adminpage"
+	"github.com/logd-io/logd/internal/observe/events"
+	"github.com/logd-io/logd/internal/syntax"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+)
+
+// A warning begins at warnPercent of a limit and ends below clearPercent, so that it does not flap
+// with each segment.
+const (
+	warnPercent  = 80
+	clearPercent = 75
+)
+
+// checksBeforeWarning is how many checks in a row must find the nodes' settings in disagreement before the leader
+// warns. The leader learns that other nodes have reloaded their settings only with their next report.
+const checksBeforeWarning = 3
+
+// unknownCapacity stands for the space on a disk that cannot be measured.
+const unknownCapacity = 1 << 56
+
+// topicUsage says how near the topics are to their limits.
+type topicUsage struct {
+	catalog.Usage
+	pinningTopic string // the topic with its own age that holds most disk space; empty: none has records
+	pinned       uint64 // the bytes that this topic holds, which retain cannot free
+	capacity     uint64 // the bytes that the log may take
+	limitName    string // the name of the limit that determines capacity
+	undeclared   string // why a topic block is not in force; empty: all are, or this node does not lead
+	differing    string // the warning that voters have other retention settings; empty: all agree
+}
+
+// TopicMeter measures the topics, and warns when they near a limit.
+type TopicMeter struct {
+	ID      string
+	Replica Replica
+	Policy  interface {
+		Settings() *config.Node
+		Unapplied() string
+		Disagreement() string
+	}
+	Events *events.Log
+	Logger hclog.Logger
+
+	mu       sync.Mutex
+	warnings map[string]string // by the kind of their event; guarded by mu. The map is immutable
+
+	failedChecks int // how many checks in a row found settings that are not in force; used only by observe
+}
+
+// measure returns the usage of this moment.
+func (m *TopicMeter) measure() *topicUsage {
+	topics, st := m.Replica.Topics(), m.Replica.Stats()
+	u := &topicUsage{Usage: topics.Usage(), limitName: "the disk", differing: m.Policy.Disagreement(), undeclared: m.Policy.Unapplied()}
+	u.MaxTopics = cmp.Or(u.MaxTopics, int(m.Replica.TopicLimits().Max))
+	u.capacity = unknownCapacity
+	if st.DiskReserve != 0 { // the disk has been measured; DiskFree includes the log's unused space
+		log := m.Replica.Log().Stats()
+		u.capacity = max(uint64(max(log.Bytes-log.Unused, 0))+st.DiskFree, st.DiskReserve) - st.DiskReserve
+	}
+	if size := uint64(m.Policy.Settings().Retain.Size); size != 0 && size < u.capacity {
+		u.capacity, u.limitName = size, "retain.size"
+	}
+	if len(topics.Floors()) == 1 { // no topic with records has an age of its own
+		return u
+	}
+	all, _ := topics.List() // none while the node restores its state
+	var oldest *catalog.Topic
+	for i := range all {
+		if t := &all[i]; t.Config.RetainAge != 0 && t.HasRecords() && (oldest == nil || t.Floor < oldest.Floor) {
+			oldest = t
+		}
+	}
+	if oldest != nil {
+		extent, _ := topics.Extent(*oldest) // zero if the index is corrupt, which has an alarm of its own
+		u.pinningTopic, u.pinned = oldest.Name, extent.Held
+	}
+	return u
+}
+
+// observe updates the warnings from u, and reports those that begin or end.
+func (m *TopicMeter) observe(u *topicUsage) {
+	was, warnings := m.currentWarnings(), map[string]string{}
+	check := func(kind string, used, limit uint64, warning, allClear string) {
+		switch warned := was[kind] != ""; {
+		case used > 0 && !warned && 100*float64(used) >= warnPercent*float64(limit):
+			warnings[kind] = warning
+			m.Logger.Warn(warning, "node", m.ID)
+			m.Events.Addf(kind, events.Warning, m.ID, "%s", warning)
+		case used > 0 && warned && 100*float64(used) >= clearPercent*float64(limit):
+			warnings[kind] = warning
+		case warned:
+			m.Logger.Info(allClear, "node", m.ID)
+			m.Events.Addf(kind+"_over", events.Info, m.ID, "%s", allClear)
+		}
+	}
+	check("topics_max", uint64(u.Topics), uint64(u.MaxTopics),
+		fmt.Sprintf("%d of at most %d topics exist: delete some, or raise topics.max", u.Topics, u.MaxTopics),
+		"the number of topics is well below topics.max again")
+	check("topics_state", uint64(u.StateBytes), uint64(u.MaxStateBytes),
+		fmt.Sprintf("topics, cursors and queues take %d of at most %d bytes of state: delete some, or use shorter names", u.StateBytes, u.MaxStateBytes),
+		"the state of topics, cursors and queues is well below its limit again")
+	check("topic_pins", u.pinned, u.capacity,
+		fmt.Sprintf("topic %q holds %s that retain cannot free, and %s allows %s: shorten the topic's age, or give the log more space",
+			u.pinningTopic, syntax.Size(u.pinned), u.limitName, syntax.Size(u.capacity)),
+		"topics with an age of their own leave the log enough space again")
+	if m.failedChecks++; u.undeclared == "" && u.differing == "" {
+		m.failedChecks = 0
+	}
+	if m.failedChecks < checksBeforeWarning {
+		u.undeclared, u.differing = "", ""
+	}
+	check("topic_block", u.blocksFailing(), 1, u.undeclared, "this node has no topic block left to apply")
+	check("retain_differs", min(uint64(len(u.differing)), 1), 1, u.differing, "this node sees no voter with other settings of retention any more")
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.warnings = warnings
+}
+
+// blocksFailing returns 1 if a topic block is not in force, and 0 otherwise.
+func (u *topicUsage) blocksFailing() uint64 { return min(uint64(len(u.undeclared)), 1) }
+
+func (m *TopicMeter) currentWarnings() map[string]string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.warnings
+}
+
+// TopicSummary has the fields of agent.Topics.
+type TopicSummary struct {
+	Enabled  bool
+	Count    int
+	Holder   string
+	Held     uint64
+	Warnings []string
+}
+
+// Summary sums up the topics.
+func (m *TopicMeter) Summary() TopicSummary {
+	topics := m.Replica.Topics()
+	s := TopicSummary{Enabled: topics.IsEnabled(), Count: topics.Usage().Topics}
+	s.Warnings = slices.AppendSeq([]string{}, maps.Values(m.currentWarnings()))
+	slices.Sort(s.Warnings)
+	if t, ok := topics.Holder(); ok {
+		if extent, err := topics.Extent(t); err == nil {
+			s.Holder, s.Held = t.Name, extent.Held
+		}
+	}
+	return s
+}
+
+// extentOf returns the topic with that name, and how much it keeps.
+func (m *TopicMeter) extentOf(name string) (catalog.Topic, catalog.Extent, error) {
+	t, err := m.Replica.Topics().Find(name)
+	if err != nil {
+		return t, catalog.Extent{}, err
+	}
+	extent, err := m.Replica.Topics().Extent(t)
+	return t, extent, err
+}
+
+// DefaultOffsets returns the readable offsets of the topic "default". The range is empty while the node
+// restores its state or repairs its index.
+func (m *TopicMeter) DefaultOffsets() (lowest, next uint64) {
+	t, extent, err := m.extentOf(record.DefaultTopic)
+	if err != nil {
+		extent.Lowest = t.Next
+	}
+	return uint64(extent.Lowest), uint64(t.Next)
+}
+
+// NewTable returns the admin page's table of topics.
+func (m *TopicMeter) NewTable() *adminpage.Topics {
+	return adminpage.NewTopics(func(context.Context) ([]adminpage.Topic, error) {
+		all, err := m.Replica.Topics().List()
+		shown := make([]adminpage.Topic, len(all))
+		for i, t := range all {
+			shown[i] = adminpage.Topic{ID: t.ID, Name: t.Name, Next: uint64(t.Next), LastWrite: t.LastWrite, Config: t.Config}
+		}
+		return shown, err
+	}, func(t *adminpage.Topic) error {
+		_, extent, err := m.extentOf(t.Name)
+		t.Lowest, t.Bytes, t.Held = uint64(extent.Lowest), extent.Bytes, extent.Held
+		return err
+	})
+}

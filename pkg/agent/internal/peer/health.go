@@ -1,0 +1,40 @@
+package peer
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/autopilot"
+)
+
+// HealthCheck is the leader's regular call to each node.
+type HealthCheck struct {
+	Client        *Client
+	NoteRetention func(id string, reported *nodev1.Retention)
+	NoteClock     func(id string, clock, sent, received time.Time)
+}
+
+// Fetch asks another node for what autopilot needs to know. It also notes that node's clock and
+// settings, for retention.
+func (h *HealthCheck) Fetch(ctx context.Context, id string) (autopilot.Stats, error) {
+	sent := time.Now()
+	st, err := h.Client.Stats(ctx, id)
+	switch {
+	case apierr.Answered(err):
+		return autopilot.Stats{}, fmt.Errorf("stats of %s: %w: %w", id, autopilot.ErrRefused, err)
+	case err != nil:
+		return autopilot.Stats{}, fmt.Errorf("stats of %s: %w", id, err)
+	}
+	if got := st.GetNodeId(); got != id { // a new node under the old name and address
+		return autopilot.Stats{}, fmt.Errorf("stats of %s: %s answered", id, got)
+	}
+	h.NoteRetention(id, st.GetRetention())
+	if ns := st.GetClockUnixNano(); ns != 0 {
+		h.NoteClock(id, time.Unix(0, ns), sent, time.Now())
+	}
+	contact := time.Duration(st.GetLastContactMs()) * time.Millisecond
+	return autopilot.Stats{LastContact: contact, LastIndex: st.GetLastIndex(), LastTerm: st.GetLastTerm()}, nil
+}

@@ -1,0 +1,136 @@
+package peer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"time"
+
+	"google.golang.org/grpc"
+
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/replica/repair"
+)
+
+const (
+	// transferTimeout is how long a peer may take to send a checkpoint or the next part of its entries. That is enough
+	// for 4 MiB on the slowest link (I33 of replica). Keepalives notice a dead peer sooner.
+	transferTimeout = 80 * time.Second
+	// maxCheckpointBytes is more than any checkpoint with its configuration takes.
+	maxCheckpointBytes = 16 << 20
+)
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// RepairSource asks other nodes for data that this node's replica has lost. It trusts a node if its
+// certificate has the name in the id, and if the node reports that id and this cluster.
+type RepairSource struct {
+	Client  *Client
+	Replica interface{ View() replica.View }
+}
+
+// Known implements repair.Source.
+func (s *RepairSource) Known() []string { return s.Client.Book.IDs() }
+
+// PeerState implements repair.Source.
+func (s *RepairSource) PeerState(ctx context.Context, id string) (st repair.PeerState, err error) {
+	err = s.ask(ctx, id, callTimeout, func(_ context.Context, _ func(), _ nodev1.NodeClient, stats *nodev1.StatsResponse) error {
+		st.Newest.Index, st.Newest.Term = stats.GetLastIndex(), stats.GetLastTerm()
+		st.Term, st.Frontiers = stats.GetTerm(), stats.GetFrontiers()
+		st.Running = stats.GetState() != string(replica.StateIdle) && stats.GetState() != string(replica.StateShutdown)
+		st.Leads = stats.GetState() == string(replica.StateLeader)
+		for _, p := range stats.GetPeers() {
+			if p.GetVoter() {
+				st.Voters = append(st.Voters, p.GetId())
+			}
+		}
+		return nil
+	})
+	return st, err
+}
+
+// Entries implements repair.Source.
+func (s *RepairSource) Entries(ctx context.Context, id string, first, last uint64, take func(repair.Extract) error) error {
+	return s.ask(ctx, id, transferTimeout, func(ctx context.Context, onProgress func(), node nodev1.NodeClient, _ *nodev1.StatsResponse) error {
+		stream, err := node.FetchEntries(ctx, &nodev1.FetchEntriesRequest{First: first, Last: last})
+		if err != nil {
+			return err
+		}
+		for next := first; ; {
+			resp, err := stream.Recv()
+			if errors.Is(err, io.EOF) {
+				return nil
+			}
+			if err != nil {
+				return err
+			}
+			onProgress()
+			x := repair.Extract{Commit: resp.GetCommitIndex(), First: resp.GetFirstIndex(), Last: resp.GetLastIndex()}
+			for _, e := range resp.GetEntries() {
+				if e.GetIndex() != next || next > last || crc32.Checksum(e.GetData(), castagnoli) != e.GetPayloadCrc() {
+					return fmt.Errorf("%s sent entry %d of term %d, which is out of sequence or has a wrong checksum; the next entry is %d", id, e.GetIndex(), e.GetTerm(), next)
+				}
+				x.Entries = append(x.Entries, commitlog.Entry{
+					Index: e.GetIndex(), Term: e.GetTerm(), Type: uint8(e.GetType()), AppendedAt: e.GetAppendedAt(), Data: e.GetData(),
+				})
+				next++
+			}
+			if err := take(x); err != nil {
+				return err
+			}
+		}
+	})
+}
+
+// Checkpoint implements repair.Source.
+func (s *RepairSource) Checkpoint(ctx context.Context, id string, max uint64) (ckpt repair.Checkpoint, err error) {
+	err = s.ask(ctx, id, transferTimeout, func(ctx context.Context, _ func(), node nodev1.NodeClient, _ *nodev1.StatsResponse) error {
+		resp, err := node.FetchCheckpoint(ctx, &nodev1.FetchCheckpointRequest{MaxIndex: max}, grpc.MaxCallRecvMsgSize(maxCheckpointBytes))
+		ckpt = repair.Checkpoint{
+			Index: resp.GetIndex(), Term: resp.GetTerm(), Next: record.Position(resp.GetNextOffset()), Bytes: resp.GetLogBytes(),
+			Config: resp.GetConfiguration(), ConfigIndex: resp.GetConfigurationIndex(), State: resp.GetState(),
+		}
+		return err
+	})
+	return ckpt, err
+}
+
+// ask connects to a node, verifies its id and cluster, and calls f with its stats. It cancels the call if the stats
+// take longer than callTimeout. From then on, it cancels the call if f goes for idleTimeout without calling onProgress.
+func (s *RepairSource) ask(ctx context.Context, id string, idleTimeout time.Duration,
+	f func(ctx context.Context, onProgress func(), node nodev1.NodeClient, stats *nodev1.StatsResponse) error) error {
+	addr := s.Client.Book.Address(id)
+	if addr == "" {
+		return fmt.Errorf("no address of %s is known", id)
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	idleTimer := time.AfterFunc(callTimeout, func() { cancel(fmt.Errorf("%s has not answered in time", id)) })
+	defer idleTimer.Stop()
+	onProgress := func() { idleTimer.Reset(idleTimeout) }
+	conn, err := s.Client.connect(id, addr)
+	if err != nil {
+		return err
+	}
+	err = func(node nodev1.NodeClient) error {
+		stats, err := node.Stats(ctx, &nodev1.StatsRequest{})
+		if err != nil {
+			return err
+		}
+		onProgress()
+		if cluster := s.Replica.View().ClusterID; stats.GetNodeId() != id || stats.GetClusterId() != cluster {
+			return fmt.Errorf("the node at %s is %s of cluster %q, not %s of %q", addr, stats.GetNodeId(), stats.GetClusterId(), id, cluster)
+		}
+		return f(ctx, onProgress, node, stats)
+	}(nodev1.NewNodeClient(conn))
+	err = errors.Join(err, conn.Close())
+	if cause := context.Cause(ctx); err != nil && cause != nil && !errors.Is(cause, context.Canceled) {
+		return cause
+	}
+	return err
+}
