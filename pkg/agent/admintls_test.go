@@ -12,6 +12,7 @@ import (
 
 // The admin port presents the node's own certificate.
 func TestAdminSpeaksTLS(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	c := w.config("n1", 1)
 	c.Admin.TLS = true

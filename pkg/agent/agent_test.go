@@ -184,12 +184,14 @@ func (w *world) requireReads(n *node, off uint64, value string) {
 
 // Three nodes that start at once, in any order, become one cluster.
 func TestThreeNodesStartedAtOnceFormOneCluster(t *testing.T) {
+	t.Parallel()
 	rounds := 10
 	if testing.Short() {
 		rounds = 2
 	}
 	for round := range rounds {
 		t.Run(strconv.Itoa(round), func(t *testing.T) {
+			t.Parallel()
 			w := newWorld(t)
 			var agents []*agent.Agent
 			for i := range 3 {
@@ -234,7 +236,7 @@ func (w *world) startThree() []*node {
 }
 
 func TestFourthNodeJoinsAndIsPromoted(t *testing.T) {
-	t.Parallel() // most of its time is the wait for a stable node
+	t.Parallel()
 	w := newWorld(t)
 	nodes := w.startThree()
 	off := w.produce("before it came", nodes...)
@@ -260,6 +262,7 @@ func TestFourthNodeJoinsAndIsPromoted(t *testing.T) {
 }
 
 func TestLeaderCrashesAndComesBackOnItsPorts(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	nodes := w.startThree()
 	off := w.produce("before", nodes...)
@@ -288,6 +291,7 @@ func TestLeaderCrashesAndComesBackOnItsPorts(t *testing.T) {
 
 // SIGTERM hands leadership over, and removes no node from the cluster.
 func TestDrainHandsLeadershipOn(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.heartbeat = 3 * time.Second // long, so that a busy machine causes no election
 	nodes := w.startThree()
@@ -309,6 +313,7 @@ func TestDrainHandsLeadershipOn(t *testing.T) {
 // Open reports each of these problems and leaves nothing open: a certificate with another name or for
 // another purpose, a directory in use, and a port in use.
 func TestOpenReportsWhyItFails(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	first := w.start(w.config("n1", 1))
 	first.waitUntil("ready", isReady)
@@ -357,6 +362,7 @@ func TestOpenReportsWhyItFails(t *testing.T) {
 // A node that lost its log but kept its id is refused. It must not rejoin as if it still had the entries that it
 // acknowledged.
 func TestNodeThatLostItsLogIsRefused(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	c := w.config("n1", 1)
 	a, err := agent.Open(c, agent.Deps{})
@@ -382,6 +388,7 @@ func TestNodeThatLostItsLogIsRefused(t *testing.T) {
 
 // A node whose disk was wiped gets a new id. It cannot join under the same name until its old id is removed.
 func TestWipedNodeIsRefusedUntilItsOldIDIsRemoved(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	nodes := w.startThree()
 	leader := leaderOf(t, nodes...)

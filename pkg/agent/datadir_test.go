@@ -18,6 +18,7 @@ import (
 
 // Two processes in one data directory would be two nodes with one id.
 func TestDataDirHasOneOwner(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	c := w.config("n1", 1)
 	a, err := agent.Open(c, agent.Deps{})
@@ -32,6 +33,7 @@ func TestDataDirHasOneOwner(t *testing.T) {
 
 // If a file that the configuration names is missing, Open fails without creating the data directory.
 func TestNoDataDirWithoutACertificate(t *testing.T) {
+	t.Parallel()
 	c := newWorld(t).config("n1", 1)
 	c.TLS.CertFile += ".moved"
 	_, err := agent.Open(c, agent.Deps{})
@@ -42,6 +44,7 @@ func TestNoDataDirWithoutACertificate(t *testing.T) {
 // A new data directory is accessible only to its owner. One that others can access causes only a
 // warning, since some volumes are mounted like that.
 func TestDataDirOpenToOthersCausesAWarning(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	c := w.config("n1", 1)
 	logOfOpen := func() string {
@@ -65,6 +68,7 @@ func TestDataDirOpenToOthersCausesAWarning(t *testing.T) {
 // An import with a wrong -name leaves a single node whose name differs from the name in its data. Such a node never
 // elects a leader.
 func TestASingleNodeReportsDataOfAnotherName(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	c := w.config("n1", 1)
 	n := w.start(c)
@@ -83,6 +87,7 @@ func TestASingleNodeReportsDataOfAnotherName(t *testing.T) {
 
 // The node starts on the empty mount point and waits for the others. Then its disk is mounted.
 func TestANodeWritesNothingIntoADirectoryThatReplacesItsOwn(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	c := w.config("n1", 3)
 	n := w.start(c)
@@ -101,6 +106,7 @@ func TestANodeWritesNothingIntoADirectoryThatReplacesItsOwn(t *testing.T) {
 
 // A node that kept running after its files were removed would acknowledge records that are only in deleted files.
 func TestANodeEndsWhenItsFilesAreRemoved(t *testing.T) {
+	t.Parallel()
 	for _, part := range []string{".", "raft", "raft/log"} {
 		t.Run(part, func(t *testing.T) {
 			t.Parallel()

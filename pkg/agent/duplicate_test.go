@@ -64,7 +64,9 @@ func (w *world) stoppedSingleNode() config.Node {
 // A process starts on a copy of a data directory. The original process continues, whichever of the two
 // hears of the other first.
 func TestAProcessOnACopiedDataDirEnds(t *testing.T) {
+	t.Parallel()
 	t.Run("the node runs", func(t *testing.T) {
+		t.Parallel()
 		w := newWorld(t)
 		c := w.stoppedSingleNode()
 		second := w.copyDataDir(c)
@@ -74,6 +76,7 @@ func TestAProcessOnACopiedDataDirEnds(t *testing.T) {
 		n.waitUntil("ready", isReady)
 	})
 	t.Run("both start at once", func(t *testing.T) {
+		t.Parallel()
 		w := newWorld(t)
 		c := w.stoppedSingleNode()
 		second := w.copyDataDir(c)
@@ -87,6 +90,7 @@ func TestAProcessOnACopiedDataDirEnds(t *testing.T) {
 		n.waitUntil("ready", isReady)
 	})
 	t.Run("the copy starts first", func(t *testing.T) {
+		t.Parallel()
 		w := newWorld(t)
 		c := w.stoppedSingleNode()
 		starting, started := context.WithCancel(t.Context())
@@ -106,6 +110,7 @@ func TestAProcessOnACopiedDataDirEnds(t *testing.T) {
 		n.waitUntil("ready", isReady)
 	})
 	t.Run("the copy does not know where the node was", func(t *testing.T) {
+		t.Parallel()
 		w := newWorld(t)
 		c := w.stoppedSingleNode()
 		second := w.copyDataDir(c)
@@ -117,6 +122,7 @@ func TestAProcessOnACopiedDataDirEnds(t *testing.T) {
 		n.waitUntil("ready", isReady)
 	})
 	t.Run("the copy was there first", func(t *testing.T) {
+		t.Parallel()
 		w := newWorld(t)
 		c := w.stoppedSingleNode()
 		copied := w.start(w.copyDataDir(c)) // as a node that has moved
@@ -145,6 +151,7 @@ func (w *world) startSearching(c config.Node, dial func(context.Context, string,
 
 // A process can be stopped while it still searches for another process with its id.
 func TestTheSearchForAnotherProcessCanBeStopped(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	c := w.stoppedSingleNode()
 	require.NoError(t, os.WriteFile(filepath.Join(c.DataDir, "conflict"), []byte(onOtherHost(c).BindAddr+":8400\n"), 0o600))
@@ -155,6 +162,7 @@ func TestTheSearchForAnotherProcessCanBeStopped(t *testing.T) {
 
 // A node that was killed starts at another address within seconds.
 func TestAKilledNodeMoves(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.heartbeat = 100 * time.Millisecond
 	c := w.config("n1", 1)

@@ -20,6 +20,7 @@ import (
 // repeated. After the first change the node is new, and must not wait for a cluster that knows only its
 // old id. Before that change, the node is unchanged.
 func TestForgettingThatWasInterruptedIsFinishedByTheNode(t *testing.T) {
+	t.Parallel()
 	const uuid = "11111111-1111-4111-8111-111111111111"
 	w := newWorld(t)
 	failingFrom := func(n int64) *faultfs.FS {

@@ -47,6 +47,7 @@ func awaitMembers(t *testing.T, s *zktest.Server, addrs ...string) {
 }
 
 func TestANodeIsRegisteredWhileItIsReady(t *testing.T) {
+	t.Parallel()
 	s := zktest.New(t)
 	elsewhere := newWorld(t)
 	waiting := elsewhere.start(withRegister(elsewhere.config("n2", 2), s.Addr())) // waits forever, since no other node joins
@@ -69,8 +70,12 @@ func TestANodeIsRegisteredWhileItIsReady(t *testing.T) {
 }
 
 func TestANodeServesWithoutItsZooKeeper(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
-	c := withRegister(w.config("n1", 1), "127.0.0.1:1")
+	silent, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	defer silent.Close()
+	c := withRegister(w.config("n1", 1), silent.Addr().String())
 	c.Register[0].User, c.Register[0].PasswordFile = "u", filepath.Join(w.dir, "missing")
 	n := w.start(c)
 	n.waitUntil("ready", isReady)
@@ -79,6 +84,7 @@ func TestANodeServesWithoutItsZooKeeper(t *testing.T) {
 }
 
 func TestCheckOpensTheFilesOfTheRegisterBlock(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	c := withRegister(w.config("n1", 1), "127.0.0.1:1")
 	require.NoError(t, agent.Check(c))

@@ -19,6 +19,7 @@ import (
 // If an operator sets retain.age to a minute instead of a month, the node deletes records at once and permanently. Its
 // log and its admin page report how many. They do not report a change that deletes nothing.
 func TestAChangeOfRetainReportsHowManyRecordsItDeletes(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	c := w.config("n1", 1)
 	log := new(testutil.Log)

@@ -16,6 +16,7 @@ import (
 
 // operateThree starts a cluster of three with those settings, and returns its nodes with the leader first.
 func (w *world) operateThree(keep config.Retain, declared ...config.Topic) []*operatedNode {
+	w.heartbeat = 3 * time.Second // long, so that a busy machine causes no election
 	var all []*operatedNode
 	for i := range 3 {
 		c := w.config(fmt.Sprint("n", i), 3)

@@ -96,6 +96,7 @@ func damage(t *testing.T, name string, how func([]byte) []byte) {
 // After any damage to any small file, the node keeps its id and its cluster, and the next start has
 // nothing left to repair.
 func TestSmallFiles(t *testing.T) {
+	t.Parallel()
 	s := newWorld(t).stoppedNode()
 	files := []string{"gossip.keyring"}
 	require.NoError(t, os.WriteFile(filepath.Join(s.DataDir, files[0]), []byte("[\n  \""+s.GossipKey+"\"\n]"), 0o600))
@@ -125,6 +126,7 @@ func TestSmallFiles(t *testing.T) {
 
 // The log alone is enough to repair an id, as on a node that joined its cluster and so has no promise.
 func TestAFlippedBitOfAnIDIsRepaired(t *testing.T) {
+	t.Parallel()
 	s := newWorld(t).stoppedNode()
 	require.NoError(t, os.Remove(filepath.Join(s.DataDir, "promise")))
 	for _, file := range []string{"node-id", "raft/cluster-id"} {
@@ -140,6 +142,7 @@ func TestAFlippedBitOfAnIDIsRepaired(t *testing.T) {
 
 // The log of a node that catches up may name only the predecessors of the node and of its rebuilt cluster.
 func TestIDsThatTheLogDoesNotNameYetAreKept(t *testing.T) {
+	t.Parallel()
 	s := newWorld(t).stoppedNode()
 	s.id, s.cluster = "n1.01234567", "0f1e2d3c-4b5a-4978-8695-a4b3c2d1e0f1"
 	require.NoError(t, datadir.WriteNodeID(vfs.OS{}, s.DataDir, s.id))
@@ -153,6 +156,7 @@ func TestIDsThatTheLogDoesNotNameYetAreKept(t *testing.T) {
 
 // A file that forbids a node to start still does so when it is damaged, and the error says what to do.
 func TestDamagedFilesThatForbidAStart(t *testing.T) {
+	t.Parallel()
 	s := newWorld(t).stoppedNode()
 	for file, advice := range map[string]string{"diverged": "start it with an empty data_dir", "unfinished": "run logd recover again"} {
 		for what, how := range damages {
@@ -177,6 +181,7 @@ func TestDamagedFilesThatForbidAStart(t *testing.T) {
 
 // A node refuses to guess an id or a cluster that its files leave uncertain, and the error says what to do.
 func TestAnUncertainNodeIDIsNotGuessed(t *testing.T) {
+	t.Parallel()
 	s := newWorld(t).stoppedNode()
 	remove := func(dir string, names ...string) {
 		for _, name := range names {
@@ -234,6 +239,7 @@ func TestAnUncertainNodeIDIsNotGuessed(t *testing.T) {
 
 // A promise that is damaged before the cluster began is neither forgotten nor guessed.
 func TestAPromiseThatIsDamaged(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	c := w.config("n1", 2)
 	a, err := agent.Open(c, agent.Deps{})
@@ -272,6 +278,7 @@ func TestAPromiseThatIsDamaged(t *testing.T) {
 }
 
 func TestANodeThatWasKilledInItsFirstStartStarts(t *testing.T) {
+	t.Parallel()
 	c := newWorld(t).config("n1", 3)
 	newestFirst := []string{"log/*", "log", "raft-state", "checkpoints", "raft.lock"}
 	for n := range len(newestFirst) + 1 {

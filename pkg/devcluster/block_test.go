@@ -14,6 +14,7 @@ import (
 // If a firewall closes the leader's port, the leader continues over the connections that it opened
 // itself. Produces through the proxy resume, since the leader hands leadership over.
 func TestProducesResumeWhenNothingConnectsToTheLeader(t *testing.T) {
+	t.Parallel()
 	c := start(t, devcluster.Options{})
 	old := leader(t, c)
 	naive := proxyClient(t, c)

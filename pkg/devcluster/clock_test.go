@@ -53,6 +53,7 @@ func makeLeader(t *testing.T, c *devcluster.Cluster, n *devcluster.Node) {
 // only stamp records. Every record is acknowledged at the next offset, all nodes have the same records,
 // and offsets by time stay in order.
 func TestClockAnHourBack(t *testing.T) {
+	t.Parallel()
 	const behind = "node2"
 	clock := new(skewedClock)
 	// The long heartbeat keeps a busy machine from causing an election, after which another node would stamp records.

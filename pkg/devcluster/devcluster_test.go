@@ -89,6 +89,7 @@ func produce(t *testing.T, c logv1.LogClient, n int) (offsets []uint64) {
 }
 
 func TestKillAndRevive(t *testing.T) {
+	t.Parallel()
 	c := start(t, devcluster.Options{})
 	first := leader(t, c)
 	proxyClient := proxyClient(t, c)
@@ -115,6 +116,7 @@ func TestKillAndRevive(t *testing.T) {
 }
 
 func TestPartitionedLeaderIsReplaced(t *testing.T) {
+	t.Parallel()
 	c := start(t, devcluster.Options{})
 	old := leader(t, c)
 	proxyClient := proxyClient(t, c)
@@ -134,6 +136,7 @@ func TestPartitionedLeaderIsReplaced(t *testing.T) {
 
 // A cluster restarts from its folder, on its old ports.
 func TestAClusterRestartsFromItsDirectory(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	c, err := devcluster.Start(withOwnAddresses(devcluster.Options{Dir: dir, Nodes: 1}))
 	require.NoError(t, err)
@@ -148,6 +151,7 @@ func TestAClusterRestartsFromItsDirectory(t *testing.T) {
 }
 
 func TestOptionsAreChecked(t *testing.T) {
+	t.Parallel()
 	for name, opt := range map[string]devcluster.Options{
 		"too many nodes":    {Nodes: 100},
 		"ports above 65535": {PortBase: 65530},
@@ -162,6 +166,7 @@ func TestOptionsAreChecked(t *testing.T) {
 // The default policy loads and admits only the principals that it names. An edit takes effect at the
 // next reload.
 func TestAClusterHasAPolicy(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	c, err := devcluster.Start(devcluster.Options{Dir: dir, Nodes: 1, AnyPort: true, Heartbeat: time.Second})
 	require.NoError(t, err)

@@ -19,6 +19,7 @@ import (
 // A failed sync in one of Raft's goroutines ends the leader and nothing else in the process. Clients
 // notice a pause, and the node can be opened again on its data.
 func TestANodeWhoseDiskFailsEndsAlone(t *testing.T) {
+	t.Parallel()
 	broken := map[string]*faultfs.Switch{}
 	disks := map[string]vfs.FS{}
 	for _, name := range []string{"node1", "node2", "node3"} {

@@ -51,6 +51,7 @@ func tamper(t *testing.T, name string) {
 // A node that starts with a state different from the others' ends with a fatal fault, and refuses to
 // start with that data again. The other nodes continue.
 func TestDivergedNodeEndsItsProcess(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	opt := devcluster.Options{Dir: dir, Configure: func(c *config.Node) {
 		c.Raft.AnnounceInterval = 200 * time.Millisecond
@@ -111,6 +112,7 @@ func TestDivergedNodeEndsItsProcess(t *testing.T) {
 
 // Records expire by the timestamps from their leader's clock, as long as the other clocks agree.
 func TestRetentionByAgeNeedsClocksThatAgree(t *testing.T) {
+	t.Parallel()
 	clocks := map[string]func() time.Time{}
 	skew := map[string]*skewedClock{}
 	for i := 1; i <= 3; i++ {
@@ -118,7 +120,8 @@ func TestRetentionByAgeNeedsClocksThatAgree(t *testing.T) {
 		skew[name] = new(skewedClock)
 		clocks[name] = skew[name].now
 	}
-	c := start(t, devcluster.Options{Clocks: clocks, Configure: func(c *config.Node) { c.Retain.Age = time.Hour }})
+	// The long heartbeat keeps a busy machine from electing a node whose clock is right.
+	c := start(t, devcluster.Options{Heartbeat: 3 * time.Second, Clocks: clocks, Configure: func(c *config.Node) { c.Retain.Age = time.Hour }})
 	log := proxyClient(t, c)
 	for range 10 {
 		_, err := log.Produce(t.Context(), &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte("a")}})

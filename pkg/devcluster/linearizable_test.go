@@ -23,6 +23,7 @@ func nodeClient(t *testing.T, c *devcluster.Cluster, n *devcluster.Node) logv1.L
 // A linearizable read on a lagging follower sees a record as soon as it is acknowledged to another
 // client. An ordinary read there shows that the follower lags.
 func TestLinearizableReadOnALaggingFollower(t *testing.T) {
+	t.Parallel()
 	c := start(t, devcluster.Options{})
 	lead := leader(t, c)
 	var follower *devcluster.Node

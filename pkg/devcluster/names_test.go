@@ -15,6 +15,7 @@ import (
 
 // Nodes that advertise host names elect a leader, and the proxy finds it, while no nameserver answers.
 func TestFailoverWorksWhileNoNameserverAnswers(t *testing.T) {
+	t.Parallel()
 	s := dnstest.New(t)
 	c := start(t, devcluster.Options{
 		Nameserver: s.Dial,

@@ -15,6 +15,7 @@ import (
 )
 
 func TestThePageOfTheProxyShowsCursorsAndQueues(t *testing.T) {
+	t.Parallel()
 	c, ctx := start(t, devcluster.Options{Nodes: 1}), testutil.Context(t, timeout)
 	leader(t, c)
 	produce(t, proxyClient(t, c), 3)

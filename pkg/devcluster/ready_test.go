@@ -23,6 +23,7 @@ func (c hookedContext) Done() <-chan struct{} {
 }
 
 func TestWaitLeaderNoticesANodeThatReturns(t *testing.T) {
+	t.Parallel()
 	waitAcross := func(t *testing.T, c *devcluster.Cluster, event func()) {
 		t.Helper()
 		got, err := c.WaitLeader(hookedContext{testutil.Context(t, timeout), sync.OnceFunc(event)})
@@ -30,12 +31,14 @@ func TestWaitLeaderNoticesANodeThatReturns(t *testing.T) {
 		require.Same(t, c.Nodes()[0], got)
 	}
 	t.Run("revived", func(t *testing.T) {
+		t.Parallel()
 		c := start(t, devcluster.Options{Nodes: 1})
 		n := leader(t, c)
 		require.NoError(t, n.Kill())
 		waitAcross(t, c, func() { require.NoError(t, n.Revive()) })
 	})
 	t.Run("healed", func(t *testing.T) {
+		t.Parallel()
 		c := start(t, devcluster.Options{Nodes: 1})
 		require.NoError(t, c.Ready(testutil.Context(t, timeout)))
 		n := leader(t, c)

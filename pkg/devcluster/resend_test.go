@@ -69,6 +69,7 @@ func addProducers(ctx context.Context, t *testing.T, conn grpc.ClientConnInterfa
 }
 
 func TestAResentFirstBatchIsAppendedOnce(t *testing.T) {
+	t.Parallel()
 	const remembered = 4096
 	ctx := testutil.Context(t, 2*time.Minute)
 	c := clustertest.Start(t, func(o *devcluster.Options) { o.Nodes = 1 })

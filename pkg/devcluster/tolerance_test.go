@@ -12,6 +12,7 @@ import (
 )
 
 func TestTheLeaderExportsTheFailureTolerance(t *testing.T) {
+	t.Parallel()
 	registries := map[string]*prometheus.Registry{}
 	c := start(t, devcluster.Options{Nodes: 3, Registry: func(name string) *prometheus.Registry {
 		registries[name] = prometheus.NewRegistry()

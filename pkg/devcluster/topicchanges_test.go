@@ -16,6 +16,7 @@ import (
 // Creating or deleting a topic does not advance the position, so a follower has to wait until its count of topic
 // changes has caught up.
 func TestALaggingFollowerSeesTopicsComeAndGo(t *testing.T) {
+	t.Parallel()
 	c := start(t, devcluster.Options{})
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()

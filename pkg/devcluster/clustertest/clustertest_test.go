@@ -17,6 +17,7 @@ func TestMain(m *testing.M) { testutil.VerifyMain(m) }
 
 // This test uses the package as an application's test would. No record is lost when the leader dies.
 func TestALeaderDies(t *testing.T) {
+	t.Parallel()
 	cluster := clustertest.Start(t)
 	log := clustertest.Dial(t, cluster)
 	for i := range 20 {
@@ -43,6 +44,7 @@ func TestALeaderDies(t *testing.T) {
 }
 
 func TestOneNode(t *testing.T) {
+	t.Parallel()
 	cluster := clustertest.Start(t, func(o *devcluster.Options) { o.Nodes = 1 })
 	require.Len(t, cluster.Nodes(), 1)
 	_, err := clustertest.Dial(t, cluster).Produce(t.Context(), &logv1.Record{Value: []byte("x")})
