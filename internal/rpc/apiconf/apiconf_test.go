@@ -1,0 +1,76 @@
+package apiconf_test
+
+import (
+	"bytes"
+	"reflect"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/rpc/apiconf"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/export"
+)
+
+// filled returns a configuration without a zero field, so that these tests fail for a new property until every
+// encoding carries it.
+func filled[Config record.TopicConfig | record.QueueConfig]() (c Config) {
+	for _, v := range reflect.ValueOf(&c).Elem().Fields() {
+		switch {
+		case v.CanInt():
+			v.SetInt(int64(time.Hour))
+		case v.CanUint():
+			v.SetUint(1)
+		default:
+			v.SetBool(true)
+		}
+	}
+	return c
+}
+
+func TestEveryEncodingCarriesEachPropertyOfATopic(t *testing.T) {
+	c := filled[record.TopicConfig]()
+	require.Equal(t, record.AllTopicFields, c.NonZero())
+	require.Equal(t, c, record.TopicConfig{}.With(c, record.AllTopicFields))
+	require.Equal(t, c, c.With(record.TopicConfig{}, 0))
+
+	require.Equal(t, c, apiconf.FromTopic(apiconf.Topic(c, &logv1.Topic{})))
+	require.Equal(t, c, apiconf.FromNode(apiconf.BackupTopic(c, &nodev1.BackupTopic{})))
+	require.Equal(t, c, apiconf.FromNode(apiconf.MirrorTopic(c, &nodev1.MirrorTopic{})))
+	require.Equal(t, c, apiconf.FromNode(apiconf.MirrorOrigin(c, &nodev1.MirrorOrigin{})))
+
+	stored := entry.Fields{Rest: entry.AppendTopicConfig(nil, c)}
+	require.Equal(t, c, stored.TopicConfig())
+
+	var backup bytes.Buffer
+	w, err := export.NewWriter(&backup, export.NewHeader("0b7e3f0a-58c1-4d0e-9d55-3c1f6a2b9e47", []export.Topic{{Name: "a", ID: 2, Config: c}}))
+	require.NoError(t, err)
+	require.NoError(t, w.End())
+	r, err := export.NewReader(&backup)
+	require.NoError(t, err)
+	require.Equal(t, c, r.Header.Topics[0].Config)
+}
+
+func TestEveryEncodingCarriesEachPropertyOfAQueue(t *testing.T) {
+	c := filled[record.QueueConfig]()
+	update, fields, err := apiconf.FromQueueSettings(apiconf.QueueSettings(c))
+	require.NoError(t, err)
+	require.Equal(t, c, record.QueueConfig{}.With(update, fields))
+
+	p := entry.Progress{Consumer: record.Consumer{Topic: "a", Name: "q", Queue: true}, QueueConfig: c}
+	stored := entry.Fields{Rest: p.Append(nil)}
+	require.Equal(t, p, stored.Progress())
+}
+
+func TestARequestSetsOnlyTheFieldsThatItHas(t *testing.T) {
+	require.Zero(t, apiconf.TopicFields(&logv1.SetTopicRequest{}))
+	require.Equal(t, record.SetsRetainAge, apiconf.TopicFields(&logv1.SetTopicRequest{RetainSeconds: new(uint64(0))}))
+
+	_, fields, err := apiconf.FromQueueSettings(&logv1.QueueSettings{Paused: new(false)})
+	require.NoError(t, err)
+	require.Equal(t, record.SetsPaused, fields)
+}
