@@ -3,8 +3,7 @@
 version: "2"
 
 run:
-  timeout: 10m
-  build-tags: [system]
+  build-tags: [grpcnotrace, system]
 
 linters:
   default: none
@@ -122,7 +121,7 @@ linters:
       # programs and test drivers.
       - { path: "_test\\.go$|test/[a-z]+\\.go$", linters: [forbidigo], text: "time\\." }
       - { path: "^test/", linters: [forbidigo], text: "os\\.Exit|fmt\\.Print|`print|time\\." }
-      - { path: "^(cmd|examples)/", linters: [forbidigo], text: "os\\.Exit|fmt\\.Print" }
+      - { path: "^(cmd|examples|tools)/", linters: [forbidigo], text: "os\\.Exit|fmt\\.Print" }
       - { path: "^internal/cli/", linters: [forbidigo], text: "fmt\\.Print" }
       # A deferred Close loses no data: the file is only read, or already synced.
       - { linters: [errcheck], source: "^\\s*defer .*\\.Close\\(\\)" }

@@ -9,9 +9,13 @@ VERSION ?= $(or $(GIT),dev)
 REVISION = $(or $(if $(GIT),$(shell git rev-parse HEAD)),unknown)
 PKG     ?= ./...
 
-# All targets compile the same way, so they share the build cache.
+# Programs, tests, the programs that tests build, and the linter compile with the same flags, so they share the build
+# cache. grpcnotrace removes grpc's use of golang.org/x/net/trace, whose pages the programs never serve.
 # Only the race detector needs cgo.
+BUILD_FLAGS := -trimpath -tags=grpcnotrace
+export GOFLAGS := $(filter-out $(BUILD_FLAGS),$(shell $(GO) env GOFLAGS)) $(BUILD_FLAGS)
 export CGO_ENABLED = 0
+export GOWORK = off
 
 BIN   := $(CURDIR)/bin
 TOOLS := $(BIN)/tools
@@ -39,6 +43,7 @@ DEMO_FLAGS   ?=
 SOAK         ?= 10m
 SOAK_FLAGS   ?=
 CRASH_FLAGS  ?=
+PLANTED      ?=
 # OLD is the release that make upgrade starts from: the latest tag, or RELEASED if there is
 # no tag.
 RELEASED := 32e62148
@@ -49,19 +54,21 @@ BEFORE_TOPICS := 6b97757
 
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
-.PHONY: help build images deb dev demo soak check test test-race test-long test-system test-browser test-deploy upgrade sim crash fuzz bench old bench-commit bench-topics bench-mirror mirror-kills bench-proxy bench-cluster bench-log bench-go lint modules promises release-baseline fmt gen gen-check sbom licenses reproducible supply-check ci clean
+.PHONY: help build images deb dev demo soak check test test-race test-e2e test-e2e-race test-long test-system test-packages \
+	test-browser test-deploy old upgrade sim crash planted mirror-kills fuzz bench-driver bench bench-commit bench-topics bench-mirror \
+	bench-proxy bench-cluster bench-log bench-go lint modules promises release-baseline fmt gen gen-check sbom licenses \
+	reproducible supply-check ci release-check clean
 
 help: ## list the targets
-	@awk 'BEGIN { FS = ":.*## " } /^[a-z-]+:.*## / { printf "  %-16s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
+	@awk 'BEGIN { FS = ":.*## " } /^[a-z0-9-]+:.*## / { printf "  %-16s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
 
 ## --- programs and packages ---
 
-# grpcnotrace removes grpc's use of golang.org/x/net/trace, whose pages the programs never serve.
 build: ## build the static programs bin/logd and bin/logproxy
-	$(GO) build -tags grpcnotrace -trimpath -buildvcs=$(if $(GIT),auto,false) -ldflags '-s -w -X main.version=$(VERSION)' -o $(BIN)/ ./cmd/...
+	$(GO) build -buildvcs=$(if $(GIT),auto,false) -ldflags '-s -w -X main.version=$(VERSION)' -o $(BIN)/ ./cmd/...
 
 images: build ## build the docker images logd:dev, with both programs, and logd-client:dev (IMAGE, CLIENT_IMAGE)
-	$(GO) build -trimpath -buildvcs=false -ldflags '-s -w' -o $(BIN)/image/client ./examples/client
+	$(GO) build -buildvcs=false -ldflags '-s -w' -o $(BIN)/image/client ./examples/client
 	docker build $(IMAGE_FLAGS) --build-arg VERSION=$(VERSION) --build-arg REVISION=$(REVISION) --target logd -t $(IMAGE) -f deploy/docker/Dockerfile .
 	docker build $(IMAGE_FLAGS) --target client -t $(CLIENT_IMAGE) -f deploy/docker/Dockerfile .
 
@@ -93,8 +100,18 @@ soak: build ## run real processes under load, with hostile clients, kills and dr
 
 ## --- tests ---
 
+# -vet off: make lint runs vet.
+# -count 1: the cache of go test does not see changes to the programs that tests build and start.
+# With TEST_REPORTS, a folder, each run leaves its results there as JSON.
+TEST = $(if $(TEST_REPORTS),$(TOOLS)/gotestsum --format-hide-empty-pkg --jsonfile "$$(mktemp $(TEST_REPORTS)/$@.XXXXXX)" --,$(GO) test) \
+	-vet off -count 1 -timeout $(TEST_TIMEOUT)
+# -v shows skipped tests.
+SYSTEM_TEST = LOGD_TEST_TOOLS=$(TOOLS) $(TEST) -v -tags grpcnotrace,system -p 1
+
 # The longest packages come first, so that none runs alone at the end.
-TESTED = $(if $(filter ./...,$(PKG)),./test/e2e ./pkg/replica ./pkg/proxy/produce ./pkg/commitlog ./pkg/devcluster) $(PKG)
+LONGEST = $(if $(filter ./...,$(PKG)),./pkg/replica ./pkg/proxy/produce ./pkg/commitlog ./pkg/devcluster)
+# The packages whose tests start the programs.
+E2E = /test/(e2e|soak)$$
 
 # The packages whose tests start clusters, and take longest.
 SLOW = /test/|/pkg/replica$$|/pkg/devcluster|/pkg/agent$$|/pkg/mirror$$|/cmd/logd$$
@@ -103,40 +120,49 @@ check: ## build, vet and test the quick packages, in under two minutes
 	$(GO) vet ./...
 	$(GO) test -short -vet off -p 4 $$($(GO) list ./... | grep -Ev '$(SLOW)')
 
-# -vet off: make lint runs vet.
-# -count 1: the cache of go test does not see changes to the programs that tests build and start.
-test: ## run the tests that need only Go, except the slowest, in a few minutes (PKG, TEST_FLAGS)
-	$(GO) test -short -vet off -count 1 -timeout $(TEST_TIMEOUT) -p $(or $(TEST_P),4) $(TEST_FLAGS) $(TESTED)
+test: ## run the tests that need only Go, with a few end-to-end tests, in a few minutes (PKG, TEST_FLAGS)
+	$(TEST) -short -p $(or $(TEST_P),4) -parallel 8 $(TEST_FLAGS) $(if $(LONGEST),./test/e2e) $(LONGEST) $(PKG)
 
-test-race: ## run all tests that need only Go and gcc, the slowest too, with the race detector (PKG, TEST_FLAGS)
-	CGO_ENABLED=1 $(GO) test -race -count 1 -timeout $(TEST_TIMEOUT) -p $(or $(TEST_P),3) $(TEST_FLAGS) $(TESTED)
+test-race: ## run all but the end-to-end tests with the race detector, which needs gcc (PKG, TEST_FLAGS)
+	CGO_ENABLED=1 $(TEST) -race -p $(or $(TEST_P),3) -parallel 4 $(TEST_FLAGS) $(if $(LONGEST),$(LONGEST) $$($(GO) list ./... | grep -Ev '$(E2E)'),$(PKG))
 
-# -v shows skipped tests. The tests look for ZooKeeper's jars in Debian's location, or in
-# LOGD_TEST_ZOOKEEPER. If that variable is set, the jars and java are required.
-test-system: $(TOOLS)/test.stamp $(TOOLS)/deb.stamp ## run the tests that need root, iproute2, curl, docker, chromium, prometheus or other clients (build tag system)
-	LOGD_TEST_TOOLS=$(TOOLS) $(GO) test -v -tags system -run '^TestSystem' -count 1 -timeout 22m -p 1 $(TEST_FLAGS) ./test/...
-	cd test/deploy && GOWORK=off $(GO) test -v -tags system -run '^TestSystem' -count 1 -timeout 8m $(TEST_FLAGS) ./k8s
-	@$(MAKE) --no-print-directory test-browser
+test-e2e: ## run the end-to-end and crash tests that make test leaves out (TEST_FLAGS)
+	$(TEST) -skip '^Test(Released|Smoke|Upgrade)' $(TEST_FLAGS) ./test/e2e ./test/soak ./test/crash
+
+test-e2e-race: ## run the end-to-end tests with the race detector in the programs (TEST_FLAGS)
+	CGO_ENABLED=1 $(TEST) -race -timeout 60m $(TEST_FLAGS) ./test/e2e
+
+test-long: ## run only those end-to-end tests that take a minute each
+	$(TEST) -v -run '^TestLong' $(TEST_FLAGS) ./test/e2e
+
+# The tests look for ZooKeeper's jars in Debian's location, or in LOGD_TEST_ZOOKEEPER. If that variable is set, the jars
+# and java are required.
+test-system: $(TOOLS)/test.stamp ## run the tests that need root, iproute2, curl, chromium, prometheus or other clients (build tag system)
+	@status=0; \
+	$(SYSTEM_TEST) -run '^TestSystem' -skip '^TestSystemPackaged' $(TEST_FLAGS) ./test/e2e/... ./tools/monitoring || status=1; \
+	(cd test/deploy && $(SYSTEM_TEST) -run '^TestSystem' $(TEST_FLAGS) ./k8s) || status=1; \
+	$(MAKE) --no-print-directory test-browser && exit $$status
+
+test-packages: $(TOOLS)/deb.stamp ## install and run the Debian packages and the images; needs root and docker
+	$(SYSTEM_TEST) -run '^TestSystemPackaged' $(TEST_FLAGS) ./test/e2e
+	cd test/deploy && $(SYSTEM_TEST) $(TEST_FLAGS) ./deb
 
 # test/deploy is a separate module because its dependencies (Kubernetes, Helm) are large.
 test-deploy: ## check the files in deploy for Kubernetes, Helm, Nomad and Grafana, against their libraries and our programs
-	cd test/deploy && GOWORK=off $(GO) test -vet all -count 1 -timeout 6m -p 2 $(TEST_FLAGS) ./...
+	cd test/deploy && $(TEST) -p 2 $(TEST_FLAGS) ./...
 
 test-browser: ## test the admin pages in Debian's chromium (TEST_FLAGS=-update writes the pictures in docs/images)
-	cd test/e2e/browser && GOWORK=off $(GO) test -v -run '^TestSystem' -count 1 -timeout 6m $(TEST_FLAGS) ./...
-
-test-long: ## run the tests that take a minute each, without the race detector
-	$(GO) test -v -run '^TestLong' -count 1 -timeout 12m $(TEST_FLAGS) ./test/e2e
+	cd test/e2e/browser && $(TEST) -v -run '^TestSystem' . $(TEST_FLAGS)
 
 # Builds the programs of OLD into OLD_BIN.
 old:
 	@set -eu; tmp=$$(mktemp -d); trap 'rm -rf "$$tmp"' EXIT; \
 	GO=$(GO) test/promises/source.sh $(OLD) "$$tmp"; \
-	cd "$$tmp" && $(GO) build -tags grpcnotrace,hashicorpmetrics -trimpath -buildvcs=false -ldflags '-X main.version=$(OLD)' -o $(OLD_BIN)/ ./cmd/...
+	cd "$$tmp" && $(GO) build -tags grpcnotrace,hashicorpmetrics -buildvcs=false -ldflags '-X main.version=$(OLD)' -o $(OLD_BIN)/ ./cmd/...
 
 upgrade: old ## upgrade a cluster under load from OLD (a tag or commit, by default the last release), and roll it back
 	@$(MAKE) --no-print-directory old OLD=$(BEFORE_TOPICS) OLD_BIN=$(BIN)/before-topics
-	LOGD_OLD_BIN=$(OLD_BIN) LOGD_BEFORE_TOPICS_BIN=$(BIN)/before-topics $(GO) test -v -run '^TestUpgrade' -count 1 $(TEST_FLAGS) ./test/e2e
+	LOGD_OLD_BIN=$(OLD_BIN) LOGD_BEFORE_TOPICS_BIN=$(BIN)/before-topics $(TEST) -v -run '^TestUpgrade' $(TEST_FLAGS) ./test/e2e
 
 sim: ## simulate replication in virtual time and check every step (SIM_HOURS=50, SIM_FOR=seconds, SIM_FROM=, SIM_SEED=)
 	$(GO) test -c -o $(BIN)/sim.test ./pkg/replica
@@ -145,8 +171,12 @@ sim: ## simulate replication in virtual time and check every step (SIM_HOURS=50,
 crash: ## check every state that a crash can leave (two million) against a model (CRASH_FLAGS="-seed 1")
 	$(GO) run -buildvcs=false ./test/crash $(CRASH_FLAGS)
 
+planted: ## build the code with deliberate bugs, and show that a test catches each (PLANTED selects by name)
+	$(TEST) -run TestPlantedBugs ./test/crash
+	$(GO) run -buildvcs=false ./test/crash/planted $(PLANTED)
+
 mirror-kills: ## kill a mirror a thousand times, and the leaders of both clusters, and compare the copy
-	LOGD_TEST_MIRROR_KILLS=1000 $(GO) test -v -tags system -run '^TestSystemMirrorSurvivesKills' -count 1 -timeout 40m ./test/e2e
+	LOGD_TEST_MIRROR_KILLS=1000 $(SYSTEM_TEST) -run '^TestSystemMirrorSurvivesKills' -timeout 40m ./test/e2e
 
 fuzz: ## run every fuzz target for FUZZTIME
 	@set -eu; for pkg in $$($(GO) list $(PKG)); do \
@@ -156,43 +186,54 @@ fuzz: ## run every fuzz target for FUZZTIME
 		done; \
 	done
 
-bench: build ## measure a cluster of real processes and print one line per goal (BENCH_FLAGS)
-	$(GO) run -buildvcs=false ./test/bench -bin $(BIN) $(BENCH_FLAGS)
+## --- benchmarks ---
 
-bench-proxy: build ## measure logproxy beside nginx, haproxy and no proxy (BENCH_FLAGS="-time 1s -rounds 3 -only unary")
-	-@test/benchproxy/peers.sh $(BIN)/peers
-	$(GO) run -buildvcs=false ./test/benchproxy -bin $(BIN) -peers $(BIN)/peers $(BENCH_FLAGS)
+# test/bench is a separate module, so that logd does not depend on the systems that it is compared with.
+BENCH_BUILD = $(GO) build -C test/bench -buildvcs=false -ldflags '-s -w'
+bench-driver:
+	$(BENCH_BUILD) -o $(TOOLS)/bench .
 
-# The peers are built like ours: static, from modules, at pinned versions.
-bench-cluster: build ## measure logd beside NATS JetStream and etcd (BENCH_FLAGS as for bench-proxy)
-	cd test/benchcluster && GOWORK=off $(GO) build -trimpath -buildvcs=false -ldflags '-s -w' -o $(BIN)/peers/etcd go.etcd.io/etcd/server/v3
-	cd test/benchcluster && GOWORK=off $(GO) build -trimpath -buildvcs=false -ldflags '-s -w' -o $(BIN)/peers/nats-server github.com/nats-io/nats-server/v2
-	cd test/benchcluster && GOWORK=off $(GO) run -buildvcs=false . -bin $(BIN) -peers $(BIN)/peers $(BENCH_FLAGS)
+bench: build bench-driver ## measure failover, maintenance and idle cost (BENCH_FLAGS; -h lists them)
+	$(TOOLS)/bench operations -bin $(BIN) $(BENCH_FLAGS)
 
-bench-commit: ## measure durable commits beside those of OLD, on disks of different speed (BENCH_FLAGS)
+bench-proxy: build bench-driver ## measure logproxy beside nginx, haproxy and no proxy (BENCH_FLAGS="-time 1s -rounds 3 -only unary")
+	-@test/bench/peers.sh $(BIN)/peers
+	$(TOOLS)/bench proxy -bin $(BIN) -peers $(BIN)/peers $(BENCH_FLAGS)
+
+bench-cluster: build bench-driver ## measure logd beside NATS JetStream and etcd (BENCH_FLAGS)
+	$(BENCH_BUILD) -o $(BIN)/peers/etcd go.etcd.io/etcd/server/v3
+	$(BENCH_BUILD) -o $(BIN)/peers/nats-server github.com/nats-io/nats-server/v2
+	$(TOOLS)/bench cluster -bin $(BIN) -peers $(BIN)/peers $(BENCH_FLAGS)
+
+bench-commit: bench-driver ## measure durable commits beside those of OLD, on disks of different speed (BENCH_FLAGS)
 	@set -eu; tmp=$$(mktemp -d); trap 'rm -rf "$$tmp"' EXIT; \
 	GO=$(GO) test/promises/source.sh $(OLD) "$$tmp"; \
-	test/benchcommit/build.sh "$$tmp" $(BIN)/slow-old
-	test/benchcommit/build.sh . $(BIN)/slow
-	$(GO) run -buildvcs=false ./test/benchcommit -bin $(BIN)/slow -old $(BIN)/slow-old $(BENCH_FLAGS)
+	test/bench/slowdisk.sh "$$tmp" $(BIN)/slow-old
+	test/bench/slowdisk.sh . $(BIN)/slow
+	$(TOOLS)/bench commit -bin $(BIN)/slow -old $(BIN)/slow-old $(BENCH_FLAGS)
 
-bench-topics: build old ## measure one topic and many beside the unnamed log of OLD (BENCH_FLAGS)
-	$(GO) run -buildvcs=false ./test/benchtopics -bin $(BIN) -old $(OLD_BIN) $(BENCH_FLAGS)
+bench-topics: build old bench-driver ## measure one topic and many beside the unnamed log of OLD (BENCH_FLAGS)
+	$(TOOLS)/bench topics -bin $(BIN) -old $(OLD_BIN) $(BENCH_FLAGS)
 
-bench-mirror: build ## measure a mirror beside a ProduceStream (BENCH_FLAGS)
-	$(GO) run -buildvcs=false ./test/benchmirror -bin $(BIN) $(BENCH_FLAGS)
+bench-mirror: build bench-driver ## measure a mirror beside a ProduceStream (BENCH_FLAGS)
+	$(TOOLS)/bench mirror -bin $(BIN) $(BENCH_FLAGS)
 
-bench-log: build ## measure the local log beside its peers, and a node's storage (BENCH_FLAGS applies to the local log)
-	cd test/benchlog && GOWORK=off $(GO) run -buildvcs=false . $(BENCH_FLAGS)
-	$(GO) run -buildvcs=false ./test/bench -bin $(BIN) -only catchup,memory -rounds 3
+bench-log: build bench-driver ## measure the local log beside other logs, and a node's storage (BENCH_FLAGS)
+	$(TOOLS)/bench log -bin $(BIN) $(BENCH_FLAGS)
 
 bench-go: ## run the Go benchmarks, for benchstat (BENCH, PKG, TEST_FLAGS)
 	$(GO) test -run '^$$' -bench '$(BENCH)' -benchmem -p 1 $(TEST_FLAGS) $(PKG)
 
 ## --- the source ---
 
-lint: $(LINT) ## run golangci-lint with .golangci.yml
-	$(LINT) run $(PKG)
+# OURS lists the modules that contain our own packages. The other MODULES only pin tools.
+OURS    := . test/bench test/deploy test/e2e/browser tools/promises tools/supply
+MODULES := $(sort $(OURS) $(patsubst %/go.mod,%,$(wildcard tools/*/go.mod)))
+
+lint: $(LINT) ## run golangci-lint, which includes vet, on all modules or on PKG
+	@status=0; for module in $(if $(filter ./...,$(PKG)),$(OURS),.); do \
+		echo "lint $$module"; (cd "$$module" && $(LINT) run -c $(CURDIR)/.golangci.yml $(PKG)) || status=1; \
+	done; exit $$status
 
 fmt: $(LINT) $(TOOLS)/gen.stamp ## format Go and .proto files
 	$(LINT) fmt
@@ -211,19 +252,12 @@ gen-check: $(TOOLS)/gen.stamp ## fail if the generated code differs from the out
 		echo "pkg/api does not match its .proto files: run make gen" >&2; exit 1; \
 	fi
 
-# MODULES lists every module of the repository. OURS lists the modules that contain our own
-# packages, except the root module, which lint and test check.
-MODULES := . $(patsubst %/go.mod,%,$(wildcard test/*/go.mod tools/*/go.mod))
-OURS    := $(patsubst %/go.mod,%,$(wildcard test/*/go.mod)) tools/promises tools/supply
-
 # Other modules require the root module, so a change to its go.mod can make theirs stale.
-modules: ## check that every module builds as committed, with a complete go.mod and go.sum
+modules: ## check that go.mod and go.sum of every module are tidy, and test the benchmark driver
 	@set -eu; for module in $(MODULES); do \
-		(cd "$$module" && GOWORK=off $(GO) mod tidy -diff) || { echo "$$module: run go mod tidy there" >&2; exit 1; }; \
+		(cd "$$module" && $(GO) mod tidy -diff) || { echo "$$module: run go mod tidy there" >&2; exit 1; }; \
 	done
-	@set -eu; for module in $(OURS); do \
-		echo "vet $$module"; (cd "$$module" && GOWORK=off $(GO) vet -mod=readonly ./...); \
-	done
+	cd test/bench && $(GO) test -vet off ./...
 
 ## --- compatibility promises (docs/promises.md) ---
 
@@ -234,7 +268,7 @@ PORTABLE := ./pkg/api/... ./pkg/apierr ./pkg/client ./pkg/balance/... ./pkg/disc
 BASELINE := test/promises/released
 
 promises: $(TOOLS)/promises.stamp $(TOOLS)/gen.stamp ## check that the Go and gRPC APIs are compatible with the last release
-	cd tools/promises && GOWORK=off $(GO) test ./...
+	cd tools/promises && $(GO) test ./...
 	@$(TOOLS)/goapi check $(BASELINE)/go.txtar || { echo "$(BROKEN)" >&2; exit 1; }
 	@$(BUF) breaking --against $(BASELINE)/proto || { echo "$(BROKEN)" >&2; exit 1; }
 	@GOOS=windows $(GO) build $(PORTABLE) || { echo "$(BROKEN)" >&2; exit 1; }
@@ -244,14 +278,14 @@ BROKEN := This was released and has to stay: docs/promises.md says what to do.
 release-baseline: $(TOOLS)/promises.stamp ## record the current interfaces as promised, for a release
 	$(TOOLS)/goapi write $(BASELINE)/go.txtar $(PROMISED)
 	rm -rf $(BASELINE)/proto && cp -r pkg/api $(BASELINE)/proto && find $(BASELINE)/proto -name '*.go' -delete
-	LOGD_TEST_RELEASE=$(VERSION) $(GO) test -count 1 -run '^TestReleased' ./cmd/... ./test/promises/metrics ./test/promises/... ./test/e2e
+	LOGD_TEST_RELEASE=$(VERSION) $(GO) test -count 1 -run '^TestReleased' ./cmd/... ./test/promises/... ./test/e2e
 
 ## --- supply chain ---
 
 sbom: $(TOOLS)/supply.stamp ## write a CycloneDX bill of materials for each program to bin/sbom
 	@mkdir -p $(BIN)/sbom
 	for program in logd logproxy; do \
-		GOFLAGS=-tags=grpcnotrace $(TOOLS)/cyclonedx-gomod app -json -std -licenses \
+		$(TOOLS)/cyclonedx-gomod app -json -std -licenses \
 			-output $(BIN)/sbom/$$program.cdx.json -main cmd/$$program . || exit 1; \
 	done
 
@@ -275,7 +309,7 @@ reproducible: ## build HEAD in two different folders and check that the programs
 
 supply-check: $(TOOLS)/supply.stamp sbom ## check the modules against go.sum, and their licences against docs/dependencies.md
 	@set -eu; for module in $(MODULES); do \
-		printf '%s: ' "$$module"; (cd "$$module" && GOWORK=off $(GO) mod verify); \
+		printf '%s: ' "$$module"; (cd "$$module" && $(GO) mod verify); \
 	done
 	$(TOOLS)/licenses . ./cmd/... >$(BIN)/dependencies.md
 	@if ! sed -n '/^| module/,$$p' docs/dependencies.md | diff -u - $(BIN)/dependencies.md; then \
@@ -285,30 +319,27 @@ supply-check: $(TOOLS)/supply.stamp sbom ## check the modules against go.sum, an
 ci: ## run .ci/run without installing anything
 	.ci/run --no-install
 
+release-check: ## run the slow checks that a release must pass besides .ci/run: packages, builds, planted bugs, races
+	.ci/run --release
+
 clean: ## remove bin
 	rm -rf $(BIN)
 
 $(LINT): tools/lint/go.mod tools/lint/go.sum
-	cd tools/lint && GOWORK=off $(GO) build -buildvcs=false -o $(TOOLS)/ tool
+	cd tools/lint && $(GO) build -buildvcs=false -o $(TOOLS)/ tool
 	@touch $@
 
-# Newer versions of nfpm need modules that the module proxy does not serve.
-$(TOOLS)/deb.stamp: tools/deb/go.mod tools/deb/go.sum
-	cd tools/deb && GOWORK=off $(GO) build -buildvcs=false -o $(TOOLS)/ tool
+$(TOOLS)/gotestsum: tools/test/go.mod tools/test/go.sum
+	cd tools/test && $(GO) build -buildvcs=false -o $@ gotest.tools/gotestsum
 	@touch $@
 
-$(TOOLS)/test.stamp: tools/test/go.mod tools/test/go.sum
-	cd tools/test && GOWORK=off $(GO) build -buildvcs=false -o $(TOOLS)/ tool
+# Builds the tools that a module pins. Newer versions of nfpm, in tools/deb, need modules that the module proxy does not serve.
+$(TOOLS)/%.stamp: tools/%/go.mod tools/%/go.sum
+	cd tools/$* && $(GO) build -buildvcs=false -o $(TOOLS)/ tool
 	@touch $@
 
-$(TOOLS)/supply.stamp: tools/supply/go.mod tools/supply/go.sum $(wildcard tools/supply/licenses/*.go)
-	cd tools/supply && GOWORK=off $(GO) build -buildvcs=false -o $(TOOLS)/ tool
-	@touch $@
+$(TOOLS)/supply.stamp: $(wildcard tools/supply/licenses/*.go)
 
 $(TOOLS)/promises.stamp: tools/promises/go.mod tools/promises/go.sum $(wildcard tools/promises/goapi/*.go)
-	cd tools/promises && GOWORK=off $(GO) build -buildvcs=false -o $(TOOLS)/ ./goapi
-	@touch $@
-
-$(TOOLS)/gen.stamp: tools/gen/go.mod tools/gen/go.sum
-	cd tools/gen && GOWORK=off $(GO) build -buildvcs=false -o $(TOOLS)/ tool
+	cd tools/promises && $(GO) build -buildvcs=false -o $(TOOLS)/ ./goapi
 	@touch $@
