@@ -1,6 +1,7 @@
 package examples_test
 
 import (
+	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
@@ -33,15 +34,11 @@ var (
 	lineComment = regexp.MustCompile(`//.*`)
 )
 
-// TestDesignPagesMatchTheCode compares the design pages with the code, as is done with
-// the page of defects: tests that a page names exist, invariants that code cites
+// TestDesignPagesMatchTheCode compares the design pages with the code:
+// tests that a page names exist, invariants that code cites
 // are on the page, and each invariant of a strict page is cited by a test.
 func TestDesignPagesMatchTheCode(t *testing.T) {
-	tests := map[string]bool{}
-	for name := range testFunctions(t) {
-		_, name, _ = strings.Cut(name, " ")
-		tests[name] = true
-	}
+	tests := testFunctions(t)
 	for _, d := range designs {
 		t.Run(d.page, func(t *testing.T) {
 			text, err := os.ReadFile(filepath.Join("..", d.page))
@@ -78,4 +75,24 @@ func TestDesignPagesMatchTheCode(t *testing.T) {
 			}
 		})
 	}
+}
+
+// testFunctions returns the names of all tests and fuzz targets.
+func testFunctions(t *testing.T) map[string]bool {
+	t.Helper()
+	found := make(map[string]bool)
+	function := regexp.MustCompile(`(?m)^func ((?:Test|Fuzz)[A-Za-z0-9_]*)\(`)
+	for _, root := range []string{"../cmd", "../config", "../examples", "../internal", "../pkg", "../test"} {
+		require.NoError(t, filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
+			if err != nil || !strings.HasSuffix(path, "_test.go") {
+				return err
+			}
+			text, err := os.ReadFile(path)
+			for _, m := range function.FindAllStringSubmatch(string(text), -1) {
+				found[m[1]] = true
+			}
+			return err
+		}))
+	}
+	return found
 }

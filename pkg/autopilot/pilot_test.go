@@ -216,7 +216,7 @@ func TestNonVoterIsPromotedWhenItHasCaughtUp(t *testing.T) {
 	})
 }
 
-// Defect 6 of the prior art: a failed member lost its vote at once.
+// The defect: a failed member lost its vote at once.
 func TestDefect06FailedMemberIsRemoved(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, []string{idA, idB}, idA, idB)
@@ -364,7 +364,7 @@ func TestAFlappingNonVoterIsNotPromoted(t *testing.T) {
 	})
 }
 
-// Defect 5 of the prior art: every gossip member with an address got a vote.
+// The defect: every gossip member with an address got a vote.
 func TestDefect05ProxyInGossipBecomesVoter(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, []string{idA}, idA, idB)

@@ -9,7 +9,7 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// Defect 1 of the prior art (docs/defects.md): acknowledged records were in a buffer of the
+// The defect: acknowledged records were in a buffer of the
 // process, and the index kept the size that it had been grown to. After kill -9, records
 // were gone and the next offset was wrong.
 func TestDefect01KillLosesAcknowledgedRecords(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// Defect 3 of the prior art (docs/defects.md): asked to cut a tail that conflicts
+// The defect: asked to cut a tail that conflicts
 // with the leader's, the store cut its front and kept the tail.
 func TestDefect03DeleteRangeCutsTheFront(t *testing.T) {
 	fs := memfs.New()

@@ -9,7 +9,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 )
 
-// Defect 2 of the prior art (docs/defects.md): after a restart Raft's log was
+// The defect: after a restart Raft's log was
 // applied to a log that held it already.
 func TestDefect02RestartAppliesAgain(t *testing.T) {
 	c := boot(t, 1, nil)
@@ -29,7 +29,7 @@ func TestDefect02RestartAppliesAgain(t *testing.T) {
 	}
 }
 
-// Defect 3 (docs/defects.md): a follower kept a tail that conflicted with the leader's, and silently cut the
+// The defect: a follower kept a tail that conflicted with the leader's, and silently cut the
 // front of its log instead.
 func TestDefect03ConflictingTailIsKept(t *testing.T) {
 	t.Parallel()

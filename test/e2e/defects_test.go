@@ -25,7 +25,7 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// These tests cover the defects of the prior art, by their number in docs/defects.md. Defects that are visible
+// These tests cover defects that other small replicated logs had. Defects that are visible
 // only inside a package are tested there under the same kind of name.
 
 func produce(ctx context.Context, conn grpc.ClientConnInterface, value string) (uint64, error) {
@@ -33,7 +33,7 @@ func produce(ctx context.Context, conn grpc.ClientConnInterface, value string) (
 	return resp.GetOffset(), err
 }
 
-// Defect 1: an acknowledgement meant "in a buffer", and after kill -9 the next
+// The defect: an acknowledgement meant "in a buffer", and after kill -9 the next
 // offset was wrong.
 func TestDefect01KillLosesAcknowledgedRecords(t *testing.T) {
 	t.Parallel()
@@ -60,7 +60,7 @@ func TestDefect01KillLosesAcknowledgedRecords(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// Defect 2: a restart replayed Raft's log into a log that held it already.
+// The defect: a restart replayed Raft's log into a log that held it already.
 func TestDefect02RestartDuplicatesRecords(t *testing.T) {
 	t.Parallel()
 	w := start(t)
@@ -89,7 +89,7 @@ func TestDefect02RestartDuplicatesRecords(t *testing.T) {
 	}
 }
 
-// Defect 4: a stream at the end of the log kept a core busy.
+// The defect: a stream at the end of the log kept a core busy.
 func TestDefect04IdleTailSpins(t *testing.T) {
 	// Not parallel: on a busy machine, spinning tails would get too little CPU to fail it.
 	w := start(t)
@@ -131,7 +131,7 @@ func (w *world) cpu() (sum time.Duration) {
 	return sum + d
 }
 
-// Defect 5: any gossip member with an address became a voter.
+// The defect: any gossip member with an address became a voter.
 func TestDefect05ProxyBecomesVoter(t *testing.T) {
 	t.Parallel()
 	w := start(t)
@@ -155,7 +155,7 @@ func (w *world) peers() (ids []string) {
 	return ids
 }
 
-// Defect 6: a failed member lost its vote at once, and an event about the node itself ended the loop that
+// The defect: a failed member lost its vote at once, and an event about the node itself ended the loop that
 // handles events about the others.
 func TestDefect06FailedMemberIsRemoved(t *testing.T) {
 	t.Parallel()
@@ -199,7 +199,7 @@ func (w *world) gossipStates(n *harness.Node) (map[string]string, error) {
 	return states, nil
 }
 
-// Defect 8: a read after a write needed sleep(3 s), since followers lag and
+// The defect: a read after a write needed sleep(3 s), since followers lag and
 // nothing said so.
 func TestDefect08ReadAfterWriteNeedsSleep(t *testing.T) {
 	t.Parallel()
@@ -215,7 +215,7 @@ func TestDefect08ReadAfterWriteNeedsSleep(t *testing.T) {
 	}
 }
 
-// Defect 9: the port read a first byte with no deadline, so a silent client held a goroutine for ever.
+// The defect: the port read a first byte with no deadline, so a silent client held a goroutine for ever.
 func TestDefect09SilentConnectionIsHeldForEver(t *testing.T) {
 	t.Parallel()
 	w := prepare(t, nil, func(o *harness.Options) { o.NodeConfig = `limits { handshake_timeout = "3s" }` })
@@ -240,7 +240,7 @@ func TestDefect09SilentConnectionIsHeldForEver(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// Defect 9, too: no checksum on records. A flipped bit in a node's file is never
+// The defect: no checksum on records. A flipped bit in a node's file is never
 // served.
 func TestDefect09FlippedBitIsServed(t *testing.T) {
 	t.Parallel()
@@ -308,7 +308,7 @@ func flipBit(t *testing.T, dir, marker string) {
 	require.Equal(t, 1, flipped, "one segment holds the record")
 }
 
-// Defect 9, too: snapshots copied the whole log.
+// The defect: snapshots copied the whole log.
 func TestDefect09CheckpointCopiesTheLog(t *testing.T) {
 	t.Parallel()
 	w := start(t)
@@ -357,7 +357,7 @@ func TestDefect09CheckpointCopiesTheLog(t *testing.T) {
 	}
 }
 
-// Defect 10: a node that does not lead answered an untyped error, and a client
+// The defect: a node that does not lead answered an untyped error, and a client
 // could not find the leader.
 func TestDefect10NotLeaderIsUntyped(t *testing.T) {
 	t.Parallel()
