@@ -25,7 +25,7 @@ func TestReplicates(t *testing.T) {
 	p := [16]byte{1}
 	for i := range 20 {
 		res := c.produce(p, uint64(i*3), numbered(i*3, i*3+3)...)
-		require.Equal(t, replica.Result{FirstOffset: record.Offset(i * 3), Count: 3, Position: record.Position(i*3 + 3)}, res)
+		require.Equal(t, withOnePart(replica.Result{FirstOffset: record.Offset(i * 3), Count: 3, Position: record.Position(i*3 + 3)}), res)
 	}
 	for _, n := range c.up() {
 		n.awaitNext(60)
@@ -67,8 +67,7 @@ func TestLeaderDiesMidProduce(t *testing.T) {
 	old := c.leader()
 	var pending []*replica.PendingBatch
 	for i := range 5 { // the window: at most five batches may be in flight
-		x, err := old.r.Submit(replica.Batch{Producer: p, PrincipalHash: 1, FirstSeq: uint64(1 + i), Count: 1,
-			Records: replica.Framed(fmt.Sprintf("record %d", 1+i))})
+		x, err := old.r.Submit(replica.WithRecords(replica.Batch{Producer: p, PrincipalHash: 1, FirstSeq: uint64(1 + i), Count: 1}, replica.Framed(fmt.Sprintf("record %d", 1+i))))
 		require.NoError(t, err)
 		pending = append(pending, x)
 	}
@@ -120,7 +119,7 @@ func TestRestartFromTheNewestCheckpoint(t *testing.T) {
 		require.Greater(t, n.r.Stats().AppliedIndex, commit)
 		require.NotEqual(t, hash, n.r.Stats().Hash, "a new term's entry is applied as well")
 		dup := c.produce(p, 29, "record 29")
-		require.Equal(t, replica.Result{FirstOffset: 29, Count: 1, Duplicate: true, Position: 30}, dup)
+		require.Equal(t, withOnePart(replica.Result{FirstOffset: 29, Count: 1, Duplicate: true, Position: 30}), dup)
 	}
 }
 

@@ -41,7 +41,7 @@ func withDivergenceCluster(t *testing.T, conf func(*replica.Config), f func(*sim
 
 // putKeyed puts a record with a request key.
 func (s *sim) putKeyed(k byte) {
-	x, err := s.leader().r.Submit(replica.Batch{Count: 1, Key: [16]byte{k}, Records: replica.Framed("keyed")})
+	x, err := s.leader().r.Submit(replica.WithKey(replica.LegacyBatch(1, replica.Framed("keyed"), 0), [16]byte{k}))
 	require.NoError(s.t, err)
 	_, err = x.Result()
 	require.NoError(s.t, err)
@@ -195,7 +195,7 @@ func TestAllNodesStopIfAllStatesDiffer(t *testing.T) {
 func (s *sim) tryProduceFor(d time.Duration) (accepted, refused int) {
 	for until := time.Now().Add(d); time.Now().Before(until); time.Sleep(100 * time.Millisecond) {
 		for _, n := range s.ordered() {
-			x, err := n.r.Submit(replica.Batch{Count: 1, Records: replica.Framed("offered")})
+			x, err := n.r.Submit(replica.LegacyBatch(1, replica.Framed("offered"), 0))
 			if err == nil {
 				var res replica.Result
 				if res, err = x.Wait(s.t.Context()); err == nil {

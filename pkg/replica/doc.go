@@ -9,7 +9,7 @@
 // Package agent creates the Replica. The server submits batches to it and reads its log. The server and autopilot
 // change its configuration. Of the packages that use a Replica, only autopilot knows hashicorp/raft.
 //
-// It never decodes a record, never asks gossip, never talks gRPC, and never
+// It decodes records only to compare retries and to serve queues. It never asks gossip, never talks gRPC, and never
 // holds more than one log: several replicas may live in one process. It is
 // importable, but its API is not promised to other modules.
 package replica

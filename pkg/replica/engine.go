@@ -100,7 +100,7 @@ func (r *Replica) startEngine() (err error) {
 	}
 	e.batch = batcher.New(batcher.Config{
 		Apply: func(b []byte) raft.ApplyFuture { return e.raft.Apply(b, 0) }, NotLeader: e.notLeader, Term: e.term, Log: log,
-		MaxBytes: r.cfg.MaxInFlightBytes, Done: e.done, Stop: e.stop, Metrics: r.metrics.batches,
+		State: e.fsm, Topics: r.topics, MaxBytes: r.cfg.MaxInFlightBytes, Done: e.done, Stop: e.stop, Metrics: r.metrics.batches,
 	})
 	e.raft.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
 		if s, ok := o.Data.(raft.RaftState); ok && r.probe != nil && r.probe.state != nil {

@@ -17,6 +17,8 @@ type (
 	FencedError          = batcher.FencedError
 	UnknownProducerError = batcher.UnknownProducerError
 	TopicError           = batcher.TopicError
+	ReusedError          = batcher.ReusedError
+	PartialRetryError    = batcher.PartialRetryError
 )
 
 var (
@@ -124,7 +126,7 @@ func (e *FatalError) Error() string { return "fatal: " + e.Err.Error() }
 // Unwrap returns the fault itself.
 func (e *FatalError) Unwrap() error { return e.Err }
 
-// ErrTopicsDisabled refuses a batch with parts before EnableTopics has succeeded.
+// ErrTopicsDisabled refuses all but legacy batches before EnableTopics has succeeded.
 var ErrTopicsDisabled = errors.New("topics are not enabled in this cluster")
 
 // FormatError refuses to enable topics, because some members might be unable to read entries with topics.

@@ -177,9 +177,7 @@ func (r *Replica) HoldApply() (release func()) {
 // ProposeRound proposes an entry for each value, as the batcher does with a round, and does not wait for the outcomes.
 func (r *Replica) ProposeRound(values ...string) {
 	for _, value := range values {
-		records := Framed(value)
-		header := entry.AppendHeader(entry.BeginData(nil, 1), &entry.Batch{Count: 1, Timestamp: 1}, len(records))
-		r.engine.Load().raft.Apply(append(header, records...), 0)
+		r.engine.Load().raft.Apply(legacyEntry(value), 0)
 	}
 }
 

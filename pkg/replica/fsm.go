@@ -225,19 +225,14 @@ func (f *fsm) stats() (producers int, hash uint64) {
 	return f.m.Producers(), f.m.Hash
 }
 
-// offsetOf returns the offset of the record with a request key, if the machine remembers it.
-func (f *fsm) offsetOf(key [16]byte) (offset record.Offset, known bool) {
+// LockMachine implements batcher.State.
+func (f *fsm) LockMachine() *machine.Machine {
 	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.m.OffsetOf(key)
+	return f.m
 }
 
-// findDuplicates returns the result of the machine's FindDuplicates.
-func (f *fsm) findDuplicates(group []record.Part) (known []machine.PartOutcome, term uint64) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.m.FindDuplicates(group)
-}
+// UnlockMachine implements batcher.State.
+func (f *fsm) UnlockMachine() { f.mu.Unlock() }
 
 func (f *fsm) lowest() record.Position {
 	f.mu.Lock()

@@ -12,7 +12,6 @@ import (
 
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/replica/catalog"
-	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/future"
 	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/vfs/memfs"
@@ -30,8 +29,7 @@ func TestNothingIsAppliedAgain(t *testing.T) {
 	}
 	var logs []*raft.Log
 	for i := range uint64(6) {
-		records := Framed(fmt.Sprint(i))
-		e := append(entry.AppendHeader(entry.BeginData(nil, 1), &entry.Batch{Count: 1}, len(records)), records...)
+		e := legacyEntry(fmt.Sprint(i))
 		logs = append(logs, &raft.Log{Index: i + 1, Term: 1, Type: raft.LogCommand, Data: e})
 		require.NoError(t, log.Append([]commitlog.Entry{{Index: i + 1, Term: 1, Data: e}}))
 	}

@@ -335,7 +335,7 @@ func (n *node) awaitNext(off uint64) {
 // known.
 func (c *cluster) produce(p [16]byte, seq uint64, msgs ...string) replica.Result {
 	c.t.Helper()
-	b := replica.Batch{Producer: p, PrincipalHash: 1, FirstSeq: seq, Count: uint32(len(msgs)), Records: replica.Framed(msgs...), Timestamp: 1}
+	b := replica.WithRecords(replica.Batch{Producer: p, PrincipalHash: 1, FirstSeq: seq, Count: uint32(len(msgs)), Timestamp: 1}, replica.Framed(msgs...))
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	for {

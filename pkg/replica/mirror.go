@@ -70,7 +70,7 @@ func (r *Replica) Copy(ctx context.Context, source string, batches []entry.Copie
 		switch b := &batches[i]; o.Verdict {
 		case machine.Accepted, machine.Duplicate:
 		case machine.Conflict:
-			return &TopicError{Topic: b.Topic, Verdict: o.Verdict, Expected: b.First, Next: o.Offset}
+			return &TopicError{Topic: b.Topic, Verdict: o.Verdict, Expected: b.First, Next: o.Parts[0].Offset}
 		default:
 			return batcher.Refusal(b.Topic, o.Verdict)
 		}

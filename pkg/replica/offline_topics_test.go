@@ -74,7 +74,7 @@ func stopWithTopics(t *testing.T, floor int) (s stoppedTopics) {
 		require.NoError(t, err)
 	}
 	for range 3 {
-		submit(replica.Batch{Records: part("default").Records})
+		submit(replica.LegacyBatch(2, part("default").Records, 0))
 	}
 	ages := map[string]time.Duration{"aged": 100 * time.Hour, "empty": time.Hour}
 	for name, age := range ages {
@@ -84,7 +84,7 @@ func stopWithTopics(t *testing.T, floor int) (s stoppedTopics) {
 	conflict := record.Part{Topic: "orders", Count: 2, Records: replica.Framed("no", "no"), Conditional: true, Expected: 999}
 	for i := range 20 {
 		submit(replica.Batch{Parts: []record.Part{part("aged"), conflict, part("orders"), {Count: 2, Refused: true}, part("back")}})
-		submit(replica.Batch{Records: part("default").Records})
+		submit(replica.LegacyBatch(2, part("default").Records, 0))
 		if i != 10 {
 			continue
 		}

@@ -26,7 +26,7 @@ func (n *node) submitAndWait(b replica.Batch) (replica.Result, error) {
 }
 
 func sequenced(p byte, epoch uint32, seq uint64, msgs ...string) replica.Batch {
-	return replica.Batch{Producer: [16]byte{p}, PrincipalHash: 1, Epoch: epoch, FirstSeq: seq, Count: uint32(len(msgs)), Records: replica.Framed(msgs...), Timestamp: 1}
+	return replica.WithRecords(replica.Batch{Producer: [16]byte{p}, PrincipalHash: 1, Epoch: epoch, FirstSeq: seq, Count: uint32(len(msgs)), Timestamp: 1}, replica.Framed(msgs...))
 }
 
 // I4: a window of five batches is sent again while the first copies are still passing through Raft. It is
@@ -35,14 +35,12 @@ func TestRepeatedBatchesInFlightAreAppendedOnce(t *testing.T) {
 	t.Parallel()
 	c := boot(t, 3, nil)
 	l := c.leader()
-	keyed := batchOf("keyed")
-	keyed.Key = [16]byte{7}
 	for round := range uint64(20) {
 		var window []replica.Batch
 		for i := range uint64(5) {
 			window = append(window, sequenced(1, 0, round*10+i*2, fmt.Sprint(round, i, "a"), fmt.Sprint(round, i, "b")))
 		}
-		keyed.Key[1] = byte(round)
+		keyed := replica.WithKey(batchOf("keyed"), record.Key{7, byte(round)})
 		window = append(window, keyed)
 		var pending []*replica.PendingBatch
 		for range 3 {
@@ -65,7 +63,7 @@ func TestRepeatedBatchesInFlightAreAppendedOnce(t *testing.T) {
 			want := first[i%len(window)]
 			require.GreaterOrEqual(t, res.Position, want.Position, "the repeat may be in a later entry")
 			res.Duplicate, res.Position = false, want.Position
-			require.Equal(t, want, res)
+			require.Equal(t, want, withOnePart(res))
 		}
 		require.Equal(t, (round+1)*11, l.r.Log().Visible())
 	}
@@ -82,7 +80,7 @@ type history struct {
 
 func makeHistory(c *cluster) *history {
 	h := &history{t: c.t.(*testing.T), keyed: batchOf("keyed")}
-	h.keyed.Key = [16]byte{9}
+	h.keyed.Parts[0].Key = [16]byte{9}
 	first := func(b replica.Batch) replica.Result {
 		res, err := c.leader().submitAndWait(b)
 		require.NoError(c.t, err)
@@ -118,7 +116,7 @@ func (h *history) repeat(l *node, when string) {
 		want.Duplicate = true
 		require.GreaterOrEqual(h.t, res.Position, want.Position)
 		want.Position = res.Position
-		require.Equal(h.t, want, res, "%s: batch %d", when, i)
+		require.Equal(h.t, withOnePart(want), res, "%s: batch %d", when, i)
 		// A batch with one record fewer or one more differs from the appended one, and is refused.
 		for _, msgs := range [][]string{{"x"}, {"x", "y", "z"}} {
 			_, err = l.submitAndWait(sequenced(1, 4, b.FirstSeq, msgs...))
@@ -127,12 +125,12 @@ func (h *history) repeat(l *node, when string) {
 	}
 	res, err := l.submitAndWait(h.keyed)
 	require.NoError(h.t, err, when)
-	require.Equal(h.t, replica.Result{FirstOffset: record.Offset(h.keyedAt), Count: 1, Duplicate: true, Position: res.Position}, res, when)
+	require.Equal(h.t, withOnePart(replica.Result{FirstOffset: record.Offset(h.keyedAt), Count: 1, Duplicate: true, Position: res.Position}), res, when)
 	elsewhere := h.keyed // the client's repeat, through another proxy's producer
 	elsewhere.Producer, elsewhere.PrincipalHash = [16]byte{2, byte(end), byte(len(when))}, 2
 	res, err = l.submitAndWait(elsewhere)
 	require.NoError(h.t, err, when)
-	require.Equal(h.t, replica.Result{FirstOffset: record.Offset(h.keyedAt), Count: 1, Duplicate: true, Position: res.Position}, res, when)
+	require.Equal(h.t, withOnePart(replica.Result{FirstOffset: record.Offset(h.keyedAt), Count: 1, Duplicate: true, Position: res.Position}), res, when)
 	_, err = l.submitAndWait(sequenced(1, 4, 15, "gap"))
 	require.ErrorAs(h.t, err, &gap, when)
 	_, err = l.submitAndWait(sequenced(1, 3, 1, "older epoch"))

@@ -12,13 +12,12 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/future"
-	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// Submit queues a batch and never waits. Batches of one caller are appended in the order of its calls.
+// Submit queues a batch and does not wait for Raft. Batches of one caller are appended in the order of its calls.
 // After an error (*NotLeaderError, ErrDraining, ErrTopicsDisabled, *OverloadedError, *DiskLowError,
-// *UnknownProducerError or *record.InvalidError) the call has certainly appended nothing. The PendingBatch reports every
-// later outcome.
+// *UnknownProducerError, *ReusedError or *record.InvalidError) the call has certainly appended nothing. The PendingBatch
+// reports every later outcome.
 func (r *Replica) Submit(b Batch) (*PendingBatch, error) {
 	if err := b.Check(); err != nil {
 		return nil, err
@@ -43,7 +42,7 @@ func (r *Replica) Submit(b Batch) (*PendingBatch, error) {
 	if e.detector.IsInDoubt() {
 		return nil, ErrDraining // this node's state may be the wrong one
 	}
-	if (b.Parts != nil || b.Marks != nil) && !r.topics.IsEnabled() {
+	if (!b.Legacy || b.Marks != nil) && !r.topics.IsEnabled() {
 		if !r.View().IsLeader || r.topics.IsEnabled() {
 			return nil, ErrDraining // a new leader has yet to apply its log
 		}
@@ -51,55 +50,7 @@ func (r *Replica) Submit(b Batch) (*PendingBatch, error) {
 	}
 	b.Timestamp = r.stamps.Correct(b.Timestamp)
 	r.reserve.Note(int64(b.RecordBytes() + entry.MarksSize(b.Marks...)))
-	if b.SentAt != nil {
-		return e.submitResent(b)
-	}
 	return e.batch.Submit(b)
-}
-
-// submitResent queues a resent batch, which has SentAt. It refuses the batch if the state machine may have forgotten an
-// earlier attempt by the time it applies this one. The state machine cannot detect that itself: at sequence 0, a
-// forgotten producer looks new.
-func (e *engine) submitResent(b Batch) (*PendingBatch, error) {
-	e.fsm.mu.Lock() // so that each earlier batch of this term is either applied or counted in the ahead map
-	defer e.fsm.mu.Unlock()
-	return e.batch.SubmitIf(b, func(ahead map[[16]byte]int) error {
-		switch m := e.fsm.m; {
-		case m.Term() != e.term():
-			return ErrDraining // a new leader has yet to apply its log
-		case !m.CanRecognize(b.Producer, *b.SentAt, ahead):
-			return &UnknownProducerError{}
-		}
-		return nil
-	})
-}
-
-// OffsetOf returns the offset of the record with a request key, as far as this node has applied the log.
-// Retention may have deleted the record since.
-func (r *Replica) OffsetOf(key [16]byte) (offset record.Offset, known bool) {
-	e := r.engine.Load()
-	if e == nil {
-		return 0, false
-	}
-	return e.fsm.offsetOf(key)
-}
-
-// FindDuplicates returns an outcome for each part of a group: a Duplicate with its offset if the log knows the part's
-// request key. It covers all entries except the entries that this leader has in flight. The error is a *NotLeaderError,
-// or ErrDraining while a new leader has yet to apply the entries of earlier terms.
-func (r *Replica) FindDuplicates(group []record.Part) ([]machine.PartOutcome, error) {
-	e := r.engine.Load()
-	if e == nil {
-		return nil, &NotLeaderError{}
-	}
-	known, term := e.fsm.findDuplicates(group)
-	switch {
-	case e.raft.State() != raft.Leader:
-		return nil, e.notLeader()
-	case e.term() != term:
-		return nil, ErrDraining
-	}
-	return known, nil
 }
 
 // nextPosition returns the position below which this node's records are readable.

@@ -16,7 +16,13 @@ import (
 )
 
 func batchOf(msg string) replica.Batch {
-	return replica.Batch{Count: 1, Records: replica.Framed(msg), Timestamp: 1}
+	return replica.LegacyBatch(1, replica.Framed(msg), 1)
+}
+
+// withOnePart adds the part that the result of a legacy batch has.
+func withOnePart(r replica.Result) replica.Result {
+	r.Parts = []replica.PartResult{{Offset: r.FirstOffset, Duplicate: r.Duplicate}}
+	return r
 }
 
 func TestSubmitRefusals(t *testing.T) {
@@ -25,11 +31,13 @@ func TestSubmitRefusals(t *testing.T) {
 	l := c.leader()
 	var invalid *record.InvalidError
 	for name, b := range map[string]replica.Batch{
-		"no records":        {},
-		"cut short":         {Count: 2, Records: replica.Framed("a")},
-		"too large":         {Count: 1, Records: replica.Framed(string(make([]byte, entry.MaxBatchBytes)))},
-		"keyed pair":        {Count: 2, Key: [16]byte{1}, Records: replica.Framed("a", "b")},
-		"sequence overflow": {Count: 1, FirstSeq: ^uint64(0), Records: replica.Framed("a")},
+		"no parts":           {},
+		"no records":         replica.LegacyBatch(0, nil, 0),
+		"legacy for a topic": {Legacy: true, Count: 1, Parts: forTopic("a", "x").Parts},
+		"cut short":          replica.LegacyBatch(2, replica.Framed("a"), 0),
+		"too large":          replica.LegacyBatch(1, replica.Framed(string(make([]byte, entry.MaxBatchBytes))), 0),
+		"keyed pair":         replica.WithKey(replica.LegacyBatch(2, replica.Framed("a", "b"), 0), [16]byte{1}),
+		"sequence overflow":  replica.WithRecords(replica.Batch{Count: 1, FirstSeq: ^uint64(0)}, replica.Framed("a")),
 	} {
 		_, err := l.r.Submit(b)
 		require.ErrorAs(t, err, &invalid, name)
@@ -75,20 +83,17 @@ func TestVerdictsReachTheProducer(t *testing.T) {
 	require.Equal(t, uint32(1), fenced.Epoch)
 	res, err := submit(seq(1, 0))
 	require.NoError(t, err)
-	require.Equal(t, replica.Result{FirstOffset: 0, Count: 1, Duplicate: true, Position: 1}, res)
-	keyed := batchOf("k")
-	keyed.Key = [16]byte{7}
-	_, known := l.r.OffsetOf(keyed.Key)
-	require.False(t, known)
+	require.Equal(t, withOnePart(replica.Result{FirstOffset: 0, Count: 1, Duplicate: true, Position: 1}), res)
+	keyed := batchOf("\n\x01x") // a record with the value x
+	keyed.Parts[0].Key = [16]byte{7}
 	res, err = submit(keyed)
 	require.NoError(t, err)
-	require.Equal(t, replica.Result{FirstOffset: 1, Count: 1, Position: 2}, res)
-	off, known := l.r.OffsetOf(keyed.Key)
-	require.True(t, known, "the key is known as soon as the batch has its result")
-	require.EqualValues(t, 1, off)
+	require.Equal(t, withOnePart(replica.Result{FirstOffset: 1, Count: 1, Position: 2}), res)
+	_, err = l.r.Submit(replica.WithKey(batchOf("\n\x01y"), record.Key{7}))
+	require.Equal(t, &replica.ReusedError{Offset: 1}, err, "the key is known as soon as the batch has its result")
 	res, err = submit(keyed)
 	require.NoError(t, err)
-	require.Equal(t, replica.Result{FirstOffset: 1, Count: 1, Duplicate: true, Position: 2}, res)
+	require.Equal(t, withOnePart(replica.Result{FirstOffset: 1, Count: 1, Duplicate: true, Position: 2}), res)
 	require.Equal(t, uint64(2), l.r.Log().Visible(), "refused and repeated batches leave no holes")
 }
 

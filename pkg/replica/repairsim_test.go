@@ -56,7 +56,6 @@ func (s *damageSim) produceWindowed(id byte, batches int, rng *rand.Rand) {
 		if resend {
 			pending, resend = pending[:0], false
 			for _, b := range open {
-				b.Records = append([]byte(nil), b.Records...)
 				x, err := r.Submit(b)
 				if err != nil {
 					resend = true
@@ -71,7 +70,7 @@ func (s *damageSim) produceWindowed(id byte, batches int, rng *rand.Rand) {
 			for i := range uint64(count) {
 				msgs = append(msgs, name(seq+i))
 			}
-			b := replica.Batch{Producer: p, PrincipalHash: 7, FirstSeq: seq, Count: count, Records: replica.Framed(msgs...), Timestamp: time.Now().UnixNano()}
+			b := replica.WithRecords(replica.Batch{Producer: p, PrincipalHash: 7, FirstSeq: seq, Count: count, Timestamp: time.Now().UnixNano()}, replica.Framed(msgs...))
 			open = append(open, b)
 			seq += uint64(count)
 			made++

@@ -268,8 +268,7 @@ func TestProducesNeverFillADisk(t *testing.T) {
 		// Write twice the size of a disk. After each refusal, run retention.
 		for next*20_000 < 2*diskBytes && full() == 0 {
 			l := d.leader()
-			x, err := l.r.Submit(replica.Batch{Producer: [16]byte{1}, PrincipalHash: 1, FirstSeq: uint64(next), Count: 1,
-				Records: replica.Framed(paddedRecord(next, 20_000)), Timestamp: 1})
+			x, err := l.r.Submit(replica.WithRecords(replica.Batch{Producer: [16]byte{1}, PrincipalHash: 1, FirstSeq: uint64(next), Count: 1, Timestamp: 1}, replica.Framed(paddedRecord(next, 20_000))))
 			var low *replica.DiskLowError
 			if errors.As(err, &low) {
 				refusals++

@@ -73,7 +73,7 @@ func (w *world) write(msg string) error {
 	if l == nil {
 		return &NotLeaderError{}
 	}
-	x, err := l.r.Submit(Batch{Count: 1, Records: Framed(msg), Timestamp: time.Now().UnixNano()})
+	x, err := l.r.Submit(LegacyBatch(1, Framed(msg), time.Now().UnixNano()))
 	if err != nil {
 		return err
 	}

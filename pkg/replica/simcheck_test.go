@@ -157,7 +157,7 @@ func (o *oracle) checkApplied(n *simNode, l *raft.Log, m *machine.Machine, outco
 func (o *oracle) checkOutcomes(id string, l *raft.Log, outcomes []machine.Outcome, pub []commitlog.Applied) {
 	i := 0
 	err := entry.Batches(l.Data, func(h *entry.Batch) {
-		want := o.model.decide(l.Index, h, l.Data[h.Pos:h.Pos+h.Len])
+		want := o.model.decide(l.Index, h)
 		if i >= len(outcomes) || !reflect.DeepEqual(outcomes[i], want) {
 			o.violateLocked("once", "%s decides %+v about batch %d of entry %d, producer %x, sequence %d; want %+v",
 				id, outcomes, i, l.Index, h.Producer[:2], h.FirstSeq, want)
@@ -167,16 +167,12 @@ func (o *oracle) checkOutcomes(id string, l *raft.Log, outcomes []machine.Outcom
 			o.counts.Refused++
 			return
 		}
-		parts := h.Parts
-		if parts == nil && h.Marks == nil {
-			parts = []record.Part{{Topic: record.DefaultTopic, Count: h.Count, Key: h.Key, Records: l.Data[h.Pos : h.Pos+h.Len]}}
-		}
-		group := entry.Batch{Producer: h.Producer}
-		for j, p := range parts {
+		var key record.Key // of the group
+		for j, p := range h.Parts {
 			if !p.Joined {
-				group.Key = p.Key
+				key = p.Key
 			}
-			if want.Parts != nil && want.Parts[j].Verdict != machine.Accepted {
+			if want.Parts[j].Verdict != machine.Accepted {
 				continue
 			}
 			if len(pub) == 0 || pub[0].FirstOffset != uint64(len(o.content)) || pub[0].Count != p.Count || pub[0].Index != l.Index {
@@ -185,13 +181,13 @@ func (o *oracle) checkOutcomes(id string, l *raft.Log, outcomes []machine.Outcom
 			}
 			pub = pub[1:]
 			for _, msg := range texts(p.Records) {
-				if group.HasKey() && o.positions[msg] < uint64(o.model.topic(p.Topic).records[0].position) {
+				if key != (record.Key{}) && o.positions[msg] < uint64(o.model.topic(p.Topic).records[0].position) {
 					delete(o.positions, msg) // a request key does not count for a later topic of the same name
 				}
 				if p.Done != nil && p.Done.Action == record.GiveUp {
 					delete(o.positions, msg) // an earlier queue of the same name may have made it a dead letter too
 				}
-				o.addRecord(id, &group, l.Index, msg)
+				o.addRecord(id, h, key, l.Index, msg)
 			}
 		}
 	})
@@ -202,13 +198,13 @@ func (o *oracle) checkOutcomes(id string, l *raft.Log, outcomes []machine.Outcom
 
 // addRecord notes a record at the next position; mu is held. A record may appear twice only if its producer or key was
 // forgotten in between, or if its anonymous producer did not learn the outcome.
-func (o *oracle) addRecord(id string, h *entry.Batch, index uint64, msg string) {
+func (o *oracle) addRecord(id string, h *entry.Batch, key record.Key, index uint64, msg string) {
 	if off, ok := o.positions[msg]; ok {
 		since := o.entryIndexes[off]
-		forgotten := o.model.evictedProducers[h.Producer] > since || h.HasKey() && o.model.evictedKeys[h.Key] > since
+		forgotten := o.model.evictedProducers[h.Producer] > since || key != record.Key{} && o.model.evictedKeys[key] > since
 		if !forgotten && o.unknown[msg] == 0 {
 			o.violateLocked("once", "%s appends %.20q at position %d, entry %d, it is at %d already, entry %d; producer %x forgotten at %d, key %x at %d", id, msg, len(o.content), index, off, since,
-				h.Producer[8:], o.model.evictedProducers[h.Producer], h.Key, o.model.evictedKeys[h.Key])
+				h.Producer[8:], o.model.evictedProducers[h.Producer], key, o.model.evictedKeys[key])
 		}
 		if o.unknown[msg] > 0 {
 			o.unknown[msg]--

@@ -6,19 +6,40 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
 // Framed frames messages as producers do.
 var Framed = testutil.Batch[string]
 
+// WithRecords returns b as a legacy batch with b.Count records.
+func WithRecords(b Batch, records []byte) Batch {
+	b.Legacy, b.Parts = true, []record.Part{{Topic: record.DefaultTopic, Count: b.Count, Records: records}}
+	return b
+}
+
+// WithKey returns a copy of b whose first part has the request key.
+func WithKey(b Batch, key record.Key) Batch {
+	b.Parts = slices.Clone(b.Parts)
+	b.Parts[0].Key = key
+	return b
+}
+
+// legacyEntry returns an entry with one record for the default topic.
+func legacyEntry(value string) []byte {
+	return entry.AppendParts(entry.BeginData(nil, 1), &entry.Batch{Legacy: true, Count: 1, Timestamp: 1, Parts: LegacyBatch(1, Framed(value), 1).Parts})
+}
+
 // openBatch is a batch whose outcome its producer does not know yet.
 type openBatch struct {
-	batch Batch
+	batch Batch // without parts, it is sent as a legacy batch of key and msgs
+	key   record.Key
 	msgs  []string
 	since uint64 // see oracle.nextAcked
 }
@@ -83,11 +104,11 @@ func (p *simProxy) addBatch(n *simNode) {
 		p.makeParts(n, &b.batch)
 		count = uint64(b.batch.Count)
 	case known && k == 0: // a client's repeat through another proxy
-		b.batch.Key, b.msgs, count = again.batch.Key, again.msgs, 1
+		b.key, b.msgs, count = again.key, again.msgs, 1
 	case k < 3:
 		count = 1
-		b.batch.Key = [16]byte{9, byte(p.epoch)}
-		binary.BigEndian.PutUint64(b.batch.Key[8:], p.number<<24+p.seq)
+		b.key = [16]byte{9, byte(p.epoch)}
+		binary.BigEndian.PutUint64(b.key[8:], p.number<<24+p.seq)
 		fallthrough
 	default:
 		for i := range count {
@@ -105,9 +126,10 @@ func (p *simProxy) addBatch(n *simNode) {
 }
 
 func (p *simProxy) submit(n *simNode, b *openBatch) (*PendingBatch, error) {
-	batch := b.batch
-	batch.Records = Framed(b.msgs...)
-	return n.r.Submit(batch)
+	if b.batch.Parts != nil {
+		return n.r.Submit(b.batch)
+	}
+	return n.r.Submit(WithKey(WithRecords(b.batch, Framed(b.msgs...)), b.key))
 }
 
 // send submits the open batches that are not in flight. It reports false when the node takes no more.
@@ -168,7 +190,7 @@ func (p *simProxy) awaitOldest() bool {
 	switch {
 	case err == nil:
 		p.checkResult(p.target, first, res)
-		if first.batch.Key != [16]byte{} {
+		if first.key != [16]byte{} {
 			p.keyed.add(*first)
 		}
 		p.open, p.inFlight = p.open[1:], p.inFlight[1:]
@@ -275,7 +297,7 @@ func (w *world) produceAnonymously(rng *rand.Rand) {
 			if n == nil {
 				continue
 			}
-			x, err := n.r.Submit(Batch{Count: 1, Records: Framed(msg), Timestamp: time.Now().UnixNano()})
+			x, err := n.r.Submit(LegacyBatch(1, Framed(msg), time.Now().UnixNano()))
 			if err != nil {
 				continue
 			}

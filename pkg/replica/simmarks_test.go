@@ -39,7 +39,7 @@ func playMarks(t *testing.T, seed uint64, seen map[machine.Verdict]int) error {
 			c, _ := entry.DecodeControl(data) // the machine has applied it
 			model.control(c)
 		} else {
-			require.NoError(t, entry.Batches(data, func(b *entry.Batch) { want = append(want, model.decide(index, b, nil)) }))
+			require.NoError(t, entry.Batches(data, func(b *entry.Batch) { want = append(want, model.decide(index, b)) }))
 			for _, v := range want[0].Marks {
 				seen[v]++
 			}

@@ -74,7 +74,7 @@ func (m *simModel) remember(index uint64, key record.Key, t *simTopic, part int)
 	}
 }
 
-func (m *simModel) decide(index uint64, h *entry.Batch, records []byte) machine.Outcome {
+func (m *simModel) decide(index uint64, h *entry.Batch) machine.Outcome {
 	var p *simProducer
 	at := -1
 	for i, x := range m.producers {
@@ -90,19 +90,24 @@ func (m *simModel) decide(index uint64, h *entry.Batch, records []byte) machine.
 	}
 	o := machine.Outcome{Verdict: machine.Accepted, Count: h.Count}
 	var positions map[int]record.Position
-	switch offset, known := m.findKey(h.Key, m.topics[0], 0); {
+	var offset record.Offset
+	switch {
 	case h.Marks != nil:
 		for i := range h.Marks {
 			o.Marks = append(o.Marks, m.mark(&h.Marks[i], nil))
 		}
-	case h.Parts != nil:
+	case !h.Legacy:
 		o.Parts, positions = m.decideParts(index, h)
-	case known:
-		o.Verdict, o.Offset = machine.Duplicate, offset
 	default:
-		o.Offset = record.Offset(len(m.topics[0].records))
-		m.remember(index, h.Key, m.topics[0], 0)
-		m.append(m.topics[0], records)
+		var known bool
+		if offset, known = m.findKey(h.Parts[0].Key, m.topics[0], 0); known {
+			o.Verdict = machine.Duplicate
+		} else {
+			offset = record.Offset(len(m.topics[0].records))
+			m.remember(index, h.Parts[0].Key, m.topics[0], 0)
+			m.append(m.topics[0], h.Parts[0].Records)
+		}
+		o.Parts = []machine.PartOutcome{{Verdict: o.Verdict, Offset: offset}}
 	}
 	if sequenced {
 		if p == nil {
@@ -113,7 +118,7 @@ func (m *simModel) decide(index uint64, h *entry.Batch, records []byte) machine.
 		if h.Epoch > p.epoch {
 			p.epoch, p.batches = h.Epoch, nil
 		}
-		p.batches = append(p.batches, simBatch{h.FirstSeq, o.Offset, h.Count, positions})
+		p.batches = append(p.batches, simBatch{h.FirstSeq, offset, h.Count, positions})
 		m.producers = append(m.producers, p)
 		if len(m.producers) > m.maxProducers {
 			m.evictedProducers[m.producers[0].id] = index
@@ -139,7 +144,11 @@ func (m *simModel) refuse(p *simProducer, h *entry.Batch) (machine.Outcome, bool
 	for i, b := range p.batches {
 		want = b.firstSeq + uint64(b.count)
 		if i >= len(p.batches)-record.Window && b.firstSeq == h.FirstSeq && b.count == h.Count {
-			return machine.Outcome{Verdict: machine.Duplicate, Offset: b.offset, Count: b.count, Parts: m.repeatParts(h, b.positions)}, true
+			parts := []machine.PartOutcome{{Verdict: machine.Duplicate, Offset: b.offset}}
+			if !h.Legacy {
+				parts = m.repeatParts(h, b.positions)
+			}
+			return machine.Outcome{Verdict: machine.Duplicate, Count: b.count, Parts: parts}, true
 		}
 	}
 	return machine.Outcome{Verdict: machine.Gap, Want: want}, h.FirstSeq != want

@@ -51,7 +51,7 @@ func (w *world) recoveryProblem() string {
 	if l == nil || !l.r.View().IsLeader {
 		return "no leader"
 	}
-	x, err := l.r.Submit(Batch{Count: 1, Records: Framed(fmt.Sprintf("end/%d", time.Now().UnixNano()))})
+	x, err := l.r.Submit(LegacyBatch(1, Framed(fmt.Sprintf("end/%d", time.Now().UnixNano())), 0))
 	if err != nil {
 		return fmt.Sprintf("the leader %s refuses a batch: %v", l.id, err)
 	}

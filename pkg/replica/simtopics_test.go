@@ -110,7 +110,7 @@ func (o *oracle) checkPartAcks(n *simNode, b *Batch, res Result) {
 			if !slices.ContainsFunc(o.model.topics, func(t *simTopic) bool { return t.name == p.Topic && t.has(r.Offset, want, res.Position) }) {
 				o.violateLocked("acknowledged", "%s acknowledges %q at offset %d of %s, below position %d", n.id, want, r.Offset, p.Topic, res.Position)
 			}
-		case errors.Is(r.Err, ErrOutcomeUnknown):
+		case errors.Is(r.Err, ErrOutcomeUnknown) && !errors.As(r.Err, new(*PartialRetryError)):
 			o.counts.PartsUnknown++
 			if !res.Duplicate {
 				o.violateLocked("acknowledged", "%s does not know the outcome of the new part %q", n.id, want)

@@ -34,7 +34,7 @@ func newSim(c *cluster, rng *rand.Rand) *sim {
 // passes, because some node must lead again by then.
 func (s *sim) put(p [16]byte) {
 	msg := fmt.Sprintf("%d/%d", p[0], s.seq[p])
-	b := replica.Batch{Producer: p, PrincipalHash: 1, FirstSeq: s.seq[p], Count: 1, Records: replica.Framed(msg), Timestamp: time.Now().UnixNano()}
+	b := replica.WithRecords(replica.Batch{Producer: p, PrincipalHash: 1, FirstSeq: s.seq[p], Count: 1, Timestamp: time.Now().UnixNano()}, replica.Framed(msg))
 	deadline := time.Now().Add(2 * time.Minute)
 	for time.Now().Before(deadline) {
 		for _, n := range s.ordered() {

@@ -85,13 +85,15 @@ func TestOnlyALeaderThatAppliedItsTermRecallsKeys(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		b := forTopic("a", "x")
 		b.Parts[0].Key = record.Key{1}
+		output := replica.WithKey(b, record.Key{1})
+		output.Parts[0].Done = &record.Mark{Consumer: record.Consumer{Topic: "a", Name: "c"}, Action: record.Done}
 		var watching atomic.Bool
 		early := make(chan error, 100)
 		c := newCluster(t, nil)
 		c.onOpen = func(_ string, r *replica.Replica) {
 			r.BeforeStoring(func() {
 				if watching.Load() {
-					_, err := r.FindDuplicates(b.Parts)
+					_, err := r.Submit(output)
 					early <- err
 				}
 			})
@@ -110,13 +112,15 @@ func TestOnlyALeaderThatAppliedItsTermRecallsKeys(t *testing.T) {
 		require.ErrorIs(t, <-early, replica.ErrDraining)
 
 		for _, n := range c.up() {
-			known, err := n.r.FindDuplicates(b.Parts)
+			p, err := n.r.Submit(output)
 			if n != next {
 				require.ErrorAs(t, err, new(*replica.NotLeaderError))
 				continue
 			}
 			require.NoError(t, err)
-			require.Equal(t, []machine.PartOutcome{{Verdict: machine.Duplicate}}, known)
+			res, err := p.Result()
+			require.NoError(t, err)
+			require.Equal(t, []replica.PartResult{{Duplicate: true}}, res.Parts)
 		}
 	})
 }

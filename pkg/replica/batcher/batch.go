@@ -1,7 +1,6 @@
 package batcher
 
 import (
-	"slices"
 	"time"
 
 	"github.com/logd-io/logd/pkg/record"
@@ -9,8 +8,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// Batch is one produce: Count records that are appended together, in order, or
-// not at all.
+// Batch is the records that one producer sends together.
 type Batch struct {
 	// Producer is the producer id; all zero means that the batch is not
 	// deduplicated, and that it may be merged with its neighbours.
@@ -24,17 +22,12 @@ type Batch struct {
 	// SentAt is set if the batch begins an epoch and an earlier attempt may have appended it already. It is the lowest
 	// position at which that attempt can be in the log.
 	SentAt *record.Position
-	// CheckedIn is the term in which the caller began to check the request ids of the parts that have a Done mark (I32
-	// in replica's DESIGN.md). 0 means the current term.
-	CheckedIn uint64
-	// Key is the request key, all zero for none. A keyed batch has one record.
-	Key [16]byte
-	// Records holds Count times {uvarint length, message}. The replica keeps a
-	// reference until the batch is done; the caller must not change it.
-	Records []byte
-	// Parts take the place of Key and Records, which are for the default topic. Count is the sum of
-	// their counts. Each group of parts is appended or refused by itself.
+	// Parts hold the records. Count is the sum of their counts. Each group of parts is appended or refused by itself.
+	// The caller must not change them after Submit.
 	Parts []record.Part
+	// Legacy selects the layout from before topics (entry.CheckLegacy), in which the batch is refused as a whole. It cannot
+	// be derived from the parts: a resent batch is only recognized in the layout of its first attempt.
+	Legacy bool
 	// Marks are cursor commits and queue acknowledgements. A batch with marks has nothing else, and may use the disk's
 	// reserve.
 	Marks []record.Mark
@@ -46,12 +39,39 @@ type Batch struct {
 	// Commit, if set, receives the details of the batch's commit. The replica owns it until the batch is
 	// done.
 	Commit *Commit
+
+	refusals []error // by part; nil until Refuse
 }
 
-// hasKeyedDone reports whether any part has both a request key and a Done mark, which finishes a consumed record.
-func (b *Batch) hasKeyedDone() bool {
-	return slices.ContainsFunc(b.Parts, func(p record.Part) bool { return p.Done != nil && p.Key != record.Key{} })
+// Refuse refuses the group of n parts that begins at the given index. The group stays in the batch without its records,
+// so that the producer's sequence advances. Its result is err, unless an earlier attempt has appended it.
+func (b *Batch) Refuse(at, n int, err error) {
+	if b.refusals == nil {
+		b.refusals = make([]error, len(b.Parts))
+	}
+	for i := at; i < at+n; i++ {
+		p := &b.Parts[i]
+		b.refusals[i], p.Refused, p.Records, p.Done = err, true, nil, nil
+	}
 }
+
+// Refusal returns the error with which Refuse has refused part i, or nil.
+func (b *Batch) Refusal(i int) error {
+	if b.refusals == nil {
+		return nil
+	}
+	return b.refusals[i]
+}
+
+// stored returns the batch as an entry holds it.
+func (b *Batch) stored() entry.Batch {
+	return entry.Batch{
+		Producer: b.Producer, PrincipalHash: b.PrincipalHash, Epoch: b.Epoch, FirstSeq: b.FirstSeq, Count: b.Count,
+		Timestamp: b.Timestamp, Parts: b.Parts, Creator: b.Creator, Legacy: b.Legacy, Marks: b.Marks,
+	}
+}
+
+func hasKey(p record.Part) bool { return p.Key != record.Key{} }
 
 // Commit has the times and the entry of a batch that was applied, for traces.
 type Commit struct {
@@ -65,20 +85,22 @@ type Commit struct {
 // Result says where a batch is in the log. The offsets of a duplicate are those
 // it got the first time.
 type Result struct {
-	FirstOffset record.Offset
+	FirstOffset record.Offset // of the first part
 	Count       uint32
-	Duplicate   bool
+	Duplicate   bool              // the batch, or any of its parts, is a duplicate
 	Position    record.Position   // the batch is readable on a node that has reached this position
-	Parts       []PartResult      // replaces FirstOffset if the batch has parts
+	Parts       []PartResult      // one for each part
 	Marks       []machine.Verdict // the verdicts on the batch's marks, if it has any
 }
 
 // PartResult says where a part is in its topic, or why it is not.
 type PartResult struct {
 	Offset    record.Offset
-	Duplicate bool  // the batch's sequence or the part's request key was already known
-	Resent    bool  // the sequence was known: an earlier attempt of this same batch appended the part
-	Err       error // a *TopicError, *dispatch.RefusedError, *record.InvalidError or ErrOutcomeUnknown; the same for a whole group
+	Duplicate bool // the batch's sequence or the part's request key was already known
+	Resent    bool // the sequence was known: an earlier attempt of this same batch appended the part
+	// Err is the same for a whole group: a *TopicError, *ReusedError, *PartialRetryError, *dispatch.RefusedError,
+	// *record.InvalidError, ErrOutcomeUnknown, or the error given to Batch.Refuse.
+	Err error
 }
 
 // Check refuses a batch that nodes could not apply. It counts the records although the
@@ -90,18 +112,13 @@ func (b *Batch) Check() error {
 	if err := entry.CheckBatchBytes(b.RecordBytes()); err != nil {
 		return err
 	}
-	if b.Key != [16]byte{} && b.Count != 1 {
-		return &record.InvalidError{Field: "request_key", Why: "a keyed batch holds one record"}
+	if b.Legacy {
+		if err := entry.CheckLegacy(b.Parts); err != nil {
+			return err
+		}
 	}
 	if b.FirstSeq+uint64(b.Count) < b.FirstSeq {
 		return &record.InvalidError{Field: "first_sequence", Why: "sequences wrap around"}
-	}
-	if len(b.Parts) == 0 {
-		b.Parts = nil
-		return record.CheckBatch(b.Records, b.Count)
-	}
-	if len(b.Records) > 0 || b.Key != (record.Key{}) {
-		return &record.InvalidError{Field: "parts", Why: "a batch with parts has neither records nor a request key of its own"}
 	}
 	for i := range b.Parts {
 		if p := &b.Parts[i]; !p.Refused {
@@ -115,7 +132,7 @@ func (b *Batch) Check() error {
 
 // RecordBytes returns the size of all records that the batch brings into the log.
 func (b *Batch) RecordBytes() int {
-	size := len(b.Records)
+	size := 0
 	for i := range b.Parts {
 		if !b.Parts[i].Refused {
 			size += len(b.Parts[i].Records)

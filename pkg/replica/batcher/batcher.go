@@ -1,10 +1,11 @@
-// Package batcher packs the batches of many producers into Raft entries, and reports the outcome of each batch.
+// Package batcher packs the batches of many producers into Raft entries, and reports the outcome of each batch. It
+// makes all of the leader's checks for duplicates.
 package batcher
 
 import (
-	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/future"
 	"github.com/logd-io/logd/pkg/replica/machine"
@@ -31,10 +33,24 @@ type Config struct {
 	NotLeader func() error                          // returns the error for a batch that was certainly not appended
 	Term      func() uint64                         // returns Raft's current term
 	Log       *commitlog.Log
+	State     State
+	Topics    Topics
 	MaxBytes  int64           // limit on the total size of the batches that wait or are in flight
 	Done      chan struct{}   // closed when Raft is gone; ends its unanswered futures
 	Stop      <-chan struct{} // closed after Done
 	Metrics   *Metrics
+}
+
+// State gives access to the state machine, which applies no entry while it is locked.
+type State interface {
+	LockMachine() *machine.Machine
+	UnlockMachine()
+}
+
+// Topics reads stored records, as *catalog.Catalog does.
+type Topics interface {
+	Find(name string) (catalog.Topic, error)
+	Read(t catalog.Topic, offset record.Offset, maxBytes int, room func(int) []byte) ([]record.Batch, error)
 }
 
 // ApplyResult is the state machine's response to an entry of batches.
@@ -44,9 +60,8 @@ type ApplyResult struct {
 	Next     record.Position // the position after the entry
 }
 
-// Batcher is group commit. One goroutine (propose) packs the waiting batches into
-// entries and proposes them in order; another (collect) waits for the entries, in the
-// same order.
+// Batcher is group commit. Submit packs batches into entries. One goroutine (propose) proposes them in order; another
+// (collect) waits for them, in the same order.
 //
 // Raft's main loop notices a commit only between two writes to its log. Proposing an entry while another is in flight
 // would therefore delay the other's answer by a disk sync, and leave its producers idle. So the batcher proposes in
@@ -56,18 +71,21 @@ type ApplyResult struct {
 type Batcher struct {
 	cfg Config
 
-	mu              sync.Mutex
-	queue           []*PendingBatch // waiting, in Submit's order; guarded by mu
-	queued          int64           // bytes of queue; guarded by mu
-	bytes           int64           // the size of batches waiting or in flight; guarded by mu
-	entriesInFlight int             // entries in flight; guarded by mu
-	roundBatches    int             // the batches of the newest round; guarded by mu
-	lastProposed    time.Time       // when that round was proposed; guarded by mu
-	gather          gatherState     // guarded by mu
-	closed          bool            // guarded by mu; once true nothing is queued
-	idle            wait.Signal     // fired when bytes is 0; guarded by mu
+	// keyedMu is held from the check of a batch's request ids until the batch is queued, so that no other records with
+	// those ids get in between. The order of locks is keyedMu, Config.State, mu.
+	keyedMu sync.Mutex
 
-	ahead map[[16]byte]int // the number of batches waiting or in flight, by producer; guarded by mu
+	mu              sync.Mutex
+	queue           []*proposal // waiting, in Submit's order; guarded by mu
+	queued          int         // the batches of queue; guarded by mu
+	bytes           int64       // the size of batches waiting or in flight; guarded by mu
+	entriesInFlight int         // entries in flight; guarded by mu
+	roundBatches    int         // the batches of the newest round; guarded by mu
+	lastProposed    time.Time   // when that round was proposed; guarded by mu
+	gather          gatherState // guarded by mu
+	closed          bool        // guarded by mu; once true nothing is queued
+	idle            wait.Signal // fired when bytes is 0; guarded by mu
+	inFlight        inFlight    // guarded by mu
 
 	work      chan struct{}  // capacity 1: "a round may be due"
 	proposals chan *proposal // capacity: entries in flight, so sending never blocks
@@ -76,7 +94,8 @@ type Batcher struct {
 // New returns a Batcher, which proposes nothing before Run.
 func New(cfg Config) *Batcher {
 	return &Batcher{
-		cfg: cfg, work: make(chan struct{}, 1), ahead: make(map[[16]byte]int),
+		cfg: cfg, work: make(chan struct{}, 1),
+		inFlight:  inFlight{producers: make(map[[16]byte]int), requests: make(map[topicKey]*request)},
 		proposals: make(chan *proposal, MaxEntriesInFlight),
 	}
 }
@@ -87,57 +106,58 @@ func (b *Batcher) Run() {
 	b.collect()
 }
 
-// Submit queues a batch. It never waits.
-func (b *Batcher) Submit(batch Batch) (*PendingBatch, error) { return b.SubmitIf(batch, nil) }
-
-// SubmitIf is like Submit, but first calls the check function, which may be nil, and refuses the batch with its error.
-// The function runs under the batcher's lock, and receives the number of waiting or in-flight batches of each
-// producer.
-//
-// A check is valid for one term: a batch that is still queued in a later term ends with ErrOutcomeUnknown. The same
-// applies to a batch in which a part has a Done mark and a request id, because the caller has checked that id against
-// the log (I32).
-func (b *Batcher) SubmitIf(batch Batch, check func(ahead map[[16]byte]int) error) (*PendingBatch, error) {
-	p := &PendingBatch{
-		batch:     batch,
-		submitted: time.Now(),
-		size:      int64(len(batch.Records) + entry.HeaderSize(batch.Key != [16]byte{}) + entry.MarksSize(batch.Marks...)),
-		done:      make(chan struct{}),
-	}
-	if batch.Parts != nil {
-		p.size += int64(entry.PartsSize(batch.Parts))
-	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.closed {
-		return nil, b.cfg.NotLeader()
-	}
-	if b.bytes > 0 && b.bytes+p.size > b.cfg.MaxBytes {
-		b.cfg.Metrics.overloaded.Inc()
-		return nil, &OverloadedError{RetryAfter: retryAfter}
-	}
-	if batch.hasKeyedDone() {
-		p.term = cmp.Or(batch.CheckedIn, b.cfg.Term())
-	} else if check != nil {
-		p.term = b.cfg.Term()
-	}
-	if check != nil {
-		if err := check(b.ahead); err != nil {
+// Submit queues a batch that has passed Check. It does not wait for Raft, but may read the log for a known request id.
+// After an error it has queued nothing.
+func (b *Batcher) Submit(batch Batch) (*PendingBatch, error) {
+	p := &PendingBatch{batcher: b, batch: batch, submitted: time.Now()}
+	if slices.ContainsFunc(batch.Parts, hasKey) {
+		b.keyedMu.Lock()
+		defer b.keyedMu.Unlock()
+		if err := b.checkRequests(p); err != nil {
 			return nil, err
 		}
 	}
-	if batch.Producer != [16]byte{} {
-		b.ahead[batch.Producer]++
+	stored := p.batch.stored()
+	p.size = int64(stored.Size())
+	var m *machine.Machine
+	if batch.SentAt != nil {
+		m = b.cfg.State.LockMachine() // so that each earlier batch of this term is either applied or in flight
+		defer b.cfg.State.UnlockMachine()
 	}
-	b.bytes += p.size
-	b.cfg.Metrics.inFlight.Set(float64(b.bytes))
-	b.queue = append(b.queue, p)
-	b.queued += p.size
-	if b.entriesInFlight == 0 && (len(b.queue) == 1 || len(b.queue) == b.gather.targetBatches || b.queued >= entry.FullBytes) {
-		b.wake()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	switch {
+	case b.closed:
+		return nil, b.cfg.NotLeader()
+	case b.bytes > 0 && b.bytes+p.size > b.cfg.MaxBytes:
+		b.cfg.Metrics.overloaded.Inc()
+		return nil, &OverloadedError{RetryAfter: retryAfter}
+	case batch.SentAt != nil:
+		if err := b.checkResent(p, m); err != nil {
+			return nil, err
+		}
 	}
+	b.enqueue(p)
 	return p, nil
 }
+
+// enqueue adds p to the last entry of the queue, or to a new one. mu is held.
+func (b *Batcher) enqueue(p *PendingBatch) {
+	if len(b.queue) == 0 || !b.queue[len(b.queue)-1].canTake(p) {
+		b.queue = append(b.queue, &proposal{done: make(chan struct{})})
+	}
+	b.queue[len(b.queue)-1].add(p)
+	b.queued++
+	b.inFlight.add(p)
+	b.bytes += p.size
+	b.cfg.Metrics.inFlight.Set(float64(b.bytes))
+	if b.entriesInFlight == 0 && (b.queued == 1 || b.queued == b.gather.targetBatches || b.hasFullEntry()) {
+		b.wake()
+	}
+}
+
+// hasFullEntry reports whether the first entry of the queue, which is not empty, takes no more batches. mu is held.
+func (b *Batcher) hasFullEntry() bool { return len(b.queue) > 1 || b.queue[0].size >= entry.FullBytes }
 
 // gatherState says how long the next round waits for more batches while nothing is in flight.
 type gatherState struct {
@@ -165,7 +185,7 @@ func (b *Batcher) isDue() (ok bool, after time.Duration) {
 	switch {
 	case len(b.queue) == 0 || b.entriesInFlight > 0:
 		return false, 0
-	case b.queued >= entry.FullBytes || len(b.queue) >= b.gather.targetBatches:
+	case b.hasFullEntry() || b.queued >= b.gather.targetBatches:
 		return true, 0
 	}
 	after = time.Until(b.gather.until)
@@ -184,17 +204,17 @@ func (b *Batcher) finishEntry() {
 	switch g, batches := &b.gather, b.roundBatches; {
 	case g.skipsLeft > 0:
 		*g = gatherState{skipsLeft: g.skipsLeft - 1}
-	case 4*batches < len(b.queue):
+	case 4*batches < b.queued:
 		*g = gatherState{} // too few producers were answered to justify delaying the queued batches
 	default:
 		now := time.Now()
 		*g = gatherState{
 			until:         now.Add(min(now.Sub(b.lastProposed)/4, maxGatherDelay)),
-			targetBatches: len(b.queue) + batches,
-			minBatches:    len(b.queue) + (batches+1)/2,
+			targetBatches: b.queued + batches,
+			minBatches:    b.queued + (batches+1)/2,
 		}
 	}
-	if len(b.queue) > 0 {
+	if b.queued > 0 {
 		b.wake()
 	}
 }
@@ -251,6 +271,7 @@ func (b *Batcher) collect() {
 				b.locate(a.Outcomes)
 				pr.decide(a.Outcomes, a.Next)
 				b.cfg.Metrics.count(pr)
+				close(pr.done)
 				continue
 			}
 		}
@@ -263,9 +284,7 @@ func (b *Batcher) collect() {
 			err = ErrOutcomeUnknown
 			b.cfg.Metrics.unknown.Add(float64(len(pr.waiting)))
 		}
-		for _, p := range pr.waiting {
-			p.fail(err)
-		}
+		pr.fail(err)
 	}
 }
 
@@ -276,9 +295,9 @@ func (b *Batcher) close() {
 	queue := b.queue
 	b.queue, b.queued = nil, 0
 	b.mu.Unlock()
-	for _, p := range queue {
-		b.release(p)
-		p.fail(b.cfg.NotLeader())
+	for _, pr := range queue {
+		b.release(pr.waiting...)
+		pr.fail(b.cfg.NotLeader())
 	}
 }
 
@@ -291,11 +310,7 @@ func (b *Batcher) release(batches ...*PendingBatch) {
 func (b *Batcher) releaseLocked(batches ...*PendingBatch) {
 	for _, p := range batches {
 		b.bytes -= p.size
-		if id := p.batch.Producer; b.ahead[id] > 1 {
-			b.ahead[id]--
-		} else {
-			delete(b.ahead, id)
-		}
+		b.inFlight.remove(p)
 	}
 	b.cfg.Metrics.inFlight.Set(float64(b.bytes))
 	if b.bytes == 0 {
@@ -322,44 +337,35 @@ func (b *Batcher) Load() int64 {
 	return b.bytes
 }
 
-// locate turns the repeated parts among outcomes into duplicates, by looking their offsets up in the index.
-// A part stays Repeated if retention or damage has removed its record from the index.
-func (b *Batcher) locate(outcomes []machine.Outcome) {
-	for _, o := range outcomes {
-		for i, p := range o.Parts {
-			if p.Verdict != machine.Repeated {
-				continue
-			}
-			if a, err := b.cfg.Log.BatchAt(uint64(p.Position)); err == nil && a.FirstOffset == uint64(p.Position) {
-				o.Parts[i] = machine.PartOutcome{Verdict: machine.Duplicate, Offset: record.Offset(a.Link.Offset), Resent: true}
-			}
+// dropStale removes the batches that were checked in an earlier term from pr, since other leaders may have appended
+// since. They end with ErrOutcomeUnknown. After a refusal, the producer would conclude that its later batches were refused
+// too, although they stay queued. mu is held.
+func (b *Batcher) dropStale(pr *proposal) {
+	if pr.term == 0 || pr.term == b.cfg.Term() {
+		return
+	}
+	pr.waiting = slices.DeleteFunc(pr.waiting, func(p *PendingBatch) bool {
+		if p.term != 0 {
+			b.releaseLocked(p)
+			b.cfg.Metrics.unknown.Inc()
+			p.err = ErrOutcomeUnknown
 		}
-	}
+		return p.term != 0
+	})
 }
 
-// isStale reports whether p was checked in an earlier term. Other leaders may have appended since.
-func (b *Batcher) isStale(p *PendingBatch) bool { return p.term != 0 && p.term != b.cfg.Term() }
-
-// dropStale ends the stale batches at the head of the queue with ErrOutcomeUnknown. It does not report a refusal,
-// because the producer would conclude that its later batches were refused too, although they stay queued. mu is held.
-func (b *Batcher) dropStale() {
-	for len(b.queue) > 0 && b.isStale(b.queue[0]) {
-		p := b.queue[0]
-		b.queue[0], b.queue = nil, b.queue[1:]
-		b.queued -= p.size
-		b.releaseLocked(p)
-		b.cfg.Metrics.unknown.Inc()
-		p.fail(ErrOutcomeUnknown)
-	}
-}
-
-// takeRound removes the batches of the next round from the queue, and returns its entries.
+// takeRound removes the entries of the next round from the queue, and returns them.
 func (b *Batcher) takeRound() (round []*proposal) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.roundBatches = 0
-	for b.dropStale(); len(b.queue) > 0 && len(round) < MaxEntriesInFlight; b.dropStale() {
-		pr := b.takeEntry()
+	for len(b.queue) > 0 && len(round) < MaxEntriesInFlight {
+		pr := b.queue[0]
+		b.queue, b.queued = slices.Delete(b.queue, 0, 1), b.queued-len(pr.waiting)
+		if b.dropStale(pr); len(pr.waiting) == 0 {
+			close(pr.done)
+			continue
+		}
 		round = append(round, pr)
 		b.roundBatches += len(pr.waiting)
 	}
@@ -368,29 +374,4 @@ func (b *Batcher) takeRound() (round []*proposal) {
 		b.gather = gatherState{skipsLeft: gatherSkips}
 	}
 	return round
-}
-
-// takeEntry removes the batches of the next entry from the queue, which is not empty: as many as fit, and at least
-// one. mu is held.
-func (b *Batcher) takeEntry() *proposal {
-	var size int64
-	n := 0
-	for n < len(b.queue) && (n == 0 || size+b.queue[n].size <= entry.FullBytes && !b.isStale(b.queue[n])) {
-		size += b.queue[n].size
-		n++
-	}
-	pr := &proposal{waiting: b.queue[:n:n]}
-	b.queue = b.queue[n:]
-	b.queued -= size
-	if len(b.queue) == 0 {
-		b.queue = nil // drop the reference to the array, which pr.waiting still uses
-	}
-	for i, p := range pr.waiting {
-		if i > 0 && canMerge(&pr.waiting[i-1].batch, &p.batch) {
-			pr.groups[len(pr.groups)-1]++
-		} else {
-			pr.groups = append(pr.groups, 1)
-		}
-	}
-	return pr
 }

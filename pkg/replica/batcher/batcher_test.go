@@ -3,7 +3,6 @@ package batcher
 import (
 	"slices"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -74,7 +73,7 @@ func withBatcher(t *testing.T, latency time.Duration, test func(t *testing.T, b 
 // produceOne submits a batch and returns how long its answer took.
 func produceOne(t *testing.T, b *Batcher, value string) time.Duration {
 	began := time.Now()
-	p, err := b.Submit(Batch{Count: 1, Records: records(value)})
+	p, err := b.Submit(withRecords(Batch{Count: 1}, records(value)))
 	require.NoError(t, err)
 	<-p.done
 	return time.Since(began)
@@ -104,30 +103,30 @@ func TestSmallEntriesAreNotInFlightTogether(t *testing.T) {
 // A new term fails only the batches whose check ran in an earlier term, wherever they are in the queue.
 func TestNewTermFailsBatchesCheckedInAnEarlierTerm(t *testing.T) {
 	withBatcher(t, time.Millisecond, func(t *testing.T, b *Batcher, s *slowCommit) {
-		var term atomic.Uint64
-		b.cfg.Term = term.Load
+		var term emptyState
+		b.cfg.Term, b.cfg.State = term.Load, &term
 		want := make(map[*PendingBatch]error)
-		submit := func(check func(map[[16]byte]int) error, outcome error) {
-			p, err := b.SubmitIf(Batch{Producer: [16]byte{1}, Count: 1, Records: records("x")}, check)
+		submit := func(sentAt *record.Position, outcome error) {
+			p, err := b.Submit(withRecords(Batch{SentAt: sentAt, Producer: [16]byte{1}, Count: 1}, records("x")))
 			require.NoError(t, err)
 			want[p] = outcome
 			synctest.Wait()
 		}
-		okCheck := func(map[[16]byte]int) error { return nil }
+		resent := new(record.Position)
 		term.Store(1)
-		submit(okCheck, nil) // in flight; the others wait
+		submit(resent, nil) // in flight; the others wait
 		submit(nil, nil)
-		submit(okCheck, ErrOutcomeUnknown)
-		submit(okCheck, ErrOutcomeUnknown)
+		submit(resent, ErrOutcomeUnknown)
+		submit(resent, ErrOutcomeUnknown)
 		term.Store(3)
-		submit(okCheck, nil)
+		submit(resent, nil)
 		for p, outcome := range want {
 			_, err := p.Result()
 			require.Equal(t, outcome, err)
 		}
 		require.Equal(t, []int{1, 1, 1}, s.entries)
 		require.Zero(t, b.Load())
-		require.Empty(t, b.ahead)
+		require.Empty(t, b.inFlight.producers)
 	})
 }
 
@@ -135,10 +134,10 @@ func TestNewTermFailsBatchesCheckedInAnEarlierTerm(t *testing.T) {
 // request id for other records. The machine would then mark the input as done without appending its output.
 func TestAKeyedDoneDoesNotOutliveItsTerm(t *testing.T) {
 	withBatcher(t, time.Millisecond, func(t *testing.T, b *Batcher, s *slowCommit) {
-		var term atomic.Uint64
-		b.cfg.Term = term.Load
+		var term emptyState
+		b.cfg.Term, b.cfg.State = term.Load, &term
 		term.Store(1)
-		_, err := b.Submit(Batch{Count: 1, Records: records("in flight")})
+		_, err := b.Submit(withRecords(Batch{Count: 1}, records("in flight")))
 		require.NoError(t, err)
 		synctest.Wait()
 		queued, err := b.Submit(Batch{Count: 1, Parts: []record.Part{

@@ -50,6 +50,34 @@ type UnknownProducerError struct{}
 
 func (*UnknownProducerError) Error() string { return "unknown producer" }
 
+// ReusedError refuses records whose request id belongs to other records. Nothing was appended.
+type ReusedError struct {
+	Offset   record.Offset // of the other records, unless they are in flight
+	InFlight bool
+}
+
+func (e *ReusedError) Error() string {
+	if e.InFlight {
+		return "the request id belongs to other records, which are in flight"
+	}
+	return fmt.Sprintf("the request id belongs to other records, at offset %d", e.Offset)
+}
+
+// PartialRetryError reports that only some parts of a group are known by its request id. The group may be a genuine
+// retry, if one of its topics was deleted or a key was forgotten. Its outcome counts as unknown, because after a refusal
+// the client would send the records again under another id.
+type PartialRetryError struct {
+	Topic  string // of a part that is in the log
+	Offset record.Offset
+}
+
+func (e *PartialRetryError) Error() string {
+	return fmt.Sprintf("%v: a part of the request is at offset %d of topic %q", ErrOutcomeUnknown, e.Offset, e.Topic)
+}
+
+// Unwrap returns ErrOutcomeUnknown.
+func (*PartialRetryError) Unwrap() error { return ErrOutcomeUnknown }
+
 // TopicError refuses a group of parts, or a change of a topic. Nothing was appended or changed.
 type TopicError struct {
 	Topic   string

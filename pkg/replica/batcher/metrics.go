@@ -70,15 +70,13 @@ func (m *Metrics) count(pr *proposal) {
 	}
 }
 
-// counterOf returns the counter for the verdict on p. A new batch with parts counts as its most successful part.
+// counterOf returns the counter for the verdict on p. A new batch counts as its most successful part.
 func (m *Metrics) counterOf(p *PendingBatch) prometheus.Counter {
 	switch {
 	case p.err != nil:
 		return m.refused
 	case p.res.Duplicate:
 		return m.duplicate
-	case p.res.Parts == nil:
-		return m.accepted
 	}
 	counter := m.refused
 	for _, part := range p.res.Parts {

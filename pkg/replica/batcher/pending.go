@@ -1,7 +1,9 @@
 package batcher
 
 import (
+	"cmp"
 	"context"
+	"sync"
 	"time"
 
 	"github.com/logd-io/logd/internal/wait"
@@ -12,24 +14,47 @@ import (
 
 // PendingBatch is a submitted batch that awaits its outcome.
 type PendingBatch struct {
+	batcher   *Batcher
 	batch     Batch
+	requests  []request     // immutable once the batch is queued
 	submitted time.Time     // when it was submitted
 	size      int64         // the bytes that the batch counts against Config.MaxBytes
 	term      uint64        // the term in which the batch was checked against the log; 0: it needs no check
-	done      chan struct{} // closed once res and err are final
+	done      chan struct{} // its entry's; closed once res and err have the machine's verdict
+	verified  sync.Once     // makes res and err final
 	res       Result
 	err       error
+	onePart   [1]PartResult // saves most batches an allocation for res.Parts
 }
 
 // Done is closed when the batch is decided.
 func (p *PendingBatch) Done() <-chan struct{} { return p.done }
 
 // Result waits for Done and returns the outcome. If the state machine refused the batch, the error is a *GapError,
-// *FencedError or *UnknownProducerError, or a *record.InvalidError for a mirrored or sealed topic. A *NotLeaderError
-// or ErrDraining also means that the batch was certainly not appended. After ErrOutcomeUnknown it may have been.
+// *FencedError or *UnknownProducerError. For a legacy batch it may also be a *ReusedError, or a *record.InvalidError
+// for a mirrored or sealed topic. A *NotLeaderError or ErrDraining also means that the batch was certainly not appended.
+// After ErrOutcomeUnknown it may have been.
 func (p *PendingBatch) Result() (Result, error) {
 	<-p.done
+	p.verified.Do(p.verify)
 	return p.res, p.err
+}
+
+// verify compares duplicates with their originals. It reads the log, so it runs on the caller's goroutine.
+func (p *PendingBatch) verify() {
+	if p.err != nil {
+		return
+	}
+	for at, group := range record.Groups(p.batch.Parts) {
+		err := p.batcher.checkDuplicate(p, at, group)
+		if p.batch.Legacy {
+			p.err = err
+		}
+		for i := at; i < at+len(group); i++ {
+			p.res.Parts[i].Err = err
+			p.res.Duplicate = p.res.Duplicate || p.res.Parts[i].Duplicate
+		}
+	}
 }
 
 // Wait is like Result, but returns when ctx ends. That does not cancel the batch.
@@ -37,17 +62,18 @@ func (p *PendingBatch) Wait(ctx context.Context) (Result, error) {
 	if err := wait.For(ctx, p.done); err != nil {
 		return Result{}, err
 	}
-	return p.res, p.err
+	return p.Result()
 }
 
-// decide ends the batch with the state machine's outcome. base is where its
+// decide records the state machine's outcome. base is where its
 // records begin within the batch they were merged into.
 func (p *PendingBatch) decide(o machine.Outcome, base record.Offset, next record.Position) {
 	switch o.Verdict {
 	case machine.Accepted, machine.Duplicate:
-		p.res = Result{FirstOffset: o.Offset + base, Count: p.batch.Count, Duplicate: o.Verdict == machine.Duplicate, Position: next, Marks: o.Marks}
+		p.res = Result{Count: p.batch.Count, Duplicate: o.Verdict == machine.Duplicate, Position: next, Marks: o.Marks}
 		if o.Parts != nil {
-			p.res.FirstOffset, p.res.Parts = 0, partResults(p.batch.Parts, o.Parts, base)
+			p.res.Parts = p.partResults(o.Parts, base)
+			p.res.FirstOffset = p.res.Parts[0].Offset
 		}
 	case machine.Mirrored, machine.Sealed:
 		p.err = mirrorRefusal(record.DefaultTopic, o.Verdict)
@@ -58,12 +84,14 @@ func (p *PendingBatch) decide(o machine.Outcome, base record.Offset, next record
 	default:
 		p.err = &UnknownProducerError{}
 	}
-	close(p.done)
 }
 
 // partResults returns what the outcomes of parts mean for their producer.
-func partResults(parts []record.Part, outcomes []machine.PartOutcome, base record.Offset) []PartResult {
-	results := make([]PartResult, len(parts))
+func (p *PendingBatch) partResults(outcomes []machine.PartOutcome, base record.Offset) []PartResult {
+	parts, results := p.batch.Parts, p.onePart[:]
+	if len(parts) > 1 {
+		results = make([]PartResult, len(parts))
+	}
 	for from, group := range record.Groups(parts) {
 		to := from + len(group)
 		var err error
@@ -77,7 +105,8 @@ func partResults(parts []record.Part, outcomes []machine.PartOutcome, base recor
 			case machine.Moved, machine.NotDelivered, machine.AlreadyDone, machine.Stale:
 				err = &dispatch.RefusedError{Consumer: parts[from].Done.Consumer, Verdict: o.Verdict}
 			default:
-				err = &TopicError{Topic: parts[o.Cause].Topic, Verdict: o.Verdict, Part: o.Cause, Expected: parts[o.Cause].Expected, Next: o.Offset}
+				err = cmp.Or[error](p.batch.Refusal(from),
+					&TopicError{Topic: parts[o.Cause].Topic, Verdict: o.Verdict, Part: o.Cause, Expected: parts[o.Cause].Expected, Next: o.Offset})
 			}
 		}
 		for i := from; i < to; i++ {
@@ -87,9 +116,4 @@ func partResults(parts []record.Part, outcomes []machine.PartOutcome, base recor
 		}
 	}
 	return results
-}
-
-func (p *PendingBatch) fail(err error) {
-	p.err = err
-	close(p.done)
 }

@@ -2,6 +2,7 @@ package batcher
 
 import (
 	"encoding/binary"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -11,82 +12,81 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// proposal is an entry in flight. Its first batch merges groups[0] of the waiting Pendings, its second the
-// next groups[1], and so on.
+// proposal is an entry that is queued or in flight.
 type proposal struct {
+	waiting []*PendingBatch
+	size    int64         // the sum of their sizes
+	term    uint64        // the term of those that have one
+	done    chan struct{} // closed when all have their outcomes
 	future  raft.ApplyFuture
 	taken   bool // Raft accepted the proposal, as far as the batcher can tell
-	waiting []*PendingBatch
-	groups  []int
 }
 
-// canMerge reports whether two neighbours may be one batch of an entry, with one verdict.
+func (pr *proposal) canTake(p *PendingBatch) bool {
+	return pr.size+p.size <= entry.FullBytes && (p.term == 0 || pr.term == 0 || p.term == pr.term)
+}
+
+func (pr *proposal) add(p *PendingBatch) {
+	p.done, pr.waiting, pr.size, pr.term = pr.done, append(pr.waiting, p), pr.size+p.size, max(pr.term, p.term)
+}
+
+// runs yields the neighbours that merge into one batch of the entry, with one verdict.
+func (pr *proposal) runs(yield func([]*PendingBatch) bool) {
+	for from, to := 0, 1; from < len(pr.waiting); from, to = to, to+1 {
+		for to < len(pr.waiting) && canMerge(&pr.waiting[from].batch, &pr.waiting[to].batch) {
+			to++
+		}
+		if !yield(pr.waiting[from:to]) {
+			return
+		}
+	}
+}
+
 func canMerge(a, b *Batch) bool {
-	return a.isPlain() && b.isPlain() && len(a.Parts) == len(b.Parts) &&
-		(a.Parts == nil || a.Parts[0].Topic == b.Parts[0].Topic && a.Creator == b.Creator)
+	return a.isPlain() && b.isPlain() && a.Legacy == b.Legacy && a.Parts[0].Topic == b.Parts[0].Topic && a.Creator == b.Creator
 }
 
 // isPlain reports whether the batch is records for one topic, and nothing else.
 func (b *Batch) isPlain() bool {
-	if b.Producer != [16]byte{} || b.Key != (record.Key{}) || len(b.Parts) > 1 || b.Marks != nil {
+	if b.Producer != [16]byte{} || len(b.Parts) != 1 || b.Marks != nil {
 		return false
 	}
-	return b.Parts == nil || b.Parts[0].Key == record.Key{} && !b.Parts[0].Conditional && !b.Parts[0].Refused && b.Parts[0].Done == nil
+	p := &b.Parts[0]
+	return !hasKey(*p) && !p.Conditional && !p.Refused && p.Done == nil
 }
 
-// encode builds the entry with one allocation. It copies the records, since Raft takes an
-// entry as one slice.
+// encode builds the entry with one allocation. It copies the records, since Raft takes an entry as one slice.
 func (pr *proposal) encode() []byte {
-	size := 1 + binary.MaxVarintLen32
-	for _, p := range pr.waiting {
-		size += int(p.size)
+	batches := 0
+	for range pr.runs {
+		batches++
 	}
-	out := entry.BeginData(make([]byte, 0, size), len(pr.groups))
-	rest := pr.waiting
-	for _, n := range pr.groups {
-		group := rest[:n]
-		rest = rest[n:]
-		first := &group[0].batch
-		if first.Marks != nil {
-			out = entry.AppendMarks(out, first.Marks...)
-			continue
-		}
-		h := entry.Batch{
-			Producer: first.Producer, PrincipalHash: first.PrincipalHash, Epoch: first.Epoch,
-			FirstSeq: first.FirstSeq, Key: first.Key, Timestamp: first.Timestamp,
-		}
-		length := 0
-		for _, p := range group {
-			h.Count += p.batch.Count
-			h.Timestamp = max(h.Timestamp, p.batch.Timestamp)
-			length += len(p.batch.Records)
-		}
-		if first.Parts != nil {
-			out = appendParts(out, &h, group)
-			continue
-		}
-		out = entry.AppendHeader(out, &h, length)
-		for _, p := range group {
-			out = append(out, p.batch.Records...)
-			p.batch.Records = nil
-		}
+	out := entry.BeginData(make([]byte, 0, 1+binary.MaxVarintLen32+pr.size), batches)
+	for run := range pr.runs {
+		out = appendRun(out, run)
 	}
 	return out
 }
 
-// appendParts encodes a group as one batch with the header h, and appends it to out. The group is either one batch
-// with parts, or several batches that canMerge accepts.
-func appendParts(out []byte, h *entry.Batch, group []*PendingBatch) []byte {
-	h.Parts, h.Creator = group[0].batch.Parts, group[0].batch.Creator
-	if len(group) == 1 {
-		return entry.AppendParts(out, h)
+// appendRun appends the batches of a run as one batch.
+func appendRun(out []byte, run []*PendingBatch) []byte {
+	h, extra := run[0].batch.stored(), 0
+	if h.Marks != nil {
+		return entry.AppendMarks(out, h.Marks...)
 	}
-	h.Parts = []record.Part{{Topic: h.Parts[0].Topic, Count: h.Count}}
-	pieces := make([][]byte, len(group))
-	for i, p := range group {
-		pieces[i] = p.batch.Parts[0].Records
+	for _, p := range run[1:] {
+		h.Count += p.batch.Count
+		h.Timestamp = max(h.Timestamp, p.batch.Timestamp)
+		extra += len(p.batch.Parts[0].Records)
 	}
-	return entry.AppendParts(out, h, pieces...)
+	if len(run) > 1 {
+		h.Parts = []record.Part{{Topic: h.Parts[0].Topic, Count: h.Count, Records: h.Parts[0].Records}}
+	}
+	out = entry.BeginParts(out, &h, extra)
+	for _, p := range run[1:] {
+		out = append(out, p.batch.Parts[0].Records...)
+	}
+	return out
 }
 
 // traceProposal notes the time for those batches that are traced.
@@ -111,13 +111,23 @@ func (pr *proposal) traceCommit(index, term uint64) {
 // decide passes the outcomes of an applied entry to the batches that wait for it. next is the position after the
 // entry.
 func (pr *proposal) decide(outcomes []machine.Outcome, next record.Position) {
-	rest := pr.waiting
-	for i, n := range pr.groups {
+	for run := range pr.runs {
 		var base record.Offset
-		for _, p := range rest[:n] {
-			p.decide(outcomes[i], base, next)
+		for _, p := range run {
+			p.decide(outcomes[0], base, next)
 			base += record.Offset(p.batch.Count)
+			if !slices.ContainsFunc(p.batch.Parts, hasKey) {
+				p.batch.Parts = nil // no comparison needs the records, and a slow client may hold p for long
+			}
 		}
-		rest = rest[n:]
+		outcomes = outcomes[1:]
 	}
+}
+
+// fail ends all batches with err.
+func (pr *proposal) fail(err error) {
+	for _, p := range pr.waiting {
+		p.err = err
+	}
+	close(pr.done)
 }

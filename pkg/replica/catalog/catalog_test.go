@@ -75,11 +75,11 @@ func (n *node) tail(name string) <-chan error {
 
 var enable = entry.SetLimits(entry.Limits{Max: 9})
 
-// write returns an entry with one record for each topic. If no topic is given, the entry has one record and no parts.
+// write returns an entry with one record for each topic. If no topic is given, the entry has a legacy batch.
 func write(time int64, topics ...string) []byte {
 	b, records := entry.Batch{Count: uint32(max(len(topics), 1)), Timestamp: time}, []byte{1, 'x'}
 	if topics == nil {
-		return append(entry.AppendHeader(entry.BeginData(nil, 1), &b, len(records)), records...)
+		b.Legacy, topics = true, []string{record.DefaultTopic}
 	}
 	for _, name := range topics {
 		b.Parts = append(b.Parts, record.Part{Topic: name, Count: 1, Records: records})

@@ -34,7 +34,7 @@ func CheckBatchBytes(n int) error {
 //	data     kind u8 = 1 | batch count uvarint | batch...
 //	batch    producer 16B | principal hash u64 | epoch u32 | first sequence u64 | count u32
 //	         | flags u8 | request key 16B, if flags&1 | timestamp i64
-//	         | records length u32 | records
+//	         | body length u32 | body: parts if flags&2, marks if flags&4, else records (legacy.go)
 //	records  count × {length uvarint, message}; as received, never decoded here
 //
 //	control  kind u8 = 2 | type u8 | body
@@ -108,56 +108,52 @@ func BeginData(dst []byte, batches int) []byte {
 	return binary.AppendUvarint(append(dst, kindData), uint64(batches))
 }
 
-// Batch is a batch of a data entry. Without parts, its records are payload[Pos:Pos+Len] and belong to
-// the default topic.
+// Batch is a batch of a data entry. It has either parts or marks.
 type Batch struct {
 	Producer      [16]byte
 	PrincipalHash uint64 // a copied batch stores its SourceID here
 	Epoch         uint32
 	FirstSeq      uint64
 	Count         uint32
-	Key           [16]byte
 	Timestamp     int64
-	Pos, Len      uint32
+	Pos, Len      uint32 // where in the payload the batch's body is
 
 	Parts   []record.Part
 	PartPos []uint32 // where in the payload the records of each part begin
 	Creator uint64   // identifies the principal, for the limits on creating topics; 0: an administrator
+	Legacy  bool     // it has the layout from before topics; see CheckLegacy
 	Copied  bool     // a mirror has copied its one part
 
 	Marks []record.Mark // a batch with marks has nothing else
 }
 
-// HasKey reports whether the batch has a request key.
-func (h *Batch) HasKey() bool { return h.Key != [16]byte{} }
-
-// HeaderSize returns how many bytes a batch takes in an entry besides its records.
-func HeaderSize(keyed bool) int {
-	if keyed {
-		return batchFixedBytes + keyBytes
+// Size returns an upper bound on the bytes that h takes in an entry.
+func (h *Batch) Size() int {
+	switch {
+	case h.Marks != nil:
+		return batchFixedBytes + MarksSize(h.Marks...)
+	case h.Legacy:
+		return legacySize(&h.Parts[0])
 	}
-	return batchFixedBytes
+	return batchFixedBytes + partsSize(h.Parts)
 }
 
-// AppendHeader appends h for records of n bytes, which the caller appends next.
-func AppendHeader(dst []byte, h *Batch, n int) []byte {
+// appendHeader appends the header of h for a body of n bytes.
+func appendHeader(dst []byte, h *Batch, flags byte, n int) []byte {
 	dst = append(dst, h.Producer[:]...)
 	dst = binary.LittleEndian.AppendUint64(dst, h.PrincipalHash)
 	dst = binary.LittleEndian.AppendUint32(dst, h.Epoch)
 	dst = binary.LittleEndian.AppendUint64(dst, h.FirstSeq)
 	dst = binary.LittleEndian.AppendUint32(dst, h.Count)
-	if h.HasKey() {
-		dst = append(dst, flagKeyed)
-		dst = append(dst, h.Key[:]...)
-	} else {
-		dst = append(dst, 0)
+	if dst = append(dst, flags); flags&flagKeyed != 0 {
+		dst = append(dst, h.Parts[0].Key[:]...)
 	}
 	dst = binary.LittleEndian.AppendUint64(dst, uint64(h.Timestamp))
 	return binary.LittleEndian.AppendUint32(dst, uint32(n))
 }
 
-// Batches passes every batch of a data entry to the callback, in order. It reads headers only, and allocates only for
-// parts and marks. h is valid until the callback returns.
+// Batches passes every batch of a data entry to the callback, in order. It reads headers only.
+// h is valid until the callback returns.
 func Batches(payload []byte, each func(h *Batch)) error {
 	if len(payload) == 0 {
 		return ErrMalformed
@@ -173,15 +169,18 @@ func Batches(payload []byte, each func(h *Batch)) error {
 	if n == 0 || n > uint64(len(payload)-pos)/batchFixedBytes {
 		return fmt.Errorf("%w: %d batches in %d bytes", ErrMalformed, n, len(payload))
 	}
-	var h Batch
-	var parts []record.Part // reused from batch to batch
-	var partPos []uint32
+	var memory struct { // one allocation serves all batches with one part
+		batch   Batch
+		part    [1]record.Part
+		partPos [1]uint32
+	}
+	h, parts, partPos := &memory.batch, memory.part[:], memory.partPos[:]
 	for range n {
 		p := payload[pos:]
 		if len(p) < batchFixedBytes {
 			return fmt.Errorf("%w: batch header at %d", ErrMalformed, pos)
 		}
-		h = Batch{
+		*h = Batch{
 			PrincipalHash: binary.LittleEndian.Uint64(p[16:]),
 			Epoch:         binary.LittleEndian.Uint32(p[24:]),
 			FirstSeq:      binary.LittleEndian.Uint64(p[28:]),
@@ -192,15 +191,12 @@ func Batches(payload []byte, each func(h *Batch)) error {
 		if flags&^(flagKeyed|flagParts) != 0 && flags != flagMarks && flags != flagParts|flagCopied {
 			return &unknownKindError{fmt.Sprintf("batch with flags %#x", flags)}
 		}
+		var key []byte
 		if flags&flagKeyed != 0 {
-			if len(p) < batchFixedBytes+keyBytes {
+			if len(p) < batchFixedBytes+keyBytes || flags&flagParts != 0 {
 				return fmt.Errorf("%w: batch header at %d", ErrMalformed, pos)
 			}
-			copy(h.Key[:], p[at:])
-			at += keyBytes
-			if !h.HasKey() || h.Count != 1 {
-				return fmt.Errorf("%w: keyed batch at %d", ErrMalformed, pos)
-			}
+			key, at = p[at:at+keyBytes], at+keyBytes
 		}
 		h.Timestamp = int64(binary.LittleEndian.Uint64(p[at:]))
 		h.Len = binary.LittleEndian.Uint32(p[at+8:])
@@ -209,21 +205,23 @@ func Batches(payload []byte, each func(h *Batch)) error {
 			return fmt.Errorf("%w: %d records in %d bytes at %d", ErrMalformed, h.Count, h.Len, pos)
 		}
 		h.Pos = uint32(pos + at)
-		if flags&flagParts != 0 {
-			h.Parts, h.PartPos = parts[:0], partPos[:0]
-			if err := h.decodeParts(p[at : at+int(h.Len)]); err != nil {
-				return err
-			}
-			parts, partPos = h.Parts, h.PartPos
-			if h.Copied = flags&flagCopied != 0; h.Copied && (len(parts) != 1 || !parts[0].Conditional || parts[0].Refused) {
-				return fmt.Errorf("%w: copied batch at %d", ErrMalformed, pos)
-			}
-		} else if flags == flagMarks {
-			if err := h.decodeMarks(p[at : at+int(h.Len)]); err != nil {
-				return err
-			}
+		if flags != flagMarks {
+			h.Parts, h.PartPos, h.Copied = parts[:0], partPos[:0], flags&flagCopied != 0
 		}
-		each(&h)
+		var err error
+		switch body := p[at : at+int(h.Len)]; {
+		case flags == flagMarks:
+			err = h.decodeMarks(body)
+		case flags&flagParts != 0:
+			err = h.decodeParts(body)
+			parts, partPos = h.Parts, h.PartPos
+		default:
+			err = h.decodeLegacy(key, body)
+		}
+		if err != nil {
+			return err
+		}
+		each(h)
 		pos += at + int(h.Len)
 	}
 	if pos != len(payload) {

@@ -21,8 +21,8 @@ func TestAnnouncement(t *testing.T) {
 }
 
 func FuzzDecodeData(f *testing.F) {
-	data := append(AppendHeader(BeginData(nil, 2), &Batch{Count: 1}, 2), 1, 'a')
-	f.Add(append(AppendHeader(data, &Batch{Count: 1, Key: [16]byte{1}}, 2), 1, 'b'))
+	data := AppendParts(BeginData(nil, 2), &Batch{Legacy: true, Count: 1, Parts: []record.Part{{Records: []byte{1, 'a'}}}})
+	f.Add(AppendParts(data, &Batch{Legacy: true, Count: 1, Parts: []record.Part{{Key: record.Key{1}, Records: []byte{1, 'b'}}}}))
 	f.Add(SetLowest(7))
 	f.Add(BindCluster("00000000-0000-4000-8000-000000000000"))
 	f.Add(ReplaceCluster("00000000-0000-4000-8000-000000000000", "00000000-0000-4000-8000-000000000001"))

@@ -43,9 +43,7 @@ func CheckMarks(marks ...record.Mark) error {
 
 // AppendMarks appends a batch of marks that CheckMarks accepts.
 func AppendMarks(dst []byte, marks ...record.Mark) []byte {
-	flagsAt := len(dst) + batchFlagsAt
-	dst = AppendHeader(dst, &Batch{}, MarksSize(marks...))
-	dst[flagsAt] = flagMarks
+	dst = appendHeader(dst, &Batch{}, flagMarks, MarksSize(marks...))
 	for i := range marks {
 		dst = appendMark(dst, &marks[i])
 	}

@@ -212,13 +212,11 @@ func Copy(source string, batches []CopiedBatch) ([]byte, error) {
 		size += CopyOverhead + len(b.Topic) + len(b.Records)
 	}
 	data := BeginData(make([]byte, 0, size), len(batches))
-	h := Batch{Producer: PackUUID(source), Parts: make([]record.Part, 1)}
+	h := Batch{Producer: PackUUID(source), Copied: true, Parts: make([]record.Part, 1)}
 	for _, b := range batches {
 		h.PrincipalHash, h.Count, h.Timestamp = b.SourceID, b.Count, b.Timestamp
 		h.Parts[0] = record.Part{Topic: b.Topic, Count: b.Count, Records: b.Records, Conditional: true, Expected: b.First}
-		flagsAt := len(data) + batchFlagsAt
 		data = AppendParts(data, &h)
-		data[flagsAt] |= flagCopied
 	}
 	return data, nil
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// A batch with flagParts has no request key, and this in place of its records:
+// A batch with flagParts has no request key, and this body:
 //
 //	parts  creator u64 | part...
 //	part   flags u8 | name length u8 | topic name | count u32
@@ -27,8 +27,8 @@ const (
 	partFixedBytes = 1 + 1 + 4 + 4
 )
 
-// PartsSize returns an upper bound on the bytes that the parts take after the header of their batch.
-func PartsSize(parts []record.Part) int {
+// partsSize returns an upper bound on the bytes that the parts take after the header of their batch.
+func partsSize(parts []record.Part) int {
 	size := 8
 	for i := range parts {
 		size += partFixedBytes + keyBytes + 8 + len(parts[i].Topic) + len(parts[i].Records)
@@ -39,13 +39,17 @@ func PartsSize(parts []record.Part) int {
 	return size
 }
 
-// AppendParts appends the batch h with its parts, which must have passed CheckParts. Any further arguments are more
-// records for the last part, whose Count must already include them.
-func AppendParts(dst []byte, h *Batch, more ...[]byte) []byte {
+// AppendParts appends the batch h with its parts, which must have passed CheckParts.
+func AppendParts(dst []byte, h *Batch) []byte { return BeginParts(dst, h, 0) }
+
+// BeginParts is like AppendParts, but the caller then appends extra more bytes of records for the last part. The counts
+// must include those records.
+func BeginParts(dst []byte, h *Batch, extra int) []byte {
+	if h.Legacy {
+		return appendLegacy(dst, h, extra)
+	}
 	le := binary.LittleEndian
-	flagsAt := len(dst) + batchFlagsAt
-	dst = AppendHeader(dst, h, 0)
-	dst[flagsAt] = flagParts
+	dst = appendHeader(dst, h, flagParts|flagIf(h.Copied, flagCopied), 0)
 	begin := len(dst)
 	dst = AppendU64(dst, h.Creator)
 	for i, p := range h.Parts {
@@ -65,17 +69,13 @@ func AppendParts(dst []byte, h *Batch, more ...[]byte) []byte {
 		if p.Done != nil {
 			dst = appendMark(dst, p.Done)
 		}
-		dst = le.AppendUint32(dst, 0)
-		records := len(dst)
-		dst = append(dst, p.Records...)
+		size := len(p.Records)
 		if i == len(h.Parts)-1 {
-			for _, piece := range more {
-				dst = append(dst, piece...)
-			}
+			size += extra
 		}
-		le.PutUint32(dst[records-4:], uint32(len(dst)-records))
+		dst = append(le.AppendUint32(dst, uint32(size)), p.Records...)
 	}
-	le.PutUint32(dst[begin-4:], uint32(len(dst)-begin))
+	le.PutUint32(dst[begin-4:], uint32(len(dst)-begin+extra))
 	return dst
 }
 
@@ -145,7 +145,7 @@ func (h *Batch) decodeParts(body []byte) error {
 		p.Records = f.Take(int(size))
 		h.Parts = append(h.Parts, p)
 	}
-	if !f.IsDone() || h.HasKey() {
+	if !f.IsDone() || h.Copied && (len(h.Parts) != 1 || !h.Parts[0].Conditional || h.Parts[0].Refused) {
 		return fmt.Errorf("%w: parts at %d", ErrMalformed, h.Pos)
 	}
 	if err := CheckParts(h.Parts, h.Count); err != nil {

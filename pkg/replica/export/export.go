@@ -80,7 +80,7 @@ type Header struct {
 
 // Batch is a batch of an export.
 type Batch struct {
-	Topic       string // empty means "default"; always empty when read from version 1
+	Topic       string // a Reader always sets it; a Writer takes "" as "default"
 	FirstOffset record.Offset
 	Count       uint32
 	Timestamp   int64 // unix ns
@@ -317,9 +317,7 @@ func (x *Reader) Next() (*Batch, error) {
 	if err := x.add(number, e); err != nil {
 		return nil, x.errorf("%v", err)
 	}
-	if x.hasTopics {
-		e.Topic = x.remaining[number].Name
-	}
+	e.Topic = x.remaining[number].Name
 	if b, err = x.take(int(n) + 4); err != nil {
 		return nil, err
 	}

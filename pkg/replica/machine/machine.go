@@ -16,6 +16,7 @@ import (
 	"cmp"
 	"fmt"
 	"hash/crc32"
+	"slices"
 
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
@@ -63,6 +64,25 @@ type Result struct {
 	Change   Verdict             // the verdict on the last control entry
 	// Touched gets the names of the cursors and queues that may have changed, unless it is nil.
 	Touched map[record.Consumer]struct{}
+
+	parts []PartOutcome // its free capacity serves the next outcomes
+}
+
+// newParts returns n zero outcomes. It allocates for many batches at once, and never reuses memory.
+func (r *Result) newParts(n int) []PartOutcome {
+	if cap(r.parts)-len(r.parts) < n {
+		r.parts = make([]PartOutcome, 0, max(n, min(2*cap(r.parts), 256)))
+	}
+	from := len(r.parts)
+	r.parts = r.parts[:from+n]
+	return slices.Clip(r.parts[from:])
+}
+
+// wholeOutcome returns the outcome of a batch that has the same verdict as its only part.
+func (r *Result) wholeOutcome(b *entry.Batch, v Verdict, offset record.Offset) Outcome {
+	o := Outcome{Verdict: v, Count: b.Count, Parts: r.newParts(1)}
+	o.Parts[0] = PartOutcome{Verdict: v, Offset: offset}
+	return o
 }
 
 func (r *Result) touch(c *Consumer) {
@@ -113,73 +133,23 @@ var errNoTopics = fmt.Errorf("%w: topics are not enabled", entry.ErrMalformed)
 func (m *Machine) applyBatches(index uint64, data []byte, result *Result) error {
 	var topicsErr error
 	err := entry.Batches(data, func(b *entry.Batch) {
+		var o Outcome
 		switch {
-		case m.topics == nil && (b.Parts != nil || b.Marks != nil):
+		case b.Legacy:
+			o = m.decideLegacy(b, index, result)
+		case m.topics == nil:
 			topicsErr = errNoTopics
 			return
 		case b.Marks != nil:
-			result.Outcomes = append(result.Outcomes, m.decideMarks(b.Marks, result))
-			return
+			o = m.decideMarks(b.Marks, result)
 		case b.Copied:
-			result.Outcomes = append(result.Outcomes, m.decideCopy(b, index, result))
-			return
-		case b.Parts != nil:
-			result.Outcomes = append(result.Outcomes, m.decideParts(b, index, result))
-			return
-		}
-		a := commitlog.Applied{FirstOffset: uint64(m.Next), Count: b.Count, Index: index, Pos: b.Pos, Len: b.Len, Timestamp: b.Timestamp}
-		o := m.decide(b)
-		if o.Verdict == Accepted {
-			if m.topics != nil {
-				m.topics.link(m.topics.byID[0], &a, data[b.Pos:b.Pos+b.Len])
-			}
-			result.Accepted = append(result.Accepted, a)
+			o = m.decideCopy(b, index, result)
+		default:
+			o = m.decideParts(b, index, result)
 		}
 		result.Outcomes = append(result.Outcomes, o)
 	})
 	return cmp.Or(err, topicsErr)
-}
-
-// checkSequence returns the verdict on the sequence of a batch. For a duplicate it returns the remembered batch too.
-func (m *Machine) checkSequence(b *entry.Batch) (Outcome, rememberedBatch) {
-	if b.Producer == [16]byte{} {
-		return Outcome{Verdict: Accepted, Count: b.Count}, rememberedBatch{}
-	}
-	return m.producers.check(b)
-}
-
-// decide returns the verdict on a batch without parts, and gives it positions if it is accepted.
-func (m *Machine) decide(b *entry.Batch) Outcome {
-	next := record.Offset(m.Next)
-	if m.topics != nil {
-		next = m.topics.byID[0].Next
-	}
-	o, _ := m.checkSequence(b)
-	if o.Verdict != Accepted {
-		return o
-	}
-	if m.topics != nil {
-		if v := m.topics.checkWritable(record.DefaultTopic); v != Accepted {
-			if _, known := m.keys.find(b.Key); !known {
-				return Outcome{Verdict: v}
-			}
-		}
-	}
-	o.Offset = next
-	if b.HasKey() {
-		if off, ok := m.keys.find(b.Key); ok {
-			// The record arrived earlier through another proxy. The sequence advances anyway, or this
-			// producer's next batch would be a gap.
-			o.Verdict, o.Offset = Duplicate, off
-		} else {
-			m.keys.add(b.Key, next)
-		}
-	}
-	if o.Verdict == Accepted {
-		m.Next += record.Position(b.Count)
-	}
-	m.producers.append(b, rememberedBatch{at: uint64(o.Offset)}, m.Next)
-	return o
 }
 
 // applyControl carries out a control entry and returns the verdict on it. An announcement changes nothing.
@@ -215,9 +185,6 @@ func (m *Machine) applyControl(data []byte, result *Result) (Verdict, error) {
 	}
 	return Accepted, err
 }
-
-// OffsetOf returns the offset of the record with a request key, if the machine remembers the key.
-func (m *Machine) OffsetOf(key [16]byte) (offset record.Offset, known bool) { return m.keys.find(key) }
 
 // Term returns the term of the last applied entry.
 func (m *Machine) Term() uint64 { return m.term }

@@ -13,19 +13,41 @@ import (
 	"github.com/logd-io/logd/pkg/replica/identity"
 )
 
+// legacyBatch describes a legacy batch whose records are empty.
+type legacyBatch struct {
+	Producer, Key           [16]byte
+	PrincipalHash, FirstSeq uint64
+	Epoch, Count            uint32
+}
+
+func (b *legacyBatch) stored() *entry.Batch {
+	return &entry.Batch{
+		Legacy: true, Producer: b.Producer, PrincipalHash: b.PrincipalHash, Epoch: b.Epoch, FirstSeq: b.FirstSeq, Count: b.Count,
+		Parts: []record.Part{{Topic: record.DefaultTopic, Key: b.Key, Count: b.Count, Records: make([]byte, b.Count)}}, PartPos: []uint32{0},
+	}
+}
+
+func (m *Machine) decide(b *legacyBatch) Outcome {
+	return m.decideLegacy(b.stored(), m.Applied, new(Result))
+}
+
+func outcomeAt(v Verdict, offset record.Offset, count uint32) Outcome {
+	return Outcome{Verdict: v, Count: count, Parts: []PartOutcome{{Verdict: v, Offset: offset}}}
+}
+
 // I2, I4: the producer table's decisions, each as a script of batches.
 func TestProducerTable(t *testing.T) {
 	p, q := [16]byte{1}, [16]byte{2}
 	type step struct {
-		h    entry.Batch
+		h    legacyBatch
 		want Outcome
 	}
-	at := func(id [16]byte, epoch uint32, seq uint64, count uint32) entry.Batch {
-		return entry.Batch{Producer: id, PrincipalHash: 1, Epoch: epoch, FirstSeq: seq, Count: count}
+	at := func(id [16]byte, epoch uint32, seq uint64, count uint32) legacyBatch {
+		return legacyBatch{Producer: id, PrincipalHash: 1, Epoch: epoch, FirstSeq: seq, Count: count}
 	}
-	ok := func(off record.Offset, count uint32) Outcome { return Outcome{Count: count, Offset: off} }
+	ok := func(off record.Offset, count uint32) Outcome { return outcomeAt(Accepted, off, count) }
 	dup := func(off record.Offset, count uint32) Outcome {
-		return Outcome{Verdict: Duplicate, Count: count, Offset: off}
+		return outcomeAt(Duplicate, off, count)
 	}
 	for name, steps := range map[string][]step{
 		"in sequence": {
@@ -50,8 +72,8 @@ func TestProducerTable(t *testing.T) {
 		},
 		"another principal gets UnknownProducer": {
 			{at(p, 0, 0, 1), ok(0, 1)},
-			{entry.Batch{Producer: p, PrincipalHash: 2, FirstSeq: 1, Count: 1}, Outcome{Verdict: UnknownProducer}},
-			{entry.Batch{Producer: p, PrincipalHash: 2, Epoch: 9, Count: 1}, Outcome{Verdict: UnknownProducer}},
+			{legacyBatch{Producer: p, PrincipalHash: 2, FirstSeq: 1, Count: 1}, Outcome{Verdict: UnknownProducer}},
+			{legacyBatch{Producer: p, PrincipalHash: 2, Epoch: 9, Count: 1}, Outcome{Verdict: UnknownProducer}},
 			{at(p, 0, 1, 1), ok(1, 1)},
 		},
 		"five batches are remembered": {
@@ -60,16 +82,16 @@ func TestProducerTable(t *testing.T) {
 			{at(p, 0, 5, 1), ok(5, 1)}, {at(p, 0, 0, 1), Outcome{Verdict: Gap, Want: 6}}, {at(p, 0, 1, 1), dup(1, 1)},
 		},
 		"without an id nothing is deduplicated": {
-			{entry.Batch{Count: 1}, ok(0, 1)}, {entry.Batch{Count: 1}, ok(1, 1)},
+			{legacyBatch{Count: 1}, ok(0, 1)}, {legacyBatch{Count: 1}, ok(1, 1)},
 		},
 		"a request key is answered by its first offset": {
-			{entry.Batch{Key: p, Count: 1}, ok(0, 1)}, {entry.Batch{Key: q, Count: 1}, ok(1, 1)}, {entry.Batch{Key: p, Count: 1}, dup(0, 1)},
+			{legacyBatch{Key: p, Count: 1}, ok(0, 1)}, {legacyBatch{Key: q, Count: 1}, ok(1, 1)}, {legacyBatch{Key: p, Count: 1}, dup(0, 1)},
 		},
 		"a key known from another proxy moves the sequence on": {
-			{entry.Batch{Producer: p, Key: p, Count: 1}, ok(0, 1)}, {entry.Batch{Producer: q, Key: q, Count: 1}, ok(1, 1)},
-			{entry.Batch{Producer: q, Key: p, FirstSeq: 1, Count: 1}, dup(0, 1)},
-			{entry.Batch{Producer: q, Key: p, FirstSeq: 1, Count: 1}, dup(0, 1)},
-			{entry.Batch{Producer: q, FirstSeq: 2, Count: 1}, ok(2, 1)},
+			{legacyBatch{Producer: p, Key: p, Count: 1}, ok(0, 1)}, {legacyBatch{Producer: q, Key: q, Count: 1}, ok(1, 1)},
+			{legacyBatch{Producer: q, Key: p, FirstSeq: 1, Count: 1}, dup(0, 1)},
+			{legacyBatch{Producer: q, Key: p, FirstSeq: 1, Count: 1}, dup(0, 1)},
+			{legacyBatch{Producer: q, FirstSeq: 2, Count: 1}, ok(2, 1)},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -93,14 +115,14 @@ func TestProducerTable(t *testing.T) {
 func TestProducersAreEvictedInLogOrder(t *testing.T) {
 	m := New()
 	m.producers = newProducers(2)
-	id := func(n byte) *entry.Batch { return &entry.Batch{Producer: [16]byte{n}, Count: 1} }
+	id := func(n byte) *legacyBatch { return &legacyBatch{Producer: [16]byte{n}, Count: 1} }
 	m.decide(id(1))
 	m.decide(id(2))
-	m.decide(&entry.Batch{Producer: [16]byte{1}, FirstSeq: 1, Count: 1}) // 2 is now the oldest
+	m.decide(&legacyBatch{Producer: [16]byte{1}, FirstSeq: 1, Count: 1}) // 2 is now the oldest
 	m.decide(id(3))
-	require.Equal(t, UnknownProducer, m.decide(&entry.Batch{Producer: [16]byte{2}, FirstSeq: 1, Count: 1}).Verdict)
-	require.Equal(t, Accepted, m.decide(&entry.Batch{Producer: [16]byte{1}, FirstSeq: 2, Count: 1}).Verdict)
-	require.Equal(t, Accepted, m.decide(&entry.Batch{Producer: [16]byte{3}, FirstSeq: 1, Count: 1}).Verdict)
+	require.Equal(t, UnknownProducer, m.decide(&legacyBatch{Producer: [16]byte{2}, FirstSeq: 1, Count: 1}).Verdict)
+	require.Equal(t, Accepted, m.decide(&legacyBatch{Producer: [16]byte{1}, FirstSeq: 2, Count: 1}).Verdict)
+	require.Equal(t, Accepted, m.decide(&legacyBatch{Producer: [16]byte{3}, FirstSeq: 1, Count: 1}).Verdict)
 	require.Len(t, m.producers.byID, 2)
 }
 
@@ -160,10 +182,10 @@ func applyEntry(t *testing.T, m *Machine, index uint64, data []byte) []commitlog
 }
 
 // dataEntry returns a data entry of batches, whose records are empty.
-func dataEntry(batches ...entry.Batch) []byte {
+func dataEntry(batches ...legacyBatch) []byte {
 	b := entry.BeginData(nil, len(batches))
 	for _, x := range batches {
-		b = append(entry.AppendHeader(b, &x, int(x.Count)), make([]byte, x.Count)...)
+		b = entry.AppendParts(b, x.stored())
 	}
 	return b
 }
@@ -176,9 +198,9 @@ func randomEntries(rng *rand.Rand, n int) [][]byte {
 			entries = append(entries, entry.SetLowest(record.Position(rng.IntN(i))))
 			continue
 		}
-		var bs []entry.Batch
+		var bs []legacyBatch
 		for range 1 + rng.IntN(3) {
-			b := entry.Batch{Count: 1}
+			b := legacyBatch{Count: 1}
 			if rng.IntN(3) > 0 {
 				b.Producer, b.FirstSeq, b.Epoch = [16]byte{byte(1 + rng.IntN(3))}, uint64(rng.IntN(6)), uint32(rng.IntN(2))
 			}
@@ -212,8 +234,8 @@ func FuzzDecode(f *testing.F) {
 	m := New()
 	m.Cluster = "00000000-0000-4000-8000-000000000000"
 	for i := range 4 {
-		m.decide(&entry.Batch{Producer: [16]byte{byte(i), 1}, Count: 2})
-		m.decide(&entry.Batch{Key: [16]byte{byte(i), 2}, Count: 1})
+		m.decide(&legacyBatch{Producer: [16]byte{byte(i), 1}, Count: 2})
+		m.decide(&legacyBatch{Key: [16]byte{byte(i), 2}, Count: 1})
 	}
 	f.Add(m.Encode())
 	f.Add(New().Encode())
@@ -229,7 +251,7 @@ func FuzzDecode(f *testing.F) {
 func TestACheckpointDoesNotHideThatAProducerWasForgotten(t *testing.T) {
 	m := New()
 	for i := range maxProducers + 1 {
-		m.decide(&entry.Batch{Producer: [16]byte{1, byte(i), byte(i >> 8)}, Count: 1})
+		m.decide(&legacyBatch{Producer: [16]byte{1, byte(i), byte(i >> 8)}, Count: 1})
 	}
 	m, err := Decode(m.Encode())
 	require.NoError(t, err)

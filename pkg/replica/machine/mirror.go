@@ -80,7 +80,7 @@ func (s *topics) setLink(i int, l Link) {
 func (m *Machine) decideCopy(b *entry.Batch, index uint64, result *Result) Outcome {
 	s, p := m.topics, &b.Parts[0]
 	l, link := s.linkTo(b.Producer)
-	o := Outcome{Count: b.Count, Offset: p.Expected}
+	o := PartOutcome{Offset: p.Expected}
 	switch t := s.byName[p.Topic]; {
 	case l.State != entry.Follow:
 		o.Verdict = NotFollowing
@@ -95,7 +95,7 @@ func (m *Machine) decideCopy(b *entry.Batch, index uint64, result *Result) Outco
 	default:
 		m.accept(t, b, 0, index, result)
 	}
-	return o
+	return result.wholeOutcome(b, o.Verdict, o.Offset)
 }
 
 // changeMirror carries out a change of a mirror. It judges each binding and consumer by itself, and returns

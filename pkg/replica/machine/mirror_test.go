@@ -120,18 +120,18 @@ func TestOnlyTheOriginWritesACopyUntilThePromotion(t *testing.T) {
 }
 
 func TestASealStillAnswersRepeats(t *testing.T) {
-	plain := func(b entry.Batch) []byte {
-		b.Count = 1
-		return append(entry.AppendHeader(entry.BeginData(nil, 1), &b, 1), 0)
+	plain := func(producer, key byte, seq uint64) []byte {
+		parts := []record.Part{{Key: record.Key{key}, Records: []byte{0}}}
+		return entry.AppendParts(entry.BeginData(nil, 1), &entry.Batch{Legacy: true, Producer: [16]byte{producer}, FirstSeq: seq, Count: 1, Parts: parts})
 	}
-	m, sequenced, keyed := newTarget(t), plain(entry.Batch{Producer: [16]byte{1}}), plain(entry.Batch{Key: [16]byte{1}})
+	m, sequenced, keyed := newTarget(t), plain(1, 0, 0), plain(0, 1, 0)
 	m.requireVerdict(machine.Accepted, sequenced)
 	m.requireVerdict(machine.Accepted, keyed)
 	m.requireVerdict(machine.Accepted, linkEntry(entry.Seal, thirdUUID, "*"))
 	m.requireVerdict(machine.Duplicate, sequenced)
 	m.requireVerdict(machine.Duplicate, keyed)
-	m.requireVerdict(machine.Sealed, plain(entry.Batch{Producer: [16]byte{1}, FirstSeq: 1}))
-	m.requireVerdict(machine.Sealed, plain(entry.Batch{Key: [16]byte{2}}))
+	m.requireVerdict(machine.Sealed, plain(1, 0, 1))
+	m.requireVerdict(machine.Sealed, plain(0, 2, 0))
 	require.EqualValues(t, 2, m.Next)
 }
 

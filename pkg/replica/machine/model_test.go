@@ -11,7 +11,6 @@ import (
 
 	"github.com/logd-io/logd/pkg/raftstore"
 	"github.com/logd-io/logd/pkg/record"
-	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
 var onceSeed = flag.Uint64("once-seed", 1, "first seed of the differential test of the producer table")
@@ -27,7 +26,7 @@ type history struct {
 }
 
 type sequencedBatch struct {
-	h      entry.Batch
+	h      legacyBatch
 	offset record.Offset
 	isNew  bool // the producer was unknown before this batch
 }
@@ -78,7 +77,7 @@ func (m *history) key(key [16]byte) (offset record.Offset, ok bool) {
 	return 0, false
 }
 
-func (m *history) decide(h *entry.Batch) Outcome {
+func (m *history) decide(h *legacyBatch) Outcome {
 	sequenced := h.Producer != [16]byte{}
 	isNew := false
 	if sequenced {
@@ -103,13 +102,13 @@ func (m *history) decide(h *entry.Batch) Outcome {
 		case h.Epoch > epoch, h.FirstSeq == next:
 		case known >= 0:
 			p := batches[max(0, len(batches)-record.Window):][known]
-			return Outcome{Verdict: Duplicate, Count: h.Count, Offset: p.offset}
+			return outcomeAt(Duplicate, p.offset, h.Count)
 		default:
 			return Outcome{Verdict: Gap, Want: next}
 		}
 	}
-	o := Outcome{Verdict: Accepted, Count: h.Count, Offset: m.next}
-	if h.HasKey() {
+	o := PartOutcome{Verdict: Accepted, Offset: m.next}
+	if h.Key != (record.Key{}) {
 		if off, ok := m.key(h.Key); ok {
 			o.Verdict, o.Offset = Duplicate, off
 		} else {
@@ -122,20 +121,20 @@ func (m *history) decide(h *entry.Batch) Outcome {
 	if o.Verdict == Accepted {
 		m.next += record.Offset(h.Count)
 	}
-	return o
+	return outcomeAt(o.Verdict, o.Offset, h.Count)
 }
 
 // script makes batches that producers with a window in flight would send, through
 // failovers: in sequence, repeated, with other bounds, out of order, in old epochs.
 type script struct {
 	rng  *rand.Rand
-	sent map[[16]byte][]entry.Batch // recent batches of each producer
+	sent map[[16]byte][]legacyBatch // recent batches of each producer
 }
 
-func (s *script) next() entry.Batch {
+func (s *script) next() legacyBatch {
 	r := s.rng
 	if r.IntN(8) == 0 { // a batch without a producer, as if sent directly to a node
-		h := entry.Batch{Count: 1 + r.Uint32N(3)}
+		h := legacyBatch{Count: 1 + r.Uint32N(3)}
 		if r.IntN(2) == 0 {
 			h.Count, h.Key = 1, [16]byte{byte(1 + r.IntN(12))}
 		}
@@ -143,7 +142,7 @@ func (s *script) next() entry.Batch {
 	}
 	id := [16]byte{byte(1 + r.IntN(7))}
 	sent := s.sent[id]
-	h := entry.Batch{Producer: id, PrincipalHash: 1, Count: 1 + r.Uint32N(3)}
+	h := legacyBatch{Producer: id, PrincipalHash: 1, Count: 1 + r.Uint32N(3)}
 	if n := len(sent); n > 0 {
 		last := sent[n-1]
 		h.Epoch, h.FirstSeq = last.Epoch, last.FirstSeq+uint64(last.Count)
@@ -189,7 +188,7 @@ func TestDeduplicationMatchesItsModel(t *testing.T) {
 	seen := map[Verdict]int{}
 	for seed := *onceSeed; seed < *onceSeed+60; seed++ {
 		rng := rand.New(rand.NewPCG(seed, 0))
-		s := &script{rng: rng, sent: map[[16]byte][]entry.Batch{}}
+		s := &script{rng: rng, sent: map[[16]byte][]legacyBatch{}}
 		model := &history{producers: maxP, keys: maxK}
 		uninterrupted, restored := capped(New()), capped(New())
 		for i := range 600 {
@@ -222,8 +221,8 @@ func TestDeduplicationWindowSizes(t *testing.T) {
 		id[0], id[1], id[2], id[15] = byte(i), byte(i>>8), byte(i>>16), 1
 		return id
 	}
-	h := func(p int, seq uint64) *entry.Batch {
-		return &entry.Batch{Producer: id(p), PrincipalHash: 1, FirstSeq: seq, Count: 1}
+	h := func(p int, seq uint64) *legacyBatch {
+		return &legacyBatch{Producer: id(p), PrincipalHash: 1, FirstSeq: seq, Count: 1}
 	}
 	for p := range 4096 {
 		for seq := range uint64(6) {
@@ -232,19 +231,19 @@ func TestDeduplicationWindowSizes(t *testing.T) {
 	}
 	require.Equal(t, Outcome{Verdict: Gap, Want: 6}, m.decide(h(0, 0)), "the sixth newest batch is outside the window")
 	for seq := range uint64(5) {
-		require.Equal(t, Outcome{Verdict: Duplicate, Count: 1, Offset: record.Offset(1 + seq)}, m.decide(h(0, 1+seq)))
+		require.Equal(t, outcomeAt(Duplicate, record.Offset(1+seq), 1), m.decide(h(0, 1+seq)))
 	}
 	// A repeated batch does not keep its producer in the table, because it appends nothing.
 	require.Equal(t, Accepted, m.decide(h(4096, 0)).Verdict)
 	require.Equal(t, UnknownProducer, m.decide(h(0, 6)).Verdict)
 	require.Equal(t, Duplicate, m.decide(h(1, 5)).Verdict)
 
-	key := func(i int) *entry.Batch { return &entry.Batch{Key: id(i), Count: 1} }
+	key := func(i int) *legacyBatch { return &legacyBatch{Key: id(i), Count: 1} }
 	base := m.Next
 	for i := range 65536 {
 		require.Equal(t, Accepted, m.decide(key(i)).Verdict)
 	}
-	require.Equal(t, Outcome{Verdict: Duplicate, Count: 1, Offset: record.Offset(base)}, m.decide(key(0)))
+	require.Equal(t, outcomeAt(Duplicate, record.Offset(base), 1), m.decide(key(0)))
 	require.Equal(t, Accepted, m.decide(key(65536)).Verdict)
 	require.Equal(t, Accepted, m.decide(key(0)).Verdict, "an evicted key counts as new")
 	require.Equal(t, Duplicate, m.decide(key(2)).Verdict)

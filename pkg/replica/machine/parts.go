@@ -18,13 +18,13 @@ type PartOutcome struct {
 	Cause    int             // for a refusal: the index, in the batch, of the part that caused it
 }
 
-// decideParts returns the verdict on a batch with parts in the entry at index, and carries it out.
+// decideParts returns the verdict on a batch in the entry at index, and carries it out.
 func (m *Machine) decideParts(b *entry.Batch, index uint64, result *Result) Outcome {
-	o, first := m.checkSequence(b)
+	o, first := m.producers.check(b, len(b.Parts))
 	if o.Verdict != Accepted && o.Verdict != Duplicate {
 		return o
 	}
-	o.Offset, o.Parts = 0, make([]PartOutcome, len(b.Parts))
+	o.Parts = result.newParts(len(b.Parts))
 	if o.Verdict == Duplicate {
 		m.judgeRepeat(b, first, o.Parts)
 		return o
@@ -56,15 +56,17 @@ func (m *Machine) decideParts(b *entry.Batch, index uint64, result *Result) Outc
 	return o
 }
 
-// accept appends part i of a batch in the entry at index to t.
+// accept appends part i of a batch in the entry at index to t, which is nil until topics are enabled.
 func (m *Machine) accept(t *Topic, b *entry.Batch, i int, index uint64, result *Result) {
 	p := &b.Parts[i]
 	a := commitlog.Applied{
 		FirstOffset: uint64(m.Next), Count: p.Count, Index: index,
 		Pos: b.PartPos[i], Len: uint32(len(p.Records)), Timestamp: b.Timestamp,
 	}
-	m.topics.link(t, &a, p.Records)
-	m.Next = t.PositionAfter
+	if t != nil {
+		m.topics.link(t, &a, p.Records)
+	}
+	m.Next += record.Position(p.Count)
 	result.Accepted = append(result.Accepted, a)
 }
 
@@ -153,13 +155,13 @@ func (m *Machine) judgeGroup(b *entry.Batch, from, to int, out []PartOutcome) {
 }
 
 // FindDuplicates returns an outcome for each part of a group: a Duplicate if the machine knows the part by the group's
-// request key. term is that of the last applied entry.
-func (m *Machine) FindDuplicates(group []record.Part) (known []PartOutcome, term uint64) {
-	known = make([]PartOutcome, len(group))
+// request key.
+func (m *Machine) FindDuplicates(group []record.Part) []PartOutcome {
+	known := make([]PartOutcome, len(group))
 	if m.topics != nil {
 		m.markDuplicates(group, known)
 	}
-	return known, m.term
+	return known
 }
 
 // markDuplicates marks as duplicates the parts of a group that the machine knows by the group's request key. It returns how
@@ -181,8 +183,8 @@ func (m *Machine) markDuplicates(group []record.Part, out []PartOutcome) (known,
 
 // keyIn returns the key under which the machine remembers group[i], a part for t. The key depends on the topic's id,
 // so a request id does not match in another topic, nor in a later topic of the same name. The key does not depend on
-// the order of the group's topics. The first part for the default topic gets the request key unchanged, as a batch
-// without parts does.
+// the order of the group's topics. The first part for the default topic gets the request key unchanged, as a legacy
+// batch does.
 func keyIn(t *Topic, group []record.Part, i int) record.Key {
 	key, n := group[0].Key, 0
 	for j := range i {

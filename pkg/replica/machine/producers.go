@@ -15,18 +15,16 @@ const maxProducers = 4096
 type Outcome struct {
 	Verdict Verdict
 	Count   uint32
-	Offset  record.Offset // the offset of the first record, if accepted or duplicate
 	Want    uint64        // gap: the sequence that has to come next
 	Epoch   uint32        // fenced: the current epoch
-	Parts   []PartOutcome // the outcomes of the batch's parts, if accepted or duplicate
+	Parts   []PartOutcome // the outcomes of the batch's parts, if accepted, duplicate or copied
 	Marks   []Verdict     // the verdicts on the batch's marks, if it has any
 }
 
 // rememberedBatch is one appended batch of a producer.
 type rememberedBatch struct {
 	firstSeq uint64
-	// at is the offset of the first record. For a batch with parts it is the position at which the accepted
-	// parts begin.
+	// at is the position at which the accepted parts begin. For a legacy batch it is the offset of the first record.
 	at      uint64
 	skipped uint64 // a bit for each part that took no positions
 	count   uint32
@@ -72,7 +70,11 @@ func newProducers(max int) *producers {
 }
 
 // check returns the verdict on h without changing the table. For a duplicate it returns the remembered batch too.
-func (t *producers) check(h *entry.Batch) (_ Outcome, first rememberedBatch) {
+// parts is the number of parts that the table stores for h.
+func (t *producers) check(h *entry.Batch, parts int) (_ Outcome, first rememberedBatch) {
+	if h.Producer == [16]byte{} {
+		return Outcome{Verdict: Accepted, Count: h.Count}, first
+	}
 	p := t.byID[h.Producer]
 	switch {
 	case p == nil:
@@ -94,8 +96,8 @@ func (t *producers) check(h *entry.Batch) (_ Outcome, first rememberedBatch) {
 		return Outcome{Verdict: Accepted, Count: h.Count}, first
 	}
 	for _, r := range p.window[:p.kept] {
-		if r.firstSeq == h.FirstSeq && r.count == h.Count && int(r.parts) == len(h.Parts) {
-			return Outcome{Verdict: Duplicate, Offset: record.Offset(r.at), Count: r.count}, r
+		if r.firstSeq == h.FirstSeq && r.count == h.Count && int(r.parts) == parts {
+			return Outcome{Verdict: Duplicate, Count: r.count}, r
 		}
 	}
 	return Outcome{Verdict: Gap, Want: p.nextSeq}, first

@@ -32,16 +32,16 @@ type Mark struct {
 	Verdict string
 }
 
-// Batch is a batch in an entry. A batch with parts appears once for each part, with the part's count,
-// key and first sequence number.
+// Batch is a batch in an entry. It appears once for each part, with the part's count and first sequence number.
 type Batch struct {
 	entry.Batch
+	Key         record.Key    // the part's request key
 	Records     []byte        // points into the entry's data
 	Verdict     string        // "accepted", "duplicate", …; "unknown" where entries before it are missing
 	FirstOffset record.Offset // in its topic, of an accepted batch or of the one that a duplicate repeats
 
 	Topic    string          // empty if the leader refused the part
-	Part     *record.Part    // nil for a batch without parts
+	Part     *record.Part    // never nil
 	TopicID  uint64          // set only if the batch was accepted
 	Position record.Position // set only if the batch was accepted
 }
@@ -155,15 +155,12 @@ func (r *replayer) entry(f *commitlog.Frame) *Entry {
 	return e
 }
 
-// add appends the batch h of the entry, or each of its parts, and its marks.
+// add appends the parts and marks of the batch h.
 func (e *Entry) add(h *entry.Batch) {
 	for _, m := range h.Marks {
 		e.Marks = append(e.Marks, Mark{m, VerdictUnknown})
 	}
-	b := Batch{Batch: *h, Records: e.Data[h.Pos : h.Pos+h.Len], Verdict: VerdictUnknown, Topic: record.DefaultTopic}
-	if h.Parts == nil && h.Marks == nil {
-		e.Batches = append(e.Batches, b)
-	}
+	b := Batch{Batch: *h, Verdict: VerdictUnknown}
 	b.Parts, b.PartPos = slices.Clone(h.Parts), nil // the decoder may use them again
 	for i, p := range b.Parts {
 		b.Part, b.Topic, b.Count, b.Key, b.Records = &b.Parts[i], p.Topic, p.Count, p.Key, p.Records
@@ -193,14 +190,14 @@ func (r *replayer) decide(e *Entry, typ raft.LogType) {
 		if outcome.Marks != nil {
 			continue
 		}
-		n := max(1, len(batches[0].Parts))
+		n := len(batches[0].Parts)
 		for i := range n {
-			b, out := &batches[i], machine.PartOutcome{Verdict: outcome.Verdict, Offset: outcome.Offset}
+			b, out := &batches[i], machine.PartOutcome{Verdict: outcome.Verdict}
 			if outcome.Parts != nil {
 				out = outcome.Parts[i]
 			}
 			b.Verdict = out.Verdict.String()
-			if b.Part != nil && b.Part.Done != nil {
+			if b.Part.Done != nil {
 				marks[0].Verdict, marks = b.Verdict, marks[1:]
 			}
 			if out.Verdict == machine.Accepted || out.Verdict == machine.Duplicate {

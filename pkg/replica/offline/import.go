@@ -224,21 +224,19 @@ func (i *importer) createTopics() error {
 
 // add puts a batch into the entry being gathered.
 func (i *importer) add(b *export.Batch) error {
-	if topic := cmp.Or(b.Topic, record.DefaultTopic); i.ages[topic] > 0 && i.im.Now.Sub(time.Unix(0, b.Timestamp)) > i.ages[topic] {
-		i.expired[topic] += uint64(b.Count)
+	if age := i.ages[b.Topic]; age > 0 && i.im.Now.Sub(time.Unix(0, b.Timestamp)) > age {
+		i.expired[b.Topic] += uint64(b.Count)
 	}
-	h := entry.Batch{Count: b.Count, Timestamp: b.Timestamp}
-	if i.batches > 0 && len(i.data)+entry.HeaderSize(false)+len(b.Records) > entry.FullBytes {
+	h := entry.Batch{
+		Count: b.Count, Timestamp: b.Timestamp, Parts: []record.Part{{Topic: b.Topic, Count: b.Count, Records: b.Records}},
+		Legacy: i.x.Header.Topics == nil, // an export of version 1 does not enable topics
+	}
+	if i.batches > 0 && len(i.data)+h.Size() > entry.FullBytes {
 		if err := i.finishEntry(); err != nil {
 			return err
 		}
 	}
-	if b.Topic == "" {
-		i.data = append(entry.AppendHeader(i.data, &h, len(b.Records)), b.Records...)
-	} else {
-		h.Parts = []record.Part{{Topic: b.Topic, Count: b.Count, Records: b.Records}}
-		i.data = entry.AppendParts(i.data, &h)
-	}
+	i.data = entry.AppendParts(i.data, &h)
 	i.batches++
 	if i.im.Progress != nil {
 		return i.im.Progress(i.x.Reached() - uint64(i.x.Header.First))

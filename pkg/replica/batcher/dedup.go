@@ -1,0 +1,290 @@
+package batcher
+
+import (
+	"bytes"
+	"errors"
+	"math"
+	"slices"
+
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+// The state machine decides whether a batch is a duplicate, by its sequence and its request keys (I4 in replica's
+// DESIGN.md). It sees neither the batches in flight nor stored records. This file has the leader's checks that need them:
+//
+//	before the queue   has the machine forgotten the producer of a resent batch?
+//	                   does a request id belong to other records, where a later refusal would do harm?
+//	after the commit   at which offsets are the parts of a resent batch?
+//	                   does a duplicate have the same records as its original?
+
+// maxPosition is a position after every record.
+const maxPosition record.Position = math.MaxUint64
+
+// topicKey is a request key within one topic.
+type topicKey struct {
+	key   record.Key
+	topic string
+}
+
+// request is what a group with a request id sends to one topic.
+type request struct {
+	topicKey
+	group       []record.Part
+	conflicting bool // other records with this key were in flight when this request arrived
+}
+
+// inFlight indexes the batches that are queued or proposed. A batch leaves it only after the machine has applied it, or
+// it has failed. So a check that looks here first, and then asks the machine, misses no batch.
+type inFlight struct {
+	producers map[[16]byte]int      // the number of batches of each producer
+	requests  map[topicKey]*request // the newest request of each key
+}
+
+func (f *inFlight) add(p *PendingBatch) {
+	if p.batch.Producer != [16]byte{} {
+		f.producers[p.batch.Producer]++
+	}
+	for i := range p.requests {
+		f.requests[p.requests[i].topicKey] = &p.requests[i]
+	}
+}
+
+func (f *inFlight) remove(p *PendingBatch) {
+	if id := p.batch.Producer; f.producers[id] > 1 {
+		f.producers[id]--
+	} else {
+		delete(f.producers, id)
+	}
+	for i := range p.requests {
+		if q := &p.requests[i]; f.requests[q.topicKey] == q {
+			delete(f.requests, q.topicKey)
+		}
+	}
+}
+
+// findRequest returns the newest request in flight that has the key.
+func (b *Batcher) findRequest(key topicKey) (*request, bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	q, ok := b.inFlight.requests[key]
+	return q, ok
+}
+
+// checkResent refuses a resent batch if m may have forgotten an earlier attempt by the time it applies this one. The
+// machine cannot detect that itself: at sequence 0, a forgotten producer looks new. m is locked, and mu is held.
+func (b *Batcher) checkResent(p *PendingBatch, m *machine.Machine) error {
+	if err := b.bindToTerm(p, m); err != nil {
+		return err
+	}
+	if !m.CanRecognize(p.batch.Producer, *p.batch.SentAt, b.inFlight.producers) {
+		return &UnknownProducerError{}
+	}
+	return nil
+}
+
+// bindToTerm notes that p is checked against m. The check holds for one term, since other leaders may append later. It
+// returns ErrDraining while a new leader has yet to apply the entries of earlier terms.
+func (b *Batcher) bindToTerm(p *PendingBatch, m *machine.Machine) error {
+	if p.term == 0 {
+		p.term = b.cfg.Term()
+	}
+	if m.Term() != p.term {
+		return ErrDraining
+	}
+	return nil
+}
+
+// checkRequests fills in p.requests, and refuses the reuse of a request id where that cannot wait for the commit.
+// keyedMu is held.
+func (b *Batcher) checkRequests(p *PendingBatch) error {
+	batch := &p.batch
+	if batch.Legacy {
+		if err := b.checkLegacyReuse(&batch.Parts[0]); err != nil {
+			return err
+		}
+	}
+	for at, group := range record.Groups(batch.Parts) {
+		if !hasKey(group[0]) || group[0].Refused {
+			continue
+		}
+		more := b.appendRequests(p.requests, group)
+		err := b.checkDone(p, group, more[len(p.requests):])
+		switch _, isReused := errors.AsType[*ReusedError](err); {
+		case err == nil:
+			p.requests = more
+		case isReused && batch.Producer != [16]byte{}: // the sequence must advance
+			batch.Parts, batch.refusals = slices.Clone(batch.Parts), slices.Clone(batch.refusals) // they are the caller's
+			batch.Refuse(at, len(group), err)
+		default:
+			return err
+		}
+	}
+	return nil
+}
+
+// appendRequests appends a request for each topic of a group to the earlier requests of its batch.
+func (b *Batcher) appendRequests(requests []request, group []record.Part) []request {
+	from := len(requests)
+	for i := range group {
+		q := request{topicKey: topicKey{group[0].Key, group[i].Topic}, group: group}
+		if _, isListed := lastWith(requests[from:], q.topicKey); isListed {
+			continue
+		}
+		last, ok := lastWith(requests[:from], q.topicKey)
+		if !ok {
+			last, ok = b.findRequest(q.topicKey)
+		}
+		q.conflicting = ok && (last.conflicting || !slices.EqualFunc(recordsFor(q.topic, last.group), recordsFor(q.topic, group), hasSameRecords))
+		requests = append(requests, q)
+	}
+	return requests
+}
+
+func lastWith(requests []request, key topicKey) (*request, bool) {
+	for i := range slices.Backward(requests) {
+		if requests[i].topicKey == key {
+			return &requests[i], true
+		}
+	}
+	return nil, false
+}
+
+// recordsFor returns the records of each part of a group that is for the topic.
+func recordsFor(topic string, group []record.Part) (records [][]byte) {
+	for i := range group {
+		if group[i].Topic == topic {
+			records = append(records, group[i].Records)
+		}
+	}
+	return records
+}
+
+// checkDone returns a *ReusedError if a group finishes an input record, and its request id belongs to other records in
+// the log or in flight. The machine would finish the input without appending its output (I32).
+func (b *Batcher) checkDone(p *PendingBatch, group []record.Part, requests []request) error {
+	if group[0].Done == nil {
+		return nil
+	}
+	m := b.cfg.State.LockMachine()
+	known, err := m.FindDuplicates(group), b.bindToTerm(p, m)
+	b.cfg.State.UnlockMachine()
+	for i, o := range known {
+		if err == nil && o.Verdict == machine.Duplicate {
+			err = b.compareStored(&group[i], o.Offset, maxPosition)
+		}
+	}
+	if err == nil && slices.ContainsFunc(requests, func(q request) bool { return q.conflicting }) {
+		return &ReusedError{InFlight: true}
+	}
+	return err
+}
+
+// locate turns the repeated parts among outcomes into duplicates, by looking their offsets up in the index.
+// A part stays Repeated if retention or damage has removed its record from the index.
+func (b *Batcher) locate(outcomes []machine.Outcome) {
+	for _, o := range outcomes {
+		for i, p := range o.Parts {
+			if p.Verdict != machine.Repeated {
+				continue
+			}
+			if a, err := b.cfg.Log.BatchAt(uint64(p.Position)); err == nil && a.FirstOffset == uint64(p.Position) {
+				o.Parts[i] = machine.PartOutcome{Verdict: machine.Duplicate, Offset: record.Offset(a.Link.Offset), Resent: true}
+			}
+		}
+	}
+}
+
+// checkDuplicate returns the final error of the group that begins at part at of an applied batch, or nil if its records
+// are in the log. Without the comparison, other records under a known request id would be acknowledged but not stored.
+func (b *Batcher) checkDuplicate(p *PendingBatch, at int, group []record.Part) error {
+	first := p.res.Parts[at]
+	if e, ok := errors.AsType[*TopicError](first.Err); ok && e.Verdict == machine.KeyReused &&
+		b.compareStored(&p.batch.Parts[e.Part], e.Next, p.res.Position) == nil {
+		return &PartialRetryError{Topic: e.Topic, Offset: e.Next}
+	}
+	if first.Err != nil || !first.Duplicate || first.Resent || !hasKey(group[0]) {
+		return first.Err
+	}
+	for i := range group {
+		if err := b.compareStored(&group[i], p.res.Parts[at+i].Offset, p.res.Position); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// compareStored returns a *ReusedError if the records at an offset of the part's topic differ from the part's. It
+// ignores records at or above end, which belong to a new topic of the same name. Deleted or corrupt records count as
+// equal.
+func (b *Batcher) compareStored(part *record.Part, offset record.Offset, end record.Position) error {
+	var stored []record.Batch
+	t, err := b.cfg.Topics.Find(part.Topic)
+	if err == nil {
+		stored, err = b.cfg.Topics.Read(t, offset, 1, func(n int) []byte { return make([]byte, n) })
+	}
+	if err == nil && len(stored) > 0 && stored[0].Position < end &&
+		!hasSameRecords(record.Slice(stored[0].Records, uint64(offset-stored[0].First), uint64(stored[0].Count)), part.Records) {
+		return &ReusedError{Offset: offset}
+	}
+	return nil
+}
+
+// hasSameRecords reports whether two batches have the same records in the same order. Malformed ones count as equal.
+func hasSameRecords(a, b []byte) bool {
+	for len(a) > 0 && len(b) > 0 {
+		x, restA, errA := record.Cut(a)
+		y, restB, errB := record.Cut(b)
+		if errA != nil || errB != nil {
+			return true
+		}
+		if !isSameRecord(x, y) {
+			return false
+		}
+		a, b = restA, restB
+	}
+	return len(a) == len(b)
+}
+
+// isSameRecord reports whether two records have the same value, key and headers. The encoding, the order of headers,
+// timestamps and unknown fields make no difference: they may change between two tries of one client.
+func isSameRecord(a, b []byte) bool {
+	return bytes.Equal(a, b) || record.Check(a) != nil || record.Check(b) != nil || slices.Equal(contentOf(a), contentOf(b))
+}
+
+// contentOf returns the key and value of a valid record, and then those of its headers, sorted.
+func contentOf(rec []byte) [][2]string {
+	const value, key, header, headerKey, headerValue = 1, 5, 6, 1, 2 // the fields of log.v1.Record and log.v1.Header
+	content := [][2]string{{lastField(rec, key), lastField(rec, value)}}
+	for _, h := range fields(rec, header) {
+		content = append(content, [2]string{lastField(h, headerKey), lastField(h, headerValue)})
+	}
+	slices.SortFunc(content[1:], func(a, b [2]string) int { return slices.Compare(a[:], b[:]) })
+	return content
+}
+
+// lastField returns the value of a singular field. In protobuf, the last occurrence counts.
+func lastField(message []byte, number protowire.Number) string {
+	if all := fields(message, number); len(all) > 0 {
+		return string(all[len(all)-1])
+	}
+	return ""
+}
+
+// fields returns the values of a length-delimited field of a protobuf message.
+func fields(message []byte, number protowire.Number) (values [][]byte) {
+	for {
+		num, typ, n := protowire.ConsumeField(message)
+		if n < 0 {
+			return values
+		}
+		if num == number && typ == protowire.BytesType {
+			_, _, tag := protowire.ConsumeTag(message)
+			value, _ := protowire.ConsumeBytes(message[tag:])
+			values = append(values, value)
+		}
+		message = message[n:]
+	}
+}

@@ -1,0 +1,43 @@
+package entry
+
+import (
+	"fmt"
+
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// A legacy batch has the layout from before topics, which every version reads. It has one part, for the default topic.
+// The part's request key is in the batch's header, and its records are the batch's body.
+
+// CheckLegacy returns a *record.InvalidError unless the legacy layout can store the parts.
+func CheckLegacy(parts []record.Part) error {
+	if len(parts) != 1 || parts[0].Topic != record.DefaultTopic || parts[0].Conditional || parts[0].Refused || parts[0].Done != nil {
+		return &record.InvalidError{Field: "parts", Why: "a legacy batch has one plain part, for the default topic"}
+	}
+	if parts[0].Key != (record.Key{}) && parts[0].Count != 1 {
+		return &record.InvalidError{Field: "request_key", Why: "a keyed batch holds one record"}
+	}
+	return nil
+}
+
+func legacySize(p *record.Part) int {
+	if p.Key != (record.Key{}) {
+		return batchFixedBytes + keyBytes + len(p.Records)
+	}
+	return batchFixedBytes + len(p.Records)
+}
+
+func appendLegacy(dst []byte, h *Batch, extra int) []byte {
+	p := &h.Parts[0]
+	return append(appendHeader(dst, h, flagIf(p.Key != record.Key{}, flagKeyed), len(p.Records)+extra), p.Records...)
+}
+
+// decodeLegacy fills in the part of h. key is empty if the header has none.
+func (h *Batch) decodeLegacy(key, body []byte) error {
+	p := record.Part{Topic: record.DefaultTopic, Count: h.Count, Records: body}
+	if copy(p.Key[:], key) > 0 && (p.Key == record.Key{} || p.Count != 1) {
+		return fmt.Errorf("%w: keyed batch at %d", ErrMalformed, h.Pos)
+	}
+	h.Legacy, h.Parts, h.PartPos = true, append(h.Parts, p), append(h.PartPos, h.Pos)
+	return nil
+}
