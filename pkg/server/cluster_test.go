@@ -10,10 +10,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/logd-io/logd/internal/testutil"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
@@ -352,4 +354,73 @@ func TestARemovalThatLeavesNoLiveMajorityIsRefused(t *testing.T) {
 	r.updateView(func(v *replica.View) { v.Peers[3].Voter = true })
 	require.NoError(t, remove(otherID))
 	require.Equal(t, []string{fourth, third, otherID, otherID}, r.removed)
+}
+
+// fixedRemoval is a replica whose removals all return err.
+type fixedRemoval struct {
+	server.Replica
+	err error
+}
+
+func (r fixedRemoval) RemovePeerFrom(context.Context, string, []replica.Peer) error { return r.err }
+
+func TestARemovalThatMayTakeEffectLogsItsCaller(t *testing.T) {
+	for outcome, lines := range map[error]int{nil: 1, replica.ErrOutcomeUnknown: 1, replica.ErrDraining: 0} {
+		log := new(testutil.Log)
+		r := start(t, func(c *server.Config) {
+			c.Replica, c.Logger = fixedRemoval{c.Replica, outcome}, hclog.New(&hclog.LoggerOptions{Output: log})
+		})
+		_, err := r.admin().RemovePeer(ctxOf(t), &nodev1.RemovePeerRequest{Id: otherID})
+		require.Equal(t, outcome == nil, err == nil, err)
+		require.Len(t, log.With("removed", "by=", "node="+otherID), lines, outcome)
+	}
+}
+
+// fakeKeyring records its calls.
+type fakeKeyring struct{ calls []string }
+
+func (r *fakeKeyring) record(call string) (*nodev1.Keyring, error) {
+	r.calls = append(r.calls, call)
+	return &nodev1.Keyring{Members: 3}, nil
+}
+
+func (r *fakeKeyring) ListKeys() (*nodev1.Keyring, error) { return r.record("list") }
+func (r *fakeKeyring) InstallKey(key []byte) (*nodev1.Keyring, error) {
+	return r.record("install " + string(key))
+}
+func (r *fakeKeyring) UseKey(id string, force bool) (*nodev1.Keyring, error) {
+	if force {
+		id += " forced"
+	}
+	return r.record("use " + id)
+}
+func (r *fakeKeyring) RemoveKey(id string, force bool) (*nodev1.Keyring, error) {
+	if !force {
+		return nil, apierr.Invalid{Why: "in use"}
+	}
+	return r.record("remove " + id)
+}
+
+func TestKeyring(t *testing.T) {
+	k := &fakeKeyring{}
+	r := start(t, func(c *server.Config) { c.Keyring = k })
+	a := r.admin()
+	got, err := a.ListKeys(ctxOf(t), &nodev1.ListKeysRequest{})
+	require.NoError(t, err)
+	require.Equal(t, uint32(3), got.Members)
+	_, err = a.InstallKey(ctxOf(t), &nodev1.InstallKeyRequest{Key: []byte("k")})
+	require.NoError(t, err)
+	_, err = a.UseKey(ctxOf(t), &nodev1.UseKeyRequest{Id: "1", Force: true})
+	require.NoError(t, err)
+	_, err = a.RemoveKey(ctxOf(t), &nodev1.RemoveKeyRequest{Id: "2"})
+	require.Equal(t, apierr.ReasonInvalid, apierr.ReasonOf(err))
+	require.Equal(t, []string{"list", "install k", "use 1 forced"}, k.calls)
+	for _, role := range []tlsconf.Role{tlsconf.RoleClient, tlsconf.RoleProxy, tlsconf.RoleStorage} {
+		_, err := nodev1.NewNodeClient(r.dial(role, "x")).UseKey(ctxOf(t), &nodev1.UseKeyRequest{Id: "1"})
+		require.ErrorContains(t, err, "may not call this method", role)
+	}
+	require.Len(t, k.calls, 3)
+
+	_, err = start(t).admin().ListKeys(ctxOf(t), &nodev1.ListKeysRequest{})
+	require.Equal(t, apierr.ReasonInvalid, apierr.ReasonOf(err))
 }

@@ -14,14 +14,14 @@ import (
 	"github.com/logd-io/logd/internal/settings/defaults"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/authz"
-	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
-	"github.com/logd-io/logd/pkg/replica"
-	"github.com/logd-io/logd/pkg/replica/catalog"
-	"github.com/logd-io/logd/pkg/replica/dispatch"
-	"github.com/logd-io/logd/pkg/replica/entry"
-	"github.com/logd-io/logd/pkg/replica/machine"
-	"github.com/logd-io/logd/pkg/replica/repair"
+	"github.com/logd-io/logd/pkg/server/internal/cluster"
+	"github.com/logd-io/logd/pkg/server/internal/consumers"
+	"github.com/logd-io/logd/pkg/server/internal/mirror"
+	"github.com/logd-io/logd/pkg/server/internal/produce"
+	"github.com/logd-io/logd/pkg/server/internal/progress"
+	"github.com/logd-io/logd/pkg/server/internal/read"
+	"github.com/logd-io/logd/pkg/server/internal/topics"
 	"github.com/logd-io/logd/pkg/telemetry"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
@@ -51,87 +51,30 @@ const (
 	minPingInterval = 5 * time.Second // peers that ping more often are disconnected
 )
 
-// Replica is the part of the replicated log that the services use.
+// Replica is what the services together need of a replica.Replica.
 type Replica interface {
-	// Submit queues batches in the order of the calls. It does not wait for Raft.
-	Submit(b replica.Batch) (PendingBatch, error)
-	// OffsetOf returns the offset of the record with a request key, if the key is known.
-	OffsetOf(key [16]byte) (offset record.Offset, known bool)
-	// FindDuplicates marks the parts of a group whose request key is known as duplicates. It needs the leader.
-	FindDuplicates(group []record.Part) ([]machine.PartOutcome, error)
-	WaitPosition(ctx context.Context, position record.Position, bound time.Duration) error
-	// CompareHash returns this node's hash of the state at an entry that was announced for comparison. name is the
-	// certificate name of the asking peer, and digest is that peer's hash.
-	CompareHash(name string, index, digest uint64) (known bool, own uint64, err error)
-	// ReadIndex returns the position that a linearizable read has to see. It needs the leader.
-	ReadIndex(ctx context.Context) (record.Position, error)
-	// Topics returns the catalog, which reads the log by topic and offset, even before topics are enabled.
-	Topics() *catalog.Catalog
-	TopicLimits() replica.TopicLimits
-	// EnableTopics returns at once if topics are enabled. Otherwise it needs the leader, as the three
-	// methods below do.
-	EnableTopics(ctx context.Context) error
-	CreateTopic(ctx context.Context, name string, c record.TopicConfig, creator uint64) error
-	UpdateTopic(ctx context.Context, name string, c record.TopicConfig, fields record.TopicFields) error
-	DeleteTopic(ctx context.Context, name string, id uint64) error
-	// StartTopic, ChangeMirror and Copy serve a mirror. They need the leader.
-	StartTopic(ctx context.Context, name string, first record.Offset) error
-	ChangeMirror(ctx context.Context, c entry.MirrorChange) (machine.Verdict, error)
-	Copy(ctx context.Context, source string, batches []entry.CopiedBatch) error
-	// Consumers serves cursors and queues on the leader.
-	Consumers() *dispatch.Dispatcher
-	View() replica.View
-	// Changes returns a channel that is closed at the next change of View.
-	Changes() <-chan struct{}
-	Stats() replica.Stats
-	// Peers returns the configuration, which may be newer than the one in View.
-	Peers() []replica.Peer
-	AddNonvoter(ctx context.Context, id string) error
-	// RemovePeerFrom removes a node for good. It returns replica.ErrPeersChanged unless the configuration equals peers.
-	RemovePeerFrom(ctx context.Context, id string, peers []replica.Peer) error
-	Transfer(ctx context.Context, target string) error
-	// PassTransfer, called on a follower, asks the leader to transfer leadership. It returns the next leader.
-	PassTransfer(ctx context.Context, target string) (leader string, err error)
-	// ForceVote makes this node vote although it lacks entries that it had acknowledged. It needs no leader.
-	ForceVote(ctx context.Context) (replica.ForcedVote, error)
-	// Entries and NewestCheckpoint return data from this node's disk, with which a peer repairs its own.
-	// They need no Raft.
-	Entries(first, last uint64, maxBytes int) (repair.Extract, error)
-	// NewestCheckpoint returns the newest checkpoint at or below max. Its Index is 0 if there is none.
-	NewestCheckpoint(max uint64) (repair.Checkpoint, error)
+	cluster.Raft
+	cluster.State
+	cluster.Store
+	consumers.Replica
+	mirror.Replica
+	produce.Replica
+	progress.Replica
+	read.Replica
+	topics.Replica
 }
 
-// PendingBatch is a submitted batch. Result is valid once Done is closed.
-type PendingBatch interface {
-	Done() <-chan struct{}
-	Result() (replica.Result, error)
-}
+// The types of the services that a Config refers to.
+type (
+	PendingBatch = produce.PendingBatch
+	Log          = progress.Log
+	ReadPoint    = progress.ReadPoint
+	Promises     = cluster.Promises
+	Keyring      = cluster.Keyring
+)
 
-// Log holds the records of all topics by position, in the half-open range [Lowest, Visible).
-type Log interface {
-	Visible() uint64
-	Lowest() uint64
-	// Wait blocks until the record at the given position is readable.
-	Wait(ctx context.Context, off uint64) error
-	// ReadInto returns complete batches, starting with the one that contains the given position. It calls the given
-	// function to allocate memory for data that it reads from the disk.
-	ReadInto(off uint64, maxBytes int, alloc func(n int) []byte) ([]commitlog.RecordBatch, error)
-}
-
-// Promises keeps the node's one promise about its cluster (package bootstrap).
-type Promises interface {
-	// Grant returns when the promise is on disk. It grants an identical promise again, and
-	// refuses a different one.
-	Grant(ctx context.Context, clusterID, initiator string, servers []string) error
-}
-
-// Keyring lists and changes the gossip keys of all members. Its methods may block for some seconds.
-type Keyring interface {
-	ListKeys() (*nodev1.Keyring, error)
-	InstallKey(key []byte) (*nodev1.Keyring, error)
-	UseKey(id string, force bool) (*nodev1.Keyring, error)
-	RemoveKey(id string, force bool) (*nodev1.Keyring, error)
-}
+// ErrDiskLow is the result of Config.Probe for a node that responds, but is below its reserve of disk space.
+var ErrDiskLow = cluster.ErrDiskLow
 
 // Config holds the dependencies and limits of a Server. Zero limits mean the defaults.
 type Config struct {
@@ -163,7 +106,7 @@ type Config struct {
 	// Autopilot returns this node's assessment of the servers while it leads, and nil otherwise.
 	// Nil: Stats omits it.
 	Autopilot func() *nodev1.Autopilot
-	// Probe probes another node. It returns nil if the node answers, ErrDiskLow if it answers but is low on disk
+	// Probe probes another node. It returns nil if the node responds, ErrDiskLow if it responds but is low on disk
 	// space, and another error otherwise. Nil: no node is probed before a removal.
 	Probe func(ctx context.Context, id string) error
 	// Readers counts the calls that read. Nil: they are not counted.
@@ -222,7 +165,12 @@ func (c *Config) setDefaults() {
 	if c.DeclaredTopic == nil {
 		c.DeclaredTopic = func(string) (record.TopicConfig, bool) { return record.TopicConfig{}, false }
 	}
-	if c.Addresses == nil {
-		c.Addresses = func(string) string { return "" }
+}
+
+// address returns the RPC address of the node with that id, or "" if it is unknown.
+func (c *Config) address(id string) string {
+	if id == "" || c.Addresses == nil {
+		return ""
 	}
+	return c.Addresses(id)
 }

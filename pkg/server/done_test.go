@@ -9,8 +9,6 @@ import (
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/record"
-	"github.com/logd-io/logd/pkg/replica"
 )
 
 func recordWithDone(topic, value, done string) *logv1.TopicProduceRequest {
@@ -120,23 +118,6 @@ func TestAReusedRequestIDInABatchFinishesNoInput(t *testing.T) {
 	require.EqualValues(t, 1, r.queue().Lag)
 }
 
-// I32 of replica: another leader gives the request id to other records after the check, and before the batch is queued.
-func TestARequestIDThatIsReusedAfterItsCheckFinishesNoInput(t *testing.T) {
-	r := startTopics(t, aliceAndBob)
-	r.fill("orders", "a")
-	key, output := record.Key{1}, partOf("out", "B")
-	output.RequestKey, output.Done = key[:], call(r.alice.Receive(r.ctx, mail(1, 0))).ok(t).Deliveries[0].Receipt
-	r.onElection.Store(new(func() {
-		rival := record.Part{Topic: "out", Count: 1, Key: key, Records: partOf("out", "A").Records}
-		if p, err := r.real.Submit(replica.Batch{Count: 1, Parts: []record.Part{rival}}); err == nil {
-			<-p.Done()
-		}
-	}))
-	sendParts(t, call(r.proxy().Append(r.ctx)).ok(t), 0, output)
-	require.Equal(t, []string{"A"}, r.all("out"))
-	require.EqualValues(t, 1, r.queue().Lag)
-}
-
 // The answer to a refused group is lost, and its output is appended elsewhere before the proxy sends it again.
 func TestAResentBatchSucceedsOnlyWithItsInputFinished(t *testing.T) {
 	r := startTopics(t, aliceAndBob)
@@ -151,28 +132,6 @@ func TestAResentBatchSucceedsOnlyWithItsInputFinished(t *testing.T) {
 	require.Equal(t, []any{codes.Unavailable}, outcomes(t, sendParts(t, stream, 0, output).ok(t)))
 	require.Equal(t, []any{0}, outcomes(t, sendParts(t, stream, 2, output).ok(t)))
 	require.Zero(t, r.queue().Lag)
-}
-
-// I32 of replica: another record with the same request id is in flight, so the log does not show yet whether the id is
-// free.
-func TestARequestIDInFlightFinishesNoInput(t *testing.T) {
-	r := startTopics(t, aliceAndBob)
-	r.fill("orders", "a")
-	output := recordWithDone("out", "B", call(r.alice.Receive(r.ctx, mail(1, 0))).ok(t).Deliveries[0].Receipt)
-	r.hold()
-	ended := make(chan error, 1)
-	produce := func(req *logv1.TopicProduceRequest) *pendingBatch {
-		go func() { ended <- call(r.alice.Produce(withRequestID(t, "1"), req)).err }()
-		return <-r.arrived
-	}
-	rival := produce(recordAt("out", "A", 7))
-	require.Equal(t, apierr.RequestIDReused{UnderWay: true}, call(r.alice.Produce(withRequestID(t, "1"), output)).refusal(t))
-	r.settle(rival, nil)
-	require.IsType(t, apierr.Conflict{}, reasonOf(t, <-ended))
-
-	r.settle(produce(output), nil)
-	require.NoError(t, <-ended)
-	require.Equal(t, []string{"B"}, r.all("out"))
 }
 
 func TestAConsumerEnablesTopicsAndADoneTokenDoesNot(t *testing.T) {

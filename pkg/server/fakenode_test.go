@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
@@ -56,13 +57,10 @@ type node struct {
 	ckpt        repair.Checkpoint
 	confirm     func(context.Context) (record.Position, error) // what ReadIndex does, if set
 	waits       atomic.Int64                                   // how many calls are blocked in Wait
-	keys        map[[16]byte]uint64                            // offsets by request key
-	justElected bool                                           // just elected: OffsetOf knows no keys
 }
 
 func newNode() *node {
 	n := &node{
-		keys: make(map[[16]byte]uint64),
 		grew: make(chan struct{}), changed: make(chan struct{}), arrived: make(chan *pendingBatch, 1024),
 		view: replica.View{
 			ClusterID: cluster, Term: 4, LeaderID: selfID, Ready: true, IsLeader: true, State: replica.StateLeader,
@@ -93,28 +91,14 @@ func (n *node) Submit(b replica.Batch) (server.PendingBatch, error) {
 
 func (n *node) commitLocked(p *pendingBatch) {
 	p.res.FirstOffset, p.res.Count = record.Offset(n.next), p.batch.Count
-	if p.batch.Key != [16]byte{} {
-		if off, ok := n.keys[p.batch.Key]; ok {
-			p.res.FirstOffset, p.res.Duplicate = record.Offset(off), true
-			close(p.done)
-			return
-		}
-		n.keys[p.batch.Key] = n.next
-	}
+	p.res.Parts = []replica.PartResult{{Offset: p.res.FirstOffset}}
 	n.batches = append(n.batches, commitlog.RecordBatch{
-		FirstOffset: n.next, Count: p.batch.Count, Timestamp: p.batch.Timestamp, Records: p.batch.Records,
+		FirstOffset: n.next, Count: p.batch.Count, Timestamp: p.batch.Timestamp, Records: p.batch.Parts[0].Records,
 	})
 	n.next += uint64(p.batch.Count)
 	close(n.grew)
 	n.grew = make(chan struct{})
 	close(p.done)
-}
-
-func (n *node) OffsetOf(key [16]byte) (record.Offset, bool) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	off, ok := n.keys[key]
-	return record.Offset(off), ok && !n.justElected
 }
 
 // settle commits a held batch, or ends it with err.
@@ -134,7 +118,7 @@ func (n *node) put(values ...string) {
 	recs := batch(0, values...).Records
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.commitLocked(&pendingBatch{batch: replica.Batch{Count: uint32(len(values)), Records: recs}, done: make(chan struct{})})
+	n.commitLocked(&pendingBatch{batch: replica.LegacyBatch(uint32(len(values)), recs, 0), done: make(chan struct{})})
 }
 
 // encoded returns a record as the log has it: value and timestamp.
@@ -305,3 +289,91 @@ func (n *node) confirmWith(f func(context.Context) (record.Position, error)) {
 func (*node) Copy(context.Context, string, []entry.CopiedBatch) error { return errors.ErrUnsupported }
 
 func (*node) StartTopic(context.Context, string, record.Offset) error { return errors.ErrUnsupported }
+
+// plainLog presents the fake node to the catalog as a log without topics.
+type plainLog struct{ *node }
+
+func (plainLog) BatchAt(uint64) (commitlog.Applied, error) { return commitlog.Applied{}, nil }
+func (plainLog) BytesBelow(uint64) int64                   { return 0 }
+func (plainLog) Stats() commitlog.Stats                    { return commitlog.Stats{} }
+
+func (plainLog) ReadChain(commitlog.Chain, uint64, int, func(int) []byte) ([]commitlog.RecordBatch, error) {
+	return nil, errors.ErrUnsupported
+}
+
+func (plainLog) FindInChain(commitlog.Chain, uint64) (commitlog.Applied, error) {
+	return commitlog.Applied{}, errors.ErrUnsupported
+}
+
+func (plainLog) SeekChain(commitlog.Chain, uint64) (offset, bytes uint64, err error) {
+	return 0, 0, errors.ErrUnsupported
+}
+
+func (n *node) Topics() *catalog.Catalog { return n.topics }
+
+func (n *node) Visible() uint64 {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.next
+}
+
+func (n *node) Lowest() uint64 {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.lowest
+}
+
+func (n *node) waiting() int64 { return n.waits.Load() }
+
+func (n *node) Wait(ctx context.Context, off uint64) error {
+	n.waits.Add(1)
+	defer n.waits.Add(-1)
+	for {
+		n.mu.Lock()
+		next, grew := n.next, n.grew
+		n.mu.Unlock()
+		if off < next {
+			return nil
+		}
+		if err := wait.For(ctx, grew); err != nil {
+			return err
+		}
+	}
+}
+
+// ReadInto copies every batch into the reader's memory, as a real log does when it reads from disk.
+func (n *node) ReadInto(off uint64, maxBytes int, room func(int) []byte) ([]commitlog.RecordBatch, error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if off < n.lowest || off >= n.next {
+		return nil, &commitlog.OutOfRangeError{Offset: off, Lowest: n.lowest, Next: n.next}
+	}
+	var got []commitlog.RecordBatch
+	size := 0
+	for _, b := range n.batches {
+		if b.FirstOffset+uint64(b.Count) <= off {
+			continue
+		}
+		if size += len(b.Records); len(got) > 0 && size > maxBytes {
+			break
+		}
+		got = append(got, b)
+	}
+	buf := room(size)[:0]
+	for i, b := range got {
+		buf = append(buf, b.Records...)
+		got[i].Records = buf[len(buf)-len(b.Records):]
+	}
+	return got, nil
+}
+
+func (n *node) FindTime(ns int64) (uint64, error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, b := range n.batches {
+		if b.Timestamp >= ns {
+			return b.FirstOffset, nil
+		}
+	}
+	return n.next, nil
+}

@@ -115,6 +115,7 @@ func TestStreamsOfOneConnectionAreBounded(t *testing.T) {
 // The server ends a connection when it reaches ConnectionAge, so that a replaced certificate or a node that is back
 // gets noticed. No call fails because of that.
 func TestConnectionsEndAtTheirAge(t *testing.T) {
+	t.Parallel()
 	r := start(t, func(c *server.Config) { c.ConnectionAge = 200 * time.Millisecond })
 	c := r.rawConn()
 	c.RequireGoAway(http2.ErrCodeNo)

@@ -103,6 +103,7 @@ func TestProduceRateOfCalls(t *testing.T) {
 // A stream above the rate waits, and all its batches are submitted in order. Another principal on the same
 // proxy's connection is not affected.
 func TestProduceRateOfStreams(t *testing.T) {
+	t.Parallel()
 	const batches = 6
 	r, reg := startWithRates(t, throttle.Rates{Produce: mib}) // a rate that even the slowest machine exceeds
 	begun := time.Now()
@@ -181,6 +182,7 @@ func TestProduceRateLeavesNoGap(t *testing.T) {
 // A stream above its rate keeps sending heartbeats, and misses no record. Meanwhile the principal's unary reads still
 // get a part of the rate, and other principals go on reading.
 func TestConsumeRate(t *testing.T) {
+	t.Parallel()
 	const records = 7
 	r, reg := startWithRates(t, throttle.Rates{Consume: 1})
 	for range records {

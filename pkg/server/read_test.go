@@ -72,6 +72,7 @@ func TestFetchIsSlicedToTheOffset(t *testing.T) {
 
 // A node's answer at the end of the log depends on whether it leads.
 func TestEndOfTheLog(t *testing.T) {
+	t.Parallel()
 	const end = 2
 	read := map[string]func(*rig, uint64) error{
 		"Consume": func(r *rig, off uint64) error {
@@ -277,6 +278,7 @@ func TestStreamsWaitAtTheEnd(t *testing.T) {
 }
 
 func TestConsumerThatDoesNotReadIsCutOff(t *testing.T) {
+	t.Parallel()
 	for method, open := range map[string]func(*rig, *grpc.ClientConn) (interface{ RecvMsg(any) error }, any){
 		"ConsumeStream": func(r *rig, cc *grpc.ClientConn) (interface{ RecvMsg(any) error }, any) {
 			s, err := logv1.NewLogClient(cc).ConsumeStream(ctxOf(r.t), &logv1.ConsumeRequest{})
@@ -340,7 +342,7 @@ func TestFetchStreamForBackup(t *testing.T) {
 	r := start(t)
 	r.mu.Lock()
 	r.commitLocked(&pendingBatch{
-		batch: replica.Batch{Count: 1, Timestamp: 77, Records: protowire.AppendBytes(nil, encoded("0"))}, done: make(chan struct{}),
+		batch: replica.LegacyBatch(1, protowire.AppendBytes(nil, encoded("0")), 77), done: make(chan struct{}),
 	})
 	r.mu.Unlock()
 	admin := nodev1.NewNodeClient(r.dial(tlsconf.RoleAdmin, "ops"))

@@ -16,12 +16,12 @@ const (
 // Readers tracks whether clients read from a node. A leader does not announce each commit to a follower
 // without readers. The zero value is ready for concurrent use.
 type Readers struct {
-	calls      atomic.Int64              // reads under way
+	calls      atomic.Int64              // reads in flight
 	lastUnary  atomic.Pointer[time.Time] // when the last unary read ended
 	lastStream atomic.Pointer[time.Time] // when the last stream ended
 }
 
-// HasAny reports whether a read is under way, or has ended recently.
+// HasAny reports whether a read is in flight, or has ended recently.
 func (r *Readers) HasAny() bool {
 	return r.calls.Load() > 0 || isWithin(r.lastUnary.Load(), unaryLinger) || isWithin(r.lastStream.Load(), streamLinger)
 }

@@ -4,7 +4,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+
 	"github.com/logd-io/logd/internal/rpc/rpcserver"
+	"github.com/logd-io/logd/pkg/server/internal/cluster"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
@@ -24,23 +27,26 @@ const (
 
 // clients holds the connections of clients, which must reconnect when another node leads.
 type clients struct {
+	self    string // id of this node
+	replica cluster.State
+	logger  hclog.Logger
+
 	mu  sync.Mutex
 	all map[*rpcserver.Conn]bool // true if it was open while this node led or knew no leader; guarded by mu
 }
 
-// trackClient registers a new connection if it is a client's. The result unregisters it.
-func (s *Server) trackClient(conn *rpcserver.Conn) (closed func()) {
+// track registers a new connection if it is a client's. The result unregisters it.
+func (c *clients) track(conn *rpcserver.Conn) (closed func()) {
 	if conn.AuthInfo().(peerInfo).identity.Role != tlsconf.RoleClient {
 		return func() {}
 	}
-	c := &s.clients
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.all == nil {
 		c.all = make(map[*rpcserver.Conn]bool)
 	}
-	leader := s.replica.View().LeaderID // under mu, so that markAll cannot run in between
-	c.all[conn] = leader == "" || leader == s.cfg.NodeID
+	leader := c.replica.View().LeaderID // under mu, so that markAll cannot run in between
+	c.all[conn] = leader == "" || leader == c.self
 	return func() { c.remove(conn) }
 }
 
@@ -75,17 +81,17 @@ func (c *clients) popMarked() *rpcserver.Conn {
 
 // followLeader makes clients reconnect after another node has become leader, one at a time and in no
 // particular order. It runs until done is closed.
-func (s *Server) followLeader(done <-chan struct{}) {
+func (c *clients) followLeader(done <-chan struct{}) {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	moved := false // true while the timer for the GOAWAYs runs
 	sent := 0
 	for {
-		changed := s.replica.Changes()
-		v := s.replica.View()
+		changed := c.replica.Changes()
+		v := c.replica.View()
 		switch {
-		case v.LeaderID == s.cfg.NodeID:
-			s.clients.markAll()
+		case v.LeaderID == c.self:
+			c.markAll()
 			moved = false
 		case v.LeaderID == "":
 			moved = false
@@ -99,12 +105,12 @@ func (s *Server) followLeader(done <-chan struct{}) {
 		select {
 		case <-changed:
 		case <-timer.C:
-			if cc := s.clients.popMarked(); cc != nil {
+			if cc := c.popMarked(); cc != nil {
 				sent++
 				cc.Drain("leadership has moved")
 				timer.Reset(goAwayInterval)
 			} else if sent > 0 {
-				s.logger.Info("this node makes its clients reconnect, because leadership has moved", "leader", v.LeaderID, "clients", sent)
+				c.logger.Info("this node makes its clients reconnect, because leadership has moved", "leader", v.LeaderID, "clients", sent)
 				sent = 0
 			}
 		case <-done:

@@ -33,6 +33,7 @@ func (r *rig) countingClient(role tlsconf.Role, name string) (logv1.LogClient, *
 // A node that has lost leadership makes each of its clients reconnect once. Their streams go on and no call
 // fails. Proxies know the leader, and stay connected.
 func TestClientsReconnectWhenLeadershipMoves(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.put("one")
 	ctx := ctxOf(t)

@@ -96,8 +96,8 @@ func TestStoredRecordKeepsBytesAndGetsTimestamp(t *testing.T) {
 	cc := r.dial(tlsconf.RoleClient, "app")
 	stored := func(rec []byte) *logv1.Record {
 		require.NoError(t, produceRaw(t, cc, rec))
-		b, n := protowire.ConsumeBytes(r.last().Records)
-		require.Equal(t, len(r.last().Records), n)
+		b, n := protowire.ConsumeBytes(r.last().Parts[0].Records)
+		require.Equal(t, len(r.last().Parts[0].Records), n)
 		var got logv1.Record
 		require.NoError(t, proto.Unmarshal(b, &got))
 		return &got
@@ -109,7 +109,7 @@ func TestStoredRecordKeepsBytesAndGetsTimestamp(t *testing.T) {
 	intact, err := proto.Marshal(&logv1.Record{Value: []byte("v"), Key: []byte("k"), Timestamp: 5, Headers: []*logv1.Header{{Key: "h", Value: []byte("x")}}})
 	require.NoError(t, err)
 	require.NoError(t, produceRaw(t, cc, intact))
-	require.Equal(t, protowire.AppendBytes(nil, intact), r.last().Records, "an intact record is stored unchanged")
+	require.Equal(t, protowire.AppendBytes(nil, intact), r.last().Parts[0].Records, "an intact record is stored unchanged")
 
 	zero := protowire.AppendVarint(protowire.AppendTag(nil, 7, protowire.VarintType), 0)
 	require.GreaterOrEqual(t, stored(zero).Timestamp, before, "a timestamp of zero counts as absent")
@@ -136,7 +136,7 @@ func TestARepeatedRecordFieldIsMerged(t *testing.T) {
 	req := append(part(&logv1.Record{Value: []byte("a")}), part(&logv1.Record{Key: []byte("b"), Timestamp: 3})...)
 	var resp rawBytes
 	require.NoError(t, cc.Invoke(ctxOf(t), "/log.v1.Log/Produce", rawBytes(req), &resp, forceRaw))
-	rec, _ := protowire.ConsumeBytes(r.last().Records)
+	rec, _ := protowire.ConsumeBytes(r.last().Parts[0].Records)
 	var got logv1.Record
 	require.NoError(t, proto.Unmarshal(rec, &got))
 	require.Equal(t, "a", string(got.Value))

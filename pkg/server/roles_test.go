@@ -159,7 +159,7 @@ func TestRequestKeyBelongsToPrincipal(t *testing.T) {
 		ctx := metadata.AppendToOutgoingContext(ctxOf(t), "logd-request-id", id)
 		_, err := logv1.NewLogClient(r.dial(tlsconf.RoleClient, name)).Produce(ctx, &logv1.ProduceRequest{})
 		require.NoError(t, err)
-		return r.last().Key
+		return r.last().Parts[0].Key
 	}
 	a := key("app", "1")
 	sum := sha256.Sum256([]byte("3:app1")) // a proxy derives the same key, so the formula must not change

@@ -28,7 +28,6 @@ type controlledReplica struct {
 	*replica.Replica
 	role        *node
 	onConsumers *atomic.Pointer[func()]
-	onElection  *atomic.Pointer[func()]
 }
 
 func (d controlledReplica) View() replica.View {
@@ -36,18 +35,12 @@ func (d controlledReplica) View() replica.View {
 	if v.IsLeader {
 		v.Term = d.Replica.View().Term
 	}
-	if d.onElection.Load() != nil {
-		v.Term--
-	}
 	return v
 }
 
 func (d controlledReplica) Changes() <-chan struct{} { return d.role.Changes() }
 
 func (d controlledReplica) Submit(b replica.Batch) (server.PendingBatch, error) {
-	if f := d.onElection.Swap(nil); f != nil {
-		(*f)()
-	}
 	gate, err := d.role.Submit(b)
 	if err != nil {
 		return nil, err
@@ -67,7 +60,7 @@ func (g gatedPendingBatch) Result() (replica.Result, error) {
 }
 
 func (d controlledReplica) EnableTopics(ctx context.Context) error {
-	if _, err := d.role.Submit(replica.Batch{}); err != nil {
+	if _, err := d.role.Submit(replica.LegacyBatch(0, nil, 0)); err != nil {
 		return err
 	}
 	return d.Replica.EnableTopics(ctx)
@@ -88,7 +81,6 @@ type topicRig struct {
 	ctx         context.Context
 	root, alice logv1.TopicsClient
 	onConsumers *atomic.Pointer[func()] // runs once, at the server's next call of Consumers
-	onElection  *atomic.Pointer[func()] // runs once, before the next batch; until then the view shows an earlier term
 }
 
 const (
@@ -115,12 +107,12 @@ func startTopics(t *testing.T, policy string, tweak ...func(*server.Config)) *to
 	})
 	require.NoError(t, rep.Bootstrap(t.Context(), cluster, []string{selfID}))
 	require.Eventually(t, func() bool { return rep.View().IsLeader }, testTimeout, time.Millisecond)
-	onConsumers, onElection := new(atomic.Pointer[func()]), new(atomic.Pointer[func()])
+	onConsumers := new(atomic.Pointer[func()])
 	p := startWithPolicy(t, basePolicy+policy, append(tweak, func(c *server.Config) {
-		c.Replica, c.Log = controlledReplica{rep, c.Replica.(*node), onConsumers, onElection}, rep.Log()
+		c.Replica, c.Log = controlledReplica{rep, c.Replica.(*node), onConsumers}, rep.Log()
 	})...)
 	return &topicRig{
-		policyRig: p, real: rep, ctx: ctxOf(t), onConsumers: onConsumers, onElection: onElection,
+		policyRig: p, real: rep, ctx: ctxOf(t), onConsumers: onConsumers,
 		root:  logv1.NewTopicsClient(p.dial(tlsconf.RoleAdmin, "root")),
 		alice: logv1.NewTopicsClient(p.dial(tlsconf.RoleClient, "alice")),
 	}

@@ -1,0 +1,249 @@
+// Package call holds what all services of a node need to handle a call: its caller and that caller's permissions, its
+// messages in wire format, the supervision of its stream, and the status of its error.
+package call
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/grpc"
+
+	"github.com/logd-io/logd/internal/limits/throttle"
+	"github.com/logd-io/logd/internal/observe/loglimit"
+	"github.com/logd-io/logd/internal/rpc/recorderr"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/authz"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/tlsconf"
+)
+
+// MaxPrincipal limits the bytes of the principal that a proxy claims.
+const MaxPrincipal = 2048
+
+// Caller is the identity on a request's connection, and the principal that the request is for.
+type Caller struct {
+	Identity tlsconf.Identity
+	// Principal is the client for which a proxy makes the call. For other callers it is the name in the
+	// certificate.
+	Principal string
+	Grant     authz.Grant
+	Rates     *throttle.Throttle // limits the principal's rates; nil: no limits apply
+	Connected time.Time          // when its connection was opened
+	guard     *Guard
+}
+
+type callerKey struct{}
+
+// CallerOf returns the caller of an admitted call.
+func CallerOf(ctx context.Context) Caller {
+	c, _ := ctx.Value(callerKey{}).(Caller)
+	return c
+}
+
+// WrapContext returns ctx with c as its caller.
+func (c Caller) WrapContext(ctx context.Context) context.Context {
+	return context.WithValue(ctx, callerKey{}, c)
+}
+
+// WrapStream returns the stream with c as its caller, so that the stream ends when c loses its grant.
+func (c Caller) WrapStream(stream grpc.ServerStream) grpc.ServerStream {
+	return &callerStream{ServerStream: stream, ctx: c.WrapContext(stream.Context())}
+}
+
+// callerStream is a stream whose context knows the caller.
+type callerStream struct {
+	grpc.ServerStream
+	ctx context.Context //nolint:containedctx // the Context method returns this field
+}
+
+func (s *callerStream) Context() context.Context { return s.ctx }
+
+// Permit decides by the rules in force whether a call may use a topic, and audits a refusal. It returns
+// the caller with a grant that lasts as long as the permission on that topic. actions are as in CheckTopic.
+func (c Caller) Permit(topic string, actions ...authz.Action) (Caller, error) {
+	if err := record.CheckTopic(topic); err != nil {
+		return c, recorderr.Refusal("", err)
+	}
+	grant, err := c.guard.authz.CheckTopic(c.Grant, topic, actions...)
+	if err != nil {
+		return c, c.Deny(err)
+	}
+	c.Grant = grant
+	return c, nil
+}
+
+// PermitSelected is like Permit, for one of the topics that a job reads. job is "backup" or "mirror". The refusal omits
+// the topic's name if the caller may not see that topic.
+func (c Caller) PermitSelected(topic, job string) (Caller, error) {
+	granted, err := c.Permit(topic)
+	if errors.As(err, new(apierr.PermissionDenied)) && !c.CanSee(topic) {
+		err = apierr.PermissionDenied{Why: fmt.Sprintf("%q may not consume every topic of the %s; the node's log names one", c.Principal, job)}
+	}
+	return granted, err
+}
+
+// Recheck refuses a read whose caller has lost its permission while the read waited.
+func (c Caller) Recheck() error { return c.renew() }
+
+// renew replaces the grant if the access rules have changed, or returns the refusal.
+func (c *Caller) renew() error {
+	if !c.Grant.IsStale() {
+		return nil
+	}
+	grant, err := c.guard.authz.Renew(c.Grant)
+	if err != nil {
+		return c.Deny(err)
+	}
+	c.Grant = grant
+	return nil
+}
+
+// CanSee reports whether the caller has any permission on a topic, and so may learn that it exists.
+func (c Caller) CanSee(topic string) bool { return c.Grant.CanSee(topic) }
+
+// CanAdminister reports whether the caller has the admin permission on a topic.
+func (c Caller) CanAdminister(topic string) bool { return c.Grant.Can(topic, authz.Admin) }
+
+// Redact returns err without the name of a topic that the caller may not see.
+func (c Caller) Redact(err error) error {
+	var low *replica.DiskLowError
+	if !errors.As(err, &low) || low.Holder == "" || c.CanSee(low.Holder) {
+		return err
+	}
+	redacted := *low
+	redacted.Holder = ""
+	return &redacted
+}
+
+// Creator returns the id against which the cluster counts the topics that the parts create, for its limits per
+// principal. If the caller administers all those topics, it returns 0, to which no such limits apply.
+func (c Caller) Creator(parts ...record.Part) uint64 {
+	if slices.ContainsFunc(parts, func(p record.Part) bool { return !c.CanAdminister(p.Topic) }) {
+		return max(hashNames(c.Principal), 1)
+	}
+	return 0
+}
+
+// PrincipalHash returns the hash of the principal and of the role and name in the caller's certificate.
+// A producer id belongs to one such hash.
+func (c Caller) PrincipalHash() uint64 {
+	return hashNames(c.Principal, string(c.Identity.Role), c.Identity.Name)
+}
+
+// hashNames returns a number for the names. The replicated state keeps such numbers, so they may not change.
+func hashNames(names ...string) uint64 {
+	b := make([]byte, 0, 256)
+	for _, s := range names {
+		b = append(binary.BigEndian.AppendUint32(b, uint32(len(s))), s...)
+	}
+	sum := sha256.Sum256(b)
+	return binary.BigEndian.Uint64(sum[:])
+}
+
+// auditRule limits the lines of each auditKind. The source of a line is the caller's certificate.
+var auditRule = loglimit.Rule{Period: time.Second, Burst: 50, PerSource: 5}
+
+type auditKind int
+
+const (
+	auditRefusal auditKind = iota
+	auditChange
+	auditClientChange // a role other than admin changes a cursor or a queue
+)
+
+// Guard authorizes calls. It writes the audit log: refused calls, and calls that changed the cluster, with their
+// certificates. Refusals have their own limits, so that they cannot crowd out the other lines.
+type Guard struct {
+	authz        *authz.Authorizer
+	logger       hclog.Logger
+	droppedLines prometheus.Counter
+	limiter      loglimit.Limiter[auditKind]
+}
+
+// NewGuard returns a Guard that audits to logger. reg may be nil.
+func NewGuard(rules *authz.Authorizer, logger hclog.Logger, reg prometheus.Registerer) *Guard {
+	g := &Guard{authz: rules, logger: logger, droppedLines: prometheus.NewCounter(prometheus.CounterOpts{
+		Namespace: "logd", Subsystem: "audit", Name: "lines_left_out_total",
+		Help: "Audit lines dropped because there were too many.",
+	})}
+	if reg != nil {
+		reg.MustRegister(g.droppedLines)
+	}
+	return g
+}
+
+// Authorize returns the caller of a method, or the refusal. claimed holds the values of record.MetadataPrincipal.
+func (g *Guard) Authorize(id tlsconf.Identity, claimed []string, method string) (by Caller, err error) {
+	by = Caller{Identity: id, Principal: id.Name, guard: g}
+	subject := authz.Caller{Role: string(id.Role), Name: id.Name}
+	if len(claimed) > 0 {
+		name, err := principalOf(claimed)
+		if err != nil && id.Role == tlsconf.RoleProxy {
+			return by, g.deny(by, method, err)
+		}
+		by.Principal, subject.Principal, subject.Proxied = name, name, true
+	}
+	if by.Grant, err = g.authz.Check(subject, method); err != nil {
+		return by, g.deny(by, method, err)
+	}
+	return by, nil
+}
+
+// principalOf returns the principal that a proxy claims. There must be exactly one.
+func principalOf(claimed []string) (string, error) {
+	if len(claimed) != 1 || claimed[0] == "" || len(claimed[0]) > MaxPrincipal {
+		return "", apierr.PermissionDenied{Why: record.MetadataPrincipal + ": exactly one name is needed"}
+	}
+	// Characters that a header cannot hold are percent-encoded.
+	name, err := url.PathUnescape(claimed[0])
+	if err != nil {
+		return "", apierr.PermissionDenied{Why: record.MetadataPrincipal + ": not percent-encoded"}
+	}
+	return name, nil
+}
+
+// Deny audits a denial and returns the error for the caller.
+func (c Caller) Deny(why error) error { return c.guard.deny(c, c.Grant.Method(), why) }
+
+func (g *Guard) deny(by Caller, method string, why error) error {
+	g.write(auditRefusal, by, method, "why", why)
+	return apierr.PermissionDenied{Why: why.Error()}
+}
+
+// Audit logs a permitted call. The arguments are further key-value pairs for the line.
+func (c Caller) Audit(more ...any) { c.guard.write(auditChange, c, c.Grant.Method(), more...) }
+
+// AuditConsumer logs a call that may change a cursor or a queue. Admins and other roles have separate limits, so that lines
+// about clients do not crowd out those about operators.
+func (c Caller) AuditConsumer(name record.Consumer, more ...any) {
+	kind := auditClientChange
+	if c.Identity.Role == tlsconf.RoleAdmin {
+		kind = auditChange
+	}
+	c.guard.write(kind, c, c.Grant.Method(), append([]any{"topic", name.Topic, name.Kind(), name.Name}, more...)...)
+}
+
+// write logs a line, or counts it as dropped if it exceeds auditRule.
+func (g *Guard) write(kind auditKind, by Caller, method string, more ...any) {
+	dropped, ok := g.limiter.AllowFrom(auditRule, kind, by.Identity.Name)
+	if !ok {
+		g.droppedLines.Inc()
+		return
+	}
+	pairs := append([]any{"method", method, "certificate", by.Identity.String(), "principal", by.Principal}, more...)
+	pairs = loglimit.WithDropped(pairs, dropped)
+	if kind == auditRefusal {
+		g.logger.Warn("denied", pairs...)
+		return
+	}
+	g.logger.Info("allowed", pairs...)
+}

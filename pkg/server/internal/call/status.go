@@ -1,0 +1,231 @@
+package call
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/logd-io/logd/internal/limits/throttle"
+	"github.com/logd-io/logd/internal/rpc/recorderr"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/dispatch"
+	"github.com/logd-io/logd/pkg/replica/identity"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+// consumerRetryAfter is the retry delay for a caller that has met a limit of waiting calls or of records in flight.
+const consumerRetryAfter = 100 * time.Millisecond
+
+// Errors is the one place where domain errors become gRPC statuses.
+type Errors struct {
+	Address func(id string) string // of a node, for NOT_LEADER
+	Logger  hclog.Logger
+}
+
+// Status converts err to the error that the caller sees. Errors that the caller cannot act on are logged
+// here, and nowhere else.
+func (e Errors) Status(method string, err error) error {
+	if apiErr := e.toAPIError(err); apiErr != nil {
+		var damaged apierr.Corrupt
+		if errors.As(apiErr, &damaged) {
+			e.Logger.Error("this node found damaged data while serving a call", "method", method, "err", err)
+		}
+		return apiErr
+	}
+	if st, ok := status.FromError(err); ok { // gRPC's own, and kinds of apierr
+		return st.Err()
+	}
+	switch {
+	case errors.Is(err, context.Canceled):
+		return status.Error(codes.Canceled, "canceled")
+	case errors.Is(err, context.DeadlineExceeded):
+		return status.Error(codes.DeadlineExceeded, "deadline exceeded")
+	}
+	e.Logger.Error("request failed", "method", method, "err", err)
+	return status.Error(codes.Internal, "internal error; the node's log has the details")
+}
+
+// toAPIError translates a domain error. It returns nil for any other error.
+func (e Errors) toAPIError(err error) error {
+	var (
+		notLeader  *replica.NotLeaderError
+		overload   *replica.OverloadedError
+		partial    *replica.PartialRetryError
+		reused     *replica.ReusedError
+		diskLow    *replica.DiskLowError
+		invalid    *record.InvalidError
+		gap        *replica.GapError
+		fenced     *replica.FencedError
+		unknown    *replica.UnknownProducerError
+		behind     *replica.BehindError
+		position   *replica.PositionUnknownError
+		mismatch   *identity.MismatchError
+		taken      *replica.NameTakenError
+		tooOld     *replica.TooOldError
+		transfer   *replica.TransferError
+		fatal      *replica.FatalError
+		outOfRange *commitlog.OutOfRangeError
+		corrupt    *commitlog.CorruptError
+		logFatal   *commitlog.FatalError
+		topic      *replica.TopicError
+		format     *replica.FormatError
+		throttled  *throttle.Error
+		consumer   *dispatch.RefusedError
+		limited    *dispatch.LimitError
+	)
+	switch {
+	case errors.As(err, &notLeader):
+		return apierr.NotLeader{Leader: notLeader.LeaderID, Address: e.Address(notLeader.LeaderID), Term: notLeader.Term}
+	case errors.As(err, &partial):
+		return apierr.OutcomeUnknown{Topic: partial.Topic, Offset: uint64(partial.Offset)}
+	case errors.Is(err, replica.ErrOutcomeUnknown): // before the refusals, because it may wrap one
+		return apierr.OutcomeUnknown{}
+	case errors.As(err, &reused):
+		return apierr.RequestIDReused{Offset: uint64(reused.Offset), UnderWay: reused.InFlight}
+	case errors.As(err, &overload):
+		return apierr.Overloaded{RetryAfter: overload.RetryAfter}
+	case errors.As(err, &throttled):
+		return apierr.Overloaded{RetryAfter: throttled.After, Why: throttled.Error(), Limit: throttled.Limit}
+	case errors.As(err, &diskLow):
+		return apierr.Overloaded{RetryAfter: diskLow.RetryAfter, Why: diskLow.Error(), IsDiskLow: true}
+	case errors.As(err, &invalid):
+		return recorderr.ToAPI(invalid)
+	case errors.As(err, &topic):
+		return topicRefusal(topic)
+	case errors.As(err, &consumer):
+		return consumerRefusal(consumer)
+	case errors.As(err, &limited):
+		return apierr.Overloaded{RetryAfter: consumerRetryAfter, Why: limited.Why, Limit: "consumers"}
+	case errors.As(err, &format):
+		return apierr.Failed{Why: format.Error()}
+	case errors.Is(err, replica.ErrTopicsDisabled):
+		return apierr.NotSent{} // Raft has restarted and has yet to replay the entry that enables topics
+	case errors.Is(err, catalog.ErrRestoring):
+		return apierr.Behind{}
+	case errors.As(err, &gap):
+		return apierr.SequenceGap{Want: gap.Want, Got: gap.Got}
+	case errors.As(err, &fenced):
+		return apierr.Fenced{Epoch: fenced.Epoch}
+	case errors.As(err, &unknown):
+		return apierr.UnknownProducer{}
+	case errors.As(err, &behind):
+		return apierr.Behind{Visible: uint64(behind.Next)}
+	case errors.As(err, &position):
+		return apierr.PositionUnknown{Visible: uint64(position.Next)}
+	case errors.As(err, &mismatch):
+		return apierr.Invalid{Field: "cluster_id", Why: mismatch.Error()}
+	case errors.As(err, &taken):
+		return apierr.Invalid{Field: "id", Why: taken.Error()}
+	case errors.As(err, &tooOld):
+		return apierr.Invalid{Field: "id", Why: tooOld.Error()}
+	case errors.Is(err, replica.ErrNoOtherVoter):
+		return apierr.Precondition{Why: replica.ErrNoOtherVoter.Error()}
+	case errors.As(err, &transfer):
+		return apierr.Failed{Why: transfer.Error()}
+	case errors.As(err, &outOfRange):
+		return apierr.OutOfRange{Offset: outOfRange.Offset, Lowest: outOfRange.Lowest, Next: outOfRange.Next}
+	case errors.As(err, &corrupt):
+		return apierr.Corrupt{}
+	case errors.Is(err, replica.ErrDraining), errors.Is(err, replica.ErrClosed), errors.Is(err, replica.ErrNotRunning),
+		errors.Is(err, replica.ErrRaftStopped), errors.Is(err, commitlog.ErrClosed),
+		errors.As(err, &fatal), errors.As(err, &logFatal):
+		return apierr.Draining{}
+	}
+	return nil
+}
+
+// topicRefusal translates a verdict of the state machine.
+func topicRefusal(e *replica.TopicError) error {
+	limit := func(name string) error { return apierr.TopicLimit{Topic: e.Topic, Limit: name, Why: e.Why()} }
+	switch e.Verdict {
+	case machine.Conflict:
+		return apierr.Conflict{Topic: e.Topic, Expected: uint64(e.Expected), Next: uint64(e.Next)}
+	case machine.NotFound, machine.Deleted, machine.NotCreated:
+		return apierr.TopicNotFound{Topic: e.Topic, Why: e.Why()}
+	case machine.Exists:
+		return apierr.TopicExists{Topic: e.Topic}
+	case machine.TooMany:
+		return limit("max")
+	case machine.TooFast:
+		return limit("creations_per_minute")
+	case machine.StateFull:
+		return limit("state")
+	case machine.ShareFull:
+		return limit("share")
+	case machine.InUse:
+		return apierr.Precondition{Why: fmt.Sprintf("topic %q is in use: %s", e.Topic, e.Why())}
+	case machine.KeyReused:
+		return apierr.RequestIDReused{Offset: uint64(e.Next)}
+	}
+	return apierr.NotSent{} // an earlier attempt was refused for a reason that no longer applies
+}
+
+// consumerRefusal translates a verdict about a cursor or a queue.
+func consumerRefusal(e *dispatch.RefusedError) error {
+	switch v := e.Verdict; {
+	case v == machine.NotFound:
+		return apierr.TopicNotFound{Topic: e.Topic}
+	case e.Queue && (v == machine.Moved || v == machine.NoConsumer):
+		return apierr.QueueNotFound{Topic: e.Topic, Queue: e.Name}
+	case v == machine.Moved:
+		return apierr.CursorMoved{Topic: e.Topic, Cursor: e.Name}
+	case v == machine.NoConsumer:
+		return apierr.CursorNotFound{Topic: e.Topic, Cursor: e.Name}
+	case v == machine.AlreadyDone:
+		return apierr.AlreadyDone{Topic: e.Topic, Name: e.Name}
+	case v == machine.NotDelivered && e.Queue:
+		return apierr.Invalid{Field: "receipt", Why: e.String() + " has not delivered this record"}
+	case v == machine.NotDelivered:
+		return apierr.Invalid{Field: "done", Why: e.String() + " has not delivered this record"}
+	case v == machine.Shrinks:
+		return apierr.Invalid{Field: "max_in_flight", Why: "it cannot be lowered; delete the queue and create it again"}
+	}
+	return consumerLimit(e)
+}
+
+// consumerLimit translates a verdict that there is no capacity for a cursor or a queue. It returns nil for any other.
+func consumerLimit(e *dispatch.RefusedError) error {
+	const advice = "; delete some, or ask for a lower max_in_flight (a queue sets aside 13 bytes for each)"
+	var limit apierr.TopicLimit
+	if !errors.As(topicRefusal(&replica.TopicError{Verdict: e.Verdict}), &limit) {
+		return nil
+	}
+	why := fmt.Sprintf("its dead letters need the topic %q, but %s", e.Topic+record.DeadSuffix, limit.Why)
+	switch e.Verdict {
+	case machine.StateFull:
+		why = "the cluster's table of topics, cursors and queues is full (1.8 MB)" + advice
+	case machine.ShareFull:
+		why = "the topics, cursors and queues of this principal would take more than its 180 kB" + advice
+	}
+	return apierr.ConsumerLimit{Topic: e.Topic, Name: e.Name, Limit: limit.Limit, Why: why}
+}
+
+// OutcomeError returns the error to report for a submitted batch. The batch was proposed, so its outcome is unknown
+// unless err proves that it was not appended. This matters because a caller takes every error except an unknown outcome
+// as permission to send the batch again.
+func OutcomeError(err error) error {
+	var (
+		notLeader *replica.NotLeaderError
+		overload  *replica.OverloadedError
+		invalid   *record.InvalidError
+		gap       *replica.GapError
+		fenced    *replica.FencedError
+		unknown   *replica.UnknownProducerError
+	)
+	switch {
+	case errors.Is(err, replica.ErrOutcomeUnknown), errors.Is(err, replica.ErrDraining),
+		errors.As(err, &notLeader), errors.As(err, &overload), errors.As(err, &invalid),
+		errors.As(err, &gap), errors.As(err, &fenced), errors.As(err, &unknown):
+		return err
+	}
+	return fmt.Errorf("%w: %w", replica.ErrOutcomeUnknown, err)
+}

@@ -1,0 +1,55 @@
+package cluster
+
+import (
+	"context"
+
+	"github.com/hashicorp/go-hclog"
+
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/server/internal/call"
+)
+
+// Keyring lists and changes the gossip keys of all members. Its methods may block for some seconds.
+type Keyring interface {
+	ListKeys() (*nodev1.Keyring, error)
+	InstallKey(key []byte) (*nodev1.Keyring, error)
+	UseKey(id string, force bool) (*nodev1.Keyring, error)
+	RemoveKey(id string, force bool) (*nodev1.Keyring, error)
+}
+
+// Keys rotates the gossip keys.
+type Keys struct {
+	Keyring Keyring // nil: there is no gossip
+	Logger  hclog.Logger
+}
+
+// ListKeys reports how far each gossip key has spread.
+func (s *Keys) ListKeys(context.Context, *nodev1.ListKeysRequest) (*nodev1.Keyring, error) {
+	return s.withKeyring(Keyring.ListKeys)
+}
+
+// InstallKey gives a key to all members of gossip.
+func (s *Keys) InstallKey(ctx context.Context, req *nodev1.InstallKeyRequest) (*nodev1.Keyring, error) {
+	s.Logger.Info("installing a gossip key", "by", call.CallerOf(ctx).Identity.Name)
+	return s.withKeyring(func(k Keyring) (*nodev1.Keyring, error) { return k.InstallKey(req.GetKey()) })
+}
+
+// UseKey makes all members of gossip encrypt with a key.
+func (s *Keys) UseKey(ctx context.Context, req *nodev1.UseKeyRequest) (*nodev1.Keyring, error) {
+	s.Logger.Info("switching to another gossip key", "by", call.CallerOf(ctx).Identity.Name, "key", req.GetId(), "force", req.GetForce())
+	return s.withKeyring(func(k Keyring) (*nodev1.Keyring, error) { return k.UseKey(req.GetId(), req.GetForce()) })
+}
+
+// RemoveKey makes all members of gossip forget a key.
+func (s *Keys) RemoveKey(ctx context.Context, req *nodev1.RemoveKeyRequest) (*nodev1.Keyring, error) {
+	s.Logger.Info("removing a gossip key", "by", call.CallerOf(ctx).Identity.Name, "key", req.GetId(), "force", req.GetForce())
+	return s.withKeyring(func(k Keyring) (*nodev1.Keyring, error) { return k.RemoveKey(req.GetId(), req.GetForce()) })
+}
+
+func (s *Keys) withKeyring(do func(Keyring) (*nodev1.Keyring, error)) (*nodev1.Keyring, error) {
+	if s.Keyring == nil {
+		return nil, apierr.Invalid{Why: "this node does not take part in gossip"}
+	}
+	return do(s.Keyring)
+}

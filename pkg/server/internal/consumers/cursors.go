@@ -1,0 +1,157 @@
+package consumers
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"google.golang.org/grpc"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/authz"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/dispatch"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/server/internal/call"
+)
+
+// cursorRequest is a request that names a cursor.
+type cursorRequest interface {
+	GetTopic() string
+	GetCursor() string
+}
+
+func cursorOf(req cursorRequest) record.Consumer {
+	return record.Consumer{Topic: req.GetTopic(), Name: req.GetCursor()}
+}
+
+// permitCursorRead is permitConsumer for a read from a cursor. Any such read may create, move or take over the
+// cursor, so it needs the permission to commit.
+func (s *Service) permitCursorRead(ctx context.Context, name record.Consumer, done string) (call.Caller, error) {
+	by, err := s.permitConsumer(ctx, name, authz.Read, authz.Commit)
+	if err == nil && done == "" {
+		s.auditFirstUse(by, name)
+	}
+	return by, err
+}
+
+// ConsumeCursor handles a Topics.Consume with a cursor.
+func (s *Service) ConsumeCursor(ctx context.Context, req *logv1.TopicConsumeRequest) (*call.Frame, error) {
+	if err := record.CheckCursorFields(req, false); err != nil {
+		return nil, err
+	}
+	name := cursorOf(req)
+	by, err := s.permitCursorRead(ctx, name, req.GetDone())
+	if err != nil {
+		return nil, err
+	}
+	return s.longPoll(ctx, by, req.GetWaitMs(), func(ctx context.Context, wait time.Duration) (pollResult, error) {
+		step, err := s.Replica.Consumers().Next(ctx, dispatchCaller(by, name), name, req.GetDone(), wait)
+		if !step.Found {
+			return pollResult{record.AppendDone(nil, &step.Done, step.Skipped), 0, step.Position}, err
+		}
+		return pollResult{cursorResponse(step.Record, &step.Done, step.Skipped), len(step.Record), step.Position}, err
+	})
+}
+
+// cursorResponse returns a ConsumeResponse with a record and its done token. The token's offset is one past the
+// record's.
+func cursorResponse(rec []byte, done *record.Mark, skipped uint64) []byte {
+	b := make([]byte, 0, len(rec)+len(done.Topic)+len(done.Name)+responseOverhead)
+	return record.AppendDone(record.AppendConsumeResponse(b, rec, done.Offset-1), done, skipped)
+}
+
+// Commit moves a cursor forward, and returns when that is durable.
+func (s *Service) Commit(ctx context.Context, req *logv1.CommitRequest) (*logv1.CommitResponse, error) {
+	name := cursorOf(req)
+	if _, err := s.permitConsumer(ctx, name); err != nil {
+		return nil, err
+	}
+	return &logv1.CommitResponse{}, s.Replica.Consumers().Commit(ctx, name, req.GetDone())
+}
+
+// RewindCursor puts a cursor at an offset.
+func (s *Service) RewindCursor(ctx context.Context, req *logv1.RewindCursorRequest) (*logv1.Cursor, error) {
+	c, err := s.changeConsumer(ctx, cursorOf(req), dispatch.Change{Op: entry.Rewind, Offset: new(record.Offset(req.GetOffset()))})
+	if err != nil {
+		return nil, err
+	}
+	return c.asCursor(), nil
+}
+
+// DeleteCursor deletes a cursor.
+func (s *Service) DeleteCursor(ctx context.Context, req *logv1.DeleteCursorRequest) (*logv1.DeleteCursorResponse, error) {
+	_, err := s.changeConsumer(ctx, cursorOf(req), dispatch.Change{Op: entry.Remove})
+	return &logv1.DeleteCursorResponse{}, err
+}
+
+// ListCursors returns a page of cursors.
+func (s *Service) ListCursors(ctx context.Context, req *logv1.ListConsumersRequest) (*logv1.ListCursorsResponse, error) {
+	var page []*logv1.Cursor
+	more, err := s.listConsumers(ctx, req, false, func(c consumerState) { page = append(page, c.asCursor()) })
+	return &logv1.ListCursorsResponse{Cursors: page, More: more}, err
+}
+
+func (c consumerState) asCursor() *logv1.Cursor {
+	return &logv1.Cursor{
+		Topic: c.Topic, Name: c.Name, Next: uint64(c.Next), Lag: c.lag.Records, LagMs: uint64(c.lag.Age.Milliseconds()), Owned: c.Owned,
+	}
+}
+
+// holdRequest is a request for a stream of a cursor.
+type holdRequest interface {
+	cursorRequest
+	GetDone() string
+	GetExclusive() bool
+}
+
+// withCursorHold takes hold of a cursor and runs the callback as a reading stream (see call.Supervisor.ServeRead). When
+// the hold ends, the callback's context is cancelled and the cursor is released at once, even if the callback is stuck
+// in a send.
+func (s *Service) withCursorHold(stream grpc.ServerStream, req holdRequest, work func(context.Context, *call.Sender, *dispatch.Hold) error) error {
+	name := cursorOf(req)
+	by, err := s.permitCursorRead(stream.Context(), name, req.GetDone())
+	if err != nil {
+		return err
+	}
+	return s.Streams.ServeRead(by.WrapStream(stream), func(ctx context.Context, snd *call.Sender) error {
+		hold, err := s.Replica.Consumers().Hold(ctx, dispatchCaller(by, name), name, req.GetDone(), req.GetExclusive())
+		if err != nil {
+			return err
+		}
+		held, cancel := context.WithCancelCause(ctx)
+		defer cancel(call.ErrEnded)
+		s.Streams.Go(func() {
+			defer hold.Release()
+			cancel(hold.Wait(held))
+		})
+		err = work(held, snd, hold)
+		return cmp.Or(context.Cause(held), err)
+	})
+}
+
+// HoldCursor handles Node.HoldCursor.
+func (s *Service) HoldCursor(stream grpc.ServerStream) error {
+	var req nodev1.HoldCursorRequest
+	if err := call.ReceiveRequest(stream, &req); err != nil {
+		return err
+	}
+	return s.withCursorHold(stream, &req, func(ctx context.Context, snd *call.Sender, h *dispatch.Hold) error {
+		err := snd.Send(&nodev1.HoldCursorResponse{
+			TopicId: h.Topic.ID, Epoch: h.At.Epoch, Offset: uint64(h.At.Offset), Skipped: h.Skipped, Position: uint64(h.Topic.Position),
+		})
+		if err == nil {
+			<-ctx.Done()
+		}
+		return err
+	})
+}
+
+// StreamCursor handles a Topics.ConsumeStream with a cursor.
+func (s *Service) StreamCursor(req *logv1.TopicConsumeRequest, stream grpc.ServerStream) error {
+	if err := cmp.Or(record.CheckCursorFields(req, true), record.CheckStreamRead(req.GetLinearizable())); err != nil {
+		return err
+	}
+	return s.withCursorHold(stream, req, s.SendHeld)
+}

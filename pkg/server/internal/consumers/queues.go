@@ -1,0 +1,259 @@
+package consumers
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"strconv"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/logd-io/logd/internal/rpc/apiconf"
+	"github.com/logd-io/logd/internal/rpc/lockstep"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/authz"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/dispatch"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/machine"
+	"github.com/logd-io/logd/pkg/server/internal/call"
+)
+
+// queueRequest is a request that names a queue.
+type queueRequest interface {
+	GetTopic() string
+	GetQueue() string
+}
+
+func queueOf(req queueRequest) record.Consumer {
+	return record.Consumer{Topic: req.GetTopic(), Name: req.GetQueue(), Queue: true}
+}
+
+// Receive handles Topics.Receive.
+func (s *Service) Receive(ctx context.Context, in *call.Frame) (*call.Frame, error) {
+	var req logv1.ReceiveRequest
+	if err := in.Decode(&req); err != nil {
+		return nil, err
+	}
+	in.LongPoll = req.GetWaitMs() > 0
+	name := queueOf(&req)
+	by, err := s.permitConsumer(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	s.auditFirstUse(by, name)
+	return s.longPoll(ctx, by, req.GetWaitMs(), func(ctx context.Context, wait time.Duration) (pollResult, error) {
+		ask := dispatch.ReceiveRequest{Worker: req.GetWorker(), Max: int(min(req.GetMaxRecords(), math.MaxInt32)), Wait: wait}
+		if limit := metadata.ValueFromIncomingContext(ctx, record.MetadataSizeLimit); len(limit) > 0 {
+			ask.SizeLimit, _ = strconv.Atoi(limit[0]) // anything else is no limit
+		}
+		got, position, err := s.Replica.Consumers().Receive(ctx, dispatchCaller(by, name), name, ask)
+		if errors.Is(err, dispatch.ErrTooLarge) {
+			err = status.Error(codes.ResourceExhausted, err.Error())
+		}
+		response, read := encodeDeliveries(got, record.AppendDelivery)
+		return pollResult{response, read, position}, err
+	})
+}
+
+// encodeDeliveries encodes each delivery with the given function. It also returns the total size of their records.
+func encodeDeliveries(got []dispatch.Delivery, add func(b, rec []byte, receipt *record.Mark, lease time.Duration) []byte) (b []byte, read int) {
+	overhead := 0
+	for i := range got {
+		read += len(got[i].Record)
+		overhead += len(got[i].Receipt.Topic) + len(got[i].Receipt.Name) + responseOverhead
+	}
+	b = make([]byte, 0, read+overhead)
+	for i := range got {
+		b = add(b, got[i].Record, &got[i].Receipt, got[i].Lease)
+	}
+	return b, read
+}
+
+// SetQueue creates a queue or changes its settings.
+func (s *Service) SetQueue(ctx context.Context, req *logv1.SetQueueRequest) (*logv1.Queue, error) {
+	change := dispatch.Change{Op: entry.Configure, Offset: (*record.Offset)(req.Offset)}
+	if req.GetCreate() {
+		change.Op = entry.Ensure
+	}
+	var err error
+	if change.QueueConfig, change.Fields, err = apiconf.FromQueueSettings(req.GetSettings()); err != nil {
+		return nil, err
+	}
+	c, err := s.changeConsumer(ctx, queueOf(req), change, "create", req.GetCreate(), "settings", req.GetSettings().String())
+	if err != nil {
+		return nil, err
+	}
+	return c.asQueue(), nil
+}
+
+// DeleteQueue deletes a queue.
+func (s *Service) DeleteQueue(ctx context.Context, req *logv1.DeleteQueueRequest) (*logv1.DeleteQueueResponse, error) {
+	_, err := s.changeConsumer(ctx, queueOf(req), dispatch.Change{Op: entry.Remove})
+	return &logv1.DeleteQueueResponse{}, err
+}
+
+// ListQueues returns a page of queues.
+func (s *Service) ListQueues(ctx context.Context, req *logv1.ListConsumersRequest) (*logv1.ListQueuesResponse, error) {
+	var page []*logv1.Queue
+	more, err := s.listConsumers(ctx, req, true, func(c consumerState) { page = append(page, c.asQueue()) })
+	return &logv1.ListQueuesResponse{Queues: page, More: more}, err
+}
+
+func (c consumerState) asQueue() *logv1.Queue {
+	return &logv1.Queue{
+		Topic: c.Topic, Name: c.Name, Settings: apiconf.QueueSettings(c.QueueConfig),
+		FirstOpen: uint64(c.FirstOpen()), Lag: c.lag.Records, LagMs: uint64(c.lag.Age.Milliseconds()),
+		InFlight: uint32(c.InFlight), Waiting: uint32(c.Waiting), Dead: c.Dead, Skipped: c.Skipped + c.lag.Gone,
+	}
+}
+
+var (
+	ackActions = map[logv1.AckAction]dispatch.Action{
+		logv1.AckAction_ACK_ACTION_UNSPECIFIED: dispatch.Done,
+		logv1.AckAction_ACK_ACTION_DONE:        dispatch.Done,
+		logv1.AckAction_ACK_ACTION_RETRY:       dispatch.Retry,
+		logv1.AckAction_ACK_ACTION_GIVE_UP:     dispatch.GiveUp,
+		logv1.AckAction_ACK_ACTION_EXTEND:      dispatch.Extend,
+	}
+	ackResults = map[machine.Verdict]logv1.AckResult{
+		machine.Accepted:    logv1.AckResult_ACK_RESULT_OK,
+		machine.AlreadyDone: logv1.AckResult_ACK_RESULT_ALREADY_DONE,
+		machine.Stale:       logv1.AckResult_ACK_RESULT_STALE,
+	}
+)
+
+// ackCall is a call of Topics.Ack, and its response.
+type ackCall struct {
+	dispatch.Finish
+	req    logv1.AckRequest
+	action dispatch.Action
+	lease  time.Duration // the new lease, if the action is Extend
+}
+
+// Ack handles Topics.Ack.
+func (s *Service) Ack(ctx context.Context, in *call.Frame) (*call.Frame, error) {
+	out, position, err := s.handleAck(ctx, in)
+	if position > 0 {
+		s.setPositionTrailer(ctx, position)
+	}
+	return out, err
+}
+
+// AckStream handles Topics.AckStream.
+func (s *Service) AckStream(stream grpc.ServerStream) error {
+	ctx, by, snd := stream.Context(), call.CallerOf(stream.Context()), call.NewSender(stream)
+	stop, end := context.WithCancelCause(ctx)
+	defer end(call.ErrEnded)
+	handle := func(in *call.Frame) error {
+		if err := by.Rates.Call(by.Principal); err != nil {
+			return err
+		}
+		out, _, err := s.handleAck(ctx, in)
+		if err != nil {
+			return err
+		}
+		return snd.Send(out)
+	}
+	return s.Streams.Supervise(snd, apierr.OutcomeUnknown{}, func(why error) bool { end(why); return true },
+		func() error { return lockstep.Serve(stop, stream, s.Streams.Go, handle) })
+}
+
+// handleAck carries out a request. If the response has records, position is this node's next position.
+func (s *Service) handleAck(ctx context.Context, in *call.Frame) (_ *call.Frame, position record.Position, _ error) {
+	by, c := call.CallerOf(ctx), new(ackCall)
+	if err := s.parseAck(ctx, in, c); err != nil {
+		return nil, 0, err
+	}
+	if c.action == dispatch.Done {
+		position = s.Replica.Consumers().Finish(ctx, by.Principal, &c.Finish)
+	} else {
+		c.Verdicts, c.lease, c.Err = s.Replica.Consumers().Ack(ctx, c.Queue, dispatch.Ack{
+			Receipts: c.Receipts, Action: c.action, Delay: call.Millis(c.req.GetDelayMs()), Reason: c.req.GetReason(),
+		})
+	}
+	response, err := c.response(by)
+	return call.Response(response), position, err
+}
+
+// Finish handles the calls of Topics.Ack that a proxy has gathered for one principal.
+func (s *Service) Finish(ctx context.Context, req *nodev1.FinishRequest) (*nodev1.FinishResponse, error) {
+	acks := req.GetAcks()
+	if len(acks) == 0 || len(acks) > record.MaxFinishes {
+		return nil, apierr.Invalid{Field: "acks", Why: fmt.Sprintf("1 to %d, not %d", record.MaxFinishes, len(acks))}
+	}
+	by, calls, all := call.CallerOf(ctx), make([]ackCall, len(acks)), make([]*dispatch.Finish, len(acks))
+	for i := range calls {
+		c := &calls[i]
+		if all[i] = &c.Finish; i > 0 { // the interceptor has counted the first call against the rate limit
+			c.Err = by.Rates.Call(by.Principal)
+		}
+		if c.Err == nil {
+			c.Err = s.parseAck(ctx, &call.Frame{In: acks[i]}, c)
+		}
+		if c.Err == nil && c.action != dispatch.Done {
+			c.Err = apierr.Invalid{Field: "action", Why: "Finish takes only the action done"}
+		}
+	}
+	position := s.Replica.Consumers().Finish(ctx, by.Principal, all...)
+	resp := &nodev1.FinishResponse{Position: uint64(position), Answers: make([]*nodev1.FinishAnswer, len(acks))}
+	for i := range calls {
+		response, err := calls[i].response(by)
+		if resp.Answers[i] = (&nodev1.FinishAnswer{Response: response}); err == nil {
+			continue
+		}
+		refusal := status.Convert(s.Errors.Status(nodev1.Node_Finish_FullMethodName, by.Redact(err)))
+		if resp.Answers[i].Status, err = proto.Marshal(refusal.Proto()); err != nil {
+			return nil, err
+		}
+	}
+	return resp, nil
+}
+
+// parseAck decodes a request into c, and returns an error if the request is refused. If the caller lacks the permission to
+// receive or is over its read rate, the acknowledgement proceeds, but leases no further records.
+func (s *Service) parseAck(ctx context.Context, in *call.Frame, c *ackCall) error {
+	req := &c.req
+	if err := in.Decode(req); err != nil {
+		return err
+	}
+	action, known := ackActions[req.GetAction()]
+	switch {
+	case !known:
+		return apierr.Invalid{Field: "action", Why: fmt.Sprintf("this node knows no action %d", req.GetAction())}
+	case req.GetDelayMs() != 0 && action != dispatch.Retry: // a client that forgot to set Retry would finish the record
+		return apierr.Invalid{Field: "delay_ms", Why: "only the action retry has a delay"}
+	case req.GetNextRecords() != 0 && action != dispatch.Done:
+		return apierr.Invalid{Field: "next_records", Why: "only the action done leases further records"}
+	}
+	c.action, c.Queue, c.Receipts, c.Worker = action, queueOf(req), req.GetReceipts(), req.GetWorker()
+	by, err := s.permitConsumer(ctx, c.Queue)
+	if err == nil && req.GetNextRecords() > 0 && by.Grant.Can(c.Queue.Topic, authz.Receive) && by.Rates.CheckRead(by.Principal) == nil {
+		c.Next = int(min(req.GetNextRecords(), math.MaxInt32))
+	}
+	return err
+}
+
+// response returns the encoded AckResponse, and counts its records as read.
+func (c *ackCall) response(by call.Caller) ([]byte, error) {
+	if c.Err != nil {
+		return nil, c.Err
+	}
+	response, read := encodeDeliveries(c.Deliveries, record.AppendNextDelivery)
+	if read > 0 {
+		by.Rates.ChargeRead(by.Principal, read)
+	}
+	results := make([]logv1.AckResult, len(c.Verdicts))
+	for i, v := range c.Verdicts {
+		results[i] = ackResults[v]
+	}
+	return proto.MarshalOptions{}.MarshalAppend(response, &logv1.AckResponse{Results: results, LeaseMs: uint32(c.lease.Milliseconds())})
+}

@@ -1,0 +1,183 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+
+	"google.golang.org/grpc"
+
+	"github.com/logd-io/logd/internal/rpc/apiconf"
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/server/internal/call"
+	"github.com/logd-io/logd/pkg/server/internal/read"
+)
+
+// mirrorReadBytes is how much of the log a message of Read covers, plus the rest of an atomic batch.
+const mirrorReadBytes = 256 << 10
+
+// mirrorStream is the state of one Read.
+type mirrorStream struct {
+	s        *Service
+	by       call.Caller
+	patterns entry.Patterns
+	position record.Position
+	wanted   map[uint64]*wantedTopic // by id
+	nextID   uint64                  // the stream has selected or skipped every topic with a lower id
+}
+
+// wantedTopic is a topic that a stream sends.
+type wantedTopic struct {
+	name     string
+	next     record.Offset       // the first offset to send
+	announce *nodev1.MirrorTopic // set while the caller does not know the topic
+}
+
+// Read sends the records of many topics in the order of the log, with one reader for all of them.
+func (s *Service) Read(req *nodev1.ReadRequest, stream grpc.ServerStream) error {
+	r := &mirrorStream{
+		s: s, by: call.CallerOf(stream.Context()), patterns: req.GetPatterns(),
+		position: record.Position(req.GetPosition()), wanted: map[uint64]*wantedTopic{}, nextID: req.GetNextTopicId(),
+	}
+	if err := cmp.Or(r.patterns.Check(), s.checkCluster(req.GetClusterId())); err != nil {
+		return err
+	}
+	return s.Streams.ServeRead(stream, func(ctx context.Context, snd *call.Sender) error {
+		if err := s.Progress.ConfirmLeader(ctx); err != nil {
+			return err
+		}
+		err := r.open(req.GetOffsets())
+		for err == nil {
+			if err = cmp.Or(ctx.Err(), s.Log.Wait(ctx, uint64(r.position))); err == nil {
+				err = r.send(ctx, snd)
+			}
+		}
+		return err
+	})
+}
+
+// open moves the stream back to the oldest record that the caller lacks.
+func (r *mirrorStream) open(offsets map[uint64]uint64) error {
+	topics, err := r.s.Catalog.List()
+	if err != nil {
+		return err
+	}
+	for _, t := range topics {
+		asked, ok := offsets[t.ID]
+		if !ok {
+			continue
+		}
+		next := record.Offset(asked)
+		if err := permitMatch(r.by, t.Name); err != nil {
+			return err
+		}
+		if r.wanted[t.ID] = (&wantedTopic{name: t.Name, next: next}); next < t.Next {
+			position, _, err := r.s.Catalog.Locate(t, next)
+			if err != nil {
+				return err
+			}
+			r.position = min(r.position, position)
+		}
+	}
+	return nil
+}
+
+// discover adds the new topics that match the patterns, and forgets deleted topics. It covers at least all topics up
+// to the given id.
+func (r *mirrorStream) discover(id uint64) error {
+	nextID, _ := r.s.Catalog.NextID()
+	nextID = max(nextID, id+1) // this topic's records are readable, so List includes it and all older topics
+	topics, err := r.s.Catalog.List()
+	if err != nil {
+		return err
+	}
+	wanted := make(map[uint64]*wantedTopic, len(r.wanted))
+	for _, t := range topics {
+		if w := r.wanted[t.ID]; w != nil {
+			wanted[t.ID] = w
+		} else if t.ID >= r.nextID && t.ID < nextID && r.patterns.Match(t.Name) {
+			wanted[t.ID] = &wantedTopic{name: t.Name, announce: apiconf.MirrorTopic(t.Config, &nodev1.MirrorTopic{Name: t.Name, Id: t.ID})}
+		}
+	}
+	r.wanted, r.nextID = wanted, nextID
+	return nil
+}
+
+// send reads the next part of the log, and sends a message if that part has records of the selected topics.
+func (r *mirrorStream) send(ctx context.Context, snd *call.Sender) error {
+	var buf read.Buffer
+	defer buf.Free() // sending encodes a copy
+	if err := buf.Reserve(ctx, mirrorReadBytes); err != nil {
+		return err
+	}
+	resp := new(nodev1.ReadResponse)
+	if err := r.fill(resp, &buf); err != nil || len(resp.Batches) == 0 {
+		return err
+	}
+	return snd.Send(resp)
+}
+
+// fill adds batches to resp. It stops only at a position that does not split an atomic batch, such as the end of the
+// log.
+func (r *mirrorStream) fill(resp *nodev1.ReadResponse, buf *read.Buffer) error {
+	var got []commitlog.RecordBatch
+	for size, end := 0, r.s.Progress.NextPosition(); r.position < end; got = got[1:] {
+		var err error
+		if size >= mirrorReadBytes || size > 0 && len(got) == 0 {
+			if ok, err := r.s.Catalog.CanCut(r.position); ok || err != nil {
+				return err
+			}
+		}
+		if len(got) == 0 {
+			if got, err = r.s.Log.ReadInto(uint64(r.position), mirrorReadBytes, buf.Get); err != nil {
+				return err
+			}
+		}
+		if err := r.addBatch(resp, &got[0]); err != nil {
+			return err
+		}
+		size += entry.CopyOverhead + len(got[0].Records)
+	}
+	return nil
+}
+
+// addBatch moves past a batch, and adds its wanted records to resp.
+func (r *mirrorStream) addBatch(resp *nodev1.ReadResponse, b *commitlog.RecordBatch) error {
+	id, first, count := b.Topic, record.Offset(b.TopicOffset), uint64(b.Count)
+	if id == 0 { // from before topics were enabled
+		id, first = record.DefaultTopicID, record.Offset(b.FirstOffset)
+	}
+	next := first + record.Offset(count)
+	r.position = record.Position(b.FirstOffset + count)
+	if id >= r.nextID {
+		if err := r.discover(id); err != nil {
+			return err
+		}
+	}
+	t := r.wanted[id]
+	if t == nil || t.next >= next {
+		return nil
+	}
+	if n := len(resp.Batches); n == 0 || resp.Batches[n-1].GetTopicId() != id {
+		if err := permitMatch(r.by, t.name); err != nil {
+			return err
+		}
+	}
+	records := b.Records
+	switch {
+	case t.next < first:
+		return &commitlog.OutOfRangeError{Offset: uint64(t.next), Lowest: uint64(first), Next: uint64(next)}
+	case t.next > first:
+		records = record.Slice(records, uint64(t.next-first), count)
+	}
+	if t.announce != nil {
+		resp.Topics, t.announce = append(resp.Topics, t.announce), nil
+	}
+	resp.Batches = append(resp.Batches, &nodev1.MirrorBatch{
+		Topic: t.name, TopicId: id, FirstOffset: uint64(t.next), Count: uint32(next - t.next), Records: records, Timestamp: b.Timestamp,
+	})
+	t.next = next
+	return nil
+}

@@ -1,0 +1,149 @@
+package produce
+
+import (
+	"context"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/logd-io/logd/internal/rpc/recorderr"
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/server/internal/call"
+)
+
+const (
+	// appendWindow and appendBytes limit the unacknowledged batches of an Append stream. A proxy sends at
+	// most five, each of 256 KiB or of one record.
+	appendWindow = 16
+	appendBytes  = 8 << 20
+	// maxAppendDelay is how long the principal's rate limit may delay a batch because of earlier batches. The batch's
+	// own size adds at most another second. The total must stay short, because a proxy treats a leader that is silent
+	// for three seconds as gone. After OVERLOADED, the proxy retries at the given time with the same sequence numbers.
+	maxAppendDelay = time.Second
+)
+
+// Append handles Node.Append. The principal hash of its batches is fixed when the stream opens.
+func (s *Service) Append(stream grpc.ServerStream) error {
+	by := call.CallerOf(stream.Context())
+	principalHash, sentAt := by.PrincipalHash(), sentAtOf(stream.Context())
+	if err := stream.SetHeader(metadata.Pairs(record.MetadataMaxRecordSize, strconv.Itoa(s.MaxRecordBytes))); err != nil {
+		return err
+	}
+	return newPipeline(appendWindow, appendBytes, pace(by, maxAppendDelay), stages{
+		prepare: func(ctx context.Context, in []byte) (write, error) {
+			w, err := s.parseAppend(ctx, by, in)
+			w.batch.PrincipalHash = principalHash
+			w.batch.SentAt, sentAt = sentAt, nil
+			if err == nil && w.batch.SentAt != nil && !s.Replica.View().IsLeader {
+				err = s.Progress.ConfirmLeader(ctx) // a new leader would refuse the batch until it has applied its log
+			}
+			return w, err
+		},
+		submit: s.submitAppend,
+		ack:    s.appendResponse,
+	}).run(s.Streams, stream)
+}
+
+// sentAtOf returns the position in a stream's record.MetadataSentAt, or nil. A malformed value counts as 0,
+// which is always safe.
+func sentAtOf(ctx context.Context) *record.Position {
+	v := metadata.ValueFromIncomingContext(ctx, record.MetadataSentAt)
+	if len(v) == 0 {
+		return nil
+	}
+	at, err := strconv.ParseUint(v[0], 10, 64)
+	if err != nil {
+		at = 0
+	}
+	return new(record.Position(at))
+}
+
+// parseAppend converts an AppendRequest to a write. It checks the records although the proxy has already done so,
+// since a record cannot be taken out of the log again.
+func (s *Service) parseAppend(ctx context.Context, by call.Caller, in []byte) (w write, err error) {
+	r, err := record.ParseAppend(in)
+	switch {
+	case err != nil:
+		return w, recorderr.Refusal("", err)
+	case len(r.Parts) > 0:
+		w, err = s.appendParts(ctx, by, r.Parts)
+	default:
+		w, err = s.legacyAppend(by, &r)
+	}
+	w.batch.Producer, w.batch.Epoch, w.batch.FirstSeq, w.traceparent = r.Producer, r.Epoch, r.FirstSequence, slices.Clone(r.Traceparent)
+	return w, err
+}
+
+// appendParts converts a batch with parts to a write. The proxy has enabled topics before sending it, but the cluster
+// may since have been restored from an older copy. In that case, the first permitted group of parts enables topics
+// again.
+func (s *Service) appendParts(ctx context.Context, by call.Caller, parts []record.Part) (w write, err error) {
+	w = s.prepareParts(by, parts)
+	if s.Catalog.IsEnabled() {
+		return w, nil
+	}
+	if err := s.Progress.ConfirmLeader(ctx); err != nil || s.Catalog.IsEnabled() {
+		return w, err
+	}
+	for at, group := range record.Groups(parts) {
+		if group[0].Refused {
+			err = w.batch.Refusal(at)
+		} else if err = s.checkCanEnable(by, group); err == nil {
+			return w, s.enableTopicsFor(ctx, by, group...)
+		}
+	}
+	return w, apierr.Invalid{Field: "parts", Why: "the cluster has not enabled topics: " + err.Error()}
+}
+
+func (s *Service) submitAppend(w write) (submission, error) {
+	b, err := s.submit(w, traceAppend(s.Tracer, w.traceparent, &w.batch))
+	return b, legacyAppendError(err)
+}
+
+// appendResponse appends a node.v1.AppendResponse to out.
+func (s *Service) appendResponse(out []byte, b submission, r replica.Result) ([]byte, error) {
+	out = appendVarintField(out, 1, b.seq)
+	out = appendVarintField(out, 2, uint64(r.FirstOffset))
+	out = appendVarintField(out, 3, uint64(b.count))
+	out = appendVarintField(out, 4, protowire.EncodeBool(r.Duplicate))
+	if b.legacy {
+		return finishLegacyResponse(out, b.count, r), nil
+	}
+	out = appendVarintField(out, 5, uint64(r.Position))
+	for _, p := range r.Parts {
+		part := appendVarintField(make([]byte, 0, 16), 1, uint64(p.Offset))
+		if p.Err != nil {
+			refusal := status.Convert(s.Errors.Status(nodev1.Node_Append_FullMethodName, p.Err)).Proto()
+			refusal.Message = strings.ToValidUTF8(refusal.Message, "?") // a principal's name may be any bytes
+			encoded, err := proto.Marshal(refusal)
+			if err != nil {
+				return nil, call.OutcomeError(err)
+			}
+			part = appendBytesField(nil, 2, encoded)
+		}
+		out = appendBytesField(out, 6, part)
+	}
+	return out, nil
+}
+
+// appendVarintField appends a varint field, unless it is 0.
+func appendVarintField(b []byte, num protowire.Number, v uint64) []byte {
+	if v == 0 {
+		return b
+	}
+	return protowire.AppendVarint(protowire.AppendTag(b, num, protowire.VarintType), v)
+}
+
+func appendBytesField(b []byte, num protowire.Number, v []byte) []byte {
+	return protowire.AppendBytes(protowire.AppendTag(b, num, protowire.BytesType), v)
+}

@@ -1,0 +1,152 @@
+package produce
+
+import (
+	"context"
+	"errors"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+
+	"github.com/logd-io/logd/internal/rpc/recorderr"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/server/internal/call"
+)
+
+const (
+	// produceWindow and produceBytes limit the unacknowledged records of a ProduceStream. produceBytes is a
+	// sixteenth of what a node may have in flight by default.
+	produceWindow = 1024
+	produceBytes  = 2 << 20
+)
+
+// produceParser returns the write that a client's request asks for, if the client may do that.
+type produceParser func(by call.Caller, in []byte) (write, error)
+
+// ParseTopicRecord parses a TopicProduceRequest. A record for the topic "default" that has neither a condition nor a
+// done token stays a legacy batch.
+func (s *Service) ParseTopicRecord(by call.Caller, in []byte) (write, error) {
+	r, err := record.ParseTopicProduce(in, "")
+	if err != nil {
+		return write{}, recorderr.Refusal("", err)
+	}
+	if _, err := by.Permit(r.Topic); err != nil {
+		return write{}, err
+	}
+	if err := permitDone(by, r.Done); err != nil {
+		return write{}, err
+	}
+	w, err := s.legacyRecord(r.Record)
+	plain := !r.Conditional && r.Done == nil
+	if err != nil || r.Topic == record.DefaultTopic && plain {
+		return w, err
+	}
+	b := &w.batch
+	b.Parts[0] = record.Part{Topic: r.Topic, Count: 1, Records: b.Parts[0].Records, Expected: r.Expected, Conditional: r.Conditional, Done: r.Done}
+	b.Legacy, b.Creator = false, by.Creator(b.Parts...)
+	_, findErr := s.Catalog.Find(r.Topic)
+	w.exclusive = !plain || findErr != nil
+	return w, nil
+}
+
+// parseTopicBatch parses a ProduceBatchRequest.
+func (s *Service) parseTopicBatch(by call.Caller, in []byte) (write, error) {
+	parts, err := record.ParseProduceBatch(in, s.MaxRecordBytes)
+	if err != nil {
+		return write{}, recorderr.Refusal("", err)
+	}
+	w := s.prepareParts(by, parts)
+	return w, w.batch.Refusal(0) // the request is one group
+}
+
+// requestKey returns the key of the caller's request id, or zero if the call has none.
+func requestKey(ctx context.Context) (record.Key, error) {
+	key, err := record.KeyOf(call.CallerOf(ctx).Principal, metadata.ValueFromIncomingContext(ctx, record.MetadataRequestID))
+	return key, recorderr.ToAPI(err)
+}
+
+// Produce returns the handler of Log.Produce or Topics.Produce.
+func (s *Service) Produce(parse produceParser) func(context.Context, *call.Frame) (*call.Frame, error) {
+	return func(ctx context.Context, req *call.Frame) (*call.Frame, error) {
+		r, err := s.commit(ctx, parse, req.In)
+		if err != nil {
+			return nil, err
+		}
+		return call.Response(record.AppendProduceResponse(nil, r.FirstOffset)), nil
+	}
+}
+
+// ProduceBatch handles Topics.ProduceBatch.
+func (s *Service) ProduceBatch(ctx context.Context, req *call.Frame) (*call.Frame, error) {
+	r, err := s.commit(ctx, s.parseTopicBatch, req.In)
+	if err != nil {
+		return nil, err
+	}
+	offsets := make([]record.Offset, len(r.Parts))
+	for i, p := range r.Parts {
+		offsets[i] = p.Offset
+	}
+	return call.Response(record.AppendProduceBatchResponse(nil, offsets)), nil
+}
+
+// commit appends what a unary call asks for, and waits for the outcome.
+func (s *Service) commit(ctx context.Context, parse produceParser, in []byte) (r replica.Result, err error) {
+	by := call.CallerOf(ctx)
+	w, err := parse(by, in)
+	if err != nil {
+		return r, err
+	}
+	if w.batch.Parts[0].Key, err = requestKey(ctx); err != nil {
+		return r, err
+	}
+	if err := by.Rates.Produce(by.Principal, len(in)); err != nil {
+		return r, err
+	}
+	if !w.batch.Legacy {
+		if err := s.enableTopicsFor(ctx, by, w.batch.Parts...); err != nil {
+			return r, err
+		}
+	}
+	b, err := s.submit(w, traceCall(ctx, s.Tracer))
+	if err != nil {
+		return r, err
+	}
+	select {
+	case <-b.pending.Done():
+	case <-ctx.Done():
+		return r, apierr.OutcomeUnknown{}
+	}
+	r, err = b.pending.Result()
+	b.trace.settled(r, err)
+	if _, reused := errors.AsType[*replica.ReusedError](err); reused {
+		return r, err // the record certainly was not appended
+	}
+	if err != nil {
+		return r, call.OutcomeError(err)
+	}
+	return r, r.Parts[0].Err
+}
+
+// ProduceStream returns the handler of Log.ProduceStream or Topics.ProduceStream.
+func (s *Service) ProduceStream(parse produceParser) func(grpc.ServerStream) error {
+	return func(stream grpc.ServerStream) error {
+		if err := record.CheckStreamIDs(metadata.ValueFromIncomingContext(stream.Context(), record.MetadataRequestID)); err != nil {
+			return recorderr.ToAPI(err)
+		}
+		by := call.CallerOf(stream.Context())
+		return newPipeline(produceWindow, produceBytes, pace(by, 0), stages{
+			prepare: func(ctx context.Context, in []byte) (write, error) {
+				w, err := parse(by, in)
+				if err == nil && !w.batch.Legacy {
+					err = s.enableTopicsFor(ctx, by, w.batch.Parts...)
+				}
+				return w, err
+			},
+			submit: func(w write) (submission, error) { return s.submit(w, traceCall(stream.Context(), s.Tracer)) },
+			ack: func(out []byte, _ submission, r replica.Result) ([]byte, error) {
+				return record.AppendProduceResponse(out, r.FirstOffset), r.Parts[0].Err
+			},
+		}).run(s.Streams, stream)
+	}
+}

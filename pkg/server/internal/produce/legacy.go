@@ -1,0 +1,71 @@
+package produce
+
+import (
+	"errors"
+
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/logd-io/logd/internal/rpc/recorderr"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/server/internal/call"
+)
+
+// Clients, proxies and nodes that predate topics know only batches without parts. In memory, such a batch has one part
+// for the topic "default", and is marked as legacy. It needs no enabled topics, and is refused as a whole.
+
+// ParseLogRecord parses a log.v1.ProduceRequest.
+func (s *Service) ParseLogRecord(_ call.Caller, in []byte) (write, error) {
+	rec, err := record.OfRequest(in)
+	if e, ok := errors.AsType[*record.StructureError](err); ok && e.Err == nil { // the record has the wrong wire type
+		return write{}, recorderr.Refusal("record", err)
+	}
+	if err != nil {
+		return write{}, recorderr.Refusal("", err)
+	}
+	return s.legacyRecord(rec)
+}
+
+// legacyRecord returns the write of a single record.
+func (s *Service) legacyRecord(rec []byte) (write, error) {
+	now := s.Clock().UnixNano()
+	stored, err := record.Store(rec, s.MaxRecordBytes, now)
+	if err != nil {
+		return write{}, recorderr.Refusal("record", err)
+	}
+	return write{batch: replica.LegacyBatch(1, stored, now)}, nil
+}
+
+// legacyAppend returns the write of an AppendRequest without parts. Refusing such a batch ends the stream, so a proxy
+// sends batches with parts on another stream.
+func (s *Service) legacyAppend(by call.Caller, r *record.AppendRequest) (write, error) {
+	if _, err := by.Permit(record.DefaultTopic); err != nil {
+		return write{}, err
+	}
+	now := s.Clock().UnixNano()
+	records, err := record.StoreBatch(r.Records, r.Count, s.MaxRecordBytes, now)
+	if err != nil {
+		return write{}, recorderr.Refusal("", err)
+	}
+	b := replica.LegacyBatch(r.Count, records, now)
+	b.Parts[0].Key = r.Key
+	return write{batch: b}, nil
+}
+
+// legacyAppendError returns the error that ends an Append stream. Proxies expect a reused request id there in its older
+// form, as an invalid field.
+func legacyAppendError(err error) error {
+	if e, ok := errors.AsType[*replica.ReusedError](err); ok {
+		return apierr.RequestIDReused{Offset: uint64(e.Offset), UnderWay: e.InFlight}.AsInvalid()
+	}
+	return err
+}
+
+// finishLegacyResponse ends an AppendResponse without parts. It omits the position if that follows from the offsets.
+func finishLegacyResponse(out []byte, count uint32, r replica.Result) []byte {
+	if r.Position == 0 || uint64(r.Position) == uint64(r.FirstOffset)+uint64(count) {
+		return out
+	}
+	return protowire.AppendVarint(protowire.AppendTag(out, 5, protowire.VarintType), uint64(r.Position))
+}

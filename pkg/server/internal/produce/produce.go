@@ -1,0 +1,165 @@
+// Package produce checks the records of clients and proxies, submits them to the replica, and acknowledges them in order.
+package produce
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"go.opentelemetry.io/otel/trace"
+
+	"github.com/logd-io/logd/internal/rpc/recorderr"
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/authz"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/dispatch"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/machine"
+	"github.com/logd-io/logd/pkg/server/internal/call"
+	"github.com/logd-io/logd/pkg/server/internal/progress"
+)
+
+// Replica is what the service needs of a replica.Replica.
+type Replica interface {
+	// Submit queues batches in the order of the calls, and deduplicates them. It does not wait for Raft.
+	Submit(b replica.Batch) (PendingBatch, error)
+	View() replica.View
+	TopicLimits() replica.TopicLimits
+	EnableTopics(ctx context.Context) error
+}
+
+// Service appends records on the leader.
+type Service struct {
+	Replica        Replica
+	Catalog        *catalog.Catalog
+	Progress       *progress.Tracker
+	Streams        *call.Supervisor
+	Errors         call.Errors
+	MaxRecordBytes int
+	Clock          func() time.Time
+	Tracer         trace.Tracer // nil: nothing is traced
+}
+
+// prepareParts checks each group of parts, and returns them as one write. It modifies the parts in place: it converts
+// their records to the stored form, or marks them as refused.
+func (s *Service) prepareParts(by call.Caller, parts []record.Part) write {
+	w := write{batch: replica.Batch{Parts: parts, Timestamp: s.Clock().UnixNano()}}
+	bytesLeft := entry.MaxBatchBytes
+	for at, group := range record.Groups(parts) {
+		if err := s.storeGroup(by, group, w.batch.Timestamp, bytesLeft); err != nil {
+			w.batch.Refuse(at, len(group), err)
+		}
+		for i := range group {
+			w.batch.Count += group[i].Count
+		}
+		bytesLeft -= partBytes(group)
+	}
+	w.batch.Creator = by.Creator(parts...)
+	return w
+}
+
+// storeGroup converts the records of a group to their stored form, or returns why the group is refused. bytesLeft
+// is the free space in the batch.
+func (s *Service) storeGroup(by call.Caller, group []record.Part, now int64, bytesLeft int) error {
+	for i := range group {
+		p := &group[i]
+		if _, err := by.Permit(p.Topic); err != nil {
+			return err
+		}
+		stored, err := record.StoreBatch(p.Records, p.Count, s.MaxRecordBytes, now)
+		if err != nil {
+			return recorderr.Refusal("", err)
+		}
+		p.Records = stored
+	}
+	if n := partBytes(group); n > bytesLeft {
+		return apierr.Invalid{Field: "records", Why: fmt.Sprintf("%d bytes, but the batch has room for %d", n, bytesLeft)}
+	}
+	return permitDone(by, group[0].Done)
+}
+
+// partBytes returns the bytes of the parts' records.
+func partBytes(parts []record.Part) (n int) {
+	for i := range parts {
+		n += len(parts[i].Records)
+	}
+	return n
+}
+
+// permitDone checks that a produce call may finish the input record that its done token names. The token may be nil.
+func permitDone(by call.Caller, done *record.Mark) (err error) {
+	switch {
+	case done == nil:
+	case *done == record.Mark{}: // ParseAppend has found it malformed
+		_, err = record.ParseToken("done", "")
+	case done.Queue:
+		_, err = by.Permit(done.Topic, authz.Ack)
+	default:
+		_, err = by.Permit(done.Topic, authz.Commit)
+	}
+	return err
+}
+
+// EnableTopics switches the cluster to topics permanently. The caller must have the permission to write the named
+// topics.
+func (s *Service) EnableTopics(ctx context.Context, req *nodev1.EnableTopicsRequest) (*nodev1.EnableTopicsResponse, error) {
+	if n := len(req.GetTopics()); n == 0 || n > record.MaxParts {
+		return nil, apierr.Invalid{Field: "topics", Why: fmt.Sprintf("%d names, not 1 to %d", n, record.MaxParts)}
+	}
+	by := call.CallerOf(ctx)
+	parts := make([]record.Part, len(req.GetTopics()))
+	for i, topic := range req.GetTopics() {
+		if _, err := by.Permit(topic); err != nil {
+			return nil, err
+		}
+		parts[i].Topic = topic
+	}
+	return &nodev1.EnableTopicsResponse{}, s.enableTopicsFor(ctx, by, parts...)
+}
+
+// enableTopicsFor enables topics for a group of parts. The caller's permissions on their topics are already checked.
+// Enabling cannot be undone, so enableTopicsFor first refuses a request that can never succeed. It does not check the
+// expected offsets of conditional writes.
+func (s *Service) enableTopicsFor(ctx context.Context, by call.Caller, parts ...record.Part) error {
+	if s.Catalog.IsEnabled() {
+		return nil
+	}
+	if err := s.Progress.ConfirmLeader(ctx); err != nil || s.Catalog.IsEnabled() {
+		return err
+	}
+	if err := s.checkCanEnable(by, parts); err != nil {
+		return err
+	}
+	if err := s.Replica.EnableTopics(ctx); err != nil {
+		return err
+	}
+	by.Audit("topic", parts[0].Topic, "enables_topics", true)
+	return nil
+}
+
+// checkCanEnable returns the refusal that the state machine would give for a group if topics were enabled now.
+func (s *Service) checkCanEnable(by call.Caller, group []record.Part) error {
+	if done := group[0].Done; done != nil { // a cluster without topics has issued no done tokens
+		return &dispatch.RefusedError{Consumer: done.Consumer, Verdict: machine.Moved}
+	}
+	for _, p := range group {
+		if p.Topic != record.DefaultTopic && s.Replica.TopicLimits().NoCreate && !by.CanAdminister(p.Topic) {
+			return &replica.TopicError{Topic: p.Topic, Verdict: machine.NotCreated}
+		}
+	}
+	return nil
+}
+
+// submit hands a write to the replica, and does not wait for Raft. t may be nil.
+func (s *Service) submit(w write, t *batchTrace) (submission, error) {
+	b := &w.batch
+	t.attach(b)
+	p, err := s.Replica.Submit(*b)
+	if err != nil {
+		t.end(err)
+	}
+	return submission{seq: b.FirstSeq, count: b.Count, legacy: b.Legacy, pending: p, trace: t}, err
+}

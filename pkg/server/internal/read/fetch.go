@@ -1,0 +1,191 @@
+package read
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/logd-io/logd/internal/limits/throttle"
+	"github.com/logd-io/logd/internal/rpc/recorderr"
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/server/internal/call"
+	"github.com/logd-io/logd/pkg/server/internal/progress"
+)
+
+const (
+	defaultFetchBytes = 1 << 20
+	// maxFetchBytes keeps a response below the 4 MiB gRPC clients take.
+	maxFetchBytes    = 3 << 20
+	defaultHeartbeat = 250 * time.Millisecond
+	minHeartbeat     = 10 * time.Millisecond
+)
+
+func fetchBytes(requested uint32) int {
+	if requested == 0 {
+		return defaultFetchBytes
+	}
+	return int(min(requested, maxFetchBytes))
+}
+
+// fetchCall is the read of a FetchRequest.
+type fetchCall struct {
+	readCall
+	req     nodev1.FetchRequest
+	named   bool   // the request names the topic
+	cluster string // the cluster id, set for a backup
+}
+
+// parseFetch returns the read that a FetchRequest asks for.
+func (s *Service) parseFetch(by call.Caller, in []byte, named bool) (f *fetchCall, err error) {
+	f = &fetchCall{named: named}
+	if err := proto.Unmarshal(in, &f.req); err != nil {
+		return nil, recorderr.Refusal("", err)
+	}
+	f.readCall, err = s.readForProxy(by, &f.req, named)
+	f.id, f.offset, f.linearizable = f.req.GetTopicId(), record.Offset(f.req.GetOffset()), f.req.GetLinearizable()
+	return f, err
+}
+
+// Fetch returns the handler of Node.FetchTopic if named is true, and otherwise that of Node.Fetch.
+func (s *Service) Fetch(named bool) func(context.Context, *call.Frame) (*call.Frame, error) {
+	return func(ctx context.Context, req *call.Frame) (*call.Frame, error) {
+		f, err := s.parseFetch(call.CallerOf(ctx), req.In, named)
+		if err != nil {
+			return nil, err
+		}
+		out, err := s.fetchOnce(ctx, f)
+		return out, f.translateError(err)
+	}
+}
+
+func (s *Service) fetchOnce(ctx context.Context, f *fetchCall) (*call.Frame, error) {
+	if f.req.GetForBackup() {
+		return nil, apierr.Invalid{Field: "for_backup", Why: "is for a stream, not for a single read"}
+	}
+	if err := f.by.Rates.CheckRead(f.by.Principal); err != nil {
+		return nil, err
+	}
+	left, err := f.open(ctx, f.req.GetMinPosition(), progress.WaitOf(f.req.GetWaitMs()))
+	if err != nil {
+		return nil, err
+	}
+	if err := f.awaitRecord(ctx, left, !f.linearizable); err != nil {
+		return nil, err
+	}
+	var r Buffer
+	defer r.Free()
+	if err := r.reserveBriefly(ctx, fetchBytes(f.req.GetMaxBytes())); err != nil {
+		return nil, err
+	}
+	if err := f.by.Recheck(); err != nil {
+		return nil, err
+	}
+	return s.nextFetchResponse(f, &r, (*throttle.Throttle).ChargeRead)
+}
+
+// nextFetchResponse returns a response with the batches from f.offset on, and moves f.offset past them. The callback
+// counts their size against the caller's rate limit.
+func (s *Service) nextFetchResponse(f *fetchCall, r *Buffer, count func(t *throttle.Throttle, principal string, n int)) (*call.Frame, error) {
+	batches, err := r.Read(s.Catalog, f.topic, f.offset, fetchBytes(f.req.GetMaxBytes()))
+	if err != nil {
+		return nil, err
+	}
+	f.offset = batches[len(batches)-1].Next()
+	count(f.by.Rates, f.by.Principal, recordBytes(batches))
+	return r.frameOf(f.response(batches), recordBytes(batches)), nil
+}
+
+// response encodes a FetchResponse, with positions or offsets as the caller expects. Without batches it is a
+// heartbeat.
+func (f *fetchCall) response(batches []record.Batch) [][]byte {
+	next := record.Position(f.wireProgress())
+	for i := range batches {
+		b := &batches[i]
+		if !f.positions {
+			b.Position = record.Position(b.First)
+		}
+		next = max(next, b.PositionAfter())
+	}
+	if f.named {
+		return record.TopicFetchResponse(batches, next, f.topic.ID, f.cluster)
+	}
+	lowest, _ := f.s.Catalog.Lowest(f.topic) // corruption at the beginning does not stop a reader elsewhere
+	return record.FetchResponse(batches, next, lowest, f.cluster)
+}
+
+// FetchStream returns the handler of Node.FetchTopicStream if named is true, and otherwise that of
+// Node.FetchStream.
+func (s *Service) FetchStream(named bool) func(grpc.ServerStream) error {
+	return func(stream grpc.ServerStream) error {
+		in := new(call.Frame)
+		if err := stream.RecvMsg(in); err != nil {
+			return err
+		}
+		f, err := s.parseFetch(call.CallerOf(stream.Context()), in.In, named)
+		if err != nil {
+			return err
+		}
+		if f.req.GetForBackup() {
+			if f.cluster = s.Progress.ClusterID(); f.cluster == "" {
+				return apierr.Draining{} // the node may be about to join a cluster
+			}
+			if err := s.refusePartialBackup(); err != nil && !named {
+				return err
+			}
+		}
+		heartbeat := defaultHeartbeat
+		if ms := f.req.GetHeartbeatMs(); ms != 0 {
+			heartbeat = min(max(call.Millis(ms), minHeartbeat), progress.MaxWait)
+		}
+		waits := !named // for a named topic, send the first message at once, to report the topic's id
+		return s.followTopic(stream, &f.readCall, f.req.GetMinPosition(), progress.WaitOf(f.req.GetWaitMs()), func(ctx context.Context, snd *call.Sender) error {
+			if waits {
+				if err := f.waitFor(ctx, f.offset, heartbeat); err != nil {
+					return err
+				}
+			}
+			waits = true
+			return s.sendFetched(ctx, snd, f, heartbeat)
+		})
+	}
+}
+
+// sendFetched sends the next batches. It sends a heartbeat if there are none, or if the caller's rate or memory
+// allows none within the heartbeat interval.
+func (s *Service) sendFetched(ctx context.Context, snd *call.Sender, f *fetchCall, heartbeat time.Duration) (err error) {
+	canSend := f.offset < f.topic.Next
+	if canSend {
+		if canSend, err = f.by.Rates.WaitRead(ctx, f.by.Principal, heartbeat); err != nil {
+			return err
+		}
+	}
+	var r Buffer
+	if canSend {
+		bounded, cancel := context.WithTimeout(ctx, heartbeat)
+		canSend = r.Reserve(bounded, fetchBytes(f.req.GetMaxBytes())) == nil
+		cancel()
+	}
+	if !canSend {
+		return snd.Send(&call.Frame{Out: f.response(nil)})
+	}
+	out, err := s.nextFetchResponse(f, &r, (*throttle.Throttle).ChargeStreamed)
+	r.Free()
+	if err != nil {
+		return err
+	}
+	return snd.Send(out)
+}
+
+// refusePartialBackup refuses a backup by a version of logd that predates topics, if the backup would leave out a
+// topic or a cursor.
+func (s *Service) refusePartialBackup() error {
+	topics, err := s.Catalog.List()
+	if len(topics) > 1 || len(s.Catalog.Consumers()) > 0 {
+		return apierr.Failed{Why: `the cluster has named topics or cursors, and this backup would have only the records of "default": use a logd of the nodes' version`}
+	}
+	return err
+}

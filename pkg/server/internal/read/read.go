@@ -1,0 +1,313 @@
+// Package read serves records by topic and offset: one by one to clients, and in batches to proxies.
+package read
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/logd-io/logd/internal/rpc/recorderr"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/server/internal/call"
+	"github.com/logd-io/logd/pkg/server/internal/progress"
+)
+
+// Replica is what the service needs of a replica.Replica.
+type Replica interface {
+	View() replica.View
+	Changes() <-chan struct{}
+	ReadIndex(ctx context.Context) (record.Position, error)
+}
+
+// Service serves reads from this node's copy of the log.
+type Service struct {
+	NodeID   string
+	Replica  Replica
+	Catalog  *catalog.Catalog
+	Progress *progress.Tracker
+	Streams  *call.Supervisor
+}
+
+// confirmTimeout limits the check that this node still leads. The check takes a round of heartbeats, on a
+// path that is an error anyway.
+const confirmTimeout = 2 * time.Second
+
+// readCall is one call that reads a topic. It is the only type that decides whether an offset may be read
+// now; progress.Tracker only waits for positions. A call goes through these steps:
+//
+//	open            waits until this node has the records that the caller has seen (for a linearizable read,
+//	                also the leader's records), and looks up the topic
+//	awaitRecord     waits until the record exists; a stream uses awaitStart, which also accepts the next offset
+//	translateError  converts an error of any step to positions or offsets, as the caller expects
+type readCall struct {
+	s            *Service
+	by           call.Caller // its grant is for this topic
+	name         string
+	id           uint64        // the id that the topic must have; 0: any, until the first lookup
+	offset       record.Offset // to read next
+	linearizable bool          // linearizable: once opened, this node has caught up and may respond like the leader
+	// positions is true if the caller counts in positions. Other callers see the topic as the whole log. So the
+	// progress that a caller sends or receives is a position or an offset, depending on the caller's version, and
+	// stays a plain uint64.
+	positions bool
+	// failsOver is true if the caller tries another node after BEHIND, as a proxy does.
+	failsOver bool
+
+	topic catalog.Topic // as of the last lookup
+}
+
+// readDefault begins a read for a method that always reads the topic "default".
+func (s *Service) readDefault(by call.Caller) readCall {
+	return readCall{s: s, by: by, name: record.DefaultTopic}
+}
+
+// readTopic begins a read of the topic that a request names, if the caller has the permission.
+func (s *Service) readTopic(by call.Caller, name string, id uint64) (readCall, error) {
+	by, err := by.Permit(name)
+	return readCall{s: s, by: by, name: name, id: id}, err
+}
+
+// proxyRequest is a request of node.v1 that reads.
+type proxyRequest interface {
+	GetTopic() string
+	GetPositions() bool
+}
+
+// readForProxy begins a read for a method of node.v1. namesTopic is true if the method reads the topic that the
+// request names, and false if it reads only "default".
+func (s *Service) readForProxy(by call.Caller, req proxyRequest, namesTopic bool) (q readCall, err error) {
+	switch topic := req.GetTopic(); {
+	case namesTopic:
+		q, err = s.readTopic(by, topic, 0)
+	case topic == "" || topic == record.DefaultTopic:
+		q = s.readDefault(by)
+	default:
+		err = apierr.Invalid{Field: "topic", Why: `this method reads only "default"`}
+	}
+	q.positions, q.failsOver = namesTopic || req.GetPositions(), true
+	return q, err
+}
+
+// wireProgress returns this node's progress as of the last lookup of the topic: the next position if q.positions is
+// set, and otherwise the topic's next offset. It can be either, so it is a plain uint64.
+func (q *readCall) wireProgress() uint64 {
+	if q.positions {
+		return uint64(q.topic.Position)
+	}
+	return uint64(q.topic.Next)
+}
+
+// open waits until this node has caught up with what the caller has already seen, and then looks the topic up. It
+// returns what remains of the time limit. The caller's progress is a position if q.positions is set, and otherwise an
+// offset.
+func (q *readCall) open(ctx context.Context, seen uint64, timeout time.Duration) (left time.Duration, err error) {
+	if q.linearizable {
+		if err := q.s.Progress.CatchUp(ctx, timeout); err != nil {
+			return 0, err
+		}
+	}
+	if q.positions {
+		if timeout, err = q.s.Progress.AwaitPosition(ctx, record.Position(seen), timeout); err != nil {
+			return 0, err
+		}
+	}
+	if q.lookupLocal() == nil && seen <= q.wireProgress() {
+		return timeout, nil
+	}
+	began := time.Now()
+	if q.failsOver && !q.linearizable && !q.s.Replica.View().IsLeader {
+		q.awaitTopic(ctx, timeout)
+	}
+	if err = q.lookup(ctx); err == nil && !q.positions {
+		err = q.awaitOffset(ctx, record.Offset(seen), timeout-time.Since(began))
+	}
+	return max(0, timeout-time.Since(began)), err
+}
+
+// awaitOffset is progress.Tracker.AwaitPosition for a caller that has seen the topic up to an offset.
+func (q *readCall) awaitOffset(ctx context.Context, seen record.Offset, timeout time.Duration) error {
+	err := q.awaitStart(ctx, seen, timeout)
+	if errors.As(err, new(*commitlog.OutOfRangeError)) {
+		return apierr.PositionUnknown{Visible: q.wireProgress()}
+	}
+	return err
+}
+
+// lookupLocal updates q.topic from the catalog. It returns catalog.ErrNotFound also if the name has another id.
+func (q *readCall) lookupLocal() error {
+	t, err := q.s.Catalog.Find(q.name)
+	switch {
+	case err != nil:
+		return err
+	case q.id != 0 && t.ID != q.id:
+		return catalog.ErrNotFound
+	}
+	q.topic, q.id = t, t.ID
+	return nil
+}
+
+// awaitTopic waits until this node has the topic, or until the time limit expires.
+func (q *readCall) awaitTopic(ctx context.Context, timeout time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	for changed := q.s.Catalog.Changed(); q.lookupLocal() != nil; changed = q.s.Catalog.Changed() {
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// lookup updates q.topic. This node may lack a topic that the cluster has, so it returns TOPIC_NOT_FOUND only
+// after it has caught up with a confirmed leader. If q.failsOver, a follower returns BEHIND instead of catching
+// up.
+func (q *readCall) lookup(ctx context.Context) error {
+	err := q.lookupLocal()
+	if errors.Is(err, catalog.ErrNotFound) && !q.linearizable {
+		if q.failsOver && !q.s.Replica.View().IsLeader || q.s.Progress.CatchUp(ctx, progress.LinearizableTimeout) != nil {
+			return cmp.Or(context.Cause(ctx), q.s.Progress.BehindError())
+		}
+		err = q.lookupLocal()
+	}
+	switch {
+	case !errors.Is(err, catalog.ErrNotFound):
+		return err
+	case q.id != 0:
+		return apierr.TopicNotFound{Topic: q.name, Why: fmt.Sprintf("the topic with id %d was deleted, or never existed", q.id)}
+	}
+	return apierr.TopicNotFound{Topic: q.name}
+}
+
+// wait blocks until the record at the given offset is readable, and updates q.topic.
+func (q *readCall) wait(ctx context.Context, off record.Offset) error {
+	for {
+		t, err := q.s.Catalog.Wait(ctx, q.topic, off)
+		if !errors.Is(err, catalog.ErrNotFound) {
+			q.topic = t
+			return err
+		}
+		if err := q.lookup(ctx); err != nil {
+			return err
+		}
+	}
+}
+
+// waitFor waits until the record at the given offset is readable, or until the time limit expires. A timeout is not an
+// error: the caller compares the offset with q.topic.Next.
+func (q *readCall) waitFor(ctx context.Context, off record.Offset, timeout time.Duration) error {
+	if q.lookupLocal() == nil && off < q.topic.Next {
+		return nil
+	}
+	bounded, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	err := q.wait(bounded, off)
+	if err != nil && bounded.Err() != nil && ctx.Err() == nil {
+		return q.lookup(ctx)
+	}
+	return err
+}
+
+// checkPastEnd returns the error for an offset that was past the topic's last record at the last lookup. It returns nil
+// if the offset can be read by now, or has become the topic's next offset.
+//
+// Only some nodes know that a record does not exist: a leader that has applied an entry of its own term, and a node
+// that has caught up for a linearizable read. Any other node may just be behind. A deposed leader that does not know
+// of its successor would report an offset as out of range although the successor has it. So a leader reports that for
+// an offset above the next one only after a majority has confirmed that it leads. For the next offset itself it needs
+// no confirmation, because that response was true a moment ago in any case.
+func (q *readCall) checkPastEnd(ctx context.Context, off record.Offset) error {
+	authoritative, aboveNext := q.linearizable || q.s.Replica.View().IsLeader, off > q.topic.Next
+	if authoritative && aboveNext && !q.linearizable {
+		ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
+		_, err := q.s.Replica.ReadIndex(ctx)
+		cancel()
+		authoritative = err == nil
+	}
+	if err := q.lookup(ctx); err != nil || off < q.topic.Next || aboveNext && off == q.topic.Next {
+		return err
+	}
+	if !authoritative {
+		return q.s.Progress.BehindError()
+	}
+	return q.s.Catalog.OutOfRange(q.topic, off)
+}
+
+// awaitRecord waits, within the time limit, until a unary read can read q.offset. If leaderWaits is false, a leader
+// does not wait for the topic's next record, but responds at once that it does not exist yet.
+func (q *readCall) awaitRecord(ctx context.Context, timeout time.Duration, leaderWaits bool) error {
+	off := q.offset
+	if off < q.topic.Next {
+		return nil
+	}
+	if (q.linearizable || q.s.Replica.View().IsLeader) && (off > q.topic.Next || !leaderWaits) {
+		if err := q.checkPastEnd(ctx, off); err != nil {
+			return err
+		}
+	}
+	if err := q.waitFor(ctx, off, timeout); err != nil || off < q.topic.Next {
+		return err
+	}
+	if err := q.checkPastEnd(ctx, off); err != nil || off < q.topic.Next {
+		return err
+	}
+	return q.s.Progress.BehindError() // the topic has grown up to this offset, but has no record there yet
+}
+
+// awaitStart waits, within the time limit, until a stream may start at the given offset. That offset must not be above
+// the topic's next offset.
+func (q *readCall) awaitStart(ctx context.Context, off record.Offset, timeout time.Duration) error {
+	if off <= q.topic.Next {
+		return nil
+	}
+	if !q.s.Replica.View().IsLeader {
+		if err := q.waitFor(ctx, off-1, timeout); err != nil || off <= q.topic.Next {
+			return err
+		}
+	}
+	return q.checkPastEnd(ctx, off)
+}
+
+// translateError converts err to the numbers that the caller understands. The error includes the position if the caller
+// counts in positions, and otherwise has only offsets.
+func (q *readCall) translateError(err error) error {
+	switch {
+	case err == nil:
+	case q.positions:
+		if e := new(commitlog.OutOfRangeError); errors.As(err, &e) && q.s.Catalog.IsEnabled() {
+			return apierr.OutOfRange{Offset: e.Offset, Lowest: e.Lowest, Next: e.Next}.At(q.wireProgress())
+		}
+	case errors.As(err, new(apierr.Behind)), errors.As(err, new(*replica.BehindError)):
+		_ = q.lookupLocal() // if it fails, the result of the last lookup is used
+		return apierr.Behind{Visible: q.wireProgress()}
+	}
+	return err
+}
+
+// followTopic runs a stream that reads a topic, for as long as the caller has the permission on that topic. It opens q
+// within the given time limit, and then calls the step function repeatedly until it fails.
+func (s *Service) followTopic(stream grpc.ServerStream, q *readCall, seen uint64, timeout time.Duration, step func(context.Context, *call.Sender) error) error {
+	if err := record.CheckStreamRead(q.linearizable); err != nil {
+		return recorderr.ToAPI(err)
+	}
+	return s.Streams.ServeRead(q.by.WrapStream(stream), func(ctx context.Context, snd *call.Sender) error {
+		left, err := q.open(ctx, seen, timeout)
+		if err == nil {
+			err = q.awaitStart(ctx, q.offset, left)
+		}
+		for err == nil {
+			if err = step(ctx, snd); err == nil && ctx.Err() != nil {
+				err = context.Cause(ctx)
+			}
+		}
+		return q.translateError(err)
+	})
+}

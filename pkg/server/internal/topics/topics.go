@@ -1,0 +1,191 @@
+// Package topics handles the RPCs that list, create, change and delete topics.
+package topics
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/logd-io/logd/internal/rpc/apiconf"
+	"github.com/logd-io/logd/internal/wait"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/server/internal/call"
+	"github.com/logd-io/logd/pkg/server/internal/progress"
+)
+
+const (
+	// A call that meets a corrupt index retries every repairPause, for up to repairTimeout. The node repairs
+	// a file of the index within seconds, and a proxy waits ten by default.
+	repairPause   = 100 * time.Millisecond
+	repairTimeout = 8 * time.Second
+)
+
+// Replica is what the service needs of a replica.Replica.
+type Replica interface {
+	CreateTopic(ctx context.Context, name string, c record.TopicConfig, creator uint64) error
+	UpdateTopic(ctx context.Context, name string, c record.TopicConfig, fields record.TopicFields) error
+	DeleteTopic(ctx context.Context, name string, id uint64) error
+}
+
+// Service manages topics on the leader.
+type Service struct {
+	Replica  Replica
+	Catalog  *catalog.Catalog
+	Progress *progress.Tracker
+	// DeclaredTopic looks up a topic's block in this node's configuration.
+	DeclaredTopic func(topic string) (c record.TopicConfig, ok bool)
+}
+
+// ListTopics returns, on the leader, a page of the topics on which the caller has any permission.
+func (s *Service) ListTopics(ctx context.Context, req *logv1.ListTopicsRequest) (*logv1.ListTopicsResponse, error) {
+	by := call.CallerOf(ctx)
+	if err := s.Progress.ConfirmLeader(ctx); err != nil {
+		return nil, err
+	}
+	all, err := s.Catalog.List()
+	if err != nil {
+		return nil, err
+	}
+	limit := int(min(cmp.Or(req.GetLimit(), call.MaxListed), call.MaxListed))
+	resp := &logv1.ListTopicsResponse{}
+	for _, topic := range all {
+		if err := ctx.Err(); err != nil { // with a large access policy, checking each name may be slow
+			return nil, err
+		}
+		if topic.Name <= req.GetAfter() || !strings.HasPrefix(topic.Name, req.GetPrefix()) || !by.CanSee(topic.Name) {
+			continue
+		}
+		if resp.More = len(resp.Topics) == limit; resp.More {
+			break
+		}
+		described, err := s.describeRepaired(ctx, topic)
+		if err != nil {
+			return nil, err
+		}
+		resp.Topics = append(resp.Topics, described)
+	}
+	return resp, nil
+}
+
+// CreateTopic creates an empty topic.
+func (s *Service) CreateTopic(ctx context.Context, req *logv1.CreateTopicRequest) (*logv1.Topic, error) {
+	name := req.GetTopic()
+	by, err := call.CallerOf(ctx).Permit(name)
+	if err != nil {
+		return nil, err
+	}
+	config, err := apiconf.FromRequest(req)
+	switch {
+	case err != nil:
+		return nil, err
+	case config.NonZero() != 0 && !by.CanAdminister(name):
+		return nil, by.Deny(fmt.Errorf("retain_seconds: only an administrator of topic %q may set it, on a node", name))
+	}
+	if by.CanAdminister(name) || !s.Catalog.IsEnabled() { // auditing every client would crowd out operators' lines
+		by.Audit(config.LogPairs("topic", name)...)
+	}
+	if err := s.Replica.CreateTopic(ctx, name, config, by.Creator(record.Part{Topic: name})); err != nil {
+		return nil, err
+	}
+	return s.describeChanged(ctx, name)
+}
+
+// SetTopic changes a topic's configuration.
+func (s *Service) SetTopic(ctx context.Context, req *logv1.SetTopicRequest) (*logv1.Topic, error) {
+	name := req.GetTopic()
+	by, err := call.CallerOf(ctx).Permit(name)
+	if err != nil {
+		return nil, err
+	}
+	config, err := apiconf.FromRequest(req)
+	fields := apiconf.TopicFields(req)
+	switch declared, _ := s.DeclaredTopic(name); {
+	case err != nil:
+	case fields == 0:
+		err = s.Progress.ConfirmLeader(ctx)
+	case fields&declared.NonZero()&declared.Diff(config) != 0:
+		err = declaredTopicError(name, "change retain_age in it")
+	default:
+		by.Audit(config.LogPairs("topic", name)...)
+		err = s.Replica.UpdateTopic(ctx, name, config, fields)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return s.describeChanged(ctx, name)
+}
+
+// DeleteTopic deletes a topic. The response names the topic that holds most disk space, if the caller may
+// see that one.
+func (s *Service) DeleteTopic(ctx context.Context, req *logv1.DeleteTopicRequest) (*logv1.DeleteTopicResponse, error) {
+	name := req.GetTopic()
+	by, err := call.CallerOf(ctx).Permit(name)
+	if err != nil {
+		return nil, err
+	}
+	if _, ok := s.DeclaredTopic(name); ok {
+		return nil, declaredTopicError(name, "remove it")
+	}
+	by.Audit("topic", name)
+	if err := s.Replica.DeleteTopic(ctx, name, req.GetTopicId()); err != nil {
+		return nil, err
+	}
+	resp := &logv1.DeleteTopicResponse{}
+	if holder, ok := s.Catalog.Holder(); ok && by.CanSee(holder.Name) {
+		resp.HoldsMost, _ = s.describeTopic(holder) // the topic is deleted, with or without this hint
+	}
+	return resp, nil
+}
+
+// declaredTopicError returns the refusal for a change to a topic that the configuration declares. The leader would undo
+// such a change at once.
+func declaredTopicError(name, advice string) error {
+	return apierr.Precondition{Why: fmt.Sprintf("the configuration has a block topic %q, which would undo this: %s on every node, and reload", name, advice)}
+}
+
+// describeChanged returns a topic that this node has just created or set, unless it was deleted meanwhile.
+// Other errors become an unknown outcome, so that the caller does not take the change as refused.
+func (s *Service) describeChanged(ctx context.Context, name string) (described *logv1.Topic, _ error) {
+	t, err := s.Catalog.Find(name)
+	if err == nil {
+		described, err = s.describeRepaired(ctx, t)
+	}
+	switch {
+	case errors.Is(err, catalog.ErrNotFound):
+		return nil, apierr.TopicNotFound{Topic: name}
+	case err != nil:
+		return nil, call.OutcomeError(err)
+	}
+	return described, nil
+}
+
+// describeRepaired is describeTopic that waits for the repair of a corrupt index. Only the leader
+// describes topics, so the caller cannot turn to another node, as a reader does.
+func (s *Service) describeRepaired(ctx context.Context, t catalog.Topic) (*logv1.Topic, error) {
+	for deadline := time.Now().Add(repairTimeout); ; {
+		described, err := s.describeTopic(t)
+		if !errors.As(err, new(*commitlog.CorruptError)) || time.Now().After(deadline) {
+			return described, err
+		}
+		if wait.Sleep(ctx, repairPause) != nil {
+			return nil, err
+		}
+	}
+}
+
+func (s *Service) describeTopic(t catalog.Topic) (*logv1.Topic, error) {
+	e, err := s.Catalog.Extent(t)
+	if err != nil {
+		return nil, err
+	}
+	return apiconf.Topic(t.Config, &logv1.Topic{
+		Name: t.Name, Id: t.ID, Lowest: uint64(e.Lowest), Next: uint64(t.Next), Bytes: e.Bytes, HeldBytes: e.Held, LastWrite: t.LastWrite,
+	}), nil
+}

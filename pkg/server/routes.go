@@ -1,0 +1,224 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/server/internal/backup"
+	"github.com/logd-io/logd/pkg/server/internal/call"
+	"github.com/logd-io/logd/pkg/server/internal/cluster"
+	"github.com/logd-io/logd/pkg/server/internal/consumers"
+	"github.com/logd-io/logd/pkg/server/internal/mirror"
+	"github.com/logd-io/logd/pkg/server/internal/produce"
+	"github.com/logd-io/logd/pkg/server/internal/progress"
+	"github.com/logd-io/logd/pkg/server/internal/read"
+	"github.com/logd-io/logd/pkg/server/internal/topics"
+)
+
+// routes creates the services, and returns the handler of each RPC.
+func routes(cfg *Config, streams *call.Supervisor, tracker *progress.Tracker, errs call.Errors, draining <-chan struct{}) handlers {
+	rep, catalog := cfg.Replica, cfg.Replica.Topics()
+	writes := &produce.Service{
+		Replica: rep, Catalog: catalog, Progress: tracker, Streams: streams, Errors: errs,
+		MaxRecordBytes: cfg.MaxRecordBytes, Clock: cfg.Clock, Tracer: cfg.Tracing.Tracer(),
+	}
+	reads := &read.Service{NodeID: cfg.NodeID, Replica: rep, Catalog: catalog, Progress: tracker, Streams: streams}
+	consuming := &consumers.Service{
+		NodeID: cfg.NodeID, Replica: rep, Catalog: catalog, Progress: tracker, Streams: streams, Errors: errs,
+		Clock: cfg.Clock, SendHeld: reads.SendHeld, ConnectionAge: cfg.ConnectionAge, AgeGrace: ageGrace,
+	}
+	managing := &topics.Service{Replica: rep, Catalog: catalog, Progress: tracker, DeclaredTopic: cfg.DeclaredTopic}
+	backups := &backup.Service{Log: cfg.Log, Catalog: catalog, Progress: tracker, Streams: streams}
+	mirrors := &mirror.Service{
+		Replica: rep, Log: cfg.Log, Catalog: catalog, Progress: tracker, Streams: streams, Address: cfg.address, Clock: cfg.Clock, Logger: cfg.Logger,
+	}
+	state := &cluster.Status{
+		NodeID: cfg.NodeID, Version: cfg.Version, Zone: cfg.Zone, Process: cfg.Process,
+		Replica: rep, Log: cfg.Log, Catalog: catalog, Streams: streams, Authz: cfg.Authz, Draining: draining, OffsetsInterval: cfg.OffsetsInterval,
+		Address: cfg.address, Clock: cfg.Clock, Hold: cfg.Hold, Retention: cfg.Retention, Autopilot: cfg.Autopilot,
+	}
+	members := &cluster.Members{
+		NodeID: cfg.NodeID, Replica: rep, Promises: cfg.Promises, Streams: streams, Address: cfg.address, Probe: cfg.Probe, Logger: cfg.Logger,
+	}
+	repairs := cluster.NewRepairs(rep, streams)
+	keys := &cluster.Keys{Keyring: cfg.Keyring, Logger: cfg.Logger}
+
+	return handlers{
+		logv1.Log_Produce_FullMethodName:       raw(writes.Produce(writes.ParseLogRecord)),
+		logv1.Log_ProduceStream_FullMethodName: rawStream(writes.ProduceStream(writes.ParseLogRecord)),
+		logv1.Log_Consume_FullMethodName:       raw(reads.ConsumeLog),
+		logv1.Log_ConsumeStream_FullMethodName: rawStream(reads.StreamLog),
+		logv1.Log_GetOffsets_FullMethodName:    unary(reads.GetOffsets),
+		logv1.Log_GetServers_FullMethodName:    unary(state.GetServers),
+
+		logv1.Topics_Produce_FullMethodName:       raw(writes.Produce(writes.ParseTopicRecord)),
+		logv1.Topics_ProduceStream_FullMethodName: rawStream(writes.ProduceStream(writes.ParseTopicRecord)),
+		logv1.Topics_ProduceBatch_FullMethodName:  raw(writes.ProduceBatch),
+		logv1.Topics_Consume_FullMethodName:       raw(consume(reads, consuming)),
+		logv1.Topics_ConsumeStream_FullMethodName: rawStream(consumeStream(reads, consuming)),
+		logv1.Topics_GetOffsets_FullMethodName:    unary(reads.GetTopicOffsets),
+		logv1.Topics_ListTopics_FullMethodName:    unary(managing.ListTopics),
+		logv1.Topics_CreateTopic_FullMethodName:   unary(managing.CreateTopic),
+		logv1.Topics_SetTopic_FullMethodName:      unary(managing.SetTopic),
+		logv1.Topics_DeleteTopic_FullMethodName:   unary(managing.DeleteTopic),
+		logv1.Topics_Commit_FullMethodName:        unary(consuming.Commit),
+		logv1.Topics_RewindCursor_FullMethodName:  unary(consuming.RewindCursor),
+		logv1.Topics_ListCursors_FullMethodName:   unary(consuming.ListCursors),
+		logv1.Topics_DeleteCursor_FullMethodName:  unary(consuming.DeleteCursor),
+		logv1.Topics_Receive_FullMethodName:       raw(consuming.Receive),
+		logv1.Topics_Ack_FullMethodName:           raw(consuming.Ack),
+		logv1.Topics_AckStream_FullMethodName:     rawStream(consuming.AckStream),
+		logv1.Topics_SetQueue_FullMethodName:      unary(consuming.SetQueue),
+		logv1.Topics_ListQueues_FullMethodName:    unary(consuming.ListQueues),
+		logv1.Topics_DeleteQueue_FullMethodName:   unary(consuming.DeleteQueue),
+
+		nodev1.Node_Append_FullMethodName:             rawStream(writes.Append),
+		nodev1.Node_EnableTopics_FullMethodName:       unary(writes.EnableTopics),
+		nodev1.Node_Fetch_FullMethodName:              raw(reads.Fetch(false)),
+		nodev1.Node_FetchTopic_FullMethodName:         raw(reads.Fetch(true)),
+		nodev1.Node_FetchStream_FullMethodName:        rawStream(reads.FetchStream(false)),
+		nodev1.Node_FetchTopicStream_FullMethodName:   rawStream(reads.FetchStream(true)),
+		nodev1.Node_Offsets_FullMethodName:            unary(reads.Offsets),
+		nodev1.Node_TopicOffsets_FullMethodName:       unary(reads.TopicOffsets),
+		nodev1.Node_ReadIndex_FullMethodName:          unary(tracker.ReadIndex),
+		nodev1.Node_HoldCursor_FullMethodName:         rawStream(consuming.HoldCursor),
+		nodev1.Node_Finish_FullMethodName:             unary(consuming.Finish),
+		nodev1.Node_PlanBackup_FullMethodName:         unary(backups.PlanBackup),
+		nodev1.Node_FetchBackup_FullMethodName:        serverStream(backups.FetchBackup),
+		nodev1.Node_WatchCluster_FullMethodName:       serverStream(state.WatchCluster),
+		nodev1.Node_Stats_FullMethodName:              unary(state.Stats),
+		nodev1.Node_Join_FullMethodName:               unary(members.Join),
+		nodev1.Node_Promise_FullMethodName:            unary(members.Promise),
+		nodev1.Node_TransferLeadership_FullMethodName: unary(members.TransferLeadership),
+		nodev1.Node_RemovePeer_FullMethodName:         unary(members.RemovePeer),
+		nodev1.Node_ForceVote_FullMethodName:          unary(members.ForceVote),
+		nodev1.Node_FetchEntries_FullMethodName:       serverStream(repairs.FetchEntries),
+		nodev1.Node_FetchCheckpoint_FullMethodName:    unary(repairs.FetchCheckpoint),
+		nodev1.Node_CompareHash_FullMethodName:        unary(repairs.CompareHash),
+		nodev1.Node_ListKeys_FullMethodName:           unary(keys.ListKeys),
+		nodev1.Node_InstallKey_FullMethodName:         unary(keys.InstallKey),
+		nodev1.Node_UseKey_FullMethodName:             unary(keys.UseKey),
+		nodev1.Node_RemoveKey_FullMethodName:          unary(keys.RemoveKey),
+
+		nodev1.Mirror_Read_FullMethodName:         serverStream(mirrors.Read),
+		nodev1.Mirror_Describe_FullMethodName:     unary(mirrors.Describe),
+		nodev1.Mirror_Copy_FullMethodName:         unary(mirrors.Copy),
+		nodev1.Mirror_ChangeLink_FullMethodName:   unary(mirrors.ChangeLink),
+		nodev1.Mirror_ChangeCopies_FullMethodName: unary(mirrors.ChangeCopies),
+		nodev1.Mirror_StartTopic_FullMethodName:   unary(mirrors.StartTopic),
+	}
+}
+
+// consume routes a Topics.Consume by whether it names a cursor.
+func consume(reads *read.Service, cursors *consumers.Service) func(context.Context, *call.Frame) (*call.Frame, error) {
+	return func(ctx context.Context, in *call.Frame) (*call.Frame, error) {
+		var req logv1.TopicConsumeRequest
+		if err := in.Decode(&req); err != nil {
+			return nil, err
+		}
+		if req.GetCursor() == "" {
+			return reads.ConsumeTopic(ctx, &req)
+		}
+		in.LongPoll = req.GetWaitMs() > 0
+		return cursors.ConsumeCursor(ctx, &req)
+	}
+}
+
+// consumeStream routes a Topics.ConsumeStream by whether it names a cursor.
+func consumeStream(reads *read.Service, cursors *consumers.Service) func(grpc.ServerStream) error {
+	return func(stream grpc.ServerStream) error {
+		var req logv1.TopicConsumeRequest
+		if err := call.ReceiveRequest(stream, &req); err != nil {
+			return err
+		}
+		if req.GetCursor() == "" {
+			return reads.StreamTopic(&req, stream)
+		}
+		return cursors.StreamCursor(&req, stream)
+	}
+}
+
+// handler serves one RPC. It has either request and unary, or stream.
+type handler struct {
+	request func(receive func(any) error) (any, error)
+	unary   grpc.UnaryHandler
+	stream  grpc.StreamHandler
+}
+
+// unary adapts the handler of a unary RPC. It refuses a request that cannot be decoded as invalid. gRPC would return
+// INTERNAL, which blames the server.
+func unary[Req any, Resp proto.Message](handle func(context.Context, *Req) (Resp, error)) handler {
+	return handler{
+		request: func(receive func(any) error) (any, error) {
+			in, req := &call.Frame{UsePool: true}, any(new(Req))
+			if err := receive(in); err != nil {
+				return nil, err
+			}
+			defer in.Pooled.Free() // decoding copies
+			return req, in.Decode(req.(proto.Message))
+		},
+		unary: func(ctx context.Context, req any) (any, error) { return handle(ctx, req.(*Req)) },
+	}
+}
+
+// raw adapts the handler of a unary RPC that carries records, and so stays in wire format.
+func raw(handle func(context.Context, *call.Frame) (*call.Frame, error)) handler {
+	return handler{
+		request: func(receive func(any) error) (any, error) {
+			in := new(call.Frame)
+			return in, receive(in)
+		},
+		unary: func(ctx context.Context, req any) (any, error) { return handle(ctx, req.(*call.Frame)) },
+	}
+}
+
+// serverStream adapts the handler of a stream with one request.
+func serverStream[Req any](handle func(*Req, grpc.ServerStream) error) handler {
+	return rawStream(func(stream grpc.ServerStream) error {
+		req := new(Req)
+		if err := stream.RecvMsg(req); err != nil {
+			return err
+		}
+		return handle(req, stream)
+	})
+}
+
+// rawStream adapts the handler of a stream that receives its requests itself.
+func rawStream(handle func(grpc.ServerStream) error) handler {
+	return handler{stream: func(_ any, stream grpc.ServerStream) error { return handle(stream) }}
+}
+
+// handlers maps the full names of methods to their handlers.
+type handlers map[string]handler
+
+// register registers a service with these handlers in place of the generated ones. It fails if a method has none.
+func (all handlers) register(to grpc.ServiceRegistrar, desc grpc.ServiceDesc) error {
+	prefix := "/" + desc.ServiceName + "/"
+	desc.Methods, desc.Streams = slices.Clone(desc.Methods), slices.Clone(desc.Streams)
+	for i, m := range desc.Methods {
+		h, info := all[prefix+m.MethodName], &grpc.UnaryServerInfo{FullMethod: prefix + m.MethodName}
+		if h.unary == nil {
+			return fmt.Errorf("server: %s has no route to a unary handler", info.FullMethod)
+		}
+		desc.Methods[i].Handler = func(_ any, ctx context.Context, receive func(any) error, intercept grpc.UnaryServerInterceptor) (any, error) {
+			req, err := h.request(receive)
+			if err != nil {
+				return nil, err
+			}
+			return intercept(ctx, req, info, h.unary)
+		}
+	}
+	for i, m := range desc.Streams {
+		if desc.Streams[i].Handler = all[prefix+m.StreamName].stream; desc.Streams[i].Handler == nil {
+			return fmt.Errorf("server: %s has no route to a stream handler", prefix+m.StreamName)
+		}
+	}
+	to.RegisterService(&desc, nil)
+	return nil
+}
