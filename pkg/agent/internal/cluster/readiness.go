@@ -82,7 +82,7 @@ func (r *Readiness) NotVoter() []string {
 	return nil
 }
 
-// Follow implements agent.Agent.Follow.
+// Follow calls f at once, and after each change of the view or of a stored reason, until ctx ends. It serves one caller.
 func (r *Readiness) Follow(ctx context.Context, f func()) {
 	for {
 		changed := r.replica.Changes()
