@@ -1,71 +1,238 @@
-// Command bench measures a cluster of real processes on this machine: how long
-// produces stand still when a leader is killed, when all nodes are restarted or
-// replaced one after the other, and as the cluster grows and shrinks. On request, it also measures how fast
-// a follower catches up and how much memory a node takes. benchproxy measures the cost of a proxy.
+// Command bench measures logd on this machine, alone and beside other systems, and prints Markdown tables.
 //
-// Every goal ends in a line "GOAL <name> <figure> <target> ok|MISS".
+//	bench <suite> [flags]
+//
+// A suite is the list of scenarios of one make target. A scenario starts clusters (cluster.go), reaches them as targets
+// (logd.go, jetstream.go, etcd.go), and puts load on the targets (load.go, queue.go) in interleaved rounds (table.go).
+//
+// A scenario is written like a test: check and must end it at the first error, and its cleanups then stop what it has
+// started. Code that runs on other goroutines returns its errors.
+//
+// This is a separate module, so that logd does not depend on the other systems.
 package main
 
 import (
 	"context"
 	"errors"
 	"flag"
+	"fmt"
 	"os"
+	"os/signal"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
 
-	"github.com/logd-io/logd/test/benchkit"
-	"github.com/logd-io/logd/test/harness"
+	"golang.org/x/sync/errgroup"
 )
 
-func main() {
-	b := bench{Settings: benchkit.Settings{Rounds: 3}}
-	flag.StringVar(&b.bin, "bin", "bin", "folder with logd and logproxy")
-	flag.IntVar(&b.kills, "kills", 50, "how many leaders are killed")
-	flag.IntVar(&b.proxies, "proxies", 1000, "how many proxies watch the nodes, for sidecars")
-	flag.IntVar(&b.members, "members", 1000, "how many of these proxies take part in gossip as well")
-	flag.IntVar(&b.records, "records", 400_000, "how many records of a size are written before memory is measured")
-	c := benchkit.Command{
-		Name:     "bench",
-		About:    "Measures three durable nodes and a proxy, all on this machine.",
-		Settings: &b.Settings,
-		Figures: []benchkit.Figure{
-			{Name: "failover", Run: b.withCluster(b.failover)},
-			{Name: "rolling-restart", Run: b.measureSteps("rolling-restart", rollingRestartSteps)},
-			{Name: "replaced", Run: b.measureSteps("replaced", replaceAllSteps)},
-			{Name: "three-five-three", Run: b.measureSteps("three-five-three", growAndShrinkSteps)},
-			{Name: "tail", Run: b.withCluster(b.tail)},
-			{Name: "idle", Run: b.withCluster(b.idle)},
-			{Name: "sidecars", Extra: true, Run: b.withCluster(b.sidecars)},
-			{Name: "catchup", Extra: true, Run: b.withCluster(b.catchup)},
-			{Name: "memory", Extra: true, Run: b.withCluster(b.memory)},
-		},
-	}
-	os.Exit(c.Main())
+type suite struct {
+	name, about string
+	rounds      int           // the default of -rounds
+	time        time.Duration // the default of -time
+	scenarios   []scenario
+	extras      []scenario // run only when -only names them
 }
 
+type scenario struct {
+	name string
+	run  func(context.Context, *bench)
+}
+
+var suites = []suite{operationsSuite, proxySuite, clusterSuite, commitSuite, topicsSuite, mirrorSuite, logSuite}
+
+// bench holds the flags' values, and the cleanups of the running scenario.
 type bench struct {
-	benchkit.Settings
-	bin     string
-	kills   int
-	proxies int
-	members int
-	records int
+	scenarios                        []scenario
+	bin, old, peers, dir, memoryDir  string
+	rounds, conns, size, calls       int
+	kills, proxies, members, records int
+	big                              int64
+	time                             time.Duration
+	scale                            float64
+	targets                          []string
+	unaryAcks                        bool
+
+	cleanups []func() error
 }
 
-// world is a cluster that is up.
-type world struct {
-	*harness.Cluster
-	proxy  *harness.Proxy
-	leader *harness.Node
+func main() {
+	if len(os.Args) > 1 && os.Args[1] == tunnelCommand {
+		fmt.Fprintln(os.Stderr, serveTunnel(context.Background(), os.Args[2:]))
+		os.Exit(1)
+	}
+	b, err := parse(os.Args[1:])
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "bench:", err)
+		os.Exit(2)
+	}
+	if err := b.run(); err != nil {
+		fmt.Fprintln(os.Stderr, "bench:", err)
+		os.Exit(1)
+	}
 }
 
-// withCluster returns a function that runs f against a fresh cluster.
-func (b *bench) withCluster(f func(context.Context, *world) error) func(context.Context) error {
-	return func(ctx context.Context) (err error) {
-		c, proxy, leader, err := harness.Up(ctx, harness.Options{Bin: b.bin})
-		if err != nil {
+func parse(args []string) (*bench, error) {
+	usage := "usage: bench <suite> [flags]"
+	for _, s := range suites {
+		if len(args) > 0 && args[0] == s.name {
+			return s.parse(args[1:])
+		}
+		usage += fmt.Sprintf("\n  %-11s %s", s.name, s.about)
+	}
+	return nil, errors.New(usage)
+}
+
+func (s suite) parse(args []string) (*bench, error) {
+	all := slices.Concat(s.scenarios, s.extras)
+	var names []string
+	for _, sc := range all {
+		names = append(names, sc.name)
+	}
+	b, f := new(bench), flag.NewFlagSet("bench "+s.name, flag.ExitOnError)
+	only := f.String("only", strings.Join(names[:len(s.scenarios)], ","), "scenarios to run, of "+strings.Join(names, ", "))
+	targets := f.String("targets", strings.Join(selectable, ","), "proxy, cluster: what to measure; direct is always measured")
+	f.IntVar(&b.rounds, "rounds", s.rounds, "how often each figure is measured")
+	f.DurationVar(&b.time, "time", s.time, "how long a timed measurement takes")
+	f.Float64Var(&b.scale, "scale", 1, "factor for fixed amounts of data, topics and receivers; 0.01 gives a quick trial")
+	f.IntVar(&b.size, "size", 0, "bytes of a record in calls and streams; 0: the scenario's sizes")
+	f.IntVar(&b.calls, "calls", 0, "calls in flight, or workers of a queue; 0: the scenario's numbers")
+	f.IntVar(&b.conns, "conns", 8, "connections to each target")
+	f.StringVar(&b.bin, "bin", "bin", "folder with logd and logproxy")
+	f.StringVar(&b.old, "old", "bin/old", "folder with the version to compare with; commit and topics accept \"\" for none")
+	f.StringVar(&b.peers, "peers", "bin/peers", "folder with nginx, haproxy, nats-server and etcd")
+	f.StringVar(&b.dir, "dir", os.TempDir(), "folder on the disk to measure")
+	f.StringVar(&b.memoryDir, "memory", "/dev/shm", "commit: in-memory folder for slowed syncs, so that nodes do not also wait for a shared disk")
+	f.IntVar(&b.kills, "kills", 50, "failover: how many leaders are killed")
+	f.IntVar(&b.proxies, "proxies", 1000, "sidecars: how many proxies watch the nodes")
+	f.IntVar(&b.members, "members", 1000, "sidecars: how many of the proxies also take part in gossip")
+	f.IntVar(&b.records, "records", 400_000, "memory of a node: how many records of each size are written")
+	f.Int64Var(&b.big, "big", 10<<30, "open: bytes of the large log, at most half of the free space")
+	f.BoolVar(&b.unaryAcks, "unary-acks", false, "queue-rate: workers call Ack instead of AckStream")
+	_ = f.Parse(args) // exits on an error
+	switch {
+	case f.NArg() > 0:
+		return nil, fmt.Errorf("unexpected argument %q", f.Arg(0))
+	case min(b.rounds, b.conns, b.kills, b.records) < 1 || b.calls < 0 || b.time <= 0 || b.scale <= 0:
+		return nil, errors.New("-rounds, -conns, -kills, -records, -calls, -time and -scale must be positive")
+	case b.size != 0 && b.size < 8:
+		return nil, errors.New("-size must be at least 8")
+	}
+	b.targets = strings.Split(*targets, ",")
+	for _, name := range b.targets {
+		if !slices.Contains(selectable, name) {
+			return nil, fmt.Errorf("-targets: %q is not one of %s", name, strings.Join(selectable, ", "))
+		}
+	}
+	for name := range strings.SplitSeq(*only, ",") {
+		i := slices.Index(names, name)
+		if i < 0 {
+			return nil, fmt.Errorf("-only: %q is not one of %s", name, strings.Join(names, ", "))
+		}
+		b.scenarios = append(b.scenarios, all[i])
+	}
+	return b, nil
+}
+
+// run runs the scenarios in turn, until one fails or a signal arrives.
+func (b *bench) run() error {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	fmt.Printf("%s %s/%s, %d CPUs; medians of %d rounds; CPU time is in µs a record\n", runtime.Version(), runtime.GOOS, runtime.GOARCH, runtime.NumCPU(), b.rounds)
+	for _, s := range b.scenarios {
+		fmt.Printf("\n## %s\n", s.name)
+		begun := time.Now()
+		if err := b.scope(s.name, func() { s.run(ctx, b) }); err != nil {
 			return err
 		}
-		defer func() { err = errors.Join(err, c.Close()) }()
-		return f(ctx, &world{Cluster: c, proxy: proxy, leader: leader})
+		fmt.Printf("\n%s took %s\n", s.name, time.Since(begun).Round(time.Second))
 	}
+	return nil
+}
+
+// scaled applies -scale to an amount.
+func (b *bench) scaled(n int) int { return max(1, int(float64(n)*b.scale)) }
+
+// flagOr returns the value of a flag that is set, or else the scenario's own values.
+func flagOr(value int, own ...int) []int {
+	if value != 0 {
+		return []int{value}
+	}
+	return own
+}
+
+// failure is the panic with which check ends a scope.
+type failure struct{ err error }
+
+func check(err error) {
+	if err != nil {
+		panic(failure{err})
+	}
+}
+
+func must[T any](v T, err error) T {
+	check(err)
+	return v
+}
+
+// scope runs f, and then the cleanups that f has added, in reverse. It returns the errors of both.
+func (b *bench) scope(name string, f func()) (err error) {
+	outer := b.cleanups
+	b.cleanups = nil
+	defer func() {
+		for _, cleanup := range slices.Backward(b.cleanups) {
+			err = errors.Join(err, cleanup())
+		}
+		b.cleanups = outer
+		switch p := recover().(type) {
+		case nil:
+		case failure:
+			err = errors.Join(p.err, err)
+		default:
+			panic(p)
+		}
+		if err != nil {
+			err = fmt.Errorf("%s: %w", name, err)
+		}
+	}()
+	f()
+	return nil
+}
+
+// cleanup has f called at the end of the scope.
+func (b *bench) cleanup(f func() error) { b.cleanups = append(b.cleanups, f) }
+
+// tempDir makes a folder that lasts until the end of the scope.
+func (b *bench) tempDir(parent string) string {
+	dir := must(os.MkdirTemp(parent, "logd-bench-"))
+	b.cleanup(func() error { return os.RemoveAll(dir) })
+	return dir
+}
+
+// background runs n goroutines until the end of the scope. One that ends earlier cancels the returned context, and
+// fails the scope.
+func (b *bench) background(ctx context.Context, n int, f func(ctx context.Context, i int) error) context.Context {
+	ctx, stop := context.WithCancelCause(ctx)
+	var wg sync.WaitGroup
+	for i := range n {
+		wg.Go(func() { stop(f(ctx, i)) })
+	}
+	b.cleanup(func() error {
+		err := context.Cause(ctx)
+		stop(nil)
+		wg.Wait()
+		return err
+	})
+	return ctx
+}
+
+// parallel runs n goroutines to their end. The first error cancels the others, and is returned.
+func parallel(ctx context.Context, n int, f func(ctx context.Context, i int) error) error {
+	g, ctx := errgroup.WithContext(ctx)
+	for i := range n {
+		g.Go(func() error { return f(ctx, i) })
+	}
+	return g.Wait()
 }
