@@ -3,6 +3,7 @@ package commitlog_test
 import (
 	"bytes"
 	"fmt"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -61,6 +62,9 @@ func TestReadsWhileClosing(t *testing.T) {
 						return
 					}
 					require.Equal(t, uint64(n%20), got[0].FirstOffset)
+					if n%20 == 19 {
+						runtime.Gosched() // with few cores, Close would otherwise wait until a reader is preempted
+					}
 				}
 			})
 		}

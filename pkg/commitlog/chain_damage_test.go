@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/vfs"
 	"github.com/logd-io/logd/pkg/vfs/faultfs"
@@ -98,10 +99,11 @@ func (l *topicLog) repairAll() {
 // I9, I12, I15: a flipped bit never causes a wrong answer. A read that is refused reports the damage, and the repair
 // restores exactly the original bytes.
 func TestFlippedBitsAmongTopics(t *testing.T) {
+	t.Parallel()
 	mem := memfs.New()
 	intact := newMixedLog(t, smallOptions(mem), 8)
 	stride := 1
-	if testing.Short() {
+	if testutil.Race { // one goroutine does all the work, so the detector gains nothing from more bytes
 		stride = 7
 	}
 	for _, ext := range []string{".off", ".seg"} {

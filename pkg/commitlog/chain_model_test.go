@@ -194,6 +194,7 @@ func (l *topicLog) requireIntact() {
 }
 
 func TestTopicsAgreeWithTheirModel(t *testing.T) {
+	t.Parallel()
 	for seed := range uint64(30) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			o := smallOptions(memfs.New())

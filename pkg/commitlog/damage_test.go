@@ -43,6 +43,7 @@ func zeroed(b []byte, from, to int) []byte {
 // A segment that is damaged as a whole, in any way, is repaired: at the beginning, in the
 // middle and at the end of the log.
 func TestDamagedSegmentIsRepaired(t *testing.T) {
+	t.Parallel()
 	mem, m := buildLog(t, 40, 60)
 	names := segments(t, mem)
 	last := len(names) - 1
@@ -139,6 +140,7 @@ func (m *model) requireRepairable(t *testing.T, fs *memfs.FS, verified, proof ui
 // Whatever the damage and wherever it is, with and without a checkpoint above it, the log never
 // returns a wrong entry, and has all of them after the repair.
 func TestRandomDamageIsRepaired(t *testing.T) {
+	t.Parallel()
 	mem, m := buildLog(t, 60, 40)
 	names := append(segments(t, mem), "durable-end")
 	rng := rand.New(rand.NewPCG(*damageSeed, 2))
@@ -195,6 +197,7 @@ func TestRandomDamageIsRepaired(t *testing.T) {
 // A crash anywhere in a repair leaves the damage, or less of it, or none. The next repair
 // goes on from there.
 func TestCrashDuringRepair(t *testing.T) {
+	t.Parallel()
 	mem, m := buildLog(t, 40, 60)
 	names := segments(t, mem)
 	states, partlyRepaired := 0, 0

@@ -3,6 +3,7 @@ package commitlog_test
 import (
 	"errors"
 	"fmt"
+	"reflect"
 	"strings"
 	"testing"
 
@@ -50,7 +51,7 @@ func (m *model) checkEntries(l *commitlog.Log) (bad int, err error) {
 			}
 		case err != nil:
 			return bad, fmt.Errorf("entry %d: %w", want.Index, err)
-		case fmt.Sprint(got) != fmt.Sprint(want):
+		case !reflect.DeepEqual(got, want):
 			return bad, fmt.Errorf("entry %d differs from the model", want.Index)
 		}
 	}
@@ -135,6 +136,7 @@ func buildLog(t *testing.T, n uint64, size int) (*memfs.FS, *model) {
 // I12: Open finds every flipped bit in every segment. The log does not serve the damaged
 // entry until it is repaired from a peer, and serves the others all the time.
 func TestFlippedBitIsRepaired(t *testing.T) {
+	t.Parallel()
 	mem, m := buildLog(t, 24, 50)
 	names := segments(t, mem)
 	require.Greater(t, len(names), 3)

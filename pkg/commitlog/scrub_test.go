@@ -55,6 +55,7 @@ func (m *model) checkRecords(l *commitlog.Log) (bad int, err error) {
 // I12: the scrub finds every flipped bit in every file of a log in use. It rewrites the data that the log can restore
 // by itself, and reports all other damage. After the repair, neither a second pass nor Open finds damage.
 func TestScrubFindsEveryFlippedBit(t *testing.T) {
+	t.Parallel()
 	mem := memfs.New()
 	l, m := newTrimmedLog(t, mem, 30)
 	require.NoError(t, l.Close())

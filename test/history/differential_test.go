@@ -9,6 +9,7 @@ import (
 	"github.com/anishathalye/porcupine"
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/test/history"
 	"github.com/logd-io/logd/test/history/linear"
 )
@@ -89,7 +90,7 @@ func mutate(rng *rand.Rand, h *history.History) {
 // and through a session checker that compares all pairs of events.
 func TestAgreesWithPorcupine(t *testing.T) {
 	cases := 10000
-	if testing.Short() {
+	if testutil.Race { // the cases share nothing, so the detector gains nothing from more of them
 		cases = 1000
 	}
 	seed := rand.Uint64()
@@ -112,8 +113,8 @@ func TestAgreesWithPorcupine(t *testing.T) {
 			require.NoError(t, r.Print(&b))
 			return b.String()
 		}
-		if changes == 0 {
-			require.NoError(t, r.Err(), "seed %d case %d: a clean history\n%s", seed, n, show())
+		if changes == 0 && r.Err() != nil {
+			t.Fatalf("seed %d case %d: a clean history has a violation\n%s", seed, n, show())
 		}
 		got, _ := linear.Check(h, 0, h.Logs[0].Next(), 0)
 		if (got == porcupine.Ok) != isLinearizable(r) {
