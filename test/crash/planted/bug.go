@@ -21,12 +21,29 @@ const bugVariable = "LOGD_TEST_PLANTED"
 type bug struct {
 	name, description string
 	check             check
+	seeds             int // how many numbered subtests of the check to try; 0: run it whole
 	expect            *regexp.Regexp
 	replacements      []replacement
 }
 
 // check is a test or subtest, and the directory of its package.
 type check struct{ dir, test string }
+
+// hasResult reports whether the output of a test binary gives the check this result, PASS or FAIL.
+func (c check) hasResult(result, output string) bool {
+	return strings.Contains(output, "--- "+result+": "+c.test+" (")
+}
+
+// checks returns the checks of which one must catch the bug.
+func (b bug) checks() (all []check) {
+	if b.seeds <= 0 {
+		return []check{b.check}
+	}
+	for seed := range b.seeds {
+		all = append(all, check{b.check.dir, fmt.Sprint(b.check.test, "/", seed+1)})
+	}
+	return all
+}
 
 type replacement struct {
 	file     string
@@ -75,9 +92,9 @@ func parse(name, text string) (b bug, err error) {
 		case key == "check:":
 			b.check.dir, b.check.test, _ = strings.Cut(value, " ")
 		case key == "expect:" && value != "":
-			if b.expect, err = regexp.Compile(value); err != nil {
-				return b, err
-			}
+			b.expect, err = regexp.Compile(value)
+		case key == "seeds:":
+			b.seeds, err = strconv.Atoi(value)
 		case key == "file:":
 			file = value
 		case key == "old:" && previous == key:
@@ -87,7 +104,10 @@ func parse(name, text string) (b bug, err error) {
 		case key == "new:" && last >= 0:
 			b.replacements[last].new = append(b.replacements[last].new, value)
 		default:
-			return b, fmt.Errorf("unexpected line %q", line)
+			err = errors.New("unexpected line")
+		}
+		if err != nil {
+			return b, fmt.Errorf("%q: %w", line, err)
 		}
 		previous = key
 	}

@@ -6,8 +6,8 @@
 // A name may be a pattern, such as 'disk-*'. Each bug is a file <name>.bug in this folder:
 //
 //	# A truncation removes committed entries.
-//	check: pkg/raftstore TestCommittedEntriesAreNotCut
-//	expect: Raft continues without committed entries
+//	check: test/crash TestBriefWorkloads
+//	expect: VIOLATION \((calls|crash)\)
 //
 //	file: pkg/commitlog/log_truncate.go
 //	old: from <= c {
@@ -19,6 +19,8 @@
 //
 // A bug is caught if its check passes without the bug, and fails with it, with output that matches the regular
 // expression in expect. A build failure, a panic, a timeout or any other failure does not count.
+//
+// For a randomized check, the line "seeds: 40" tries its subtests 1 to 40 until one catches the bug.
 package main
 
 import (
@@ -61,13 +63,13 @@ func run(w io.Writer, root string, bugs []bug, verbose bool) (err error) {
 	missed := 0
 	for _, b := range bugs {
 		began := time.Now()
-		output, err := r.catch(b)
-		verdict, detail := "caught", b.expect.FindString(output)
+		c, output, err := r.catch(b)
+		verdict, detail := "caught", strings.Join(strings.Fields(b.expect.FindString(output)), " ")
 		if err != nil {
 			verdict, detail = "MISSED", err.Error()
 			missed++
 		}
-		fmt.Fprintf(w, "%s  %-36s %5.1f s  %s: %s\n", verdict, b.name, time.Since(began).Seconds(), b.check.test, detail)
+		fmt.Fprintf(w, "%s  %-36s %5.1f s  %s: %s\n", verdict, b.name, time.Since(began).Seconds(), c.test, detail)
 		if err != nil || verbose {
 			fmt.Fprintf(w, "%s%s\n", b.description, output)
 		}
@@ -110,25 +112,32 @@ func (r *runner) build(tmp string, bugs []bug) error {
 	return nil
 }
 
-// catch returns the output of the bug's check, and an error unless the check catches the bug.
-func (r *runner) catch(b bug) (string, error) {
-	if !r.passed[b.check] {
-		if out, err := r.test(b.check, "none"); err != nil || !strings.Contains(out, "--- PASS: "+b.check.test+" (") {
-			return out, errors.New("does not pass without the bug")
+// catch tries the bug's checks until one fails as expected. It returns the last check that it ran and its output, and
+// an error unless that check has caught the bug.
+func (r *runner) catch(b bug) (c check, out string, err error) {
+	for _, c = range b.checks() {
+		out, err = r.test(c, b.name)
+		var exit *exec.ExitError
+		switch {
+		case err == nil && !c.hasResult("PASS", out):
+			return c, out, errors.New("did not run")
+		case err == nil:
+			err = errors.New("passes with the bug")
+		case !errors.As(err, &exit) || exit.ExitCode() != 1: // a panic or a timeout exits with 2
+			return c, out, fmt.Errorf("did not finish: %w", err)
+		case !c.hasResult("FAIL", out) || !b.expect.MatchString(out):
+			err = fmt.Errorf("fails, but not with %q", b.expect)
+		case r.passed[c]:
+			return c, out, nil
+		default:
+			if clean, err := r.test(c, "none"); err != nil || !c.hasResult("PASS", clean) {
+				return c, clean, errors.New("does not pass without the bug")
+			}
+			r.passed[c] = true
+			return c, out, nil
 		}
-		r.passed[b.check] = true
 	}
-	out, err := r.test(b.check, b.name)
-	var exit *exec.ExitError
-	switch {
-	case err == nil:
-		return out, errors.New("passes with the bug")
-	case !errors.As(err, &exit) || exit.ExitCode() != 1: // a panic or a timeout exits with 2
-		return out, fmt.Errorf("did not finish: %w", err)
-	case !strings.Contains(out, "--- FAIL: "+b.check.test+" (") || !b.expect.MatchString(out):
-		return out, fmt.Errorf("fails, but not with %q", b.expect)
-	}
-	return out, nil
+	return c, out, err
 }
 
 // test runs a check with the named bug switched on.

@@ -46,19 +46,21 @@ func TestOnlyTheExpectedFailureCatchesABug(t *testing.T) {
 	var out strings.Builder
 	require.EqualError(t, run(&out, root, []bug{
 		newBug("expected", "TestSum", old, "return 0"),
+		newBug("rare", "TestSum\nseeds: 3", old, "return a - b"),
 		newBug("harmless", "TestSum", old, ""),
 		newBug("different", "TestSum", old, "return 1"),
 		newBug("panics", "TestSum", old, `panic("sum is 0")`),
 		newBug("broken", "TestBroken", old, "return 0"),
 		newBug("absent", "TestSum/absent", old, "return 0"),
-	}, false), "5 of 6 bugs were not caught")
+	}, false), "5 of 7 bugs were not caught")
 	for _, line := range []string{
 		"caught  expected .* sum is 0",
+		"caught  rare .* TestSum/2: sum is 0",
 		"MISSED  harmless .* passes with the bug",
 		"MISSED  different .* fails, but not with",
 		"MISSED  panics .* did not finish",
 		"MISSED  broken .* does not pass without the bug",
-		"MISSED  absent .* does not pass without the bug",
+		"MISSED  absent .* did not run",
 	} {
 		require.Regexp(t, line, out.String())
 	}

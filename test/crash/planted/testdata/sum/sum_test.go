@@ -1,10 +1,17 @@
 package sum
 
-import "testing"
+import (
+	"strconv"
+	"testing"
+)
 
 func TestSum(t *testing.T) {
-	if got := sum(1, 2); got != 3 {
-		t.Fatal("sum is", got)
+	for seed := 1; seed <= 3; seed++ {
+		t.Run(strconv.Itoa(seed), func(t *testing.T) {
+			if got := sum(seed, 2); got != seed+2 {
+				t.Fatal("sum is", got)
+			}
+		})
 	}
 }
 
