@@ -187,8 +187,10 @@ func (e *engine) retain() {
 		}
 		bounded, cancel := context.WithTimeout(ctx, retainTimeout)
 		e.enforceLimits(bounded)
-		if lowest, ok := r.nextFloor(p, floors[0], now, clocksAgree); ok && !slices.Contains(r.outdatedAges(), 0) {
-			e.raiseFloors(bounded, term, []entry.Floor{{Position: lowest}}, "lowest", lowest, "was", floors[0])
+		if !slices.Contains(r.outdatedAges(), 0) { // first, since the policy pauses after each floor that it returns
+			if lowest, ok := r.nextFloor(p, floors[0], now, clocksAgree); ok {
+				e.raiseFloors(bounded, term, []entry.Floor{{Position: lowest}}, "lowest", lowest, "was", floors[0])
+			}
 		}
 		if raised := r.agedFloors(byAge, floors, now, clocksAgree); raised != nil {
 			e.raiseFloors(bounded, term, raised, "age", raised[0].Age, "position", raised[0].Position, "ages", len(raised))
