@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/replica"
 )
 
@@ -167,85 +168,91 @@ func (p *fakePeer) install(to string, term uint64, meta *raft.SnapshotMeta, meta
 // and continues. If Raft handles the install by itself, the follower never makes progress.
 func TestInstallOverALongerDivergentLog(t *testing.T) {
 	t.Parallel()
-	meta, state := checkpointOf(t, 5)
-	c, n, p := bootFollower(t)
-	last := meta.Index + 10
-	resp, err := p.appendEntries(n.id, 3, 1, 1, 1, entries(2, last, 3, "stale")...)
-	require.NoError(t, err)
-	require.True(t, resp.Success)
-	// The transport leaves the answer to Raft if the term is below or above the follower's.
-	install, err := p.install(n.id, 2, meta, 4, state)
-	require.NoError(t, err)
-	require.False(t, install.Success)
-	_, err = p.install(n.id, 9, meta, 4, state)
-	require.Error(t, err)
-	_, err = p.appendEntries(n.id, 4, 0, 0, 0)
-	require.NoError(t, err)
+	testutil.Bubble(t, func(t *testing.T) {
+		meta, state := checkpointOf(t, 5)
+		c, n, p := bootFollower(t)
+		last := meta.Index + 10
+		resp, err := p.appendEntries(n.id, 3, 1, 1, 1, entries(2, last, 3, "stale")...)
+		require.NoError(t, err)
+		require.True(t, resp.Success)
+		// The transport leaves the answer to Raft if the term is below or above the follower's.
+		install, err := p.install(n.id, 2, meta, 4, state)
+		require.NoError(t, err)
+		require.False(t, install.Success)
+		_, err = p.install(n.id, 9, meta, 4, state)
+		require.Error(t, err)
+		_, err = p.appendEntries(n.id, 4, 0, 0, 0)
+		require.NoError(t, err)
 
-	install, err = p.install(n.id, 4, meta, 4, state)
-	require.Error(t, err, "no answer while the checkpoint is installed")
-	c.eventually(func() bool { return n.r.Log().Start().Index == meta.Index && n.r.Raft() != nil }, "installed")
-	install, err = p.install(n.id, 4, meta, 4, state)
-	require.NoError(t, err)
-	require.True(t, install.Success)
-	resp, err = p.appendEntries(n.id, 4, meta.Index, 4, meta.Index+2, entries(meta.Index+1, meta.Index+2, 4, "new")...)
-	require.NoError(t, err)
-	require.True(t, resp.Success)
-	n.awaitNext(7)
-	lowest, msgs := n.read()
-	require.Equal(t, uint64(5), lowest)
-	require.Equal(t, []string{fmt.Sprint("new ", meta.Index+1), fmt.Sprint("new ", meta.Index+2)}, msgs)
+		install, err = p.install(n.id, 4, meta, 4, state)
+		require.Error(t, err, "no answer while the checkpoint is installed")
+		c.eventually(func() bool { return n.r.Log().Start().Index == meta.Index && n.r.Raft() != nil }, "installed")
+		install, err = p.install(n.id, 4, meta, 4, state)
+		require.NoError(t, err)
+		require.True(t, install.Success)
+		resp, err = p.appendEntries(n.id, 4, meta.Index, 4, meta.Index+2, entries(meta.Index+1, meta.Index+2, 4, "new")...)
+		require.NoError(t, err)
+		require.True(t, resp.Success)
+		n.awaitNext(7)
+		lowest, msgs := n.read()
+		require.Equal(t, uint64(5), lowest)
+		require.Equal(t, []string{fmt.Sprint("new ", meta.Index+1), fmt.Sprint("new ", meta.Index+2)}, msgs)
 
-	// A checkpoint at or below the start of the node's log counts as already installed.
-	install, err = p.install(n.id, 4, meta, 4, state)
-	require.NoError(t, err)
-	require.True(t, install.Success)
-	require.Equal(t, meta.Index, n.r.Log().Start().Index)
+		// A checkpoint at or below the start of the node's log counts as already installed.
+		install, err = p.install(n.id, 4, meta, 4, state)
+		require.NoError(t, err)
+		require.True(t, install.Success)
+		require.Equal(t, meta.Index, n.r.Log().Start().Index)
 
-	require.NoError(t, n.stop())
-	n.start()
-	require.Equal(t, meta.Index, n.r.Log().Start().Index)
+		require.NoError(t, n.stop())
+		n.start()
+		require.Equal(t, meta.Index, n.r.Log().Start().Index)
+	})
 }
 
 // I7: a checkpoint that contradicts what this node knows as committed stops it.
 func TestInstallAgainstTheCommitIndexIsFatal(t *testing.T) {
 	t.Parallel()
-	meta, state := checkpointOf(t, 5)
-	_, n, p := bootFollower(t)
-	last := meta.Index + 5
-	_, err := p.appendEntries(n.id, 3, 1, 1, last, entries(2, last, 3, "committed")...)
-	require.NoError(t, err)
-	n.awaitNext(last - 1)
-	_, err = p.appendEntries(n.id, 4, 0, 0, 0)
-	require.NoError(t, err)
-	_, err = p.install(n.id, 4, meta, 4, state)
-	require.Error(t, err)
-	var fatal *replica.FatalError
-	require.ErrorAs(t, <-n.ended, &fatal)
-	require.NoError(t, n.r.Close())
-	n.r = nil
+	testutil.Bubble(t, func(t *testing.T) {
+		meta, state := checkpointOf(t, 5)
+		_, n, p := bootFollower(t)
+		last := meta.Index + 5
+		_, err := p.appendEntries(n.id, 3, 1, 1, last, entries(2, last, 3, "committed")...)
+		require.NoError(t, err)
+		n.awaitNext(last - 1)
+		_, err = p.appendEntries(n.id, 4, 0, 0, 0)
+		require.NoError(t, err)
+		_, err = p.install(n.id, 4, meta, 4, state)
+		require.Error(t, err)
+		var fatal *replica.FatalError
+		require.ErrorAs(t, <-n.ended, &fatal)
+		require.NoError(t, n.r.Close())
+		n.r = nil
+	})
 }
 
 // I8: if an AppendEntries begins below the start of the log, the follower takes the entries from the start on.
 // Without the rule it refuses them, and the leader sends its checkpoint for ever.
 func TestAppendBelowTheStart(t *testing.T) {
 	t.Parallel()
-	meta, state := checkpointOf(t, 5)
-	c, n, p := bootFollower(t)
-	_, err := p.appendEntries(n.id, 4, 0, 0, 0)
-	require.NoError(t, err)
-	_, err = p.install(n.id, 4, meta, 4, state)
-	require.Error(t, err)
-	c.eventually(func() bool { return n.r.Log().Start().Index == meta.Index && n.r.Raft() != nil }, "installed")
-	for _, prev := range []uint64{0, 1, meta.Index - 1} {
-		es := entries(prev+1, meta.Index+2, 4, "entry")
-		resp, err := p.appendEntries(n.id, 4, prev, min(prev, 1), meta.Index+2, es...)
+	testutil.Bubble(t, func(t *testing.T) {
+		meta, state := checkpointOf(t, 5)
+		c, n, p := bootFollower(t)
+		_, err := p.appendEntries(n.id, 4, 0, 0, 0)
 		require.NoError(t, err)
-		require.True(t, resp.Success, "from %d on, over a log that starts after %d", prev, meta.Index)
-	}
-	resp, err := p.appendEntries(n.id, 4, 1, 1, meta.Index)
-	require.NoError(t, err)
-	require.True(t, resp.Success)
+		_, err = p.install(n.id, 4, meta, 4, state)
+		require.Error(t, err)
+		c.eventually(func() bool { return n.r.Log().Start().Index == meta.Index && n.r.Raft() != nil }, "installed")
+		for _, prev := range []uint64{0, 1, meta.Index - 1} {
+			es := entries(prev+1, meta.Index+2, 4, "entry")
+			resp, err := p.appendEntries(n.id, 4, prev, min(prev, 1), meta.Index+2, es...)
+			require.NoError(t, err)
+			require.True(t, resp.Success, "from %d on, over a log that starts after %d", prev, meta.Index)
+		}
+		resp, err := p.appendEntries(n.id, 4, 1, 1, meta.Index)
+		require.NoError(t, err)
+		require.True(t, resp.Success)
+	})
 }
 
 // I11: an RPC that does not come from the connection's node is refused.

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/repair"
@@ -58,45 +59,47 @@ func (s *fakeSource) Entries(_ context.Context, id string, first, last uint64, t
 // holds the checkpoint, so it answers neither yes nor no. It continues after its repair.
 func TestACheckpointAtADamagedEntry(t *testing.T) {
 	t.Parallel()
-	meta, state := checkpointOf(t, 5)
-	last := meta.Index + 10
-	stale := entries(2, last, 3, "stale")
-	source := &fakeSource{id: nodeID(3), closed: true}
-	for _, e := range stale {
-		source.entries = append(source.entries, commitlog.Entry{Index: e.Index, Term: e.Term, Type: uint8(e.Type), Data: e.Data})
-	}
-	c, n, p := bootFollower(t)
-	require.NoError(t, n.stop())
-	conf := c.conf
-	c.conf = func(cfg *replica.Config) {
-		conf(cfg)
-		cfg.CacheBytes = 1 // reads go to the disk
-		cfg.Source = source
-	}
-	n.start()
-	n.await("raft runs", func(v replica.View) bool { return v.State == replica.StateFollower })
-	resp, err := p.appendEntries(n.id, 3, 1, 1, 1, stale...)
-	require.NoError(t, err)
-	require.True(t, resp.Success)
-	_, err = p.appendEntries(n.id, 4, 0, 0, 0)
-	require.NoError(t, err)
+	testutil.Bubble(t, func(t *testing.T) {
+		meta, state := checkpointOf(t, 5)
+		last := meta.Index + 10
+		stale := entries(2, last, 3, "stale")
+		source := &fakeSource{id: nodeID(3), closed: true}
+		for _, e := range stale {
+			source.entries = append(source.entries, commitlog.Entry{Index: e.Index, Term: e.Term, Type: uint8(e.Type), Data: e.Data})
+		}
+		c, n, p := bootFollower(t)
+		require.NoError(t, n.stop())
+		conf := c.conf
+		c.conf = func(cfg *replica.Config) {
+			conf(cfg)
+			cfg.CacheBytes = 1 // reads go to the disk
+			cfg.Source = source
+		}
+		n.start()
+		n.await("raft runs", func(v replica.View) bool { return v.State == replica.StateFollower })
+		resp, err := p.appendEntries(n.id, 3, 1, 1, 1, stale...)
+		require.NoError(t, err)
+		require.True(t, resp.Success)
+		_, err = p.appendEntries(n.id, 4, 0, 0, 0)
+		require.NoError(t, err)
 
-	n.flipAt(stale[meta.Index-2].Data, true)
-	_, err = p.install(n.id, 4, meta, 4, state)
-	require.Error(t, err, "the node returns an error, or closes the connection as Raft stops")
-	c.eventually(func() bool { return n.r.WaitsFor() != "" && n.r.Raft() == nil }, "the node stops Raft and waits for the repair")
-	source.open()
-	n.await("raft runs", func(v replica.View) bool { return v.State == replica.StateFollower })
-	require.Zero(t, n.r.Stats().Damaged)
-	require.Equal(t, last, n.r.Log().Last())
+		n.flipAt(stale[meta.Index-2].Data, true)
+		_, err = p.install(n.id, 4, meta, 4, state)
+		require.Error(t, err, "the node returns an error, or closes the connection as Raft stops")
+		c.eventually(func() bool { return n.r.WaitsFor() != "" && n.r.Raft() == nil }, "the node stops Raft and waits for the repair")
+		source.open()
+		n.await("raft runs", func(v replica.View) bool { return v.State == replica.StateFollower })
+		require.Zero(t, n.r.Stats().Damaged)
+		require.Equal(t, last, n.r.Log().Last())
 
-	// Now the node knows that the checkpoint contradicts its log, above all committed entries.
-	_, err = p.appendEntries(n.id, 4, 0, 0, 0)
-	require.NoError(t, err)
-	c.eventually(func() bool {
-		var got raft.InstallSnapshotResponse
-		got, err = p.install(n.id, 4, meta, 4, state)
-		return err == nil && got.Success
-	}, "installed")
-	require.Equal(t, meta.Index, n.r.Log().Start().Index)
+		// Now the node knows that the checkpoint contradicts its log, above all committed entries.
+		_, err = p.appendEntries(n.id, 4, 0, 0, 0)
+		require.NoError(t, err)
+		c.eventually(func() bool {
+			var got raft.InstallSnapshotResponse
+			got, err = p.install(n.id, 4, meta, 4, state)
+			return err == nil && got.Success
+		}, "installed")
+		require.Equal(t, meta.Index, n.r.Log().Start().Index)
+	})
 }

@@ -6,27 +6,31 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/replica"
 )
 
 // The defect: after a restart Raft's log was
 // applied to a log that held it already.
 func TestDefect02RestartAppliesAgain(t *testing.T) {
-	c := boot(t, 1, nil)
-	n := c.node(nodeID(1))
-	var want []string
-	for _, msg := range []string{"one", "two", "three"} {
-		c.produce([16]byte{9}, uint64(len(want)), msg)
-		want = append(want, msg)
-		if msg == "two" {
-			require.NoError(t, n.r.Checkpoint()) // the next restart begins in the middle of the log
+	t.Parallel()
+	testutil.Bubble(t, func(t *testing.T) {
+		c := boot(t, 1, nil)
+		n := c.node(nodeID(1))
+		var want []string
+		for _, msg := range []string{"one", "two", "three"} {
+			c.produce([16]byte{9}, uint64(len(want)), msg)
+			want = append(want, msg)
+			if msg == "two" {
+				require.NoError(t, n.r.Checkpoint()) // the next restart begins in the middle of the log
+			}
+			require.NoError(t, n.stop())
+			n.start()
+			n.await("the node leads again", func(v replica.View) bool { return v.IsLeader })
+			_, msgs := n.read()
+			require.Equal(t, want, msgs)
 		}
-		require.NoError(t, n.stop())
-		n.start()
-		n.await("the node leads again", func(v replica.View) bool { return v.IsLeader })
-		_, msgs := n.read()
-		require.Equal(t, want, msgs)
-	}
+	})
 }
 
 // The defect: a follower kept a tail that conflicted with the leader's, and silently cut the

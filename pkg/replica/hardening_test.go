@@ -5,6 +5,8 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/testutil"
 )
 
 // I11: a wiped node that came back under its name answers neither for its former id nor for another cluster.
@@ -35,20 +37,22 @@ func TestAVoteIsForTheNodeThatIsAsked(t *testing.T) {
 // response, and could never replicate from there.
 func TestACheckpointThatContradictsTheLogIsNotHeld(t *testing.T) {
 	t.Parallel()
-	meta, state := checkpointOf(t, 5)
-	c, n, p := bootFollower(t)
-	resp, err := p.appendEntries(n.id, 3, 1, 1, 1, entries(2, meta.Index+10, 3, "stale")...)
-	require.NoError(t, err)
-	require.True(t, resp.Success)
-	_, err = p.appendEntries(n.id, 4, 0, 0, 0)
-	require.NoError(t, err)
-	install, err := p.install(n.id, 4, meta, 4, state)
-	require.Error(t, err, "no answer while the checkpoint is installed")
-	c.eventually(func() bool { return n.r.Log().Start().Index == meta.Index && n.r.Raft() != nil }, "installed")
-	install, err = p.install(n.id, 4, meta, 4, state)
-	require.NoError(t, err)
-	require.True(t, install.Success)
-	resp, err = p.appendEntries(n.id, 4, meta.Index, 4, meta.Index+1, entries(meta.Index+1, meta.Index+1, 4, "new")...)
-	require.NoError(t, err)
-	require.True(t, resp.Success, "the follower goes on from the checkpoint it said it has")
+	testutil.Bubble(t, func(t *testing.T) {
+		meta, state := checkpointOf(t, 5)
+		c, n, p := bootFollower(t)
+		resp, err := p.appendEntries(n.id, 3, 1, 1, 1, entries(2, meta.Index+10, 3, "stale")...)
+		require.NoError(t, err)
+		require.True(t, resp.Success)
+		_, err = p.appendEntries(n.id, 4, 0, 0, 0)
+		require.NoError(t, err)
+		install, err := p.install(n.id, 4, meta, 4, state)
+		require.Error(t, err, "no answer while the checkpoint is installed")
+		c.eventually(func() bool { return n.r.Log().Start().Index == meta.Index && n.r.Raft() != nil }, "installed")
+		install, err = p.install(n.id, 4, meta, 4, state)
+		require.NoError(t, err)
+		require.True(t, install.Success)
+		resp, err = p.appendEntries(n.id, 4, meta.Index, 4, meta.Index+1, entries(meta.Index+1, meta.Index+1, 4, "new")...)
+		require.NoError(t, err)
+		require.True(t, resp.Success, "the follower goes on from the checkpoint it said it has")
+	})
 }

@@ -47,76 +47,83 @@ func TestNodeIDsAreDurableAndWellFormed(t *testing.T) {
 
 func TestANameBelongsToOneID(t *testing.T) {
 	t.Parallel()
-	c := boot(t, 3, nil)
-	l := c.leader()
-	ctx := context.Background()
-	var taken *replica.NameTakenError
-	require.ErrorAs(t, l.r.AddNonvoter(ctx, "n2.ffffffff"), &taken)
-	require.Equal(t, nodeID(2), taken.ID)
-	require.ErrorAs(t, l.r.AddVoter(ctx, "n2.ffffffff"), &taken)
-	var invalid *record.InvalidError
-	require.ErrorAs(t, l.r.AddNonvoter(ctx, "n9"), &invalid)
-	require.NoError(t, l.r.AddNonvoter(ctx, nodeID(2)), "adding a voter as a non-voter does nothing")
-	require.Len(t, l.r.Peers(), 3)
+	testutil.Bubble(t, func(t *testing.T) {
+		c := boot(t, 3, nil)
+		l := c.leader()
+		ctx := context.Background()
+		var taken *replica.NameTakenError
+		require.ErrorAs(t, l.r.AddNonvoter(ctx, "n2.ffffffff"), &taken)
+		require.Equal(t, nodeID(2), taken.ID)
+		require.ErrorAs(t, l.r.AddVoter(ctx, "n2.ffffffff"), &taken)
+		var invalid *record.InvalidError
+		require.ErrorAs(t, l.r.AddNonvoter(ctx, "n9"), &invalid)
+		require.NoError(t, l.r.AddNonvoter(ctx, nodeID(2)), "adding a voter as a non-voter does nothing")
+		require.Len(t, l.r.Peers(), 3)
 
-	removed := c.node(nodeID(2))
-	if removed == l {
-		removed = c.node(nodeID(3))
-	}
-	require.NoError(t, removed.stop())
-	require.NoError(t, l.r.RemovePeer(ctx, removed.id))
-	require.NoError(t, l.r.Promote(ctx, removed.id))
-	require.Len(t, l.r.Peers(), 2, "a late promotion does not add a removed node")
-	fresh := c.startBound(identity.NameOf(removed.id)+".ffffffff", testCluster)
-	require.NoError(t, l.r.AddNonvoter(ctx, fresh.id))
-	c.produce([16]byte{1}, 0, "a")
-	fresh.awaitNext(1)
-	fresh.await("peers", func(v replica.View) bool {
-		for _, p := range v.Peers {
-			if p == (replica.Peer{ID: fresh.id}) {
-				return true
-			}
+		removed := c.node(nodeID(2))
+		if removed == l {
+			removed = c.node(nodeID(3))
 		}
-		return false
+		require.NoError(t, removed.stop())
+		require.NoError(t, l.r.RemovePeer(ctx, removed.id))
+		require.NoError(t, l.r.Promote(ctx, removed.id))
+		require.Len(t, l.r.Peers(), 2, "a late promotion does not add a removed node")
+		fresh := c.startBound(identity.NameOf(removed.id)+".ffffffff", testCluster)
+		require.NoError(t, l.r.AddNonvoter(ctx, fresh.id))
+		c.produce([16]byte{1}, 0, "a")
+		fresh.awaitNext(1)
+		fresh.await("peers", func(v replica.View) bool {
+			for _, p := range v.Peers {
+				if p == (replica.Peer{ID: fresh.id}) {
+					return true
+				}
+			}
+			return false
+		})
+		for _, n := range c.others(l) {
+			var notLeader *replica.NotLeaderError
+			require.ErrorAs(t, n.r.RemovePeer(ctx, l.id), &notLeader)
+		}
 	})
-	for _, n := range c.others(l) {
-		var notLeader *replica.NotLeaderError
-		require.ErrorAs(t, n.r.RemovePeer(ctx, l.id), &notLeader)
-	}
 }
 
 func TestALeaderThatRemovesItselfStops(t *testing.T) {
 	t.Parallel()
-	c := boot(t, 3, nil)
-	l := c.leader()
-	c.produce([16]byte{1}, 0, "a")
-	_ = l.r.RemovePeer(context.Background(), l.id) // it may stop before it can answer
-	require.ErrorIs(t, <-l.ended, replica.ErrRaftStopped)
-	r := l.detach()
-	require.NoError(t, r.Close())
-	c.produce([16]byte{1}, 1, "b")
+	testutil.Bubble(t, func(t *testing.T) {
+		c := boot(t, 3, nil)
+		l := c.leader()
+		c.produce([16]byte{1}, 0, "a")
+		_ = l.r.RemovePeer(context.Background(), l.id) // it may stop before it can answer
+		require.ErrorIs(t, <-l.ended, replica.ErrRaftStopped)
+		r := l.detach()
+		require.NoError(t, r.Close())
+		c.produce([16]byte{1}, 1, "b")
+	})
 }
 
 func TestBind(t *testing.T) {
-	c := newCluster(t, nil)
-	n := c.add(nodeID(1))
-	n.start()
-	var mismatch *identity.MismatchError
-	var invalid *record.InvalidError
-	require.ErrorAs(t, n.r.Bind("not a uuid"), &invalid)
-	require.NoError(t, n.r.Bind(testCluster))
-	require.NoError(t, n.r.Bind(testCluster))
-	require.ErrorAs(t, n.r.Bind("11111111-0000-4000-8000-000000000000"), &mismatch)
-	require.False(t, n.r.HasState())
-	n.losePower(3)
-	n.start()
-	require.Equal(t, testCluster, n.r.View().ClusterID)
-	require.ErrorAs(t, n.r.Bootstrap(context.Background(), "11111111-0000-4000-8000-000000000000", []string{n.id}), &mismatch)
-	require.ErrorAs(t, n.r.Bootstrap(context.Background(), testCluster, []string{nodeID(2)}), &invalid)
-	require.NoError(t, n.r.Bootstrap(context.Background(), testCluster, []string{n.id}))
-	require.True(t, n.r.HasState())
-	require.ErrorIs(t, n.r.Bootstrap(context.Background(), testCluster, []string{n.id}), replica.ErrHasState)
-	require.Equal(t, n.id, c.leader().id)
+	t.Parallel()
+	testutil.Bubble(t, func(t *testing.T) {
+		c := newCluster(t, nil)
+		n := c.add(nodeID(1))
+		n.start()
+		var mismatch *identity.MismatchError
+		var invalid *record.InvalidError
+		require.ErrorAs(t, n.r.Bind("not a uuid"), &invalid)
+		require.NoError(t, n.r.Bind(testCluster))
+		require.NoError(t, n.r.Bind(testCluster))
+		require.ErrorAs(t, n.r.Bind("11111111-0000-4000-8000-000000000000"), &mismatch)
+		require.False(t, n.r.HasState())
+		n.losePower(3)
+		n.start()
+		require.Equal(t, testCluster, n.r.View().ClusterID)
+		require.ErrorAs(t, n.r.Bootstrap(context.Background(), "11111111-0000-4000-8000-000000000000", []string{n.id}), &mismatch)
+		require.ErrorAs(t, n.r.Bootstrap(context.Background(), testCluster, []string{nodeID(2)}), &invalid)
+		require.NoError(t, n.r.Bootstrap(context.Background(), testCluster, []string{n.id}))
+		require.True(t, n.r.HasState())
+		require.ErrorIs(t, n.r.Bootstrap(context.Background(), testCluster, []string{n.id}), replica.ErrHasState)
+		require.Equal(t, n.id, c.leader().id)
+	})
 }
 
 // After a crash at any operation inside Bootstrap, the node can run Bootstrap again.
@@ -154,31 +161,33 @@ func TestBootstrapCrashesAnywhere(t *testing.T) {
 // lose no record.
 func TestAFailedSyncEndsTheNode(t *testing.T) {
 	t.Parallel()
-	failing := make(chan struct{})
-	broken := errors.New("disk broken")
-	rule := faultfs.When(faultfs.All(faultfs.Is(faultfs.Sync), func(faultfs.Op) bool { return wait.IsClosed(failing) }), faultfs.Fail(broken))
-	c := boot(t, 3, func(cfg *replica.Config) {
-		if cfg.ID == nodeID(1) {
-			cfg.FS = faultfs.Wrap(cfg.FS, rule)
+	testutil.Bubble(t, func(t *testing.T) {
+		failing := make(chan struct{})
+		broken := errors.New("disk broken")
+		rule := faultfs.When(faultfs.All(faultfs.Is(faultfs.Sync), func(faultfs.Op) bool { return wait.IsClosed(failing) }), faultfs.Fail(broken))
+		c := boot(t, 3, func(cfg *replica.Config) {
+			if cfg.ID == nodeID(1) {
+				cfg.FS = faultfs.Wrap(cfg.FS, rule)
+			}
+		})
+		n := c.node(nodeID(1))
+		for i := range 10 {
+			c.produce([16]byte{1}, uint64(i), "before")
 		}
+		close(failing)
+		for i := range 10 {
+			c.produce([16]byte{1}, uint64(10+i), "after")
+		}
+		var fatal *replica.FatalError
+		err := <-n.ended
+		require.ErrorAs(t, err, &fatal)
+		require.ErrorIs(t, err, broken)
+		r := n.detach()
+		_, err = r.Submit(batchOf("x"))
+		require.Error(t, err)
+		_ = r.Close() // a failed log may report the fault again
+		require.Equal(t, uint64(20), c.leader().r.Log().Visible())
 	})
-	n := c.node(nodeID(1))
-	for i := range 10 {
-		c.produce([16]byte{1}, uint64(i), "before")
-	}
-	close(failing)
-	for i := range 10 {
-		c.produce([16]byte{1}, uint64(10+i), "after")
-	}
-	var fatal *replica.FatalError
-	err := <-n.ended
-	require.ErrorAs(t, err, &fatal)
-	require.ErrorIs(t, err, broken)
-	r := n.detach()
-	_, err = r.Submit(batchOf("x"))
-	require.Error(t, err)
-	_ = r.Close() // a failed log may report the fault again
-	require.Equal(t, uint64(20), c.leader().r.Log().Visible())
 }
 
 // Only one replica may own a data directory.

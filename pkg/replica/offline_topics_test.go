@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/exporttest"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
@@ -172,89 +173,97 @@ func TestExportImportAndRebuildKeepTopics(t *testing.T) {
 	for _, floor := range []int{3, 6, 53, 170} {
 		t.Run(fmt.Sprint("floor ", floor), func(t *testing.T) {
 			t.Parallel()
-			s := stopWithTopics(t, floor)
-			file, x := exportRange(t, s.fs, 0, math.MaxUint64)
-			require.Equal(t, s.topics, x.Topics)
-			require.Equal(t, s.records, recordsOfExport(t, file))
-			target, im := importFile(t, file)
-			again, _ := exportRange(t, target, 0, math.MaxUint64)
-			require.Equal(t, s.records, recordsOfExport(t, again), "the order over all topics is kept")
-			s.requireServed(t, target, im.NodeID)
-			rebuildNode(t, s.fs)
-			s.requireServed(t, s.fs, s.id)
+			testutil.Bubble(t, func(t *testing.T) {
+				s := stopWithTopics(t, floor)
+				file, x := exportRange(t, s.fs, 0, math.MaxUint64)
+				require.Equal(t, s.topics, x.Topics)
+				require.Equal(t, s.records, recordsOfExport(t, file))
+				target, im := importFile(t, file)
+				again, _ := exportRange(t, target, 0, math.MaxUint64)
+				require.Equal(t, s.records, recordsOfExport(t, again), "the order over all topics is kept")
+				s.requireServed(t, target, im.NodeID)
+				rebuildNode(t, s.fs)
+				s.requireServed(t, s.fs, s.id)
+			})
 		})
 	}
 }
 
 func TestExportOfOneTopicGoesAroundDamage(t *testing.T) {
 	t.Parallel()
-	s := stopWithTopics(t, 53)
-	try := func(topic string, from, to record.Offset, refusal string) {
-		t.Helper()
-		o := inspect(t, s.fs)
-		var b bytes.Buffer
-		_, err := o.Export(&b, offline.Selection{Topic: topic, From: from, To: to}, nil)
-		require.NoError(t, o.Close())
-		if refusal != "" {
-			require.ErrorContains(t, err, refusal)
-			return
+	testutil.Bubble(t, func(t *testing.T) {
+		s := stopWithTopics(t, 53)
+		try := func(topic string, from, to record.Offset, refusal string) {
+			t.Helper()
+			o := inspect(t, s.fs)
+			var b bytes.Buffer
+			_, err := o.Export(&b, offline.Selection{Topic: topic, From: from, To: to}, nil)
+			require.NoError(t, o.Close())
+			if refusal != "" {
+				require.ErrorContains(t, err, refusal)
+				return
+			}
+			require.NoError(t, err)
+			require.Equal(t, s.recordsIn(topic, from, to), recordsOfExport(t, b.Bytes()))
 		}
-		require.NoError(t, err)
-		require.Equal(t, s.recordsIn(topic, from, to), recordsOfExport(t, b.Bytes()))
-	}
-	try("back", 0, math.MaxUint64, "")
-	try("back", 3, 7, "")
-	try("orders", 11, 12, "")
-	try("orders", 42, 42, "")
-	try("orders", 10, 12, "the log has [11, 42)")
-	try("gone", 0, math.MaxUint64, `no topic "gone"`)
-	try("", 1, 2, "name one with -topic")
+		try("back", 0, math.MaxUint64, "")
+		try("back", 3, 7, "")
+		try("orders", 11, 12, "")
+		try("orders", 42, 42, "")
+		try("orders", 10, 12, "the log has [11, 42)")
+		try("gone", 0, math.MaxUint64, `no topic "gone"`)
+		try("", 1, 2, "name one with -topic")
 
-	o := inspect(t, s.fs)
-	var damaged commitlog.Frame
-	require.NoError(t, o.Entries(0, false, func(e *offline.Entry) error {
-		if slices.ContainsFunc(e.Batches, func(b offline.Batch) bool { return b.Topic == "orders" && b.FirstOffset == 16 }) {
-			damaged = *e.Frame
-		}
-		return nil
-	}))
-	require.NoError(t, o.Close())
-	require.NoError(t, s.fs.Corrupt(path.Join("/data/log", path.Base(damaged.Segment)), damaged.Place+100, 1))
-	try("", 0, math.MaxUint64, fmt.Sprintf("entry %d is damaged", damaged.Index))
-	try("orders", 0, 17, "is damaged")
-	try("orders", 0, 16, "")
-	try("orders", 41, math.MaxUint64, "")
+		o := inspect(t, s.fs)
+		var damaged commitlog.Frame
+		require.NoError(t, o.Entries(0, false, func(e *offline.Entry) error {
+			if slices.ContainsFunc(e.Batches, func(b offline.Batch) bool { return b.Topic == "orders" && b.FirstOffset == 16 }) {
+				damaged = *e.Frame
+			}
+			return nil
+		}))
+		require.NoError(t, o.Close())
+		require.NoError(t, s.fs.Corrupt(path.Join("/data/log", path.Base(damaged.Segment)), damaged.Place+100, 1))
+		try("", 0, math.MaxUint64, fmt.Sprintf("entry %d is damaged", damaged.Index))
+		try("orders", 0, 17, "is damaged")
+		try("orders", 0, 16, "")
+		try("orders", 41, math.MaxUint64, "")
+	})
 }
 
 func TestImportRefusesMoreTopicsThanAClusterHolds(t *testing.T) {
 	t.Parallel()
-	topics := make([]export.Topic, 12_000)
-	for i := range topics {
-		topics[i].Name = fmt.Sprintf("%0128d", i)
-	}
-	var b bytes.Buffer
-	x, err := export.NewWriter(&b, export.NewHeader(testCluster, topics))
-	require.NoError(t, err)
-	require.NoError(t, x.End())
-	_, err = offline.Import{FS: memfs.New(), Home: "/", Dir: "data", Name: "m1", Cluster: otherCluster}.Run(&b)
-	require.ErrorContains(t, err, "more topics, cursors and queues than a cluster can hold")
+	testutil.Bubble(t, func(t *testing.T) {
+		topics := make([]export.Topic, 12_000)
+		for i := range topics {
+			topics[i].Name = fmt.Sprintf("%0128d", i)
+		}
+		var b bytes.Buffer
+		x, err := export.NewWriter(&b, export.NewHeader(testCluster, topics))
+		require.NoError(t, err)
+		require.NoError(t, x.End())
+		_, err = offline.Import{FS: memfs.New(), Home: "/", Dir: "data", Name: "m1", Cluster: otherCluster}.Run(&b)
+		require.ErrorContains(t, err, "more topics, cursors and queues than a cluster can hold")
+	})
 }
 
 func TestTopicsAreListedWithoutTheIndex(t *testing.T) {
 	t.Parallel()
-	s := stopWithTopics(t, 53)
-	names, err := s.fs.List("/data/log")
-	require.NoError(t, err)
-	for _, name := range names {
-		if path.Ext(name) == ".off" {
-			require.NoError(t, s.fs.Remove("/data/log/"+name))
+	testutil.Bubble(t, func(t *testing.T) {
+		s := stopWithTopics(t, 53)
+		names, err := s.fs.List("/data/log")
+		require.NoError(t, err)
+		for _, name := range names {
+			if path.Ext(name) == ".off" {
+				require.NoError(t, s.fs.Remove("/data/log/"+name))
+			}
 		}
-	}
-	_, x := exportRange(t, s.fs, 0, math.MaxUint64)
-	o := inspect(t, s.fs)
-	listed, err := o.Topics(x.Commit)
-	require.NoError(t, err)
-	for i, want := range s.topics {
-		require.EqualValues(t, want.First, listed[i].Lowest, want.Name)
-	}
+		_, x := exportRange(t, s.fs, 0, math.MaxUint64)
+		o := inspect(t, s.fs)
+		listed, err := o.Topics(x.Commit)
+		require.NoError(t, err)
+		for i, want := range s.topics {
+			require.EqualValues(t, want.First, listed[i].Lowest, want.Name)
+		}
+	})
 }

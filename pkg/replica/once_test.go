@@ -149,99 +149,103 @@ func (h *history) repeat(l *node, when string) {
 // checkpoint. So does a node that lagged so far that it got only a checkpoint, without the records.
 func TestRepeatsAreRecognisedForEver(t *testing.T) {
 	t.Parallel()
-	ctx := context.Background()
-	c := boot(t, 3, nil)
-	next := uint64(0)
-	put := func(k int) {
-		for range k {
-			c.produce([16]byte{50}, next, fmt.Sprint("other ", next))
-			next++
+	testutil.Bubble(t, func(t *testing.T) {
+		ctx := context.Background()
+		c := boot(t, 3, nil)
+		next := uint64(0)
+		put := func(k int) {
+			for range k {
+				c.produce([16]byte{50}, next, fmt.Sprint("other ", next))
+				next++
+			}
 		}
-	}
-	checkpoint := func() { c.checkpoint(c.leader().r.Log().Visible()) }
-	put(5)
-	checkpoint()
-	lagging := c.followers()[0]
-	require.NoError(t, lagging.stop())
-
-	h := makeHistory(c)
-	h.repeat(c.leader(), "at once")
-
-	old := c.leader()
-	for _, n := range c.others(old) {
-		n.await("ready", isReady)
-	}
-	require.NoError(t, old.r.Transfer(ctx, ""))
-	for c.leader() == old { // until the old leader has noticed that it no longer leads
-		<-old.r.Changes()
-	}
-	h.repeat(c.leader(), "by the next leader")
-
-	restart := func() {
-		up := c.up()
-		for _, n := range up {
-			_ = n.stop()
-		}
-		for _, n := range up {
-			n.start()
-		}
-	}
-	restart()
-	h.repeat(c.leader(), "after a restart over the log")
-	checkpoint()
-	restart()
-	h.repeat(c.leader(), "after a restart over a checkpoint")
-
-	for range 3 {
-		put(10)
+		checkpoint := func() { c.checkpoint(c.leader().r.Log().Visible()) }
+		put(5)
 		checkpoint()
-	}
-	lowest := c.leader().r.Log().Visible() - 1
-	require.Greater(t, lowest, h.keyedAt)
-	put(1)
-	checkpoint()
-	require.NoError(t, c.leader().r.SetLowest(ctx, record.Position(lowest)))
-	for _, n := range c.up() {
-		c.eventually(func() bool { return n.r.Log().Lowest() == lowest && n.r.Log().Start().Offset > h.keyedAt }, "%s: start of the log moves", n.id)
-	}
-	h.repeat(c.leader(), "after the records were given up")
+		lagging := c.followers()[0]
+		require.NoError(t, lagging.stop())
 
-	lagging.start()
-	lagging.awaitNext(c.leader().r.Log().Visible())
-	require.Greater(t, lagging.r.Log().Start().Offset, h.keyedAt, "the node installed a checkpoint")
-	lagging.await("ready", isReady)
-	require.NoError(t, c.leader().r.Transfer(ctx, lagging.id))
-	lagging.await("leads", func(v replica.View) bool { return v.IsLeader })
-	h.repeat(lagging, "by a node that had it installed")
-	res, err := lagging.submitAndWait(sequenced(1, 4, 14, "goes on"))
-	require.NoError(t, err)
-	require.False(t, res.Duplicate)
-	c.awaitEqual()
+		h := makeHistory(c)
+		h.repeat(c.leader(), "at once")
+
+		old := c.leader()
+		for _, n := range c.others(old) {
+			n.await("ready", isReady)
+		}
+		require.NoError(t, old.r.Transfer(ctx, ""))
+		for c.leader() == old { // until the old leader has noticed that it no longer leads
+			<-old.r.Changes()
+		}
+		h.repeat(c.leader(), "by the next leader")
+
+		restart := func() {
+			up := c.up()
+			for _, n := range up {
+				_ = n.stop()
+			}
+			for _, n := range up {
+				n.start()
+			}
+		}
+		restart()
+		h.repeat(c.leader(), "after a restart over the log")
+		checkpoint()
+		restart()
+		h.repeat(c.leader(), "after a restart over a checkpoint")
+
+		for range 3 {
+			put(10)
+			checkpoint()
+		}
+		lowest := c.leader().r.Log().Visible() - 1
+		require.Greater(t, lowest, h.keyedAt)
+		put(1)
+		checkpoint()
+		require.NoError(t, c.leader().r.SetLowest(ctx, record.Position(lowest)))
+		for _, n := range c.up() {
+			c.eventually(func() bool { return n.r.Log().Lowest() == lowest && n.r.Log().Start().Offset > h.keyedAt }, "%s: start of the log moves", n.id)
+		}
+		h.repeat(c.leader(), "after the records were given up")
+
+		lagging.start()
+		lagging.awaitNext(c.leader().r.Log().Visible())
+		require.Greater(t, lagging.r.Log().Start().Offset, h.keyedAt, "the node installed a checkpoint")
+		lagging.await("ready", isReady)
+		require.NoError(t, c.leader().r.Transfer(ctx, lagging.id))
+		lagging.await("leads", func(v replica.View) bool { return v.IsLeader })
+		h.repeat(lagging, "by a node that had it installed")
+		res, err := lagging.submitAndWait(sequenced(1, 4, 14, "goes on"))
+		require.NoError(t, err)
+		require.False(t, res.Duplicate)
+		c.awaitEqual()
+	})
 }
 
 // The batches that make the machine forget the producer are still in flight when its first batch comes again.
 func TestAResendCountsTheProducersAheadOfIt(t *testing.T) {
 	t.Parallel()
-	l := boot(t, 3, nil).leader()
-	for round, others := range []int{4095, 4096} {
-		first, before := sequenced(byte(1+round), 0, 0, "first"), record.Position(l.r.Log().Visible())
-		want, err := l.submitAndWait(first)
-		require.NoError(t, err)
-		for i := range others {
-			b := sequenced(0, 0, 0, "other")
-			copy(b.Producer[:], fmt.Sprint(round, i))
-			_, err := l.r.Submit(b)
+	testutil.Bubble(t, func(t *testing.T) {
+		l := boot(t, 3, nil).leader()
+		for round, others := range []int{4095, 4096} {
+			first, before := sequenced(byte(1+round), 0, 0, "first"), record.Position(l.r.Log().Visible())
+			want, err := l.submitAndWait(first)
 			require.NoError(t, err)
+			for i := range others {
+				b := sequenced(0, 0, 0, "other")
+				copy(b.Producer[:], fmt.Sprint(round, i))
+				_, err := l.r.Submit(b)
+				require.NoError(t, err)
+			}
+			first.SentAt = &before
+			got, err := l.submitAndWait(first)
+			if others == 4096 {
+				require.ErrorAs(t, err, new(*replica.UnknownProducerError))
+				continue
+			}
+			require.NoError(t, err)
+			require.Equal(t, want.FirstOffset, got.FirstOffset)
 		}
-		first.SentAt = &before
-		got, err := l.submitAndWait(first)
-		if others == 4096 {
-			require.ErrorAs(t, err, new(*replica.UnknownProducerError))
-			continue
-		}
-		require.NoError(t, err)
-		require.Equal(t, want.FirstOffset, got.FirstOffset)
-	}
+	})
 }
 
 // A leader that is still storing its first entry cannot count the producers in its predecessor's last entries.

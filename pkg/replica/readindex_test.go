@@ -191,6 +191,7 @@ func TestADeposedLeaderAnswersNoLinearizableRead(t *testing.T) {
 		require.NoError(t, err)
 		require.EqualValues(t, uint64(2), at)
 
+		time.Sleep(200 * time.Millisecond) // until the last commit is announced: Raft would not see that response
 		g.holdIf(func() bool { return true })
 		time.Sleep(100 * time.Millisecond) // an AppendEntries is sent to each peer every 10 ms
 		require.NotZero(t, g.heldOf(nodeID(2)))

@@ -250,6 +250,7 @@ func runRepairs(t *testing.T, seed uint64, rounds int) {
 }
 
 func TestRepairSimulation(t *testing.T) {
+	t.Parallel()
 	for i := range uint64(3) {
 		seed := uint64(simSeed(t)) + i
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { runRepairs(t, seed, 25) })

@@ -405,27 +405,30 @@ func (s *retentionSim) putAs(n *node, p [16]byte) {
 // The lowest offset never passes the end of the log, even on request.
 func TestLowestIsNeverBeyondTheEnd(t *testing.T) {
 	t.Parallel()
-	c := boot(t, 3, nil)
-	for i := range 5 {
-		c.produce([16]byte{1}, uint64(i), fmt.Sprintf("record %d", i))
-	}
-	require.NoError(t, c.leader().r.SetLowest(context.Background(), 1<<40))
-	c.awaitEqual()
-	for _, n := range c.up() {
-		require.Equal(t, uint64(5), n.r.Log().Lowest())
-	}
-	require.EqualValues(t, uint64(5), c.produce([16]byte{1}, 5, "record 5").FirstOffset)
-	require.NoError(t, c.leader().r.SetLowest(context.Background(), 2))
-	c.awaitEqual()
-	for _, n := range c.up() {
-		lowest, msgs := n.read()
-		require.Equal(t, uint64(5), lowest)
-		require.Equal(t, []string{"record 5"}, msgs)
-	}
+	testutil.Bubble(t, func(t *testing.T) {
+		c := boot(t, 3, nil)
+		for i := range 5 {
+			c.produce([16]byte{1}, uint64(i), fmt.Sprintf("record %d", i))
+		}
+		require.NoError(t, c.leader().r.SetLowest(context.Background(), 1<<40))
+		c.awaitEqual()
+		for _, n := range c.up() {
+			require.Equal(t, uint64(5), n.r.Log().Lowest())
+		}
+		require.EqualValues(t, uint64(5), c.produce([16]byte{1}, 5, "record 5").FirstOffset)
+		require.NoError(t, c.leader().r.SetLowest(context.Background(), 2))
+		c.awaitEqual()
+		for _, n := range c.up() {
+			lowest, msgs := n.read()
+			require.Equal(t, uint64(5), lowest)
+			require.Equal(t, []string{"record 5"}, msgs)
+		}
+	})
 }
 
 // An operator tries one limit on a follower, and then corrects it to a milder one.
 func TestLossCountsFromTheClustersRetention(t *testing.T) {
+	t.Parallel()
 	withRetention(t, 1, replica.Retain{}, nil, func(s *retentionSim) {
 		time.Sleep(time.Hour)
 		up := s.up()
