@@ -10,22 +10,21 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// batch holds records with consecutive sequence numbers. A batch is frozen from the time it is first sent until it has
-// an outcome or no client waits for it: its bytes stay the same, and it is resent unchanged. Only a batch with a
-// request id may get new sequence numbers, because the log recognises it by that id.
+// batch holds records with consecutive sequence numbers, in one or more parts. A batch is frozen from the time it is
+// first sent until it has an outcome or no client waits for it: its bytes stay the same, and it is resent unchanged.
+// Only a batch of a keyed appender may get new sequence numbers, because the log recognises it by its request id.
 //
-//	AppendRequest = head (all fields but the records, then field 5's tag and length) | records
 //	AppendRequest = head (all fields but the parts) | parts
 type batch struct {
 	// Set once, by the sender that builds it.
-	records     mem.Buffer // count times {uvarint length, record}, or the encoded parts
-	parts       []part     // nil unless the appender is of the kind inParts
-	key         record.Key // the key of the request id; zero without one
+	isLegacy    bool // it is sent in the legacy form
+	parts       []part
+	records     mem.Buffer // the encoded parts
 	traceparent []byte     // the traceparent; empty: it is not traced
 	span        trace.Span // started by that sender too; ended under the appender's mu; nil: none
 
 	// Guarded by the appender's mu.
-	head          mem.Buffer
+	head          mem.SliceBuffer
 	ops           []*op // in the order of the queue; nil where the client knows the outcome already
 	first         uint64
 	count         uint32
@@ -41,17 +40,72 @@ type batch struct {
 	kept, keptOfStreams load
 }
 
-// message returns the encoded batch for one send. The message holds its own buffer references, so it can outlive the
+// part is a part of a batch. Its Records are nil: they are in the batch's buffer.
+type part struct {
+	record.Part
+	start, size int  // start and length of its records in that buffer; the start is set when the batch is built
+	shared      bool // it takes the plain records of any client
+}
+
+// partLocation locates the records of an op within its batch.
+type partLocation struct {
+	part          int    // index of the op's first part
+	recordsBefore uint32 // number of records before the op in that part
+	bytesBefore   int    // size of those records, in bytes
+}
+
+// assign gives o its place in b. It returns false if b would have too many parts.
+func (b *batch) assign(o *op, shared bool) bool {
+	i := -1
+	if shared {
+		i = b.sharedPart(o.topic)
+	}
+	if i >= 0 {
+		p := &b.parts[i]
+		o.location = partLocation{i, p.Count, p.size}
+		p.Count++
+		p.size += o.bytes()
+		return true
+	}
+	if len(b.parts)+max(len(o.group), 1) > record.MaxParts {
+		return false
+	}
+	o.location = partLocation{part: len(b.parts)}
+	if o.group == nil {
+		p := record.Part{Topic: o.topic, Count: 1, Expected: o.expected, Conditional: o.conditional, Done: o.input}
+		b.parts = append(b.parts, part{Part: p, size: o.bytes(), shared: shared})
+	}
+	for _, p := range o.group {
+		size := len(p.Records)
+		p.Records = nil
+		b.parts = append(b.parts, part{Part: p, size: size})
+	}
+	b.parts[o.location.part].Key = o.key
+	return true
+}
+
+// sharedPart returns the index of the part that takes another plain record of topic, or -1. Only
+// the topic's last part does, so that its records stay in order.
+func (b *batch) sharedPart(topic string) int {
+	i := len(b.parts) - 1
+	for i >= 0 && b.parts[i].Topic != topic {
+		i--
+	}
+	if i < 0 || !b.parts[i].shared {
+		return -1
+	}
+	return i
+}
+
+// message returns the encoded batch for one send. The message holds its own buffer reference, so it can outlive the
 // batch. The appender's mu is held.
 func (b *batch) message() *relay.EncodedMessage {
-	b.head.Ref()
 	b.records.Ref()
 	return &relay.EncodedMessage{Data: mem.BufferSlice{b.head, b.records}}
 }
 
 func (b *batch) free() {
-	if b.head != nil {
-		b.head.Free()
+	if b.records != nil {
 		b.records.Free()
 	}
 	b.head, b.records = nil, nil
@@ -61,71 +115,69 @@ func (b *batch) free() {
 // pieces per record, and each small record would hold on to a whole buffer until its outcome is known. The ops are in
 // flight, so no other goroutine touches their records or buffers.
 func (b *batch) build(producer [16]byte, epoch uint32) {
-	if b.parts != nil {
-		b.buildParts()
-	} else {
-		b.buildRecords()
+	buf := buffers.Pool.Get(b.bytes + b.maxPartHeads())
+	out := (*buf)[:0]
+	for i := range b.parts {
+		p := &b.parts[i]
+		if !b.isLegacy {
+			out = record.AppendPartHead(out, &p.Part, p.size)
+		}
+		p.start = len(out)
+		out = out[:p.start+p.size] // the ops fill this space
 	}
-	b.encodeHead(producer, epoch)
-}
-
-func (b *batch) buildRecords() {
-	recs := buffers.Pool.Get(b.bytes)
-	out := (*recs)[:0]
 	for _, o := range b.ops {
-		out = record.AppendToBatch(out, o.rec)
-		if o.keyed {
-			b.key = o.key
+		parts := b.parts[o.location.part:]
+		if o.group == nil {
+			record.AppendToBatch(out[:parts[0].start+o.location.bytesBefore], o.rec)
+		}
+		for i := range o.group {
+			copy(out[parts[i].start:], o.group[i].Records)
 		}
 		o.release()
 	}
-	*recs = out
-	b.records = mem.NewBuffer(recs, &buffers.Pool)
+	*buf = out
+	b.records = mem.NewBuffer(buf, &buffers.Pool)
+	b.encodeHead(producer, epoch)
+}
+
+// maxPartHeads returns the most bytes that the heads of b's parts take.
+func (b *batch) maxPartHeads() (size int) {
+	if b.isLegacy {
+		return 0
+	}
+	for i := range b.parts {
+		size += record.MaxPartHead + len(b.parts[i].Topic)
+		if b.parts[i].Done != nil {
+			size += record.MaxDone
+		}
+	}
+	return size
 }
 
 // encodeHead encodes the head of b, with its producer, epoch and sequence number.
 func (b *batch) encodeHead(producer [16]byte, epoch uint32) {
-	if b.head != nil {
-		b.head.Free()
-	}
-	head := record.AppendRequest{
-		Producer: producer, Epoch: epoch, FirstSequence: b.first, Count: b.count, Key: b.key, Traceparent: b.traceparent,
-	}
-	if b.parts != nil {
-		b.head = mem.SliceBuffer(head.HeadOfParts())
-		return
-	}
-	b.head = mem.SliceBuffer(head.Head(b.bytes))
-}
-
-// restoreRecords gives the ops their records back, as slices of the batch's buffer.
-func (b *batch) restoreRecords() {
-	if b.parts != nil {
-		for _, o := range b.ops {
-			if o != nil {
-				b.restoreOp(o)
-			}
-		}
-		return
-	}
-	rest := b.records.ReadOnlyData()
-	for _, o := range b.ops {
-		var rec []byte
-		rec, rest = mustCut(rest)
-		if o != nil {
-			b.records.Ref()
-			o.buf, o.rec = b.records, rec
-		}
+	r := record.AppendRequest{Producer: producer, Epoch: epoch, FirstSequence: b.first, Count: b.count, Traceparent: b.traceparent}
+	if b.isLegacy {
+		b.head = legacyHead(r, &b.parts[0])
+	} else {
+		b.head = r.HeadOfParts()
 	}
 }
 
-// mustCut is record.Cut for records that build has written.
-func mustCut(records []byte) (rec, rest []byte) {
-	rec, rest, err := record.Cut(records)
-	if err != nil {
-		panic("produce: the proxy built a malformed batch")
+// restoreOp points o's records at their bytes in b.
+func (b *batch) restoreOp(o *op) {
+	b.records.Ref()
+	o.buf = b.records
+	data, parts := b.records.ReadOnlyData(), b.parts[o.location.part:]
+	if o.group == nil {
+		var err error
+		if o.rec, _, err = record.Cut(data[parts[0].start+o.location.bytesBefore:]); err != nil {
+			panic("produce: the proxy built a malformed batch")
+		}
 	}
-	return rec, rest
+	for i := range o.group {
+		o.group[i].Records = data[parts[i].start:][:parts[i].size]
+	}
 }
 
 // isAcknowledgedBy returns whether r is about this batch.

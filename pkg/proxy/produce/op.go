@@ -25,7 +25,7 @@ const (
 // op is one request in progress: a record, or a ProduceBatch. Its appender's mu guards every field but msg until the
 // state is opDone. From then on the op belongs to the handler that waits for it.
 type op struct {
-	next, prev *op // in client's queue while opWaiting
+	next, prev *op // in client's queue while opWaiting; in results until it is delivered
 
 	msg relay.ReceivedMessage // what the client sent; used by the handler before the op is queued
 

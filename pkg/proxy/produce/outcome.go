@@ -2,6 +2,7 @@ package produce
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
@@ -15,6 +16,9 @@ var errProtocol = errors.New("the leader's acknowledgement matches no batch that
 
 // acknowledge gives the oldest batch in flight its outcome from r, the response of the given node.
 func (a *appender) acknowledge(r *nodev1.AppendResponse, servedBy string) error {
+	if a.kind.isLegacy() {
+		upgradeLegacyResponse(r)
+	}
 	refusals, err := refusalsOf(r)
 	if err != nil {
 		return err
@@ -28,14 +32,9 @@ func (a *appender) acknowledge(r *nodev1.AppendResponse, servedBy string) error 
 	b := a.inflight[0]
 	a.pop()
 	b.endSpan(servedBy, r)
-	res.grow(len(b.ops))
-	if b.parts != nil {
-		a.settleParts(b, r, refusals, &res)
-	} else {
-		b.accept(r, &res)
-	}
+	a.settleParts(b, r, refusals, &res)
 	res.end(b)
-	a.noteAnswered(b, len(res.unary))
+	a.noteAnswered(b, res.unary.n)
 	a.noteProgress()
 	if a.queue.n > 0 {
 		a.wake()
@@ -50,17 +49,60 @@ func (a *appender) acknowledge(r *nodev1.AppendResponse, servedBy string) error 
 	return nil
 }
 
-// accept gives the ops of b, a batch without parts, their offsets. The appender's mu is held.
-func (b *batch) accept(r *nodev1.AppendResponse, res *results) {
-	for i, o := range b.ops {
+// refusalsOf returns the error of each part of r, or nil if the node has refused none.
+func refusalsOf(r *nodev1.AppendResponse) (errs []error, _ error) {
+	for i, p := range r.GetParts() {
+		if len(p.GetError()) == 0 {
+			continue
+		}
+		st, ok := relay.DecodeRefusal(p.GetError())
+		if !ok {
+			return nil, fmt.Errorf("the error of part %d is malformed", i)
+		}
+		if errs == nil {
+			errs = make([]error, len(r.GetParts()))
+		}
+		errs[i] = relay.Refusal(st.Err())
+	}
+	return errs, nil
+}
+
+// settleParts gives the ops of b the outcomes of their parts. errs is the result of refusalsOf(r). mu is held.
+func (a *appender) settleParts(b *batch, r *nodev1.AppendResponse, errs []error, res *results) {
+	var retry []*op
+	for _, o := range b.ops {
 		if o == nil {
 			continue
 		}
-		offset := record.Offset(r.GetFirstOffset()) + record.Offset(i)
-		if o.position = record.Position(r.GetPosition()); o.position == 0 {
-			o.position = record.Position(offset + 1) // the cluster has no other topic
+		i := o.location.part
+		o.position = record.Position(r.GetPosition())
+		if errs == nil || errs[i] == nil {
+			for _, p := range r.GetParts()[i:][:len(o.group)] {
+				o.offsets = append(o.offsets, record.Offset(p.GetOffset()))
+			}
+			res.add(o, record.Offset(r.GetParts()[i].GetOffset())+record.Offset(o.location.recordsBefore), r.GetDuplicate(), nil)
+			continue
 		}
-		res.add(o, offset, r.GetDuplicate(), nil)
+		err := errs[i]
+		if b.parts[i].shared && b.parts[i].Count > 1 && errors.As(err, new(apierr.Invalid)) {
+			// Several ops share this part, which was built under an earlier leader's higher size limit. Another op's
+			// record may have caused the refusal.
+			b.restoreOp(o)
+			switch {
+			case a.isTooLarge(len(o.rec)):
+				err = tooLarge(len(o.rec), a.maxRecord)
+			case o.lane != nil || o.abandoned: // later records of a stream may be appended already
+				err = apierr.NotSent{}
+			default:
+				retry = append(retry, o)
+				continue
+			}
+		}
+		res.refuse(o, err)
+	}
+	for _, o := range slices.Backward(retry) {
+		o.state, o.alone, o.position = opWaiting, true, 0
+		a.queue.pushFront(o)
 	}
 }
 
@@ -204,16 +246,16 @@ func (a *appender) recall(res *results) {
 	i := len(a.inflight) - 1
 	for ; i >= 0 && !a.inflight[i].inDoubt; i-- {
 		b := a.inflight[i]
-		if b.built {
-			b.restoreRecords()
-		}
-		for j := len(b.ops) - 1; j >= 0; j-- {
-			switch o := b.ops[j]; {
+		for _, o := range slices.Backward(b.ops) {
+			switch {
 			case o == nil:
 			case o.abandoned || o.client.closed:
 				res.add(o, 0, false, apierr.NotSent{})
 				a.svc.metrics.dropped.Inc()
 			default:
+				if b.built {
+					b.restoreOp(o)
+				}
 				o.state = opWaiting
 				a.queue.pushFront(o)
 			}

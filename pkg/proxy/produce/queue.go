@@ -137,7 +137,7 @@ func (q *fairQueue) down(i int) {
 	}
 }
 
-// opQueue is a doubly linked list of waiting ops, oldest first. Removing any op takes constant time.
+// opQueue is a doubly linked list of ops, oldest first. An op is in at most one. Removing any op takes constant time.
 type opQueue struct {
 	head, tail *op
 	n          int

@@ -17,15 +17,17 @@ func (q *fairQueue) check(t *testing.T, clients []*client) {
 	t.Helper()
 	n := 0
 	for i, c := range q.heap {
-		require.Equal(t, i, c.heapIndex)
-		require.Positive(t, c.waiting.n)
-		require.GreaterOrEqual(t, c.startTag, q.heap[max(0, i-1)/2].startTag)
-		require.LessOrEqual(t, c.startTag, q.maxTag)
+		// Plain comparisons, since this runs a million times.
+		if parent := q.heap[max(0, i-1)/2]; c.heapIndex != i || c.waiting.n <= 0 || c.startTag < parent.startTag || c.startTag > q.maxTag {
+			t.Fatalf("client %d of the heap is %+v; its parent has the tag %d, and the greatest is %d", i, c, parent.startTag, q.maxTag)
+		}
 		n += c.waiting.n
 	}
 	require.Equal(t, n, q.n)
 	for _, c := range clients {
-		require.Equal(t, c.waiting.n > 0, slices.Contains(q.heap, c))
+		if isInHeap := slices.Contains(q.heap, c); isInHeap != (c.waiting.n > 0) {
+			t.Fatalf("a client has %d waiting ops; in the heap: %v", c.waiting.n, isInHeap)
+		}
 	}
 }
 
@@ -84,7 +86,9 @@ func TestFairQueue(t *testing.T) {
 		}
 		pop := func(c *client) *op {
 			o := q.serve(c, c.waiting.head.size)
-			require.Same(t, model[c][0], o)
+			if o != model[c][0] {
+				t.Fatal("an op has overtaken an older one of its client")
+			}
 			model[c] = model[c][1:]
 			served[c] += o.size
 			return o
@@ -190,7 +194,8 @@ func TestFairQueueIgnoresTheChargesOfAnEarlierQueue(t *testing.T) {
 func TestABatchTakesAtMostAboutTwiceItsSize(t *testing.T) {
 	for size := 1; size <= 1<<20; size += 1 + size/3 {
 		rec := make([]byte, size)
-		b := batch{ops: []*op{{rec: rec, buf: mem.SliceBuffer(rec)}}, bytes: record.SizeInBatch(size), count: 1}
+		b := batch{isLegacy: true, ops: []*op{{rec: rec, buf: mem.SliceBuffer(rec)}}, bytes: record.SizeInBatch(size), count: 1}
+		b.assign(b.ops[0], true)
 		b.build([16]byte{}, 0)
 		require.LessOrEqual(t, cap(b.records.ReadOnlyData()), 2*size+opCost, "a batch of %d bytes", size)
 		b.free()

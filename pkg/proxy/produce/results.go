@@ -11,14 +11,12 @@ import (
 // results gathers ops that get their outcome while an appender's mu is held, to tell their
 // clients after it is released.
 type results struct {
-	unary     []*op
-	unawaited []*op // ops that no handler waits for
+	unary     opQueue
+	unawaited opQueue // ops that no handler waits for
 	all       load
 	streams   load   // the share of the total load that came from streams
 	servedBy  string // the node that decided the outcomes
 }
-
-func (res *results) grow(n int) { res.unary = make([]*op, 0, n) }
 
 // add gives o its outcome. The appender's mu is held, and o is in no queue or batch any more.
 func (res *results) add(o *op, offset record.Offset, duplicate bool, err error) {
@@ -30,11 +28,11 @@ func (res *results) add(o *op, offset record.Offset, duplicate bool, err error) 
 	switch {
 	case o.lane != nil:
 		o.finishInLane()
-		res.unawaited = append(res.unawaited, o)
+		res.unawaited.pushBack(o)
 	case o.abandoned:
-		res.unawaited = append(res.unawaited, o)
+		res.unawaited.pushBack(o)
 	default:
-		res.unary = append(res.unary, o)
+		res.unary.pushBack(o)
 	}
 }
 
@@ -99,10 +97,12 @@ func (res *results) end(b *batch) {
 // deliver wakes the clients, and releases what the ops held. No mu is held.
 func (res *results) deliver(svc *Service) {
 	svc.limit.release(res.all, res.streams)
-	for _, o := range res.unawaited {
+	for o := res.unawaited.head; o != nil; o = res.unawaited.head {
+		res.unawaited.remove(o)
 		svc.ops.put(o)
 	}
-	for _, o := range res.unary {
+	for o := res.unary.head; o != nil; o = res.unary.head {
+		res.unary.remove(o)
 		o.done <- struct{}{}
 	}
 }

@@ -98,7 +98,7 @@ type appenderKey struct {
 type kind uint8
 
 const (
-	plain   kind = iota // records of the default topic, in batches without parts
+	plain   kind = iota // records of the default topic, in the legacy form
 	keyed               // like plain, but with a request id, each in a batch of its own; only until topics are enabled
 	inParts             // records of any topic, conditions and ProduceBatches, with or without a request id
 )

@@ -51,7 +51,13 @@ func (a *appender) nextAdmission() admission {
 }
 
 // isSolo returns whether o travels in a batch of its own.
-func (a *appender) isSolo(o *op) bool { return o.alone || o.keyed && a.kind != inParts }
+func (a *appender) isSolo(o *op) bool { return o.alone || o.keyed && a.kind.isLegacy() }
+
+// canShare returns whether o may be in one part with other ops. The node judges a part as a whole, so o must have no
+// reason of its own to be refused. All ops of a legacy batch share its one part. mu is held.
+func (a *appender) canShare(o *op) bool {
+	return a.kind.isLegacy() || !o.keyed && !o.hasCondition() && o.group == nil && a.hasHeader && !a.isTooLarge(len(o.rec))
+}
 
 // hasPartsWaiting returns whether the next batch is likely to be full by the number of its parts,
 // as the last one was. mu is held.
@@ -86,7 +92,7 @@ func (a *appender) takeBatch(admitted admission, res *results) *batch {
 	if a.hasMixedLoad(now) {
 		limit = min(limit, mixedBatchBytes)
 	}
-	b := &batch{first: a.seq, sentAt: now}
+	b := &batch{isLegacy: a.kind.isLegacy(), first: a.seq, sentAt: now}
 	a.hitPartLimit = false
 	room := limit / 2
 	if admitted == admitLight {
@@ -130,15 +136,15 @@ func (a *appender) addToBatch(b *batch, c *client, room, full int) bool {
 	case solo || a.isSolo(b.ops[0]) || b.bytes+n > room || b.count+count > maxBatchRecords:
 		return false
 	}
-	if a.kind == inParts {
-		before := len(b.parts)
-		if room < full && before >= record.MaxParts/2 {
-			return false // light clients get half of the parts, just as they get half of the bytes
-		}
-		if !b.assign(o, a.canShare(o)) {
-			a.hitPartLimit = true
-			return false
-		}
+	before := len(b.parts)
+	if room < full && before >= record.MaxParts/2 {
+		return false // light clients get half of the parts, just as they get half of the bytes
+	}
+	if !b.assign(o, a.canShare(o)) {
+		a.hitPartLimit = true
+		return false
+	}
+	if !b.isLegacy { // which never runs out of parts
 		cost = max(cost, (len(b.parts)-before)*full/record.MaxParts)
 	}
 	a.queue.serve(c, cost)

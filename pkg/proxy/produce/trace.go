@@ -50,7 +50,7 @@ func (b *batch) noteSent(node string) {
 func (b *batch) endSpan(node string, r *nodev1.AppendResponse) {
 	if b.span != nil {
 		where := attribute.Int64("logd.offset", int64(r.GetFirstOffset()))
-		if b.parts != nil {
+		if !b.isLegacy {
 			where = attribute.Int64("logd.position", int64(r.GetPosition()))
 		}
 		b.span.SetAttributes(attribute.String("logd.upstream", node), where, attribute.Bool("logd.duplicate", r.GetDuplicate()))
