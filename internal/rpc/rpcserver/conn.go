@@ -41,6 +41,9 @@ type Conn struct {
 	raw    net.Conn        // closing it interrupts every read and write
 	in     input           // only the reader uses it, except for in.conn and in.lastRead
 
+	lastFields   []hpack.HeaderField // the headers of a recent call; only the reader uses them
+	lastIncoming incoming            // their metadata; likewise
+
 	account  *membudget.Account
 	patience *netlimit.Patience // nil: the limits of cfg always apply
 

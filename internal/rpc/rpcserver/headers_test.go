@@ -81,6 +81,24 @@ func TestBinaryMetadataMayBeJoinedByCommas(t *testing.T) {
 	})
 }
 
+// A proxy's calls for different principals share a connection, so no header of a call may reach a later one.
+func TestACallHasOnlyItsOwnHeaders(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		describe := func(p *peer, headers []string) string {
+			a := p.answer(p.finish(p.call("Describe", headers...), framed("")))
+			return a.status() + a.Data
+		}
+		shared := connect(t, config())
+		for _, headers := range [][]string{
+			{"a", "1"}, {"a", "1"}, {"a", "2"}, {"b", "2"}, {}, {"a", "1", "b", "2"}, {"a", "1", "a", "1"}, {"a", "1"},
+			{"a", strings.Repeat("x", 1100)}, {"a", "1"}, {"user-agent", "1"}, {"user-agent", "2"},
+			{"grpc-timeout", "soon"}, {"grpc-timeout", "1H"}, {"grpc-timeout", "2H"}, {"a-bin", "*"}, {"a-bin", "*"}, {"a-bin", "YQ"},
+		} {
+			require.Equal(t, describe(connect(t, config()), headers), describe(shared, headers), headers)
+		}
+	})
+}
+
 func TestCompressionIsNegotiated(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		p := connect(t, config())

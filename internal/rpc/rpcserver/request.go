@@ -5,6 +5,7 @@ import (
 	"encoding/base64"
 	"math"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -22,15 +23,16 @@ import (
 
 const (
 	grpcType             = "application/grpc"
-	maxSubtypeBytes      = 32  // a longer subtype is not repeated in the response
-	maxBinaryValues      = 512 // of a call; each costs the client one comma, and the server 16 bytes
+	maxSubtypeBytes      = 32   // a longer subtype is not repeated in the response
+	maxBinaryValues      = 512  // of a call; each costs the client one comma, and the server 16 bytes
+	maxKeptBytes         = 1024 // an idle connection holds no larger headers
 	acceptEncodingHeader = "grpc-accept-encoding"
 )
 
 // open begins the call whose headers are f, or refuses it.
 func (c *Conn) open(f *http2.MetaHeadersFrame) error {
 	st := &stream{conn: c, id: f.StreamID, contentType: grpcType, isHalfClosed: f.StreamEnded(), recvWindow: c.openingWindow()}
-	var r request
+	r := request{incoming: c.incomingOf(f.Fields)}
 	r.parse(f.Fields)
 	httpStatus, refusal := st.prepare(&r)
 
@@ -88,21 +90,17 @@ func (st *stream) start(r *request) {
 
 // request has the headers of a call.
 type request struct {
+	incoming
 	verb, path, contentType, encoding string
 
-	timeout      time.Duration
-	hasTimeout   bool
-	metadata     metadata.MD
-	binaryValues int
-	isMalformed  bool  // by the rules of HTTP/2
-	invalid      error // the status for a header that cannot be decoded
+	timeout     time.Duration
+	hasTimeout  bool
+	isMalformed bool // by the rules of HTTP/2
 }
 
-// parse fills r from the fields.
+// parse reads the fields that belong to the protocol.
 func (r *request) parse(fields []hpack.HeaderField) {
-	r.metadata = metadata.MD{}
-	values := make([]string, len(fields)) // one allocation for all names that occur once
-	for i, f := range fields {
+	for _, f := range fields {
 		switch f.Name {
 		case ":method":
 			r.verb = f.Value
@@ -119,7 +117,41 @@ func (r *request) parse(fields []hpack.HeaderField) {
 				r.invalid = status.Errorf(codes.Internal, "malformed grpc-timeout %q", f.Value)
 			}
 		}
-		if isReserved(f.Name) && f.Name != ":authority" && f.Name != "user-agent" && f.Name != "content-type" {
+	}
+}
+
+// incoming is the metadata of a request. Calls can share it, since grpc-go gives handlers only copies.
+type incoming struct {
+	metadata     metadata.MD
+	binaryValues int
+	invalid      error // the status for a header that cannot be decoded
+}
+
+// incomingOf returns the metadata in the fields. Most clients send the same with each call, so it keeps the last.
+func (c *Conn) incomingOf(fields []hpack.HeaderField) (in incoming) {
+	isSame := func(a, b hpack.HeaderField) bool {
+		return a.Name == b.Name && (a.Value == b.Value || !isMetadata(a.Name))
+	}
+	if slices.EqualFunc(fields, c.lastFields, isSame) {
+		return c.lastIncoming
+	}
+	in.parseMetadata(fields)
+	if in.binaryValues == 0 && sizeOf(fields) <= maxKeptBytes {
+		c.lastFields, c.lastIncoming = slices.Replace(c.lastFields, 0, len(c.lastFields), fields...), in
+	}
+	return in
+}
+
+// isMetadata returns whether handlers see a header of a request.
+func isMetadata(name string) bool {
+	return !isReserved(name) || name == ":authority" || name == "user-agent" || name == "content-type"
+}
+
+func (r *incoming) parseMetadata(fields []hpack.HeaderField) {
+	r.metadata = metadata.MD{}
+	values := make([]string, len(fields)) // one allocation for all names that occur once
+	for i, f := range fields {
+		if !isMetadata(f.Name) {
 			continue
 		}
 		if strings.HasSuffix(f.Name, "-bin") {
@@ -141,7 +173,7 @@ func (r *request) parse(fields []hpack.HeaderField) {
 }
 
 // parseBinary adds the values of a binary header to the metadata. An intermediary may have joined them with commas.
-func (r *request) parseBinary(f hpack.HeaderField) {
+func (r *incoming) parseBinary(f hpack.HeaderField) {
 	for value := range strings.SplitSeq(f.Value, ",") {
 		decoded, err := base64.RawStdEncoding.DecodeString(strings.TrimRight(strings.TrimSpace(value), "="))
 		if err != nil {

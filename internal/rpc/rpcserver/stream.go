@@ -88,11 +88,14 @@ func (st *stream) callUnary(reply *message) error {
 	return err
 }
 
-// finish ends a call whose handler has returned. The answer of a unary call and its status leave in one write.
+// finish ends a call whose handler has returned. The response of a unary call and its status leave in one write. Unless
+// the writer runs, this goroutine becomes the writer: it has nothing else to do, and waking another one takes time.
 func (st *stream) finish(reply *message, err error) {
 	c := st.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	becomesWriter := !c.isWriting
+	c.isWriting = true
 	if st.method.Unary != nil {
 		c.unaryCalls--
 		if err == nil && !st.isEnded {
@@ -106,6 +109,9 @@ func (st *stream) finish(reply *message, err error) {
 	st.releaseIfOver()
 	c.handlers--
 	c.progress.Signal()
+	if becomesWriter {
+		c.write()
+	}
 }
 
 // end settles the outcome of the call, unless it is settled. The status of err follows the queued messages. mu is held.

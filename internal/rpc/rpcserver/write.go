@@ -70,13 +70,19 @@ func (c *Conn) pump() {
 	}
 }
 
-// writer is a connection as the task that writes out until it is empty.
+// writer is a connection as the task that calls write.
 type writer Conn
 
 func (w *writer) run() {
 	c := (*Conn)(w)
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.write()
+}
+
+// write writes out until it is empty, and then clears isWriting, which the caller has set. mu is held, except during
+// the writes.
+func (c *Conn) write() {
 	for c.out.len() > 0 && c.phase < phaseClosed {
 		c.gather()
 		frames := c.out.take()
