@@ -109,11 +109,25 @@ func (b bridgedMetric[V]) values(labels []metrics.Label) []string {
 	return values
 }
 
+// find returns the entry for a key of go-metrics. It joins the words on the stack, since raft reports many
+// values for each commit.
+func find[V any](byKey map[string]V, key []string) (V, bool) {
+	name := make([]byte, 0, 128)
+	for i, word := range key {
+		if i > 0 {
+			name = append(name, '.')
+		}
+		name = append(name, word...)
+	}
+	v, ok := byKey[string(name)]
+	return v, ok
+}
+
 // SetGauge and the methods after it implement metrics.MetricSink.
 func (s *Sink) SetGauge(key []string, val float32) { s.SetGaugeWithLabels(key, val, nil) }
 
 func (s *Sink) SetGaugeWithLabels(key []string, val float32, labels []metrics.Label) {
-	if b, ok := s.gauges[strings.Join(key, ".")]; ok {
+	if b, ok := find(s.gauges, key); ok {
 		b.vec.WithLabelValues(b.values(labels)...).Set(float64(val) * b.scale)
 	}
 }
@@ -124,7 +138,8 @@ func (s *Sink) IncrCounterWithLabels(key []string, val float32, labels []metrics
 	if val < 0 {
 		return
 	}
-	for _, b := range s.counters[strings.Join(key, ".")] {
+	counters, _ := find(s.counters, key)
+	for _, b := range counters {
 		b.vec.WithLabelValues(b.values(labels)...).Add(float64(val) * b.scale)
 	}
 }
@@ -132,7 +147,7 @@ func (s *Sink) IncrCounterWithLabels(key []string, val float32, labels []metrics
 func (s *Sink) AddSample(key []string, val float32) { s.AddSampleWithLabels(key, val, nil) }
 
 func (s *Sink) AddSampleWithLabels(key []string, val float32, labels []metrics.Label) {
-	if b, ok := s.samples[strings.Join(key, ".")]; ok {
+	if b, ok := find(s.samples, key); ok {
 		b.vec.WithLabelValues(b.values(labels)...).Observe(float64(val) * b.scale)
 	}
 }
