@@ -65,37 +65,21 @@ func (g guardedRegistrar) RegisterService(desc *grpc.ServiceDesc, impl any) {
 			if err := g.calls.checkEarly(full); err != nil {
 				return nil, err
 			}
-			growStack(0)
 			return m.Handler(srv, ctx, dec, next)
 		}
 	}
 	g.ServiceRegistrar.RegisterService(&d, impl)
 }
 
-// growStack makes the caller's stack large enough for a unary call. A new goroutine would otherwise outgrow its stack
-// deep in the handler, where the runtime has many more frames to move. Pass 0: the other branch only keeps the frame
-// large.
-//
-//go:noinline
-func growStack(i int) byte {
-	if i == 0 {
-		return 0
-	}
-	var frame [3500]byte
-	frame[i/2] = 1
-	return frame[i]
-}
-
-// enter admits a call, and counts it in gate until the returned function is called.
-func (a *admission) enter(ctx context.Context, gate *netlimit.Gate) (leave func(), err error) {
-	client, err := a.principalOf(ctx)
-	if err != nil {
-		return nil, err
+// enter admits a call, and counts it in gate for the returned client. The caller must leave the gate.
+func (a *admission) enter(ctx context.Context, gate *netlimit.Gate) (client string, err error) {
+	if client, err = a.principalOf(ctx); err != nil {
+		return "", err
 	}
 	if err := a.rates.Call(client); err != nil {
 		var rateErr *throttle.Error
 		errors.As(err, &rateErr)
-		return nil, apierr.Overloaded{RetryAfter: rateErr.After, Why: rateErr.Error(), Limit: rateErr.Limit}
+		return "", apierr.Overloaded{RetryAfter: rateErr.After, Why: rateErr.Error(), Limit: rateErr.Limit}
 	}
 	if err := gate.Enter(client); err != nil {
 		why := "all"
@@ -105,12 +89,12 @@ func (a *admission) enter(ctx context.Context, gate *netlimit.Gate) (leave func(
 		}
 		a.m.refusedCalls.WithLabelValues(why).Inc()
 		if gate == a.waitGate {
-			return nil, apierr.Overloaded{RetryAfter: overloadRetryAfter, Why: fmt.Sprintf(
+			return "", apierr.Overloaded{RetryAfter: overloadRetryAfter, Why: fmt.Sprintf(
 				"too many calls wait for records: limits.max_calls allows %d, and with TLS half of that for one client", gate.Limit())}
 		}
-		return nil, overloaded()
+		return "", overloaded()
 	}
-	return func() { gate.Leave(client) }, nil
+	return client, nil
 }
 
 func (a *admission) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
@@ -121,11 +105,11 @@ func (a *admission) unary(ctx context.Context, req any, info *grpc.UnaryServerIn
 	if forward.CanWait(req) {
 		gate = a.waitGate
 	}
-	leave, err := a.enter(ctx, gate)
+	client, err := a.enter(ctx, gate)
 	if err != nil {
 		return nil, err
 	}
-	defer leave()
+	defer gate.Leave(client)
 	return handler(ctx, req)
 }
 
@@ -133,11 +117,11 @@ func (a *admission) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServe
 	if isExempt(info.FullMethod) {
 		return handler(srv, ss)
 	}
-	leave, err := a.enter(ss.Context(), a.gate)
+	client, err := a.enter(ss.Context(), a.gate)
 	if err != nil {
 		return err
 	}
-	defer leave()
+	defer a.gate.Leave(client)
 	return handler(srv, ss)
 }
 

@@ -136,12 +136,6 @@ func newDrainer() *drainer {
 	return e
 }
 
-func (e *drainer) unary(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-	e.open.enter()
-	defer e.open.leave()
-	return handler(ctx, req)
-}
-
 func (e *drainer) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
 	end := e.passedThrough
 	switch {

@@ -175,9 +175,17 @@ func (p *Proxy) newServer(tls *tlsconf.Source, m *metrics, pass *passthrough) *r
 // serviceConfig returns the codec and the interceptors of every call, over gRPC and HTTP alike.
 func (p *Proxy) serviceConfig(m *metrics) services.Config {
 	b := p.bounds
+	// One interceptor, since a chain allocates for each further one on every call.
+	unary := func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+		return m.unary(ctx, req, info, func(ctx context.Context, req any) (any, error) {
+			p.drainer.open.enter()
+			defer p.drainer.open.leave()
+			return b.calls.unary(ctx, req, info, handler)
+		})
+	}
 	return services.Config{
 		Codec: relay.Codec(), Stats: p.tracing.ServerStats(),
-		Unary:  []grpc.UnaryServerInterceptor{m.unary, b.calls.unary, p.drainer.unary},
+		Unary:  []grpc.UnaryServerInterceptor{unary},
 		Stream: []grpc.StreamServerInterceptor{b.calls.checkStreamEarly, m.stream, b.calls.stream, b.unread.stream, p.drainer.stream},
 	}
 }

@@ -55,19 +55,23 @@ func malformedField(err error) string {
 	return "record"
 }
 
-// produceResponse is an encoded ProduceResponse.
-type produceResponse record.Offset
-
-// Encode implements relay.Encoder.
-func (p produceResponse) Encode() mem.BufferSlice {
-	b := make([]byte, 0, record.MaxProduceResponse)
-	return mem.BufferSlice{mem.SliceBuffer(record.AppendProduceResponse(b, record.Offset(p)))}
+// response is an encoded ProduceResponse or ProduceBatchResponse. The arrays let a small one take one allocation.
+type response struct {
+	encoded mem.SliceBuffer
+	bytes   [record.MaxProduceResponse]byte
+	buffers [1]mem.Buffer
 }
 
-// produceBatchResponse is an encoded ProduceBatchResponse.
-type produceBatchResponse []record.Offset
+// responseOf returns the response for o, which is appended.
+func responseOf(o *op) *response {
+	r := new(response)
+	if o.group != nil {
+		r.encoded = record.AppendProduceBatchResponse(r.bytes[:0], o.offsets)
+	} else {
+		r.encoded = record.AppendProduceResponse(r.bytes[:0], o.offset)
+	}
+	return r
+}
 
 // Encode implements relay.Encoder.
-func (p produceBatchResponse) Encode() mem.BufferSlice {
-	return mem.BufferSlice{mem.SliceBuffer(record.AppendProduceBatchResponse(nil, p))}
-}
+func (r *response) Encode() mem.BufferSlice { return append(r.buffers[:0], &r.encoded) }

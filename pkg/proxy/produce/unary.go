@@ -17,11 +17,21 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// call is the request value that interceptors get for a Produce. It does not refer to the op, which may have been
-// recycled for another call by the time they read it.
+// call is a unary produce, and the request value that interceptors get for it.
 type call struct {
-	handled  bool
+	svc      *Service
+	info     grpc.UnaryServerInfo
+	parse    parser
+	op       *op // nil once handleCall has taken it: an op is recycled before the interceptors return
 	servedBy string
+}
+
+// handleCall is the [grpc.UnaryHandler] of a *call.
+func handleCall(ctx context.Context, req any) (any, error) {
+	c := req.(*call)
+	o := c.op
+	c.op = nil
+	return c.svc.produce(ctx, c.parse, o, &c.servedBy)
 }
 
 // ServedBy implements relay.NodeReporter.
@@ -45,24 +55,19 @@ func (svc *Service) ProduceBatch(srv any, ctx context.Context, decode func(any) 
 
 // unary handles a call of the named method, and decodes its request with the given parser.
 func (svc *Service) unary(ctx context.Context, method string, parse parser, srv any, decode func(any) error, intercept grpc.UnaryServerInterceptor) (any, error) {
-	o := svc.ops.get()
-	if err := decode(&o.msg); err != nil {
-		svc.ops.put(o)
+	c := &call{svc: svc, info: grpc.UnaryServerInfo{Server: srv, FullMethod: method}, parse: parse, op: svc.ops.get()}
+	defer func() {
+		if c.op != nil {
+			svc.ops.put(c.op)
+		}
+	}()
+	if err := decode(&c.op.msg); err != nil {
 		return nil, err
 	}
 	if intercept == nil {
-		return svc.produce(ctx, parse, o, new(string))
+		return handleCall(ctx, c)
 	}
-	c := new(call)
-	reply, err := intercept(ctx, c, &grpc.UnaryServerInfo{Server: srv, FullMethod: method},
-		func(ctx context.Context, _ any) (any, error) {
-			c.handled = true
-			return svc.produce(ctx, parse, o, &c.servedBy)
-		})
-	if !c.handled {
-		svc.ops.put(o)
-	}
-	return reply, err
+	return intercept(ctx, c, &c.info, handleCall)
 }
 
 // produce appends the records in o.msg, and takes ownership of o. It sets *servedBy to the id of the node that decided
@@ -119,10 +124,7 @@ func (svc *Service) reply(ctx context.Context, o *op, s *session.Session) (any, 
 	}
 	s.Appended(o.position, o.duplicate)
 	svc.sessions.SetHeader(ctx, s, 0)
-	if o.group != nil {
-		return produceBatchResponse(o.offsets), nil
-	}
-	return produceResponse(o.offset), nil
+	return responseOf(o), nil
 }
 
 // await waits for o's outcome. It returns false if the call should not wait any longer: the client has gone, its

@@ -46,15 +46,26 @@ func parse(values []string) (cluster string, position record.Position, ok bool) 
 	return cluster, record.Position(number), err == nil
 }
 
-// Metadata encodes a position as the metadata of a reply. It returns nil while the cluster is not known.
+// encodedPosition is a result of Store.Metadata.
+type encodedPosition struct {
+	cluster  string
+	position record.Position
+	md       metadata.MD
+}
+
+// Metadata encodes a position as the metadata of a reply. It returns nil while the cluster is not known. The caller must
+// not change the result: all replies of a batch have one position, and share its metadata.
 func (s *Store) Metadata(position record.Position) metadata.MD {
 	id := s.cluster()
 	if id == "" {
 		return nil
 	}
-	b := make([]byte, 0, len(id)+21)
-	b = append(append(b, id...), ':')
-	return metadata.MD{record.MetadataPosition: {string(strconv.AppendUint(b, uint64(position), 10))}}
+	last := s.lastEncoded.Load()
+	if last == nil || last.position != position || last.cluster != id {
+		last = &encodedPosition{id, position, metadata.MD{record.MetadataPosition: {id + ":" + strconv.FormatUint(uint64(position), 10)}}}
+		s.lastEncoded.Store(last)
+	}
+	return last.md
 }
 
 // SetHeader puts a position into the header of a unary reply: the position of sess or the one that the client sent

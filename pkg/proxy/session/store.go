@@ -4,6 +4,7 @@ import (
 	"container/list"
 	"context"
 	"sync"
+	"sync/atomic"
 
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
@@ -36,6 +37,8 @@ type Store struct {
 	cfg     Config
 	cluster func() string
 	shared  Session // serves the calls that have no session of their own
+
+	lastEncoded atomic.Pointer[encodedPosition]
 
 	mu   sync.Mutex
 	byID map[key]*list.Element // guarded by mu
