@@ -79,6 +79,7 @@ func TestDrainFinishesUnaryCalls(t *testing.T) {
 // A drain ends a consumer's stream at once, so that the consumer continues elsewhere. The drain waits neither
 // for an idle consumer nor for one that does not read.
 func TestDrainEndsConsumers(t *testing.T) {
+	t.Parallel()
 	n, r, cc := startAndDial(t)
 	ctx := testutil.Context(t, bound)
 	tail, err := logv1.NewLogClient(cc).ConsumeStream(ctx, &logv1.ConsumeRequest{})
@@ -109,6 +110,7 @@ func TestDrainEndsConsumers(t *testing.T) {
 }
 
 func TestDrainEndsUnknownStreamsAtItsTimeout(t *testing.T) {
+	t.Parallel()
 	ca := tlstest.NewCA(t, cluster)
 	c := conf(t, ca, startNode(t, ca))
 	c.DrainTimeout = 300 * time.Millisecond
@@ -199,6 +201,7 @@ func TestDrainContinuesAfterItsDelay(t *testing.T) {
 
 // Calls that wait for a missing leader delay a drain only briefly, not for the whole hold timeout.
 func TestDrainDoesNotWaitForALeader(t *testing.T) {
+	t.Parallel()
 	ca := tlstest.NewCA(t, cluster)
 	n := startNode(t, ca)
 	n.setLeader("")

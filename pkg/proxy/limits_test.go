@@ -224,6 +224,7 @@ func TestNoCallsWhileMemoryIsShort(t *testing.T) {
 
 // Only a limited number of unread streams stay open. A client that reads keeps its stream.
 func TestUnreadStreamsBeyondTheLimitAreEnded(t *testing.T) {
+	t.Parallel()
 	_, r := startWithLimits(t, func(l *config.ProxyLimits) { l.MaxUnread = 2 })
 	cc := testutil.Dial(t, r.Addr(), nil, grpc.WithStaticStreamWindowSize(64<<10), grpc.WithStaticConnWindowSize(8<<20))
 	flood := func() grpc.ClientStream {
@@ -275,6 +276,7 @@ func TestUnreadStreamsBeyondTheLimitAreEnded(t *testing.T) {
 
 // A connection with many unread streams is closed, since gRPC keeps their queued data even after they have ended.
 func TestAConnectionWithManyUnreadStreamsIsClosed(t *testing.T) {
+	t.Parallel()
 	_, r := startWithLimits(t, func(l *config.ProxyLimits) { l.MaxUnread = 2 })
 	good := testutil.Dial(t, r.Addr(), nil)
 	ctx := testutil.Context(t, bound)
@@ -332,6 +334,7 @@ func TestRapidReset(t *testing.T) {
 }
 
 func TestHeadersAreBounded(t *testing.T) {
+	t.Parallel()
 	n, r := startWithLimits(t, func(*config.ProxyLimits) {})
 	big := strings.Repeat("x", 20<<10)
 	err := echo(metadata.AppendToOutgoingContext(testutil.Context(t, bound), "x-big", big), testutil.Dial(t, r.Addr(), nil))
@@ -397,6 +400,7 @@ func TestSlowHandshakes(t *testing.T) {
 
 // In a flood of silent connections, the proxy closes the oldest silent ones, and no connection of a real client.
 func TestTheOldestSilentConnectionIsClosed(t *testing.T) {
+	t.Parallel()
 	_, r := startWithLimits(t, func(l *config.ProxyLimits) { l.HandshakeTimeout = time.Minute })
 	cc := testutil.Dial(t, r.Addr(), nil)
 	ctx := testutil.Context(t, bound)

@@ -358,6 +358,7 @@ func foreignClientTLS(t *testing.T) *tls.Config {
 }
 
 func TestAProxyFindsNodesByGossipAndLeavesOnStop(t *testing.T) {
+	t.Parallel()
 	ca := tlstest.NewCA(t, cluster)
 	n := startNode(t, ca)
 	g, err := membership.Open(membership.Config{

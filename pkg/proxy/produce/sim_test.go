@@ -7,6 +7,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -29,10 +30,7 @@ import (
 // and a client's records are in its order. PRODUCE_SEED repeats one seed. (../DESIGN.md X10–X14,
 // X21)
 func TestProduceSim(t *testing.T) {
-	counts := runSeeds(t, simulate)
-	for _, what := range []string{"acknowledged", string(apierr.ReasonNotSent), string(apierr.ReasonOutcomeUnknown), string(apierr.ReasonRequestIDReused), "resent", "duplicates"} {
-		require.Positive(t, counts[what], what)
-	}
+	runSeeds(t, simulate, "acknowledged", string(apierr.ReasonNotSent), string(apierr.ReasonOutcomeUnknown), string(apierr.ReasonRequestIDReused), "resent", "duplicates")
 }
 
 // clientOutcomes collects the outcomes that clients got for their records.
@@ -174,23 +172,27 @@ func randomDuration(rng *rand.Rand, d time.Duration) time.Duration {
 	return time.Duration(rng.Int64N(int64(d)))
 }
 
-// runSeeds runs simulate from several seeds, and returns what the runs have counted.
-func runSeeds(t *testing.T, simulate func(t *testing.T, seed uint64, counts map[string]int)) map[string]int {
-	first, runs := uint64(time.Now().UnixNano()), uint64(5)
+// runSeeds runs simulate from five seeds, and from further ones until the runs have counted each of the wanted events.
+// Some events are rare: a run has about one duplicate.
+func runSeeds(t *testing.T, simulate func(t *testing.T, seed uint64, counts map[string]int), wanted ...string) {
+	first, runs := uint64(time.Now().UnixNano()), uint64(20)
 	if s := os.Getenv("PRODUCE_SEED"); s != "" {
 		n, err := strconv.ParseUint(s, 10, 64)
 		require.NoError(t, err)
 		first, runs = n, 1
 	}
 	counts := map[string]int{}
-	for seed := first; seed < first+runs; seed++ {
+	isMissing := func(what string) bool { return counts[what] == 0 }
+	for seed := first; seed < first+runs && (seed < first+5 || slices.ContainsFunc(wanted, isMissing)); seed++ {
 		testutil.Bubble(t, func(t *testing.T) { simulate(t, seed, counts) })
 		if t.Failed() {
 			t.Fatalf("seed %d", seed)
 		}
 	}
 	t.Log(counts)
-	return counts
+	for _, what := range wanted {
+		require.Positive(t, counts[what], what)
+	}
 }
 
 // newSim returns three nodes and a proxy with random settings.

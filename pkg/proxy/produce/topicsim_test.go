@@ -25,14 +25,11 @@ import (
 // TestTopicsSim is TestProduceSim over five topics, with conditions, batches, repeated request ids and a permission
 // that is repeatedly granted and revoked. (../DESIGN.md X10–X14, X21, X23–X25)
 func TestTopicsSim(t *testing.T) {
-	counts := runSeeds(t, func(t *testing.T, seed uint64, counts map[string]int) {
+	runSeeds(t, func(t *testing.T, seed uint64, counts map[string]int) {
 		if err := simulateTopics(t, seed, counts, false); err != nil {
 			t.Errorf("seed %d: %v", seed, err)
 		}
-	})
-	for _, what := range []string{"OK", "CONFLICT", "TOPIC_NOT_FOUND", "PermissionDenied", "NOT_SENT", "OUTCOME_UNKNOWN", "resent", "duplicates"} {
-		require.Positive(t, counts[what], what)
-	}
+	}, "OK", "CONFLICT", "TOPIC_NOT_FOUND", "PermissionDenied", "NOT_SENT", "OUTCOME_UNKNOWN", "resent", "duplicates")
 }
 
 func TestTopicsSimCatchesARefusalThatEndsTheStream(t *testing.T) {

@@ -120,7 +120,7 @@ func NewCluster(t testing.TB, ids ...string) *Cluster {
 	}
 	for _, id := range ids {
 		n := &Node{c: c, id: id, dead: make(chan struct{}), tailsEnd: newEndSignal(), calls: make(chan *Call)}
-		lis := bufconn.Listen(1 << 20)
+		lis := bufconn.Listen(pipeBytes)
 		s := grpc.NewServer(grpc.UnknownServiceHandler(n.handleUnknownMethod))
 		desc := nodev1.Node_ServiceDesc
 		desc.Methods = slices.DeleteFunc(slices.Clone(desc.Methods), func(m grpc.MethodDesc) bool { return m.MethodName == "Finish" })

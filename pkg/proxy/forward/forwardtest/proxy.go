@@ -84,7 +84,7 @@ func NewProxy(t testing.TB, c *Cluster, edit func(*forward.Config)) *Proxy {
 	fwd, err := forward.New(cfg)
 	require.NoError(t, err)
 	p.Forwarder = fwd
-	lis := bufconn.Listen(1 << 20)
+	lis := bufconn.Listen(pipeBytes)
 	server := serverConfig(fwd)
 	if account := cfg.Relay.Account; account != nil {
 		server.Account = func(credentials.AuthInfo) *membudget.Account { return account("") }
@@ -123,6 +123,9 @@ func serverConfig(fwd *forward.Forwarder) rpcserver.Config {
 	fwd.Register(table)
 	return rpcservertest.Config(table)
 }
+
+// pipeBytes is the buffer of a connection in each direction. It is small because tests open hundreds.
+const pipeBytes = 64 << 10
 
 // addressedListener gives each connection an address of its own, which bufconn does not.
 type addressedListener struct {
