@@ -69,8 +69,7 @@ agent -config /etc/logd -log-level debug`,
 
 // asFatal marks the errors after which the process exits with 3.
 func asFatal(err error) error {
-	var fatal *replica.FatalError
-	if errors.As(err, &fatal) {
+	if _, ok := errors.AsType[*replica.FatalError](err); ok {
 		return &cli.FatalError{Err: err}
 	}
 	return err

@@ -2,23 +2,21 @@ package main
 
 import (
 	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"io"
+	"maps"
 	"math"
+	"os"
 	"slices"
-	"sync/atomic"
+	"strings"
 	"time"
 
 	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/rpc/apiconf"
-	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
-	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/client"
+	"github.com/logd-io/logd/internal/cli/backup"
+	"github.com/logd-io/logd/internal/cli/inspect"
 	"github.com/logd-io/logd/pkg/record"
-	"github.com/logd-io/logd/pkg/replica/entry"
-	"github.com/logd-io/logd/pkg/replica/export"
+	"github.com/logd-io/logd/pkg/replica/offline"
 )
 
 func backupCommand() cli.Command {
@@ -48,228 +46,232 @@ backup -topic orders -from 1000 -to 2000 | zstd >part.zst`,
 					return err
 				}
 				defer c.Close()
-				// The node waits less than the command does, so that it can explain why there is no answer.
-				node := topicSource{nodev1.NewNodeClient(c.Conn()), uint32((connect.Timeout / 4 * 3).Milliseconds())}
-				b := &backup{
-					node: node, topic: string(*topic), reconnect: c.Conn().ResetConnectBackoff, timeout: connect.Timeout,
-					from: record.Offset(*from), to: record.Offset(*to),
+				var result backup.Result
+				err = cli.MakeFile(env, *file, func(w io.Writer) (err error) {
+					written := cli.ShowCounter(env, "backing up", "records")
+					defer written.Stop()
+					result, err = backup.Write(ctx, c, w, backup.Options{
+						Topic: *topic, From: record.Offset(*from), To: record.Offset(*to), Timeout: connect.Timeout, Progress: written.Store,
+					})
+					return err
+				})
+				if err != nil {
+					return err
 				}
-				return b.run(ctx, env, *file)
+				_, err = fmt.Fprintf(env.Stderr, "==> Backed up %s of cluster %s in %d batches.\n%s",
+					contentsText(result.Contents), result.Cluster, result.Batches, savedConsumersLine(len(result.Consumers)))
+				return err
 			}
 		},
 	}
 }
 
-// backup is one run of the command.
-type backup struct {
-	node      topicSource
-	topic     string        // "": all
-	reconnect func()        // reconnects at once after a failure
-	timeout   time.Duration // how long to wait for the next record
-	from, to  record.Offset // the range from the command line
+func inspectExportCommand() cli.Command {
+	return cli.Command{
+		Name:     "inspect export",
+		Synopsis: "Back up the records of a stopped node",
+		Args:     "<data dir>",
+		Long: `Writes the committed records of a stopped node, with their offsets, keys, headers and times,
+to a file for 'logd inspect import'. 'logd inspect verify' checks that the file is complete.
+The file holds all topics, or only the topic that -topic names, with their cursors and queues.
+The command does not change the data directory.
 
-	source       backupSource
-	plan         *nodev1.BackupPlan
-	topics       []export.Topic // the topics and offset ranges of the finished file
-	header       export.Header
-	records      uint64          // the number of records in those ranges
-	out          *export.Writer  // nil before the first answer of a stream
-	written      atomic.Uint64   // records
-	sentPosition record.Position // the position up to which the node has sent the records
-	nodePosition uint64          // the highest position that the node has reported while it was behind
+A node may not know that its newest entries are committed, and the other nodes may have
+more entries. The command prints a summary on stderr. If the cluster is lost, give
+-uncommitted. If a record in the range is missing or damaged, the command ends with 1 and
+writes no usable file.`,
+		Examples: `inspect export -o records.logd /var/lib/logd/data
+inspect export -topic orders -from 1000 -to 2000 /var/lib/logd/data | zstd >part.zst`,
+		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
+			file := fs.String("o", "-", "new `file` to write; - is stdout. Default: -")
+			topic := topicFlag(fs, "the only `topic` to export; -from and -to need it if there are several. Default: all")
+			from := fs.Uint64("from", 0, "first `offset`; 0: the lowest in the log. Default: 0")
+			to := fs.Uint64("to", math.MaxUint64, "`offset` after the last record. Default: the end of what the node knows to be committed")
+			uncommitted := fs.Bool("uncommitted", false, "also export the entries that the node does not know to be committed; they may be acknowledged")
+			return func(ctx context.Context, args []string) error {
+				s := offline.Selection{Topic: *topic, From: record.Offset(*from), To: record.Offset(*to), Uncommitted: *uncommitted}
+				return withStoppedNode(args, func(o *inspect.Node) error { return inspectExport(ctx, env, o, *file, s) })
+			}
+		},
+	}
 }
 
-func (b *backup) run(ctx context.Context, env cli.Env, file string) error {
-	err := cli.MakeFile(env, file, func(w io.Writer) error {
-		p := cli.ShowProgress(env, func() string { return fmt.Sprintf("backing up: %d records", b.written.Load()) })
-		defer p.Stop()
-		if err := b.copy(ctx, w); err != nil {
-			return err
-		}
-		return b.out.End()
+func inspectExport(ctx context.Context, env cli.Env, o *inspect.Node, file string, s offline.Selection) error {
+	var x offline.ExportResult
+	err := cli.MakeFile(env, file, func(w io.Writer) (err error) {
+		update, stop := entryMeter(ctx, env, "exporting")()
+		defer stop()
+		x, err = o.Export(w, s, update)
+		return err
 	})
 	if err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(env.Stderr, "==> Backed up %s of cluster %s in %d batches.\n%s",
-		contentsText(b.topics), b.plan.GetClusterId(), b.out.Batches(), savedConsumersLine(b.header.Consumers))
+	_, err = fmt.Fprintf(env.Stderr, "==> Exported %s of cluster %s in %d batches.\n%s"+
+		"    This node knows the log to be committed up to entry %d; others may have more.\n",
+		contentsText(backup.NewContents(x.Topics, nil)), o.Cluster, x.Batches, savedConsumersLine(len(x.Consumers)), x.Commit)
+	if err == nil && x.Last > x.Through {
+		advice := "If the cluster is lost, export its last leader with -uncommitted."
+		if s.Uncommitted || x.Damaged {
+			advice = "Some are incomplete or damaged. Another node may have them."
+		}
+		_, err = fmt.Fprintf(env.Stderr, "    The export lacks the entries %d to %d of this node, which may have acknowledged records.\n    %s\n", x.Through+1, x.Last, advice)
+	}
+	if err == nil && o.Diverged != nil {
+		_, err = fmt.Fprintln(env.Stderr, "    This node has diverged, so its records may differ from the cluster's. 'logd inspect list' gives the reason.")
+	}
 	return err
 }
 
-// backupRetryInterval is the shortest time between two attempts.
-const backupRetryInterval = 250 * time.Millisecond
+func inspectImportCommand() cli.Command {
+	return cli.Command{
+		Name:     "inspect import",
+		Synopsis: "Restore a backup as a new cluster",
+		Args:     "<data dir>",
+		Long: `Makes a data directory for a node that is a new cluster with a new uuid, and restores the
+topics, records, cursors and queues of a backup with their old offsets. Other nodes can then
+join it with empty data directories, and without bootstrap_expect. -name must be the name in the
+node's certificate.
 
-// copy writes the records. After a transient error it tries again, until there has been no
-// progress for b.timeout.
-func (b *backup) copy(ctx context.Context, w io.Writer) error {
-	tick := time.NewTicker(backupRetryInterval)
-	defer tick.Stop()
-	for lastProgress := time.Now(); ; {
-		before := b.progress()
-		transient, err := b.try(ctx, w)
-		if b.progress() > before {
-			lastProgress = time.Now()
-		}
-		if err == nil || !transient || time.Since(lastProgress) > b.timeout {
-			return err
-		}
-		select {
-		case <-tick.C:
-			b.reconnect()
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
+Retention counts from the time when a record was first appended. To keep the records of an
+old backup, give -without-ages, and start the nodes without retain and retain_age.
+
+A backup does not contain what the cluster knew about producers. If a producer repeats an old
+batch, the batch is appended again. The command refuses an incomplete or damaged backup. If
+it fails, no node can start in the new directory, and you can remove it.`,
+		Examples: `inspect import -i records.logd -name node1 /var/lib/logd/data
+inspect import -name node1 /var/lib/logd/data <records.logd`,
+		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
+			file := fs.String("i", "-", "`file` to read; - is stdin. Default: -")
+			name := fs.String("name", "", "`name` in the node's certificate")
+			withoutAges := fs.Bool("without-ages", false, "do not restore the ages of the topics, so that all follow the setting retain")
+			format := cli.FormatFlag(fs)
+			return func(ctx context.Context, args []string) error {
+				switch {
+				case len(args) != 1:
+					return cli.Usagef("give exactly one data directory, which must be new or empty")
+				case *name == "":
+					return cli.Usagef("-name is needed: the name in the node's certificate")
+				}
+				return inspectImport(ctx, env, *file, backup.RestoreOptions{DataDir: args[0], Name: *name, WithoutAges: *withoutAges}, *format)
+			}
+		},
 	}
 }
 
-// progress returns a number that grows while the backup, or its node, advances.
-func (b *backup) progress() uint64 { return b.written.Load() + uint64(b.sentPosition) + b.nodePosition }
-
-// isTransient returns whether err may go away on retry, as it does after a restart, an election, or a slow read of the
-// command's output. A certificate error is not transient. If the node is behind, isTransient also stores the node's
-// position in b.nodePosition.
-func (b *backup) isTransient(err error) bool {
-	info, _ := apierr.From(err)
-	switch info.Reason {
-	case apierr.ReasonBehind:
-		if at, ok := info.Uint(apierr.KeyVisible); ok {
-			b.nodePosition = max(b.nodePosition, at)
-		}
-		return true
-	case apierr.ReasonNotLeader, apierr.ReasonPositionUnknown, apierr.ReasonDraining, apierr.ReasonOverloaded:
-		return true
-	}
-	return !apierr.Answered(err) && !client.RefusedByTLS(err)
-}
-
-// try makes one attempt to continue the backup. Until the file's header is written, each attempt asks the node for a
-// new plan.
-func (b *backup) try(ctx context.Context, w io.Writer) (transient bool, err error) {
-	if b.out == nil {
-		if transient, err := b.makePlan(ctx); err != nil {
-			return transient, err
-		}
-	}
-	return b.stream(ctx, w)
-}
-
-// makePlan asks the node which topics, offsets, cursors and queues the backup will contain.
-func (b *backup) makePlan(ctx context.Context) (transient bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, b.timeout)
-	defer cancel()
-	for _, b.source = range []backupSource{b.node, logSource(b.node)} {
-		if b.plan, err = b.source.plan(ctx, b.topic); cli.Code(err) != "Unimplemented" {
-			break
-		}
-	}
+func inspectImport(ctx context.Context, env cli.Env, file string, o backup.RestoreOptions, format cli.Format) error {
+	in, err := cli.OpenInput(env, file)
 	if err != nil {
-		return b.isTransient(err), fmt.Errorf("find the end of the log: %w", err)
+		return err
 	}
-	b.topics = nil
-	for _, t := range b.plan.GetTopics() {
-		b.topics = append(b.topics, exportTopic(t))
+	defer in.Close()
+	if err := backup.Precheck(in); err != nil {
+		return err
 	}
-	if err := export.Narrow(b.topics, b.from, b.to); err != nil {
-		return false, err
-	}
-	b.records = export.Records(b.topics)
-	b.header, err = backupHeader(b.plan, b.topics)
-	b.plan.Consumers = nil // the node does not need them back
-	return false, err
-}
-
-func exportTopic(t *nodev1.BackupTopic) export.Topic {
-	return export.Topic{
-		Name: t.GetName(), First: record.Offset(t.GetFirst()), Next: record.Offset(t.GetNext()),
-		Config: apiconf.FromNode(t), ID: t.GetId(),
-	}
-}
-
-// backupHeader returns the header of a backup file that contains the given topics and the plan's consumers.
-func backupHeader(plan *nodev1.BackupPlan, topics []export.Topic) (_ export.Header, err error) {
-	consumers := make([]entry.Progress, len(plan.GetConsumers()))
-	for i, b := range plan.GetConsumers() {
-		if consumers[i], err = export.ParseConsumer(b); err != nil {
-			return export.Header{}, fmt.Errorf("%w: use a logd of the nodes' version", err)
-		}
-	}
-	if dead := plan.GetDeadLetters(); dead != nil {
-		topics = append(slices.Clip(topics), exportTopic(dead))
-	}
-	return export.NewHeader(plan.GetClusterId(), topics, consumers...), nil
-}
-
-// remaining cuts the plan down to the records that the file lacks, and returns it.
-func (b *backup) remaining() *nodev1.BackupPlan {
-	b.plan.Begin = max(b.plan.GetBegin(), uint64(b.sentPosition))
-	for i, t := range b.plan.GetTopics() {
-		t.First, t.Next = uint64(b.topics[i].First), uint64(b.topics[i].Next)
-		if b.out != nil {
-			t.First = uint64(b.out.Next(t.GetName()))
-		}
-	}
-	return b.plan
-}
-
-// stream writes the records from a node until the backup is complete.
-func (b *backup) stream(ctx context.Context, w io.Writer) (transient bool, err error) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	s, err := b.source.fetch(ctx, b.remaining())
+	imported := cli.ShowCounter(env, "importing", "records")
+	o.Progress = imported.Store
+	s, err := backup.Restore(ctx, in, o)
+	imported.Stop()
 	if err != nil {
-		return b.isTransient(err), err
+		return err
 	}
-	for lastProgress := time.Now(); b.out == nil || b.written.Load() < b.records; {
-		idleTimer := time.AfterFunc(b.timeout, func() { cancel(fmt.Errorf("the node has sent nothing for %v", b.timeout)) })
-		resp, err := s.Recv()
-		idleTimer.Stop() // the time spent writing to w does not count towards the timeout
-		switch {
-		case ctx.Err() != nil:
-			return false, context.Cause(ctx)
-		case errors.Is(err, io.EOF):
-			return false, io.ErrUnexpectedEOF // records of the plan are missing
-		case isDeleted(err):
-			// If nothing is written yet, the backup can start again with a new plan, unless the user set -from.
-			return b.out == nil && b.from == 0, fmt.Errorf("records were deleted before the backup read them; run it again: %w", err)
-		case err != nil:
-			return b.isTransient(err), err
-		}
-		progressed := len(resp.GetBatches()) > 0 || record.Position(resp.GetPosition()) > b.sentPosition
-		if !progressed && time.Since(lastProgress) > b.timeout {
-			return false, fmt.Errorf("the node has only the records up to %d, and has received no more for %v", resp.GetPosition(), b.timeout)
-		}
-		if err := b.writeResponse(resp, w); err != nil {
-			return false, err
-		}
-		if progressed {
-			lastProgress = time.Now()
-		}
+	warnOfExpired(env.Stderr, s.Expired)
+	if format == cli.JSON {
+		return cli.WriteJSON(env.Stdout, s)
 	}
-	return false, nil
+	facts := []cli.Fact{
+		{Name: "Data Dir", Value: s.DataDir},
+		{Name: "Node", Value: s.NodeID},
+		{Name: "Cluster", Value: s.Cluster + " (new)"},
+		{Name: "Records", Value: strings.TrimPrefix(contentsText(s.Contents), "the records ")},
+	}
+	if n := len(s.Consumers); n > 0 {
+		facts = append(facts, cli.Fact{Name: "Cursors and Queues", Value: fmt.Sprint(n)})
+	}
+	if err := cli.WriteFacts(env.Stdout, "Imported", facts); err != nil {
+		return err
+	}
+	_, err = io.WriteString(env.Stderr, joinAdvice)
+	return err
 }
 
-// isDeleted returns whether err says that retention, or the deletion of a topic, has removed records of the plan.
-func isDeleted(err error) bool {
-	reason := apierr.ReasonOf(err)
-	return reason == apierr.ReasonOutOfRange || reason == apierr.ReasonTopicNotFound
+// warnOfExpired tells the operator about the records that the node will delete when it starts.
+func warnOfExpired(w io.Writer, expired map[string]uint64) {
+	if len(expired) == 0 {
+		return
+	}
+	var records uint64
+	for _, n := range expired {
+		records += n
+	}
+	fmt.Fprintf(w, "Warning: %d records are past the ages of their topics, such as %q, and the node will delete them when it starts.\n"+
+		"To keep them, import into an empty directory again, with -without-ages.\n", records, slices.Min(slices.Collect(maps.Keys(expired))))
 }
 
-func (b *backup) writeResponse(resp *nodev1.FetchBackupResponse, w io.Writer) (err error) {
-	if b.out == nil {
-		b.header.Cluster = b.plan.GetClusterId() // a logSource learns it only from its stream
-		if b.out, err = export.NewWriter(w, b.header); err != nil {
-			return err
-		}
+// isBackup reports whether path names a backup (a file, a pipe, or "-" for stdin) rather than a data directory.
+func isBackup(path string) bool {
+	info, err := os.Stat(path)
+	return path == "-" || err == nil && !info.IsDir()
+}
+
+// contentsText returns what a backup contains, in a few words.
+func contentsText(c backup.Contents) string {
+	topics := c.Topics
+	if len(topics) != 1 {
+		return fmt.Sprintf("%d records in %d topics", c.Records, len(topics))
 	}
-	for _, r := range resp.GetBatches() {
-		e := export.Batch{
-			Topic: r.GetTopic(), FirstOffset: record.Offset(r.GetFirstOffset()), Count: r.GetCount(), Timestamp: r.GetTimestamp(), Records: r.GetRecords(),
-		}
-		if err := b.out.Batch(&e); err != nil {
-			return err
-		}
-		b.written.Add(uint64(e.Count))
+	text := fmt.Sprintf("the records [%d, %d)", topics[0].First, topics[0].Next)
+	if topics[0].Name != record.DefaultTopic {
+		text += " in topic " + topics[0].Name
 	}
-	b.sentPosition = max(b.sentPosition, record.Position(resp.GetPosition()))
-	return nil
+	return text
+}
+
+// verifyBackup reads a file of logd backup or logd inspect export to its end. It fails if the
+// file is incomplete or corrupt.
+func verifyBackup(env cli.Env, file string, format cli.Format) error {
+	in, err := cli.OpenInput(env, file)
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	read := cli.ShowCounter(env, "verifying", "MiB")
+	out, err := backup.Verify(in, func(bytes uint64) { read.Store(bytes >> 20) })
+	read.Stop()
+	if err != nil {
+		return fmt.Errorf("%s: %w", file, err)
+	}
+	err = format.Answer(env.Stdout, out, fmt.Sprintf("==> The backup of %s is complete: %s of cluster %s\n",
+		out.MadeAt.Format(time.RFC3339), contentsText(out.Contents), out.Cluster))
+	if err != nil || format == cli.JSON || !out.ListsTopics {
+		return err
+	}
+	rows := cli.NewRows("TOPIC", "FIRST", "NEXT", "RETAIN")
+	for _, t := range out.Topics {
+		rows.Add(t.Name, uint64(t.First), uint64(t.Next), cli.AgeText(t.Retain))
+	}
+	if err := rows.Write(env.Stdout); err != nil || len(out.Consumers) == 0 {
+		return err
+	}
+	fmt.Fprintln(env.Stdout)
+	return savedConsumerRows(out.Consumers).Write(env.Stdout)
+}
+
+func savedConsumerRows(all []backup.Consumer) *cli.Rows {
+	rows := cli.NewRows("TOPIC", "CONSUMER", "KIND", "FIRST OPEN", "DEAD")
+	for _, c := range all {
+		if c.Paused {
+			c.Kind += ", paused"
+		}
+		rows.Add(c.Topic, c.Name, c.Kind, uint64(c.FirstOpen), c.Dead)
+	}
+	return rows
+}
+
+// savedConsumersLine returns the line that counts the cursors and queues of a new file, or "" if it has none.
+func savedConsumersLine(n int) string {
+	if n == 0 {
+		return ""
+	}
+	return fmt.Sprintf("    Cursors and queues in the file: %d.\n", n)
 }

@@ -132,8 +132,8 @@ func TestBackupResumesAfterTransientErrors(t *testing.T) {
 	require.Equal(t, backupClusterID, h.Cluster)
 	require.EqualValues(t, 2, h.First)
 	require.Len(t, all, 5)
-	require.Equal(t, export.Batch{FirstOffset: 2, Count: 2, Timestamp: 1000, Records: []byte{1, 'a', 2, 'b', 'c'}}, all[0])
-	require.Equal(t, export.Batch{FirstOffset: 10, Count: 1, Timestamp: 1002, Records: []byte{1, 'a'}}, all[4], "the last batch is cut at -to")
+	require.Equal(t, export.Batch{Topic: "default", FirstOffset: 2, Count: 2, Timestamp: 1000, Records: []byte{1, 'a', 2, 'b', 'c'}}, all[0])
+	require.Equal(t, export.Batch{Topic: "default", FirstOffset: 10, Count: 1, Timestamp: 1002, Records: []byte{1, 'a'}}, all[4], "the last batch is cut at -to")
 }
 
 // The node may be restarting when the backup begins.

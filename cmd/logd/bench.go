@@ -5,70 +5,13 @@ import (
 	"flag"
 	"fmt"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/pkg/client"
+	"github.com/logd-io/logd/internal/cli/loadgen"
+	"github.com/logd-io/logd/pkg/record"
 )
-
-// benchLimit limits a benchmark by records or time.
-type benchLimit struct {
-	records  uint64 // 0: no limit
-	duration time.Duration
-}
-
-func benchLimitFlags(fs *flag.FlagSet) *benchLimit {
-	e := &benchLimit{}
-	fs.Uint64Var(&e.records, "n", 0, "`number` of records after which to end. Default: no limit")
-	fs.DurationVar(&e.duration, "for", 0, "`duration` after which to end. Default: 10s, or no limit with -n")
-	return e
-}
-
-// benchTopics is the value of -topic and -topics.
-type benchTopics struct {
-	names []topicName
-	count int
-}
-
-// maxBenchTopics is the limit of -topics. It is more topics than a cluster can hold.
-const maxBenchTopics = 100_000
-
-func benchTopicFlags(fs *flag.FlagSet) *benchTopics {
-	b := &benchTopics{}
-	fs.Func("topic", "`topic`, or several with commas between them"+defaultTopicUsage, func(list string) error {
-		for text := range strings.SplitSeq(list, ",") {
-			var name topicName
-			if err := name.Set(text); err != nil {
-				return err
-			}
-			b.names = append(b.names, name)
-		}
-		return nil
-	})
-	fs.IntVar(&b.count, "topics", 0, "`number` of topics, named like -topic with the suffixes -0, -1 and so on")
-	return b
-}
-
-// list returns the names, at least one.
-func (b *benchTopics) list() ([]topicName, error) {
-	switch {
-	case b.count == 0 && len(b.names) == 0:
-		return []topicName{""}, nil
-	case b.count == 0:
-		return b.names, nil
-	case len(b.names) != 1 || b.count > maxBenchTopics:
-		return nil, cli.Usagef("-topics needs one name in -topic, and is at most %d", maxBenchTopics)
-	}
-	names := make([]topicName, b.count)
-	for i := range names {
-		if err := names[i].Set(fmt.Sprintf("%s-%d", b.names[0], i)); err != nil {
-			return nil, &cli.UsageError{Err: err}
-		}
-	}
-	return names, nil
-}
 
 func benchProduceCommand() cli.Command {
 	return cli.Command{
@@ -87,48 +30,31 @@ bench produce -rate 2000 -n 100000 -format json
 bench produce -topic bench -topics 64
 bench produce -stream -in-flight 1024`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
-			connect := cli.ConnectFlags(fs, env, cli.Sidecar)
-			format := cli.FormatFlag(fs)
-			limit := benchLimitFlags(fs)
-			topics := benchTopicFlags(fs)
-			load := benchLoad{connections: 1, size: 100, inFlight: 64}
+			flags := bindBench(fs, env)
+			var load loadgen.Load
+			size := config.Size(100)
 			fs.Func("size", "`bytes` of a record's value, like 100 or 1KiB. Default: 100", func(text string) (err error) {
-				load.size, err = config.ParseSize(text)
+				size, err = config.ParseSize(text)
 				return err
 			})
-			fs.IntVar(&load.inFlight, "in-flight", load.inFlight, "`number` of records in flight at a time. Default: 64")
-			fs.IntVar(&load.connections, "connections", load.connections, "`number` of connections to use. Default: 1")
-			fs.Float64Var(&load.rate, "rate", 0, "`number` of records per second. Default: no limit")
-			fs.BoolVar(&load.stream, "stream", false, "send the records on one stream per connection instead of in single calls")
-			return func(ctx context.Context, _ []string) (err error) {
-				if load.topics, err = topics.list(); err != nil {
+			fs.IntVar(&load.InFlight, "in-flight", 64, "`number` of records in flight at a time. Default: 64")
+			fs.IntVar(&flags.Connections, "connections", 1, "`number` of connections to use. Default: 1")
+			fs.Float64Var(&load.Rate, "rate", 0, "`number` of records per second. Default: no limit")
+			fs.BoolVar(&load.Stream, "stream", false, "send the records on one stream per connection instead of in single calls")
+			return func(ctx context.Context, _ []string) error {
+				switch err := flags.expandTopics(); {
+				case err != nil:
 					return err
+				case load.InFlight < 1 || flags.Connections < 1:
+					return cli.Usagef("-in-flight and -connections must be at least 1, and -rate and -for must not be negative")
+				case size < 0 || size > config.MaxRecordSize:
+					return cli.Usagef("-size %d: a record has at most %d bytes", size, config.MaxRecordSize)
 				}
-				load.benchLimit, load.timeout = *limit, connect.Timeout
-				if err := load.validate(); err != nil {
-					return err
-				}
-				return runBench(ctx, env, connect, load.connections, *format, "a record until acknowledged", load.produce)
+				load.Size = int(size)
+				return flags.run(ctx, "a record until acknowledged", func(b *loadgen.Bench) { b.Produce(ctx, load) })
 			}
 		},
 	}
-}
-
-// runBench runs a benchmark on new connections, shows its progress, and prints the result. latencyLabel describes what
-// the latencies measure.
-func runBench(ctx context.Context, env cli.Env, connect *cli.Connect, connections int, format cli.Format, latencyLabel string,
-	work func(context.Context, []*client.Client, *benchStats),
-) error {
-	conns, err := dialAll(ctx, connect, connections)
-	defer closeAll(conns)
-	if err != nil {
-		return err
-	}
-	m := newBenchStats()
-	progress := cli.ShowProgress(env, m.progressLine)
-	work(ctx, conns, m)
-	progress.Stop()
-	return m.report(env, format, latencyLabel)
 }
 
 func benchConsumeCommand() cli.Command {
@@ -144,81 +70,155 @@ bench consume -readers 8 -n 1000000
 bench consume -topic orders,audit
 bench consume -follow -for 1m`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
-			connect := cli.ConnectFlags(fs, env, cli.Sidecar)
-			format := cli.FormatFlag(fs)
-			limit := benchLimitFlags(fs)
-			topics := benchTopicFlags(fs)
+			flags := bindBench(fs, env)
 			follow := fs.Bool("follow", false, "wait for new records at the end of the log, and measure how long they take to arrive")
 			from := fs.String("from", "", "`earliest|latest|offset|time`; a time is RFC 3339 or how long ago, like 10m.\nDefault: earliest, with -follow latest")
-			readers := fs.Int("readers", 1, "`number` of streams, each with its own connection. Default: 1")
+			fs.IntVar(&flags.Connections, "readers", 1, "`number` of streams, each with its own connection. Default: 1")
 			return func(ctx context.Context, _ []string) error {
 				at, err := parseFrom(*from, *follow)
 				if err != nil {
 					return err
 				}
-				if *readers < 1 || limit.duration < 0 {
+				if flags.Connections < 1 {
 					return cli.Usagef("-readers must be at least 1, and -for must not be negative")
 				}
-				names, err := topics.list()
-				if err != nil {
+				if err := flags.expandTopics(); err != nil {
 					return err
 				}
-				latencyLabel := ""
-				if *follow {
-					latencyLabel = "a record since the leader took it"
-				}
-				read := benchRead{benchLimit: *limit, topics: names, from: at, follow: *follow, timeout: connect.Timeout}
-				return runBench(ctx, env, connect, *readers, *format, latencyLabel, read.consume)
+				return flags.run(ctx, "a record since the leader took it", func(b *loadgen.Bench) { b.Consume(ctx, at, *follow) })
 			}
 		},
 	}
 }
 
-// dialAll makes n connections. It makes one call, so that a wrong address is reported before the
-// benchmark begins. The caller closes the connections, also after an error.
-func dialAll(ctx context.Context, connect *cli.Connect, n int) ([]*client.Client, error) {
-	conns := make([]*client.Client, 0, n)
-	for range n {
-		c, err := connect.Dial()
-		if err != nil {
-			return conns, err
+// benchFlags holds the flags that both benchmarks have.
+type benchFlags struct {
+	loadgen.Options
+	topicCount int
+	env        cli.Env
+	connect    *cli.Connect
+	format     *cli.Format
+}
+
+func bindBench(fs *flag.FlagSet, env cli.Env) *benchFlags {
+	b := &benchFlags{env: env, connect: cli.ConnectFlags(fs, env, cli.Sidecar), format: cli.FormatFlag(fs)}
+	fs.Uint64Var(&b.Records, "n", 0, "`number` of records after which to end. Default: no limit")
+	fs.DurationVar(&b.Duration, "for", 0, "`duration` after which to end. Default: 10s, or no limit with -n")
+	fs.Func("topic", "`topic`, or several with commas between them"+defaultTopicUsage, func(list string) error {
+		for name := range strings.SplitSeq(list, ",") {
+			if err := record.CheckTopic(name); err != nil {
+				return err
+			}
+			b.Topics = append(b.Topics, name)
 		}
-		conns = append(conns, c)
-	}
-	ctx, cancel := context.WithTimeout(ctx, connect.Timeout)
-	defer cancel()
-	_, err := conns[0].Servers(ctx)
-	return conns, err
+		return nil
+	})
+	fs.IntVar(&b.topicCount, "topics", 0, "`number` of topics, named like -topic with the suffixes -0, -1 and so on")
+	return b
 }
 
-func closeAll(conns []*client.Client) {
-	for _, c := range conns {
-		_ = c.Close() // all calls on it have ended
+// maxBenchTopics is the limit of -topics. It is more topics than a cluster can hold.
+const maxBenchTopics = 100_000
+
+// expandTopics applies -topics to b.Topics, and leaves at least one name there.
+func (b *benchFlags) expandTopics() error {
+	if b.topicCount == 0 {
+		if len(b.Topics) == 0 {
+			b.Topics = []string{""}
+		}
+		return nil
 	}
+	if len(b.Topics) != 1 || b.topicCount > maxBenchTopics {
+		return cli.Usagef("-topics needs one name in -topic, and is at most %d", maxBenchTopics)
+	}
+	names := make([]string, b.topicCount)
+	for i := range names {
+		names[i] = fmt.Sprintf("%s-%d", b.Topics[0], i)
+		if err := record.CheckTopic(names[i]); err != nil {
+			return &cli.UsageError{Err: err}
+		}
+	}
+	b.Topics = names
+	return nil
 }
 
-// withTimeLimit returns ctx with the benchmark's time limit.
-func (e benchLimit) withTimeLimit(ctx context.Context) (context.Context, context.CancelFunc) {
-	switch {
-	case e.duration > 0:
-		return context.WithTimeout(ctx, e.duration)
-	case e.records > 0:
-		return context.WithCancel(ctx)
+// run runs a benchmark, shows its progress, and prints the result. It returns an error if any record failed.
+// latencyLabel describes what the latencies measure, if there are any.
+func (b *benchFlags) run(ctx context.Context, latencyLabel string, work func(*loadgen.Bench)) error {
+	bench, err := loadgen.Open(ctx, b.connect, b.Options)
+	if err != nil {
+		return err
 	}
-	return context.WithTimeout(ctx, 10*time.Second)
+	defer bench.Close()
+	progress := cli.ShowProgress(b.env, func() string { return benchProgressLine(bench.Progress()) })
+	work(bench)
+	progress.Stop()
+	s := bench.Summary()
+	if err := writeSummary(b.env, s, *b.format, latencyLabel); err != nil || s.Failed == 0 {
+		return err
+	}
+	return fmt.Errorf("%d failed, the first with: %w", s.Failed, s.FirstError)
 }
 
-// runStreams runs the callback concurrently, once per stream, and waits for all calls. It uses just enough streams
-// for every connection and every topic to have at least one.
-func runStreams(conns []*client.Client, topics []topicName, do func(*client.Topic)) {
-	runConcurrently(max(len(conns), len(topics)), func(i int) { do(topics[i%len(topics)].on(conns[i%len(conns)])) })
+func benchProgressLine(p loadgen.Progress) string {
+	text := fmt.Sprintf("%.0f s  %d records  %.0f/s", p.Seconds, p.Records, float64(p.Records)/p.Seconds)
+	if p.P99 > 0 {
+		text += fmt.Sprintf("  p50 %s  p99 %s", p.P50, p.P99)
+	}
+	if p.Failed > 0 {
+		text += fmt.Sprintf("  failed %d", p.Failed)
+	}
+	return text
 }
 
-// runConcurrently runs do(0) to do(n-1) concurrently, and waits for all of them.
-func runConcurrently(n int, do func(i int)) {
-	var all sync.WaitGroup
-	for i := range n {
-		all.Go(func() { do(i) })
+func writeSummary(env cli.Env, s loadgen.Summary, format cli.Format, latencyLabel string) error {
+	if format == cli.JSON {
+		return cli.WriteJSON(env.Stdout, s)
 	}
-	all.Wait()
+	rows := cli.NewRows("RECORDS", "FAILED", "SECONDS", "RECORDS/S", "MIB/S")
+	rows.Add(s.Records, s.Failed, fmt.Sprintf("%.2f", s.Seconds), fmt.Sprintf("%.0f", s.PerSecond), fmt.Sprintf("%.2f", s.BytesPerSecond/(1<<20)))
+	if err := rows.Write(env.Stdout); err != nil || len(s.Histogram) == 0 {
+		return err
+	}
+	rows = cli.NewRows("MIN", "MEAN", "P50", "P90", "P99", "P99.9", "MAX")
+	var cells []any
+	for _, name := range []string{"min", "mean", "p50", "p90", "p99", "p99.9", "max"} {
+		cells = append(cells, formatLatency(s.Latency[name]))
+	}
+	rows.Add(cells...)
+	if _, err := fmt.Fprintf(env.Stdout, "\nHow long %s:\n\n", latencyLabel); err != nil {
+		return err
+	}
+	if err := rows.Write(env.Stdout); err != nil {
+		return err
+	}
+	if _, err := fmt.Fprintln(env.Stdout); err != nil {
+		return err
+	}
+	return histogramRows(s.Histogram).Write(env.Stdout)
+}
+
+// barWidth is the length of the longest bar.
+const barWidth = 50
+
+func histogramRows(buckets []loadgen.Bucket) *cli.Rows {
+	var maxCount int64
+	for _, b := range buckets {
+		maxCount = max(maxCount, b.Count)
+	}
+	rows := cli.NewRows("BELOW", "RECORDS", "")
+	for _, b := range buckets {
+		rows.Add(formatLatency(b.Below), b.Count, strings.Repeat("#", int((b.Count*barWidth+maxCount-1)/maxCount)))
+	}
+	return rows
+}
+
+// formatLatency formats a duration with three digits.
+func formatLatency(seconds float64) string {
+	d := time.Duration(seconds * float64(time.Second))
+	for unit := time.Nanosecond; ; unit *= 10 {
+		if d < 1000*unit {
+			return d.Round(unit).String()
+		}
+	}
 }

@@ -7,16 +7,15 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/cli/loadgen"
 	"github.com/logd-io/logd/internal/testutil"
-	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/client"
 )
 
 // benchSummary runs a benchmark and returns its JSON summary.
-func benchSummary(t *testing.T, args ...string) summary {
+func benchSummary(t *testing.T, args ...string) loadgen.Summary {
 	t.Helper()
 	got := logd(t, "", append([]string{"bench"}, append(args, "-format", "json")...)...)
-	var s summary
+	var s loadgen.Summary
 	require.NoError(t, json.Unmarshal([]byte(got.stdout), &s), "%s%s", got.stdout, got.stderr)
 	require.Equal(t, s.Failed > 0, got.code == 1, got.stderr)
 	return s
@@ -58,7 +57,7 @@ func TestBench(t *testing.T) {
 		})
 	}
 	t.Run("for a duration", func(t *testing.T) {
-		var s summary
+		var s loadgen.Summary
 		withGrowingTimeout(t, func(length time.Duration) bool {
 			s = benchSummary(t, "consume", "-readers", "2", "-follow", "-from", "earliest", "-for", length.String(), "-address", addr)
 			return s.Records == 1000
@@ -91,40 +90,4 @@ func TestBenchReportsFailures(t *testing.T) {
 		got = logd(t, "", append([]string{"bench", "produce", "-address", addr}, args...)...)
 		require.Equal(t, 2, got.code, args)
 	}
-}
-
-// A record's duration counts from when it was due, not from when a sender was free.
-func TestASlowAnswerDoesNotMoveARecordsDueTime(t *testing.T) {
-	testutil.Bubble(t, func(t *testing.T) {
-		schedule := &sendSchedule{load: &benchLoad{benchLimit: benchLimit{records: 3}, rate: 10}, start: time.Now()}
-		began := time.Now()
-		for i := range 2 {
-			due, ok := schedule.next(t.Context())
-			require.True(t, ok)
-			require.Equal(t, time.Duration(i)*100*time.Millisecond, due.Sub(began))
-			require.Equal(t, due, time.Now(), "next blocks until the record is due")
-		}
-		time.Sleep(time.Second) // a slow answer
-		due, ok := schedule.next(t.Context())
-		require.True(t, ok)
-		require.Equal(t, 200*time.Millisecond, due.Sub(began), "the record was due 900 ms ago")
-		_, ok = schedule.next(t.Context())
-		require.False(t, ok, "the limit is three records")
-	})
-}
-
-// With a window of one record, the durations do not overlap, so their sum fits into the run.
-func TestAStreamWithoutARateDoesNotCountTheWaitForTheWindow(t *testing.T) {
-	const records = 500
-	_, addr := startLog(t)
-	c, err := client.Dial(addr, nil)
-	require.NoError(t, err)
-	defer c.Close()
-	load := &benchLoad{benchLimit: benchLimit{records: records}, connections: 1, inFlight: 1}
-	m := newBenchStats()
-	load.sendStream(t.Context(), new(topicName).on(c), &logv1.Record{}, &sendSchedule{load: load}, m)
-	took := time.Since(m.start)
-	require.NoError(t, m.firstErr)
-	require.EqualValues(t, records, m.records)
-	require.Less(t, m.latencies.Mean()*records, 1.1*float64(took.Microseconds())) // the histogram rounds
 }

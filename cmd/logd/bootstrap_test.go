@@ -2,14 +2,14 @@ package main
 
 import (
 	"context"
-	"io"
 	"path/filepath"
 	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/cli/inspect"
+	"github.com/logd-io/logd/internal/cli/recovery"
 	"github.com/logd-io/logd/pkg/bootstrap"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/datadir"
@@ -85,7 +85,7 @@ func TestAnInterruptedForgetCanBeRepeated(t *testing.T) {
 			faultfs.All(faultfs.Is(faultfs.Remove, faultfs.SyncDir), faultfs.From(n)), faultfs.Fail(syscall.EIO)))
 		o, err := offline.Open(disk, dataDir, datadir.Subdir)
 		require.NoError(t, err)
-		err = forget(cli.Env{Stdout: io.Discard}, disk, dataDir, o, true, cli.Table)
+		_, err = recovery.Forget(disk, &inspect.Node{Node: o, Dir: dataDir}, func(bootstrap.Promise) error { return nil })
 		require.NoError(t, o.Close())
 		if completed = err == nil; completed {
 			require.Greater(t, n, int64(5), "the test has injected a fault at several steps")

@@ -8,7 +8,6 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"math"
 	"strconv"
 	"sync"
 	"time"
@@ -16,9 +15,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/cli/consume"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/record"
 )
 
@@ -57,13 +55,17 @@ consume -linearizable -from 4711`,
 			exclusive := fs.Bool("exclusive", false, "with -cursor: wait until no other exclusive consumer reads the cursor")
 			return func(ctx context.Context, _ []string) error {
 				style := lineStyle{*format, *offsets, env.Interactive}
-				switch hasCursor := isSet(fs, "cursor"); {
+				switch hasCursor := cli.IsSet(fs, "cursor"); {
 				case hasCursor && (*from != "" || *linearizable):
 					return cli.Usagef("-cursor takes neither -from nor -linearizable; 'logd cursor rewind' moves a cursor")
 				case hasCursor:
-					name := record.Consumer{Topic: topic.String(), Name: *cursor}
-					p := cursorPrinter{env: env, connect: connect, name: name, style: style, follow: *follow, exclusive: *exclusive, limit: *limit}
-					return p.run(ctx)
+					name := record.Consumer{Topic: *topic, Name: *cursor}
+					if err := checkConsumer(name); err != nil {
+						return err
+					}
+					return consume.Cursor(ctx, connect, consume.CursorOptions{
+						Consumer: name, Follow: *follow, Exclusive: *exclusive, Limit: *limit, Out: env.Stdout, Line: style.line, Warnf: warnf(env),
+					})
 				case *exclusive:
 					return cli.Usagef("-exclusive needs -cursor")
 				}
@@ -85,9 +87,9 @@ consume -linearizable -from 4711`,
 				}
 				show := func(r *logv1.Record) error { return out.writeRecord(r, style) }
 				if *linearizable {
-					err = readOne(ctx, topic.on(c), connect.Timeout, start.Offset, show)
+					err = consume.One(ctx, cli.Topic(c, *topic), connect.Timeout, start.Offset, show)
 				} else {
-					err = consume(ctx, topic.on(c), connect.Timeout, start, *follow, *limit, show)
+					err = consume.Range(ctx, cli.Topic(c, *topic), consume.Options{From: start, Follow: *follow, Limit: *limit, Timeout: connect.Timeout}, show)
 				}
 				switch {
 				case err == nil || ctx.Err() == nil:
@@ -102,74 +104,44 @@ consume -linearizable -from 4711`,
 	}
 }
 
-// readOne shows the record at offset by a linearizable read.
-func readOne(ctx context.Context, topic *client.Topic, timeout time.Duration, offset uint64, show func(*logv1.Record) error) error {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	r, err := topic.ReadLinearizable(ctx, offset)
-	if err != nil {
-		return err
-	}
-	return show(r)
+// lineStyle says how a record is printed.
+type lineStyle struct {
+	format   cli.Format
+	offsets  bool
+	terminal bool // escape control characters, so that the terminal does not obey them
 }
 
-func consume(ctx context.Context, topic *client.Topic, timeout time.Duration, at start, follow bool, limit uint64, show func(*logv1.Record) error) error {
-	lookupCtx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	topic, err := topic.Pin(lookupCtx) // so that the offsets below are never used on a recreated topic of the same name
-	if err != nil {
-		return err
+// line returns the line for r, with its line break.
+func (s lineStyle) line(r *logv1.Record) (line []byte, err error) {
+	if s.format == cli.JSON {
+		line, err = json.Marshal(consume.NewRecordJSON(r))
+		return append(line, '\n'), err
 	}
-	log, err := topic.Offsets(lookupCtx)
-	if err != nil {
-		return err
+	if s.offsets {
+		line = append(strconv.AppendUint(line, r.GetOffset(), 10), '\t')
 	}
-	from, err := at.resolve(lookupCtx, topic, log)
-	if err != nil {
-		return err
+	if s.terminal {
+		line = appendEscaped(line, r.GetValue())
+	} else {
+		line = append(line, r.GetValue()...)
 	}
-	if at.Exact && from > log.Next && !follow {
-		if log, err = confirmEnd(lookupCtx, topic, from, log); err != nil {
-			return err
+	return append(line, '\n'), nil
+}
+
+// appendEscaped appends a value for a terminal. It writes control characters, and bytes that are
+// not text, as in a Go string.
+func appendEscaped(line, value []byte) []byte {
+	for len(value) > 0 {
+		r, size := utf8.DecodeRune(value)
+		if unicode.IsControl(r) && r != '\t' || r == utf8.RuneError && size == 1 {
+			quoted := strconv.Quote(string(value[:size]))
+			line = append(line, quoted[1:len(quoted)-1]...)
+		} else {
+			line = append(line, value[:size]...)
 		}
+		value = value[size:]
 	}
-	if at.Exact && (from > log.Next && !follow || from < log.Lowest) {
-		return &rangeError{from, log}
-	}
-	to := log.Next
-	if follow {
-		to = math.MaxUint64
-	}
-	if limit > 0 && to-min(from, to) > limit {
-		to = from + limit
-	}
-	if !follow {
-		return topic.ConsumeRange(ctx, from, to, show)
-	}
-	return topic.FollowRange(ctx, from, to, show)
-}
-
-// confirmEnd returns the topic's offsets, given offsets that end before from. Those may come from a node that lags, and
-// only a leader can tell that a record does not exist. A linearizable read beyond every log gets the leader's range.
-func confirmEnd(ctx context.Context, topic *client.Topic, from uint64, seen client.Offsets) (client.Offsets, error) {
-	_, err := topic.ReadLinearizable(ctx, math.MaxInt64)
-	info, _ := apierr.From(err)
-	if outside, ok := errors.AsType[apierr.OutOfRange](info.Err()); ok {
-		return client.Offsets{Lowest: outside.Lowest, Next: outside.Next}, nil
-	}
-	return seen, fmt.Errorf("cannot tell whether offset %d exists: a node has [%d, %d), and no leader has confirmed that end: %w",
-		from, seen.Lowest, seen.Next, err)
-}
-
-// rangeError reports an offset outside the log.
-type rangeError struct {
-	offset uint64
-	log    client.Offsets
-}
-
-func (e *rangeError) Error() string {
-	return "offset " + strconv.FormatUint(e.offset, 10) + " is outside the log, which has [" +
-		strconv.FormatUint(e.log.Lowest, 10) + ", " + strconv.FormatUint(e.log.Next, 10) + ")"
+	return line
 }
 
 // flushInterval is how long a line may wait to be written together with others.
@@ -217,46 +189,6 @@ func (l *lineWriter) writeRecord(r *logv1.Record, style lineStyle) error {
 	return err
 }
 
-// lineStyle says how a record is printed.
-type lineStyle struct {
-	format   cli.Format
-	offsets  bool
-	terminal bool // escape control characters, so that the terminal does not obey them
-}
-
-// line returns the line for r, with its line break.
-func (s lineStyle) line(r *logv1.Record) (line []byte, err error) {
-	if s.format == cli.JSON {
-		line, err = json.Marshal(newRecordJSON(r))
-		return append(line, '\n'), err
-	}
-	if s.offsets {
-		line = append(strconv.AppendUint(line, r.GetOffset(), 10), '\t')
-	}
-	if s.terminal {
-		line = appendEscaped(line, r.GetValue())
-	} else {
-		line = append(line, r.GetValue()...)
-	}
-	return append(line, '\n'), nil
-}
-
-// appendEscaped appends a value for a terminal. It writes control characters, and bytes that are
-// not text, as in a Go string.
-func appendEscaped(line, value []byte) []byte {
-	for len(value) > 0 {
-		r, size := utf8.DecodeRune(value)
-		if unicode.IsControl(r) && r != '\t' || r == utf8.RuneError && size == 1 {
-			quoted := strconv.Quote(string(value[:size]))
-			line = append(line, quoted[1:len(quoted)-1]...)
-		} else {
-			line = append(line, value[:size]...)
-		}
-		value = value[size:]
-	}
-	return line
-}
-
 // Close writes the remaining lines.
 func (l *lineWriter) Close() error {
 	close(l.stop)
@@ -264,44 +196,4 @@ func (l *lineWriter) Close() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.buf.Flush()
-}
-
-// bytesJSON contains bytes as text or, if they are not text, in base64.
-type bytesJSON struct {
-	Text   string `json:"text,omitempty"`
-	Base64 []byte `json:"base64,omitempty"`
-}
-
-func newBytesJSON(b []byte) *bytesJSON {
-	switch {
-	case len(b) == 0:
-		return nil
-	case utf8.Valid(b):
-		return &bytesJSON{Text: string(b)}
-	}
-	return &bytesJSON{Base64: b}
-}
-
-type headerJSON struct {
-	Key   string     `json:"key"`
-	Value *bytesJSON `json:"value,omitempty"`
-}
-
-type recordJSON struct {
-	Offset  uint64       `json:"offset"`
-	Time    string       `json:"time,omitempty"`
-	Key     *bytesJSON   `json:"key,omitempty"`
-	Headers []headerJSON `json:"headers,omitempty"`
-	Value   *bytesJSON   `json:"value"` // null: empty
-}
-
-func newRecordJSON(r *logv1.Record) recordJSON {
-	out := recordJSON{Offset: r.GetOffset(), Key: newBytesJSON(r.GetKey()), Value: newBytesJSON(r.GetValue())}
-	if r.GetTimestamp() != 0 {
-		out.Time = time.Unix(0, r.GetTimestamp()).UTC().Format(time.RFC3339Nano)
-	}
-	for _, h := range r.GetHeaders() {
-		out.Headers = append(out.Headers, headerJSON{h.GetKey(), newBytesJSON(h.GetValue())})
-	}
-	return out
 }

@@ -47,7 +47,7 @@ func consumerAction(fs *flag.FlagSet, env cli.Env, kind record.Consumer, do func
 		if len(args) != 1 {
 			return cli.Usagef("name exactly one %s, and its topic with -topic", c.Kind())
 		}
-		c.Topic, c.Name = topic.String(), args[0]
+		c.Topic, c.Name = *topic, args[0]
 		if err := checkConsumer(c.Consumer); err != nil {
 			return err
 		}
@@ -66,7 +66,7 @@ func (c *consumerCall) atLeader(ctx context.Context, do func(context.Context, *c
 // deleteConsumer returns the Setup of the command that deletes a consumer of that kind.
 func deleteConsumer(kind record.Consumer) func(*flag.FlagSet, cli.Env) cli.Action {
 	return func(fs *flag.FlagSet, env cli.Env) cli.Action {
-		yes := fs.Bool("yes", false, "do not ask for confirmation")
+		yes := yesFlag(fs)
 		return consumerAction(fs, env, kind, func(ctx context.Context, c *consumerCall) error { return c.delete(ctx, env.Interactive && !*yes) })
 	}
 }
@@ -125,7 +125,7 @@ func (l lagJSON) oldest() string {
 	if l.Lag == 0 {
 		return "-"
 	}
-	return cmp.Or(ageText(float64(int64(l.Seconds))), "0s")
+	return cmp.Or(cli.AgeText(float64(int64(l.Seconds))), "0s")
 }
 
 // consumerNames are the cursors and queues of a topic.

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"os"
 	"os/exec"
@@ -13,11 +14,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/devcluster"
 	"github.com/logd-io/logd/pkg/devcluster/clustertest"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 // runAsProgramEnv is the variable that makes the test binary run as logd.
@@ -148,15 +152,6 @@ func TestCursorAndQueueCommands(t *testing.T) {
 		require.Equal(t, strings.Repeat(line+"\n", 4), p.start().waitExit(0))
 		require.Contains(t, p.stderr.String(), "file too large")
 	})
-	user.run("consume ends when a rewind leaves nothing to print", func(t *testing.T, s shell) {
-		s.ok("cursor rewind -topic t -to latest c")
-		p := cursorPrinter{connect: &cli.Connect{Address: cli.Env{Environ: s.environ}.Getenv("LOGD_ADDR"), Timeout: time.Minute}, stopOffset: 4}
-		c, err := p.connect.Dial()
-		require.NoError(t, err)
-		defer c.Close()
-		p.cursor = c.Topic("t").Cursor("c")
-		require.NoError(t, p.stream(t.Context()))
-	})
 	user.run("an exclusive consumer takes over", func(t *testing.T, s shell) {
 		const consume = "consume -topic x -cursor c -exclusive -f"
 		s.ok("produce -topic x one")
@@ -224,4 +219,49 @@ func TestConsumersAtAFollowerOutliveTheLeader(t *testing.T) {
 	require.Equal(t, "before\nafter\n", reader.waitOutput("after").interrupt().waitExit(0))
 	s.waitOutput("queue describe -topic t q", "Lag: 0, from offset 2")
 	worker.interrupt().waitExit(0)
+}
+
+// requireAsksBesideJSON runs a command on a terminal and types the answer. It checks that stdout holds only JSON.
+func (s shell) requireAsksBesideJSON(line, answer string) {
+	s.t.Helper()
+	var out, errs strings.Builder
+	env := cli.Env{Stdin: strings.NewReader(answer + "\n"), Stdout: &out, Stderr: &errs, Environ: s.environ, Interactive: true}
+	require.Zero(s.t, runMain(s.t.Context(), env, strings.Fields(line)), errs.String())
+	require.True(s.t, json.Valid([]byte(out.String())), out.String())
+	require.Contains(s.t, errs.String(), "Type "+answer+" to continue")
+}
+
+func TestAQuestionStaysOutOfTheJSON(t *testing.T) {
+	_, user, admin := oneNode(t)
+	user.ok("produce -topic t a")
+	user.ok("consume -topic t -cursor c")
+	user.run("cursor", func(_ *testing.T, s shell) { s.requireAsksBesideJSON("cursor delete -format json -topic t c", "c") })
+	admin.run("topic", func(_ *testing.T, s shell) { s.requireAsksBesideJSON("topic delete -format json t", "t") })
+}
+
+func TestTheLargestRecordCanBeRedrivenRepeatedly(t *testing.T) {
+	ctx, c := t.Context(), clustertest.Dial(t, clustertest.Start(t, func(o *devcluster.Options) { o.Nodes = 1 }))
+	topic := c.Topic(strings.Repeat("t", record.MaxTopicName-len(record.DeadSuffix)))
+	queue := topic.Queue(strings.Repeat("q", record.MaxTopicName))
+	value := make([]byte, config.MaxRecordSize-4) // its tag and length take the rest
+	_, err := topic.Produce(ctx, &logv1.Record{Value: value})
+	require.NoError(t, err)
+	for range 3 {
+		got, err := queue.Receive(ctx, client.ReceiveOptions{})
+		require.NoError(t, err)
+		require.Len(t, got, 1)
+		require.Len(t, got[0].GetRecord().GetValue(), len(value))
+		_, err = queue.GiveUp(ctx, strings.Repeat("r", 2000), got[0].GetReceipt())
+		require.NoError(t, err)
+		sent, err := queue.Redrive(ctx, 0)
+		require.NoError(t, err)
+		require.EqualValues(t, 1, sent)
+	}
+	for _, r := range []*logv1.Record{
+		{Value: value, Key: []byte("k")},
+		{Value: value, Headers: []*logv1.Header{{Key: record.HeaderOnlyQueue, Value: make([]byte, 300)}}},
+	} {
+		_, err = c.ProduceBatch(ctx, "", topic.Part(r))
+		require.ErrorContains(t, err, "at most")
+	}
 }

@@ -7,8 +7,9 @@ import (
 	"io"
 
 	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/cli/consume"
+	"github.com/logd-io/logd/internal/syntax"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
 )
 
@@ -27,7 +28,7 @@ cursor list -topic orders -format json`,
 			format := cli.FormatFlag(fs)
 			topic := topicFlag(fs, "list only the cursors of this `topic`")
 			return func(ctx context.Context, _ []string) error {
-				cursors, err := connect.Cursors(ctx, topic.String())
+				cursors, err := connect.Cursors(ctx, *topic)
 				if err != nil {
 					return err
 				}
@@ -54,23 +55,16 @@ cursor rewind -topic orders -to 4711 billing`,
 				if err != nil {
 					return err
 				}
-				return c.rewind(ctx, at)
+				return rewind(ctx, c, at)
 			})
 		},
 	}
 }
 
-func (c *consumerCall) rewind(ctx context.Context, at start) error {
+func rewind(ctx context.Context, c *consumerCall, at syntax.Start) error {
 	var before, after *logv1.Cursor
 	err := c.atLeader(ctx, func(ctx context.Context, t *client.Topic) (err error) {
-		cursor := t.Cursor(c.Name)
-		if before, err = cursor.Describe(ctx); err != nil && apierr.ReasonOf(err) != apierr.ReasonCursorNotFound {
-			return err
-		}
-		offset, err := at.resolveAtLeader(ctx, t)
-		if err == nil {
-			after, err = cursor.Rewind(ctx, offset)
-		}
+		before, after, err = consume.Rewind(ctx, t, c.Name, at)
 		return err
 	})
 	if err != nil {

@@ -14,17 +14,22 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc/metadata"
 
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/cli/clitest"
+	"github.com/logd-io/logd/internal/cli/provision"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/agent"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/proxy"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
 // initIn runs init for a folder, and returns its answer.
-func initIn(t *testing.T, dir string, args ...string) (made initResult) {
+func initIn(t *testing.T, dir string, args ...string) (made provision.Result) {
 	t.Helper()
 	got := logd(t, "", append([]string{"init", "-format", "json", "-out", dir}, args...)...)
 	require.Equal(t, 0, got.code, got.stderr)
@@ -32,10 +37,12 @@ func initIn(t *testing.T, dir string, args ...string) (made initResult) {
 	return made
 }
 
+const planFile = "cluster.json"
+
 // readTree is readFiles without data directories and without the plan, which each run writes.
 func readTree(t *testing.T, dir string) map[string]string {
 	t.Helper()
-	return readFilesExcept(t, dir, func(path string) bool { return filepath.Base(path) == planFile || strings.Contains(path, "-data/") })
+	return clitest.ReadFiles(t, dir, func(path string) bool { return filepath.Base(path) == planFile || strings.Contains(path, "-data/") })
 }
 
 // processStops holds a function that stops each process, by the name of its machine.
@@ -89,7 +96,7 @@ func waitReady(t *testing.T, admin string) {
 }
 
 // waitReadyNodes waits until the check command that init has printed shows the given number of ready nodes.
-func waitReadyNodes(t *testing.T, made initResult, nodes int) (args []string) {
+func waitReadyNodes(t *testing.T, made provision.Result, nodes int) (args []string) {
 	t.Helper()
 	for _, step := range made.Steps {
 		if strings.HasPrefix(step.What, "Check that") {
@@ -194,49 +201,6 @@ func TestInitOneMachineGrows(t *testing.T) {
 	require.Equal(t, result{0, "hello\n", ""}, logd(t, "", append([]string{"consume", "-n", "1"}, args[1:]...)...))
 }
 
-// Wherever a run is interrupted, the next run completes its work.
-func TestInitResumesAfterACrash(t *testing.T) {
-	nodes, err := parseMachines("a.example.net,b.example.net,c.example.net", false)
-	require.NoError(t, err)
-	allPaths := initIn(t, filepath.Join(t.TempDir(), "whole"), "-nodes", "a.example.net,b.example.net,c.example.net").Made
-	for n := range allPaths {
-		dir := t.TempDir()
-		p, err := initOptions{}.newPlan(dir)
-		require.NoError(t, err)
-		_, err = p.add(dir, nodes, nil, "")
-		require.NoError(t, err)
-		c := clusterFiles{plan: &p, dir: dir, caKey: filepath.Join(dir, "ca/ca-key.pem")}
-		require.NoError(t, p.write(dir))
-		for _, path := range allPaths[:n] {
-			require.NoError(t, c.make(path))
-		}
-		before := readTree(t, dir)
-		partial := filepath.Join(dir, allPaths[n]+".tmp")
-		if filepath.Ext(allPaths[n]) == "" { // a folder
-			partial = filepath.Join(partial, "half")
-		}
-		require.NoError(t, os.MkdirAll(filepath.Dir(partial), 0o700))
-		require.NoError(t, os.WriteFile(partial, []byte("half"), 0o600))
-		args := []string{"-nodes", "d.example.net"}
-		if n%2 == 0 {
-			args = nil
-		}
-		initIn(t, dir, args...)
-		after := readTree(t, dir)
-		for path, text := range before {
-			require.Equal(t, text, after[path], path)
-		}
-		for _, path := range allPaths {
-			require.NoDirExists(t, filepath.Join(dir, path+".tmp"))
-			_, err := os.Stat(filepath.Join(dir, path))
-			require.NoError(t, err)
-		}
-		require.Contains(t, after["c/logd/logd.hcl"], "bootstrap_expect = 3")
-		require.NotContains(t, after["d/logd/logd.hcl"], "bootstrap_expect")
-		require.Empty(t, initIn(t, dir).Made)
-	}
-}
-
 // A proxy finds the node on its own machine, which may be the only one.
 func TestInitPutsANodeAndAProxyOnOneMachine(t *testing.T) {
 	dir := t.TempDir()
@@ -251,33 +215,6 @@ func TestInitPutsANodeAndAProxyOnOneMachine(t *testing.T) {
 	require.Contains(t, commands, "echo hello | logd produce")
 	made = initIn(t, t.TempDir(), "-in-place", "-nodes", "127.0.0.1:7300", "-proxies", "127.0.0.1:7300")
 	require.Contains(t, made.Steps[2].Commands, "logd consume -address 127.0.0.1:7310")
-}
-
-// When several runs of init share a folder, each either completes or reports that it changed nothing.
-func TestConcurrentInits(t *testing.T) {
-	dir := filepath.Join(t.TempDir(), "cluster")
-	const runs = 8
-	results := make(chan error, runs)
-	for i := range runs {
-		go func() {
-			_, err := initialize(initOptions{dir: dir, nodes: fmt.Sprintf("n%d.example.net", i)})
-			results <- err
-		}()
-	}
-	succeeded := 0
-	for range runs {
-		if err := <-results; err == nil {
-			succeeded++
-		} else {
-			require.ErrorContains(t, err, "nothing was changed: another logd init is running in "+dir)
-		}
-	}
-	require.Positive(t, succeeded)
-	p, ok, err := readPlan(dir)
-	require.NoError(t, err)
-	require.True(t, ok)
-	require.Len(t, p.Machines, succeeded)
-	require.Empty(t, p.Unmade)
 }
 
 // init makes new admin certificates if the old ones were removed.
@@ -392,4 +329,60 @@ func TestInitRefusesInvalidFlags(t *testing.T) {
 	dir = t.TempDir()
 	initIn(t, dir, "-nodes", "a")
 	require.Contains(t, logd(t, "", "init", "-out", dir, "-cluster", "other").stderr, "has logd, which cannot change")
+}
+
+func TestInitGivesAnApplicationOnePrincipalThatNoOtherCanUse(t *testing.T) {
+	dir, host, r := filepath.Join(t.TempDir(), "cluster"), randomLoopback(), processStops{}
+	waitReady(t, r.start(t, initIn(t, dir, "-in-place", "-nodes", host+":7000").Steps[0].Commands[0]))
+	for _, command := range initIn(t, dir, "-proxies", host+":7020,"+host+":7040", "-app", "shop").Steps[0].Commands {
+		waitReady(t, r.start(t, command))
+	}
+	startOther := initIn(t, dir, "-proxies", host+":7060").Steps[0].Commands[0]
+	waitReady(t, r.start(t, startOther))
+
+	var offsets []uint64
+	for _, port := range []string{":7030", ":7050", ":7070"} {
+		c, err := client.Dial(host+port, nil)
+		require.NoError(t, err)
+		ctx := metadata.AppendToOutgoingContext(t.Context(), "logd-request-id", "order-1")
+		got, err := logv1.NewLogClient(c.Conn()).Produce(ctx, &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte("paid")}})
+		require.NoError(t, err)
+		require.NoError(t, c.Close())
+		offsets = append(offsets, got.GetOffset())
+	}
+	require.Equal(t, []uint64{0, 0, 1}, offsets)
+
+	r["proxy3"]()
+	file := filepath.Join(dir, "proxy3/logproxy/logproxy.hcl")
+	text, err := os.ReadFile(file)
+	require.NoError(t, err)
+	testutil.ReplaceFile(t, file, strings.Replace(string(text), `"proxy/proxy3"`, `"proxy/shop"`, 1))
+	r.start(t, startOther)
+	require.Eventually(t, func() bool {
+		return strings.Contains(logd(t, "", "consume", "-address", host+":7070", "-n", "1").stderr, "proxy3 may not impersonate proxy/shop")
+	}, testTimeout, 50*time.Millisecond)
+}
+
+func TestInitNeverSharesOrChangesAPrincipalByAccident(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "cluster")
+	initIn(t, dir, "-nodes", "db.example.net", "-proxies", "bank.example.net")
+	initIn(t, dir, "-proxies", "web1.example.net", "-app", "shop")
+	for args, want := range map[string]string{
+		"-app shop":                           "-app needs -proxies",
+		"-app a/b -proxies web2.example.net":  "-app: name",
+		"-app bank -proxies web2.example.net": "would share a principal",
+		"-app mail -proxies web1.example.net": "has a certificate for shop",
+	} {
+		require.Contains(t, logd(t, "", append([]string{"init", "-out", dir}, strings.Fields(args)...)...).stderr, want)
+	}
+	require.Equal(t, []string{"shop-example/logproxy"}, initIn(t, dir, "-proxies", "shop.example.net").Made)
+	initIn(t, dir, "-proxies", "bank.example.net,web2.example.net", "-app", "bank")
+
+	remake := func(path string, args ...string) string {
+		require.NoError(t, os.RemoveAll(filepath.Join(dir, path)))
+		initIn(t, dir, append(args, "-proxies", "web1.example.net")...)
+		return logd(t, "", "tls", "show", filepath.Join(dir, "web1/logproxy/tls/web1.pem")).stdout
+	}
+	require.Contains(t, remake("web1/logproxy/tls"), "Name: shop\n")
+	require.Contains(t, remake("web1/logproxy", "-app", "mail"), "Name: mail\n")
 }

@@ -1,238 +1,212 @@
 package main
 
 import (
+	"bufio"
+	"cmp"
+	"context"
+	"encoding/json"
 	"errors"
+	"flag"
 	"fmt"
-	"io/fs"
-	"os"
-	"path/filepath"
+	"io"
+	"math"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/pkg/commitlog"
-	"github.com/logd-io/logd/pkg/raftstore"
+	"github.com/logd-io/logd/internal/cli/inspect"
 	"github.com/logd-io/logd/pkg/record"
-	"github.com/logd-io/logd/pkg/replica/datadir"
-	"github.com/logd-io/logd/pkg/replica/offline"
-	"github.com/logd-io/logd/pkg/vfs"
 )
 
-// openOffline opens the directory of a stopped node.
-func openOffline(args []string) (*offline.Node, error) {
-	if len(args) != 1 {
-		return nil, cli.Usagef("give exactly one data directory: data_dir in the node's configuration")
+func inspectListCommand() cli.Command {
+	return cli.Command{
+		Name:     "inspect list",
+		Synopsis: "Show the contents of a stopped node's directory",
+		Args:     "<data dir>",
+		Long: `Shows the node's id, its term and vote, where its log begins and ends, how far its own search
+for damage (the scrub) got, and its segments, offset files, checkpoints, topics, cursors and
+queues. The node must be stopped. The command changes nothing.
+
+It reads only headers, checkpoints and the newest entries; 'logd inspect verify' reads every
+byte. If it finds damage, it exits with 1.`,
+		Examples: `inspect list /var/lib/logd/data
+inspect list -format json /var/lib/logd/data >n1.json`,
+		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
+			format := cli.FormatFlag(fs)
+			return func(_ context.Context, args []string) error {
+				return withStoppedNode(args, func(o *inspect.Node) error { return inspectList(env, o, *format) })
+			}
+		},
 	}
-	o, err := offline.Open(vfs.OS{}, args[0], datadir.Subdir)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, notDataDirError(args[0])
-	}
-	return o, err
 }
 
-// notDataDirError returns an error saying that dir is not a data directory. If dir/data or the parent of dir is one,
-// the error suggests it.
-func notDataDirError(dir string) error {
-	err := fmt.Errorf("%s is not the data directory of a node: it contains no %s", dir, datadir.Subdir)
-	for _, candidate := range []string{filepath.Join(dir, "data"), filepath.Dir(filepath.Clean(dir))} {
-		if _, statErr := os.Stat(filepath.Join(candidate, datadir.Subdir)); statErr == nil {
-			return fmt.Errorf("%w. Did you mean %s?", err, candidate)
-		}
+func inspectList(env cli.Env, o *inspect.Node, format cli.Format) error {
+	d, err := o.List()
+	if err != nil {
+		return err
+	}
+	if format == cli.JSON {
+		err = cli.WriteJSON(env.Stdout, d)
+	} else {
+		err = writeListing(env, &d)
+	}
+	if err == nil && (len(d.Damage) > 0 || d.NextStart.Refused != "") {
+		err = cli.ErrReported
 	}
 	return err
 }
 
-// The types for -format json.
-type (
-	inspection struct {
-		DataDir     string                `json:"data_dir"`
-		NodeID      string                `json:"node_id"`
-		Cluster     string                `json:"cluster_id"`
-		Unfinished  string                `json:"unfinished,omitempty"`
-		Diverged    string                `json:"diverged,omitempty"`
-		Term        uint64                `json:"term"`
-		VotedFor    string                `json:"voted_for,omitempty"`
-		VotedIn     uint64                `json:"voted_term,omitempty"`
-		Start       inspectedStart        `json:"start"`
-		DurableEnd  *inspectedEnd         `json:"durable_end"` // null: absent or unreadable
-		Scrub       *inspectedScrub       `json:"scrub"`       // null: nothing is known
-		NextStart   inspectedNext         `json:"next_start"`
-		Segments    []inspectedSegment    `json:"segments"`
-		Offsets     []inspectedOffsets    `json:"offset_files"`
-		Checkpoints []inspectedCheckpoint `json:"checkpoints"`
-		Damage      []inspectedDamage     `json:"damage"`
-		// Topics is absent until the cluster enables topics. From then on, the record numbers in Start, Offsets and
-		// Checkpoints are positions in the whole log, although their JSON keys say "offset".
-		Topics      []inspectedTopic `json:"topics,omitempty"`
-		Consumers   []savedConsumer  `json:"consumers,omitempty"`
-		TopicsError string           `json:"topics_error,omitempty"`
+// scrubFacts returns the progress of the scrub, the node's background search for corruption, when the node stopped.
+func scrubFacts(n *inspect.Scrub) []cli.Fact {
+	at := func(t time.Time) string { return t.UTC().Format(time.RFC3339) }
+	passes, pass, damaged := "-", "-", "-"
+	if n != nil {
+		passes, damaged = fmt.Sprint(n.Passes), fmt.Sprintf("%d entries", n.Damaged)
+		if n.Passes > 0 {
+			passes += ", the newest finished " + at(n.Finished)
+		}
+		if !n.Began.IsZero() {
+			pass = fmt.Sprintf("began %s, was at entry %d, %d bytes read", at(n.Began), n.Index, n.Bytes)
+		}
 	}
-	inspectedTopic struct {
-		Name   string  `json:"name"`
-		ID     uint64  `json:"id"`
-		Lowest uint64  `json:"lowest_offset"`
-		Next   uint64  `json:"next_offset"`
-		Retain float64 `json:"retain_seconds"`
-	}
-	inspectedScrub struct {
-		Passes   uint64    `json:"passes"` // finished passes
-		Finished time.Time `json:"finished,omitzero"`
-		Began    time.Time `json:"began,omitzero"` // start of the unfinished pass; absent: there was none
-		Index    uint64    `json:"next_index,omitempty"`
-		Bytes    uint64    `json:"read_bytes,omitempty"`
-		Damaged  uint64    `json:"damaged_entries"`
-	}
-	inspectedStart struct {
-		Index  uint64 `json:"index"`
-		Term   uint64 `json:"term"`
-		Offset uint64 `json:"offset"`
-	}
-	inspectedEnd struct {
-		Index   uint64 `json:"index"`
-		Term    uint64 `json:"term"`
-		Segment string `json:"segment_id"`
-		Place   int64  `json:"place"`
-	}
-	inspectedNext struct {
-		Refused        string          `json:"refused,omitempty"`
-		First          uint64          `json:"first_index"`
-		Last           uint64          `json:"last_index"`
-		LastTerm       uint64          `json:"last_term"`
-		CommitKnown    uint64          `json:"commit_known_index"`
-		Lowest         uint64          `json:"lowest_offset"`
-		Next           uint64          `json:"next_offset"` // Lowest and Next are of the topic "default"
-		LowestPosition record.Position `json:"lowest_position"`
-		NextPosition   record.Position `json:"position"`
-	}
-	inspectedSegment struct {
-		File  string `json:"file"`
-		ID    string `json:"id"`
-		First uint64 `json:"first_index"`
-		Last  uint64 `json:"last_index"`
-		Bytes int64  `json:"bytes"`
-		State string `json:"state"`
-	}
-	inspectedOffsets struct {
-		File  string `json:"file"`
-		First uint64 `json:"first_offset"`
-		Bytes int64  `json:"bytes"`
-	}
-	inspectedCheckpoint struct {
-		File     string   `json:"file"`
-		Index    uint64   `json:"index"`
-		Term     uint64   `json:"term"`
-		Next     uint64   `json:"next_offset"`
-		Servers  []string `json:"servers"`
-		Bytes    int64    `json:"bytes"`
-		Verified bool     `json:"verified"`
-	}
-	inspectedDamage struct {
-		Kind        string `json:"kind"`
-		File        string `json:"file"`
-		Place       int64  `json:"place"`
-		Index       uint64 `json:"index,omitempty"`
-		What        string `json:"what"`
-		Consequence string `json:"consequence"`
-	}
-)
+	return []cli.Fact{{Name: "Scrubs", Value: passes}, {Name: "Scrub Begun", Value: pass}, {Name: "Known Damaged", Value: damaged}}
+}
 
-// newInspection returns everything that inspect list shows.
-func newInspection(dir string, o *offline.Node, next offline.NextStart) inspection {
-	log := o.Store.Log
-	d := inspection{
-		DataDir: dir, NodeID: o.NodeID, Cluster: o.Cluster,
-		Term: o.Store.Term, VotedFor: o.Store.Vote, VotedIn: o.Store.VoteTerm,
-		Start: inspectedStart{log.Start.Index, log.Start.Term, log.Start.Offset},
-		NextStart: inspectedNext{
-			First: next.First, Last: next.Last, LastTerm: next.LastTerm, CommitKnown: next.Commit,
-			Lowest: uint64(next.Lowest), Next: uint64(next.Next),
-			LowestPosition: next.Lowest, NextPosition: next.Next,
+func writeListing(env cli.Env, d *inspect.Listing) error {
+	vote := "-"
+	if d.VotedFor != "" {
+		vote = fmt.Sprintf("%s in term %d", d.VotedFor, d.VotedIn)
+	}
+	end := "absent"
+	if e := d.DurableEnd; e != nil {
+		end = fmt.Sprintf("entry %d of term %d, segment %s up to %d", e.Index, e.Term, e.Segment, e.Place)
+	}
+	word := positionWord(d.Topics != nil)
+	facts := []cli.Fact{
+		{Name: "Node", Value: cmp.Or(d.NodeID, "-")},
+		{Name: "Cluster", Value: cmp.Or(d.Cluster, "-")},
+		{Name: "Term", Value: fmt.Sprint(d.Term)},
+		{Name: "Vote", Value: vote},
+		{Name: "Starts After", Value: fmt.Sprintf("entry %d of term %d, at %s %d", d.Start.Index, d.Start.Term, strings.ToLower(word), d.Start.Offset)},
+		{Name: "Durable End", Value: end},
+	}
+	if n := d.NextStart; n.Refused != "" {
+		facts = append(facts, cli.Fact{Name: "Next Start", Value: "refused: " + n.Refused})
+	} else {
+		facts = append(facts,
+			cli.Fact{Name: "Entries", Value: fmt.Sprintf("%d to %d, the last of term %d", n.First, n.Last, n.LastTerm)},
+			cli.Fact{Name: "Commit Known", Value: fmt.Sprint(n.CommitKnown)},
+			cli.Fact{Name: word + "s", Value: fmt.Sprintf("[%d, %d), as far as the offset index goes", n.LowestPosition, n.NextPosition)})
+	}
+	facts = append(facts, scrubFacts(d.Scrub)...)
+	if d.TopicsError != "" {
+		facts = append(facts, cli.Fact{Name: "Topics", Value: "unknown: " + d.TopicsError})
+	}
+	if d.Unfinished != "" {
+		facts = append(facts, cli.Fact{Name: "Unfinished", Value: d.Unfinished})
+	}
+	if d.Diverged != "" {
+		facts = append(facts, cli.Fact{Name: "Diverged", Value: d.Diverged})
+	}
+	if err := cli.WriteFacts(env.Stdout, d.DataDir, facts); err != nil {
+		return err
+	}
+	segments := cli.NewRows("SEGMENT", "FIRST", "LAST", "BYTES", "STATE")
+	for _, s := range d.Segments {
+		last := any(s.Last)
+		if s.Last == 0 {
+			last = nil
+		}
+		segments.Add(s.File, s.First, last, s.Bytes, s.State)
+	}
+	offsets := cli.NewRows("OFFSET FILE", "FIRST", "BYTES")
+	for _, f := range d.Offsets {
+		offsets.Add(f.File, f.First, f.Bytes)
+	}
+	checkpoints := cli.NewRows("CHECKPOINT", "INDEX", "TERM", nextColumn(d.Topics != nil), "BYTES", "VERIFIED", "SERVERS")
+	for _, c := range d.Checkpoints {
+		checkpoints.Add(c.File, c.Index, c.Term, c.Next, c.Bytes, c.Verified, strings.Join(c.Servers, ", "))
+	}
+	tables := []*cli.Rows{segments, offsets, checkpoints}
+	if d.Topics != nil {
+		topics := cli.NewRows("TOPIC", "ID", "LOWEST", "NEXT", "RETAIN")
+		for _, t := range d.Topics {
+			topics.Add(t.Name, t.ID, t.Lowest, t.Next, cli.AgeText(t.Retain))
+		}
+		tables = append(tables, topics)
+	}
+	if d.Consumers != nil {
+		tables = append(tables, savedConsumerRows(d.Consumers))
+	}
+	for _, rows := range tables {
+		fmt.Fprintln(env.Stdout)
+		if err := rows.Write(env.Stdout); err != nil {
+			return err
+		}
+	}
+	if len(d.Damage) > 0 {
+		fmt.Fprintln(env.Stdout, "\nDamage:")
+		writeFindings(env, d.Damage)
+	}
+	return nil
+}
+
+func inspectVerifyCommand() cli.Command {
+	return cli.Command{
+		Name:     "inspect verify",
+		Synopsis: "Check a stopped node's directory or a backup",
+		Args:     "<data dir or backup>",
+		Long: `Reads every byte of the log, its checkpoints and Raft's state, and replays the entries to
+check the offset index and the checkpoints. It also checks the small files, such as the ids.
+It shows each piece of damage with its file, place and entry, and what the next start will do
+about it. The node must be stopped. The command changes nothing.
+
+If there is damage, it exits with 1. It also shows an unfinished write at the end of the log,
+which a power loss leaves and which is harmless.
+
+For a file from logd backup or logd inspect export, the command shows which records it
+contains, or exits with 1 if the file is incomplete. The file - is stdin.`,
+		Examples: `inspect verify /var/lib/logd/data
+inspect verify backup.logd
+inspect verify -format json /var/lib/logd/data`,
+		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
+			format := cli.FormatFlag(fs)
+			return func(ctx context.Context, args []string) error {
+				if len(args) == 1 && isBackup(args[0]) {
+					return verifyBackup(env, args[0], *format)
+				}
+				return withStoppedNode(args, func(o *inspect.Node) error { return inspectVerify(ctx, env, o, *format) })
+			}
 		},
-		Segments: []inspectedSegment{}, Offsets: []inspectedOffsets{}, Checkpoints: []inspectedCheckpoint{}, Damage: []inspectedDamage{},
 	}
-	if n := o.Scrub; n != nil {
-		d.Scrub = &inspectedScrub{n.Passes, n.Finished, n.Began, n.Position, n.Bytes, n.Damaged}
+}
+
+func inspectVerify(ctx context.Context, env cli.Env, o *inspect.Node, format cli.Format) error {
+	out, err := o.Check(entryMeter(ctx, env, "verifying"))
+	if err != nil {
+		return err
 	}
-	if o.Task != nil {
-		d.Unfinished = o.Task.Kind
-	}
-	if o.Diverged != nil {
-		d.Diverged = o.Diverged.Error()
-	}
-	if next.Refused != nil {
-		d.NextStart.Refused = next.Refused.Error()
-	}
-	if e := log.End; e != nil {
-		d.DurableEnd = &inspectedEnd{e.Index, e.Term, segmentID(e.Segment), e.Place}
-	}
-	for _, s := range log.Segments {
-		last := s.Last
-		if s.State == commitlog.SegmentActive && next.Refused == nil {
-			last = next.Last
+	if format == cli.JSON {
+		err = cli.WriteJSON(env.Stdout, out)
+	} else {
+		writeFindings(env, out.Damage)
+		if out.Warning != "" {
+			fmt.Fprintf(env.Stdout, "Warning: %s\n", out.Warning)
 		}
-		d.Segments = append(d.Segments, inspectedSegment{s.File, segmentID(s.ID), s.First, last, s.Bytes, string(s.State)})
-	}
-	for _, f := range log.Offsets {
-		d.Offsets = append(d.Offsets, inspectedOffsets{f.File, f.First, f.Bytes})
-	}
-	for i := range o.Store.Checkpoints {
-		c := &o.Store.Checkpoints[i]
-		d.Checkpoints = append(d.Checkpoints, inspectedCheckpoint{c.File, c.Index, c.Term, uint64(c.Next), checkpointServers(c), c.Bytes, c.Damage == ""})
-	}
-	topics, err := o.Topics(next.Commit)
-	for _, t := range topics {
-		d.Topics = append(d.Topics, inspectedTopic{t.Name, t.ID, uint64(t.Lowest), uint64(t.Next), t.Config.RetainAge.Seconds()})
-		d.Consumers = append(d.Consumers, savedConsumers(t.Consumers)...)
-		if t.ID == record.DefaultTopicID {
-			d.NextStart.Lowest, d.NextStart.Next = uint64(t.Lowest), uint64(t.Next)
+		if out.Refused != "" {
+			fmt.Fprintf(env.Stdout, "A start now would find: %s\n", out.Refused)
 		}
+		_, err = fmt.Fprintf(env.Stdout, "==> %d entries, %d records, %d bytes; %d damaged places\n", out.Entries, out.Records, out.Bytes, len(out.Damage))
 	}
-	if err != nil { // the rest of the listing is needed most when something is wrong
-		d.TopicsError = err.Error()
+	if err == nil && (len(out.Damage) > 0 || out.Refused != "") {
+		err = cli.ErrReported
 	}
-	return d
+	return err
 }
 
-// positionWord returns the word for the number of a record in the whole log. Without topics that
-// is its offset.
-func positionWord(hasTopics bool) string {
-	if hasTopics {
-		return "Position"
-	}
-	return "Offset"
-}
-
-// nextColumn returns the heading of the table column that shows the next position of the whole log.
-func nextColumn(hasTopics bool) string { return "NEXT " + strings.ToUpper(positionWord(hasTopics)) }
-
-func checkpointServers(c *raftstore.CheckpointInfo) []string {
-	return peerNames(raftstore.PeersOf(c.Config))
-}
-
-func peerNames(peers []raftstore.Peer) []string {
-	names := []string{}
-	for _, p := range peers {
-		if !p.Voter {
-			p.ID += " (non-voter)"
-		}
-		names = append(names, p.ID)
-	}
-	return names
-}
-
-func segmentID(id uint64) string { return fmt.Sprintf("%016x", id) }
-
-// listDamage converts the findings of v to their output form.
-func listDamage(v *offline.Verdict) []inspectedDamage {
-	out := []inspectedDamage{}
-	for _, f := range v.Findings {
-		out = append(out, inspectedDamage{string(f.Kind), f.Path, f.Place, f.Index, f.What, v.Consequence(f)})
-	}
-	return out
-}
-
-// writeDamages prints the damage for people.
-func writeDamages(env cli.Env, list []inspectedDamage) {
+// writeFindings prints the corruption for people.
+func writeFindings(env cli.Env, list []inspect.Finding) {
 	for _, d := range list {
 		at := ""
 		if d.Index > 0 {
@@ -242,9 +216,128 @@ func writeDamages(env cli.Env, list []inspectedDamage) {
 	}
 }
 
-func formatUnixNano(ns int64) string {
-	if ns == 0 {
-		return ""
+func inspectDumpCommand() cli.Command {
+	return cli.Command{
+		Name:     "inspect dump",
+		Synopsis: "Show the entries of a stopped node",
+		Args:     "<data dir>",
+		Long: `Shows the entries of the log: one line for each entry, followed by an indented line for each
+batch and, with -records, for each record. For each batch, the command decides again whether
+it was accepted, as the node did. Entries above the known commit index may never have become
+part of the log. A batch for topics has a line for each part; a joined part was accepted or
+refused together with the one before it. Each mark has a line too: it tells a cursor or a
+queue about a record.
+
+With -format json, each entry is an object on its own line. The node must be stopped. The
+command changes nothing.`,
+		Examples: `inspect dump /var/lib/logd/data
+inspect dump -entries 1000-1010 -records /var/lib/logd/data
+inspect dump -topic orders -offsets 42-42 -records -format json /var/lib/logd/data`,
+		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
+			format := cli.FormatFlag(fs)
+			entries := fs.String("entries", "", "`first-last` entries to show. Default: all")
+			offsets := fs.String("offsets", "", "`first-last` offsets: show only batches that contain some of them")
+			topic := topicFlag(fs, "show only the batches and marks of this `topic`. Default: all or, with -offsets, \"default\"")
+			records := fs.Bool("records", false, "also show the records")
+			return func(ctx context.Context, args []string) error {
+				d := inspect.DumpOptions{Records: *records, ByOffset: *offsets != "", Topic: *topic}
+				var err error
+				switch {
+				case *entries != "" && *offsets != "":
+					return cli.Usagef("use either -entries or -offsets")
+				case d.ByOffset:
+					d.Topic = cmp.Or(d.Topic, record.DefaultTopic)
+					d.From, d.To, err = parseRange("offsets", *offsets)
+				default:
+					d.From, d.To, err = parseRange("entries", *entries)
+				}
+				if err != nil {
+					return err
+				}
+				return withStoppedNode(args, func(o *inspect.Node) error {
+					out := bufio.NewWriterSize(env.Stdout, 64<<10)
+					if *format == cli.Table {
+						fmt.Fprintf(out, "%-10s %-6s %-14s %-30s %-10s %-9s %-8s %s\n", "INDEX", "TERM", "TYPE", "TIME", "COMMIT", "BYTES", "CRC", "PLACE")
+					}
+					return errors.Join(o.Dump(ctx, d, func(e *inspect.Entry) error { return writeEntry(out, *format, e) }), out.Flush())
+				})
+			}
+		},
 	}
-	return time.Unix(0, ns).UTC().Format(time.RFC3339Nano)
+}
+
+// parseRange parses "first-last". Both numbers are optional.
+func parseRange(name, text string) (from, to uint64, err error) {
+	a, b, dash := strings.Cut(text, "-")
+	if !dash {
+		b = a
+	}
+	to = math.MaxUint64
+	if a != "" {
+		from, err = strconv.ParseUint(a, 10, 64)
+	}
+	if b != "" && err == nil {
+		to, err = strconv.ParseUint(b, 10, 64)
+	}
+	if err != nil || from > to {
+		return 0, 0, cli.Usagef("-%s %q: write a number, or two like 10-20", name, text)
+	}
+	return from, to, nil
+}
+
+func writeEntry(w io.Writer, format cli.Format, e *inspect.Entry) error {
+	if format == cli.JSON {
+		return json.NewEncoder(w).Encode(e)
+	}
+	detail := strings.TrimSpace(strings.Join([]string{e.Says, strings.Join(e.Servers, ", "), e.Error}, " "))
+	fmt.Fprintf(w, "%-10d %-6d %-14s %-30s %-10d %-9d %-8s %s@%d\n", e.Index, e.Term, e.Type, e.Time, e.Commit, e.Bytes, e.CRC, e.Segment, e.Place)
+	if detail != "" {
+		fmt.Fprintf(w, "    %s\n", detail)
+	}
+	for i := range e.Batches {
+		b := &e.Batches[i]
+		at := "-"
+		if b.Offset != nil {
+			at = strconv.FormatUint(uint64(*b.Offset), 10)
+		}
+		if b.Topic != "" && b.Topic != record.DefaultTopic {
+			at += " of topic " + b.Topic
+		}
+		if b.Expected != nil {
+			at += fmt.Sprintf(", expected %d", *b.Expected)
+		}
+		if b.Joined {
+			at += ", joined"
+		}
+		origin := ""
+		if b.Producer != "" {
+			origin = fmt.Sprintf(" producer %s epoch %d sequence %d", b.Producer, b.Epoch, b.Sequence)
+		}
+		if b.Key != "" {
+			origin += " request key " + b.Key
+		}
+		fmt.Fprintf(w, "    %s offset %s, %d records, %d bytes%s\n", b.Verdict, at, b.Count, b.Bytes, origin)
+		for _, r := range b.Records {
+			line, err := json.Marshal(r)
+			if err != nil {
+				return err
+			}
+			fmt.Fprintf(w, "        %s\n", line)
+		}
+	}
+	for _, m := range e.Marks {
+		fmt.Fprintf(w, "    %s\n", markText(m))
+	}
+	return nil
+}
+
+func markText(d inspect.Mark) string {
+	text := fmt.Sprintf("%s mark of %s %s: %s offset %d of topic %s", d.Verdict, d.Kind, d.Name, d.Action, d.Offset, d.Topic)
+	if d.Attempt > 0 {
+		text += fmt.Sprintf(", attempt %d", d.Attempt)
+	}
+	if d.Due != "" {
+		text += ", due " + d.Due
+	}
+	return text
 }

@@ -17,11 +17,15 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/cli/backup"
+	"github.com/logd-io/logd/internal/cli/clitest"
+	"github.com/logd-io/logd/internal/cli/inspect"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/bootstrap"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/datadir"
+	"github.com/logd-io/logd/pkg/replica/offline"
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
@@ -64,7 +68,7 @@ func produceTo(t *testing.T, r *replica.Replica, records ...*logv1.Record) {
 		require.NoError(t, err)
 		b = protowire.AppendBytes(b, raw)
 	}
-	p, err := r.Submit(replica.Batch{Count: uint32(len(records)), Records: b, Timestamp: records[0].GetTimestamp()})
+	p, err := r.Submit(replica.LegacyBatch(uint32(len(records)), b, records[0].GetTimestamp()))
 	require.NoError(t, err)
 	_, err = p.Wait(t.Context())
 	require.NoError(t, err)
@@ -89,29 +93,14 @@ func stoppedNode(t *testing.T) (dataDir, id string) {
 // readFiles returns the mode and content of each file below dir, by its relative path.
 func readFiles(t *testing.T, dir string) map[string]string {
 	t.Helper()
-	return readFilesExcept(t, dir, func(string) bool { return false })
-}
-
-func readFilesExcept(t *testing.T, dir string, isSkipped func(path string) bool) map[string]string {
-	t.Helper()
-	files := map[string]string{}
-	require.NoError(t, filepath.WalkDir(dir, func(path string, entry os.DirEntry, err error) error {
-		if err != nil || entry.IsDir() || isSkipped(path) {
-			return err
-		}
-		info, err := entry.Info()
-		require.NoError(t, err)
-		files[strings.TrimPrefix(path, dir+"/")] = fmt.Sprint(info.Mode(), " ", testutil.ReadFile(t, path))
-		return nil
-	}))
-	return files
+	return clitest.ReadFiles(t, dir, func(string) bool { return false })
 }
 
 func TestInspectIsReadOnly(t *testing.T) {
 	dataDir, id := stoppedNode(t)
 	before := readFiles(t, dataDir)
 
-	var d inspection
+	var d inspect.Listing
 	got := logd(t, "", "inspect", "list", "-format", "json", dataDir)
 	require.Equal(t, 0, got.code, got.stderr)
 	require.NoError(t, json.Unmarshal([]byte(got.stdout), &d))
@@ -135,7 +124,7 @@ func TestInspectIsReadOnly(t *testing.T) {
 
 	got = logd(t, "", "inspect", "dump", "-offsets", "4-4", "-records", "-format", "json", dataDir)
 	require.Equal(t, 0, got.code, got.stderr)
-	var e dumpedEntry
+	var e inspect.Entry
 	require.NoError(t, json.Unmarshal([]byte(got.stdout), &e), got.stdout)
 	require.Equal(t, "data", e.Type)
 	require.Len(t, e.Batches, 1)
@@ -225,23 +214,23 @@ func TestExportAndImportThroughFiles(t *testing.T) {
 	require.Equal(t, 2, logd(t, "", "inspect", "import", "-i", file, t.TempDir()).code, "-name is missing")
 	require.Equal(t, 1, logd(t, "", "inspect", "import", "-i", file, "-name", "n1", dataDir).code, "the data directory is not empty")
 
-	backup, err := os.ReadFile(file)
+	saved, err := os.ReadFile(file)
 	require.NoError(t, err)
 	made := filepath.Join(t.TempDir(), "bad")
-	require.NoError(t, os.WriteFile(file+".cut", backup[:len(backup)-1], 0o600))
+	require.NoError(t, os.WriteFile(file+".cut", saved[:len(saved)-1], 0o600))
 	got = logd(t, "", "inspect", "import", "-i", file+".cut", "-name", "n1", made)
 	require.Equal(t, 1, got.code)
 	require.Contains(t, got.stderr, "not a whole export")
 	require.NoDirExists(t, made, "import verifies a file before it creates the directory")
 
-	require.Equal(t, 1, logd(t, string(backup[:len(backup)-1]), "inspect", "import", "-name", "n1", made).code)
+	require.Equal(t, 1, logd(t, string(saved[:len(saved)-1]), "inspect", "import", "-name", "n1", made).code)
 	require.Contains(t, logd(t, "", "inspect", "export", "-o", file+".half", made).stderr, "import")
 	require.NoFileExists(t, file+".half")
 
 	made = filepath.Join(t.TempDir(), "m1")
-	got = logd(t, string(backup), "inspect", "import", "-name", "n1", "-format", "json", made)
+	got = logd(t, string(saved), "inspect", "import", "-name", "n1", "-format", "json", made)
 	require.Equal(t, 0, got.code, got.stderr)
-	var s importResult
+	var s backup.Restored
 	require.NoError(t, json.Unmarshal([]byte(got.stdout), &s))
 	require.Equal(t, []record.Offset{2, 30}, []record.Offset{s.First, s.Next})
 	require.NotEqual(t, inspectedCluster, s.Cluster)
@@ -311,7 +300,7 @@ func TestOfflineCommandsNameADivergedNode(t *testing.T) {
 
 func TestAnInterruptedRecoverIsRepeated(t *testing.T) {
 	dataDir, _ := stoppedNode(t)
-	o, err := openOffline([]string{dataDir})
+	o, err := offline.Open(vfs.OS{}, dataDir, datadir.Subdir)
 	require.NoError(t, err)
 	plan, err := o.PlanRebuild("22222222-0000-4000-8000-000000000002")
 	require.NoError(t, err)
@@ -323,32 +312,11 @@ func TestAnInterruptedRecoverIsRepeated(t *testing.T) {
 	require.Contains(t, got.stdout, "is cluster "+plan.Cluster)
 }
 
-// The operator trusts the label "has the most". If a survivor with a shorter log gets that label, logd recover loses
-// records without a warning.
-func TestAnIntactSurvivorIsBestOnlyIfItsLogIsAsLong(t *testing.T) {
-	self := inspection{DataDir: "a", Cluster: inspectedCluster, NextStart: inspectedNext{Last: 10, Refused: "a bit"}}
-	for last, wantLabel := range map[uint64]string{9: "", 10: "has the most", 11: "has the most"} {
-		intact := inspection{DataDir: "b", Cluster: inspectedCluster, NextStart: inspectedNext{Last: last}}
-		found, _ := compareSurvivors(&datadir.Task{Former: inspectedCluster}, self, []inspection{intact})
-		require.Equal(t, wantLabel, found[1].Says, last)
-	}
-}
-
-func TestRecoverWarnsOfADamagedSurvivorThatMayBeLonger(t *testing.T) {
-	self := inspection{DataDir: "a", Cluster: inspectedCluster, NextStart: inspectedNext{Last: 10}}
-	for last, wantLabel := range map[uint64]string{0: "", 9: "has the most", 10: "has the most", 11: ""} {
-		damaged := inspection{DataDir: "b", Cluster: inspectedCluster, NextStart: inspectedNext{Last: last, Refused: "a bit"}}
-		found, behind := compareSurvivors(&datadir.Task{Former: inspectedCluster}, self, []inspection{damaged})
-		require.Equal(t, wantLabel, found[0].Says, last)
-		require.Equal(t, wantLabel == "", behind, last)
-	}
-}
-
 func TestRecoverRebuildsOnlyAfterConfirmation(t *testing.T) {
 	dataDir, id := stoppedNode(t)
 	// The listing of another survivor, which has more entries.
 	other := filepath.Join(t.TempDir(), "other.json")
-	d := inspection{DataDir: "/elsewhere", NodeID: "n2.00000002", Cluster: inspectedCluster, NextStart: inspectedNext{Last: 1000, LastTerm: 99}}
+	d := inspect.Listing{DataDir: "/elsewhere", NodeID: "n2.00000002", Cluster: inspectedCluster, NextStart: inspect.NextStart{Last: 1000, LastTerm: 99}}
 	b, err := json.Marshal(d)
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(other, b, 0o600))
@@ -383,4 +351,61 @@ func TestRecoverRebuildsOnlyAfterConfirmation(t *testing.T) {
 		require.NotEqual(t, inspectedCluster, r.View().ClusterID)
 		require.Equal(t, uint64(30), r.Log().Visible())
 	})
+}
+
+// flipAfter flips bits of the byte that follows marker in a file. A second call undoes the first.
+func flipAfter(t *testing.T, name, marker string, mask byte) {
+	t.Helper()
+	b, err := os.ReadFile(name)
+	require.NoError(t, err)
+	at := bytes.Index(b, []byte(marker))
+	require.GreaterOrEqual(t, at, 0, name)
+	b[at+len(marker)] ^= mask
+	require.NoError(t, os.WriteFile(name, b, 0o600))
+}
+
+func TestVerifyReportsSmallFiles(t *testing.T) {
+	dir, id := stoppedNode(t)
+	write := func(file, text string) {
+		require.NoError(t, os.WriteFile(filepath.Join(dir, file), []byte(text), 0o600))
+	}
+	write("addrs.json", `{"id": "`+id+`", "rpc": "127.0.0.1:8400"}`)
+	write("peers.json", `{"`+id+`": "127.0.0.1:8400"}`)
+	write("gossip.keyring", `["AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8="]`)
+	write("raft/acknowledged", string(make([]byte, 32<<10)))
+	promises, err := bootstrap.Open(vfs.OS{}, dir)
+	require.NoError(t, err)
+	require.NoError(t, promises.Make(bootstrap.Promise{Cluster: inspectedCluster, Initiator: id, Servers: []string{id}}))
+	requireReported := func(file string) {
+		got := logd(t, "", "inspect", "verify", dir)
+		require.Equal(t, 1, got.code, file)
+		require.Contains(t, got.stdout, filepath.Join(dir, file)+": ")
+		require.Contains(t, got.stdout, "; 1 damaged places")
+	}
+	for _, flip := range []struct {
+		file, after string
+		mask        byte
+	}{
+		{"node-id", "", 1}, {"raft/cluster-id", "", 1}, {"addrs.json", "n1.", 1}, {"addrs.json", ".1:", 64},
+		{"peers.json", "", 1}, {"peers.json", ".1:", 64}, {"gossip.keyring", "AAE", 128}, {"promise", "n1.", 1},
+		{"raft/acknowledged", "", 1}, {"raft/scrubbed", "", 1}, {"raft/raft-state", "", 1}, {"raft/log/durable-end", "", 1},
+	} {
+		flipAfter(t, filepath.Join(dir, flip.file), flip.after, flip.mask)
+		requireReported(flip.file)
+		flipAfter(t, filepath.Join(dir, flip.file), flip.after, flip.mask)
+	}
+	require.Zero(t, logd(t, "", "inspect", "verify", dir).code)
+	write("raft/diverged", "{}")
+	requireReported("raft/diverged")
+}
+
+// The entry of a rebuild names the former cluster. With a corrupt uuid there, the node would never start again.
+func TestRecoverCorrectsAFlippedClusterID(t *testing.T) {
+	dir, _ := stoppedNode(t)
+	flipAfter(t, filepath.Join(dir, "raft/cluster-id"), "", 1)
+	for _, args := range [][]string{{"recover", "-yes", dir}, {"inspect", "verify", dir}} {
+		got := logd(t, "", args...)
+		require.Zero(t, got.code, "%+v", got)
+	}
+	runNode(t, dir, "", nil, nil)
 }

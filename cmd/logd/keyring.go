@@ -9,9 +9,25 @@ import (
 	"strings"
 
 	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/cli/nodes"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/membership"
 )
+
+func keygenCommand() cli.Command {
+	return cli.Command{
+		Name:     "keygen",
+		Synopsis: "Make a gossip key",
+		Long:     "Prints a new random key for gossip_key or a gossip_key_file.",
+		Examples: "keygen >gossip.key",
+		Setup: func(_ *flag.FlagSet, env cli.Env) cli.Action {
+			return func(context.Context, []string) error {
+				_, err := fmt.Fprintln(env.Stdout, membership.GenerateKey())
+				return err
+			}
+		},
+	}
+}
 
 // keyringHelpFooter is the last paragraph in the help of every keyring command.
 const keyringHelpFooter = `It asks a node, which asks all members of gossip. Use any node, but make only one change at a
@@ -25,16 +41,12 @@ func keyringAction(fs *flag.FlagSet, env cli.Env, argCount int, call func(contex
 		if len(given) != argCount {
 			return cli.Usagef("give exactly one argument")
 		}
-		ctx, cancel := context.WithTimeout(ctx, connect.Timeout)
-		defer cancel()
-		c, err := connect.Dial()
+		ring, err := nodes.Call(ctx, connect, func(ctx context.Context, node nodev1.NodeClient) (*nodev1.Keyring, error) {
+			ring, err := call(ctx, node, given)
+			return ring, nodes.AddTLSAdvice(connect, err)
+		})
 		if err != nil {
 			return err
-		}
-		defer c.Close()
-		ring, err := call(ctx, nodev1.NewNodeClient(c.Conn()), given)
-		if err != nil {
-			return addTLSAdvice(connect, err)
 		}
 		return showKeyring(env.Stdout, ring, *format)
 	}
@@ -120,7 +132,7 @@ key_file before you restart it.
 }
 
 func readGossipKey(env cli.Env, file string) ([]byte, error) {
-	in, err := openInput(env, file)
+	in, err := cli.OpenInput(env, file)
 	if err != nil {
 		return nil, err
 	}

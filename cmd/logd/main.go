@@ -67,7 +67,7 @@ func commands(build telemetry.Build) []cli.Command {
 		statusCommand(),
 		waitCommand(),
 		leaveCommand(),
-		monitorCommand(),
+		cli.MonitorCommand("node", adminFlags),
 		cli.ReloadCommand("node", "log_level, retain, topics, topic, the rates\nof limits, the certificates and the acl", adminFlags),
 		cli.DebugCommand("logd", build.Version, "node", adminFlags),
 		listPeersCommand(),
@@ -100,6 +100,6 @@ func commands(build telemetry.Build) []cli.Command {
 		keyringUseCommand(),
 		keyringRemoveCommand(),
 		cli.CompletionCommand("logd"),
-		versionCommand(build),
+		cli.VersionCommand("logd", build, "version\nversion -format json"),
 	}
 }

@@ -2,7 +2,10 @@ package main
 
 import (
 	"context"
+	"errors"
 	"flag"
+	"fmt"
+	"io"
 	"maps"
 	"strings"
 
@@ -10,7 +13,6 @@ import (
 
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/cli/validate"
 	"github.com/logd-io/logd/pkg/mirror"
 	"github.com/logd-io/logd/pkg/telemetry"
 )
@@ -104,32 +106,6 @@ func bindMirror(fs *flag.FlagSet, env cli.Env, more map[string]string) *mirrorFl
 	return f
 }
 
-// loadMirror loads a mirror's configuration. A cluster without TLS settings uses the files named by LOGD_CACERT,
-// LOGD_CERT and LOGD_KEY.
-func loadMirror(from config.From) (config.MirrorFile, error) {
-	env := cli.Env{Environ: from.Environ}
-	return config.LoadMirror(from, config.TLS{CAFile: env.Getenv("LOGD_CACERT"), CertFile: env.Getenv("LOGD_CERT"), KeyFile: env.Getenv("LOGD_KEY")})
-}
-
-// mirrorConfigKind returns the checks that the validate command uses for a mirror's configuration.
-func mirrorConfigKind() validate.Kind {
-	return validate.Kind{
-		Is:    config.IsMirror,
-		Typos: config.MirrorTypos,
-		Check: func(from config.From, files bool) error {
-			conf, err := loadMirror(from)
-			if err != nil {
-				return err
-			}
-			return mirror.Check(conf, files)
-		},
-		Settings: func(from config.From) ([]config.Setting, error) {
-			conf, err := loadMirror(from)
-			return conf.Settings(), err
-		},
-	}
-}
-
 func (f *mirrorFlags) load(n mirrorNeeds) (config.MirrorFile, error) {
 	mirrorConfigKind().WarnOfTypos(f.env)
 	conf, err := loadMirror(f.from)
@@ -157,4 +133,193 @@ func (f *mirrorFlags) action(n mirrorNeeds, do func(context.Context, *mirror.Mir
 		defer m.Close()
 		return do(ctx, m, args)
 	}
+}
+
+const sourceUsage = "`uuid` of the source, if it does not answer and the target has several"
+
+func mirrorStatusCommand() cli.Command {
+	return cli.Command{
+		Name:     "mirror status",
+		Synopsis: "Show how far the target is behind",
+		Long: `Compares the clusters topic by topic, with or without a running mirror. It exits with 1 if a
+topic is stopped, the source does not answer, or the target is more than -max-lag behind.`,
+		Examples: `mirror status -config mirror.hcl`,
+		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
+			format, peer := cli.FormatFlag(fs), fs.String("cluster", "", sourceUsage)
+			flags := bindMirror(fs, env, map[string]string{"mirror.max_lag": maxLagUsage})
+			return flags.action(needsTarget, func(ctx context.Context, m *mirror.Mirror, _ []string) error {
+				s, err := m.Status(ctx, *peer)
+				if err == nil {
+					err = writeMirror(env.Stdout, *format, &s)
+				}
+				if err == nil && len(s.Problems) > 0 {
+					return cli.ErrReported
+				}
+				return err
+			})
+		},
+	}
+}
+
+func mirrorPromoteCommand() cli.Command {
+	return cli.Command{
+		Name:     "mirror promote",
+		Synopsis: "End the mirror, and let the target take over",
+		Long: `Seals the mirror's topics in the source, so that it refuses producers, and copies the rest.
+The target then has every record that the source has acknowledged. It takes producers and
+consumers, and refuses mirrors from this source. You may repeat the command, but not undo it.
+
+If the source does not answer or a topic is stopped, the command prints for each topic the last
+offset copied and the last one seen in the source. It then promotes only with -force.`,
+		Examples: `mirror promote -config mirror.hcl
+mirror promote -to b1:8400 -force`,
+		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
+			format, peer := cli.FormatFlag(fs), fs.String("cluster", "", sourceUsage)
+			force := fs.Bool("force", false, "promote even if the target may lack records")
+			return bindMirror(fs, env, nil).action(needsTarget, func(ctx context.Context, m *mirror.Mirror, _ []string) error {
+				s, err := m.Promote(ctx, *peer, *force)
+				if errors.Is(err, mirror.ErrIncomplete) {
+					err = fmt.Errorf("%w\nWith -force, the target takes over with the records that it has", err)
+				} else if err != nil {
+					return err
+				}
+				return errors.Join(writeMirror(env.Stdout, *format, &s), err)
+			})
+		},
+	}
+}
+
+func mirrorSealCommand() cli.Command {
+	return cli.Command{
+		Name:     "mirror seal",
+		Synopsis: "Make the source refuse producers",
+		Long: `Seals the mirror's topics in the source, and shows which records the target lacks. Use it when
+a source comes back after 'logd mirror promote -force'.`,
+		Examples: `mirror seal -config mirror.hcl`,
+		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
+			format := cli.FormatFlag(fs)
+			return bindMirror(fs, env, nil).action(needsSource|needsTarget, func(ctx context.Context, m *mirror.Mirror, _ []string) error {
+				s, err := m.Seal(ctx)
+				if err != nil {
+					return err
+				}
+				return writeMirror(env.Stdout, *format, &s)
+			})
+		},
+	}
+}
+
+func mirrorUnsealCommand() cli.Command {
+	return cli.Command{
+		Name:     "mirror unseal",
+		Synopsis: "Make a sealed source accept producers again",
+		Long: `Cancels a promotion that has failed halfway. It needs only the source. If the target is
+promoted, both clusters take records afterwards, and their topics differ for good.`,
+		Examples: `mirror unseal -from a1:8400`,
+		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
+			format, peer := cli.FormatFlag(fs), fs.String("cluster", "", "`uuid` of the target, if the source is sealed for several")
+			return bindMirror(fs, env, nil).action(needsSource, func(ctx context.Context, m *mirror.Mirror, _ []string) error {
+				patterns, err := m.Unseal(ctx, *peer)
+				if err != nil {
+					return err
+				}
+				return format.Answer(env.Stdout, map[string]any{"patterns": patterns}, "==> Unsealed the topics "+strings.Join(patterns, " ")+"\n")
+			})
+		},
+	}
+}
+
+func mirrorSkipCommand() cli.Command {
+	return cli.Command{
+		Name:     "mirror skip",
+		Synopsis: "Skip records that the source dropped",
+		Args:     "<pattern>...",
+		Long: `A copy stops if the source has dropped records that the target lacks. The command resumes such
+copies at the source's lowest offset, and copies until the target has caught up. Offsets have no
+holes, so these copies lose their records before the gap; 'logd backup -topic' can save them
+first. On a terminal the command asks before it skips; elsewhere it needs -yes.`,
+		Examples: `mirror skip -config mirror.hcl orders`,
+		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
+			format, yes := cli.FormatFlag(fs), yesFlag(fs)
+			return bindMirror(fs, env, nil).action(needsSource|needsTarget, func(ctx context.Context, m *mirror.Mirror, args []string) error {
+				if len(args) == 0 {
+					return cli.Usagef("name at least one topic")
+				}
+				return skipGaps(env, *format, *yes, func(approve gapApproval) ([]mirror.SkipResult, error) { return m.Skip(ctx, args, approve) })
+			})
+		},
+	}
+}
+
+// gapApproval returns nil if the copies may skip those gaps.
+type gapApproval func([]mirror.SkipResult) error
+
+// skipGaps calls skip with the user's approval, and prints the result.
+func skipGaps(env cli.Env, format cli.Format, yes bool, skip func(gapApproval) ([]mirror.SkipResult, error)) error {
+	gaps, err := skip(func(gaps []mirror.SkipResult) error {
+		if yes {
+			return nil
+		}
+		if !env.Interactive {
+			return cli.Usagef("the copies would give up records that the source has dropped: confirm with -yes")
+		}
+		return confirm(env, format, gapsText(gaps), "skip")
+	})
+	if gaps == nil {
+		return err
+	}
+	text := "==> Skipped the gaps\n" // the question has listed them
+	if yes {
+		text = gapsText(gaps)
+	}
+	return errors.Join(format.Answer(env.Stdout, gaps, text), err)
+}
+
+func gapsText(gaps []mirror.SkipResult) string {
+	var b strings.Builder
+	for _, g := range gaps {
+		fmt.Fprintf(&b, "==> The copy of %s skips the offsets %d to %d, and gives up its %d older records\n", g.Topic, g.From, g.To-1, g.From-g.Lowest)
+	}
+	return b.String()
+}
+
+func writeMirror(w io.Writer, format cli.Format, s *mirror.Status) error {
+	if format == cli.JSON {
+		return cli.WriteJSON(w, s)
+	}
+	source, lacks := s.Source, fmt.Sprintf("%d records, %.1fs", s.LagRecords, s.LagSeconds)
+	if s.SourceSealed {
+		source += " (sealed)"
+	}
+	switch {
+	case s.IsDrained() && !s.IsComplete():
+		lacks = fmt.Sprintf("no new offset, and %d old records; the unchecked topics may have other records than the source", s.Dropped)
+	case s.IsComplete() && s.Dropped > 0:
+		lacks = fmt.Sprintf("no new record, but %d old ones that it has dropped or left out", s.Dropped)
+	case s.IsComplete():
+		lacks = "nothing that the source has acknowledged"
+	case !s.SourceAnswers:
+		lacks = fmt.Sprintf("%d records, and all that the source took after a mirror last saw it", s.LagRecords)
+	case !s.SourceSealed && s.State == string(mirror.Promoted):
+		lacks = fmt.Sprintf("%d records, and all that the source takes until logd mirror seal", s.LagRecords)
+	}
+	facts := []cli.Fact{
+		{Name: "Source", Value: source}, {Name: "Target", Value: s.Target},
+		{Name: "Topics", Value: strings.Join(s.Patterns, " ")}, {Name: "Lacks", Value: lacks},
+	}
+	if len(s.Unchecked) > 0 {
+		facts = append(facts, cli.Fact{Name: "Unchecked", Value: strings.Join(s.Unchecked, " ") + " (a cluster has dropped the last copied record)"})
+	}
+	for _, p := range s.Problems {
+		facts = append(facts, cli.Fact{Name: "Problem", Value: p})
+	}
+	rows := cli.NewRows("TOPIC", "STATE", "LAST-COPIED", "LAST-SEEN", "LAG", "AGE")
+	for _, t := range s.Topics {
+		c := t.Cells()
+		if !s.SourceAnswers {
+			c[5] = ""
+		}
+		rows.Add(c[0], c[1], c[2], c[3], c[4], c[5])
+	}
+	return errors.Join(cli.WriteFacts(w, "The target is "+s.State, facts), rows.Write(w))
 }

@@ -4,13 +4,14 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"io"
 	"math"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/cli/consume"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/record"
 )
@@ -30,7 +31,7 @@ queue list -topic orders -format json`,
 			format := cli.FormatFlag(fs)
 			topic := topicFlag(fs, "list only the queues of this `topic`")
 			return func(ctx context.Context, _ []string) error {
-				queues, err := connect.Queues(ctx, topic.String())
+				queues, err := connect.Queues(ctx, *topic)
 				if err != nil {
 					return err
 				}
@@ -74,26 +75,12 @@ queue create -topic orders -by-key -max-attempts 10 ledger`,
 				if err != nil {
 					return err
 				}
-				return c.createQueue(ctx, at, settings())
+				return c.showQueue(ctx, "Created queue", func(ctx context.Context, t *client.Topic) (*logv1.Queue, error) {
+					return consume.CreateQueue(ctx, t, c.Consumer, at, settings())
+				})
 			})
 		},
 	}
-}
-
-func (c *consumerCall) createQueue(ctx context.Context, at start, s *logv1.QueueSettings) error {
-	return c.showQueue(ctx, "Created queue", func(ctx context.Context, t *client.Topic) (*logv1.Queue, error) {
-		q := t.Queue(c.Name)
-		if _, err := q.Describe(ctx); err == nil {
-			return nil, fmt.Errorf("%s exists already; 'logd queue set' changes it", c.Consumer)
-		} else if apierr.ReasonOf(err) != apierr.ReasonQueueNotFound {
-			return nil, err
-		}
-		offset, err := at.resolveAtLeader(ctx, t)
-		if err != nil {
-			return nil, err
-		}
-		return q.EnsureAt(ctx, offset, s)
-	})
 }
 
 func queueSetCommand() cli.Command {
@@ -125,7 +112,7 @@ func settingsFlags(fs *flag.FlagSet) func() *logv1.QueueSettings {
 	inFlight := fs.Int("max-in-flight", 0, "`number` of records that may be with workers or wait for a retry, 1 to 10000.\nYou cannot lower it later. A new queue has 500")
 	byKey := fs.Bool("by-key", false, "hand out the records of a key one after the other; after a change of leader they wait for one lease")
 	given := func(name string, n int64) *uint32 {
-		if !isSet(fs, name) {
+		if !cli.IsSet(fs, name) {
 			return nil
 		}
 		return new(uint32(min(n, math.MaxUint32)))
@@ -136,7 +123,7 @@ func settingsFlags(fs *flag.FlagSet) func() *logv1.QueueSettings {
 			MaxAttempts: given("max-attempts", int64(*attempts)),
 			MaxInFlight: given("max-in-flight", int64(*inFlight)),
 		}
-		if isSet(fs, "by-key") {
+		if cli.IsSet(fs, "by-key") {
 			s.ByKey = byKey
 		}
 		return s
@@ -240,4 +227,61 @@ func (c *consumerCall) redrive(ctx context.Context, limit uint64) error {
 			dead.GetLowest(), dead.GetName())
 	}
 	return c.format.Answer(c.env.Stdout, redriveResult{consumerJSON{c.Topic, c.Name}, sent}, fmt.Sprintf("==> Dead letters sent back to queue %s: %d\n", c.title(), sent))
+}
+
+// The types for -format json.
+type (
+	queueJSON struct {
+		consumerJSON
+		FirstOpen uint64 `json:"first_open_offset"`
+		lagJSON
+		InFlight    uint32  `json:"in_flight"`
+		Waiting     uint32  `json:"waiting"`
+		Dead        uint64  `json:"dead"`
+		Skipped     uint64  `json:"skipped"`
+		Lease       float64 `json:"lease_seconds"`
+		MaxAttempts uint32  `json:"max_attempts"`
+		MaxInFlight uint32  `json:"max_in_flight"`
+		ByKey       bool    `json:"by_key"`
+		Paused      bool    `json:"paused"`
+	}
+	redriveResult struct {
+		consumerJSON
+		Sent uint64 `json:"sent"`
+	}
+)
+
+func newQueueJSON(q *logv1.Queue) queueJSON {
+	s := q.GetSettings()
+	return queueJSON{
+		consumerJSON: consumerJSON{q.GetTopic(), q.GetName()}, FirstOpen: q.GetFirstOpen(), lagJSON: newLagJSON(q.GetLag(), q.GetLagMs()),
+		InFlight: q.GetInFlight(), Waiting: q.GetWaiting(), Dead: q.GetDead(), Skipped: q.GetSkipped(),
+		Lease: float64(s.GetLeaseMs()) / 1000, MaxAttempts: s.GetMaxAttempts(), MaxInFlight: s.GetMaxInFlight(), ByKey: s.GetByKey(), Paused: s.GetPaused(),
+	}
+}
+
+func writeQueues(w io.Writer, format cli.Format, queues []*logv1.Queue) error {
+	header := []string{"TOPIC", "QUEUE", "LAG", "OLDEST", "IN FLIGHT", "WAITING", "DEAD", "PAUSED"}
+	return cli.WriteList(w, format, queues, newQueueJSON, header, func(s queueJSON) []any {
+		return []any{s.Topic, s.Name, s.Lag, s.oldest(), s.InFlight, s.Waiting, s.Dead, s.Paused}
+	})
+}
+
+func writeQueue(w io.Writer, format cli.Format, title string, q *logv1.Queue) error {
+	s := newQueueJSON(q)
+	if format == cli.JSON {
+		return cli.WriteJSON(w, s)
+	}
+	return cli.WriteFacts(w, title, []cli.Fact{
+		{Name: "Lag", Value: fmt.Sprintf("%d, from offset %d on", s.Lag, s.FirstOpen)},
+		{Name: "Oldest", Value: s.oldest()},
+		{Name: "In Flight", Value: fmt.Sprintf("%d of at most %d", s.InFlight, s.MaxInFlight)},
+		{Name: "Waiting Workers", Value: fmt.Sprint(s.Waiting)},
+		{Name: "Dead Letters", Value: fmt.Sprintf("%d so far, in topic %s", s.Dead, s.Topic+record.DeadSuffix)},
+		{Name: "Lost to Retention", Value: fmt.Sprint(s.Skipped)},
+		{Name: "Lease", Value: cli.AgeText(s.Lease)},
+		{Name: "Max Attempts", Value: fmt.Sprint(s.MaxAttempts)},
+		{Name: "By Key", Value: fmt.Sprint(s.ByKey)},
+		{Name: "Paused", Value: fmt.Sprint(s.Paused)},
+	})
 }

@@ -10,9 +10,7 @@ import (
 	"net"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
-	"testing/iotest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -284,17 +282,6 @@ func TestConsumeFollowsUntilInterrupted(t *testing.T) {
 	require.Empty(t, errs.String())
 }
 
-func TestReadLinesDropsAPartialLineAfterAReadError(t *testing.T) {
-	for end, want := range map[error][]string{io.EOF: {"whole", "amount=25"}, syscall.ECONNRESET: {"whole"}} {
-		lines := make(chan line, 3)
-		readLines(t.Context(), io.MultiReader(strings.NewReader("whole\namount=25"), iotest.ErrReader(end)), lines)
-		for _, text := range want {
-			require.Equal(t, line{text: []byte(text)}, <-lines)
-		}
-		require.ErrorIs(t, (<-lines).err, end)
-	}
-}
-
 // An interrupted consume fails, so that a script does not mistake partial output for all records. With -follow it
 // succeeds, since an interrupt is the normal way to end it.
 func TestAnInterruptedConsumeFailsUnlessItFollows(t *testing.T) {
@@ -307,4 +294,36 @@ func TestAnInterruptedConsumeFailsUnlessItFollows(t *testing.T) {
 		require.Equal(t, code, runMain(ctx, env, strings.Fields(line)), errs.String())
 		interrupt()
 	}
+}
+
+// laggingLog reports the offsets of a follower that has only the first record.
+type laggingLog struct {
+	*memlog.Log
+	hasLeader bool
+}
+
+func (laggingLog) GetOffsets(context.Context, *logv1.GetOffsetsRequest) (*logv1.GetOffsetsResponse, error) {
+	return &logv1.GetOffsetsResponse{Next: 1}, nil
+}
+
+func (l laggingLog) Consume(ctx context.Context, req *logv1.ConsumeRequest) (*logv1.ConsumeResponse, error) {
+	if !l.hasLeader || !req.GetLinearizable() {
+		return nil, apierr.Behind{Visible: 1}
+	}
+	return l.Log.Consume(ctx, req)
+}
+
+func TestOnlyALeaderPutsAnOffsetBeyondTheLog(t *testing.T) {
+	consumeFrom := func(offset string, hasLeader bool) result {
+		addr := serve(t, func(s *grpc.Server) { logv1.RegisterLogServer(s, laggingLog{memlog.Of("a", "b", "c", "d"), hasLeader}) })
+		return logd(t, "", "consume", "-address", addr, "-from", offset)
+	}
+	require.Equal(t, result{0, "c\nd\n", ""}, consumeFrom("2", true))
+	require.Equal(t, result{}, consumeFrom("4", true))
+	require.Contains(t, consumeFrom("5", true).stderr, "offset 5 is outside the log, which has [0, 4)")
+
+	got := consumeFrom("2", false)
+	require.Equal(t, 1, got.code)
+	require.Contains(t, got.stderr, "cannot tell whether offset 2 exists")
+	require.NotContains(t, got.stderr, "outside")
 }

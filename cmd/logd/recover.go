@@ -1,24 +1,19 @@
 package main
 
 import (
-	"bufio"
 	"cmp"
 	"context"
-	"encoding/json"
-	"errors"
 	"flag"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strings"
 
-	"github.com/google/uuid"
-
 	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/files"
-	"github.com/logd-io/logd/pkg/replica/datadir"
-	"github.com/logd-io/logd/pkg/replica/offline"
+	"github.com/logd-io/logd/internal/cli/inspect"
+	"github.com/logd-io/logd/internal/cli/recovery"
+	"github.com/logd-io/logd/pkg/bootstrap"
+	"github.com/logd-io/logd/pkg/vfs"
 )
 
 func recoverCommand() cli.Command {
@@ -52,7 +47,7 @@ recover -compare /mnt/node2/data /var/lib/logd/data
 recover -compare n2.json /var/lib/logd/data
 recover -yes /var/lib/logd/data`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
-			yes := fs.Bool("yes", false, "do not ask for confirmation")
+			yes := yesFlag(fs)
 			dryRun := fs.Bool("dry-run", false, "show what the command would do, but change nothing")
 			damaged := fs.Bool("accept-damage", false, "continue although data is damaged or missing: its records are lost, and new nodes cannot catch up past it")
 			format := cli.FormatFlag(fs)
@@ -62,12 +57,13 @@ recover -yes /var/lib/logd/data`,
 				if *format == cli.JSON && !*yes && !*dryRun {
 					return cli.Usagef("-format json cannot ask for confirmation: add -dry-run or -yes")
 				}
-				o, err := openOffline(args)
-				if err != nil {
-					return err
-				}
-				r := rebuild{env: env, dir: args[0], o: o, yes: *yes, dryRun: *dryRun, acceptsDamage: *damaged, format: *format}
-				return errors.Join(r.run(ctx, others), o.Close())
+				return withStoppedNode(args, func(o *inspect.Node) error {
+					plan, err := recovery.NewPlan(o, recovery.Options{Compare: others, AcceptCorruption: *damaged || *dryRun, Meter: entryMeter(ctx, env, "verifying")})
+					if err != nil {
+						return err
+					}
+					return rebuild(env, o, plan, *yes, *dryRun, *format)
+				})
 			}
 		},
 	}
@@ -79,198 +75,56 @@ type listFlag []string
 func (l *listFlag) String() string     { return strings.Join(*l, ", ") }
 func (l *listFlag) Set(s string) error { *l = append(*l, s); return nil }
 
-type rebuild struct {
-	env         cli.Env
-	dir         string
-	o           *offline.Node
-	yes, dryRun bool
-	format      cli.Format
-
-	acceptsDamage bool
+type rebuildResult struct {
+	Survivors []recovery.Survivor `json:"survivors"` // this node first
+	NodeID    string              `json:"node_id"`
+	ClusterID string              `json:"cluster_id"` // new
+	FormerID  string              `json:"former_cluster_id"`
+	Rebuilt   bool                `json:"recovered"` // false: with -dry-run
 }
 
-// The types for -format json.
-type (
-	rebuildResult struct {
-		Survivors []survivorJSON `json:"survivors"` // this node first
-		NodeID    string         `json:"node_id"`
-		ClusterID string         `json:"cluster_id"` // new
-		FormerID  string         `json:"former_cluster_id"`
-		Rebuilt   bool           `json:"recovered"` // false: with -dry-run
-	}
-	survivorJSON struct {
-		NodeID      string `json:"node_id"`
-		DataDir     string `json:"data_dir"`
-		ClusterID   string `json:"cluster_id"`
-		LastTerm    uint64 `json:"last_term"`
-		LastIndex   uint64 `json:"last_index"`
-		CommitKnown uint64 `json:"commit_known_index"`
-		NextOffset  uint64 `json:"next_offset"` // the next offset of the topic "default"
-		Position    uint64 `json:"position"`
-		Says        string `json:"says"` // "has the most", "of another cluster", "diverged", "damaged: <why>" or ""
-	}
-)
-
-func (r *rebuild) run(ctx context.Context, compare []string) error {
-	others, err := readSurvivors(ctx, r.env, compare)
-	if err != nil {
-		return err
-	}
-	plan, err := r.o.PlanRebuild(uuid.NewString())
-	if err != nil {
-		return err
-	}
-	self, err := examine(ctx, r.env, r.dir, r.o)
-	if err != nil {
-		return err
-	}
-	if damage := self.NextStart.Refused; damage != "" && !r.dryRun && !r.acceptsDamage {
-		return fmt.Errorf("nothing was changed: %s. The new cluster would have no other copy, so compare the other survivors with -dry-run -compare, or see -accept-damage", damage)
-	}
-	found, behind := compareSurvivors(plan, self, others)
-	shown := rebuildResult{found, plan.NodeID, plan.Cluster, plan.Former, !r.dryRun}
-	if r.format == cli.JSON {
-		if !r.dryRun {
-			if err := r.o.Rebuild(plan); err != nil {
-				return err
-			}
-		}
-		return cli.WriteJSON(r.env.Stdout, shown)
-	}
-	if err := r.show(plan, found); err != nil {
-		return err
-	}
-	if r.dryRun {
-		return nil
-	}
-	if !r.yes {
-		warning := ""
-		if behind {
-			warning = "\nAnother survivor has more data than this one, or may have. "
-		}
-		if err := confirm(r.env, r.format, warning, plan.NodeID); err != nil {
+func rebuild(env cli.Env, o *inspect.Node, plan *recovery.Plan, yes, dryRun bool, format cli.Format) error {
+	if format == cli.Table {
+		if err := writeRebuildPlan(env.Stdout, plan); err != nil {
 			return err
 		}
 	}
-	if err := r.o.Rebuild(plan); err != nil {
+	result := rebuildResult{plan.Survivors, plan.NodeID, plan.Cluster, plan.Former, !dryRun}
+	if dryRun {
+		return format.Answer(env.Stdout, result, "")
+	}
+	if !yes {
+		warning := ""
+		if plan.IsBehind {
+			warning = "\nAnother survivor has more data than this one, or may have. "
+		}
+		if err := confirm(env, format, warning, plan.NodeID); err != nil {
+			return err
+		}
+	}
+	if err := o.Rebuild(plan.Task); err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(r.env.Stdout, "==> Recovered: %s is cluster %s now.\n"+
+	return format.Answer(env.Stdout, result, fmt.Sprintf("==> Recovered: %s is cluster %s now.\n"+
 		"    Start it. Move the data directories of the other nodes aside, and keep them until these nodes vote.\n%s    Then restart the proxies.\n",
-		plan.NodeID, plan.Cluster, joinAdvice)
-	return err
+		plan.NodeID, plan.Cluster, joinAdvice))
 }
 
-// joinAdvice explains how to add nodes to a single-node cluster. Empty nodes that still have bootstrap_expect could
-// find each other first, and bootstrap a second cluster.
-const joinAdvice = "    Remove bootstrap_expect from the other nodes, or they may begin a second cluster. Start them empty: they join this one.\n"
-
-// readSurvivors reads the descriptions of the other survivors.
-func readSurvivors(ctx context.Context, env cli.Env, compare []string) (others []inspection, err error) {
-	for _, path := range compare {
-		info, err := os.Stat(path)
-		if err != nil {
-			return nil, err
-		}
-		var d inspection
-		if info.IsDir() {
-			d, err = readSurvivor(ctx, env, path)
-		} else {
-			var b []byte
-			if b, err = os.ReadFile(path); err == nil {
-				b, err = files.UTF8(b)
-			}
-			if err == nil {
-				err = json.Unmarshal(b, &d)
-			}
-			if err == nil && d.DataDir == "" {
-				err = errors.New("it is not the output of 'logd inspect list -format json'")
-			}
-		}
-		if err != nil {
-			return nil, fmt.Errorf("-compare %s: %w", path, err)
-		}
-		others = append(others, d)
-	}
-	return others, nil
-}
-
-func readSurvivor(ctx context.Context, env cli.Env, dir string) (inspection, error) {
-	o, err := openOffline([]string{dir})
-	if err != nil {
-		return inspection{}, err
-	}
-	d, err := examine(ctx, env, dir, o)
-	return d, errors.Join(err, o.Close())
-}
-
-// examine reads a survivor's whole log, and returns its listing. NextStart.Refused also names damaged entries and
-// missing data that would not stop a start.
-func examine(ctx context.Context, env cli.Env, dir string, o *offline.Node) (inspection, error) {
-	v, err := verify(ctx, env, o)
-	if err != nil {
-		return inspection{}, err
-	}
-	d := newInspection(dir, o, v.Next)
-	if f, ok := o.DamagedEntry(v); ok && d.NextStart.Refused == "" {
-		d.NextStart.Refused = fmt.Sprintf("entry %d cannot be read (%s: %s)", f.Index, f.Path, f.What)
-	}
-	d.NextStart.Refused = cmp.Or(d.NextStart.Refused, v.RebuildRisk)
-	return d, nil
-}
-
-// compareSurvivors describes the data of each survivor, beginning with this node. The bool is true if another survivor
-// may have more data, or is intact and has as much data while this node is damaged. An intact survivor is labelled
-// "has the most" only if no damaged survivor may have a longer log.
-func compareSurvivors(plan *datadir.Task, self inspection, others []inspection) (found []survivorJSON, behind bool) {
-	best, hasUnknown := self, false
-	for _, d := range others {
-		if d.Diverged != "" || d.Cluster != plan.Former {
-			continue
-		}
-		isIntact := d.NextStart.Refused == ""
-		hasUnknown = hasUnknown || !isIntact && d.NextStart.Last == 0 // its log does not open
-		if isMoreComplete(&d, &best) || isIntact && best.NextStart.Refused != "" && !isMoreComplete(&best, &d) {
-			best, behind = d, true
-		}
-	}
-	for i, d := range append([]inspection{self}, others...) {
-		label := ""
-		switch {
-		case d.NextStart.Refused != "":
-			label = "damaged: " + d.NextStart.Refused
-		case d.Diverged != "":
-			label = "diverged"
-		case d.Cluster != plan.Former && i > 0:
-			label = "of another cluster"
-		case d.DataDir == best.DataDir && d.NodeID == best.NodeID && !hasUnknown:
-			label = "has the most"
-		}
-		n := d.NextStart
-		position := max(uint64(n.NextPosition), n.Next) // the listing of a version without topics has only the offset
-		found = append(found, survivorJSON{d.NodeID, d.DataDir, d.Cluster, n.LastTerm, n.Last, n.CommitKnown, n.Next, position, label})
-	}
-	return found, behind || hasUnknown
-}
-
-// show prints the survivors and what the command would do.
-func (r *rebuild) show(plan *datadir.Task, found []survivorJSON) error {
-	hasTopics := slices.ContainsFunc(found, func(s survivorJSON) bool { return s.Position != s.NextOffset })
+// writeRebuildPlan prints the survivors and what the command would do.
+func writeRebuildPlan(w io.Writer, plan *recovery.Plan) error {
+	hasTopics := slices.ContainsFunc(plan.Survivors, func(s recovery.Survivor) bool { return s.Position != s.NextOffset })
 	rows := cli.NewRows("SURVIVOR", "CLUSTER", "LAST TERM", "LAST INDEX", "COMMIT KNOWN", nextColumn(hasTopics), "")
-	for i, s := range found {
-		name := s.NodeID
-		if name == "" {
-			name = s.DataDir
-		}
+	for i, s := range plan.Survivors {
+		name := cmp.Or(s.NodeID, s.DataDir)
 		if i == 0 {
 			name += " (this one)"
 		}
 		rows.Add(name, s.ClusterID, s.LastTerm, s.LastIndex, s.CommitKnown, s.Position, s.Says)
 	}
-	if err := rows.Write(r.env.Stdout); err != nil {
+	if err := rows.Write(w); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(r.env.Stdout, `
+	_, err := fmt.Fprintf(w, `
 %s becomes the only voter of cluster %s,
 by appending entries %d and %d of term %d to its log. All of its entries count as
 committed from then on. Records that other nodes acknowledged and this one
@@ -280,31 +134,50 @@ must not start on their data again.
 	return err
 }
 
-// isMoreComplete returns whether a's log is more complete than b's, as Raft compares logs.
-func isMoreComplete(a, b *inspection) bool {
-	x, y := a.NextStart, b.NextStart
-	return x.LastTerm > y.LastTerm || x.LastTerm == y.LastTerm && x.Last > y.Last
+func bootstrapForgetCommand() cli.Command {
+	return cli.Command{
+		Name:     "bootstrap forget",
+		Synopsis: "Abandon a bootstrap that never finished",
+		Args:     "<data dir>",
+		Long: `Nodes that begin a cluster make a promise to it, once. If one of them is lost before the
+cluster begins, the others wait forever; 'logd members -admin' shows that. Then stop all of
+them, run this command on each, and start them again, so that they begin another cluster.
+
+The command works on a stopped node without Raft state, and makes it a new node with a new
+id, so that two clusters never count on the same node. If the node has state, it is in a
+cluster, and the command changes nothing.
+
+First make sure that no node of the promise has begun that cluster. Otherwise you get a
+second cluster beside it.`,
+		Examples: "bootstrap forget /var/lib/logd/data",
+		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
+			yes := yesFlag(fs)
+			format := cli.FormatFlag(fs)
+			return func(_ context.Context, args []string) error {
+				if *format == cli.JSON && !*yes {
+					return cli.Usagef("-format json cannot ask for confirmation: add -yes")
+				}
+				return withStoppedNode(args, func(o *inspect.Node) error { return forget(env, o, *yes, *format) })
+			}
+		},
+	}
 }
 
-// confirm makes the user type id, such as a node's id or a topic's name, before a change that cannot be undone.
-// It prints the warning before the question. Both go to stderr if stdout is for JSON.
-func confirm(env cli.Env, format cli.Format, warning, id string) error {
-	w := env.Stdout
-	if format == cli.JSON {
-		w = env.Stderr
-	}
-	fmt.Fprintf(w, "%s\nType %s to continue: ", warning, id)
-	line, err := bufio.NewReader(env.Stdin).ReadString('\n')
-	if strings.TrimSpace(line) != id {
-		return errors.Join(errors.New("nothing was changed: the answer did not match (-yes skips the question)"), ignoreEOF(err))
-	}
-	return nil
+type forgetResult struct {
+	Cluster string   `json:"cluster_id"`
+	Servers []string `json:"servers"` // the node ids in the promise, including this node's old one
 }
 
-// ignoreEOF returns nil if err is io.EOF, and otherwise err.
-func ignoreEOF(err error) error {
-	if errors.Is(err, io.EOF) {
-		return nil
+func forget(env cli.Env, o *inspect.Node, yes bool, format cli.Format) error {
+	p, err := recovery.Forget(vfs.OS{}, o, func(p bootstrap.Promise) error {
+		if yes {
+			return nil
+		}
+		return confirm(env, format, fmt.Sprintf("This forgets the promise to %s.", p), p.Cluster)
+	})
+	if err != nil {
+		return err
 	}
-	return err
+	return format.Answer(env.Stdout, forgetResult{p.Cluster, p.Servers},
+		fmt.Sprintf("==> Forgot cluster %s. This is a new node now; do the same on the other nodes of %s.\n", p.Cluster, strings.Join(p.Servers, ", ")))
 }

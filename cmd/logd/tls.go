@@ -1,17 +1,18 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
+	"io"
 	"net"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"time"
 
 	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/pkg/membership"
+	"github.com/logd-io/logd/internal/cli/provision"
 	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/pkg/vfs"
 )
@@ -110,7 +111,7 @@ tls cert create -role client -name alice`,
 					}
 					name := strings.TrimSuffix(host, ".")
 					dns = append(dns, name)
-					return checkDNSName(name)
+					return provision.CheckDNSName(name)
 				})
 			})
 			fs.Func("ip", "IP `address` of the holder, for clients that check it; repeatable", func(s string) error {
@@ -163,31 +164,135 @@ func eachHost(list string, add func(host string) error) error {
 	return nil
 }
 
-// dnsName matches a DNS name for a certificate: labels separated by dots. The first label may be the wildcard *.
-var dnsName = regexp.MustCompile(`^(\*\.)?[A-Za-z0-9_]([A-Za-z0-9_-]*[A-Za-z0-9_])?(\.[A-Za-z0-9_]([A-Za-z0-9_-]*[A-Za-z0-9_])?)*$`)
-
-// checkDNSName refuses a name that no client would ever match.
-func checkDNSName(name string) error {
-	if _, _, err := net.SplitHostPort(name); err == nil || strings.Contains(name, "/") {
-		return fmt.Errorf("%q: write only the host, without a port or a scheme", name)
-	}
-	if !dnsName.MatchString(name) {
-		return fmt.Errorf("%q is not a DNS name", name)
-	}
-	return nil
+// certJSON is a certificate in the output of tls show -format json.
+type certJSON struct {
+	Kind           string    `json:"kind"` // certificate, CA
+	Subject        string    `json:"subject"`
+	Issuer         string    `json:"issuer"`
+	Serial         string    `json:"serial"`
+	Cluster        string    `json:"cluster"`
+	Role           string    `json:"role,omitempty"`
+	Name           string    `json:"name,omitempty"`
+	DNS            []string  `json:"dns,omitempty"`
+	IPs            []string  `json:"ips,omitempty"`
+	NotBefore      time.Time `json:"not_before"`
+	NotAfter       time.Time `json:"not_after"`
+	IsExpiringSoon bool      `json:"ends_soon"`
+	Uses           []string  `json:"uses"`
+	Problems       []string  `json:"problems"` // why peers would refuse it
 }
 
-func keygenCommand() cli.Command {
+func tlsShowCommand() cli.Command {
 	return cli.Command{
-		Name:     "keygen",
-		Synopsis: "Make a gossip key",
-		Long:     "Prints a new random key for gossip_key or a gossip_key_file.",
-		Examples: "keygen >gossip.key",
-		Setup: func(_ *flag.FlagSet, env cli.Env) cli.Action {
-			return func(context.Context, []string) error {
-				_, err := fmt.Fprintln(env.Stdout, membership.GenerateKey())
-				return err
+		Name:     "tls show",
+		Synopsis: "Show certificates and their problems",
+		Args:     "<file>",
+		Long: `Shows each certificate in a PEM file: its holder, cluster and role, how long it is valid, and
+what it can be used for. If peers would refuse it, the command shows why. With -ca, it also
+checks the certificate against the CAs of the peers. It exits with 1 if a certificate has a
+problem.`,
+		Examples: "tls show -ca ca.pem node1.pem",
+		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
+			ca := fs.String("ca", "", "`file` with the CAs of the peers. Default: not checked")
+			var roles cli.SPIFFERoles
+			roles.Flag(fs, env)
+			format := cli.FormatFlag(fs)
+			return func(_ context.Context, args []string) error {
+				if len(args) != 1 {
+					return cli.Usagef("give exactly one file")
+				}
+				mapping, err := roles.Mapping()
+				if err != nil {
+					return err
+				}
+				return tlsShow(env.Stdout, args[0], *ca, mapping, *format)
 			}
 		},
 	}
+}
+
+func tlsShow(w io.Writer, file, ca string, mapping tlsconf.Mapping, format cli.Format) error {
+	now := time.Now()
+	reports, err := mapping.Inspect(file, ca, now)
+	if err != nil {
+		return err
+	}
+	shown := make([]certJSON, len(reports))
+	hasProblems := false
+	for i, r := range reports {
+		shown[i] = newCertJSON(r, now)
+		hasProblems = hasProblems || len(r.Problems) > 0
+	}
+	if format == cli.JSON {
+		err = cli.WriteJSON(w, shown)
+	} else {
+		for _, s := range shown {
+			if err = s.write(w, ca != "", now); err != nil {
+				break
+			}
+		}
+	}
+	if err == nil && hasProblems {
+		err = cli.ErrReported
+	}
+	return err
+}
+
+func newCertJSON(r tlsconf.Report, now time.Time) certJSON {
+	c := r.Cert
+	s := certJSON{
+		Kind: "certificate", Subject: c.Subject.String(), Issuer: c.Issuer.String(), Serial: c.SerialNumber.Text(16),
+		Cluster: r.Identity.Cluster, Role: string(r.Identity.Role), Name: r.Identity.Name, DNS: c.DNSNames,
+		NotBefore: c.NotBefore.UTC(), NotAfter: c.NotAfter.UTC(), IsExpiringSoon: tlsconf.IsExpiringSoon(c, now),
+		Uses: []string{}, Problems: append([]string{}, r.Problems...),
+	}
+	for _, ip := range c.IPAddresses {
+		s.IPs = append(s.IPs, ip.String())
+	}
+	if r.CA {
+		s.Kind = "CA"
+		s.Uses = append(s.Uses, "sign certificates; each process that should trust them needs this CA in its ca_file")
+		return s
+	}
+	s.Uses = append(s.Uses, r.Identity.Role.Uses()...)
+	return s
+}
+
+// write prints the certificate for people.
+func (s certJSON) write(w io.Writer, checked bool, now time.Time) error {
+	var b strings.Builder
+	line := func(name, value string) {
+		if value != "" {
+			fmt.Fprintf(&b, "%14s: %s\n", name, value)
+		}
+	}
+	fmt.Fprintf(&b, "==> %s %q\n", s.Kind, s.Subject)
+	line("Role", s.Role)
+	line("Name", s.Name)
+	line("Cluster", cmp.Or(s.Cluster, "any: it names none"))
+	line("DNS names", strings.Join(s.DNS, ", "))
+	line("IP addresses", strings.Join(s.IPs, ", "))
+	line("Issued by", s.Issuer)
+	line("Serial number", s.Serial)
+	line("Valid from", s.NotBefore.Format(time.RFC3339))
+	until := s.NotAfter.Format(time.RFC3339) + " (" + tlsconf.TimeLeft(s.NotAfter, now) + ")"
+	if s.IsExpiringSoon {
+		until += "; replace it soon"
+	}
+	line("Valid until", until)
+	for _, use := range s.Uses {
+		line("Good to", use)
+	}
+	for _, p := range s.Problems {
+		line("REFUSED", p)
+	}
+	switch {
+	case len(s.Problems) > 0:
+	case checked:
+		line("Peers", "take it")
+	default:
+		line("Peers", "accept it if they have its CA (check that with -ca <file>)")
+	}
+	_, err := io.WriteString(w, b.String())
+	return err
 }

@@ -1,13 +1,19 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
+	"io"
+	"slices"
+	"time"
 
 	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/rpc/apiconf"
 	"github.com/logd-io/logd/internal/syntax"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/record"
 )
@@ -50,8 +56,6 @@ func topicDescribeCommand() cli.Command {
 	}
 }
 
-const retainAgeUsage = "`duration` for which the topic keeps records, like 168h; 0: use the cluster's retention"
-
 func topicCreateCommand() cli.Command {
 	return cli.Command{
 		Name:     "topic create",
@@ -66,10 +70,7 @@ you cannot go back to a version without them.`,
 		Examples: `topic create orders
 topic create -address node1:8400 -retain-age 168h audit`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
-			age := fs.Duration("retain-age", 0, retainAgeUsage+". Default: 0")
-			return topicFlags(fs, env, cli.Sidecar).show("Created topic", func(t *client.Topic, ctx context.Context) (*logv1.Topic, error) {
-				return t.Create(ctx, *age)
-			})
+			return topicFlags(fs, env, cli.Sidecar).show("Created topic", cli.BindTopicConfig(fs, true).Create)
 		},
 	}
 }
@@ -85,13 +86,35 @@ can fill the disk. It needs the -address of any node, and a certificate of role 
 		Examples: `topic set -retain-age 24h orders
 topic set -retain-age 0 orders`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
-			age := fs.Duration("retain-age", 0, retainAgeUsage)
-			return topicFlags(fs, env, cli.Node).show("Changed topic", func(t *client.Topic, ctx context.Context) (*logv1.Topic, error) {
-				if !isSet(fs, "retain-age") {
-					return nil, cli.Usagef("give the setting to change: -retain-age")
+			return topicFlags(fs, env, cli.Node).show("Changed topic", cli.BindTopicConfig(fs, false).Update)
+		},
+	}
+}
+
+func topicStartCommand() cli.Command {
+	return cli.Command{
+		Name:     "topic start",
+		Synopsis: "Start an empty topic at an offset",
+		Args:     "<topic>",
+		Long: `Gives the next record of an empty topic that offset, and creates the topic if it is missing.
+Offsets only move forwards. It needs the -address of any node, and a certificate of role admin.`,
+		Examples: `topic start -offset 1000000 orders`,
+		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
+			c := topicFlags(fs, env, cli.Node)
+			offset := fs.Uint64("offset", 0, "`offset` of the next record")
+			return func(ctx context.Context, args []string) error {
+				if len(args) != 1 || !cli.IsSet(fs, "offset") {
+					return cli.Usagef("give -offset, and name exactly one topic")
 				}
-				return t.SetRetention(ctx, *age)
-			})
+				err := c.connect.ToLeader(ctx, func(ctx context.Context, leader *client.Client) error {
+					_, err := nodev1.NewMirrorClient(leader.Conn()).StartTopic(ctx, &nodev1.StartTopicRequest{Topic: args[0], Offset: *offset})
+					return err
+				})
+				if err != nil {
+					return err
+				}
+				return c.format.Answer(env.Stdout, map[string]any{"name": args[0], "next": *offset}, fmt.Sprintf("==> Started topic %s at offset %d\n", args[0], *offset))
+			}
 		},
 	}
 }
@@ -111,7 +134,7 @@ older records. The command names the topic that holds the most.`,
 topic delete -yes -format json orders`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			c := topicFlags(fs, env, cli.Node)
-			yes := fs.Bool("yes", false, "do not ask for confirmation")
+			yes := yesFlag(fs)
 			return func(ctx context.Context, args []string) error {
 				return c.delete(ctx, args, env.Interactive && !*yes)
 			}
@@ -189,31 +212,60 @@ func (c topicCall) delete(ctx context.Context, args []string, ask bool) error {
 	return c.format.Answer(c.env.Stdout, out, text)
 }
 
-// topicName is the value of -topic. It is empty only if the flag is absent: Set refuses an empty value, so that an
-// unset variable in a script does not send records to another topic.
-type topicName string
-
-func topicFlag(fs *flag.FlagSet, usage string) *topicName {
-	name := new(topicName)
-	fs.Var(name, "topic", usage)
-	return name
-}
-
-// defaultTopicUsage ends the usage of -topic for commands that talk to a proxy.
-const defaultTopicUsage = `. Default: "default", or the topic of the proxy's listener`
-
-func (n *topicName) String() string { return string(*n) }
-
-// Set implements flag.Value.
-func (n *topicName) Set(s string) error {
-	*n = topicName(s)
-	return record.CheckTopic(s)
-}
-
-// on returns c's handle for the named topic, or for the server's default topic if the name is empty.
-func (n *topicName) on(c *client.Client) *client.Topic {
-	if *n == "" {
-		return c.Log()
+// The types for -format json.
+type (
+	topicJSON struct {
+		Name      string    `json:"name"`
+		ID        uint64    `json:"id"`
+		Lowest    uint64    `json:"lowest_offset"`
+		Next      uint64    `json:"next_offset"`
+		Bytes     uint64    `json:"bytes"`
+		Held      uint64    `json:"held_bytes"`
+		LastWrite time.Time `json:"last_write,omitzero"`
+		cli.TopicConfig
 	}
-	return c.Topic(string(*n))
+	deleteTopicResult struct {
+		Name      string     `json:"name"`
+		ID        uint64     `json:"id"`
+		HoldsMost *topicJSON `json:"holds_most"` // null: no topic holds any space
+		consumerNames
+	}
+)
+
+func newTopicJSON(t *logv1.Topic) *topicJSON {
+	s := &topicJSON{
+		Name: t.GetName(), ID: t.GetId(), Lowest: t.GetLowest(), Next: t.GetNext(),
+		Bytes: t.GetBytes(), Held: t.GetHeldBytes(), TopicConfig: cli.NewTopicConfig(apiconf.FromTopic(t)),
+	}
+	if t.GetLastWrite() != 0 {
+		s.LastWrite = time.Unix(0, t.GetLastWrite()).UTC()
+	}
+	return s
+}
+
+func (s *topicJSON) lastWrite() string {
+	if s.LastWrite.IsZero() {
+		return ""
+	}
+	return s.LastWrite.Format(time.RFC3339)
+}
+
+func writeTopics(w io.Writer, format cli.Format, topics []*logv1.Topic) error {
+	header := []string{"TOPIC", "LOWEST", "NEXT", "SIZE", "HOLDS", "RETAIN", "LAST WRITE"}
+	return cli.WriteList(w, format, topics, newTopicJSON, header, func(s *topicJSON) []any {
+		return []any{s.Name, s.Lowest, s.Next, syntax.CompactSize(s.Bytes), syntax.CompactSize(s.Held), cli.AgeText(s.Retain), s.lastWrite()}
+	})
+}
+
+func writeTopic(w io.Writer, format cli.Format, title string, t *logv1.Topic) error {
+	s := newTopicJSON(t)
+	if format == cli.JSON {
+		return cli.WriteJSON(w, s)
+	}
+	return cli.WriteFacts(w, title+" "+s.Name, slices.Concat([]cli.Fact{
+		{Name: "ID", Value: fmt.Sprint(s.ID)},
+		{Name: "Offsets", Value: fmt.Sprintf("[%d, %d)", s.Lowest, s.Next)},
+		{Name: "Size", Value: syntax.CompactSize(s.Bytes)},
+		{Name: "Holds", Value: syntax.CompactSize(s.Held) + " of each node's disk"},
+	}, s.Facts(), []cli.Fact{{Name: "Last Write", Value: cmp.Or(s.lastWrite(), "-")}}))
 }

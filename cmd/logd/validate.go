@@ -6,10 +6,38 @@ import (
 	"path/filepath"
 
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/internal/cli/validate"
 	"github.com/logd-io/logd/pkg/agent"
+	"github.com/logd-io/logd/pkg/mirror"
 	"github.com/logd-io/logd/pkg/replica/datadir"
 )
+
+// mirrorConfigKind returns the checks that the validate command uses for a mirror's configuration.
+func mirrorConfigKind() validate.Kind {
+	return validate.Kind{
+		Is:    config.IsMirror,
+		Typos: config.MirrorTypos,
+		Check: func(from config.From, files bool) error {
+			conf, err := loadMirror(from)
+			if err != nil {
+				return err
+			}
+			return mirror.Check(conf, files)
+		},
+		Settings: func(from config.From) ([]config.Setting, error) {
+			conf, err := loadMirror(from)
+			return conf.Settings(), err
+		},
+	}
+}
+
+// loadMirror loads a mirror's configuration. A cluster without TLS settings uses the files named by LOGD_CACERT,
+// LOGD_CERT and LOGD_KEY.
+func loadMirror(from config.From) (config.MirrorFile, error) {
+	env := cli.Env{Environ: from.Environ}
+	return config.LoadMirror(from, config.TLS{CAFile: env.Getenv("LOGD_CACERT"), CertFile: env.Getenv("LOGD_CERT"), KeyFile: env.Getenv("LOGD_KEY")})
+}
 
 // nodeConfigKind returns the help text and the checks that the validate command uses for a node's configuration.
 func nodeConfigKind() validate.Kind {

@@ -8,8 +8,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/cli/worker"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/devcluster/clustertest"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/test/promises"
 )
 
 func TestWork(t *testing.T) {
@@ -101,4 +104,11 @@ func TestWorkChecksItsCommandBeforeItReceives(t *testing.T) {
 		require.NoError(t, os.WriteFile(job, []byte(script), 0o700))
 		require.Contains(t, s.exitsWith(1, "work -topic t -queue q", job).stderr, want)
 	}
+}
+
+// The commands that logd work runs rely on these variables and the form of their values: see docs/promises.md.
+func TestReleasedWorkEnvironment(t *testing.T) {
+	r := &logv1.Record{Offset: 7, Timestamp: 1, Key: []byte("k"), Headers: []*logv1.Header{{Key: "h", Value: []byte("v")}}}
+	d := &logv1.Delivery{Record: r, Attempt: 2, Receipt: "receipt"}
+	promises.RequireKept(t, "work-environment", worker.RecordEnviron(nil, record.Consumer{Topic: "orders", Name: "mail"}, d))
 }

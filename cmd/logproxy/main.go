@@ -28,12 +28,12 @@ func commands(build telemetry.Build) []cli.Command {
 		agentCommand(build),
 		waitCommand(),
 		statusCommand(),
-		monitorCommand(),
+		cli.MonitorCommand("proxy", adminFlags),
 		cli.ReloadCommand("proxy", "gossip.retry_join, log_level, the rates of limits\nand the certificates", adminFlags),
 		cli.DebugCommand("logproxy", build.Version, "proxy", adminFlags),
 		drainCommand(),
 		validate.Command(proxyConfigKind()),
 		cli.CompletionCommand("logproxy"),
-		versionCommand(build),
+		cli.VersionCommand("logproxy", build, "version"),
 	}
 }

@@ -323,6 +323,12 @@ func Parse(fs *flag.FlagSet, args []string) ([]string, error) {
 	}
 }
 
+// IsSet returns whether the command line contains a flag.
+func IsSet(fs *flag.FlagSet, name string) (found bool) {
+	fs.Visit(func(f *flag.Flag) { found = found || f.Name == name })
+	return found
+}
+
 func (a *adapter) exit(err error) int {
 	var usage *UsageError
 	var fatal *FatalError

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"crypto/tls"
 	"errors"
 	"flag"
@@ -112,6 +113,26 @@ func (c *Connect) dial(address string, opts ...grpc.DialOption) (*client.Client,
 		return nil, err
 	}
 	return client.Dial(address, conf, append(opts, grpc.WithStreamInterceptor(responseTimeoutInterceptor(c.Timeout)))...)
+}
+
+// Call runs the callback with a new client for the server at c.Address, for at most c.Timeout.
+func Call[T any](ctx context.Context, c *Connect, call func(context.Context, *client.Client) (T, error)) (result T, err error) {
+	server, err := c.Dial()
+	if err != nil {
+		return result, err
+	}
+	defer server.Close()
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
+	defer cancel()
+	return call(ctx, server)
+}
+
+// Topic returns c's handle for the named topic, or for the server's default topic if the name is empty.
+func Topic(c *client.Client, name string) *client.Topic {
+	if name == "" {
+		return c.Log()
+	}
+	return c.Topic(name)
 }
 
 // Explain returns err in words that help the user to act, if it is the error of a call.

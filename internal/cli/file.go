@@ -2,6 +2,7 @@ package cli
 
 import (
 	"io"
+	"os"
 
 	"github.com/logd-io/logd/internal/files"
 )
@@ -16,4 +17,12 @@ func MakeFile(env Env, file string, write func(io.Writer) error) error {
 		return write(env.Stdout)
 	}
 	return files.Create(file, 0o600, write)
+}
+
+// OpenInput opens a file, or stdin if its name is "-".
+func OpenInput(env Env, file string) (io.ReadCloser, error) {
+	if file == "-" {
+		return io.NopCloser(env.Stdin), nil
+	}
+	return os.Open(file)
 }

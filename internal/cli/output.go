@@ -7,6 +7,7 @@ import (
 	"io"
 	"strings"
 	"text/tabwriter"
+	"time"
 )
 
 // Format is the value of -format.
@@ -132,4 +133,20 @@ func WriteFacts(w io.Writer, title string, facts []Fact) error {
 	}
 	_, err := io.WriteString(w, b.String())
 	return err
+}
+
+// AgeText returns an age as people type it, like 168h, or "" for 0.
+func AgeText(seconds float64) string {
+	if seconds == 0 {
+		return ""
+	}
+	return strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(time.Duration(seconds * float64(time.Second)).String())
+}
+
+// Timestamp formats Unix nanoseconds as RFC 3339 in UTC, and 0 as "".
+func Timestamp(ns int64) string {
+	if ns == 0 {
+		return ""
+	}
+	return time.Unix(0, ns).UTC().Format(time.RFC3339Nano)
 }

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"fmt"
+	"sync/atomic"
 	"time"
 )
 
@@ -26,3 +27,16 @@ func ShowProgress(env Env, line func() string) *Progress {
 
 // Stop removes the line. Call it once.
 func (p *Progress) Stop() { p.stop() }
+
+// Counter is a Progress that shows one number.
+type Counter struct {
+	*Progress
+	atomic.Uint64
+}
+
+// ShowCounter is ShowProgress for a line like "importing: 5 records".
+func ShowCounter(env Env, label, unit string) *Counter {
+	c := &Counter{}
+	c.Progress = ShowProgress(env, func() string { return fmt.Sprintf("%s: %d %s", label, c.Load(), unit) })
+	return c
+}

@@ -8,14 +8,17 @@ import (
 	"github.com/logd-io/logd/pkg/telemetry"
 )
 
-// VersionAction adds -format, and returns the action of the version command of program.
-func VersionAction(fs *flag.FlagSet, env Env, program string, build telemetry.Build) Action {
-	format := FormatFlag(fs)
-	return func(context.Context, []string) error {
-		if *format == JSON {
-			return WriteJSON(env.Stdout, build)
-		}
-		_, err := fmt.Fprintln(env.Stdout, program, build)
-		return err
+// VersionCommand returns the command that prints the version of program.
+func VersionCommand(program string, build telemetry.Build, examples string) Command {
+	return Command{
+		Name:     "version",
+		Synopsis: "Print the version",
+		Examples: examples,
+		Setup: func(fs *flag.FlagSet, env Env) Action {
+			format := FormatFlag(fs)
+			return func(context.Context, []string) error {
+				return format.Answer(env.Stdout, build, fmt.Sprintln(program, build))
+			}
+		},
 	}
 }

@@ -16,9 +16,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// checkedDirs lists the folders whose types are encoded as JSON for users and other programs.
+// checkedDirs has patterns for the folders whose types are encoded as JSON for users and other programs.
 var checkedDirs = []string{
-	"cmd/logd", "cmd/logproxy", "internal/cli", "internal/cli/validate",
+	"cmd/logd", "cmd/logproxy", "internal/cli", "internal/cli/*",
 	"pkg/agent", "pkg/proxy", "pkg/telemetry", "internal/observe/events", "internal/observe/adminpage",
 }
 

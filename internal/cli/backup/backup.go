@@ -1,0 +1,244 @@
+// Package backup backs up a running cluster, verifies a backup, and restores it as a new cluster.
+// Package export has the file format.
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/rpc/apiconf"
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/client"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/export"
+)
+
+// Options selects the records of a backup.
+type Options struct {
+	Topic    string               // "": all
+	From, To record.Offset        // as for export.Narrow
+	Timeout  time.Duration        // how long to wait for the next record
+	Progress func(records uint64) // receives the number written so far
+}
+
+// Result describes a finished backup.
+type Result struct {
+	Cluster string
+	Batches uint64
+	Contents
+}
+
+// Write reads the acknowledged records from a node, and writes a backup to w. It resumes after transient errors.
+func Write(ctx context.Context, node *client.Client, w io.Writer, o Options) (Result, error) {
+	// The node waits less than Timeout, so that it can explain why it has no records.
+	waitMs := uint32((o.Timeout / 4 * 3).Milliseconds())
+	b := &job{Options: o, node: topicSource{nodev1.NewNodeClient(node.Conn()), waitMs}, reconnect: node.Conn().ResetConnectBackoff}
+	if err := b.copy(ctx, w); err != nil {
+		return Result{}, err
+	}
+	err := b.out.End()
+	return Result{b.plan.GetClusterId(), b.out.Batches(), NewContents(b.topics, b.header.Consumers)}, err
+}
+
+// job is one run of Write.
+type job struct {
+	Options
+	node      topicSource
+	reconnect func() // reconnects at once after a failure
+
+	source       source
+	plan         *nodev1.BackupPlan
+	topics       []export.Topic // the topics and offset ranges of the finished file
+	header       export.Header
+	records      uint64          // the number of records in those ranges
+	out          *export.Writer  // nil before the first response of a stream
+	written      uint64          // records
+	sentPosition record.Position // the position up to which the node has sent the records
+	nodePosition uint64          // the highest position that the node has reported while it was behind
+}
+
+// retryInterval is the shortest time between two attempts.
+const retryInterval = 250 * time.Millisecond
+
+// copy writes the records. After a transient error it retries, until there has been no
+// progress for b.Timeout.
+func (b *job) copy(ctx context.Context, w io.Writer) error {
+	tick := time.NewTicker(retryInterval)
+	defer tick.Stop()
+	for lastProgress := time.Now(); ; {
+		before := b.progress()
+		transient, err := b.try(ctx, w)
+		if b.progress() > before {
+			lastProgress = time.Now()
+		}
+		if err == nil || !transient || time.Since(lastProgress) > b.Timeout {
+			return err
+		}
+		select {
+		case <-tick.C:
+			b.reconnect()
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// progress returns a number that grows while the backup, or its node, advances.
+func (b *job) progress() uint64 { return b.written + uint64(b.sentPosition) + b.nodePosition }
+
+// isTransient returns whether err may go away on retry, as it does after a restart, an election, or a slow read of the
+// output. A certificate error is not transient. If the node is behind, isTransient also stores the node's
+// position in b.nodePosition.
+func (b *job) isTransient(err error) bool {
+	info, _ := apierr.From(err)
+	switch info.Reason {
+	case apierr.ReasonBehind:
+		if at, ok := info.Uint(apierr.KeyVisible); ok {
+			b.nodePosition = max(b.nodePosition, at)
+		}
+		return true
+	case apierr.ReasonNotLeader, apierr.ReasonPositionUnknown, apierr.ReasonDraining, apierr.ReasonOverloaded:
+		return true
+	}
+	return !apierr.Answered(err) && !client.RefusedByTLS(err)
+}
+
+// try makes one attempt to continue the backup. Until the file's header is written, each attempt asks the node for a
+// new plan.
+func (b *job) try(ctx context.Context, w io.Writer) (transient bool, err error) {
+	if b.out == nil {
+		if transient, err := b.makePlan(ctx); err != nil {
+			return transient, err
+		}
+	}
+	return b.stream(ctx, w)
+}
+
+// makePlan asks the node which topics, offsets, cursors and queues the backup will contain.
+func (b *job) makePlan(ctx context.Context) (transient bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, b.Timeout)
+	defer cancel()
+	for _, b.source = range []source{b.node, legacySource(b.node)} {
+		if b.plan, err = b.source.plan(ctx, b.Topic); cli.Code(err) != "Unimplemented" {
+			break
+		}
+	}
+	if err != nil {
+		return b.isTransient(err), fmt.Errorf("find the end of the log: %w", err)
+	}
+	b.topics = nil
+	for _, t := range b.plan.GetTopics() {
+		b.topics = append(b.topics, exportTopic(t))
+	}
+	if err := export.Narrow(b.topics, b.From, b.To); err != nil {
+		return false, err
+	}
+	b.records = export.Records(b.topics)
+	b.header, err = newHeader(b.plan, b.topics)
+	b.plan.Consumers = nil // the node does not need them back
+	return false, err
+}
+
+func exportTopic(t *nodev1.BackupTopic) export.Topic {
+	return export.Topic{
+		Name: t.GetName(), First: record.Offset(t.GetFirst()), Next: record.Offset(t.GetNext()),
+		Config: apiconf.FromNode(t), ID: t.GetId(),
+	}
+}
+
+// newHeader returns the header of a backup file that contains the given topics and the plan's consumers.
+func newHeader(plan *nodev1.BackupPlan, topics []export.Topic) (_ export.Header, err error) {
+	consumers := make([]entry.Progress, len(plan.GetConsumers()))
+	for i, b := range plan.GetConsumers() {
+		if consumers[i], err = export.ParseConsumer(b); err != nil {
+			return export.Header{}, fmt.Errorf("%w: use a logd of the nodes' version", err)
+		}
+	}
+	if dead := plan.GetDeadLetters(); dead != nil {
+		topics = append(slices.Clip(topics), exportTopic(dead))
+	}
+	return export.NewHeader(plan.GetClusterId(), topics, consumers...), nil
+}
+
+// remaining cuts the plan down to the records that the file lacks, and returns it.
+func (b *job) remaining() *nodev1.BackupPlan {
+	b.plan.Begin = max(b.plan.GetBegin(), uint64(b.sentPosition))
+	for i, t := range b.plan.GetTopics() {
+		t.First, t.Next = uint64(b.topics[i].First), uint64(b.topics[i].Next)
+		if b.out != nil {
+			t.First = uint64(b.out.Next(t.GetName()))
+		}
+	}
+	return b.plan
+}
+
+// stream writes the records from a node until the backup is complete.
+func (b *job) stream(ctx context.Context, w io.Writer) (transient bool, err error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	s, err := b.source.fetch(ctx, b.remaining())
+	if err != nil {
+		return b.isTransient(err), err
+	}
+	for lastProgress := time.Now(); b.out == nil || b.written < b.records; {
+		idleTimer := time.AfterFunc(b.Timeout, func() { cancel(fmt.Errorf("the node has sent nothing for %v", b.Timeout)) })
+		resp, err := s.Recv()
+		idleTimer.Stop() // the time spent writing to w does not count towards the timeout
+		switch {
+		case ctx.Err() != nil:
+			return false, context.Cause(ctx)
+		case errors.Is(err, io.EOF):
+			return false, io.ErrUnexpectedEOF // records of the plan are missing
+		case isDeleted(err):
+			// If nothing is written yet, the backup can start again with a new plan, unless From is set.
+			return b.out == nil && b.From == 0, fmt.Errorf("records were deleted before the backup read them; run it again: %w", err)
+		case err != nil:
+			return b.isTransient(err), err
+		}
+		progressed := len(resp.GetBatches()) > 0 || record.Position(resp.GetPosition()) > b.sentPosition
+		if !progressed && time.Since(lastProgress) > b.Timeout {
+			return false, fmt.Errorf("the node has only the records up to %d, and has received no more for %v", resp.GetPosition(), b.Timeout)
+		}
+		if err := b.writeResponse(resp, w); err != nil {
+			return false, err
+		}
+		if progressed {
+			lastProgress = time.Now()
+		}
+	}
+	return false, nil
+}
+
+// isDeleted returns whether err says that retention, or the deletion of a topic, has removed records of the plan.
+func isDeleted(err error) bool {
+	reason := apierr.ReasonOf(err)
+	return reason == apierr.ReasonOutOfRange || reason == apierr.ReasonTopicNotFound
+}
+
+func (b *job) writeResponse(resp *nodev1.FetchBackupResponse, w io.Writer) (err error) {
+	if b.out == nil {
+		b.header.Cluster = b.plan.GetClusterId() // a legacySource learns it only from its stream
+		if b.out, err = export.NewWriter(w, b.header); err != nil {
+			return err
+		}
+	}
+	for _, r := range resp.GetBatches() {
+		e := export.Batch{
+			Topic: r.GetTopic(), FirstOffset: record.Offset(r.GetFirstOffset()), Count: r.GetCount(), Timestamp: r.GetTimestamp(), Records: r.GetRecords(),
+		}
+		if err := b.out.Batch(&e); err != nil {
+			return err
+		}
+		b.written += uint64(e.Count)
+		b.Progress(b.written)
+	}
+	b.sentPosition = max(b.sentPosition, record.Position(resp.GetPosition()))
+	return nil
+}

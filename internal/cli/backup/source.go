@@ -1,0 +1,98 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/export"
+)
+
+// source is the node that a backup reads.
+type source interface {
+	// plan returns what a backup of the topic contains; "" means all topics.
+	plan(ctx context.Context, topic string) (*nodev1.BackupPlan, error)
+	// fetch opens a stream of the plan's records.
+	fetch(ctx context.Context, plan *nodev1.BackupPlan) (stream, error)
+}
+
+type stream interface {
+	Recv() (*nodev1.FetchBackupResponse, error)
+}
+
+// topicSource is a node whose version supports topics.
+type topicSource struct {
+	node   nodev1.NodeClient
+	waitMs uint32 // how long the node may take to catch up
+}
+
+func (s topicSource) plan(ctx context.Context, topic string) (*nodev1.BackupPlan, error) {
+	return s.node.PlanBackup(ctx, &nodev1.PlanBackupRequest{Topic: topic, WaitMs: s.waitMs})
+}
+
+func (s topicSource) fetch(ctx context.Context, plan *nodev1.BackupPlan) (stream, error) {
+	return s.node.FetchBackup(ctx, &nodev1.FetchBackupRequest{Plan: plan, WaitMs: s.waitMs})
+}
+
+// legacySource is a node of a version without topics. Its positions are the offsets of "default".
+type legacySource topicSource
+
+// plan finds the range of the log by fetching an offset that cannot exist. The node confirms the end of the log with
+// the leader, and then returns the range in its error. The plan has no cluster id yet: legacyStream.Recv sets it from the
+// first response.
+func (s legacySource) plan(ctx context.Context, topic string) (*nodev1.BackupPlan, error) {
+	_, err := s.node.Fetch(ctx, &nodev1.FetchRequest{Offset: math.MaxUint64, Linearizable: true, WaitMs: s.waitMs})
+	info, _ := apierr.From(err)
+	var log apierr.OutOfRange
+	if !errors.As(info.Err(), &log) {
+		return nil, cmp.Or[error](err, apierr.Failed{Why: "the node sent a record beyond the end of the log"})
+	}
+	if topic != "" && topic != record.DefaultTopic {
+		return nil, apierr.TopicNotFound{Topic: topic, Why: "the version of this node has no topics"}
+	}
+	return &nodev1.BackupPlan{Topics: []*nodev1.BackupTopic{{Name: record.DefaultTopic, First: log.Lowest, Next: log.Next}}}, nil
+}
+
+func (s legacySource) fetch(ctx context.Context, plan *nodev1.BackupPlan) (stream, error) {
+	from := plan.GetTopics()[0].GetFirst()
+	stream, err := s.node.FetchStream(ctx, &nodev1.FetchRequest{Offset: from, MinPosition: from, WaitMs: s.waitMs, ForBackup: true})
+	return legacyStream{stream, plan}, err
+}
+
+// legacyStream translates the responses of a legacySource.
+type legacyStream struct {
+	stream nodev1.Node_FetchStreamClient
+	plan   *nodev1.BackupPlan
+}
+
+func (s legacyStream) Recv() (*nodev1.FetchBackupResponse, error) {
+	resp, err := s.stream.Recv()
+	switch cluster := resp.GetClusterId(); {
+	case err != nil:
+		return nil, err
+	case cluster == "":
+		return nil, apierr.Failed{Why: "the version of this node does not support backups: use another node, or upgrade it"}
+	case s.plan.GetClusterId() == "":
+		s.plan.ClusterId = cluster
+	case cluster != s.plan.GetClusterId():
+		return nil, apierr.Failed{Why: fmt.Sprintf("the node now belongs to cluster %s, but belonged to %s before", cluster, s.plan.GetClusterId())}
+	}
+	out := &nodev1.FetchBackupResponse{Position: resp.GetVisible()}
+	next := s.plan.GetTopics()[0].GetNext()
+	for _, b := range resp.GetBatches() {
+		if b.GetFirstOffset() >= next {
+			break
+		}
+		e := export.Batch{FirstOffset: record.Offset(b.GetFirstOffset()), Count: b.GetCount(), Records: b.GetRecords()}
+		e.Cut(record.Offset(next))
+		out.Batches = append(out.Batches, &nodev1.BackupBatch{
+			Topic: record.DefaultTopic, FirstOffset: uint64(e.FirstOffset), Count: e.Count, Records: e.Records, Timestamp: b.GetTimestamp(),
+		})
+	}
+	return out, nil
+}

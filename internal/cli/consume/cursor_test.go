@@ -1,0 +1,34 @@
+package consume
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/syntax"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/devcluster"
+	"github.com/logd-io/logd/pkg/devcluster/clustertest"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+func TestACursorEndsWhenARewindLeavesNothingToPrint(t *testing.T) {
+	cluster := clustertest.Start(t, func(o *devcluster.Options) { o.Nodes = 1 })
+	connect := &cli.Connect{Address: cluster.Proxy(), Timeout: time.Minute}
+	c, err := connect.Dial()
+	require.NoError(t, err)
+	defer c.Close()
+	topic := c.Topic("t")
+	_, err = topic.Produce(t.Context(), &logv1.Record{Value: []byte("a")})
+	require.NoError(t, err)
+	p := cursorPrinter{CursorOptions: CursorOptions{Consumer: record.Consumer{Topic: "t", Name: "c"}}, connect: connect, cursor: topic.Cursor("c")}
+	hasWork, err := p.findStopOffset(t.Context())
+	require.NoError(t, err)
+	require.True(t, hasWork)
+
+	_, _, err = Rewind(t.Context(), topic, "c", syntax.Start{FromEnd: true})
+	require.NoError(t, err)
+	require.NoError(t, p.stream(t.Context()))
+}

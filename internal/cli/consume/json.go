@@ -1,0 +1,48 @@
+package consume
+
+import (
+	"unicode/utf8"
+
+	"github.com/logd-io/logd/internal/cli"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+)
+
+// RecordJSON is a record in the JSON of all commands.
+type RecordJSON struct {
+	Offset  uint64       `json:"offset"`
+	Time    string       `json:"time,omitempty"`
+	Key     *BytesJSON   `json:"key,omitempty"`
+	Headers []HeaderJSON `json:"headers,omitempty"`
+	Value   *BytesJSON   `json:"value"` // null: empty
+}
+
+// HeaderJSON is a header of a RecordJSON.
+type HeaderJSON struct {
+	Key   string     `json:"key"`
+	Value *BytesJSON `json:"value,omitempty"`
+}
+
+// BytesJSON contains bytes as text or, if they are not text, in base64.
+type BytesJSON struct {
+	Text   string `json:"text,omitempty"`
+	Base64 []byte `json:"base64,omitempty"`
+}
+
+// NewRecordJSON converts r.
+func NewRecordJSON(r *logv1.Record) RecordJSON {
+	out := RecordJSON{Offset: r.GetOffset(), Time: cli.Timestamp(r.GetTimestamp()), Key: newBytesJSON(r.GetKey()), Value: newBytesJSON(r.GetValue())}
+	for _, h := range r.GetHeaders() {
+		out.Headers = append(out.Headers, HeaderJSON{h.GetKey(), newBytesJSON(h.GetValue())})
+	}
+	return out
+}
+
+func newBytesJSON(b []byte) *BytesJSON {
+	switch {
+	case len(b) == 0:
+		return nil
+	case utf8.Valid(b):
+		return &BytesJSON{Text: string(b)}
+	}
+	return &BytesJSON{Base64: b}
+}

@@ -1,0 +1,195 @@
+package inspect
+
+import (
+	"context"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/cli/consume"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/offline"
+)
+
+// DumpOptions selects entries and their contents.
+type DumpOptions struct {
+	Topic    string // "": all
+	ByOffset bool   // From and To are offsets of Topic, not indexes of entries
+	From, To uint64 // both inclusive
+	Records  bool   // include the records of each batch
+}
+
+// An Entry describes an entry of the log, and a Batch one of its batches or parts.
+type (
+	Entry struct {
+		Index   uint64   `json:"index"`
+		Term    uint64   `json:"term"`
+		Type    string   `json:"type"`
+		Time    string   `json:"time,omitempty"`
+		Commit  uint64   `json:"commit_known_index"`
+		Segment string   `json:"segment"`
+		Place   int64    `json:"place"`
+		Bytes   int      `json:"payload_bytes"`
+		CRC     string   `json:"payload_crc"`
+		Says    string   `json:"says,omitempty"`
+		Servers []string `json:"servers,omitempty"`
+		Error   string   `json:"error,omitempty"`
+		Batches []Batch  `json:"batches,omitempty"`
+		Marks   []Mark   `json:"marks,omitempty"`
+	}
+	Batch struct {
+		Verdict  string               `json:"verdict"`
+		Topic    string               `json:"topic,omitempty"` // absent: the leader refused the part
+		Position *record.Position     `json:"position,omitempty"`
+		Expected *record.Offset       `json:"expected_offset,omitempty"`
+		Joined   bool                 `json:"joined,omitempty"`
+		Offset   *record.Offset       `json:"first_offset,omitempty"`
+		Count    uint32               `json:"count"`
+		Producer string               `json:"producer,omitempty"`
+		Epoch    uint32               `json:"epoch"`
+		Sequence uint64               `json:"first_sequence"`
+		Key      string               `json:"request_key,omitempty"`
+		Time     string               `json:"time,omitempty"`
+		Bytes    int                  `json:"bytes"`
+		Records  []consume.RecordJSON `json:"records,omitempty"`
+	}
+)
+
+var errRangeEnd = errors.New("enough")
+
+// Dump calls show for each selected entry. If it has met corruption, it fails after the last one.
+func (o *Node) Dump(ctx context.Context, d DumpOptions, show func(*Entry) error) error {
+	before := len(o.Findings())
+	from := d.From
+	if d.ByOffset {
+		position, err := o.PositionBefore(d.Topic, record.Offset(d.From))
+		if err != nil {
+			return err
+		}
+		from = uint64(position)
+	}
+	err := o.Entries(from, d.ByOffset, func(e *offline.Entry) error {
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		if !d.ByOffset && e.Index < d.From {
+			return nil
+		}
+		if !d.ByOffset && e.Index > d.To {
+			return errRangeEnd
+		}
+		shown, past := d.convertEntry(e)
+		if past && d.Topic == record.DefaultTopic { // any other topic may be recreated later, and start at offset 0 again
+			return errRangeEnd
+		}
+		if d.Topic != "" && len(shown.Batches)+len(shown.Marks) == 0 {
+			return nil
+		}
+		return show(shown)
+	})
+	if err != nil && !errors.Is(err, errRangeEnd) {
+		return err
+	}
+	if damage := o.Findings()[before:]; len(damage) > 0 {
+		return fmt.Errorf("found damage in %d places; logd inspect verify shows it", len(damage))
+	}
+	return nil
+}
+
+// convertEntry converts an entry for the output. past is true if the entry is beyond the requested
+// offsets.
+func (d *DumpOptions) convertEntry(e *offline.Entry) (_ *Entry, past bool) {
+	s := &Entry{
+		Index: e.Index, Term: e.Term, Type: e.What, Time: cli.Timestamp(e.AppendedAt), Commit: e.Commit,
+		Segment: filepath.Base(e.Segment), Place: e.Place, Bytes: len(e.Data), CRC: fmt.Sprintf("%08x", e.PayloadCRC),
+		Says: e.Control, Servers: peerNames(e.Servers),
+	}
+	if e.Err != nil {
+		s.Error = e.Err.Error()
+	}
+	for i := range e.Batches {
+		b := &e.Batches[i]
+		if d.Topic != "" && b.Topic != d.Topic {
+			continue
+		}
+		accepted := b.Verdict == offline.VerdictAccepted
+		if d.ByOffset && (!accepted || b.FirstOffset+record.Offset(b.Count) <= record.Offset(d.From) || b.FirstOffset > record.Offset(d.To)) {
+			past = past || accepted && b.FirstOffset > record.Offset(d.To)
+			continue
+		}
+		s.Batches = append(s.Batches, d.convertBatch(b))
+	}
+	for _, m := range e.Marks {
+		if !d.ByOffset && (d.Topic == "" || m.Topic == d.Topic) {
+			s.Marks = append(s.Marks, dumpMark(&m.Mark, m.Verdict))
+		}
+	}
+	return s, past && len(s.Batches) == 0
+}
+
+func (d *DumpOptions) convertBatch(b *offline.Batch) Batch {
+	s := Batch{
+		Verdict: b.Verdict, Topic: b.Topic, Count: b.Count, Epoch: b.Epoch, Sequence: b.FirstSeq, Time: cli.Timestamp(b.Timestamp), Bytes: len(b.Records),
+	}
+	if b.Producer != [16]byte{} {
+		s.Producer = hex.EncodeToString(b.Producer[:])
+	}
+	if b.Key != [16]byte{} {
+		s.Key = hex.EncodeToString(b.Key[:])
+	}
+	if b.Verdict == offline.VerdictAccepted || b.Verdict == "duplicate" {
+		s.Offset = &b.FirstOffset
+	}
+	if b.Verdict == offline.VerdictAccepted {
+		s.Position = &b.Position
+	}
+	if s.Joined = b.Part.Joined; b.Part.Conditional {
+		s.Expected = &b.Part.Expected
+	}
+	if !d.Records {
+		return s
+	}
+	rest := b.Records
+	for i := range uint64(b.Count) {
+		rec, after, err := record.Cut(rest)
+		if err != nil {
+			break
+		}
+		var r logv1.Record
+		if proto.Unmarshal(rec, &r) != nil {
+			r.Value = rec
+		}
+		r.Offset = uint64(b.FirstOffset) + i
+		s.Records = append(s.Records, consume.NewRecordJSON(&r))
+		rest = after
+	}
+	return s
+}
+
+// Mark is the output form of a mark: the part of an entry that updates the progress of a cursor or a queue.
+type Mark struct {
+	Verdict string        `json:"verdict"`
+	Action  string        `json:"action"`
+	Topic   string        `json:"topic"`
+	Name    string        `json:"name"`
+	Kind    string        `json:"kind"`
+	Offset  record.Offset `json:"offset"`
+	Attempt uint8         `json:"attempt,omitempty"`
+	Due     string        `json:"due,omitempty"`
+}
+
+var markActions = [...]string{record.Done: "finish", record.Retry: "retry", record.GiveUp: "give up", record.Skip: "skip below"}
+
+func dumpMark(m *record.Mark, verdict string) Mark {
+	d := Mark{verdict, markActions[m.Action], m.Topic, m.Name, m.Kind(), m.Offset, m.Attempt, cli.Timestamp(int64(m.Due) * int64(time.Second))}
+	if !m.Queue {
+		d.Action = "commit below"
+	}
+	return d
+}

@@ -1,0 +1,289 @@
+package provision
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/pkg/tlsconf"
+	"github.com/logd-io/logd/pkg/vfs"
+)
+
+// The names of the files and directories in a cluster's directory, other than the machines' own.
+const (
+	caDir      = "ca"
+	adminName  = "admin" // name of the admin's certificate and its directory
+	gossipFile = "gossip.key"
+	modelFile  = "model.conf"
+	rulesFile  = "policy.csv"
+	tlsDir     = "tls" // in the directory of each program
+)
+
+// sharedFiles lists the files that are made once, in this order.
+var sharedFiles = []string{gossipFile, modelFile, rulesFile, caDir, adminName}
+
+// joinConfigPath returns the path of the replacement configuration that the node of a single-node cluster needs once
+// more nodes are added. See makeJoinConfig.
+func joinConfigPath(m machine) string { return filepath.Join(m.Name, "logd.hcl.new") }
+
+// planFile is the file with the plan in a cluster's directory.
+const planFile = "cluster.json"
+
+// plan lists the machines of a cluster and the files that are still missing. It is written before
+// the files are made, so that another run can complete an interrupted one.
+type plan struct {
+	Cluster  string    `json:"cluster"`
+	DNSName  string    `json:"dns_name"` // in the certificates of all nodes
+	InPlace  bool      `json:"in_place"`
+	Machines []machine `json:"machines"`
+	Unmade   []string  `json:"unmade"` // missing files and directories, in the order in which to make them
+
+	original []byte // the content of the plan file when it was read; nil: there was none
+}
+
+// readPlan returns the plan in a directory. ok is false if there is none.
+func readPlan(dir string) (p plan, ok bool, err error) {
+	text, err := os.ReadFile(filepath.Join(dir, planFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return plan{}, false, nil
+	}
+	if err == nil {
+		err = json.Unmarshal(text, &p)
+	}
+	if err != nil {
+		return plan{}, false, fmt.Errorf("%s: %w", filepath.Join(dir, planFile), err)
+	}
+	p.original = text
+	return p, true, nil
+}
+
+// lock locks the cluster's directory until the returned file is closed. It fails if another run
+// has locked it, or has changed the plan since it was read.
+func (p *plan) lock(dir string) (*os.File, error) {
+	if err := (vfs.OS{}).MkdirAll(dir); err != nil {
+		return nil, err
+	}
+	dirLock, err := os.Open(dir)
+	if err != nil {
+		return nil, err
+	}
+	err = syscall.Flock(int(dirLock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
+	if err == nil {
+		var current []byte
+		if current, err = os.ReadFile(filepath.Join(dir, planFile)); errors.Is(err, fs.ErrNotExist) {
+			err = nil
+		}
+		if err == nil && !bytes.Equal(current, p.original) {
+			err = syscall.EWOULDBLOCK
+		}
+	}
+	if errors.Is(err, syscall.EWOULDBLOCK) {
+		err = fmt.Errorf("nothing was changed: another logd init is running in %s; run this one again after it", dir)
+	}
+	if err != nil {
+		return nil, errors.Join(err, dirLock.Close())
+	}
+	return dirLock, nil
+}
+
+func (p *plan) write(dir string) error {
+	text, err := json.MarshalIndent(p, "", "  ")
+	if err != nil {
+		return err
+	}
+	return vfs.WriteFileAtomic(vfs.OS{}, filepath.Join(dir, planFile), append(text, '\n'))
+}
+
+// nodes returns the machines with a node.
+func (p *plan) nodes() (nodes []machine) {
+	for _, m := range p.Machines {
+		if m.Node {
+			nodes = append(nodes, m)
+		}
+	}
+	return nodes
+}
+
+// soleBootstrapNode returns the node that began the cluster by itself, if one did and others have
+// joined since.
+func (p *plan) soleBootstrapNode() (machine, bool) {
+	nodes := p.nodes()
+	first := slices.DeleteFunc(slices.Clone(nodes), func(m machine) bool { return !m.First })
+	if len(first) != 1 || len(nodes) == 1 {
+		return machine{}, false
+	}
+	return first[0], true
+}
+
+// bootstrapExpect returns the bootstrap_expect of a node; 0: it only joins.
+func (p *plan) bootstrapExpect(m machine) (n int) {
+	if first, grown := p.soleBootstrapNode(); !m.First || grown && m == first {
+		return 0
+	}
+	for _, other := range p.Machines {
+		if other.First {
+			n++
+		}
+	}
+	return n
+}
+
+// findOrAddMachine returns the plan's machine that has the same host and port as the given one. If there is none, it
+// names the given machine and adds it to the plan.
+func (p *plan) findOrAddMachine(a machine, kind string) (*machine, error) {
+	for i := range p.Machines {
+		m := &p.Machines[i]
+		if m.Host != a.Host {
+			continue
+		}
+		if m.Port == a.Port {
+			return m, nil
+		}
+		if !p.InPlace {
+			return nil, cli.Usagef("%s has ports from %d and from %d: a machine has only one directory in /etc for each program; with -in-place, each gets its own", a.Host, m.Port, a.Port)
+		}
+	}
+	a.Name = p.unusedName(a.Host, kind)
+	if err := (tlsconf.Identity{Cluster: "any", Role: tlsconf.RoleStorage, Name: a.Name}).Validate(); err != nil {
+		return nil, &cli.UsageError{Err: err}
+	}
+	p.Machines = append(p.Machines, a)
+	return &p.Machines[len(p.Machines)-1], nil
+}
+
+// unusedName returns an unused name for a machine: the first label of the host, and more labels if that
+// is taken. For an IP address it returns kind and a number.
+func (p *plan) unusedName(host, kind string) string {
+	taken := func(name string) bool {
+		return name == caDir || name == adminName || slices.ContainsFunc(p.Machines, func(m machine) bool { return m.Name == name || m.App == name })
+	}
+	if net.ParseIP(host) == nil {
+		labels := strings.Split(host, ".")
+		for i := range labels {
+			if name := strings.Join(labels[:i+1], "-"); !taken(name) {
+				return name
+			}
+		}
+		kind = labels[0] + "-"
+	}
+	for i := 1; ; i++ {
+		if name := kind + strconv.Itoa(i); !taken(name) {
+			return name
+		}
+	}
+}
+
+// sharedName returns a DNS name for all nodes, in their domain if they share one.
+func sharedName(nodes []machine) string {
+	domain := ""
+	for i, m := range nodes {
+		_, hostDomain, ok := strings.Cut(m.Host, ".")
+		if !ok || net.ParseIP(m.Host) != nil || i > 0 && hostDomain != domain {
+			return "logd"
+		}
+		domain = hostDomain
+	}
+	return "logd." + domain
+}
+
+// add adds machines to the plan and returns their names. It adds their missing files to Unmade. Unless app is empty,
+// it becomes the application of the proxies.
+func (p *plan) add(dir string, nodes, proxies []machine, app string) (requested []string, err error) {
+	isNewCluster := len(p.nodes()) == 0
+	for _, a := range nodes {
+		m, err := p.findOrAddMachine(a, "node")
+		if err != nil {
+			return nil, err
+		}
+		m.First = m.First || isNewCluster && !m.Node
+		m.Node = true
+		requested = append(requested, m.Name)
+	}
+	for _, a := range proxies {
+		m, err := p.findOrAddMachine(a, "proxy")
+		if err != nil {
+			return nil, err
+		}
+		if app != "" && app != m.proxyName() {
+			files := filepath.Join(dir, m.Name, "logproxy")
+			if _, err := os.Lstat(files); err == nil {
+				return nil, cli.Usagef("-app %s: the proxy of %s has a certificate for %s; to replace it, delete %s first", app, m.Host, m.proxyName(), files)
+			}
+		}
+		m.Proxy, m.App = true, cmp.Or(app, m.App)
+		requested = append(requested, m.Name)
+	}
+	if len(p.nodes()) == 0 {
+		return nil, cli.Usagef("-nodes is required: a new cluster needs at least one node")
+	}
+	if err := cmp.Or(p.checkPorts(), p.checkApps()); err != nil {
+		return nil, err
+	}
+	p.DNSName = cmp.Or(p.DNSName, sharedName(p.nodes()))
+	for _, m := range p.Machines {
+		for _, program := range m.programs() {
+			if slices.Contains(requested, m.Name) && !p.addIfMissing(dir, program) {
+				p.addIfMissing(dir, filepath.Join(program, tlsDir))
+			}
+		}
+	}
+	if first, ok := p.soleBootstrapNode(); ok {
+		p.addIfMissing(dir, joinConfigPath(first))
+	}
+	p.addIfMissing(dir, adminName)
+	return requested, nil
+}
+
+// checkApps refuses a proxy that would get an application's principal only because of its machine's name.
+func (p *plan) checkApps() error {
+	for _, m := range p.Machines {
+		if m.Proxy && m.App == "" && slices.ContainsFunc(p.Machines, func(other machine) bool { return other.App == m.Name }) {
+			return cli.Usagef("the proxy of %s and the application %s would share a principal: choose another name with -app, "+
+				"or name that machine in -proxies with -app %[2]s", m.Host, m.Name)
+		}
+	}
+	return nil
+}
+
+// checkPorts refuses programs that would listen on the same port of a host.
+func (p *plan) checkPorts() error {
+	type port struct {
+		host string
+		port int
+	}
+	taken := map[port]string{}
+	for _, m := range p.Machines {
+		for _, first := range m.firstPorts() {
+			for i := range 3 {
+				at := port{m.Host, first + i}
+				if other, ok := taken[at]; ok {
+					return cli.Usagef("%s and %s would both have port %d of %s: leave %d between the ports of two machines", other, m.Name, at.port, m.Host, 2*proxyPort)
+				}
+				taken[at] = m.Name
+			}
+		}
+	}
+	return nil
+}
+
+// addIfMissing adds a path to Unmade if the path does not exist. It returns whether the path is missing.
+func (p *plan) addIfMissing(dir, path string) bool {
+	if _, err := os.Lstat(filepath.Join(dir, path)); err == nil {
+		return false
+	}
+	if !slices.Contains(p.Unmade, path) {
+		p.Unmade = append(p.Unmade, path)
+	}
+	return true
+}

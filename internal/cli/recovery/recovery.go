@@ -1,0 +1,158 @@
+// Package recovery takes a stopped node out of a cluster that cannot continue: one that has lost its majority,
+// or whose bootstrap never finished.
+package recovery
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+
+	"github.com/google/uuid"
+
+	"github.com/logd-io/logd/internal/cli/inspect"
+	"github.com/logd-io/logd/internal/files"
+	"github.com/logd-io/logd/pkg/bootstrap"
+	"github.com/logd-io/logd/pkg/replica/datadir"
+	"github.com/logd-io/logd/pkg/replica/offline"
+	"github.com/logd-io/logd/pkg/vfs"
+)
+
+// Options says what NewPlan examines besides the node.
+type Options struct {
+	Compare          []string // the other survivors: data directories, or files with an inspect.Listing as JSON
+	AcceptCorruption bool     // plan although the node's data is corrupt or missing
+	Meter            inspect.Meter
+}
+
+// Plan is a rebuild that has changed nothing yet. The node's Rebuild method carries out its Task.
+type Plan struct {
+	*datadir.Task
+	Survivors []Survivor // this node first
+	IsBehind  bool       // another survivor may be the better choice
+}
+
+// Survivor says how much data a stopped node has.
+type Survivor struct {
+	NodeID      string `json:"node_id"`
+	DataDir     string `json:"data_dir"`
+	ClusterID   string `json:"cluster_id"`
+	LastTerm    uint64 `json:"last_term"`
+	LastIndex   uint64 `json:"last_index"`
+	CommitKnown uint64 `json:"commit_known_index"`
+	NextOffset  uint64 `json:"next_offset"` // the next offset of the topic "default"
+	Position    uint64 `json:"position"`
+	Says        string `json:"says"` // "has the most", "of another cluster", "diverged", "damaged: <why>" or ""
+}
+
+// NewPlan reads the whole log of o, and plans to make o the only voter of a new cluster.
+func NewPlan(o *inspect.Node, opt Options) (_ *Plan, err error) {
+	others := make([]inspect.Listing, len(opt.Compare))
+	for i, path := range opt.Compare {
+		info, err := os.Stat(path)
+		if err != nil {
+			return nil, err
+		}
+		if others[i], err = readSurvivor(path, info.IsDir(), opt.Meter); err != nil {
+			return nil, fmt.Errorf("-compare %s: %w", path, err)
+		}
+	}
+	p := &Plan{}
+	if p.Task, err = o.PlanRebuild(uuid.NewString()); err != nil {
+		return nil, err
+	}
+	self, err := o.Examine(opt.Meter)
+	if err != nil {
+		return nil, err
+	}
+	if why := self.NextStart.Refused; why != "" && !opt.AcceptCorruption {
+		return nil, fmt.Errorf("nothing was changed: %s. The new cluster would have no other copy, so compare the other survivors with -dry-run -compare, or see -accept-damage", why)
+	}
+	p.Survivors, p.IsBehind = compareSurvivors(p.Task, self, others)
+	return p, nil
+}
+
+func readSurvivor(path string, isDir bool, meter inspect.Meter) (d inspect.Listing, err error) {
+	if isDir {
+		err = inspect.With(path, func(o *inspect.Node) (err error) {
+			d, err = o.Examine(meter)
+			return err
+		})
+		return d, err
+	}
+	b, err := os.ReadFile(path)
+	if err == nil {
+		b, err = files.UTF8(b)
+	}
+	if err == nil {
+		err = json.Unmarshal(b, &d)
+	}
+	if err == nil && d.DataDir == "" {
+		err = errors.New("it is not the output of 'logd inspect list -format json'")
+	}
+	return d, err
+}
+
+// compareSurvivors describes the data of each survivor, beginning with this node. The bool is true if another survivor
+// may have more data, or is intact and has as much data while this node is corrupt. An intact survivor is labelled
+// "has the most" only if no corrupt survivor may have a longer log.
+func compareSurvivors(plan *datadir.Task, self inspect.Listing, others []inspect.Listing) (found []Survivor, behind bool) {
+	best, hasUnknown := self, false
+	for _, d := range others {
+		if d.Diverged != "" || d.Cluster != plan.Former {
+			continue
+		}
+		isIntact := d.NextStart.Refused == ""
+		hasUnknown = hasUnknown || !isIntact && d.NextStart.Last == 0 // its log does not open
+		if isMoreComplete(&d, &best) || isIntact && best.NextStart.Refused != "" && !isMoreComplete(&best, &d) {
+			best, behind = d, true
+		}
+	}
+	for i, d := range append([]inspect.Listing{self}, others...) {
+		label := ""
+		switch {
+		case d.NextStart.Refused != "":
+			label = "damaged: " + d.NextStart.Refused
+		case d.Diverged != "":
+			label = "diverged"
+		case d.Cluster != plan.Former && i > 0:
+			label = "of another cluster"
+		case d.DataDir == best.DataDir && d.NodeID == best.NodeID && !hasUnknown:
+			label = "has the most"
+		}
+		n := d.NextStart
+		position := max(uint64(n.NextPosition), n.Next) // the listing of a version without topics has only the offset
+		found = append(found, Survivor{d.NodeID, d.DataDir, d.Cluster, n.LastTerm, n.Last, n.CommitKnown, n.Next, position, label})
+	}
+	return found, behind || hasUnknown
+}
+
+// isMoreComplete returns whether a's log is more complete than b's, as Raft compares logs.
+func isMoreComplete(a, b *inspect.Listing) bool {
+	x, y := a.NextStart, b.NextStart
+	return x.LastTerm > y.LastTerm || x.LastTerm == y.LastTerm && x.Last > y.Last
+}
+
+// Forget removes the node's bootstrap promise, which commits it to one new cluster, and returns it. It first calls approve,
+// whose error cancels it. If Forget is interrupted, the node finishes the removal at its next start.
+func Forget(fsys vfs.FS, o *inspect.Node, approve func(bootstrap.Promise) error) (p bootstrap.Promise, _ error) {
+	store, err := bootstrap.Open(fsys, o.Dir)
+	if err != nil {
+		return p, err
+	}
+	p, ok := store.Promised()
+	if !ok {
+		return p, fmt.Errorf("%s: %w", o.Dir, bootstrap.ErrNoPromise)
+	}
+	if err := approve(p); err != nil {
+		return p, err
+	}
+	switch err := o.Unbind(p.Cluster); {
+	case errors.Is(err, offline.ErrInCluster):
+		return p, fmt.Errorf("%s is in cluster %s, which has begun: nothing was changed", o.Dir, o.Cluster)
+	case err != nil:
+		return p, err
+	}
+	// Remove the promise last, so that an interrupted command can be repeated.
+	return p, store.Forget()
+}

@@ -1,0 +1,33 @@
+package recovery
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/cli/inspect"
+	"github.com/logd-io/logd/pkg/replica/datadir"
+)
+
+const former = "11111111-0000-4000-8000-000000000001"
+
+// The operator trusts the label "has the most". If a survivor with a shorter log gets that label, logd recover loses
+// records without a warning.
+func TestAnIntactSurvivorIsBestOnlyIfItsLogIsAsLong(t *testing.T) {
+	self := inspect.Listing{DataDir: "a", Cluster: former, NextStart: inspect.NextStart{Last: 10, Refused: "a bit"}}
+	for last, wantLabel := range map[uint64]string{9: "", 10: "has the most", 11: "has the most"} {
+		intact := inspect.Listing{DataDir: "b", Cluster: former, NextStart: inspect.NextStart{Last: last}}
+		found, _ := compareSurvivors(&datadir.Task{Former: former}, self, []inspect.Listing{intact})
+		require.Equal(t, wantLabel, found[1].Says, last)
+	}
+}
+
+func TestRecoverWarnsOfADamagedSurvivorThatMayBeLonger(t *testing.T) {
+	self := inspect.Listing{DataDir: "a", Cluster: former, NextStart: inspect.NextStart{Last: 10}}
+	for last, wantLabel := range map[uint64]string{0: "", 9: "has the most", 10: "has the most", 11: ""} {
+		damaged := inspect.Listing{DataDir: "b", Cluster: former, NextStart: inspect.NextStart{Last: last, Refused: "a bit"}}
+		found, behind := compareSurvivors(&datadir.Task{Former: former}, self, []inspect.Listing{damaged})
+		require.Equal(t, wantLabel, found[0].Says, last)
+		require.Equal(t, wantLabel == "", behind, last)
+	}
+}

@@ -1,0 +1,150 @@
+package worker
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// Program is the command that runs for each record.
+type Program struct {
+	Args           []string
+	MaxTime        time.Duration // 0: no limit
+	Stdout, Stderr io.Writer     // shared by all runs
+}
+
+// check returns an error if it can detect, without running the program, that the program cannot be started.
+func (p *Program) check() error {
+	path, err := exec.LookPath(p.Args[0])
+	if err == nil {
+		err = checkScript(firstBytes(path))
+	}
+	if lookup, ok := err.(*exec.Error); ok { //nolint:errorlint // only the outermost error repeats the program's name
+		err = lookup.Err
+	}
+	if err != nil {
+		return p.startError(err)
+	}
+	return nil
+}
+
+func (p *Program) startError(err error) error {
+	return fmt.Errorf("cannot start %q: %w", p.Args[0], err)
+}
+
+// firstBytes returns the first 256 bytes of a file, which the kernel reads to decide how to execute it. It returns nil
+// if the file cannot be read.
+func firstBytes(path string) []byte {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil
+	}
+	defer f.Close()
+	head, _ := io.ReadAll(io.LimitReader(f, 256)) // if the file is damaged, starting the program fails later
+	return head
+}
+
+// checkScript takes the first bytes of a file, and returns an error if the file is text without a usable #! line.
+func checkScript(head []byte) error {
+	line, _, _ := strings.Cut(string(head), "\n")
+	words := strings.Fields(strings.TrimPrefix(line, "#!"))
+	switch {
+	case strings.HasPrefix(line, "\uFEFF"), strings.HasPrefix(line, "\xff\xfe"), strings.HasPrefix(line, "\xfe\xff"):
+		return errors.New("it begins with a byte order mark (BOM); save it as UTF-8 without one")
+	case head == nil, bytes.IndexByte(head, 0) >= 0:
+		return nil
+	case !strings.HasPrefix(line, "#!") || len(words) == 0:
+		return errors.New("a script needs a first line like #!/bin/sh")
+	case strings.Contains(line, "\r"):
+		return errors.New("its line endings are CRLF or CR; save it with LF")
+	}
+	_, err := exec.LookPath(words[0])
+	if err == nil && filepath.Base(words[0]) == "env" && len(words) == 2 && words[1][0] != '-' {
+		_, err = exec.LookPath(words[1])
+	}
+	if err != nil {
+		return fmt.Errorf("its interpreter: %w", err)
+	}
+	return nil
+}
+
+// runError is the failure of a program that has started. Its text becomes the reason of a dead letter.
+type runError struct {
+	cause  error
+	stderr []byte // the last bytes of the program's standard error
+}
+
+func (e *runError) Error() string {
+	return strings.TrimSuffix(fmt.Sprintf("%v: %s", e.cause, bytes.TrimSpace(e.stderr)), ": ")
+}
+
+// run runs the program once, and kills it with its children when ctx ends. Any error other than a
+// *runError means that it has not started.
+func (p *Program) run(ctx context.Context, environ []string, value []byte) error {
+	stdin, err := prefilledStdin(value)
+	if err != nil {
+		return p.startError(err)
+	}
+	defer stdin.Close()
+	if p.MaxTime > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeoutCause(ctx, p.MaxTime, fmt.Errorf("killed after %v (-max-time)", p.MaxTime))
+		defer cancel()
+	}
+	stderr := &tailWriter{to: p.Stderr}
+	cmd := exec.CommandContext(ctx, p.Args[0], p.Args[1:]...)
+	cmd.Env, cmd.Stdin, cmd.Stdout, cmd.Stderr = environ, stdin, p.Stdout, stderr
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // a group of its own does not get the terminal's Ctrl-C
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+	cmd.WaitDelay = 2 * time.Second // a child in the background may keep the pipes open
+	dieWithThread(cmd.SysProcAttr)
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	if err := cmd.Start(); err != nil {
+		return p.startError(err)
+	}
+	if err := cmd.Wait(); cmd.ProcessState == nil || !cmd.ProcessState.Success() {
+		return &runError{cmp.Or(context.Cause(ctx), err), stderr.tail}
+	}
+	return nil
+}
+
+// tailBytes is how much of the standard error goes into a dead letter's reason. A reason has at most 1,024 bytes, and
+// also needs room for the exit status.
+const tailBytes = 900
+
+// tailWriter passes bytes on, and keeps the last tailBytes.
+type tailWriter struct {
+	to   io.Writer
+	tail []byte
+}
+
+func (t *tailWriter) Write(b []byte) (int, error) {
+	t.tail = append(t.tail, b...)
+	t.tail = t.tail[max(0, len(t.tail)-tailBytes):]
+	_, _ = t.to.Write(b) // a lost message must not fail the record
+	return len(b), nil
+}
+
+// isClosedPipe reports whether w is a pipe or a socket whose reader has gone.
+func isClosedPipe(w io.Writer) bool {
+	f, ok := w.(*os.File)
+	if !ok {
+		return false
+	}
+	fds := []unix.PollFd{{Fd: int32(f.Fd()), Events: unix.POLLOUT}}
+	_, err := unix.Poll(fds, 0)
+	return err == nil && fds[0].Revents&(unix.POLLERR|unix.POLLHUP) != 0
+}
