@@ -129,6 +129,7 @@ func TestInitInPlacePrintsAbsolutePaths(t *testing.T) {
 }
 
 func TestInitMakesAClusterThatRunsAndGrows(t *testing.T) {
+	t.Parallel()
 	dir, host, r := filepath.Join(t.TempDir(), "cluster"), randomLoopback(), processStops{}
 	made := initIn(t, dir, "-in-place", "-nodes", fmt.Sprintf("%[1]s:7000,%[1]s:7020,%[1]s:7040", host), "-proxies", host+":7060")
 	require.Empty(t, made.Warnings)

@@ -38,7 +38,7 @@ func runNode(t *testing.T, dataDir string, cluster string, voters []string, use 
 	id, err := datadir.LoadNodeID(vfs.OS{}, dataDir, "n1")
 	require.NoError(t, err)
 	r, err := replica.Open(replica.Config{
-		ID: id, FS: vfs.OS{}, Dir: filepath.Join(dataDir, datadir.Subdir), SegmentBytes: 1 << 20, CheckpointBytes: 4 << 20, Heartbeat: time.Second, ScrubRate: 1 << 20,
+		ID: id, FS: vfs.OS{}, Dir: filepath.Join(dataDir, datadir.Subdir), SegmentBytes: 1 << 20, CheckpointBytes: 4 << 20, Heartbeat: 100 * time.Millisecond, ScrubRate: 1 << 20,
 		Dial: func(context.Context, string) (net.Conn, error) { return nil, errors.New("alone") },
 	})
 	require.NoError(t, err)

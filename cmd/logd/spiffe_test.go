@@ -20,6 +20,7 @@ import (
 
 // The rules and the sidecar's policy come from the manual.
 func TestAClusterRunsOnStandardSPIFFEIDs(t *testing.T) {
+	t.Parallel()
 	const ns = "spiffe://example.org/ns/"
 	page, err := os.ReadFile("../../docs/ops/security.md")
 	require.NoError(t, err)
