@@ -68,9 +68,9 @@ func readPlan(dir string) (p plan, ok bool, err error) {
 	return p, true, nil
 }
 
-// lock locks the cluster's directory until the returned file is closed. It fails if another run
+// lock locks the cluster's directory until unlock is called. It fails if another run
 // has locked it, or has changed the plan since it was read.
-func (p *plan) lock(dir string) (*os.File, error) {
+func (p *plan) lock(dir string) (unlock func() error, _ error) {
 	if err := (vfs.OS{}).MkdirAll(dir); err != nil {
 		return nil, err
 	}
@@ -78,6 +78,8 @@ func (p *plan) lock(dir string) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
+	// Close alone would leave the lock with a child process that is between fork and exec.
+	unlock = func() error { return errors.Join(syscall.Flock(int(dirLock.Fd()), syscall.LOCK_UN), dirLock.Close()) }
 	err = syscall.Flock(int(dirLock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 	if err == nil {
 		var current []byte
@@ -92,9 +94,9 @@ func (p *plan) lock(dir string) (*os.File, error) {
 		err = fmt.Errorf("nothing was changed: another logd init is running in %s; run this one again after it", dir)
 	}
 	if err != nil {
-		return nil, errors.Join(err, dirLock.Close())
+		return nil, errors.Join(err, unlock())
 	}
-	return dirLock, nil
+	return unlock, nil
 }
 
 func (p *plan) write(dir string) error {

@@ -73,11 +73,11 @@ func Run(o Options) (*Result, error) {
 		if err := files.check(); err != nil {
 			return nil, err
 		}
-		dirLock, err := p.lock(dir)
+		unlock, err := p.lock(dir)
 		if err != nil {
 			return nil, err
 		}
-		if err := errors.Join(files.makeAll(), dirLock.Close()); err != nil {
+		if err := errors.Join(files.makeAll(), unlock()); err != nil {
 			return nil, err
 		}
 	}
