@@ -49,7 +49,7 @@ func framed(n, size int) (data []byte) {
 // submit appends batches of n records, and returns their bytes. Batches that are in flight together may share an entry.
 func submit(ctx context.Context, r *replica.Replica, batches, n, size, inFlight int) int {
 	data := framed(n, size)
-	batch := replica.Batch{Count: uint32(n), Records: data, Timestamp: time.Now().UnixNano()}
+	batch := replica.LegacyBatch(uint32(n), data, time.Now().UnixNano())
 	pending := make([]*replica.PendingBatch, batches)
 	for i := range batches + inFlight {
 		if i >= inFlight {

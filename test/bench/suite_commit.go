@@ -48,6 +48,7 @@ func slowDisk(delay time.Duration) scenario {
 func (b *bench) lowerBound(ctx context.Context, leader target, dir string, delay time.Duration) contender {
 	return contender{name: "lower bound", measure: func(d time.Duration) figures {
 		file, block := b.openRaw(b.tempDir(dir)), newRecords(1, 256)
+		check(file.append(block)) // allocates the file
 		syncs := must(closedLoop(ctx, 1, d/2, func(context.Context, int) error {
 			err := file.append(block)
 			// Block the thread as the slowed programs do, to include the kernel's delay in waking it.
