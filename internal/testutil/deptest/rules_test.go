@@ -14,14 +14,18 @@ import (
 
 // importTable is the package table of the design. It lists the module's packages that each package may import directly.
 var importTable = deptest.May{
+	// The rule "the proxy links no storage" limits the packages of the command line that logproxy imports.
 	{Package: "cmd/logd", Imports: []string{
-		"internal/cli/...", "config", "pkg/agent", "pkg/devcluster", "pkg/client/...", "pkg/api/...", "pkg/apierr",
-		"pkg/commitlog", "pkg/raftstore", "pkg/replica/...", "pkg/vfs/...", "pkg/membership", "pkg/autopilot", "pkg/bootstrap", "pkg/server",
-		"pkg/authz", "pkg/discovery/...", "pkg/balance", "pkg/proxy", "pkg/record", "pkg/mirror",
+		"internal/cli/...", "config", "pkg/agent", "pkg/devcluster", "pkg/client/...", "pkg/api/...",
+		"pkg/replica/...", "pkg/vfs/...", "pkg/membership", "pkg/bootstrap", "pkg/record", "pkg/mirror",
 	}},
 	{Package: "cmd/logproxy", Imports: []string{"internal/cli/...", "config", "pkg/proxy", "pkg/client/...", "pkg/api/...", "pkg/apierr"}},
-	{Package: "internal/cli/validate", Imports: []string{"internal/cli", "config"}},
-	{Package: "internal/cli/...", Imports: []string{"internal/cli/...", "pkg/client/...", "pkg/api/...", "pkg/apierr"}},
+	{Package: "internal/cli", Imports: []string{"pkg/client", "pkg/api/...", "pkg/apierr", "pkg/record"}},
+	{Package: "internal/cli/provision", Imports: []string{"internal/cli/...", "config", "pkg/agent", "pkg/authz", "pkg/client", "pkg/membership", "pkg/proxy", "pkg/record", "pkg/vfs"}},
+	{Package: "internal/cli/...", Imports: []string{
+		"internal/cli/...", "config", "pkg/client", "pkg/api/...", "pkg/apierr", "pkg/record",
+		"pkg/bootstrap", "pkg/commitlog", "pkg/membership", "pkg/raftstore", "pkg/replica/...", "pkg/vfs/...",
+	}},
 	{Package: "config", Imports: []string{"pkg/record"}},
 
 	{Package: "pkg/api/..."},
@@ -30,39 +34,38 @@ var importTable = deptest.May{
 
 	{Package: "pkg/record"},
 	{Package: "pkg/vfs/...", Imports: []string{"pkg/vfs/..."}},
-	{Package: "internal/planted"},
 	{Package: "internal/limits/throttle/throttletest", Imports: []string{"pkg/apierr"}},
 	{Package: "internal/testutil/...", Imports: []string{"pkg/..."}},
-	{Package: "pkg/commitlog/...", Imports: []string{"pkg/commitlog/...", "pkg/vfs/...", "internal/planted"}},
-	{Package: "pkg/raftstore/...", Imports: []string{"pkg/record", "pkg/raftstore/...", "pkg/commitlog", "pkg/vfs", "internal/planted"}},
+	{Package: "pkg/commitlog/...", Imports: []string{"pkg/commitlog/...", "pkg/vfs/..."}},
+	{Package: "pkg/raftstore/...", Imports: []string{"pkg/record", "pkg/raftstore/...", "pkg/commitlog", "pkg/vfs"}},
 	{Package: "pkg/replica/identity", Imports: []string{"pkg/record"}},
 	{Package: "pkg/replica/entry", Imports: []string{"pkg/record", "pkg/replica/identity"}},
 	{Package: "pkg/replica/catalog", Imports: []string{"pkg/record", "pkg/replica/entry", "pkg/replica/machine", "pkg/commitlog"}},
-	{Package: "pkg/replica/dispatch", Imports: []string{"pkg/record", "pkg/replica/catalog", "pkg/replica/entry", "pkg/replica/machine", "pkg/commitlog", "internal/planted"}},
-	{Package: "pkg/replica/machine", Imports: []string{"pkg/record", "pkg/replica/entry", "pkg/replica/identity", "pkg/commitlog", "internal/planted"}},
+	{Package: "pkg/replica/dispatch", Imports: []string{"pkg/record", "pkg/replica/catalog", "pkg/replica/entry", "pkg/replica/machine", "pkg/commitlog"}},
+	{Package: "pkg/replica/machine", Imports: []string{"pkg/record", "pkg/replica/entry", "pkg/replica/identity", "pkg/commitlog"}},
 	{Package: "pkg/replica/datadir", Imports: []string{"pkg/replica/identity", "pkg/record", "pkg/vfs"}},
 	{Package: "pkg/replica/export", Imports: []string{"pkg/replica/entry", "pkg/replica/identity", "pkg/record"}},
 	{Package: "pkg/replica/offline", Imports: []string{
 		"pkg/replica/catalog", "pkg/replica/datadir", "pkg/replica/election", "pkg/replica/entry", "pkg/replica/export", "pkg/replica/identity", "pkg/replica/machine",
-		"pkg/commitlog", "pkg/raftstore", "pkg/record", "pkg/vfs/...", "internal/planted",
+		"pkg/commitlog", "pkg/raftstore", "pkg/record", "pkg/vfs/...",
 	}},
 	{Package: "pkg/replica/election", Imports: []string{"pkg/raftstore", "pkg/vfs"}},
-	{Package: "pkg/replica/raftnet", Imports: []string{"pkg/replica/election", "pkg/replica/entry", "pkg/replica/identity", "pkg/commitlog", "pkg/raftstore", "internal/planted"}},
-	{Package: "pkg/replica/repair", Imports: []string{"pkg/replica/election", "pkg/record", "pkg/replica/datadir", "pkg/replica/machine", "pkg/commitlog", "pkg/raftstore", "pkg/vfs", "internal/planted"}},
+	{Package: "pkg/replica/raftnet", Imports: []string{"pkg/replica/election", "pkg/replica/entry", "pkg/replica/identity", "pkg/commitlog", "pkg/raftstore"}},
+	{Package: "pkg/replica/repair", Imports: []string{"pkg/replica/election", "pkg/record", "pkg/replica/datadir", "pkg/replica/machine", "pkg/commitlog", "pkg/raftstore", "pkg/vfs"}},
 	{Package: "pkg/replica/followers", Imports: []string{"pkg/replica/election", "pkg/replica/raftnet"}},
 	{Package: "pkg/replica/future"},
 	{Package: "pkg/replica/raftlog", Imports: []string{"pkg/replica/election"}},
 	{Package: "pkg/replica/retention", Imports: []string{"pkg/replica/election", "pkg/commitlog", "pkg/record"}},
 	{Package: "pkg/replica/divergence", Imports: []string{"pkg/replica/election", "pkg/replica/datadir", "pkg/replica/entry", "pkg/replica/machine"}},
-	{Package: "pkg/replica/reserve", Imports: []string{"pkg/replica/batcher", "pkg/replica/entry", "pkg/replica/raftnet", "pkg/commitlog", "pkg/raftstore", "pkg/vfs", "internal/planted"}},
+	{Package: "pkg/replica/reserve", Imports: []string{"pkg/replica/batcher", "pkg/replica/entry", "pkg/replica/raftnet", "pkg/commitlog", "pkg/raftstore", "pkg/vfs"}},
 	{Package: "pkg/replica/batcher", Imports: []string{
-		"pkg/record", "pkg/replica/dispatch", "pkg/replica/entry", "pkg/replica/future", "pkg/replica/machine", "pkg/commitlog", "internal/planted",
+		"pkg/record", "pkg/replica/catalog", "pkg/replica/dispatch", "pkg/replica/entry", "pkg/replica/future", "pkg/replica/machine", "pkg/commitlog",
 	}},
 	{Package: "pkg/replica", Imports: []string{
 		"pkg/replica/batcher", "pkg/replica/divergence", "pkg/replica/future", "pkg/replica/raftlog", "pkg/replica/reserve", "pkg/replica/retention",
 		"pkg/replica/datadir", "pkg/replica/election", "pkg/replica/entry", "pkg/replica/identity", "pkg/replica/machine", "pkg/replica/raftnet",
 		"pkg/replica/repair", "pkg/replica/catalog", "pkg/replica/dispatch", "pkg/replica/followers",
-		"pkg/commitlog", "pkg/raftstore", "pkg/record", "pkg/vfs", "internal/planted",
+		"pkg/commitlog", "pkg/raftstore", "pkg/record", "pkg/vfs",
 	}},
 	{Package: "pkg/membership/...", Imports: []string{"pkg/membership/...", "pkg/vfs"}},
 	{Package: "pkg/bootstrap/...", Imports: []string{"pkg/vfs"}},
@@ -107,6 +110,7 @@ var importTable = deptest.May{
 	{Package: "pkg/devcluster", Imports: []string{"config", "pkg/agent", "pkg/membership", "pkg/proxy", "pkg/replica", "pkg/client/...", "pkg/api/...", "pkg/vfs/..."}},
 	{Package: "internal/settings/named", Imports: []string{"config", "pkg/discovery/zk"}},
 	{Package: "internal/observe/adminpage", Imports: []string{"pkg/record"}},
+	{Package: "internal/rpc/apiconf", Imports: []string{"pkg/api/...", "pkg/apierr", "pkg/record"}},
 	{Package: "internal/rpc/recorderr", Imports: []string{"pkg/apierr", "pkg/record"}},
 	{Package: "internal/limits/membudget", Imports: []string{"pkg/apierr"}},
 	{Package: "internal/settings/reload", Imports: []string{"config"}},
@@ -115,7 +119,7 @@ var importTable = deptest.May{
 
 	{Package: "examples/...", Imports: []string{"config", "pkg/authz", "pkg/api/..."}},
 	{Package: "tools/monitoring"},
-	{Package: "test/...", Imports: []string{"test/...", "config", "pkg/...", "internal/cli/...", "internal/planted"}},
+	{Package: "test/...", Imports: []string{"test/...", "config", "pkg/...", "internal/cli/..."}},
 }
 
 // alwaysAllowed lists the packages that every package may import. The rules below limit pkg/tlsconf and pkg/telemetry
@@ -178,8 +182,8 @@ var never = map[string]deptest.Never{
 }
 
 var neverBoth = deptest.NeverBoth{
-	A: "pkg/agent", B: "pkg/proxy", Except: []string{"pkg/devcluster/...", "cmd/logd", "test/..."},
-	Why: "only devcluster and cmd/logd put a node and a proxy into one process",
+	A: "pkg/agent", B: "pkg/proxy", Except: []string{"pkg/devcluster/...", "cmd/logd", "internal/cli/provision", "test/..."},
+	Why: "only devcluster and cmd/logd put a node and a proxy into one process, and provision checks the files of both",
 }
 
 // testOnly lists the packages that only support tests.
@@ -192,6 +196,7 @@ var testOnly = []string{
 var only = map[string]deptest.Only{
 	"testing": {Library: "testing/...", By: testOnly, Why: "test code stays out of binaries"},
 	"testify": {Library: "github.com/stretchr/testify/...", By: testOnly, Why: "test code stays out of binaries"},
+	"flag":    {Library: "flag", By: []string{"cmd/...", "config", "internal/cli", "internal/cli/validate", "internal/cli/clitest", "examples/...", "test/..."}, Why: "the logic of a command takes plain options"},
 	"porcupine": {
 		Library: "github.com/anishathalye/porcupine/...", By: []string{"test/history/linear"},
 		Why: "it is a second opinion on histories, for tests only",
