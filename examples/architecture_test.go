@@ -3,7 +3,6 @@ package examples_test
 import (
 	"path/filepath"
 	"regexp"
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -12,30 +11,17 @@ import (
 	"github.com/logd-io/logd/internal/testutil"
 )
 
-var (
-	codeSpan = regexp.MustCompile("`([^`]+)`")
-	rootPath = regexp.MustCompile(`^(pkg|cmd|config|internal|test|deploy|docs)(/|$)`)
-)
+var rootPath = regexp.MustCompile("`((?:pkg|cmd|config|internal|test|tools|deploy|docs)/[^`]+)`")
 
-// Each file and folder that ARCHITECTURE.md sends a reader to exists.
+// Each file and folder that the pages for engineers send a reader to exists.
 func TestArchitectureNamesExistingFiles(t *testing.T) {
-	sections := strings.Split(testutil.ReadFile(t, "../ARCHITECTURE.md"), "\n### ")[1:]
-	require.NotEmpty(t, sections)
-	for _, section := range sections {
-		spans := codeSpan.FindAllStringSubmatch(section, -1)
-		folder := spans[0][1] // the folder that the heading names
+	for _, page := range []string{"../ARCHITECTURE.md", "../CONTRIBUTING.md"} {
+		spans := rootPath.FindAllStringSubmatch(testutil.ReadFile(t, page), -1)
+		require.NotEmpty(t, spans)
 		for _, span := range spans {
-			path := span[1]
-			switch {
-			case rootPath.MatchString(path):
-			case filepath.Ext(path) != "":
-				path = filepath.Join(folder, path)
-			default:
-				continue
-			}
-			found, err := filepath.Glob(filepath.Join("..", path))
+			found, err := filepath.Glob(filepath.Join("..", span[1]))
 			require.NoError(t, err)
-			assert.NotEmpty(t, found, path)
+			assert.NotEmpty(t, found, "%s names %s", page, span[1])
 		}
 	}
 }
