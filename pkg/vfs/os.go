@@ -136,7 +136,15 @@ func (OS) Lock(name string) (io.Closer, error) {
 		}
 		return nil, errors.Join(&fs.PathError{Op: "lock", Path: name, Err: err}, f.Close())
 	}
-	return f, nil
+	return fileLock{f}, nil
+}
+
+// fileLock unlocks before it closes. A child process shares the descriptor between fork and exec, and would keep the lock.
+type fileLock struct{ f *os.File }
+
+func (l fileLock) Close() error {
+	_ = syscall.Flock(int(l.f.Fd()), syscall.LOCK_UN) // it fails only for a closed file, which Close reports
+	return l.f.Close()
 }
 
 // Free implements [FS] with statfs. It returns the space that a process without privileges may
