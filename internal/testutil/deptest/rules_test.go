@@ -190,7 +190,7 @@ var neverBoth = deptest.NeverBoth{
 var testOnly = []string{
 	"test/...", "internal/testutil/...", "internal/limits/throttle/throttletest", "internal/cli/clitest", "pkg/tlsconf/tlstest", "pkg/balance/balancetest", "pkg/discovery/discoverytest", "pkg/discovery/dns/dnstest", "pkg/discovery/zk/zktest",
 	"pkg/proxy/forward/forwardtest", "pkg/membership/membershiptest", "internal/rpc/rpcserver/rpcservertest",
-	"pkg/vfs/vfstest", "pkg/commitlog/commitlogtest", "pkg/devcluster/clustertest",
+	"pkg/devcluster/clustertest",
 }
 
 var only = map[string]deptest.Only{
