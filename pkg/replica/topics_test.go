@@ -161,6 +161,29 @@ func TestEachTopicKeepsRecordsForItsAge(t *testing.T) {
 	})
 }
 
+// Retention pauses for a hundredth of its period after each step. A step that it may not take does not count.
+func TestRetentionResumesOnceItsAgeIsNotOutdated(t *testing.T) {
+	var isOver atomic.Bool
+	outdated := func(cfg *replica.Config) {
+		cfg.OutdatedAges = func() []time.Duration {
+			if isOver.Load() {
+				return nil
+			}
+			return []time.Duration{0}
+		}
+	}
+	const age = 30 * time.Minute
+	withRetention(t, 1, replica.Retain{Age: age}, outdated, func(s *retentionSim) {
+		require.NoError(s.t, s.leader().r.CreateTopic(s.t.Context(), "plain", record.TopicConfig{}, 0))
+		require.NoError(s.t, s.submitPart(forTopic("plain", "x")).Err)
+		time.Sleep(age + 5*time.Second)
+		s.requireRange("plain", 0, 1)
+		isOver.Store(true)
+		time.Sleep(5 * time.Second)
+		s.requireRange("plain", 1, 1)
+	})
+}
+
 func TestAnOutdatedAgeDeletesNothing(t *testing.T) {
 	var isOver atomic.Bool
 	outdated := func(cfg *replica.Config) {
