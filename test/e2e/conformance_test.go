@@ -149,9 +149,14 @@ func TestProxyAnswersLikeTheLeader(t *testing.T) {
 		{
 			name: "an idle tail's deadline", want: observations{"DeadlineExceeded , 0 details"},
 			do: func(ctx context.Context, c logv1.LogClient, _ *grpc.ClientConn, s *observations) {
+				off, err := c.GetOffsets(ctx, &logv1.GetOffsetsRequest{})
+				require.NoError(t, err)
 				ctx, cancel := context.WithTimeout(ctx, time.Second)
 				defer cancel()
-				_, err := idleTail(t, ctx, c).Recv()
+				tail, err := c.ConsumeStream(ctx, &logv1.ConsumeRequest{Offset: off.GetNext()})
+				if err == nil {
+					_, err = tail.Recv()
+				}
 				s.end(err)
 			},
 		},

@@ -56,7 +56,7 @@ func TestReleasedFormat2(t *testing.T) {
 
 	t.Run("data directories", func(t *testing.T) {
 		t.Parallel()
-		w := prepare(t, nil)
+		w := prepare(t, nil, withLongHeartbeat) // a failover would end the leases
 		w.installDataDirs(filepath.Join(dir, "d"))
 		for _, n := range w.Nodes {
 			w.logd("inspect", "verify", n.DataDir)

@@ -84,6 +84,10 @@ func ackFrame(c net.Conn) error {
 // the extra clients have left, the proxy holds no resources for them.
 func TestSystemTenThousand(t *testing.T) {
 	t.Parallel()
+	if !inOwnNetwork(t) { // the test needs most of a process's file descriptors, and most local ports
+		return
+	}
+	require.NoError(t, harness.IP("link set lo up"))
 	const many = 10_000
 	w := prepare(t, nil, func(o *harness.Options) {
 		o.ProxyConfig = "limits {\n max_calls = 11000\n}\nproduce {\n hold_timeout = \"60s\"\n}\n"
@@ -230,6 +234,10 @@ func TestSystemTenThousand(t *testing.T) {
 // cluster is not affected.
 func TestSystemTenThousandAtANode(t *testing.T) {
 	t.Parallel()
+	if !inOwnNetwork(t) { // the test needs most of a process's file descriptors, and most local ports
+		return
+	}
+	require.NoError(t, harness.IP("link set lo up"))
 	const many = 10_000
 	w := startStable(t)
 	tr := w.load()

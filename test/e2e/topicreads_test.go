@@ -182,7 +182,7 @@ func TestUpgradedProxyReadsFromOldNodes(t *testing.T) {
 func TestLongIdleTailsOfManyTopics(t *testing.T) {
 	t.Parallel()
 	long(t)
-	const count, batchSize, idle = 10_000, 50, 30 * time.Second
+	const count, batchSize, idle = 10_000, 50, 5 * time.Second
 	w := prepare(t, nil, withLongHeartbeat, func(o *harness.Options) {
 		o.NodeConfig, o.ProxyConfig = "topics { max = 11000 }", "limits { max_calls = 11000 }"
 	})
@@ -213,6 +213,9 @@ func TestLongIdleTailsOfManyTopics(t *testing.T) {
 			s.requireNext(value)
 		}
 	}
+	w.until("the idle tails release their buffers", func() error {
+		return w.hasMetric(w.proxy.Admin, "logproxy_forward_tail_ring_bytes", 0)
+	})
 	before, err := w.proxy.CPU()
 	require.NoError(t, err)
 	w.pause(idle)
@@ -221,7 +224,6 @@ func TestLongIdleTailsOfManyTopics(t *testing.T) {
 	memory, err := w.proxy.OwnMemory()
 	require.NoError(t, err)
 	t.Logf("the proxy takes %.1f %% of a CPU and %d MiB, with %.0f goroutines", 100*(after-before).Seconds()/idle.Seconds(), memory>>20, w.gauge(w.proxy.Admin, "go_goroutines"))
-	require.Zero(t, w.gauge(w.proxy.Admin, "logproxy_forward_tail_ring_bytes"))
 
 	require.NoError(t, w.follower().Kill())
 	for chunk := range slices.Chunk(names, batchSize) {

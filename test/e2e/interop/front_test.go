@@ -47,7 +47,7 @@ func documented(t *testing.T, program string) string {
 func startFront(t *testing.T, program, config string, proxy *harness.Proxy) (addr string) {
 	path, err := exec.LookPath(filepath.Join(cmp.Or(os.Getenv("LOGD_TEST_PEERS"), "../../../bin/peers"), program))
 	if err != nil {
-		t.Skipf("SKIPPED: run test/benchproxy/peers.sh bin/peers: %v", err)
+		t.Skipf("SKIPPED: run test/bench/peers.sh bin/peers: %v", err)
 	}
 	addr, dir := testutil.UnusedAddr(t), t.TempDir()
 	file := filepath.Join(dir, "config")
