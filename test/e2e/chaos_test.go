@@ -2,6 +2,7 @@ package e2e_test
 
 import (
 	"context"
+	"fmt"
 	"math/rand/v2"
 	"os"
 	"syscall"
@@ -28,6 +29,12 @@ func TestChaos(t *testing.T) {
 	c := newWorkload(w)
 	c.start()
 	injectFaults(c)
+	w.until("the history has every kind of call, which the planted violations need", func() error {
+		if moves := c.moves.Load(); moves < 300 && !c.isStopped() {
+			return fmt.Errorf("%d moves between proxies", moves)
+		}
+		return nil
+	})
 	clean := c.finish()
 	for _, p := range plant.All {
 		require.NoError(t, p.Check(clean))
@@ -44,7 +51,7 @@ func prepareChaos(t *testing.T) (*world, func(*workload)) {
 	}
 	seed := testutil.Seed(t, "LOGD_CHAOS_SEED", uint64(time.Now().UnixNano()))
 
-	w := prepareFor(t, nil, length+4*time.Minute, withAppPrincipal)
+	w := prepareFor(t, nil, length+8*time.Minute, withAppPrincipal)
 	_, err := w.AddProxy("")
 	require.NoError(t, err)
 	w.up()

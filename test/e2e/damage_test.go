@@ -55,7 +55,7 @@ func (tr *traffic) awaitSegments() {
 	tr.w.t.Helper()
 	for _, n := range tr.w.Nodes {
 		for len(segmentFiles(tr.w.t, n)) <= 3 {
-			tr.more(1000)
+			tr.more(200)
 		}
 	}
 }

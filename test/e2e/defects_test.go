@@ -312,12 +312,9 @@ func flipBit(t *testing.T, dir, marker string) {
 func TestDefect09CheckpointCopiesTheLog(t *testing.T) {
 	t.Parallel()
 	w := start(t)
-	conn := w.naive()
-	big := strings.Repeat("x", 512<<10)
-	for range 160 { // 80 MiB, past the 64 MiB after which a checkpoint is due
-		_, err := produce(w.ctx, conn, big)
-		require.NoError(t, err)
-	}
+	// 80 MiB are past the 64 MiB after which a checkpoint is due.
+	_, err := harness.Produce(w.ctx, w.naive(), 512<<10, func(sent int) bool { return sent < 160 })
+	require.NoError(t, err)
 	for _, n := range w.Nodes {
 		var checkpoints, segments int64
 		w.until("a checkpoint on "+n.Name, func() error {

@@ -61,9 +61,9 @@ func TestMain(m *testing.M) {
 }
 
 // testsAtOnce bounds the clusters that run at once. It exceeds the number of cores because a cluster mostly waits.
-// The upper limit is for the disk, which all clusters share.
+// An idle cluster still takes up to a tenth of a core. The upper limit is for the disk, which all clusters share.
 func testsAtOnce() int {
-	perCore := 6
+	perCore := 4
 	if testutil.Race || testing.Short() { // with -short, other packages are tested meanwhile
 		perCore = 2
 	}
@@ -269,6 +269,7 @@ func (w *world) load() *traffic { return w.loadOf(w.proxy, "") }
 func (w *world) loadOf(p *harness.Proxy, topics ...string) *traffic {
 	w.createTopics(topics...)
 	tr := &traffic{w: w, Load: &harness.Load{Producers: 16, Topics: topics}, ended: make(chan struct{}), tailErr: make(chan error, 1)}
+	tr.Text = []string{strings.Repeat("x", 100)} // so that few records fill a small segment
 	tr.Pace = tr.pace
 	conns := []grpc.ClientConnInterface{w.naiveTo(p), w.naiveTo(p), w.naiveTo(p), w.naiveTo(p)}
 	tailConn := harness.InTopic(w.naiveTo(p), topics[0])

@@ -1,6 +1,7 @@
 package e2e_test
 
 import (
+	"errors"
 	"fmt"
 	"sync/atomic"
 	"time"
@@ -24,10 +25,10 @@ type traffic struct {
 func (tr *traffic) more(n uint64) {
 	tr.w.t.Helper()
 	want := tr.Acked() + n
-	tr.unpaced.Store(tr.Produced() + n + 500)
+	tr.unpaced.Store(tr.Produced() + n + 300)
 	tr.w.until(fmt.Sprintf("%d acknowledgements", want), func() error {
 		if got := tr.Acked(); got < want {
-			return fmt.Errorf("%d acknowledged, %d failed: %w", got, tr.Failed(), tr.Err())
+			return errors.Join(fmt.Errorf("%d acknowledged, %d failed", got, tr.Failed()), tr.Err())
 		}
 		return nil
 	})
@@ -37,7 +38,7 @@ func (tr *traffic) more(n uint64) {
 // full speed for a while after a call of more(), since a fault usually follows.
 func (tr *traffic) pace() {
 	if tr.Produced() > tr.unpaced.Load() {
-		const interval = 100 * time.Millisecond
+		const interval = 200 * time.Millisecond
 		time.Sleep(time.Until(time.Now().Truncate(interval).Add(interval)))
 	}
 }

@@ -26,7 +26,7 @@ func (c *Cluster) Stats(ctx context.Context, n *Node) (*nodev1.StatsResponse, er
 		return nil, err
 	}
 	defer conn.Close()
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	return nodev1.NewNodeClient(conn).Stats(ctx, &nodev1.StatsRequest{})
 }
