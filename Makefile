@@ -43,6 +43,7 @@ DEMO_FLAGS   ?=
 SOAK         ?= 10m
 SOAK_FLAGS   ?=
 CRASH_FLAGS  ?=
+CHAOS        ?= 1m
 PLANTED      ?=
 # OLD is the release that make upgrade starts from: the latest tag, or RELEASED if there is
 # no tag.
@@ -55,7 +56,7 @@ BEFORE_TOPICS := 6b97757
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
 .PHONY: help build images deb dev demo soak check test test-race test-e2e test-e2e-race test-long test-system test-packages \
-	test-browser test-deploy old upgrade sim crash planted mirror-kills fuzz bench-driver bench bench-commit bench-topics bench-mirror \
+	test-browser test-deploy old upgrade sim crash chaos planted mirror-kills fuzz bench-driver bench bench-commit bench-topics bench-mirror \
 	bench-proxy bench-cluster bench-log bench-go lint modules promises release-baseline fmt gen gen-check sbom licenses \
 	reproducible supply-check ci release-check clean
 
@@ -130,7 +131,7 @@ test-e2e: ## run the end-to-end and crash tests that make test leaves out (TEST_
 	$(TEST) -skip '^Test(Released|Smoke|Upgrade)' $(TEST_FLAGS) ./test/e2e ./test/soak ./test/crash
 
 test-e2e-race: ## run the end-to-end tests with the race detector in the programs (TEST_FLAGS)
-	CGO_ENABLED=1 $(TEST) -race -timeout 60m $(TEST_FLAGS) ./test/e2e
+	CGO_ENABLED=1 $(TEST) -race -timeout 60m $(TEST_FLAGS) ./test/e2e ./test/soak
 
 test-long: ## run only those end-to-end tests that take a minute each
 	$(TEST) -v -run '^TestLong' $(TEST_FLAGS) ./test/e2e
@@ -170,6 +171,9 @@ sim: ## simulate replication in virtual time and check every step (SIM_HOURS=50,
 
 crash: ## check every state that a crash can leave (two million) against a model (CRASH_FLAGS="-seed 1")
 	$(GO) run -buildvcs=false ./test/crash $(CRASH_FLAGS)
+
+chaos: ## inject random faults under full load, and check the clients' histories (CHAOS=1m for each test)
+	LOGD_CHAOS=$(CHAOS) $(TEST) -run '^TestChaos' -parallel 1 $(TEST_FLAGS) ./test/e2e
 
 planted: ## build the code with deliberate bugs, and show that a test catches each (PLANTED selects by name)
 	$(TEST) -run TestPlantedBugs ./test/crash
