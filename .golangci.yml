@@ -62,6 +62,7 @@ linters:
           files:
             - "!**/pkg/membership/**" # serf and memberlist accept no other logger
             - "!**/pkg/telemetry/**" # net/http's ErrorLog
+            - "!**/test/bench/**" # other logs write to it
             - "!$test"
           deny:
             - { pkg: "log$", desc: "use the hclog logger that the caller passes in" }
@@ -72,6 +73,7 @@ linters:
             - "!**/pkg/raftstore/**"
             - "!**/pkg/autopilot/**"
             - "!**/test/crash/**" # it calls raftstore
+            - "!**/test/bench/**" # it measures other stores of Raft
           deny:
             - { pkg: github.com/hashicorp/raft, desc: "raft's types stay in replica, raftstore and autopilot" }
         serf-behind-membership:
@@ -94,6 +96,7 @@ linters:
             # telemetry uses the code only to count and log calls.
             - "!**/pkg/telemetry/**"
             - "!**/test/**"
+            - "!**/testutil/**"
           deny:
             - { pkg: google.golang.org/grpc/codes, desc: "branch on the reason from apierr, not on the code" }
         no-test-libraries:

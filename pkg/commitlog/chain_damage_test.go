@@ -378,7 +378,7 @@ func TestAFailedReadOfATopicIsNotDamage(t *testing.T) {
 func TestChecksumsAreVerifiedWhenPlantedIsSet(t *testing.T) {
 	mem := memfs.New()
 	o := smallOptions(unmapped(mem))
-	p := &o.Planted //nolint:staticcheck // the deprecated field is the subject
+	p := &o.Planted
 	p.CutAnyDamage, p.SkipDamage, p.AppendAfterCut, p.UnseededHeaders, p.CutCommitted = true, true, true, true, true
 	p.TrustPayloads, p.TrustOffsets, p.WrongSkip, p.TrustLinks = true, true, true, true
 	l := newMixedLog(t, o, 30)

@@ -6,7 +6,6 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
-
 )
 
 // writeback starts to write pages to the disk with sync_file_range(2). It makes nothing durable.

@@ -180,7 +180,7 @@ func Batches(payload []byte, each func(h *Batch)) error {
 		if len(p) < batchFixedBytes {
 			return fmt.Errorf("%w: batch header at %d", ErrMalformed, pos)
 		}
-		*h = Batch{
+		*h = Batch{ //nolint:govet // unusedwrite misses the reads through h
 			PrincipalHash: binary.LittleEndian.Uint64(p[16:]),
 			Epoch:         binary.LittleEndian.Uint32(p[24:]),
 			FirstSeq:      binary.LittleEndian.Uint64(p[28:]),
