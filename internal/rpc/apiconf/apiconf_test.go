@@ -43,8 +43,13 @@ func TestEveryEncodingCarriesEachPropertyOfATopic(t *testing.T) {
 	require.Equal(t, c, apiconf.FromNode(apiconf.MirrorTopic(c, &nodev1.MirrorTopic{})))
 	require.Equal(t, c, apiconf.FromNode(apiconf.MirrorOrigin(c, &nodev1.MirrorOrigin{})))
 
-	stored := entry.Fields{Rest: entry.AppendTopicConfig(nil, c)}
-	require.Equal(t, c, stored.TopicConfig())
+	require.Len(t, entry.AppendTopicConfig(nil, c), entry.TopicConfigSize)
+	for fields := record.TopicFields(1); fields <= record.AllTopicFields; fields++ {
+		update := entry.TopicChange{Op: entry.Update, Name: "a", Config: c, Fields: fields}
+		stored, err := entry.DecodeControl(entry.ChangeTopic(update))
+		require.NoError(t, err)
+		require.Equal(t, &update, stored.Topic)
+	}
 
 	var backup bytes.Buffer
 	w, err := export.NewWriter(&backup, export.NewHeader("0b7e3f0a-58c1-4d0e-9d55-3c1f6a2b9e47", []export.Topic{{Name: "a", ID: 2, Config: c}}))

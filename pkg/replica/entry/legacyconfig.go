@@ -12,6 +12,7 @@ import (
 //	topic  retention period i64
 //	queue  lease i64 | max attempts u8 | max open u32 | flags u8 (1: by key, 2: paused)
 const (
+	TopicConfigSize = 8
 	queueConfigSize = 8 + 1 + 4 + 1
 
 	// storedTopicFields are the fields that an update of a topic sets. Its entry has no space for a selection.

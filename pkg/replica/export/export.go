@@ -47,7 +47,7 @@ const (
 	magic         = "LOGDEXP1"
 	version       = 1
 	versionTopics = 2
-	topicBytes    = 8 + 8 + 8 + 8 + 1 + 4
+	topicBytes    = 8 + 8 + entry.TopicConfigSize + 8 + 1 + 4
 	consumerBytes = 1 + 4 + 4
 	headerBytes   = 8 + 4 + 36 + 8 + 8 + 4
 	batchBytes    = 1 + 8 + 4 + 8 + 4 + 4

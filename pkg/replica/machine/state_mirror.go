@@ -13,8 +13,8 @@ import (
 //
 //	links u64 | link... | origins u64 | origin...   (by topic id)
 //	link:   peer's uuid, as a name | state u8 | next topic id u64 | version u64 | patterns u8 | name...
-//	origin: topic id u64 | source id u64 | seen u64 | until u64 | age i64 | link u32 | promoted u8
-const originSize = 5*8 + 4 + 1
+//	origin: topic id u64 | source id u64 | seen u64 | until u64 | configuration | link u32 | promoted u8
+const originSize = 4*8 + entry.TopicConfigSize + 4 + 1
 
 // size returns how many bytes the origin takes in the state.
 func (o *Origin) size() int {
@@ -46,9 +46,10 @@ func (s *topics) encodeLinks(b []byte) []byte {
 		b = s.links[i].append(b)
 	}
 	b = entry.AppendU64(b, 0)
-	begin := len(b)
+	begin, origins := len(b), uint64(0)
 	for _, t := range s.byID {
 		if o := &t.Origin; o.ID != 0 {
+			origins++
 			b = entry.AppendU64(b, t.ID, o.ID, uint64(o.Seen), uint64(o.Until))
 			b = entry.AppendTopicConfig(b, o.Config)
 			if b = append(binary.LittleEndian.AppendUint32(b, o.Link), 0); o.Promoted {
@@ -56,7 +57,7 @@ func (s *topics) encodeLinks(b []byte) []byte {
 			}
 		}
 	}
-	binary.LittleEndian.PutUint64(b[begin-8:], uint64((len(b)-begin)/originSize))
+	binary.LittleEndian.PutUint64(b[begin-8:], origins)
 	return b
 }
 

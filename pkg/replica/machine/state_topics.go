@@ -20,7 +20,7 @@ import (
 const topicsVersion = 2
 
 // stateSize returns how many bytes the topic with that name takes in the state.
-func stateSize(name string) int { return 1 + len(name) + 8*8 }
+func stateSize(name string) int { return 1 + len(name) + 7*8 + entry.TopicConfigSize }
 
 // encode appends the table to b.
 func (s *topics) encode(b []byte) []byte {
