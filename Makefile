@@ -128,10 +128,10 @@ test-race: ## run all but the end-to-end tests with the race detector, which nee
 	CGO_ENABLED=1 $(TEST) -race -p $(or $(TEST_P),3) -parallel 4 $(TEST_FLAGS) $(if $(LONGEST),$(LONGEST) $$($(GO) list ./... | grep -Ev '$(E2E)'),$(PKG))
 
 test-e2e: ## run the end-to-end and crash tests that make test leaves out (TEST_FLAGS)
-	$(TEST) -skip '^Test(Released|Smoke|Upgrade)' $(TEST_FLAGS) ./test/e2e ./test/soak ./test/crash
+	$(TEST) -p 1 -skip '^Test(Released|Smoke|Upgrade)' $(TEST_FLAGS) ./test/e2e ./test/soak ./test/crash
 
 test-e2e-race: ## run the end-to-end tests with the race detector in the programs (TEST_FLAGS)
-	CGO_ENABLED=1 $(TEST) -race -timeout 60m $(TEST_FLAGS) ./test/e2e ./test/soak
+	CGO_ENABLED=1 $(TEST) -race -p 1 -timeout 60m $(TEST_FLAGS) ./test/e2e ./test/soak
 
 test-long: ## run only those end-to-end tests that take a minute each
 	$(TEST) -v -run '^TestLong' $(TEST_FLAGS) ./test/e2e
