@@ -131,6 +131,8 @@ linters:
       # A test need not check Close after it has only read.
       - { path: "_test\\.go$|^test/", linters: [errcheck], text: "Close" }
       - { path: "_test\\.go$", linters: [containedctx, nilerr] }
+      # The dashboards use the schema that older versions of Grafana read too.
+      - { linters: [staticcheck], text: "SA1019.*dashboardv2" }
       # v1alpha reflection is deprecated but promised, because older versions of grpcurl use it.
       - { linters: [staticcheck], text: "SA1019.*reflection.*v1alpha" }
 

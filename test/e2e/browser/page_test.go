@@ -61,7 +61,7 @@ func size(width, height int64, mobile bool) step {
 
 // tab is a browser tab. It collects the problems that occur in it.
 type tab struct {
-	context.Context //nolint:containedctx // chromedp identifies a tab by its context
+	context.Context // chromedp identifies a tab by its context
 	t               *testing.T
 
 	mu       sync.Mutex
