@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -88,25 +89,38 @@ func TestLongEachInputHasOneOutput(t *testing.T) {
 	}
 }
 
-// A consumer that is killed a thousand times handles every record in order, and never repeats one that it has
-// committed.
+// Four consumers are killed a thousand times in all. Each handles every record in order, and never repeats one that it
+// has committed.
 func TestLongKilledConsumerMissesNothing(t *testing.T) {
 	t.Parallel()
 	long(t)
-	const topic, kills = "orders", 1000
 	o := startConsumerWorld(t)
+	topics := []string{"orders", "audit", "payments", "clicks"}
+	o.createTopics(topics...)
+	var consumers sync.WaitGroup
+	for i, topic := range topics {
+		consumers.Go(func() {
+			t.Run(topic, func(t *testing.T) { consumerWorld{o.in(t), o.topics}.killConsumer(topic, 250, i == 0) })
+		})
+	}
+	consumers.Wait()
+}
+
+// killConsumer starts and kills the consumer of a topic repeatedly. withFailover also kills the leader halfway.
+func (o consumerWorld) killConsumer(topic string, kills int, withFailover bool) {
+	t := o.t
 	programs := []*harness.Process{o.consumerProcess("print", o.Proxy[0], topic, ""), o.consumerProcess("print", o.Proxy[1], topic, "")}
 	var filled, handled, committed, repeats int // the next offset to produce, to handle and to commit; a count of repeats
-	var runs []func() []string                  // the next few processes start while one consumes
+	var runs []func() []string                  // the next process starts while one consumes
 	for attempt := range kills {
-		for len(runs) < min(attempt+8, kills) {
+		for len(runs) < min(attempt+2, kills) {
 			runs = append(runs, o.prepareRun(programs[len(runs)%2]))
 		}
 		if filled < handled+100 {
 			o.fill(topic, filled, filled+500)
 			filled += 500
 		}
-		if attempt == kills/2 {
+		if withFailover && attempt == kills/2 {
 			o.failOver()
 		}
 		lines := runs[attempt]()

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -73,7 +74,7 @@ func TestReload(t *testing.T) {
 
 	// Set a rate limit, exceed it and remove it again: first on all nodes, then on the proxy. The nodes charge the
 	// proxy's requests to the proxy's clients.
-	const limits = "limits { request_rate = 1 }\n"
+	const limits = "limits { request_rate = 10 }\n"
 	setRateLimit := func(set bool, p *harness.Process, file string) {
 		t.Helper()
 		text := strings.ReplaceAll(testutil.ReadFile(t, file), limits, "")
@@ -84,8 +85,14 @@ func TestReload(t *testing.T) {
 		reload(p, "reloaded: took=")
 	}
 	countRefused := func() (refused int) {
-		for range 200 {
-			if _, err := client.GetOffsets(w.ctx, &logv1.GetOffsetsRequest{}); err != nil {
+		errs := make([]error, 200)
+		var calls sync.WaitGroup // at once, so that they exceed the rate on a slow machine too
+		for i := range errs {
+			calls.Go(func() { _, errs[i] = client.GetOffsets(w.ctx, &logv1.GetOffsetsRequest{}) })
+		}
+		calls.Wait()
+		for _, err := range errs {
+			if err != nil {
 				require.ErrorContains(t, err, "request_rate")
 				refused++
 			}
