@@ -325,17 +325,17 @@ func (c *Cluster) Processes() []*Process {
 }
 
 // Ready waits until every running node has caught up with a leader and every
-// running proxy can serve.
+// running proxy can serve. It fails if a process has ended unnoticed.
 func (c *Cluster) Ready(ctx context.Context) error {
 	for _, n := range c.Nodes {
-		if n.IsRunning() {
+		if n.shouldRun() {
 			if err := c.NodeReady(ctx, n); err != nil {
 				return err
 			}
 		}
 	}
 	for _, p := range c.Proxy {
-		if p.IsRunning() {
+		if p.shouldRun() {
 			if err := c.ProxyReady(ctx, p); err != nil {
 				return err
 			}

@@ -28,6 +28,7 @@ type Process struct {
 	mu   sync.Mutex
 	cmd  *exec.Cmd     // guarded by mu; nil before the first Start
 	done chan struct{} // guarded by mu; closed when cmd has been waited for
+	seen *exec.Cmd     // guarded by mu; the last run whose end Wait has reported
 }
 
 // Start runs the program. It fails if the program runs already.
@@ -69,6 +70,13 @@ func (p *Process) IsRunning() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.cmd != nil && p.isRunning()
+}
+
+// shouldRun reports whether the process was started, and no call of Kill, Stop or Wait has seen its end.
+func (p *Process) shouldRun() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.cmd != p.seen
 }
 
 // Signal sends sig to the running process.
@@ -124,6 +132,9 @@ func (p *Process) Wait(ctx context.Context) (code int, err error) {
 	}
 	select {
 	case <-done:
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.seen = cmd
 		return cmd.ProcessState.ExitCode(), nil
 	case <-ctx.Done():
 		return 0, context.Cause(ctx)
