@@ -12,7 +12,7 @@ func TestCloseReleasesALockWhoseDescriptorAChildShares(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "lock")
 	lock, err := OS{}.Lock(name)
 	require.NoError(t, err)
-	shared, err := syscall.Dup(int(lock.(fileLock).f.Fd())) // as fork does
+	shared, err := syscall.Dup(int(lock.(fileLock).Fd())) // as fork does
 	require.NoError(t, err)
 	defer syscall.Close(shared)
 	require.NoError(t, lock.Close())

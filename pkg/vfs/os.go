@@ -140,11 +140,11 @@ func (OS) Lock(name string) (io.Closer, error) {
 }
 
 // fileLock unlocks before it closes. A child process shares the descriptor between fork and exec, and would keep the lock.
-type fileLock struct{ f *os.File }
+type fileLock struct{ *os.File }
 
 func (l fileLock) Close() error {
-	_ = syscall.Flock(int(l.f.Fd()), syscall.LOCK_UN) // it fails only for a closed file, which Close reports
-	return l.f.Close()
+	_ = syscall.Flock(int(l.Fd()), syscall.LOCK_UN) // it fails only for a closed file, which Close reports
+	return l.File.Close()
 }
 
 // Free implements [FS] with statfs. It returns the space that a process without privileges may

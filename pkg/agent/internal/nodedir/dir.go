@@ -81,20 +81,29 @@ type pinnedFS struct {
 	replaced chan<- error // gets the first refusal
 
 	mu    sync.Mutex
-	locks []*os.File // guarded by mu
+	locks []lockFile // guarded by mu
+}
+
+// lockFile is a lock of vfs.OS.
+type lockFile interface {
+	fs.File
+	Name() string
 }
 
 // pinnedLock is a lock of a pinnedFS.
 type pinnedLock struct {
 	fs   *pinnedFS
-	file *os.File
+	file lockFile
 }
 
 func (p *pinnedFS) Lock(name string) (io.Closer, error) {
 	lock, err := callChecked(p, p.OS.Lock, name)
-	file, ok := lock.(*os.File)
+	if err != nil {
+		return nil, err
+	}
+	file, ok := lock.(lockFile)
 	if !ok {
-		return lock, err
+		return nil, errors.Join(fmt.Errorf("cannot watch the lock %s: a %T is not a file", name, lock), lock.Close())
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -105,7 +114,7 @@ func (p *pinnedFS) Lock(name string) (io.Closer, error) {
 func (l pinnedLock) Close() error {
 	l.fs.mu.Lock()
 	defer l.fs.mu.Unlock()
-	l.fs.locks = slices.DeleteFunc(slices.Clone(l.fs.locks), func(f *os.File) bool { return f == l.file })
+	l.fs.locks = slices.DeleteFunc(slices.Clone(l.fs.locks), func(f lockFile) bool { return f == l.file })
 	return l.file.Close()
 }
 
