@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -14,16 +15,20 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// releasedDir is the folder with the lists of the last release, relative to a folder two levels below the
-// repository's root.
-const releasedDir = "../../test/promises/released"
+// listFile returns the file with the named list of the last release. Tests call it from folders of any depth.
+func listFile(t *testing.T, list string) string {
+	t.Helper()
+	module, err := exec.CommandContext(t.Context(), "go", "env", "GOMOD").Output()
+	require.NoError(t, err)
+	return filepath.Join(filepath.Dir(string(module)), "test/promises/released", list+".txt")
+}
 
 // RequireKept compares the current lines with the named list of the last release. It fails t for
 // each released line that is missing. If LOGD_TEST_RELEASE is set, RequireKept saves the current lines as the new list.
 func RequireKept(t *testing.T, list string, current []string) {
 	t.Helper()
 	require.NotEmpty(t, current, "%s: found nothing", list)
-	file := filepath.Join(releasedDir, list+".txt")
+	file := listFile(t, list)
 	current = slices.Compact(slices.Sorted(slices.Values(current)))
 	if os.Getenv("LOGD_TEST_RELEASE") != "" {
 		require.NoError(t, os.WriteFile(file, []byte(strings.Join(current, "\n")+"\n"), 0o644))
@@ -38,7 +43,7 @@ func RequireKept(t *testing.T, list string, current []string) {
 // not exist yet.
 func Released(t *testing.T, list string) []string {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(releasedDir, list+".txt"))
+	text, err := os.ReadFile(listFile(t, list))
 	if os.Getenv("LOGD_TEST_RELEASE") != "" && errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
