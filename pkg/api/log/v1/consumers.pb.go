@@ -621,13 +621,23 @@ type QueueSettings struct {
 	LeaseMs *uint32 `protobuf:"varint,1,opt,name=lease_ms,json=leaseMs,proto3,oneof" json:"lease_ms,omitempty"`
 	// After this many attempts a record goes to the topic <topic>.dead: 1 to 255, by default 5.
 	MaxAttempts *uint32 `protobuf:"varint,2,opt,name=max_attempts,json=maxAttempts,proto3,oneof" json:"max_attempts,omitempty"`
-	// The queue delivers only the first max_in_flight unfinished records: 1 to 10,000, by
-	// default 500. It cannot be lowered later.
+	// How many records may be leased at a time: 1 to 100,000, by default 500. At 1, a retry also
+	// stops the queue, which keeps strict order.
 	MaxInFlight *uint32 `protobuf:"varint,3,opt,name=max_in_flight,json=maxInFlight,proto3,oneof" json:"max_in_flight,omitempty"`
 	// A record with a key waits until all earlier records with that key are finished.
 	ByKey *bool `protobuf:"varint,4,opt,name=by_key,json=byKey,proto3,oneof" json:"by_key,omitempty"`
 	// The queue delivers no records, but still accepts acknowledgements.
-	Paused        *bool `protobuf:"varint,5,opt,name=paused,proto3,oneof" json:"paused,omitempty"`
+	Paused *bool `protobuf:"varint,5,opt,name=paused,proto3,oneof" json:"paused,omitempty"`
+	// The delay after a job's first failure, unless its worker names one. It doubles with each
+	// further failure. 0, the default, retries at once.
+	BackoffMs *uint64 `protobuf:"varint,6,opt,name=backoff_ms,json=backoffMs,proto3,oneof" json:"backoff_ms,omitempty"`
+	// The longest such delay, at most 366 days. 0 means 1 hour, or backoff_ms if that is longer.
+	MaxBackoffMs *uint64 `protobuf:"varint,7,opt,name=max_backoff_ms,json=maxBackoffMs,proto3,oneof" json:"max_backoff_ms,omitempty"`
+	// With by_key: how many jobs may wait for their keys before the queue stops reading ahead.
+	// 0 means 250,000.
+	MaxBlocked *uint32 `protobuf:"varint,8,opt,name=max_blocked,json=maxBlocked,proto3,oneof" json:"max_blocked,omitempty"`
+	// How long a dead job can be listed and redriven in place, at most 366 days. 0 means 30 days.
+	DeadAgeMs     *uint64 `protobuf:"varint,9,opt,name=dead_age_ms,json=deadAgeMs,proto3,oneof" json:"dead_age_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -697,6 +707,34 @@ func (x *QueueSettings) GetPaused() bool {
 	return false
 }
 
+func (x *QueueSettings) GetBackoffMs() uint64 {
+	if x != nil && x.BackoffMs != nil {
+		return *x.BackoffMs
+	}
+	return 0
+}
+
+func (x *QueueSettings) GetMaxBackoffMs() uint64 {
+	if x != nil && x.MaxBackoffMs != nil {
+		return *x.MaxBackoffMs
+	}
+	return 0
+}
+
+func (x *QueueSettings) GetMaxBlocked() uint32 {
+	if x != nil && x.MaxBlocked != nil {
+		return *x.MaxBlocked
+	}
+	return 0
+}
+
+func (x *QueueSettings) GetDeadAgeMs() uint64 {
+	if x != nil && x.DeadAgeMs != nil {
+		return *x.DeadAgeMs
+	}
+	return 0
+}
+
 type Queue struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Topic    string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -706,7 +744,7 @@ type Queue struct {
 	FirstOpen uint64 `protobuf:"varint,4,opt,name=first_open,json=firstOpen,proto3" json:"first_open,omitempty"`
 	// How many readable records are not finished.
 	Lag uint64 `protobuf:"varint,5,opt,name=lag,proto3" json:"lag,omitempty"`
-	// The age of the oldest record that is not finished.
+	// The age of the oldest record that is not finished. A scheduled job ages from its due time.
 	LagMs uint64 `protobuf:"varint,6,opt,name=lag_ms,json=lagMs,proto3" json:"lag_ms,omitempty"`
 	// How many records are leased to workers.
 	InFlight uint32 `protobuf:"varint,7,opt,name=in_flight,json=inFlight,proto3" json:"in_flight,omitempty"`
@@ -715,9 +753,15 @@ type Queue struct {
 	// How many records ever became dead letters.
 	Dead uint64 `protobuf:"varint,9,opt,name=dead,proto3" json:"dead,omitempty"`
 	// How many unfinished records retention has deleted.
-	Skipped       uint64 `protobuf:"varint,10,opt,name=skipped,proto3" json:"skipped,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Skipped uint64 `protobuf:"varint,10,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	// The jobs by state. Unset if the leader's version lacks the service Jobs.
+	Jobs *JobCounts `protobuf:"bytes,11,opt,name=jobs,proto3" json:"jobs,omitempty"`
+	// From this offset of <topic>.dead on, a letter of this queue belongs to a dead job, unless that
+	// was redriven or cancelled. The queue may have forgotten the jobs of earlier letters. Unset
+	// before format 3.
+	FirstTrackedLetter *uint64 `protobuf:"varint,12,opt,name=first_tracked_letter,json=firstTrackedLetter,proto3,oneof" json:"first_tracked_letter,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *Queue) Reset() {
@@ -820,6 +864,105 @@ func (x *Queue) GetSkipped() uint64 {
 	return 0
 }
 
+func (x *Queue) GetJobs() *JobCounts {
+	if x != nil {
+		return x.Jobs
+	}
+	return nil
+}
+
+func (x *Queue) GetFirstTrackedLetter() uint64 {
+	if x != nil && x.FirstTrackedLetter != nil {
+		return *x.FirstTrackedLetter
+	}
+	return 0
+}
+
+// JobCounts has a number for each JobState.
+type JobCounts struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Ready         uint64                 `protobuf:"varint,1,opt,name=ready,proto3" json:"ready,omitempty"`
+	Scheduled     uint64                 `protobuf:"varint,2,opt,name=scheduled,proto3" json:"scheduled,omitempty"`
+	Delayed       uint64                 `protobuf:"varint,3,opt,name=delayed,proto3" json:"delayed,omitempty"`
+	Leased        uint64                 `protobuf:"varint,4,opt,name=leased,proto3" json:"leased,omitempty"`
+	Blocked       uint64                 `protobuf:"varint,5,opt,name=blocked,proto3" json:"blocked,omitempty"`
+	Dead          uint64                 `protobuf:"varint,6,opt,name=dead,proto3" json:"dead,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JobCounts) Reset() {
+	*x = JobCounts{}
+	mi := &file_log_v1_consumers_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobCounts) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobCounts) ProtoMessage() {}
+
+func (x *JobCounts) ProtoReflect() protoreflect.Message {
+	mi := &file_log_v1_consumers_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobCounts.ProtoReflect.Descriptor instead.
+func (*JobCounts) Descriptor() ([]byte, []int) {
+	return file_log_v1_consumers_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *JobCounts) GetReady() uint64 {
+	if x != nil {
+		return x.Ready
+	}
+	return 0
+}
+
+func (x *JobCounts) GetScheduled() uint64 {
+	if x != nil {
+		return x.Scheduled
+	}
+	return 0
+}
+
+func (x *JobCounts) GetDelayed() uint64 {
+	if x != nil {
+		return x.Delayed
+	}
+	return 0
+}
+
+func (x *JobCounts) GetLeased() uint64 {
+	if x != nil {
+		return x.Leased
+	}
+	return 0
+}
+
+func (x *JobCounts) GetBlocked() uint64 {
+	if x != nil {
+		return x.Blocked
+	}
+	return 0
+}
+
+func (x *JobCounts) GetDead() uint64 {
+	if x != nil {
+		return x.Dead
+	}
+	return 0
+}
+
 type ReceiveRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -831,14 +974,17 @@ type ReceiveRequest struct {
 	// At most 500; 0 means 1. A response ends with the record that takes it over 1 MiB.
 	MaxRecords uint32 `protobuf:"varint,4,opt,name=max_records,json=maxRecords,proto3" json:"max_records,omitempty"`
 	// How long to wait for the first record, at most 5 minutes.
-	WaitMs        uint32 `protobuf:"varint,5,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
+	WaitMs uint32 `protobuf:"varint,5,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
+	// Optional, at most 128 bytes: a name that all workers of one process share. A process gets
+	// only one job at a time that is suspected of crashing workers, so good jobs do not die with it.
+	Process       string `protobuf:"bytes,6,opt,name=process,proto3" json:"process,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReceiveRequest) Reset() {
 	*x = ReceiveRequest{}
-	mi := &file_log_v1_consumers_proto_msgTypes[10]
+	mi := &file_log_v1_consumers_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -850,7 +996,7 @@ func (x *ReceiveRequest) String() string {
 func (*ReceiveRequest) ProtoMessage() {}
 
 func (x *ReceiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_consumers_proto_msgTypes[10]
+	mi := &file_log_v1_consumers_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -863,7 +1009,7 @@ func (x *ReceiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiveRequest.ProtoReflect.Descriptor instead.
 func (*ReceiveRequest) Descriptor() ([]byte, []int) {
-	return file_log_v1_consumers_proto_rawDescGZIP(), []int{10}
+	return file_log_v1_consumers_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ReceiveRequest) GetTopic() string {
@@ -901,6 +1047,13 @@ func (x *ReceiveRequest) GetWaitMs() uint32 {
 	return 0
 }
 
+func (x *ReceiveRequest) GetProcess() string {
+	if x != nil {
+		return x.Process
+	}
+	return ""
+}
+
 // ReceiveResponse is empty if no record came in time.
 type ReceiveResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -911,7 +1064,7 @@ type ReceiveResponse struct {
 
 func (x *ReceiveResponse) Reset() {
 	*x = ReceiveResponse{}
-	mi := &file_log_v1_consumers_proto_msgTypes[11]
+	mi := &file_log_v1_consumers_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -923,7 +1076,7 @@ func (x *ReceiveResponse) String() string {
 func (*ReceiveResponse) ProtoMessage() {}
 
 func (x *ReceiveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_consumers_proto_msgTypes[11]
+	mi := &file_log_v1_consumers_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -936,7 +1089,7 @@ func (x *ReceiveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiveResponse.ProtoReflect.Descriptor instead.
 func (*ReceiveResponse) Descriptor() ([]byte, []int) {
-	return file_log_v1_consumers_proto_rawDescGZIP(), []int{11}
+	return file_log_v1_consumers_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ReceiveResponse) GetDeliveries() []*Delivery {
@@ -961,7 +1114,7 @@ type Delivery struct {
 
 func (x *Delivery) Reset() {
 	*x = Delivery{}
-	mi := &file_log_v1_consumers_proto_msgTypes[12]
+	mi := &file_log_v1_consumers_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -973,7 +1126,7 @@ func (x *Delivery) String() string {
 func (*Delivery) ProtoMessage() {}
 
 func (x *Delivery) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_consumers_proto_msgTypes[12]
+	mi := &file_log_v1_consumers_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -986,7 +1139,7 @@ func (x *Delivery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delivery.ProtoReflect.Descriptor instead.
 func (*Delivery) Descriptor() ([]byte, []int) {
-	return file_log_v1_consumers_proto_rawDescGZIP(), []int{12}
+	return file_log_v1_consumers_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Delivery) GetRecord() *Record {
@@ -1024,7 +1177,7 @@ type AckRequest struct {
 	// The receipts of 1 to 500 deliveries.
 	Receipts []string  `protobuf:"bytes,3,rep,name=receipts,proto3" json:"receipts,omitempty"`
 	Action   AckAction `protobuf:"varint,4,opt,name=action,proto3,enum=log.v1.AckAction" json:"action,omitempty"`
-	// Retry only: the time until the next attempt, at most 12 h.
+	// Retry only: the time until the next attempt, at most 12 h. 0 means the queue's backoff.
 	DelayMs uint32 `protobuf:"varint,5,opt,name=delay_ms,json=delayMs,proto3" json:"delay_ms,omitempty"`
 	// Retry and give up: the dead letter gets the first 1,024 bytes as a header.
 	Reason string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
@@ -1034,14 +1187,16 @@ type AckRequest struct {
 	NextRecords uint32 `protobuf:"varint,7,opt,name=next_records,json=nextRecords,proto3" json:"next_records,omitempty"`
 	// With next_records, as in ReceiveRequest: a name that still holds other records gets those
 	// again. To fetch ahead, use a new name or none.
-	Worker        string `protobuf:"bytes,8,opt,name=worker,proto3" json:"worker,omitempty"`
+	Worker string `protobuf:"bytes,8,opt,name=worker,proto3" json:"worker,omitempty"`
+	// With next_records, as in ReceiveRequest.
+	Process       string `protobuf:"bytes,9,opt,name=process,proto3" json:"process,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AckRequest) Reset() {
 	*x = AckRequest{}
-	mi := &file_log_v1_consumers_proto_msgTypes[13]
+	mi := &file_log_v1_consumers_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1053,7 +1208,7 @@ func (x *AckRequest) String() string {
 func (*AckRequest) ProtoMessage() {}
 
 func (x *AckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_consumers_proto_msgTypes[13]
+	mi := &file_log_v1_consumers_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1066,7 +1221,7 @@ func (x *AckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AckRequest.ProtoReflect.Descriptor instead.
 func (*AckRequest) Descriptor() ([]byte, []int) {
-	return file_log_v1_consumers_proto_rawDescGZIP(), []int{13}
+	return file_log_v1_consumers_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *AckRequest) GetTopic() string {
@@ -1125,6 +1280,13 @@ func (x *AckRequest) GetWorker() string {
 	return ""
 }
 
+func (x *AckRequest) GetProcess() string {
+	if x != nil {
+		return x.Process
+	}
+	return ""
+}
+
 type AckResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// One for each receipt.
@@ -1139,7 +1301,7 @@ type AckResponse struct {
 
 func (x *AckResponse) Reset() {
 	*x = AckResponse{}
-	mi := &file_log_v1_consumers_proto_msgTypes[14]
+	mi := &file_log_v1_consumers_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1151,7 +1313,7 @@ func (x *AckResponse) String() string {
 func (*AckResponse) ProtoMessage() {}
 
 func (x *AckResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_consumers_proto_msgTypes[14]
+	mi := &file_log_v1_consumers_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1164,7 +1326,7 @@ func (x *AckResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AckResponse.ProtoReflect.Descriptor instead.
 func (*AckResponse) Descriptor() ([]byte, []int) {
-	return file_log_v1_consumers_proto_rawDescGZIP(), []int{14}
+	return file_log_v1_consumers_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *AckResponse) GetResults() []AckResult {
@@ -1203,7 +1365,7 @@ type SetQueueRequest struct {
 
 func (x *SetQueueRequest) Reset() {
 	*x = SetQueueRequest{}
-	mi := &file_log_v1_consumers_proto_msgTypes[15]
+	mi := &file_log_v1_consumers_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1215,7 +1377,7 @@ func (x *SetQueueRequest) String() string {
 func (*SetQueueRequest) ProtoMessage() {}
 
 func (x *SetQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_consumers_proto_msgTypes[15]
+	mi := &file_log_v1_consumers_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1228,7 +1390,7 @@ func (x *SetQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQueueRequest.ProtoReflect.Descriptor instead.
 func (*SetQueueRequest) Descriptor() ([]byte, []int) {
-	return file_log_v1_consumers_proto_rawDescGZIP(), []int{15}
+	return file_log_v1_consumers_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SetQueueRequest) GetTopic() string {
@@ -1277,7 +1439,7 @@ type ListQueuesResponse struct {
 
 func (x *ListQueuesResponse) Reset() {
 	*x = ListQueuesResponse{}
-	mi := &file_log_v1_consumers_proto_msgTypes[16]
+	mi := &file_log_v1_consumers_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1289,7 +1451,7 @@ func (x *ListQueuesResponse) String() string {
 func (*ListQueuesResponse) ProtoMessage() {}
 
 func (x *ListQueuesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_consumers_proto_msgTypes[16]
+	mi := &file_log_v1_consumers_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1302,7 +1464,7 @@ func (x *ListQueuesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQueuesResponse.ProtoReflect.Descriptor instead.
 func (*ListQueuesResponse) Descriptor() ([]byte, []int) {
-	return file_log_v1_consumers_proto_rawDescGZIP(), []int{16}
+	return file_log_v1_consumers_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ListQueuesResponse) GetQueues() []*Queue {
@@ -1329,7 +1491,7 @@ type DeleteQueueRequest struct {
 
 func (x *DeleteQueueRequest) Reset() {
 	*x = DeleteQueueRequest{}
-	mi := &file_log_v1_consumers_proto_msgTypes[17]
+	mi := &file_log_v1_consumers_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1341,7 +1503,7 @@ func (x *DeleteQueueRequest) String() string {
 func (*DeleteQueueRequest) ProtoMessage() {}
 
 func (x *DeleteQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_consumers_proto_msgTypes[17]
+	mi := &file_log_v1_consumers_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1354,7 +1516,7 @@ func (x *DeleteQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteQueueRequest.ProtoReflect.Descriptor instead.
 func (*DeleteQueueRequest) Descriptor() ([]byte, []int) {
-	return file_log_v1_consumers_proto_rawDescGZIP(), []int{17}
+	return file_log_v1_consumers_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *DeleteQueueRequest) GetTopic() string {
@@ -1379,7 +1541,7 @@ type DeleteQueueResponse struct {
 
 func (x *DeleteQueueResponse) Reset() {
 	*x = DeleteQueueResponse{}
-	mi := &file_log_v1_consumers_proto_msgTypes[18]
+	mi := &file_log_v1_consumers_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1391,7 +1553,7 @@ func (x *DeleteQueueResponse) String() string {
 func (*DeleteQueueResponse) ProtoMessage() {}
 
 func (x *DeleteQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_consumers_proto_msgTypes[18]
+	mi := &file_log_v1_consumers_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1404,7 +1566,7 @@ func (x *DeleteQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteQueueResponse.ProtoReflect.Descriptor instead.
 func (*DeleteQueueResponse) Descriptor() ([]byte, []int) {
-	return file_log_v1_consumers_proto_rawDescGZIP(), []int{18}
+	return file_log_v1_consumers_proto_rawDescGZIP(), []int{19}
 }
 
 var File_log_v1_consumers_proto protoreflect.FileDescriptor
@@ -1442,18 +1604,28 @@ const file_log_v1_consumers_proto_rawDesc = "" +
 	"\x05limit\x18\x05 \x01(\rR\x05limit\"S\n" +
 	"\x13ListCursorsResponse\x12(\n" +
 	"\acursors\x18\x01 \x03(\v2\x0e.log.v1.CursorR\acursors\x12\x12\n" +
-	"\x04more\x18\x02 \x01(\bR\x04more\"\xff\x01\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\"\xdb\x03\n" +
 	"\rQueueSettings\x12\x1e\n" +
 	"\blease_ms\x18\x01 \x01(\rH\x00R\aleaseMs\x88\x01\x01\x12&\n" +
 	"\fmax_attempts\x18\x02 \x01(\rH\x01R\vmaxAttempts\x88\x01\x01\x12'\n" +
 	"\rmax_in_flight\x18\x03 \x01(\rH\x02R\vmaxInFlight\x88\x01\x01\x12\x1a\n" +
 	"\x06by_key\x18\x04 \x01(\bH\x03R\x05byKey\x88\x01\x01\x12\x1b\n" +
-	"\x06paused\x18\x05 \x01(\bH\x04R\x06paused\x88\x01\x01B\v\n" +
+	"\x06paused\x18\x05 \x01(\bH\x04R\x06paused\x88\x01\x01\x12\"\n" +
+	"\n" +
+	"backoff_ms\x18\x06 \x01(\x04H\x05R\tbackoffMs\x88\x01\x01\x12)\n" +
+	"\x0emax_backoff_ms\x18\a \x01(\x04H\x06R\fmaxBackoffMs\x88\x01\x01\x12$\n" +
+	"\vmax_blocked\x18\b \x01(\rH\aR\n" +
+	"maxBlocked\x88\x01\x01\x12#\n" +
+	"\vdead_age_ms\x18\t \x01(\x04H\bR\tdeadAgeMs\x88\x01\x01B\v\n" +
 	"\t_lease_msB\x0f\n" +
 	"\r_max_attemptsB\x10\n" +
 	"\x0e_max_in_flightB\t\n" +
 	"\a_by_keyB\t\n" +
-	"\a_paused\"\x91\x02\n" +
+	"\a_pausedB\r\n" +
+	"\v_backoff_msB\x11\n" +
+	"\x0f_max_backoff_msB\x0e\n" +
+	"\f_max_blockedB\x0e\n" +
+	"\f_dead_age_ms\"\x88\x03\n" +
 	"\x05Queue\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x121\n" +
@@ -1466,14 +1638,25 @@ const file_log_v1_consumers_proto_rawDesc = "" +
 	"\awaiting\x18\b \x01(\rR\awaiting\x12\x12\n" +
 	"\x04dead\x18\t \x01(\x04R\x04dead\x12\x18\n" +
 	"\askipped\x18\n" +
-	" \x01(\x04R\askipped\"\x8e\x01\n" +
+	" \x01(\x04R\askipped\x12%\n" +
+	"\x04jobs\x18\v \x01(\v2\x11.log.v1.JobCountsR\x04jobs\x125\n" +
+	"\x14first_tracked_letter\x18\f \x01(\x04H\x00R\x12firstTrackedLetter\x88\x01\x01B\x17\n" +
+	"\x15_first_tracked_letter\"\x9f\x01\n" +
+	"\tJobCounts\x12\x14\n" +
+	"\x05ready\x18\x01 \x01(\x04R\x05ready\x12\x1c\n" +
+	"\tscheduled\x18\x02 \x01(\x04R\tscheduled\x12\x18\n" +
+	"\adelayed\x18\x03 \x01(\x04R\adelayed\x12\x16\n" +
+	"\x06leased\x18\x04 \x01(\x04R\x06leased\x12\x18\n" +
+	"\ablocked\x18\x05 \x01(\x04R\ablocked\x12\x12\n" +
+	"\x04dead\x18\x06 \x01(\x04R\x04dead\"\xa8\x01\n" +
 	"\x0eReceiveRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x16\n" +
 	"\x06worker\x18\x03 \x01(\tR\x06worker\x12\x1f\n" +
 	"\vmax_records\x18\x04 \x01(\rR\n" +
 	"maxRecords\x12\x17\n" +
-	"\await_ms\x18\x05 \x01(\rR\x06waitMs\"C\n" +
+	"\await_ms\x18\x05 \x01(\rR\x06waitMs\x12\x18\n" +
+	"\aprocess\x18\x06 \x01(\tR\aprocess\"C\n" +
 	"\x0fReceiveResponse\x120\n" +
 	"\n" +
 	"deliveries\x18\x01 \x03(\v2\x10.log.v1.DeliveryR\n" +
@@ -1482,7 +1665,7 @@ const file_log_v1_consumers_proto_rawDesc = "" +
 	"\x06record\x18\x01 \x01(\v2\x0e.log.v1.RecordR\x06record\x12\x18\n" +
 	"\areceipt\x18\x02 \x01(\tR\areceipt\x12\x18\n" +
 	"\aattempt\x18\x03 \x01(\rR\aattempt\x12\x19\n" +
-	"\blease_ms\x18\x04 \x01(\rR\aleaseMs\"\xed\x01\n" +
+	"\blease_ms\x18\x04 \x01(\rR\aleaseMs\"\x87\x02\n" +
 	"\n" +
 	"AckRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
@@ -1492,7 +1675,8 @@ const file_log_v1_consumers_proto_rawDesc = "" +
 	"\bdelay_ms\x18\x05 \x01(\rR\adelayMs\x12\x16\n" +
 	"\x06reason\x18\x06 \x01(\tR\x06reason\x12!\n" +
 	"\fnext_records\x18\a \x01(\rR\vnextRecords\x12\x16\n" +
-	"\x06worker\x18\b \x01(\tR\x06worker\"\x87\x01\n" +
+	"\x06worker\x18\b \x01(\tR\x06worker\x12\x18\n" +
+	"\aprocess\x18\t \x01(\tR\aprocess\"\x87\x01\n" +
 	"\vAckResponse\x12+\n" +
 	"\aresults\x18\x01 \x03(\x0e2\x11.log.v1.AckResultR\aresults\x120\n" +
 	"\n" +
@@ -1538,7 +1722,7 @@ func file_log_v1_consumers_proto_rawDescGZIP() []byte {
 }
 
 var file_log_v1_consumers_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_log_v1_consumers_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_log_v1_consumers_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_log_v1_consumers_proto_goTypes = []any{
 	(AckAction)(0),               // 0: log.v1.AckAction
 	(AckResult)(0),               // 1: log.v1.AckResult
@@ -1552,32 +1736,34 @@ var file_log_v1_consumers_proto_goTypes = []any{
 	(*ListCursorsResponse)(nil),  // 9: log.v1.ListCursorsResponse
 	(*QueueSettings)(nil),        // 10: log.v1.QueueSettings
 	(*Queue)(nil),                // 11: log.v1.Queue
-	(*ReceiveRequest)(nil),       // 12: log.v1.ReceiveRequest
-	(*ReceiveResponse)(nil),      // 13: log.v1.ReceiveResponse
-	(*Delivery)(nil),             // 14: log.v1.Delivery
-	(*AckRequest)(nil),           // 15: log.v1.AckRequest
-	(*AckResponse)(nil),          // 16: log.v1.AckResponse
-	(*SetQueueRequest)(nil),      // 17: log.v1.SetQueueRequest
-	(*ListQueuesResponse)(nil),   // 18: log.v1.ListQueuesResponse
-	(*DeleteQueueRequest)(nil),   // 19: log.v1.DeleteQueueRequest
-	(*DeleteQueueResponse)(nil),  // 20: log.v1.DeleteQueueResponse
-	(*Record)(nil),               // 21: log.v1.Record
+	(*JobCounts)(nil),            // 12: log.v1.JobCounts
+	(*ReceiveRequest)(nil),       // 13: log.v1.ReceiveRequest
+	(*ReceiveResponse)(nil),      // 14: log.v1.ReceiveResponse
+	(*Delivery)(nil),             // 15: log.v1.Delivery
+	(*AckRequest)(nil),           // 16: log.v1.AckRequest
+	(*AckResponse)(nil),          // 17: log.v1.AckResponse
+	(*SetQueueRequest)(nil),      // 18: log.v1.SetQueueRequest
+	(*ListQueuesResponse)(nil),   // 19: log.v1.ListQueuesResponse
+	(*DeleteQueueRequest)(nil),   // 20: log.v1.DeleteQueueRequest
+	(*DeleteQueueResponse)(nil),  // 21: log.v1.DeleteQueueResponse
+	(*Record)(nil),               // 22: log.v1.Record
 }
 var file_log_v1_consumers_proto_depIdxs = []int32{
 	2,  // 0: log.v1.ListCursorsResponse.cursors:type_name -> log.v1.Cursor
 	10, // 1: log.v1.Queue.settings:type_name -> log.v1.QueueSettings
-	14, // 2: log.v1.ReceiveResponse.deliveries:type_name -> log.v1.Delivery
-	21, // 3: log.v1.Delivery.record:type_name -> log.v1.Record
-	0,  // 4: log.v1.AckRequest.action:type_name -> log.v1.AckAction
-	1,  // 5: log.v1.AckResponse.results:type_name -> log.v1.AckResult
-	14, // 6: log.v1.AckResponse.deliveries:type_name -> log.v1.Delivery
-	10, // 7: log.v1.SetQueueRequest.settings:type_name -> log.v1.QueueSettings
-	11, // 8: log.v1.ListQueuesResponse.queues:type_name -> log.v1.Queue
-	9,  // [9:9] is the sub-list for method output_type
-	9,  // [9:9] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	12, // 2: log.v1.Queue.jobs:type_name -> log.v1.JobCounts
+	15, // 3: log.v1.ReceiveResponse.deliveries:type_name -> log.v1.Delivery
+	22, // 4: log.v1.Delivery.record:type_name -> log.v1.Record
+	0,  // 5: log.v1.AckRequest.action:type_name -> log.v1.AckAction
+	1,  // 6: log.v1.AckResponse.results:type_name -> log.v1.AckResult
+	15, // 7: log.v1.AckResponse.deliveries:type_name -> log.v1.Delivery
+	10, // 8: log.v1.SetQueueRequest.settings:type_name -> log.v1.QueueSettings
+	11, // 9: log.v1.ListQueuesResponse.queues:type_name -> log.v1.Queue
+	10, // [10:10] is the sub-list for method output_type
+	10, // [10:10] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_log_v1_consumers_proto_init() }
@@ -1587,14 +1773,15 @@ func file_log_v1_consumers_proto_init() {
 	}
 	file_log_v1_log_proto_init()
 	file_log_v1_consumers_proto_msgTypes[8].OneofWrappers = []any{}
-	file_log_v1_consumers_proto_msgTypes[15].OneofWrappers = []any{}
+	file_log_v1_consumers_proto_msgTypes[9].OneofWrappers = []any{}
+	file_log_v1_consumers_proto_msgTypes[16].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_log_v1_consumers_proto_rawDesc), len(file_log_v1_consumers_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   19,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

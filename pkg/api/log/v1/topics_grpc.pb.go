@@ -94,7 +94,7 @@ type TopicsClient interface {
 	// DeleteCursor deletes a cursor. A consumer that keeps reading creates it again.
 	DeleteCursor(ctx context.Context, in *DeleteCursorRequest, opts ...grpc.CallOption) (*DeleteCursorResponse, error)
 	// Receive leases records of a queue to the caller. Delivery is at-least-once: an unfinished
-	// record is redelivered when its lease expires, or after a failover.
+	// record is redelivered when its lease expires.
 	Receive(ctx context.Context, in *ReceiveRequest, opts ...grpc.CallOption) (*ReceiveResponse, error)
 	// Ack reports the outcome of received records, and responds when that is durable.
 	Ack(ctx context.Context, in *AckRequest, opts ...grpc.CallOption) (*AckResponse, error)
@@ -380,7 +380,7 @@ type TopicsServer interface {
 	// DeleteCursor deletes a cursor. A consumer that keeps reading creates it again.
 	DeleteCursor(context.Context, *DeleteCursorRequest) (*DeleteCursorResponse, error)
 	// Receive leases records of a queue to the caller. Delivery is at-least-once: an unfinished
-	// record is redelivered when its lease expires, or after a failover.
+	// record is redelivered when its lease expires.
 	Receive(context.Context, *ReceiveRequest) (*ReceiveResponse, error)
 	// Ack reports the outcome of received records, and responds when that is durable.
 	Ack(context.Context, *AckRequest) (*AckResponse, error)
