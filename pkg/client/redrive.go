@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"crypto/sha256"
 	"fmt"
 	"slices"
 	"strings"
@@ -33,7 +32,7 @@ func (q *Queue) RedriveWithProgress(ctx context.Context, limit uint64, progress 
 	if err != nil || letters.GetLowest() == letters.GetNext() {
 		return 0, err
 	}
-	cursor, done := dead.Cursor(redriveCursor(q.name)), ""
+	cursor, done := dead.Cursor(record.RedriveCursor(q.name)), ""
 	for limit == 0 || sent < limit {
 		res, err := retry(ctx, canRetryCall, func(ctx context.Context) (*logv1.ConsumeResponse, error) { return cursor.Next(ctx, done, 0) })
 		if err != nil {
@@ -55,15 +54,6 @@ func (q *Queue) RedriveWithProgress(ctx context.Context, limit uint64, progress 
 		}
 	}
 	return sent, nil
-}
-
-// redriveCursor returns the name of Redrive's cursor. The name must never change: a new cursor would send all dead
-// letters back again.
-func redriveCursor(queue string) string {
-	if name := "redrive." + queue; len(name) <= record.MaxTopicName {
-		return name
-	}
-	return fmt.Sprintf("redrive-%x", sha256.Sum256([]byte(queue)))
 }
 
 // hasGivenUp reports whether the dead letter is from q. All queues of a topic share one dead-letter topic.

@@ -1,6 +1,7 @@
 package record
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 )
@@ -60,15 +61,28 @@ func (c TopicConfig) LogPairs(pairs ...any) []any { return append(pairs, "retain
 const (
 	MinLease = 100 * time.Millisecond
 	MaxLease = 12 * time.Hour
-	MaxOpen  = 10_000
+	MaxOpen  = 100_000
 )
 
 // QueueConfig holds the properties that a user sets for a queue. Packages pass it whole.
 type QueueConfig struct {
 	Lease         time.Duration
 	MaxAttempts   uint8
-	MaxOpen       uint32 // only the first MaxOpen open records are handed out; clients call it max_in_flight
+	MaxOpen       uint32 // how many jobs may be leased; clients call it max_in_flight
 	ByKey, Paused bool
+
+	// Format 2 has none of the following. Zero stands for the default; see Effective.
+	Backoff, MaxBackoff time.Duration // the first and the longest delay of a retry
+	MaxBlocked          uint32        // how many jobs may wait for their keys
+	DeadAge             time.Duration // how long the queue keeps a dead job
+}
+
+// Effective returns c with the defaults in place of zeros.
+func (c QueueConfig) Effective() QueueConfig {
+	c.MaxBackoff = cmp.Or(c.MaxBackoff, max(c.Backoff, time.Hour))
+	c.MaxBlocked = cmp.Or(c.MaxBlocked, 250_000)
+	c.DeadAge = cmp.Or(c.DeadAge, 30*24*time.Hour)
+	return c
 }
 
 // DefaultQueueConfig returns the configuration of a queue that its first receiver creates.
@@ -77,7 +91,7 @@ func DefaultQueueConfig() QueueConfig {
 }
 
 // QueueFields selects fields of a QueueConfig, as TopicFields does. Entries store these bits.
-type QueueFields uint8
+type QueueFields uint32
 
 // The bits of QueueFields.
 const (
@@ -86,6 +100,10 @@ const (
 	SetsMaxOpen
 	SetsByKey
 	SetsPaused
+	SetsBackoff
+	SetsMaxBackoff
+	SetsMaxBlocked
+	SetsDeadAge
 )
 
 // With returns c with the selected fields of update.
@@ -105,6 +123,18 @@ func (c QueueConfig) With(update QueueConfig, fields QueueFields) QueueConfig {
 	if fields&SetsPaused != 0 {
 		c.Paused = update.Paused
 	}
+	if fields&SetsBackoff != 0 {
+		c.Backoff = update.Backoff
+	}
+	if fields&SetsMaxBackoff != 0 {
+		c.MaxBackoff = update.MaxBackoff
+	}
+	if fields&SetsMaxBlocked != 0 {
+		c.MaxBlocked = update.MaxBlocked
+	}
+	if fields&SetsDeadAge != 0 {
+		c.DeadAge = update.DeadAge
+	}
 	return c
 }
 
@@ -117,6 +147,14 @@ func (c QueueConfig) Check() error {
 		return &InvalidError{Field: "max_attempts", Why: "must be from 1 to 255, not 0"}
 	case c.MaxOpen == 0 || c.MaxOpen > MaxOpen:
 		return &InvalidError{Field: "max_in_flight", Why: fmt.Sprintf("must be from 1 to %d, not %d", MaxOpen, c.MaxOpen)}
+	}
+	return cmp.Or(CheckDelay("backoff_ms", c.Backoff), CheckDelay("max_backoff_ms", c.MaxBackoff), CheckDelay("dead_age_ms", c.DeadAge))
+}
+
+// CheckDelay returns an *InvalidError for the named field unless d is from 0 to MaxDelay.
+func CheckDelay(field string, d time.Duration) error {
+	if d < 0 || d > MaxDelay {
+		return &InvalidError{Field: field, Why: fmt.Sprintf("must be from 0 to 366 days, not %s", d)}
 	}
 	return nil
 }

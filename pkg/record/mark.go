@@ -2,6 +2,7 @@ package record
 
 import (
 	"cmp"
+	"crypto/sha256"
 	"fmt"
 	"strconv"
 	"strings"
@@ -9,6 +10,15 @@ import (
 
 // DeadSuffix is appended to the name of a topic to get the name of its dead-letter topic.
 const DeadSuffix = ".dead"
+
+// RedriveCursor returns the name of the cursor with which clients redrive a queue's dead letters. The name must never
+// change: a new cursor would send all dead letters back again.
+func RedriveCursor(queue string) string {
+	if name := "redrive." + queue; len(name) <= MaxTopicName {
+		return name
+	}
+	return fmt.Sprintf("redrive-%x", sha256.Sum256([]byte(queue)))
+}
 
 // Consumer names a cursor or a queue.
 type Consumer struct {
@@ -48,6 +58,23 @@ const (
 	Retry                // counts a failed attempt
 	GiveUp               // finishes the record as a dead letter
 	Skip                 // finishes all records below the offset, since retention has deleted them
+
+	// Format 3 adds the following actions on a job. Package jobs has their rules.
+
+	Lease   // gives it to a worker
+	Adopt   // records a lease from before format 3
+	Block   // makes it wait for its key
+	Delay   // makes an untouched job wait until Time
+	Extend  // raises its lease's Duration
+	Release // ends its lease; it is due at Time
+	Fail    // like Release, but counts a failed attempt
+	Bury    // ends its lease, and makes it dead; only together with its letter
+	Cancel  // finishes it in any state
+	Redrive // makes it due at Time
+	Purge   // cancels the unfinished jobs below the offset
+	Forget  // drops the dead jobs whose letters are below the offset
+
+	LastAction = Forget
 )
 
 // Mark reports to a cursor or a queue what has happened to a record. Clients get it as a token: the `done` token of a
@@ -60,12 +87,38 @@ type Mark struct {
 	// Offset is the record's offset for a queue, and the offset after the record for a cursor.
 	Offset  Offset
 	Attempt uint8  // the number of the delivery, from 1
-	Term    uint64 // the term of the leader that delivered the record; not stored in log entries
+	Term    uint64 // the number of the lease; released leaders use their Raft term
 
 	// These fields are not encoded in tokens.
 	Action Action
 	Due    uint32 // Retry: the unix second of the next attempt; 0: at once
+	JobChange
 }
+
+// JobChange holds the arguments of the actions of format 3.
+type JobChange struct {
+	Time     Millis // when a lease begins, a job dies, or a job is due; 0: it is due at once
+	Key      uint64 // a hash of the record's key; 0: it has none
+	Worker   uint64 // a hash of the worker's name; 0: it has none
+	Process  uint32 // likewise, of its process
+	Duration uint32 // of the lease, in milliseconds
+	Reason   string // at most MaxJobError bytes
+	Expired  bool   // Fail, Bury: the lease has expired
+}
+
+// MaxJobError is how many bytes of its last error a job keeps.
+const MaxJobError = 128
+
+// CheckOf returns the record check for a record's append time, in Unix nanoseconds. From format 3 on, a token carries it
+// XORed into the lower half of its epoch. So after disks were restored, the token does not fit another record at the same
+// offset. A cursor's token has the check of the record before its offset.
+func CheckOf(appended int64) uint64 {
+	h := uint64(appended) * 0x9e3779b97f4a7c15
+	return max((h^h>>32)*0xbf58476d1ce4e5b9>>32, 1)
+}
+
+// IsSameConsumer reports whether two epochs differ at most by record checks, and by rewinds of a queue.
+func IsSameConsumer(epoch, other uint64) bool { return epoch>>32 == other>>32 }
 
 // MaxToken is at least the length of the longest token.
 const MaxToken = 2*MaxTopicName + 64

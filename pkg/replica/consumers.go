@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/dispatch"
 	"github.com/logd-io/logd/pkg/replica/entry"
@@ -14,15 +15,33 @@ import (
 // until Close.
 func (r *Replica) Consumers() *dispatch.Dispatcher { return r.consumers }
 
+// sweepQueues runs until the engine stops.
+func (e *engine) sweepQueues() {
+	tick := wait.NewTicker(dispatch.SweepInterval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-e.stop:
+			return
+		case <-tick.C:
+			e.r.consumers.Sweep(context.Background())
+		}
+	}
+}
+
 // dispatchRaft adapts a Replica to dispatch.Raft.
 type dispatchRaft struct{ *Replica }
 
-// Change commits c, also while the disk is below its reserve. It enables topics first.
+// Change commits c, also while the disk is below its reserve. It first switches to the format that c needs.
 func (r dispatchRaft) Change(ctx context.Context, c entry.ConsumerChange) (machine.Verdict, error) {
 	if err := c.Check(); err != nil {
 		return 0, err
 	}
-	if err := r.EnableTopics(ctx); err != nil {
+	enable := r.EnableTopics
+	if c.NeedsTables() {
+		enable = r.Upgrade
+	}
+	if err := enable(ctx); err != nil {
 		return 0, err
 	}
 	e := r.engine.Load()

@@ -71,6 +71,7 @@ var _ raft.BatchingFSM = (*fsm)(nil)
 func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	f.topics.Begin()
 	answers := make([]any, len(logs))
 	var d dueWork
 	var update catalog.Update

@@ -20,6 +20,7 @@ func (r *Replica) SetTopicLimits(l TopicLimits) {
 	l.Max, l.PerMinute = cmp.Or(l.Max, defaults.MaxTopics), cmp.Or(l.PerMinute, defaults.TopicsPerMinute)
 	l.Cursors, l.Queues = cmp.Or(l.Cursors, defaults.MaxCursors), cmp.Or(l.Queues, defaults.MaxQueues)
 	l.RequestIDs, l.RequestIDAge = cmp.Or(l.RequestIDs, defaults.MaxRequestIDs), cmp.Or(l.RequestIDAge, defaults.RequestIDAge)
+	l.Jobs = cmp.Or(l.Jobs, defaults.MaxJobs)
 	l.Share = entry.Counts{
 		Topics:  cmp.Or(l.Share.Topics, max(defaultShare(l.Max), min(l.Max, minTopicShare))),
 		Cursors: cmp.Or(l.Share.Cursors, defaultShare(l.Cursors)),

@@ -48,6 +48,16 @@ func (r *Replica) Submit(b Batch) (*PendingBatch, error) {
 		}
 		return nil, ErrTopicsDisabled
 	}
+	if (&entry.Batch{Parts: b.Parts, Marks: b.Marks}).NeedsTables() && r.topics.Format() < entry.FormatTables {
+		return nil, &record.InvalidError{Field: "batch", Why: "it needs format 3; run logd operator upgrade"} // no node could apply it
+	}
+	for i := range b.Parts {
+		if done := b.Parts[i].Done; done != nil {
+			if err := r.consumers.Resolve(done); err != nil {
+				return nil, err
+			}
+		}
+	}
 	b.Timestamp = r.stamps.Correct(b.Timestamp)
 	r.reserve.Note(int64(b.RecordBytes() + entry.MarksSize(b.Marks...)))
 	return e.batch.Submit(b)

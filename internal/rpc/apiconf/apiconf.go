@@ -93,7 +93,7 @@ func QueueSettings(c record.QueueConfig) *logv1.QueueSettings {
 	}
 }
 
-func ifSet[Value uint32 | uint64 | bool, Fields ~uint8](optional *Value, field Fields) Fields {
+func ifSet[Value uint32 | uint64 | bool, Fields ~uint8 | ~uint32](optional *Value, field Fields) Fields {
 	if optional == nil {
 		return 0
 	}

@@ -23,6 +23,7 @@ const (
 	MaxTopics        = 150_000
 	MaxCursors       = 150_000
 	MaxQueues        = 20_000
+	MaxJobs          = 2_000_000
 	MaxRequestIDs    = 4_000_000
 	RequestIDAge     = 24 * time.Hour
 	TopicsPerMinute  = 60_000

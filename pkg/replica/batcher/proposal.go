@@ -52,7 +52,7 @@ func (b *Batch) isPlain() bool {
 		return false
 	}
 	p := &b.Parts[0]
-	return !hasKey(*p) && !p.Conditional && !p.Refused && p.Done == nil
+	return !hasKey(*p) && !p.Conditional && !p.Refused && p.Done == nil && p.Due == 0
 }
 
 // encode builds the entry with one allocation. It copies the records, since Raft takes an entry as one slice.

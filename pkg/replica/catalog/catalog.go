@@ -5,6 +5,7 @@
 // copies the machine's topics and shows them only as far as the log is readable, so a reader waits neither
 // for the machine nor for the disk:
 //
+//	c.Begin()             // before m applies entries
 //	c.Stage(m, changes)   // before the log publishes what m has accepted
 //	log.Publish(accepted) // the one step in which records of all topics appear
 //	c.Wake()
@@ -84,7 +85,7 @@ type Catalog struct {
 	written           []write     // the topics that the staged batches extend
 	changes           uint64      // summary.Changes, as of the last ShowConsumers
 	changed           wait.Signal // fired by Load, and when the changes field rises
-	isApplying        bool        // from Stage to ShowConsumers, the consumers may be older than the topics
+	isApplying        bool        // from Begin to ShowConsumers, the consumers may be older than the topics
 	shown             wait.Signal // fired when isApplying becomes false
 	closed            bool
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/jobs"
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
@@ -90,7 +91,9 @@ func (c *Catalog) dropConsumers(topic string) {
 // ConsumerView is a consumer and its topic at one moment.
 type ConsumerView struct {
 	Topic    Topic
-	Consumer *machine.Consumer // immutable; nil: it does not exist, and the channels are nil
+	Consumer *machine.Consumer // immutable but for its Jobs; nil: it does not exist, and the channels are nil
+	Quota    jobs.Quota
+	Format   int
 
 	// Each channel is closed at the next such event, and when the consumer is deleted.
 	Changed <-chan struct{} // any change of the consumer
@@ -112,13 +115,13 @@ func (c *Catalog) Consumer(name record.Consumer) (ConsumerView, error) {
 	if err != nil || !exists {
 		return ConsumerView{Topic: t}, err
 	}
-	return ConsumerView{t, s.state, s.changed.Next(), s.moved.Next(), c.slots[name.Topic].grew.Next()}, nil
+	return ConsumerView{t, s.state, c.summary.JobQuota(), c.summary.Format, s.changed.Next(), s.moved.Next(), c.slots[name.Topic].grew.Next()}, nil
 }
 
 // Lag is how far a consumer is behind its topic.
 type Lag struct {
 	Records uint64        // how many readable records are unfinished
-	Age     time.Duration // time since the oldest such record was appended
+	Age     time.Duration // time since the oldest such record was appended, or became due
 	Gone    uint64        // unfinished records that retention has deleted, and the consumer has not skipped yet
 }
 
@@ -134,9 +137,36 @@ func (c *Catalog) Lag(consumer *machine.Consumer, now time.Time) (Lag, error) {
 	if err != nil || count == 0 {
 		return Lag{Gone: all - count}, err
 	}
-	_, appended, err := c.Locate(t, first)
-	if err != nil {
-		return Lag{Records: count}, err
+	oldest := now
+	for _, j := range oldestJobs(consumer, first) {
+		if j.Offset >= t.Next {
+			continue
+		}
+		_, appended, err := c.Locate(t, j.Offset)
+		if err != nil {
+			return Lag{Records: count}, err
+		}
+		if since := time.Unix(0, max(appended, j.Since.Time().UnixNano())); since.Before(oldest) {
+			oldest = since
+		}
 	}
-	return Lag{count, max(now.Sub(time.Unix(0, appended)), 0), all - count}, nil
+	return Lag{count, now.Sub(oldest), all - count}, nil
+}
+
+// oldestJobs returns the first unfinished job of each state. first is the lowest readable one.
+func oldestJobs(c *machine.Consumer, first record.Offset) (oldest []jobs.Job) {
+	if c.Jobs == nil {
+		return []jobs.Job{{Offset: first}}
+	}
+	for s := range jobs.Dead {
+		if j, ok := c.Jobs.First(s, first); ok {
+			oldest = append(oldest, j)
+		}
+	}
+	for j := range c.Jobs.Oldest(jobs.Scheduled) {
+		if j.Offset >= first {
+			return append(oldest, *j)
+		}
+	}
+	return oldest
 }

@@ -122,7 +122,7 @@ func copyConsumers(tree *consumerTree, from record.Consumer, n int) []*machine.C
 
 // Snapshot returns the results of List and Consumers as of the same entry. So a consumed record is finished if and only
 // if the records that were produced together with its Done mark are in their topics. It waits while entries are being
-// applied.
+// applied. The queues' Jobs are frozen.
 func (c *Catalog) Snapshot(ctx context.Context) ([]Topic, []*machine.Consumer, error) {
 	c.mu.Lock()
 	for c.isApplying {
@@ -135,6 +135,9 @@ func (c *Catalog) Snapshot(ctx context.Context) ([]Topic, []*machine.Consumer, e
 	}
 	topics, err := c.copyTopics("", math.MaxInt)
 	consumers := copyConsumers(c.consumers, record.Consumer{}, math.MaxInt)
+	for i, k := range consumers {
+		consumers[i] = k.Frozen()
+	}
 	c.mu.Unlock()
 	return c.dateDefault(topics), consumers, err
 }

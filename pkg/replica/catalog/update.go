@@ -56,6 +56,13 @@ func (c *Catalog) Load(m *machine.Machine) {
 	c.version.Store(m.Applied)
 }
 
+// Begin must precede the machine's Apply, which changes the job tables that the catalog shares.
+func (c *Catalog) Begin() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.isApplying = true
+}
+
 // Stage copies the changed topics of m. Readers see their new records when the log publishes them.
 func (c *Catalog) Stage(m *machine.Machine, u Update) {
 	c.mu.Lock()

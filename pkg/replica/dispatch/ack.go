@@ -3,12 +3,12 @@ package dispatch
 import (
 	"cmp"
 	"context"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/logd-io/logd/pkg/record"
-	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
@@ -21,14 +21,16 @@ const (
 	Retry
 	GiveUp
 	Extend
+	Release // like Retry, but it costs no attempt
 )
 
-// Ack is a worker's answer for records that it has received.
+// Ack is a worker's report for records that it has received.
 type Ack struct {
-	Receipts []string
-	Action   Action
-	Delay    time.Duration // applies to Retry
-	Reason   string        // applies to Retry and GiveUp
+	Receipts   []string
+	Action     Action
+	Delay      time.Duration // applies to Retry and Release
+	UseBackoff bool          // Retry: the queue's backoff, if it has one, replaces Delay
+	Reason     string        // applies to Retry and GiveUp
 }
 
 // The values of record.HeaderDeadCause.
@@ -42,11 +44,11 @@ const (
 // reason of this length is added.
 const maxReasonBytes = 1024
 
-// Ack carries out a worker's answer, and returns machine.Accepted, AlreadyDone or Stale for each receipt. For Extend
+// Ack carries out a worker's report, and returns machine.Accepted, AlreadyDone or Stale for each receipt. For Extend
 // it also returns the duration of the new lease; a record whose lease had more time left keeps that lease. After an
 // error the action may have taken effect for some receipts; repeating the call does no harm.
 func (d *Dispatcher) Ack(ctx context.Context, name record.Consumer, a Ack) (verdicts []machine.Verdict, lease time.Duration, err error) {
-	if err := checkDuration("delay_ms", a.Delay, record.MaxLease); err != nil {
+	if err := record.CheckDelay("delay_ms", a.Delay); err != nil {
 		return nil, 0, err
 	}
 	if a.Action == Done {
@@ -55,19 +57,23 @@ func (d *Dispatcher) Ack(ctx context.Context, name record.Consumer, a Ack) (verd
 		return f.Verdicts, 0, f.Err
 	}
 	marks, err := d.parse(ctx, name, "receipts", a.Receipts...)
-	if err == nil {
-		verdicts, lease, err = d.ackAttempts(ctx, marks, &a)
+	if err != nil {
+		return nil, 0, err
 	}
-	verdicts, err = checkVerdicts(name, verdicts, err)
+	t, err := d.confirmLeadership(ctx, name)
+	if err == nil {
+		verdicts, lease, err = t.ackAttempts(ctx, marks, &a)
+	}
+	if err != nil {
+		return nil, 0, err
+	}
+	verdicts, err = checkVerdicts(name, verdicts)
 	return verdicts, lease, err
 }
 
-// checkVerdicts returns the verdicts if err is nil and each is Accepted, AlreadyDone or Stale. Otherwise it returns
-// err, or the first other verdict as an error.
-func checkVerdicts(name record.Consumer, verdicts []machine.Verdict, err error) ([]machine.Verdict, error) {
-	if err != nil {
-		return nil, err
-	}
+// checkVerdicts returns the verdicts if each is Accepted, AlreadyDone or Stale. Otherwise it returns the first other verdict as an
+// error.
+func checkVerdicts(name record.Consumer, verdicts []machine.Verdict) ([]machine.Verdict, error) {
 	for _, v := range verdicts {
 		if v != machine.Accepted && v != machine.AlreadyDone && v != machine.Stale {
 			return nil, refusal(name, v)
@@ -76,30 +82,31 @@ func checkVerdicts(name record.Consumer, verdicts []machine.Verdict, err error) 
 	return verdicts, nil
 }
 
-// ackAttempts carries out Retry, GiveUp and Extend, which are valid only for a record's current delivery attempt.
-func (d *Dispatcher) ackAttempts(ctx context.Context, marks []record.Mark, a *Ack) (_ []machine.Verdict, lease time.Duration, _ error) {
-	t, err := d.confirmLeadership(ctx, marks[0].Consumer)
-	if err != nil {
-		return nil, 0, err
-	}
-	r, verdicts, err := t.claim(marks, a)
-	if err != nil {
-		return nil, 0, err
-	}
-	if a.Action == Extend {
-		return verdicts, r.Consumer.Lease, nil
-	}
+// ackAttempts carries out the actions that are valid only for a job's current lease.
+func (t *term) ackAttempts(ctx context.Context, marks []record.Mark, a *Ack) (verdicts []machine.Verdict, lease time.Duration, _ error) {
 	var current []record.Mark
-	for i, v := range verdicts {
-		if v == machine.Accepted {
-			current = append(current, marks[i])
+	var readErr error
+	r, err := t.commit(ctx, marks[0].Consumer, marks[0].Epoch, func(r *round) {
+		readErr = r.resolve(marks)
+		for i := 0; i < len(marks) && readErr == nil; i++ {
+			if verdicts = append(verdicts, r.renew(&marks[i], a)); verdicts[i] == machine.Accepted {
+				current = append(current, r.ending(marks[i], a))
+			}
 		}
+	})
+	switch {
+	case err != nil || readErr != nil:
+		return nil, 0, cmp.Or(err, readErr)
+	case a.Action == Extend:
+		return verdicts, r.Consumer.Lease, nil
+	case current == nil:
+		return verdicts, 0, nil
 	}
 	cause := causeFailed
 	if a.Action == GiveUp {
 		cause = causeGivenUp
 	}
-	ended, err := t.endAttempts(ctx, &r, current, cause, a.Reason)
+	ended, err := t.endAttempts(ctx, current, cause, a.Reason)
 	for i, v := range verdicts {
 		if err == nil && v == machine.Accepted {
 			verdicts[i], ended = ended[0], ended[1:]
@@ -108,115 +115,118 @@ func (d *Dispatcher) ackAttempts(ctx context.Context, marks []record.Mark, a *Ac
 	return verdicts, 0, err
 }
 
-// claim sets the action of each mark according to the Ack, and returns a verdict for each. If a mark is for its
-// record's current attempt, claim renews the lease, for the duration in the returned ConsumerView. A receipt from an
-// earlier leader stays current until this leader delivers the record.
-func (t *term) claim(marks []record.Mark, a *Ack) (catalog.ConsumerView, []machine.Verdict, error) {
-	q, now := t.queue(marks[0].Consumer), time.Now()
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	r, err := q.refresh(t, marks[0].Consumer, marks[0].Epoch)
-	if err != nil {
-		return r, nil, err
+// renew returns the verdict on a receipt, and restarts its lease if that is current. An action that ends the lease needs the
+// time too, since its worker may have to retry it.
+func (r *round) renew(m *record.Mark, a *Ack) machine.Verdict {
+	m.Action, m.Duration = record.Extend, uint32(r.Consumer.Lease.Milliseconds())
+	if v := r.Consumer.Judge(m, r.Topic.Next); v != machine.Accepted {
+		return v
 	}
-	verdicts := make([]machine.Verdict, len(marks))
-	for i := range marks {
-		m := &marks[i]
-		if m.Action = record.Retry; a.Action == GiveUp {
-			m.Action = record.GiveUp
+	j := r.table.Get(m.Offset)
+	l := r.adopt(*m)
+	if l == nil {
+		v := machine.VerdictOf(r.table.Judge(m, r.rules()))
+		if _, ok := r.cancelled[m.Offset]; ok && v == machine.AlreadyDone && a.Action == Extend {
+			return machine.Stale // workers take AlreadyDone for the effect of their own produce, and go on
+		} else if v != machine.Accepted {
+			return v
 		}
-		if verdicts[i] = r.Consumer.Judge(m, r.Topic.Next); verdicts[i] != machine.Accepted {
-			continue
-		}
-		switch s := q.find(&r, m.Offset); {
-		case m.Term == 0, s.term != 0 && s.term != m.Term, s.ending && a.Action == Extend:
-			verdicts[i] = machine.Stale
-		default:
-			if until := now.Add(r.Consumer.Lease); a.Action != Extend || until.After(s.until) { // the queue's lease may have been shortened
-				s.until = until
-			}
-			s.term, s.ending = m.Term, a.Action != Extend
-			if a.Action == Retry && a.Delay > 0 {
-				s.pendingDue = now.Add(a.Delay)
-				m.Due = dueOf(s.pendingDue)
-			}
-		}
+		j.Lease = m.Term
+		l = r.leaseOf(&j)
 	}
-	return r, verdicts, nil
+	if l.isEnding && a.Action == Extend {
+		return machine.Stale
+	}
+	r.hold(l, r.now)
+	l.isEnding, l.isHeld = a.Action != Extend, a.Action != Release
+	if a.Action == Extend && j.Duration < m.Duration {
+		r.add(*m) // the next leader must grant as much time
+	}
+	return machine.Accepted
 }
 
-// endAttempts commits marks that end attempts, and returns their verdicts. A record that is given up, or fails its last
+// ending returns the mark with which an action ends the lease of a receipt.
+func (r *round) ending(m record.Mark, a *Ack) record.Mark {
+	m.Action, m.JobChange = record.Fail, record.JobChange{Time: r.dueIn(a.Delay), Reason: cutText(a.Reason, record.MaxJobError)}
+	switch {
+	case a.Action == Release:
+		m.Action = record.Release
+	case a.Action == GiveUp:
+		m.Action = record.Bury
+	case a.UseBackoff && r.Consumer.Backoff > 0:
+		m.Time = r.dueIn(r.backoff(m.Attempt))
+	}
+	return m
+}
+
+func cutText(text string, bytes int) string {
+	return strings.ToValidUTF8(text[:min(len(text), bytes)], "")
+}
+
+// endAttempts commits marks that end leases of one queue, and returns their verdicts. A job that is given up, or fails its last
 // attempt, becomes a dead letter in the entry of its mark.
-func (t *term) endAttempts(ctx context.Context, r *catalog.ConsumerView, marks []record.Mark, cause, reason string) ([]machine.Verdict, error) {
-	proposals := make([]Proposal, len(marks))
-	isDead := func(m *record.Mark) bool {
-		return m.Action == record.GiveUp || m.Action == record.Retry && m.Attempt >= r.Consumer.MaxAttempts
+func (t *term) endAttempts(ctx context.Context, marks []record.Mark, cause, reason string) ([]machine.Verdict, error) {
+	r, err := t.propose(marks[0].Consumer, marks[0].Epoch, func(r *round) { // these go first: a full disk refuses only dead letters
+		for i := range marks {
+			if m := &marks[i]; m.Action == record.Bury || m.Action == record.Fail && m.Attempt >= r.Consumer.MaxAttempts {
+				m.Action = record.Bury
+			} else {
+				r.add(*m)
+			}
+		}
+	})
+	if err != nil {
+		return nil, err
 	}
-	var err error
-	for i := 0; i < len(marks) && err == nil; i++ { // plain marks first: a full disk refuses only dead letters
-		if !isDead(&marks[i]) {
-			proposals[i], err = t.raft.Mark(marks[i])
+	letters := make([]Proposal, len(marks))
+	for i, m := range marks {
+		if m.Action == record.Bury {
+			var failure error
+			letters[i], failure = r.bury(m, cause, reason)
+			err = cmp.Or(err, failure) // an unreadable record does not keep the other letters from being proposed
 		}
 	}
-	var readErr error // an unreadable record does not keep the other marks from being proposed
-	for i := 0; i < len(marks) && err == nil; i++ {
-		if !isDead(&marks[i]) {
-			continue
-		}
-		rec, failure := t.queue(marks[i].Consumer).read(t.topics, r.Topic, marks[i].Offset)
-		switch lowest, gone := lostToRetention(failure); {
-		case gone:
-			proposals[i], err = t.raft.Mark(skipTo(r, lowest))
-			proposals[i] = asAlreadyDone(proposals[i])
-		case failure != nil:
-			readErr = failure
-		default:
-			proposals[i], err = t.raft.Append(deadLetter(rec, marks[i], cause, reason))
-		}
+	if err := cmp.Or(r.await(ctx), err); err != nil {
+		return nil, err
 	}
-	verdicts := make([]machine.Verdict, 0, len(marks))
-	for _, applied := range proposals {
+	verdicts := r.verdicts
+	for i, applied := range letters {
 		if applied != nil {
 			v, err := applied(ctx)
 			if err != nil {
 				return nil, err
 			}
-			verdicts = append(verdicts, v...)
+			verdicts = slices.Insert(verdicts, i, v[0])
 		}
 	}
-	return verdicts, cmp.Or(err, readErr)
+	return verdicts, nil
 }
 
-// asAlreadyDone returns a Proposal that reports AlreadyDone in place of Accepted. Otherwise a worker would believe
-// that its record became a dead letter, although retention has deleted it. It returns nil for nil.
-func asAlreadyDone(p Proposal) Proposal {
-	if p == nil {
-		return nil
+// bury proposes a job's dead letter. It runs without the queue's lock.
+func (r *round) bury(m record.Mark, cause, reason string) (Proposal, error) {
+	rec, err := r.q.read(r.t.topics, r.Topic, m.Offset)
+	if lowest, gone := lostToRetention(err); gone {
+		return func(ctx context.Context) ([]machine.Verdict, error) {
+			_, err := r.t.commit(ctx, m.Consumer, m.Epoch, func(r *round) {
+				m.Action = record.Release
+				r.add(m)
+				r.add(r.mark(record.Skip, lowest))
+			})
+			return []machine.Verdict{machine.AlreadyDone}, err // the worker must not believe that there is a letter
+		}, nil
+	} else if err != nil {
+		return nil, err
 	}
-	return func(ctx context.Context) ([]machine.Verdict, error) {
-		verdicts, err := p(ctx)
-		if err == nil && verdicts[0] == machine.Accepted {
-			return []machine.Verdict{machine.AlreadyDone}, nil
-		}
-		return verdicts, err
+	if r.Consumer.Jobs == nil {
+		m = legacyMark(m)
 	}
-}
-
-// deadLetter returns the part that appends rec to the dead letters, and gives up the attempt of m.
-func deadLetter(rec []byte, m record.Mark, cause, reason string) record.Part {
-	rec = record.WithoutHeaders(record.WithoutHeaders(rec, record.HeaderDeadPrefix), record.HeaderOnlyQueue)
-	rec = record.AppendHeader(rec, record.HeaderDeadQueue, m.Name)
-	rec = record.AppendHeader(rec, record.HeaderDeadOffset, strconv.FormatUint(uint64(m.Offset), 10))
-	rec = record.AppendHeader(rec, record.HeaderDeadAttempts, strconv.Itoa(int(m.Attempt)))
-	rec = record.AppendHeader(rec, record.HeaderDeadCause, cause)
+	letter := record.WithoutHeaders(record.WithoutHeaders(rec.data, record.HeaderDeadPrefix), record.HeaderOnlyQueue)
+	letter = record.AppendHeader(letter, record.HeaderDeadQueue, m.Name)
+	letter = record.AppendHeader(letter, record.HeaderDeadOffset, strconv.FormatUint(uint64(m.Offset), 10))
+	letter = record.AppendHeader(letter, record.HeaderDeadAttempts, strconv.Itoa(int(m.Attempt)))
+	letter = record.AppendHeader(letter, record.HeaderDeadCause, cause)
 	if reason != "" {
-		rec = record.AppendHeader(rec, record.HeaderDeadReason, strings.ToValidUTF8(reason[:min(len(reason), maxReasonBytes)], ""))
+		letter = record.AppendHeader(letter, record.HeaderDeadReason, cutText(reason, maxReasonBytes))
 	}
-	m.Action, m.Due = record.GiveUp, 0
-	return record.Part{Topic: m.Topic + record.DeadSuffix, Count: 1, Records: record.AppendToBatch(nil, rec), Done: &m}
-}
-
-// skipTo returns the mark that finishes the records of a queue below lowest.
-func skipTo(r *catalog.ConsumerView, lowest record.Offset) record.Mark {
-	return record.Mark{Consumer: r.Consumer.Consumer, Epoch: r.Consumer.Epoch, Offset: lowest, Action: record.Skip}
+	return r.t.raft.Append(record.Part{Topic: m.Topic + record.DeadSuffix, Count: 1, Records: record.AppendToBatch(nil, letter), Done: &m})
 }

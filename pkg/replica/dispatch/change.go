@@ -45,7 +45,7 @@ func (t *term) ensure(ctx context.Context, caller Caller, name record.Consumer) 
 			close(ended)
 			return r, err
 		}
-		if err := t.await(ctx, time.Time{}, other.(chan struct{}), nil); err != nil {
+		if err := t.await(ctx, time.Time{}, other.(chan struct{})); err != nil {
 			return catalog.ConsumerView{}, err
 		}
 	}
@@ -59,11 +59,14 @@ func (t *term) change(ctx context.Context, caller Caller, name record.Consumer, 
 	change := entry.ConsumerChange{Op: c.Op, Progress: entry.Progress{Consumer: name}, TopicID: r.Topic.ID, Creator: caller.Creator}
 	if name.Queue {
 		change.QueueConfig, change.Fields = record.DefaultQueueConfig().With(c.QueueConfig, c.Fields), c.Fields
+		if t.topics.Format() < entry.FormatTables {
+			dropDefaults(&change)
+		}
 	}
 	switch {
 	case c.Op == entry.Ensure && r.Consumer != nil:
 		change.Op = entry.Configure
-	case c.Op == entry.Ensure || c.Op == entry.Rewind:
+	case c.Op == entry.Ensure || c.Op == entry.Rewind && (r.Consumer != nil || !name.Queue):
 		change.Next, err = t.startOffset(r.Topic, c.Offset)
 	case r.Consumer == nil:
 		err = refusal(name, machine.NoConsumer)
@@ -96,26 +99,4 @@ func (t *term) startOffset(topic catalog.Topic, offset *record.Offset) (record.O
 		return 0, &commitlog.OutOfRangeError{Offset: uint64(*offset), Lowest: uint64(lowest), Next: uint64(topic.Next)}
 	}
 	return *offset, nil
-}
-
-// Activity is the state of a consumer that only the leader knows.
-type Activity struct {
-	Owned             bool // an exclusive stream owns the cursor
-	InFlight, Waiting int  // records of the queue that are with workers; calls that wait for one
-}
-
-// Activity returns the current figures. They are zero on a node that does not lead.
-func (d *Dispatcher) Activity(c *machine.Consumer) (a Activity) {
-	t := d.current.Load()
-	if t == nil {
-		return a
-	}
-	t.mu.Lock()
-	cur, q := t.cursors.byName[c.Consumer], t.queues.byName[c.Consumer]
-	a.Owned = cur != nil && cur.owner != nil
-	t.mu.Unlock()
-	if q != nil {
-		a.InFlight, a.Waiting = q.activity(c)
-	}
-	return a
 }

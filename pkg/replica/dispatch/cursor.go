@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"slices"
@@ -123,7 +124,7 @@ func (t *term) step(r catalog.ConsumerView, s *Step) error {
 			continue
 		}
 		if err == nil {
-			s.Found, s.Record = true, rec
+			s.Found, s.Record = true, bytes.Clone(rec.data)
 			s.Done.Offset++
 		}
 		return err
@@ -190,25 +191,4 @@ func (d *Dispatcher) Commit(ctx context.Context, name record.Consumer, done stri
 		return err
 	}
 	return refusal(name, verdicts[0])
-}
-
-// parse returns the marks of a consumer's tokens, ready for an entry.
-func (d *Dispatcher) parse(ctx context.Context, name record.Consumer, field string, tokens ...string) (marks []record.Mark, err error) {
-	if err := name.Check(); err != nil {
-		return nil, err
-	}
-	marks = make([]record.Mark, min(len(tokens), entry.MaxMarks+1))
-	for i := range marks {
-		if marks[i], err = name.ParseToken(field, tokens[i]); err != nil {
-			return nil, err
-		}
-	}
-	if err := entry.CheckMarks(marks...); err != nil || d.topics.IsEnabled() {
-		return marks, err
-	}
-	// A cluster that has not enabled topics accepts no marks, and cannot have issued these tokens.
-	if _, err := d.confirmLeadership(ctx, name); err != nil || d.topics.IsEnabled() {
-		return marks, err
-	}
-	return nil, refusal(name, machine.Moved)
 }

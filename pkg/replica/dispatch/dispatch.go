@@ -1,7 +1,7 @@
 // Package dispatch hands the records of cursors and queues to consumers, on the leader.
 //
-// The state machine alone knows and decides which records are finished. This package adds the state that
-// needs no Raft entry: which worker holds which record, which stream owns a cursor, and which calls wait. It
+// The state machine alone knows and decides which records are leased or finished. This package picks them, and adds the state
+// that needs no Raft entry: when a lease expires, which stream owns a cursor, and which calls wait. It
 // forgets all of that when the node stops leading. DESIGN.md has the rules.
 //
 // Not promised to importers outside this repository.
@@ -38,11 +38,13 @@ type Raft interface {
 	Mark(marks ...record.Mark) (Proposal, error)
 	// Append queues a part and its Done mark for the next entry. It never waits.
 	Append(part record.Part) (Proposal, error)
+	// Upgrade switches the cluster to format 3, unless it has that format.
+	Upgrade(ctx context.Context) error
 	// Refusal returns the error for a call that this node cannot serve as leader.
 	Refusal() error
 }
 
-// Proposal waits until queued marks are applied, and returns a verdict for each.
+// Proposal waits until queued marks are applied, and returns a verdict for each. It may be called again after ctx has ended.
 type Proposal func(ctx context.Context) ([]machine.Verdict, error)
 
 // Caller identifies the principal of a call.
@@ -57,6 +59,8 @@ type Dispatcher struct {
 	raft    Raft
 	topics  *catalog.Catalog
 	current atomic.Pointer[term] // nil while the node does not lead
+
+	leaseCount atomic.Uint32 // a node may stop and resume serving within one Raft term
 }
 
 // New returns a Dispatcher that does not lead.
@@ -155,9 +159,11 @@ func (t *term) addWaiter(caller Caller) (leave func(), err error) {
 	}, nil
 }
 
-// await blocks until one of the two channels is closed or the given time arrives. A zero time means no deadline. It
+// await blocks until one of up to three channels is closed or the given time arrives. A zero time means no deadline. It
 // returns an error if the term or ctx ends first.
-func (t *term) await(ctx context.Context, at time.Time, a, b <-chan struct{}) error {
+func (t *term) await(ctx context.Context, at time.Time, events ...<-chan struct{}) error {
+	var on [3]<-chan struct{}
+	copy(on[:], events)
 	var due <-chan time.Time
 	if !at.IsZero() {
 		timer := time.NewTimer(time.Until(at))
@@ -165,8 +171,9 @@ func (t *term) await(ctx context.Context, at time.Time, a, b <-chan struct{}) er
 		due = timer.C
 	}
 	select {
-	case <-a:
-	case <-b:
+	case <-on[0]:
+	case <-on[1]:
+	case <-on[2]:
 	case <-due:
 	case <-t.ended:
 		return t.raft.Refusal()

@@ -45,8 +45,15 @@ type leader struct {
 	failMarks, failLetters error
 }
 
-// withLeader runs test in virtual time, with a leader that has the empty topic "orders".
+// withLeader runs test in virtual time, with a leader that has the empty topic "orders", in each format.
 func withLeader(t *testing.T, test func(t *testing.T, l *leader)) {
+	t.Run("format 2", func(t *testing.T) { inFormat(t, entry.FormatTopics, test) })
+	t.Run("format 3", func(t *testing.T) { inFormat(t, entry.FormatTables, test) })
+}
+
+var limits = entry.Limits{Max: 9, PerMinute: 9, Cursors: 999, Queues: 9, Share: entry.Counts{Topics: 9, Cursors: 999, Queues: 9}, Jobs: 2_000_000}
+
+func inFormat(t *testing.T, format int, test func(t *testing.T, l *leader)) {
 	testutil.Bubble(t, func(t *testing.T) {
 		log, err := commitlog.Open(commitlog.Options{FS: memfs.New(), Dir: "log", SegmentBytes: 1 << 20})
 		require.NoError(t, err)
@@ -55,7 +62,7 @@ func withLeader(t *testing.T, test func(t *testing.T, l *leader)) {
 		l.d = dispatch.New(l, l.topics)
 		defer l.d.Lead(0)
 		l.elect()
-		l.apply(entry.SetLimits(entry.Limits{Max: 9, PerMinute: 9}))
+		l.apply(entry.SetFormat(format, limits))
 		l.changeTopic(entry.Create, "orders")
 		test(t, l)
 	})
@@ -112,6 +119,11 @@ func (l *leader) propose(failure *error, apply func() []machine.Verdict) (dispat
 }
 
 func (*leader) ReadIndex(context.Context) (record.Position, error) { return 0, nil }
+
+func (l *leader) Upgrade(context.Context) error {
+	l.apply(entry.SetFormat(entry.FormatTables, limits))
+	return nil
+}
 
 func (*leader) Refusal() error { return errDeposed }
 

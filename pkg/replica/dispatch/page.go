@@ -2,6 +2,9 @@ package dispatch
 
 import (
 	"bytes"
+	"crypto/sha256"
+	"encoding/binary"
+	"strings"
 	"sync"
 	"weak"
 
@@ -21,7 +24,14 @@ type page struct {
 	topic   uint64
 	floor   record.Position // the topic's floor when the records were read
 	first   record.Offset
-	records [][]byte
+	records []stored
+}
+
+// stored is a record in a page.
+type stored struct {
+	data     []byte        // shared
+	due      record.Millis // 0: it was not scheduled
+	appended int64         // Unix nanoseconds
 }
 
 // reader reads single records. The log reads and verifies whole batches, so a reader caches its last page. The garbage
@@ -31,32 +41,59 @@ type reader struct {
 	last weak.Pointer[page] // guarded by mu
 }
 
-// read returns a copy of the record at offset. Its errors are those of catalog.Read.
-func (r *reader) read(topics *catalog.Catalog, t catalog.Topic, offset record.Offset) ([]byte, error) {
+// read returns the record at offset. Its errors are those of catalog.Read.
+func (r *reader) read(topics *catalog.Catalog, t catalog.Topic, offset record.Offset) (stored, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	p := r.last.Value()
 	if p == nil || p.topic != t.ID || p.floor != t.Floor || offset < p.first || offset-p.first >= record.Offset(len(p.records)) {
 		batches, err := topics.Read(t, offset, pageBytes, func(n int) []byte { return make([]byte, n) })
 		if err != nil {
-			return nil, err
+			return stored{}, err
 		}
 		p = &page{topic: t.ID, floor: t.Floor, first: offset}
 		for _, b := range batches {
 			for at, rest := b.First, b.Records; len(rest) > 0; at++ {
 				var rec []byte
 				if rec, rest, err = record.Cut(rest); err != nil {
-					return nil, err
+					return stored{}, err
 				}
 				if at >= offset {
-					p.records = append(p.records, rec)
+					due, data := record.CutDue(rec)
+					p.records = append(p.records, stored{data, due, b.Timestamp})
 				}
 			}
 		}
 		if len(p.records) == 0 {
-			return nil, catalog.ErrRestoring
+			return stored{}, catalog.ErrRestoring
 		}
 		r.last = weak.Make(p)
 	}
-	return bytes.Clone(p.records[offset-p.first]), nil
+	return p.records[offset-p.first], nil
+}
+
+// forWorker returns a copy without HeaderOnlyQueue, since a worker may copy its input's headers to its output.
+func (s stored) forWorker() []byte {
+	if record.Header(s.data, record.HeaderOnlyQueue) != nil {
+		return record.WithoutHeaders(s.data, record.HeaderOnlyQueue)
+	}
+	return bytes.Clone(s.data)
+}
+
+// isForeign reports whether a record is meant only for another queue of its topic.
+func isForeign(rec []byte, name record.Consumer) bool {
+	topic, queue, _ := strings.Cut(string(record.Header(rec, record.HeaderOnlyQueue)), "/")
+	return topic == name.Topic && queue != "" && queue != name.Name
+}
+
+// keyOf returns the hash of a record's key, or 0 if it has none.
+func keyOf(rec []byte) uint64 { return hashOf(record.KeyField(rec)) }
+
+// hashOf returns a hash that is the same on every leader. Its lower half is 0 only for no bytes.
+func hashOf(b []byte) uint64 {
+	if len(b) == 0 {
+		return 0
+	}
+	sum := sha256.Sum256(b)
+	return binary.LittleEndian.Uint64(sum[:]) | 1
 }

@@ -1,199 +1,289 @@
 package dispatch
 
 import (
-	"hash/maphash"
-	"strings"
+	"cmp"
+	"fmt"
+	"iter"
+	"slices"
 	"time"
 
 	"github.com/logd-io/logd/pkg/record"
-	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/jobs"
 )
 
 const (
-	// maxAnswerBytes is the size at which an answer takes no more records.
+	// maxAnswerBytes is the size at which a response takes no more records.
 	maxAnswerBytes = 1 << 20
-	// endRetryInterval is the time after which the leader proposes the end of an attempt again.
-	endRetryInterval = time.Second
+	// maxScanBytes is how much a pick reads while it holds the queue's lock.
+	maxScanBytes = 16 << 20
+	// maxSuspects is how many due jobs a pick passes over because they must not share a response or a process.
+	maxSuspects = 1024
 )
 
-var keySeed = maphash.MakeSeed()
-
-// pick is one scan of a queue on behalf of a receiver. Its methods run with the queue's mu held.
+// pick chooses jobs for one receiver. Its methods run with the queue's mu held.
 type pick struct {
-	*receiver
-	catalog.ConsumerView
-	now time.Time
+	*round
+	rc *receiver
 
 	deliveries []Delivery
 	bytes      int
-	inFlight   int           // scanned slots that are leased, delayed, or wait for an earlier record with their key
-	expired    []record.Mark // marks for the attempts that the receiver has to end before the next scan
-	skipBelow  record.Offset // the receiver has to skip the records below this offset before the next scan; 0: none
-	rescanAt   time.Time     // when another scan may find more even if nothing else changes; zero: never
+	isAlone    bool // the delivery must have no company
+	scanned    int
+	number     uint64 // of its leases
+	free       int    // how many more leases max_in_flight permits
+	summary    jobs.Summary
+
+	err      error           // reading a record has failed
+	limit    error           // a *LimitError that keeps a job from the receiver
+	rescanAt time.Time       // when another pick may find more even if nothing else changes; zero: never
+	freed    <-chan struct{} // from queue.changed
 }
 
-// pick leases records to the receiver, or finds attempts to end, or finds what to wait for.
-func (rc *receiver) pick() (p pick, err error) {
-	rc.q.mu.Lock()
-	defer rc.q.mu.Unlock()
-	p = pick{receiver: rc, now: time.Now()}
-	if p.ConsumerView, err = rc.q.refresh(rc.t, rc.name, rc.epoch); err != nil || p.Consumer.Paused || rc.isReplaced() {
-		return p, err
+// pick adds the marks that lease jobs to the receiver, or put them aside. If there are none, it finds what to wait for.
+func (r *round) pick(rc *receiver) *pick {
+	p := &pick{round: r, rc: rc, summary: r.table.Summary()}
+	if r.Consumer.Paused || rc.isReplaced() {
+		return p
 	}
-	if p.expire(); len(p.expired) == 0 {
-		if err = p.redeliver(); err == nil && len(p.deliveries) == 0 {
-			err = p.lease()
-		}
+	// Either number may be too high: the first if a produce has finished a job, the second while a round is being applied.
+	p.free = int(r.Consumer.MaxOpen) - min(len(r.leases)-r.finishing, int(p.summary.Counts[jobs.Leased])+r.pendingLeases)
+	marks := len(r.marks)
+	if p.redeliver(); len(p.deliveries) == 0 {
+		p.alternate()
 	}
-	if len(p.deliveries) > 0 {
-		err = p.settle() // deliver these records; the next scan reports an earlier error
-		return p, err
+	if lowest, gone := lostToRetention(p.err); gone {
+		p.err = nil
+		r.add(r.mark(record.Skip, lowest))
+	} else if len(p.deliveries) == 0 && len(r.marks) == marks && p.summary.Rows > int(p.summary.Counts[jobs.Leased]) {
+		r.skipDeleted() // a deleted job that waits for its retry would hold its key until then
 	}
-	if lowest, gone := lostToRetention(err); gone {
-		p.skipBelow, err = lowest, nil
-	} else if err == nil && p.inFlight > 0 {
-		p.findDeleted()
+	if len(r.leases) > 0 {
+		p.scheduleRescan(r.reviewAt)
 	}
-	return p, err
+	return p
 }
 
-// findDeleted sets p.skipBelow past the leading slots whose records retention has deleted while they wait for a retry.
-// Nothing reads such a record before its retry is due, so until then it would block its key and take up room in the
-// window. findDeleted stops at the first slot that a worker holds.
-func (p *pick) findDeleted() {
-	if p.q.slots[0].term != 0 {
-		return
+// alternate lets due and fresh jobs take turns, so that a backlog of one kind does not stop the other.
+func (p *pick) alternate() {
+	if p.isFreshTurn {
+		p.pickFresh()
 	}
-	lowest, _ := p.t.topics.Lowest(p.Topic) // 0 after an error; the next scan tries again
-	for i := 0; i < len(p.q.slots) && p.q.slots[i].offset < lowest && p.q.slots[i].term == 0; i++ {
-		p.skipBelow = p.q.slots[i].offset + 1
+	fresh := len(p.deliveries)
+	p.pickDue()
+	if p.isFreshTurn = fresh == 0 && len(p.deliveries) > 0; fresh == 0 {
+		p.pickFresh()
 	}
+	slices.SortFunc(p.deliveries, func(a, b Delivery) int { return cmp.Compare(a.Receipt.Offset, b.Receipt.Offset) })
 }
 
-// scheduleRescan requests another scan no later than the given time.
+// scheduleRescan requests another pick no later than the given time.
 func (p *pick) scheduleRescan(at time.Time) {
 	if p.rescanAt.IsZero() || at.Before(p.rescanAt) {
 		p.rescanAt = at
 	}
 }
 
-// expire collects the attempts whose lease is over.
-func (p *pick) expire() {
-	for i := range p.q.slots {
-		s := &p.q.slots[i]
-		if s.isOffer && !p.now.Before(s.until) {
-			s.lease = lease{}
-		}
-		if s.term != 0 && !p.now.Before(s.until) && len(p.expired) < entry.MaxMarks {
-			m := p.q.receipt(s)
-			if !s.foreign {
-				m.Action = record.Retry
+// wantsMore reports whether the response has space, and the round too, apart from one mark for a Skip.
+func (p *pick) wantsMore() bool {
+	return p.err == nil && !p.isAlone && len(p.deliveries) < p.rc.max && p.bytes < p.rc.maxBytes && p.scanned < maxScanBytes && p.hasSpace(2)
+}
+
+func (r *round) hasSpace(marks int) bool {
+	if r.legacy != nil {
+		return r.legacyMarks+marks <= entry.MaxMarks
+	}
+	return len(r.marks)+marks <= entry.MaxJobMarks
+}
+
+// redeliver delivers again the jobs that the named worker already holds. It does not renew their leases, so a job that keeps
+// crashing its worker still uses up its attempts.
+func (p *pick) redeliver() {
+	if p.rc.worker == 0 {
+		return
+	}
+	var held []*jobs.Job
+	for j := range p.table.LeasedTo(p.rc.worker) {
+		held = append(held, j)
+	}
+	for _, j := range held {
+		if l := p.leaseOf(j); p.wantsMore() && (l.until.IsZero() || l.isLive(p.now)) {
+			if rec, ok := p.read(j.Offset); ok {
+				p.deliver(j, l, rec)
+			} else if _, gone := lostToRetention(p.err); gone && p.legacy == nil {
+				p.err = nil // a Skip spares leased jobs
 			}
-			s.ending, s.until = true, p.now.Add(endRetryInterval)
-			p.expired = append(p.expired, m)
 		}
 	}
 }
 
-func (p *pick) hasRoom() bool { return len(p.deliveries) < p.max && p.bytes < p.maxBytes }
-
-// redeliver delivers again the records that the named worker already holds. It does not renew their leases, so a record
-// that keeps crashing its worker still uses up its attempts.
-func (p *pick) redeliver() error {
-	for i := 0; p.worker.name != "" && i < len(p.q.slots) && p.hasRoom(); i++ {
-		if s := &p.q.slots[i]; s.worker == p.worker && s.isHeld(p.now) {
-			rec, err := p.read(s)
-			if err != nil {
-				return err
-			}
-			p.deliver(s, rec)
-		}
-	}
-	return nil
+// isStrict reports whether a retry stops all other jobs.
+func (p *pick) isStrict() bool {
+	return p.Consumer.MaxOpen == 1 && p.summary.Counts[jobs.Ready]+p.summary.Counts[jobs.Delayed] > 0
 }
 
-// lease delivers the first free records.
-func (p *pick) lease() (err error) {
-	q, c := p.q, p.Consumer
-	var seenKeys map[uint64]bool // the keys of the slots scanned so far
-	if c.ByKey {
-		seenKeys = make(map[uint64]bool)
+// pickDue takes the jobs that have been due for longest.
+func (p *pick) pickDue() {
+	var due []*jobs.Job
+	for _, s := range [...]jobs.State{jobs.Ready, jobs.Delayed, jobs.Scheduled} {
+		if p.summary.Counts[s] > 0 && p.wantsMore() && (s != jobs.Scheduled || !p.isStrict()) {
+			due = p.appendDue(due, p.table.Oldest(s))
+		}
 	}
-	for i := 0; p.hasRoom() && (i < len(q.slots) || q.grow(&p.ConsumerView)); i++ {
-		s := &q.slots[i]
-		var rec []byte
-		if !s.isRead {
-			if rec, err = p.read(s); err != nil {
-				return err
-			}
-		}
-		blocked := seenKeys[s.key]
-		if c.ByKey && s.key != 0 && !s.foreign {
-			seenKeys[s.key] = true
-			if at := p.formerLeasesEnd(); s.offset < q.formerLeasesBelow && p.now.Before(at) {
-				blocked = true
-				p.scheduleRescan(at)
-			}
-		}
-		if !p.checkFree(s) || blocked {
-			p.inFlight++
-			continue
-		}
-		if rec == nil {
-			if rec, err = p.read(s); err != nil {
-				return err
-			}
-		}
-		s.lease = lease{term: p.t.number, worker: p.worker, until: p.now.Add(min(c.Lease, offerTime)), isOffer: true}
-		p.deliver(s, rec)
+	if p.summary.Counts[jobs.Blocked] > 0 && !p.Consumer.ByKey {
+		due = p.appendDue(due, p.table.Rows(jobs.Blocked, 0))
 	}
-	return nil
+	slices.SortFunc(due, func(a, b *jobs.Job) int { return cmp.Or(cmp.Compare(a.Time, b.Time), cmp.Compare(a.Offset, b.Offset)) })
+	for _, j := range append(due, p.rc.successors...) {
+		if p.wantsMore() && !p.pending[j.Offset] && (j.Expiries == 0 || len(p.deliveries) == 0) && p.hasFreeLease() {
+			p.take(j)
+		}
+	}
 }
 
-// formerLeasesEnd returns when all leases of earlier leaders are over.
-func (p *pick) formerLeasesEnd() time.Time {
-	if p.Consumer.Term >= p.t.number {
-		return time.Time{}
+// appendDue appends enough of the due jobs to fill the response.
+func (p *pick) appendDue(due []*jobs.Job, oldest iter.Seq[*jobs.Job]) []*jobs.Job {
+	hasIsolated, suspects := p.hasIsolated(p.rc.process), 0
+	limit := len(due) + max(p.rc.max, p.rc.lookAhead)
+	for j := range oldest {
+		switch {
+		case len(due) == limit || suspects == maxSuspects:
+			return due
+		case j.State != jobs.Ready && j.Time > p.millis():
+			p.scheduleRescan(j.Time.Time())
+			return due
+		case p.pending[j.Offset] || j.Offset >= p.Topic.Next: // the table may be ahead of the catalog
+		case hasIsolated && p.needsIsolation(j):
+			suspects++
+		default:
+			due = append(due, j)
+		}
 	}
-	return p.t.began.Add(max(p.Consumer.Lease, time.Unix(0, p.Consumer.LeasedUntil).Sub(p.t.began)))
+	return due
 }
 
-// checkFree reports whether s is free. For a leased or delayed slot it requests another scan at the end of the lease or
-// delay.
-func (p *pick) checkFree(s *slot) bool {
+// pickFresh takes fresh jobs in order.
+func (p *pick) pickFresh() {
+	for p.wantsMore() {
+		j, _ := p.table.First(jobs.Fresh, p.nextFresh)
+		switch {
+		case j.Offset >= p.Topic.Next:
+			return
+		case p.pending[j.Offset]:
+		case p.isStrict(), p.legacy != nil && j.Offset >= p.Consumer.OffsetAfterWindow():
+			p.limit = p.inFlightLimit()
+			return
+		case !p.hasFreeLease() || !p.take(&j):
+			return
+		}
+		if p.nextFresh = j.Offset + 1; p.Consumer.MaxOpen == 1 && j.Failures > 0 {
+			return // its delay stops the queue
+		}
+	}
+}
+
+func (p *pick) hasFreeLease() bool {
+	if p.free <= 0 {
+		p.limit = p.inFlightLimit()
+	}
+	return p.free > 0
+}
+
+func (p *pick) inFlightLimit() error {
+	why := "as many as its max_in_flight allows"
+	if p.legacy != nil {
+		why += "; until logd operator upgrade, that includes those that wait for a retry or their key"
+	}
+	return &LimitError{fmt.Sprintf("%s has %d records in flight, %s", p.rc.name, p.Consumer.MaxOpen, why)}
+}
+
+// take reads a job, and adds the mark that it needs. It returns false if it cannot.
+func (p *pick) take(j *jobs.Job) bool {
+	rec, ok := p.read(j.Offset)
+	if !ok {
+		return false
+	}
+	m := p.decide(j, rec)
+	if j.State == jobs.Fresh && !p.admit(j, m.Action) {
+		return false
+	}
+	if m.Action == record.Lease {
+		if p.number == 0 {
+			p.number = p.t.newLeaseNumber()
+		}
+		m.Term, m.Worker, m.Process, m.Duration = p.number, p.rc.worker, p.rc.process, uint32(p.Consumer.Lease.Milliseconds())
+		if m.Process != 0 && p.needsIsolation(j) {
+			p.isolated[m.Process] = j.Offset
+		}
+		l := &lease{number: p.number}
+		p.setLease(j.Offset, l)
+		p.deliver(j, l, rec)
+		p.free--
+		p.isAlone = j.Expiries > 0
+	}
+	p.add(m)
+	return true
+}
+
+// decide returns the mark for a job that is fresh or due.
+func (p *pick) decide(j *jobs.Job, rec stored) record.Mark {
+	m := p.mark(record.Lease, j.Offset)
+	m.Attempt, m.Key, m.Time = j.Attempt(), keyOf(rec.data), p.millis()
+	isOrdered := p.Consumer.ByKey && m.Key != 0
 	switch {
-	case s.term != 0:
-		p.scheduleRescan(s.until)
-	case p.now.Before(s.due):
-		p.scheduleRescan(s.due)
-	default:
+	case isForeign(rec.data, p.rc.name):
+		m.Action, m.JobChange = record.Cancel, record.JobChange{}
+	case isStillScheduled(j, rec, m.Time):
+		m.Action, m.JobChange = record.Delay, record.JobChange{Time: rec.due}
+	case j.State == jobs.Blocked: // by_key is off, or the holder's Done precedes this mark
+	case isOrdered && (p.table.IsKeyTaken(m.Key, j.Offset) || p.pendingKeys[m.Key] > 0 && j.State < jobs.Leased):
+		m.Action = record.Block
+	case j.State == jobs.Fresh:
+		due := j.Time
+		if isOrdered && j.Offset < p.formerLeasesBelow {
+			due = max(due, p.formerLeasesEnd())
+		}
+		if due > m.Time {
+			m.Action, m.Time = record.Delay, due
+		}
+	}
+	return m
+}
+
+// isStillScheduled reports whether only its record shows that a job is not due. So it is in a queue that was created or
+// rewound after the append.
+func isStillScheduled(j *jobs.Job, rec stored, now record.Millis) bool {
+	return j.State == jobs.Fresh && j.Since == 0 && j.Failures == 0 && rec.due > now
+}
+
+// admit reports whether the limits permit the row that a fresh job would get, and counts it.
+func (p *pick) admit(j *jobs.Job, a record.Action) bool {
+	quota := jobs.Quota{Rows: p.Quota.Rows + len(p.pending), Limit: p.Quota.Limit}
+	switch maxBlocked := p.Consumer.Effective().MaxBlocked; {
+	case a == record.Block && p.summary.Counts[jobs.Blocked]+uint64(len(p.pending)-p.pendingLeases) >= uint64(maxBlocked):
+		p.limit = &LimitError{fmt.Sprintf("%s has %d jobs that wait for their keys, as many as its max_blocked allows", p.rc.name, maxBlocked)}
+		return false
+	case p.legacy != nil, a == record.Cancel, j.End() == j.Offset+1, quota.CanWait(1), a == record.Lease && quota.CanLease(p.summary.Rows):
 		return true
 	}
+	p.limit = &LimitError{fmt.Sprintf("%s takes no new jobs, since all queues together track %d jobs, and queues.max_jobs is %d; "+
+		"raise it, or cancel or purge jobs", p.rc.name, quota.Rows, quota.Limit)}
+	p.scheduleRescan(p.now.Add(time.Second)) // other queues may free rows
 	return false
 }
 
-// read returns the record of s, and stores the hash of its key in s. A record that is meant only for another queue
-// gets an expired lease, so that pick.expire finishes it.
-func (p *pick) read(s *slot) ([]byte, error) {
-	rec, err := p.q.read(p.t.topics, p.Topic, s.offset)
-	if err != nil || s.isRead {
-		return rec, err
-	}
-	s.isRead = true
-	if key := record.KeyField(rec); len(key) > 0 {
-		s.key = maphash.Bytes(keySeed, key) | 1
-	}
-	if topic, queue, _ := strings.Cut(string(record.Header(rec, record.HeaderOnlyQueue)), "/"); topic == p.name.Topic && queue != "" && queue != p.name.Name {
-		s.foreign, s.lease = true, lease{term: p.t.number, until: p.now, ending: true}
-	}
-	return rec, nil
+func (p *pick) read(offset record.Offset) (rec stored, ok bool) {
+	rec, p.err = p.q.read(p.t.topics, p.Topic, offset)
+	p.scanned += len(rec.data)
+	return rec, p.err == nil
 }
 
-func (p *pick) deliver(s *slot, rec []byte) {
-	if record.Header(rec, record.HeaderOnlyQueue) != nil { // a worker may copy its input's headers to its output
-		rec = record.WithoutHeaders(rec, record.HeaderOnlyQueue)
+func (p *pick) deliver(j *jobs.Job, l *lease, rec stored) {
+	d := Delivery{Record: rec.forWorker(), Receipt: p.mark(record.Done, j.Offset), lease: l}
+	if d.Receipt.Attempt, d.Receipt.Term = j.Attempt(), l.number; p.legacy == nil {
+		l.check = record.CheckOf(rec.appended)
+		d.Receipt.Epoch ^= l.check
 	}
-	p.deliveries = append(p.deliveries, Delivery{Record: rec, Receipt: p.q.receipt(s), Lease: s.until.Sub(p.now)})
-	p.bytes += len(rec)
+	p.deliveries = append(p.deliveries, d)
+	p.bytes += len(d.Record)
 }

@@ -1,14 +1,14 @@
 package dispatch
 
 import (
-	"cmp"
-	"slices"
+	"context"
 	"sync"
 	"time"
 
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
-	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/jobs"
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
@@ -16,46 +16,36 @@ import (
 type queue struct {
 	reader
 
-	mu                sync.Mutex        // guards all below; held while records are read, but never across a commit
-	state             *machine.Consumer // the replicated state that the slots were last updated to
-	slots             []slot            // the open (unfinished) records below q.nextSlotOffset, sorted by offset
-	nextSlotOffset    record.Offset
-	formerLeasesBelow record.Offset // earlier leaders can have leased only the records below it
-	waiting           int
-	turn              chan struct{}        // capacity 1; full while one waiting receiver watches the queue on behalf of all
-	receivers         map[worker]*receiver // the newest call of each worker
+	mu        sync.Mutex // guards all below, and every epochState; held while records are read, but never across a commit
+	state     *epochState
+	changed   wait.Signal // fired when a job may have become free without a change of the replicated state
+	waiting   int
+	turn      chan struct{}        // capacity 1; full while one waiting receiver watches the queue on behalf of all
+	receivers map[uint64]*receiver // the newest call of each named worker
 }
 
-// worker identifies a receiver that has a name. It is zero for an unnamed receiver.
-type worker struct{ principal, name string }
+// epochState is what the leader knows beyond the job table. A rewind replaces it.
+type epochState struct {
+	epoch  uint64
+	table  *jobs.Table
+	legacy *legacyQueue // nil in format 3
 
-// slot is an open record that may be handed out.
-type slot struct {
-	offset     record.Offset
-	attempt    uint8     // the number of the current or next delivery attempt
-	due        time.Time // the leader does not deliver the record before this time
-	pendingDue time.Time // the exact due time of a pending retry; entries have whole seconds
+	leases    map[record.Offset]*lease    // until the next review, it also has jobs that a produce has finished
+	cancelled map[record.Offset]time.Time // the leases that an operator has ended, and when they would have expired
+	isolated  map[uint32]record.Offset    // the isolated job that each process has got last
+	reviewAt  time.Time
+	finishing int // leases whose Done is in flight
 
-	isRead  bool   // the record was read, and the next two fields are set
-	key     uint64 // a hash of its key; 0: it has none
-	foreign bool   // it is for another queue only
+	// The marks of these picked jobs are in flight.
+	pending       map[record.Offset]bool
+	pendingKeys   map[uint64]int
+	pendingLeases int
+	nextFresh     record.Offset // the fresh jobs below it are pending
 
-	lease
+	skippedFloor      record.Position // 1 + a floor below which the table has no rows
+	isFreshTurn       bool            // the next pick begins with fresh jobs
+	formerLeasesBelow record.Offset   // earlier leaders may have leased the fresh jobs below it, in format 2
 }
-
-// lease says which worker holds a record. It is zero if none does.
-type lease struct {
-	term   uint64 // the term in the worker's receipt
-	worker worker
-	until  time.Time
-	// ending is true if an entry is about to end the attempt. The until field is then the time at which to propose
-	// that entry again.
-	ending bool
-	// isOffer is true until the record is in a response. An offer that expires is no attempt.
-	isOffer bool
-}
-
-func (l *lease) isHeld(now time.Time) bool { return !l.ending && now.Before(l.until) }
 
 // queue returns the in-memory state of a queue.
 func (t *term) queue(name record.Consumer) *queue {
@@ -64,93 +54,178 @@ func (t *term) queue(name record.Consumer) *queue {
 	return t.queues.get(name, t.topics)
 }
 
-// refresh updates the slots to the queue's newest replicated state, and returns that state. It fails if the queue does
-// not have the given epoch; mu is held.
-func (q *queue) refresh(t *term, name record.Consumer, epoch uint64) (catalog.ConsumerView, error) {
-	r, err := t.lookupInEpoch(name, epoch)
-	if err != nil {
-		return r, err
+func (t *term) newEpochState(view *catalog.ConsumerView) *epochState {
+	c := view.Consumer
+	s := &epochState{
+		epoch: c.Epoch, table: c.Jobs, formerLeasesBelow: c.WindowEnd,
+		leases: make(map[record.Offset]*lease), cancelled: make(map[record.Offset]time.Time), isolated: make(map[uint32]record.Offset),
+		pending: make(map[record.Offset]bool), pendingKeys: make(map[uint64]int),
 	}
-	c := r.Consumer
-	if q.state == nil || q.state.Epoch != c.Epoch {
-		first, err := t.topics.OffsetFrom(r.Topic, t.first)
-		if err != nil {
-			first = r.Topic.Next // safe fallback: more records than necessary wait for the leases of earlier leaders
-		}
-		q.slots, q.nextSlotOffset, q.formerLeasesBelow = nil, 0, min(c.OffsetAfterWindow(), first)
+	if c.Jobs == nil {
+		s.table, s.legacy, s.formerLeasesBelow = jobs.New(0), newLegacyQueue(), c.OffsetAfterWindow()
 	}
-	if q.state != c {
-		q.state = c
-		kept := q.slots[:0]
-		for i := range q.slots {
-			if o, open := c.Find(q.slots[i].offset); open {
-				q.slots[i].syncAttempt(o)
-				kept = append(kept, q.slots[i])
-			}
-		}
-		if q.slots = kept; len(kept) == 0 {
-			q.slots = nil
+	if s.formerLeasesBelow > 0 {
+		if first, err := t.topics.OffsetFrom(view.Topic, t.first); err == nil { // else more jobs than necessary wait
+			s.formerLeasesBelow = min(s.formerLeasesBelow, first)
 		}
 	}
-	return r, nil
+	return s
 }
 
-// grow adds a slot for the next open record, and reports whether the window has one; mu is held.
-func (q *queue) grow(r *catalog.ConsumerView) bool {
-	offset, _ := q.state.Unfinished(q.nextSlotOffset, r.Topic.Next)
-	if offset >= min(q.state.OffsetAfterWindow(), r.Topic.Next) {
-		return false
-	}
-	o, _ := q.state.Find(offset)
-	s := slot{offset: offset}
-	s.syncAttempt(o)
-	q.slots, q.nextSlotOffset = append(q.slots, s), offset+1
-	return true
+// round collects marks for one queue under its lock, and commits them as one batch. Rounds reach the log in the order in
+// which they had the lock.
+type round struct {
+	t *term
+	q *queue
+	*epochState
+	catalog.ConsumerView
+	now time.Time
+
+	marks       []record.Mark
+	applied     Proposal
+	verdicts    []machine.Verdict // one for each mark, after await
+	legacyMarks int               // how many of the marks go into the log in format 2
 }
 
-// syncAttempt frees the slot if the state machine has counted its attempt as failed.
-func (s *slot) syncAttempt(o entry.Open) {
-	if s.attempt == o.Failures+1 {
-		return
-	}
-	if s.due = time.Unix(int64(o.Due), 0); dueOf(s.pendingDue) == o.Due {
-		s.due = s.pendingDue
-	}
-	s.attempt, s.lease, s.pendingDue = o.Failures+1, lease{}, time.Time{}
-}
-
-// dueOf returns the first whole Unix second after the given time, or 0 for the zero time.
-func dueOf(at time.Time) uint32 {
-	if at.IsZero() {
-		return 0
-	}
-	return uint32(at.Unix() + 1)
-}
-
-// find returns the slot of an open record in the window; mu is held.
-func (q *queue) find(r *catalog.ConsumerView, offset record.Offset) *slot {
-	for more := true; more && q.nextSlotOffset <= offset; {
-		more = q.grow(r)
-	}
-	i, _ := slices.BinarySearchFunc(q.slots, offset, func(s slot, offset record.Offset) int { return cmp.Compare(s.offset, offset) })
-	return &q.slots[i]
-}
-
-// receipt returns the receipt for the current attempt of s; mu is held.
-func (q *queue) receipt(s *slot) record.Mark {
-	return record.Mark{Consumer: q.state.Consumer, Epoch: q.state.Epoch, Offset: s.offset, Attempt: s.attempt, Term: s.term}
-}
-
-// activity returns how many records of c are with workers, and how many receivers wait.
-func (q *queue) activity(c *machine.Consumer) (inFlight, waiting int) {
+// propose runs a function with the queue locked and up to date, and proposes the marks that it adds. Unless it returns an
+// error, the caller must await a round that has marks. The epoch may have a record check, or precede a rewind.
+func (t *term) propose(name record.Consumer, epoch uint64, fill func(*round)) (*round, error) {
+	q := t.queue(name)
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	now := time.Now()
-	for i := range q.slots {
-		s := &q.slots[i]
-		if _, open := c.Find(s.offset); open && s.isHeld(now) && q.state.Epoch == c.Epoch {
-			inFlight++
+	view, err := t.lookup(name)
+	if err != nil {
+		return nil, err
+	}
+	if view.Consumer == nil || !record.IsSameConsumer(view.Consumer.Epoch, epoch) {
+		return nil, refusal(name, machine.Moved)
+	}
+	if q.state == nil || q.state.epoch != view.Consumer.Epoch {
+		q.state = t.newEpochState(&view)
+	}
+	r := &round{t: t, q: q, epochState: q.state, ConsumerView: view, now: time.Now()}
+	if r.legacy != nil {
+		r.followLegacy()
+	}
+	fill(r)
+	return r, r.submit()
+}
+
+// commit is propose and await.
+func (t *term) commit(ctx context.Context, name record.Consumer, epoch uint64, fill func(*round)) (*round, error) {
+	r, err := t.propose(name, epoch, fill)
+	if err != nil {
+		return nil, err
+	}
+	return r, r.await(ctx)
+}
+
+// mark returns a mark for the round's queue.
+func (r *round) mark(a record.Action, offset record.Offset) record.Mark {
+	return record.Mark{Consumer: r.Consumer.Consumer, Epoch: r.epoch, Offset: offset, Action: a}
+}
+
+func (r *round) millis() record.Millis { return record.Millis(r.now.UnixMilli()) }
+
+func (r *round) rules() *jobs.Rules {
+	if r.legacy != nil {
+		return r.legacyRules()
+	}
+	return &jobs.Rules{QueueConfig: r.Consumer.QueueConfig, Quota: r.Quota, End: r.Topic.Next}
+}
+
+// isPick reports whether a mark takes a job that other receivers could pick too.
+func isPick(m *record.Mark) bool {
+	return isLease(m) || m.Action == record.Block || m.Action == record.Delay || m.Action == record.Cancel && m.Attempt != 0
+}
+
+func isLease(m *record.Mark) bool { return m.Action == record.Lease || m.Action == record.Adopt }
+
+func (r *round) add(m record.Mark) {
+	if !isLocal(m.Action) {
+		r.legacyMarks++
+	}
+	if r.marks = append(r.marks, m); isPick(&m) {
+		r.pending[m.Offset] = true
+		r.countPending(&m, +1)
+	}
+}
+
+func (r *round) countPending(m *record.Mark, delta int) {
+	if isLease(m) {
+		r.pendingLeases += delta
+	}
+	if m.Key != 0 {
+		if r.pendingKeys[m.Key] += delta; r.pendingKeys[m.Key] == 0 {
+			delete(r.pendingKeys, m.Key)
 		}
 	}
-	return inFlight, q.waiting
+}
+
+// submit proposes the marks; the queue's mu is held.
+func (r *round) submit() (err error) {
+	switch {
+	case len(r.marks) == 0:
+	case r.legacy != nil:
+		r.applied, err = r.submitLegacy()
+	default:
+		r.applied, err = r.t.raft.Mark(r.marks...)
+	}
+	if err != nil {
+		r.settle()
+	}
+	return err
+}
+
+// await waits for the verdicts. If ctx ends first, the round's leases are released, since no worker will hear of them.
+func (r *round) await(ctx context.Context) (err error) {
+	if r.applied == nil {
+		return nil
+	}
+	verdicts, err := r.applied(ctx)
+	if err != nil && ctx.Err() != nil {
+		go func() { // a proposal ends with its Raft at the latest
+			_ = r.await(context.WithoutCancel(ctx))
+			r.abandon()
+		}()
+		return err
+	}
+	r.q.mu.Lock()
+	defer r.q.mu.Unlock()
+	r.verdicts = verdicts
+	r.settle()
+	return err
+}
+
+// settle notes that the marks are no longer in flight. Without verdicts, their outcome is unknown. The queue's mu is held.
+func (r *round) settle() {
+	now := time.Now()
+	for i := range r.marks {
+		m := &r.marks[i]
+		isAccepted := r.verdicts != nil && r.verdicts[i] == machine.Accepted
+		if isPick(m) {
+			delete(r.pending, m.Offset)
+			if r.countPending(m, -1); !isAccepted {
+				r.nextFresh = 0
+			}
+		}
+		l := r.leases[m.Offset]
+		if l == nil || l.number != m.Term {
+			continue
+		}
+		if m.Action == record.Done && l.isFinishing {
+			l.isFinishing = false
+			r.finishing--
+		}
+		switch {
+		case isLease(m) && (isAccepted || r.verdicts == nil):
+			if l.until.IsZero() {
+				r.setDeadline(l, now.Add(min(r.Consumer.Lease, offerTime)))
+			}
+		case l.isFinishing:
+		case isLease(m), isAccepted && m.Action != record.Extend:
+			delete(r.leases, m.Offset)
+		}
+	}
+	r.q.changed.Fire()
 }

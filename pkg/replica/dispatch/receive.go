@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,17 +10,28 @@ import (
 	"github.com/logd-io/logd/internal/limits/membudget"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/jobs"
 )
 
-// maxWorkerName is the length of the longest name of a worker.
-const maxWorkerName = 128
+const (
+	// maxWorkerName is the length of the longest name of a worker or a process.
+	maxWorkerName = 128
+	// deliveryOverhead is the most that a response adds to a record.
+	deliveryOverhead = record.MaxDone + 64
+)
+
+// ErrTooLarge says that the response would exceed ReceiveRequest.SizeLimit. That costs its records no attempt.
+var ErrTooLarge = errors.New("the records exceed the size that the caller accepts")
+
+// errNoRecords ends the waiting of a receiver that gets an empty response.
+var errNoRecords = errors.New("no record came")
 
 // ReceiveRequest is a request for records of a queue.
 type ReceiveRequest struct {
-	Worker    string // optional
-	Max       int    // 0 means 1
-	Wait      time.Duration
-	SizeLimit int // the largest response that the caller accepts; 0: any
+	Worker, Process string // optional
+	Max             int    // 0 means 1
+	Wait            time.Duration
+	SizeLimit       int // the largest response that the caller accepts; 0: any
 }
 
 // Delivery is a leased record.
@@ -27,44 +39,50 @@ type Delivery struct {
 	Record  []byte // as stored; the receipt has its offset and attempt
 	Receipt record.Mark
 	Lease   time.Duration // remaining time
+
+	lease *lease
 }
 
 // receiver is a call that asks for records.
 type receiver struct {
-	t          *term
-	q          *queue
-	name       record.Consumer
-	epoch      uint64
-	worker     worker
-	max        int
-	maxBytes   int // the number of bytes at which the call gets no more records
-	sizeLimit  int
-	stop       context.CancelCauseFunc // ends the call's wait
-	isAfterAck bool                    // the call is an ack, whose response must not wait
+	t         *term
+	q         *queue
+	name      record.Consumer
+	epoch     uint64
+	worker    uint64 // these two are as in record.JobChange
+	process   uint32
+	max       int
+	maxBytes  int // the number of bytes at which the call gets no more records
+	sizeLimit int
+
+	successors  []*jobs.Job             // blocked jobs that get their keys from the Done marks of this call
+	lookAhead   int                     // how many due jobs a pick reads, once they turn out to be blocked
+	stop        context.CancelCauseFunc // ends the call's wait
+	isConfirmed bool                    // the call has made sure that this node leads (D2)
+	hasTurn     bool
 }
 
-// errNoRecords ends the waiting of a receiver that gets an empty answer.
-var errNoRecords = errors.New("no record came")
-
 // Receive leases records to the caller, and creates the queue if need be. If no record becomes available in time, it
-// returns no records, with a *LimitError if max_in_flight is the reason. It also returns the position up to which the
+// returns no records, with a *LimitError if a limit is the reason. It also returns the position up to which the
 // leader's log is readable.
-func (d *Dispatcher) Receive(ctx context.Context, caller Caller, name record.Consumer, ask ReceiveRequest) (_ []Delivery, position record.Position, _ error) {
+func (d *Dispatcher) Receive(ctx context.Context, caller Caller, name record.Consumer, ask ReceiveRequest) (_ []Delivery, position record.Position, err error) {
 	if err := ask.check("max_records"); err != nil {
 		return nil, 0, err
 	}
 	deadline := time.Now().Add(ask.Wait)
-	t, err := d.confirmLeadership(ctx, name)
-	if err != nil {
-		return nil, 0, err
+	t := d.current.Load()
+	view, _ := d.topics.Consumer(name)
+	canCommit := t != nil && view.Consumer != nil && view.Consumer.Jobs != nil // a committed lease confirms the leader
+	if !canCommit {
+		if t, err = d.confirmLeadership(ctx, name); err == nil {
+			view, err = t.ensure(ctx, caller, name)
+		}
+		if err != nil {
+			return nil, 0, err
+		}
 	}
-	r, err := t.ensure(ctx, caller, name)
-	if err != nil {
-		return nil, 0, err
-	}
-	rc := &receiver{t: t, q: t.queue(name), name: name, epoch: r.Consumer.Epoch, max: max(ask.Max, 1), maxBytes: maxAnswerBytes, sizeLimit: ask.SizeLimit}
-	if ask.Worker != "" {
-		rc.worker = worker{caller.Principal, ask.Worker}
+	rc := t.newReceiver(caller.Principal, name, view.Consumer.Epoch, &ask)
+	if rc.isConfirmed = !canCommit; rc.worker != 0 {
 		ctx, rc.stop = context.WithCancelCause(ctx)
 		defer rc.register()()
 	}
@@ -74,34 +92,52 @@ func (d *Dispatcher) Receive(ctx context.Context, caller Caller, name record.Con
 	}
 	switch {
 	case errors.Is(err, errNoRecords):
-		return nil, r.Topic.Position, nil
-	case err == nil && len(p.deliveries) == 0:
-		err = p.limitError()
+		return nil, view.Topic.Position, nil
+	case err != nil:
+		return nil, 0, err
+	case len(p.deliveries) == 0:
+		err = p.limit
 	}
 	return p.deliveries, p.Topic.Position, err
 }
 
-// check returns a *record.InvalidError if the request is invalid. maxField is the name of Max in the client's request.
-func (a *ReceiveRequest) check(maxField string) error {
-	switch {
-	case len(a.Worker) > maxWorkerName:
-		return &record.InvalidError{Field: "worker", Why: fmt.Sprintf("the name has %d bytes, which exceeds the limit of %d", len(a.Worker), maxWorkerName)}
-	case a.Max > entry.MaxMarks:
-		return &record.InvalidError{Field: maxField, Why: fmt.Sprintf("must be at most %d, not %d", entry.MaxMarks, a.Max)}
+func (t *term) newReceiver(principal string, name record.Consumer, epoch uint64, ask *ReceiveRequest) *receiver {
+	return &receiver{
+		t: t, q: t.queue(name), name: name, epoch: epoch, worker: hashName(principal, ask.Worker), process: uint32(hashName(principal, ask.Process)),
+		max: max(ask.Max, 1), maxBytes: maxAnswerBytes, sizeLimit: ask.SizeLimit,
 	}
-	return checkDuration("wait_ms", a.Wait, MaxWait)
 }
 
-// register makes rc its worker's current call, until the returned function is called. An older call of that worker
-// ends without records, since the worker may never get its answer.
+// hashName returns 0 for no name. Each principal has its own names.
+func hashName(principal, name string) uint64 {
+	if name == "" {
+		return 0
+	}
+	return hashOf(append(entry.AppendName(make([]byte, 0, 256), name), principal...))
+}
+
+// check returns a *record.InvalidError if the request is invalid. maxField is the name of Max in the client's request.
+func (a *ReceiveRequest) check(maxField string) error {
+	if a.Max > entry.MaxMarks {
+		return &record.InvalidError{Field: maxField, Why: fmt.Sprintf("must be at most %d, not %d", entry.MaxMarks, a.Max)}
+	}
+	return cmp.Or(checkName("worker", a.Worker), checkName("process", a.Process), checkDuration("wait_ms", a.Wait, MaxWait))
+}
+
+func checkName(field, name string) error {
+	if len(name) > maxWorkerName {
+		return &record.InvalidError{Field: field, Why: fmt.Sprintf("the name has %d bytes, which exceeds the limit of %d", len(name), maxWorkerName)}
+	}
+	return nil
+}
+
+// register makes rc its worker's current call, until the returned function is called.
 func (rc *receiver) register() func() {
 	q := rc.q
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if older := q.receivers[rc.worker]; older != nil {
-		older.stop(errNoRecords)
-	} else if q.receivers == nil {
-		q.receivers = make(map[worker]*receiver)
+	if q.dismiss(rc.worker); q.receivers == nil {
+		q.receivers = make(map[uint64]*receiver)
 	}
 	q.receivers[rc.worker] = rc
 	return func() {
@@ -114,91 +150,160 @@ func (rc *receiver) register() func() {
 	}
 }
 
+// dismiss ends a worker's older call without records, since the worker may never get its response; mu is held.
+func (q *queue) dismiss(worker uint64) {
+	if older := q.receivers[worker]; older != nil {
+		older.stop(errNoRecords)
+		delete(q.receivers, worker)
+	}
+}
+
 // isReplaced reports whether the worker has made a newer call; the queue's mu is held.
 func (rc *receiver) isReplaced() bool { return rc.stop != nil && rc.q.receivers[rc.worker] != rc }
 
-// take scans the queue until it has records or has to wait. Between scans it ends the attempts whose lease has
-// expired, and skips the records that retention has deleted.
-func (rc *receiver) take(ctx context.Context) (pick, error) {
+// take commits rounds until it has records or has to wait.
+func (rc *receiver) take(ctx context.Context) (*pick, error) {
 	for ctx.Err() == nil {
-		p, err := rc.pickWithinBudget(ctx)
-		if err == nil && len(p.expired) > 0 {
-			// After a failure the receiver can still get other records, and pick.expire finds these attempts again.
-			_, _ = rc.t.endAttempts(ctx, &p.ConsumerView, p.expired, causeLease, "")
-			continue
-		}
-		if p.skipBelow > 0 {
-			if _, err = rc.t.commitMarks(ctx, skipTo(&p.ConsumerView, p.skipBelow)); err == nil {
-				continue
-			}
-		}
-		if err != nil || len(p.deliveries) > 0 || p.rescanAt.IsZero() || p.rescanAt.After(p.now) {
+		if p, err := rc.takeOnce(ctx); p != nil || err != nil {
 			return p, err
 		}
 	}
-	return pick{}, context.Cause(ctx)
+	return nil, context.Cause(ctx)
 }
 
-// pickWithinBudget is pick once there is memory for the records. No lease runs while it waits for that.
-func (rc *receiver) pickWithinBudget(ctx context.Context) (pick, error) {
+// takeOnce returns no pick if the next one may find more.
+func (rc *receiver) takeOnce(ctx context.Context) (p *pick, _ error) {
 	memory := membudget.From(ctx).Reserve(membudget.Responses)
 	defer memory.Release()
-	if rc.isAfterAck && !memory.Try(readBytes) {
-		return pick{}, errNoRecords
+	if err := memory.WaitBriefly(ctx, readBytes); err != nil { // no lease runs meanwhile
+		return nil, err
 	}
-	if err := memory.WaitBriefly(ctx, readBytes); err != nil {
-		return pick{}, err
+	var expired []record.Mark
+	r, err := rc.t.propose(rc.name, rc.epoch, func(r *round) {
+		if !r.Consumer.Paused {
+			expired = r.review()
+		}
+		if expired == nil {
+			p = r.pick(rc)
+			p.freed = r.q.changed.Next()
+		}
+	})
+	if err != nil {
+		return nil, err
 	}
-	return rc.pick()
+	if expired != nil {
+		// After a failure the receiver can still get other jobs, and a review finds these leases again.
+		_, _ = rc.t.endAttempts(ctx, expired, causeLease, "")
+		return nil, nil
+	}
+	if memory.Set(p.bytes); len(p.deliveries) > 0 {
+		rc.passTurn() // so that the leases of many waiting receivers share an entry
+	}
+	if err := rc.confirm(ctx, r); err != nil {
+		return nil, err
+	}
+	isIdle := len(r.marks) == 0 && len(p.deliveries) == 0
+	switch err := p.handOut(ctx); {
+	case err != nil || len(p.deliveries) > 0:
+		return p, err // the next pick reports p.err
+	case isIdle || p.err != nil:
+		return p, p.err
+	}
+	rc.lookAhead = entry.MaxMarks
+	return nil, nil
+}
+
+// confirm awaits the round. Without marks, it makes sure in another way that the round saw the newest state.
+func (rc *receiver) confirm(ctx context.Context, r *round) (err error) {
+	if r.await(ctx) != nil {
+		return cmp.Or(context.Cause(ctx), rc.t.raft.Refusal()) // whatever the outcome, a retry is safe
+	}
+	if !rc.isConfirmed && len(r.marks) == 0 {
+		var t *term
+		if t, err = rc.t.confirmLeadership(ctx, rc.name); err == nil && t != rc.t {
+			err = rc.t.raft.Refusal()
+		}
+	}
+	rc.isConfirmed = true
+	return err
+}
+
+// handOut drops the deliveries whose leases were refused or have ended, and starts the others.
+func (p *pick) handOut(ctx context.Context) error {
+	switch {
+	case len(p.deliveries) == 0:
+		return nil
+	case ctx.Err() != nil:
+		p.abandon()
+		return context.Cause(ctx)
+	case p.rc.sizeLimit > 0 && p.bytes+len(p.deliveries)*deliveryOverhead > p.rc.sizeLimit:
+		return ErrTooLarge
+	}
+	p.q.mu.Lock()
+	defer p.q.mu.Unlock()
+	now, all := time.Now(), p.deliveries
+	p.deliveries = all[:0]
+	for _, d := range all {
+		l := d.lease
+		if p.leases[d.Receipt.Offset] != l || l.isEnding || l.isHeld && !l.isLive(now) {
+			continue
+		}
+		if !l.isHeld {
+			p.hold(l, now)
+		}
+		d.Lease, d.lease = l.until.Sub(now), nil
+		p.deliveries = append(p.deliveries, d)
+	}
+	return nil
 }
 
 // wait repeats receiver.take until it gets records or the deadline passes. Waiting receivers take turns, and only the
 // first watches the queue, so that an event wakes only one of them.
-func (rc *receiver) wait(ctx context.Context, caller Caller, deadline time.Time) (pick, error) {
+func (rc *receiver) wait(ctx context.Context, caller Caller, deadline time.Time) (*pick, error) {
 	leave, err := rc.t.addWaiter(caller)
 	if err != nil {
-		return pick{}, err
+		return nil, err
 	}
 	defer leave()
-	turn := rc.q.addWaiting(+1)
+	rc.q.addWaiting(+1)
 	defer rc.q.addWaiting(-1)
+	defer rc.passTurn()
 	timer := time.NewTimer(time.Until(deadline))
 	defer timer.Stop()
-	select {
-	case turn <- struct{}{}: // also when the term ends, since all receivers ahead of it leave
-		defer func() { <-turn }()
-	case <-timer.C:
-	case <-ctx.Done():
-	}
 	for {
+		if !rc.hasTurn {
+			select {
+			case rc.q.turn <- struct{}{}: // also when the term ends, since all receivers ahead of it leave
+				rc.hasTurn = true
+			case <-timer.C:
+			case <-ctx.Done():
+			}
+		}
 		p, err := rc.take(ctx)
 		if err != nil || len(p.deliveries) > 0 || !p.now.Before(deadline) {
 			return p, err
 		}
-		p.scheduleRescan(deadline)
-		if p.Consumer.Paused || p.Topic.Next >= p.Consumer.OffsetAfterWindow() {
+		if p.scheduleRescan(deadline); p.Consumer.Paused || p.limit != nil {
 			p.Grew = nil
 		}
-		if err := rc.t.await(ctx, p.rescanAt, p.Changed, p.Grew); err != nil {
-			return p, err
+		if err := rc.t.await(ctx, p.rescanAt, p.Changed, p.Grew, p.freed); err != nil {
+			return nil, err
 		}
 	}
 }
 
-// addWaiting adds delta to the number of waiting receivers, and returns the channel on which they wait for their turn.
-func (q *queue) addWaiting(delta int) chan struct{} {
+func (rc *receiver) passTurn() {
+	if rc.hasTurn {
+		rc.hasTurn = false
+		<-rc.q.turn
+	}
+}
+
+// addWaiting adds delta to the number of waiting receivers. From then on, q.turn is immutable.
+func (q *queue) addWaiting(delta int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.waiting += delta; q.turn == nil {
 		q.turn = make(chan struct{}, 1)
 	}
-	return q.turn
-}
-
-// limitError returns a *LimitError if all records of the window are in flight, and more records wait beyond it.
-func (p *pick) limitError() error {
-	if c := p.Consumer; p.inFlight >= int(c.MaxOpen) && p.Topic.Next > c.OffsetAfterWindow() {
-		return &LimitError{fmt.Sprintf("%s has %d records in flight (with workers, or waiting for a retry or their key), as many as its max_in_flight allows", p.name, c.MaxOpen)}
-	}
-	return nil
 }

@@ -17,4 +17,8 @@ func QueueConfigFields(q *record.QueueConfig, c *row.Codec) {
 	row.Int(c, 3, &q.MaxOpen)
 	c.Bool(4, &q.ByKey)
 	c.Bool(5, &q.Paused)
+	row.Int(c, 6, &q.Backoff)
+	row.Int(c, 7, &q.MaxBackoff)
+	row.Int(c, 8, &q.MaxBlocked)
+	row.Int(c, 9, &q.DeadAge)
 }

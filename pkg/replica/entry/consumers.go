@@ -5,6 +5,8 @@ import (
 	"fmt"
 
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/jobs"
+	"github.com/logd-io/logd/pkg/replica/row"
 )
 
 // The layout of the control entry about a cursor or a queue. marks.go has the layout of the consumer field.
@@ -29,13 +31,15 @@ type Open struct {
 type Progress struct {
 	record.Consumer
 	// The records from Next on are open and have no failed attempt. The records below Next are finished, unless they
-	// are in Open.
+	// are in Open, or have a row of package jobs.
 	Next record.Offset
 
 	// Only a queue uses the following fields.
 	record.QueueConfig
 	Dead, Skipped uint64 // records that became dead letters; unfinished records that retention deleted
-	Open          []Open // sorted by offset, at most MaxOpen
+	Open          []Open // only in format 2; sorted by offset, at most MaxOpen
+	// From this offset of the dead letters on, the queue has forgotten no dead job. Format 2 lacks it.
+	FirstLetter record.Offset
 }
 
 // FirstOpen returns the offset of the first unfinished record.
@@ -104,12 +108,13 @@ type ConsumerOp uint8
 const (
 	Ensure    ConsumerOp = iota + 1 // creates the consumer with the Progress; acts like Configure if it exists
 	Configure                       // changes the settings that Fields names
-	Rewind                          // puts a cursor at Next, in a new epoch, or creates it there
+	Rewind                          // puts the consumer at Next, in a new epoch, or creates it there
 	TakeOver                        // gives a cursor a new epoch, for an exclusive stream
 	Remove
+	Restore // gives a queue FirstLetter, and the jobs of Pages
 )
 
-var consumerOps = [...]string{Ensure: "create", Configure: "set", Rewind: "rewind", TakeOver: "take over", Remove: "delete"}
+var consumerOps = [...]string{Ensure: "create", Configure: "set", Rewind: "rewind", TakeOver: "take over", Remove: "delete", Restore: "restore jobs of"}
 
 // ConsumerChange creates, changes or deletes a cursor or a queue. Its Progress must be valid even if the Op uses only
 // the names of the topic and the consumer.
@@ -118,8 +123,9 @@ type ConsumerChange struct {
 	Progress
 	TopicID uint64 // the id that the topic must have; 0: any
 	Fields  record.QueueFields
-	Creator uint64 // as in Batch
-	Time    int64  // the leader's clock, unix ns
+	Creator uint64      // as in Batch
+	Time    int64       // the leader's clock, unix ns
+	Pages   []jobs.Page // Restore: at most one, below Next
 }
 
 func (c *ConsumerChange) String() string {
@@ -131,14 +137,22 @@ func (c *ConsumerChange) String() string {
 
 // Check returns a *record.InvalidError unless nodes can apply the change.
 func (c *ConsumerChange) Check() error {
-	if c.Queue && (c.Op == Rewind || c.Op == TakeOver) {
-		return &record.InvalidError{Field: "queue", Why: "only a cursor is rewound or taken over"}
+	if c.Queue && c.Op == TakeOver || !c.Queue && c.NeedsTables() || c.NeedsTables() && len(c.Open) > 0 {
+		return &record.InvalidError{Field: c.Kind(), Why: "it has no such change"}
+	}
+	for i, p := range c.Pages {
+		if i > 0 || p.To > c.Next || p.Check() != nil {
+			return &record.InvalidError{Field: "queue", Why: "its jobs are malformed"}
+		}
 	}
 	return c.Progress.Check()
 }
 
 // ChangeConsumer returns the control entry of a change that Check accepts.
 func ChangeConsumer(c ConsumerChange) []byte {
+	if c.NeedsTables() {
+		return row.Append([]byte{kindControl, controlConsumerRow}, &c, (*ConsumerChange).fields)
+	}
 	b := AppendU64(c.Append([]byte{kindControl, controlConsumer, byte(c.Op)}), c.TopicID)
 	return AppendU64(append(b, byte(c.Fields)), c.Creator, uint64(c.Time))
 }
@@ -150,7 +164,7 @@ func decodeConsumer(body []byte) (Control, error) {
 	switch {
 	case c.Op > Remove:
 		return Control{}, &unknownKindError{fmt.Sprintf("change %d of a cursor or a queue", c.Op)}
-	case c.Op == 0 || !f.IsDone() || c.Check() != nil:
+	case c.Op == 0 || !f.IsDone() || c.NeedsTables() || c.Check() != nil:
 		return Control{}, fmt.Errorf("%w: change of a cursor or a queue", ErrMalformed)
 	}
 	return Control{Consumer: c}, nil

@@ -121,6 +121,8 @@ func DecodeControl(payload []byte) (Control, error) {
 		return decodeTick(body)
 	case controlConsumer:
 		return decodeConsumer(body)
+	case controlConsumerRow:
+		return decodeConsumerRow(body)
 	case controlMirror:
 		return decodeMirror(body)
 	default:

@@ -11,7 +11,7 @@ import (
 
 // CheckLegacy returns a *record.InvalidError unless the legacy layout can store the parts.
 func CheckLegacy(parts []record.Part) error {
-	if len(parts) != 1 || parts[0].Topic != record.DefaultTopic || parts[0].Conditional || parts[0].Refused || parts[0].Done != nil {
+	if len(parts) != 1 || parts[0].Topic != record.DefaultTopic || parts[0].Conditional || parts[0].Refused || parts[0].Done != nil || parts[0].Due != 0 {
 		return &record.InvalidError{Field: "parts", Why: "a legacy batch has one plain part, for the default topic"}
 	}
 	if parts[0].Key != (record.Key{}) && parts[0].Count != 1 {

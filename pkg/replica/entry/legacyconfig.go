@@ -17,7 +17,15 @@ const (
 
 	// storedTopicFields are the fields that an update of a topic sets. Its entry has no space for a selection.
 	storedTopicFields = record.SetsRetainAge
+	// LegacyQueueFields are the fields of a queue's configuration that format 2 has.
+	LegacyQueueFields = record.SetsBackoff - 1
+	maxLegacyOpen     = 10_000
 )
+
+// IsLegacyQueueConfig reports whether format 2 can store c.
+func IsLegacyQueueConfig(c record.QueueConfig) bool {
+	return c == record.QueueConfig{}.With(c, LegacyQueueFields) && c.MaxOpen <= maxLegacyOpen
+}
 
 // AppendTopicConfig appends the stored form of c.
 func AppendTopicConfig(b []byte, c record.TopicConfig) []byte {

@@ -35,6 +35,7 @@ type Limits struct {
 	Share           Counts // what one principal may create
 	RequestIDs      uint32 // how many request ids the cluster keeps for RequestIDAge; it keeps the newest 65,536 in any case
 	RequestIDAge    time.Duration
+	Jobs            uint32 // rows of all queues; see jobs.Quota
 }
 
 // Counts are numbers of named topics, cursors and queues.
@@ -60,6 +61,7 @@ func (l *Limits) Fields(c *row.Codec) {
 	row.Int(c, 8, &l.Share.Queues)
 	row.Int(c, 9, &l.RequestIDs)
 	row.Int(c, 10, &l.RequestIDAge)
+	row.Int(c, 11, &l.Jobs)
 }
 
 // Append appends the limits in the encoding of format 2.

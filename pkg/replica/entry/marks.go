@@ -13,29 +13,50 @@ import (
 //	consumer  is a queue u8 | length u8 | topic name | length u8 | name
 const markFixedBytes = 3 + 8 + 8 + 1 + 1 + 4
 
-// MaxMarks is how many marks a batch may have.
-const MaxMarks = 500
+const (
+	// MaxMarks is how many jobs a call may name, and how many marks a batch of format 2 may have.
+	MaxMarks = 500
+	// MaxJobMarks is how many marks a batch of format 3 may have.
+	MaxJobMarks = 2048
+)
 
-// MarksSize returns how many bytes the marks take in an entry.
+// MarksSize returns an upper bound on the bytes that the marks take in an entry.
 func MarksSize(marks ...record.Mark) (size int) {
 	for i := range marks {
-		size += markFixedBytes + len(marks[i].Topic) + len(marks[i].Name)
+		m := &marks[i]
+		if !isJobMark(m) {
+			size += markFixedBytes + len(m.Topic) + len(m.Name)
+		} else if size += maxJobMarkBytes + len(m.Reason); i == 0 || !isSameQueue(m, &marks[i-1]) {
+			size += markFixedBytes + len(m.Topic) + len(m.Name)
+		}
 	}
 	return size
 }
 
-// CheckMarks returns a *record.InvalidError unless nodes can apply the marks as one batch.
+// CheckCount returns a *record.InvalidError unless a call may have n values in the named field.
+func CheckCount(field string, n int) error {
+	if n == 0 || n > MaxMarks {
+		return &record.InvalidError{Field: field, Why: fmt.Sprintf("a call must have 1 to %d %s, not %d", MaxMarks, field, n)}
+	}
+	return nil
+}
+
+// CheckMarks returns a *record.InvalidError unless nodes of format 3 can apply the marks as one batch.
 func CheckMarks(marks ...record.Mark) error {
-	if len(marks) == 0 || len(marks) > MaxMarks {
-		return &record.InvalidError{Field: "receipts", Why: fmt.Sprintf("a call must have 1 to %d receipts, not %d", MaxMarks, len(marks))}
+	if len(marks) == 0 || len(marks) > MaxJobMarks {
+		return CheckCount("receipts", len(marks))
 	}
 	for i := range marks {
 		m := &marks[i]
-		if m.Action > record.Skip || !m.Queue && m.Action != record.Done {
+		switch {
+		case m.Action > record.LastAction || !m.Queue && m.Action != record.Done:
 			return &record.InvalidError{Field: "action", Why: fmt.Sprintf("a %s has no action %d", m.Kind(), m.Action)}
-		}
-		if err := m.Check(); err != nil {
-			return err
+		case m.Time < 0 || len(m.Reason) > record.MaxJobError || m.Term == 0 && (m.Action == record.Lease || m.Action == record.Adopt):
+			return &record.InvalidError{Field: "action", Why: fmt.Sprintf("the arguments of action %d are malformed", m.Action)}
+		case i == 0 || m.Consumer != marks[i-1].Consumer:
+			if err := m.Check(); err != nil {
+				return err
+			}
 		}
 	}
 	return nil
@@ -43,14 +64,20 @@ func CheckMarks(marks ...record.Mark) error {
 
 // AppendMarks appends a batch of marks that CheckMarks accepts.
 func AppendMarks(dst []byte, marks ...record.Mark) []byte {
-	dst = appendHeader(dst, &Batch{}, flagMarks, MarksSize(marks...))
+	dst = appendHeader(dst, &Batch{}, flagMarks, 0)
+	begin := len(dst)
+	var previous *record.Mark
 	for i := range marks {
-		dst = appendMark(dst, &marks[i])
+		dst, previous = appendMark(dst, &marks[i], previous), &marks[i]
 	}
+	binary.LittleEndian.PutUint32(dst[begin-4:], uint32(len(dst)-begin))
 	return dst
 }
 
-func appendMark(dst []byte, m *record.Mark) []byte {
+func appendMark(dst []byte, m, previous *record.Mark) []byte {
+	if isJobMark(m) {
+		return appendJobMark(dst, *m, previous)
+	}
 	dst = AppendU64(appendConsumer(dst, m.Consumer), m.Epoch, uint64(m.Offset))
 	return binary.LittleEndian.AppendUint32(append(dst, byte(m.Action), m.Attempt), m.Due)
 }
@@ -63,15 +90,31 @@ func (f *Fields) consumer() record.Consumer {
 	return record.Consumer{Queue: f.U8() != 0, Topic: f.Name(), Name: f.Name()}
 }
 
-func (f *Fields) mark() record.Mark {
-	return record.Mark{Consumer: f.consumer(), Epoch: f.U64(), Offset: record.Offset(f.U64()), Action: record.Action(f.U8()), Attempt: f.U8(), Due: f.U32()}
+// mark reads what appendMark wrote. It shares the names of the previous mark, which may be nil.
+func (f *Fields) mark(previous *record.Mark) (m record.Mark) {
+	if len(f.Rest) > 0 && f.Rest[0] == jobMark {
+		return f.jobMark(previous)
+	}
+	if previous != nil {
+		m.Consumer = previous.Consumer
+	}
+	m.Queue = f.U8() != 0
+	for _, name := range [...]*string{&m.Topic, &m.Name} {
+		if b := f.Take(int(f.U8())); string(b) != *name {
+			*name = string(b)
+		}
+	}
+	m.Epoch, m.Offset, m.Action, m.Attempt, m.Due = f.U64(), record.Offset(f.U64()), record.Action(f.U8()), f.U8(), f.U32()
+	f.Short = f.Short || isJobMark(&m)
+	return m
 }
 
 // decodeMarks fills in the marks of h from body.
 func (h *Batch) decodeMarks(body []byte) error {
 	f := Fields{Rest: body}
-	for len(f.Rest) > 0 && !f.Short && len(h.Marks) < MaxMarks {
-		h.Marks = append(h.Marks, f.mark())
+	h.Marks = make([]record.Mark, 0, min(len(body)/32+1, MaxJobMarks))
+	for previous := (*record.Mark)(nil); len(f.Rest) > 0 && !f.Short && len(h.Marks) < MaxJobMarks; previous = &h.Marks[len(h.Marks)-1] {
+		h.Marks = append(h.Marks, f.mark(previous))
 	}
 	if !f.IsDone() || CheckMarks(h.Marks...) != nil {
 		return fmt.Errorf("%w: marks at %d", ErrMalformed, h.Pos)

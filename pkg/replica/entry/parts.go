@@ -12,7 +12,7 @@ import (
 //	parts  creator u64 | part...
 //	part   flags u8 | name length u8 | topic name | count u32
 //	       | request key 16B, if flags&1 | expected offset u64, if flags&2 | mark, if flags&16
-//	       | records length u32 | records
+//	       | due time i64, if flags&32 | records length u32 | records
 //
 // flags&4 joins a part to the one before it. A part with flags&8 was refused by the leader, and has
 // neither a name nor records.
@@ -22,6 +22,7 @@ const (
 	partJoined
 	partRefused
 	partDone
+	partScheduled
 	partFlags = 1<<iota - 1
 
 	partFixedBytes = 1 + 1 + 4 + 4
@@ -34,6 +35,9 @@ func partsSize(parts []record.Part) int {
 		size += partFixedBytes + keyBytes + 8 + len(parts[i].Topic) + len(parts[i].Records)
 		if done := parts[i].Done; done != nil {
 			size += MarksSize(*done)
+		}
+		if parts[i].Due != 0 {
+			size += 8
 		}
 	}
 	return size
@@ -58,7 +62,7 @@ func BeginParts(dst []byte, h *Batch, extra int) []byte {
 		}
 		keyed := p.Key != record.Key{}
 		dst = append(dst, flagIf(keyed, partKeyed)|flagIf(p.Conditional, partConditional)|flagIf(p.Joined, partJoined)|
-			flagIf(p.Refused, partRefused)|flagIf(p.Done != nil, partDone))
+			flagIf(p.Refused, partRefused)|flagIf(p.Done != nil, partDone)|flagIf(p.Due != 0, partScheduled))
 		dst = le.AppendUint32(AppendName(dst, p.Topic), p.Count)
 		if keyed {
 			dst = append(dst, p.Key[:]...)
@@ -67,7 +71,10 @@ func BeginParts(dst []byte, h *Batch, extra int) []byte {
 			dst = AppendU64(dst, uint64(p.Expected))
 		}
 		if p.Done != nil {
-			dst = appendMark(dst, p.Done)
+			dst = appendMark(dst, p.Done, nil)
+		}
+		if p.Due != 0 {
+			dst = AppendU64(dst, uint64(p.Due))
 		}
 		size := len(p.Records)
 		if i == len(h.Parts)-1 {
@@ -106,6 +113,8 @@ func CheckParts(parts []record.Part, count uint32) error {
 			return invalid("part %d is joined, and is the first or has a request key", i)
 		case p.Done != nil && (p.Joined || CheckMarks(*p.Done) != nil):
 			return invalid("part %d has a done, and is joined or the done is malformed", i)
+		case p.Due < 0:
+			return invalid("part %d is due before 1970", i)
 		case !p.Refused:
 			if err := record.CheckTopic(p.Topic); err != nil {
 				return err
@@ -138,7 +147,10 @@ func (h *Batch) decodeParts(body []byte) error {
 			p.Expected = record.Offset(f.U64())
 		}
 		if flags&partDone != 0 {
-			p.Done = new(f.mark())
+			p.Done = new(f.mark(nil))
+		}
+		if flags&partScheduled != 0 {
+			p.Due = record.Millis(f.U64())
 		}
 		size := f.U32()
 		h.PartPos = append(h.PartPos, h.Pos+uint32(len(body)-len(f.Rest)))

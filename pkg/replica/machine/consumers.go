@@ -7,6 +7,7 @@ import (
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/jobs"
 )
 
 // Consumer is the state of a cursor or a queue.
@@ -21,6 +22,23 @@ type Consumer struct {
 	Term uint64
 	// LeasedUntil is the end, in unix ns, of the leases that were granted before Lease was lowered.
 	LeasedUntil int64
+
+	// Jobs is set for a queue in format 3. Copies of a Consumer share it, so it may be newer than their other fields.
+	Jobs    *jobs.Table
+	JobRows int
+	// WindowEnd is the offset below which jobs may have had leases before the switch to format 3.
+	WindowEnd record.Offset
+}
+
+// Frozen returns a copy whose Jobs no longer change. They fit the other fields if the machine has applied nothing since
+// it returned c.
+func (c *Consumer) Frozen() *Consumer {
+	if c.Jobs == nil {
+		return c
+	}
+	d := *c
+	d.Jobs = c.Jobs.Clone()
+	return &d
 }
 
 func (c *Consumer) clone() *Consumer {
@@ -60,23 +78,28 @@ func (s *topics) consumersOf(topic string) iter.Seq[*Consumer] {
 
 // isDeadLetterTopic reports whether a queue sends its dead letters to the topic.
 func (s *topics) isDeadLetterTopic(topic string) bool {
-	if source, isDead := strings.CutSuffix(topic, record.DeadSuffix); isDead {
-		for c := range s.consumersOf(source) {
-			if c.Queue {
-				return true
-			}
-		}
-	}
-	return false
+	source, isDead := strings.CutSuffix(topic, record.DeadSuffix)
+	return isDead && len(s.queues.of(source)) > 0
 }
 
-func (s *topics) insertConsumer(c *Consumer) {
-	s.consumers.Insert(*c)
-	s.charge(c.Creator, c.usage())
+func (s *topics) insertConsumer(c *Consumer) *Consumer {
+	s.indexConsumer(c)
+	return s.consumers.Insert(*c)
+}
+
+func (s *topics) indexConsumer(c *Consumer) {
+	if s.charge(c.Creator, c.usage()); c.Queue {
+		s.queues.add(c.Consumer)
+		s.JobRows += c.JobRows
+	}
 }
 
 func (s *topics) removeConsumers(all []*Consumer, result *Result) {
-	for _, c := range all {
+	for _, c := range slices.Backward(all) {
+		if c.Queue {
+			s.queues.remove(c.Consumer)
+			s.JobRows -= c.JobRows
+		}
 		s.consumers.Delete(c.Consumer)
 		s.charge(c.Creator, c.usage().negated())
 		result.touch(c)
@@ -104,7 +127,7 @@ func (m *Machine) changeConsumer(change *entry.ConsumerChange, result *Result) V
 		return NotFound
 	case change.Next > t.Next:
 		return NotDelivered
-	case c == nil && (change.Op == entry.Ensure || change.Op == entry.Rewind):
+	case c == nil && (change.Op == entry.Ensure || change.Op == entry.Rewind && !change.Queue):
 		return m.createConsumer(change, result)
 	case c == nil:
 		return NoConsumer
@@ -113,8 +136,14 @@ func (m *Machine) changeConsumer(change *entry.ConsumerChange, result *Result) V
 	result.touch(c)
 	switch change.Op {
 	case entry.Rewind:
-		c.Next, c.Term = change.Next, 0
-		c.Epoch = m.Hash
+		if c.Next = change.Next; c.Queue {
+			c.Epoch, c.WindowEnd = c.Epoch^max(m.Hash>>32, 1), 0 // its workers go on; see record.IsSameConsumer
+			s.startJobs(c)
+		} else {
+			c.Epoch, c.Term = m.Hash, 0
+		}
+	case entry.Restore:
+		s.restoreJobs(c, change)
 	case entry.TakeOver:
 		c.Epoch, c.Term = m.Hash, m.term
 	case entry.Remove:
@@ -141,22 +170,24 @@ func (m *Machine) createConsumer(change *entry.ConsumerChange, result *Result) V
 	if c.Queue {
 		c.Term = m.term
 	}
-	s.insertConsumer(c)
+	if c = s.insertConsumer(c); c.Queue && s.Format >= entry.FormatTables {
+		s.startJobs(c)
+	}
 	result.touch(c)
 	return Accepted
 }
 
-// configure changes the settings of c. It refuses to lower MaxOpen, since every receipt has to stay within the window
-// of MaxOpen open records. In format 2, if a principal raises MaxOpen, the whole queue counts against that principal's share of the
+// configure changes the settings of c. Format 2 refuses to lower MaxOpen, since every receipt has to stay within the window
+// of MaxOpen open records. There, if a principal raises MaxOpen, the whole queue counts against that principal's share of the
 // state from then on.
 func (s *topics) configure(c *Consumer, change *entry.ConsumerChange) Verdict {
 	next := *c
 	next.QueueConfig = c.With(change.QueueConfig, change.Fields)
 	switch {
-	case next.MaxOpen < c.MaxOpen:
-		return Shrinks
 	case s.Format >= entry.FormatTables:
 		s.charge(c.Creator, next.usage().plus(c.usage().negated()))
+	case next.MaxOpen < c.MaxOpen:
+		return Shrinks
 	case next.MaxOpen > c.MaxOpen:
 		next.Creator = change.Creator
 		s.charge(c.Creator, c.usage().negated())

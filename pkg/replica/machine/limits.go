@@ -41,13 +41,14 @@ func (c *Consumer) usage() usage {
 
 // setLimits raises the format, and puts limits in force. Limits of an older format were in flight during the switch,
 // and are ignored.
-func (m *Machine) setLimits(format int, limits entry.Limits) {
+func (m *Machine) setLimits(format int, limits entry.Limits, result *Result) {
 	if m.topics == nil {
 		m.enableTopics()
 	}
 	s := m.topics
 	if s.Format < entry.FormatTables && format >= entry.FormatTables {
 		m.adoptKeys(limits.RequestIDs)
+		s.adoptQueues(result)
 	}
 	if format > s.Format {
 		s.Format = format

@@ -38,6 +38,8 @@ type Machine struct {
 	producers *producers
 	keys      *requestKeys
 	topics    *topics // nil until they are enabled
+
+	rowsChanged int // by the current entry; see rowBudget
 }
 
 // New returns the machine before the first entry.
@@ -98,7 +100,7 @@ func (m *Machine) Apply(index, term uint64, config bool, data []byte, result *Re
 	if index <= m.Applied {
 		return false, nil
 	}
-	m.Applied, m.term = index, term
+	m.Applied, m.term, m.rowsChanged = index, term, 0
 	m.Bytes += uint64(len(data))
 	m.Hash = mix(mix(mix(m.Hash, index), term), uint64(crc32.Checksum(data, castagnoli)))
 	switch {
@@ -138,7 +140,7 @@ func (m *Machine) applyBatches(index uint64, data []byte, result *Result) error 
 	err := entry.Batches(data, func(b *entry.Batch) {
 		var o Outcome
 		switch {
-		case b.Digests != nil && m.Format() < entry.FormatTables:
+		case m.Format() < entry.FormatTables && b.NeedsTables():
 			formatErr = errNoTables
 			return
 		case b.Legacy:
@@ -171,10 +173,10 @@ func (m *Machine) applyControl(data []byte, result *Result) (Verdict, error) {
 	case c.Cluster != "" && m.Cluster != c.Cluster:
 		err = &identity.MismatchError{Bound: m.Cluster, Got: c.Cluster}
 	case c.Limits != nil:
-		m.setLimits(c.Format, *c.Limits)
+		m.setLimits(c.Format, *c.Limits, result)
 	case m.topics == nil && (c.Topic != nil || c.Floors != nil || c.Consumer != nil || c.Mirror != nil):
 		err = errNoTopics
-	case c.Tick != nil && m.Format() < entry.FormatTables:
+	case m.Format() < entry.FormatTables && (c.Tick != nil || c.Consumer != nil && c.Consumer.NeedsTables()):
 		err = errNoTables
 	case c.Tick != nil:
 		s := m.topics

@@ -35,7 +35,7 @@ func (m *Machine) decideParts(b *entry.Batch, index uint64, result *Result) Outc
 		to := from + len(group)
 		m.judgeGroup(b, from, to, o.Parts)
 		if done, v := b.Parts[from].Done, o.Parts[from].Verdict; done != nil && (v == Accepted || v == Duplicate) {
-			m.applyMark(done, result) // also for a known request key: the machine or the leader has compared the records (I32)
+			m.applyDone(b, *done, o.Parts[from].Offset, result) // also for a known request key: the machine or the leader has compared the records (I32)
 		}
 		for i := from; i < to; i++ {
 			if o.Parts[i].Verdict != Accepted {
@@ -49,6 +49,9 @@ func (m *Machine) decideParts(b *entry.Batch, index uint64, result *Result) Outc
 			}
 			if b.Parts[from].Key != (record.Key{}) {
 				m.rememberKey(keyIn(t, b.Parts[from:to], i-from), t.Next, b, i)
+			}
+			if p.Due != 0 {
+				m.schedule(p, t.Next, result)
 			}
 			m.accept(t, b, i, index, result)
 		}
@@ -126,6 +129,7 @@ func (m *Machine) judgeGroup(b *entry.Batch, from, to int, out []PartOutcome) {
 	}
 	s := m.topics
 	var created usage // the topics that the group creates
+	var jobRows int
 	for i := range group {
 		p := &group[i]
 		var next record.Offset
@@ -150,6 +154,9 @@ func (m *Machine) judgeGroup(b *entry.Batch, from, to int, out []PartOutcome) {
 		}
 		if v == Accepted && p.Conditional && p.Expected != next {
 			v = Conflict
+		}
+		if jobRows += s.scheduledRows(p); v == Accepted && jobRows > 0 && !s.JobQuota().CanWait(jobRows) {
+			v = TooManyJobs
 		}
 		if v != Accepted {
 			refuse(v, i, next)

@@ -3,11 +3,11 @@ package machine
 import (
 	"cmp"
 	"fmt"
-	"slices"
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/identity"
+	"github.com/logd-io/logd/pkg/replica/jobs"
 	"github.com/logd-io/logd/pkg/replica/row"
 	"github.com/logd-io/logd/pkg/replica/table"
 )
@@ -31,6 +31,7 @@ func (m *Machine) sections() []section {
 		{10, "topics", s.byID, loader(s.byID, func(t *Topic) error { return s.restoreTopic(t, m.Next) })},
 		{11, "consumers", s.consumers, loader(s.consumers, s.restoreConsumer)},
 		{12, "request_ids", s.requestIDs, s.requestIDs.Loader()},
+		{13, "jobs", jobSection{s}, jobSection{s}.loader()},
 	}
 }
 
@@ -95,24 +96,13 @@ func (s *topics) restoreTopic(t *Topic, next record.Position) error {
 var consumerSchema = &table.Schema[record.Consumer, Consumer]{
 	Key:     func(c *Consumer) record.Consumer { return c.Consumer },
 	Compare: record.Consumer.Compare,
-	Unshare: func(c *Consumer) { c.Open = slices.Clone(c.Open) },
 	Fields: func(k *Consumer, c *row.Codec) {
-		c.String(1, &k.Topic)
-		c.String(2, &k.Name)
-		c.Bool(3, &k.Queue)
-		row.Int(c, 4, &k.Next)
-		row.Int(c, 5, &k.Epoch)
-		row.Int(c, 6, &k.Creator)
-		row.Int(c, 7, &k.Term)
-		row.Message(c, 8, &k.QueueConfig, entry.QueueConfigFields)
-		row.Int(c, 9, &k.Dead)
-		row.Int(c, 10, &k.Skipped)
-		row.Int(c, 11, &k.LeasedUntil)
-		row.List(c, 12, &k.Open, record.MaxOpen, func(o *entry.Open, c *row.Codec) {
-			row.Int(c, 1, &o.Offset)
-			row.Int(c, 2, &o.Failures)
-			row.Int(c, 3, &o.Due)
-		})
+		k.RowFields(c)
+		row.Int(c, 10, &k.Epoch)
+		row.Int(c, 11, &k.Creator)
+		row.Int(c, 12, &k.Term)
+		row.Int(c, 13, &k.LeasedUntil)
+		row.Int(c, 14, &k.WindowEnd)
 	},
 }
 
@@ -121,7 +111,10 @@ func (s *topics) restoreConsumer(c *Consumer) error {
 	if t := s.byName(c.Topic); c.Check() != nil || t == nil || c.Next > t.Next {
 		return fmt.Errorf("%.300s", c.Consumer)
 	}
-	s.charge(c.Creator, c.usage())
+	if c.Queue && s.Format >= entry.FormatTables {
+		c.Jobs = jobs.New(c.Next)
+	}
+	s.indexConsumer(c)
 	return nil
 }
 

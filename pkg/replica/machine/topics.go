@@ -48,6 +48,7 @@ type Summary struct {
 	NextID     uint64
 	Changes    uint64 // how often a topic or a consumer was created, configured, rewound or deleted; a switch of the format counts once
 	StateBytes int    // what topics, cursors and queues may take in a checkpoint of format 2
+	JobRows    int
 }
 
 // deletion remembers a deleted name.
@@ -69,6 +70,7 @@ type topics struct {
 	created uint64           // how many topics clients created in that minute
 
 	consumers  *table.Table[record.Consumer, Consumer]
+	queues     queueNames
 	links      []Link           // immutable
 	requestIDs *requestid.Table // empty before format 3
 }

@@ -27,7 +27,7 @@ const (
 	InUse         // the topic to delete takes the dead letters of a queue
 
 	NoConsumer   // the cursor or queue to change does not exist
-	Shrinks      // the change would lower MaxOpen
+	Shrinks      // the change would lower MaxOpen in format 2
 	Moved        // the mark is for another epoch, or its consumer is deleted
 	NotDelivered // the offset lies beyond every record that the consumer can have received
 	AlreadyDone  // the record of the mark is finished
@@ -45,6 +45,9 @@ const (
 	QueueShareFull  // likewise, queues
 
 	OtherRecords // the request key belongs to records with another digest
+
+	KeyTaken    // the job is blocked instead of leased
+	TooManyJobs // Limits.Jobs permits no further row of this kind
 )
 
 var verdictNames = [...]string{
@@ -57,7 +60,7 @@ var verdictNames = [...]string{
 	Mirrored: "mirrored", Sealed: "sealed", NotFollowing: "not following", NotEmpty: "not empty",
 	TooManyCursors: "too many cursors", TooManyQueues: "too many queues",
 	TopicShareFull: "share of topics full", CursorShareFull: "share of cursors full", QueueShareFull: "share of queues full",
-	OtherRecords: "request id of other records",
+	OtherRecords: "request id of other records", KeyTaken: "key taken", TooManyJobs: "too many jobs",
 }
 
 // String returns the name that inspect commands show.

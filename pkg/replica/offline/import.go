@@ -211,7 +211,7 @@ func importLimits(h *export.Header) entry.Limits {
 	topics, consumers := uint32(2*len(h.Topics)), uint32(2*len(h.Consumers))
 	n := entry.Counts{Topics: max(topics, defaults.MaxTopics), Cursors: max(consumers, defaults.MaxCursors), Queues: max(consumers, defaults.MaxQueues)}
 	return entry.Limits{
-		Max: n.Topics, Cursors: n.Cursors, Queues: n.Queues, Share: n,
+		Max: n.Topics, Cursors: n.Cursors, Queues: n.Queues, Share: n, Jobs: defaults.MaxJobs,
 		PerMinute: defaults.TopicsPerMinute, RequestIDs: defaults.MaxRequestIDs, RequestIDAge: defaults.RequestIDAge,
 	}
 }

@@ -33,15 +33,30 @@ type Codec struct {
 
 // Append appends the encoding of v.
 func Append[T any](dst []byte, v *T, fields func(*T, *Codec)) []byte {
-	c := Codec{b: dst}
+	c := Writer(dst)
 	fields(v, &c)
-	return c.b
+	return c.Bytes()
 }
 
 // Read fills in v, which must be zero. v keeps no reference to b.
 func Read[T any](b []byte, v *T, fields func(*T, *Codec)) error {
-	c := Codec{b: b, isReading: true}
-	if fields(v, &c); c.isMalformed || len(c.b) > 0 {
+	c := Reader(b)
+	fields(v, &c)
+	return c.Close()
+}
+
+// Writer returns the codec of Append. A direct call of the fields' function saves the allocations.
+func Writer(dst []byte) Codec { return Codec{b: dst} }
+
+// Bytes returns a writer's output.
+func (c *Codec) Bytes() []byte { return c.b }
+
+// Reader is like Writer, for Read.
+func Reader(b []byte) Codec { return Codec{b: b, isReading: true} }
+
+// Close returns ErrMalformed unless a reader's fields have taken all input.
+func (c *Codec) Close() error {
+	if c.isMalformed || len(c.b) > 0 {
 		return ErrMalformed
 	}
 	return nil

@@ -19,13 +19,12 @@ type Schema[K, R any] struct {
 	Key     func(*R) K
 	Compare func(a, b K) int
 	Fields  func(*R, *row.Codec)
-	// Unshare gives a copy of a row its own slices. It is nil if rows have none that change.
-	Unshare func(*R)
 }
 
 // Table is a sorted set of rows. It is not safe for concurrent use, but its snapshots are.
 //
-// Only a row from Insert or Edit may be changed, and only until the next Sum or Snapshot. Its key must stay.
+// Only a row from Insert or Edit may be changed, and only until the next Sum or Snapshot. Its key must stay. Snapshots share
+// the contents of its slices.
 type Table[K, R any] struct {
 	schema     *Schema[K, R]
 	tree       *btree.BTreeG[slot[K, R]]
@@ -85,9 +84,6 @@ func (t *Table[K, R]) Edit(key K) *R {
 	s, _ := t.tree.Get(slot[K, R]{key: key})
 	if s.cell.generation != t.generation {
 		s.cell = t.put(s.cell.row, s.cell.hash)
-		if t.schema.Unshare != nil {
-			t.schema.Unshare(&s.cell.row)
-		}
 	}
 	return t.edit(s.cell)
 }

@@ -51,7 +51,7 @@ func (s *Service) Receive(ctx context.Context, in *call.Frame) (*call.Frame, err
 	}
 	s.auditFirstUse(by, name)
 	return s.longPoll(ctx, by, req.GetWaitMs(), func(ctx context.Context, wait time.Duration) (pollResult, error) {
-		ask := dispatch.ReceiveRequest{Worker: req.GetWorker(), Max: int(min(req.GetMaxRecords(), math.MaxInt32)), Wait: wait}
+		ask := dispatch.ReceiveRequest{Worker: req.GetWorker(), Process: req.GetProcess(), Max: int(min(req.GetMaxRecords(), math.MaxInt32)), Wait: wait}
 		if limit := metadata.ValueFromIncomingContext(ctx, record.MetadataSizeLimit); len(limit) > 0 {
 			ask.SizeLimit, _ = strconv.Atoi(limit[0]) // anything else is no limit
 		}
@@ -177,7 +177,7 @@ func (s *Service) handleAck(ctx context.Context, in *call.Frame) (_ *call.Frame,
 		position = s.Replica.Consumers().Finish(ctx, by.Principal, &c.Finish)
 	} else {
 		c.Verdicts, c.lease, c.Err = s.Replica.Consumers().Ack(ctx, c.Queue, dispatch.Ack{
-			Receipts: c.Receipts, Action: c.action, Delay: call.Millis(c.req.GetDelayMs()), Reason: c.req.GetReason(),
+			Receipts: c.Receipts, Action: c.action, Delay: call.Millis(c.req.GetDelayMs()), UseBackoff: c.req.GetDelayMs() == 0, Reason: c.req.GetReason(),
 		})
 	}
 	response, err := c.response(by)
@@ -231,10 +231,12 @@ func (s *Service) parseAck(ctx context.Context, in *call.Frame, c *ackCall) erro
 		return apierr.Invalid{Field: "action", Why: fmt.Sprintf("this node knows no action %d", req.GetAction())}
 	case req.GetDelayMs() != 0 && action != dispatch.Retry: // a client that forgot to set Retry would finish the record
 		return apierr.Invalid{Field: "delay_ms", Why: "only the action retry has a delay"}
+	case call.Millis(req.GetDelayMs()) > record.MaxLease:
+		return apierr.Invalid{Field: "delay_ms", Why: fmt.Sprintf("must be from 0 to %s, not %s; Jobs.Retry takes longer delays", record.MaxLease, call.Millis(req.GetDelayMs()))}
 	case req.GetNextRecords() != 0 && action != dispatch.Done:
 		return apierr.Invalid{Field: "next_records", Why: "only the action done leases further records"}
 	}
-	c.action, c.Queue, c.Receipts, c.Worker = action, queueOf(req), req.GetReceipts(), req.GetWorker()
+	c.action, c.Queue, c.Receipts, c.Worker, c.Process = action, queueOf(req), req.GetReceipts(), req.GetWorker(), req.GetProcess()
 	by, err := s.permitConsumer(ctx, c.Queue)
 	if err == nil && req.GetNextRecords() > 0 && by.Grant.Can(c.Queue.Topic, authz.Receive) && by.Rates.CheckRead(by.Principal) == nil {
 		c.Next = int(min(req.GetNextRecords(), math.MaxInt32))

@@ -1,0 +1,51 @@
+package record
+
+import (
+	"time"
+
+	"google.golang.org/protobuf/encoding/protowire"
+)
+
+// A scheduled record begins with the field "term" twice: first with its due time, then with 0.
+//
+// Decoders take the last value, so clients see nothing. Store removes that field, so a client can neither forge a due
+// time nor copy it to an output. Whatever copies stored records keeps it, as backups and mirrors do.
+const (
+	dueTag = fieldTerm<<3 | byte(protowire.VarintType)
+
+	// MaxDelay is how far ahead a job can be due.
+	MaxDelay = 366 * 24 * time.Hour
+	// DueBytes is the most by which Schedule enlarges a record in a batch.
+	DueBytes = 1 + 7 + 2 + 1
+)
+
+// Millis is a time in Unix milliseconds.
+type Millis int64
+
+// DueAt returns t, rounded up so that no job runs early.
+func DueAt(t time.Time) Millis { return Millis(t.Add(time.Millisecond - 1).UnixMilli()) }
+
+// Time converts m.
+func (m Millis) Time() time.Time { return time.UnixMilli(int64(m)) }
+
+// Schedule gives a due time to p, whose records come from StoreBatch.
+func (p *Part) Schedule(due Millis) {
+	prefix := append(protowire.AppendVarint([]byte{dueTag}, uint64(due)), dueTag, 0)
+	out := make([]byte, 0, len(p.Records)+int(p.Count)*DueBytes)
+	for rest := p.Records; len(rest) > 0; {
+		var rec []byte
+		rec, rest, _ = Cut(rest)
+		out = append(append(protowire.AppendVarint(out, uint64(len(prefix)+len(rec))), prefix...), rec...)
+	}
+	p.Records, p.Due = out, due
+}
+
+// CutDue splits a stored record into its due time, or 0, and the rest.
+func CutDue(rec []byte) (Millis, []byte) {
+	if len(rec) > 0 && rec[0] == dueTag {
+		if due, n := protowire.ConsumeVarint(rec[1:]); n > 0 && len(rec) >= n+3 && rec[n+1] == dueTag && rec[n+2] == 0 {
+			return Millis(due), rec[n+3:]
+		}
+	}
+	return 0, rec
+}

@@ -1,0 +1,194 @@
+package dispatch
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/logd-io/logd/internal/limits/membudget"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/jobs"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+// Activity is the state of a consumer that only the leader knows.
+type Activity struct {
+	Owned             bool // an exclusive stream owns the cursor
+	InFlight, Waiting int  // leases of the queue that have not expired; calls that wait for a record
+}
+
+// Activity returns the current figures. They are zero on a node that does not lead.
+func (d *Dispatcher) Activity(c *machine.Consumer) (a Activity) {
+	t := d.current.Load()
+	if t == nil {
+		return a
+	}
+	t.mu.Lock()
+	cur, q := t.cursors.byName[c.Consumer], t.queues.byName[c.Consumer]
+	a.Owned = cur != nil && cur.owner != nil
+	t.mu.Unlock()
+	if q != nil || c.Jobs != nil && c.Jobs.Summary().Counts[jobs.Leased] > 0 {
+		t.peek(c, func(r *round) {
+			a.Waiting = r.q.waiting
+			for _, j := range slices.Collect(r.table.Rows(jobs.Leased, 0)) {
+				if r.pending[j.Offset] || r.leaseOf(j).isLive(r.now) {
+					a.InFlight++
+				}
+			}
+		})
+	}
+	return a
+}
+
+// peek runs a function that adds no marks, unless the term has ended or the queue is gone.
+func (t *term) peek(c *machine.Consumer, look func(*round)) {
+	_, _ = t.propose(c.Consumer, c.Epoch, look)
+}
+
+// tableOf returns the jobs of a queue, in any format.
+func (d *Dispatcher) tableOf(c *machine.Consumer) *jobs.Table {
+	table := c.Jobs
+	if t := d.current.Load(); table == nil && t != nil {
+		t.peek(c, func(r *round) { table = r.table })
+	}
+	return cmp.Or(table, jobs.New(0))
+}
+
+// Counts returns a queue's jobs by the states that users see: every fresh or due job is Ready. lag is catalog.Lag.Records.
+func (d *Dispatcher) Counts(c *machine.Consumer, lag uint64) jobs.Counts {
+	table, now := d.tableOf(c), record.Millis(time.Now().UnixMilli())
+	n := table.Summary().Counts
+	n[jobs.Fresh], n[jobs.Scheduled], n[jobs.Delayed] = 0, table.Waiting(jobs.Scheduled, now), table.Waiting(jobs.Delayed, now)
+	if !c.ByKey {
+		n[jobs.Blocked] = 0
+	}
+	n[jobs.Ready] = lag - min(lag, n[jobs.Scheduled]+n[jobs.Delayed]+n[jobs.Leased]+n[jobs.Blocked])
+	return n
+}
+
+// Job is a job as users see it. Its state is as in Counts. The Time of a leased job is its lease's end, and that of a ready one is 0.
+type Job struct {
+	jobs.Job
+	Record []byte // as stored; nil if retention has deleted it
+}
+
+// inspection reads the jobs of a queue at one moment.
+type inspection struct {
+	t *term
+	catalog.ConsumerView
+	table   *jobs.Table
+	now     record.Millis
+	records reader
+}
+
+func (d *Dispatcher) inspect(ctx context.Context, name record.Consumer) (*inspection, error) {
+	t, err := d.confirmLeadership(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	view, err := t.lookup(name)
+	if err != nil || view.Consumer == nil {
+		return nil, cmp.Or(err, refusal(name, machine.NoConsumer))
+	}
+	return &inspection{t: t, ConsumerView: view, table: d.tableOf(view.Consumer).Clone(), now: record.Millis(time.Now().UnixMilli())}, nil
+}
+
+// stateOf returns the state that users see, as far as the row tells it.
+func (in *inspection) stateOf(j *jobs.Job) jobs.State {
+	switch {
+	case j.State == jobs.Fresh && j.Time > in.now:
+		return jobs.Delayed
+	case j.State == jobs.Fresh, j.State == jobs.Blocked && !in.Consumer.ByKey, (j.State == jobs.Scheduled || j.State == jobs.Delayed) && j.Time <= in.now:
+		return jobs.Ready
+	}
+	return j.State
+}
+
+func (in *inspection) get(offset record.Offset) (Job, error) {
+	row := in.table.Get(offset)
+	j := Job{Job: row}
+	rec, err := in.records.read(in.t.topics, in.Topic, offset)
+	_, gone := lostToRetention(err)
+	if j.State = in.stateOf(&row); err == nil {
+		j.Record = rec.forWorker()
+	}
+	switch {
+	case err != nil && !gone:
+		return j, err
+	case j.State == jobs.Leased:
+		in.t.peek(in.Consumer, func(r *round) {
+			if current := r.table.Get(offset); current.State == jobs.Leased && !r.pending[offset] {
+				j.Time = record.DueAt(r.leaseOf(&current).until)
+			}
+		})
+	case gone:
+		j.Job = jobs.Job{Offset: offset, State: jobs.Finished}
+	case isStillScheduled(&row, rec, in.now):
+		j.State, j.Time = jobs.Scheduled, rec.due
+	case j.State == jobs.Ready:
+		j.Time = 0
+	}
+	return j, nil
+}
+
+// Job returns one job. An offset beyond the topic gives a *commitlog.OutOfRangeError.
+func (d *Dispatcher) Job(ctx context.Context, name record.Consumer, offset record.Offset) (Job, error) {
+	in, err := d.inspect(ctx, name)
+	if err != nil {
+		return Job{}, err
+	}
+	memory := membudget.From(ctx).Reserve(membudget.Responses)
+	defer memory.Release()
+	if err := memory.WaitBriefly(ctx, readBytes); err != nil {
+		return Job{}, err
+	}
+	return in.get(offset)
+}
+
+// Jobs returns up to limit unfinished or dead jobs from an offset on, and whether more follow. If states are given, it returns
+// only such jobs.
+func (d *Dispatcher) Jobs(ctx context.Context, name record.Consumer, from record.Offset, limit int, states ...jobs.State) (list []Job, more bool, _ error) {
+	in, err := d.inspect(ctx, name)
+	if err != nil {
+		return nil, false, err
+	}
+	memory := membudget.From(ctx).Reserve(membudget.Responses)
+	defer memory.Release()
+	lowest, err := d.topics.Lowest(in.Topic)
+	if err = cmp.Or(err, memory.WaitBriefly(ctx, readBytes)); err != nil {
+		return nil, false, err
+	}
+	size := 0
+	for _, offset := range in.find(max(from, lowest), limit+1, states) {
+		if len(list) == limit || size >= maxAnswerBytes {
+			return list, true, nil
+		}
+		j, err := in.get(offset)
+		if err != nil {
+			return nil, false, err
+		}
+		list, size = append(list, j), size+len(j.Record)
+	}
+	return list, false, nil
+}
+
+// find returns at least the first n offsets of the wanted jobs, sorted.
+func (in *inspection) find(from record.Offset, n int, states []jobs.State) (offsets []record.Offset) {
+	isWanted := func(s jobs.State) bool { return len(states) == 0 || slices.Contains(states, s) }
+	add := func(j *jobs.Job, limit int) bool {
+		for offset := max(j.Offset, from); offset < min(j.End(), in.Topic.Next) && len(offsets) < limit && isWanted(in.stateOf(j)); offset++ {
+			offsets = append(offsets, offset)
+		}
+		return len(offsets) < limit
+	}
+	add(new(in.table.Get(in.table.Summary().Next)), n)
+	for s := range jobs.Finished {
+		if limit := len(offsets) + n; s == jobs.Fresh || isWanted(s) || isWanted(jobs.Ready) {
+			in.table.Rows(s, from)(func(j *jobs.Job) bool { return add(j, limit) })
+		}
+	}
+	slices.Sort(offsets)
+	return offsets
+}

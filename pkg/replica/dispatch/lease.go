@@ -1,0 +1,155 @@
+package dispatch
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/jobs"
+)
+
+const (
+	// offerTime is how long a committed lease waits for a call that can deliver it. A proxy that had no memory for the
+	// records asks again within that time.
+	offerTime = 2 * time.Second
+	// endRetryInterval is the time after which the leader proposes the end of an attempt again.
+	endRetryInterval = time.Second
+	// reviewInterval is the longest time between two reviews of a queue that has leases and receivers.
+	reviewInterval = 5 * time.Second
+)
+
+// lease is the part of a lease that only the leader knows.
+type lease struct {
+	number uint64
+	check  uint64 // of its record; 0: unknown
+	until  time.Time
+	// isHeld is true once this leader has delivered or extended it. Until then its worker may not know of it, and its
+	// expiry costs no attempt.
+	isHeld      bool
+	isEnding    bool // its end was proposed, and until is the time to propose that again
+	isFinishing bool // its Done is in flight
+}
+
+func (l *lease) isLive(now time.Time) bool {
+	return !l.isEnding && !l.isFinishing && now.Before(l.until)
+}
+
+// newLeaseNumber returns a number that no other lease of a job has had.
+func (t *term) newLeaseNumber() uint64 { return t.number<<32 | uint64(t.leaseCount.Add(1)) }
+
+// leaseOf returns the lease of a leased job. That of an earlier leader has begun again with the term.
+func (r *round) leaseOf(j *jobs.Job) *lease {
+	l := r.leases[j.Offset]
+	if l == nil || l.number != j.Lease {
+		l = &lease{number: j.Lease}
+		r.setDeadline(l, r.t.began.Add(time.Duration(j.Duration)*time.Millisecond))
+		r.setLease(j.Offset, l)
+	}
+	return l
+}
+
+func (s *epochState) setLease(offset record.Offset, l *lease) {
+	if old := s.leases[offset]; old != nil && old.isFinishing {
+		s.finishing--
+	}
+	s.leases[offset] = l
+}
+
+// setDeadline sets when a lease expires. A review visits all leases, so many leases allow it to be a little late.
+func (r *round) setDeadline(l *lease, until time.Time) {
+	if l.until = until; until.Before(r.reviewAt) {
+		if at := until.Add(time.Duration(len(r.leases)/100) * time.Millisecond); at.Before(r.reviewAt) {
+			r.reviewAt = at
+		}
+	}
+}
+
+// review compares the leases with the table if that is due, and returns the marks that end the expired ones.
+func (r *round) review() (expired []record.Mark) {
+	if r.now.Before(r.reviewAt) && len(r.leases) < 4*int(r.Consumer.MaxOpen)+entry.MaxJobMarks {
+		return nil
+	}
+	r.reviewAt = r.now.Add(reviewInterval)
+	maps.DeleteFunc(r.cancelled, func(_ record.Offset, until time.Time) bool { return until.Before(r.now) })
+	maps.DeleteFunc(r.isolated, func(_ uint32, offset record.Offset) bool { return !r.pending[offset] })
+	kept := make(map[record.Offset]*lease)
+	for offset, l := range r.leases {
+		if l.isFinishing || r.pending[offset] {
+			kept[offset] = l
+		}
+	}
+	for _, j := range slices.Collect(r.table.Rows(jobs.Leased, 0)) {
+		if kept[j.Offset] != nil {
+			continue
+		}
+		l := r.leaseOf(j)
+		if kept[j.Offset] = l; j.Process != 0 && r.needsIsolation(j) {
+			r.isolated[j.Process] = j.Offset
+		}
+		if !r.now.Before(l.until) && len(expired) < entry.MaxMarks {
+			expired = append(expired, r.expiry(j, l))
+			l.isEnding, l.until = true, r.now.Add(endRetryInterval)
+		}
+		r.setDeadline(l, l.until)
+	}
+	r.leases = kept
+	return expired
+}
+
+func (r *round) expiry(j *jobs.Job, l *lease) record.Mark {
+	m := r.mark(record.Release, j.Offset)
+	if m.Attempt, m.Term = j.Attempt(), j.Lease; l.isHeld {
+		m.Action, m.Expired, m.Reason, m.Time = record.Fail, true, "the lease expired", r.dueIn(r.backoff(m.Attempt))
+	}
+	return m
+}
+
+// backoff returns the queue's delay after a failed attempt, or 0 if it has none.
+func (r *round) backoff(attempt uint8) time.Duration {
+	return wait.Doubled(r.Consumer.Backoff, int(attempt)-1, r.Consumer.Effective().MaxBackoff)
+}
+
+func (r *round) dueIn(d time.Duration) record.Millis {
+	if d == 0 {
+		return 0
+	}
+	return record.DueAt(r.now.Add(d))
+}
+
+// needsIsolation reports whether a job may be crashing its workers, so that no process should have two such jobs. Then a good
+// job that has shared the earlier crashes gets an attempt without the bad one.
+func (r *round) needsIsolation(j *jobs.Job) bool {
+	return j.Expiries >= 2 || j.Expiries == 1 && j.Attempt() >= r.Consumer.MaxAttempts
+}
+
+// hasIsolated reports whether a process holds an isolated job.
+func (r *round) hasIsolated(process uint32) bool {
+	offset, ok := r.isolated[process]
+	if !ok || r.pending[offset] {
+		return ok
+	}
+	j := r.table.Get(offset)
+	return j.State == jobs.Leased && j.Process == process
+}
+
+// abandon ends the round's leases that no call has delivered.
+func (r *round) abandon() {
+	r.q.mu.Lock()
+	defer r.q.mu.Unlock()
+	for i := range r.marks {
+		if m, l := &r.marks[i], r.leases[r.marks[i].Offset]; m.Action == record.Lease && l != nil && l.number == m.Term && !l.isHeld {
+			r.setDeadline(l, r.now)
+		}
+	}
+	r.q.changed.Fire()
+}
+
+// hold gives a worker the queue's full lease, unless it has more time left.
+func (r *round) hold(l *lease, now time.Time) {
+	if l.isHeld = true; now.Add(r.Consumer.Lease).After(l.until) {
+		r.setDeadline(l, now.Add(r.Consumer.Lease))
+	}
+}

@@ -1,0 +1,77 @@
+package dispatch
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+// parse returns the marks of a consumer's tokens.
+func (d *Dispatcher) parse(ctx context.Context, name record.Consumer, field string, tokens ...string) (marks []record.Mark, err error) {
+	if err := name.Check(); err != nil {
+		return nil, err
+	}
+	if err := entry.CheckCount(field, len(tokens)); err != nil {
+		return nil, err
+	}
+	marks = make([]record.Mark, len(tokens))
+	for i := range marks {
+		if marks[i], err = name.ParseToken(field, tokens[i]); err != nil {
+			return nil, err
+		}
+	}
+	if d.topics.IsEnabled() {
+		return marks, nil
+	}
+	// A cluster that has not enabled topics accepts no marks, and cannot have issued these tokens.
+	if _, err := d.confirmLeadership(ctx, name); err != nil || d.topics.IsEnabled() {
+		return marks, err
+	}
+	return nil, refusal(name, machine.Moved)
+}
+
+// Resolve removes the record check from a client's mark, if it fits the record that is now at its offset. Any other check stays,
+// so the state machine finds a wrong epoch. See record.CheckOf.
+func (d *Dispatcher) Resolve(m *record.Mark) error {
+	isCurrent := d.current.Load() != nil
+	view, _ := d.topics.Consumer(m.Consumer)
+	err := d.resolveIn(&view, m)
+	if err != nil || !isCurrent && (view.Consumer == nil || view.Consumer.Epoch != m.Epoch) {
+		return d.raft.Refusal() // a new leader has yet to apply the record
+	}
+	return nil
+}
+
+func (d *Dispatcher) resolveIn(view *catalog.ConsumerView, m *record.Mark) error {
+	c, offset := view.Consumer, m.Offset
+	if !m.Queue {
+		offset--
+	}
+	if c == nil || c.Epoch == m.Epoch || !record.IsSameConsumer(c.Epoch, m.Epoch) || offset >= view.Topic.Next {
+		return nil
+	}
+	if _, appended, err := d.topics.Locate(view.Topic, offset); err != nil || m.Epoch^record.CheckOf(appended) != c.Epoch {
+		if lowest, lowestErr := d.topics.Lowest(view.Topic); offset >= lowest { // finishing a deleted record does no harm
+			return cmp.Or(err, lowestErr)
+		}
+	}
+	m.Epoch = c.Epoch
+	return nil
+}
+
+// resolve is Dispatcher.Resolve for receipts. It needs the index only for those of an earlier lease or leader.
+func (r *round) resolve(marks []record.Mark) error {
+	for i := range marks {
+		m := &marks[i]
+		if l := r.leases[m.Offset]; l != nil && m.Epoch^l.check == r.epoch {
+			m.Epoch = r.epoch
+		} else if err := r.t.resolveIn(&r.ConsumerView, m); err != nil {
+			return err
+		}
+	}
+	return nil
+}

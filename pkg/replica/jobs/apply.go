@@ -1,0 +1,217 @@
+package jobs
+
+import (
+	"math"
+
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// Verdict is the decision on a mark.
+type Verdict uint8
+
+// The verdicts. Only the first two change the table.
+const (
+	Accepted     Verdict = iota
+	KeyTaken             // the job is blocked instead of leased
+	AlreadyDone          // the job is finished or dead
+	Stale                // the job's state does not fit the action
+	NotDelivered         // no worker can have received the job
+	Full                 // the cluster has too many rows
+)
+
+// Rules are the circumstances of a mark.
+type Rules struct {
+	record.QueueConfig
+	Quota
+	End      record.Offset // the topic's next offset
+	Letter   record.Offset // the offset of the dead letter that comes with the mark
+	Budget   int           // how many rows a Skip, Purge or Forget may drop; the leader repeats it for the rest (M1)
+	AnyOrder bool          // fresh jobs need not be taken in order
+}
+
+// Quota is the number of rows in all queues, and its limit.
+type Quota struct{ Rows, Limit int }
+
+// smallQueue is the number of rows up to which a queue may use the last tenth of the limit.
+const smallQueue = 1000
+
+// CanWait reports whether n more rows may be scheduled or blocked. The rest of the limit is for running jobs (Q4).
+func (q Quota) CanWait(n int) bool { return q.Rows+n <= q.Limit-q.Limit/5 }
+
+// CanLease reports whether a queue with the given number of rows may get one for a fresh job.
+func (q Quota) CanLease(rows int) bool {
+	return q.Rows < q.Limit-q.Limit/10 || q.Rows < q.Limit && rows <= smallQueue
+}
+
+// Effect is what a mark has done.
+type Effect struct {
+	Verdict Verdict
+	Dropped int           // rows that count against Rules.Budget
+	Skipped uint64        // unfinished jobs that retention has deleted
+	Letters record.Offset // dead jobs were forgotten, whose letters lie below this offset
+}
+
+func isBulk(a record.Action) bool { return a == record.Skip || a == record.Purge || a == record.Forget }
+
+// Judge returns the verdict on a mark of the right epoch, and changes nothing.
+func (t *Table) Judge(m *record.Mark, r *Rules) Verdict {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	j, own := t.find(m.Offset)
+	return t.judge(&j, own, m, r)
+}
+
+func (t *contents) judge(j, own *Job, m *record.Mark, r *Rules) Verdict {
+	isByOperator := m.Action == record.Cancel || m.Action == record.Redrive
+	switch {
+	case m.Action == record.Forget, isBulk(m.Action) && m.Offset <= r.End:
+		return Accepted
+	case m.Offset >= r.End, !isByOperator && !r.AnyOrder && m.Offset >= t.next+record.Offset(r.MaxOpen):
+		return NotDelivered
+	case j.State == Finished, j.State == Dead && !isByOperator:
+		return AlreadyDone
+	case !t.fits(j, m, r):
+		return Stale
+	}
+	v := Accepted
+	if m.Action == record.Lease && r.ByKey && t.isKeyTaken(m.Key, j.Offset) {
+		v = KeyTaken
+	}
+	if j.State == Fresh && !t.hasSpace(own, m, v, r) {
+		return Full
+	}
+	return v
+}
+
+// fits reports whether the action applies to a job in j's state (Q1, Q2).
+func (t *contents) fits(j *Job, m *record.Mark, r *Rules) bool {
+	switch m.Action {
+	case record.Done, record.Cancel:
+		return true
+	case record.Redrive:
+		return j.State != Leased && j.State != Ready && j.State != Blocked
+	case record.Retry, record.GiveUp:
+		return m.Attempt == j.Attempt()
+	case record.Adopt:
+		return m.Attempt == j.Attempt() && j.Lease == 0 && j.State != Scheduled
+	case record.Extend, record.Release, record.Fail, record.Bury:
+		return m.Attempt == j.Attempt() && j.State == Leased && j.Lease == m.Term
+	default:
+		if j.State == Fresh && !r.AnyOrder {
+			if first, _ := t.first(Fresh, 0); first.Offset != j.Offset {
+				return false
+			}
+		}
+		return m.Attempt == j.Attempt() && j.State != Leased && (m.Action != record.Delay || j.State == Fresh) &&
+			(m.Action != record.Lease || t.counts[Leased] < uint64(r.MaxOpen))
+	}
+}
+
+// hasSpace reports whether the quota permits a mark for a fresh job.
+func (t *contents) hasSpace(own *Job, m *record.Mark, v Verdict, r *Rules) bool {
+	isFirst := m.Offset == t.next || own != nil && own.Offset == m.Offset
+	switch {
+	case own != nil && own.Link == own.Offset+1:
+		return true
+	case m.Action == record.Done, m.Action == record.Cancel:
+		return isFirst || r.Rows < r.Limit
+	case m.Action == record.Lease && v == Accepted:
+		return r.CanLease(t.rows)
+	case m.Action == record.Adopt, m.Action == record.Retry, m.Action == record.GiveUp:
+		return r.Rows < r.Limit
+	}
+	return r.CanWait(1)
+}
+
+// Apply carries out a mark of the right epoch.
+func (t *Table) Apply(m *record.Mark, r *Rules) Effect {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	j, own := t.find(m.Offset)
+	v := t.judge(&j, own, m, r)
+	switch {
+	case v > KeyTaken:
+		return Effect{Verdict: v}
+	case m.Action == record.Forget:
+		return t.forget(m.Offset, r.Budget)
+	case isBulk(m.Action):
+		return t.dropBelow(m.Offset, m.Action == record.Skip, r.Budget)
+	}
+	j.change(m, r.Letter, r.ByKey && m.Key != 0 && t.isKeyTaken(m.Key, j.Offset))
+	if t.pass(j.Offset, j.Offset+1); own != nil {
+		t.cut(own, j.Offset, j.Offset+1)
+	}
+	if j.State != Finished {
+		t.insert(j)
+	}
+	if own != nil && (j.State >= Blocked || j.Key != own.Key) {
+		t.passKeyOn(own)
+	}
+	return Effect{Verdict: v}
+}
+
+// change is the transition of a job that judge has accepted.
+func (j *Job) change(m *record.Mark, letter record.Offset, isKeyTaken bool) {
+	j.Link = 0
+	switch a := m.Action; {
+	case a == record.Done, a == record.Cancel:
+		j.State = Finished
+	case isKeyTaken && (a == record.Lease || a == record.Block || a == record.Delay):
+		j.State, j.Key, j.Time = Blocked, m.Key, 0
+	case a == record.Lease, a == record.Adopt:
+		j.State, j.Key, j.Time = Leased, m.Key, m.Time
+		j.Lease, j.Worker, j.Process, j.Duration = m.Term, m.Worker, m.Process, m.Duration
+	case a == record.Block: // the holder has finished since the leader looked
+		j.State, j.Key, j.Time = Ready, m.Key, m.Time
+	case a == record.Delay && (m.Key != 0 || j.Failures > 0):
+		j.State, j.Key, j.Time = Delayed, m.Key, m.Time
+	case a == record.Redrive && j.State == Delayed:
+		j.State, j.Time = Ready, m.Time
+	case a == record.Delay, a == record.Redrive:
+		j.State, j.Time, j.Since, j.Failures, j.Expiries = Scheduled, m.Time, m.Time, 0, 0
+	case a == record.Extend:
+		j.Duration = max(j.Duration, m.Duration)
+	default:
+		j.endAttempt(m, letter)
+	}
+}
+
+func (j *Job) endAttempt(m *record.Mark, letter record.Offset) {
+	j.Worker, j.Process, j.Duration = 0, 0, 0
+	if m.Action != record.Release {
+		j.Failures = min(m.Attempt, math.MaxUint8-1)
+		if j.setLastError(m.Reason); m.Expired && j.Expiries < math.MaxUint8 {
+			j.Expiries++
+		}
+	}
+	switch due := max(m.Time, 1000*record.Millis(m.Due)); {
+	case m.Action == record.Bury, m.Action == record.GiveUp:
+		j.State, j.Time, j.Link, j.Failures = Dead, m.Time, letter, m.Attempt
+	case j.State == Fresh: // a Retry of format 2 does not bring the key
+		j.Link, j.Time = j.Offset+1, due
+	case due == 0:
+		j.State = Ready
+	default:
+		j.State, j.Time = Delayed, due
+	}
+}
+
+// passKeyOn gives the key of a removed row to the lowest blocked job. A key has further holders only if they are from
+// before by_key was set.
+func (t *contents) passKeyOn(from *Job) {
+	if !from.hasKey() || from.State == Blocked {
+		return
+	}
+	next := t.firstWithKey(from.Key, Blocked)
+	if next == nil {
+		return
+	}
+	if holder := t.firstWithKey(from.Key, Leased); holder.State != Leased && holder.Offset >= next.Offset {
+		j := *next
+		if j.State = Ready; from.State != Delayed {
+			j.Time = from.Time // so a busy key lines up behind the other due jobs
+		}
+		t.remove(next)
+		t.insert(j)
+	}
+}

@@ -1,0 +1,122 @@
+package machine
+
+import (
+	"math"
+	"time"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/jobs"
+)
+
+// FirstOpen returns the offset of the first unfinished record.
+func (c *Consumer) FirstOpen() record.Offset {
+	first, _ := c.Unfinished(0, math.MaxUint64)
+	return first
+}
+
+// Unfinished returns the offset of the first unfinished record in [lowest, next), and the number of such records. If
+// there is none, the offset is the end of that range.
+func (c *Consumer) Unfinished(lowest, next record.Offset) (first record.Offset, count uint64) {
+	if c.Jobs != nil {
+		return c.Jobs.Unfinished(lowest, next)
+	}
+	i, _ := c.search(lowest)
+	first = min(max(c.Next, lowest), next)
+	count = uint64(next-first) + uint64(len(c.Open)-i)
+	if i < len(c.Open) {
+		first = c.Open[i].Offset
+	}
+	return first, count
+}
+
+// Judge returns the verdict on a mark for c, and changes nothing. It takes the next offset of c's topic. c may be nil.
+// If c has Jobs, it checks only the epoch.
+func (c *Consumer) Judge(mark *record.Mark, next record.Offset) Verdict {
+	switch {
+	case c != nil && c.Jobs != nil && c.Epoch == mark.Epoch:
+		return Accepted
+	case c != nil && c.Jobs != nil && record.IsSameConsumer(c.Epoch, mark.Epoch):
+		return Stale // released workers exit on Moved
+	case c == nil || c.Epoch != mark.Epoch:
+		return Moved
+	case mark.Offset > next:
+		return NotDelivered
+	case c.Queue:
+		return c.judgeInWindow(mark, next)
+	case mark.Offset <= c.Next:
+		return AlreadyDone
+	}
+	return Accepted
+}
+
+// judgeMark returns the verdict on the mark of a group, and changes nothing.
+func (m *Machine) judgeMark(mark *record.Mark) Verdict {
+	t := m.topics.byName(mark.Topic)
+	if t == nil {
+		return Moved
+	}
+	c := m.topics.consumers.Get(mark.Consumer)
+	switch v := c.Judge(mark, t.Next); {
+	case v == Stale && mark.Action == record.Done:
+		return AlreadyDone
+	case v != Accepted || c.Jobs == nil:
+		return v
+	}
+	rules := m.rules(c, t)
+	return VerdictOf(c.Jobs.Judge(mark, &rules))
+}
+
+// decideMarks returns the verdicts on a batch of marks, and carries them out one by one.
+func (m *Machine) decideMarks(marks []record.Mark, result *Result) Outcome {
+	o := Outcome{Marks: make([]Verdict, 0, len(marks))}
+	for len(marks) > 0 {
+		n := 1
+		for n < len(marks) && marks[n].Consumer == marks[0].Consumer {
+			n++
+		}
+		o.Marks, marks = m.applyMarks(o.Marks, marks[:n], 0, result), marks[n:]
+	}
+	return o
+}
+
+// applyDone carries out the mark of a group whose first record has the given offset.
+func (m *Machine) applyDone(b *entry.Batch, mark record.Mark, first record.Offset, result *Result) {
+	if mark.Action == record.GiveUp || mark.Action == record.Bury {
+		mark.Time = record.Millis(b.Timestamp / int64(time.Millisecond))
+	}
+	if m.applyMarks(make([]Verdict, 0, 1), []record.Mark{mark}, first, result)[0] == Accepted && !mark.Queue {
+		m.topics.dropRedriven(&mark, result)
+	}
+}
+
+// applyMarks carries out the marks of one consumer, and appends their verdicts.
+func (m *Machine) applyMarks(verdicts []Verdict, marks []record.Mark, letter record.Offset, result *Result) []Verdict {
+	s := m.topics
+	var rules jobs.Rules
+	c := s.consumers.Get(marks[0].Consumer)
+	if c != nil {
+		c = s.consumers.Edit(c.Consumer)
+		rules = m.rules(c, s.byName(c.Topic))
+		rules.Letter = letter
+	}
+	isChanged := false
+	for i := range marks {
+		mark := &marks[i]
+		v := c.Judge(mark, rules.End)
+		switch {
+		case v != Accepted:
+		case c.Jobs != nil:
+			v = m.applyToJobs(c, mark, &rules)
+		case c.Queue:
+			c.applyInWindow(mark)
+		default:
+			c.Next = mark.Offset
+		}
+		verdicts, isChanged = append(verdicts, v), isChanged || v == Accepted || v == KeyTaken
+	}
+	if isChanged {
+		result.touch(c)
+	}
+	return verdicts
+}
