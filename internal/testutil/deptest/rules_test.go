@@ -49,9 +49,9 @@ var importTable = deptest.May{
 	{Package: "pkg/replica/dispatch", Imports: []string{"pkg/replica/jobs", "pkg/record", "pkg/replica/catalog", "pkg/replica/entry", "pkg/replica/machine", "pkg/commitlog"}},
 	{Package: "pkg/replica/machine", Imports: []string{"pkg/replica/jobs", "pkg/record", "pkg/replica/requestid", "pkg/replica/row", "pkg/replica/table", "pkg/replica/entry", "pkg/replica/identity", "pkg/commitlog"}},
 	{Package: "pkg/replica/datadir", Imports: []string{"pkg/replica/identity", "pkg/record", "pkg/vfs"}},
-	{Package: "pkg/replica/export", Imports: []string{"pkg/replica/jobs", "pkg/replica/entry", "pkg/replica/identity", "pkg/record"}},
+	{Package: "pkg/replica/export", Imports: []string{"pkg/replica/jobs", "pkg/replica/machine", "pkg/replica/row", "pkg/replica/entry", "pkg/replica/identity", "pkg/record"}},
 	{Package: "pkg/replica/offline", Imports: []string{
-		"pkg/replica/catalog", "pkg/replica/datadir", "pkg/replica/election", "pkg/replica/entry", "pkg/replica/export", "pkg/replica/identity", "pkg/replica/machine",
+		"pkg/replica/catalog", "pkg/replica/datadir", "pkg/replica/election", "pkg/replica/entry", "pkg/replica/export", "pkg/replica/identity", "pkg/replica/jobs", "pkg/replica/machine",
 		"pkg/commitlog", "pkg/raftstore", "pkg/record", "pkg/vfs/...",
 	}},
 	{Package: "pkg/replica/election", Imports: []string{"pkg/raftstore", "pkg/vfs"}},
@@ -79,11 +79,11 @@ var importTable = deptest.May{
 	{Package: "pkg/authz", Imports: []string{"pkg/record"}},
 	{Package: "pkg/tlsconf/...", Imports: []string{"pkg/tlsconf"}},
 	{Package: "pkg/certwatch", Imports: []string{"pkg/tlsconf"}},
-	{Package: "pkg/server/...", Imports: []string{"pkg/replica/jobs", "pkg/server/...", "pkg/api/...", "pkg/apierr", "pkg/authz", "pkg/commitlog", "pkg/replica", "pkg/replica/catalog", "pkg/replica/dispatch", "pkg/replica/entry", "pkg/replica/machine", "pkg/replica/identity", "pkg/replica/repair", "pkg/bootstrap", "pkg/record"}},
+	{Package: "pkg/server/...", Imports: []string{"pkg/replica/jobs", "pkg/server/...", "pkg/api/...", "pkg/apierr", "pkg/authz", "pkg/commitlog", "pkg/replica", "pkg/replica/catalog", "pkg/replica/dispatch", "pkg/replica/entry", "pkg/replica/export", "pkg/replica/machine", "pkg/replica/identity", "pkg/replica/repair", "pkg/bootstrap", "pkg/record"}},
 	{Package: "pkg/agent/...", Imports: []string{
 		"pkg/agent/...", "config", "pkg/api/...", "pkg/apierr", "pkg/authz", "pkg/autopilot", "pkg/bootstrap", "pkg/certwatch", "pkg/commitlog",
 		"pkg/membership", "pkg/raftstore", "pkg/record", "pkg/replica", "pkg/replica/datadir", "pkg/replica/identity", "pkg/replica/offline", "pkg/replica/repair",
-		"pkg/replica/catalog", "pkg/replica/dispatch", "pkg/replica/machine", "pkg/replica/retention", "pkg/server", "pkg/vfs", "pkg/discovery/zk", "pkg/registrar",
+		"pkg/replica/catalog", "pkg/replica/dispatch", "pkg/replica/jobs", "pkg/replica/machine", "pkg/replica/retention", "pkg/server", "pkg/vfs", "pkg/discovery/zk", "pkg/registrar",
 	}},
 	{Package: "pkg/registrar", Imports: []string{"config", "pkg/discovery/zk"}},
 

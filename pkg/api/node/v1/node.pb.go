@@ -1121,12 +1121,15 @@ type BackupPlan struct {
 	// Sorted by name.
 	Topics []*BackupTopic `protobuf:"bytes,4,rep,name=topics,proto3" json:"topics,omitempty"`
 	// The cursors and queues of the topics, sorted, each in the progress format of an export.
-	// They are no newer than end. FetchBackup ignores this field and the next.
+	// They are no newer than end. FetchBackup ignores this field and the following ones.
 	Consumers [][]byte `protobuf:"bytes,5,rep,name=consumers,proto3" json:"consumers,omitempty"`
 	// In the plan for one topic with a queue: the topic for its dead letters, without records.
-	DeadLetters   *BackupTopic `protobuf:"bytes,6,opt,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	DeadLetters *BackupTopic `protobuf:"bytes,6,opt,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
+	// PlanBackupPages sends this in place of consumers: the cursors and queues, each queue followed by
+	// the pages of its jobs. An item is the kind and the body of a frame of an export of version 3.
+	ConsumerFrames [][]byte `protobuf:"bytes,7,rep,name=consumer_frames,json=consumerFrames,proto3" json:"consumer_frames,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *BackupPlan) Reset() {
@@ -1197,6 +1200,13 @@ func (x *BackupPlan) GetConsumers() [][]byte {
 func (x *BackupPlan) GetDeadLetters() *BackupTopic {
 	if x != nil {
 		return x.DeadLetters
+	}
+	return nil
+}
+
+func (x *BackupPlan) GetConsumerFrames() [][]byte {
+	if x != nil {
+		return x.ConsumerFrames
 	}
 	return nil
 }
@@ -4067,7 +4077,7 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x17\n" +
 	"\await_ms\x18\x02 \x01(\rR\x06waitMs\x12\x1d\n" +
 	"\n" +
-	"page_bytes\x18\x03 \x01(\rR\tpageBytes\"\xd8\x01\n" +
+	"page_bytes\x18\x03 \x01(\rR\tpageBytes\"\x81\x02\n" +
 	"\n" +
 	"BackupPlan\x12\x1d\n" +
 	"\n" +
@@ -4076,7 +4086,8 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\x03end\x18\x03 \x01(\x04R\x03end\x12,\n" +
 	"\x06topics\x18\x04 \x03(\v2\x14.node.v1.BackupTopicR\x06topics\x12\x1c\n" +
 	"\tconsumers\x18\x05 \x03(\fR\tconsumers\x127\n" +
-	"\fdead_letters\x18\x06 \x01(\v2\x14.node.v1.BackupTopicR\vdeadLetters\"~\n" +
+	"\fdead_letters\x18\x06 \x01(\v2\x14.node.v1.BackupTopicR\vdeadLetters\x12'\n" +
+	"\x0fconsumer_frames\x18\a \x03(\fR\x0econsumerFrames\"~\n" +
 	"\vBackupTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x14\n" +
