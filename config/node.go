@@ -202,7 +202,7 @@ func DefaultNode() Node {
 		},
 		Topics:       Topics{Max: defaults.MaxTopics, Create: true, CreationsPerMinute: defaults.TopicsPerMinute},
 		Cursors:      Cursors{Max: defaults.MaxCursors},
-		Queues:       Queues{Max: defaults.MaxQueues},
+		Queues:       Queues{Max: defaults.MaxQueues, MaxJobs: defaults.MaxJobs},
 		RequestIDs:   RequestIDs{Max: defaults.MaxRequestIDs, Age: defaults.RequestIDAge},
 		Telemetry:    defaultTelemetry(),
 		DrainTimeout: 30 * time.Second,

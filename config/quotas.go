@@ -21,6 +21,9 @@ type Queues struct {
 	Max int `hcl:"max,optional" reload:"yes"`
 	// How many of them one principal may create, so that a faulty client leaves some for the others. 0: 80% of max.
 	MaxPerPrincipal int `hcl:"max_per_principal,optional" reload:"yes"`
+	// How many leased, scheduled, delayed, blocked and dead jobs all queues together may track. A plain backlog does not
+	// count. Each takes about 120 bytes of memory on every node. Scheduling stops at 80%, which leaves the rest to running jobs.
+	MaxJobs int `hcl:"max_jobs,optional" reload:"yes"`
 }
 
 // RequestIDs sets how long the cluster deduplicates retries, from format 3 on. The leader's settings apply: use the
@@ -46,6 +49,7 @@ func (v *validator) quotas(c *Node) {
 	}
 	count("cursors.max", c.Cursors.Max, maxQuota)
 	count("queues.max", c.Queues.Max, maxQuota)
+	count("queues.max_jobs", c.Queues.MaxJobs, 100_000_000)
 	count("request_ids.max", c.RequestIDs.Max, 100_000_000)
 	if isGiven("request_ids.age", c.RequestIDs.Age == 0) {
 		checkRange(v, "request_ids.age", c.RequestIDs.Age, 2*time.Minute, 366*24*time.Hour)

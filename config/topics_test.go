@@ -32,6 +32,7 @@ func TestMistakesInTopics(t *testing.T) {
 		many += fmt.Sprintf(`"t%d",`, i)
 	}
 	for text, want := range map[string]string{
+		`queues { max_jobs = 0 }`:              "queues.max_jobs: 0 is out of range",
 		`queues { max = 0 }`:                   "queues.max: 0 is out of range",
 		`cursors { max_per_principal = -1 }`:   "cursors.max_per_principal: -1 is out of range",
 		`request_ids { max = 5000000000 }`:     "request_ids.max: 5000000000 is out of range",
@@ -70,7 +71,7 @@ func TestServeReloadsQuotas(t *testing.T) {
 	c, err := config.LoadServe(config.From{Paths: []string{file}, Environ: []string{"LOGD_QUEUES_MAX_PER_PRINCIPAL=7"}})
 	require.NoError(t, err)
 	require.Equal(t, config.Cursors{Max: 5}, c.Node().Cursors)
-	require.Equal(t, config.Queues{Max: 20_000, MaxPerPrincipal: 7}, c.Node().Queues)
+	require.Equal(t, config.Queues{Max: 20_000, MaxPerPrincipal: 7, MaxJobs: 2_000_000}, c.Node().Queues)
 	require.Equal(t, config.RequestIDs{Max: 4_000_000, Age: 48 * time.Hour}, c.Node().RequestIDs)
 	live, restart := plain.Changed(c)
 	require.Len(t, live, 3)

@@ -5,7 +5,9 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/jobs"
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
@@ -58,6 +60,44 @@ func (c *Catalog) Quotas() (all Quotas) {
 		}
 	}
 	return all
+}
+
+// JobUsage is the use of queues.max_jobs. Its Limit is 0 before format 3.
+type JobUsage struct {
+	jobs.Quota
+	Dead      int // rows that make way before scheduling stops
+	ByLargest int // the most rows of unfinished jobs in one queue
+	Largest   record.Consumer
+}
+
+// LargestUser returns a clause that says which queue has most.
+func (u JobUsage) LargestUser() string {
+	if u.Dead >= u.ByLargest {
+		return fmt.Sprintf("%d are dead", u.Dead)
+	}
+	return fmt.Sprintf("%s has %d", u.Largest, u.ByLargest)
+}
+
+// JobUsage visits every queue, which is why Quotas does not include it.
+func (c *Catalog) JobUsage() JobUsage {
+	c.mu.RLock()
+	u := JobUsage{Quota: c.summary.JobQuota()}
+	c.mu.RUnlock()
+	if u.Rows == 0 {
+		return u
+	}
+	u.Rows = 0 // the tables may be newer than the summary
+	for q := range c.ConsumersFrom(record.Consumer{Queue: true}) {
+		if q.JobRows == 0 {
+			continue
+		}
+		s := q.Jobs.Summary()
+		dead := int(s.Counts[jobs.Dead])
+		if u.Rows, u.Dead = u.Rows+s.Rows, u.Dead+dead; s.Rows-dead > u.ByLargest {
+			u.Largest, u.ByLargest = q.Consumer, s.Rows-dead
+		}
+	}
+	return u
 }
 
 // shares sums up what the creators have.

@@ -79,7 +79,8 @@ func (p *Policy) Reload(next *config.Node) {
 func TopicLimits(c *config.Node) replica.TopicLimits {
 	l := replica.TopicLimits{
 		Max: uint32(c.Topics.Max), PerMinute: uint32(c.Topics.CreationsPerMinute), NoCreate: !c.Topics.Create,
-		Cursors: uint32(c.Cursors.Max), Queues: uint32(c.Queues.Max), RequestIDs: uint32(c.RequestIDs.Max), RequestIDAge: c.RequestIDs.Age,
+		Cursors: uint32(c.Cursors.Max), Queues: uint32(c.Queues.Max), Jobs: uint32(c.Queues.MaxJobs),
+		RequestIDs: uint32(c.RequestIDs.Max), RequestIDAge: c.RequestIDs.Age,
 	}
 	l.Share.Topics, l.Share.Cursors, l.Share.Queues = uint32(c.Topics.MaxPerPrincipal), uint32(c.Cursors.MaxPerPrincipal), uint32(c.Queues.MaxPerPrincipal)
 	return l

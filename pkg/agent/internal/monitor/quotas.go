@@ -13,7 +13,15 @@ import (
 // limitsBytes reports whether the cluster's format limits the bytes of its state instead of counts.
 func limitsBytes(q catalog.Quotas) bool { return q[catalog.Queues].Max == 0 }
 
-// checkQuotas calls check for each limit on topics, cursors and queues that is in force.
+// jobsKind is the name of queues.max_jobs among the quotas.
+const jobsKind = "jobs"
+
+// scheduling returns the rows that stand in the way of scheduled jobs, and the number at which jobs.Quota.CanWait fails.
+func scheduling(u catalog.JobUsage) (used, limit uint32) {
+	return uint32(u.Rows - u.Dead), uint32(u.Limit - u.Limit/5)
+}
+
+// checkQuotas calls check for each limit on topics, cursors, queues and jobs that is in force.
 func checkQuotas(u *topicUsage, check func(kind string, used, limit uint64, warning, allClear string)) {
 	for _, q := range u.quotas {
 		k := q.Kind.String()
@@ -28,6 +36,11 @@ func checkQuotas(u *topicUsage, check func(kind string, used, limit uint64, warn
 				fmt.Sprintf("every principal is well below %s.max_per_principal again", k))
 		}
 	}
+	used, limit := scheduling(u.jobs)
+	check("jobs_max", uint64(used), uint64(limit),
+		fmt.Sprintf("the queues track %d unfinished jobs, and scheduling stops at %d: finish or purge some, or raise queues.max_jobs (%d); %s has %d",
+			used, limit, u.jobs.Limit, u.jobs.Largest, u.jobs.ByLargest),
+		"the number of tracked jobs is well below queues.max_jobs again")
 	var bytes, percent uint64 // they stay 0 after the switch, which ends these warnings
 	if limitsBytes(u.quotas) {
 		bytes, percent = uint64(u.StateBytes), uint64(100*u.FullestShare)
@@ -44,7 +57,7 @@ func checkQuotas(u *topicUsage, check func(kind string, used, limit uint64, warn
 // quotasTable returns the admin page's table of usage and limits.
 func quotasTable(c *catalog.Catalog) adminpage.Table {
 	t := adminpage.Table{
-		ID: "quotas", Caption: "Quotas", Note: "The leader's settings max and max_per_principal are in force.",
+		ID: "quotas", Caption: "Quotas", Note: "The leader's settings are in force. Jobs count while they are leased, waiting or dead, and scheduling stops at 80 % of their limit.",
 		Columns: []adminpage.Column{
 			{Name: "Kind"}, {Name: "Used", Numeric: true}, {Name: "Limit", Numeric: true}, {Name: "Per principal", Numeric: true}, {Name: "Largest user"},
 		},
@@ -71,6 +84,15 @@ func quotasTable(c *catalog.Catalog) adminpage.Table {
 			{Text: q.Kind.String()}, {Text: strconv.Itoa(int(q.Used))}, limit(q.Used, q.Max), limit(q.ByLargest, q.MaxPerPrincipal), {Text: adminpage.OrDash(largest)},
 		}})
 	}
+	if u := c.JobUsage(); u.Limit > 0 {
+		most, largest := limit(scheduling(u)), ""
+		if most.Text = strconv.Itoa(u.Limit); u.Rows > 0 {
+			largest = u.LargestUser()
+		}
+		t.Rows = append(t.Rows, adminpage.Row{Key: jobsKind, Cells: []adminpage.Cell{
+			{Text: jobsKind}, {Text: strconv.Itoa(u.Rows)}, most, limit(0, 0), {Text: adminpage.OrDash(largest)},
+		}})
+	}
 	return t
 }
 
@@ -85,8 +107,8 @@ type quotaMetrics struct {
 func QuotaMetrics(c *catalog.Catalog) prometheus.Collector {
 	m := &quotaMetrics{catalog: c}
 	m.format = m.add("logd_format", "The cluster's storage format. logd operator upgrade raises it.")
-	m.used = m.add("logd_quota_used", "Topics, cursors or queues in the cluster.", "kind")
-	m.limit = m.add("logd_quota_limit", "The leader's setting max for that kind. Absent before format 3.", "kind")
+	m.used = m.add("logd_quota_used", "Topics, cursors, queues or tracked jobs in the cluster.", "kind")
+	m.limit = m.add("logd_quota_limit", "The leader's setting max for that kind, or queues.max_jobs. Absent before format 3.", "kind")
 	m.principalUsed = m.add("logd_quota_principal_used", "The most topics, cursors or queues that one principal has created.", "kind")
 	m.principalLimit = m.add("logd_quota_principal_limit", "The leader's setting max_per_principal for that kind. Absent before format 3.", "kind")
 	return m
@@ -95,6 +117,10 @@ func QuotaMetrics(c *catalog.Catalog) prometheus.Collector {
 // Collect implements prometheus.Collector.
 func (m *quotaMetrics) Collect(ch chan<- prometheus.Metric) {
 	gauge(ch, m.format, float64(m.catalog.Format()))
+	if u := m.catalog.JobUsage(); u.Limit > 0 {
+		gauge(ch, m.used, float64(u.Rows), jobsKind)
+		gauge(ch, m.limit, float64(u.Limit), jobsKind)
+	}
 	for _, q := range m.catalog.Quotas() {
 		gauge(ch, m.used, float64(q.Used), q.Kind.String())
 		gauge(ch, m.principalUsed, float64(q.ByLargest), q.Kind.String())

@@ -36,6 +36,7 @@ const unknownCapacity = 1 << 56
 type topicUsage struct {
 	catalog.Usage
 	quotas catalog.Quotas
+	jobs   catalog.JobUsage
 
 	pinningTopic string // the topic with its own age that holds most disk space; empty: none has records
 	pinned       uint64 // the bytes that this topic holds, which retain cannot free
@@ -67,7 +68,7 @@ type TopicMeter struct {
 func (m *TopicMeter) measure() *topicUsage {
 	topics, st := m.Replica.Topics(), m.Replica.Stats()
 	u := &topicUsage{Usage: topics.Usage(), limitName: "the disk", differing: m.Policy.Disagreement(), undeclared: m.Policy.Unapplied()}
-	u.quotas = topics.Quotas()
+	u.quotas, u.jobs = topics.Quotas(), topics.JobUsage()
 	u.MaxTopics = cmp.Or(u.MaxTopics, int(m.Replica.TopicLimits().Max))
 	u.capacity = unknownCapacity
 	if st.DiskReserve != 0 { // the disk has been measured; DiskFree includes the log's unused space
