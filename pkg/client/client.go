@@ -25,6 +25,7 @@ type Client struct {
 	conn   *grpc.ClientConn
 	log    logv1.LogClient
 	topics logv1.TopicsClient
+	jobs   logv1.JobsClient
 }
 
 // Target converts an address to a target for grpc.NewClient. The address is host:port, or a unix socket
@@ -70,7 +71,7 @@ func Dial(address string, conf *tls.Config, opts ...grpc.DialOption) (*Client, e
 	if err != nil {
 		return nil, fmt.Errorf("dial %s: %w", address, err)
 	}
-	return &Client{conn: conn, log: logv1.NewLogClient(conn), topics: logv1.NewTopicsClient(conn)}, nil
+	return &Client{conn: conn, log: logv1.NewLogClient(conn), topics: logv1.NewTopicsClient(conn), jobs: logv1.NewJobsClient(conn)}, nil
 }
 
 // reconnectBackoff returns gRPC's default backoff for reconnecting, with the longest pause cut to a second.

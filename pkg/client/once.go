@@ -78,9 +78,16 @@ func (c *Client) ProduceDone(ctx context.Context, requestID, done string, parts 
 }
 
 func (c *Client) produceBatch(ctx context.Context, requestID, done string, parts []*logv1.TopicRecords) ([]uint64, error) {
-	res, err := produceOnce(ctx, cmp.Or(requestID, rand.Text()), func(ctx context.Context, opt grpc.CallOption) (*logv1.ProduceBatchResponse, error) {
+	return c.produceParts(ctx, requestID, parts, func(ctx context.Context, opt grpc.CallOption) (*logv1.ProduceBatchResponse, error) {
 		return c.topics.ProduceBatch(ctx, &logv1.ProduceBatchRequest{Parts: parts, Done: done}, opt)
-	}, c.offsetTakenCheck(parts...))
+	})
+}
+
+// produceParts is produceOnce for a call that appends the parts.
+func (c *Client) produceParts(ctx context.Context, requestID string, parts []*logv1.TopicRecords,
+	produce func(context.Context, grpc.CallOption) (*logv1.ProduceBatchResponse, error),
+) ([]uint64, error) {
+	res, err := produceOnce(ctx, cmp.Or(requestID, rand.Text()), produce, c.offsetTakenCheck(parts...))
 	if err == nil && len(res.GetOffsets()) != len(parts) {
 		return nil, fmt.Errorf("the server sent %d offsets for %d parts", len(res.GetOffsets()), len(parts))
 	}

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/grpc"
+
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
@@ -31,18 +33,21 @@ type ReceiveOptions struct {
 	Max uint32
 	// Wait is how long to wait for the first record, up to 5 minutes.
 	Wait time.Duration
+	// Process is an optional name that all workers of one process share. A process gets only one job at a time that is
+	// suspected of crashing workers, so good jobs do not die with it.
+	Process string
 }
 
 // Receive makes one call, which leases records to the caller. It returns none if none came in time.
 func (q *Queue) Receive(ctx context.Context, opt ReceiveOptions) ([]*logv1.Delivery, error) {
 	res, err := q.client.topics.Receive(ctx, &logv1.ReceiveRequest{
-		Topic: q.topic, Queue: q.name, Worker: opt.Worker, MaxRecords: opt.Max, WaitMs: millis(opt.Wait),
+		Topic: q.topic, Queue: q.name, Worker: opt.Worker, Process: opt.Process, MaxRecords: opt.Max, WaitMs: millis(opt.Wait),
 	})
 	return res.GetDeliveries(), err
 }
 
 // Ack finishes up to 500 records, so that the queue never delivers them again. It returns a result for each
-// receipt. Like Retry, GiveUp and Extend, it retries the call after transient errors until ctx ends.
+// receipt. Like Retry, Release, GiveUp and Extend, it retries the call after transient errors until ctx ends.
 func (q *Queue) Ack(ctx context.Context, receipts ...string) ([]logv1.AckResult, error) {
 	return q.ack(ctx, &logv1.AckRequest{Action: logv1.AckAction_ACK_ACTION_DONE, Receipts: receipts})
 }
@@ -51,14 +56,30 @@ func (q *Queue) Ack(ctx context.Context, receipts ...string) ([]logv1.AckResult,
 // is: after a response without any, call Receive. With a backlog, a worker thus makes one call for each batch.
 func (q *Queue) AckAndReceive(ctx context.Context, opt ReceiveOptions, receipts ...string) (*logv1.AckResponse, error) {
 	return q.send(ctx, canRetryCall, &logv1.AckRequest{
-		Action: logv1.AckAction_ACK_ACTION_DONE, Receipts: receipts, NextRecords: max(opt.Max, 1), Worker: cmp.Or(opt.Worker, rand.Text()),
+		Action: logv1.AckAction_ACK_ACTION_DONE, Receipts: receipts, NextRecords: max(opt.Max, 1),
+		Worker: cmp.Or(opt.Worker, rand.Text()), Process: opt.Process,
 	})
 }
 
 // Retry ends the current attempts as failed. Each record comes again after delay or, after its last attempt,
-// becomes a dead letter with that reason.
+// becomes a dead letter with that reason. The delay is at most 366 days. 0 means the queue's backoff.
 func (q *Queue) Retry(ctx context.Context, delay time.Duration, reason string, receipts ...string) ([]logv1.AckResult, error) {
-	return q.ack(ctx, &logv1.AckRequest{Action: logv1.AckAction_ACK_ACTION_RETRY, Receipts: receipts, DelayMs: millis(delay), Reason: reason})
+	if delay <= maxAckDelay { // servers of all versions have this call
+		return q.ack(ctx, &logv1.AckRequest{Action: logv1.AckAction_ACK_ACTION_RETRY, Receipts: receipts, DelayMs: millis(delay), Reason: reason})
+	}
+	res, err := sendReceipts(ctx, canRetryCall, q.client.jobs.Retry, &logv1.RetryRequest{
+		Topic: q.topic, Queue: q.name, Receipts: receipts, DelayMs: new(longMillis(delay)), Reason: cutReason(reason),
+	})
+	return res.GetResults(), err
+}
+
+// Release ends the leases without counting an attempt: at a shutdown, or to postpone the jobs. Each record comes again
+// after delay, which is at most 366 days.
+func (q *Queue) Release(ctx context.Context, delay time.Duration, receipts ...string) ([]logv1.AckResult, error) {
+	res, err := sendReceipts(ctx, canRetryCall, q.client.jobs.Release, &logv1.ReleaseRequest{
+		Topic: q.topic, Queue: q.name, Receipts: receipts, DelayMs: longMillis(delay),
+	})
+	return res.GetResults(), err
 }
 
 // GiveUp makes the records dead letters with that reason.
@@ -71,8 +92,16 @@ func (q *Queue) Extend(ctx context.Context, receipts ...string) ([]logv1.AckResu
 	return q.ack(ctx, &logv1.AckRequest{Action: logv1.AckAction_ACK_ACTION_EXTEND, Receipts: receipts})
 }
 
-// maxReason is how many bytes of a reason a dead letter keeps.
-const maxReason = 1024
+const (
+	// maxReason is how many bytes of a reason a dead letter keeps.
+	maxReason = 1024
+	// maxAckDelay is the longest delay in an AckRequest.
+	maxAckDelay = 12 * time.Hour
+)
+
+func cutReason(reason string) string {
+	return strings.ToValidUTF8(reason[:min(len(reason), maxReason)], "?") // protobuf refuses other strings
+}
 
 func (q *Queue) ack(ctx context.Context, req *logv1.AckRequest) ([]logv1.AckResult, error) {
 	res, err := q.send(ctx, canRetryCall, req)
@@ -81,14 +110,20 @@ func (q *Queue) ack(ctx context.Context, req *logv1.AckRequest) ([]logv1.AckResu
 
 // send fills in the topic and the queue of req, and sends it. It retries the call while canRetry accepts the error.
 func (q *Queue) send(ctx context.Context, canRetry func(error) bool, req *logv1.AckRequest) (*logv1.AckResponse, error) {
-	if len(req.Receipts) == 0 {
+	req.Topic, req.Queue, req.Reason = q.topic, q.name, cutReason(req.Reason)
+	return sendReceipts(ctx, canRetry, q.client.topics.Ack, req)
+}
+
+// sendReceipts retries a call while canRetry accepts the error. The response has a result for each receipt.
+func sendReceipts[R interface{ GetReceipts() []string }](ctx context.Context, canRetry func(error) bool,
+	call func(context.Context, R, ...grpc.CallOption) (*logv1.AckResponse, error), req R,
+) (*logv1.AckResponse, error) {
+	if len(req.GetReceipts()) == 0 {
 		return new(logv1.AckResponse), nil
 	}
-	req.Topic, req.Queue = q.topic, q.name
-	req.Reason = strings.ToValidUTF8(req.Reason[:min(len(req.Reason), maxReason)], "?") // protobuf refuses other strings
-	res, err := retry(ctx, canRetry, func(ctx context.Context) (*logv1.AckResponse, error) { return q.client.topics.Ack(ctx, req) })
-	if err == nil && len(res.GetResults()) != len(req.Receipts) {
-		return nil, fmt.Errorf("the server sent %d results for %d receipts", len(res.GetResults()), len(req.Receipts))
+	res, err := retry(ctx, canRetry, func(ctx context.Context) (*logv1.AckResponse, error) { return call(ctx, req) })
+	if err == nil && len(res.GetResults()) != len(req.GetReceipts()) {
+		return nil, fmt.Errorf("the server sent %d results for %d receipts", len(res.GetResults()), len(req.GetReceipts()))
 	}
 	return res, err
 }

@@ -18,6 +18,8 @@ import (
 //
 // The cursor redrive.<queue> of the topic <topic>.dead keeps the progress, so each letter goes back exactly
 // once, even if calls are interrupted or overlap. Redrive retries after transient errors until ctx ends.
+//
+// Prefer [Queue.RedriveDead]: Redrive also sends the letters of jobs that [Queue.RunNow] or [Queue.Cancel] has dealt with.
 func (q *Queue) Redrive(ctx context.Context, limit uint64) (sent uint64, _ error) {
 	return q.RedriveWithProgress(ctx, limit, func(uint64) {})
 }
@@ -45,15 +47,26 @@ func (q *Queue) RedriveWithProgress(ctx context.Context, limit uint64, progress 
 		if done = res.GetDone(); !q.hasGivenUp(letter) {
 			continue
 		}
-		if _, err := q.client.ProduceDone(ctx, "", done, q.client.Topic(q.topic).Part(q.originalRecord(letter))); err == nil {
+		if ok, err := q.appendAgain(ctx, res); err != nil {
+			return sent, err
+		} else if ok {
 			sent++
 			progress(sent)
-		} else if apierr.ReasonOf(err) != apierr.ReasonAlreadyDone {
-			return sent, fmt.Errorf("cursor %s of topic %s stopped at offset %d (rewinding it to %d leaves this letter out): %w",
-				cursor.name, dead.name, letter.GetOffset(), letter.GetOffset()+1, err)
 		}
 	}
 	return sent, nil
+}
+
+// appendAgain appends a dead letter to the queue's topic, and commits the redrive cursor in the same batch. It returns
+// false if another call has passed the letter.
+func (q *Queue) appendAgain(ctx context.Context, res *logv1.ConsumeResponse) (bool, error) {
+	letter := res.GetRecord()
+	_, err := q.client.ProduceDone(ctx, "", res.GetDone(), q.client.Topic(q.topic).Part(q.originalRecord(letter)))
+	if err != nil && apierr.ReasonOf(err) != apierr.ReasonAlreadyDone {
+		return false, fmt.Errorf("cursor %s of topic %s stopped at offset %d (rewinding it to %d leaves this letter out): %w",
+			record.RedriveCursor(q.name), q.topic+record.DeadSuffix, letter.GetOffset(), letter.GetOffset()+1, err)
+	}
+	return err == nil, nil
 }
 
 // hasGivenUp reports whether the dead letter is from q. All queues of a topic share one dead-letter topic.

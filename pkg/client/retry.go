@@ -31,6 +31,9 @@ func canRetryCall(err error) bool {
 	return isTimeout || isTransient(err) || canRetryProduce(err) || apierr.ReasonOf(err) == apierr.ReasonResumeFailed
 }
 
+// isUnimplemented reports whether the proxy or the leader is too old for a call.
+func isUnimplemented(err error) bool { return status.Code(err).String() == "Unimplemented" }
+
 // isWorthWaiting is canRetryCall for loops, which also wait for their topic to be created. A new queue needs a topic
 // for dead letters, so its loop also waits while too many topics are being created.
 func isWorthWaiting(err error) bool {
@@ -73,4 +76,7 @@ func withGrace(ctx context.Context, d time.Duration) (context.Context, context.C
 
 // millis returns d in milliseconds for a request. A duration that is too long stays too long, so the
 // server refuses it.
-func millis(d time.Duration) uint32 { return uint32(min(max(d.Milliseconds(), 0), 1<<32-1)) }
+func millis(d time.Duration) uint32 { return uint32(min(longMillis(d), 1<<32-1)) }
+
+// longMillis is millis for a field of 64 bits.
+func longMillis(d time.Duration) uint64 { return uint64(max(d.Milliseconds(), 0)) }

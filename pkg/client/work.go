@@ -22,6 +22,8 @@ import (
 var (
 	// ErrGiveUp makes a record a dead letter at once, if the function of [Queue.Work] returns or wraps it.
 	ErrGiveUp = errors.New("given up")
+	// ErrRelease returns a record to the queue without counting an attempt, if the function of [Queue.Work] returns or wraps it.
+	ErrRelease = errors.New("released")
 	// ErrLeaseLost is the cause with which [Queue.Work] cancels the context of a record that another worker may have
 	// received. Only a server can report that a lease is lost. While no server responds, Work does not cancel the
 	// context, and only passes the errors to OnError.

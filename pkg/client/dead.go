@@ -1,0 +1,241 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math"
+	"slices"
+
+	"google.golang.org/grpc/status"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// RedriveOptions are the options of [Queue.RedriveDead].
+type RedriveOptions struct {
+	// Limit is the most jobs to redrive. 0 means all that are dead when the call begins.
+	Limit uint64
+	// Progress, if set, gets the number of jobs redriven so far.
+	Progress func(total uint64)
+}
+
+// Redriven counts the jobs that [Queue.RedriveDead] has sent back.
+type Redriven struct {
+	InPlace  uint64 // these keep their offsets
+	Appended uint64 // these are new records, which cursors and plain readers see
+}
+
+// Total returns the number of jobs sent back in either way.
+func (r Redriven) Total() uint64 { return r.InPlace + r.Appended }
+
+// RedriveDead sends the queue's dead jobs back to it, in the order in which they died. It returns their number, even if
+// it fails. It retries after transient errors until ctx ends.
+//
+// A job that the queue lists as dead is redriven in place, as by [Queue.RunNow]. If the queue has forgotten a job, its
+// dead letter is appended to the topic, as by [Queue.Redrive]. So are the others if a server is too old for RunNow, or
+// the caller lacks the permission.
+//
+// The cursor redrive.<queue> of the topic <topic>.dead keeps the progress, so the next call resumes an interrupted one.
+// Jobs whose letters the cursor has passed stay dead.
+func (q *Queue) RedriveDead(ctx context.Context, opt RedriveOptions) (Redriven, error) {
+	dead := q.client.Topic(q.topic + record.DeadSuffix)
+	r := &redrive{queue: q, opt: opt, cursor: dead.Cursor(record.RedriveCursor(q.name))}
+	_, err := retry(ctx, canRetryCall, q.Describe)
+	if err == nil {
+		r.letters, err = retry(ctx, canRetryCall, dead.Describe)
+	}
+	if err != nil {
+		return Redriven{}, err
+	}
+	for backoff := newBackoff(); ; {
+		err := r.run(ctx)
+		if err == nil || !errors.Is(err, errReplan) && !canRetryCall(err) || pauseAfter(ctx, err, backoff.Next()) != nil {
+			return r.sent, err
+		}
+	}
+}
+
+var errReplan = errors.New("the redrive was interrupted")
+
+// redrive is the state of one call of RedriveDead.
+type redrive struct {
+	queue      *Queue
+	opt        RedriveOptions
+	cursor     *Cursor
+	letters    *logv1.Topic // when the call began
+	mustAppend bool         // RunNow was refused
+	sent       Redriven
+
+	// Each run sets these anew:
+
+	firstTracked uint64    // from this letter on, one without a dead job has been dealt with
+	dead         []deadJob // those still to be sent, by letter
+	batch        []uint64  // the offsets of the jobs for the next flush
+	done         string    // the token that the next flush commits
+}
+
+type deadJob struct{ offset, letter uint64 }
+
+// run redrives from the cursor on.
+func (r *redrive) run(ctx context.Context) error {
+	if err := r.plan(ctx); err != nil {
+		return err
+	}
+	if r.letters.GetLowest() < r.letters.GetNext() {
+		if err := r.readLetters(ctx); !errors.Is(err, errEndOfRange) {
+			return err
+		}
+	}
+	if err := r.addBelow(ctx, r.letters.GetNext()); err != nil {
+		return err
+	}
+	return r.flush(ctx)
+}
+
+// plan finds the dead jobs. It reads firstTracked after them, so that it covers any job that the list has missed.
+func (r *redrive) plan(ctx context.Context) error {
+	r.firstTracked, r.dead, r.batch, r.done = math.MaxUint64, nil, nil, ""
+	info, err := retry(ctx, canRetryCall, r.queue.Describe)
+	if err == nil && info.GetJobs().GetDead() > 0 {
+		if r.dead, err = r.queue.deadJobs(ctx); isJobsRefused(err) {
+			return nil
+		} else if err == nil {
+			info, err = retry(ctx, canRetryCall, r.queue.Describe)
+		}
+	}
+	if err == nil && info.FirstTrackedLetter != nil {
+		r.firstTracked = info.GetFirstTrackedLetter()
+	}
+	return err
+}
+
+// deadJobs returns the dead jobs, by letter.
+func (q *Queue) deadJobs(ctx context.Context) ([]deadJob, error) {
+	var dead []deadJob
+	filter := JobFilter{State: logv1.JobState_JOB_STATE_DEAD}
+	return retry(ctx, canRetryCall, func(ctx context.Context) ([]deadJob, error) {
+		for j, err := range q.Jobs(ctx, filter) {
+			if err != nil {
+				return nil, err
+			}
+			if filter.From = j.GetOffset() + 1; j.DeadLetter != nil {
+				dead = append(dead, deadJob{j.GetOffset(), j.GetDeadLetter()})
+			}
+		}
+		slices.SortFunc(dead, func(a, b deadJob) int { return cmp.Compare(a.letter, b.letter) })
+		return dead, nil
+	})
+}
+
+// isJobsRefused reports whether a call of the service Jobs has failed where appending a letter may still work.
+func isJobsRefused(err error) bool {
+	return isUnimplemented(err) || status.Code(err) == status.Code(apierr.PermissionDenied{})
+}
+
+// readLetters handles the letters after the cursor, and returns errEndOfRange after the last one.
+func (r *redrive) readLetters(ctx context.Context) error {
+	isFirst := true
+	return r.cursor.stream(ctx, "", FollowOptions{}, func(res *logv1.ConsumeResponse) error {
+		mark, err := record.ParseToken("done", res.GetDone())
+		if err != nil {
+			return err
+		}
+		next := uint64(mark.Offset)
+		if isFirst { // it has no record, and shows where the cursor is
+			isFirst = false
+			r.dead = slices.DeleteFunc(r.dead, func(j deadJob) bool { return r.letters.GetLowest() <= j.letter && j.letter < next })
+		}
+		if res.GetRecord() != nil && next <= r.letters.GetNext() {
+			err = r.handle(ctx, res)
+		}
+		if err == nil && (next >= r.letters.GetNext() || r.isAtLimit()) {
+			return errEndOfRange
+		}
+		return err
+	})
+}
+
+func (r *redrive) handle(ctx context.Context, res *logv1.ConsumeResponse) error {
+	letter := res.GetRecord().GetOffset()
+	if err := r.addBelow(ctx, letter); err != nil || r.isAtLimit() { // retention has deleted their letters
+		return err
+	}
+	isDead := len(r.dead) > 0 && r.dead[0].letter == letter
+	if !r.queue.hasGivenUp(res.GetRecord()) || isDead && !r.mustAppend || !isDead && letter >= r.firstTracked {
+		r.done = res.GetDone()
+		return r.addBelow(ctx, letter+1)
+	}
+	if err := r.flush(ctx); err != nil { // the append moves the cursor past the batch
+		return err
+	}
+	ok, err := r.queue.appendAgain(ctx, res)
+	if ok {
+		r.count(&r.sent.Appended, 1)
+	}
+	return err
+}
+
+// addBelow moves the jobs whose letters lie below an offset to the batch.
+func (r *redrive) addBelow(ctx context.Context, letter uint64) (err error) {
+	for ; err == nil && len(r.dead) > 0 && r.dead[0].letter < letter && !r.isAtLimit(); r.dead = r.dead[1:] {
+		if !r.mustAppend {
+			r.batch = append(r.batch, r.dead[0].offset)
+		}
+		if len(r.batch) == maxJobsPerCall {
+			err = r.flush(ctx)
+		}
+	}
+	return err
+}
+
+// flush redrives the batch in place, and then commits the cursor. An interrupt does not separate the two, since the
+// next call would append those of the letters that lie below firstTracked.
+func (r *redrive) flush(ctx context.Context) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	ctx, cancel := withGrace(ctx, finalCallTimeout)
+	defer cancel()
+	err := r.runBatch(ctx)
+	if err == nil && r.done != "" {
+		err = r.cursor.Commit(ctx, r.done)
+	}
+	r.batch, r.done = nil, ""
+	return err
+}
+
+func (r *redrive) runBatch(ctx context.Context) error {
+	calls, size := 0, uint64(len(r.batch))
+	n, err := retry(ctx, canRetryCall, func(ctx context.Context) (uint64, error) {
+		calls++
+		return r.queue.RunNow(ctx, r.batch...)
+	})
+	if isJobsRefused(err) {
+		r.mustAppend = true
+		return errReplan
+	}
+	if r.count(&r.sent.InPlace, n); err != nil || n == size {
+		return err
+	}
+	info, err := retry(ctx, canRetryCall, r.queue.Describe)
+	if err != nil || info.GetFirstTrackedLetter() != r.firstTracked { // the queue may have forgotten the others meanwhile
+		return cmp.Or(err, errReplan)
+	}
+	if calls > 1 { // a response was lost
+		r.count(&r.sent.InPlace, size-n)
+	}
+	return nil
+}
+
+func (r *redrive) count(counter *uint64, n uint64) {
+	if *counter += n; n > 0 && r.opt.Progress != nil {
+		r.opt.Progress(r.sent.Total())
+	}
+}
+
+func (r *redrive) isAtLimit() bool {
+	return r.opt.Limit > 0 && r.sent.Total()+uint64(len(r.batch)) >= r.opt.Limit
+}

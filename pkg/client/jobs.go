@@ -1,0 +1,102 @@
+package client
+
+import (
+	"context"
+	"iter"
+	"slices"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+)
+
+const (
+	// maxJobsPerCall is how many receipts or offsets a request may have.
+	maxJobsPerCall = 500
+	// maxJobsPerPage is the highest limit of a ListJobsRequest.
+	maxJobsPerPage = 1000
+)
+
+// Job returns the job at an offset, with its state, its last error and its record.
+func (q *Queue) Job(ctx context.Context, offset uint64) (*logv1.Job, error) {
+	return q.client.jobs.Get(ctx, &logv1.GetJobRequest{Topic: q.topic, Queue: q.name, Offset: offset})
+}
+
+// JobFilter selects jobs for [Queue.Jobs]. The zero value selects all unfinished and dead jobs.
+type JobFilter struct {
+	// State, if set, selects only the jobs in that state. Finished jobs cannot be listed.
+	State logv1.JobState
+	// From is the lowest offset.
+	From uint64
+	// Limit is the most jobs to return. 0 means no limit.
+	Limit uint64
+}
+
+// Jobs returns the jobs that f selects, by offset. It fetches them page by page, so they are no snapshot. An error is
+// the last element.
+func (q *Queue) Jobs(ctx context.Context, f JobFilter) iter.Seq2[*logv1.Job, error] {
+	return func(yield func(*logv1.Job, error) bool) {
+		for from, count := f.From, uint64(0); f.Limit == 0 || count < f.Limit; {
+			req := &logv1.ListJobsRequest{Topic: q.topic, Queue: q.name, State: f.State, Offset: from}
+			if f.Limit > 0 {
+				req.Limit = uint32(min(f.Limit-count, maxJobsPerPage))
+			}
+			page, err := q.client.jobs.List(ctx, req)
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			for _, j := range page.GetJobs() {
+				if from, count = j.GetOffset()+1, count+1; !yield(j, nil) {
+					return
+				}
+			}
+			if !page.GetMore() || len(page.GetJobs()) == 0 {
+				return
+			}
+		}
+	}
+}
+
+// Cancel finishes jobs in any state. A worker that runs one loses its lease. Cancel returns how many jobs it has
+// changed, even if it fails. Like RunNow, Purge and Rewind, it needs the same permission as [Queue.Delete].
+func (q *Queue) Cancel(ctx context.Context, offsets ...uint64) (uint64, error) {
+	return changeJobs(offsets, func(chunk []uint64) (*logv1.ChangeJobsResponse, error) {
+		return q.client.jobs.Cancel(ctx, &logv1.CancelJobsRequest{Topic: q.topic, Queue: q.name, Offsets: chunk})
+	})
+}
+
+// RunNow makes dead, scheduled and delayed jobs ready, and ignores others. It appends nothing. A dead job gets all its
+// attempts again. RunNow returns how many jobs it has changed, even if it fails.
+func (q *Queue) RunNow(ctx context.Context, offsets ...uint64) (uint64, error) {
+	return changeJobs(offsets, func(chunk []uint64) (*logv1.ChangeJobsResponse, error) {
+		return q.client.jobs.Redrive(ctx, &logv1.RedriveJobsRequest{Topic: q.topic, Queue: q.name, Offsets: chunk})
+	})
+}
+
+func changeJobs(offsets []uint64, call func([]uint64) (*logv1.ChangeJobsResponse, error)) (count uint64, _ error) {
+	for chunk := range slices.Chunk(offsets, maxJobsPerCall) {
+		res, err := call(chunk)
+		if err != nil {
+			return count, err
+		}
+		count += res.GetCount()
+	}
+	return count, nil
+}
+
+// Purge cancels all unfinished jobs, and returns their number. Dead jobs and the records stay.
+func (q *Queue) Purge(ctx context.Context) (uint64, error) {
+	res, err := q.client.jobs.Purge(ctx, &logv1.PurgeQueueRequest{Topic: q.topic, Queue: q.name})
+	return res.GetCount(), err
+}
+
+// PurgeBefore is Purge for the jobs below an offset. Unlike Purge, it is idempotent while producers append.
+func (q *Queue) PurgeBefore(ctx context.Context, offset uint64) (uint64, error) {
+	res, err := q.client.jobs.Purge(ctx, &logv1.PurgeQueueRequest{Topic: q.topic, Queue: q.name, Before: &offset})
+	return res.GetCount(), err
+}
+
+// Rewind forgets the state of all jobs, and restarts the queue at an earlier or later offset. Workers lose their
+// leases, and continue from there.
+func (q *Queue) Rewind(ctx context.Context, offset uint64) (*logv1.Queue, error) {
+	return q.client.jobs.Rewind(ctx, &logv1.RewindQueueRequest{Topic: q.topic, Queue: q.name, Offset: &offset})
+}
