@@ -2,6 +2,7 @@ package dispatch
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"strings"
@@ -34,42 +35,55 @@ type stored struct {
 	appended int64         // Unix nanoseconds
 }
 
-// reader reads single records. The log reads and verifies whole batches, so a reader caches its last page. The garbage
-// collector may free that page at any time, so an idle consumer keeps no records in memory.
+// reader reads single records. The log reads and verifies whole batches, so a reader caches its last pages: a queue reads in
+// several places at a time. The garbage collector may free them, so an idle consumer keeps no records in memory.
 type reader struct {
-	mu   sync.Mutex
-	last weak.Pointer[page] // guarded by mu
+	mu    sync.Mutex
+	pages [8]weak.Pointer[page] // the most recently used first; guarded by mu
 }
 
 // read returns the record at offset. Its errors are those of catalog.Read.
 func (r *reader) read(topics *catalog.Catalog, t catalog.Topic, offset record.Offset) (stored, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	p := r.last.Value()
-	if p == nil || p.topic != t.ID || p.floor != t.Floor || offset < p.first || offset-p.first >= record.Offset(len(p.records)) {
-		batches, err := topics.Read(t, offset, pageBytes, func(n int) []byte { return make([]byte, n) })
-		if err != nil {
-			return stored{}, err
+	for i, cached := range r.pages {
+		if p := cached.Value(); p != nil && p.topic == t.ID && p.floor == t.Floor && offset-p.first < record.Offset(len(p.records)) {
+			copy(r.pages[1:], r.pages[:i])
+			r.pages[0] = cached
+			return p.records[offset-p.first], nil
 		}
-		p = &page{topic: t.ID, floor: t.Floor, first: offset}
-		for _, b := range batches {
-			for at, rest := b.First, b.Records; len(rest) > 0; at++ {
-				var rec []byte
-				if rec, rest, err = record.Cut(rest); err != nil {
-					return stored{}, err
-				}
-				if at >= offset {
-					due, data := record.CutDue(rec)
-					p.records = append(p.records, stored{data, due, b.Timestamp})
-				}
+	}
+	p, err := readPage(topics, t, offset)
+	if err != nil {
+		return stored{}, err
+	}
+	copy(r.pages[1:], r.pages[:])
+	r.pages[0] = weak.Make(p)
+	return p.records[offset-p.first], nil
+}
+
+func readPage(topics *catalog.Catalog, t catalog.Topic, offset record.Offset) (*page, error) {
+	batches, err := topics.Read(t, offset, pageBytes, func(n int) []byte { return make([]byte, n) })
+	if err != nil || len(batches) == 0 {
+		return nil, cmp.Or(err, catalog.ErrRestoring)
+	}
+	p := &page{topic: t.ID, floor: t.Floor, first: offset}
+	if batches[0].Position >= t.Floor { // else retention has deleted the beginning of the batch
+		p.first = batches[0].First
+	}
+	p.records = make([]stored, 0, batches[len(batches)-1].Next()-p.first)
+	for _, b := range batches {
+		for at, rest := b.First, b.Records; at < b.Next(); at++ {
+			var rec []byte
+			if rec, rest, err = record.Cut(rest); err != nil {
+				return nil, err
+			}
+			if due, data := record.CutDue(rec); at >= p.first {
+				p.records = append(p.records, stored{data, due, b.Timestamp})
 			}
 		}
-		if len(p.records) == 0 {
-			return stored{}, catalog.ErrRestoring
-		}
-		r.last = weak.Make(p)
 	}
-	return p.records[offset-p.first], nil
+	return p, nil
 }
 
 // forWorker returns a copy without HeaderOnlyQueue, since a worker may copy its input's headers to its output.
