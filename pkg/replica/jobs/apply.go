@@ -189,6 +189,7 @@ func (j *Job) endAttempt(m *record.Mark, letter record.Offset) {
 		j.State, j.Time, j.Link, j.Failures = Dead, m.Time, letter, m.Attempt
 	case j.State == Fresh: // a Retry of format 2 does not bring the key
 		j.Link, j.Time = j.Offset+1, due
+	case j.State == Blocked, j.State == Scheduled: // nor does it take the key
 	case due == 0:
 		j.State = Ready
 	default:

@@ -13,12 +13,13 @@ import (
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/jobs"
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
 func format3(total, share uint32) []byte {
 	return entry.SetFormat(entry.FormatTables, entry.Limits{
-		Max: total, Cursors: total, Queues: total, PerMinute: 1 << 20, Share: entry.Counts{Topics: share, Cursors: share, Queues: share},
+		Max: total, Cursors: total, Queues: total, Jobs: 4 * total, PerMinute: 1 << 20, Share: entry.Counts{Topics: share, Cursors: share, Queues: share},
 	})
 }
 
@@ -44,6 +45,8 @@ func TestCheckpointsChangeNothingAcrossTheSwitch(t *testing.T) {
 				data = format3(8, 3)
 			} else if i == 0 {
 				data = entry.SetLimits(entry.Limits{Max: 9, PerMinute: 9})
+			} else if i > switchAt && i%2 == 0 {
+				data = randomJobEntry(rng, m)
 			}
 			before, snapshot := m.Encode(), m.Snapshot()
 			require.Equal(t, applyNext(t, steady, data), applyNext(t, m, data))
@@ -59,7 +62,7 @@ func TestCheckpointsChangeNothingAcrossTheSwitch(t *testing.T) {
 				require.Equal(t, steady.Links(), m.Links())
 				require.Equal(t, maps.Collect(steady.Creators), maps.Collect(m.Creators))
 				require.Equal(t, slices.Collect(steady.Topics()), slices.Collect(m.Topics()))
-				require.Equal(t, slices.Collect(steady.Consumers()), slices.Collect(m.Consumers()))
+				require.Equal(t, consumersOf(steady), consumersOf(m))
 			}
 		}
 		require.Equal(t, entry.FormatTables, m.Format())
@@ -121,4 +124,49 @@ func BenchmarkLargeState(b *testing.B) {
 			}
 		})
 	}
+}
+
+type consumerRows struct {
+	machine.Consumer
+	rows []*jobs.Job
+}
+
+// consumersOf returns values that do not depend on the shapes of trees.
+func consumersOf(m *machine.Machine) (all []consumerRows) {
+	for c := range m.Consumers() {
+		k := consumerRows{Consumer: *c}
+		if c.Jobs != nil {
+			k.rows, k.Jobs = slices.Collect(c.Jobs.All), nil
+		}
+		all = append(all, k)
+	}
+	return all
+}
+
+// randomJobEntry is randomEntry for the entries about jobs that format 3 adds.
+func randomJobEntry(rng *rand.Rand, m *machine.Machine) []byte {
+	queues := slices.DeleteFunc(slices.Collect(m.Consumers()), func(c *machine.Consumer) bool { return !c.Queue })
+	if len(queues) == 0 {
+		return creation("queues", 0, 0)
+	}
+	c := queues[rng.IntN(len(queues))]
+	j := c.Jobs.Get(c.FirstOpen() + record.Offset(rng.IntN(3)))
+	mark := record.Mark{
+		Consumer: c.Consumer, Epoch: c.Epoch, Offset: j.Offset, Attempt: j.Attempt(), Term: 1, Action: record.Lease + record.Action(rng.IntN(12)),
+		JobChange: record.JobChange{Time: record.Millis(rng.IntN(2)), Key: rng.Uint64N(3), Worker: 1, Process: 2, Duration: 3, Reason: "why", Expired: true},
+	}
+	part := record.Part{Topic: c.Topic, Count: 2, Records: []byte{0, 0}}
+	switch n := rng.IntN(20); {
+	case n == 0:
+		c.Backoff, c.ByKey = 1, true
+		op := []entry.ConsumerOp{entry.Configure, entry.Rewind, entry.Restore}[rng.IntN(3)]
+		return entry.ChangeConsumer(entry.ConsumerChange{Op: op, Progress: c.Progress, Fields: record.SetsBackoff | record.SetsByKey, Pages: []jobs.Page{c.Jobs.Page(0, c.Next)}})
+	case n < 3:
+		part.Schedule(7)
+	case mark.Action == record.Bury:
+		part.Done = &mark
+	default:
+		return entry.AppendMarks(entry.BeginData(nil, 1), mark, mark)
+	}
+	return entry.AppendParts(entry.BeginData(nil, 1), &entry.Batch{Count: 2, Parts: []record.Part{part}})
 }
