@@ -122,6 +122,21 @@ func ParseTimeOrAgo(text string, now time.Time) (time.Time, error) {
 	return t, err
 }
 
+// ParseDue parses when a job is due: a duration, or a time as in ParseTime. For a duration, at is nil.
+func ParseDue(text string, now time.Time) (delay time.Duration, at *time.Time, _ error) {
+	if delay, err := ParseDuration(text); errors.Is(err, ErrDurationRange) || err == nil && delay >= 0 {
+		return delay, nil, err
+	}
+	t, err := ParseTime(text, now)
+	if errors.Is(err, errNotTime) {
+		err = errors.New("write a delay like 90s, 1h or 7d, or " + timeExamples + ", or Unix seconds like @1709283600")
+	}
+	if err != nil {
+		return 0, nil, err
+	}
+	return 0, &t, nil
+}
+
 // UnixNano returns t as a record's timestamp, or an error if a timestamp cannot hold it.
 func UnixNano(t time.Time) (int64, error) {
 	if !time.Unix(0, t.UnixNano()).Equal(t) {
