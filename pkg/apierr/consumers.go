@@ -58,11 +58,17 @@ func (e AlreadyDone) GRPCStatus() *status.Status {
 	return build(codes.AlreadyExists, ReasonAlreadyDone, e.Error(), map[string]string{KeyTopic: e.Topic, KeyName: e.Name})
 }
 
-// ConsumerLimit refuses to create or enlarge the cursor or queue Name. Limit is as in TopicLimit, and Why says
-// what to do.
+// ConsumerLimit refuses to create or enlarge the cursor or queue Name. Limit is as in TopicLimit, or LimitJobs.
+// Why says what to do.
 type ConsumerLimit struct{ Topic, Name, Limit, Why string }
 
+// LimitJobs is the Limit of a ConsumerLimit at the setting queues.max_jobs. If that refuses to schedule records, Name is empty.
+const LimitJobs = "jobs"
+
 func (e ConsumerLimit) Error() string {
+	if e.Limit == LimitJobs {
+		return fmt.Sprintf("no capacity for more jobs of topic %q: %s", e.Topic, e.Why)
+	}
 	return fmt.Sprintf("no capacity for cursor or queue %q of topic %q: %s", e.Name, e.Topic, e.Why)
 }
 

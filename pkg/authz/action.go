@@ -19,9 +19,9 @@ const (
 
 	Read            // read records
 	Commit          // create a cursor, hold it and move it forward
-	Receive         // create a queue and lease its records
-	Ack             // finish, retry or give up the records of a queue, and extend their leases
-	ManageConsumers // rewind and delete cursors; set and delete queues
+	Receive         // create a queue, lease its records and inspect its jobs
+	Ack             // finish, retry, release or give up the records of a queue, and extend their leases
+	ManageConsumers // rewind and delete cursors; set, purge, rewind and delete queues; cancel and redrive jobs
 
 	ImpersonateAs // Impersonate, for only the principals that the rule names
 	Manage        // through a proxy: create, configure and delete topics, and back them up

@@ -17,7 +17,7 @@ func TestMain(m *testing.M) { testutil.VerifyMain(m) }
 
 func methods() (all []string) {
 	for _, f := range []protoreflect.FileDescriptor{
-		logv1.File_log_v1_log_proto, logv1.File_log_v1_topics_proto, nodev1.File_node_v1_node_proto, nodev1.File_node_v1_mirror_proto,
+		logv1.File_log_v1_log_proto, logv1.File_log_v1_topics_proto, logv1.File_log_v1_jobs_proto, nodev1.File_node_v1_node_proto, nodev1.File_node_v1_mirror_proto,
 	} {
 		s := f.Services().Get(0)
 		for i := range s.Methods().Len() {

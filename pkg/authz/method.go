@@ -78,6 +78,16 @@ var rules = map[string]rule{
 	"/log.v1.Topics/ListQueues":    {userRoles, anyAction, true, anyTopic},
 	"/log.v1.Topics/DeleteQueue":   {userRoles, managesConsumers, true, anyTopic},
 
+	"/log.v1.Jobs/Schedule": {userRoles, produces, true, anyTopic},
+	"/log.v1.Jobs/Retry":    {userRoles, acks, true, anyTopic},
+	"/log.v1.Jobs/Release":  {userRoles, acks, true, anyTopic},
+	"/log.v1.Jobs/Get":      {userRoles, receives, true, anyTopic},
+	"/log.v1.Jobs/List":     {userRoles, receives, true, anyTopic},
+	"/log.v1.Jobs/Cancel":   {userRoles, managesConsumers, true, anyTopic},
+	"/log.v1.Jobs/Redrive":  {userRoles, managesConsumers, true, anyTopic},
+	"/log.v1.Jobs/Purge":    {userRoles, managesConsumers, true, anyTopic},
+	"/log.v1.Jobs/Rewind":   {userRoles, managesConsumers, true, anyTopic},
+
 	"/node.v1.Node/Append":             {internalRoles, produces, true, anyTopic},
 	"/node.v1.Node/Fetch":              {internalRoles, reads, true, defaultTopic},
 	"/node.v1.Node/FetchStream":        {internalRoles, reads, true, defaultTopic},

@@ -1,6 +1,7 @@
 package record
 
 import (
+	"fmt"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -48,4 +49,35 @@ func CutDue(rec []byte) (Millis, []byte) {
 		}
 	}
 	return 0, rec
+}
+
+// DelayOf converts the milliseconds in a request's field. Beyond MaxDelay, the error is an *InvalidError.
+func DelayOf(field string, ms uint64) (time.Duration, error) {
+	if limit := uint64(MaxDelay.Milliseconds()); ms > limit {
+		return 0, &InvalidError{field, fmt.Sprintf("%d ms exceed the limit of 366 days (%d ms)", ms, limit)}
+	}
+	return time.Duration(ms) * time.Millisecond, nil
+}
+
+// Field numbers of log.v1.ScheduleRequest.
+const scheduleAt, scheduleDelay = 3, 4
+
+var scheduleSchema = schema{protowire.BytesType, protowire.BytesType, protowire.VarintType, protowire.VarintType}
+
+// ParseDelay returns how long after now a log.v1.ScheduleRequest is due, from 0 to MaxDelay. The error is a *StructureError
+// or an *InvalidError.
+func ParseDelay(req []byte, now time.Time) (delay time.Duration, err error) {
+	err = scheduleSchema.each(req, func(num protowire.Number, _ []byte, n uint64) (err error) {
+		switch num {
+		case scheduleAt:
+			at := time.Unix(0, int64(n)).UTC()
+			if delay = max(at.Sub(now), 0); delay > MaxDelay {
+				err = &InvalidError{"at", at.Format(time.RFC3339) + " is more than 366 days ahead"}
+			}
+		case scheduleDelay:
+			delay, err = DelayOf("delay_ms", n)
+		}
+		return err
+	})
+	return delay, err
 }

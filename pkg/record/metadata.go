@@ -35,3 +35,7 @@ const (
 // HealthLeader is a health service name that only the leader and ready proxies report as SERVING. A gRPC client checks
 // it to route leader-only calls.
 const HealthLeader = "leader"
+
+// MetadataRawRequestID is MetadataRequestID from a proxy to a node. An HTTP client's id can have bytes that gRPC sends only
+// under a binary key.
+const MetadataRawRequestID = MetadataRequestID + "-bin"

@@ -20,6 +20,7 @@ const (
 	deliveryReceipt           = 2
 	deliveryAttempt           = 3
 	deliveryLease             = 4
+	jobRecord                 = 8
 )
 
 // MaxProduceResponse is the most that AppendProduceResponse appends.
@@ -82,6 +83,11 @@ func appendDelivery(b []byte, num protowire.Number, rec []byte, receipt *Mark, l
 	size := protowire.SizeTag(deliveryRecord) + protowire.SizeBytes(sizeWithOffset(len(rec), receipt.Offset)) + len(rest)
 	b = protowire.AppendVarint(protowire.AppendTag(b, num, protowire.BytesType), uint64(size))
 	return append(appendRecordField(b, deliveryRecord, rec, receipt.Offset), rest...)
+}
+
+// AppendJobRecord appends rec to a log.v1.Job.
+func AppendJobRecord(b, rec []byte, offset Offset) []byte {
+	return appendRecordField(b, jobRecord, rec, offset)
 }
 
 func appendRecordField(b []byte, num protowire.Number, rec []byte, offset Offset) []byte {

@@ -71,7 +71,16 @@ func ParseTopicProduce(req []byte, lastTopic string) (r TopicRequest, err error)
 // of a batch, and each record, including its size against the given limit. It copies the records, since a batch has no
 // protobuf tags between them. It adds no timestamps. The error is a *StructureError or an *InvalidError.
 func ParseProduceBatch(req []byte, limit int) ([]Part, error) {
-	b := batchParser{limit: limit, records: make([]byte, 0, min(len(req), MaxProduceBatch))}
+	return parseGroup(req, limit, Overhead)
+}
+
+// ParseSchedule is ParseProduceBatch for the same fields of a log.v1.ScheduleRequest. It leaves space for Part.Schedule.
+func ParseSchedule(req []byte, limit int) ([]Part, error) {
+	return parseGroup(req, limit, Overhead+DueBytes)
+}
+
+func parseGroup(req []byte, limit, overhead int) ([]Part, error) {
+	b := batchParser{limit: limit, overhead: overhead, records: make([]byte, 0, min(len(req), MaxProduceBatch))}
 	var parts []Part
 	var done *Mark
 	err := batchRequestSchema.each(req, func(num protowire.Number, data []byte, _ uint64) (err error) {
@@ -102,9 +111,10 @@ func ParseProduceBatch(req []byte, limit int) ([]Part, error) {
 
 // batchParser gathers the records of a ProduceBatchRequest.
 type batchParser struct {
-	limit   int    // largest allowed record, in bytes
-	records []byte // the records of all parts so far
-	counted int    // towards MaxProduceBatch
+	limit    int    // largest allowed record, in bytes
+	overhead int    // what each record counts besides its own bytes
+	records  []byte // the records of all parts so far
+	counted  int    // towards MaxProduceBatch
 }
 
 // part decodes a log.v1.TopicRecords.
@@ -136,8 +146,8 @@ func (b *batchParser) add(rec []byte) error {
 	if _, err := checkSized(rec, b.limit); err != nil {
 		return err
 	}
-	if b.counted += len(rec) + Overhead; b.counted > MaxProduceBatch {
-		return fmt.Errorf("with this record the batch exceeds the limit of %d bytes, including %d bytes of overhead per record; split the batch", MaxProduceBatch, Overhead)
+	if b.counted += len(rec) + b.overhead; b.counted > MaxProduceBatch {
+		return fmt.Errorf("with this record the batch exceeds the limit of %d bytes, including %d bytes of overhead per record; split the batch", MaxProduceBatch, b.overhead)
 	}
 	b.records = AppendToBatch(b.records, rec)
 	return nil

@@ -48,7 +48,7 @@ func (g *gate) interceptUnary(ctx context.Context, req any, info *grpc.UnaryServ
 		defer g.readers.endUnary()
 	}
 	if resp, err = next(by.WrapContext(ctx), req); err != nil {
-		return nil, g.errors.Status(info.FullMethod, by.Redact(err))
+		return nil, g.errors.StatusFor(by, info.FullMethod, err)
 	}
 	return resp, nil
 }
@@ -68,7 +68,7 @@ func (g *gate) interceptStream(srv any, ss grpc.ServerStream, info *grpc.StreamS
 		return g.runUntilStop(func() error { return next(srv, ss) })
 	}
 	if err := next(srv, by.WrapStream(ss)); err != nil {
-		return g.errors.Status(info.FullMethod, by.Redact(err))
+		return g.errors.StatusFor(by, info.FullMethod, err)
 	}
 	return nil
 }

@@ -40,7 +40,10 @@ var allowedRoles = map[string]string{
 	"/log.v1.Topics/SetQueue": "client proxy admin", "/log.v1.Topics/ListQueues": "client proxy admin",
 	"/log.v1.Topics/DeleteQueue": "client proxy admin", "/node.v1.Node/HoldCursor": "proxy admin", "/node.v1.Node/Finish": "proxy admin",
 	"/log.v1.Topics/AckStream": "client proxy admin",
-	"/node.v1.Node/Append":     "proxy admin", "/node.v1.Node/Fetch": "proxy admin",
+	"/log.v1.Jobs/Schedule":    "client proxy admin", "/log.v1.Jobs/Retry": "client proxy admin", "/log.v1.Jobs/Release": "client proxy admin",
+	"/log.v1.Jobs/Get": "client proxy admin", "/log.v1.Jobs/List": "client proxy admin", "/log.v1.Jobs/Cancel": "client proxy admin",
+	"/log.v1.Jobs/Redrive": "client proxy admin", "/log.v1.Jobs/Purge": "client proxy admin", "/log.v1.Jobs/Rewind": "client proxy admin",
+	"/node.v1.Node/Append": "proxy admin", "/node.v1.Node/Fetch": "proxy admin",
 	"/node.v1.Node/FetchStream": "proxy admin", "/node.v1.Node/Offsets": "proxy admin",
 	"/node.v1.Node/FetchTopic": "proxy admin", "/node.v1.Node/FetchTopicStream": "proxy admin",
 	"/node.v1.Node/TopicOffsets": "proxy admin", "/node.v1.Node/EnableTopics": "proxy admin",
@@ -61,7 +64,7 @@ var allowedRoles = map[string]string{
 func TestRolesPerMethod(t *testing.T) {
 	r := start(t)
 	all := map[string]bool{} // by full method name: whether it is a streaming method
-	for _, sd := range []grpc.ServiceDesc{logv1.Log_ServiceDesc, logv1.Topics_ServiceDesc, nodev1.Node_ServiceDesc, nodev1.Mirror_ServiceDesc} {
+	for _, sd := range []grpc.ServiceDesc{logv1.Log_ServiceDesc, logv1.Topics_ServiceDesc, logv1.Jobs_ServiceDesc, nodev1.Node_ServiceDesc, nodev1.Mirror_ServiceDesc} {
 		for _, m := range sd.Methods {
 			all["/"+sd.ServiceName+"/"+m.MethodName] = false
 		}
@@ -219,7 +222,7 @@ func TestHealthAndReflection(t *testing.T) {
 	for _, s := range list.GetListServicesResponse().GetService() {
 		names = append(names, s.GetName())
 	}
-	require.Subset(t, names, []string{"log.v1.Log", "log.v1.Topics", "node.v1.Node", "grpc.health.v1.Health"})
+	require.Subset(t, names, []string{"log.v1.Log", "log.v1.Topics", "log.v1.Jobs", "node.v1.Node", "grpc.health.v1.Health"})
 }
 
 // A proxy names the cluster that it means to call, because a node of another cluster may have taken over a

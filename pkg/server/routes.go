@@ -27,7 +27,7 @@ func routes(cfg *Config, streams *call.Supervisor, tracker *progress.Tracker, er
 	rep, catalog := cfg.Replica, cfg.Replica.Topics()
 	writes := &produce.Service{
 		Replica: rep, Catalog: catalog, Progress: tracker, Streams: streams, Errors: errs,
-		MaxRecordBytes: cfg.MaxRecordBytes, Clock: cfg.Clock, Tracer: cfg.Tracing.Tracer(),
+		MaxRecordBytes: cfg.MaxRecordBytes, Retention: cfg.Retention, Clock: cfg.Clock, Tracer: cfg.Tracing.Tracer(),
 	}
 	reads := &read.Service{NodeID: cfg.NodeID, Replica: rep, Catalog: catalog, Progress: tracker, Streams: streams}
 	consuming := &consumers.Service{
@@ -78,6 +78,16 @@ func routes(cfg *Config, streams *call.Supervisor, tracker *progress.Tracker, er
 		logv1.Topics_SetQueue_FullMethodName:      unary(consuming.SetQueue),
 		logv1.Topics_ListQueues_FullMethodName:    unary(consuming.ListQueues),
 		logv1.Topics_DeleteQueue_FullMethodName:   unary(consuming.DeleteQueue),
+
+		logv1.Jobs_Schedule_FullMethodName: raw(writes.Schedule),
+		logv1.Jobs_Retry_FullMethodName:    unary(consuming.Retry),
+		logv1.Jobs_Release_FullMethodName:  unary(consuming.Release),
+		logv1.Jobs_Get_FullMethodName:      raw(consuming.GetJob),
+		logv1.Jobs_List_FullMethodName:     raw(consuming.ListJobs),
+		logv1.Jobs_Cancel_FullMethodName:   unary(consuming.CancelJobs),
+		logv1.Jobs_Redrive_FullMethodName:  unary(consuming.RedriveJobs),
+		logv1.Jobs_Purge_FullMethodName:    unary(consuming.PurgeQueue),
+		logv1.Jobs_Rewind_FullMethodName:   unary(consuming.RewindQueue),
 
 		nodev1.Node_Append_FullMethodName:             rawStream(writes.Append),
 		nodev1.Node_EnableTopics_FullMethodName:       unary(writes.EnableTopics),

@@ -3,6 +3,7 @@
 package apiconf
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"time"
@@ -77,19 +78,28 @@ func FromQueueSettings(s *logv1.QueueSettings) (c record.QueueConfig, _ record.Q
 	if n := s.GetMaxAttempts(); n > math.MaxUint8 {
 		return c, 0, apierr.Invalid{Field: "max_attempts", Why: fmt.Sprintf("must be from 1 to 255, not %d", n)}
 	}
+	backoff, backoffErr := record.DelayOf("backoff_ms", s.GetBackoffMs())
+	maxBackoff, maxErr := record.DelayOf("max_backoff_ms", s.GetMaxBackoffMs())
+	deadAge, ageErr := record.DelayOf("dead_age_ms", s.GetDeadAgeMs())
+	if err := cmp.Or(backoffErr, maxErr, ageErr); err != nil {
+		return c, 0, err
+	}
 	c = record.QueueConfig{
 		Lease: time.Duration(s.GetLeaseMs()) * time.Millisecond, MaxAttempts: uint8(s.GetMaxAttempts()), MaxOpen: s.GetMaxInFlight(),
-		ByKey: s.GetByKey(), Paused: s.GetPaused(),
+		ByKey: s.GetByKey(), Paused: s.GetPaused(), Backoff: backoff, MaxBackoff: maxBackoff, MaxBlocked: s.GetMaxBlocked(), DeadAge: deadAge,
 	}
 	return c, ifSet(s.LeaseMs, record.SetsLease) | ifSet(s.MaxAttempts, record.SetsMaxAttempts) | ifSet(s.MaxInFlight, record.SetsMaxOpen) |
-		ifSet(s.ByKey, record.SetsByKey) | ifSet(s.Paused, record.SetsPaused), nil
+		ifSet(s.ByKey, record.SetsByKey) | ifSet(s.Paused, record.SetsPaused) | ifSet(s.BackoffMs, record.SetsBackoff) |
+		ifSet(s.MaxBackoffMs, record.SetsMaxBackoff) | ifSet(s.MaxBlocked, record.SetsMaxBlocked) | ifSet(s.DeadAgeMs, record.SetsDeadAge), nil
 }
 
-// QueueSettings returns c as a message in which all fields are set.
+// QueueSettings returns c as a message in which all fields are set, to the values in effect.
 func QueueSettings(c record.QueueConfig) *logv1.QueueSettings {
+	c = c.Effective()
 	return &logv1.QueueSettings{
 		LeaseMs: new(uint32(c.Lease.Milliseconds())), MaxAttempts: new(uint32(c.MaxAttempts)), MaxInFlight: new(c.MaxOpen),
-		ByKey: new(c.ByKey), Paused: new(c.Paused),
+		ByKey: new(c.ByKey), Paused: new(c.Paused), BackoffMs: new(uint64(c.Backoff.Milliseconds())),
+		MaxBackoffMs: new(uint64(c.MaxBackoff.Milliseconds())), MaxBlocked: new(c.MaxBlocked), DeadAgeMs: new(uint64(c.DeadAge.Milliseconds())),
 	}
 }
 

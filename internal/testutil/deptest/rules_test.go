@@ -96,7 +96,7 @@ var importTable = deptest.May{
 	{Package: "pkg/proxy/control", Imports: []string{"pkg/proxy/route", "pkg/proxy/upstream", "pkg/discovery", "pkg/balance", "pkg/apierr", "pkg/api/...", "pkg/record"}},
 	{Package: "pkg/proxy/relay", Imports: []string{"pkg/proxy/route", "pkg/apierr", "pkg/record"}},
 	{Package: "pkg/proxy/session", Imports: []string{"pkg/apierr", "pkg/record"}},
-	{Package: "pkg/proxy/produce", Imports: []string{"pkg/proxy/relay", "pkg/proxy/session", "pkg/proxy/route", "pkg/api/...", "pkg/apierr", "pkg/record"}},
+	{Package: "pkg/proxy/produce", Imports: []string{"pkg/proxy/leader", "pkg/proxy/relay", "pkg/proxy/session", "pkg/proxy/route", "pkg/api/...", "pkg/apierr", "pkg/record"}},
 	{Package: "pkg/proxy/consume", Imports: []string{"pkg/proxy/leader", "pkg/proxy/relay", "pkg/proxy/session", "pkg/proxy/route", "pkg/api/...", "pkg/apierr", "pkg/record"}},
 	{Package: "pkg/proxy/leader", Imports: []string{"pkg/proxy/relay", "pkg/proxy/route", "pkg/apierr"}},
 	{Package: "pkg/proxy/consumer", Imports: []string{"pkg/record", "pkg/proxy/leader", "pkg/proxy/relay", "pkg/proxy/session", "pkg/proxy/route", "pkg/api/...", "pkg/apierr"}},

@@ -29,7 +29,7 @@ type Config struct {
 	Addr       func() string // the proxy's address in GetServers; nil: it has none
 }
 
-// Forwarder answers log.v1.Log and log.v1.Topics for a proxy's clients.
+// Forwarder answers the services of log.v1 for a proxy's clients.
 type Forwarder struct {
 	Sessions  *session.Store    // what the clients have seen
 	Produces  *produce.Service  // answers Produce and ProduceStream

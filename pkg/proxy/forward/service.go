@@ -9,11 +9,12 @@ import (
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
-// Register adds log.v1.Log and log.v1.Topics to a server that uses relay.Codec. They are the
+// Register adds the services of log.v1 to a server that uses relay.Codec. They are the
 // generated services, but records pass as bytes.
 func (f *Forwarder) Register(r grpc.ServiceRegistrar) {
 	r.RegisterService(f.logService(), f)
 	r.RegisterService(f.topicsService(), f)
+	r.RegisterService(f.jobsService(), f)
 }
 
 func (f *Forwarder) logService() *grpc.ServiceDesc {
@@ -55,6 +56,23 @@ func (f *Forwarder) topicsService() *grpc.ServiceDesc {
 	}
 	desc.Streams = []grpc.StreamDesc{
 		consumeStream(f.Reads.TopicConsumeStream), bidiStream("ProduceStream", f.Produces.TopicProduceStream), bidiStream("AckStream", f.Consumers.AckStream),
+	}
+	return &desc
+}
+
+func (f *Forwarder) jobsService() *grpc.ServiceDesc {
+	desc := logv1.Jobs_ServiceDesc
+	desc.HandlerType = (*any)(nil)
+	desc.Methods = []grpc.MethodDesc{
+		unary(logv1.Jobs_Schedule_FullMethodName, f.Produces.Schedule),
+		unary(logv1.Jobs_Retry_FullMethodName, f.Consumers.Retry),
+		unary(logv1.Jobs_Release_FullMethodName, f.Consumers.Release),
+		unary(logv1.Jobs_Get_FullMethodName, f.Consumers.GetJob),
+		unary(logv1.Jobs_List_FullMethodName, f.Consumers.ListJobs),
+		unary(logv1.Jobs_Cancel_FullMethodName, f.Consumers.CancelJobs),
+		unary(logv1.Jobs_Redrive_FullMethodName, f.Consumers.RedriveJobs),
+		unary(logv1.Jobs_Purge_FullMethodName, f.Consumers.PurgeQueue),
+		unary(logv1.Jobs_Rewind_FullMethodName, f.Consumers.RewindQueue),
 	}
 	return &desc
 }

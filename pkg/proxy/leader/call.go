@@ -36,6 +36,7 @@ type Call struct {
 	// NoHoldTimeout makes the call wait for a leader until its context ends. Otherwise the call waits up to the
 	// hold timeout each time that it loses the leader.
 	NoHoldTimeout bool
+	NeedsJobs     bool // the call is one of log.v1.Jobs, which an older leader lacks
 
 	outcomeUnknown bool
 	damagedSince   time.Time // start of the first attempt that met corrupt data
@@ -164,6 +165,8 @@ func (c *Call) refusal(leader route.Upstream, err error) error {
 	case errors.Is(err, ErrAgain):
 	case info.Reason == apierr.ReasonNotLeader:
 		_ = c.Relay.ReportNotLeader(leader.ID(), info) // the routing table supplies the next leader
+	case info.Code == codes.Unimplemented && c.NeedsJobs:
+		return relay.NoJobs(leader.ID())
 	case info.Code == codes.Unimplemented:
 		return relay.NoTopics(leader.ID())
 	case !isAPIError && info.Code == codes.Unavailable:

@@ -106,6 +106,12 @@ func NoTopics(leader string) error {
 	return status.Errorf(codes.Unimplemented, "the leader %s runs a version of logd without topics; upgrade all nodes first", leader)
 }
 
+// NoJobs is like NoTopics, for a call of log.v1.Jobs.
+func NoJobs(leader string) error {
+	return status.Errorf(codes.Unimplemented,
+		"the leader %s runs a version of logd without the service log.v1.Jobs, which schedules, releases and manages jobs; upgrade all nodes first", leader)
+}
+
 // Bounded returns ctx with the timeout for a unary call: a little less than the time until the client's deadline, and
 // never more than the hold timeout.
 func (r *Relay) Bounded(ctx context.Context) (context.Context, context.CancelFunc) {

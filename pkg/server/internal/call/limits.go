@@ -11,9 +11,12 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// topicLimitRefusal translates a verdict that there is no capacity for a topic. It returns nil for any other.
+// topicLimitRefusal translates a verdict that there is no capacity for a topic or its jobs. It returns nil for any other.
 func (e Errors) topicLimitRefusal(refused *replica.TopicError) error {
-	if limit, why := e.explainLimit(refused.Verdict); limit != "" {
+	switch limit, why := e.explainLimit(refused.Verdict); {
+	case limit == apierr.LimitJobs:
+		return apierr.ConsumerLimit{Topic: refused.Topic, Limit: limit, Why: why}
+	case limit != "":
 		return apierr.TopicLimit{Topic: refused.Topic, Limit: limit, Why: why}
 	}
 	return nil
@@ -43,6 +46,8 @@ func (e Errors) explainLimit(v machine.Verdict) (limit, why string) {
 		return "state", e.explainMax(catalog.Cursors)
 	case machine.TooManyQueues:
 		return "state", e.explainMax(catalog.Queues)
+	case machine.TooManyJobs:
+		return apierr.LimitJobs, e.explainJobs()
 	case machine.TopicShareFull:
 		return "share", e.explainShare(catalog.Topics)
 	case machine.CursorShareFull:
@@ -68,4 +73,19 @@ func (e Errors) explainMax(k catalog.Kind) string {
 func (e Errors) explainShare(k catalog.Kind) string {
 	return fmt.Sprintf("this principal has as many %s as %[1]s.max_per_principal allows (%d); delete some, or raise that setting",
 		k, e.Catalog.Quotas()[k].MaxPerPrincipal)
+}
+
+func (e Errors) explainJobs() string {
+	largest, most := record.Consumer{Queue: true}, 0
+	for c := range e.Catalog.ConsumersFrom(largest) {
+		if c.Jobs != nil && c.Jobs.Summary().Rows > most {
+			largest, most = c.Consumer, c.Jobs.Summary().Rows
+		}
+	}
+	name := "the largest queue"
+	if most > 0 && e.canSee != nil && e.canSee(largest.Topic) {
+		name = largest.String()
+	}
+	return fmt.Sprintf("waiting jobs may fill 80%% of queues.max_jobs (%d), and %s has %d; "+
+		"let workers catch up, cancel or purge jobs, delete unused queues, or raise that setting", e.Catalog.Limits().Jobs, name, most)
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -19,6 +20,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/dispatch"
+	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/identity"
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
@@ -31,12 +33,20 @@ type Errors struct {
 	Address func(id string) string // of a node, for NOT_LEADER
 	Catalog *catalog.Catalog       // for the figures in refusals at a limit
 	Logger  hclog.Logger
+
+	canSee func(topic string) bool // nil: the caller is unknown
+}
+
+// StatusFor is Status for a known caller. The error names another topic only if the caller may see it.
+func (e Errors) StatusFor(by Caller, method string, err error) error {
+	e.canSee = by.CanSee
+	return e.Status(method, by.Redact(err))
 }
 
 // Status converts err to the error that the caller sees. Errors that the caller cannot act on are logged
 // here, and nowhere else.
 func (e Errors) Status(method string, err error) error {
-	if apiErr := e.toAPIError(err); apiErr != nil {
+	if apiErr := e.toAPIError(method, err); apiErr != nil {
 		var damaged apierr.Corrupt
 		if errors.As(apiErr, &damaged) {
 			e.Logger.Error("this node found corrupt data while serving a call", "method", method, "err", err)
@@ -57,7 +67,7 @@ func (e Errors) Status(method string, err error) error {
 }
 
 // toAPIError translates a domain error. It returns nil for any other error.
-func (e Errors) toAPIError(err error) error {
+func (e Errors) toAPIError(method string, err error) error {
 	var (
 		notLeader  *replica.NotLeaderError
 		overload   *replica.OverloadedError
@@ -107,6 +117,8 @@ func (e Errors) toAPIError(err error) error {
 		return cmp.Or(e.consumerLimitRefusal(consumer), consumerRefusal(consumer))
 	case errors.As(err, &limited):
 		return apierr.Overloaded{RetryAfter: consumerRetryAfter, Why: limited.Why, Limit: "consumers"}
+	case errors.As(err, &format) && format.Format > entry.FormatTopics && strings.HasPrefix(method, "/log.v1."):
+		return apierr.Failed{Why: "this request needs a newer data format than the cluster has, and " + format.Error()}
 	case errors.As(err, &format):
 		return apierr.Failed{Why: format.Error()}
 	case errors.Is(err, replica.ErrTopicsDisabled):
@@ -180,7 +192,7 @@ func consumerRefusal(e *dispatch.RefusedError) error {
 	case v == machine.NotDelivered:
 		return apierr.Invalid{Field: "done", Why: e.String() + " has not delivered this record"}
 	case v == machine.Shrinks:
-		return apierr.Invalid{Field: "max_in_flight", Why: "it cannot be lowered; delete the queue and create it again"}
+		return apierr.Invalid{Field: "max_in_flight", Why: "it cannot be lowered before format 3; run logd operator upgrade, or delete the queue and create it again"}
 	}
 	return nil
 }

@@ -5,11 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"strconv"
 	"time"
-
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/metadata"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -194,14 +190,8 @@ func (s *Service) longPoll(ctx context.Context, by call.Caller, waitMs uint32, r
 		return nil, err
 	}
 	by.Rates.ChargeRead(by.Principal, p.read)
-	s.setPositionTrailer(ctx, p.position)
+	s.Progress.SetTrailer(ctx, p.position)
 	return call.Response(p.response), nil
-}
-
-// setPositionTrailer sets the trailer from which a proxy advances its client's session.
-func (s *Service) setPositionTrailer(ctx context.Context, position record.Position) {
-	value := s.Replica.View().ClusterID + ":" + strconv.FormatUint(uint64(position), 10)
-	_ = grpc.SetTrailer(ctx, metadata.MD{record.MetadataPosition: {value}}) // fails only if the caller has gone
 }
 
 // longestWait returns how long a call can wait and still respond before its deadline, and before gRPC closes the

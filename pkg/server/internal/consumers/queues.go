@@ -23,6 +23,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/dispatch"
 	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/jobs"
 	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/server/internal/call"
 )
@@ -92,7 +93,7 @@ func (s *Service) SetQueue(ctx context.Context, req *logv1.SetQueueRequest) (*lo
 	if err != nil {
 		return nil, err
 	}
-	return c.asQueue(), nil
+	return s.describeQueue(c), nil
 }
 
 // DeleteQueue deletes a queue.
@@ -104,16 +105,24 @@ func (s *Service) DeleteQueue(ctx context.Context, req *logv1.DeleteQueueRequest
 // ListQueues returns a page of queues.
 func (s *Service) ListQueues(ctx context.Context, req *logv1.ListConsumersRequest) (*logv1.ListQueuesResponse, error) {
 	var page []*logv1.Queue
-	more, err := s.listConsumers(ctx, req, true, func(c consumerState) { page = append(page, c.asQueue()) })
+	more, err := s.listConsumers(ctx, req, true, func(c consumerState) { page = append(page, s.describeQueue(c)) })
 	return &logv1.ListQueuesResponse{Queues: page, More: more}, err
 }
 
-func (c consumerState) asQueue() *logv1.Queue {
-	return &logv1.Queue{
+func (s *Service) describeQueue(c consumerState) *logv1.Queue {
+	n := s.Replica.Consumers().Counts(c.Consumer, c.lag.Records)
+	q := &logv1.Queue{
 		Topic: c.Topic, Name: c.Name, Settings: apiconf.QueueSettings(c.QueueConfig),
 		FirstOpen: uint64(c.FirstOpen()), Lag: c.lag.Records, LagMs: uint64(c.lag.Age.Milliseconds()),
 		InFlight: uint32(c.InFlight), Waiting: uint32(c.Waiting), Dead: c.Dead, Skipped: c.Skipped + c.lag.Gone,
+		Jobs: &logv1.JobCounts{
+			Ready: n[jobs.Ready], Scheduled: n[jobs.Scheduled], Delayed: n[jobs.Delayed], Leased: n[jobs.Leased], Blocked: n[jobs.Blocked], Dead: n[jobs.Dead],
+		},
 	}
+	if c.Jobs != nil {
+		q.FirstTrackedLetter = new(uint64(c.FirstLetter))
+	}
+	return q
 }
 
 var (
@@ -143,7 +152,7 @@ type ackCall struct {
 func (s *Service) Ack(ctx context.Context, in *call.Frame) (*call.Frame, error) {
 	out, position, err := s.handleAck(ctx, in)
 	if position > 0 {
-		s.setPositionTrailer(ctx, position)
+		s.Progress.SetTrailer(ctx, position)
 	}
 	return out, err
 }
@@ -210,7 +219,7 @@ func (s *Service) Finish(ctx context.Context, req *nodev1.FinishRequest) (*nodev
 		if resp.Answers[i] = (&nodev1.FinishAnswer{Response: response}); err == nil {
 			continue
 		}
-		refusal := status.Convert(s.Errors.Status(nodev1.Node_Finish_FullMethodName, by.Redact(err)))
+		refusal := status.Convert(s.Errors.StatusFor(by, nodev1.Node_Finish_FullMethodName, err))
 		if resp.Answers[i].Status, err = proto.Marshal(refusal.Proto()); err != nil {
 			return nil, err
 		}
@@ -253,9 +262,13 @@ func (c *ackCall) response(by call.Caller) ([]byte, error) {
 	if read > 0 {
 		by.Rates.ChargeRead(by.Principal, read)
 	}
-	results := make([]logv1.AckResult, len(c.Verdicts))
-	for i, v := range c.Verdicts {
+	return proto.MarshalOptions{}.MarshalAppend(response, &logv1.AckResponse{Results: resultsOf(c.Verdicts), LeaseMs: uint32(c.lease.Milliseconds())})
+}
+
+func resultsOf(verdicts []machine.Verdict) []logv1.AckResult {
+	results := make([]logv1.AckResult, len(verdicts))
+	for i, v := range verdicts {
 		results[i] = ackResults[v]
 	}
-	return proto.MarshalOptions{}.MarshalAppend(response, &logv1.AckResponse{Results: results, LeaseMs: uint32(c.lease.Milliseconds())})
+	return results
 }

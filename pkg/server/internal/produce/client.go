@@ -62,14 +62,15 @@ func (s *Service) parseTopicBatch(by call.Caller, in []byte) (write, error) {
 
 // requestKey returns the key of the caller's request id, or zero if the call has none.
 func requestKey(ctx context.Context) (record.Key, error) {
-	key, err := record.KeyOf(call.CallerOf(ctx).Principal, metadata.ValueFromIncomingContext(ctx, record.MetadataRequestID))
+	ids := append(metadata.ValueFromIncomingContext(ctx, record.MetadataRequestID), metadata.ValueFromIncomingContext(ctx, record.MetadataRawRequestID)...)
+	key, err := record.KeyOf(call.CallerOf(ctx).Principal, ids)
 	return key, recorderr.ToAPI(err)
 }
 
 // Produce returns the handler of Log.Produce or Topics.Produce.
 func (s *Service) Produce(parse produceParser) func(context.Context, *call.Frame) (*call.Frame, error) {
 	return func(ctx context.Context, req *call.Frame) (*call.Frame, error) {
-		r, err := s.commit(ctx, parse, req.In)
+		r, err := s.commit(ctx, parse, s.enableTopicsFor, req.In)
 		if err != nil {
 			return nil, err
 		}
@@ -79,19 +80,26 @@ func (s *Service) Produce(parse produceParser) func(context.Context, *call.Frame
 
 // ProduceBatch handles Topics.ProduceBatch.
 func (s *Service) ProduceBatch(ctx context.Context, req *call.Frame) (*call.Frame, error) {
-	r, err := s.commit(ctx, s.parseTopicBatch, req.In)
+	r, err := s.commit(ctx, s.parseTopicBatch, s.enableTopicsFor, req.In)
 	if err != nil {
 		return nil, err
 	}
+	return batchResponse(r), nil
+}
+
+func batchResponse(r replica.Result) *call.Frame {
 	offsets := make([]record.Offset, len(r.Parts))
 	for i, p := range r.Parts {
 		offsets[i] = p.Offset
 	}
-	return call.Response(record.AppendProduceBatchResponse(nil, offsets)), nil
+	return call.Response(record.AppendProduceBatchResponse(nil, offsets))
 }
 
+// formatSwitch gives the cluster the format that a permitted group of parts needs.
+type formatSwitch func(context.Context, call.Caller, ...record.Part) error
+
 // commit appends what a unary call asks for, and waits for the outcome.
-func (s *Service) commit(ctx context.Context, parse produceParser, in []byte) (r replica.Result, err error) {
+func (s *Service) commit(ctx context.Context, parse produceParser, switchFormat formatSwitch, in []byte) (r replica.Result, err error) {
 	by := call.CallerOf(ctx)
 	w, err := parse(by, in)
 	if err != nil {
@@ -105,7 +113,7 @@ func (s *Service) commit(ctx context.Context, parse produceParser, in []byte) (r
 		return r, err
 	}
 	if !w.batch.Legacy {
-		if err := s.enableTopicsFor(ctx, by, w.batch.Parts...); err != nil {
+		if err := switchFormat(ctx, by, w.batch.Parts...); err != nil {
 			return r, err
 		}
 	}

@@ -3,6 +3,7 @@ package produce
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -29,6 +30,7 @@ type Replica interface {
 	View() replica.View
 	TopicLimits() replica.TopicLimits
 	EnableTopics(ctx context.Context) error
+	Upgrade(ctx context.Context) error
 }
 
 // Service appends records on the leader.
@@ -39,6 +41,7 @@ type Service struct {
 	Streams        *call.Supervisor
 	Errors         call.Errors
 	MaxRecordBytes int
+	Retention      func() *nodev1.Retention // the cluster's; it may return nil
 	Clock          func() time.Time
 	Tracer         trace.Tracer // nil: nothing is traced
 }
@@ -140,13 +143,15 @@ func (s *Service) enableTopicsFor(ctx context.Context, by call.Caller, parts ...
 	return nil
 }
 
-// checkCanEnable returns the refusal that the state machine would give for a group if topics were enabled now.
+// checkCanEnable returns the refusal that the state machine would give for a group even after a switch of the format.
 func (s *Service) checkCanEnable(by call.Caller, group []record.Part) error {
-	if done := group[0].Done; done != nil { // a cluster without topics has issued no done tokens
-		return &dispatch.RefusedError{Consumer: done.Consumer, Verdict: machine.Moved}
+	if done := group[0].Done; done != nil {
+		if view, _ := s.Catalog.Consumer(done.Consumer); view.Consumer == nil {
+			return &dispatch.RefusedError{Consumer: done.Consumer, Verdict: machine.Moved}
+		}
 	}
 	for _, p := range group {
-		if p.Topic != record.DefaultTopic && s.Replica.TopicLimits().NoCreate && !by.CanAdminister(p.Topic) {
+		if _, err := s.Catalog.Find(p.Topic); errors.Is(err, catalog.ErrNotFound) && s.Replica.TopicLimits().NoCreate && !by.CanAdminister(p.Topic) {
 			return &replica.TopicError{Topic: p.Topic, Verdict: machine.NotCreated}
 		}
 	}

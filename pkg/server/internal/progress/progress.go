@@ -6,9 +6,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 
 	"github.com/logd-io/logd/internal/wait"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
@@ -93,6 +96,12 @@ func (t *Tracker) ClusterID() string { return t.replica.View().ClusterID }
 
 // NextPosition returns the position that the next record gets on this node.
 func (t *Tracker) NextPosition() record.Position { return record.Position(t.log.Visible()) }
+
+// SetTrailer sets the trailer from which a proxy advances its client's session.
+func (t *Tracker) SetTrailer(ctx context.Context, position record.Position) {
+	value := t.ClusterID() + ":" + strconv.FormatUint(uint64(position), 10)
+	_ = grpc.SetTrailer(ctx, metadata.MD{record.MetadataPosition: {value}}) // fails only if the caller has gone
+}
 
 // BehindError returns the BEHIND error, which says that this node has not applied enough of the log.
 func (t *Tracker) BehindError() error { return apierr.Behind{Visible: uint64(t.NextPosition())} }

@@ -1,0 +1,52 @@
+package consumer
+
+import (
+	"context"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/proxy/leader"
+)
+
+func (svc *Service) jobsCall(kind leader.Kind, servedBy *string) leader.Call {
+	return leader.Call{Relay: svc.relay, Kind: kind, ServedBy: servedBy, NeedsJobs: true}
+}
+
+// Retry handles Jobs.Retry.
+func (svc *Service) Retry(ctx context.Context, req *logv1.RetryRequest, servedBy *string) (*logv1.AckResponse, error) {
+	return leader.Invoke[logv1.AckResponse](ctx, svc.jobsCall(leader.Repeatable, servedBy), logv1.Jobs_Retry_FullMethodName, req)
+}
+
+// Release handles Jobs.Release.
+func (svc *Service) Release(ctx context.Context, req *logv1.ReleaseRequest, servedBy *string) (*logv1.AckResponse, error) {
+	return leader.Invoke[logv1.AckResponse](ctx, svc.jobsCall(leader.Repeatable, servedBy), logv1.Jobs_Release_FullMethodName, req)
+}
+
+// GetJob handles Jobs.Get.
+func (svc *Service) GetJob(ctx context.Context, req *logv1.GetJobRequest, servedBy *string) (any, error) {
+	return svc.read(ctx, &fetch{Call: svc.jobsCall(leader.Read, servedBy), method: logv1.Jobs_Get_FullMethodName, req: req, waitMs: new(uint32)})
+}
+
+// ListJobs handles Jobs.List.
+func (svc *Service) ListJobs(ctx context.Context, req *logv1.ListJobsRequest, servedBy *string) (any, error) {
+	return svc.read(ctx, &fetch{Call: svc.jobsCall(leader.Read, servedBy), method: logv1.Jobs_List_FullMethodName, req: req, waitMs: new(uint32)})
+}
+
+// CancelJobs handles Jobs.Cancel.
+func (svc *Service) CancelJobs(ctx context.Context, req *logv1.CancelJobsRequest, servedBy *string) (*logv1.ChangeJobsResponse, error) {
+	return leader.Invoke[logv1.ChangeJobsResponse](ctx, svc.jobsCall(leader.Repeatable, servedBy), logv1.Jobs_Cancel_FullMethodName, req)
+}
+
+// RedriveJobs handles Jobs.Redrive. A retry could run jobs again that have failed meanwhile.
+func (svc *Service) RedriveJobs(ctx context.Context, req *logv1.RedriveJobsRequest, servedBy *string) (*logv1.ChangeJobsResponse, error) {
+	return leader.Invoke[logv1.ChangeJobsResponse](ctx, svc.jobsCall(leader.Once, servedBy), logv1.Jobs_Redrive_FullMethodName, req)
+}
+
+// PurgeQueue handles Jobs.Purge. A retry could cancel jobs that were appended meanwhile.
+func (svc *Service) PurgeQueue(ctx context.Context, req *logv1.PurgeQueueRequest, servedBy *string) (*logv1.ChangeJobsResponse, error) {
+	return leader.Invoke[logv1.ChangeJobsResponse](ctx, svc.jobsCall(leader.Once, servedBy), logv1.Jobs_Purge_FullMethodName, req)
+}
+
+// RewindQueue handles Jobs.Rewind. A retry could reopen jobs that were finished meanwhile.
+func (svc *Service) RewindQueue(ctx context.Context, req *logv1.RewindQueueRequest, servedBy *string) (*logv1.Queue, error) {
+	return leader.Invoke[logv1.Queue](ctx, svc.jobsCall(leader.Once, servedBy), logv1.Jobs_Rewind_FullMethodName, req)
+}

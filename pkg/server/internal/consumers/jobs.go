@@ -1,0 +1,195 @@
+package consumers
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/dispatch"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/jobs"
+	"github.com/logd-io/logd/pkg/server/internal/call"
+)
+
+// Retry ends leases as failed attempts.
+func (s *Service) Retry(ctx context.Context, req *logv1.RetryRequest) (*logv1.AckResponse, error) {
+	delay, err := record.DelayOf("default_delay_ms", req.GetDefaultDelayMs())
+	if req.DelayMs != nil {
+		delay, err = record.DelayOf("delay_ms", req.GetDelayMs())
+	}
+	if err != nil {
+		return nil, err
+	}
+	return s.endLeases(ctx, queueOf(req), dispatch.Ack{
+		Receipts: req.GetReceipts(), Action: dispatch.Retry, Delay: delay, UseBackoff: req.DelayMs == nil, Reason: req.GetReason(),
+	})
+}
+
+// Release ends leases without counting an attempt.
+func (s *Service) Release(ctx context.Context, req *logv1.ReleaseRequest) (*logv1.AckResponse, error) {
+	delay, err := record.DelayOf("delay_ms", req.GetDelayMs())
+	if err != nil {
+		return nil, err
+	}
+	return s.endLeases(ctx, queueOf(req), dispatch.Ack{Receipts: req.GetReceipts(), Action: dispatch.Release, Delay: delay})
+}
+
+func (s *Service) endLeases(ctx context.Context, name record.Consumer, a dispatch.Ack) (*logv1.AckResponse, error) {
+	if _, err := s.permitConsumer(ctx, name); err != nil {
+		return nil, err
+	}
+	verdicts, _, err := s.Replica.Consumers().Ack(ctx, name, a)
+	return &logv1.AckResponse{Results: resultsOf(verdicts)}, err
+}
+
+// jobStates has the states that users see.
+var jobStates = []logv1.JobState{
+	jobs.Ready:     logv1.JobState_JOB_STATE_READY,
+	jobs.Scheduled: logv1.JobState_JOB_STATE_SCHEDULED,
+	jobs.Delayed:   logv1.JobState_JOB_STATE_DELAYED,
+	jobs.Leased:    logv1.JobState_JOB_STATE_LEASED,
+	jobs.Blocked:   logv1.JobState_JOB_STATE_BLOCKED,
+	jobs.Dead:      logv1.JobState_JOB_STATE_DEAD,
+	jobs.Finished:  logv1.JobState_JOB_STATE_FINISHED,
+}
+
+// GetJob handles Jobs.Get.
+func (s *Service) GetJob(ctx context.Context, in *call.Frame) (*call.Frame, error) {
+	var req logv1.GetJobRequest
+	if err := in.Decode(&req); err != nil {
+		return nil, err
+	}
+	return s.readJobs(ctx, queueOf(&req), func() (proto.Message, error) {
+		j, err := s.Replica.Consumers().Job(ctx, queueOf(&req), record.Offset(req.GetOffset()))
+		return describeJob(&j), err
+	})
+}
+
+// ListJobs handles Jobs.List.
+func (s *Service) ListJobs(ctx context.Context, in *call.Frame) (*call.Frame, error) {
+	var req logv1.ListJobsRequest
+	if err := in.Decode(&req); err != nil {
+		return nil, err
+	}
+	var states []jobs.State
+	if state := req.GetState(); state != logv1.JobState_JOB_STATE_UNSPECIFIED {
+		i := slices.Index(jobStates[:jobs.Finished], state)
+		if i < 0 {
+			return nil, apierr.Invalid{Field: "state", Why: fmt.Sprintf("%s cannot be listed; use ready, scheduled, delayed, leased, blocked or dead", state)}
+		}
+		states = append(states, jobs.State(i))
+	}
+	limit := int(min(cmp.Or(req.GetLimit(), call.MaxListed), call.MaxListed))
+	return s.readJobs(ctx, queueOf(&req), func() (proto.Message, error) {
+		page, more, err := s.Replica.Consumers().Jobs(ctx, queueOf(&req), record.Offset(req.GetOffset()), limit, states...)
+		resp := &logv1.ListJobsResponse{More: more}
+		for i := range page {
+			resp.Jobs = append(resp.Jobs, describeJob(&page[i]))
+		}
+		return resp, err
+	})
+}
+
+// readJobs runs the callback as a read, with the permission and the rate limit of a Receive.
+func (s *Service) readJobs(ctx context.Context, name record.Consumer, read func() (proto.Message, error)) (*call.Frame, error) {
+	by, err := s.permitConsumer(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	return s.longPoll(ctx, by, 0, func(context.Context, time.Duration) (pollResult, error) {
+		resp, err := read()
+		if err != nil {
+			return pollResult{}, err
+		}
+		encoded, err := proto.Marshal(resp)
+		return pollResult{encoded, len(encoded), s.Progress.NextPosition()}, err
+	})
+}
+
+// describeJob leaves the record encoded, since decoded headers can take a hundred times the memory.
+func describeJob(j *dispatch.Job) *logv1.Job {
+	m := &logv1.Job{
+		Offset: uint64(j.Offset), State: jobStates[j.State], Failures: uint32(j.Failures), ExpiredLeases: uint32(j.Expiries),
+		LastError: strings.ToValidUTF8(j.LastError(), "?"),
+	}
+	if j.State != jobs.Blocked {
+		m.Time = j.Time.Time().UnixNano()
+	}
+	if j.State == jobs.Dead {
+		m.DeadLetter = new(uint64(j.Link))
+	}
+	if j.Record != nil {
+		m.ProtoReflect().SetUnknown(record.AppendJobRecord(nil, j.Record, j.Offset))
+	}
+	return m
+}
+
+// CancelJobs finishes jobs in any state.
+func (s *Service) CancelJobs(ctx context.Context, req *logv1.CancelJobsRequest) (*logv1.ChangeJobsResponse, error) {
+	return s.changeChosen(ctx, queueOf(req), req.GetOffsets(), s.Replica.Consumers().Cancel)
+}
+
+// RedriveJobs makes the chosen jobs due, or all dead ones.
+func (s *Service) RedriveJobs(ctx context.Context, req *logv1.RedriveJobsRequest) (*logv1.ChangeJobsResponse, error) {
+	name, d := queueOf(req), s.Replica.Consumers()
+	switch {
+	case !req.GetAllDead():
+		return s.changeChosen(ctx, name, req.GetOffsets(), d.Redrive)
+	case len(req.GetOffsets()) > 0:
+		return nil, apierr.Invalid{Field: "offsets", Why: "give either offsets or all_dead, not both"}
+	}
+	return s.changeJobs(ctx, name, func() (uint64, error) { return d.RedriveDead(ctx, name) }, "all_dead", true)
+}
+
+// PurgeQueue cancels the unfinished jobs below an offset.
+func (s *Service) PurgeQueue(ctx context.Context, req *logv1.PurgeQueueRequest) (*logv1.ChangeJobsResponse, error) {
+	var details []any
+	if req.Before != nil {
+		details = []any{"before", req.GetBefore()}
+	}
+	return s.changeJobs(ctx, queueOf(req), func() (uint64, error) {
+		return s.Replica.Consumers().Purge(ctx, queueOf(req), (*record.Offset)(req.Before))
+	}, details...)
+}
+
+// RewindQueue restarts a queue at an offset.
+func (s *Service) RewindQueue(ctx context.Context, req *logv1.RewindQueueRequest) (*logv1.Queue, error) {
+	c, err := s.changeConsumer(ctx, queueOf(req), dispatch.Change{Op: entry.Rewind, Offset: (*record.Offset)(req.Offset)})
+	if err != nil {
+		return nil, err
+	}
+	return s.describeQueue(c), nil
+}
+
+// jobsChange changes the jobs at some offsets, and returns how many it has changed.
+type jobsChange func(context.Context, record.Consumer, []record.Offset) (uint64, error)
+
+func (s *Service) changeChosen(ctx context.Context, name record.Consumer, chosen []uint64, change jobsChange) (*logv1.ChangeJobsResponse, error) {
+	if err := entry.CheckCount("offsets", len(chosen)); err != nil { // this also bounds the audit line
+		return nil, err
+	}
+	offsets := make([]record.Offset, len(chosen))
+	for i, offset := range chosen {
+		offsets[i] = record.Offset(offset)
+	}
+	return s.changeJobs(ctx, name, func() (uint64, error) { return change(ctx, name, offsets) }, "offsets", chosen)
+}
+
+// changeJobs runs a change if the caller may make it. details are pairs for the audit line.
+func (s *Service) changeJobs(ctx context.Context, name record.Consumer, change func() (uint64, error), details ...any) (*logv1.ChangeJobsResponse, error) {
+	by, err := s.permitConsumer(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	by.AuditConsumer(name, details...)
+	count, err := change()
+	return &logv1.ChangeJobsResponse{Count: count}, err
+}
