@@ -33,6 +33,12 @@ const (
 	Redelivered    Rule = "redelivered"
 	Skipped        Rule = "skipped"
 	ExactlyOnce    Rule = "exactly-once"
+	Early          Rule = "early"
+	Leased         Rule = "leased"
+	Attempts       Rule = "attempts"
+	Dead           Rule = "dead"
+	KeyOrder       Rule = "key-order"
+	InFlight       Rule = "in-flight"
 )
 
 // Violation is a part of a history that contradicts a rule.
@@ -68,6 +74,7 @@ type Report struct {
 	Conflicts  int // conditional produces that met a conflict
 	Taken      int // deliveries by cursors and queues
 	Outputs    int // outputs appended by a call that also marks an input as done
+	Leases     int // leases of format 3
 }
 
 // maxViolationsPerRule is how many violations of one rule a report keeps. One fault often causes many.
@@ -129,8 +136,8 @@ func (r *Report) String() string {
 	for _, c := range r.Count {
 		n += c
 	}
-	return fmt.Sprintf("%d records in the log (%d acknowledged, %d unknown, %d refused), %d read singly and %d by %d streams, %d answers about the end, %d linearizable, %d sessions, %d topics, %d batches, %d conditions with %d conflicts, %d taken by consumers with %d outputs: %d violations",
-		r.Records, r.Acked, r.Unknown, r.Refused, r.Reads, r.Delivered, r.Streams, r.EndAnswers, r.Linear, r.Sessions, r.Topics, r.Batches, r.Conditions, r.Conflicts, r.Taken, r.Outputs, n)
+	return fmt.Sprintf("%d records in the log (%d acknowledged, %d unknown, %d refused), %d read singly and %d by %d streams, %d answers about the end, %d linearizable, %d sessions, %d topics, %d batches, %d conditions with %d conflicts, %d taken by consumers with %d outputs and %d leases: %d violations",
+		r.Records, r.Acked, r.Unknown, r.Refused, r.Reads, r.Delivered, r.Streams, r.EndAnswers, r.Linear, r.Sessions, r.Topics, r.Batches, r.Conditions, r.Conflicts, r.Taken, r.Outputs, r.Leases, n)
 }
 
 // checker holds the state for checking the history of one topic.

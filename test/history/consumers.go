@@ -11,45 +11,32 @@ type consumer struct {
 // input is what the history says about one record of a consumer. The numbers are indexes of events.
 type input struct {
 	takes       []int
-	firstFinish int   // the Finish that began first, or noEvent
-	confirmed   int   // the Finish that was confirmed first, or noEvent
+	firstFinish int   // the Finish or Cancel that began first, or noEvent
+	confirmed   int   // the one that was confirmed first, or noEvent
 	outputs     []int // the Finishes whose output is in the log
 	// needsOutput is true if the client of the first Finish for exactly this record sent an output.
 	needsOutput bool
+
+	// Only jobs have the following.
+
+	acks        []int // Extend, Retry, Release, GiveUp
+	redrives    []int
+	letters     int  // how many dead letters it has
+	isCancelled bool // a Cancel may have finished it
 }
 
 // checkConsumers checks the rules for cursors and queues.
 func (a *crossTopicChecker) checkConsumers() {
-	appended := a.appendedBatches()
-	all := map[consumer][]input{} // by index in the log
+	events := map[consumer][]int{}
 	for i := range a.h.Events {
-		e := &a.h.Events[i]
-		if e.Op != Take && e.Op != Finish {
-			continue
-		}
-		c, name := a.topics[e.Topic], consumer{e.Topic, e.Consumer, e.Queue}
-		_, idx, ok := c.recordAt(e.Offset)
-		if !ok {
-			continue // the rule Unseen reports this
-		}
-		if all[name] == nil {
-			all[name] = slices.Repeat([]input{{firstFinish: noEvent, confirmed: noEvent}}, len(c.log.Records))
-		}
-		in := &all[name][idx]
-		if e.Op == Take {
-			a.Taken++
-			in.takes = append(in.takes, i)
-			continue
-		}
-		if a.noteFinish(in, i); in.firstFinish == i {
-			in.needsOutput = e.Batch != 0
-		}
-		if appended[e.Batch] {
-			a.Outputs++
-			in.outputs = append(in.outputs, i)
+		if e := &a.h.Events[i]; e.Op >= Take {
+			name := consumer{e.Topic, e.Consumer, e.Queue}
+			events[name] = append(events[name], i)
 		}
 	}
-	for name, inputs := range all {
+	appended := a.appendedBatches()
+	for name := range events {
+		inputs := a.inputsOf(a.topics[name.topic].log, events[name], appended)
 		for idx := len(inputs) - 1; idx > 0 && !name.queue; idx-- { // a cursor finishes the earlier records too
 			a.noteFinish(&inputs[idx-1], inputs[idx].firstFinish)
 			a.noteFinish(&inputs[idx-1], inputs[idx].confirmed)
@@ -57,6 +44,55 @@ func (a *crossTopicChecker) checkConsumers() {
 		for idx := range inputs {
 			a.checkInput(name, inputs, idx)
 		}
+		if name.queue {
+			a.checkQueue(a.topics[name.topic], events[name], inputs)
+		}
+	}
+}
+
+// inputsOf sorts the events of a consumer by their records' indexes in the log. The rule Unseen reports other records.
+func (a *crossTopicChecker) inputsOf(log *Log, events []int, appended map[int32]bool) []input {
+	inputs := slices.Repeat([]input{{firstFinish: noEvent, confirmed: noEvent}}, len(log.Records))
+	for _, isLetter := range []bool{true, false} { // letters decide what other events mean
+		for _, i := range events {
+			e := &a.h.Events[i]
+			if isLetter != (e.Op == Letter) {
+				continue
+			}
+			for offset := max(e.Offset, log.Base); offset < min(max(e.Next, e.Offset+1), log.Next()); offset++ {
+				a.note(&inputs[offset-log.Base], i, appended[e.Batch])
+			}
+		}
+	}
+	return inputs
+}
+
+// note adds event i to an input.
+func (a *crossTopicChecker) note(in *input, i int, hasOutput bool) {
+	switch e := &a.h.Events[i]; e.Op {
+	case Take:
+		a.Taken++
+		in.takes = append(in.takes, i)
+	case Finish:
+		if a.noteFinish(in, i); in.firstFinish == i {
+			in.needsOutput = e.Batch != 0
+		}
+		if hasOutput {
+			a.Outputs++
+			in.outputs = append(in.outputs, i)
+		}
+	case Cancel:
+		a.noteFinish(in, i)
+		in.isCancelled = true
+	case Extend, Retry, Release, GiveUp:
+		in.acks = append(in.acks, i)
+	case Redrive, RedriveDead:
+		if e.Op == Redrive || in.letters > 0 {
+			in.redrives = append(in.redrives, i)
+		}
+	case Letter:
+		in.letters++
+	default:
 	}
 }
 
@@ -79,7 +115,7 @@ func (a *crossTopicChecker) appendedBatches() map[int32]bool {
 	return appended
 }
 
-// noteFinish notes that the Finish event with index i marks the input's record as done. It does nothing for noEvent.
+// noteFinish notes that the event with index i marks the input's record as done. It does nothing for noEvent.
 func (a *crossTopicChecker) noteFinish(in *input, i int) {
 	if i == noEvent {
 		return
@@ -88,7 +124,8 @@ func (a *crossTopicChecker) noteFinish(in *input, i int) {
 	if in.firstFinish == noEvent || events[i].Start < events[in.firstFinish].Start {
 		in.firstFinish = i
 	}
-	if events[i].Outcome == OK && (in.confirmed == noEvent || events[i].End < events[in.confirmed].End) {
+	mayBeDead := in.letters > 0 && events[i].Queue && events[i].Job.SparesDead
+	if events[i].Outcome == OK && !mayBeDead && (in.confirmed == noEvent || events[i].End < events[in.confirmed].End) {
 		in.confirmed = i
 	}
 }
@@ -97,10 +134,11 @@ func (a *crossTopicChecker) noteFinish(in *input, i int) {
 func (a *crossTopicChecker) checkInput(name consumer, inputs []input, idx int) {
 	in, events := &inputs[idx], a.h.Events
 	switch {
-	case len(in.takes) == 0 || in.firstFinish == noEvent:
-		a.addViolation(Skipped, in.takes, "no client of %s has handled record %d of %q", name.name, a.topics[name.topic].log.Base+uint64(idx), name.topic)
 	case len(in.outputs) > 1:
 		a.addViolation(ExactlyOnce, in.outputs, "one input has %d outputs", len(in.outputs))
+	case in.isCancelled || in.letters > 0:
+	case len(in.takes) == 0 || in.firstFinish == noEvent:
+		a.addViolation(Skipped, in.takes, "no client of %s has handled record %d of %q", name.name, a.topics[name.topic].log.Base+uint64(idx), name.topic)
 	case len(in.outputs) == 0 && in.needsOutput:
 		a.addViolation(ExactlyOnce, []int{in.firstFinish}, "the input has no output")
 	}

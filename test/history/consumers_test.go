@@ -2,6 +2,7 @@ package history_test
 
 import (
 	"context"
+	"slices"
 	"testing"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -17,7 +18,7 @@ const jobs = "ab"
 func job(queue bool, offset int) (*logv1.Record, string) {
 	rec := letters(jobs)[offset]
 	rec.Offset = uint64(offset)
-	m := record.Mark{Consumer: record.Consumer{Topic: "jobs", Name: "c", Queue: queue}, Offset: record.Offset(offset)}
+	m := record.Mark{Consumer: record.Consumer{Topic: "jobs", Name: "c", Queue: queue}, Epoch: record.CheckOf(int64(offset)), Offset: record.Offset(offset)}
 	if !queue {
 		m.Offset++
 	}
@@ -41,6 +42,9 @@ func (p *script) receive(offset int) string {
 }
 
 func (p *script) ack(answer any, receipts ...string) {
+	if result, ok := answer.(logv1.AckResult); ok {
+		answer = &logv1.AckResponse{Results: slices.Repeat([]logv1.AckResult{result}, len(receipts))}
+	}
 	_, _ = p.client("x", answer).Ack(p.ctx, &logv1.AckRequest{Receipts: receipts})
 }
 
@@ -49,7 +53,7 @@ func (p *script) output(done, letter string, answer any) {
 }
 
 func TestConsumerViolationsAreFound(t *testing.T) {
-	lost, ok := context.DeadlineExceeded, &logv1.AckResponse{}
+	lost, ok := context.DeadlineExceeded, logv1.AckResult_ACK_RESULT_OK
 	for name, c := range map[string]faultCase{
 		"an acknowledged record is redelivered": {history.Redelivered, func(p *script, fault int) {
 			p.ack([]any{lost, ok}[fault], p.receive(0))

@@ -47,13 +47,26 @@
 //
 // For cursors and queues
 //
-//   - redelivered: a call gets no record that was confirmed as done before the call began;
+//   - redelivered: a call gets no record that was confirmed as done, cancelled or purged before the call began;
 //   - skipped: each record is delivered, and a client says that it is done. A cursor passes
-//     a record only after that;
+//     a record only after that. A job may instead be cancelled or purged, or stay dead;
 //   - exactly-once: the log has one output for an input that clients finish with an output.
 //
-// These three rules apply only if each consumer has reached the end of its topic. The history must have no rewind, no
-// dead letter, and no ProduceStream request that marks a record as done.
+// For the jobs of queues
+//
+//   - early: a job is not delivered before its due time, or before the delay of a retry or release is over,
+//     unless it was redriven;
+//   - leased: while a lease lasts, no other worker gets the job, and the receipt is not stale;
+//   - attempts: a retry costs one attempt, an expired lease at most one, and a release none. A redriven dead
+//     job begins again at 1;
+//   - dead: a job that was given up or failed its last attempt has a letter, and only a redrive revives it;
+//   - key-order: with by_key, one job holds a key at a time, also between its attempts. Unscheduled jobs get
+//     the key in the order of their offsets;
+//   - in-flight: a queue has at most max_in_flight leases at a time.
+//
+// The rules for consumers apply only if each has reached the end of its topic. The history must have all dead letters
+// (Conn.AddLetter), no rewind, and no ProduceStream request that marks a record as done. A queue's settings come from a
+// recorded SetQueue. Leases are checked once such a call has shown format 3; from then on, the settings must not change.
 //
 // The clients define the sessions. Clients of a plaintext sidecar that name no session share one. A client that
 // moves between proxies carries its position along.
@@ -63,6 +76,6 @@
 // Offsets are dense, so an append-only log orders its own appends. Checking is therefore linear, while it is
 // NP-hard for other objects. The check puts events into buckets by the log length that they prove, and walks
 // the buckets in order. It tracks the latest start so far for real time, and the earliest end so far for
-// sessions. Only the rules between topics sort by time. Package linear checks samples with an independent
+// sessions. Only the rules between topics and for jobs sort by time. Package linear checks samples with an independent
 // algorithm.
 package history

@@ -23,6 +23,22 @@ const (
 	Ends                  // GetOffsets
 	Take                  // a cursor or a queue delivered a record; Start is that of the call or stream
 	Finish                // a client said that the record at Offset is done; OK: that was confirmed
+
+	// A worker's calls for one lease. Refused: the receipt was stale, perhaps because an earlier try of the call has worked.
+
+	Extend
+	Retry
+	Release
+	GiveUp
+
+	// An operator's calls for the jobs in [Offset, Next).
+
+	Cancel  // also Purge
+	Redrive // OK: the call has changed the job
+	RedriveDead
+
+	Letter   // the job at Offset has a dead letter
+	Settings // a response showed a queue's settings
 )
 
 // Outcome is the result of an event.
@@ -63,16 +79,40 @@ type Event struct {
 	// recorded when such a Produce meets a conflict.
 	Conditional bool
 
-	Consumer string // Take, Finish: the name of the cursor or the queue
+	Consumer string // the name of the cursor or the queue
 	Queue    bool
+	Job      *Job // set if Queue is, and for a scheduled Produce; immutable
 }
+
+// Job holds the details of an event of a queue.
+type Job struct {
+	Lease   uint64 `json:"lease,omitempty"` // the number in the receipt; in format 3 it grows with each lease of a job
+	Attempt int    `json:"attempt,omitempty"`
+	Worker  string `json:"worker,omitempty"` // Take
+	Key     uint64 `json:"key,omitempty"`    // Take: a hash of the record's key; 0: it has none
+	// Duration is the lease for Take, Extend and Settings, and otherwise the delay. Neither can begin before the event's Start.
+	Duration    time.Duration `json:"duration,omitempty"`
+	UsesBackoff bool          `json:"uses_backoff,omitempty"` // Retry: the queue chooses the delay
+	SparesDead  bool          `json:"spares_dead,omitempty"`  // Finish, Cancel: OK may also mean that the job is dead
+
+	// These belong to Settings.
+
+	Format3     bool          `json:"format3,omitempty"`
+	ByKey       bool          `json:"by_key,omitempty"`
+	MaxAttempts int           `json:"max_attempts,omitempty"`
+	MaxInFlight int           `json:"max_in_flight,omitempty"`
+	Backoff     time.Duration `json:"backoff,omitempty"`
+}
+
+// due returns the earliest time at which the lease or delay of e can be over.
+func (e *Event) due() int64 { return e.Start + int64(e.Job.Duration) }
 
 // provenLength returns the length that the log must have reached when e ended, or 0 if e proves nothing about it.
 func (e *Event) provenLength() uint64 {
 	switch {
 	case e.Outcome == OutOfRange || e.Outcome == PositionUnknown || e.Outcome == OK && e.Op == Ends:
 		return e.Next
-	case e.Outcome == OK && e.Op != Open && e.Op != Finish:
+	case e.Outcome == OK && e.Op != Open && e.Op < Finish:
 		return e.Offset + 1
 	}
 	return 0
@@ -127,7 +167,7 @@ type History struct {
 	Logs   []Log
 }
 
-// Clone returns a copy that shares nothing with h.
+// Clone returns a copy that shares nothing mutable with h.
 func (h *History) Clone() *History {
 	c := &History{
 		Conns:  slices.Clone(h.Conns),
@@ -159,7 +199,11 @@ func Sum(rec *logv1.Record) uint64 {
 }
 
 var (
-	opNames      = [...]string{Produce: "produce", Consume: "consume", Open: "open", Deliver: "deliver", Ends: "ends", Take: "take", Finish: "finish"}
+	opNames = [...]string{
+		Produce: "produce", Consume: "consume", Open: "open", Deliver: "deliver", Ends: "ends", Take: "take", Finish: "finish",
+		Extend: "extend", Retry: "retry", Release: "release", GiveUp: "give-up", Cancel: "cancel", Redrive: "redrive", RedriveDead: "redrive-dead",
+		Letter: "letter", Settings: "settings",
+	}
 	outcomeNames = [...]string{Unknown: "unknown", OK: "ok", Refused: "refused", OutOfRange: "out-of-range", PositionUnknown: "position-unknown"}
 )
 
@@ -193,7 +237,9 @@ func (h *History) Format(e *Event) string {
 		s += fmt.Sprintf(" at %d", e.Asked)
 	}
 	switch {
-	case e.Op == Finish:
+	case e.Op == Cancel:
+		s += fmt.Sprintf(" of [%d, %d) → %s", e.Offset, e.Next, e.Outcome)
+	case e.Op >= Finish:
 		s += fmt.Sprintf(" of %d → %s", e.Offset, e.Outcome)
 	case e.Outcome != OK && e.Op == Produce:
 		s += fmt.Sprintf(" of %016x → %s", e.Sum, e.Outcome)
@@ -203,6 +249,12 @@ func (h *History) Format(e *Event) string {
 		s += fmt.Sprintf(" → %016x at %d", e.Sum, e.Offset)
 	default:
 		s += " → " + e.Outcome.String()
+	}
+	if e.Job != nil && e.Job.Attempt != 0 {
+		s += fmt.Sprintf(", attempt %d, lease %x", e.Job.Attempt, e.Job.Lease)
+	}
+	if e.Job != nil && e.Job.Duration != 0 {
+		s += fmt.Sprintf(", for %s", e.Job.Duration)
 	}
 	if e.Key != 0 {
 		s += fmt.Sprintf(", request %016x", e.Key)

@@ -34,6 +34,7 @@ type line struct {
 	Conditional bool   `json:"conditional,omitempty"`
 	Consumer    string `json:"consumer,omitempty"`
 	Queue       bool   `json:"queue,omitempty"`
+	Job         *Job   `json:"job,omitempty"`
 
 	Log *string `json:"log,omitempty"` // the node's name; Offset is then the log's first offset
 	Rec bool    `json:"rec,omitempty"`
@@ -54,7 +55,7 @@ func (h *History) Write(w io.Writer) error {
 			Op: e.Op.String(), Outcome: e.Outcome.String(), Linear: e.Linear, By: e.Conn, Stream: e.Stream,
 			Start: e.Start, End: e.End, Asked: e.Asked, Offset: e.Offset, Lowest: e.Lowest, Next: e.Next,
 			Sum: e.Sum, Time: e.Time, Key: e.Key, Topic: e.Topic, Batch: e.Batch, Conditional: e.Conditional,
-			Consumer: e.Consumer, Queue: e.Queue,
+			Consumer: e.Consumer, Queue: e.Queue, Job: e.Job,
 		}
 		if e.End == Forever {
 			l.End = 0
@@ -113,6 +114,9 @@ func (h *History) add(l line) error {
 		if l.By < 0 || int(l.By) >= len(h.Conns) || l.Stream < 0 {
 			return fmt.Errorf("invalid connection %d or stream %d", l.By, l.Stream)
 		}
+		if l.Queue && l.Job == nil {
+			l.Job = &Job{}
+		}
 		if l.End == 0 {
 			l.End = Forever
 		}
@@ -120,7 +124,7 @@ func (h *History) add(l line) error {
 			Op: Op(op), Outcome: Outcome(outcome), Linear: l.Linear, Conn: l.By, Stream: l.Stream,
 			Start: l.Start, End: l.End, Asked: l.Asked, Offset: l.Offset, Lowest: l.Lowest, Next: l.Next,
 			Sum: l.Sum, Time: l.Time, Key: l.Key, Topic: l.Topic, Batch: l.Batch, Conditional: l.Conditional,
-			Consumer: l.Consumer, Queue: l.Queue,
+			Consumer: l.Consumer, Queue: l.Queue, Job: l.Job,
 		})
 	}
 	return nil

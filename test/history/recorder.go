@@ -94,6 +94,14 @@ func (c *Conn) begin(e Event) int {
 	return len(c.events) - 1
 }
 
+// add records an event that is over.
+func (c *Conn) add(e Event) {
+	e.Conn = c.index
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.events = append(c.events, e)
+}
+
 // end sets the end time of event i, and calls the given function to fill in the answer.
 func (c *Conn) end(i int, at int64, fill func(*Event)) {
 	c.mu.Lock()
@@ -106,7 +114,7 @@ func (c *Conn) end(i int, at int64, fill func(*Event)) {
 // Invoke makes and records one unary call.
 func (c *Conn) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
 	call := func() error { return c.cc.Invoke(ctx, method, args, reply, opts...) }
-	if req, ok := args.(*logv1.ProduceBatchRequest); ok {
+	if req, ok := args.(batchRequest); ok {
 		return c.invokeBatch(ctx, req, reply.(*logv1.ProduceBatchResponse), call)
 	}
 	e, ok := c.r.requestEvent(args)
@@ -181,7 +189,7 @@ func (s *consumeStream) RecvMsg(m any) error {
 	at := s.c.r.now()
 	if s.open == noEvent {
 		if resp, ok := m.(*logv1.ConsumeResponse); ok && err == nil {
-			s.c.recordTake(s.began, s.stream, resp.GetDone(), resp.GetRecord())
+			s.c.recordTake(s.began, s.stream, resp.GetDone(), resp.GetRecord(), nil)
 		}
 		return err
 	}
@@ -190,11 +198,9 @@ func (s *consumeStream) RecvMsg(m any) error {
 		return err
 	}
 	if resp, ok := m.(*logv1.ConsumeResponse); ok {
-		e := Event{Op: Deliver, Outcome: OK, Conn: s.c.index, Stream: s.stream, Start: at, End: at, Topic: s.topic}
+		e := Event{Op: Deliver, Outcome: OK, Stream: s.stream, Start: at, End: at, Topic: s.topic}
 		e.setRecord(resp.GetRecord())
-		s.c.mu.Lock()
-		s.c.events = append(s.c.events, e)
-		s.c.mu.Unlock()
+		s.c.add(e)
 	}
 	return nil
 }
@@ -256,7 +262,7 @@ func (e *Event) setError(err error) {
 	retry := apierr.RetryOf(info.Reason)
 	switch {
 	case e.Op == Produce && (retry == apierr.RetryElsewhere || retry == apierr.RetryLater || info.Reason == apierr.ReasonInvalid || info.Reason == apierr.ReasonRequestIDReused ||
-		info.Reason == apierr.ReasonConflict || info.Reason == apierr.ReasonTopicNotFound || info.Reason == apierr.ReasonTopicLimit ||
+		info.Reason == apierr.ReasonConflict || info.Reason == apierr.ReasonTopicNotFound || info.Reason == apierr.ReasonTopicLimit || info.Reason == apierr.ReasonConsumerLimit ||
 		info.Reason == apierr.ReasonAlreadyDone || info.Reason == apierr.ReasonCursorMoved || info.Reason == apierr.ReasonQueueNotFound ||
 		info.Reason == "" && (info.Code == codes.PermissionDenied || info.Code == codes.Unauthenticated)):
 		e.Outcome = Refused

@@ -57,8 +57,14 @@ func (r *Recorder) requestEvent(request any) (e Event, ok bool) {
 	return e, true
 }
 
-// invokeBatch runs call(), which makes a ProduceBatch call, and records one Produce event for each record.
-func (c *Conn) invokeBatch(ctx context.Context, req *logv1.ProduceBatchRequest, resp *logv1.ProduceBatchResponse, call func() error) error {
+// batchRequest is the request of ProduceBatch or Schedule.
+type batchRequest interface {
+	GetParts() []*logv1.TopicRecords
+	GetDone() string
+}
+
+// invokeBatch runs call(), which sends req, and records one Produce event for each record.
+func (c *Conn) invokeBatch(ctx context.Context, req batchRequest, resp *logv1.ProduceBatchResponse, call func() error) error {
 	number := c.r.batches.Add(1)
 	parts := make([][]int, len(req.GetParts()))
 	for p, part := range req.GetParts() {
@@ -66,7 +72,9 @@ func (c *Conn) invokeBatch(ctx context.Context, req *logv1.ProduceBatchRequest, 
 			e := produceEvent(rec)
 			e.Topic, e.Batch, e.Key = c.r.topic(part.GetTopic()), number, c.key(ctx)
 			e.Conditional, e.Asked = n == 0 && part.ExpectedOffset != nil, part.GetExpectedOffset()
-			parts[p] = append(parts[p], c.begin(e))
+			i := c.begin(e)
+			c.end(i, Forever, func(e *Event) { e.Job = c.r.scheduleOf(req, e.Start) })
+			parts[p] = append(parts[p], i)
 		}
 	}
 	ended := c.beginFinish(number, req.GetDone())

@@ -36,9 +36,14 @@ func (p *script) Invoke(_ context.Context, _ string, _, reply any, _ ...grpc.Cal
 }
 
 func (p *script) client(session string, answer any) logv1.TopicsClient {
+	return logv1.NewTopicsClient(p.conn(session, answer))
+}
+
+// conn returns the connection for a call that comes a second after the last one.
+func (p *script) conn(session string, answer any) *history.Conn {
 	time.Sleep(time.Second)
 	p.answer = answer
-	return logv1.NewTopicsClient(p.Conn(p, history.Caller{Name: session, Session: session}))
+	return p.Conn(p, history.Caller{Name: session, Session: session})
 }
 
 func letters(s string) (records []*logv1.Record) {
