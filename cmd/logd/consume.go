@@ -15,6 +15,7 @@ import (
 	"github.com/logd-io/logd/internal/cli/consume"
 	"github.com/logd-io/logd/internal/syntax"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/record"
 )
 
@@ -50,13 +51,17 @@ consume -topic orders -format json -values json
 consume -topic orders -template '{{.Offset}}\t{{.Key}}\t{{.Value}}'
 consume -topic orders -cursor billing
 consume -topic orders -cursor billing -exclusive -f
+consume -topic orders -cursor billing -exclusive -f -take-over-after 5m
 consume -linearizable -from 4711`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			connect := cli.ConnectFlags(fs, env, cli.Sidecar)
 			topic := topicFlag(fs, "`topic` to read"+defaultTopicUsage)
 			getRange, getStyle := rangeFlags(fs), styleFlags(fs, env)
 			cursor := fs.String("cursor", "", "`name` of the cursor of -topic to read from and to commit. A new one begins at the lowest offset")
-			exclusive := fs.Bool("exclusive", false, "with -cursor: wait until no other exclusive consumer reads the cursor")
+			var owner client.FollowOptions
+			fs.BoolVar(&owner.Exclusive, "exclusive", false, "with -cursor: wait until no other exclusive consumer reads the cursor")
+			fs.BoolVar(&owner.TakeOver, "take-over", false, "with -exclusive: replace the cursor's owner at once")
+			syntax.DurationVar(fs, &owner.TakeOverAfter, "take-over-after", 0, "with -exclusive: replace the owner once records have waited this `duration` without a commit. Default: never")
 			return func(ctx context.Context, _ []string) error {
 				hasCursor := cli.IsSet(fs, "cursor")
 				o, rangeErr := getRange()
@@ -64,8 +69,12 @@ consume -linearizable -from 4711`,
 				switch err := cmp.Or(rangeErr, styleErr, cli.Excludes(fs, "cursor", rangeOnlyFlags...)); {
 				case hasCursor && (fs.Lookup("from").Value.String() != "" || o.Linearizable):
 					return cli.Usagef("-cursor takes neither -from nor -linearizable; 'logd cursor rewind' moves a cursor")
-				case *exclusive && !hasCursor:
+				case owner.Exclusive && !hasCursor:
 					return cli.Usagef("-exclusive needs -cursor")
+				case (owner.TakeOver || owner.TakeOverAfter != 0) && !owner.Exclusive:
+					return cli.Usagef("-take-over and -take-over-after need -exclusive")
+				case cli.IsSet(fs, "take-over-after") && owner.TakeOverAfter < record.MinTakeOverAfter:
+					return cli.Usagef("-take-over-after must be at least %v, not %v; -take-over replaces the owner at once", record.MinTakeOverAfter, owner.TakeOverAfter)
 				case err != nil:
 					return err
 				}
@@ -83,7 +92,7 @@ consume -linearizable -from 4711`,
 					return err
 				}
 				return consume.Cursor(ctx, connect, consume.CursorOptions{
-					Consumer: name, Follow: o.Follow, Exclusive: *exclusive, Limit: o.Limit, Out: env.Stdout, Line: line, Warnf: warnf(env),
+					Consumer: name, Follow: o.Follow, Ownership: owner, Limit: o.Limit, Out: env.Stdout, Line: line, Warnf: warnf(env),
 				})
 			}
 		},

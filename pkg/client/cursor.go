@@ -36,7 +36,8 @@ func (c *Cursor) Next(ctx context.Context, done string, wait time.Duration) (*lo
 }
 
 // Commit moves the cursor past the record that came with the token done, and returns when that is durable. It retries
-// the call after transient errors until ctx ends. After a rewind or a change of owner it fails with CURSOR_MOVED.
+// the call after transient errors until ctx ends. After a rewind or a change of owner it fails with CURSOR_MOVED,
+// and also if the record was lost because disks were restored.
 func (c *Cursor) Commit(ctx context.Context, done string) error {
 	_, err := retry(ctx, canRetryCall, func(ctx context.Context) (*logv1.CommitResponse, error) {
 		return c.client.topics.Commit(ctx, &logv1.CommitRequest{Topic: c.topic, Cursor: c.name, Done: done})
@@ -148,6 +149,13 @@ type FollowOptions struct {
 	// Exclusive waits until no other exclusive stream owns the cursor. A stream that loses the cursor
 	// waits again, and its commits fail with CURSOR_MOVED.
 	Exclusive bool
+	// TakeOver replaces the owner at once. It needs Exclusive, and applies only once: after losing the cursor,
+	// Follow waits like any standby.
+	TakeOver bool
+	// TakeOverAfter replaces a hung owner, once records have waited this long without any commit. It needs
+	// Exclusive, and is at least a second. If it is shorter than the time between a healthy owner's commits,
+	// consumers keep replacing each other. The default, 0, waits until the owner's stream ends.
+	TakeOverAfter time.Duration
 }
 
 // Follow is like Each, but it reads a stream, which is faster, and commits nothing. The caller passes a
@@ -163,7 +171,7 @@ func (c *Cursor) Follow(ctx context.Context, opt FollowOptions, fn func(*logv1.C
 	for {
 		var fnErr error // the error of fn
 		err := c.stream(ctx, done, opt, func(res *logv1.ConsumeResponse) error {
-			done = res.GetDone()
+			done, opt.TakeOver = res.GetDone(), false
 			backoff.Reset()
 			if skipped += res.GetSkipped(); res.GetRecord() != nil {
 				res.Skipped, skipped = skipped, 0
@@ -176,7 +184,7 @@ func (c *Cursor) Follow(ctx context.Context, opt FollowOptions, fn func(*logv1.C
 			if err := c.checkExists(ctx); err != nil {
 				return err
 			}
-			done = ""
+			done, opt.TakeOver = "", false
 		case fnErr != nil, !retryPredicate(done != "")(err):
 			return cmp.Or(fnErr, ctx.Err(), err)
 		}
@@ -190,7 +198,9 @@ func (c *Cursor) Follow(ctx context.Context, opt FollowOptions, fn func(*logv1.C
 func (c *Cursor) stream(ctx context.Context, done string, opt FollowOptions, fn func(*logv1.ConsumeResponse) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stream, err := c.client.topics.ConsumeStream(ctx, &logv1.TopicConsumeRequest{Topic: c.topic, Cursor: c.name, Done: done, Exclusive: opt.Exclusive})
+	stream, err := c.client.topics.ConsumeStream(ctx, &logv1.TopicConsumeRequest{
+		Topic: c.topic, Cursor: c.name, Done: done, Exclusive: opt.Exclusive, TakeOver: opt.TakeOver, TakeOverAfterMs: millis(opt.TakeOverAfter),
+	})
 	for err == nil {
 		var res *logv1.ConsumeResponse
 		if res, err = stream.Recv(); errors.Is(err, io.EOF) {

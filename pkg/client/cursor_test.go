@@ -90,3 +90,24 @@ func TestEachPausesBeforeItRepeatsARecordAfterARewind(t *testing.T) {
 		require.Positive(s, handled[1].Sub(handled[0]))
 	})
 }
+
+func TestFollowTakesOverAtOnceOnlyOnce(t *testing.T) {
+	for _, replies := range [][2]any{
+		{withDone("1"), errUnavailable},
+		{apierr.CursorMoved{}, &logv1.ListCursorsResponse{Cursors: []*logv1.Cursor{{}}}},
+	} {
+		withFixture(t, func(s *fixture) {
+			opt := client.FollowOptions{Exclusive: true, TakeOver: true, TakeOverAfter: time.Minute}
+			go func() {
+				s.ended <- s.client.Topic("t").Cursor("c").Follow(s.ctx, opt, func(*logv1.ConsumeResponse) error { return nil })
+			}()
+			s.answer(errUnavailable)
+			require.True(s, s.answer(replies[0]).(*logv1.TopicConsumeRequest).GetTakeOver())
+			s.answer(replies[1])
+			again := s.answer(apierr.PermissionDenied{}).(*logv1.TopicConsumeRequest)
+			require.False(s, again.GetTakeOver())
+			require.EqualValues(s, 60_000, again.GetTakeOverAfterMs())
+			require.Error(s, <-s.ended)
+		})
+	}
+}

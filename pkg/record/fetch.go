@@ -26,8 +26,7 @@ const (
 var ErrMalformedFetch = errors.New("malformed response from a node")
 
 // FetchResponse encodes a node.v1.FetchResponse, in pieces. The records are not copied:
-// they are pieces of their own. If cluster is not empty, the response has what a backup
-// needs: the cluster's uuid, and the timestamps of the batches.
+// they are pieces of their own. cluster is the cluster's uuid for a backup, and otherwise empty.
 func FetchResponse(batches []Batch, next Position, lowest Offset, cluster string) [][]byte {
 	return fetchResponse(batches, next, fetchLowest, uint64(lowest), cluster)
 }
@@ -41,15 +40,14 @@ func TopicFetchResponse(batches []Batch, next Position, topicID uint64, cluster 
 // fetchResponse encodes a FetchResponse with one extra varint field: the lowest offset or the topic's id.
 func fetchResponse(batches []Batch, next Position, field protowire.Number, value uint64, cluster string) [][]byte {
 	out := make([][]byte, 0, 2*len(batches)+1)
+	var scratch [64]byte
 	for _, b := range batches {
-		inner := protowire.AppendTag(nil, batchFirst, protowire.VarintType)
+		inner := protowire.AppendTag(scratch[:0], batchFirst, protowire.VarintType)
 		inner = protowire.AppendVarint(inner, uint64(b.First))
 		inner = protowire.AppendTag(inner, batchCount, protowire.VarintType)
 		inner = protowire.AppendVarint(inner, uint64(b.Count))
-		if cluster != "" {
-			inner = protowire.AppendTag(inner, batchTimestamp, protowire.VarintType)
-			inner = protowire.AppendVarint(inner, uint64(b.Timestamp))
-		}
+		inner = protowire.AppendTag(inner, batchTimestamp, protowire.VarintType)
+		inner = protowire.AppendVarint(inner, uint64(b.Timestamp))
 		if uint64(b.Position) != uint64(b.First) {
 			inner = protowire.AppendTag(inner, batchPosition, protowire.VarintType)
 			inner = protowire.AppendVarint(inner, uint64(b.Position))

@@ -1,9 +1,15 @@
 package record
 
-import "time"
+import (
+	"fmt"
+	"time"
+)
 
 // MaxWait is the longest time that a call waits for a record.
 const MaxWait = 5 * time.Minute
+
+// MinTakeOverAfter is the least time that a standby gives the owner of a cursor for a commit.
+const MinTakeOverAfter = time.Second
 
 // ReadRequest is a log.v1.TopicConsumeRequest. It is an interface because this package may not import pkg/api.
 type ReadRequest interface {
@@ -13,12 +19,18 @@ type ReadRequest interface {
 	GetDone() string
 	GetWaitMs() uint32
 	GetExclusive() bool
+	GetTakeOver() bool
+	GetTakeOverAfterMs() uint32
 }
 
 // CheckCursorFields returns an *InvalidError if req has a field that is not allowed with a cursor, without a cursor, or
 // in its kind of call. stream is true if req is for ConsumeStream.
 func CheckCursorFields(req ReadRequest, stream bool) error {
-	switch {
+	switch after := time.Duration(req.GetTakeOverAfterMs()) * time.Millisecond; {
+	case (req.GetTakeOver() || after != 0) && !req.GetExclusive():
+		return &InvalidError{"exclusive", "must be set with take_over and take_over_after_ms"}
+	case after != 0 && after < MinTakeOverAfter:
+		return &InvalidError{"take_over_after_ms", fmt.Sprintf("must be at least %s, not %s", MinTakeOverAfter, after)}
 	case req.GetCursor() == "":
 		if req.GetDone() != "" || req.GetWaitMs() != 0 || req.GetExclusive() {
 			return &InvalidError{"cursor", "done, wait_ms and exclusive need a cursor"}

@@ -85,6 +85,7 @@ func TestInvalidCursorFieldsAreRefused(t *testing.T) {
 		{Cursor: "c", Offset: 1}: "offset", {Cursor: "c", TopicId: 1}: "topic_id", {Cursor: "c", Done: "x"}: "done",
 		{Cursor: "c", WaitMs: math.MaxUint32}: "wait_ms",
 		{Cursor: "a b"}:                       "cursor", {Done: "x"}: "cursor", {WaitMs: 1}: "cursor", {Exclusive: true}: "cursor",
+		{Cursor: "c", TakeOver: true}: "exclusive", {TakeOverAfterMs: 1000}: "exclusive", {Cursor: "c", Exclusive: true, TakeOverAfterMs: 999}: "take_over_after_ms",
 	} {
 		req.Topic = "default"
 		requireField(t, field, call(r.alice.Consume(r.ctx, req)).err)
@@ -121,6 +122,47 @@ func TestAStreamTakesOverWhenTheHoldBeforeItEnds(t *testing.T) {
 	require.EqualValues(t, 3, r.cursor().Next)
 	r.rewind(0).ok(t)
 	require.Equal(t, billingMoved, call(stream.Recv()).refusal(t))
+}
+
+func TestAStreamIssuesTheTokensOfSingleReads(t *testing.T) {
+	r := startTopics(t, onlyOrders)
+	r.fill("orders", "a")
+	stream := call(r.alice.ConsumeStream(r.ctx, billing(""))).ok(t)
+	hold := call(r.proxy().HoldCursor(r.ctx, &nodev1.HoldCursorRequest{Topic: "orders", Cursor: "billing"})).ok(t)
+	held := call(hold.Recv()).ok(t)
+	require.False(t, held.RecordChecks)
+	plain := call(stream.Recv()).ok(t).Done
+	require.Equal(t, held.Epoch, call(record.ParseToken("", plain)).ok(t).Epoch)
+
+	require.NoError(t, r.real.Upgrade(r.ctx))
+	r.commit(plain).ok(t)
+	require.True(t, call(hold.Recv()).ok(t).RecordChecks)
+	r.fill("orders", "b")
+	r.fill("orders", "c")
+	for range 2 {
+		done := call(stream.Recv()).ok(t).Done
+		require.Equal(t, call(r.alice.Consume(r.ctx, billing(""))).ok(t).Done, done)
+		require.NotEqual(t, held.Epoch, call(record.ParseToken("", done)).ok(t).Epoch)
+		r.commit(done).ok(t)
+	}
+}
+
+func TestAStreamReplacesAnOwner(t *testing.T) {
+	r := startTopics(t, onlyOrders)
+	r.fill("orders", "a")
+	open := func(req *logv1.TopicConsumeRequest) (logv1.Topics_ConsumeStreamClient, string) {
+		req.Topic, req.Cursor, req.Exclusive = "orders", "billing", true
+		stream := call(r.alice.ConsumeStream(r.ctx, req)).ok(t)
+		return stream, call(stream.Recv()).ok(t).Done
+	}
+	owner, done := open(&logv1.TopicConsumeRequest{})
+	for _, req := range []*logv1.TopicConsumeRequest{{TakeOver: true}, {TakeOverAfterMs: 1000}} {
+		next, nextDone := open(req)
+		require.Equal(t, billingMoved, call(owner.Recv()).refusal(t))
+		require.Equal(t, billingMoved, r.commit(done).refusal(t))
+		owner, done = next, nextDone
+	}
+	r.commit(done).ok(t)
 }
 
 func TestACursorReportsRecordsDeletedByRetention(t *testing.T) {

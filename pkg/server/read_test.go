@@ -337,7 +337,7 @@ func TestOffsetsAtATime(t *testing.T) {
 	}
 }
 
-// Only a stream for a backup has the batches' timestamps and the cluster's id.
+// Only a stream for a backup has the cluster's id.
 func TestFetchStreamForBackup(t *testing.T) {
 	r := start(t)
 	r.mu.Lock()
@@ -361,7 +361,7 @@ func TestFetchStreamForBackup(t *testing.T) {
 
 	resp = first(&nodev1.FetchRequest{})
 	require.Empty(t, resp.GetClusterId())
-	require.Zero(t, resp.GetBatches()[0].GetTimestamp())
+	require.EqualValues(t, 77, resp.GetBatches()[0].GetTimestamp(), "proxies need it for record checks")
 
 	r.updateView(func(v *replica.View) { v.ClusterID = "" })
 	s, err := admin.FetchStream(ctxOf(t), &nodev1.FetchRequest{ForBackup: true})

@@ -8,6 +8,7 @@ import (
 	"io"
 	"math"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -21,8 +22,8 @@ import (
 // CursorOptions says which cursor to read, and where its records go.
 type CursorOptions struct {
 	Consumer  record.Consumer
-	Follow    bool      // wait for new records at the end of the topic
-	Exclusive bool      // wait until no other exclusive consumer reads the cursor
+	Follow    bool // wait for new records at the end of the topic
+	Ownership client.FollowOptions
 	Limit     uint64    // the most records to write; 0: no limit
 	Out       io.Writer // a file is synced before each commit
 	Line      func(*logv1.Record) ([]byte, error)
@@ -43,6 +44,8 @@ type cursorPrinter struct {
 	out        *output
 	committed  string // the token of the last commit
 	isMoved    bool   // the last commit failed with CURSOR_MOVED
+
+	refused atomic.Pointer[string] // the token of such a commit, until the stream has noticed it
 
 	writeMu   sync.Mutex
 	printed   uint64 // guarded by writeMu
@@ -94,7 +97,10 @@ func (p *cursorPrinter) stream(ctx context.Context) error {
 	printCtx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	reader.Go(func() {
-		stop(p.cursor.Follow(streamCtx, client.FollowOptions{Exclusive: p.Exclusive}, func(res *logv1.ConsumeResponse) error {
+		stop(p.cursor.Follow(streamCtx, p.Ownership, func(res *logv1.ConsumeResponse) error {
+			if p.isFenced(res.GetDone()) {
+				return apierr.CursorMoved{Topic: p.Consumer.Topic, Cursor: p.Consumer.Name} // Follow opens a new stream
+			}
 			if err := p.print(printCtx, res); err != nil {
 				stop(err)
 				<-streamCtx.Done()
@@ -110,6 +116,18 @@ func (p *cursorPrinter) stream(ctx context.Context) error {
 		return cmp.Or(err, cause)
 	}
 	return err
+}
+
+// isFenced reports, once, that a commit for the stream of this token was refused. The stream's own error comes only after
+// the records in its buffers, which a new owner is printing too.
+func (p *cursorPrinter) isFenced(done string) bool {
+	refused := p.refused.Swap(nil)
+	if refused == nil {
+		return false
+	}
+	old, oldErr := record.ParseToken("done", *refused)
+	current, err := record.ParseToken("done", done)
+	return oldErr == nil && err == nil && record.IsSameConsumer(old.Epoch, current.Epoch)
 }
 
 // errEnd ends the reading after the last record to print.
@@ -251,6 +269,9 @@ func (p *cursorPrinter) commit(ctx context.Context, done string) error {
 	isMoved := apierr.ReasonOf(err) == apierr.ReasonCursorMoved
 	if err != nil && !isMoved {
 		return fmt.Errorf("the last records may be redelivered, since their commit failed: %w", err)
+	}
+	if isMoved {
+		p.refused.Store(&done)
 	}
 	if isMoved && !p.isMoved {
 		p.Warnf("the last records are not committed: %s was rewound, deleted or taken over", p.Consumer)

@@ -19,7 +19,7 @@ func (svc *Service) holdFor(req *logv1.TopicConsumeRequest) *hold {
 	}
 	return &hold{
 		relay: svc.relay, name: record.Consumer{Topic: req.GetTopic(), Name: req.GetCursor()},
-		doneToken: req.GetDone(), exclusive: req.GetExclusive(), grantChanged: make(chan struct{}, 1),
+		asked: req, grantChanged: make(chan struct{}, 1),
 	}
 }
 
@@ -72,6 +72,9 @@ func (t *tail) deliverWithDone(ctx context.Context, msgs burst.Messages) error {
 // of skipped records. It resets that number.
 func (t *tail) takeDone() mem.Buffer {
 	done := t.hold.mark(t.cursor + 1)
+	if t.appended != 0 && t.hold.granted.Load().hasChecks {
+		done.Epoch ^= record.CheckOf(t.appended)
+	}
 	fields := record.AppendDone(make([]byte, 0, 64), &done, t.skipped)
 	t.skipped = 0
 	return mem.SliceBuffer(fields)

@@ -32,7 +32,7 @@ type cursorStream struct {
 func (w *topicFixture) follow(topic string, exclusive bool) *cursorStream {
 	ctx, cancel := context.WithCancel(w.ctx)
 	s := &cursorStream{topicFixture: w, topic: topic, responses: make(chan *logv1.ConsumeResponse, 100), end: make(chan error, 1), leave: cancel}
-	stream, err := w.p.Topics.ConsumeStream(ctx, &logv1.TopicConsumeRequest{Topic: topic, Cursor: "c", Done: "sent", Exclusive: exclusive})
+	stream, err := w.p.Topics.ConsumeStream(ctx, &logv1.TopicConsumeRequest{Topic: topic, Cursor: "c", Done: "sent", Exclusive: exclusive, TakeOver: exclusive})
 	require.NoError(w.t, err)
 	go func() {
 		for {
@@ -109,6 +109,7 @@ func TestExclusiveStreamDeliversOnlyWithItsHold(t *testing.T) {
 		w.CreateTopic("t")
 		s := w.follow("t", true)
 		hold := s.grant(w.a, 0, 0)
+		require.True(t, s.lastRequest.TakeOver)
 		pauses := func() {
 			synctest.Wait()
 			w.FillTopic("t", 1)
@@ -119,6 +120,7 @@ func TestExclusiveStreamDeliversOnlyWithItsHold(t *testing.T) {
 			pauses()
 			hold = s.grant(w.a, 0, 0)
 			require.True(t, s.lastRequest.Exclusive)
+			require.False(t, s.lastRequest.TakeOver, "the owner keeps its epoch")
 			s.expect(0, i)
 		}
 		w.Lead("") // the HoldCursor call looks open, but the proxy may be cut off from the leader
@@ -131,6 +133,21 @@ func TestExclusiveStreamDeliversOnlyWithItsHold(t *testing.T) {
 		w.b.Next(&s.lastRequest).End(apierr.CursorMoved{Topic: "t", Cursor: "c"})
 		forwardtest.RequireReason(t, apierr.ReasonCursorMoved, <-s.end)
 		require.Empty(t, s.responses)
+	})
+}
+
+func TestTokensHaveRecordChecksOnceTheLeaderAsks(t *testing.T) {
+	withTopics(t, nil, func(t *testing.T, w *topicFixture) {
+		w.CreateTopic("t")
+		s := w.follow("t", false)
+		require.NoError(t, s.grant(w.a, 0, 0).SendMsg(&nodev1.HoldCursorResponse{RecordChecks: true}))
+		synctest.Wait()
+		for _, check := range []uint64{0, record.CheckOf(1), record.CheckOf(2)} { // the first batch has no append time
+			w.FillTopic("t", 1)
+			done, err := record.ParseToken("done", (<-s.responses).Done)
+			require.NoError(t, err)
+			require.Equal(t, 7^check, done.Epoch)
+		}
 	})
 }
 

@@ -191,7 +191,7 @@ func (p *fetch) publishBatch(ctx context.Context, b record.Batch, first bool) er
 			return fmt.Errorf("%w: %w", apierr.ResumeFailed{Offset: uint64(p.nextOffset)}, err)
 		}
 		rest = after
-		c.servedBy, c.endPosition = p.servedBy, b.PositionOf(c.offsetAfter())
+		c.servedBy, c.endPosition, c.appended = p.servedBy, b.PositionOf(c.offsetAfter()), b.Timestamp
 		p.publish(c)
 		p.nextOffset = c.offsetAfter()
 		p.lastMinPosition = c.endPosition // a node has delivered these records, so the position exists

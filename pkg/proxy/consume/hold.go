@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/logd-io/logd/internal/wait"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/proxy/leader"
@@ -19,10 +20,9 @@ import (
 // hold is a tail's right to deliver the records of a named cursor. The leader grants it, and a goroutine requests it
 // again from each new leader.
 type hold struct {
-	relay     *relay.Relay
-	name      record.Consumer
-	doneToken string // the done token, as the client sent it
-	exclusive bool
+	relay *relay.Relay
+	name  record.Consumer
+	asked *logv1.TopicConsumeRequest // the client's request
 
 	start        *nodev1.HoldCursorResponse // the first answer; set before the first grant
 	granted      atomic.Pointer[grant]      // the newest
@@ -31,8 +31,9 @@ type hold struct {
 
 // grant is an open HoldCursor stream that a leader has answered.
 type grant struct {
-	node    string
-	callCtx context.Context //nolint:containedctx // ends with the call
+	node      string
+	callCtx   context.Context //nolint:containedctx // ends with the call
+	hasChecks bool            // tokens carry record checks
 }
 
 // keep blocks until ctx ends or a leader refuses the hold, and returns the error for the client.
@@ -50,10 +51,13 @@ func (h *hold) keep(ctx context.Context, principal string) error {
 
 // keepAt asks one leader for the hold, blocks while that leader's stream is open, and returns the error that ends it.
 func (h *hold) keepAt(ctx context.Context, node string, conn grpc.ClientConnInterface) error {
-	req := &nodev1.HoldCursorRequest{Topic: h.name.Topic, Cursor: h.name.Name, Done: h.doneToken, Exclusive: h.exclusive}
+	req := &nodev1.HoldCursorRequest{
+		Topic: h.name.Topic, Cursor: h.name.Name, Done: h.asked.GetDone(),
+		Exclusive: h.asked.GetExclusive(), TakeOver: h.asked.GetTakeOver(), TakeOverAfterMs: h.asked.GetTakeOverAfterMs(),
+	}
 	if h.start != nil {
 		at := h.mark(record.Offset(h.start.GetOffset())) // only the mark's epoch matters: the tail tracks its own offset
-		req.Done = at.Token()
+		req.Done, req.TakeOver = at.Token(), false
 	}
 	stream, err := nodev1.NewNodeClient(conn).HoldCursor(ctx, req)
 	if err != nil {
@@ -67,12 +71,12 @@ func (h *hold) keepAt(ctx context.Context, node string, conn grpc.ClientConnInte
 		if h.start == nil {
 			h.start = resp
 		}
-		h.granted.Store(&grant{node, ctx})
+		h.granted.Store(&grant{node, ctx, resp.GetRecordChecks()})
 		wait.Wake(h.grantChanged)
 	}
 }
 
-// mark returns the mark that commits the records below the given offset.
+// mark returns the mark that commits the records below the given offset, without a record check.
 func (h *hold) mark(next record.Offset) record.Mark {
 	return record.Mark{Consumer: h.name, Epoch: h.start.GetEpoch(), Offset: next}
 }
@@ -82,7 +86,7 @@ func (h *hold) mark(next record.Offset) record.Mark {
 func (h *hold) await(ctx context.Context) error {
 	for ctx.Err() == nil {
 		g, table := h.granted.Load(), h.relay.Tables.Load()
-		if g != nil && (!h.exclusive || g.callCtx.Err() == nil && table.Leader != nil && table.Leader.ID() == g.node) {
+		if g != nil && (!h.asked.GetExclusive() || g.callCtx.Err() == nil && table.Leader != nil && table.Leader.ID() == g.node) {
 			return nil
 		}
 		select {

@@ -34,8 +34,9 @@ type tail struct {
 	seenPosition  record.Position // the position after the last record that was delivered
 	needsOwnFeed  bool            // the tail must not join an existing feed; cleared when a record is delivered
 
-	hold    *hold  // nil unless the client names a cursor
-	skipped uint64 // with a hold: the unread records that retention dropped just before the next record
+	hold     *hold  // nil unless the client names a cursor
+	skipped  uint64 // with a hold: the unread records that retention dropped just before the next record
+	appended int64  // as in the chunk that is being delivered
 }
 
 // ConsumeStream answers Log.ConsumeStream.
@@ -100,7 +101,7 @@ func (t *tail) run(ctx context.Context, svc *Service, key hubKey) error {
 		if err := t.beginAtHold(ctx, cancel, &key); err != nil {
 			return t.clientError(ctx, err)
 		}
-		if t.hold.exclusive { // a standby takes over only when this stream ends
+		if t.hold.asked.GetExclusive() { // a standby may be waiting for this stream to end
 			defer netlimit.Watch(ctx)()
 		}
 	} else if key.topic.isNamed() && key.topic.id == 0 {
@@ -133,7 +134,7 @@ func (t *tail) run(ctx context.Context, svc *Service, key hubKey) error {
 	}
 }
 
-// noteSource notes the node and the position of c, whose records the client gets next.
+// noteSource notes the node, the position and the append time of c, whose records the client gets next.
 func (t *tail) noteSource(c *chunk) {
 	if c.servedBy != t.servedBy {
 		t.servedBy = c.servedBy
@@ -142,7 +143,7 @@ func (t *tail) noteSource(c *chunk) {
 	// The session advances before the records are sent: as soon as the client has one, it may
 	// read through any connection.
 	t.session.Advance(c.endPosition)
-	t.seenPosition = c.endPosition
+	t.seenPosition, t.appended = c.endPosition, c.appended
 }
 
 // deliver sends msgs, which begin at the cursor, and frees them.

@@ -1,7 +1,6 @@
 package httpdoor
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -92,14 +91,12 @@ func (x *exchange) sendBatch(ctx context.Context, first *logv1.ConsumeResponse, 
 	page, done := recordPage{x: x, form: form}, first.GetDone()
 	page.text.WriteString(`{"records":[`)
 	if first.GetRecord() != nil {
-		after, err := record.ParseToken("done", done)
-		if err := cmp.Or(err, page.add(ctx, first.GetRecord())); err != nil {
+		if err := page.add(ctx, first.GetRecord()); err != nil {
 			return err
 		}
 		if n > 1 {
-			_ = x.extendBatch(ctx, &page, &after, n-1) // a shorter batch is valid, and the next call meets an error that lasts
+			done, _ = x.extendBatch(ctx, &page, first, n-1) // a shorter batch is valid, and the next call meets an error that lasts
 		}
-		done = after.Token()
 	}
 	page.joinLines()
 	fmt.Fprintf(&page.text, `],"done":%q`, done) // a token is plain ASCII
@@ -110,26 +107,31 @@ func (x *exchange) sendBatch(ctx context.Context, first *logv1.ConsumeResponse, 
 	return x.send("application/json", page.text.Bytes())
 }
 
-// extendBatch adds up to n existing records that follow the token, and moves the token past them. It uses a stream,
-// since another Consume would commit records that the client has not seen.
-func (x *exchange) extendBatch(ctx context.Context, page *recordPage, after *record.Mark, n uint64) error {
+var doneField = new(logv1.ConsumeResponse).ProtoReflect().Descriptor().Fields().ByName("done").Number()
+
+// extendBatch adds up to n existing records that follow the first one. It returns the token of the page's last record, also
+// with an error. It uses a stream, since another Consume would commit records that the client has not seen.
+func (x *exchange) extendBatch(ctx context.Context, page *recordPage, first *logv1.ConsumeResponse, n uint64) (string, error) {
+	next, done := first.GetRecord().GetOffset()+1, []byte(first.GetDone())
 	topic, err := topicSource{x}.Offsets(ctx, nil)
-	if err != nil || topic.GetNext() <= uint64(after.Offset) {
-		return err
+	if err != nil || topic.GetNext() <= next {
+		return first.GetDone(), err
 	}
-	req := &logv1.TopicConsumeRequest{Topic: x.topic, Cursor: x.name(), Done: after.Token()}
-	return x.readExisting(ctx, req, min(n, topic.GetNext()-uint64(after.Offset)), func(response []byte) error {
+	req := &logv1.TopicConsumeRequest{Topic: x.topic, Cursor: x.name(), Done: first.GetDone()}
+	err = x.readExisting(ctx, req, min(n, topic.GetNext()-next), func(response, cursorFields []byte) error {
 		return x.withRecord(ctx, response, func(r *logv1.Record) error {
-			if r.GetOffset() != uint64(after.Offset) { // the next call reports what retention has skipped
+			if r.GetOffset() != next { // the next call reports what retention has skipped
 				return scan.ErrStop
 			}
 			if err := page.add(ctx, r); err != nil {
 				return err
 			}
-			after.Offset++
+			_, token, _ := cutField(cursorFields, doneField)
+			next, done = next+1, append(done[:0], token...)
 			return nil
 		})
 	})
+	return string(done), err
 }
 
 func (x *exchange) commit(ctx context.Context) error {

@@ -31,7 +31,7 @@ func (x topicSource) Probe(ctx context.Context, topicID, offset uint64) error {
 func (x topicSource) Stream(ctx context.Context, s scan.Span, each func(response []byte) error) error {
 	var stopped error
 	read := func() error {
-		return x.readExisting(ctx, &logv1.TopicConsumeRequest{Topic: x.topic, TopicId: s.TopicID, Offset: s.First}, s.Len(), func(response []byte) error {
+		return x.readExisting(ctx, &logv1.TopicConsumeRequest{Topic: x.topic, TopicId: s.TopicID, Offset: s.First}, s.Len(), func(response, _ []byte) error {
 			if stopped = each(response); stopped != nil {
 				return scan.ErrStop // so that it is not retried
 			}
@@ -53,14 +53,18 @@ func (x *exchange) locate(ctx context.Context, q scan.Query) (scan.Span, error) 
 }
 
 // follow passes each encoded ConsumeResponse of a stream to the callback, until that fails or returns scan.ErrStop.
-// It calls flush, which may be nil, before it waits for more.
-func (x *exchange) follow(ctx context.Context, req *logv1.TopicConsumeRequest, flush func() error, each func([]byte) error) error {
+// A cursor's done and skipped come separately. It calls flush, which may be nil, before it waits for more.
+func (x *exchange) follow(ctx context.Context, req *logv1.TopicConsumeRequest, flush func() error, each func(response, cursorFields []byte) error) error {
 	encoded, err := proto.Marshal(req)
 	if err != nil {
 		return err
 	}
 	_, err = x.stream(ctx, logv1.Topics_ConsumeStream_FullMethodName, encoded, inproc.Sink{Flush: flush, Message: func(message mem.BufferSlice) error {
-		err := each(message[0].ReadOnlyData()) // a second buffer has only the fields of a cursor
+		var cursorFields []byte
+		if len(message) > 1 {
+			cursorFields = message[1].ReadOnlyData()
+		}
+		err := each(message[0].ReadOnlyData(), cursorFields)
 		if errors.Is(err, scan.ErrStop) {
 			return inproc.ErrEnough
 		}
@@ -70,7 +74,7 @@ func (x *exchange) follow(ctx context.Context, req *logv1.TopicConsumeRequest, f
 }
 
 // readExisting is like follow, for n records that exist. It fails if they stall, or if the proxy drains.
-func (x *exchange) readExisting(ctx context.Context, req *logv1.TopicConsumeRequest, n uint64, each func([]byte) error) error {
+func (x *exchange) readExisting(ctx context.Context, req *logv1.TopicConsumeRequest, n uint64, each func(response, cursorFields []byte) error) error {
 	if n == 0 {
 		return nil
 	}
@@ -78,10 +82,10 @@ func (x *exchange) readExisting(ctx context.Context, req *logv1.TopicConsumeRequ
 	defer cancel(nil)
 	stalled := time.AfterFunc(x.door.timeout, func() { cancel(apierr.NotRead{Why: "no node sent the records in time"}) })
 	defer stalled.Stop()
-	return x.follow(ctx, req, nil, func(response []byte) error {
+	return x.follow(ctx, req, nil, func(response, cursorFields []byte) error {
 		stalled.Stop() // a busy client is not a stalled node
 		defer stalled.Reset(x.door.timeout)
-		err := each(response)
+		err := each(response, cursorFields)
 		if n--; n == 0 && err == nil {
 			return scan.ErrStop
 		}

@@ -157,7 +157,7 @@ func (t *liveTail) deliver(ctx context.Context) error {
 func (t *liveTail) sendRecords(ctx context.Context) error {
 	for {
 		req := &logv1.TopicConsumeRequest{Topic: t.topic, TopicId: t.sel.TopicID, Offset: t.sel.From.Offset}
-		err := t.follow(ctx, req, t.out.flush, func(response []byte) error { return t.sendRecord(ctx, response) })
+		err := t.follow(ctx, req, t.out.flush, func(response, _ []byte) error { return t.sendRecord(ctx, response) })
 		info, _ := apierr.From(err)
 		if info.Reason != apierr.ReasonOverloaded || info.Metadata[apierr.KeyLimit] == "" {
 			return err

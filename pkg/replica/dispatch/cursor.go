@@ -2,6 +2,7 @@ package dispatch
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -30,7 +31,7 @@ type cursor struct {
 type Step struct {
 	Found    bool
 	Record   []byte      // as stored; its offset is Done.Offset-1
-	Done     record.Mark // for the next call
+	Done     record.Mark // for the next call, with its record check
 	Skipped  uint64      // records that retention deleted before they were read
 	Position record.Position
 }
@@ -79,8 +80,8 @@ func (d *Dispatcher) Next(ctx context.Context, caller Caller, name record.Consum
 	}
 }
 
-// resume parses and validates the done token, and returns its mark. If the token is empty, it returns a mark at the
-// cursor's committed offset, and creates the cursor if need be.
+// resume parses and validates the done token, and returns its mark without the record check. If the token is empty, it
+// returns a mark at the cursor's committed offset, and creates the cursor if need be.
 func (t *term) resume(ctx context.Context, caller Caller, name record.Consumer, done string) (record.Mark, error) {
 	if done == "" {
 		r, err := t.ensure(ctx, caller, name)
@@ -94,6 +95,9 @@ func (t *term) resume(ctx context.Context, caller Caller, name record.Consumer, 
 		return at, err
 	}
 	r, err := t.lookup(name)
+	if err == nil {
+		err = t.resolveIn(&r, &at)
+	}
 	if v := r.Consumer.Judge(&at, r.Topic.Next); err == nil && v != machine.AlreadyDone {
 		err = refusal(name, v)
 	}
@@ -125,11 +129,39 @@ func (t *term) step(r catalog.ConsumerView, s *Step) error {
 		}
 		if err == nil {
 			s.Found, s.Record = true, bytes.Clone(rec.data)
-			s.Done.Offset++
+			s.Done.Epoch, s.Done.Offset = tokenEpoch(&r, rec.appended), s.Done.Offset+1
 		}
 		return err
 	}
-	return nil
+	if s.Done.Offset == 0 || !hasChecks(r.Format) {
+		return nil
+	}
+	appended, err := t.appendTime(r.Topic, s.Done.Offset-1)
+	s.Done.Epoch = tokenEpoch(&r, appended)
+	return err
+}
+
+// hasChecks reports whether tokens carry record checks. In earlier formats the next leader may not know them.
+func hasChecks(format int) bool { return format >= entry.FormatTables }
+
+// tokenEpoch returns the epoch for the token of a record with that append time.
+func tokenEpoch(r *catalog.ConsumerView, appended int64) uint64 {
+	if hasChecks(r.Format) {
+		return r.Consumer.Epoch ^ record.CheckOf(appended)
+	}
+	return r.Consumer.Epoch
+}
+
+// appendTime returns when a record was appended, or 0 if it is deleted and the index has forgotten it.
+func (t *term) appendTime(topic catalog.Topic, offset record.Offset) (int64, error) {
+	_, appended, err := t.topics.Locate(topic, offset)
+	if err == nil {
+		return appended, nil
+	}
+	if lowest, lowestErr := t.topics.Lowest(topic); offset >= lowest {
+		return 0, cmp.Or(lowestErr, err)
+	}
+	return 0, nil
 }
 
 // lostToRetention returns the topic's lowest offset if err reports that retention has removed the record to read.
@@ -183,6 +215,9 @@ func (t *term) flush() {
 // Commit advances the cursor to the offset in the done token, and returns when that is durable.
 func (d *Dispatcher) Commit(ctx context.Context, name record.Consumer, done string) error {
 	marks, err := d.parse(ctx, name, "done", done)
+	if err == nil {
+		err = d.Resolve(&marks[0])
+	}
 	if err != nil {
 		return err
 	}

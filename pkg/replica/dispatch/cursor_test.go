@@ -1,6 +1,7 @@
 package dispatch_test
 
 import (
+	"context"
 	"testing"
 	"time"
 
@@ -117,7 +118,7 @@ func TestACursorNeverPassesTheEndOfItsTopic(t *testing.T) {
 		l.fill(1)
 		forged, err := record.ParseToken("done", l.next("", 0))
 		require.NoError(t, err)
-		forged.Offset++
+		forged.Epoch, forged.Offset = l.state(billing).Epoch, 2
 		l.requireRefused(machine.NotDelivered, l.nextErr(forged.Token()))
 		l.requireRefused(machine.NotDelivered, l.d.Commit(l.ctx, billing, forged.Token()))
 		require.ErrorAs(t, l.change(billing, dispatch.Change{Op: entry.Rewind, Offset: &forged.Offset}), new(*commitlog.OutOfRangeError))
@@ -209,5 +210,180 @@ func TestAStandbyDoesNotCreateADeletedCursorAgain(t *testing.T) {
 		require.NoError(t, l.change(billing, dispatch.Change{Op: entry.Remove}))
 		l.requireRefused(machine.Moved, <-standby)
 		require.Nil(t, l.state(billing))
+	})
+}
+
+// emptyStep returns the token of a read that finds no record.
+func (l *leader) emptyStep(done string) string {
+	l.t.Helper()
+	s, err := l.d.Next(l.ctx, alice, billing, done, time.Second)
+	require.NoError(l.t, err)
+	require.False(l.t, s.Found)
+	return s.Done.Token()
+}
+
+func (l *leader) plainToken(offset record.Offset) string {
+	return (&record.Mark{Consumer: billing, Epoch: l.state(billing).Epoch, Offset: offset}).Token()
+}
+
+func TestACursorsTokenFitsOnlyItsRecord(t *testing.T) {
+	var kept, lost string
+	inFormat(t, entry.FormatTables, func(t *testing.T, l *leader) {
+		l.fill(1)
+		kept = l.next("", 0)
+		l.fill(1)
+		lost = l.next(kept, 1)
+		require.Equal(t, lost, l.emptyStep(lost))
+		require.Equal(t, lost, l.emptyStep(""))
+	})
+	inFormat(t, entry.FormatTables, func(t *testing.T, l *leader) { // the same log, up to the first record
+		l.fill(1)
+		require.Equal(t, kept, l.next("", 0))
+		for range 2 { // beyond the end, and then for another record
+			l.requireRefused(machine.Moved, l.nextErr(lost))
+			l.requireRefused(machine.Moved, l.d.Commit(l.ctx, billing, lost))
+			_, err := l.d.Hold(l.ctx, alice, billing, lost, false)
+			l.requireRefused(machine.Moved, err)
+			advance(time.Second)
+			l.fill(1)
+		}
+		require.Zero(t, l.state(billing).Next)
+		l.next(kept, 1)
+		require.NoError(t, l.d.Commit(l.ctx, billing, l.plainToken(2)), "as from a released proxy")
+	})
+}
+
+func TestACursorsTokenOutlivesItsRecord(t *testing.T) {
+	withLeader(t, func(t *testing.T, l *leader) {
+		done := l.emptyStep("")
+		require.Equal(t, l.plainToken(0), done)
+		l.fill(2)
+		done = l.next(done, 0)
+		l.apply(entry.SetLowest(2))
+		done = l.emptyStep(done)
+		require.NoError(t, l.d.Commit(l.ctx, billing, done))
+		l.fill(1)
+		l.next(done, 2)
+	})
+}
+
+func TestCursorTokensArePlainUntilFormat3(t *testing.T) {
+	inFormat(t, entry.FormatTopics, func(t *testing.T, l *leader) {
+		l.fill(1)
+		h := l.holdExclusive("")
+		checked := start(func() error { return h.AwaitChecks(l.ctx) })
+		done := l.plainToken(1)
+		require.Equal(t, done, l.next("", 0))
+		require.Equal(t, done, l.emptyStep(done))
+		require.False(t, h.HasChecks())
+		require.Empty(t, checked)
+
+		require.NoError(t, l.Upgrade(l.ctx))
+		l.fill(1)
+		done = l.next(done, 1)
+		require.NotEqual(t, l.plainToken(2), done)
+		require.NoError(t, l.d.Commit(l.ctx, billing, done))
+		require.NoError(t, <-checked)
+		require.Equal(t, h.At.Epoch, l.holdExclusive(done).At.Epoch, "the owner returns")
+	})
+}
+
+// lateApplier has a committed record that it applies only when a call waits for it.
+type lateApplier struct{ *leader }
+
+func (l lateApplier) ReadIndex(context.Context) (record.Position, error) {
+	l.fill(1)
+	return 0, nil
+}
+
+func TestAFollowerMayDeliverBeforeTheLeaderApplies(t *testing.T) {
+	inFormat(t, entry.FormatTables, func(t *testing.T, l *leader) {
+		done := l.holdExclusive("").At
+		done.Epoch, done.Offset = done.Epoch^record.CheckOf(time.Now().UnixNano()), 1
+		d := dispatch.New(lateApplier{l}, l.topics)
+		d.Lead(l.term)
+		require.NoError(t, d.Commit(l.ctx, billing, done.Token()))
+	})
+}
+
+// standBy starts n standbys, and returns their holds as they get them.
+func (l *leader) standBy(n int, patience time.Duration) <-chan *dispatch.Hold {
+	holds := make(chan *dispatch.Hold, n)
+	for range n {
+		go func() {
+			if h, err := l.d.TakeOver(l.ctx, alice, billing, "", patience); err == nil {
+				holds <- h
+			}
+		}()
+	}
+	advance(0)
+	return holds
+}
+
+func TestAStandbyReplacesOnlyAHungOwner(t *testing.T) {
+	withLeader(t, func(t *testing.T, l *leader) {
+		l.holdExclusive("")
+		holds := l.standBy(3, time.Minute)
+		advance(time.Hour)
+		require.Empty(t, holds, "the owner is idle")
+		l.fill(2)
+		l.apply(entry.SetLowest(2))
+		advance(time.Hour)
+		require.Empty(t, holds, "retention has left nothing to commit")
+		l.fill(9)
+		for next := range record.Offset(3) {
+			advance(59 * time.Second)
+			require.NoError(t, l.d.Commit(l.ctx, billing, l.plainToken(3+next)), "the owner is slow")
+		}
+
+		advance(59 * time.Second)
+		l.fill(1) // neither a record, a repeated commit nor a new stream is progress
+		require.NoError(t, l.d.Commit(l.ctx, billing, l.plainToken(5)))
+		owner := l.holdExclusive(l.plainToken(5))
+		for range 3 {
+			late := l.plainToken(6)
+			require.Empty(t, holds)
+			advance(time.Second)
+			require.Len(t, holds, 1, "each owner gets the whole time")
+			l.requireRefused(machine.Moved, owner.Wait(l.ctx))
+			l.requireRefused(machine.Moved, l.d.Commit(l.ctx, billing, late))
+			owner.Release()
+			owner = <-holds
+			require.EqualValues(t, 5, owner.At.Offset)
+			advance(59 * time.Second)
+		}
+	})
+}
+
+func TestAFailoverDoesNotCountAgainstAnOwner(t *testing.T) {
+	withLeader(t, func(t *testing.T, l *leader) {
+		l.fill(1)
+		l.holdExclusive("")
+		l.elect()
+		holds := l.standBy(1, time.Second)
+		advance(2 * time.Second)
+		l.holdExclusive(l.plainToken(0))
+		advance(time.Second)
+		require.Empty(t, holds)
+		advance(time.Second)
+		require.Len(t, holds, 1)
+	})
+}
+
+func TestATakeOverAtOnceFencesAnIdleOwner(t *testing.T) {
+	withLeader(t, func(t *testing.T, l *leader) {
+		owner, began := l.holdExclusive(""), time.Now()
+		patient := l.standBy(1, time.Minute)
+		for _, done := range []string{owner.At.Token(), ""} {
+			h, err := l.d.TakeOver(l.ctx, alice, billing, done, 0)
+			require.NoError(t, err)
+			l.requireRefused(machine.Moved, owner.Wait(l.ctx))
+			l.requireRefused(machine.Moved, l.d.Commit(l.ctx, billing, owner.At.Token()))
+			owner.Release()
+			owner = h
+		}
+		require.Zero(t, time.Since(began))
+		advance(time.Hour)
+		require.Empty(t, patient)
 	})
 }

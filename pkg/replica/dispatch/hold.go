@@ -19,10 +19,13 @@ const (
 	termGrace  = 3 * time.Second
 )
 
+// forever is the patience of a standby that never replaces an owner.
+const forever time.Duration = -1
+
 // Hold is the right of a stream to deliver the records of a cursor.
 type Hold struct {
 	Topic   catalog.Topic
-	At      record.Mark // its Offset is that of the first record to deliver
+	At      record.Mark // its Offset is that of the first record to deliver; it has no record check
 	Skipped uint64      // records before At that retention deleted before they were read
 
 	term   *term
@@ -37,6 +40,20 @@ type Hold struct {
 // An exclusive stream waits until the cursor has no owner, and takes it over in a new epoch. A stream whose done token
 // has that epoch is the returning owner, and replaces its earlier Hold at once.
 func (d *Dispatcher) Hold(ctx context.Context, caller Caller, name record.Consumer, done string, exclusive bool) (*Hold, error) {
+	if exclusive {
+		return d.TakeOver(ctx, caller, name, done, forever)
+	}
+	return d.hold(ctx, caller, name, done, nil)
+}
+
+// TakeOver is an exclusive Hold that also replaces an owner, once records have waited for the given time without a
+// commit. With a patience of 0 it replaces any owner at once.
+func (d *Dispatcher) TakeOver(ctx context.Context, caller Caller, name record.Consumer, done string, patience time.Duration) (*Hold, error) {
+	return d.hold(ctx, caller, name, done, &standby{patience: patience})
+}
+
+// hold is exclusive if s is not nil.
+func (d *Dispatcher) hold(ctx context.Context, caller Caller, name record.Consumer, done string, s *standby) (*Hold, error) {
 	t, err := d.confirmLeadership(ctx, name)
 	if err != nil {
 		return nil, err
@@ -45,8 +62,8 @@ func (d *Dispatcher) Hold(ctx context.Context, caller Caller, name record.Consum
 	if h.leave, err = t.addWaiter(caller); err != nil {
 		return nil, err
 	}
-	if h.At, err = t.resume(ctx, caller, name, done); err == nil && exclusive {
-		err = h.acquire(ctx, caller, done != "")
+	if h.At, err = t.resume(ctx, caller, name, done); err == nil && s != nil {
+		err = h.acquire(ctx, caller, s, done != "")
 	}
 	if err == nil {
 		err = h.seekStart()
@@ -58,8 +75,39 @@ func (d *Dispatcher) Hold(ctx context.Context, caller Caller, name record.Consum
 	return h, nil
 }
 
+// standby watches the progress of a cursor's owner. It counts only time that it has watched, so neither an old backlog
+// nor a time without a leader counts against the owner.
+type standby struct {
+	patience time.Duration
+	epoch    uint64
+	next     record.Offset
+	since    time.Time // from when records have waited at that epoch and offset; zero: none wait
+}
+
+// watch returns when the owner is to be replaced, or zero, and the events that may change that.
+func (s *standby) watch(t *term, r *catalog.ConsumerView) (deadline time.Time, changed, grew <-chan struct{}) {
+	switch s.patience {
+	case forever:
+		return time.Time{}, r.Moved, nil
+	case 0:
+		return time.Now(), r.Moved, nil
+	}
+	c := r.Consumer
+	if lag, _ := t.topics.Lag(c, time.Now()); lag.Records == 0 { // an owner cannot commit deleted or unreadable records
+		s.since = time.Time{}
+		return time.Time{}, r.Changed, r.Grew
+	}
+	if s.since.IsZero() || s.epoch != c.Epoch || s.next != c.Next {
+		s.epoch, s.next, s.since = c.Epoch, c.Next, time.Now()
+		if back := t.began.Add(termGrace); c.Term < t.number && s.since.Before(back) {
+			s.since = back
+		}
+	}
+	return s.since.Add(s.patience), r.Changed, nil
+}
+
 // acquire blocks until h owns its cursor. isResuming is true if h.At comes from the caller.
-func (h *Hold) acquire(ctx context.Context, caller Caller, isResuming bool) error {
+func (h *Hold) acquire(ctx context.Context, caller Caller, s *standby, isResuming bool) error {
 	t, name := h.term, h.At.Consumer
 	for {
 		r, err := t.lookup(name)
@@ -69,9 +117,10 @@ func (h *Hold) acquire(ctx context.Context, caller Caller, isResuming bool) erro
 		if r.Consumer == nil || isResuming && r.Consumer.Epoch != h.At.Epoch {
 			return refusal(name, machine.Moved)
 		}
-		isReturningOwner := isResuming && r.Consumer.Term != 0
-		if free, at := h.claim(r.Consumer, isReturningOwner); h.cursor == nil {
-			if err := t.await(ctx, at, free, r.Moved); err != nil {
+		isReturningOwner := isResuming && r.Consumer.Term != 0 && s.patience != 0
+		deadline, changed, grew := s.watch(t, &r)
+		if free, at := h.claim(r.Consumer, isReturningOwner, deadline); h.cursor == nil {
+			if err := t.await(ctx, at, free, changed, grew); err != nil {
 				return err
 			}
 			continue
@@ -89,8 +138,9 @@ func (h *Hold) acquire(ctx context.Context, caller Caller, isResuming bool) erro
 	}
 }
 
-// claim makes h the owner of c, or returns the event or the time at which to try again.
-func (h *Hold) claim(c *machine.Consumer, isReturningOwner bool) (free <-chan struct{}, at time.Time) {
+// claim makes h the owner of c, or returns the event or the time at which to try again. From the deadline on, unless
+// it is zero, h replaces the owner of c's epoch.
+func (h *Hold) claim(c *machine.Consumer, isReturningOwner bool, deadline time.Time) (free <-chan struct{}, at time.Time) {
 	t := h.term
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -98,12 +148,15 @@ func (h *Hold) claim(c *machine.Consumer, isReturningOwner bool) (free <-chan st
 	if at = cur.releasedAt.Add(ownerGrace); cur.releasedAt.IsZero() && c.Term < t.number {
 		at = t.began.Add(termGrace)
 	}
+	isDue := !deadline.IsZero() && !time.Now().Before(deadline)
 	switch {
-	case cur.owner != nil && isReturningOwner && cur.epoch == c.Epoch:
+	case cur.owner != nil && (isReturningOwner || isDue) && cur.epoch == c.Epoch:
 		close(cur.owner.lost)
+	case cur.owner != nil && isDue: // another standby was first, and is committing its epoch
+		return cur.owner.lost, time.Now().Add(ownerGrace)
 	case cur.owner != nil:
-		return cur.owner.lost, time.Time{}
-	case !isReturningOwner && c.Term != 0 && time.Now().Before(at):
+		return cur.owner.lost, deadline
+	case !isReturningOwner && !isDue && c.Term != 0 && time.Now().Before(at):
 		return nil, at
 	}
 	cur.owner, cur.epoch, h.cursor = h, 0, cur
@@ -125,6 +178,22 @@ func (h *Hold) seekStart() error {
 	h.Topic, h.At.Offset = r.Topic, max(next, lowest)
 	h.Skipped = uint64(h.At.Offset - next)
 	return err
+}
+
+// HasChecks reports whether the stream's tokens carry record checks by now. See record.CheckOf.
+func (h *Hold) HasChecks() bool { return hasChecks(h.term.topics.Format()) }
+
+// AwaitChecks blocks until HasChecks is true. It notices a new format at the cursor's next commit.
+func (h *Hold) AwaitChecks(ctx context.Context) error {
+	for {
+		r, err := h.term.lookupInEpoch(h.At.Consumer, h.At.Epoch)
+		if err != nil || hasChecks(r.Format) {
+			return err
+		}
+		if err := h.term.await(ctx, time.Time{}, r.Changed); err != nil {
+			return err
+		}
+	}
 }
 
 // Wait blocks until the stream must end, and returns the reason.

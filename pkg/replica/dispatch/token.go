@@ -3,6 +3,7 @@ package dispatch
 import (
 	"cmp"
 	"context"
+	"time"
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
@@ -34,11 +35,24 @@ func (d *Dispatcher) parse(ctx context.Context, name record.Consumer, field stri
 	return nil, refusal(name, machine.Moved)
 }
 
+// catchUpTimeout is how long Resolve waits for the leader to apply the committed entries.
+const catchUpTimeout = 2 * time.Second
+
 // Resolve removes the record check from a client's mark, if it fits the record that is now at its offset. Any other check stays,
 // so the state machine finds a wrong epoch. See record.CheckOf.
+//
+// It waits only for a cursor's token beyond the topic's end: a follower may deliver a record before the leader has applied it.
 func (d *Dispatcher) Resolve(m *record.Mark) error {
 	isCurrent := d.current.Load() != nil
 	view, _ := d.topics.Consumer(m.Consumer)
+	if c := view.Consumer; !m.Queue && c != nil && c.Epoch != m.Epoch && m.Offset > view.Topic.Next {
+		ctx, cancel := context.WithTimeout(context.Background(), catchUpTimeout)
+		defer cancel()
+		if _, err := d.raft.ReadIndex(ctx); err != nil {
+			return d.raft.Refusal()
+		}
+		view, _ = d.topics.Consumer(m.Consumer)
+	}
 	err := d.resolveIn(&view, m)
 	if err != nil || !isCurrent && (view.Consumer == nil || view.Consumer.Epoch != m.Epoch) {
 		return d.raft.Refusal() // a new leader has yet to apply the record

@@ -285,9 +285,16 @@ type TopicConsumeRequest struct {
 	WaitMs uint32 `protobuf:"varint,7,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
 	// ConsumeStream only: wait until no other exclusive stream owns the cursor, and take it
 	// over. The former owner gets CURSOR_MOVED from then on.
-	Exclusive     bool `protobuf:"varint,8,opt,name=exclusive,proto3" json:"exclusive,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Exclusive bool `protobuf:"varint,8,opt,name=exclusive,proto3" json:"exclusive,omitempty"`
+	// With exclusive: replace the owner at once. Do not set it again after CURSOR_MOVED, or two
+	// consumers keep replacing each other.
+	TakeOver bool `protobuf:"varint,9,opt,name=take_over,json=takeOver,proto3" json:"take_over,omitempty"`
+	// With exclusive: replace the owner once records have waited this long without any commit.
+	// It is at least 1,000, and must exceed the longest time between a healthy owner's commits.
+	// 0: wait until the owner's stream ends.
+	TakeOverAfterMs uint32 `protobuf:"varint,10,opt,name=take_over_after_ms,json=takeOverAfterMs,proto3" json:"take_over_after_ms,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *TopicConsumeRequest) Reset() {
@@ -374,6 +381,20 @@ func (x *TopicConsumeRequest) GetExclusive() bool {
 		return x.Exclusive
 	}
 	return false
+}
+
+func (x *TopicConsumeRequest) GetTakeOver() bool {
+	if x != nil {
+		return x.TakeOver
+	}
+	return false
+}
+
+func (x *TopicConsumeRequest) GetTakeOverAfterMs() uint32 {
+	if x != nil {
+		return x.TakeOverAfterMs
+	}
+	return 0
 }
 
 type TopicOffsetsRequest struct {
@@ -951,7 +972,7 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\x0fexpected_offset\x18\x03 \x01(\x04H\x00R\x0eexpectedOffset\x88\x01\x01B\x12\n" +
 	"\x10_expected_offset\"0\n" +
 	"\x14ProduceBatchResponse\x12\x18\n" +
-	"\aoffsets\x18\x01 \x03(\x04R\aoffsets\"\xe5\x01\n" +
+	"\aoffsets\x18\x01 \x03(\x04R\aoffsets\"\xaf\x02\n" +
 	"\x13TopicConsumeRequest\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\"\n" +
 	"\flinearizable\x18\x02 \x01(\bR\flinearizable\x12\x14\n" +
@@ -960,7 +981,10 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\x06cursor\x18\x05 \x01(\tR\x06cursor\x12\x12\n" +
 	"\x04done\x18\x06 \x01(\tR\x04done\x12\x17\n" +
 	"\await_ms\x18\a \x01(\rR\x06waitMs\x12\x1c\n" +
-	"\texclusive\x18\b \x01(\bR\texclusive\"M\n" +
+	"\texclusive\x18\b \x01(\bR\texclusive\x12\x1b\n" +
+	"\ttake_over\x18\t \x01(\bR\btakeOver\x12+\n" +
+	"\x12take_over_after_ms\x18\n" +
+	" \x01(\rR\x0ftakeOverAfterMs\"M\n" +
 	"\x13TopicOffsetsRequest\x12\x17\n" +
 	"\x04time\x18\x01 \x01(\x03H\x00R\x04time\x88\x01\x01\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topicB\a\n" +

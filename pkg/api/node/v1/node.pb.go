@@ -529,13 +529,15 @@ func (x *FinishAnswer) GetStatus() []byte {
 
 // HoldCursorRequest has the fields of log.v1.TopicConsumeRequest.
 type HoldCursorRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
-	Cursor        string                 `protobuf:"bytes,2,opt,name=cursor,proto3" json:"cursor,omitempty"`
-	Done          string                 `protobuf:"bytes,3,opt,name=done,proto3" json:"done,omitempty"`
-	Exclusive     bool                   `protobuf:"varint,4,opt,name=exclusive,proto3" json:"exclusive,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Topic           string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Cursor          string                 `protobuf:"bytes,2,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	Done            string                 `protobuf:"bytes,3,opt,name=done,proto3" json:"done,omitempty"`
+	Exclusive       bool                   `protobuf:"varint,4,opt,name=exclusive,proto3" json:"exclusive,omitempty"`
+	TakeOver        bool                   `protobuf:"varint,5,opt,name=take_over,json=takeOver,proto3" json:"take_over,omitempty"`
+	TakeOverAfterMs uint32                 `protobuf:"varint,6,opt,name=take_over_after_ms,json=takeOverAfterMs,proto3" json:"take_over_after_ms,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *HoldCursorRequest) Reset() {
@@ -596,6 +598,20 @@ func (x *HoldCursorRequest) GetExclusive() bool {
 	return false
 }
 
+func (x *HoldCursorRequest) GetTakeOver() bool {
+	if x != nil {
+		return x.TakeOver
+	}
+	return false
+}
+
+func (x *HoldCursorRequest) GetTakeOverAfterMs() uint32 {
+	if x != nil {
+		return x.TakeOverAfterMs
+	}
+	return 0
+}
+
 type HoldCursorResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	TopicId uint64                 `protobuf:"varint,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
@@ -604,7 +620,9 @@ type HoldCursorResponse struct {
 	Offset  uint64 `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"`
 	Skipped uint64 `protobuf:"varint,4,opt,name=skipped,proto3" json:"skipped,omitempty"`
 	// The position up to which the leader's log is readable.
-	Position      uint64 `protobuf:"varint,5,opt,name=position,proto3" json:"position,omitempty"`
+	Position uint64 `protobuf:"varint,5,opt,name=position,proto3" json:"position,omitempty"`
+	// Tokens carry record checks, from format 3 on. If that changes, the response comes again.
+	RecordChecks  bool `protobuf:"varint,6,opt,name=record_checks,json=recordChecks,proto3" json:"record_checks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -672,6 +690,13 @@ func (x *HoldCursorResponse) GetPosition() uint64 {
 		return x.Position
 	}
 	return 0
+}
+
+func (x *HoldCursorResponse) GetRecordChecks() bool {
+	if x != nil {
+		return x.RecordChecks
+	}
+	return false
 }
 
 type AppendResponse struct {
@@ -976,7 +1001,7 @@ type Batch struct {
 	// count times {uvarint length, log.v1.Record message without offset}.
 	Records []byte `protobuf:"bytes,3,opt,name=records,proto3" json:"records,omitempty"`
 	// When the leader accepted the batch, in Unix nanoseconds. Retention and GetOffsets use
-	// this time. Only for a backup.
+	// this time. Nodes that predate format 3 send it only for a backup.
 	Timestamp int64 `protobuf:"varint,4,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
 	// The position of the first record. Unset: it equals first_offset.
 	Position      *uint64 `protobuf:"varint,5,opt,name=position,proto3,oneof" json:"position,omitempty"`
@@ -4027,18 +4052,21 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\bposition\x18\x02 \x01(\x04R\bposition\"B\n" +
 	"\fFinishAnswer\x12\x1a\n" +
 	"\bresponse\x18\x01 \x01(\fR\bresponse\x12\x16\n" +
-	"\x06status\x18\x02 \x01(\fR\x06status\"s\n" +
+	"\x06status\x18\x02 \x01(\fR\x06status\"\xbd\x01\n" +
 	"\x11HoldCursorRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\tR\x06cursor\x12\x12\n" +
 	"\x04done\x18\x03 \x01(\tR\x04done\x12\x1c\n" +
-	"\texclusive\x18\x04 \x01(\bR\texclusive\"\x93\x01\n" +
+	"\texclusive\x18\x04 \x01(\bR\texclusive\x12\x1b\n" +
+	"\ttake_over\x18\x05 \x01(\bR\btakeOver\x12+\n" +
+	"\x12take_over_after_ms\x18\x06 \x01(\rR\x0ftakeOverAfterMs\"\xb8\x01\n" +
 	"\x12HoldCursorResponse\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x16\n" +
 	"\x06offset\x18\x03 \x01(\x04R\x06offset\x12\x18\n" +
 	"\askipped\x18\x04 \x01(\x04R\askipped\x12\x1a\n" +
-	"\bposition\x18\x05 \x01(\x04R\bposition\"\xd5\x01\n" +
+	"\bposition\x18\x05 \x01(\x04R\bposition\x12#\n" +
+	"\rrecord_checks\x18\x06 \x01(\bR\frecordChecks\"\xd5\x01\n" +
 	"\x0eAppendResponse\x12%\n" +
 	"\x0efirst_sequence\x18\x01 \x01(\x04R\rfirstSequence\x12!\n" +
 	"\ffirst_offset\x18\x02 \x01(\x04R\vfirstOffset\x12\x14\n" +

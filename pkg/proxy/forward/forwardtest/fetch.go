@@ -110,6 +110,7 @@ func (v view) batch(first, maxRecords uint64) *nodev1.Batch {
 	defer v.c.Mu.Unlock()
 	b := &nodev1.Batch{FirstOffset: first}
 	at := v.c.positionOf(v.topic, first)
+	b.Timestamp = int64(first) // the batch at offset 0 has none, as if it came from a released node
 	if v.positions && at != first {
 		b.Position = &at
 	}

@@ -104,19 +104,33 @@ type holdRequest interface {
 	cursorRequest
 	GetDone() string
 	GetExclusive() bool
+	GetTakeOver() bool
+	GetTakeOverAfterMs() uint32
+}
+
+// hold blocks until the stream may deliver.
+func (s *Service) hold(ctx context.Context, by call.Caller, req holdRequest) (*dispatch.Hold, error) {
+	d, name := s.Replica.Consumers(), cursorOf(req)
+	caller := dispatchCaller(by, name)
+	switch {
+	case req.GetTakeOver():
+		return d.TakeOver(ctx, caller, name, req.GetDone(), 0)
+	case req.GetTakeOverAfterMs() != 0:
+		return d.TakeOver(ctx, caller, name, req.GetDone(), call.Millis(req.GetTakeOverAfterMs()))
+	}
+	return d.Hold(ctx, caller, name, req.GetDone(), req.GetExclusive())
 }
 
 // withCursorHold takes hold of a cursor and runs the callback as a reading stream (see call.Supervisor.ServeRead). When
 // the hold ends, the callback's context is cancelled and the cursor is released at once, even if the callback is stuck
 // in a send.
 func (s *Service) withCursorHold(stream grpc.ServerStream, req holdRequest, work func(context.Context, *call.Sender, *dispatch.Hold) error) error {
-	name := cursorOf(req)
-	by, err := s.permitCursorRead(stream.Context(), name, req.GetDone())
+	by, err := s.permitCursorRead(stream.Context(), cursorOf(req), req.GetDone())
 	if err != nil {
 		return err
 	}
 	return s.Streams.ServeRead(by.WrapStream(stream), func(ctx context.Context, snd *call.Sender) error {
-		hold, err := s.Replica.Consumers().Hold(ctx, dispatchCaller(by, name), name, req.GetDone(), req.GetExclusive())
+		hold, err := s.hold(ctx, by, req)
 		if err != nil {
 			return err
 		}
@@ -138,9 +152,17 @@ func (s *Service) HoldCursor(stream grpc.ServerStream) error {
 		return err
 	}
 	return s.withCursorHold(stream, &req, func(ctx context.Context, snd *call.Sender, h *dispatch.Hold) error {
-		err := snd.Send(&nodev1.HoldCursorResponse{
-			TopicId: h.Topic.ID, Epoch: h.At.Epoch, Offset: uint64(h.At.Offset), Skipped: h.Skipped, Position: uint64(h.Topic.Position),
-		})
+		grant := func(hasChecks bool) error {
+			return snd.Send(&nodev1.HoldCursorResponse{
+				TopicId: h.Topic.ID, Epoch: h.At.Epoch, Offset: uint64(h.At.Offset), Skipped: h.Skipped, Position: uint64(h.Topic.Position),
+				RecordChecks: hasChecks,
+			})
+		}
+		hasChecks := h.HasChecks()
+		err := grant(hasChecks)
+		if err == nil && !hasChecks && h.AwaitChecks(ctx) == nil { // its errors end the hold, and so ctx
+			err = grant(true)
+		}
 		if err == nil {
 			<-ctx.Done()
 		}

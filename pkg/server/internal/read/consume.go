@@ -119,6 +119,12 @@ func (s *Service) SendHeld(ctx context.Context, snd *call.Sender, h *dispatch.Ho
 		done.Offset = offset + 1
 		return record.AppendDone(record.AppendConsumeResponse(to, rec, offset), &done, skipped)
 	}}
+	hasChecks := false
+	respond.beginBatch = func(appended int64) {
+		if hasChecks = hasChecks || h.HasChecks(); hasChecks {
+			done.Epoch = h.At.Epoch ^ record.CheckOf(appended)
+		}
+	}
 	for err == nil && ctx.Err() == nil {
 		err = s.sendNextRecords(ctx, snd, &q, respond)
 		if e, ok := errors.AsType[*commitlog.OutOfRangeError](err); ok && uint64(q.offset) < e.Lowest {
@@ -139,6 +145,8 @@ func (s *Service) streamFrom(stream grpc.ServerStream, q readCall) error {
 type responder struct {
 	encode func(to, rec []byte, offset record.Offset) []byte // appends a response with a copy of the record
 	extra  int                                               // the most that encode adds to a plain response
+
+	beginBatch func(appended int64) // gets the append time of the records that follow; may be nil
 }
 
 // sendNextRecords waits until the record at q.offset exists and the caller's rate limit allows a read. It sends some of
@@ -176,6 +184,9 @@ func sendRecords(ctx context.Context, snd *call.Sender, batches []record.Batch, 
 		return context.Cause(ctx)
 	}
 	for _, b := range batches {
+		if respond.beginBatch != nil {
+			respond.beginBatch(b.Timestamp)
+		}
 		for off, records := b.First, b.Records; off < b.Next(); off++ {
 			rec, rest, err := record.Cut(records)
 			if err != nil {
