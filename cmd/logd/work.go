@@ -2,11 +2,12 @@ package main
 
 import (
 	"context"
+	"errors"
 	"flag"
+	"strconv"
 
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/internal/cli/worker"
-	"github.com/logd-io/logd/internal/settings/defaults"
 	"github.com/logd-io/logd/internal/syntax"
 )
 
@@ -17,8 +18,9 @@ func workCommand() cli.Command {
 		Args:     "-- <path> [argument...]",
 		Long: `Runs a command for each record of a queue, with the value on its standard input, and keeps the
 record's lease meanwhile. With exit code 0 the record is done. Otherwise it is redelivered after
--backoff, and finally becomes a dead letter with the end of the standard error as its reason.
-Delivery is at-least-once: after a crash or a failover, a record may be redelivered.
+a backoff, and finally becomes a dead letter with the end of the standard error as its reason.
+If many records fail in a row, the worker slows down and leaves the queue to other workers.
+Delivery is at-least-once: after a crash, a record may be redelivered.
 
 The command's environment has these variables, each with LOGD_RECORD_ before its name:
 
@@ -31,9 +33,11 @@ The command's environment has these variables, each with LOGD_RECORD_ before its
   OMITTED      the names of the variables that are left out, as is any over 32 KiB
 
 logd work waits for its server and its topic. -address is a proxy or any node. After a first
-SIGINT or SIGTERM it lets the running commands finish; a second one kills them.`,
+SIGINT or SIGTERM it lets the running commands finish; a second one kills them. A command that
+fails during this shutdown costs its record no attempt. On Linux, killing logd work also kills
+the process group of each running command.`,
 		Examples: `work -topic orders -queue mail -j 4 -- ./send.sh
-work -topic orders -queue thumbnails -max-time 5m -- python3 resize.py`,
+work -topic orders -queue thumbnails -max-time 5m -give-up-code 65 -- python3 resize.py`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			connect := cli.ConnectFlags(fs, env, cli.Sidecar)
 			env.Terminal = false // there is no progress line, and a warning must not erase a command's output
@@ -41,7 +45,15 @@ work -topic orders -queue thumbnails -max-time 5m -- python3 resize.py`,
 			topic := topicFlag(fs, "`topic` of the queue")
 			fs.StringVar(&o.Queue.Name, "queue", "", "`name` of the queue. A new one begins at the topic's lowest offset")
 			fs.IntVar(&o.Jobs, "j", 1, "`number` of commands that run at a time. Default: 1")
-			syntax.DurationVar(fs, &o.Backoff, "backoff", defaults.WorkBackoff, "`duration` from a record's first failure to its next attempt. It doubles, up to 10m. Default: 1s")
+			syntax.DurationVar(fs, &o.Backoff, "backoff", 0, "`duration` from a record's first failure to its next attempt. It doubles, up to 10m.\nDefault: the queue's backoff, or 1s if it has none")
+			fs.Func("give-up-code", "exit `code` that means \"do not retry\": the record becomes a dead letter at once. May be repeated", func(s string) error {
+				code, err := strconv.ParseUint(s, 10, 8)
+				if err != nil || code == 0 {
+					return errors.New("write an exit code from 1 to 255")
+				}
+				o.GiveUpCodes = append(o.GiveUpCodes, int(code))
+				return nil
+			})
 			syntax.DurationVar(fs, &o.Program.MaxTime, "max-time", 0, "`duration` after which a command is killed and its attempt has failed. Default: no limit")
 			return func(ctx context.Context, args []string) error {
 				o.Queue.Topic, o.Program.Args = *topic, args
@@ -55,6 +67,9 @@ work -topic orders -queue thumbnails -max-time 5m -- python3 resize.py`,
 				}
 				if err := checkConsumer(o.Queue); err != nil {
 					return err
+				}
+				if cli.IsSet(fs, "backoff") {
+					o.Backoff = max(o.Backoff, 1) // 0 would mean the queue's
 				}
 				return worker.Run(ctx, connect, o)
 			}

@@ -51,7 +51,7 @@ func RecordEnviron(inherited []string, queue record.Consumer, d *logv1.Delivery)
 }
 
 // prefilledStdin returns a standard input that holds the record's complete value before the command starts. This
-// matters because the command's children can outlive logd work. If logd work died while it was filling a pipe, they
+// matters because a child in another process group can outlive logd work. If logd work died while it was filling a pipe, that child
 // would mistake the truncated value for the complete one, and could use the receipt to mark the record as done.
 //
 // The input is a pipe if the value fits into one, and a file otherwise.

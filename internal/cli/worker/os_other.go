@@ -4,11 +4,11 @@ package worker
 
 import (
 	"os"
-	"syscall"
+	"os/exec"
 )
 
-// dieWithThread does nothing on this system.
-func dieWithThread(*syscall.SysProcAttr) {}
+// startTied only starts cmd. On this system, a command outlives a logd work that is killed.
+func startTied(cmd *exec.Cmd) (untie func(), _ error) { return func() {}, cmd.Start() }
 
 // growPipe does nothing on this system.
 func growPipe(_, _ int) {}

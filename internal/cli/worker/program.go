@@ -10,7 +10,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"syscall"
 	"time"
@@ -82,13 +81,27 @@ func checkScript(head []byte) error {
 
 // runError is the failure of a program that has started. Its text becomes the reason of a dead letter.
 type runError struct {
-	cause  error
+	cause  error  // an *exec.ExitError, or why the program was killed
 	stderr []byte // the last bytes of the program's standard error
 }
 
 func (e *runError) Error() string {
 	return strings.TrimSuffix(fmt.Sprintf("%v: %s", e.cause, bytes.TrimSpace(e.stderr)), ": ")
 }
+
+// exitCode returns the code as a shell reports it, which is 128+n after signal n. It returns false if run has killed the program.
+func (e *runError) exitCode() (int, bool) {
+	exit, ok := errors.AsType[*exec.ExitError](e.cause)
+	if !ok {
+		return 0, false
+	}
+	if status, ok := exit.Sys().(syscall.WaitStatus); ok && status.Signaled() {
+		return signalExitBase + int(status.Signal()), true
+	}
+	return exit.ExitCode(), true
+}
+
+const signalExitBase = 128
 
 // run runs the program once, and kills it with its children when ctx ends. Any error other than a
 // *runError means that it has not started.
@@ -109,12 +122,11 @@ func (p *Program) run(ctx context.Context, environ []string, value []byte) error
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // a group of its own does not get the terminal's Ctrl-C
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	cmd.WaitDelay = 2 * time.Second // a child in the background may keep the pipes open
-	dieWithThread(cmd.SysProcAttr)
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
-	if err := cmd.Start(); err != nil {
+	untie, err := startTied(cmd)
+	if err != nil {
 		return p.startError(err)
 	}
+	defer untie()
 	if err := cmd.Wait(); cmd.ProcessState == nil || !cmd.ProcessState.Success() {
 		return &runError{cmp.Or(context.Cause(ctx), err), stderr.tail}
 	}

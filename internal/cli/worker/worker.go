@@ -1,4 +1,4 @@
-// Package worker runs a program for each record of a queue. The exit code decides between an ack and a retry.
+// Package worker runs a program for each record of a queue. The exit code decides between an ack, a retry and a dead letter.
 package worker
 
 import (
@@ -20,16 +20,17 @@ import (
 
 // Options says which program runs for the records of which queue.
 type Options struct {
-	Queue   record.Consumer
-	Program Program
-	Environ []string      // what the program inherits
-	Jobs    int           // how many programs run at a time, 1 to MaxJobs
-	Backoff time.Duration // from a record's first failure to its next attempt
-	Warnf   func(format string, args ...any)
+	Queue       record.Consumer
+	Program     Program
+	Environ     []string      // what the program inherits
+	Jobs        int           // how many programs run at a time, 1 to MaxJobs
+	Backoff     time.Duration // from a record's first failure to its next attempt; 0: the queue's backoff
+	GiveUpCodes []int         // the exit codes that make a record a dead letter at once
+	Warnf       func(format string, args ...any)
 }
 
 const (
-	// MaxJobs is the most records that a queue can have in flight.
+	// MaxJobs is the most programs that may run at a time.
 	MaxJobs = 10000
 	// reportInterval is the time after which a lasting problem is reported again.
 	reportInterval = time.Minute
@@ -69,18 +70,21 @@ func Run(ctx context.Context, connect *cli.Connect, o Options) error {
 	runCtx, release := w.untilSecondSignal(leader)
 	defer release()
 
-	options := client.WorkOptions{Workers: o.Jobs, Backoff: max(o.Backoff, 1), OnError: w.report} // a backoff of 0 would mean the default
+	options := client.WorkOptions{Workers: o.Jobs, Backoff: o.Backoff, OnError: w.report}
 	// A command continues when its lease is lost: it may be half done, and its success still counts.
 	err = leader.Topic(w.Queue.Topic).Queue(w.Queue.Name).Work(receiveCtx, options, func(_ context.Context, d *logv1.Delivery) error {
 		err := w.handle(runCtx, receiveCtx.Done(), d)
-		if err != nil && isClosedPipe(w.Program.Stdout) {
+		if err == nil {
+			return nil
+		}
+		if isClosedPipe(w.Program.Stdout) {
 			stop(errOutputClosed) // all further records would fail too
 		}
-		return err
+		return w.judge(receiveCtx, d, err)
 	})
 	switch {
 	case runCtx.Err() != nil:
-		return errors.New("the running commands were killed; their attempts count as failed")
+		return errors.New("the running commands were killed; their records will be redelivered")
 	case !errors.Is(err, context.Canceled):
 		return err
 	case ctx.Err() == nil:
@@ -139,11 +143,8 @@ func (w *worker) handle(ctx context.Context, stopping <-chan struct{}, d *logv1.
 	defer tick.Stop()
 	for {
 		err := w.Program.run(ctx, environ, d.GetRecord().GetValue())
-		if failed, ok := errors.AsType[*runError](err); ok {
-			w.Warnf("offset %d, attempt %d: %v", d.GetRecord().GetOffset(), d.GetAttempt(), failed.cause)
+		if _, hasRun := errors.AsType[*runError](err); hasRun || err == nil {
 			return err
-		} else if err == nil {
-			return nil
 		}
 		w.report(err)
 		select {

@@ -1,0 +1,44 @@
+package worker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/wait"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/client"
+)
+
+// judge reports an error of handle, and returns the error that tells client.Queue.Work what to do with the record.
+// ctx ends when the worker begins to stop.
+func (w *worker) judge(ctx context.Context, d *logv1.Delivery, err error) error {
+	failed, hasRun := errors.AsType[*runError](err)
+	if !hasRun {
+		return client.ErrRelease
+	}
+	note := ""
+	switch code, hasExited := failed.exitCode(); {
+	case hasExited && slices.Contains(w.GiveUpCodes, code):
+		err, note = fmt.Errorf("%w: %w", client.ErrGiveUp, err), "; it is not retried (-give-up-code)"
+	case errors.Is(failed.cause, errKilled), hasExited && wait.Sleep(ctx, shutdownLag(code)) != nil:
+		err, note = client.ErrRelease, "; released, since the worker is stopping"
+	}
+	w.Warnf("offset %d, attempt %d: %v%s", d.GetRecord().GetOffset(), d.GetAttempt(), failed.cause, note)
+	return err
+}
+
+// shutdownLag returns how long after a command's exit a signal to the worker counts as the same shutdown. A service manager
+// signals the processes in any order, and a command that handles its signal may exit with any code.
+func shutdownLag(exitCode int) time.Duration {
+	switch syscall.Signal(exitCode - signalExitBase) {
+	case syscall.SIGTERM, syscall.SIGINT:
+		return 2 * time.Second
+	default:
+		return cli.DuplicateSignalWindow
+	}
+}
