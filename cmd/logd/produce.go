@@ -38,13 +38,18 @@ The command prints how many records were acknowledged. After a failure, the firs
 records are in the log, and some of the later ones may be; -skip resumes after them.
 
 With -expected-offset, the records are one atomic batch of at most 1 MiB: all are appended
-from exactly that offset on, or none is.`,
+from exactly that offset on, or none is.
+
+With -delay, the records are scheduled jobs: queues deliver them later, but cursors and plain
+readers see them at once. A duration counts from each record's append. A time without a zone is
+local. The jobs must be due within the topic's retention period.`,
 		Examples: `produce -topic orders hello "and good morning"
 produce -topic orders -record-key user-7 -header source=shop paid
 produce -topic orders -key-separator : <records.txt
 produce -topic orders -key-field customer.id -time-field created_at <orders.jsonl.gz
 produce -topic copy -input json <consumed.jsonl
 produce -topic images -file logo.png
+produce -topic reminders -delay 1d user-7
 produce -topic orders -expected-offset 42 paid shipped`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			connect := cli.ConnectFlags(fs, env, cli.Sidecar)
@@ -52,14 +57,21 @@ produce -topic orders -expected-offset 42 paid shipped`,
 			window := fs.Int("window", client.DefaultWindow, fmt.Sprintf("largest `number` of records in flight. Default: %d", client.DefaultWindow))
 			topic := topicFlag(fs, "`topic` to append to"+defaultTopicUsage)
 			expected := fs.Uint64("expected-offset", 0, "append only if the first record gets this `offset`; needs -topic. Default: any")
+			var due *client.Due
+			fs.Func("delay", "`duration` like 1h or 7d, or a time like 2006-01-02T15:04:05Z, until which queues hold the records back.\nAt most 366d; needs -topic. Default: none", func(s string) error {
+				d, err := parseDue(s)
+				due = &d
+				return err
+			})
 			input := bindProduceInput(fs, env)
 			return func(ctx context.Context, values []string) error {
 				if *window < 1 {
 					return cli.Usagef("-window %d: use at least 1", *window)
 				}
-				conditional := cli.IsSet(fs, "expected-offset")
-				if conditional && *topic == "" {
-					return cli.Usagef("-expected-offset needs -topic; the unnamed log is -topic default")
+				for _, name := range []string{"expected-offset", "delay"} {
+					if cli.IsSet(fs, name) && *topic == "" {
+						return cli.Usagef("-%s needs -topic; the unnamed log is -topic default", name)
+					}
 				}
 				if err := input.check(fs, values); err != nil {
 					return err
@@ -87,12 +99,17 @@ produce -topic orders -expected-offset 42 paid shipped`,
 				if len(values)+len(input.files) > 0 && !slices.Contains(input.files, "-") {
 					defer warnOfIgnoredInput(env, *topic, values) // by then, the writer of a pipe has had time to begin
 				}
-				if conditional {
-					at, err := produce.Batch(ctx, c, cli.Topic(c, *topic).PartAt(*expected), in, connect.Timeout)
+				target := produce.Target{Topic: *topic, Due: due, Timeout: connect.Timeout}
+				if cli.IsSet(fs, "expected-offset") {
+					target.Expected = expected
+					at, err := produce.Batch(ctx, in, target.Through(c))
 					return errors.Join(writeProduceResult(env.Stdout, *format, at), err)
 				}
-				p, err := cli.Topic(c, *topic).Producer(context.WithoutCancel(ctx), *window) // Close ends it after the last acknowledgement
-				if err != nil {
+				var p produce.Producer
+				sendCtx := context.WithoutCancel(ctx) // Close ends it after the last acknowledgement
+				if due != nil {
+					p = produce.NewBatcher(sendCtx, *window, target.Through(c))
+				} else if p, err = cli.Topic(c, *topic).Producer(sendCtx, *window); err != nil {
 					return err
 				}
 				progress := showProduceProgress(env, p)
@@ -106,6 +123,18 @@ produce -topic orders -expected-offset 42 paid shipped`,
 			}
 		},
 	}
+}
+
+func parseDue(text string) (client.Due, error) {
+	delay, at, err := syntax.ParseDue(text, time.Now())
+	due := client.After(delay)
+	if at != nil {
+		due, delay = client.At(*at), time.Until(*at)
+	}
+	if delay > record.MaxDelay {
+		err = fmt.Errorf("a job can be due at most %s ahead", syntax.Duration(record.MaxDelay))
+	}
+	return due, err
 }
 
 // produceInput holds the flags that say where records come from.
@@ -180,7 +209,7 @@ func warnOfIgnoredInput(env cli.Env, topic string, values []string) {
 	}
 }
 
-func showProduceProgress(env cli.Env, p *client.Producer) *cli.Progress {
+func showProduceProgress(env cli.Env, p produce.Producer) *cli.Progress {
 	start, stdin := time.Now(), cli.InputStream(env.Stdin)
 	return cli.ShowProgress(env, func() string {
 		at := p.Progress()

@@ -1,4 +1,4 @@
-// Package produce appends values, files, lines or JSON to a topic, as a stream or as one conditional batch.
+// Package produce appends values, files, lines or JSON to a topic, as a stream, as scheduled batches or as one conditional batch.
 package produce
 
 import (
@@ -51,9 +51,16 @@ func (in Input) each(ctx context.Context, send func(context.Context, Item) error
 	}
 }
 
+// Producer appends records in order. It is a *client.Producer or a *Batcher.
+type Producer interface {
+	Send(context.Context, *logv1.Record) error
+	Progress() client.Acked
+	Close(context.Context) error
+}
+
 // Stream sends each record of the input, until the input ends, a record fails or ctx ends. Then it waits
 // for the records in flight, and closes p. After an interrupt, it waits for at most grace.
-func Stream(ctx context.Context, p *client.Producer, in Input, grace time.Duration) error {
+func Stream(ctx context.Context, p Producer, in Input, grace time.Duration) error {
 	var unacked []origin
 	var acked uint64
 	dropAcked := func() {
@@ -83,26 +90,53 @@ func Stream(ctx context.Context, p *client.Producer, in Input, grace time.Durati
 	return errors.Join(err, closeErr)
 }
 
-// Batch adds all records of the input to part.Records, and appends them as one batch. The caller has set the part's
-// expected offset.
-func Batch(ctx context.Context, c *client.Client, part *logv1.TopicRecords, in Input, timeout time.Duration) (client.Acked, error) {
+// AppendFunc appends records atomically, and returns the offset of the first.
+type AppendFunc func(context.Context, []*logv1.Record) (uint64, error)
+
+// Target says where batches go, and on which terms.
+type Target struct {
+	Topic    string
+	Expected *uint64       // the offset that the first record must get; nil: any
+	Due      *client.Due   // when queues deliver the records; nil: at once
+	Timeout  time.Duration // for one batch
+}
+
+// Through returns the function that appends a batch through c.
+func (t Target) Through(c *client.Client) AppendFunc {
+	return func(ctx context.Context, records []*logv1.Record) (_ uint64, err error) {
+		ctx, cancel := context.WithTimeout(ctx, t.Timeout)
+		defer cancel()
+		var offsets []uint64
+		if part := (&logv1.TopicRecords{Topic: t.Topic, Records: records, ExpectedOffset: t.Expected}); t.Due == nil {
+			offsets, err = c.ProduceBatch(ctx, "", part)
+		} else {
+			offsets, err = c.Schedule(ctx, "", "", *t.Due, part)
+		}
+		if err != nil {
+			return 0, err
+		}
+		return offsets[0], nil
+	}
+}
+
+// Batch appends all records of the input as one batch.
+func Batch(ctx context.Context, in Input, send AppendFunc) (client.Acked, error) {
+	var records []*logv1.Record
 	size := 0
 	err := in.each(ctx, func(_ context.Context, item Item) error {
 		if size += proto.Size(item.Record) + record.Overhead; size > record.MaxProduceBatch {
-			return fmt.Errorf("record %d does not fit: with -expected-offset, all records are one batch of at most %s", len(part.Records)+1, syntax.CompactSize(record.MaxProduceBatch))
+			return fmt.Errorf("record %d does not fit: with -expected-offset, all records are one batch of at most %s", len(records)+1, syntax.CompactSize(record.MaxProduceBatch))
 		}
-		part.Records = append(part.Records, item.Record)
+		records = append(records, item.Record)
 		return nil
 	})
-	n := uint64(len(part.Records))
+	n := uint64(len(records))
 	if err != nil || n == 0 {
 		return client.Acked{}, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	offsets, err := c.ProduceBatch(ctx, "", part)
+	first, err := send(ctx, records)
 	if err != nil {
 		return client.Acked{Sent: n}, err
 	}
-	return client.Acked{Sent: n, Acked: n, First: offsets[0], Last: offsets[0] + n - 1}, nil
+	return client.Acked{Sent: n, Acked: n, First: first, Last: first + n - 1}, nil
 }
