@@ -1,11 +1,14 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
 	"math"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -25,7 +28,9 @@ func queueListCommand() cli.Command {
 		Long: `Lists the queues of the topics on which you have a permission. -address is a proxy or any node.
 
 LAG counts the unfinished records, and OLDEST is the age of the first. IN FLIGHT counts those
-with workers, WAITING the idle workers, and DEAD all dead letters so far, also redriven ones.`,
+with workers, WAITING the idle workers, and DEAD all dead letters so far, also redriven ones.
+LOST counts the jobs that retention has deleted before they were finished. The other columns
+count the jobs in the states that 'logd queue jobs -h' explains.`,
 		Examples: `queue list
 queue list -topic orders -format json`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
@@ -37,6 +42,7 @@ queue list -topic orders -format json`,
 				if err != nil {
 					return err
 				}
+				defer warnOfLoss(env, queues...)
 				return writeQueues(env.Stdout, *format, queues)
 			}
 		},
@@ -78,7 +84,8 @@ queue create -topic orders -by-key -max-attempts 10 ledger`,
 					return err
 				}
 				return c.showQueue(ctx, "Created queue", func(ctx context.Context, t *client.Topic) (*logv1.Queue, error) {
-					return consume.CreateQueue(ctx, t, c.Consumer, at, settings())
+					q, err := consume.CreateQueue(ctx, t, c.Consumer, at, settings())
+					return q, cmp.Or(err, checkApplied(settings(), q))
 				})
 			})
 		},
@@ -92,13 +99,14 @@ func queueSetCommand() cli.Command {
 		Args:     "<queue>",
 		Long:     `Changes the settings that you give, and leaves the others. -address is a proxy or any node.`,
 		Examples: `queue set -topic orders -lease 2m -max-attempts 10 mail
+queue set -topic orders -backoff 10s -max-backoff 1h mail
 queue set -topic orders -by-key=false mail`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			settings := settingsFlags(fs)
 			return consumerAction(fs, env, queueKind, func(ctx context.Context, c *consumerCall) error {
 				s := settings()
 				if proto.Size(s) == 0 {
-					return cli.Usagef("give a setting to change: -lease, -max-attempts, -max-in-flight or -by-key")
+					return cli.Usagef("give a setting to change, such as -lease, -max-attempts or -backoff")
 				}
 				return c.setQueue(ctx, "Changed queue", s)
 			})
@@ -112,8 +120,22 @@ func settingsFlags(fs *flag.FlagSet) func() *logv1.QueueSettings {
 	lease := new(time.Duration)
 	syntax.DurationVar(fs, lease, "lease", 0, "`duration` after which the record of a silent worker is redelivered (the visibility timeout),\n100ms to 12h. A new queue has 30s")
 	attempts := fs.Int("max-attempts", 0, "`number` of attempts before a record becomes a dead letter, 1 to 255. A new queue has 5")
-	inFlight := fs.Int("max-in-flight", 0, "`number` of records that may be with workers or wait for a retry, 1 to 10000.\nYou cannot lower it later. A new queue has 500")
-	byKey := fs.Bool("by-key", false, "deliver the records of each key in order, one at a time; after a failover they wait for one lease")
+	inFlight := fs.Int("max-in-flight", 0, "`number` of records that may be with workers, 1 to 100000. At 1, a retry also\nstops the queue, which keeps strict order. A new queue has 500")
+	byKey := fs.Bool("by-key", false, "deliver the records of each key in order, one at a time")
+	blocked := fs.Int("max-blocked", 0, "with -by-key: `number` of jobs that may wait for their keys before the queue stops\nreading ahead. A new queue has 250000")
+	millis := func(name, usage string) func() *uint64 {
+		d := new(time.Duration)
+		syntax.DurationVar(fs, d, name, 0, usage)
+		return func() *uint64 {
+			if !cli.IsSet(fs, name) {
+				return nil
+			}
+			return new(uint64(d.Milliseconds()))
+		}
+	}
+	backoff := millis("backoff", "`duration` from a job's first failure to its next attempt, unless its worker names one.\nIt doubles with each failure. A new queue has 0: no backoff")
+	maxBackoff := millis("max-backoff", "longest `duration` of the backoff, at most 366d. A new queue has 1h, or -backoff if that is longer")
+	deadAge := millis("dead-age", "`duration` for which a dead job can be listed and redriven in place, at most 366d. A new queue has 30d")
 	given := func(name string, n int64) *uint32 {
 		if !cli.IsSet(fs, name) {
 			return nil
@@ -122,9 +144,13 @@ func settingsFlags(fs *flag.FlagSet) func() *logv1.QueueSettings {
 	}
 	return func() *logv1.QueueSettings {
 		s := &logv1.QueueSettings{
-			LeaseMs:     given("lease", lease.Milliseconds()),
-			MaxAttempts: given("max-attempts", int64(*attempts)),
-			MaxInFlight: given("max-in-flight", int64(*inFlight)),
+			LeaseMs:      given("lease", lease.Milliseconds()),
+			MaxAttempts:  given("max-attempts", int64(*attempts)),
+			MaxInFlight:  given("max-in-flight", int64(*inFlight)),
+			MaxBlocked:   given("max-blocked", int64(*blocked)),
+			BackoffMs:    backoff(),
+			MaxBackoffMs: maxBackoff(),
+			DeadAgeMs:    deadAge(),
 		}
 		if cli.IsSet(fs, "by-key") {
 			s.ByKey = byKey
@@ -165,7 +191,19 @@ func setPaused(title string, paused bool) func(*flag.FlagSet, cli.Env) cli.Actio
 }
 
 func (c *consumerCall) setQueue(ctx context.Context, title string, s *logv1.QueueSettings) error {
-	return c.showQueue(ctx, title, func(ctx context.Context, t *client.Topic) (*logv1.Queue, error) { return t.Queue(c.Name).Set(ctx, s) })
+	return c.showQueue(ctx, title, func(ctx context.Context, t *client.Topic) (*logv1.Queue, error) {
+		q, err := t.Queue(c.Name).Set(ctx, s)
+		return q, cmp.Or(err, checkApplied(s, q))
+	})
+}
+
+// checkApplied returns an error if q comes from a server that has ignored some of the settings, since it does not know them.
+func checkApplied(s *logv1.QueueSettings, q *logv1.Queue) error {
+	if q.GetJobs() == nil && (cmp.Or(s.BackoffMs, s.MaxBackoffMs, s.DeadAgeMs) != nil || s.MaxBlocked != nil) {
+		return errors.New("the server's version has no -backoff, -max-backoff, -max-blocked or -dead-age; the rest of the command took effect. " +
+			"Upgrade the nodes, then the proxies, and use 'logd queue set'")
+	}
+	return nil
 }
 
 // showQueue runs the callback against a proxy or the leader, and prints the queue that the callback returns.
@@ -175,6 +213,7 @@ func (c *consumerCall) showQueue(ctx context.Context, title string, call func(co
 		if err != nil {
 			return err
 		}
+		defer warnOfLoss(c.env, q)
 		return writeQueue(c.env.Stdout, *c.format, title+" "+c.title(), q)
 	})
 }
@@ -185,53 +224,11 @@ func queueDeleteCommand() cli.Command {
 		Synopsis: "Delete a queue",
 		Args:     "<queue>",
 		Long: `Deletes a queue; the records and the dead letters stay. On a terminal, the command asks first.
-Stop its workers first: the next one creates it again at the lowest offset. -address is a proxy
-or any node.`,
+Stop its workers first: a running worker recreates the queue at offset 0, and runs every retained
+record again. To drop a queue's jobs, use 'logd queue purge'. -address is a proxy or any node.`,
 		Examples: `queue delete -topic orders mail`,
 		Setup:    deleteConsumer(queueKind),
 	}
-}
-
-func queueRedriveCommand() cli.Command {
-	return cli.Command{
-		Name:     "queue redrive",
-		Synopsis: "Send dead letters back to their queue",
-		Args:     "<queue>",
-		Long: `Appends the queue's dead letters to its topic again, oldest first. The other queues skip these
-records; cursors and plain readers see them. Each letter goes back exactly once, also if you
-interrupt and retry the command: the cursor redrive.<queue> of <topic>.dead keeps the progress.
-
-You need permission to consume <topic>.dead and to produce to the topic. -address is a proxy or
-any node.`,
-		Examples: `queue redrive -topic orders mail
-queue redrive -topic orders -n 1 mail`,
-		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
-			limit := fs.Uint64("n", 0, "`number` of dead letters after which to end. Default: no limit")
-			return consumerAction(fs, env, queueKind, func(ctx context.Context, c *consumerCall) error { return c.redrive(ctx, *limit) })
-		},
-	}
-}
-
-func (c *consumerCall) redrive(ctx context.Context, limit uint64) error {
-	if _, err := c.connect.Queues(ctx, c.Topic); err != nil { // fail early: Redrive would keep retrying a wrong address
-		return err
-	}
-	leader, err := c.connect.DialLeader()
-	if err != nil {
-		return err
-	}
-	defer leader.Close()
-	progress := cli.ShowCounter(c.env, "redriving", "dead letters")
-	sent, err := leader.Topic(c.Topic).Queue(c.Name).RedriveWithProgress(ctx, limit, progress.Store)
-	progress.Stop()
-	if err != nil {
-		return fmt.Errorf("%w (dead letters sent back: %d)", err, sent)
-	}
-	if dead, err := leader.Topic(c.Topic + record.DeadSuffix).Describe(ctx); err == nil && dead.GetLowest() > 0 {
-		fmt.Fprintf(c.env.Stderr, "Retention has deleted the first %d records of %s, whether they were sent back or not. To keep dead letters longer: logd topic set -retain-age\n",
-			dead.GetLowest(), dead.GetName())
-	}
-	return c.format.Answer(c.env.Stdout, redriveResult{consumerJSON{c.Topic, c.Name}, sent}, fmt.Sprintf("==> Dead letters sent back to queue %s: %d\n", c.title(), sent))
 }
 
 // The types for -format json.
@@ -249,26 +246,51 @@ type (
 		MaxInFlight uint32  `json:"max_in_flight"`
 		ByKey       bool    `json:"by_key"`
 		Paused      bool    `json:"paused"`
+		*queueJobsJSON
 	}
-	redriveResult struct {
-		consumerJSON
-		Sent uint64 `json:"sent"`
+	jobCountsJSON struct {
+		Ready     uint64 `json:"ready"`
+		Scheduled uint64 `json:"scheduled"`
+		Delayed   uint64 `json:"delayed"`
+		Leased    uint64 `json:"leased"`
+		Blocked   uint64 `json:"blocked"`
+		Dead      uint64 `json:"dead"`
+	}
+	// queueJobsJSON is what only a leader with the service Jobs reports.
+	queueJobsJSON struct {
+		Jobs       jobCountsJSON `json:"jobs"`
+		Backoff    float64       `json:"backoff_seconds"`
+		MaxBackoff float64       `json:"max_backoff_seconds"`
+		MaxBlocked uint32        `json:"max_blocked"`
+		DeadAge    float64       `json:"dead_age_seconds"`
 	}
 )
 
 func newQueueJSON(q *logv1.Queue) queueJSON {
 	s := q.GetSettings()
-	return queueJSON{
+	out := queueJSON{
 		consumerJSON: consumerJSON{q.GetTopic(), q.GetName()}, FirstOpen: q.GetFirstOpen(), lagJSON: newLagJSON(q.GetLag(), q.GetLagMs()),
 		InFlight: q.GetInFlight(), Waiting: q.GetWaiting(), Dead: q.GetDead(), Skipped: q.GetSkipped(),
 		Lease: float64(s.GetLeaseMs()) / 1000, MaxAttempts: s.GetMaxAttempts(), MaxInFlight: s.GetMaxInFlight(), ByKey: s.GetByKey(), Paused: s.GetPaused(),
 	}
+	if n := q.GetJobs(); n != nil {
+		out.queueJobsJSON = &queueJobsJSON{
+			Jobs:    jobCountsJSON{n.GetReady(), n.GetScheduled(), n.GetDelayed(), n.GetLeased(), n.GetBlocked(), n.GetDead()},
+			Backoff: float64(s.GetBackoffMs()) / 1000, MaxBackoff: float64(s.GetMaxBackoffMs()) / 1000,
+			MaxBlocked: s.GetMaxBlocked(), DeadAge: float64(s.GetDeadAgeMs()) / 1000,
+		}
+	}
+	return out
 }
 
 func writeQueues(w io.Writer, format cli.Format, queues []*logv1.Queue) error {
-	header := []string{"TOPIC", "QUEUE", "LAG", "OLDEST", "IN FLIGHT", "WAITING", "DEAD", "PAUSED"}
+	header := []string{"TOPIC", "QUEUE", "LAG", "OLDEST", "IN FLIGHT", "WAITING", "DEAD", "PAUSED", "LOST", "READY", "SCHEDULED", "DELAYED", "BLOCKED", "DEAD NOW"}
 	return cli.WriteList(w, format, queues, newQueueJSON, header, func(s queueJSON) []any {
-		return []any{s.Topic, s.Name, s.Lag, s.oldest(), s.InFlight, s.Waiting, s.Dead, s.Paused}
+		cells := []any{s.Topic, s.Name, s.Lag, s.oldest(), s.InFlight, s.Waiting, s.Dead, s.Paused, s.Skipped}
+		if s.queueJobsJSON != nil {
+			cells = append(cells, s.Jobs.Ready, s.Jobs.Scheduled, s.Jobs.Delayed, s.Jobs.Blocked, s.Jobs.Dead)
+		}
+		return cells
 	})
 }
 
@@ -277,9 +299,25 @@ func writeQueue(w io.Writer, format cli.Format, title string, q *logv1.Queue) er
 	if format == cli.JSON {
 		return cli.WriteJSON(w, s)
 	}
-	return cli.WriteFacts(w, title, []cli.Fact{
+	var counts, settings []cli.Fact
+	if s.queueJobsJSON != nil {
+		counts = []cli.Fact{
+			{Name: "Ready", Value: fmt.Sprint(s.Jobs.Ready)},
+			{Name: "Scheduled", Value: fmt.Sprint(s.Jobs.Scheduled)},
+			{Name: "Delayed for Retry", Value: fmt.Sprint(s.Jobs.Delayed)},
+			{Name: "Blocked by Key", Value: fmt.Sprintf("%d of at most %d", s.Jobs.Blocked, s.MaxBlocked)},
+			{Name: "Dead Now", Value: fmt.Sprint(s.Jobs.Dead)},
+		}
+		settings = []cli.Fact{
+			{Name: "Backoff", Value: cmp.Or(cli.AgeText(s.Backoff), "none")},
+			{Name: "Max Backoff", Value: cli.AgeText(s.MaxBackoff)},
+			{Name: "Dead Age", Value: cli.AgeText(s.DeadAge)},
+		}
+	}
+	return cli.WriteFacts(w, title, slices.Concat([]cli.Fact{
 		{Name: "Lag", Value: fmt.Sprintf("%d, from offset %d on", s.Lag, s.FirstOpen)},
 		{Name: "Oldest", Value: s.oldest()},
+	}, counts, []cli.Fact{
 		{Name: "In Flight", Value: fmt.Sprintf("%d of at most %d", s.InFlight, s.MaxInFlight)},
 		{Name: "Waiting Workers", Value: fmt.Sprint(s.Waiting)},
 		{Name: "Dead Letters", Value: fmt.Sprintf("%d so far, in topic %s", s.Dead, s.Topic+record.DeadSuffix)},
@@ -288,5 +326,19 @@ func writeQueue(w io.Writer, format cli.Format, title string, q *logv1.Queue) er
 		{Name: "Max Attempts", Value: fmt.Sprint(s.MaxAttempts)},
 		{Name: "By Key", Value: fmt.Sprint(s.ByKey)},
 		{Name: "Paused", Value: fmt.Sprint(s.Paused)},
-	})
+	}, settings))
+}
+
+// warnOfLoss prints one warning if retention has deleted unfinished jobs of any of the queues.
+func warnOfLoss(env cli.Env, queues ...*logv1.Queue) {
+	losers := slices.DeleteFunc(slices.Clone(queues), func(q *logv1.Queue) bool { return q.GetSkipped() == 0 })
+	if len(losers) == 0 {
+		return
+	}
+	q, others := losers[0], ""
+	if len(losers) > 1 {
+		others = fmt.Sprintf(" (%d queues have lost jobs)", len(losers))
+	}
+	warnf(env)("retention has deleted %d of the jobs of queue %s of topic %s before they were finished%s. "+
+		"Add workers, or keep records longer: see 'logd topic set -retain-age' and the nodes' setting retain", q.GetSkipped(), q.GetName(), q.GetTopic(), others)
 }

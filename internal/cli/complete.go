@@ -31,7 +31,8 @@ func (a *adapter) AutocompleteFlags() complete.Flags {
 
 // AutocompleteArgs returns the possible arguments after the flags.
 func (a *adapter) AutocompleteArgs() complete.Predictor {
-	switch kind := strings.Trim(a.cmd.Args, "<>"); {
+	first, _, _ := strings.Cut(a.cmd.Args, " ")
+	switch kind := strings.Trim(first, "<>"); {
 	case slices.Contains(namedKinds, kind):
 		return a.predictNames(kind)
 	case strings.Contains(a.cmd.Args, "|"):

@@ -11,7 +11,7 @@ import (
 // foreignFlags maps options of kcat, rpk and Kafka's console tools to ours.
 var foreignFlags = map[string]string{
 	"b": "address", "brokers": "address", "bootstrap-server": "address",
-	"t": "topic", "H": "header", "k": "record-key", "K": "key-separator", "D": "delimiter", "J": "format",
+	"t": "topic", "H": "header", "k": "record-key", "K": "key-separator", "D": "delimiter", "J": "format", "json": "format",
 	"o": "from", "offset": "from", "from-beginning": "from",
 	"c": "n", "num": "n", "max-messages": "n",
 	"g": "cursor", "G": "cursor", "group": "cursor",

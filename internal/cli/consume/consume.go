@@ -115,8 +115,8 @@ func resolve(ctx context.Context, topic *client.Topic, s syntax.Start, log clien
 	return s.Resolve(log.Lowest, log.Next, 0), nil
 }
 
-// resolveAtLeader calls resolve with the leader's offsets, so that "latest" comes after every acknowledged record.
-func resolveAtLeader(ctx context.Context, topic *client.Topic, s syntax.Start) (uint64, error) {
+// ResolveAtLeader returns the offset that s names. It uses the leader's offsets, so that "latest" comes after every acknowledged record.
+func ResolveAtLeader(ctx context.Context, topic *client.Topic, s syntax.Start) (uint64, error) {
 	t, err := topic.Describe(ctx)
 	if err != nil {
 		return 0, err
@@ -130,7 +130,7 @@ func Rewind(ctx context.Context, topic *client.Topic, name string, to syntax.Sta
 	if before, err = cursor.Describe(ctx); err != nil && apierr.ReasonOf(err) != apierr.ReasonCursorNotFound {
 		return nil, nil, err
 	}
-	offset, err := resolveAtLeader(ctx, topic, to)
+	offset, err := ResolveAtLeader(ctx, topic, to)
 	if err == nil {
 		after, err = cursor.Rewind(ctx, offset)
 	}
@@ -145,7 +145,7 @@ func CreateQueue(ctx context.Context, topic *client.Topic, name record.Consumer,
 	} else if apierr.ReasonOf(err) != apierr.ReasonQueueNotFound {
 		return nil, err
 	}
-	offset, err := resolveAtLeader(ctx, topic, from)
+	offset, err := ResolveAtLeader(ctx, topic, from)
 	if err != nil {
 		return nil, err
 	}

@@ -66,6 +66,9 @@ func (s Style) object(r *logv1.Record) ([]byte, error) {
 	return append(line, '}'), err
 }
 
+// Escape returns a user's text as one line that a terminal does not obey.
+func Escape(text string) string { return string(appendEscaped(nil, []byte(text), "")) }
+
 // appendEscaped appends a value for a terminal. It writes control characters other than the harmless ones, and
 // bytes that are not text, as in a Go string.
 func appendEscaped(line, value []byte, harmless string) []byte {

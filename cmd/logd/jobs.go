@@ -1,0 +1,261 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"io"
+	"iter"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/cli/consume"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/client"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+const jobStatePrefix = "JOB_STATE_"
+
+func queueJobsCommand() cli.Command {
+	return cli.Command{
+		Name:     "queue jobs",
+		Synopsis: "List a queue's unfinished and dead jobs",
+		Args:     "<queue>",
+		Long: `Lists jobs by offset. A job is a record as one queue sees it, and has one of these states:
+
+  ready       it waits for a worker
+  scheduled   it waits until TIME, which its producer chose
+  delayed     it waits until TIME for a retry
+  leased      a worker has it; the lease expires at TIME
+  blocked     it waits for another job with its key
+  dead        it failed permanently at TIME; 'logd queue redrive' runs it again
+
+The table shortens keys, values and errors; -format json does not. -address is a proxy or any node.`,
+		Examples: `queue jobs -topic orders mail
+queue jobs -topic orders -state dead -n 0 -format json mail`,
+		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
+			var state string
+			var f client.JobFilter
+			cli.ChoiceVar(fs, &state, "state", "list only such jobs. Default: all", "ready", "scheduled", "delayed", "leased", "blocked", "dead")
+			fs.Uint64Var(&f.From, "from", 0, "lowest `offset` to list. Default: 0")
+			fs.Uint64Var(&f.Limit, "n", 100, "largest `number` of jobs to list; 0 means all. Default: 100")
+			return consumerAction(fs, env, queueKind, func(ctx context.Context, c *consumerCall) error {
+				f.State = logv1.JobState(logv1.JobState_value[jobStatePrefix+strings.ToUpper(state)])
+				return c.listJobs(ctx, f)
+			})
+		},
+	}
+}
+
+func (c *consumerCall) listJobs(ctx context.Context, f client.JobFilter) error {
+	write, left := writeJobTable, cmp.Or(f.Limit, math.MaxUint64)
+	if *c.format == cli.JSON {
+		write = writeJobArray
+	}
+	var next *logv1.Job
+	err := write(c.env.Stdout, func(yield func(*logv1.Job, error) bool) {
+		for j, err := range c.jobs(ctx, f.State, f.From) {
+			if left == 0 {
+				next = j
+				return
+			}
+			if left--; !yield(j, err) {
+				return
+			}
+		}
+	})
+	if next != nil {
+		warnf(c.env)("more jobs follow: continue with -from %d, or list all with -n 0", next.GetOffset())
+	}
+	return err
+}
+
+// jobs yields the jobs in a state from an offset on. It fetches them in pages, so that -timeout limits neither the length of
+// the list nor the time that its reader takes.
+func (c *consumerCall) jobs(ctx context.Context, state logv1.JobState, from uint64) iter.Seq2[*logv1.Job, error] {
+	const pageJobs, pageBytes = 1000, 4 << 20
+	return func(yield func(*logv1.Job, error) bool) {
+		for more := true; more; {
+			var page []*logv1.Job
+			size := 0
+			err := c.atLeader(ctx, func(ctx context.Context, t *client.Topic) error {
+				for j, err := range t.Queue(c.Name).Jobs(ctx, client.JobFilter{State: state, From: from}) {
+					if err != nil {
+						return err
+					}
+					if page, size, from = append(page, j), size+proto.Size(j), j.GetOffset()+1; len(page) == pageJobs || size >= pageBytes {
+						return nil
+					}
+				}
+				more = false
+				return nil
+			})
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			for _, j := range page {
+				if !yield(j, nil) {
+					return
+				}
+			}
+		}
+	}
+}
+
+func queueJobCommand() cli.Command {
+	return cli.Command{
+		Name:     "queue job",
+		Synopsis: "Show a job's attempts, last error and record",
+		Args:     "<queue> <offset>",
+		Long: `Shows one job. 'logd queue jobs -h' explains the states. A job that is done, cancelled or lost to
+retention is "finished", and the queue has forgotten its attempts. A job keeps the first 128 bytes
+of its last error, and its dead letter has more. -address is a proxy or any node.`,
+		Examples: `queue job -topic orders mail 4711`,
+		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
+			return jobsAction(fs, env, func(ctx context.Context, c *consumerCall, offsets []uint64) error {
+				if len(offsets) != 1 {
+					return cli.Usagef("give exactly one offset after the queue; 'logd queue jobs' lists them")
+				}
+				return c.atLeader(ctx, func(ctx context.Context, t *client.Topic) error {
+					j, err := t.Queue(c.Name).Job(ctx, offsets[0])
+					if err != nil {
+						return err
+					}
+					return c.writeJob(j)
+				})
+			})
+		},
+	}
+}
+
+// jobsAction is consumerAction for a queue whose name is followed by offsets. The callback gets them sorted, each once.
+func jobsAction(fs *flag.FlagSet, env cli.Env, do func(context.Context, *consumerCall, []uint64) error) cli.Action {
+	var offsets []uint64
+	action := consumerAction(fs, env, queueKind, func(ctx context.Context, c *consumerCall) error {
+		slices.Sort(offsets)
+		return do(ctx, c, slices.Compact(offsets))
+	})
+	return func(ctx context.Context, args []string) error {
+		names := min(1, len(args))
+		for _, arg := range args[names:] {
+			offset, err := strconv.ParseUint(arg, 10, 64)
+			if err != nil {
+				return cli.Usagef("%q is not an offset: write the queue and then the offsets, and give the topic with -topic", arg)
+			}
+			offsets = append(offsets, offset)
+		}
+		return action(ctx, args[:names])
+	}
+}
+
+// jobJSON is a job for -format json.
+type jobJSON struct {
+	Offset        uint64              `json:"offset"`
+	State         string              `json:"state"`
+	Failures      uint32              `json:"failures"`
+	ExpiredLeases uint32              `json:"expired_leases"`
+	LastError     string              `json:"last_error"`
+	Time          string              `json:"time,omitempty"`
+	DeadLetter    *uint64             `json:"dead_letter,omitempty"`
+	Record        *consume.RecordJSON `json:"record"` // null: retention has deleted it
+}
+
+func newJobJSON(j *logv1.Job) jobJSON {
+	out := jobJSON{
+		Offset: j.GetOffset(), State: jobState(j), Failures: j.GetFailures(), ExpiredLeases: j.GetExpiredLeases(),
+		LastError: j.GetLastError(), Time: cli.Timestamp(j.GetTime()), DeadLetter: j.DeadLetter,
+	}
+	if j.GetRecord() != nil {
+		out.Record = new(consume.NewRecordJSON(j.GetRecord()))
+	}
+	return out
+}
+
+func jobState(j *logv1.Job) string {
+	return strings.ToLower(strings.TrimPrefix(j.GetState().String(), jobStatePrefix))
+}
+
+// wholeSeconds is cli.Timestamp without the fraction.
+func wholeSeconds(ns int64) string { return cli.Timestamp(ns - ns%int64(time.Second)) }
+
+// writeJobArray writes the jobs as they come, since all their records may not fit in memory.
+func writeJobArray(w io.Writer, jobs iter.Seq2[*logv1.Job, error]) error {
+	before, end := "[", "[]"
+	for j, err := range jobs {
+		if err != nil {
+			return err
+		}
+		object, _ := json.MarshalIndent(newJobJSON(j), "  ", "  ") // numbers, strings and bytes always encode
+		if _, err := fmt.Fprintf(w, "%s\n  %s", before, object); err != nil {
+			return err
+		}
+		before, end = ",", "\n]"
+	}
+	_, err := fmt.Fprintln(w, end)
+	return err
+}
+
+func writeJobTable(w io.Writer, jobs iter.Seq2[*logv1.Job, error]) error {
+	rows := cli.NewRows("OFFSET", "STATE", "FAILURES", "TIME", "KEY", "VALUE", "LAST ERROR")
+	for j, err := range jobs {
+		if err != nil {
+			return err
+		}
+		rows.Add(j.GetOffset(), jobState(j), j.GetFailures(), wholeSeconds(j.GetTime()),
+			preview(j.GetRecord().GetKey(), 20), preview(j.GetRecord().GetValue(), 30), preview([]byte(j.GetLastError()), 60))
+	}
+	return rows.Write(w)
+}
+
+// preview returns the first characters of a user's text for a table.
+func preview(text []byte, characters int) string {
+	head := fmt.Sprintf("%.*s", characters, text)
+	if len(head) < len(text) {
+		head += "..."
+	}
+	return consume.Escape(head)
+}
+
+func (c *consumerCall) writeJob(j *logv1.Job) error {
+	if *c.format == cli.JSON {
+		return cli.WriteJSON(c.env.Stdout, newJobJSON(j))
+	}
+	var facts []cli.Fact
+	add := func(name, value string) {
+		if value != "" {
+			facts = append(facts, cli.Fact{Name: name, Value: consume.Escape(value)})
+		}
+	}
+	add("State", jobState(j))
+	timeNames := map[logv1.JobState]string{logv1.JobState_JOB_STATE_LEASED: "Lease Expires", logv1.JobState_JOB_STATE_DEAD: "Died"}
+	add(cmp.Or(timeNames[j.GetState()], "Due"), wholeSeconds(j.GetTime()))
+	if j.GetState() != logv1.JobState_JOB_STATE_FINISHED {
+		add("Failed Attempts", fmt.Sprint(j.GetFailures()))
+		add("Expired Leases", fmt.Sprint(j.GetExpiredLeases()))
+	}
+	add("Last Error", j.GetLastError())
+	if j.DeadLetter != nil {
+		add("Dead Letter", fmt.Sprintf("offset %d of topic %s", j.GetDeadLetter(), c.Topic+record.DeadSuffix))
+	}
+	r := j.GetRecord()
+	if r == nil {
+		add("Record", "deleted by retention")
+	}
+	add("Record Time", wholeSeconds(r.GetTimestamp()))
+	add("Key", string(r.GetKey()))
+	for _, h := range r.GetHeaders() {
+		add("Header", h.GetKey()+"="+string(h.GetValue()))
+	}
+	add("Value", string(r.GetValue()))
+	return cli.WriteFacts(c.env.Stdout, fmt.Sprintf("Job %d in queue %s", j.GetOffset(), c.title()), facts)
+}
