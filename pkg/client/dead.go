@@ -6,11 +6,9 @@ import (
 	"errors"
 	"math"
 	"slices"
-
-	"google.golang.org/grpc/status"
+	"time"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
 )
 
@@ -58,6 +56,14 @@ func (q *Queue) RedriveDead(ctx context.Context, opt RedriveOptions) (Redriven, 
 	}
 }
 
+const (
+	// letterTimeout ends a stream that waits for letters which another call, or retention, has passed.
+	letterTimeout = 3 * time.Second
+	// maxShortLists is how often a redrive lists the dead jobs again. The pauses give the leader time to forget those
+	// whose records retention has just deleted.
+	maxShortLists = 6
+)
+
 var errReplan = errors.New("the redrive was interrupted")
 
 // redrive is the state of one call of RedriveDead.
@@ -67,6 +73,7 @@ type redrive struct {
 	cursor     *Cursor
 	letters    *logv1.Topic // when the call began
 	mustAppend bool         // RunNow was refused
+	shortLists int          // how many lists have lacked jobs that the queue counts as dead
 	sent       Redriven
 
 	// Each run sets these anew:
@@ -99,11 +106,15 @@ func (r *redrive) run(ctx context.Context) error {
 func (r *redrive) plan(ctx context.Context) error {
 	r.firstTracked, r.dead, r.batch, r.done = math.MaxUint64, nil, nil, ""
 	info, err := retry(ctx, canRetryCall, r.queue.Describe)
-	if err == nil && info.GetJobs().GetDead() > 0 {
+	if count := info.GetJobs().GetDead(); count > 0 {
 		if r.dead, err = r.queue.deadJobs(ctx); isJobsRefused(err) {
 			return nil
 		} else if err == nil {
 			info, err = retry(ctx, canRetryCall, r.queue.Describe)
+		}
+		if err == nil && uint64(len(r.dead)) < min(count, info.GetJobs().GetDead()) && r.shortLists < maxShortLists {
+			r.shortLists++
+			return errReplan
 		}
 	}
 	if err == nil && info.FirstTrackedLetter != nil {
@@ -130,32 +141,41 @@ func (q *Queue) deadJobs(ctx context.Context) ([]deadJob, error) {
 	})
 }
 
-// isJobsRefused reports whether a call of the service Jobs has failed where appending a letter may still work.
-func isJobsRefused(err error) bool {
-	return isUnimplemented(err) || status.Code(err) == status.Code(apierr.PermissionDenied{})
-}
-
 // readLetters handles the letters after the cursor, and returns errEndOfRange after the last one.
 func (r *redrive) readLetters(ctx context.Context) error {
-	isFirst := true
-	return r.cursor.stream(ctx, "", FollowOptions{}, func(res *logv1.ConsumeResponse) error {
-		mark, err := record.ParseToken("done", res.GetDone())
-		if err != nil {
-			return err
-		}
-		next := uint64(mark.Offset)
-		if isFirst { // it has no record, and shows where the cursor is
-			isFirst = false
-			r.dead = slices.DeleteFunc(r.dead, func(j deadJob) bool { return r.letters.GetLowest() <= j.letter && j.letter < next })
-		}
-		if res.GetRecord() != nil && next <= r.letters.GetNext() {
+	first, err := retry(ctx, canRetryCall, func(ctx context.Context) (*logv1.ConsumeResponse, error) { return r.cursor.Next(ctx, "", 0) })
+	if err != nil {
+		return err
+	}
+	start, end := first.GetRecord().GetOffset(), r.letters.GetNext()
+	if first.GetRecord() == nil {
+		start = end
+	}
+	if r.dead = slices.DeleteFunc(r.dead, func(j deadJob) bool { return r.letters.GetLowest() <= j.letter && j.letter < start }); start >= end {
+		return errEndOfRange
+	}
+	streamCtx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	idle := time.AfterFunc(letterTimeout, cancel)
+	defer idle.Stop()
+	each := func(res *logv1.ConsumeResponse) (err error) {
+		idle.Stop()
+		defer idle.Reset(letterTimeout)
+		if letter := res.GetRecord(); letter != nil && letter.GetOffset() < end {
 			err = r.handle(ctx, res)
 		}
-		if err == nil && (next >= r.letters.GetNext() || r.isAtLimit()) {
+		if err == nil && (res.GetRecord().GetOffset()+1 >= end || r.isAtLimit()) {
 			return errEndOfRange
 		}
 		return err
-	})
+	}
+	if err := each(first); err != nil {
+		return err
+	}
+	if err = r.cursor.stream(streamCtx, first.GetDone(), FollowOptions{}, each); streamCtx.Err() != nil {
+		return cmp.Or(r.flush(ctx), errReplan)
+	}
+	return err
 }
 
 func (r *redrive) handle(ctx context.Context, res *logv1.ConsumeResponse) error {

@@ -15,7 +15,10 @@ import (
 	"github.com/logd-io/logd/pkg/client"
 )
 
-var errUnavailable = status.Error(codes.Unavailable, "connection refused")
+var (
+	errUnavailable = status.Error(codes.Unavailable, "connection refused")
+	errOldServer   = status.Error(codes.Unimplemented, "unknown service log.v1.Jobs")
+)
 
 // fixture lets a test play the server of a client, in virtual time and without a connection.
 type fixture struct {
@@ -98,6 +101,14 @@ func (s *fixture) ack(action logv1.AckAction, result logv1.AckResult) *logv1.Ack
 	req := s.answer(&logv1.AckResponse{Results: []logv1.AckResult{result}}).(*logv1.AckRequest)
 	require.Equal(s, action, req.GetAction())
 	return req
+}
+
+// accept responds to the next call, which must be an R with one receipt.
+func accept[R any](s *fixture) *R {
+	s.Helper()
+	req := s.answer(&logv1.AckResponse{Results: []logv1.AckResult{ackOK}})
+	require.IsType(s, new(R), req)
+	return req.(*R)
 }
 
 const (

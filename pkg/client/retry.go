@@ -15,6 +15,8 @@ const (
 	longPoll = 20 * time.Second
 	// attemptTimeout is the timeout of one attempt, so that an unresponsive server cannot block it forever.
 	attemptTimeout = longPoll + 15*time.Second
+	// minAttemptTimeout leaves a busy server time to respond.
+	minAttemptTimeout = 3 * time.Second
 	// finalCallTimeout is how long a loop that is ending keeps trying to commit or acknowledge finished work.
 	finalCallTimeout = 15 * time.Second
 )
@@ -31,8 +33,15 @@ func canRetryCall(err error) bool {
 	return isTimeout || isTransient(err) || canRetryProduce(err) || apierr.ReasonOf(err) == apierr.ReasonResumeFailed
 }
 
-// isUnimplemented reports whether the proxy or the leader is too old for a call.
-func isUnimplemented(err error) bool { return status.Code(err).String() == "Unimplemented" }
+// never is the rule for a call that gets one attempt.
+func never(error) bool { return false }
+
+// isJobsRefused reports whether a call of the service Jobs has failed where the service Topics may still work: a server
+// is too old, or the caller lacks a permission.
+func isJobsRefused(err error) bool {
+	code := status.Code(err).String()
+	return code == "Unimplemented" || code == "PermissionDenied"
+}
 
 // isWorthWaiting is canRetryCall for loops, which also wait for their topic to be created. A new queue needs a topic
 // for dead letters, so its loop also waits while too many topics are being created.
@@ -43,12 +52,17 @@ func isWorthWaiting(err error) bool {
 
 // retry makes attempts at a call until it succeeds, canRetry rejects its error, or ctx ends. It returns the last result.
 func retry[T any](ctx context.Context, canRetry func(error) bool, call func(context.Context) (T, error)) (T, error) {
+	return retryEvery(ctx, attemptTimeout, canRetry, call)
+}
+
+// retryEvery is retry for an urgent call. The interval limits the pauses, and also the attempts, down to minAttemptTimeout.
+func retryEvery[T any](ctx context.Context, interval time.Duration, canRetry func(error) bool, call func(context.Context) (T, error)) (T, error) {
 	backoff := newBackoff()
 	for {
-		attempt, cancel := context.WithTimeout(ctx, attemptTimeout)
+		attempt, cancel := context.WithTimeout(ctx, max(interval, minAttemptTimeout))
 		res, err := call(attempt)
 		cancel()
-		if err == nil || !canRetry(err) || pauseAfter(ctx, err, backoff.Next()) != nil {
+		if err == nil || !canRetry(err) || pauseAfter(ctx, err, min(backoff.Next(), max(interval, minPause))) != nil {
 			return res, err
 		}
 	}

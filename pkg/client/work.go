@@ -5,28 +5,27 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc/status"
 
 	"github.com/logd-io/logd/internal/settings/defaults"
 	"github.com/logd-io/logd/internal/wait"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/record"
 )
 
 var (
 	// ErrGiveUp makes a record a dead letter at once, if the function of [Queue.Work] returns or wraps it.
 	ErrGiveUp = errors.New("given up")
 	// ErrRelease returns a record to the queue without counting an attempt, if the function of [Queue.Work] returns or wraps it.
+	// The record comes again after a second, or at once if Work is stopping. Servers without [Queue.Release] count the attempt.
 	ErrRelease = errors.New("released")
 	// ErrLeaseLost is the cause with which [Queue.Work] cancels the context of a record that another worker may have
-	// received. Only a server can report that a lease is lost. While no server responds, Work does not cancel the
-	// context, and only passes the errors to OnError.
+	// received, or that an operator has cancelled. Only a server can report that a lease is lost. While no server responds,
+	// Work does not cancel the context, and only passes the errors to OnError.
 	ErrLeaseLost = errors.New("the lease is lost, so another worker may have the record")
 )
 
@@ -34,13 +33,14 @@ var (
 type WorkOptions struct {
 	// Workers is how many records are handled at a time. 0 means 1. Workers beyond the queue's max_in_flight stay idle.
 	Workers int
-	// Backoff is the delay after a record's first failure. It doubles with each further one, up to MaxBackoff. 0 means 1
-	// second. With too short a delay, a brief outage uses up a record's attempts.
+	// Backoff is the delay after a record's first failure. It doubles with each further one, up to MaxBackoff. 0 means the
+	// queue's backoff, or 1 second if the queue has none. With too short a delay, a brief outage uses up a record's attempts.
 	Backoff time.Duration
-	// MaxBackoff is the longest delay, at most 12 hours. 0 means 10 minutes, or Backoff if that is longer.
+	// MaxBackoff is the longest delay, at most 12 hours. 0 means 10 minutes, or Backoff if that is longer. It does not
+	// limit the queue's backoff.
 	MaxBackoff time.Duration
 	// Grace is how long running calls of the function may continue after Work's context ends, before Work cancels their
-	// contexts. If the function then returns an error, the attempt counts as failed. 0 means 30 seconds.
+	// contexts. If the function then returns an error, the record is released. 0 means 30 seconds.
 	Grace time.Duration
 	// OnError, if set, gets the errors after which Work continues, such as a server that cannot be reached.
 	// Several goroutines may call it at once.
@@ -50,26 +50,39 @@ type WorkOptions struct {
 // delay returns the time from a failed attempt to the next.
 func (o *WorkOptions) delay(attempt uint32) time.Duration {
 	d := cmp.Or(o.Backoff, defaults.WorkBackoff)
-	limit := min(cmp.Or(o.MaxBackoff, max(d, 10*time.Minute)), 12*time.Hour)
+	limit := min(cmp.Or(o.MaxBackoff, max(d, 10*time.Minute)), maxAckDelay)
 	return wait.Doubled(d, int(attempt)-1, limit)
 }
 
 // Work calls fn for the records of the queue, and extends the lease of each while fn runs. If fn returns
 // nil, the record is done. Otherwise it is redelivered after a delay, and finally becomes a dead letter with
-// the error as its reason. A record is also redelivered after a crash or a change of leader;
+// the error as its reason. A record is also redelivered after its worker has crashed;
 // [Client.ProduceDone] appends its output only once.
+//
+// After 10 failures in a row, Work takes at most 50 records a second. If other workers finish jobs meanwhile, it takes
+// one at intervals that grow to 30 seconds, and leaves the rest to them. One success restores the full rate.
 //
 // Work waits for the topic to be created, and outlives restarts of servers. It stops receiving when ctx
 // ends, the queue or its topic is deleted, or the server refuses a call. It then waits for the running calls of fn,
-// takes up to 15 seconds to acknowledge each, and returns the first failure or else ctx.Err().
+// takes up to 15 seconds to acknowledge each, and returns the first failure or else ctx.Err(). A record costs no
+// attempt if fn fails with ctx's error, or after [WorkOptions.Grace].
 func (q *Queue) Work(ctx context.Context, opt WorkOptions, fn func(context.Context, *logv1.Delivery) error) error {
 	if opt.OnError == nil {
 		opt.OnError = func(error) {}
 	}
-	p := &pool{queue: q, opt: opt, fn: fn, polling: make(chan struct{}, maxPolling), running: make(map[record.Mark]*job)}
+	p := &pool{
+		queue: q, opt: opt, fn: fn, brake: brake{queue: q}, running: make(map[uint64]*keeper),
+		polling: make(chan struct{}, maxPolling), acking: make(chan struct{}, maxAcking),
+	}
+	defer p.extending.Wait()
 	workers, receiveCtx := errgroup.WithContext(ctx)
 	receiveCtx, p.stop = context.WithCancel(receiveCtx)
 	defer p.stop()
+	var cancel context.CancelFunc
+	p.leaseCtx, cancel = withGrace(receiveCtx, lateAnswerGrace)
+	defer cancel()
+	p.runCtx, cancel = withGrace(receiveCtx, cmp.Or(opt.Grace, 30*time.Second))
+	defer cancel()
 	for range max(opt.Workers, 1) {
 		workers.Go(func() error { return p.work(receiveCtx) })
 	}
@@ -80,73 +93,78 @@ func (q *Queue) Work(ctx context.Context, opt WorkOptions, fn func(context.Conte
 // of concurrent calls, and delay acknowledgements.
 const maxPolling = 64
 
-// lateAnswerGrace is how long after the end of Work's context a worker still accepts a record that is on its
-// way. Dropping the record would cost it an attempt.
+// lateAnswerGrace is how long after the end of Work's context a worker still waits for a record that is on its
+// way, to release it. Dropping the record would cost it an attempt.
 const lateAnswerGrace = 250 * time.Millisecond
 
-// maxLowDiskAttempts is how many times a worker tries to report a failed record while the cluster has no disk space for
-// a dead letter.
-const maxLowDiskAttempts = 5
+// processName is the same for all pools, since a job that crashes one crashes them all.
+var processName = sync.OnceValue(rand.Text)
 
-// pool is the state of one call of Work.
+// pool is the state of one call of Work. The ctx of its methods ends when it stops receiving.
 type pool struct {
 	queue     *Queue
 	opt       WorkOptions
 	fn        func(context.Context, *logv1.Delivery) error
 	stop      context.CancelFunc // ends the receiving
+	leaseCtx  context.Context    //nolint:containedctx // for all calls that lease records, which thus share one timer for their grace
+	runCtx    context.Context    //nolint:containedctx // likewise for all calls of fn
 	polling   chan struct{}      // has a token for each worker that receives
+	acking    chan struct{}      // has a token for each ackBatch in flight
 	exists    atomic.Bool        // a Receive has succeeded, so a missing topic must have been deleted
 	throttled atomic.Int32       // the number of acknowledgements and extensions that request_rate is delaying
+	extending sync.WaitGroup
+	brake     brake
 
 	mu      sync.Mutex
-	running map[record.Mark]*job // by job.key; guarded by mu
-}
-
-// job is a record for which fn runs.
-type job struct {
-	key    record.Mark // the same for all receipts of the record
-	offset uint64
-
-	// pool.mu guards these:
-
-	receipt   string             // the receipt of the newest delivery
-	lease     time.Duration      // the lease of the newest delivery
-	interrupt context.CancelFunc // ends the extensions of an earlier delivery; nil before keepLease runs
+	running map[uint64]*keeper // by offset; guarded by mu
+	batch   *ackBatch          // the one that takes further receipts, or nil; guarded by mu
 }
 
 // work handles one record after the other. It returns nil when ctx ends.
 func (p *pool) work(ctx context.Context) (err error) {
-	var got []*logv1.Delivery
-	for worker := rand.Text(); err == nil && (len(got) > 0 || ctx.Err() == nil); {
-		if len(got) == 0 {
-			got, err = p.receive(ctx, worker)
+	k := &keeper{pool: p}
+	var d *logv1.Delivery
+	for err == nil && (d != nil || ctx.Err() == nil) {
+		if d == nil {
+			d, err = p.poll(ctx)
 		} else {
-			worker = rand.Text() // only the calls that ask for the same record share a name
-			got, err = p.handle(ctx, got[0], worker)
+			d, err = p.handle(ctx, k, d)
 		}
 	}
 	return err
 }
 
-// receive returns the next record, or none if none came in time or ctx has ended.
-func (p *pool) receive(ctx context.Context, worker string) ([]*logv1.Delivery, error) {
+// poll waits for a record. It returns nil when ctx ends.
+func (p *pool) poll(ctx context.Context) (*logv1.Delivery, error) {
 	p.polling <- struct{}{}
 	defer func() { <-p.polling }()
+	opt := ReceiveOptions{Worker: rand.Text(), Wait: longPoll} // only the calls that ask for the same record share a name
+	for ctx.Err() == nil {
+		p.brake.await(ctx)
+		if got, err := p.receive(ctx, opt); err != nil {
+			return nil, err
+		} else if len(got) > 0 {
+			return got[0], nil
+		}
+	}
+	return nil, nil
+}
+
+// receive retries a Receive. It returns no records if none came in time or ctx has ended.
+func (p *pool) receive(ctx context.Context, opt ReceiveOptions) ([]*logv1.Delivery, error) {
 	if !p.awaitRate(ctx) {
 		return nil, nil
 	}
-	callCtx, cancel := withGrace(ctx, lateAnswerGrace)
-	defer cancel()
 	var existed bool // when the last call began
 	canRetry := p.withErrorReports(func(err error) bool {
 		return (canRetryCall(err) || !existed && isWorthWaiting(err)) && p.awaitRate(ctx)
 	})
-	got, err := retry(callCtx, canRetry, func(ctx context.Context) ([]*logv1.Delivery, error) {
-		opt := ReceiveOptions{Worker: worker}
+	got, err := retry(p.leaseCtx, canRetry, func(ctx context.Context) ([]*logv1.Delivery, error) {
+		ask := ReceiveOptions{Worker: opt.Worker, Process: processName(), Max: opt.Max}
 		if existed = p.exists.Load(); existed { // the first call does not wait, so an idle pool learns of the queue too
-			opt.Wait = longPoll
+			ask.Wait = opt.Wait
 		}
-		return p.queue.Receive(ctx, opt)
+		return p.queue.Receive(ctx, ask)
 	})
 	if err == nil {
 		p.exists.Store(true)
@@ -177,164 +195,41 @@ func (p *pool) withErrorReports(canRetry func(error) bool) func(error) bool {
 	}
 }
 
-// handle runs fn for d, and acknowledges the outcome. It returns the worker's next record, if the response has one.
-func (p *pool) handle(ctx context.Context, d *logv1.Delivery, worker string) ([]*logv1.Delivery, error) {
-	j := p.begin(d)
-	if j == nil {
+// handle runs fn for d, and reports the outcome. It returns the worker's next record, if the response has one.
+func (p *pool) handle(ctx context.Context, k *keeper, d *logv1.Delivery) (*logv1.Delivery, error) {
+	o := outcome{offset: d.GetRecord().GetOffset(), attempt: d.GetAttempt(), receipt: d.GetReceipt()}
+	jobCtx, cancel := context.WithCancelCause(p.runCtx)
+	defer cancel(nil)
+	if !k.begin(d, cancel) {
 		return nil, nil
 	}
-	failure := p.run(ctx, j, d)
-	p.forget(j)
-	req := &logv1.AckRequest{Action: logv1.AckAction_ACK_ACTION_DONE, Receipts: []string{p.receipt(j)}}
-	switch {
-	case errors.Is(failure, ErrGiveUp):
-		req.Action, req.Reason = logv1.AckAction_ACK_ACTION_GIVE_UP, failure.Error()
-	case failure != nil:
-		req.Action, req.Reason, req.DelayMs = logv1.AckAction_ACK_ACTION_RETRY, failure.Error(), millis(p.opt.delay(d.GetAttempt()))
-	case ctx.Err() == nil && p.throttled.Load() == 0:
-		if got, ok := p.ackAndReceive(ctx, req.GetReceipts(), worker); ok {
-			return got, nil
+	if ctx.Err() != nil {
+		k.end()
+		if err := p.release(ctx, o, 0); !isJobsRefused(err) {
+			return nil, err
+		}
+		if !k.begin(d, cancel) { // without Release, only running the job saves its attempt
+			return nil, nil
 		}
 	}
-	ctx, cancel := withGrace(ctx, finalCallTimeout)
-	defer cancel()
-	switch _, err := p.send(ctx, req); {
-	case err == nil:
-	case ctx.Err() == nil && isLowDiskRefusal(req, err):
-		p.opt.OnError(fmt.Errorf("offset %d comes again after its lease: %w", j.offset, err))
-	default:
-		return nil, fmt.Errorf("acknowledging offset %d: %w", j.offset, err)
+	o.err = p.fn(jobCtx, d)
+	isLeaseLost := errors.Is(context.Cause(jobCtx), ErrLeaseLost)
+	cancel(nil)
+	switch o.receipt = k.end(); {
+	case o.err == nil:
+		p.brake.noteSuccess()
+		return p.finish(ctx, o)
+	case errors.Is(o.err, ErrGiveUp): // that is a verdict on the job, and says nothing about the worker
+		return nil, p.giveUp(ctx, o)
+	case !isLeaseLost:
+		p.brake.noteFailure()
 	}
-	return nil, nil
+	return nil, p.fail(ctx, o)
 }
 
-// isLowDiskRefusal reports whether req may make a dead letter, and err says that the cluster is low on disk space.
-func isLowDiskRefusal(req *logv1.AckRequest, err error) bool {
-	info, _ := apierr.From(err)
-	isFailure := req.GetAction() == logv1.AckAction_ACK_ACTION_RETRY || req.GetAction() == logv1.AckAction_ACK_ACTION_GIVE_UP
-	return isFailure && info.Metadata[apierr.KeyDisk] != ""
-}
-
-// send retries an acknowledgement or an extension until ctx ends. If the limit request_rate refuses the request, the
-// pool receives no new records until send returns: those calls would use up the rate, and the leases of running records
-// would expire. If the cluster has no disk space for a dead letter, send gives up after maxLowDiskAttempts attempts,
-// since the worker can still finish other records.
-func (p *pool) send(ctx context.Context, req *logv1.AckRequest) (*logv1.AckResponse, error) {
-	var counted int32
-	var lowDiskAttempts int
-	defer func() { p.throttled.Add(-counted) }()
-	return p.queue.send(ctx, p.withErrorReports(func(err error) bool {
-		if info, _ := apierr.From(err); counted == 0 && info.Metadata[apierr.KeyLimit] == "request_rate" {
-			counted = 1
-			p.throttled.Add(1)
-		}
-		if isLowDiskRefusal(req, err) {
-			lowDiskAttempts++
-		}
-		return ctx.Err() == nil && canRetryCall(err) && lowDiskAttempts < maxLowDiskAttempts
-	}), req)
-}
-
-// ackAndReceive makes one attempt to acknowledge a record and to lease the next one. If the response is lost, the
-// worker's next Receive returns the newly leased record.
-func (p *pool) ackAndReceive(ctx context.Context, receipts []string, worker string) (_ []*logv1.Delivery, ok bool) {
-	ctx, cancel := withGrace(ctx, lateAnswerGrace)
-	defer cancel()
-	req := &logv1.AckRequest{Action: logv1.AckAction_ACK_ACTION_DONE, Receipts: receipts, NextRecords: 1, Worker: worker}
-	res, err := p.queue.send(ctx, func(error) bool { return false }, req)
-	return res.GetDeliveries(), err == nil
-}
-
-// run returns the result of fn, and keeps the lease until then.
-func (p *pool) run(ctx context.Context, j *job, d *logv1.Delivery) error {
-	graceCtx, cancel := withGrace(ctx, cmp.Or(p.opt.Grace, 30*time.Second))
-	defer cancel()
-	leaseCtx, cancelLease := context.WithCancelCause(graceCtx)
-	defer cancelLease(nil)
-	var keeper sync.WaitGroup
-	defer keeper.Wait()
-	keeperCtx, stop := context.WithCancel(context.WithoutCancel(ctx))
-	defer stop()
-	keeper.Go(func() {
-		if p.keepLease(keeperCtx, j) {
-			p.forget(j)
-			cancelLease(ErrLeaseLost)
-			p.opt.OnError(fmt.Errorf("offset %d: %w", j.offset, ErrLeaseLost))
-		}
-	})
-	return p.fn(leaseCtx, d)
-}
-
-// keepLease extends the lease of j until ctx ends, the record is finished or the lease is lost.
-func (p *pool) keepLease(ctx context.Context, j *job) (lost bool) {
-	for {
-		current, cancel := context.WithCancel(ctx)
-		p.mu.Lock()
-		receipt, lease := j.receipt, j.lease
-		j.interrupt = cancel
-		p.mu.Unlock()
-		lost = p.extend(current, receipt, lease)
-		isRedelivered := current.Err() != nil && ctx.Err() == nil
-		cancel()
-		if !isRedelivered {
-			return lost
-		}
-	}
-}
-
-// extend is keepLease for one delivery.
-func (p *pool) extend(ctx context.Context, receipt string, lease time.Duration) (lost bool) {
-	// The interval is at most 10 seconds, so that a new leader soon learns of the lease.
-	for wait.Sleep(ctx, min(max(lease/3, 20*time.Millisecond), 10*time.Second)) == nil {
-		req := &logv1.AckRequest{Action: logv1.AckAction_ACK_ACTION_EXTEND, Receipts: []string{receipt}}
-		switch res, err := p.send(ctx, req); {
-		case ctx.Err() != nil:
-		case apierr.ReasonOf(err) == apierr.ReasonQueueNotFound:
-			return true
-		case err != nil:
-			p.opt.OnError(err)
-		case res.GetResults()[0] == logv1.AckResult_ACK_RESULT_ALREADY_DONE: // perhaps by fn, with ProduceDone
-			return false
-		case res.GetResults()[0] == logv1.AckResult_ACK_RESULT_STALE:
-			return true
-		case res.GetLeaseMs() > 0: // nodes of older versions do not report the lease
-			lease = time.Duration(res.GetLeaseMs()) * time.Millisecond
-		}
-	}
-	return false
-}
-
-// begin returns the job for d. A new leader delivers running records again: then the running job gets the
-// new receipt and lease, which may be shorter, and begin returns nil.
-func (p *pool) begin(d *logv1.Delivery) *job {
-	j := &job{offset: d.GetRecord().GetOffset(), lease: time.Duration(d.GetLeaseMs()) * time.Millisecond, receipt: d.GetReceipt()}
-	if mark, err := record.ParseToken("receipt", j.receipt); err == nil { // a later version may have another form
-		j.key = record.Mark{Epoch: mark.Epoch, Offset: mark.Offset}
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		if running := p.running[j.key]; running != nil {
-			running.receipt, running.lease = j.receipt, j.lease
-			if running.interrupt != nil {
-				running.interrupt()
-			}
-			return nil
-		}
-		p.running[j.key] = j
-	}
-	return j
-}
-
-// forget removes j from the running jobs, so that the next delivery of its record starts a new job.
-func (p *pool) forget(j *job) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.running[j.key] == j {
-		delete(p.running, j.key)
-	}
-}
-
-func (p *pool) receipt(j *job) string {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return j.receipt
+// isShutdown reports whether fn has failed because the pool is stopping. Other failures count even then: a program that
+// stops after each failure would otherwise never get past a bad job.
+func (p *pool) isShutdown(ctx context.Context, err error) bool {
+	return ctx.Err() != nil && (p.runCtx.Err() != nil || errors.Is(err, ErrRelease) || errors.Is(err, ctx.Err()) ||
+		errors.Is(err, context.Cause(ctx)) || status.Code(err) == status.FromContextError(ctx.Err()).Code())
 }

@@ -23,7 +23,7 @@ func TestWorkCancelsARecordWhoseLeaseIsLost(t *testing.T) {
 		require.Equal(s, time.Second, time.Since(began))
 		s.answer(errUnavailable)
 		s.ack(ackExtend, ackStale)
-		require.Equal(s, client.ErrLeaseLost.Error(), s.ack(ackRetry, ackStale).GetReason())
+		require.Equal(s, client.ErrLeaseLost.Error(), accept[logv1.RetryRequest](s).GetReason())
 		require.Equal(s, errUnavailable, <-reported)
 		require.ErrorIs(s, <-reported, client.ErrLeaseLost)
 		s.stop()
@@ -57,7 +57,7 @@ func TestWorkExtendsSoonerOnceTheLeaseIsShortened(t *testing.T) {
 		began := time.Now()
 		s.ack(ackExtend, ackStale)
 		require.Equal(s, 100*time.Millisecond, time.Since(began))
-		s.ack(ackRetry, ackStale)
+		accept[logv1.RetryRequest](s)
 		s.stop()
 		require.Equal(s, context.Canceled, <-s.ended)
 	})
@@ -107,6 +107,25 @@ func TestWorkExtendsWithinTheShorterLeaseOfANewLeader(t *testing.T) {
 				require.Equal(s, 200*time.Millisecond, took)
 				require.Equal(s, []string{"t~q~1~0~1~2~q"}, receipts)
 			})
+		})
+	}
+}
+
+// A new leader waits one lease for a sign of the worker, however long the election took.
+func TestWorkRetriesAnExtensionWithinTheLease(t *testing.T) {
+	for leaseMs, reply := range map[uint32]any{600: errUnavailable, 30000: nil} {
+		withFixture(t, func(s *fixture) {
+			s.work(client.WorkOptions{}, untilCancelled)
+			res := delivery("r", 1)
+			res.Deliveries[0].LeaseMs = leaseMs
+			s.answer(res)
+			for range 10 {
+				began := time.Now()
+				s.answer(reply)
+				require.Less(s, time.Since(began), time.Duration(leaseMs)*time.Millisecond/2)
+			}
+			s.stop()
+			require.Error(s, <-s.ended)
 		})
 	}
 }

@@ -3,6 +3,7 @@ package client_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -31,6 +32,10 @@ func TestWorkRepeatsAReceiveWithItsNameAndBacksOff(t *testing.T) {
 		}
 		for attempt, ms := range map[uint32]uint32{1: 1000, 3: 4000, 255: 600000} {
 			s.answer(delivery("r", attempt))
+			first := s.answer(errOldServer).(*logv1.RetryRequest)
+			require.Nil(s, first.DelayMs, "the queue's backoff goes first")
+			require.EqualValues(s, ms, first.GetDefaultDelayMs())
+			require.Equal(s, "bad ?", first.GetReason())
 			req := s.ack(ackRetry, ackOK)
 			require.Equal(s, ms, req.GetDelayMs())
 			require.Equal(s, "bad ?", req.GetReason())
@@ -68,9 +73,7 @@ func TestWorkGetsItsNextRecordWithTheAcknowledgement(t *testing.T) {
 		late := <-s.calls
 		s.stop()
 		late.answer <- with("d")
-		last := s.ack(ackDone, ackOK)
-		require.Equal(s, []string{"d"}, last.GetReceipts())
-		require.Zero(s, last.GetNextRecords())
+		require.Equal(s, []string{"d"}, accept[logv1.ReleaseRequest](s).GetReceipts())
 		require.Equal(s, context.Canceled, <-s.ended)
 	})
 }
@@ -121,13 +124,14 @@ func TestAWorkerContinuesIfLowDiskBlocksItsDeadLetter(t *testing.T) {
 	})
 }
 
-func TestWorkFinishesALateAnswerAndEndsWithoutAServer(t *testing.T) {
+func TestWorkRunsALateJobThatItCannotReleaseAndEndsWithoutAServer(t *testing.T) {
 	withFixture(t, func(s *fixture) {
 		s.work(client.WorkOptions{Grace: time.Minute}, untilCancelled)
 		receive, began := <-s.calls, time.Now()
 		s.stop()
 		synctest.Wait()
 		receive.answer <- delivery("r", 1)
+		require.IsType(s, &logv1.ReleaseRequest{}, s.answer(errOldServer))
 		s.ack(ackExtend, ackOK)
 		require.ErrorContains(s, <-s.ended, "acknowledging offset 0")
 		require.Equal(s, 75*time.Second, time.Since(began))
@@ -147,5 +151,63 @@ func TestIdleWorkersLeaveRoomForOtherCalls(t *testing.T) {
 		case err := <-s.ended:
 			require.ErrorAs(s, err, new(apierr.QueueNotFound))
 		}
+	})
+}
+
+func TestWorkOptionsOverrideTheQueuesBackoff(t *testing.T) {
+	withFixture(t, func(s *fixture) {
+		s.work(client.WorkOptions{Backoff: time.Minute}, func(context.Context) error { return errors.New("bad") })
+		s.answer(delivery("r", 2))
+		require.EqualValues(s, 120000, accept[logv1.RetryRequest](s).GetDelayMs())
+		s.stop()
+		require.Equal(s, context.Canceled, <-s.ended)
+	})
+}
+
+func TestOnlyAJobsOwnFailureCostsAnAttempt(t *testing.T) {
+	errBad := errors.New("bad")
+	for name, c := range map[string]struct {
+		stops   bool
+		fn      func(context.Context) error
+		want    any
+		delayMs uint64
+	}{
+		"released":            {false, func(context.Context) error { return fmt.Errorf("busy: %w", client.ErrRelease) }, &logv1.ReleaseRequest{}, 1000},
+		"released at a stop":  {true, func(context.Context) error { return client.ErrRelease }, &logv1.ReleaseRequest{}, 0},
+		"cancelled by a stop": {true, func(context.Context) error { return context.Canceled }, &logv1.ReleaseRequest{}, 0},
+		"after the grace":     {true, func(ctx context.Context) error { <-ctx.Done(); return errBad }, &logv1.ReleaseRequest{}, 0},
+		"cancelled by itself": {false, func(context.Context) error { return context.Canceled }, &logv1.RetryRequest{}, 0},
+		"failed at a stop":    {true, func(context.Context) error { return errBad }, &logv1.RetryRequest{}, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withFixture(t, func(s *fixture) {
+				s.work(client.WorkOptions{Grace: time.Millisecond}, func(ctx context.Context) error {
+					if c.stops {
+						s.stop()
+					}
+					return c.fn(ctx)
+				})
+				s.answer(delivery("r", 1))
+				req := s.answer(errOldServer)
+				require.IsType(s, c.want, req)
+				require.Equal(s, c.delayMs, req.(interface{ GetDelayMs() uint64 }).GetDelayMs())
+				s.ack(ackRetry, ackOK)
+				s.stop()
+				require.Equal(s, context.Canceled, <-s.ended)
+			})
+		})
+	}
+}
+
+func TestPoolsShareTheirProcessName(t *testing.T) {
+	withFixture(t, func(s *fixture) {
+		s.work(client.WorkOptions{}, untilCancelled)
+		name := s.answer(nil).(*logv1.ReceiveRequest).GetProcess()
+		require.NotEmpty(s, name)
+		s.work(client.WorkOptions{}, func(context.Context) error { return nil })
+		require.Equal(s, name, s.answer(delivery("r", 1)).(*logv1.ReceiveRequest).GetProcess())
+		require.Equal(s, name, s.ack(ackDone, ackOK).GetProcess())
+		s.stop()
+		require.Equal(s, []error{context.Canceled, context.Canceled}, []error{<-s.ended, <-s.ended})
 	})
 }

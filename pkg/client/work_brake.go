@@ -1,0 +1,109 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// brakeFailures is the number of failures in a row from which a pool slows down.
+	brakeFailures = 10
+	// shortBrake is the pause between two jobs while nobody does better. Retries alternate with fresh jobs, so 500 bad
+	// jobs take 20 seconds.
+	shortBrake = 20 * time.Millisecond
+	// longBrake is the longest pause while other workers succeed. A repaired pool needs that long to notice.
+	longBrake = 30 * time.Second
+	// compareInterval is the shortest time between two looks at the queue's progress.
+	compareInterval = 500 * time.Millisecond
+)
+
+// brake slows the receiving of a pool whose jobs all fail. A broken pool fails faster than healthy ones succeed, so it would
+// use up the attempts of most jobs. But a run of bad jobs looks the same to a healthy pool, which must get through
+// them. The queue's progress tells the two apart: the pause is long only while other workers finish jobs.
+type brake struct {
+	queue  *Queue
+	streak atomic.Pointer[streak] // nil after a success
+}
+
+// streak is a run of failures.
+type streak struct {
+	failures atomic.Int64
+	ended    chan struct{}
+	turn     chan struct{} // has a token for the worker that receives next; it guards the fields below
+
+	pause            time.Duration
+	began, compared  time.Time // the first and the last look at the queue
+	comparedFailures int64
+	finished         int64 // at least as many jobs as were finished at the last look
+}
+
+func (b *brake) noteSuccess() {
+	if s := b.streak.Load(); s != nil && b.streak.CompareAndSwap(s, nil) {
+		close(s.ended)
+	}
+}
+
+func (b *brake) noteFailure() {
+	if b.streak.Load() == nil {
+		b.streak.CompareAndSwap(nil, &streak{ended: make(chan struct{}), turn: make(chan struct{}, 1), finished: math.MaxInt64})
+	}
+	if s := b.streak.Load(); s != nil {
+		s.failures.Add(1)
+	}
+}
+
+// await returns when a worker may receive, or ctx has ended.
+func (b *brake) await(ctx context.Context) {
+	s := b.streak.Load()
+	if s == nil || s.failures.Load() < brakeFailures {
+		return
+	}
+	select {
+	case s.turn <- struct{}{}:
+		defer func() { <-s.turn }()
+	case <-s.ended:
+		return
+	}
+	if s.began.IsZero() {
+		s.began = time.Now()
+	}
+	if s.pause /= 2; s.doOthersSucceed(ctx, b.queue) {
+		s.pause = min(max(time.Since(s.began), time.Second), longBrake)
+	}
+	select {
+	case <-time.After(max(s.pause, shortBrake)):
+	case <-s.ended:
+	case <-ctx.Done():
+	}
+}
+
+// doOthersSucceed reports whether jobs were finished since the last look, while this pool has failed again.
+func (s *streak) doOthersSucceed(ctx context.Context, q *Queue) bool {
+	failures := s.failures.Load()
+	if failures == s.comparedFailures || time.Since(s.compared) < compareInterval {
+		return false
+	}
+	least, most, err := q.finishedJobs(ctx)
+	if s.compared, s.comparedFailures = time.Now(), failures; err != nil { // the next Receive reports a lasting problem
+		return false
+	}
+	before := s.finished
+	s.finished = most
+	return least > before
+}
+
+// finishedJobs returns bounds for the number of jobs that were acked or cancelled, plus a constant. They differ by the
+// records that were appended during the call.
+func (q *Queue) finishedJobs(ctx context.Context) (least, most int64, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, minAttemptTimeout)
+	defer cancel()
+	topic := q.client.Topic(q.topic)
+	before, errBefore := topic.Describe(ctx)
+	info, errQueue := q.Describe(ctx)
+	after, errAfter := topic.Describe(ctx)
+	others := int64(info.GetLag() + info.GetDead() + info.GetSkipped())
+	return int64(before.GetNext()) - others, int64(after.GetNext()) - others, cmp.Or(errBefore, errQueue, errAfter)
+}

@@ -1,0 +1,119 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// keeper extends the lease of the job that one worker runs. Its timer serves all jobs of that worker, so a short job needs
+// no goroutine. pool.mu guards its other fields.
+type keeper struct {
+	pool      *pool
+	timer     *time.Timer
+	offset    uint64
+	receipt   string                  // of the newest delivery
+	interval  time.Duration           // between extensions
+	cancelJob context.CancelCauseFunc // nil while there is no lease to keep
+	interrupt context.CancelFunc      // ends the extension in flight; nil if there is none
+}
+
+// begin keeps the lease of d. A running record can come again, after its lease has expired or from a new leader before
+// format 3. Then the running job gets the new receipt and lease, which may be shorter, and begin returns false.
+func (k *keeper) begin(d *logv1.Delivery, cancelJob context.CancelCauseFunc) bool {
+	p, offset := k.pool, d.GetRecord().GetOffset()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	holder := p.running[offset]
+	if holder == nil || !isSameEpoch(holder.receipt, d.GetReceipt()) {
+		holder, p.running[offset], k.offset, k.cancelJob = k, k, offset, cancelJob
+	}
+	holder.receipt = d.GetReceipt()
+	holder.schedule(d.GetLeaseMs())
+	return holder == k
+}
+
+// isSameEpoch reports whether two receipts for one offset name the same job. A later version may have another form.
+func isSameEpoch(a, b string) bool {
+	x, errX := record.ParseToken("receipt", a)
+	y, errY := record.ParseToken("receipt", b)
+	return errX == nil && errY == nil && x.Epoch == y.Epoch
+}
+
+// end stops the extensions, and returns the newest receipt.
+func (k *keeper) end() string {
+	k.pool.mu.Lock()
+	defer k.pool.mu.Unlock()
+	k.forget()
+	return k.receipt
+}
+
+// forget makes the next delivery of the record start a new job; pool.mu is held.
+func (k *keeper) forget() {
+	k.timer.Stop()
+	k.endExtension()
+	if k.cancelJob = nil; k.pool.running[k.offset] == k {
+		delete(k.pool.running, k.offset)
+	}
+}
+
+// schedule sets the time of the next extension; pool.mu is held.
+func (k *keeper) schedule(leaseMs uint32) {
+	// The interval is at most 10 seconds, so that the worker soon learns of a cancel, and a new leader of the worker.
+	k.interval = min(max(time.Duration(leaseMs)*time.Millisecond/3, 20*time.Millisecond), 10*time.Second)
+	if k.endExtension(); k.timer == nil {
+		k.timer = time.AfterFunc(k.interval, k.startExtension)
+	} else {
+		k.timer.Reset(k.interval)
+	}
+}
+
+func (k *keeper) endExtension() {
+	if k.interrupt != nil {
+		k.interrupt()
+		k.interrupt = nil
+	}
+}
+
+func (k *keeper) startExtension() {
+	p := k.pool
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if k.cancelJob == nil || k.interrupt != nil { // the timer was stopped too late
+		return
+	}
+	ctx, cancel := context.WithCancel(context.WithoutCancel(p.runCtx))
+	k.interrupt = cancel
+	interval, call := k.interval, p.ack(&logv1.AckRequest{Action: logv1.AckAction_ACK_ACTION_EXTEND, Receipts: []string{k.receipt}})
+	p.extending.Go(func() {
+		res, err := p.send(ctx, interval, canRetryCall, call) // a new leader waits only one lease
+		if err := k.noteExtension(ctx, res, err); err != nil {
+			p.opt.OnError(err)
+		}
+	})
+}
+
+// noteExtension acts on the result of an extension, and returns the error to report.
+func (k *keeper) noteExtension(ctx context.Context, res *logv1.AckResponse, err error) error {
+	k.pool.mu.Lock()
+	defer k.pool.mu.Unlock()
+	if ctx.Err() != nil { // the keeper has another receipt by now
+		return nil
+	}
+	switch k.endExtension(); {
+	case apierr.ReasonOf(err) == apierr.ReasonQueueNotFound, err == nil && res.GetResults()[0] == logv1.AckResult_ACK_RESULT_STALE:
+		k.cancelJob(ErrLeaseLost)
+		k.forget()
+		return fmt.Errorf("offset %d: %w", k.offset, ErrLeaseLost)
+	case err == nil && res.GetResults()[0] == logv1.AckResult_ACK_RESULT_ALREADY_DONE: // perhaps by fn, with ProduceDone
+	case res.GetLeaseMs() > 0:
+		k.schedule(res.GetLeaseMs())
+	default: // after an error, or from a node that is too old to report the lease
+		k.timer.Reset(k.interval)
+	}
+	return err
+}
