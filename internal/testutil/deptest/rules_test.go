@@ -124,7 +124,7 @@ var importTable = deptest.May{
 	{Package: "internal/scan", Imports: []string{"pkg/api/...", "pkg/apierr"}},
 	{Package: "internal/..."},
 
-	{Package: "examples/...", Imports: []string{"config", "pkg/authz", "pkg/api/...", "pkg/client"}},
+	{Package: "examples/...", Imports: []string{"config", "pkg/authz", "pkg/api/...", "pkg/apierr", "pkg/client"}},
 	{Package: "tools/monitoring"},
 	{Package: "test/...", Imports: []string{"test/...", "config", "pkg/...", "internal/cli/..."}},
 }
