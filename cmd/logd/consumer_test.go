@@ -171,14 +171,14 @@ func TestCursorAndQueueCommands(t *testing.T) {
 		require.Contains(t, s.exitsWith(1, "queue pause -topic t q").stderr, "does not exist")
 		require.Contains(t, s.ok("queue create -topic t -from -1 -by-key -lease 90s q"), "Lag: 1, from offset 3 on")
 		require.Contains(t, s.exitsWith(1, "queue create -topic t q").stderr, "already exists")
-		for _, wrong := range []string{"-max-attempts=4294967297", "-max-attempts=0", "-lease=1ms", "-max-in-flight=1"} {
+		for _, wrong := range []string{"-max-attempts=4294967297", "-max-attempts=0", "-lease=1ms", "-max-in-flight=100001", "-backoff=2y"} {
 			s.exitsWith(1, "queue set -topic t q", wrong)
 		}
 		s.ok("queue set -topic t -max-attempts 2 q")
 		s.ok("queue pause -topic t q")
 		require.Regexp(t, `Lease: 1m30s\s+Max Attempts: 2\s+By Key: true\s+Paused: true`, s.ok("queue describe -topic t q"))
 		require.Contains(t, s.ok("queue resume -topic t q -format json"), `"paused": false`)
-		require.Regexp(t, `\nt +q +1 +\w+ +0 +0 +0 +false\n`, s.ok("queue list"))
+		require.Regexp(t, `\nt +q +1 +\w+ +0 +0 +0 +false +0 +1 +0 +0 +0 +0\n`, s.ok("queue list"))
 		require.Equal(t, "[]\n", s.ok("queue list -topic default -format json"))
 		require.Contains(t, s.runOnTerminal(1, "queue delete -topic t q", ""), "with a lag of 1")
 	})
@@ -192,6 +192,10 @@ func TestConsumerUsageErrors(t *testing.T) {
 		"consume -cursor c", "consume -topic t -cursor=", "consume -topic t -cursor c -from 1", "consume -exclusive",
 		"cursor rewind -topic t c", "cursor delete t c", "queue describe q", "queue set -topic t q", "queue create -topic t a/b",
 		"work -topic t true", "work -queue q true", "work -topic t -queue q", "work -topic t -queue q -j 0 true",
+		"work -topic t -queue q -give-up-code 0 true", "work -topic t -queue q -give-up-code 256 true",
+		"queue jobs -topic t -state finished q", "queue job -topic t", "queue job -topic t q", "queue cancel -topic t q", "queue run -topic t q x",
+		"queue redrive -topic t -n 1 q 0", "queue rewind -topic t q", "queue purge -topic t -before= q",
+		"produce -delay 1h x", "produce -topic t -delay= x", "produce -topic t -delay 367d x", "produce -topic t -delay 9999-01-01 x",
 	} {
 		s.exitsWith(2, line)
 	}

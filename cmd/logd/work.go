@@ -19,7 +19,7 @@ func workCommand() cli.Command {
 		Long: `Runs a command for each record of a queue, with the value on its standard input, and keeps the
 record's lease meanwhile. With exit code 0 the record is done. Otherwise it is redelivered after
 a backoff, and finally becomes a dead letter with the end of the standard error as its reason.
-If many records fail in a row, the worker slows down and leaves the queue to other workers.
+After 10 failures in a row, the worker backs off and leaves records to healthy workers.
 Delivery is at-least-once: after a crash, a record may be redelivered.
 
 The command's environment has these variables, each with LOGD_RECORD_ before its name:
@@ -34,8 +34,8 @@ The command's environment has these variables, each with LOGD_RECORD_ before its
 
 logd work waits for its server and its topic. -address is a proxy or any node. After a first
 SIGINT or SIGTERM it lets the running commands finish; a second one kills them. A command that
-fails during this shutdown costs its record no attempt. On Linux, killing logd work also kills
-the process group of each running command.`,
+fails during this shutdown costs its record no attempt, unless the server is too old for that.
+On Linux, killing logd work also kills the process group of each running command.`,
 		Examples: `work -topic orders -queue mail -j 4 -- ./send.sh
 work -topic orders -queue thumbnails -max-time 5m -give-up-code 65 -- python3 resize.py`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {

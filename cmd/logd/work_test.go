@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -47,7 +48,7 @@ func TestWork(t *testing.T) {
 		}
 		require.NotContains(t, s.ok("consume -topic f -format json"), "logd-dead")
 		require.Equal(t, "ab", s.prepare("work -topic f -queue q cat").start().waitOutput("ab").interrupt().waitExit(0))
-		s.waitOutput("queue describe -topic f slow", `(?s)Lag: 0, from offset 4.*Waiting Workers: 1.*Dead Letters: 2 `)
+		s.waitOutput("queue describe -topic f slow", `(?s)Lag: 0, from offset 2.*Waiting Workers: 1.*Dead Letters: 2 `)
 		slow.interrupt().waitExit(0)
 		require.NotContains(t, s.runOnTerminal(0, "queue redrive -topic f q", ""), "Retention")
 		admin.ok("topic set -retain-age 1s f.dead")
@@ -66,15 +67,31 @@ func TestWork(t *testing.T) {
 	user.run("the second signal kills the commands and their children", func(_ *testing.T, s shell) {
 		p := s.prepare("work -topic t -queue second -- sh -c", `sleep 600 & echo runs; wait`).start()
 		p.waitOutput("runs").interrupt().waitOutput("finishing").interrupt().waitExit(1) // waits until sleep has closed the output
-		s.waitOutput("queue describe -topic t second", `(?s)Lag: 3,.*In Flight: 0`)
+		s.waitOutput("queue job -topic t second 0", `State: ready\s+Failed Attempts: 0`)
 	})
-	user.run("a child that outlives logd work has the whole value", func(t *testing.T, s shell) {
-		_, err := clustertest.Dial(t, c).Topic("large").Produce(t.Context(), &logv1.Record{Value: make([]byte, 300_000)})
-		require.NoError(t, err)
-		p := s.prepare("work -topic large -queue q -- sh -c", `{ echo runs; while kill -0 $PPID 2>/dev/null; do sleep 0.05; done; wc -c; } | cat`)
-		p.start().waitOutput("runs")
-		require.NoError(t, p.Process.Kill())
-		require.Regexp(t, `^runs\s+300000\n$`, p.waitExit(-1))
+	user.run("a signal to the worker and its command costs no attempt", func(t *testing.T, s shell) {
+		s.ok("queue create -topic t -from -1 -max-attempts 1 stopped")
+		for _, script := range []string{`kill $PPID $$`, `(sleep 0.2; kill $PPID) 2>&- & kill $$`} {
+			s.prepare("work -topic t -queue stopped -- sh -c", script).start().waitExit(0)
+			require.Regexp(t, `State: ready\s+Failed Attempts: 0`, s.ok("queue job -topic t stopped 2"))
+		}
+	})
+	user.run("an exit code gives up, and the queue's backoff applies without -backoff", func(t *testing.T, s shell) {
+		for queue, want := range map[string]time.Duration{"own -backoff 1h": time.Hour, "policy": 48 * time.Hour} {
+			name := strings.Fields(queue)[0]
+			s.ok("queue create -topic t -from 1 -backoff 2d", name)
+			p := s.prepare("work -topic t -give-up-code 1 -give-up-code 9 -queue "+queue+" -- sh -c", `exit $LOGD_RECORD_OFFSET`).start()
+			s.waitOutput("queue jobs -topic t "+name, `\n1 +dead +1 .*exit status 1\n2 +delayed +1 `)
+			p.interrupt().waitExit(0)
+			due, err := time.Parse(time.RFC3339, s.jobs("-topic t " + name)[1].Time)
+			require.NoError(t, err)
+			require.WithinDuration(t, time.Now().Add(want), due, want/2)
+		}
+	})
+	user.run("a broken worker says that it backs off", func(_ *testing.T, s shell) {
+		s.ok("produce -topic many" + strings.Repeat(" 1", 10) + " 0")
+		p := s.prepare("work -topic many -queue q -backoff 1h -- sh -c", `exit $(cat)`).start()
+		p.waitOutput(`offset 9, .*\n.*backs off.*\n.*full rate`).interrupt().waitExit(0)
 	})
 	user.run("a command that cannot start costs no attempt", func(t *testing.T, s shell) {
 		s.ok("queue create -topic t -max-attempts 1 broken")

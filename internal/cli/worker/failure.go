@@ -27,6 +27,8 @@ func (w *worker) judge(ctx context.Context, d *logv1.Delivery, err error) error 
 		err, note = fmt.Errorf("%w: %w", client.ErrGiveUp, err), "; it is not retried (-give-up-code)"
 	case errors.Is(failed.cause, errKilled), hasExited && wait.Sleep(ctx, shutdownLag(code)) != nil:
 		err, note = client.ErrRelease, "; released, since the worker is stopping"
+	default:
+		defer w.noteFailure()
 	}
 	w.Warnf("offset %d, attempt %d: %v%s", d.GetRecord().GetOffset(), d.GetAttempt(), failed.cause, note)
 	return err
@@ -40,5 +42,20 @@ func shutdownLag(exitCode int) time.Duration {
 		return 2 * time.Second
 	default:
 		return cli.DuplicateSignalWindow
+	}
+}
+
+// brokenAfter is the number of failures in a row from which client.Queue.Work backs off.
+const brokenAfter = 10
+
+func (w *worker) noteFailure() {
+	if w.failures.Add(1) == brokenAfter {
+		w.Warnf("%d commands in a row have failed: this worker backs off until one succeeds, and leaves records to healthy workers", brokenAfter)
+	}
+}
+
+func (w *worker) noteSuccess() {
+	if w.failures.Swap(0) >= brokenAfter {
+		w.Warnf("a command has succeeded: this worker resumes its full rate")
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/signal"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -46,6 +47,7 @@ var (
 // worker is the state of Run.
 type worker struct {
 	Options
+	failures atomic.Int64 // failed attempts since the last success
 
 	mu            sync.Mutex
 	lastProblem   string    // the last problem reported; guarded by mu
@@ -75,6 +77,7 @@ func Run(ctx context.Context, connect *cli.Connect, o Options) error {
 	err = leader.Topic(w.Queue.Topic).Queue(w.Queue.Name).Work(receiveCtx, options, func(_ context.Context, d *logv1.Delivery) error {
 		err := w.handle(runCtx, receiveCtx.Done(), d)
 		if err == nil {
+			w.noteSuccess()
 			return nil
 		}
 		if isClosedPipe(w.Program.Stdout) {
