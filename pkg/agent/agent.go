@@ -382,8 +382,12 @@ func (a *Agent) openCluster() error {
 
 func (a *Agent) openMonitor() error {
 	a.topics = &monitor.TopicMeter{ID: a.id, Replica: a.replica, Policy: a.policy, Events: a.events, Logger: a.logger}
-	a.observer = &monitor.Observer{ID: a.id, Replica: a.replica, Gossip: a.gossip, Topics: a.topics, Events: a.events}
-	consumers := &monitor.Surveyor{View: a.replica.View, Catalog: a.replica.Topics(), Activity: a.replica.Consumers().Activity, Clock: a.deps.Clock}
+	losses := &monitor.LossWatch{ID: a.id, Catalog: a.replica.Topics(), Clock: a.deps.Clock, Events: a.events, Logger: a.logger}
+	a.observer = &monitor.Observer{ID: a.id, Replica: a.replica, Gossip: a.gossip, Topics: a.topics, Losses: losses, Events: a.events}
+	consumers := &monitor.Surveyor{
+		View: a.replica.View, Catalog: a.replica.Topics(), Clock: a.deps.Clock,
+		Activity: a.replica.Consumers().Activity, Counts: a.replica.Consumers().Counts, LastLoss: losses.LastLoss,
+	}
 	a.table = a.topics.NewTable()
 	a.table.ShowConsumers(consumers.ForPage)
 	register := a.deps.Registry.Register

@@ -38,12 +38,19 @@ func (p *Proxy) consumersForPage(ctx context.Context) (all []adminpage.Consumer,
 			all = append(all, adminpage.Consumer{
 				Topic: q.GetTopic(), Name: q.GetName(), Queue: true, Paused: q.GetSettings().GetPaused(),
 				Lag: q.GetLag(), Age: time.Duration(q.GetLagMs()) * time.Millisecond, Dead: q.GetDead(), Skipped: q.GetSkipped(),
-				FromLeader: true, InFlight: int(q.GetInFlight()), Waiting: int(q.GetWaiting()),
+				FromLeader: true, InFlight: int(q.GetInFlight()), Waiting: int(q.GetWaiting()), Jobs: jobsForPage(q.GetJobs()),
 			})
 			req.AfterTopic, req.AfterName = q.GetTopic(), q.GetName()
 		}
 	}
 	return all, nil
+}
+
+func jobsForPage(n *logv1.JobCounts) *adminpage.Jobs {
+	if n == nil {
+		return nil
+	}
+	return &adminpage.Jobs{Ready: n.GetReady(), Scheduled: n.GetScheduled(), Delayed: n.GetDelayed(), Blocked: n.GetBlocked(), Dead: n.GetDead()}
 }
 
 // errorForPage returns the message of a node's error without its code.

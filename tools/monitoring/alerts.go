@@ -94,7 +94,7 @@ func nodeAlerts() []Rule {
 		alert(warning, "LogdLeaderFlaps", "1m",
 			`max by (`+by+`) (increase(logd_replica_leader_changes_total[15m])) >= 1 + max by (`+by+`) (max_over_time(logd_replica_voters[15m]))`,
 			"{{ $labels.job }} changed its leader {{ printf \"%.0f\" $value }} times in 15 minutes.",
-			"The usual causes are a slow disk, packet loss or an overloaded machine. Each change pauses writes for a few heartbeat timeouts, and queues redeliver the records in flight."),
+			"The usual causes are a slow disk, packet loss or an overloaded machine. Each change pauses writes for a few heartbeat timeouts. Before format 3, queues also redeliver the records in flight."),
 		alert(warning, "LogdTwoVoters", "30m",
 			`max by (`+by+`) (logd_replica_voters) == 2`,
 			"{{ $labels.job }} has only two voters.",
@@ -169,6 +169,12 @@ func nodeAlerts() []Rule {
 				` or max by (`+by+`) (logd_topics_fullest_share_ratio) >= 0.8`,
 			"The topics, cursors and queues of {{ $labels.job }} are at {{ $value | humanizePercentage }} of a limit.",
 			"The leader's admin page names the limit and its largest user. At the limit, creating one fails with TOPIC_LIMIT or CONSUMER_LIMIT. Existing ones keep working."),
+		// Dead jobs make way. Scheduling stops at 80 % of the limit, and the alert fires at 80 % of that.
+		alert(warning, "LogdJobsNearLimit", "5m",
+			`max by (`+by+`) ((logd_quota_used{kind="jobs"} - on (`+by+`, instance) logd_consumers_jobs{state="dead"})`+
+				` / on (`+by+`, instance) logd_quota_limit{kind="jobs"}) >= 0.64`,
+			"The unfinished jobs of {{ $labels.job }} take {{ $value | humanizePercentage }} of queues.max_jobs.",
+			"The admin page names the largest queue. At 80 %, scheduling fails, and a busy key holds up its queue. From 90 % on, queues stop taking new jobs."),
 		// The threshold is the lowest request_ids.age, so only evictions fire the alert.
 		alert(warning, "LogdRequestIDWindowShort", "5m",
 			`min by (`+by+`) (logd_replica_request_id_window_seconds) < 120`,
@@ -190,6 +196,10 @@ func nodeAlerts() []Rule {
 			`max by (`+by+`) (max_over_time((logd_consumers_skipped_records - min_over_time(logd_consumers_skipped_records[10m]))[1h:1m])) > 0`,
 			"Retention has deleted records of {{ $labels.job }} that a cursor or queue had not finished.",
 			"That happened in the last hour. The consumer continues with the oldest remaining record, and never processes the deleted ones."),
+		alert(critical, "LogdJobsLost", "",
+			`time() - max by (`+by+`, topic, consumer) (logd_consumer_last_lost_job_timestamp_seconds > 0) < 1800`,
+			"The queue {{ $labels.consumer }} of topic {{ $labels.topic }} has lost jobs.",
+			"Retention deleted unfinished jobs in the last 30 minutes. These jobs never run, and leave no dead letters."),
 		// The series of a queue may begin with its first dead letter, and then its counter shows no increase.
 		alert(warning, "LogdDeadLettersGrow", "",
 			`time() - max by (`+by+`, topic, consumer) (logd_consumer_last_dead_letter_timestamp_seconds > 0) < 1800`,

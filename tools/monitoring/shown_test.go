@@ -29,6 +29,7 @@ var notShown = map[string]string{
 	`(logd|logproxy)_gossip_(probe|round|sync)_duration_seconds`:                                   "the health score and degraded probes are shown",
 	`(logd|logproxy)_serf_((events|queries|joins|leaves|left|updates)_total|.*_message(s|_bytes))`: "members and their changes are shown",
 	`logproxy_forward_dropped_records_total`:                                                       "the clients of these records had left",
+	`logd_consumer_last_lost_job_timestamp_seconds`:                                                "for an alert; the lost jobs are shown",
 	`logd_consumer_last_dead_letter_timestamp_seconds`:                                             "for an alert; the dead letters are shown",
 	`logd_topics_fullest_share_ratio`:                                                              "for an alert; the whole state is shown",
 	`logproxy_gossip_health_score`:                                                                 "always 0, because a proxy never slows its probes",

@@ -512,6 +512,37 @@ tests:
           - {labels: '{topic="orders",consumer="billing"}', value: 1}
       - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 32m, exp_samples: []}
 
+  - name: LogdJobsLost
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x60'}
+      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x60'}
+      - {series: 'logd_consumer_last_lost_job_timestamp_seconds{cluster="c",job="logd",instance="n1",topic="orders",kind="queue",consumer="sound"}', values: '0x60'}
+      - {series: 'logd_consumer_last_lost_job_timestamp_seconds{cluster="c",job="logd",instance="n1",topic="orders",kind="queue",consumer="mail"}', values: '_x10 600x50'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 9m, exp_samples: []}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 11m
+        exp_samples:
+          - {labels: '{alertname="LogdJobsLost"}', value: 1}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 41m, exp_samples: []}
+
+  - name: LogdJobsNearLimit
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x60'}
+      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x60'}
+      - {series: 'logd_quota_used{cluster="c",job="logd",instance="n1",kind="jobs"}', values: '75x60'}
+      - {series: 'logd_quota_limit{cluster="c",job="logd",instance="n1",kind="jobs"}', values: '100x40 200x20'}
+      - {series: 'logd_consumers_jobs{cluster="c",job="logd",instance="n1",state="dead"}', values: '12x20 10x40'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 19m, exp_samples: []}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 28m
+        exp_samples:
+          - {labels: '{alertname="LogdJobsNearLimit"}', value: 1}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 43m, exp_samples: []}
+
   - name: LogdDeadLettersGrow
     interval: 1m
     input_series:

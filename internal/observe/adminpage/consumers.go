@@ -26,7 +26,11 @@ type Consumer struct {
 	// FromLeader says that InFlight and Waiting are known.
 	FromLeader        bool
 	InFlight, Waiting int
+	Jobs              *Jobs // nil if the leader's version does not count them
 }
+
+// Jobs counts the jobs of a queue that are not in flight.
+type Jobs struct{ Ready, Scheduled, Delayed, Blocked, Dead uint64 }
 
 // IsRedrive reports whether a cursor marks how far dead letters were sent back. Lag on such a cursor is normal.
 func IsRedrive(topic, cursor string) bool {
@@ -48,7 +52,8 @@ func (t *Topics) listConsumers(ctx context.Context) rows {
 		return noRows("The cursors and queues cannot be listed: " + err.Error())
 	}
 	slices.SortStableFunc(all, func(a, b Consumer) int { // by whole seconds, so that healthy rows keep their order
-		return cmp.Or(cmp.Compare(b.Age/time.Second, a.Age/time.Second), cmp.Compare(b.Dead, a.Dead), cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Name, b.Name))
+		return cmp.Or(cmp.Compare(b.Age/time.Second, a.Age/time.Second), cmp.Compare(b.Skipped, a.Skipped), cmp.Compare(b.Dead, a.Dead),
+			cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Name, b.Name))
 	})
 	for _, c := range all[:min(len(all), ConsumersShown)] {
 		r.rows = append(r.rows, c.row())
@@ -58,23 +63,30 @@ func (t *Topics) listConsumers(ctx context.Context) rows {
 
 func (c *Consumer) row() Row {
 	kind, age := Cell{Text: "cursor"}, Cell{Text: c.Age.Truncate(time.Second).String()}
-	inFlight, waiting, dead, skipped := "–", "–", "–", "–"
 	if c.Queue {
-		kind.Text, dead, skipped = "queue", strconv.FormatUint(c.Dead, 10), strconv.FormatUint(c.Skipped, 10)
+		kind.Text = "queue"
 	}
 	key := c.Topic + " " + kind.Text + " " + c.Name
-	if c.Queue && c.FromLeader {
-		inFlight, waiting = strconv.Itoa(c.InFlight), strconv.Itoa(c.Waiting)
-	}
 	if c.Paused {
 		kind = Cell{"paused queue", Warn}
 	}
 	if c.Age > behindAfter {
 		age = Cell{age.Text + " (behind)", Warn}
 	}
+	count := func(n uint64, isKnown bool) Cell {
+		if !c.Queue || !isKnown {
+			return Cell{Text: "–"}
+		}
+		return Cell{Text: strconv.FormatUint(n, 10)}
+	}
+	jobs, hasJobs, lost := cmp.Or(c.Jobs, new(Jobs)), c.Jobs != nil, count(c.Skipped, true)
+	if c.Queue && c.Skipped > 0 {
+		lost.Tone = Warn
+	}
 	return Row{Key: key, Cells: []Cell{
 		{Text: c.Name}, {Text: c.Topic}, kind, {Text: strconv.FormatUint(c.Lag, 10)}, age,
-		{Text: inFlight}, {Text: waiting}, {Text: dead}, {Text: skipped},
+		count(jobs.Ready, hasJobs), count(jobs.Scheduled, hasJobs), count(jobs.Delayed, hasJobs), count(jobs.Blocked, hasJobs),
+		count(uint64(c.InFlight), c.FromLeader), count(uint64(c.Waiting), c.FromLeader), count(jobs.Dead, hasJobs), count(c.Dead, true), lost,
 	}}
 }
 
@@ -82,10 +94,12 @@ func consumersTable(r rows) Table {
 	return Table{
 		ID: "consumers", Caption: "Cursors and queues", Rows: r.rows, Empty: r.empty,
 		Note: fmt.Sprintf("These are the %d with the oldest unfinished records; logd cursor list and logd queue list show all. "+
-			"Retention removed the skipped records before they were finished. Only the leader reports records in flight and waiting workers.", ConsumersShown),
+			"Retention deleted the lost jobs before they were finished. Only the leader reports records in flight and waiting workers.", ConsumersShown),
 		Columns: []Column{
 			{Name: "Name"}, {Name: "Topic"}, {Name: "Kind"}, {Name: "Lag in records", Numeric: true}, {Name: "Lag in time", Numeric: true},
-			{Name: "In flight", Numeric: true}, {Name: "Waiting", Numeric: true}, {Name: "Dead letters", Numeric: true}, {Name: "Skipped", Numeric: true},
+			{Name: "Ready", Numeric: true}, {Name: "Scheduled", Numeric: true}, {Name: "Delayed", Numeric: true}, {Name: "Blocked", Numeric: true},
+			{Name: "In flight", Numeric: true}, {Name: "Waiting", Numeric: true}, {Name: "Dead jobs", Numeric: true}, {Name: "Dead letters", Numeric: true},
+			{Name: "Lost", Numeric: true},
 		},
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"iter"
 	"slices"
 	"sync"
 	"time"
@@ -13,16 +14,18 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/dispatch"
+	"github.com/logd-io/logd/pkg/replica/jobs"
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
 const (
 	// At most maxNamed consumers are named in metrics, with series of their own. They are chosen in this order: up to
-	// maxOldest with the oldest unfinished records, up to maxFailing with the newest dead letters, and then the first
-	// by name.
+	// maxOldest with the oldest unfinished records, up to maxFailing with the newest dead letters, up to maxLosing
+	// that have lost jobs most recently, and then the first by name.
 	maxNamed   = 50
 	maxOldest  = adminpage.ConsumersShown
 	maxFailing = 20
+	maxLosing  = 10
 	// minNamedAge is how old a consumer's lag must be before the consumer is chosen for its lag. This threshold keeps
 	// the set of series stable in a healthy cluster.
 	minNamedAge = time.Minute
@@ -31,9 +34,10 @@ const (
 	maxSurveyAge      = time.Minute
 )
 
-// ConsumerCatalog is what a survey needs of a *catalog.Catalog. Lowest and Lag read the index.
+// ConsumerCatalog is what a survey and a LossWatch need of a *catalog.Catalog. Lowest and Lag read the index.
 type ConsumerCatalog interface {
 	Consumers() []*machine.Consumer
+	ConsumersFrom(record.Consumer) iter.Seq[*machine.Consumer]
 	Find(topic string) (catalog.Topic, error)
 	Lowest(catalog.Topic) (record.Offset, error)
 	Lag(*machine.Consumer, time.Time) (catalog.Lag, error)
@@ -44,6 +48,7 @@ type consumerStats struct {
 	catalog.Lag // in the totals: the sum of the records, and the highest age
 	dispatch.Activity
 	dead, skipped uint64
+	jobs          jobs.Counts
 }
 
 // surveyedConsumer is a consumer with its stats. Its age is measured only if metrics or the page may show it.
@@ -52,6 +57,8 @@ type surveyedConsumer struct {
 	consumerStats
 	first    record.Offset // the offset of its first readable, unfinished record
 	lastDead time.Time     // when a survey last found more dead letters; zero: never
+	lastLoss time.Time     // see LossWatch.LastLoss
+	hasAge   bool
 }
 
 // survey describes all cursors and queues of one moment. It is immutable once published.
@@ -59,15 +66,18 @@ type survey struct {
 	cursors, queues int
 	total           consumerStats
 	maxLag          uint64 // the highest lag in records
+	lost            uint64 // the skipped records of the queues
 	oldest, named   []*surveyedConsumer
 }
 
 // Surveyor measures the consumers for scrapes and for the page, and does nothing in between. It reads the index
-// a few times for each topic with unfinished records, however many consumers the topic has.
+// a few times for each topic with unfinished records, however many cursors the topic has, and for each queue with rows.
 type Surveyor struct {
 	View     func() replica.View
 	Catalog  ConsumerCatalog
 	Activity func(*machine.Consumer) dispatch.Activity
+	Counts   func(c *machine.Consumer, lag uint64) jobs.Counts
+	LastLoss func(record.Consumer) time.Time
 	Clock    func() time.Time // the clock that timestamps records
 
 	mu      sync.Mutex // guards all below
@@ -82,9 +92,14 @@ func (s *Surveyor) survey() *survey {
 	defer s.mu.Unlock()
 	if began := time.Now(); !began.Before(s.expires) {
 		s.last = s.measure(s.Clock())
-		s.expires = time.Now().Add(min(surveyReuseFactor*time.Since(began), maxSurveyAge))
+		s.expires = restUntil(began)
 	}
 	return s.last
+}
+
+// restUntil returns when a measurement that has just ended may be repeated.
+func restUntil(began time.Time) time.Time {
+	return time.Now().Add(min(surveyReuseFactor*time.Since(began), maxSurveyAge))
 }
 
 func (s *Surveyor) measure(now time.Time) *survey {
@@ -95,28 +110,38 @@ func (s *Surveyor) measure(now time.Time) *survey {
 		c := &surveyedConsumer{Consumer: state, consumerStats: consumerStats{dead: state.Dead, skipped: state.Skipped}}
 		if c.Queue {
 			v.queues++
-			c.Activity = s.Activity(state)
+			c.Activity, c.lastLoss = s.Activity(state), s.LastLoss(state.Consumer)
 		} else if v.cursors++; adminpage.IsRedrive(c.Topic, c.Name) {
 			continue
 		}
 		all, byTopic[c.Topic] = append(all, c), append(byTopic[c.Topic], c)
 	}
 
-	// Only the topics with the oldest lag can have the consumers with the oldest lag.
+	// Only the topics with the oldest lag can have the consumers with the oldest lag. That leaves out queues with rows: a
+	// scheduled job ages from its due time, so its offset says nothing.
 	var slowestPerTopic []*surveyedConsumer
-	for _, consumers := range byTopic {
+	for topic, consumers := range byTopic {
 		s.count(consumers)
-		slowestPerTopic = append(slowestPerTopic, consumers[0])
+		if byTopic[topic] = filter(consumers, func(c *surveyedConsumer) bool { return c.JobRows == 0 }); len(byTopic[topic]) > 0 {
+			slowestPerTopic = append(slowestPerTopic, byTopic[topic][0])
+		}
 	}
+	v.oldest = filter(all, func(c *surveyedConsumer) bool { return c.JobRows > 0 })
 	for _, last := range s.oldestOf(slowestPerTopic, now) {
 		v.oldest = append(v.oldest, firstOf(byTopic[last.Topic], maxOldest)...)
 	}
 	v.oldest = s.oldestOf(v.oldest, now)
 
-	late := slices.DeleteFunc(slices.Clone(v.oldest), func(c *surveyedConsumer) bool { return c.Age < minNamedAge })
-	v.named = firstOf(union(late, s.noteDeadLetters(all, now), firstOf(all, maxNamed)), maxNamed)
+	late := filter(v.oldest, func(c *surveyedConsumer) bool { return c.Age >= minNamedAge })
+	losing := filter(all, func(c *surveyedConsumer) bool { return c.Queue && c.skipped > 0 || !c.lastLoss.IsZero() })
+	slices.SortStableFunc(losing, func(a, b *surveyedConsumer) int { return b.lastLoss.Compare(a.lastLoss) })
+	v.named = firstOf(union(late, s.noteDeadLetters(all, now), firstOf(losing, maxLosing), firstOf(all, maxNamed)), maxNamed)
 	s.measureAges(v.named, now)
 	for _, c := range all {
+		if c.Queue {
+			c.jobs = s.Counts(c.Consumer, c.Records)
+			v.lost += c.skipped
+		}
 		v.add(&c.consumerStats)
 	}
 	return v
@@ -127,6 +152,9 @@ func (v *survey) add(f *consumerStats) {
 	t.Records, t.Age, v.maxLag = t.Records+f.Records, max(t.Age, f.Age), max(v.maxLag, f.Records)
 	t.InFlight, t.Waiting = t.InFlight+f.InFlight, t.Waiting+f.Waiting
 	t.dead, t.skipped = t.dead+f.dead, t.skipped+f.skipped
+	for state, n := range f.jobs {
+		t.jobs[state] += n
+	}
 }
 
 // count sets the unfinished and the skipped records of the consumers of one topic, and sorts the consumers
@@ -138,9 +166,8 @@ func (s *Surveyor) count(consumers []*surveyedConsumer) {
 	}
 	lowest, _ := s.Catalog.Lowest(t) // zero if the index is corrupt, which has an alarm of its own
 	for _, c := range consumers {
-		_, open := c.Unfinished(0, t.Next)
 		c.first, c.Records = c.Unfinished(lowest, t.Next)
-		c.skipped += open - c.Records
+		c.skipped += gone(c.Consumer, lowest, t.Next)
 	}
 	slices.SortStableFunc(consumers, func(a, b *surveyedConsumer) int { return cmp.Compare(a.first, b.first) })
 }
@@ -148,9 +175,9 @@ func (s *Surveyor) count(consumers []*surveyedConsumer) {
 // measureAges sets Age for each consumer that has unfinished records and no Age yet.
 func (s *Surveyor) measureAges(consumers []*surveyedConsumer, now time.Time) {
 	for _, c := range consumers {
-		if c.Records > 0 && c.Age == 0 {
+		if c.Records > 0 && !c.hasAge {
 			lag, _ := s.Catalog.Lag(c.Consumer, now) // zero after an error, as in count
-			c.Age = lag.Age
+			c.Age, c.hasAge = lag.Age, true
 		}
 	}
 }
@@ -173,7 +200,7 @@ func (s *Surveyor) noteDeadLetters(all []*surveyedConsumer, now time.Time) (fail
 			continue
 		}
 		name := c.Consumer.Consumer
-		if was := s.queues[name]; was != nil && was.Epoch == c.Epoch && was.dead >= c.dead {
+		if was := s.queues[name]; was != nil && record.IsSameConsumer(was.Epoch, c.Epoch) && was.dead >= c.dead {
 			c.lastDead = was.lastDead
 		} else if s.last != nil {
 			c.lastDead = now
@@ -186,6 +213,10 @@ func (s *Surveyor) noteDeadLetters(all []*surveyedConsumer, now time.Time) (fail
 }
 
 func firstOf(list []*surveyedConsumer, n int) []*surveyedConsumer { return list[:min(len(list), n)] }
+
+func filter(list []*surveyedConsumer, keep func(*surveyedConsumer) bool) []*surveyedConsumer {
+	return slices.DeleteFunc(slices.Clone(list), func(c *surveyedConsumer) bool { return !keep(c) })
+}
 
 // union concatenates the lists and drops duplicates. It takes quadratic time, so the lists must be short.
 func union(lists ...[]*surveyedConsumer) (all []*surveyedConsumer) {
@@ -208,6 +239,7 @@ func (s *Surveyor) ForPage(context.Context) (shown []adminpage.Consumer, _ error
 		shown = append(shown, adminpage.Consumer{
 			Topic: c.Topic, Name: c.Name, Queue: c.Queue, Paused: c.Paused, Lag: c.Records, Age: c.Age, Dead: c.dead, Skipped: c.skipped,
 			FromLeader: view.IsLeader, InFlight: c.InFlight, Waiting: c.Waiting,
+			Jobs: &adminpage.Jobs{Ready: c.jobs[jobs.Ready], Scheduled: c.jobs[jobs.Scheduled], Delayed: c.jobs[jobs.Delayed], Blocked: c.jobs[jobs.Blocked], Dead: c.jobs[jobs.Dead]},
 		})
 	}
 	return shown, nil

@@ -2,6 +2,8 @@ package monitor
 
 import (
 	"fmt"
+	"iter"
+	"slices"
 	"testing"
 	"time"
 
@@ -12,30 +14,39 @@ import (
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/dispatch"
 	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/jobs"
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
 // fakeCatalog gives each topic the offsets [100, 1000), with one record per second.
 type fakeCatalog struct {
-	all   []*machine.Consumer
-	reads int // counts the reads of the index
+	all     []*machine.Consumer
+	reads   int           // counts the reads of the index
+	deleted record.Offset // raises the lowest offset
 }
 
 func (e *fakeCatalog) Consumers() []*machine.Consumer { return e.all }
 
+func (e *fakeCatalog) ConsumersFrom(from record.Consumer) iter.Seq[*machine.Consumer] {
+	return slices.Values(slices.DeleteFunc(slices.Clone(e.all), func(c *machine.Consumer) bool { return c.Queue != from.Queue }))
+}
+
 func (e *fakeCatalog) Find(string) (catalog.Topic, error) {
-	return catalog.Topic{Topic: machine.Topic{Next: 1000}}, nil
+	return catalog.Topic{Topic: machine.Topic{Floor: 100 + record.Position(e.deleted), Next: 1000}}, nil
 }
 
 func (e *fakeCatalog) Lowest(catalog.Topic) (record.Offset, error) {
 	e.reads++
 	time.Sleep(time.Millisecond)
-	return 100, nil
+	return 100 + e.deleted, nil
 }
 
 func (e *fakeCatalog) Lag(c *machine.Consumer, _ time.Time) (catalog.Lag, error) {
 	e.reads++
 	first, n := c.Unfinished(100, 1000)
+	if c.Jobs != nil && c.Jobs.Get(first).State == jobs.Scheduled {
+		first = 1000
+	}
 	return catalog.Lag{Records: n, Age: time.Duration(1000-first) * time.Second}, nil
 }
 
@@ -46,7 +57,10 @@ func (e *fakeCatalog) add(topic, name string, queue bool, next record.Offset) *m
 }
 
 func (e *fakeCatalog) surveyor() *Surveyor {
-	return &Surveyor{Catalog: e, Clock: time.Now, Activity: func(*machine.Consumer) dispatch.Activity { return dispatch.Activity{} }}
+	return &Surveyor{
+		Catalog: e, Clock: time.Now, Activity: func(*machine.Consumer) dispatch.Activity { return dispatch.Activity{} },
+		Counts: func(*machine.Consumer, uint64) jobs.Counts { return jobs.Counts{} }, LastLoss: new(LossWatch).LastLoss,
+	}
 }
 
 func TestASurveyNamesTheWorstOfManyWithFewReads(t *testing.T) {
@@ -98,5 +112,18 @@ func TestTheFirstDeadLetterOfAnUnnamedQueueIsNoticed(t *testing.T) {
 			}
 		}
 		require.Zero(t, e.reads, "consumers without lag need no index reads")
+	})
+}
+
+func TestScheduledJobsHideNoLag(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		var e fakeCatalog
+		for i := range maxNamed {
+			q := e.add("a", fmt.Sprint("q", i), true, 1000)
+			q.Jobs, q.JobRows = jobs.New(1000), 1
+			q.Jobs.Schedule(200, 201, 1<<50)
+		}
+		e.add("a", "late", false, 500)
+		require.Equal(t, 500*time.Second, e.surveyor().survey().total.Age)
 	})
 }

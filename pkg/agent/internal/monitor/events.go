@@ -41,6 +41,7 @@ type Observer struct {
 		Changes() <-chan struct{}
 	}
 	Topics *TopicMeter
+	Losses *LossWatch
 	Events *events.Log
 
 	view        replica.View
@@ -60,6 +61,9 @@ func (o *Observer) Run(ctx context.Context) error {
 		raft, gossip := o.Replica.Changes(), o.Gossip.Changes()
 		o.hasTopics = o.Replica.Topics().IsEnabled()
 		o.observe(o.Replica.View(), o.Gossip.Members(), o.Replica.Stats(), o.Replica.Log().Stats().SlowSyncs)
+		if o.view.Ready { // old losses would seem new while the node replays its log
+			o.Losses.check()
+		}
 		select {
 		case <-raft:
 		case <-gossip:

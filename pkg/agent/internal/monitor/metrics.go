@@ -4,6 +4,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/logd-io/logd/pkg/autopilot"
+	"github.com/logd-io/logd/pkg/replica/jobs"
 )
 
 // descs are the metrics of a collector.
@@ -144,6 +145,7 @@ type consumerMetrics struct {
 
 	count, allLag, worstLag, worstAge, allSkipped, allDead, allInFlight, allWaiting *prometheus.Desc
 	lag, age, skipped, dead, lastDead, inFlight, waiting                            *prometheus.Desc
+	allJobs, allLost, jobs, lastLoss                                                *prometheus.Desc
 }
 
 // ConsumerMetrics returns the metrics of the cursors and queues.
@@ -157,12 +159,16 @@ func ConsumerMetrics(s *Surveyor) prometheus.Collector {
 	m.allDead = m.add("logd_consumers_dead_letters", "Dead letters of all existing queues since their creation.")
 	m.allInFlight = m.add("logd_consumers_in_flight_records", "Records in flight in all queues; 0 on a follower.")
 	m.allWaiting = m.add("logd_consumers_waiting_receivers", "Receive calls that wait on any queue; 0 on a follower.")
+	m.allJobs = m.add("logd_consumers_jobs", "Jobs of all queues that are ready, scheduled, delayed, leased, blocked or dead.", "state")
+	m.allLost = m.add("logd_consumers_lost_jobs", "Jobs of all existing queues that retention deleted unfinished.")
+	m.jobs = m.add("logd_consumer_jobs", "Jobs of the queue by state. Before format 3, a follower counts all as ready.", "topic", "kind", "consumer", "state")
 	named := func(name, help string) *prometheus.Desc { return m.add(name, help, "topic", "kind", "consumer") }
-	m.lag = named("logd_consumer_lag_records", "Readable records that the cursor or queue has not finished.")
-	m.age = named("logd_consumer_lag_seconds", "Age of the oldest record that the cursor or queue has not finished.")
+	m.lag = named("logd_consumer_lag_records", "Readable records that the cursor or queue has not finished, including jobs that are not due.")
+	m.age = named("logd_consumer_lag_seconds", "Age of the oldest record that the cursor or queue has not finished. A scheduled job ages from its due time.")
 	m.skipped = named("logd_consumer_skipped_records", "Records that retention deleted unfinished. A cursor's count resets at its next commit.")
 	m.dead = named("logd_consumer_dead_letters_total", "Dead letters of the queue since its creation.")
 	m.lastDead = named("logd_consumer_last_dead_letter_timestamp_seconds", "Unix time when this process last saw a new dead letter of the queue; 0: never.")
+	m.lastLoss = named("logd_consumer_last_lost_job_timestamp_seconds", "Unix time when this process last saw that retention had deleted an unfinished job of the queue; 0: never.")
 	m.inFlight = named("logd_consumer_in_flight_records", "Records in flight in the queue; 0 on a follower.")
 	m.waiting = named("logd_consumer_waiting_receivers", "Receive calls that wait on the queue; 0 on a follower.")
 	return m
@@ -183,6 +189,8 @@ func (m *consumerMetrics) Collect(ch chan<- prometheus.Metric) {
 	gauge(ch, m.allDead, float64(v.total.dead))
 	gauge(ch, m.allInFlight, float64(v.total.InFlight))
 	gauge(ch, m.allWaiting, float64(v.total.Waiting))
+	gauge(ch, m.allLost, float64(v.lost))
+	jobGauges(ch, m.allJobs, v.total.jobs)
 	for _, c := range v.named {
 		labels := []string{c.Topic, c.Kind(), c.Name}
 		gauge(ch, m.lag, float64(c.Records), labels...)
@@ -191,8 +199,18 @@ func (m *consumerMetrics) Collect(ch chan<- prometheus.Metric) {
 		if c.Queue {
 			ch <- prometheus.MustNewConstMetric(m.dead, prometheus.CounterValue, float64(c.dead), labels...)
 			gauge(ch, m.lastDead, float64(max(c.lastDead.Unix(), 0)), labels...)
+			gauge(ch, m.lastLoss, float64(max(c.lastLoss.Unix(), 0)), labels...)
+			jobGauges(ch, m.jobs, c.jobs, labels...)
 			gauge(ch, m.inFlight, float64(c.InFlight), labels...)
 			gauge(ch, m.waiting, float64(c.Waiting), labels...)
+		}
+	}
+}
+
+func jobGauges(ch chan<- prometheus.Metric, d *prometheus.Desc, counts jobs.Counts, labels ...string) {
+	for state := range jobs.Finished {
+		if state != jobs.Fresh { // users see those as ready
+			gauge(ch, d, float64(counts[state]), append(labels, state.String())...)
 		}
 	}
 }

@@ -1,0 +1,125 @@
+package monitor
+
+import (
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/logd-io/logd/internal/observe/events"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+// A queue gets at most one warning in lossWarningInterval, and one check at most maxLossWarnings. Later warnings include
+// what was held back.
+const (
+	lossWarningInterval = time.Minute
+	maxLossWarnings     = 10
+)
+
+// LossWatch warns when retention deletes unfinished jobs. It needs neither a worker nor a scrape to notice that.
+type LossWatch struct {
+	ID      string
+	Catalog ConsumerCatalog
+	Clock   func() time.Time
+	Events  *events.Log
+	Logger  hclog.Logger
+
+	mu        sync.Mutex // guards all below
+	queues    map[record.Consumer]*queueLoss
+	nextCheck time.Time
+}
+
+// queueLoss is what the checks have found in one queue.
+type queueLoss struct {
+	epoch  uint64
+	floor  record.Position // lowest is of this floor, which saves reads of the index
+	lowest record.Offset
+	// lost has the counts of the last two checks. One may be too low, since a queue's jobs can be newer than its Skipped.
+	lost       [2]uint64
+	unreported uint64
+
+	checked, lastLoss, warned time.Time
+}
+
+// check visits all queues, unless that would take too much of the node's time. The node must be ready.
+func (w *LossWatch) check() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	began, warnings := time.Now(), 0
+	if began.Before(w.nextCheck) {
+		return
+	}
+	for c := range w.Catalog.ConsumersFrom(record.Consumer{Queue: true}) {
+		q := w.stateOf(c)
+		q.checked = began
+		if w.count(c, q); q.unreported > 0 && warnings < maxLossWarnings && began.Sub(q.warned) >= lossWarningInterval {
+			text := fmt.Sprintf("%s has lost %d unfinished jobs to retention: keep the topic's records longer, add workers, or delete the queue if it is unused",
+				c.Consumer, q.unreported)
+			w.Logger.Warn(text, "node", w.ID, "lost_total", q.lost[0])
+			w.Events.Addf("jobs_lost", events.Warning, w.ID, "%s", text)
+			q.unreported, q.warned, warnings = 0, began, warnings+1
+		}
+	}
+	for name, q := range w.queues {
+		if !q.checked.Equal(began) {
+			delete(w.queues, name)
+		}
+	}
+	w.nextCheck = restUntil(began)
+}
+
+// stateOf counts the jobs that a queue has skipped before its first check as old losses.
+func (w *LossWatch) stateOf(c *machine.Consumer) *queueLoss {
+	if w.queues == nil {
+		w.queues = map[record.Consumer]*queueLoss{}
+	}
+	q := w.queues[c.Consumer]
+	if q == nil || !record.IsSameConsumer(q.epoch, c.Epoch) {
+		q = &queueLoss{epoch: c.Epoch, lost: [2]uint64{c.Skipped}}
+		w.queues[c.Consumer] = q
+	}
+	return q
+}
+
+// count updates q. After an error, the next check tries again.
+func (w *LossWatch) count(c *machine.Consumer, q *queueLoss) {
+	t, err := w.Catalog.Find(c.Topic)
+	if err != nil {
+		return
+	}
+	if t.Floor != q.floor && c.FirstOpen() < t.Next {
+		if q.lowest, err = w.Catalog.Lowest(t); err != nil {
+			return
+		}
+		q.floor = t.Floor
+	}
+	lost := c.Skipped + gone(c, q.lowest, t.Next)
+	if known := max(q.lost[0], q.lost[1]); lost > known {
+		q.unreported, q.lastLoss = q.unreported+lost-known, w.Clock()
+	}
+	q.lost = [2]uint64{lost, q.lost[0]}
+}
+
+// gone returns how many unfinished records lie below the readable offsets [lowest, next).
+func gone(c *machine.Consumer, lowest, next record.Offset) uint64 {
+	if c.FirstOpen() >= lowest {
+		return 0
+	}
+	c = c.Frozen() // a job that finishes between the two counts is not lost
+	_, all := c.Unfinished(0, next)
+	_, readable := c.Unfinished(lowest, next)
+	return all - readable
+}
+
+// LastLoss returns when a check last found more lost jobs in a queue, or zero.
+func (w *LossWatch) LastLoss(name record.Consumer) time.Time {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if q := w.queues[name]; q != nil {
+		return q.lastLoss
+	}
+	return time.Time{}
+}
