@@ -258,12 +258,12 @@ func verifyBackup(env cli.Env, file string, format cli.Format) error {
 }
 
 func savedConsumerRows(all []backup.Consumer) *cli.Rows {
-	rows := cli.NewRows("TOPIC", "CONSUMER", "KIND", "FIRST OPEN", "DEAD")
+	rows := cli.NewRows("TOPIC", "CONSUMER", "KIND", "FIRST OPEN", "DEAD", "SCHEDULED", "DELAYED")
 	for _, c := range all {
 		if c.Paused {
 			c.Kind += ", paused"
 		}
-		rows.Add(c.Topic, c.Name, c.Kind, uint64(c.FirstOpen), c.Dead)
+		rows.Add(c.Topic, c.Name, c.Kind, uint64(c.FirstOpen), c.Dead, c.ScheduledJobs, c.DelayedJobs)
 	}
 	return rows
 }

@@ -90,13 +90,14 @@ func TestRestoredAndRebuiltClustersKeepConsumersAndRefuseOldTokens(t *testing.T)
 	})}
 	addr := serve(t, func(srv *grpc.Server) { nodev1.RegisterNodeServer(srv, via) })
 	require.Contains(t, user.exitsWith(0, "backup -timeout 2m -o", file("all"), "-address", addr).stderr, "queues in the file: 3")
-	require.Regexp(t, `(?s)bills +0 +1 .*billing +cursor +3 +0\norders +mail +queue +1 +1\n`, user.ok("inspect verify", file("all")))
+	require.Regexp(t, `(?s)bills +0 +1 .*billing +cursor +3 +0 +0 +0\norders +mail +queue +1 +1 +0 +0\n`, user.ok("inspect verify", file("all")))
 	done := next().GetDone()
 
 	node.Stop()
 	user.ok("inspect verify", dir)
 	require.Regexp(t, `orders +billing +cursor +4 `, user.ok("inspect list", dir))
-	require.Regexp(t, `(?s)accepted mark of queue mail: give up offset 0 .*accepted mark of queue mail: retry offset 1 of topic orders, attempt 1`+
+	require.Regexp(t, `(?s)lease offset 4 of topic orders, attempt 1, lease \d+ for 3600000 ms\n.*`+
+		`accepted mark of queue mail: give up offset 0 .*accepted mark of queue mail: retry offset 1 of topic orders, attempt 1`+
 		`.*finish offset 3.*rewind cursor.*accepted mark of cursor billing: commit below offset 3`, user.ok("inspect dump", dir))
 	require.NotContains(t, user.ok("inspect dump -topic default", dir), "accepted")
 	user.ok("inspect export -o", file("last"), dir)

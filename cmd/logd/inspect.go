@@ -324,6 +324,9 @@ func writeEntry(w io.Writer, format cli.Format, e *inspect.Entry) error {
 		if b.Joined {
 			at += ", joined"
 		}
+		if b.Due != "" {
+			at += ", due " + b.Due
+		}
 		origin := ""
 		if b.Producer != "" {
 			origin = fmt.Sprintf(" producer %s epoch %d sequence %d", b.Producer, b.Epoch, b.Sequence)
@@ -353,6 +356,18 @@ func markText(d inspect.Mark) string {
 	}
 	if d.Due != "" {
 		text += ", due " + d.Due
+	}
+	if d.Lease != 0 {
+		text += fmt.Sprintf(", lease %d", d.Lease)
+	}
+	if d.LeaseMs != 0 {
+		text += fmt.Sprintf(" for %d ms", d.LeaseMs)
+	}
+	if d.Expired {
+		text += " expired"
+	}
+	if d.Reason != "" {
+		text += fmt.Sprintf(", reason %q", d.Reason)
 	}
 	return text
 }

@@ -159,6 +159,6 @@ func TestABackupHasAsManyOutputsAsFinishedInputs(t *testing.T) {
 		if len(plan.Topics) == 3 {
 			outputs = plan.Topics[1].Next
 		}
-		require.EqualValues(t, outputs, call(export.ParseConsumer(plan.Consumers[0])).ok(t).Next)
+		require.EqualValues(t, outputs, call(export.AddItem(nil, plan.Consumers[0])).ok(t)[0].Next)
 	}
 }

@@ -17,7 +17,6 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/record"
-	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/export"
 )
 
@@ -42,7 +41,7 @@ type Result struct {
 func Write(ctx context.Context, node *client.Client, w io.Writer, o Options) (Result, error) {
 	// The node waits less than Timeout, so that it can explain why it has no records.
 	waitMs := uint32((o.Timeout / 4 * 3).Milliseconds())
-	b := &job{Options: o, node: topicSource{nodev1.NewNodeClient(node.Conn()), waitMs, o.pageBytes}, reconnect: node.Conn().ResetConnectBackoff}
+	b := &job{Options: o, node: topicSource{nodev1.NewNodeClient(node.Conn()), o.Timeout, waitMs, o.pageBytes}, reconnect: node.Conn().ResetConnectBackoff}
 	if err := b.copy(ctx, w); err != nil {
 		return Result{}, err
 	}
@@ -126,8 +125,6 @@ func (b *job) try(ctx context.Context, w io.Writer) (transient bool, err error) 
 
 // makePlan asks the node which topics, offsets, cursors and queues the backup will contain.
 func (b *job) makePlan(ctx context.Context) (transient bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, b.Timeout)
-	defer cancel()
 	for _, b.source = range []source{pagedSource(b.node), b.node, legacySource(b.node)} {
 		b.plan, err = b.source.plan(ctx, b.Topic)
 		_, isPaged := b.source.(pagedSource)
@@ -161,9 +158,9 @@ func exportTopic(t *nodev1.BackupTopic) export.Topic {
 
 // newHeader returns the header of a backup file that contains the given topics and the plan's consumers.
 func newHeader(plan *nodev1.BackupPlan, topics []export.Topic) (_ export.Header, err error) {
-	consumers := make([]entry.Progress, len(plan.GetConsumers()))
-	for i, b := range plan.GetConsumers() {
-		if consumers[i], err = export.ParseConsumer(b); err != nil {
+	var consumers []export.Consumer
+	for _, item := range plan.GetConsumers() {
+		if consumers, err = export.AddItem(consumers, item); err != nil {
 			return export.Header{}, fmt.Errorf("%w: use a logd of the nodes' version", err)
 		}
 	}

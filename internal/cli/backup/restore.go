@@ -13,8 +13,8 @@ import (
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/datadir"
-	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/export"
+	"github.com/logd-io/logd/pkg/replica/jobs"
 	"github.com/logd-io/logd/pkg/replica/offline"
 	"github.com/logd-io/logd/pkg/vfs"
 )
@@ -42,10 +42,15 @@ type Consumer struct {
 	FirstOpen record.Offset `json:"first_open_offset"`
 	Dead      uint64        `json:"dead"`
 	Paused    bool          `json:"paused"`
+
+	// A queue of format 3 has these counts. They include jobs that have become due.
+	ScheduledJobs uint64 `json:"scheduled_jobs"`
+	DelayedJobs   uint64 `json:"delayed_jobs"`
+	DeadJobs      uint64 `json:"dead_jobs"`
 }
 
 // NewContents converts the topics, cursors and queues of a backup.
-func NewContents(topics []export.Topic, consumers []entry.Progress) Contents {
+func NewContents(topics []export.Topic, consumers []export.Consumer) Contents {
 	c := Contents{Consumers: NewConsumers(consumers), Records: export.Records(topics)}
 	for _, t := range topics {
 		c.Topics = append(c.Topics, Topic{t.Name, t.First, t.Next, cli.NewTopicConfig(t.Config)})
@@ -54,10 +59,14 @@ func NewContents(topics []export.Topic, consumers []entry.Progress) Contents {
 }
 
 // NewConsumers converts cursors and queues. The result is never nil.
-func NewConsumers(all []entry.Progress) []Consumer {
+func NewConsumers(all []export.Consumer) []Consumer {
 	out := make([]Consumer, len(all))
 	for i, p := range all {
-		out[i] = Consumer{p.Topic, p.Name, p.Kind(), p.FirstOpen(), p.Dead, p.Paused}
+		var n jobs.Counts
+		for j := range p.Rows {
+			n[j.State]++
+		}
+		out[i] = Consumer{p.Topic, p.Name, p.Kind(), p.FirstOpen(), p.Dead, p.Paused, n[jobs.Scheduled], n[jobs.Delayed], n[jobs.Dead]}
 	}
 	return out
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -34,12 +35,22 @@ const maxRequestBytes = 1 << 20
 // pagedSource is a node that sends and accepts plans of any size.
 type pagedSource topicSource
 
-func (s pagedSource) plan(ctx context.Context, topic string) (*nodev1.BackupPlan, error) {
-	stream, err := s.node.PlanBackupPages(ctx, &nodev1.PlanBackupRequest{Topic: topic, WaitMs: s.waitMs, PageBytes: s.pageBytes})
-	if err != nil {
-		return nil, err
+// plan applies the timeout to each page, since millions of jobs take long on a slow network.
+func (s pagedSource) plan(ctx context.Context, topic string) (plan *nodev1.BackupPlan, _ error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	idleTimer := time.AfterFunc(s.timeout, func() {
+		cancel(fmt.Errorf("the node has sent nothing for %v: %w", s.timeout, context.DeadlineExceeded))
+	})
+	defer idleTimer.Stop()
+	stream, err := s.node.PlanBackupPages(ctx, topicSource(s).request(topic))
+	if err == nil {
+		plan, err = pages.Join(stream.Recv, func(whole, page *nodev1.BackupPlan) {
+			idleTimer.Reset(s.timeout)
+			proto.Merge(whole, page)
+		})
 	}
-	return pages.Join(stream.Recv, func(whole, page *nodev1.BackupPlan) { proto.Merge(whole, page) })
+	return plan, cmp.Or(context.Cause(ctx), err)
 }
 
 func (s pagedSource) fetch(ctx context.Context, plan *nodev1.BackupPlan) (stream, error) {
@@ -64,12 +75,19 @@ func (s pagedSource) fetch(ctx context.Context, plan *nodev1.BackupPlan) (stream
 // topicSource is a node whose version supports topics, with a plan in one message.
 type topicSource struct {
 	node      nodev1.NodeClient
-	waitMs    uint32 // how long the node may take to catch up
+	timeout   time.Duration // for a plan
+	waitMs    uint32        // how long the node may take to catch up
 	pageBytes uint32
 }
 
+func (s topicSource) request(topic string) *nodev1.PlanBackupRequest {
+	return &nodev1.PlanBackupRequest{Topic: topic, WaitMs: s.waitMs, PageBytes: s.pageBytes, ExportVersion: export.MaxVersion}
+}
+
 func (s topicSource) plan(ctx context.Context, topic string) (*nodev1.BackupPlan, error) {
-	return s.node.PlanBackup(ctx, &nodev1.PlanBackupRequest{Topic: topic, WaitMs: s.waitMs})
+	ctx, cancel := context.WithTimeout(ctx, s.timeout)
+	defer cancel()
+	return s.node.PlanBackup(ctx, s.request(topic))
 }
 
 func (s topicSource) fetch(ctx context.Context, plan *nodev1.BackupPlan) (stream, error) {
@@ -83,6 +101,8 @@ type legacySource topicSource
 // the leader, and then returns the range in its error. The plan has no cluster id yet: legacyStream.Recv sets it from the
 // first response.
 func (s legacySource) plan(ctx context.Context, topic string) (*nodev1.BackupPlan, error) {
+	ctx, cancel := context.WithTimeout(ctx, s.timeout)
+	defer cancel()
 	_, err := s.node.Fetch(ctx, &nodev1.FetchRequest{Offset: math.MaxUint64, Linearizable: true, WaitMs: s.waitMs})
 	info, _ := apierr.From(err)
 	var log apierr.OutOfRange

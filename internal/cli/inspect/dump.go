@@ -56,6 +56,7 @@ type (
 		Sequence uint64               `json:"first_sequence"`
 		Key      string               `json:"request_key,omitempty"`
 		Time     string               `json:"time,omitempty"`
+		Due      string               `json:"due,omitempty"` // of its first record
 		Bytes    int                  `json:"bytes"`
 		Records  []consume.RecordJSON `json:"records,omitempty"`
 	}
@@ -152,6 +153,10 @@ func (d *DumpOptions) convertBatch(b *offline.Batch) Batch {
 	if s.Joined = b.Part.Joined; b.Part.Conditional {
 		s.Expected = &b.Part.Expected
 	}
+	if first, _, err := record.Cut(b.Records); err == nil { // imported and mirrored parts have it only in their records
+		due, _ := record.CutDue(first)
+		s.Due = dueText(due)
+	}
 	if !d.Records {
 		return s
 	}
@@ -182,14 +187,34 @@ type Mark struct {
 	Offset  record.Offset `json:"offset"`
 	Attempt uint8         `json:"attempt,omitempty"`
 	Due     string        `json:"due,omitempty"`
+	Lease   uint64        `json:"lease,omitempty"` // its number
+	LeaseMs uint32        `json:"lease_ms,omitempty"`
+	Expired bool          `json:"lease_expired,omitempty"`
+	Reason  string        `json:"reason,omitempty"` // a worker's text
 }
 
-var markActions = [...]string{record.Done: "finish", record.Retry: "retry", record.GiveUp: "give up", record.Skip: "skip below"}
+var markActions = [record.LastAction + 1]string{
+	record.Done: "finish", record.Retry: "retry", record.GiveUp: "give up", record.Skip: "skip below",
+	record.Lease: "lease", record.Adopt: "adopt the lease of", record.Block: "block", record.Delay: "delay", record.Extend: "extend",
+	record.Release: "release", record.Fail: "retry", record.Bury: "give up", record.Cancel: "cancel", record.Redrive: "redrive",
+	record.Purge: "purge below", record.Forget: "forget dead jobs with letters below",
+}
 
 func dumpMark(m *record.Mark, verdict string) Mark {
-	d := Mark{verdict, markActions[m.Action], m.Topic, m.Name, m.Kind(), m.Offset, m.Attempt, cli.Timestamp(int64(m.Due) * int64(time.Second))}
+	d := Mark{
+		Verdict: verdict, Action: markActions[m.Action], Topic: m.Topic, Name: m.Name, Kind: m.Kind(), Offset: m.Offset, Attempt: m.Attempt,
+		Lease: m.Term, LeaseMs: m.Duration, Expired: m.Expired, Reason: m.Reason,
+	}
+	switch m.Action {
+	case record.Delay, record.Release, record.Fail, record.Redrive:
+		d.Due = dueText(m.Time)
+	default:
+		d.Due = dueText(1000 * record.Millis(m.Due))
+	}
 	if !m.Queue {
 		d.Action = "commit below"
 	}
 	return d
 }
+
+func dueText(due record.Millis) string { return cli.Timestamp(int64(due) * int64(time.Millisecond)) }

@@ -49,9 +49,9 @@ var importTable = deptest.May{
 	{Package: "pkg/replica/dispatch", Imports: []string{"pkg/replica/jobs", "pkg/record", "pkg/replica/catalog", "pkg/replica/entry", "pkg/replica/machine", "pkg/commitlog"}},
 	{Package: "pkg/replica/machine", Imports: []string{"pkg/replica/jobs", "pkg/record", "pkg/replica/requestid", "pkg/replica/row", "pkg/replica/table", "pkg/replica/entry", "pkg/replica/identity", "pkg/commitlog"}},
 	{Package: "pkg/replica/datadir", Imports: []string{"pkg/replica/identity", "pkg/record", "pkg/vfs"}},
-	{Package: "pkg/replica/export", Imports: []string{"pkg/replica/jobs", "pkg/replica/machine", "pkg/replica/row", "pkg/replica/entry", "pkg/replica/identity", "pkg/record"}},
+	{Package: "pkg/replica/export", Imports: []string{"pkg/replica/jobs", "pkg/replica/row", "pkg/replica/entry", "pkg/replica/identity", "pkg/record"}},
 	{Package: "pkg/replica/offline", Imports: []string{
-		"pkg/replica/catalog", "pkg/replica/datadir", "pkg/replica/election", "pkg/replica/entry", "pkg/replica/export", "pkg/replica/identity", "pkg/replica/jobs", "pkg/replica/machine",
+		"pkg/replica/catalog", "pkg/replica/datadir", "pkg/replica/election", "pkg/replica/entry", "pkg/replica/export", "pkg/replica/identity", "pkg/replica/machine",
 		"pkg/commitlog", "pkg/raftstore", "pkg/record", "pkg/vfs/...",
 	}},
 	{Package: "pkg/replica/election", Imports: []string{"pkg/raftstore", "pkg/vfs"}},

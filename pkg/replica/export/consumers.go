@@ -1,28 +1,74 @@
 package export
 
 import (
-	"bytes"
-	"encoding/binary"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/jobs"
 )
 
-// maxConsumerBytes bounds the memory that a reader allocates for one cursor or queue. None reaches this limit.
-const maxConsumerBytes = 2 << 20
+// Consumer is a cursor or a queue of an export.
+type Consumer struct {
+	entry.Progress
+	Pages []jobs.Page // a queue of format 3 has at least one, in place of Open
+}
 
-// ParseConsumer returns the progress that entry.Progress.Append has written to b.
-func ParseConsumer(b []byte) (entry.Progress, error) {
-	f := entry.Fields{Rest: b}
-	p := f.Progress()
-	if !bytes.Equal(p.Append(nil), b) {
-		return p, errors.New("a cursor or a queue is malformed")
+// NewConsumer copies the jobs of table, which is nil for a cursor and in format 2.
+func NewConsumer(p entry.Progress, table *jobs.Table) Consumer {
+	if table == nil {
+		return Consumer{Progress: p}
 	}
-	return p, nil
+	return Consumer{p, slices.Collect(pagesOf(table, p.Next))}
+}
+
+// Rows yields the rows of c's pages, by offset.
+func (c *Consumer) Rows(yield func(*jobs.Job) bool) {
+	for _, p := range c.Pages {
+		for i := range p.Rows {
+			if !yield(&p.Rows[i]) {
+				return
+			}
+		}
+	}
+}
+
+// FirstOpen returns the offset of the first unfinished record.
+func (c *Consumer) FirstOpen() record.Offset {
+	for j := range c.Rows {
+		if j.State != jobs.Dead {
+			return j.Offset
+		}
+	}
+	return c.Progress.FirstOpen()
+}
+
+// cut moves c back to an offset below Next. It leaves the slices that c had unchanged.
+func (c *Consumer) cut(next record.Offset) {
+	c.Next = next
+	c.Open = slices.DeleteFunc(slices.Clone(c.Open), func(o entry.Open) bool { return o.Offset >= next })
+	if i := slices.IndexFunc(c.Pages, func(p jobs.Page) bool { return p.To >= next }); i >= 0 {
+		last := jobs.New(0)
+		last.Replace(c.Pages[i])
+		c.Pages = append(c.Pages[:i:i], last.Page(c.Pages[i].From, next))
+	}
+}
+
+// check returns an error unless c is valid. A missing page would finish its jobs.
+func (c *Consumer) check() error {
+	var covered record.Offset
+	for _, p := range c.Pages {
+		if p.From != covered {
+			return fmt.Errorf("jobs from offset %d on, where %d must come next", p.From, covered)
+		}
+		covered = p.To
+	}
+	if c.Pages != nil && (len(c.Pages) == 0 || covered != c.Next) {
+		return fmt.Errorf("its jobs end at offset %d instead of %d", covered, c.Next)
+	}
+	return c.Check()
 }
 
 // findTopic returns the topic with that name among sorted ones, or nil.
@@ -37,14 +83,15 @@ func findTopic(topics []Topic, name string) *Topic {
 // moved back to that end, since a restored cluster gives the later offsets to other records. A queue whose dead-letter
 // topic is missing is left out. That happens only on a mirror's target, until the mirror has copied the dead-letter
 // topic again.
-func fitConsumers(topics []Topic, consumers []entry.Progress) (fitted []entry.Progress) {
+func fitConsumers(topics []Topic, consumers []Consumer) (fitted []Consumer) {
 	for _, p := range consumers {
 		t := findTopic(topics, p.Topic)
 		if t == nil || p.Queue && findTopic(topics, p.Topic+record.DeadSuffix) == nil {
 			continue
 		}
-		p.Next = min(p.Next, t.Next)
-		p.Open = slices.DeleteFunc(slices.Clone(p.Open), func(o entry.Open) bool { return o.Offset >= p.Next })
+		if p.Next > t.Next {
+			p.cut(t.Next)
+		}
 		fitted = append(fitted, p)
 	}
 	return fitted
@@ -53,7 +100,7 @@ func fitConsumers(topics []Topic, consumers []entry.Progress) (fitted []entry.Pr
 // checkConsumers returns an error unless an import can create the consumers of h.
 func (h Header) checkConsumers() error {
 	for i, p := range h.Consumers {
-		switch t, err := findTopic(h.Topics, p.Topic), p.Check(); {
+		switch t, err := findTopic(h.Topics, p.Topic), p.check(); {
 		case err != nil:
 			return fmt.Errorf("%s: %w", p.Consumer, err)
 		case i > 0 && p.Compare(h.Consumers[i-1].Consumer) <= 0:
@@ -67,41 +114,4 @@ func (h Header) checkConsumers() error {
 		}
 	}
 	return nil
-}
-
-func appendConsumer(b []byte, p *entry.Progress) []byte {
-	at, body := len(b), p.Append(nil)
-	b = appendChecksum(binary.LittleEndian.AppendUint32(append(b, kindConsumer), uint32(len(body))), at)
-	return appendChecksum(append(b, body...), at+consumerBytes)
-}
-
-// readConsumers reads the cursors and queues that follow the topics.
-func (x *Reader) readConsumers() (all []entry.Progress, _ error) {
-	for {
-		if kind, err := x.peekKind(); err != nil || kind != kindConsumer {
-			return all, err
-		}
-		b, err := x.take(consumerBytes)
-		if err != nil {
-			return nil, err
-		}
-		n := binary.LittleEndian.Uint32(b[1:])
-		switch {
-		case !hasValidChecksum(b):
-			return nil, x.errorf("checksum mismatch in the size of a cursor or a queue")
-		case n > maxConsumerBytes:
-			return nil, x.errorf("a cursor or a queue of %d bytes exceeds the limit of %d", n, maxConsumerBytes)
-		}
-		if b, err = x.take(int(n) + 4); err != nil {
-			return nil, err
-		}
-		if !hasValidChecksum(b) {
-			return nil, x.errorf("checksum mismatch in a cursor or a queue")
-		}
-		p, err := ParseConsumer(b[:n])
-		if err != nil {
-			return nil, x.errorf("%v", err)
-		}
-		all = append(all, p)
-	}
 }

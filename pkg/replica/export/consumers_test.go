@@ -13,12 +13,12 @@ import (
 
 var (
 	queueTopics   = []Topic{{"a", 9, 9, record.TopicConfig{}, 2}, {"a.dead", 1, 1, record.TopicConfig{}, 3}}
-	someConsumers = []entry.Progress{
-		{Consumer: record.Consumer{Topic: "a", Name: "c"}, Next: 9},
-		{
+	someConsumers = []Consumer{
+		{Progress: entry.Progress{Consumer: record.Consumer{Topic: "a", Name: "c"}, Next: 9}},
+		{Progress: entry.Progress{
 			Consumer: record.Consumer{Topic: "a", Name: "q", Queue: true}, Next: 8, QueueConfig: record.DefaultQueueConfig(),
 			Dead: 1, Skipped: 2, Open: []entry.Open{{Offset: 3, Failures: 2, Due: 77}, {Offset: 6}},
-		},
+		}},
 	}
 )
 
@@ -34,10 +34,11 @@ func TestConsumersAreReadAsWritten(t *testing.T) {
 	h, _, err := Check(bytes.NewReader(withConsumers(t)))
 	require.NoError(t, err)
 	require.Equal(t, someConsumers, h.Consumers)
+	require.EqualValues(t, 2, withConsumers(t)[8], "a cluster that can still roll back needs backups that the old version imports")
 }
 
 func TestOnlyTheSizeOfEachConsumerIsLimited(t *testing.T) {
-	many := make([]entry.Progress, maxConsumerBytes/60)
+	many := make([]Consumer, maxFrameBytes/60)
 	for i := range many {
 		many[i].Consumer = record.Consumer{Topic: "a", Name: fmt.Sprintf("%060d", i)}
 	}
@@ -64,14 +65,14 @@ func TestAQueueWithoutItsDeadLetterTopicIsLeftOut(t *testing.T) {
 
 func TestConsumersThatNoImportCanCreateAreRefused(t *testing.T) {
 	const (
-		cursor = headerBytes + 2*(topicBytes+4) + len("aa.dead") + consumerBytes
-		queue  = cursor + 13 + 4 + consumerBytes
+		cursor = headerBytes + 2*(topicBytes+4) + len("aa.dead") + frameBytes
+		queue  = cursor + 13 + 4 + frameBytes
 	)
 	for wantErr, change := range map[string][2]int{
 		"bytes exceeds the limit":                   {cursor - 5, 1},
 		"is malformed":                              {cursor, 1},
 		"lacks its topic":                           {cursor + 2, 'b'},
-		"the topic for its dead letters":            {cursor - consumerBytes - 5, 'x'},
+		"the topic for its dead letters":            {cursor - frameBytes - 5, 'x'},
 		`follows cursor "z"`:                        {cursor + 4, 'z'},
 		"10, but the topic's next offset is only 9": {cursor + 5, 10},
 		"too many or out of order":                  {queue + 5, 6},

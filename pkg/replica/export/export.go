@@ -13,6 +13,7 @@ import (
 	"hash"
 	"hash/crc32"
 	"io"
+	"slices"
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
@@ -40,21 +41,38 @@ import (
 //	end     has the number of records in place of the next offset
 //
 // In version 2, the batches are in the order in which the cluster accepted them, and cover exactly the offset range of
-// each topic. Cursors and queues come between the topics and the batches, sorted, each encoded as an entry.Progress:
+// each topic. Cursors and queues come between the topics and the batches, sorted:
 //
-//	consumer  kind u8 = 3 | progress bytes u32 | crc u32, of the 5 bytes before | progress | crc u32, of the progress
+//	frame  kind u8 = 3 | item bytes u32 | crc u32, of the 5 bytes before | item | crc u32, of the item
+//	item   what entry.Progress.Append writes; it begins with 0 or 1
+//
+// Version 3 uses the messages of package row, so a new property needs no new layout. A topic is a frame of kind 4 with
+// the message of Topic.fields. A queue takes several items:
+//
+//	queue  2 | the message of entry.Progress.RowFields
+//	page   3 | the message of jobs.Page.Fields; one or more cover the queue's offsets from 0 to Next
 const (
 	magic         = "LOGDEXP1"
 	version       = 1
 	versionTopics = 2
 	topicBytes    = 8 + 8 + entry.TopicConfigSize + 8 + 1 + 4
-	consumerBytes = 1 + 4 + 4
+	frameBytes    = 1 + 4 + 4
 	headerBytes   = 8 + 4 + 36 + 8 + 8 + 4
 	batchBytes    = 1 + 8 + 4 + 8 + 4 + 4
 	endBytes      = 1 + 8 + 8 + 4 + 4
 	kindBatch     = 1
 	kindEnd       = 2
 	kindConsumer  = 3
+	kindTopic     = 4
+
+	// maxFrameBytes bounds the memory that a reader allocates for a frame. None reaches this limit.
+	maxFrameBytes = 2 << 20
+)
+
+// The versions that a node and a backup program agree on.
+const (
+	VersionJobs = 3 // the first with the jobs of format 3
+	MaxVersion  = VersionJobs
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -72,10 +90,21 @@ func (e *Error) Error() string {
 // Header begins an export.
 type Header struct {
 	Cluster   string
-	First     record.Offset    // offset of its first record; 0 in version 2
-	MadeAt    int64            // unix ns
-	Topics    []Topic          // nil in version 1
-	Consumers []entry.Progress // sorted; nil in version 1
+	First     record.Offset // offset of its first record; 0 from version 2 on
+	MadeAt    int64         // unix ns
+	Topics    []Topic       // nil in version 1
+	Consumers []Consumer    // sorted; nil in version 1
+}
+
+// version returns the lowest version that holds h, so that older programs read as many files as possible.
+func (h Header) version() uint32 {
+	switch {
+	case len(h.Topics) == 0:
+		return version
+	case slices.ContainsFunc(h.Topics, needsRow), slices.ContainsFunc(h.Consumers, func(c Consumer) bool { return c.Pages != nil }):
+		return VersionJobs
+	}
+	return versionTopics
 }
 
 // Batch is a batch of an export.
@@ -116,9 +145,9 @@ func NewWriter(w io.Writer, h Header) (*Writer, error) {
 	for i, t := range c.remaining {
 		x.topicNumbers[t.Name] = uint32(i)
 	}
-	v, first := uint32(version), uint64(h.First)
+	v, first := h.version(), uint64(h.First)
 	if c.hasTopics {
-		v, first = versionTopics, uint64(len(h.Topics))
+		first = uint64(len(h.Topics))
 	}
 	b := append(x.buf, magic...)
 	b = binary.LittleEndian.AppendUint32(b, v)
@@ -127,10 +156,12 @@ func NewWriter(w io.Writer, h Header) (*Writer, error) {
 	b = binary.LittleEndian.AppendUint64(b, uint64(h.MadeAt))
 	err = x.write(appendChecksum(b, 0))
 	for _, t := range h.Topics {
-		err = cmp.Or(err, x.write(appendTopic(x.buf, t)))
+		err = cmp.Or(err, x.write(appendTopic(x.buf, t, v)))
 	}
 	for i := range h.Consumers {
-		err = cmp.Or(err, x.write(appendConsumer(x.buf, &h.Consumers[i])))
+		for item := range h.Consumers[i].items() {
+			err = cmp.Or(err, x.write(appendFrame(x.buf, kindConsumer, item)))
+		}
 	}
 	return x, err
 }
@@ -138,6 +169,12 @@ func NewWriter(w io.Writer, h Header) (*Writer, error) {
 // appendChecksum appends the CRC of b[from:] to b.
 func appendChecksum(b []byte, from int) []byte {
 	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b[from:], castagnoli))
+}
+
+func appendFrame(b []byte, kind byte, body []byte) []byte {
+	at := len(b)
+	b = appendChecksum(binary.LittleEndian.AppendUint32(append(b, kind), uint32(len(body))), at)
+	return appendChecksum(append(b, body...), at+frameBytes)
 }
 
 func (x *Writer) write(b []byte) error {
@@ -219,19 +256,22 @@ func NewReader(r io.Reader) (*Reader, error) {
 		return nil, &Error{Reason: "the file does not start with an export header"}
 	case !hasValidChecksum(b):
 		return nil, &Error{Reason: "header checksum mismatch"}
-	case v != version && v != versionTopics:
-		return nil, &Error{Reason: fmt.Sprintf("format version %d is not supported, only %d and %d", v, version, versionTopics)}
+	case v < version || v > MaxVersion:
+		return nil, &Error{Reason: fmt.Sprintf("format version %d is not supported, only %d to %d: use a newer logd", v, version, MaxVersion)}
 	case identity.CheckCluster(h.Cluster) != nil:
 		return nil, &Error{Reason: fmt.Sprintf("cluster %q", h.Cluster)}
 	}
-	if v == versionTopics {
-		if h.Topics, err = x.readTopics(uint64(h.First)); err != nil {
+	if v >= versionTopics {
+		if h.Topics, err = x.readTopics(uint64(h.First), v); err != nil {
 			return nil, err
 		}
 		if h.Consumers, err = x.readConsumers(); err != nil {
 			return nil, err
 		}
 		h.First = 0
+	}
+	if v < h.version() {
+		return nil, x.errorf("version %d cannot have jobs", v)
 	}
 	if x.tally, err = newTally(h); err != nil {
 		return nil, x.errorf("%v", err)
@@ -262,6 +302,30 @@ func (x *Reader) take(n int) ([]byte, error) {
 	x.place += int64(got)
 	_, _ = x.sum.Write(b) // a hash does not fail
 	return b, nil
+}
+
+// takeFrame reads a frame, and returns its body as take does. Errors call it what.
+func (x *Reader) takeFrame(kind byte, what string) ([]byte, error) {
+	b, err := x.take(frameBytes)
+	if err != nil {
+		return nil, err
+	}
+	n := binary.LittleEndian.Uint32(b[1:])
+	switch {
+	case !hasValidChecksum(b):
+		return nil, x.errorf("checksum mismatch in the size of %s", what)
+	case b[0] != kind:
+		return nil, x.errorf("expected %s", what)
+	case n > maxFrameBytes:
+		return nil, x.errorf("%s of %d bytes exceeds the limit of %d", what, n, maxFrameBytes)
+	}
+	if b, err = x.take(int(n) + 4); err != nil {
+		return nil, err
+	}
+	if !hasValidChecksum(b) {
+		return nil, x.errorf("checksum mismatch in %s", what)
+	}
+	return b[:n], nil
 }
 
 func (x *Reader) errorf(reason string, args ...any) error {
@@ -331,7 +395,7 @@ func (x *Reader) Next() (*Batch, error) {
 	return e, nil
 }
 
-// Reached returns the offset after the last batch that was read or, in version 2, the number of records.
+// Reached returns the offset after the last batch that was read or, from version 2 on, the number of records.
 func (x *Reader) Reached() uint64 { return x.next }
 
 func (x *Reader) readEnd() error {

@@ -36,6 +36,7 @@ func FuzzReader(f *testing.F) {
 	f.Add(export(7, Batch{FirstOffset: 7, Count: 2, Timestamp: 1, Records: []byte{1, 'a', 0}}, Batch{FirstOffset: 9, Count: 1, Records: []byte{0}}))
 	f.Add(withTopics(f))
 	f.Add(withConsumers(f))
+	f.Add(withJobs(f))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		fixChecksums(b)
 		var batches []Batch
@@ -69,7 +70,9 @@ func FuzzReader(f *testing.F) {
 			require.NoError(t, x.Batch(&batches[i]))
 		}
 		require.NoError(t, x.End())
-		require.Equal(t, b, again.Bytes())
+		if uint32(b[8]) == h.version() {
+			require.Equal(t, b, again.Bytes())
+		}
 	})
 }
 
@@ -83,8 +86,10 @@ func fixChecksums(b []byte) {
 	}
 	sum(0, headerBytes-4)
 	at, batchBytes := headerBytes, batchBytes
-	if b[8] == versionTopics {
+	if b[8] >= versionTopics {
 		batchBytes += 4
+	}
+	if b[8] == versionTopics {
 		for range binary.LittleEndian.Uint64(b[48:]) {
 			name := at + topicBytes
 			if name > len(b) || name+int(b[at+32])+4 > len(b) {
@@ -106,9 +111,9 @@ func fixChecksums(b []byte) {
 			}
 			sum(records, records+n)
 			at = records + n + 4
-		case b[at] == kindConsumer && len(b)-at >= consumerBytes:
-			sum(at, at+consumerBytes-4)
-			body, n := at+consumerBytes, int(binary.LittleEndian.Uint32(b[at+1:]))
+		case (b[at] == kindConsumer || b[at] == kindTopic) && len(b)-at >= frameBytes:
+			sum(at, at+frameBytes-4)
+			body, n := at+frameBytes, int(binary.LittleEndian.Uint32(b[at+1:]))
 			if at = body + n + 4; at > len(b) {
 				return
 			}

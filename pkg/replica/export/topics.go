@@ -7,6 +7,7 @@ import (
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/row"
 )
 
 // Topic is a topic of an export.
@@ -44,7 +45,7 @@ func Narrow(topics []Topic, from, to record.Offset) error {
 
 // NewHeader returns the header for topics and their consumers, both sorted. It chooses version 1, which
 // every logd reads, if that loses nothing.
-func NewHeader(cluster string, topics []Topic, consumers ...entry.Progress) Header {
+func NewHeader(cluster string, topics []Topic, consumers ...Consumer) Header {
 	h := Header{Cluster: cluster, MadeAt: time.Now().UnixNano(), Topics: topics, Consumers: fitConsumers(topics, consumers)}
 	if len(topics) == 1 && topics[0].Name == record.DefaultTopic && topics[0].Config.NonZero() == 0 && h.Consumers == nil {
 		h.First, h.Topics = topics[0].First, nil
@@ -52,7 +53,7 @@ func NewHeader(cluster string, topics []Topic, consumers ...entry.Progress) Head
 	return h
 }
 
-// Contents returns the topics of an export of either version. The argument is the next offset from the export's end
+// Contents returns the topics of an export of any version. The argument is the next offset from the export's end
 // marker, which only version 1 needs.
 func (h Header) Contents(next uint64) []Topic {
 	if len(h.Topics) > 0 {
@@ -79,47 +80,53 @@ func Default(topics []Topic) Topic {
 	return Topic{Name: record.DefaultTopic}
 }
 
-func appendTopic(b []byte, t Topic) []byte {
-	at := len(b)
-	b = entry.AppendU64(b, uint64(t.First), uint64(t.Next))
-	b = entry.AppendU64(entry.AppendTopicConfig(b, t.Config), t.ID)
-	b = appendChecksum(append(b, byte(len(t.Name))), at)
-	return appendChecksum(append(b, t.Name...), at+topicBytes)
+func (t *Topic) fields(c *row.Codec) {
+	c.String(1, &t.Name)
+	row.Int(c, 2, &t.ID)
+	row.Int(c, 3, &t.First)
+	row.Int(c, 4, &t.Next)
+	row.Message(c, 5, &t.Config, entry.TopicConfigFields)
 }
 
-// readTopics reads the n topics that follow a header of version 2.
-func (x *Reader) readTopics(n uint64) (topics []Topic, _ error) {
+func appendTopic(b []byte, t Topic, v uint32) []byte {
+	if v == versionTopics {
+		return appendLegacyTopic(b, t)
+	}
+	return appendFrame(b, kindTopic, row.Append(nil, &t, (*Topic).fields))
+}
+
+// readTopics reads the n topics that follow a header of version v.
+func (x *Reader) readTopics(n uint64, v uint32) (topics []Topic, _ error) {
 	if n == 0 || n > math.MaxUint32 { // memory grows only with the topics that the file really has
 		return nil, x.errorf("%d topics", n)
 	}
+	read := x.readTopic
+	if v == versionTopics {
+		read = x.readLegacyTopic
+	}
 	for range n {
-		b, err := x.take(topicBytes)
+		t, err := read()
 		if err != nil {
 			return nil, err
 		}
-		if !hasValidChecksum(b) {
-			return nil, x.errorf("checksum mismatch in a topic")
-		}
-		f := entry.Fields{Rest: b}
-		t := Topic{First: record.Offset(f.U64()), Next: record.Offset(f.U64()), Config: f.TopicConfig(), ID: f.U64()}
-		length := int(f.U8())
-		if b, err = x.take(length + 4); err != nil {
-			return nil, err
-		}
-		if !hasValidChecksum(b) {
-			return nil, x.errorf("checksum mismatch in a topic's name")
-		}
-		t.Name = string(b[:length])
 		topics = append(topics, t)
 	}
 	return topics, nil
 }
 
+func (x *Reader) readTopic() (t Topic, _ error) {
+	b, err := x.takeFrame(kindTopic, "a topic")
+	if err == nil && row.Read(b, &t, (*Topic).fields) != nil {
+		err = x.errorf("a topic is malformed, or has a property that only a newer logd knows")
+	}
+	return t, err
+}
+
 // tally checks the batches of an export against its header, for both the writer and the reader.
 type tally struct {
-	hasTopics bool    // version 2
+	hasTopics bool    // from version 2 on
 	remaining []Topic // the offsets that are still to come in each topic
-	next      uint64  // the value that the export's end holds: an offset or, in version 2, the number of records
+	next      uint64  // the value that the export's end holds: an offset or, with topics, the number of records
 	batches   uint64
 }
 

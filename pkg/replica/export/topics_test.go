@@ -61,6 +61,7 @@ func TestVersionOneIsChosenIfItLosesNothing(t *testing.T) {
 func TestEveryChangedOrMissingByteIsNoticed(t *testing.T) {
 	requireChangesNoticed(t, withTopics(t))
 	requireChangesNoticed(t, withConsumers(t))
+	requireChangesNoticed(t, withJobs(t))
 }
 
 func requireChangesNoticed(t *testing.T, intact []byte) {

@@ -10,14 +10,13 @@ import (
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/datadir"
-	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/export"
 )
 
 // ExportResult says what an export holds.
 type ExportResult struct {
 	Topics    []export.Topic
-	Consumers []entry.Progress // as the node has them
+	Consumers []export.Consumer // as the node has them
 	Batches   uint64
 	Commit    uint64 // entry up to which this node knows the log to be committed
 	Through   uint64 // the last entry that the export covers
@@ -82,7 +81,7 @@ func (x *exporter) plan(name string, from, to record.Offset) error {
 	if err := export.Narrow(x.Topics, from, to); err != nil {
 		return errors.Join(fmt.Errorf("select from this node's committed records: %w", err), damage)
 	}
-	if t, ok := m.Topic(name + record.DeadSuffix); ok && name != "" && slices.ContainsFunc(x.Consumers, func(p entry.Progress) bool { return p.Queue }) {
+	if t, ok := m.Topic(name + record.DeadSuffix); ok && name != "" && slices.ContainsFunc(x.Consumers, func(c export.Consumer) bool { return c.Queue }) {
 		x.deadLetterTopics = []export.Topic{{Name: t.Name, First: t.Next, Next: t.Next, Config: t.Config, ID: t.ID}}
 	}
 	return nil

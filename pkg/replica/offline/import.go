@@ -48,7 +48,7 @@ type Import struct {
 type ImportResult struct {
 	NodeID    string
 	Topics    []export.Topic
-	Consumers []entry.Progress
+	Consumers []export.Consumer
 	Expired   map[string]uint64 // by topic: how many records are older than the topic's retention age
 }
 
@@ -180,9 +180,16 @@ func (i *importer) createConsumers() error {
 	if err := i.append(entry.BindCluster(i.im.Cluster)); err != nil {
 		return err
 	}
-	for _, p := range h.Consumers {
-		if err := i.append(entry.ChangeConsumer(entry.ConsumerChange{Op: entry.Ensure, Progress: p, Time: h.MadeAt})); err != nil {
+	for _, c := range h.Consumers {
+		change := entry.ConsumerChange{Op: entry.Ensure, Progress: c.Progress, Time: h.MadeAt}
+		if err := i.append(entry.ChangeConsumer(change)); err != nil {
 			return err
+		}
+		for page := range slices.Chunk(c.Pages, 1) {
+			change.Op, change.Pages = entry.Restore, page
+			if err := i.append(entry.ChangeConsumer(change)); err != nil {
+				return err
+			}
 		}
 	}
 	return nil
@@ -210,8 +217,14 @@ func (i *importer) begin() error {
 func importLimits(h *export.Header) entry.Limits {
 	topics, consumers := uint32(2*len(h.Topics)), uint32(2*len(h.Consumers))
 	n := entry.Counts{Topics: max(topics, defaults.MaxTopics), Cursors: max(consumers, defaults.MaxCursors), Queues: max(consumers, defaults.MaxQueues)}
+	var rows uint32
+	for _, c := range h.Consumers {
+		for _, p := range c.Pages {
+			rows += uint32(len(p.Rows))
+		}
+	}
 	return entry.Limits{
-		Max: n.Topics, Cursors: n.Cursors, Queues: n.Queues, Share: n, Jobs: defaults.MaxJobs,
+		Max: n.Topics, Cursors: n.Cursors, Queues: n.Queues, Share: n, Jobs: max(2*rows, defaults.MaxJobs),
 		PerMinute: defaults.TopicsPerMinute, RequestIDs: defaults.MaxRequestIDs, RequestIDAge: defaults.RequestIDAge,
 	}
 }

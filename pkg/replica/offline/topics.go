@@ -9,7 +9,7 @@ import (
 
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
-	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/export"
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
@@ -17,7 +17,7 @@ import (
 type Topic struct {
 	machine.Topic
 	Lowest    record.Offset
-	Consumers []entry.Progress // sorted
+	Consumers []export.Consumer // sorted
 }
 
 // State describes the replicated state of a stopped node.
@@ -117,9 +117,9 @@ func (o *Node) replayCommitted(r *replayer, commit uint64, each func(*Entry) err
 // topicsOf returns the topics of m, sorted by name. If a topic's lowest offset can only be found from its batches,
 // Lowest is set to Next (see lowestSearch).
 func (o *Node) topicsOf(m *machine.Machine) (topics []Topic) {
-	consumers := map[string][]entry.Progress{}
+	consumers := map[string][]export.Consumer{}
 	for c := range m.Consumers() {
-		consumers[c.Topic] = append(consumers[c.Topic], c.Progress)
+		consumers[c.Topic] = append(consumers[c.Topic], export.NewConsumer(c.Progress, c.Jobs))
 	}
 	for t := range m.Topics() {
 		t.Floor = max(t.Floor, m.Lowest, record.Position(o.Store.Log.Start.Offset))

@@ -1081,7 +1081,10 @@ type PlanBackupRequest struct {
 	// How long the node may take to catch up with the leader, as in FetchRequest.
 	WaitMs uint32 `protobuf:"varint,2,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
 	// PlanBackupPages only: the size at which a page is full. 0: the maximum, 256 KiB.
-	PageBytes     uint32 `protobuf:"varint,3,opt,name=page_bytes,json=pageBytes,proto3" json:"page_bytes,omitempty"`
+	PageBytes uint32 `protobuf:"varint,3,opt,name=page_bytes,json=pageBytes,proto3" json:"page_bytes,omitempty"`
+	// The highest version of an export that the caller writes. Below 3, queues come in format 2, and the
+	// call fails if that format cannot express one of them.
+	ExportVersion uint32 `protobuf:"varint,4,opt,name=export_version,json=exportVersion,proto3" json:"export_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1137,6 +1140,13 @@ func (x *PlanBackupRequest) GetPageBytes() uint32 {
 	return 0
 }
 
+func (x *PlanBackupRequest) GetExportVersion() uint32 {
+	if x != nil {
+		return x.ExportVersion
+	}
+	return 0
+}
+
 type BackupPlan struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -1145,16 +1155,13 @@ type BackupPlan struct {
 	End   uint64 `protobuf:"varint,3,opt,name=end,proto3" json:"end,omitempty"`
 	// Sorted by name.
 	Topics []*BackupTopic `protobuf:"bytes,4,rep,name=topics,proto3" json:"topics,omitempty"`
-	// The cursors and queues of the topics, sorted, each in the progress format of an export.
-	// They are no newer than end. FetchBackup ignores this field and the following ones.
+	// The cursors and queues of the topics, sorted, as the items of an export.
+	// They are no newer than end. FetchBackup ignores this field and the next.
 	Consumers [][]byte `protobuf:"bytes,5,rep,name=consumers,proto3" json:"consumers,omitempty"`
 	// In the plan for one topic with a queue: the topic for its dead letters, without records.
-	DeadLetters *BackupTopic `protobuf:"bytes,6,opt,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
-	// PlanBackupPages sends this in place of consumers: the cursors and queues, each queue followed by
-	// the pages of its jobs. An item is the kind and the body of a frame of an export of version 3.
-	ConsumerFrames [][]byte `protobuf:"bytes,7,rep,name=consumer_frames,json=consumerFrames,proto3" json:"consumer_frames,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	DeadLetters   *BackupTopic `protobuf:"bytes,6,opt,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *BackupPlan) Reset() {
@@ -1225,13 +1232,6 @@ func (x *BackupPlan) GetConsumers() [][]byte {
 func (x *BackupPlan) GetDeadLetters() *BackupTopic {
 	if x != nil {
 		return x.DeadLetters
-	}
-	return nil
-}
-
-func (x *BackupPlan) GetConsumerFrames() [][]byte {
-	if x != nil {
-		return x.ConsumerFrames
 	}
 	return nil
 }
@@ -4100,12 +4100,13 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\arecords\x18\x03 \x01(\fR\arecords\x12\x1c\n" +
 	"\ttimestamp\x18\x04 \x01(\x03R\ttimestamp\x12\x1f\n" +
 	"\bposition\x18\x05 \x01(\x04H\x00R\bposition\x88\x01\x01B\v\n" +
-	"\t_position\"a\n" +
+	"\t_position\"\x88\x01\n" +
 	"\x11PlanBackupRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x17\n" +
 	"\await_ms\x18\x02 \x01(\rR\x06waitMs\x12\x1d\n" +
 	"\n" +
-	"page_bytes\x18\x03 \x01(\rR\tpageBytes\"\x81\x02\n" +
+	"page_bytes\x18\x03 \x01(\rR\tpageBytes\x12%\n" +
+	"\x0eexport_version\x18\x04 \x01(\rR\rexportVersion\"\xd8\x01\n" +
 	"\n" +
 	"BackupPlan\x12\x1d\n" +
 	"\n" +
@@ -4114,8 +4115,7 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\x03end\x18\x03 \x01(\x04R\x03end\x12,\n" +
 	"\x06topics\x18\x04 \x03(\v2\x14.node.v1.BackupTopicR\x06topics\x12\x1c\n" +
 	"\tconsumers\x18\x05 \x03(\fR\tconsumers\x127\n" +
-	"\fdead_letters\x18\x06 \x01(\v2\x14.node.v1.BackupTopicR\vdeadLetters\x12'\n" +
-	"\x0fconsumer_frames\x18\a \x03(\fR\x0econsumerFrames\"~\n" +
+	"\fdead_letters\x18\x06 \x01(\v2\x14.node.v1.BackupTopicR\vdeadLetters\"~\n" +
 	"\vBackupTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x14\n" +

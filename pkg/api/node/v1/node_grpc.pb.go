@@ -96,12 +96,12 @@ type NodeClient interface {
 	Finish(ctx context.Context, in *FinishRequest, opts ...grpc.CallOption) (*FinishResponse, error)
 	// PlanBackup determines the contents of a backup: the topics at one position, including
 	// everything that was acknowledged before the call. The caller needs the permission to consume
-	// each of the topics. It fails if format 2 cannot express one of their queues.
+	// each of the topics.
 	PlanBackup(ctx context.Context, in *PlanBackupRequest, opts ...grpc.CallOption) (*BackupPlan, error)
 	// FetchBackup sends the records of a plan in the order of their positions, and ends.
 	// The node keeps no plan: to resume, the caller sends the part that it still lacks.
 	FetchBackup(ctx context.Context, in *FetchBackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FetchBackupResponse], error)
-	// PlanBackupPages is PlanBackup for any queues, and a plan of any size. All pages come from one snapshot.
+	// PlanBackupPages is PlanBackup for a plan of any size. All pages come from one snapshot.
 	// Merging them by protobuf's rules gives the plan.
 	PlanBackupPages(ctx context.Context, in *PlanBackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BackupPlan], error)
 	// FetchBackupPages is FetchBackup for a plan of any size. Later requests add topics to the
@@ -587,12 +587,12 @@ type NodeServer interface {
 	Finish(context.Context, *FinishRequest) (*FinishResponse, error)
 	// PlanBackup determines the contents of a backup: the topics at one position, including
 	// everything that was acknowledged before the call. The caller needs the permission to consume
-	// each of the topics. It fails if format 2 cannot express one of their queues.
+	// each of the topics.
 	PlanBackup(context.Context, *PlanBackupRequest) (*BackupPlan, error)
 	// FetchBackup sends the records of a plan in the order of their positions, and ends.
 	// The node keeps no plan: to resume, the caller sends the part that it still lacks.
 	FetchBackup(*FetchBackupRequest, grpc.ServerStreamingServer[FetchBackupResponse]) error
-	// PlanBackupPages is PlanBackup for any queues, and a plan of any size. All pages come from one snapshot.
+	// PlanBackupPages is PlanBackup for a plan of any size. All pages come from one snapshot.
 	// Merging them by protobuf's rules gives the plan.
 	PlanBackupPages(*PlanBackupRequest, grpc.ServerStreamingServer[BackupPlan]) error
 	// FetchBackupPages is FetchBackup for a plan of any size. Later requests add topics to the

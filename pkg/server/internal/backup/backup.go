@@ -19,6 +19,7 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/export"
 	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/server/internal/call"
 	"github.com/logd-io/logd/pkg/server/internal/progress"
@@ -100,8 +101,7 @@ func (s *Service) plan(ctx context.Context, req *nodev1.PlanBackupRequest, w *pl
 		page := w.Page(proto.Size(row))
 		page.Topics = append(page.Topics, row)
 	}
-	planConsumers(w, name, consumers, topics)
-	return nil
+	return planConsumers(w, req, consumers, topics)
 }
 
 func findTopic(sorted []catalog.Topic, name string) (int, bool) {
@@ -112,8 +112,9 @@ func backupTopic(t *catalog.Topic, first record.Offset) *nodev1.BackupTopic {
 	return apiconf.BackupTopic(t.Config, &nodev1.BackupTopic{Name: t.Name, Id: t.ID, First: uint64(first), Next: uint64(t.Next)})
 }
 
-// planConsumers adds the consumers of onlyTopic to the plan, or all consumers if onlyTopic is empty.
-func planConsumers(w *planWriter, onlyTopic string, consumers []*machine.Consumer, topics []catalog.Topic) {
+// planConsumers adds the consumers of the requested topics to the plan.
+func planConsumers(w *planWriter, req *nodev1.PlanBackupRequest, consumers []*machine.Consumer, topics []catalog.Topic) error {
+	onlyTopic := req.GetTopic()
 	for _, c := range consumers {
 		if onlyTopic != "" && c.Topic != onlyTopic {
 			continue
@@ -125,10 +126,30 @@ func planConsumers(w *planWriter, onlyTopic string, consumers []*machine.Consume
 		case c.Queue && onlyTopic != "":
 			w.Page(0).DeadLetters = backupTopic(&topics[i], topics[i].Next)
 		}
-		row := c.Append(nil)
-		page := w.Page(len(row))
-		page.Consumers = append(page.Consumers, row)
+		if err := planConsumer(w, c, req.GetExportVersion()); err != nil {
+			return err
+		}
 	}
+	return nil
+}
+
+func planConsumer(w *planWriter, c *machine.Consumer, version uint32) error {
+	items := export.Items(c.Progress, c.Jobs)
+	if version < export.VersionJobs {
+		p, ok := c.LegacyProgress()
+		if !ok {
+			return apierr.Failed{Why: fmt.Sprintf("this version of logd backup cannot save %s, which has settings of format 3, "+
+				"or more waiting jobs than its max_in_flight (%d): use a logd of the nodes' version", c.Consumer, c.MaxOpen)}
+		}
+		items = export.Items(p, nil)
+	}
+	for item := range items {
+		page := w.Page(len(item))
+		if page.Consumers = append(page.Consumers, item); w.Err() != nil {
+			break
+		}
+	}
+	return w.Err()
 }
 
 // permit refuses a caller that may not consume each of the topics.

@@ -18,6 +18,7 @@ func TestBackupLeavesOutAQueueThatAnImportWouldRefuse(t *testing.T) {
 		return &machine.Consumer{Progress: entry.Progress{Consumer: record.Consumer{Topic: "copy", Name: "c", Queue: queue}}}
 	}
 	plan, kept := new(nodev1.BackupPlan), consumer(false)
-	planConsumers(pages.NewWriter(plan, 0, nil), "", []*machine.Consumer{kept, consumer(true)}, []catalog.Topic{{Topic: machine.Topic{Name: "copy"}}})
+	err := planConsumers(pages.NewWriter(plan, 0, nil), nil, []*machine.Consumer{kept, consumer(true)}, []catalog.Topic{{Topic: machine.Topic{Name: "copy"}}})
+	require.NoError(t, err)
 	require.Equal(t, [][]byte{kept.Append(nil)}, plan.GetConsumers())
 }

@@ -1,0 +1,122 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/exporttest"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/devcluster"
+	"github.com/logd-io/logd/pkg/devcluster/clustertest"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/export"
+)
+
+func TestABackupKeepsJobsInEveryState(t *testing.T) {
+	t.Parallel()
+	c := clustertest.Start(t, func(o *devcluster.Options) {
+		o.Nodes, o.Heartbeat = 1, 100*time.Millisecond
+		o.Configure = func(n *config.Node) { n.BindAddr = testutil.Loopback(n.DataDir) }
+	})
+	node, ctx, files := c.Nodes()[0], t.Context(), t.TempDir()
+	sh, dir, conn := adminShell(t, c, node), node.Config().DataDir, dialAdmin(t, c, node)
+	topics, jobs := logv1.NewTopicsClient(conn), logv1.NewJobsClient(conn)
+	ok := func(_ any, err error) {
+		t.Helper()
+		require.NoError(t, err)
+	}
+	set := func(s *logv1.QueueSettings) {
+		ok(topics.SetQueue(ctx, &logv1.SetQueueRequest{Topic: "t", Queue: "q", Create: true, Settings: s}))
+	}
+	receive := func(queue string) (receipts []string, offsets []uint64) {
+		resp, err := topics.Receive(ctx, &logv1.ReceiveRequest{Topic: "t", Queue: queue, MaxRecords: 9})
+		require.NoError(t, err)
+		for _, d := range resp.GetDeliveries() {
+			receipts, offsets = append(receipts, d.GetReceipt()), append(offsets, d.GetRecord().GetOffset())
+		}
+		return receipts, offsets
+	}
+	list := func() (all []string) {
+		resp, err := jobs.List(ctx, &logv1.ListJobsRequest{Topic: "t", Queue: "q"})
+		require.NoError(t, err)
+		for _, j := range resp.GetJobs() {
+			if j.GetState() == logv1.JobState_JOB_STATE_LEASED {
+				j.Time = 0
+			}
+			all = append(all, j.String())
+		}
+		return all
+	}
+
+	// Job 0 dies, 1 is delayed and blocks 4, 2 finishes, 3 stays leased and blocks 5, and 6 is scheduled.
+	for _, key := range "abcdbd" {
+		sh.ok(fmt.Sprintf("produce -topic t -record-key %c x", key))
+	}
+	set(&logv1.QueueSettings{LeaseMs: new(uint32(3600_000)), ByKey: new(true), MaxInFlight: new(uint32(5))})
+	ok(jobs.Schedule(ctx, &logv1.ScheduleRequest{
+		Parts: []*logv1.TopicRecords{{Topic: "t", Records: []*logv1.Record{{}}}}, Due: &logv1.ScheduleRequest_DelayMs{DelayMs: 7200_000},
+	}))
+	receipts, _ := receive("q")
+	ok(topics.Ack(ctx, &logv1.AckRequest{Topic: "t", Queue: "q", Receipts: receipts[:1], Action: logv1.AckAction_ACK_ACTION_GIVE_UP, Reason: "bad\x1b"}))
+	ok(jobs.Retry(ctx, &logv1.RetryRequest{Topic: "t", Queue: "q", Receipts: receipts[1:2], DelayMs: new(uint64(3600_000)), Reason: "busy"}))
+	ok(topics.Ack(ctx, &logv1.AckRequest{Topic: "t", Queue: "q", Receipts: receipts[2:3], Action: logv1.AckAction_ACK_ACTION_DONE}))
+	want := list()
+	require.Len(t, want, 6)
+
+	// A released program gets every unfinished job, or an error.
+	due := func(offset uint64) uint32 {
+		j, err := jobs.Get(ctx, &logv1.GetJobRequest{Topic: "t", Queue: "q", Offset: offset})
+		require.NoError(t, err)
+		return uint32(time.Unix(0, j.GetTime()).Add(time.Second - 1).Unix())
+	}
+	plan, err := nodev1.NewNodeClient(conn).PlanBackup(ctx, &nodev1.PlanBackupRequest{})
+	require.NoError(t, err)
+	old, err := export.AddItem(nil, plan.GetConsumers()[0])
+	require.NoError(t, err)
+	require.Equal(t, []entry.Open{{Offset: 1, Failures: 1, Due: due(1)}, {Offset: 3}, {Offset: 4}, {Offset: 5}, {Offset: 6, Due: due(6)}}, old[0].Open)
+	for _, s := range []*logv1.QueueSettings{{MaxInFlight: new(uint32(4))}, {MaxInFlight: new(uint32(5)), MaxBlocked: new(uint32(77))}} {
+		set(s)
+		_, err = nodev1.NewNodeClient(conn).PlanBackup(ctx, &nodev1.PlanBackupRequest{})
+		require.ErrorContains(t, err, `cannot save queue "q" of topic "t"`)
+	}
+
+	all, one, last := filepath.Join(files, "all"), filepath.Join(files, "one"), filepath.Join(files, "last")
+	sh.ok("backup -o", all)
+	sh.ok("backup -topic t -o", one)
+	require.Regexp(t, `q +queue +1 +1 +1 +1\n`, sh.ok("inspect verify", all))
+	node.Stop()
+	require.Regexp(t, `(?s)offset 6 of topic t, due 2.*block offset 4.*give up offset 0 .*reason "bad\\x1b".*retry offset 1 [^\n]*due 2`, sh.ok("inspect dump", dir))
+	saved, _ := exporttest.ReadFile(t, all)
+	requireSameExport := func() {
+		require.NoError(t, os.RemoveAll(last))
+		sh.ok("inspect export -o", last, dir)
+		h, _ := exporttest.ReadFile(t, last)
+		require.Equal(t, saved.Consumers, h.Consumers)
+	}
+	requireSameExport()
+
+	for _, file := range []string{all, one} {
+		require.NoError(t, os.RemoveAll(dir))
+		sh.ok("inspect import -name node1 -i", file, dir)
+		sh.ok("inspect verify", dir)
+		requireSameExport()
+		require.NoError(t, node.Revive())
+		ok(c.WaitLeader(ctx))
+		conn = dialAdmin(t, c, node)
+		topics, jobs = logv1.NewTopicsClient(conn), logv1.NewJobsClient(conn)
+		_, offsets := receive("q")
+		require.Equal(t, []uint64{3}, offsets)
+		require.Equal(t, want, list())
+		_, offsets = receive("new")
+		require.Equal(t, []uint64{0, 1, 2, 3, 4, 5}, offsets, "the last record has kept its due time")
+		node.Stop()
+	}
+}

@@ -1,0 +1,94 @@
+package export
+
+import (
+	"bytes"
+	"errors"
+	"iter"
+	"slices"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/jobs"
+	"github.com/logd-io/logd/pkg/replica/row"
+)
+
+// Files, and the plans that nodes send, carry consumers as items of less than 1 MiB. export.go draws them.
+const (
+	itemQueue = 2
+	itemPage  = 3
+)
+
+var errItem = errors.New("a cursor or a queue is malformed, or has a property that only a newer logd knows")
+
+// Items yields the items of NewConsumer's result, but copies only one page at a time. The table must not change.
+func Items(p entry.Progress, table *jobs.Table) iter.Seq[[]byte] {
+	if table == nil {
+		return (&Consumer{Progress: p}).items()
+	}
+	return queueItems(&p, pagesOf(table, p.Next))
+}
+
+func (c *Consumer) items() iter.Seq[[]byte] {
+	if c.Pages == nil {
+		return slices.Values([][]byte{c.Append(nil)})
+	}
+	return queueItems(&c.Progress, slices.Values(c.Pages))
+}
+
+func queueItems(p *entry.Progress, pages iter.Seq[jobs.Page]) iter.Seq[[]byte] {
+	return func(yield func([]byte) bool) {
+		if yield(row.Append([]byte{itemQueue}, p, (*entry.Progress).RowFields)) {
+			pages(func(page jobs.Page) bool { return yield(row.Append([]byte{itemPage}, &page, (*jobs.Page).Fields)) })
+		}
+	}
+}
+
+func pagesOf(table *jobs.Table, next record.Offset) iter.Seq[jobs.Page] {
+	return func(yield func(jobs.Page) bool) {
+		for p := table.Page(0, next); ; p = table.Page(p.To, next) {
+			p.Rows = slices.Clone(p.Rows) // its array has space for a page of each state
+			if !yield(p) || p.To == next {
+				return
+			}
+		}
+	}
+}
+
+// AddItem adds the next item to the consumers that the earlier items gave.
+func AddItem(all []Consumer, item []byte) ([]Consumer, error) {
+	switch {
+	case bytes.HasPrefix(item, []byte{itemQueue}):
+		c := Consumer{Pages: []jobs.Page{}}
+		if row.Read(item[1:], &c.Progress, (*entry.Progress).RowFields) == nil && c.Queue {
+			return append(all, c), nil
+		}
+	case bytes.HasPrefix(item, []byte{itemPage}):
+		var p jobs.Page
+		if last := len(all) - 1; last >= 0 && all[last].Pages != nil && row.Read(item[1:], &p, (*jobs.Page).Fields) == nil && p.Check() == nil {
+			all[last].Pages = append(all[last].Pages, p)
+			return all, nil
+		}
+	default:
+		f := entry.Fields{Rest: item}
+		if p := f.Progress(); bytes.Equal(p.Append(nil), item) && entry.IsLegacyQueueConfig(p.QueueConfig) {
+			return append(all, Consumer{Progress: p}), nil
+		}
+	}
+	return nil, errItem
+}
+
+// readConsumers reads the cursors and queues that follow the topics.
+func (x *Reader) readConsumers() (all []Consumer, _ error) {
+	for {
+		if kind, err := x.peekKind(); err != nil || kind != kindConsumer {
+			return all, err
+		}
+		item, err := x.takeFrame(kindConsumer, "a cursor or a queue")
+		if err != nil {
+			return nil, err
+		}
+		if all, err = AddItem(all, item); err != nil {
+			return nil, x.errorf("%v", err)
+		}
+	}
+}
