@@ -113,8 +113,19 @@ func (m *Machine) renewEpochs(result *Result) {
 		return
 	}
 	for _, c := range slices.Collect(m.topics.consumers.All) {
-		m.topics.consumers.Edit(c.Consumer).Epoch = mix(m.Hash, c.Epoch)
+		c = m.topics.consumers.Edit(c.Consumer)
+		if c.Epoch = mix(m.Hash, c.Epoch); c.Jobs != nil {
+			m.releaseLeases(c)
+		}
 		result.touch(c)
+	}
+}
+
+// releaseLeases frees the jobs whose receipts have become invalid. They would otherwise wait for up to record.MaxLease.
+func (m *Machine) releaseLeases(c *Consumer) {
+	rules := m.rules(c, m.topics.byName(c.Topic))
+	for _, j := range slices.Collect(c.Jobs.Rows(jobs.Leased, 0)) {
+		m.applyToJobs(c, &record.Mark{Offset: j.Offset, Action: record.Release, Attempt: j.Attempt(), Term: j.Lease}, &rules)
 	}
 }
 
