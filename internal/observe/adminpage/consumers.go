@@ -98,7 +98,7 @@ func consumersTable(r rows) Table {
 		Columns: []Column{
 			{Name: "Name"}, {Name: "Topic"}, {Name: "Kind"}, {Name: "Lag in records", Numeric: true}, {Name: "Lag in time", Numeric: true},
 			{Name: "Ready", Numeric: true}, {Name: "Scheduled", Numeric: true}, {Name: "Delayed", Numeric: true}, {Name: "Blocked", Numeric: true},
-			{Name: "In flight", Numeric: true}, {Name: "Waiting", Numeric: true}, {Name: "Dead jobs", Numeric: true}, {Name: "Dead letters", Numeric: true},
+			{Name: "In flight", Numeric: true}, {Name: "Waiting", Numeric: true}, {Name: "Dead now", Numeric: true}, {Name: "Dead letters", Numeric: true},
 			{Name: "Lost", Numeric: true},
 		},
 	}
