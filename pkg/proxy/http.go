@@ -19,7 +19,7 @@ func (p *Proxy) newDoor(tls *tlsconf.Source, m *metrics, reg prometheus.Register
 	p.register(calls)
 	l := p.cfg.Listener
 	return httpdoor.New(httpdoor.Config{
-		Services: calls, Admit: p.bounds.calls.checkEarly, Enter: p.drainer.open.enter, Leave: p.drainer.open.leave,
+		Services: calls, Topic: p.topic(), Admit: p.bounds.calls.checkEarly, Enter: p.drainer.open.enter, Leave: p.drainer.open.leave,
 		IsAuthenticated: l.IsAuthenticated(), Tokens: p.tokens, Origins: l.Origins, RequireHeader: l.RequireHeader,
 		IsOwnHost:      func(name string) bool { return p.isOwnHost(tls, name) },
 		MaxHeaderBytes: maxHeaderBytes, MaxMessageBytes: maxMessageBytes, HeaderTimeout: p.cfg.Limits.HandshakeTimeout,

@@ -39,26 +39,29 @@ func (x *exchange) appendRecords(ctx context.Context) error {
 	}
 	format := x.bodyFormat()
 	rec, err := recordOfHeaders(x.r.Header)
-	if err := cmp.Or(x.params.err, err, x.refuseDelay()); err != nil {
+	if err := cmp.Or(x.params.err, err, x.parseDelay()); err != nil {
 		return err
 	}
 	if format != nil {
 		if len(rec.GetKey()) > 0 || len(rec.GetHeaders()) > len(attributesOf(x.r.Header)) {
 			return apierr.Invalid{Why: "Logd-Key and Logd-Header-* describe a single record: JSON lines have their own keys and headers, and split has key_field"}
 		}
-		x.reportIgnored(func(name string) bool { return name == timeHeader })
-		return x.appendMany(ctx, &bulkBody{bodyFormat: format, defaultTime: rec.GetTimestamp(), decoding: &x.door.decoding}, expected, done)
+		x.reportIgnored(func(name string) bool { return name == timeHeader || name == delayHeader })
+		body := &bulkBody{bodyFormat: format, defaultTime: rec.GetTimestamp(), decoding: &x.door.decoding}
+		if x.schedule != nil {
+			body.dueBytes = record.DueBytes
+		}
+		return x.appendMany(ctx, body, expected, done)
 	}
-	x.reportIgnored(describesRecord)
+	x.reportIgnored(func(name string) bool { return describesRecord(name) || name == delayHeader })
 	if rec.Value, err = x.readBody(record.MaxProduceBatch); err != nil {
 		return withHintFor(http.StatusRequestEntityTooLarge, err, "it is one record unless you add ?split=lines or ?split=array")
 	}
-	req := &logv1.TopicProduceRequest{Topic: x.topic, Record: rec, ExpectedOffset: expected, Done: done}
-	var resp logv1.ProduceResponse
-	if err := x.call(ctx, logv1.Topics_Produce_FullMethodName, req, &resp); err != nil {
+	offset, err := x.produceOne(ctx, &logv1.TopicProduceRequest{Topic: x.topic, Record: rec, ExpectedOffset: expected, Done: done})
+	if err != nil {
 		return err
 	}
-	return x.answer(http.StatusOK, appendResult{Topic: x.topic, Offset: record.Offset(resp.GetOffset())})
+	return x.answer(http.StatusOK, appendResult{Topic: x.topic, Offset: offset})
 }
 
 // appendMany reads the body and appends its records, batch after batch. It parses all before it appends any.
@@ -80,7 +83,7 @@ func (x *exchange) appendMany(ctx context.Context, body *bulkBody, expected *uin
 		if expected != nil {
 			part.ExpectedOffset = new(*expected + uint64(result.Count))
 		}
-		first, err := x.appendBatch(ctx, i, &logv1.ProduceBatchRequest{Parts: []*logv1.TopicRecords{part}, Done: done})
+		first, err := x.appendBatch(ctx, i, part, done)
 		if err != nil {
 			p := problemOf(err)
 			p.Count = &result.Count
@@ -101,14 +104,14 @@ func (x *exchange) appendMany(ctx context.Context, body *bulkBody, expected *uin
 }
 
 // appendBatch appends batch number i of the body, and returns its first offset.
-func (x *exchange) appendBatch(ctx context.Context, i int, req *logv1.ProduceBatchRequest) (record.Offset, error) {
+func (x *exchange) appendBatch(ctx context.Context, i int, part *logv1.TopicRecords, done string) (first record.Offset, err error) {
 	if md, _ := metadata.FromIncomingContext(ctx); i > 0 && len(md[record.MetadataRequestID]) == 1 {
 		md.Set(record.MetadataRequestID, fmt.Sprintf("%x/%d", sha256.Sum256([]byte(md[record.MetadataRequestID][0])), i))
 		ctx = metadata.NewIncomingContext(ctx, md)
 	}
-	var resp logv1.ProduceBatchResponse
-	if err := x.step(ctx, func() error { return x.call(ctx, logv1.Topics_ProduceBatch_FullMethodName, req, &resp) }); err != nil {
-		return 0, err
-	}
-	return record.Offset(resp.GetOffsets()[0]), nil
+	err = x.step(ctx, func() (err error) {
+		first, err = x.producePart(ctx, part, done)
+		return err
+	})
+	return first, err
 }

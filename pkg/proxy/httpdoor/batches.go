@@ -104,6 +104,7 @@ type bulkBody struct {
 	*bodyFormat
 	text        []byte
 	defaultTime int64
+	dueBytes    int // what a due time adds to each record
 	decoding    *decodeBudget
 	kept        []batch // all batches; nil: eachBatch has to parse the text
 }
@@ -180,7 +181,7 @@ func (b *bulkBody) encode(item []byte) (encoded []byte, size int, _ error) {
 		return nil, 0, recordjson.ErrTooLarge
 	}
 	encoded, err = proto.Marshal(&logv1.TopicRecords{Records: []*logv1.Record{rec}})
-	return encoded, size + record.Overhead, err
+	return encoded, size + record.Overhead + b.dueBytes, err
 }
 
 // refusal returns the response to an error in the item with that number.

@@ -23,7 +23,8 @@ type (
 )
 
 func (x *exchange) bookProduce(ctx context.Context) error {
-	if err := x.refuseDelay(); err != nil {
+	x.reportIgnored(func(name string) bool { return name == delayHeader })
+	if err := x.parseDelay(); err != nil {
 		return err
 	}
 	var req bookEnvelope
@@ -34,11 +35,11 @@ func (x *exchange) bookProduce(ctx context.Context) error {
 	if err != nil {
 		return withHint(err, `this path takes {"record":{"value":"<base64>"}}, and /v1/topics/{topic}/records takes any body`)
 	}
-	var resp logv1.ProduceResponse
-	if err := x.call(ctx, logv1.Log_Produce_FullMethodName, &logv1.ProduceRequest{Record: &logv1.Record{Value: req.Record.Value}}, &resp); err != nil {
+	offset, err := x.produceOne(ctx, &logv1.TopicProduceRequest{Record: &logv1.Record{Value: req.Record.Value}})
+	if err != nil {
 		return err
 	}
-	return x.answer(http.StatusOK, bookOffset{resp.GetOffset()})
+	return x.answer(http.StatusOK, bookOffset{uint64(offset)})
 }
 
 func (x *exchange) bookConsume(ctx context.Context) error {

@@ -118,7 +118,7 @@ func (d *Door) rpc(name string, method protoreflect.MethodDescriptor) handler {
 			return invalidAs(http.StatusUnsupportedMediaType, "%s is a stream: send application/connect+json with Connect's framing, "+
 				"or GET /v1/topics/{topic}/records with Accept: text/event-stream", method.Name())
 		}
-		if err := x.refuseDelay(); err != nil && strings.HasPrefix(string(method.Name()), "Produce") {
+		if err := x.refuseDelay(); err != nil {
 			return err
 		}
 		x.reportIgnored(nil)

@@ -31,6 +31,7 @@ import (
 // Config holds the dependencies and settings of a Door.
 type Config struct {
 	Services *inproc.Server
+	Topic    string // the topic of log.v1.Log
 	// Admit returns an error if the proxy is too loaded to accept a new call of that path. The door calls it before it
 	// reads a body.
 	Admit func(path string) error

@@ -52,6 +52,8 @@ func TestDoor(t *testing.T) {
 		"tails outlive their topic": testTailsOutliveTheirTopic,
 		"cursors":                   testCursors,
 		"queues":                    testQueues,
+		"scheduled appends":         testEveryAppendCanBeScheduled,
+		"jobs":                      testJobs,
 		"gRPC with both protocols":  testGRPCForClientsThatOfferBothProtocols,
 		"HTTP2":                     testRoutesOverHTTP2,
 		"gRPC after HTTP":           testGRPCAfterHTTP,

@@ -40,7 +40,7 @@ func testLogdHeaders(w fixture) {
 	require.Equal(w, "2020-01-01T00:00:00Z", s.get(records+"/0").header.Get("Logd-Time"))
 	s.post(records, "x", "Logd-Time: 01/02/2024").expect(400, "Logd-Time")
 	s.post(records, linesOf("b")+`{"value":"c","time":"2023-01-01 10:00:00Z"}`, asLines, "Logd-Time: 2022-01-01").expect(200)
-	for _, path := range []string{records, "/", "/log.v1.Topics/Produce"} {
+	for _, path := range []string{"/log.v1.Topics/Produce", "/log.v1.Jobs/Schedule"} {
 		s.post(path, "{}", asJSON, "Logd-Delay: 1h").expect(400, "Logd-Delay")
 	}
 	require.Equal(w, "Logd-Kye, Logd-Ttl", s.post(records, "d", "Logd-TTL: 1", "Logd-Kye: k", "Logd-Key: k", "Logd-Session: s").header.Get("Logd-Ignored"))

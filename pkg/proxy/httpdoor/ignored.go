@@ -3,8 +3,6 @@ package httpdoor
 import (
 	"slices"
 	"strings"
-
-	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // maxIgnoredBytes limits Logd-Ignored, which has to fit into nginx's buffer beside the headers of a record.
@@ -37,12 +35,4 @@ func (x *exchange) isUsedEverywhere(name string) bool {
 		}
 	}
 	return strings.EqualFold(name, x.door.cfg.RequireHeader)
-}
-
-// refuseDelay refuses an append that asks for a delay. Ignoring the header would deliver the record too early.
-func (x *exchange) refuseDelay() error {
-	if x.r.Header["Logd-Delay"] == nil {
-		return nil
-	}
-	return apierr.Invalid{Field: "Logd-Delay", Why: "scheduled delivery is not supported: omit the header, and append the record when it is due"}
 }

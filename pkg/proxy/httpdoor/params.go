@@ -60,8 +60,10 @@ func (p *params) number(name string) *uint64 {
 }
 
 // count is like params.number, but caps the value to 32 bits. The service decides whether it is too large.
-func (p *params) count(name string) *uint32 {
-	if n := p.number(name); n != nil {
+func (p *params) count(name string) *uint32 { return capTo32(p.number(name)) }
+
+func capTo32(n *uint64) *uint32 {
+	if n != nil {
 		return new(uint32(min(*n, math.MaxUint32)))
 	}
 	return nil
@@ -69,14 +71,34 @@ func (p *params) count(name string) *uint32 {
 
 func (p *params) flag(name string) *bool { return param(p, name, "true or false", strconv.ParseBool) }
 
-// millis returns a duration in milliseconds.
-func (p *params) millis(name string) *uint32 {
-	return param(p, name, "a duration like 20s or 500ms", func(text string) (uint32, error) {
+// maxListItems is more receipts or offsets than any service takes.
+const maxListItems = 1000
+
+// numbers returns the items of a comma-separated list.
+func (p *params) numbers(name string) []uint64 {
+	return valueOr(param(p, name, "1 to 500 whole numbers, like 3,17", func(text string) (list []uint64, _ error) {
+		for _, item := range strings.SplitN(text, ",", maxListItems) {
+			n, err := strconv.ParseUint(strings.TrimSpace(item), 10, 64)
+			if err != nil {
+				return nil, err
+			}
+			list = append(list, n)
+		}
+		return list, nil
+	}), nil)
+}
+
+// millis is like params.longMillis, but caps the value to 32 bits.
+func (p *params) millis(name string) *uint32 { return capTo32(p.longMillis(name)) }
+
+// longMillis returns a duration in milliseconds.
+func (p *params) longMillis(name string) *uint64 {
+	return param(p, name, "a duration like 20s or 500ms", func(text string) (uint64, error) {
 		d, err := syntax.ParseDuration(text)
 		if d < 0 {
 			return 0, strconv.ErrRange
 		}
-		return uint32(min(d.Milliseconds(), math.MaxUint32)), err
+		return uint64(d.Milliseconds()), err
 	})
 }
 
@@ -137,6 +159,8 @@ func withBody(h handler) handler {
 				x.params.add(name, text)
 			case json.Unmarshal(raw, &list) == nil:
 				x.params.add(name, strings.Join(list, ","))
+			case name == "offsets" && raw[0] == '[':
+				x.params.add(name, string(raw[1:len(raw)-1]))
 			default:
 				x.params.add(name, string(raw))
 			}

@@ -7,6 +7,9 @@ import (
 	"net/http"
 	"strings"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
@@ -27,13 +30,21 @@ type queueJSON struct {
 	Waiting     uint32        `json:"waiting"`
 	Dead        uint64        `json:"dead"`
 	Skipped     uint64        `json:"skipped"`
+
+	// An older leader reports none of these.
+	BackoffMs    *uint64     `json:"backoff_ms,omitempty"`
+	MaxBackoffMs *uint64     `json:"max_backoff_ms,omitempty"`
+	MaxBlocked   *uint32     `json:"max_blocked,omitempty"`
+	DeadAgeMs    *uint64     `json:"dead_age_ms,omitempty"`
+	Jobs         *countsJSON `json:"jobs,omitempty"`
 }
 
 func queueToJSON(q *logv1.Queue) queueJSON {
-	s := q.GetSettings()
+	s := cmp.Or(q.GetSettings(), new(logv1.QueueSettings))
 	return queueJSON{
 		q.GetTopic(), q.GetName(), s.GetLeaseMs(), s.GetMaxAttempts(), s.GetMaxInFlight(), s.GetByKey(), s.GetPaused(),
 		record.Offset(q.GetFirstOpen()), q.GetLag(), q.GetLagMs(), q.GetInFlight(), q.GetWaiting(), q.GetDead(), q.GetSkipped(),
+		s.BackoffMs, s.MaxBackoffMs, s.MaxBlocked, s.DeadAgeMs, countsToJSON(q.GetJobs()),
 	}
 }
 
@@ -58,7 +69,9 @@ func (x *exchange) getQueues(ctx context.Context) error {
 
 func (x *exchange) receive(ctx context.Context) error {
 	p, form := &x.params, x.params.valueForm()
-	req := &logv1.ReceiveRequest{Topic: x.topic, Queue: x.name(), Worker: p.Get("worker"), MaxRecords: valueOr(p.count("n"), 1), WaitMs: valueOr(p.millis("wait"), 0)}
+	req := &logv1.ReceiveRequest{
+		Topic: x.topic, Queue: x.name(), Worker: p.Get("worker"), Process: p.Get("process"), MaxRecords: valueOr(p.count("n"), 1), WaitMs: valueOr(p.millis("wait"), 0),
+	}
 	if x.isValueWanted() && req.GetMaxRecords() > 1 {
 		p.refuse("n", "a response in %s has one record", valueType)
 	}
@@ -82,17 +95,17 @@ func (x *exchange) receive(ctx context.Context) error {
 func (x *exchange) ack(ctx context.Context) error {
 	p, form := &x.params, x.params.valueForm()
 	action := logv1.AckAction(logv1.AckAction_value["ACK_ACTION_"+strings.ToUpper(p.Get("action"))])
-	if action == 0 && p.Has("action") { // also refuse an empty action: a script's unset variable must not finish a record
-		p.refuse("action", "%.40q: write done, retry, give_up or extend", p.Get("action"))
+	isRelease := strings.EqualFold(p.Get("action"), "release")
+	if action == 0 && !isRelease && p.Has("action") { // also refuse an empty action: a script's unset variable must not finish a record
+		p.refuse("action", "%.40q: write done, retry, release, give_up or extend", p.Get("action"))
 	}
-	const tooMany = 1000 // above the service's own limit of receipts
 	req := &logv1.AckRequest{
-		Topic: x.topic, Queue: x.name(), Receipts: strings.SplitN(p.Get("receipts"), ",", tooMany),
+		Topic: x.topic, Queue: x.name(), Receipts: strings.SplitN(p.Get("receipts"), ",", maxListItems),
 		Action: cmp.Or(action, logv1.AckAction_ACK_ACTION_DONE), DelayMs: valueOr(p.millis("delay"), 0), Reason: strings.ToValidUTF8(p.Get("reason"), "?"),
-		NextRecords: valueOr(p.count("n"), 0), Worker: p.Get("worker"),
+		NextRecords: valueOr(p.count("n"), 0), Worker: p.Get("worker"), Process: p.Get("process"),
 	}
 	var resp logv1.AckResponse
-	if err := x.call(ctx, logv1.Topics_Ack_FullMethodName, req, &resp); err != nil {
+	if err := x.sendAck(ctx, req, isRelease, &resp); err != nil {
 		return err
 	}
 	body := map[string]any{"results": convertAll(resp.GetResults(), func(r logv1.AckResult) string {
@@ -107,10 +120,30 @@ func (x *exchange) ack(ctx context.Context) error {
 	return x.answer(http.StatusOK, body)
 }
 
+// sendAck uses the service Jobs only for what Topics.Ack cannot express, since an older leader lacks it.
+func (x *exchange) sendAck(ctx context.Context, req *logv1.AckRequest, isRelease bool, resp *logv1.AckResponse) error {
+	delay, isRetry := x.params.longMillis("delay"), req.GetAction() == logv1.AckAction_ACK_ACTION_RETRY
+	switch {
+	case (isRelease || isRetry) && req.GetNextRecords() > 0:
+		return apierr.Invalid{Field: "next_records", Why: "only the action done leases further records"}
+	case isRelease:
+		release := &logv1.ReleaseRequest{Topic: x.topic, Queue: x.name(), Receipts: req.GetReceipts(), DelayMs: valueOr(delay, 0)}
+		return x.call(ctx, logv1.Jobs_Release_FullMethodName, release, resp)
+	case isRetry && delay != nil && (*delay == 0 || *delay > uint64(record.MaxLease.Milliseconds())):
+		retry := &logv1.RetryRequest{Topic: x.topic, Queue: x.name(), Receipts: req.GetReceipts(), DelayMs: delay, Reason: req.GetReason()}
+		// An older leader has no backoff, so its Ack takes 0 literally.
+		if err := x.call(ctx, logv1.Jobs_Retry_FullMethodName, retry, resp); *delay > 0 || status.Code(err) != codes.Unimplemented {
+			return err
+		}
+	}
+	return x.call(ctx, logv1.Topics_Ack_FullMethodName, req, resp)
+}
+
 func (x *exchange) setQueue(ctx context.Context) error {
 	p := &x.params
 	req := &logv1.SetQueueRequest{Topic: x.topic, Queue: x.name(), Create: true, Offset: p.number("offset"), Settings: &logv1.QueueSettings{
 		LeaseMs: p.millis("lease"), MaxAttempts: p.count("max_attempts"), MaxInFlight: p.count("max_in_flight"), ByKey: p.flag("by_key"), Paused: p.flag("paused"),
+		BackoffMs: p.longMillis("backoff"), MaxBackoffMs: p.longMillis("max_backoff"), MaxBlocked: p.count("max_blocked"), DeadAgeMs: p.longMillis("dead_age"),
 	}}
 	var resp logv1.Queue
 	if err := x.call(ctx, logv1.Topics_SetQueue_FullMethodName, req, &resp); err != nil {

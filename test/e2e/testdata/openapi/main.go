@@ -68,6 +68,13 @@ func call(c *ClientWithResponses) {
 	must(c.AppendRecordsWithBodyWithResponse(ctx, "output", &AppendRecordsParams{Done: &got[1].Receipt}, raw, strings.NewReader("B")))
 	equal(must(c.GetQueueWithResponse(ctx, topic, "q")).JSON200.Lag, 0)
 	equal(len(must(c.ListQueuesWithResponse(ctx, topic, nil)).JSON200.Queues), 1)
+	must(c.AppendRecordsWithBodyWithResponse(ctx, topic, &AppendRecordsParams{LogdDelay: new("1h")}, raw, strings.NewReader("later")))
+	equal(must(c.GetJobWithResponse(ctx, topic, "q", 2, nil)).JSON200.State, "scheduled")
+	equal(len(must(c.ListJobsWithResponse(ctx, topic, "q", nil)).JSON200.Jobs), 1)
+	equal(must(c.RedriveJobsWithResponse(ctx, topic, "q", &RedriveJobsParams{Offsets: new("2")})).JSON200.Count, 1)
+	equal(must(c.CancelJobsWithResponse(ctx, topic, "q", &CancelJobsParams{Offsets: "2"})).JSON200.Count, 1)
+	equal(must(c.RewindQueueWithResponse(ctx, topic, "q", &RewindQueueParams{To: "earliest"})).JSON200.Lag, 3)
+	equal(must(c.PurgeQueueWithResponse(ctx, topic, "q", nil)).JSON200.Count, 3)
 	must(c.DeleteQueueWithResponse(ctx, topic, "q"))
 
 	split := &AppendRecordsParams{Split: new(AppendRecordsParamsSplit("array")), KeyField: new("id")}

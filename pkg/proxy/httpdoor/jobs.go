@@ -1,0 +1,117 @@
+package httpdoor
+
+import (
+	"context"
+	"math"
+	"net/http"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/logd-io/logd/internal/scan"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+const statePrefix = "JOB_STATE_"
+
+type countsJSON struct {
+	Ready     uint64 `json:"ready"`
+	Scheduled uint64 `json:"scheduled"`
+	Delayed   uint64 `json:"delayed"`
+	Leased    uint64 `json:"leased"`
+	Blocked   uint64 `json:"blocked"`
+	Dead      uint64 `json:"dead"`
+}
+
+func countsToJSON(n *logv1.JobCounts) *countsJSON {
+	if n == nil {
+		return nil
+	}
+	return &countsJSON{n.GetReady(), n.GetScheduled(), n.GetDelayed(), n.GetLeased(), n.GetBlocked(), n.GetDead()}
+}
+
+type jobJSON struct {
+	Offset        record.Offset `json:"offset"`
+	State         string        `json:"state"`
+	Failures      uint32        `json:"failures"`
+	ExpiredLeases uint32        `json:"expired_leases"`
+	LastError     string        `json:"last_error,omitempty"`
+	Time          time.Time     `json:"time,omitzero"`
+	DeadLetter    *uint64       `json:"dead_letter,omitempty"`
+	Record        *recordJSON   `json:"record,omitempty"`
+}
+
+func (f valueForm) jobToJSON(j *logv1.Job) jobJSON {
+	return jobJSON{
+		record.Offset(j.GetOffset()), strings.ToLower(strings.TrimPrefix(j.GetState().String(), statePrefix)),
+		j.GetFailures(), j.GetExpiredLeases(), j.GetLastError(), timeOf(j.GetTime()), j.DeadLetter, f.recordToJSON(j.GetRecord()),
+	}
+}
+
+func (x *exchange) getJob(ctx context.Context) error {
+	x.params.Set("offset", x.r.PathValue("offset"))
+	req, form := &logv1.GetJobRequest{Topic: x.topic, Queue: x.name(), Offset: *x.params.number("offset")}, x.params.valueForm()
+	var resp logv1.Job
+	if err := x.call(ctx, logv1.Jobs_Get_FullMethodName, req, &resp); err != nil {
+		return err
+	}
+	return x.answer(http.StatusOK, form.jobToJSON(&resp))
+}
+
+func (x *exchange) listJobs(ctx context.Context) error {
+	p, form := &x.params, x.params.valueForm()
+	state := p.choice("state", "ready", "scheduled", "delayed", "leased", "blocked", "dead")
+	req := &logv1.ListJobsRequest{
+		Topic: x.topic, Queue: x.name(), State: logv1.JobState(logv1.JobState_value[statePrefix+strings.ToUpper(state)]), Limit: valueOr(p.count("n"), 100),
+	}
+	if after := p.number("after"); after != nil {
+		req.Offset = min(*after, math.MaxUint64-1) + 1
+	}
+	var resp logv1.ListJobsResponse
+	if err := x.call(ctx, logv1.Jobs_List_FullMethodName, req, &resp); err != nil {
+		return err
+	}
+	return x.answer(http.StatusOK, map[string]any{"jobs": convertAll(resp.GetJobs(), form.jobToJSON), "more": resp.GetMore()})
+}
+
+func (x *exchange) cancelJobs(ctx context.Context) error {
+	return x.changeJobs(ctx, logv1.Jobs_Cancel_FullMethodName, &logv1.CancelJobsRequest{Topic: x.topic, Queue: x.name(), Offsets: x.params.numbers("offsets")})
+}
+
+func (x *exchange) redriveJobs(ctx context.Context) error {
+	req := &logv1.RedriveJobsRequest{Topic: x.topic, Queue: x.name(), Offsets: x.params.numbers("offsets"), AllDead: valueOr(x.params.flag("all_dead"), false)}
+	if req.GetOffsets() == nil && !req.GetAllDead() {
+		x.params.refuse("offsets", "choose jobs with offsets=3,17, or all dead ones with all_dead=true")
+	}
+	return x.changeJobs(ctx, logv1.Jobs_Redrive_FullMethodName, req)
+}
+
+func (x *exchange) purgeQueue(ctx context.Context) error {
+	return x.changeJobs(ctx, logv1.Jobs_Purge_FullMethodName, &logv1.PurgeQueueRequest{Topic: x.topic, Queue: x.name(), Before: x.params.number("before")})
+}
+
+func (x *exchange) changeJobs(ctx context.Context, method string, req proto.Message) error {
+	var resp logv1.ChangeJobsResponse
+	if err := x.call(ctx, method, req, &resp); err != nil {
+		return err
+	}
+	return x.answer(http.StatusOK, map[string]uint64{"count": resp.GetCount()})
+}
+
+func (x *exchange) rewindQueue(ctx context.Context) error {
+	to := x.params.start("to", "")
+	if !to.Exact {
+		s, err := x.locate(ctx, scan.Query{From: to})
+		if err != nil {
+			return err
+		}
+		to.Offset = s.First
+	}
+	var resp logv1.Queue
+	if err := x.call(ctx, logv1.Jobs_Rewind_FullMethodName, &logv1.RewindQueueRequest{Topic: x.topic, Queue: x.name(), Offset: &to.Offset}, &resp); err != nil {
+		return err
+	}
+	return x.answer(http.StatusOK, queueToJSON(&resp))
+}

@@ -1,0 +1,80 @@
+package httpdoor
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/logd-io/logd/internal/syntax"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+const delayHeader = "Logd-Delay"
+
+// parseDelay sets x.schedule if the request has Logd-Delay. An empty value is an error: a script's unset variable must not
+// run a job early.
+func (x *exchange) parseDelay() error {
+	if x.r.Header[delayHeader] == nil {
+		return nil
+	}
+	text, now := strings.Join(x.r.Header[delayHeader], "; "), time.Now().UTC()
+	delay, at, err := syntax.ParseDue(text, now)
+	if at != nil {
+		delay = at.Sub(now)
+	}
+	switch {
+	case err != nil:
+		return apierr.Invalid{Field: delayHeader, Why: fmt.Sprintf("%.40q: %v", text, err)}
+	case delay > record.MaxDelay:
+		return apierr.Invalid{Field: delayHeader, Why: fmt.Sprintf("%.40q is more than 366 days ahead", text)}
+	case at == nil:
+		x.schedule = &logv1.ScheduleRequest{Due: &logv1.ScheduleRequest_DelayMs{DelayMs: uint64((delay + time.Millisecond - 1).Milliseconds())}}
+	default:
+		nanos, _ := syntax.UnixNano(*at) // a time that is too early for that becomes 0, which is past too
+		x.schedule = &logv1.ScheduleRequest{Due: &logv1.ScheduleRequest_At{At: nanos}}
+	}
+	return nil
+}
+
+// producePart appends or schedules records, and returns their first offset.
+func (x *exchange) producePart(ctx context.Context, part *logv1.TopicRecords, done string) (record.Offset, error) {
+	parts := []*logv1.TopicRecords{part}
+	method, req := logv1.Topics_ProduceBatch_FullMethodName, proto.Message(&logv1.ProduceBatchRequest{Parts: parts, Done: done})
+	if x.schedule != nil {
+		method, req = logv1.Jobs_Schedule_FullMethodName, &logv1.ScheduleRequest{Parts: parts, Done: done, Due: x.schedule.GetDue()}
+	}
+	var resp logv1.ProduceBatchResponse
+	if err := x.call(ctx, method, req, &resp); err != nil {
+		return 0, err
+	}
+	return record.Offset(resp.GetOffsets()[0]), nil
+}
+
+// produceOne is producePart for one record. An empty topic stands for the listener's.
+func (x *exchange) produceOne(ctx context.Context, req *logv1.TopicProduceRequest) (record.Offset, error) {
+	if x.schedule != nil {
+		part := &logv1.TopicRecords{Topic: cmp.Or(req.GetTopic(), x.door.cfg.Topic), Records: []*logv1.Record{req.GetRecord()}, ExpectedOffset: req.ExpectedOffset}
+		return x.producePart(ctx, part, req.GetDone())
+	}
+	method, message := logv1.Topics_Produce_FullMethodName, proto.Message(req)
+	if req.GetTopic() == "" {
+		method, message = logv1.Log_Produce_FullMethodName, &logv1.ProduceRequest{Record: req.GetRecord()}
+	}
+	var resp logv1.ProduceResponse
+	err := x.call(ctx, method, message, &resp)
+	return record.Offset(resp.GetOffset()), err
+}
+
+// refuseDelay refuses Logd-Delay on an RPC that appends. Ignoring the header would deliver the records too early.
+func (x *exchange) refuseDelay() error {
+	if name := string(x.method.Name()); x.r.Header[delayHeader] == nil || !strings.HasPrefix(name, "Produce") && name != "Schedule" {
+		return nil
+	}
+	return apierr.Invalid{Field: delayHeader, Why: "only the plain routes take this header; omit it, and call log.v1.Jobs/Schedule with delay_ms or at"}
+}
