@@ -66,6 +66,7 @@ func TestQueueSettingsAndRequestsAreValidated(t *testing.T) {
 	r, n := startTopics(t, onlyOrders), proto.Uint32
 	r.fill("orders", "a")
 	want := &logv1.QueueSettings{LeaseMs: n(100), MaxAttempts: n(255), MaxInFlight: n(7), ByKey: new(true), Paused: new(true)}
+	want.BackoffMs, want.MaxBackoffMs, want.MaxBlocked, want.DeadAgeMs = new(uint64), proto.Uint64(3_600_000), n(250_000), proto.Uint64(30*86_400_000)
 	require.True(t, proto.Equal(want, r.setMail(want).ok(t).Settings))
 	require.Len(t, r.log.With("audit: allowed", "SetQueue", "queue=mail", "paused:true"), 1)
 	want.Paused = new(false)
@@ -73,6 +74,7 @@ func TestQueueSettingsAndRequestsAreValidated(t *testing.T) {
 	for s, field := range map[*logv1.QueueSettings]string{
 		{MaxAttempts: n(257)}: "max_attempts", {MaxAttempts: n(0)}: "max_attempts", {LeaseMs: n(math.MaxUint32)}: "lease_ms",
 		{MaxInFlight: n(math.MaxUint32)}: "max_in_flight", {MaxInFlight: n(6)}: "max_in_flight",
+		{BackoffMs: proto.Uint64(1 << 58)}: "backoff_ms", {MaxBackoffMs: proto.Uint64(1 << 58)}: "max_backoff_ms", {DeadAgeMs: proto.Uint64(1 << 58)}: "dead_age_ms",
 	} {
 		requireField(t, field, r.setMail(s).err)
 	}

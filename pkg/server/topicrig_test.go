@@ -66,6 +66,13 @@ func (d controlledReplica) EnableTopics(ctx context.Context) error {
 	return d.Replica.EnableTopics(ctx)
 }
 
+func (d controlledReplica) Upgrade(ctx context.Context) error {
+	if _, err := d.role.Submit(replica.LegacyBatch(0, nil, 0)); err != nil {
+		return err
+	}
+	return d.Replica.Upgrade(ctx)
+}
+
 func (d controlledReplica) ReadIndex(ctx context.Context) (record.Position, error) {
 	if _, err := d.role.ReadIndex(ctx); err != nil {
 		return 0, err

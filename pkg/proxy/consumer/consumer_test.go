@@ -2,6 +2,7 @@ package consumer_test
 
 import (
 	"context"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -41,10 +42,18 @@ func withFixture(t *testing.T, edit func(*forward.Config), test func(*testing.T,
 	})
 }
 
+// fullName takes a method of Topics, or one like Jobs/Get.
+func fullName(method string) string {
+	if strings.Contains(method, "/") {
+		return "/log.v1." + method
+	}
+	return "/log.v1.Topics/" + method
+}
+
 // start starts a client's call, and returns a function that waits for its end.
 func (w *fixture) start(method string, req, resp proto.Message, opts ...grpc.CallOption) func() error {
 	done := make(chan error, 1)
-	go func() { done <- w.p.Conn.Invoke(w.ctx, "/log.v1.Topics/"+method, req, resp, opts...) }()
+	go func() { done <- w.p.Conn.Invoke(w.ctx, fullName(method), req, resp, opts...) }()
 	synctest.Wait()
 	return func() error { return <-done }
 }
@@ -66,6 +75,9 @@ func TestLostAnswerAndMissingLeader(t *testing.T) {
 		"Consume": {true, apierr.ReasonNotRead}, "Receive": {true, apierr.ReasonNotRead},
 		"ListCursors": {true, apierr.ReasonNotRead}, "ListQueues": {true, apierr.ReasonNotRead},
 		"Commit": {true, apierr.ReasonNotSent}, "Ack": {true, apierr.ReasonNotSent}, "SetQueue": {true, apierr.ReasonNotSent},
+		"Jobs/Get": {true, apierr.ReasonNotRead}, "Jobs/List": {true, apierr.ReasonNotRead},
+		"Jobs/Retry": {true, apierr.ReasonNotSent}, "Jobs/Release": {true, apierr.ReasonNotSent}, "Jobs/Cancel": {true, apierr.ReasonNotSent},
+		"Jobs/Redrive": {false, apierr.ReasonNotSent}, "Jobs/Purge": {false, apierr.ReasonNotSent}, "Jobs/Rewind": {false, apierr.ReasonNotSent},
 		"RewindCursor": {false, apierr.ReasonNotSent}, "DeleteCursor": {false, apierr.ReasonNotSent}, "DeleteQueue": {false, apierr.ReasonNotSent},
 	} {
 		t.Run(method, func(t *testing.T) {
@@ -78,7 +90,7 @@ func TestLostAnswerAndMissingLeader(t *testing.T) {
 				w.a.Next(new(emptypb.Empty)).End(apierr.Draining{})
 				call := w.a.Next(new(emptypb.Empty))
 				called, _ := grpc.Method(call.Context())
-				require.Equal(t, "/log.v1.Topics/"+method, called)
+				require.Equal(t, fullName(method), called)
 				call.End(forwardtest.ErrCut)
 				w.Lead("b")
 				if tc.repeats {
@@ -278,5 +290,15 @@ func TestOnlyALargeResponseWaitsForMemory(t *testing.T) {
 		require.Equal(t, worker, w.lastRequest.GetWorker(), "so the leader sends the same records")
 		require.Zero(t, w.lastRequest.GetWaitMs())
 		require.NoError(t, end())
+	})
+}
+
+func TestASettingThatAnOlderLeaderIgnoresIsAnError(t *testing.T) {
+	withFixture(t, nil, func(t *testing.T, w *fixture) {
+		for backoff, want := range map[uint64]codes.Code{0: codes.OK, 1000: codes.Unimplemented} {
+			end := w.start("SetQueue", &logv1.SetQueueRequest{Settings: &logv1.QueueSettings{BackoffMs: &backoff}}, new(logv1.Queue))
+			w.a.Next(new(emptypb.Empty)).Answer(new(logv1.Queue), 0)
+			require.Equal(t, want, status.Code(end()))
+		}
 	})
 }

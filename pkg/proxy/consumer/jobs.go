@@ -3,21 +3,26 @@ package consumer
 import (
 	"context"
 
+	"google.golang.org/protobuf/types/known/emptypb"
+
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/proxy/leader"
 )
+
+// encodedRequest keeps a request with receipts or offsets encoded, as unknown fields. Decoded, it can take ten times the memory.
+type encodedRequest = emptypb.Empty
 
 func (svc *Service) jobsCall(kind leader.Kind, servedBy *string) leader.Call {
 	return leader.Call{Relay: svc.relay, Kind: kind, ServedBy: servedBy, NeedsJobs: true}
 }
 
 // Retry handles Jobs.Retry.
-func (svc *Service) Retry(ctx context.Context, req *logv1.RetryRequest, servedBy *string) (*logv1.AckResponse, error) {
+func (svc *Service) Retry(ctx context.Context, req *encodedRequest, servedBy *string) (*logv1.AckResponse, error) {
 	return leader.Invoke[logv1.AckResponse](ctx, svc.jobsCall(leader.Repeatable, servedBy), logv1.Jobs_Retry_FullMethodName, req)
 }
 
 // Release handles Jobs.Release.
-func (svc *Service) Release(ctx context.Context, req *logv1.ReleaseRequest, servedBy *string) (*logv1.AckResponse, error) {
+func (svc *Service) Release(ctx context.Context, req *encodedRequest, servedBy *string) (*logv1.AckResponse, error) {
 	return leader.Invoke[logv1.AckResponse](ctx, svc.jobsCall(leader.Repeatable, servedBy), logv1.Jobs_Release_FullMethodName, req)
 }
 
@@ -32,12 +37,12 @@ func (svc *Service) ListJobs(ctx context.Context, req *logv1.ListJobsRequest, se
 }
 
 // CancelJobs handles Jobs.Cancel.
-func (svc *Service) CancelJobs(ctx context.Context, req *logv1.CancelJobsRequest, servedBy *string) (*logv1.ChangeJobsResponse, error) {
+func (svc *Service) CancelJobs(ctx context.Context, req *encodedRequest, servedBy *string) (*logv1.ChangeJobsResponse, error) {
 	return leader.Invoke[logv1.ChangeJobsResponse](ctx, svc.jobsCall(leader.Repeatable, servedBy), logv1.Jobs_Cancel_FullMethodName, req)
 }
 
 // RedriveJobs handles Jobs.Redrive. A retry could run jobs again that have failed meanwhile.
-func (svc *Service) RedriveJobs(ctx context.Context, req *logv1.RedriveJobsRequest, servedBy *string) (*logv1.ChangeJobsResponse, error) {
+func (svc *Service) RedriveJobs(ctx context.Context, req *encodedRequest, servedBy *string) (*logv1.ChangeJobsResponse, error) {
 	return leader.Invoke[logv1.ChangeJobsResponse](ctx, svc.jobsCall(leader.Once, servedBy), logv1.Jobs_Redrive_FullMethodName, req)
 }
 

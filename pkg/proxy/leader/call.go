@@ -171,6 +171,8 @@ func (c *Call) refusal(leader route.Upstream, err error) error {
 		return relay.NoTopics(leader.ID())
 	case !isAPIError && info.Code == codes.Unavailable:
 		c.Relay.Hints.Failed(leader.ID(), err)
+	case info.Reason == apierr.ReasonOutcomeUnknown && info.Metadata[apierr.KeyTopic] != "":
+		return info.Err() // only some parts are known by their request id, and no retry changes that
 	case isUnknown(err), info.Reason == apierr.ReasonDraining, info.Reason == apierr.ReasonBehind, info.Reason == apierr.ReasonNotSent:
 	case c.outcomeUnknown && info.Reason == apierr.ReasonOverloaded:
 		// OVERLOADED would tell the client that nothing has changed.

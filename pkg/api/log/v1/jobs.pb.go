@@ -100,7 +100,8 @@ type ScheduleRequest struct {
 	// These two are as in ProduceBatchRequest.
 	Parts []*TopicRecords `protobuf:"bytes,1,rep,name=parts,proto3" json:"parts,omitempty"`
 	Done  string          `protobuf:"bytes,2,opt,name=done,proto3" json:"done,omitempty"`
-	// At most 366 days ahead, and within the retention period of each topic. A past time means now.
+	// At most 366 days ahead, and within the retention period of each topic. A past time or none
+	// means now.
 	//
 	// Types that are valid to be assigned to Due:
 	//
@@ -847,7 +848,8 @@ func (x *PurgeQueueRequest) GetBefore() uint64 {
 
 type ChangeJobsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// How many jobs the call has changed. It ignores jobs in other states.
+	// How many jobs the call has changed. It ignores jobs in other states. If a proxy has retried a
+	// Cancel at a failover, this counts only the last attempt.
 	Count         uint64 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -37,11 +37,13 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Jobs serves the jobs of queues. Cancel, Redrive, Purge and Rewind need the same permission as
+// Jobs serves the jobs of queues. Get and List need the same permission as Topics.Receive.
+// Cancel, Redrive, Purge and Rewind need the same permission as
 // Topics.DeleteQueue. They and Schedule switch an upgraded cluster to format 3.
 type JobsClient interface {
 	// Schedule is Topics.ProduceBatch for records that queues deliver later. Cursors and plain
-	// readers see them at once.
+	// readers see them at once. Each record counts 11 more bytes towards the size of the batch.
+	// A retry with the same request id keeps the first due time.
 	Schedule(ctx context.Context, in *ScheduleRequest, opts ...grpc.CallOption) (*ProduceBatchResponse, error)
 	// Retry ends leases as failed attempts. After its last attempt, a job is dead.
 	Retry(ctx context.Context, in *RetryRequest, opts ...grpc.CallOption) (*AckResponse, error)
@@ -165,11 +167,13 @@ func (c *jobsClient) Rewind(ctx context.Context, in *RewindQueueRequest, opts ..
 // All implementations must embed UnimplementedJobsServer
 // for forward compatibility.
 //
-// Jobs serves the jobs of queues. Cancel, Redrive, Purge and Rewind need the same permission as
+// Jobs serves the jobs of queues. Get and List need the same permission as Topics.Receive.
+// Cancel, Redrive, Purge and Rewind need the same permission as
 // Topics.DeleteQueue. They and Schedule switch an upgraded cluster to format 3.
 type JobsServer interface {
 	// Schedule is Topics.ProduceBatch for records that queues deliver later. Cursors and plain
-	// readers see them at once.
+	// readers see them at once. Each record counts 11 more bytes towards the size of the batch.
+	// A retry with the same request id keeps the first due time.
 	Schedule(context.Context, *ScheduleRequest) (*ProduceBatchResponse, error)
 	// Retry ends leases as failed attempts. After its last attempt, a job is dead.
 	Retry(context.Context, *RetryRequest) (*AckResponse, error)

@@ -76,16 +76,11 @@ func (e Errors) explainShare(k catalog.Kind) string {
 }
 
 func (e Errors) explainJobs() string {
-	largest, most := record.Consumer{Queue: true}, 0
-	for c := range e.Catalog.ConsumersFrom(largest) {
-		if c.Jobs != nil && c.Jobs.Summary().Rows > most {
-			largest, most = c.Consumer, c.Jobs.Summary().Rows
-		}
+	u := e.Catalog.JobUsage()
+	largest := u.LargestUser()
+	if u.ByLargest > u.Dead && (e.canSee == nil || !e.canSee(u.Largest.Topic)) {
+		largest = fmt.Sprintf("the largest queue has %d", u.ByLargest)
 	}
-	name := "the largest queue"
-	if most > 0 && e.canSee != nil && e.canSee(largest.Topic) {
-		name = largest.String()
-	}
-	return fmt.Sprintf("waiting jobs may fill 80%% of queues.max_jobs (%d), and %s has %d; "+
-		"let workers catch up, cancel or purge jobs, delete unused queues, or raise that setting", e.Catalog.Limits().Jobs, name, most)
+	return fmt.Sprintf("waiting jobs may fill 80%% of queues.max_jobs (%d), and %s; "+
+		"let workers catch up, cancel or purge jobs, delete unused queues, or raise that setting", u.Limit, largest)
 }

@@ -134,19 +134,19 @@ func describeJob(j *dispatch.Job) *logv1.Job {
 
 // CancelJobs finishes jobs in any state.
 func (s *Service) CancelJobs(ctx context.Context, req *logv1.CancelJobsRequest) (*logv1.ChangeJobsResponse, error) {
-	return s.changeChosen(ctx, queueOf(req), req.GetOffsets(), s.Replica.Consumers().Cancel)
+	return s.changeChosen(ctx, queueOf(req), req.GetOffsets(), (*dispatch.Dispatcher).Cancel)
 }
 
 // RedriveJobs makes the chosen jobs due, or all dead ones.
 func (s *Service) RedriveJobs(ctx context.Context, req *logv1.RedriveJobsRequest) (*logv1.ChangeJobsResponse, error) {
-	name, d := queueOf(req), s.Replica.Consumers()
+	name := queueOf(req)
 	switch {
 	case !req.GetAllDead():
-		return s.changeChosen(ctx, name, req.GetOffsets(), d.Redrive)
+		return s.changeChosen(ctx, name, req.GetOffsets(), (*dispatch.Dispatcher).Redrive)
 	case len(req.GetOffsets()) > 0:
 		return nil, apierr.Invalid{Field: "offsets", Why: "give either offsets or all_dead, not both"}
 	}
-	return s.changeJobs(ctx, name, func() (uint64, error) { return d.RedriveDead(ctx, name) }, "all_dead", true)
+	return s.changeJobs(ctx, name, func() (uint64, error) { return s.Replica.Consumers().RedriveDead(ctx, name) }, "all_dead", true)
 }
 
 // PurgeQueue cancels the unfinished jobs below an offset.
@@ -170,7 +170,7 @@ func (s *Service) RewindQueue(ctx context.Context, req *logv1.RewindQueueRequest
 }
 
 // jobsChange changes the jobs at some offsets, and returns how many it has changed.
-type jobsChange func(context.Context, record.Consumer, []record.Offset) (uint64, error)
+type jobsChange func(*dispatch.Dispatcher, context.Context, record.Consumer, []record.Offset) (uint64, error)
 
 func (s *Service) changeChosen(ctx context.Context, name record.Consumer, chosen []uint64, change jobsChange) (*logv1.ChangeJobsResponse, error) {
 	if err := entry.CheckCount("offsets", len(chosen)); err != nil { // this also bounds the audit line
@@ -180,7 +180,7 @@ func (s *Service) changeChosen(ctx context.Context, name record.Consumer, chosen
 	for i, offset := range chosen {
 		offsets[i] = record.Offset(offset)
 	}
-	return s.changeJobs(ctx, name, func() (uint64, error) { return change(ctx, name, offsets) }, "offsets", chosen)
+	return s.changeJobs(ctx, name, func() (uint64, error) { return change(s.Replica.Consumers(), ctx, name, offsets) }, "offsets", chosen)
 }
 
 // changeJobs runs a change if the caller may make it. details are pairs for the audit line.

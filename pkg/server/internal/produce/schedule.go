@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/internal/rpc/recorderr"
+	"github.com/logd-io/logd/internal/syntax"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
@@ -58,7 +59,7 @@ func (s *Service) checkRetained(topic string, delay time.Duration) error {
 	if age := cmp.Or(t.Config.RetainAge, time.Duration(s.Retention().GetAgeNanos())); age > 0 && delay >= age {
 		return apierr.Invalid{Field: "due", Why: fmt.Sprintf(
 			"the job is due in %s, but topic %q keeps records for only %s; schedule it earlier, or raise the retention period with logd topic set",
-			delay.Round(time.Second), topic, age)}
+			syntax.Duration(delay.Round(time.Second)), topic, syntax.Duration(age))}
 	}
 	return nil
 }
