@@ -20,7 +20,7 @@ var clusterSuite = suite{
 		{"queue-rate", func(ctx context.Context, b *bench) { b.queueRate(ctx, b.beside(ctx, jetStream)) }},
 		{"queue-delay", func(ctx context.Context, b *bench) { b.queueDelay(ctx, b.beside(ctx, jetStream)) }},
 	},
-	extras: []scenario{{"waiting", waiting}},
+	extras: []scenario{{"waiting", waiting}, {"queue-work", queueWork}, {"queue-scheduled", queueScheduled}, {"full-state", fullState}},
 }
 
 // beside starts logd and other systems. Those have the easier task: they speak plaintext, and their clients know the
