@@ -32,7 +32,7 @@ type chaosConsumer struct {
 // startConsumers starts a producer of jobsTopic, and two clients each for three cursors and two queues. The returned
 // function stops the producer, and waits until all records are finished.
 func (c *workload) startConsumers() (drain func()) {
-	o := consumerWorld{c.w, logv1.NewTopicsClient(c.w.naive())}
+	o := consumerWorld{c.w, logv1.NewTopicsClient(c.w.recordedConn(c.recorder, "settings", c.w.proxy, appPrincipal))}
 	topics := append(outputTopics(jobsTopic), jobsTopic)
 	c.extraTopics = append(c.extraTopics, topics...)
 	o.createTopics(topics...)
@@ -128,7 +128,7 @@ func (k *chaosConsumer) receive() error {
 			held = append(held, acked.GetDeliveries()...)
 		}
 	}
-	return err
+	return ignoreJobLimit(err)
 }
 
 // output marks an input record as done and, in the same batch, appends a record to each of two topics. It appends

@@ -42,7 +42,7 @@ func TestChaos(t *testing.T) {
 }
 
 // prepareChaos starts a cluster with two proxies, and returns a function that calls injectFaults.
-func prepareChaos(t *testing.T) (*world, func(*workload)) {
+func prepareChaos(t *testing.T, tweaks ...func(*harness.Options)) (*world, func(*workload)) {
 	length := 15 * time.Second
 	if v := os.Getenv("LOGD_CHAOS"); v != "" {
 		var err error
@@ -51,7 +51,7 @@ func prepareChaos(t *testing.T) (*world, func(*workload)) {
 	}
 	seed := testutil.Seed(t, "LOGD_CHAOS_SEED", uint64(time.Now().UnixNano()))
 
-	w := prepareFor(t, nil, length+8*time.Minute, withAppPrincipal)
+	w := prepareFor(t, nil, length+8*time.Minute, append(tweaks, withAppPrincipal)...)
 	_, err := w.AddProxy("")
 	require.NoError(t, err)
 	w.up()

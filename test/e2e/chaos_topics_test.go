@@ -26,16 +26,16 @@ const (
 	scratchTopic = "scratch" // is deleted and created again and again
 )
 
-// TestChaosOverTopics is TestChaos over several topics, with conditional appends, atomic batches, cursors, queues, and
-// a topic that is repeatedly deleted and created again.
+// TestChaosOverTopics is TestChaos over several topics, with conditional appends, atomic batches, cursors, queues, the calls
+// for jobs, and a topic that is repeatedly deleted and created again.
 func TestChaosOverTopics(t *testing.T) {
 	t.Parallel()
-	w, injectFaults := prepareChaos(t)
+	w, injectFaults := prepareChaos(t, withFewJobs)
 	c := newWorkload(w, "orders", "audit")
 	c.extraTopics = []string{ledgerTopic}
 	w.createTopics(ledgerTopic)
 	c.start()
-	drain := c.startConsumers()
+	drain, tasks := c.startConsumers(), c.startTasks(w.proxy, 3)
 	var accepted, conflicts, cycles atomic.Uint64
 	for i := range 4 {
 		m := c.newRoamingClient(roamingClients+i, w.Proxy...)
@@ -61,12 +61,14 @@ func TestChaosOverTopics(t *testing.T) {
 		})
 	}
 	awaitProgress()
+	tasks.more()
 	leader := w.leader() // kill a leader here, because the random faults of a short run may not
 	require.NoError(t, leader.Kill())
 	require.NoError(t, leader.Start())
 	require.NoError(t, w.NodeReady(w.ctx, leader))
 	injectFaults(c)
 	awaitProgress()
+	tasks.drain()
 	drain()
 	c.finish()
 }

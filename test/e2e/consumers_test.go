@@ -163,6 +163,7 @@ func TestConsumersOutliveProcesses(t *testing.T) {
 		o.takeOver("proxy", func(*harness.Process) error { return o.Proxy[1].Kill() })
 	})
 	o.run("the owner outlives the leader", consumerWorld.ownerOutlivesLeader)
+	o.run("leases outlive leaders", consumerWorld.leasesOutliveLeaders)
 	o.run("keys keep their order", consumerWorld.keysKeepTheirOrder)
 }
 

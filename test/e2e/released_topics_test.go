@@ -42,10 +42,7 @@ func TestReleasedTopics(t *testing.T) {
 
 func (w *world) startWithClient() *client.Client {
 	w.up()
-	c, err := client.Dial(w.proxy.Addr, nil)
-	require.NoError(w.t, err)
-	w.t.Cleanup(func() { _ = c.Close() })
-	return c
+	return w.clientOf(w.proxy)
 }
 
 // storedRecords returns the records of storedTopics, and their dead letters.
@@ -93,6 +90,7 @@ func (w *world) storeState(topic *client.Topic) {
 	ok(q.Retry(w.ctx, 0, "", got[1].GetReceipt()))
 	ok(q.GiveUp(w.ctx, "too hard", got[2].GetReceipt()))
 	ok(q.Ack(w.ctx, got[3].GetReceipt()))
+	ok(q.Release(w.ctx, 0, got[0].GetReceipt())) // its lease would outlive the restart
 }
 
 func (w *world) requireStoredState(topic *client.Topic) {
@@ -104,11 +102,11 @@ func (w *world) requireStoredState(topic *client.Topic) {
 	require.EqualValues(w.t, 2, next.GetRecord().GetOffset())
 	got, err := topic.Queue("mail").Receive(w.ctx, client.ReceiveOptions{Max: 9})
 	require.NoError(w.t, err)
-	attempts := map[uint64]uint32{}
+	due := attempts{}
 	for _, d := range got {
-		attempts[d.GetRecord().GetOffset()] = d.GetAttempt()
+		due[d.GetRecord().GetOffset()] = d.GetAttempt()
 	}
-	require.Equal(w.t, map[uint64]uint32{0: 1, 1: 2, 4: 1}, attempts)
+	require.Equal(w.t, attempts{0: 1, 1: 2, 4: 1}, due)
 	for i := range uint64(6) { // five repeated request ids, then a new one
 		at, err := topic.ProduceOnce(w.ctx, fmt.Sprint(i), &logv1.Record{Value: fmt.Append(nil, i)})
 		require.NoError(w.t, err)

@@ -33,12 +33,10 @@ func (w *world) awaitAdminOutput(want string, args ...string) {
 	})
 }
 
-// Under load through an old and a current proxy, the nodes are upgraded, one is rolled back, and the cluster then
-// switches to format 3. The history has no violation, and old nodes are refused without harm to their data.
-func TestUpgradeSwitchesTheFormatUnderLoad(t *testing.T) {
-	t.Parallel()
-	old := oldPrograms(t)
-	w := prepare(t, nil, withAppPrincipal, func(o *harness.Options) { o.Bin = old })
+// startFormat2 starts the nodes and w.proxy from the released programs in the folder old, and a current proxy.
+func startFormat2(t *testing.T, tweak func(*harness.Options)) (w *world, old string, current *harness.Proxy) {
+	old = oldPrograms(t)
+	w = prepare(t, nil, tweak, func(o *harness.Options) { o.Bin = old })
 	current, err := w.AddProxy("")
 	require.NoError(t, err)
 	current.Path = filepath.Join(bin, "logproxy")
@@ -46,13 +44,21 @@ func TestUpgradeSwitchesTheFormatUnderLoad(t *testing.T) {
 	if w.stats(w.Nodes[0]).GetFormat() != 2 {
 		t.Skip("the programs in LOGD_OLD_BIN do not have format 2")
 	}
+	return w, old, current
+}
+
+// Under load through an old and a current proxy, the nodes are upgraded, one is rolled back, and the cluster then
+// switches to format 3. The history has no violation, and old nodes are refused without harm to their data.
+func TestUpgradeSwitchesTheFormatUnderLoad(t *testing.T) {
+	t.Parallel()
+	w, old, current := startFormat2(t, withAppPrincipal)
 	upgrade := func(want string, flags ...string) {
 		t.Helper()
 		w.awaitAdminOutput(want, append([]string{"operator", "upgrade"}, flags...)...)
 	}
 	c := newWorkload(w, "orders", "audit")
 	c.start()
-	drain := c.startConsumers()
+	drain, tasks := c.startConsumers(), c.startTasks(current, 2)
 	c.more()
 	upgrade("the leader, and any other old node", "-yes")
 	for _, n := range w.Nodes {
@@ -69,9 +75,10 @@ func TestUpgradeSwitchesTheFormatUnderLoad(t *testing.T) {
 	upgrade("no response from "+n.Name, "-yes")
 	w.startWith(n, bin)
 	upgrade(`"format": 3`, "-yes", "-format", "json")
+	tasks.setQueues(3)
 	c.more()
 	topics := logv1.NewTopicsClient(w.naive())
-	_, err = produce(w.ctx, harness.InTopic(w.naive(), "mail"), "a job")
+	_, err := produce(w.ctx, harness.InTopic(w.naive(), "mail"), "a job")
 	require.NoError(t, err)
 	for i := range 30 { // more than format 2 allows
 		w.until("a new queue", func() error {
@@ -91,6 +98,7 @@ func TestUpgradeSwitchesTheFormatUnderLoad(t *testing.T) {
 		w.startWith(leader, bin)
 		c.more()
 	}
+	tasks.drain()
 	drain()
 	c.finish()
 

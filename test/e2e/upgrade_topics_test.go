@@ -38,7 +38,7 @@ func TestUpgradeWithTopicsInUse(t *testing.T) {
 			}
 			c := newWorkload(w, "orders", "audit")
 			c.start()
-			drain := c.startConsumers()
+			drain, tasks := c.startConsumers(), c.startTasks(w.Proxy[current], 2)
 			c.more()
 			for _, to := range []string{bin, old} {
 				w.forceCheckpoint(w.Nodes[0], w.proxy)
@@ -48,6 +48,7 @@ func TestUpgradeWithTopicsInUse(t *testing.T) {
 					w.elect(w.Nodes[0])
 				}
 			}
+			tasks.drain()
 			drain()
 			c.finish()
 		})
