@@ -135,7 +135,7 @@ func (g *finishGroup) add(r *round, f *Finish) {
 			l.isFinishing = true
 			r.finishing++
 			if f.rc != nil && r.Consumer.ByKey && r.legacy == nil {
-				if next := r.table.Successor(r.table.Get(m.Offset).Key); next != nil && next.Expiries == 0 {
+				if next := r.table.Successor(r.table.Get(m.Offset).Key); next != nil && next.Expiries == 0 && next.Time == 0 {
 					f.rc.successors = append(f.rc.successors, next)
 				}
 			}

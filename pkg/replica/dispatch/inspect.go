@@ -33,7 +33,7 @@ func (d *Dispatcher) Activity(c *machine.Consumer) (a Activity) {
 		t.peek(c, func(r *round) {
 			a.Waiting = r.q.waiting
 			for _, j := range slices.Collect(r.table.Rows(jobs.Leased, 0)) {
-				if r.pending[j.Offset] || r.leaseOf(j).isLive(r.now) {
+				if r.pending[j.Offset] > 0 || r.leaseOf(j).isLive(r.now) {
 					a.InFlight++
 				}
 			}
@@ -119,7 +119,7 @@ func (in *inspection) get(offset record.Offset) (Job, error) {
 		return j, err
 	case j.State == jobs.Leased:
 		in.t.peek(in.Consumer, func(r *round) {
-			if current := r.table.Get(offset); current.State == jobs.Leased && !r.pending[offset] {
+			if current := r.table.Get(offset); current.State == jobs.Leased && r.pending[offset] == 0 {
 				j.Time = record.DueAt(r.leaseOf(&current).until)
 			}
 		})

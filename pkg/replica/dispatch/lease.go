@@ -74,10 +74,10 @@ func (r *round) review() (expired []record.Mark) {
 	}
 	r.reviewAt = r.now.Add(reviewInterval)
 	maps.DeleteFunc(r.cancelled, func(_ record.Offset, until time.Time) bool { return until.Before(r.now) })
-	maps.DeleteFunc(r.isolated, func(_ uint32, offset record.Offset) bool { return !r.pending[offset] })
+	maps.DeleteFunc(r.isolated, func(_ uint32, offset record.Offset) bool { return r.pending[offset] == 0 })
 	kept := make(map[record.Offset]*lease)
 	for offset, l := range r.leases {
-		if l.isFinishing || r.pending[offset] {
+		if l.isFinishing || r.pending[offset] > 0 {
 			kept[offset] = l
 		}
 	}
@@ -128,7 +128,7 @@ func (r *round) needsIsolation(j *jobs.Job) bool {
 // hasIsolated reports whether a process holds an isolated job.
 func (r *round) hasIsolated(process uint32) bool {
 	offset, ok := r.isolated[process]
-	if !ok || r.pending[offset] {
+	if !ok || r.pending[offset] > 0 {
 		return ok
 	}
 	j := r.table.Get(offset)

@@ -144,7 +144,7 @@ func (r *round) leaveLegacy() {
 
 // adopt returns the lease for a receipt from a leader of format 2, or nil. Such a receipt counts until the job is leased again.
 func (r *round) adopt(m record.Mark) *lease {
-	if l := r.leases[m.Offset]; r.pending[m.Offset] {
+	if l := r.leases[m.Offset]; r.pending[m.Offset] > 0 {
 		if l != nil && l.number == m.Term {
 			return l
 		}

@@ -29,6 +29,7 @@ type pick struct {
 	deliveries []Delivery
 	bytes      int
 	isAlone    bool // the delivery must have no company
+	leavesJobs bool // jobs are due that only another process may take
 	scanned    int
 	number     uint64 // of its leases
 	free       int    // how many more leases max_in_flight permits
@@ -110,6 +111,10 @@ func (p *pick) redeliver() {
 		if l := p.leaseOf(j); p.wantsMore() && (l.until.IsZero() || l.isLive(p.now)) {
 			if rec, ok := p.read(j.Offset); ok {
 				p.deliver(j, l, rec)
+				m := p.mark(record.Extend, j.Offset)
+				if m.Attempt, m.Term, m.Duration = j.Attempt(), j.Lease, uint32(p.Consumer.Lease.Milliseconds()); m.Duration > j.Duration {
+					p.add(m) // as in round.renew
+				}
 			} else if _, gone := lostToRetention(p.err); gone && p.legacy == nil {
 				p.err = nil // a Skip spares leased jobs
 			}
@@ -117,9 +122,10 @@ func (p *pick) redeliver() {
 	}
 }
 
-// isStrict reports whether a retry stops all other jobs.
+// isStrict reports whether a job that waits for its retry or its key stops all others. Its mark may still be in flight.
 func (p *pick) isStrict() bool {
-	return p.Consumer.MaxOpen == 1 && p.summary.Counts[jobs.Ready]+p.summary.Counts[jobs.Delayed] > 0
+	n := &p.summary.Counts
+	return p.Consumer.MaxOpen == 1 && (n[jobs.Ready]+n[jobs.Delayed]+n[jobs.Blocked] > 0 || len(p.pending) > p.pendingLeases)
 }
 
 // pickDue takes the jobs that have been due for longest.
@@ -135,7 +141,7 @@ func (p *pick) pickDue() {
 	}
 	slices.SortFunc(due, func(a, b *jobs.Job) int { return cmp.Or(cmp.Compare(a.Time, b.Time), cmp.Compare(a.Offset, b.Offset)) })
 	for _, j := range append(due, p.rc.successors...) {
-		if p.wantsMore() && !p.pending[j.Offset] && (j.Expiries == 0 || len(p.deliveries) == 0) && p.hasFreeLease() {
+		if p.wantsMore() && p.pending[j.Offset] == 0 && (j.Expiries == 0 || len(p.deliveries) == 0) && p.hasFreeLease() {
 			p.take(j)
 		}
 	}
@@ -150,11 +156,13 @@ func (p *pick) appendDue(due []*jobs.Job, oldest iter.Seq[*jobs.Job]) []*jobs.Jo
 		case len(due) == limit || suspects == maxSuspects:
 			return due
 		case j.State != jobs.Ready && j.Time > p.millis():
-			p.scheduleRescan(j.Time.Time())
-			return due
-		case p.pending[j.Offset] || j.Offset >= p.Topic.Next: // the table may be ahead of the catalog
+			if p.scheduleRescan(j.Time.Time()); j.State != jobs.Blocked { // those come by offset
+				return due
+			}
+		case p.pending[j.Offset] > 0 || j.Offset >= p.Topic.Next: // the table may be ahead of the catalog
 		case hasIsolated && p.needsIsolation(j):
 			suspects++
+			p.leavesJobs = true
 		default:
 			due = append(due, j)
 		}
@@ -169,16 +177,14 @@ func (p *pick) pickFresh() {
 		switch {
 		case j.Offset >= p.Topic.Next:
 			return
-		case p.pending[j.Offset]:
+		case p.pending[j.Offset] > 0:
 		case p.isStrict(), p.legacy != nil && j.Offset >= p.Consumer.OffsetAfterWindow():
 			p.limit = p.inFlightLimit()
 			return
 		case !p.hasFreeLease() || !p.take(&j):
 			return
 		}
-		if p.nextFresh = j.Offset + 1; p.Consumer.MaxOpen == 1 && j.Failures > 0 {
-			return // its delay stops the queue
-		}
+		p.nextFresh = j.Offset + 1
 	}
 }
 
@@ -230,13 +236,14 @@ func (p *pick) decide(j *jobs.Job, rec stored) record.Mark {
 	m := p.mark(record.Lease, j.Offset)
 	m.Attempt, m.Key, m.Time = j.Attempt(), keyOf(rec.data), p.millis()
 	isOrdered := p.Consumer.ByKey && m.Key != 0
+	isRetryAhead := j.State == jobs.Fresh && j.Time > m.Time // a Block would lose that time
 	switch {
 	case isForeign(rec.data, p.rc.name):
 		m.Action, m.JobChange = record.Cancel, record.JobChange{}
 	case isStillScheduled(j, rec, m.Time):
 		m.Action, m.JobChange = record.Delay, record.JobChange{Time: rec.due}
 	case j.State == jobs.Blocked: // by_key is off, or the holder's Done precedes this mark
-	case isOrdered && (p.table.IsKeyTaken(m.Key, j.Offset) || p.pendingKeys[m.Key] > 0 && j.State < jobs.Leased):
+	case isOrdered && !isRetryAhead && (p.table.IsKeyTaken(m.Key, j.Offset) || p.pendingKeys[m.Key] > 0 && j.State < jobs.Leased):
 		m.Action = record.Block
 	case j.State == jobs.Fresh:
 		due := j.Time
@@ -263,7 +270,8 @@ func (p *pick) admit(j *jobs.Job, a record.Action) bool {
 	case a == record.Block && p.summary.Counts[jobs.Blocked]+uint64(len(p.pending)-p.pendingLeases) >= uint64(maxBlocked):
 		p.limit = &LimitError{fmt.Sprintf("%s has %d jobs that wait for their keys, as many as its max_blocked allows", p.rc.name, maxBlocked)}
 		return false
-	case p.legacy != nil, a == record.Cancel, j.End() == j.Offset+1, quota.CanWait(1), a == record.Lease && quota.CanLease(p.summary.Rows):
+	case p.legacy != nil, a == record.Cancel, j.End() == j.Offset+1, quota.CanWait(1),
+		a == record.Lease && (quota.CanLease(p.summary.Rows) || p.summary.Counts.IsStalled() && len(p.pending) == 0):
 		return true
 	}
 	p.limit = &LimitError{fmt.Sprintf("%s takes no new jobs, since all queues together track %d jobs, and queues.max_jobs is %d; "+

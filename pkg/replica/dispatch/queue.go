@@ -37,7 +37,7 @@ type epochState struct {
 	finishing int // leases whose Done is in flight
 
 	// The marks of these picked jobs are in flight.
-	pending       map[record.Offset]bool
+	pending       map[record.Offset]int // at the switch to format 3, a job may have a Lease and an Adopt
 	pendingKeys   map[uint64]int
 	pendingLeases int
 	nextFresh     record.Offset // the fresh jobs below it are pending
@@ -59,7 +59,7 @@ func (t *term) newEpochState(view *catalog.ConsumerView) *epochState {
 	s := &epochState{
 		epoch: c.Epoch, table: c.Jobs, formerLeasesBelow: c.WindowEnd,
 		leases: make(map[record.Offset]*lease), cancelled: make(map[record.Offset]time.Time), isolated: make(map[uint32]record.Offset),
-		pending: make(map[record.Offset]bool), pendingKeys: make(map[uint64]int),
+		pending: make(map[record.Offset]int), pendingKeys: make(map[uint64]int),
 	}
 	if c.Jobs == nil {
 		s.table, s.legacy, s.formerLeasesBelow = jobs.New(0), newLegacyQueue(), c.OffsetAfterWindow()
@@ -146,12 +146,14 @@ func (r *round) add(m record.Mark) {
 		r.legacyMarks++
 	}
 	if r.marks = append(r.marks, m); isPick(&m) {
-		r.pending[m.Offset] = true
 		r.countPending(&m, +1)
 	}
 }
 
 func (r *round) countPending(m *record.Mark, delta int) {
+	if r.pending[m.Offset] += delta; r.pending[m.Offset] == 0 {
+		delete(r.pending, m.Offset)
+	}
 	if isLease(m) {
 		r.pendingLeases += delta
 	}
@@ -204,18 +206,22 @@ func (r *round) settle() {
 		m := &r.marks[i]
 		isAccepted := r.verdicts != nil && r.verdicts[i] == machine.Accepted
 		if isPick(m) {
-			delete(r.pending, m.Offset)
-			if r.countPending(m, -1); !isAccepted {
+			if r.countPending(m, -1); !isAccepted || r.Consumer.Jobs == nil && r.legacy == nil { // the switch makes jobs fresh again
 				r.nextFresh = 0
 			}
 		}
 		l := r.leases[m.Offset]
 		if l == nil || l.number != m.Term {
+			if l != nil && m.Action == record.Done && isAccepted {
+				l.isEnding = true // an older receipt has finished the job, which this round may be about to redeliver
+			}
 			continue
 		}
 		if m.Action == record.Done && l.isFinishing {
 			l.isFinishing = false
-			r.finishing--
+			if r.finishing--; !isAccepted {
+				r.setDeadline(l, l.until) // reviews have passed over it
+			}
 		}
 		switch {
 		case isLease(m) && (isAccepted || r.verdicts == nil):

@@ -286,6 +286,9 @@ func (rc *receiver) wait(ctx context.Context, caller Caller, deadline time.Time)
 		if p.scheduleRescan(deadline); p.Consumer.Paused || p.limit != nil {
 			p.Grew = nil
 		}
+		if p.leavesJobs {
+			rc.passTurn()
+		}
 		if err := rc.t.await(ctx, p.rescanAt, p.Changed, p.Grew, p.freed); err != nil {
 			return nil, err
 		}

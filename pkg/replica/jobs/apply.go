@@ -43,6 +43,10 @@ func (q Quota) CanLease(rows int) bool {
 	return q.Rows < q.Limit-q.Limit/10 || q.Rows < q.Limit && rows <= smallQueue
 }
 
+// IsStalled reports whether a queue has rows of fresh jobs, and runs none. It gets one lease beyond the limit, since only
+// leases free such rows.
+func (n *Counts) IsStalled() bool { return n[Fresh] > 0 && n[Leased]+n[Ready]+n[Delayed] == 0 }
+
 // Effect is what a mark has done.
 type Effect struct {
 	Verdict Verdict
@@ -116,7 +120,7 @@ func (t *contents) hasSpace(own *Job, m *record.Mark, v Verdict, r *Rules) bool 
 	case m.Action == record.Done, m.Action == record.Cancel:
 		return isFirst || r.Rows < r.Limit
 	case m.Action == record.Lease && v == Accepted:
-		return r.CanLease(t.rows)
+		return r.CanLease(t.rows) || t.counts.IsStalled()
 	case m.Action == record.Adopt, m.Action == record.Retry, m.Action == record.GiveUp:
 		return r.Rows < r.Limit
 	}
@@ -156,7 +160,9 @@ func (j *Job) change(m *record.Mark, letter record.Offset, isKeyTaken bool) {
 	switch a := m.Action; {
 	case a == record.Done, a == record.Cancel:
 		j.State = Finished
-	case isKeyTaken && (a == record.Lease || a == record.Block || a == record.Delay):
+	case isKeyTaken && a == record.Delay:
+		j.State, j.Key, j.Time = Blocked, m.Key, m.Time
+	case isKeyTaken && (a == record.Lease || a == record.Block):
 		j.State, j.Key, j.Time = Blocked, m.Key, 0
 	case a == record.Lease, a == record.Adopt:
 		j.State, j.Key, j.Time = Leased, m.Key, m.Time
@@ -167,6 +173,8 @@ func (j *Job) change(m *record.Mark, letter record.Offset, isKeyTaken bool) {
 		j.State, j.Key, j.Time = Delayed, m.Key, m.Time
 	case a == record.Redrive && j.State == Delayed:
 		j.State, j.Time = Ready, m.Time
+	case a == record.Redrive && j.State == Fresh && j.Failures > 0: // a retry from format 2 stays ahead of the later jobs
+		j.Link, j.Time = j.Offset+1, 0
 	case a == record.Delay, a == record.Redrive:
 		j.State, j.Time, j.Since, j.Failures, j.Expiries = Scheduled, m.Time, m.Time, 0, 0
 	case a == record.Extend:
@@ -209,7 +217,9 @@ func (t *contents) passKeyOn(from *Job) {
 	}
 	if holder := t.firstWithKey(from.Key, Leased); holder.State != Leased && holder.Offset >= next.Offset {
 		j := *next
-		if j.State = Ready; from.State != Delayed {
+		if j.State = Ready; j.Time != 0 {
+			j.State = Delayed
+		} else if from.State != Delayed {
 			j.Time = from.Time // so a busy key lines up behind the other due jobs
 		}
 		t.remove(next)

@@ -30,7 +30,7 @@ const (
 	Leased                 // with a worker since Time
 	Ready                  // due by any clock; Time orders it among the due jobs
 	Delayed                // its next attempt is due at Time
-	Blocked                // another job holds its key
+	Blocked                // another job holds its key; a retry from format 2 also waits for Time
 	Dead                   // failed permanently at Time
 	Finished               // it has no row
 )

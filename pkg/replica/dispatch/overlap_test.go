@@ -1,0 +1,145 @@
+package dispatch_test
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/dispatch"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+// These tests let one change overlap another: a Done and the next leases, or a job and a new format, lease or limit.
+
+// slowRaft takes a second to commit marks.
+type slowRaft struct{ *leader }
+
+func (s slowRaft) Mark(marks ...record.Mark) (dispatch.Proposal, error) {
+	applied := make(chan dispatch.Proposal, 1)
+	time.AfterFunc(time.Second, func() {
+		p, _ := s.leader.Mark(marks...)
+		applied <- p
+	})
+	return func(ctx context.Context) ([]machine.Verdict, error) { return (<-applied)(ctx) }, nil
+}
+
+// nextAfter finishes a job as the worker "w", and returns the next one.
+func (l *leader) nextAfter(receipt string) []dispatch.Delivery {
+	f := dispatch.Finish{Queue: mail, Receipts: []string{receipt}, Next: 1, Worker: "w"}
+	l.d.Finish(l.ctx, alice.Principal, &f)
+	require.NoError(l.t, f.Err)
+	return f.Deliveries
+}
+
+func TestAnAckKeepsTheOrderOfAStrictQueueWithKeys(t *testing.T) {
+	withLeader(t, func(t *testing.T, l *leader) {
+		l.set(record.SetsByKey|record.SetsMaxOpen, record.QueueConfig{ByKey: true, MaxOpen: 1})
+		l.write(keyed("a"), keyed("a"), keyed("b"))
+		require.EqualValues(t, 1, l.nextAfter(l.receive(all, "0/1")[0])[0].Receipt.Offset)
+	})
+}
+
+func TestALateAckDoesNotRedeliverItsOwnJob(t *testing.T) {
+	withLeader(t, func(t *testing.T, l *leader) {
+		l.fill(1)
+		late := l.receive(all, "0/1")[0]
+		advance(lease)
+		l.receive(dispatch.ReceiveRequest{Worker: "w"}, "0/2")
+		require.Empty(t, l.nextAfter(late))
+	})
+}
+
+func TestAWaitingProcessDoesNotHideAnIsolatedJobFromOthers(t *testing.T) {
+	withJobs(t, func(t *testing.T, l *leader) {
+		l.fill(2)
+		l.set(record.SetsMaxAttempts, record.QueueConfig{MaxAttempts: 2})
+		l.receive(all, "0/1 1/1")
+		advance(lease)
+		a := dispatch.ReceiveRequest{Process: "a", Wait: lease / 2}
+		l.receive(a, "0/2")
+		l.send(dispatch.Ack{Action: dispatch.Release, Delay: time.Second, Receipts: l.receive(all, "1/2")})
+		waiting := start(func() []string { return l.receive(a, "") })
+		l.receiveAfter(time.Second, "1/2")
+		require.Empty(t, <-waiting)
+	})
+}
+
+func TestARoundInFlightAtTheSwitchLosesNothing(t *testing.T) {
+	for _, receiversAfter := range []int{0, 1} {
+		inFormat(t, entry.FormatTopics, func(t *testing.T, l *leader) {
+			l.d = dispatch.New(slowRaft{l}, l.topics)
+			l.d.Lead(l.term)
+			advance(lease)
+			l.set(record.SetsByKey, record.QueueConfig{ByKey: true})
+			l.write(record.AppendHeader(nil, record.HeaderOnlyQueue, "orders/other"), keyed("a"), keyed("a")) // the first needs a commit
+			first := start(func() []string { return l.receive(all, "1/1") })
+			advance(time.Second / 2)
+			require.NoError(t, l.Upgrade(l.ctx))
+			l.receive(all, "")
+			receipt := (<-first)[0]
+			for range receiversAfter {
+				l.receive(all, "")
+			}
+			advance(lease / 2)
+			l.receive(all, "")
+			l.ack(dispatch.Extend, receipt, machine.Accepted)
+			l.ack(dispatch.Done, receipt, machine.Accepted)
+			l.receive(all, "2/1")
+		})
+	}
+}
+
+func TestRunNowKeepsTheAttemptsAndKeyOfARetryFromFormat2(t *testing.T) {
+	inFormat(t, entry.FormatTopics, func(t *testing.T, l *leader) {
+		l.set(record.SetsByKey, record.QueueConfig{ByKey: true})
+		l.write(keyed("a"), keyed("a"))
+		l.send(dispatch.Ack{Action: dispatch.Retry, Delay: time.Hour, Receipts: l.receive(all, "0/1")})
+		require.Equal(t, 1, l.count(l.d.Redrive(l.ctx, mail, []record.Offset{0})))
+		l.receive(all, "0/2")
+	})
+}
+
+func TestARetryFromFormat2KeepsItsDelayBehindATakenKey(t *testing.T) {
+	inFormat(t, entry.FormatTopics, func(t *testing.T, l *leader) {
+		l.write(keyed("a"), keyed("a"))
+		r := l.receive(all, "0/1 1/1")
+		l.send(dispatch.Ack{Action: dispatch.Retry, Delay: 9 * time.Second, Receipts: r[1:]})
+		l.receive(all, "")
+		l.set(record.SetsByKey, record.QueueConfig{ByKey: true})
+		require.NoError(t, l.Upgrade(l.ctx))
+		l.receive(all, "")
+		l.ack(dispatch.Done, r[0], machine.Accepted)
+		l.receiveAfter(10*time.Second, "1/2")
+	})
+}
+
+func TestTheNextLeaderGrantsWhatARedeliveryHasPromised(t *testing.T) {
+	withJobs(t, func(_ *testing.T, l *leader) {
+		l.fill(1)
+		for _, d := range []time.Duration{lease, time.Minute} {
+			l.set(record.SetsLease, record.QueueConfig{Lease: d})
+			l.receive(dispatch.ReceiveRequest{Worker: "w"}, "0/1")
+			l.elect()
+		}
+		l.receiveAfter(time.Minute, "0/1")
+	})
+}
+
+func TestAQueueDrainsThoughItsFreshRowsFillALoweredLimit(t *testing.T) {
+	withJobs(t, func(_ *testing.T, l *leader) {
+		l.receive(all, "")
+		l.fill(3)
+		l.count(l.d.Cancel(l.ctx, mail, []record.Offset{2}))
+		lowered := limits
+		lowered.Jobs = 1
+		l.apply(entry.SetFormat(entry.FormatTables, lowered))
+		for offset := range 2 {
+			l.send(dispatch.Ack{Receipts: l.receive(dispatch.ReceiveRequest{}, fmt.Sprint(offset, "/1"))})
+		}
+	})
+}
