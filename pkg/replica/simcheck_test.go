@@ -2,8 +2,10 @@ package replica
 
 import (
 	"errors"
+	"fmt"
 	"hash/crc32"
 	"reflect"
+	"strings"
 	"sync"
 	"time"
 
@@ -59,7 +61,7 @@ func newOracle(model *simModel) *oracle {
 		entries: map[entryID]entryInfo{}, committedTerms: make([]uint64, 1), committedIn: make([]uint64, 1), leaders: map[uint64]string{}, appliedStates: map[uint64]appliedState{},
 		configs: map[entryID]string{}, shadows: map[string]*shadow{}, positions: map[string]uint64{}, unknown: map[string]int{},
 	}
-	model.onFinish, model.onExpiry = o.checkFinish, o.checkExpiry
+	model.onFinish, model.onExpiry, model.onJobChange = o.checkFinish, o.checkExpiry, o.checkJobChange
 	return o
 }
 
@@ -170,10 +172,11 @@ func (o *oracle) checkOutcomes(id string, l *raft.Log, outcomes []machine.Outcom
 			o.counts.Refused++
 			return
 		}
-		var key record.Key // of the group
+		var key record.Key // these two are the group's
+		var done *record.Mark
 		for j, p := range h.Parts {
 			if !p.Joined {
-				key = p.Key
+				key, done = p.Key, p.Done
 			}
 			if want.Parts[j].Verdict != machine.Accepted {
 				continue
@@ -187,8 +190,9 @@ func (o *oracle) checkOutcomes(id string, l *raft.Log, outcomes []machine.Outcom
 				if key != (record.Key{}) && o.positions[msg] < uint64(o.model.topic(p.Topic).records[0].position) {
 					delete(o.positions, msg) // a request key does not count for a later topic of the same name
 				}
-				if p.Done != nil && p.Done.Action == record.GiveUp {
-					delete(o.positions, msg) // an earlier queue of the same name may have made it a dead letter too
+				// A redriven job may die again. And the token of a deleted record also counts after a rewind.
+				if done != nil && !strings.HasPrefix(msg, fmt.Sprintf("output %x/", done.Epoch)) {
+					delete(o.positions, msg)
 				}
 				o.addRecord(id, h, key, l.Index, msg)
 			}

@@ -1,9 +1,8 @@
 package replica
 
 import (
-	"bytes"
-
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/jobs"
 )
 
 // The rules for cursors and queues. A third rule says that each input has one output. The check "once", which detects
@@ -15,21 +14,33 @@ const (
 
 // consumerHistory records what the clients of cursors and queues have reported and been told.
 type consumerHistory struct {
-	handled   map[simInput]bool      // a client has begun to report it as done
-	givenUp   map[simInput]bool      // a client has begun to give it up
-	confirmed map[simInput]int       // the value of counts.Confirmed before a client first heard that it is done
-	holders   map[record.Mark]string // the worker of each receipt
-	start     record.Position        // the highest position at which any node's log has begun
+	handled   map[simInput]bool // a client has begun to report it as done
+	givenUp   map[simInput]bool // a client has begun to give it up
+	confirmed map[simInput]int  // the value of counts.Confirmed before a client first heard that it is done
+	start     record.Position   // the highest position at which any node's log has begun
+
+	leases    map[simInput]map[uint64]*leaseHistory // by number
+	revived   map[simInput]bool                     // it was dead, and has been redriven
+	cancelled map[jobName]bool                      // an operator has begun to cancel or purge it
+	hurried   map[jobName]bool                      // an operator has begun to make it due
 }
 
 func newConsumerHistory() consumerHistory {
-	return consumerHistory{handled: map[simInput]bool{}, givenUp: map[simInput]bool{}, confirmed: map[simInput]int{}, holders: map[record.Mark]string{}}
+	return consumerHistory{
+		handled: map[simInput]bool{}, givenUp: map[simInput]bool{}, confirmed: map[simInput]int{},
+		leases: map[simInput]map[uint64]*leaseHistory{}, revived: map[simInput]bool{}, cancelled: map[jobName]bool{}, hurried: map[jobName]bool{},
+	}
 }
 
 // inputOf returns the record that came with a token; mu is held.
 func (o *oracle) inputOf(token record.Mark) simInput {
 	if !token.Queue {
 		token.Offset--
+	}
+	for epoch, c := range o.model.epochs {
+		if records := c.topic.records; int(token.Offset) < len(records) && token.Epoch == epoch^record.CheckOf(records[token.Offset].appended) {
+			return simInput{c, token.Offset}
+		}
 	}
 	return simInput{o.model.epochs[token.Epoch], token.Offset}
 }
@@ -43,12 +54,14 @@ func (o *oracle) isGone(in simInput) bool {
 // checkFinish checks that an entry has a reason to finish a record; mu is held.
 func (o *oracle) checkFinish(in simInput, mark *record.Mark, output *record.Part) {
 	switch {
-	case mark.Action == record.GiveUp:
+	case isAction(mark, record.GiveUp, record.Bury):
 		o.counts.DeadLetters++
 		if !in.hasDeadLetter(output) || !o.consumed.givenUp[in] && mark.Attempt < in.settings.MaxAttempts {
 			o.violateLocked(ruleNoSkips, "%s is given up in attempt %d, with the dead letter %+v", in, mark.Attempt, output)
 		}
 	case o.consumed.handled[in]:
+	case isAction(mark, record.Cancel, record.Purge) && o.consumed.cancelled[in.jobName()]:
+		o.counts.Cancelled++
 	case o.isGone(in):
 		o.counts.Overtaken++
 	default:
@@ -80,7 +93,10 @@ func (o *oracle) checkConfirmation(n *simNode, token record.Mark) {
 	}
 	in := o.inputOf(token)
 	if !in.isFinished(in.offset) {
-		o.violateLocked(ruleStaysDone, "%s confirms %s, and no node has finished it", n.id, in)
+		if !in.isRewound && !o.consumed.revived[in] {
+			o.violateLocked(ruleStaysDone, "%s confirms %s, and no node has finished it", n.id, in)
+		}
+		return
 	}
 	for more := true; more; in.offset-- { // a cursor confirms the earlier records too
 		if _, known := o.consumed.confirmed[in]; known {
@@ -113,31 +129,14 @@ func (o *oracle) checkDelivery(n *simNode, client string, token record.Mark, rec
 	return o.found == nil
 }
 
-// checkLease checks what a queue promises about a delivery; mu is held. The model may be ahead of n, which only
-// makes fewer records open.
-func (o *oracle) checkLease(n *simNode, worker string, receipt record.Mark) {
-	in := o.inputOf(receipt)
-	if holder, held := o.consumed.holders[receipt]; held && holder != worker {
-		o.violateLocked("one holder", "%s gives attempt %d of %s to %s and to %s", n.id, receipt.Attempt, in, holder, worker)
-	}
-	o.consumed.holders[receipt] = worker
-	earlier := in.openBelow(in.offset)
-	if len(earlier) >= int(in.settings.MaxOpen) || receipt.Attempt > in.settings.MaxAttempts {
-		o.violateLocked("consumers", "%s delivers attempt %d of %s behind %d open records, with %+v", n.id, receipt.Attempt, in, len(earlier), in.settings)
-	}
-	key := record.KeyField([]byte(in.text()))
-	for _, offset := range earlier {
-		if in.settings.ByKey && len(key) > 0 && bytes.Equal(key, record.KeyField([]byte(in.topic.records[offset].text))) {
-			o.violateLocked("order by key", "%s delivers %s while record %d with its key is open", n.id, in, offset)
-		}
-	}
-}
-
-// unfinished returns a record of simJobs that a consumer has yet to finish, if there is one.
+// unfinished returns a record of simJobs that a consumer has yet to finish or to forget, if there is one.
 func (o *oracle) unfinished() (_ simInput, found bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for name, c := range o.model.consumers {
+		if dead := c.inState(jobs.Dead); len(dead) > 0 && c.settings.DeadAge > 0 {
+			return simInput{c, dead[0]}, true
+		}
 		for _, offset := range c.openBelow(record.Offset(len(c.topic.records))) {
 			if in := (simInput{c, offset}); name.Topic == simJobs && !o.isGone(in) {
 				return in, true

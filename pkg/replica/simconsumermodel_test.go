@@ -21,8 +21,12 @@ type simConsumer struct {
 
 	first, top    record.Offset // all records below c.first are finished; all marks were for records below c.top
 	finished      map[record.Offset]bool
-	retried       map[record.Offset]record.Mark // the last failed attempt
+	retried       map[record.Offset]record.Mark // the last failed attempt, in format 2
 	dead, skipped uint64
+
+	jobs      map[record.Offset]simJob // the jobs with a row of their own; nil in format 2. Dead ones count as finished.
+	isStrict  bool                     // MaxOpen has always been 1
+	isRewound bool                     // a rewind of the queue has ended the epoch
 }
 
 // simInput identifies one record of one consumer.
@@ -51,7 +55,10 @@ func (c *simConsumer) openBelow(stopOffset record.Offset) (open []record.Offset)
 func (m *simModel) beginEpoch(name record.Consumer, first record.Offset, settings record.QueueConfig, creator uint64) {
 	m.consumers[name] = &simConsumer{
 		name: name, topic: m.topic(name.Topic), settings: settings, first: first, top: first, creator: creator,
-		finished: map[record.Offset]bool{}, retried: map[record.Offset]record.Mark{},
+		finished: map[record.Offset]bool{}, retried: map[record.Offset]record.Mark{}, isStrict: settings.MaxOpen == 1,
+	}
+	if name.Queue && m.format >= entry.FormatTables {
+		m.consumers[name].startJobs()
 	}
 }
 
@@ -63,7 +70,8 @@ func (m *simModel) changeConsumer(change *entry.ConsumerChange) {
 	case c == nil && !m.admitsConsumer(change.Queue, change.Creator):
 	case c != nil && change.Op == entry.Rewind:
 		m.beginEpoch(c.name, change.Next, c.settings, c.creator)
-	case change.Op == entry.Rewind, change.Op == entry.Ensure && c == nil:
+		c.isRewound, m.consumers[c.name].dead, m.consumers[c.name].skipped = change.Queue, c.dead, c.skipped
+	case change.Op == entry.Rewind && !change.Queue, change.Op == entry.Ensure && c == nil:
 		if dead := t.name + record.DeadSuffix; change.Queue && m.topic(dead) == nil {
 			if m.admitTopics(1, change.Creator) != machine.Accepted {
 				return
@@ -76,11 +84,12 @@ func (m *simModel) changeConsumer(change *entry.ConsumerChange) {
 		m.beginEpoch(c.name, c.first, c.settings, c.creator)
 	case change.Op == entry.Remove:
 		delete(m.consumers, c.name)
-	case change.Fields&record.SetsMaxOpen == 0 || change.MaxOpen >= c.settings.MaxOpen:
+	case m.format >= entry.FormatTables || change.Fields&record.SetsMaxOpen == 0 || change.MaxOpen >= c.settings.MaxOpen:
 		if m.format < entry.FormatTables && change.Fields&record.SetsMaxOpen != 0 && change.MaxOpen > c.settings.MaxOpen {
 			c.creator = change.Creator
 		}
 		c.settings = c.settings.With(change.QueueConfig, change.Fields)
+		c.isStrict = c.isStrict && c.settings.MaxOpen == 1
 	}
 }
 
@@ -98,6 +107,13 @@ func (m *simModel) deleteTopic(t *simTopic, now int64) {
 // judgeMark returns the verdict on a mark and the records that it is about, and changes nothing.
 func (m *simModel) judgeMark(mark *record.Mark) (machine.Verdict, []record.Offset) {
 	c := m.consumers[mark.Consumer]
+	if c != nil && c.jobs != nil && c.epoch>>32 == mark.Epoch>>32 {
+		v := m.judgeJob(c, mark)
+		if v != machine.Accepted && v != machine.KeyTaken {
+			return v, nil
+		}
+		return v, c.affected(mark)
+	}
 	if c == nil || c.epoch != mark.Epoch {
 		return machine.Moved, nil
 	}
@@ -128,24 +144,33 @@ func (m *simModel) mark(mark *record.Mark, output *record.Part) machine.Verdict 
 	c := m.consumers[mark.Consumer]
 	for _, offset := range offsets {
 		c.top = max(c.top, offset+1)
-		switch mark.Action {
-		case record.Retry:
+		switch {
+		case c.jobs != nil:
+			m.changeJob(simInput{c, offset}, mark, output)
+		case mark.Action == record.Retry:
 			c.retried[offset] = *mark
-			continue
-		case record.GiveUp:
-			c.dead++
-		case record.Skip:
-			c.skipped++
-		case record.Done:
-		}
-		for c.finished[offset] = true; c.finished[c.first]; {
-			c.first++
-		}
-		if m.onFinish != nil {
-			m.onFinish(simInput{c, offset}, mark, output)
+		default:
+			m.finish(simInput{c, offset}, mark, output)
 		}
 	}
+	if mark.Action == record.Lease && verdict != machine.Accepted {
+		m.refusedLeases++
+	}
 	return verdict
+}
+
+func (m *simModel) finish(in simInput, mark *record.Mark, output *record.Part) {
+	if isAction(mark, record.GiveUp, record.Bury) {
+		in.dead++
+	} else if mark.Action == record.Skip {
+		in.skipped++
+	}
+	for in.finished[in.offset] = true; in.finished[in.first]; {
+		in.first++
+	}
+	if m.onFinish != nil {
+		m.onFinish(in, mark, output)
+	}
 }
 
 // compareConsumers compares the real state machine's consumers with the model's, and returns the violated rule and the
@@ -168,6 +193,9 @@ func (m *simModel) compareConsumers(actual *machine.Machine) (rule string, _ err
 			return rule, err
 		}
 	}
+	if actual.HasTopics() && actual.Summary().JobRows != m.jobRows() {
+		return ruleJobRows, fmt.Errorf("%d job rows are counted, and %d exist", actual.Summary().JobRows, m.jobRows())
+	}
 	if count != len(m.consumers) {
 		return "consumers", fmt.Errorf("%d of %d consumers exist", count, len(m.consumers))
 	}
@@ -176,7 +204,12 @@ func (m *simModel) compareConsumers(actual *machine.Machine) (rule string, _ err
 
 // compare is compareConsumers for one consumer.
 func (c *simConsumer) compare(got *machine.Consumer) (rule string, _ error) {
-	for offset := min(c.first, got.FirstOpen()); offset < max(c.top, got.Next); offset++ {
+	if c.jobs != nil {
+		if rule, err := c.compareJobs(got); err != nil {
+			return rule, err
+		}
+	}
+	for offset := min(c.first, got.FirstOpen()); c.jobs == nil && offset < max(c.top, got.Next); offset++ {
 		in, last := simInput{c, offset}, c.retried[offset]
 		switch o, open := got.Find(offset); {
 		case open && c.isFinished(offset):
@@ -198,4 +231,8 @@ func (in simInput) hasDeadLetter(output *record.Part) bool {
 	return output != nil && output.Topic == in.topic.name+record.DeadSuffix && strings.HasPrefix(texts(output.Records)[0], in.text())
 }
 
-func (in simInput) text() string { return in.topic.records[in.offset].text }
+// text returns the record as consumers get it.
+func (in simInput) text() string {
+	_, rec := record.CutDue([]byte(in.topic.records[in.offset].text))
+	return string(rec)
+}

@@ -40,24 +40,25 @@ type simClient struct {
 
 // startConsumers starts the clients of cursors and queues. The first of them may enable topics.
 func (w *world) startConsumers() {
-	start := func(name record.Consumer, pace time.Duration, step func(*simClient, context.Context, *simNode)) {
-		id := fmt.Sprint("client ", w.streams)
-		w.spawn(func(rng *rand.Rand) {
-			c := &simClient{world: w, rng: rng, id: id, consumer: name}
-			for ok := w.pause(3 * time.Second); ok && c.pauseRandomly(pace); {
-				c.atLeader(step)
-			}
-		})
-	}
-	start(record.Consumer{}, time.Second, (*simClient).feed)
-	start(record.Consumer{}, 6*time.Second, (*simClient).operate)
-	start(simBehind, time.Second, (*simClient).next)
+	w.startClient(record.Consumer{}, time.Second, (*simClient).feed)
+	w.startClient(record.Consumer{}, 6*time.Second, (*simClient).operate)
+	w.startClient(simBehind, time.Second, (*simClient).next)
 	for range 2 {
-		start(simLoop, 400*time.Millisecond, (*simClient).next)
-		start(simOwned, 2*time.Second, (*simClient).stream)
-		start(simPlain, 400*time.Millisecond, (*simClient).work)
-		start(simKeyed, 400*time.Millisecond, (*simClient).work)
+		w.startClient(simLoop, 400*time.Millisecond, (*simClient).next)
+		w.startClient(simOwned, 2*time.Second, (*simClient).stream)
 	}
+	w.startQueueClients(2, 400*time.Millisecond)
+}
+
+// startClient starts a client that repeats one step.
+func (w *world) startClient(name record.Consumer, pace time.Duration, step func(*simClient, context.Context, *simNode)) {
+	id := fmt.Sprint("client ", w.streams)
+	w.spawn(func(rng *rand.Rand) {
+		c := &simClient{world: w, rng: rng, id: id, consumer: name}
+		for ok := w.pause(3 * time.Second); ok && c.pauseRandomly(pace); {
+			c.atLeader(step)
+		}
+	})
 }
 
 // pauseRandomly pauses for a random time up to the given limit, and reports whether the client should continue.
@@ -72,13 +73,17 @@ func (c *simClient) oneIn(n int) bool { return !c.isReliable && c.rng.IntN(n) ==
 func (c *simClient) atLeader(step func(*simClient, context.Context, *simNode)) {
 	leaders := slices.DeleteFunc(c.up(), func(n *simNode) bool { return n.r.View().State != StateLeader })
 	if len(leaders) > 0 {
-		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+		timeout := 2 * time.Second
+		if c.oneIn(20) { // the client leaves while its entry is in flight
+			timeout = time.Millisecond << c.rng.IntN(4)
+		}
+		ctx, cancel := context.WithTimeout(context.Background(), timeout)
 		defer cancel()
 		step(c, ctx, leaders[c.rng.IntN(len(leaders))])
 	}
 }
 
-// feed appends a few records to simJobs, most of them with a key.
+// feed appends a few records to simJobs, most of them with a key. In format 3 some are scheduled.
 func (c *simClient) feed(ctx context.Context, n *simNode) {
 	const valueField, keyField = 1, 5
 	if _, err := n.r.Topics().Find(simJobs); err != nil {
@@ -89,6 +94,9 @@ func (c *simClient) feed(ctx context.Context, n *simNode) {
 		rec := protowire.AppendString(protowire.AppendTag(nil, valueField, protowire.BytesType), fmt.Sprint("job ", c.rng.Uint64()))
 		rec = protowire.AppendString(protowire.AppendTag(rec, keyField, protowire.BytesType), "kkk"[c.rng.IntN(4):])
 		part.Records = record.AppendToBatch(part.Records, rec)
+	}
+	if n.r.Topics().Format() >= entry.FormatTables && c.oneIn(4) {
+		part.Schedule(record.DueAt(time.Now().Add(100 * time.Millisecond << c.rng.IntN(7))))
 	}
 	_, _ = n.r.Submit(Batch{Count: part.Count, Parts: []record.Part{part}, Timestamp: time.Now().UnixNano()})
 }
@@ -154,8 +162,8 @@ func (c *simClient) stream(ctx context.Context, n *simNode) {
 		if err != nil || len(batches) == 0 {
 			return
 		}
-		text := texts(batches[0].Records)[at.Offset-batches[0].First]
-		if at.Offset++; !c.o.checkDelivery(n, c.id, at, []byte(text), since) || !c.handle(at) {
+		_, rec := record.CutDue([]byte(texts(batches[0].Records)[at.Offset-batches[0].First]))
+		if at.Offset++; !c.o.checkDelivery(n, c.id, at, rec, since) || !c.handle(at) {
 			return
 		}
 	}
@@ -183,9 +191,11 @@ func (c *simClient) handle(done record.Mark) bool {
 
 // output finishes an input with a record for each of two topics. The second topic may refuse it.
 func (c *simClient) output(ctx context.Context, n *simNode, done record.Mark) {
-	text := fmt.Sprintf("output %x/%d", done.Epoch, done.Offset)
+	c.o.mu.Lock()
+	text := fmt.Sprintf("output %x/%d", c.o.inputOf(done).epoch, done.Offset)
+	c.o.mu.Unlock()
 	b := Batch{Count: 2, Timestamp: time.Now().UnixNano(), Parts: []record.Part{
-		{Topic: record.DefaultTopic, Count: 1, Records: Framed(text), Done: &done},
+		{Topic: record.DefaultTopic, Count: 1, Records: Framed(text), Done: new(done)},
 		{Topic: simName(c.rng), Count: 1, Records: Framed(text + "'"), Joined: true},
 	}}
 	p, err := n.r.Submit(b)
@@ -205,87 +215,8 @@ func (c *simClient) output(ctx context.Context, n *simNode, done record.Mark) {
 	}
 }
 
-// work receives records of a queue, and settles them in any order, some too late and some never.
-func (c *simClient) work(ctx context.Context, n *simNode) {
-	if !c.prepareQueue(ctx, n) {
-		return
-	}
-	ask := dispatch.ReceiveRequest{Worker: []string{"", c.id}[c.rng.IntN(2)], Max: c.rng.IntN(5), Wait: time.Duration(c.rng.IntN(2)) * time.Second}
-	since := c.o.confirmations()
-	got, _, _ := n.r.Consumers().Receive(ctx, dispatch.Caller{}, c.consumer, ask)
-	c.settle(n, got, since)
-}
-
-// settle acknowledges the records that n has delivered. The parameter since is the number of confirmations when the
-// call began.
-func (c *simClient) settle(n *simNode, got []dispatch.Delivery, since int) {
-	for _, d := range got {
-		if !c.o.checkDelivery(n, c.id, d.Receipt, d.Record, since) {
-			return
-		}
-	}
-	for _, i := range c.rng.Perm(len(got)) {
-		if c.oneIn(10) && !c.pauseRandomly(2*time.Second) {
-			return
-		}
-		for again := !c.oneIn(10); again; again = c.oneIn(6) {
-			c.atLeader(func(c *simClient, ctx context.Context, n *simNode) { c.ack(ctx, n, got[i].Receipt) })
-		}
-	}
-}
-
-// prepareQueue creates the queue, or at times ends its pause, and reports whether it exists. ByKey and
-// MaxAttempts stay as they are during an epoch, so the oracle can check each delivery against them.
-func (c *simClient) prepareQueue(ctx context.Context, n *simNode) bool {
-	r, err := n.r.Topics().Consumer(c.consumer)
-	change := entry.ConsumerChange{Op: entry.Ensure, Creator: c.rng.Uint64N(2), Fields: record.SetsPaused, Progress: entry.Progress{
-		Consumer: c.consumer, QueueConfig: record.QueueConfig{Lease: 500 * time.Millisecond, MaxAttempts: 3, MaxOpen: 4, ByKey: c.consumer == simKeyed},
-	}}
-	if err == nil && (r.Consumer == nil || r.Consumer.Paused && c.rng.IntN(4) == 0) {
-		_, _ = dispatchRaft{n.r}.Change(ctx, change)
-	}
-	return r.Consumer != nil
-}
-
-// ack sends one random acknowledgement for a received record.
-func (c *simClient) ack(ctx context.Context, n *simNode, receipt record.Mark) {
-	a := dispatch.Ack{Receipts: []string{receipt.Token()}}
-	switch {
-	case c.oneIn(5):
-		a.Action, a.Delay = dispatch.Retry, time.Duration(c.rng.IntN(3))*300*time.Millisecond
-	case c.oneIn(10):
-		a.Action = dispatch.Extend
-	case c.oneIn(20):
-		a.Action = dispatch.GiveUp
-		c.o.noteReported(c.o.consumed.givenUp, receipt)
-	default:
-		if c.o.noteReported(c.o.consumed.handled, receipt); c.oneIn(2) {
-			c.output(ctx, n, receipt)
-			return
-		}
-		if c.oneIn(2) {
-			c.finish(ctx, n, receipt)
-			return
-		}
-	}
-	verdicts, _, err := n.r.Consumers().Ack(ctx, c.consumer, a)
-	finishes := a.Action == dispatch.Done || a.Action == dispatch.GiveUp
-	if c.succeeded(n, err) && (verdicts[0] == machine.AlreadyDone || verdicts[0] == machine.Accepted && finishes) {
-		c.o.checkConfirmation(n, receipt)
-	}
-}
-
-// finish finishes a record, and settles the next one if the answer has it.
-func (c *simClient) finish(ctx context.Context, n *simNode, receipt record.Mark) {
-	f := dispatch.Finish{Queue: c.consumer, Receipts: []string{receipt.Token()}, Next: 1, Worker: []string{"", c.id}[c.rng.IntN(2)]}
-	since := c.o.confirmations()
-	if n.r.Consumers().Finish(ctx, "", &f); c.succeeded(n, f.Err) {
-		c.o.checkConfirmation(n, receipt)
-		c.settle(n, f.Deliveries, since)
-	}
-}
-
-// drain checks that a cluster without faults delivers every record of simJobs that is still unfinished.
+// drain checks that a cluster without faults delivers every record of simJobs that is still unfinished, and forgets
+// old dead jobs.
 func (w *world) drain() {
 	for deadline := time.Now().Add(2 * time.Minute); !w.o.hasFailed(); time.Sleep(10 * time.Millisecond) {
 		in, found := w.o.unfinished()
@@ -293,7 +224,7 @@ func (w *world) drain() {
 		case !found:
 			return
 		case time.Now().After(deadline):
-			w.o.violate(ruleNoSkips, "%s is not delivered in two minutes without faults", in)
+			w.o.violate(ruleNoSkips, "%s is still there after two minutes without faults", in)
 		case in.name.Queue:
 			c.consumer = in.name
 			c.atLeader((*simClient).work)

@@ -20,7 +20,12 @@ const (
 	staysInFormat2
 )
 
-func (o simOptions) formats() simFormats { return simFormats(o.seed % 4) }
+func (o simOptions) formats() simFormats {
+	if f := simFormats(o.seed % 4); f != staysInFormat1 || !o.failovers {
+		return f
+	}
+	return switchesToFormat3 // format 1 has no queues
+}
 
 func (o simOptions) firstFormat() int {
 	if o.formats() == beginsInFormat3 {
@@ -45,7 +50,7 @@ func tinyLimits(rng *rand.Rand, topics uint32) entry.Limits {
 	return entry.Limits{
 		Max: topics, PerMinute: 1 << 20, Cursors: 1 + rng.Uint32N(4), Queues: 1 + rng.Uint32N(3),
 		Share:      entry.Counts{Topics: 1 + rng.Uint32N(2), Cursors: 1 + rng.Uint32N(2), Queues: 1 + rng.Uint32N(2)},
-		RequestIDs: 8 << rng.IntN(5), RequestIDAge: time.Second << rng.IntN(4),
+		RequestIDs: 8 << rng.IntN(5), RequestIDAge: time.Second << rng.IntN(4), Jobs: 6 << rng.IntN(4),
 	}
 }
 
@@ -56,6 +61,11 @@ func (m *simModel) setLimits(format int, limits entry.Limits) {
 	if m.limits = limits; format > m.format && format == entry.FormatTables {
 		m.ids = slices.Clone(m.keys)
 		m.evict(len(m.ids))
+		for name, c := range m.consumers {
+			if name.Queue {
+				c.startJobs()
+			}
+		}
 	}
 	m.format = format
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"reflect"
+	"slices"
 	"testing"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/jobs"
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
@@ -20,9 +22,12 @@ func TestConsumersAgainstTheModel(t *testing.T) {
 	for seed := range uint64(45) {
 		require.NoError(t, playMarks(t, seed, seen), "seed %d", seed)
 	}
-	for _, v := range []machine.Verdict{machine.Accepted, machine.Moved, machine.NotDelivered, machine.AlreadyDone, machine.Stale, machine.OtherRecords} {
+	for _, v := range []machine.Verdict{
+		machine.Accepted, machine.Moved, machine.NotDelivered, machine.AlreadyDone, machine.Stale, machine.OtherRecords, machine.TooManyJobs,
+	} {
 		require.Greater(t, seen[v], 100, "the verdict %q occurred too rarely", v)
 	}
+	require.NotZero(t, seen[machine.KeyTaken])
 }
 
 // playMarks gives a machine and the model the same random entries, and returns their first difference. It counts in the
@@ -76,6 +81,28 @@ func (m *simModel) randomMark(rng *rand.Rand) record.Mark {
 		mark.Action = []record.Action{record.Retry, record.Retry, record.Retry, record.GiveUp, record.Skip}[rng.IntN(5)]
 		mark.Attempt, mark.Due = uint8(1+rng.IntN(2)), rng.Uint32()
 	}
+	if c := m.consumers[mark.Consumer]; c != nil && c.jobs != nil && (mark.Action == record.GiveUp || rng.IntN(5) > 0) {
+		return c.randomJobMark(rng)
+	}
+	return mark
+}
+
+// randomJobMark returns a mark of format 3, which mostly fits its job. It is none that needs a dead letter.
+func (c *simConsumer) randomJobMark(rng *rand.Rand) record.Mark {
+	offsets := slices.Concat(c.openBelow(c.top+1), c.inState(jobs.Leased, jobs.Dead))
+	offset := offsets[rng.IntN(len(offsets))] + record.Offset(rng.IntN(8)/7*rng.IntN(4))
+	j := c.job(offset)
+	mark := record.Mark{
+		Consumer: c.name, Epoch: c.epoch ^ rng.Uint64N(30)/29, Offset: offset, Action: record.Lease,
+		Attempt: j.failures + 1 + uint8(rng.IntN(10)/9), Term: max(j.lease+rng.Uint64N(5)/4, 1),
+		JobChange: record.JobChange{
+			Time: record.Millis(rng.IntN(3)), Key: uint64(offset) / 2 % 3, Worker: rng.Uint64N(3), Duration: rng.Uint32N(9),
+			Reason: "no"[rng.IntN(3):], Expired: rng.IntN(2) == 0,
+		},
+	}
+	if a := record.Lease + record.Action(rng.IntN(16)); a <= record.Forget && a != record.Bury {
+		mark.Action = a
+	}
 	return mark
 }
 
@@ -90,7 +117,7 @@ func (m *simModel) randomEntry(rng *rand.Rand) []byte {
 		if c.Creator = rng.Uint64N(3); c.Queue {
 			c.QueueConfig, c.Fields = record.QueueConfig{Lease: time.Second, MaxAttempts: 3, MaxOpen: 1 + rng.Uint32N(6)}, record.QueueFields(rng.IntN(32))
 		}
-		if c.Check() != nil {
+		if c.ByKey = c.Queue && rng.IntN(3) > 0; c.Check() != nil || c.NeedsTables() && m.format < entry.FormatTables {
 			c.Op = entry.Ensure
 		}
 		return entry.ChangeConsumer(c)
@@ -104,7 +131,13 @@ func (m *simModel) randomEntry(rng *rand.Rand) []byte {
 		{Topic: simNames[rng.IntN(2)], Count: 1, Records: Framed("y"), Joined: true, Conditional: rng.IntN(10) == 0},
 	}
 	if rng.IntN(2) == 0 {
-		parts[0].Done = &mark
+		if parts[0].Done = &mark; mark.Action >= record.Lease {
+			mark.Action = []record.Action{record.Done, record.GiveUp, record.Bury, record.Bury}[rng.IntN(4)]
+			parts[0].Key = record.Key{} // a dead letter has no request id
+		}
+	}
+	if m.format >= entry.FormatTables && rng.IntN(6) == 0 {
+		parts[1].Schedule(1 + record.Millis(rng.IntN(9)))
 	}
 	b := entry.Batch{Count: 2, Parts: parts, Creator: rng.Uint64N(2)}
 	if parts[0].Done == nil && rng.IntN(4) == 0 {

@@ -29,6 +29,9 @@ type simModel struct {
 	consumers map[record.Consumer]*simConsumer
 	epochs    map[uint64]*simConsumer                                 // all that ever existed
 	onFinish  func(in simInput, by *record.Mark, output *record.Part) // may be nil
+
+	onJobChange   func(in simInput, by *record.Mark) // may be nil
+	refusedLeases int
 }
 
 type simProducer struct {
@@ -83,7 +86,7 @@ func (m *simModel) decide(index uint64, h *entry.Batch) machine.Outcome {
 		} else {
 			part.Offset = record.Offset(len(m.topics[0].records))
 			m.remember(index, m.keyOf(h, 0, 0))
-			m.append(m.topics[0], h.Parts[0].Records)
+			m.append(m.topics[0], &h.Parts[0], h.Timestamp)
 		}
 		o.Parts, offset = []machine.PartOutcome{part}, part.Offset
 	}

@@ -18,6 +18,7 @@ func TestSearch(t *testing.T) {
 		"long":      {length: 6 * time.Minute},
 		"consumers": {length: 30 * time.Second, consumers: true},
 		"stalls":    {length: 30 * time.Second, consumers: true, stalls: true},
+		"failovers": {length: 30 * time.Second, consumers: true, failovers: true},
 		"rollbacks": {length: time.Minute, rollbacks: true},
 	} {
 		for opt.seed = 1; opt.seed <= 100; opt.seed++ {

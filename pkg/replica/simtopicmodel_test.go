@@ -7,6 +7,7 @@ import (
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/jobs"
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
@@ -24,6 +25,8 @@ type simTopic struct {
 type simRecord struct {
 	text     string
 	position record.Position
+	appended int64
+	due      record.Millis
 }
 
 // newest returns the last topic that had the name, or nil.
@@ -48,9 +51,13 @@ func (m *simModel) create(name string, age time.Duration, creator uint64) {
 	m.topics = append(m.topics, &simTopic{id: uint64(len(m.topics) + 1), name: name, age: age, creator: creator})
 }
 
-func (m *simModel) append(t *simTopic, records []byte) {
-	for _, text := range texts(records) {
-		t.records = append(t.records, simRecord{text, m.next})
+func (m *simModel) append(t *simTopic, p *record.Part, now int64) {
+	for _, text := range texts(p.Records) {
+		for _, c := range m.scheduledIn(p) {
+			offset := record.Offset(len(t.records))
+			c.jobs[offset], c.top = simJob{state: jobs.Scheduled, due: p.Due}, offset+1
+		}
+		t.records = append(t.records, simRecord{text, m.next, now, p.Due})
 		m.next++
 	}
 }
@@ -118,11 +125,13 @@ func (m *simModel) judge(h *entry.Batch, from int) (out []machine.PartOutcome) {
 		return out
 	}
 	if group[0].Done != nil {
-		if v, _ := m.judgeMark(group[0].Done); v != machine.Accepted {
+		if v, _ := m.judgeMark(group[0].Done); v == machine.Stale && group[0].Done.Action == record.Done {
+			return refusal(machine.AlreadyDone, 0, 0)
+		} else if v != machine.Accepted {
 			return refusal(v, 0, 0)
 		}
 	}
-	next, created := map[string]record.Offset{}, uint32(0)
+	next, created, rows := map[string]record.Offset{}, uint32(0), 0
 	for i, p := range group {
 		switch t := m.newest(p.Topic); {
 		case next[p.Topic] > 0:
@@ -138,6 +147,9 @@ func (m *simModel) judge(h *entry.Batch, from int) (out []machine.PartOutcome) {
 		}
 		if p.Conditional && p.Expected != next[p.Topic] {
 			return refusal(machine.Conflict, i, next[p.Topic])
+		}
+		if rows += len(m.scheduledIn(&p)) * int(p.Count+1); rows > 0 && !m.canWait(rows) {
+			return refusal(machine.TooManyJobs, i, next[p.Topic])
 		}
 		out = append(out, machine.PartOutcome{Offset: next[p.Topic]})
 		next[p.Topic] += record.Offset(p.Count)
@@ -160,7 +172,7 @@ func (m *simModel) decideParts(index uint64, h *entry.Batch) (out []machine.Part
 			}
 			placed[i] = m.next
 			m.remember(index, m.keyOf(h, from, i))
-			m.append(m.topic(p.Topic), p.Records)
+			m.append(m.topic(p.Topic), &p, h.Timestamp)
 		}
 	}
 	return out, placed

@@ -14,6 +14,8 @@ type counts struct {
 	Withheld, Forced, EvictedIDs, ExpiredIDs                    int
 	TopicChanges, TopicReads, Parts, PartsRefused, PartsUnknown int
 	Deliveries, Confirmed, Outputs, DeadLetters, Overtaken      int
+	Leases, RefusedLeases, Inherited, Adopted, Expiries         int
+	Blocked, Cancelled, Redriven, Forgotten                     int
 }
 
 type event struct {

@@ -119,9 +119,11 @@ func simulateMany(t *testing.T, seed, step uint64, tries int) {
 	out := json.NewEncoder(prefixWriter{os.Stdout})
 	for ; tries != 0; seed, tries = seed+step, tries-1 {
 		require.NoError(t, out.Encode(simLine{Seed: seed}))
-		// Every third seed is about nodes that come back on older disks, every twelfth about stalled leaders.
+		// Every third seed is about nodes that come back on older disks, every twelfth about stalled leaders, and
+		// some of the others about busy queues.
 		res := simulate(t, simOptions{
-			seed: seed, length: simLength, rollbacks: seed%3 == 0, stalls: seed%12 == 5, consumers: true, maxAppendBytes: appendBytesOf(seed),
+			seed: seed, length: simLength, rollbacks: seed%3 == 0, stalls: seed%12 == 5, failovers: seed%7 == 1,
+			consumers: true, maxAppendBytes: appendBytesOf(seed),
 		})
 		line := simLine{Seed: seed, Done: true, Virtual: res.virtual, Counts: res.counts}
 		if res.found != nil {

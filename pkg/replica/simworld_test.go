@@ -30,6 +30,7 @@ type simOptions struct {
 	rollbacks bool // nodes come back on older disks, and nothing else goes wrong
 	restores  bool // with rollbacks: each stops all nodes, and restores one whole machine
 	stalls    bool // leaders stall, and nothing else goes wrong
+	failovers bool // with consumers: queues are busy, leaders change often, and nothing else goes wrong
 	consumers bool // clients use cursors and queues too
 
 	maxAppendBytes int // lowers raftnet.Options.MaxBytes, whose default these small records never reach
@@ -354,6 +355,8 @@ func simulate(t *testing.T, opt simOptions) (res simResult) {
 		switch {
 		case opt.rollbacks:
 			w.playRollbacks()
+		case opt.failovers:
+			w.playFailovers()
 		case opt.stalls:
 			w.playStalls()
 		default:
@@ -372,6 +375,7 @@ func simulate(t *testing.T, opt simOptions) (res simResult) {
 		res.virtual = time.Since(begin)
 		res.counts, res.found = w.o.counts, w.o.found
 		res.counts.Ghosts, res.counts.EvictedIDs = w.net.counts.replays, w.o.model.evictedIDs
+		res.counts.RefusedLeases = w.o.model.refusedLeases
 		if res.found != nil {
 			res.tail = w.o.tail(400)
 		}
