@@ -72,9 +72,9 @@ func ExampleQueue_Work() {
 		return nil
 	}))
 
-	sent, err := mail.Redrive(context.Background(), 0)
+	sent, err := mail.RedriveDead(context.Background(), client.RedriveOptions{})
 	check(err)
-	fmt.Println("dead letters sent back:", sent)
+	fmt.Println("dead letters sent back:", sent.Total())
 	// Output:
 	// mailed tea
 	// context canceled

@@ -5,6 +5,7 @@
 //   - [Topic.Scan] reads a range by offset or time, in either order. [Topic.Follow] waits for new records.
 //   - A [Cursor] stores a consumer's committed offset in the cluster. A [Queue] shares a topic among workers.
 //     Both deliver at-least-once. [Client.ProduceDone] makes the output of a consumer exactly-once.
+//   - [Topic.Schedule] adds a job for later. [Queue.Jobs], [Queue.Cancel] and [Queue.RedriveDead] inspect and change jobs.
 //
 // The package reports a record as acknowledged only if a server acknowledged it. A method retries a request only if
 // its comment says so. Use package apierr to find the reason for an error.

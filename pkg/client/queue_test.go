@@ -62,3 +62,26 @@ func TestRedriveSkipsAlreadySentAndNewerLetters(t *testing.T) {
 		require.EqualValues(s, 1, sent)
 	})
 }
+
+func TestLongDelaysAndTimesAreNotCut(t *testing.T) {
+	withFixture(t, func(s *fixture) {
+		const year = 365 * 24 * time.Hour
+		topic, appended := s.client.Topic("t"), &logv1.ProduceBatchResponse{Offsets: []uint64{0}}
+		go func() {
+			for _, due := range []client.Due{client.After(year), client.At(time.Time{}), client.At(time.Now().AddDate(1000, 0, 0))} {
+				_, _ = topic.Schedule(s.ctx, due, &logv1.Record{})
+			}
+			_, _ = topic.Queue("q").Retry(s.ctx, year, "", "r")
+			_, err := topic.Queue("q").Release(s.ctx, year, "r")
+			s.ended <- err
+		}()
+		s.answer(apierr.OutcomeUnknown{})
+		require.EqualValues(s, year.Milliseconds(), s.answer(appended).(*logv1.ScheduleRequest).GetDelayMs())
+		require.Zero(s, s.answer(appended).(*logv1.ScheduleRequest).GetAt())
+		require.Equal(s, int64(1<<63-1), s.answer(appended).(*logv1.ScheduleRequest).GetAt(), "the server must refuse it")
+		require.EqualValues(s, year.Milliseconds(), accept[logv1.RetryRequest](s).GetDelayMs())
+		s.answer(apierr.NotLeader{})
+		require.EqualValues(s, year.Milliseconds(), accept[logv1.ReleaseRequest](s).GetDelayMs())
+		require.NoError(s, <-s.ended)
+	})
+}

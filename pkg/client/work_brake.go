@@ -73,8 +73,10 @@ func (b *brake) await(ctx context.Context) {
 	if s.pause /= 2; s.doOthersSucceed(ctx, b.queue) {
 		s.pause = min(max(time.Since(s.began), time.Second), longBrake)
 	}
+	timer := time.NewTimer(max(s.pause, shortBrake))
+	defer timer.Stop()
 	select {
-	case <-time.After(max(s.pause, shortBrake)):
+	case <-timer.C:
 	case <-s.ended:
 	case <-ctx.Done():
 	}
