@@ -23,6 +23,7 @@ func TestTheManualShowsTestedCode(t *testing.T) {
 		"README.md":                      "hello/main.go",
 		"docs/tutorial.md":               "hello/main.go",
 		"docs/guides/other-languages.md": "hello/hello.py",
+		"docs/guides/queues.md":          "jobs/mailer.go",
 		"docs/guides/go-client.md":       "guide_test.go",
 		"docs/guides/exactly-once.md":    "guide_test.go",
 	} {

@@ -1,0 +1,116 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/devcluster/clustertest"
+)
+
+func TestTheMailerSurvivesARollingRestart(t *testing.T) {
+	cluster := clustertest.Start(t)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	defer cancel()
+	m := newMailer(clustertest.Dial(t, cluster))
+	jobs := func(args ...string) string {
+		var out strings.Builder
+		require.NoError(t, run(ctx, cluster.Proxy(), args, &out))
+		return out.String()
+	}
+	until := func(isReached func(*logv1.JobCounts) bool) {
+		t.Helper()
+		require.Eventually(t, func() bool {
+			q, err := m.queue.Describe(ctx)
+			return err == nil && isReached(q.Jobs)
+		}, time.Minute, 20*time.Millisecond)
+	}
+	isIdle := func(n *logv1.JobCounts) bool { return n.Ready+n.Delayed+n.Leased+n.Blocked == 0 }
+
+	var mu sync.Mutex
+	attempts := map[mail]int{}
+	slowBegan, restarted := make(chan struct{}, 10), make(chan struct{})
+	startWorkers := func(down ...string) (stop func()) {
+		ctx, cancel := context.WithCancel(ctx)
+		var workers sync.WaitGroup
+		for range 2 {
+			workers.Go(func() {
+				err := m.work(ctx, func(jobCtx context.Context, msg mail) error {
+					mu.Lock()
+					attempts[msg]++
+					mu.Unlock()
+					if msg.To == "slow@example.com" {
+						slowBegan <- struct{}{}
+						select {
+						case <-restarted:
+						case <-ctx.Done():
+						}
+						assert.NoError(t, context.Cause(jobCtx))
+					}
+					return printMail(io.Discard, down)(jobCtx, msg)
+				}, func(err error) { t.Log(err) })
+				assert.ErrorIs(t, err, context.Canceled)
+			})
+		}
+		t.Cleanup(workers.Wait)
+		return func() { cancel(); workers.Wait() }
+	}
+
+	jobs("setup")
+	jobs("setup")
+	for _, to := range []string{"ann@example.com", "bob@example.net", "nobody", "slow@example.com"} {
+		jobs("signup", to)
+	}
+	want := map[mail]int{
+		{"ann@example.com", "Welcome"}: 1, {"ann@example.com", "Please confirm"}: 1, {"bob@example.net", "Welcome"}: 3 + 1, {"slow@example.com", "Welcome"}: 1,
+	}
+	stop := startWorkers("example.net")
+	<-slowBegan
+	signUpSome := func() {
+		for range 10 {
+			to := fmt.Sprintf("customer%d@example.com", len(want))
+			_, err := m.signUp(ctx, to)
+			assert.NoError(t, err)
+			want[mail{to, "Welcome"}] = 1
+		}
+	}
+	for _, node := range cluster.Nodes() {
+		var load sync.WaitGroup
+		load.Go(signUpSome)
+		node.Stop()
+		load.Wait()
+		require.NoError(t, node.Revive())
+		require.NoError(t, cluster.Ready(ctx))
+	}
+	close(restarted)
+	until(isIdle)
+	stop()
+
+	require.Equal(t, "the reminder is job 1\n", jobs("signup", "ann@example.com"), "a repeated signup adds nothing")
+	require.Regexp(t, `^job 2 to "bob@example.net" died at attempt 3: "example.net is down"
+job 4 to "nobody" died at attempt 1: "given up: .*"
+$`, jobs("dead"))
+	reminder, err := m.queue.Job(ctx, 1)
+	require.NoError(t, err)
+	require.WithinDuration(t, time.Now().Add(24*time.Hour), time.Unix(0, reminder.Time), 5*time.Minute)
+
+	require.Equal(t, "cancelled: 1\ncancelled: 1\n", jobs("cancel", "4")+jobs("cancel", "5"))
+	require.Equal(t, "redriven: 1\n", jobs("redrive"))
+	_, err = m.queue.RunNow(ctx, 1) // instead of waiting a day
+	require.NoError(t, err)
+	stop = startWorkers()
+	until(func(n *logv1.JobCounts) bool { return isIdle(n) && n.Dead == 0 && n.Scheduled == 32 })
+	stop()
+	require.Equal(t, want, attempts)
+	offsets, err := m.topic.Offsets(ctx)
+	require.NoError(t, err)
+	require.EqualValues(t, 2*34, offsets.Next, "the redrive has appended nothing")
+}
