@@ -67,8 +67,9 @@ func TestEveryEncodingCarriesEachPropertyOfAQueue(t *testing.T) {
 	require.Equal(t, c, record.QueueConfig{}.With(update, fields))
 
 	p := entry.Progress{Consumer: record.Consumer{Topic: "a", Name: "q", Queue: true}, QueueConfig: c}
-	stored := entry.Fields{Rest: p.Append(nil)}
-	require.Equal(t, p, stored.Progress())
+	stored, err := entry.DecodeControl(entry.ChangeConsumer(entry.ConsumerChange{Op: entry.Configure, Progress: p, Fields: fields}))
+	require.NoError(t, err)
+	require.Equal(t, p, stored.Consumer.Progress)
 }
 
 func TestARequestSetsOnlyTheFieldsThatItHas(t *testing.T) {
