@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bufio"
 	"io"
 	"os"
 	"strings"
@@ -55,6 +56,32 @@ func TestACursorAndAPipe(t *testing.T) {
 		require.NoError(t, p.Process.Kill())
 		p.waitExit(-1)
 		require.Equal(t, "b\nc\nd\n", s.ok("consume -topic t -cursor killed"))
+	})
+	user.run("a standby replaces an owner whose reader hangs", func(t *testing.T, s shell) {
+		const consume, records = "consume -topic hung -cursor c -exclusive", 100
+		line := strings.Repeat("x", 4000) // a pipe takes it whole or not at all
+		s.ok("produce -topic hung" + strings.Repeat(" "+line, records))
+		owner, pipe := s.startIntoPipe(consume + " -f")
+		take(t, pipe, len(line)+1)
+		s.waitOutput("cursor list -topic hung", `c +1 `)
+		s.exitsWith(2, consume+" -take-over-after 0s")
+		require.Equal(t, records-1, strings.Count(s.ok(consume+" -take-over-after 1s"), "\n"))
+
+		take(t, pipe, len(line)+1)
+		owner.waitOutput("taken over")
+		s.ok("produce -topic hung last")
+		repeated, lines := 0, bufio.NewScanner(pipe)
+		for lines.Scan() && lines.Text() == line {
+			repeated++
+		}
+		require.Equal(t, "last", lines.Text(), "the former owner has become a standby")
+		require.Less(t, repeated, records/2, "it drops the rest of its old stream")
+
+		s.waitOutput("cursor list -topic hung", `c +101 `)
+		s.ok("produce -topic hung unread")
+		require.Equal(t, "unread\n", s.ok(consume+" -take-over"))
+		require.NoError(t, pipe.Close())
+		owner.waitExit(0)
 	})
 	user.run("the reader takes everything", func(t *testing.T, s shell) {
 		p, pipe := s.startIntoPipe("consume -topic t -timeout 2m -cursor all")

@@ -8,12 +8,12 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// CursorMoved refuses a `done` token that was issued before the cursor was rewound, deleted or taken over. The consumer
-// continues with an empty `done`.
+// CursorMoved refuses a `done` token that was issued before the cursor was rewound, deleted or taken over, or whose
+// record was lost when disks were restored. The consumer continues with an empty `done`.
 type CursorMoved struct{ Topic, Cursor string }
 
 func (e CursorMoved) Error() string {
-	return fmt.Sprintf("cursor %q of topic %q was rewound, deleted or taken over; resume with an empty done token", e.Cursor, e.Topic)
+	return fmt.Sprintf("cursor %q of topic %q was rewound, deleted or taken over, or the token's record was lost; resume with an empty done token", e.Cursor, e.Topic)
 }
 
 // GRPCStatus returns e as a gRPC status.

@@ -94,7 +94,7 @@ func testCursorBatches(w fixture) {
 	for _, letter := range []string{"f", "g", "h"} {
 		s.post(records, strings.Repeat(letter, 600_000)).expect(200)
 	}
-	done = next("n=100&done="+next("n=100&done="+done, "fg"), "h")
+	done = next("n=100&done="+next("n=100&done="+done, "fg"), "h") // the token has the record check of g, not of f
 	s.post(records, linesOf(strings.Repeat("i", 1001)), asLines).expect(200)
 	done = next("n=5000&done="+done, strings.Repeat("i", 1000))
 	s.post("/v1/topics/batches.out/records?done="+done, "sum").expect(200)
