@@ -26,7 +26,7 @@ func backupCommand() cli.Command {
 		Long: `Writes all records that were acknowledged before the backup began, with their offsets, keys,
 headers and times, to a file. 'logd inspect import' makes a new cluster from it, and 'logd
 inspect verify' checks that it is complete. The file has all topics as of one moment, with
-their retention periods, cursors and queues, or only the one in -topic.
+their retention periods, cursors, queues and jobs, or only the one in -topic.
 
 The cluster keeps working meanwhile. A proxy reads from the leader; to spare it, give the
 -address of a follower. If the server restarts or is behind, the command waits up to -timeout

@@ -97,7 +97,7 @@ func TestABackupKeepsJobsInEveryState(t *testing.T) {
 	saved, _ := exporttest.ReadFile(t, all)
 	requireSameExport := func() {
 		require.NoError(t, os.RemoveAll(last))
-		sh.ok("inspect export -o", last, dir)
+		sh.ok("inspect export -uncommitted -o", last, dir)
 		h, _ := exporttest.ReadFile(t, last)
 		require.Equal(t, saved.Consumers, h.Consumers)
 	}
