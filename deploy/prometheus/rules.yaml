@@ -68,7 +68,7 @@ groups:
           severity: warning
         annotations:
           summary: '{{ $labels.job }} changed its leader {{ printf "%.0f" $value }} times in 15 minutes.'
-          description: The usual causes are a slow disk, packet loss or an overloaded machine. Each change pauses writes for a few heartbeat timeouts, and queues redeliver the records in flight.
+          description: The usual causes are a slow disk, packet loss or an overloaded machine. Each change pauses writes for a few heartbeat timeouts. Before format 3, queues also redeliver the records in flight.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdleaderflaps
       - alert: LogdTwoVoters
         expr: max by (cluster, namespace, job) (logd_replica_voters) == 2
@@ -229,6 +229,15 @@ groups:
           summary: The topics, cursors and queues of {{ $labels.job }} are at {{ $value | humanizePercentage }} of a limit.
           description: The leader's admin page names the limit and its largest user. At the limit, creating one fails with TOPIC_LIMIT or CONSUMER_LIMIT. Existing ones keep working.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdtopicsnearlimit
+      - alert: LogdJobsNearLimit
+        expr: max by (cluster, namespace, job) ((logd_quota_used{kind="jobs"} - on (cluster, namespace, job, instance) logd_consumers_jobs{state="dead"}) / on (cluster, namespace, job, instance) logd_quota_limit{kind="jobs"}) >= 0.64
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: The unfinished jobs of {{ $labels.job }} take {{ $value | humanizePercentage }} of queues.max_jobs.
+          description: The admin page names the largest queue. At 80 %, scheduling fails, and a busy key holds up its queue. From 90 % on, queues stop taking new jobs.
+          runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdjobsnearlimit
       - alert: LogdRequestIDWindowShort
         expr: min by (cluster, namespace, job) (logd_replica_request_id_window_seconds) < 120
         for: 5m
@@ -264,6 +273,14 @@ groups:
           summary: Retention has deleted records of {{ $labels.job }} that a cursor or queue had not finished.
           description: That happened in the last hour. The consumer continues with the oldest remaining record, and never processes the deleted ones.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdconsumerovertaken
+      - alert: LogdJobsLost
+        expr: time() - max by (cluster, namespace, job, topic, consumer) (logd_consumer_last_lost_job_timestamp_seconds > 0) < 1800
+        labels:
+          severity: critical
+        annotations:
+          summary: The queue {{ $labels.consumer }} of topic {{ $labels.topic }} has lost jobs.
+          description: Retention deleted unfinished jobs in the last 30 minutes. These jobs never run, and leave no dead letters.
+          runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdjobslost
       - alert: LogdDeadLettersGrow
         expr: time() - max by (cluster, namespace, job, topic, consumer) (logd_consumer_last_dead_letter_timestamp_seconds > 0) < 1800
         labels:
