@@ -321,6 +321,9 @@ func writeMirror(w io.Writer, format cli.Format, s *mirror.Status) error {
 	if len(s.Unchecked) > 0 {
 		facts = append(facts, cli.Fact{Name: "Unchecked", Value: strings.Join(s.Unchecked, " ") + " (a cluster has dropped the last copied record)"})
 	}
+	for _, c := range s.MayRepeat {
+		facts = append(facts, cli.Fact{Name: "May repeat", Value: c.String()})
+	}
 	for _, p := range s.Problems {
 		facts = append(facts, cli.Fact{Name: "Problem", Value: p})
 	}

@@ -45,6 +45,7 @@ type cluster struct {
 
 	id      string   // the cluster's uuid; empty until its first response
 	learned []string // addresses of the nodes, as the cluster reports them
+	format  uint32   // as of its last response
 	turn    int
 	conn    *client.Client // nil: the next call connects
 	address string         // the address that conn connects to
@@ -133,6 +134,7 @@ func (c *cluster) probe(ctx context.Context) (*nodev1.Description, error) {
 
 // describe returns the cluster's description, with the topics that match the request's patterns.
 func (c *cluster) describe(ctx context.Context, req *nodev1.DescribeRequest) (d *nodev1.Description, err error) {
+	req.QueueDetail = cmp.Or(req.GetQueueDetail(), nodev1.QueueDetail_QUEUE_DETAIL_HEADS)
 	timeout := callTimeout
 	if len(req.GetPatterns()) == 0 {
 		timeout = probeTimeout
@@ -147,7 +149,7 @@ func (c *cluster) describe(ctx context.Context, req *nodev1.DescribeRequest) (d 
 	if c.id = cmp.Or(c.id, d.GetClusterId()); c.id != d.GetClusterId() {
 		return nil, refusedf("the %s was cluster %s, but %s belongs to cluster %s", c.role, c.id, c.address, d.GetClusterId())
 	}
-	c.learned = d.GetAddresses()
+	c.learned, c.format = d.GetAddresses(), d.GetFormat()
 	return d, nil
 }
 

@@ -17,17 +17,15 @@ import (
 // target has the records of all topics in that description. So a copied cursor never passes an input record while the
 // target lacks the output that its consumer wrote to another topic, unless that topic is stopped. Queues are not
 // created or updated while their dead-letter topic is stopped.
-func (s *session) copyConsumers(ctx context.Context) (refusal string, _ error) {
-	flowing := make(map[uint64]*pair, len(s.current.pairs))
-	for _, p := range s.current.pairs {
-		if p.isFlowing() {
-			flowing[p.source.GetId()] = p
-		}
+func (s *session) copyConsumers(ctx context.Context) error {
+	// The awaited consumers may have finished records that the source has lost.
+	if due := s.awaited; due != nil && (s.current.isBehind(due) || due.hasJobs() != s.current.hasJobs()) {
+		s.awaited = nil
 	}
-	due := s.awaited
-	if due != nil && s.current.isBehind(due) { // its consumers have finished records that the source has lost
-		due = nil
+	if s.current.hasJobs() {
+		return s.syncConsumers(ctx)
 	}
+	due, flowing := s.awaited, s.current.flowing()
 	switch now := s.current; {
 	case isCopied(now.source, flowing):
 		due, s.awaited = now, nil
@@ -35,26 +33,52 @@ func (s *session) copyConsumers(ctx context.Context) (refusal string, _ error) {
 		s.awaited = now
 	default:
 		s.awaited = cmp.Or(due, now)
-		return "", nil
+		return nil
 	}
-	var all []entry.CopiedConsumer
-	for _, t := range due.source.GetTopics() {
-		if p := flowing[t.GetId()]; p != nil {
-			changes, err := consumerChanges(t, p.target)
-			if err != nil {
-				return "", err
-			}
-			if dead := s.current.find(p.name + record.DeadSuffix); dead != nil && dead.problem != "" {
-				changes = slices.DeleteFunc(changes, func(c entry.CopiedConsumer) bool { return c.Queue && !c.Remove })
-			}
-			all = append(all, changes...)
-		}
+	all, err := s.changesOf(due)
+	if err != nil {
+		return err
 	}
 	refusal, err := s.setConsumers(ctx, due.version(), all)
-	if err == nil {
-		s.hasCaughtUp = true
+	s.refusal, s.hasConsumers = cmp.Or(refusal, due.inexpressibleQueue()), err == nil
+	return err
+}
+
+// changesOf returns the changes that give the flowing copies the consumers in due, apart from pages of jobs.
+func (s *session) changesOf(due *comparison) (all []entry.CopiedConsumer, _ error) {
+	for _, t := range due.source.GetTopics() {
+		if !s.current.isFlowing(t) {
+			continue
+		}
+		changes, err := consumerChanges(t, s.current.find(t.GetName()).target)
+		if err != nil {
+			return nil, err
+		}
+		if s.current.lacksLetters(t.GetName()) {
+			changes = slices.DeleteFunc(changes, func(c entry.CopiedConsumer) bool { return c.Queue && !c.Remove })
+		}
+		all = append(all, changes...)
 	}
-	return refusal, err
+	return all, nil
+}
+
+// lacksLetters reports whether the dead-letter topic of a topic is stopped.
+func (c *comparison) lacksLetters(topic string) bool {
+	dead := c.find(topic + record.DeadSuffix)
+	return dead != nil && dead.problem != ""
+}
+
+// inexpressibleQueue names a queue that a target in format 2 cannot take, or returns "". Its copy stays as it is.
+func (c *comparison) inexpressibleQueue() string {
+	for _, t := range c.source.GetTopics() {
+		for _, q := range t.GetQueues() {
+			if len(q.GetProgress()) == 0 {
+				k, _ := entry.DecodeCopiedConsumer(q.GetHead()) // changesOf reports the error
+				return fmt.Sprintf("%s has settings or waiting jobs that need format 3: upgrade the target, and run logd operator upgrade there", k.Consumer)
+			}
+		}
+	}
+	return ""
 }
 
 // setConsumers sets or removes consumers in the target, and returns its first refusal.
@@ -101,7 +125,7 @@ func isCopied(d *nodev1.Description, flowing map[uint64]*pair) bool {
 
 // consumerChanges returns the changes that give a copy the consumers of its origin.
 func consumerChanges(origin, copied *nodev1.MirrorTopic) (changes []entry.CopiedConsumer, _ error) {
-	if slices.EqualFunc(origin.GetConsumers(), copied.GetConsumers(), bytes.Equal) && storedStop(copied) == 0 {
+	if slices.EqualFunc(origin.GetConsumers(), copied.GetConsumers(), bytes.Equal) && storedStop(copied) == 0 && len(origin.GetQueues())+len(copied.GetQueues()) == 0 {
 		return nil, nil
 	}
 	want, err := decodeConsumers(origin)
@@ -110,14 +134,18 @@ func consumerChanges(origin, copied *nodev1.MirrorTopic) (changes []entry.Copied
 	}
 	delete(want, stopOf(origin))
 	got, err := decodeConsumers(copied)
-	for name, p := range got {
+	for name := range got {
 		if want[name] == nil {
-			changes = append(changes, entry.CopiedConsumer{SourceID: origin.GetId(), Remove: true, Progress: *p})
+			p := entry.Progress{Consumer: name}
+			if name.Queue {
+				p.QueueConfig = record.DefaultQueueConfig() // valid in every format
+			}
+			changes = append(changes, entry.CopiedConsumer{SourceID: origin.GetId(), Remove: true, Progress: p})
 		}
 	}
 	for name, p := range want {
-		if got[name] == nil || !bytes.Equal(got[name].Append(nil), p.Append(nil)) {
-			changes = append(changes, entry.CopiedConsumer{SourceID: origin.GetId(), Progress: *p})
+		if old := got[name]; !p.isOutline && (old == nil || old.isOutline || !bytes.Equal(old.Append(nil), p.Append(nil))) {
+			changes = append(changes, entry.CopiedConsumer{SourceID: origin.GetId(), Progress: p.Progress})
 		}
 	}
 	return changes, err
@@ -170,15 +198,36 @@ func (m *Mirror) createDeadLetterTopics(ctx context.Context, c *comparison) erro
 	return nil
 }
 
-func decodeConsumers(t *nodev1.MirrorTopic) (map[record.Consumer]*entry.Progress, error) {
-	all := make(map[record.Consumer]*entry.Progress, len(t.GetConsumers()))
-	for _, encoded := range t.GetConsumers() {
+// consumer is a described cursor or queue.
+type consumer struct {
+	entry.Progress
+	isOutline bool // Open has only the first unfinished job, so Progress must not be copied
+}
+
+func decodeConsumers(t *nodev1.MirrorTopic) (map[record.Consumer]*consumer, error) {
+	all, whole := make(map[record.Consumer]*consumer, len(t.GetConsumers())), slices.Clip(t.GetConsumers())
+	unreadable := func() error {
+		return fmt.Errorf("topic %q has a cursor or a queue that this version cannot read", t.GetName())
+	}
+	for _, q := range t.GetQueues() {
+		k, err := entry.DecodeCopiedConsumer(q.GetHead())
+		if err != nil {
+			return nil, unreadable()
+		}
+		if first := record.Offset(q.GetFirstUnfinished()); first < k.Next {
+			k.Open = []entry.Open{{Offset: first}}
+		}
+		if all[k.Consumer] = (&consumer{k.Progress, true}); len(q.GetProgress()) > 0 {
+			whole = append(whole, q.GetProgress())
+		}
+	}
+	for _, encoded := range whole {
 		f := entry.Fields{Rest: encoded}
 		p := f.Progress()
 		if !f.IsDone() || p.Check() != nil {
-			return nil, fmt.Errorf("topic %q has a cursor or a queue that this version cannot read", t.GetName())
+			return nil, unreadable()
 		}
-		all[p.Consumer] = &p
+		all[p.Consumer] = &consumer{Progress: p}
 	}
 	return all, nil
 }

@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,7 +34,10 @@ type task struct {
 	// a promotion has happened without the run noticing it.
 	hasLink bool
 	// awaited is the comparison whose consumers will be copied once the target has its records; nil: there is none.
-	awaited *comparison
+	awaited      *comparison
+	refusal      string // why the target has refused one of the consumers that were copied last
+	hasConsumers bool   // the run has copied all consumers of some moment
+	standby      int    // for how many more surveys the run leaves the records to another mirror
 }
 
 // session copies with one stream of the source, until the first error.
@@ -82,6 +86,12 @@ func (s *session) follow(ctx context.Context) error {
 	if err := s.survey(ctx); err != nil || s.isCatchUp && s.hasCaughtUp {
 		return err
 	}
+	for s.standby > 0 {
+		s.standby--
+		if err := cmp.Or(wait.Sleep(ctx, s.pause()), s.survey(ctx)); err != nil {
+			return err
+		}
+	}
 	var reader sync.WaitGroup
 	defer reader.Wait()
 	ctx, cancel := context.WithCancel(ctx)
@@ -112,7 +122,7 @@ func (s *session) follow(ctx context.Context) error {
 			return context.Cause(ctx)
 		case <-resume.C:
 		case <-due.C:
-			if err = s.survey(ctx); err == nil && !s.isStreamCurrent() {
+			if err = s.survey(ctx); err == nil && (s.standby > 0 || !s.isStreamCurrent()) {
 				err = errReplan
 			}
 			due.Reset(s.pause())
@@ -139,7 +149,7 @@ func (s *session) openStream(ctx context.Context) (nodev1.Mirror_ReadClient, err
 	d := s.current.source
 	s.read = &nodev1.ReadRequest{
 		ClusterId: d.GetClusterId(), Position: d.GetPosition(), NextTopicId: d.GetNextTopicId(),
-		Patterns: s.current.link.GetPatterns(), Offsets: map[uint64]uint64{},
+		Patterns: s.current.link.GetPatterns(), Offsets: map[uint64]uint64{}, WithJobs: s.current.hasJobs(),
 	}
 	for _, p := range s.current.pairs {
 		if p.isFlowing() {
@@ -159,7 +169,7 @@ func (s *session) isStreamCurrent() bool {
 			return false
 		}
 	}
-	return slices.Equal(s.read.GetPatterns(), s.current.link.GetPatterns())
+	return slices.Equal(s.read.GetPatterns(), s.current.link.GetPatterns()) && s.read.GetWithJobs() == s.current.hasJobs()
 }
 
 func receive(ctx context.Context, stream nodev1.Mirror_ReadClient, messages chan<- *nodev1.ReadResponse) error {
@@ -176,10 +186,11 @@ func receive(ctx context.Context, stream nodev1.Mirror_ReadClient, messages chan
 	}
 }
 
-// write copies the records of resp, and of some already buffered messages, to the target as one entry.
+// write copies the records of resp, and of some already buffered messages, to the target.
 func (s *session) write(ctx context.Context, resp *nodev1.ReadResponse, more <-chan *nodev1.ReadResponse) error {
-	req, bind := &nodev1.CopyRequest{Source: s.source.id}, entry.MirrorChange{Op: entry.Bind, Peer: s.source.id}
-	var size, bytes, records int
+	bind := entry.MirrorChange{Op: entry.Bind, Peer: s.source.id}
+	var batches []*nodev1.MirrorBatch
+	var size, bytes int
 	for {
 		for _, t := range resp.GetTopics() {
 			switch p := s.current.find(t.GetName()); {
@@ -191,11 +202,11 @@ func (s *session) write(ctx context.Context, resp *nodev1.ReadResponse, more <-c
 			}
 		}
 		for _, b := range resp.GetBatches() {
-			bytes, records = bytes+len(b.GetRecords()), records+int(b.GetCount())
-			size += entry.CopyOverhead + len(b.GetTopic()) + len(b.GetRecords())
+			bytes += len(b.GetRecords())
+			size += entry.CopyOverhead + len(b.GetTopic()) + len(b.GetRecords()) + len(b.GetDone()) + len(b.GetRun())
 			s.read.Offsets[b.GetTopicId()] = b.GetFirstOffset() + uint64(b.GetCount())
 		}
-		req.Batches = append(req.Batches, resp.GetBatches()...)
+		batches = append(batches, resp.GetBatches()...)
 		if len(more) == 0 || size >= copyBytes || s.rate > 0 && config.Size(bytes) >= s.rate/10 {
 			break
 		}
@@ -211,13 +222,24 @@ func (s *session) write(ctx context.Context, resp *nodev1.ReadResponse, more <-c
 			return errReplan // the next survey reports the reason
 		}
 	}
+	return s.copyInOrder(ctx, batches)
+}
+
+// copy appends batches to the target as one entry.
+func (s *session) copy(ctx context.Context, batches []*nodev1.MirrorBatch) error {
+	if len(batches) == 0 {
+		return nil
+	}
 	err := s.target.call(ctx, callTimeout, func(ctx context.Context, leader nodev1.MirrorClient) error {
-		_, err := leader.Copy(ctx, req)
+		_, err := leader.Copy(ctx, &nodev1.CopyRequest{Source: s.source.id, Batches: batches})
 		return err
 	})
-	if err == nil {
-		s.records.Add(uint64(records))
-		s.bytes.Add(uint64(bytes))
+	if err != nil {
+		return err
 	}
-	return err
+	for _, b := range batches {
+		s.records.Add(uint64(b.GetCount()))
+		s.bytes.Add(uint64(len(b.GetRecords())))
+	}
+	return nil
 }

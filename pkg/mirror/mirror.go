@@ -33,7 +33,7 @@ type Mirror struct {
 func Open(file config.MirrorFile, log hclog.Logger) (*Mirror, error) {
 	cfg := file.Mirror
 	m := &Mirror{cfg: cfg, log: log, events: events.New(), period: time.Second}
-	m.last.Store(&Status{State: "starting", Topics: []TopicStatus{}, Problems: []string{"the mirror has not compared the clusters yet"}, At: time.Now()})
+	m.last.Store(&Status{State: "starting", Topics: []TopicStatus{}, MayRepeat: []Consumer{}, Problems: []string{"the mirror has not compared the clusters yet"}, At: time.Now()})
 	found := checkPatterns(cfg)
 	open := func(role, path string, end config.MirrorCluster) cluster {
 		c := cluster{role: role, configured: end.Addresses, leaderTimeout: cfg.Timeout}
@@ -83,7 +83,16 @@ func (m *Mirror) Close() {
 // compare describes the topics of a link in both clusters. If only the source fails, it returns the error together with
 // a comparison that describes only the target.
 func (m *Mirror) compare(ctx context.Context, link *nodev1.MirrorLink) (*comparison, error) {
-	target, err := m.target.describe(ctx, &nodev1.DescribeRequest{Patterns: link.GetPatterns()})
+	return m.compareWith(ctx, link, nodev1.QueueDetail_QUEUE_DETAIL_HEADS)
+}
+
+// compareWith is compare with the given detail of the source's queues.
+func (m *Mirror) compareWith(ctx context.Context, link *nodev1.MirrorLink, detail nodev1.QueueDetail) (*comparison, error) {
+	req, wantsPages := &nodev1.DescribeRequest{Patterns: link.GetPatterns(), QueueDetail: detail}, detail == nodev1.QueueDetail_QUEUE_DETAIL_PAGES
+	if wantsPages {
+		req.QueueDetail = nodev1.QueueDetail_QUEUE_DETAIL_SUMS
+	}
+	target, err := m.target.describe(ctx, req)
 	if err != nil {
 		return nil, err
 	}
@@ -93,9 +102,12 @@ func (m *Mirror) compare(ctx context.Context, link *nodev1.MirrorLink) (*compari
 	if m.source.id != link.GetPeer() {
 		return compare(nil, target, link, nil), nil
 	}
-	req := &nodev1.DescribeRequest{Patterns: link.GetPatterns(), Copied: map[uint64]uint64{}, Dated: map[string]uint64{}}
+	req = &nodev1.DescribeRequest{Patterns: link.GetPatterns(), QueueDetail: detail, Copied: map[uint64]uint64{}, Dated: map[string]uint64{}}
 	isPromoted := stateOf(link) == entry.Promote
 	for _, t := range target.GetTopics() {
+		if wantsPages {
+			req.Held = append(req.Held, t.GetQueues()...)
+		}
 		o := t.GetOrigin()
 		if o.GetClusterId() == link.GetPeer() {
 			req.Copied[o.GetTopicId()] = o.GetCopied()

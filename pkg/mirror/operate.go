@@ -125,6 +125,9 @@ func (m *Mirror) Promote(ctx context.Context, peer string, force bool) (Status, 
 	case drainErr != nil && sourceErr == nil && !errors.Is(drainErr, ErrPromoted):
 		s.Problems = append(s.Problems, "the promotion was forced: "+drainErr.Error())
 	}
+	if drainErr == nil && !c.hasJobs() { // format 2 cannot note that the consumers were copied after the last record
+		s.MayRepeat = []Consumer{}
+	}
 	s.Problems = append(s.Problems, obstacles...)
 	if err := m.createDeadLetterTopics(ctx, c); err != nil {
 		return s, fmt.Errorf("the target is promoted, but the command did not finish, so retry it: %w", err)

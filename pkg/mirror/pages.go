@@ -29,7 +29,8 @@ func (c *cluster) describePages(ctx context.Context, leader nodev1.MirrorClient,
 	if err != nil {
 		return nil, err
 	}
-	w := pages.NewWriter(&nodev1.DescribeRequest{Patterns: req.GetPatterns(), PageBytes: uint32(c.pageBytes)}, c.pageBytes, func(page *nodev1.DescribeRequest) error {
+	head := &nodev1.DescribeRequest{Patterns: req.GetPatterns(), PageBytes: uint32(c.pageBytes), QueueDetail: req.GetQueueDetail()}
+	w := pages.NewWriter(head, c.pageBytes, func(page *nodev1.DescribeRequest) error {
 		c.extend()
 		return stream.Send(page)
 	})
@@ -38,6 +39,10 @@ func (c *cluster) describePages(ctx context.Context, leader nodev1.MirrorClient,
 	}
 	for name, offset := range req.GetDated() {
 		put(&w.Page(len(name)+numberBytes).Dated, name, offset)
+	}
+	for _, q := range req.GetHeld() {
+		page := w.Page(proto.Size(q))
+		page.Held = append(page.Held, q)
 	}
 	if err := w.CloseRequest(stream); err != nil {
 		return nil, err
@@ -51,7 +56,7 @@ func (c *cluster) describePages(ctx context.Context, leader nodev1.MirrorClient,
 func mergeDescription(whole, page *nodev1.Description) {
 	for _, t := range page.GetTopics() {
 		if n := len(whole.Topics); n > 0 && whole.Topics[n-1].GetId() == t.GetId() {
-			whole.Topics[n-1].Consumers = append(whole.Topics[n-1].Consumers, t.GetConsumers()...)
+			proto.Merge(whole.Topics[n-1], t)
 		} else {
 			whole.Topics = append(whole.Topics, t)
 		}
@@ -70,7 +75,9 @@ func (c *cluster) read(ctx context.Context, req *nodev1.ReadRequest) (nodev1.Mir
 	if err != nil {
 		return nil, err
 	}
-	head := &nodev1.ReadRequest{ClusterId: req.GetClusterId(), Position: req.GetPosition(), NextTopicId: req.GetNextTopicId(), Patterns: req.GetPatterns()}
+	head := &nodev1.ReadRequest{
+		ClusterId: req.GetClusterId(), Position: req.GetPosition(), NextTopicId: req.GetNextTopicId(), Patterns: req.GetPatterns(), WithJobs: req.GetWithJobs(),
+	}
 	w := pages.NewWriter(head, c.pageBytes, stream.Send)
 	for id, offset := range req.GetOffsets() {
 		put(&w.Page(2*numberBytes).Offsets, id, offset)

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/logd-io/logd/internal/rpc/apiconf"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/record"
@@ -42,18 +44,27 @@ type pair struct {
 // comparison describes both clusters at about one moment. The target is described first, so that the
 // source has all that the target has copied.
 type comparison struct {
-	source, target *nodev1.Description // source is nil if it does not respond
-	link           *nodev1.MirrorLink  // the target's link to the source
-	pairs          []*pair             // by name
-	sourceIDs      map[uint64]bool     // the ids of the topics that the source described
-	extraPause     time.Duration       // what the size of the state adds to the time between surveys
+	source, target *nodev1.Description                  // source is nil if it does not respond
+	link           *nodev1.MirrorLink                   // the target's link to the source
+	pairs          []*pair                              // by name
+	sourceIDs      map[uint64]bool                      // the ids of the topics that the source described
+	extraPause     time.Duration                        // what the size of the state adds to the time between surveys
+	queues         map[record.Consumer]entry.CopiedJobs // those of the target, in format 3
+	hasChanges     bool                                 // source has the pages of jobs that target lacks
 }
 
 // compare pairs the topics of two descriptions by name, and sets the state of each pair. matchedStops maps a topic's
 // name to its pair.matchedStop.
 func compare(source, target *nodev1.Description, link *nodev1.MirrorLink, matchedStops map[string]uint64) *comparison {
 	c, byName := &comparison{source: source, target: target, link: link}, map[string]*pair{}
+	c.queues = map[record.Consumer]entry.CopiedJobs{}
 	for _, t := range target.GetTopics() {
+		for _, q := range t.GetQueues() {
+			if k, err := entry.DecodeCopiedConsumer(q.GetHead()); err == nil { // decodeConsumers reports the error
+				c.queues[k.Consumer] = k.CopiedJobs
+			}
+			c.extraPause += time.Duration(proto.Size(q)) * periodPerConsumerByte
+		}
 		byName[t.GetName()] = &pair{name: t.GetName(), target: t, matchedStop: matchedStops[t.GetName()]}
 	}
 	c.sourceIDs = make(map[uint64]bool, len(source.GetTopics()))
@@ -63,6 +74,9 @@ func compare(source, target *nodev1.Description, link *nodev1.MirrorLink, matche
 		p.source, byName[p.name] = t, p
 		for _, encoded := range t.GetConsumers() {
 			c.extraPause += time.Duration(len(encoded)) * periodPerConsumerByte
+		}
+		for _, encoded := range t.GetChanges() {
+			c.extraPause += time.Duration(len(encoded)) * periodPerPageByte
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(byName)) {
@@ -86,6 +100,22 @@ func compare(source, target *nodev1.Description, link *nodev1.MirrorLink, matche
 		}
 	}
 	return c
+}
+
+// hasJobs reports whether both clusters are in format 3.
+func (c *comparison) hasJobs() bool {
+	return min(c.source.GetFormat(), c.target.GetFormat()) >= entry.FormatTables
+}
+
+// flowing returns the pairs that the mirror reads, by their ids in the source.
+func (c *comparison) flowing() map[uint64]*pair {
+	flowing := make(map[uint64]*pair, len(c.pairs))
+	for _, p := range c.pairs {
+		if p.isFlowing() {
+			flowing[p.source.GetId()] = p
+		}
+	}
+	return flowing
 }
 
 // find returns the pair of that name, or nil.

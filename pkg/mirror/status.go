@@ -2,10 +2,12 @@ package mirror
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/logd-io/logd/internal/observe/events"
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
@@ -28,9 +30,28 @@ type Status struct {
 	Problems      []string      `json:"problems"`
 	Topics        []TopicStatus `json:"topics"`
 	At            time.Time     `json:"at"` // the time of the comparison
+	// MayRepeat lists the consumers that, after a promotion, may get an input again whose output the target has.
+	MayRepeat []Consumer `json:"may_repeat"`
 
 	failure    string        // the error that has prevented a newer comparison
 	extraPause time.Duration // as in comparison
+}
+
+// Consumer names a cursor or a queue. If all fields are "*", it stands for every consumer of the mirrored topics, also those
+// that the target lacks.
+type Consumer struct {
+	Topic string `json:"topic"`
+	Name  string `json:"name"`
+	Kind  string `json:"kind"` // "cursor" or "queue"
+}
+
+var everyConsumer = Consumer{"*", "*", "*"}
+
+func (c Consumer) String() string {
+	if c == everyConsumer {
+		return "every cursor and queue"
+	}
+	return fmt.Sprintf("%s %q of topic %q", c.Kind, c.Name, c.Topic)
 }
 
 // TopicStatus is one topic of a Status. An offset is nil if there is no such record.
@@ -63,12 +84,31 @@ func (t *TopicStatus) Cells() []string {
 	return []string{t.Name, string(t.State), text(t.LastCopied), text(t.LastSeen), fmt.Sprint(t.LagRecords), fmt.Sprintf("%.1fs", t.LagSeconds)}
 }
 
-func (c *comparison) status() Status {
+// isSealed reports whether the source refuses records for all topics of the link.
+func (c *comparison) isSealed() bool {
 	back := linkTo(c.source, c.target.GetClusterId())
 	isOpen := func(pattern string) bool { return !slices.Contains(back.GetPatterns(), pattern) }
+	return stateOf(back) == entry.Seal && !slices.ContainsFunc(c.link.GetPatterns(), isOpen)
+}
+
+// mayRepeat needs only the target, unless a topic has stopped since a mirror last ran.
+func (c *comparison) mayRepeat() []Consumer {
+	if !linkTo(c.target, c.link.GetPeer()).GetExact() || slices.ContainsFunc(c.pairs, func(p *pair) bool { return p.problem != "" }) {
+		return []Consumer{everyConsumer}
+	}
+	list := []Consumer{}
+	for _, name := range slices.SortedFunc(maps.Keys(c.queues), record.Consumer.Compare) {
+		if c.queues[name].MayRepeat {
+			list = append(list, Consumer{name.Topic, name.Name, name.Kind()})
+		}
+	}
+	return list
+}
+
+func (c *comparison) status() Status {
 	s := Status{
 		State: "following", Source: c.link.GetPeer(), Target: c.target.GetClusterId(), Patterns: c.link.GetPatterns(),
-		SourceAnswers: c.source != nil, SourceSealed: stateOf(back) == entry.Seal && !slices.ContainsFunc(c.link.GetPatterns(), isOpen),
+		SourceAnswers: c.source != nil, SourceSealed: c.isSealed(), MayRepeat: c.mayRepeat(),
 		Unchecked: []string{}, Problems: []string{}, Topics: make([]TopicStatus, 0, len(c.pairs)), At: time.Now(), extraPause: c.extraPause,
 	}
 	if stateOf(c.link) == entry.Promote {

@@ -17,6 +17,7 @@ import (
 const (
 	periodPerTopic        = 400 * time.Microsecond
 	periodPerConsumerByte = time.Microsecond
+	periodPerPageByte     = time.Microsecond / 4 // changed jobs may take four times as much
 )
 
 var (
@@ -44,17 +45,22 @@ func (s *session) survey(ctx context.Context) error {
 		s.publish(*s.last.Load())
 		return nil
 	}
+	s.isSettled = false
 	link, err := s.attach(ctx, source, target)
 	if err != nil {
 		return err
 	}
-	c, err := s.compare(ctx, link)
+	detail := s.queueDetail()
+	c, err := s.compareWith(ctx, link, detail)
 	switch {
 	case err != nil:
 		return err
 	case stateOf(c.link) == entry.Promote:
 		return ErrPromoted
+	case c.hasJobs() == (detail == nodev1.QueueDetail_QUEUE_DETAIL_PROGRESS): // a cluster has just changed its format
+		return errReplan
 	}
+	c.hasChanges = detail == nodev1.QueueDetail_QUEUE_DETAIL_PAGES
 	stopRefusal, err := s.storeStops(ctx, c)
 	if err != nil {
 		return err
@@ -66,20 +72,34 @@ func (s *session) survey(ctx context.Context) error {
 		return err
 	}
 	s.current = c
-	refusal, err := s.copyConsumers(ctx)
-	if err != nil {
+	if err := s.copyConsumers(ctx); err != nil {
 		return err
 	}
+	if c.hasJobs() && !c.hasChanges && s.awaited == nil {
+		return s.survey(ctx) // for the next snapshot
+	}
+	s.hasCaughtUp = s.hasConsumers
 	status := c.status()
-	if refusal != "" {
-		status.Problems = append(status.Problems, "the target refuses a cursor or a queue: "+refusal)
+	if s.refusal != "" {
+		status.Problems = append(status.Problems, "the target refuses a cursor or a queue: "+s.refusal)
 	}
 	if stopRefusal != "" {
 		status.Problems = append(status.Problems, "the target refuses the cursor that keeps a foreign topic stopped: "+stopRefusal)
 	}
-	s.isSettled = status.LagRecords == 0 && len(status.Problems) == 0
+	s.isSettled = status.LagRecords == 0 && len(status.Problems) == 0 && s.awaited == nil && s.hasConsumers
 	s.publish(status)
 	return nil
+}
+
+// queueDetail returns what a survey needs to know about the source's queues.
+func (s *session) queueDetail() nodev1.QueueDetail {
+	switch {
+	case min(s.source.format, s.target.format) < entry.FormatTables:
+		return nodev1.QueueDetail_QUEUE_DETAIL_PROGRESS
+	case s.awaited != nil:
+		return nodev1.QueueDetail_QUEUE_DETAIL_HEADS
+	}
+	return nodev1.QueueDetail_QUEUE_DETAIL_PAGES
 }
 
 // attach returns the target's link to the source. If the link is missing or lacks patterns, attach creates or extends

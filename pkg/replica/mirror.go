@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"slices"
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/batcher"
@@ -9,6 +10,9 @@ import (
 	"github.com/logd-io/logd/pkg/replica/future"
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
+
+// errNoJobs refuses what a mirror sends only to format 3. A mirror never ends the target's chance of a rollback.
+var errNoJobs = &record.InvalidError{Field: "format", Why: "copying jobs needs format 3: run logd operator upgrade in the target"}
 
 // StartTopic sets the offset that the next record of an empty or missing topic gets. It returns the same errors as
 // CreateTopic.
@@ -29,7 +33,10 @@ func (r *Replica) ChangeMirror(ctx context.Context, c entry.MirrorChange) (machi
 	if err != nil {
 		return 0, err
 	}
-	if c.Op == entry.Bind {
+	if c.NeedsTables() && r.topics.Format() < entry.FormatTables {
+		return 0, errNoJobs
+	}
+	if c.Op == entry.Bind || c.NeedsTables() {
 		if err := e.checkSpaceForConsumers(); err != nil {
 			return 0, err
 		}
@@ -37,7 +44,9 @@ func (r *Replica) ChangeMirror(ctx context.Context, c entry.MirrorChange) (machi
 	if len(c.Bindings) > 0 { // bindings carry the retention ages of the source's topics
 		return e.controlAges(ctx, entry.ChangeMirror(c), c.String())
 	}
-	return e.control(ctx, entry.ChangeMirror(c), c.String())
+	data := entry.ChangeMirror(c)
+	r.reserve.Note(int64(len(data)))
+	return e.control(ctx, data, c.String())
 }
 
 // Copy appends batches from the source cluster to the local copies of their topics, and returns nil once the copies
@@ -53,6 +62,9 @@ func (r *Replica) Copy(ctx context.Context, source string, batches []entry.Copie
 	}
 	if !r.topics.IsEnabled() {
 		return ErrTopicsDisabled
+	}
+	if r.topics.Format() < entry.FormatTables && slices.ContainsFunc(batches, func(b entry.CopiedBatch) bool { return b.SourceIndex != 0 || b.Done != nil }) {
+		return errNoJobs
 	}
 	if err := e.checkSpace(); err != nil {
 		return err

@@ -301,6 +301,7 @@ func (*node) StartTopic(context.Context, string, record.Offset) error { return e
 type plainLog struct{ *node }
 
 func (plainLog) BatchAt(uint64) (commitlog.Applied, error) { return commitlog.Applied{}, nil }
+func (plainLog) Entry(uint64) (commitlog.Entry, error)     { return commitlog.Entry{}, nil }
 func (plainLog) BytesBelow(uint64) int64                   { return 0 }
 func (plainLog) Stats() commitlog.Stats                    { return commitlog.Stats{} }
 

@@ -41,6 +41,7 @@ type Log interface {
 	Lowest() uint64
 	Wait(ctx context.Context, position uint64) error
 	FindTime(unixNano int64) (uint64, error)
+	Entry(index uint64) (commitlog.Entry, error)
 	BatchAt(position uint64) (commitlog.Applied, error)
 	ReadInto(position uint64, maxBytes int, room func(int) []byte) ([]commitlog.RecordBatch, error)
 	ReadChain(c commitlog.Chain, offset uint64, maxBytes int, room func(int) []byte) ([]commitlog.RecordBatch, error)

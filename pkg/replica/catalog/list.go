@@ -124,20 +124,50 @@ func copyConsumers(tree *consumerTree, from record.Consumer, n int) []*machine.C
 // if the records that were produced together with its Done mark are in their topics. It waits while entries are being
 // applied. The queues' Jobs are frozen.
 func (c *Catalog) Snapshot(ctx context.Context) ([]Topic, []*machine.Consumer, error) {
+	m, err := c.Moment(ctx)
+	return m.Topics, m.Consumers, err
+}
+
+// Moment is the state just after the entry at index Version.
+type Moment struct {
+	Version   uint64
+	Format    int
+	Topics    []Topic
+	Consumers []*machine.Consumer
+	Links     []machine.Link
+	// Later topics have ids from NextID on, and records from Position on.
+	NextID   uint64
+	Position record.Position
+}
+
+// Moment is Snapshot with the further facts that a mirror needs.
+func (c *Catalog) Moment(ctx context.Context) (Moment, error) {
+	if err := c.lockShown(ctx, math.MaxUint64); err != nil {
+		return Moment{}, err
+	}
+	topics, err := c.copyTopics("", math.MaxInt)
+	m := Moment{
+		Version: c.Version(), Format: c.summary.Format, Consumers: copyConsumers(c.consumers, record.Consumer{}, math.MaxInt),
+		Links: c.links, NextID: max(c.nextID, record.DefaultTopicID+1), Position: c.published,
+	}
+	for i, k := range m.Consumers {
+		m.Consumers[i] = k.Frozen()
+	}
+	c.mu.Unlock()
+	m.Topics = c.dateDefault(topics)
+	return m, err
+}
+
+// lockShown locks mu once no entry up to that index is being applied.
+func (c *Catalog) lockShown(ctx context.Context, index uint64) error {
 	c.mu.Lock()
-	for c.isApplying {
+	for c.isApplying && c.Version() < index {
 		shown := c.shown.Next()
 		c.mu.Unlock()
 		if err := wait.For(ctx, shown); err != nil {
-			return nil, nil, err
+			return err
 		}
 		c.mu.Lock()
 	}
-	topics, err := c.copyTopics("", math.MaxInt)
-	consumers := copyConsumers(c.consumers, record.Consumer{}, math.MaxInt)
-	for i, k := range consumers {
-		consumers[i] = k.Frozen()
-	}
-	c.mu.Unlock()
-	return c.dateDefault(topics), consumers, err
+	return nil
 }

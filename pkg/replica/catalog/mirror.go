@@ -1,10 +1,12 @@
 package catalog
 
 import (
+	"context"
 	"fmt"
 
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
@@ -41,16 +43,65 @@ func (c *Catalog) CanCut(position record.Position) (bool, error) {
 	return before.Index != after.Index || before.Timestamp != after.Timestamp, err
 }
 
-// NextID returns the id of the next new topic, and a position. A later List includes every undeleted topic with a
-// lower id. All other topics have records only at or after that position.
-func (c *Catalog) NextID() (uint64, record.Position) {
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	return max(c.nextID, record.DefaultTopicID+1), c.published
-}
-
 // refuseCopy returns the error for the use of a cursor or a queue that a mirror would overwrite.
 func refuseCopy(name record.Consumer) error {
 	return &record.InvalidError{Field: "topic", Why: fmt.Sprintf(
 		"%q is a mirror's copy, whose cursors and queues follow the source until logd mirror promote; read it by offset", name.Topic)}
+}
+
+// Group describes the atomic group of a stored batch.
+type Group struct {
+	Index    uint64       // of its entry
+	Done     *record.Mark // immutable, and the same pointer for all batches of the group; nil: it has none
+	IsCopied bool
+	InputID  uint64 // if IsCopied: see entry.Batch.InputID
+}
+
+// Groups finds the groups of batches. It decodes an entry once if the positions ascend. One goroutine uses it.
+type Groups struct {
+	log   Log
+	index uint64
+	byPos map[uint32]Group // the parts of that entry whose group has a done
+}
+
+// Groups returns a new Groups.
+func (c *Catalog) Groups() *Groups { return &Groups{log: c.log, byPos: map[uint32]Group{}} }
+
+// At returns the group of the batch at a readable position. Only this function knows where a done is stored.
+func (g *Groups) At(position record.Position) (Group, error) {
+	a, err := g.log.BatchAt(uint64(position))
+	if err == nil && a.Index != g.index {
+		var e commitlog.Entry
+		if e, err = g.log.Entry(a.Index); err == nil {
+			clear(g.byPos)
+			g.index, err = a.Index, entry.Batches(e.Data, g.add)
+		}
+	}
+	group := g.byPos[a.Pos]
+	group.Index = a.Index
+	return group, err
+}
+
+func (g *Groups) add(b *entry.Batch) {
+	for from, parts := range record.Groups(b.Parts) {
+		if done := parts[0].Done; done != nil && entry.IsOutcome(done) {
+			for _, pos := range b.PartPos[from:][:len(parts)] {
+				g.byPos[pos] = Group{Done: done, IsCopied: b.Copied, InputID: b.InputID()}
+			}
+		}
+	}
+}
+
+// Input returns a consumer, or nil, and its topic. Unlike Consumer, it also serves copies. It waits until the consumer is at
+// least as new as the entry at index, whose records must be readable.
+func (c *Catalog) Input(ctx context.Context, name record.Consumer, index uint64) (Topic, *machine.Consumer, error) {
+	if err := c.lockShown(ctx, index); err != nil {
+		return Topic{}, nil, err
+	}
+	defer c.mu.Unlock()
+	t, err := c.find(name.Topic)
+	if s, exists := c.consumers.Get(namedConsumer{name: name}); exists {
+		return t, s.state, err
+	}
+	return t, nil, err
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/identity"
+	"github.com/logd-io/logd/pkg/replica/row"
 )
 
 // The layout of the control entry of a mirror. consumers.go has the layout of the progress field, and marks.go that of
@@ -88,9 +89,22 @@ const (
 	Unseal                      // clients write them again
 	Bind                        // turns topics into copies of the peer's topics, and sets their cursors and queues
 	SkipGap                     // the copies drop their records and continue at Binding.First
+
+	// Format 3 adds the following.
+
+	Sync     // sets cursors and queues, and replaces pages of jobs
+	BeginRun // creates or rewinds queues, unless they are in that Run already
+	Vouch    // the consumers have missed no done up to Version
+	Doubt    // they may have
+	Reset    // forgets the link's versions, of which Version is the highest, since the source has gone back
+
+	LastMirrorOp = Reset
 )
 
-var mirrorOps = [...]string{Follow: "follow", Promote: "take over from", Seal: "seal for", Unseal: "unseal for", Bind: "update copies of", SkipGap: "skip records of"}
+var mirrorOps = [...]string{
+	Follow: "follow", Promote: "take over from", Seal: "seal for", Unseal: "unseal for", Bind: "update copies of", SkipGap: "skip records of",
+	Sync: "update consumers of", BeginRun: "begin queues of", Vouch: "vouch for consumers of", Doubt: "doubt consumers of", Reset: "reset versions of",
+}
 
 // Binding makes a topic the copy of a topic in the peer, or updates what a copy knows of its origin.
 type Binding struct {
@@ -107,13 +121,14 @@ type CopiedConsumer struct {
 	SourceID uint64 // the id of its topic in the source
 	Remove   bool
 	Progress
+	CopiedJobs
 }
 
 // MirrorChange changes the link to another cluster, or the copies of that cluster's topics.
 type MirrorChange struct {
 	Op        MirrorOp
 	Peer      string   // uuid
-	Version   uint64   // Bind: the index in the source's log at which the consumers were read
+	Version   uint64   // from Bind on: the index in the source's log at which the consumers were read
 	NextID    uint64   // Follow: the id of the source's next topic
 	Patterns  Patterns // Follow and Seal add these to the link. Promote must list all patterns of the link
 	Bindings  []Binding
@@ -137,9 +152,9 @@ func (c *MirrorChange) Check() error {
 		}
 	}
 	for i := range c.Consumers {
-		errs = append(errs, c.Consumers[i].Check())
+		errs = append(errs, c.Consumers[i].check())
 	}
-	if c.Op < Follow || c.Op > SkipGap {
+	if c.Op < Follow || c.Op > LastMirrorOp || c.NeedsTables() && len(c.Consumers) > MaxCopiedConsumers {
 		return ErrMalformed
 	}
 	return errors.Join(errs...)
@@ -147,6 +162,9 @@ func (c *MirrorChange) Check() error {
 
 // ChangeMirror returns the control entry of a change that Check accepts.
 func ChangeMirror(c MirrorChange) []byte {
+	if c.NeedsTables() {
+		return row.Append([]byte{kindControl, controlMirror, byte(c.Op)}, &c, (*MirrorChange).fields)
+	}
 	le := binary.LittleEndian
 	b := c.Patterns.Append(AppendU64(AppendName([]byte{kindControl, controlMirror, byte(c.Op)}, c.Peer), c.Version, c.NextID))
 	b = le.AppendUint32(b, uint32(len(c.Bindings)))
@@ -165,14 +183,14 @@ func ChangeMirror(c MirrorChange) []byte {
 func decodeMirror(body []byte) (Control, error) {
 	f := Fields{Rest: body}
 	c := &MirrorChange{Op: MirrorOp(f.U8()), Peer: f.Name(), Version: f.U64(), NextID: f.U64(), Patterns: f.Patterns()}
-	if c.Op > SkipGap {
-		return Control{}, &unknownKindError{fmt.Sprintf("change %d of a mirror", c.Op)}
+	if c.NeedsTables() {
+		return decodeMirrorRow(c.Op, body[1:])
 	}
 	for n := f.U32(); n > 0 && !f.Short; n-- {
 		c.Bindings = append(c.Bindings, Binding{f.Name(), f.U64(), f.U64(), record.Offset(f.U64()), record.Offset(f.U64()), f.TopicConfig()})
 	}
 	for n := f.U32(); n > 0 && !f.Short; n-- {
-		c.Consumers = append(c.Consumers, CopiedConsumer{f.U64(), f.U8() != 0, f.Progress()})
+		c.Consumers = append(c.Consumers, CopiedConsumer{SourceID: f.U64(), Remove: f.U8() != 0, Progress: f.Progress()})
 	}
 	if !f.IsDone() || c.Check() != nil {
 		return Control{}, fmt.Errorf("%w: change of a mirror", ErrMalformed)
@@ -192,6 +210,10 @@ type CopiedBatch struct {
 	Topic    string
 	SourceID uint64
 	record.Batch
+
+	// Format 3 adds the following; see Batch.SourceIndex and Batch.InputID.
+	SourceIndex, InputID uint64
+	Done                 *record.Mark // from DecodeDone
 }
 
 // Copy returns the data entry that appends batches from another cluster to the copies of their topics, or a
@@ -215,7 +237,8 @@ func Copy(source string, batches []CopiedBatch) ([]byte, error) {
 	h := Batch{Producer: PackUUID(source), Copied: true, Parts: make([]record.Part, 1)}
 	for _, b := range batches {
 		h.PrincipalHash, h.Count, h.Timestamp = b.SourceID, b.Count, b.Timestamp
-		h.Parts[0] = record.Part{Topic: b.Topic, Count: b.Count, Records: b.Records, Conditional: true, Expected: b.First}
+		h.FirstSeq, h.Creator = b.SourceIndex, b.InputID
+		h.Parts[0] = record.Part{Topic: b.Topic, Count: b.Count, Records: b.Records, Conditional: true, Expected: b.First, Done: b.Done}
 		data = AppendParts(data, &h)
 	}
 	return data, nil

@@ -29,6 +29,7 @@ type contents struct {
 	byOffset [Finished]tree
 	byRank   [Finished]tree
 	byKey    tree
+	blocks   blockTree
 	counts   Counts
 	rows     int
 	sum      uint64
@@ -49,7 +50,7 @@ func (t *Table) Clone() *Table {
 	for s := range Finished {
 		c.byOffset[s], c.byRank[s] = t.byOffset[s].clone(), t.byRank[s].clone()
 	}
-	c.byKey = t.byKey.clone()
+	c.byKey, c.blocks = t.byKey.clone(), t.blocks.clone()
 	return c
 }
 
@@ -108,6 +109,7 @@ func (t *contents) insert(j Job) {
 	}
 	t.counts[j.State] += uint64(j.End() - j.Offset)
 	t.sum += j.Hash()
+	t.blocks.add(&j, 1)
 	t.rows++
 }
 
@@ -121,6 +123,7 @@ func (t *contents) remove(j *Job) {
 	}
 	t.counts[j.State] -= uint64(j.End() - j.Offset)
 	t.sum -= j.Hash()
+	t.blocks.add(j, -1)
 	t.rows--
 }
 

@@ -28,6 +28,9 @@ type Consumer struct {
 	JobRows int
 	// WindowEnd is the offset below which jobs may have had leases before the switch to format 3.
 	WindowEnd record.Offset
+	Run       entry.Run
+	// MayRepeat is set while the copy of a queue may lack the done of a copied output. It stays after a promotion.
+	MayRepeat bool
 }
 
 // Frozen returns a copy whose Jobs no longer change. They fit the other fields if the machine has applied nothing since
@@ -149,6 +152,7 @@ func (m *Machine) changeConsumer(change *entry.ConsumerChange, result *Result) V
 	case entry.Rewind:
 		if c.Next = change.Next; c.Queue {
 			c.Epoch, c.WindowEnd = c.Epoch^max(m.Hash>>32, 1), 0 // its workers go on; see record.IsSameConsumer
+			c.Run = entry.Run{ID: c.Epoch, First: c.Next}
 			s.startJobs(c)
 		} else {
 			c.Epoch, c.Term = m.Hash, 0
@@ -182,6 +186,7 @@ func (m *Machine) createConsumer(change *entry.ConsumerChange, result *Result) V
 		c.Term = m.term
 	}
 	if c = s.insertConsumer(c); c.Queue && s.Format >= entry.FormatTables {
+		c.Run = entry.Run{ID: c.Epoch, First: c.Progress.FirstOpen()}
 		s.startJobs(c)
 	}
 	result.touch(c)

@@ -17,6 +17,10 @@ type Link struct {
 	NextID   uint64 // the peer's topics with this id or a higher one were created while this cluster followed it
 	Version  uint64 // the version of the newest cursors and queues that were copied
 
+	// Format 2 lacks these two.
+	Reached uint64 // the index in the peer's log of the newest done that was copied
+	IsExact bool   // the consumers have the done of every copied output, except queues with MayRepeat
+
 	peerID [16]byte // Peer in binary form
 }
 
@@ -94,6 +98,7 @@ func (m *Machine) decideCopy(b *entry.Batch, index uint64, result *Result) Outco
 		o.Verdict = Sealed
 	default:
 		m.accept(t, b, 0, index, result)
+		m.copyDone(link, b, result)
 	}
 	return result.wholeOutcome(b, o.Verdict, o)
 }
@@ -110,6 +115,8 @@ func (m *Machine) changeMirror(c *entry.MirrorChange, result *Result) (v Verdict
 		return s.changeLink(l, link, c)
 	case l.State != entry.Follow:
 		return NotFollowing
+	case c.NeedsTables():
+		return m.syncConsumers(l, link, c, result)
 	}
 	for i := range c.Bindings {
 		v = cmp.Or(v, m.bind(link, &c.Bindings[i], c.Op == entry.SkipGap))
@@ -117,7 +124,7 @@ func (m *Machine) changeMirror(c *entry.MirrorChange, result *Result) (v Verdict
 	if len(c.Consumers) == 0 || c.Version < l.Version { // a slower mirror must not move the consumers back
 		return v
 	}
-	l.Version = c.Version
+	l.Version, l.IsExact = c.Version, false
 	s.setLink(link, l)
 	s.Changes++
 	for i := range c.Consumers {
@@ -145,7 +152,9 @@ func (s *topics) changeLink(old Link, link int, c *entry.MirrorChange) Verdict {
 	case len(l.Patterns) > entry.MaxPatterns || !s.canGrowLinks(addedBytes):
 		return StateFull
 	case c.Op == entry.Follow && old.State != entry.Follow:
-		l.NextID, l.Version = c.NextID, 0
+		l.NextID, l.Version, l.Reached, l.IsExact = c.NextID, 0, 0, false
+	case c.Op == entry.Follow: // the added topics catch up separately
+		l.IsExact = false
 	case c.Op == entry.Promote:
 		for _, t := range slices.Collect(s.byID.All) {
 			if t.isCopyOf(link, t.Origin.ID) {
@@ -250,6 +259,8 @@ func (m *Machine) copyConsumer(link int, c *entry.CopiedConsumer, result *Result
 	v := m.createConsumer(&entry.ConsumerChange{Progress: c.Progress}, result)
 	if v != Accepted && old != nil {
 		s.insertConsumer(old.clone()) // a snapshot may have its slices
+	} else if v == Accepted {
+		s.consumers.Edit(c.Consumer).Run = entry.Run{} // only the source knows it
 	}
 	return v
 }

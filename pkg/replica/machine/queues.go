@@ -80,7 +80,7 @@ func (s *topics) restoreJobs(c *Consumer, change *entry.ConsumerChange) {
 	for _, p := range change.Pages {
 		c.Jobs.Replace(p)
 	}
-	c.FirstLetter = change.FirstLetter
+	c.FirstLetter, c.Run.First = change.FirstLetter, 0
 	s.noteJobs(c)
 }
 

@@ -103,6 +103,8 @@ var consumerSchema = &table.Schema[record.Consumer, Consumer]{
 		row.Int(c, 12, &k.Term)
 		row.Int(c, 13, &k.LeasedUntil)
 		row.Int(c, 14, &k.WindowEnd)
+		row.Message(c, 20, &k.Run, (*entry.Run).Fields)
+		c.Bool(21, &k.MayRepeat)
 	},
 }
 
@@ -139,6 +141,8 @@ func (l *Link) fields(c *row.Codec) {
 	row.Int(c, 3, &l.NextID)
 	row.Int(c, 4, &l.Version)
 	row.List(c, 5, &l.Patterns, entry.MaxPatterns, func(p *string, c *row.Codec) { c.String(1, p) })
+	row.Int(c, 6, &l.Reached)
+	c.Bool(7, &l.IsExact)
 }
 
 // restoreLink checks and adds a link from a checkpoint.

@@ -224,6 +224,9 @@ func (m *Machine) changeTopic(c *entry.TopicChange, result *Result) Verdict {
 	case s.isDeadLetterTopic(t.Name) && !t.IsCopy(): // a copy may be deleted, because the mirror recreates it
 		return InUse
 	default:
+		if t.IsCopy() { // its next copy catches up separately
+			s.doubt(int(t.Origin.Link))
+		}
 		s.removeConsumers(slices.Collect(s.consumersOf(t.Name)), result)
 		s.remove(t, c.Time)
 		if s.Format < entry.FormatTables || t.HasRecords() { // an empty topic frees nothing

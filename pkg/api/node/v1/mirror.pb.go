@@ -24,6 +24,67 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// QueueDetail says how a cluster in format 3 describes its queues.
+type QueueDetail int32
+
+const (
+	// In MirrorTopic.consumers. The call fails if format 2 cannot express a queue.
+	QueueDetail_QUEUE_DETAIL_UNSPECIFIED QueueDetail = 0
+	// In MirrorTopic.queues, as with the following values.
+	QueueDetail_QUEUE_DETAIL_HEADS QueueDetail = 1
+	// With MirrorQueue.progress.
+	QueueDetail_QUEUE_DETAIL_PROGRESS QueueDetail = 2
+	// With MirrorQueue.sums.
+	QueueDetail_QUEUE_DETAIL_SUMS QueueDetail = 3
+	// With MirrorTopic.changes.
+	QueueDetail_QUEUE_DETAIL_PAGES QueueDetail = 4
+)
+
+// Enum value maps for QueueDetail.
+var (
+	QueueDetail_name = map[int32]string{
+		0: "QUEUE_DETAIL_UNSPECIFIED",
+		1: "QUEUE_DETAIL_HEADS",
+		2: "QUEUE_DETAIL_PROGRESS",
+		3: "QUEUE_DETAIL_SUMS",
+		4: "QUEUE_DETAIL_PAGES",
+	}
+	QueueDetail_value = map[string]int32{
+		"QUEUE_DETAIL_UNSPECIFIED": 0,
+		"QUEUE_DETAIL_HEADS":       1,
+		"QUEUE_DETAIL_PROGRESS":    2,
+		"QUEUE_DETAIL_SUMS":        3,
+		"QUEUE_DETAIL_PAGES":       4,
+	}
+)
+
+func (x QueueDetail) Enum() *QueueDetail {
+	p := new(QueueDetail)
+	*p = x
+	return p
+}
+
+func (x QueueDetail) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (QueueDetail) Descriptor() protoreflect.EnumDescriptor {
+	return file_node_v1_mirror_proto_enumTypes[0].Descriptor()
+}
+
+func (QueueDetail) Type() protoreflect.EnumType {
+	return &file_node_v1_mirror_proto_enumTypes[0]
+}
+
+func (x QueueDetail) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use QueueDetail.Descriptor instead.
+func (QueueDetail) EnumDescriptor() ([]byte, []int) {
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{0}
+}
+
 type DescribeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The topics to describe; * stands for any text. Empty: none.
@@ -33,7 +94,10 @@ type DescribeRequest struct {
 	// Maps a topic name to the offset of the record whose time appended_unix_nano reports.
 	Dated map[string]uint64 `protobuf:"bytes,3,rep,name=dated,proto3" json:"dated,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// DescribePages only: the size at which a response is full. 0: the maximum, 256 KiB.
-	PageBytes     uint32 `protobuf:"varint,4,opt,name=page_bytes,json=pageBytes,proto3" json:"page_bytes,omitempty"`
+	PageBytes   uint32      `protobuf:"varint,4,opt,name=page_bytes,json=pageBytes,proto3" json:"page_bytes,omitempty"`
+	QueueDetail QueueDetail `protobuf:"varint,5,opt,name=queue_detail,json=queueDetail,proto3,enum=node.v1.QueueDetail" json:"queue_detail,omitempty"`
+	// For QUEUE_DETAIL_PAGES: the target's queues, as it has described them with their sums.
+	Held          []*MirrorQueue `protobuf:"bytes,6,rep,name=held,proto3" json:"held,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -96,6 +160,93 @@ func (x *DescribeRequest) GetPageBytes() uint32 {
 	return 0
 }
 
+func (x *DescribeRequest) GetQueueDetail() QueueDetail {
+	if x != nil {
+		return x.QueueDetail
+	}
+	return QueueDetail_QUEUE_DETAIL_UNSPECIFIED
+}
+
+func (x *DescribeRequest) GetHeld() []*MirrorQueue {
+	if x != nil {
+		return x.Held
+	}
+	return nil
+}
+
+// MirrorQueue is a queue in format 3. Further messages with the same head add sums.
+type MirrorQueue struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A `copied consumer` of docs/format.md, without pages.
+	Head []byte `protobuf:"bytes,1,opt,name=head,proto3" json:"head,omitempty"`
+	// The lowest retained offset that the queue has not finished.
+	FirstUnfinished uint64 `protobuf:"varint,2,opt,name=first_unfinished,json=firstUnfinished,proto3" json:"first_unfinished,omitempty"`
+	// The queue as a `progress`; empty if format 2 cannot express it.
+	Progress []byte `protobuf:"bytes,3,opt,name=progress,proto3" json:"progress,omitempty"`
+	// Maps the number of each block of jobs to the sum of its rows' hashes.
+	Sums          map[uint64]uint64 `protobuf:"bytes,4,rep,name=sums,proto3" json:"sums,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MirrorQueue) Reset() {
+	*x = MirrorQueue{}
+	mi := &file_node_v1_mirror_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MirrorQueue) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MirrorQueue) ProtoMessage() {}
+
+func (x *MirrorQueue) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_mirror_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MirrorQueue.ProtoReflect.Descriptor instead.
+func (*MirrorQueue) Descriptor() ([]byte, []int) {
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *MirrorQueue) GetHead() []byte {
+	if x != nil {
+		return x.Head
+	}
+	return nil
+}
+
+func (x *MirrorQueue) GetFirstUnfinished() uint64 {
+	if x != nil {
+		return x.FirstUnfinished
+	}
+	return 0
+}
+
+func (x *MirrorQueue) GetProgress() []byte {
+	if x != nil {
+		return x.Progress
+	}
+	return nil
+}
+
+func (x *MirrorQueue) GetSums() map[uint64]uint64 {
+	if x != nil {
+		return x.Sums
+	}
+	return nil
+}
+
 type Description struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -108,14 +259,19 @@ type Description struct {
 	Links       []*MirrorLink  `protobuf:"bytes,5,rep,name=links,proto3" json:"links,omitempty"`
 	Topics      []*MirrorTopic `protobuf:"bytes,6,rep,name=topics,proto3" json:"topics,omitempty"`
 	// host:port of the nodes.
-	Addresses     []string `protobuf:"bytes,7,rep,name=addresses,proto3" json:"addresses,omitempty"`
+	Addresses []string `protobuf:"bytes,7,rep,name=addresses,proto3" json:"addresses,omitempty"`
+	// The cluster's format; 0 from a version without format 3. From 3 on, a description with
+	// topics is the state just after the entry at version.
+	Format uint32 `protobuf:"varint,8,opt,name=format,proto3" json:"format,omitempty"`
+	// The topics' changes were too large. The next description has further ones.
+	Partial       bool `protobuf:"varint,9,opt,name=partial,proto3" json:"partial,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Description) Reset() {
 	*x = Description{}
-	mi := &file_node_v1_mirror_proto_msgTypes[1]
+	mi := &file_node_v1_mirror_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -127,7 +283,7 @@ func (x *Description) String() string {
 func (*Description) ProtoMessage() {}
 
 func (x *Description) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[1]
+	mi := &file_node_v1_mirror_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -140,7 +296,7 @@ func (x *Description) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Description.ProtoReflect.Descriptor instead.
 func (*Description) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{1}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Description) GetClusterId() string {
@@ -192,6 +348,20 @@ func (x *Description) GetAddresses() []string {
 	return nil
 }
 
+func (x *Description) GetFormat() uint32 {
+	if x != nil {
+		return x.Format
+	}
+	return 0
+}
+
+func (x *Description) GetPartial() bool {
+	if x != nil {
+		return x.Partial
+	}
+	return false
+}
+
 // MirrorLink is a `link` of docs/format.md.
 type MirrorLink struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -200,13 +370,15 @@ type MirrorLink struct {
 	Patterns      []string               `protobuf:"bytes,3,rep,name=patterns,proto3" json:"patterns,omitempty"`
 	NextTopicId   uint64                 `protobuf:"varint,4,opt,name=next_topic_id,json=nextTopicId,proto3" json:"next_topic_id,omitempty"`
 	Version       uint64                 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"`
+	Reached       uint64                 `protobuf:"varint,6,opt,name=reached,proto3" json:"reached,omitempty"`
+	Exact         bool                   `protobuf:"varint,7,opt,name=exact,proto3" json:"exact,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MirrorLink) Reset() {
 	*x = MirrorLink{}
-	mi := &file_node_v1_mirror_proto_msgTypes[2]
+	mi := &file_node_v1_mirror_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -218,7 +390,7 @@ func (x *MirrorLink) String() string {
 func (*MirrorLink) ProtoMessage() {}
 
 func (x *MirrorLink) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[2]
+	mi := &file_node_v1_mirror_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -231,7 +403,7 @@ func (x *MirrorLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorLink.ProtoReflect.Descriptor instead.
 func (*MirrorLink) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{2}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *MirrorLink) GetPeer() string {
@@ -269,6 +441,20 @@ func (x *MirrorLink) GetVersion() uint64 {
 	return 0
 }
 
+func (x *MirrorLink) GetReached() uint64 {
+	if x != nil {
+		return x.Reached
+	}
+	return 0
+}
+
+func (x *MirrorLink) GetExact() bool {
+	if x != nil {
+		return x.Exact
+	}
+	return false
+}
+
 type MirrorTopic struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Name        string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -286,14 +472,17 @@ type MirrorTopic struct {
 	Consumers [][]byte `protobuf:"bytes,9,rep,name=consumers,proto3" json:"consumers,omitempty"`
 	// When the record named in DescribeRequest.dated was first appended. The default is the
 	// last record. A copy has the time of its original. 0 if the cluster does not know.
-	AppendedUnixNano int64 `protobuf:"varint,10,opt,name=appended_unix_nano,json=appendedUnixNano,proto3" json:"appended_unix_nano,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	AppendedUnixNano int64          `protobuf:"varint,10,opt,name=appended_unix_nano,json=appendedUnixNano,proto3" json:"appended_unix_nano,omitempty"`
+	Queues           []*MirrorQueue `protobuf:"bytes,11,rep,name=queues,proto3" json:"queues,omitempty"`
+	// What the held queues lack. Each is a `copied consumer` with one page.
+	Changes       [][]byte `protobuf:"bytes,12,rep,name=changes,proto3" json:"changes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MirrorTopic) Reset() {
 	*x = MirrorTopic{}
-	mi := &file_node_v1_mirror_proto_msgTypes[3]
+	mi := &file_node_v1_mirror_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -305,7 +494,7 @@ func (x *MirrorTopic) String() string {
 func (*MirrorTopic) ProtoMessage() {}
 
 func (x *MirrorTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[3]
+	mi := &file_node_v1_mirror_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -318,7 +507,7 @@ func (x *MirrorTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorTopic.ProtoReflect.Descriptor instead.
 func (*MirrorTopic) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{3}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *MirrorTopic) GetName() string {
@@ -391,6 +580,20 @@ func (x *MirrorTopic) GetAppendedUnixNano() int64 {
 	return 0
 }
 
+func (x *MirrorTopic) GetQueues() []*MirrorQueue {
+	if x != nil {
+		return x.Queues
+	}
+	return nil
+}
+
+func (x *MirrorTopic) GetChanges() [][]byte {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
 // MirrorOrigin is the topic in the source, as the target knows it.
 type MirrorOrigin struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -407,7 +610,7 @@ type MirrorOrigin struct {
 
 func (x *MirrorOrigin) Reset() {
 	*x = MirrorOrigin{}
-	mi := &file_node_v1_mirror_proto_msgTypes[4]
+	mi := &file_node_v1_mirror_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -419,7 +622,7 @@ func (x *MirrorOrigin) String() string {
 func (*MirrorOrigin) ProtoMessage() {}
 
 func (x *MirrorOrigin) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[4]
+	mi := &file_node_v1_mirror_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -432,7 +635,7 @@ func (x *MirrorOrigin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorOrigin.ProtoReflect.Descriptor instead.
 func (*MirrorOrigin) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{4}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *MirrorOrigin) GetClusterId() string {
@@ -486,14 +689,17 @@ type ReadRequest struct {
 	// Maps a topic id to the first offset to send.
 	Offsets map[uint64]uint64 `protobuf:"bytes,4,rep,name=offsets,proto3" json:"offsets,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// Newer topics that match are sent from offset 0.
-	Patterns      []string `protobuf:"bytes,5,rep,name=patterns,proto3" json:"patterns,omitempty"`
+	Patterns []string `protobuf:"bytes,5,rep,name=patterns,proto3" json:"patterns,omitempty"`
+	// The target is in format 3, and takes dones and due times. Otherwise the stream fails at a
+	// record that is not due yet.
+	WithJobs      bool `protobuf:"varint,6,opt,name=with_jobs,json=withJobs,proto3" json:"with_jobs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_node_v1_mirror_proto_msgTypes[5]
+	mi := &file_node_v1_mirror_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -505,7 +711,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[5]
+	mi := &file_node_v1_mirror_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -518,7 +724,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{5}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ReadRequest) GetClusterId() string {
@@ -556,6 +762,13 @@ func (x *ReadRequest) GetPatterns() []string {
 	return nil
 }
 
+func (x *ReadRequest) GetWithJobs() bool {
+	if x != nil {
+		return x.WithJobs
+	}
+	return false
+}
+
 type ReadResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The newer topics that have their first batch here: name, id and retain_nanos.
@@ -567,7 +780,7 @@ type ReadResponse struct {
 
 func (x *ReadResponse) Reset() {
 	*x = ReadResponse{}
-	mi := &file_node_v1_mirror_proto_msgTypes[6]
+	mi := &file_node_v1_mirror_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -579,7 +792,7 @@ func (x *ReadResponse) String() string {
 func (*ReadResponse) ProtoMessage() {}
 
 func (x *ReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[6]
+	mi := &file_node_v1_mirror_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -592,7 +805,7 @@ func (x *ReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResponse.ProtoReflect.Descriptor instead.
 func (*ReadResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{6}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ReadResponse) GetTopics() []*MirrorTopic {
@@ -611,20 +824,29 @@ func (x *ReadResponse) GetBatches() []*MirrorBatch {
 
 // MirrorBatch is a Batch of a topic of the source.
 type MirrorBatch struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
-	TopicId       uint64                 `protobuf:"varint,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	FirstOffset   uint64                 `protobuf:"varint,3,opt,name=first_offset,json=firstOffset,proto3" json:"first_offset,omitempty"`
-	Count         uint32                 `protobuf:"varint,4,opt,name=count,proto3" json:"count,omitempty"`
-	Records       []byte                 `protobuf:"bytes,5,opt,name=records,proto3" json:"records,omitempty"`
-	Timestamp     int64                  `protobuf:"varint,6,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Topic       string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	TopicId     uint64                 `protobuf:"varint,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	FirstOffset uint64                 `protobuf:"varint,3,opt,name=first_offset,json=firstOffset,proto3" json:"first_offset,omitempty"`
+	Count       uint32                 `protobuf:"varint,4,opt,name=count,proto3" json:"count,omitempty"`
+	Records     []byte                 `protobuf:"bytes,5,opt,name=records,proto3" json:"records,omitempty"`
+	Timestamp   int64                  `protobuf:"varint,6,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
+	// The following need ReadRequest.with_jobs. This is the index of the batch's entry.
+	Index uint64 `protobuf:"varint,7,opt,name=index,proto3" json:"index,omitempty"`
+	// The first batch of a group has its done, as a `mark` of docs/format.md.
+	Done []byte `protobuf:"bytes,8,opt,name=done,proto3" json:"done,omitempty"`
+	// The id of the done's topic; 0 if that was deleted.
+	InputTopicId uint64 `protobuf:"varint,9,opt,name=input_topic_id,json=inputTopicId,proto3" json:"input_topic_id,omitempty"`
+	// With a stream's first done since a queue was created or rewound: the queue at that
+	// time, as a `copied consumer`.
+	Run           []byte `protobuf:"bytes,10,opt,name=run,proto3" json:"run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MirrorBatch) Reset() {
 	*x = MirrorBatch{}
-	mi := &file_node_v1_mirror_proto_msgTypes[7]
+	mi := &file_node_v1_mirror_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -636,7 +858,7 @@ func (x *MirrorBatch) String() string {
 func (*MirrorBatch) ProtoMessage() {}
 
 func (x *MirrorBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[7]
+	mi := &file_node_v1_mirror_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -649,7 +871,7 @@ func (x *MirrorBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorBatch.ProtoReflect.Descriptor instead.
 func (*MirrorBatch) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{7}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *MirrorBatch) GetTopic() string {
@@ -694,6 +916,34 @@ func (x *MirrorBatch) GetTimestamp() int64 {
 	return 0
 }
 
+func (x *MirrorBatch) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *MirrorBatch) GetDone() []byte {
+	if x != nil {
+		return x.Done
+	}
+	return nil
+}
+
+func (x *MirrorBatch) GetInputTopicId() uint64 {
+	if x != nil {
+		return x.InputTopicId
+	}
+	return 0
+}
+
+func (x *MirrorBatch) GetRun() []byte {
+	if x != nil {
+		return x.Run
+	}
+	return nil
+}
+
 type CopyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The uuid of the source.
@@ -705,7 +955,7 @@ type CopyRequest struct {
 
 func (x *CopyRequest) Reset() {
 	*x = CopyRequest{}
-	mi := &file_node_v1_mirror_proto_msgTypes[8]
+	mi := &file_node_v1_mirror_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -717,7 +967,7 @@ func (x *CopyRequest) String() string {
 func (*CopyRequest) ProtoMessage() {}
 
 func (x *CopyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[8]
+	mi := &file_node_v1_mirror_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -730,7 +980,7 @@ func (x *CopyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyRequest.ProtoReflect.Descriptor instead.
 func (*CopyRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{8}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *CopyRequest) GetSource() string {
@@ -755,7 +1005,7 @@ type CopyResponse struct {
 
 func (x *CopyResponse) Reset() {
 	*x = CopyResponse{}
-	mi := &file_node_v1_mirror_proto_msgTypes[9]
+	mi := &file_node_v1_mirror_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -767,7 +1017,7 @@ func (x *CopyResponse) String() string {
 func (*CopyResponse) ProtoMessage() {}
 
 func (x *CopyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[9]
+	mi := &file_node_v1_mirror_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -780,7 +1030,7 @@ func (x *CopyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyResponse.ProtoReflect.Descriptor instead.
 func (*CopyResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{9}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{10}
 }
 
 type MirrorChangeRequest struct {
@@ -795,7 +1045,7 @@ type MirrorChangeRequest struct {
 
 func (x *MirrorChangeRequest) Reset() {
 	*x = MirrorChangeRequest{}
-	mi := &file_node_v1_mirror_proto_msgTypes[10]
+	mi := &file_node_v1_mirror_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -807,7 +1057,7 @@ func (x *MirrorChangeRequest) String() string {
 func (*MirrorChangeRequest) ProtoMessage() {}
 
 func (x *MirrorChangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[10]
+	mi := &file_node_v1_mirror_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -820,7 +1070,7 @@ func (x *MirrorChangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorChangeRequest.ProtoReflect.Descriptor instead.
 func (*MirrorChangeRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{10}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *MirrorChangeRequest) GetClusterId() string {
@@ -840,6 +1090,7 @@ func (x *MirrorChangeRequest) GetChange() []byte {
 type MirrorChangeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Why the cluster refused the change, or the first item of it; empty if it did not.
+	// Consumers older than a copied done get "fenced"; older than other consumers, "stale".
 	Refusal       string `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -847,7 +1098,7 @@ type MirrorChangeResponse struct {
 
 func (x *MirrorChangeResponse) Reset() {
 	*x = MirrorChangeResponse{}
-	mi := &file_node_v1_mirror_proto_msgTypes[11]
+	mi := &file_node_v1_mirror_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -859,7 +1110,7 @@ func (x *MirrorChangeResponse) String() string {
 func (*MirrorChangeResponse) ProtoMessage() {}
 
 func (x *MirrorChangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[11]
+	mi := &file_node_v1_mirror_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -872,7 +1123,7 @@ func (x *MirrorChangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorChangeResponse.ProtoReflect.Descriptor instead.
 func (*MirrorChangeResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{11}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *MirrorChangeResponse) GetRefusal() string {
@@ -892,7 +1143,7 @@ type StartTopicRequest struct {
 
 func (x *StartTopicRequest) Reset() {
 	*x = StartTopicRequest{}
-	mi := &file_node_v1_mirror_proto_msgTypes[12]
+	mi := &file_node_v1_mirror_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -904,7 +1155,7 @@ func (x *StartTopicRequest) String() string {
 func (*StartTopicRequest) ProtoMessage() {}
 
 func (x *StartTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[12]
+	mi := &file_node_v1_mirror_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -917,7 +1168,7 @@ func (x *StartTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartTopicRequest.ProtoReflect.Descriptor instead.
 func (*StartTopicRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{12}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *StartTopicRequest) GetTopic() string {
@@ -942,7 +1193,7 @@ type StartTopicResponse struct {
 
 func (x *StartTopicResponse) Reset() {
 	*x = StartTopicResponse{}
-	mi := &file_node_v1_mirror_proto_msgTypes[13]
+	mi := &file_node_v1_mirror_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -954,7 +1205,7 @@ func (x *StartTopicResponse) String() string {
 func (*StartTopicResponse) ProtoMessage() {}
 
 func (x *StartTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[13]
+	mi := &file_node_v1_mirror_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -967,27 +1218,37 @@ func (x *StartTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartTopicResponse.ProtoReflect.Descriptor instead.
 func (*StartTopicResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{13}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{14}
 }
 
 var File_node_v1_mirror_proto protoreflect.FileDescriptor
 
 const file_node_v1_mirror_proto_rawDesc = "" +
 	"\n" +
-	"\x14node/v1/mirror.proto\x12\anode.v1\"\xba\x02\n" +
+	"\x14node/v1/mirror.proto\x12\anode.v1\"\x9d\x03\n" +
 	"\x0fDescribeRequest\x12\x1a\n" +
 	"\bpatterns\x18\x01 \x03(\tR\bpatterns\x12<\n" +
 	"\x06copied\x18\x02 \x03(\v2$.node.v1.DescribeRequest.CopiedEntryR\x06copied\x129\n" +
 	"\x05dated\x18\x03 \x03(\v2#.node.v1.DescribeRequest.DatedEntryR\x05dated\x12\x1d\n" +
 	"\n" +
-	"page_bytes\x18\x04 \x01(\rR\tpageBytes\x1a9\n" +
+	"page_bytes\x18\x04 \x01(\rR\tpageBytes\x127\n" +
+	"\fqueue_detail\x18\x05 \x01(\x0e2\x14.node.v1.QueueDetailR\vqueueDetail\x12(\n" +
+	"\x04held\x18\x06 \x03(\v2\x14.node.v1.MirrorQueueR\x04held\x1a9\n" +
 	"\vCopiedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1a8\n" +
 	"\n" +
 	"DatedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xfd\x01\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xd5\x01\n" +
+	"\vMirrorQueue\x12\x12\n" +
+	"\x04head\x18\x01 \x01(\fR\x04head\x12)\n" +
+	"\x10first_unfinished\x18\x02 \x01(\x04R\x0ffirstUnfinished\x12\x1a\n" +
+	"\bprogress\x18\x03 \x01(\fR\bprogress\x122\n" +
+	"\x04sums\x18\x04 \x03(\v2\x1e.node.v1.MirrorQueue.SumsEntryR\x04sums\x1a7\n" +
+	"\tSumsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x06R\x05value:\x028\x01\"\xaf\x02\n" +
 	"\vDescription\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x18\n" +
@@ -996,14 +1257,18 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\rnext_topic_id\x18\x04 \x01(\x04R\vnextTopicId\x12)\n" +
 	"\x05links\x18\x05 \x03(\v2\x13.node.v1.MirrorLinkR\x05links\x12,\n" +
 	"\x06topics\x18\x06 \x03(\v2\x14.node.v1.MirrorTopicR\x06topics\x12\x1c\n" +
-	"\taddresses\x18\a \x03(\tR\taddresses\"\x90\x01\n" +
+	"\taddresses\x18\a \x03(\tR\taddresses\x12\x16\n" +
+	"\x06format\x18\b \x01(\rR\x06format\x12\x18\n" +
+	"\apartial\x18\t \x01(\bR\apartial\"\xc0\x01\n" +
 	"\n" +
 	"MirrorLink\x12\x12\n" +
 	"\x04peer\x18\x01 \x01(\tR\x04peer\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\rR\x05state\x12\x1a\n" +
 	"\bpatterns\x18\x03 \x03(\tR\bpatterns\x12\"\n" +
 	"\rnext_topic_id\x18\x04 \x01(\x04R\vnextTopicId\x12\x18\n" +
-	"\aversion\x18\x05 \x01(\x04R\aversion\"\xb2\x02\n" +
+	"\aversion\x18\x05 \x01(\x04R\aversion\x12\x18\n" +
+	"\areached\x18\x06 \x01(\x04R\areached\x12\x14\n" +
+	"\x05exact\x18\a \x01(\bR\x05exact\"\xfa\x02\n" +
 	"\vMirrorTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x16\n" +
@@ -1015,7 +1280,9 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\x06origin\x18\b \x01(\v2\x15.node.v1.MirrorOriginR\x06origin\x12\x1c\n" +
 	"\tconsumers\x18\t \x03(\fR\tconsumers\x12,\n" +
 	"\x12appended_unix_nano\x18\n" +
-	" \x01(\x03R\x10appendedUnixNano\"\xb3\x01\n" +
+	" \x01(\x03R\x10appendedUnixNano\x12,\n" +
+	"\x06queues\x18\v \x03(\v2\x14.node.v1.MirrorQueueR\x06queues\x12\x18\n" +
+	"\achanges\x18\f \x03(\fR\achanges\"\xb3\x01\n" +
 	"\fMirrorOrigin\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x19\n" +
@@ -1023,27 +1290,33 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\x04seen\x18\x03 \x01(\x04R\x04seen\x12\x16\n" +
 	"\x06copied\x18\x04 \x01(\x04R\x06copied\x12!\n" +
 	"\fretain_nanos\x18\x05 \x01(\x03R\vretainNanos\x12\x1a\n" +
-	"\bpromoted\x18\x06 \x01(\bR\bpromoted\"\x81\x02\n" +
+	"\bpromoted\x18\x06 \x01(\bR\bpromoted\"\x9e\x02\n" +
 	"\vReadRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1a\n" +
 	"\bposition\x18\x02 \x01(\x04R\bposition\x12\"\n" +
 	"\rnext_topic_id\x18\x03 \x01(\x04R\vnextTopicId\x12;\n" +
 	"\aoffsets\x18\x04 \x03(\v2!.node.v1.ReadRequest.OffsetsEntryR\aoffsets\x12\x1a\n" +
-	"\bpatterns\x18\x05 \x03(\tR\bpatterns\x1a:\n" +
+	"\bpatterns\x18\x05 \x03(\tR\bpatterns\x12\x1b\n" +
+	"\twith_jobs\x18\x06 \x01(\bR\bwithJobs\x1a:\n" +
 	"\fOffsetsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"l\n" +
 	"\fReadResponse\x12,\n" +
 	"\x06topics\x18\x01 \x03(\v2\x14.node.v1.MirrorTopicR\x06topics\x12.\n" +
-	"\abatches\x18\x02 \x03(\v2\x14.node.v1.MirrorBatchR\abatches\"\xaf\x01\n" +
+	"\abatches\x18\x02 \x03(\v2\x14.node.v1.MirrorBatchR\abatches\"\x91\x02\n" +
 	"\vMirrorBatch\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12!\n" +
 	"\ffirst_offset\x18\x03 \x01(\x04R\vfirstOffset\x12\x14\n" +
 	"\x05count\x18\x04 \x01(\rR\x05count\x12\x18\n" +
 	"\arecords\x18\x05 \x01(\fR\arecords\x12\x1c\n" +
-	"\ttimestamp\x18\x06 \x01(\x03R\ttimestamp\"U\n" +
+	"\ttimestamp\x18\x06 \x01(\x03R\ttimestamp\x12\x14\n" +
+	"\x05index\x18\a \x01(\x04R\x05index\x12\x12\n" +
+	"\x04done\x18\b \x01(\fR\x04done\x12$\n" +
+	"\x0einput_topic_id\x18\t \x01(\x04R\finputTopicId\x12\x10\n" +
+	"\x03run\x18\n" +
+	" \x01(\fR\x03run\"U\n" +
 	"\vCopyRequest\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12.\n" +
 	"\abatches\x18\x02 \x03(\v2\x14.node.v1.MirrorBatchR\abatches\"\x0e\n" +
@@ -1057,7 +1330,13 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\x11StartTopicRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\"\x14\n" +
-	"\x12StartTopicResponse2\xa2\x04\n" +
+	"\x12StartTopicResponse*\x8d\x01\n" +
+	"\vQueueDetail\x12\x1c\n" +
+	"\x18QUEUE_DETAIL_UNSPECIFIED\x10\x00\x12\x16\n" +
+	"\x12QUEUE_DETAIL_HEADS\x10\x01\x12\x19\n" +
+	"\x15QUEUE_DETAIL_PROGRESS\x10\x02\x12\x15\n" +
+	"\x11QUEUE_DETAIL_SUMS\x10\x03\x12\x16\n" +
+	"\x12QUEUE_DETAIL_PAGES\x10\x042\xa2\x04\n" +
 	"\x06Mirror\x12<\n" +
 	"\bDescribe\x12\x18.node.v1.DescribeRequest\x1a\x14.node.v1.Description\"\x00\x127\n" +
 	"\x04Read\x12\x14.node.v1.ReadRequest\x1a\x15.node.v1.ReadResponse\"\x000\x01\x12E\n" +
@@ -1082,57 +1361,65 @@ func file_node_v1_mirror_proto_rawDescGZIP() []byte {
 	return file_node_v1_mirror_proto_rawDescData
 }
 
-var file_node_v1_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
+var file_node_v1_mirror_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_node_v1_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_node_v1_mirror_proto_goTypes = []any{
-	(*DescribeRequest)(nil),      // 0: node.v1.DescribeRequest
-	(*Description)(nil),          // 1: node.v1.Description
-	(*MirrorLink)(nil),           // 2: node.v1.MirrorLink
-	(*MirrorTopic)(nil),          // 3: node.v1.MirrorTopic
-	(*MirrorOrigin)(nil),         // 4: node.v1.MirrorOrigin
-	(*ReadRequest)(nil),          // 5: node.v1.ReadRequest
-	(*ReadResponse)(nil),         // 6: node.v1.ReadResponse
-	(*MirrorBatch)(nil),          // 7: node.v1.MirrorBatch
-	(*CopyRequest)(nil),          // 8: node.v1.CopyRequest
-	(*CopyResponse)(nil),         // 9: node.v1.CopyResponse
-	(*MirrorChangeRequest)(nil),  // 10: node.v1.MirrorChangeRequest
-	(*MirrorChangeResponse)(nil), // 11: node.v1.MirrorChangeResponse
-	(*StartTopicRequest)(nil),    // 12: node.v1.StartTopicRequest
-	(*StartTopicResponse)(nil),   // 13: node.v1.StartTopicResponse
-	nil,                          // 14: node.v1.DescribeRequest.CopiedEntry
-	nil,                          // 15: node.v1.DescribeRequest.DatedEntry
-	nil,                          // 16: node.v1.ReadRequest.OffsetsEntry
+	(QueueDetail)(0),             // 0: node.v1.QueueDetail
+	(*DescribeRequest)(nil),      // 1: node.v1.DescribeRequest
+	(*MirrorQueue)(nil),          // 2: node.v1.MirrorQueue
+	(*Description)(nil),          // 3: node.v1.Description
+	(*MirrorLink)(nil),           // 4: node.v1.MirrorLink
+	(*MirrorTopic)(nil),          // 5: node.v1.MirrorTopic
+	(*MirrorOrigin)(nil),         // 6: node.v1.MirrorOrigin
+	(*ReadRequest)(nil),          // 7: node.v1.ReadRequest
+	(*ReadResponse)(nil),         // 8: node.v1.ReadResponse
+	(*MirrorBatch)(nil),          // 9: node.v1.MirrorBatch
+	(*CopyRequest)(nil),          // 10: node.v1.CopyRequest
+	(*CopyResponse)(nil),         // 11: node.v1.CopyResponse
+	(*MirrorChangeRequest)(nil),  // 12: node.v1.MirrorChangeRequest
+	(*MirrorChangeResponse)(nil), // 13: node.v1.MirrorChangeResponse
+	(*StartTopicRequest)(nil),    // 14: node.v1.StartTopicRequest
+	(*StartTopicResponse)(nil),   // 15: node.v1.StartTopicResponse
+	nil,                          // 16: node.v1.DescribeRequest.CopiedEntry
+	nil,                          // 17: node.v1.DescribeRequest.DatedEntry
+	nil,                          // 18: node.v1.MirrorQueue.SumsEntry
+	nil,                          // 19: node.v1.ReadRequest.OffsetsEntry
 }
 var file_node_v1_mirror_proto_depIdxs = []int32{
-	14, // 0: node.v1.DescribeRequest.copied:type_name -> node.v1.DescribeRequest.CopiedEntry
-	15, // 1: node.v1.DescribeRequest.dated:type_name -> node.v1.DescribeRequest.DatedEntry
-	2,  // 2: node.v1.Description.links:type_name -> node.v1.MirrorLink
-	3,  // 3: node.v1.Description.topics:type_name -> node.v1.MirrorTopic
-	4,  // 4: node.v1.MirrorTopic.origin:type_name -> node.v1.MirrorOrigin
-	16, // 5: node.v1.ReadRequest.offsets:type_name -> node.v1.ReadRequest.OffsetsEntry
-	3,  // 6: node.v1.ReadResponse.topics:type_name -> node.v1.MirrorTopic
-	7,  // 7: node.v1.ReadResponse.batches:type_name -> node.v1.MirrorBatch
-	7,  // 8: node.v1.CopyRequest.batches:type_name -> node.v1.MirrorBatch
-	0,  // 9: node.v1.Mirror.Describe:input_type -> node.v1.DescribeRequest
-	5,  // 10: node.v1.Mirror.Read:input_type -> node.v1.ReadRequest
-	0,  // 11: node.v1.Mirror.DescribePages:input_type -> node.v1.DescribeRequest
-	5,  // 12: node.v1.Mirror.ReadPages:input_type -> node.v1.ReadRequest
-	8,  // 13: node.v1.Mirror.Copy:input_type -> node.v1.CopyRequest
-	10, // 14: node.v1.Mirror.ChangeLink:input_type -> node.v1.MirrorChangeRequest
-	10, // 15: node.v1.Mirror.ChangeCopies:input_type -> node.v1.MirrorChangeRequest
-	12, // 16: node.v1.Mirror.StartTopic:input_type -> node.v1.StartTopicRequest
-	1,  // 17: node.v1.Mirror.Describe:output_type -> node.v1.Description
-	6,  // 18: node.v1.Mirror.Read:output_type -> node.v1.ReadResponse
-	1,  // 19: node.v1.Mirror.DescribePages:output_type -> node.v1.Description
-	6,  // 20: node.v1.Mirror.ReadPages:output_type -> node.v1.ReadResponse
-	9,  // 21: node.v1.Mirror.Copy:output_type -> node.v1.CopyResponse
-	11, // 22: node.v1.Mirror.ChangeLink:output_type -> node.v1.MirrorChangeResponse
-	11, // 23: node.v1.Mirror.ChangeCopies:output_type -> node.v1.MirrorChangeResponse
-	13, // 24: node.v1.Mirror.StartTopic:output_type -> node.v1.StartTopicResponse
-	17, // [17:25] is the sub-list for method output_type
-	9,  // [9:17] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	16, // 0: node.v1.DescribeRequest.copied:type_name -> node.v1.DescribeRequest.CopiedEntry
+	17, // 1: node.v1.DescribeRequest.dated:type_name -> node.v1.DescribeRequest.DatedEntry
+	0,  // 2: node.v1.DescribeRequest.queue_detail:type_name -> node.v1.QueueDetail
+	2,  // 3: node.v1.DescribeRequest.held:type_name -> node.v1.MirrorQueue
+	18, // 4: node.v1.MirrorQueue.sums:type_name -> node.v1.MirrorQueue.SumsEntry
+	4,  // 5: node.v1.Description.links:type_name -> node.v1.MirrorLink
+	5,  // 6: node.v1.Description.topics:type_name -> node.v1.MirrorTopic
+	6,  // 7: node.v1.MirrorTopic.origin:type_name -> node.v1.MirrorOrigin
+	2,  // 8: node.v1.MirrorTopic.queues:type_name -> node.v1.MirrorQueue
+	19, // 9: node.v1.ReadRequest.offsets:type_name -> node.v1.ReadRequest.OffsetsEntry
+	5,  // 10: node.v1.ReadResponse.topics:type_name -> node.v1.MirrorTopic
+	9,  // 11: node.v1.ReadResponse.batches:type_name -> node.v1.MirrorBatch
+	9,  // 12: node.v1.CopyRequest.batches:type_name -> node.v1.MirrorBatch
+	1,  // 13: node.v1.Mirror.Describe:input_type -> node.v1.DescribeRequest
+	7,  // 14: node.v1.Mirror.Read:input_type -> node.v1.ReadRequest
+	1,  // 15: node.v1.Mirror.DescribePages:input_type -> node.v1.DescribeRequest
+	7,  // 16: node.v1.Mirror.ReadPages:input_type -> node.v1.ReadRequest
+	10, // 17: node.v1.Mirror.Copy:input_type -> node.v1.CopyRequest
+	12, // 18: node.v1.Mirror.ChangeLink:input_type -> node.v1.MirrorChangeRequest
+	12, // 19: node.v1.Mirror.ChangeCopies:input_type -> node.v1.MirrorChangeRequest
+	14, // 20: node.v1.Mirror.StartTopic:input_type -> node.v1.StartTopicRequest
+	3,  // 21: node.v1.Mirror.Describe:output_type -> node.v1.Description
+	8,  // 22: node.v1.Mirror.Read:output_type -> node.v1.ReadResponse
+	3,  // 23: node.v1.Mirror.DescribePages:output_type -> node.v1.Description
+	8,  // 24: node.v1.Mirror.ReadPages:output_type -> node.v1.ReadResponse
+	11, // 25: node.v1.Mirror.Copy:output_type -> node.v1.CopyResponse
+	13, // 26: node.v1.Mirror.ChangeLink:output_type -> node.v1.MirrorChangeResponse
+	13, // 27: node.v1.Mirror.ChangeCopies:output_type -> node.v1.MirrorChangeResponse
+	15, // 28: node.v1.Mirror.StartTopic:output_type -> node.v1.StartTopicResponse
+	21, // [21:29] is the sub-list for method output_type
+	13, // [13:21] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_node_v1_mirror_proto_init() }
@@ -1145,13 +1432,14 @@ func file_node_v1_mirror_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_node_v1_mirror_proto_rawDesc), len(file_node_v1_mirror_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   17,
+			NumEnums:      1,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
 		GoTypes:           file_node_v1_mirror_proto_goTypes,
 		DependencyIndexes: file_node_v1_mirror_proto_depIdxs,
+		EnumInfos:         file_node_v1_mirror_proto_enumTypes,
 		MessageInfos:      file_node_v1_mirror_proto_msgTypes,
 	}.Build()
 	File_node_v1_mirror_proto = out.File

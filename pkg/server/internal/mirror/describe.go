@@ -7,7 +7,6 @@ import (
 	"sort"
 
 	"google.golang.org/grpc"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/internal/rpc/apiconf"
 	"github.com/logd-io/logd/internal/rpc/pages"
@@ -49,81 +48,70 @@ func (s *Service) describe(ctx context.Context, req *nodev1.DescribeRequest, res
 		return err
 	}
 	view, head := s.Replica.View(), w.Page(0)
-	head.ClusterId, head.Version = view.ClusterID, s.Catalog.Version()
-	state, err := s.snapshot(patterns)
+	state, err := s.snapshot(ctx, patterns)
 	if err != nil {
 		return err
 	}
-	head.NextTopicId, head.Position = state.nextID, uint64(state.position)
-	for _, l := range state.links {
-		head.Links = append(head.Links, &nodev1.MirrorLink{Peer: l.Peer, State: uint32(l.State), Patterns: l.Patterns, NextTopicId: l.NextID, Version: l.Version})
+	head.ClusterId, head.Version, head.Format = view.ClusterID, state.Version, uint32(state.Format)
+	head.NextTopicId, head.Position = state.NextID, uint64(state.Position)
+	for _, l := range state.Links {
+		head.Links = append(head.Links, &nodev1.MirrorLink{
+			Peer: l.Peer, State: uint32(l.State), Patterns: l.Patterns, NextTopicId: l.NextID, Version: l.Version, Reached: l.Reached, Exact: l.IsExact,
+		})
 	}
 	for _, p := range view.Peers {
 		if address := s.Address(p.ID); address != "" {
 			head.Addresses = append(head.Addresses, address)
 		}
 	}
-	if req, err = state.joinRequest(req, rest); err != nil {
+	consumers := newConsumerWriter(w, req.GetQueueDetail(), state.Consumers)
+	if req, err = state.joinRequest(req, rest, consumers); err != nil {
 		return err
 	}
-	for _, t := range state.topics {
+	for _, t := range state.Topics {
 		if err := cmp.Or(permitMatch(call.CallerOf(ctx), t.Name), w.Err(), ctx.Err()); err != nil {
 			return err
 		}
-		described, err := s.describeTopic(t, req, state.links)
+		described, err := s.describeTopic(t, req, state.Links)
 		if err != nil {
 			return err
 		}
-		writeTopic(w, described, state.consumersOf(&t))
+		if err := consumers.writeTopic(described, state.consumersOf(&t)); err != nil {
+			return err
+		}
 	}
 	return nil
 }
 
-// snapshot is the state from which all pages of a description come.
-type snapshot struct {
-	topics    []catalog.Topic     // those that match, by name
-	consumers []*machine.Consumer // sorted
-	links     []machine.Link
-	settledID uint64 // for a topic from this id on, the consumers may be those of a deleted one of that name
-	nextID    uint64
-	position  record.Position
-}
+// snapshot is the state from which all pages of a description come. It has only the topics that match.
+type snapshot catalog.Moment
 
-// snapshot reads the consumers before the topics' offsets. So if a consumer has finished a record, the output that it
-// produced for that record lies below those offsets.
-func (s *Service) snapshot(patterns entry.Patterns) (state snapshot, err error) {
-	c := s.Catalog
-	if len(patterns) > 0 {
-		state.settledID, _ = c.NextID()
-		state.consumers = c.Consumers()
-		state.nextID, state.position = c.NextID()
-		state.topics, err = c.List()
+func (s *Service) snapshot(ctx context.Context, patterns entry.Patterns) (snapshot, error) {
+	if c := s.Catalog; len(patterns) == 0 {
+		return snapshot{Version: c.Version(), Format: c.Format(), Links: c.Links()}, nil
 	}
-	state.links = c.Links()
-	state.topics = slices.DeleteFunc(state.topics, func(t catalog.Topic) bool { return t.ID >= state.nextID || !patterns.Match(t.Name) })
-	return state, err
+	m, err := s.Catalog.Moment(ctx)
+	m.Topics = slices.DeleteFunc(m.Topics, func(t catalog.Topic) bool { return !patterns.Match(t.Name) })
+	return snapshot(m), err
 }
 
 func (s *snapshot) consumersOf(t *catalog.Topic) []*machine.Consumer {
-	if t.ID >= s.settledID {
-		return nil
-	}
 	search := func(topic string) int {
-		return sort.Search(len(s.consumers), func(i int) bool { return s.consumers[i].Topic >= topic })
+		return sort.Search(len(s.Consumers), func(i int) bool { return s.Consumers[i].Topic >= topic })
 	}
-	return s.consumers[search(t.Name):search(t.Name+"\x00")]
+	return s.Consumers[search(t.Name):search(t.Name+"\x00")]
 }
 
 // joinRequest returns the maps of all pages. It keeps only the topics of s, so that endless pages take no memory.
-func (s *snapshot) joinRequest(first *nodev1.DescribeRequest, rest pages.Source[nodev1.DescribeRequest]) (*nodev1.DescribeRequest, error) {
-	whole := &nodev1.DescribeRequest{Copied: make(map[uint64]uint64, len(s.topics)), Dated: make(map[string]uint64, len(s.topics))}
-	for _, t := range s.topics {
+func (s *snapshot) joinRequest(first *nodev1.DescribeRequest, rest pages.Source[nodev1.DescribeRequest], w *consumerWriter) (*nodev1.DescribeRequest, error) {
+	whole := &nodev1.DescribeRequest{Copied: make(map[uint64]uint64, len(s.Topics)), Dated: make(map[string]uint64, len(s.Topics))}
+	for _, t := range s.Topics {
 		whole.Copied[t.ID], whole.Dated[t.Name] = 0, uint64(t.Next)-1
 	}
 	return whole, pages.Each(first, rest, func(page *nodev1.DescribeRequest) error {
 		overwrite(whole.Copied, page.GetCopied())
 		overwrite(whole.Dated, page.GetDated())
-		return nil
+		return w.hold(page.GetHeld())
 	})
 }
 
@@ -133,20 +121,6 @@ func overwrite[K comparable](dst, src map[K]uint64) {
 		if _, ok := dst[k]; ok {
 			dst[k] = v
 		}
-	}
-}
-
-// writeTopic writes a topic with its consumers, which may continue on later pages.
-func writeTopic(w *descriptionWriter, t *nodev1.MirrorTopic, consumers []*machine.Consumer) {
-	page := w.Page(proto.Size(t))
-	page.Topics = append(page.Topics, t)
-	for _, c := range consumers {
-		row := c.Append(nil)
-		if page = w.Page(len(row)); page.Topics == nil {
-			t = &nodev1.MirrorTopic{Id: t.GetId()}
-			page.Topics = append(page.Topics, t)
-		}
-		t.Consumers = append(t.Consumers, row)
 	}
 }
 

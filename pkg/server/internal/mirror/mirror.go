@@ -20,6 +20,9 @@ import (
 	"github.com/logd-io/logd/pkg/server/internal/progress"
 )
 
+// errNotAdministrator refuses a change of consumers, which have one version for the whole link.
+var errNotAdministrator = apierr.PermissionDenied{Why: "copying cursors and queues requires the admin permission on *"}
+
 // Replica is what the service needs of a replica.Replica.
 type Replica interface {
 	View() replica.View
@@ -60,13 +63,22 @@ func (s *Service) Copy(ctx context.Context, req *nodev1.CopyRequest) (*nodev1.Co
 				return nil, err
 			}
 		}
-		records, err := record.StoreBatch(b.GetRecords(), b.GetCount(), entry.MaxBatchBytes, b.GetTimestamp())
+		records, err := storeCopy(b)
 		if err != nil {
 			return nil, recorderr.Refusal("", err)
 		}
-		batches[i] = entry.CopiedBatch{Topic: b.GetTopic(), SourceID: b.GetTopicId(), Batch: record.Batch{
+		batches[i] = entry.CopiedBatch{Topic: b.GetTopic(), SourceID: b.GetTopicId(), SourceIndex: b.GetIndex(), Batch: record.Batch{
 			First: record.Offset(b.GetFirstOffset()), Count: b.GetCount(), Records: records, Timestamp: b.GetTimestamp(),
 		}}
+		if len(b.GetDone()) == 0 {
+			continue
+		} else if !by.CanAdminister("*") {
+			return nil, errNotAdministrator
+		}
+		batches[i].InputID = b.GetInputTopicId()
+		if batches[i].Done, err = entry.DecodeDone(b.GetDone()); err != nil {
+			return nil, err
+		}
 	}
 	return &nodev1.CopyResponse{}, s.Replica.Copy(ctx, req.GetSource(), batches)
 }
@@ -86,13 +98,13 @@ func (s *Service) ChangeLink(ctx context.Context, req *nodev1.MirrorChangeReques
 
 // ChangeCopies changes this cluster's copies of mirrored topics. The caller must administer those topics.
 func (s *Service) ChangeCopies(ctx context.Context, req *nodev1.MirrorChangeRequest) (*nodev1.MirrorChangeResponse, error) {
-	c, err := s.decode(req, entry.Bind, entry.SkipGap)
+	c, err := s.decode(req, entry.Bind, entry.LastMirrorOp)
 	if err != nil {
 		return nil, err
 	}
 	by := call.CallerOf(ctx)
-	if len(c.Consumers) > 0 && !by.CanAdminister("*") { // copied consumers have one version for the whole link
-		return nil, apierr.PermissionDenied{Why: "copying cursors and queues requires the admin permission on *"}
+	if (len(c.Consumers) > 0 || c.NeedsTables()) && !by.CanAdminister("*") {
+		return nil, errNotAdministrator
 	}
 	for i := range c.Consumers {
 		if _, err := by.Permit(c.Consumers[i].Topic); err != nil {

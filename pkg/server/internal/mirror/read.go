@@ -31,6 +31,7 @@ type mirrorStream struct {
 	wanted   map[uint64]*wantedTopic // by id; nil: a new topic that matches no pattern
 	nextID   uint64                  // the request has selected or skipped every topic with a lower id
 	sweepAt  int                     // the size of wanted at which it forgets deleted topics
+	dones    *doneReader             // nil: the target takes neither dones nor due times
 }
 
 // wantedTopic is a topic that a stream sends.
@@ -45,6 +46,9 @@ func (s *Service) Read(req *nodev1.ReadRequest, rest pages.Source[nodev1.ReadReq
 	r := &mirrorStream{
 		s: s, by: call.CallerOf(stream.Context()), patterns: req.GetPatterns(),
 		position: record.Position(req.GetPosition()), wanted: map[uint64]*wantedTopic{}, nextID: req.GetNextTopicId(),
+	}
+	if req.GetWithJobs() {
+		r.dones = &doneReader{catalog: s.Catalog, groups: s.Catalog.Groups(), by: r.by, patterns: r.patterns, runs: map[record.Consumer]uint64{}}
 	}
 	if err := cmp.Or(r.patterns.Check(), s.checkCluster(req.GetClusterId())); err != nil {
 		return err
@@ -116,7 +120,7 @@ func (r *mirrorStream) send(ctx context.Context, snd *call.Sender) error {
 		return err
 	}
 	resp := new(nodev1.ReadResponse)
-	if err := r.fill(resp, &buf); err != nil || len(resp.Batches) == 0 {
+	if err := r.fill(ctx, resp, &buf); err != nil || len(resp.Batches) == 0 {
 		return err
 	}
 	return snd.Send(resp)
@@ -124,7 +128,7 @@ func (r *mirrorStream) send(ctx context.Context, snd *call.Sender) error {
 
 // fill adds batches to resp. It stops only at a position that does not split an atomic batch, such as the end of the
 // log.
-func (r *mirrorStream) fill(resp *nodev1.ReadResponse, buf *read.Buffer) error {
+func (r *mirrorStream) fill(ctx context.Context, resp *nodev1.ReadResponse, buf *read.Buffer) error {
 	var got []commitlog.RecordBatch
 	for size, end := 0, r.s.Progress.NextPosition(); r.position < end; got = got[1:] {
 		var err error
@@ -138,16 +142,20 @@ func (r *mirrorStream) fill(resp *nodev1.ReadResponse, buf *read.Buffer) error {
 				return err
 			}
 		}
-		if err := r.addBatch(resp, &got[0]); err != nil {
+		n := len(resp.Batches)
+		if err := r.addBatch(ctx, resp, &got[0]); err != nil {
 			return err
 		}
 		size += entry.CopyOverhead + len(got[0].Records)
+		for _, b := range resp.Batches[n:] {
+			size += len(b.GetDone()) + len(b.GetRun())
+		}
 	}
 	return nil
 }
 
 // addBatch moves past a batch, and adds its wanted records to resp.
-func (r *mirrorStream) addBatch(resp *nodev1.ReadResponse, b *commitlog.RecordBatch) error {
+func (r *mirrorStream) addBatch(ctx context.Context, resp *nodev1.ReadResponse, b *commitlog.RecordBatch) error {
 	id, first, count := b.Topic, record.Offset(b.TopicOffset), uint64(b.Count)
 	if id == 0 { // from before topics were enabled
 		id, first = record.DefaultTopicID, record.Offset(b.FirstOffset)
@@ -178,9 +186,11 @@ func (r *mirrorStream) addBatch(resp *nodev1.ReadResponse, b *commitlog.RecordBa
 	if t.announce != nil {
 		resp.Topics, t.announce = append(resp.Topics, t.announce), nil
 	}
-	resp.Batches = append(resp.Batches, &nodev1.MirrorBatch{
+	sent := &nodev1.MirrorBatch{
 		Topic: t.name, TopicId: id, FirstOffset: uint64(t.next), Count: uint32(next - t.next), Records: records, Timestamp: b.Timestamp,
-	})
-	t.next = next
-	return nil
+	}
+	if resp.Batches, t.next = append(resp.Batches, sent), next; r.dones == nil {
+		return refuseScheduled(sent, r.s.Clock())
+	}
+	return r.dones.describe(ctx, sent, record.Position(b.FirstOffset))
 }

@@ -1,0 +1,200 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/replica/entry"
+)
+
+// The refusals of a snapshot that only another mirror causes.
+const (
+	refusedForDone     = "fenced" // it has copied a newer done
+	refusedForSnapshot = "stale"  // it has copied a newer snapshot
+)
+
+// standbySurveys is for how many surveys a mirror copies no records after another one has overtaken its snapshot. If both
+// kept copying, each could void every snapshot of the other.
+const standbySurveys = 3
+
+// syncConsumers is a survey's step for the consumers if both clusters are in format 3. It makes s.current the awaited
+// snapshot, unless there is one already. It copies that snapshot if the target has all of its records.
+func (s *session) syncConsumers(ctx context.Context) error {
+	now := s.current
+	link := linkTo(now.target, s.source.id)
+	if newest := max(link.GetVersion(), link.GetReached()); now.source.GetVersion() < newest { // see comparison.version
+		if _, err := s.target.change(ctx, entry.MirrorChange{Op: entry.Reset, Peer: s.source.id, Version: newest}); err != nil {
+			return err
+		}
+		link.Version, link.Reached, link.Exact = 0, 0, false
+	}
+	if now.hasChanges {
+		s.awaited = now
+	}
+	if s.awaited == nil || !isCopied(s.awaited.source, now.flowing()) {
+		return nil
+	}
+	return s.copySnapshot(ctx)
+}
+
+// copySnapshot copies the consumers of s.awaited. The target must have the records of all entries up to its version.
+func (s *session) copySnapshot(ctx context.Context) error {
+	due, link := s.awaited, linkTo(s.current.target, s.source.id)
+	s.awaited = nil
+	w := &snapshotWriter{target: &s.target, change: entry.MirrorChange{Op: entry.Sync, Peer: s.source.id, Version: due.source.GetVersion()}}
+	if link.GetReached() > due.source.GetVersion() {
+		w.overtaken = refusedForDone
+	}
+	if err := s.writeSnapshot(ctx, due, w); err != nil {
+		return err
+	}
+	isWhole := w.refusal == "" && !due.source.GetPartial()
+	switch isCovered := due.isCovered() && s.current.isCovered(); {
+	case isCovered && isWhole && !link.GetExact() && s.current.hasCopiesOf(due):
+		w.change.Op = entry.Vouch
+	case !isCovered && link.GetExact():
+		w.change.Op = entry.Doubt
+	}
+	if err := w.flush(ctx); err != nil {
+		return err
+	}
+	if w.overtaken == refusedForDone && !s.isCatchUp {
+		s.standby = standbySurveys
+	}
+	s.refusal = w.refusal
+	isDone := isWhole || w.refusal != "" // a limit would refuse the rest again
+	if s.current.isSealed() {            // the last snapshot of a promotion counts only if nothing came between its comparison and its copy
+		isDone = isDone && due == s.current && w.overtaken == ""
+	}
+	s.hasConsumers = s.hasConsumers || isDone
+	return nil
+}
+
+func (s *session) writeSnapshot(ctx context.Context, due *comparison, w *snapshotWriter) error {
+	cursorsAndRemovals, err := s.changesOf(due)
+	if err != nil {
+		return err
+	}
+	for _, k := range cursorsAndRemovals {
+		if err := w.add(ctx, k, len(k.Topic)+len(k.Name)); err != nil {
+			return err
+		}
+	}
+	for _, t := range due.source.GetTopics() {
+		if !s.current.isFlowing(t) || s.current.lacksLetters(t.GetName()) {
+			continue
+		}
+		for _, encoded := range t.GetChanges() {
+			k, err := entry.DecodeCopiedConsumer(encoded)
+			if err != nil {
+				return fmt.Errorf("topic %q has jobs that this version cannot read: %w", t.GetName(), err)
+			}
+			k.SourceID = t.GetId()
+			if err := w.add(ctx, k, len(encoded)); err != nil {
+				return err
+			}
+		}
+		t.Changes = nil // the comparison may live on
+	}
+	return w.flush(ctx)
+}
+
+// isCovered reports whether every done of the source reaches the target with its output.
+func (c *comparison) isCovered() bool {
+	isInexact := func(l *nodev1.MirrorLink) bool { return stateOf(l) == entry.Follow && !l.GetExact() }
+	return !slices.ContainsFunc(c.pairs, func(p *pair) bool {
+		return p.problem != "" || isInexact(linkTo(c.source, p.source.GetOrigin().GetClusterId()))
+	})
+}
+
+// hasCopiesOf reports whether no pattern was added and no copy was replaced since an earlier comparison.
+func (c *comparison) hasCopiesOf(earlier *comparison) bool {
+	return slices.Equal(c.link.GetPatterns(), earlier.link.GetPatterns()) && !slices.ContainsFunc(earlier.pairs, func(was *pair) bool {
+		p := c.find(was.name)
+		return p != nil && p.target.GetId() != was.target.GetId()
+	})
+}
+
+// snapshotWriter splits a snapshot into entries.
+type snapshotWriter struct {
+	target      *cluster
+	change      entry.MirrorChange
+	size, pages int    // of change
+	refusal     string // the first one by a limit
+	overtaken   string // the refusal that has ended the snapshot
+}
+
+func (w *snapshotWriter) add(ctx context.Context, k entry.CopiedConsumer, size int) error {
+	all := w.change.Consumers
+	if n := len(all); n > 0 && all[n-1].Consumer == k.Consumer && !all[n-1].Remove {
+		all[n-1].Pages = append(all[n-1].Pages, k.Pages...)
+	} else {
+		w.change.Consumers = append(all, k)
+	}
+	w.size, w.pages = w.size+size, w.pages+len(k.Pages)
+	if w.size < cmp.Or(w.target.pageBytes, maxChangeBytes) && w.pages < entry.MaxCopiedPages && len(w.change.Consumers) < entry.MaxCopiedConsumers {
+		return nil
+	}
+	return w.flush(ctx)
+}
+
+func (w *snapshotWriter) flush(ctx context.Context) error {
+	change := w.change
+	w.change.Consumers, w.size, w.pages = nil, 0, 0
+	if w.overtaken != "" || change.Op == entry.Sync && change.Consumers == nil {
+		return nil
+	}
+	refusal, err := w.target.change(ctx, change)
+	if refusal == refusedForDone || refusal == refusedForSnapshot {
+		w.overtaken = refusal
+	} else {
+		w.refusal = cmp.Or(w.refusal, refusal)
+	}
+	return err
+}
+
+// copyInOrder copies batches. Between them, each at its place in the source's log, it copies the awaited snapshot and begins
+// the new runs of queues.
+func (s *session) copyInOrder(ctx context.Context, batches []*nodev1.MirrorBatch) error {
+	from := 0
+	for i, b := range batches {
+		run, err := s.newRun(b)
+		if err != nil {
+			return err
+		}
+		isAfterSnapshot := s.awaited != nil && s.awaited.hasChanges && b.GetIndex() > s.awaited.source.GetVersion()
+		if run == nil && !isAfterSnapshot {
+			continue
+		}
+		if err, from = s.copy(ctx, batches[from:i]), i; err == nil && isAfterSnapshot {
+			err = s.copySnapshot(ctx)
+		}
+		if err == nil && run != nil { // after a refusal, the target notes that it has missed the done
+			_, err = s.target.change(ctx, entry.MirrorChange{Op: entry.BeginRun, Peer: s.source.id, Version: b.GetIndex(), Consumers: run})
+		}
+		if err != nil {
+			return err
+		} else if s.standby > 0 {
+			return errReplan
+		}
+	}
+	return s.copy(ctx, batches[from:])
+}
+
+// newRun returns the queue whose run b announces, unless the target is known to have that run.
+func (s *session) newRun(b *nodev1.MirrorBatch) ([]entry.CopiedConsumer, error) {
+	if b.GetRun() == nil {
+		return nil, nil
+	}
+	k, err := entry.DecodeCopiedConsumer(b.GetRun())
+	if err != nil {
+		return nil, fmt.Errorf("a batch of topic %q names a queue that this version cannot read: %w", b.GetTopic(), err)
+	}
+	if held, ok := s.current.queues[k.Consumer]; ok && held.Run == k.Run {
+		return nil, nil
+	}
+	return []entry.CopiedConsumer{k}, nil
+}

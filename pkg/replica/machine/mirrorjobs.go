@@ -1,0 +1,159 @@
+package machine
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
+)
+
+// This file has the rules of format 3 for the consumers of copies. pkg/mirror/DESIGN.md has their reasons.
+
+// syncConsumers returns the verdict on a change from entry.Sync on, and carries it out.
+func (m *Machine) syncConsumers(l Link, link int, c *entry.MirrorChange, result *Result) (v Verdict) {
+	switch {
+	case c.Op == entry.Reset && c.Version == max(l.Version, l.Reached):
+		l.Version, l.Reached, l.IsExact = 0, 0, false
+	case c.Op == entry.Reset, c.Op == entry.BeginRun && l.isLate(c.Version):
+		return Stale
+	case c.Op == entry.BeginRun:
+		l.Reached = c.Version
+		for i := range c.Consumers {
+			_, verdict := m.ensureCopy(link, &c.Consumers[i], result)
+			v = cmp.Or(v, verdict)
+		}
+	case c.Version < l.Reached:
+		return Fenced
+	case c.Version < l.Version:
+		return Stale
+	case c.Op == entry.Sync:
+		l.Version = c.Version
+		for i := range c.Consumers {
+			v = cmp.Or(v, m.syncConsumer(link, &c.Consumers[i], result))
+		}
+	default:
+		l.Version, l.IsExact = c.Version, c.Op == entry.Vouch
+	}
+	m.topics.setLink(link, l)
+	m.topics.Changes++
+	return v
+}
+
+// isLate reports whether the consumers may be newer than the source's entry at index.
+func (l *Link) isLate(index uint64) bool { return index <= l.Version || index < l.Reached }
+
+// doubt notes that any consumer of the link may have missed a done.
+func (s *topics) doubt(link int) {
+	if l := s.links[link]; l.IsExact {
+		l.IsExact = false
+		s.setLink(link, l)
+	}
+}
+
+// ensureCopy returns the row of k's consumer, for editing. A missing queue, or one of another run, begins k's run.
+func (m *Machine) ensureCopy(link int, k *entry.CopiedConsumer, result *Result) (*Consumer, Verdict) {
+	s := m.topics
+	switch t := s.byName(k.Topic); {
+	case !t.isCopyOf(link, k.SourceID):
+		return nil, NotFound
+	case k.Next > t.Next:
+		return nil, NotDelivered
+	}
+	isNew := s.consumers.Get(k.Consumer) == nil
+	if isNew {
+		if v := m.createConsumer(&entry.ConsumerChange{Progress: k.Progress}, result); v != Accepted {
+			return nil, v
+		}
+		s.Changes++
+	}
+	c := s.consumers.Edit(k.Consumer)
+	if c.Queue && (isNew || k.Run.Replaces(c.Run)) {
+		c.Run, c.Next = k.Run, k.Run.First
+		s.startJobs(c)
+	}
+	if c.Epoch, c.WindowEnd = m.Hash, 0; !c.Queue { // a former source's tokens and owners count no more
+		c.Term = 0
+	}
+	result.touch(c)
+	return c, Accepted
+}
+
+// syncConsumer returns the verdict on a consumer of a snapshot, and carries it out.
+func (m *Machine) syncConsumer(link int, k *entry.CopiedConsumer, result *Result) Verdict {
+	if k.Remove {
+		return m.copyConsumer(link, k, result)
+	}
+	s := m.topics
+	old := s.consumers.Get(k.Consumer)
+	isInDoubt := old == nil || old.Run != k.Run || old.MayRepeat
+	c, v := m.ensureCopy(link, k, result)
+	if v != Accepted {
+		return v
+	}
+	s.charge(c.Creator, c.usage().negated())
+	c.Progress = k.Progress
+	if s.charge(c.Creator, c.usage()); !c.Queue {
+		return Accepted
+	}
+	c.Jobs.Truncate(k.Next)
+	s.noteJobs(c)
+	for _, p := range k.Pages {
+		if !c.Jobs.Fits(p, s.JobQuota()) {
+			v = TooManyJobs
+			continue
+		}
+		c.Jobs.Replace(p)
+		s.noteJobs(c)
+	}
+	c.Run = entry.Run{ID: k.Run.ID, First: min(k.Run.First, c.Next)}
+	c.MayRepeat = k.MayRepeat || isInDoubt && (c.Next != k.Next || c.Jobs.Sums().Total() != k.Sum)
+	return v
+}
+
+// copyDone carries out the done of a copied batch that was just accepted. The records stay even if it fails.
+func (m *Machine) copyDone(link int, b *entry.Batch, result *Result) {
+	s, done := m.topics, b.Parts[0].Done
+	if b.SourceIndex() == 0 {
+		s.doubt(link)
+		return
+	} else if done == nil {
+		return
+	}
+	l, t := s.links[link], s.byName(done.Topic)
+	isTimely := !l.isLate(b.SourceIndex())
+	if isTimely && l.Reached < b.SourceIndex() {
+		l.Reached = b.SourceIndex()
+		s.setLink(link, l)
+	}
+	switch c := s.consumers.Get(done.Consumer); {
+	case !t.isCopyOf(link, b.InputID()), done.Queue && c == nil, !done.Queue && !isTimely:
+		s.doubt(link)
+	case done.Queue:
+		c = s.consumers.Edit(c.Consumer)
+		if !isTimely || done.Offset >= t.Next || !s.finishCopiedJob(c, b) || done.Epoch != c.Run.ID {
+			c.MayRepeat = true
+		}
+		result.touch(c)
+	default:
+		cursor := entry.CopiedConsumer{SourceID: b.InputID(), Progress: entry.Progress{Consumer: done.Consumer, Next: done.Offset}}
+		if m.syncConsumer(link, &cursor, result) != Accepted {
+			s.doubt(link)
+		}
+		s.dropRedriven(done, result)
+	}
+}
+
+// finishCopiedJob returns false if the limit on rows forbids the done of b.
+func (s *topics) finishCopiedJob(c *Consumer, b *entry.Batch) bool {
+	done := *b.Parts[0].Done
+	done.Time = record.Millis(b.Timestamp / int64(time.Millisecond))
+	p := c.Jobs.Outcome(&done, b.Parts[0].Expected)
+	if !c.Jobs.Fits(p, s.JobQuota()) {
+		return false
+	}
+	c.Jobs.Replace(p)
+	c.Dead += uint64(len(p.Rows))
+	s.noteJobs(c)
+	return true
+}

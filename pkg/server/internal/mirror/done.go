@@ -1,0 +1,80 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/machine"
+	"github.com/logd-io/logd/pkg/server/internal/call"
+)
+
+// maxRuns is how many announced runs a stream remembers. Announcing one again does no harm.
+const maxRuns = 1 << 15
+
+// doneReader adds the dones to the batches of one stream.
+type doneReader struct {
+	catalog  *catalog.Catalog
+	groups   *catalog.Groups
+	by       call.Caller
+	patterns entry.Patterns
+	last     *record.Mark               // a group sends its done once
+	runs     map[record.Consumer]uint64 // the ids of the announced runs
+}
+
+// describe completes b, which is stored at the given position.
+func (d *doneReader) describe(ctx context.Context, b *nodev1.MirrorBatch, position record.Position) error {
+	g, err := d.groups.At(position)
+	if b.Index = g.Index; err != nil || g.Done == nil || g.Done == d.last || !d.patterns.Match(g.Done.Topic) {
+		return err
+	}
+	done := *g.Done
+	if err := permitMatch(d.by, done.Topic); err != nil {
+		return err
+	}
+	t, c, err := d.catalog.Input(ctx, done.Consumer, g.Index)
+	isCurrent := c != nil && (c.Epoch == done.Epoch || c.Run.ID != 0 && c.Run.ID == done.Epoch)
+	switch {
+	case errors.Is(err, catalog.ErrNotFound):
+	case err != nil:
+		return err
+	case g.IsCopied && g.InputID != t.Origin.ID:
+	case isCurrent:
+		b.InputTopicId = t.ID
+	default:
+		if b.InputTopicId, err = d.inputID(t, &done, position); err != nil {
+			return err
+		}
+	}
+	if done.Queue && b.InputTopicId != 0 && (isCurrent || c != nil && c.Run.ID == 0) {
+		done.Epoch, b.Run = c.Run.ID, d.announce(c, t.ID)
+	}
+	d.last, b.Done = g.Done, entry.EncodeDone(&done)
+	return nil
+}
+
+// inputID returns the id of t, or 0 if a done at that position was for an earlier topic of its name. An input precedes its done.
+func (d *doneReader) inputID(t catalog.Topic, done *record.Mark, position record.Position) (uint64, error) {
+	end, err := d.catalog.OffsetFrom(t, position)
+	if err != nil || done.Offset > end || done.Queue && done.Offset == end {
+		return 0, err
+	}
+	return t.ID, nil
+}
+
+// announce returns the queue as its run began, or nil if the stream has sent that.
+func (d *doneReader) announce(c *machine.Consumer, topicID uint64) []byte {
+	if id, ok := d.runs[c.Consumer]; ok && id == c.Run.ID {
+		return nil
+	}
+	if len(d.runs) == maxRuns {
+		clear(d.runs)
+	}
+	d.runs[c.Consumer] = c.Run.ID
+	k := entry.CopiedConsumer{SourceID: topicID, Progress: entry.Progress{Consumer: c.Consumer, Next: c.Run.First, QueueConfig: c.QueueConfig}}
+	k.Run = c.Run
+	return k.Encode()
+}

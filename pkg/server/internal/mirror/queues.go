@@ -1,0 +1,158 @@
+package mirror
+
+import (
+	"bytes"
+	"fmt"
+	"maps"
+
+	"google.golang.org/protobuf/proto"
+
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/jobs"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+const (
+	// maxPageBytes bounds the pages of a description, since the mirror holds them in memory. The next one has the rest.
+	maxPageBytes = 32 << 20
+	// maxHeldSums bounds the memory of a request. A queue whose sums exceed it is sent whole.
+	maxHeldSums = 1 << 21
+	// sumsPerMessage keeps a MirrorQueue small.
+	sumsPerMessage = 4096
+)
+
+// heldQueue is the target's copy of a queue.
+type heldQueue struct {
+	entry.CopiedConsumer
+	sums jobs.Sums // nil: there were too many
+}
+
+// consumerWriter writes the topics of one description with their consumers.
+type consumerWriter struct {
+	*descriptionWriter
+	detail    nodev1.QueueDetail
+	held      map[record.Consumer]*heldQueue // has a key for each queue of this cluster
+	heldSums  int
+	pageBytes int
+	topic     *nodev1.MirrorTopic // the last one on the current page
+}
+
+func newConsumerWriter(w *descriptionWriter, detail nodev1.QueueDetail, all []*machine.Consumer) *consumerWriter {
+	held := map[record.Consumer]*heldQueue{}
+	for _, c := range all {
+		if c.Queue {
+			held[c.Consumer] = nil
+		}
+	}
+	return &consumerWriter{descriptionWriter: w, detail: detail, held: held}
+}
+
+// hold notes the queues in one page of the request.
+func (w *consumerWriter) hold(queues []*nodev1.MirrorQueue) error {
+	for _, q := range queues {
+		head, err := entry.DecodeCopiedConsumer(q.GetHead())
+		if err != nil || head.Pages != nil {
+			return apierr.Invalid{Field: "held", Why: "this version of logd cannot read a queue of the target"}
+		}
+		h, exists := w.held[head.Consumer]
+		if !exists {
+			continue
+		} else if h == nil {
+			h = &heldQueue{head, jobs.Sums{}}
+			w.held[head.Consumer] = h
+		}
+		if w.heldSums += len(q.GetSums()); w.heldSums > maxHeldSums {
+			h.sums = nil
+			continue
+		}
+		maps.Copy(h.sums, q.GetSums())
+	}
+	return nil
+}
+
+// writeTopic writes a topic with its consumers, which may continue on later pages.
+func (w *consumerWriter) writeTopic(t *nodev1.MirrorTopic, consumers []*machine.Consumer) error {
+	page := w.Page(proto.Size(t))
+	page.Topics, w.topic = append(page.Topics, t), t
+	for _, c := range consumers {
+		if c.Jobs != nil && w.detail != nodev1.QueueDetail_QUEUE_DETAIL_UNSPECIFIED {
+			w.writeQueue(c, t)
+			continue
+		}
+		p, ok := c.LegacyProgress()
+		if !ok {
+			return apierr.Failed{Why: fmt.Sprintf("%s has settings or waiting jobs that this version of logd mirror cannot copy: "+
+				"use a logd of the nodes' version", c.Consumer)}
+		}
+		row := p.Append(nil)
+		part := w.continueTopic(len(row))
+		part.Consumers = append(part.Consumers, row)
+	}
+	return nil
+}
+
+// continueTopic returns the message to which the caller adds a row of that size.
+func (w *consumerWriter) continueTopic(size int) *nodev1.MirrorTopic {
+	if page := w.Page(size); page.Topics == nil {
+		w.topic = &nodev1.MirrorTopic{Id: w.topic.GetId()}
+		page.Topics = append(page.Topics, w.topic)
+	}
+	return w.topic
+}
+
+func (w *consumerWriter) add(q *nodev1.MirrorQueue) {
+	part := w.continueTopic(proto.Size(q))
+	part.Queues = append(part.Queues, q)
+}
+
+func (w *consumerWriter) writeQueue(c *machine.Consumer, t *nodev1.MirrorTopic) {
+	sums := c.Jobs.Sums()
+	head := entry.CopiedConsumer{Progress: c.Progress, CopiedJobs: entry.CopiedJobs{Run: c.Run, Sum: sums.Total(), MayRepeat: c.MayRepeat}}
+	first, _ := c.Unfinished(record.Offset(t.GetLowest()), record.Offset(t.GetNext()))
+	encoded := head.Encode()
+	q := &nodev1.MirrorQueue{Head: encoded, FirstUnfinished: uint64(first)}
+	switch w.detail {
+	case nodev1.QueueDetail_QUEUE_DETAIL_PROGRESS:
+		if p, ok := c.LegacyProgress(); ok {
+			q.Progress = p.Append(nil)
+		}
+	case nodev1.QueueDetail_QUEUE_DETAIL_SUMS:
+		q.Sums = map[uint64]uint64{}
+		for block, sum := range sums {
+			if q.Sums[block] = sum; len(q.Sums) == sumsPerMessage {
+				w.add(q)
+				q = &nodev1.MirrorQueue{Head: encoded, FirstUnfinished: uint64(first), Sums: map[uint64]uint64{}}
+			}
+		}
+	case nodev1.QueueDetail_QUEUE_DETAIL_PAGES:
+		// After a promotion the flag is history, which a failback must not inherit.
+		head.MayRepeat = head.MayRepeat && !t.GetOrigin().GetPromoted()
+		w.writeChanges(c, head)
+	default:
+	}
+	w.add(q)
+}
+
+// writeChanges writes what the target lacks of a queue.
+func (w *consumerWriter) writeChanges(c *machine.Consumer, change entry.CopiedConsumer) {
+	var sums jobs.Sums
+	if h := w.held[c.Consumer]; h != nil && !c.Run.Replaces(h.Run) {
+		if sums = h.sums; bytes.Equal(h.Encode(), change.Encode()) {
+			return
+		}
+	}
+	for p := range c.Jobs.Diff(sums) {
+		if w.pageBytes >= maxPageBytes {
+			w.Page(0).Partial = true
+			return
+		}
+		change.Pages = []jobs.Page{p}
+		row := change.Encode()
+		part := w.continueTopic(len(row))
+		part.Changes = append(part.Changes, row)
+		w.pageBytes += len(row)
+	}
+}
