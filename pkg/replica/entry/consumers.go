@@ -129,6 +129,9 @@ type ConsumerChange struct {
 }
 
 func (c *ConsumerChange) String() string {
+	if len(c.Pages) > 0 {
+		return fmt.Sprintf("%s %s: %d rows for the offsets [%d, %d)", consumerOps[c.Op], c.Consumer, len(c.Pages[0].Rows), c.Pages[0].From, c.Pages[0].To)
+	}
 	if c.Op == Ensure || c.Op == Rewind {
 		return fmt.Sprintf("%s %s at offset %d", consumerOps[c.Op], c.Consumer, c.FirstOpen())
 	}
