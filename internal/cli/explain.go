@@ -31,6 +31,8 @@ func Explain(err error) error {
 		text = message // the server has explained it
 	case code == "Unimplemented" && strings.Contains(message, "log.v1.Topics"):
 		text = "the server's version has no topics: upgrade the nodes, then the proxies (" + message + ")"
+	case code == "Unimplemented" && strings.Contains(message, "; upgrade "):
+		text = message // a proxy has named the old node
 	case code == "Unimplemented" && strings.Contains(message, "log.v1.Jobs"):
 		text = "the server's version cannot schedule, list or change jobs: upgrade the nodes, then the proxies (" + message + ")"
 	case code == "DeadlineExceeded":
