@@ -42,6 +42,7 @@ func TestWork(t *testing.T) {
 		p.interrupt().waitExit(0)
 		letters := s.ok("consume -topic f.dead -format json")
 		require.Regexp(t, `"exit status 7: [^"]*2000\\n\? attempt 2"`, letters)
+		require.Contains(t, s.ok("queue jobs -topic f q"), "exit status 7: ? attempt 2")
 		require.Contains(t, letters, "killed after 50ms")
 		for _, step := range [][2]string{{"1", ": 1\n"}, {"0", ": 1\n"}, {"0", ": 0\n"}} {
 			require.Contains(t, s.ok("queue redrive -topic f q -n", step[0]), step[1])

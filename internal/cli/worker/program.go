@@ -85,8 +85,13 @@ type runError struct {
 	stderr []byte // the last bytes of the program's standard error
 }
 
+// Error puts the last line before a long standard error, since a job keeps only the beginning of its reason.
 func (e *runError) Error() string {
-	return strings.TrimSuffix(fmt.Sprintf("%v: %s", e.cause, bytes.TrimSpace(e.stderr)), ": ")
+	text := string(bytes.TrimSpace(e.stderr))
+	if i := strings.LastIndexByte(text, '\n') + 1; i > 0 && len(text) > summaryBytes {
+		text = text[i:min(len(text), i+summaryBytes)] + "\n\n" + text
+	}
+	return strings.TrimSuffix(fmt.Sprintf("%v: %s", e.cause, text), ": ")
 }
 
 // exitCode returns the code as a shell reports it, which is 128+n after signal n. It returns false if run has killed the program.
@@ -133,9 +138,11 @@ func (p *Program) run(ctx context.Context, environ []string, value []byte) error
 	return nil
 }
 
-// tailBytes is how much of the standard error goes into a dead letter's reason. A reason has at most 1,024 bytes, and
-// also needs space for the exit status.
-const tailBytes = 900
+// A dead letter keeps 1,024 bytes of a reason, and a job 128. Both also need space for the exit status.
+const (
+	tailBytes    = 850 // the end of the standard error
+	summaryBytes = 110 // its last line
+)
 
 // tailWriter passes bytes on, and keeps the last tailBytes.
 type tailWriter struct {
