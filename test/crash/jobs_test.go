@@ -1,0 +1,166 @@
+//go:build !race
+
+package main
+
+import (
+	"context"
+	"fmt"
+	"hash/maphash"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/replica/dispatch"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/jobs"
+	"github.com/logd-io/logd/pkg/vfs/memfs"
+)
+
+var mail = record.Consumer{Topic: record.DefaultTopic, Name: "mail", Queue: true}
+
+// A whole node crashes after every filesystem operation of a queue's life. Its checkpoint and log must give the jobs from
+// before or after the call in flight, together with their records and dead letters.
+func TestJobsSurviveEveryCrash(t *testing.T) {
+	t.Parallel()
+	testutil.Bubble(t, func(t *testing.T) {
+		mem := memfs.NewRecording()
+		var ops []int // when each call had returned
+		var states []string
+		withNode(t, mem, func(n *node) {
+			for _, call := range n.queueCalls() {
+				call()
+				ops, states = append(ops, mem.Ops()), append(states, n.describeJobs())
+				<-time.After(time.Second) // lets the node take a checkpoint
+			}
+			checkpoint, _ := mem.List("data/checkpoints")
+			require.NotEmpty(t, checkpoint)
+		})
+		for s := range jobs.Finished {
+			require.Contains(t, fmt.Sprint(states), "\n"+s.String(), "the calls must reach every state")
+		}
+		seed, recovered := maphash.MakeSeed(), map[uint64]string{}
+		for op := ops[0]; op <= mem.Ops(); op++ {
+			returned, _ := slices.BinarySearch(ops, op+1)
+			for _, left := range []*memfs.FS{mem.KillAt(op), mem.CrashAt(op, uint64(op)), mem.CrashAt(op, ^uint64(op))} {
+				sum := left.Sum(seed)
+				if recovered[sum] == "" {
+					withNode(t, left, func(n *node) { recovered[sum] = n.describeJobs() })
+				}
+				require.Contains(t, states[returned-1:min(returned+1, len(states))], recovered[sum], "other jobs after a crash at operation %d", op)
+			}
+		}
+		t.Log(len(recovered), "crash states checked")
+	})
+}
+
+// node is the leader of a cluster of one.
+type node struct {
+	*replica.Replica
+	t        *testing.T
+	receipts map[record.Offset]string
+}
+
+func withNode(t *testing.T, mem *memfs.FS, use func(*node)) {
+	const id = "n1.00000001"
+	r, err := replica.Open(replica.Config{
+		ID: id, FS: mem, Dir: "data", SegmentBytes: 1024, ZeroAheadBytes: 512, CheckpointEntries: 3, Heartbeat: 100 * time.Millisecond,
+		Logger: hclog.NewNullLogger(),
+	})
+	require.NoError(t, err)
+	ctx, cancel := context.WithCancel(t.Context())
+	ended := make(chan error)
+	go func() { ended <- r.Run(ctx) }()
+	defer func() {
+		cancel()
+		require.NoError(t, <-ended)
+		require.NoError(t, r.Close())
+	}()
+	if !r.HasState() {
+		require.NoError(t, r.Bootstrap(ctx, "5f0e0d0c-0b0a-4908-8706-050403020100", []string{id}))
+	}
+	require.Eventually(t, func() bool { return r.View().IsLeader }, time.Minute, 50*time.Millisecond)
+	use(&node{r, t, map[record.Offset]string{}})
+}
+
+// queueCalls returns calls that each change the queue by one entry. They begin in format 2.
+func (n *node) queueCalls() []func() {
+	ctx, d := n.t.Context(), n.Consumers()
+	must := func(_ any, err error) { require.NoError(n.t, err) }
+	change := func(c dispatch.Change) { must(d.Change(ctx, dispatch.Caller{}, mail, c)) }
+	ack := func(a dispatch.Action, offset record.Offset, delay time.Duration) {
+		_, _, err := d.Ack(ctx, mail, dispatch.Ack{Action: a, Receipts: []string{n.receipts[offset]}, Delay: delay, Reason: "no stamp"})
+		require.NoError(n.t, err)
+	}
+	settings := record.QueueConfig{ByKey: true, Lease: time.Hour}
+	return []func(){
+		func() { change(dispatch.Change{Op: entry.Ensure, Fields: record.SetsByKey, QueueConfig: settings}) },
+		func() { n.produce("aabbcde", 0) },
+		func() { n.receive(1); ack(dispatch.Retry, 0, time.Hour) },
+		func() { must(nil, n.Upgrade(ctx)) },
+		func() { n.produce("fg", time.Hour) },
+		func() { n.receive(4) },
+		func() { change(dispatch.Change{Op: entry.Configure, Fields: record.SetsLease, QueueConfig: settings}) },
+		func() { ack(dispatch.Extend, 6, 0) },
+		func() { ack(dispatch.GiveUp, 2, 0) },
+		func() { ack(dispatch.Retry, 4, time.Hour) },
+		func() { ack(dispatch.Release, 5, 0) },
+		func() {
+			f := dispatch.Finish{Queue: mail, Receipts: []string{n.receipts[6]}, Next: 1}
+			d.Finish(ctx, "", &f)
+			require.Len(n.t, f.Deliveries, 1)
+		},
+		func() { must(d.Redrive(ctx, mail, []record.Offset{2, 4, 7})) },
+		func() { must(d.Cancel(ctx, mail, []record.Offset{0, 8})) },
+		func() { must(d.Purge(ctx, mail, new(record.Offset(5)))) },
+		func() { change(dispatch.Change{Op: entry.Rewind, Offset: new(record.Offset(6))}) },
+		func() { n.receive(1) },
+	}
+}
+
+// produce appends a record for each letter, which is its key.
+func (n *node) produce(keys string, delay time.Duration) {
+	const keyTag = 5<<3 | 2
+	p := record.Part{Topic: mail.Topic, Count: uint32(len(keys))}
+	for _, key := range []byte(keys) {
+		p.Records = record.AppendToBatch(p.Records, []byte{keyTag, 1, key})
+	}
+	if delay > 0 {
+		p.Schedule(record.DueAt(time.Now().Add(delay)))
+	}
+	pending, err := n.Submit(replica.Batch{Count: p.Count, Parts: []record.Part{p}, Timestamp: time.Now().UnixNano()})
+	require.NoError(n.t, err)
+	res, err := pending.Wait(n.t.Context())
+	require.NoError(n.t, err)
+	require.NoError(n.t, res.Parts[0].Err)
+}
+
+func (n *node) receive(count int) {
+	got, _, err := n.Consumers().Receive(n.t.Context(), dispatch.Caller{}, mail, dispatch.ReceiveRequest{Max: count, Worker: "w", Process: "p"})
+	require.NoError(n.t, err)
+	require.Len(n.t, got, count)
+	for _, d := range got {
+		n.receipts[d.Receipt.Offset] = d.Receipt.Token()
+	}
+}
+
+// describeJobs returns all replicated state of the queue.
+func (n *node) describeJobs() string {
+	view, err := n.Topics().Consumer(mail)
+	require.NoError(n.t, err)
+	letters, err := n.Topics().Find(mail.Topic + record.DeadSuffix)
+	require.NoError(n.t, err)
+	c := view.Consumer
+	text := fmt.Appendf(nil, "%d records, %d letters, %d rows, epoch %x, %#v", view.Topic.Next, letters.Next, view.Quota.Rows, c.Epoch, c.Progress)
+	if c.Jobs != nil {
+		for j := range c.Jobs.All {
+			text = fmt.Appendf(text, "\n%s %d %x", j.State, j.Offset, j.Hash())
+		}
+	}
+	return string(text)
+}
