@@ -15,6 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/mirror"
 	"github.com/logd-io/logd/test/harness"
@@ -68,6 +69,8 @@ func TestReleasedTopicCommands(t *testing.T) {
 		run("queue "+verb, "-topic=orders", "mail")
 	}
 	run("queue list")
+	_, err = c.Topic("orders").ProduceOnce(w.ctx, "id", &logv1.Record{}) // for the dump's request_key
+	require.NoError(t, err)
 	get("logd", n.Admin)
 	backup := filepath.Join(t.TempDir(), "backup")
 	w.logd(append([]string{"backup", "-o", backup}, flags...)...)

@@ -151,8 +151,19 @@ func (q *queueChecker) applyAcks(in *input, l *lease) {
 	}
 	l.to = min(l.to, ended)
 	for _, i := range acks {
-		if e := &q.events[i]; e.Outcome == Refused && e.End < min(l.to, q.unfinishedUntil(in)) {
-			q.addViolation(Leased, []int{l.take, i}, "the receipt is stale, but its lease lasts until %s", time.Duration(l.to))
+		if e := &q.events[i]; e.Outcome == Refused && e.End < min(ended, q.unfinishedUntil(in)) {
+			q.checkStale(i, slices.Concat(in.takes, acks))
+		}
+	}
+}
+
+// checkStale checks a refused call against the earlier deliveries and extensions of its lease. Later ones prove nothing: a new
+// leader restarts a lease whose expiry was not committed.
+func (q *queueChecker) checkStale(refused int, events []int) {
+	e := &q.events[refused]
+	for _, i := range events {
+		if grant := &q.events[i]; grant.Outcome == OK && grant.Job.Lease == e.Job.Lease && grant.End <= e.Start && e.End < grant.due() {
+			q.addViolation(Leased, []int{i, refused}, "the receipt is stale, but its lease lasts until %s", time.Duration(grant.due()))
 		}
 	}
 }

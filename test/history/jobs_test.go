@@ -227,6 +227,13 @@ var jobFaults = map[history.Rule]map[string]func(*queueScript){
 			q.worker, q.leases = either(q, "v", "w"), 0
 			q.run(0, 1)
 		},
+		"a receipt is stale until the next leader": func(q *queueScript) {
+			receipt := q.take(0, 1)
+			q.await(leaseMs)
+			q.act(extend, receipt, stale)
+			q.act(extend, receipt, ackOK)
+			q.ack(ackOK, receipt)
+		},
 		"a live receipt is stale": func(q *queueScript) {
 			receipt := q.take(0, 1)
 			q.correctly(func() { q.cancel(changedOne, 0) })
