@@ -186,7 +186,7 @@ func (l *taskLoad) operate() error {
 	default:
 		_, err = l.jobs.Redrive(ctx, &logv1.RedriveJobsRequest{Topic: tasksTopic, Queue: q.name, Offsets: []uint64{offset}})
 	}
-	return err
+	return ignoreReason(apierr.ReasonOutcomeUnknown, err) // a proxy retries only idempotent calls
 }
 
 // work handles the jobs of one Receive, and those that come with its acks. The Receive is short, since the checker counts a
