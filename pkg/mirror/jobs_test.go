@@ -85,9 +85,9 @@ func mayRepeat(a, b *site) []Consumer {
 
 func TestJobsOfEveryStateAreCopied(t *testing.T) {
 	ctx, a, b := twoSites(t)
-	must(a.queue().Ensure(ctx, &logv1.QueueSettings{ByKey: new(true), BackoffMs: new(uint64(5)), DeadAgeMs: new(uint64(1e9))}))
 	a.produce("in", 4)
 	a.produce("in", 2) // behind the keys of the first two
+	must(a.queue().Ensure(ctx, &logv1.QueueSettings{ByKey: new(true), BackoffMs: new(uint64(5)), DeadAgeMs: new(uint64(1e9))}))
 	must(a.Topic("in").Schedule(ctx, client.After(time.Hour), sample(6)))
 	got := a.receive(9)
 	must(a.queue().Retry(ctx, time.Hour, "later", got[1].GetReceipt()))
@@ -152,7 +152,7 @@ func TestADoneDoesNotReachALaterTopicOfItsName(t *testing.T) {
 	must(a.Topic("in").Create(ctx, 0))
 	a.produce("in", 1)
 	d, _, _ := a.state()
-	stream := must(nodev1.NewMirrorClient(a.Conn()).Read(ctx, &nodev1.ReadRequest{ClusterId: d.GetClusterId(), Patterns: []string{"*"}, WithJobs: true}))
+	stream := must(nodev1.NewMirrorClient(a.Conn()).Read(ctx, &nodev1.ReadRequest{ClusterId: d.GetClusterId(), Position: 1, Patterns: []string{"*"}, WithJobs: true}))
 	output := must(stream.Recv()).GetBatches()[0]
 	require.NotEmpty(t, output.GetDone())
 	require.Zero(t, output.GetInputTopicId())
