@@ -104,8 +104,8 @@ groups:
   - alert: LogdLeaderFlaps
     annotations:
       description: The usual causes are a slow disk, packet loss or an overloaded
-        machine. Each change pauses writes for a few heartbeat timeouts, and queues
-        redeliver the records in flight.
+        machine. Each change pauses writes for a few heartbeat timeouts. Before format
+        3, queues also redeliver the records in flight.
       runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdleaderflaps
       summary: '{{ $labels.job }} changed its leader {{ printf "%.0f" $value }} times
         in 15 minutes.'
@@ -312,6 +312,19 @@ groups:
     for: 10m
     labels:
       severity: warning
+  - alert: LogdJobsNearLimit
+    annotations:
+      description: The admin page names the largest queue. At 80 %, scheduling fails,
+        and a busy key holds up its queue. From 90 % on, queues stop taking new jobs.
+      runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdjobsnearlimit
+      summary: The unfinished jobs of {{ $labels.job }} take {{ $value | humanizePercentage
+        }} of queues.max_jobs.
+    expr: max by (cluster, namespace, job) ((logd_quota_used{kind="jobs"} - on (cluster,
+      namespace, job, instance) logd_consumers_jobs{state="dead"}) / on (cluster,
+      namespace, job, instance) logd_quota_limit{kind="jobs"}) >= 0.64
+    for: 5m
+    labels:
+      severity: warning
   - alert: LogdRequestIDWindowShort
     annotations:
       description: A later retry of a write is appended again, without an error. Raise
@@ -358,6 +371,17 @@ groups:
       - min_over_time(logd_consumers_skipped_records[10m]))[1h:1m])) > 0
     labels:
       severity: warning
+  - alert: LogdJobsLost
+    annotations:
+      description: Retention deleted unfinished jobs in the last 30 minutes. These
+        jobs never run, and leave no dead letters.
+      runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdjobslost
+      summary: The queue {{ $labels.consumer }} of topic {{ $labels.topic }} has lost
+        jobs.
+    expr: time() - max by (cluster, namespace, job, topic, consumer) (logd_consumer_last_lost_job_timestamp_seconds
+      > 0) < 1800
+    labels:
+      severity: critical
   - alert: LogdDeadLettersGrow
     annotations:
       description: The queue gave up on records in the last 30 minutes. They are in
