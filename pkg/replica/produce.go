@@ -14,7 +14,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/future"
 )
 
-// Submit queues a batch and does not wait for Raft. Batches of one caller are appended in the order of its calls.
+// Submit queues a batch and does not wait for its commit. Batches of one caller are appended in the order of its calls.
 // After an error (*NotLeaderError, ErrDraining, ErrTopicsDisabled, *OverloadedError, *DiskLowError,
 // *UnknownProducerError, *ReusedError or *record.InvalidError) the call has certainly appended nothing. The PendingBatch
 // reports every later outcome.
