@@ -25,6 +25,7 @@ type simConsumer struct {
 	dead, skipped uint64
 
 	jobs      map[record.Offset]simJob // the jobs with a row of their own; nil in format 2. Dead ones count as finished.
+	windowEnd record.Offset            // where its window ended at the switch to format 3
 	isStrict  bool                     // MaxOpen has always been 1
 	isRewound bool                     // a rewind of the queue has ended the epoch
 }

@@ -103,7 +103,7 @@ func (m *simModel) judgeJob(c *simConsumer, mark *record.Mark) machine.Verdict {
 		return machine.Stale
 	case mark.Action == record.Forget, isAction(mark, record.Skip, record.Purge) && mark.Offset <= end:
 		return machine.Accepted
-	case mark.Offset >= end, !isOperator && mark.Offset >= c.top+record.Offset(c.settings.MaxOpen):
+	case mark.Offset >= end, !isOperator && mark.Offset >= max(c.top+record.Offset(c.settings.MaxOpen), c.windowEnd):
 		return machine.NotDelivered
 	case j.is(jobs.Finished), j.is(jobs.Dead) && !isOperator:
 		return machine.AlreadyDone

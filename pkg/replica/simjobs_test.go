@@ -149,12 +149,16 @@ func (c *simClient) settle(n *simNode, got []dispatch.Delivery, since int, began
 	}
 }
 
+// awaitOracle lets the oracle see the entry that is being applied. A leader reads a job table in the middle of one.
+func awaitOracle() { time.Sleep(time.Nanosecond) }
+
 func (c *simClient) extend(ctx context.Context, n *simNode, receipt record.Mark) {
 	began := time.Now()
 	verdicts, lease, err := n.r.Consumers().Ack(ctx, c.consumer, dispatch.Ack{Action: dispatch.Extend, Receipts: []string{receipt.Token()}})
 	if !c.succeeded(n, err) {
 		return
 	}
+	awaitOracle()
 	if c.o.checkExtension(n, receipt, verdicts[0]); verdicts[0] == machine.Accepted {
 		c.o.notePromise(n, receipt, began.Add(lease))
 	}
@@ -187,6 +191,7 @@ func (c *simClient) ack(ctx context.Context, n *simNode, receipt record.Mark) {
 	switch verdicts, _, err := n.r.Consumers().Ack(ctx, c.consumer, a); {
 	case !c.succeeded(n, err), verdicts[0] == machine.Stale:
 	case verdicts[0] == machine.AlreadyDone, a.Action == dispatch.GiveUp:
+		awaitOracle()
 		c.o.checkConfirmation(n, receipt)
 	default:
 		c.o.noteDelay(n, receipt, a.Action, due)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
@@ -64,6 +65,7 @@ func (m *simModel) setLimits(format int, limits entry.Limits) {
 		for name, c := range m.consumers {
 			if name.Queue {
 				c.startJobs()
+				c.windowEnd = record.Offset(min(int(c.top)+int(c.settings.MaxOpen)-len(c.jobs), len(c.topic.records)))
 			}
 		}
 	}

@@ -94,6 +94,28 @@ func TestARoundInFlightAtTheSwitchLosesNothing(t *testing.T) {
 	}
 }
 
+func TestAReceiptOfFormat2OutlivesALoweredMaxInFlight(t *testing.T) {
+	inFormat(t, entry.FormatTopics, func(t *testing.T, l *leader) {
+		l.fill(3)
+		r := l.receive(all, "0/1 1/1 2/1")
+		require.NoError(t, l.Upgrade(l.ctx))
+		l.elect()
+		l.set(record.SetsMaxOpen, record.QueueConfig{MaxOpen: 1})
+		l.ack(dispatch.Extend, r[2], machine.Accepted)
+	})
+}
+
+func TestTheReceiptOfADeletedRecordIsStaleAfterARewind(t *testing.T) {
+	withJobs(t, func(t *testing.T, l *leader) {
+		l.fill(3)
+		r := l.receive(all, "0/1 1/1 2/1")
+		l.set(record.SetsMaxOpen, record.QueueConfig{MaxOpen: 1})
+		require.NoError(t, l.change(mail, dispatch.Change{Op: entry.Rewind}))
+		l.apply(entry.SetLowest(3))
+		l.ack(dispatch.Done, r[2], machine.Stale)
+	})
+}
+
 func TestRunNowKeepsTheAttemptsAndKeyOfARetryFromFormat2(t *testing.T) {
 	inFormat(t, entry.FormatTopics, func(t *testing.T, l *leader) {
 		l.set(record.SetsByKey, record.QueueConfig{ByKey: true})

@@ -131,7 +131,7 @@ func (r *round) rules() *jobs.Rules {
 	if r.legacy != nil {
 		return r.legacyRules()
 	}
-	return &jobs.Rules{QueueConfig: r.Consumer.QueueConfig, Quota: r.Quota, End: r.Topic.Next}
+	return &jobs.Rules{QueueConfig: r.Consumer.QueueConfig, Quota: r.Quota, End: r.Topic.Next, Window: r.Consumer.WindowEnd}
 }
 
 // isPick reports whether a mark takes a job that other receivers could pick too.

@@ -72,6 +72,9 @@ func (d *Dispatcher) resolveIn(view *catalog.ConsumerView, m *record.Mark) error
 		if lowest, lowestErr := d.topics.Lowest(view.Topic); offset >= lowest { // finishing a deleted record does no harm
 			return cmp.Or(err, lowestErr)
 		}
+		if m.Queue && offset >= c.Next { // it is from before a rewind, since a lease moves Next
+			return nil
+		}
 	}
 	m.Epoch = c.Epoch
 	return nil

@@ -24,6 +24,7 @@ type Rules struct {
 	record.QueueConfig
 	Quota
 	End      record.Offset // the topic's next offset
+	Window   record.Offset // jobs below it may have had leases in format 2
 	Letter   record.Offset // the offset of the dead letter that comes with the mark
 	Budget   int           // how many rows a Skip, Purge or Forget may drop; the leader repeats it for the rest (M1)
 	AnyOrder bool          // fresh jobs need not be taken in order
@@ -70,7 +71,7 @@ func (t *contents) judge(j, own *Job, m *record.Mark, r *Rules) Verdict {
 	switch {
 	case m.Action == record.Forget, isBulk(m.Action) && m.Offset <= r.End:
 		return Accepted
-	case m.Offset >= r.End, !isByOperator && !r.AnyOrder && m.Offset >= t.next+record.Offset(r.MaxOpen):
+	case m.Offset >= r.End, !isByOperator && !r.AnyOrder && m.Offset >= max(t.next+record.Offset(r.MaxOpen), r.Window):
 		return NotDelivered
 	case j.State == Finished, j.State == Dead && !isByOperator:
 		return AlreadyDone

@@ -31,7 +31,7 @@ func (s *Summary) JobQuota() jobs.Quota {
 }
 
 func (m *Machine) rules(c *Consumer, t *Topic) jobs.Rules {
-	return jobs.Rules{QueueConfig: c.QueueConfig, Quota: m.topics.JobQuota(), End: t.Next}
+	return jobs.Rules{QueueConfig: c.QueueConfig, Quota: m.topics.JobQuota(), End: t.Next, Window: c.WindowEnd}
 }
 
 func (m *Machine) applyToJobs(c *Consumer, mark *record.Mark, rules *jobs.Rules) Verdict {
