@@ -144,7 +144,9 @@ func (o *oracle) checkApplied(n *simNode, l *raft.Log, m *machine.Machine, outco
 		o.checkOutcomes(id, l, outcomes, pub)
 	default:
 		c, _ := entry.DecodeControl(l.Data) // the machine has applied it
-		o.model.control(c)
+		if o.model.control(c); c.Consumer != nil {
+			o.logEventLocked(id, "applies: "+c.Consumer.String())
+		}
 	}
 	if rule, err := o.model.compareConsumers(m); err != nil {
 		o.violateLocked(rule, "%s after entry %d: %v", id, l.Index, err)

@@ -207,12 +207,16 @@ func (r *round) bury(m record.Mark, cause, reason string) (Proposal, error) {
 	rec, err := r.q.read(r.t.topics, r.Topic, m.Offset)
 	if lowest, gone := lostToRetention(err); gone {
 		return func(ctx context.Context) ([]machine.Verdict, error) {
-			_, err := r.t.commit(ctx, m.Consumer, m.Epoch, func(r *round) {
+			skip, err := r.t.commit(ctx, m.Consumer, m.Epoch, func(r *round) {
 				m.Action = record.Release
 				r.add(m)
 				r.add(r.mark(record.Skip, lowest))
 			})
-			return []machine.Verdict{machine.AlreadyDone}, err // the worker must not believe that there is a letter
+			if err != nil {
+				return nil, err
+			}
+			// It is never Accepted, since the worker must not believe that there is a letter.
+			return []machine.Verdict{cmp.Or(skip.verdicts[0], skip.verdicts[1], machine.AlreadyDone)}, nil
 		}, nil
 	} else if err != nil {
 		return nil, err

@@ -116,6 +116,19 @@ func TestTheReceiptOfADeletedRecordIsStaleAfterARewind(t *testing.T) {
 	})
 }
 
+func TestGivingUpADeletedRecordReportsARefusal(t *testing.T) {
+	withLeader(t, func(_ *testing.T, l *leader) {
+		l.d = dispatch.New(slowRaft{l}, l.topics)
+		l.d.Lead(l.term)
+		l.fill(1)
+		receipts := l.receive(all, "0/1")
+		l.apply(entry.SetLowest(1))
+		time.AfterFunc(time.Second/2, func() { l.changeTopic(entry.Delete, "orders") })
+		_, _, err := l.d.Ack(l.ctx, mail, dispatch.Ack{Action: dispatch.GiveUp, Receipts: receipts})
+		l.requireRefused(machine.Moved, err)
+	})
+}
+
 func TestRunNowKeepsTheAttemptsAndKeyOfARetryFromFormat2(t *testing.T) {
 	inFormat(t, entry.FormatTopics, func(t *testing.T, l *leader) {
 		l.set(record.SetsByKey, record.QueueConfig{ByKey: true})
