@@ -222,7 +222,7 @@ func (p *pool) handle(ctx context.Context, k *keeper, d *logv1.Delivery) (*logv1
 	case errors.Is(o.err, ErrGiveUp): // that is a verdict on the job, and says nothing about the worker
 		return nil, p.giveUp(ctx, o)
 	case !isLeaseLost:
-		p.brake.noteFailure()
+		p.brake.noteFailure(d.GetAttempt())
 	}
 	return nil, p.fail(ctx, o)
 }

@@ -11,9 +11,11 @@ import (
 const (
 	// brakeFailures is the number of failures in a row from which a pool slows down.
 	brakeFailures = 10
-	// shortBrake is the pause between two jobs while nobody does better. Retries alternate with fresh jobs, so 500 bad
-	// jobs take 20 seconds.
+	// shortBrake is the pause between two jobs until the pool has watched the queue for watchTime. After that, while nobody does
+	// better, it pauses only for deathBrake after a job's last attempt. So jobs that can be retried hold up no others.
 	shortBrake = 20 * time.Millisecond
+	watchTime  = 3 * time.Second
+	deathBrake = 100 * time.Millisecond
 	// longBrake is the longest pause while other workers succeed. A repaired pool needs that long to notice.
 	longBrake = 30 * time.Second
 	// compareInterval is the shortest time between two looks at the queue's progress.
@@ -30,12 +32,15 @@ type brake struct {
 
 // streak is a run of failures.
 type streak struct {
-	failures atomic.Int64
-	ended    chan struct{}
-	turn     chan struct{} // has a token for the worker that receives next; it guards the fields below
+	failures    atomic.Int64
+	maxAttempts atomic.Uint32 // the queue's; 0: unknown
+	hasKilled   atomic.Bool   // a last attempt has failed since the last pause
+	ended       chan struct{}
+	turn        chan struct{} // has a token for the worker that receives next; it guards the fields below
 
 	pause            time.Duration
 	began, compared  time.Time // the first and the last look at the queue
+	succeeded        time.Time // when other workers were last seen to finish jobs
 	comparedFailures int64
 	finished         int64 // at least as many jobs as were finished at the last look
 }
@@ -46,12 +51,15 @@ func (b *brake) noteSuccess() {
 	}
 }
 
-func (b *brake) noteFailure() {
+func (b *brake) noteFailure(attempt uint32) {
 	if b.streak.Load() == nil {
 		b.streak.CompareAndSwap(nil, &streak{ended: make(chan struct{}), turn: make(chan struct{}, 1), finished: math.MaxInt64})
 	}
 	if s := b.streak.Load(); s != nil {
 		s.failures.Add(1)
+		if last := s.maxAttempts.Load(); last > 0 && attempt >= last {
+			s.hasKilled.Store(true)
+		}
 	}
 }
 
@@ -71,9 +79,16 @@ func (b *brake) await(ctx context.Context) {
 		s.began = time.Now()
 	}
 	if s.pause /= 2; s.doOthersSucceed(ctx, b.queue) {
-		s.pause = min(max(time.Since(s.began), time.Second), longBrake)
+		s.pause, s.succeeded = min(max(time.Since(s.began), time.Second), longBrake), time.Now()
 	}
-	timer := time.NewTimer(max(s.pause, shortBrake))
+	pause := s.pause
+	switch {
+	case s.hasKilled.Swap(false):
+		pause = max(pause, deathBrake)
+	case time.Since(s.succeeded) < 2*longBrake || s.maxAttempts.Load() == 0 || time.Since(s.began) < watchTime:
+		pause = max(pause, shortBrake)
+	}
+	timer := time.NewTimer(pause)
 	defer timer.Stop()
 	select {
 	case <-timer.C:
@@ -88,7 +103,7 @@ func (s *streak) doOthersSucceed(ctx context.Context, q *Queue) bool {
 	if failures == s.comparedFailures || time.Since(s.compared) < compareInterval {
 		return false
 	}
-	least, most, err := q.finishedJobs(ctx)
+	least, most, err := s.finishedJobs(ctx, q)
 	if s.compared, s.comparedFailures = time.Now(), failures; err != nil { // the next Receive reports a lasting problem
 		return false
 	}
@@ -99,13 +114,14 @@ func (s *streak) doOthersSucceed(ctx context.Context, q *Queue) bool {
 
 // finishedJobs returns bounds for the number of jobs that were acked or cancelled, plus a constant. They differ by the
 // records that were appended during the call.
-func (q *Queue) finishedJobs(ctx context.Context) (least, most int64, _ error) {
+func (s *streak) finishedJobs(ctx context.Context, q *Queue) (least, most int64, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, minAttemptTimeout)
 	defer cancel()
 	topic := q.client.Topic(q.topic)
 	before, errBefore := topic.Describe(ctx)
 	info, errQueue := q.Describe(ctx)
 	after, errAfter := topic.Describe(ctx)
+	s.maxAttempts.Store(info.GetSettings().GetMaxAttempts())
 	others := int64(info.GetLag() + info.GetDead() + info.GetSkipped())
 	return int64(before.GetNext()) - others, int64(after.GetNext()) - others, cmp.Or(errBefore, errQueue, errAfter)
 }

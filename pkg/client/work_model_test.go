@@ -100,7 +100,7 @@ func (m *model) respond(req any) any {
 	case *logv1.ListTopicsRequest:
 		return &logv1.ListTopicsResponse{Topics: []*logv1.Topic{{Name: "t", Next: m.size}}}
 	}
-	return &logv1.ListQueuesResponse{Queues: []*logv1.Queue{{Lag: m.size - m.done - m.dead, Dead: m.dead}}}
+	return &logv1.ListQueuesResponse{Queues: []*logv1.Queue{{Lag: m.size - m.done - m.dead, Dead: m.dead, Settings: &logv1.QueueSettings{MaxAttempts: new(uint32(5))}}}}
 }
 
 func (m *model) lease(worker string, n uint32) []*logv1.Delivery {
@@ -141,11 +141,11 @@ func TestABrokenPoolLeavesTheJobsToAHealthyOne(t *testing.T) {
 
 func TestHealthyPoolsGetThroughARunOfBadJobs(t *testing.T) {
 	for _, pools := range []int{1, 3} {
-		withModel(t, 600, func(m *model) {
+		withModel(t, 2100, func(m *model) {
 			for range pools {
-				m.pool(2, time.Millisecond, func(offset uint64) bool { return offset >= 500 })
+				m.pool(8, time.Millisecond, func(offset uint64) bool { return offset >= 2000 })
 			}
-			require.Less(m, m.serveUntil(func() bool { return m.done == 100 }), 25*time.Second)
+			require.Less(m, m.serveUntil(func() bool { return m.done == 100 }), 10*time.Second)
 		})
 	}
 }
