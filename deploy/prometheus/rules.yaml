@@ -236,7 +236,7 @@ groups:
           severity: warning
         annotations:
           summary: The unfinished jobs of {{ $labels.job }} take {{ $value | humanizePercentage }} of queues.max_jobs.
-          description: The admin page names the largest queue. At 80 %, scheduling fails, and a busy key holds up its queue. From 90 % on, queues stop taking new jobs.
+          description: The admin page names the largest queue. At 80 %, scheduling fails, and at 85 % a busy key holds up its queue. From 90 % on, queues stop taking new jobs.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdjobsnearlimit
       - alert: LogdRequestIDWindowShort
         expr: min by (cluster, namespace, job) (logd_replica_request_id_window_seconds) < 120

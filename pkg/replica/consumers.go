@@ -24,7 +24,10 @@ func (e *engine) sweepQueues() {
 		case <-e.stop:
 			return
 		case <-tick.C:
-			e.r.consumers.Sweep(context.Background())
+			if queue, n := e.r.consumers.Sweep(context.Background()); n > 0 {
+				e.r.logger.Warn("a queue forgets its oldest dead jobs early; their letters remain. Redrive or cancel dead jobs, or raise queues.max_jobs",
+					"topic", queue.Topic, "queue", queue.Name, "jobs", n)
+			}
 		}
 	}
 }

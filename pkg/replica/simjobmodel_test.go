@@ -28,6 +28,10 @@ func isAction(mark *record.Mark, actions ...record.Action) bool {
 	return slices.Contains(actions, mark.Action)
 }
 
+func schedules(mark *record.Mark) bool {
+	return mark.Action == record.Delay && mark.Key == 0 && mark.Attempt == 1
+}
+
 // startJobs converts a queue to format 3.
 func (c *simConsumer) startJobs() {
 	c.jobs = map[record.Offset]simJob{}
@@ -103,7 +107,7 @@ func (m *simModel) judgeJob(c *simConsumer, mark *record.Mark) machine.Verdict {
 		return machine.Stale
 	case mark.Action == record.Forget, isAction(mark, record.Skip, record.Purge) && mark.Offset <= end:
 		return machine.Accepted
-	case mark.Offset >= end, !isOperator && mark.Offset >= max(c.top+record.Offset(c.settings.MaxOpen), c.windowEnd):
+	case mark.Offset >= end, !isOperator && !schedules(mark) && mark.Offset >= max(c.top+record.Offset(c.settings.MaxOpen), c.windowEnd):
 		return machine.NotDelivered
 	case j.is(jobs.Finished), j.is(jobs.Dead) && !isOperator:
 		return machine.AlreadyDone
@@ -120,7 +124,7 @@ func (m *simModel) judgeJob(c *simConsumer, mark *record.Mark) machine.Verdict {
 // isStale lists the violations of Q1 and Q2.
 func (c *simConsumer) isStale(j simJob, mark *record.Mark) bool {
 	isFresh := func(offset record.Offset) bool { return c.job(offset).is(jobs.Fresh) }
-	overtakes := j.is(jobs.Fresh) && slices.ContainsFunc(c.openBelow(mark.Offset), isFresh)
+	overtakes := j.is(jobs.Fresh) && !schedules(mark) && slices.ContainsFunc(c.openBelow(mark.Offset), isFresh)
 	return !isAction(mark, record.Done, record.Cancel, record.Redrive) && mark.Attempt != j.failures+1 ||
 		isAction(mark, record.Extend, record.Release, record.Fail, record.Bury) && (!j.is(jobs.Leased) || j.lease != mark.Term) ||
 		isAction(mark, record.Lease, record.Block, record.Delay) && (j.is(jobs.Leased) || overtakes) ||
@@ -137,7 +141,9 @@ func (m *simModel) hasRowFor(c *simConsumer, mark *record.Mark) bool {
 	switch {
 	case isTouched, beginsRow && !c.isPassed(mark.Offset+1), isAction(mark, record.Done, record.Cancel) && (beginsRow || mark.Offset == c.top):
 		return true
-	case isAction(mark, record.Block, record.Delay, record.Redrive), mark.Action == record.Lease && c.isKeyTaken(mark):
+	case mark.Action == record.Block, mark.Action == record.Lease && c.isKeyTaken(mark):
+		return 20*m.jobRows() < 17*int(m.limits.Jobs)
+	case isAction(mark, record.Delay, record.Redrive):
 		return m.canWait(1)
 	case mark.Action == record.Lease && beginsRow && len(c.inState(jobs.Leased, jobs.Ready, jobs.Delayed)) == 0:
 		return true

@@ -174,7 +174,7 @@ func nodeAlerts() []Rule {
 			`max by (`+by+`) ((logd_quota_used{kind="jobs"} - on (`+by+`, instance) logd_consumers_jobs{state="dead"})`+
 				` / on (`+by+`, instance) logd_quota_limit{kind="jobs"}) >= 0.64`,
 			"The unfinished jobs of {{ $labels.job }} take {{ $value | humanizePercentage }} of queues.max_jobs.",
-			"The admin page names the largest queue. At 80 %, scheduling fails, and a busy key holds up its queue. From 90 % on, queues stop taking new jobs."),
+			"The admin page names the largest queue. At 80 %, scheduling fails, and at 85 % a busy key holds up its queue. From 90 % on, queues stop taking new jobs."),
 		// The threshold is the lowest request_ids.age, so only evictions fire the alert.
 		alert(warning, "LogdRequestIDWindowShort", "5m",
 			`min by (`+by+`) (logd_replica_request_id_window_seconds) < 120`,

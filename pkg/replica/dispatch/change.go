@@ -27,6 +27,9 @@ func (d *Dispatcher) Change(ctx context.Context, caller Caller, name record.Cons
 		return nil, err
 	}
 	r, err := t.change(ctx, caller, name, c)
+	if err == nil && r.Consumer != nil {
+		t.searchBacklog(ctx, r.Consumer, 1) // Sweep does the rest
+	}
 	return r.Consumer, err
 }
 

@@ -330,3 +330,33 @@ func TestAFullTableStillDrains(t *testing.T) {
 		l.receive(all, "10/1 11/1")
 	})
 }
+
+func TestANewQueueFindsScheduledJobsWithoutWorkers(t *testing.T) {
+	withJobs(t, func(t *testing.T, l *leader) {
+		l.fill(600)
+		l.schedule(time.Hour, 5000)
+		l.set(0, record.QueueConfig{})
+		l.elect()
+		l.d.Sweep(l.ctx)
+		require.Equal(t, jobs.Counts{jobs.Ready: 600, jobs.Scheduled: 5000}, l.d.Counts(l.state(mail), 5600))
+		l.receiveAfter(0, "0/1")
+	})
+}
+
+func TestAMisspeltQueueTakesNothingFromOthers(t *testing.T) {
+	withJobs(t, func(t *testing.T, l *leader) {
+		small := limits
+		small.Jobs = 100
+		l.apply(entry.SetFormat(entry.FormatTables, small))
+		l.everyState()
+		l.schedule(time.Hour, 50)
+		_, _, err := l.d.Receive(l.ctx, alice, record.Consumer{Topic: "orders", Name: "mial", Queue: true}, all)
+		require.NoError(t, err)
+		l.d.Sweep(l.ctx)
+		l.list("2:dead", jobs.Dead)
+		require.Equal(t, machine.Accepted, l.schedule(time.Hour, 1))
+		require.Equal(t, machine.TooManyJobs, l.schedule(time.Hour, 1))
+		l.write(keyed("a"), keyed("a"), keyed("a"), keyed("z"))
+		l.receive(all, "5/1 6/1 61/1") // blocking has capacity beyond scheduling
+	})
+}

@@ -270,12 +270,12 @@ func (p *pick) admit(j *jobs.Job, a record.Action) bool {
 	case a == record.Block && p.summary.Counts[jobs.Blocked]+uint64(len(p.pending)-p.pendingLeases) >= uint64(maxBlocked):
 		p.limit = &LimitError{fmt.Sprintf("%s has %d jobs that wait for their keys, as many as its max_blocked allows", p.rc.name, maxBlocked)}
 		return false
-	case p.legacy != nil, a == record.Cancel, j.End() == j.Offset+1, quota.CanWait(1),
+	case p.legacy != nil, a == record.Cancel, j.End() == j.Offset+1, a == record.Delay && quota.IsBelow(readAheadPercent), a == record.Block && quota.CanBlock(),
 		a == record.Lease && (quota.CanLease(p.summary.Rows) || p.summary.Counts.IsStalled() && len(p.pending) == 0):
 		return true
 	}
-	p.limit = &LimitError{fmt.Sprintf("%s takes no new jobs, since all queues together track %d jobs, and queues.max_jobs is %d; "+
-		"raise it, or cancel or purge jobs", p.rc.name, quota.Rows, quota.Limit)}
+	p.limit = &LimitError{fmt.Sprintf("%s cannot pass offset %d: all queues together track %d jobs, and the rest of queues.max_jobs (%d) is "+
+		"reserved; raise it, or cancel or purge jobs", p.rc.name, j.Offset, quota.Rows, quota.Limit)}
 	p.scheduleRescan(p.now.Add(time.Second)) // other queues may free rows
 	return false
 }

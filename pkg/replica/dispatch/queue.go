@@ -43,6 +43,7 @@ type epochState struct {
 	nextFresh     record.Offset // the fresh jobs below it are pending
 
 	skippedFloor      record.Position // 1 + a floor below which the table has no rows
+	searched          record.Offset   // findScheduled has read the fresh jobs below it
 	isFreshTurn       bool            // the next pick begins with fresh jobs
 	formerLeasesBelow record.Offset   // earlier leaders may have leased the fresh jobs below it, in format 2
 }

@@ -13,17 +13,28 @@ import (
 // SweepInterval is how often the owner of a Dispatcher calls Sweep.
 const SweepInterval = 2 * time.Second
 
-// Sweep frees the rows that no receiver would: those of old dead jobs, and of deleted records in queues without workers. After a
-// failure, the next call tries again.
-func (d *Dispatcher) Sweep(ctx context.Context) {
+// The leader's own thresholds, in percent of the limit on rows. They lie below the 80% at which scheduling stops, so that neither
+// dead jobs nor a misspelt queue stop producers.
+const (
+	searchPercent    = 50 // up to here, queues search their backlogs for scheduled jobs
+	evictPercent     = 70 // above this, dead jobs make way
+	readAheadPercent = 75 // up to here, a receiver passes scheduled jobs that have no rows
+	deadPercent      = 5  // this many dead jobs never make way
+)
+
+// Sweep does what no receiver would: it frees the rows of old dead jobs and of deleted records, and finds scheduled jobs. It returns
+// how many dead jobs a queue had to forget early. After a failure, the next call tries again.
+func (d *Dispatcher) Sweep(ctx context.Context) (from record.Consumer, evicted int) {
 	t := d.current.Load()
 	if t == nil || d.topics.Format() < entry.FormatTables {
-		return
+		return from, 0
 	}
 	var rounds []*round
-	var mostDead *machine.Consumer
-	var dead uint64
+	var largest *machine.Consumer
+	var allDead, mostDead int
+	searches := maxSearches
 	for c := range d.topics.ConsumersFrom(record.Consumer{Queue: true}) {
+		searches = t.searchBacklog(ctx, c, searches)
 		if c.Jobs == nil || c.JobRows == 0 && c.Next >= c.WindowEnd { // a round also commits the leases of format 2
 			continue
 		}
@@ -34,8 +45,9 @@ func (d *Dispatcher) Sweep(ctx context.Context) {
 		if err != nil {
 			continue
 		}
-		if n := c.Jobs.Summary().Counts[jobs.Dead]; n > dead {
-			mostDead, dead = c, n
+		dead := int(c.Jobs.Summary().Counts[jobs.Dead])
+		if allDead += dead; dead > mostDead {
+			largest, mostDead = c, dead
 		}
 		if len(r.marks) > 0 {
 			rounds = append(rounds, r)
@@ -44,9 +56,63 @@ func (d *Dispatcher) Sweep(ctx context.Context) {
 	for _, r := range rounds {
 		_ = r.await(ctx)
 	}
-	if mostDead != nil { // dead jobs make way shortly before scheduling would stop; their letters remain
-		_, _ = t.commit(ctx, mostDead.Consumer, mostDead.Epoch, func(r *round) { r.forgetDead(r.Quota.Rows - r.Quota.Limit*3/4) })
+	if largest == nil {
+		return from, 0
 	}
+	_, err := t.commit(ctx, largest.Consumer, largest.Epoch, func(r *round) {
+		if excess := min(r.Quota.Rows-r.Quota.Limit*evictPercent/100, allDead-r.Quota.Limit*deadPercent/100); excess > 0 {
+			evicted = r.forgetDead(excess)
+		}
+	})
+	if err != nil {
+		return from, 0
+	}
+	return largest.Consumer, evicted
+}
+
+// maxSearches is how many rounds of findScheduled one call makes.
+const maxSearches = 32
+
+// searchBacklog gives rows to the scheduled jobs from before a queue's creation or rewind, so that they do not count as ready. It
+// makes at most the given number of rounds, and returns how many are left.
+func (t *term) searchBacklog(ctx context.Context, c *machine.Consumer, rounds int) int {
+	if c.Jobs == nil || c.BacklogEnd == 0 {
+		return rounds
+	}
+	if topic, _ := t.topics.Find(c.Topic); topic.LastDue.Time().Before(time.Now()) {
+		return rounds
+	}
+	for ; rounds > 0; rounds-- {
+		read := 0
+		if _, err := t.commit(ctx, c.Consumer, c.Epoch, func(r *round) { read = r.findScheduled() }); err != nil || read == 0 {
+			break
+		}
+	}
+	return rounds
+}
+
+// findScheduled reads some more of the backlog, and returns how many bytes.
+func (r *round) findScheduled() (read int) {
+	for quota := r.Quota; read < maxAnswerBytes && r.hasSpace(1) && quota.IsBelow(searchPercent); {
+		j, _ := r.table.First(jobs.Fresh, r.searched)
+		if j.Offset >= r.Consumer.BacklogEnd {
+			break
+		}
+		rec, err := r.q.read(r.t.topics, r.Topic, j.Offset)
+		if lowest, gone := lostToRetention(err); gone {
+			r.searched = lowest
+			continue
+		} else if err != nil {
+			break
+		}
+		if r.searched, read = j.Offset+1, read+record.SizeInBatch(len(rec.data)); r.pending[j.Offset] == 0 && isStillScheduled(&j, rec, r.millis()) {
+			m := r.mark(record.Delay, j.Offset)
+			m.Attempt, m.Time = j.Attempt(), rec.due
+			r.add(m)
+			quota.Rows += 2 // it may split a fresh row
+		}
+	}
+	return read
 }
 
 // skipDeleted finishes the jobs whose records retention has deleted, unless they are leased.
@@ -66,17 +132,18 @@ func (r *round) skipDeleted() {
 	}
 }
 
-// forgetDead drops the dead jobs that are older than dead_age, and at least the n oldest.
-func (r *round) forgetDead(n int) {
+// forgetDead drops the dead jobs that are older than dead_age, and at least the n oldest. It returns their number.
+func (r *round) forgetDead(n int) (count int) {
 	const most = 65536 // about as many as an entry drops
-	m, oldest, count := r.mark(record.Forget, 0), record.DueAt(r.now.Add(-r.Consumer.Effective().DeadAge)), 0
+	m, oldest := r.mark(record.Forget, 0), record.DueAt(r.now.Add(-r.Consumer.Effective().DeadAge))
 	for j := range r.table.Oldest(jobs.Dead) {
-		if count++; count > most || count > n && j.Time >= oldest {
+		if count == most || count >= n && j.Time >= oldest {
 			break
 		}
-		m.Offset = j.Link + 1
+		m.Offset, count = j.Link+1, count+1
 	}
-	if m.Offset > 0 {
+	if count > 0 {
 		r.add(m)
 	}
+	return count
 }

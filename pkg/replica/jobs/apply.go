@@ -36,8 +36,14 @@ type Quota struct{ Rows, Limit int }
 // smallQueue is the number of rows up to which a queue may use the last tenth of the limit.
 const smallQueue = 1000
 
-// CanWait reports whether n more rows may be scheduled or blocked. The rest of the limit is for running jobs (Q4).
+// CanWait reports whether n more rows may be scheduled. The rest of the limit keeps queues running (Q4).
 func (q Quota) CanWait(n int) bool { return q.Rows+n <= q.Limit-q.Limit/5 }
+
+// CanBlock reports whether one more job may wait for its key.
+func (q Quota) CanBlock() bool { return q.IsBelow(85) }
+
+// IsBelow reports whether the rows take less than a percentage of the limit.
+func (q Quota) IsBelow(percent int) bool { return 100*q.Rows < percent*q.Limit }
 
 // CanLease reports whether a queue with the given number of rows may get one for a fresh job.
 func (q Quota) CanLease(rows int) bool {
@@ -58,6 +64,11 @@ type Effect struct {
 
 func isBulk(a record.Action) bool { return a == record.Skip || a == record.Purge || a == record.Forget }
 
+// isScheduling reports whether a mark only copies a due time from a record. That is valid in any order.
+func isScheduling(m *record.Mark) bool {
+	return m.Action == record.Delay && m.Key == 0 && m.Attempt == 1
+}
+
 // Judge returns the verdict on a mark of the right epoch, and changes nothing.
 func (t *Table) Judge(m *record.Mark, r *Rules) Verdict {
 	t.mu.Lock()
@@ -71,7 +82,7 @@ func (t *contents) judge(j, own *Job, m *record.Mark, r *Rules) Verdict {
 	switch {
 	case m.Action == record.Forget, isBulk(m.Action) && m.Offset <= r.End:
 		return Accepted
-	case m.Offset >= r.End, !isByOperator && !r.AnyOrder && m.Offset >= max(t.next+record.Offset(r.MaxOpen), r.Window):
+	case m.Offset >= r.End, !isByOperator && !isScheduling(m) && !r.AnyOrder && m.Offset >= max(t.next+record.Offset(r.MaxOpen), r.Window):
 		return NotDelivered
 	case j.State == Finished, j.State == Dead && !isByOperator:
 		return AlreadyDone
@@ -102,7 +113,7 @@ func (t *contents) fits(j *Job, m *record.Mark, r *Rules) bool {
 	case record.Extend, record.Release, record.Fail, record.Bury:
 		return m.Attempt == j.Attempt() && j.State == Leased && j.Lease == m.Term
 	default:
-		if j.State == Fresh && !r.AnyOrder {
+		if j.State == Fresh && !r.AnyOrder && !isScheduling(m) {
 			if first, _ := t.first(Fresh, 0); first.Offset != j.Offset {
 				return false
 			}
@@ -122,6 +133,8 @@ func (t *contents) hasSpace(own *Job, m *record.Mark, v Verdict, r *Rules) bool 
 		return isFirst || r.Rows < r.Limit
 	case m.Action == record.Lease && v == Accepted:
 		return r.CanLease(t.rows) || t.counts.IsStalled()
+	case m.Action == record.Block, v == KeyTaken:
+		return r.CanBlock()
 	case m.Action == record.Adopt, m.Action == record.Retry, m.Action == record.GiveUp:
 		return r.Rows < r.Limit
 	}

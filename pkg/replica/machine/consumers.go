@@ -28,7 +28,9 @@ type Consumer struct {
 	JobRows int
 	// WindowEnd is the offset below which jobs may have had leases before the switch to format 3.
 	WindowEnd record.Offset
-	Run       entry.Run
+	// BacklogEnd is the offset below which scheduled jobs may lack their rows.
+	BacklogEnd record.Offset
+	Run        entry.Run
 	// MayRepeat is set while the copy of a queue may lack the done of a copied output. It stays after a promotion.
 	MayRepeat bool
 }

@@ -226,4 +226,8 @@ func (s *topics) link(t *Topic, a *commitlog.Applied, records []byte) {
 	t.PositionAfter = at + record.Position(a.Count)
 	t.Bytes += uint64(len(records))
 	t.LastWrite = a.Timestamp
+	if first, _, err := record.Cut(records); err == nil && s.Format >= entry.FormatTables { // copies and imports lack Part.Due
+		due, _ := record.CutDue(first)
+		t.LastDue = max(t.LastDue, due)
+	}
 }

@@ -58,7 +58,7 @@ func (s *topics) noteJobs(c *Consumer) {
 func (s *topics) startJobs(c *Consumer) {
 	c.Jobs = jobs.New(0)
 	c.Jobs.Replace(c.OpenPage(0))
-	c.Open = nil
+	c.Open, c.BacklogEnd = nil, s.byName(c.Topic).Next
 	if dead := s.byName(c.Topic + record.DeadSuffix); dead != nil {
 		c.FirstLetter = dead.Next
 	}

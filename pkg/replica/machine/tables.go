@@ -71,6 +71,7 @@ var topicSchema = &table.Schema[uint64, Topic]{
 		row.Message(c, 8, &t.Config, entry.TopicConfigFields)
 		row.Int(c, 9, &t.Creator)
 		row.Message(c, 10, &t.Origin, (*Origin).fields)
+		row.Int(c, 11, &t.LastDue)
 	},
 }
 
@@ -103,6 +104,7 @@ var consumerSchema = &table.Schema[record.Consumer, Consumer]{
 		row.Int(c, 12, &k.Term)
 		row.Int(c, 13, &k.LeasedUntil)
 		row.Int(c, 14, &k.WindowEnd)
+		row.Int(c, 15, &k.BacklogEnd)
 		row.Message(c, 20, &k.Run, (*entry.Run).Fields)
 		c.Bool(21, &k.MayRepeat)
 	},

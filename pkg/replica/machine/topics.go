@@ -28,6 +28,7 @@ type Topic struct {
 	Floor         record.Position // the topic's records below this position count as deleted
 	Bytes         uint64          // the total size of all records that it ever got
 	LastWrite     int64           // timestamp of its newest batch; 0: none since topics were enabled
+	LastDue       record.Millis   // the latest due time of its records
 	Config        record.TopicConfig
 	Creator       uint64 // as in entry.Batch
 	Origin        Origin

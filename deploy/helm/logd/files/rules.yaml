@@ -315,7 +315,8 @@ groups:
   - alert: LogdJobsNearLimit
     annotations:
       description: The admin page names the largest queue. At 80 %, scheduling fails,
-        and a busy key holds up its queue. From 90 % on, queues stop taking new jobs.
+        and at 85 % a busy key holds up its queue. From 90 % on, queues stop taking
+        new jobs.
       runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdjobsnearlimit
       summary: The unfinished jobs of {{ $labels.job }} take {{ $value | humanizePercentage
         }} of queues.max_jobs.

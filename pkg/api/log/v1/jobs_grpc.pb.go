@@ -40,6 +40,7 @@ const (
 // Jobs serves the jobs of queues. Get and List need the same permission as Topics.Receive.
 // Cancel, Redrive, Purge and Rewind need the same permission as
 // Topics.DeleteQueue. They and Schedule switch an upgraded cluster to format 3.
+// After a failover, Redrive, Purge and Rewind may end with OUTCOME_UNKNOWN.
 type JobsClient interface {
 	// Schedule is Topics.ProduceBatch for records that queues deliver later. Cursors and plain
 	// readers see them at once. Each record counts 11 more bytes towards the size of the batch.
@@ -170,6 +171,7 @@ func (c *jobsClient) Rewind(ctx context.Context, in *RewindQueueRequest, opts ..
 // Jobs serves the jobs of queues. Get and List need the same permission as Topics.Receive.
 // Cancel, Redrive, Purge and Rewind need the same permission as
 // Topics.DeleteQueue. They and Schedule switch an upgraded cluster to format 3.
+// After a failover, Redrive, Purge and Rewind may end with OUTCOME_UNKNOWN.
 type JobsServer interface {
 	// Schedule is Topics.ProduceBatch for records that queues deliver later. Cursors and plain
 	// readers see them at once. Each record counts 11 more bytes towards the size of the batch.
