@@ -107,7 +107,7 @@ func (r *round) followLegacy() {
 			case !isOpen:
 				m = r.mark(record.Cancel, offset)
 			case o.Failures > j.Failures:
-				if m = r.legacy.failures[offset]; m.Attempt != j.Attempt() {
+				if m = r.legacy.failures[offset]; m.Attempt != j.Attempt() || legacyMark(m).Due != o.Due { // another mark has won
 					m = record.Mark{Offset: offset, Attempt: j.Attempt(), Due: o.Due}
 				}
 				m.Action = record.Retry

@@ -129,6 +129,17 @@ func TestGivingUpADeletedRecordReportsARefusal(t *testing.T) {
 	})
 }
 
+func TestARetryKeepsItsDelayIfItsLeaseExpiresDuringTheCommit(t *testing.T) {
+	withLeader(t, func(_ *testing.T, l *leader) {
+		l.d = dispatch.New(slowRaft{l}, l.topics)
+		l.d.Lead(l.term)
+		l.set(record.SetsLease, record.QueueConfig{Lease: time.Second / 2})
+		l.fill(1)
+		go l.send(dispatch.Ack{Action: dispatch.Retry, Delay: time.Hour, Receipts: l.receive(all, "0/1")})
+		l.receive(longWait, "")
+	})
+}
+
 func TestRunNowKeepsTheAttemptsAndKeyOfARetryFromFormat2(t *testing.T) {
 	inFormat(t, entry.FormatTopics, func(t *testing.T, l *leader) {
 		l.set(record.SetsByKey, record.QueueConfig{ByKey: true})
