@@ -118,7 +118,8 @@ func (n *node) queueCalls() []func() {
 		func() { must(d.Redrive(ctx, mail, []record.Offset{2, 4, 7})) },
 		func() { must(d.Cancel(ctx, mail, []record.Offset{0, 8})) },
 		func() { must(d.Purge(ctx, mail, new(record.Offset(5)))) },
-		func() { change(dispatch.Change{Op: entry.Rewind, Offset: new(record.Offset(6))}) },
+		func() { n.produce("h", 0) },
+		func() { change(dispatch.Change{Op: entry.Rewind, Offset: new(record.Offset(9))}) }, // scheduled jobs would take a second entry
 		func() { n.receive(1) },
 	}
 }
