@@ -96,7 +96,7 @@ func TestRestoredAndRebuiltClustersKeepConsumersAndRefuseOldTokens(t *testing.T)
 	node.Stop()
 	user.ok("inspect verify", dir)
 	require.Regexp(t, `orders +billing +cursor +4 `, user.ok("inspect list", dir))
-	require.Regexp(t, `(?s)lease offset 4 of topic orders, attempt 1, lease \d+ for 3600000 ms\n.*`+
+	require.Regexp(t, `(?s)lease offset 4 of topic orders, attempt 1, lease \d+ for 3600 s\n.*`+
 		`accepted mark of queue mail: give up offset 0 .*accepted mark of queue mail: retry offset 1 of topic orders, attempt 1`+
 		`.*finish offset 3.*rewind cursor.*accepted mark of cursor billing: commit below offset 3`, user.ok("inspect dump", dir))
 	require.NotContains(t, user.ok("inspect dump -topic default", dir), "accepted")

@@ -360,8 +360,8 @@ func markText(d inspect.Mark) string {
 	if d.Lease != 0 {
 		text += fmt.Sprintf(", lease %d", d.Lease)
 	}
-	if d.LeaseMs != 0 {
-		text += fmt.Sprintf(" for %d ms", d.LeaseMs)
+	if d.Seconds != 0 {
+		text += fmt.Sprintf(" for %g s", d.Seconds)
 	}
 	if d.Expired {
 		text += " expired"

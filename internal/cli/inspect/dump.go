@@ -188,7 +188,7 @@ type Mark struct {
 	Attempt uint8         `json:"attempt,omitempty"`
 	Due     string        `json:"due,omitempty"`
 	Lease   uint64        `json:"lease,omitempty"` // its number
-	LeaseMs uint32        `json:"lease_ms,omitempty"`
+	Seconds float64       `json:"lease_seconds,omitempty"`
 	Expired bool          `json:"lease_expired,omitempty"`
 	Reason  string        `json:"reason,omitempty"` // a worker's text
 }
@@ -203,7 +203,7 @@ var markActions = [record.LastAction + 1]string{
 func dumpMark(m *record.Mark, verdict string) Mark {
 	d := Mark{
 		Verdict: verdict, Action: markActions[m.Action], Topic: m.Topic, Name: m.Name, Kind: m.Kind(), Offset: m.Offset, Attempt: m.Attempt,
-		Lease: m.Term, LeaseMs: m.Duration, Expired: m.Expired, Reason: m.Reason,
+		Lease: m.Term, Seconds: float64(m.Duration) / 1000, Expired: m.Expired, Reason: m.Reason,
 	}
 	switch m.Action {
 	case record.Delay, record.Release, record.Fail, record.Redrive:
