@@ -59,8 +59,8 @@ func (o *WorkOptions) delay(attempt uint32) time.Duration {
 // the error as its reason. A record is also redelivered after its worker has crashed;
 // [Client.ProduceDone] appends its output only once.
 //
-// After 10 failures in a row, Work takes at most 50 records a second. If other workers finish jobs meanwhile, it takes
-// one at intervals that grow to 30 seconds, and leaves the rest to them. One success restores the full rate.
+// After 10 failures in a row, Work slows down. If other workers finish jobs meanwhile, it takes one at intervals that grow to
+// 30 seconds, and leaves the rest to them. Otherwise it soon pauses only when a job dies. One success restores the full rate.
 //
 // Work waits for the topic to be created, and outlives restarts of servers. It stops receiving when ctx
 // ends, the queue or its topic is deleted, or the server refuses a call. It then waits for the running calls of fn,
