@@ -46,6 +46,7 @@ func commands(build telemetry.Build) []cli.Command {
 			topicCreateCommand(),
 			topicSetCommand(),
 			topicStartCommand(),
+			topicTrimCommand(),
 			topicDeleteCommand(),
 			topicDescribeCommand(),
 			cli.Command{Name: "cursor", Synopsis: "List, rewind and delete cursors"},

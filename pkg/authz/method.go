@@ -66,6 +66,7 @@ var rules = map[string]rule{
 	"/log.v1.Topics/ListTopics":    {userRoles, anyAction, true, anyTopic},
 	"/log.v1.Topics/CreateTopic":   {userRoles, creates, true, anyTopic},
 	"/log.v1.Topics/SetTopic":      {managerRoles, manages, true, anyTopic},
+	"/log.v1.Topics/TrimTopic":     {managerRoles, manages, true, anyTopic},
 	"/log.v1.Topics/DeleteTopic":   {managerRoles, manages, true, anyTopic},
 	"/log.v1.Topics/Commit":        {userRoles, commits, true, anyTopic},
 	"/log.v1.Topics/RewindCursor":  {userRoles, managesConsumers, true, anyTopic},

@@ -59,6 +59,12 @@ func retainSeconds(age time.Duration) (uint64, error) {
 	return uint64(age / time.Second), nil
 }
 
+// Trim permanently deletes the records below an offset, also those that cursors and queues have not finished. It needs the
+// same permission as SetRetention. With a handle from [Topic.WithID], it is idempotent.
+func (t *Topic) Trim(ctx context.Context, before uint64) (*logv1.Topic, error) {
+	return t.client.topics.TrimTopic(ctx, &logv1.TrimTopicRequest{Topic: t.name, TopicId: t.id, Before: before})
+}
+
 // Delete deletes the topic with its records. It returns the remaining topic that holds the most
 // disk space, or nil if none holds any. It needs the same permission as SetRetention.
 //

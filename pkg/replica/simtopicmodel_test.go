@@ -88,6 +88,10 @@ func (m *simModel) control(c entry.Control) {
 		m.create(c.Topic.Name, c.Topic.Config.RetainAge, c.Topic.Creator)
 	case t != nil && c.Topic.Op == entry.Update:
 		t.age = c.Topic.Config.RetainAge
+	case t != nil && c.Topic.Op == entry.Trim && c.Topic.ID == t.id:
+		for t.lowest < len(t.records) && t.records[t.lowest].position < c.Topic.Floor {
+			t.lowest++
+		}
 	case t != nil && c.Topic.Op == entry.Delete:
 		m.deleteTopic(t, c.Topic.Time)
 	}

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/hashicorp/raft"
@@ -31,6 +32,37 @@ func (r *Replica) UpdateTopic(ctx context.Context, name string, c record.TopicCo
 // DeleteTopic deletes a topic with its records. If id is not 0, the topic must have that id.
 func (r *Replica) DeleteTopic(ctx context.Context, name string, id uint64) error {
 	return r.changeTopic(ctx, entry.TopicChange{Op: entry.Delete, Name: name, ID: id})
+}
+
+// TrimTopic deletes a topic's records below an offset. If there are any, it switches to format 3. id is as for DeleteTopic. An
+// offset beyond the topic gives a *commitlog.OutOfRangeError.
+func (r *Replica) TrimTopic(ctx context.Context, name string, id uint64, before record.Offset) error {
+	if _, err := r.ReadIndex(ctx); err != nil {
+		return err
+	}
+	t, err := r.topics.Find(name)
+	switch {
+	case errors.Is(err, catalog.ErrNotFound), err == nil && id != 0 && id != t.ID:
+		return batcher.Refusal(name, machine.NotFound)
+	case err != nil:
+		return err
+	case before > t.Next:
+		return r.topics.OutOfRange(t, before)
+	}
+	floor := t.PositionAfter
+	if before < t.Next {
+		floor, _, err = r.topics.Locate(t, before) // so the topic holds no disk space below that record
+	}
+	if lowest, lowestErr := r.topics.Lowest(t); lowestErr != nil || before <= lowest {
+		return lowestErr
+	}
+	if err == nil {
+		err = r.Upgrade(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	return r.changeTopic(ctx, entry.TopicChange{Op: entry.Trim, Name: name, ID: t.ID, Floor: floor})
 }
 
 func (r *Replica) changeTopic(ctx context.Context, c entry.TopicChange) error {

@@ -67,6 +67,7 @@ func routes(cfg *Config, streams *call.Supervisor, tracker *progress.Tracker, er
 		logv1.Topics_ListTopics_FullMethodName:    unary(managing.ListTopics),
 		logv1.Topics_CreateTopic_FullMethodName:   unary(managing.CreateTopic),
 		logv1.Topics_SetTopic_FullMethodName:      unary(managing.SetTopic),
+		logv1.Topics_TrimTopic_FullMethodName:     unary(managing.TrimTopic),
 		logv1.Topics_DeleteTopic_FullMethodName:   unary(managing.DeleteTopic),
 		logv1.Topics_Commit_FullMethodName:        unary(consuming.Commit),
 		logv1.Topics_RewindCursor_FullMethodName:  unary(consuming.RewindCursor),

@@ -121,6 +121,8 @@ func (n *node) queueCalls() []func() {
 		func() { n.produce("h", 0) },
 		func() { change(dispatch.Change{Op: entry.Rewind, Offset: new(record.Offset(9))}) }, // scheduled jobs would take a second entry
 		func() { n.receive(1) },
+		func() { must(nil, n.TrimTopic(ctx, mail.Topic+record.DeadSuffix, 0, 1)) },
+		func() { must(nil, n.TrimTopic(ctx, mail.Topic, 0, 8)) }, // inside a batch; it frees segments
 	}
 }
 
@@ -158,6 +160,10 @@ func (n *node) describeJobs() string {
 	require.NoError(n.t, err)
 	c := view.Consumer
 	text := fmt.Appendf(nil, "%d records, %d letters, %d rows, epoch %x, %#v", view.Topic.Next, letters.Next, view.Quota.Rows, c.Epoch, c.Progress)
+	for offset := range view.Topic.Next {
+		_, err := n.Topics().Read(view.Topic, offset, 1, func(n int) []byte { return make([]byte, n) })
+		text = fmt.Append(text, err)
+	}
 	if c.Jobs != nil {
 		for j := range c.Jobs.All {
 			text = fmt.Appendf(text, "\n%s %d %x", j.State, j.Offset, j.Hash())

@@ -43,6 +43,7 @@ func (f *Forwarder) topicsService() *grpc.ServiceDesc {
 		unary(logv1.Topics_ListTopics_FullMethodName, f.Topics.ListTopics),
 		unary(logv1.Topics_CreateTopic_FullMethodName, f.Topics.CreateTopic),
 		unary(logv1.Topics_SetTopic_FullMethodName, f.Topics.SetTopic),
+		unary(logv1.Topics_TrimTopic_FullMethodName, f.Topics.TrimTopic),
 		unary(logv1.Topics_DeleteTopic_FullMethodName, f.Topics.DeleteTopic),
 		unary(logv1.Topics_Commit_FullMethodName, f.Consumers.Commit),
 		unary(logv1.Topics_Receive_FullMethodName, f.Consumers.Receive),

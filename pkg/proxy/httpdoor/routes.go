@@ -34,6 +34,7 @@ func routes() []route {
 		{"GET", topic, "", "Tell where a topic begins and ends", (*exchange).getOffsets},
 		{"PUT", topic, "retain_age", "Create a topic", withBody((*exchange).createTopic)},
 		{"PATCH", topic, "retain_age", "Change a topic's settings", withBody((*exchange).setTopic)},
+		{"POST", topic + "/trim", "before topic_id", "Delete a topic's oldest records", withBody((*exchange).trimTopic)},
 		{"DELETE", topic, "topic_id", "Delete a topic with its records", withBody((*exchange).deleteTopic)},
 		{"POST", cursor + "/next", "done wait n values", "Commit, and fetch the next record", withBody((*exchange).nextRecord)},
 		{"PUT", cursor, "done", "Commit durably", withBody((*exchange).commit)},

@@ -73,6 +73,19 @@ func (x *exchange) setTopic(ctx context.Context) error {
 	return x.answer(http.StatusOK, topicToJSON(&resp))
 }
 
+func (x *exchange) trimTopic(ctx context.Context) error {
+	before := x.params.number("before")
+	if before == nil {
+		x.params.refuse("before", "give the offset of the first record to keep")
+	}
+	req := &logv1.TrimTopicRequest{Topic: x.topic, Before: valueOr(before, 0), TopicId: valueOr(x.params.number("topic_id"), 0)}
+	var resp logv1.Topic
+	if err := x.call(ctx, logv1.Topics_TrimTopic_FullMethodName, req, &resp); err != nil {
+		return err
+	}
+	return x.answer(http.StatusOK, topicToJSON(&resp))
+}
+
 func (x *exchange) deleteTopic(ctx context.Context) error {
 	req := &logv1.DeleteTopicRequest{Topic: x.topic, TopicId: valueOr(x.params.number("topic_id"), 0)}
 	return x.callNoContent(ctx, logv1.Topics_DeleteTopic_FullMethodName, req)

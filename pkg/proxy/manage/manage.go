@@ -1,8 +1,8 @@
 // Package manage lists, creates, sets and deletes topics for a proxy's clients. Only the leader
 // handles these calls, so the package holds them while there is none, and retries them at the next.
 //
-// After an attempt with an unknown outcome, two changes are retried. A creation succeeds if it then finds the topic
-// empty and with the requested settings. A deletion by id succeeds if that id is gone. Any other change ends with
+// After an attempt with an unknown outcome, three changes are retried. A creation succeeds if it then finds the topic
+// empty and with the requested settings. A deletion by id succeeds if that id is gone. A trim by id is idempotent. Any other change ends with
 // OUTCOME_UNKNOWN, since the name may belong to a new topic by then. A change that reaches no leader in time ends with
 // NOT_SENT.
 //
@@ -60,6 +60,15 @@ func (svc *Service) CreateTopic(ctx context.Context, req *logv1.CreateTopicReque
 // SetTopic returns the changed topic.
 func (svc *Service) SetTopic(ctx context.Context, req *logv1.SetTopicRequest, servedBy *string) (*logv1.Topic, error) {
 	return leader.Invoke[logv1.Topic](ctx, svc.call(leader.Once, servedBy), logv1.Topics_SetTopic_FullMethodName, req)
+}
+
+// TrimTopic returns the trimmed topic.
+func (svc *Service) TrimTopic(ctx context.Context, req *logv1.TrimTopicRequest, servedBy *string) (*logv1.Topic, error) {
+	c := svc.call(leader.Once, servedBy)
+	if req.GetTopicId() != 0 {
+		c.Kind = leader.Repeatable
+	}
+	return leader.Invoke[logv1.Topic](ctx, c, logv1.Topics_TrimTopic_FullMethodName, req)
 }
 
 // DeleteTopic returns the leader's answer to a deletion.

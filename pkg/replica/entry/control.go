@@ -113,7 +113,7 @@ func DecodeControl(payload []byte) (Control, error) {
 		return Control{Announced: &Announcement{
 			Index: binary.LittleEndian.Uint64(body), Digest: binary.LittleEndian.Uint64(body[8:]), By: string(body[16:]),
 		}}, nil
-	case controlLimits, controlTopic, controlFloors:
+	case controlLimits, controlTopic, controlFloors, controlTrim:
 		return decodeTopics(payload[1], body)
 	case controlFormat:
 		return decodeFormat(body)

@@ -51,6 +51,7 @@ func FuzzJobEntries(f *testing.F) {
 	_, _, data, control := jobEntries()
 	f.Add(data)
 	f.Add(control)
+	f.Add(entry.ChangeTopic(entry.TopicChange{Op: entry.Trim, Name: "t", ID: 2, Floor: 3}))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		if c, err := entry.DecodeControl(data); err == nil && c.Consumer != nil && c.Consumer.NeedsTables() {
 			require.Equal(t, data, entry.ChangeConsumer(*c.Consumer))

@@ -1,11 +1,13 @@
 package entry
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"time"
 
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/row"
 )
 
 // The control entries about topics. Ages and times are nanoseconds.
@@ -13,9 +15,11 @@ import (
 //	topic   type 6 | op u8 | name length u8 | name | id u64 | configuration | first offset u64
 //	        | creator u64 | time i64
 //	floors  type 7 | {age i64, position u64}...
+//	trim    type 13 | the message of TopicChange.trimFields; from format 3 on
 const (
 	controlTopic  = 6
 	controlFloors = 7
+	controlTrim   = 13
 )
 
 // Op is the kind of a TopicChange.
@@ -27,16 +31,18 @@ const (
 	Update
 	Delete
 	Start // makes First the next offset of an empty topic, and creates the topic if it is missing
+	Trim  // raises the topic's floor
 )
 
 // TopicChange creates, changes or deletes a topic.
 type TopicChange struct {
 	Op      Op
 	Name    string
-	ID      uint64             // Update, Delete: the id that the topic must have; 0: any. Create: the lowest id that it may get
+	ID      uint64             // Update, Delete, Trim: the id that the topic must have; 0: any. Create: the lowest id that it may get
 	Config  record.TopicConfig // Create, Update
 	Fields  record.TopicFields // Update: the fields of Config to set
 	First   record.Offset      // Create, Start: the offset of the first record
+	Floor   record.Position    // Trim: the leader has looked the offset up, since the state machine reads no index
 	Creator uint64             // Create: as in Batch
 	Time    int64              // the leader's clock, unix ns
 }
@@ -47,6 +53,8 @@ func (c *TopicChange) String() string {
 		return fmt.Sprintf("create topic %s at offset %d, %s", c.Name, c.First, c.Config)
 	case Start:
 		return fmt.Sprintf("start topic %s at offset %d", c.Name, c.First)
+	case Trim:
+		return fmt.Sprintf("trim topic %s below position %d", c.Name, c.Floor)
 	case Update:
 		return fmt.Sprintf("set topic %s to %s", c.Name, c.Config)
 	}
@@ -72,8 +80,17 @@ func (c *TopicChange) Check() error {
 
 // ChangeTopic returns the control entry of a change that Check accepts.
 func ChangeTopic(c TopicChange) []byte {
+	if c.Op == Trim {
+		return row.Append([]byte{kindControl, controlTrim}, &c, (*TopicChange).trimFields)
+	}
 	b := AppendName([]byte{kindControl, controlTopic, byte(c.Op)}, c.Name)
 	return AppendU64(AppendTopicConfig(AppendU64(b, c.ID), c.Config), uint64(c.First), c.Creator, uint64(c.Time))
+}
+
+func (c *TopicChange) trimFields(codec *row.Codec) {
+	codec.String(1, &c.Name)
+	row.Int(codec, 2, &c.ID)
+	row.Int(codec, 3, &c.Floor)
 }
 
 // Floor makes all topics with the retention age Age drop their records below Position.
@@ -97,6 +114,9 @@ func decodeTopics(typ byte, body []byte) (c Control, err error) {
 	switch typ {
 	case controlLimits:
 		c.Limits, c.Format = new(f.Limits()), FormatTopics
+	case controlTrim:
+		c.Topic = &TopicChange{Op: Trim}
+		err = cmp.Or(row.Read(f.Take(len(body)), c.Topic, (*TopicChange).trimFields), c.Topic.Check())
 	case controlTopic:
 		c.Topic = &TopicChange{
 			Op: Op(f.U8()), Name: f.Name(), ID: f.U64(), Config: f.TopicConfig(),

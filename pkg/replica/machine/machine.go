@@ -176,7 +176,7 @@ func (m *Machine) applyControl(data []byte, result *Result) (Verdict, error) {
 		m.setLimits(c.Format, *c.Limits, result)
 	case m.topics == nil && (c.Topic != nil || c.Floors != nil || c.Consumer != nil || c.Mirror != nil):
 		err = errNoTopics
-	case m.Format() < entry.FormatTables && (c.Tick != nil || c.Consumer != nil && c.Consumer.NeedsTables() || c.Mirror != nil && c.Mirror.NeedsTables()):
+	case m.Format() < entry.FormatTables && (c.Tick != nil || c.Topic != nil && c.Topic.Op == entry.Trim || c.Consumer != nil && c.Consumer.NeedsTables() || c.Mirror != nil && c.Mirror.NeedsTables()):
 		err = errNoTables
 	case c.Tick != nil:
 		s := m.topics

@@ -161,7 +161,9 @@ func randomJobEntry(rng *rand.Rand, m *machine.Machine) []byte {
 		c.Backoff, c.ByKey = 1, true
 		op := []entry.ConsumerOp{entry.Configure, entry.Rewind, entry.Restore}[rng.IntN(3)]
 		return entry.ChangeConsumer(entry.ConsumerChange{Op: op, Progress: c.Progress, Fields: record.SetsBackoff | record.SetsByKey, Pages: []jobs.Page{c.Jobs.Page(0, c.Next)}})
-	case n < 3:
+	case n == 1:
+		return entry.ChangeTopic(entry.TopicChange{Op: entry.Trim, Name: c.Topic, Floor: m.Next - record.Position(rng.IntN(20))})
+	case n < 4:
 		part.Schedule(7)
 	case mark.Action == record.Bury:
 		part.Done = &mark

@@ -219,6 +219,10 @@ func (m *Machine) changeTopic(c *entry.TopicChange, result *Result) Verdict {
 		t.Config, t.Next = c.Config, c.First
 	case t == nil || c.ID != 0 && c.ID != t.ID:
 		return NotFound
+	case c.Op == entry.Trim:
+		s.setFloor(s.byID.Edit(t.ID), max(t.Floor, min(c.Floor, t.PositionAfter)))
+		m.raiseFloors()
+		s.Changes++
 	case c.Op == entry.Update:
 		s.setConfig(s.byID.Edit(t.ID), t.Config.With(c.Config, c.Fields))
 		s.Changes++

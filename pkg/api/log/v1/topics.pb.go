@@ -853,6 +853,68 @@ func (x *SetTopicRequest) GetRetainSeconds() uint64 {
 	return 0
 }
 
+type TrimTopicRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// The offset of the first record to keep. Beyond the topic's next offset it gets OUT_OF_RANGE.
+	Before uint64 `protobuf:"varint,2,opt,name=before,proto3" json:"before,omitempty"`
+	// If not 0, the topic must have this id. That makes the call idempotent.
+	TopicId       uint64 `protobuf:"varint,3,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TrimTopicRequest) Reset() {
+	*x = TrimTopicRequest{}
+	mi := &file_log_v1_topics_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TrimTopicRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TrimTopicRequest) ProtoMessage() {}
+
+func (x *TrimTopicRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_log_v1_topics_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TrimTopicRequest.ProtoReflect.Descriptor instead.
+func (*TrimTopicRequest) Descriptor() ([]byte, []int) {
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *TrimTopicRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *TrimTopicRequest) GetBefore() uint64 {
+	if x != nil {
+		return x.Before
+	}
+	return 0
+}
+
+func (x *TrimTopicRequest) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
 type DeleteTopicRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -865,7 +927,7 @@ type DeleteTopicRequest struct {
 
 func (x *DeleteTopicRequest) Reset() {
 	*x = DeleteTopicRequest{}
-	mi := &file_log_v1_topics_proto_msgTypes[12]
+	mi := &file_log_v1_topics_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -877,7 +939,7 @@ func (x *DeleteTopicRequest) String() string {
 func (*DeleteTopicRequest) ProtoMessage() {}
 
 func (x *DeleteTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[12]
+	mi := &file_log_v1_topics_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -890,7 +952,7 @@ func (x *DeleteTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTopicRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTopicRequest) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{12}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DeleteTopicRequest) GetTopic() string {
@@ -917,7 +979,7 @@ type DeleteTopicResponse struct {
 
 func (x *DeleteTopicResponse) Reset() {
 	*x = DeleteTopicResponse{}
-	mi := &file_log_v1_topics_proto_msgTypes[13]
+	mi := &file_log_v1_topics_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -929,7 +991,7 @@ func (x *DeleteTopicResponse) String() string {
 func (*DeleteTopicResponse) ProtoMessage() {}
 
 func (x *DeleteTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[13]
+	mi := &file_log_v1_topics_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -942,7 +1004,7 @@ func (x *DeleteTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTopicResponse.ProtoReflect.Descriptor instead.
 func (*DeleteTopicResponse) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{13}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *DeleteTopicResponse) GetHoldsMost() *Topic {
@@ -1020,14 +1082,17 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\x0fSetTopicRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12*\n" +
 	"\x0eretain_seconds\x18\x02 \x01(\x04H\x00R\rretainSeconds\x88\x01\x01B\x11\n" +
-	"\x0f_retain_seconds\"E\n" +
+	"\x0f_retain_seconds\"[\n" +
+	"\x10TrimTopicRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x16\n" +
+	"\x06before\x18\x02 \x01(\x04R\x06before\x12\x19\n" +
+	"\btopic_id\x18\x03 \x01(\x04R\atopicId\"E\n" +
 	"\x12DeleteTopicRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\"C\n" +
 	"\x13DeleteTopicResponse\x12,\n" +
 	"\n" +
-	"holds_most\x18\x01 \x01(\v2\r.log.v1.TopicR\tholdsMost2\xca\n" +
-	"\n" +
+	"holds_most\x18\x01 \x01(\v2\r.log.v1.TopicR\tholdsMost2\x82\v\n" +
 	"\x06Topics\x12A\n" +
 	"\aProduce\x12\x1b.log.v1.TopicProduceRequest\x1a\x17.log.v1.ProduceResponse\"\x00\x12K\n" +
 	"\fProduceBatch\x12\x1b.log.v1.ProduceBatchRequest\x1a\x1c.log.v1.ProduceBatchResponse\"\x00\x12K\n" +
@@ -1039,7 +1104,8 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\n" +
 	"ListTopics\x12\x19.log.v1.ListTopicsRequest\x1a\x1a.log.v1.ListTopicsResponse\"\x00\x12:\n" +
 	"\vCreateTopic\x12\x1a.log.v1.CreateTopicRequest\x1a\r.log.v1.Topic\"\x00\x124\n" +
-	"\bSetTopic\x12\x17.log.v1.SetTopicRequest\x1a\r.log.v1.Topic\"\x00\x12H\n" +
+	"\bSetTopic\x12\x17.log.v1.SetTopicRequest\x1a\r.log.v1.Topic\"\x00\x126\n" +
+	"\tTrimTopic\x12\x18.log.v1.TrimTopicRequest\x1a\r.log.v1.Topic\"\x00\x12H\n" +
 	"\vDeleteTopic\x12\x1a.log.v1.DeleteTopicRequest\x1a\x1b.log.v1.DeleteTopicResponse\"\x00\x129\n" +
 	"\x06Commit\x12\x15.log.v1.CommitRequest\x1a\x16.log.v1.CommitResponse\"\x00\x12=\n" +
 	"\fRewindCursor\x12\x1b.log.v1.RewindCursorRequest\x1a\x0e.log.v1.Cursor\"\x00\x12J\n" +
@@ -1065,7 +1131,7 @@ func file_log_v1_topics_proto_rawDescGZIP() []byte {
 	return file_log_v1_topics_proto_rawDescData
 }
 
-var file_log_v1_topics_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_log_v1_topics_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_log_v1_topics_proto_goTypes = []any{
 	(*TopicProduceRequest)(nil),  // 0: log.v1.TopicProduceRequest
 	(*ProduceBatchRequest)(nil),  // 1: log.v1.ProduceBatchRequest
@@ -1079,33 +1145,34 @@ var file_log_v1_topics_proto_goTypes = []any{
 	(*ListTopicsResponse)(nil),   // 9: log.v1.ListTopicsResponse
 	(*CreateTopicRequest)(nil),   // 10: log.v1.CreateTopicRequest
 	(*SetTopicRequest)(nil),      // 11: log.v1.SetTopicRequest
-	(*DeleteTopicRequest)(nil),   // 12: log.v1.DeleteTopicRequest
-	(*DeleteTopicResponse)(nil),  // 13: log.v1.DeleteTopicResponse
-	(*Record)(nil),               // 14: log.v1.Record
-	(*CommitRequest)(nil),        // 15: log.v1.CommitRequest
-	(*RewindCursorRequest)(nil),  // 16: log.v1.RewindCursorRequest
-	(*ListConsumersRequest)(nil), // 17: log.v1.ListConsumersRequest
-	(*DeleteCursorRequest)(nil),  // 18: log.v1.DeleteCursorRequest
-	(*ReceiveRequest)(nil),       // 19: log.v1.ReceiveRequest
-	(*AckRequest)(nil),           // 20: log.v1.AckRequest
-	(*SetQueueRequest)(nil),      // 21: log.v1.SetQueueRequest
-	(*DeleteQueueRequest)(nil),   // 22: log.v1.DeleteQueueRequest
-	(*ProduceResponse)(nil),      // 23: log.v1.ProduceResponse
-	(*ConsumeResponse)(nil),      // 24: log.v1.ConsumeResponse
-	(*CommitResponse)(nil),       // 25: log.v1.CommitResponse
-	(*Cursor)(nil),               // 26: log.v1.Cursor
-	(*ListCursorsResponse)(nil),  // 27: log.v1.ListCursorsResponse
-	(*DeleteCursorResponse)(nil), // 28: log.v1.DeleteCursorResponse
-	(*ReceiveResponse)(nil),      // 29: log.v1.ReceiveResponse
-	(*AckResponse)(nil),          // 30: log.v1.AckResponse
-	(*Queue)(nil),                // 31: log.v1.Queue
-	(*ListQueuesResponse)(nil),   // 32: log.v1.ListQueuesResponse
-	(*DeleteQueueResponse)(nil),  // 33: log.v1.DeleteQueueResponse
+	(*TrimTopicRequest)(nil),     // 12: log.v1.TrimTopicRequest
+	(*DeleteTopicRequest)(nil),   // 13: log.v1.DeleteTopicRequest
+	(*DeleteTopicResponse)(nil),  // 14: log.v1.DeleteTopicResponse
+	(*Record)(nil),               // 15: log.v1.Record
+	(*CommitRequest)(nil),        // 16: log.v1.CommitRequest
+	(*RewindCursorRequest)(nil),  // 17: log.v1.RewindCursorRequest
+	(*ListConsumersRequest)(nil), // 18: log.v1.ListConsumersRequest
+	(*DeleteCursorRequest)(nil),  // 19: log.v1.DeleteCursorRequest
+	(*ReceiveRequest)(nil),       // 20: log.v1.ReceiveRequest
+	(*AckRequest)(nil),           // 21: log.v1.AckRequest
+	(*SetQueueRequest)(nil),      // 22: log.v1.SetQueueRequest
+	(*DeleteQueueRequest)(nil),   // 23: log.v1.DeleteQueueRequest
+	(*ProduceResponse)(nil),      // 24: log.v1.ProduceResponse
+	(*ConsumeResponse)(nil),      // 25: log.v1.ConsumeResponse
+	(*CommitResponse)(nil),       // 26: log.v1.CommitResponse
+	(*Cursor)(nil),               // 27: log.v1.Cursor
+	(*ListCursorsResponse)(nil),  // 28: log.v1.ListCursorsResponse
+	(*DeleteCursorResponse)(nil), // 29: log.v1.DeleteCursorResponse
+	(*ReceiveResponse)(nil),      // 30: log.v1.ReceiveResponse
+	(*AckResponse)(nil),          // 31: log.v1.AckResponse
+	(*Queue)(nil),                // 32: log.v1.Queue
+	(*ListQueuesResponse)(nil),   // 33: log.v1.ListQueuesResponse
+	(*DeleteQueueResponse)(nil),  // 34: log.v1.DeleteQueueResponse
 }
 var file_log_v1_topics_proto_depIdxs = []int32{
-	14, // 0: log.v1.TopicProduceRequest.record:type_name -> log.v1.Record
+	15, // 0: log.v1.TopicProduceRequest.record:type_name -> log.v1.Record
 	2,  // 1: log.v1.ProduceBatchRequest.parts:type_name -> log.v1.TopicRecords
-	14, // 2: log.v1.TopicRecords.records:type_name -> log.v1.Record
+	15, // 2: log.v1.TopicRecords.records:type_name -> log.v1.Record
 	7,  // 3: log.v1.ListTopicsResponse.topics:type_name -> log.v1.Topic
 	7,  // 4: log.v1.DeleteTopicResponse.holds_most:type_name -> log.v1.Topic
 	0,  // 5: log.v1.Topics.Produce:input_type -> log.v1.TopicProduceRequest
@@ -1117,39 +1184,41 @@ var file_log_v1_topics_proto_depIdxs = []int32{
 	8,  // 11: log.v1.Topics.ListTopics:input_type -> log.v1.ListTopicsRequest
 	10, // 12: log.v1.Topics.CreateTopic:input_type -> log.v1.CreateTopicRequest
 	11, // 13: log.v1.Topics.SetTopic:input_type -> log.v1.SetTopicRequest
-	12, // 14: log.v1.Topics.DeleteTopic:input_type -> log.v1.DeleteTopicRequest
-	15, // 15: log.v1.Topics.Commit:input_type -> log.v1.CommitRequest
-	16, // 16: log.v1.Topics.RewindCursor:input_type -> log.v1.RewindCursorRequest
-	17, // 17: log.v1.Topics.ListCursors:input_type -> log.v1.ListConsumersRequest
-	18, // 18: log.v1.Topics.DeleteCursor:input_type -> log.v1.DeleteCursorRequest
-	19, // 19: log.v1.Topics.Receive:input_type -> log.v1.ReceiveRequest
-	20, // 20: log.v1.Topics.Ack:input_type -> log.v1.AckRequest
-	20, // 21: log.v1.Topics.AckStream:input_type -> log.v1.AckRequest
-	21, // 22: log.v1.Topics.SetQueue:input_type -> log.v1.SetQueueRequest
-	17, // 23: log.v1.Topics.ListQueues:input_type -> log.v1.ListConsumersRequest
-	22, // 24: log.v1.Topics.DeleteQueue:input_type -> log.v1.DeleteQueueRequest
-	23, // 25: log.v1.Topics.Produce:output_type -> log.v1.ProduceResponse
-	3,  // 26: log.v1.Topics.ProduceBatch:output_type -> log.v1.ProduceBatchResponse
-	23, // 27: log.v1.Topics.ProduceStream:output_type -> log.v1.ProduceResponse
-	24, // 28: log.v1.Topics.Consume:output_type -> log.v1.ConsumeResponse
-	24, // 29: log.v1.Topics.ConsumeStream:output_type -> log.v1.ConsumeResponse
-	6,  // 30: log.v1.Topics.GetOffsets:output_type -> log.v1.TopicOffsetsResponse
-	9,  // 31: log.v1.Topics.ListTopics:output_type -> log.v1.ListTopicsResponse
-	7,  // 32: log.v1.Topics.CreateTopic:output_type -> log.v1.Topic
-	7,  // 33: log.v1.Topics.SetTopic:output_type -> log.v1.Topic
-	13, // 34: log.v1.Topics.DeleteTopic:output_type -> log.v1.DeleteTopicResponse
-	25, // 35: log.v1.Topics.Commit:output_type -> log.v1.CommitResponse
-	26, // 36: log.v1.Topics.RewindCursor:output_type -> log.v1.Cursor
-	27, // 37: log.v1.Topics.ListCursors:output_type -> log.v1.ListCursorsResponse
-	28, // 38: log.v1.Topics.DeleteCursor:output_type -> log.v1.DeleteCursorResponse
-	29, // 39: log.v1.Topics.Receive:output_type -> log.v1.ReceiveResponse
-	30, // 40: log.v1.Topics.Ack:output_type -> log.v1.AckResponse
-	30, // 41: log.v1.Topics.AckStream:output_type -> log.v1.AckResponse
-	31, // 42: log.v1.Topics.SetQueue:output_type -> log.v1.Queue
-	32, // 43: log.v1.Topics.ListQueues:output_type -> log.v1.ListQueuesResponse
-	33, // 44: log.v1.Topics.DeleteQueue:output_type -> log.v1.DeleteQueueResponse
-	25, // [25:45] is the sub-list for method output_type
-	5,  // [5:25] is the sub-list for method input_type
+	12, // 14: log.v1.Topics.TrimTopic:input_type -> log.v1.TrimTopicRequest
+	13, // 15: log.v1.Topics.DeleteTopic:input_type -> log.v1.DeleteTopicRequest
+	16, // 16: log.v1.Topics.Commit:input_type -> log.v1.CommitRequest
+	17, // 17: log.v1.Topics.RewindCursor:input_type -> log.v1.RewindCursorRequest
+	18, // 18: log.v1.Topics.ListCursors:input_type -> log.v1.ListConsumersRequest
+	19, // 19: log.v1.Topics.DeleteCursor:input_type -> log.v1.DeleteCursorRequest
+	20, // 20: log.v1.Topics.Receive:input_type -> log.v1.ReceiveRequest
+	21, // 21: log.v1.Topics.Ack:input_type -> log.v1.AckRequest
+	21, // 22: log.v1.Topics.AckStream:input_type -> log.v1.AckRequest
+	22, // 23: log.v1.Topics.SetQueue:input_type -> log.v1.SetQueueRequest
+	18, // 24: log.v1.Topics.ListQueues:input_type -> log.v1.ListConsumersRequest
+	23, // 25: log.v1.Topics.DeleteQueue:input_type -> log.v1.DeleteQueueRequest
+	24, // 26: log.v1.Topics.Produce:output_type -> log.v1.ProduceResponse
+	3,  // 27: log.v1.Topics.ProduceBatch:output_type -> log.v1.ProduceBatchResponse
+	24, // 28: log.v1.Topics.ProduceStream:output_type -> log.v1.ProduceResponse
+	25, // 29: log.v1.Topics.Consume:output_type -> log.v1.ConsumeResponse
+	25, // 30: log.v1.Topics.ConsumeStream:output_type -> log.v1.ConsumeResponse
+	6,  // 31: log.v1.Topics.GetOffsets:output_type -> log.v1.TopicOffsetsResponse
+	9,  // 32: log.v1.Topics.ListTopics:output_type -> log.v1.ListTopicsResponse
+	7,  // 33: log.v1.Topics.CreateTopic:output_type -> log.v1.Topic
+	7,  // 34: log.v1.Topics.SetTopic:output_type -> log.v1.Topic
+	7,  // 35: log.v1.Topics.TrimTopic:output_type -> log.v1.Topic
+	14, // 36: log.v1.Topics.DeleteTopic:output_type -> log.v1.DeleteTopicResponse
+	26, // 37: log.v1.Topics.Commit:output_type -> log.v1.CommitResponse
+	27, // 38: log.v1.Topics.RewindCursor:output_type -> log.v1.Cursor
+	28, // 39: log.v1.Topics.ListCursors:output_type -> log.v1.ListCursorsResponse
+	29, // 40: log.v1.Topics.DeleteCursor:output_type -> log.v1.DeleteCursorResponse
+	30, // 41: log.v1.Topics.Receive:output_type -> log.v1.ReceiveResponse
+	31, // 42: log.v1.Topics.Ack:output_type -> log.v1.AckResponse
+	31, // 43: log.v1.Topics.AckStream:output_type -> log.v1.AckResponse
+	32, // 44: log.v1.Topics.SetQueue:output_type -> log.v1.Queue
+	33, // 45: log.v1.Topics.ListQueues:output_type -> log.v1.ListQueuesResponse
+	34, // 46: log.v1.Topics.DeleteQueue:output_type -> log.v1.DeleteQueueResponse
+	26, // [26:47] is the sub-list for method output_type
+	5,  // [5:26] is the sub-list for method input_type
 	5,  // [5:5] is the sub-list for extension type_name
 	5,  // [5:5] is the sub-list for extension extendee
 	0,  // [0:5] is the sub-list for field type_name
@@ -1173,7 +1242,7 @@ func file_log_v1_topics_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_log_v1_topics_proto_rawDesc), len(file_log_v1_topics_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   14,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

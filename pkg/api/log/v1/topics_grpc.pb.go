@@ -35,6 +35,7 @@ const (
 	Topics_ListTopics_FullMethodName    = "/log.v1.Topics/ListTopics"
 	Topics_CreateTopic_FullMethodName   = "/log.v1.Topics/CreateTopic"
 	Topics_SetTopic_FullMethodName      = "/log.v1.Topics/SetTopic"
+	Topics_TrimTopic_FullMethodName     = "/log.v1.Topics/TrimTopic"
 	Topics_DeleteTopic_FullMethodName   = "/log.v1.Topics/DeleteTopic"
 	Topics_Commit_FullMethodName        = "/log.v1.Topics/Commit"
 	Topics_RewindCursor_FullMethodName  = "/log.v1.Topics/RewindCursor"
@@ -79,6 +80,9 @@ type TopicsClient interface {
 	// SetTopic changes the settings of a topic. It needs the permission `admin` on a node. Through
 	// a proxy, both the proxy and the principal need `manage`.
 	SetTopic(ctx context.Context, in *SetTopicRequest, opts ...grpc.CallOption) (*Topic, error)
+	// TrimTopic permanently deletes the records below an offset, as retention would. It needs the
+	// same permission as SetTopic, and switches an upgraded cluster to format 3.
+	TrimTopic(ctx context.Context, in *TrimTopicRequest, opts ...grpc.CallOption) (*Topic, error)
 	// DeleteTopic deletes a topic with its records. For an hour only CreateTopic can reuse the
 	// name, so that a forgotten producer does not create the topic again. It needs the same
 	// permission as SetTopic.
@@ -215,6 +219,16 @@ func (c *topicsClient) SetTopic(ctx context.Context, in *SetTopicRequest, opts .
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(Topic)
 	err := c.cc.Invoke(ctx, Topics_SetTopic_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *topicsClient) TrimTopic(ctx context.Context, in *TrimTopicRequest, opts ...grpc.CallOption) (*Topic, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Topic)
+	err := c.cc.Invoke(ctx, Topics_TrimTopic_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -365,6 +379,9 @@ type TopicsServer interface {
 	// SetTopic changes the settings of a topic. It needs the permission `admin` on a node. Through
 	// a proxy, both the proxy and the principal need `manage`.
 	SetTopic(context.Context, *SetTopicRequest) (*Topic, error)
+	// TrimTopic permanently deletes the records below an offset, as retention would. It needs the
+	// same permission as SetTopic, and switches an upgraded cluster to format 3.
+	TrimTopic(context.Context, *TrimTopicRequest) (*Topic, error)
 	// DeleteTopic deletes a topic with its records. For an hour only CreateTopic can reuse the
 	// name, so that a forgotten producer does not create the topic again. It needs the same
 	// permission as SetTopic.
@@ -431,6 +448,9 @@ func (UnimplementedTopicsServer) CreateTopic(context.Context, *CreateTopicReques
 }
 func (UnimplementedTopicsServer) SetTopic(context.Context, *SetTopicRequest) (*Topic, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetTopic not implemented")
+}
+func (UnimplementedTopicsServer) TrimTopic(context.Context, *TrimTopicRequest) (*Topic, error) {
+	return nil, status.Error(codes.Unimplemented, "method TrimTopic not implemented")
 }
 func (UnimplementedTopicsServer) DeleteTopic(context.Context, *DeleteTopicRequest) (*DeleteTopicResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteTopic not implemented")
@@ -626,6 +646,24 @@ func _Topics_SetTopic_Handler(srv interface{}, ctx context.Context, dec func(int
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(TopicsServer).SetTopic(ctx, req.(*SetTopicRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Topics_TrimTopic_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(TrimTopicRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TopicsServer).TrimTopic(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Topics_TrimTopic_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TopicsServer).TrimTopic(ctx, req.(*TrimTopicRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -851,6 +889,10 @@ var Topics_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SetTopic",
 			Handler:    _Topics_SetTopic_Handler,
+		},
+		{
+			MethodName: "TrimTopic",
+			Handler:    _Topics_TrimTopic_Handler,
 		},
 		{
 			MethodName: "DeleteTopic",

@@ -31,6 +31,7 @@ const (
 type Replica interface {
 	CreateTopic(ctx context.Context, name string, c record.TopicConfig, creator uint64) error
 	UpdateTopic(ctx context.Context, name string, c record.TopicConfig, fields record.TopicFields) error
+	TrimTopic(ctx context.Context, name string, id uint64, before record.Offset) error
 	DeleteTopic(ctx context.Context, name string, id uint64) error
 }
 
@@ -117,6 +118,20 @@ func (s *Service) SetTopic(ctx context.Context, req *logv1.SetTopicRequest) (*lo
 		err = s.Replica.UpdateTopic(ctx, name, config, fields)
 	}
 	if err != nil {
+		return nil, err
+	}
+	return s.describeChanged(ctx, name)
+}
+
+// TrimTopic deletes a topic's oldest records.
+func (s *Service) TrimTopic(ctx context.Context, req *logv1.TrimTopicRequest) (*logv1.Topic, error) {
+	name := req.GetTopic()
+	by, err := call.CallerOf(ctx).Permit(name)
+	if err != nil {
+		return nil, err
+	}
+	by.Audit("topic", name, "before", req.GetBefore())
+	if err := s.Replica.TrimTopic(ctx, name, req.GetTopicId(), record.Offset(req.GetBefore())); err != nil {
 		return nil, err
 	}
 	return s.describeChanged(ctx, name)

@@ -1,0 +1,63 @@
+package main
+
+import (
+	"context"
+	"flag"
+	"fmt"
+
+	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/cli/consume"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/client"
+)
+
+func topicTrimCommand() cli.Command {
+	return cli.Command{
+		Name:     "topic trim",
+		Synopsis: "Delete a topic's oldest records",
+		Args:     "<topic>",
+		Long: `Permanently deletes the records before a point, as retention would: also those that cursors and
+queues have not finished. The others keep their offsets. On a terminal, the command asks first.
+
+The first trim switches an upgraded cluster to format 3, which older versions cannot read.` + manageHelp,
+		Examples: `topic trim -before 1000 orders
+topic trim -before 30d -yes orders`,
+		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
+			c, yes := topicFlags(fs, env, cli.SidecarOrNode), yesFlag(fs)
+			before := fs.String("before", "", startUsage+". The records from there on stay")
+			return func(ctx context.Context, args []string) error {
+				return c.trim(ctx, args, *before, env.Interactive && !*yes)
+			}
+		},
+	}
+}
+
+func (c topicCall) trim(ctx context.Context, args []string, before string, ask bool) error {
+	if before == "" {
+		return cli.Usagef("give -before, which names the first record to keep")
+	}
+	at, err := parseStart("-before", before)
+	if err != nil {
+		return err
+	}
+	var offset uint64
+	t, err := c.call(ctx, args, func(named *client.Topic, ctx context.Context) (t *logv1.Topic, err error) {
+		if t, err = named.Describe(ctx); err == nil {
+			offset, err = consume.ResolveAtLeader(ctx, named, at)
+		}
+		return t, err
+	})
+	if err != nil {
+		return err
+	}
+	if ask && offset > t.GetLowest() {
+		warning := fmt.Sprintf("Topic %s has the offsets [%d, %d). This permanently deletes its records below %d, also unfinished jobs.",
+			t.GetName(), t.GetLowest(), t.GetNext(), offset)
+		if err := confirm(c.env, *c.format, warning, t.GetName()); err != nil {
+			return err
+		}
+	}
+	return c.show("Trimmed topic", func(named *client.Topic, ctx context.Context) (*logv1.Topic, error) {
+		return named.WithID(t.GetId()).Trim(ctx, offset) // the name may belong to a new topic by now
+	})(ctx, args)
+}
