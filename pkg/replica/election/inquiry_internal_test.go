@@ -23,7 +23,7 @@ func TestARestoredNodeDoesNotVoteInARepairingNodesTerm(t *testing.T) {
 	}{
 		"it reports a later term":       {Answer{Term: 3, Frontiers: map[string]raftstore.EntryID{"b": old}}, 4},
 		"only its log shows that term":  {Answer{Frontiers: map[string]raftstore.EntryID{"b": {Index: 11, Term: 3}}}, 4},
-		"it is in this node's own term": {Answer{Term: 2, Frontiers: map[string]raftstore.EntryID{"b": old}}, 1},
+		"it is in this node's own term": {Answer{Term: 2, Frontiers: map[string]raftstore.EntryID{"b": old}}, 3},
 	} {
 		testutil.Bubble(t, func(t *testing.T) {
 			v := New(newFrontiers("a"), func() raftstore.EntryID { return old }, hclog.NewNullLogger())
@@ -64,4 +64,13 @@ func TestOnlyCatchingUpWithALeaderEndsTheWait(t *testing.T) {
 		})
 		require.ErrorContains(t, v.CheckVote("c", acknowledged), "withholds its vote")
 	})
+}
+
+// A node stores a term before its vote in it. A copy from in between looks current if the node has acknowledged nothing since.
+func TestAStartedNodeDoesNotVoteInItsStoredTerm(t *testing.T) {
+	last := raftstore.EntryID{Index: 5, Term: 7}
+	v := New(newFrontiers("a"), func() raftstore.EntryID { return last }, hclog.NewNullLogger())
+	v.Suspend(8)
+	v.resume(map[string]Answer{"b": {Term: 8, Frontiers: map[string]raftstore.EntryID{"a": last, "b": last}}}, 0, time.Second)
+	require.EqualValues(t, 9, v.FreeTerm())
 }

@@ -36,11 +36,11 @@ import (
 //     at this node's last acknowledgement, and the candidate may have become a voter after the end of this node's log.
 //   - If every voter reports that its log ends before a frontier, the entry at the frontier is lost, and the frontier
 //     stops counting.
-//   - A node that started with a lower term than another node neither votes nor stands in any term up to the
-//     higher one, because it may have voted in those terms. It answers a candidate of such a term with the
+//   - A node that has started neither votes nor stands in any term up to the highest that it or another node
+//     has reached, because it may have voted in those terms. It answers a candidate of such a term with the
 //     first later term, and the candidate continues from there.
 //
-// For a node that kept everything these rules are Raft's own.
+// For a node that kept everything these rules are Raft's own, except that it skips an election that began before its start.
 type Votes struct {
 	self      string
 	Frontiers *Frontiers
@@ -205,9 +205,7 @@ func (v *Votes) resume(answers map[string]Answer, term uint64, heartbeat time.Du
 	if v.bestUntil = time.Now().Add(bestHeartbeats * heartbeat); IsOlder(v.best, best) {
 		v.best = best
 	}
-	if newest > v.startTerm || behind { // restored data may lack a vote that this node cast later in the same term
-		v.maybeVotedTerm = max(v.maybeVotedTerm, newest, v.startTerm)
-	}
+	v.maybeVotedTerm = max(v.maybeVotedTerm, newest, v.startTerm) // restored data may have a term, but not yet the vote in it
 }
 
 // Answer is a voter's reply to a starting node.
