@@ -113,6 +113,8 @@ func (s *site) restart() {
 		_, err := s.Topics(s.t.Context(), "")
 		return err
 	})
+	_, err := s.cluster.WaitLeader(testutil.Context(s.t, testTimeout)) // a new leader serves reads a moment before cursors
+	require.NoError(s.t, err)
 }
 
 // checkEqual returns an error unless the topics have equal records in both sites, and at least one.
