@@ -360,3 +360,14 @@ func TestAMisspeltQueueTakesNothingFromOthers(t *testing.T) {
 		l.receive(all, "5/1 6/1 61/1") // blocking has capacity beyond scheduling
 	})
 }
+
+func TestARewindEndsTheLeaseOfADeletedRecord(t *testing.T) {
+	withJobs(t, func(t *testing.T, l *leader) {
+		l.fill(1)
+		receipt := l.receiveAfter(0, "0/1")
+		require.NoError(t, l.change(mail, dispatch.Change{Op: entry.Rewind}))
+		l.schedule(time.Hour, 1) // moves the queue's Next past the job
+		l.apply(entry.SetLowest(1))
+		l.ack(dispatch.Extend, receipt, machine.Stale)
+	})
+}

@@ -150,6 +150,9 @@ func (r *round) adopt(m record.Mark) *lease {
 		}
 		return nil
 	}
+	if r.legacy == nil && m.Offset >= r.Consumer.WindowEnd {
+		return nil // a receipt from before a rewind gets here if its record is deleted
+	}
 	if m.Action = record.Adopt; m.Term == 0 || r.table.Judge(&m, r.rules()) != jobs.Accepted {
 		return nil
 	}
