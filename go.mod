@@ -19,11 +19,13 @@ require (
 	github.com/hashicorp/go-metrics v0.7.0
 	github.com/hashicorp/go-msgpack/v2 v2.1.5
 	github.com/hashicorp/go-sockaddr v1.0.7
+	github.com/hashicorp/golang-lru/v2 v2.0.7
 	github.com/hashicorp/hcl/v2 v2.25.0
 	github.com/hashicorp/memberlist v0.7.0
 	github.com/hashicorp/raft v1.7.1
 	github.com/hashicorp/raft-autopilot v0.3.0
 	github.com/hashicorp/serf v0.11.0
+	github.com/klauspost/compress v1.20.5
 	github.com/mwitkow/grpc-proxy v0.0.0-20250813121105-2866842de9a5
 	github.com/posener/complete v1.2.3
 	github.com/prometheus/client_golang v1.25.0

@@ -21,6 +21,8 @@ import (
 // The others never are, so that no reader waits for a disk write. offsetIndex.mu comes last because retention and
 // Reset change the visible entries and the visible offsets in one step.
 type Log struct {
+	endSegmentAt atomic.Uint64 // see EndSegment
+
 	disk    *disk
 	options Options
 	logger  hclog.Logger

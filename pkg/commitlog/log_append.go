@@ -42,11 +42,15 @@ func (l *Log) append(entries []Entry) error {
 	if err := checkAppendable(prev, entries); err != nil {
 		return err
 	}
-	if err := l.reserve(entries); err != nil {
+	mustRoll, err := l.mustRoll()
+	if err == nil {
+		err = l.reserve(entries, mustRoll)
+	}
+	if err != nil {
 		return err
 	}
 	begin := time.Now()
-	end, err := l.write(prev, entries)
+	end, err := l.write(prev, entries, mustRoll)
 	if err != nil {
 		return err
 	}
@@ -92,9 +96,9 @@ func checkAppendable(prev tail, entries []Entry) error {
 
 // reserve preallocates every segment that the entries need, so that a full disk shows
 // before anything is written.
-func (l *Log) reserve(entries []Entry) error {
+func (l *Log) reserve(entries []Entry, mustRoll bool) error {
 	var place, size int64
-	if l.active != nil {
+	if l.active != nil && !mustRoll {
 		place, size = l.active.end, l.active.size
 	}
 	need := 0
@@ -139,7 +143,7 @@ func (l *Log) prepareNext() error {
 
 // write writes the entries after prev, with one write and one sync for each segment that
 // they touch, and returns the new durable end.
-func (l *Log) write(prev tail, entries []Entry) (durableEnd, error) {
+func (l *Log) write(prev tail, entries []Entry, mustRoll bool) (durableEnd, error) {
 	// The commit index in a frame never exceeds the last entry that is already stored.
 	commit := min(l.committed.Load(), prev.index)
 	l.buf, l.points, l.places = l.buf[:0], l.points[:0], l.places[:0]
@@ -151,7 +155,7 @@ func (l *Log) write(prev tail, entries []Entry) (durableEnd, error) {
 		e := &entries[i]
 		n := frameBytes(len(e.Data))
 		switch {
-		case l.active == nil || place+n > l.active.size:
+		case l.active == nil || place+n > l.active.size || i == 0 && mustRoll:
 			if err := l.seal(place); err != nil {
 				return durableEnd{}, err
 			}

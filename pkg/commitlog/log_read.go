@@ -34,6 +34,11 @@ func allocOnHeap(n int) []byte { return make([]byte, n) }
 // batches' records are in that memory, or in memory that never changes. The caller may reuse its memory when it no
 // longer needs the batches.
 func (l *Log) ReadInto(off uint64, maxBytes int, room func(n int) []byte) ([]RecordBatch, error) {
+	return l.readInto(false, off, maxBytes, room)
+}
+
+// readInto is ReadInto, or with entries ReadEntries.
+func (l *Log) readInto(entries bool, off uint64, maxBytes int, room func(n int) []byte) ([]RecordBatch, error) {
 	if err := l.check(); err != nil {
 		return nil, err
 	}
@@ -47,7 +52,7 @@ func (l *Log) ReadInto(off uint64, maxBytes int, room func(n int) []byte) ([]Rec
 		l.mu.RLock()
 		generation := l.generation
 		l.mu.RUnlock()
-		out, err := l.read(off, maxBytes, found, room)
+		out, err := l.read(entries, off, maxBytes, found, room)
 		if err == nil {
 			return out, nil
 		}
@@ -63,8 +68,11 @@ func (l *Log) ReadInto(off uint64, maxBytes int, room func(n int) []byte) ([]Rec
 }
 
 // read is one attempt of ReadInto. list is a reusable buffer for the batches that it finds.
-func (l *Log) read(off uint64, maxBytes int, list *[]batch, room func(int) []byte) ([]RecordBatch, error) {
-	found, err := l.offsets.find(off, maxBytes, (*list)[:0])
+func (l *Log) read(entries bool, off uint64, maxBytes int, list *[]batch, room func(int) []byte) ([]RecordBatch, error) {
+	found, err := l.offsets.findAbove(entries, off, maxBytes, (*list)[:0])
+	for i := range found {
+		found[i].withEntry = entries
+	}
 	*list = found
 	if err != nil {
 		return nil, err
@@ -223,7 +231,10 @@ func (b *batch) appendRecords(out []RecordBatch, data []byte) (_ []RecordBatch, 
 	if end > uint64(len(data)) {
 		return out, false
 	}
-	return append(out, b.toRecordBatch(data[b.Pos:end:end])), true
+	if !b.withEntry {
+		data = data[b.Pos:end:end]
+	}
+	return append(out, b.toRecordBatch(data)), true
 }
 
 // toRecordBatch returns the RecordBatch with b's metadata and the given records.

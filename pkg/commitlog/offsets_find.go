@@ -10,13 +10,23 @@ import (
 // find appends batches to dst: the batch that contains the offset off, and the following ones as long as the total
 // size is at most maxBytes. It returns an *OutOfRangeError if off is not readable.
 func (x *offsetIndex) find(off uint64, maxBytes int, dst []batch) ([]batch, error) {
+	return x.findAbove(false, off, maxBytes, dst)
+}
+
+// findAbove is find, which with fromStart also finds the offsets between the log's start and the lowest one.
+func (x *offsetIndex) findAbove(fromStart bool, off uint64, maxBytes int, dst []batch) ([]batch, error) {
 	x.mu.RLock()
 	if x.closed {
 		x.mu.RUnlock()
 		return dst, ErrClosed // the files are not listed any more
 	}
-	if off < x.lowest || off >= x.next {
-		err := &OutOfRangeError{Offset: off, Lowest: x.lowest, Next: x.next}
+	lowest := x.lowest
+	if fromStart {
+		v := x.snapshot()
+		lowest = max(x.start.Offset, v.first())
+	}
+	if off < lowest || off >= x.next {
+		err := &OutOfRangeError{Offset: off, Lowest: lowest, Next: x.next}
 		x.mu.RUnlock()
 		return dst, err
 	}

@@ -75,6 +75,8 @@ type batch struct {
 	newest int64 // highest Timestamp of this and all earlier batches
 	place  int64 // the byte at which the entry's frame begins in its segment
 	slot   int   // number of the record in its file; not stored
+
+	withEntry bool // a read returns the entry's data in place of the records; not stored
 }
 
 // next returns the offset after the batch.

@@ -269,12 +269,12 @@ func (c *checkpoints) writeCopy(h *checkpoint) error {
 }
 
 // newestBelow returns the checkpoint at which the log can start next, or nil. That is the newest readable checkpoint
-// that lies above the log's current start index, and covers only records below the lowest retained position.
+// in the entries (start, last] that covers only records below the lowest retained position.
 // newestBelow discards checkpoints that turn out to be damaged.
-func (c *checkpoints) newestBelow(lowest record.Position, start uint64) *checkpoint {
+func (c *checkpoints) newestBelow(lowest record.Position, start, last uint64) *checkpoint {
 	list, _ := c.current()
 	for _, h := range slices.Backward(list) {
-		if h.next > lowest || h.index <= start {
+		if h.next > lowest || h.index <= start || h.index > last {
 			continue
 		}
 		err := h.eitherFile(func(name string) error { return c.verify(h, name) })

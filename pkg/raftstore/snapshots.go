@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
@@ -98,17 +99,33 @@ func (v *Snapshots) Create(_ raft.SnapshotVersion, index, term uint64, config ra
 // whether the log became shorter. A failed write ends the calling goroutine (see Fail), unless the cause is a full
 // disk.
 func (s *Store) Retain(lowest record.Position) (bool, error) {
+	return s.RetainAfter(lowest, math.MaxUint64)
+}
+
+// RetainAfter is like Retain, but also keeps the entries after the given index.
+func (s *Store) RetainAfter(lowest record.Position, index uint64) (bool, error) {
 	s.enter()
 	defer s.leave()
 	c := s.checkpoints
 	c.changeMu.Lock()
 	defer c.changeMu.Unlock()
-	to := c.newestBelow(lowest, s.log.Start().Index)
+	to := c.newestBelow(lowest, s.log.Start().Index, index)
 	if to == nil {
 		return false, s.copyBase()
 	}
 	err := s.startAt(to)
 	return err == nil, err
+}
+
+// CheckpointFrom returns the Next of the oldest checkpoint at or after an entry. It reads no file.
+func (s *Store) CheckpointFrom(index uint64) (next record.Position, ok bool) {
+	list, _ := s.checkpoints.current()
+	for _, h := range list {
+		if h.index >= index {
+			return h.next, true
+		}
+	}
+	return 0, false
 }
 
 // startAt moves the start of the log to a checkpoint. A full disk is an error; any other failure is fatal. The

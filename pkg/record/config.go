@@ -9,7 +9,9 @@ import (
 // TopicConfig holds the properties that a user sets for a topic. Packages pass it whole. The zero value of a field is
 // its default.
 type TopicConfig struct {
-	RetainAge time.Duration // the retention period; 0: the cluster's retention applies
+	RetainAge      time.Duration // the retention period; 0: the cluster's retention applies
+	RetainSize     int64         // the most bytes of records to keep, before compression; 0: no limit of its own
+	KeepUnfinished bool          // retention deletes no job that a queue has yet to finish
 }
 
 // TopicFields selects fields of a TopicConfig. An update names the fields that it sets, so that concurrent updates of
@@ -19,6 +21,8 @@ type TopicFields uint8
 // The bits of TopicFields.
 const (
 	SetsRetainAge TopicFields = 1 << iota
+	SetsRetainSize
+	SetsKeepUnfinished
 
 	AllTopicFields TopicFields = 1<<iota - 1
 )
@@ -27,6 +31,12 @@ const (
 func (c TopicConfig) With(update TopicConfig, fields TopicFields) TopicConfig {
 	if fields&SetsRetainAge != 0 {
 		c.RetainAge = update.RetainAge
+	}
+	if fields&SetsRetainSize != 0 {
+		c.RetainSize = update.RetainSize
+	}
+	if fields&SetsKeepUnfinished != 0 {
+		c.KeepUnfinished = update.KeepUnfinished
 	}
 	return c
 }
@@ -48,6 +58,9 @@ func (c TopicConfig) NonZero() TopicFields { return c.Diff(TopicConfig{}) }
 func (c TopicConfig) Check() error {
 	if c.RetainAge < 0 {
 		return &InvalidError{Field: "retain_seconds", Why: "the retention period must not be negative"}
+	}
+	if c.RetainSize < 0 {
+		return &InvalidError{Field: "retain_bytes", Why: "the retained size must not be negative"}
 	}
 	return nil
 }

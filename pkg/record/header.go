@@ -75,3 +75,9 @@ func AppendHeader(rec []byte, key, value string) []byte {
 	h = protowire.AppendString(protowire.AppendTag(h, fieldHeaderValue, protowire.BytesType), value)
 	return protowire.AppendBytes(protowire.AppendTag(rec, fieldHeaders, protowire.BytesType), h)
 }
+
+// HeaderErased marks a placeholder.
+const HeaderErased = "logd-erased"
+
+// Placeholder takes the place of an erased record, so that offsets have no gaps. It is immutable, and part of format 3.
+var Placeholder = AppendHeader(nil, HeaderErased, "true")

@@ -23,6 +23,8 @@ const (
 	// checkpoint.
 	CheckpointEntries = 4096
 	CheckpointBytes   = 64 << 20
+	// FlushAge is how long records stay unpacked while they fill less than four segments.
+	FlushAge = 5 * time.Minute
 )
 
 // Config is what Open needs. Zero values mean the defaults above.
@@ -42,7 +44,8 @@ type Config struct {
 	// segments, log and disk.
 	Reserve int64
 
-	// CheckpointEntries and CheckpointBytes override the constants of that name.
+	// These override the constants of their names.
+	FlushAge          time.Duration
 	CheckpointEntries uint64
 	CheckpointBytes   uint64
 

@@ -18,6 +18,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/divergence"
 	"github.com/logd-io/logd/pkg/replica/followers"
 	"github.com/logd-io/logd/pkg/replica/machine"
+	"github.com/logd-io/logd/pkg/replica/packer"
 	"github.com/logd-io/logd/pkg/replica/raftlog"
 	"github.com/logd-io/logd/pkg/replica/raftnet"
 )
@@ -32,6 +33,9 @@ type engine struct {
 	batch *batcher.Batcher
 	reads *reads
 	ticks tickTimer
+
+	packer *packer.Packer
+	start  logStart
 
 	detector *divergence.Detector
 	enabling *wait.Rounds[struct{}] // attempts to enable topics
@@ -70,6 +74,7 @@ func (r *Replica) startEngine() (err error) {
 	e.enabling = wait.NewRounds(e.enable)
 	e.followers = followers.New(r.cfg.ID, r.cfg.Heartbeat)
 	e.detector = e.newDetector()
+	e.packer = e.newPacker()
 	snaps := r.store.Snapshots()
 	log := r.store.Log()
 	logger := raftlog.New(r.logger, e.stopping.Load)
@@ -115,7 +120,7 @@ func (r *Replica) startEngine() (err error) {
 		return false // send nothing: the woken goroutine reads Raft's state itself
 	}))
 	r.engine.Store(e) // before e.runVotes looks up the voters
-	for _, f := range []func(){e.batch.Run, e.watch, e.maintenance, e.retain, e.handover, e.detector.Run, e.catchUp, e.runVotes, e.probeLeader, e.paceHeartbeats, e.runTicks, e.sweepQueues} {
+	for _, f := range []func(){e.batch.Run, e.watch, e.maintenance, e.retain, e.handover, e.detector.Run, e.catchUp, e.runVotes, e.probeLeader, e.paceHeartbeats, e.runTicks, e.sweepQueues, e.runPacker} {
 		e.wg.Go(f)
 	}
 	wait.Wake(e.changed)
@@ -126,7 +131,7 @@ func (r *Replica) startEngine() (err error) {
 func (r *Replica) netOptions(e *engine, snaps *raftstore.Snapshots, logger hclog.Logger) raftnet.Options {
 	log := r.store.Log()
 	opt := raftnet.Options{
-		ID: r.cfg.ID, Cluster: r.cluster, Dial: r.cfg.Dial, Logger: logger,
+		ID: r.cfg.ID, Cluster: r.cluster, Dial: r.cfg.Dial, ServePacks: e.packer.Serve, Logger: logger,
 		Start:    func() (uint64, uint64) { s := log.Start(); return s.Index, s.Term },
 		Restored: snaps.EndStartup, OnAppend: e.onLeaderCommit, HasToReplicate: e.isReplicatingTo, Install: e.install, Answers: e.reads.answers,
 		IsDiskLow: r.reserve.IsLow, DiskFullCount: r.store.DiskFullCount, Answered: e.followers.Record, Remarks: e.remarks,
@@ -194,6 +199,9 @@ func (e *engine) onApplied(d dueWork) {
 	}
 	if d.checkpoint || d.retain {
 		wait.Wake(e.maintain)
+	}
+	if d.packs {
+		e.packer.Wake()
 	}
 	if d.config || !e.ready.Load() {
 		wait.Wake(e.changed)

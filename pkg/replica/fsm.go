@@ -53,6 +53,7 @@ type progress struct {
 type dueWork struct {
 	checkpoint     bool
 	retain         bool
+	packs          bool // the manifest has changed
 	config         bool
 	visibleChanges int // records, control entries and configurations; marks and refused batches do not count
 }
@@ -76,7 +77,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	var d dueWork
 	var update catalog.Update
 	f.result.Accepted = f.result.Accepted[:0]
-	lowest := f.m.Lowest
+	floor, head := f.m.LogFloor(), f.m.Manifest().Head
 	for i, l := range logs {
 		f.result.Outcomes = nil // not reused: the answers refer to the previous slice
 		published := len(f.result.Accepted)
@@ -129,8 +130,9 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	f.topics.Wake()
 	f.topics.ShowConsumers(f.m, f.result.Touched)
 	clear(f.result.Touched)
-	if f.m.Lowest != lowest {
-		f.log.SetLowest(uint64(f.m.Lowest))
+	d.packs = f.m.Manifest().Head != head
+	if f.m.LogFloor() != floor {
+		f.log.SetLowest(uint64(f.m.LogFloor()))
 		d.retain = true
 	}
 	f.applied.Store(f.m.Applied)
@@ -198,7 +200,7 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 		return fmt.Errorf("rewind to position %d: %w", m.Next, err)
 	}
 	f.log.SetCommitted(m.Applied)
-	f.log.SetLowest(max(uint64(m.Lowest), f.log.Start().Offset))
+	f.log.SetLowest(max(uint64(m.LogFloor()), f.log.Start().Offset))
 	f.topics.Load(m)
 	f.m, f.notes = m, divergence.Notes{}
 	f.applied.Store(m.Applied)
@@ -234,10 +236,10 @@ func (f *fsm) LockMachine() *machine.Machine {
 // UnlockMachine implements batcher.State.
 func (f *fsm) UnlockMachine() { f.mu.Unlock() }
 
-func (f *fsm) lowest() record.Position {
+func (f *fsm) logFloor() record.Position {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.m.Lowest
+	return f.m.LogFloor()
 }
 
 // fsmSnapshot is a state that Raft is about to write to a checkpoint.
@@ -277,11 +279,11 @@ func (f *fsm) isCheckpointDue() bool {
 	return f.isCheckpointDueLocked()
 }
 
-// isRetainedBeyondCheckpoint reports whether retention has deleted records above the newest checkpoint.
+// isRetainedBeyondCheckpoint reports whether records above the newest checkpoint are deleted or packed.
 func (f *fsm) isRetainedBeyondCheckpoint() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.m.Lowest > f.ckpt.next
+	return f.m.LogFloor() > f.ckpt.next
 }
 
 // isCheckpointDueLocked is isCheckpointDue with mu held. The log can start only at a checkpoint, so
@@ -294,5 +296,6 @@ func (f *fsm) isCheckpointDueLocked() bool {
 	hasGrown := func(times uint64) bool {
 		return f.ckpt.stateBytes <= raftstore.SmallBytes || raftstore.LogBytes(entries, bytes) > times*f.ckpt.stateBytes
 	}
-	return (entries >= f.checkpointEntries || bytes >= f.checkpointBytes) && hasGrown(4) || f.m.Lowest > f.ckpt.next && hasGrown(1)
+	return (entries >= f.checkpointEntries || bytes >= f.checkpointBytes || f.m.LogFloor() > f.ckpt.next) && hasGrown(4) ||
+		f.m.Lowest > f.ckpt.next && hasGrown(1)
 }

@@ -36,7 +36,7 @@ func newRetentionMetrics(reg prometheus.Registerer, r *Replica) *retentionMetric
 	gauge("voters", "Servers with a vote in the Raft configuration.", func() float64 {
 		return float64(len(votersOf(r.View().Peers)))
 	})
-	gauge("lowest_offset", "Lowest position that any topic keeps; without named topics, the lowest offset.", func() float64 { return float64(log.Lowest()) })
+	gauge("lowest_offset", "Lowest position that any topic keeps; without named topics, the lowest offset.", func() float64 { return float64(r.topics.View().Lowest) })
 	gauge("visible_offset", "Position of the next record, counted over all topics; without named topics, its offset.", func() float64 { return float64(log.Visible()) })
 	gauge("retained_bytes", "Size of the log's segments on disk.", func() float64 { return float64(log.Stats().Bytes) })
 	gauge("removing_bytes", "Size of the segments that await deletion.", func() float64 { return float64(log.Stats().GoingBytes) })
@@ -47,8 +47,11 @@ func newRetentionMetrics(reg prometheus.Registerer, r *Replica) *retentionMetric
 // oldestRecordAge returns the age of the oldest readable batch in seconds, by this node's clock, or 0 if there is
 // none.
 func (r *Replica) oldestRecordAge() float64 {
-	log := r.store.Log()
-	stamp, ok := log.TimeAt(log.Lowest())
+	log, v := r.store.Log(), r.topics.View()
+	stamp, ok := r.topics.Packs.TimeAt(v.Runs, v.Lowest)
+	if !ok {
+		stamp, ok = log.TimeAt(log.Lowest())
+	}
 	if !ok {
 		return 0
 	}

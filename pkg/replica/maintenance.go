@@ -24,7 +24,7 @@ func (e *engine) maintenance() {
 	defer tick.Stop()
 	var pace retention.SweepPacer
 	var retryAt time.Time // time of the next retry; zero: nothing failed
-	failures := 0
+	failures, isIdle := 0, false
 	var late lateStart
 	for {
 		select {
@@ -38,14 +38,14 @@ func (e *engine) maintenance() {
 			n := 0
 			if st.GoingBytes > 0 {
 				n = pace.Due(now, st.Going)
-				if n == 0 && e.r.reserve.IsLow() {
+				if n == 0 && (e.r.reserve.IsLow() || e.isPurging() || e.r.topics.View().Packed > 0) {
 					n = 1
 				}
 			}
 			for range n {
 				e.r.store.Sweep()
 			}
-			if st.GoingBytes > 0 || !retryAt.IsZero() {
+			if isIdle = st.GoingBytes == 0 && retryAt.IsZero(); !isIdle {
 				tick.Reset(retention.SweepPeriod)
 			} else {
 				tick.Reset(idlePeriod)
@@ -58,7 +58,10 @@ func (e *engine) maintenance() {
 		}
 		began := time.Now()
 		err := e.maintainOnce()
-		tick.Reset(retention.SweepPeriod) // there may be something to sweep
+		if isIdle && (err != nil || e.r.store.Log().Stats().GoingBytes > 0) {
+			isIdle = false
+			tick.Reset(retention.SweepPeriod)
+		}
 		if err == nil || errors.Is(err, raft.ErrRaftShutdown) {
 			retryAt, failures = time.Time{}, 0
 			continue
@@ -82,6 +85,9 @@ type lateStart struct {
 // check logs an error once the log has started above the lowest retained position for a minute. A shorter time is
 // normal: a node that has just installed a checkpoint has yet to apply the entry that deleted the records below it.
 func (l *lateStart) check(e *engine, now time.Time) {
+	if e.r.View().IsLeader {
+		e.r.topics.AcceptLateStart()
+	}
 	switch lacking := e.missingRecords(); {
 	case lacking == 0:
 		*l = lateStart{}
@@ -104,7 +110,7 @@ func (e *engine) missingRecords() uint64 {
 		return 0
 	}
 	start := e.r.store.Log().Start().Offset
-	return start - min(start, uint64(e.fsm.lowest()))
+	return start - min(start, uint64(e.fsm.logFloor()))
 }
 
 // maintainOnce takes a checkpoint if one is due or all are lost, and moves the start of the log. On a full disk it
@@ -112,7 +118,7 @@ func (e *engine) missingRecords() uint64 {
 // deleted.
 func (e *engine) maintainOnce() error {
 	run := func(isUrgent bool, write func() error) error {
-		if isUrgent && e.r.store.Log().BytesBelow(uint64(e.fsm.lowest())) > 0 {
+		if isUrgent && e.r.store.Log().BytesBelow(uint64(e.fsm.logFloor())) > 0 {
 			return e.r.reserve.WithBallast(write)
 		}
 		return write()
@@ -120,16 +126,12 @@ func (e *engine) maintainOnce() error {
 	var errs []error
 	if e.r.store.Damage().Checkpoint != nil {
 		errs = append(errs, e.r.reserve.WithBallast(e.checkpoint))
+	} else if e.advancePurge() {
+		errs = append(errs, e.r.reserve.WithBallast(e.checkpoint))
 	} else if e.fsm.isCheckpointDue() {
 		errs = append(errs, run(e.fsm.isRetainedBeyondCheckpoint(), e.checkpoint))
 	}
-	if lowest := e.fsm.lowest(); lowest > 0 {
-		errs = append(errs, run(true, func() error {
-			_, err := e.r.store.Retain(lowest)
-			return err
-		}))
-	}
-	return errors.Join(errs...)
+	return errors.Join(append(errs, run(true, e.moveStart))...)
 }
 
 // checkpoint takes a checkpoint. It may fail while a configuration is committed but not applied, or the

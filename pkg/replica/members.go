@@ -54,6 +54,9 @@ func (r *Replica) AddVoter(ctx context.Context, id string) error {
 		if err := checkNameIsFree(e.peers(), id); err != nil {
 			return nil, err
 		}
+		if err := e.checkPacks(ctx, id, true); err != nil {
+			return nil, err
+		}
 		return e.raft.AddVoter(raft.ServerID(id), raft.ServerAddress(id), 0, timeLeft(ctx)), nil
 	})
 }
@@ -64,6 +67,9 @@ func (r *Replica) Promote(ctx context.Context, id string) error {
 	return r.changeConfiguration(ctx, "promote", id, func(e *engine) (raft.Future, error) {
 		if !slices.Contains(e.peers(), Peer{ID: id}) {
 			return nil, nil
+		}
+		if err := e.checkPacks(ctx, id, true); err != nil {
+			return nil, err
 		}
 		return e.raft.AddVoter(raft.ServerID(id), raft.ServerAddress(id), 0, timeLeft(ctx)), nil
 	})
@@ -86,6 +92,9 @@ func (r *Replica) RemovePeerFrom(ctx context.Context, id string, peers []Peer) e
 	return r.changeConfiguration(ctx, "remove peer", id, func(e *engine) (raft.Future, error) {
 		if !slices.Equal(peers, e.peers()) {
 			return nil, ErrPeersChanged
+		}
+		if err := e.checkPacks(ctx, id, false); err != nil {
+			return nil, err
 		}
 		return e.raft.RemoveServer(raft.ServerID(id), 0, timeLeft(ctx)), nil
 	})

@@ -24,6 +24,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/dispatch"
 	"github.com/logd-io/logd/pkg/replica/election"
 	"github.com/logd-io/logd/pkg/replica/identity"
+	"github.com/logd-io/logd/pkg/replica/packer"
 	"github.com/logd-io/logd/pkg/replica/repair"
 	"github.com/logd-io/logd/pkg/replica/reserve"
 	"github.com/logd-io/logd/pkg/replica/retention"
@@ -65,6 +66,7 @@ type Replica struct {
 	retention        retainSetting // the current retention limits
 	limits           atomic.Pointer[TopicLimits]
 	retentionMetrics *retentionMetrics
+	packMetrics      *packer.Metrics
 
 	fatal     chan struct{} // closed by the first fatal fault
 	fatalErr  error         // written before fatal is closed
@@ -144,6 +146,9 @@ func Open(cfg Config) (_ *Replica, err error) {
 	}
 	r.repair.Store = r.store
 	r.topics = catalog.New(r.store.Log())
+	if err := r.openPacks(); err != nil {
+		return nil, errors.Join(err, r.store.Close())
+	}
 	r.consumers = dispatch.New(dispatchRaft{r}, r.topics)
 	r.SetTopicLimits(cfg.TopicLimits)
 	r.votes = election.New(election.Open(cfg.FS, cfg.Dir, cfg.ID, r.logger), r.newestEntry, r.logger)
@@ -168,6 +173,7 @@ func setDefaults(c *Config) {
 	c.SegmentBytes = cmp.Or(c.SegmentBytes, commitlog.DefaultSegmentBytes)
 	c.CheckpointEntries = cmp.Or(c.CheckpointEntries, CheckpointEntries)
 	c.CheckpointBytes = cmp.Or(c.CheckpointBytes, CheckpointBytes)
+	c.FlushAge = cmp.Or(c.FlushAge, FlushAge)
 	c.AnnounceInterval = cmp.Or(c.AnnounceInterval, defaults.AnnounceInterval)
 	if c.Clock == nil {
 		c.Clock = time.Now

@@ -63,7 +63,7 @@ func (l Loss) Records() uint64 { return uint64(l.To - l.From) }
 // clock, whether the node leads or not. An error concerns only the limit on age, and the result is then too
 // low. The figures are those of the whole log: they include deleted topics, and topics with an age of their own.
 func (r *Replica) Loss(to Retain) (Loss, error) {
-	log, now := flooredLog{r.store.Log(), r.topics.Floors()[0]}, r.cfg.Clock()
+	log, now := flooredLog{r.store.Log(), r.topics, r.topics.Floors()[0]}, r.cfg.Clock()
 	current, _ := r.retention.get()
 	if to.Age == current.Age {
 		to.Age = 0
@@ -119,10 +119,37 @@ func (k *retainSetting) get() (Retain, <-chan struct{}) {
 // their records are deleted.
 type flooredLog struct {
 	*commitlog.Log
-	floor record.Position
+	topics *catalog.Catalog
+	floor  record.Position
 }
 
-func (f flooredLog) Lowest() uint64 { return max(uint64(f.floor), f.Log.Lowest()) }
+func (f flooredLog) Lowest() uint64 { return uint64(max(f.floor, f.topics.View().Lowest)) }
+
+// OffsetWithin deletes nothing once there are packs, since the log's start then lies above retained records.
+func (f flooredLog) OffsetWithin(bytes int64) uint64 {
+	if position := f.Log.OffsetWithin(bytes); f.topics.View().Packed == 0 {
+		return position
+	}
+	return 0
+}
+
+// Expired searches the packs, and then the log.
+func (f flooredLog) Expired(cutoff, future int64, prev commitlog.Expiry) (commitlog.Expiry, error) {
+	v := f.topics.View()
+	below, isFinal, err := f.topics.Packs.Expired(v.Runs, record.Position(f.Lowest()), cutoff, future)
+	if !isFinal {
+		prev, err = f.Log.Expired(cutoff, future, prev)
+		// The log counts all that is below its lowest position as expired.
+		switch {
+		case f.topics.View().Packed != v.Packed:
+		case prev.Below > uint64(v.Packed), v.Packed == 0:
+			return prev, err
+		default:
+			return commitlog.Expiry{Below: uint64(below), Scanned: prev.Scanned}, err
+		}
+	}
+	return commitlog.Expiry{Below: uint64(below)}, err
+}
 
 // retain is the leader's part of retention: it replicates the floors of the topics and this leader's topic limits. The
 // maintenance goroutine of each node then removes the data.
@@ -209,7 +236,7 @@ func (r *Replica) outdatedAges() []time.Duration {
 
 // nextFloor returns the floor that the policy p asks for, and whether that is above the current floor.
 func (r *Replica) nextFloor(p *retention.Policy, floor record.Position, now time.Time, clocksAgree bool) (record.Position, bool) {
-	log := flooredLog{r.store.Log(), floor}
+	log := flooredLog{r.store.Log(), r.topics, floor}
 	lowest, err := p.Decide(log, now, clocksAgree)
 	if err != nil {
 		r.logger.Warn("retention cannot determine the age of records", "node", r.cfg.ID, "err", err)

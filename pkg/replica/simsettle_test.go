@@ -73,7 +73,7 @@ func (w *world) recoveryProblem() string {
 		// checkpoint can cause that.
 		lowest := n.r.Log().Start().Offset
 		if e := l.r.engine.Load(); e != nil {
-			lowest = max(lowest, uint64(e.fsm.lowest()))
+			lowest = max(lowest, uint64(e.r.topics.View().Lowest))
 		}
 		if s.AppliedIndex != want.AppliedIndex || s.Hash != want.Hash || s.Next != want.Next || uint64(s.Lowest) != lowest {
 			return fmt.Sprintf("%s has applied %d and shows [%d, %d), its leader %s %d and [%d, %d)",

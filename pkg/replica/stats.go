@@ -17,7 +17,7 @@ func (r *Replica) Stats() Stats {
 		LastIndex: log.Last(), FirstIndex: log.First(), LastContact: -1,
 		DiskFree: free, DiskReserve: reserved, DiskLow: low,
 		RefusesRecords: v.LeaderID != "" && !v.IsLeader && (r.reserve.IsRefusing() || r.store.IsStuck()),
-		Next:           record.Position(log.Visible()), Lowest: record.Position(log.Lowest()), LogBytes: ls.Bytes, Segments: ls.Segments,
+		Next:           record.Position(log.Visible()), Lowest: r.topics.View().Lowest, LogBytes: ls.Bytes, Segments: ls.Segments,
 		Damaged: ls.Damaged, Scrub: ls.Scrub, Frontiers: r.votes.Frontiers.Wire(),
 	}
 	if start := log.Start(); s.LastIndex == start.Index {

@@ -56,9 +56,6 @@ func (r *Replica) TrimTopic(ctx context.Context, name string, id uint64, before 
 	if lowest, lowestErr := r.topics.Lowest(t); lowestErr != nil || before <= lowest {
 		return lowestErr
 	}
-	if err == nil {
-		err = r.Upgrade(ctx)
-	}
 	if err != nil {
 		return err
 	}
@@ -68,6 +65,11 @@ func (r *Replica) TrimTopic(ctx context.Context, name string, id uint64, before 
 func (r *Replica) changeTopic(ctx context.Context, c entry.TopicChange) error {
 	if err := c.Check(); err != nil {
 		return err
+	}
+	if c.NeedsTables() {
+		if err := r.Upgrade(ctx); err != nil {
+			return err
+		}
 	}
 	e := r.engine.Load()
 	if e == nil {

@@ -301,9 +301,16 @@ func (*node) StartTopic(context.Context, string, record.Offset) error { return e
 type plainLog struct{ *node }
 
 func (plainLog) BatchAt(uint64) (commitlog.Applied, error) { return commitlog.Applied{}, nil }
-func (plainLog) Entry(uint64) (commitlog.Entry, error)     { return commitlog.Entry{}, nil }
 func (plainLog) BytesBelow(uint64) int64                   { return 0 }
 func (plainLog) Stats() commitlog.Stats                    { return commitlog.Stats{} }
+
+func (plainLog) Batches([]commitlog.Applied, uint64, int) ([]commitlog.Applied, error) {
+	return nil, errors.ErrUnsupported
+}
+
+func (plainLog) ReadEntries(uint64, int, func(int) []byte) ([]commitlog.RecordBatch, error) {
+	return nil, errors.ErrUnsupported
+}
 
 func (plainLog) ReadChain(commitlog.Chain, uint64, int, func(int) []byte) ([]commitlog.RecordBatch, error) {
 	return nil, errors.ErrUnsupported

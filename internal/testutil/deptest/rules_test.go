@@ -44,10 +44,16 @@ var importTable = deptest.May{
 	{Package: "pkg/replica/table", Imports: []string{"pkg/replica/row"}},
 	{Package: "pkg/replica/requestid", Imports: []string{"pkg/record", "pkg/replica/table"}},
 	{Package: "pkg/replica/jobs", Imports: []string{"pkg/record", "pkg/replica/row"}},
-	{Package: "pkg/replica/entry", Imports: []string{"pkg/replica/jobs", "pkg/record", "pkg/replica/row", "pkg/replica/identity"}},
-	{Package: "pkg/replica/catalog", Imports: []string{"pkg/replica/jobs", "pkg/record", "pkg/replica/entry", "pkg/replica/machine", "pkg/commitlog"}},
+	{Package: "pkg/replica/manifest", Imports: []string{"pkg/record", "pkg/replica/row"}},
+	{Package: "pkg/replica/pack", Imports: []string{"pkg/record", "pkg/replica/row", "pkg/replica/manifest", "pkg/commitlog", "pkg/vfs"}},
+	{Package: "pkg/replica/packer", Imports: []string{
+		"pkg/record", "pkg/replica/row", "pkg/replica/manifest", "pkg/replica/pack", "pkg/replica/catalog", "pkg/replica/election", "pkg/replica/entry",
+		"pkg/replica/retention", "pkg/commitlog",
+	}},
+	{Package: "pkg/replica/entry", Imports: []string{"pkg/replica/manifest", "pkg/replica/jobs", "pkg/record", "pkg/replica/row", "pkg/replica/identity"}},
+	{Package: "pkg/replica/catalog", Imports: []string{"pkg/replica/manifest", "pkg/replica/pack", "pkg/replica/row", "pkg/replica/jobs", "pkg/record", "pkg/replica/entry", "pkg/replica/machine", "pkg/commitlog"}},
 	{Package: "pkg/replica/dispatch", Imports: []string{"pkg/replica/jobs", "pkg/record", "pkg/replica/catalog", "pkg/replica/entry", "pkg/replica/machine", "pkg/commitlog"}},
-	{Package: "pkg/replica/machine", Imports: []string{"pkg/replica/jobs", "pkg/record", "pkg/replica/requestid", "pkg/replica/row", "pkg/replica/table", "pkg/replica/entry", "pkg/replica/identity", "pkg/commitlog"}},
+	{Package: "pkg/replica/machine", Imports: []string{"pkg/replica/manifest", "pkg/replica/jobs", "pkg/record", "pkg/replica/requestid", "pkg/replica/row", "pkg/replica/table", "pkg/replica/entry", "pkg/replica/identity", "pkg/commitlog"}},
 	{Package: "pkg/replica/datadir", Imports: []string{"pkg/replica/identity", "pkg/record", "pkg/vfs"}},
 	{Package: "pkg/replica/export", Imports: []string{"pkg/replica/jobs", "pkg/replica/row", "pkg/replica/entry", "pkg/replica/identity", "pkg/record"}},
 	{Package: "pkg/replica/offline", Imports: []string{
@@ -69,7 +75,7 @@ var importTable = deptest.May{
 	{Package: "pkg/replica", Imports: []string{
 		"pkg/replica/batcher", "pkg/replica/divergence", "pkg/replica/future", "pkg/replica/raftlog", "pkg/replica/requestid", "pkg/replica/reserve", "pkg/replica/retention",
 		"pkg/replica/datadir", "pkg/replica/election", "pkg/replica/entry", "pkg/replica/identity", "pkg/replica/machine", "pkg/replica/raftnet",
-		"pkg/replica/repair", "pkg/replica/catalog", "pkg/replica/dispatch", "pkg/replica/followers",
+		"pkg/replica/repair", "pkg/replica/catalog", "pkg/replica/dispatch", "pkg/replica/followers", "pkg/replica/manifest", "pkg/replica/pack", "pkg/replica/packer",
 		"pkg/commitlog", "pkg/raftstore", "pkg/record", "pkg/vfs",
 	}},
 	{Package: "pkg/membership/...", Imports: []string{"pkg/membership/...", "pkg/vfs"}},
@@ -79,7 +85,7 @@ var importTable = deptest.May{
 	{Package: "pkg/authz", Imports: []string{"pkg/record"}},
 	{Package: "pkg/tlsconf/...", Imports: []string{"pkg/tlsconf"}},
 	{Package: "pkg/certwatch", Imports: []string{"pkg/tlsconf"}},
-	{Package: "pkg/server/...", Imports: []string{"pkg/replica/jobs", "pkg/server/...", "pkg/api/...", "pkg/apierr", "pkg/authz", "pkg/commitlog", "pkg/replica", "pkg/replica/catalog", "pkg/replica/dispatch", "pkg/replica/entry", "pkg/replica/export", "pkg/replica/machine", "pkg/replica/identity", "pkg/replica/repair", "pkg/bootstrap", "pkg/record"}},
+	{Package: "pkg/server/...", Imports: []string{"pkg/replica/pack", "pkg/replica/jobs", "pkg/server/...", "pkg/api/...", "pkg/apierr", "pkg/authz", "pkg/commitlog", "pkg/replica", "pkg/replica/catalog", "pkg/replica/dispatch", "pkg/replica/entry", "pkg/replica/export", "pkg/replica/machine", "pkg/replica/identity", "pkg/replica/repair", "pkg/bootstrap", "pkg/record"}},
 	{Package: "pkg/agent/...", Imports: []string{
 		"pkg/agent/...", "config", "pkg/api/...", "pkg/apierr", "pkg/authz", "pkg/autopilot", "pkg/bootstrap", "pkg/certwatch", "pkg/commitlog",
 		"pkg/membership", "pkg/raftstore", "pkg/record", "pkg/replica", "pkg/replica/datadir", "pkg/replica/identity", "pkg/replica/offline", "pkg/replica/repair",

@@ -26,12 +26,13 @@ import (
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/machine"
+	"github.com/logd-io/logd/pkg/replica/pack"
 )
 
 var (
 	// ErrNotFound reports that this node knows no such topic. The topic may still exist in the cluster.
 	ErrNotFound = errors.New("no such topic on this node")
-	// ErrRestoring reports that this node is restoring a checkpoint, and does not know its topics.
+	// ErrRestoring reports that this node is restoring a checkpoint, or has yet to fetch a pack. A retry or another node may succeed.
 	ErrRestoring = errors.New("the node is restoring its state")
 )
 
@@ -41,7 +42,8 @@ type Log interface {
 	Lowest() uint64
 	Wait(ctx context.Context, position uint64) error
 	FindTime(unixNano int64) (uint64, error)
-	Entry(index uint64) (commitlog.Entry, error)
+	Batches(dst []commitlog.Applied, position uint64, maxBytes int) ([]commitlog.Applied, error)
+	ReadEntries(position uint64, maxBytes int, room func(int) []byte) ([]commitlog.RecordBatch, error)
 	BatchAt(position uint64) (commitlog.Applied, error)
 	ReadInto(position uint64, maxBytes int, room func(int) []byte) ([]commitlog.RecordBatch, error)
 	ReadChain(c commitlog.Chain, offset uint64, maxBytes int, room func(int) []byte) ([]commitlog.RecordBatch, error)
@@ -58,11 +60,16 @@ type Topic struct {
 	// The topic's records below split are from before topics were enabled, and take about splitBytes.
 	split      record.Position
 	splitBytes uint64
+	known      *atomic.Pointer[knownFloor] // nil until it has records in packs
 }
 
 // Catalog holds the topics of one node. All methods may be called concurrently, except that only one goroutine at a
 // time may call Load, Stage and Wake.
 type Catalog struct {
+	// Packs is set before the first use. It may stay nil if nothing is ever packed.
+	Packs *pack.Store
+
+	view    atomic.Pointer[View] // written under mu
 	log     Log
 	enabled atomic.Bool // written under mu
 	version atomic.Uint64
@@ -89,6 +96,9 @@ type Catalog struct {
 	isApplying        bool        // from Begin to ShowConsumers, the consumers may be older than the topics
 	shown             wait.Signal // fired when isApplying becomes false
 	closed            bool
+
+	holds     []*Hold
+	lateStart record.Position // see AcceptLateStart
 }
 
 // slot is a topic in the catalog.
@@ -96,6 +106,7 @@ type slot struct {
 	staged machine.Topic
 	write  int // 1 + its index in Catalog.written; 0: none
 	grew   wait.Signal
+	known  atomic.Pointer[knownFloor]
 }
 
 // write is a topic between Stage and Wake.
@@ -108,10 +119,12 @@ const degree = 32 // of the B-trees
 
 // New returns the catalog of a log. Until Load it knows only a log without topics.
 func New(log Log) *Catalog {
-	return &Catalog{
+	c := &Catalog{
 		log: log, slots: make(map[string]*slot), byID: make(map[uint64]*slot), names: btree.NewOrderedG[string](degree),
 		floors: machine.NewFloorIndex(), consumers: newConsumerTree(), queues: newConsumerTree(),
 	}
+	c.view.Store(new(View))
+	return c
 }
 
 // IsEnabled reports whether the cluster has enabled topics, as far as this node has applied the log.
@@ -174,6 +187,9 @@ func (c *Catalog) topicAt(name string, position record.Position) (Topic, error) 
 		if t.Topic = s.staged; t.PositionAfter > position && s.write > 0 {
 			t.Topic = c.written[s.write-1].published
 		}
+		if t.Floor < c.View().Packed {
+			t.known = &s.known
+		}
 	}
 	switch {
 	case t.ID == record.DefaultTopicID:
@@ -181,7 +197,7 @@ func (c *Catalog) topicAt(name string, position record.Position) (Topic, error) 
 	case name == record.DefaultTopic: // it is the whole log
 		t.Topic = machine.Topic{
 			ID: record.DefaultTopicID, Name: name, Next: record.Offset(position), PositionAfter: position,
-			Floor: record.Position(c.log.Lowest()), Bytes: c.bytes,
+			Floor: c.View().Lowest, Bytes: c.bytes,
 		}
 		t.split, t.splitBytes = position, c.bytes
 	case t.ID == 0:

@@ -17,7 +17,8 @@ type Extent struct {
 
 // Extent returns how much t keeps.
 func (c *Catalog) Extent(t Topic) (Extent, error) {
-	lowest, deletedBytes, err := c.seek(&t, 0)
+	floor, err := c.floorOf(&t)
+	lowest, deletedBytes := floor.offset, floor.bytes
 	if err != nil || lowest == t.Next {
 		return Extent{Lowest: lowest}, err
 	}
@@ -51,7 +52,7 @@ func (c *Catalog) Floors() map[time.Duration]record.Position {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	if !c.enabled.Load() {
-		return map[time.Duration]record.Position{0: record.Position(c.log.Lowest())}
+		return map[time.Duration]record.Position{0: c.View().Lowest}
 	}
 	floors := map[time.Duration]record.Position{0: c.staged}
 	for k := range c.floors.Lowest {

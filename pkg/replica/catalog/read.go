@@ -1,15 +1,17 @@
 package catalog
 
 import (
+	"cmp"
 	"errors"
+	"sort"
 
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
 )
 
 // chain returns the description with which the log finds the batches appended to t since topics were enabled.
-func (t *Topic) chain() commitlog.Chain {
-	c := commitlog.Chain{Topic: t.ID, Next: uint64(t.Next), Bytes: t.Bytes, Floor: uint64(t.Floor)}
+func (t *Topic) chain(v *View) commitlog.Chain {
+	c := commitlog.Chain{Topic: t.ID, Next: uint64(t.Next), Bytes: t.Bytes, Floor: uint64(max(t.Floor, v.Packed))}
 	if t.PositionAfter > t.split {
 		c.End = uint64(t.PositionAfter)
 	}
@@ -18,26 +20,63 @@ func (t *Topic) chain() commitlog.Chain {
 
 // Read returns complete batches of t, beginning with the one that contains offset: as many as fit in maxBytes, but at
 // least one. The room function provides the memory, as in commitlog.Log.ReadInto. The numbers in a
-// *commitlog.OutOfRangeError are offsets of the topic, not positions.
+// *commitlog.OutOfRangeError are offsets of the topic, not positions. Erased records come as placeholders.
 func (c *Catalog) Read(t Topic, offset record.Offset, maxBytes int, room func(int) []byte) ([]record.Batch, error) {
-	var got []commitlog.RecordBatch
-	var err error
-	unlinked := record.Position(offset) < t.split
-	switch {
-	case offset >= t.Next, unlinked && record.Position(offset) < t.Floor:
-		return nil, c.OutOfRange(t, offset)
-	case unlinked:
-		got, err = c.log.ReadInto(uint64(offset), maxBytes, room)
-	default:
-		got, err = c.log.ReadChain(t.chain(), uint64(offset), maxBytes, room)
+	return c.read(&t, offset, maxBytes, func(v *View) ([]record.Batch, error) { return c.readLog(v, &t, offset, maxBytes, room) })
+}
+
+// Locate returns the position of the record of t at offset, and when it was appended, in unix ns.
+func (c *Catalog) Locate(t Topic, offset record.Offset) (_ record.Position, appended int64, _ error) {
+	batches, err := c.read(&t, offset, 0, func(v *View) (_ []record.Batch, err error) {
+		var a commitlog.Applied
+		if record.Position(offset) < t.split {
+			a, err = c.log.BatchAt(uint64(offset))
+		} else {
+			a, err = c.log.FindInChain(t.chain(v), uint64(offset))
+		}
+		return []record.Batch{BatchOf(&a).Batch}, err
+	})
+	if err != nil {
+		return 0, 0, err
 	}
-	switch {
-	case err == nil:
-	case record.Position(c.log.Visible()) < t.Position:
-		return nil, ErrRestoring
-	case errors.As(err, new(*commitlog.OutOfRangeError)):
-		return nil, c.OutOfRange(t, offset)
-	default:
+	return batches[0].PositionOf(offset), batches[0].Timestamp, nil
+}
+
+// read looks for an offset in the log, and then in the packs.
+func (c *Catalog) read(t *Topic, offset record.Offset, maxBytes int, fromLog func(*View) ([]record.Batch, error)) (batches []record.Batch, _ error) {
+	if offset >= t.Next {
+		return nil, c.OutOfRange(*t, offset)
+	}
+	err := c.withView(t, func(v *View) (err error) {
+		isInLog := t.PositionAfter > v.Packed && record.Position(offset) >= min(t.split, max(t.Floor, v.Packed))
+		if isInLog {
+			batches, err = fromLog(v)
+		}
+		if !isInLog || isOutOfRange(err) {
+			batches, err = c.readPacks(v, t, offset, maxBytes)
+		}
+		for i := 0; i < len(batches) && len(v.Erasures) > 0; i++ {
+			v.Erasures.Hide(t.ID, &batches[i])
+		}
+		return err
+	})
+	return batches, err
+}
+
+func isOutOfRange(err error) bool {
+	_, ok := errors.AsType[*commitlog.OutOfRangeError](err)
+	return ok
+}
+
+func (c *Catalog) readLog(v *View, t *Topic, offset record.Offset, maxBytes int, room func(int) []byte) (_ []record.Batch, err error) {
+	var got []commitlog.RecordBatch
+	unlinked := record.Position(offset) < t.split
+	if unlinked {
+		got, err = c.log.ReadInto(uint64(offset), maxBytes, room)
+	} else {
+		got, err = c.log.ReadChain(t.chain(v), uint64(offset), maxBytes, room)
+	}
+	if err != nil {
 		return nil, err
 	}
 	batches := make([]record.Batch, 0, len(got))
@@ -57,6 +96,23 @@ func (c *Catalog) Read(t Topic, offset record.Offset, maxBytes int, room func(in
 	return batches, nil
 }
 
+// readPacks reads an offset that the log lacks. It is out of range only if it lies below the topic's floor (S3).
+func (c *Catalog) readPacks(v *View, t *Topic, offset record.Offset, maxBytes int) ([]record.Batch, error) {
+	batches, err := c.Packs.Read(v.Runs.Between(t.Floor, t.PositionAfter), t.ID, offset, maxBytes)
+	if len(batches) > 0 && batches[0].PositionOf(offset) >= max(t.Floor, v.Lowest) {
+		return batches[:sort.Search(len(batches), func(i int) bool { return batches[i].First >= t.Next })], nil
+	}
+	current := *t
+	if now, err := c.FindID(t.ID); err == nil {
+		current.Floor = max(t.Floor, now.Floor)
+	}
+	lowest, lowestErr := c.Lowest(current)
+	if lowestErr != nil || offset >= lowest {
+		return nil, cmp.Or(err, lowestErr, ErrRestoring)
+	}
+	return nil, &commitlog.OutOfRangeError{Offset: uint64(offset), Lowest: uint64(lowest), Next: uint64(t.Next)}
+}
+
 // OutOfRange returns the *commitlog.OutOfRangeError for an offset outside t. If [Catalog.Lowest] fails, it returns
 // that error instead.
 func (c *Catalog) OutOfRange(t Topic, offset record.Offset) error {
@@ -67,42 +123,5 @@ func (c *Catalog) OutOfRange(t Topic, offset record.Offset) error {
 	return &commitlog.OutOfRangeError{Offset: uint64(offset), Lowest: uint64(lowest), Next: uint64(t.Next)}
 }
 
-// seek returns the offset of the first readable record of t from position on, or t.Next, and how many of
-// t.Bytes came before it.
-func (c *Catalog) seek(t *Topic, position record.Position) (record.Offset, uint64, error) {
-	position = max(position, t.Floor, record.Position(c.log.Lowest()))
-	switch {
-	case position >= t.PositionAfter:
-		return t.Next, t.Bytes, nil
-	case position < t.split: // estimate: assume that the records from before topics were enabled have equal sizes
-		return record.Offset(position), uint64(float64(t.splitBytes) * float64(position) / float64(t.split)), nil
-	}
-	offset, bytes, err := c.log.SeekChain(t.chain(), uint64(position))
-	if err != nil && record.Position(c.log.Visible()) < t.Position {
-		err = ErrRestoring
-	}
-	return record.Offset(offset), bytes, err
-}
-
-// Lowest returns the lowest readable offset of t, or t.Next if it has no records.
-func (c *Catalog) Lowest(t Topic) (record.Offset, error) {
-	return c.OffsetFrom(t, 0)
-}
-
-// OffsetAt returns the lowest readable offset of t that was appended at or after unixNano, or t.Next.
-func (c *Catalog) OffsetAt(t Topic, unixNano int64) (record.Offset, error) {
-	position, err := c.log.FindTime(unixNano)
-	if err != nil {
-		return 0, err
-	}
-	return c.OffsetFrom(t, record.Position(position))
-}
-
 // NextPosition returns the position below which this node's records are readable. It takes no lock.
 func (c *Catalog) NextPosition() record.Position { return record.Position(c.log.Visible()) }
-
-// OffsetFrom returns the lowest readable offset of t whose record is at or after position, or t.Next.
-func (c *Catalog) OffsetFrom(t Topic, position record.Position) (record.Offset, error) {
-	offset, _, err := c.seek(&t, position)
-	return offset, err
-}

@@ -79,6 +79,7 @@ func (c *Catalog) stage(m *machine.Machine, u Update) {
 		u.All = true // format 2 raises the floors of empty topics too
 	}
 	c.staged, c.summary, c.bytes, c.links = m.Next, m.Summary(), m.Bytes, m.Links()
+	c.showView(m)
 	if !c.enabled.Swap(m.HasTopics()) {
 		u.All = true // no topic has a slot yet
 	}

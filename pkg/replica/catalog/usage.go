@@ -45,3 +45,10 @@ func (c *Catalog) Limits() entry.Limits {
 	defer c.mu.RUnlock()
 	return c.summary.Limits
 }
+
+// AppliedBytes returns the total size of all entries that were ever applied.
+func (c *Catalog) AppliedBytes() uint64 {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return c.bytes
+}

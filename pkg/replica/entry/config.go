@@ -8,6 +8,8 @@ import (
 // TopicConfigFields is the stored form of a topic's configuration in format 3.
 func TopicConfigFields(t *record.TopicConfig, c *row.Codec) {
 	row.Int(c, 1, &t.RetainAge)
+	row.Int(c, 2, &t.RetainSize)
+	c.Bool(3, &t.KeepUnfinished)
 }
 
 // QueueConfigFields is the stored form of a queue's configuration in format 3.

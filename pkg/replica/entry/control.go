@@ -7,6 +7,7 @@ import (
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/identity"
+	"github.com/logd-io/logd/pkg/replica/manifest"
 )
 
 // Control is a decoded control entry. One field is set, or Cluster and Former.
@@ -22,6 +23,14 @@ type Control struct {
 	Consumer  *ConsumerChange
 	Mirror    *MirrorChange
 	Tick      *Tick
+	Swap      *manifest.Swap
+	Erase     *manifest.Erase
+}
+
+// NeedsTables reports whether only format 3 has c.
+func (c Control) NeedsTables() bool {
+	return c.Tick != nil || c.Swap != nil || c.Erase != nil ||
+		c.Topic != nil && c.Topic.NeedsTables() || c.Consumer != nil && c.Consumer.NeedsTables() || c.Mirror != nil && c.Mirror.NeedsTables()
 }
 
 func (c Control) String() string {
@@ -40,6 +49,10 @@ func (c Control) String() string {
 		return c.Consumer.String()
 	case c.Mirror != nil:
 		return c.Mirror.String()
+	case c.Swap != nil:
+		return c.Swap.String()
+	case c.Erase != nil:
+		return fmt.Sprintf("erase %d ranges of topic %d, and purge", len(c.Erase.Ranges), c.Erase.Topic)
 	case c.Tick != nil:
 		return fmt.Sprintf("tick %d, after %v", c.Tick.Number, c.Tick.Elapsed)
 	case c.Floors != nil:
@@ -113,10 +126,12 @@ func DecodeControl(payload []byte) (Control, error) {
 		return Control{Announced: &Announcement{
 			Index: binary.LittleEndian.Uint64(body), Digest: binary.LittleEndian.Uint64(body[8:]), By: string(body[16:]),
 		}}, nil
-	case controlLimits, controlTopic, controlFloors, controlTrim:
+	case controlLimits, controlTopic, controlFloors, controlTopicRow:
 		return decodeTopics(payload[1], body)
 	case controlFormat:
 		return decodeFormat(body)
+	case controlSwap, controlErase:
+		return decodePacks(payload[1], body)
 	case controlTick:
 		return decodeTick(body)
 	case controlConsumer:

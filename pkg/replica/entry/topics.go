@@ -15,11 +15,11 @@ import (
 //	topic   type 6 | op u8 | name length u8 | name | id u64 | configuration | first offset u64
 //	        | creator u64 | time i64
 //	floors  type 7 | {age i64, position u64}...
-//	trim    type 13 | the message of TopicChange.trimFields; from format 3 on
+//	row     type 13 | the message of TopicChange.fields; for a change that needs format 3
 const (
-	controlTopic  = 6
-	controlFloors = 7
-	controlTrim   = 13
+	controlTopic    = 6
+	controlFloors   = 7
+	controlTopicRow = 13
 )
 
 // Op is the kind of a TopicChange.
@@ -66,8 +66,8 @@ func (c *TopicChange) Check() error {
 	switch err := c.Config.Check(); {
 	case err != nil:
 		return err
-	case c.Op == Update && c.Fields != storedTopicFields:
-		return &record.InvalidError{Field: "retain_seconds", Why: "an update of a topic must set it"}
+	case c.Op == Update && (c.Fields == 0 || c.Fields > record.AllTopicFields):
+		return &record.InvalidError{Field: "retain_seconds", Why: "an update of a topic must set it, or another property"}
 	case c.Op == Create && c.ID > math.MaxInt64:
 		return &record.InvalidError{Field: "topic_id", Why: "the id is too large"}
 	case c.Op == Start && c.First > maxStartOffset:
@@ -80,17 +80,28 @@ func (c *TopicChange) Check() error {
 
 // ChangeTopic returns the control entry of a change that Check accepts.
 func ChangeTopic(c TopicChange) []byte {
-	if c.Op == Trim {
-		return row.Append([]byte{kindControl, controlTrim}, &c, (*TopicChange).trimFields)
+	if c.NeedsTables() {
+		return row.Append([]byte{kindControl, controlTopicRow}, &c, (*TopicChange).fields)
 	}
 	b := AppendName([]byte{kindControl, controlTopic, byte(c.Op)}, c.Name)
 	return AppendU64(AppendTopicConfig(AppendU64(b, c.ID), c.Config), uint64(c.First), c.Creator, uint64(c.Time))
 }
 
-func (c *TopicChange) trimFields(codec *row.Codec) {
+func (c *TopicChange) fields(codec *row.Codec) {
 	codec.String(1, &c.Name)
 	row.Int(codec, 2, &c.ID)
 	row.Int(codec, 3, &c.Floor)
+	row.Int(codec, 4, &c.Op)
+	row.Message(codec, 5, &c.Config, TopicConfigFields)
+	row.Int(codec, 6, &c.Fields)
+	row.Int(codec, 7, &c.First)
+	row.Int(codec, 8, &c.Creator)
+	row.Int(codec, 9, &c.Time)
+}
+
+// NeedsTables reports whether only format 3 can store c.
+func (c *TopicChange) NeedsTables() bool {
+	return c.Op == Trim || (c.Fields|c.Config.NonZero())&^storedTopicFields != 0
 }
 
 // Floor makes all topics with the retention age Age drop their records below Position.
@@ -114,9 +125,12 @@ func decodeTopics(typ byte, body []byte) (c Control, err error) {
 	switch typ {
 	case controlLimits:
 		c.Limits, c.Format = new(f.Limits()), FormatTopics
-	case controlTrim:
-		c.Topic = &TopicChange{Op: Trim}
-		err = cmp.Or(row.Read(f.Take(len(body)), c.Topic, (*TopicChange).trimFields), c.Topic.Check())
+	case controlTopicRow:
+		c.Topic = new(TopicChange)
+		err = cmp.Or(row.Read(f.Take(len(body)), c.Topic, (*TopicChange).fields), c.Topic.Check())
+		if op := c.Topic.Op; op < Create || op > Trim || !c.Topic.NeedsTables() {
+			err = ErrMalformed
+		}
 	case controlTopic:
 		c.Topic = &TopicChange{
 			Op: Op(f.U8()), Name: f.Name(), ID: f.U64(), Config: f.TopicConfig(),

@@ -4,6 +4,7 @@
 package followers
 
 import (
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -138,3 +139,17 @@ func (t *Table) NextAnswer() <-chan struct{} {
 
 // Transfers returns a channel of the followers' requests for a leadership transfer. It delivers each request once.
 func (t *Table) Transfers() <-chan Transfer { return t.transfers }
+
+// Slowest returns the last entry that all responding followers have. One with a low disk does not count: installing a checkpoint
+// frees its log.
+func (t *Table) Slowest() uint64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	last := uint64(math.MaxUint64)
+	for _, r := range t.reports {
+		if t.isCurrent(r) && !r.low {
+			last = min(last, r.log.end())
+		}
+	}
+	return last
+}

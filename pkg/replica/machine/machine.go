@@ -176,8 +176,12 @@ func (m *Machine) applyControl(data []byte, result *Result) (Verdict, error) {
 		m.setLimits(c.Format, *c.Limits, result)
 	case m.topics == nil && (c.Topic != nil || c.Floors != nil || c.Consumer != nil || c.Mirror != nil):
 		err = errNoTopics
-	case m.Format() < entry.FormatTables && (c.Tick != nil || c.Topic != nil && c.Topic.Op == entry.Trim || c.Consumer != nil && c.Consumer.NeedsTables() || c.Mirror != nil && c.Mirror.NeedsTables()):
+	case m.Format() < entry.FormatTables && c.NeedsTables():
 		err = errNoTables
+	case c.Swap != nil:
+		return m.swap(c.Swap), nil
+	case c.Erase != nil:
+		return m.erase(c.Erase), nil
 	case c.Tick != nil:
 		s := m.topics
 		s.requestIDs.Tick(c.Tick.Number, c.Tick.Elapsed, s.Limits.RequestIDs, s.Limits.RequestIDAge)

@@ -8,6 +8,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/identity"
 	"github.com/logd-io/logd/pkg/replica/jobs"
+	"github.com/logd-io/logd/pkg/replica/manifest"
 	"github.com/logd-io/logd/pkg/replica/row"
 	"github.com/logd-io/logd/pkg/replica/table"
 )
@@ -32,6 +33,8 @@ func (m *Machine) sections() []section {
 		{11, "consumers", s.consumers, loader(s.consumers, s.restoreConsumer)},
 		{12, "request_ids", s.requestIDs, s.requestIDs.Loader()},
 		{13, "jobs", jobSection{s}, jobSection{s}.loader()},
+		newListSection(14, "runs", &s.packs.Runs, (*manifest.Run).Fields),
+		newListSection(15, "erasures", &s.packs.Erasures, (*manifest.Erasure).Fields),
 	}
 }
 
@@ -135,6 +138,7 @@ func (s *topics) fields(c *row.Codec) {
 		c.String(1, &d.name)
 		row.Int(c, 2, &d.time)
 	})
+	row.Message(c, 9, &s.packs.Head, (*manifest.Head).Fields)
 }
 
 func (l *Link) fields(c *row.Codec) {

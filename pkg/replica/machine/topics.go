@@ -7,6 +7,7 @@ import (
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/manifest"
 	"github.com/logd-io/logd/pkg/replica/requestid"
 	"github.com/logd-io/logd/pkg/replica/table"
 )
@@ -74,6 +75,7 @@ type topics struct {
 	queues     queueNames
 	links      []Link           // immutable
 	requestIDs *requestid.Table // empty before format 3
+	packs      manifest.Manifest
 }
 
 func newTopics() *topics {
@@ -234,6 +236,9 @@ func (m *Machine) changeTopic(c *entry.TopicChange, result *Result) Verdict {
 		}
 		s.removeConsumers(slices.Collect(s.consumersOf(t.Name)), result)
 		s.remove(t, c.Time)
+		if s.Format >= entry.FormatTables && t.Bytes > 0 {
+			s.packs.RequestPurge(m.Applied, m.Next)
+		}
 		if s.Format < entry.FormatTables || t.HasRecords() { // an empty topic frees nothing
 			m.raiseFloors()
 		}

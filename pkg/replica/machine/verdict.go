@@ -48,6 +48,8 @@ const (
 
 	KeyTaken    // the job is blocked instead of leased
 	TooManyJobs // Limits.Jobs permits no further row of this kind
+
+	TooManyErasures // manifest.MaxErasures is reached
 )
 
 var verdictNames = [...]string{
@@ -61,6 +63,7 @@ var verdictNames = [...]string{
 	TooManyCursors: "too many cursors", TooManyQueues: "too many queues",
 	TopicShareFull: "share of topics full", CursorShareFull: "share of cursors full", QueueShareFull: "share of queues full",
 	OtherRecords: "request id of other records", KeyTaken: "key taken", TooManyJobs: "too many jobs",
+	TooManyErasures: "too many erasures",
 }
 
 // String returns the name that inspect commands show.

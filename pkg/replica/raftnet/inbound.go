@@ -24,39 +24,49 @@ func (t *Transport) Accept(conn net.Conn, certName string) {
 	}
 	go func() {
 		defer tracked.Close()
-		peer, err := t.admit(tracked, certName)
+		pre, err := t.admit(tracked, certName)
 		if err != nil {
 			if t.ctx.Err() == nil {
 				t.opt.Logger.Warn("raft connection refused", "certificate", certName, "err", err)
 			}
 			return
 		}
-		in := &inbound{t: t, peer: peer, wire: newWire(conn, answerSettings), evicted: tracked.evicted}
+		if pre.IsForPacks {
+			if err := t.opt.ServePacks(t.ctx, conn, pre.From); err != nil {
+				t.opt.Logger.Debug("a call about packs failed", "peer", pre.From, "err", err)
+			}
+			return
+		}
+		in := &inbound{t: t, peer: pre.From, wire: newWire(conn, answerSettings), evicted: tracked.evicted}
 		in.logFailure(in.serve())
 	}()
 }
 
-// admit reads and checks the preface, and returns the id of the peer.
-func (t *Transport) admit(conn *trackedConn, certName string) (string, error) {
+// admit reads and checks the preface.
+func (t *Transport) admit(conn *trackedConn, certName string) (preface, error) {
 	if err := conn.SetDeadline(time.Now().Add(prefaceTimeout)); err != nil {
-		return "", err
+		return preface{}, err
 	}
 	pre, err := readPreface(conn)
 	if err != nil {
-		return "", err
+		return preface{}, err
 	}
 	if err := pre.check(t.opt.Cluster, t.opt.ID, certName); err != nil {
-		return "", err
+		return preface{}, err
 	}
 	if err := conn.SetDeadline(time.Time{}); err != nil {
-		return "", err
+		return preface{}, err
 	}
-	oldest, err := t.assign(conn, pre.From)
+	owner := pre.From
+	if pre.IsForPacks {
+		owner += " packs" // these must not evict Raft's connections
+	}
+	oldest, err := t.assign(conn, owner)
 	if oldest != nil {
 		close(oldest.evicted)
 		_ = oldest.Conn.Close() // the goroutine that serves the connection ends, and releases it
 	}
-	return pre.From, err
+	return pre, err
 }
 
 // assign records which peer conn belongs to. It returns an error if too many other peers have connections. If this

@@ -15,6 +15,9 @@ import (
 
 // Options is what a transport needs from the node. A function may be nil only where its comment says so.
 type Options struct {
+	// ServePacks handles a connection from DialPacks. ctx ends when the transport closes.
+	ServePacks func(ctx context.Context, conn net.Conn, peer string) error
+
 	ID      string
 	Cluster string
 	// Dial opens an authenticated connection to the node with that id.

@@ -16,17 +16,26 @@ import (
 //
 // The acceptor closes the connection unless the uuid is its own cluster's, the "to" field is exactly its own id, and
 // the id in the "from" field belongs to the dialer's certificate.
-const prefaceMagic = "logdrft1"
+const (
+	prefaceMagic = "logdrft1"
+	packsMagic   = "logdpak1" // a call of package packer follows, instead of Raft's RPCs
+)
 
 // prefaceTimeout bounds sending or receiving the preface.
 const prefaceTimeout = 5 * time.Second
 
 var errPreface = errors.New("malformed preface")
 
-type preface struct{ Cluster, From, To string }
+type preface struct {
+	Cluster, From, To string
+	IsForPacks        bool
+}
 
 func (p preface) encode() []byte {
 	b := []byte(prefaceMagic)
+	if p.IsForPacks {
+		b = []byte(packsMagic)
+	}
 	for _, s := range []string{p.Cluster, p.From, p.To} {
 		b = append(append(b, byte(len(s))), s...)
 	}
@@ -40,7 +49,7 @@ func readPreface(r io.Reader) (p preface, err error) {
 	if _, err := io.ReadFull(r, magic[:]); err != nil {
 		return p, fmt.Errorf("read preface: %w", err)
 	}
-	if string(magic[:]) != prefaceMagic {
+	if p.IsForPacks = string(magic[:]) == packsMagic; !p.IsForPacks && string(magic[:]) != prefaceMagic {
 		return p, errPreface
 	}
 	for _, s := range []*string{&p.Cluster, &p.From, &p.To} {

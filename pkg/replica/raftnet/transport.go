@@ -381,18 +381,27 @@ func (o *outbound) Dial(addr raft.ServerAddress, timeout time.Duration) (net.Con
 	}
 	ctx, cancel := context.WithTimeout(t.ctx, timeout)
 	defer cancel()
-	conn, err := t.opt.Dial(ctx, string(addr))
+	conn, err := t.connect(ctx, preface{Cluster: t.opt.Cluster, From: t.opt.ID, To: string(addr)})
 	if err != nil {
-		return nil, &dialError{to: string(addr), err: err}
+		return nil, err
+	}
+	return &timedConn{Conn: conn, t: t, peer: string(addr)}, nil
+}
+
+// connect dials a peer and sends the preface.
+func (t *Transport) connect(ctx context.Context, p preface) (net.Conn, error) {
+	conn, err := t.opt.Dial(ctx, p.To)
+	if err != nil {
+		return nil, &dialError{to: p.To, err: err}
 	}
 	tracked, err := t.track(conn, false)
 	if err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
-	if err := sendPreface(tracked, preface{Cluster: t.opt.Cluster, From: t.opt.ID, To: string(addr)}); err != nil {
+	if err := sendPreface(tracked, p); err != nil {
 		return nil, errors.Join(err, tracked.Close())
 	}
-	return &timedConn{Conn: tracked, t: t, peer: string(addr)}, nil
+	return tracked, nil
 }
 
 // Accept implements net.Listener. It blocks until the transport closes, and accepts no connection.
@@ -412,3 +421,10 @@ type nodeAddr string
 
 func (nodeAddr) Network() string  { return "logd-raft" }
 func (a nodeAddr) String() string { return string(a) }
+
+// DialPacks opens a connection that the peer passes to its Options.ServePacks. Closing the transport closes it.
+func (t *Transport) DialPacks(ctx context.Context, id string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, prefaceTimeout)
+	defer cancel()
+	return t.connect(ctx, preface{Cluster: t.opt.Cluster, From: t.opt.ID, To: id, IsForPacks: true})
+}

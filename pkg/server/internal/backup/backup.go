@@ -17,6 +17,7 @@ import (
 	"github.com/logd-io/logd/internal/rpc/pages"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/export"
@@ -71,7 +72,7 @@ func (s *Service) plan(ctx context.Context, req *nodev1.PlanBackupRequest, w *pl
 	if err := s.Progress.CatchUp(ctx, progress.WaitOf(req.GetWaitMs())); err != nil {
 		return err
 	}
-	oldest := s.Log.Lowest() // read before the topics' lowest offsets, so that their records lie at or above it
+	oldest := uint64(s.Catalog.View().Lowest) // read before the topics' lowest offsets, so that their records lie at or above it
 	topics, consumers, err := s.Catalog.Snapshot(ctx)
 	if err != nil {
 		return err
@@ -187,6 +188,7 @@ func (s *Service) FetchBackup(req *nodev1.FetchBackupRequest, rest pages.Source[
 			return err
 		}
 		err := pages.Each(req, rest, b.add)
+		b.scanner = s.Catalog.Scan(nil, b.position, func(id uint64) bool { return b.missing[id] != nil })
 		for err == nil {
 			select {
 			case <-ctx.Done():
@@ -210,6 +212,7 @@ type backupStream struct {
 	by                     call.Caller
 	rulesChanged           <-chan struct{} // closed when the access rules change after a check
 	position, stopPosition record.Position
+	scanner                *catalog.Scanner
 	missing                map[uint64]*nodev1.BackupTopic // by id, the topics with records still to send; First advances
 	planned                int                            // the number of topics in the plan
 	last                   catalog.Topic                  // if it is the only one, it is read without the others
@@ -255,7 +258,7 @@ func (b *backupStream) send(ctx context.Context, snd *call.Sender) (err error) {
 	case b.position >= b.stopPosition:
 		err = apierr.Invalid{Field: "plan", Why: "it has offsets that do not lie between its positions"}
 	default:
-		err = b.readLog(resp, &r)
+		err = b.readAll(resp)
 	}
 	if err != nil {
 		return err
@@ -273,19 +276,20 @@ func (b *backupStream) readTopic(resp *nodev1.FetchBackupResponse, r *read.Buffe
 	return err
 }
 
-func (b *backupStream) readLog(resp *nodev1.FetchBackupResponse, r *read.Buffer) error {
-	got, err := b.s.Log.ReadInto(uint64(b.position), backupReadBytes, r.Get)
-	if err != nil && b.s.Progress.NextPosition() < b.stopPosition {
-		return b.s.Progress.BehindError() // the node replays its log after a repair
-	}
-	for _, g := range got[:min(len(got), backupBatches)] {
-		batch := record.Batch{First: record.Offset(g.TopicOffset), Position: record.Position(g.FirstOffset), Count: g.Count, Records: g.Records, Timestamp: g.Timestamp}
-		if g.Topic == 0 { // from before topics were enabled
-			batch.First = record.Offset(g.FirstOffset)
+func (b *backupStream) readAll(resp *nodev1.FetchBackupResponse) error {
+	for size := 0; size < backupReadBytes && len(resp.Batches) < backupBatches; b.scanner.Advance() {
+		batch, err := b.scanner.Peek(b.stopPosition)
+		if batch == nil {
+			b.position = min(b.scanner.Position(), b.stopPosition)
+			return err
 		}
-		b.addBatch(resp, cmp.Or(g.Topic, record.DefaultTopicID), batch)
+		if t := b.missing[batch.Topic]; t != nil && t.GetFirst() < uint64(batch.First) {
+			return &commitlog.OutOfRangeError{Offset: t.GetFirst(), Lowest: uint64(batch.First), Next: t.GetNext()}
+		}
+		b.addBatch(resp, batch.Topic, batch.Batch)
+		size += len(batch.Records)
 	}
-	return err
+	return nil
 }
 
 // addBatch advances the stream past a batch of the topic with that id. It adds to resp the batch's records that the

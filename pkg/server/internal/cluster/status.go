@@ -205,7 +205,7 @@ func (s *Status) followGrowth(signalled uint64) {
 // and otherwise the offsets of the topic "default". An offset that the node cannot determine is 0.
 func (s *Status) wireBounds(positions bool) (lowest, next uint64) {
 	if positions {
-		return s.Log.Lowest(), s.Log.Visible()
+		return uint64(s.Catalog.View().Lowest), s.Log.Visible()
 	}
 	t, err := s.Catalog.Find(record.DefaultTopic)
 	if err != nil {

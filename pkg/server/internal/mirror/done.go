@@ -9,6 +9,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/machine"
+	"github.com/logd-io/logd/pkg/replica/pack"
 	"github.com/logd-io/logd/pkg/server/internal/call"
 )
 
@@ -18,24 +19,26 @@ const maxRuns = 1 << 15
 // doneReader adds the dones to the batches of one stream.
 type doneReader struct {
 	catalog  *catalog.Catalog
-	groups   *catalog.Groups
 	by       call.Caller
 	patterns entry.Patterns
-	last     *record.Mark               // a group sends its done once
+	last     pack.Batch                 // a group sends its done once
 	runs     map[record.Consumer]uint64 // the ids of the announced runs
 }
 
-// describe completes b, which is stored at the given position.
-func (d *doneReader) describe(ctx context.Context, b *nodev1.MirrorBatch, position record.Position) error {
-	g, err := d.groups.At(position)
-	if b.Index = g.Index; err != nil || g.Done == nil || g.Done == d.last || !d.patterns.Match(g.Done.Topic) {
+// describe completes b from its stored form.
+func (d *doneReader) describe(ctx context.Context, b *nodev1.MirrorBatch, stored *pack.Batch) error {
+	if b.Index = stored.Index; stored.Done == "" || stored.Done == d.last.Done && stored.Index == d.last.Index {
+		return nil
+	}
+	g, err := catalog.GroupOf(stored)
+	if err != nil || !d.patterns.Match(g.Done.Topic) {
 		return err
 	}
 	done := *g.Done
 	if err := permitMatch(d.by, done.Topic); err != nil {
 		return err
 	}
-	t, c, err := d.catalog.Input(ctx, done.Consumer, g.Index)
+	t, c, err := d.catalog.Input(ctx, done.Consumer, stored.Index)
 	isCurrent := c != nil && (c.Epoch == done.Epoch || c.Run.ID != 0 && c.Run.ID == done.Epoch)
 	switch {
 	case errors.Is(err, catalog.ErrNotFound):
@@ -45,14 +48,14 @@ func (d *doneReader) describe(ctx context.Context, b *nodev1.MirrorBatch, positi
 	case isCurrent:
 		b.InputTopicId = t.ID
 	default:
-		if b.InputTopicId, err = d.inputID(t, &done, position); err != nil {
+		if b.InputTopicId, err = d.inputID(t, &done, stored.Position); err != nil {
 			return err
 		}
 	}
 	if done.Queue && b.InputTopicId != 0 && (isCurrent || c != nil && c.Run.ID == 0) {
 		done.Epoch, b.Run = c.Run.ID, d.announce(c, t.ID)
 	}
-	d.last, b.Done = g.Done, entry.EncodeDone(&done)
+	d.last, b.Done = pack.Batch{Index: stored.Index, Done: stored.Done}, entry.EncodeDone(&done)
 	return nil
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/pack"
 	"github.com/logd-io/logd/pkg/server/internal/call"
 	"github.com/logd-io/logd/pkg/server/internal/read"
 )
@@ -27,7 +28,8 @@ type mirrorStream struct {
 	s        *Service
 	by       call.Caller
 	patterns entry.Patterns
-	position record.Position
+	position record.Position // where the scanner begins
+	scanner  *catalog.Scanner
 	wanted   map[uint64]*wantedTopic // by id; nil: a new topic that matches no pattern
 	nextID   uint64                  // the request has selected or skipped every topic with a lower id
 	sweepAt  int                     // the size of wanted at which it forgets deleted topics
@@ -48,7 +50,7 @@ func (s *Service) Read(req *nodev1.ReadRequest, rest pages.Source[nodev1.ReadReq
 		position: record.Position(req.GetPosition()), wanted: map[uint64]*wantedTopic{}, nextID: req.GetNextTopicId(),
 	}
 	if req.GetWithJobs() {
-		r.dones = &doneReader{catalog: s.Catalog, groups: s.Catalog.Groups(), by: r.by, patterns: r.patterns, runs: map[record.Consumer]uint64{}}
+		r.dones = &doneReader{catalog: s.Catalog, by: r.by, patterns: r.patterns, runs: map[record.Consumer]uint64{}}
 	}
 	if err := cmp.Or(r.patterns.Check(), s.checkCluster(req.GetClusterId())); err != nil {
 		return err
@@ -58,8 +60,9 @@ func (s *Service) Read(req *nodev1.ReadRequest, rest pages.Source[nodev1.ReadReq
 			return err
 		}
 		err := pages.Each(req, rest, r.open)
+		r.scanner = s.Catalog.Scan(nil, r.position, func(id uint64) bool { return id >= r.nextID || r.wanted[id] != nil })
 		for err == nil {
-			if err = cmp.Or(ctx.Err(), s.Log.Wait(ctx, uint64(r.position))); err == nil {
+			if err = cmp.Or(ctx.Err(), s.Log.Wait(ctx, uint64(r.scanner.Position()))); err == nil {
 				err = r.send(ctx, snd)
 			}
 		}
@@ -120,7 +123,7 @@ func (r *mirrorStream) send(ctx context.Context, snd *call.Sender) error {
 		return err
 	}
 	resp := new(nodev1.ReadResponse)
-	if err := r.fill(ctx, resp, &buf); err != nil || len(resp.Batches) == 0 {
+	if err := r.fill(ctx, resp); err != nil || len(resp.Batches) == 0 {
 		return err
 	}
 	return snd.Send(resp)
@@ -128,40 +131,27 @@ func (r *mirrorStream) send(ctx context.Context, snd *call.Sender) error {
 
 // fill adds batches to resp. It stops only at a position that does not split an atomic batch, such as the end of the
 // log.
-func (r *mirrorStream) fill(ctx context.Context, resp *nodev1.ReadResponse, buf *read.Buffer) error {
-	var got []commitlog.RecordBatch
-	for size, end := 0, r.s.Progress.NextPosition(); r.position < end; got = got[1:] {
-		var err error
-		if size >= mirrorReadBytes || size > 0 && len(got) == 0 {
-			if ok, err := r.s.Catalog.CanCut(r.position); ok || err != nil {
-				return err
-			}
-		}
-		if len(got) == 0 {
-			if got, err = r.s.Log.ReadInto(uint64(r.position), mirrorReadBytes, buf.Get); err != nil {
-				return err
-			}
-		}
-		n := len(resp.Batches)
-		if err := r.addBatch(ctx, resp, &got[0]); err != nil {
+func (r *mirrorStream) fill(ctx context.Context, resp *nodev1.ReadResponse) error {
+	var last pack.Batch
+	for size, end := 0, r.s.Progress.NextPosition(); ; r.scanner.Advance() {
+		next, err := r.scanner.Peek(end)
+		if next == nil || size >= mirrorReadBytes && (next.Index != last.Index || next.Timestamp != last.Timestamp) {
 			return err
 		}
-		size += entry.CopyOverhead + len(got[0].Records)
+		n := len(resp.Batches)
+		if err := r.addBatch(ctx, resp, next); err != nil {
+			return err
+		}
+		last, size = *next, size+entry.CopyOverhead+len(next.Records)
 		for _, b := range resp.Batches[n:] {
 			size += len(b.GetDone()) + len(b.GetRun())
 		}
 	}
-	return nil
 }
 
-// addBatch moves past a batch, and adds its wanted records to resp.
-func (r *mirrorStream) addBatch(ctx context.Context, resp *nodev1.ReadResponse, b *commitlog.RecordBatch) error {
-	id, first, count := b.Topic, record.Offset(b.TopicOffset), uint64(b.Count)
-	if id == 0 { // from before topics were enabled
-		id, first = record.DefaultTopicID, record.Offset(b.FirstOffset)
-	}
-	next := first + record.Offset(count)
-	r.position = record.Position(b.FirstOffset + count)
+// addBatch adds the wanted records of a batch to resp.
+func (r *mirrorStream) addBatch(ctx context.Context, resp *nodev1.ReadResponse, b *pack.Batch) error {
+	id, first, next, count := b.Topic, b.First, b.Next(), uint64(b.Count)
 	if _, isKnown := r.wanted[id]; !isKnown && id >= r.nextID {
 		if err := r.discover(id); err != nil {
 			return err
@@ -192,5 +182,5 @@ func (r *mirrorStream) addBatch(ctx context.Context, resp *nodev1.ReadResponse, 
 	if resp.Batches, t.next = append(resp.Batches, sent), next; r.dones == nil {
 		return refuseScheduled(sent, r.s.Clock())
 	}
-	return r.dones.describe(ctx, sent, record.Position(b.FirstOffset))
+	return r.dones.describe(ctx, sent, b)
 }

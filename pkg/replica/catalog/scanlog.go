@@ -1,0 +1,161 @@
+package catalog
+
+import (
+	"iter"
+	"slices"
+
+	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/manifest"
+	"github.com/logd-io/logd/pkg/replica/pack"
+	"github.com/logd-io/logd/pkg/replica/row"
+)
+
+// scanStep is how many bytes of records a scan reads from the log at a time.
+const scanStep = 256 << 10
+
+// BatchOf converts a batch of the offset index. The result has neither records nor a done.
+func BatchOf(a *commitlog.Applied) pack.Batch {
+	b := pack.Batch{
+		Batch: record.Batch{First: record.Offset(a.Link.Offset), Position: record.Position(a.FirstOffset), Count: a.Count, Timestamp: a.Timestamp},
+		Topic: a.Link.Topic, Index: a.Index, BytesBefore: a.Link.Bytes,
+	}
+	if b.Topic == 0 { // from before topics were enabled
+		b.Topic, b.First = record.DefaultTopicID, record.Offset(a.FirstOffset)
+	}
+	return b
+}
+
+// Group describes an atomic group that finishes an input.
+type Group struct {
+	Done     *record.Mark
+	IsCopied bool
+	InputID  uint64 // if IsCopied: see entry.Batch.InputID
+}
+
+// storedGroup is the message in pack.Batch.Done. Two batches belong to one group if their Index and Done are equal.
+type storedGroup struct {
+	Group
+	at   uint32 // where in its entry the group begins
+	done string
+}
+
+func (g *storedGroup) fields(c *row.Codec) {
+	c.String(1, &g.done)
+	row.Int(c, 2, &g.at)
+	c.Bool(3, &g.IsCopied)
+	row.Int(c, 4, &g.InputID)
+}
+
+// GroupOf returns the group of a batch whose Done is not empty.
+func GroupOf(b *pack.Batch) (Group, error) {
+	var g storedGroup
+	err := row.Read([]byte(b.Done), &g, (*storedGroup).fields)
+	if err == nil {
+		g.Done, err = entry.DecodeDone([]byte(g.done))
+	}
+	return g.Group, err
+}
+
+// logReader reads the log's batches with their dones. One goroutine uses it.
+type logReader struct {
+	log     Log
+	found   []commitlog.Applied
+	batches []pack.Batch
+	index   uint64
+	dones   map[uint32]string // of the entry at index, by the byte offsets of its parts
+}
+
+// read returns some wanted batches at the positions [from, to), possibly none, and the position at which to continue. The
+// slice is valid until the next call. wants sees no records, so unwanted stretches of the log are not read.
+func (r *logReader) read(from, to record.Position, wants func(*pack.Batch) bool, room func(int) []byte) (_ []pack.Batch, next record.Position, err error) {
+	if r.found, err = r.log.Batches(r.found[:0], uint64(from), scanStep); err != nil {
+		return nil, from, err
+	}
+	var entries []commitlog.RecordBatch
+	r.batches, next = r.batches[:0], from
+	for i := 0; i < len(r.found) && next < to && (len(r.batches) == 0 || len(entries) > 0); i++ {
+		a, n := &r.found[i], len(r.batches)
+		r.batches = append(r.batches, BatchOf(a))
+		b := &r.batches[n]
+		if next = b.PositionAfter(); !wants(b) {
+			r.batches, entries = r.batches[:n], entries[min(1, len(entries)):]
+			continue
+		}
+		if n == 0 {
+			entries, err = r.log.ReadEntries(uint64(max(b.Position, from)), scanStep, room)
+		}
+		if err == nil {
+			err = r.complete(b, a, &entries[0])
+		}
+		if err != nil {
+			return nil, from, err
+		}
+		entries = entries[1:]
+	}
+	return r.batches, next, nil
+}
+
+func (r *logReader) complete(b *pack.Batch, a *commitlog.Applied, e *commitlog.RecordBatch) error {
+	if e.FirstOffset != a.FirstOffset || uint64(a.Pos)+uint64(a.Len) > uint64(len(e.Records)) {
+		return ErrRestoring // the index was replaced between the two reads
+	}
+	if a.Link.Topic != 0 && a.Index != r.index {
+		r.index, r.dones = 0, nil
+		if err := entry.Batches(e.Records, r.noteDones); err != nil {
+			return err
+		}
+		r.index = a.Index
+	}
+	b.Records, b.Done = e.Records[a.Pos:][:a.Len:a.Len], r.dones[a.Pos]
+	return nil
+}
+
+func (r *logReader) noteDones(b *entry.Batch) {
+	for from, parts := range record.Groups(b.Parts) {
+		if parts[0].Done == nil || !entry.IsOutcome(parts[0].Done) {
+			continue
+		}
+		g := storedGroup{at: b.PartPos[from], done: string(entry.EncodeDone(parts[0].Done))}
+		if b.Copied {
+			g.IsCopied, g.InputID = true, b.InputID()
+		}
+		if r.dones == nil {
+			r.dones = make(map[uint32]string)
+		}
+		for _, pos := range b.PartPos[from:][:len(parts)] {
+			r.dones[pos] = string(row.Append(nil, &g, (*storedGroup).fields))
+		}
+	}
+}
+
+// Unpacked yields the log's batches at the positions [from, to) of which the rules retain anything, and ends with the first
+// error. A batch is valid until the next.
+func (c *Catalog) Unpacked(from, to record.Position, rules manifest.Rules) iter.Seq2[*pack.Batch, error] {
+	return func(yield func(*pack.Batch, error) bool) {
+		var memory []byte
+		room := func(n int) []byte {
+			memory = slices.Grow(memory, n)[:len(memory)+n]
+			return memory[len(memory)-n:]
+		}
+		var ranges []manifest.Range
+		wants := func(b *pack.Batch) bool {
+			rule := rules(b.Topic)
+			ranges = rule.Retained(ranges[:0], &b.Batch)
+			return len(ranges) > 0
+		}
+		for r, at := (logReader{log: c.log}), from; at < to; memory = memory[:0] {
+			batches, next, err := r.read(at, to, wants, room)
+			if at = next; err != nil {
+				yield(nil, err)
+				return
+			}
+			for i := range batches {
+				if !yield(&batches[i], nil) {
+					return
+				}
+			}
+		}
+	}
+}

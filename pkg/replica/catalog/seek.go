@@ -1,0 +1,99 @@
+package catalog
+
+import (
+	"math"
+
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// anyTime is earlier than every append time.
+const anyTime = math.MinInt64
+
+// place is a record of a topic, or its end.
+type place struct {
+	offset record.Offset
+	bytes  uint64 // how many of the topic's Bytes came before the record's batch
+}
+
+// knownFloor remembers the place at a topic's floor, since most calls need it and a pack has it within a chunk.
+type knownFloor struct {
+	floor record.Position
+	place
+}
+
+// seek returns the first readable record of t from a position on that was appended at or after a time.
+func (c *Catalog) seek(t *Topic, position record.Position, since int64) (p place, _ error) {
+	err := c.withView(t, func(v *View) (err error) {
+		p, err = c.seekIn(v, t, max(position, t.Floor, v.Lowest), since)
+		return err
+	})
+	return p, err
+}
+
+func (c *Catalog) seekIn(v *View, t *Topic, position record.Position, since int64) (place, error) {
+	if position < min(v.Packed, t.PositionAfter) && (position >= t.split || since != anyTime) {
+		switch b, err := c.Packs.Find(v.Runs.Between(position, t.PositionAfter), t.ID, position, since); {
+		case err != nil:
+			return place{}, err
+		case b != nil:
+			offset := b.First + record.Offset(max(position, b.Position)-b.Position)
+			return place{min(offset, t.Next), min(b.BytesBefore, t.Bytes)}, nil
+		}
+		position = v.Packed
+	}
+	if position >= t.PositionAfter {
+		return place{t.Next, t.Bytes}, nil
+	}
+	p, err := c.seekLog(v, t, position, since)
+	if record.Position(c.log.Lowest()) > max(position, v.Packed) { // the log has skipped records that v still expects there
+		return place{}, ErrRestoring
+	}
+	return p, err
+}
+
+func (c *Catalog) seekLog(v *View, t *Topic, position record.Position, since int64) (place, error) {
+	if since != anyTime {
+		found, err := c.log.FindTime(since)
+		if position = max(position, record.Position(found)); err != nil || position >= t.PositionAfter {
+			return place{t.Next, t.Bytes}, err
+		}
+	}
+	if position < t.split { // estimate: assume that the records from before topics were enabled have equal sizes
+		return place{record.Offset(position), uint64(float64(t.splitBytes) * float64(position) / float64(t.split))}, nil
+	}
+	offset, bytes, err := c.log.SeekChain(t.chain(v), uint64(position))
+	return place{record.Offset(offset), bytes}, err
+}
+
+// floorOf returns the lowest readable record of t.
+func (c *Catalog) floorOf(t *Topic) (place, error) {
+	if v := c.View(); t.known == nil || !t.HasRecords() || t.Floor >= v.Packed || t.Floor < v.Lowest {
+		return c.seek(t, 0, anyTime)
+	}
+	if known := t.known.Load(); known != nil && known.floor == t.Floor {
+		return known.place, nil
+	}
+	p, err := c.seek(t, 0, anyTime)
+	if err == nil {
+		t.known.Store(&knownFloor{t.Floor, p})
+	}
+	return p, err
+}
+
+// Lowest returns the lowest readable offset of t, or t.Next if it has no records.
+func (c *Catalog) Lowest(t Topic) (record.Offset, error) {
+	p, err := c.floorOf(&t)
+	return p.offset, err
+}
+
+// OffsetAt returns the lowest readable offset of t that was appended at or after unixNano, or t.Next.
+func (c *Catalog) OffsetAt(t Topic, unixNano int64) (record.Offset, error) {
+	p, err := c.seek(&t, 0, unixNano)
+	return p.offset, err
+}
+
+// OffsetFrom returns the lowest readable offset of t whose record is at or after position, or t.Next.
+func (c *Catalog) OffsetFrom(t Topic, position record.Position) (record.Offset, error) {
+	p, err := c.seek(&t, position, anyTime)
+	return p.offset, err
+}

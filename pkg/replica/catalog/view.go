@@ -1,0 +1,100 @@
+package catalog
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/machine"
+	"github.com/logd-io/logd/pkg/replica/manifest"
+	"github.com/logd-io/logd/pkg/replica/pack"
+)
+
+// View says where the records are: deleted below Lowest, then in packs below Packed, and then in the log. It is immutable.
+type View struct {
+	manifest.Manifest
+	Lowest record.Position
+}
+
+// LogFloor returns the position from which reads use the log.
+func (v *View) LogFloor() record.Position { return max(v.Lowest, v.Packed) }
+
+// View returns the current view. It takes no lock.
+func (c *Catalog) View() *View { return c.view.Load() }
+
+// showView publishes the view of m. It must precede the log's SetLowest; mu is held.
+func (c *Catalog) showView(m *machine.Machine) {
+	if v, lowest := c.View(), max(m.Lowest, c.lateStart); v.Lowest != lowest || v.Head != m.Manifest().Head {
+		c.view.Store(&View{m.Manifest(), lowest})
+	}
+}
+
+// AcceptLateStart treats the records below the log's start as deleted, if no pack has any. Only a leader may call it: any
+// other node may have yet to learn that they are packed.
+func (c *Catalog) AcceptLateStart() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if v, start := c.View(), record.Position(c.log.Lowest()); v.Packed <= v.Lowest && start > v.Lowest {
+		c.lateStart = start
+		c.view.Store(&View{v.Manifest, start})
+	}
+}
+
+// withView calls read again if it has failed while records moved.
+func (c *Catalog) withView(t *Topic, read func(*View) error) error {
+	for {
+		v := c.View()
+		switch err := read(v); {
+		case err == nil:
+			return nil
+		case c.NextPosition() < t.Position:
+			return ErrRestoring
+		case v == c.View():
+			return asBehind(err)
+		}
+	}
+}
+
+// asBehind makes the caller of a node that lacks a pack try again, or elsewhere (S3).
+func asBehind(err error) error {
+	if errors.Is(err, pack.ErrMissing) && !errors.Is(err, ErrRestoring) {
+		return fmt.Errorf("%w: %w", ErrRestoring, err)
+	}
+	return err
+}
+
+// Hold keeps this node from removing the packs and segments of a view. A low disk or an erasure may end it early.
+type Hold struct {
+	*View
+	c        *Catalog
+	hasEnded atomic.Bool
+}
+
+// Hold holds the current view. The caller must release it.
+func (c *Catalog) Hold() *Hold {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	h := &Hold{View: c.View(), c: c}
+	c.holds = append(c.holds, h)
+	return h
+}
+
+// Release ends the hold. Calling it again is harmless.
+func (h *Hold) Release() {
+	h.c.mu.Lock()
+	defer h.c.mu.Unlock()
+	h.hasEnded.Store(true)
+	h.c.holds = slices.DeleteFunc(h.c.holds, func(o *Hold) bool { return o == h })
+}
+
+// HasEnded reports whether the hold is released.
+func (h *Hold) HasEnded() bool { return h.hasEnded.Load() }
+
+// Holds returns the current view and all holds. Later holds have that view or a newer one.
+func (c *Catalog) Holds() (*View, []*Hold) {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return c.View(), slices.Clone(c.holds)
+}

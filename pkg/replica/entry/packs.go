@@ -1,0 +1,41 @@
+package entry
+
+import (
+	"fmt"
+
+	"github.com/logd-io/logd/pkg/replica/manifest"
+	"github.com/logd-io/logd/pkg/replica/row"
+)
+
+// The control entries about packs, from format 3 on.
+//
+//	swap   type 14 | the message of manifest.Swap
+//	erase  type 15 | the message of manifest.Erase
+const (
+	controlSwap  = 14
+	controlErase = 15
+)
+
+// Swap returns the control entry that changes the manifest.
+func Swap(s *manifest.Swap) []byte {
+	return row.Append([]byte{kindControl, controlSwap}, s, (*manifest.Swap).Fields)
+}
+
+// Erase returns the control entry of an erasure with at most manifest.MaxRanges ranges.
+func Erase(e *manifest.Erase) []byte {
+	return row.Append([]byte{kindControl, controlErase}, e, (*manifest.Erase).Fields)
+}
+
+func decodePacks(typ byte, body []byte) (c Control, err error) {
+	if typ == controlSwap {
+		c.Swap = new(manifest.Swap)
+		err = row.Read(body, c.Swap, (*manifest.Swap).Fields)
+	} else {
+		c.Erase = new(manifest.Erase)
+		err = row.Read(body, c.Erase, (*manifest.Erase).Fields)
+	}
+	if err != nil {
+		return Control{}, fmt.Errorf("%w: control entry of type %d", ErrMalformed, typ)
+	}
+	return c, nil
+}

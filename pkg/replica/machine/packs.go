@@ -1,0 +1,94 @@
+package machine
+
+import (
+	"math"
+	"slices"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/manifest"
+	"github.com/logd-io/logd/pkg/replica/row"
+	"github.com/logd-io/logd/pkg/replica/table"
+)
+
+// Manifest returns a snapshot of the manifest.
+func (m *Machine) Manifest() manifest.Manifest {
+	if m.topics == nil {
+		return manifest.Manifest{}
+	}
+	return m.topics.packs
+}
+
+// LogFloor returns the position below which no reader needs the log: its records are deleted or packed (S3).
+func (m *Machine) LogFloor() record.Position { return max(m.Lowest, m.Manifest().Packed) }
+
+// Rule returns what the topic with that id retains.
+func (m *Machine) Rule(id uint64) manifest.Rule {
+	if m.topics == nil {
+		return manifest.Rule{Floor: m.Lowest}
+	}
+	t := m.topics.byID.Get(id)
+	if t == nil {
+		return manifest.Rule{Floor: math.MaxUint64}
+	}
+	return manifest.Rule{Floor: t.Floor, Erased: m.topics.packs.Erasures.In(id, 0, t.Next)}
+}
+
+func (m *Machine) swap(s *manifest.Swap) Verdict {
+	if !m.topics.packs.Apply(s, m.term, m.Next) {
+		return Stale
+	}
+	return Accepted
+}
+
+func (m *Machine) erase(e *manifest.Erase) Verdict {
+	s := m.topics
+	switch t := s.byID.Get(e.Topic); {
+	case t == nil && e.Ranges != nil:
+		return NotFound
+	case slices.ContainsFunc(e.Ranges, func(r manifest.Range) bool { return r.From >= r.To || r.To > t.Next }):
+		return NotDelivered
+	case !s.packs.Erase(e, m.Applied, m.Next):
+		return TooManyErasures
+	}
+	s.Changes++
+	return Accepted
+}
+
+// listSection shows a slice as a table. The slice is replaced, never changed, so it needs no sum of its own.
+type listSection[S ~[]T, T any] struct {
+	list   *S
+	fields func(*T, *row.Codec)
+}
+
+func newListSection[S ~[]T, T any](number uint8, name string, list *S, fields func(*T, *row.Codec)) section {
+	return section{number, name, listSection[S, T]{list, fields}, func(b []byte) error {
+		var r T
+		err := row.Read(b, &r, fields)
+		*list = append(*list, r)
+		return err
+	}}
+}
+
+func (x listSection[S, T]) Len() int { return len(*x.list) }
+
+func (x listSection[S, T]) Sum() (sum uint64) {
+	_ = x.Snapshot()(func(b []byte) error {
+		sum = mix(sum, xxhash.Sum64(b))
+		return nil
+	})
+	return sum
+}
+
+func (x listSection[S, T]) Snapshot() table.Rows {
+	list := *x.list
+	return func(each func([]byte) error) (err error) {
+		var b []byte
+		for i := 0; i < len(list) && err == nil; i++ {
+			b = row.Append(b[:0], &list[i], x.fields)
+			err = each(b)
+		}
+		return err
+	}
+}

@@ -1,0 +1,104 @@
+package manifest
+
+import (
+	"cmp"
+	"slices"
+	"sort"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/row"
+)
+
+const (
+	// MaxErasures is the most ranges that may await their purge.
+	MaxErasures = 100_000
+	// MaxRanges is the most ranges in an Erase.
+	MaxRanges = 10_000
+)
+
+// Range is the offsets [From, To).
+type Range struct{ From, To record.Offset }
+
+func (r *Range) fields(c *row.Codec) {
+	row.Int(c, 1, &r.From)
+	row.Int(c, 2, &r.To)
+}
+
+// Erase replaces records by placeholders, and asks for a purge. Without ranges, it only asks for the purge.
+type Erase struct {
+	Topic  uint64
+	Ranges []Range
+}
+
+// Fields is the stored form of an Erase.
+func (e *Erase) Fields(c *row.Codec) {
+	row.Int(c, 1, &e.Topic)
+	row.List(c, 2, &e.Ranges, MaxRanges, (*Range).fields)
+}
+
+// Erasure is a range of records that read as placeholders, though files may still hold them.
+type Erasure struct {
+	Range
+	Topic uint64
+	Index uint64 // of the newest entry that erased any of them
+}
+
+// Fields is the stored form of an erasure.
+func (e *Erasure) Fields(c *row.Codec) {
+	e.fields(c)
+	row.Int(c, 3, &e.Topic)
+	row.Int(c, 4, &e.Index)
+}
+
+// Erasures are sorted by topic and offset, and do not overlap.
+type Erasures []Erasure
+
+// In returns the erasures that overlap a topic's offsets [from, to).
+func (x Erasures) In(topic uint64, from, to record.Offset) Erasures {
+	x = x[sort.Search(len(x), func(i int) bool { return x[i].Topic > topic || x[i].Topic == topic && x[i].To > from }):]
+	return x[:sort.Search(len(x), func(i int) bool { return x[i].Topic > topic || x[i].From >= to })]
+}
+
+// Hide replaces b.Records by a copy with placeholders, if any of them is erased.
+func (x Erasures) Hide(topic uint64, b *record.Batch) {
+	if x = x.In(topic, b.First, b.Next()); len(x) == 0 {
+		return
+	}
+	out := make([]byte, 0, len(b.Records))
+	for at, rest := b.First, b.Records; at < b.Next() && len(rest) > 0; at++ {
+		var rec []byte
+		if rec, rest, _ = record.Cut(rest); len(x.In(topic, at, at+1)) > 0 {
+			rec = record.Placeholder
+		}
+		out = record.AppendToBatch(out, rec)
+	}
+	b.Records = out
+}
+
+// RequestPurge notes that the entry at index, in a log that ends at next, has deleted records which must leave the disks.
+func (m *Manifest) RequestPurge(index uint64, next record.Position) {
+	m.Requested, m.RequestedAt = index, next
+}
+
+// Erase carries out the entry at index. It returns false, and changes nothing, beyond MaxErasures.
+func (m *Manifest) Erase(e *Erase, index uint64, next record.Position) bool {
+	if len(m.Erasures)+len(e.Ranges) > MaxErasures {
+		return false
+	}
+	all := slices.Clone(m.Erasures)
+	for _, r := range e.Ranges {
+		all = append(all, Erasure{r, e.Topic, index})
+	}
+	slices.SortFunc(all, func(a, b Erasure) int { return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.From, b.From)) })
+	joined := all[:0]
+	for _, x := range all {
+		if n := len(joined) - 1; n >= 0 && joined[n].Topic == x.Topic && joined[n].To > x.From {
+			joined[n].To, joined[n].Index = max(joined[n].To, x.To), max(joined[n].Index, x.Index)
+		} else {
+			joined = append(joined, x)
+		}
+	}
+	m.Erasures, m.Urgent = joined, index
+	m.RequestPurge(index, next)
+	return true
+}

@@ -1,0 +1,67 @@
+package pack
+
+import (
+	"math"
+	"sync"
+
+	"github.com/hashicorp/golang-lru/v2/simplelru"
+
+	"github.com/logd-io/logd/pkg/replica/manifest"
+)
+
+// cache holds decoded frames, up to about cacheBytes.
+type cache[T Batch | Chunk] struct {
+	mu    sync.Mutex
+	items *simplelru.LRU[frameID, cached[T]] // guarded by mu
+	bytes int64                              // guarded by mu
+}
+
+const (
+	cacheBytes = 8 << 20
+	rowBytes   = 96 // about the size of a Batch or a Chunk
+)
+
+type frameID struct {
+	file manifest.Number
+	at   int64
+}
+
+type cached[T Batch | Chunk] struct {
+	rows  []T
+	bytes int64
+}
+
+func newCache[T Batch | Chunk]() *cache[T] {
+	c := new(cache[T])
+	c.items, _ = simplelru.NewLRU(math.MaxInt, func(_ frameID, v cached[T]) { c.bytes -= v.bytes }) // only a size of 0 fails
+	return c
+}
+
+// get returns the rows of a frame. It calls load without the lock.
+func (c *cache[T]) get(f manifest.File, at Frame, load func() ([]T, error)) (_ []T, err error) {
+	id := frameID{f.Number, at.At}
+	c.mu.Lock()
+	v, ok := c.items.Get(id)
+	c.mu.Unlock()
+	if ok {
+		return v.rows, nil
+	}
+	if v.rows, err = load(); err != nil {
+		return nil, err
+	}
+	v.bytes = at.Raw + int64(cap(v.rows)+2)*rowBytes
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.items.Remove(id)
+	c.items.Add(id, v)
+	for c.bytes += v.bytes; c.bytes > cacheBytes; {
+		c.items.RemoveOldest()
+	}
+	return v.rows, nil
+}
+
+func (c *cache[T]) clear() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.items.Purge()
+}

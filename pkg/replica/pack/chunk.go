@@ -1,0 +1,188 @@
+// Package pack writes, verifies and reads the immutable files that hold a cluster's older records.
+//
+// A chunk is one zstd frame with about 64 KiB of one topic's batches. A pack is a file of chunks and nothing else, so any
+// zstd program decompresses it. A run is the packs of one range of positions, with an index file that finds their chunks.
+//
+// Not promised to importers outside this repository.
+package pack
+
+import (
+	"encoding/binary"
+	"errors"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/manifest"
+)
+
+// A chunk, decompressed. The headers come first, since like data compresses better together. Numbers are uvarints,
+// and Δ marks a signed varint that counts from the end of the batch before, or from 0.
+//
+//	chunk   topic id | length of the headers | header... | records of all batches
+//	header  Δ offset | Δ position | count | length of the records | Δ append time | Δ entry index | Δ bytes before
+//	        | length of the done | done
+const chunkBytes = 64 << 10
+
+var errMalformed = errors.New("malformed contents")
+
+// Batch is a stored batch. A batch without Records is a hole: it only takes up offsets.
+type Batch struct {
+	record.Batch
+	Topic       uint64
+	Index       uint64 // of its entry
+	BytesBefore uint64 // as commitlog.Link.Bytes; it stays when the batch is cut
+	Done        string // the input that its atomic group finishes, as package catalog encodes it
+}
+
+// filter removes what rules no longer retain. One goroutine uses it.
+type filter struct {
+	rules  manifest.Rules
+	ranges []manifest.Range
+	piece  Batch
+}
+
+// each passes the retained pieces of b on, with placeholders for erased records.
+func (f *filter) each(b *Batch, take func(*Batch)) {
+	rule, rest, at := f.rules(b.Topic), b.Records, b.First
+	f.ranges = rule.Retained(f.ranges[:0], &b.Batch)
+	skipTo := func(offset record.Offset) {
+		for ; at < offset && len(rest) > 0; at++ {
+			_, rest, _ = record.Cut(rest)
+		}
+	}
+	for _, r := range f.ranges {
+		p := &f.piece
+		*p = *b
+		skipTo(r.From)
+		p.First, p.Position, p.Count, p.Records = r.From, b.PositionOf(r.From), uint32(r.To-r.From), rest
+		if r.To < b.Next() {
+			skipTo(r.To)
+			p.Records = p.Records[:len(p.Records)-len(rest)]
+		}
+		rule.Erased.Hide(b.Topic, &p.Batch)
+		take(p)
+	}
+}
+
+// Span describes some records of one topic. Offsets below the topic's floor may be missing from it.
+type Span struct {
+	Topic         uint64
+	First, Next   record.Offset
+	Position, End record.Position
+	Count         uint64
+	Newest        int64 // the latest append time
+}
+
+func (b *Batch) span() Span {
+	return Span{b.Topic, b.First, b.Next(), b.Position, b.PositionAfter(), uint64(b.Count), b.Timestamp}
+}
+
+// extend adds the records that follow those of s.
+func (s *Span) extend(next Span) {
+	if s.Count > 0 {
+		next.First, next.Position, next.Count, next.Newest = s.First, s.Position, s.Count+next.Count, max(s.Newest, next.Newest)
+	}
+	*s = next
+}
+
+// precedes reports whether next may follow s in a run.
+func (s *Span) precedes(next Span) bool {
+	return s.Topic < next.Topic || s.Topic == next.Topic && s.Next <= next.First && s.End <= next.Position
+}
+
+// retained returns at most how many records of s a rule retains, and whether it leaves all of them as they are.
+func (s *Span) retained(rule manifest.Rule) (count uint64, isWhole bool) {
+	count, isWhole = s.Count, s.Position >= rule.Floor
+	if s.End <= rule.Floor {
+		count = min(rule.CountPinned(manifest.Range{From: s.First, To: s.Next}), s.Count)
+		isWhole = count == s.Count
+	}
+	return count, isWhole && len(rule.Erased.In(s.Topic, s.First, s.Next)) == 0
+}
+
+// deltas holds the values from which a header's differences count, besides those of a Span.
+type deltas struct{ time, index, bytes uint64 }
+
+func (b *Batch) deltas() deltas {
+	return deltas{uint64(b.Timestamp), b.Index, b.BytesBefore + uint64(len(b.Records))}
+}
+
+// draft collects the batches of a chunk.
+type draft struct {
+	Span
+	last             deltas
+	headers, records []byte
+}
+
+func (d *draft) size() int { return len(d.headers) + len(d.records) }
+
+func (d *draft) add(b *Batch) {
+	h := binary.AppendVarint(binary.AppendVarint(d.headers, int64(b.First-d.Next)), int64(b.Position-d.End))
+	h = binary.AppendUvarint(binary.AppendUvarint(h, uint64(b.Count)), uint64(len(b.Records)))
+	for _, delta := range [...]uint64{uint64(b.Timestamp) - d.last.time, b.Index - d.last.index, b.BytesBefore - d.last.bytes} {
+		h = binary.AppendVarint(h, int64(delta))
+	}
+	d.headers, d.records = append(binary.AppendUvarint(h, uint64(len(b.Done))), b.Done...), append(d.records, b.Records...)
+	d.last = b.deltas()
+	d.extend(b.span())
+}
+
+// take appends the chunk to dst, and empties the draft.
+func (d *draft) take(dst []byte) []byte {
+	dst = binary.AppendUvarint(binary.AppendUvarint(dst, d.Topic), uint64(len(d.headers)))
+	dst = append(append(dst, d.headers...), d.records...)
+	*d = draft{headers: d.headers[:0], records: d.records[:0]}
+	return dst
+}
+
+// parser reads the fields of a chunk. After a failure it returns zeros.
+type parser struct {
+	rest      []byte
+	hasFailed bool
+}
+
+func (p *parser) number() uint64 {
+	v, n := binary.Uvarint(p.rest)
+	if n <= 0 {
+		*p = parser{hasFailed: true}
+		return 0
+	}
+	p.rest = p.rest[n:]
+	return v
+}
+
+func (p *parser) delta() uint64 {
+	v := p.number()
+	return v>>1 ^ -(v & 1)
+}
+
+func (p *parser) bytes(n uint64) (b []byte) {
+	if n > uint64(len(p.rest)) {
+		*p = parser{hasFailed: true}
+		return nil
+	}
+	b, p.rest = p.rest[:n:n], p.rest[n:]
+	return b
+}
+
+// decodeChunk appends the batches of a chunk, which refer to raw, and returns their span.
+func decodeChunk(dst []Batch, raw []byte) (_ []Batch, s Span, _ error) {
+	records := parser{rest: raw}
+	topic := records.number()
+	h := parser{rest: records.bytes(records.number())}
+	for last := (deltas{}); len(h.rest) > 0; {
+		b := Batch{Topic: topic}
+		b.First, b.Position = s.Next+record.Offset(h.delta()), s.End+record.Position(h.delta())
+		b.Count, b.Records = uint32(h.number()), records.bytes(h.number())
+		b.Timestamp, b.Index, b.BytesBefore = int64(last.time+h.delta()), last.index+h.delta(), last.bytes+h.delta()
+		b.Done = string(h.bytes(h.number()))
+		if h.hasFailed || b.Next() <= b.First || b.PositionAfter() <= b.Position || !s.precedes(b.span()) {
+			return nil, s, errMalformed
+		}
+		dst, last = append(dst, b), b.deltas()
+		s.extend(b.span())
+	}
+	if records.hasFailed || len(records.rest) > 0 || s.Count == 0 {
+		return nil, s, errMalformed
+	}
+	return dst, s, nil
+}

@@ -1,0 +1,192 @@
+package pack
+
+import (
+	"encoding/binary"
+	"iter"
+	"slices"
+	"sort"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/manifest"
+	"github.com/logd-io/logd/pkg/replica/row"
+)
+
+// The index of a run. Blocks and the footer are zstd frames, each with a message of package row.
+//
+//	index   block... | footer | size of the footer u32 | its decompressed size u32
+//	block   up to 64 chunks, sorted by topic and offset
+//	footer  a summary of each block; the times
+const (
+	blockChunks  = 64
+	trailerBytes = 8
+	// maxFrameBytes limits the memory that a corrupt size can make a reader allocate.
+	maxFrameBytes = 64 << 20
+)
+
+// Frame locates compressed bytes in a file.
+type Frame struct{ At, Stored, Raw int64 }
+
+func (f *Frame) fields(c *row.Codec) {
+	row.Int(c, 1, &f.At)
+	row.Int(c, 2, &f.Stored)
+	row.Int(c, 3, &f.Raw)
+}
+
+// Chunk is a row of an index.
+type Chunk struct {
+	Frame
+	Span
+	Pack uint32 // its place in Run.Packs
+}
+
+func (k *Chunk) fields(c *row.Codec) {
+	k.Frame.fields(c)
+	row.Int(c, 4, &k.Pack)
+	row.Int(c, 5, &k.Topic)
+	row.Int(c, 6, &k.First)
+	row.Int(c, 7, &k.Next)
+	row.Int(c, 8, &k.Position)
+	row.Int(c, 9, &k.End)
+	row.Int(c, 10, &k.Count)
+	row.Int(c, 11, &k.Newest)
+}
+
+func blockFields(chunks *[]Chunk, c *row.Codec) { row.List(c, 1, chunks, blockChunks, (*Chunk).fields) }
+
+// block is the summary of a block.
+type block struct {
+	Frame
+	total   Chunk // all its chunks as one; only the last, if isMixed
+	isMixed bool  // its chunks differ in topic or pack
+}
+
+func summarize(at Frame, chunks []Chunk) block {
+	b := block{Frame: at, total: chunks[0]}
+	for _, k := range chunks[1:] {
+		if k.Topic != b.total.Topic || k.Pack != b.total.Pack {
+			return block{at, chunks[len(chunks)-1], true}
+		}
+		b.total.extend(k.Span)
+		b.total.Stored, b.total.Raw = b.total.Stored+k.Stored, b.total.Raw+k.Raw
+	}
+	return b
+}
+
+type footer struct {
+	blocks []block
+	times  times
+}
+
+func (f *footer) fields(c *row.Codec) {
+	row.List(c, 1, &f.blocks, 1<<18, func(b *block, c *row.Codec) {
+		b.fields(c)
+		row.Message(c, 4, &b.total, (*Chunk).fields)
+		c.Bool(5, &b.isMixed)
+	})
+	row.List(c, 2, &f.times, 1<<21, func(t *timeStep, c *row.Codec) {
+		row.Int(c, 1, &t.end)
+		row.Int(c, 2, &t.newest)
+	})
+}
+
+// footer returns the footer of a run. It stays in memory for as long as the file exists.
+func (s *Store) footer(run *manifest.Run) (*footer, error) {
+	f, err := s.find(run.Index)
+	if err != nil {
+		return nil, err
+	}
+	if known := f.footer.Load(); known != nil {
+		return known, nil
+	}
+	trailer, err := s.readStored(nil, run.Index, Frame{At: run.Index.Size - trailerBytes, Stored: trailerBytes})
+	if err != nil {
+		return nil, err
+	}
+	at := Frame{Stored: int64(binary.LittleEndian.Uint32(trailer)), Raw: int64(binary.LittleEndian.Uint32(trailer[4:]))}
+	at.At = run.Index.Size - trailerBytes - at.Stored
+	loaded := new(footer)
+	err = s.readFrame(new(buffers), run.Index, at, func(raw []byte) error {
+		err := row.Read(raw, loaded, (*footer).fields)
+		if slices.ContainsFunc(loaded.blocks, func(b block) bool { return !b.total.fits(run) }) {
+			return errMalformed
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	f.footer.Store(loaded)
+	return loaded, nil
+}
+
+func (k *Chunk) fits(run *manifest.Run) bool {
+	return uint64(k.Pack) < uint64(len(run.Packs)) && k.Count > 0 && run.From <= k.Position && k.Position < k.End && k.End <= run.To
+}
+
+// block returns the chunks of a block. They are immutable.
+func (s *Store) block(run *manifest.Run, b *block) ([]Chunk, error) {
+	return s.blocks.get(run.Index, b.Frame, func() (chunks []Chunk, _ error) {
+		err := s.readFrame(new(buffers), run.Index, b.Frame, func(raw []byte) error {
+			chunks = make([]Chunk, 0, blockChunks)
+			if row.Read(raw, &chunks, blockFields) != nil || len(chunks) == 0 || summarize(b.Frame, chunks) != *b ||
+				slices.ContainsFunc(chunks, func(k Chunk) bool { return !k.fits(run) }) {
+				return errMalformed
+			}
+			return nil
+		})
+		return chunks, err
+	})
+}
+
+// key is a place in an index: before the first chunk of the topic that ends after both the offset and the position.
+type key struct {
+	topic    uint64
+	offset   record.Offset
+	position record.Position
+}
+
+func (k key) isBefore(s *Span) bool {
+	return k.topic < s.Topic || k.topic == s.Topic && k.offset < s.Next && k.position < s.End
+}
+
+// walk yields the immutable chunks of a run from a key on, and ends with the first error. If canJoin accepts the total of
+// a block, walk yields that instead of reading the block. canJoin may be nil.
+func (s *Store) walk(run *manifest.Run, from key, canJoin func(*Chunk) bool) iter.Seq2[*Chunk, error] {
+	return func(yield func(*Chunk, error) bool) {
+		f, err := s.footer(run)
+		if err != nil {
+			yield(nil, err)
+			return
+		}
+		for i := sort.Search(len(f.blocks), func(i int) bool { return from.isBefore(&f.blocks[i].total.Span) }); i < len(f.blocks); i++ {
+			b := &f.blocks[i]
+			if canJoin != nil && !b.isMixed && canJoin(&b.total) {
+				if !yield(&b.total, nil) {
+					return
+				}
+				continue
+			}
+			chunks, err := s.block(run, b)
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			for j := range chunks {
+				if from.isBefore(&chunks[j].Span) && !yield(&chunks[j], nil) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// seek returns the chunk at a key, or nil if the topic has none from there on.
+func (s *Store) seek(run *manifest.Run, at key) (*Chunk, error) {
+	for k, err := range s.walk(run, at, nil) {
+		if err != nil || k.Topic == at.topic {
+			return k, err
+		}
+		break
+	}
+	return nil, nil
+}

@@ -1,0 +1,106 @@
+package pack
+
+import (
+	"cmp"
+	"iter"
+	"sort"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/manifest"
+)
+
+// The reads in this file apply no rule: they also return deleted and erased records that a pack still has. Their
+// results are immutable. Their errors are ErrMissing and *commitlog.CorruptError.
+
+func (s *Store) cachedChunk(run *manifest.Run, k *Chunk) ([]Batch, error) {
+	return s.chunks.get(run.Packs[k.Pack], k.Frame, func() ([]Batch, error) { return s.readChunk(new(buffers), run, k) })
+}
+
+// findRun returns the run with a chunk that spans an offset, or nil. A binary search skips the runs that lack the topic,
+// and also unreadable ones, so that those hide no other records.
+func (s *Store) findRun(runs manifest.Runs, topic uint64, offset record.Offset) (_ *manifest.Run, skipped error) {
+	for len(runs) > 0 {
+		middle := len(runs) / 2
+		rest := runs[:middle]
+		for i := middle; i < len(runs); i++ {
+			k, err := s.seek(&runs[i], key{topic: topic, offset: offset})
+			if k == nil && err == nil {
+				k, err = s.seek(&runs[i], key{topic: topic})
+			}
+			if skipped = cmp.Or(skipped, err); k == nil {
+				continue
+			}
+			if k.Next <= offset {
+				rest = runs[i+1:]
+			} else if k.First <= offset {
+				return &runs[i], nil
+			}
+			break
+		}
+		runs = rest
+	}
+	return nil, skipped
+}
+
+// Read returns consecutive batches of a topic, beginning with the one that contains offset: at least that one, and more
+// while they fit in maxBytes. It returns none if the runs lack the offset.
+func (s *Store) Read(runs manifest.Runs, topic uint64, offset record.Offset, maxBytes int) (out []record.Batch, _ error) {
+	run, err := s.findRun(runs, topic, offset)
+	if run == nil {
+		return nil, err
+	}
+	for k, err := range s.walk(run, key{topic: topic, offset: offset}, nil) {
+		var batches []Batch
+		if err == nil && k.Topic == topic && (out == nil || k.Raw <= int64(maxBytes)) {
+			batches, err = s.cachedChunk(run, k)
+		}
+		if out == nil && err != nil { // otherwise the next read returns it
+			return nil, err
+		}
+		for i := sort.Search(len(batches), func(i int) bool { return batches[i].Next() > offset }); i < len(batches); i++ {
+			b := &batches[i].Batch
+			if maxBytes -= len(b.Records); !b.Has(offset) || maxBytes < 0 && out != nil {
+				return out, nil
+			}
+			out, offset = append(out, *b), b.Next()
+		}
+		if batches == nil {
+			break
+		}
+	}
+	return out, nil
+}
+
+// Find returns a topic's first batch that ends after a position and was appended at or after a time, or nil.
+func (s *Store) Find(runs manifest.Runs, topic uint64, position record.Position, since int64) (*Batch, error) {
+	isOld := func(k *Chunk) bool { return k.Newest < since }
+	for i := range runs {
+		for k, err := range s.Chunks(&runs[i], topic, position, isOld) {
+			var batches []Batch
+			if err == nil && !isOld(k) {
+				batches, err = s.cachedChunk(&runs[i], k)
+			}
+			if err != nil {
+				return nil, err
+			}
+			for j := range batches {
+				if b := &batches[j]; b.PositionAfter() > position && b.Timestamp >= since {
+					return b, nil
+				}
+			}
+		}
+	}
+	return nil, nil
+}
+
+// Chunks yields a topic's chunks that end after a position, and ends with the first error. It reads only the index. It offers
+// the totals of some neighbouring chunks to canJoin, unless that is nil, and yields an accepted total in their place.
+func (s *Store) Chunks(run *manifest.Run, topic uint64, position record.Position, canJoin func(*Chunk) bool) iter.Seq2[*Chunk, error] {
+	return func(yield func(*Chunk, error) bool) {
+		for k, err := range s.walk(run, key{topic: topic, position: position}, canJoin) {
+			if err == nil && k.Topic != topic || !yield(k, err) {
+				return
+			}
+		}
+	}
+}

@@ -1,0 +1,309 @@
+package pack
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/klauspost/compress/zstd"
+
+	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/replica/manifest"
+	"github.com/logd-io/logd/pkg/vfs"
+)
+
+// Dir is the directory of the packs, within a node's data directory.
+const Dir = "packs"
+
+// ErrMissing reports that this node lacks a file. Either it has yet to fetch it, or a newer manifest has replaced it.
+var ErrMissing = errors.New("this node lacks a pack")
+
+// Name returns the name of a file in Dir.
+func Name(f manifest.File) string {
+	kind := "pack"
+	if f.IsIndex {
+		kind = "index"
+	}
+	return fmt.Sprintf("%d-%d-%x.%s", f.Term, f.Counter, f.Hash, kind)
+}
+
+// parseName is the inverse of Name.
+func parseName(name string) (f manifest.File, ok bool) {
+	f.IsIndex = strings.HasSuffix(name, ".index")
+	_, err := fmt.Sscanf(name, "%d-%d-%x.", &f.Term, &f.Counter, &f.Hash)
+	return f, err == nil && Name(f) == name
+}
+
+// Store is one node's packs. It is safe for concurrent use. It keeps no file open, so a removal frees the space at once.
+type Store struct {
+	// OnFault is called when a read lacks a file, or is the first to find it corrupt. It must not block. Set it before any use.
+	OnFault func(manifest.File, error)
+
+	fs      vfs.FS
+	dir     string
+	decoder func() (*zstd.Decoder, error)
+	blocks  *cache[Chunk]
+	chunks  *cache[Batch]
+
+	mu    sync.Mutex
+	files map[fileID]*localFile // the durable files; guarded by mu
+	temps map[string]bool       // the names of temporary files; true: it is abandoned. Guarded by mu
+}
+
+type fileID struct {
+	manifest.Number
+	hash string
+}
+
+func idOf(f manifest.File) fileID { return fileID{f.Number, f.Hash} }
+
+type localFile struct {
+	name      string
+	size      int64
+	isCorrupt atomic.Bool // its other chunks stay readable until it is replaced
+	footer    atomic.Pointer[footer]
+}
+
+// Open lists the packs in a data directory. It writes nothing. A node calls Sync before it confirms any of them.
+func Open(fsys vfs.FS, dataDir string) (*Store, error) {
+	s := &Store{
+		OnFault: func(manifest.File, error) {}, fs: fsys, dir: path.Join(dataDir, Dir),
+		blocks: newCache[Chunk](), chunks: newCache[Batch](), files: make(map[fileID]*localFile), temps: make(map[string]bool),
+		decoder: sync.OnceValues(func() (*zstd.Decoder, error) {
+			return zstd.NewReader(nil, zstd.WithDecoderConcurrency(0), zstd.WithDecodeAllCapLimit(true), zstd.WithDecoderMaxMemory(maxFrameBytes))
+		}),
+	}
+	names, err := fsys.List(s.dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("list %s: %w", s.dir, err)
+	}
+	for _, name := range names {
+		if f, ok := parseName(name); ok {
+			info, err := fsys.Stat(s.path(name))
+			if err != nil {
+				return nil, err
+			}
+			s.files[idOf(f)] = &localFile{name: name, size: info.Size}
+		} else if strings.HasSuffix(name, vfs.TempSuffix) {
+			s.temps[name] = true
+		}
+	}
+	return s, nil
+}
+
+// Sync makes the renames and removals of a killed process durable.
+func (s *Store) Sync() error {
+	if _, err := s.fs.Stat(s.dir); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return s.fs.SyncDir(s.dir)
+}
+
+func (s *Store) path(name string) string { return path.Join(s.dir, name) }
+
+func (s *Store) local(f manifest.File) *localFile {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.files[idOf(f)]
+}
+
+// Has reports whether f is durable on this node, and not known to be corrupt.
+func (s *Store) Has(f manifest.File) bool {
+	l := s.local(f)
+	return l != nil && l.size == f.Size && !l.isCorrupt.Load()
+}
+
+// IsCorrupt reports whether this node has a corrupt copy of f.
+func (s *Store) IsCorrupt(f manifest.File) bool { return s.local(f) != nil && !s.Has(f) }
+
+// Missing returns the files of runs for which Has is false, indexes first.
+func (s *Store) Missing(runs manifest.Runs) (missing []manifest.File) {
+	for f := range runs.Files {
+		if !s.Has(f) {
+			missing = append(missing, f)
+		}
+	}
+	return missing
+}
+
+// Size returns the total size of this node's files, obsolete ones included.
+func (s *Store) Size() (bytes int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, l := range s.files {
+		bytes += l.size
+	}
+	return bytes
+}
+
+func (s *Store) find(f manifest.File) (*localFile, error) {
+	if l := s.local(f); l != nil {
+		return l, nil
+	}
+	return nil, s.reportMissing(f)
+}
+
+func (s *Store) reportMissing(f manifest.File) error {
+	s.OnFault(f, ErrMissing)
+	return fmt.Errorf("%w: %s", ErrMissing, Name(f))
+}
+
+func (s *Store) reportCorrupt(f manifest.File, at int64, cause error) error {
+	err := &commitlog.CorruptError{Path: s.path(Name(f)), Place: at, Reason: cause.Error()}
+	if l := s.local(f); l != nil && !l.isCorrupt.Swap(true) {
+		s.OnFault(f, err)
+	}
+	return err
+}
+
+func (s *Store) open(f manifest.File) (vfs.File, error) {
+	l, err := s.find(f)
+	if err != nil {
+		return nil, err
+	}
+	file, err := s.fs.Open(s.path(l.name))
+	if errors.Is(err, fs.ErrNotExist) { // another program may have removed it
+		s.mu.Lock()
+		if s.files[idOf(f)] == l {
+			delete(s.files, idOf(f))
+		}
+		s.mu.Unlock()
+		return nil, s.reportMissing(f)
+	}
+	return file, err
+}
+
+// readStored returns a frame without verifying it. It reuses buf.
+func (s *Store) readStored(buf []byte, f manifest.File, at Frame) ([]byte, error) {
+	if min(at.At, at.Stored, at.Raw) < 0 || max(at.Stored, at.Raw) > maxFrameBytes || at.At > f.Size-at.Stored {
+		return nil, s.reportCorrupt(f, at.At, errMalformed)
+	}
+	file, err := s.open(f)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	buf = slices.Grow(buf[:0], int(at.Stored))[:at.Stored]
+	if n, err := file.ReadAt(buf, at.At); n < len(buf) {
+		return nil, s.reportCorrupt(f, at.At, cmp.Or(err, io.ErrUnexpectedEOF))
+	}
+	return buf, nil
+}
+
+// buffers is the memory of one decoded frame.
+type buffers struct {
+	stored, raw []byte
+	batches     []Batch
+}
+
+// readFrame passes a verified frame to parse, whose error counts as corruption.
+func (s *Store) readFrame(buf *buffers, f manifest.File, at Frame, parse func(raw []byte) error) error {
+	decoder, err := s.decoder()
+	if err == nil {
+		buf.stored, err = s.readStored(buf.stored, f, at)
+	}
+	if err != nil {
+		return err
+	}
+	const slack = 16 // lets the decoder copy in whole words
+	if buf.raw, err = decoder.DecodeAll(buf.stored, slices.Grow(buf.raw[:0], int(at.Raw)+slack)); err == nil {
+		if err = errMalformed; int64(len(buf.raw)) == at.Raw {
+			err = parse(buf.raw)
+		}
+	}
+	if err != nil {
+		return s.reportCorrupt(f, at.At, err)
+	}
+	return nil
+}
+
+// readChunk returns the batches of a chunk, in buf.
+func (s *Store) readChunk(buf *buffers, run *manifest.Run, k *Chunk) ([]Batch, error) {
+	err := s.readFrame(buf, run.Packs[k.Pack], k.Frame, func(raw []byte) (err error) {
+		var span Span
+		if buf.batches, span, err = decodeChunk(buf.batches[:0], raw); span != k.Span {
+			return errMalformed
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return buf.batches, nil
+}
+
+// CopyTo writes a whole file to w, and returns a *commitlog.CorruptError unless it had the right hash.
+func (s *Store) CopyTo(w io.Writer, f manifest.File) (err error) {
+	var buf []byte
+	sum := sha256.New()
+	for at := int64(0); at < f.Size; at += int64(len(buf)) {
+		if buf, err = s.readStored(buf, f, Frame{At: at, Stored: min(f.Size-at, writeBytes)}); err != nil {
+			return err
+		}
+		if _, err := io.MultiWriter(sum, w).Write(buf); err != nil {
+			return err
+		}
+	}
+	if string(sum.Sum(nil)) != f.Hash {
+		return s.reportCorrupt(f, 0, errWrongHash)
+	}
+	if l := s.local(f); l != nil {
+		l.isCorrupt.Store(false) // a read error has passed
+	}
+	return nil
+}
+
+// Remove durably removes abandoned temporary files, and those files up to a number that none of the runs name (S4) and that mayGo
+// accepts. It returns how many such files are left. One goroutine at a time may call it.
+func (s *Store) Remove(last manifest.Number, named manifest.Runs, mayGo func(manifest.Number) bool) (left int, _ error) {
+	s.mu.Lock()
+	obsolete := maps.Clone(s.files)
+	for f := range named.Files {
+		delete(obsolete, idOf(f))
+	}
+	temps := maps.Clone(s.temps)
+	s.mu.Unlock()
+	doomed := make(map[string]fileID)
+	for name, isAbandoned := range temps {
+		if isAbandoned {
+			doomed[name] = fileID{}
+		}
+	}
+	for id, l := range obsolete {
+		switch {
+		case id.Compare(last) > 0:
+		case mayGo(id.Number):
+			doomed[l.name] = id
+		default:
+			left++
+		}
+	}
+	if len(doomed) == 0 {
+		return left, nil
+	}
+	for _, name := range slices.Sorted(maps.Keys(doomed)) {
+		if err := s.fs.Remove(s.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return left + len(doomed), err
+		}
+	}
+	if err := s.fs.SyncDir(s.dir); err != nil {
+		return left + len(doomed), err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for name, id := range doomed {
+		delete(s.files, id)
+		delete(s.temps, name)
+	}
+	s.chunks.clear() // S10
+	return left, nil
+}

@@ -1,0 +1,88 @@
+package pack
+
+import (
+	"math"
+	"math/bits"
+	"sort"
+	"time"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/manifest"
+)
+
+// timeStep says that the records from the step before up to a position were appended no later than a time.
+type timeStep struct {
+	end    record.Position
+	newest int64
+}
+
+// times lets retention find the position of a time without reading chunks.
+type times []timeStep
+
+// add notes the next batch of a flush.
+func (t *times) add(b *Batch) {
+	const second = int64(time.Second)
+	if n := len(*t) - 1; n >= 0 && b.Timestamp/second <= (*t)[n].newest/second {
+		(*t)[n] = timeStep{b.PositionAfter(), max((*t)[n].newest, b.Timestamp)}
+	} else {
+		*t = append(*t, timeStep{b.PositionAfter(), b.Timestamp})
+	}
+}
+
+// thinned joins steps. That delays a record's expiry by at most a 64th of its age, and by less than ten minutes. The
+// intervals are aligned powers of two, so repeated merges add no further delay.
+func (t times) thinned() (out times) {
+	for _, step := range t {
+		age := max(t[len(t)-1].newest-step.newest, 0)
+		shift := min(bits.Len64(uint64(age/128)), 39)
+		if n := len(out) - 1; n >= 0 && out[n].newest>>shift == step.newest>>shift {
+			out[n] = timeStep{step.end, max(out[n].newest, step.newest)}
+		} else {
+			out = append(out, step)
+		}
+	}
+	return out
+}
+
+// after returns the steps of the records from a position on.
+func (t times) after(position record.Position) times {
+	return t[sort.Search(len(t), func(i int) bool { return t[i].end > position }):]
+}
+
+// covers reports whether t lets the record before step.end expire no earlier than the step does.
+func (t times) covers(step timeStep) bool {
+	t = t.after(step.end - 1)
+	return len(t) > 0 && t[0].newest >= step.newest
+}
+
+// Expired is commitlog.Log.Expired for the records of runs from a position on. isFinal reports that it has found one that stays.
+func (s *Store) Expired(runs manifest.Runs, from record.Position, cutoff, future int64) (below record.Position, isFinal bool, _ error) {
+	runs, below = runs.Between(from, math.MaxUint64), from
+	for i := range runs {
+		f, err := s.footer(&runs[i])
+		if err != nil {
+			return below, true, err
+		}
+		for _, step := range f.times.after(from) {
+			switch {
+			case step.newest > future:
+			case step.newest >= cutoff:
+				return below, true, nil
+			default:
+				below = step.end
+			}
+		}
+	}
+	return below, false, nil
+}
+
+// TimeAt returns about when the first record from a position on was appended. ok is false if there is no readable one.
+func (s *Store) TimeAt(runs manifest.Runs, position record.Position) (unixNano int64, ok bool) {
+	runs = runs.Between(position, math.MaxUint64)
+	for i := range runs {
+		if f, err := s.footer(&runs[i]); err == nil && len(f.times.after(position)) > 0 {
+			return f.times.after(position)[0].newest, true
+		}
+	}
+	return 0, false
+}

@@ -1,0 +1,154 @@
+package pack
+
+import (
+	"encoding/binary"
+	"fmt"
+
+	"github.com/klauspost/compress/zstd"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/manifest"
+	"github.com/logd-io/logd/pkg/replica/row"
+)
+
+// Task is what all work on a run needs. After a failed task, its finished files remain until they are obsolete.
+type Task struct {
+	Rules   manifest.Rules // frozen
+	Planned uint64         // the rules are at least as new as the entry at this index
+	// Pace is called between steps. It may pause the task, or end it with an error.
+	Pace func() error
+
+	// Verify needs neither of these.
+	NextNumber func() manifest.Number
+	PackBytes  int64 // the size at which a pack takes no more chunks
+}
+
+// OwnPackBytes returns the stored size from which a topic gets packs of its own. Merges reuse those, and deleting the topic
+// drops them unread.
+func OwnPackBytes(packBytes int64) int64 { return packBytes / 8 }
+
+// writer writes a run, whose chunks come in the order of its index. It keeps its first error.
+type writer struct {
+	*Task
+	s       *Store
+	encoder *zstd.Encoder
+	err     error
+
+	run         manifest.Run
+	places      map[manifest.Number]uint32 // in run.Packs
+	shared, own *newFile                   // the open packs, or nil
+	index       *newFile                   // nil until the first block
+	block       []Chunk
+	footer      footer
+	raw, stored []byte // reused
+}
+
+func (s *Store) newWriter(t *Task) (*writer, error) {
+	encoder, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithAllLitEntropyCompression(true),
+		zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(256<<10), zstd.WithLowerEncoderMem(true))
+	return &writer{Task: t, s: s, encoder: encoder, places: make(map[manifest.Number]uint32)}, err
+}
+
+// compress returns the frame of w.raw, which is valid until the next call.
+func (w *writer) compress() ([]byte, Frame) {
+	w.stored = w.encoder.EncodeAll(w.raw, w.stored[:0])
+	return w.stored, Frame{Stored: int64(len(w.stored)), Raw: int64(len(w.raw))}
+}
+
+// seal empties a draft into a chunk, as compress does.
+func (w *writer) seal(d *draft) (k Chunk, frame []byte) {
+	k.Span = d.Span
+	w.raw = d.take(w.raw[:0])
+	frame, k.Frame = w.compress()
+	return k, frame
+}
+
+// write appends to a file, which it creates from the template if necessary. It returns the byte offset.
+func (w *writer) write(f **newFile, template manifest.File, p []byte) (at int64) {
+	if w.err == nil {
+		w.err = w.Pace()
+	}
+	if *f == nil && w.err == nil {
+		template.Number, template.Planned = w.NextNumber(), w.Planned
+		*f, w.err = w.s.create(template)
+	}
+	if w.err == nil {
+		at = (*f).Size
+		_, w.err = (*f).Write(p)
+	}
+	return at
+}
+
+// add writes a chunk of a topic that adds about topicBytes to the run.
+func (w *writer) add(k Chunk, frame []byte, topicBytes int64) {
+	f, template := &w.shared, manifest.File{}
+	if topicBytes >= OwnPackBytes(w.PackBytes) {
+		f, template.Topic = &w.own, k.Topic
+	}
+	if *f != nil && ((*f).Topic != template.Topic || (*f).Size >= w.PackBytes) {
+		w.publish(f)
+	}
+	if k.At = w.write(f, template, frame); w.err == nil {
+		w.refer(k, (*f).File)
+	}
+}
+
+// refer adds a chunk of a pack to the index.
+func (w *writer) refer(k Chunk, f manifest.File) {
+	if _, ok := w.places[f.Number]; !ok {
+		w.places[f.Number], w.run.Packs = uint32(len(w.run.Packs)), append(w.run.Packs, f)
+	}
+	k.Pack = w.places[f.Number]
+	if w.block = append(w.block, k); len(w.block) == blockChunks {
+		w.endBlock()
+	}
+}
+
+func (w *writer) endBlock() {
+	if len(w.block) > 0 {
+		w.raw = row.Append(w.raw[:0], &w.block, blockFields)
+		frame, at := w.compress()
+		at.At = w.write(&w.index, manifest.File{IsIndex: true}, frame)
+		w.footer.blocks, w.block = append(w.footer.blocks, summarize(at, w.block)), w.block[:0]
+	}
+}
+
+func (w *writer) publish(f **newFile) {
+	if *f == nil || w.err != nil {
+		return
+	}
+	switch w.err = (*f).publish(); {
+	case w.err != nil:
+	case (*f).IsIndex:
+		w.run.Index, *f = (*f).File, nil
+	default:
+		w.run.Packs[w.places[(*f).Number]], *f = (*f).File, nil
+	}
+}
+
+// finish returns the run, or none if it has no chunks.
+func (w *writer) finish(from, to record.Position) (manifest.Runs, error) {
+	if w.endBlock(); w.index == nil {
+		return nil, w.err
+	}
+	if n := len(w.run.Packs); n > manifest.MaxPacks {
+		return nil, fmt.Errorf("a run of %d packs exceeds the limit of %d; raise log.segment_size", n, manifest.MaxPacks)
+	}
+	w.raw = row.Append(w.raw[:0], &w.footer, (*footer).fields)
+	frame, at := w.compress()
+	w.write(&w.index, manifest.File{}, binary.LittleEndian.AppendUint32(binary.LittleEndian.AppendUint32(frame, uint32(at.Stored)), uint32(at.Raw)))
+	w.publish(&w.shared)
+	w.publish(&w.own)
+	w.publish(&w.index)
+	w.run.From, w.run.To = from, to
+	return manifest.Runs{w.run}, w.err
+}
+
+// discard removes the unfinished files.
+func (w *writer) discard() {
+	for _, f := range []*newFile{w.shared, w.own, w.index} {
+		if f != nil {
+			f.discard()
+		}
+	}
+}

@@ -1,0 +1,121 @@
+package packer
+
+import (
+	"slices"
+	"time"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/retention"
+)
+
+const (
+	// flushSegments is how many full segments make a flush due, and the most that it takes.
+	flushSegments = 4
+	// urgentSegments is the backlog from which tasks no longer pause for clients.
+	urgentSegments = 16
+	// doomHorizon is how soon retention must delete a record for packing not to be worth it.
+	doomHorizon = time.Hour
+	// burstRate is the growth of the log, in bytes a second, from which packing waits.
+	burstRate = 12 << 20
+	samples   = 256
+)
+
+// flushPolicy is what a leader remembers to decide on flushes.
+type flushPolicy struct {
+	dueTo, urgentTo record.Position // the log is to be packed up to these positions
+	waitingSince    time.Time       // since when records wait; zero: none does
+
+	measuredAt time.Time
+	bytes      uint64    // of all applied entries, at measuredAt
+	calmAt     time.Time // when the log last grew slowly
+}
+
+// isBurst reports whether the log grows fast, and has done so for less than limit.
+func (f *flushPolicy) isBurst(bytes uint64, limit time.Duration) bool {
+	if elapsed := time.Since(f.measuredAt); elapsed >= tickInterval/2 {
+		if f.measuredAt = time.Now(); float64(bytes-f.bytes)/elapsed.Seconds() < burstRate {
+			f.calmAt = f.measuredAt
+		}
+		f.bytes = bytes
+	}
+	return f.calmAt.Before(f.measuredAt) && time.Since(f.calmAt) < limit
+}
+
+// planFlush returns the next flush, or nil. During a burst of produces, merges wait too.
+func (l *leader) planFlush(v *catalog.View, disk Disk) (_ *task, isBurst bool) {
+	f, from, to := &l.flushes, v.LogFloor(), l.Catalog.NextPosition()
+	var starts []uint64 // of the segments after the first one with unpacked records
+	if first, err := l.Log.BatchAt(uint64(from)); err == nil {
+		starts = slices.DeleteFunc(l.Log.SegmentStarts(), func(index uint64) bool { return index <= first.Index })
+	}
+	backlog := int64(len(starts)) * l.SegmentBytes
+	isBurst = f.isBurst(l.Catalog.AppliedBytes(), l.FlushAge) && backlog < (disk.Free-disk.Reserve)/4
+	if len(starts) >= flushSegments {
+		to = min(to, record.Position(l.Log.OffsetOfEntry(starts[flushSegments-1])))
+	}
+	if from >= to {
+		f.waitingSince = time.Time{}
+		return nil, isBurst
+	} else if f.waitingSince.IsZero() {
+		f.waitingSince = time.Now()
+	}
+	t := &task{kind: kindFlush, to: to, isUrgent: true}
+	if from < f.urgentTo || disk.IsAnyLow && len(starts) > 0 {
+		return t, false
+	}
+	if from >= f.dueTo && (len(starts) >= flushSegments || time.Since(f.waitingSince) >= l.FlushAge) {
+		switch o := l.outlook(from, to, backlog); {
+		case o.deleted >= o.doomed+o.staying && o.doomed > o.staying:
+			f.urgentTo, t.to = o.deletedTo, o.deletedTo
+			return t, false
+		case o.deleted >= o.doomed+o.staying:
+			f.urgentTo = to
+			return t, false
+		case o.doomed <= o.staying && !isBurst:
+			f.dueTo, f.waitingSince = to, time.Time{}
+		}
+	}
+	if from >= f.dueTo || isBurst {
+		return nil, isBurst
+	}
+	t.to, t.isUrgent = min(to, f.dueTo), len(starts) >= urgentSegments
+	return t, false
+}
+
+// outlook weighs a range of the log by what retention does with its records.
+type outlook struct {
+	deleted, doomed, staying float64
+	deletedTo                record.Position // the end of an entry, after most of the deleted records
+}
+
+// outlook samples the offset index. backlog is the size of the log from the range on.
+func (l *leader) outlook(from, to record.Position, backlog int64) (o outlook) {
+	cluster, now := l.Node.Retention(), l.Clock()
+	var deletedIndex uint64
+	for at := from; at < to; at += max((to-from)/samples, 1) {
+		a, err := l.Log.BatchAt(uint64(at))
+		if err != nil {
+			return outlook{staying: 1} // the flush reports it
+		}
+		b, weight := catalog.BatchOf(&a), float64(a.Len)/float64(a.Count)
+		t, err := l.Catalog.FindID(b.Topic)
+		limits, since := retention.Limits{Age: t.Config.RetainAge, Bytes: t.Config.RetainSize}, float64(t.Bytes-b.BytesBefore)
+		if limits == (retention.Limits{}) {
+			limits, since = cluster, float64(backlog)
+		}
+		switch age := max(now.Sub(time.Unix(0, b.Timestamp)), time.Second); {
+		case err != nil || at < t.Floor:
+			o.deleted, deletedIndex = o.deleted+weight, b.Index
+		case t.Config.KeepUnfinished && age > l.FlushAge, age > limits.Age+doomHorizon: // retention has stalled, or spares it
+			o.staying += weight
+		case limits.Age > 0 && age+doomHorizon > limits.Age,
+			limits.Bytes > 0 && since*(1+doomHorizon.Seconds()/age.Seconds()) > float64(limits.Bytes):
+			o.doomed += weight
+		default:
+			o.staying += weight
+		}
+	}
+	o.deletedTo = min(to, record.Position(l.Log.OffsetOfEntry(deletedIndex+1)))
+	return o
+}

@@ -1,0 +1,137 @@
+package packer
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/manifest"
+	"github.com/logd-io/logd/pkg/replica/pack"
+)
+
+// maxFailedFetches ends a round of fetches, so that lost files keep no node busy.
+const maxFailedFetches = 8
+
+// keeper runs on every node. It fetches the files of the manifest, and removes obsolete ones.
+type keeper struct {
+	*Packer
+	askAt    time.Time // when it may ask the leader for a flush again
+	asks     wait.Backoff
+	failedAt time.Time // since when no fetch has succeeded, or the last warning of that
+}
+
+func newKeeper(p *Packer) *keeper {
+	return &keeper{Packer: p, asks: wait.Backoff{Min: tickInterval / 2, Max: 30 * time.Second}}
+}
+
+func (k *keeper) step(ctx context.Context) (again bool) {
+	logPurged, needsFlush := k.Node.ShortenLog()
+	if k.Catalog.Format() < entry.FormatTables {
+		return false
+	}
+	c := k.Node.Cluster()
+	if !needsFlush {
+		k.asks.Reset()
+	} else if c.Leader != "" && !time.Now().Before(k.askAt) {
+		k.askAt = time.Now().Add(k.asks.Next())
+		_, _ = k.call(ctx, c.Leader, &request{op: opFlush}) // the need outlasts a failure
+	}
+	err := withToken(ctx, k.files, func() error {
+		isStray := k.isBuilding.Load() && !c.IsLeader // a deposed leader's task may still finish a file
+		left, err := k.removeObsolete()
+		if left == 0 && err == nil && !isStray {
+			k.purged.Store(logPurged)
+		}
+		return err
+	})
+	if err != nil && ctx.Err() == nil {
+		k.Logger.Warn("cannot remove an obsolete pack", "err", err)
+	}
+	return c.IsReady && k.fetchMissing(ctx, c) // until then, the manifest may name files that no node has any more
+}
+
+// removeObsolete returns how many obsolete files have to stay for now.
+func (k *keeper) removeObsolete() (left int, _ error) {
+	v, holds := k.Catalog.Holds()
+	isLow := k.Node.Disk().IsLow
+	held := make(map[manifest.Number]bool)
+	for _, h := range holds {
+		if h.Last != v.Last && (isLow || min(v.Urgent, v.Purged) > h.Purged) {
+			h.Release()
+			continue
+		}
+		for f := range h.Runs.Files {
+			held[f.Number] = true
+		}
+	}
+	var awaited manifest.Number // it may replace any older file (S1)
+	for _, f := range k.packs.Missing(v.Runs) {
+		if !isLow && !k.packs.IsCorrupt(f) && f.Compare(awaited) > 0 {
+			awaited = f.Number
+		}
+	}
+	return k.packs.Remove(v.Last, v.Runs, func(n manifest.Number) bool { return !held[n] && n.Compare(awaited) > 0 })
+}
+
+// fetchMissing fetches for about a tick, and reports whether it got a file.
+func (k *keeper) fetchMissing(ctx context.Context, c Cluster) (hasFetched bool) {
+	missing := k.packs.Missing(k.Catalog.View().Runs)
+	if !k.failedAt.IsZero() { // lost files must not hide the others
+		rand.Shuffle(len(missing), func(i, j int) { missing[i], missing[j] = missing[j], missing[i] })
+	}
+	if f := k.wanted.Swap(nil); f != nil && slices.Contains(missing, *f) {
+		missing = slices.Insert(missing, 0, *f)
+	}
+	peers := slices.DeleteFunc(slices.Clone(c.Members), func(id string) bool { return id == k.ID })
+	if i := slices.Index(peers, c.Leader); i >= 0 { // it is known to be up
+		peers[0], peers[i] = peers[i], peers[0]
+	}
+	var errs []error
+	for began := time.Now(); len(missing) > 0 && len(errs) < maxFailedFetches && time.Since(began) < tickInterval; missing = missing[1:] {
+		err := fmt.Errorf("no peer has sent %s", pack.Name(missing[0]))
+		for i := 0; i < len(peers) && err != nil; i++ {
+			if cause := k.fetch(ctx, peers[i], missing[0]); cause != nil {
+				err = fmt.Errorf("%w; %s: %w", err, peers[i], cause)
+			} else {
+				err, hasFetched = nil, true
+			}
+		}
+		if err != nil {
+			errs = append(errs, err)
+		}
+	}
+	switch {
+	case hasFetched || errs == nil:
+		k.failedAt = time.Time{}
+	case k.failedAt.IsZero():
+		k.failedAt = time.Now()
+	case time.Since(k.failedAt) >= time.Minute:
+		k.failedAt = time.Now()
+		k.Logger.Error("this node lacks packs, and cannot fetch them", "err", errs[0])
+	}
+	return hasFetched
+}
+
+// fetch gets a file from a peer, unless this node has it.
+func (p *Packer) fetch(ctx context.Context, from string, f manifest.File) error {
+	return withToken(ctx, p.files, func() error {
+		switch v := p.Catalog.View(); {
+		case p.packs.Has(f):
+			return nil
+		case f.Compare(v.Last) <= 0 && !slices.Contains(p.packs.Missing(v.Runs), f): // it may hold purged records (S10)
+			return errOutdated
+		}
+		wasCorrupt := p.packs.IsCorrupt(f)
+		if _, err := p.call(ctx, from, &request{op: opFetch, file: f}); err != nil {
+			return err
+		}
+		if p.Metrics.fetched.Add(float64(f.Size)); wasCorrupt {
+			p.Logger.Info("pack repaired", "file", pack.Name(f), "from", from)
+		}
+		return nil
+	})
+}

@@ -1,0 +1,149 @@
+package packer
+
+import (
+	"context"
+	"time"
+
+	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/manifest"
+)
+
+const (
+	kindFlush   = "flush"
+	kindMerge   = "merge"
+	kindRewrite = "rewrite"
+)
+
+// task is what the leader plans to do next.
+type task struct {
+	kind     string
+	to       record.Position // of a flush
+	runs     manifest.Runs   // of a merge or rewrite
+	reuse    func(manifest.File) bool
+	isUrgent bool
+}
+
+// key identifies a task across its retries. It is zero for a flush.
+func (t *task) key() (n manifest.Number) {
+	if t.runs != nil {
+		n = t.runs[0].Index.Number
+	}
+	return n
+}
+
+// retry delays a task that has failed, while others go on.
+type retry struct {
+	failures int
+	at       time.Time
+}
+
+// leader runs the tasks of one term, one at a time.
+type leader struct {
+	*Packer
+	last    manifest.Number // of its newest file or swap
+	retries map[manifest.Number]retry
+	flushes flushPolicy
+	purge   purgeRound
+	// needsSwap is set if a failed task may have left files, or a member needs an entry.
+	needsSwap bool
+}
+
+func (l *leader) step(ctx context.Context) (again bool) {
+	c := l.Node.Cluster()
+	if !c.IsLeader || l.Catalog.Format() < entry.FormatTables {
+		l.lastFailure.Store(nil)
+		return false
+	}
+	if c.Term != l.last.Term {
+		*l = leader{Packer: l.Packer, last: manifest.Number{Term: c.Term}, retries: make(map[manifest.Number]retry)}
+	}
+	hold, disk := l.Catalog.Hold(), l.Node.Disk()
+	defer hold.Release()
+	if l.isFlushDue.Swap(false) {
+		l.flushes.urgentTo, l.needsSwap = l.Catalog.NextPosition(), true
+	}
+	purged := l.advancePurge(hold.View)
+	if purged > 0 || l.needsSwap || disk.IsAnyLow && hold.Last.Term < c.Term { // an earlier leader may have left files
+		l.needsSwap = l.Node.Propose(ctx, &manifest.Swap{Last: l.nextNumber(), Purged: purged}, c.Voters) != nil
+		return !l.needsSwap
+	}
+	isIdle := l.purge.index <= hold.Purged
+	for t := range l.tasks(hold.View, disk) {
+		if isIdle = false; !time.Now().Before(l.retries[t.key()].at) {
+			l.note(ctx, t, l.run(ctx, hold.View, disk, t))
+			return true
+		}
+	}
+	if isIdle {
+		l.lastFailure.Store(nil)
+		clear(l.retries)
+	}
+	return false
+}
+
+func (l *leader) nextNumber() manifest.Number {
+	l.last.Counter++
+	return l.last
+}
+
+// run builds the output of a task, has it confirmed, and commits the swap.
+func (l *leader) run(ctx context.Context, v *catalog.View, disk Disk, t *task) error {
+	before := l.last
+	s, err := l.build(ctx, v, disk, t)
+	if l.needsSwap = l.last != before; err != nil {
+		return err
+	}
+	s.Last = l.nextNumber()
+	confirmed, err := l.gather(ctx, &request{op: opConfirm, swap: s, applied: l.Node.Applied(), isUrgent: t.isUrgent})
+	if err == nil {
+		err = l.Node.Propose(ctx, &s, confirmed)
+	}
+	if err != nil {
+		return err
+	}
+	l.needsSwap = false
+	for f := range s.Output.Files {
+		if f.Compare(before) > 0 {
+			l.Metrics.written.Add(float64(f.Size))
+		}
+	}
+	l.Logger.Debug("packs changed", "task", &s)
+	return nil
+}
+
+func (l *leader) build(ctx context.Context, v *catalog.View, disk Disk, t *task) (manifest.Swap, error) {
+	l.isBuilding.Store(true)
+	defer l.isBuilding.Store(false)
+	work := l.newTask(ctx, v, t.isUrgent)
+	work.NextNumber = l.nextNumber
+	switch {
+	case t.kind == kindFlush:
+		return l.packs.Flush(work, l.Catalog.Unpacked(v.LogFloor(), t.to, work.Rules), v.Packed, t.to, disk.Free/2)
+	case t.runs[0].To <= v.Lowest:
+		return manifest.Swap{Inputs: []manifest.Number{t.key()}}, nil
+	}
+	return l.packs.Merge(work, t.runs, t.reuse)
+}
+
+// note records the result of a task.
+func (l *leader) note(ctx context.Context, t *task, err error) {
+	if err == nil {
+		l.Metrics.tasks.WithLabelValues(t.kind).Inc()
+		if delete(l.retries, t.key()); len(l.retries) == 0 {
+			l.lastFailure.Store(nil)
+		}
+		return
+	}
+	r := l.retries[t.key()]
+	l.retries[t.key()] = retry{r.failures + 1, time.Now().Add(wait.Doubled(tickInterval/2, r.failures, 30*time.Second))}
+	if ctx.Err() != nil || !l.Node.Cluster().IsLeader {
+		return
+	}
+	l.Metrics.failures.Inc()
+	if l.lastFailure.Store(new(t.kind + ": " + err.Error())); r.failures%10 == 2 { // a restart of a peer may cost one or two
+		l.Logger.Warn("packing fails; the leader keeps trying", "task", t.kind, "err", err)
+	}
+}

@@ -1,0 +1,33 @@
+package packer
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+)
+
+// Metrics outlive a run of Raft.
+type Metrics struct {
+	tasks                                  *prometheus.CounterVec
+	failures, written, fetched, mismatches prometheus.Counter
+	Corrupt                                prometheus.Counter
+}
+
+// NewMetrics registers the metrics, unless reg is nil.
+func NewMetrics(reg prometheus.Registerer) *Metrics {
+	with := promauto.With(reg)
+	opts := func(name, help string) prometheus.CounterOpts {
+		return prometheus.CounterOpts{Namespace: "logd", Subsystem: "packs", Name: name, Help: help}
+	}
+	m := &Metrics{
+		tasks:      with.NewCounterVec(opts("tasks_total", "Tasks that this node has finished as the leader: flush, merge or rewrite."), []string{"kind"}),
+		failures:   with.NewCounter(opts("task_failures_total", "Tasks that failed while this node led. It retries them.")),
+		written:    with.NewCounter(opts("written_bytes_total", "Size of the packs and indexes that this node has built as the leader.")),
+		fetched:    with.NewCounter(opts("fetched_bytes_total", "Size of the packs and indexes that this node has fetched from peers.")),
+		mismatches: with.NewCounter(opts("mismatches_total", "Tasks whose output this node refused, because it differed from the node's own records.")),
+		Corrupt:    with.NewCounter(opts("corruptions_total", "Corrupt packs and indexes that this node has found.")),
+	}
+	for _, kind := range []string{kindFlush, kindMerge, kindRewrite} {
+		m.tasks.WithLabelValues(kind)
+	}
+	return m
+}

@@ -1,0 +1,189 @@
+// Package packer moves records from the log into packs, and keeps each node's files equal to the manifest. DESIGN.md has
+// the rules.
+//
+// Not promised to importers outside this repository.
+package packer
+
+import (
+	"context"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/election"
+	"github.com/logd-io/logd/pkg/replica/manifest"
+	"github.com/logd-io/logd/pkg/replica/pack"
+	"github.com/logd-io/logd/pkg/replica/retention"
+)
+
+// tickInterval is how often a packer looks for work that no event announces.
+const tickInterval = time.Second
+
+// Node is one run of Raft, as a packer needs it.
+type Node interface {
+	// Applied returns the index of an entry whose effects Rule and the catalog show.
+	Applied() uint64
+	Rule(topic uint64) manifest.Rule
+	Cluster() Cluster
+	Disk() Disk
+	// Retention returns the cluster's limits.
+	Retention() retention.Limits
+	// Dial opens a connection that the peer passes to Serve.
+	Dial(ctx context.Context, id string) (net.Conn, error)
+	// Propose commits a swap. It fails unless the nodes that have confirmed it are a majority of the voters (S1).
+	Propose(ctx context.Context, s *manifest.Swap, confirmed []string) error
+	// ShortenLog asks the node to remove the segments that it no longer needs, and does not wait. It returns the newest purge
+	// that the log satisfies, and whether the next one needs a flush by the leader.
+	ShortenLog() (purged uint64, needsFlush bool)
+	// WithBallast is reserve.Disk.WithBallast.
+	WithBallast(write func() error) error
+}
+
+// Cluster is the cluster as this node sees it.
+type Cluster struct {
+	Term            uint64
+	Leader          string
+	Members, Voters []string
+	IsLeader        bool // this node leads, has applied an entry of its term, and may propose
+	IsReady         bool
+}
+
+// IsMajority reports whether ids include a majority of the voters.
+func IsMajority(ids, voters []string) bool {
+	return len(slices.DeleteFunc(slices.Clone(voters), func(id string) bool { return !slices.Contains(ids, id) })) >= election.Quorum(len(voters))
+}
+
+// Disk describes the free space.
+type Disk struct {
+	Free, Reserve int64 // on this node; Free lacks the preallocated segments
+	IsLow         bool
+	IsAnyLow      bool // the leader also knows of its followers
+}
+
+// Config is what New needs.
+type Config struct {
+	ID           string
+	Node         Node
+	Catalog      *catalog.Catalog
+	Log          *commitlog.Log
+	SegmentBytes int64
+	FlushAge     time.Duration // how long records may stay unpacked while there are few
+	Clock        func() time.Time
+	Logger       hclog.Logger
+	Metrics      *Metrics
+}
+
+// Packer works for one run of Raft.
+type Packer struct {
+	Config
+	packs *pack.Store
+
+	plan, tend chan struct{} // capacity 1: wake the leader's loop, and the loop of every node
+	files      chan struct{} // capacity 1: holds a token while a file is fetched, or files are removed
+	verifying  chan struct{} // capacity 1: holds a token during a verification
+
+	wanted      atomic.Pointer[manifest.File] // a reader lacks it
+	usage       atomic.Pointer[Usage]
+	purged      atomic.Uint64 // the newest purge that all files of this node satisfy
+	isFlushDue  atomic.Bool   // FlushSoon was called
+	isBuilding  atomic.Bool
+	lastFailure atomic.Pointer[string] // nil: the last task succeeded
+}
+
+// New returns a packer that has yet to run.
+func New(c Config) *Packer {
+	p := &Packer{
+		Config: c, packs: c.Catalog.Packs,
+		plan: make(chan struct{}, 1), tend: make(chan struct{}, 1), files: make(chan struct{}, 1), verifying: make(chan struct{}, 1),
+	}
+	p.usage.Store(&Usage{Usage: new(pack.Usage), View: new(catalog.View)})
+	return p
+}
+
+// Run works until ctx ends.
+func (p *Packer) Run(ctx context.Context) {
+	var wg sync.WaitGroup
+	l, k := &leader{Packer: p}, newKeeper(p)
+	wg.Go(func() { repeat(ctx, p.plan, l.step) })
+	wg.Go(func() { repeat(ctx, p.tend, k.step) })
+	repeat(ctx, nil, p.measure)
+	wg.Wait()
+}
+
+// repeat calls step at each tick or signal, and again for as long as it returns true.
+func repeat(ctx context.Context, wake <-chan struct{}, step func(context.Context) (again bool)) {
+	tick := wait.NewTicker(tickInterval)
+	defer tick.Stop()
+	for ctx.Err() == nil {
+		if step(ctx) {
+			continue
+		}
+		select {
+		case <-tick.C:
+		case <-wake:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// withToken calls f while it holds the token of a channel.
+func withToken(ctx context.Context, token chan struct{}, f func() error) error {
+	select {
+	case token <- struct{}{}:
+		defer func() { <-token }()
+		return f()
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// Wake tells the packer that the manifest has changed. It does not block.
+func (p *Packer) Wake() {
+	wait.Wake(p.plan)
+	wait.Wake(p.tend)
+}
+
+// Want makes f the next file to fetch, if the manifest names it. It does not block.
+func (p *Packer) Want(f manifest.File) { p.wanted.Store(&f) }
+
+// FlushSoon makes a leader pack the whole log, and write at least one entry. It does not block.
+func (p *Packer) FlushSoon() {
+	p.isFlushDue.Store(true)
+	wait.Wake(p.plan)
+}
+
+func (p *Packer) rules() manifest.Rules { return manifest.Rules(p.Node.Rule).Frozen() }
+
+// Usage is a measurement of the runs of a view. It is immutable.
+type Usage struct {
+	*pack.Usage
+	View    *catalog.View
+	Applied uint64 // it knows the deletions up to this entry
+}
+
+// Usage returns the last measurement. That is a second old, or older if there are very many topics and runs.
+func (p *Packer) Usage() *Usage { return p.usage.Load() }
+
+// Measure returns a new measurement.
+func (p *Packer) Measure() *Usage {
+	u := &Usage{Applied: p.Node.Applied(), View: p.Catalog.View()}
+	u.Usage = p.packs.Measure(u.View.Runs, p.rules())
+	p.usage.Store(u)
+	return u
+}
+
+// measure takes at most a fiftieth of a core.
+func (p *Packer) measure(ctx context.Context) bool {
+	if began, last := time.Now(), p.Usage(); last.Applied != p.Node.Applied() || last.Unknown != nil {
+		p.Measure()
+		wait.SleepUnless(min(50*time.Since(began), 5*time.Minute), ctx.Done())
+	}
+	return false
+}

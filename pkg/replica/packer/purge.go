@@ -1,0 +1,59 @@
+package packer
+
+import (
+	"maps"
+	"time"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/manifest"
+)
+
+// A small topic lies in one pack of every run, so a purge can be costly. After each, the leader gathers further deletions
+// of topics for purgeSpacing times as long as it took, and at least for minPurgePause. An erasure does not wait.
+const (
+	purgeSpacing  = 10
+	minPurgePause = time.Minute
+)
+
+// purgeRound is the leader's progress towards one request. Later requests do not prolong it.
+type purgeRound struct {
+	index  uint64 // of the request
+	end    record.Position
+	began  time.Time
+	dirty  map[manifest.Number]int64 // the packs to rewrite; nil: not known yet
+	nextAt time.Time
+}
+
+// advancePurge returns the index of a request that the runs of v satisfy, if the manifest does not say so yet.
+func (l *leader) advancePurge(v *catalog.View) (purged uint64) {
+	r := &l.purge
+	if r.index <= v.Purged {
+		if v.Requested <= v.Purged || v.Urgent <= v.Purged && time.Now().Before(r.nextAt) && !l.Node.Disk().IsAnyLow {
+			return 0
+		}
+		*r = purgeRound{index: v.Requested, end: v.RequestedAt, began: time.Now()}
+		l.flushes.urgentTo = max(l.flushes.urgentTo, r.end)
+	}
+	if r.dirty == nil {
+		u := l.Measure()
+		if u.Unknown != nil {
+			l.lastFailure.Store(new("purge: " + u.Unknown.Error()))
+			return 0
+		}
+		r.dirty = maps.Clone(u.Deleted)
+	}
+	isDone := v.LogFloor() >= r.end
+	for f := range v.Runs.Files {
+		if _, isDirty := r.dirty[f.Number]; f.Planned >= r.index {
+			delete(r.dirty, f.Number)
+		} else if isDirty {
+			isDone = false
+		}
+	}
+	if !isDone {
+		return 0
+	}
+	r.nextAt = time.Now().Add(max(minPurgePause, purgeSpacing*time.Since(r.began)))
+	return r.index
+}

@@ -1,0 +1,95 @@
+package packer
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/pkg/replica/election"
+	"github.com/logd-io/logd/pkg/replica/manifest"
+)
+
+// statusTimeout is how long a member may take to report its status.
+const statusTimeout = 2 * time.Second
+
+// Status returns this node's status.
+func (p *Packer) Status() Status {
+	v := p.Catalog.View()
+	s := Status{Last: v.Last, Purged: p.purged.Load(), Free: p.Node.Disk().Free}
+	missing := p.packs.Missing(v.Runs)
+	for _, f := range missing[:min(len(missing), maxListed)] {
+		s.Missing = append(s.Missing, f.Number)
+	}
+	if text := p.lastFailure.Load(); text != nil {
+		s.Failure = *text
+	}
+	return s
+}
+
+// Statuses returns the status of each of these nodes that responds.
+func (p *Packer) Statuses(ctx context.Context, ids []string) map[string]Status {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	statuses := make(map[string]Status)
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	for _, id := range ids {
+		wg.Go(func() {
+			if s, err := p.call(ctx, id, &request{op: opStatus}); err == nil {
+				mu.Lock()
+				defer mu.Unlock()
+				statuses[id] = s
+			}
+		})
+	}
+	wg.Wait()
+	return statuses
+}
+
+// LackingError refuses a change of the voters that would leave a pack on too few of them (S1).
+type LackingError struct{ Nodes []string }
+
+func (e *LackingError) Error() string {
+	return fmt.Sprintf("too few voters would have all packs; these nodes lack some or do not respond: %s. Retry when they have fetched them", strings.Join(e.Nodes, ", "))
+}
+
+// CheckVoters returns a *LackingError unless a majority of these voters has each file, and so has the added one, if there is
+// one. A file that every member lacks does not count. The caller leads, and keeps the manifest from changing.
+func (p *Packer) CheckVoters(ctx context.Context, voters []string, added string) error {
+	v := p.Catalog.View()
+	if len(v.Runs) == 0 {
+		return nil
+	}
+	if judgeVoters(v.Last, p.Statuses(ctx, voters), nil, voters, added) == nil {
+		return nil
+	}
+	wait.SleepUnless(tickInterval/4, ctx.Done()) // a busy cluster has always just written a file
+	members := slices.Compact(slices.Sorted(slices.Values(slices.Concat(voters, p.Node.Cluster().Members))))
+	return judgeVoters(v.Last, p.Statuses(ctx, members), members, voters, added)
+}
+
+func judgeVoters(last manifest.Number, statuses map[string]Status, members, voters []string, added string) error {
+	maps.DeleteFunc(statuses, func(_ string, s Status) bool { return s.Last != last || len(s.Missing) >= maxListed })
+	lackers := map[manifest.Number][]string{{}: nil} // the zero number stands for the files that no status lists
+	for id, s := range statuses {
+		for _, n := range s.Missing {
+			lackers[n] = append(lackers[n], id)
+		}
+	}
+	for _, ids := range lackers {
+		lacking := slices.DeleteFunc(slices.Clone(voters), func(id string) bool {
+			_, isKnown := statuses[id]
+			return isKnown && !slices.Contains(ids, id)
+		})
+		isLost := members != nil && len(ids) == len(members)
+		if !isLost && (len(voters)-len(lacking) < election.Quorum(len(voters)) || slices.Contains(lacking, added)) {
+			return &LackingError{lacking}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,131 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"net"
+	"slices"
+
+	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/machine"
+	"github.com/logd-io/logd/pkg/replica/manifest"
+	"github.com/logd-io/logd/pkg/replica/pack"
+	"github.com/logd-io/logd/pkg/replica/packer"
+)
+
+// Packer returns the packer of the running Raft, or nil.
+func (r *Replica) Packer() *packer.Packer {
+	if e := r.engine.Load(); e != nil {
+		return e.packer
+	}
+	return nil
+}
+
+func (r *Replica) openPacks() (err error) {
+	if r.topics.Packs, err = pack.Open(r.cfg.FS, r.cfg.Dir); err != nil {
+		return err
+	}
+	r.packMetrics = packer.NewMetrics(r.cfg.Registerer)
+	r.topics.Packs.OnFault = func(f manifest.File, err error) {
+		if !errors.Is(err, pack.ErrMissing) {
+			r.packMetrics.Corrupt.Inc()
+			r.logger.Error("a pack is corrupt; this node fetches it from a peer", "node", r.cfg.ID, "err", err)
+		}
+		if p := r.Packer(); p != nil {
+			p.Want(f)
+		}
+	}
+	return r.topics.Packs.Sync()
+}
+
+func (e *engine) newPacker() *packer.Packer {
+	r := e.r
+	return packer.New(packer.Config{
+		ID: r.cfg.ID, Node: packerNode{e}, Catalog: r.topics, Log: r.store.Log(), SegmentBytes: r.cfg.SegmentBytes, FlushAge: r.cfg.FlushAge,
+		Clock: r.cfg.Clock, Logger: r.logger.With("node", r.cfg.ID), Metrics: r.packMetrics,
+	})
+}
+
+func (e *engine) runPacker() { e.packer.Run(e.trans.Context()) }
+
+// checkPacks is packer.CheckVoters for a change that adds or removes a voter. The caller has locked the configuration.
+func (e *engine) checkPacks(ctx context.Context, id string, isAdded bool) error {
+	voters := votersOf(e.peers())
+	if slices.Contains(voters, id) == isAdded {
+		return nil
+	}
+	if _, err := e.awaitLeaderTerm(ctx); err != nil { // until then, the manifest may be outdated
+		return err
+	}
+	if isAdded {
+		return e.packer.CheckVoters(ctx, append(voters, id), id)
+	}
+	return e.packer.CheckVoters(ctx, slices.DeleteFunc(voters, func(v string) bool { return v == id }), "")
+}
+
+// packerNode adapts an engine to packer.Node.
+type packerNode struct{ *engine }
+
+func (n packerNode) Applied() uint64 { return n.fsm.applied.Load() }
+
+func (n packerNode) Rule(topic uint64) manifest.Rule {
+	defer n.fsm.UnlockMachine()
+	return n.fsm.LockMachine().Rule(topic)
+}
+
+func (n packerNode) Cluster() packer.Cluster {
+	v, peers := n.r.View(), n.peers()
+	c := packer.Cluster{
+		Term: v.Term, Leader: v.LeaderID, Voters: votersOf(peers), IsReady: v.Ready,
+		IsLeader: v.IsLeader && !v.Draining && !n.detector.IsInDoubt(),
+	}
+	for _, p := range peers {
+		c.Members = append(c.Members, p.ID)
+	}
+	return c
+}
+
+func (n packerNode) Disk() packer.Disk {
+	room, reserved, isLow := n.r.reserve.State()
+	return packer.Disk{
+		Free: max(int64(min(room, math.MaxInt64))-n.r.store.Log().Stats().Unused, 0), Reserve: int64(reserved),
+		IsLow: isLow, IsAnyLow: isLow || n.followers.IsAnyLow() && len(n.followers.Disks(votersOf(n.peers()), false).Low) > 0,
+	}
+}
+
+func (n packerNode) Retention() Retain {
+	limits, _ := n.r.retention.get()
+	return limits
+}
+
+func (n packerNode) Dial(ctx context.Context, id string) (net.Conn, error) {
+	return n.trans.DialPacks(ctx, id)
+}
+
+// Propose keeps the configuration locked until the outcome is known, so that the next change of the voters checks the new files.
+func (n packerNode) Propose(ctx context.Context, s *manifest.Swap, confirmed []string) error {
+	if err := n.lockConfiguration(ctx); err != nil {
+		return err
+	}
+	defer n.unlockConfiguration()
+	if !packer.IsMajority(confirmed, votersOf(n.peers())) {
+		return ErrPeersChanged
+	}
+	v, err := n.control(ctx, entry.Swap(s), "swap packs")
+	if err == nil && v != machine.Accepted {
+		return fmt.Errorf("swap packs: %s", v)
+	}
+	return err
+}
+
+func (n packerNode) ShortenLog() (purged uint64, needsFlush bool) {
+	if n.r.topics.View().LogFloor() > 0 || n.isPurging() {
+		wait.Wake(n.maintain)
+	}
+	return n.start.purged.Load(), n.start.needsFlush.Load()
+}
+
+func (n packerNode) WithBallast(write func() error) error { return n.r.reserve.WithBallast(write) }
