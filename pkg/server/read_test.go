@@ -121,6 +121,7 @@ func TestEndOfTheLog(t *testing.T) {
 			r.mu.Lock()
 			r.lowest = 1
 			r.mu.Unlock()
+			r.topics.AcceptLateStart() // the fake node has no state machine
 			r.becomeFollower()
 			require.Equal(t, apierr.OutOfRange{Offset: 0, Lowest: 1, Next: end}, reasonOf(t, do(r, 0)))
 		})
