@@ -2,11 +2,10 @@ package config
 
 import (
 	"errors"
-	"fmt"
 	"math"
 	"strconv"
-	"strings"
 
+	"github.com/logd-io/logd/internal/syntax"
 	"github.com/logd-io/logd/pkg/record"
 )
 
@@ -22,44 +21,15 @@ const (
 	MaxRecordSize Size = record.MaxBytes
 )
 
-// sizeUnits lists the units, the largest first.
-var sizeUnits = []struct {
-	suffix string
-	bytes  Size
-}{
-	{"TiB", 1 << 40}, {"GiB", GiB}, {"MiB", MiB}, {"KiB", KiB},
-}
-
 // ParseSize parses a size such as "64MiB", "512 KiB", "100B" or a plain number of bytes. It
 // accepts only binary units: "MB" is an error.
 func ParseSize(s string) (Size, error) {
-	text := strings.TrimSpace(s)
-	unit := Size(1)
-	for _, u := range sizeUnits {
-		if rest, ok := strings.CutSuffix(text, u.suffix); ok {
-			text, unit = rest, u.bytes
-			break
-		}
-	}
-	if unit == 1 {
-		text = strings.TrimSuffix(text, "B")
-	}
-	n, err := strconv.ParseUint(strings.TrimSpace(text), 10, 63)
-	if errors.Is(err, strconv.ErrRange) || err == nil && n > uint64(math.MaxInt64/int64(unit)) {
+	n, err := syntax.ParseSize(s)
+	if errors.Is(err, strconv.ErrRange) {
 		return 0, &overflowError{strconv.Quote(s), math.MaxInt64, maxSizeText}
 	}
-	if err != nil {
-		return 0, fmt.Errorf("%q is not a size: write a whole number with B, KiB, MiB, GiB or TiB, like \"64MiB\"", s)
-	}
-	return Size(n) * unit, nil
+	return Size(n), err
 }
 
 // String writes the size in the largest unit that divides it.
-func (s Size) String() string {
-	for _, u := range sizeUnits {
-		if s != 0 && s%u.bytes == 0 {
-			return strconv.FormatInt(int64(s/u.bytes), 10) + u.suffix
-		}
-	}
-	return strconv.FormatInt(int64(s), 10) + "B"
-}
+func (s Size) String() string { return syntax.ExactSize(int64(s)) }

@@ -68,15 +68,19 @@ func topicCreateCommand() cli.Command {
 		Synopsis: "Create an empty topic",
 		Args:     "<name>",
 		Long: `Creates a topic, and fails if it exists. A name has 1 to 128 of A-Z a-z 0-9 . _ - and begins
-with a letter or a digit. -address is a proxy or any node. -retain-age needs the same permission
+with a letter or a digit. -address is a proxy or any node. A setting needs the same permission
 as 'logd topic set'.
 
 The first topic of a cluster needs every node up and of a version with topics. From then on,
 you cannot go back to a version without them.`,
 		Examples: `topic create orders
-topic create -retain-age 7d audit`,
+topic create -retain-age 7d audit
+topic create -retain-size 50GiB clicks`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
-			return topicFlags(fs, env, cli.Sidecar).show("Created topic", cli.BindTopicConfig(fs, true).Create)
+			settings := cli.TopicSettingsFlags(fs, true)
+			return topicFlags(fs, env, cli.Sidecar).show("Created topic", func(t *client.Topic, ctx context.Context) (*logv1.Topic, error) {
+				return t.CreateWith(ctx, *settings)
+			})
 		},
 	}
 }
@@ -84,14 +88,22 @@ topic create -retain-age 7d audit`,
 func topicSetCommand() cli.Command {
 	return cli.Command{
 		Name:     "topic set",
-		Synopsis: "Change how long a topic keeps records",
+		Synopsis: "Change a topic's retention",
 		Args:     "<topic>",
-		Long: `Sets a topic's retention period. A shorter period deletes records permanently. The cluster's
-size limit does not apply to a topic with its own period, so a long one can fill the disk.` + manageHelp,
+		Long: `Changes the settings that you name, and leaves the others. A shorter period or a smaller size
+deletes records permanently. On a terminal, the command asks before it sets a size that the
+topic exceeds.
+
+A topic with its own period or size is exempt from the cluster's retention, so it can fill the
+disk. -retain-size switches an upgraded cluster to format 3, which older versions cannot read.` + manageHelp,
 		Examples: `topic set -retain-age 24h orders
-topic set -retain-age 0 orders`,
+topic set -retain-size 10GiB -keep-unfinished jobs
+topic set -retain-age 0 -retain-size 0 orders`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
-			return topicFlags(fs, env, cli.SidecarOrNode).show("Changed topic", cli.BindTopicConfig(fs, false).Update)
+			c, settings, yes := topicFlags(fs, env, cli.SidecarOrNode), cli.TopicSettingsFlags(fs, false), yesFlag(fs)
+			return func(ctx context.Context, args []string) error {
+				return c.set(ctx, args, *settings, env.Interactive && !*yes)
+			}
 		},
 	}
 }
@@ -186,6 +198,23 @@ func (c topicCall) show(title string, method topicMethod) cli.Action {
 	}
 }
 
+func (c topicCall) set(ctx context.Context, args []string, s client.TopicSettings, ask bool) error {
+	if s == (client.TopicSettings{}) {
+		return cli.Usagef("give the setting to change: -retain-age, -retain-size or -keep-unfinished")
+	}
+	if size := s.RetainSize; ask && size != nil && *size > 0 {
+		t, err := c.call(ctx, args, (*client.Topic).Describe)
+		if err == nil && t.GetBytes() > *size {
+			err = confirm(c.env, *c.format, fmt.Sprintf("Topic %s has %s of records. A size of %s permanently deletes up to %s of them, oldest first.",
+				t.GetName(), syntax.Size(t.GetBytes()), syntax.Size(*size), syntax.Size(t.GetBytes()-*size)), t.GetName())
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return c.show("Changed topic", func(t *client.Topic, ctx context.Context) (*logv1.Topic, error) { return t.Set(ctx, s) })(ctx, args)
+}
+
 func (c topicCall) delete(ctx context.Context, args []string, ask bool) error {
 	t, err := c.call(ctx, args, (*client.Topic).Describe)
 	if err != nil {
@@ -257,7 +286,7 @@ func (s *topicJSON) lastWrite() string {
 func writeTopics(w io.Writer, format cli.Format, topics []*logv1.Topic) error {
 	header := []string{"TOPIC", "LOWEST", "NEXT", "SIZE", "HOLDS", "RETAIN", "LAST WRITE"}
 	return cli.WriteList(w, format, topics, newTopicJSON, header, func(s *topicJSON) []any {
-		return []any{s.Name, s.Lowest, s.Next, syntax.CompactSize(s.Bytes), syntax.CompactSize(s.Held), cli.AgeText(s.Retain), s.lastWrite()}
+		return []any{s.Name, s.Lowest, s.Next, syntax.CompactSize(s.Bytes), syntax.CompactSize(s.Held), s.RetainText(), s.lastWrite()}
 	})
 }
 

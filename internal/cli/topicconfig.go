@@ -2,11 +2,11 @@ package cli
 
 import (
 	"cmp"
-	"context"
 	"flag"
+	"strconv"
+	"strings"
 
 	"github.com/logd-io/logd/internal/syntax"
-	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/record"
 )
@@ -14,47 +14,54 @@ import (
 // TopicConfig is a topic's properties in the output of all commands. The JSON of a topic embeds it, whether the topic
 // is in a cluster, a stopped node or a backup.
 type TopicConfig struct {
-	Retain float64 `json:"retain_seconds"` // 0: the cluster's retention applies
+	Retain         float64 `json:"retain_seconds"` // if this and the size are 0, the cluster's retention applies
+	RetainSize     int64   `json:"retain_bytes"`
+	KeepUnfinished bool    `json:"keep_unfinished"`
 }
 
 // NewTopicConfig converts c.
 func NewTopicConfig(c record.TopicConfig) TopicConfig {
-	return TopicConfig{Retain: c.RetainAge.Seconds()}
+	return TopicConfig{c.RetainAge.Seconds(), c.RetainSize, c.KeepUnfinished}
+}
+
+// RetainText returns the topic's own retention as one word, like "7d,1GiB,unfinished". It is empty if there is none.
+func (c TopicConfig) RetainText() string {
+	text := AgeText(c.Retain)
+	if c.RetainSize > 0 {
+		text += "," + syntax.ExactSize(c.RetainSize)
+	}
+	if c.KeepUnfinished {
+		text += ",unfinished"
+	}
+	return strings.TrimPrefix(text, ",")
 }
 
 // Facts returns the properties for people.
 func (c TopicConfig) Facts() []Fact {
-	return []Fact{{"Retain", cmp.Or(AgeText(c.Retain), "as the cluster does")}}
+	text := strings.NewReplacer(",unfinished", ", and all unfinished jobs", ",", ", up to ").Replace(c.RetainText())
+	return []Fact{{"Retain", cmp.Or(text, "as the cluster does")}}
 }
 
-// TopicConfigFlags holds the flags for a topic's properties.
-type TopicConfigFlags struct {
-	fs     *flag.FlagSet
-	config record.TopicConfig
-}
-
-// BindTopicConfig adds the flags. Their help names the defaults if the topic is new.
-func BindTopicConfig(fs *flag.FlagSet, isNew bool) *TopicConfigFlags {
-	usage := func(text, initial string) string {
+// TopicSettingsFlags adds the flags for a topic's properties. Their help names the defaults if the topic is new. The
+// result gets the properties that the command line names.
+func TopicSettingsFlags(fs *flag.FlagSet, isNew bool) *client.TopicSettings {
+	usage := func(text string) string {
 		if isNew {
-			return text + ". Default: " + initial
+			return text + ". Default: 0"
 		}
 		return text
 	}
-	f := &TopicConfigFlags{fs: fs}
-	syntax.DurationVar(fs, &f.config.RetainAge, "retain-age", 0, usage("`duration` for which the topic keeps records, like 7d; 0: use the cluster's retention", "0"))
-	return f
+	s := new(client.TopicSettings)
+	fs.Func("retain-age", usage("`duration` for which the topic keeps records, like 7d; 0: no age of its own"), parseInto(&s.RetainAge, syntax.ParseDuration))
+	fs.Func("retain-size", usage("`size` of the records that the topic keeps, before compression, like 10GiB; 0: no size of its own"), parseInto(&s.RetainSize, syntax.ParseSize))
+	fs.BoolFunc("keep-unfinished", "let retention delete only jobs that all queues have finished; needs -retain-size", parseInto(&s.KeepUnfinished, strconv.ParseBool))
+	return s
 }
 
-// Create creates t with the properties.
-func (f *TopicConfigFlags) Create(t *client.Topic, ctx context.Context) (*logv1.Topic, error) {
-	return t.Create(ctx, f.config.RetainAge)
-}
-
-// Update changes the properties of t that the command line names.
-func (f *TopicConfigFlags) Update(t *client.Topic, ctx context.Context) (*logv1.Topic, error) {
-	if !IsSet(f.fs, "retain-age") {
-		return nil, Usagef("give the setting to change: -retain-age")
+func parseInto[T any](optional **T, parse func(string) (T, error)) func(string) error {
+	return func(text string) error {
+		v, err := parse(text)
+		*optional = &v
+		return err
 	}
-	return t.SetRetention(ctx, f.config.RetainAge)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/logd-io/logd/internal/rpc/apiconf"
 	"github.com/logd-io/logd/internal/rpc/topiclist"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -32,41 +33,68 @@ func (t *Topic) Describe(ctx context.Context) (*logv1.Topic, error) {
 	return nil, apierr.TopicNotFound{Topic: t.name, Why: "it does not exist, or you have no permission on it"}
 }
 
+// TopicSettings are the settings to give a topic. A nil field keeps its value. A topic with an age or a size of its own
+// is exempt from the cluster's retention.
+type TopicSettings struct {
+	RetainAge      *time.Duration // how long the topic keeps records, in whole seconds; 0: no age of its own
+	RetainSize     *uint64        // how many bytes of records it keeps, before compression; 0: no size of its own
+	KeepUnfinished *bool          // retention deletes no job that a queue has yet to finish; it needs a RetainSize
+}
+
+func (s TopicSettings) request(topic string) (*logv1.SetTopicRequest, error) {
+	req := &logv1.SetTopicRequest{Topic: topic, RetainBytes: s.RetainSize, KeepUnfinished: s.KeepUnfinished}
+	if age := s.RetainAge; age != nil {
+		if *age < 0 || *age%time.Second != 0 {
+			return nil, apierr.Invalid{Field: "retain_seconds", Why: age.String() + " is negative or has a fraction of a second"}
+		}
+		req.RetainSeconds = new(uint64(*age / time.Second))
+	}
+	return req, nil
+}
+
 // Create creates the topic without records, or fails with TOPIC_EXISTS. age is as for SetRetention.
 func (t *Topic) Create(ctx context.Context, age time.Duration) (*logv1.Topic, error) {
-	seconds, err := retainSeconds(age)
+	return t.CreateWith(ctx, TopicSettings{RetainAge: &age})
+}
+
+// CreateWith is like Create, with any settings. One that is not zero needs the same permission as Set.
+func (t *Topic) CreateWith(ctx context.Context, s TopicSettings) (*logv1.Topic, error) {
+	req, err := s.request(t.name)
 	if err != nil {
 		return nil, err
 	}
-	return t.client.topics.CreateTopic(ctx, &logv1.CreateTopicRequest{Topic: t.name, RetainSeconds: seconds})
+	created, err := t.client.topics.CreateTopic(ctx, &logv1.CreateTopicRequest{
+		Topic: t.name, RetainSeconds: req.GetRetainSeconds(), RetainBytes: req.GetRetainBytes(), KeepUnfinished: req.GetKeepUnfinished(),
+	})
+	if err != nil {
+		return nil, err
+	}
+	return apiconf.Applied(req, created)
 }
 
-// SetRetention sets how long the topic keeps records, in whole seconds. With 0, the cluster's
-// retention applies. Through a proxy, both the proxy and the principal need the permission manage. On a connection to
-// the leader, it needs a certificate of role admin.
+// Set changes the topic's settings. A lower limit deletes records permanently. Through a proxy, both the proxy and the
+// principal need the permission manage. On a connection to the leader, it needs a certificate of role admin.
+func (t *Topic) Set(ctx context.Context, s TopicSettings) (*logv1.Topic, error) {
+	req, err := s.request(t.name)
+	if err != nil {
+		return nil, err
+	}
+	return apiconf.SetTopic(req, func(req *logv1.SetTopicRequest) (*logv1.Topic, error) { return t.client.topics.SetTopic(ctx, req) })
+}
+
+// SetRetention is [Topic.Set] with only a RetainAge.
 func (t *Topic) SetRetention(ctx context.Context, age time.Duration) (*logv1.Topic, error) {
-	seconds, err := retainSeconds(age)
-	if err != nil {
-		return nil, err
-	}
-	return t.client.topics.SetTopic(ctx, &logv1.SetTopicRequest{Topic: t.name, RetainSeconds: &seconds})
-}
-
-func retainSeconds(age time.Duration) (uint64, error) {
-	if age < 0 || age%time.Second != 0 {
-		return 0, apierr.Invalid{Field: "retain_seconds", Why: age.String() + " is negative or has a fraction of a second"}
-	}
-	return uint64(age / time.Second), nil
+	return t.Set(ctx, TopicSettings{RetainAge: &age})
 }
 
 // Trim permanently deletes the records below an offset, also those that cursors and queues have not finished. It needs the
-// same permission as SetRetention. With a handle from [Topic.WithID], it is idempotent.
+// same permission as Set. With a handle from [Topic.WithID], it is idempotent.
 func (t *Topic) Trim(ctx context.Context, before uint64) (*logv1.Topic, error) {
 	return t.client.topics.TrimTopic(ctx, &logv1.TrimTopicRequest{Topic: t.name, TopicId: t.id, Before: before})
 }
 
 // Delete deletes the topic with its records. It returns the remaining topic that holds the most
-// disk space, or nil if none holds any. It needs the same permission as SetRetention.
+// disk space, or nil if none holds any. It needs the same permission as Set.
 //
 // To retry it, use a handle from [Topic.WithID]. By name alone, a retry could delete a topic that was created again.
 func (t *Topic) Delete(ctx context.Context) (holdsMost *logv1.Topic, _ error) {

@@ -3,13 +3,14 @@ package record
 import (
 	"cmp"
 	"fmt"
+	"strings"
 	"time"
 )
 
 // TopicConfig holds the properties that a user sets for a topic. Packages pass it whole. The zero value of a field is
 // its default.
 type TopicConfig struct {
-	RetainAge      time.Duration // the retention period; 0: the cluster's retention applies
+	RetainAge      time.Duration // the retention period; 0: none of its own
 	RetainSize     int64         // the most bytes of records to keep, before compression; 0: no limit of its own
 	KeepUnfinished bool          // retention deletes no job that a queue has yet to finish
 }
@@ -26,6 +27,19 @@ const (
 
 	AllTopicFields TopicFields = 1<<iota - 1
 )
+
+var topicFieldNames = [...]string{"retain_age", "retain_size", "keep_unfinished"}
+
+// String names the fields as a topic block does.
+func (f TopicFields) String() string {
+	var names []string
+	for i, name := range topicFieldNames {
+		if f&(1<<i) != 0 {
+			names = append(names, name)
+		}
+	}
+	return strings.Join(names, " and ")
+}
 
 // With returns c with the selected fields of update.
 func (c TopicConfig) With(update TopicConfig, fields TopicFields) TopicConfig {
@@ -65,10 +79,29 @@ func (c TopicConfig) Check() error {
 	return nil
 }
 
-func (c TopicConfig) String() string { return "age " + c.RetainAge.String() }
+// HasOwnRetention reports whether the topic is exempt from the cluster's retention.
+func (c TopicConfig) HasOwnRetention() bool { return c.RetainAge > 0 || c.RetainSize > 0 }
 
-// LogPairs appends the properties to the keys and values of a log line.
-func (c TopicConfig) LogPairs(pairs ...any) []any { return append(pairs, "retain_age", c.RetainAge) }
+func (c TopicConfig) String() string {
+	text := "age " + c.RetainAge.String()
+	if c.RetainSize > 0 {
+		text += fmt.Sprintf(", size %d", c.RetainSize)
+	}
+	if c.KeepUnfinished {
+		text += ", keep unfinished"
+	}
+	return text
+}
+
+// LogPairs appends the selected properties to the keys and values of a log line.
+func (c TopicConfig) LogPairs(fields TopicFields, pairs ...any) []any {
+	for i, value := range []any{c.RetainAge, c.RetainSize, c.KeepUnfinished} {
+		if fields&(1<<i) != 0 {
+			pairs = append(pairs, topicFieldNames[i], value)
+		}
+	}
+	return pairs
+}
 
 // The bounds of a QueueConfig.
 const (

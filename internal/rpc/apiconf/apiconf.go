@@ -18,14 +18,24 @@ import (
 const maxRetainSeconds = 100 * 365 * 24 * 60 * 60
 
 // ClientMessage is a message of log.v1 with a topic's configuration.
-type ClientMessage interface{ GetRetainSeconds() uint64 }
+type ClientMessage interface {
+	GetRetainSeconds() uint64
+	GetRetainBytes() uint64
+	GetKeepUnfinished() bool
+}
 
 // NodeMessage is a message of node.v1 with a topic's configuration.
-type NodeMessage interface{ GetRetainNanos() int64 }
+type NodeMessage interface {
+	GetRetainNanos() int64
+	GetRetainBytes() int64
+	GetKeepUnfinished() bool
+}
 
 // FromTopic returns the configuration in a message that a node has sent or accepted.
 func FromTopic(m ClientMessage) record.TopicConfig {
-	return record.TopicConfig{RetainAge: time.Duration(m.GetRetainSeconds()) * time.Second}
+	return record.TopicConfig{
+		RetainAge: time.Duration(m.GetRetainSeconds()) * time.Second, RetainSize: int64(m.GetRetainBytes()), KeepUnfinished: m.GetKeepUnfinished(),
+	}
 }
 
 // FromRequest returns the configuration that a client asks for.
@@ -33,40 +43,45 @@ func FromRequest(m ClientMessage) (record.TopicConfig, error) {
 	if seconds := m.GetRetainSeconds(); seconds > maxRetainSeconds {
 		return record.TopicConfig{}, apierr.Invalid{Field: "retain_seconds", Why: fmt.Sprintf("%d seconds exceed the longest retention period, 100 years", seconds)}
 	}
+	if size := m.GetRetainBytes(); size > math.MaxInt64 {
+		return record.TopicConfig{}, apierr.Invalid{Field: "retain_bytes", Why: fmt.Sprintf("%d exceeds the largest size, 2^63-1; give 0 for no limit", size)}
+	}
 	return FromTopic(m), nil
 }
 
 // TopicFields returns the fields that a request sets.
 func TopicFields(req *logv1.SetTopicRequest) record.TopicFields {
-	return ifSet(req.RetainSeconds, record.SetsRetainAge)
+	return ifSet(req.RetainSeconds, record.SetsRetainAge) | ifSet(req.RetainBytes, record.SetsRetainSize) |
+		ifSet(req.KeepUnfinished, record.SetsKeepUnfinished)
 }
 
 // FromNode returns the configuration in a message for a backup or a mirror.
 func FromNode(m NodeMessage) record.TopicConfig {
-	return record.TopicConfig{RetainAge: time.Duration(m.GetRetainNanos())}
+	return record.TopicConfig{RetainAge: time.Duration(m.GetRetainNanos()), RetainSize: m.GetRetainBytes(), KeepUnfinished: m.GetKeepUnfinished()}
 }
 
 // Topic puts c into m, and returns m.
 func Topic(c record.TopicConfig, m *logv1.Topic) *logv1.Topic {
 	m.RetainSeconds = uint64((c.RetainAge + time.Second - 1) / time.Second)
+	m.RetainBytes, m.KeepUnfinished = uint64(c.RetainSize), c.KeepUnfinished
 	return m
 }
 
 // BackupTopic puts c into m, and returns m.
 func BackupTopic(c record.TopicConfig, m *nodev1.BackupTopic) *nodev1.BackupTopic {
-	m.RetainNanos = int64(c.RetainAge)
+	m.RetainNanos, m.RetainBytes, m.KeepUnfinished = int64(c.RetainAge), c.RetainSize, c.KeepUnfinished
 	return m
 }
 
 // MirrorTopic puts c into m, and returns m.
 func MirrorTopic(c record.TopicConfig, m *nodev1.MirrorTopic) *nodev1.MirrorTopic {
-	m.RetainNanos = int64(c.RetainAge)
+	m.RetainNanos, m.RetainBytes, m.KeepUnfinished = int64(c.RetainAge), c.RetainSize, c.KeepUnfinished
 	return m
 }
 
 // MirrorOrigin puts c into m, and returns m.
 func MirrorOrigin(c record.TopicConfig, m *nodev1.MirrorOrigin) *nodev1.MirrorOrigin {
-	m.RetainNanos = int64(c.RetainAge)
+	m.RetainNanos, m.RetainBytes, m.KeepUnfinished = int64(c.RetainAge), c.RetainSize, c.KeepUnfinished
 	return m
 }
 

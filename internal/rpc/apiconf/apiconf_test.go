@@ -75,8 +75,28 @@ func TestEveryEncodingCarriesEachPropertyOfAQueue(t *testing.T) {
 func TestARequestSetsOnlyTheFieldsThatItHas(t *testing.T) {
 	require.Zero(t, apiconf.TopicFields(&logv1.SetTopicRequest{}))
 	require.Equal(t, record.SetsRetainAge, apiconf.TopicFields(&logv1.SetTopicRequest{RetainSeconds: new(uint64(0))}))
+	require.Equal(t, record.SetsRetainSize, apiconf.TopicFields(&logv1.SetTopicRequest{RetainBytes: new(uint64(0))}))
+	require.Equal(t, record.SetsKeepUnfinished, apiconf.TopicFields(&logv1.SetTopicRequest{KeepUnfinished: new(false)}))
 
 	_, fields, err := apiconf.FromQueueSettings(&logv1.QueueSettings{Paused: new(false)})
 	require.NoError(t, err)
 	require.Equal(t, record.SetsPaused, fields)
+}
+
+func TestAReleasedLeaderGetsNoPeriodThatReliesOnKeepUnfinished(t *testing.T) {
+	req := &logv1.SetTopicRequest{Topic: "a", RetainSeconds: new(uint64(1)), RetainBytes: new(uint64(9)), KeepUnfinished: new(true)}
+	var c record.TopicConfig
+	leader := func(known record.TopicFields) func(*logv1.SetTopicRequest) (*logv1.Topic, error) {
+		return func(req *logv1.SetTopicRequest) (*logv1.Topic, error) {
+			c = c.With(apiconf.FromTopic(req), apiconf.TopicFields(req)&known)
+			return apiconf.Topic(c, &logv1.Topic{}), nil
+		}
+	}
+	_, err := apiconf.SetTopic(req, leader(record.SetsRetainAge))
+	require.ErrorContains(t, err, "upgrade all nodes")
+	require.Zero(t, c)
+
+	_, err = apiconf.SetTopic(req, leader(record.AllTopicFields))
+	require.NoError(t, err)
+	require.Equal(t, apiconf.FromTopic(req), c)
 }

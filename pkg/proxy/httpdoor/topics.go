@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/logd-io/logd/internal/rpc/apiconf"
 	"github.com/logd-io/logd/internal/syntax"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/record"
@@ -21,15 +22,17 @@ type offsetsJSON struct {
 
 type topicJSON struct {
 	offsetsJSON
-	Bytes     uint64    `json:"bytes"`
-	Held      uint64    `json:"held_bytes"`
-	LastWrite time.Time `json:"last_write,omitzero"`
-	Retain    uint64    `json:"retain_seconds"`
+	Bytes          uint64    `json:"bytes"`
+	Held           uint64    `json:"held_bytes"`
+	LastWrite      time.Time `json:"last_write,omitzero"`
+	Retain         uint64    `json:"retain_seconds"`
+	RetainSize     uint64    `json:"retain_bytes"`
+	KeepUnfinished bool      `json:"keep_unfinished"`
 }
 
 func topicToJSON(t *logv1.Topic) topicJSON {
 	offsets := offsetsJSON{t.GetName(), t.GetId(), record.Offset(t.GetLowest()), record.Offset(t.GetNext())}
-	return topicJSON{offsets, t.GetBytes(), t.GetHeldBytes(), timeOf(t.GetLastWrite()), t.GetRetainSeconds()}
+	return topicJSON{offsets, t.GetBytes(), t.GetHeldBytes(), timeOf(t.GetLastWrite()), t.GetRetainSeconds(), t.GetRetainBytes(), t.GetKeepUnfinished()}
 }
 
 func (x *exchange) listTopics(ctx context.Context) error {
@@ -53,7 +56,8 @@ func (x *exchange) getOffsets(ctx context.Context) error {
 }
 
 func (x *exchange) createTopic(ctx context.Context) error {
-	req := &logv1.CreateTopicRequest{Topic: x.topic, RetainSeconds: valueOr(x.retainSeconds(), 0)}
+	s := x.topicSettings()
+	req := &logv1.CreateTopicRequest{Topic: x.topic, RetainSeconds: s.GetRetainSeconds(), RetainBytes: s.GetRetainBytes(), KeepUnfinished: s.GetKeepUnfinished()}
 	var resp logv1.Topic
 	if err := x.call(ctx, logv1.Topics_CreateTopic_FullMethodName, req, &resp); err != nil {
 		return err
@@ -62,8 +66,8 @@ func (x *exchange) createTopic(ctx context.Context) error {
 }
 
 func (x *exchange) setTopic(ctx context.Context) error {
-	req := &logv1.SetTopicRequest{Topic: x.topic, RetainSeconds: x.retainSeconds()}
-	if req.RetainSeconds == nil {
+	req := x.topicSettings()
+	if apiconf.TopicFields(req) == 0 {
 		x.params.refuse("", "give the setting to change, like retain_age=7d")
 	}
 	var resp logv1.Topic
@@ -89,6 +93,13 @@ func (x *exchange) trimTopic(ctx context.Context) error {
 func (x *exchange) deleteTopic(ctx context.Context) error {
 	req := &logv1.DeleteTopicRequest{Topic: x.topic, TopicId: valueOr(x.params.number("topic_id"), 0)}
 	return x.callNoContent(ctx, logv1.Topics_DeleteTopic_FullMethodName, req)
+}
+
+func (x *exchange) topicSettings() *logv1.SetTopicRequest {
+	return &logv1.SetTopicRequest{
+		Topic: x.topic, RetainSeconds: x.retainSeconds(), KeepUnfinished: x.params.flag("keep_unfinished"),
+		RetainBytes: param(&x.params, "retain_size", "a size like 512MiB or 10GiB, or 0 for none", syntax.ParseSize),
+	}
 }
 
 // retainSeconds returns the parameter retain_age, or nil if it is absent.

@@ -54,12 +54,17 @@ func (svc *Service) CreateTopic(ctx context.Context, req *logv1.CreateTopicReque
 		topic, err = create(ctx, logv1.NewTopicsClient(conn), req, c.IsOutcomeUnknown())
 		return err
 	})
-	return topic, err
+	if err != nil {
+		return nil, err
+	}
+	return apiconf.Applied(req, topic)
 }
 
 // SetTopic returns the changed topic.
 func (svc *Service) SetTopic(ctx context.Context, req *logv1.SetTopicRequest, servedBy *string) (*logv1.Topic, error) {
-	return leader.Invoke[logv1.Topic](ctx, svc.call(leader.Once, servedBy), logv1.Topics_SetTopic_FullMethodName, req)
+	return apiconf.SetTopic(req, func(req *logv1.SetTopicRequest) (*logv1.Topic, error) {
+		return leader.Invoke[logv1.Topic](ctx, svc.call(leader.Once, servedBy), logv1.Topics_SetTopic_FullMethodName, req)
+	})
 }
 
 // TrimTopic returns the trimmed topic.

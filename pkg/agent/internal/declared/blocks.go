@@ -112,7 +112,7 @@ func (p *Policy) ApplyBlock(ctx context.Context, d config.Topic, agreedAge time.
 	var refusal *replica.TopicError
 	switch {
 	case err == nil:
-		p.logger.Info("a topic block was applied", wanted.LogPairs("node", p.id, "topic", d.Name)...)
+		p.logger.Info("a topic block was applied", wanted.LogPairs(fields, "node", p.id, "topic", d.Name)...)
 	case errors.As(err, &refusal) && (refusal.Verdict == machine.Exists || refusal.Verdict == machine.NotFound):
 		return nil // a client changed the topic first, and that change wakes Run
 	}

@@ -539,10 +539,15 @@ type Topic struct {
 	HeldBytes uint64 `protobuf:"varint,6,opt,name=held_bytes,json=heldBytes,proto3" json:"held_bytes,omitempty"`
 	// Unix nanoseconds; 0 if the topic never had a record.
 	LastWrite int64 `protobuf:"varint,7,opt,name=last_write,json=lastWrite,proto3" json:"last_write,omitempty"`
-	// The topic's retention period. 0: the cluster's retention applies.
+	// The topic's retention period. If this and retain_bytes are 0, the cluster's retention applies.
 	RetainSeconds uint64 `protobuf:"varint,8,opt,name=retain_seconds,json=retainSeconds,proto3" json:"retain_seconds,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// The limit on bytes, above which the oldest records are deleted. 0: the topic has no limit of
+	// its own.
+	RetainBytes uint64 `protobuf:"varint,9,opt,name=retain_bytes,json=retainBytes,proto3" json:"retain_bytes,omitempty"`
+	// Retention deletes no job that a queue has yet to finish. It needs retain_bytes.
+	KeepUnfinished bool `protobuf:"varint,10,opt,name=keep_unfinished,json=keepUnfinished,proto3" json:"keep_unfinished,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Topic) Reset() {
@@ -629,6 +634,20 @@ func (x *Topic) GetRetainSeconds() uint64 {
 		return x.RetainSeconds
 	}
 	return 0
+}
+
+func (x *Topic) GetRetainBytes() uint64 {
+	if x != nil {
+		return x.RetainBytes
+	}
+	return 0
+}
+
+func (x *Topic) GetKeepUnfinished() bool {
+	if x != nil {
+		return x.KeepUnfinished
+	}
+	return false
 }
 
 type ListTopicsRequest struct {
@@ -752,8 +771,12 @@ type CreateTopicRequest struct {
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	// The retention period, as in Topic. Setting it needs the same permission as SetTopic.
 	RetainSeconds uint64 `protobuf:"varint,2,opt,name=retain_seconds,json=retainSeconds,proto3" json:"retain_seconds,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// These two are as in Topic, and need that permission too. They switch an upgraded cluster to
+	// format 3. The response of a leader that is too old lacks them.
+	RetainBytes    uint64 `protobuf:"varint,3,opt,name=retain_bytes,json=retainBytes,proto3" json:"retain_bytes,omitempty"`
+	KeepUnfinished bool   `protobuf:"varint,4,opt,name=keep_unfinished,json=keepUnfinished,proto3" json:"keep_unfinished,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *CreateTopicRequest) Reset() {
@@ -800,13 +823,30 @@ func (x *CreateTopicRequest) GetRetainSeconds() uint64 {
 	return 0
 }
 
+func (x *CreateTopicRequest) GetRetainBytes() uint64 {
+	if x != nil {
+		return x.RetainBytes
+	}
+	return 0
+}
+
+func (x *CreateTopicRequest) GetKeepUnfinished() bool {
+	if x != nil {
+		return x.KeepUnfinished
+	}
+	return false
+}
+
 type SetTopicRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	// The retention period, as in Topic. Unset leaves it as it is.
 	RetainSeconds *uint64 `protobuf:"varint,2,opt,name=retain_seconds,json=retainSeconds,proto3,oneof" json:"retain_seconds,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// These two are as in CreateTopicRequest. Unset leaves each as it is.
+	RetainBytes    *uint64 `protobuf:"varint,3,opt,name=retain_bytes,json=retainBytes,proto3,oneof" json:"retain_bytes,omitempty"`
+	KeepUnfinished *bool   `protobuf:"varint,4,opt,name=keep_unfinished,json=keepUnfinished,proto3,oneof" json:"keep_unfinished,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *SetTopicRequest) Reset() {
@@ -851,6 +891,20 @@ func (x *SetTopicRequest) GetRetainSeconds() uint64 {
 		return *x.RetainSeconds
 	}
 	return 0
+}
+
+func (x *SetTopicRequest) GetRetainBytes() uint64 {
+	if x != nil && x.RetainBytes != nil {
+		return *x.RetainBytes
+	}
+	return 0
+}
+
+func (x *SetTopicRequest) GetKeepUnfinished() bool {
+	if x != nil && x.KeepUnfinished != nil {
+		return *x.KeepUnfinished
+	}
+	return false
 }
 
 type TrimTopicRequest struct {
@@ -1057,7 +1111,7 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\aat_time\x18\x03 \x01(\x04H\x00R\x06atTime\x88\x01\x01\x12\x19\n" +
 	"\btopic_id\x18\x04 \x01(\x04R\atopicIdB\n" +
 	"\n" +
-	"\b_at_time\"\xd2\x01\n" +
+	"\b_at_time\"\x9e\x02\n" +
 	"\x05Topic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x16\n" +
@@ -1068,21 +1122,30 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"held_bytes\x18\x06 \x01(\x04R\theldBytes\x12\x1d\n" +
 	"\n" +
 	"last_write\x18\a \x01(\x03R\tlastWrite\x12%\n" +
-	"\x0eretain_seconds\x18\b \x01(\x04R\rretainSeconds\"W\n" +
+	"\x0eretain_seconds\x18\b \x01(\x04R\rretainSeconds\x12!\n" +
+	"\fretain_bytes\x18\t \x01(\x04R\vretainBytes\x12'\n" +
+	"\x0fkeep_unfinished\x18\n" +
+	" \x01(\bR\x0ekeepUnfinished\"W\n" +
 	"\x11ListTopicsRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\tR\x05after\x12\x14\n" +
 	"\x05limit\x18\x03 \x01(\rR\x05limit\"O\n" +
 	"\x12ListTopicsResponse\x12%\n" +
 	"\x06topics\x18\x01 \x03(\v2\r.log.v1.TopicR\x06topics\x12\x12\n" +
-	"\x04more\x18\x02 \x01(\bR\x04more\"Q\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\"\x9d\x01\n" +
 	"\x12CreateTopicRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12%\n" +
-	"\x0eretain_seconds\x18\x02 \x01(\x04R\rretainSeconds\"f\n" +
+	"\x0eretain_seconds\x18\x02 \x01(\x04R\rretainSeconds\x12!\n" +
+	"\fretain_bytes\x18\x03 \x01(\x04R\vretainBytes\x12'\n" +
+	"\x0fkeep_unfinished\x18\x04 \x01(\bR\x0ekeepUnfinished\"\xe1\x01\n" +
 	"\x0fSetTopicRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12*\n" +
-	"\x0eretain_seconds\x18\x02 \x01(\x04H\x00R\rretainSeconds\x88\x01\x01B\x11\n" +
-	"\x0f_retain_seconds\"[\n" +
+	"\x0eretain_seconds\x18\x02 \x01(\x04H\x00R\rretainSeconds\x88\x01\x01\x12&\n" +
+	"\fretain_bytes\x18\x03 \x01(\x04H\x01R\vretainBytes\x88\x01\x01\x12,\n" +
+	"\x0fkeep_unfinished\x18\x04 \x01(\bH\x02R\x0ekeepUnfinished\x88\x01\x01B\x11\n" +
+	"\x0f_retain_secondsB\x0f\n" +
+	"\r_retain_bytesB\x12\n" +
+	"\x10_keep_unfinished\"[\n" +
 	"\x10TrimTopicRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x16\n" +
 	"\x06before\x18\x02 \x01(\x04R\x06before\x12\x19\n" +

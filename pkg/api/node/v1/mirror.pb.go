@@ -475,9 +475,11 @@ type MirrorTopic struct {
 	AppendedUnixNano int64          `protobuf:"varint,10,opt,name=appended_unix_nano,json=appendedUnixNano,proto3" json:"appended_unix_nano,omitempty"`
 	Queues           []*MirrorQueue `protobuf:"bytes,11,rep,name=queues,proto3" json:"queues,omitempty"`
 	// What the held queues lack. Each is a `copied consumer` with one page.
-	Changes       [][]byte `protobuf:"bytes,12,rep,name=changes,proto3" json:"changes,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Changes        [][]byte `protobuf:"bytes,12,rep,name=changes,proto3" json:"changes,omitempty"`
+	RetainBytes    int64    `protobuf:"varint,13,opt,name=retain_bytes,json=retainBytes,proto3" json:"retain_bytes,omitempty"`
+	KeepUnfinished bool     `protobuf:"varint,14,opt,name=keep_unfinished,json=keepUnfinished,proto3" json:"keep_unfinished,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *MirrorTopic) Reset() {
@@ -594,18 +596,34 @@ func (x *MirrorTopic) GetChanges() [][]byte {
 	return nil
 }
 
+func (x *MirrorTopic) GetRetainBytes() int64 {
+	if x != nil {
+		return x.RetainBytes
+	}
+	return 0
+}
+
+func (x *MirrorTopic) GetKeepUnfinished() bool {
+	if x != nil {
+		return x.KeepUnfinished
+	}
+	return false
+}
+
 // MirrorOrigin is the topic in the source, as the target knows it.
 type MirrorOrigin struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	TopicId   uint64                 `protobuf:"varint,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	// The source had the offsets below seen. The target has copied those below copied.
-	Seen          uint64 `protobuf:"varint,3,opt,name=seen,proto3" json:"seen,omitempty"`
-	Copied        uint64 `protobuf:"varint,4,opt,name=copied,proto3" json:"copied,omitempty"`
-	RetainNanos   int64  `protobuf:"varint,5,opt,name=retain_nanos,json=retainNanos,proto3" json:"retain_nanos,omitempty"`
-	Promoted      bool   `protobuf:"varint,6,opt,name=promoted,proto3" json:"promoted,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Seen           uint64 `protobuf:"varint,3,opt,name=seen,proto3" json:"seen,omitempty"`
+	Copied         uint64 `protobuf:"varint,4,opt,name=copied,proto3" json:"copied,omitempty"`
+	RetainNanos    int64  `protobuf:"varint,5,opt,name=retain_nanos,json=retainNanos,proto3" json:"retain_nanos,omitempty"`
+	Promoted       bool   `protobuf:"varint,6,opt,name=promoted,proto3" json:"promoted,omitempty"`
+	RetainBytes    int64  `protobuf:"varint,7,opt,name=retain_bytes,json=retainBytes,proto3" json:"retain_bytes,omitempty"`
+	KeepUnfinished bool   `protobuf:"varint,8,opt,name=keep_unfinished,json=keepUnfinished,proto3" json:"keep_unfinished,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *MirrorOrigin) Reset() {
@@ -676,6 +694,20 @@ func (x *MirrorOrigin) GetRetainNanos() int64 {
 func (x *MirrorOrigin) GetPromoted() bool {
 	if x != nil {
 		return x.Promoted
+	}
+	return false
+}
+
+func (x *MirrorOrigin) GetRetainBytes() int64 {
+	if x != nil {
+		return x.RetainBytes
+	}
+	return 0
+}
+
+func (x *MirrorOrigin) GetKeepUnfinished() bool {
+	if x != nil {
+		return x.KeepUnfinished
 	}
 	return false
 }
@@ -771,7 +803,7 @@ func (x *ReadRequest) GetWithJobs() bool {
 
 type ReadResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The newer topics that have their first batch here: name, id and retain_nanos.
+	// The newer topics that have their first batch here: name, id and settings.
 	Topics        []*MirrorTopic `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
 	Batches       []*MirrorBatch `protobuf:"bytes,2,rep,name=batches,proto3" json:"batches,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1268,7 +1300,7 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\rnext_topic_id\x18\x04 \x01(\x04R\vnextTopicId\x12\x18\n" +
 	"\aversion\x18\x05 \x01(\x04R\aversion\x12\x18\n" +
 	"\areached\x18\x06 \x01(\x04R\areached\x12\x14\n" +
-	"\x05exact\x18\a \x01(\bR\x05exact\"\xfa\x02\n" +
+	"\x05exact\x18\a \x01(\bR\x05exact\"\xc6\x03\n" +
 	"\vMirrorTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x16\n" +
@@ -1282,7 +1314,9 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\x12appended_unix_nano\x18\n" +
 	" \x01(\x03R\x10appendedUnixNano\x12,\n" +
 	"\x06queues\x18\v \x03(\v2\x14.node.v1.MirrorQueueR\x06queues\x12\x18\n" +
-	"\achanges\x18\f \x03(\fR\achanges\"\xb3\x01\n" +
+	"\achanges\x18\f \x03(\fR\achanges\x12!\n" +
+	"\fretain_bytes\x18\r \x01(\x03R\vretainBytes\x12'\n" +
+	"\x0fkeep_unfinished\x18\x0e \x01(\bR\x0ekeepUnfinished\"\xff\x01\n" +
 	"\fMirrorOrigin\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x19\n" +
@@ -1290,7 +1324,9 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\x04seen\x18\x03 \x01(\x04R\x04seen\x12\x16\n" +
 	"\x06copied\x18\x04 \x01(\x04R\x06copied\x12!\n" +
 	"\fretain_nanos\x18\x05 \x01(\x03R\vretainNanos\x12\x1a\n" +
-	"\bpromoted\x18\x06 \x01(\bR\bpromoted\"\x9e\x02\n" +
+	"\bpromoted\x18\x06 \x01(\bR\bpromoted\x12!\n" +
+	"\fretain_bytes\x18\a \x01(\x03R\vretainBytes\x12'\n" +
+	"\x0fkeep_unfinished\x18\b \x01(\bR\x0ekeepUnfinished\"\x9e\x02\n" +
 	"\vReadRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1a\n" +

@@ -1244,9 +1244,11 @@ type BackupTopic struct {
 	First uint64 `protobuf:"varint,3,opt,name=first,proto3" json:"first,omitempty"`
 	Next  uint64 `protobuf:"varint,4,opt,name=next,proto3" json:"next,omitempty"`
 	// How long the topic keeps records. 0: the cluster's retention applies.
-	RetainNanos   int64 `protobuf:"varint,5,opt,name=retain_nanos,json=retainNanos,proto3" json:"retain_nanos,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	RetainNanos    int64 `protobuf:"varint,5,opt,name=retain_nanos,json=retainNanos,proto3" json:"retain_nanos,omitempty"`
+	RetainBytes    int64 `protobuf:"varint,6,opt,name=retain_bytes,json=retainBytes,proto3" json:"retain_bytes,omitempty"`
+	KeepUnfinished bool  `protobuf:"varint,7,opt,name=keep_unfinished,json=keepUnfinished,proto3" json:"keep_unfinished,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *BackupTopic) Reset() {
@@ -1312,6 +1314,20 @@ func (x *BackupTopic) GetRetainNanos() int64 {
 		return x.RetainNanos
 	}
 	return 0
+}
+
+func (x *BackupTopic) GetRetainBytes() int64 {
+	if x != nil {
+		return x.RetainBytes
+	}
+	return 0
+}
+
+func (x *BackupTopic) GetKeepUnfinished() bool {
+	if x != nil {
+		return x.KeepUnfinished
+	}
+	return false
 }
 
 type FetchBackupRequest struct {
@@ -2546,8 +2562,11 @@ type Retention struct {
 	Bytes    int64                  `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	// The ages in its topic blocks, by the 64-bit FNV-1a hash of the topic's name.
 	TopicAgeNanos map[uint64]int64 `protobuf:"bytes,3,rep,name=topic_age_nanos,json=topicAgeNanos,proto3" json:"topic_age_nanos,omitempty" protobuf_key:"fixed64,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// The retain_size and keep_unfinished of the topic blocks that set them, by the same keys.
+	TopicBytes           map[uint64]int64 `protobuf:"bytes,4,rep,name=topic_bytes,json=topicBytes,proto3" json:"topic_bytes,omitempty" protobuf_key:"fixed64,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	TopicKeepsUnfinished map[uint64]bool  `protobuf:"bytes,5,rep,name=topic_keeps_unfinished,json=topicKeepsUnfinished,proto3" json:"topic_keeps_unfinished,omitempty" protobuf_key:"fixed64,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *Retention) Reset() {
@@ -2597,6 +2616,20 @@ func (x *Retention) GetBytes() int64 {
 func (x *Retention) GetTopicAgeNanos() map[uint64]int64 {
 	if x != nil {
 		return x.TopicAgeNanos
+	}
+	return nil
+}
+
+func (x *Retention) GetTopicBytes() map[uint64]int64 {
+	if x != nil {
+		return x.TopicBytes
+	}
+	return nil
+}
+
+func (x *Retention) GetTopicKeepsUnfinished() map[uint64]bool {
+	if x != nil {
+		return x.TopicKeepsUnfinished
 	}
 	return nil
 }
@@ -4115,13 +4148,15 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\x03end\x18\x03 \x01(\x04R\x03end\x12,\n" +
 	"\x06topics\x18\x04 \x03(\v2\x14.node.v1.BackupTopicR\x06topics\x12\x1c\n" +
 	"\tconsumers\x18\x05 \x03(\fR\tconsumers\x127\n" +
-	"\fdead_letters\x18\x06 \x01(\v2\x14.node.v1.BackupTopicR\vdeadLetters\"~\n" +
+	"\fdead_letters\x18\x06 \x01(\v2\x14.node.v1.BackupTopicR\vdeadLetters\"\xca\x01\n" +
 	"\vBackupTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05first\x18\x03 \x01(\x04R\x05first\x12\x12\n" +
 	"\x04next\x18\x04 \x01(\x04R\x04next\x12!\n" +
-	"\fretain_nanos\x18\x05 \x01(\x03R\vretainNanos\"V\n" +
+	"\fretain_nanos\x18\x05 \x01(\x03R\vretainNanos\x12!\n" +
+	"\fretain_bytes\x18\x06 \x01(\x03R\vretainBytes\x12'\n" +
+	"\x0fkeep_unfinished\x18\a \x01(\bR\x0ekeepUnfinished\"V\n" +
 	"\x12FetchBackupRequest\x12'\n" +
 	"\x04plan\x18\x01 \x01(\v2\x13.node.v1.BackupPlanR\x04plan\x12\x17\n" +
 	"\await_ms\x18\x02 \x01(\rR\x06waitMs\"a\n" +
@@ -4226,14 +4261,23 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\x04hold\x18\x1a \x01(\v2\r.node.v1.HoldR\x04hold\x12\x16\n" +
 	"\x06format\x18\x1b \x01(\rR\x06format\x120\n" +
 	"\tretention\x18\x1c \x01(\v2\x12.node.v1.RetentionR\tretention\x12\x1c\n" +
-	"\tfrontiers\x18\x1d \x01(\fR\tfrontiers\"\xcf\x01\n" +
+	"\tfrontiers\x18\x1d \x01(\fR\tfrontiers\"\x80\x04\n" +
 	"\tRetention\x12\x1b\n" +
 	"\tage_nanos\x18\x01 \x01(\x03R\bageNanos\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\x12M\n" +
-	"\x0ftopic_age_nanos\x18\x03 \x03(\v2%.node.v1.Retention.TopicAgeNanosEntryR\rtopicAgeNanos\x1a@\n" +
+	"\x0ftopic_age_nanos\x18\x03 \x03(\v2%.node.v1.Retention.TopicAgeNanosEntryR\rtopicAgeNanos\x12C\n" +
+	"\vtopic_bytes\x18\x04 \x03(\v2\".node.v1.Retention.TopicBytesEntryR\n" +
+	"topicBytes\x12b\n" +
+	"\x16topic_keeps_unfinished\x18\x05 \x03(\v2,.node.v1.Retention.TopicKeepsUnfinishedEntryR\x14topicKeepsUnfinished\x1a@\n" +
 	"\x12TopicAgeNanosEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x06R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\\\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\x1a=\n" +
+	"\x0fTopicBytesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x06R\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\x1aG\n" +
+	"\x19TopicKeepsUnfinishedEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x06R\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\bR\x05value:\x028\x01\"\\\n" +
 	"\x04Hold\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x18\n" +
@@ -4380,7 +4424,7 @@ func file_node_v1_node_proto_rawDescGZIP() []byte {
 	return file_node_v1_node_proto_rawDescData
 }
 
-var file_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 59)
+var file_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 61)
 var file_node_v1_node_proto_goTypes = []any{
 	(*AppendRequest)(nil),              // 0: node.v1.AppendRequest
 	(*Part)(nil),                       // 1: node.v1.Part
@@ -4441,6 +4485,8 @@ var file_node_v1_node_proto_goTypes = []any{
 	(*Keyring)(nil),                    // 56: node.v1.Keyring
 	(*GossipKey)(nil),                  // 57: node.v1.GossipKey
 	nil,                                // 58: node.v1.Retention.TopicAgeNanosEntry
+	nil,                                // 59: node.v1.Retention.TopicBytesEntry
+	nil,                                // 60: node.v1.Retention.TopicKeepsUnfinishedEntry
 }
 var file_node_v1_node_proto_depIdxs = []int32{
 	1,  // 0: node.v1.AppendRequest.parts:type_name -> node.v1.Part
@@ -4457,76 +4503,78 @@ var file_node_v1_node_proto_depIdxs = []int32{
 	34, // 11: node.v1.StatsResponse.hold:type_name -> node.v1.Hold
 	33, // 12: node.v1.StatsResponse.retention:type_name -> node.v1.Retention
 	58, // 13: node.v1.Retention.topic_age_nanos:type_name -> node.v1.Retention.TopicAgeNanosEntry
-	36, // 14: node.v1.Autopilot.servers:type_name -> node.v1.ServerHealth
-	39, // 15: node.v1.FetchEntriesResponse.entries:type_name -> node.v1.Entry
-	57, // 16: node.v1.Keyring.keys:type_name -> node.v1.GossipKey
-	0,  // 17: node.v1.Node.Append:input_type -> node.v1.AppendRequest
-	11, // 18: node.v1.Node.Fetch:input_type -> node.v1.FetchRequest
-	11, // 19: node.v1.Node.FetchStream:input_type -> node.v1.FetchRequest
-	20, // 20: node.v1.Node.Offsets:input_type -> node.v1.OffsetsRequest
-	11, // 21: node.v1.Node.FetchTopic:input_type -> node.v1.FetchRequest
-	11, // 22: node.v1.Node.FetchTopicStream:input_type -> node.v1.FetchRequest
-	20, // 23: node.v1.Node.TopicOffsets:input_type -> node.v1.OffsetsRequest
-	3,  // 24: node.v1.Node.EnableTopics:input_type -> node.v1.EnableTopicsRequest
-	8,  // 25: node.v1.Node.HoldCursor:input_type -> node.v1.HoldCursorRequest
-	5,  // 26: node.v1.Node.Finish:input_type -> node.v1.FinishRequest
-	14, // 27: node.v1.Node.PlanBackup:input_type -> node.v1.PlanBackupRequest
-	17, // 28: node.v1.Node.FetchBackup:input_type -> node.v1.FetchBackupRequest
-	14, // 29: node.v1.Node.PlanBackupPages:input_type -> node.v1.PlanBackupRequest
-	17, // 30: node.v1.Node.FetchBackupPages:input_type -> node.v1.FetchBackupRequest
-	22, // 31: node.v1.Node.WatchCluster:input_type -> node.v1.WatchClusterRequest
-	25, // 32: node.v1.Node.Join:input_type -> node.v1.JoinRequest
-	27, // 33: node.v1.Node.Promise:input_type -> node.v1.PromiseRequest
-	31, // 34: node.v1.Node.Stats:input_type -> node.v1.StatsRequest
-	37, // 35: node.v1.Node.FetchEntries:input_type -> node.v1.FetchEntriesRequest
-	40, // 36: node.v1.Node.FetchCheckpoint:input_type -> node.v1.FetchCheckpointRequest
-	40, // 37: node.v1.Node.StreamCheckpoint:input_type -> node.v1.FetchCheckpointRequest
-	42, // 38: node.v1.Node.ReadIndex:input_type -> node.v1.ReadIndexRequest
-	44, // 39: node.v1.Node.CompareHash:input_type -> node.v1.CompareHashRequest
-	46, // 40: node.v1.Node.TransferLeadership:input_type -> node.v1.TransferLeadershipRequest
-	48, // 41: node.v1.Node.RemovePeer:input_type -> node.v1.RemovePeerRequest
-	50, // 42: node.v1.Node.ForceVote:input_type -> node.v1.ForceVoteRequest
-	29, // 43: node.v1.Node.Upgrade:input_type -> node.v1.UpgradeRequest
-	52, // 44: node.v1.Node.ListKeys:input_type -> node.v1.ListKeysRequest
-	53, // 45: node.v1.Node.InstallKey:input_type -> node.v1.InstallKeyRequest
-	54, // 46: node.v1.Node.UseKey:input_type -> node.v1.UseKeyRequest
-	55, // 47: node.v1.Node.RemoveKey:input_type -> node.v1.RemoveKeyRequest
-	10, // 48: node.v1.Node.Append:output_type -> node.v1.AppendResponse
-	12, // 49: node.v1.Node.Fetch:output_type -> node.v1.FetchResponse
-	12, // 50: node.v1.Node.FetchStream:output_type -> node.v1.FetchResponse
-	21, // 51: node.v1.Node.Offsets:output_type -> node.v1.OffsetsResponse
-	12, // 52: node.v1.Node.FetchTopic:output_type -> node.v1.FetchResponse
-	12, // 53: node.v1.Node.FetchTopicStream:output_type -> node.v1.FetchResponse
-	21, // 54: node.v1.Node.TopicOffsets:output_type -> node.v1.OffsetsResponse
-	4,  // 55: node.v1.Node.EnableTopics:output_type -> node.v1.EnableTopicsResponse
-	9,  // 56: node.v1.Node.HoldCursor:output_type -> node.v1.HoldCursorResponse
-	6,  // 57: node.v1.Node.Finish:output_type -> node.v1.FinishResponse
-	15, // 58: node.v1.Node.PlanBackup:output_type -> node.v1.BackupPlan
-	18, // 59: node.v1.Node.FetchBackup:output_type -> node.v1.FetchBackupResponse
-	15, // 60: node.v1.Node.PlanBackupPages:output_type -> node.v1.BackupPlan
-	18, // 61: node.v1.Node.FetchBackupPages:output_type -> node.v1.FetchBackupResponse
-	23, // 62: node.v1.Node.WatchCluster:output_type -> node.v1.ClusterView
-	26, // 63: node.v1.Node.Join:output_type -> node.v1.JoinResponse
-	28, // 64: node.v1.Node.Promise:output_type -> node.v1.PromiseResponse
-	32, // 65: node.v1.Node.Stats:output_type -> node.v1.StatsResponse
-	38, // 66: node.v1.Node.FetchEntries:output_type -> node.v1.FetchEntriesResponse
-	41, // 67: node.v1.Node.FetchCheckpoint:output_type -> node.v1.FetchCheckpointResponse
-	41, // 68: node.v1.Node.StreamCheckpoint:output_type -> node.v1.FetchCheckpointResponse
-	43, // 69: node.v1.Node.ReadIndex:output_type -> node.v1.ReadIndexResponse
-	45, // 70: node.v1.Node.CompareHash:output_type -> node.v1.CompareHashResponse
-	47, // 71: node.v1.Node.TransferLeadership:output_type -> node.v1.TransferLeadershipResponse
-	49, // 72: node.v1.Node.RemovePeer:output_type -> node.v1.RemovePeerResponse
-	51, // 73: node.v1.Node.ForceVote:output_type -> node.v1.ForceVoteResponse
-	30, // 74: node.v1.Node.Upgrade:output_type -> node.v1.UpgradeResponse
-	56, // 75: node.v1.Node.ListKeys:output_type -> node.v1.Keyring
-	56, // 76: node.v1.Node.InstallKey:output_type -> node.v1.Keyring
-	56, // 77: node.v1.Node.UseKey:output_type -> node.v1.Keyring
-	56, // 78: node.v1.Node.RemoveKey:output_type -> node.v1.Keyring
-	48, // [48:79] is the sub-list for method output_type
-	17, // [17:48] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	59, // 14: node.v1.Retention.topic_bytes:type_name -> node.v1.Retention.TopicBytesEntry
+	60, // 15: node.v1.Retention.topic_keeps_unfinished:type_name -> node.v1.Retention.TopicKeepsUnfinishedEntry
+	36, // 16: node.v1.Autopilot.servers:type_name -> node.v1.ServerHealth
+	39, // 17: node.v1.FetchEntriesResponse.entries:type_name -> node.v1.Entry
+	57, // 18: node.v1.Keyring.keys:type_name -> node.v1.GossipKey
+	0,  // 19: node.v1.Node.Append:input_type -> node.v1.AppendRequest
+	11, // 20: node.v1.Node.Fetch:input_type -> node.v1.FetchRequest
+	11, // 21: node.v1.Node.FetchStream:input_type -> node.v1.FetchRequest
+	20, // 22: node.v1.Node.Offsets:input_type -> node.v1.OffsetsRequest
+	11, // 23: node.v1.Node.FetchTopic:input_type -> node.v1.FetchRequest
+	11, // 24: node.v1.Node.FetchTopicStream:input_type -> node.v1.FetchRequest
+	20, // 25: node.v1.Node.TopicOffsets:input_type -> node.v1.OffsetsRequest
+	3,  // 26: node.v1.Node.EnableTopics:input_type -> node.v1.EnableTopicsRequest
+	8,  // 27: node.v1.Node.HoldCursor:input_type -> node.v1.HoldCursorRequest
+	5,  // 28: node.v1.Node.Finish:input_type -> node.v1.FinishRequest
+	14, // 29: node.v1.Node.PlanBackup:input_type -> node.v1.PlanBackupRequest
+	17, // 30: node.v1.Node.FetchBackup:input_type -> node.v1.FetchBackupRequest
+	14, // 31: node.v1.Node.PlanBackupPages:input_type -> node.v1.PlanBackupRequest
+	17, // 32: node.v1.Node.FetchBackupPages:input_type -> node.v1.FetchBackupRequest
+	22, // 33: node.v1.Node.WatchCluster:input_type -> node.v1.WatchClusterRequest
+	25, // 34: node.v1.Node.Join:input_type -> node.v1.JoinRequest
+	27, // 35: node.v1.Node.Promise:input_type -> node.v1.PromiseRequest
+	31, // 36: node.v1.Node.Stats:input_type -> node.v1.StatsRequest
+	37, // 37: node.v1.Node.FetchEntries:input_type -> node.v1.FetchEntriesRequest
+	40, // 38: node.v1.Node.FetchCheckpoint:input_type -> node.v1.FetchCheckpointRequest
+	40, // 39: node.v1.Node.StreamCheckpoint:input_type -> node.v1.FetchCheckpointRequest
+	42, // 40: node.v1.Node.ReadIndex:input_type -> node.v1.ReadIndexRequest
+	44, // 41: node.v1.Node.CompareHash:input_type -> node.v1.CompareHashRequest
+	46, // 42: node.v1.Node.TransferLeadership:input_type -> node.v1.TransferLeadershipRequest
+	48, // 43: node.v1.Node.RemovePeer:input_type -> node.v1.RemovePeerRequest
+	50, // 44: node.v1.Node.ForceVote:input_type -> node.v1.ForceVoteRequest
+	29, // 45: node.v1.Node.Upgrade:input_type -> node.v1.UpgradeRequest
+	52, // 46: node.v1.Node.ListKeys:input_type -> node.v1.ListKeysRequest
+	53, // 47: node.v1.Node.InstallKey:input_type -> node.v1.InstallKeyRequest
+	54, // 48: node.v1.Node.UseKey:input_type -> node.v1.UseKeyRequest
+	55, // 49: node.v1.Node.RemoveKey:input_type -> node.v1.RemoveKeyRequest
+	10, // 50: node.v1.Node.Append:output_type -> node.v1.AppendResponse
+	12, // 51: node.v1.Node.Fetch:output_type -> node.v1.FetchResponse
+	12, // 52: node.v1.Node.FetchStream:output_type -> node.v1.FetchResponse
+	21, // 53: node.v1.Node.Offsets:output_type -> node.v1.OffsetsResponse
+	12, // 54: node.v1.Node.FetchTopic:output_type -> node.v1.FetchResponse
+	12, // 55: node.v1.Node.FetchTopicStream:output_type -> node.v1.FetchResponse
+	21, // 56: node.v1.Node.TopicOffsets:output_type -> node.v1.OffsetsResponse
+	4,  // 57: node.v1.Node.EnableTopics:output_type -> node.v1.EnableTopicsResponse
+	9,  // 58: node.v1.Node.HoldCursor:output_type -> node.v1.HoldCursorResponse
+	6,  // 59: node.v1.Node.Finish:output_type -> node.v1.FinishResponse
+	15, // 60: node.v1.Node.PlanBackup:output_type -> node.v1.BackupPlan
+	18, // 61: node.v1.Node.FetchBackup:output_type -> node.v1.FetchBackupResponse
+	15, // 62: node.v1.Node.PlanBackupPages:output_type -> node.v1.BackupPlan
+	18, // 63: node.v1.Node.FetchBackupPages:output_type -> node.v1.FetchBackupResponse
+	23, // 64: node.v1.Node.WatchCluster:output_type -> node.v1.ClusterView
+	26, // 65: node.v1.Node.Join:output_type -> node.v1.JoinResponse
+	28, // 66: node.v1.Node.Promise:output_type -> node.v1.PromiseResponse
+	32, // 67: node.v1.Node.Stats:output_type -> node.v1.StatsResponse
+	38, // 68: node.v1.Node.FetchEntries:output_type -> node.v1.FetchEntriesResponse
+	41, // 69: node.v1.Node.FetchCheckpoint:output_type -> node.v1.FetchCheckpointResponse
+	41, // 70: node.v1.Node.StreamCheckpoint:output_type -> node.v1.FetchCheckpointResponse
+	43, // 71: node.v1.Node.ReadIndex:output_type -> node.v1.ReadIndexResponse
+	45, // 72: node.v1.Node.CompareHash:output_type -> node.v1.CompareHashResponse
+	47, // 73: node.v1.Node.TransferLeadership:output_type -> node.v1.TransferLeadershipResponse
+	49, // 74: node.v1.Node.RemovePeer:output_type -> node.v1.RemovePeerResponse
+	51, // 75: node.v1.Node.ForceVote:output_type -> node.v1.ForceVoteResponse
+	30, // 76: node.v1.Node.Upgrade:output_type -> node.v1.UpgradeResponse
+	56, // 77: node.v1.Node.ListKeys:output_type -> node.v1.Keyring
+	56, // 78: node.v1.Node.InstallKey:output_type -> node.v1.Keyring
+	56, // 79: node.v1.Node.UseKey:output_type -> node.v1.Keyring
+	56, // 80: node.v1.Node.RemoveKey:output_type -> node.v1.Keyring
+	50, // [50:81] is the sub-list for method output_type
+	19, // [19:50] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_node_v1_node_proto_init() }
@@ -4544,7 +4592,7 @@ func file_node_v1_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_node_v1_node_proto_rawDesc), len(file_node_v1_node_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   59,
+			NumMessages:   61,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -86,11 +86,11 @@ func (s *Service) CreateTopic(ctx context.Context, req *logv1.CreateTopicRequest
 	case isManager:
 		creator = 0 // only here: a manager's produce to a misspelt name still obeys topics.create
 	case config.NonZero() != 0:
-		return nil, by.Deny(fmt.Errorf("retain_seconds: setting the retention period of topic %q needs the permission manage for "+
-			"both the principal and its proxy, or the permission admin on a node", name))
+		return nil, by.Deny(fmt.Errorf("setting %s of topic %q needs the permission manage for "+
+			"both the principal and its proxy, or the permission admin on a node", config.NonZero(), name))
 	}
 	if isManager || !s.Catalog.IsEnabled() { // auditing every client would crowd out operators' lines
-		by.Audit(config.LogPairs("topic", name)...)
+		by.Audit(config.LogPairs(record.SetsRetainAge|config.NonZero(), "topic", name)...)
 	}
 	if err := s.Replica.CreateTopic(ctx, name, config, creator); err != nil {
 		return nil, err
@@ -107,14 +107,15 @@ func (s *Service) SetTopic(ctx context.Context, req *logv1.SetTopicRequest) (*lo
 	}
 	config, err := apiconf.FromRequest(req)
 	fields := apiconf.TopicFields(req)
-	switch declared, _ := s.DeclaredTopic(name); {
+	declared, _ := s.DeclaredTopic(name)
+	switch undone := fields & declared.NonZero() & declared.Diff(config); {
 	case err != nil:
 	case fields == 0:
 		err = s.Progress.ConfirmLeader(ctx)
-	case fields&declared.NonZero()&declared.Diff(config) != 0:
-		err = declaredTopicError(name, "change retain_age in it")
+	case undone != 0:
+		err = declaredTopicError(name, "change "+undone.String()+" in it")
 	default:
-		by.Audit(config.LogPairs("topic", name)...)
+		by.Audit(config.LogPairs(fields, "topic", name)...)
 		err = s.Replica.UpdateTopic(ctx, name, config, fields)
 	}
 	if err != nil {

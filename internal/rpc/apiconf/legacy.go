@@ -1,0 +1,33 @@
+package apiconf
+
+import (
+	"fmt"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+)
+
+// Applied returns the response to req, or an error if the topic lacks a setting that released nodes ignore.
+func Applied(req ClientMessage, t *logv1.Topic) (*logv1.Topic, error) {
+	if req.GetRetainBytes() > 0 && t.GetRetainBytes() == 0 || req.GetKeepUnfinished() && !t.GetKeepUnfinished() {
+		return nil, apierr.Precondition{Why: fmt.Sprintf("topic %q exists, but the leader's version of logd has ignored retain_size and keep_unfinished; "+
+			"upgrade all nodes, and set them again", t.GetName())}
+	}
+	return t, nil
+}
+
+// SetTopic sends req, and checks the response with Applied. A retention period goes out only once keep_unfinished is
+// in effect: a released leader would apply the period alone, and delete unfinished jobs.
+func SetTopic(req *logv1.SetTopicRequest, send func(*logv1.SetTopicRequest) (*logv1.Topic, error)) (*logv1.Topic, error) {
+	if _, err := FromRequest(req); err == nil && req.GetKeepUnfinished() && req.RetainSeconds != nil {
+		first := &logv1.SetTopicRequest{Topic: req.GetTopic(), RetainBytes: req.RetainBytes, KeepUnfinished: req.KeepUnfinished}
+		if _, err := SetTopic(first, send); err != nil {
+			return nil, err
+		}
+	}
+	t, err := send(req)
+	if err != nil {
+		return nil, err
+	}
+	return Applied(req, t)
+}
