@@ -49,6 +49,7 @@ func commands(build telemetry.Build) []cli.Command {
 			topicTrimCommand(),
 			topicDeleteCommand(),
 			topicDescribeCommand(),
+			eraseCommand(),
 			cli.Command{Name: "cursor", Synopsis: "List, rewind and delete cursors"},
 			cursorListCommand(),
 			cursorRewindCommand(),

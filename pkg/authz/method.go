@@ -68,6 +68,8 @@ var rules = map[string]rule{
 	"/log.v1.Topics/SetTopic":      {managerRoles, manages, true, anyTopic},
 	"/log.v1.Topics/TrimTopic":     {managerRoles, manages, true, anyTopic},
 	"/log.v1.Topics/DeleteTopic":   {managerRoles, manages, true, anyTopic},
+	"/log.v1.Topics/Erase":         {managerRoles, manages, true, anyTopic},
+	"/log.v1.Topics/GetErasure":    {managerRoles, manages, true, anyTopic},
 	"/log.v1.Topics/Commit":        {userRoles, commits, true, anyTopic},
 	"/log.v1.Topics/RewindCursor":  {userRoles, managesConsumers, true, anyTopic},
 	"/log.v1.Topics/ListCursors":   {userRoles, anyAction, true, anyTopic},

@@ -2,30 +2,85 @@ package replica
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/batcher"
+	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/replica/manifest"
 )
 
+// ErrTooManyErasures refuses an erasure until a purge has finished.
+var ErrTooManyErasures = fmt.Errorf("this would exceed the limit of %d erased ranges that files may still hold; retry after logd erase -wait", manifest.MaxErasures)
+
 // Erase replaces records by placeholders, and starts a purge of everything that is deleted so far. It works only on the leader,
-// also on a low disk, and switches to format 3. A member has finished the purge once its packer.Status reaches the result.
-func (r *Replica) Erase(ctx context.Context, topic string, erase manifest.Erase) (purge uint64, _ error) {
-	if n := len(erase.Ranges); n > manifest.MaxRanges {
-		return 0, &record.InvalidError{Field: "offsets", Why: fmt.Sprintf("%d ranges exceed the limit of %d; split the call", n, manifest.MaxRanges)}
+// also on a low disk, and switches to format 3. erase.Topic is like the id of DeleteTopic. Without ranges, topic may be "".
+// An offset beyond the topic gives a *commitlog.OutOfRangeError.
+func (r *Replica) Erase(ctx context.Context, topic string, erase manifest.Erase) (purge uint64, err error) {
+	if topic != "" || len(erase.Ranges) > 0 {
+		err = r.resolveErase(ctx, topic, &erase)
 	}
-	if err := r.Upgrade(ctx); err != nil {
+	if err == nil {
+		err = r.Upgrade(ctx)
+	}
+	if err != nil {
 		return 0, err
 	}
 	e, err := r.writableEngine()
 	if err != nil {
 		return 0, err
 	}
-	v, err := e.control(ctx, entry.Erase(&erase), "erase")
-	if err != nil {
+	switch v, err := e.control(ctx, entry.Erase(&erase), "erase"); {
+	case err != nil:
 		return 0, err
+	case v == machine.TooManyErasures:
+		return 0, ErrTooManyErasures
+	case v != machine.Accepted:
+		return 0, batcher.Refusal(topic, v)
 	}
-	return r.topics.View().Urgent, batcher.Refusal(topic, v)
+	defer e.fsm.UnlockMachine()
+	return e.fsm.LockMachine().Manifest().Urgent, nil // the catalog goes back when Raft restarts
+}
+
+// resolveErase sets the topic's id and checks the ranges, so that a mistake switches no format.
+func (r *Replica) resolveErase(ctx context.Context, topic string, erase *manifest.Erase) error {
+	if n := len(erase.Ranges); n > manifest.MaxRanges {
+		return &record.InvalidError{Field: "ranges", Why: fmt.Sprintf("%d ranges exceed the limit of %d; split the call", n, manifest.MaxRanges)}
+	}
+	if _, err := r.ReadIndex(ctx); err != nil {
+		return err
+	}
+	t, err := r.topics.Find(topic)
+	if errors.Is(err, catalog.ErrNotFound) || err == nil && erase.Topic != 0 && erase.Topic != t.ID {
+		return batcher.Refusal(topic, machine.NotFound)
+	} else if err != nil {
+		return err
+	}
+	erase.Topic = t.ID
+	for _, x := range erase.Ranges {
+		if x.From >= x.To {
+			return &record.InvalidError{Field: "ranges", Why: fmt.Sprintf("[%d, %d) is empty; next is the offset after the last one", x.From, x.To)}
+		} else if x.To > t.Next {
+			return r.topics.OutOfRange(t, x.To-1)
+		}
+	}
+	return nil
+}
+
+// Unpurged maps each member that has not confirmed a purge to the reason. It works only on the leader.
+func (r *Replica) Unpurged(ctx context.Context, purge uint64) (map[string]string, error) {
+	if _, err := r.ReadIndex(ctx); err != nil { // a deposed leader may not know all members
+		return nil, err
+	}
+	e, err := r.writableEngine()
+	if err != nil {
+		return nil, err
+	}
+	if purge == 0 || purge > r.topics.View().Requested {
+		return nil, &record.InvalidError{Field: "erasure_id", Why: fmt.Sprintf("this cluster has no erasure %d", purge)}
+	}
+	return e.packer.Unpurged(ctx, purge), nil
 }

@@ -34,6 +34,7 @@ var allowedRoles = map[string]string{
 	"/log.v1.Topics/ConsumeStream": "client proxy admin", "/log.v1.Topics/GetOffsets": "client proxy admin",
 	"/log.v1.Topics/ListTopics": "client proxy admin", "/log.v1.Topics/CreateTopic": "client proxy admin",
 	"/log.v1.Topics/SetTopic": "admin", "/log.v1.Topics/TrimTopic": "admin", "/log.v1.Topics/DeleteTopic": "admin",
+	"/log.v1.Topics/Erase": "admin", "/log.v1.Topics/GetErasure": "admin",
 	"/log.v1.Topics/Commit": "client proxy admin", "/log.v1.Topics/RewindCursor": "client proxy admin",
 	"/log.v1.Topics/ListCursors": "client proxy admin", "/log.v1.Topics/DeleteCursor": "client proxy admin",
 	"/log.v1.Topics/Receive": "client proxy admin", "/log.v1.Topics/Ack": "client proxy admin",

@@ -69,6 +69,8 @@ func routes(cfg *Config, streams *call.Supervisor, tracker *progress.Tracker, er
 		logv1.Topics_SetTopic_FullMethodName:      unary(managing.SetTopic),
 		logv1.Topics_TrimTopic_FullMethodName:     unary(managing.TrimTopic),
 		logv1.Topics_DeleteTopic_FullMethodName:   unary(managing.DeleteTopic),
+		logv1.Topics_Erase_FullMethodName:         unary(managing.Erase),
+		logv1.Topics_GetErasure_FullMethodName:    unary(managing.GetErasure),
 		logv1.Topics_Commit_FullMethodName:        unary(consuming.Commit),
 		logv1.Topics_RewindCursor_FullMethodName:  unary(consuming.RewindCursor),
 		logv1.Topics_ListCursors_FullMethodName:   unary(consuming.ListCursors),

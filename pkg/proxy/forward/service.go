@@ -45,6 +45,8 @@ func (f *Forwarder) topicsService() *grpc.ServiceDesc {
 		unary(logv1.Topics_SetTopic_FullMethodName, f.Topics.SetTopic),
 		unary(logv1.Topics_TrimTopic_FullMethodName, f.Topics.TrimTopic),
 		unary(logv1.Topics_DeleteTopic_FullMethodName, f.Topics.DeleteTopic),
+		unary(logv1.Topics_Erase_FullMethodName, f.Topics.Erase),
+		unary(logv1.Topics_GetErasure_FullMethodName, f.Topics.GetErasure),
 		unary(logv1.Topics_Commit_FullMethodName, f.Consumers.Commit),
 		unary(logv1.Topics_Receive_FullMethodName, f.Consumers.Receive),
 		unary(logv1.Topics_Ack_FullMethodName, f.Consumers.Ack),

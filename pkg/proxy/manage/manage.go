@@ -1,8 +1,8 @@
 // Package manage lists, creates, sets and deletes topics for a proxy's clients. Only the leader
 // handles these calls, so the package holds them while there is none, and retries them at the next.
 //
-// After an attempt with an unknown outcome, three changes are retried. A creation succeeds if it then finds the topic
-// empty and with the requested settings. A deletion by id succeeds if that id is gone. A trim by id is idempotent. Any other change ends with
+// After an attempt with an unknown outcome, some changes are retried. A creation succeeds if it then finds the topic
+// empty and with the requested settings. A deletion by id succeeds if that id is gone. A trim or erasure by id is idempotent. Any other change ends with
 // OUTCOME_UNKNOWN, since the name may belong to a new topic by then. A change that reaches no leader in time ends with
 // NOT_SENT.
 //
@@ -74,6 +74,20 @@ func (svc *Service) TrimTopic(ctx context.Context, req *logv1.TrimTopicRequest, 
 		c.Kind = leader.Repeatable
 	}
 	return leader.Invoke[logv1.Topic](ctx, c, logv1.Topics_TrimTopic_FullMethodName, req)
+}
+
+// Erase returns the id of the erasure.
+func (svc *Service) Erase(ctx context.Context, req *logv1.EraseRequest, servedBy *string) (*logv1.EraseResponse, error) {
+	c := svc.call(leader.Once, servedBy)
+	if req.GetTopicId() != 0 || len(req.GetRanges()) == 0 {
+		c.Kind = leader.Repeatable
+	}
+	return leader.Invoke[logv1.EraseResponse](ctx, c, logv1.Topics_Erase_FullMethodName, req)
+}
+
+// GetErasure returns the progress of an erasure.
+func (svc *Service) GetErasure(ctx context.Context, req *logv1.GetErasureRequest, servedBy *string) (*logv1.GetErasureResponse, error) {
+	return leader.Invoke[logv1.GetErasureResponse](ctx, svc.call(leader.Read, servedBy), logv1.Topics_GetErasure_FullMethodName, req)
 }
 
 // DeleteTopic returns the leader's answer to a deletion.

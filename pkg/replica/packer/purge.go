@@ -1,6 +1,8 @@
 package packer
 
 import (
+	"context"
+	"fmt"
 	"maps"
 	"time"
 
@@ -56,4 +58,28 @@ func (l *leader) advancePurge(v *catalog.View) (purged uint64) {
 	}
 	r.nextAt = time.Now().Add(max(minPurgePause, purgeSpacing*time.Since(r.began)))
 	return r.index
+}
+
+// Unpurged maps each member that does not confirm a purge to the reason. The caller leads.
+func (p *Packer) Unpurged(ctx context.Context, purge uint64) map[string]string {
+	v, members := p.Catalog.View(), append(p.Node.Cluster().Members, p.ID) // a Raft that has stopped lists none
+	statuses, reasons := p.Statuses(ctx, members), make(map[string]string)
+	for _, id := range members {
+		switch s, ok := statuses[id]; {
+		case !ok:
+			reasons[id] = "does not respond; start it, or remove it and wipe its disk"
+		case s.Purged >= purge:
+		case s.Failure != "":
+			reasons[id] = "leads, and cannot write packs: " + s.Failure
+		case v.Purged < purge:
+			reasons[id] = "waits for the rewritten packs"
+		case s.Last.Compare(v.Last) < 0:
+			reasons[id] = "is catching up with the leader"
+		case len(s.Missing) > 0:
+			reasons[id] = fmt.Sprintf("has yet to fetch %d files from its peers", len(s.Missing))
+		default:
+			reasons[id] = "is removing its old segments and packs"
+		}
+	}
+	return reasons
 }

@@ -1068,6 +1068,319 @@ func (x *DeleteTopicResponse) GetHoldsMost() *Topic {
 	return nil
 }
 
+// EraseRequest may be empty. The call then only removes from the files what is already deleted.
+type EraseRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// At most 10,000. An offset that has no record yet gets OUT_OF_RANGE.
+	Ranges []*OffsetRange `protobuf:"bytes,2,rep,name=ranges,proto3" json:"ranges,omitempty"`
+	// If not 0, the topic must have this id. That makes the call idempotent.
+	TopicId       uint64 `protobuf:"varint,3,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EraseRequest) Reset() {
+	*x = EraseRequest{}
+	mi := &file_log_v1_topics_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EraseRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EraseRequest) ProtoMessage() {}
+
+func (x *EraseRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_log_v1_topics_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EraseRequest.ProtoReflect.Descriptor instead.
+func (*EraseRequest) Descriptor() ([]byte, []int) {
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *EraseRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *EraseRequest) GetRanges() []*OffsetRange {
+	if x != nil {
+		return x.Ranges
+	}
+	return nil
+}
+
+func (x *EraseRequest) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+// OffsetRange is one or more consecutive offsets.
+type OffsetRange struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	First uint64                 `protobuf:"varint,1,opt,name=first,proto3" json:"first,omitempty"`
+	// The offset after the last one.
+	Next          uint64 `protobuf:"varint,2,opt,name=next,proto3" json:"next,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OffsetRange) Reset() {
+	*x = OffsetRange{}
+	mi := &file_log_v1_topics_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OffsetRange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OffsetRange) ProtoMessage() {}
+
+func (x *OffsetRange) ProtoReflect() protoreflect.Message {
+	mi := &file_log_v1_topics_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OffsetRange.ProtoReflect.Descriptor instead.
+func (*OffsetRange) Descriptor() ([]byte, []int) {
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *OffsetRange) GetFirst() uint64 {
+	if x != nil {
+		return x.First
+	}
+	return 0
+}
+
+func (x *OffsetRange) GetNext() uint64 {
+	if x != nil {
+		return x.Next
+	}
+	return 0
+}
+
+type EraseResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// For GetErasure. An erasure includes all earlier ones, which have lower ids.
+	ErasureId     uint64 `protobuf:"varint,1,opt,name=erasure_id,json=erasureId,proto3" json:"erasure_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EraseResponse) Reset() {
+	*x = EraseResponse{}
+	mi := &file_log_v1_topics_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EraseResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EraseResponse) ProtoMessage() {}
+
+func (x *EraseResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_log_v1_topics_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EraseResponse.ProtoReflect.Descriptor instead.
+func (*EraseResponse) Descriptor() ([]byte, []int) {
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *EraseResponse) GetErasureId() uint64 {
+	if x != nil {
+		return x.ErasureId
+	}
+	return 0
+}
+
+type GetErasureRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	ErasureId     uint64                 `protobuf:"varint,1,opt,name=erasure_id,json=erasureId,proto3" json:"erasure_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetErasureRequest) Reset() {
+	*x = GetErasureRequest{}
+	mi := &file_log_v1_topics_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetErasureRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetErasureRequest) ProtoMessage() {}
+
+func (x *GetErasureRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_log_v1_topics_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetErasureRequest.ProtoReflect.Descriptor instead.
+func (*GetErasureRequest) Descriptor() ([]byte, []int) {
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *GetErasureRequest) GetErasureId() uint64 {
+	if x != nil {
+		return x.ErasureId
+	}
+	return 0
+}
+
+type GetErasureResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// No member has the records in its files.
+	Done bool `protobuf:"varint,1,opt,name=done,proto3" json:"done,omitempty"`
+	// The members that have not confirmed that, by id.
+	Pending       []*PendingMember `protobuf:"bytes,2,rep,name=pending,proto3" json:"pending,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetErasureResponse) Reset() {
+	*x = GetErasureResponse{}
+	mi := &file_log_v1_topics_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetErasureResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetErasureResponse) ProtoMessage() {}
+
+func (x *GetErasureResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_log_v1_topics_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetErasureResponse.ProtoReflect.Descriptor instead.
+func (*GetErasureResponse) Descriptor() ([]byte, []int) {
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *GetErasureResponse) GetDone() bool {
+	if x != nil {
+		return x.Done
+	}
+	return false
+}
+
+func (x *GetErasureResponse) GetPending() []*PendingMember {
+	if x != nil {
+		return x.Pending
+	}
+	return nil
+}
+
+type PendingMember struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	NodeId string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// For people; the text may change.
+	Reason        string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PendingMember) Reset() {
+	*x = PendingMember{}
+	mi := &file_log_v1_topics_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PendingMember) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PendingMember) ProtoMessage() {}
+
+func (x *PendingMember) ProtoReflect() protoreflect.Message {
+	mi := &file_log_v1_topics_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PendingMember.ProtoReflect.Descriptor instead.
+func (*PendingMember) Descriptor() ([]byte, []int) {
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *PendingMember) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *PendingMember) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
 var File_log_v1_topics_proto protoreflect.FileDescriptor
 
 const file_log_v1_topics_proto_rawDesc = "" +
@@ -1155,7 +1468,26 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\"C\n" +
 	"\x13DeleteTopicResponse\x12,\n" +
 	"\n" +
-	"holds_most\x18\x01 \x01(\v2\r.log.v1.TopicR\tholdsMost2\x82\v\n" +
+	"holds_most\x18\x01 \x01(\v2\r.log.v1.TopicR\tholdsMost\"l\n" +
+	"\fEraseRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12+\n" +
+	"\x06ranges\x18\x02 \x03(\v2\x13.log.v1.OffsetRangeR\x06ranges\x12\x19\n" +
+	"\btopic_id\x18\x03 \x01(\x04R\atopicId\"7\n" +
+	"\vOffsetRange\x12\x14\n" +
+	"\x05first\x18\x01 \x01(\x04R\x05first\x12\x12\n" +
+	"\x04next\x18\x02 \x01(\x04R\x04next\".\n" +
+	"\rEraseResponse\x12\x1d\n" +
+	"\n" +
+	"erasure_id\x18\x01 \x01(\x04R\terasureId\"2\n" +
+	"\x11GetErasureRequest\x12\x1d\n" +
+	"\n" +
+	"erasure_id\x18\x01 \x01(\x04R\terasureId\"Y\n" +
+	"\x12GetErasureResponse\x12\x12\n" +
+	"\x04done\x18\x01 \x01(\bR\x04done\x12/\n" +
+	"\apending\x18\x02 \x03(\v2\x15.log.v1.PendingMemberR\apending\"@\n" +
+	"\rPendingMember\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x16\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason2\x81\f\n" +
 	"\x06Topics\x12A\n" +
 	"\aProduce\x12\x1b.log.v1.TopicProduceRequest\x1a\x17.log.v1.ProduceResponse\"\x00\x12K\n" +
 	"\fProduceBatch\x12\x1b.log.v1.ProduceBatchRequest\x1a\x1c.log.v1.ProduceBatchResponse\"\x00\x12K\n" +
@@ -1169,7 +1501,10 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\vCreateTopic\x12\x1a.log.v1.CreateTopicRequest\x1a\r.log.v1.Topic\"\x00\x124\n" +
 	"\bSetTopic\x12\x17.log.v1.SetTopicRequest\x1a\r.log.v1.Topic\"\x00\x126\n" +
 	"\tTrimTopic\x12\x18.log.v1.TrimTopicRequest\x1a\r.log.v1.Topic\"\x00\x12H\n" +
-	"\vDeleteTopic\x12\x1a.log.v1.DeleteTopicRequest\x1a\x1b.log.v1.DeleteTopicResponse\"\x00\x129\n" +
+	"\vDeleteTopic\x12\x1a.log.v1.DeleteTopicRequest\x1a\x1b.log.v1.DeleteTopicResponse\"\x00\x126\n" +
+	"\x05Erase\x12\x14.log.v1.EraseRequest\x1a\x15.log.v1.EraseResponse\"\x00\x12E\n" +
+	"\n" +
+	"GetErasure\x12\x19.log.v1.GetErasureRequest\x1a\x1a.log.v1.GetErasureResponse\"\x00\x129\n" +
 	"\x06Commit\x12\x15.log.v1.CommitRequest\x1a\x16.log.v1.CommitResponse\"\x00\x12=\n" +
 	"\fRewindCursor\x12\x1b.log.v1.RewindCursorRequest\x1a\x0e.log.v1.Cursor\"\x00\x12J\n" +
 	"\vListCursors\x12\x1c.log.v1.ListConsumersRequest\x1a\x1b.log.v1.ListCursorsResponse\"\x00\x12K\n" +
@@ -1194,7 +1529,7 @@ func file_log_v1_topics_proto_rawDescGZIP() []byte {
 	return file_log_v1_topics_proto_rawDescData
 }
 
-var file_log_v1_topics_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_log_v1_topics_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_log_v1_topics_proto_goTypes = []any{
 	(*TopicProduceRequest)(nil),  // 0: log.v1.TopicProduceRequest
 	(*ProduceBatchRequest)(nil),  // 1: log.v1.ProduceBatchRequest
@@ -1211,80 +1546,92 @@ var file_log_v1_topics_proto_goTypes = []any{
 	(*TrimTopicRequest)(nil),     // 12: log.v1.TrimTopicRequest
 	(*DeleteTopicRequest)(nil),   // 13: log.v1.DeleteTopicRequest
 	(*DeleteTopicResponse)(nil),  // 14: log.v1.DeleteTopicResponse
-	(*Record)(nil),               // 15: log.v1.Record
-	(*CommitRequest)(nil),        // 16: log.v1.CommitRequest
-	(*RewindCursorRequest)(nil),  // 17: log.v1.RewindCursorRequest
-	(*ListConsumersRequest)(nil), // 18: log.v1.ListConsumersRequest
-	(*DeleteCursorRequest)(nil),  // 19: log.v1.DeleteCursorRequest
-	(*ReceiveRequest)(nil),       // 20: log.v1.ReceiveRequest
-	(*AckRequest)(nil),           // 21: log.v1.AckRequest
-	(*SetQueueRequest)(nil),      // 22: log.v1.SetQueueRequest
-	(*DeleteQueueRequest)(nil),   // 23: log.v1.DeleteQueueRequest
-	(*ProduceResponse)(nil),      // 24: log.v1.ProduceResponse
-	(*ConsumeResponse)(nil),      // 25: log.v1.ConsumeResponse
-	(*CommitResponse)(nil),       // 26: log.v1.CommitResponse
-	(*Cursor)(nil),               // 27: log.v1.Cursor
-	(*ListCursorsResponse)(nil),  // 28: log.v1.ListCursorsResponse
-	(*DeleteCursorResponse)(nil), // 29: log.v1.DeleteCursorResponse
-	(*ReceiveResponse)(nil),      // 30: log.v1.ReceiveResponse
-	(*AckResponse)(nil),          // 31: log.v1.AckResponse
-	(*Queue)(nil),                // 32: log.v1.Queue
-	(*ListQueuesResponse)(nil),   // 33: log.v1.ListQueuesResponse
-	(*DeleteQueueResponse)(nil),  // 34: log.v1.DeleteQueueResponse
+	(*EraseRequest)(nil),         // 15: log.v1.EraseRequest
+	(*OffsetRange)(nil),          // 16: log.v1.OffsetRange
+	(*EraseResponse)(nil),        // 17: log.v1.EraseResponse
+	(*GetErasureRequest)(nil),    // 18: log.v1.GetErasureRequest
+	(*GetErasureResponse)(nil),   // 19: log.v1.GetErasureResponse
+	(*PendingMember)(nil),        // 20: log.v1.PendingMember
+	(*Record)(nil),               // 21: log.v1.Record
+	(*CommitRequest)(nil),        // 22: log.v1.CommitRequest
+	(*RewindCursorRequest)(nil),  // 23: log.v1.RewindCursorRequest
+	(*ListConsumersRequest)(nil), // 24: log.v1.ListConsumersRequest
+	(*DeleteCursorRequest)(nil),  // 25: log.v1.DeleteCursorRequest
+	(*ReceiveRequest)(nil),       // 26: log.v1.ReceiveRequest
+	(*AckRequest)(nil),           // 27: log.v1.AckRequest
+	(*SetQueueRequest)(nil),      // 28: log.v1.SetQueueRequest
+	(*DeleteQueueRequest)(nil),   // 29: log.v1.DeleteQueueRequest
+	(*ProduceResponse)(nil),      // 30: log.v1.ProduceResponse
+	(*ConsumeResponse)(nil),      // 31: log.v1.ConsumeResponse
+	(*CommitResponse)(nil),       // 32: log.v1.CommitResponse
+	(*Cursor)(nil),               // 33: log.v1.Cursor
+	(*ListCursorsResponse)(nil),  // 34: log.v1.ListCursorsResponse
+	(*DeleteCursorResponse)(nil), // 35: log.v1.DeleteCursorResponse
+	(*ReceiveResponse)(nil),      // 36: log.v1.ReceiveResponse
+	(*AckResponse)(nil),          // 37: log.v1.AckResponse
+	(*Queue)(nil),                // 38: log.v1.Queue
+	(*ListQueuesResponse)(nil),   // 39: log.v1.ListQueuesResponse
+	(*DeleteQueueResponse)(nil),  // 40: log.v1.DeleteQueueResponse
 }
 var file_log_v1_topics_proto_depIdxs = []int32{
-	15, // 0: log.v1.TopicProduceRequest.record:type_name -> log.v1.Record
+	21, // 0: log.v1.TopicProduceRequest.record:type_name -> log.v1.Record
 	2,  // 1: log.v1.ProduceBatchRequest.parts:type_name -> log.v1.TopicRecords
-	15, // 2: log.v1.TopicRecords.records:type_name -> log.v1.Record
+	21, // 2: log.v1.TopicRecords.records:type_name -> log.v1.Record
 	7,  // 3: log.v1.ListTopicsResponse.topics:type_name -> log.v1.Topic
 	7,  // 4: log.v1.DeleteTopicResponse.holds_most:type_name -> log.v1.Topic
-	0,  // 5: log.v1.Topics.Produce:input_type -> log.v1.TopicProduceRequest
-	1,  // 6: log.v1.Topics.ProduceBatch:input_type -> log.v1.ProduceBatchRequest
-	0,  // 7: log.v1.Topics.ProduceStream:input_type -> log.v1.TopicProduceRequest
-	4,  // 8: log.v1.Topics.Consume:input_type -> log.v1.TopicConsumeRequest
-	4,  // 9: log.v1.Topics.ConsumeStream:input_type -> log.v1.TopicConsumeRequest
-	5,  // 10: log.v1.Topics.GetOffsets:input_type -> log.v1.TopicOffsetsRequest
-	8,  // 11: log.v1.Topics.ListTopics:input_type -> log.v1.ListTopicsRequest
-	10, // 12: log.v1.Topics.CreateTopic:input_type -> log.v1.CreateTopicRequest
-	11, // 13: log.v1.Topics.SetTopic:input_type -> log.v1.SetTopicRequest
-	12, // 14: log.v1.Topics.TrimTopic:input_type -> log.v1.TrimTopicRequest
-	13, // 15: log.v1.Topics.DeleteTopic:input_type -> log.v1.DeleteTopicRequest
-	16, // 16: log.v1.Topics.Commit:input_type -> log.v1.CommitRequest
-	17, // 17: log.v1.Topics.RewindCursor:input_type -> log.v1.RewindCursorRequest
-	18, // 18: log.v1.Topics.ListCursors:input_type -> log.v1.ListConsumersRequest
-	19, // 19: log.v1.Topics.DeleteCursor:input_type -> log.v1.DeleteCursorRequest
-	20, // 20: log.v1.Topics.Receive:input_type -> log.v1.ReceiveRequest
-	21, // 21: log.v1.Topics.Ack:input_type -> log.v1.AckRequest
-	21, // 22: log.v1.Topics.AckStream:input_type -> log.v1.AckRequest
-	22, // 23: log.v1.Topics.SetQueue:input_type -> log.v1.SetQueueRequest
-	18, // 24: log.v1.Topics.ListQueues:input_type -> log.v1.ListConsumersRequest
-	23, // 25: log.v1.Topics.DeleteQueue:input_type -> log.v1.DeleteQueueRequest
-	24, // 26: log.v1.Topics.Produce:output_type -> log.v1.ProduceResponse
-	3,  // 27: log.v1.Topics.ProduceBatch:output_type -> log.v1.ProduceBatchResponse
-	24, // 28: log.v1.Topics.ProduceStream:output_type -> log.v1.ProduceResponse
-	25, // 29: log.v1.Topics.Consume:output_type -> log.v1.ConsumeResponse
-	25, // 30: log.v1.Topics.ConsumeStream:output_type -> log.v1.ConsumeResponse
-	6,  // 31: log.v1.Topics.GetOffsets:output_type -> log.v1.TopicOffsetsResponse
-	9,  // 32: log.v1.Topics.ListTopics:output_type -> log.v1.ListTopicsResponse
-	7,  // 33: log.v1.Topics.CreateTopic:output_type -> log.v1.Topic
-	7,  // 34: log.v1.Topics.SetTopic:output_type -> log.v1.Topic
-	7,  // 35: log.v1.Topics.TrimTopic:output_type -> log.v1.Topic
-	14, // 36: log.v1.Topics.DeleteTopic:output_type -> log.v1.DeleteTopicResponse
-	26, // 37: log.v1.Topics.Commit:output_type -> log.v1.CommitResponse
-	27, // 38: log.v1.Topics.RewindCursor:output_type -> log.v1.Cursor
-	28, // 39: log.v1.Topics.ListCursors:output_type -> log.v1.ListCursorsResponse
-	29, // 40: log.v1.Topics.DeleteCursor:output_type -> log.v1.DeleteCursorResponse
-	30, // 41: log.v1.Topics.Receive:output_type -> log.v1.ReceiveResponse
-	31, // 42: log.v1.Topics.Ack:output_type -> log.v1.AckResponse
-	31, // 43: log.v1.Topics.AckStream:output_type -> log.v1.AckResponse
-	32, // 44: log.v1.Topics.SetQueue:output_type -> log.v1.Queue
-	33, // 45: log.v1.Topics.ListQueues:output_type -> log.v1.ListQueuesResponse
-	34, // 46: log.v1.Topics.DeleteQueue:output_type -> log.v1.DeleteQueueResponse
-	26, // [26:47] is the sub-list for method output_type
-	5,  // [5:26] is the sub-list for method input_type
-	5,  // [5:5] is the sub-list for extension type_name
-	5,  // [5:5] is the sub-list for extension extendee
-	0,  // [0:5] is the sub-list for field type_name
+	16, // 5: log.v1.EraseRequest.ranges:type_name -> log.v1.OffsetRange
+	20, // 6: log.v1.GetErasureResponse.pending:type_name -> log.v1.PendingMember
+	0,  // 7: log.v1.Topics.Produce:input_type -> log.v1.TopicProduceRequest
+	1,  // 8: log.v1.Topics.ProduceBatch:input_type -> log.v1.ProduceBatchRequest
+	0,  // 9: log.v1.Topics.ProduceStream:input_type -> log.v1.TopicProduceRequest
+	4,  // 10: log.v1.Topics.Consume:input_type -> log.v1.TopicConsumeRequest
+	4,  // 11: log.v1.Topics.ConsumeStream:input_type -> log.v1.TopicConsumeRequest
+	5,  // 12: log.v1.Topics.GetOffsets:input_type -> log.v1.TopicOffsetsRequest
+	8,  // 13: log.v1.Topics.ListTopics:input_type -> log.v1.ListTopicsRequest
+	10, // 14: log.v1.Topics.CreateTopic:input_type -> log.v1.CreateTopicRequest
+	11, // 15: log.v1.Topics.SetTopic:input_type -> log.v1.SetTopicRequest
+	12, // 16: log.v1.Topics.TrimTopic:input_type -> log.v1.TrimTopicRequest
+	13, // 17: log.v1.Topics.DeleteTopic:input_type -> log.v1.DeleteTopicRequest
+	15, // 18: log.v1.Topics.Erase:input_type -> log.v1.EraseRequest
+	18, // 19: log.v1.Topics.GetErasure:input_type -> log.v1.GetErasureRequest
+	22, // 20: log.v1.Topics.Commit:input_type -> log.v1.CommitRequest
+	23, // 21: log.v1.Topics.RewindCursor:input_type -> log.v1.RewindCursorRequest
+	24, // 22: log.v1.Topics.ListCursors:input_type -> log.v1.ListConsumersRequest
+	25, // 23: log.v1.Topics.DeleteCursor:input_type -> log.v1.DeleteCursorRequest
+	26, // 24: log.v1.Topics.Receive:input_type -> log.v1.ReceiveRequest
+	27, // 25: log.v1.Topics.Ack:input_type -> log.v1.AckRequest
+	27, // 26: log.v1.Topics.AckStream:input_type -> log.v1.AckRequest
+	28, // 27: log.v1.Topics.SetQueue:input_type -> log.v1.SetQueueRequest
+	24, // 28: log.v1.Topics.ListQueues:input_type -> log.v1.ListConsumersRequest
+	29, // 29: log.v1.Topics.DeleteQueue:input_type -> log.v1.DeleteQueueRequest
+	30, // 30: log.v1.Topics.Produce:output_type -> log.v1.ProduceResponse
+	3,  // 31: log.v1.Topics.ProduceBatch:output_type -> log.v1.ProduceBatchResponse
+	30, // 32: log.v1.Topics.ProduceStream:output_type -> log.v1.ProduceResponse
+	31, // 33: log.v1.Topics.Consume:output_type -> log.v1.ConsumeResponse
+	31, // 34: log.v1.Topics.ConsumeStream:output_type -> log.v1.ConsumeResponse
+	6,  // 35: log.v1.Topics.GetOffsets:output_type -> log.v1.TopicOffsetsResponse
+	9,  // 36: log.v1.Topics.ListTopics:output_type -> log.v1.ListTopicsResponse
+	7,  // 37: log.v1.Topics.CreateTopic:output_type -> log.v1.Topic
+	7,  // 38: log.v1.Topics.SetTopic:output_type -> log.v1.Topic
+	7,  // 39: log.v1.Topics.TrimTopic:output_type -> log.v1.Topic
+	14, // 40: log.v1.Topics.DeleteTopic:output_type -> log.v1.DeleteTopicResponse
+	17, // 41: log.v1.Topics.Erase:output_type -> log.v1.EraseResponse
+	19, // 42: log.v1.Topics.GetErasure:output_type -> log.v1.GetErasureResponse
+	32, // 43: log.v1.Topics.Commit:output_type -> log.v1.CommitResponse
+	33, // 44: log.v1.Topics.RewindCursor:output_type -> log.v1.Cursor
+	34, // 45: log.v1.Topics.ListCursors:output_type -> log.v1.ListCursorsResponse
+	35, // 46: log.v1.Topics.DeleteCursor:output_type -> log.v1.DeleteCursorResponse
+	36, // 47: log.v1.Topics.Receive:output_type -> log.v1.ReceiveResponse
+	37, // 48: log.v1.Topics.Ack:output_type -> log.v1.AckResponse
+	37, // 49: log.v1.Topics.AckStream:output_type -> log.v1.AckResponse
+	38, // 50: log.v1.Topics.SetQueue:output_type -> log.v1.Queue
+	39, // 51: log.v1.Topics.ListQueues:output_type -> log.v1.ListQueuesResponse
+	40, // 52: log.v1.Topics.DeleteQueue:output_type -> log.v1.DeleteQueueResponse
+	30, // [30:53] is the sub-list for method output_type
+	7,  // [7:30] is the sub-list for method input_type
+	7,  // [7:7] is the sub-list for extension type_name
+	7,  // [7:7] is the sub-list for extension extendee
+	0,  // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_log_v1_topics_proto_init() }
@@ -1305,7 +1652,7 @@ func file_log_v1_topics_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_log_v1_topics_proto_rawDesc), len(file_log_v1_topics_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   15,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -37,6 +37,8 @@ const (
 	Topics_SetTopic_FullMethodName      = "/log.v1.Topics/SetTopic"
 	Topics_TrimTopic_FullMethodName     = "/log.v1.Topics/TrimTopic"
 	Topics_DeleteTopic_FullMethodName   = "/log.v1.Topics/DeleteTopic"
+	Topics_Erase_FullMethodName         = "/log.v1.Topics/Erase"
+	Topics_GetErasure_FullMethodName    = "/log.v1.Topics/GetErasure"
 	Topics_Commit_FullMethodName        = "/log.v1.Topics/Commit"
 	Topics_RewindCursor_FullMethodName  = "/log.v1.Topics/RewindCursor"
 	Topics_ListCursors_FullMethodName   = "/log.v1.Topics/ListCursors"
@@ -87,6 +89,14 @@ type TopicsClient interface {
 	// name, so that a forgotten producer does not create the topic again. It needs the same
 	// permission as SetTopic.
 	DeleteTopic(ctx context.Context, in *DeleteTopicRequest, opts ...grpc.CallOption) (*DeleteTopicResponse, error)
+	// Erase permanently replaces records by placeholders: empty records with the header
+	// `logd-erased`. It does not look for copies, such as dead letters. The nodes then remove all
+	// erased, trimmed and deleted records from their files. It needs the same permission as
+	// SetTopic, and switches an upgraded cluster to format 3.
+	Erase(ctx context.Context, in *EraseRequest, opts ...grpc.CallOption) (*EraseResponse, error)
+	// GetErasure tells which members may still have the records of an erasure in their files. It
+	// needs the permission of SetTopic on any topic.
+	GetErasure(ctx context.Context, in *GetErasureRequest, opts ...grpc.CallOption) (*GetErasureResponse, error)
 	// Commit moves a cursor past a record, and responds when that is durable. It never
 	// moves a cursor back.
 	Commit(ctx context.Context, in *CommitRequest, opts ...grpc.CallOption) (*CommitResponse, error)
@@ -245,6 +255,26 @@ func (c *topicsClient) DeleteTopic(ctx context.Context, in *DeleteTopicRequest, 
 	return out, nil
 }
 
+func (c *topicsClient) Erase(ctx context.Context, in *EraseRequest, opts ...grpc.CallOption) (*EraseResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(EraseResponse)
+	err := c.cc.Invoke(ctx, Topics_Erase_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *topicsClient) GetErasure(ctx context.Context, in *GetErasureRequest, opts ...grpc.CallOption) (*GetErasureResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetErasureResponse)
+	err := c.cc.Invoke(ctx, Topics_GetErasure_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *topicsClient) Commit(ctx context.Context, in *CommitRequest, opts ...grpc.CallOption) (*CommitResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(CommitResponse)
@@ -386,6 +416,14 @@ type TopicsServer interface {
 	// name, so that a forgotten producer does not create the topic again. It needs the same
 	// permission as SetTopic.
 	DeleteTopic(context.Context, *DeleteTopicRequest) (*DeleteTopicResponse, error)
+	// Erase permanently replaces records by placeholders: empty records with the header
+	// `logd-erased`. It does not look for copies, such as dead letters. The nodes then remove all
+	// erased, trimmed and deleted records from their files. It needs the same permission as
+	// SetTopic, and switches an upgraded cluster to format 3.
+	Erase(context.Context, *EraseRequest) (*EraseResponse, error)
+	// GetErasure tells which members may still have the records of an erasure in their files. It
+	// needs the permission of SetTopic on any topic.
+	GetErasure(context.Context, *GetErasureRequest) (*GetErasureResponse, error)
 	// Commit moves a cursor past a record, and responds when that is durable. It never
 	// moves a cursor back.
 	Commit(context.Context, *CommitRequest) (*CommitResponse, error)
@@ -454,6 +492,12 @@ func (UnimplementedTopicsServer) TrimTopic(context.Context, *TrimTopicRequest) (
 }
 func (UnimplementedTopicsServer) DeleteTopic(context.Context, *DeleteTopicRequest) (*DeleteTopicResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteTopic not implemented")
+}
+func (UnimplementedTopicsServer) Erase(context.Context, *EraseRequest) (*EraseResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Erase not implemented")
+}
+func (UnimplementedTopicsServer) GetErasure(context.Context, *GetErasureRequest) (*GetErasureResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetErasure not implemented")
 }
 func (UnimplementedTopicsServer) Commit(context.Context, *CommitRequest) (*CommitResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Commit not implemented")
@@ -686,6 +730,42 @@ func _Topics_DeleteTopic_Handler(srv interface{}, ctx context.Context, dec func(
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Topics_Erase_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(EraseRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TopicsServer).Erase(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Topics_Erase_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TopicsServer).Erase(ctx, req.(*EraseRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Topics_GetErasure_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetErasureRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TopicsServer).GetErasure(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Topics_GetErasure_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TopicsServer).GetErasure(ctx, req.(*GetErasureRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Topics_Commit_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(CommitRequest)
 	if err := dec(in); err != nil {
@@ -897,6 +977,14 @@ var Topics_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DeleteTopic",
 			Handler:    _Topics_DeleteTopic_Handler,
+		},
+		{
+			MethodName: "Erase",
+			Handler:    _Topics_Erase_Handler,
+		},
+		{
+			MethodName: "GetErasure",
+			Handler:    _Topics_GetErasure_Handler,
 		},
 		{
 			MethodName: "Commit",

@@ -29,6 +29,7 @@ const (
 
 // Replica is what the service needs of a replica.Replica.
 type Replica interface {
+	Eraser
 	CreateTopic(ctx context.Context, name string, c record.TopicConfig, creator uint64) error
 	UpdateTopic(ctx context.Context, name string, c record.TopicConfig, fields record.TopicFields) error
 	TrimTopic(ctx context.Context, name string, id uint64, before record.Offset) error

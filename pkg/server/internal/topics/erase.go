@@ -1,0 +1,66 @@
+package topics
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/replica/manifest"
+	"github.com/logd-io/logd/pkg/server/internal/call"
+)
+
+// maxAuditedRanges is how many ranges a line of the audit log lists.
+const maxAuditedRanges = 20
+
+// Eraser is the part of Replica that erases records.
+type Eraser interface {
+	Erase(ctx context.Context, topic string, erase manifest.Erase) (purge uint64, _ error)
+	Unpurged(ctx context.Context, purge uint64) (map[string]string, error)
+}
+
+// Erase replaces records by placeholders, and starts a purge.
+func (s *Service) Erase(ctx context.Context, req *logv1.EraseRequest) (_ *logv1.EraseResponse, err error) {
+	name, by := req.GetTopic(), call.CallerOf(ctx)
+	if name != "" || len(req.GetRanges()) > 0 {
+		if by, err = by.Permit(name); err != nil {
+			return nil, err
+		}
+	}
+	erase := manifest.Erase{Topic: req.GetTopicId()}
+	var audited []string
+	for i, r := range req.GetRanges() {
+		erase.Ranges = append(erase.Ranges, manifest.Range{From: record.Offset(r.GetFirst()), To: record.Offset(r.GetNext())})
+		if i < maxAuditedRanges {
+			audited = append(audited, fmt.Sprintf("[%d, %d)", r.GetFirst(), r.GetNext()))
+		}
+	}
+	by.Audit("topic", name, "ranges", len(erase.Ranges), "offsets", strings.Join(audited, " "))
+	purge, err := s.Replica.Erase(ctx, name, erase)
+	if errors.Is(err, replica.ErrTooManyErasures) {
+		return nil, apierr.Overloaded{RetryAfter: time.Second, Why: err.Error(), Limit: "erasures"}
+	} else if err != nil {
+		return nil, err
+	}
+	return &logv1.EraseResponse{ErasureId: purge}, nil
+}
+
+// GetErasure asks every member whether it has finished a purge.
+func (s *Service) GetErasure(ctx context.Context, req *logv1.GetErasureRequest) (*logv1.GetErasureResponse, error) {
+	reasons, err := s.Replica.Unpurged(ctx, req.GetErasureId())
+	if err != nil {
+		return nil, err
+	}
+	resp := &logv1.GetErasureResponse{Done: len(reasons) == 0}
+	for _, id := range slices.Sorted(maps.Keys(reasons)) {
+		resp.Pending = append(resp.Pending, &logv1.PendingMember{NodeId: id, Reason: reasons[id]})
+	}
+	return resp, nil
+}
