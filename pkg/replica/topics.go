@@ -53,13 +53,16 @@ func (r *Replica) TrimTopic(ctx context.Context, name string, id uint64, before 
 	if before < t.Next {
 		floor, _, err = r.topics.Locate(t, before) // so the topic holds no disk space below that record
 	}
-	if lowest, lowestErr := r.topics.Lowest(t); lowestErr != nil || before <= lowest {
+	if lowest, lowestErr := r.topics.Lowest(t.WithPins()); lowestErr != nil || before <= lowest {
 		return lowestErr
+	}
+	if before <= t.Pins.To { // only pins go
+		floor, err = t.Floor, nil
 	}
 	if err != nil {
 		return err
 	}
-	return r.changeTopic(ctx, entry.TopicChange{Op: entry.Trim, Name: name, ID: t.ID, Floor: floor})
+	return r.changeTopic(ctx, entry.TopicChange{Op: entry.Trim, Name: name, ID: t.ID, Floor: floor, First: before})
 }
 
 func (r *Replica) changeTopic(ctx context.Context, c entry.TopicChange) error {

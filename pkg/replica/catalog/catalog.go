@@ -61,6 +61,7 @@ type Topic struct {
 	split      record.Position
 	splitBytes uint64
 	known      *atomic.Pointer[knownFloor] // nil until it has records in packs
+	seesPins   bool                        // see WithPins
 }
 
 // Catalog holds the topics of one node. All methods may be called concurrently, except that only one goroutine at a

@@ -56,7 +56,9 @@ func (c *Catalog) Floors() map[time.Duration]record.Position {
 	}
 	floors := map[time.Duration]record.Position{0: c.staged}
 	for k := range c.floors.Lowest {
-		floors[k.Age] = k.Floor
+		if k.Age >= 0 {
+			floors[k.Age] = k.Floor
+		}
 	}
 	return floors
 }

@@ -44,7 +44,7 @@ func (c *Catalog) Locate(t Topic, offset record.Offset) (_ record.Position, appe
 
 // read looks for an offset in the log, and then in the packs.
 func (c *Catalog) read(t *Topic, offset record.Offset, maxBytes int, fromLog func(*View) ([]record.Batch, error)) (batches []record.Batch, _ error) {
-	if offset >= t.Next {
+	if offset >= t.Next || offset < t.Pins.From {
 		return nil, c.OutOfRange(*t, offset)
 	}
 	err := c.withView(t, func(v *View) (err error) {
@@ -104,7 +104,7 @@ func (c *Catalog) readPacks(v *View, t *Topic, offset record.Offset, maxBytes in
 	}
 	current := *t
 	if now, err := c.FindID(t.ID); err == nil {
-		current.Floor = max(t.Floor, now.Floor)
+		current.Floor, current.Pins = max(t.Floor, now.Floor), now.Pins
 	}
 	lowest, lowestErr := c.Lowest(current)
 	if lowestErr != nil || offset >= lowest {

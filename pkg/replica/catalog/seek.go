@@ -67,6 +67,9 @@ func (c *Catalog) seekLog(v *View, t *Topic, position record.Position, since int
 
 // floorOf returns the lowest readable record of t.
 func (c *Catalog) floorOf(t *Topic) (place, error) {
+	if t.seesPins && t.HasPins() {
+		return place{offset: t.Pins.From}, nil
+	}
 	if v := c.View(); t.known == nil || !t.HasRecords() || t.Floor >= v.Packed || t.Floor < v.Lowest {
 		return c.seek(t, 0, anyTime)
 	}

@@ -20,6 +20,9 @@ func (u *Update) Add(c entry.Control) {
 	if c.Topic != nil {
 		u.Names = append(u.Names, c.Topic.Name)
 	}
+	if c.Keep != nil {
+		u.Names = append(u.Names, c.Keep.Topic)
+	}
 	if c.Consumer != nil && c.Consumer.Queue {
 		u.Names = append(u.Names, c.Consumer.Topic+record.DeadSuffix)
 	}

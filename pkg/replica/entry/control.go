@@ -25,11 +25,12 @@ type Control struct {
 	Tick      *Tick
 	Swap      *manifest.Swap
 	Erase     *manifest.Erase
+	Keep      *Keep
 }
 
 // NeedsTables reports whether only format 3 has c.
 func (c Control) NeedsTables() bool {
-	return c.Tick != nil || c.Swap != nil || c.Erase != nil ||
+	return c.Tick != nil || c.Swap != nil || c.Erase != nil || c.Keep != nil ||
 		c.Topic != nil && c.Topic.NeedsTables() || c.Consumer != nil && c.Consumer.NeedsTables() || c.Mirror != nil && c.Mirror.NeedsTables()
 }
 
@@ -49,6 +50,8 @@ func (c Control) String() string {
 		return c.Consumer.String()
 	case c.Mirror != nil:
 		return c.Mirror.String()
+	case c.Keep != nil:
+		return c.Keep.String()
 	case c.Swap != nil:
 		return c.Swap.String()
 	case c.Erase != nil:
@@ -132,6 +135,8 @@ func DecodeControl(payload []byte) (Control, error) {
 		return decodeFormat(body)
 	case controlSwap, controlErase:
 		return decodePacks(payload[1], body)
+	case controlKeep:
+		return decodeKeep(body)
 	case controlTick:
 		return decodeTick(body)
 	case controlConsumer:

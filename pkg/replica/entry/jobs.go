@@ -79,7 +79,7 @@ func (h *Batch) NeedsTables() bool {
 			return true
 		}
 	}
-	return h.Digests != nil || h.Copied && h.SourceIndex() != 0
+	return h.Digests != nil || h.IsHole() || h.Copied && h.SourceIndex() != 0
 }
 
 // NeedsTables reports whether only format 3 has such a change.

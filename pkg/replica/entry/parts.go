@@ -160,7 +160,7 @@ func (h *Batch) decodeParts(body []byte) error {
 	if !f.IsDone() || h.Copied && (len(h.Parts) != 1 || !h.Parts[0].Conditional || h.Parts[0].Refused) {
 		return fmt.Errorf("%w: parts at %d", ErrMalformed, h.Pos)
 	}
-	if err := CheckParts(h.Parts, h.Count); err != nil {
+	if err := CheckParts(h.Parts, h.Count); err != nil && !h.IsHole() {
 		return fmt.Errorf("%w: %w", ErrMalformed, err)
 	}
 	return nil

@@ -41,7 +41,7 @@ type TopicChange struct {
 	ID      uint64             // Update, Delete, Trim: the id that the topic must have; 0: any. Create: the lowest id that it may get
 	Config  record.TopicConfig // Create, Update
 	Fields  record.TopicFields // Update: the fields of Config to set
-	First   record.Offset      // Create, Start: the offset of the first record
+	First   record.Offset      // Create, Start: the offset of the first record. Trim: the pins below it go
 	Floor   record.Position    // Trim: the leader has looked the offset up, since the state machine reads no index
 	Creator uint64             // Create: as in Batch
 	Time    int64              // the leader's clock, unix ns

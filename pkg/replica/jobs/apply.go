@@ -28,6 +28,8 @@ type Rules struct {
 	Letter   record.Offset // the offset of the dead letter that comes with the mark
 	Budget   int           // how many rows a Skip, Purge or Forget may drop; the leader repeats it for the rest (M1)
 	AnyOrder bool          // fresh jobs need not be taken in order
+	HasPins  bool          // the jobs from FirstPin on have their records, so no Skip drops them
+	FirstPin record.Offset
 }
 
 // Quota is the number of rows in all queues, and its limit.
@@ -152,6 +154,8 @@ func (t *Table) Apply(m *record.Mark, r *Rules) Effect {
 		return Effect{Verdict: v}
 	case m.Action == record.Forget:
 		return t.forget(m.Offset, r.Budget)
+	case m.Action == record.Skip && r.HasPins:
+		return t.dropBelow(min(m.Offset, r.FirstPin), true, r.Budget)
 	case isBulk(m.Action):
 		return t.dropBelow(m.Offset, m.Action == record.Skip, r.Budget)
 	}

@@ -11,16 +11,26 @@ import (
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
-// FloorKey is a topic's place in a FloorIndex. It is zero for a topic without records.
+// FloorKey is a topic's place in a FloorIndex. It is zero for an ordinary topic without records.
 type FloorKey struct {
 	Age   time.Duration
 	Floor record.Position
 	ID    uint64
 }
 
+// KeepAge is the Age in the keys of topics with keep_unfinished. No entry.Floor affects them.
+const KeepAge time.Duration = math.MinInt64
+
 // FloorKey returns the topic's current key.
 func (t *Topic) FloorKey() FloorKey {
-	if !t.HasRecords() {
+	switch {
+	case t.HasPins():
+		return FloorKey{KeepAge, t.Pins.Floor, t.ID}
+	case t.Config.KeepUnfinished && t.HasRecords():
+		return FloorKey{KeepAge, t.Floor, t.ID}
+	case t.Config.KeepUnfinished: // the leader must still find it, to clear IsFull
+		return FloorKey{KeepAge, math.MaxInt64, t.ID}
+	case !t.HasRecords():
 		return FloorKey{}
 	}
 	return FloorKey{t.Config.RetainAge, t.Floor, t.ID}
@@ -71,7 +81,11 @@ func (s *topics) reindex(t *Topic, was FloorKey) { s.floors.Move(was, t.FloorKey
 
 func (s *topics) setConfig(t *Topic, c record.TopicConfig) {
 	defer s.reindex(t, t.FloorKey())
-	t.Config = c
+	if t.Config = c; !c.KeepUnfinished {
+		if t.IsFull = false; !t.Pins.IsFilling {
+			t.Pins = Pins{}
+		}
+	}
 }
 
 func (s *topics) setFloor(t *Topic, floor record.Position) {
@@ -86,6 +100,7 @@ func (m *Machine) raiseFloors(floors ...entry.Floor) {
 	for _, f := range floors {
 		byAge[f.Age] = min(f.Position, m.Next)
 	}
+	delete(byAge, KeepAge)
 	if m.topics == nil {
 		m.Lowest = max(m.Lowest, byAge[0])
 		return

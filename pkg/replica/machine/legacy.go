@@ -28,7 +28,9 @@ func (m *Machine) decideLegacy(b *entry.Batch, index uint64, result *Result) Out
 	v, offset := Accepted, record.Offset(m.Next)
 	if m.topics != nil {
 		t = m.topics.byID.Get(record.DefaultTopicID)
-		v, offset = m.topics.checkWritable(t.Name), t.Next
+		if v, offset = m.topics.checkWritable(t.Name), t.Next; v == Accepted && t.IsFull {
+			v = TopicFull
+		}
 	}
 	switch {
 	case v != Accepted && !known:

@@ -182,6 +182,8 @@ func (m *Machine) applyControl(data []byte, result *Result) (Verdict, error) {
 		return m.swap(c.Swap), nil
 	case c.Erase != nil:
 		return m.erase(c.Erase), nil
+	case c.Keep != nil:
+		return m.keep(c.Keep), nil
 	case c.Tick != nil:
 		s := m.topics
 		s.requestIDs.Tick(c.Tick.Number, c.Tick.Elapsed, s.Limits.RequestIDs, s.Limits.RequestIDAge)

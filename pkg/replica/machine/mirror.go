@@ -92,7 +92,7 @@ func (m *Machine) decideCopy(b *entry.Batch, index uint64, result *Result) Outco
 		o.Verdict = NotFound
 	case p.Expected < t.Next && t.Next-p.Expected >= record.Offset(p.Count):
 		o.Verdict = Duplicate
-	case p.Expected != t.Next:
+	case p.Expected != t.Next, b.IsHole() && !t.canSkip(p.Count):
 		o.Verdict, o.Offset = Conflict, t.Next
 	case s.checkWritable(t.Name) == Sealed:
 		o.Verdict = Sealed
@@ -112,7 +112,7 @@ func (m *Machine) changeMirror(c *entry.MirrorChange, result *Result) (v Verdict
 	case c.Peer == m.Cluster:
 		return Conflict
 	case c.Op < entry.Bind:
-		return s.changeLink(l, link, c)
+		return m.changeLink(l, link, c)
 	case l.State != entry.Follow:
 		return NotFollowing
 	case c.NeedsTables():
@@ -135,8 +135,8 @@ func (m *Machine) changeMirror(c *entry.MirrorChange, result *Result) (v Verdict
 
 // changeLink returns the verdict on a change of a link's state, and carries it out. It takes the link's current value
 // and its index in s.links.
-func (s *topics) changeLink(old Link, link int, c *entry.MirrorChange) Verdict {
-	l := old
+func (m *Machine) changeLink(old Link, link int, c *entry.MirrorChange) Verdict {
+	s, l := m.topics, old
 	l.Peer, l.State = c.Peer, c.Op
 	l.Patterns = slices.Compact(slices.Sorted(slices.Values(slices.Concat(old.Patterns, c.Patterns))))
 	addedBytes := l.size() - old.size()
@@ -160,6 +160,7 @@ func (s *topics) changeLink(old Link, link int, c *entry.MirrorChange) Verdict {
 			if t.isCopyOf(link, t.Origin.ID) {
 				t = s.byID.Edit(t.ID)
 				t.Origin.Promoted, t.Origin.Until = true, t.Next
+				m.endFill(t)
 			}
 		}
 	}
@@ -212,9 +213,9 @@ func (m *Machine) startAt(t *Topic, first record.Offset) {
 		return
 	}
 	t = m.topics.byID.Edit(t.ID)
-	hadRecords := t.HasRecords()
-	m.topics.floors.Move(t.FloorKey(), FloorKey{})
-	t.Next, t.PositionAfter, t.Floor = first, 0, m.Next
+	hadRecords, was := t.HasRecords() || t.HasPins(), t.FloorKey()
+	t.Next, t.PositionAfter, t.Floor, t.Pins = first, 0, m.Next, Pins{}
+	m.topics.reindex(t, was)
 	m.topics.Changes++
 	if hadRecords {
 		m.raiseFloors()
@@ -233,7 +234,7 @@ func (m *Machine) startTopic(c *entry.TopicChange) Verdict {
 			return v
 		}
 		t = s.create(c.Name, 0, c.Time)
-	case t.HasRecords() || t.Next > c.First:
+	case t.HasRecords() || t.HasPins() || t.Next > c.First:
 		return NotEmpty
 	}
 	m.startAt(t, c.First)

@@ -2,6 +2,7 @@ package machine
 
 import (
 	"cmp"
+	"math"
 	"time"
 
 	"github.com/logd-io/logd/pkg/record"
@@ -96,15 +97,13 @@ func (m *Machine) syncConsumer(link int, k *entry.CopiedConsumer, result *Result
 	if s.charge(c.Creator, c.usage()); !c.Queue {
 		return Accepted
 	}
-	c.Jobs.Truncate(k.Next)
-	s.noteJobs(c)
+	s.replaceJobs(c, k.Next, math.MaxUint64, func() { c.Jobs.Truncate(k.Next) })
 	for _, p := range k.Pages {
 		if !c.Jobs.Fits(p, s.JobQuota()) {
 			v = TooManyJobs
 			continue
 		}
-		c.Jobs.Replace(p)
-		s.noteJobs(c)
+		s.replacePage(c, p)
 	}
 	c.Run = entry.Run{ID: k.Run.ID, First: min(k.Run.First, c.Next)}
 	c.MayRepeat = k.MayRepeat || isInDoubt && (c.Next != k.Next || c.Jobs.Sums().Total() != k.Sum)
@@ -152,8 +151,7 @@ func (s *topics) finishCopiedJob(c *Consumer, b *entry.Batch) bool {
 	if !c.Jobs.Fits(p, s.JobQuota()) {
 		return false
 	}
-	c.Jobs.Replace(p)
+	s.replacePage(c, p)
 	c.Dead += uint64(len(p.Rows))
-	s.noteJobs(c)
 	return true
 }

@@ -32,7 +32,12 @@ func (m *Machine) Rule(id uint64) manifest.Rule {
 	if t == nil {
 		return manifest.Rule{Floor: math.MaxUint64}
 	}
-	return manifest.Rule{Floor: t.Floor, Erased: m.topics.packs.Erasures.In(id, 0, t.Next)}
+	r := manifest.Rule{Floor: t.Floor}
+	if t.HasPins() {
+		r = t.Rule(m.topics.frozenQueues(t))
+	}
+	r.Erased = m.topics.packs.Erasures.In(id, 0, t.Next)
+	return r
 }
 
 func (m *Machine) swap(s *manifest.Swap) Verdict {

@@ -141,6 +141,10 @@ func (m *Machine) judgeGroup(b *entry.Batch, from, to int, out []PartOutcome) {
 		v := s.checkWritable(p.Topic)
 		switch t := s.byName(p.Topic); {
 		case v != Accepted:
+		case b.IsHole() && !t.canSkip(p.Count):
+			v = Conflict
+		case t != nil && t.refusesGroup(group[0].Done):
+			v = TopicFull
 		case t != nil:
 			next += t.Next
 		case next > 0: // an earlier part creates it
@@ -221,6 +225,9 @@ func (s *topics) link(t *Topic, a *commitlog.Applied, records []byte) {
 	at := record.Position(a.FirstOffset)
 	if !t.HasRecords() {
 		t.Floor = at // the topic holds no disk space below its first record
+	}
+	if t.Next < t.Pins.To { // a fill appends below the floor
+		t.Floor = at + record.Position(min(t.Pins.To-t.Next, record.Offset(a.Count)))
 	}
 	t.Next += record.Offset(a.Count)
 	t.PositionAfter = at + record.Position(a.Count)

@@ -2,6 +2,7 @@ package machine
 
 import (
 	"errors"
+	"math"
 	"slices"
 	"strings"
 
@@ -31,7 +32,9 @@ func (s *Summary) JobQuota() jobs.Quota {
 }
 
 func (m *Machine) rules(c *Consumer, t *Topic) jobs.Rules {
-	return jobs.Rules{QueueConfig: c.QueueConfig, Quota: m.topics.JobQuota(), End: t.Next, Window: c.WindowEnd}
+	return jobs.Rules{
+		QueueConfig: c.QueueConfig, Quota: m.topics.JobQuota(), End: t.Next, Window: c.WindowEnd, HasPins: t.HasPins(), FirstPin: t.Pins.From,
+	}
 }
 
 func (m *Machine) applyToJobs(c *Consumer, mark *record.Mark, rules *jobs.Rules) Verdict {
@@ -56,13 +59,14 @@ func (s *topics) noteJobs(c *Consumer) {
 
 // startJobs gives a queue a new table, with the jobs of c.Open. Letters that exist by then have no rows.
 func (s *topics) startJobs(c *Consumer) {
-	c.Jobs = jobs.New(0)
-	c.Jobs.Replace(c.OpenPage(0))
+	s.replaceJobs(c, 0, math.MaxUint64, func() {
+		c.Jobs = jobs.New(0)
+		c.Jobs.Replace(c.OpenPage(0))
+	})
 	c.Open, c.BacklogEnd = nil, s.byName(c.Topic).Next
 	if dead := s.byName(c.Topic + record.DeadSuffix); dead != nil {
 		c.FirstLetter = dead.Next
 	}
-	s.noteJobs(c)
 }
 
 // adoptQueues is the queues' part of the switch to format 3.
@@ -78,10 +82,9 @@ func (s *topics) adoptQueues(result *Result) {
 // restoreJobs carries out entry.Restore. It ignores the limit on rows, since a backup must open whole.
 func (s *topics) restoreJobs(c *Consumer, change *entry.ConsumerChange) {
 	for _, p := range change.Pages {
-		c.Jobs.Replace(p)
+		s.replacePage(c, p)
 	}
 	c.FirstLetter, c.Run.First = change.FirstLetter, 0
-	s.noteJobs(c)
 }
 
 // scheduledRows returns the most rows that a part adds to the queues of its topic.

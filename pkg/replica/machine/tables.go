@@ -75,6 +75,8 @@ var topicSchema = &table.Schema[uint64, Topic]{
 		row.Int(c, 9, &t.Creator)
 		row.Message(c, 10, &t.Origin, (*Origin).fields)
 		row.Int(c, 11, &t.LastDue)
+		row.Message(c, 12, &t.Pins, (*Pins).fields)
+		c.Bool(13, &t.IsFull)
 	},
 }
 

@@ -33,9 +33,11 @@ type Topic struct {
 	Config        record.TopicConfig
 	Creator       uint64 // as in entry.Batch
 	Origin        Origin
+	Pins          Pins
+	IsFull        bool // unfinished jobs fill its retain_size
 }
 
-// HasRecords reports whether the topic keeps any record.
+// HasRecords reports whether the topic keeps any record above its floor.
 func (t *Topic) HasRecords() bool { return t.PositionAfter > t.Floor }
 
 // Summary describes all topics together. It is zero until topics are enabled.
@@ -218,12 +220,12 @@ func (m *Machine) changeTopic(c *entry.TopicChange, result *Result) Verdict {
 		}
 		s.NextID = max(s.NextID, c.ID)
 		t = s.create(c.Name, c.Creator, c.Time)
-		t.Config, t.Next = c.Config, c.First
+		t.Next = c.First
+		s.setConfig(t, c.Config)
 	case t == nil || c.ID != 0 && c.ID != t.ID:
 		return NotFound
 	case c.Op == entry.Trim:
-		s.setFloor(s.byID.Edit(t.ID), max(t.Floor, min(c.Floor, t.PositionAfter)))
-		m.raiseFloors()
+		m.trim(s.byID.Edit(t.ID), entry.Boundary{Position: min(c.Floor, t.PositionAfter), Offset: c.First})
 		s.Changes++
 	case c.Op == entry.Update:
 		s.setConfig(s.byID.Edit(t.ID), t.Config.With(c.Config, c.Fields))
@@ -239,7 +241,7 @@ func (m *Machine) changeTopic(c *entry.TopicChange, result *Result) Verdict {
 		if s.Format >= entry.FormatTables && t.Bytes > 0 {
 			s.packs.RequestPurge(m.Applied, m.Next)
 		}
-		if s.Format < entry.FormatTables || t.HasRecords() { // an empty topic frees nothing
+		if s.Format < entry.FormatTables || t.HasRecords() || t.HasPins() { // an empty topic frees nothing
 			m.raiseFloors()
 		}
 	}

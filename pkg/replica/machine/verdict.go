@@ -50,6 +50,7 @@ const (
 	TooManyJobs // Limits.Jobs permits no further row of this kind
 
 	TooManyErasures // manifest.MaxErasures is reached
+	TopicFull       // unfinished jobs fill the topic's retain_size
 )
 
 var verdictNames = [...]string{
@@ -63,7 +64,7 @@ var verdictNames = [...]string{
 	TooManyCursors: "too many cursors", TooManyQueues: "too many queues",
 	TopicShareFull: "share of topics full", CursorShareFull: "share of cursors full", QueueShareFull: "share of queues full",
 	OtherRecords: "request id of other records", KeyTaken: "key taken", TooManyJobs: "too many jobs",
-	TooManyErasures: "too many erasures",
+	TooManyErasures: "too many erasures", TopicFull: "full",
 }
 
 // String returns the name that inspect commands show.
