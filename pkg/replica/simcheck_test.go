@@ -45,6 +45,8 @@ type oracle struct {
 	unknown      map[string]int // anonymous records whose outcome a producer did not learn
 	acked        uint64         // the highest acknowledged offset plus one
 
+	lowest, logFloor record.Position // of the newest state
+
 	consumed consumerHistory
 	counts   counts
 }
@@ -136,6 +138,7 @@ func (o *oracle) checkApplied(n *simNode, l *raft.Log, m *machine.Machine, outco
 		}
 	}
 	o.appliedStates[l.Index], o.applied = now, l.Index
+	o.lowest, o.logFloor = m.Lowest, m.LogFloor()
 	switch {
 	case l.Type == raft.LogConfiguration:
 		o.config = raft.DecodeConfiguration(l.Data)

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/logd-io/logd/pkg/replica/identity"
+	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
 // sendCraftedCheckpoints sends nodes checkpoints that the leader might have sent. Each comes from any node, and may lie
@@ -27,7 +28,7 @@ func (w *world) sendCraftedCheckpoints(rng *rand.Rand) {
 			continue
 		}
 		meta, state, err := from.checkpoint(rng)
-		if err != nil || meta == nil || l.r.Log().Last() < meta.Index {
+		if err != nil || meta == nil || l.r.Log().Last() < meta.Index || w.opt.reachesFormat3() && !w.o.mayStartAt(state) {
 			continue
 		}
 		w.o.logEvent(to.id, "is sent a crafted checkpoint at .., of term ..", meta.Index, meta.Term)
@@ -46,6 +47,14 @@ func (w *world) sendCraftedCheckpoints(rng *rand.Rand) {
 		_ = c.net.Close()
 		c.end()
 	}
+}
+
+// mayStartAt reports whether the records of a checkpoint are all deleted or packed. Packs rely on leaders sending no other (S3).
+func (o *oracle) mayStartAt(state []byte) bool {
+	m, err := machine.Decode(state)
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return err == nil && m.Next <= o.logFloor
 }
 
 // checkpoint reads a random checkpoint of the node, on a goroutine that may end with the node.

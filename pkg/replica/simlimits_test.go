@@ -28,6 +28,10 @@ func (o simOptions) formats() simFormats {
 	return switchesToFormat3 // format 1 has no queues
 }
 
+func (o simOptions) reachesFormat3() bool {
+	return o.formats() == beginsInFormat3 || o.formats() == switchesToFormat3
+}
+
 func (o simOptions) firstFormat() int {
 	if o.formats() == beginsInFormat3 {
 		return entry.FormatTables

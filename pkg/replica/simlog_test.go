@@ -188,7 +188,9 @@ func (o *oracle) checkOpened(id string, log *commitlog.Log, get func(string) str
 	s.inflight, s.cutting, s.applied = nil, 0, 0
 	s.state = raft.Follower
 	o.checkTermAndVote(id, s, get)
-	o.consumed.start = max(o.consumed.start, record.Position(start.Offset))
+	if at := record.Position(start.Offset); at > o.logFloor {
+		o.consumed.start = max(o.consumed.start, at)
+	}
 	o.counts.Restores++
 	o.logEventLocked(id, "starts over entries .. to .., term ..", start.Index, last, found[len(found)-1].term)
 }

@@ -3,6 +3,8 @@ package replica
 import (
 	"fmt"
 	"time"
+
+	"github.com/logd-io/logd/pkg/record"
 )
 
 // settle ends all faults and checks that the cluster recovers: it has a leader and takes produces, and every
@@ -69,18 +71,21 @@ func (w *world) recoveryProblem() string {
 			return id + " is not up"
 		}
 		s := n.r.Stats()
-		// A node's lowest offset is the cluster's, or the start of its own log if that is later. A crafted
-		// checkpoint can cause that.
-		lowest := n.r.Log().Start().Offset
-		if e := l.r.engine.Load(); e != nil {
-			lowest = max(lowest, uint64(e.r.topics.View().Lowest))
+		w.o.mu.Lock()
+		lowest := w.o.lowest
+		w.o.mu.Unlock()
+		if !w.opt.reachesFormat3() && s.Lowest > lowest { // a crafted checkpoint has moved the start of its log
+			lowest = record.Position(n.r.Log().Start().Offset)
 		}
-		if s.AppliedIndex != want.AppliedIndex || s.Hash != want.Hash || s.Next != want.Next || uint64(s.Lowest) != lowest {
+		if s.AppliedIndex != want.AppliedIndex || s.Hash != want.Hash || s.Next != want.Next || s.Lowest != lowest {
 			return fmt.Sprintf("%s has applied %d and shows [%d, %d), its leader %s %d and [%d, %d)",
 				id, s.AppliedIndex, s.Lowest, s.Next, l.id, want.AppliedIndex, want.Lowest, want.Next)
 		}
 		if !s.Ready {
 			return id + " is not ready"
+		}
+		if c := n.r.Topics(); len(c.Packs.Missing(c.View().Runs)) > 0 {
+			return id + " lacks packs"
 		}
 	}
 	return ""

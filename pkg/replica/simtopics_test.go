@@ -155,9 +155,15 @@ func (w *world) topicReader(rng *rand.Rand) {
 // readTopic reads once and compares with the model. It returns the offset to continue at, or t.Next if it
 // cannot continue.
 func (w *world) readTopic(n *simNode, t catalog.Topic, offset record.Offset, maxBytes int) record.Offset {
-	e := n.r.engine.Load()
+	e, wasBehind := n.r.engine.Load(), n.isBehind()
 	batches, err := n.r.Topics().Read(t, offset, maxBytes, func(n int) []byte { return make([]byte, n) })
-	start := record.Position(n.r.Log().Start().Offset) // a crafted checkpoint may move it further than retention did
+	var start record.Position
+	if !w.opt.reachesFormat3() {
+		start = record.Position(n.r.Log().Start().Offset) // a crafted checkpoint may move it further than retention did
+	}
+	if errors.Is(err, catalog.ErrRestoring) && (wasBehind || n.isBehind()) {
+		return offset + 1
+	}
 	o := w.o
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -190,6 +196,12 @@ func (w *world) readTopic(n *simNode, t catalog.Topic, offset record.Offset, max
 		offset = b.Next()
 	}
 	return offset
+}
+
+// isBehind reports whether the node lacks a pack, or has yet to learn what became of the records before its log.
+func (n *simNode) isBehind() bool {
+	c := n.r.Topics()
+	return len(c.Packs.Missing(c.View().Runs)) > 0 || uint64(c.View().LogFloor()) < n.r.Log().Start().Offset
 }
 
 // checkAllTopics checks that a node has exactly the topics of the model, and reads all their records.
