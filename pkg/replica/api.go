@@ -12,6 +12,7 @@ import (
 	"github.com/logd-io/logd/pkg/raftstore"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/batcher"
+	"github.com/logd-io/logd/pkg/replica/packer"
 	"github.com/logd-io/logd/pkg/replica/repair"
 	"github.com/logd-io/logd/pkg/replica/retention"
 	"github.com/logd-io/logd/pkg/vfs"
@@ -150,7 +151,7 @@ type Stats struct {
 	Next         record.Position // the position that the next record gets
 	Lowest       record.Position // lowest that any topic keeps
 	FirstIndex   uint64
-	LogBytes     int64
+	LogBytes     int64 // segments and packs
 	Segments     int
 	Producers    int
 	Hash         uint64 // rolling hash over the applied entries
@@ -162,7 +163,8 @@ type Stats struct {
 	RefusesRecords bool
 	Ready          bool
 	Draining       bool
-	Damaged        uint64 // entries that cannot be read and wait for repair
-	Scrub          commitlog.Scrubbed
+	Damaged        uint64             // entries that cannot be read and wait for repair
+	Scrub          commitlog.Scrubbed // Bytes includes packs
+	Packs          packer.Report
 	Frontiers      []byte // see election.Frontiers.Wire
 }

@@ -38,7 +38,7 @@ func newRetentionMetrics(reg prometheus.Registerer, r *Replica) *retentionMetric
 	})
 	gauge("lowest_offset", "Lowest position that any topic keeps; without named topics, the lowest offset.", func() float64 { return float64(r.topics.View().Lowest) })
 	gauge("visible_offset", "Position of the next record, counted over all topics; without named topics, its offset.", func() float64 { return float64(log.Visible()) })
-	gauge("retained_bytes", "Size of the log's segments on disk.", func() float64 { return float64(log.Stats().Bytes) })
+	gauge("retained_bytes", "Size of the log's segments and packs on disk.", func() float64 { return float64(log.Stats().Bytes + r.topics.Packs.Size()) })
 	gauge("removing_bytes", "Size of the segments that await deletion.", func() float64 { return float64(log.Stats().GoingBytes) })
 	gauge("oldest_record_age_seconds", "Time since the leader appended the oldest readable record, by this node's clock.", r.oldestRecordAge)
 	return m

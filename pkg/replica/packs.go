@@ -32,7 +32,7 @@ func (r *Replica) openPacks() (err error) {
 	r.topics.Packs.OnFault = func(f manifest.File, err error) {
 		if !errors.Is(err, pack.ErrMissing) {
 			r.packMetrics.Corrupt.Inc()
-			r.logger.Error("a pack is corrupt; this node fetches it from a peer", "node", r.cfg.ID, "err", err)
+			r.logger.Error("a pack is corrupt; this node looks for an intact copy", "node", r.cfg.ID, "err", err)
 		}
 		if p := r.Packer(); p != nil {
 			p.Want(f)

@@ -67,6 +67,7 @@ type Replica struct {
 	limits           atomic.Pointer[TopicLimits]
 	retentionMetrics *retentionMetrics
 	packMetrics      *packer.Metrics
+	scrubbedPacks    atomic.Uint64 // bytes
 
 	fatal     chan struct{} // closed by the first fatal fault
 	fatalErr  error         // written before fatal is closed
@@ -283,7 +284,10 @@ func (r *Replica) Run(ctx context.Context) error {
 			repairs.Go(func() { r.repair.Run(repairCtx) })
 		}
 		if r.cfg.ScrubRate > 0 {
-			s := repair.Scrubber{ID: r.cfg.ID, Store: r.store, FS: r.cfg.FS, Dir: r.cfg.Dir, Rate: r.cfg.ScrubRate, Guard: r.guard, Logger: r.logger}
+			s := repair.Scrubber{
+				ID: r.cfg.ID, Store: r.store, Packs: r.topics.Packs, PackBytes: &r.scrubbedPacks,
+				FS: r.cfg.FS, Dir: r.cfg.Dir, Rate: r.cfg.ScrubRate, Guard: r.guard, Logger: r.logger,
+			}
 			repairs.Go(func() { s.Run(repairCtx) })
 		}
 		err = r.serve(ctx)

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/packer"
 )
 
 // Stats returns figures about Raft and the log. It does not wait for either of them.
@@ -17,9 +18,11 @@ func (r *Replica) Stats() Stats {
 		LastIndex: log.Last(), FirstIndex: log.First(), LastContact: -1,
 		DiskFree: free, DiskReserve: reserved, DiskLow: low,
 		RefusesRecords: v.LeaderID != "" && !v.IsLeader && (r.reserve.IsRefusing() || r.store.IsStuck()),
-		Next:           record.Position(log.Visible()), Lowest: r.topics.View().Lowest, LogBytes: ls.Bytes, Segments: ls.Segments,
+		Next:           record.Position(log.Visible()), Lowest: r.topics.View().Lowest, LogBytes: ls.Bytes + r.topics.Packs.Size(), Segments: ls.Segments,
 		Damaged: ls.Damaged, Scrub: ls.Scrub, Frontiers: r.votes.Frontiers.Wire(),
 	}
+	s.Packs = r.packReport()
+	s.Scrub.Bytes += r.scrubbedPacks.Load()
 	if start := log.Start(); s.LastIndex == start.Index {
 		s.LastTerm = start.Term
 	} else if e, err := log.Entry(s.LastIndex); err == nil {
@@ -45,4 +48,11 @@ func (r *Replica) Stats() Stats {
 	s.Producers, s.Hash = e.fsm.stats()
 	s.InFlight = e.batch.Load()
 	return s
+}
+
+func (r *Replica) packReport() packer.Report {
+	if p := r.Packer(); p != nil {
+		return p.Report()
+	}
+	return packer.Report{Bytes: r.topics.Packs.Size()}
 }

@@ -62,7 +62,7 @@ var importTable = deptest.May{
 	}},
 	{Package: "pkg/replica/election", Imports: []string{"pkg/raftstore", "pkg/vfs"}},
 	{Package: "pkg/replica/raftnet", Imports: []string{"pkg/replica/election", "pkg/replica/entry", "pkg/replica/identity", "pkg/commitlog", "pkg/raftstore"}},
-	{Package: "pkg/replica/repair", Imports: []string{"pkg/replica/election", "pkg/record", "pkg/replica/datadir", "pkg/replica/machine", "pkg/commitlog", "pkg/raftstore", "pkg/vfs"}},
+	{Package: "pkg/replica/repair", Imports: []string{"pkg/replica/manifest", "pkg/replica/pack", "pkg/replica/election", "pkg/record", "pkg/replica/datadir", "pkg/replica/machine", "pkg/commitlog", "pkg/raftstore", "pkg/vfs"}},
 	{Package: "pkg/replica/followers", Imports: []string{"pkg/replica/election", "pkg/replica/raftnet"}},
 	{Package: "pkg/replica/future"},
 	{Package: "pkg/replica/raftlog", Imports: []string{"pkg/replica/election"}},

@@ -51,6 +51,7 @@ type State interface {
 // Topics reads stored records, as *catalog.Catalog does.
 type Topics interface {
 	Find(name string) (catalog.Topic, error)
+	PackedOffset(topic string, position record.Position) (record.Offset, bool)
 	Read(t catalog.Topic, offset record.Offset, maxBytes int, room func(int) []byte) ([]record.Batch, error)
 }
 
@@ -273,6 +274,7 @@ func (b *Batcher) collect() {
 			if a, ok := pr.future.Response().(*ApplyResult); ok {
 				pr.traceCommit(pr.future.Index(), a.Term)
 				b.locate(a.Outcomes)
+				b.locatePacked(pr, a.Outcomes)
 				pr.decide(a.Outcomes, a.Next)
 				b.cfg.Metrics.count(pr)
 				close(pr.done)

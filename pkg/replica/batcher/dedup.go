@@ -182,7 +182,7 @@ func (b *Batcher) checkDone(p *PendingBatch, at int, group []record.Part, reques
 }
 
 // locate turns the repeated parts among outcomes into duplicates, by looking their offsets up in the index.
-// A part stays Repeated if retention or damage has removed its record from the index.
+// A part stays Repeated if retention, packing or damage has removed its record from the index.
 func (b *Batcher) locate(outcomes []machine.Outcome) {
 	for _, o := range outcomes {
 		for i, p := range o.Parts {
@@ -193,6 +193,25 @@ func (b *Batcher) locate(outcomes []machine.Outcome) {
 				o.Parts[i] = machine.PartOutcome{Verdict: machine.Duplicate, Offset: record.Offset(a.Link.Offset), Resent: true}
 			}
 		}
+	}
+}
+
+// locatePacked is locate for the parts that have left the log. Packs are sorted by topic, so it needs the proposal's parts.
+func (b *Batcher) locatePacked(pr *proposal, outcomes []machine.Outcome) {
+	for run := range pr.runs {
+		for i, p := range outcomes[0].Parts {
+			if p.Verdict != machine.Repeated {
+				continue
+			}
+			topic := record.DefaultTopic
+			if parts := run[0].batch.Parts; i < len(parts) {
+				topic = parts[i].Topic
+			}
+			if offset, ok := b.cfg.Topics.PackedOffset(topic, p.Position); ok {
+				outcomes[0].Parts[i] = machine.PartOutcome{Verdict: machine.Duplicate, Offset: offset, Resent: true}
+			}
+		}
+		outcomes = outcomes[1:]
 	}
 }
 

@@ -71,6 +71,7 @@ type Catalog struct {
 	Packs *pack.Store
 
 	view    atomic.Pointer[View] // written under mu
+	space   atomic.Pointer[space]
 	log     Log
 	enabled atomic.Bool // written under mu
 	version atomic.Uint64
@@ -125,6 +126,7 @@ func New(log Log) *Catalog {
 		floors: machine.NewFloorIndex(), consumers: newConsumerTree(), queues: newConsumerTree(),
 	}
 	c.view.Store(new(View))
+	c.space.Store(new(space))
 	return c
 }
 

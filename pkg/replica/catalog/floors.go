@@ -1,10 +1,12 @@
 package catalog
 
 import (
+	"cmp"
 	"math"
 	"time"
 
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
@@ -12,26 +14,49 @@ import (
 type Extent struct {
 	Lowest record.Offset
 	Bytes  uint64 // the size of its readable records; an estimate for those from before topics were enabled
-	Held   uint64 // bytes of the full segments that those records keep this node from removing; at least Bytes
+	Stored uint64 // what they take on disk, as of about a second ago; Bytes before format 3
+	// Held is Stored. Before format 3 it is the full segments that those records keep this node from removing, and at least Bytes.
+	Held uint64
 }
 
-// Extent returns how much t keeps.
+// Extent returns how much t keeps. With an error it returns an estimate, whose Lowest may be too low.
 func (c *Catalog) Extent(t Topic) (Extent, error) {
 	floor, err := c.floorOf(&t)
-	lowest, deletedBytes := floor.offset, floor.bytes
-	if err != nil || lowest == t.Next {
-		return Extent{Lowest: lowest}, err
+	if err != nil && t.known != nil {
+		floor = cmp.Or(t.known.Load(), new(knownFloor)).place
+	}
+	if floor.offset >= t.Next {
+		return Extent{Lowest: t.Next}, err
+	}
+	bytes := t.Bytes - floor.bytes
+	if c.Format() >= entry.FormatTables {
+		stored := c.stored(&t, bytes)
+		return Extent{Lowest: floor.offset, Bytes: bytes, Stored: stored, Held: stored}, err
+	}
+	if err != nil {
+		return Extent{}, err
 	}
 	held := c.log.BytesBelow(math.MaxUint64) - c.log.BytesBelow(max(uint64(t.Floor), c.log.Lowest()))
-	return Extent{Lowest: lowest, Bytes: t.Bytes - deletedBytes, Held: max(uint64(max(held, 0)), t.Bytes-deletedBytes)}, nil
+	return Extent{Lowest: floor.offset, Bytes: bytes, Stored: bytes, Held: max(uint64(max(held, 0)), bytes)}, nil
 }
 
-// Holder returns the topic that holds most disk space: the one with the lowest floor, and then with the highest retention
-// age. There is none until topics are enabled, and while no topic has records.
-func (c *Catalog) Holder() (Topic, bool) { return c.holder(0) }
+// Holder returns the topic that holds most disk space. Before format 3 that is the one with the lowest floor, and then with
+// the highest retention age. There is none until topics are enabled, and while no topic has records.
+func (c *Catalog) Holder() (Topic, bool) {
+	if c.Format() >= entry.FormatTables {
+		return c.largest()
+	}
+	return c.holder(0)
+}
 
-// AgedHolder is Holder among the topics that have a retention age of their own.
-func (c *Catalog) AgedHolder() (Topic, bool) { return c.holder(1) }
+// AgedHolder is Holder among the topics that have a retention age of their own. From format 3 on there is none, since
+// no topic keeps the records of another on disk.
+func (c *Catalog) AgedHolder() (Topic, bool) {
+	if c.Format() >= entry.FormatTables {
+		return Topic{}, false
+	}
+	return c.holder(1)
+}
 
 func (c *Catalog) holder(minAge time.Duration) (Topic, bool) {
 	c.mu.RLock()

@@ -32,7 +32,13 @@ func (c *Catalog) seek(t *Topic, position record.Position, since int64) (p place
 
 func (c *Catalog) seekIn(v *View, t *Topic, position record.Position, since int64) (place, error) {
 	if position < min(v.Packed, t.PositionAfter) && (position >= t.split || since != anyTime) {
-		switch b, err := c.Packs.Find(v.Runs.Between(position, t.PositionAfter), t.ID, position, since); {
+		runs := v.Runs.Between(position, t.PositionAfter)
+		if since == anyTime {
+			if k := c.Packs.FirstChunk(runs, t.ID, position); k != nil && k.Position >= position { // a listing then reads no pack
+				return place{min(k.First, t.Next), min(k.BytesBefore, t.Bytes)}, nil
+			}
+		}
+		switch b, err := c.Packs.Find(runs, t.ID, position, since); {
 		case err != nil:
 			return place{}, err
 		case b != nil:
@@ -99,4 +105,20 @@ func (c *Catalog) OffsetAt(t Topic, unixNano int64) (record.Offset, error) {
 func (c *Catalog) OffsetFrom(t Topic, position record.Position) (record.Offset, error) {
 	p, err := c.seek(&t, position, anyTime)
 	return p.offset, err
+}
+
+// PackedOffset returns the offset of the record at a position, if the packs have it in the named topic.
+func (c *Catalog) PackedOffset(topic string, position record.Position) (offset record.Offset, ok bool) {
+	t, err := c.Find(topic)
+	if err != nil {
+		return 0, false
+	}
+	err = c.withView(&t, func(v *View) error {
+		b, err := c.Packs.Find(v.Runs.Between(position, position+1), t.ID, position, anyTime)
+		if ok = b != nil && b.Position <= position; ok {
+			offset = b.First + record.Offset(position-b.Position)
+		}
+		return err
+	})
+	return offset, ok && err == nil
 }

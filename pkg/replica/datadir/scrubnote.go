@@ -18,6 +18,10 @@ type ScrubNote struct {
 	Position uint64    `json:"position,omitempty"` // index of the entry that the current pass has reached; not a record position
 	Bytes    uint64    `json:"bytes,omitempty"`    // read by the current pass
 	Damaged  uint64    `json:"damaged"`            // entries known to be damaged and not repaired when the note was written
+
+	// The number of the last pack or index that the current pass has read. Packs precede the log.
+	PackTerm    uint64 `json:"pack_term,omitempty"`
+	PackCounter uint64 `json:"pack_counter,omitempty"`
 }
 
 // ReadScrubNote reads the note in dir; nil when there is none.

@@ -69,17 +69,19 @@ type Span struct {
 	First, Next   record.Offset
 	Position, End record.Position
 	Count         uint64
-	Newest        int64 // the latest append time
+	Newest        int64  // the latest append time
+	BytesBefore   uint64 // of the first batch
 }
 
 func (b *Batch) span() Span {
-	return Span{b.Topic, b.First, b.Next(), b.Position, b.PositionAfter(), uint64(b.Count), b.Timestamp}
+	return Span{b.Topic, b.First, b.Next(), b.Position, b.PositionAfter(), uint64(b.Count), b.Timestamp, b.BytesBefore}
 }
 
 // extend adds the records that follow those of s.
 func (s *Span) extend(next Span) {
 	if s.Count > 0 {
 		next.First, next.Position, next.Count, next.Newest = s.First, s.Position, s.Count+next.Count, max(s.Newest, next.Newest)
+		next.BytesBefore = s.BytesBefore
 	}
 	*s = next
 }

@@ -49,6 +49,7 @@ func (k *Chunk) fields(c *row.Codec) {
 	row.Int(c, 9, &k.End)
 	row.Int(c, 10, &k.Count)
 	row.Int(c, 11, &k.Newest)
+	row.Int(c, 12, &k.BytesBefore)
 }
 
 func blockFields(chunks *[]Chunk, c *row.Codec) { row.List(c, 1, chunks, blockChunks, (*Chunk).fields) }

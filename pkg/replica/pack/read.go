@@ -104,3 +104,13 @@ func (s *Store) Chunks(run *manifest.Run, topic uint64, position record.Position
 		}
 	}
 }
+
+// FirstChunk returns a topic's first chunk that ends after a position. It returns nil if there is none, or an index is unreadable.
+func (s *Store) FirstChunk(runs manifest.Runs, topic uint64, position record.Position) *Chunk {
+	for i := range runs {
+		if k, err := s.seek(&runs[i], key{topic: topic, position: position}); k != nil || err != nil {
+			return k
+		}
+	}
+	return nil
+}

@@ -244,7 +244,7 @@ func (s *Store) readChunk(buf *buffers, run *manifest.Run, k *Chunk) ([]Batch, e
 // CopyTo writes a whole file to w, and returns a *commitlog.CorruptError unless it had the right hash.
 func (s *Store) CopyTo(w io.Writer, f manifest.File) (err error) {
 	var buf []byte
-	sum := sha256.New()
+	sum, l := sha256.New(), s.local(f)
 	for at := int64(0); at < f.Size; at += int64(len(buf)) {
 		if buf, err = s.readStored(buf, f, Frame{At: at, Stored: min(f.Size-at, writeBytes)}); err != nil {
 			return err
@@ -253,10 +253,12 @@ func (s *Store) CopyTo(w io.Writer, f manifest.File) (err error) {
 			return err
 		}
 	}
-	if string(sum.Sum(nil)) != f.Hash {
+	switch isIntact := string(sum.Sum(nil)) == f.Hash; {
+	case !isIntact && l != s.local(f): // a repair has replaced it meanwhile
+		return s.reportMissing(f)
+	case !isIntact:
 		return s.reportCorrupt(f, 0, errWrongHash)
-	}
-	if l := s.local(f); l != nil {
+	case l != nil:
 		l.isCorrupt.Store(false) // a read error has passed
 	}
 	return nil

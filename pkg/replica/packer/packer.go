@@ -91,6 +91,7 @@ type Packer struct {
 
 	wanted      atomic.Pointer[manifest.File] // a reader lacks it
 	usage       atomic.Pointer[Usage]
+	loss        atomic.Pointer[Loss]
 	purged      atomic.Uint64 // the newest purge that all files of this node satisfy
 	isFlushDue  atomic.Bool   // FlushSoon was called
 	isBuilding  atomic.Bool
@@ -104,6 +105,7 @@ func New(c Config) *Packer {
 		plan: make(chan struct{}, 1), tend: make(chan struct{}, 1), files: make(chan struct{}, 1), verifying: make(chan struct{}, 1),
 	}
 	p.usage.Store(&Usage{Usage: new(pack.Usage), View: new(catalog.View)})
+	p.loss.Store(new(Loss))
 	return p
 }
 
@@ -113,6 +115,8 @@ func (p *Packer) Run(ctx context.Context) {
 	l, k := &leader{Packer: p}, newKeeper(p)
 	wg.Go(func() { repeat(ctx, p.plan, l.step) })
 	wg.Go(func() { repeat(ctx, p.tend, k.step) })
+	wg.Go(func() { repeat(ctx, nil, p.rescan) })
+	wg.Go(func() { repeat(ctx, nil, (&reporter{Packer: p}).step) })
 	repeat(ctx, nil, p.measure)
 	wg.Wait()
 }

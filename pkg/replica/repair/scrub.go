@@ -2,6 +2,7 @@ package repair
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -9,6 +10,8 @@ import (
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/raftstore"
 	"github.com/logd-io/logd/pkg/replica/datadir"
+	"github.com/logd-io/logd/pkg/replica/manifest"
+	"github.com/logd-io/logd/pkg/replica/pack"
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
@@ -20,7 +23,7 @@ const scrubPause = time.Minute
 const scrubSaveInterval = time.Minute
 
 // Scrubber reads everything in a store repeatedly, so that damage is found while the other nodes still have
-// the data. A Repairer repairs that damage.
+// the data. A Repairer repairs that damage, except in packs, which package packer fetches again.
 type Scrubber struct {
 	ID     string // the id of this node
 	Store  *raftstore.Store
@@ -29,6 +32,9 @@ type Scrubber struct {
 	Rate   int64  // bytes a second
 	Guard  func(func() error) error
 	Logger hclog.Logger
+
+	Packs     *pack.Store
+	PackBytes *atomic.Uint64 // counts what the Scrubber reads of them
 
 	pace    pacer
 	note    datadir.ScrubNote
@@ -55,20 +61,19 @@ func (s *Scrubber) Run(ctx context.Context) {
 	}
 }
 
-// pass reads everything once, starting at the entry index that the saved progress names.
+// pass reads everything once, starting where the saved progress ends.
 func (s *Scrubber) pass(ctx context.Context) error {
 	if s.note.Began.IsZero() {
 		s.note.Began = time.Now()
 	}
 	s.savedAt = time.Now()
-	err := s.Store.Scrub(ctx, s.note.Position, func(ctx context.Context, bytes int64) error {
-		s.note.Bytes += uint64(bytes)
-		s.note.Position = s.Store.Log().Stats().Scrub.Position
-		if time.Since(s.savedAt) >= scrubSaveInterval {
-			s.saveProgress()
-		}
-		return s.pace.wait(ctx, bytes)
-	})
+	err := s.scrubPacks(ctx)
+	if err == nil {
+		err = s.Store.Scrub(ctx, s.note.Position, func(ctx context.Context, bytes int64) error {
+			s.note.Position = s.Store.Log().Stats().Scrub.Position
+			return s.advance(ctx, bytes)
+		})
+	}
 	switch {
 	case err == nil:
 		s.note = datadir.ScrubNote{Passes: s.note.Passes + 1, Finished: time.Now()}
@@ -79,6 +84,35 @@ func (s *Scrubber) pass(ctx context.Context) error {
 	}
 	s.saveProgress()
 	return err
+}
+
+// scrubPacks reads the packs and indexes that exist now. It fails only if ctx ends.
+func (s *Scrubber) scrubPacks(ctx context.Context) error {
+	if s.note.Position > 0 {
+		return nil // this pass has reached the log
+	}
+	for _, f := range s.Packs.FilesAfter(manifest.Number{Term: s.note.PackTerm, Counter: s.note.PackCounter}) {
+		err := s.Packs.Scrub(f, func(bytes int64) error {
+			s.PackBytes.Add(uint64(bytes))
+			return s.advance(ctx, bytes)
+		})
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if err != nil {
+			s.Logger.Warn("cannot scrub a pack", "node", s.ID, "err", err)
+		}
+		s.note.PackTerm, s.note.PackCounter = f.Term, f.Counter
+	}
+	return nil
+}
+
+// advance counts a read, and waits as long as the rate requires.
+func (s *Scrubber) advance(ctx context.Context, bytes int64) error {
+	if s.note.Bytes += uint64(bytes); time.Since(s.savedAt) >= scrubSaveInterval {
+		s.saveProgress()
+	}
+	return s.pace.wait(ctx, bytes)
 }
 
 // saveProgress saves the progress durably. A failure loses no data, so it is only logged.

@@ -1,0 +1,96 @@
+package catalog
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
+)
+
+// candidates is how many measured topics, and how many newer ones, Holder compares. Refused produces call it.
+const candidates = 16
+
+// space is a measurement of the topics' stored bytes, in format 3. It is immutable.
+type space struct {
+	topics  map[uint64]topicSpace
+	largest []uint64
+	lastID  uint64
+
+	unpacked      uint64
+	unpackedSince time.Time
+}
+
+type topicSpace struct {
+	stored, written uint64
+	floor           record.Position
+}
+
+// storedOf returns the stored bytes of t. What it has gained since the measurement is in the log.
+func (s *space) storedOf(t *Topic) uint64 {
+	then := s.topics[t.ID]
+	return then.stored + t.Bytes - min(then.written, t.Bytes)
+}
+
+// MeasureSpace adds each topic's records in the log to its bytes in the packs of v, for Extent, Holder and Backlog. It reports
+// false if it should be called again. Records that were packed after v count with their size in the log.
+func (c *Catalog) MeasureSpace(v *View, packed map[uint64]int64) bool {
+	if c.Format() < entry.FormatTables {
+		return true
+	}
+	s := &space{topics: make(map[uint64]topicSpace, len(c.space.Load().topics))}
+	for t, err := range c.TopicsAfter("", "", 0) {
+		if err != nil {
+			return false
+		}
+		var unpacked uint64
+		if p, err := c.seek(&t, v.Packed, anyTime); err == nil { // a corrupt index has an alarm of its own
+			unpacked = t.Bytes - p.bytes
+		}
+		stored := uint64(packed[t.ID]) + unpacked
+		s.topics[t.ID], s.unpacked, s.lastID = topicSpace{stored, t.Bytes, t.Floor}, s.unpacked+unpacked, max(s.lastID, t.ID)
+		i, _ := slices.BinarySearchFunc(s.largest, stored, func(id, stored uint64) int { return cmp.Compare(stored, s.topics[id].stored) })
+		s.largest = slices.Insert(s.largest, i, t.ID)[:min(len(s.largest)+1, candidates)]
+	}
+	s.unpackedSince = time.Now()
+	if oldest, err := c.log.BatchAt(c.log.Lowest()); err == nil {
+		s.unpackedSince = time.Unix(0, oldest.Timestamp)
+	}
+	c.space.Store(s)
+	return true
+}
+
+// Backlog returns the size of the retained records that only the log has, and when the oldest unpacked record was appended.
+func (c *Catalog) Backlog() (bytes uint64, since time.Time) {
+	s := c.space.Load()
+	return s.unpacked, s.unpackedSince
+}
+
+// stored returns the stored bytes of t, whose readable records have that size.
+func (c *Catalog) stored(t *Topic, bytes uint64) uint64 {
+	s := c.space.Load()
+	if s.topics[t.ID].floor != t.Floor { // the measurement includes deleted records
+		return min(s.storedOf(t), bytes)
+	}
+	return s.storedOf(t)
+}
+
+// largest returns the topic with most stored bytes.
+func (c *Catalog) largest() (largest Topic, ok bool) {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	s, most := c.space.Load(), uint64(0)
+	compare := func(id uint64) {
+		if t, err := c.findID(id); err == nil && s.storedOf(&t) > most && (t.HasRecords() || t.Floor == s.topics[id].floor) {
+			largest, most = t, s.storedOf(&t)
+		}
+	}
+	for _, id := range s.largest {
+		compare(id)
+	}
+	for i := range uint64(candidates) {
+		compare(s.lastID + 1 + i)
+	}
+	return largest, most > 0
+}

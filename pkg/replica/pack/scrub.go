@@ -1,0 +1,114 @@
+package pack
+
+import (
+	"crypto/sha256"
+	"errors"
+	"io"
+	"io/fs"
+	"slices"
+
+	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/manifest"
+)
+
+// FilesAfter returns this node's files above a number, in order. It needs no manifest, so it works while Raft is stopped.
+func (s *Store) FilesAfter(n manifest.Number) (files []manifest.File) {
+	s.mu.Lock()
+	for id, l := range s.files {
+		if f := (manifest.File{Number: id.Number, Hash: id.hash, Size: l.size}); id.Compare(n) > 0 {
+			f.IsIndex = Name(f) != l.name
+			files = append(files, f)
+		}
+	}
+	s.mu.Unlock()
+	slices.SortFunc(files, func(a, b manifest.File) int { return a.Compare(b.Number) })
+	return files
+}
+
+type paceWriter func(bytes int64) error
+
+func (pace paceWriter) Write(p []byte) (int, error) { return len(p), pace(int64(len(p))) }
+
+// Scrub verifies a file, and calls pace after each read. A corrupt or missing file is no error: Has denies it afterwards.
+func (s *Store) Scrub(f manifest.File, pace func(bytes int64) error) error {
+	if !s.Has(f) { // Rescan watches it
+		return nil
+	}
+	err := s.CopyTo(paceWriter(pace), f)
+	if errors.Is(err, ErrMissing) || errors.As(err, new(*commitlog.CorruptError)) {
+		return nil
+	}
+	return err
+}
+
+// Rescan finds out what other programs have done to the files of runs. It forgets those that are gone. It returns those that
+// were missing or corrupt and are intact now, because a read error has passed or an operator has put a copy in place.
+func (s *Store) Rescan(runs manifest.Runs) (restored []manifest.File, _ error) {
+	names, err := s.fs.List(s.dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	var errs []error
+	for f := range runs.Files {
+		switch _, isListed := slices.BinarySearch(names, Name(f)); {
+		case !isListed && s.local(f) != nil:
+			if file, err := s.open(f); err == nil { // it is newer than the list; otherwise open has forgotten it
+				errs = append(errs, file.Close())
+			}
+		case isListed && !s.Has(f):
+			if err := s.adopt(f); err == nil {
+				restored = append(restored, f)
+			} else if !errors.Is(err, errWrongHash) && !errors.Is(err, fs.ErrNotExist) {
+				errs = append(errs, err)
+			}
+		}
+	}
+	return restored, errors.Join(errs...)
+}
+
+// adopt makes Has true if the file with the name of f is intact.
+func (s *Store) adopt(f manifest.File) error {
+	l := &localFile{name: Name(f), size: f.Size}
+	err := s.syncIntact(f)
+	l.isCorrupt.Store(err != nil)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err == nil || s.files[idOf(f)] == nil { // Remove must find a bad copy too (S10)
+		s.files[idOf(f)] = l
+	}
+	return err
+}
+
+func (s *Store) syncIntact(f manifest.File) error {
+	file, err := s.fs.Open(s.Path(f))
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	sum := sha256.New()
+	if _, err := io.Copy(sum, io.NewSectionReader(file, 0, f.Size+1)); err != nil {
+		return err
+	}
+	if string(sum.Sum(nil)) != f.Hash {
+		return errWrongHash
+	}
+	return errors.Join(file.Sync(), s.fs.SyncDir(s.dir))
+}
+
+// Path returns where f belongs.
+func (s *Store) Path(f manifest.File) string { return s.path(Name(f)) }
+
+// Ends returns, for each topic with retained records in some packs of a run, the offset after the last. It reads only the index.
+func (s *Store) Ends(run *manifest.Run, packs []manifest.File, rules manifest.Rules) (map[uint64]record.Offset, error) {
+	ends := make(map[uint64]record.Offset)
+	for k, err := range s.walk(run, key{}, func(*Chunk) bool { return true }) {
+		if err != nil {
+			return nil, err
+		}
+		if count, _ := k.retained(rules(k.Topic)); count > 0 && slices.Contains(packs, run.Packs[k.Pack]) {
+			ends[k.Topic] = k.Next
+		}
+	}
+	return ends, nil
+}

@@ -1,0 +1,116 @@
+package packer
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/manifest"
+	"github.com/logd-io/logd/pkg/replica/pack"
+)
+
+const (
+	rescanPause = 5 * time.Second
+	// maxNamed is the most files, and the most topics, that a message names.
+	maxNamed = 5
+)
+
+// Loss describes the files of which no member has an intact copy.
+type Loss struct {
+	Files  int
+	Advice string
+}
+
+// rescan notices files that were removed or put back, and those that no peer can repair. It takes at most a fiftieth of the time.
+func (p *Packer) rescan(ctx context.Context) bool {
+	began, v := time.Now(), p.Catalog.View()
+	if len(v.Runs) == 0 {
+		p.loss.Store(new(Loss))
+		return false
+	}
+	restored, err := p.packs.Rescan(v.Runs)
+	if err != nil {
+		p.Logger.Warn("cannot check the packs", "err", err)
+	}
+	for _, f := range restored {
+		p.Logger.Info("pack is intact again", "file", pack.Name(f))
+	}
+	pause := min(max(rescanPause, 50*time.Since(began)), 5*time.Minute)
+	var loss Loss
+	if lost := p.lostFiles(ctx, v); len(lost) > 0 {
+		loss = Loss{len(lost), p.advise(v, lost)}
+	}
+	if was := p.loss.Swap(&loss); loss.Files > 0 && loss != *was {
+		p.Logger.Error(loss.Advice)
+	}
+	wait.SleepUnless(pause, ctx.Done())
+	return false
+}
+
+// lostFiles returns the files that every member reports as missing. A silent member may have them all.
+func (p *Packer) lostFiles(ctx context.Context, v *catalog.View) []manifest.File {
+	c, lost := p.Node.Cluster(), p.packs.Missing(v.Runs)
+	if len(lost) == 0 || !c.IsReady || len(c.Members) == 0 {
+		return nil
+	}
+	statuses := p.Statuses(ctx, c.Members)
+	for _, id := range c.Members {
+		lost = slices.DeleteFunc(lost, func(f manifest.File) bool { return !slices.Contains(statuses[id].Missing, f.Number) })
+	}
+	return lost
+}
+
+// advise tells an operator how to get lost files back, or how to do without them.
+func (p *Packer) advise(v *catalog.View, lost []manifest.File) string {
+	var paths, commands []string
+	for _, f := range lost {
+		paths = append(paths, p.packs.Path(f))
+	}
+	advice := fmt.Sprintf("no node has an intact copy of %s. Put one there, as from a snapshot of any node's disk; the node needs no restart", firstOf(paths))
+	trims := p.trimsFor(v, lost)
+	for _, name := range slices.Sorted(maps.Keys(trims)) {
+		commands = append(commands, fmt.Sprintf("logd topic trim -before %d %s", trims[name], name))
+	}
+	if commands != nil {
+		advice += ". Or delete the unreadable records and all older ones: " + firstOf(commands)
+	}
+	return advice
+}
+
+func firstOf(list []string) string {
+	if len(list) <= maxNamed {
+		return strings.Join(list, "; ")
+	}
+	return fmt.Sprintf("%s; and %d more", strings.Join(list[:maxNamed], "; "), len(list)-maxNamed)
+}
+
+// trimsFor returns the offsets before which topics must be trimmed for the leader to drop lost files unread.
+func (p *Packer) trimsFor(v *catalog.View, lost []manifest.File) map[string]record.Offset {
+	trims, rules := make(map[string]record.Offset), p.rules()
+	for i, run := range slices.Backward(v.Runs) {
+		if slices.Contains(lost, run.Index) { // the run goes only when all records up to its end are deleted
+			topics, _ := p.Catalog.List() // after an error, the next round tries again
+			for _, t := range topics {
+				if end, err := p.Catalog.OffsetFrom(t, run.To); err == nil && t.HasRecords() && t.Floor < run.To {
+					trims[t.Name] = max(trims[t.Name], end)
+				}
+			}
+			break
+		}
+		if packs := slices.DeleteFunc(slices.Clone(run.Packs), func(f manifest.File) bool { return !slices.Contains(lost, f) }); len(packs) > 0 {
+			ends, _ := p.packs.Ends(&v.Runs[i], packs, rules) // a peer has the index
+			for id, end := range ends {
+				if t, err := p.Catalog.FindID(id); err == nil {
+					trims[t.Name] = max(trims[t.Name], end)
+				}
+			}
+		}
+	}
+	return trims
+}

@@ -1,0 +1,92 @@
+package packer
+
+import (
+	"context"
+	"time"
+
+	"github.com/logd-io/logd/internal/syntax"
+	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/pkg/replica/entry"
+)
+
+// Report is what operators see of a node's packs. It is zero before format 3.
+type Report struct {
+	Bytes       int64         // of the files on this node
+	Reclaimable int64         // about how much of the packs is deleted records
+	Unpacked    int64         // the size of the retained records that only the log has
+	UnpackedAge time.Duration // of the oldest of them
+
+	Missing, Corrupt int   // files to fetch: those that this node lacks, and those of which it has a bad copy
+	MissingBytes     int64 // the size of both kinds
+	Loss             Loss
+
+	IsPurging bool   // this node's files may still have erased records, or those of a deleted topic
+	Failure   string // why the last task failed, if this node leads
+}
+
+// Report does not wait for the disk.
+func (p *Packer) Report() Report {
+	if p.Catalog.Format() < entry.FormatTables {
+		return Report{}
+	}
+	v := p.Catalog.View()
+	r := Report{Bytes: p.packs.Size(), Reclaimable: p.Usage().Reclaimable(), IsPurging: p.purged.Load() < v.Requested}
+	if bytes, since := p.Catalog.Backlog(); bytes > 0 {
+		r.Unpacked, r.UnpackedAge = int64(bytes), max(p.Clock().Sub(since), 0)
+	}
+	for _, f := range p.packs.Missing(v.Runs) {
+		if r.MissingBytes += f.Size; p.packs.IsCorrupt(f) {
+			r.Corrupt++
+		} else {
+			r.Missing++
+		}
+	}
+	if r.MissingBytes > 0 {
+		r.Loss = *p.loss.Load()
+	}
+	if text := p.lastFailure.Load(); text != nil {
+		r.Failure = *text
+	}
+	return r
+}
+
+// progressInterval is how often a node logs the progress of long work.
+const progressInterval = 10 * time.Second
+
+// reporter keeps the topics' sizes up to date, and logs the progress of a migration and of a new node's fetches.
+type reporter struct {
+	*Packer
+	measured   *Usage
+	comparedAt time.Time
+	was        Report // at comparedAt
+	isBehind   bool   // the log has a message about a backlog, and none about its end
+}
+
+// step takes at most a fiftieth of a core.
+func (r *reporter) step(ctx context.Context) bool {
+	began := time.Now()
+	if u := r.Usage(); u != r.measured && r.Catalog.MeasureSpace(u.View, u.Topics) {
+		r.measured = u
+	}
+	if time.Since(r.comparedAt) >= progressInterval {
+		now := r.Report()
+		r.logProgress(&now)
+		r.was, r.comparedAt = now, began
+	}
+	wait.SleepUnless(min(50*time.Since(began), time.Minute), ctx.Done())
+	return false
+}
+
+func (r *reporter) logProgress(now *Report) {
+	if 0 < now.MissingBytes && now.MissingBytes < r.was.MissingBytes {
+		r.Logger.Info("fetching packs", "files_left", now.Missing+now.Corrupt, "left", syntax.Size(uint64(now.MissingBytes)))
+	}
+	switch isLong := now.Unpacked > 2*flushSegments*r.SegmentBytes; {
+	case isLong && now.Bytes > r.was.Bytes && r.Node.Cluster().IsLeader:
+		r.isBehind = true
+		r.Logger.Info("packing a backlog", "left", syntax.Size(uint64(now.Unpacked)), "packs", syntax.Size(uint64(now.Bytes)))
+	case !isLong && r.isBehind:
+		r.isBehind = false
+		r.Logger.Info("packing has caught up", "packs", syntax.Size(uint64(now.Bytes)))
+	}
+}
