@@ -45,8 +45,7 @@ type oracle struct {
 	unknown      map[string]int // anonymous records whose outcome a producer did not learn
 	acked        uint64         // the highest acknowledged offset plus one
 
-	lowest, logFloor record.Position // of the newest state
-
+	packs    packHistory
 	consumed consumerHistory
 	counts   counts
 }
@@ -59,7 +58,7 @@ type appliedState struct {
 
 func newOracle(model *simModel) *oracle {
 	o := &oracle{
-		begin: time.Now(), stop: make(chan struct{}), model: model, consumed: newConsumerHistory(),
+		begin: time.Now(), stop: make(chan struct{}), model: model, consumed: newConsumerHistory(), packs: newPackHistory(),
 		entries: map[entryID]entryInfo{}, committedTerms: make([]uint64, 1), committedIn: make([]uint64, 1), leaders: map[uint64]string{}, appliedStates: map[uint64]appliedState{},
 		configs: map[entryID]string{}, shadows: map[string]*shadow{}, positions: map[string]uint64{}, unknown: map[string]int{},
 	}
@@ -78,7 +77,7 @@ func (o *oracle) checkRestored(n *simNode, m *machine.Machine, next uint64) {
 	if !n.alive.Load() {
 		return
 	}
-	if m.Applied == 0 {
+	if o.packs.noteMove(n); m.Applied == 0 {
 		return
 	}
 	switch at, ok := o.appliedStates[m.Applied]; {
@@ -105,7 +104,9 @@ func (o *oracle) checkApplied(n *simNode, l *raft.Log, m *machine.Machine, outco
 		o.violateLocked("applied once", "%s applies entry %d after %d", id, l.Index, s.applied)
 		return
 	}
-	s.applied = l.Index
+	if s.applied = l.Index; m.Manifest().Head != n.r.Topics().View().Head {
+		o.packs.noteMove(n)
+	}
 	p, ok := s.at(l.Index)
 	if !ok || p.term != l.Term {
 		o.violateLocked("committed is stored", "%s applies entry %d of term %d, and has not stored it", id, l.Index, l.Term)
@@ -138,19 +139,24 @@ func (o *oracle) checkApplied(n *simNode, l *raft.Log, m *machine.Machine, outco
 		}
 	}
 	o.appliedStates[l.Index], o.applied = now, l.Index
-	o.lowest, o.logFloor = m.Lowest, m.LogFloor()
 	switch {
 	case l.Type == raft.LogConfiguration:
+		o.checkVoters(n.host.w, raft.DecodeConfiguration(l.Data))
 		o.config = raft.DecodeConfiguration(l.Data)
 		o.logEventLocked(id, "applies a configuration of .. servers at ..", uint64(len(o.config.Servers)), l.Index)
 	case !entry.IsControl(l.Data):
 		o.checkOutcomes(id, l, outcomes, pub)
 	default:
 		c, _ := entry.DecodeControl(l.Data) // the machine has applied it
-		if o.model.control(c); c.Consumer != nil {
+		if o.model.control(l.Index, c); c.Consumer != nil {
 			o.logEventLocked(id, "applies: "+c.Consumer.String())
+		} else if c.Topic != nil {
+			o.logEventLocked(id, "applies: "+c.Topic.String(), l.Index)
+		} else if c.Swap != nil {
+			o.checkSwap(n, c.Swap, m)
 		}
 	}
+	o.packs.Manifest, o.packs.lowest = m.Manifest(), m.Lowest
 	if rule, err := o.model.compareConsumers(m); err != nil {
 		o.violateLocked(rule, "%s after entry %d: %v", id, l.Index, err)
 	}

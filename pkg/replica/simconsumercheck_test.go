@@ -17,7 +17,7 @@ type consumerHistory struct {
 	handled   map[simInput]bool // a client has begun to report it as done
 	givenUp   map[simInput]bool // a client has begun to give it up
 	confirmed map[simInput]int  // the value of counts.Confirmed before a client first heard that it is done
-	start     record.Position   // the highest position at which any node's log has begun
+	start     record.Position   // the highest position to which a crafted checkpoint has moved a log's start
 
 	leases    map[simInput]map[uint64]*leaseHistory // by number
 	revived   map[simInput]bool                     // it was dead, and has been redriven
@@ -48,7 +48,7 @@ func (o *oracle) inputOf(token record.Mark) simInput {
 // isGone reports whether some node has dropped the record from its log; mu is held. After a crafted checkpoint, a
 // node's log may start later than retention requires.
 func (o *oracle) isGone(in simInput) bool {
-	return int(in.offset) < in.topic.lowest || in.topic.deleted != nil || in.topic.records[in.offset].position < o.consumed.start
+	return in.topic.records[in.offset].deletedBy != 0 || in.topic.records[in.offset].position < o.consumed.start
 }
 
 // checkFinish checks that an entry has a reason to finish a record; mu is held.
@@ -119,7 +119,8 @@ func (o *oracle) checkDelivery(n *simNode, client string, token record.Mark, rec
 	o.counts.Deliveries++
 	in := o.inputOf(token)
 	switch at, confirmed := o.consumed.confirmed[in]; {
-	case in.simConsumer == nil || int(in.offset) >= len(in.topic.records) || in.text() != string(rec):
+	case in.simConsumer == nil || int(in.offset) >= len(in.topic.records) ||
+		in.text() != string(rec) && (in.topic.records[in.offset].erasedBy == 0 || string(rec) != string(record.Placeholder)):
 		o.violateLocked("committed only", "%s delivers %q with %s", n.id, rec, token.Token())
 	case confirmed && at < since:
 		o.violateLocked(ruleStaysDone, "%s delivers %s to a call that began after its confirmation", n.id, in)

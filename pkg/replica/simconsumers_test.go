@@ -91,7 +91,7 @@ func (c *simClient) feed(ctx context.Context, n *simNode) {
 	}
 	part := record.Part{Topic: simJobs, Count: 1 + c.rng.Uint32N(3)}
 	for range part.Count {
-		rec := protowire.AppendString(protowire.AppendTag(nil, valueField, protowire.BytesType), fmt.Sprint("job ", c.rng.Uint64()))
+		rec := protowire.AppendString(protowire.AppendTag(nil, valueField, protowire.BytesType), tag("job %d", c.rng.Uint64()))
 		rec = protowire.AppendString(protowire.AppendTag(rec, keyField, protowire.BytesType), "kkk"[c.rng.IntN(4):])
 		part.Records = record.AppendToBatch(part.Records, rec)
 	}

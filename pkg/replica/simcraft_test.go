@@ -54,7 +54,7 @@ func (o *oracle) mayStartAt(state []byte) bool {
 	m, err := machine.Decode(state)
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return err == nil && m.Next <= o.logFloor
+	return err == nil && m.Next <= o.packs.logFloor()
 }
 
 // checkpoint reads a random checkpoint of the node, on a goroutine that may end with the node.

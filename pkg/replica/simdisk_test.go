@@ -2,6 +2,7 @@ package replica
 
 import (
 	"math/rand/v2"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -19,32 +20,53 @@ import (
 // a bubble's clock. Time passes around Raft's calls instead (simStore). A fault in the middle of a write is
 // triggered by an operation; see arm.
 type simDisk struct {
-	mem *memfs.FS
-	fs  vfs.FS
+	mem      *memfs.FS
+	fs       vfs.FS
+	onRemove func(path string)
 
 	dead      atomic.Bool  // every operation fails
+	low       atomic.Bool  // it reports less free space than simReserve
 	full      atomic.Bool  // nothing new fits
 	broken    atomic.Bool  // the next write or sync fails
-	countdown atomic.Int64 // operations until trigger is called; 0: not armed
+	countdown atomic.Int64 // operations until trigger is called; 0 or less: not armed
 
 	mu       sync.Mutex
 	rng      *rand.Rand    // guarded by mu
 	syncTime time.Duration // mean duration of a sync; guarded by mu
 	frozen   chan struct{} // closed by thaw; nil: it is not frozen; guarded by mu
+	armedDir string        // only operations within it count down; guarded by mu
 	trigger  func()        // guarded by mu
 }
 
 func newSimDisk(mem *memfs.FS, rng *rand.Rand, syncTime time.Duration) *simDisk {
 	d := &simDisk{mem: mem, rng: rng, syncTime: syncTime}
-	d.fs = faultfs.Wrap(mem, faultfs.When(func(faultfs.Op) bool { return true }, d.act))
+	d.fs = faultfs.Wrap(measuredFS{mem, d}, faultfs.When(func(faultfs.Op) bool { return true }, d.act))
 	return d
 }
 
-// arm makes the disk run the callback in the middle of the nth operation from now on that modifies the disk.
-func (d *simDisk) arm(n int, trigger func()) {
+const simReserve = 256 << 20
+
+// measuredFS reports the free space of a simDisk.
+type measuredFS struct {
+	*memfs.FS
+	d *simDisk
+}
+
+func (f measuredFS) Free(dir string) (uint64, error) {
+	switch {
+	case !f.d.low.Load():
+		return f.FS.Free(dir)
+	case f.d.full.Load():
+		return 0, nil
+	}
+	return simReserve * 3 / 4, nil
+}
+
+// arm makes the disk run the callback in the middle of the nth operation from now on that modifies a directory.
+func (d *simDisk) arm(dir string, n int, trigger func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.trigger = trigger
+	d.armedDir, d.trigger = dir, trigger
 	d.countdown.Store(int64(n))
 }
 
@@ -58,14 +80,16 @@ func (d *simDisk) act(op faultfs.Op) (int, error) {
 	default:
 		return -1, nil
 	}
-	if d.countdown.Load() > 0 && d.countdown.Add(-1) == 0 {
-		d.mu.Lock()
-		trigger := d.trigger
-		d.mu.Unlock()
+	d.mu.Lock()
+	trigger, isDue := d.trigger, strings.HasPrefix(op.Path+"/", d.armedDir) && d.countdown.Add(-1) == 0
+	d.mu.Unlock()
+	if isDue {
 		trigger()
 		return 0, syscall.EIO
 	}
 	switch {
+	case op.Kind == faultfs.Remove:
+		d.onRemove(op.Path)
 	case d.full.Load() && (op.Kind == faultfs.Create || op.Kind == faultfs.Allocate):
 		return 0, syscall.ENOSPC
 	case (op.Kind == faultfs.Write || op.Kind == faultfs.Sync) && d.broken.CompareAndSwap(true, false):

@@ -22,6 +22,9 @@ const (
 )
 
 func (o simOptions) formats() simFormats {
+	if o.packs {
+		return []simFormats{beginsInFormat3, switchesToFormat3, switchesToFormat3}[o.seed%3]
+	}
 	if f := simFormats(o.seed % 4); f != staysInFormat1 || !o.failovers {
 		return f
 	}
@@ -64,7 +67,7 @@ func (m *simModel) setLimits(format int, limits entry.Limits) {
 		return
 	}
 	if m.limits = limits; format > m.format && format == entry.FormatTables {
-		m.ids = slices.Clone(m.keys)
+		m.ids, m.switchedAt = slices.Clone(m.keys), m.next
 		m.evict(len(m.ids))
 		for name, c := range m.consumers {
 			if name.Queue {

@@ -113,7 +113,7 @@ func (p *simProxy) addBatch(n *simNode) {
 		fallthrough
 	default:
 		for i := range count {
-			msg := fmt.Sprintf("%d.%d/%d", p.number, p.epoch, p.seq+i)
+			msg := tag("%d.%d/%d", p.number, p.epoch, p.seq+i)
 			if p.rng.IntN(16) == 0 {
 				msg += fmt.Sprintf(" %0*d", 100+p.rng.IntN(400), 0)
 			}

@@ -10,7 +10,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/logd-io/logd/pkg/commitlog"
-	"github.com/logd-io/logd/pkg/record"
 )
 
 type entryID struct{ index, term uint64 }
@@ -80,6 +79,9 @@ func (o *oracle) checkLogMatching(id string, l *raft.Log, prevTerm uint64) {
 		o.entries[k] = f
 		if l.Type == raft.LogConfiguration {
 			o.configs[k] = fmt.Sprint(raft.DecodeConfiguration(l.Data).Servers)
+		}
+		for text := range tags(string(l.Data)) {
+			o.packs.storedIn[text] = max(o.packs.storedIn[text], l.Index)
 		}
 		o.counts.Entries++
 	} else if old != f {
@@ -188,9 +190,6 @@ func (o *oracle) checkOpened(id string, log *commitlog.Log, get func(string) str
 	s.inflight, s.cutting, s.applied = nil, 0, 0
 	s.state = raft.Follower
 	o.checkTermAndVote(id, s, get)
-	if at := record.Position(start.Offset); at > o.logFloor {
-		o.consumed.start = max(o.consumed.start, at)
-	}
 	o.counts.Restores++
 	o.logEventLocked(id, "starts over entries .. to .., term ..", start.Index, last, found[len(found)-1].term)
 }

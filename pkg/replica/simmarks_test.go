@@ -46,7 +46,7 @@ func playMarks(t *testing.T, seed uint64, seen map[machine.Verdict]int) error {
 		var want []machine.Outcome
 		if entry.IsControl(data) {
 			c, _ := entry.DecodeControl(data) // the machine has applied it
-			model.control(c)
+			model.control(index, c)
 		} else {
 			require.NoError(t, entry.Batches(data, func(b *entry.Batch) { want = append(want, model.decide(index, b)) }))
 			for _, v := range want[0].Marks {

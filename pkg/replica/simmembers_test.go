@@ -20,7 +20,11 @@ func (w *world) isMember(id string) bool {
 // wiped nodes, and removes leaders.
 func (w *world) changeMembers(rng *rand.Rand) {
 	names, incarnation := 3, uint64(1)
-	for w.pause(time.Duration(3000+rng.IntN(25000)) * time.Millisecond) {
+	unit := time.Millisecond
+	if w.opt.packs {
+		unit /= 2
+	}
+	for w.pause(time.Duration(3000+rng.IntN(25000)) * unit) {
 		w.retire()
 		voters, others := w.members()
 		l := w.leader()

@@ -12,7 +12,10 @@ import (
 type simModel struct {
 	next             record.Position
 	topics           []*simTopic // all that ever existed, by id
+	log              []simPlace  // by position
+	tagged           map[string][]simPlace
 	format           int
+	switchedAt       record.Position // where the log ended at the switch to format 3
 	limits           entry.Limits
 	producers        []*simProducer // least recently appended first
 	keys             []simKey       // the newest request ids, oldest first
@@ -51,6 +54,7 @@ type simBatch struct {
 func newSimModel(maxProducers, maxKeys int) *simModel {
 	m := &simModel{maxProducers: maxProducers, maxKeys: maxKeys, evictedProducers: map[[16]byte]uint64{}, evictedKeys: map[[16]byte]uint64{}}
 	m.consumers, m.epochs = map[record.Consumer]*simConsumer{}, map[uint64]*simConsumer{}
+	m.tagged = map[string][]simPlace{}
 	m.create(record.DefaultTopic, 0, 0)
 	return m
 }

@@ -25,7 +25,7 @@ import (
 // takes to start only if the rollback can be detected without it.
 // So nothing may be lost, and the cluster must recover after each rollback.
 func (w *world) playRollbacks() {
-	w.startClients()
+	w.startClients(4)
 	w.spawn(w.injectRollbacks)
 	w.spawn(w.replayRPCs)
 	w.spawn(w.advanceRetention)
@@ -203,6 +203,9 @@ func (w *world) rollBack(h *simHost, past *memfs.FS, part string) bool {
 		return false
 	}
 	_ = r.Close()
+	if err := w.rollBackPacks(h, mem); err != nil {
+		w.o.violate("rollback", "%s: %v", h.id, err)
+	}
 	w.mu.Lock()
 	h.mem = mem
 	w.mu.Unlock()

@@ -26,6 +26,7 @@ func (w *world) settle() {
 			if n != nil {
 				n.disk.full.Store(false)
 				n.disk.broken.Store(false)
+				n.disk.countdown.Store(0)
 				n.disk.thaw()
 				n.disk.mu.Lock()
 				n.disk.syncTime = h.syncTime
@@ -44,7 +45,32 @@ func (w *world) settle() {
 		}
 	}
 	w.checkAllRecords()
+	w.awaitOnMembers(func(n *simNode) string {
+		if n.scrub(); w.readAllTopics(n) || !w.opt.reachesFormat3() && n.isBehind() { // after a crafted checkpoint
+			return ""
+		}
+		return n.id + " does not serve all records"
+	})
 	w.drain()
+	if n := w.leader(); n != nil && n.r.Topics().Format() == Format {
+		w.awaitOnMembers(w.storageProblem)
+	}
+}
+
+// awaitOnMembers waits until each member has been free of a problem.
+func (w *world) awaitOnMembers(problemOf func(*simNode) string) {
+	deadline := time.Now().Add(5 * time.Minute)
+	for _, n := range w.up() {
+		for ; w.isMember(n.id) && !w.o.hasFailed(); time.Sleep(time.Second) {
+			problem := problemOf(n)
+			if problem == "" {
+				break
+			}
+			if time.Now().After(deadline) {
+				w.o.violate("cluster recovers", "after five minutes without faults: %s", problem)
+			}
+		}
+	}
 }
 
 // recoveryProblem returns "" if the cluster has recovered, and otherwise describes the problem.
@@ -72,7 +98,7 @@ func (w *world) recoveryProblem() string {
 		}
 		s := n.r.Stats()
 		w.o.mu.Lock()
-		lowest := w.o.lowest
+		lowest := w.o.packs.lowest
 		w.o.mu.Unlock()
 		if !w.opt.reachesFormat3() && s.Lowest > lowest { // a crafted checkpoint has moved the start of its log
 			lowest = record.Position(n.r.Log().Start().Offset)
@@ -84,21 +110,17 @@ func (w *world) recoveryProblem() string {
 		if !s.Ready {
 			return id + " is not ready"
 		}
-		if c := n.r.Topics(); len(c.Packs.Missing(c.View().Runs)) > 0 {
-			return id + " lacks packs"
-		}
 	}
 	return ""
 }
 
-// checkAllRecords reads all records of every member.
+// checkAllRecords reads the records in every member's log.
 func (w *world) checkAllRecords() {
 	voters, others := w.members()
 	for _, id := range append(voters, others...) {
 		w.mu.Lock()
 		n := w.hosts[id].node
 		w.mu.Unlock()
-		w.checkAllTopics(n)
 		log := n.r.Log()
 		w.o.mu.Lock()
 		all := uint64(len(w.o.content))

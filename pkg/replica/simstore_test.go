@@ -26,6 +26,7 @@ func (h *simHost) probe(n *simNode) *probe {
 			p := &simStore{Store: s, n: n, o: o}
 			if n.alive.Load() {
 				o.checkOpened(n.id, s.Log(), p.get)
+				o.checkLogStart(n)
 			}
 			return p, p
 		},

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/jobs"
 	"github.com/logd-io/logd/pkg/replica/machine"
+	"github.com/logd-io/logd/pkg/replica/manifest"
 )
 
 // simTopic is a topic of the model: the list of all records that it ever got.
@@ -27,6 +29,39 @@ type simRecord struct {
 	position record.Position
 	appended int64
 	due      record.Millis
+
+	hiddenBy  simEntry // it took the topic's floor past the record
+	deletedBy simEntry // no file needs the record after it
+	erasedBy  simEntry
+}
+
+// simEntry is the index of the entry that did something, or 0 if none has.
+type simEntry uint64
+
+func (e simEntry) isBy(index uint64) bool { return e != 0 && uint64(e) <= index }
+
+// simPlace says which record has a position.
+type simPlace struct {
+	topic  *simTopic
+	offset int
+	latest int64 // append time, of all records up to this one
+}
+
+func (p simPlace) record() *simRecord { return &p.topic.records[p.offset] }
+
+// raiseFloor deletes the records below a position.
+func (t *simTopic) raiseFloor(index uint64, to record.Position) {
+	for ; t.lowest < len(t.records) && t.records[t.lowest].position < to; t.lowest++ {
+		t.records[t.lowest].hiddenBy, t.records[t.lowest].deletedBy = simEntry(index), simEntry(index)
+	}
+}
+
+func (m *simModel) erase(index uint64, e *manifest.Erase) {
+	for _, r := range e.Ranges {
+		for t, offset := m.topics[e.Topic-1], r.From; offset < r.To && t.deleted == nil; offset++ {
+			t.records[offset].erasedBy = cmp.Or(t.records[offset].erasedBy, simEntry(index))
+		}
+	}
 }
 
 // newest returns the last topic that had the name, or nil.
@@ -57,13 +92,20 @@ func (m *simModel) append(t *simTopic, p *record.Part, now int64) {
 			offset := record.Offset(len(t.records))
 			c.jobs[offset], c.top = simJob{state: jobs.Scheduled, due: p.Due}, offset+1
 		}
-		t.records = append(t.records, simRecord{text, m.next, now, p.Due})
+		place := simPlace{t, len(t.records), now}
+		if m.next > 0 {
+			place.latest = max(now, m.log[m.next-1].latest)
+		}
+		for tag := range tags(text) {
+			m.tagged[tag] = append(m.tagged[tag], place)
+		}
+		m.log, t.records = append(m.log, place), append(t.records, simRecord{text: text, position: m.next, appended: now, due: p.Due})
 		m.next++
 	}
 }
 
 // control carries out a control entry.
-func (m *simModel) control(c entry.Control) {
+func (m *simModel) control(index uint64, c entry.Control) {
 	if c.Limits != nil {
 		m.setLimits(c.Format, *c.Limits)
 	}
@@ -72,10 +114,13 @@ func (m *simModel) control(c entry.Control) {
 	}
 	for _, f := range append(c.Floors, entry.Floor{Position: c.Lowest}) {
 		for _, t := range m.topics {
-			for t.age == f.Age && t.lowest < len(t.records) && t.records[t.lowest].position < f.Position {
-				t.lowest++
+			if t.age == f.Age {
+				t.raiseFloor(index, f.Position)
 			}
 		}
+	}
+	if c.Erase != nil {
+		m.erase(index, c.Erase)
 	}
 	if c.Consumer != nil {
 		m.changeConsumer(c.Consumer)
@@ -89,11 +134,11 @@ func (m *simModel) control(c entry.Control) {
 	case t != nil && c.Topic.Op == entry.Update:
 		t.age = c.Topic.Config.RetainAge
 	case t != nil && c.Topic.Op == entry.Trim && c.Topic.ID == t.id:
-		for t.lowest < len(t.records) && t.records[t.lowest].position < c.Topic.Floor {
-			t.lowest++
-		}
+		t.raiseFloor(index, c.Topic.Floor)
 	case t != nil && c.Topic.Op == entry.Delete:
-		m.deleteTopic(t, c.Topic.Time)
+		if m.deleteTopic(t, c.Topic.Time); t.deleted != nil {
+			t.raiseFloor(index, m.next)
+		}
 	}
 }
 

@@ -4,15 +4,11 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"math/rand/v2"
 	"slices"
-	"sort"
 	"time"
 
-	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
-	"github.com/logd-io/logd/pkg/replica/catalog"
 )
 
 // simNames are the topics of a simulation. Some nodes allow only three beside the default one.
@@ -23,6 +19,9 @@ func simName(rng *rand.Rand) string { return simNames[rng.IntN(len(simNames))] }
 // startTopicClients starts the clients of topics.
 func (w *world) startTopicClients() {
 	w.spawn(w.topicReader)
+	if w.opt.reachesFormat3() {
+		w.spawn(w.erase)
+	}
 	if w.opt.formats() == switchesToFormat3 {
 		w.spawn(w.upgrade)
 	}
@@ -86,7 +85,7 @@ func (p *simProxy) makeGroup(n *simNode, seq uint64) []record.Part {
 		part := &group[i]
 		*part = record.Part{Topic: simName(p.rng), Count: uint32(1 + p.rng.IntN(3)), Joined: i > 0, Refused: p.rng.IntN(40) == 0}
 		for range part.Count {
-			part.Records = append(part.Records, Framed(fmt.Sprintf("%d.%d/%d", p.number, p.epoch, seq))...)
+			part.Records = append(part.Records, Framed(tag("%d.%d/%d", p.number, p.epoch, seq))...)
 			seq++
 		}
 		if p.rng.IntN(6) == 0 {
@@ -138,83 +137,4 @@ func (o *oracle) checkPartAcks(n *simNode, b *Batch, res Result) {
 func (t *simTopic) has(offset record.Offset, want []string, below record.Position) bool {
 	return int(offset)+len(want) <= len(t.records) && slices.EqualFunc(t.records[offset:][:len(want)], want,
 		func(r simRecord, text string) bool { return r.text == text && r.position < below })
-}
-
-// topicReader reads topics at random offsets, on any node.
-func (w *world) topicReader(rng *rand.Rand) {
-	for w.pause(time.Duration(20+rng.IntN(300)) * time.Millisecond) {
-		if up := w.up(); len(up) > 0 {
-			n := up[rng.IntN(len(up))]
-			if t, err := n.r.Topics().Find(simName(rng)); err == nil && t.Next > 0 {
-				w.readTopic(n, t, t.Next-1-record.Offset(rng.IntN(min(int(t.Next), 100))), 1<<rng.IntN(12))
-			}
-		}
-	}
-}
-
-// readTopic reads once and compares with the model. It returns the offset to continue at, or t.Next if it
-// cannot continue.
-func (w *world) readTopic(n *simNode, t catalog.Topic, offset record.Offset, maxBytes int) record.Offset {
-	e, wasBehind := n.r.engine.Load(), n.isBehind()
-	batches, err := n.r.Topics().Read(t, offset, maxBytes, func(n int) []byte { return make([]byte, n) })
-	var start record.Position
-	if !w.opt.reachesFormat3() {
-		start = record.Position(n.r.Log().Start().Offset) // a crafted checkpoint may move it further than retention did
-	}
-	if errors.Is(err, catalog.ErrRestoring) && (wasBehind || n.isBehind()) {
-		return offset + 1
-	}
-	o := w.o
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if !n.alive.Load() || o.found != nil {
-		return t.Next
-	}
-	model := o.model.topics[t.ID-1]
-	if below := sort.Search(len(model.records), func(i int) bool { return model.records[i].position >= t.Position }); below != int(t.Next) {
-		o.violateLocked("next", "%s shows %d records of %s at position %d, and there are %d", n.id, t.Next, t.Name, t.Position, below)
-		return t.Next
-	}
-	var outside *commitlog.OutOfRangeError
-	if errors.As(err, &outside) && outside.Lowest > uint64(offset) {
-		if last := int(outside.Lowest) - 1; last < model.lowest || model.deleted != nil || model.records[last].position < start {
-			return record.Offset(outside.Lowest)
-		}
-	}
-	if err != nil {
-		if e != nil && e == n.r.engine.Load() && !n.faulty.Load() {
-			o.violateLocked("committed stays readable", "%s at offset %d of %s, which keeps all from %d on: %v", n.id, offset, t.Name, model.lowest, err)
-		}
-		return t.Next
-	}
-	o.counts.TopicReads++
-	for _, b := range batches {
-		if !b.Has(offset) || !model.has(b.First, texts(b.Records), b.PositionAfter()) || model.records[b.First].position != b.Position {
-			o.violateLocked("committed only", "%s reads %q at %d, position %d, for offset %d of %s", n.id, texts(b.Records), b.First, b.Position, offset, t.Name)
-			return t.Next
-		}
-		offset = b.Next()
-	}
-	return offset
-}
-
-// isBehind reports whether the node lacks a pack, or has yet to learn what became of the records before its log.
-func (n *simNode) isBehind() bool {
-	c := n.r.Topics()
-	return len(c.Packs.Missing(c.View().Runs)) > 0 || uint64(c.View().LogFloor()) < n.r.Log().Start().Offset
-}
-
-// checkAllTopics checks that a node has exactly the topics of the model, and reads all their records.
-func (w *world) checkAllTopics(n *simNode) {
-	for _, name := range append([]string{simJobs, simJobs + record.DeadSuffix}, simNames...) {
-		t, err := n.r.Topics().Find(name)
-		w.o.mu.Lock()
-		if want := w.o.model.topic(name); (want == nil) != (err != nil) || want != nil && want.id != t.ID {
-			w.o.violateLocked("cluster recovers", "%s has topic %s with id %d: %v", n.id, name, t.ID, err)
-		}
-		w.o.mu.Unlock()
-		for offset := record.Offset(0); offset < t.Next; {
-			offset = w.readTopic(n, t, offset, 1<<10)
-		}
-	}
 }

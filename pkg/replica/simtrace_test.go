@@ -16,6 +16,8 @@ type counts struct {
 	Deliveries, Confirmed, Outputs, DeadLetters, Overtaken      int
 	Leases, RefusedLeases, Inherited, Adopted, Expiries         int
 	Blocked, Cancelled, Redriven, Forgotten                     int
+	Flushes, Migrations, Merges, Rewrites, Erasures, Purges     int
+	VoterChanges, Harmed, LowDisks, Interrupted, Behind         int
 }
 
 type event struct {

@@ -17,7 +17,7 @@ func inBubble(t *testing.T, f func()) { testutil.Bubble(t, func(*testing.T) { f(
 
 // play runs clients and faults until the time is over or the oracle finds a violation.
 func (w *world) play() {
-	w.startClients()
+	w.startClients(4)
 	w.spawn(w.injectNetworkFaults)
 	w.spawn(w.injectCrashes)
 	w.spawn(w.injectDiskFaults)
@@ -40,7 +40,7 @@ func (w *world) spawn(f func(*rand.Rand)) {
 }
 
 // startClients starts the producers and readers.
-func (w *world) startClients() {
+func (w *world) startClients(proxies int) {
 	producers := uint64(0)
 	next := func() uint64 { // the producers share one bubble, but run on several goroutines
 		w.mu.Lock()
@@ -48,7 +48,7 @@ func (w *world) startClients() {
 		producers++
 		return producers
 	}
-	keyed := make([]*simKeys, 4)
+	keyed := make([]*simKeys, proxies)
 	for i := range keyed {
 		keyed[i] = &simKeys{}
 		w.spawn(func(rng *rand.Rand) {
@@ -159,7 +159,7 @@ func (w *world) injectCrashes(rng *rand.Rand) {
 		}
 		if rng.IntN(4) > 0 {
 			n.faulty.Store(true) // the node may see part of a write fail before it dies
-			n.disk.arm(1+rng.IntN(40), func() { down(hit...) })
+			n.disk.arm("", 1+rng.IntN(40), func() { down(hit...) })
 			if !w.pause(time.Duration(rng.IntN(1500)) * time.Millisecond) {
 				return
 			}
@@ -209,8 +209,8 @@ func (w *world) injectDiskFaults(rng *rand.Rand) {
 		}
 		n := up[rng.IntN(len(up))]
 		w.o.count(func(c *counts) { c.Faults++ })
-		kind := rng.IntN(5)
-		w.o.logEvent(n.id, []string{"has a full disk", "has a broken disk", "has a stuck disk", "is stopped", "has a slow disk"}[kind])
+		kind := rng.IntN(6)
+		w.o.logEvent(n.id, []string{"has a full disk", "has a broken disk", "has a stuck disk", "is stopped", "has a slow disk", "has a bad sector"}[kind])
 		n.faulty.Store(true)
 		switch kind {
 		case 0:
@@ -239,6 +239,8 @@ func (w *world) injectDiskFaults(rng *rand.Rand) {
 			n.disk.mu.Lock()
 			n.disk.syncTime *= 20
 			n.disk.mu.Unlock()
+		case 5:
+			w.damagePack(rng, n)
 		}
 		if rng.IntN(2) == 0 {
 			w.restartAfter(n.host, time.Duration(rng.IntN(5000))*time.Millisecond) // in case it stops, or has stopped
@@ -318,6 +320,9 @@ func (w *world) advanceRetention(rng *rand.Rand) {
 		}
 		next := l.r.Log().Visible()
 		keep := uint64(1) << rng.IntN(9)
+		if w.opt.packs {
+			keep = 2000 + 16*keep
+		}
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 		if l.r.SetLowest(ctx, record.Position(max(next, keep)-keep)) == nil {
 			w.o.count(func(c *counts) { c.Retained++ })

@@ -120,11 +120,12 @@ func simulateMany(t *testing.T, seed, step uint64, tries int) {
 	for ; tries != 0; seed, tries = seed+step, tries-1 {
 		require.NoError(t, out.Encode(simLine{Seed: seed}))
 		// Every third seed is about nodes that come back on older disks, every twelfth about stalled leaders, and
-		// some of the others about busy queues.
-		res := simulate(t, simOptions{
-			seed: seed, length: simLength, rollbacks: seed%3 == 0, stalls: seed%12 == 5, failovers: seed%7 == 1,
-			consumers: true, maxAppendBytes: appendBytesOf(seed),
-		})
+		// some of the others about busy queues. Two in eleven are about packs instead.
+		opt := simOptions{seed: seed, length: simLength, packs: seed%11 >= 9, consumers: true, maxAppendBytes: appendBytesOf(seed)}
+		if !opt.packs {
+			opt.rollbacks, opt.stalls, opt.failovers = seed%3 == 0, seed%12 == 5, seed%7 == 1
+		}
+		res := simulate(t, opt)
 		line := simLine{Seed: seed, Done: true, Virtual: res.virtual, Counts: res.counts}
 		if res.found != nil {
 			line.Violation = res.report(seed)

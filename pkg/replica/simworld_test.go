@@ -31,6 +31,7 @@ type simOptions struct {
 	restores  bool // with rollbacks: each stops all nodes, and restores one whole machine
 	stalls    bool // leaders stall, and nothing else goes wrong
 	failovers bool // with consumers: queues are busy, leaders change often, and nothing else goes wrong
+	packs     bool // records live long, and faults aim at packs
 	consumers bool // clients use cursors and queues too
 
 	maxAppendBytes int // lowers raftnet.Options.MaxBytes, whose default these small records never reach
@@ -66,9 +67,9 @@ type simHost struct {
 	rng     *rand.Rand
 	skew    time.Duration // the skew of its clock
 
-	segment, cache int64
-	checkpoint     uint64
-	syncTime       time.Duration
+	segment, cache     int64
+	checkpoint         uint64
+	syncTime, flushAge time.Duration
 
 	limits TopicLimits // in its configuration
 
@@ -117,6 +118,9 @@ func (w *world) add(id string) *simHost {
 		syncTime: time.Duration(100+rng.IntN(2000)) * time.Microsecond,
 		skew:     time.Duration(rng.IntN(7200)-3600) * time.Second,
 		limits:   tinyLimits(rng, uint32(3+len(w.ids)%2)),
+	}
+	if h.flushAge = 2 * time.Second << rng.IntN(3); w.opt.packs { // many small runs, which merges join
+		h.flushAge, h.segment = time.Millisecond, 1024<<rng.IntN(2)
 	}
 	if w.opt.consumers {
 		h.limits.Max += 2 // simJobs and its dead letters
@@ -168,6 +172,7 @@ func (h *simHost) start() {
 	mem, busy := h.mem, h.starting || h.node != nil
 	h.starting = h.starting || !busy
 	n.disk = newSimDisk(mem, rand.New(rand.NewPCG(h.rng.Uint64(), 3)), h.syncTime)
+	n.disk.onRemove = func(path string) { w.o.checkRemoval(n, path) }
 	w.mu.Unlock()
 	if busy { // another goroutine is starting it, or has done so
 		return
@@ -180,7 +185,7 @@ func (h *simHost) start() {
 	r, err := Open(Config{
 		ID: h.id, FS: n.disk.fs, Dir: "data", SegmentBytes: h.segment, CacheBytes: h.cache, ZeroAheadBytes: h.segment / 2,
 		Heartbeat: w.heartbeat, CheckpointEntries: h.checkpoint, Logger: w.opt.log, AnnounceInterval: 3 * time.Second,
-		TopicLimits: h.limits, FirstFormat: w.opt.firstFormat(),
+		TopicLimits: h.limits, FirstFormat: w.opt.firstFormat(), FlushAge: h.flushAge, Reserve: simReserve,
 		Dial:      func(ctx context.Context, id string) (net.Conn, error) { return w.net.dial(ctx, n, id) },
 		ReadIndex: func(ctx context.Context, id string) (record.Position, error) { return w.net.readIndex(ctx, n, id) },
 	})
@@ -200,6 +205,9 @@ func (h *simHost) start() {
 	w.net.accept[h.id] = n
 	w.net.mu.Unlock()
 	w.reaped.Go(n.readClocks)
+	if w.opt.reachesFormat3() {
+		w.reaped.Go(n.watchStorage)
+	}
 	w.reaped.Add(1)
 	go func() {
 		defer w.reaped.Done()
@@ -352,7 +360,10 @@ func simulate(t *testing.T, opt simOptions) (res simResult) {
 			voters = 5
 		}
 		w.boot(voters)
+		w.spawn(w.readWhileRecordsMove)
 		switch {
+		case opt.packs:
+			w.playPacks()
 		case opt.rollbacks:
 			w.playRollbacks()
 		case opt.failovers:
