@@ -108,7 +108,8 @@ func (s *Store) footer(run *manifest.Run) (*footer, error) {
 	loaded := new(footer)
 	err = s.readFrame(new(buffers), run.Index, at, func(raw []byte) error {
 		err := row.Read(raw, loaded, (*footer).fields)
-		if slices.ContainsFunc(loaded.blocks, func(b block) bool { return !b.total.fits(run) }) {
+		// A trailer of zeros names an empty frame, which has no checksum.
+		if len(loaded.blocks) == 0 || slices.ContainsFunc(loaded.blocks, func(b block) bool { return !b.total.fits(run) }) {
 			return errMalformed
 		}
 		return err

@@ -130,6 +130,19 @@ func TestNoCorruptByteIsServed(t *testing.T) {
 	}
 }
 
+func TestAnIndexThatEndsInZerosIsCorrupt(t *testing.T) {
+	r := newRig(t, 1)
+	r.write(1, 2, 30)
+	r.commit(r.flush(FlushBytes))
+	index := r.m.Runs[0].Index
+	require.NoError(t, vfs.WriteFileAtomic(r.disk, r.path(Name(index)), make([]byte, index.Size)))
+	var err error
+	r.Store, err = Open(r.disk, "data")
+	require.NoError(t, err)
+	_, err = r.Merge(r.task(), r.m.Runs, never)
+	require.ErrorAs(t, err, new(*commitlog.CorruptError))
+}
+
 func TestAMissingRunHidesNoOther(t *testing.T) {
 	r := newRig(t, 1)
 	for range 5 {
