@@ -205,9 +205,12 @@ func (o *oracle) checkPurged(n *simNode, purge uint64, decoder *zstd.Decoder) {
 		if file == "data/ballast" {
 			continue // nothing writes it, but after a power loss it may show the disk's free blocks
 		}
+		if name := path.Base(file); slices.Contains(o.packs.harmed[n.id], name) && !isIntact(disk, name) {
+			continue // a flipped bit may turn one tag into another
+		}
 		data, _ := vfs.ReadFile(disk, file) // nothing changes this copy of the disk
 		if strings.HasPrefix(file, simPackDir) {
-			data, _ = decoder.DecodeAll(data, nil) // as far as the file is written and intact
+			data, _ = decoder.DecodeAll(data, nil) // as far as the file is written
 		}
 		for text := range tags(string(data)) {
 			if index := o.packs.storedIn[text]; index > 0 && index <= purge && !slices.ContainsFunc(o.model.tagged[text], mayRemain) {
@@ -252,7 +255,7 @@ func (w *world) storageProblem(n *simNode) string {
 		return n.id + " lacks packs"
 	case len(filesBelow(n.disk.mem, simPackDir)) != len(want):
 		return fmt.Sprintf("%s has leftovers: %v; want %v", n.id, filesBelow(n.disk.mem, simPackDir), want)
-	case len(n.r.Log().SegmentStarts()) > 2*slackSegments:
+	case start.Offset < uint64(next) && len(n.r.Log().SegmentStarts()) > slackSegments:
 		return fmt.Sprintf("%s keeps the segments %v from %+v on, though all %d records are packed", n.id, n.r.Log().SegmentStarts(), start, next)
 	}
 	return ""

@@ -177,7 +177,7 @@ func (w *world) isSpare(id, name string) bool {
 	return len(slices.DeleteFunc(voters, func(v string) bool { return v == id || !isIntact(w.diskOf(v), name) })) >= 2
 }
 
-// damagePack corrupts, shortens or removes one file of a running node.
+// damagePack removes, shortens, zeroes or corrupts one file of a running node.
 func (w *world) damagePack(rng *rand.Rand, n *simNode) {
 	for _, x := range w.up() {
 		x.scrub() // earlier damage must not add up
@@ -192,12 +192,16 @@ func (w *world) damagePack(rng *rand.Rand, n *simNode) {
 	}
 	w.o.noteHarm(n.id, name)
 	// The node may remove the file at any time, so errors mean nothing.
-	switch info, _ := disk.Stat(simPackDir + name); rng.IntN(4) {
+	info, _ := disk.Stat(simPackDir + name)
+	switch k := rng.IntN(5); k {
 	case 0:
 		_ = disk.Remove(simPackDir + name)
-	case 1:
+	case 1, 2:
 		if f, err := disk.OpenReadWrite(simPackDir + name); err == nil {
-			_, _ = f.Truncate(info.Size/2), f.Close()
+			if _ = f.Truncate(info.Size / 2); k == 2 {
+				_, _ = f.WriteAt(make([]byte, info.Size-info.Size/2), info.Size/2)
+			}
+			_ = f.Close()
 		}
 	default:
 		_ = disk.Corrupt(simPackDir+name, rng.Int64N(max(info.Size, 1)), 1<<rng.IntN(8))
