@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/logd-io/logd/internal/syntax"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/batcher"
 	"github.com/logd-io/logd/pkg/replica/entry"
@@ -67,10 +68,13 @@ func (e *NotLeaderError) Error() string {
 // DiskLowError refuses a batch for lack of disk space. A batch needs free space above the reserve on a majority of the
 // voters that includes the leader. Nothing was appended.
 type DiskLowError struct {
-	Low        []string // ids of voters below their reserve
-	Silent     []string // ids of voters that do not answer
-	Holder     string   // the topic that holds most disk space; "" without topics
-	RetryAfter time.Duration
+	Low          []string // ids of voters below their reserve
+	Silent       []string // ids of voters that do not answer
+	Holder       string   // the topic to trim; "" without topics
+	Missing      uint64   // the bytes to free on the leader
+	PackingLacks uint64   // the bytes that packing lacks to free any space
+	NeedsUpgrade bool     // in this format, deleting a topic may free nothing
+	RetryAfter   time.Duration
 }
 
 func (e *DiskLowError) Error() string {
@@ -79,8 +83,23 @@ func (e *DiskLowError) Error() string {
 		msg += ", and no response from " + strings.Join(e.Silent, ", ")
 	}
 	msg += ": free up space in data_dir there, or lower the retention or log.reserve"
-	if e.Holder != "" {
+	if e.Missing > 0 {
+		msg += "; the leader lacks " + syntax.CompactSize(e.Missing)
+	}
+	if e.PackingLacks > 0 {
+		msg += fmt.Sprintf("; packing needs %s more before it can free space", syntax.CompactSize(e.PackingLacks))
+	}
+	switch {
+	case e.Holder == "":
+	case e.PackingLacks > 0:
+		msg += fmt.Sprintf("; trim or delete topic %q", e.Holder)
+	case e.NeedsUpgrade:
 		msg += fmt.Sprintf("; topic %q holds most of the space", e.Holder)
+	default:
+		msg += fmt.Sprintf("; topic %q holds most of the space: trim or delete it", e.Holder)
+	}
+	if e.NeedsUpgrade {
+		msg += "; to free the space of deleted topics, run logd operator upgrade"
 	}
 	return msg
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/manifest"
 )
 
@@ -16,6 +17,17 @@ const (
 	slackSegments = 4
 	slackPeriod   = 30 * time.Second
 )
+
+// The leader keeps more for a follower that catches up: followerSegments segments, until the follower has made no progress for
+// followerPatience. Both grow with the checkpoint that it may have to install first, at slowLinkRate bytes a second (I33).
+const (
+	followerSegments = 16
+	followerPatience = time.Minute
+	slowLinkRate     = 64 << 10
+)
+
+// replaySegments is the most segments that one computed checkpoint frees. Unless space is tight, it is also the least.
+const replaySegments = 16
 
 // logStart is what maintenance remembers to move the start of the log. Only the atomic fields are shared.
 type logStart struct {
@@ -47,21 +59,70 @@ func (e *engine) moveStart() error {
 			return err
 		}
 	}
-	if v.Packed == 0 && !isPurging {
+	if r.topics.Format() < entry.FormatTables {
 		return nil
 	}
-	last := uint64(math.MaxUint64)
 	if !isLow {
 		packed = min(packed, e.firstUnfetched(v))
+	}
+	last, isTight := e.lastEntryBelow(packed), r.reserve.IsTight()
+	if !isTight {
+		forFollowers := e.beforeFollowers(last)
 		if !isPurging {
-			last = e.beforeSlack(packed)
+			last = e.beforeSlack(last)
 		}
-		if r.isRaftLeader() {
-			last = min(last, e.followers.Slowest())
-		}
+		last = min(last, forFollowers)
+	}
+	if _, err := r.store.RetainAfter(packed, last); err != nil {
+		return err
+	}
+	if isLow {
+		r.store.DropLargeCheckpoints()
+	}
+	// The checkpoints of a long log lie far apart. Until the start reaches the next, packed records would take their space twice.
+	starts := e.startsUpTo(last)
+	if n := len(starts) - 1; n < 1 || !isTight && (n < replaySegments+e.stateSegments() || v.Packed <= v.Lowest) {
+		return nil
+	}
+	if err := r.repair.ComputeCheckpoint(e.trans.Context(), starts[min(len(starts)-1, replaySegments+e.stateSegments())]-1); err != nil {
+		return err
 	}
 	_, err := r.store.RetainAfter(packed, last)
 	return err
+}
+
+// stateSegments returns how many segments are worth writing or sending a checkpoint.
+func (e *engine) stateSegments() int {
+	return int(4 * int64(e.r.store.StateBytes()) / e.r.cfg.SegmentBytes)
+}
+
+// lastEntryBelow returns the last applied entry before the record at a position, or 0 if that is unknown.
+func (e *engine) lastEntryBelow(position record.Position) uint64 {
+	log, applied := e.r.store.Log(), e.fsm.applied.Load()
+	if uint64(position) >= log.Visible() {
+		return applied
+	}
+	if found, err := log.Batches(nil, uint64(position), 1); err == nil {
+		return found[0].Index - 1
+	}
+	return 0
+}
+
+// startsUpTo returns the first entries of the segments that could begin the log if it needed no entry up to last.
+func (e *engine) startsUpTo(last uint64) []uint64 {
+	return slices.DeleteFunc(e.r.store.Log().SegmentStarts(), func(index uint64) bool { return index > last+1 })
+}
+
+// beforeFollowers lowers last to what the followers of a leader have. One that lags too far starts over from a checkpoint.
+func (e *engine) beforeFollowers(last uint64) uint64 {
+	if !e.r.isRaftLeader() {
+		return last
+	}
+	slowest := min(last, e.followers.Slowest(followerPatience+time.Duration(e.r.store.StateBytes()/slowLinkRate)*time.Second))
+	if len(e.startsUpTo(last))-len(e.startsUpTo(slowest)) > followerSegments+e.stateSegments() {
+		return last
+	}
+	return slowest
 }
 
 // firstUnfetched returns the position from which the log has records whose packs this node has yet to fetch (S1).
@@ -75,16 +136,13 @@ func (e *engine) firstUnfetched(v *catalog.View) record.Position {
 	return math.MaxUint64
 }
 
-// beforeSlack returns the last entry that need not stay for followers, or 0 if that would free no segment.
-func (e *engine) beforeSlack(packed record.Position) uint64 {
-	log, s, last := e.r.store.Log(), &e.start, e.fsm.applied.Load()
-	if a, err := log.BatchAt(uint64(packed)); err == nil {
-		last = a.Index - 1
-	}
+// beforeSlack lowers last by the entries that stay for followers. It returns 0 if that would free no segment.
+func (e *engine) beforeSlack(last uint64) uint64 {
+	s := &e.start
 	if time.Since(s.sampledAt) >= slackPeriod {
 		s.older, s.newer, s.sampledAt = s.newer, last, time.Now()
 	}
-	starts := slices.DeleteFunc(log.SegmentStarts(), func(index uint64) bool { return index > last+1 })
+	starts := e.startsUpTo(last)
 	if last = s.older; len(starts) > slackSegments {
 		last = max(last, starts[len(starts)-slackSegments]-1)
 	}
@@ -112,7 +170,8 @@ func (e *engine) advancePurge() (needsCheckpoint bool) {
 		}
 	case n == len(starts) || e.fsm.applied.Load() < starts[n]-1:
 		log.EndSegment(s.goal)
-		needsFlush = true
+		room, _, _ := e.r.reserve.State() // without space for a new segment, further entries would not help
+		needsFlush = n < len(starts) || !e.r.reserve.IsLow() || room >= uint64(e.r.cfg.SegmentBytes)
 	default:
 		next, ok := e.r.store.CheckpointFrom(starts[n] - 1)
 		needsCheckpoint, needsFlush = !ok, next > v.LogFloor()

@@ -62,7 +62,7 @@ func (e *engine) maintenance() {
 			isIdle = false
 			tick.Reset(retention.SweepPeriod)
 		}
-		if err == nil || errors.Is(err, raft.ErrRaftShutdown) {
+		if err == nil || errors.Is(err, raft.ErrRaftShutdown) || e.stopping.Load() {
 			retryAt, failures = time.Time{}, 0
 			continue
 		}
@@ -124,6 +124,9 @@ func (e *engine) maintainOnce() error {
 		return write()
 	}
 	var errs []error
+	if e.r.reserve.IsLow() && e.r.topics.View().Packed > 0 { // there may be space for only one checkpoint
+		errs = append(errs, run(true, e.moveStart))
+	}
 	if e.r.store.Damage().Checkpoint != nil {
 		errs = append(errs, e.r.reserve.WithBallast(e.checkpoint))
 	} else if e.advancePurge() {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"net"
 	"slices"
 
@@ -25,7 +24,7 @@ func (r *Replica) Packer() *packer.Packer {
 }
 
 func (r *Replica) openPacks() (err error) {
-	if r.topics.Packs, err = pack.Open(r.cfg.FS, r.cfg.Dir); err != nil {
+	if r.topics.Packs, err = pack.Open(r.reserve.PackFS(), r.cfg.Dir); err != nil {
 		return err
 	}
 	r.packMetrics = packer.NewMetrics(r.cfg.Registerer)
@@ -39,6 +38,14 @@ func (r *Replica) openPacks() (err error) {
 		}
 	}
 	return r.topics.Packs.Sync()
+}
+
+// packSizes is reserve.Config.Packs. The format is unknown until Raft starts, and the packs are open by then.
+func (r *Replica) packSizes() (stored, full int64) {
+	if r.topics.Format() < entry.FormatTables {
+		return 0, 0
+	}
+	return r.topics.Packs.Size(), packer.PackBytes(r.cfg.SegmentBytes)
 }
 
 func (e *engine) newPacker() *packer.Packer {
@@ -89,11 +96,11 @@ func (n packerNode) Cluster() packer.Cluster {
 }
 
 func (n packerNode) Disk() packer.Disk {
-	room, reserved, isLow := n.r.reserve.State()
-	return packer.Disk{
-		Free: max(int64(min(room, math.MaxInt64))-n.r.store.Log().Stats().Unused, 0), Reserve: int64(reserved),
-		IsLow: isLow, IsAnyLow: isLow || n.followers.IsAnyLow() && len(n.followers.Disks(votersOf(n.peers()), false).Low) > 0,
-	}
+	_, reserved, isLow := n.r.reserve.State()
+	d := packer.Disk{Reserve: int64(reserved), IsLow: isLow}
+	d.Free, d.Surplus = n.r.reserve.ForPacks()
+	_, d.IsShort = n.disks()
+	return d
 }
 
 func (n packerNode) Retention() Retain {
@@ -127,5 +134,3 @@ func (n packerNode) ShortenLog() (purged uint64, needsFlush bool) {
 	}
 	return n.start.purged.Load(), n.start.needsFlush.Load()
 }
-
-func (n packerNode) WithBallast(write func() error) error { return n.r.reserve.WithBallast(write) }

@@ -147,6 +147,10 @@ func Open(cfg Config) (_ *Replica, err error) {
 	}
 	r.repair.Store = r.store
 	r.topics = catalog.New(r.store.Log())
+	r.reserve = reserve.New(reserve.Config{
+		FS: cfg.FS, Dir: cfg.Dir, Fixed: uint64(cfg.Reserve), Segment: uint64(cfg.SegmentBytes),
+		Log: r.store.Log(), StateBytes: r.store.StateBytes, Packs: r.packSizes, Logger: r.logger, Registerer: cfg.Registerer,
+	})
 	if err := r.openPacks(); err != nil {
 		return nil, errors.Join(err, r.store.Close())
 	}
@@ -156,10 +160,6 @@ func Open(cfg Config) (_ *Replica, err error) {
 	if r.store.HasState() { // a node without state has nothing to forget
 		r.votes.Suspend(r.store.Term())
 	}
-	r.reserve = reserve.New(reserve.Config{
-		FS: cfg.FS, Dir: cfg.Dir, Fixed: uint64(cfg.Reserve), Segment: uint64(cfg.SegmentBytes),
-		Log: r.store.Log(), StateBytes: r.store.StateBytes, Logger: r.logger, Registerer: cfg.Registerer,
-	})
 	r.repair.WithSpace = r.reserve.WithBallast
 	r.retention.set(cfg.Retain)
 	r.retentionMetrics = newRetentionMetrics(cfg.Registerer, r)

@@ -1,6 +1,11 @@
 package replica
 
-import "time"
+import (
+	"time"
+
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/followers"
+)
 
 // diskRetryAfter is the retry hint for a producer that is refused for low disk space.
 const diskRetryAfter = time.Second
@@ -31,17 +36,29 @@ func (e *engine) countRefusal(refusal error) error {
 
 // diskLowError returns the same error as e.checkSpace, but does not count it in the metrics.
 func (e *engine) diskLowError() error {
-	isLow := e.r.reserve.IsLow()
-	if !isLow && !e.followers.IsAnyLow() {
+	d, isShort := e.disks()
+	if !isShort {
 		return nil
 	}
-	d := e.followers.Disks(votersOf(e.peers()), isLow)
-	if !isLow && (len(d.Low) == 0 || d.IsMajorityAbove()) {
-		return nil
+	shortage := e.packer.Shortage()
+	refusal := &DiskLowError{
+		Low: d.Low, Silent: d.Silent, RetryAfter: diskRetryAfter, Missing: e.r.reserve.Missing(), PackingLacks: uint64(shortage.Bytes),
+		NeedsUpgrade: e.r.topics.Format() == entry.FormatTopics,
 	}
-	refusal := &DiskLowError{Low: d.Low, Silent: d.Silent, RetryAfter: diskRetryAfter}
-	if t, ok := e.r.topics.Holder(); ok {
+	if t, err := e.r.topics.FindID(shortage.Topic); shortage.Topic != 0 && err == nil {
+		refusal.Holder = t.Name
+	} else if t, ok := e.r.topics.Holder(); ok {
 		refusal.Holder = t.Name
 	}
 	return refusal
+}
+
+// disks reports whether too few voters are above their reserve, and then also which.
+func (e *engine) disks() (d followers.Disks, isShort bool) {
+	isLow := e.r.reserve.IsLow()
+	if !isLow && !e.followers.IsAnyLow() {
+		return d, false
+	}
+	d = e.followers.Disks(votersOf(e.peers()), isLow)
+	return d, isLow || len(d.Low) > 0 && !d.IsMajorityAbove()
 }

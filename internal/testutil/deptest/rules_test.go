@@ -48,7 +48,7 @@ var importTable = deptest.May{
 	{Package: "pkg/replica/pack", Imports: []string{"pkg/record", "pkg/replica/row", "pkg/replica/manifest", "pkg/commitlog", "pkg/vfs"}},
 	{Package: "pkg/replica/packer", Imports: []string{
 		"pkg/record", "pkg/replica/row", "pkg/replica/manifest", "pkg/replica/pack", "pkg/replica/catalog", "pkg/replica/election", "pkg/replica/entry",
-		"pkg/replica/retention", "pkg/commitlog",
+		"pkg/replica/retention", "pkg/commitlog", "pkg/vfs",
 	}},
 	{Package: "pkg/replica/entry", Imports: []string{"pkg/replica/manifest", "pkg/replica/jobs", "pkg/record", "pkg/replica/row", "pkg/replica/identity"}},
 	{Package: "pkg/replica/catalog", Imports: []string{"pkg/replica/manifest", "pkg/replica/pack", "pkg/replica/row", "pkg/replica/jobs", "pkg/record", "pkg/replica/entry", "pkg/replica/machine", "pkg/commitlog"}},

@@ -40,6 +40,8 @@ type report struct {
 	low          bool // its disk is below its reserve
 	exhausted    bool // as reserve.Disk.IsExhausted
 	log          peerLog
+	lastIndex    uint64    // of its log
+	movedAt      time.Time // when lastIndex last changed, or it returned
 	answeredAt   time.Time // when it last answered
 	unreached    []string  // voters that it cannot connect to
 	lastTransfer uint64    // number of the last transfer it asked for
@@ -61,8 +63,14 @@ func (t *Table) Record(id string, req *raft.AppendEntriesRequest, resp *raft.App
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	prev := t.reports[id]
-	next := report{low: low, exhausted: prev.exhausted, log: prev.log, answeredAt: time.Now(), unreached: prev.unreached, lastTransfer: prev.lastTransfer}
+	next := prev
+	if next.low, next.answeredAt = low, time.Now(); !t.isCurrent(prev) || low != prev.low {
+		next.movedAt = next.answeredAt
+	}
 	if err == nil {
+		if resp.LastLog != prev.lastIndex {
+			next.lastIndex, next.movedAt = resp.LastLog, next.answeredAt
+		}
 		next.log = prev.log.after(req, resp)
 		remarks := raftnet.ReadRemarks(resp.Addr)
 		next.unreached, next.exhausted = remarks.Unreached, remarks.IsExhausted
@@ -140,14 +148,14 @@ func (t *Table) NextAnswer() <-chan struct{} {
 // Transfers returns a channel of the followers' requests for a leadership transfer. It delivers each request once.
 func (t *Table) Transfers() <-chan Transfer { return t.transfers }
 
-// Slowest returns the last entry that all responding followers have. One with a low disk does not count: installing a checkpoint
-// frees its log.
-func (t *Table) Slowest() uint64 {
+// Slowest returns the last entry that all followers have which made progress within that time. One with a low disk does not
+// count: installing a checkpoint frees its log. A silent one counts only if it may be installing one.
+func (t *Table) Slowest(patience time.Duration) uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	last := uint64(math.MaxUint64)
 	for _, r := range t.reports {
-		if t.isCurrent(r) && !r.low {
+		if time.Since(r.movedAt) < patience && !r.low && (t.isCurrent(r) || r.log.end() == 0) {
 			last = min(last, r.log.end())
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/manifest"
 	"github.com/logd-io/logd/pkg/replica/pack"
 )
 
@@ -32,12 +33,14 @@ func (p *Packer) confirm(ctx context.Context, leader string, req *request) error
 	if !ok {
 		return errOutdated
 	}
-	for _, f := range p.packs.Missing(s.Output) {
-		// A reused pack is as durable as before. If it were needed, one corrupt pack would stop all work on its run.
-		if f.Compare(hold.Last) > 0 {
-			if err := p.fetch(ctx, leader, f); err != nil {
-				return err
-			}
+	// A reused pack is as durable as before. If it were needed, one corrupt pack would stop all work on its run.
+	files := slices.DeleteFunc(p.packs.Missing(s.Output), func(f manifest.File) bool { return f.Compare(hold.Last) <= 0 })
+	if err := p.checkSpace(files, len(inputs) > 1); err != nil {
+		return err
+	}
+	for _, f := range files {
+		if err := p.fetch(ctx, leader, f); err != nil {
+			return err
 		}
 	}
 	err := withToken(ctx, p.verifying, func() error {

@@ -42,15 +42,21 @@ func (f *flushPolicy) isBurst(bytes uint64, limit time.Duration) bool {
 	return f.calmAt.Before(f.measuredAt) && time.Since(f.calmAt) < limit
 }
 
+// unpackedStarts returns the first entries of the segments after the first one with unpacked records.
+func (l *leader) unpackedStarts(v *catalog.View) []uint64 {
+	first, err := l.Log.BatchAt(uint64(v.LogFloor()))
+	if err != nil {
+		return nil
+	}
+	return slices.DeleteFunc(l.Log.SegmentStarts(), func(index uint64) bool { return index <= first.Index })
+}
+
 // planFlush returns the next flush, or nil. During a burst of produces, merges wait too.
 func (l *leader) planFlush(v *catalog.View, disk Disk) (_ *task, isBurst bool) {
 	f, from, to := &l.flushes, v.LogFloor(), l.Catalog.NextPosition()
-	var starts []uint64 // of the segments after the first one with unpacked records
-	if first, err := l.Log.BatchAt(uint64(from)); err == nil {
-		starts = slices.DeleteFunc(l.Log.SegmentStarts(), func(index uint64) bool { return index <= first.Index })
-	}
+	starts := l.unpackedStarts(v)
 	backlog := int64(len(starts)) * l.SegmentBytes
-	isBurst = f.isBurst(l.Catalog.AppliedBytes(), l.FlushAge) && backlog < (disk.Free-disk.Reserve)/4
+	isBurst = f.isBurst(l.Catalog.AppliedBytes(), l.FlushAge) && backlog < disk.Surplus/4
 	if len(starts) >= flushSegments {
 		to = min(to, record.Position(l.Log.OffsetOfEntry(starts[flushSegments-1])))
 	}
@@ -61,8 +67,10 @@ func (l *leader) planFlush(v *catalog.View, disk Disk) (_ *task, isBurst bool) {
 		f.waitingSince = time.Now()
 	}
 	t := &task{kind: kindFlush, to: to, isUrgent: true}
-	if from < f.urgentTo || disk.IsAnyLow && len(starts) > 0 {
+	if from < f.urgentTo || disk.IsShort && len(starts) > 0 {
 		return t, false
+	} else if disk.IsShort { // packing the active segment frees nothing
+		return nil, false
 	}
 	if from >= f.dueTo && (len(starts) >= flushSegments || time.Since(f.waitingSince) >= l.FlushAge) {
 		switch o := l.outlook(from, to, backlog); {
@@ -107,7 +115,8 @@ func (l *leader) outlook(from, to record.Position, backlog int64) (o outlook) {
 		switch age := max(now.Sub(time.Unix(0, b.Timestamp)), time.Second); {
 		case err != nil || at < t.Floor:
 			o.deleted, deletedIndex = o.deleted+weight, b.Index
-		case t.Config.KeepUnfinished && age > l.FlushAge, age > limits.Age+doomHorizon: // retention has stalled, or spares it
+		case t.Config.KeepUnfinished && age > l.FlushAge, age > min(limits.Age, doomHorizon)+doomHorizon:
+			// Retention spares it, has stalled, or follows a long log whose migration would otherwise never begin.
 			o.staying += weight
 		case limits.Age > 0 && age+doomHorizon > limits.Age,
 			limits.Bytes > 0 && since*(1+doomHorizon.Seconds()/age.Seconds()) > float64(limits.Bytes):

@@ -16,12 +16,45 @@ import (
 // maxFailedFetches ends a round of fetches, so that lost files keep no node busy.
 const maxFailedFetches = 8
 
+const lookAheadPause = 3 * time.Second
+
 // keeper runs on every node. It fetches the files of the manifest, and removes obsolete ones.
 type keeper struct {
 	*Packer
 	askAt    time.Time // when it may ask the leader for a flush again
 	asks     wait.Backoff
 	failedAt time.Time // since when no fetch has succeeded, or the last warning of that
+	ahead    laterManifest
+}
+
+// laterManifest is a committed manifest that this node has yet to reach. A full follower accepts no records, so it would never
+// reach the swap that frees its disk.
+type laterManifest struct {
+	last    manifest.Number   // zero: there is none
+	files   []manifest.Number // sorted
+	askedAt time.Time
+}
+
+func (m *laterManifest) isObsolete(n manifest.Number) bool {
+	_, isNamed := slices.BinarySearchFunc(m.files, n, manifest.Number.Compare)
+	return !isNamed && n.Compare(m.last) <= 0
+}
+
+// lookAhead asks for the leader's manifest while the disk is low.
+func (k *keeper) lookAhead(ctx context.Context, c Cluster) {
+	m, known := &k.ahead, k.Catalog.View().Last
+	if m.last.Compare(known) > 0 {
+		known = m.last
+	} else {
+		*m = laterManifest{askedAt: m.askedAt}
+	}
+	if c.Leader == "" || c.Leader == k.ID || time.Since(m.askedAt) < lookAheadPause || !k.Node.Disk().IsLow {
+		return
+	}
+	if s, err := k.call(ctx, c.Leader, &request{op: opFiles, file: manifest.File{Number: known}}); err == nil && s.Last.Compare(known) > 0 {
+		m.last, m.files = s.Last, slices.SortedFunc(slices.Values(s.files), manifest.Number.Compare)
+	}
+	m.askedAt = time.Now()
 }
 
 func newKeeper(p *Packer) *keeper {
@@ -40,6 +73,7 @@ func (k *keeper) step(ctx context.Context) (again bool) {
 		k.askAt = time.Now().Add(k.asks.Next())
 		_, _ = k.call(ctx, c.Leader, &request{op: opFlush}) // the need outlasts a failure
 	}
+	k.lookAhead(ctx, c)
 	err := withToken(ctx, k.files, func() error {
 		isStray := k.isBuilding.Load() && !c.IsLeader // a deposed leader's task may still finish a file
 		left, err := k.removeObsolete()
@@ -57,10 +91,17 @@ func (k *keeper) step(ctx context.Context) (again bool) {
 // removeObsolete returns how many obsolete files have to stay for now.
 func (k *keeper) removeObsolete() (left int, _ error) {
 	v, holds := k.Catalog.Holds()
-	isLow := k.Node.Disk().IsLow
+	disk := k.Node.Disk()
+	if disk.IsLow && k.ahead.last.Compare(v.Last) > 0 {
+		for _, h := range holds {
+			h.Release()
+		}
+		_, err := k.packs.Remove(k.ahead.last, nil, k.ahead.isObsolete)
+		return 0, err
+	}
 	held := make(map[manifest.Number]bool)
 	for _, h := range holds {
-		if h.Last != v.Last && (isLow || min(v.Urgent, v.Purged) > h.Purged) {
+		if h.Last != v.Last && (disk.IsLow || min(v.Urgent, v.Purged) > h.Purged) {
 			h.Release()
 			continue
 		}
@@ -70,7 +111,11 @@ func (k *keeper) removeObsolete() (left int, _ error) {
 	}
 	var awaited manifest.Number // it may replace any older file (S1)
 	for _, f := range k.packs.Missing(v.Runs) {
-		if !isLow && !k.packs.IsCorrupt(f) && f.Compare(awaited) > 0 {
+		if disk.IsLow || f.Size > disk.Surplus { // keeping both would take the reserve
+			awaited = manifest.Number{}
+			break
+		}
+		if !k.packs.IsCorrupt(f) && f.Compare(awaited) > 0 {
 			awaited = f.Number
 		}
 	}
@@ -79,12 +124,13 @@ func (k *keeper) removeObsolete() (left int, _ error) {
 
 // fetchMissing fetches for about a tick, and reports whether it got a file.
 func (k *keeper) fetchMissing(ctx context.Context, c Cluster) (hasFetched bool) {
-	missing := k.packs.Missing(k.Catalog.View().Runs)
+	missing := slices.DeleteFunc(k.packs.Missing(k.Catalog.View().Runs), func(f manifest.File) bool { return k.ahead.isObsolete(f.Number) })
 	if !k.failedAt.IsZero() { // lost files must not hide the others
 		rand.Shuffle(len(missing), func(i, j int) { missing[i], missing[j] = missing[j], missing[i] })
 	}
-	if f := k.wanted.Swap(nil); f != nil && slices.Contains(missing, *f) {
-		missing = slices.Insert(missing, 0, *f)
+	wanted := k.wanted.Swap(nil)
+	if wanted != nil && slices.Contains(missing, *wanted) {
+		missing = slices.Insert(missing, 0, *wanted)
 	}
 	peers := slices.DeleteFunc(slices.Clone(c.Members), func(id string) bool { return id == k.ID })
 	if i := slices.Index(peers, c.Leader); i >= 0 { // it is known to be up
@@ -92,9 +138,22 @@ func (k *keeper) fetchMissing(ctx context.Context, c Cluster) (hasFetched bool) 
 	}
 	var errs []error
 	for began := time.Now(); len(missing) > 0 && len(errs) < maxFailedFetches && time.Since(began) < tickInterval; missing = missing[1:] {
-		err := fmt.Errorf("no peer has sent %s", pack.Name(missing[0]))
+		f, disk := missing[0], k.Node.Disk()
+		if hasFetched && f.Size > disk.Surplus {
+			break // obsolete files go first
+		}
+		// Below half of its reserve, a follower would refuse records. Only files that may be needed to free space go that far.
+		limit := min(disk.Free, disk.Surplus+disk.Reserve/4)
+		if f.IsIndex || k.packs.IsCorrupt(f) || wanted != nil && f == *wanted && c.IsLeader {
+			limit = disk.Free
+		}
+		if f.Size > limit {
+			errs = append(errs, lackError(f.Size-limit))
+			continue
+		}
+		err := fmt.Errorf("no peer has sent %s", pack.Name(f))
 		for i := 0; i < len(peers) && err != nil; i++ {
-			if cause := k.fetch(ctx, peers[i], missing[0]); cause != nil {
+			if cause := k.fetch(ctx, peers[i], f); cause != nil {
 				err = fmt.Errorf("%w; %s: %w", err, peers[i], cause)
 			} else {
 				err, hasFetched = nil, true

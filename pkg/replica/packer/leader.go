@@ -4,11 +4,13 @@ import (
 	"context"
 	"time"
 
+	"github.com/logd-io/logd/internal/syntax"
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/manifest"
+	"github.com/logd-io/logd/pkg/replica/pack"
 )
 
 const (
@@ -24,6 +26,8 @@ type task struct {
 	runs     manifest.Runs   // of a merge or rewrite
 	reuse    func(manifest.File) bool
 	isUrgent bool
+	cost     int64  // the space that it needs; 0 if that is certain to be there
+	topic    uint64 // see Shortage
 }
 
 // key identifies a task across its retries. It is zero for a flush.
@@ -47,6 +51,8 @@ type leader struct {
 	retries map[manifest.Number]retry
 	flushes flushPolicy
 	purge   purgeRound
+	trial   trial
+	fitAt   time.Time // when there was last no shortage
 	// needsSwap is set if a failed task may have left files, or a member needs an entry.
 	needsSwap bool
 }
@@ -55,10 +61,11 @@ func (l *leader) step(ctx context.Context) (again bool) {
 	c := l.Node.Cluster()
 	if !c.IsLeader || l.Catalog.Format() < entry.FormatTables {
 		l.lastFailure.Store(nil)
+		l.shortage.Store(nil)
 		return false
 	}
 	if c.Term != l.last.Term {
-		*l = leader{Packer: l.Packer, last: manifest.Number{Term: c.Term}, retries: make(map[manifest.Number]retry)}
+		*l = leader{Packer: l.Packer, last: manifest.Number{Term: c.Term}, retries: make(map[manifest.Number]retry), fitAt: time.Now()}
 	}
 	hold, disk := l.Catalog.Hold(), l.Node.Disk()
 	defer hold.Release()
@@ -66,15 +73,21 @@ func (l *leader) step(ctx context.Context) (again bool) {
 		l.flushes.urgentTo, l.needsSwap = l.Catalog.NextPosition(), true
 	}
 	purged := l.advancePurge(hold.View)
-	if purged > 0 || l.needsSwap || disk.IsAnyLow && hold.Last.Term < c.Term { // an earlier leader may have left files
+	if purged > 0 || l.needsSwap || disk.IsShort && hold.Last.Term < c.Term { // an earlier leader may have left files
 		l.needsSwap = l.Node.Propose(ctx, &manifest.Swap{Last: l.nextNumber(), Purged: purged}, c.Voters) != nil
 		return !l.needsSwap
 	}
 	isIdle := l.purge.index <= hold.Purged
-	for t := range l.tasks(hold.View, disk) {
-		if isIdle = false; !time.Now().Before(l.retries[t.key()].at) {
-			l.note(ctx, t, l.run(ctx, hold.View, disk, t))
+	var least Shortage
+	defer func() { l.noteShortage(least) }()
+	for t, lacking := range l.tasks(ctx, hold.View, disk, c.Voters) {
+		switch isIdle = false; {
+		case lacking == 0 && !time.Now().Before(l.retries[t.key()].at):
+			least = Shortage{}
+			l.note(ctx, t, l.run(ctx, hold.View, t))
 			return true
+		case lacking > 0 && (least.Bytes == 0 || lacking < least.Bytes):
+			least = Shortage{lacking, t.topic}
 		}
 	}
 	if isIdle {
@@ -84,15 +97,27 @@ func (l *leader) step(ctx context.Context) (again bool) {
 	return false
 }
 
+func (l *leader) noteShortage(s Shortage) {
+	if s.Bytes == 0 {
+		l.fitAt = time.Now()
+		l.shortage.Store(nil)
+	} else if time.Since(l.fitAt) >= shortageDelay {
+		l.lastFailure.Store(new("no task fits: free " + syntax.CompactSize(uint64(s.Bytes)) + " on the leader and a majority, or trim a topic"))
+		if l.shortage.Swap(&s) == nil {
+			l.Logger.Warn("packing lacks disk space; free some on the leader and a majority, or trim a topic", "bytes", s.Bytes)
+		}
+	}
+}
+
 func (l *leader) nextNumber() manifest.Number {
 	l.last.Counter++
 	return l.last
 }
 
 // run builds the output of a task, has it confirmed, and commits the swap.
-func (l *leader) run(ctx context.Context, v *catalog.View, disk Disk, t *task) error {
+func (l *leader) run(ctx context.Context, v *catalog.View, t *task) error {
 	before := l.last
-	s, err := l.build(ctx, v, disk, t)
+	s, err := l.build(ctx, v, t)
 	if l.needsSwap = l.last != before; err != nil {
 		return err
 	}
@@ -114,14 +139,14 @@ func (l *leader) run(ctx context.Context, v *catalog.View, disk Disk, t *task) e
 	return nil
 }
 
-func (l *leader) build(ctx context.Context, v *catalog.View, disk Disk, t *task) (manifest.Swap, error) {
+func (l *leader) build(ctx context.Context, v *catalog.View, t *task) (manifest.Swap, error) {
 	l.isBuilding.Store(true)
 	defer l.isBuilding.Store(false)
 	work := l.newTask(ctx, v, t.isUrgent)
 	work.NextNumber = l.nextNumber
 	switch {
 	case t.kind == kindFlush:
-		return l.packs.Flush(work, l.Catalog.Unpacked(v.LogFloor(), t.to, work.Rules), v.Packed, t.to, disk.Free/2)
+		return l.packs.Flush(work, l.Catalog.Unpacked(v.LogFloor(), t.to, work.Rules), v.Packed, t.to, pack.FlushBytes)
 	case t.runs[0].To <= v.Lowest:
 		return manifest.Swap{Inputs: []manifest.Number{t.key()}}, nil
 	}

@@ -42,8 +42,6 @@ type Node interface {
 	// ShortenLog asks the node to remove the segments that it no longer needs, and does not wait. It returns the newest purge
 	// that the log satisfies, and whether the next one needs a flush by the leader.
 	ShortenLog() (purged uint64, needsFlush bool)
-	// WithBallast is reserve.Disk.WithBallast.
-	WithBallast(write func() error) error
 }
 
 // Cluster is the cluster as this node sees it.
@@ -58,13 +56,6 @@ type Cluster struct {
 // IsMajority reports whether ids include a majority of the voters.
 func IsMajority(ids, voters []string) bool {
 	return len(slices.DeleteFunc(slices.Clone(voters), func(id string) bool { return !slices.Contains(ids, id) })) >= election.Quorum(len(voters))
-}
-
-// Disk describes the free space.
-type Disk struct {
-	Free, Reserve int64 // on this node; Free lacks the preallocated segments
-	IsLow         bool
-	IsAnyLow      bool // the leader also knows of its followers
 }
 
 // Config is what New needs.
@@ -94,6 +85,7 @@ type Packer struct {
 	loss        atomic.Pointer[Loss]
 	purged      atomic.Uint64 // the newest purge that all files of this node satisfy
 	isFlushDue  atomic.Bool   // FlushSoon was called
+	shortage    atomic.Pointer[Shortage]
 	isBuilding  atomic.Bool
 	lastFailure atomic.Pointer[string] // nil: the last task succeeded
 }

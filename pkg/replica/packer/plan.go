@@ -1,8 +1,11 @@
 package packer
 
 import (
+	"cmp"
+	"context"
 	"iter"
 	"slices"
+	"sync"
 
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/manifest"
@@ -19,59 +22,90 @@ const (
 	rewritePacks = 4
 )
 
-func (p *Packer) packBytes() int64 { return min(p.SegmentBytes, maxPackBytes) }
+// PackBytes returns the size of a full pack.
+func PackBytes(segmentBytes int64) int64 { return min(segmentBytes, maxPackBytes) }
 
-// tasks yields what is due. Tasks that free space go first.
-func (l *leader) tasks(v *catalog.View, disk Disk) iter.Seq[*task] {
-	return func(yield func(*task) bool) {
+func (p *Packer) packBytes() int64 { return PackBytes(p.SegmentBytes) }
+
+// tasks yields what is due, and how many bytes each task lacks. Tasks that free space go first.
+func (l *leader) tasks(ctx context.Context, v *catalog.View, disk Disk, voters []string) iter.Seq2[*task, int64] {
+	space := sync.OnceValue(func() Space { return l.commonSpace(ctx, voters, disk.Space) }) // an idle leader asks nobody
+	return func(yield func(*task, int64) bool) {
 		u := l.Usage()
-		// The share of a pack that must be deleted. Deleted bytes must not take the packs far beyond the cluster's limit.
-		divisor := int64(2)
-		if limit := l.Node.Retention().Bytes; disk.IsAnyLow || limit > 0 && u.Reclaimable() > max(limit/10, l.packBytes()) {
-			divisor = 10
-		}
-		for _, budget := range []int64{0, min(rewritePacks*l.packBytes(), max(disk.Free/2, 1))} {
+		offer := func(t *task) bool { return yield(t, max(t.cost-space().Free, 0)) }
+		budget := func() int64 { return min(rewritePacks*l.packBytes(), max(space().Surplus, space().Free/4, 1)) }
+		rewrites := func(divisor int64, budget func() int64) bool {
 			for i := range v.Runs {
 				if t := l.rewrite(v, i, u, divisor, budget); t != nil {
-					if t.isUrgent = t.isUrgent || disk.IsAnyLow; !yield(t) {
-						return
+					if t.isUrgent = t.isUrgent || disk.IsShort; !offer(t) {
+						return false
 					}
 				}
 			}
+			return true
+		}
+		// The share of a pack that must be deleted. Deleted bytes must not take the packs far beyond the cluster's limit.
+		divisor := int64(2)
+		if limit := l.Node.Retention().Bytes; disk.IsShort || limit > 0 && u.Reclaimable() > max(limit/10, l.packBytes()) {
+			divisor = 10
+		}
+		if !rewrites(divisor, func() int64 { return 0 }) || !rewrites(divisor, budget) {
+			return
 		}
 		flush, isBurst := l.planFlush(v, disk)
-		if !isBurst && !disk.IsAnyLow && v.Packed >= l.flushes.urgentTo {
-			for runs := range mergeable(v.Runs, min(runPacks*l.packBytes(), (disk.Free-disk.Reserve)/2)) {
+		if !isBurst && !disk.IsShort && v.Packed >= l.flushes.urgentTo {
+			for runs := range l.merges(v, disk.Space, space) {
 				t := &task{kind: kindMerge, runs: runs, isUrgent: flush != nil && flush.isUrgent}
 				t.reuse = func(f manifest.File) bool { return f.Topic != 0 && f.Size >= pack.OwnPackBytes(l.packBytes()) }
-				if len(l.packs.Missing(runs)) == 0 && !yield(t) {
+				if len(l.packs.Missing(runs)) == 0 && !offer(t) {
 					return
 				}
 			}
 		}
 		if flush != nil {
-			yield(flush)
+			if l.sizeFlush(ctx, v, flush, space()); !offer(flush) {
+				return
+			}
+		}
+		if disk.IsShort && u.Reclaimable() >= disk.Reserve/8 { // a trimmed topic may be a small part of many shared packs
+			rewrites(l.packBytes(), budget)
 		}
 	}
 }
 
-// rewrite returns the task that replaces the packs of a run which are deleted enough, or await a purge. It copies about
-// budget bytes, but at least one pack unless that is 0.
-func (l *leader) rewrite(v *catalog.View, i int, u *Usage, divisor, budget int64) *task {
+// rewrite returns the task that replaces the packs of a run which are deleted enough, or await a purge. It copies at most
+// budget bytes, but at least the cheapest pack unless that is 0.
+func (l *leader) rewrite(v *catalog.View, i int, u *Usage, divisor int64, budget func() int64) *task {
 	var replaced []manifest.Number
-	var copied int64
-	isUrgent := false
-	for _, f := range v.Runs[i].Packs {
+	t := &task{kind: kindRewrite, runs: v.Runs[i : i+1], reuse: func(f manifest.File) bool { return !slices.Contains(replaced, f.Number) }}
+	run, kept := &v.Runs[i], func(f manifest.File) int64 { return f.Size - u.Deleted[f.Number] }
+	for _, f := range slices.SortedFunc(slices.Values(run.Packs), func(a, b manifest.File) int { return cmp.Compare(kept(a), kept(b)) }) {
 		_, isDirty := l.purge.dirty[f.Number]
-		deleted := u.Deleted[f.Number]
-		if kept := f.Size - deleted; (isDirty || deleted*divisor >= f.Size) && (kept == 0 || copied+kept <= budget || copied == 0 && budget > 0) {
-			replaced, copied, isUrgent = append(replaced, f.Number), copied+kept, isUrgent || isDirty && v.Urgent > v.Purged
+		if (isDirty || u.Deleted[f.Number]*divisor >= f.Size) && (t.cost+kept(f) <= budget() || t.cost == 0 && budget() > 0) {
+			replaced, t.isUrgent = append(replaced, f.Number), t.isUrgent || isDirty && v.Urgent > v.Purged
+			t.cost, t.topic = t.cost+kept(f), f.Topic
 		}
 	}
-	if replaced == nil && v.Runs[i].To > v.Lowest {
+	switch {
+	case run.To <= v.Lowest:
+		t.cost = 0
+	case replaced == nil:
 		return nil
+	case t.cost > 0 || len(replaced) < len(run.Packs):
+		t.cost += run.Index.Size
 	}
-	return &task{kind: kindRewrite, runs: v.Runs[i : i+1], isUrgent: isUrgent, reuse: func(f manifest.File) bool { return !slices.Contains(replaced, f.Number) }}
+	return t
+}
+
+// merges yields the merges that leave a majority well above its reserve. It calls common only if this node has the space for one.
+func (l *leader) merges(v *catalog.View, own Space, common func() Space) iter.Seq[manifest.Runs] {
+	within := func(s Space) iter.Seq[manifest.Runs] {
+		return mergeable(v.Runs, min(runPacks*l.packBytes(), s.Surplus/2))
+	}
+	for range within(own) {
+		return within(common())
+	}
+	return within(Space{})
 }
 
 // mergeable yields neighbouring runs of similar sizes. Each merge multiplies the size of a record's run, which bounds how often

@@ -31,7 +31,7 @@ type purgeRound struct {
 func (l *leader) advancePurge(v *catalog.View) (purged uint64) {
 	r := &l.purge
 	if r.index <= v.Purged {
-		if v.Requested <= v.Purged || v.Urgent <= v.Purged && time.Now().Before(r.nextAt) && !l.Node.Disk().IsAnyLow {
+		if v.Requested <= v.Purged || v.Urgent <= v.Purged && time.Now().Before(r.nextAt) && !l.Node.Disk().IsShort {
 			return 0
 		}
 		*r = purgeRound{index: v.Requested, end: v.RequestedAt, began: time.Now()}

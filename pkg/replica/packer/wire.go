@@ -24,17 +24,19 @@ const (
 	opConfirm
 	opStatus
 	opFlush
+	opFiles
 
 	keepAlive   = 2 * time.Second
 	idleTimeout = 10 * time.Second
-	maxMessage  = 1 << 20
+	maxMessage  = 16 << 20
+	maxFiles    = 1 << 20 // their numbers fit in a message
 	// maxListed is the most missing files that a Status lists.
 	maxListed = 1024
 )
 
 type request struct {
 	op       uint8
-	file     manifest.File
+	file     manifest.File // opFiles: only the number, which is the last of the newest manifest that the caller knows
 	swap     manifest.Swap
 	applied  uint64 // opConfirm: the leader's rules were no newer than this entry
 	isUrgent bool
@@ -53,8 +55,10 @@ type Status struct {
 	Last    manifest.Number   // identifies its manifest
 	Missing []manifest.Number // at most maxListed of the files that it lacks
 	Purged  uint64            // the newest purge that all its files satisfy (S10)
-	Free    int64
+	Space
 	Failure string // why its last task failed, if it leads
+
+	files []manifest.Number // opFiles: all that the manifest names
 }
 
 type response struct {
@@ -71,6 +75,8 @@ func (r *response) fields(c *row.Codec) {
 	row.Int(c, 5, &r.Purged)
 	row.Int(c, 6, &r.Free)
 	c.String(7, &r.Failure)
+	row.Int(c, 8, &r.Surplus)
+	row.List(c, 9, &r.files, maxFiles, (*manifest.Number).Fields)
 }
 
 // refusedError is the error of a peer that has responded.
@@ -180,6 +186,13 @@ func (p *Packer) handle(ctx context.Context, peer string, req *request) (s Statu
 		err = p.confirm(ctx, peer, req)
 	case opStatus:
 		s = p.Status()
+	case opFiles:
+		if v := p.Catalog.View(); v.Last.Compare(req.file.Number) > 0 {
+			s.Last = v.Last
+			for f := range v.Runs.Files {
+				s.files = append(s.files, f.Number)
+			}
+		}
 	case opFlush:
 		p.FlushSoon()
 	default:

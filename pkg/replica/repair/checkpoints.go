@@ -129,16 +129,11 @@ func (r *Repairer) advance(ctx context.Context, id string, from *raftstore.Sink,
 	}
 	in := from.Checkpoint
 	var result machine.Result
-	err = r.Source.Entries(ctx, id, in.Index+1, lastIndex, func(x Extract) (err error) {
+	err = r.Source.Entries(ctx, id, in.Index+1, lastIndex, func(x Extract) error {
 		for _, e := range x.Entries {
-			if raft.LogType(e.Type) == raft.LogConfiguration {
-				in.ConfigIndex = e.Index
-				in.Config, err = raftstore.DecodeConfiguration(e.Data)
-			}
-			if err = errors.Join(err, apply(m, e, &result)); err != nil {
+			if err := follow(&in, m, e, &result); err != nil {
 				return err
 			}
-			in.Index, in.Term = e.Index, e.Term
 		}
 		return nil
 	})
@@ -148,13 +143,60 @@ func (r *Repairer) advance(ctx context.Context, id string, from *raftstore.Sink,
 	if err != nil {
 		return err
 	}
-	in.Next, in.Bytes = m.Next, m.Bytes
 	advanced, err := r.write(in, m.Snapshot().Write)
 	if err != nil {
 		return err
 	}
 	defer advanced.Discard()
 	return r.putCheckpoint(id, advanced)
+}
+
+// follow applies an entry to m, and makes c describe the new state.
+func follow(c *raftstore.Checkpoint, m *machine.Machine, e commitlog.Entry, result *machine.Result) (err error) {
+	if raft.LogType(e.Type) == raft.LogConfiguration {
+		c.ConfigIndex = e.Index
+		c.Config, err = raftstore.DecodeConfiguration(e.Data)
+	}
+	err = errors.Join(err, apply(m, e, result))
+	c.Index, c.Term, c.Next, c.Bytes = e.Index, e.Term, m.Next, m.Bytes
+	return err
+}
+
+// ComputeCheckpoint stores the checkpoint at an applied entry, by replaying this node's log from an earlier checkpoint. Any
+// goroutine may call it, also without Run.
+func (r *Repairer) ComputeCheckpoint(ctx context.Context, index uint64) error {
+	return r.withMachine(ctx, func() error {
+		m := machine.New()
+		c, state, err := r.Store.OpenCheckpoint(index)
+		if state != nil {
+			m, err = machine.Read(state)
+			_ = state.Close()
+		}
+		if err != nil || c.Index == index {
+			return err
+		}
+		for result := new(machine.Result); c.Index < index; {
+			e, err := r.Store.Log().Entry(c.Index + 1)
+			if err = cmp.Or(err, ctx.Err()); err == nil {
+				err = follow(&c, m, e, result)
+			}
+			if err != nil {
+				return fmt.Errorf("replay the log up to entry %d: %w", index, err)
+			}
+		}
+		// A start from this checkpoint would not replay its entries into the offset index. A later one has synced them.
+		if _, hasLater := r.Store.CheckpointFrom(index); !hasLater {
+			if err := r.WithSpace(r.Store.Log().SyncOffsets); err != nil {
+				return err
+			}
+		}
+		in, err := r.write(c, m.Snapshot().Write)
+		if err != nil {
+			return err
+		}
+		defer in.Discard()
+		return r.Node.Guard(func() error { return r.WithSpace(func() error { return r.Store.PutCheckpoint(in) }) })
+	})
 }
 
 // moveStart makes a peer's base the start of this node's log. It keeps the entries after the base, because this node

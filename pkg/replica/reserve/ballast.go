@@ -86,6 +86,13 @@ func (b *ballast) grow() error {
 	return err
 }
 
+// beyond returns how much shrink can free while that many bytes stay. The result is negative if the file is smaller.
+func (b *ballast) beyond(kept, fullSize int64) int64 {
+	info, _ := b.fs.Stat(b.path()) // a missing file has no size
+	rest := info.Size - kept
+	return rest - max(rest, 0)%max(fullSize/ballastSteps, 1)
+}
+
 // shrink frees one part of the file, and reports whether there was one.
 func (b *ballast) shrink() bool {
 	b.mu.Lock()

@@ -38,7 +38,8 @@ type Config struct {
 	Fixed      uint64 // the reserve; 0: it follows from the sizes of segments, checkpoints, log and disk
 	Segment    uint64 // bytes
 	Log        *commitlog.Log
-	StateBytes func() uint64 // the size of the newest checkpoint
+	StateBytes func() uint64               // the size of the newest checkpoint
+	Packs      func() (stored, full int64) // the size of all packs, and of a full one; both are 0 before format 3
 	Logger     hclog.Logger
 	Registerer prometheus.Registerer // may be nil
 }
@@ -113,10 +114,10 @@ type diskState struct {
 }
 
 // defaultReserve returns the default reserve: four segments and at least 256 MiB, but at most a quarter of the
-// log's size plus the room, so that a small disk is usable. It is never less than one segment and four
-// checkpoints, which every log needs.
-func defaultReserve(room, used, segment, state uint64) uint64 {
-	return max(min(max(typicalReserve, 4*segment), (room+used)/4), segment+4*max(state, raftstore.SmallBytes))
+// used space plus the room, so that a small disk is usable. It is never less than one segment and four
+// checkpoints, which every log needs. Freeing space needs a pack on top of that.
+func defaultReserve(room, used, segment, state, pack uint64) uint64 {
+	return max(min(max(typicalReserve, 4*segment), (room+used)/4), segment+4*max(state, raftstore.SmallBytes)) + min(pack, (room+used)/8)
 }
 
 // Run checks the free space and maintains the ballast file, until stop is closed.
@@ -157,7 +158,8 @@ func (d *Disk) check() {
 	st := d.cfg.Log.Stats()
 	state := &diskState{room: free + uint64(st.Unused), preallocated: uint64(st.Unused), reserve: d.cfg.Fixed}
 	if state.reserve == 0 {
-		state.reserve = defaultReserve(state.room, uint64(max(st.Bytes-st.Unused, 0)), d.cfg.Segment, d.cfg.StateBytes())
+		stored, full := d.cfg.Packs()
+		state.reserve = defaultReserve(state.room, uint64(max(st.Bytes-st.Unused, 0)+stored), d.cfg.Segment, d.cfg.StateBytes(), uint64(full))
 	}
 	isBelow := func(wasBelow bool, bound uint64) bool {
 		if wasBelow {
@@ -204,6 +206,20 @@ func (d *Disk) Note(size int64) {
 
 // IsLow reports whether this node is below its reserve.
 func (d *Disk) IsLow() bool { return d.state.Load().low }
+
+// IsTight reports whether this node is so near its reserve that it should keep no record both in its log and in a pack.
+func (d *Disk) IsTight() bool {
+	s := d.state.Load()
+	return s.reserve > 0 && s.room < s.reserve+max(s.reserve, 2*d.cfg.Segment)
+}
+
+// Missing returns how many bytes must be freed for this node to be above its reserve again.
+func (d *Disk) Missing() uint64 {
+	if s := d.state.Load(); s.low {
+		return s.reserve + s.reserve/8 - s.room
+	}
+	return 0
+}
 
 // IsExhausted reports whether this node has no room even for cursor commits and queue acknowledgements.
 func (d *Disk) IsExhausted() bool {

@@ -8,8 +8,10 @@ import (
 
 func TestDefaultReserve(t *testing.T) {
 	const mib = 1 << 20
-	for name, tc := range map[string]struct{ room, used, segment, state, want uint64 }{
+	for name, tc := range map[string]struct{ room, used, segment, state, pack, want uint64 }{
 		"a usual disk":               {room: 100_000, used: 1000, segment: 64, want: 256},
+		"with packs":                 {room: 100_000, used: 1000, segment: 64, pack: 64, want: 320},
+		"with packs, a small disk":   {room: 160, segment: 64, pack: 64, want: 100},
 		"a large state":              {room: 100_000, used: 1000, segment: 64, state: 200, want: 864},
 		"large segments":             {room: 100_000, used: 1000, segment: 128, want: 512},
 		"a full disk, a large log":   {room: 0, used: 2000, segment: 64, want: 256},
@@ -18,6 +20,6 @@ func TestDefaultReserve(t *testing.T) {
 		"the minimum reserve":        {room: 100, used: 0, segment: 64, want: 80},
 		"small segments, small disk": {room: 30, used: 0, segment: 1, want: 17},
 	} {
-		require.Equal(t, tc.want*mib, defaultReserve(tc.room*mib, tc.used*mib, tc.segment*mib, tc.state*mib), name)
+		require.Equal(t, tc.want*mib, defaultReserve(tc.room*mib, tc.used*mib, tc.segment*mib, tc.state*mib, tc.pack*mib), name)
 	}
 }

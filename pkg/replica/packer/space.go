@@ -1,0 +1,187 @@
+package packer
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/logd-io/logd/internal/syntax"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/election"
+	"github.com/logd-io/logd/pkg/replica/manifest"
+	"github.com/logd-io/logd/pkg/replica/pack"
+	"github.com/logd-io/logd/pkg/vfs"
+)
+
+const (
+	// spaceGrace is how long the leader waits for further voters to report their space, once a majority has.
+	spaceGrace = 100 * time.Millisecond
+	// shortageDelay is how long no task must fit for that to be reported. Nodes need a moment to remove the last task's inputs.
+	shortageDelay = 3 * time.Second
+)
+
+// Space is how many bytes of packs a disk can take.
+type Space struct {
+	Free    int64 // for work that frees space: it includes the reserve and most of the ballast
+	Surplus int64 // for other work: what lies above the reserve. It may be negative
+}
+
+// Disk describes this node's disk.
+type Disk struct {
+	Space
+	Reserve int64
+	IsLow   bool
+	// IsShort says that this leader refuses produces for lack of space. A minority of low followers does not count.
+	IsShort bool
+}
+
+// Shortage says why the leader cannot free space.
+type Shortage struct {
+	Bytes int64  // what its smallest task lacks; 0: there is no shortage
+	Topic uint64 // that task copies mostly this topic; 0: unknown
+}
+
+// Shortage returns the current shortage. It does not block.
+func (p *Packer) Shortage() Shortage {
+	if s := p.shortage.Load(); s != nil {
+		return *s
+	}
+	return Shortage{}
+}
+
+// commonSpace returns the space that this node and a majority of the voters have. If too few respond, the task reports why.
+func (p *Packer) commonSpace(ctx context.Context, voters []string, own Space) Space {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	spaces := make(chan *Space, len(voters))
+	for _, id := range voters {
+		go func() {
+			if s, err := p.call(ctx, id, &request{op: opStatus}); err == nil {
+				spaces <- &s.Space
+			} else {
+				spaces <- nil
+			}
+		}()
+	}
+	var free, surplus []int64
+	var grace *time.Timer
+	quorum := election.Quorum(len(voters))
+	for range voters {
+		if s := <-spaces; s != nil {
+			if free, surplus = append(free, s.Free), append(surplus, s.Surplus); len(free) == quorum {
+				grace = time.AfterFunc(spaceGrace, cancel)
+			}
+		}
+	}
+	if grace == nil {
+		return own
+	}
+	grace.Stop()
+	slices.Sort(free)
+	slices.Sort(surplus)
+	return Space{min(own.Free, free[len(free)-quorum]), min(own.Surplus, surplus[len(free)-quorum])}
+}
+
+// checkSpace returns an error unless this node can take all these files of a task.
+func (p *Packer) checkSpace(files []manifest.File, isMerge bool) error {
+	disk := p.Node.Disk()
+	left := disk.Free
+	if isMerge {
+		left = max(disk.Surplus, 0)
+	}
+	for _, f := range files {
+		left -= f.Size
+	}
+	if left < 0 {
+		return lackError(-left)
+	}
+	return nil
+}
+
+// lackError is the number of bytes that this node lacks for some packs.
+type lackError uint64
+
+func (e lackError) Error() string {
+	return "the packs need " + syntax.CompactSize(uint64(e)) + " more free space in data_dir"
+}
+
+// sizeFlush ends a flush with its first segment if space is scarce, and gives it the cost of that whole segment. Packing a part
+// would free nothing, and take the space that a later deletion needs.
+func (l *leader) sizeFlush(ctx context.Context, v *catalog.View, t *task, space Space) {
+	if space.Surplus > (flushSegments+1)*l.SegmentBytes {
+		return
+	}
+	if starts := l.unpackedStarts(v); len(starts) > 0 {
+		t.to = min(t.to, record.Position(l.Log.OffsetOfEntry(starts[0])))
+	}
+	if space.Free > 2*l.SegmentBytes {
+		return
+	}
+	last, applied := &l.trial, l.Node.Applied()
+	if last.from != v.LogFloor() || last.to != t.to || last.applied != applied && !time.Now().Before(last.expires) {
+		began := time.Now()
+		*last = trial{from: v.LogFloor(), to: t.to, applied: applied}
+		if l.try(ctx, v, last) != nil {
+			*last = trial{} // the flush reports it
+		}
+		last.expires = time.Now().Add(10 * time.Since(began))
+	}
+	t.cost, t.topic = last.bytes, last.topic
+	for i := 0; i < len(v.Runs) && last.bytes > 0; i++ { // dropping a deleted pack needs a new index
+		t.cost = max(t.cost, last.bytes+v.Runs[i].Index.Size)
+	}
+}
+
+// trial is the result of a flush that wrote nothing. Only compressing records tells their stored size.
+type trial struct {
+	from, to record.Position
+	applied  uint64
+	expires  time.Time // later deletions count from then on
+	bytes    int64
+	topic    uint64 // the largest
+}
+
+func (l *leader) try(ctx context.Context, v *catalog.View, t *trial) error {
+	store, err := pack.Open(nullFS{}, "")
+	if err != nil {
+		return err
+	}
+	var number manifest.Number
+	work, topics := l.newTask(ctx, v, true), make(map[uint64]int)
+	work.NextNumber = func() manifest.Number { number.Counter++; return number }
+	for from := t.from; from < t.to; {
+		s, err := store.Flush(work, func(yield func(*pack.Batch, error) bool) {
+			for b, err := range l.Catalog.Unpacked(from, t.to, work.Rules) {
+				if !yield(b, err) || err != nil {
+					return
+				}
+				if topics[b.Topic] += len(b.Records); topics[b.Topic] > topics[t.topic] {
+					t.topic = b.Topic
+				}
+			}
+		}, from, t.to, pack.FlushBytes)
+		if err != nil {
+			return err
+		}
+		from, t.bytes = s.To, t.bytes+s.Output.Size()
+	}
+	return nil
+}
+
+// nullFS discards the files of a flush.
+type nullFS struct{ vfs.FS }
+
+func (nullFS) Create(string) (vfs.File, error) { return nullFile{}, nil }
+func (nullFS) List(string) ([]string, error)   { return nil, nil }
+func (nullFS) Stat(string) (vfs.Info, error)   { return vfs.Info{}, nil }
+func (nullFS) MkdirAll(string) error           { return nil }
+func (nullFS) Rename(string, string) error     { return nil }
+func (nullFS) Remove(string) error             { return nil }
+func (nullFS) SyncDir(string) error            { return nil }
+
+type nullFile struct{ vfs.File }
+
+func (nullFile) WriteAt(b []byte, _ int64) (int, error) { return len(b), nil }
+func (nullFile) Sync() error                            { return nil }
+func (nullFile) Close() error                           { return nil }
