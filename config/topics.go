@@ -34,10 +34,16 @@ type Topics struct {
 type Topic struct {
 	// The name: 1 to 128 letters, digits, dots, underscores and hyphens.
 	Name string `hcl:"name,label" reload:"yes"`
-	// The topic's retention period, like "30d". It overrides the retain block. Later records of other topics stay on
-	// disk just as long. A shorter period deletes records once the leader and a majority have it. 0: keep the current
-	// period, which logd topic set can change.
+	// The topic's retention period, like "30d". It exempts the topic from the retain block. A shorter period deletes records
+	// once the leader and a majority have it. 0: keep the current period, which logd topic set can change.
 	RetainAge time.Duration `hcl:"retain_age,optional" reload:"yes"`
+	// The size of the records that the topic keeps, before compression: at least 1MiB. It exempts the topic from the retain
+	// block, and switches an upgraded cluster to format 3. A smaller size deletes records once the leader and a majority
+	// have it. 0: keep the current size.
+	RetainSize Size `hcl:"retain_size,optional" reload:"yes"`
+	// Whether retention deletes only the jobs that all queues have finished. It needs retain_size; if unfinished jobs fill
+	// that, produces to the topic are refused. false: keep the current setting, which logd topic set can change.
+	KeepUnfinished bool `hcl:"keep_unfinished,optional" reload:"yes"`
 }
 
 func (v *validator) topics(t Topics, declared []Topic) {
@@ -59,6 +65,12 @@ func (v *validator) topics(t Topics, declared []Topic) {
 			named++
 		}
 		v.age(path+".retain_age", d.RetainAge)
+		if d.RetainSize != 0 && d.RetainSize < MiB {
+			v.add(path+".retain_size", "%v is too little: write at least 1MiB, with the unit", d.RetainSize)
+		}
+		if d.KeepUnfinished && d.RetainSize == 0 {
+			v.add(path+".keep_unfinished", `needs a retain_size in this block, like "10GiB", so that an abandoned queue cannot fill the disk`)
+		}
 	}
 	if t.Max > 0 && named > t.Max {
 		v.add("topics.max", "%d is too few for the %d topic blocks", t.Max, named)

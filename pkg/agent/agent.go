@@ -272,7 +272,7 @@ func (a *Agent) openReplica() (err error) {
 		ReadIndex:        a.leader.ReadIndex,
 		Retain:           declared.Retain(a.cfg.Retain),
 		AgreedRetain:     a.policy.AgreedRetain,
-		OutdatedAges:     a.policy.OutdatedAges,
+		OutdatedTopics:   a.policy.OutdatedTopics,
 		TopicLimits:      declared.TopicLimits(&a.cfg),
 		FirstFormat:      a.firstFormat,
 		FormatOf:         a.peers.FormatOf,

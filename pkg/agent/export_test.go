@@ -5,11 +5,12 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 // DeclareAlone applies a topic block of the configuration as if no other voter had that block.
 func (a *Agent) DeclareAlone(ctx context.Context, name string, age time.Duration) error {
-	return a.policy.ApplyBlock(ctx, config.Topic{Name: name, RetainAge: age}, 0)
+	return a.policy.ApplyBlock(ctx, config.Topic{Name: name, RetainAge: age}, record.TopicConfig{})
 }
 
 // OpenInFormat1 is Open for a node that bootstraps its cluster as older versions did.

@@ -79,6 +79,28 @@ func (c TopicConfig) Check() error {
 	return nil
 }
 
+// CheckWhole is Check for a configuration with all its fields, unlike that of an update.
+func (c TopicConfig) CheckWhole() error {
+	if c.KeepUnfinished && c.RetainSize == 0 {
+		return &InvalidError{Field: "keep_unfinished", Why: "it needs a retain_size, like 10GiB, so that an abandoned queue cannot fill the disk"}
+	}
+	return c.Check()
+}
+
+// RaisedBy returns the fields of other that only make a topic with c keep more.
+func (c TopicConfig) RaisedBy(other TopicConfig) (fields TopicFields) {
+	if c.RetainAge > 0 && other.RetainAge > c.RetainAge {
+		fields |= SetsRetainAge
+	}
+	if c.RetainSize > 0 && other.RetainSize > c.RetainSize {
+		fields |= SetsRetainSize
+	}
+	if c.RetainSize > 0 && other.KeepUnfinished && !c.KeepUnfinished {
+		fields |= SetsKeepUnfinished
+	}
+	return fields
+}
+
 // HasOwnRetention reports whether the topic is exempt from the cluster's retention.
 func (c TopicConfig) HasOwnRetention() bool { return c.RetainAge > 0 || c.RetainSize > 0 }
 

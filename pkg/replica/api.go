@@ -65,9 +65,9 @@ type Config struct {
 	// AgreedRetain returns the retention limits that a majority of voters agrees to. If Retain sets any limit, the
 	// leader applies the agreed limits instead. AgreedRetain may be nil.
 	AgreedRetain func() Retain
-	// OutdatedAges returns the retention ages that the leader must not enforce for now, because a topic with such an
-	// age is about to get a longer one. The age 0 stands for the limits in Retain. OutdatedAges may be nil.
-	OutdatedAges func() []time.Duration
+	// OutdatedTopics returns the current configurations, by name, of the topics that are about to keep more. For now the leader
+	// deletes nothing of them, nor by their ages. It may be nil.
+	OutdatedTopics func() map[string]record.TopicConfig
 	// TopicLimits apply while this node leads. Give all nodes the same limits.
 	TopicLimits TopicLimits
 	// FirstFormat is the format in which Bootstrap begins a cluster, if all founders read it. 0: format 1.

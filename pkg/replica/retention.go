@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -62,15 +63,10 @@ func (l Loss) Records() uint64 { return uint64(l.To - l.From) }
 // Loss returns what new limits would delete. It ignores a limit that has not changed. It uses this node's log and
 // clock, whether the node leads or not. An error concerns only the limit on age, and the result is then too
 // low. The figures are those of the whole log: they include deleted topics, and topics with an age of their own.
+// In format 3 they lack the effect of the size; see TopicFloors.
 func (r *Replica) Loss(to Retain) (Loss, error) {
 	log, now := flooredLog{r.store.Log(), r.topics, r.topics.Floors()[0]}, r.cfg.Clock()
-	current, _ := r.retention.get()
-	if to.Age == current.Age {
-		to.Age = 0
-	}
-	if to.Bytes == current.Bytes {
-		to.Bytes = 0
-	}
+	to = r.changedLimits(to)
 	from := record.Position(log.Lowest()) // a follower's current limits may never have been in force
 	below, err := (&retention.Policy{Limits: to}).Decide(log, now, true)
 	if below <= from {
@@ -81,6 +77,41 @@ func (r *Replica) Loss(to Retain) (Loss, error) {
 		l.Left = uint64(next - below)
 	}
 	return l, err
+}
+
+// TopicFloors is Loss for single topics. Its result gives a topic's floor under the new limits. isExempt names the topics that
+// get a retention of their own at the same time.
+func (r *Replica) TopicFloors(ctx context.Context, to Retain, isExempt func(name string) bool) (func(catalog.Topic) record.Position, error) {
+	whole, err := r.Loss(to)
+	cuts, hasCuts := make(map[uint64]record.Position), r.topics.Format() >= entry.FormatTables
+	if hasCuts {
+		plan := r.planner(r.changedLimits(to), r.cfg.Clock(), isExempt).Decide(ctx)
+		for _, c := range plan.Cuts {
+			cuts[c.Topic] = c.Floor
+		}
+		err = cmp.Or(err, plan.Err)
+	}
+	return func(t catalog.Topic) record.Position {
+		switch {
+		case t.Config.HasOwnRetention() || isExempt(t.Name):
+			return t.Floor
+		case whole.Records() == 0 || hasCuts && retention.DeadAge(r.topics, t.Name) > 0:
+			return max(t.Floor, cuts[t.ID])
+		}
+		return max(t.Floor, cuts[t.ID], whole.To)
+	}, err
+}
+
+// changedLimits returns to without the limits that are already set.
+func (r *Replica) changedLimits(to Retain) Retain {
+	current, _ := r.retention.get()
+	if to.Age == current.Age {
+		to.Age = 0
+	}
+	if to.Bytes == current.Bytes {
+		to.Bytes = 0
+	}
+	return to
 }
 
 // retainSetting holds a Retain and signals its changes.
@@ -125,9 +156,9 @@ type flooredLog struct {
 
 func (f flooredLog) Lowest() uint64 { return uint64(max(f.floor, f.topics.View().Lowest)) }
 
-// OffsetWithin deletes nothing once there are packs, since the log's start then lies above retained records.
+// OffsetWithin deletes nothing in format 3, where cutTopics enforces the size.
 func (f flooredLog) OffsetWithin(bytes int64) uint64 {
-	if position := f.Log.OffsetWithin(bytes); f.topics.View().Packed == 0 {
+	if position := f.Log.OffsetWithin(bytes); f.topics.Format() < entry.FormatTables {
 		return position
 	}
 	return 0
@@ -165,6 +196,10 @@ func (e *engine) retain() {
 		term   uint64
 		since  time.Time // when this node began to lead, or when the clocks last agreed
 		paused bool
+		cuts   cutter
+		// The last floor of the age 0, and Catalog.Changes before it. Dead letters stay below it, and must not make it repeat.
+		last        record.Position
+		lastChanges uint64
 	)
 	for {
 		limits, changed := r.retention.get()
@@ -215,23 +250,41 @@ func (e *engine) retain() {
 		bounded, cancel := context.WithTimeout(ctx, retainTimeout)
 		e.enforceLimits(bounded)
 		if !slices.Contains(r.outdatedAges(), 0) { // first, since the policy pauses after each floor that it returns
-			if lowest, ok := r.nextFloor(p, floors[0], now, clocksAgree); ok {
-				e.raiseFloors(bounded, term, []entry.Floor{{Position: lowest}}, "lowest", lowest, "was", floors[0])
+			if changes := r.topics.Changes(); changes != lastChanges {
+				last, lastChanges = 0, changes
+			}
+			was := max(floors[0], last)
+			if lowest, ok := r.nextFloor(p, was, now, clocksAgree); ok && e.raiseFloors(bounded, term, []entry.Floor{{Position: lowest}}, "lowest", lowest, "was", was) {
+				last = lowest
 			}
 		}
 		if raised := r.agedFloors(byAge, floors, now, clocksAgree); raised != nil {
 			e.raiseFloors(bounded, term, raised, "age", raised[0].Age, "position", raised[0].Position, "ages", len(raised))
 		}
 		cancel()
+		if !clocksAgree {
+			limits.Age = 0
+		}
+		e.cutTopics(&cuts, term, limits, now)
 	}
 }
 
-// outdatedAges returns the result of Config.OutdatedAges.
-func (r *Replica) outdatedAges() []time.Duration {
-	if r.cfg.OutdatedAges == nil {
+// outdatedTopics returns the result of Config.OutdatedTopics.
+func (r *Replica) outdatedTopics() map[string]record.TopicConfig {
+	if r.cfg.OutdatedTopics == nil {
 		return nil
 	}
-	return r.cfg.OutdatedAges()
+	return r.cfg.OutdatedTopics()
+}
+
+// outdatedAges returns the ages whose floors would affect an outdated topic.
+func (r *Replica) outdatedAges() (ages []time.Duration) {
+	for _, c := range r.outdatedTopics() {
+		if c.RetainAge > 0 || !c.HasOwnRetention() {
+			ages = append(ages, c.RetainAge)
+		}
+	}
+	return ages
 }
 
 // nextFloor returns the floor that the policy p asks for, and whether that is above the current floor.
@@ -265,14 +318,15 @@ func (r *Replica) agedFloors(byAge map[time.Duration]*retention.Policy, floors m
 
 // raiseFloors commits an entry that raises floors, and logs it with those fields. After a failure the next round,
 // or the next leader, decides anew.
-func (e *engine) raiseFloors(ctx context.Context, term uint64, floors []entry.Floor, fields ...any) {
+func (e *engine) raiseFloors(ctx context.Context, term uint64, floors []entry.Floor, fields ...any) (ok bool) {
 	logger := e.r.logger.With("node", e.r.cfg.ID)
 	if err := e.commitFloors(ctx, term, floors); err != nil {
 		logger.Debug("the leader could not move the lowest position", "err", err)
-		return
+		return false
 	}
 	e.r.retentionMetrics.moves.Inc()
 	logger.Info("lowest position moved", fields...)
+	return true
 }
 
 var errOutdatedFloors = errors.New("the term or the retention period of a topic has changed")
@@ -295,28 +349,26 @@ func (e *engine) commitFloors(ctx context.Context, term uint64, floors []entry.F
 	})
 }
 
-// RaiseTopicAge sets the age of a topic only if the topic has a shorter age of its own, and reports whether it did.
-// It compares while no other change of an age is in flight. It works only on the leader.
-func (r *Replica) RaiseTopicAge(ctx context.Context, name string, age time.Duration) (isRaised bool, _ error) {
+// RaiseTopic gives a topic those settings of wanted that make it keep more, and reports whether there were any.
+// It compares while no other change of a topic's settings is in flight. It works only on the leader.
+func (r *Replica) RaiseTopic(ctx context.Context, name string, wanted record.TopicConfig) (isRaised bool, _ error) {
 	e := r.engine.Load()
 	if e == nil {
 		return false, &NotLeaderError{}
 	}
-	c := entry.TopicChange{
-		Op: entry.Update, Name: name, Config: record.TopicConfig{RetainAge: age}, Fields: record.SetsRetainAge,
-		Time: r.stamps.Correct(r.cfg.Clock().UnixNano()),
-	}
+	c := entry.TopicChange{Op: entry.Update, Name: name, Time: r.stamps.Correct(r.cfg.Clock().UnixNano())}
 	err := e.withSettledAges(ctx, func() error {
 		if _, err := r.ReadIndex(ctx); err != nil { // a new leader may not have applied its predecessor's changes yet
 			return err
 		}
 		t, err := r.topics.Find(name)
-		switch {
+		switch c.Fields = t.Config.RaisedBy(wanted); {
 		case errors.Is(err, catalog.ErrNotFound):
 			return nil
-		case err != nil || t.Config.RetainAge == 0 || t.Config.RetainAge >= age:
+		case err != nil || c.Fields == 0:
 			return err
 		}
+		c.Config = c.Config.With(wanted, c.Fields)
 		c.ID = t.ID // a caller may delete the topic meanwhile, and create it with a longer age
 		v, err := e.controlAgesWithToken(ctx, entry.ChangeTopic(c), c.String())
 		isRaised = err == nil && v == machine.Accepted

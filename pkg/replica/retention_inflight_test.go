@@ -47,9 +47,9 @@ func TestAFloorSparesADeclaredTopicWhoseLowerAgeIsInFlight(t *testing.T) {
 					var delay atomic.Int64
 					c := newCluster(t, func(cfg *replica.Config) {
 						cfg.Retain.Age = short
-						cfg.OutdatedAges = func() []time.Duration {
+						cfg.OutdatedTopics = func() map[string]record.TopicConfig {
 							if kept, err := r.Topics().Find("kept"); err == nil && kept.Config.RetainAge < time.Hour {
-								return []time.Duration{kept.Config.RetainAge}
+								return map[string]record.TopicConfig{"kept": kept.Config}
 							}
 							return nil
 						}
@@ -160,7 +160,7 @@ func TestRaisingAnAgeHeedsTheChangesInFlight(t *testing.T) {
 						callers.Go(func() { _ = change(testutil.Context(t, timeout), r) })
 						synctest.Wait()
 					}
-					isRaised, err := r.RaiseTopicAge(t.Context(), "kept", raised)
+					isRaised, err := r.RaiseTopic(t.Context(), "kept", record.TopicConfig{RetainAge: raised})
 					require.NoError(t, err)
 					require.Equal(t, tc.want == raised, isRaised)
 

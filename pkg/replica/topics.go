@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,11 +22,31 @@ func (r *Replica) Topics() *catalog.Catalog { return r.topics }
 // CreateTopic creates an empty topic. creator is as in Batch.Creator. Like the other changes of topics, CreateTopic
 // works only on the leader, enables topics, and reports a refusal as a *TopicError.
 func (r *Replica) CreateTopic(ctx context.Context, name string, c record.TopicConfig, creator uint64) error {
+	if err := c.CheckWhole(); err != nil {
+		return err
+	}
 	return r.changeTopic(ctx, entry.TopicChange{Op: entry.Create, Name: name, Config: c, Creator: creator})
 }
 
 // UpdateTopic sets the selected fields of a topic's configuration. It does not bring deleted records back.
 func (r *Replica) UpdateTopic(ctx context.Context, name string, c record.TopicConfig, fields record.TopicFields) error {
+	if fields&^record.SetsRetainAge != 0 { // the switch to format 3 cannot be undone, so a change without effect must not cause it
+		if _, err := r.ReadIndex(ctx); err != nil {
+			return err
+		}
+		t, err := r.topics.Find(name)
+		if errors.Is(err, catalog.ErrNotFound) {
+			return batcher.Refusal(name, machine.NotFound)
+		}
+		if err := cmp.Or(err, t.Config.With(c, fields).CheckWhole()); err != nil {
+			return err
+		}
+		if r.topics.Format() < entry.FormatTables {
+			if fields &= record.SetsRetainAge | c.NonZero(); fields == 0 {
+				return nil
+			}
+		}
+	}
 	return r.changeTopic(ctx, entry.TopicChange{Op: entry.Update, Name: name, Config: c, Fields: fields})
 }
 

@@ -156,11 +156,11 @@ func TestEachTopicKeepsRecordsForItsAge(t *testing.T) {
 func TestRetentionResumesOnceItsAgeIsNotOutdated(t *testing.T) {
 	var isOver atomic.Bool
 	outdated := func(cfg *replica.Config) {
-		cfg.OutdatedAges = func() []time.Duration {
+		cfg.OutdatedTopics = func() map[string]record.TopicConfig {
 			if isOver.Load() {
 				return nil
 			}
-			return []time.Duration{0}
+			return map[string]record.TopicConfig{"plain": {}}
 		}
 	}
 	const age = 30 * time.Minute
@@ -178,11 +178,11 @@ func TestRetentionResumesOnceItsAgeIsNotOutdated(t *testing.T) {
 func TestAnOutdatedAgeDeletesNothing(t *testing.T) {
 	var isOver atomic.Bool
 	outdated := func(cfg *replica.Config) {
-		cfg.OutdatedAges = func() []time.Duration {
+		cfg.OutdatedTopics = func() map[string]record.TopicConfig {
 			if isOver.Load() {
 				return nil
 			}
-			return []time.Duration{0, 20 * time.Second}
+			return map[string]record.TopicConfig{"plain": {}, "raised": {RetainAge: 20 * time.Second}}
 		}
 	}
 	withRetention(t, 1, replica.Retain{Age: 10 * time.Second}, outdated, func(s *retentionSim) {

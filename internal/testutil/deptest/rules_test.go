@@ -66,7 +66,7 @@ var importTable = deptest.May{
 	{Package: "pkg/replica/followers", Imports: []string{"pkg/replica/election", "pkg/replica/raftnet"}},
 	{Package: "pkg/replica/future"},
 	{Package: "pkg/replica/raftlog", Imports: []string{"pkg/replica/election"}},
-	{Package: "pkg/replica/retention", Imports: []string{"pkg/replica/election", "pkg/commitlog", "pkg/record"}},
+	{Package: "pkg/replica/retention", Imports: []string{"pkg/replica/catalog", "pkg/replica/entry", "pkg/replica/manifest", "pkg/replica/election", "pkg/commitlog", "pkg/record"}},
 	{Package: "pkg/replica/divergence", Imports: []string{"pkg/replica/election", "pkg/replica/datadir", "pkg/replica/entry", "pkg/replica/machine"}},
 	{Package: "pkg/replica/reserve", Imports: []string{"pkg/replica/batcher", "pkg/replica/entry", "pkg/replica/raftnet", "pkg/commitlog", "pkg/raftstore", "pkg/vfs"}},
 	{Package: "pkg/replica/batcher", Imports: []string{

@@ -12,6 +12,7 @@ type Update struct {
 	Accepted []commitlog.Applied
 	Names    []string // the topics that control entries named
 	Floors   []entry.Floor
+	Cuts     []entry.Cut
 	All      bool // any topic may have changed
 }
 
@@ -37,6 +38,7 @@ func (u *Update) Add(c entry.Control) {
 		}
 		u.All = u.All || m.Op == entry.Promote
 	}
+	u.Cuts = append(u.Cuts, c.Cuts...)
 	if u.Floors = append(u.Floors, c.Floors...); c.Lowest > 0 {
 		u.Floors = append(u.Floors, entry.Floor{Position: c.Lowest})
 	}
@@ -105,6 +107,9 @@ func (c *Catalog) stage(m *machine.Machine, u Update) {
 	}
 	for i := range u.Accepted {
 		refresh(u.Accepted[i].Link.Topic)
+	}
+	for _, cut := range u.Cuts {
+		refresh(cut.Topic)
 	}
 	for _, f := range u.Floors {
 		for _, id := range c.floors.Below(f) {

@@ -20,6 +20,7 @@ type Control struct {
 	Format    int // the format that Limits switches to
 	Topic     *TopicChange
 	Floors    []Floor
+	Cuts      []Cut
 	Consumer  *ConsumerChange
 	Mirror    *MirrorChange
 	Tick      *Tick
@@ -30,7 +31,7 @@ type Control struct {
 
 // NeedsTables reports whether only format 3 has c.
 func (c Control) NeedsTables() bool {
-	return c.Tick != nil || c.Swap != nil || c.Erase != nil || c.Keep != nil ||
+	return c.Tick != nil || c.Cuts != nil || c.Swap != nil || c.Erase != nil || c.Keep != nil ||
 		c.Topic != nil && c.Topic.NeedsTables() || c.Consumer != nil && c.Consumer.NeedsTables() || c.Mirror != nil && c.Mirror.NeedsTables()
 }
 
@@ -58,6 +59,8 @@ func (c Control) String() string {
 		return fmt.Sprintf("erase %d ranges of topic %d, and purge", len(c.Erase.Ranges), c.Erase.Topic)
 	case c.Tick != nil:
 		return fmt.Sprintf("tick %d, after %v", c.Tick.Number, c.Tick.Elapsed)
+	case c.Cuts != nil:
+		return fmt.Sprintf("floors, as {topic position settings}: %v", c.Cuts)
 	case c.Floors != nil:
 		return fmt.Sprintf("floors, as {age position}: %v", c.Floors)
 	case c.Announced != nil:
@@ -137,6 +140,8 @@ func DecodeControl(payload []byte) (Control, error) {
 		return decodePacks(payload[1], body)
 	case controlKeep:
 		return decodeKeep(body)
+	case controlCuts:
+		return decodeCuts(body)
 	case controlTick:
 		return decodeTick(body)
 	case controlConsumer:

@@ -21,6 +21,9 @@ type FloorKey struct {
 // KeepAge is the Age in the keys of topics with keep_unfinished. No entry.Floor affects them.
 const KeepAge time.Duration = math.MinInt64
 
+// sizeAge is the Age in the keys of topics that have only a size, so that the cluster's age passes them by.
+const sizeAge time.Duration = -1
+
 // FloorKey returns the topic's current key.
 func (t *Topic) FloorKey() FloorKey {
 	switch {
@@ -32,6 +35,8 @@ func (t *Topic) FloorKey() FloorKey {
 		return FloorKey{KeepAge, math.MaxInt64, t.ID}
 	case !t.HasRecords():
 		return FloorKey{}
+	case t.Config.RetainAge == 0 && t.Config.RetainSize > 0:
+		return FloorKey{sizeAge, t.Floor, t.ID}
 	}
 	return FloorKey{t.Config.RetainAge, t.Floor, t.ID}
 }
@@ -101,6 +106,7 @@ func (m *Machine) raiseFloors(floors ...entry.Floor) {
 		byAge[f.Age] = min(f.Position, m.Next)
 	}
 	delete(byAge, KeepAge)
+	delete(byAge, sizeAge)
 	if m.topics == nil {
 		m.Lowest = max(m.Lowest, byAge[0])
 		return
@@ -118,6 +124,9 @@ func (m *Machine) raiseFloors(floors ...entry.Floor) {
 		raised = append(raised, s.floors.Below(entry.Floor{Age: age, Position: floor})...)
 	}
 	for _, id := range raised {
+		if t := s.byID.Get(id); s.Format >= entry.FormatTables && t.Config.RetainAge == 0 && s.isDeadLetterTopic(t.Name) {
+			continue // the leader cuts it by dead_age
+		}
 		t := s.byID.Edit(id)
 		s.setFloor(t, byAge[t.Config.RetainAge])
 	}
@@ -125,4 +134,15 @@ func (m *Machine) raiseFloors(floors ...entry.Floor) {
 	for k := range s.floors.Lowest {
 		m.Lowest = min(m.Lowest, k.Floor)
 	}
+}
+
+// cut raises the floors of single topics.
+func (m *Machine) cut(cuts []entry.Cut) {
+	s := m.topics
+	for _, c := range cuts {
+		if t := s.byID.Get(c.Topic); t != nil && t.Config == c.Config && t.FloorKey().Age != KeepAge {
+			s.setFloor(s.byID.Edit(t.ID), max(t.Floor, min(c.Floor, t.PositionAfter)))
+		}
+	}
+	m.raiseFloors()
 }

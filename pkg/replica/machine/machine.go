@@ -197,6 +197,8 @@ func (m *Machine) applyControl(data []byte, result *Result) (Verdict, error) {
 		return v, nil
 	case c.Mirror != nil:
 		return m.changeMirror(c.Mirror, result), nil
+	case c.Cuts != nil:
+		m.cut(c.Cuts)
 	case c.Floors != nil:
 		m.raiseFloors(c.Floors...)
 	case c.Cluster == "" && c.Announced == nil:

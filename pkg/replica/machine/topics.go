@@ -227,6 +227,8 @@ func (m *Machine) changeTopic(c *entry.TopicChange, result *Result) Verdict {
 	case c.Op == entry.Trim:
 		m.trim(s.byID.Edit(t.ID), entry.Boundary{Position: min(c.Floor, t.PositionAfter), Offset: c.First})
 		s.Changes++
+	case c.Op == entry.Update && c.NeedsTables() && t.Config.With(c.Config, c.Fields).CheckWhole() != nil: // another update came first
+		return Stale
 	case c.Op == entry.Update:
 		s.setConfig(s.byID.Edit(t.ID), t.Config.With(c.Config, c.Fields))
 		s.Changes++

@@ -35,8 +35,7 @@ func (s *Store) Measure(runs manifest.Runs, rules manifest.Rules) *Usage {
 		return isWhole || count == 0
 	}
 	for i := range runs {
-		run, size := &runs[i], runs[i:i+1].Size()
-		withIndex := float64(size) / float64(max(size-run.Index.Size, 1))
+		run, factor := &runs[i], withIndex(&runs[i])
 		for k, err := range s.walk(run, key{}, isUniform) {
 			if err != nil {
 				u.Unknown = err
@@ -44,7 +43,7 @@ func (s *Store) Measure(runs manifest.Runs, rules manifest.Rules) *Usage {
 			}
 			count, isWhole := k.retained(rules(k.Topic))
 			if count > 0 {
-				u.Topics[k.Topic] += int64(float64(k.share(count)) * withIndex)
+				u.Topics[k.Topic] += int64(float64(k.share(count)) * factor)
 			}
 			if !isWhole {
 				u.Deleted[run.Packs[k.Pack].Number] += k.Stored - k.share(count)

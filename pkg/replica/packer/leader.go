@@ -69,6 +69,7 @@ func (l *leader) step(ctx context.Context) (again bool) {
 	}
 	hold, disk := l.Catalog.Hold(), l.Node.Disk()
 	defer hold.Release()
+	l.flushes.urgentTo = max(l.flushes.urgentTo, record.Position(l.flushTo.Swap(0)))
 	if l.isFlushDue.Swap(false) {
 		l.flushes.urgentTo, l.needsSwap = l.Catalog.NextPosition(), true
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/election"
 	"github.com/logd-io/logd/pkg/replica/manifest"
@@ -86,6 +87,7 @@ type Packer struct {
 	purged      atomic.Uint64 // the newest purge that all files of this node satisfy
 	isFlushDue  atomic.Bool   // FlushSoon was called
 	shortage    atomic.Pointer[Shortage]
+	flushTo     atomic.Uint64 // the argument of FlushTo
 	isBuilding  atomic.Bool
 	lastFailure atomic.Pointer[string] // nil: the last task succeeded
 }
@@ -152,6 +154,12 @@ func (p *Packer) Want(f manifest.File) { p.wanted.Store(&f) }
 // FlushSoon makes a leader pack the whole log, and write at least one entry. It does not block.
 func (p *Packer) FlushSoon() {
 	p.isFlushDue.Store(true)
+	wait.Wake(p.plan)
+}
+
+// FlushTo makes a leader pack the log up to a position, even if retention will delete those records soon. It does not block.
+func (p *Packer) FlushTo(position record.Position) {
+	p.flushTo.Store(uint64(position))
 	wait.Wake(p.plan)
 }
 

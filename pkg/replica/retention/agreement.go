@@ -8,14 +8,15 @@ import (
 	"sync"
 	"time"
 
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/election"
 )
 
 // Settings are the parts of one node's configuration that delete records. They are immutable.
 type Settings struct {
 	Limits
-	// TopicAges holds the retention ages that the configuration's topic blocks set, by TopicKey. All are positive.
-	TopicAges map[uint64]int64
+	// Topics holds the configuration's topic blocks that set anything, by TopicKey.
+	Topics map[uint64]record.TopicConfig
 }
 
 // TopicKey returns the key of a topic in Settings. The key is a hash, to hide the name from callers that may not list
@@ -30,7 +31,7 @@ func (s *Settings) equals(o *Settings) bool {
 	if s == nil || o == nil {
 		return s == o
 	}
-	return s.Limits == o.Limits && maps.Equal(s.TopicAges, o.TopicAges)
+	return s.Limits == o.Limits && maps.Equal(s.Topics, o.Topics)
 }
 
 // Reports are the newest settings that the other nodes have reported. The zero value has none.
@@ -98,30 +99,37 @@ func (a Agreement) Limits() Limits {
 	}
 }
 
-// TopicAge returns the age that the leader may give a topic. It is 0 unless a majority has an age for it.
-func (a Agreement) TopicAge(name string) time.Duration {
+// Topic returns the age and the size that the leader may give a topic. Each is 0 unless a majority has one for it.
+func (a Agreement) Topic(name string) record.TopicConfig {
 	key := TopicKey(name)
-	return time.Duration(a.agreed(func(s *Settings) int64 { return s.TopicAges[key] }))
+	return record.TopicConfig{
+		RetainAge:  time.Duration(a.agreed(func(s *Settings) int64 { return int64(s.Topics[key].RetainAge) })),
+		RetainSize: a.agreed(func(s *Settings) int64 { return s.Topics[key].RetainSize }),
+	}
 }
 
-// CanExpire reports whether the leader may delete records of a topic under the topic's current retention age. That age
-// is 0 if the cluster-wide retention applies. A voter agrees unless its configuration sets a longer age for the topic,
-// and a majority must agree.
-func (a Agreement) CanExpire(name string, age time.Duration) bool {
+// KeepsMore reports whether a topic block may keep records that the topic's current configuration deletes.
+func KeepsMore(block, current record.TopicConfig) bool {
+	return current.RaisedBy(block) != 0 || block.HasOwnRetention() && !current.HasOwnRetention() || block.KeepUnfinished && !current.KeepUnfinished
+}
+
+// CanExpire reports whether the leader may delete records of a topic under its current configuration. A voter agrees unless its
+// topic block keeps more, and a majority must agree.
+func (a Agreement) CanExpire(name string, current record.TopicConfig) bool {
 	key, agreeing := TopicKey(name), 0
 	for _, s := range a.all {
-		if s.TopicAges[key] <= int64(age) {
+		if !KeepsMore(s.Topics[key], current) {
 			agreeing++
 		}
 	}
 	return agreeing >= a.majority
 }
 
-// SharesTopicAges reports whether a majority has the leader's ages for all topics.
-func (a Agreement) SharesTopicAges() bool {
+// SharesTopics reports whether a majority has the leader's blocks for all topics.
+func (a Agreement) SharesTopics() bool {
 	agreeing := 0
 	for _, s := range a.all {
-		if maps.Equal(s.TopicAges, a.own.TopicAges) {
+		if maps.Equal(s.Topics, a.own.Topics) {
 			agreeing++
 		}
 	}

@@ -7,11 +7,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 // settingsOf returns settings in which every limit is n.
 func settingsOf(n int64) *Settings {
-	return &Settings{Limits: Limits{Age: time.Duration(n), Bytes: n}, TopicAges: map[uint64]int64{TopicKey("audit"): n}}
+	return &Settings{Limits: Limits{Age: time.Duration(n), Bytes: n}, Topics: map[uint64]record.TopicConfig{TopicKey("audit"): {RetainAge: time.Duration(n), RetainSize: n}}}
 }
 
 func TestALeaderDeletesNoMoreThanAMajorityWould(t *testing.T) {
@@ -51,8 +52,8 @@ func TestALeaderDeletesNoMoreThanAMajorityWould(t *testing.T) {
 		}
 		a := reports.Agreement("leader", settingsOf(c.own), voters)
 		require.Equal(t, settingsOf(c.want).Limits, a.Limits(), name)
-		require.EqualValues(t, c.want, a.TopicAge("audit"), name)
-		require.Zero(t, a.TopicAge("Audit"), name)
+		require.Equal(t, settingsOf(c.want).Topics[TopicKey("audit")], a.Topic("audit"), name)
+		require.Zero(t, a.Topic("Audit"), name)
 	}
 }
 

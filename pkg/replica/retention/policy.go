@@ -24,7 +24,9 @@ const (
 type Limits struct {
 	// Age limits the age of a batch, counted from the timestamp that its leader gave it.
 	Age time.Duration
-	// Bytes limits the disk space of the leader's segment files, preallocated space included. The newest
+	// Bytes limits the stored bytes of the topics without a retention of their own.
+	//
+	// Before format 3 it limits the disk space of the leader's segment files, preallocated space included. The newest
 	// segment is kept regardless of its size. Other nodes have different segment boundaries and checkpoints,
 	// so their disks may exceed the limit. Replica's DESIGN.md says by how much.
 	Bytes int64

@@ -19,11 +19,11 @@ const (
 )
 
 func topicConfig(d config.Topic) record.TopicConfig {
-	return record.TopicConfig{RetainAge: d.RetainAge}
+	return record.TopicConfig{RetainAge: d.RetainAge, RetainSize: int64(d.RetainSize), KeepUnfinished: d.KeepUnfinished}
 }
 
 // Run applies the topic blocks of the configuration whenever this node leads, until ctx ends: it creates their
-// topics and sets their retention ages. It never deletes a topic.
+// topics and sets their retention. It never deletes a topic.
 func (p *Policy) Run(ctx context.Context) error {
 	for {
 		var raft, topics <-chan struct{}
@@ -67,7 +67,7 @@ func (p *Policy) applyBlocks(ctx context.Context, declared []config.Topic) (firs
 		if v := p.Replica.View(); !v.IsLeader || !v.Ready {
 			return nil
 		}
-		err := p.ApplyBlock(ctx, d, agreement.TopicAge(d.Name))
+		err := p.ApplyBlock(ctx, d, agreement.Topic(d.Name))
 		if err != nil && first == nil {
 			first = fmt.Errorf("the block topic %q is not applied: %w", d.Name, err)
 		}
@@ -78,35 +78,34 @@ func (p *Policy) applyBlocks(ctx context.Context, declared []config.Topic) (firs
 	return first
 }
 
-var errNoMajority = errors.New("no majority of voters has a retain_age for this topic")
-
-// ApplyBlock applies one topic block. agreedAge is the retention age that a majority of voters agrees to, or 0 if
-// there is none. The longer of that age and the block's age applies. Without an agreed age, ApplyBlock neither lowers
-// a topic's age nor sets one for a topic that has none.
-func (p *Policy) ApplyBlock(ctx context.Context, d config.Topic, agreedAge time.Duration) error {
-	d.RetainAge = max(d.RetainAge, agreedAge)
+// ApplyBlock applies one topic block. agreed has the age and the size that a majority of voters agrees to, or 0 where
+// there is none. The higher of such a limit and the block's applies. Without an agreed limit, ApplyBlock neither lowers
+// the topic's nor sets one for a topic that has none.
+func (p *Policy) ApplyBlock(ctx context.Context, d config.Topic, agreed record.TopicConfig) error {
+	d.RetainAge, d.RetainSize = max(d.RetainAge, agreed.RetainAge), max(d.RetainSize, config.Size(agreed.RetainSize))
 	t, err := p.Replica.Topics().Find(d.Name)
 	wanted := topicConfig(d)
 	fields := wanted.NonZero() & wanted.Diff(t.Config) // a block leaves alone what it does not set
 	if err == nil && fields == 0 {
 		return nil
 	}
-	isRaise := err == nil && t.Config.RetainAge != 0 && d.RetainAge > t.Config.RetainAge
-	if d.RetainAge > 0 && agreedAge == 0 && !isRaise {
-		return errNoMajority
+	raised := t.Config.RaisedBy(wanted)
+	if lacking := fields &^ agreed.NonZero() &^ record.SetsKeepUnfinished; lacking != 0 && raised == 0 {
+		return fmt.Errorf("no majority of voters has a %s for this topic", lacking)
 	}
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	switch {
 	case errors.Is(err, catalog.ErrNotFound):
 		err = p.Replica.CreateTopic(ctx, d.Name, wanted, 0)
-	case isRaise:
+	case raised != 0: // this change wakes Run for the other fields
 		var isRaised bool
-		if isRaised, err = p.Replica.RaiseTopicAge(ctx, d.Name, d.RetainAge); !isRaised {
+		if isRaised, err = p.Replica.RaiseTopic(ctx, d.Name, wanted); !isRaised {
 			return err // nil if a client changed the topic first
 		}
+		fields = raised
 	case err == nil:
-		p.warn(p.lossByAge(d))
+		p.warn(p.lossByBlock(d))
 		err = p.Replica.UpdateTopic(ctx, d.Name, wanted, fields)
 	}
 	var refusal *replica.TopicError
@@ -125,7 +124,7 @@ func (p *Policy) Unapplied() string {
 		return *why
 	}
 	if kept := p.keptByOthers(); len(kept) > 0 {
-		return fmt.Sprintf("retention is paused for topic %q and all others with the same retention period: this leader lacks the longer retain_age of other voters", kept[0].Name)
+		return fmt.Sprintf("retention is paused for topic %q and all others with the same retention period: other voters have a topic block that keeps more", kept[0].Name)
 	}
 	return ""
 }

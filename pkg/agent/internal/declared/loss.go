@@ -2,6 +2,7 @@ package declared
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -9,7 +10,9 @@ import (
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/observe/events"
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/retention"
 )
 
 // maxNamedTopics is how many topics a warning names.
@@ -45,7 +48,7 @@ func (p *Policy) WarnOfLosses(next *config.Node) (warnings []string) {
 		add(p.lossByRetain(next), true)
 	}
 	for _, d := range next.Declared {
-		add(p.lossByAge(d), !p.Replica.View().IsLeader) // the leader logs it when it applies the block
+		add(p.lossByBlock(d), !p.Replica.View().IsLeader) // the leader logs it when it applies the block
 	}
 	return warnings
 }
@@ -62,15 +65,19 @@ func (p *Policy) warn(l loss) {
 // lossByRetain returns the records that the setting retain of the given configuration would delete.
 func (p *Policy) lossByRetain(next *config.Node) loss {
 	to := Retain(next.Retain)
-	whole, err := p.Replica.Loss(to)
-	l := loss{setting: "retain", message: "this change of retain deletes records", records: whole.Records()}
-	if l.records > 0 && p.Replica.Topics().IsEnabled() {
+	l := loss{setting: "retain", message: "this change of retain deletes records"}
+	var err error
+	if p.Replica.Topics().IsEnabled() {
+		blocks := retentionOf(next).Topics
+		floorOf, failed := p.Replica.TopicFloors(context.Background(), to, func(name string) bool { return blocks[retention.TopicKey(name)].HasOwnRetention() })
 		var topics string
-		var failed error
-		l.records, topics, failed = topicsBelow(p.Replica.Topics(), whole.To, next.Declared)
+		l.records, topics, err = topicsBelow(p.Replica.Topics(), floorOf)
 		l.details, l.fields = ": "+topics, []any{"records", l.records, "topics", topics}
-		err = cmp.Or(err, failed)
+		err = cmp.Or(failed, err)
 	} else {
+		var whole replica.Loss
+		whole, err = p.Replica.Loss(to)
+		l.records = whole.Records()
 		l.details = fmt.Sprintf(" (%d bytes): the lowest offset goes from %d to %d, and %d are left", whole.Bytes, whole.From, whole.To, whole.Left)
 		l.fields = []any{"records", l.records, "bytes", whole.Bytes, "lowest", whole.From, "lowest_after", whole.To, "left", whole.Left}
 	}
@@ -81,9 +88,9 @@ func (p *Policy) lossByRetain(next *config.Node) loss {
 	return l
 }
 
-// topicsBelow counts the records below a position in the topics that have no age of their own, so that the setting
-// retain applies. It also describes the topics that have most of these records. After an error the count is too low.
-func topicsBelow(c *catalog.Catalog, position record.Position, declared []config.Topic) (records uint64, described string, err error) {
+// topicsBelow counts the records below the topics' new floors.
+// It also describes the topics that have most of these records. After an error the count is too low.
+func topicsBelow(c *catalog.Catalog, floorOf func(catalog.Topic) record.Position) (records uint64, described string, err error) {
 	type share struct {
 		name           string
 		records, outOf uint64
@@ -91,7 +98,8 @@ func topicsBelow(c *catalog.Catalog, position record.Position, declared []config
 	var shares []share
 	topics, err := c.List()
 	for _, t := range topics {
-		if t.Config.RetainAge != 0 || slices.ContainsFunc(declared, func(d config.Topic) bool { return d.Name == t.Name && d.RetainAge > 0 }) {
+		position := floorOf(t)
+		if position <= t.Floor {
 			continue
 		}
 		from, errFrom := c.Lowest(t)
@@ -114,28 +122,43 @@ func topicsBelow(c *catalog.Catalog, position record.Position, declared []config
 	return records, strings.Join(parts, ", "), err
 }
 
-// lossByAge returns what retain_age in a topic block deletes.
-func (p *Policy) lossByAge(d config.Topic) loss {
-	topics := p.Replica.Topics()
+// lossByBlock returns what a topic block deletes, by the setting that deletes more.
+func (p *Policy) lossByBlock(d config.Topic) loss {
+	topics, block := p.Replica.Topics(), topicConfig(d)
 	t, err := topics.Find(d.Name)
-	if err != nil || d.RetainAge == 0 || t.Config.RetainAge != 0 && t.Config.RetainAge <= d.RetainAge {
+	lowered := block.NonZero() & block.Diff(t.Config) &^ t.Config.RaisedBy(block)
+	if err != nil || lowered == 0 {
 		return loss{}
 	}
 	from, err := topics.Lowest(t)
-	to := from
-	if err == nil {
+	to, setting, limit := from, record.SetsRetainAge, []any{"age", d.RetainAge}
+	if err == nil && lowered&record.SetsRetainAge != 0 {
 		to, err = topics.OffsetAt(t, p.clock().Add(-d.RetainAge).UnixNano())
 	}
-	if err != nil {
-		p.logger.Warn("cannot tell which records a change of retain_age deletes", "node", p.id, "topic", d.Name, "err", err)
+	if err == nil && lowered&record.SetsRetainSize != 0 {
+		floor, floorErr := topics.FloorWithin(t, uint64(d.RetainSize))
+		bySize, offsetErr := topics.OffsetFrom(t, floor)
+		if err = cmp.Or(floorErr, offsetErr); bySize > to {
+			to, setting, limit = bySize, record.SetsRetainSize, []any{"size", block.RetainSize}
+		}
 	}
-	if err != nil || to <= from {
+	if err != nil {
+		p.logger.Warn("cannot tell which records a change of a topic block deletes", "node", p.id, "topic", d.Name, "err", err)
+	}
+	if to <= from {
 		return loss{}
 	}
 	n := uint64(to - from)
-	return loss{
-		setting: "retain_age", message: "this change of retain_age deletes records", records: n,
+	l := loss{
+		setting: setting.String(), message: "this change of retain_age deletes records", records: n,
 		details: fmt.Sprintf(" of topic %q: its lowest offset goes from %d to %d, and %d are left", d.Name, from, to, t.Next-to),
-		fields:  []any{"topic", d.Name, "records", n, "lowest", from, "lowest_after", to, "left", t.Next - to, "age", d.RetainAge},
+		fields:  append([]any{"topic", d.Name, "records", n, "lowest", from, "lowest_after", to, "left", t.Next - to}, limit...),
 	}
+	if setting == record.SetsRetainSize {
+		l.message = "this change of retain_size deletes records"
+	}
+	if d.KeepUnfinished || t.Config.KeepUnfinished {
+		l.details += "; but unfinished jobs stay"
+	}
+	return l
 }

@@ -29,10 +29,11 @@ type Replica interface {
 	Changes() <-chan struct{}
 	Topics() *catalog.Catalog
 	Loss(to replica.Retain) (replica.Loss, error)
+	TopicFloors(ctx context.Context, to replica.Retain, isExempt func(name string) bool) (func(catalog.Topic) record.Position, error)
 	Retain(limits replica.Retain)
 	SetTopicLimits(l replica.TopicLimits)
 	CreateTopic(ctx context.Context, name string, c record.TopicConfig, creator uint64) error
-	RaiseTopicAge(ctx context.Context, name string, age time.Duration) (isRaised bool, _ error)
+	RaiseTopic(ctx context.Context, name string, wanted record.TopicConfig) (isRaised bool, _ error)
 	UpdateTopic(ctx context.Context, name string, c record.TopicConfig, fields record.TopicFields) error
 }
 
@@ -93,10 +94,10 @@ func Retain(c config.Retain) replica.Retain {
 
 // retentionOf returns the settings in c that delete records.
 func retentionOf(c *config.Node) *retention.Settings {
-	s := &retention.Settings{Limits: Retain(c.Retain), TopicAges: map[uint64]int64{}}
+	s := &retention.Settings{Limits: Retain(c.Retain), Topics: map[uint64]record.TopicConfig{}}
 	for _, d := range c.Declared {
-		if d.RetainAge > 0 {
-			s.TopicAges[retention.TopicKey(d.Name)] = int64(d.RetainAge)
+		if block := topicConfig(d); block.NonZero() != 0 {
+			s.Topics[retention.TopicKey(d.Name)] = block
 		}
 	}
 	return s
@@ -105,7 +106,19 @@ func retentionOf(c *config.Node) *retention.Settings {
 // Report returns this node's retention settings for its Stats response.
 func (p *Policy) Report() *nodev1.Retention {
 	s := p.current.Load().retention
-	return &nodev1.Retention{AgeNanos: int64(s.Age), Bytes: s.Bytes, TopicAgeNanos: s.TopicAges}
+	r := &nodev1.Retention{
+		AgeNanos: int64(s.Age), Bytes: s.Bytes,
+		TopicAgeNanos: map[uint64]int64{}, TopicBytes: map[uint64]int64{}, TopicKeepsUnfinished: map[uint64]bool{},
+	}
+	for key, block := range s.Topics {
+		if block.RetainAge > 0 {
+			r.TopicAgeNanos[key] = int64(block.RetainAge)
+		}
+		if block.RetainSize > 0 {
+			r.TopicBytes[key], r.TopicKeepsUnfinished[key] = block.RetainSize, block.KeepUnfinished
+		}
+	}
+	return r
 }
 
 // Note records the settings from another node's Stats.
@@ -113,7 +126,13 @@ func (p *Policy) Note(id string, reported *nodev1.Retention) {
 	var s *retention.Settings
 	if reported != nil {
 		limits := replica.Retain{Age: time.Duration(reported.GetAgeNanos()), Bytes: reported.GetBytes()}
-		s = &retention.Settings{Limits: limits, TopicAges: reported.GetTopicAgeNanos()}
+		s = &retention.Settings{Limits: limits, Topics: map[uint64]record.TopicConfig{}}
+		for key, age := range reported.GetTopicAgeNanos() {
+			s.Topics[key] = record.TopicConfig{RetainAge: time.Duration(age)}
+		}
+		for key, size := range reported.GetTopicBytes() {
+			s.Topics[key] = record.TopicConfig{RetainAge: s.Topics[key].RetainAge, RetainSize: size, KeepUnfinished: reported.GetTopicKeepsUnfinished()[key]}
+		}
 	}
 	if p.reports.Note(id, s) {
 		wait.Wake(p.changed)
@@ -140,33 +159,34 @@ func (p *Policy) Disagreement() string {
 	if len(differing) == 0 || !p.Replica.View().IsLeader {
 		return ""
 	}
-	return fmt.Sprintf("retain or a retain_age differs between this leader and %s: "+
+	return fmt.Sprintf("retain or a topic block differs between this leader and %s: "+
 		"it deletes only what a majority would delete too, which may be nothing. Give all nodes the same settings", strings.Join(differing, ", "))
 }
 
-// OutdatedAges returns the retention ages by which the leader must not delete yet. Each is the current age of a topic
-// for which a topic block, on this node or on other voters, sets a longer age. The age 0 stands for the setting retain.
-func (p *Policy) OutdatedAges() (ages []time.Duration) {
+// OutdatedTopics returns the current configurations of the topics whose records the leader must not delete yet, because a topic
+// block keeps more, on this node or on other voters.
+func (p *Policy) OutdatedTopics() map[string]record.TopicConfig {
+	outdated := make(map[string]record.TopicConfig)
 	for _, d := range p.Settings().Declared {
-		if t, err := p.Replica.Topics().Find(d.Name); !errors.Is(err, catalog.ErrNotFound) && t.Config.RetainAge < d.RetainAge {
-			ages = append(ages, t.Config.RetainAge)
+		if t, err := p.Replica.Topics().Find(d.Name); !errors.Is(err, catalog.ErrNotFound) && retention.KeepsMore(topicConfig(d), t.Config) {
+			outdated[d.Name] = t.Config
 		}
 	}
 	for _, t := range p.keptByOthers() {
-		if !slices.Contains(ages, t.Config.RetainAge) {
-			ages = append(ages, t.Config.RetainAge)
-		}
+		outdated[t.Name] = t.Config
 	}
-	return ages
+	return outdated
 }
 
 // keptByOthers returns the non-empty topics whose records this leader must not expire, because the topic blocks of
-// other voters set a longer age.
+// other voters keep more.
 func (p *Policy) keptByOthers() []catalog.Topic {
 	agreement := p.agreement()
-	if len(agreement.Differing) == 0 || agreement.SharesTopicAges() || !p.Replica.View().IsLeader {
+	if len(agreement.Differing) == 0 || agreement.SharesTopics() || !p.Replica.View().IsLeader {
 		return nil
 	}
 	topics, _ := p.Replica.Topics().List() // a node that restores its state does not lead
-	return slices.DeleteFunc(topics, func(t catalog.Topic) bool { return !t.HasRecords() || agreement.CanExpire(t.Name, t.Config.RetainAge) })
+	return slices.DeleteFunc(topics, func(t catalog.Topic) bool {
+		return !t.HasRecords() && !t.HasPins() || agreement.CanExpire(t.Name, t.Config)
+	})
 }

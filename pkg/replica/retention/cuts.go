@@ -1,0 +1,148 @@
+package retention
+
+import (
+	"cmp"
+	"context"
+	"strings"
+	"time"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/entry"
+)
+
+// maxLateLetters is how many bytes of a dead-letter topic may outlive the cluster's age. Any consumer creates a queue, and
+// a broken worker fails every job, so dead_age alone could fill the disk.
+const maxLateLetters = 1 << 30
+
+// Planner decides the floors that depend on more than a retention age, in format 3. It keeps nothing between plans, and
+// counts what stays from each topic's end. So whatever it cannot read makes it delete less, never more.
+type Planner struct {
+	Catalog *catalog.Catalog
+	// Limits are the cluster's. Their age concerns only dead letters here.
+	Limits
+	// LogBytes returns the size of the segments from the one with a position on.
+	LogBytes func(from record.Position) int64
+	// Expired returns the position below which records are older than an age.
+	Expired func(age time.Duration) (record.Position, error)
+	// IsExempt names topics to leave alone, as if they did not exist.
+	IsExempt func(name string) bool
+}
+
+// Plan is a Planner's decision.
+type Plan struct {
+	Cuts []entry.Cut
+	// Excess is how far the log takes the disk beyond the cluster's size with what is no retained record. Only a flush frees that.
+	Excess      int64
+	HasOwnSizes bool  // some topic has a retain_size
+	Err         error // the first thing that was unreadable; the cuts are still safe
+}
+
+// planning is one run of a Planner.
+type planning struct {
+	*Planner
+	Plan
+	view    *catalog.View
+	expired map[time.Duration]record.Position
+}
+
+// Decide looks at every topic.
+func (p *Planner) Decide(ctx context.Context) Plan {
+	x := planning{Planner: p, view: p.Catalog.View(), expired: make(map[time.Duration]record.Position)}
+	shared := pool{planning: &x, logBytes: p.LogBytes(x.view.LogFloor()), byID: make(map[uint64]*member)}
+	canExceed := p.Bytes > 0 && x.view.Runs.Size()+shared.logBytes > p.Bytes
+	for t, err := range p.Catalog.TopicsAfter("", "", 0) {
+		if err := cmp.Or(err, ctx.Err()); err != nil {
+			return Plan{Err: err}
+		}
+		if x.HasOwnSizes = x.HasOwnSizes || t.Config.RetainSize > 0; !t.HasRecords() {
+			continue
+		}
+		isShared := false
+		switch {
+		case t.Config.KeepUnfinished, t.HasPins(), p.IsExempt(t.Name):
+		case t.Config.RetainSize > 0:
+			x.cut(&t, x.floorWithin(&t, uint64(t.Config.RetainSize)))
+		case t.Config.RetainAge == 0:
+			x.expireLetters(&t)
+			isShared = true
+		}
+		if canExceed {
+			shared.add(&t, isShared)
+		}
+	}
+	if canExceed {
+		shared.shrink(ctx)
+	}
+	return x.Plan
+}
+
+func (x *planning) note(err error) { x.Err = cmp.Or(x.Err, err) }
+
+// cut raises the floor of t, unless it is that high.
+func (x *planning) cut(t *catalog.Topic, floor record.Position) {
+	if floor > t.Floor {
+		t.Floor, x.Cuts = floor, append(x.Cuts, entry.Cut{Topic: t.ID, Floor: floor, Config: t.Config})
+	}
+}
+
+func (x *planning) bytesFrom(t *catalog.Topic, position record.Position) int64 {
+	n, err := x.Catalog.BytesFrom(*t, position)
+	x.note(err)
+	return int64(n)
+}
+
+// floorWithin is Catalog.FloorWithin, but keeps the newest batch. A larger batch than the limit would otherwise be gone
+// before anyone has read it.
+func (x *planning) floorWithin(t *catalog.Topic, bytes uint64) record.Position {
+	if t.Bytes <= bytes {
+		return t.Floor
+	}
+	floor, err := x.Catalog.FloorWithin(*t, bytes)
+	if x.note(err); floor < t.PositionAfter {
+		return floor
+	}
+	if newest := uint64(x.bytesFrom(t, t.PositionAfter-1)); newest > bytes {
+		return x.floorWithin(t, newest)
+	}
+	return t.Floor
+}
+
+// DeadAge returns the longest dead_age of the queues whose dead letters go to the named topic, or 0 if there is none.
+func DeadAge(c *catalog.Catalog, name string) (age time.Duration) {
+	source, isDead := strings.CutSuffix(name, record.DeadSuffix)
+	if !isDead {
+		return 0
+	}
+	for q := range c.ConsumersFrom(record.Consumer{Topic: source, Queue: true}) {
+		if q.Topic != source {
+			break
+		}
+		age = max(age, q.Effective().DeadAge)
+	}
+	return age
+}
+
+// expireLetters applies the cluster's age to t if it holds dead letters, since the floor of the age 0 passes those by.
+func (x *planning) expireLetters(t *catalog.Topic) {
+	if x.Age <= 0 || x.expiredAt(x.Age) <= t.Floor {
+		return
+	}
+	if age := DeadAge(x.Catalog, t.Name); age > 0 {
+		floor := min(x.expiredAt(x.Age), max(x.expiredAt(age), x.floorWithin(t, maxLateLetters)))
+		if floor >= t.PositionAfter || floor > t.Floor && x.bytesFrom(t, floor) < x.bytesFrom(t, t.Floor) {
+			x.cut(t, floor)
+		}
+	}
+}
+
+func (x *planning) expiredAt(age time.Duration) record.Position {
+	position, isKnown := x.expired[age]
+	if !isKnown {
+		var err error
+		position, err = x.Expired(age)
+		x.expired[age] = position
+		x.note(err)
+	}
+	return position
+}

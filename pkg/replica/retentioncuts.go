@@ -1,0 +1,95 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/pack"
+	"github.com/logd-io/logd/pkg/replica/retention"
+)
+
+const (
+	// A plan looks at every topic. The next one waits planPauses times as long as that took, but at most maxPlanPause.
+	planPauses   = 20
+	maxPlanPause = 30 * time.Second
+	// excessSegments is how far the log may exceed the cluster's size before retention asks for a flush; or an eighth of the size, if
+	// that is more.
+	excessSegments = 4
+)
+
+// cutter is what a leader remembers between its plans.
+type cutter struct {
+	nextAt, loggedAt time.Time
+	idleUntil        uint64 // no topic has a size until Catalog.Changes reaches this
+}
+
+func (r *Replica) planner(limits Retain, now time.Time, isExempt func(name string) bool) *retention.Planner {
+	return &retention.Planner{
+		Catalog: r.topics, Limits: limits, IsExempt: isExempt, LogBytes: r.logBytesFrom,
+		Expired: func(age time.Duration) (record.Position, error) {
+			return (&retention.Policy{Limits: Retain{Age: age}}).Decide(flooredLog{r.store.Log(), r.topics, 0}, now, true)
+		},
+	}
+}
+
+func (r *Replica) logBytesFrom(position record.Position) int64 {
+	log := r.store.Log()
+	return max(log.BytesBelow(math.MaxUint64)-log.BytesBelow(max(uint64(position), log.Lowest())), 0) + r.cfg.SegmentBytes
+}
+
+// cutTopics enforces the sizes of the topics and of the cluster, and the age of dead letters. After a failure the next round,
+// or the next leader, decides anew.
+func (e *engine) cutTopics(c *cutter, term uint64, limits Retain, now time.Time) {
+	r, began, changes := e.r, time.Now(), e.r.topics.Changes()
+	if r.topics.Format() < entry.FormatTables || began.Before(c.nextAt) || limits == (Retain{}) && changes < c.idleUntil {
+		return
+	}
+	outdated := r.outdatedTopics()
+	plan := r.planner(limits, now, func(name string) bool { _, is := outdated[name]; return is }).Decide(e.trans.Context())
+	c.nextAt = time.Now().Add(min(planPauses*time.Since(began), maxPlanPause))
+	switch {
+	case plan.Err == nil && !plan.HasOwnSizes:
+		c.idleUntil = changes + 1
+	case plan.Err == nil, e.trans.Context().Err() != nil:
+	case errors.Is(plan.Err, pack.ErrMissing), errors.Is(plan.Err, catalog.ErrRestoring): // as after a merge; a lost pack has its own alarm
+	default:
+		r.logger.Warn("retention cannot measure some records, and does not count them", "node", r.cfg.ID, "err", plan.Err)
+	}
+	for cuts := range slices.Chunk(plan.Cuts, entry.MaxCuts) {
+		if err := e.commitCuts(term, cuts, outdated); err != nil {
+			r.logger.Debug("the leader could not raise the floors of topics", "node", r.cfg.ID, "err", err)
+			return
+		}
+		if r.retentionMetrics.moves.Inc(); time.Since(c.loggedAt) >= time.Minute {
+			c.loggedAt = time.Now()
+			t, _ := r.topics.FindID(cuts[0].Topic)
+			r.logger.Info("lowest position moved", "node", r.cfg.ID, "topic", t.Name, "position", cuts[0].Floor, "topics", len(plan.Cuts))
+		}
+	}
+	if plan.Excess > max(limits.Bytes/8, excessSegments*r.cfg.SegmentBytes) {
+		log := r.store.Log()
+		e.packer.FlushTo(record.Position(log.OffsetWithin(r.logBytesFrom(0) - plan.Excess)))
+	}
+}
+
+// commitCuts commits cuts that were planned in that term, without those topics.
+func (e *engine) commitCuts(term uint64, cuts []entry.Cut, outdated map[string]record.TopicConfig) error {
+	for name := range e.r.outdatedTopics() {
+		if _, wasKnown := outdated[name]; !wasKnown {
+			return errOutdatedFloors
+		}
+	}
+	if !e.isLeaderIn(term) {
+		return errOutdatedFloors
+	}
+	ctx, cancel := context.WithTimeout(e.trans.Context(), retainTimeout)
+	defer cancel()
+	_, err := e.control(ctx, entry.CutTopics(cuts), "raise the floors of topics")
+	return err
+}
