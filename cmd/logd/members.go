@@ -3,11 +3,13 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/internal/cli/nodes"
+	"github.com/logd-io/logd/internal/syntax"
 	"github.com/logd-io/logd/pkg/agent"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
@@ -74,8 +76,24 @@ func listPeers(ctx context.Context, env cli.Env, connect *cli.Connect, format cl
 		if err := writeNewIDAdvice(env, p.ID, p.NewID, connect.Address); err != nil {
 			return err
 		}
+		if p.SelfReport != nil {
+			err = errors.Join(err, writeStorageNotes(env, p.ID, p.DiskLow, p.ToFetch))
+		}
 	}
-	return nil
+	return err
+}
+
+// writeStorageNotes prints, below a table of nodes, that one has a low disk or packs to fetch.
+func writeStorageNotes(env cli.Env, id string, isDiskLow bool, toFetch uint64) error {
+	var notes string
+	if isDiskLow {
+		notes = fmt.Sprintf("\n%s is not healthy: its disk is below the reserve. Delete or trim a topic, or enlarge the disk.\n", id)
+	}
+	if toFetch > 0 {
+		notes += fmt.Sprintf("\n%s has %s of packs to fetch.\n", id, syntax.CompactSize(toFetch))
+	}
+	_, err := fmt.Fprint(env.Stdout, notes)
+	return err
 }
 
 // writeNewIDAdvice prints what to do about a node that has come back with a new id. address is a
@@ -126,7 +144,7 @@ func writeMembers(env cli.Env, rows *cli.Rows, st agent.Status) error {
 		}
 	}
 	for _, m := range st.Members {
-		if err := writeNewIDAdvice(env, m.OldID, m.ID, address); err != nil {
+		if err := errors.Join(writeNewIDAdvice(env, m.OldID, m.ID, address), writeStorageNotes(env, m.ID, m.DiskLow, 0)); err != nil {
 			return err
 		}
 	}

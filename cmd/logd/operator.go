@@ -60,17 +60,20 @@ func removePeerCommand() cli.Command {
 raft list-peers' shows the ids. If a node is only down, leave it in the configuration: it
 catches up when it is back.
 
+The leader waits until a majority of the remaining voters has every pack, and otherwise refuses.
+
 You can give the address of any node, which names the leader. The command needs a
 certificate of role admin.`,
 		Examples: "operator raft remove-peer -address node1:8400 node3.0a1b2c3d",
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			connect := cli.ConnectFlags(fs, env, cli.Node)
 			format := cli.FormatFlag(fs)
+			force := fs.Bool("force", false, "do not wait for packs. Records that only this node has are lost")
 			return func(ctx context.Context, args []string) error {
 				if len(args) != 1 {
 					return cli.Usagef("give exactly one node id, as list-peers shows it")
 				}
-				if err := nodes.Remove(ctx, connect, args[0]); err != nil {
+				if err := nodes.Remove(ctx, connect, args[0], *force); err != nil {
 					return err
 				}
 				return format.Answer(env.Stdout, removeResult{args[0]}, fmt.Sprintf("==> Removed %s\n", args[0]))
@@ -227,6 +230,7 @@ type serverHealth struct {
 	Leader      bool     `json:"leader"`
 	Gossip      string   `json:"gossip"`
 	Healthy     bool     `json:"healthy"`
+	DiskLow     bool     `json:"disk_low"`
 	Stable      float64  `json:"stable_seconds"`
 	LastContact *float64 `json:"last_contact_seconds"` // null: it did not report
 	LastIndex   uint64   `json:"last_index,omitempty"`
@@ -258,7 +262,11 @@ certificate of role admin.`,
 					return cli.WriteJSON(env.Stdout, st)
 				}
 				_, err = fmt.Fprintf(env.Stdout, "Healthy: %t\nFailure tolerance: %d\n\n", st.Healthy, st.FailureTolerance)
-				return errors.Join(err, st.rows().Write(env.Stdout))
+				err = errors.Join(err, st.rows().Write(env.Stdout))
+				for _, s := range st.Servers {
+					err = errors.Join(err, writeStorageNotes(env, s.ID, s.DiskLow, 0))
+				}
+				return err
 			}
 		},
 	}
@@ -268,7 +276,7 @@ func newAutopilotState(a *nodev1.Autopilot) autopilotState {
 	st := autopilotState{Healthy: a.GetHealthy(), FailureTolerance: a.GetFailureTolerance(), Servers: []serverHealth{}}
 	for _, s := range a.GetServers() {
 		h := serverHealth{
-			ID: s.GetId(), Voter: s.GetVoter(), Leader: s.GetLeader(), Gossip: s.GetGossip(), Healthy: s.GetHealthy(),
+			ID: s.GetId(), Voter: s.GetVoter(), Leader: s.GetLeader(), Gossip: s.GetGossip(), Healthy: s.GetHealthy(), DiskLow: s.GetDiskLow(),
 			Stable: millis(s.GetStableMs()).Seconds(), LastIndex: s.GetLastIndex(), LastTerm: s.GetLastTerm(), Dead: millis(s.GetDeadMs()).Seconds(),
 		}
 		if ms := s.GetLastContactMs(); ms >= 0 {

@@ -5,6 +5,7 @@ import (
 	"flag"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/internal/syntax"
@@ -31,6 +32,9 @@ certificate of role admin.`,
 
 func writeStatus(env cli.Env, st agent.Status) error {
 	facts := cli.StatusFacts(st.ID, st.Version, st.Ready, st.Reasons)
+	for _, warning := range st.Warnings {
+		facts.Add("Unhealthy", warning)
+	}
 	facts.Add("State", st.State)
 	facts.Add("Leader", st.LeaderID)
 	facts.Add("Term", st.Term)
@@ -56,6 +60,7 @@ func writeStatus(env cli.Env, st agent.Status) error {
 		disk += fmt.Sprintf("; topic %s holds %s", t.Holder, syntax.CompactSize(t.Held))
 	}
 	facts.Add("Disk", disk)
+	addPackFacts(facts, &st.Packs)
 	for _, warning := range st.Topics.Warnings {
 		facts.Add("Warning", warning)
 	}
@@ -74,6 +79,21 @@ func writeStatus(env cli.Env, st agent.Status) error {
 		rows.Add(m.ID, m.Role, m.State, m.Address, m.Voter, m.Version)
 	}
 	return writeMembers(env, rows, st)
+}
+
+func addPackFacts(facts *cli.Rows, p *agent.Packs) {
+	if p.Bytes > 0 {
+		facts.Add("Packs", fmt.Sprintf("%s, %s of them reclaimable", syntax.CompactSize(p.Bytes), syntax.CompactSize(p.Reclaimable)))
+	}
+	if p.Unpacked > 0 {
+		facts.Add("Unpacked", fmt.Sprintf("%s, from the last %s", syntax.CompactSize(p.Unpacked), time.Duration(p.UnpackedAge)*time.Second))
+	}
+	if p.MissingBytes > 0 {
+		facts.Add("To fetch", fmt.Sprintf("%s in %d packs", syntax.CompactSize(p.MissingBytes), p.Missing+p.Corrupt))
+	}
+	if p.PurgePending {
+		facts.Add("Purge", "pending: deleted records may still be on this disk")
+	}
 }
 
 func waitCommand() cli.Command {

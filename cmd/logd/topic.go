@@ -30,8 +30,8 @@ func topicListCommand() cli.Command {
 		Synopsis: "List the topics",
 		Long: `Lists, by name, the topics on which you have any permission. -address is a proxy or any node.
 
-SIZE is the size of a topic's records. HOLDS is the disk space that a node cannot free while
-the topic keeps its oldest record; it includes later records of other topics.`,
+SIZE is the size of a topic's records before compression. HOLDS is what they take on each node's
+disk. Before format 3, it includes the later records of other topics.`,
 		Examples: `topic list
 topic list -prefix orders. -format json`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
@@ -253,6 +253,7 @@ type (
 		Lowest    uint64    `json:"lowest_offset"`
 		Next      uint64    `json:"next_offset"`
 		Bytes     uint64    `json:"bytes"`
+		Stored    uint64    `json:"stored_bytes"`
 		Held      uint64    `json:"held_bytes"`
 		LastWrite time.Time `json:"last_write,omitzero"`
 		cli.TopicConfig
@@ -268,7 +269,7 @@ type (
 func newTopicJSON(t *logv1.Topic) *topicJSON {
 	s := &topicJSON{
 		Name: t.GetName(), ID: t.GetId(), Lowest: t.GetLowest(), Next: t.GetNext(),
-		Bytes: t.GetBytes(), Held: t.GetHeldBytes(), TopicConfig: cli.NewTopicConfig(apiconf.FromTopic(t)),
+		Bytes: t.GetBytes(), Stored: cmp.Or(t.GetStoredBytes(), t.GetBytes()), Held: t.GetHeldBytes(), TopicConfig: cli.NewTopicConfig(apiconf.FromTopic(t)),
 	}
 	if t.GetLastWrite() != 0 {
 		s.LastWrite = time.Unix(0, t.GetLastWrite()).UTC()

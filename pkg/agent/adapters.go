@@ -69,7 +69,7 @@ func serverHealth(h autopilot.Server) *nodev1.ServerHealth {
 		contact = h.LastContact.Milliseconds()
 	}
 	return &nodev1.ServerHealth{
-		Id: h.ID, Voter: h.Voter, Leader: h.Leader, Gossip: h.Gossip, Healthy: h.Healthy,
+		Id: h.ID, Voter: h.Voter, Leader: h.Leader, Gossip: h.Gossip, Healthy: h.Healthy, DiskLow: h.IsDiskLow,
 		StableMs: h.Stable.Milliseconds(), LastContactMs: contact,
 		LastIndex: h.LastIndex, LastTerm: h.LastTerm, DeadMs: h.Dead.Milliseconds(),
 	}

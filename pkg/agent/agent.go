@@ -393,7 +393,7 @@ func (a *Agent) openMonitor() error {
 	register := a.deps.Registry.Register
 	if err := errors.Join(
 		register(monitor.PeerMetrics(a.id, a.replica, a.autopilot.State)), register(monitor.TopicMetrics(a.topics)), register(monitor.ConsumerMetrics(consumers)),
-		register(monitor.QuotaMetrics(a.replica.Topics())),
+		register(monitor.QuotaMetrics(a.replica.Topics())), register(monitor.PackMetrics(a.replica)),
 	); err != nil {
 		return fmt.Errorf("register metrics: %w", err)
 	}
@@ -476,14 +476,15 @@ func (a *Agent) openAdmin() (err error) {
 		reload = func() (telemetry.ReloadResult, error) { return a.reload(load) }
 	}
 	a.admin, err = a.deps.OpenAdmin(telemetry.AdminOptions{
-		Program:  "logd",
-		Address:  addr,
-		Gatherer: a.deps.Registry,
-		Ready:    a.readiness.NotReady,
-		Voter:    a.readiness.NotVoter,
-		Status:   status,
-		Page:     a.page,
-		Reload:   reload,
+		Program:   "logd",
+		Address:   addr,
+		Gatherer:  a.deps.Registry,
+		Ready:     a.readiness.NotReady,
+		Voter:     a.readiness.NotVoter,
+		IsDiskLow: a.replica.IsDiskLow,
+		Status:    status,
+		Page:      a.page,
+		Reload:    reload,
 
 		Profiling: a.cfg.Admin.PProf,
 		TLS:       adminTLS,

@@ -73,16 +73,17 @@ func (a *Agent) Run(ctx context.Context) error {
 		<-life.Done()
 		return nil
 	})
-	startWhenSettled("replica", a.replica.Run)                 // the replicated log
-	startWhenSettled("gossip", a.gossip.Run)                   // finds the other members
-	startPart("admin server", a.admin.Run)                     // serves probes and metrics
-	startPart("observer", a.observer.Run)                      // collects events for the admin page
-	context.AfterFunc(life, func() { _ = a.page.Close() })     // otherwise its streams delay the end of the admin server
-	startPart("data_dir", a.dir.Watch)                         // ends the node if its directory is replaced
-	startPart("certificates", a.certs.Run)                     // reloads them when their files change
-	startWhenSettled("autopilot", a.autopilot.Run)             // promotes and removes servers
-	startPart("acl", a.authz.Run)                              // reloads the policy when its files change
-	startWhenSettled("membership", a.roster.Sync)              // saves addresses and updates tags
+	startWhenSettled("replica", a.replica.Run)             // the replicated log
+	startWhenSettled("gossip", a.gossip.Run)               // finds the other members
+	startPart("admin server", a.admin.Run)                 // serves probes and metrics
+	startPart("observer", a.observer.Run)                  // collects events for the admin page
+	context.AfterFunc(life, func() { _ = a.page.Close() }) // otherwise its streams delay the end of the admin server
+	startPart("data_dir", a.dir.Watch)                     // ends the node if its directory is replaced
+	startPart("certificates", a.certs.Run)                 // reloads them when their files change
+	startWhenSettled("autopilot", a.autopilot.Run)         // promotes and removes servers
+	startPart("acl", a.authz.Run)                          // reloads the policy when its files change
+	startWhenSettled("membership", a.roster.Sync)          // saves addresses and updates tags
+	startWhenSettled("disk tag", func(ctx context.Context) error { return a.roster.AnnounceDisk(ctx, a.replica.IsDiskLow) })
 	startWhenSettled("gossip cleanup", a.roster.ForgetRemoved) // forgets removed nodes
 	startWhenSettled("cluster", a.joiner.Run)                  // begins or joins a cluster
 	startWhenSettled("topic blocks", a.policy.Run)             // creates the declared topics

@@ -23,7 +23,9 @@ type Status struct {
 	Position  uint64   `json:"position"` // the number of records ever appended to all topics
 	Format    int      `json:"format"`   // the cluster's storage format, as far as this node has applied the log
 	Topics    Topics   `json:"topics"`
-	LogBytes  int64    `json:"log_bytes"`
+	LogBytes  int64    `json:"log_bytes"` // segments and packs
+	Packs     Packs    `json:"packs"`
+	Warnings  []string `json:"warnings"`          // faults of the storage that leave the node ready
 	Damaged   uint64   `json:"damaged_entries"`   // unreadable entries, to be repaired from peers
 	Repairs   string   `json:"repairs,omitempty"` // what the current repair waits for
 	Scrubbed  uint64   `json:"scrubbed_bytes"`    // since the node started
@@ -47,6 +49,20 @@ type Topics struct {
 	Warnings []string `json:"warnings"`
 }
 
+// Packs describes the compressed files with the older records. It is zero before format 3.
+type Packs struct {
+	Bytes        uint64  `json:"bytes"`
+	Reclaimable  uint64  `json:"reclaimable_bytes"` // about how much of them is deleted records
+	Unpacked     uint64  `json:"unpacked_bytes"`    // retained records that only the log has
+	UnpackedAge  float64 `json:"unpacked_age_seconds"`
+	Missing      int     `json:"missing_files"`
+	Corrupt      int     `json:"corrupt_files"`
+	MissingBytes uint64  `json:"missing_bytes"`     // of the missing and the corrupt files
+	Lost         int     `json:"lost_files"`        // no node has an intact copy
+	PurgePending bool    `json:"purge_pending"`     // the node's files may have erased records, or those of a deleted topic
+	Failure      string  `json:"failure,omitempty"` // why packing fails, if the node leads
+}
+
 // Member is one member of gossip.
 type Member struct {
 	ID       string `json:"id"`
@@ -60,6 +76,8 @@ type Member struct {
 	// back with an empty data directory. It cannot join before that id is removed. Empty: there
 	// is none.
 	OldID string `json:"old_id,omitempty"`
+	// DiskLow is true if the member announces that its disk is below the reserve.
+	DiskLow bool `json:"disk_low"`
 }
 
 // Addrs holds the addresses that a node has bound, as host:port. The node writes them to
@@ -79,6 +97,12 @@ func (a *Agent) status() Status {
 		Damaged: st.Damaged, Repairs: a.replica.WaitsFor(), Scrubbed: st.Scrub.Bytes, Scrubs: st.Scrub.Passes,
 		DiskFree: st.DiskFree, DiskLow: st.DiskLow, Format: a.replica.Topics().Format(), Addrs: a.addrs, Members: []Member{},
 	}
+	p := &st.Packs
+	s.Packs = Packs{
+		Bytes: uint64(p.Bytes), Reclaimable: uint64(p.Reclaimable), Unpacked: uint64(p.Unpacked), UnpackedAge: p.UnpackedAge.Seconds(),
+		Missing: p.Missing, Corrupt: p.Corrupt, MissingBytes: uint64(p.MissingBytes), Lost: p.Loss.Files, PurgePending: p.IsPurging, Failure: p.Failure,
+	}
+	s.Warnings = monitor.StorageWarnings(&st)
 	s.Lowest, s.Next = a.topics.DefaultOffsets()
 	s.Visible = s.Next
 	s.Ready = len(s.Reasons) == 0

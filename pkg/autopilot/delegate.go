@@ -3,6 +3,7 @@ package autopilot
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -17,6 +18,8 @@ type delegate struct {
 	cfg    Config
 	stable *stability
 	states chan *lib.State // capacity 1: the newest state, until Pilot.lead receives it
+	// lowDisks has the ids of the servers that reported a low disk last. The library does not learn of them, so no decision changes.
+	lowDisks atomic.Pointer[[]string]
 }
 
 // AutopilotConfig turns the library's removal of dead servers off, because the library also
@@ -83,10 +86,14 @@ func (d *delegate) KnownServers() map[raft.ServerID]*lib.Server {
 func (d *delegate) FetchServerStats(ctx context.Context, servers map[raft.ServerID]*lib.Server) map[raft.ServerID]*lib.ServerStats {
 	var mu sync.Mutex
 	stats := make(map[raft.ServerID]*lib.ServerStats) // guarded by mu
+	var lowDisks []string                             // guarded by mu
 	put := func(id raft.ServerID, s Stats) {
 		mu.Lock()
 		defer mu.Unlock()
 		stats[id] = &lib.ServerStats{LastContact: s.LastContact, LastIndex: s.LastIndex, LastTerm: s.LastTerm}
+		if s.IsDiskLow {
+			lowDisks = append(lowDisks, string(id))
+		}
 	}
 	inRaft := make(map[raft.ServerID]bool)
 	for _, p := range d.cfg.Replica.View().Peers {
@@ -97,7 +104,7 @@ func (d *delegate) FetchServerStats(ctx context.Context, servers map[raft.Server
 		switch {
 		case string(id) == d.cfg.ID:
 			own := d.cfg.Replica.Stats()
-			put(id, Stats{LastIndex: own.LastIndex, LastTerm: own.LastTerm})
+			put(id, Stats{LastIndex: own.LastIndex, LastTerm: own.LastTerm, IsDiskLow: own.DiskLow})
 		case s.NodeStatus == lib.NodeAlive && inRaft[id]:
 			wg.Go(func() {
 				got, err := d.cfg.Stats(ctx, string(id))
@@ -109,5 +116,6 @@ func (d *delegate) FetchServerStats(ctx context.Context, servers map[raft.Server
 		}
 	}
 	wg.Wait()
+	d.lowDisks.Store(&lowDisks)
 	return stats
 }

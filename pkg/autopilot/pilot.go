@@ -51,6 +51,7 @@ type Stats struct {
 	LastContact time.Duration // since the node heard from a leader; negative: never
 	LastIndex   uint64
 	LastTerm    uint64
+	IsDiskLow   bool
 }
 
 // Config is what New needs.
@@ -115,7 +116,13 @@ func (p *Pilot) lead(ctx context.Context, r *raft.Raft, term uint64) {
 	defer cancel()
 	defer p.state.Store(nil)
 	d := &delegate{cfg: p.cfg, stable: newStability(p.cfg.Stabilization), states: make(chan *lib.State, 1)}
-	ap := lib.New(promoteOnlyRaft{r, func(id string) error { return p.cfg.Replica.Promote(ctx, id) }}, d,
+	promote := func(id string) error {
+		if err := p.cfg.Replica.Promote(ctx, id); !d.stable.packs.postpone(p.cfg.Logger, "promotion", id, err) {
+			return err
+		}
+		return nil // after an error, the library would promote no other node
+	}
+	ap := lib.New(promoteOnlyRaft{r, promote}, d,
 		lib.WithLogger(p.cfg.Logger),
 		lib.WithUpdateInterval(p.cfg.Update),
 		lib.WithReconcileInterval(p.cfg.Reconcile),
@@ -156,13 +163,16 @@ func (p *Pilot) clean(ctx context.Context, d *delegate, dead *cleanup, probes *p
 		return probes.probe(ctx, id)
 	})
 	remove := dead.overdue(now, servers)
-	p.state.Store(stateOf(now, peers, st, d.stable, dead))
+	p.state.Store(stateOf(now, peers, st, d, dead))
 	if p.cfg.KeepDead {
 		return
 	}
 	for _, id := range remove {
+		if !d.stable.packs.isDue(id) {
+			continue
+		}
 		err := p.cfg.Replica.RemovePeerFrom(ctx, id, peers)
-		if errors.Is(err, replica.ErrPeersChanged) {
+		if d.stable.packs.postpone(p.cfg.Logger, "removal", id, err) || errors.Is(err, replica.ErrPeersChanged) {
 			return // the next round decides again
 		}
 		if err != nil && (errors.Is(err, replica.ErrOutcomeUnknown) || ctx.Err() != nil) {

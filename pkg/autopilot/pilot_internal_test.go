@@ -14,6 +14,7 @@ import (
 
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/replica/packer"
 )
 
 // racingReplica is a fake replica from whose configuration an operator removes a node just before the pilot does.
@@ -86,4 +87,31 @@ func TestCleanupKeepsMinQuorumBesideAnotherRemoval(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestARemovalWaitsForPacksAndSparesALowDisk(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		lacking := &packer.LackingError{Nodes: []string{"b"}}
+		c, log := &racingReplica{failures: []error{lacking, lacking}}, new(testutil.Log)
+		p := New(Config{Replica: c, Grace: time.Second, Logger: hclog.New(&hclog.LoggerOptions{Output: log})})
+		d, dead := &delegate{stable: newStability(time.Second)}, newCleanup(p.cfg.Grace, p.cfg.MinQuorum)
+		d.lowDisks.Store(&[]string{"c"})
+		st := &lib.State{Healthy: true, Servers: map[raft.ServerID]*lib.ServerState{}}
+		for _, id := range "abcx" {
+			c.peers = append(c.peers, replica.Peer{ID: string(id), Voter: true})
+			st.Servers[raft.ServerID(id)] = &lib.ServerState{Health: lib.ServerHealth{Healthy: id != 'x'}}
+		}
+		probes := newProber(func(context.Context, string) (Stats, error) { return Stats{}, errors.New("gone") })
+		for _, want := range []int{4, 3} {
+			for range 10 {
+				p.clean(t.Context(), d, dead, probes, st)
+				probes.wait()
+				time.Sleep(time.Second)
+			}
+			require.Len(t, c.peers, want)
+		}
+		require.Len(t, log.With("waits for packs"), 1)
+		require.Empty(t, log.With("could not be removed"))
+		require.False(t, p.State().Healthy || p.State().Servers[2].Healthy)
+	})
 }

@@ -1,6 +1,7 @@
 package autopilot
 
 import (
+	"errors"
 	"maps"
 	"sync"
 	"time"
@@ -19,6 +20,7 @@ import (
 type stability struct {
 	lib.Promoter
 	minHealthyTime time.Duration // how long a non-voter must be healthy before it gets a vote
+	packs          packWaits
 
 	mu      sync.Mutex
 	healthy map[raft.ServerID]bool      // at the last check; guarded by mu
@@ -66,7 +68,7 @@ func (s *stability) CalculatePromotionsAndDemotions(_ *lib.Config, st *lib.State
 	s.note(now, st)
 	var changes lib.RaftChanges
 	for id, server := range st.Servers {
-		if server.State == lib.RaftNonVoter && server.Health.Healthy && s.unchangedFor(now, string(id)) >= s.minHealthyTime {
+		if server.State == lib.RaftNonVoter && server.Health.Healthy && s.unchangedFor(now, string(id)) >= s.minHealthyTime && s.packs.isDue(string(id)) {
 			changes.Promotions = append(changes.Promotions, id)
 		}
 	}
@@ -83,6 +85,17 @@ type promoteOnlyRaft struct {
 
 func (p promoteOnlyRaft) AddVoter(id raft.ServerID, _ raft.ServerAddress, _ uint64, _ time.Duration) raft.IndexFuture {
 	return completedFuture{p.promote(string(id))}
+}
+
+// errOnlyPromotes keeps the library from changing the voters around the replica's checks.
+var errOnlyPromotes = errors.New("the autopilot library may only promote")
+
+func (promoteOnlyRaft) DemoteVoter(raft.ServerID, uint64, time.Duration) raft.IndexFuture {
+	return completedFuture{errOnlyPromotes}
+}
+
+func (promoteOnlyRaft) RemoveServer(raft.ServerID, uint64, time.Duration) raft.IndexFuture {
+	return completedFuture{errOnlyPromotes}
 }
 
 // completedFuture is a future whose result is known.

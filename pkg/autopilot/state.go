@@ -24,7 +24,8 @@ type Server struct {
 	Leader      bool
 	Gossip      string // alive, failed or unknown
 	Healthy     bool
-	Stable      time.Duration // since Healthy last changed
+	IsDiskLow   bool          // it is then not healthy
+	Stable      time.Duration // since Healthy last changed for another reason than the disk
 	LastContact time.Duration // since the server heard from the leader, by its own report; negative: no report
 	LastIndex   uint64
 	LastTerm    uint64
@@ -34,7 +35,7 @@ type Server struct {
 // State returns the newest state that this node found, or nil while it does not lead.
 func (p *Pilot) State() *State { return p.state.Load() }
 
-func stateOf(now time.Time, peers []replica.Peer, st *lib.State, stable *stability, dead *cleanup) *State {
+func stateOf(now time.Time, peers []replica.Peer, st *lib.State, d *delegate, dead *cleanup) *State {
 	out := &State{Healthy: st.Healthy, FailureTolerance: st.FailureTolerance}
 	health := healthOf(st)
 	for _, p := range peers {
@@ -42,10 +43,16 @@ func stateOf(now time.Time, peers []replica.Peer, st *lib.State, stable *stabili
 		if h := health[p.ID]; h != nil {
 			s.Leader = h.State == lib.RaftLeader
 			s.Gossip = string(h.Server.NodeStatus)
-			s.Healthy, s.Stable = h.Health.Healthy, stable.unchangedFor(now, p.ID)
+			s.Healthy, s.Stable = h.Health.Healthy, d.stable.unchangedFor(now, p.ID)
 			if h.Stats != (lib.ServerStats{}) { // the library has empty stats of a server that never answered
 				s.LastContact, s.LastIndex, s.LastTerm = h.Stats.LastContact, h.Stats.LastIndex, h.Stats.LastTerm
 			}
+		}
+		if low := d.lowDisks.Load(); low != nil && slices.Contains(*low, p.ID) {
+			if s.Voter && s.Healthy { // produces need a majority above the reserve
+				out.FailureTolerance = max(out.FailureTolerance-1, 0)
+			}
+			s.IsDiskLow, s.Healthy, out.Healthy = true, false, false
 		}
 		if since, ok := dead.deadSince[p.ID]; ok {
 			s.Dead = max(now.Sub(since), 1)

@@ -51,6 +51,7 @@ type Member struct {
 	HasState   bool   // is, or was, part of a Raft group
 	Expect     int    // bootstrap_expect; 0: does not bootstrap
 	Draining   bool   // is about to stop
+	DiskLow    bool   // its disk is below the reserve
 	Version    string
 	Cluster    string // uuid; empty: in no cluster yet
 }
@@ -77,7 +78,7 @@ func memberOf(m serf.Member) (Member, error) {
 		ID: m.Name, Role: role, State: state,
 		RPCAddr:    tags.RPCAddr,
 		GossipAddr: gossipAddr(&m),
-		HasState:   tags.HasState, Expect: tags.Expect, Draining: tags.Draining,
+		HasState:   tags.HasState, Expect: tags.Expect, Draining: tags.Draining, DiskLow: tags.DiskLow,
 		Version: tags.Version, Cluster: tags.Cluster,
 	}, nil
 }

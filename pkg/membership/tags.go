@@ -12,6 +12,7 @@ type Tags struct {
 	HasState bool
 	Expect   int
 	Draining bool
+	DiskLow  bool
 	Version  string
 	Cluster  string // uuid; empty: in no cluster yet
 }
@@ -24,6 +25,7 @@ const (
 	tagState    = "st"
 	tagExpect   = "exp"
 	tagDraining = "dr"
+	tagDiskLow  = "low"
 	tagVersion  = "ver"
 	tagCluster  = "id"
 )
@@ -40,7 +42,7 @@ func (e *TagsError) Error() string { return "gossip tags: " + e.Reason }
 // checkRoom fails if the tags that change later, such as Draining, will not fit beside the
 // constant ones. Otherwise a node could turn out unable to announce that it drains.
 func checkRoom(role Role, t Tags) error {
-	t.HasState, t.Draining = true, true
+	t.HasState, t.Draining, t.DiskLow = true, true, role == RoleStorage
 	if len(t.Cluster) < uuidBytes {
 		t.Cluster = strings.Repeat("x", uuidBytes)
 	}
@@ -85,6 +87,7 @@ func encodeTags(role Role, t Tags) (map[string]string, error) {
 	}
 	flag(tagState, t.HasState)
 	flag(tagDraining, t.Draining)
+	flag(tagDiskLow, t.DiskLow)
 	// Serf encodes the tags as one magic byte and msgpack: at most 5 bytes before the map and 5
 	// before each string.
 	size := 1 + 5
@@ -105,7 +108,7 @@ func decodeTags(m map[string]string) (Role, Tags, error) {
 	}
 	t := Tags{
 		RPCAddr: m[tagRPCAddr], Version: m[tagVersion], Cluster: m[tagCluster],
-		HasState: m[tagState] == "1", Draining: m[tagDraining] == "1",
+		HasState: m[tagState] == "1", Draining: m[tagDraining] == "1", DiskLow: m[tagDiskLow] == "1",
 	}
 	if s := m[tagExpect]; s != "" {
 		n, err := strconv.Atoi(s)

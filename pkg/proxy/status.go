@@ -54,8 +54,9 @@ type NodeStatus struct {
 	Watched    bool   `json:"watched"`    // it is sending views
 	Ready      bool   `json:"ready"`
 	Draining   bool   `json:"draining"`
-	Ejected    bool   `json:"ejected"` // suspended after failed requests
-	CutOff     bool   `json:"cut_off"` // there is a leader, but this node has known none for a while
+	DiskLow    bool   `json:"disk_low"` // below its reserve
+	Ejected    bool   `json:"ejected"`  // suspended after failed requests
+	CutOff     bool   `json:"cut_off"`  // there is a leader, but this node has known none for a while
 	// Position, Next and Lag are from the node's last view, and null without one. Next is also null in
 	// a cluster with named topics, where each topic has its own next offset.
 	Position *record.Position `json:"position"`
@@ -109,6 +110,8 @@ func (n NodeStatus) State() string {
 		return "not ready"
 	case n.CutOff:
 		return "knows no leader"
+	case n.DiskLow:
+		return "disk low"
 	}
 	return stateOK
 }
@@ -136,7 +139,7 @@ func (p *Proxy) Status() Status {
 		r := observed.nodes[n.ID]
 		node := NodeStatus{
 			ID: n.ID, Address: n.Addr, Zone: n.Zone, Connection: n.Connection, Leader: n.Leader, Readable: n.Readable,
-			Watched: n.Watched, Ready: n.Ready, Draining: n.Draining, Ejected: n.Ejected, CutOff: n.CutOff,
+			Watched: n.Watched, Ready: n.Ready, Draining: n.Draining, DiskLow: n.DiskLow, Ejected: n.Ejected, CutOff: n.CutOff,
 			InFlight: n.InFlight(), Problem: n.Problem, Failure: n.Failure,
 			Calls: r.calls, Errors: r.errors, P50: secondsOrNil(r.p50), P99: secondsOrNil(r.p99),
 			CertificateEnds: p.peers.expiry(upstream.Name(n.ID)),
@@ -147,6 +150,9 @@ func (p *Proxy) Status() Status {
 				node.Next = new(record.Offset(n.Position))
 				node.Visible = (*uint64)(node.Next)
 			}
+		}
+		if n.Leader && n.DiskLow && st.Write.OK {
+			st.Write = Availability{Why: "the disk of " + upstream.Name(n.ID) + ", the leader, is below its reserve"}
 		}
 		st.Nodes = append(st.Nodes, node)
 	}

@@ -89,12 +89,23 @@ func checkNameIsFree(peers []Peer, id string) error {
 // of Peers. Otherwise the error is ErrPeersChanged. A leader that removes itself stops: its Run ends with
 // ErrRaftStopped.
 func (r *Replica) RemovePeerFrom(ctx context.Context, id string, peers []Peer) error {
+	return r.removePeer(ctx, id, peers, false)
+}
+
+// ForceRemovePeerFrom is RemovePeerFrom without its *packer.LackingError. Records that only the node has are lost.
+func (r *Replica) ForceRemovePeerFrom(ctx context.Context, id string, peers []Peer) error {
+	return r.removePeer(ctx, id, peers, true)
+}
+
+func (r *Replica) removePeer(ctx context.Context, id string, peers []Peer, isForced bool) error {
 	return r.changeConfiguration(ctx, "remove peer", id, func(e *engine) (raft.Future, error) {
 		if !slices.Equal(peers, e.peers()) {
 			return nil, ErrPeersChanged
 		}
-		if err := e.checkPacks(ctx, id, false); err != nil {
-			return nil, err
+		if !isForced {
+			if err := e.checkPacks(ctx, id, false); err != nil {
+				return nil, err
+			}
 		}
 		return e.raft.RemoveServer(raft.ServerID(id), 0, timeLeft(ctx)), nil
 	})

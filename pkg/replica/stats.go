@@ -56,3 +56,6 @@ func (r *Replica) packReport() packer.Report {
 	}
 	return packer.Report{Bytes: r.topics.Packs.Size()}
 }
+
+// IsDiskLow is Stats().DiskLow, but cheap.
+func (r *Replica) IsDiskLow() bool { return r.reserve.IsLow() }

@@ -223,6 +223,12 @@ func (n *node) AddNonvoter(_ context.Context, id string) error {
 	return nil
 }
 
+func (n *node) IsDiskLow() bool { return false }
+
+func (n *node) ForceRemovePeerFrom(ctx context.Context, id string, peers []replica.Peer) error {
+	return n.RemovePeerFrom(ctx, id, peers)
+}
+
 func (n *node) RemovePeerFrom(_ context.Context, id string, _ []replica.Peer) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()

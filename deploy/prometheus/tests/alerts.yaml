@@ -427,6 +427,99 @@ tests:
         exp_samples:
           - {labels: '{alertname="LogdRetentionPaused"}', value: 1}
 
+  - name: LogdPacksLost
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x10'}
+      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x10'}
+      - {series: 'logd_packs_lost_files{cluster="c",job="logd",instance="n1"}', values: '0x5 1x60'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 5m, exp_samples: []}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="LogdPacksLost"}', value: 1}
+
+  - name: LogdPacksMissing
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x55'}
+      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x55'}
+      - {series: 'logd_packs_missing_bytes{cluster="c",job="logd",instance="n1"}', values: '1000-10x30 700x60'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 40m, exp_samples: []}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 55m
+        exp_samples:
+          - {labels: '{alertname="LogdPacksMissing"}', value: 1}
+
+  - name: LogdPackingFails
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x25'}
+      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x25'}
+      - {series: 'logd_packs_failing{cluster="c",job="logd",instance="n1"}', values: '0x5 1x60'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 19m, exp_samples: []}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="LogdPackingFails"}', value: 1}
+
+  - name: LogdPackingLags
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x140'}
+      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x140'}
+      - {series: 'logd_packs_unpacked_age_seconds{cluster="c",job="logd",instance="n1"}', values: '7200x40 90000x120'}
+      - {series: 'logd_packs_unpacked_bytes{cluster="c",job="logd",instance="n1"}', values: '1000x40 1000-10x40 600+10x80'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 90m, exp_samples: []}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 140m
+        exp_samples:
+          - {labels: '{alertname="LogdPackingLags"}', value: 1}
+
+  - name: LogdPacksHoldDeleted
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x70'}
+      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x70'}
+      - {series: 'logd_packs_reclaimable_bytes{cluster="c",job="logd",instance="n1"}', values: '5e9x5 7e9x80'}
+      - {series: 'logd_packs_bytes{cluster="c",job="logd",instance="n1"}', values: '1e10x80'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 62m, exp_samples: []}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 70m
+        exp_samples:
+          - {labels: '{alertname="LogdPacksHoldDeleted"}', value: 1}
+
+  - name: LogdPurgePending
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x370'}
+      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x370'}
+      - {series: 'logd_packs_purge_pending{cluster="c",job="logd",instance="n1"}', values: '0x5 1x400'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 300m, exp_samples: []}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 370m
+        exp_samples:
+          - {labels: '{alertname="LogdPurgePending"}', value: 1}
+
+  - name: LogdUnfinishedNearLimit
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x15'}
+      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x15'}
+      - {series: 'logd_topic_unfinished_ratio{cluster="c",job="logd",instance="n1",topic="t"}', values: '0.79x5 0.81x60'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 9m, exp_samples: []}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="LogdUnfinishedNearLimit"}', value: 1}
+
   - name: LogdTopicPinsDisk
     interval: 1m
     input_series:

@@ -71,13 +71,13 @@ func Upgrade(ctx context.Context, connect *cli.Connect, dryRun bool) (resp *node
 	return resp, err
 }
 
-// Remove permanently removes a node from the Raft configuration.
-func Remove(ctx context.Context, connect *cli.Connect, id string) error {
+// Remove permanently removes a node from the Raft configuration. A forced removal does not wait for packs.
+func Remove(ctx context.Context, connect *cli.Connect, id string, isForced bool) error {
 	return onLeader(ctx, connect, func(ctx context.Context, view *nodev1.ClusterView, leader nodev1.NodeClient) error {
 		if err := checkInConfiguration(view, id); err != nil {
 			return err
 		}
-		_, err := leader.RemovePeer(ctx, &nodev1.RemovePeerRequest{Id: id})
+		_, err := leader.RemovePeer(ctx, &nodev1.RemovePeerRequest{Id: id, Force: isForced})
 		return err
 	})
 }

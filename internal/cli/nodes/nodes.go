@@ -81,6 +81,8 @@ type SelfReport struct {
 	Position    uint64 `json:"position"`
 	CommitIndex uint64 `json:"commit_index"`
 	Version     string `json:"version,omitempty"`
+	DiskLow     bool   `json:"disk_low"`
+	ToFetch     uint64 `json:"missing_pack_bytes"`
 }
 
 // Peers asks one node for the cluster, and then each peer for its state.
@@ -139,7 +141,7 @@ func (p *Peer) fetchState(ctx context.Context, connect *cli.Connect) error {
 	p.State = stats.GetState()
 	p.SelfReport = &SelfReport{
 		Ready: stats.GetReady(), Draining: stats.GetDraining(), Lowest: lowest, Next: next, Position: stats.GetVisible(),
-		CommitIndex: stats.GetCommitIndex(), Version: stats.GetVersion(),
+		CommitIndex: stats.GetCommitIndex(), Version: stats.GetVersion(), DiskLow: stats.GetDiskLow(), ToFetch: stats.GetMissingPackBytes(),
 	}
 	return nil
 }

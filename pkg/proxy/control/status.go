@@ -56,6 +56,7 @@ type NodeStatus struct {
 	OnlyDefault  bool   // Position is also the next offset of "default", although topics are enabled
 	Ready        bool
 	Draining     bool
+	DiskLow      bool
 	Ejected      bool // suspended after requests failed on it
 	CutOff       bool // there is a leader, but this node has known none for a while
 	HasNoCluster bool // it answers, and is in no cluster yet
@@ -128,6 +129,7 @@ func (l *loop) describe(ms []*member, spec *route.Spec, now time.Time) *Status {
 			n.HasNoCluster = m.view.ClusterId == ""
 			n.OnlyDefault = m.view.OffsetsArePositions
 			n.HasView, n.Ready, n.Draining, n.Position = true, m.view.Ready, m.view.Draining, m.position()
+			n.DiskLow = m.view.DiskLow
 		}
 		st.Nodes = append(st.Nodes, n)
 	}

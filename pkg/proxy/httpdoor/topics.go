@@ -23,6 +23,7 @@ type offsetsJSON struct {
 type topicJSON struct {
 	offsetsJSON
 	Bytes          uint64    `json:"bytes"`
+	Stored         uint64    `json:"stored_bytes,omitempty"`
 	Held           uint64    `json:"held_bytes"`
 	LastWrite      time.Time `json:"last_write,omitzero"`
 	Retain         uint64    `json:"retain_seconds"`
@@ -32,7 +33,7 @@ type topicJSON struct {
 
 func topicToJSON(t *logv1.Topic) topicJSON {
 	offsets := offsetsJSON{t.GetName(), t.GetId(), record.Offset(t.GetLowest()), record.Offset(t.GetNext())}
-	return topicJSON{offsets, t.GetBytes(), t.GetHeldBytes(), timeOf(t.GetLastWrite()), t.GetRetainSeconds(), t.GetRetainBytes(), t.GetKeepUnfinished()}
+	return topicJSON{offsets, t.GetBytes(), t.GetStoredBytes(), t.GetHeldBytes(), timeOf(t.GetLastWrite()), t.GetRetainSeconds(), t.GetRetainBytes(), t.GetKeepUnfinished()}
 }
 
 func (x *exchange) listTopics(ctx context.Context) error {

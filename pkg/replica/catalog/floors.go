@@ -25,10 +25,10 @@ func (c *Catalog) Extent(t Topic) (Extent, error) {
 	if err != nil && t.known != nil {
 		floor = cmp.Or(t.known.Load(), new(knownFloor)).place
 	}
-	if floor.offset >= t.Next {
+	if floor.offset >= t.Next && !t.HasPins() {
 		return Extent{Lowest: t.Next}, err
 	}
-	bytes := t.Bytes - floor.bytes
+	bytes := t.Bytes - min(floor.bytes, t.Bytes)
 	if c.Format() >= entry.FormatTables {
 		stored := c.stored(&t, bytes)
 		return Extent{Lowest: floor.offset, Bytes: bytes, Stored: stored, Held: stored}, err

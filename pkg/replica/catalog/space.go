@@ -70,7 +70,7 @@ func (c *Catalog) Backlog() (bytes uint64, since time.Time) {
 // stored returns the stored bytes of t, whose readable records have that size.
 func (c *Catalog) stored(t *Topic, bytes uint64) uint64 {
 	s := c.space.Load()
-	if s.topics[t.ID].floor != t.Floor { // the measurement includes deleted records
+	if s.topics[t.ID].floor != t.Floor && !t.HasPins() { // the measurement includes deleted records
 		return min(s.storedOf(t), bytes)
 	}
 	return s.storedOf(t)
@@ -82,7 +82,7 @@ func (c *Catalog) largest() (largest Topic, ok bool) {
 	defer c.mu.RUnlock()
 	s, most := c.space.Load(), uint64(0)
 	compare := func(id uint64) {
-		if t, err := c.findID(id); err == nil && s.storedOf(&t) > most && (t.HasRecords() || t.Floor == s.topics[id].floor) {
+		if t, err := c.findID(id); err == nil && s.storedOf(&t) > most && (t.HasRecords() || t.HasPins()) {
 			largest, most = t, s.storedOf(&t)
 		}
 	}

@@ -57,9 +57,9 @@ func (c *Catalog) withView(t *Topic, read func(*View) error) error {
 	}
 }
 
-// asBehind makes the caller of a node that lacks a pack try again, or elsewhere (S3).
+// asBehind makes the caller of a node that lacks an intact pack try again, or elsewhere (S3).
 func asBehind(err error) error {
-	if errors.Is(err, pack.ErrMissing) && !errors.Is(err, ErrRestoring) {
+	if (errors.Is(err, pack.ErrMissing) || errors.Is(err, pack.ErrAwaitsRepair)) && !errors.Is(err, ErrRestoring) {
 		return fmt.Errorf("%w: %w", ErrRestoring, err)
 	}
 	return err

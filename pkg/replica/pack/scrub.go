@@ -96,6 +96,10 @@ func (s *Store) syncIntact(f manifest.File) error {
 	return errors.Join(file.Sync(), s.fs.SyncDir(s.dir))
 }
 
+// SetLost names the files that no peer has. Reads of those then fail as corrupt, so that clients do not retry forever. For any
+// other file, they fail with ErrMissing or ErrAwaitsRepair.
+func (s *Store) SetLost(files []manifest.File) { s.lost.Store(&files) }
+
 // Path returns where f belongs.
 func (s *Store) Path(f manifest.File) string { return s.path(Name(f)) }
 

@@ -27,6 +27,9 @@ const Dir = "packs"
 // ErrMissing reports that this node lacks a file. Either it has yet to fetch it, or a newer manifest has replaced it.
 var ErrMissing = errors.New("this node lacks a pack")
 
+// ErrAwaitsRepair accompanies the corruption of a file that a peer may have.
+var ErrAwaitsRepair = errors.New("a peer may have an intact copy")
+
 // Name returns the name of a file in Dir.
 func Name(f manifest.File) string {
 	kind := "pack"
@@ -53,6 +56,7 @@ type Store struct {
 	decoder func() (*zstd.Decoder, error)
 	blocks  *cache[Chunk]
 	chunks  *cache[Batch]
+	lost    atomic.Pointer[[]manifest.File] // nil: nothing repairs this store
 
 	mu    sync.Mutex
 	files map[fileID]*localFile // the durable files; guarded by mu
@@ -154,6 +158,9 @@ func (s *Store) find(f manifest.File) (*localFile, error) {
 
 func (s *Store) reportMissing(f manifest.File) error {
 	s.OnFault(f, ErrMissing)
+	if lost := s.lost.Load(); lost != nil && slices.Contains(*lost, f) {
+		return &commitlog.CorruptError{Path: s.Path(f), Reason: "no node has this file"}
+	}
 	return fmt.Errorf("%w: %s", ErrMissing, Name(f))
 }
 
@@ -161,6 +168,9 @@ func (s *Store) reportCorrupt(f manifest.File, at int64, cause error) error {
 	err := &commitlog.CorruptError{Path: s.path(Name(f)), Place: at, Reason: cause.Error()}
 	if l := s.local(f); l != nil && !l.isCorrupt.Swap(true) {
 		s.OnFault(f, err)
+	}
+	if lost := s.lost.Load(); lost != nil && !slices.Contains(*lost, f) {
+		return fmt.Errorf("%w; %w", err, ErrAwaitsRepair)
 	}
 	return err
 }

@@ -31,6 +31,7 @@ type Loss struct {
 func (p *Packer) rescan(ctx context.Context) bool {
 	began, v := time.Now(), p.Catalog.View()
 	if len(v.Runs) == 0 {
+		p.packs.SetLost(nil)
 		p.loss.Store(new(Loss))
 		return false
 	}
@@ -43,7 +44,8 @@ func (p *Packer) rescan(ctx context.Context) bool {
 	}
 	pause := min(max(rescanPause, 50*time.Since(began)), 5*time.Minute)
 	var loss Loss
-	if lost := p.lostFiles(ctx, v); len(lost) > 0 {
+	lost := p.lostFiles(ctx, v)
+	if p.packs.SetLost(lost); len(lost) > 0 {
 		loss = Loss{len(lost), p.advise(v, lost)}
 	}
 	if was := p.loss.Swap(&loss); loss.Files > 0 && loss != *was {
@@ -97,7 +99,7 @@ func (p *Packer) trimsFor(v *catalog.View, lost []manifest.File) map[string]reco
 		if slices.Contains(lost, run.Index) { // the run goes only when all records up to its end are deleted
 			topics, _ := p.Catalog.List() // after an error, the next round tries again
 			for _, t := range topics {
-				if end, err := p.Catalog.OffsetFrom(t, run.To); err == nil && t.HasRecords() && t.Floor < run.To {
+				if end, err := p.Catalog.OffsetFrom(t.WithPins(), run.To); err == nil && (t.HasRecords() || t.HasPins()) && t.WithPins().Floor < run.To {
 					trims[t.Name] = max(trims[t.Name], end)
 				}
 			}

@@ -51,11 +51,18 @@ func (p *Packer) Statuses(ctx context.Context, ids []string) map[string]Status {
 	return statuses
 }
 
+// A busy cluster has always just written a file. So CheckVoters, which stops packing, waits up to catchUpPause for nodes that
+// lack at most nearlyDone files.
+const (
+	catchUpPause = 3 * time.Second
+	nearlyDone   = 8
+)
+
 // LackingError refuses a change of the voters that would leave a pack on too few of them (S1).
 type LackingError struct{ Nodes []string }
 
 func (e *LackingError) Error() string {
-	return fmt.Sprintf("too few voters would have all packs; these nodes lack some or do not respond: %s. Retry when they have fetched them", strings.Join(e.Nodes, ", "))
+	return fmt.Sprintf("too few voters would have all packs; these nodes lack some or do not respond: %s", strings.Join(e.Nodes, ", "))
 }
 
 // CheckVoters returns a *LackingError unless a majority of these voters has each file, and so has the added one, if there is
@@ -68,9 +75,20 @@ func (p *Packer) CheckVoters(ctx context.Context, voters []string, added string)
 	if judgeVoters(v.Last, p.Statuses(ctx, voters), nil, voters, added) == nil {
 		return nil
 	}
-	wait.SleepUnless(tickInterval/4, ctx.Done()) // a busy cluster has always just written a file
 	members := slices.Compact(slices.Sorted(slices.Values(slices.Concat(voters, p.Node.Cluster().Members))))
-	return judgeVoters(v.Last, p.Statuses(ctx, members), members, voters, added)
+	for began := time.Now(); ; {
+		statuses := p.Statuses(ctx, members)
+		soon := make(map[string]Status) // the statuses once the nodes that are nearly done have finished
+		for id, s := range statuses {
+			if soon[id] = s; len(s.Missing) <= nearlyDone {
+				soon[id] = Status{Last: v.Last}
+			}
+		}
+		err := judgeVoters(v.Last, statuses, members, voters, added)
+		if err == nil || time.Since(began) >= catchUpPause || judgeVoters(v.Last, soon, members, voters, added) != nil || wait.Sleep(ctx, tickInterval/10) != nil {
+			return err
+		}
+	}
 }
 
 func judgeVoters(last manifest.Number, statuses map[string]Status, members, voters []string, added string) error {

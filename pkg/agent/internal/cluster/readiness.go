@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/logd-io/logd/internal/syntax"
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/identity"
@@ -75,6 +76,9 @@ func (r *Readiness) NotReady() []string {
 func (r *Readiness) NotVoter() []string {
 	switch {
 	case !slices.ContainsFunc(r.replica.View().Peers, func(p replica.Peer) bool { return p.ID == r.id && p.Voter }):
+		if left := r.replica.Stats().Packs.MissingBytes; left > 0 {
+			return []string{"does not vote yet: it has " + syntax.Size(uint64(left)) + " of packs to fetch"}
+		}
 		return []string{"does not vote yet"}
 	case r.replica.Stats().RefusesRecords:
 		return []string{"refuses the leader's records: its disk is almost full"}

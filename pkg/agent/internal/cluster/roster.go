@@ -164,3 +164,20 @@ func (r *Roster) ForgetRemoved(ctx context.Context) error {
 		}
 	}
 }
+
+// AnnounceDisk keeps the tag of a low disk up to date, so that every node's list of members shows it.
+func (r *Roster) AnnounceDisk(ctx context.Context, isLow func() bool) error {
+	tick := wait.NewTicker(readyPollInterval)
+	defer tick.Stop()
+	for wasLow := false; ; {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return nil
+		}
+		if low := isLow(); low != wasLow {
+			wasLow = low
+			r.Gossip.SetTags(func(t *membership.Tags) { t.DiskLow = low })
+		}
+	}
+}

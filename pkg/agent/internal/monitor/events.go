@@ -181,6 +181,12 @@ func (o *Observer) observeStats(st replica.Stats, slowSyncs uint64) {
 	case was.DiskLow && !st.DiskLow:
 		o.Events.Addf("disk", events.Info, o.ID, "the disk is above its reserve again: %s are free", syntax.Size(st.DiskFree))
 	}
+	switch {
+	case st.Packs.Loss.Files > was.Packs.Loss.Files:
+		o.Events.Addf("damage", events.Error, o.ID, "%s", st.Packs.Loss.Advice)
+	case st.Packs.Corrupt > was.Packs.Corrupt:
+		o.Events.Addf("damage", events.Error, o.ID, "%d packs are corrupt on this node; it looks for intact copies", st.Packs.Corrupt)
+	}
 	if st.Lowest > was.Lowest {
 		o.Events.Add(events.Event{Kind: "retention", Node: o.ID, Count: uint64(st.Lowest - was.Lowest),
 			Text: fmt.Sprintf("retention removed %d records; the log begins at %s %d", st.Lowest-was.Lowest, numbering(o.hasTopics), st.Lowest)})

@@ -44,7 +44,7 @@ func PeerMetrics(id string, r Replica, health func() *autopilot.State) prometheu
 	g := &peerGauges{id: id, replica: r, health: health}
 	g.lag = g.add("logd_peer_lag_entries", "Entries that the server lacks, as of autopilot's last check. Leader only.", "peer")
 	g.contact = g.add("logd_peer_contact_age_seconds", "Time since the server last heard from its leader, as of autopilot's last check. Leader only.", "peer")
-	g.healthy = g.add("logd_peer_healthy", "1 if autopilot considers the server healthy. Leader only.", "peer")
+	g.healthy = g.add("logd_peer_healthy", "1 if autopilot considers the server healthy, and its disk is not low. Leader only.", "peer")
 	g.tolerance = g.add("logd_replica_failure_tolerance", "Voters that may fail before the cluster stops, as of autopilot's last check. Leader only.")
 	return g
 }
@@ -82,7 +82,7 @@ type topicMetrics struct {
 	meter *TopicMeter
 
 	enabled, count, limit, state, stateLimit, share, pinned, capacity, failing *prometheus.Desc
-	records, written, lowest, size, held, lastWrite                            *prometheus.Desc
+	records, written, lowest, size, stored, held, lastWrite                    *prometheus.Desc
 }
 
 // TopicMetrics returns the metrics of the topics.
@@ -94,14 +94,15 @@ func TopicMetrics(meter *TopicMeter) prometheus.Collector {
 	m.state = m.add("logd_topics_state_bytes", "Size of the topics, cursors and queues in the replicated state, with every queue at its max_in_flight.")
 	m.stateLimit = m.add("logd_topics_state_limit_bytes", "State size at which the cluster creates no more topics, cursors or queues. From format 3 on, it is projected from the fullest quota.")
 	m.share = m.add("logd_topics_fullest_share_ratio", "Highest use of a principal's quotas, as a fraction; at 1 the principal can create no more.")
-	m.pinned = m.add("logd_topics_pinned_bytes", "Disk space that retain cannot free because of topics with their own retention period.")
-	m.capacity = m.add("logd_topics_room_bytes", "Disk space that the log may use: everything but the reserve, at most retain.size.")
+	m.pinned = m.add("logd_topics_pinned_bytes", "Disk space that retain cannot free because of topics with their own retention period; 0 from format 3 on.")
+	m.capacity = m.add("logd_topics_room_bytes", "Disk space that the log and the packs may use: everything but the reserve, at most retain.size.")
 	m.failing = m.add("logd_topics_blocks_failing", "1 while this node leads and cannot apply a topic block of its configuration.")
 	m.records = m.add("logd_topic_records_total", "Records ever written to the topic: its next offset.", "topic")
 	m.written = m.add("logd_topic_written_bytes_total", "Size of the records ever written to the topic.", "topic")
 	m.lowest = m.add("logd_topic_lowest_offset", "Lowest readable offset of the topic.", "topic")
 	m.size = m.add("logd_topic_bytes", "Size of the topic's readable records.", "topic")
-	m.held = m.add("logd_topic_held_bytes", "Disk space from the topic's oldest record on, including later records of other topics.", "topic")
+	m.stored = m.add("logd_topic_stored_bytes", "About what the topic's records take on disk, after compression.", "topic")
+	m.held = m.add("logd_topic_held_bytes", "The topic's stored bytes. Before format 3, the disk space from the topic's oldest record on, including later records of other topics.", "topic")
 	m.lastWrite = m.add("logd_topic_last_write_timestamp_seconds", "Unix time of the topic's last write; 0: none since topics were enabled.", "topic")
 	return m
 }
@@ -133,6 +134,7 @@ func (m *topicMetrics) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(m.written, prometheus.CounterValue, float64(t.Bytes), name)
 		gauge(ch, m.lowest, float64(extent.Lowest), name)
 		gauge(ch, m.size, float64(extent.Bytes), name)
+		gauge(ch, m.stored, float64(extent.Stored), name)
 		gauge(ch, m.held, float64(extent.Held), name)
 		gauge(ch, m.lastWrite, float64(t.LastWrite)/1e9, name)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/logd-io/logd/pkg/membership"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/identity"
+	"github.com/logd-io/logd/pkg/replica/packer"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
@@ -45,7 +46,7 @@ func (p *Page) View() *adminpage.View {
 			{Name: "RPC", Value: p.RPCAddr},
 			{Name: "Gossip", Value: p.GossipAddr},
 			{Name: "Readable " + numbering(topics.Enabled) + "s", Value: fmt.Sprintf("from %d to %d (exclusive)", rs.Lowest, rs.Next)},
-			{Name: "Log on disk", Value: fmt.Sprintf("%s in %d segments", syntax.Size(uint64(max(rs.LogBytes, 0))), rs.Segments)},
+			{Name: "Log on disk", Value: fmt.Sprintf("%s in %d segments", syntax.Size(uint64(max(rs.LogBytes-rs.Packs.Bytes, 0))), rs.Segments)},
 			{Name: "Disk", Value: fmt.Sprintf("%s free, %s of them kept in reserve", syntax.Size(rs.DiskFree), syntax.Size(rs.DiskReserve))},
 			{Name: "Raft index", Value: fmt.Sprintf("last %d, committed %d, applied %d", rs.LastIndex, rs.CommitIndex, rs.AppliedIndex)},
 			{Name: "Corrupt entries", Value: strconv.FormatUint(rs.Damaged, 10)},
@@ -56,6 +57,16 @@ func (p *Page) View() *adminpage.View {
 	page.Tables = append(page.Tables, quotasTable(p.Replica.Topics()))
 	if topics.Enabled || len(topics.Warnings) > 0 {
 		page.Answers = append(page.Answers, topicsAnswer(topics))
+	}
+	if rs.Packs != (packer.Report{}) {
+		page.Facts = append(page.Facts, packFacts(&rs.Packs)...)
+	}
+	if warnings := StorageWarnings(&rs); len(warnings) > 0 {
+		page.Answers = append(page.Answers, adminpage.Answer{Question: "Storage is healthy", Text: "No", Tone: adminpage.Bad, Why: strings.Join(warnings, "; ")})
+		page.Self.State, page.Self.Tone = "storage fault", adminpage.Bad
+	}
+	if rs.DiskLow {
+		page.Self.State = "disk low"
 	}
 	if topics.Holder != "" {
 		page.Facts = append(page.Facts, adminpage.Fact{Name: "Holds most disk", Value: fmt.Sprintf("topic %s, %s", topics.Holder, syntax.Size(topics.Held))})
@@ -90,11 +101,13 @@ func writeAnswer(v replica.View, st replica.Stats) adminpage.Answer {
 	case v.IsLeader && v.Draining:
 		a.Why = "this node is the leader, but is draining"
 	case v.IsLeader && st.DiskLow:
-		a.Text, a.Tone, a.Why = "Perhaps", adminpage.Warn, "this node is the leader, and its disk is below its reserve: it accepts records only while a majority of the disks are above their reserve"
+		a.Why = "this node is the leader, and its disk is below its reserve"
 	case v.IsLeader:
 		a.Text, a.Tone, a.Why = "Yes", adminpage.Good, "this node is the leader"
 	case v.State != replica.StateFollower:
 		a.Why = "this node is " + string(v.State)
+	case st.DiskLow:
+		a.Text, a.Tone, a.Why = "Perhaps", adminpage.Warn, "this node's disk is below its reserve: writes need the leader and a majority above theirs"
 	default:
 		a.Text, a.Tone, a.Why = "Yes", adminpage.Good, "at the leader "+identity.NameOf(v.LeaderID)
 	}
@@ -145,6 +158,8 @@ func memberState(m Member) (string, adminpage.Tone) {
 		return m.State, adminpage.Warn
 	case m.Draining:
 		return "draining", adminpage.Warn
+	case m.DiskLow:
+		return "disk low", adminpage.Bad
 	case m.OldID != "":
 		return "returned without its data; to let it join, run: logd operator raft remove-peer " + m.OldID, adminpage.Warn
 	}
@@ -174,6 +189,7 @@ type Member struct {
 	ID, Role, State, Address string
 	Voter, Draining          bool
 	Version, OldID           string
+	DiskLow                  bool
 }
 
 // Members describes the members of gossip, with their roles in Raft's configuration.
@@ -184,7 +200,7 @@ func Members(gossip []membership.Member, configured []replica.Peer) (members []M
 			addr = m.GossipAddr
 		}
 		members = append(members, Member{
-			ID: m.ID, Role: string(m.Role), State: m.State.String(), Address: addr, Draining: m.Draining, Version: m.Version,
+			ID: m.ID, Role: string(m.Role), State: m.State.String(), Address: addr, Draining: m.Draining, Version: m.Version, DiskLow: m.DiskLow,
 			Voter: slices.ContainsFunc(configured, func(p replica.Peer) bool { return p.ID == m.ID && p.Voter }),
 		})
 	}

@@ -73,7 +73,7 @@ func (m *TopicMeter) measure() *topicUsage {
 	u.capacity = unknownCapacity
 	if st.DiskReserve != 0 { // the disk has been measured; DiskFree includes the log's unused space
 		log := m.Replica.Log().Stats()
-		u.capacity = max(uint64(max(log.Bytes-log.Unused, 0))+st.DiskFree, st.DiskReserve) - st.DiskReserve
+		u.capacity = max(uint64(max(log.Bytes-log.Unused, 0)+st.Packs.Bytes)+st.DiskFree, st.DiskReserve) - st.DiskReserve
 	}
 	if size := uint64(m.Policy.Settings().Retain.Size); size != 0 && size < u.capacity {
 		u.capacity, u.limitName = size, "retain.size"

@@ -36,5 +36,5 @@ func (h *HealthCheck) Fetch(ctx context.Context, id string) (autopilot.Stats, er
 		h.NoteClock(id, time.Unix(0, ns), sent, time.Now())
 	}
 	contact := time.Duration(st.GetLastContactMs()) * time.Millisecond
-	return autopilot.Stats{LastContact: contact, LastIndex: st.GetLastIndex(), LastTerm: st.GetLastTerm()}, nil
+	return autopilot.Stats{LastContact: contact, LastIndex: st.GetLastIndex(), LastTerm: st.GetLastTerm(), IsDiskLow: st.GetDiskLow()}, nil
 }

@@ -535,7 +535,8 @@ type Topic struct {
 	// The size of the readable records.
 	Bytes uint64 `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	// The disk space that a node cannot free while the topic keeps its oldest
-	// record. It includes the records of other topics that came later.
+	// record. From format 3 on it equals stored_bytes. Before, it includes the
+	// records of other topics that came later.
 	HeldBytes uint64 `protobuf:"varint,6,opt,name=held_bytes,json=heldBytes,proto3" json:"held_bytes,omitempty"`
 	// Unix nanoseconds; 0 if the topic never had a record.
 	LastWrite int64 `protobuf:"varint,7,opt,name=last_write,json=lastWrite,proto3" json:"last_write,omitempty"`
@@ -546,8 +547,10 @@ type Topic struct {
 	RetainBytes uint64 `protobuf:"varint,9,opt,name=retain_bytes,json=retainBytes,proto3" json:"retain_bytes,omitempty"`
 	// Retention deletes no job that a queue has yet to finish. It needs retain_bytes.
 	KeepUnfinished bool `protobuf:"varint,10,opt,name=keep_unfinished,json=keepUnfinished,proto3" json:"keep_unfinished,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// About what the topic's records take on each node's disk, after compression. Older nodes omit it.
+	StoredBytes   uint64 `protobuf:"varint,11,opt,name=stored_bytes,json=storedBytes,proto3" json:"stored_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Topic) Reset() {
@@ -648,6 +651,13 @@ func (x *Topic) GetKeepUnfinished() bool {
 		return x.KeepUnfinished
 	}
 	return false
+}
+
+func (x *Topic) GetStoredBytes() uint64 {
+	if x != nil {
+		return x.StoredBytes
+	}
+	return 0
 }
 
 type ListTopicsRequest struct {
@@ -1424,7 +1434,7 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\aat_time\x18\x03 \x01(\x04H\x00R\x06atTime\x88\x01\x01\x12\x19\n" +
 	"\btopic_id\x18\x04 \x01(\x04R\atopicIdB\n" +
 	"\n" +
-	"\b_at_time\"\x9e\x02\n" +
+	"\b_at_time\"\xc1\x02\n" +
 	"\x05Topic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x16\n" +
@@ -1438,7 +1448,8 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\x0eretain_seconds\x18\b \x01(\x04R\rretainSeconds\x12!\n" +
 	"\fretain_bytes\x18\t \x01(\x04R\vretainBytes\x12'\n" +
 	"\x0fkeep_unfinished\x18\n" +
-	" \x01(\bR\x0ekeepUnfinished\"W\n" +
+	" \x01(\bR\x0ekeepUnfinished\x12!\n" +
+	"\fstored_bytes\x18\v \x01(\x04R\vstoredBytes\"W\n" +
 	"\x11ListTopicsRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\tR\x05after\x12\x14\n" +

@@ -1749,8 +1749,10 @@ type ClusterView struct {
 	Denial string `protobuf:"bytes,12,opt,name=denial,proto3" json:"denial,omitempty"`
 	// Topics are enabled, but "default" is the only one and has every record. Older nodes omit it.
 	OffsetsArePositions bool `protobuf:"varint,13,opt,name=offsets_are_positions,json=offsetsArePositions,proto3" json:"offsets_are_positions,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// This node's disk is below its reserve. Older nodes omit it.
+	DiskLow       bool `protobuf:"varint,14,opt,name=disk_low,json=diskLow,proto3" json:"disk_low,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ClusterView) Reset() {
@@ -1870,6 +1872,13 @@ func (x *ClusterView) GetDenial() string {
 func (x *ClusterView) GetOffsetsArePositions() bool {
 	if x != nil {
 		return x.OffsetsArePositions
+	}
+	return false
+}
+
+func (x *ClusterView) GetDiskLow() bool {
+	if x != nil {
+		return x.DiskLow
 	}
 	return false
 }
@@ -2317,9 +2326,11 @@ type StatsResponse struct {
 	Retention *Retention `protobuf:"bytes,28,opt,name=retention,proto3" json:"retention,omitempty"`
 	// The `acknowledged` of docs/format.md, as nodes exchange it. It is set even while Raft
 	// is not running.
-	Frontiers     []byte `protobuf:"bytes,29,opt,name=frontiers,proto3" json:"frontiers,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Frontiers []byte `protobuf:"bytes,29,opt,name=frontiers,proto3" json:"frontiers,omitempty"`
+	// The size of the packs that this node has yet to fetch.
+	MissingPackBytes uint64 `protobuf:"varint,30,opt,name=missing_pack_bytes,json=missingPackBytes,proto3" json:"missing_pack_bytes,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *StatsResponse) Reset() {
@@ -2553,6 +2564,13 @@ func (x *StatsResponse) GetFrontiers() []byte {
 		return x.Frontiers
 	}
 	return nil
+}
+
+func (x *StatsResponse) GetMissingPackBytes() uint64 {
+	if x != nil {
+		return x.MissingPackBytes
+	}
+	return 0
 }
 
 // The settings of a node that delete records. 0 is no limit.
@@ -2789,7 +2807,9 @@ type ServerHealth struct {
 	LastIndex     uint64 `protobuf:"varint,8,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"`
 	LastTerm      uint64 `protobuf:"varint,9,opt,name=last_term,json=lastTerm,proto3" json:"last_term,omitempty"`
 	// The time since the leader found the server dead; 0 if the server is not dead.
-	DeadMs        int64 `protobuf:"varint,10,opt,name=dead_ms,json=deadMs,proto3" json:"dead_ms,omitempty"`
+	DeadMs int64 `protobuf:"varint,10,opt,name=dead_ms,json=deadMs,proto3" json:"dead_ms,omitempty"`
+	// The server's disk is below its reserve. It is then not healthy, but autopilot does not remove it.
+	DiskLow       bool `protobuf:"varint,11,opt,name=disk_low,json=diskLow,proto3" json:"disk_low,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2892,6 +2912,13 @@ func (x *ServerHealth) GetDeadMs() int64 {
 		return x.DeadMs
 	}
 	return 0
+}
+
+func (x *ServerHealth) GetDiskLow() bool {
+	if x != nil {
+		return x.DiskLow
+	}
+	return false
 }
 
 // FetchEntriesRequest asks for the entries [first, last].
@@ -3547,8 +3574,10 @@ func (x *TransferLeadershipResponse) GetLeaderId() string {
 }
 
 type RemovePeerRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// Remove it even if too few of the other voters have all packs. Records that only it has are lost.
+	Force         bool `protobuf:"varint,2,opt,name=force,proto3" json:"force,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3588,6 +3617,13 @@ func (x *RemovePeerRequest) GetId() string {
 		return x.Id
 	}
 	return ""
+}
+
+func (x *RemovePeerRequest) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
 }
 
 type RemovePeerResponse struct {
@@ -4187,7 +4223,7 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\fheartbeat_ms\x18\x01 \x01(\rR\vheartbeatMs\x12!\n" +
 	"\foffsets_step\x18\x02 \x01(\x04R\voffsetsStep\x12\x1c\n" +
 	"\tpositions\x18\x03 \x01(\bR\tpositions\x12\x1c\n" +
-	"\tprincipal\x18\x04 \x01(\tR\tprincipal\"\xf7\x02\n" +
+	"\tprincipal\x18\x04 \x01(\tR\tprincipal\"\x92\x03\n" +
 	"\vClusterView\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x12\n" +
@@ -4203,7 +4239,8 @@ const file_node_v1_node_proto_rawDesc = "" +
 	" \x01(\bR\x06topics\x12\x12\n" +
 	"\x04zone\x18\v \x01(\tR\x04zone\x12\x16\n" +
 	"\x06denial\x18\f \x01(\tR\x06denial\x122\n" +
-	"\x15offsets_are_positions\x18\r \x01(\bR\x13offsetsArePositions\"G\n" +
+	"\x15offsets_are_positions\x18\r \x01(\bR\x13offsetsArePositions\x12\x19\n" +
+	"\bdisk_low\x18\x0e \x01(\bR\adiskLow\"G\n" +
 	"\x04Peer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x19\n" +
 	"\brpc_addr\x18\x02 \x01(\tR\arpcAddr\x12\x14\n" +
@@ -4227,7 +4264,7 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\x0fUpgradeResponse\x12'\n" +
 	"\x0fprevious_format\x18\x01 \x01(\rR\x0epreviousFormat\x12\x16\n" +
 	"\x06format\x18\x02 \x01(\rR\x06format\"\x0e\n" +
-	"\fStatsRequest\"\xa2\a\n" +
+	"\fStatsRequest\"\xd0\a\n" +
 	"\rStatsResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1d\n" +
 	"\n" +
@@ -4261,7 +4298,8 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\x04hold\x18\x1a \x01(\v2\r.node.v1.HoldR\x04hold\x12\x16\n" +
 	"\x06format\x18\x1b \x01(\rR\x06format\x120\n" +
 	"\tretention\x18\x1c \x01(\v2\x12.node.v1.RetentionR\tretention\x12\x1c\n" +
-	"\tfrontiers\x18\x1d \x01(\fR\tfrontiers\"\x80\x04\n" +
+	"\tfrontiers\x18\x1d \x01(\fR\tfrontiers\x12,\n" +
+	"\x12missing_pack_bytes\x18\x1e \x01(\x04R\x10missingPackBytes\"\x80\x04\n" +
 	"\tRetention\x12\x1b\n" +
 	"\tage_nanos\x18\x01 \x01(\x03R\bageNanos\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\x12M\n" +
@@ -4286,7 +4324,7 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\tAutopilot\x12\x18\n" +
 	"\ahealthy\x18\x01 \x01(\bR\ahealthy\x12+\n" +
 	"\x11failure_tolerance\x18\x02 \x01(\rR\x10failureTolerance\x12/\n" +
-	"\aservers\x18\x03 \x03(\v2\x15.node.v1.ServerHealthR\aservers\"\x98\x02\n" +
+	"\aservers\x18\x03 \x03(\v2\x15.node.v1.ServerHealthR\aservers\"\xb3\x02\n" +
 	"\fServerHealth\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05voter\x18\x02 \x01(\bR\x05voter\x12\x16\n" +
@@ -4299,7 +4337,8 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"last_index\x18\b \x01(\x04R\tlastIndex\x12\x1b\n" +
 	"\tlast_term\x18\t \x01(\x04R\blastTerm\x12\x17\n" +
 	"\adead_ms\x18\n" +
-	" \x01(\x03R\x06deadMs\"?\n" +
+	" \x01(\x03R\x06deadMs\x12\x19\n" +
+	"\bdisk_low\x18\v \x01(\bR\adiskLow\"?\n" +
 	"\x13FetchEntriesRequest\x12\x14\n" +
 	"\x05first\x18\x01 \x01(\x04R\x05first\x12\x12\n" +
 	"\x04last\x18\x02 \x01(\x04R\x04last\"\xa3\x01\n" +
@@ -4345,9 +4384,10 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\ttarget_id\x18\x01 \x01(\tR\btargetId\x12\x17\n" +
 	"\apass_on\x18\x02 \x01(\bR\x06passOn\"9\n" +
 	"\x1aTransferLeadershipResponse\x12\x1b\n" +
-	"\tleader_id\x18\x01 \x01(\tR\bleaderId\"#\n" +
+	"\tleader_id\x18\x01 \x01(\tR\bleaderId\"9\n" +
 	"\x11RemovePeerRequest\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id\"\x14\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
+	"\x05force\x18\x02 \x01(\bR\x05force\"\x14\n" +
 	"\x12RemovePeerResponse\"\x12\n" +
 	"\x10ForceVoteRequest\"j\n" +
 	"\x11ForceVoteResponse\x12\x17\n" +

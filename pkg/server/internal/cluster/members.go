@@ -12,16 +12,24 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/logd-io/logd/internal/wait"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/packer"
 	"github.com/logd-io/logd/pkg/server/internal/call"
 )
 
 // probeTimeout limits the wait for the voters to confirm that they are alive.
 const probeTimeout = 2 * time.Second
+
+// A removal that waits for packs is tried again after packsPause, for up to packsTimeout.
+const (
+	packsPause   = time.Second
+	packsTimeout = time.Minute
+)
 
 // Raft is what Members needs of a replica.Replica.
 type Raft interface {
@@ -31,6 +39,7 @@ type Raft interface {
 	Peers() []replica.Peer
 	AddNonvoter(ctx context.Context, id string) error
 	RemovePeerFrom(ctx context.Context, id string, peers []replica.Peer) error
+	ForceRemovePeerFrom(ctx context.Context, id string, peers []replica.Peer) error
 	Transfer(ctx context.Context, target string) error
 	PassTransfer(ctx context.Context, target string) (leader string, err error)
 	ForceVote(ctx context.Context) (replica.ForcedVote, error)
@@ -193,21 +202,30 @@ func (m *Members) TransferLeadership(ctx context.Context, req *nodev1.TransferLe
 // RemovePeer takes a node out of the configuration. A leader does not remove
 // itself: its clients would learn nothing.
 func (m *Members) RemovePeer(ctx context.Context, req *nodev1.RemovePeerRequest) (*nodev1.RemovePeerResponse, error) {
-	m.removeMu.Lock()
-	defer m.removeMu.Unlock()
-	err := replica.ErrPeersChanged
-	for errors.Is(err, replica.ErrPeersChanged) { // autopilot and joins change the configuration too
-		err = m.tryRemoval(ctx, req.GetId())
+	for began := time.Now(); ; {
+		attempted := time.Now()
+		err := m.tryRemoval(ctx, req.GetId(), req.GetForce())
+		lacking, isLacking := errors.AsType[*packer.LackingError](err)
+		deadline, hasDeadline := ctx.Deadline()
+		switch {
+		case err == nil:
+			m.Logger.Info("peer removed", "by", call.CallerOf(ctx).Identity.Name, "node", req.GetId(), "forced", req.GetForce())
+			return &nodev1.RemovePeerResponse{}, nil
+		case errors.Is(err, replica.ErrPeersChanged): // autopilot and joins change the configuration too
+		case !isLacking:
+			return nil, err
+		case hasDeadline && time.Until(deadline) < time.Since(attempted)+2*packsPause, // the caller must still get the reason
+			time.Since(began) >= packsTimeout, wait.IsClosed(m.Streams.Stopping()), wait.Sleep(ctx, packsPause) != nil:
+			return nil, apierr.Precondition{Why: fmt.Sprintf("without %s, %v. Retry when they have fetched them; logd members shows the progress. "+
+				"If %[1]s is lost for good, give up the records that only it has: logd operator raft remove-peer -force %[1]s", req.GetId(), lacking)}
+		}
 	}
-	if err != nil {
-		return nil, err
-	}
-	m.Logger.Info("peer removed", "by", call.CallerOf(ctx).Identity.Name, "node", req.GetId())
-	return &nodev1.RemovePeerResponse{}, nil
 }
 
 // tryRemoval is one attempt of RemovePeer, on one configuration.
-func (m *Members) tryRemoval(ctx context.Context, id string) error {
+func (m *Members) tryRemoval(ctx context.Context, id string, isForced bool) error {
+	m.removeMu.Lock()
+	defer m.removeMu.Unlock()
 	if err := m.checkLeader(); err != nil {
 		return err
 	}
@@ -223,7 +241,11 @@ func (m *Members) tryRemoval(ctx context.Context, id string) error {
 	if err := m.checkRemoval(ctx, id, peers); err != nil {
 		return err
 	}
-	if err := m.Replica.RemovePeerFrom(ctx, id, peers); err != nil {
+	remove := m.Replica.RemovePeerFrom
+	if isForced {
+		remove = m.Replica.ForceRemovePeerFrom
+	}
+	if err := remove(ctx, id, peers); err != nil {
 		if errors.Is(err, replica.ErrOutcomeUnknown) || ctx.Err() != nil { // Raft may still commit the entry
 			m.Logger.Warn("peer may have been removed", "by", call.CallerOf(ctx).Identity.Name, "node", id, "err", err)
 		}

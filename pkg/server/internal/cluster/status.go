@@ -27,6 +27,7 @@ type State interface {
 	View() replica.View
 	Changes() <-chan struct{}
 	Stats() replica.Stats
+	IsDiskLow() bool
 }
 
 // Status reports this node and its view of the cluster. server.Config describes the fields of the same names.
@@ -92,7 +93,7 @@ func (s *Status) Stats(context.Context, *nodev1.StatsRequest) (*nodev1.StatsResp
 		DiskFreeBytes: st.DiskFree, DiskLow: st.DiskLow,
 		ClockUnixNano: s.Clock().UnixNano(), DamagedEntries: st.Damaged,
 		Autopilot: autopilot, Process: s.Process, Hold: s.Hold(), Format: replica.Format, Retention: s.Retention(),
-		Frontiers: st.Frontiers,
+		Frontiers: st.Frontiers, MissingPackBytes: uint64(st.Packs.MissingBytes),
 	}, nil
 }
 
@@ -229,7 +230,7 @@ func (s *Status) clusterView(positions bool, denial string) *nodev1.ClusterView 
 	return &nodev1.ClusterView{
 		ClusterId: v.ClusterID, Term: v.Term, LeaderId: v.LeaderID, Peers: s.peers(v),
 		Visible: next, Lowest: lowest, Topics: s.Catalog.IsEnabled(), OffsetsArePositions: s.areOffsetsPositions(),
-		NodeId: s.NodeID, Ready: v.Ready, Draining: v.Draining, Zone: s.Zone, Denial: denial,
+		NodeId: s.NodeID, Ready: v.Ready, Draining: v.Draining, Zone: s.Zone, Denial: denial, DiskLow: s.Replica.IsDiskLow(),
 	}
 }
 

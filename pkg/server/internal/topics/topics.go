@@ -199,10 +199,10 @@ func (s *Service) describeRepaired(ctx context.Context, t catalog.Topic) (*logv1
 
 func (s *Service) describeTopic(t catalog.Topic) (*logv1.Topic, error) {
 	e, err := s.Catalog.Extent(t)
-	if err != nil {
+	if err != nil && t.Floor >= s.Catalog.View().Packed { // an unreadable pack must not hide all topics, so the estimate serves
 		return nil, err
 	}
 	return apiconf.Topic(t.Config, &logv1.Topic{
-		Name: t.Name, Id: t.ID, Lowest: uint64(e.Lowest), Next: uint64(t.Next), Bytes: e.Bytes, HeldBytes: e.Held, LastWrite: t.LastWrite,
+		Name: t.Name, Id: t.ID, Lowest: uint64(e.Lowest), Next: uint64(t.Next), Bytes: e.Bytes, StoredBytes: e.Stored, HeldBytes: e.Held, LastWrite: t.LastWrite,
 	}), nil
 }
