@@ -63,7 +63,12 @@ func (c *cache) push(e *Entry, place int64) {
 	(*slot)[e.Index%chunkEntries] = cachedEntry{*e, place}
 	c.n++
 	c.bytes += cacheCost(e)
-	for c.bytes > c.limit {
+	c.evict(0)
+}
+
+// evict drops the entries up to an index, and the oldest ones that do not fit.
+func (c *cache) evict(upTo uint64) {
+	for c.bytes > c.limit || c.n > 0 && c.first <= upTo {
 		c.drop(c.first)
 		c.first++
 		c.n--

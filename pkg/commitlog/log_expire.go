@@ -33,6 +33,7 @@ func (l *Log) setStart(s Start) error {
 	}
 	l.mu.Lock()
 	l.start = r
+	l.cache.evict(s.Index)
 	l.expired = slices.Concat(l.expired, l.segments[:n])
 	l.segments = slices.Clone(l.segments[n:])
 	l.offsets.setStart(r)

@@ -20,6 +20,11 @@ func RedriveCursor(queue string) string {
 	return fmt.Sprintf("redrive-%x", sha256.Sum256([]byte(queue)))
 }
 
+// IsRedrive reports whether c has the form of a RedriveCursor on a topic of dead letters.
+func (c Consumer) IsRedrive() bool {
+	return !c.Queue && strings.HasSuffix(c.Topic, DeadSuffix) && (strings.HasPrefix(c.Name, "redrive.") || strings.HasPrefix(c.Name, "redrive-"))
+}
+
 // Consumer names a cursor or a queue.
 type Consumer struct {
 	Topic, Name string

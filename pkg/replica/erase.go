@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -33,7 +34,11 @@ func (r *Replica) Erase(ctx context.Context, topic string, erase manifest.Erase)
 	if err != nil {
 		return 0, err
 	}
-	switch v, err := e.control(ctx, entry.Erase(&erase), "erase"); {
+	v := machine.TooManyJobs
+	for err == nil && v == machine.TooManyJobs { // an entry finishes a limited number of jobs
+		v, err = e.control(ctx, entry.Erase(&erase), "erase")
+	}
+	switch {
 	case err != nil:
 		return 0, err
 	case v == machine.TooManyErasures:
@@ -83,4 +88,22 @@ func (r *Replica) Unpurged(ctx context.Context, purge uint64) (map[string]string
 		return nil, &record.InvalidError{Field: "erasure_id", Why: fmt.Sprintf("this cluster has no erasure %d", purge)}
 	}
 	return e.packer.Unpurged(ctx, purge), nil
+}
+
+// voidErasedRedrive makes the state machine refuse the redrive of an erased letter. The machine itself knows an erasure only
+// until its purge, and a client may take longer to send the letter back.
+func (r *Replica) voidErasedRedrive(done *record.Mark) {
+	if !done.IsRedrive() || r.topics.View().Urgent == 0 {
+		return
+	}
+	t, err := r.topics.Find(done.Topic)
+	if err != nil {
+		return
+	}
+	if batches, _ := r.topics.Read(t, done.Offset-1, 1, func(n int) []byte { return make([]byte, n) }); len(batches) > 0 {
+		b := &batches[0]
+		if letter, _, _ := record.Cut(record.Slice(b.Records, uint64(done.Offset-1-b.First), uint64(b.Count))); bytes.Equal(letter, record.Placeholder) {
+			done.Offset = 0 // every cursor has passed it
+		}
+	}
 }

@@ -56,6 +56,7 @@ func (r *Replica) Submit(b Batch) (*PendingBatch, error) {
 			if err := r.consumers.Resolve(done); err != nil {
 				return nil, err
 			}
+			r.voidErasedRedrive(done)
 		}
 	}
 	b.Timestamp = r.stamps.Correct(b.Timestamp)

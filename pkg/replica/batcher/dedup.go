@@ -246,17 +246,29 @@ func (b *Batcher) compare(part *record.Part, found machine.PartOutcome, end reco
 }
 
 // compareStored returns a *ReusedError if the records at an offset of the part's topic differ from the part's. It
-// ignores records at or above end, which belong to a new topic of the same name. Deleted or corrupt records count as
-// equal.
+// ignores records at or above end, which belong to a new topic of the same name. Deleted, erased or corrupt records
+// count as equal.
 func (b *Batcher) compareStored(part *record.Part, offset record.Offset, end record.Position) error {
 	var stored []record.Batch
 	t, err := b.cfg.Topics.Find(part.Topic)
 	if err == nil {
 		stored, err = b.cfg.Topics.Read(t, offset, 1, func(n int) []byte { return make([]byte, n) })
 	}
-	if err == nil && len(stored) > 0 && stored[0].Position < end &&
-		!hasSameRecords(record.Slice(stored[0].Records, uint64(offset-stored[0].First), uint64(stored[0].Count)), part.Records) {
-		return &ReusedError{Offset: offset}
+	if err == nil && len(stored) > 0 && stored[0].Position < end {
+		records := record.Slice(stored[0].Records, uint64(offset-stored[0].First), uint64(stored[0].Count))
+		if !hasSameRecords(records, part.Records) && !hasPlaceholder(records) {
+			return &ReusedError{Offset: offset}
+		}
 	}
 	return nil
+}
+
+func hasPlaceholder(records []byte) bool {
+	for len(records) > 0 {
+		var rec []byte
+		if rec, records, _ = record.Cut(records); slices.Equal(rec, record.Placeholder) {
+			return true
+		}
+	}
+	return false
 }

@@ -181,7 +181,7 @@ func (m *Machine) applyControl(data []byte, result *Result) (Verdict, error) {
 	case c.Swap != nil:
 		return m.swap(c.Swap), nil
 	case c.Erase != nil:
-		return m.erase(c.Erase), nil
+		return m.erase(c.Erase, result), nil
 	case c.Keep != nil:
 		return m.keep(c.Keep), nil
 	case c.Tick != nil:

@@ -58,7 +58,7 @@ func (m *Machine) judgeMark(mark *record.Mark) Verdict {
 	}
 	c := m.topics.consumers.Get(mark.Consumer)
 	switch v := c.Judge(mark, t.Next); {
-	case v == Stale && mark.Action == record.Done:
+	case v == Stale && mark.Action == record.Done, v == Accepted && m.topics.usesErased(t, mark):
 		return AlreadyDone
 	case v != Accepted || c.Jobs == nil:
 		return v
@@ -94,10 +94,11 @@ func (m *Machine) applyDone(b *entry.Batch, mark record.Mark, first record.Offse
 func (m *Machine) applyMarks(verdicts []Verdict, marks []record.Mark, letter record.Offset, result *Result) []Verdict {
 	s := m.topics
 	var rules jobs.Rules
+	var t *Topic
 	c := s.consumers.Get(marks[0].Consumer)
 	if c != nil {
-		c = s.consumers.Edit(c.Consumer)
-		rules = m.rules(c, s.byName(c.Topic))
+		c, t = s.consumers.Edit(c.Consumer), s.byName(c.Topic)
+		rules = m.rules(c, t)
 		rules.Letter = letter
 	}
 	isChanged := false
@@ -106,6 +107,8 @@ func (m *Machine) applyMarks(verdicts []Verdict, marks []record.Mark, letter rec
 		v := c.Judge(mark, rules.End)
 		switch {
 		case v != Accepted:
+		case c.Queue && s.usesErased(t, mark):
+			v = Stale
 		case c.Jobs != nil:
 			v = m.applyToJobs(c, mark, &rules)
 		case c.Queue:

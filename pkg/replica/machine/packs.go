@@ -2,7 +2,6 @@ package machine
 
 import (
 	"math"
-	"slices"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -44,20 +43,6 @@ func (m *Machine) swap(s *manifest.Swap) Verdict {
 	if !m.topics.packs.Apply(s, m.term, m.Next) {
 		return Stale
 	}
-	return Accepted
-}
-
-func (m *Machine) erase(e *manifest.Erase) Verdict {
-	s := m.topics
-	switch t := s.byID.Get(e.Topic); {
-	case t == nil && e.Ranges != nil:
-		return NotFound
-	case slices.ContainsFunc(e.Ranges, func(r manifest.Range) bool { return r.From >= r.To || r.To > t.Next }):
-		return NotDelivered
-	case !s.packs.Erase(e, m.Applied, m.Next):
-		return TooManyErasures
-	}
-	s.Changes++
 	return Accepted
 }
 

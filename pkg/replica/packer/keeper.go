@@ -76,7 +76,7 @@ func (k *keeper) step(ctx context.Context) (again bool) {
 	k.lookAhead(ctx, c)
 	err := withToken(ctx, k.files, func() error {
 		isStray := k.isBuilding.Load() && !c.IsLeader // a deposed leader's task may still finish a file
-		left, err := k.removeObsolete()
+		left, err := k.removeObsolete(logPurged)
 		if left == 0 && err == nil && !isStray {
 			k.purged.Store(logPurged)
 		}
@@ -88,8 +88,8 @@ func (k *keeper) step(ctx context.Context) (again bool) {
 	return c.IsReady && k.fetchMissing(ctx, c) // until then, the manifest may name files that no node has any more
 }
 
-// removeObsolete returns how many obsolete files have to stay for now.
-func (k *keeper) removeObsolete() (left int, _ error) {
+// removeObsolete returns how many obsolete files have to stay for now, and may have records of the purge.
+func (k *keeper) removeObsolete(purge uint64) (left int, _ error) {
 	v, holds := k.Catalog.Holds()
 	disk := k.Node.Disk()
 	if disk.IsLow && k.ahead.last.Compare(v.Last) > 0 {
@@ -99,14 +99,14 @@ func (k *keeper) removeObsolete() (left int, _ error) {
 		_, err := k.packs.Remove(k.ahead.last, nil, k.ahead.isObsolete)
 		return 0, err
 	}
-	held := make(map[manifest.Number]bool)
+	held := make(map[manifest.Number]bool) // true: the file has outlasted the purge
 	for _, h := range holds {
 		if h.Last != v.Last && (disk.IsLow || min(v.Urgent, v.Purged) > h.Purged) {
 			h.Release()
 			continue
 		}
 		for f := range h.Runs.Files {
-			held[f.Number] = true
+			held[f.Number] = held[f.Number] || h.Purged >= purge
 		}
 	}
 	var awaited manifest.Number // it may replace any older file (S1)
@@ -119,7 +119,15 @@ func (k *keeper) removeObsolete() (left int, _ error) {
 			awaited = f.Number
 		}
 	}
-	return k.packs.Remove(v.Last, v.Runs, func(n manifest.Number) bool { return !held[n] && n.Compare(awaited) > 0 })
+	clean := 0
+	left, err := k.packs.Remove(v.Last, v.Runs, func(n manifest.Number) bool {
+		isClean, isHeld := held[n]
+		if isClean {
+			clean++
+		}
+		return !isHeld && n.Compare(awaited) > 0
+	})
+	return left - clean, err
 }
 
 // fetchMissing fetches for about a tick, and reports whether it got a file.

@@ -12,26 +12,32 @@ import (
 )
 
 // A small topic lies in one pack of every run, so a purge can be costly. After each, the leader gathers further deletions
-// of topics for purgeSpacing times as long as it took, and at least for minPurgePause. An erasure does not wait.
+// of topics for purgeSpacing times as long as it took, and at least for minPurgePause. Erasures wait only as long as it took,
+// within bounds. Without that pause, continuous erasures would leave no time for merges.
 const (
+	minErasePause = tickInterval / 2
 	purgeSpacing  = 10
 	minPurgePause = time.Minute
 )
 
 // purgeRound is the leader's progress towards one request. Later requests do not prolong it.
 type purgeRound struct {
-	index  uint64 // of the request
-	end    record.Position
-	began  time.Time
-	dirty  map[manifest.Number]int64 // the packs to rewrite; nil: not known yet
-	nextAt time.Time
+	index uint64 // of the request
+	end   record.Position
+	began time.Time
+	dirty map[manifest.Number]int64 // the packs to rewrite; nil: not known yet
+
+	nextAt, nextUrgentAt time.Time // when the next round may begin
 }
 
 // advancePurge returns the index of a request that the runs of v satisfy, if the manifest does not say so yet.
 func (l *leader) advancePurge(v *catalog.View) (purged uint64) {
+	if l.needsSwap { // until then, a swap with an unknown outcome may still add a pack that v lacks
+		return 0
+	}
 	r := &l.purge
 	if r.index <= v.Purged {
-		if v.Requested <= v.Purged || v.Urgent <= v.Purged && time.Now().Before(r.nextAt) && !l.Node.Disk().IsShort {
+		if v.Requested <= v.Purged || time.Now().Before(r.nextUrgentAt) || v.Urgent <= v.Purged && time.Now().Before(r.nextAt) && !l.Node.Disk().IsShort {
 			return 0
 		}
 		*r = purgeRound{index: v.Requested, end: v.RequestedAt, began: time.Now()}
@@ -57,6 +63,7 @@ func (l *leader) advancePurge(v *catalog.View) (purged uint64) {
 		return 0
 	}
 	r.nextAt = time.Now().Add(max(minPurgePause, purgeSpacing*time.Since(r.began)))
+	r.nextUrgentAt = time.Now().Add(min(max(time.Since(r.began), minErasePause), minPurgePause))
 	return r.index
 }
 

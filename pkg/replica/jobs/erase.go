@@ -1,0 +1,26 @@
+package jobs
+
+import "github.com/logd-io/logd/pkg/record"
+
+// Erase drops up to budget rows that lie within [from, to), since a row may quote its record in an error. Fresh jobs
+// without such a row stay until the leader reads their placeholders. Only a mirror finishes the jobs of a copy, so those just lose their errors.
+func (t *Table) Erase(from, to record.Offset, isCopy bool, budget int) (e Effect) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, s := range [...]State{Blocked, Fresh, Scheduled, Leased, Ready, Delayed, Dead} {
+		for j := t.firstFrom(s, from); j != nil && j.End() <= to && e.Dropped < budget; j = t.firstFrom(s, j.End()) {
+			if j.Offset < from || isCopy && j.LastError() == "" {
+				continue
+			}
+			t.remove(j)
+			if e.Dropped++; isCopy {
+				kept := *j
+				kept.setLastError("")
+				t.insert(kept)
+			} else if t.passKeyOn(j); s != Dead {
+				e.Skipped += uint64(j.End() - j.Offset)
+			}
+		}
+	}
+	return e
+}

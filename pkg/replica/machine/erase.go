@@ -1,0 +1,57 @@
+package machine
+
+import (
+	"slices"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/manifest"
+)
+
+// erase hides records, and finishes their jobs, so a dead letter in flight is refused. TooManyJobs means that rows may be
+// left, and the leader must repeat the entry (M1).
+func (m *Machine) erase(e *manifest.Erase, result *Result) Verdict {
+	s := m.topics
+	t := s.byID.Get(e.Topic)
+	switch {
+	case t == nil && e.Ranges != nil:
+		return NotFound
+	case slices.ContainsFunc(e.Ranges, func(r manifest.Range) bool { return r.From >= r.To || r.To > t.Next }):
+		return NotDelivered
+	case !s.packs.Erase(e, m.Applied, m.Next):
+		return TooManyErasures
+	}
+	if s.Changes++; e.Ranges == nil {
+		return Accepted
+	}
+	for _, name := range s.queues.of(t.Name) {
+		if s.consumers.Get(name).JobRows == 0 {
+			continue
+		}
+		c := s.consumers.Edit(name)
+		for _, r := range e.Ranges {
+			effect := c.Jobs.Erase(r.From, r.To, t.IsCopy(), rowBudget-m.rowsChanged)
+			m.rowsChanged += effect.Dropped
+			c.Skipped += effect.Skipped
+		}
+		s.noteJobs(c)
+		result.touch(c)
+	}
+	if m.rowsChanged >= rowBudget {
+		return TooManyJobs
+	}
+	return Accepted
+}
+
+// usesErased reports whether a mark would deliver or copy a record of t that was erased after its proposer had read it.
+func (s *topics) usesErased(t *Topic, mark *record.Mark) bool {
+	if len(s.packs.Erasures) == 0 {
+		return false
+	}
+	offset, a := mark.Offset, mark.Action
+	if mark.IsRedrive() {
+		offset--
+	} else if !mark.Queue || a != record.Lease && a != record.Adopt && a != record.Retry && a != record.GiveUp {
+		return false
+	}
+	return len(s.packs.Erasures.In(t.ID, offset, offset+1)) > 0
+}
