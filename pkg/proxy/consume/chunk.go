@@ -2,6 +2,7 @@ package consume
 
 import (
 	"sync/atomic"
+	"time"
 
 	"github.com/logd-io/logd/internal/limits/membudget"
 	"github.com/logd-io/logd/internal/rpc/burst"
@@ -10,7 +11,7 @@ import (
 
 // chunkOverhead is the memory that a chunk and its slot in a ring take in addition to the messages. It counts towards
 // the rings' size limits.
-const chunkOverhead = 280
+const chunkOverhead = 312
 
 // chunk has consecutive records, each encoded as the ConsumeResponse that every client gets.
 // It never changes, so any number of streams can send its messages at the same time.
@@ -18,6 +19,7 @@ type chunk struct {
 	first       record.Offset   // the offset of the first record
 	endPosition record.Position // the position after the last record
 	appended    int64           // the append time of all its records; 0: the node did not send it
+	fetched     time.Time
 	msgs        burst.Messages
 	servedBy    string // the node that the records came from
 	size        int64  // in bytes, with the overhead

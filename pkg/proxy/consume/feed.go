@@ -23,7 +23,7 @@ const (
 	minFeedBytes = 64 << 10
 )
 
-// staleAfter is how long a fetch may wait for its readers before new tails avoid its feed.
+// staleAfter is how long a fetch may wait for its readers before new tails avoid its feed, and how long a chunk serves tails that join.
 const staleAfter = time.Second
 
 // feed buffers the records of one fetch for its readers, which are tails (the consume streams of clients).
@@ -94,9 +94,15 @@ func (g *feed) lowest() record.Offset {
 
 // canServe returns whether t can read from g, which must cover t's cursor. A fetch that waits for its readers does not
 // learn that the topic was deleted or the permission withdrawn. So once it has waited for staleAfter, a new tail must
-// get its first record from another feed.
+// get its first record from another feed. Nor does any fetch learn that a record in its ring was erased or trimmed.
 func (g *feed) canServe(t *tail) bool {
-	return g.lowest() <= t.cursor && t.cursor <= g.next && (t.started || g.waitingSince.IsZero() || time.Since(g.waitingSince) < staleAfter)
+	return g.lowest() <= t.cursor && t.cursor <= g.next && (t.started || g.waitingSince.IsZero() || time.Since(g.waitingSince) < staleAfter) &&
+		(t.cursor == g.next || time.Since(g.ring[g.search(t.cursor)].fetched) < staleAfter)
+}
+
+// search returns the index of the chunk with the record at cursor, which is in the ring.
+func (g *feed) search(cursor record.Offset) int {
+	return sort.Search(len(g.ring), func(i int) bool { return g.ring[i].offsetAfter() > cursor })
 }
 
 // isAheadOf returns whether a tail that can read both feeds should read g rather than o.
@@ -108,7 +114,7 @@ func (g *feed) isAheadOf(o *feed) bool {
 func (g *feed) chunkAt(cursor record.Offset) *chunk {
 	i := len(g.ring) - 1
 	if g.ring[i].first > cursor {
-		i = sort.Search(i, func(i int) bool { return g.ring[i].offsetAfter() > cursor })
+		i = g.search(cursor)
 	} else {
 		g.requestMore()
 	}
@@ -155,7 +161,7 @@ func (g *feed) publish(c *chunk) {
 		c.release()
 		return
 	}
-	g.ring = append(g.ring, c)
+	g.ring, c.fetched = append(g.ring, c), time.Now()
 	g.next, g.wanted = c.offsetAfter(), false
 	g.bytes += c.size
 	total := g.hub.fan.bytes.Add(c.size)
