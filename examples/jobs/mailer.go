@@ -39,7 +39,9 @@ func newMailer(c *client.Client) *mailer {
 
 // setUp is idempotent. The queue gives up after three seconds, so that you can watch it. Real mail deserves hours.
 func (m *mailer) setUp(ctx context.Context) error {
-	if _, err := m.topic.Create(ctx, 0); err != nil && apierr.ReasonOf(err) != apierr.ReasonTopicExists {
+	// Sent mail leaves the disk after an hour. Unsent mail stays, however long it waits.
+	settings := client.TopicSettings{KeepUnfinished: new(true), RetainAge: new(time.Hour), RetainSize: new(uint64(1 << 30))}
+	if _, err := m.topic.CreateWith(ctx, settings); err != nil && apierr.ReasonOf(err) != apierr.ReasonTopicExists {
 		return err
 	}
 	_, err := m.queue.Ensure(ctx, &logv1.QueueSettings{MaxAttempts: new(uint32(3)), BackoffMs: new(uint64(1000)), ByKey: new(true)})

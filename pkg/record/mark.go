@@ -108,7 +108,7 @@ type JobChange struct {
 	Process  uint32 // likewise, of its process
 	Duration uint32 // of the lease, in milliseconds
 	Reason   string // at most MaxJobError bytes
-	Expired  bool   // Fail, Bury: the lease has expired
+	Expired  bool   // Fail, Bury: the lease has expired. Cancel: the record is erased, so the job counts as skipped
 }
 
 // MaxJobError is how many bytes of its last error a job keeps.

@@ -78,6 +78,8 @@ func (p *PendingBatch) decide(o machine.Outcome, base record.Offset, next record
 		}
 	case machine.Mirrored, machine.Sealed:
 		p.err = mirrorRefusal(record.DefaultTopic, o.Verdict)
+	case machine.TopicFull:
+		p.err = Refusal(record.DefaultTopic, o.Verdict)
 	case machine.Gap:
 		p.err = &GapError{Want: o.Want, Got: p.batch.FirstSeq}
 	case machine.Fenced:

@@ -90,7 +90,7 @@ func (c *Catalog) dropConsumers(topic string) {
 
 // ConsumerView is a consumer and its topic at one moment.
 type ConsumerView struct {
-	Topic    Topic
+	Topic    Topic             // see Topic.SeenBy
 	Consumer *machine.Consumer // immutable but for its Jobs; nil: it does not exist, and the channels are nil
 	Quota    jobs.Quota
 	Format   int
@@ -108,7 +108,7 @@ func (c *Catalog) Consumer(name record.Consumer) (ConsumerView, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	t, err := c.find(name.Topic)
-	if t.IsCopy() {
+	if t = t.SeenBy(name); t.IsCopy() {
 		err = refuseCopy(name)
 	}
 	s, exists := c.consumers.Get(namedConsumer{name: name})
@@ -131,6 +131,7 @@ func (c *Catalog) Lag(consumer *machine.Consumer, now time.Time) (Lag, error) {
 	if err != nil || consumer.FirstOpen() >= t.Next {
 		return Lag{}, err
 	}
+	t = t.SeenBy(consumer.Consumer)
 	lowest, err := c.Lowest(t)
 	first, count := consumer.Unfinished(lowest, t.Next)
 	_, all := consumer.Unfinished(0, t.Next)

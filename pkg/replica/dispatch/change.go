@@ -70,7 +70,7 @@ func (t *term) change(ctx context.Context, caller Caller, name record.Consumer, 
 	case c.Op == entry.Ensure && r.Consumer != nil:
 		change.Op = entry.Configure
 	case c.Op == entry.Ensure || c.Op == entry.Rewind && (r.Consumer != nil || !name.Queue):
-		change.Next, err = t.startOffset(r.Topic, c.Offset)
+		change.Next, err = t.startOffset(&r, c.Offset)
 	case r.Consumer == nil:
 		err = refusal(name, machine.NoConsumer)
 	}
@@ -92,9 +92,13 @@ func (t *term) change(ctx context.Context, caller Caller, name record.Consumer, 
 }
 
 // startOffset returns the offset at which a consumer of the topic begins: the given one, or the topic's lowest if it is
-// nil. An offset outside the topic is an error.
-func (t *term) startOffset(topic catalog.Topic, offset *record.Offset) (record.Offset, error) {
+// nil. An offset outside the topic is an error. Only an existing queue can go below the floor, where it keeps its own pinned jobs.
+func (t *term) startOffset(view *catalog.ConsumerView, offset *record.Offset) (record.Offset, error) {
+	topic := view.Topic
 	lowest, err := t.topics.Lowest(topic)
+	if view.Consumer == nil {
+		lowest = max(lowest, topic.Pins.To)
+	}
 	switch {
 	case err != nil || offset == nil:
 		return lowest, err

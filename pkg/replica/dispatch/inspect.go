@@ -106,9 +106,18 @@ func (in *inspection) stateOf(j *jobs.Job) jobs.State {
 	return j.State
 }
 
+// isUnpinned reports whether a finished job lies below the floor. Its record counts as deleted, though the pins of earlier
+// jobs keep the queue's lowest offset below it.
+func isUnpinned(view *catalog.ConsumerView, offset record.Offset) bool {
+	return offset < view.Topic.Pins.To && view.Consumer.Jobs != nil && view.Consumer.Jobs.Get(offset).State == jobs.Finished
+}
+
 func (in *inspection) get(offset record.Offset) (Job, error) {
 	row := in.table.Get(offset)
 	j := Job{Job: row}
+	if isUnpinned(&in.ConsumerView, offset) {
+		return Job{Job: jobs.Job{Offset: offset, State: jobs.Finished}}, nil
+	}
 	rec, err := in.records.read(in.t.topics, in.Topic, offset)
 	_, gone := lostToRetention(err)
 	if j.State = in.stateOf(&row); err == nil {

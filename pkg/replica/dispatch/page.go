@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
+	"slices"
 	"strings"
 	"sync"
 	"weak"
@@ -22,10 +23,15 @@ const readBytes = 3 * maxAnswerBytes
 
 // page holds consecutive records of a topic.
 type page struct {
-	topic   uint64
-	floor   record.Position // the topic's floor when the records were read
+	version pageVersion
 	first   record.Offset
 	records []stored
+}
+
+// pageVersion changes when records may have been deleted or erased.
+type pageVersion struct {
+	floor   catalog.FloorVersion
+	erasure uint64
 }
 
 // stored is a record in a page.
@@ -46,8 +52,9 @@ type reader struct {
 func (r *reader) read(topics *catalog.Catalog, t catalog.Topic, offset record.Offset) (stored, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	version := pageVersion{t.FloorVersion(), topics.View().Urgent} // before the read, so that it is never too new
 	for i, cached := range r.pages {
-		if p := cached.Value(); p != nil && p.topic == t.ID && p.floor == t.Floor && offset-p.first < record.Offset(len(p.records)) {
+		if p := cached.Value(); p != nil && p.version == version && offset-p.first < record.Offset(len(p.records)) {
 			copy(r.pages[1:], r.pages[:i])
 			r.pages[0] = cached
 			return p.records[offset-p.first], nil
@@ -58,7 +65,7 @@ func (r *reader) read(topics *catalog.Catalog, t catalog.Topic, offset record.Of
 		return stored{}, err
 	}
 	copy(r.pages[1:], r.pages[:])
-	r.pages[0] = weak.Make(p)
+	p.version, r.pages[0] = version, weak.Make(p)
 	return p.records[offset-p.first], nil
 }
 
@@ -67,9 +74,16 @@ func readPage(topics *catalog.Catalog, t catalog.Topic, offset record.Offset) (*
 	if err != nil || len(batches) == 0 {
 		return nil, cmp.Or(err, catalog.ErrRestoring)
 	}
-	p := &page{topic: t.ID, floor: t.Floor, first: offset}
+	p := &page{first: offset}
+	switch hole := slices.IndexFunc(batches, func(b record.Batch) bool { return len(b.Records) == 0 }); {
+	case hole == 0: // a mirror was promoted before it had copied the queue's newest state
+		p.records = []stored{{data: record.Placeholder}}
+		return p, nil
+	case hole > 0:
+		batches = batches[:hole]
+	}
 	if batches[0].Position >= t.Floor { // else retention has deleted the beginning of the batch
-		p.first = batches[0].First
+		p.first = max(batches[0].First, t.Pins.From)
 	}
 	p.records = make([]stored, 0, batches[len(batches)-1].Next()-p.first)
 	for _, b := range batches {
@@ -84,6 +98,11 @@ func readPage(topics *catalog.Catalog, t catalog.Topic, offset record.Offset) (*
 		}
 	}
 	return p, nil
+}
+
+// isErased compares the whole record, since a user's may have the placeholder's header too.
+func (r *round) isErased(rec stored) bool {
+	return r.Consumer.Jobs != nil && bytes.Equal(rec.data, record.Placeholder)
 }
 
 // forWorker returns a copy without HeaderOnlyQueue, since a worker may copy its input's headers to its output.

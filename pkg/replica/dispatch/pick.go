@@ -109,7 +109,7 @@ func (p *pick) redeliver() {
 	}
 	for _, j := range held {
 		if l := p.leaseOf(j); p.wantsMore() && (l.until.IsZero() || l.isLive(p.now)) {
-			if rec, ok := p.read(j.Offset); ok {
+			if rec, ok := p.read(j.Offset); ok && !p.isErased(rec) {
 				p.deliver(j, l, rec)
 				m := p.mark(record.Extend, j.Offset)
 				if m.Attempt, m.Term, m.Duration = j.Attempt(), j.Lease, uint32(p.Consumer.Lease.Milliseconds()); m.Duration > j.Duration {
@@ -238,6 +238,8 @@ func (p *pick) decide(j *jobs.Job, rec stored) record.Mark {
 	isOrdered := p.Consumer.ByKey && m.Key != 0
 	isRetryAhead := j.State == jobs.Fresh && j.Time > m.Time // a Block would lose that time
 	switch {
+	case p.isErased(rec):
+		m.Action, m.JobChange = record.Cancel, record.JobChange{Expired: true}
 	case isForeign(rec.data, p.rc.name):
 		m.Action, m.JobChange = record.Cancel, record.JobChange{}
 	case isStillScheduled(j, rec, m.Time):

@@ -70,6 +70,16 @@ func (d *Dispatcher) Sweep(ctx context.Context) (from record.Consumer, evicted i
 	return largest.Consumer, evicted
 }
 
+// ForgetDead drops about the n oldest dead jobs of a queue, so that they no longer pin their records. It returns their number.
+func (d *Dispatcher) ForgetDead(ctx context.Context, c *machine.Consumer, n int) (count int, _ error) {
+	t := d.current.Load()
+	if t == nil {
+		return 0, d.raft.Refusal()
+	}
+	_, err := t.commit(ctx, c.Consumer, c.Epoch, func(r *round) { count = r.forgetDead(n) })
+	return count, err
+}
+
 // maxSearches is how many rounds of findScheduled one call makes.
 const maxSearches = 32
 
@@ -117,7 +127,7 @@ func (r *round) findScheduled() (read int) {
 
 // skipDeleted finishes the jobs whose records retention has deleted, unless they are leased.
 func (r *round) skipDeleted() {
-	if r.skippedFloor == r.Topic.Floor+1 {
+	if r.skippedFloor == r.Topic.FloorVersion() {
 		return
 	}
 	lowest, err := r.t.topics.Lowest(r.Topic)
@@ -128,7 +138,7 @@ func (r *round) skipDeleted() {
 	if r.table.HasBelow(lowest, record.Skip) {
 		r.add(r.mark(record.Skip, lowest))
 	} else if err == nil && !isLeased && len(r.pending) == 0 {
-		r.skippedFloor = r.Topic.Floor + 1
+		r.skippedFloor = r.Topic.FloorVersion()
 	}
 }
 

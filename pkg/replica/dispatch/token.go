@@ -69,7 +69,7 @@ func (d *Dispatcher) resolveIn(view *catalog.ConsumerView, m *record.Mark) error
 		return nil
 	}
 	if _, appended, err := d.topics.Locate(view.Topic, offset); err != nil || m.Epoch^record.CheckOf(appended) != c.Epoch {
-		if lowest, lowestErr := d.topics.Lowest(view.Topic); offset >= lowest { // finishing a deleted record does no harm
+		if lowest, lowestErr := d.topics.Lowest(view.Topic); offset >= lowest && !isUnpinned(view, offset) { // finishing a deleted record does no harm
 			return cmp.Or(err, lowestErr)
 		}
 		if m.Queue && offset >= c.Next { // it is from before a rewind, since a lease moves Next

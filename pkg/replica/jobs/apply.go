@@ -60,7 +60,7 @@ func (n *Counts) IsStalled() bool { return n[Fresh] > 0 && n[Leased]+n[Ready]+n[
 type Effect struct {
 	Verdict Verdict
 	Dropped int           // rows that count against Rules.Budget
-	Skipped uint64        // unfinished jobs that retention has deleted
+	Skipped uint64        // unfinished jobs whose records are deleted or erased
 	Letters record.Offset // dead jobs were forgotten, whose letters lie below this offset
 }
 
@@ -168,6 +168,9 @@ func (t *Table) Apply(m *record.Mark, r *Rules) Effect {
 	}
 	if own != nil && (j.State >= Blocked || j.Key != own.Key) {
 		t.passKeyOn(own)
+	}
+	if m.Action == record.Cancel && m.Expired {
+		return Effect{Skipped: 1}
 	}
 	return Effect{Verdict: v}
 }

@@ -166,6 +166,10 @@ func (s *Surveyor) count(consumers []*surveyedConsumer) {
 	}
 	lowest, _ := s.Catalog.Lowest(t) // zero if the index is corrupt, which has an alarm of its own
 	for _, c := range consumers {
+		lowest := lowest
+		if c.Queue && t.HasPins() {
+			lowest = t.Pins.From
+		}
 		c.first, c.Records = c.Unfinished(lowest, t.Next)
 		c.skipped += gone(c.Consumer, lowest, t.Next)
 	}

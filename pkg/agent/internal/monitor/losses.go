@@ -9,6 +9,7 @@ import (
 
 	"github.com/logd-io/logd/internal/observe/events"
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
@@ -35,7 +36,7 @@ type LossWatch struct {
 // queueLoss is what the checks have found in one queue.
 type queueLoss struct {
 	epoch  uint64
-	floor  record.Position // lowest is of this floor, which saves reads of the index
+	floor  catalog.FloorVersion // lowest is of this floor, which saves reads of the index
 	lowest record.Offset
 	// lost has the counts of the last two checks. One may be too low, since a queue's jobs can be newer than its Skipped.
 	lost       [2]uint64
@@ -90,11 +91,11 @@ func (w *LossWatch) count(c *machine.Consumer, q *queueLoss) {
 	if err != nil {
 		return
 	}
-	if t.Floor != q.floor && c.FirstOpen() < t.Next {
+	if t = t.WithPins(); t.FloorVersion() != q.floor && c.FirstOpen() < t.Next {
 		if q.lowest, err = w.Catalog.Lowest(t); err != nil {
 			return
 		}
-		q.floor = t.Floor
+		q.floor = t.FloorVersion()
 	}
 	lost := c.Skipped + gone(c, q.lowest, t.Next)
 	if known := max(q.lost[0], q.lost[1]); lost > known {

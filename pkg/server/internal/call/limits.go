@@ -2,7 +2,9 @@ package call
 
 import (
 	"fmt"
+	"time"
 
+	"github.com/logd-io/logd/internal/syntax"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
@@ -14,6 +16,8 @@ import (
 // topicLimitRefusal translates a verdict that there is no capacity for a topic or its jobs. It returns nil for any other.
 func (e Errors) topicLimitRefusal(refused *replica.TopicError) error {
 	switch limit, why := e.explainLimit(refused.Verdict); {
+	case refused.Verdict == machine.TopicFull:
+		return apierr.Overloaded{RetryAfter: time.Second, Why: e.explainFull(refused.Topic), Limit: "retain_size"}
 	case limit == apierr.LimitJobs:
 		return apierr.ConsumerLimit{Topic: refused.Topic, Limit: limit, Why: why}
 	case limit != "":
@@ -63,6 +67,26 @@ func (e Errors) explainLimit(v machine.Verdict) (limit, why string) {
 		return "share", (&replica.TopicError{Verdict: v}).Why()
 	}
 	return "", ""
+}
+
+// explainFull names the queue with the most unfinished jobs.
+func (e Errors) explainFull(topic string) string {
+	t, _ := e.Catalog.Find(topic)
+	full := fmt.Sprintf("topic %q is full: unfinished jobs fill its retain_size of %s", topic, syntax.Size(uint64(t.Config.RetainSize)))
+	const remedy = "or raise the size with logd topic set -retain-size"
+	var largest *machine.Consumer
+	var most uint64
+	for _, q := range e.Catalog.QueuesOf(topic) {
+		if _, n := q.Unfinished(0, t.Next); largest == nil || n > most {
+			largest, most = q, n
+		}
+	}
+	if largest == nil {
+		return full + ", since all its records wait for a first queue; start a worker, trim the topic, " + remedy
+	}
+	lag, _ := e.Catalog.Lag(largest, time.Now()) // the refusal stands without the age
+	return fmt.Sprintf("%s. Queue %q has %d, and the oldest has waited for %s; add workers, purge the queue, %s",
+		full, largest.Name, most, syntax.Duration(lag.Age.Round(time.Second)), remedy)
 }
 
 func (e Errors) explainMax(k catalog.Kind) string {

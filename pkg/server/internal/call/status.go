@@ -208,11 +208,13 @@ func OutcomeError(err error) error {
 		gap       *replica.GapError
 		fenced    *replica.FencedError
 		unknown   *replica.UnknownProducerError
+		topic     *replica.TopicError
 	)
 	switch {
 	case errors.Is(err, replica.ErrOutcomeUnknown), errors.Is(err, replica.ErrDraining),
 		errors.As(err, &notLeader), errors.As(err, &overload), errors.As(err, &invalid),
-		errors.As(err, &gap), errors.As(err, &fenced), errors.As(err, &unknown):
+		errors.As(err, &gap), errors.As(err, &fenced), errors.As(err, &unknown),
+		errors.As(err, &topic) && topic.Verdict == machine.TopicFull:
 		return err
 	}
 	return fmt.Errorf("%w: %w", replica.ErrOutcomeUnknown, err)
