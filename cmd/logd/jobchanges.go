@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/internal/cli/consume"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/record"
 )
@@ -207,11 +209,19 @@ queue rewind -topic orders -to earliest -yes mail`,
 				if err != nil {
 					return err
 				}
+				isEarliest := *to == "earliest"
+				if isEarliest && q.GetLag() > 0 { // with keep_unfinished, jobs lie below the topic's lowest offset
+					offset = min(offset, q.GetFirstOpen())
+				}
 				if err := c.ask(*yes, "This moves queue %s from offset %d to %d. Every job from there on runs again, and no earlier one runs.", c.title(), q.GetFirstOpen(), offset); err != nil {
 					return err
 				}
 				return c.showQueue(ctx, "Rewound queue", func(ctx context.Context, t *client.Topic) (*logv1.Queue, error) {
-					return t.Queue(c.Name).Rewind(ctx, offset)
+					q, err := t.Queue(c.Name).Rewind(ctx, offset)
+					if gone, ok := errors.AsType[apierr.OutOfRange](err); ok && isEarliest {
+						return t.Queue(c.Name).Rewind(ctx, gone.Lowest)
+					}
+					return q, err
 				})
 			})
 		},

@@ -66,6 +66,7 @@ type Replica struct {
 	retention        retainSetting // the current retention limits
 	limits           atomic.Pointer[TopicLimits]
 	retentionMetrics *retentionMetrics
+	keepMetrics      keepMetrics
 	packMetrics      *packer.Metrics
 	scrubbedPacks    atomic.Uint64 // bytes
 
@@ -162,6 +163,7 @@ func Open(cfg Config) (_ *Replica, err error) {
 	}
 	r.repair.WithSpace = r.reserve.WithBallast
 	r.retention.set(cfg.Retain)
+	r.keepMetrics = newKeepMetrics(cfg.Registerer)
 	r.retentionMetrics = newRetentionMetrics(cfg.Registerer, r)
 	r.registerVoteMetric()
 	r.publish(r.idleView())

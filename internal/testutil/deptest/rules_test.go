@@ -75,7 +75,7 @@ var importTable = deptest.May{
 	{Package: "pkg/replica", Imports: []string{
 		"pkg/replica/batcher", "pkg/replica/divergence", "pkg/replica/future", "pkg/replica/raftlog", "pkg/replica/requestid", "pkg/replica/reserve", "pkg/replica/retention",
 		"pkg/replica/datadir", "pkg/replica/election", "pkg/replica/entry", "pkg/replica/identity", "pkg/replica/machine", "pkg/replica/raftnet",
-		"pkg/replica/repair", "pkg/replica/catalog", "pkg/replica/dispatch", "pkg/replica/followers", "pkg/replica/manifest", "pkg/replica/pack", "pkg/replica/packer",
+		"pkg/replica/repair", "pkg/replica/catalog", "pkg/replica/dispatch", "pkg/replica/jobs", "pkg/replica/followers", "pkg/replica/manifest", "pkg/replica/pack", "pkg/replica/packer",
 		"pkg/commitlog", "pkg/raftstore", "pkg/record", "pkg/vfs",
 	}},
 	{Package: "pkg/membership/...", Imports: []string{"pkg/membership/...", "pkg/vfs"}},
