@@ -218,8 +218,10 @@ queue rewind -topic orders -to earliest -yes mail`,
 				}
 				return c.showQueue(ctx, "Rewound queue", func(ctx context.Context, t *client.Topic) (*logv1.Queue, error) {
 					q, err := t.Queue(c.Name).Rewind(ctx, offset)
-					if gone, ok := errors.AsType[apierr.OutOfRange](err); ok && isEarliest {
-						return t.Queue(c.Name).Rewind(ctx, gone.Lowest)
+					if info, isAPIError := apierr.From(err); isAPIError && isEarliest {
+						if gone, ok := errors.AsType[apierr.OutOfRange](info.Err()); ok {
+							return t.Queue(c.Name).Rewind(ctx, gone.Lowest)
+						}
 					}
 					return q, err
 				})
