@@ -69,11 +69,13 @@ func (e *engine) keepUnfinished() {
 		}
 		var g errgroup.Group
 		g.SetLimit(keepParallel)
-		now, outdated := e.r.cfg.Clock(), e.r.outdatedAges()
+		now, outdated := e.r.cfg.Clock(), e.r.outdatedTopics()
 		clocksAgree := e.r.clocks.IsInAgreement(e.r.cfg.ID, votersOf(v.Peers), now)
 		for _, k := range keepers {
 			limits := Retain{Age: k.topic.Config.RetainAge, Bytes: k.topic.Config.RetainSize}
-			if !clocksAgree || slices.Contains(outdated, limits.Age) {
+			if _, isOutdated := outdated[k.topic.Name]; isOutdated {
+				limits = Retain{}
+			} else if !clocksAgree {
 				limits.Age = 0
 			}
 			g.Go(func() error { return k.check(limits, now) })
@@ -202,7 +204,7 @@ func (k *keeper) boundaryAt(offset record.Offset) (b entry.Boundary, err error) 
 func (k *keeper) setFull(ctx context.Context, s *keepSurvey) error {
 	r, t := k.e.r, &k.topic
 	var ratio, full float64
-	if t.Config.RetainSize > 0 {
+	if t.Config.RetainSize > 0 && !t.IsCopy() { // a copy takes whatever its source has
 		ratio = float64(s.held) / float64(t.Config.RetainSize)
 	}
 	if t.IsFull {

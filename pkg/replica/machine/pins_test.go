@@ -82,7 +82,7 @@ func (m keeping) randomKeepEntry(rng *rand.Rand) (_ []byte, overrides bool) {
 	case n < 12:
 		return m.keepEntry(entry.RaiseFloor, min(record.Offset(t.Floor)+at%8, t.Next)), false
 	case n < 22:
-		return queueEntry(entry.Restore, name, 0, page), false
+		return queueEntry(entry.Restore, name, t.Next, page), false
 	case n < 30:
 		return queueEntry([]entry.ConsumerOp{entry.Ensure, entry.Ensure, entry.Rewind, entry.Remove}[n%4], name, at), false
 	case n < 32:
@@ -158,7 +158,7 @@ func TestAFillKeepsHolesBelowTheFloor(t *testing.T) {
 	require.EqualValues(t, far+1, m.topic().Floor)
 	m.requireVerdict(machine.Accepted, queueEntry(entry.Ensure, copiedQueue, far+3))
 	m.requireVerdict(machine.Stale, m.keepEntry(entry.RaiseFloor, far+2))
-	m.requireVerdict(machine.Accepted, queueEntry(entry.Restore, copiedQueue, 0, jobs.Page{To: far + 1, Rows: []jobs.Job{{Offset: 1, Link: 2}, {Offset: far, State: jobs.Ready}}}))
+	m.requireVerdict(machine.Accepted, queueEntry(entry.Restore, copiedQueue, far+3, jobs.Page{To: far + 1, Rows: []jobs.Job{{Offset: 1, Link: 2}, {Offset: far, State: jobs.Ready}}}))
 	m.requireVerdict(machine.Accepted, m.keepEntry(entry.EndFill, 0))
 	require.Equal(t, []manifest.Range{{From: 1, To: 2}, {From: far, To: far + 1}}, slices.Collect(m.Rule(m.topic().ID).Pinned(manifest.Range{To: 2 * far})))
 	require.Zero(t, m.Lowest)
