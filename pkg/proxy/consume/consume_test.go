@@ -187,3 +187,21 @@ func TestInternalReadsBelongToNoSession(t *testing.T) {
 	_, err = p.Forwarder.Reads.Read(forwardtest.Context(t, 20*time.Second), "me", 7)
 	forwardtest.RequireReason(t, "OFFSET_OUT_OF_RANGE", err)
 }
+
+func TestAReadEndsWhenEveryNodeStaysCorrupt(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		c := forwardtest.NewCluster(t, "a", "b", "c")
+		c.Lead("a")
+		c.Fill(1)
+		for _, n := range c.Nodes {
+			n.OnFetch = func(*nodev1.FetchRequest) error { return apierr.Corrupt{} }
+		}
+		p := forwardtest.NewProxy(t, c, nil)
+		_, err := p.Consume(forwardtest.Context(t, time.Minute), &logv1.ConsumeRequest{})
+		require.Equal(t, codes.DataLoss, status.Code(err))
+		s, err := p.ConsumeStream(forwardtest.Context(t, time.Minute), &logv1.ConsumeRequest{})
+		require.NoError(t, err)
+		_, err = s.Recv()
+		require.Equal(t, codes.DataLoss, status.Code(err))
+	})
+}

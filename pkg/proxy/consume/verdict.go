@@ -2,6 +2,7 @@ package consume
 
 import (
 	"errors"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -65,6 +66,9 @@ func (r *reader) refusal(up route.Upstream, err error) error {
 // prepareRetry prepares the next attempt after the given node has returned err. If no other node would answer
 // differently, it returns the error for the client.
 func (r *reader) prepareRetry(up route.Upstream, isLeader bool, err error) error {
+	if r.isLost(up.ID(), err) {
+		return r.refusal(up, err)
+	}
 	switch r.classify(up, isLeader, err) {
 	case returnToClient:
 		return r.refusal(up, err)
@@ -73,6 +77,27 @@ func (r *reader) prepareRetry(up route.Upstream, isLeader bool, err error) error
 	}
 	r.tried = append(r.tried, up.ID())
 	return nil
+}
+
+// isLost notes a node's error, and returns whether every node has reported corruption for longer than a repair takes. The
+// client would otherwise wait forever, and never learn why.
+func (r *reader) isLost(id string, err error) bool {
+	if status.Code(err) != codes.DataLoss {
+		delete(r.corruptSince, id)
+		return false
+	}
+	if r.corruptSince == nil {
+		r.corruptSince = make(map[string]time.Time)
+	}
+	if r.corruptSince[id].IsZero() {
+		r.corruptSince[id] = time.Now()
+	}
+	for node := range r.table.Nodes {
+		if since, ok := r.corruptSince[node]; !ok || time.Since(since) < r.svc.relay.HoldTimeout/2 {
+			return false
+		}
+	}
+	return len(r.table.Nodes) > 0
 }
 
 // classify returns the verdict on a node's error. It sends package control a hint if the node has failed or does not
