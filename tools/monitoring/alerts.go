@@ -164,7 +164,7 @@ func nodeAlerts() []Rule {
 			"No node has an intact copy of {{ $value }} packs of {{ $labels.instance }}.",
 			"logd status names the files and the remedies. Reads of their records fail, and cursors and queues stop there."),
 		alert(warning, "LogdPacksMissing", "15m",
-			`logd_packs_missing_bytes > 0 and logd_packs_missing_bytes >= logd_packs_missing_bytes offset 5m and logd_packs_missing_bytes offset 5m > 0`,
+			`logd_packs_missing_bytes > 0 and logd_packs_missing_bytes >= max_over_time(logd_packs_missing_bytes[5m])`,
 			"{{ $labels.instance }} cannot fetch {{ $value | humanize1024 }}B of packs.",
 			"They are missing or corrupt on this node. Proxies read their records from other nodes. These records have one intact copy fewer."),
 		alert(warning, "LogdPackingFails", "15m",
