@@ -231,15 +231,15 @@ func TestALeaderWithoutAPackSkipsNoJob(t *testing.T) {
 		restartWithPacks := func(from, to string) {
 			require.NoError(t, n.stop())
 			for _, name := range names {
-				require.NoError(t, n.fs.Rename(from+name, to+name))
+				require.NoError(t, n.fs.Rename("data/packs/"+from+name, "data/packs/"+to+name))
 			}
 			n.start()
 			c.pass(5)
 		}
-		restartWithPacks("data/packs/", "data/")
+		restartWithPacks("", "away.")
 		_, _, err = c.queues().Receive(t.Context(), dispatch.Caller{}, keptQueue, dispatch.ReceiveRequest{})
 		require.ErrorIs(t, err, catalog.ErrRestoring)
-		restartWithPacks("data/", "data/packs/")
+		restartWithPacks("away.", "")
 		c.requireJobs(0, 0, 2)
 	})
 }
