@@ -220,26 +220,28 @@ func TestTrimmingAndErasureOverridePins(t *testing.T) {
 
 func TestALeaderWithoutAPackSkipsNoJob(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		c := bootKeeping(t, 1, time.Second, 1<<20)
+		c := bootKeeping(t, 3, time.Second, 1<<20)
 		c.add(1, 10, 20*time.Second)
 		c.add(2, 10, 0)
 		c.work(1, dispatch.Done)
 		c.pass(30)
-		n := c.leader()
-		names, err := n.fs.List("data/packs")
-		require.NoError(t, err)
-		restartWithPacks := func(from, to string) {
+		nodes := c.up()
+		for _, n := range nodes {
 			require.NoError(t, n.stop())
+		}
+		for _, n := range nodes[1:] {
+			names, err := n.fs.List("data/packs")
+			require.NoError(t, err)
 			for _, name := range names {
-				require.NoError(t, n.fs.Rename("data/packs/"+from+name, "data/packs/"+to+name))
+				require.NoError(t, n.fs.Remove("data/packs/"+name))
 			}
 			n.start()
-			c.pass(5)
 		}
-		restartWithPacks("", "away.")
-		_, _, err = c.queues().Receive(t.Context(), dispatch.Caller{}, keptQueue, dispatch.ReceiveRequest{})
+		c.pass(5)
+		_, _, err := c.queues().Receive(t.Context(), dispatch.Caller{}, keptQueue, dispatch.ReceiveRequest{})
 		require.ErrorIs(t, err, catalog.ErrRestoring)
-		restartWithPacks("away.", "")
+		nodes[0].start()
+		c.pass(40)
 		c.requireJobs(0, 0, 2)
 	})
 }

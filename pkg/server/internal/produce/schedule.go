@@ -56,7 +56,11 @@ func (s *Service) parseSchedule(ctx context.Context, by call.Caller, in []byte) 
 // checkRetained refuses a delay during which a new record of the topic would expire.
 func (s *Service) checkRetained(topic string, delay time.Duration) error {
 	t, _ := s.Catalog.Find(topic) // a topic that this call creates has the cluster's retention
-	if age := cmp.Or(t.Config.RetainAge, time.Duration(s.Retention().GetAgeNanos())); age > 0 && delay >= age && !t.Config.KeepUnfinished {
+	age := t.Config.RetainAge
+	if !t.Config.HasOwnRetention() {
+		age = time.Duration(s.Retention().GetAgeNanos())
+	}
+	if age > 0 && delay >= age && !t.Config.KeepUnfinished {
 		return apierr.Invalid{Field: "due", Why: fmt.Sprintf(
 			"the job is due in %s, but topic %q keeps records for only %s; schedule it earlier, or raise the retention period with logd topic set, which also has -keep-unfinished",
 			syntax.Duration(delay.Round(time.Second)), topic, syntax.Duration(age))}
