@@ -219,11 +219,16 @@ func (b *bench) unary(ctx context.Context, targets []target, inFlight []int, siz
 
 func (b *bench) produceStream(ctx context.Context, targets []target, sizes ...int) {
 	for _, size := range flagOr(b.size, sizes...) {
-		b.compare(ctx, fmt.Sprintf("one ProduceStream, %d B", size), targets, func(ctx context.Context, t target, d time.Duration) result {
-			begun := time.Now()
-			acked := must(t.stream(ctx, size, func(int) bool { return time.Since(begun) < d }))
-			return result{records: acked, elapsed: time.Since(begun), written: acked}
-		})
+		b.compare(ctx, fmt.Sprintf("one ProduceStream, %d B", size), targets, streaming(size))
+	}
+}
+
+// streaming is the load of one stream of produces.
+func streaming(size int) load {
+	return func(ctx context.Context, t target, d time.Duration) result {
+		begun := time.Now()
+		acked := must(t.stream(ctx, size, func(int) bool { return time.Since(begun) < d }))
+		return result{records: acked, elapsed: time.Since(begun), written: acked}
 	}
 }
 

@@ -41,7 +41,7 @@ type scenario struct {
 	run  func(context.Context, *bench)
 }
 
-var suites = []suite{operationsSuite, proxySuite, clusterSuite, commitSuite, topicsSuite, mirrorSuite, logSuite}
+var suites = []suite{operationsSuite, proxySuite, clusterSuite, commitSuite, topicsSuite, packsSuite, mirrorSuite, logSuite}
 
 // bench holds the flags' values, and the cleanups of the running scenario.
 type bench struct {
@@ -101,7 +101,7 @@ func (s suite) parse(args []string) (*bench, error) {
 	f.IntVar(&b.calls, "calls", 0, "calls in flight, or workers of a queue; 0: the scenario's numbers")
 	f.IntVar(&b.conns, "conns", 8, "connections to each target")
 	f.StringVar(&b.bin, "bin", "bin", "folder with logd and logproxy")
-	f.StringVar(&b.old, "old", "bin/old", "folder with the version to compare with; commit and topics accept \"\" for none")
+	f.StringVar(&b.old, "old", "bin/old", "folder with the version to compare with; commit, topics and space accept \"\" for none")
 	f.StringVar(&b.peers, "peers", "bin/peers", "folder with nginx, haproxy, nats-server and etcd")
 	f.StringVar(&b.dir, "dir", os.TempDir(), "folder on the disk to measure")
 	f.StringVar(&b.memoryDir, "memory", "/dev/shm", "commit: in-memory folder for slowed syncs, so that nodes do not also wait for a shared disk")

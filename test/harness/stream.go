@@ -19,6 +19,11 @@ const inFlight = 1024
 // sent counts the records so far. It waits for all acknowledgements and returns their number. It fails if they are
 // not in the order of the log.
 func Produce(ctx context.Context, conn grpc.ClientConnInterface, size int, more func(sent int) bool) (acked int, err error) {
+	return ProduceValues(ctx, conn, [][]byte{make([]byte, size)}, more)
+}
+
+// ProduceValues is like Produce, and sends these values in turn.
+func ProduceValues(ctx context.Context, conn grpc.ClientConnInterface, values [][]byte, more func(sent int) bool) (acked int, err error) {
 	g, ctx := errgroup.WithContext(ctx)
 	stream, err := logv1.NewLogClient(conn).ProduceStream(ctx)
 	if err != nil {
@@ -27,8 +32,9 @@ func Produce(ctx context.Context, conn grpc.ClientConnInterface, size int, more 
 	window := make(chan struct{}, inFlight) // holds a token for each unacknowledged record
 	sent := 0
 	g.Go(func() error {
-		req := &logv1.ProduceRequest{Record: &logv1.Record{Value: make([]byte, size)}}
+		req := &logv1.ProduceRequest{Record: new(logv1.Record)}
 		for ; more(sent); sent++ {
+			req.Record.Value = values[sent%len(values)]
 			select {
 			case window <- struct{}{}:
 			case <-ctx.Done():
