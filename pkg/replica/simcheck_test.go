@@ -148,13 +148,7 @@ func (o *oracle) checkApplied(n *simNode, l *raft.Log, m *machine.Machine, outco
 		o.checkOutcomes(id, l, outcomes, pub)
 	default:
 		c, _ := entry.DecodeControl(l.Data) // the machine has applied it
-		if o.model.control(l.Index, c); c.Consumer != nil {
-			o.logEventLocked(id, "applies: "+c.Consumer.String())
-		} else if c.Topic != nil {
-			o.logEventLocked(id, "applies: "+c.Topic.String(), l.Index)
-		} else if c.Swap != nil {
-			o.checkSwap(n, c.Swap, m)
-		}
+		o.checkControl(n, c, m)
 	}
 	o.packs.Manifest, o.packs.lowest = m.Manifest(), m.Lowest
 	if rule, err := o.model.compareConsumers(m); err != nil {
@@ -165,6 +159,21 @@ func (o *oracle) checkApplied(n *simNode, l *raft.Log, m *machine.Machine, outco
 	}
 	if o.found == nil && m.Next != o.model.next {
 		o.violateLocked("offsets", "%s ends at position %d after entry %d, %d was expected", id, m.Next, l.Index, o.model.next)
+	}
+	o.checkFloors(m)
+}
+
+// checkControl gives the model the control entry that m has just applied; mu is held.
+func (o *oracle) checkControl(n *simNode, c entry.Control, m *machine.Machine) {
+	switch o.model.control(o.applied, c); {
+	case c.Swap != nil:
+		o.checkSwap(n, c.Swap, m)
+	case c.Consumer != nil, c.Topic != nil, c.Keep != nil, c.Erase != nil:
+		if o.logEventLocked(n.id, "applies: "+c.String(), o.applied); c.Keep != nil && c.Keep.Op == entry.SetFull {
+			o.counts.FullTopics++
+		}
+	case n.host.w.opt.packs:
+		o.checkLimits()
 	}
 }
 

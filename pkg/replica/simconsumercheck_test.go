@@ -48,7 +48,8 @@ func (o *oracle) inputOf(token record.Mark) simInput {
 // isGone reports whether some node has dropped the record from its log; mu is held. After a crafted checkpoint, a
 // node's log may start later than retention requires.
 func (o *oracle) isGone(in simInput) bool {
-	return in.topic.records[in.offset].deletedBy != 0 || in.topic.records[in.offset].position < o.consumed.start
+	r := in.topic.records[in.offset]
+	return r.deletedBy != 0 || r.hiddenBy != 0 && !in.name.Queue || r.position < o.consumed.start
 }
 
 // checkFinish checks that an entry has a reason to finish a record; mu is held.

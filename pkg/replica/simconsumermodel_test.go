@@ -54,12 +54,14 @@ func (c *simConsumer) openBelow(stopOffset record.Offset) (open []record.Offset)
 
 // beginEpoch creates a consumer that starts at the given offset. It replaces any consumer of that name.
 func (m *simModel) beginEpoch(name record.Consumer, first record.Offset, settings record.QueueConfig, creator uint64) {
+	before := m.consumers[name]
 	m.consumers[name] = &simConsumer{
 		name: name, topic: m.topic(name.Topic), settings: settings, first: first, top: first, creator: creator,
 		finished: map[record.Offset]bool{}, retried: map[record.Offset]record.Mark{}, isStrict: settings.MaxOpen == 1,
 	}
 	if name.Queue && m.format >= entry.FormatTables {
 		m.consumers[name].startJobs()
+		m.consumers[name].confine(before)
 	}
 }
 
@@ -77,7 +79,7 @@ func (m *simModel) changeConsumer(change *entry.ConsumerChange) {
 			if m.admitTopics(1, change.Creator) != machine.Accepted {
 				return
 			}
-			m.create(dead, 0, change.Creator)
+			m.create(dead, record.TopicConfig{}, change.Creator)
 		}
 		m.beginEpoch(change.Consumer, change.Next, change.QueueConfig, change.Creator)
 	case c == nil:

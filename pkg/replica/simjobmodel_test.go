@@ -158,7 +158,9 @@ func (c *simConsumer) affected(mark *record.Mark) []record.Offset {
 		return slices.DeleteFunc(c.inState(jobs.Dead), func(offset record.Offset) bool { return c.jobs[offset].letter >= mark.Offset })
 	case record.Skip:
 		return slices.DeleteFunc(append(c.openBelow(mark.Offset), c.inState(jobs.Dead)...),
-			func(offset record.Offset) bool { return offset >= mark.Offset || c.job(offset).is(jobs.Leased) })
+			func(offset record.Offset) bool {
+				return offset >= mark.Offset || c.job(offset).is(jobs.Leased) || slices.Contains(c.topic.pinned, offset)
+			})
 	case record.Purge:
 		return c.openBelow(mark.Offset)
 	default:

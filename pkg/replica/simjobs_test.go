@@ -59,11 +59,26 @@ func (w *world) playFailovers() {
 }
 
 func (w *world) startQueueClients(workers int, pace time.Duration) {
+	w.startClient(record.Consumer{}, 4*time.Second, (*simClient).retainJobs)
 	for _, name := range []record.Consumer{simPlain, simKeyed} {
 		w.startClient(name, 3*time.Second, (*simClient).operateJobs)
 		for range workers {
 			w.startClient(name, pace, (*simClient).work)
 		}
+	}
+}
+
+// retainJobs makes simJobs keep little but its unfinished jobs. At times it overrides that.
+func (c *simClient) retainJobs(ctx context.Context, n *simNode) {
+	switch t, err := n.r.Topics().Find(simJobs); {
+	case err != nil || n.r.Topics().Format() != Format:
+	case c.oneIn(12):
+		_ = n.r.TrimTopic(ctx, simJobs, t.ID, t.Next-min(t.Next, record.Offset(c.rng.IntN(40))))
+	case c.oneIn(12):
+		_ = n.r.UpdateTopic(ctx, simJobs, record.TopicConfig{}, record.SetsKeepUnfinished|record.SetsRetainSize)
+	case c.oneIn(2):
+		config := record.TopicConfig{KeepUnfinished: true, RetainSize: 1024 << c.rng.IntN(5), RetainAge: time.Duration(c.rng.IntN(3)) * time.Second}
+		_ = n.r.UpdateTopic(ctx, simJobs, config, record.AllTopicFields)
 	}
 }
 

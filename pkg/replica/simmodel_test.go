@@ -55,7 +55,7 @@ func newSimModel(maxProducers, maxKeys int) *simModel {
 	m := &simModel{maxProducers: maxProducers, maxKeys: maxKeys, evictedProducers: map[[16]byte]uint64{}, evictedKeys: map[[16]byte]uint64{}}
 	m.consumers, m.epochs = map[record.Consumer]*simConsumer{}, map[uint64]*simConsumer{}
 	m.tagged = map[string][]simPlace{}
-	m.create(record.DefaultTopic, 0, 0)
+	m.create(record.DefaultTopic, record.TopicConfig{}, 0)
 	return m
 }
 

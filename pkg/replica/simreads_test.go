@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sort"
 	"time"
 
@@ -155,6 +156,36 @@ func (r *simReader) read(offset *record.Offset, maxBytes int) bool {
 	})
 }
 
+// readPins reads the records that stay below the floor, as queues do.
+func (r *simReader) readPins() bool {
+	r.mu.Lock()
+	pinned := slices.Clone(r.want.pinned)
+	r.mu.Unlock()
+	for _, offset := range pinned {
+		var batches []record.Batch
+		read := func() (err error) {
+			batches, err = r.c.Read(r.t.WithPins(), offset, 1, func(n int) []byte { return make([]byte, n) })
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			if r.want.records[offset].deletedBy != 0 { // its job has just ended
+				return nil
+			}
+			return err
+		}
+		if offset < r.t.Next && !r.try(read, func() {
+			if r.want.records[offset].deletedBy == 0 && (len(batches) == 0 || !batches[0].Has(offset)) {
+				r.fail(ruleKept, "the pinned record %d is missing", offset)
+			} else if len(batches) > 0 {
+				r.counts.PinnedReads++
+				r.checkBatch(r.want, &batches[0])
+			}
+		}) {
+			return false
+		}
+	}
+	return true
+}
+
 // checkBatch compares a batch with the model's records; mu is held.
 func (r *simReader) checkBatch(t *simTopic, b *record.Batch) {
 	got := texts(b.Records)
@@ -226,12 +257,13 @@ func (w *world) readWhileRecordsMove(rng *rand.Rand) {
 }
 
 func (w *world) readRandomly(rng *rand.Rand, n *simNode, between func()) {
-	r := w.newReader(n, simName(rng))
+	r := w.newReader(n, []string{simName(rng), simJobs}[rng.IntN(4)/3])
 	if r == nil || r.t.Next == 0 {
 		return
 	}
 	nearEnd := func(end uint64) uint64 { return end - 1 - rng.Uint64N(min(end, 16<<rng.IntN(8))) }
 	between()
+	r.readPins()
 	r.read(new(record.Offset(nearEnd(uint64(r.t.Next)))), 1<<rng.IntN(12))
 	switch between(); rng.IntN(3) {
 	case 0:
@@ -261,7 +293,7 @@ func (w *world) readAllTopics(n *simNode) bool {
 				return false
 			}
 		}
-		if !r.lowest() || name == record.DefaultTopic && !r.scan(0, r.t.Position, func() {}) {
+		if !r.lowest() || !r.readPins() || name == record.DefaultTopic && !r.scan(0, r.t.Position, func() {}) {
 			return false
 		}
 	}

@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -10,7 +9,6 @@ import (
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/jobs"
 	"github.com/logd-io/logd/pkg/replica/machine"
-	"github.com/logd-io/logd/pkg/replica/manifest"
 )
 
 // simTopic is a topic of the model: the list of all records that it ever got.
@@ -18,10 +16,14 @@ type simTopic struct {
 	id      uint64
 	name    string
 	creator uint64
-	age     time.Duration
+	config  record.TopicConfig
 	records []simRecord // by offset
 	lowest  int         // retention has dropped the records below this offset
 	deleted *int64      // the time of deletion; nil while the topic exists
+
+	pinned []record.Offset // the records below lowest that stay for queues
+	pins   machine.Pins    // the range that may have any, as the state machine has it
+	isFull bool
 }
 
 type simRecord struct {
@@ -49,21 +51,6 @@ type simPlace struct {
 
 func (p simPlace) record() *simRecord { return &p.topic.records[p.offset] }
 
-// raiseFloor deletes the records below a position.
-func (t *simTopic) raiseFloor(index uint64, to record.Position) {
-	for ; t.lowest < len(t.records) && t.records[t.lowest].position < to; t.lowest++ {
-		t.records[t.lowest].hiddenBy, t.records[t.lowest].deletedBy = simEntry(index), simEntry(index)
-	}
-}
-
-func (m *simModel) erase(index uint64, e *manifest.Erase) {
-	for _, r := range e.Ranges {
-		for t, offset := m.topics[e.Topic-1], r.From; offset < r.To && t.deleted == nil; offset++ {
-			t.records[offset].erasedBy = cmp.Or(t.records[offset].erasedBy, simEntry(index))
-		}
-	}
-}
-
 // newest returns the last topic that had the name, or nil.
 func (m *simModel) newest(name string) *simTopic {
 	for _, t := range slices.Backward(m.topics) {
@@ -82,8 +69,8 @@ func (m *simModel) topic(name string) *simTopic {
 	return nil
 }
 
-func (m *simModel) create(name string, age time.Duration, creator uint64) {
-	m.topics = append(m.topics, &simTopic{id: uint64(len(m.topics) + 1), name: name, age: age, creator: creator})
+func (m *simModel) create(name string, config record.TopicConfig, creator uint64) {
+	m.topics = append(m.topics, &simTopic{id: uint64(len(m.topics) + 1), name: name, config: config, creator: creator})
 }
 
 func (m *simModel) append(t *simTopic, p *record.Part, now int64) {
@@ -112,16 +99,7 @@ func (m *simModel) control(index uint64, c entry.Control) {
 	if c.Tick != nil {
 		m.tick(*c.Tick)
 	}
-	for _, f := range append(c.Floors, entry.Floor{Position: c.Lowest}) {
-		for _, t := range m.topics {
-			if t.age == f.Age {
-				t.raiseFloor(index, f.Position)
-			}
-		}
-	}
-	if c.Erase != nil {
-		m.erase(index, c.Erase)
-	}
+	m.retain(index, c)
 	if c.Consumer != nil {
 		m.changeConsumer(c.Consumer)
 	}
@@ -130,14 +108,18 @@ func (m *simModel) control(index uint64, c entry.Control) {
 	}
 	switch t := m.topic(c.Topic.Name); {
 	case t == nil && c.Topic.Op == entry.Create && m.admitTopics(1, c.Topic.Creator) == machine.Accepted:
-		m.create(c.Topic.Name, c.Topic.Config.RetainAge, c.Topic.Creator)
+		m.create(c.Topic.Name, c.Topic.Config, c.Topic.Creator)
 	case t != nil && c.Topic.Op == entry.Update:
-		t.age = c.Topic.Config.RetainAge
+		if to := t.config.With(c.Topic.Config, c.Topic.Fields); !to.KeepUnfinished || to.RetainSize > 0 {
+			t.config, t.isFull = to, t.isFull && to.KeepUnfinished
+		}
 	case t != nil && c.Topic.Op == entry.Trim && c.Topic.ID == t.id:
 		t.raiseFloor(index, c.Topic.Floor)
+		t.unpin(index, func(offset record.Offset) bool { return offset < c.Topic.First })
 	case t != nil && c.Topic.Op == entry.Delete:
 		if m.deleteTopic(t, c.Topic.Time); t.deleted != nil {
 			t.raiseFloor(index, m.next)
+			t.unpin(index, func(record.Offset) bool { return true })
 		}
 	}
 }
@@ -184,6 +166,8 @@ func (m *simModel) judge(h *entry.Batch, from int) (out []machine.PartOutcome) {
 	for i, p := range group {
 		switch t := m.newest(p.Topic); {
 		case next[p.Topic] > 0:
+		case t != nil && t.deleted == nil && t.isFull && group[0].Done == nil:
+			return refusal(machine.TopicFull, i, 0)
 		case t != nil && t.deleted == nil:
 			next[p.Topic] = record.Offset(len(t.records))
 		case t != nil && h.Timestamp < *t.deleted+int64(time.Hour):
@@ -217,7 +201,7 @@ func (m *simModel) decideParts(index uint64, h *entry.Batch) (out []machine.Part
 		for i := from; i < len(out) && out[i].Verdict == machine.Accepted; i++ {
 			p := h.Parts[i]
 			if m.topic(p.Topic) == nil {
-				m.create(p.Topic, 0, h.Creator)
+				m.create(p.Topic, record.TopicConfig{}, h.Creator)
 			}
 			placed[i] = m.next
 			m.remember(index, m.keyOf(h, from, i))

@@ -43,12 +43,18 @@ func (w *world) administer(rng *rand.Rand) {
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 		name, age := simName(rng), []time.Duration{0, 0, 3 * time.Second, 10 * time.Second}[rng.IntN(4)]
 		var err error
-		switch rng.IntN(7) {
+		switch rng.IntN(8) {
 		case 0:
 			err = n.r.DeleteTopic(ctx, name, 0)
 		case 1:
 			err = n.r.UpdateTopic(ctx, name, record.TopicConfig{RetainAge: age}, record.SetsRetainAge)
 		case 2:
+			if n.r.Topics().Format() == Format { // a size would switch the format
+				err = n.r.UpdateTopic(ctx, name, record.TopicConfig{RetainSize: rng.Int64N(3) << 11}, record.SetsRetainSize)
+				break
+			}
+			fallthrough
+		case 3:
 			if t, _ := n.r.Topics().Find(name); n.r.Topics().Format() == Format { // a trim would switch the format
 				err = n.r.TrimTopic(ctx, name, t.ID, t.Next-min(t.Next, record.Offset(rng.IntN(20))))
 				break

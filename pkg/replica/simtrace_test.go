@@ -18,6 +18,7 @@ type counts struct {
 	Blocked, Cancelled, Redriven, Forgotten                     int
 	Flushes, Migrations, Merges, Rewrites, Erasures, Purges     int
 	VoterChanges, Harmed, LowDisks, Interrupted, Behind         int
+	SizeCuts, FullTopics, PinnedReads                           int
 }
 
 type event struct {

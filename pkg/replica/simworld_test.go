@@ -120,7 +120,7 @@ func (w *world) add(id string) *simHost {
 		limits:   tinyLimits(rng, uint32(3+len(w.ids)%2)),
 	}
 	if h.flushAge = 2 * time.Second << rng.IntN(3); w.opt.packs { // many small runs, which merges join
-		h.flushAge, h.segment = time.Millisecond, 1024<<rng.IntN(2)
+		h.flushAge, h.segment, h.skew = time.Millisecond, 1024<<rng.IntN(2), 0
 	}
 	if w.opt.consumers {
 		h.limits.Max += 2 // simJobs and its dead letters
@@ -192,6 +192,9 @@ func (h *simHost) start() {
 	if err != nil {
 		w.o.violate("opens", "%s: %v", h.id, err)
 		return
+	}
+	if w.opt.packs && w.opt.seed%4 == 3 {
+		r.Retain(Retain{Bytes: 48 << 10})
 	}
 	n.r, r.probe = r, h.probe(n)
 	n.committedAtStart = w.o.committed()
